@@ -16,7 +16,9 @@ kdig knot-dnsutils end-to-end tests with kdig
 unbound unbound validation of signed answers by a resolver
 systemd-analyze systemd tests of the systemd units
 promtool prometheus tests of the alert rules and dashboards'
-full_needs='dockerd docker.io tests of the images
+full_needs='node nodejs tests with clients and servers from npm
+npm npm tests with clients and servers from npm
+dockerd docker.io tests of the images
 docker-compose docker-compose tests of the compose file
 busybox busybox-static tests of the images
 iptables iptables tests of the images
