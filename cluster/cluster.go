@@ -13,6 +13,7 @@
 // One port carries all of it: UDP for gossip, TCP for gossip's larger exchanges and
 // for streams, told apart by the first byte. All of it is encrypted with keys that
 // are derived from the cluster's secrets (trust.go), each purpose with its own label.
+// Other packages get connections of their own on that port (protocols.go).
 //
 // What arrives is hostile until it is decrypted, and bounded even then: a member
 // may be broken, or of another version.
@@ -90,6 +91,7 @@ type Cluster struct {
 	transport *transport
 	gossiper  *gossiper
 	peers     peers
+	protocols protocols
 	stats     Stats
 
 	report    atomic.Pointer[Report] // the last of hooks.Report
@@ -139,6 +141,7 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 		log: log, hooks: hooks, cfg: cfg, started: time.Now(),
 		handlers:  make(map[uint8]Handler),
 		peers:     peers{streams: make(map[string]*stream), dials: make(map[string]*dialling)},
+		protocols: protocols{listeners: make(map[string]*listener), conns: make(map[*Conn]struct{})},
 		announces: make(chan struct{}, 1), rejoin: make(chan struct{}, 1), notes: make(chan note, notesMax),
 		members: make(map[string]*Member),
 	}

@@ -162,18 +162,23 @@ func (c *Cluster) connect(ctx context.Context, name string, to netip.AddrPort) (
 		return nil, nil, err
 	}
 	guard := &guarded{Conn: raw, stats: &c.stats}
-	conn := tls.Client(guard, c.trust.config())
-	signer, err := c.handshake(ctx, conn, func(got string) error {
-		if got != name {
-			return fmt.Errorf("cluster: the node there is %s, not %s", got, name)
-		}
-		return nil
-	})
+	conn := tls.Client(guard, c.trust.config(protocol))
+	signer, err := c.handshake(ctx, conn, expect(name))
 	if err != nil {
 		raw.Close()
 		return nil, nil, err
 	}
 	return newStream(conn, name, signer, true, &c.stats), guard, nil
+}
+
+// expect returns a check for handshake that accepts one node only.
+func expect(name string) func(string) error {
+	return func(got string) error {
+		if got != name {
+			return fmt.Errorf("cluster: the node there is %s, not %s", got, name)
+		}
+		return nil
+	}
 }
 
 // handshake does the handshake and has somebody look at the peer's name.
@@ -195,11 +200,10 @@ func (c *Cluster) handshake(ctx context.Context, conn *tls.Conn, look func(name 
 
 // accept takes a connection that a peer has dialled.
 func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
-	defer raw.Close()
 	limited, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	guard := &guarded{Conn: raw, stats: &c.stats}
-	conn := tls.Server(guard, c.trust.config())
+	conn := tls.Server(guard, c.trust.config(c.protocols.offered()...))
 	var name string
 	signer, err := c.handshake(limited, conn, func(got string) error {
 		name = got
@@ -215,9 +219,16 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 	})
 	if err != nil {
 		c.log.Debug("stream refused", "from", raw.RemoteAddr(), "err", err)
+		raw.Close()
 		return
 	}
 	raw.gone() // it has shown who it is
+	if conn.ConnectionState().NegotiatedProtocol != protocol {
+		guard.stats = new(Stats) // its bytes are not those of streams
+		c.deliver(limited, conn, name, signer)
+		return
+	}
+	defer raw.Close()
 	if name == c.cfg.Name {
 		c.answerNamesake(conn)
 		return

@@ -144,6 +144,7 @@ func (c *Cluster) maintain(ctx context.Context) {
 		now := time.Now()
 		c.reach(ctx, now)
 		c.noteStreams(suspected)
+		c.dropConns()
 		c.forget(now)
 		c.mu.Lock()
 		due := c.changed && now.Sub(saved) > peersSaved

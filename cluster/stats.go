@@ -20,7 +20,7 @@ type Stats struct {
 	PacketsSent        atomic.Uint64
 	PacketsReceived    atomic.Uint64
 	ReportsCut         atomic.Uint64 // reports whose position was too long
-	ConnectionsRefused atomic.Uint64 // too many that had not shown who they are
+	ConnectionsRefused atomic.Uint64 // too many at once, or not from a live member
 	FactsRefused       atomic.Uint64 // too many, too long, or too far in the future
 	FactsExchanged     atomic.Uint64 // comparisons that ended in sending all
 	JoinsFailed        atomic.Uint64

@@ -156,10 +156,10 @@ func identity(label, name string) *url.URL {
 
 // config is for one connection. The peer's certificate is checked in verify, once
 // the handshake is done: its names are of ours, not of DNS.
-func (t *trust) config() *tls.Config {
+func (t *trust) config(protocols ...string) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		NextProtos:             []string{protocol},
+		NextProtos:             protocols,
 		ClientAuth:             tls.RequireAnyClientCert,
 		SessionTicketsDisabled: true,
 		InsecureSkipVerify:     true, // see VerifyConnection
@@ -171,8 +171,8 @@ func (t *trust) config() *tls.Config {
 
 // verify returns the name of the node at the other end, and the authority that says so.
 func (t *trust) verify(s tls.ConnectionState) (name string, by *authority, err error) {
-	if s.NegotiatedProtocol != protocol {
-		return "", nil, fmt.Errorf("cluster: the peer does not speak %s", protocol)
+	if s.NegotiatedProtocol == "" { // TLS agrees only on one that this side has offered
+		return "", nil, errors.New("cluster: the peer names no ALPN protocol")
 	}
 	if len(s.PeerCertificates) == 0 {
 		return "", nil, errors.New("cluster: the peer has no certificate")

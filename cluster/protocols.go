@@ -1,0 +1,191 @@
+package cluster
+
+// Connections for other packages. They use the cluster's port and certificates, and are
+// told from streams by their ALPN protocol. Each is a TCP connection of its own, so a large
+// transfer never delays a heartbeat.
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+)
+
+// acceptedMax bounds the open connections that one listener has accepted.
+const acceptedMax = 4096
+
+// ErrNotLive says that a node is unknown, dead, has left or was declared gone.
+var ErrNotLive = errors.New("cluster: not a live member")
+
+// Conn is an encrypted connection to another member. The cluster closes it when that
+// member is no longer live, when its secret is removed, and when Run returns.
+type Conn struct {
+	net.Conn
+	// Node is the member at the other end, as its certificate names it.
+	Node string
+
+	raw     net.Conn
+	signer  *authority
+	release func()
+}
+
+// Close closes the connection at once. It sends no TLS alert, which could block.
+func (c *Conn) Close() error {
+	c.release()
+	return c.raw.Close()
+}
+
+// protocols holds the listeners and all open Conns.
+type protocols struct {
+	mu        sync.Mutex
+	listeners map[string]*listener
+	conns     map[*Conn]struct{}
+}
+
+// Listen returns the listener for connections that live members Dial with an ALPN
+// protocol. Call it once for each protocol. Accept returns *Conn.
+func (c *Cluster) Listen(alpn string) net.Listener {
+	c.protocols.mu.Lock()
+	defer c.protocols.mu.Unlock()
+	if alpn == protocol || c.protocols.listeners[alpn] != nil {
+		panic(fmt.Sprintf("cluster: protocol %s is taken", alpn))
+	}
+	l := &listener{addr: c.transport.listener.Addr(), conns: make(chan *Conn), slots: make(chan struct{}, acceptedMax)}
+	l.ctx, l.cancel = context.WithCancel(c.transport.ctx)
+	c.protocols.listeners[alpn] = l
+	return l
+}
+
+// Dial connects to a live member's listener for an ALPN protocol and returns a *Conn.
+// It fails if the member does not Listen for the protocol, as older versions do not.
+// If the member does not consider this node live, the first Read fails.
+func (c *Cluster) Dial(ctx context.Context, node, alpn string) (net.Conn, error) {
+	to, live := c.liveAddress(node)
+	if !live {
+		return nil, fmt.Errorf("%w: %s", ErrNotLive, node)
+	}
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	raw, err := c.transport.network.dial(ctx, c.transport.local, to)
+	if err == nil {
+		raw, err = c.transport.keep(raw, nil, func() {})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cluster: connect to %s: %w", node, err)
+	}
+	conn := tls.Client(raw, c.trust.config(alpn))
+	signer, err := c.handshake(ctx, conn, expect(node))
+	if err != nil {
+		raw.Close()
+		return nil, fmt.Errorf("cluster: connect to %s with %s: %w", node, alpn, err)
+	}
+	return c.protocols.track(conn, node, signer, func() {}), nil
+}
+
+// liveAddress returns the address of another member and whether it is live.
+func (c *Cluster) liveAddress(node string) (netip.AddrPort, bool) {
+	_, gone := c.facts.Get(KindGone, node)
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	m := c.members[node]
+	if m == nil || m.Status != Alive || gone {
+		return netip.AddrPort{}, false
+	}
+	return m.Address, true
+}
+
+// offered lists the protocols that this node accepts.
+func (p *protocols) offered() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.AppendSeq([]string{protocol}, maps.Keys(p.listeners))
+}
+
+// track registers a connection until it is closed; then it calls closed.
+func (p *protocols) track(conn *tls.Conn, node string, signer *authority, closed func()) *Conn {
+	c := &Conn{Conn: conn, Node: node, raw: conn.NetConn(), signer: signer}
+	c.release = sync.OnceFunc(func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.conns, c)
+		closed()
+	})
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.conns[c] = struct{}{}
+	return c
+}
+
+// deliver hands an authenticated connection to the listener of its protocol, or closes it.
+func (c *Cluster) deliver(ctx context.Context, conn *tls.Conn, node string, signer *authority) {
+	c.protocols.mu.Lock()
+	l := c.protocols.listeners[conn.ConnectionState().NegotiatedProtocol]
+	c.protocols.mu.Unlock()
+	if _, live := c.liveAddress(node); !live || !l.reserve() {
+		c.stats.ConnectionsRefused.Add(1)
+		conn.NetConn().Close()
+		return
+	}
+	accepted := c.protocols.track(conn, node, signer, func() { <-l.slots })
+	select {
+	case l.conns <- accepted:
+	case <-l.ctx.Done():
+		accepted.Close()
+	case <-ctx.Done():
+		accepted.Close()
+	}
+}
+
+// dropConns closes the Conns of nodes that are no longer live or trusted.
+func (c *Cluster) dropConns() {
+	c.protocols.mu.Lock()
+	conns := slices.Collect(maps.Keys(c.protocols.conns))
+	c.protocols.mu.Unlock()
+	for _, conn := range conns {
+		if _, live := c.liveAddress(conn.Node); !live || !c.trust.trusts(conn.signer) {
+			conn.Close()
+		}
+	}
+}
+
+// listener is the net.Listener of one protocol.
+type listener struct {
+	addr   net.Addr
+	conns  chan *Conn
+	slots  chan struct{} // one for each open connection
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+func (l *listener) reserve() bool {
+	select {
+	case l.slots <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+// Accept returns the next *Conn, or net.ErrClosed after Close or the end of Run.
+func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// Close stops accepting. Open connections stay open.
+func (l *listener) Close() error {
+	l.cancel()
+	return nil
+}
+
+// Addr is the address of the cluster's port.
+func (l *listener) Addr() net.Addr { return l.addr }

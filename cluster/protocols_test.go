@@ -1,0 +1,62 @@
+package cluster
+
+// Time in these tests is that of a synctest bubble.
+
+import (
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"time"
+)
+
+// greet tells each connection the name of the node that dialled it, and keeps it open.
+func greet(l net.Listener) {
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		io.WriteString(conn, conn.(*Conn).Node)
+	}
+}
+
+func TestDialByProtocol(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		e := newEther()
+		a := begin(t, e, settings(t, 1), Hooks{}, nil)
+		b := begin(t, e, settings(t, 2), Hooks{}, func(c *Cluster) { go greet(c.Listen("greet/1")) })
+		defer stopAll(a, b)
+		soon(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
+
+		if _, err := a.Dial(t.Context(), "z", "greet/1"); !errors.Is(err, ErrNotLive) {
+			t.Errorf("to an unknown node: %v", err)
+		}
+		if _, err := b.Dial(t.Context(), "a", "greet/1"); err == nil {
+			t.Error("connected to a node that does not listen for the protocol")
+		}
+		conn, err := a.Dial(t.Context(), "b", "greet/1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute) // the deadlines of streams do not apply
+		name := make([]byte, 1)
+		if _, err := conn.Read(name); err != nil || string(name) != "a" {
+			t.Fatalf("read %q, %v", name, err)
+		}
+
+		if err := b.Facts().Set(KindGone, "a", nil, time.Time{}); err != nil {
+			t.Fatal(err)
+		}
+		conn.SetReadDeadline(time.Now().Add(time.Second))
+		if _, err := conn.Read(name); err != io.EOF {
+			t.Errorf("the open connection of a node that was declared gone: %v", err)
+		}
+		if conn, err = a.Dial(t.Context(), "b", "greet/1"); err == nil {
+			_, err = conn.Read(name)
+		}
+		if err == nil {
+			t.Error("a node that was declared gone was answered")
+		}
+	})
+}
