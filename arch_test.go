@@ -45,6 +45,7 @@ var allowedImports = map[string][]string{
 	"internal/target":       {},
 	"internal/pemfile":      {},
 	"internal/textfile":     {},
+	"internal/trace":        {},
 	"internal/unit":         {},
 	"pool":                  {},
 	"node":                  {"*"},
@@ -62,7 +63,7 @@ var allowedImports = map[string][]string{
 }
 
 // leaves may be imported by all; what else is in internal/ may not.
-var leaves = []string{"internal/authority", "internal/durable", "internal/pemfile", "internal/target", "internal/textfile", "internal/unit"}
+var leaves = []string{"internal/authority", "internal/durable", "internal/pemfile", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{

@@ -114,13 +114,27 @@ func (s *Server) invalid(c *credential, now time.Time) string {
 // not been used too often; else it answers.
 func (s *Server) authorize(w http.ResponseWriter, r *http.Request, c *credential, anyOf ...Scope) bool {
 	if !c.may(anyOf) {
-		s.forbid(w, anyOf, fmt.Sprintf("the token %s has no scope %s", c.name, joinScopes(anyOf, " or ")))
+		s.forbid(w, anyOf, s.missingScope(c, anyOf...))
 		if changes(r.Method) {
 			s.audit.note(c, r, "not looked at", http.StatusForbidden, "no scope "+joinScopes(anyOf, " or "))
 		}
 		return false
 	}
 	return s.spend(w, c, 1)
+}
+
+// missingScope says that a token has none of the scopes, and where to add the first.
+func (s *Server) missingScope(c *credential, anyOf ...Scope) string {
+	text := fmt.Sprintf("the token %s has no scope %s", c.name, joinScopes(anyOf, " or "))
+	switch {
+	case len(anyOf) == 0:
+		return text
+	case len(c.hosts) > 0:
+		return fmt.Sprintf("%s, and is limited to hosts: make another with edge token new NAME --scope %s", text, anyOf[0])
+	case s.src.ScopesAt != nil:
+		return fmt.Sprintf("%s: add %q to its scopes at %s", text, anyOf[0], s.src.ScopesAt(c.name))
+	}
+	return text
 }
 
 // forbid answers 403 (RFC 6750 3.1).

@@ -44,6 +44,8 @@ type Sources struct {
 	Origins func() []Origin
 	// Config writes the configuration in force as JSON, secrets masked.
 	Config func(io.Writer) error
+	// ScopesAt returns where the scopes of a token are configured, as file:line. May be nil.
+	ScopesAt func(token string) string
 	// Reload reads the configuration again and returns when it is in force, or
 	// why it is not.
 	Reload func(context.Context) error

@@ -24,6 +24,7 @@ var copyBuffers = sync.Pool{New: func() any { return new([copyBytes]byte) }}
 func (r *Request) clone() *Request {
 	c := *r
 	c.key, c.values, c.owned, c.scratch = nil, nil, nil, nil
+	c.Trace = r.Trace.Fork()
 	for _, s := range []*string{&c.Method, &c.Scheme, &c.Authority, &c.Host, &c.Target, &c.Listener} {
 		*s = strings.Clone(*s)
 	}
@@ -169,7 +170,7 @@ func (f *fill) forward(ctx context.Context, part *slice, validators []Field) (*f
 func (c *Cache) receive(r *Request, resp *http.Response, fields []Field, sent time.Time) received {
 	now, rt := time.Now(), r.Route
 	_, sized := fieldValue(fields, "content-length")
-	fields = c.responseFields(resp, fields, now)
+	fields = r.dropEchoedID(c.responseFields(resp, fields, now))
 	if rt.StripSetCookie && !rt.Bypass && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
 		fields = without(fields, "set-cookie")
 	}
@@ -371,12 +372,13 @@ func (f *fill) freshen(p *response) {
 func (f *fill) passOn(resp *fetched, why string) {
 	c := f.cache
 	c.stats.Uncacheable.Add(1)
+	f.request.Trace.SetUncacheable(why)
 	if f.joined != "" {
 		last := hitForMissTime
 		if resp.status >= 500 || why == detailFallback {
 			last = hitForMissErrorTime
 		}
-		c.markHitForMiss(f.joined, last)
+		c.markHitForMiss(f.joined, last, why)
 	}
 	c.forget(f)
 	f.found.close()

@@ -301,7 +301,7 @@ func (f *fill) readAt(p []byte, off int64) (int, error) {
 // add appends bytes to the body. An error means that fetching on is pointless.
 func (f *fill) add(p []byte) error {
 	if most := f.request.Route.MaxBytes; !f.overflow && f.length < 0 && most > 0 && f.written+int64(len(p)) > most {
-		f.cache.markHitForMiss(f.joined, hitForMissTime)
+		f.cache.markHitForMiss(f.joined, hitForMissTime, "too-large")
 		f.spill()
 	}
 	if !f.overflow {

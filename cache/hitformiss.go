@@ -23,19 +23,22 @@ type hitForMiss struct {
 type hitForMissMark struct {
 	lo    uint64
 	until int64
+	why   string
 }
 
-func (m *hitForMiss) set(lo uint64, until time.Time) {
+func (m *hitForMiss) set(lo uint64, until time.Time, why string) {
 	if m.slots == nil {
 		m.slots = make([]hitForMissMark, hitForMissSlots)
 	}
-	m.slots[lo%hitForMissSlots] = hitForMissMark{lo, until.UnixNano()}
+	m.slots[lo%hitForMissSlots] = hitForMissMark{lo, until.UnixNano(), why}
 }
 
-func (m *hitForMiss) has(lo uint64, now time.Time) bool {
+func (m *hitForMiss) reason(lo uint64, now time.Time) string {
 	if m.slots == nil {
-		return false
+		return ""
 	}
-	s := m.slots[lo%hitForMissSlots]
-	return s.lo == lo && now.UnixNano() < s.until
+	if s := m.slots[lo%hitForMissSlots]; s.lo == lo && now.UnixNano() < s.until {
+		return s.why
+	}
+	return ""
 }

@@ -193,7 +193,7 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 	c := x.cache
 	part := &slice{number: first / sliceBytes}
 	key := sliceKey(fd.key, nil, part.number)
-	if c.isHitForMiss(key) {
+	if x.isHitForMiss(key) {
 		x.pass(fd.fwd, "hit-for-miss")
 		return false
 	}
@@ -355,6 +355,7 @@ func (in *pieces) seek(number int64) error {
 	if err := f.await(x.hr.Context(), x.early); err != nil {
 		return err
 	}
+	x.r.Trace.Join(f.request.Trace)
 	switch {
 	case f.verdict == verdictFailed:
 		return f.err

@@ -204,6 +204,15 @@ func tryOutOriginAt(where, host string) origin.Config {
 // one file have one hash.
 func (c *Config) Hash() string { return c.hash }
 
+// ScopesAt returns where the scopes of an admin token are written, as file:line.
+func (c *Config) ScopesAt(token string) string {
+	i := slices.IndexFunc(c.Admin.Tokens, func(t admin.Token) bool { return t.Name == token })
+	if line := c.lines[fmt.Sprintf("admin.tokens[%d].scopes", i)]; line > 0 {
+		return fmt.Sprintf("%s:%d", c.name, line)
+	}
+	return c.name
+}
+
 func (c *Config) fillDefaults() {
 	c.unnamed = c.Node == ""
 	c.Node = cmp.Or(c.Node, nodeDefault)

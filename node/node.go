@@ -101,6 +101,7 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 		Status:   n.status,
 		Origins:  n.origins,
 		Config:   n.config,
+		ScopesAt: func(token string) string { return n.reloader.Current().ScopesAt(token) },
 		Reload:   n.reload, Drain: n.drain, Release: n.release,
 		Samples: n.samples,
 		Purges:  n.operatorPurges,

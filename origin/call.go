@@ -49,6 +49,7 @@ type try struct {
 	ctx    context.Context
 	cancel context.CancelFunc // nil where the caller's context is used
 	start  time.Time
+	took   time.Duration
 	resp   *http.Response
 	fields []Field // of resp, where its Header is nil
 	err    error
@@ -131,6 +132,7 @@ func (c *call) run() (*http.Response, []Field, error) {
 	}
 	for {
 		t := c.first()
+		c.record(t)
 		wait, ok := c.repeat(t)
 		if !ok {
 			return c.deliver(t)
@@ -241,7 +243,8 @@ func (c *call) send(t *try) {
 	}
 	t.resp, t.fields, t.err = c.up.senders.to(t.lease.Address()).roundTrip(out)
 	now := time.Now()
-	o := pool.Outcome{Latency: now.Sub(t.start)}
+	t.took = now.Sub(t.start)
+	o := pool.Outcome{Latency: t.took}
 	switch {
 	case t.err == nil:
 		o.Connected, o.Answered = true, true

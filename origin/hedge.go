@@ -51,6 +51,7 @@ func (c *call) hedged() *try {
 		lost = two
 	}
 	if c.good(won) {
+		c.recordCanceled(lost)
 		lost.cancel()
 		go func() { (<-back).discard() }() // it returns soon: its context has ended
 	} else {
@@ -58,6 +59,7 @@ func (c *call) hedged() *try {
 		if c.good(lost) || won.err != nil {
 			won, lost = lost, won
 		}
+		c.record(lost)
 		lost.discard()
 	}
 	if won == two && c.good(won) {

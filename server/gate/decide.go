@@ -260,6 +260,8 @@ func (x *Exchange) Refuse(status int, reason string) Decision {
 	x.Reply.Close = status == http.StatusBadRequest // RFC 9112 9.6
 	if status >= http.StatusBadRequest {
 		x.Refused = reason
+		x.startTrace()
+		x.Reply.Fields = x.appendID(x.Reply.Fields)
 	}
 	return x.reply(status, reason)
 }

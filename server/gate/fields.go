@@ -52,6 +52,7 @@ func (w *response) WriteFields(status int, fields []cache.Field) {
 		}
 		return !httpguts.ValidHeaderFieldName(f.Name)
 	})
+	w.fields = x.appendID(w.fields)
 	if !dated {
 		w.fields = append(w.fields, cache.Field{Name: "date", Value: time.Now().UTC().Format(http.TimeFormat)}) // RFC 9110 6.6.1
 	}

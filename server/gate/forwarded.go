@@ -84,6 +84,7 @@ func (x *Exchange) identify() {
 		req.Proxied = req.Method == methodPurge && namesProxy(req.Fields)
 		return
 	}
+	x.trusted = true
 	client, scheme, more, named := p.client(req.Fields)
 	if client.IsValid() {
 		req.Client = netip.AddrPortFrom(client, 0)

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"edgecdn/cache"
+	"edgecdn/internal/trace"
 )
 
 // record is one line, its strings still those of the request.
@@ -33,6 +34,9 @@ type record struct {
 	referer   string
 	aborted   bool
 	refused   string // why, by the edge itself
+	id        string
+	traceID   string // of traceparent
+	trace     *trace.Trace
 }
 
 func (x *Exchange) record(took time.Duration) record {
@@ -46,6 +50,10 @@ func (x *Exchange) record(took time.Duration) record {
 	}
 	r.agent, _ = x.Request.Field("user-agent")
 	r.referer, _ = x.Request.Field("referer")
+	r.id, r.trace = x.ID(), x.Request.Trace
+	if parent, ok := x.Request.Field("traceparent"); ok {
+		r.traceID = trace.ParentID(parent)
+	}
 	return r
 }
 
@@ -84,10 +92,29 @@ func appendJSON(b []byte, r *record) []byte {
 	b = member(b, "user_agent", r.agent)
 	b = member(b, "referer", r.referer)
 	b = member(b, "refused", r.refused)
+	b = member(b, "id", r.id)
+	b = member(b, "trace", r.traceID)
+	if r.trace != nil {
+		b = appendFetch(b, r.trace.Fetch())
+	}
 	if r.aborted {
 		b = append(b, `,"aborted":true`...)
 	}
 	return append(b, '}', '\n')
+}
+
+func appendFetch(b []byte, f trace.Fetch) []byte {
+	b = member(b, "origin", f.Origin)
+	b = member(b, "endpoint", f.Endpoint())
+	if f.Count > 0 {
+		b = number(b, "tries", int64(f.Count))
+	}
+	if f.Origin != "" {
+		b = millis(b, "fetch_ms", f.Took)
+	}
+	b = member(b, "error", f.Error)
+	b = member(b, "uncacheable", f.Uncacheable)
+	return member(b, "shared_with", f.SharedWith)
 }
 
 func appendOutcome(b []byte, o *cache.Outcome) []byte {

@@ -132,6 +132,8 @@ type HostStats struct {
 	Name string
 	// Requests by protocol (cache.Proto - 1) and outcome (index into cache.Tokens).
 	Requests [protocols][tokens]atomic.Uint64
+	// Bytes counts body bytes of responses, Errors responses with status 5xx.
+	Bytes, Errors atomic.Uint64
 }
 
 // hostTable finds the counters of a host. The index of a route is only a hint:
@@ -210,5 +212,10 @@ func (s *Stats) finished(x *Exchange, took time.Duration) {
 	if r := x.Request.Route; r != nil {
 		name, index = r.Host, r.HostIndex
 	}
-	s.hosts.of(name, index).Requests[proto][outcome].Add(1)
+	host := s.hosts.of(name, index)
+	host.Requests[proto][outcome].Add(1)
+	host.Bytes.Add(uint64(x.Written))
+	if x.Status >= 500 {
+		host.Errors.Add(1)
+	}
 }

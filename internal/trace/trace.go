@@ -1,0 +1,177 @@
+// Package trace records what was done for one request: its id, the origin that was asked
+// and each try. The server starts a Trace, the cache and the origin client add to it, and
+// the access log reads it. All methods but Start accept a nil Trace.
+package trace
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"time"
+	"unsafe"
+)
+
+// IDField is the header field that carries a request's id.
+const IDField = "x-request-id"
+
+// TriesMax is how many tries a Fetch keeps: the first ones and the last.
+const TriesMax = 4
+
+// Try is one request to one endpoint.
+type Try struct {
+	Endpoint string
+	Status   int    // 0 without a response
+	Error    string // error type of RFC 9209 2.3, or "canceled"
+	Took     time.Duration
+}
+
+// Fetch is what was asked of origins for a request.
+type Fetch struct {
+	Origin string        // the last one asked
+	Took   time.Duration // until response headers, with retries and waits
+	Error  string        // why the last origin gave no response, as in Try
+	Count  int           // of tries
+	// SharedWith is the id of the request whose fetch this one waited for.
+	SharedWith string
+	// Uncacheable says why the response, or a recent one for the same key, was not stored.
+	Uncacheable string
+	// Background says that the request started a revalidation and did not wait for it.
+	Background bool
+
+	tries [TriesMax]Try
+}
+
+// Tries returns the tries that were kept, the one that decided last.
+func (f *Fetch) Tries() []Try { return f.tries[:min(f.Count, TriesMax)] }
+
+// Endpoint returns the address of the last try, "" if there was none.
+func (f *Fetch) Endpoint() string {
+	if tries := f.Tries(); len(tries) > 0 {
+		return tries[len(tries)-1].Endpoint
+	}
+	return ""
+}
+
+// Trace belongs to one request. It is safe for concurrent use between calls of Start.
+type Trace struct {
+	id     string
+	buffer [16]byte // holds an id that fits
+
+	mu    sync.Mutex
+	fetch Fetch
+}
+
+// Start resets t for a request with that id, or with a random one if id is "".
+func (t *Trace) Start(id string) {
+	t.fetch = Fetch{}
+	switch {
+	case id == "":
+		var random [8]byte
+		binary.LittleEndian.PutUint64(random[:], rand.Uint64())
+		t.id = unsafe.String(&t.buffer[0], hex.Encode(t.buffer[:], random[:]))
+	case len(id) <= len(t.buffer):
+		t.id = unsafe.String(&t.buffer[0], copy(t.buffer[:], id))
+	default:
+		t.id = strings.Clone(id)
+	}
+}
+
+// ID returns the request's id. The string is valid until the next Start.
+func (t *Trace) ID() string {
+	if t == nil {
+		return ""
+	}
+	return t.id
+}
+
+// Fork returns an empty Trace with the same id, for a fetch that may outlive the request.
+func (t *Trace) Fork() *Trace {
+	if t == nil {
+		return nil
+	}
+	fork := new(Trace)
+	fork.Start(t.id)
+	return fork
+}
+
+// Join copies the fetch that the request waited for: that of its own Fork, or another's.
+func (t *Trace) Join(other *Trace) {
+	if other == nil || other == t {
+		return
+	}
+	fetch := other.Fetch()
+	if other.id != t.ID() {
+		fetch.SharedWith = strings.Clone(other.id)
+	}
+	t.update(func(f *Fetch) { *f = fetch })
+}
+
+// Fetch returns what has been recorded.
+func (t *Trace) Fetch() (fetch Fetch) {
+	t.update(func(f *Fetch) { fetch = *f })
+	return fetch
+}
+
+// AddTry records a try that has ended.
+func (t *Trace) AddTry(try Try) {
+	t.update(func(f *Fetch) {
+		f.leaveShared()
+		f.tries[min(f.Count, TriesMax-1)] = try
+		f.Count++
+	})
+}
+
+// AddFetch records that an origin has answered or failed, after all its tries.
+func (t *Trace) AddFetch(origin string, took time.Duration, errorType string) {
+	t.update(func(f *Fetch) {
+		f.leaveShared()
+		f.Origin, f.Took, f.Error = origin, f.Took+took, errorType
+	})
+}
+
+// leaveShared drops another request's fetch when this one has to make its own.
+func (f *Fetch) leaveShared() {
+	if f.SharedWith != "" {
+		*f = Fetch{Uncacheable: f.Uncacheable}
+	}
+}
+
+// SetUncacheable records why the response is not stored.
+func (t *Trace) SetUncacheable(why string) { t.update(func(f *Fetch) { f.Uncacheable = why }) }
+
+// SetBackground records that the request started a revalidation in the background.
+func (t *Trace) SetBackground() { t.update(func(f *Fetch) { f.Background = true }) }
+
+func (t *Trace) update(change func(*Fetch)) {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	change(&t.fetch)
+	t.mu.Unlock()
+}
+
+// Key is the context key of a *Trace.
+type Key struct{}
+
+// From returns the Trace of a context, or nil.
+func From(ctx context.Context) *Trace {
+	t, _ := ctx.Value(Key{}).(*Trace)
+	return t
+}
+
+// ParentID returns the trace id in a traceparent field (W3C Trace Context 3.2), or "" if
+// the field is malformed.
+func ParentID(traceparent string) string {
+	if len(traceparent) < 55 || traceparent[2] != '-' || traceparent[35] != '-' || traceparent[52] != '-' {
+		return ""
+	}
+	id := traceparent[3:35]
+	if strings.Trim(id, "0123456789abcdef") != "" || strings.Trim(id, "0") == "" {
+		return ""
+	}
+	return id
+}

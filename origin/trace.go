@@ -1,0 +1,29 @@
+package origin
+
+import (
+	"errors"
+	"time"
+
+	"edgecdn/internal/trace"
+)
+
+// record adds a try that has ended to the request's trace.
+func (c *call) record(t *try) {
+	if t.lease == nil { // no endpoint was asked
+		return
+	}
+	ended := trace.Try{Endpoint: t.lease.Address(), Took: t.took}
+	if t.err == nil {
+		ended.Status = t.resp.StatusCode
+	} else if e, ok := errors.AsType[*Error](t.err); ok {
+		ended.Error = string(e.Kind)
+	} else {
+		ended.Error = "canceled"
+	}
+	trace.From(c.Context()).AddTry(ended)
+}
+
+// recordCanceled adds a hedged try that lost and is still running.
+func (c *call) recordCanceled(t *try) {
+	trace.From(c.Context()).AddTry(trace.Try{Endpoint: t.lease.Address(), Error: "canceled", Took: time.Since(t.start)})
+}
