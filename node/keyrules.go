@@ -93,7 +93,8 @@ func (k *keyRules) readFormer(path string, order uint64) (found bool, err error)
 		}
 		if i > 0 {
 			if err := rules.Follow(k.rules, order); err != nil {
-				return true, nil // nothing is known
+				k.rules = nil // nothing is known
+				return true, nil
 			}
 		}
 		k.rules = rules

@@ -57,7 +57,8 @@ func KeyRulesOf(hosts []Host) KeyRules {
 
 // Follow notes since when rules that come after others hold, where they change with the
 // given order. A host that was not there before may have been there earlier; purges of URLs
-// meet what it has from then, but for what paths share with other hosts.
+// meet what it has from then, but for what paths share with other hosts. If before is nil,
+// the earlier rules are unknown and nothing stored under them is used.
 func (rules KeyRules) Follow(before KeyRules, order uint64) error {
 	was, err := before.Table()
 	if err != nil {
@@ -77,7 +78,7 @@ func (rules KeyRules) Follow(before KeyRules, order uint64) error {
 				}
 				h := &rules[now.own.HostIndex]
 				if then == nil {
-					if h.shares() {
+					if before == nil || h.shares() {
 						h.Since.All = order
 					}
 					continue
