@@ -24,6 +24,8 @@ import (
 
 const (
 	namesakeTimeout = 2 * time.Second
+	// sameStart is how close two starts must be for the lower address to keep the name.
+	sameStart = 5 * time.Millisecond
 	// youngMax is how long a node takes itself for the later one where the other, of the
 	// first release, does not say how long it has been there.
 	youngMax = time.Minute
@@ -37,9 +39,8 @@ var ErrNamesake = errors.New("cluster: another node has this name: give each its
 // one has to end.
 func (c *Cluster) meetNamesake(ctx context.Context, other netip.AddrPort) error {
 	asked, cancel := context.WithTimeout(ctx, namesakeTimeout)
-	theirs, known, err := c.askNamesake(asked, other)
+	theirs, err := c.askNamesake(asked, other)
 	cancel()
-	ours := time.Since(c.started)
 	switch {
 	case ctx.Err() != nil:
 		return nil
@@ -49,30 +50,49 @@ func (c *Cluster) meetNamesake(ctx context.Context, other netip.AddrPort) error 
 			c.log.Warn("the name of a node that does not answer cannot be taken over yet", "address", other, "err", err)
 		}
 		return nil
-	case !known && ours < youngMax, known && theirs > ours+namesakeTimeout, known && theirs > ours-namesakeTimeout && other.Compare(c.Address()) < 0:
+	case c.startedAfter(theirs, other):
 		return fmt.Errorf("%w: %s answers at %s, and was there first", ErrNamesake, c.cfg.Name, other)
 	}
 	c.log.Error("two nodes have one name: the later one has to end; give each its own under node", "node", c.cfg.Name, "address", c.Address(), "other", other)
 	return nil
 }
 
-// askNamesake returns how long the node of our name at an address has been there. known
-// is false where it does not say so. An error: there is none.
-func (c *Cluster) askNamesake(ctx context.Context, at netip.AddrPort) (up time.Duration, known bool, err error) {
+// startedAfter reports whether this node started later than the one that sent a heartbeat.
+// Uptimes decide, since clocks may be wrong. Where they differ by less than the heartbeat may
+// have travelled, the start times by each node's own clock decide: both see the same two.
+func (c *Cluster) startedAfter(theirs heartbeat, other netip.AddrPort) bool {
+	ours := time.Since(c.started)
+	if theirs.up == 0 {
+		return ours < youngMax
+	}
+	lead := theirs.up - ours
+	if lead.Abs() <= namesakeTimeout {
+		lead = c.started.Sub(theirs.sent.Add(-theirs.up))
+	}
+	if lead.Abs() <= sameStart {
+		return other.Compare(c.Address()) < 0
+	}
+	return lead > 0
+}
+
+// askNamesake returns a heartbeat of the node of our name at an address, or an empty one where
+// that node is of the first release. An error means that no such node answers.
+func (c *Cluster) askNamesake(ctx context.Context, at netip.AddrPort) (heartbeat, error) {
 	s, guard, err := c.connect(ctx, c.cfg.Name, at)
 	if err != nil {
-		return 0, false, err
+		return heartbeat{}, err
 	}
 	defer s.conn.NetConn().Close()
 	if deadline, ok := ctx.Deadline(); ok {
 		guard.SetDeadline(deadline)
 	}
 	f, err := readFrame(bufio.NewReader(s.conn))
-	if err != nil || f.kind != kindHeartbeat {
-		return 0, false, nil // of the first release
+	if err == nil && f.kind == kindHeartbeat {
+		if h, err := decodeHeartbeat(f.payload); err == nil {
+			return h, nil
+		}
 	}
-	h, err := decodeHeartbeat(f.payload)
-	return h.up, err == nil && h.up > 0, nil
+	return heartbeat{}, nil
 }
 
 // answerNamesake tells a node of our name, which has dialled, how long this one has been

@@ -69,6 +69,12 @@ func TestTwoNodesOfOneName(t *testing.T) {
 	if nodes[0].ready() != 200 {
 		t.Error("the earlier one is not ready either")
 	}
+	req, _ := http.NewRequest("POST", "http://"+later.admin+"/v1/purges", strings.NewReader(`{"all": true}`))
+	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(readText(t, filepath.Join(later.data, "admin.token"))))
+	if resp, err := http.DefaultClient.Do(req); err != nil || resp.Body.Close() != nil || resp.StatusCode != 503 {
+		t.Errorf("a purge that would reach no other node: %v, %v", resp, err)
+	}
 	page := "http://" + later.http + respond("body", "x", "header", "Cache-Control:max-age=60")
 	eventually(t, "it asks the origin again", func() bool {
 		resp, err := http.Get(page)
@@ -84,7 +90,7 @@ func TestTwoNodesOfOneName(t *testing.T) {
 func firstRelease(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	build := exec.Command("sh", "-c", `git archive e4b49e4 | tar -x -C "$0" && cd "$0" && go build -trimpath -o edge ./cmd/edge`, dir)
+	build := exec.Command("sh", "-c", `git archive e4b49e4 | tar -x -C "$0" && cd "$0" && CGO_ENABLED=0 go build -trimpath -o edge ./cmd/edge`, dir)
 	build.Dir = ".."
 	out, err := build.CombinedOutput()
 	if err != nil {

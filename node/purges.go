@@ -31,9 +31,10 @@ func (n *node) remember(cfg *config.Config) (err error) {
 	return n.openSpread(cfg)
 }
 
-// operatorPurges is what operators purge by; nil while the node starts.
+// operatorPurges is what operators purge by; nil while the node starts, and where another node
+// has its name: its purges would reach nobody.
 func (n *node) operatorPurges() admin.Purges {
-	if n.state.now() == starting {
+	if n.state.now() == starting || n.state.aside.Load() != nil {
 		return nil
 	}
 	return n.spread

@@ -1,0 +1,35 @@
+package cluster
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+)
+
+// The earlier node keeps a name, whatever the addresses are. Runs in a synctest bubble.
+func TestWhoStartedLater(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		n := begin(t, newEther(), settings(t, 2), Hooks{}, nil)
+		defer stopAll(n)
+		time.Sleep(time.Hour)
+		lower, higher := netip.MustParseAddrPort("10.0.0.1:7946"), netip.MustParseAddrPort("10.0.0.3:7946")
+		const travelled = 150 * time.Millisecond
+		for _, tt := range []struct {
+			lead, clock time.Duration // of the other node
+			other       netip.AddrPort
+			want        bool
+		}{
+			{50 * time.Millisecond, 0, higher, true},
+			{-50 * time.Millisecond, 0, lower, false},
+			{0, 0, lower, true},
+			{0, 0, higher, false},
+			{time.Minute, time.Hour, higher, true},
+			{-time.Minute, -time.Hour, lower, false},
+		} {
+			h := heartbeat{sent: time.Now().Add(tt.clock - travelled), up: time.Since(n.started) + tt.lead - travelled}
+			if got := n.startedAfter(h, tt.other); got != tt.want {
+				t.Errorf("%+v: %v", tt, got)
+			}
+		}
+	})
+}
