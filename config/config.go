@@ -142,6 +142,7 @@ func parse(name string, data []byte, env func(name string) (string, bool), dnsAl
 		return nil, d.err()
 	}
 	c.fillDefaults()
+	c.raiseMemory(d)
 	c.validate(d.report)
 	if err := d.err(); err != nil {
 		return nil, err

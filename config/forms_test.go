@@ -145,6 +145,7 @@ func TestWarnings(t *testing.T) {
 		{`{url:`, `{header_timeout: 0s, url:`, "edge.yaml:2: origins.web.header_timeout: 0 has no meaning here, so the default is in force: 30s"},
 		{`origin: web`, `origin: web, body_bytes: 0`, "edge.yaml:3: hosts[0].body_bytes: 0 has no meaning here, so it counts as left out"},
 		{`origin: web`, `origin: “web”`, "edge.yaml:3: hosts[0].origin: has typographic quotes around it, which were left out: write straight ones"},
+		{`server:`, "store: {memory: {bytes: 64k}}\nserver:", "edge.yaml:1: store.memory.bytes: 64kB is too small, so the minimum is in force: 8MiB"},
 		{`server:`, "store: {memory: {bytes: 900TB}}\nserver:", "edge.yaml:1: store.memory.bytes: 900TB is more than this machine has: "},
 		{`origin: web`, `origin: web, routes: [{path: /api/}]`, `edge.yaml:3: hosts[0].routes[0].path: "/api/" is that path alone: write "/api/*" if what is below it is meant, too`},
 	} {

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/net/idna"
 	"golang.org/x/sys/unix"
 
+	"edgecdn/cache/store"
 	"edgecdn/internal/pemfile"
 	"edgecdn/internal/textfile"
 	"edgecdn/internal/unit"
@@ -130,6 +131,14 @@ func (c *Config) warnFiles(d *decoder) {
 		} else if n := f.Damaged(); n > 0 {
 			d.warn(path, fmt.Sprintf("%s: %d certificates or keys cannot be read and are passed over", v, n))
 		}
+	}
+}
+
+// raiseMemory gives the memory tier the least that it can work with.
+func (c *Config) raiseMemory(d *decoder) {
+	if bytes := c.Store.Memory.Bytes; bytes < store.MemoryBytesMin {
+		d.warn("store.memory.bytes", fmt.Sprintf("%v is too small, so the minimum is in force: %v", bytes, store.MemoryBytesMin))
+		c.Store.Memory.Bytes = store.MemoryBytesMin
 	}
 }
 

@@ -64,7 +64,7 @@ cluster:
   advertise: 10.0.0.5:7946
   seeds: [10.0.0.6, edge-headless.cdn.svc.cluster.local]
   secrets: ["${EDGE_CLUSTER_SECRET:-only for this example}"]
-  secret_file: /etc/edge/cluster.secrets
+  secret_file: /etc/edge/cluster.secret
   label: production
   preset: wan
   site: fra
