@@ -1,8 +1,12 @@
 # Targets with a "##" comment are what `make` alone prints.
 GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-GOBUILD  = CGO_ENABLED=0 $(GO) build -trimpath -ldflags "-s -w -X main.version=$(VERSION)"
+GOBUILD  = $(GO) build -ldflags "-s -w -X main.version=$(VERSION)"
 TOOL     = $(GO) tool -modfile=tools/go.mod
+# One set of build flags for programs, checks and tests, so that each package is compiled once,
+# and once more for the race detector.
+export CGO_ENABLED = 0
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 # Where install puts things.
 PREFIX  ?= /usr/local
 # Seconds that each fuzz target runs, and minutes that soak may take.
@@ -82,8 +86,8 @@ check:
 # measured in a pass without it.
 unit:
 	@packages=$$($(GO) list ./... | grep -v '/e2e$$') || exit 1; \
-	if command -v gcc >/dev/null 2>&1; then set -- -race; export CGO_ENABLED=1; else set --; echo "SKIPPED: race detector (no gcc)"; fi; \
-	set -x; $(GO) test "$$@" -timeout 20m $$packages && $(GO) test -count=1 -run 'HoldsItsBudget|AllocatesNothing|IdleMemory' ./cache/... ./server/...
+	if command -v gcc >/dev/null 2>&1; then cgo=1 race=-race; else cgo=0 race=; echo "SKIPPED: race detector (no gcc)"; fi; \
+	set -x; CGO_ENABLED=$$cgo $(GO) test $$race -timeout 20m $$packages && $(GO) test -count=1 -run 'HoldsItsBudget|AllocatesNothing|IdleMemory' ./cache/... ./server/...
 
 deploy-test:
 	cd deploy/test && $(GO) vet ./... && $(GO) test ./...
