@@ -143,7 +143,7 @@ func (d *docker) testDockerCommands(t *testing.T) {
 		d.run(t, "docker", "tag", builderImage, from[1])
 		t.Cleanup(func() { d.run(t, "docker", "rmi", from[1]) })
 	}
-	commands := strings.Replace(m.take(t, "install.md", "docker build"), "docker run ", "docker run -d --name edge-install ", 1)
+	commands := strings.Replace(m.take(t, "install.md", "docker build"), "docker run ", "docker run -d --name edge-install --add-host www.example.com:127.0.0.1 ", 1)
 	t.Cleanup(func() { d.run(t, "docker", "rm", "-f", "edge-install") })
 	cmd := d.command("sh", "-ec", commands)
 	cmd.Dir, cmd.Env = "..", append(cmd.Env, "DOCKER_BUILDKIT=0")
@@ -154,7 +154,7 @@ func (d *docker) testDockerCommands(t *testing.T) {
 		out, err := d.command("docker", "exec", "edge-install", "/edge", "status").CombinedOutput()
 		return err == nil && strings.Contains(string(out), "serving")
 	})
-	// The origin that the document names is not to be had here.
+	// The origin that the document names leads to a closed port of the container.
 	resp, err := http.Get("http://127.0.0.1:8080/")
 	if err != nil {
 		t.Fatal(err)
@@ -177,11 +177,18 @@ func TestReproducible(t *testing.T) {
 	}
 }
 
-// tarball makes one of what is committed, in a place of its own.
-func tarball(t *testing.T) string {
+// copyOfSource returns a new directory with the files that git tracks.
+func copyOfSource(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	ran(t, "sh", "-c", "cd .. && git ls-files -z | tar --null --no-recursion -T - -c | tar -C "+dir+" -x")
+	return dir
+}
+
+// tarball makes one of what is committed, in a place of its own.
+func tarball(t *testing.T) string {
+	t.Helper()
+	dir := copyOfSource(t)
 	cmd := exec.Command("tools/dist.sh", "go", "test")
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "ARCHES=amd64")
 	if out, err := cmd.CombinedOutput(); err != nil {

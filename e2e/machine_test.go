@@ -75,7 +75,7 @@ func boot(t *testing.T, m *machine) *booted {
 // command is one that a shell runs on the machine, in a directory of it. It stops at
 // the first command that fails.
 func (b *booted) command(dir, script string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*patience)
 	cmd := exec.CommandContext(ctx, "nsenter", "-t", fmt.Sprint(b.process), "-a", "--wd="+b.path(dir), "bash", "-euo", "pipefail", "-c", script)
 	cmd.WaitDelay = time.Second
 	cmd.Cancel = func() error { defer cancel(); return cmd.Process.Kill() }

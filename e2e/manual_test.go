@@ -3,8 +3,10 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -150,20 +152,21 @@ func wantAll(t *testing.T, said string, want ...string) {
 }
 
 // TestManual types what docs/ says, in the order in which a reader comes to it, on a
-// machine that has only the tarball. What is not typed here, or elsewhere as it says, is
+// machine that has only the source and Go. What is not typed here, or elsewhere as it says, is
 // an error: documents show no command that nobody has tried.
 func TestManual(t *testing.T) {
 	full(t)
 	need(t, "openssl")
 	m := readManual(t)
 	lan := newLAN(t)
+	source := m.makePackages(t)
 	m.b = boot(t, lan.machine(t, "10.0.0.5/8"))
-	m.furnish(t, lan.machine(t, "10.0.0.9/8"))
+	m.furnish(t, source, lan.machine(t, "10.0.0.9/8"))
 	for _, part := range []struct {
 		name string
 		run  func(*testing.T)
 	}{
-		{"install", m.install}, {"serve", m.serve}, {"purge", m.purge}, {"tokens", m.tokens}, {"cluster", func(t *testing.T) { m.cluster(t, lan) }},
+		{"package", m.installPackage}, {"source", m.installSource}, {"serve", m.serve}, {"purge", m.purge}, {"tokens", m.tokens}, {"cluster", func(t *testing.T) { m.cluster(t, lan) }},
 		{"dns", m.dns}, {"operating", m.operating}, {"upgrade", m.upgrade}, {"sockets", m.sockets}, {"kubernetes", m.kubernetes},
 	} {
 		if !t.Run(part.name, part.run) {
@@ -171,7 +174,7 @@ func TestManual(t *testing.T) {
 			return
 		}
 	}
-	m.take(t, "install.md", "docker build") // testDockerCommands types it
+	m.takeTypedElsewhere(t)
 	for _, b := range m.blocks {
 		if !b.typed {
 			t.Errorf("%s: nobody has tried\n%s", b.doc, b.text)
@@ -179,15 +182,32 @@ func TestManual(t *testing.T) {
 	}
 }
 
+// takeTypedElsewhere marks the blocks that the other tests of this package take.
+func (m *manual) takeTypedElsewhere(t *testing.T) {
+	files, _ := filepath.Glob("*_test.go")
+	call := regexp.MustCompile(`\.take\(\S*t, "([\w-]+\.md)", (.*)`)
+	for _, file := range files {
+		for _, found := range call.FindAllStringSubmatch(readText(t, file), -1) {
+			quoted, _ := strconv.QuotedPrefix(found[2])
+			if words, err := strconv.Unquote(quoted); err == nil {
+				m.take(t, found[1], words)
+			}
+		}
+	}
+}
+
+// clone is where the machine has the source.
+const clone = operator + "/edge"
+
 // operator is where the machine's operator works.
 const operator = "/srv/op"
 
-// furnish gives the machine what its operator has: the tarball, an origin, names, and
+// furnish gives the machine what its operator has: the source, an origin, names, and
 // certificates that its system trusts.
-func (m *manual) furnish(t *testing.T, origin *machine) {
+func (m *manual) furnish(t *testing.T, source string, origin *machine) {
 	t.Helper()
 	dir := t.TempDir()
-	m.file(t, "/srv/op/edge-test-linux-amd64.tar.gz", readText(t, tarball(t)))
+	ran(t, "sh", "-ec", `mkdir -p "$0"; cp -a "$1/." "$0"`, m.b.path(clone), source)
 	m.file(t, ">>/etc/hosts", "127.0.0.1 www.example.com\n10.0.0.9 origin.example.com\n")
 	cert, key := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	ran(t, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=test",
@@ -200,9 +220,46 @@ func (m *manual) furnish(t *testing.T, origin *machine) {
 	m.says(t, "/", "chmod 755 /usr/local/bin/generate-urls")
 }
 
-func (m *manual) install(t *testing.T) {
-	m.typed(t, "install.md", "tar -xzf", operator, "VERSION", "test")
-	m.typed(t, "install.md", "systemctl enable --now edge", operator, "VERSION", "test")
+// makePackages types the first command of docs/install.md in a copy of the source, and returns
+// that. It runs here, since the booted machine cannot download modules.
+func (m *manual) makePackages(t *testing.T) string {
+	first, _, _ := strings.Cut(m.take(t, "install.md", "make package"), "\n")
+	cmd := exec.Command("sh", "-ec", first)
+	cmd.Dir, cmd.Env = copyOfSource(t), append(os.Environ(), "VERSION=v1.2.3")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", first, err, out)
+	}
+	wantAll(t, ran(t, "ls", filepath.Join(cmd.Dir, "dist")), `_amd64\.deb`, `_arm64\.deb`, `\.x86_64\.rpm`, `\.aarch64\.rpm`)
+	return cmd.Dir
+}
+
+// installPackage runs the unit of the .deb under systemd, and removes the package again.
+func (m *manual) installPackage(t *testing.T) {
+	_, rest, _ := strings.Cut(m.take(t, "install.md", "make package"), "\n")
+	wantAll(t, m.says(t, clone, strings.ReplaceAll(rest, "VERSION", "1.2.3")), "(?i)<title>.*edge")
+
+	// The disks and logs that the page names can be written.
+	text := strings.NewReplacer("/var/lib/edge/cache", "/srv/edge/one", "#: path: /var/log", "path: /var/log").
+		Replace(readText(t, m.b.path("/etc/edge/edge.yaml")))
+	m.file(t, "/etc/edge/edge.yaml", text)
+	m.says(t, "/", "install -d -o edge /srv/edge/one; systemctl restart edge; curl -fs http://127.0.0.1/")
+	eventually(t, "the node writes to its disk and its log", func() bool {
+		return m.b.command("/", `test -s /var/log/edge/access.log; test -n "$(ls /srv/edge/one)"`).Run() == nil
+	})
+
+	m.says(t, "/", "systemctl reload edge")
+	m.file(t, ">>/etc/edge/edge.yaml", "no_such_key: 1\n")
+	if m.b.command("/", "systemctl reload edge").Run() == nil {
+		t.Error("systemctl reload succeeds with a configuration that is refused")
+	}
+	m.says(t, "/", "curl -fs http://127.0.0.1/; apt purge -y edge; test ! -e /etc/edge; test ! -e /var/lib/edge; ! systemctl is-active edge")
+}
+
+func (m *manual) installSource(t *testing.T) {
+	env := strings.Fields(ran(t, "go", "env", "GOROOT", "GOCACHE", "GOMODCACHE"))
+	withGo := fmt.Sprintf("export PATH=%s/bin:$PATH GOCACHE=%s GOMODCACHE=%s\n", env[0], env[1], env[2])
+	m.says(t, clone, withGo+m.take(t, "install.md", "make install"))
+	m.typed(t, "install.md", "edge init --dir new", operator)
 	wantAll(t, m.says(t, "/", "systemctl is-active edge; edge status"), "^active", "serving")
 	wantAll(t, m.typed(t, "install.md", "edge get --repeat 2", "/"), "(?s)miss.*hit")
 }
@@ -271,14 +328,14 @@ func (m *manual) cluster(t *testing.T, lan *localNet) {
 	config = regexp.MustCompile(`(?m)^node: .*$`).ReplaceAllString(config, "")
 	m.file(t, "/etc/edge/edge.yaml", config+text)
 	secret := filepath.Join(t.TempDir(), "secret")
-	writeFile(t, secret, readText(t, m.b.path("/etc/edge/cluster.secrets")))
+	writeFile(t, secret, readText(t, m.b.path("/etc/edge/cluster.secret")))
 	m.says(t, "/", "systemctl restart edge")
 	others := map[string]*process{}
 	for name, address := range map[string]string{"edge-fra-2": "10.0.0.6", "edge-iad-1": "10.0.1.6"} {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "edge.yaml")
 		text := strings.NewReplacer("edge-fra-1", name, "site: fra", "site: "+strings.Split(name, "-")[1],
-			"/etc/edge/cluster.secrets", secret).Replace(text)
+			"/etc/edge/cluster.secret", secret).Replace(text)
 		writeFile(t, file, text+fmt.Sprintf(`data: %s/data
 server: {http: ["%s:80"]}
 admin: {listen: 127.0.0.1:8081}
@@ -345,12 +402,11 @@ func (m *manual) sockets(t *testing.T) {
 	if line == nil {
 		t.Fatal("docs/install.md does not say how")
 	}
-	m.says(t, "/", "systemctl stop edge; cp /srv/op/edge-test/deploy/systemd/*.socket /etc/systemd/system/")
 	text := readText(t, m.b.path("/etc/edge/edge.yaml"))
 	text = regexp.MustCompile(`(?m)^  http: .*\n`).ReplaceAllString(text, "  "+line[1]+"\n")
 	text = regexp.MustCompile(`(?m)^  https: .*\n`).ReplaceAllString(text, "  "+line[2]+"\n")
 	m.file(t, "/etc/edge/edge.yaml", text)
-	m.says(t, "/", "systemctl daemon-reload; systemctl enable --now edge-http.socket edge-https.socket; systemctl start edge")
+	m.typed(t, "install.md", "edge-http.socket", "/")
 	wantAll(t, m.says(t, "/", "edge get --repeat 2 https://www.example.com/"), "hit")
 	// While it is restarted clients wait.
 	m.says(t, "/", "systemctl restart --no-block edge; for i in $(seq 20); do curl -sf -m 20 -o /dev/null http://www.example.com/ || exit 1; done")
@@ -360,12 +416,12 @@ func (m *manual) sockets(t *testing.T) {
 // holds is decoded by deploy/test. There is no cluster to apply it to.
 func (m *manual) kubernetes(t *testing.T) {
 	commands := strings.Split(strings.TrimSpace(m.take(t, "install.md", "kubectl apply")), "\n")
-	m.says(t, "/srv/op/edge-test", commands[0])
+	m.says(t, clone, commands[0])
 	overlay, ok := strings.CutPrefix(commands[len(commands)-1], "kubectl apply -k ")
 	if !ok {
 		t.Fatalf("the last command is %s", commands[len(commands)-1])
 	}
 	need(t, "kubectl")
-	wantAll(t, m.says(t, "/srv/op/edge-test", commands[1]+" --dry-run=client"), "namespace/edge created")
-	wantAll(t, m.says(t, "/srv/op/edge-test", "kubectl kustomize "+overlay), "kind: DaemonSet", "namespace: edge", `edge: "true"`, "https://origin.example.com")
+	wantAll(t, m.says(t, clone, commands[1]+" --dry-run=client"), "namespace/edge created")
+	wantAll(t, m.says(t, clone, "kubectl kustomize "+overlay), "kind: DaemonSet", "namespace: edge", `edge: "true"`, "https://origin.example.com")
 }

@@ -32,7 +32,7 @@ wait $node
 `
 
 // An installed package serves at once, goes on with what an earlier version stored, and leaves
-// nothing behind.
+// nothing behind. TestManual runs the unit itself under systemd.
 func TestPackages(t *testing.T) {
 	full(t)
 	for _, program := range []string{"debootstrap", "rpm", "unshare", "setpriv"} {
@@ -105,10 +105,6 @@ hosts: [{names: ["*"], origin: web, cache: {key: {query: {deny: ["utm_*"]}}}}]
 		ran(t, "rm", "-r", filepath.Join(root, "var", "lib", "edge"), filepath.Join(root, "var", "log", "edge"))
 		leavesNothing(t, root)
 	})
-
-	if _, err := os.Stat("/run/systemd/system"); err != nil {
-		t.Log("SKIPPED: the unit itself (systemd does not run here)")
-	}
 }
 
 // serveAsUnit returns what was said while the node of an installed system ran.
