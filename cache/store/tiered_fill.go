@@ -47,7 +47,7 @@ func (t *Tiered) Create(key Key, meta Meta) (Writer, error) {
 }
 
 func (t *Tiered) createOnDisk(key Key, meta Meta) (Writer, error) {
-	if t.disk == nil {
+	if t.disk == nil || meta.MemoryOnly {
 		return nil, ErrTooLarge
 	}
 	if !t.disk.Admits(key, meta) {
