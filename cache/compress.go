@@ -39,13 +39,13 @@ func (p *response) encodable(rt *route.Route, length int64, trailers bool) bool 
 }
 
 // indexCodings is index for what negotiation asks.
-func (p *response) indexCodings() {
-	p.coded = codingOf(p.fields)
+func (p *response) indexCodings(fields []Field) {
+	p.coded = codingOf(fields)
 	p.negotiable = (p.salt != "" || p.coded != 0) && p.varyBy == nil && !p.sliced && p.status == 200 && !p.has(flagNoTransform)
 	if p.addVary = p.negotiable; !p.negotiable {
 		return
 	}
-	names, _ := varyNames(p.fields)
+	names, _ := varyNames(fields)
 	for _, name := range names {
 		p.addVary = p.addVary && name != acceptEncoding
 	}

@@ -9,7 +9,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"strings"
+	"slices"
 	"sync"
 	"time"
 
@@ -25,13 +25,8 @@ func (r *Request) clone() *Request {
 	c := *r
 	c.key, c.values, c.owned, c.scratch = nil, nil, nil, nil
 	c.Trace = r.Trace.Fork()
-	for _, s := range []*string{&c.Method, &c.Scheme, &c.Authority, &c.Host, &c.Target, &c.Listener} {
-		*s = strings.Clone(*s)
-	}
-	c.Fields = make([]Field, len(r.Fields))
-	for i, f := range r.Fields {
-		c.Fields[i] = Field{strings.Clone(f.Name), strings.Clone(f.Value)}
-	}
+	c.Fields = slices.Clone(r.Fields)
+	c.Own()
 	return &c
 }
 
@@ -79,7 +74,7 @@ func (c *Cache) join(r *Request, fd found, key string, part *slice, shared bool)
 	}
 	f := c.newFill(r, fd.order)
 	f.found, f.slice, f.ofKnown, f.length = fd, part, ofKnown, -1
-	f.ready, f.moved, f.readers = make(chan struct{}), make(chan struct{}), map[*follower]int64{}
+	f.ready = make(chan struct{})
 	c.begin(f)
 	f.ctx, f.cancel = context.WithCancel(c.background)
 	if shared {
@@ -149,8 +144,10 @@ func (f *fill) run() {
 // forward asks the origin for all or a part, with our own conditions if any.
 func (f *fill) forward(ctx context.Context, part *slice, validators []Field) (*fetched, error) {
 	c := f.cache
-	out := c.outgoing(ctx, f.request, false)
-	out.early = f.addEarly
+	m := fetchScratches.Get().(*fetchScratch)
+	out := c.outgoingIn(ctx, f.request, false, f.request.Route.Origin, m)
+	out.early, out.scratch = f.addEarly, &m.origin
+	f.scratch = m
 	if part != nil {
 		out.fields = part.ask(out.fields)
 	}
@@ -163,7 +160,26 @@ func (f *fill) forward(ctx context.Context, part *slice, validators []Field) (*f
 		c.stats.FetchErrors.Add(1)
 		return nil, err
 	}
-	return &fetched{resp, c.receive(f.request, resp, fields, sent)}, nil
+	m.fetched = fetched{resp, c.receive(f.request, resp, fields, sent)}
+	return &m.fetched, nil
+}
+
+// fetchScratch is the memory of one request to an origin and of its response header.
+type fetchScratch struct {
+	scratch
+	request http.Request
+	fetched fetched
+}
+
+var fetchScratches = sync.Pool{New: func() any { return new(fetchScratch) }}
+
+// recycle passes the memory of the fill's last request on to another fill, provided that the
+// origin is done with it. What forward returned must not be used afterwards.
+func (f *fill) recycle() {
+	if m := f.scratch; m != nil && m.origin != nil && cap(m.values) <= scratchKept {
+		f.scratch = nil
+		fetchScratches.Put(m)
+	}
 }
 
 // receive reads the header of a response that has just arrived.
@@ -322,7 +338,6 @@ func (f *fill) merged(news *received) *response {
 		return nil
 	}
 	p := merged.settle(rt)
-	p.fields = without(p.fields, "age")
 	p.trailers, p.sliced, p.total, p.salt = prior.trailers, prior.sliced, prior.total, prior.salt
 	p.index()
 	return p
@@ -392,7 +407,7 @@ func (f *fill) meta(p *response, length int64) store.Meta {
 	return store.Meta{
 		Header: p.encode(), Length: length, Stored: time.Now().UnixNano(),
 		FreshUntil: p.freshUntil, KeepUntil: p.keepUntil(), Order: f.order,
-		URL: f.named.URL, Host: f.named.Host, Groups: f.cache.labels(f.request, p.fields),
+		URL: f.named.URL, Host: f.named.Host, Groups: f.cache.labels(f.request, p.fields.list()),
 	}
 }
 
@@ -400,13 +415,12 @@ func (f *fill) meta(p *response, length int64) store.Meta {
 func (f *fill) fillStore(resp *fetched) {
 	c := f.cache
 	p := resp.settle(f.request.Route)
-	p.fields = without(p.fields, "age")
 	if p.encodable(f.request.Route, resp.ContentLength, len(resp.Trailer) > 0) {
 		p.salt = newSalt()
+		p.index()
 	}
-	p.index()
-	key := f.chooseKey(p)
-	writer, err := c.store.Create(c.store.Hasher().Key(key), f.meta(p, resp.ContentLength))
+	key, meta := f.chooseKey(p), f.meta(p, resp.ContentLength)
+	writer, err := c.store.Create(c.store.Hasher().Key(key), meta)
 	if err != nil {
 		c.stats.StoreErrors.Add(1)
 		f.passOn(resp, "store-full")
@@ -422,19 +436,21 @@ func (f *fill) fillStore(resp *fetched) {
 	err = f.copyBody(resp.Body)
 	_ = resp.Body.Close() // read to its end, or broken
 	trailers := trailersOf(resp.Response)
-	f.end(err, func() store.Meta {
+	if trailers == nil {
+		f.recycle()
+	} else {
 		whole := *p
-		if whole.trailers = trailers; trailers != nil {
-			whole.salt = "" // they may speak of the bytes
-		}
-		return f.meta(&whole, f.written)
-	}, trailers)
+		whole.trailers, whole.salt = trailers, "" // no coded bodies: trailers may describe the bytes
+		meta.Header = whole.encode()
+	}
+	meta.Length = f.written
+	f.end(err, meta, trailers)
 }
 
 // end ends the body: stored when it is complete, broken for all when it is not.
-func (f *fill) end(err error, meta func() store.Meta, trailers []Field) {
+func (f *fill) end(err error, meta store.Meta, trailers []Field) {
 	if err == nil {
-		f.commit(meta(), trailers)
+		f.commit(meta, trailers)
 		return
 	}
 	if !errors.Is(err, errAbandoned) && f.ctx.Err() == nil {

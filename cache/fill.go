@@ -78,6 +78,8 @@ type fill struct {
 	overtaken atomic.Bool
 	ofKnown   bool // it fetches a slice of a manifest that is known
 
+	scratch *fetchScratch // of the last request to the origin
+
 	ready chan struct{} // closed when what follows is set
 	verdict
 	resp      *response
@@ -94,7 +96,7 @@ type fill struct {
 	err       error
 
 	mu       sync.RWMutex
-	moved    chan struct{} // closed and replaced whenever something below changes
+	moved    broadcast // woken whenever something below changes
 	early    []earlyResponse
 	live     *http.Response
 	gone     bool // the first client left before ready
@@ -104,7 +106,7 @@ type fill struct {
 	trailers []Field
 	writer   store.Writer
 	stored   *store.Stored // after Commit, or from the start if nothing is fetched
-	readers  map[*follower]int64
+	readers  []*follower
 	alone    time.Time // when the last reader left, or the body began without one
 	tail     []byte    // bytes from tailAt on, once the store takes no more
 	tailAt   int64
@@ -114,21 +116,19 @@ type fill struct {
 // follower is one reader of a fill.
 type follower struct {
 	fill *fill
-	off  int64
+	off  int64 // written under fill.mu
+	at   int   // index in fill.readers; -1 after leave
 }
 
 // signal wakes everybody who waits for the fill; called with mu held.
-func (f *fill) signal() {
-	close(f.moved)
-	f.moved = make(chan struct{})
-}
+func (f *fill) signal() { f.moved.wake() }
 
 // await returns when the header has been judged, relaying early responses.
 func (f *fill) await(ctx context.Context, early func(earlyResponse)) error {
 	sent := 0
 	for {
 		f.mu.RLock()
-		hints, moved := f.early[sent:], f.moved
+		hints, moved := f.early[sent:], f.moved.next()
 		f.mu.RUnlock()
 		for _, e := range hints {
 			early(e)
@@ -159,7 +159,7 @@ func (f *fill) follow() *follower {
 	r := &follower{fill: f}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.readers[r] = 0
+	r.at, f.readers = len(f.readers), append(f.readers, r)
 	return r
 }
 
@@ -167,7 +167,10 @@ func (f *fill) follow() *follower {
 func (r *follower) leave() {
 	f := r.fill
 	f.mu.Lock()
-	delete(f.readers, r)
+	if last := len(f.readers) - 1; r.at >= 0 {
+		f.readers[last].at, f.readers[r.at] = r.at, f.readers[last]
+		f.readers, r.at = f.readers[:last], -1
+	}
 	f.alone = time.Now()
 	f.signal()
 	unwanted := len(f.readers) == 0 && !f.done && (f.overflow || f.storing && !f.worthFinishing())
@@ -244,21 +247,22 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 // advance moves the follower; in overflow the fetch may be waiting for that.
 func (r *follower) advance(n int64) {
-	r.off += n
 	r.fill.mu.Lock()
 	defer r.fill.mu.Unlock()
-	r.fill.readers[r] = r.off
+	r.off += n
 	if r.fill.overflow {
 		r.fill.signal()
 	}
 }
 
 // tryRead reads what is there at off; nothing and no error: wait for moved.
-func (f *fill) tryRead(p []byte, off int64) (n int, moved chan struct{}, err error) {
+func (f *fill) tryRead(p []byte, off int64) (n int, moved <-chan struct{}, err error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	n, err = f.readAt(p, off)
-	return n, f.moved, err
+	if n, err = f.readAt(p, off); n == 0 && err == nil {
+		moved = f.moved.next()
+	}
+	return n, moved, err
 }
 
 // readAt returns what is there at off, 0 and nil where nothing is yet. Called
@@ -346,7 +350,7 @@ func (f *fill) addTail(p []byte) error {
 			f.mu.Unlock()
 			return nil
 		}
-		moved := f.moved
+		moved := f.moved.next()
 		f.mu.Unlock()
 		select {
 		case <-moved:
@@ -360,8 +364,8 @@ func (f *fill) addTail(p []byte) error {
 // held.
 func (f *fill) trimTail() {
 	low := f.written
-	for _, off := range f.readers {
-		low = min(low, off)
+	for _, r := range f.readers {
+		low = min(low, r.off)
 	}
 	if low >= f.tailAt && f.writer != nil {
 		f.writer.Abort()

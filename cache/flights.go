@@ -26,7 +26,7 @@ func (c *Cache) newFill(r *Request, order uint64) *fill {
 	f := &fill{cache: c, request: r.clone(), order: order}
 	f.request.Method = http.MethodGet
 	f.named = store.Meta{
-		URL: c.names.url.Sum(string(appendURL(nil, r))), Host: c.names.host.Sum(hostName(r)),
+		URL: c.names.url.Sum(text(appendURL(make([]byte, 0, 256), r))), Host: c.names.host.Sum(hostName(r)),
 		Groups: c.labels(r, nil),
 	}
 	return f
@@ -73,7 +73,7 @@ func (c *Cache) settled(order uint64) uint64 {
 // it is known what the response belongs to, and takes f off the list then.
 func (c *Cache) purged(f *fill) bool {
 	meta := f.named
-	meta.Groups = c.labels(f.request, f.resp.fields)
+	meta.Groups = c.labels(f.request, f.resp.fields.list())
 	// f may have ended since, and with it what kept the purge in the table.
 	if c.purges.match(&meta, f.order) == (match{}) && f.order >= c.purges.swept.Load() {
 		return false

@@ -141,10 +141,10 @@ func heuristicallyCacheable(status int) bool {
 }
 
 // settle turns a received response into a stored one: the instants are computed
-// once, so that using it costs a comparison.
+// once, so that using it costs a comparison. It has its own copy of the fields, without Age.
 func (p *received) settle(rt *route.Route) *response {
 	lifetime, explicit := p.lifetime(rt)
-	r := &response{status: p.status, fields: p.fields}
+	r := &response{status: p.status, fields: pack(drop(append(make([]Field, 0, usualFields), p.fields...), "age"))}
 	r.ageZero = p.responseTime.Add(-p.initialAge()).UnixNano()
 	r.freshUntil = r.ageZero + int64(lifetime)
 	c := &p.control
@@ -202,14 +202,14 @@ func (p *response) sentAge(rt *route.Route, now int64) int64 {
 	if now < p.freshTo() {
 		return age
 	}
-	said := received{status: p.status, fields: p.fields, responseTime: time.Unix(0, p.ageZero)}
-	said.control, said.targeted = effectiveControl(p.fields, rt.Targets)
+	said := received{status: p.status, fields: p.fields.list(), responseTime: time.Unix(0, p.ageZero)}
+	said.control, said.targeted = effectiveControl(said.fields, rt.Targets)
 	lifetime, _ := said.lifetime(rt)
 	if p.freshTo() >= p.ageZero+int64(lifetime) {
 		return age
 	}
 	for _, name := range []string{"cache-control", "cdn-cache-control"} {
-		said.control, said.targeted = parseControl(p.fields, name), false
+		said.control, said.targeted = parseControl(said.fields, name), false
 		own, _ := said.ownLifetime()
 		lifetime = max(lifetime, own, said.control.maxAge)
 	}

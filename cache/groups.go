@@ -108,6 +108,6 @@ func listedGroups(values []string) (groups []string) {
 // A 304 that takes a response out of a group cannot renew it: a purge of the group
 // that came meanwhile would miss it.
 func inGroupsOf(p *response, groups, more []string) bool {
-	before, _ := groupsOf(p.fields, more)
+	before, _ := groupsOf(p.fields.list(), more)
 	return contains(groups, before)
 }

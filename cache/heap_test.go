@@ -11,8 +11,8 @@ import (
 )
 
 // heapOfObject is what an object of 1 kB may take of the Go heap, all told, beside its
-// body: index, key, header and decoded fields. The first hit adds a header block.
-const heapOfObject = 1350
+// body: index, key, and header. The first hit adds a header block.
+const heapOfObject = 1200
 
 // Memory for each object, with the fields that a page usually has.
 func TestHeapOfObjectHoldsItsBudget(t *testing.T) {
@@ -21,10 +21,10 @@ func TestHeapOfObjectHoldsItsBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer kept.Close()
-	header := (&response{status: 200, freshUntil: 1 << 62, fields: []Field{
+	header := (&response{status: 200, freshUntil: 1 << 62, fields: pack([]Field{
 		{"cache-control", "public, max-age=3600"}, {"content-type", "text/html; charset=utf-8"}, {"date", "Fri, 18 Dec 2026 23:39:26 GMT"},
 		{"etag", `"5f3c-61a2b3c4d5e6f"`}, {"last-modified", "Thu, 17 Dec 2026 08:00:00 GMT"}, {"server", "nginx"}, {"vary", "Accept-Encoding"}, {"x-frame-options", "DENY"},
-	}}).encode()
+	})}).encode()
 	const objects = 20_000
 	before := liveHeap()
 	body := make([]byte, 1000)

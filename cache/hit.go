@@ -171,8 +171,12 @@ func (c *Cache) appendAnswer(fields []Field, r *Request, p *response, a *answer,
 	default:
 		fields = appendStored(fields, r, p, a)
 	}
-	contentType, _ := p.field("content-type")
-	return ApplyRules(r.tellClients(c.appendTail(fields, r, age), p.status, contentType), r)
+	fields = c.appendTail(fields, r, age)
+	if r.Route.TellsClients {
+		contentType, _ := p.field("content-type")
+		fields = r.tellClients(fields, p.status, contentType)
+	}
+	return ApplyRules(fields, r)
 }
 
 // appendTail appends what differs from answer to answer.
@@ -184,7 +188,7 @@ func (c *Cache) appendTail(fields []Field, r *Request, age int64) []Field {
 }
 
 func appendStored(fields []Field, r *Request, p *response, a *answer) []Field {
-	for _, f := range p.fields {
+	for f := range p.fields.all() {
 		switch {
 		case a.status == 304 && !sentWith304(f.Name, p):
 		case a.parts != nil && f.Name == "content-type", f.Name == surrogateControl:

@@ -41,7 +41,6 @@ func (f *fill) keepPost(resp *http.Response, got *received) *keeping {
 	fd.close()
 	f.found.key, f.found.resp, f.found.marker = fd.key, fd.resp, fd.marker // not primary, which others read
 	p := got.settle(r.Route)
-	p.fields = without(p.fields, "age")
 	meta := f.meta(p, resp.ContentLength)
 	writer, err := c.store.Create(c.store.Hasher().Key(f.chooseKey(p)), meta)
 	if err != nil {

@@ -29,7 +29,7 @@ func purgeBed(tb testing.TB, n int) (*bed, []*Request) {
 		fields := []Field{{"cache-tag", fmt.Sprintf("a%d,b%d,c%d,d%d,e%d,f%d,g%d,item-%d", i%2, i%3, i%5, i%7, i%11, i%1009, i%10007, i)},
 			{"date", "Sun, 22 Nov 2026 22:46:00 GMT"}}
 		f := b.cache.newFill(r, 0)
-		p := &response{status: 200, fields: fields, freshUntil: 1 << 62}
+		p := &response{status: 200, fields: pack(fields), freshUntil: 1 << 62}
 		writer, err := keep.Create(keep.Hasher().Key(string(appendKey(nil, r))), f.meta(p, 16))
 		if err != nil {
 			tb.Fatal(err)

@@ -113,7 +113,7 @@ func TestPurgedIsKnownAfterTheSweep(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
 		begin := func() *fill {
 			f := b.cache.newFill(b.request("GET", "/a"), b.cache.purges.order.Load())
-			f.resp = &response{status: 200, fields: []Field{{"cache-tag", "g"}}}
+			f.resp = &response{status: 200, fields: pack([]Field{{"cache-tag", "g"}})}
 			b.cache.mu.Lock()
 			defer b.cache.mu.Unlock()
 			b.cache.begin(f)

@@ -14,7 +14,7 @@ import (
 func sample() *response {
 	p := &response{status: 200, flags: flagNoCache | flagAuthorized, ageZero: 5, freshUntil: -7,
 		staleWhileRevalidate: 1 << 40, staleIfError: 3,
-		fields:   []Field{{"etag", `"1"`}, {"last-modified", "Mon, 01 Jan 2024 00:00:00 GMT"}, {"x", ""}},
+		fields:   pack([]Field{{"etag", `"1"`}, {"last-modified", "Mon, 01 Jan 2024 00:00:00 GMT"}, {"x", ""}}),
 		trailers: []Field{{"x-sum", "1"}}}
 	p.index()
 	return p
@@ -31,7 +31,7 @@ func TestResponseRoundTrip(t *testing.T) {
 		if err != nil {
 			t.Fatal(name, err)
 		}
-		if diff := cmp.Diff(want, got, cmp.AllowUnexported(response{})); diff != "" {
+		if diff := cmp.Diff(want, got, cmp.AllowUnexported(response{}, packedFields{})); diff != "" {
 			t.Error(name, diff)
 		}
 	}
@@ -69,7 +69,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(p, again, cmp.AllowUnexported(response{})); diff != "" {
+		if diff := cmp.Diff(p, again, cmp.AllowUnexported(response{}, packedFields{})); diff != "" {
 			t.Error(diff)
 		}
 	})
@@ -106,7 +106,7 @@ func TestHeaderBlocks(t *testing.T) {
 	}
 	prepare := Preparer([protos]Encoder{encoder(1), nil, encoder(3)})
 	for _, long := range []int{10, blockMax} {
-		header := (&response{status: 200, fields: []Field{{"x-long", strings.Repeat("x", long)}}}).encode()
+		header := (&response{status: 200, fields: pack([]Field{{"x-long", strings.Repeat("x", long)}})}).encode()
 		value, _, err := prepare(&store.Meta{Header: header})
 		if err != nil {
 			t.Fatal(err)

@@ -78,6 +78,7 @@ func (x *exchange) sendBody(p *response, stored *store.Stored, a *answer, now in
 	if a.status == 200 && x.r.Method != http.MethodHead {
 		x.writeTrailers(p.trailers)
 	}
+	x.spend()
 }
 
 // direct is a ResponseWriter over a connection that the kernel can write to by
@@ -140,12 +141,19 @@ func (x *exchange) sendFollowed(f *fill, reader *follower, a *answer, now int64)
 	if a.status == 200 {
 		x.writeTrailers(f.endTrailers())
 	}
+	x.spend()
 }
+
+// spend lets the engine reuse a request that was answered from the store or from a fill.
+// No origin has seen it: fills work on a copy.
+func (x *exchange) spend() { x.r.Spent = x.hr.Body == http.NoBody }
 
 // writeAnswer writes status and fields of a stored response. A body that
 // trailers follow is sent without a length over HTTP/1, which needs chunks for them.
 func (x *exchange) writeAnswer(p *response, a *answer, now int64, trailers bool) {
-	fields := x.cache.appendAnswer(make([]Field, 0, len(p.fields)+6), x.r, p, a, p.sentAge(x.r.Route, now))
+	m := x.r.scratch
+	m.answer = x.cache.appendAnswer(slices.Grow(m.answer[:0], usualFields), x.r, p, a, p.sentAge(x.r.Route, now))
+	fields := m.answer
 	if trailers && x.r.Proto == HTTP1 && a.status == p.status {
 		fields = without(fields, "content-length")
 	}

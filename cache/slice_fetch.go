@@ -12,8 +12,6 @@ import (
 	"net/http"
 	"strconv"
 	"time"
-
-	"edgecdn/cache/store"
 )
 
 const (
@@ -129,7 +127,7 @@ func (f *fill) fillSlice(from *source, first bool) {
 	key := sliceKey(f.found.key, part.of, part.number)
 	header := &response{status: http.StatusPartialContent, freshUntil: part.of.freshUntil}
 	meta := f.meta(header, at.n)
-	meta.KeepUntil, meta.Groups = endless, c.labels(f.request, part.of.fields)
+	meta.KeepUntil, meta.Groups = endless, c.labels(f.request, part.of.fields.list())
 	writer, err := c.store.Create(c.store.Hasher().Key(key), meta)
 	if err != nil {
 		c.sources.drop(from) // the store will not have it
@@ -146,7 +144,7 @@ func (f *fill) fillSlice(from *source, first bool) {
 	f.storing = true
 	f.mu.Unlock()
 	close(f.ready)
-	f.end(f.copySlice(from), func() store.Meta { return meta }, nil)
+	f.end(f.copySlice(from), meta, nil)
 }
 
 // copySlice reads the slice from a source, and what is missing then from others.

@@ -151,7 +151,6 @@ func (f *fill) passSlice(resp *fetched, why string) {
 func (f *fill) writeManifest(resp *fetched, size, number int64) (*response, error) {
 	c := f.cache
 	p := resp.settle(f.request.Route)
-	p.fields = without(p.fields, "age")
 	p.sliced, p.total, p.salt = true, size, newSalt()
 	key := f.chooseKey(p)
 	f.sliceKey = sliceKey(key, p, number)

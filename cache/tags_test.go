@@ -55,7 +55,7 @@ func TestCodedFiles(t *testing.T) {
 		{"/app.js", "text/javascript", "inline", false},
 		{"/page?file=a.gz", "text/html", "", false},
 	} {
-		p := &response{fields: []Field{{"content-disposition", tt.disposition}, {"content-type", tt.contentType}}}
+		p := &response{fields: pack([]Field{{"content-disposition", tt.disposition}, {"content-type", tt.contentType}})}
 		if got := isCodedFile(&Request{Target: tt.target}, p); got != tt.want {
 			t.Errorf("%+v: %v", tt, got)
 		}

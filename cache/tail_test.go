@@ -17,9 +17,8 @@ func TestTailsAreBounded(t *testing.T) {
 		var done sync.WaitGroup
 		var readers []*follower
 		for range fills {
-			f := &fill{cache: c, ctx: t.Context(), overflow: true, readers: map[*follower]int64{}, moved: make(chan struct{})}
-			r := &follower{fill: f}
-			f.readers[r] = 0
+			f := &fill{cache: c, ctx: t.Context(), overflow: true}
+			r := f.follow()
 			readers = append(readers, r)
 			done.Go(func() {
 				for n := byte(0); n < size/copyBytes; n++ {

@@ -216,8 +216,8 @@ func (p *response) strongDate() bool {
 // name in update replaces all lines of that name, but for what describes the
 // stored bytes. A weak form of our strong entity-tag does not weaken it.
 func freshened(p *response, update []Field) []Field {
-	fields := make([]Field, 0, len(p.fields)+len(update))
-	for _, f := range p.fields {
+	fields := make([]Field, 0, usualFields)
+	for f := range p.fields.all() {
 		if _, ok := fieldValue(update, f.Name); !ok || keptOnFreshen(p, f.Name) {
 			fields = append(fields, f)
 		}

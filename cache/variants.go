@@ -12,7 +12,7 @@ import (
 // chooseKey returns the key to store p under. Where it varies, the target's
 // marker is written first and the fill can be joined by its variant.
 func (f *fill) chooseKey(p *response) string {
-	names, _ := varyNames(p.fields) // "*" was turned away
+	names, _ := varyNames(p.fields.list()) // "*" was turned away
 	marker := f.found.marker
 	if len(names) == 0 && marker == nil {
 		return f.found.key
