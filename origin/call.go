@@ -71,6 +71,7 @@ func newCall(up *upstream, m message, scratch *any) *call {
 	c.user = pool.User{Client: clientHash(r.RemoteAddr), URL: xxh3.HashString(path) + 31*xxh3.HashString(m.host)}
 	c.hint.User, c.hint.Prefer = c.user, up.senders.homes.of(r.RemoteAddr)
 	c.hint.Steady = !c.again
+	c.followSession()
 	if up.cfg.Pool.Policy == pool.PolicyMaglev {
 		if up.cfg.Hash == hashClient {
 			c.hint.Hash = xxh3.HashString(clientHost(r.RemoteAddr))
@@ -378,6 +379,7 @@ func (c *call) deliver(t *try) (*http.Response, []Field, error) {
 		return nil, nil, c.up.count(t.err)
 	}
 	t.resp.Request = c.Request
+	c.tagSession(t)
 	t.answer(c)
 	return t.resp, t.fields, nil
 }

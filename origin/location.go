@@ -11,15 +11,20 @@ import (
 	"edgecdn/internal/authority"
 )
 
-// ownLocation changes the Location of a response, which is in either form.
+// ownLocation takes the origin's own address out of the Location of a response.
 func (up *upstream) ownLocation(m *message, header http.Header, fields []Field) {
+	changeLocation(header, fields, func(location string) string { return up.toClient(m, location) })
+}
+
+// changeLocation changes the Location of a response, which is in either form.
+func changeLocation(header http.Header, fields []Field, change func(string) string) {
 	for i := range fields {
 		if fields[i].Name == "location" {
-			fields[i].Value = up.toClient(m, fields[i].Value)
+			fields[i].Value = change(fields[i].Value)
 		}
 	}
 	for i, value := range header["Location"] {
-		header["Location"][i] = up.toClient(m, value)
+		header["Location"][i] = change(value)
 	}
 }
 

@@ -1,0 +1,62 @@
+package origin
+
+// session.go sends the later requests of a WHIP or WHEP session (RFC 9725) to the
+// endpoint that created it. The session's URL names the endpoint, so no node keeps
+// state, and any node can take the next request.
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"edgecdn/pool"
+)
+
+// sessionParameter is appended to a session's URL, followed by an endpoint's tag.
+const (
+	sessionParameter  = "edge-endpoint="
+	endpointTagLength = 16
+)
+
+func endpointTag(address string) string { return fmt.Sprintf("%016x", xxh3.HashString(address)) }
+
+// tagSession adds the endpoint to the Location of a 201 that answers an SDP offer.
+func (c *call) tagSession(t *try) {
+	cfg := &c.up.cfg
+	if t.resp.StatusCode != http.StatusCreated || !strings.HasPrefix(strings.ToLower(firstOf(c.fields, "content-type")), "application/sdp") ||
+		len(cfg.Pool.Endpoints) < 2 && cfg.Pool.Discover.Name == "" || cfg.Pool.Policy == pool.PolicyMaglev && cfg.Hash == hashClient {
+		return
+	}
+	changeLocation(t.resp.Header, t.fields, func(location string) string {
+		u, err := url.Parse(location)
+		if err != nil || u.Host != "" && !strings.EqualFold(u.Host, c.Host) && !(cfg.Locations && c.up.isOwn(&c.message, u)) {
+			return location // the client will not come back through the edge
+		}
+		if u.RawQuery != "" {
+			u.RawQuery += "&"
+		}
+		u.RawQuery += sessionParameter + endpointTag(t.lease.Address())
+		return u.String()
+	})
+}
+
+// followSession takes the tag off the target and prefers the endpoint that it names.
+func (c *call) followSession() {
+	at := len(c.target) - len(sessionParameter) - endpointTagLength
+	if at < 2 || !strings.HasPrefix(c.target[at:], sessionParameter) {
+		return
+	}
+	target, separator, tag := c.target[:at-1], c.target[at-1], c.target[at+len(sessionParameter):]
+	if hasQuery := strings.Contains(target, "?"); hasQuery && separator != '&' || !hasQuery && separator != '?' {
+		return
+	}
+	c.target = target
+	for _, e := range c.up.pool.State().Endpoints {
+		if endpointTag(e.Address) == tag {
+			c.hint.Prefer, c.hint.Steady = e.Address, true
+		}
+	}
+}
