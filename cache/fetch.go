@@ -241,6 +241,9 @@ func (f *fill) decide(resp *fetched) error {
 		f.slice = nil
 		c.register(f, f.found.key)
 	}
+	if f.request.graphQL != nil && f.refuseGraphQL(resp) {
+		return nil
+	}
 	ok, why := storable(f.asked(), &resp.received, rt, resp.ContentLength)
 	f.personal = !ok && why != "too-large"
 	if !ok && why == "too-large" && sliceable(resp) {
@@ -388,7 +391,7 @@ func (f *fill) passOn(resp *fetched, why string) {
 	c := f.cache
 	c.stats.Uncacheable.Add(1)
 	f.request.Trace.SetUncacheable(why)
-	if f.joined != "" {
+	if f.joined != "" && why != detailGraphQLErrors { // after PersistedQueryNotFound the next result is to be stored
 		last := hitForMissTime
 		if resp.status >= 500 || why == detailFallback {
 			last = hitForMissErrorTime

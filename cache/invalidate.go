@@ -56,6 +56,9 @@ func (c *Cache) invalidateAfter(r *Request, fields []Field, own *fill) {
 // changed, as far as something is stored or fetched for it.
 func (c *Cache) changed(r *Request, fields []Field, own *fill) (keys []string, hashes []uint64) {
 	targets := []*Request{r}
+	if isGraphQL(r) {
+		targets = nil // the endpoint's URL stands for all stored queries
+	}
 	for _, name := range []string{"location", "content-location"} {
 		reference, _ := fieldValue(fields, name)
 		if other := c.sameOrigin(r, reference); other != nil {

@@ -27,6 +27,9 @@ func appendKey(b []byte, r *Request) []byte {
 	if r.Route.KeyCountry {
 		b = append(append(appendLine(b, "@country"), '='), r.Country...)
 	}
+	if r.graphQL != nil {
+		b = append(append(appendLine(b, "@graphql"), '='), r.graphQL.key...)
+	}
 	key := &r.Route.Key
 	for _, name := range key.Headers {
 		b = appendLine(b, name)

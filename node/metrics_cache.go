@@ -47,6 +47,8 @@ func (emit emitter) cache(s *cache.Stats) {
 		{"edge_cache_uncacheable_total", "Fetched responses that may not be stored.", &s.Uncacheable},
 		{"edge_cache_hit_for_miss_total", "Requests not collapsed because the last response for them could not be stored.", &s.HitForMiss},
 		{"edge_cache_groups_refused_total", "Responses not stored for having too many groups.", &s.GroupsRefused},
+		{"edge_cache_graphql_limited_total", "GraphQL requests and results not cached because of a size or concurrency limit.", &s.GraphQLLimited},
+		{"edge_cache_graphql_hashes_evicted_total", "Hashes of persisted GraphQL queries evicted from the full table.", &s.GraphQLEvicted},
 		{"edge_cache_sliced_total", "Responses that began to be kept in slices.", &s.Sliced},
 		{"edge_cache_slices_void_total", "Responses in slices given up because a part was of another representation.", &s.SlicesVoid},
 		{"edge_cache_sources_refused_total", "Responses not kept open for the next slice because too many were.", &s.SourcesRefused},

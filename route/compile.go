@@ -143,6 +143,7 @@ func merge(host, path *Policy) Policy {
 		out.PurgeFrom = host.PurgeFrom
 	}
 	inherit(&out.IdempotencyKey, host.IdempotencyKey)
+	inherit(&out.GraphQL, host.GraphQL)
 	out.Access = mergeAccess(&host.Access, &path.Access)
 	if out.BodyBytes == 0 {
 		out.BodyBytes = host.BodyBytes
@@ -315,6 +316,7 @@ func compilePolicy(p *Policy) *Route {
 		}
 		r.allow = strings.Join(r.Methods, ", ")
 	}
+	r.GraphQL = p.GraphQL != nil && *p.GraphQL
 	r.IdempotencyKey = p.IdempotencyKey != nil && *p.IdempotencyKey
 	r.Purge, r.PurgeFrom = p.Purge != nil && *p.Purge, NewAddresses(p.PurgeFrom)
 	if r.Allows("PURGE") {

@@ -79,6 +79,9 @@ type Policy struct {
 	// BodyBytes that a request may have; longer ones are answered 413. Default:
 	// server.limits.body_bytes.
 	BodyBytes unit.Bytes `yaml:"body_bytes"`
+	// GraphQL caches GraphQL queries, sent by GET or POST, under one normalised key.
+	// Results with errors are not stored. Set it for the endpoint's path. Default false.
+	GraphQL *bool `yaml:"graphql"`
 	// Cache rules.
 	Cache Cache `yaml:"cache"`
 	// Rewrite changes the target that the origin sees. The cache key keeps the

@@ -52,6 +52,8 @@ type Route struct {
 	PurgeFrom Addresses
 	// IdempotencyKey: a request with that field may be sent to the origin again.
 	IdempotencyKey bool
+	// GraphQL: queries are cached, those sent by POST too.
+	GraphQL bool
 	// Access is nil where every client may ask as often as it likes.
 	Access *Clients
 	// BodyBytes that a request may have; 0 where the server's limit holds.

@@ -173,6 +173,7 @@ hosts:
     purge: true
     purge_from: [192.0.2.7]
     idempotency_key: true
+    graphql: true
     access:
       allow: [192.0.2.0/24, "2001:db8::/32"]
       deny: [192.0.2.66]
@@ -254,6 +255,7 @@ hosts:
         purge: false
         purge_from: []
         idempotency_key: false
+        graphql: true
         access:
           allow: [10.0.0.0/8]
           deny: [10.66.0.0/16]

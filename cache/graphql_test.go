@@ -1,0 +1,200 @@
+package cache
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"edgecdn/cache/cachetest"
+	"edgecdn/route"
+)
+
+const postResult = `{"data":{"a":{"__typename":"Post"}}}`
+
+// graphQLBed has an origin that takes a second to answer with result.
+type graphQLBed struct {
+	*bed
+	result string
+	fields []string
+	asked  []string // method, target, If-None-Match and body
+}
+
+func testGraphQL(t *testing.T, key route.Key, test func(*graphQLBed)) {
+	synctest.Test(t, func(t *testing.T) {
+		host := route.Host{Policy: route.Policy{GraphQL: new(true), Cache: route.Cache{Key: key}}}
+		b := &graphQLBed{bed: newBed(t, host, false), result: postResult}
+		b.cache.origin = cachetest.Origin(func(r *http.Request) (*http.Response, error) {
+			var body []byte
+			if r.Body != nil {
+				body, _ = io.ReadAll(r.Body)
+			}
+			b.asked = append(b.asked, r.Method+" "+r.RequestURI+" "+r.Header.Get("If-None-Match")+string(body))
+			time.Sleep(time.Second)
+			fields := append([]string{"Content-Type", "application/json", "Cache-Control", "max-age=60", "Etag", `"1"`}, b.fields...)
+			return answering(200, strings.NewReader(b.result), -1, fields...)(r)
+		})
+		test(b)
+	})
+}
+
+// ask sends a POST if there is a body, else a GET, and checks Cache-Status.
+func (b *graphQLBed) ask(target, body, cacheStatus string, fields ...Field) string {
+	b.t.Helper()
+	r := b.request("GET", target, fields...)
+	if body != "" {
+		r.Method, r.HasBody, r.Fields = "POST", true, append(fields, Field{"content-type", "application/json"})
+	}
+	w := &recorder{header: http.Header{}}
+	hr, _ := http.NewRequestWithContext(NewContext(b.t.Context(), r), r.Method, "https://a.test/", strings.NewReader(body))
+	b.cache.ServeHTTP(w, hr)
+	if got := w.sent.Get("Cache-Status"); !strings.Contains(got, cacheStatus) || w.status != 200 {
+		b.t.Errorf("%s %.60s: %d %s, want %s", target, body, w.status, got, cacheStatus)
+	}
+	if r.Method != hr.Method || r.Target != target {
+		b.t.Errorf("%s %s is logged as %s %s", hr.Method, target, r.Method, r.Target)
+	}
+	time.Sleep(time.Millisecond) // the fill ends
+	return w.body.String()
+}
+
+func (b *graphQLBed) wantAsked(want ...string) {
+	b.t.Helper()
+	if got, want := strings.Join(b.asked, "\n"), strings.Join(want, "\n"); got != want {
+		b.t.Errorf("the origin got\n%.300s\nwant\n%.300s", got, want)
+	}
+	b.asked = nil
+}
+
+func TestGraphQLGetAndPostShareResults(t *testing.T) {
+	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
+		var clients sync.WaitGroup
+		for range 5 {
+			clients.Go(func() { b.ask("/g", `{"query":"{ a }"}`, "uri-miss") })
+		}
+		clients.Wait()
+		if got := b.ask("/g?query={a}", "", "; hit", Field{"range", "bytes=1-2"}); got != postResult {
+			b.t.Error(got)
+		}
+		b.ask("/g", `{"query":"{a}"}`, "; hit", Field{"if-none-match", `"1"`})
+		b.ask("/g?query={a}&shop=2", "", "stored")
+		b.ask("/g?shop=2", `{"query":"{a}"}`, "; hit")
+		b.ask("/g?query={a}", "", "stored", Field{"accept", "application/graphql-response+json"})
+		b.wantAsked(`POST /g {"query":"{ a }"}`, "GET /g?shop=2&query={a} ", "GET /g?query={a} ")
+
+		time.Sleep(time.Minute)
+		b.ask("/g", `{"query":"{a}"}`, "fwd=stale")
+		time.Sleep(time.Minute)
+		b.ask("/g?query={a}", "", "fwd=stale")
+		b.wantAsked(`POST /g {"query":"{a}"}`, `GET /g?query={a} "1"`)
+	})
+}
+
+func TestGraphQLRequestsThatPass(t *testing.T) {
+	testGraphQL(t, route.Key{Headers: []string{"x-shop"}}, func(b *graphQLBed) {
+		const query = `{"query":"{a}"}`
+		b.ask("/g", query, "stored")
+		b.asked = nil
+		for _, tt := range []struct {
+			target, body, detail string
+			fields               []Field
+		}{
+			{"/g", `{"query":"mutation{a}"}`, "graphql-operation", nil},
+			{"/g", `{"documentId":"7"}`, "graphql-operation", nil},
+			{"/g", "[" + query + "]", "graphql-unsupported", nil},
+			{"/g?query={b}", query, "graphql-unsupported", nil},
+			{"/g", query, "graphql-unsupported", []Field{{"accept", "text/event-stream"}}},
+			{"/g", query, "graphql-unsupported", []Field{{"content-type", "text/plain"}}},
+			{"/g", query + strings.Repeat(" ", 2*graphQLRequestMax), "graphql-limit", nil},
+			{"/g", query, "graphql-cookie", []Field{{"cookie", "session=1"}}},
+			{"/g", query, "authorization", []Field{{"authorization", "Bearer x"}}},
+		} {
+			b.ask(tt.target, tt.body, "detail="+tt.detail, tt.fields...)
+			b.wantAsked("POST " + tt.target + " " + tt.body)
+		}
+		b.ask("/g", query, "; hit") // none of those POSTs invalidated it
+	})
+}
+
+func TestGraphQLCookiesInTheKey(t *testing.T) {
+	testGraphQL(t, route.Key{Cookies: []string{"session"}}, func(b *graphQLBed) {
+		b.ask("/g?query={a}", "", "stored")
+		b.ask("/g?query={a}", "", "; hit", Field{"cookie", "_ga=1"})
+		b.ask("/g?query={a}", "", "stored", Field{"cookie", "session=1"})
+	})
+}
+
+func TestGraphQLResults(t *testing.T) {
+	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
+		for i, tt := range []struct{ result, want string }{
+			{postResult, "stored"},
+			{`{"data":{"a":null},"errors":[{"message":"no"}]}`, "detail=graphql-errors"},
+			{postResult + strings.Repeat(" ", graphQLResultMax), "detail=graphql-limit"},
+		} {
+			for _, coding := range []string{"identity", "gzip"} {
+				if b.result, b.fields = tt.result, nil; coding == "gzip" {
+					b.result, b.fields = string(inCoding(coding, []byte(tt.result))), []string{"Content-Encoding", coding}
+				}
+				if b.ask(fmt.Sprintf("/g?query={%s%d}", coding, i), "", tt.want, Field{"accept-encoding", coding}) != b.result {
+					b.t.Errorf("result %d in %s was changed", i, coding)
+				}
+			}
+		}
+		b.result, b.fields = postResult, nil
+		b.cache.graphQLReading.Add(graphQLReadingMax)
+		b.ask("/g?query={a}", "", "detail=graphql-limit")
+		if n := b.cache.stats.GraphQLLimited.Load(); n != 3 {
+			b.t.Errorf("%d limits counted", n)
+		}
+	})
+}
+
+func TestGraphQLPersistedQueries(t *testing.T) {
+	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
+		extensions := func(document string) string {
+			return fmt.Sprintf(`{"persistedQuery":{"version":1,"sha256Hash":"%x"}}`, sha256.Sum256([]byte(document)))
+		}
+		b.result = `{"errors":[{"message":"PersistedQueryNotFound"}]}`
+		b.ask("/g?extensions="+extensions("{a}"), "", "detail=graphql-errors")
+		b.result = postResult
+		b.ask("/g", `{"query":"{a}","extensions":`+extensions("{a}")+`}`, "stored")
+		b.ask("/g?extensions="+extensions("{a}"), "", "; hit")
+		b.ask("/g", `{"extensions":`+extensions("{a}")+`}`, "; hit")
+		b.ask("/g", `{"query":"mutation{a}","extensions":`+extensions("mutation{a}")+`}`, "detail=graphql-operation")
+		b.ask("/g", `{"extensions":`+extensions("mutation{a}")+`}`, "detail=graphql-operation")
+	})
+}
+
+func TestGraphQLPurges(t *testing.T) {
+	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
+		b.ask("/g?query={a}", "", "stored")
+		for p, want := range map[Purge]string{
+			{Kind: PurgeGroup, Name: "User"}: "; hit", {Kind: PurgeGroup, Name: "Post"}: "stored",
+			{Kind: PurgeURL, Name: "/g"}: "stored", {Kind: PurgeURL, Name: "/g?query={a}"}: "stored",
+		} {
+			p.Host = "a.test"
+			if _, err := b.cache.Purge([]Purge{p}); err != nil {
+				b.t.Fatal(err)
+			}
+			b.ask("/g?query={a}", "", want)
+		}
+		b.fields = []string{"Cache-Group-Invalidation", `"Post"`}
+		b.ask("/g", `{"query":"mutation{a}"}`, "detail=graphql-operation")
+		b.ask("/g?query={a}", "", "stored")
+	})
+}
+
+func TestPeekBodyKeepsTheError(t *testing.T) {
+	body := io.NopCloser(iotest.TimeoutReader(strings.NewReader("part"))) // fails once, then ends
+	first, _ := peekBody(&body, 100)
+	if again, err := io.ReadAll(body); !bytes.Equal(first, again) || err != iotest.ErrTimeout {
+		t.Errorf("%q, %v", again, err)
+	}
+}

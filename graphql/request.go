@@ -1,0 +1,189 @@
+// Package graphql reads GraphQL requests and results as far as a cache needs to, without
+// a schema. It is strict: a request that two servers could read differently gets no key.
+package graphql
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// Reasons why a request has no key.
+var (
+	ErrInvalid  = errors.New("graphql: malformed or ambiguous request")
+	ErrNotQuery = errors.New("graphql: mutation, subscription or streamed query")
+)
+
+// Query is a request that may be answered from a cache.
+type Query struct {
+	// Key is equal for requests that differ only in ignored tokens, in the order of
+	// variables, or in being sent by GET or POST.
+	Key string
+	// Hash is the SHA-256 of a persisted query in hex, or "". It has been checked
+	// against the text, if there is one.
+	Hash string
+	// ByReference is set if the request names its document instead of containing it.
+	// Only the origin knows then whether it is a query.
+	ByReference bool
+}
+
+// parameters are those of GraphQL over HTTP and of its persisted documents.
+type parameters struct{ query, operationName, documentID, variables, extensions string }
+
+// field returns where a parameter is kept, or nil, and whether its value is JSON.
+func (p *parameters) field(name string) (value *string, isJSON bool) {
+	switch name {
+	case "query":
+		return &p.query, false
+	case "operationName":
+		return &p.operationName, false
+	case "documentId":
+		return &p.documentID, false
+	case "variables":
+		return &p.variables, true
+	case "extensions":
+		return &p.extensions, true
+	}
+	return nil, false
+}
+
+// SplitParameters splits a URL's query into GraphQL's parameters and the others, both
+// as they were written.
+func SplitParameters(query string) (own, others string) {
+	var ownPairs, otherPairs []string
+	for pair := range strings.SplitSeq(query, "&") {
+		name, _, _ := strings.Cut(pair, "=")
+		name, _ = url.QueryUnescape(name)
+		if value, _ := new(parameters).field(name); value != nil {
+			ownPairs = append(ownPairs, pair)
+		} else {
+			otherPairs = append(otherPairs, pair)
+		}
+	}
+	return strings.Join(ownPairs, "&"), strings.Join(otherPairs, "&")
+}
+
+// ParseGet reads GraphQL's parameters of a URL.
+func ParseGet(query string) (Query, error) {
+	values, err := url.ParseQuery(query)
+	if err != nil || strings.Contains(query, "#") {
+		return Query{}, ErrInvalid
+	}
+	var p parameters
+	for name, list := range values {
+		value, _ := p.field(name)
+		if value == nil || len(list) > 1 {
+			return Query{}, ErrInvalid
+		}
+		*value = list[0]
+	}
+	return p.parse()
+}
+
+// ParsePost reads a JSON body. A batch is ErrInvalid.
+func ParsePost(body []byte) (Query, error) {
+	members, err := readObject(string(body))
+	if err != nil {
+		return Query{}, err
+	}
+	var p parameters
+	for name, raw := range members {
+		value, isJSON := p.field(name)
+		if isJSON {
+			*value = raw
+		} else if value == nil || json.Unmarshal([]byte(raw), value) != nil {
+			return Query{}, ErrInvalid
+		}
+	}
+	return p.parse()
+}
+
+func (p *parameters) parse() (Query, error) {
+	variables, errVariables := readObject(p.variables)
+	extensions, errExtensions := readObject(p.extensions)
+	hash, errHash := persistedHash(extensions["persistedQuery"], p.query)
+	// Different invalid encodings all decode to U+FFFD.
+	lossy := strings.ContainsRune(p.query+p.operationName+p.documentID, '\uFFFD')
+	if errors.Join(errVariables, errExtensions, errHash) != nil || lossy || (p.query+hash == "") == (p.documentID == "") {
+		return Query{}, ErrInvalid
+	}
+	delete(extensions, "persistedQuery")
+	var document string
+	if p.query != "" {
+		var err error
+		if document, err = normalise(p.query); err != nil {
+			return Query{}, err
+		}
+	}
+	if hash != "" {
+		document = "" // one key with the text and without
+	}
+	var text []byte
+	for _, part := range []string{document, hash, p.documentID, p.operationName, sortedMembers(variables), sortedMembers(extensions)} {
+		text = fmt.Appendf(text, "%d:%s", len(part), part)
+	}
+	return Query{Key: digest(text), Hash: hash, ByReference: p.query == ""}, nil
+}
+
+// persistedHash reads the extension of automatic persisted queries.
+func persistedHash(extension, document string) (hash string, err error) {
+	members, err := readObject(extension)
+	if members == nil {
+		return "", err
+	}
+	if len(members) != 2 || members["version"] != "1" || json.Unmarshal([]byte(members["sha256Hash"]), &hash) != nil {
+		return "", ErrInvalid
+	}
+	if _, err := hex.DecodeString(hash); err != nil || hash == "" || document != "" && hash != digest([]byte(document)) {
+		return "", ErrInvalid
+	}
+	return hash, nil
+}
+
+func digest(text []byte) string {
+	sum := sha256.Sum256(text)
+	return hex.EncodeToString(sum[:])
+}
+
+// readObject returns the members of a JSON object, with white space removed from the
+// values. Their own order stays, as it can have a meaning, such as a sort order.
+// Unlike json.Unmarshal it refuses duplicate names. "" and null give nil.
+func readObject(text string) (map[string]string, error) {
+	if text == "" || text == "null" {
+		return nil, nil
+	}
+	var compact bytes.Buffer
+	if json.Compact(&compact, []byte(text)) != nil {
+		return nil, ErrInvalid
+	}
+	decoder := json.NewDecoder(&compact)
+	if open, _ := decoder.Token(); open != json.Delim('{') {
+		return nil, ErrInvalid
+	}
+	members := map[string]string{}
+	for decoder.More() {
+		token, _ := decoder.Token() // the syntax has been checked
+		name, _ := token.(string)
+		var value json.RawMessage
+		if !isName(name) || members[name] != "" || decoder.Decode(&value) != nil {
+			return nil, ErrInvalid
+		}
+		members[name] = string(value)
+	}
+	return members, nil
+}
+
+func sortedMembers(members map[string]string) string {
+	var b strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		b.WriteString(name + ":" + members[name] + ",")
+	}
+	return b.String()
+}
