@@ -47,6 +47,7 @@ var allowedImports = map[string][]string{
 	"internal/pemfile":      {},
 	"internal/textfile":     {},
 	"internal/trace":        {},
+	"internal/textfiletest": {},
 	"internal/unit":         {},
 	"pool":                  {},
 	"node":                  {"*"},

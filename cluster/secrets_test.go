@@ -1,11 +1,14 @@
 package cluster
 
 import (
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"edgecdn/internal/textfiletest"
 )
 
 // Files of secrets as people save them. In all of them the secret that encrypts is the one
@@ -38,6 +41,21 @@ func TestSecretFiles(t *testing.T) {
 		}
 		if err != nil || got[0] != tt.first || !slices.Contains(got, one) || !slices.Contains(got, byteOrderMark+one) || !slices.Contains(got, two) {
 			t.Errorf("%s: %v %q", tt.name, err, got)
+		}
+	}
+}
+
+func TestSecretsAsSaved(t *testing.T) {
+	r, path := rand.New(rand.NewPCG(1, 2)), filepath.Join(t.TempDir(), "secrets")
+	const one, two = "0123456789abcdef0123", "fedcba9876543210fedc"
+	for range 100 {
+		text := textfiletest.Saved(r, []string{one, two}, textfiletest.Remarks{Sign: "#"})
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		got, err := Config{SecretFile: path}.secrets()
+		if slices.Sort(got); err != nil || !slices.Equal(got, []string{one, two, byteOrderMark + one, byteOrderMark + two}) {
+			t.Fatalf("%q: %q, %v", text, got, err)
 		}
 	}
 }

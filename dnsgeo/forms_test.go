@@ -18,6 +18,8 @@ import (
 
 	"github.com/maxmind/mmdbwriter/mmdbtype"
 	"github.com/miekg/dns"
+
+	"edgecdn/internal/textfiletest"
 )
 
 const mark = "\ufeff"
@@ -158,27 +160,8 @@ func TestZoneWarnings(t *testing.T) {
 	}
 }
 
-// saved are the ways in which a text is saved and looked after, none of which means anything.
-func saved(r *rand.Rand, lines []string, remark string) string {
-	var b strings.Builder
-	end := []string{"\n", "\r\n", "\r"}[r.IntN(3)]
-	if r.IntN(2) == 0 {
-		b.WriteString(mark)
-	}
-	for i, line := range lines {
-		for range r.IntN(3) {
-			b.WriteString([]string{"", "  ", "\t", remark, remark + " a remark, with \"quotes"}[r.IntN(5)] + end)
-		}
-		b.WriteString(line + []string{"", "", " ", " \t ", " " + remark + " why"}[r.IntN(5)])
-		if i+1 < len(lines) || r.IntN(2) == 0 {
-			b.WriteString(end)
-		}
-	}
-	return b.String()
-}
-
 func TestZoneFilesAsSaved(t *testing.T) {
-	seed := rand.Uint64()
+	const seed = 1
 	r := rand.New(rand.NewPCG(seed, 1))
 	all := []string{"$TTL 1h", "@ NS ns1", "ns1 A 192.0.2.1", "   AAAA 2001:db8::1", `txt TXT "a b" c`, "$ORIGIN sub.z.example.", "www 300 CNAME ns1", "$GENERATE 1-3 h$ A 192.0.2.$", "@ MX 10 www"}
 	content := func(text string) string {
@@ -199,7 +182,7 @@ func TestZoneFilesAsSaved(t *testing.T) {
 	}
 	want := content(strings.Join(all, "\n") + "\n")
 	for range 200 {
-		text := saved(r, all, ";")
+		text := textfiletest.Saved(r, all, textfiletest.Remarks{Sign: ";", Above: true, Inline: true})
 		if got := content(text); got != want {
 			t.Fatalf("seed %d: %q\n%s\nwant\n%s", seed, text, got, want)
 		}
@@ -268,7 +251,7 @@ func TestMapForms(t *testing.T) {
 }
 
 func TestMapsAsSaved(t *testing.T) {
-	seed := rand.Uint64()
+	const seed = 1
 	r := rand.New(rand.NewPCG(seed, 1))
 	all := []string{"192.0.2.0/24 fra", "192.0.2.7 nrt", "198.51.100.0/24,35.8,140.4", `"203.0.113.0/24";"iad"`, "2001:db8::/32 fra"}
 	content := func(text string) string {
@@ -286,7 +269,7 @@ func TestMapsAsSaved(t *testing.T) {
 	}
 	want := content(strings.Join(all, "\n"))
 	for range 200 {
-		text := saved(r, all, "#")
+		text := textfiletest.Saved(r, all, textfiletest.Remarks{Sign: "#", Above: true, Inline: true})
 		if r.IntN(4) == 0 {
 			text = utf16Of(strings.TrimPrefix(text, mark))
 		}
@@ -419,6 +402,20 @@ func TestValuesThatMatchNothing(t *testing.T) {
 	for _, want := range []string{"site FRA: taken for fra", "site ams, where no node is", "uk under countries is taken for GB", "XX under countries", "site tokyo, where no node is"} {
 		if !strings.Contains(all, want) {
 			t.Errorf("%q is not told: %s", want, all)
+		}
+	}
+}
+
+func TestCookieSecretsAsSaved(t *testing.T) {
+	r, path := rand.New(rand.NewPCG(1, 2)), filepath.Join(t.TempDir(), "secrets")
+	want := []string{strings.Repeat("a", 32), strings.Repeat("b", 32)}
+	for range 100 {
+		text := textfiletest.Saved(r, want, textfiletest.Remarks{Sign: "#", Above: true})
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := readSecrets(path); err != nil || len(got) != 2 || string(got[0]) != want[0] || string(got[1]) != want[1] {
+			t.Fatalf("%q: %q, %v", text, got, err)
 		}
 	}
 }

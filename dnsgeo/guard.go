@@ -45,7 +45,7 @@ func readSecrets(path string) ([][]byte, error) {
 	}
 	var secrets [][]byte
 	for line := range strings.Lines(text) {
-		if line = textfile.Trim(line); line != "" && !strings.HasPrefix(line, "# ") {
+		if line = textfile.Trim(line); line != "" && line != "#" && !strings.HasPrefix(line, "# ") {
 			secrets = append(secrets, []byte(line))
 		}
 	}

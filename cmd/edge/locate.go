@@ -79,6 +79,9 @@ func locateInFile(file, address, name string) (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, warning := range r.Warnings() {
+		fmt.Fprintln(os.Stderr, "warning: dns:", warning)
+	}
 	l, err := r.Locate(address, name)
 	if err != nil {
 		return nil, err

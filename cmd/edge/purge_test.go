@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -18,6 +19,7 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/cache"
+	"edgecdn/internal/textfiletest"
 	"edgecdn/node"
 	"edgecdn/purge"
 )
@@ -248,5 +250,16 @@ func TestPurgeCommandIsPatient(t *testing.T) {
 	}
 	if first, second := <-keys, <-keys; first != second || first == "" {
 		t.Errorf("keys %q and %q", first, second)
+	}
+}
+
+func TestPurgeListsAsSaved(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	want := []string{"http://a/1", "https://b/2?x=1", "http://a/3"}
+	for range 200 {
+		text := textfiletest.Saved(r, want, textfiletest.Remarks{Sign: "#", Above: true, Inline: true})
+		if got, err := (&purgeCmd{Targets: []string{"-"}}).list(strings.NewReader(text)); err != nil || !cmp.Equal(got, want) {
+			t.Fatalf("%q: %q, %v", text, got, err)
+		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -23,6 +24,9 @@ import (
 const fileMax = 16 * unit.MiB
 
 const certificateBlock = "CERTIFICATE"
+
+// boundary matches what begins or ends a block, with a remark and the line end behind it.
+var boundary = regexp.MustCompile(`(-----(?:BEGIN|END) [^-\n]*-----)(?:[ \t]*(?:#.*)?\n)?`)
 
 // File is a file that was read.
 type File struct {
@@ -49,8 +53,8 @@ func Read(name string) (File, error) {
 		return File{}, err
 	}
 	// Lines that begin and end a block have to stand alone: they do not where text was
-	// indented, or joined without a line end between.
-	text = strings.NewReplacer("-----BEGIN ", "\n-----BEGIN ", "-----END ", "\n-----END ").Replace(text)
+	// indented, joined without a line end between, or given a remark.
+	text = boundary.ReplaceAllString(text, "\n$1\n")
 	return File{name, []byte(text)}, nil
 }
 

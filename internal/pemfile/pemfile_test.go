@@ -9,6 +9,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"math/big"
+	mathrand "math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf16"
+
+	"edgecdn/internal/textfiletest"
 )
 
 // made is a certificate with its key, as PEM.
@@ -183,4 +186,19 @@ func FuzzRead(f *testing.F) {
 			t.Error("fewer than no blocks are damaged")
 		}
 	})
+}
+
+func TestSavedAtRandom(t *testing.T) {
+	r := mathrand.New(mathrand.NewPCG(1, 2))
+	root := issue(t, "root", nil)
+	leaf := issue(t, "leaf", root)
+	blocks := []string{strings.TrimSpace(root.pem), strings.TrimSpace(leaf.pem), strings.TrimSpace(leaf.key)}
+	for range 100 {
+		r.Shuffle(len(blocks), func(i, j int) { blocks[i], blocks[j] = blocks[j], blocks[i] })
+		text := textfiletest.Saved(r, blocks, textfiletest.Remarks{Sign: "#", Above: true, Inline: true})
+		file := write(t, text)
+		if pair, err := Load(file, file); err != nil || len(pair.Certificate) != 2 || !pair.Leaf.Equal(leaf.certificate) {
+			t.Fatalf("%q: %v", text, err)
+		}
+	}
 }

@@ -1,0 +1,38 @@
+// Package textfiletest writes text in the ways that people save it, for property tests of readers.
+package textfiletest
+
+import (
+	"math/rand/v2"
+	"strings"
+)
+
+// Remarks says where a format allows comments.
+type Remarks struct {
+	Sign   string // that begins one
+	Above  bool   // before the first entry too, not only between entries
+	Inline bool   // behind an entry, on its line
+}
+
+// Saved returns the entries with a random choice of what must not change their meaning: a byte
+// order mark, line ends, blank lines, remarks and trailing spaces.
+func Saved(r *rand.Rand, entries []string, remarks Remarks) string {
+	pick := func(of ...string) string { return of[r.IntN(len(of))] }
+	var b strings.Builder
+	b.WriteString(pick("", "\ufeff"))
+	for i, entry := range entries {
+		for range r.IntN(3) {
+			b.WriteString(pick("", "  ", "\t") + "\n")
+			if i > 0 || remarks.Above {
+				b.WriteString(pick("", remarks.Sign+"\n", remarks.Sign+" a remark, with \"quotes\n"))
+			}
+		}
+		b.WriteString(entry + pick("", "", " ", " \t "))
+		if remarks.Inline {
+			b.WriteString(pick("", "", " "+remarks.Sign+" why"))
+		}
+		if i+1 < len(entries) || r.IntN(2) == 0 {
+			b.WriteString("\n")
+		}
+	}
+	return strings.ReplaceAll(b.String(), "\n", pick("\n", "\r\n", "\r"))
+}
