@@ -53,6 +53,7 @@ var allowedImports = map[string][]string{
 	"node":                  {"*"},
 	"origin":                {"pool", "route", "internal/h1"},
 	"purge":                 {"cache"},
+	"relay":                 {},
 	"route":                 {},
 	"internal/h1":           {},
 	"internal/huffman":      {},
@@ -65,7 +66,7 @@ var allowedImports = map[string][]string{
 }
 
 // leaves may be imported by all; what else is in internal/ may not.
-var leaves = []string{"internal/authority", "internal/durable", "internal/pemfile", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
+var leaves = []string{"relay", "internal/authority", "internal/durable", "internal/pemfile", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{

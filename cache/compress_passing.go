@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 
 	"edgecdn/route"
 )
@@ -21,19 +20,13 @@ func (x *exchange) passingCoding(resp *http.Response, fields []Field) int {
 	contentType, _ := fieldValue(fields, "content-type")
 	_, coded := fieldValue(fields, "content-encoding")
 	if !rt.CompressPassing || coded || resp.StatusCode != http.StatusOK || len(resp.Trailer) > 0 ||
-		!rt.Compressible(contentType) || hasMediaType(contentType, "text/event-stream") ||
+		!rt.Compressible(contentType) || x.r.Outcome.Lasting != 0 || isEvents(fields) ||
 		resp.ContentLength >= 0 && resp.ContentLength < rt.CompressBytesMin ||
 		parseControl(fields, "cache-control").noTransform || parseControl(x.r.Fields, "cache-control").noTransform {
 		return -1
 	}
 	weights := codingWeights(x.r.Fields)
 	return weights.best(weights.accepted() & accepted(rt.Codings))
-}
-
-// hasMediaType compares a Content-Type without its parameters.
-func hasMediaType(contentType, mediaType string) bool {
-	return len(contentType) >= len(mediaType) && strings.EqualFold(contentType[:len(mediaType)], mediaType) &&
-		strings.Trim(firstOfList(strings.ReplaceAll(contentType[len(mediaType):], ";", ",")), " \t") == ""
 }
 
 // codedFields returns the fields of a response whose body is sent in a coding.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
+	"edgecdn/relay"
 )
 
 // sendFound answers from a stored response; true: it is not all there, look again.
@@ -327,6 +328,8 @@ func (x *exchange) pass(fwd Fwd, detail string) {
 			}{keeping, resp.Body}
 			o := &x.r.Outcome
 			o.Stored, o.HasTTL, o.TTL = true, true, keeping.response.ttl(time.Now().UnixNano())
+		} else {
+			x.cache.forget(posted) // now: the response may last for hours
 		}
 	}
 	x.relay(resp, got.fields, got.sized)
@@ -358,6 +361,12 @@ func (x *exchange) hint(status int, fields []Field) {
 // relay sends an origin's response on, streaming. sized: it came with a Content-Length.
 func (x *exchange) relay(resp *http.Response, fields []Field, sized bool) {
 	defer func() { _ = resp.Body.Close() }() // the body has been read or given up
+	kind := x.lastingKind(resp, fields)
+	drain, ok := x.beginLasting(kind)
+	if !ok {
+		return
+	}
+	_, coded := fieldValue(fields, "content-encoding")
 	coding := x.passingCoding(resp, fields)
 	if coding >= 0 && x.r.Method != http.MethodHead {
 		defer x.cache.stats.Passing.Add(-1)
@@ -384,15 +393,18 @@ func (x *exchange) relay(resp *http.Response, fields []Field, sized bool) {
 	}
 	contentType, _ := fieldValue(fields, "content-type")
 	x.writeHeader(resp.StatusCode, ApplyRules(x.r.tellClients(fields, resp.StatusCode, contentType), x.r))
-	if x.r.Method == http.MethodHead {
-		return
-	}
-	if coding >= 0 {
+	switch {
+	case x.r.Method == http.MethodHead:
+	case kind == relay.Events:
+		x.copyEvents(drain, resp, coded)
+	case kind == relay.GRPC:
+		x.copyMessages(drain, resp)
+	case coding >= 0:
 		x.copyCoded(resp, coding)
-		return
+	default:
+		x.copyFrom(resp.Body)
+		x.writeTrailers(trailersOf(resp))
 	}
-	x.copyFrom(resp.Body)
-	x.writeTrailers(trailersOf(resp))
 }
 
 // originError is what an Origin may tell of a failure beside its
@@ -432,20 +444,28 @@ func retryAfter(err error, status int) []Field {
 
 // fail answers with an error of our own (RFC 9209).
 func (x *exchange) fail(status int, token, why string, more ...Field) {
-	body := strconv.Itoa(status) + " " + http.StatusText(status) + ": " + why + "\n"
-	proxy := x.cache.name
-	if token != "" {
-		proxy += "; error=" + token
+	if x.r.IsGRPC() {
+		x.failGRPC(&relay.Status{Code: relay.CodeOf(status), Message: why}, token)
+		return
 	}
+	body := strconv.Itoa(status) + " " + http.StatusText(status) + ": " + why + "\n"
 	x.writeHeader(status, append([]Field{
 		{"content-type", "text/plain; charset=utf-8"},
 		{"content-length", strconv.Itoa(len(body))},
 		{"cache-control", "no-store"},
 		{"date", httpDate(time.Now())},
-		{"proxy-status", proxy},
+		x.cache.proxyStatus(token),
 		x.cache.statusField(x.r),
 	}, more...))
 	if x.r.Method != http.MethodHead {
 		x.writeAll([]byte(body))
 	}
+}
+
+// proxyStatus returns the Proxy-Status of an error of our own; token may be "".
+func (c *Cache) proxyStatus(token string) Field {
+	if token == "" {
+		return Field{"proxy-status", c.name}
+	}
+	return Field{"proxy-status", c.name + "; error=" + token}
 }

@@ -1,6 +1,10 @@
 package cache
 
-import "strconv"
+import (
+	"strconv"
+
+	"edgecdn/relay"
+)
 
 // Fwd says why a request was forwarded, in the tokens of RFC 9211 2.2. They are
 // the same in Cache-Status, the access log, metric labels and test names.
@@ -33,6 +37,11 @@ type Outcome struct {
 	Key string
 	// Tier that the body came from, "memory" or "disk"; "" when it came from the origin.
 	Tier string
+	// Lasting is the kind of exchange that the response began, 0 for an ordinary one.
+	Lasting relay.Kind
+	// GRPC is the status of a gRPC call, if HasGRPC.
+	HasGRPC bool
+	GRPC    relay.Code
 }
 
 // Tokens lists every value that Token returns, for those who count outcomes.

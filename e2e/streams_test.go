@@ -44,7 +44,7 @@ func TestWebSocket(t *testing.T) {
 	}
 }
 
-// Extended CONNECT is refused on purpose for now (RFC 8441, RFC 9220).
+// The edge is no forward proxy.
 func TestNoConnect(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range []string{"h2", "h3"} {

@@ -126,11 +126,12 @@ func (emit emitter) server(s *gate.Stats) {
 	for p := range s.ConnectionsOpen {
 		emit.gauge("edge_connections", "Client connections open.", float64(s.ConnectionsOpen[p].Load()), admin.Label{Name: "protocol", Value: protocolNames[p]})
 	}
+	emit.lasting(s)
 	emit.gauge("edge_handlers", "Handlers at work on requests that memory could not answer.", float64(s.HandlersBusy.Load()))
 	for _, refused := range []struct {
 		reason string
 		count  *atomic.Uint64
-	}{{"handlers", &s.HandlersRefused}, {"header_bytes", &s.HeadersRefused}, {"early_data", &s.Early}, {"malformed", &s.Malformed}, {"access", &s.Denied}, {"body_bytes", &s.BodiesRefused}} {
+	}{{"handlers", &s.HandlersRefused}, {"lasting", &s.LastingRefused}, {"header_bytes", &s.HeadersRefused}, {"early_data", &s.Early}, {"malformed", &s.Malformed}, {"access", &s.Denied}, {"body_bytes", &s.BodiesRefused}} {
 		emit.counter("edge_requests_refused_total", "Requests refused before anything was looked up, by reason.", refused.count.Load(),
 			admin.Label{Name: "reason", Value: refused.reason})
 	}

@@ -108,6 +108,7 @@ func (emit emitter) retries(name string, s *origin.Stats) {
 	for i, reason := range origin.RefusedNames {
 		emit.counter("edge_origin_retries_refused_total", "Failures after which a request was not sent again, by what kept it.", s.RetriesRefused[i].Load(), label, admin.Label{Name: "reason", Value: reason})
 	}
+	emit.originLasting(label, s)
 	emit.counter("edge_origin_hedges_total", "Requests sent to a second endpoint beside a slow one.", s.Hedges.Load(), label)
 	emit.counter("edge_origin_hedges_won_total", "Of them, those that were answered first.", s.HedgesWon.Load(), label)
 }

@@ -66,6 +66,9 @@ func (a *answer) Close() error {
 	if a.t.cancel != nil {
 		a.t.cancel()
 	}
+	if a.t.lasting.Swap(false) {
+		a.c.up.stats.Lasting.give(a.c.user.Client)
+	}
 	a.t.lease.Done()
 	return err
 }

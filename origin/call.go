@@ -21,11 +21,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/zeebo/xxh3"
 
 	"edgecdn/pool"
+	"edgecdn/relay"
 )
 
 type call struct {
@@ -45,24 +47,27 @@ type call struct {
 
 // try is a request under way to one endpoint, and what came of it.
 type try struct {
-	lease  *pool.Lease
-	ctx    context.Context
-	cancel context.CancelFunc // nil where the caller's context is used
-	start  time.Time
-	took   time.Duration
-	resp   *http.Response
-	fields []Field // of resp, where its Header is nil
-	err    error
-	body   answer
+	lease   *pool.Lease
+	ctx     context.Context
+	cancel  context.CancelFunc // nil where the caller's context is used
+	start   time.Time
+	took    time.Duration
+	resp    *http.Response
+	fields  []Field // of resp, where its Header is nil
+	err     error
+	body    answer
+	lasting atomic.Bool // counted in Stats.Lasting
 }
 
 func newCall(up *upstream, m message, scratch *any) *call {
 	r := m.Request
+	m.grpc = relay.IsGRPC(m.Method, firstOf(m.fields, "content-type"))
+	m.acceptsEvents = relay.AcceptsEvents(firstOf(m.fields, "accept")) && !m.has("range")
 	c := callIn(scratch)
 	c.up, c.message, c.again = up, m, m.idempotent()
 	c.hint.Avoid = c.avoid[:0]
 	if r.Body != nil && r.Body != http.NoBody {
-		c.body = &replayBody{source: r.Body, max: bodyHeld}
+		c.body = &replayBody{source: r.Body, max: bodyHeld, mayIdle: m.grpc}
 		if c.again {
 			c.body.max = int(*up.cfg.Retries.BodyMax)
 		}
@@ -124,6 +129,10 @@ func (m *message) idempotent() bool {
 
 // run sends the request until it is answered or given up.
 func (c *call) run() (*http.Response, []Field, error) {
+	if err := c.checkLasting(); err != nil {
+		closeBody(c.Request)
+		return nil, nil, c.up.count(err)
+	}
 	c.up.budget.request(time.Now())
 	if c.body != nil {
 		defer c.body.finish()
@@ -283,7 +292,11 @@ var oddAnswers = []Kind{KindProtocol, KindHeaderSize, KindTransferCoding, KindRe
 
 // unwelcome says whether a response means that the endpoint cannot do its work now.
 func (c *call) unwelcome(resp *http.Response) bool {
-	return slices.Contains(c.up.cfg.Retries.Statuses, resp.StatusCode)
+	status := resp.StatusCode
+	if c.grpc && relay.ParseCode(resp.Header.Get("Grpc-Status")) == relay.Unavailable {
+		status = http.StatusServiceUnavailable
+	}
+	return slices.Contains(c.up.cfg.Retries.Statuses, status)
 }
 
 // good says that a try's response is one to keep.
@@ -359,10 +372,7 @@ func longest(cfg *Retries, n int) time.Duration {
 // retryAfter returns the time of a response's Retry-After; 0 if it has none
 // (RFC 9110 10.2.3).
 func (t *try) retryAfter(now time.Time) time.Duration {
-	value := t.resp.Header.Get("Retry-After")
-	if t.resp.Header == nil {
-		value = firstOf(t.fields, "retry-after")
-	}
+	value := t.field("Retry-After")
 	if seconds, err := strconv.ParseUint(value, 10, 31); err == nil {
 		return time.Duration(seconds) * time.Second
 	}
@@ -374,6 +384,9 @@ func (t *try) retryAfter(now time.Time) time.Duration {
 
 // deliver gives the caller what came of the last try.
 func (c *call) deliver(t *try) (*http.Response, []Field, error) {
+	if t.err == nil {
+		t.err = c.beginLasting(t)
+	}
 	if t.err != nil {
 		t.discard()
 		return nil, nil, c.up.count(t.err)

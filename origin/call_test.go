@@ -456,10 +456,11 @@ func TestLate(t *testing.T) {
 	})
 }
 
-// A connection that was upgraded holds its lease until it is closed.
+// A connection that was upgraded holds its lease until it is closed, where concurrency is
+// written and lasting is not.
 func TestUpgradeHoldsItsLease(t *testing.T) {
-	s, cfg := scripted(t, "h1")
-	_ = s
+	_, cfg := scripted(t, "h1")
+	cfg.Pool.Concurrency = 10
 	f := open(t, cfg)
 	r := f.request(t.Context(), "GET", "/_origin/ws", nil)
 	for name, value := range map[string]string{"Connection": "Upgrade", "Upgrade": "websocket", "Sec-Websocket-Version": "13", "Sec-Websocket-Key": "dGhlIHNhbXBsZSBub25jZQ=="} {

@@ -50,7 +50,7 @@ type Config struct {
 	// Key is the file of the certificate's PEM private key.
 	Key string `yaml:"key"`
 	// Protocol is http/1.1 or h2. Default: what the TLS handshake settles, HTTP/1.1
-	// in the clear; h2 in the clear is by prior knowledge.
+	// in the clear except for gRPC; h2 in the clear is by prior knowledge.
 	Protocol string `yaml:"protocol"`
 	// ProxyProtocol tells the origin each client's address before the first request
 	// on a connection: v1 or v2. Such a connection serves one client address and
@@ -66,6 +66,10 @@ type Config struct {
 	Hedging Hedging `yaml:"hedging"`
 	// Connections open at once to each endpoint; further requests wait. Default 256.
 	Connections int `yaml:"connections"`
+	// Lasting is how many WebSockets, event streams and gRPC calls may be open to the origin at
+	// once; more are answered 503. They count neither in connections nor in concurrency,
+	// unless one of those is written and this key is not. Default 10000.
+	Lasting int `yaml:"lasting"`
 	// DialTimeout for a connection, TLS included. Default 5s.
 	DialTimeout time.Duration `yaml:"dial_timeout"`
 	// TLSTimeout for the handshake alone, within DialTimeout; 0s sets no limit of its
@@ -76,20 +80,28 @@ type Config struct {
 	Timeout time.Duration `yaml:"timeout"`
 	// HeaderTimeout from the request sent to the response's header. Default 30s.
 	HeaderTimeout time.Duration `yaml:"header_timeout"`
+	// EventsHeaderTimeout replaces header_timeout for requests that accept text/event-stream,
+	// whose header may come with the first event. Where only header_timeout is written, that
+	// holds for them too. Default 2m.
+	EventsHeaderTimeout time.Duration `yaml:"events_header_timeout"`
 	// StallTimeout between two reads of a body. Default 30s.
 	StallTimeout time.Duration `yaml:"stall_timeout"`
 	// IdleTimeout of a connection that is kept for the next request. Default 90s.
 	IdleTimeout time.Duration `yaml:"idle_timeout"`
 }
 
-const connectionsMax = 65536
+const connectionsMax, lastingMax = 65536, 10000000
 
 // WithDefaults returns the configuration with what was left out filled in.
 func (c Config) WithDefaults() Config {
 	c.Index = cmp.Or(c.Index, "index.html")
 	c.Locations = c.Locations || c.HostFrom == hostFromURL
+	if c.Connections == 0 && c.Pool.Concurrency == 0 {
+		c.Lasting = cmp.Or(c.Lasting, 10000)
+	}
 	c.Connections = cmp.Or(c.Connections, 256)
 	c.DialTimeout = cmp.Or(c.DialTimeout, 5*time.Second)
+	c.EventsHeaderTimeout = cmp.Or(c.EventsHeaderTimeout, c.HeaderTimeout, 2*time.Minute)
 	c.HeaderTimeout = cmp.Or(c.HeaderTimeout, 30*time.Second)
 	c.StallTimeout = cmp.Or(c.StallTimeout, 30*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 90*time.Second)
@@ -140,12 +152,16 @@ func (c Config) Validate(report func(path, problem string)) {
 	if c.Connections < 0 || c.Connections > connectionsMax {
 		report("connections", fmt.Sprintf("%d is out of bounds: choose from 1 to %d", c.Connections, connectionsMax))
 	}
+	if c.Lasting < 0 || c.Lasting > lastingMax {
+		report("lasting", fmt.Sprintf("%d is out of bounds: choose from 1 to %d", c.Lasting, lastingMax))
+	}
 	for _, timeout := range []struct {
 		path  string
 		value time.Duration
 	}{
 		{"dial_timeout", c.DialTimeout}, {"tls_timeout", c.TLSTimeout}, {"header_timeout", c.HeaderTimeout},
 		{"stall_timeout", c.StallTimeout}, {"idle_timeout", c.IdleTimeout}, {"timeout", c.Timeout},
+		{"events_header_timeout", c.EventsHeaderTimeout},
 	} {
 		if timeout.value != 0 && (timeout.value < time.Millisecond || timeout.value > 24*time.Hour) {
 			report(timeout.path, fmt.Sprintf("%v is out of bounds: choose from 1ms to 24h", timeout.value))

@@ -23,10 +23,13 @@ type endpoint struct {
 	dialer *dialer
 	h1     *h1Client
 	h2     *httpSender
-	fixed  string // by configuration, "" if the handshake tells
+	grpc   *httpSender // has connections of its own, which are pinged less often
+	tryH2C bool        // for gRPC, though fixed is HTTP/1.1
+	fixed  string      // by configuration, "" if the handshake tells
 
 	speaksH1, speaksH2 atomic.Bool
 	learning           chan struct{} // of one: somebody finds out
+	refusedH2C         time.Time     // guarded by learning
 	learners           atomic.Int64
 	spare              chan net.Conn // of one: found to speak h2, not used yet
 }
@@ -38,17 +41,19 @@ func newSender(up *upstream, address string) sender {
 		learning: make(chan struct{}, 1), spare: make(chan net.Conn, 1),
 	}
 	if e.fixed == "" && (up.base.Scheme == "http" || up.cfg.ProxyProtocol != "") {
-		e.fixed = protocolH1
+		e.fixed, e.tryH2C = protocolH1, up.cfg.ProxyProtocol == ""
 	}
 	e.h1 = newH1Client(&up.cfg, up.base, up.stats, e.dialH1)
 	e.h1.address, e.h1.homes = address, &up.senders.homes
-	e.h2 = newHTTPSender(up, e.dialer, e.dialH2)
+	e.h2 = newHTTPSender(up, e.dialer, e.dialH2, pingAfter)
+	e.grpc = newHTTPSender(up, e.dialer, e.dialH2, grpcPingAfter)
 	return e
 }
 
 func (e *endpoint) retire() {
 	e.h1.retire()
 	e.h2.retire()
+	e.grpc.retire()
 	select {
 	case c := <-e.spare:
 		_ = c.Close() // never used
@@ -63,12 +68,15 @@ func (e *endpoint) roundTrip(m message) (*http.Response, []Field, error) {
 		closeBody(r)
 		return nil, nil, unsent(err)
 	}
+	if m.grpc && e.tryH2C && !m.has("upgrade") {
+		return e.roundTripH2C(m)
+	}
 	// HTTP/2 has no Upgrade (RFC 9113 8.2.2), and its connections are everybody's.
 	if e.fixed == protocolH1 || m.has("upgrade") || e.fixed == "" && (logsIn(m.fields) || e.h1.homes.of(r.RemoteAddr) != "") {
 		return e.h1.roundTrip(m)
 	}
 	if e.fixed == "" && !e.speaksH1.Load() && !e.speaksH2.Load() {
-		if err := e.learn(r.Context()); err != nil {
+		if err := e.learn(r.Context(), e.probeALPN); err != nil {
 			closeBody(r)
 			return nil, nil, unsent(err)
 		}
@@ -76,7 +84,11 @@ func (e *endpoint) roundTrip(m message) (*http.Response, []Field, error) {
 	if e.speaksH1.Load() {
 		return e.h1.roundTrip(m)
 	}
-	resp, err := e.h2.roundTrip(m)
+	h2 := e.h2
+	if m.grpc {
+		h2 = e.grpc
+	}
+	resp, err := h2.roundTrip(m)
 	if errors.Is(err, errNotH2) && (r.Body == nil || r.Body == http.NoBody) {
 		return e.h1.roundTrip(m)
 	}
@@ -84,7 +96,7 @@ func (e *endpoint) roundTrip(m message) (*http.Response, []Field, error) {
 }
 
 // learn finds out what the endpoint speaks. One request does, the others wait.
-func (e *endpoint) learn(caller context.Context) error {
+func (e *endpoint) learn(caller context.Context, probe func(context.Context) error) error {
 	up := e.dialer.up
 	cfg := &up.cfg
 	defer e.learners.Add(-1)
@@ -104,9 +116,17 @@ func (e *endpoint) learn(caller context.Context) error {
 	if e.speaksH1.Load() || e.speaksH2.Load() {
 		return nil
 	}
+	if err := probe(ctx); err != nil {
+		return dialError(caller, err, cfg.DialTimeout)
+	}
+	return nil
+}
+
+// probeALPN lets a TLS handshake tell the protocol.
+func (e *endpoint) probeALPN(ctx context.Context) error {
 	c, err := e.dialer.secure(ctx, "", protocolH2, protocolH1)
 	if err != nil {
-		return dialError(caller, err, cfg.DialTimeout)
+		return err
 	}
 	e.sort(c, c.ConnectionState().NegotiatedProtocol)
 	return nil

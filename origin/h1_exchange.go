@@ -90,6 +90,9 @@ type h1Exchange struct {
 	over    bool    // and nobody else knows of it
 	section []byte  // room for the header
 
+	lasting   bool // silence is no stall
+	uncounted bool // the connection has left the pool's count
+
 	reading sync.Mutex // held by Read; guards what follows
 	framing int64      // as wire.Response.Body says
 	left    int64      // of a body with a length
@@ -285,12 +288,16 @@ func (x *h1Exchange) exchange(c *h1Conn) (sent int, err error) {
 	now := time.Now() // a connection may have been waited for
 	c.waitWrite(cfg.StallTimeout, now, x.last)
 	if x.upload == nil {
-		c.waitRead(cfg.HeaderTimeout, now, x.last)
+		c.waitRead(x.request.headerTimeout(cfg), now, x.last)
 		x.w, sent, err = c.ask(x.buf.out, x.in)
 	} else if c.used && !c.fresh() {
 		err = errStale
 	} else {
-		c.waitRead(0, now, x.last)
+		var limit time.Duration // none until the upload has ended
+		if x.request.grpc {     // whose client may be silent, and must not hold a connection by that
+			limit = cfg.HeaderTimeout
+		}
+		c.waitRead(limit, now, x.last)
 		x.upload.begin(c)
 		x.w, err = c.nc.Read(x.in)
 		sent = 1
@@ -312,9 +319,15 @@ func (x *h1Exchange) detach(reusable bool) bool {
 	if c == nil {
 		return going
 	}
-	if reusable && going && (c.client != "" || !c.personal) {
+	reusable = reusable && going && (c.client != "" || !c.personal)
+	switch {
+	case x.uncounted && reusable && !c.isCut():
+		x.client.pool.add(c)
+	case x.uncounted:
+		c.close()
+	case reusable:
 		x.client.pool.put(c, x.user.User)
-	} else {
+	default:
 		x.client.pool.drop(c, x.user.User)
 	}
 	return going
@@ -376,7 +389,7 @@ func (x *h1Exchange) explain(err error) error {
 	case errors.Is(err, errWrite):
 		return errorf(KindWriteTimeout, "nothing of the request was taken for %v", cfg.StallTimeout)
 	}
-	return errorf(KindResponseTimeout, "no response within %v", cfg.HeaderTimeout)
+	return errorf(KindResponseTimeout, "no response within %v", x.request.headerTimeout(cfg))
 }
 
 // errWrite marks errors of writing.

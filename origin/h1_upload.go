@@ -116,7 +116,7 @@ func (u *h1Upload) run(c *h1Conn, head []byte) {
 	}
 	if err == nil {
 		if !x.answered {
-			c.waitRead(x.client.cfg.HeaderTimeout, time.Now(), x.last)
+			c.waitRead(x.request.headerTimeout(x.client.cfg), time.Now(), x.last)
 		}
 		return
 	}
@@ -126,7 +126,7 @@ func (u *h1Upload) run(c *h1Conn, head []byte) {
 		// It reads no more, but may have answered. If it has not, the read says so.
 		x.uploadErr = nil
 		if !x.answered {
-			c.waitRead(x.client.cfg.HeaderTimeout, time.Now(), x.last)
+			c.waitRead(x.request.headerTimeout(x.client.cfg), time.Now(), x.last)
 		}
 		return
 	}

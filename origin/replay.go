@@ -23,6 +23,8 @@ const (
 type replayBody struct {
 	source io.ReadCloser
 	max    int // that may be sent again
+	// mayIdle: a read of the source may wait for ever, so closing a reader must end it.
+	mayIdle bool
 
 	mu    sync.Mutex // held while the source is read
 	kept  []byte
@@ -124,12 +126,15 @@ func (b *replayBody) end() {
 }
 
 type bodyReader struct {
-	b    *replayBody
-	at   int64
-	done atomic.Bool
+	b       *replayBody
+	at      int64
+	done    atomic.Bool
+	reading atomic.Bool
 }
 
 func (r *bodyReader) Read(p []byte) (int, error) {
+	r.reading.Store(true)
+	defer r.reading.Store(false)
 	b := r.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -164,6 +169,9 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 // Close ends this reader; the others, and the body, have theirs.
 func (r *bodyReader) Close() error {
 	if !r.done.Swap(true) {
+		if r.b.mayIdle && r.reading.Load() {
+			r.b.end()
+		}
 		r.b.close(1)
 	}
 	return nil

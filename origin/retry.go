@@ -149,6 +149,7 @@ func portOf(u *url.URL) int {
 func (c Config) sameLink(other Config) bool {
 	for _, cfg := range []*Config{&c, &other} {
 		cfg.Pool, cfg.Retries, cfg.Hedging, cfg.Hash = pool.Config{}, Retries{}, Hedging{}, ""
+		cfg.Lasting = 0
 	}
 	return reflect.DeepEqual(c, other)
 }

@@ -27,6 +27,8 @@ type message struct {
 	fields []Field
 	// keyed: Idempotency-Key is trusted to make a request idempotent.
 	keyed bool
+	// grpc: it is a native gRPC call. acceptsEvents: the response may well be an event stream.
+	grpc, acceptsEvents bool
 	// early takes 1xx responses, nil for none.
 	early func(status int, fields []Field)
 	// exchange is what an exchange over HTTP/1.1 may be kept in; nil for none.

@@ -82,6 +82,8 @@ type Stats struct {
 	HeaderTime Histogram
 	// Active is the number of requests between Forward and Close of their body.
 	Active atomic.Int64
+	// Lasting counts WebSockets, event streams and gRPC calls.
+	Lasting LastingCount
 	// Waiting is the number of requests that have no connection yet.
 	Waiting atomic.Int64
 	// ConnectionsOpen counts connections, idle ones included.

@@ -13,14 +13,15 @@ import (
 
 // Lease is a request that an endpoint was chosen for.
 type Lease struct {
-	pool   *Pool
-	e      *endpoint
-	tier   int
-	user   User
-	trial  bool // counted in the breaker's trials; under pool.mu
-	forced bool // its breaker is open, and all are tried
-	known  bool // observed; under pool.mu
-	done   atomic.Bool
+	pool     *Pool
+	e        *endpoint
+	tier     int
+	user     User
+	trial    bool // counted in the breaker's trials; under pool.mu
+	forced   bool // its breaker is open, and all are tried
+	known    bool // observed; under pool.mu
+	done     atomic.Bool
+	released atomic.Bool
 }
 
 // Address is the endpoint's host and port.
@@ -92,7 +93,15 @@ func (l *Lease) Done() {
 		l.trial = false
 	}
 	l.pool.mu.Unlock()
-	l.pool.limit.give(l.user)
+	l.ReleaseSlot()
+}
+
+// ReleaseSlot stops counting the lease in Config.Concurrency. It counts as load of its
+// endpoint until Done.
+func (l *Lease) ReleaseSlot() {
+	if !l.released.Swap(true) {
+		l.pool.limit.give(l.user)
+	}
 }
 
 // turned counts and logs what a breaker did.

@@ -37,6 +37,9 @@ type Config struct {
 	// H2C takes HTTP/2 in the clear on the listeners of http, from clients that
 	// begin with it (prior knowledge, RFC 9113 3.3). Default false.
 	H2C bool `yaml:"h2c"`
+	// ExtendedConnect offers WebSocket over HTTP/2 and HTTP/3 (RFC 8441, RFC 9220). With
+	// false, clients open their sockets over HTTP/1.1. Default true.
+	ExtendedConnect *bool `yaml:"extended_connect"`
 	// ProxyProtocol says which proxies name the client in front of a connection.
 	ProxyProtocol ProxyProtocol `yaml:"proxy_protocol"`
 	// Forwarded says which proxies name the client of each request in a field.
@@ -71,6 +74,9 @@ type (
 // WithDefaults returns the configuration with every zero value that has a
 // default filled in.
 func (c Config) WithDefaults() Config {
+	if c.ExtendedConnect == nil {
+		c.ExtendedConnect = new(true)
+	}
 	if c.HTTP3 == nil {
 		on := true
 		c.HTTP3 = &on

@@ -45,10 +45,14 @@ func TestConnectIsNotOffered(t *testing.T) {
 	}
 	c := e.h3()
 	r := c.request(t, "CONNECT", "/socket", nil)
-	r.Proto = "websocket"
-	if resp, err := c.Do(r); err == nil {
-		_ = resp.Body.Close()
-		t.Errorf("extended CONNECT is offered over HTTP/3, and answered %s", resp.Status)
+	r.Proto = "connect-udp"
+	resp, err := c.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = resp.Body.Close()
+	if resp.StatusCode != http.StatusNotImplemented {
+		t.Errorf("extended CONNECT for another protocol than WebSocket: %s", resp.Status)
 	}
 }
 
@@ -146,7 +150,7 @@ func TestRawHTTP2(t *testing.T) {
 		{"asterisk", append(get, ":authority", "a.test", ":path", "*"), "400"},
 		{"asterisk of OPTIONS", []string{":method", "OPTIONS", ":scheme", "https", ":authority", "a.test", ":path", "*"}, "200"},
 		{"the other scheme", []string{":method", "GET", ":scheme", "http", ":authority", "a.test", ":path", "/"}, "421"},
-		{"extended CONNECT", []string{":method", "CONNECT", ":protocol", "websocket", ":scheme", "https", ":authority", "a.test", ":path", "/"}, "501"},
+		{"extended CONNECT", []string{":method", "CONNECT", ":protocol", "connect-udp", ":scheme", "https", ":authority", "a.test", ":path", "/"}, "501"},
 	} {
 		if got := c.status(uint32(2*i+1), test.fields...); got != test.want {
 			t.Errorf("%s: %s, want %s", test.name, got, test.want)
@@ -154,7 +158,7 @@ func TestRawHTTP2(t *testing.T) {
 	}
 }
 
-// TestHTTP2Settings: streams are bounded, extended CONNECT is not offered.
+// TestHTTP2Settings: streams are bounded, extended CONNECT is offered.
 func TestHTTP2Settings(t *testing.T) {
 	e := start(t, setup{config: Config{Limits: Limits{Streams: 7}}})
 	c := e.rawHTTP2(t)
@@ -167,8 +171,8 @@ func TestHTTP2Settings(t *testing.T) {
 		if n, _ := settings.Value(http2.SettingMaxConcurrentStreams); n != 7 {
 			t.Errorf("%d streams, want 7", n)
 		}
-		if n, ok := settings.Value(http2.SettingEnableConnectProtocol); ok && n != 0 {
-			t.Error("extended CONNECT is offered")
+		if n, ok := settings.Value(http2.SettingEnableConnectProtocol); !ok || n != 1 {
+			t.Error("extended CONNECT is not offered")
 		}
 		return
 	}

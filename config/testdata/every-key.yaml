@@ -8,6 +8,7 @@ server:
   http3: false
   early_data: true
   h2c: true
+  extended_connect: false
   proxy_protocol:
     trust: [10.0.0.0/24, unix]
   forwarded:
@@ -35,6 +36,7 @@ server:
     connection_requests: 1000
     streams: 100
     handlers: 2000
+    lasting: 20000
     body_bytes: 16MiB
     connections: 20000
     connections_per_address: 200
@@ -151,6 +153,8 @@ origins:
     tls_timeout: 1s
     timeout: 5m
     header_timeout: 10s
+    events_header_timeout: 5m
+    lasting: 5000
     stall_timeout: 10s
     idle_timeout: 1m
   site:

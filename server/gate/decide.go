@@ -55,7 +55,17 @@ func (x *Exchange) Decide() Decision {
 			return SendHit
 		}
 	}
-	if most := x.bodyBytesMax(); x.ContentLength > most && req.HasBody {
+	return x.handOver(limits)
+}
+
+// handOver takes a handler's slot for the request, unless a limit refuses it.
+func (x *Exchange) handOver(limits *Limits) Decision {
+	g, req := x.listener.Gate, &x.Request
+	if req.IsGRPC() {
+		if !g.admitLasting() {
+			return x.Refuse(http.StatusServiceUnavailable, cache.LastingLimitReached)
+		}
+	} else if most := x.bodyBytesMax(); x.ContentLength > most && req.HasBody {
 		g.stats.BodiesRefused.Add(1)
 		return x.Refuse(http.StatusRequestEntityTooLarge, "the content is longer than "+unit.Bytes(most).String())
 	}
@@ -260,6 +270,9 @@ func (x *Exchange) Refuse(status int, reason string) Decision {
 	x.Reply.Close = status == http.StatusBadRequest // RFC 9112 9.6
 	if status >= http.StatusBadRequest {
 		x.Refused = reason
+		if x.Request.IsGRPC() {
+			return x.refuseGRPC(status, reason)
+		}
 		x.startTrace()
 		x.Reply.Fields = x.appendID(x.Reply.Fields)
 	}

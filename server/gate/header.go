@@ -261,15 +261,16 @@ func (x *Exchange) SetHeader(h *Header) {
 	}
 }
 
-// DecideHeader is Decide for a request that SetHeader was called with.
-func (x *Exchange) DecideHeader(h *Header) Decision {
+// DecideHeader is Decide for a request that SetHeader was called with. extendedConnect says
+// whether its connection was offered that.
+func (x *Exchange) DecideHeader(h *Header, extendedConnect bool) Decision {
 	switch {
 	case h.TooLong: // refused for that
-	case h.Protocol != "":
-		return x.Refuse(http.StatusNotImplemented, "extended CONNECT is not supported")
+	case h.Protocol != "" && !(extendedConnect && x.asUpgrade(h.Protocol)):
+		return x.Refuse(http.StatusNotImplemented, "extended CONNECT is not supported for this protocol")
 	case h.expects: // RFC 9110 10.1.1
 		return x.Refuse(http.StatusExpectationFailed, "only 100-continue can be expected")
-	case h.Method != http.MethodConnect && !strings.EqualFold(h.Scheme, x.Request.Scheme):
+	case x.Request.Method != http.MethodConnect && !strings.EqualFold(h.Scheme, x.Request.Scheme):
 		x.Request.Host = x.Request.Authority // for the log
 		return x.Refuse(http.StatusMisdirectedRequest, string(problemScheme))
 	}

@@ -45,6 +45,10 @@ type Limits struct {
 	// Handlers at work at once on requests that memory cannot answer; more are
 	// answered 503. Default 10000.
 	Handlers int `yaml:"handlers"`
+	// Lasting is how many WebSockets, event streams and gRPC calls may be open at once; more
+	// are answered 503. They do not count in handlers, unless handlers is written and this key
+	// is not. Default 50000.
+	Lasting int `yaml:"lasting"`
 	// BodyBytes of a request; longer ones are answered 413. A route can say
 	// otherwise. Default 128MiB.
 	BodyBytes unit.Bytes `yaml:"body_bytes"`
@@ -85,6 +89,9 @@ func (l Limits) WithDefaults() Limits {
 	l.IdleTimeout = cmp.Or(l.IdleTimeout, 2*time.Minute)
 	l.StallTimeout = cmp.Or(l.StallTimeout, time.Minute)
 	l.Streams = cmp.Or(l.Streams, 128)
+	if l.Handlers == 0 {
+		l.Lasting = cmp.Or(l.Lasting, 50000)
+	}
 	l.Handlers = cmp.Or(l.Handlers, 10000)
 	l.BodyBytes = cmp.Or(l.BodyBytes, 128*unit.MiB)
 	l.Connections = cmp.Or(l.Connections, 50000)
@@ -118,6 +125,7 @@ func (l *Limits) Validate(report func(path, problem string)) {
 	within("stall_timeout", int64(l.StallTimeout), int64(time.Millisecond), int64(24*time.Hour), duration)
 	within("streams", int64(l.Streams), 1, 10000, number)
 	within("handlers", int64(l.Handlers), 1, 1000000, number)
+	within("lasting", int64(l.Lasting), 1, 10000000, number)
 	within("body_bytes", int64(l.BodyBytes), 1, int64(unit.TiB), bytes)
 	within("connections", int64(l.Connections), 1, 10000000, number)
 	within("connections_per_address", int64(l.ConnectionsPerAddress), 1, 10000000, number)

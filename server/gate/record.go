@@ -130,6 +130,10 @@ func appendOutcome(b []byte, o *cache.Outcome) []byte {
 	if o.Collapsed {
 		b = append(b, `,"collapsed":true`...)
 	}
+	b = member(b, "lasting", o.Lasting.String())
+	if o.HasGRPC {
+		b = number(b, "grpc_status", int64(o.GRPC))
+	}
 	b = member(b, "detail", o.Detail)
 	return member(b, "tier", o.Tier)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"edgecdn/cache"
+	"edgecdn/relay"
 )
 
 // protocols is the number of protocols in arrays indexed by cache.Proto - 1.
@@ -72,7 +73,8 @@ type Stats struct {
 	// status (1xx is 0).
 	Status [protocols][5]atomic.Uint64
 	// Latency is the time from header read to last byte written, by outcome
-	// (index into cache.Tokens). Upgraded connections are left out.
+	// (index into cache.Tokens). WebSockets are left out; other lasting exchanges count
+	// until their header.
 	Latency [tokens]Histogram
 	// BytesSent counts body bytes of responses by protocol.
 	BytesSent [protocols]atomic.Uint64
@@ -97,6 +99,13 @@ type Stats struct {
 	HandlersBusy atomic.Int64
 	// HandlersRefused counts requests answered 503 because limits.handlers was reached.
 	HandlersRefused atomic.Uint64
+	// LastingOpen and LastingBegun count lasting exchanges by relay.Kind.
+	LastingOpen  [relay.Kinds]atomic.Int64
+	LastingBegun [relay.Kinds]atomic.Uint64
+	// LastingRefused counts those refused because of limits.lasting.
+	LastingRefused atomic.Uint64
+	// GRPCCalls counts finished calls by relay.Code.
+	GRPCCalls [relay.Codes]atomic.Uint64
 	// HeadersRefused counts requests answered 431 because of limits.header_bytes
 	// or limits.header_fields.
 	HeadersRefused atomic.Uint64
@@ -205,6 +214,12 @@ func (s *Stats) finished(x *Exchange, took time.Duration) {
 	}
 	s.BytesSent[proto].Add(uint64(x.Written))
 	outcome := outcomeIndex(&x.Request.Outcome)
+	if x.Request.Outcome.HasGRPC {
+		s.GRPCCalls[x.Request.Outcome.GRPC].Add(1)
+	}
+	if x.Request.Outcome.Lasting != 0 {
+		took = x.FirstByte
+	}
 	if !x.hijacked {
 		s.Latency[outcome].observe(took)
 	}

@@ -114,7 +114,9 @@ func (s *stream) Read(p []byte) (int, error) {
 		case s.received:
 			return 0, io.EOF
 		}
-		if err := s.wait(&s.reading, &s.readBy); err != nil {
+		if s.mayIdle && s.readBy.IsZero() {
+			s.cond.Wait()
+		} else if err := s.wait(&s.reading, &s.readBy); err != nil {
 			return 0, err
 		}
 	}

@@ -113,6 +113,7 @@ type conn struct {
 	parked     int               // of streams: hits that wait for windows
 	orphans    int               // handlers at work whose streams are gone
 	streamMax  int               // as announced
+	sockets    bool              // extended CONNECT is offered
 	lastID     uint32            // the highest that the client has used
 	answeredID uint32            // the highest that was taken up
 	closed     [closedMax]uint32 // id<<1 | 1 where we reset it
@@ -135,7 +136,7 @@ func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
 	c := &conn{
 		engine: e, listener: e.listener, nc: nc, bottom: nc, tls: state,
 		window: windowDefault, initialWindow: windowDefault, received: connWindow,
-		streams: map[uint32]*stream{}, streamMax: e.listener.Limits().Streams,
+		streams: map[uint32]*stream{}, streamMax: e.listener.Limits().Streams, sockets: e.listener.ExtendedConnect(),
 	}
 	c.ctx, c.cancel = context.WithCancel(e.listener.Requests())
 	c.written.L, c.why = &c.mu, errLost

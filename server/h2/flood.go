@@ -18,6 +18,9 @@ const (
 	// what it has received, so that grants add up; windowGrantMax of them at most.
 	windowGrant, windowGrantBytes = 4, 512
 	windowGrantMax                = 1 << 20
+	// pingGrant is how many PING frames each flush of a lasting exchange calls for: one for
+	// each DATA frame that it may have.
+	pingGrant = 2
 )
 
 type budget struct {

@@ -144,7 +144,7 @@ var requestCases = []strictCase{
 	{"expect other than 100-continue", "417", "RFC 9110 10.1.1", lines("expect=a", "expect=100-continue, a")},
 	{"CONNECT", "501", "8.5", []func(w *wire){func(w *wire) { w.headers(1, true, ":method", "CONNECT", ":authority", "a.test:443") }}},
 	{"CONNECT with :scheme or :path, or without :authority", badStream, "8.5", lines(":method=CONNECT", ":method=CONNECT|-:path", ":method=CONNECT|-:path|-:scheme|-:authority")},
-	{"extended CONNECT (:protocol)", "501; it is not offered", "RFC 8441 4", lines(":method=CONNECT|:protocol=websocket")},
+	{"extended CONNECT (:protocol)", "501; only WebSocket is offered", "RFC 8441 4", lines(":method=CONNECT|:protocol=connect-udp")},
 	{":protocol with another method", badStream, "RFC 8441 4", lines(":protocol=websocket")},
 	{"content-length that is empty, signed, a list, hexadecimal or huge", badStream, "8.1.1", lines("content-length=", "content-length=+0", "content-length=-0", "content-length=0, 0", "content-length=0x0", "content-length=9223372036854775808")},
 	{"content-length twice, even the same", badStream, "8.1.1", lines("content-length=0|content-length=0", "content-length=0|content-length=1")},

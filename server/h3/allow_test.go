@@ -55,7 +55,7 @@ func allowedRequests() []allowed {
 		{"4.3.1", "an authority with userinfo", only(":method", "GET", ":scheme", "https", ":authority", "me@edge.test", ":path", "/h/"), "400", ""},
 		{"4.3.1", "a path without a slash", only(":method", "GET", ":scheme", "https", ":authority", "edge.test", ":path", "h/"), "400", ""},
 		{"4.4", "CONNECT is refused", only(":method", "CONNECT", ":authority", "edge.test:443"), "501", ""},
-		{"RFC 9220 3", "extended CONNECT is refused", only(":method", "CONNECT", ":protocol", "websocket", ":scheme", "https", ":authority", "edge.test", ":path", "/h/"), "501", ""},
+		{"RFC 9220 3", "extended CONNECT is for WebSocket only", only(":method", "CONNECT", ":protocol", "connect-udp", ":scheme", "https", ":authority", "edge.test", ":path", "/h/"), "501", ""},
 		{"9", "unknown frames before, between and after", [][]byte{grease, post, grease, dataFrame("ab"), grease, dataFrame("c"), grease, headersFrame(cache.Field{Name: "sum", Value: "1"}), grease}, "200", `body="abc"`},
 		{"9", "a long unknown frame", [][]byte{frame(0x21, make([]byte, 10_000)), post, frame(0x21, make([]byte, 10_000)), dataFrame("ab")}, "200", `body="ab"`},
 		{"RFC 9000 16", "lengths longer than they need be", [][]byte{append([]byte{0x40, frameHeaders, 0x80, 0, 0, byte(len(good) - 2)}, good[2:]...)}, "200", "GET /h/"},
@@ -146,8 +146,8 @@ func TestSettings(t *testing.T) {
 			t.Errorf("setting %#x is %d, %v, want %d", id, value, ok, want)
 		}
 	}
-	if value, ok := got[settingExtendedConnect]; ok {
-		t.Errorf("extended CONNECT is offered (%d), and not served", value)
+	if value := got[settingExtendedConnect]; value != 1 {
+		t.Errorf("extended CONNECT is not offered: %d", value)
 	}
 	unknown := 0
 	for id := range got {

@@ -42,6 +42,7 @@ type conn struct {
 	quic   *quic.Conn
 	work   sync.WaitGroup // goroutines of this connection
 
+	sockets    bool                 // extended CONNECT is offered
 	early      bool                 // the handshake was not complete when last looked
 	tls        *tls.ConnectionState // once it is; the accepting goroutine's
 	control    *quic.SendStream     // ours
@@ -76,7 +77,7 @@ const (
 )
 
 func newConn(e *Engine, q *quic.Conn) *conn {
-	c := &conn{engine: e, quic: q, early: true, lasting: map[quic.StreamID]*quic.Stream{}}
+	c := &conn{engine: e, quic: q, sockets: e.listener.ExtendedConnect(), early: true, lasting: map[quic.StreamID]*quic.Stream{}}
 	c.lastActive.Store(time.Now().UnixNano())
 	return c
 }
@@ -127,6 +128,9 @@ func (c *conn) openControl() error {
 		{settingGrease, 0},
 	} {
 		settings = quicvarint.Append(quicvarint.Append(settings, pair[0]), pair[1])
+	}
+	if c.sockets {
+		settings = append(settings, settingExtendedConnect, 1) // RFC 9220 3
 	}
 	b := quicvarint.Append([]byte{streamControl, frameSettings}, uint64(len(settings)))
 	c.writeControl(append(b, settings...))

@@ -1,0 +1,29 @@
+package node
+
+// metrics_lasting.go has the metrics of WebSockets, event streams and gRPC calls.
+
+import (
+	"strconv"
+
+	"edgecdn/admin"
+	"edgecdn/origin"
+	"edgecdn/relay"
+	"edgecdn/server/gate"
+)
+
+func (emit emitter) lasting(s *gate.Stats) {
+	for kind := relay.WebSocket; kind < relay.Kinds; kind++ {
+		label := admin.Label{Name: "kind", Value: kind.String()}
+		emit.gauge("edge_lasting", "WebSockets, event streams and gRPC calls that are open.", float64(s.LastingOpen[kind].Load()), label)
+		emit.counter("edge_lasting_opened_total", "WebSockets, event streams and gRPC calls that were opened.", s.LastingBegun[kind].Load(), label)
+	}
+	for code := range s.GRPCCalls {
+		emit.counter("edge_grpc_calls_total", "Finished gRPC calls, by gRPC status.", s.GRPCCalls[code].Load(), admin.Label{Name: "code", Value: strconv.Itoa(code)})
+	}
+}
+
+func (emit emitter) originLasting(label admin.Label, s *origin.Stats) {
+	open, refused := s.Lasting.Load()
+	emit.gauge("edge_origin_lasting", "WebSockets, event streams and gRPC calls that are open to the origin.", float64(open), label)
+	emit.counter("edge_origin_lasting_refused_total", "Exchanges refused by the origin's lasting limit.", refused, label)
+}

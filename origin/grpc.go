@@ -1,0 +1,83 @@
+package origin
+
+// grpc.go finds out whether an endpoint without TLS takes gRPC over HTTP/2, and what a reset
+// of a call means.
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"edgecdn/relay"
+)
+
+const (
+	// grpcPingAfter is pingAfter for connections that carry gRPC. Its servers close a
+	// connection that pings more often than every 5 minutes; TCP keep-alive finds a dead one.
+	grpcPingAfter = 6 * time.Minute
+	// h2cRetry is how long we remember that an endpoint does not speak h2c.
+	h2cRetry = 5 * time.Second
+	// h2cPreface is the client's preface with empty SETTINGS (RFC 9113 3.4).
+	h2cPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+)
+
+// roundTripH2C sends a gRPC call over HTTP/2 in the clear if the endpoint speaks that, else
+// over HTTP/1.1. Without the probe, any client could make an endpoint seem to fail by
+// sending gRPC's content type.
+func (e *endpoint) roundTripH2C(m message) (*http.Response, []Field, error) {
+	if !e.speaksH2.Load() {
+		if err := e.learn(m.Context(), e.probeH2C); err != nil {
+			closeBody(m.Request)
+			return nil, nil, unsent(err)
+		}
+	}
+	if !e.speaksH2.Load() {
+		return e.h1.roundTrip(m)
+	}
+	resp, err := e.grpc.roundTrip(m)
+	return resp, nil, err
+}
+
+// probeH2C sends the preface on a connection of its own and looks for SETTINGS in return.
+func (e *endpoint) probeH2C(ctx context.Context) error {
+	if time.Since(e.refusedH2C) < h2cRetry {
+		return nil
+	}
+	c, err := e.dialer.tcp(ctx, "")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }() // it carries no request
+	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()
+	_, _ = io.WriteString(c, h2cPreface) // the read shows a failure
+	var frame [9]byte
+	switch n, _ := io.ReadFull(c, frame[:]); {
+	case n == len(frame) && frame[3] == 4:
+		e.speaksH2.Store(true)
+	case n > 0:
+		e.refusedH2C = time.Now()
+	}
+	return nil
+}
+
+// resetCodes are the HTTP/2 error codes that gRPC does not read as INTERNAL.
+var resetCodes = map[string]relay.Code{
+	"CANCEL": relay.Canceled, "REFUSED_STREAM": relay.Unavailable,
+	"ENHANCE_YOUR_CALM": relay.ResourceExhausted, "INADEQUATE_SECURITY": relay.PermissionDenied,
+}
+
+// withResetStatus adds the gRPC status to an error of net/http that reports RST_STREAM.
+func withResetStatus(err error) error {
+	parts := strings.Split(err.Error(), "; ") // "stream error: stream ID 1; CANCEL; received from peer"
+	if len(parts) < 2 || !strings.HasPrefix(parts[0], "stream error:") {
+		return err
+	}
+	code, ok := resetCodes[parts[1]]
+	if !ok {
+		code = relay.Internal
+	}
+	return fmt.Errorf("%w: %w", &relay.Status{Code: code, Message: "the origin reset the stream with " + parts[1]}, err)
+}

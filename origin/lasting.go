@@ -1,0 +1,122 @@
+package origin
+
+// lasting.go handles responses that stay open: WebSockets, event streams and gRPC calls.
+// Once the origin has answered with one, silence is no stall, and the exchange counts in
+// Config.Lasting instead of Connections and Concurrency.
+
+import (
+	"net/http"
+	"sync"
+	"time"
+
+	"edgecdn/pool"
+	"edgecdn/relay"
+)
+
+// lastingBody is a response body of either sender.
+type lastingBody interface {
+	// makeLasting is called before the first Read. uncount says that a connection of its own
+	// no longer counts in Config.Connections.
+	makeLasting(uncount bool)
+}
+
+// LastingCount counts the lasting exchanges of an origin. No client gets all places.
+type LastingCount struct {
+	mu      sync.Mutex
+	shares  pool.Shares
+	refused uint64
+}
+
+// Load returns how many are open and how many were refused.
+func (l *LastingCount) Load() (open int, refused uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.shares.Busy(), l.refused
+}
+
+// take takes one of most places for a client; 0 is no limit.
+func (l *LastingCount) take(client uint64, most int) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	user := pool.User{Client: client}
+	if most > 0 && !l.shares.May(user, most) {
+		l.refused++
+		err := errorf(KindConnectionLimit, "the limit of %d lasting exchanges, or one client's share of it, is reached", most)
+		err.after = time.Second
+		return err
+	}
+	l.shares.Take(user)
+	return nil
+}
+
+func (l *LastingCount) give(client uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.shares.Give(pool.User{Client: client})
+}
+
+// checkLasting refuses a gRPC call before it is sent where the limit is reached. Once it is
+// answered it may have had its effect, and is not refused.
+func (c *call) checkLasting() error {
+	if !c.grpc {
+		return nil
+	}
+	count := &c.up.stats.Lasting
+	err := count.take(c.user.Client, c.up.cfg.Lasting)
+	if err == nil {
+		count.give(c.user.Client)
+	}
+	return err
+}
+
+// beginLasting makes the exchange a lasting one if its response says so.
+func (c *call) beginLasting(t *try) error {
+	body, ok := t.resp.Body.(lastingBody)
+	if !ok || c.Method == http.MethodHead {
+		return nil
+	}
+	most := c.up.cfg.Lasting
+	switch relay.KindOf(t.resp.StatusCode, t.field("Content-Type"), c.grpc) {
+	case 0:
+		return nil
+	case relay.GRPC:
+		most = 0 // checkLasting has admitted it
+	}
+	if err := c.up.stats.Lasting.take(c.user.Client, most); err != nil {
+		return err
+	}
+	t.lasting.Store(true)
+	body.makeLasting(c.up.cfg.Lasting > 0)
+	if c.up.cfg.Lasting > 0 {
+		t.lease.ReleaseSlot()
+	}
+	return nil
+}
+
+// field returns the first value of a field of the response.
+func (t *try) field(name string) string {
+	if t.resp.Header == nil {
+		return firstOf(t.fields, name)
+	}
+	return t.resp.Header.Get(name)
+}
+
+// headerTimeout returns how long the response's header may take. Servers of events often
+// send it with the first event.
+func (m *message) headerTimeout(cfg *Config) time.Duration {
+	if m.acceptsEvents {
+		return cfg.EventsHeaderTimeout
+	}
+	return cfg.HeaderTimeout
+}
+
+func (b *body) makeLasting(bool) { b.lasting = true }
+
+func (t *h1Tunnel) makeLasting(uncount bool) { t.x.makeLasting(uncount) }
+
+func (x *h1Exchange) makeLasting(uncount bool) {
+	x.lasting, x.uncounted = true, uncount
+	if uncount {
+		x.client.pool.leave(x.user.User)
+	}
+}

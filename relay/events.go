@@ -1,0 +1,85 @@
+package relay
+
+// events.go knows the format of server-sent events (WHATWG HTML 9.2.6).
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"strconv"
+	"time"
+)
+
+// lineKept is how much of a line is looked at. A longer event ID counts as none.
+const lineKept = 1 << 10
+
+const byteOrderMark = "\xef\xbb\xbf"
+
+// eventScanner finds the ends of events, and of comments between them.
+type eventScanner struct {
+	line    []byte // the start of the current line
+	afterCR bool   // a line feed that comes next belongs to the previous line
+	inEvent bool
+
+	// id and hasID are of the current event; at a boundary, of the one that just ended.
+	id    string
+	hasID bool
+	retry time.Duration // the latest reconnection time, 0 for none
+}
+
+func (s *eventScanner) atBoundary() bool { return len(s.line) == 0 && !s.inEvent }
+
+func (s *eventScanner) scan(p []byte) int {
+	if s.atBoundary() {
+		s.id, s.hasID = "", false
+	}
+	if s.afterCR {
+		if s.afterCR = false; p[0] == '\n' {
+			return 1
+		}
+	}
+	end := bytes.IndexAny(p, "\r\n")
+	if end < 0 {
+		end = len(p)
+	}
+	s.line = append(s.line, p[:min(end, lineKept-len(s.line))]...)
+	if end == len(p) {
+		return end
+	}
+	s.endLine()
+	if bytes.HasPrefix(p[end:], []byte("\r\n")) {
+		return end + 2
+	}
+	s.afterCR = p[end] == '\r'
+	return end + 1
+}
+
+func (s *eventScanner) endLine() {
+	line, cut := bytes.TrimPrefix(s.line, []byte(byteOrderMark)), len(s.line) == lineKept
+	s.line = s.line[:0]
+	name, value, _ := bytes.Cut(line, []byte(":"))
+	value = bytes.TrimPrefix(value, []byte(" "))
+	s.inEvent = len(line) > 0 && (s.inEvent || len(name) > 0)
+	switch string(name) {
+	case "id":
+		if cut {
+			value = nil
+		}
+		if bytes.IndexByte(value, 0) < 0 {
+			s.id, s.hasID = string(value), true
+		}
+	case "retry":
+		if ms, err := strconv.ParseUint(string(value), 10, 32); err == nil {
+			s.retry = time.Duration(ms) * time.Millisecond
+		}
+	}
+}
+
+// CopyEvents copies an event stream. When drain ends, it ends without an error after the
+// current event.
+func CopyEvents(drain context.Context, to io.Writer, body io.ReadCloser) error {
+	if err := copyBody(drain, to, body, new(eventScanner)); err != errDrained {
+		return err
+	}
+	return nil
+}

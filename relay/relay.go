@@ -1,0 +1,60 @@
+// Package relay copies lasting exchanges: WebSockets, server-sent events and gRPC calls.
+// It knows where their frames, events and messages end, so that a stream can be bounded,
+// shared, or ended between two of them. It knows neither caching nor the HTTP versions.
+package relay
+
+import "strings"
+
+// Kind is a kind of lasting exchange. The zero value is an ordinary request.
+type Kind uint8
+
+// The kinds, and the length of an array that is indexed by them.
+const (
+	WebSocket Kind = iota + 1
+	Events
+	GRPC
+	Kinds
+)
+
+// String returns the name in logs and metrics, "" for an ordinary request.
+func (k Kind) String() string { return [Kinds]string{"", "websocket", "events", "grpc"}[k] }
+
+// KindOf returns the kind of exchange that an origin's response begins. grpc says whether
+// the request is a gRPC call.
+func KindOf(status int, contentType string, grpc bool) Kind {
+	switch {
+	case status == 101:
+		return WebSocket
+	case status/100 != 2:
+		return 0
+	case IsEvents(contentType):
+		return Events
+	case grpc && isGRPCType(contentType):
+		return GRPC
+	}
+	return 0
+}
+
+// IsEvents reports whether a content type is text/event-stream.
+func IsEvents(contentType string) bool { return hasType(contentType, "text/event-stream", "; \t") }
+
+// AcceptsEvents reports whether an Accept field names text/event-stream.
+func AcceptsEvents(accept string) bool {
+	for member := range strings.SplitSeq(accept, ",") {
+		if IsEvents(strings.TrimSpace(member)) {
+			return true
+		}
+	}
+	return false
+}
+
+// IsGRPC reports whether a request is a native gRPC call. gRPC-Web is not.
+func IsGRPC(method, contentType string) bool { return method == "POST" && isGRPCType(contentType) }
+
+func isGRPCType(contentType string) bool { return hasType(contentType, "application/grpc", "+; \t") }
+
+// hasType reports whether s is mediaType, alone or followed by one of the separators.
+func hasType(s, mediaType, separators string) bool {
+	n := len(mediaType)
+	return len(s) >= n && strings.EqualFold(s[:n], mediaType) && (len(s) == n || strings.IndexByte(separators, s[n]) >= 0)
+}

@@ -1,0 +1,121 @@
+package relay
+
+// socket.go copies both directions of a WebSocket.
+
+import (
+	"context"
+	"encoding/binary"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// socketLinger is how long a half-closed socket may be silent, and how long a client has
+// to answer the Close frame of a drain.
+const socketLinger = 5 * time.Second
+
+// goingAway is a Close frame with status 1001 (RFC 6455 7.4.1).
+const goingAway = "\x88\x02\x03\xe9"
+
+// CopySocket copies between client and origin until both directions or ctx have ended, and
+// closes both. When drain ends, the client gets Close 1001 between two frames; its answer
+// tells the origin. Close must wake a Read or Write in progress.
+func CopySocket(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
+	closeBoth := sync.OnceFunc(func() { _, _ = client.Close(), origin.Close() })
+	defer closeBoth()
+	defer context.AfterFunc(ctx, closeBoth)()
+	toClient, toOrigin := &direction{to: client, cut: closeBoth}, &direction{to: origin, cut: closeBoth}
+	var upstream sync.WaitGroup
+	upstream.Go(func() {
+		_ = Copy(toOrigin, client) // after a failure, too, the origin may have more to say
+		toOrigin.closeWrite()
+		toClient.linger()
+	})
+	frames := new(frameScanner)
+	w := drainWriter{to: toClient, scanner: frames, onStop: func() {
+		if !frames.closed {
+			_, _ = io.WriteString(toClient, goingAway) // a failure ends the socket below
+		}
+		time.AfterFunc(socketLinger, closeBoth)
+	}}
+	if err := w.copyFrom(drain, origin); err != nil && toClient.failed {
+		closeBoth()
+	}
+	toClient.closeWrite()
+	toOrigin.linger()
+	upstream.Wait()
+}
+
+// direction is the writing end of one direction of a socket.
+type direction struct {
+	to       io.Writer
+	cut      func() // ends the socket
+	failed   bool
+	activity atomic.Uint64 // counts beginnings and ends of writes: odd during one
+	ended    atomic.Bool
+}
+
+func (d *direction) Write(p []byte) (int, error) {
+	d.activity.Add(1)
+	defer d.activity.Add(1)
+	n, err := d.to.Write(p)
+	d.failed = err != nil
+	return n, err
+}
+
+func (d *direction) closeWrite() {
+	d.ended.Store(true)
+	if half, ok := d.to.(interface{ CloseWrite() error }); ok {
+		_ = half.CloseWrite() // the other direction notices a broken connection
+	}
+}
+
+// linger cuts the socket once this direction has been idle for a whole socketLinger.
+func (d *direction) linger() {
+	if d.ended.Load() {
+		return
+	}
+	before := d.activity.Load()
+	time.AfterFunc(socketLinger, func() {
+		if before%2 == 0 && d.activity.Load() == before {
+			d.cut()
+		} else {
+			d.linger()
+		}
+	})
+}
+
+// frameScanner finds the ends of WebSocket frames (RFC 6455 5.2).
+type frameScanner struct {
+	header [14]byte
+	have   int    // bytes of header
+	left   uint64 // bytes of payload
+	closed bool   // a Close frame has passed
+}
+
+func (s *frameScanner) atBoundary() bool { return s.have == 0 && s.left == 0 }
+
+func (s *frameScanner) scan(p []byte) int {
+	if s.left > 0 {
+		n := min(s.left, uint64(len(p)))
+		s.left -= n
+		return int(n)
+	}
+	s.header[s.have] = p[0]
+	s.have++
+	need, length := 2, uint64(s.header[1]&0x7f)
+	switch length {
+	case 126:
+		need, length = 4, uint64(binary.BigEndian.Uint16(s.header[2:]))
+	case 127:
+		need, length = 10, binary.BigEndian.Uint64(s.header[2:])
+	}
+	if s.header[1]&0x80 != 0 {
+		need += 4 // masking key
+	}
+	if s.have == need {
+		*s = frameScanner{left: length, closed: s.closed || s.header[0]&0x0f == 8}
+	}
+	return 1
+}

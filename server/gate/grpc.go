@@ -1,0 +1,31 @@
+package gate
+
+// grpc.go is what differs for a gRPC call: how its body is bounded and how it is refused.
+
+import (
+	"math"
+	"net/http"
+
+	"edgecdn/cache"
+	"edgecdn/relay"
+)
+
+// readMessages makes body_bytes the bound of each message instead of the whole body, and
+// lets a streaming client be silent between two messages.
+func (b *requestBody) readMessages() {
+	upload := &relay.Upload{Body: b.stream, MaxBytes: b.left}
+	if stream, ok := b.stream.(Duplex); ok && b.x.ContentLength < 0 {
+		upload.AllowIdle = stream.AllowIdle
+	}
+	b.source, b.left = upload, math.MaxInt64-1
+}
+
+// refuseGRPC makes Reply a trailers-only response.
+func (x *Exchange) refuseGRPC(status int, reason string) Decision {
+	refusal := relay.Status{Code: relay.CodeOf(status), Message: reason}
+	x.Request.Outcome.SetGRPC(refusal.Code)
+	x.Status, x.Reply.Status = http.StatusOK, http.StatusOK
+	x.Reply.Fields = append(append(x.Reply.Fields, refusal.Trailers()...),
+		cache.Field{Name: "content-type", Value: "application/grpc"}, cache.Field{Name: "content-length", Value: "0"})
+	return SendReply
+}

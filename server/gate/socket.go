@@ -1,0 +1,122 @@
+package gate
+
+// socket.go is the client's end of a WebSocket: a connection taken over from HTTP/1.1, or a
+// stream opened by extended CONNECT (RFC 8441, RFC 9220). The client may be silent, but not
+// slow to read.
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"edgecdn/cache"
+)
+
+// SetExtendedConnect says whether new HTTP/2 and HTTP/3 connections are offered WebSocket.
+func (g *Gate) SetExtendedConnect(offer bool) { g.noExtendedConnect.Store(!offer) }
+
+// ExtendedConnect returns that. An offer holds for as long as its connection.
+func (g *Gate) ExtendedConnect() bool { return !g.noExtendedConnect.Load() }
+
+// asUpgrade turns extended CONNECT into the request that HTTP/1.1 has for it, so that routes,
+// access rules and the handler see one form. It reports false for other protocols.
+func (x *Exchange) asUpgrade(protocol string) bool {
+	if !strings.EqualFold(protocol, "websocket") {
+		return false
+	}
+	r := &x.Request
+	r.Method, r.HasBody = http.MethodGet, false
+	r.Fields = append(r.Fields, cache.Field{Name: "upgrade", Value: "websocket"})
+	return true
+}
+
+// Socket implements cache.Server.
+func (x *Exchange) Socket() (io.ReadWriteCloser, error) {
+	w := &x.response
+	if stream, ok := w.stream.(Duplex); ok {
+		x.Status = http.StatusOK // there is no 101 (RFC 8441 5)
+		w.settle(x.Status)
+		if err := w.FlushError(); err != nil {
+			return nil, err
+		}
+		stream.AllowIdle(true)
+		x.hijacked = true
+		return &socket{w, &streamSocket{Duplex: stream}}, nil
+	}
+	conn, buffered, err := w.Hijack()
+	if err != nil {
+		return nil, err
+	}
+	ahead, _ := buffered.Peek(buffered.Reader.Buffered()) // cannot fail
+	c := &connSocket{conn: conn, Reader: io.MultiReader(bytes.NewReader(bytes.Clone(ahead)), conn)}
+	c.meter.Init(x.listener, conn, func() { _ = conn.SetWriteDeadline(time.Unix(1, 0)) })
+	return &socket{w, c}, nil
+}
+
+type halfCloser interface {
+	io.ReadWriteCloser
+	CloseWrite() error
+}
+
+// socket counts bytes and failed writes for the access log and the metrics.
+type socket struct {
+	w *response
+	halfCloser
+}
+
+func (s *socket) Read(p []byte) (int, error) {
+	n, err := s.halfCloser.Read(p)
+	s.w.x.listener.stats.BytesReceived[s.w.x.Request.Proto-1].Add(uint64(n))
+	return n, err
+}
+
+func (s *socket) Write(p []byte) (int, error) {
+	n, err := s.halfCloser.Write(p)
+	s.w.x.Written += int64(n)
+	s.w.x.Aborted = s.w.fail(err) != nil
+	return n, err
+}
+
+// connSocket is a socket over HTTP/1.1.
+type connSocket struct {
+	io.Reader
+	conn  net.Conn
+	meter WriteMeter
+}
+
+func (c *connSocket) Write(p []byte) (int, error) {
+	c.meter.Begin()
+	n, err := c.conn.Write(p)
+	c.meter.End(int64(n))
+	return n, err
+}
+
+func (c *connSocket) CloseWrite() error {
+	if half, ok := c.conn.(halfCloser); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
+func (c *connSocket) Close() error {
+	c.meter.Close()
+	return c.conn.Close()
+}
+
+// streamSocket is a socket over HTTP/2 or HTTP/3. The stream ends when the handler returns.
+type streamSocket struct{ Duplex }
+
+func (s *streamSocket) Write(p []byte) (int, error) {
+	n, err := s.Duplex.Write(p)
+	if err != nil {
+		return n, err
+	}
+	return n, s.Flush()
+}
+
+// Close wakes a Read. A Write ends with its stream, or when the client is too slow.
+func (s *streamSocket) Close() error { return s.SetReadDeadline(time.Unix(1, 0)) }
