@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Texts is what keeps TXT records, filled in by main.
+// Texts is what keeps TXT records, filled in by package node.
 type Texts interface {
 	// Put replaces the records of a name until they expire. An error says what is
 	// wrong with them.

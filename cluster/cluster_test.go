@@ -293,8 +293,8 @@ func TestStrangersStayOut(t *testing.T) {
 		name, says string
 		change     func(*Config)
 	}{
-		{"secret", "another secret asks in", func(c *Config) { c.Secrets = []string{secretB} }},
-		{"label", "another cluster asks in", func(c *Config) { c.Label = "staging" }},
+		{"secret", "another secret tried to join", func(c *Config) { c.Secrets = []string{secretB} }},
+		{"label", "another cluster tried to join", func(c *Config) { c.Label = "staging" }},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -50,7 +50,7 @@ type Config struct {
 	// Default 100.
 	Weight *int `yaml:"weight"`
 
-	// The rest is filled in by main.
+	// The rest is filled in by package node.
 
 	// Name of this node, unique in the cluster.
 	Name string `yaml:"-"`

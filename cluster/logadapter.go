@@ -11,9 +11,9 @@ import (
 const (
 	repeatAfter = 10 * time.Minute // the same of the same address
 	repeatsMax  = 64
-	refusedText = "a node with another secret asks in: it is kept out; if it is ours, give it the secret of this cluster, and if not, the port is open to strangers"
-	labelText   = "a node of another cluster asks in: it is kept out; if it is ours, give it the label of this cluster"
-	queueText   = "gossip comes faster than it is taken: some is dropped"
+	refusedText = "a node with another secret tried to join and was refused: if it is yours, give it the secret of this cluster; if not, close the port to it"
+	labelText   = "a node of another cluster tried to join and was refused: if it is yours, give it the label of this cluster"
+	queueText   = "gossip queue full: messages dropped"
 )
 
 // logAdapter is where memberlist logs. It writes one line for each of its many: those

@@ -108,7 +108,7 @@ type Report struct {
 	Cold bool
 	// Probes are its own looks at its listeners. At most 32.
 	Probes []Probe
-	// Position is another room's, opaque here, at most 16 KiB.
+	// Position is another package's, opaque here, at most 16 KiB.
 	Position []byte
 }
 

@@ -13,7 +13,7 @@ type Stats struct {
 	FramesDropped      atomic.Uint64 // by full queues
 	BytesSent          atomic.Uint64
 	BytesReceived      atomic.Uint64
-	GossipSent         atomic.Uint64 // messages of other rooms that were queued for gossip
+	GossipSent         atomic.Uint64 // messages of other packages that were queued for gossip
 	GossipReceived     atomic.Uint64
 	GossipDropped      atomic.Uint64 // by full queues, here or in memberlist
 	GossipRefused      atomic.Uint64 // packets that could not be decrypted: wrong key or label

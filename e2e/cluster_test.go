@@ -178,7 +178,7 @@ func TestClusterOfRealNodes(t *testing.T) {
 	})
 	eventually(t, "the log names who stays out", func() bool {
 		text := a.output.String()
-		return strings.Contains(text, "another secret asks in") && strings.Contains(text, "another cluster asks in")
+		return strings.Contains(text, "another secret tried to join") && strings.Contains(text, "another cluster tried to join")
 	})
 	if status, _ := a.sees(t, "stranger"); status != "" {
 		t.Errorf("a stranger is %s", status)
@@ -220,8 +220,8 @@ func TestRemovedSecretShutsOut(t *testing.T) {
 		here, _ := left.sees(t, a.name)
 		return there == "dead" && here == "dead"
 	})
-	within(t, 2*patience, "the log names who asks in", func() bool {
-		return strings.Contains(a.output.String(), "another secret asks in") || strings.Contains(b.output.String(), "another secret asks in")
+	within(t, 2*patience, "the log names who tried to join", func() bool {
+		return strings.Contains(a.output.String(), "another secret tried to join") || strings.Contains(b.output.String(), "another secret tried to join")
 	})
 	// What it says reaches nobody, and it hears nothing.
 	edge(t, "nodes", "out", "b", "--data", left.data)

@@ -1,6 +1,6 @@
 package purge
 
-// fs.go is the seam to the operating system: only what the log uses, so that
+// fs.go is the interface to the operating system: only what the log uses, so that
 // tests can make each of it fail and die between any two.
 
 import (

@@ -19,7 +19,7 @@ type Config struct {
 
 	// Prepare makes of a Meta what lookups want ready (the decoded response) and
 	// says how many bytes it holds beside Meta, of which it may keep Header; called once for
-	// each object that enters memory and for Opens from disk. Set by main, not by a file.
+	// each object that enters memory and for Opens from disk. Set by package node, not by a file.
 	Prepare func(*Meta) (value any, bytes int64, err error) `yaml:"-"`
 }
 

@@ -15,7 +15,7 @@ import (
 	"edgecdn/internal/durable"
 )
 
-// filesystem is the seam to the operating system: only what the disk tier
+// filesystem is the interface to the operating system: only what the disk tier
 // uses, so that tests can make each of it fail.
 type filesystem interface {
 	mkdir(path string) error // with its parents; an existing one is fine

@@ -1,5 +1,5 @@
 // Package unit holds the units that configuration files are written in and
-// that more than one room reads. It knows nothing else.
+// that more than one package reads. It knows nothing else.
 package unit
 
 import (
