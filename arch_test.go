@@ -36,13 +36,16 @@ var allowedImports = map[string][]string{
 	"cmd/edge":              {"admin", "cache/store", "config", "dnsgeo", "node", "purge", "server"},
 	"cmd/origin":            {"cmd/origin/script"},
 	"cmd/origin/script":     {},
-	"config":                {"server", "server/gate", "route", "access", "cache", "cache/store", "origin", "admin", "cluster", "dnsgeo"},
+	"config":                {"server", "server/gate", "route", "access", "cache", "cache/store", "origin", "admin", "cluster", "dnsgeo", "stream"},
 	"dnsgeo":                {},
 	"e2e":                   {},
 	"e2e/relay":             {},
 	"graphql":               {},
 	"internal/authority":    {},
 	"internal/durable":      {},
+	"internal/listen":       {},
+	"internal/proxyproto":   {},
+	"stream":                {"access", "pool", "route"},
 	"internal/target":       {},
 	"internal/pemfile":      {},
 	"internal/textfile":     {},
@@ -66,7 +69,7 @@ var allowedImports = map[string][]string{
 }
 
 // leaves may be imported by all; what else is in internal/ may not.
-var leaves = []string{"relay", "internal/authority", "internal/durable", "internal/pemfile", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
+var leaves = []string{"relay", "internal/authority", "internal/durable", "internal/listen", "internal/pemfile", "internal/proxyproto", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{

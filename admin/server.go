@@ -42,6 +42,8 @@ type Sources struct {
 	Status func() Status
 	// Origins returns the configured origins, none while the node starts.
 	Origins func() []Origin
+	// Streams returns the layer 4 streams. nil: there are none.
+	Streams func() []Stream
 	// Config writes the configuration in force as JSON, secrets masked.
 	Config func(io.Writer) error
 	// ScopesAt returns where the scopes of a token are configured, as file:line. May be nil.

@@ -12,6 +12,6 @@ func LoadAny(path string) (*Config, error) {
 	d := newDecoder(path, os.LookupEnv)
 	c := &Config{lines: d.lines, secrets: d.secrets}
 	d.document(data, c)
-	alone := !d.fatal && c.DNS != nil && len(c.Hosts)+len(c.Origins)+len(c.Server.HTTP)+len(c.Server.HTTPS) == 0
+	alone := !d.fatal && c.DNS != nil && len(c.Hosts)+len(c.Origins)+len(c.Streams)+len(c.Server.HTTP)+len(c.Server.HTTPS) == 0
 	return parse(path, data, os.LookupEnv, alone)
 }

@@ -27,6 +27,7 @@ import (
 	"edgecdn/origin"
 	"edgecdn/route"
 	"edgecdn/server"
+	"edgecdn/stream"
 )
 
 // Config is a whole configuration. Load, Parse and TryOut return it valid and
@@ -53,8 +54,10 @@ type Config struct {
 	Store store.Config `yaml:"store"`
 	// Origins by the name that hosts and routes use for them.
 	Origins map[string]origin.Config `yaml:"origins"`
-	// Hosts are the web properties that are served. At least one.
+	// Hosts are the web properties that are served. At least one, unless there are streams.
 	Hosts []route.Host `yaml:"hosts"`
+	// Streams balance TCP connections and UDP datagrams over endpoints, by name.
+	Streams map[string]stream.Config `yaml:"streams"`
 	// DNS answers for zones with the nodes nearest to each client. Left out: no DNS.
 	DNS *dnsgeo.Config `yaml:"dns"`
 
@@ -231,6 +234,7 @@ func (c *Config) fillDefaults() {
 	for name, o := range c.Origins {
 		c.Origins[name] = o.WithDefaults()
 	}
+	c.fillStreamDefaults()
 	if c.DNS != nil {
 		dns := c.DNS.WithDefaults()
 		c.DNS = &dns
@@ -261,6 +265,7 @@ func (c *Config) validate(report func(path, problem string)) {
 		return
 	}
 	c.validateOwn(report)
+	c.validateStreams(report)
 	c.Server.Validate(under("server"))
 	c.Admin.Validate(under("admin"))
 	c.Cluster.Validate(under("cluster"))
@@ -300,7 +305,7 @@ func (c *Config) validateNames(report func(path, problem string)) {
 }
 
 func (c *Config) validateOwn(report func(path, problem string)) {
-	if len(c.Server.HTTP)+len(c.Server.HTTPS) == 0 {
+	if len(c.Server.HTTP)+len(c.Server.HTTPS) == 0 && (len(c.Hosts) > 0 || len(c.Streams) == 0) {
 		report("server", `listens nowhere: give addresses under http or https, such as http: [":80"]`)
 	}
 	for i := range c.Hosts {
@@ -314,7 +319,7 @@ func (c *Config) validateOwn(report func(path, problem string)) {
 			report(fmt.Sprintf("server.tls.acme.names[%d]", i), fmt.Sprintf("%q is proven by DNS, and neither this node nor a cluster answers any: see dns", name))
 		}
 	}
-	if len(c.Hosts) == 0 {
+	if len(c.Hosts)+len(c.Streams) == 0 {
 		report("hosts", `is missing: name at least one host, such as {names: ["*"], origin: web}`)
 	}
 	if len(c.Origins) > originsMax {

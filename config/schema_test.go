@@ -23,7 +23,7 @@ import (
 const schemaFile = "edge.schema.json"
 
 // packages whose Config is part of ours, by directory.
-var roomDirs = []string{".", "../server", "../server/gate", "../admin", "../cluster", "../cache/store", "../origin", "../route", "../dnsgeo", "../pool"}
+var roomDirs = []string{".", "../server", "../server/gate", "../admin", "../cluster", "../cache/store", "../origin", "../route", "../dnsgeo", "../pool", "../stream"}
 
 // reflector reads the doc comments of all packages.
 func reflector(t *testing.T) *jsonschema.Reflector {
@@ -98,7 +98,7 @@ func generateSchema(t *testing.T) []byte {
 	s := reflector(t).ReflectFromType(reflect.TypeFor[Config]())
 	s.Title = "edge.yaml"
 	s.Description = "Configuration of an edge node."
-	s.Required = required[""]
+	s.AnyOf = []*jsonschema.Schema{{Required: required[""]}, {Required: []string{"streams"}}}
 	for name, keys := range required {
 		if name == "" {
 			continue

@@ -38,6 +38,7 @@ func (c *Config) warn(d *decoder) {
 	c.warnMachine(d)
 	if !c.dnsAlone {
 		c.warnOrigins(d)
+		c.warnStreams(d)
 		route.WarnHosts(c.Hosts, func(path, text string) { d.warn(join("hosts", path), text) })
 	}
 	slices.SortStableFunc(d.warnings, func(a, b Problem) int { return a.Line - b.Line })

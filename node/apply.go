@@ -27,8 +27,8 @@ func (n *node) check(next *config.Config) error {
 }
 
 // apply has every package take it. Connections and requests under way are not
-// touched: they keep the routes and origins that they began with. Origins come
-// first, because only they can still refuse (a CA file that went away), and before
+// touched: they keep the routes and origins that they began with. Streams and origins
+// come first, because only they can still refuse (a CA file that went away), and before
 // them what purges must know of the new rules, whether they come into force or not.
 func (n *node) apply(next *config.Config) error {
 	if err := n.applyDNS(next); err != nil {
@@ -40,6 +40,9 @@ func (n *node) apply(next *config.Config) error {
 	}
 	table, err := route.NewTable(next.Hosts)
 	if err != nil {
+		return err
+	}
+	if err := n.applyStreams(next); err != nil { // an address may be in use
 		return err
 	}
 	order := n.cache.OrderAhead()

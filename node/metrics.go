@@ -64,6 +64,9 @@ func (n *node) samples(to func(admin.Sample)) {
 	for name, p := range n.origin.Pools() {
 		emit.pool(name, p.State(), p.Stats())
 	}
+	for _, s := range n.streamStates() {
+		emit.stream(&s)
+	}
 }
 
 // emitter names samples shortly.

@@ -40,6 +40,7 @@ import (
 	"edgecdn/server/h1"
 	"edgecdn/server/h2"
 	"edgecdn/server/h3"
+	"edgecdn/stream"
 )
 
 // startNode runs a node over an origin by flags alone.
@@ -61,6 +62,7 @@ func startNode(t *testing.T, origin http.HandlerFunc) (n *node, data string) {
 		Probe: dnsgeo.Probe{Kind: "off"},
 	}.WithDefaults()
 	cfg.DNS = &dns
+	cfg.Streams = map[string]stream.Config{"web": {Listen: []string{"127.0.0.1:0"}, Endpoints: []pool.Endpoint{{Address: behind.Listener.Addr().String()}}}}
 	cfg.Cluster = cluster.Config{
 		Listen: "127.0.0.1:0", Secrets: []string{"a secret for this test"}, Name: "edge", Dir: filepath.Join(data, "cluster"),
 		Site: "fra", Place: &cluster.Place{Lat: 50.1, Lon: 8.7}, Speaks: []cluster.Address{{IP: netip.MustParseAddr("192.0.2.1"), HTTP: 80, HTTPS: 443}},
@@ -276,6 +278,7 @@ func TestEveryCountIsExported(t *testing.T) {
 		{new(cache.Stats), func(e emitter, s any) { e.cache(s.(*cache.Stats)) }},
 		{new(origin.Stats), func(e emitter, s any) { e.origin("o", s.(*origin.Stats)) }},
 		{new(pool.Stats), func(e emitter, s any) { e.pool("o", pool.State{}, s.(*pool.Stats)) }},
+		{new(stream.Stats), func(e emitter, s any) { e.stream(&stream.State{Stats: s.(*stream.Stats), PoolStats: new(pool.Stats)}) }},
 		{new(purge.Stats), func(e emitter, s any) { e.purges(s.(*purge.Stats), purgeSpread(t)) }},
 		{new(dnsgeo.Stats), func(e emitter, s any) { e.dns(s.(*dnsgeo.Stats), 0) }},
 		{new(cluster.Stats), func(e emitter, s any) { e.cluster(nil, s.(*cluster.Stats)) }},

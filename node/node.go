@@ -5,6 +5,8 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -25,6 +27,7 @@ import (
 	"edgecdn/route"
 	"edgecdn/server"
 	"edgecdn/server/gate"
+	"edgecdn/stream"
 )
 
 // Config is what a node runs on.
@@ -88,6 +91,7 @@ type node struct {
 	cache      *cache.Cache
 	access     *access.Access
 	server     *server.Server
+	streams    *stream.Proxy
 	dns        *dnsgeo.Responder // nil without
 	txtRecords txtRecords
 }
@@ -100,6 +104,7 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 		NotReady: n.notReady,
 		Status:   n.status,
 		Origins:  n.origins,
+		Streams:  n.operatorStreams,
 		Config:   n.config,
 		ScopesAt: func(token string) string { return n.reloader.Current().ScopesAt(token) },
 		Reload:   n.reload, Drain: n.drain, Release: n.release,
@@ -147,11 +152,13 @@ func (n *node) open(cfg *config.Config) (err error) {
 		return err
 	}
 	n.access = access.New()
+	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
 		Hooks:    gate.Hooks{Match: n.match, Access: n.access.Check, Lookup: n.cache.Lookup, Handler: n.keepPurges(n.cache), Bare: bare, Country: n.country},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
 		Draining: func() { n.state.enter(draining); n.tellPhase() },
 		Proofs:   &n.txtRecords,
+		Streams:  n.streams,
 	}, n.log)
 	if err != nil {
 		return err
@@ -159,7 +166,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	if err := n.openDNS(cfg); err != nil {
 		return err
 	}
-	return n.server.Listen()
+	return errors.Join(n.server.Listen(), n.applyStreams(cfg))
 }
 
 // country finds out where a client is.

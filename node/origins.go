@@ -27,7 +27,7 @@ func (n *node) origins() []admin.Origin {
 func originState(name string, s pool.State, stats *origin.Stats) admin.Origin {
 	o := admin.Origin{
 		Name: name, Policy: s.Policy, Active: s.Active, Waiting: s.Waiting, Concurrency: s.Concurrency,
-		DNSError: s.ResolutionError, Endpoints: []admin.Endpoint{},
+		DNSError: s.ResolutionError, Endpoints: endpointsOf(s),
 	}
 	if !s.Resolved.IsZero() {
 		o.Resolved = &s.Resolved
@@ -38,6 +38,11 @@ func originState(name string, s pool.State, stats *origin.Stats) admin.Origin {
 		}
 		o.Hedges = stats.Hedges.Load()
 	}
+	return o
+}
+
+func endpointsOf(s pool.State) []admin.Endpoint {
+	list := []admin.Endpoint{}
 	for i := range s.Endpoints {
 		e := &s.Endpoints[i]
 		shown := admin.Endpoint{
@@ -49,9 +54,9 @@ func originState(name string, s pool.State, stats *origin.Stats) admin.Origin {
 		if !e.OpenUntil.IsZero() {
 			shown.OpenUntil = &e.OpenUntil
 		}
-		o.Endpoints = append(o.Endpoints, shown)
+		list = append(list, shown)
 	}
-	return o
+	return list
 }
 
 func healthName(e *pool.EndpointState) string {
@@ -67,17 +72,7 @@ func healthName(e *pool.EndpointState) string {
 // pool gives what a pool counts. Endpoints are counted, not named: DNS makes names.
 func (emit emitter) pool(name string, state pool.State, stats *pool.Stats) {
 	label := admin.Label{Name: "origin", Value: name}
-	byHealth, byBreaker := map[string]int{}, map[string]int{}
-	for i := range state.Endpoints {
-		byHealth[healthName(&state.Endpoints[i])]++
-		byBreaker[state.Endpoints[i].Breaker]++
-	}
-	for _, health := range []string{"up", "down", "unprobed"} {
-		emit.gauge("edge_origin_endpoints", "Endpoints, by what probes say of them.", float64(byHealth[health]), label, admin.Label{Name: "health", Value: health})
-	}
-	for _, breaker := range []string{"closed", "open", "half-open"} {
-		emit.gauge("edge_origin_breakers", "Endpoints, by the state of their breaker.", float64(byBreaker[breaker]), label, admin.Label{Name: "state", Value: breaker})
-	}
+	emit.endpoints("edge_origin", label, state, stats)
 	emit.gauge("edge_origin_queue", "Requests that wait until fewer are under way.", float64(state.Waiting), label)
 	emit.counter("edge_origin_queued_total", "Requests that had to wait for that.", stats.Queued.Load(), label)
 	for _, refused := range []struct {
@@ -88,15 +83,30 @@ func (emit emitter) pool(name string, state pool.State, stats *pool.Stats) {
 	}
 	emit.counter("edge_origin_all_tried_total", "Choices among all endpoints, because more were unusable than breaker.open_share.", stats.AllTried.Load(), label)
 	emit.counter("edge_origin_tries_total", "Requests sent to an endpoint: first tries, retries and hedges.", stats.Picks.Load(), label)
-	emit.counter("edge_origin_breaker_opened_total", "Breakers that opened.", stats.BreakerOpened.Load(), label)
-	emit.counter("edge_origin_breaker_closed_total", "Breakers that closed again.", stats.BreakerClosed.Load(), label)
-	emit.counter("edge_origin_endpoints_down_total", "Endpoints that probes took down.", stats.WentDown.Load(), label)
-	emit.counter("edge_origin_endpoints_up_total", "Endpoints that probes brought up again.", stats.WentUp.Load(), label)
-	emit.counter("edge_origin_probes_total", "Probes of endpoints.", stats.Probes.Load(), label)
-	emit.counter("edge_origin_probes_failed_total", "Probes that failed.", stats.ProbesFailed.Load(), label)
-	emit.counter("edge_origin_resolutions_total", "Answers of DNS with endpoints.", stats.Resolutions.Load(), label)
-	emit.counter("edge_origin_resolutions_failed_total", "Look-ups in DNS that brought no endpoint; those known stay.", stats.ResolutionsFailed.Load(), label)
-	emit.counter("edge_origin_endpoints_dropped_total", "Endpoints in answers of DNS beyond what an origin may have.", stats.EndpointsDropped.Load(), label)
+}
+
+// endpoints gives the metrics that the pools of origins and streams share.
+func (emit emitter) endpoints(prefix string, label admin.Label, state pool.State, stats *pool.Stats) {
+	byHealth, byBreaker := map[string]int{}, map[string]int{}
+	for i := range state.Endpoints {
+		byHealth[healthName(&state.Endpoints[i])]++
+		byBreaker[state.Endpoints[i].Breaker]++
+	}
+	for _, health := range []string{"up", "down", "unprobed"} {
+		emit.gauge(prefix+"_endpoints", "Endpoints, by what probes say of them.", float64(byHealth[health]), label, admin.Label{Name: "health", Value: health})
+	}
+	for _, breaker := range []string{"closed", "open", "half-open"} {
+		emit.gauge(prefix+"_breakers", "Endpoints, by the state of their breaker.", float64(byBreaker[breaker]), label, admin.Label{Name: "state", Value: breaker})
+	}
+	emit.counter(prefix+"_breaker_opened_total", "Breakers that opened.", stats.BreakerOpened.Load(), label)
+	emit.counter(prefix+"_breaker_closed_total", "Breakers that closed again.", stats.BreakerClosed.Load(), label)
+	emit.counter(prefix+"_endpoints_down_total", "Endpoints that probes took down.", stats.WentDown.Load(), label)
+	emit.counter(prefix+"_endpoints_up_total", "Endpoints that probes brought up again.", stats.WentUp.Load(), label)
+	emit.counter(prefix+"_probes_total", "Probes of endpoints.", stats.Probes.Load(), label)
+	emit.counter(prefix+"_probes_failed_total", "Probes that failed.", stats.ProbesFailed.Load(), label)
+	emit.counter(prefix+"_resolutions_total", "Answers of DNS with endpoints.", stats.Resolutions.Load(), label)
+	emit.counter(prefix+"_resolutions_failed_total", "Look-ups in DNS that brought no endpoint; those known stay.", stats.ResolutionsFailed.Load(), label)
+	emit.counter(prefix+"_endpoints_dropped_total", "Endpoints in answers of DNS beyond what a pool may have.", stats.EndpointsDropped.Load(), label)
 }
 
 // retries gives what was sent again, and beside.

@@ -52,6 +52,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 		group.Go(func() error { return n.store.Run(background) })
 		group.Go(func() error { return n.cache.Run(background) })
 		group.Go(func() error { return n.origin.Run(background) })
+		group.Go(func() error { return n.streams.Run(background) })
 		group.Go(func() error { return n.purges.Run(background) })
 		group.Go(func() error { return n.spread.Run(background) })
 		group.Go(func() error { return n.runCluster(background) })
@@ -75,6 +76,9 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 
 // close gives back what open took, all of it or, where it failed, what it got.
 func (n *node) close() error {
+	if n.streams != nil {
+		n.streams.Close()
+	}
 	if n.dns != nil {
 		n.dns.Close()
 	}

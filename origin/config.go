@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"edgecdn/internal/proxyproto"
 	"edgecdn/pool"
 )
 
@@ -218,7 +219,7 @@ func (c *Config) validateConnection(report func(path, problem string)) {
 	}
 	switch c.ProxyProtocol {
 	case "":
-	case proxyV1, proxyV2:
+	case proxyproto.V1, proxyproto.V2:
 		if c.Protocol == protocolH2 {
 			report("proxy_protocol", "tells of one client, but with protocol: h2 a connection serves many: keep one of them")
 		}
@@ -240,12 +241,6 @@ func (c *Config) host(base *url.URL) string {
 	}
 	return c.Host
 }
-
-// Versions of the PROXY protocol.
-const (
-	proxyV1 = "v1"
-	proxyV2 = "v2"
-)
 
 // urlProblem says what keeps text from being an origin's URL; "" is nothing.
 func urlProblem(text string) string {

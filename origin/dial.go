@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -16,6 +15,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/internal/proxyproto"
 )
 
 type dialer struct {
@@ -42,19 +43,6 @@ func (d *dialer) tcp(ctx context.Context, client string) (net.Conn, error) {
 			_ = c.Close() // the error that is returned says more
 			return nil, fmt.Errorf("PROXY header: %w", err)
 		}
-	}
-	return c, nil
-}
-
-// probe opens a connection to an address for a probe, which is nobody's.
-func (d *dialer) probe(ctx context.Context, network, address string) (net.Conn, error) {
-	c, err := new(net.Dialer).DialContext(ctx, network, address)
-	if err != nil || d.up.cfg.ProxyProtocol == "" {
-		return c, err
-	}
-	if _, err := c.Write(appendProxy(nil, d.up.cfg.ProxyProtocol, "", address)); err != nil {
-		_ = c.Close() // the error that is returned says more
-		return nil, fmt.Errorf("PROXY header: %w", err)
 	}
 	return c, nil
 }
@@ -122,41 +110,12 @@ func (c *conn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// proxySignature begins a PROXY header of version 2.
-const proxySignature = "\r\n\r\n\x00\r\nQUIT\n"
-
 // appendProxy appends the header of the PROXY protocol that tells who the client is
 // and which address it came to (both in client); the endpoint's where that is not known.
 // Where nobody knows the client, as in a fetch of ours, it says so.
 func appendProxy(b []byte, version, client, endpoint string) []byte {
 	client, local, _ := strings.Cut(client, " ")
-	from, err := netip.ParseAddrPort(client)
-	to, err2 := netip.ParseAddrPort(cmp.Or(local, endpoint))
-	if err != nil || err2 != nil {
-		if version == proxyV1 {
-			return append(b, "PROXY UNKNOWN\r\n"...)
-		}
-		return append(append(b, proxySignature...), 0x20, 0, 0, 0) // LOCAL
-	}
-	from = netip.AddrPortFrom(from.Addr().Unmap().WithZone(""), from.Port())
-	to = netip.AddrPortFrom(to.Addr().Unmap().WithZone(""), to.Port())
-	family, six := byte(0x11), byte(0x21)
-	if from.Addr().Is6() || to.Addr().Is6() { // both in one family
-		from = netip.AddrPortFrom(netip.AddrFrom16(from.Addr().As16()), from.Port())
-		to = netip.AddrPortFrom(netip.AddrFrom16(to.Addr().As16()), to.Port())
-		family = six
-	}
-	if version == proxyV1 {
-		name := "TCP4"
-		if family == six {
-			name = "TCP6"
-		}
-		return fmt.Appendf(b, "PROXY %s %s %s %d %d\r\n", name, from.Addr(), to.Addr(), from.Port(), to.Port())
-	}
-	src, dst := from.Addr().AsSlice(), to.Addr().AsSlice()
-	b = append(append(b, proxySignature...), 0x21, family)
-	b = binary.BigEndian.AppendUint16(b, uint16(2*len(src)+4))
-	b = append(append(b, src...), dst...)
-	b = binary.BigEndian.AppendUint16(b, from.Port())
-	return binary.BigEndian.AppendUint16(b, to.Port())
+	from, _ := netip.ParseAddrPort(client) // zero if unknown
+	to, _ := netip.ParseAddrPort(cmp.Or(local, endpoint))
+	return proxyproto.Header{Client: from, Local: to}.Append(b, version)
 }

@@ -79,6 +79,9 @@ func (c *Config) validatePool(report func(path, problem string)) {
 	settings := c.Pool
 	settings.Port = c.port()
 	settings.Validate(report)
+	if settings.Health.Type == pool.HealthUDP {
+		report("health.type", "udp is for streams: write http or tcp")
+	}
 	switch c.Hash {
 	case "":
 	case hashURL, hashClient:

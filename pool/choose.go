@@ -23,6 +23,8 @@ type endpoint struct {
 	latency  latency
 	breaker  breaker
 	silence  silence
+	outages  outages
+	removed  bool // from the pool
 
 	up        bool // what probes say
 	probed    bool

@@ -2,6 +2,7 @@ package pool
 
 import (
 	"cmp"
+	"encoding/hex"
 	"fmt"
 	"net"
 	"net/netip"
@@ -16,6 +17,7 @@ const (
 	weightMax    = 1000
 	priorityMax  = 100
 	resolversMax = 8
+	payloadMax   = 4096
 	// readyTimeout is how long requests wait for the first answer of DNS.
 	readyTimeout = 5 * time.Second
 )
@@ -33,6 +35,7 @@ const (
 	HealthOff   = "off"
 	HealthHTTP  = "http"
 	HealthTCP   = "tcp"
+	HealthUDP   = "udp"
 	DiscoverA   = "a"
 	DiscoverSRV = "srv"
 )
@@ -67,7 +70,7 @@ func (d Discover) key() string {
 
 // Health says how endpoints are probed.
 type Health struct {
-	// Type is http, tcp or off. Default off: only requests tell.
+	// Type is http, tcp, udp (streams only) or off. Default off: only requests tell.
 	Type string `yaml:"type"`
 	// Path to ask for by http. Default /.
 	Path string `yaml:"path"`
@@ -77,6 +80,12 @@ type Health struct {
 	Statuses []int `yaml:"statuses"`
 	// Body is a text that must be in the first 64 KiB of the answer. Default: none.
 	Body string `yaml:"body"`
+	// Send is what a tcp or udp probe sends: text, or "hex:" and hexadecimal digits.
+	// Default: nothing, which for udp is an empty datagram.
+	Send string `yaml:"send"`
+	// Expect must be in the first 64 KiB of the answer to a tcp or udp probe, and is
+	// written like send. Default: no answer is needed.
+	Expect string `yaml:"expect"`
 	// Interval between probes, give or take a fifth. Default 5s.
 	Interval time.Duration `yaml:"interval"`
 	// Timeout of a probe. Default 2s.
@@ -240,19 +249,21 @@ func (d Discover) validate(report func(path, problem string)) {
 
 func (h Health) validate(report func(path, problem string)) {
 	web := h.Path != "" || h.Host != "" || len(h.Statuses) > 0 || h.Body != ""
+	h.validatePayload(report, "send", h.Send)
+	h.validatePayload(report, "expect", h.Expect)
 	switch h.Type {
 	case "", HealthOff:
 		if web {
 			report("type", "is off, so that path, host, statuses and body have no effect: write http")
 		}
 		return
-	case HealthTCP:
+	case HealthTCP, HealthUDP:
 		if web {
-			report("type", "is tcp, so that path, host, statuses and body have no effect: write http or leave them out")
+			report("type", "is "+h.Type+", so that path, host, statuses and body have no effect: write http or leave them out")
 		}
 	case HealthHTTP:
 	default:
-		report("type", fmt.Sprintf("%q is none of http, tcp and off", h.Type))
+		report("type", fmt.Sprintf("%q is none of http, tcp, udp and off", h.Type))
 	}
 	if h.Path != "" && (!strings.HasPrefix(h.Path, "/") || strings.ContainsAny(h.Path, " #\t\r\n")) {
 		report("path", fmt.Sprintf("%q does not begin with a slash, or has a space or # in it", h.Path))
@@ -272,6 +283,25 @@ func (h Health) validate(report func(path, problem string)) {
 	within(report, "timeout", h.Timeout, 10*time.Millisecond, 10*time.Minute)
 	bounds(report, "rise", h.Rise, 1, 100)
 	bounds(report, "fall", h.Fall, 1, 100)
+}
+
+func (h Health) validatePayload(report func(path, problem string), key, text string) {
+	switch b, err := payload(text); {
+	case text != "" && h.Type != HealthTCP && h.Type != HealthUDP:
+		report(key, "has no effect unless type is tcp or udp")
+	case err != nil:
+		report(key, `is not hexadecimal after "hex:": write pairs of digits, such as "hex:00 ff"`)
+	case len(b) > payloadMax:
+		report(key, fmt.Sprintf("is longer than %d bytes", payloadMax))
+	}
+}
+
+// payload returns the bytes that Health.Send or Health.Expect stands for.
+func payload(text string) ([]byte, error) {
+	if digits, ok := strings.CutPrefix(text, "hex:"); ok {
+		return hex.DecodeString(strings.Join(strings.Fields(digits), ""))
+	}
+	return []byte(text), nil
 }
 
 func (b Breaker) validate(report func(path, problem string)) {
@@ -340,6 +370,12 @@ func split(address string) (host, port string) {
 		return host, port
 	}
 	return strings.TrimSuffix(strings.TrimPrefix(address, "["), "]"), ""
+}
+
+// HasPort reports whether the endpoint's address names a port.
+func (e Endpoint) HasPort() bool {
+	_, port := split(e.Address)
+	return port != ""
 }
 
 // withPort returns the endpoint with a port in its address, and a weight.

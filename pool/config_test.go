@@ -35,7 +35,7 @@ func TestValidate(t *testing.T) {
 		{"ttls", "discover.ttl_min: 1m0s is more than ttl_max", func(c *Config) { c.Discover = Discover{Name: "a", TTLMin: time.Minute, TTLMax: time.Second} }},
 		{"health off", "health.type: is off", func(c *Config) { c.Health.Path = "/" }},
 		{"health tcp", "health.type: is tcp", func(c *Config) { c.Health = Health{Type: "tcp", Body: "x"} }},
-		{"health udp", "health.type", func(c *Config) { c.Health.Type = "udp" }},
+		{"health icmp", "health.type", func(c *Config) { c.Health.Type = "icmp" }},
 		{"health path", "health.path", func(c *Config) { c.Health = Health{Type: "http", Path: "x"} }},
 		{"health status", "health.statuses[1]: 99", func(c *Config) { c.Health = Health{Type: "http", Statuses: []int{200, 99}} }},
 		{"health interval", "health.interval", func(c *Config) { c.Health = Health{Type: "tcp", Interval: time.Millisecond} }},

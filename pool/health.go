@@ -84,6 +84,8 @@ func (p *Pool) probed(e *endpoint, err error, h *Health) {
 	if up {
 		e.recovered = now
 		e.breaker.until = now // a trial at once, where the breaker is open
+	} else {
+		e.outages.down++
 	}
 	p.mu.Unlock()
 	if up {

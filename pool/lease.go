@@ -7,6 +7,7 @@ package pool
 // Observe may be left out (the caller gave up) and Done may not.
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -22,6 +23,7 @@ type Lease struct {
 	known    bool // observed; under pool.mu
 	done     atomic.Bool
 	released atomic.Bool
+	outages  outages // of the endpoint when it was chosen
 }
 
 // Address is the endpoint's host and port.
@@ -29,6 +31,49 @@ func (l *Lease) Address() string { return l.e.address }
 
 // Tier is the endpoint's priority.
 func (l *Lease) Tier() int { return l.tier }
+
+// outages counts how often probes took an endpoint down, and how often its breaker opened.
+type outages struct{ down, opened uint32 }
+
+// LeaseState tells the holder of a long lease what has happened to its endpoint.
+type LeaseState struct {
+	Trial         bool // the breaker waits for the outcome of this lease
+	Removed       bool // the endpoint has left the pool, or has weight 0
+	WentDown      bool // by probes, since the lease began
+	BreakerOpened bool // since the lease began
+}
+
+// State returns what has happened to the endpoint.
+func (l *Lease) State() LeaseState {
+	l.pool.mu.Lock()
+	defer l.pool.mu.Unlock()
+	e := l.e
+	if e.removed { // its address may have been added again
+		if i := slices.IndexFunc(l.pool.endpoints, func(other *endpoint) bool { return other.address == e.address }); i >= 0 {
+			again := l.pool.endpoints[i]
+			return LeaseState{Removed: *again.spec.Weight == 0, WentDown: !again.up}
+		}
+	}
+	return LeaseState{
+		Trial: l.trial, Removed: e.removed || *e.spec.Weight == 0,
+		WentDown: e.outages.down != l.outages.down, BreakerOpened: e.outages.opened != l.outages.opened,
+	}
+}
+
+// Clone returns another lease on the same endpoint, even if the policy would not choose
+// it now. l may have ended. The error is ErrQueueFull.
+func (l *Lease) Clone() (*Lease, error) {
+	p := l.pool
+	if !p.limit.takeNow(l.user) {
+		return nil, ErrQueueFull
+	}
+	p.stats.Picks.Add(1)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l.e.picks++
+	l.e.inflight++
+	return &Lease{pool: p, e: l.e, tier: l.tier, user: l.user, outages: l.outages}, nil
+}
 
 // Outcome is what became of a request.
 type Outcome struct {
@@ -74,6 +119,9 @@ func (l *Lease) Observe(o Outcome) {
 	after := e.breaker.state
 	if before != breakerClosed && after == breakerClosed {
 		e.recovered = now
+	}
+	if before != breakerOpen && after == breakerOpen {
+		e.outages.opened++
 	}
 	p.mu.Unlock()
 	if before != after {

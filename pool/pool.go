@@ -1,6 +1,6 @@
 // Package pool keeps the endpoints of a service and chooses one for each request.
-// It knows nothing of HTTP but how to probe it, and nothing of ours: origin/ asks
-// it where to go, others may later.
+// It knows nothing of HTTP but how to probe it, and nothing of its users: origin and
+// stream ask it where to go.
 //
 //	static list --+                     +--> probes (health.go) --> up or down
 //	              +--> endpoints -------+
@@ -161,7 +161,8 @@ func (p *Pool) renew(slow bool) (gone []string) {
 		}
 		next = append(next, e)
 	}
-	for address := range old {
+	for address, e := range old {
+		e.removed = true
 		gone = append(gone, address)
 	}
 	p.endpoints = next
@@ -308,7 +309,7 @@ func (p *Pool) PickTo(ctx context.Context, hint Hint, l *Lease) error {
 	p.stats.Picks.Add(1)
 	e.picks++
 	e.inflight++
-	*l = Lease{pool: p, e: e, tier: e.spec.Priority, user: hint.User, trial: way == wayTrial, forced: way == wayForced}
+	*l = Lease{pool: p, e: e, tier: e.spec.Priority, user: hint.User, trial: way == wayTrial, forced: way == wayForced, outages: e.outages}
 	return nil
 }
 

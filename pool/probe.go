@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"edgecdn/internal/proxyproto"
 )
 
 const (
@@ -24,14 +26,18 @@ const (
 
 // Probe asks an address. The zero value connects by TCP and is content.
 type Probe struct {
-	HTTP     bool
-	TLS      *tls.Config // nil: in the clear
-	Host     string      // "": the address
-	Path     string      // "": /
-	Statuses []int       // none: 200 to 299
-	Body     string      // must be in the answer's body
-	Timeout  time.Duration
-	H2       bool // speak HTTP/2 and nothing else, in the clear too
+	HTTP         bool
+	TLS          *tls.Config // nil: in the clear
+	Host         string      // "": the address
+	Path         string      // "": /
+	Statuses     []int       // none: 200 to 299
+	Body         string      // must be in the answer's body
+	Timeout      time.Duration
+	H2           bool // speak HTTP/2 and nothing else, in the clear too
+	UDP          bool
+	Send, Expect []byte // without HTTP
+	// ProxyProtocol is the version of the PROXY header to send first; "" for none.
+	ProxyProtocol string
 	// Dial opens connections; nil is a plain dialer's.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -40,6 +46,9 @@ type Probe struct {
 func (p Probe) by(h Health) Probe {
 	p.HTTP, p.Timeout = h.Type == HealthHTTP, h.Timeout
 	p.Path, p.Statuses, p.Body = h.Path, h.Statuses, h.Body
+	p.UDP = h.Type == HealthUDP
+	p.Send, _ = payload(h.Send) // validated
+	p.Expect, _ = payload(h.Expect)
 	if h.Host != "" {
 		p.Host = h.Host
 	}
@@ -53,15 +62,11 @@ func (p Probe) Check(ctx context.Context, address string) error {
 		ctx, cancel = context.WithTimeoutCause(ctx, p.Timeout, fmt.Errorf("no answer within %v", p.Timeout))
 		defer cancel()
 	}
-	dial := p.Dial
-	if dial == nil {
-		dial = new(net.Dialer).DialContext
-	}
 	var err error
 	if p.HTTP {
-		err = p.ask(ctx, dial, address)
+		err = p.ask(ctx, address)
 	} else {
-		err = p.connect(ctx, dial, address)
+		err = p.exchange(ctx, address)
 	}
 	if deadline, ok := ctx.Deadline(); err != nil && ok && !time.Now().Before(deadline) {
 		<-ctx.Done() // a socket's deadline may be noticed before the context's
@@ -72,20 +77,60 @@ func (p Probe) Check(ctx context.Context, address string) error {
 	return err
 }
 
-type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+// open connects, and sends the PROXY header and Send in one write.
+func (p *Probe) open(ctx context.Context, network, address string) (net.Conn, error) {
+	dial := p.Dial
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	conn, err := dial(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	if first := append(proxyproto.Header{}.Append(nil, p.ProxyProtocol), p.Send...); len(first) > 0 || p.UDP {
+		if _, err := conn.Write(first); err != nil {
+			return nil, errors.Join(err, conn.Close())
+		}
+	}
+	return conn, nil
+}
 
-func (p *Probe) connect(ctx context.Context, dial dialFunc, address string) error {
-	conn, err := dial(ctx, "tcp", address)
+// exchange probes by TCP or UDP. A UDP probe that expects nothing fails only if ICMP
+// refuses it before the timeout.
+func (p *Probe) exchange(ctx context.Context, address string) error {
+	network := "tcp"
+	if p.UDP {
+		network = "udp"
+	}
+	conn, err := p.open(ctx, network, address)
 	if err != nil {
 		return err
 	}
-	return conn.Close()
+	defer conn.Close()
+	if !p.UDP && len(p.Expect) == 0 {
+		return nil
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	answer := make([]byte, probeBodyMax)
+	for have := 0; have < len(answer); {
+		n, err := conn.Read(answer[have:])
+		if err != nil && err != io.EOF && ctx.Err() == nil {
+			return err
+		}
+		if have += n; bytes.Contains(answer[:have], p.Expect) {
+			return nil
+		}
+		if err != nil || p.UDP {
+			break
+		}
+	}
+	return errors.New("the answer does not contain health.expect")
 }
 
-func (p *Probe) ask(ctx context.Context, dial dialFunc, address string) error {
+func (p *Probe) ask(ctx context.Context, address string) error {
 	client := &http.Transport{
 		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return dial(ctx, network, address)
+			return p.open(ctx, network, address)
 		},
 		TLSClientConfig:        p.TLS.Clone(),
 		DisableKeepAlives:      true, // a connection that stands says less than a new one

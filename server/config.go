@@ -7,13 +7,12 @@ package server
 
 import (
 	"fmt"
-	"net"
-	"net/netip"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 
+	"edgecdn/internal/listen"
 	"edgecdn/server/gate"
 )
 
@@ -59,6 +58,8 @@ type Config struct {
 	// HostNames are those of the hosts, for the development certificate. Not part of the
 	// file either.
 	HostNames []string `yaml:"-"`
+	// StreamsDecrypt says that streams need the certificates. Not part of the file.
+	StreamsDecrypt bool `yaml:"-"`
 	// AltSvcPort is the UDP port that clients are told to find HTTP/3 at, where it
 	// is published at another than the listener's. Default: the listener's.
 	AltSvcPort int `yaml:"alt_svc_port"`
@@ -109,7 +110,7 @@ func (c *Config) Validate(report func(path, problem string)) {
 	if c.AltSvcPort < 0 || c.AltSvcPort > 65535 {
 		report("alt_svc_port", fmt.Sprintf("%d is no port: write a number from 1 to 65535", c.AltSvcPort))
 	}
-	if len(c.TLS.ACME.Names) > 0 && len(c.HTTPS) == 0 {
+	if len(c.TLS.ACME.Names) > 0 && len(c.HTTPS) == 0 && !c.StreamsDecrypt {
 		report("tls.acme.names", "asks for certificates where nothing listens for TLS: give addresses under https")
 	}
 	c.TLS.validate(func(path, problem string) { report("tls."+path, problem) })
@@ -153,21 +154,7 @@ func addressProblem(address string) string {
 		}
 		return ""
 	}
-	host, port, err := net.SplitHostPort(address)
-	if err != nil {
-		return fmt.Sprintf("%q is no address: write host:port, such as 127.0.0.1:8080, [::1]:8080 or :8080", address)
-	}
-	if n, err := strconv.ParseUint(port, 10, 16); err != nil {
-		return fmt.Sprintf("%q is no port: write a number from 0 to 65535", port)
-	} else if strconv.FormatUint(n, 10) != port {
-		return fmt.Sprintf("%q is no port: write it without leading zeros", port)
-	}
-	if host != "" && !strings.EqualFold(host, "localhost") {
-		if _, err := netip.ParseAddr(host); err != nil {
-			return fmt.Sprintf("%q is no address of this machine: write an IP address, localhost, or nothing for all", host)
-		}
-	}
-	return ""
+	return listen.AddressProblem(address)
 }
 
 // unchangeable names the first key in which next differs from c that cannot be

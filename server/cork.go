@@ -19,6 +19,9 @@ type cork struct {
 
 // Write implements net.Conn.
 func (c *conn) Write(p []byte) (int, error) {
+	if c.claimed() {
+		return 0, errClaimed // the alert of the abandoned handshake
+	}
 	c.cork.mu.Lock()
 	defer c.cork.mu.Unlock()
 	held := c.cork.held

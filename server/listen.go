@@ -11,8 +11,8 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"syscall"
 
+	"edgecdn/internal/listen"
 	"edgecdn/server/gate"
 )
 
@@ -28,7 +28,7 @@ func (s *Server) Listen() error {
 	if s.listeners != nil {
 		return nil
 	}
-	if len(s.config.HTTP)+len(s.config.HTTPS) == 0 {
+	if len(s.config.HTTP)+len(s.config.HTTPS) == 0 && s.streams == nil {
 		return errors.New("server: no listener: configure http or https, such as http: [127.0.0.1:8080]")
 	}
 	var opened closers
@@ -198,14 +198,5 @@ func listenBoth(key, address string, wantUDP bool) (*net.TCPListener, *net.UDPCo
 
 // bindError says what could not be opened and what can be done about it.
 func bindError(key, address, kind string, err error) error {
-	hint := ""
-	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
-		hint = ": another program has it: stop that one, or choose another address"
-	case errors.Is(err, syscall.EACCES):
-		hint = ": ports below 1024 need root or the capability CAP_NET_BIND_SERVICE: choose a higher one, or grant it"
-	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		hint = ": this machine has no such address: choose one that it has, or leave it out to listen on all"
-	}
-	return fmt.Errorf("server: %s: listen on %s %s: %w%s", key, kind, address, err, hint)
+	return fmt.Errorf("server: %s: listen on %s %s: %w", key, kind, address, listen.Explain(err))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/mholt/acmez/v3"
 	"golang.org/x/sys/unix"
 
+	"edgecdn/internal/proxyproto"
 	"edgecdn/server/gate"
 	"edgecdn/server/h1"
 	"edgecdn/server/h2"
@@ -36,6 +37,7 @@ type tcpEngine struct {
 	warned   atomic.Int64 // when a refusal was last in the log, in Unix seconds
 	tls      *tls.Config  // nil: in the clear
 	tlsStats *TLSStats
+	streams  Streams // may be nil
 	h1       *h1.Engine
 	h2       *h2.Engine
 
@@ -45,7 +47,7 @@ type tcpEngine struct {
 }
 
 func (s *Server) newTCPEngine(d *gate.Listener, key string, ln net.Listener, tlsConfig *tls.Config) *tcpEngine {
-	return &tcpEngine{listener: d, live: &s.live, key: key, socket: ln, tls: tlsConfig, tlsStats: s.stats.TLS,
+	return &tcpEngine{listener: d, live: &s.live, key: key, socket: ln, tls: tlsConfig, tlsStats: s.stats.TLS, streams: s.streams,
 		h1: h1.New(d, s.stats.H1), h2: h2.New(d, s.stats.H2),
 		closing: make(chan struct{}), served: make(chan struct{})}
 }
@@ -125,7 +127,7 @@ func addrOf(c net.Conn) netip.Addr {
 // negotiate finds out what a connection speaks; the result serves it to its end, nil
 // where there is nothing to serve.
 func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
-	e.setStall(c.Conn)
+	setStall(c.Conn, max(e.listener.Limits().StallTimeout, time.Millisecond))
 	if _, ok := c.connections.Add(0, c); !ok {
 		_ = c.Close() // the node stops
 		return nil
@@ -134,6 +136,8 @@ func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 	c.connections.Remove(c)
 	admission.EndHandshake()
 	switch {
+	case c.claimed() && !c.broken:
+		return c.serveStream
 	case secure == nil && e.tls != nil, c.broken:
 		_ = c.Close() // nothing was agreed on
 		return nil
@@ -172,8 +176,11 @@ func (e *tcpEngine) handshake(c *conn, admission *gate.Admission) (secure *tls.C
 		}
 	}
 	if e.tls != nil {
+		if e.streams != nil && e.streams.HasNames() {
+			c.handover = new(handover)
+		}
 		secure = tls.Server(c, e.tls)
-		if secure.Handshake() != nil {
+		if secure.Handshake() != nil && !c.claimed() {
 			e.listener.Stats().HandshakesFailed.Add(1)
 			return nil, false
 		}
@@ -193,20 +200,19 @@ const h2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 // setStall has the kernel end a connection whose client has not acknowledged, or
 // has let no window open, for limits.stall_timeout; any progress starts it anew,
 // and silence of ours does not count. No timer of ours is as exact: the socket's
-// buffer hides what the client takes.
-func (e *tcpEngine) setStall(nc net.Conn) {
+// buffer hides what the client takes. 0 turns it off.
+func setStall(nc net.Conn, stall time.Duration) {
 	tcp, ok := nc.(*net.TCPConn)
 	if !ok {
 		return
 	}
-	stall := e.listener.Limits().StallTimeout
 	raw, err := tcp.SyscallConn()
 	if err != nil {
 		return // closed already
 	}
 	_ = raw.Control(func(fd uintptr) {
 		// Where the kernel refuses, keep-alive probes still find dead peers.
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(max(stall/time.Millisecond, 1)))
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(stall/time.Millisecond))
 	})
 }
 
@@ -229,11 +235,12 @@ func (e *tcpEngine) close() error { return nil }
 type conn struct {
 	net.Conn
 	connections *gate.Connections
-	proxied     bool   // begins with a PROXY header
-	named       ends   // in that; zero: those of the connection itself
-	ahead       []byte // read, and not taken yet
-	broken      bool   // during the handshake
+	proxied     bool              // begins with a PROXY header
+	named       proxyproto.Header // in that; zero: those of the connection itself
+	ahead       []byte            // read, and not taken yet
+	broken      bool              // during the handshake
 	cork        cork
+	handover    *handover // nil unless it may belong to a stream
 }
 
 // Drain implements gate.Served while nobody knows what is spoken: a node that stops does
@@ -252,28 +259,32 @@ func (c *conn) NetConn() net.Conn { return c.Conn }
 
 // RemoteAddr implements net.Conn.
 func (c *conn) RemoteAddr() net.Addr {
-	if c.named.client.IsValid() {
-		return net.TCPAddrFromAddrPort(c.named.client)
+	if c.named.Client.IsValid() {
+		return net.TCPAddrFromAddrPort(c.named.Client)
 	}
 	return c.Conn.RemoteAddr()
 }
 
 // LocalAddr implements net.Conn: it is the address that the client came to.
 func (c *conn) LocalAddr() net.Addr {
-	if c.named.local.IsValid() {
-		return net.TCPAddrFromAddrPort(c.named.local)
+	if c.named.Local.IsValid() {
+		return net.TCPAddrFromAddrPort(c.named.Local)
 	}
 	return c.Conn.LocalAddr()
 }
 
 // Read implements net.Conn.
-func (c *conn) Read(p []byte) (int, error) {
+func (c *conn) Read(p []byte) (n int, err error) {
 	if len(c.ahead) > 0 {
-		n := copy(p, c.ahead)
+		n = copy(p, c.ahead)
 		c.ahead = c.ahead[n:]
-		return n, nil
+	} else {
+		n, err = c.Conn.Read(p)
 	}
-	return c.Conn.Read(p)
+	if c.handover != nil {
+		c.handover.read = append(c.handover.read, p[:n]...)
+	}
+	return n, err
 }
 
 // Ahead gives away what has been read ahead, for those who read from the

@@ -104,7 +104,11 @@ func (s *Server) newHandshakes(authorities map[string]*clientAuthority) handshak
 
 // certificate is a tls.Config's GetCertificate.
 func (s *Server) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	chosen, known := s.live.Load().certificates.choose(hello, s.acme.Load())
+	set := s.live.Load().certificates
+	if set == nil {
+		return nil, nil // a reload is adding or removing the only stream that decrypts
+	}
+	chosen, known := set.choose(hello, s.acme.Load())
 	if !known {
 		s.stats.TLS.UnknownNames.Add(1)
 	}
@@ -119,6 +123,9 @@ func (s *Server) tlsConfig(quic bool) *tls.Config {
 		MinVersion: tls.VersionTLS12,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			if !quic {
+				if s.offer(hello) {
+					return nil, errClaimed
+				}
 				if challenge := s.alpnChallenge(hello); challenge != nil {
 					return challenge, nil
 				}

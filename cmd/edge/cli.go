@@ -17,6 +17,7 @@ type cli struct {
 	Check       checkCmd       `cmd:"" help:"Validate a configuration and print what it comes to."`
 	Status      statusCmd      `cmd:"" help:"Show how a node is doing."`
 	Origins     originsCmd     `cmd:"" help:"Show origins, their endpoints, what probes say, and breakers."`
+	Streams     streamsCmd     `cmd:"" help:"Show TCP and UDP streams, their sessions and endpoints."`
 	Reload      reloadCmd      `cmd:"" help:"Have a node read its configuration again."`
 	Drain       drainCmd       `cmd:"" help:"Have a node send its clients elsewhere."`
 	Undrain     undrainCmd     `cmd:"" help:"Have a drained node take clients again."`

@@ -55,20 +55,25 @@ func printOrigins(stdout io.Writer, origins []admin.Origin, now time.Time) {
 		if o.DNSError != "" {
 			fmt.Fprintf(stdout, "DNS: %s\n", o.DNSError)
 		}
-		w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(w, "  endpoint\tpriority\tweight\tshare\thealth\tbreaker\tactive\trequests\tfailures\tlatency")
-		for _, e := range o.Endpoints {
-			breaker := e.Breaker
-			if e.OpenUntil != nil {
-				breaker += fmt.Sprintf(" (trial in %v)", max(0, e.OpenUntil.Sub(now)).Round(100*time.Millisecond))
-			}
-			health := e.Health
-			if e.ProbeError != "" {
-				health += " (" + e.ProbeError + ")"
-			}
-			fmt.Fprintf(w, "  %s\t%d\t%d\t%.0f%%\t%s\t%s\t%d\t%d\t%d\t%.1fms\n",
-				e.Address, e.Priority, e.Weight, 100*e.Share, health, breaker, e.Active, e.Requests, e.Failures, e.LatencyMS)
-		}
-		_ = w.Flush() // standard output, like all the rest
+		printEndpoints(stdout, o.Endpoints, "requests", now)
 	}
+}
+
+// printEndpoints prints a table. picks heads the column of how often each was chosen.
+func printEndpoints(stdout io.Writer, endpoints []admin.Endpoint, picks string, now time.Time) {
+	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "  endpoint\tpriority\tweight\tshare\thealth\tbreaker\tactive\t"+picks+"\tfailures\tlatency")
+	for _, e := range endpoints {
+		breaker := e.Breaker
+		if e.OpenUntil != nil {
+			breaker += fmt.Sprintf(" (trial in %v)", max(0, e.OpenUntil.Sub(now)).Round(100*time.Millisecond))
+		}
+		health := e.Health
+		if e.ProbeError != "" {
+			health += " (" + e.ProbeError + ")"
+		}
+		fmt.Fprintf(w, "  %s\t%d\t%d\t%.0f%%\t%s\t%s\t%d\t%d\t%d\t%.1fms\n",
+			e.Address, e.Priority, e.Weight, 100*e.Share, health, breaker, e.Active, e.Requests, e.Failures, e.LatencyMS)
+	}
+	_ = w.Flush() // standard output, like all the rest
 }

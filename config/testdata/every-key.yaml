@@ -160,11 +160,48 @@ origins:
   site:
     url: https://www.example.com
     host_from: url
+    health: {type: tcp, send: "PING\r\n", expect: PONG}
   files:
     directory: testdata
     index: index.htm
     dotfiles: true
     cache_control: public, max-age=60
+streams:
+  mqtt:
+    listen: [":8883"]
+    names: [mqtt.example.com]
+    tls: true
+    alpn: [mqtt]
+    endpoints: [{address: "10.0.1.9:1883"}]
+    discover: {name: _mqtt._tcp.example.com, type: srv}
+    policy: maglev
+    slow_start: 30s
+    health: {type: tcp}
+    breaker: {consecutive: 3}
+    on_down: close
+    proxy_protocol: v2
+    proxy_trust: [10.0.0.0/24]
+    access:
+      allow: [192.0.2.0/24]
+      deny: [192.0.2.66]
+    dial_timeout: 2s
+    idle: 1h
+    lifetime: 24h
+    drain: 5m
+    log: true
+  resolver:
+    udp: [":5300"]
+    endpoints: [{address: "10.0.2.1:53"}]
+    answers: 1
+    answer_timeout: 2s
+    spread: packet
+    quic: false
+    limits:
+      sessions: 5000
+      sessions_per_address: 100
+      sessions_per_prefix: 500
+      session_rate_per_prefix: 1000
+      answer_rate_per_prefix: 1000
 hosts:
   - names: [www.example.com, "*.static.example.com"]
     origin: web

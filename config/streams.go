@@ -1,0 +1,108 @@
+package config
+
+// streams.go checks streams against each other and against the other sections.
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+
+	"edgecdn/internal/listen"
+	"edgecdn/stream"
+)
+
+const streamsMax = 1000
+
+func (c *Config) fillStreamDefaults() {
+	for _, name := range slices.Sorted(maps.Keys(c.Streams)) {
+		s := c.Streams[name].WithDefaults()
+		c.Streams[name] = s
+		if s.TLS {
+			c.Server.StreamsDecrypt = true
+			c.Server.HostNames = append(c.Server.HostNames, s.Names...)
+		}
+	}
+}
+
+// claimedAddress is an address to listen on, and the key that names it.
+type claimedAddress struct{ address, path string }
+
+// claimedAddresses are those of TCP or those of UDP, by port.
+type claimedAddresses map[uint16][]claimedAddress
+
+// claim adds addresses and reports those that overlap with earlier ones.
+func (c claimedAddresses) claim(path string, addresses []string, report func(path, problem string)) {
+	for i, address := range addresses {
+		port := listen.Parse(address).Port()
+		if at := slices.IndexFunc(c[port], func(other claimedAddress) bool { return listen.Overlap(address, other.address) }); at >= 0 {
+			report(fmt.Sprintf("%s[%d]", path, i), fmt.Sprintf("%q is taken by %s: choose another address or port", address, c[port][at].path))
+		} else if port != 0 {
+			c[port] = append(c[port], claimedAddress{address, path})
+		}
+	}
+}
+
+// otherListeners returns the addresses of all sections but streams.
+func (c *Config) otherListeners() (tcp, udp claimedAddresses) {
+	tcp, udp = claimedAddresses{}, claimedAddresses{}
+	ignore := func(string, string) {} // each section reports its own problems
+	tcp.claim("server.http", c.Server.HTTP, ignore)
+	tcp.claim("server.https (use names to share it)", c.Server.HTTPS, ignore)
+	tcp.claim("admin.listen", []string{c.Admin.Listen}, ignore)
+	if *c.Server.HTTP3 {
+		udp.claim("server.https for HTTP/3", c.Server.HTTPS, ignore)
+	}
+	for _, claimed := range []claimedAddresses{tcp, udp} {
+		claimed.claim("cluster.listen", []string{c.Cluster.Listen}, ignore)
+		if c.DNS != nil {
+			claimed.claim("dns.listen", c.DNS.Listen, ignore)
+		}
+	}
+	return tcp, udp
+}
+
+func (c *Config) validateStreams(report func(path, problem string)) {
+	if len(c.Streams) > streamsMax {
+		report("streams", fmt.Sprintf("%d streams are too many: at most %d", len(c.Streams), streamsMax))
+		return
+	}
+	tcp, udp := c.otherListeners()
+	owners := map[string]string{} // of server names
+	for _, name := range slices.Sorted(maps.Keys(c.Streams)) {
+		at, s := join("streams", name), c.Streams[name]
+		if !isName(name) {
+			report(at, fmt.Sprintf(`%q cannot name a stream: use up to %d letters, digits, ".", "-" and "_", a letter first`, name, nameBytesMax))
+		}
+		s.Validate(func(path, problem string) { report(join(at, path), problem) })
+		tcp.claim(at+".listen", s.Listen, report)
+		udp.claim(at+".udp", s.UDP, report)
+		if len(s.Names) > 0 && len(c.Server.HTTPS) == 0 {
+			report(at+".names", `needs a TLS listener: give addresses under server.https, such as [":443"]`)
+		}
+		for i, server := range s.Names {
+			if owner, taken := owners[stream.CanonicalName(server)]; taken {
+				report(fmt.Sprintf("%s.names[%d]", at, i), fmt.Sprintf("%q is already a name of %s", server, owner))
+			}
+			owners[stream.CanonicalName(server)] = at
+		}
+	}
+}
+
+// warnStreams tells of endpoints that lead back into their own stream.
+func (c *Config) warnStreams(d *decoder) {
+	for _, name := range slices.Sorted(maps.Keys(c.Streams)) {
+		s := c.Streams[name]
+		listens := slices.Concat(s.Listen, s.UDP)
+		if len(s.Names) > 0 {
+			listens = append(listens, c.Server.HTTPS...)
+		}
+		for i, e := range s.Endpoints {
+			if !e.HasPort() {
+				e.Address = net.JoinHostPort(e.Address, strconv.Itoa(s.DefaultPort()))
+			}
+			warnSelf(d, fmt.Sprintf("streams.%s.endpoints[%d].address", name, i), e.Address, listens)
+		}
+	}
+}

@@ -1,0 +1,64 @@
+// Package listen checks addresses to listen on, and explains why one cannot be bound.
+package listen
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// AddressProblem says what is wrong with a host:port to listen on; "" if nothing is.
+func AddressProblem(address string) string {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return fmt.Sprintf("%q is no address: write host:port, such as 127.0.0.1:8080, [::1]:8080 or :8080", address)
+	}
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil {
+		return fmt.Sprintf("%q is no port: write a number from 0 to 65535", port)
+	} else if strconv.FormatUint(n, 10) != port {
+		return fmt.Sprintf("%q is no port: write it without leading zeros", port)
+	}
+	if host != "" && !strings.EqualFold(host, "localhost") {
+		if _, err := netip.ParseAddr(host); err != nil {
+			return fmt.Sprintf("%q is no address of this machine: write an IP address, localhost, or nothing for all", host)
+		}
+	}
+	return ""
+}
+
+// Overlap reports whether two addresses cannot both be bound.
+func Overlap(a, b string) bool {
+	x, y := Parse(a), Parse(b)
+	return x.Port() != 0 && x.Port() == y.Port() && (x.Addr() == y.Addr() || x.Addr().IsUnspecified() || y.Addr().IsUnspecified())
+}
+
+// Parse returns an address in one form for all its spellings; zero if it is not host:port.
+func Parse(address string) netip.AddrPort {
+	host, port, _ := net.SplitHostPort(address)
+	switch strings.ToLower(host) {
+	case "", "0.0.0.0": // package net listens on both families for either
+		host = "::"
+	case "localhost":
+		host = "127.0.0.1"
+	}
+	parsed, _ := netip.ParseAddrPort(net.JoinHostPort(host, port))
+	return parsed
+}
+
+// Explain adds to the error of a bind what can be done about it.
+func Explain(err error) error {
+	hint := ""
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		hint = ": another program has it: stop that one, or choose another address"
+	case errors.Is(err, syscall.EACCES):
+		hint = ": ports below 1024 need root or the capability CAP_NET_BIND_SERVICE: choose a higher one, or grant it"
+	case errors.Is(err, syscall.EADDRNOTAVAIL):
+		hint = ": this machine has no such address: choose one that it has, or leave it out to listen on all"
+	}
+	return fmt.Errorf("%w%s", err, hint)
+}

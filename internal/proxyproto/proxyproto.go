@@ -1,0 +1,165 @@
+// Package proxyproto reads and writes headers of the PROXY protocol, versions 1 and 2,
+// with which a proxy tells a server the address of its client.
+package proxyproto
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"strconv"
+	"strings"
+)
+
+// Versions as they are configured, and the bytes that their headers begin with.
+const (
+	V1          = "v1"
+	V2          = "v2"
+	SignatureV1 = "PROXY "
+	SignatureV2 = "\r\n\r\n\x00\r\nQUIT\n"
+)
+
+// lineMax is the longest header of version 1. One of version 2 has at most 65,535 bytes
+// after the first 16: its addresses, and fields that are skipped.
+const lineMax = 107
+
+// Transports in a header of version 2.
+const (
+	tcp = 1
+	udp = 2
+)
+
+// Header holds the client's address and the address that it connected to. Both are zero
+// if the connection is the proxy's own or has no IP addresses.
+type Header struct{ Client, Local netip.AddrPort }
+
+// Append appends the header for a TCP connection. Version "" appends nothing.
+func (h Header) Append(b []byte, version string) []byte { return h.encode(b, version, tcp) }
+
+// AppendDatagram appends the header for a UDP datagram, which is always of version 2.
+func (h Header) AppendDatagram(b []byte) []byte { return h.encode(b, V2, udp) }
+
+func (h Header) encode(b []byte, version string, transport byte) []byte {
+	from, to := h.Client, h.Local
+	switch known := from.IsValid() && to.IsValid(); {
+	case version == "":
+		return b
+	case !known && version == V1:
+		return append(b, "PROXY UNKNOWN\r\n"...)
+	case !known:
+		return append(append(b, SignatureV2...), 0x20, 0, 0, 0) // LOCAL
+	}
+	from = netip.AddrPortFrom(from.Addr().Unmap().WithZone(""), from.Port())
+	to = netip.AddrPortFrom(to.Addr().Unmap().WithZone(""), to.Port())
+	family, six := byte(0x10), byte(0x20)
+	if from.Addr().Is6() || to.Addr().Is6() { // both in one family
+		from = netip.AddrPortFrom(netip.AddrFrom16(from.Addr().As16()), from.Port())
+		to = netip.AddrPortFrom(netip.AddrFrom16(to.Addr().As16()), to.Port())
+		family = six
+	}
+	if version == V1 {
+		name := "TCP4"
+		if family == six {
+			name = "TCP6"
+		}
+		return fmt.Appendf(b, "PROXY %s %s %s %d %d\r\n", name, from.Addr(), to.Addr(), from.Port(), to.Port())
+	}
+	src, dst := from.Addr().AsSlice(), to.Addr().AsSlice()
+	b = append(append(b, SignatureV2...), 0x21, family|transport)
+	b = binary.BigEndian.AppendUint16(b, uint16(2*len(src)+4))
+	b = append(append(b, src...), dst...)
+	b = binary.BigEndian.AppendUint16(b, from.Port())
+	return binary.BigEndian.AppendUint16(b, to.Port())
+}
+
+// Read reads a PROXY header to its end and not beyond.
+func Read(r io.Reader) (Header, error) {
+	head := make([]byte, 16, lineMax)
+	if _, err := io.ReadFull(r, head[:12]); err != nil {
+		return Header{}, fmt.Errorf("PROXY header: %w", err)
+	}
+	if string(head[:12]) == SignatureV2 {
+		if _, err := io.ReadFull(r, head[12:16]); err != nil {
+			return Header{}, fmt.Errorf("PROXY header: %w", err)
+		}
+		return readV2(r, head[12:16])
+	}
+	line := head[:12]
+	for !bytes.HasSuffix(line, []byte("\r\n")) {
+		if len(line) == lineMax {
+			return Header{}, errors.New("PROXY header: the line is too long")
+		}
+		if _, err := io.ReadFull(r, line[len(line):len(line)+1]); err != nil {
+			return Header{}, fmt.Errorf("PROXY header: %w", err)
+		}
+		line = line[:len(line)+1]
+	}
+	return parseV1(string(line[:len(line)-2]))
+}
+
+// parseV1 takes a line without its end.
+func parseV1(line string) (Header, error) {
+	wrong := fmt.Errorf("PROXY header: %q is none", line)
+	parts := strings.Split(line, " ")
+	if parts[0] != "PROXY" || len(parts) < 2 || strings.ContainsAny(line, "\r\n") {
+		return Header{}, wrong
+	}
+	if parts[1] == "UNKNOWN" {
+		return Header{}, nil
+	}
+	if len(parts) != 6 || parts[1] != "TCP4" && parts[1] != "TCP6" {
+		return Header{}, wrong
+	}
+	var both [2]netip.AddrPort
+	for i := range both {
+		a, err := netip.ParseAddr(parts[2+i])
+		port, errPort := strconv.ParseUint(parts[4+i], 10, 16)
+		if err != nil || errPort != nil || a.Zone() != "" || a.Is4() != (parts[1] == "TCP4") || strconv.FormatUint(port, 10) != parts[4+i] {
+			return Header{}, wrong
+		}
+		both[i] = netip.AddrPortFrom(a.Unmap(), uint16(port))
+	}
+	return Header{both[0], both[1]}, nil
+}
+
+// readV2 reads what follows the signature: version and command, family and
+// transport, length.
+func readV2(r io.Reader, head []byte) (named Header, err error) {
+	length := int(binary.BigEndian.Uint16(head[2:]))
+	size, least := 0, 0 // of an IP address, and of both ends
+	switch command, family := head[0], head[1]; {
+	case command != 0x20 && command != 0x21:
+		return Header{}, fmt.Errorf("PROXY header: version and command %#x are not known", command)
+	case command == 0x20, family == 0x00: // LOCAL: the proxy looks whether we live; UNSPEC
+	case family == 0x11, family == 0x12: // IPv4, over TCP or UDP: the client may have spoken QUIC
+		size, least = 4, 12
+	case family == 0x21, family == 0x22:
+		size, least = 16, 36
+	case family == 0x31, family == 0x32: // a unix socket: its paths name nobody
+		least = 216
+	default:
+		return Header{}, fmt.Errorf("PROXY header: family and transport %#x are not known", family)
+	}
+	if length < least {
+		return Header{}, errors.New("PROXY header: the addresses are cut short")
+	}
+	body := make([]byte, min(length, least))
+	if _, err = io.ReadFull(r, body); err == nil {
+		_, err = io.CopyN(io.Discard, r, int64(length-len(body)))
+	}
+	if err != nil {
+		return Header{}, fmt.Errorf("PROXY header: %w", err)
+	}
+	if size > 0 {
+		named.Client = endOf(body[:size], body[2*size:])
+		named.Local = endOf(body[size:2*size], body[2*size+2:])
+	}
+	return named, nil
+}
+
+func endOf(address, port []byte) netip.AddrPort {
+	a, _ := netip.AddrFromSlice(address)
+	return netip.AddrPortFrom(a.Unmap(), binary.BigEndian.Uint16(port))
+}

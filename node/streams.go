@@ -1,0 +1,94 @@
+package node
+
+// Layer 4 streams: their configuration, and what operators see of them.
+
+import (
+	"sync/atomic"
+
+	"edgecdn/admin"
+	"edgecdn/config"
+	"edgecdn/stream"
+)
+
+func (n *node) applyStreams(cfg *config.Config) error {
+	var hostNames []string
+	for i := range cfg.Hosts {
+		hostNames = append(hostNames, cfg.Hosts[i].Names...)
+	}
+	return n.streams.Apply(cfg.Streams, hostNames)
+}
+
+// streamStates returns nothing while the node starts, or if it answers only DNS.
+func (n *node) streamStates() []stream.State {
+	if n.state.now() == starting || n.streams == nil {
+		return nil
+	}
+	return n.streams.States()
+}
+
+func (n *node) operatorStreams() (list []admin.Stream) {
+	for _, s := range n.streamStates() {
+		shown := admin.Stream{
+			Name: s.Name, TCP: s.TCP, UDP: s.UDP, Names: s.Names, Draining: s.Draining, Policy: s.Pool.Policy, Limit: s.SessionsMax,
+			BytesToEndpoint: s.Stats.Bytes[stream.ToEndpoint].Load(), BytesToClient: s.Stats.Bytes[stream.ToClient].Load(),
+			Refused: nonZero(stream.RefusalNames[:], s.Stats.Refused[:]), Dropped: nonZero(stream.DropNames[:], s.Stats.Dropped[:]),
+			DNSError: s.Pool.ResolutionError, Endpoints: endpointsOf(s.Pool),
+		}
+		for i := range stream.TransportNames {
+			shown.Active += s.Stats.Open[i].Load()
+			shown.Sessions += s.Stats.Sessions[i].Load()
+		}
+		list = append(list, shown)
+	}
+	return list
+}
+
+func nonZero(names []string, counts []atomic.Uint64) map[string]uint64 {
+	byName := map[string]uint64{}
+	for i, name := range names {
+		if n := counts[i].Load(); n > 0 {
+			byName[name] = n
+		}
+	}
+	return byName
+}
+
+// addStreams adds the streams' listeners and problems to a status.
+func (n *node) addStreams(st *admin.Status) {
+	var down []string
+	for _, s := range n.streamStates() {
+		for _, address := range s.TCP {
+			st.Listeners = append(st.Listeners, admin.Listener{Protocol: "tcp", Address: address})
+		}
+		for _, address := range s.UDP {
+			st.Listeners = append(st.Listeners, admin.Listener{Protocol: "udp", Address: address})
+		}
+		if why := originDown(s.Pool); why != "" && !s.Draining {
+			down = append(down, "stream "+s.Name+" is down: "+why)
+		}
+	}
+	st.Problems = append(down, st.Problems...)
+}
+
+func (emit emitter) stream(state *stream.State) {
+	s, label := state.Stats, admin.Label{Name: "stream", Value: state.Name}
+	by := func(name, help, key string, values []string, counts []atomic.Uint64) {
+		for i, value := range values {
+			emit.counter(name, help, counts[i].Load(), label, admin.Label{Name: key, Value: value})
+		}
+	}
+	for i, transport := range stream.TransportNames {
+		emit.gauge("edge_stream_sessions", "Sessions that are open.", float64(s.Open[i].Load()), label, admin.Label{Name: "transport", Value: transport})
+	}
+	by("edge_stream_sessions_opened_total", "Sessions that were given an endpoint.", "transport", stream.TransportNames[:], s.Sessions[:])
+	by("edge_stream_sessions_ended_total", "Sessions that ended, by reason.", "reason", stream.EndingNames[:], s.Ended[:])
+	by("edge_stream_refused_total", "Connections and datagrams that got no session, by reason.", "reason", stream.RefusalNames[:], s.Refused[:])
+	by("edge_stream_bytes_total", "Payload bytes forwarded.", "direction", stream.DirectionNames[:], s.Bytes[:])
+	by("edge_stream_packets_total", "Datagrams forwarded.", "direction", stream.DirectionNames[:], s.Packets[:])
+	by("edge_stream_packets_dropped_total", "Datagrams of a session that were not forwarded, by reason.", "reason", stream.DropNames[:], s.Dropped[:])
+	emit.counter("edge_stream_spliced_bytes_total", "TCP bytes forwarded inside the kernel.", s.Spliced.Load(), label)
+	emit.counter("edge_stream_pipes_exhausted_total", "Reads that were copied because no pipe was free for splicing.", s.NoPipe.Load(), label)
+	emit.counter("edge_stream_quic_rebindings_total", "QUIC connections recognised at a new client address.", s.Rebindings.Load(), label)
+	emit.counter("edge_stream_endpoint_failures_total", "Failed dials, ICMP refusals and missing answers.", s.EndpointFailures.Load(), label)
+	emit.endpoints("edge_stream", label, state.Pool, state.PoolStats)
+}

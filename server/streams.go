@@ -1,0 +1,53 @@
+package server
+
+// streams.go hands connections on the HTTPS port over to layer 4 streams. crypto/tls
+// parses the ClientHello while its bytes are recorded. If a stream claims it, the
+// handshake is abandoned without a reply, and the stream gets the socket and those bytes.
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+)
+
+// Streams is the layer 4 proxy beside the sites.
+type Streams interface {
+	// HasNames reports whether Claim may take any connection.
+	HasNames() bool
+	// Claim returns what serves a connection to its end, or nil to leave it to the sites.
+	Claim(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte)
+	// Shutdown lets sessions finish until ctx is done, and returns when all are gone.
+	Shutdown(ctx context.Context)
+}
+
+var errClaimed = errors.New("server: the connection belongs to a stream")
+
+// handover is kept for a connection for as long as it may belong to a stream.
+type handover struct {
+	read  []byte
+	serve func(socket net.Conn, read []byte) // nil until it is claimed
+}
+
+func (c *conn) claimed() bool { return c.handover != nil && c.handover.serve != nil }
+
+// offer reports whether a stream takes the connection.
+func (s *Server) offer(hello *tls.ClientHelloInfo) bool {
+	c, ok := hello.Conn.(*conn)
+	if !ok || c.handover == nil {
+		return false
+	}
+	if c.handover.serve = s.streams.Claim(hello); !c.claimed() {
+		c.handover = nil
+	}
+	return c.claimed()
+}
+
+// serveStream has the stream that claimed the connection serve it.
+func (c *conn) serveStream() {
+	setStall(c.Conn, 0) // streams have their own timeouts
+	c.handover.serve(c.Conn, append(c.handover.read, c.Ahead()...))
+}
+
+// StreamTLS returns a new configuration with the server's certificates and ticket keys.
+func (s *Server) StreamTLS() *tls.Config { return s.live.Load().ways[""].tcp.Clone() }

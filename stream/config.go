@@ -1,0 +1,294 @@
+package stream
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"edgecdn/internal/authority"
+	"edgecdn/internal/listen"
+	"edgecdn/internal/proxyproto"
+	"edgecdn/pool"
+	"edgecdn/route"
+)
+
+// Config is one stream: where its clients arrive, and the endpoints they are sent to.
+type Config struct {
+	// Listen lists TCP addresses, such as ":25", which is IPv4 and IPv6.
+	Listen []string `yaml:"listen"`
+	// UDP lists UDP addresses, written like those of listen.
+	UDP []string `yaml:"udp"`
+	// Names takes the TLS connections on server.https that ask for one of these names
+	// (SNI): db.example.com, *.example.com, or * for all names that no host has.
+	Names []string `yaml:"names"`
+	// TLS decrypts TCP connections with the certificates of server.tls. Endpoints get
+	// plain TCP. Default false.
+	TLS bool `yaml:"tls"`
+	// ALPN lists the application protocols that are offered with tls. Default: none.
+	ALPN []string `yaml:"alpn"`
+	// Endpoints that sessions are sent to. One without a port gets that of the stream's
+	// listeners, or 443 if the stream has only names.
+	Endpoints []pool.Endpoint `yaml:"endpoints"`
+	// Discover finds more endpoints in DNS.
+	Discover pool.Discover `yaml:"discover"`
+	// Policy chooses the endpoint: least-connections, round-robin, maglev (by the client's
+	// address) or ewma. Default least-connections; round-robin with spread: packet.
+	Policy string `yaml:"policy"`
+	// SlowStart is the time until a new or recovered endpoint gets its full share.
+	// Default 10s; 0s with maglev.
+	SlowStart *time.Duration `yaml:"slow_start"`
+	// Health says how endpoints are probed.
+	Health pool.Health `yaml:"health"`
+	// Breaker says when a failing endpoint gets no new sessions.
+	Breaker pool.Breaker `yaml:"breaker"`
+	// OnDown says what happens to the TCP sessions of an endpoint that probes take down:
+	// keep or close. Default keep.
+	OnDown string `yaml:"on_down"`
+	// ProxyProtocol tells endpoints the client's address: v1 or v2. UDP needs v2 and has
+	// the header in every datagram. Default: none.
+	ProxyProtocol string `yaml:"proxy_protocol"`
+	// ProxyTrust lists the networks of proxies in front of listen. Their connections must
+	// begin with a PROXY header.
+	ProxyTrust []string `yaml:"proxy_trust"`
+	// Access says which clients may open a session.
+	Access Access `yaml:"access"`
+	// Answers is how many datagrams an endpoint may send for each one from the client. The
+	// session ends when all have come. Write 1 for DNS, 0 for syslog. Default: any number.
+	Answers *int `yaml:"answers"`
+	// Spread is what an endpoint is chosen for over UDP: each session or each packet.
+	// Default session.
+	Spread string `yaml:"spread"`
+	// QUIC keeps a QUIC connection at its endpoint when a NAT changes the client's address.
+	// Default false.
+	QUIC bool `yaml:"quic"`
+	// DialTimeout is how long an endpoint may take to accept a TCP connection. Default 5s.
+	DialTimeout time.Duration `yaml:"dial_timeout"`
+	// AnswerTimeout is how long an endpoint may take to answer if answers is 1 or more.
+	// Default 5s.
+	AnswerTimeout time.Duration `yaml:"answer_timeout"`
+	// Idle ends a session without traffic in either direction. Default 10m for TCP, 1m for UDP.
+	Idle time.Duration `yaml:"idle"`
+	// Lifetime ends a session of this age; 0s sets no limit. Default 0s.
+	Lifetime time.Duration `yaml:"lifetime"`
+	// Drain is how long a session may go on after its endpoint, listener, name or stream
+	// was removed. Default 1h.
+	Drain *time.Duration `yaml:"drain"`
+	// Limits of this stream, for TCP and UDP together.
+	Limits Limits `yaml:"limits"`
+	// Log writes a line to the node's log for each session that ends. Default false.
+	Log bool `yaml:"log"`
+}
+
+// Access says which clients may open a session.
+type Access struct {
+	// Allow lists the only networks and addresses that may. Default: all.
+	Allow []string `yaml:"allow"`
+	// Deny lists those that may not, even if allow has them.
+	Deny []string `yaml:"deny"`
+}
+
+// Limits bound what clients can use. A network is an IPv4 /24 or an IPv6 /64.
+type Limits struct {
+	// Sessions open at once. Default 10000.
+	Sessions int `yaml:"sessions"`
+	// SessionsPerAddress open at once from one address. Default 1000.
+	SessionsPerAddress int `yaml:"sessions_per_address"`
+	// SessionsPerPrefix open at once from one network: an IPv4 /24 or an IPv6 /64. Default 5000.
+	SessionsPerPrefix int `yaml:"sessions_per_prefix"`
+	// SessionRatePerPrefix is how many sessions one network may open in a second. Default 20000.
+	SessionRatePerPrefix int `yaml:"session_rate_per_prefix"`
+	// AnswerRatePerPrefix is how many datagrams are sent to one network in a second.
+	// Default 100000.
+	AnswerRatePerPrefix int `yaml:"answer_rate_per_prefix"`
+}
+
+const (
+	onDownKeep, onDownClose     = "keep", "close"
+	spreadSession, spreadPacket = "session", "packet"
+
+	idleTCP, idleUDP = 10 * time.Minute, time.Minute
+
+	addressesMax = 256
+	listMax      = 10_000
+	sessionsMax  = 1_000_000
+	rateMax      = 100_000_000
+	answersMax   = 1000
+	durationMax  = 365 * 24 * time.Hour
+)
+
+// WithDefaults returns the configuration with what was left out filled in.
+func (c Config) WithDefaults() Config {
+	c.OnDown = cmp.Or(c.OnDown, onDownKeep)
+	c.Spread = cmp.Or(c.Spread, spreadSession)
+	if c.Spread == spreadPacket {
+		c.Policy = cmp.Or(c.Policy, pool.PolicyRoundRobin)
+	}
+	c.Policy = cmp.Or(c.Policy, pool.PolicyLeastConnections)
+	if c.Policy == pool.PolicyMaglev { // a slow start would send one client to two endpoints
+		c.SlowStart = cmp.Or(c.SlowStart, new(time.Duration))
+	}
+	p := c.poolConfig().WithDefaults()
+	c.Endpoints, c.Discover, c.SlowStart, c.Health, c.Breaker = p.Endpoints, p.Discover, p.SlowStart, p.Health, p.Breaker
+	c.DialTimeout = cmp.Or(c.DialTimeout, 5*time.Second)
+	c.AnswerTimeout = cmp.Or(c.AnswerTimeout, 5*time.Second)
+	c.Drain = cmp.Or(c.Drain, new(time.Hour))
+	switch { // a stream with both has two defaults, which its sessions apply
+	case len(c.UDP) == 0:
+		c.Idle = cmp.Or(c.Idle, idleTCP)
+	case !c.hasTCP():
+		c.Idle = cmp.Or(c.Idle, idleUDP)
+	}
+	l := &c.Limits
+	l.Sessions = cmp.Or(l.Sessions, 10_000)
+	l.SessionsPerAddress = cmp.Or(l.SessionsPerAddress, 1000)
+	l.SessionsPerPrefix = cmp.Or(l.SessionsPerPrefix, 5000)
+	l.SessionRatePerPrefix = cmp.Or(l.SessionRatePerPrefix, 20_000)
+	l.AnswerRatePerPrefix = cmp.Or(l.AnswerRatePerPrefix, 100_000)
+	return c
+}
+
+func (c *Config) hasTCP() bool { return len(c.Listen)+len(c.Names) > 0 }
+
+func (c *Config) poolConfig() pool.Config {
+	return pool.Config{
+		Endpoints: c.Endpoints, Discover: c.Discover, Policy: c.Policy, SlowStart: c.SlowStart, Health: c.Health, Breaker: c.Breaker,
+		Concurrency: 1 << 20, Queue: new(0), // limits.sessions is reached first
+		Port: c.DefaultPort(), Probe: pool.Probe{ProxyProtocol: c.ProxyProtocol},
+	}
+}
+
+// DefaultPort returns the port of endpoints that name none; 0 if the listeners' ports differ.
+func (c *Config) DefaultPort() int {
+	port := 443
+	for i, address := range slices.Concat(c.Listen, c.UDP) {
+		own := int(listen.Parse(address).Port())
+		if i > 0 && own != port {
+			return 0
+		}
+		port = own
+	}
+	return port
+}
+
+// Validate reports everything that cannot work, each by its path in this struct.
+func (c Config) Validate(report func(path, problem string)) {
+	c = c.WithDefaults()
+	if !c.hasTCP() && len(c.UDP) == 0 {
+		report("listen", `is missing: give TCP addresses such as [":5432"], or udp, or names`)
+	}
+	c.validateLists(report)
+	c.validateEndpoints(report)
+	c.validateModes(report)
+	inRange(report, "dial_timeout", c.DialTimeout, time.Millisecond, time.Hour)
+	inRange(report, "answer_timeout", c.AnswerTimeout, time.Millisecond, time.Hour)
+	inRange(report, "idle", c.Idle, 0, durationMax)
+	inRange(report, "lifetime", c.Lifetime, 0, durationMax)
+	inRange(report, "drain", *c.Drain, 0, durationMax)
+	if c.Answers != nil {
+		inRange(report, "answers", *c.Answers, 0, answersMax)
+	}
+	inRange(report, "limits.sessions", c.Limits.Sessions, 1, sessionsMax)
+	inRange(report, "limits.sessions_per_address", c.Limits.SessionsPerAddress, 1, sessionsMax)
+	inRange(report, "limits.sessions_per_prefix", c.Limits.SessionsPerPrefix, 1, sessionsMax)
+	inRange(report, "limits.session_rate_per_prefix", c.Limits.SessionRatePerPrefix, 1, rateMax)
+	inRange(report, "limits.answer_rate_per_prefix", c.Limits.AnswerRatePerPrefix, 1, rateMax)
+}
+
+func inRange[T cmp.Ordered](report func(path, problem string), path string, value, low, high T) {
+	if value < low || value > high {
+		report(path, fmt.Sprintf("%v is out of bounds: choose from %v to %v", value, low, high))
+	}
+}
+
+func (c *Config) validateLists(report func(path, problem string)) {
+	check := func(key string, items []string, most int, problemOf func(string) string) {
+		if len(items) > most {
+			report(key, fmt.Sprintf("%d entries are too many: at most %d", len(items), most))
+			return
+		}
+		for i, item := range items {
+			if problem := problemOf(item); problem != "" {
+				report(fmt.Sprintf("%s[%d]", key, i), problem)
+			}
+		}
+	}
+	check("listen", c.Listen, addressesMax, listen.AddressProblem)
+	check("udp", c.UDP, addressesMax, listen.AddressProblem)
+	check("names", c.Names, listMax, nameProblem)
+	check("proxy_trust", c.ProxyTrust, listMax, route.NetworkProblem)
+	check("access.allow", c.Access.Allow, listMax, route.NetworkProblem)
+	check("access.deny", c.Access.Deny, listMax, route.NetworkProblem)
+	check("alpn", c.ALPN, listMax, func(protocol string) string {
+		if protocol == "" || len(protocol) > 255 {
+			return "must have 1 to 255 bytes, such as mqtt"
+		}
+		return ""
+	})
+}
+
+func nameProblem(name string) string {
+	if _, err := netip.ParseAddr(name); err == nil {
+		return fmt.Sprintf("%q is an address, and TLS clients send only names: use listen instead", name)
+	}
+	if _, ok := authority.Parse(strings.TrimPrefix(name, "*."), ""); name != "*" && (!ok || strings.Contains(name, ":")) {
+		return fmt.Sprintf("%q is not a server name: write one such as db.example.com or *.example.com, in ASCII and without a port", name)
+	}
+	return ""
+}
+
+// CanonicalName returns a server name in the form in which names are compared.
+func CanonicalName(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
+
+func (c *Config) validateEndpoints(report func(path, problem string)) {
+	p := c.poolConfig()
+	p.Validate(report)
+	if len(c.Endpoints) == 0 && c.Discover.Name == "" {
+		report("endpoints", `is missing: list at least one, such as {address: "10.0.0.5:5432"}, or use discover`)
+	}
+	if p.Port != 0 {
+		return
+	}
+	for i, e := range c.Endpoints {
+		if !e.HasPort() {
+			report(fmt.Sprintf("endpoints[%d].address", i), "needs a port, because the listeners have no common one")
+		}
+	}
+	if c.Discover.Type == pool.DiscoverA {
+		report("discover.type", "a finds no port, and the listeners have no common one: write srv")
+	}
+}
+
+// validateModes reports unknown values, and keys that contradict each other.
+func (c *Config) validateModes(report func(path, problem string)) {
+	oneOf := func(key, value, a, b string) {
+		if value != "" && value != a && value != b {
+			report(key, fmt.Sprintf("%q is not known: write %s or %s", value, a, b))
+		}
+	}
+	oneOf("on_down", c.OnDown, onDownKeep, onDownClose)
+	oneOf("spread", c.Spread, spreadSession, spreadPacket)
+	oneOf("proxy_protocol", c.ProxyProtocol, proxyproto.V1, proxyproto.V2)
+	udp, perPacket := len(c.UDP) > 0, c.Spread == spreadPacket
+	for _, rule := range []struct {
+		broken        bool
+		path, problem string
+	}{
+		{c.TLS && !c.hasTCP(), "tls", "has no effect without listen or names"},
+		{len(c.ALPN) > 0 && !c.TLS, "alpn", "has no effect without tls: true"},
+		{len(c.ProxyTrust) > 0 && len(c.Listen) == 0, "proxy_trust", "has no effect without listen: names use server.proxy_protocol.trust"},
+		{c.OnDown == onDownClose && c.Health.Type == pool.HealthOff, "on_down", "needs probes: add health, such as {type: tcp}"},
+		{udp && c.ProxyProtocol == proxyproto.V1, "proxy_protocol", "v1 cannot describe UDP: write v2"},
+		{!udp && c.Answers != nil, "answers", "has no effect without udp"},
+		{!udp && perPacket, "spread", "has no effect without udp"},
+		{!udp && c.QUIC, "quic", "has no effect without udp"},
+		{c.QUIC && (perPacket || c.Answers != nil), "quic", "needs whole sessions: leave out answers and spread"},
+		{perPacket && c.Policy != pool.PolicyRoundRobin, "policy", "must be round-robin with spread: packet"},
+	} {
+		if rule.broken {
+			report(rule.path, rule.problem)
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package stream
+
+// names.go takes connections from the HTTPS port by the name in their ClientHello.
+
+import (
+	"crypto/tls"
+	"net"
+	"slices"
+	"strings"
+
+	"edgecdn/internal/proxyproto"
+)
+
+// nameTable maps server names and wildcards to streams. Those of sites map to nil, so
+// that the most specific name wins whoever has it.
+type nameTable map[string]*stream
+
+// newNameTable returns nil if no stream has names.
+func newNameTable(configs map[string]Config, streams map[string]*stream, hostNames []string) *nameTable {
+	table := nameTable{}
+	for owner, cfg := range configs {
+		for _, name := range cfg.Names {
+			table[CanonicalName(name)] = streams[owner]
+		}
+	}
+	if len(table) == 0 {
+		return nil
+	}
+	for _, name := range hostNames {
+		name, _, _ = strings.Cut(name, ":")
+		if name = CanonicalName(name); table[name] == nil {
+			table[name] = nil
+		}
+	}
+	return &table
+}
+
+// serverNameMax is the longest name in DNS.
+const serverNameMax = 253
+
+// match returns the stream for a name and the pattern that matched.
+func (t nameTable) match(name string) (*stream, string) {
+	for pattern, more := name, len(name) <= serverNameMax; more; {
+		if s, ok := t[pattern]; ok {
+			return s, pattern
+		}
+		_, name, more = strings.Cut(name, ".")
+		pattern = "*." + name
+	}
+	return t["*"], "*"
+}
+
+// HasNames reports whether any stream takes connections from the HTTPS port.
+func (p *Proxy) HasNames() bool { return p.names.Load() != nil }
+
+// Claim returns nil if no stream wants a connection with this ClientHello. Otherwise the
+// result serves the connection to its end, given its socket and the bytes read from it.
+func (p *Proxy) Claim(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte) {
+	table := p.names.Load()
+	if table == nil {
+		return nil
+	}
+	s, pattern := table.match(CanonicalName(hello.ServerName))
+	// Whoever holds the certificate answers the ACME challenge (RFC 8737).
+	if s == nil || s.settings.Load().TLS && slices.Contains(hello.SupportedProtos, "acme-tls/1") {
+		return nil
+	}
+	addresses := addressesOf(hello.Conn) // those of its PROXY header, if it had one
+	return func(socket net.Conn, read []byte) {
+		if t := s.acceptTCP(socket, frontend{name: pattern}, addresses); t != nil {
+			t.serve(read)
+		}
+	}
+}
+
+// addressesOf returns both ends of a connection; zero for a unix socket.
+func addressesOf(c net.Conn) proxyproto.Header {
+	client, _ := c.RemoteAddr().(*net.TCPAddr)
+	local, _ := c.LocalAddr().(*net.TCPAddr)
+	return proxyproto.Header{Client: unmap(client.AddrPort()), Local: unmap(local.AddrPort())}
+}

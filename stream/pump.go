@@ -1,0 +1,204 @@
+package stream
+
+// pump.go moves the bytes of one direction of a TCP session. Small messages are copied
+// through a buffer, bulk data is spliced through a pipe. Both are borrowed only while
+// they hold data. io.Copy would keep a pipe for each idle direction, and past
+// fs.pipe-user-pages-soft the kernel makes all further pipes tiny.
+
+import (
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	bufferBytes = 32 << 10
+	// bulkBytes is the size of a read after which the next one is spliced.
+	bulkBytes = 8 << 10
+	// All pipes together take half of the default fs.pipe-user-pages-soft.
+	pipesMax, pipeBytes = 128, 256 << 10
+	// spliceBytes exceeds pipeBytes because a pipe counts fragments, which can exceed a page.
+	spliceBytes = 1 << 20
+)
+
+var errWrite = errors.New("write failed")
+
+var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
+
+type pump struct {
+	session        *session
+	to             direction
+	dst, src       net.Conn
+	rawDst, rawSrc syscall.RawConn // nil for TLS
+	bulk           bool
+
+	// The result of a read: n bytes in either buffer or pipe, and an error.
+	buffer *[bufferBytes]byte
+	pipe   *pipe
+	n      int
+	err    error
+}
+
+func newPump(n *session, to direction, dst, src net.Conn) *pump {
+	return &pump{session: n, to: to, dst: dst, src: src, rawDst: rawConn(dst), rawSrc: rawConn(src)}
+}
+
+func rawConn(c net.Conn) (raw syscall.RawConn) {
+	if c, ok := c.(syscall.Conn); ok {
+		raw, _ = c.SyscallConn() // fails only for a nil connection
+	}
+	return raw
+}
+
+// run returns io.EOF at the end of src, errWrite, or the error of a read.
+func (p *pump) run() error {
+	defer p.giveBack()
+	read, drain := p.read, p.drainPipe // allocated once
+	for p.err == nil {
+		if p.rawSrc == nil {
+			p.buffer = buffers.Get().(*[bufferBytes]byte)
+			p.n, p.err = p.src.Read(p.buffer[:])
+		} else if err := p.rawSrc.Read(read); err != nil {
+			return err
+		}
+		p.bulk = p.n >= bulkBytes && p.rawDst != nil
+		switch {
+		case p.n == 0:
+		case p.pipe != nil:
+			if p.rawDst.Write(drain) != nil || p.n > 0 {
+				return errWrite
+			}
+		default:
+			n, err := p.dst.Write(p.buffer[:p.n])
+			if p.session.moved(p.to, n); err != nil {
+				return errWrite
+			}
+		}
+		p.giveBack()
+	}
+	return p.err
+}
+
+// read takes what src has. It returns false, and holds nothing, if there is nothing yet.
+func (p *pump) read(fd uintptr) bool {
+	if p.bulk && p.fillPipe(int(fd)) {
+		return true
+	}
+	p.buffer = buffers.Get().(*[bufferBytes]byte)
+	switch n, err := receive(fd, p.buffer[:]); {
+	case err == unix.EAGAIN:
+		p.giveBack()
+		return false
+	case err != nil:
+		p.err = err
+	case n == 0:
+		p.err = io.EOF
+	default:
+		p.n = n
+	}
+	return true
+}
+
+// fillPipe reports whether a splice brought data or an error. If not, a plain read must
+// follow: splice stops at urgent data as if nothing came after it.
+func (p *pump) fillPipe(fd int) bool {
+	s := p.session.stream
+	if p.pipe = s.proxy.pipes.get(); p.pipe == nil {
+		s.stats.NoPipe.Add(1)
+		return false
+	}
+	n, err := splice(fd, p.pipe.w, spliceBytes)
+	if n == 0 && (err == nil || err == unix.EAGAIN || err == unix.EINVAL) {
+		p.giveBack()
+		return false
+	}
+	p.n, p.err = n, err
+	return true
+}
+
+// drainPipe empties the pipe into dst. It returns false if it has to wait.
+func (p *pump) drainPipe(fd uintptr) bool {
+	for p.n > 0 {
+		n, err := splice(p.pipe.r, int(fd), p.n)
+		if n == 0 {
+			return err != unix.EAGAIN
+		}
+		p.n -= n
+		p.session.moved(p.to, n)
+		p.session.stream.stats.Spliced.Add(uint64(n))
+	}
+	return true
+}
+
+func (p *pump) giveBack() {
+	if p.buffer != nil {
+		buffers.Put(p.buffer)
+	}
+	if p.pipe != nil {
+		p.session.stream.proxy.pipes.put(p.pipe, p.n == 0)
+	}
+	p.buffer, p.pipe, p.n = nil, nil, 0
+}
+
+type pipe struct{ r, w int }
+
+func (p *pipe) close() { _, _ = unix.Close(p.r), unix.Close(p.w) }
+
+// pipePool holds at most pipesMax pipes. The zero value is ready.
+type pipePool struct {
+	mu   sync.Mutex
+	free []*pipe
+	lent int
+}
+
+// get returns an empty pipe, or nil if there is none.
+func (pp *pipePool) get() (p *pipe) {
+	pp.mu.Lock()
+	defer pp.mu.Unlock()
+	if last := len(pp.free) - 1; last >= 0 {
+		p, pp.free = pp.free[last], pp.free[:last]
+	} else if pp.lent < pipesMax {
+		p = openPipe()
+	}
+	if p != nil {
+		pp.lent++
+	}
+	return p
+}
+
+func openPipe() *pipe {
+	var fds [2]int
+	if unix.Pipe2(fds[:], unix.O_CLOEXEC|unix.O_NONBLOCK) != nil {
+		return nil
+	}
+	p := &pipe{fds[0], fds[1]}
+	if _, err := unix.FcntlInt(uintptr(p.r), unix.F_SETPIPE_SZ, pipeBytes); err != nil {
+		p.close() // a small pipe is slower than copying
+		return nil
+	}
+	return p
+}
+
+// put takes a pipe back. One that is not empty is closed: its bytes are one session's.
+func (pp *pipePool) put(p *pipe, empty bool) {
+	pp.mu.Lock()
+	defer pp.mu.Unlock()
+	if pp.lent--; empty {
+		pp.free = append(pp.free, p)
+	} else {
+		p.close()
+	}
+}
+
+func (pp *pipePool) close() {
+	pp.mu.Lock()
+	defer pp.mu.Unlock()
+	for _, p := range pp.free {
+		p.close()
+	}
+	pp.free = nil
+}

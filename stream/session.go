@@ -1,0 +1,180 @@
+package stream
+
+// session.go is what TCP and UDP sessions share:
+//
+//	admit -> identify -> connect -> (expired, once a sweep) -> end -> release
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	"edgecdn/internal/proxyproto"
+	"edgecdn/pool"
+)
+
+// Lengths of the prefixes that limits count by.
+const prefixIPv4, prefixIPv6 = 24, 64
+
+type session struct {
+	stream    *stream
+	via       frontend
+	addresses proxyproto.Header
+	network   netip.Prefix // valid once the session counts against its client's limits
+	lease     *pool.Lease
+	began     time.Time
+	bytes     [len(DirectionNames)]atomic.Uint64
+	active    atomic.Bool // there was traffic since the last sweep
+
+	// Used by the sweep alone.
+	lastActive, drainingSince time.Time
+}
+
+// admit counts the session against the stream's limit. If it succeeds, release must follow.
+func (n *session) admit() bool {
+	s := n.stream
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch cfg := s.settings.Load(); {
+	case !cfg.frontends[n.via]:
+		return s.refuse(refusedDraining)
+	case s.open >= cfg.Limits.Sessions:
+		return s.refuse(refusedSessions)
+	}
+	s.open++
+	return true
+}
+
+// identify checks the client's address and counts the session against its limits.
+func (n *session) identify(cfg *settings) bool {
+	s, client := n.stream, n.addresses.Client.Addr()
+	if cfg.deny.Contains(client) || cfg.allow != nil && !cfg.allow.Contains(client) {
+		return s.refuse(refusedAccess)
+	}
+	if !client.IsValid() {
+		return true // on a unix socket
+	}
+	bits := prefixIPv6
+	if client.Is4() {
+		bits = prefixIPv4
+	}
+	network := netip.PrefixFrom(client, bits).Masked()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.addresses[client] >= cfg.Limits.SessionsPerAddress:
+		return s.refuse(refusedAddress)
+	case s.networks[network] >= cfg.Limits.SessionsPerPrefix:
+		return s.refuse(refusedPrefix)
+	case !s.proxy.withinRate(s.sessionBucket, network, cfg.Limits.SessionRatePerPrefix):
+		return s.refuse(refusedRate)
+	}
+	s.addresses[client]++
+	s.networks[network]++
+	n.network = network
+	return true
+}
+
+// withinRate takes one token from a network's bucket, which holds a second's worth.
+func (p *Proxy) withinRate(bucket uint64, network netip.Prefix, perSecond int) bool {
+	return p.rates().Take(bucket, network, time.Second/time.Duration(perSecond), perSecond) == 0
+}
+
+// connect calls dial for one endpoint after another, beginning with that of n.lease if it
+// is set. If it succeeds, end must follow.
+func (n *session) connect(ctx context.Context, dial func(endpoint string) error) bool {
+	s, choice := n.stream, hint(n.addresses.Client.Addr())
+	for range triesMax {
+		var err error
+		if n.lease == nil {
+			if n.lease, err = s.pool.Pick(ctx, choice); err != nil {
+				break
+			}
+		}
+		n.began = time.Now()
+		switch err = dial(n.lease.Address()); {
+		case err == nil:
+			n.active.Store(true)
+			s.stats.Sessions[n.via.transport].Add(1)
+			s.stats.Open[n.via.transport].Add(1)
+			return true
+		case s.proxy.ctx.Err() != nil:
+			return s.refuse(refusedDraining)
+		case pool.Lacks(err):
+			s.warn("stream: out of file descriptors, ports or memory", "err", err)
+			return s.refuse(refusedResources)
+		case !errors.Is(err, errUnresolved):
+			s.blame(n.lease, err)
+		}
+		choice.Avoid = append(choice.Avoid, n.lease.Address())
+		n.lease.Done()
+		n.lease = nil
+	}
+	return s.refuse(refusedNoEndpoint)
+}
+
+// moved counts bytes that were forwarded.
+func (n *session) moved(to direction, bytes int) {
+	n.active.Store(true)
+	n.bytes[to].Add(uint64(bytes))
+	n.stream.stats.Bytes[to].Add(uint64(bytes))
+}
+
+// expired reports whether the sweep must end the session, and why.
+func (n *session) expired(now time.Time) (ending, bool) {
+	cfg, endpoint := n.stream.settings.Load(), n.lease.State()
+	if n.active.Swap(false) {
+		n.lastActive = now
+	}
+	draining := endpoint.Removed || !cfg.frontends[n.via] && !n.stream.proxy.stopping.Load()
+	if !draining {
+		n.drainingSince = time.Time{}
+	} else if n.drainingSince.IsZero() {
+		n.drainingSince = now
+	}
+	idle, down := idleTCP, endpoint.WentDown && cfg.OnDown == onDownClose
+	if n.via.transport == udp {
+		idle, down = idleUDP, endpoint.WentDown || endpoint.BreakerOpened
+	}
+	switch {
+	case n.stream.proxy.ctx.Err() != nil:
+		return endShutdown, true
+	case down:
+		return endDown, true
+	case draining && now.Sub(n.drainingSince) >= *cfg.Drain:
+		return endDrain, true
+	case cfg.Lifetime > 0 && now.Sub(n.began) >= cfg.Lifetime:
+		return endLifetime, true
+	}
+	return endIdle, now.Sub(n.lastActive) >= cmp.Or(cfg.Idle, idle)
+}
+
+// end counts and logs a session that was connected.
+func (n *session) end(why ending) {
+	s := n.stream
+	s.stats.Open[n.via.transport].Add(-1)
+	s.stats.Ended[why].Add(1)
+	if s.settings.Load().Log {
+		s.log.Info("stream: session ended", "transport", TransportNames[n.via.transport], "client", n.addresses.Client,
+			"endpoint", n.lease.Address(), "reason", EndingNames[why], "seconds", time.Since(n.began).Round(time.Millisecond).Seconds(),
+			"to_endpoint", n.bytes[ToEndpoint].Load(), "to_client", n.bytes[ToClient].Load())
+	}
+}
+
+// release gives back what admit, identify and connect took.
+func (n *session) release() {
+	if n.lease != nil {
+		n.lease.Done()
+	}
+	s := n.stream
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.open--
+	if n.network.IsValid() {
+		s.addresses.decrement(n.addresses.Client.Addr())
+		s.networks.decrement(n.network)
+	}
+}

@@ -1,0 +1,121 @@
+package stream
+
+import (
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"edgecdn/pool"
+)
+
+type transport int
+
+const (
+	tcp transport = iota
+	udp
+)
+
+type direction int
+
+// Directions, which index Stats.Bytes and Stats.Packets.
+const (
+	ToEndpoint direction = iota
+	ToClient
+)
+
+// refusal is why a client got no session.
+type refusal int
+
+const (
+	refusedAccess refusal = iota
+	refusedSessions
+	refusedAddress
+	refusedPrefix
+	refusedRate
+	refusedProxyHeader
+	refusedHandshake
+	refusedNoEndpoint
+	refusedResources
+	refusedDraining
+)
+
+// ending is why a session ended.
+type ending int
+
+const (
+	endDone ending = iota
+	endError
+	endIdle
+	endLifetime
+	endUnanswered
+	endDown
+	endDrain
+	endShutdown
+)
+
+// Why a datagram of a session was not forwarded.
+const (
+	droppedAnswers = iota
+	droppedRate
+	droppedSend
+)
+
+// Names for the indexes of the arrays in Stats.
+var (
+	TransportNames = [...]string{"tcp", "udp"}
+	DirectionNames = [...]string{"to_endpoint", "to_client"}
+	RefusalNames   = [...]string{
+		"access", "sessions", "sessions_per_address", "sessions_per_prefix", "session_rate_per_prefix",
+		"proxy_header", "handshake", "no_endpoint", "resources", "draining",
+	}
+	EndingNames = [...]string{"done", "error", "idle", "lifetime", "answer_timeout", "endpoint_down", "drain", "shutdown"}
+	DropNames   = [...]string{"answers", "answer_rate_per_prefix", "send"}
+)
+
+// Stats counts for one stream, across reloads.
+type Stats struct {
+	Open     [len(TransportNames)]atomic.Int64
+	Sessions [len(TransportNames)]atomic.Uint64
+	Refused  [len(RefusalNames)]atomic.Uint64
+	Ended    [len(EndingNames)]atomic.Uint64
+	Bytes    [len(DirectionNames)]atomic.Uint64
+	Packets  [len(DirectionNames)]atomic.Uint64
+	Dropped  [len(DropNames)]atomic.Uint64
+
+	Spliced          atomic.Uint64 // bytes
+	NoPipe           atomic.Uint64 // reads that were copied because no pipe was free
+	EndpointFailures atomic.Uint64
+	Rebindings       atomic.Uint64 // QUIC connections recognised at a new address
+}
+
+// State is a stream at one instant.
+type State struct {
+	Name            string
+	TCP, UDP, Names []string // addresses as they are bound, and server names
+	Draining        bool     // no longer configured, and sessions are left
+	SessionsMax     int
+	Stats           *Stats
+	Pool            pool.State
+	PoolStats       *pool.Stats
+}
+
+// States returns all streams, in the order of their names.
+func (p *Proxy) States() []State {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var all []State
+	for _, name := range slices.Sorted(maps.Keys(p.streams)) {
+		s := p.streams[name]
+		cfg := s.settings.Load()
+		state := State{Name: name, Draining: cfg.removed(), SessionsMax: cfg.Limits.Sessions, Stats: &s.stats, Pool: s.pool.State(), PoolStats: s.pool.Stats()}
+		if !state.Draining {
+			var bound [len(TransportNames)][]string
+			for _, key := range cfg.listeners {
+				bound[key.transport] = append(bound[key.transport], p.listeners[key].address())
+			}
+			state.TCP, state.UDP, state.Names = bound[tcp], bound[udp], cfg.Names
+		}
+		all = append(all, state)
+	}
+	return all
+}

@@ -1,0 +1,144 @@
+package stream
+
+// stream.go is one configured stream: its settings, its endpoints and its limits.
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"edgecdn/pool"
+	"edgecdn/route"
+)
+
+// triesMax is how many endpoints are tried for one session.
+const triesMax = 3
+
+type stream struct {
+	proxy    *Proxy
+	name     string
+	log      *slog.Logger
+	settings atomic.Pointer[settings]
+	pool     *pool.Pool
+	resolver resolver
+	quic     quicTable
+	stats    Stats
+	stop     context.CancelFunc // ends probes and look-ups
+	warned   atomic.Int64       // when warn last logged, in Unix seconds
+
+	sessionBucket, answerBucket uint64 // rules in Proxy.rates
+
+	mu        sync.Mutex
+	open      int // sessions, including those being set up
+	addresses counts[netip.Addr]
+	networks  counts[netip.Prefix]
+	connected map[*tcpSession]struct{}
+}
+
+// settings is a Config with its defaults, prepared for use. Immutable.
+type settings struct {
+	Config
+	allow, deny, trust route.Addresses
+	listeners          []frontend
+	frontends          map[frontend]bool // listeners and names
+}
+
+func (c *settings) removed() bool { return len(c.frontends) == 0 }
+
+// startStream takes a valid configuration.
+func (p *Proxy) startStream(name string, cfg Config) *stream {
+	s := &stream{
+		proxy: p, name: name, log: p.log.With("stream", name), resolver: resolver{changed: make(chan struct{}, 1)},
+		sessionBucket: xxh3.HashString(name + " sessions"), answerBucket: xxh3.HashString(name + " answers"),
+		addresses: counts[netip.Addr]{}, networks: counts[netip.Prefix]{}, connected: map[*tcpSession]struct{}{},
+	}
+	s.pool, _ = pool.New(cfg.poolConfig(), s.log) // validated
+	s.apply(cfg)
+	var ctx context.Context
+	ctx, s.stop = context.WithCancel(context.Background())
+	p.running.Go(func() { _ = s.pool.Run(ctx) }) // never fails
+	p.running.Go(func() { s.resolveEndpoints(ctx) })
+	return s
+}
+
+func (s *stream) apply(cfg Config) {
+	_ = s.pool.Apply(cfg.poolConfig()) // validated
+	next := &settings{
+		Config: cfg, listeners: listenerKeys(s.name, &cfg), frontends: map[frontend]bool{},
+		allow: route.NewAddresses(cfg.Access.Allow), deny: route.NewAddresses(cfg.Access.Deny), trust: route.NewAddresses(cfg.ProxyTrust),
+	}
+	for _, key := range next.listeners {
+		next.frontends[key] = true
+	}
+	for _, name := range cfg.Names {
+		next.frontends[frontend{name: CanonicalName(name)}] = true
+	}
+	s.settings.Store(next)
+	s.resolver.refresh()
+}
+
+// remove makes the stream refuse new sessions and drain the open ones.
+func (s *stream) remove() {
+	next := *s.settings.Load()
+	next.listeners, next.frontends = nil, nil
+	s.settings.Store(&next)
+}
+
+// sweep ends expired TCP sessions, and reports whether the stream has sessions of any kind.
+func (s *stream) sweep(now time.Time) (busy bool) {
+	s.mu.Lock()
+	busy = s.open > 0
+	sessions := make([]*tcpSession, 0, len(s.connected))
+	for t := range s.connected {
+		sessions = append(sessions, t)
+	}
+	s.mu.Unlock()
+	for _, t := range sessions {
+		t.sweep(now)
+	}
+	return busy
+}
+
+// refuse counts a refusal and returns false.
+func (s *stream) refuse(why refusal) bool {
+	s.stats.Refused[why].Add(1)
+	return false
+}
+
+// warn logs at most one line a second.
+func (s *stream) warn(message string, args ...any) {
+	if now := time.Now().Unix(); s.warned.Swap(now) != now {
+		s.log.Warn(message, args...)
+	}
+}
+
+// hint returns what the pool needs to choose for a client. The hash is the same on every
+// node. As User.URL it keeps one client's unanswered datagrams from opening breakers.
+func hint(client netip.Addr) pool.Hint {
+	address := client.As16()
+	hash := xxh3.Hash(address[:])
+	return pool.Hint{Hash: hash, User: pool.User{URL: hash}, Only: true}
+}
+
+// blame tells the pool that an endpoint could not be reached.
+func (s *stream) blame(lease *pool.Lease, err error) {
+	s.stats.EndpointFailures.Add(1)
+	s.warn("stream: cannot reach an endpoint", "endpoint", lease.Address(), "err", err)
+	lease.Observe(pool.Outcome{Failed: true})
+}
+
+// counts holds no key whose count is zero.
+type counts[K comparable] map[K]int
+
+func (c counts[K]) decrement(key K) {
+	if c[key]--; c[key] == 0 {
+		delete(c, key)
+	}
+}
+
+func unmap(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()) }

@@ -1,0 +1,56 @@
+package stream
+
+// syscalls.go has the system calls that move data. None of them blocks, so they are made
+// without telling Go's scheduler, which would wake other threads to take over.
+
+import (
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// mmsghdr is the kernel's struct of that name.
+type mmsghdr struct {
+	unix.Msghdr
+	bytes uint32
+}
+
+// retry repeats a call that a signal interrupted. After an error the count is 0.
+func retry(call func() (n, _ uintptr, errno unix.Errno)) (int, error) {
+	for {
+		switch n, _, errno := call(); errno {
+		case 0:
+			return int(n), nil
+		case unix.EINTR:
+		default:
+			return 0, errno
+		}
+	}
+}
+
+func receive(fd uintptr, b []byte) (int, error) {
+	return retry(func() (uintptr, uintptr, unix.Errno) {
+		return unix.RawSyscall6(unix.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), 0, 0, 0)
+	})
+}
+
+func splice(from, to, bytes int) (int, error) {
+	return retry(func() (uintptr, uintptr, unix.Errno) {
+		return unix.RawSyscall6(unix.SYS_SPLICE, uintptr(from), 0, uintptr(to), 0, uintptr(bytes), unix.SPLICE_F_NONBLOCK)
+	})
+}
+
+// mmsg calls recvmmsg or sendmmsg.
+func mmsg(number uintptr, fd int, messages []mmsghdr) (int, error) {
+	return retry(func() (uintptr, uintptr, unix.Errno) {
+		return unix.RawSyscall6(number, uintptr(fd), uintptr(unsafe.Pointer(&messages[0])), uintptr(len(messages)), unix.MSG_DONTWAIT, 0, 0)
+	})
+}
+
+// ready returns the events that an epoll instance has now.
+func ready(epoll int, room []unix.EpollEvent) []unix.EpollEvent {
+	n, _ := retry(func() (uintptr, uintptr, unix.Errno) { // fails only for wrong arguments
+		return unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(epoll), uintptr(unsafe.Pointer(&room[0])), uintptr(len(room)), 0, 0, 0)
+	})
+	return room[:n]
+}

@@ -1,0 +1,142 @@
+package stream
+
+// udp.go opens UDP sockets: those of a listener, and one towards the endpoint for each session.
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Socket buffers that are asked for; net.core.rmem_max and wmem_max cap them.
+const listenerBufferBytes, sessionBufferBytes = 4 << 20, 1 << 20
+
+// udpListener has a socket for each worker. The kernel sends all datagrams of one client
+// address and port to the same socket (SO_REUSEPORT).
+type udpListener struct {
+	key     frontend
+	bound   netip.AddrPort
+	offload bool // the kernel has GRO and GSO
+	workers []*udpWorker
+	stream  atomic.Pointer[stream]
+}
+
+func (p *Proxy) listenUDP(key frontend) (listener, error) {
+	l := &udpListener{key: key, bound: key.address}
+	for range p.udpWorkers {
+		if err := l.addWorker(p); err != nil {
+			l.close()
+			return nil, err
+		}
+	}
+	return l, nil
+}
+
+func (l *udpListener) addWorker(p *Proxy) error {
+	config := net.ListenConfig{Control: func(network, _ string, c syscall.RawConn) (err error) {
+		failed := c.Control(func(fd uintptr) { err = l.setOptions(int(fd), network) })
+		return errors.Join(failed, os.NewSyscallError("setsockopt", err))
+	}}
+	conn, err := config.ListenPacket(p.ctx, "udp", l.bound.String())
+	if err != nil {
+		return err
+	}
+	defer conn.Close() // the worker gets a duplicate, which Go's poller does not watch
+	l.bound = unmap(conn.LocalAddr().(*net.UDPAddr).AddrPort())
+	var socket int
+	failed := rawConn(conn.(net.Conn)).Control(func(fd uintptr) {
+		if err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err == nil {
+			socket, err = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
+		}
+	})
+	if err := errors.Join(failed, err); err != nil {
+		return err
+	}
+	w, err := newUDPWorker(l, socket)
+	if err != nil {
+		return errors.Join(err, unix.Close(socket))
+	}
+	l.workers = append(l.workers, w)
+	return nil
+}
+
+// setOptions runs before the bind. The first socket binds without SO_REUSEPORT, so that
+// an address in use is an error.
+func (l *udpListener) setOptions(fd int, network string) error {
+	l.offload = tuneForBulk(fd, listenerBufferBytes)
+	err := errors.Join(
+		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BROADCAST, 0),
+		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, min(len(l.workers), 1)))
+	switch { // answers must come from the address that the client sent to
+	case err != nil || !l.bound.Addr().IsUnspecified():
+		return err
+	case network == "udp4":
+		return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_PKTINFO, 1)
+	}
+	return unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO, 1)
+}
+
+// tuneForBulk enlarges a socket's buffers and turns GRO on. It reports whether there is GRO.
+func tuneForBulk(fd, bytes int) bool {
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, bytes) // the default size works too
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, bytes)
+	return unix.SetsockoptInt(fd, unix.SOL_UDP, unix.UDP_GRO, 1) == nil
+}
+
+func (l *udpListener) address() string { return l.bound.String() }
+
+func (l *udpListener) assign(s *stream) {
+	if l.stream.Swap(s) == nil {
+		for _, w := range l.workers {
+			s.proxy.running.Go(w.serve)
+		}
+	}
+}
+
+func (l *udpListener) sweep(now time.Time) (busy bool) {
+	for _, w := range l.workers {
+		busy = w.sweep(now) || busy
+	}
+	return busy
+}
+
+func (l *udpListener) close() {
+	for _, w := range l.workers {
+		w.close()
+	}
+}
+
+// dialUDP returns a connected socket: the kernel gives it datagrams from that address only.
+func dialUDP(to netip.AddrPort) (int, error) {
+	family, address := sockaddrOf(to)
+	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return 0, os.NewSyscallError("socket", err)
+	}
+	if err := unix.Connect(fd, address); err != nil {
+		if err == unix.EAGAIN { // no free port; pool.Lacks knows it by TCP's error
+			err = unix.EADDRNOTAVAIL
+		}
+		return 0, errors.Join(os.NewSyscallError("connect", err), unix.Close(fd))
+	}
+	return fd, nil
+}
+
+func sockaddrOf(a netip.AddrPort) (family int, _ unix.Sockaddr) {
+	if a.Addr().Is4() {
+		return unix.AF_INET, &unix.SockaddrInet4{Addr: a.Addr().As4(), Port: int(a.Port())}
+	}
+	address := &unix.SockaddrInet6{Addr: a.Addr().As16(), Port: int(a.Port())}
+	if zone := a.Addr().Zone(); zone != "" {
+		if link, err := net.InterfaceByName(zone); err == nil { // otherwise connect fails
+			address.ZoneId = uint32(link.Index)
+		}
+	}
+	return unix.AF_INET6, address
+}

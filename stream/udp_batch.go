@@ -1,0 +1,213 @@
+package stream
+
+// udp_batch.go receives and sends many datagrams in one system call. What the kernel has
+// joined (GRO) is split on arrival, so that all other code sees single datagrams. Those of
+// one session and size are joined again when they are sent (GSO). No payload is copied.
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"slices"
+	"sync"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	batchMessages = 64
+	messageBytes  = 64 << 10
+	controlBytes  = 64 // room for a local address and a segment size
+	// The most that one GSO message takes. Larger segments do not fit an Ethernet frame.
+	segmentsMax, segmentBytesMax, segmentedBytesMax = 64, 1472, 65000
+)
+
+// batches lends workers their 4 MiB of buffers only while there is traffic.
+var batches = sync.Pool{New: func() any { return newBatch() }}
+
+// sockaddr is the kernel's sockaddr_in or sockaddr_in6.
+type sockaddr [unix.SizeofSockaddrInet6]byte
+
+func (a *sockaddr) addrPort() netip.AddrPort {
+	ip := netip.AddrFrom4([4]byte(a[4:]))
+	if binary.NativeEndian.Uint16(a[:]) == unix.AF_INET6 {
+		ip = netip.AddrFrom16([16]byte(a[8:])).Unmap()
+	}
+	return netip.AddrPortFrom(ip, binary.BigEndian.Uint16(a[2:]))
+}
+
+// message is what recvmmsg returns: one datagram, or several from one sender.
+type message struct {
+	iov     unix.Iovec
+	control [controlBytes]byte
+	from    sockaddr
+	data    []byte
+	segment int        // the size of its datagrams; 0 if there is only one
+	local   netip.Addr // where it was sent, in the socket's family; on wildcard listeners only
+}
+
+// datagrams yields the datagrams of the message. An empty one is a datagram too.
+func (m *message) datagrams(yield func([]byte) bool) {
+	rest := m.data
+	for ; m.segment > 0 && len(rest) > m.segment; rest = rest[m.segment:] {
+		if !yield(rest[:m.segment]) {
+			return
+		}
+	}
+	yield(rest)
+}
+
+func (m *message) parseControl(control []byte) {
+	m.segment, m.local = 0, netip.Addr{}
+	for len(control) >= unix.SizeofCmsghdr {
+		h, data, rest, err := unix.ParseOneSocketControlMessage(control)
+		switch {
+		case err != nil:
+			return
+		case h.Level == unix.SOL_UDP && h.Type == unix.UDP_GRO:
+			m.segment = int(binary.NativeEndian.Uint32(data))
+		case h.Level == unix.IPPROTO_IP && h.Type == unix.IP_PKTINFO:
+			m.local = netip.AddrFrom4([4]byte(data[4:]))
+		case h.Level == unix.IPPROTO_IPV6 && h.Type == unix.IPV6_PKTINFO:
+			m.local = netip.AddrFrom16([16]byte(data))
+		}
+		control = rest
+	}
+}
+
+// sourceControl returns the control message that sends answers from m.local.
+func (m *message) sourceControl() []byte {
+	switch {
+	case m.local.Is4():
+		return unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: m.local.As4()})
+	case m.local.Is6():
+		return unix.PktInfo6(&unix.Inet6Pktinfo{Addr: m.local.As16()})
+	}
+	return nil
+}
+
+// datagram waits to be sent.
+type datagram struct {
+	session         *udpSession
+	header, payload []byte // header is that of the PROXY protocol, or nil
+}
+
+func (d *datagram) size() int { return len(d.header) + len(d.payload) }
+
+type batch struct {
+	inHeaders [batchMessages]mmsghdr
+	in        [batchMessages]message
+	used      int        // of in
+	queue     []datagram // with payloads in in
+
+	outHeaders [batchMessages]mmsghdr
+	out        [batchMessages]struct {
+		datagrams []datagram
+		iovs      []unix.Iovec
+		control   [controlBytes]byte
+	}
+}
+
+func newBatch() *batch {
+	b := new(batch)
+	for i := range b.in {
+		m := &b.in[i]
+		m.data = make([]byte, messageBytes)
+		m.iov = iovec(m.data)
+		b.inHeaders[i].Msghdr = unix.Msghdr{
+			Iov: &m.iov, Iovlen: 1, Name: &m.from[0], Namelen: unix.SizeofSockaddrInet6, Control: &m.control[0], Controllen: controlBytes,
+		}
+	}
+	return b
+}
+
+func iovec(b []byte) unix.Iovec { return unix.Iovec{Base: unsafe.SliceData(b), Len: uint64(len(b))} }
+
+func (b *batch) full() bool { return b.used == batchMessages }
+
+// receive reads messages into a batch that is not full. They are valid until flush.
+func (b *batch) receive(fd int) ([]message, error) {
+	first := b.used
+	n, err := mmsg(unix.SYS_RECVMMSG, fd, b.inHeaders[first:])
+	b.used += n
+	for i := first; i < b.used; i++ {
+		h, m := &b.inHeaders[i], &b.in[i]
+		m.data = m.data[:h.bytes]
+		m.parseControl(m.control[:h.Controllen])
+		h.Namelen, h.Controllen = unix.SizeofSockaddrInet6, controlBytes // for the next call
+	}
+	return b.in[first:b.used], err
+}
+
+// flush sends the queue and empties the batch.
+func (b *batch) flush(to direction, gso bool) {
+	if to == ToEndpoint { // one call for each session's socket
+		slices.SortStableFunc(b.queue, func(x, y datagram) int { return x.session.socket - y.session.socket })
+	}
+	b.send(b.queue, to, gso)
+	clear(b.queue)
+	b.queue, b.used = b.queue[:0], 0
+}
+
+// send tells each datagram's session whether it was sent.
+func (b *batch) send(queue []datagram, to direction, gso bool) {
+	for len(queue) > 0 {
+		fd, count := queue[0].session.socketFor(to), 0
+		for rest := queue; len(rest) > 0 && count < batchMessages && rest[0].session.socketFor(to) == fd; count++ {
+			n := 1
+			if gso {
+				n = joinable(rest)
+			}
+			b.prepare(count, rest[:n], to)
+			rest = rest[n:]
+		}
+		sent, err := mmsg(unix.SYS_SENDMMSG, fd, b.outHeaders[:count])
+		for i := range max(sent, 1) { // an error is about the first message
+			joined := b.out[i].datagrams
+			queue = queue[len(joined):]
+			if len(joined) > 1 && (err == unix.EIO || err == unix.EINVAL || err == unix.EMSGSIZE) {
+				b.send(joined, to, false) // the device or the path's MTU rules out GSO
+			} else {
+				joined[0].session.sent(to, joined, err)
+			}
+		}
+	}
+}
+
+// joinable returns how many datagrams at the start of a queue fit one GSO message: they
+// have one session and one size, but the last may be shorter.
+func joinable(queue []datagram) int {
+	size := queue[0].size()
+	if size == 0 || size > segmentBytesMax {
+		return 1
+	}
+	n, most := 1, min(len(queue), segmentsMax, segmentedBytesMax/size)
+	for n < most && queue[n].session == queue[0].session && queue[n-1].size() == size && 0 < queue[n].size() && queue[n].size() <= size {
+		n++
+	}
+	return n
+}
+
+// prepare makes outgoing message i of datagrams of one session.
+func (b *batch) prepare(i int, datagrams []datagram, to direction) {
+	out, h, u := &b.out[i], &b.outHeaders[i], datagrams[0].session
+	out.datagrams, out.iovs = datagrams, out.iovs[:0]
+	for _, d := range datagrams {
+		if d.header != nil {
+			out.iovs = append(out.iovs, iovec(d.header))
+		}
+		out.iovs = append(out.iovs, iovec(d.payload))
+	}
+	h.Msghdr = unix.Msghdr{Iov: &out.iovs[0], Iovlen: uint64(len(out.iovs)), Control: &out.control[0]}
+	used := 0
+	if to == ToClient {
+		h.Name, h.Namelen = &u.replyTo[0], unix.SizeofSockaddrInet6
+		used = copy(out.control[:], u.replyFrom)
+	}
+	if len(datagrams) > 1 {
+		*(*unix.Cmsghdr)(unsafe.Pointer(&out.control[used])) = unix.Cmsghdr{Len: uint64(unix.CmsgLen(2)), Level: unix.SOL_UDP, Type: unix.UDP_SEGMENT}
+		binary.NativeEndian.PutUint16(out.control[used+unix.SizeofCmsghdr:], uint16(datagrams[0].size()))
+		used += unix.CmsgSpace(2)
+	}
+	h.SetControllen(used)
+}

@@ -1,0 +1,224 @@
+package stream
+
+// udp_session.go is the traffic between one client address and one endpoint.
+
+import (
+	"errors"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/proxyproto"
+	"edgecdn/pool"
+)
+
+const (
+	// confirmAfter is the time without an ICMP error after which an endpoint that need not
+	// answer counts as working.
+	confirmAfter = time.Second
+	// shutdownIdle replaces the idle timeout while the node stops: UDP has no goodbye.
+	shutdownIdle = time.Second
+)
+
+// udpSession is guarded by its worker's lock.
+type udpSession struct {
+	session
+	worker    *udpWorker
+	cfg       *settings // at its start: answers, quic and proxy_protocol do not change under it
+	key       flow
+	socket    int      // connected to the endpoint
+	replyTo   sockaddr // never changes, so answers go only to the address that asked
+	replyFrom []byte   // a control message, or nil
+	header    []byte   // of the PROXY protocol, or nil
+	quic      quicSession
+
+	owed         int       // answers that the endpoint may still send
+	waitingSince time.Time // the first request since the last answer, if answers are expected
+	confirmed    bool      // the pool has been told that the endpoint works
+	finished     bool
+	why          ending
+}
+
+func (c *settings) oneWay() bool         { return c.Answers != nil && *c.Answers == 0 }
+func (c *settings) expectsAnswers() bool { return c.Answers != nil && *c.Answers > 0 }
+
+// open connects the session and adds it to its worker. first is the client's first datagram.
+func (u *udpSession) open(first []byte) bool {
+	if !u.admit() {
+		return false
+	}
+	allowed := u.identify(u.cfg)
+	if allowed && u.cfg.QUIC {
+		u.followQUIC(first)
+	}
+	if !allowed || !u.connect(u.worker.noWait, u.dial) {
+		u.release()
+		return false
+	}
+	if u.cfg.ProxyProtocol != "" {
+		u.header = u.addresses.AppendDatagram(nil)
+	}
+	u.worker.sessions[u.key], u.worker.bySocket[int32(u.socket)] = u, u
+	return true
+}
+
+func (u *udpSession) dial(endpoint string) error {
+	address, err := u.stream.resolver.lookup(endpoint)
+	if err != nil {
+		return err
+	}
+	if u.socket, err = dialUDP(address); err != nil {
+		return err
+	}
+	if u.cfg.Answers == nil {
+		tuneForBulk(u.socket, sessionBufferBytes)
+	}
+	if err := u.worker.watch(u.socket); err != nil {
+		return errors.Join(err, unix.Close(u.socket))
+	}
+	return nil
+}
+
+func (u *udpSession) socketFor(to direction) int {
+	if to == ToClient {
+		return u.worker.socket
+	}
+	return u.socket
+}
+
+// request notes a datagram from the client and returns what to send to the endpoint.
+func (u *udpSession) request(addresses proxyproto.Header, payload []byte) datagram {
+	if u.cfg.expectsAnswers() {
+		u.owed += *u.cfg.Answers
+		if u.waitingSince.IsZero() {
+			u.waitingSince = u.worker.now
+		}
+	}
+	if u.cfg.QUIC {
+		u.learnFromClient(payload)
+	}
+	if u.header != nil && addresses != u.addresses { // another port of a one-way client
+		return datagram{u, addresses.AppendDatagram(nil), payload}
+	}
+	return datagram{u, u.header, payload}
+}
+
+// readAnswers queues the endpoint's datagrams that may go to the client.
+func (u *udpSession) readAnswers(b *batch) {
+	messages, err := b.receive(u.socket)
+	if err != nil {
+		u.checkError(err)
+		return
+	}
+	u.waitingSince = time.Time{}
+	u.confirm(u.worker.now.Sub(u.began))
+	for i := range messages {
+		for payload := range messages[i].datagrams {
+			if u.cfg.QUIC {
+				u.learnFromEndpoint(payload)
+			}
+			if u.mayAnswer() {
+				b.queue = append(b.queue, datagram{session: u, payload: payload})
+			}
+		}
+	}
+	if u.cfg.expectsAnswers() && u.owed == 0 {
+		u.finish(endDone)
+	}
+}
+
+// mayAnswer counts one datagram against the bounds on what a client is sent.
+func (u *udpSession) mayAnswer() bool {
+	s := u.stream
+	if u.cfg.Answers != nil {
+		if u.owed == 0 {
+			s.stats.Dropped[droppedAnswers].Add(1)
+			return false
+		}
+		u.owed--
+	}
+	if !s.proxy.withinRate(s.answerBucket, u.network, s.settings.Load().Limits.AnswerRatePerPrefix) {
+		s.stats.Dropped[droppedRate].Add(1)
+		return false
+	}
+	return true
+}
+
+// sent takes the result of sending datagrams.
+func (u *udpSession) sent(to direction, datagrams []datagram, err error) {
+	if err != nil {
+		u.stream.stats.Dropped[droppedSend].Add(uint64(len(datagrams)))
+		if to == ToEndpoint {
+			u.checkError(err)
+		}
+		return
+	}
+	bytes := 0
+	for i := range datagrams {
+		bytes += len(datagrams[i].payload)
+	}
+	u.moved(to, bytes)
+	u.stream.stats.Packets[to].Add(uint64(len(datagrams)))
+}
+
+// checkError ends the session if the error says that the endpoint is unreachable. The
+// client's next datagram opens a new one.
+func (u *udpSession) checkError(err error) {
+	if !u.finished && (err == unix.ECONNREFUSED || err == unix.EHOSTUNREACH || err == unix.ENETUNREACH || err == unix.EACCES) {
+		u.stream.blame(u.lease, err)
+		u.finish(endError)
+	}
+}
+
+func (u *udpSession) confirm(latency time.Duration) {
+	if !u.confirmed {
+		u.confirmed = true
+		u.lease.Observe(pool.Outcome{Latency: latency})
+	}
+}
+
+func (u *udpSession) sweep(now time.Time) {
+	s, waiting := u.stream, !u.waitingSince.IsZero()
+	switch why, expired := u.expired(now); {
+	case expired:
+		u.finish(why)
+	case waiting && now.Sub(u.waitingSince) >= s.settings.Load().AnswerTimeout:
+		u.blameSilence()
+		u.finish(endUnanswered)
+	case s.proxy.stopping.Load() && (u.cfg.oneWay() || now.Sub(u.lastActive) >= shutdownIdle):
+		u.finish(endShutdown)
+	case !waiting && now.Sub(u.began) >= confirmAfter:
+		u.confirm(0)
+	}
+}
+
+// blameSilence counts a missing answer against the endpoint, unless it is the last usable
+// one: the client may have sent something that no server answers.
+func (u *udpSession) blameSilence() {
+	others := hint(u.addresses.Client.Addr())
+	others.Avoid = []string{u.lease.Address()}
+	if u.stream.pool.Spare(others) {
+		u.stream.stats.EndpointFailures.Add(1)
+		u.lease.Observe(pool.Outcome{Failed: true, Connected: true})
+	}
+}
+
+// finish has the worker close the session after the current flush or sweep.
+func (u *udpSession) finish(why ending) {
+	if !u.finished {
+		u.finished, u.why = true, why
+		u.worker.finished = append(u.worker.finished, u)
+	}
+}
+
+// close never keeps the socket for another session, which could get this one's late answers.
+func (u *udpSession) close() {
+	delete(u.worker.sessions, u.key)
+	delete(u.worker.bySocket, int32(u.socket))
+	_ = unix.Close(u.socket) // also takes it out of the epoll instance
+	for _, id := range u.quic.ids {
+		u.stream.quic.remove(id)
+	}
+	u.release()
+	u.end(u.why)
+}

@@ -1,0 +1,200 @@
+package stream
+
+// udp_worker.go serves one socket of a listener and all its sessions in one goroutine.
+// Their sockets are in one epoll instance, which Go's poller waits for.
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/proxyproto"
+	"edgecdn/pool"
+)
+
+type udpWorker struct {
+	listener      *udpListener
+	socket, epoll int
+	epollFile     *os.File
+	noWait        context.Context // is done, so that the pool does not wait for its first look-up
+
+	mu       sync.Mutex // held for a round or a sweep; guards the sessions too
+	now      time.Time  // when the round began
+	events   [batchMessages]unix.EpollEvent
+	sessions map[flow]*udpSession
+	bySocket map[int32]*udpSession
+	finished []*udpSession // to be closed once no queued datagram refers to them
+}
+
+// flow identifies a session.
+type flow struct {
+	client   netip.AddrPort // with port 0 if nothing is answered
+	local    netip.Addr
+	endpoint string // with spread: packet, where a client has a session for each endpoint
+}
+
+func newUDPWorker(l *udpListener, socket int) (*udpWorker, error) {
+	epoll, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	if err != nil {
+		return nil, os.NewSyscallError("epoll_create1", err)
+	}
+	done, cancel := context.WithCancel(context.Background())
+	cancel()
+	w := &udpWorker{listener: l, socket: socket, epoll: epoll, noWait: done, sessions: map[flow]*udpSession{}, bySocket: map[int32]*udpSession{}}
+	if err := errors.Join(unix.SetNonblock(epoll, true), w.watch(socket)); err != nil {
+		return nil, errors.Join(err, unix.Close(epoll))
+	}
+	w.epollFile = os.NewFile(uintptr(epoll), "epoll")
+	return w, nil
+}
+
+func (w *udpWorker) watch(fd int) error {
+	return os.NewSyscallError("epoll_ctl", unix.EpollCtl(w.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)}))
+}
+
+// close is called when there are no sessions and none can be admitted.
+func (w *udpWorker) close() {
+	_ = w.epollFile.Close() // waits for the current round
+	_ = unix.Close(w.socket)
+}
+
+func (w *udpWorker) serve() {
+	raw, err := w.epollFile.SyscallConn()
+	for round := w.round; err == nil; {
+		err = raw.Read(round)
+	}
+}
+
+// round forwards what has arrived, at most a batch from each socket. It returns false if
+// there was nothing.
+func (w *udpWorker) round(uintptr) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	events := ready(w.epoll, w.events[:])
+	if len(events) == 0 {
+		return false
+	}
+	w.now = time.Now()
+	b := batches.Get().(*batch)
+	defer batches.Put(b)
+	clients := len(events) == len(w.events) // the listener must not queue behind all sessions
+	for _, event := range events {
+		if u := w.bySocket[event.Fd]; u != nil {
+			u.readAnswers(b)
+		} else {
+			clients = true
+		}
+		if b.full() {
+			w.flush(b, ToClient)
+		}
+	}
+	w.flush(b, ToClient)
+	if clients {
+		w.readClients(b)
+		w.flush(b, ToEndpoint)
+	}
+	return true
+}
+
+func (w *udpWorker) flush(b *batch, to direction) {
+	b.flush(to, w.listener.offload)
+	w.closeFinished()
+}
+
+func (w *udpWorker) closeFinished() {
+	for _, u := range w.finished {
+		u.close()
+	}
+	clear(w.finished)
+	w.finished = w.finished[:0]
+}
+
+func (w *udpWorker) readClients(b *batch) {
+	messages, _ := b.receive(w.socket) // an unconnected socket gets no errors from the network
+	s := w.listener.stream.Load()
+	cfg := s.settings.Load()
+	for i := range messages {
+		m := &messages[i]
+		addresses := proxyproto.Header{Client: m.from.addrPort(), Local: w.listener.bound}
+		if m.local.IsValid() {
+			addresses.Local = netip.AddrPortFrom(m.local.Unmap(), addresses.Local.Port())
+		}
+		var u *udpSession
+		for payload := range m.datagrams {
+			if u == nil || cfg.Spread == spreadPacket {
+				u = w.sessionFor(s, cfg, m, addresses, payload)
+			}
+			if u != nil {
+				b.queue = append(b.queue, u.request(addresses, payload))
+			}
+		}
+	}
+}
+
+// sessionFor finds or opens the session of a client's datagram; nil if it is refused.
+func (w *udpWorker) sessionFor(s *stream, cfg *settings, m *message, addresses proxyproto.Header, payload []byte) *udpSession {
+	key := flow{client: addresses.Client, local: m.local}
+	if cfg.oneWay() { // senders such as logger use a new port for each message
+		key.client = netip.AddrPortFrom(key.client.Addr(), 0)
+	}
+	var lease *pool.Lease
+	if cfg.Spread == spreadPacket {
+		if lease = w.pickForPacket(s, key); lease == nil {
+			s.refuse(refusedNoEndpoint)
+			return nil
+		}
+		key.endpoint = lease.Address()
+	}
+	u := w.sessions[key]
+	if u == nil {
+		u = &udpSession{
+			session: session{stream: s, via: w.listener.key, addresses: addresses, lease: lease},
+			worker:  w, cfg: cfg, key: key, replyTo: m.from, replyFrom: m.sourceControl(),
+		}
+		if u.open(payload) {
+			return u
+		}
+		u = nil
+	}
+	if lease != nil {
+		lease.Done()
+	}
+	return u
+}
+
+// pickForPacket chooses the endpoint for one datagram. A breaker's trial needs an outcome,
+// and only sessions have one. So a trial that falls to an open session takes that
+// session's outcome, or is skipped while there is none.
+func (w *udpWorker) pickForPacket(s *stream, key flow) *pool.Lease {
+	choice := hint(key.client.Addr())
+	lease, err := s.pool.Pick(w.noWait, choice)
+	if err != nil || !lease.State().Trial {
+		return lease
+	}
+	key.endpoint = lease.Address()
+	switch u := w.sessions[key]; {
+	case u == nil:
+	case u.confirmed:
+		lease.Observe(pool.Outcome{})
+	default:
+		lease.Done()
+		choice.Steady = true
+		lease, _ = s.pool.Pick(w.noWait, choice) // nil after an error
+	}
+	return lease
+}
+
+func (w *udpWorker) sweep(now time.Time) (busy bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, u := range w.bySocket {
+		u.sweep(now)
+	}
+	w.closeFinished()
+	return len(w.bySocket) > 0
+}
