@@ -1,10 +1,11 @@
 // Package access says who may ask: a verdict on each request before anything is
-// looked up: the method, the client's address, how often it asks. What is not
-// configured costs nothing.
+// looked up: the method, the client's address, how often it asks, its password or
+// signature. What is not configured costs nothing.
 package access
 
 import (
 	"net/netip"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +34,8 @@ type Verdict struct {
 	Status int
 	// Allow is the value of the Allow field that goes with a 405 (RFC 9110 15.5.6).
 	Allow string
+	// Challenge is the value of WWW-Authenticate, for a 401.
+	Challenge string
 	// RetryAfter is how long the client should wait, for a 429.
 	RetryAfter time.Duration
 	// Reason says in a few words, to people, why.
@@ -45,6 +48,10 @@ type Stats struct {
 	Addresses atomic.Uint64
 	// Rates counts requests refused because the client asks too often.
 	Rates atomic.Uint64
+	// Passwords, Signatures and Asks count requests that failed these checks.
+	Passwords, Signatures, Asks atomic.Uint64
+	// PasswordQueue counts requests that got no turn to have their password verified.
+	PasswordQueue atomic.Uint64
 }
 
 // Access checks requests and remembers how often clients have asked. Its methods
@@ -52,11 +59,13 @@ type Stats struct {
 type Access struct {
 	stats   Stats
 	made    sync.Once
-	buckets *Buckets // made for the first rate
+	buckets *Buckets      // made for the first rate
+	hashers chan struct{} // one element for each password being hashed
+	waiting atomic.Int64  // for hashers
 }
 
 // New returns an Access that has seen nobody.
-func New() *Access { return new(Access) }
+func New() *Access { return &Access{hashers: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))} }
 
 // Stats returns the counters.
 func (a *Access) Stats() *Stats { return &a.stats }

@@ -156,11 +156,13 @@ func (f *fill) forward(ctx context.Context, part *slice, validators []Field) (*f
 	}
 	sent := time.Now()
 	resp, fields, err := c.forward(&out)
+	f.origin = out.origin
 	if err != nil {
 		c.stats.FetchErrors.Add(1)
 		return nil, err
 	}
 	m.fetched = fetched{resp, c.receive(f.request, resp, fields, sent)}
+	m.fetched.local = c.local(out.origin)
 	return &m.fetched, nil
 }
 
@@ -417,7 +419,9 @@ func (f *fill) meta(p *response, length int64) store.Meta {
 // fillStore streams a storable response into the store and to all who follow.
 func (f *fill) fillStore(resp *fetched) {
 	c := f.cache
+	resp.Response, resp.fields = c.withPage(f.request, resp.Response, resp.fields)
 	p := resp.settle(f.request.Route)
+	p.status = resp.StatusCode // a page may have its own, and keeps the lifetime of the error
 	if p.encodable(f.request.Route, resp.ContentLength, len(resp.Trailer) > 0) {
 		p.salt = newSalt()
 		p.index()

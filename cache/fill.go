@@ -86,6 +86,7 @@ type fill struct {
 	length    int64 // of the body; -1 while unknown
 	fwdStatus int
 	detail    string
+	origin    string   // that was asked last
 	proxy     string   // Proxy-Status of an answer by another origin
 	announced bool     // trailers were announced
 	kept      bool     // the body was stored before, it is not fetched

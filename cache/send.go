@@ -297,7 +297,7 @@ func (x *exchange) pass(fwd Fwd, detail string) {
 	if err != nil {
 		x.cache.stats.FetchErrors.Add(1)
 	}
-	stand, others, proxy := x.cache.fallBack(x.hr.Context(), x.r, true, out.early, resp, err)
+	stand, others, proxy := x.cache.fallBack(x.hr.Context(), x.r, out.origin, true, out.early, resp, err)
 	x.hints.Lock()
 	x.over = true
 	x.hints.Unlock()
@@ -360,6 +360,7 @@ func (x *exchange) hint(status int, fields []Field) {
 
 // relay sends an origin's response on, streaming. sized: it came with a Content-Length.
 func (x *exchange) relay(resp *http.Response, fields []Field, sized bool) {
+	resp, fields = x.cache.withPage(x.r, resp, fields)
 	defer func() { _ = resp.Body.Close() }() // the body has been read or given up
 	kind := x.lastingKind(resp, fields)
 	drain, ok := x.beginLasting(kind)

@@ -50,11 +50,12 @@ func (d *decoder) masked(text string) string {
 }
 
 // carriesCredentials reports whether the value at a path is a secret: one of the
-// cluster, or that of a header field whose name says so.
+// cluster or of signed URLs, a password hash, or that of a header field whose name says so.
 func carriesCredentials(path string) bool {
-	if strings.HasPrefix(path, "cluster.secrets[") {
+	if strings.HasPrefix(path, "cluster.secrets[") || strings.Contains(path, ".signed.secrets[") || strings.Contains(path, ".access.users.") {
 		return true
 	}
+	path = strings.Replace(path, "request.default.", "request.set.", 1)
 	i := max(strings.LastIndex(path, ".set."), strings.LastIndex(path, ".add."))
 	if i < 0 {
 		return false

@@ -163,9 +163,13 @@ func (emit emitter) rules(s *route.RuleStats) {
 }
 
 func (emit emitter) access(s *access.Stats) {
-	const name, help = "edge_access_denied_total", "Requests refused because of who asks: by address, by rate."
+	const name, help = "edge_access_denied_total", "Requests refused because of who asks: by address, rate, password, signature or authorising origin (ask), or for a full password_queue."
 	emit.counter(name, help, s.Addresses.Load(), admin.Label{Name: "reason", Value: "address"})
 	emit.counter(name, help, s.Rates.Load(), admin.Label{Name: "reason", Value: "rate"})
+	emit.counter(name, help, s.Passwords.Load(), admin.Label{Name: "reason", Value: "password"})
+	emit.counter(name, help, s.PasswordQueue.Load(), admin.Label{Name: "reason", Value: "password_queue"})
+	emit.counter(name, help, s.Signatures.Load(), admin.Label{Name: "reason", Value: "signature"})
+	emit.counter(name, help, s.Asks.Load(), admin.Label{Name: "reason", Value: "ask"})
 }
 
 func (emit emitter) admin(s *admin.Stats) {

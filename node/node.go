@@ -145,6 +145,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 		Origin:   n.origin,
 		Unframed: origin.Delimited,
 		Local:    n.origin.Local,
+		ReadOnly: n.origin.ReadOnly,
 		Match:    n.match,
 		Log:      n.log,
 	})
@@ -154,7 +155,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.access = access.New()
 	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
-		Hooks:    gate.Hooks{Match: n.match, Access: n.access.Check, Lookup: n.cache.Lookup, Handler: n.keepPurges(n.cache), Bare: bare, Country: n.country},
+		Hooks:    gate.Hooks{Match: n.match, Access: n.access.Check, Credentials: n.access, Ask: n.cache.Ask, Lookup: n.cache.Lookup, Handler: n.keepPurges(n.cache), Bare: bare, Country: n.country},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
 		Draining: func() { n.state.enter(draining); n.tellPhase() },
 		Proofs:   &n.txtRecords,

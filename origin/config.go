@@ -31,6 +31,12 @@ type Config struct {
 	// CacheControl is the Cache-Control field of the directory's files. Default: none
 	// is sent.
 	CacheControl string `yaml:"cache_control"`
+	// Try lists up to 8 paths that a GET or HEAD asks for in turn, until one is not answered
+	// 404 or 403. {path} is the request's path. Default: that path alone.
+	Try []string `yaml:"try"`
+	// S3 signs requests for a private bucket, which the URL names in its host or its path. Only
+	// GET and HEAD of objects are sent, without the client's query and credentials.
+	S3 *S3 `yaml:"s3"`
 	// Host sent to the origin instead of the client's; "" keeps the client's.
 	Host string `yaml:"host"`
 	// HostFrom says whose host is sent where host names none: client, or url for that of
@@ -113,6 +119,10 @@ func (c Config) WithDefaults() Config {
 // It opens no file.
 func (c Config) Validate(report func(path, problem string)) {
 	c.validateDirectory(report)
+	c.validateTry(report)
+	if c.S3 != nil {
+		c.S3.validate(report)
+	}
 	if c.Directory != "" && c.URL == "" {
 		// No connection is made.
 	} else if problem := urlProblem(c.URL); problem != "" {
@@ -196,7 +206,7 @@ func (c *Config) validateDirectory(report func(path, problem string)) {
 	}{
 		{"url", c.URL != ""}, {"host", c.Host != ""}, {"host_from", c.HostFrom != ""}, {"locations", c.Locations}, {"server_name", c.ServerName != ""}, {"ca", c.CA != ""}, {"insecure", c.Insecure},
 		{"certificate", c.Certificate != ""}, {"key", c.Key != ""}, {"protocol", c.Protocol != ""}, {"proxy_protocol", c.ProxyProtocol != ""},
-		{"endpoints", len(c.Pool.Endpoints) > 0}, {"discover.name", c.Pool.Discover.Name != ""},
+		{"s3", c.S3 != nil}, {"endpoints", len(c.Pool.Endpoints) > 0}, {"discover.name", c.Pool.Discover.Name != ""},
 	} {
 		if key.set {
 			report(key.path, "is for origins that are asked over a network, but directory names one on this machine: keep one of them")
@@ -236,7 +246,7 @@ const (
 
 // host returns the Host that is sent whatever the client's is, "" for none.
 func (c *Config) host(base *url.URL) string {
-	if c.Host == "" && c.HostFrom == hostFromURL {
+	if c.Host == "" && (c.HostFrom == hostFromURL || c.S3 != nil) {
 		return base.Host
 	}
 	return c.Host

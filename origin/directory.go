@@ -73,23 +73,21 @@ func (d *directory) count(err error) error {
 // answer finds the file and what is wanted of it.
 func (d visit) answer(r *http.Request, target string, now time.Time) (*http.Response, error) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
-		resp := d.plain(r, http.StatusMethodNotAllowed)
-		resp.Header.Set("Allow", "GET, HEAD")
-		return resp, nil
+		return methodNotAllowed(r), nil
 	}
 	raw, query, hasQuery := strings.Cut(target, "?")
 	name, ok := d.name(raw)
 	if !ok {
-		return d.plain(r, http.StatusNotFound), nil
+		return plainResponse(r, http.StatusNotFound, ""), nil
 	}
 	f, info, err := d.open(name)
 	if err == nil && info.IsDir() {
-		_ = f.Close() // read only
-		if !strings.HasSuffix(raw, "/") {
+		_ = f.Close()                                                                  // read only
+		if !strings.HasSuffix(raw, "/") && (len(d.cfg.Try) == 0 || d.hasIndex(name)) { // else /docs may be docs.html
 			if hasQuery {
 				query = "?" + query
 			}
-			resp := d.plain(r, http.StatusMovedPermanently)
+			resp := plainResponse(r, http.StatusMovedPermanently, "")
 			resp.Header.Set("Location", raw+"/"+query) // a path: name refuses "//" at its start
 			return resp, nil
 		}
@@ -102,15 +100,23 @@ func (d visit) answer(r *http.Request, target string, now time.Time) (*http.Resp
 	switch {
 	case err == nil && !info.Mode().IsRegular():
 		_ = f.Close() // read only
-		return d.plain(r, http.StatusNotFound), nil
+		return plainResponse(r, http.StatusNotFound, ""), nil
 	case errors.Is(err, fs.ErrPermission):
-		return d.plain(r, http.StatusForbidden), nil
+		return plainResponse(r, http.StatusForbidden, ""), nil
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE), errors.Is(err, syscall.EIO):
 		return nil, err
 	case err != nil: // not there, outside, a name that is too long, a file for a directory
-		return d.plain(r, http.StatusNotFound), nil
+		return plainResponse(r, http.StatusNotFound, ""), nil
 	}
 	return d.serve(r, name, f, info, now)
+}
+
+func (d visit) hasIndex(dir string) bool {
+	f, _, err := d.open(path.Join(dir, d.cfg.Index))
+	if err == nil {
+		_ = f.Close() // read only
+	}
+	return err == nil
 }
 
 // open opens what may be a file, without waiting for the other end of a pipe.
@@ -193,7 +199,7 @@ func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo,
 		h["Last-Modified"] = []string{modified.Format(http.TimeFormat)}
 	}
 	status, off, n := choose(r, tag, modified, info.Size())
-	resp := d.response(r, status, h)
+	resp := newResponse(r, status, h)
 	switch status {
 	case http.StatusPartialContent:
 		h["Content-Range"] = []string{fmt.Sprintf("bytes %d-%d/%d", off, off+n-1, info.Size())}
@@ -310,17 +316,23 @@ func (b *fileBody) Close() error {
 	return b.file.Close()
 }
 
-func (d *directory) response(r *http.Request, status int, h http.Header) *http.Response {
+func newResponse(r *http.Request, status int, h http.Header) *http.Response {
 	return &http.Response{
 		StatusCode: status, Status: http.StatusText(status), Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		Header: h, Body: http.NoBody, Request: r,
 	}
 }
 
-// plain answers with a status and its name.
-func (d *directory) plain(r *http.Request, status int) *http.Response {
-	text := strconv.Itoa(status) + " " + http.StatusText(status) + "\n"
-	resp := d.response(r, status, http.Header{
+func methodNotAllowed(r *http.Request) *http.Response {
+	resp := plainResponse(r, http.StatusMethodNotAllowed, "")
+	resp.Header.Set("Allow", "GET, HEAD")
+	return resp
+}
+
+// plainResponse answers with a status, its name and a reason, which may be "".
+func plainResponse(r *http.Request, status int, reason string) *http.Response {
+	text := strings.TrimSuffix(strconv.Itoa(status)+" "+http.StatusText(status)+": "+reason, ": ") + "\n"
+	resp := newResponse(r, status, http.Header{
 		"Content-Type": {"text/plain; charset=utf-8"}, "Content-Length": {strconv.Itoa(len(text))},
 	})
 	resp.ContentLength = int64(len(text))

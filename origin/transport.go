@@ -131,10 +131,13 @@ func renew(old *upstream, cfg Config, log *slog.Logger) (*upstream, error) {
 }
 
 // pemFiles are the contents of the files that a configuration names.
-type pemFiles struct{ authorities, certificate, key pemfile.File }
+type pemFiles struct {
+	authorities, certificate, key pemfile.File
+	s3Secret                      string
+}
 
 func (f *pemFiles) equal(other *pemFiles) bool {
-	return bytes.Equal(f.authorities.Text, other.authorities.Text) && bytes.Equal(f.certificate.Text, other.certificate.Text) && bytes.Equal(f.key.Text, other.key.Text)
+	return f.s3Secret == other.s3Secret && bytes.Equal(f.authorities.Text, other.authorities.Text) && bytes.Equal(f.certificate.Text, other.certificate.Text) && bytes.Equal(f.key.Text, other.key.Text)
 }
 
 func readPEM(cfg *Config) (f pemFiles, err error) {
@@ -149,7 +152,10 @@ func readPEM(cfg *Config) (f pemFiles, err error) {
 			return f, fmt.Errorf("%s: %w", file.key, err)
 		}
 	}
-	return f, nil
+	if cfg.S3 != nil {
+		f.s3Secret, err = cfg.S3.readSecret()
+	}
+	return f, err
 }
 
 // Close takes all origins away and closes idle connections. Requests under way
@@ -224,6 +230,12 @@ func (t *Transport) Local(origin string) bool {
 	return up != nil && up.files != nil
 }
 
+// ReadOnly reports whether an origin is a directory or a bucket.
+func (t *Transport) ReadOnly(origin string) bool {
+	up := (*t.upstreams.Load())[origin]
+	return up != nil && (up.files != nil || up.cfg.S3 != nil)
+}
+
 // Stats yields the statistics of each configured origin, by name.
 func (t *Transport) Stats() iter.Seq2[string, *Stats] {
 	return func(yield func(string, *Stats) bool) {
@@ -265,14 +277,33 @@ func (t *Transport) Forward(r *http.Request, origin, target string, fields []Fie
 	if err != nil {
 		return nil, nil, err
 	}
-	var resp *http.Response
-	if up.files != nil {
-		out := r.WithContext(r.Context())
-		out.Header = mapOf(fields)
-		resp, err = up.files.roundTrip(out, target)
-	} else {
-		resp, fields, err = up.roundTrip(message{Request: r, target: target, fields: fields, keyed: keyed, early: early}, scratch)
+	m := message{Request: r, target: target, fields: fields, keyed: keyed, early: early}
+	tries := len(up.cfg.Try) > 0 && m.readsOnly()
+	if scratch != nil && (tries || up.cfg.S3 != nil) {
+		*scratch = nil // not used, so it must not say that this request is over
 	}
+	if tries {
+		return up.try(m)
+	}
+	return up.send(m, scratch)
+}
+
+// send asks the directory, bucket or server for one target.
+func (up *upstream) send(m message, scratch *any) (*http.Response, []Field, error) {
+	switch {
+	case up.files != nil:
+		out := m.WithContext(m.Context())
+		out.Header = mapOf(m.fields)
+		resp, err := up.files.roundTrip(out, m.target)
+		return listed(resp, nil, err)
+	case up.cfg.S3 != nil:
+		return listed(up.getObject(m))
+	}
+	return listed(up.roundTrip(m, scratch))
+}
+
+// listed moves a response's Header, if it has one, into the list of fields.
+func listed(resp *http.Response, fields []Field, err error) (*http.Response, []Field, error) {
 	if err != nil {
 		return nil, nil, err
 	}

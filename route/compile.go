@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"edgecdn/internal/target"
 	"edgecdn/internal/unit"
 )
 
@@ -80,7 +79,7 @@ func compileHost(given *Host, index int) *host {
 		r := compilePolicy(p)
 		r.Host, r.Pattern, r.HostIndex, r.redirects = name, pattern, index, redirects
 		r.ClientCA, r.HSTS = h.ClientCA, h.HSTS.value()
-		if r.rewriteTo != nil || refined != nil {
+		if r.rewrite != nil || r.fallbackRewrite != nil || refined != nil {
 			r.captures = &conditions{paths: []wildcards{compilePath(pattern)}}
 		}
 		if refined != nil {
@@ -154,11 +153,7 @@ func merge(host, path *Policy) Policy {
 	out.Request = mergeFields(host.Request, path.Request)
 	out.Response = mergeFields(host.Response, path.Response)
 	out.Cache = mergeCache(&host.Cache, &path.Cache)
-	out.Fallback = Fallback{
-		Origin: cmp.Or(path.Fallback.Origin, host.Fallback.Origin),
-		Page:   cmp.Or(path.Fallback.Page, host.Fallback.Page),
-		Status: cmp.Or(path.Fallback.Status, host.Fallback.Status),
-	}
+	out.Fallback = mergeFallback(host.Fallback, path.Fallback)
 	return out
 }
 
@@ -268,9 +263,6 @@ func compilePolicy(p *Policy) *Route {
 		BodyBytes:            int64(p.BodyBytes),
 		Request:              compileFields(p.Request),
 		Response:             compileFields(p.Response),
-		Fallback:             p.Fallback.Origin,
-		PageStatus:           p.Fallback.Status,
-		page:                 p.Fallback.Page,
 		Bypass:               *c.Bypass,
 		Key:                  c.Key,
 		Freshness:            c.Freshness,
@@ -301,14 +293,8 @@ func compilePolicy(p *Policy) *Route {
 	r.Key.Headers = lower(c.Key.Headers)
 	r.Key.Cookies, r.Cookies = compileCookies(c.Key.Cookies)
 	r.keyPlaceholders()
-	if w := p.Rewrite; w != nil && *w != (Rewrite{}) {
-		r.Rewrite = &Rewrite{
-			StripPrefix: target.Canonical(strings.TrimSuffix(w.StripPrefix, "/")),
-			AddPrefix:   strings.TrimSuffix(w.AddPrefix, "/"),
-			To:          w.To,
-		}
-		r.rewriteTo, _ = parseTo(w.To)
-	}
+	r.rewrite = compileRewrite(p.Rewrite)
+	r.compileFallback(p)
 	if p.Methods != nil {
 		r.Methods = slices.Clone(p.Methods)
 		if slices.Contains(r.Methods, "GET") && !slices.Contains(r.Methods, "HEAD") {

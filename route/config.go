@@ -96,19 +96,6 @@ type Policy struct {
 	Fallback Fallback `yaml:"fallback"`
 }
 
-// Fallback says what stands in for an origin that fails. A path has its host's, key
-// by key.
-type Fallback struct {
-	// Origin that is asked, for GET and HEAD, where the route's own gives no answer or
-	// answers 502, 503 or 504. Nothing of its answers is stored.
-	Origin string `yaml:"origin"`
-	// Page is a file that is sent where no origin gives an answer, of at most 1 MiB.
-	// It is read with the configuration.
-	Page string `yaml:"page"`
-	// Status of the page. Default: 502, 503 or 504, by what went wrong.
-	Status int `yaml:"status"`
-}
-
 // Access says which clients may ask, and how often. A path that says something
 // itself has that instead of its host's, list by list. Redirects are answered
 // before.
@@ -121,6 +108,20 @@ type Access struct {
 	// Rates that each client is held to; requests beyond any of them are answered
 	// 429 with Retry-After.
 	Rates []Rate `yaml:"rates"`
+	// Users asks for a password (Basic authentication): user names with hashes as htpasswd
+	// makes them. The Authorization field is removed once it is checked.
+	Users map[string]string `yaml:"users"`
+	// UsersFile is an htpasswd file with more users. It is read with the configuration.
+	UsersFile string `yaml:"users_file"`
+	// Realm names this set of users to browsers. Default Restricted.
+	Realm string `yaml:"realm"`
+	// Signed lets in only signed URLs; others are answered 403, expired ones 410. Signature
+	// and expiry are removed once they are checked.
+	Signed *Signed `yaml:"signed"`
+	// Ask has another origin authorise each request, hits included.
+	Ask *Ask `yaml:"ask"`
+	// Public drops the users, signed and ask that a route or rule would inherit. Default false.
+	Public bool `yaml:"public"`
 }
 
 // Rate is how often each client may ask: a token bucket.

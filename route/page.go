@@ -7,8 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"mime"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"edgecdn/internal/textfile"
@@ -21,7 +24,7 @@ const pageBytesMax = 1 << 20
 const answerBytesMax = 64 << 10
 
 // pages reads each file once.
-type pages map[string][]byte
+type pages map[string]ErrorPage
 
 // load gives the routes of a host their pages, and reads those of its rules.
 func (p pages) load(h *host, given *Host) error {
@@ -35,12 +38,14 @@ func (p pages) load(h *host, given *Host) error {
 	h.rules.pages = p
 	for k := range given.Rules {
 		rule, at := &given.Rules[k], fmt.Sprintf("route: hosts[%d].rules[%d]", h.own.HostIndex, k)
-		if _, err := p.read(rule.Fallback.Page); err != nil {
-			problems = errors.Join(problems, fmt.Errorf("%s.fallback.page: %w", at, err))
+		for _, file := range append(slices.Collect(maps.Values(rule.Fallback.Pages)), rule.Fallback.Page) {
+			if _, err := p.read(file); err != nil {
+				problems = errors.Join(problems, fmt.Errorf("%s.fallback.page: %w", at, err))
+			}
 		}
 		if rule.Respond != nil {
-			content, err := p.read(rule.Respond.File)
-			if err == nil && len(content) > answerBytesMax {
+			page, err := p.read(rule.Respond.File)
+			if err == nil && len(page.Body) > answerBytesMax {
 				err = fmt.Errorf("%s is longer than 64 KiB: serve it from a directory", rule.Respond.File)
 			}
 			if err != nil {
@@ -51,38 +56,51 @@ func (p pages) load(h *host, given *Host) error {
 	return problems
 }
 
-// read returns the content of a file, nil for "". Once all are read it changes nothing.
-func (p pages) read(name string) ([]byte, error) {
-	content, known := p[name]
+// read returns a file as a page, the zero page for "". Once all are read it changes nothing.
+func (p pages) read(name string) (ErrorPage, error) {
+	page, known := p[name]
 	if known || name == "" {
-		return content, nil
+		return page, nil
 	}
 	content, err := readPage(name)
 	if err == nil {
-		p[name] = content
+		p[name] = ErrorPage{Body: string(content), Type: pageType(name, content), file: name}
 	}
-	return content, err
+	return p[name], err
 }
 
-func (p pages) into(r *Route) error {
-	if r.page == "" {
-		return nil
+// into gives a route's pages their bodies.
+func (p pages) into(r *Route) (problems error) {
+	load := func(named ErrorPage) ErrorPage {
+		page, err := p.read(named.file)
+		if err != nil {
+			problems = fmt.Errorf("route: hosts[%d], %s: fallback.page: %w", r.HostIndex, r.Pattern, err)
+		}
+		page.Status = named.Status
+		return page
 	}
-	content, err := p.read(r.page)
-	if err != nil {
-		return fmt.Errorf("route: hosts[%d], %s: fallback.page: %w", r.HostIndex, r.Pattern, err)
+	r.outagePage = load(r.outagePage)
+	for status, page := range r.errorPages {
+		r.errorPages[status] = load(page)
 	}
-	r.Page, r.PageType = content, pageType(r.page, content)
-	return nil
+	return problems
 }
 
-// answer makes a Respond ready, whose file has been read.
-func (p pages) answer(r *Respond) *Answer {
+// RefusalPage is PageFor for the edge's own refusals, which keep their status and are short.
+func (r *Route) RefusalPage(status int) (ErrorPage, bool) {
+	page, ok := r.PageFor(status)
+	return page, ok && page.Status == 0 && len(page.Body) <= answerBytesMax
+}
+
+// answer makes a Respond of a route ready, whose file has been read.
+func (p pages) answer(r *Respond, of *Route) *Answer {
 	a := &Answer{Status: cmp.Or(r.Status, 200), Type: r.Type, Text: r.Text, Filled: true}
-	if r.File != "" {
-		content, _ := p.read(r.File)
-		a.Text, a.Filled = string(content), false
-		a.Type = cmp.Or(r.Type, pageType(r.File, content))
+	page, ok := p[r.File]
+	if !ok && r.Text == "" {
+		page, ok = of.RefusalPage(a.Status)
+	}
+	if ok {
+		a.Text, a.Type, a.Filled = page.Body, cmp.Or(r.Type, page.Type), false
 	}
 	a.Type = cmp.Or(a.Type, "text/plain; charset=utf-8")
 	return a
@@ -95,6 +113,8 @@ func pageType(name string, content []byte) string {
 		mediaType = "text/html"
 	case ".json":
 		return "application/json"
+	case ".svg", ".png", ".jpg", ".jpeg", ".gif", ".webp":
+		return mime.TypeByExtension(filepath.Ext(name))
 	}
 	if textfile.IsUTF8(content) { // else what the page says of itself must count
 		mediaType += "; charset=utf-8"
@@ -115,5 +135,5 @@ func readPage(name string) ([]byte, error) {
 	if err == nil && len(content) > pageBytesMax {
 		err = fmt.Errorf("%s is longer than 1 MiB: a page is kept in memory", name)
 	}
-	return append([]byte{}, content...), err // not nil where it is empty
+	return content, err
 }

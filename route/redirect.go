@@ -146,11 +146,21 @@ func appendTo(dst []byte, pieces []piece, host, target, path, query string, foun
 		case 'r':
 			dst = appendVisible(dst, found.text(path, found.n-1))
 		default:
-			dst = appendVisible(dst, found.text(path, int(p.placeholder-'1')))
+			dst = appendCapture(dst, found.text(path, int(p.placeholder-'1')))
 		}
 	}
 	return sameHost(dst), true
 }
+
+// appendCapture appends what a wildcard stands for. In a query it stays one value.
+func appendCapture(dst []byte, text string) []byte {
+	if strings.Contains(view(dst), "?") {
+		text = queryEscaper.Replace(text)
+	}
+	return appendVisible(dst, text)
+}
+
+var queryEscaper = strings.NewReplacer("&", "%26", ";", "%3B", "+", "%2B")
 
 // sameHost makes "//evil.example" and "/\evil.example", which browsers read as
 // another host (RFC 3986 4.2), start with one "/".

@@ -3,10 +3,7 @@ package route
 import (
 	"errors"
 	"slices"
-	"strings"
 	"time"
-
-	"edgecdn/internal/target"
 )
 
 // What Match may answer instead of a Route.
@@ -32,13 +29,12 @@ type Route struct {
 	// KeysSince is set by Table.SetKeysSince.
 	KeysSince KeysSince
 
-	// Fallback is the origin that stands in for one that fails, "" for none.
-	Fallback string
-	// Page is sent where no origin answers, nil for none; PageStatus with it, 0 for
-	// the one that fits.
-	Page       []byte
-	PageType   string
-	PageStatus int
+	// Fallbacks are the origins that are asked in turn after Origin.
+	Fallbacks []string
+	// Credentials that a request must have.
+	Credentials Credentials
+	// Copied has the fields of every access.ask.copy of the host, in lower case.
+	Copied []string
 	// ClientCA is the file of authorities of client certificates, "" for none.
 	ClientCA string
 	// HSTS is the value of Strict-Transport-Security, "" for none.
@@ -58,7 +54,6 @@ type Route struct {
 	Access *Clients
 	// BodyBytes that a request may have; 0 where the server's limit holds.
 	BodyBytes int64
-	Rewrite   *Rewrite
 	Request   Fields // names in lower case; Removes, then Set, then Add
 	Response  Fields // as Request
 
@@ -92,15 +87,19 @@ type Route struct {
 	Respond *Answer
 
 	base      *base       // nil for hosts whose redirects and routes look at URLs alone
-	captures  *conditions // whose wildcards rewriteTo speaks of
-	rewriteTo []piece
+	captures  *conditions // whose wildcards rewrites speak of
+	rewrite   *rewriter
 	redirects []redirect
-	page      string // the file of Page
 	lifetimes []lifetime
 	query     query
 	allow     string
 
 	compressTypes []string
+
+	fallbackStatuses []int
+	fallbackRewrite  *rewriter
+	outagePage       ErrorPage
+	errorPages       map[string]ErrorPage // by status or class
 }
 
 // defaultMethods is what Allow fields say where no methods are configured.
@@ -123,43 +122,3 @@ func (r *Route) Allows(method string) bool {
 // AllowField returns the value of the Allow field that a 405 must carry
 // (RFC 9110 15.5.6).
 func (r *Route) AllowField() string { return r.allow }
-
-// Target returns the request target that the origin sees: raw, with its path
-// rewritten if the route says so. All bytes that no prefix covers are kept.
-func (r *Route) Target(raw string) string {
-	if r.Rewrite == nil || !strings.HasPrefix(raw, "/") {
-		return raw
-	}
-	if r.rewriteTo != nil {
-		return r.rewrite(raw)
-	}
-	strip := r.Rewrite.StripPrefix
-	rest, ok := strings.CutPrefix(raw, strip)
-	if !ok { // another spelling of the same, perhaps
-		rest, ok = strings.CutPrefix(target.Canonical(raw), strip)
-	}
-	if ok && strip != "" {
-		switch {
-		case rest == "" || rest[0] == '?':
-			raw = "/" + rest
-		case rest[0] == '/':
-			raw = rest
-		}
-	}
-	return r.Rewrite.AddPrefix + raw
-}
-
-// rewrite fills in Rewrite.To.
-func (r *Route) rewrite(raw string) string {
-	path, query, _ := strings.Cut(raw, "?")
-	var found captures
-	if !r.captures.hasPath(path, &found) {
-		path = string(appendNormal(nil, path)) // by which the rule was found
-		r.captures.hasPath(path, &found)
-	}
-	to, _ := appendTo(make([]byte, 0, len(raw)+len(r.Rewrite.To)), r.rewriteTo, "", raw, path, query, &found)
-	if query != "" && !strings.Contains(r.Rewrite.To, "?") && !strings.Contains(r.Rewrite.To, "{target}") {
-		to = append(append(to, '?'), query...)
-	}
-	return string(to)
-}

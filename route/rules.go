@@ -73,11 +73,12 @@ type rules struct {
 
 type rule struct {
 	when
-	policy  *Policy
-	respond *Respond
-	access  Clients // what of it is nil is not said
-	rated   string  // names its rates
-	key     string  // of what it holds for, where stored responses have to be told apart by it
+	policy      *Policy
+	respond     *Respond
+	access      Clients // what of it is nil is not said
+	credentials ownCredentials
+	rated       string // names its rates
+	key         string // of what it holds for, where stored responses have to be told apart by it
 }
 
 // base is what a Route has that rules refine.
@@ -177,6 +178,14 @@ func (h *Host) asksCountry() bool {
 // ErrAmbiguous where the path as sent falls under other rules than its normalised form.
 // Where the same rules held before, and the path is in the usual form, nothing is allocated.
 func (r *Route) Apply(asked *Request) (*Route, error) {
+	r, err := r.refined(asked)
+	if err != nil || r.captures != nil && (r.rewrite.traverses(asked.Target, r.captures) || r.fallbackRewrite.traverses(asked.Target, r.captures)) {
+		return nil, ErrAmbiguous
+	}
+	return r, nil
+}
+
+func (r *Route) refined(asked *Request) (*Route, error) {
 	b := r.base
 	if b == nil || len(b.rules.list) == 0 {
 		return r, nil
@@ -255,14 +264,15 @@ func (r *Route) with(hold uint64) *Route {
 	}
 	var key strings.Builder
 	var respond *Respond
-	captures := r.captures
+	captures, credentials := r.captures, r.Credentials
 	for ; hold != 0; hold &= hold - 1 {
 		rule := &r.base.rules.list[bits.TrailingZeros64(hold)]
 		policy = merge(&policy, rule.policy)
 		access = rule.refine(access, r.Host)
+		credentials = rule.credentials.over(credentials)
 		key.WriteString(rule.key)
 		respond = rule.respond
-		if rule.policy.Rewrite != nil && rule.all.path {
+		if (rule.policy.Rewrite != nil || rule.policy.Fallback.Rewrite != nil && policy.Rewrite == nil) && rule.all.path {
 			captures = &rule.all
 		}
 	}
@@ -270,7 +280,7 @@ func (r *Route) with(hold uint64) *Route {
 	out := compilePolicy(&policy)
 	out.Host, out.Pattern, out.HostIndex, out.redirects = r.Host, r.Pattern, r.HostIndex, r.redirects
 	out.ClientCA, out.HSTS, out.Shares, out.KeysSince = r.ClientCA, r.HSTS, r.Shares, r.KeysSince
-	out.captures = captures
+	out.captures, out.Credentials, out.Copied = captures, credentials, r.Copied
 	out.base = r.base // whose country counts
 	if access.Allow != nil || len(access.Deny)+len(access.Rates) > 0 {
 		out.Access = &access
@@ -282,7 +292,7 @@ func (r *Route) with(hold uint64) *Route {
 	}
 	_ = r.base.rules.pages.into(out) // all have been read
 	if respond != nil {
-		out.Respond = r.base.rules.pages.answer(respond)
+		out.Respond = r.base.rules.pages.answer(respond, out)
 	}
 	return out
 }

@@ -45,7 +45,7 @@ func NewTable(hosts []Host) (*Table, error) {
 	t := &Table{exact: make(map[string]*host), wildcard: make(map[string]*host)}
 	for i := range hosts {
 		compiled := compileHost(&hosts[i], i)
-		if err := read.load(compiled, &hosts[i]); err != nil {
+		if err := errors.Join(read.load(compiled, &hosts[i]), compiled.loadCredentials(&hosts[i])); err != nil {
 			return nil, err
 		}
 		t.names = append(t.names, compiled.own.Host)

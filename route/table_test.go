@@ -188,8 +188,11 @@ func TestInheritance(t *testing.T) {
 		}},
 	}
 	table := newTable(t, host)
+	if r, _ := table.Match("a", "/a"); r.Target("/a") != "/site/a" {
+		t.Errorf("the host's rewrite gives %s", r.Target("/a"))
+	}
 	want := &Route{
-		Host: "*", Pattern: "/*", Shares: true, Origin: "web", Methods: []string{"GET", "HEAD"}, Rewrite: &Rewrite{AddPrefix: "/site"},
+		Host: "*", Pattern: "/*", Shares: true, Origin: "web", Methods: []string{"GET", "HEAD"},
 		Request:  Fields{Set: map[string]string{"x-a": "host", "x-b": "host"}, Remove: []string{"x-c", "x-gone"}},
 		Response: Fields{Remove: []string{"server"}},
 		Key: Key{Query: Query{Deny: []string{"utm_*"}, Sort: pointer(true)}, Headers: []string{"accept-language", "x-tenant"},

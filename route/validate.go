@@ -238,11 +238,8 @@ func validatePattern(at, pattern string, r reporter) {
 }
 
 func validatePolicy(at string, p *Policy, origin func(string) string, r reporter) {
-	if p.Origin != "" && origin != nil {
-		if problem := origin(p.Origin); problem != "" {
-			r.add(at+".origin", "%s", problem)
-		}
-	}
+	validateOrigin(at+".origin", p.Origin, origin, r)
+	validateCredentials(at+".access", &p.Access, origin, r)
 	validateFallback(at+".fallback", p, origin, r)
 	if p.Methods != nil && len(p.Methods) == 0 {
 		r.add(at+".methods", "is an empty list, which lets nothing in: leave it out or name methods")
@@ -257,11 +254,7 @@ func validatePolicy(at string, p *Policy, origin func(string) string, r reporter
 	if p.BodyBytes < 0 || p.BodyBytes > unit.TiB {
 		r.add(at+".body_bytes", "%s is out of bounds: choose from 1B to 1TiB", p.BodyBytes)
 	}
-	if p.Rewrite != nil {
-		validateRewrite(at+".rewrite.strip_prefix", p.Rewrite.StripPrefix, r)
-		validateRewrite(at+".rewrite.add_prefix", p.Rewrite.AddPrefix, r)
-		validateRewriteTo(at+".rewrite.to", p.Rewrite, r)
-	}
+	p.Rewrite.validate(at+".rewrite", r)
 	validateFields(at+".request", p.Request, requestFieldsKept, nil, r)
 	validateFields(at+".response", p.Response, responseFieldsKept, hidden, r)
 	validateCache(at+".cache", &p.Cache, r)
@@ -281,18 +274,11 @@ func methodProblem(method string) string {
 	return ""
 }
 
-func validateFallback(at string, p *Policy, origin func(string) string, r reporter) {
-	f := &p.Fallback
-	if f.Origin != "" && origin != nil {
-		if problem := origin(f.Origin); problem != "" {
-			r.add(at+".origin", "%s", problem)
+func validateOrigin(at, name string, origin func(string) string, r reporter) {
+	if name != "" && origin != nil {
+		if problem := origin(name); problem != "" {
+			r.add(at, "%s", problem)
 		}
-	}
-	if f.Origin != "" && f.Origin == p.Origin {
-		r.add(at+".origin", "%q is the origin that it would stand in for: name another", f.Origin)
-	}
-	if f.Status != 0 && (f.Status < 200 || f.Status > 599 || f.Status == 204 || f.Status == 205 || f.Status == 206 || f.Status/100 == 3) {
-		r.add(at+".status", "%d does not fit a page of its own: choose 503 or another of 4xx and 5xx, or 200", f.Status)
 	}
 }
 

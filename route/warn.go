@@ -1,7 +1,9 @@
 package route
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"net/netip"
 	"regexp"
@@ -27,6 +29,9 @@ func WarnHosts(hosts []Host, report func(path, warning string)) {
 			}
 			warnPolicy(at, &route.Policy, r)
 		}
+		for k := range h.Rules {
+			warnPolicy(fmt.Sprintf("%s.rules[%d]", at, k), &h.Rules[k].Policy, r)
+		}
 	}
 }
 
@@ -46,6 +51,9 @@ func warnPolicy(at string, p *Policy, r reporter) {
 				r.add(fmt.Sprintf("%s%s[%d]", at, list.key, k), "%q is one address, which no client has: write %s/0 for all", text, text)
 			}
 		}
+	}
+	if _, err := loadCredentials(&p.Access); err != nil && !errors.Is(err, fs.ErrNotExist) { // config reports missing files
+		r.add(at+".access", "%v", err)
 	}
 	warnPlaceholders(at+".request", p.Request, false, r)
 	warnPlaceholders(at+".response", p.Response, true, r)

@@ -144,6 +144,9 @@ func patternProblem(pattern string, w wildcards) string {
 // behind it. Where the name ends, too, only the last "**" can. futile says for each "*" up
 // to where it is in vain to begin again, so that no part of s is searched twice.
 func (w *wildcards) match(s string, found *captures) bool {
+	if len(w.parts) == 0 {
+		return s == ""
+	}
 	if first := &w.parts[0]; first.kind == literal && !w.begins(s, first.text) {
 		return false
 	}

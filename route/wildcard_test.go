@@ -58,6 +58,7 @@ func TestNameAndValuePatterns(t *testing.T) {
 		{compileName, "wp-*.php", "wp-login.php", true}, {compileName, "wp-*.PHP", "wp-login.phps", false},
 		{compileValue, "*bytespider*", "Mozilla/5.0 (compatible; Bytespider)", true}, {compileValue, "*a/b*", "x, a/b;q=1", true},
 		{compileValue, "beta", "Beta", true}, {compileValue, "v#", "v12", true}, {compileValue, "v#", "v", false}, {compileValue, "*", "", true},
+		{compileValue, "", "", true}, {compileValue, "", "a", false},
 	} {
 		if w := test.compile(test.pattern); w.match(test.on, nil) != test.want {
 			t.Errorf("%s on %s: %v", test.pattern, test.on, !test.want)

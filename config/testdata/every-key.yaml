@@ -161,9 +161,13 @@ origins:
     url: https://www.example.com
     host_from: url
     health: {type: tcp, send: "PING\r\n", expect: PONG}
+  bucket:
+    url: https://assets.s3.eu-west-1.amazonaws.com
+    s3: {region: eu-west-1, key: AKIAEXAMPLE, secret_file: /etc/edge/s3.secret, requester_pays: true}
   files:
     directory: testdata
     index: index.htm
+    try: ["{path}", "{path}.html", /index.html]
     dotfiles: true
     cache_control: public, max-age=60
 streams:
@@ -319,6 +323,27 @@ hosts:
   - names: [pages.example.com]
     origin: web
     rewrite: {to: "/pages/{1}.html"}
+    fallback:
+      origins: [bucket, site]
+      statuses: [403, 404]
+      rewrite: {strip_prefix: /static, add_prefix: /old}
+      pages: {5xx: testdata/sorry.html}
+    access:
+      users: {alice: "$2y$05$54ol2o.Y2Ltm800TrL5KHuRqZiV4Azez005qGWC4gCq.edcwtE9/2"}
+      users_file: /etc/edge/htpasswd
+      realm: Staff
+      public: false
+      ask: {origin: site, path: /verify, copy: [Remote-User]}
+      signed:
+        secrets: ["${LINK_SECRET:-only for these links}"]
+        secret_file: /etc/edge/links.secret
+        text: "{expires}{path} {secret}"
+        hash: md5
+        signature: query.md5
+        expires: query.until
+  - names: [blog.example.com]
+    origin: files
+    fallback: {origins: [web], statuses: [404], rewrite: {to: "/index.php?q={1}"}}
 dns:
   listen: [":53"]
   zones:

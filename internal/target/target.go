@@ -102,3 +102,17 @@ func upper(c byte) byte {
 func Unreserved(c byte) bool {
 	return 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || c == '-' || c == '.' || c == '_' || c == '~'
 }
+
+// HasDotSegment reports whether some server could find "." or ".." in the target's path:
+// escaped or not, between slashes or backslashes, with or without ";" parameters.
+func HasDotSegment(raw string) bool {
+	path, _, _ := strings.Cut(raw, "?")
+	for segment := range strings.SplitSeq(separators.Replace(Canonical(path)), "/") {
+		if name, _, _ := strings.Cut(segment, ";"); name == "." || name == ".." {
+			return true
+		}
+	}
+	return false
+}
+
+var separators = strings.NewReplacer("%2F", "/", "%5C", "/", `\`, "/")

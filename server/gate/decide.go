@@ -167,6 +167,9 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 		x.Refuse(http.StatusMisdirectedRequest, "this host wants a client certificate, which this connection was not asked for: connect to it by its name")
 		return v, true
 	}
+	if len(matched.Copied) > 0 {
+		x.dropCopied()
+	}
 	asked := x.asked()
 	if location, status, ok := matched.Redirect(&asked); ok {
 		x.redirect(location, status)
@@ -185,6 +188,12 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 		x.Refuse(http.StatusNotFound, "nothing is served under this path")
 		return v, true
 	}
+	return x.checkAccess()
+}
+
+// checkAccess is the part of admit that follows the choice of the route.
+func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
+	g, req, matched := x.listener.Gate, &x.Request, x.Request.Route
 	if v = g.hooks.Access(matched, req.Method, req.Client.Addr()); v.Action == access.Deny {
 		x.deny(v)
 		return v, true
@@ -194,7 +203,14 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 		x.Refuse(http.StatusOK, "answered by the edge, as Max-Forwards asks")
 		return v, true
 	}
-	if matched.Respond != nil {
+	if matched.Credentials.Required() {
+		if v = x.checkCredentials(); v.Action == access.Deny {
+			x.deny(v)
+			return v, true
+		}
+		x.unverified = v.Action == access.NeedsHandler
+	}
+	if matched.Respond != nil && !x.unverified {
 		x.respond(matched.Respond)
 		return v, true
 	}
@@ -256,6 +272,9 @@ func (x *Exchange) deny(v access.Verdict) Decision {
 	if v.Allow != "" {
 		x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "allow", Value: v.Allow})
 	}
+	if v.Challenge != "" {
+		x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "www-authenticate", Value: v.Challenge})
+	}
 	if v.RetryAfter > 0 {
 		seconds := int64((v.RetryAfter + time.Second - 1) / time.Second)
 		x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "retry-after", Value: strconv.FormatInt(seconds, 10)})
@@ -285,8 +304,14 @@ func (x *Exchange) reply(status int, text string) Decision {
 
 func (x *Exchange) plain(status int, body string) Decision {
 	x.Status, x.Reply.Status = status, status
+	mediaType := "text/plain; charset=utf-8"
+	if rt := x.Request.Route; rt != nil {
+		if page, ok := rt.RefusalPage(status); ok {
+			mediaType, body = page.Type, page.Body
+		}
+	}
 	x.Reply.Fields = append(x.Reply.Fields,
-		cache.Field{Name: "content-type", Value: "text/plain; charset=utf-8"},
+		cache.Field{Name: "content-type", Value: mediaType},
 		cache.Field{Name: "x-content-type-options", Value: "nosniff"},
 		cache.Field{Name: "content-length", Value: strconv.Itoa(len(body))})
 	if x.Request.Method != http.MethodHead {

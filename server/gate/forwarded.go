@@ -127,7 +127,7 @@ func (p *proxies) client(fields []cache.Field) (client netip.Addr, scheme string
 				return client, p.scheme(fields, scheme, trusted), true, true
 			}
 			client, named = address, true
-			if proto == "http" || proto == "https" {
+			if proto != "" {
 				scheme = proto
 			}
 			if p.trusts(address) {
@@ -148,10 +148,23 @@ func (p *proxies) scheme(fields []cache.Field, said string, trusted int) string 
 		if fields[i].Name != "x-forwarded-proto" {
 			continue
 		}
-		items := strings.Split(fields[i].Value, ",")
-		switch item := strings.ToLower(strings.Trim(items[max(len(items)-1-trusted, 0)], " \t")); item {
-		case "http", "https":
-			return item
+		list := fields[i].Value
+		for range min(trusted, strings.Count(list, ",")) {
+			list = list[:strings.LastIndexByte(list, ',')]
+		}
+		if scheme := knownScheme(list[strings.LastIndexByte(list, ',')+1:]); scheme != "" {
+			return scheme
+		}
+	}
+	return ""
+}
+
+// knownScheme returns "http", "https" or "" as a constant: the text is in an engine's
+// buffer, which Request.Scheme outlives.
+func knownScheme(text string) string {
+	for _, scheme := range [...]string{"http", "https"} {
+		if strings.EqualFold(strings.Trim(text, " \t"), scheme) {
+			return scheme
 		}
 	}
 	return ""
@@ -166,7 +179,7 @@ func forwardedElement(element string) (node, proto string) {
 		case strings.EqualFold(name, "for"):
 			node = value
 		case strings.EqualFold(name, "proto"):
-			proto = strings.ToLower(value)
+			proto = knownScheme(value)
 		}
 	}
 	return node, proto

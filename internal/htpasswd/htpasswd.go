@@ -1,0 +1,130 @@
+// Package htpasswd reads password files as Apache and nginx use them, and verifies
+// passwords against their hashes.
+package htpasswd
+
+import (
+	"crypto/rand"
+	"crypto/sha1"
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"sync/atomic"
+
+	"github.com/GehirnInc/crypt"
+	_ "github.com/GehirnInc/crypt/apr1_crypt"   // $apr1$
+	_ "github.com/GehirnInc/crypt/md5_crypt"    // $1$
+	_ "github.com/GehirnInc/crypt/sha256_crypt" // $5$
+	_ "github.com/GehirnInc/crypt/sha512_crypt" // $6$
+	"golang.org/x/crypto/bcrypt"
+
+	"edgecdn/internal/textfile"
+	"edgecdn/internal/unit"
+)
+
+const fileBytesMax = 4 * unit.MiB
+
+// supportedHash also limits the cost: bcrypt 17, as htpasswd does, and 999,999 rounds.
+var supportedHash = regexp.MustCompile(`^(\$2[aby]\$(0[4-9]|1[0-7])\$[./A-Za-z0-9]{53}` +
+	`|\$(apr1|1)\$[^$]{1,8}\$[./A-Za-z0-9]{22}` +
+	`|\$5\$(rounds=\d{4,6}\$)?[^$=]{1,16}\$[./A-Za-z0-9]{43}` +
+	`|\$6\$(rounds=\d{4,6}\$)?[^$=]{1,16}\$[./A-Za-z0-9]{86}` +
+	`|\{SHA\}[+/A-Za-z0-9]{27}=)$`)
+
+// Users is a set of users. The zero value is empty. After the last Add it is safe for
+// concurrent use.
+type Users struct {
+	byName map[string]*user
+	decoy  string // verified for unknown names, so that timing does not reveal who exists
+}
+
+type user struct {
+	hash, salt string
+	verified   atomic.Pointer[[sha256.Size]byte] // digest of the password that last matched
+}
+
+// Add adds a user. Errors never quote the hash, which may be a password by mistake.
+func (u *Users) Add(name, hash string) error {
+	switch {
+	case name == "" || strings.Contains(name, ":"):
+		return errors.New("a user name must not be empty or contain a colon")
+	case !supportedHash.MatchString(hash):
+		return fmt.Errorf("user %q has no supported password hash: make one with htpasswd -nB NAME", name)
+	case u.byName[name] != nil && u.byName[name].hash != hash:
+		return fmt.Errorf("user %q is listed twice: keep one entry", name)
+	}
+	if u.byName == nil {
+		u.byName, u.decoy = map[string]*user{}, hash
+	}
+	u.byName[name] = &user{hash: hash, salt: rand.Text()}
+	return nil
+}
+
+// AddFile adds the users of a file with lines NAME:HASH or NAME:HASH:COMMENT.
+func (u *Users) AddFile(path string) error {
+	text, err := textfile.Read(path, fileBytesMax)
+	if err != nil {
+		return err
+	}
+	for n, line := range textfile.Lines(text) {
+		name, rest, ok := strings.Cut(line, ":")
+		if !ok {
+			return textfile.At(path, n, errors.New("expected NAME:HASH"))
+		}
+		if !textfile.IsUTF8([]byte(name)) {
+			return textfile.At(path, n, errors.New("the user name is not UTF-8: save the file as UTF-8"))
+		}
+		hash, _, _ := strings.Cut(rest, ":")
+		if err := u.Add(textfile.Trim(name), textfile.Trim(hash)); err != nil {
+			return textfile.At(path, n, err)
+		}
+	}
+	return nil
+}
+
+// Verified reports whether Verify has accepted this password before. It is fast.
+func (u *Users) Verified(name, password []byte) bool {
+	known := u.byName[string(name)]
+	if known == nil {
+		return false
+	}
+	want, got := known.verified.Load(), known.digest(password)
+	return want != nil && subtle.ConstantTimeCompare(want[:], got[:]) == 1
+}
+
+// Verify checks a password against the user's hash, which is slow by design.
+func (u *Users) Verify(name, password []byte) bool {
+	known := u.byName[string(name)]
+	if known == nil {
+		matches(u.decoy, password)
+		return false
+	}
+	if !matches(known.hash, password) {
+		return false
+	}
+	known.verified.Store(new(known.digest(password)))
+	return true
+}
+
+func (u *user) digest(password []byte) [sha256.Size]byte {
+	var buffer [256]byte
+	return sha256.Sum256(append(append(buffer[:0], u.salt...), password...))
+}
+
+func matches(hash string, password []byte) bool {
+	if strings.HasPrefix(hash, "$2") {
+		return bcrypt.CompareHashAndPassword([]byte(hash), password) == nil
+	}
+	if want, ok := strings.CutPrefix(hash, "{SHA}"); ok {
+		sum := sha1.Sum(password)
+		return subtle.ConstantTimeCompare([]byte(want), base64.StdEncoding.AppendEncode(nil, sum[:])) == 1
+	}
+	if !crypt.IsHashSupported(hash) {
+		return false
+	}
+	got, err := crypt.NewFromHash(hash).Generate(password, []byte(hash[:strings.LastIndexByte(hash, '$')]))
+	return err == nil && subtle.ConstantTimeCompare([]byte(hash), []byte(got)) == 1
+}

@@ -1,0 +1,132 @@
+package node
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+const (
+	aliceHash = "$2y$04$Kxl17VdsoobuaPVTdYymp.WndiNHdL7aIQogii8x/4psLROnKo9cu"
+	bobHash   = "$apr1$Ml9UQAla$L9VAsv5VdUVdClcybolb21"
+	asAlice   = " | Authorization: Basic YWxpY2U6c2VjcmV0" // alice:secret
+	asBob     = " | Authorization: Basic Ym9iOm90aGVy"     // bob:other
+	isHit     = " | Cache-Status: *hit;*"
+	isStored  = " | Cache-Status: *stored*"
+)
+
+func TestPasswords(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {web: {url: WEB}}
+hosts:
+  - names: [a.test]
+    origin: web
+    purge_from: [127.0.0.1]
+    access: {users_file: DIR/users, realm: Staff}
+    routes:
+      - {path: /open/*, access: {public: true}}
+      - {path: /bob/*, access: {users: {bob: "`+bobHash+`"}}}
+      - {path: /limited/*, access: {deny: [192.0.2.9]}}
+    rules:
+      - {when: {clients: [192.0.2.7]}, access: {public: true}}
+      - {when: {path: [/text]}, respond: {text: "secret{header.Authorization}\n"}}
+      - {when: {path: ["*.css"]}, cache: {status_key: true}}`, "users=alice:"+aliceHash)
+	s.expect("a.test",
+		"GET /text | Authorization: Basic YWxpY2U6d3Jvbmc= > 401", "PURGE /text > 401",
+		"GET /text"+asAlice+" > 200 | saw secret", "GET /text"+asAlice+" > 200 | saw secret",
+		"GET /a"+asAlice+" > 200 | unseen authorization"+isStored, "GET /a"+asAlice+" > 200"+isHit,
+		`GET /a > 401 | WWW-Authenticate: Basic realm="Staff"* | Cache-Control: no-store`, "HEAD /a > 401", "POST /a > 401",
+		"GET /a | Authorization: Basic YWxpY2U6d3Jvbmc= > 401 | WWW-Authenticate: Basic*", "GET /a"+asBob+" > 401",
+		"GET /a | Connection: Upgrade | Upgrade: websocket > 401", "GET /a.css > 401", "GET /limited/a > 401",
+		"GET /open/a"+asBob+" > 200 | saw authorization: Basic Ym9iOm90aGVy", "GET /open/../a > 400",
+		"POST /bob/a | Content-Length: 10"+asBob+" > 200 | unseen authorization", "GET /bob/a"+asAlice+" > 401",
+		"GET /a | X-Forwarded-For: 192.0.2.7 > 200"+isHit,
+		"PURGE /a | X-Forwarded-For: 192.0.2.8 > 403", "PURGE /a > 200", "GET /a"+asAlice+" > 200"+isStored)
+
+	s.write("users=# staff\nalice:plain-password")
+	if err := s.reload(t.Context()); err == nil || !strings.Contains(err.Error(), "users:2") || strings.Contains(err.Error(), "plain-password") {
+		t.Errorf("reload with a broken file: %v", err)
+	}
+	s.write("users=")
+	if err := s.reload(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	s.expect("a.test", "GET /a"+asAlice+" > 401", "GET /a > 401")
+}
+
+// authoriser lets in whoever has the cookie "user", and shows others what it was asked.
+func authoriser(t *testing.T) string {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch user, err := r.Cookie("user"); {
+		case err != nil:
+			w.Header().Set("Location", "/login")
+			w.WriteHeader(http.StatusFound)
+			fmt.Fprintln(w, r.Method, r.RequestURI, r.ContentLength)
+			for name, values := range r.Header {
+				fmt.Fprintf(w, "%s: %s\n", strings.ToLower(name), strings.Join(values, ", "))
+			}
+		case user.Value == "crash":
+			panic(http.ErrAbortHandler)
+		case user.Value != "guest":
+			w.Header().Set("Remote-User", user.Value)
+			w.Header().Set("X-Forwarded-Plan", "gold")
+		}
+	}))
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
+func TestAsk(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {web: {url: WEB}, api: {url: API}, auth: {url: `+authoriser(t)+`}}
+hosts:
+  - names: [personal.test]
+    origin: web
+    access: {ask: {origin: auth, path: "/verify?a=1", copy: [Remote-User, X-Forwarded-Plan]}}
+    fallback: {origin: api}
+    response: {set: {Cache-Control: max-age=999}}
+    rules: [{when: {path: [/me]}, respond: {text: "{header.Remote-User}\n"}}]
+  - names: [keyed.test]
+    origin: web
+    cache: {key: {headers: [Remote-User]}}
+    rules:
+      - {when: {cookies: [user]}, access: {ask: {origin: auth, copy: [Remote-User]}}}
+      - {when: {headers: [Remote-User]}, origin: api}`)
+	s.expect("personal.test",
+		"POST /a?b | Content-Length: 9 | X-Forwarded-Uri: /open | X-Original-URI: /open | X_Forwarded_Uri: /open | Remote-User: root | If-None-Match: * > 302"+
+			" | Location: /login | Cache-Control: no-store | saw GET /verify?a=1 0 | saw x-forwarded-method: POST | saw x-forwarded-uri: /a?b"+
+			" | saw x-original-uri: /a?b | saw x-original-url: http://personal.test/a?b | unseen remote-user | unseen x_ | unseen if-none-match",
+		"GET /a | Cookie: user=ann | Remote-User: root > 200 | saw remote-user: ann | saw x-forwarded-plan: gold | Cache-Status: *bypass*",
+		"GET /a | Cookie: user=guest | Remote-User: root | Remote_User: root > 200 | unseen remote"+isStored,
+		"GET /a | Cookie: user=guest > 200"+isHit, "GET /a > 302", "HEAD /a > 302",
+		"GET /a | Cookie: user=bob | Connection: Remote-User > 200 | saw remote-user: bob",
+		"POST /b | Cookie: user=ann | Content-Length: 9 > 200 | saw content-length: 9",
+		"GET /me > 302", "GET /me | Cookie: user=ann > 200 | saw ann",
+		"GET /open/%2e%2e/a | Cookie: user=ann > 400", "GET /a | Cookie: user=crash > 502 | !X-Origin")
+	s.expect("keyed.test",
+		"GET /a | Cookie: user=ann > 200"+isStored, "GET /a | Cookie: user=bob > 200 | saw remote-user: bob"+isStored,
+		"GET /a | Cookie: user=ann > 200 | saw remote-user: ann"+isHit,
+		"GET /a | Remote-User: ann > 200 | X-Origin: web | unseen remote-user")
+}
+
+// The signatures were made with openssl.
+func TestSignedURLs(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {web: {url: WEB}}
+hosts:
+  - {names: ["*.example.com"], origin: web, access: {signed: {secret_file: DIR/secrets}}}
+  - names: [nginx.test]
+    origin: web
+    access: {signed: {secrets: [secret], text: "{expires}{path}{client} {secret}", hash: md5, signature: query.md5}}`,
+		"secrets=\ufeffnewer\r\nsecret\r\n")
+	const sig = "expires=4102444800&sig=a14f6aba6887fac5779ee6d7987aaec87fd7c8c5bdfa4ef8823552a23fb9ab19"
+	s.expect("www.example.com",
+		"GET /a.zip?v=1&"+sig+" > 200 | saw GET /a.zip?v=1"+isStored, "GET /a.zip?"+sig+"&v=1 > 200"+isHit,
+		"GET /a.zip?v=1 > 403", "GET /a.zip?v=2&"+sig+" > 403", "GET /b.zip?v=1&"+sig+" > 403",
+		"GET /a.zip?v=1&expires=4102444801&"+sig+" > 403", "GET /a.zip?v=1&expires=1000000000&sig=99e922020c3a29bc2304784f69856e9a69ce4d79b36337708fe8ecd2f82c4ce0 > 410")
+	s.expect("other.example.com", "GET /a.zip?v=1&"+sig+" > 403")
+	const link = "GET /a%20b.zip?md5=yP8XrTcU1I3OqTmhfurdaQ&expires=4102444800"
+	s.expect("nginx.test", link+" > 200 | saw GET /a%20b.zip", link+" | X-Forwarded-For: 192.0.2.7 > 403")
+}

@@ -1,0 +1,67 @@
+package node
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"edgecdn/config"
+)
+
+// ruleSite is a node in front of scripted origins and a directory of files.
+type ruleSite struct {
+	*node
+	t   *testing.T
+	dir string
+}
+
+// startRuleSite runs a configuration in which WEB and API are the URLs of scripted origins
+// and DIR is a directory with the files. A file is "NAME=CONTENT", or "NAME" if its name is
+// its content.
+func startRuleSite(t *testing.T, yaml string, files ...string) *ruleSite {
+	t.Helper()
+	s := &ruleSite{t: t, dir: t.TempDir()}
+	s.write(files...)
+	yaml += "\ndata: DIR/data\nadmin: {listen: \"off\"}\nserver: {http: [\"127.0.0.1:0\"], access_log: {format: off}, forwarded: {trust: [127.0.0.1]}}\n"
+	s.write("edge.yaml=" + strings.NewReplacer("WEB", scripted(t, "web"), "API", scripted(t, "api"), "DIR", s.dir).Replace(yaml))
+	file := filepath.Join(s.dir, "edge.yaml")
+	cfg, err := config.Load(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.node = startServing(t, cfg, file)
+	return s
+}
+
+func (s *ruleSite) write(files ...string) {
+	for _, file := range files {
+		name, content, ok := strings.Cut(file, "=")
+		if !ok {
+			content = name
+		}
+		name = filepath.Join(s.dir, name)
+		if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+			s.t.Fatal(err)
+		}
+		if err := os.WriteFile(name, []byte(content+"\n"), 0o600); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+}
+
+// expect makes requests to a host, written as in rulesPage.
+func (s *ruleSite) expect(host string, lines ...string) {
+	s.t.Helper()
+	front, _ := s.server.Addresses()
+	for _, line := range lines {
+		if problem := exchange(s.t, front[0], host, line); problem != "" {
+			s.t.Errorf("%s: %s\n  %s", host, line, problem)
+		}
+		// A client can have the whole body just before the response is stored.
+		for late := time.Now().Add(time.Minute); s.cache.Stats().Fills.Load() > 0 && time.Now().Before(late); {
+			<-time.After(time.Millisecond)
+		}
+	}
+}

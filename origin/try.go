@@ -1,0 +1,61 @@
+package origin
+
+// try.go asks an origin for several paths in turn (origins.NAME.try).
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+)
+
+const (
+	tryMax          = 8
+	pathPlaceholder = "{path}"
+	// errorBytesMax is how much of an unwanted error response is read to keep its connection.
+	errorBytesMax = 16 << 10
+)
+
+// try returns the first response that is not 404 or 403, else the last. Buckets answer 403
+// for a missing object to those who may not list them.
+func (up *upstream) try(m message) (resp *http.Response, fields []Field, err error) {
+	path, _, _ := strings.Cut(m.target, "?")
+	query := m.target[len(path):]
+	for i, pattern := range up.cfg.Try {
+		if i > 0 {
+			_, _ = io.CopyN(io.Discard, resp.Body, errorBytesMax) // a failure only costs the connection
+			_ = resp.Body.Close()
+		}
+		before, after, found := strings.Cut(pattern, pathPlaceholder)
+		switch {
+		case !found:
+			m.target = pattern + query
+		case after == "" || path == "/" && after[0] != '/':
+			m.target = before + path + after + query
+		default: // "/a/" and "/a" both lead to /a.html and /a/index.html
+			m.target = before + strings.TrimSuffix(path, "/") + after + query
+		}
+		resp, fields, err = up.send(m, nil)
+		if err != nil || resp.StatusCode != http.StatusNotFound && resp.StatusCode != http.StatusForbidden {
+			break
+		}
+	}
+	return resp, fields, err
+}
+
+// readsOnly reports whether m is a plain GET or HEAD.
+func (m *message) readsOnly() bool {
+	return (m.Method == http.MethodGet || m.Method == http.MethodHead) && (m.Body == nil || m.Body == http.NoBody) && !m.has("upgrade")
+}
+
+func (c *Config) validateTry(report func(path, problem string)) {
+	if len(c.Try) > tryMax {
+		report("try", fmt.Sprintf("%d paths are too many: at most %d", len(c.Try), tryMax))
+	}
+	for i, pattern := range c.Try {
+		sample := strings.Replace(pattern, pathPlaceholder, "/a", 1)
+		if checkTarget(sample) != nil || strings.ContainsAny(sample, "{}?#*$") || strings.Contains(sample, "//") {
+			report(fmt.Sprintf("try[%d]", i), fmt.Sprintf(`%q is not a path: write one such as "{path}", "{path}.html" or /index.html`, pattern))
+		}
+	}
+}

@@ -1,0 +1,164 @@
+package route
+
+// credentials.go compiles what a request must prove: a password, a signature, or the
+// consent of an authorising origin. Package access and the gate enforce it.
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"edgecdn/internal/htpasswd"
+)
+
+// Ask names an origin that authorises each request.
+type Ask struct {
+	// Origin that decides. It gets a GET with the client's header fields, X-Forwarded-Method
+	// and X-Forwarded-Uri. A 2xx lets the request in; any other answer goes to the client.
+	Origin string `yaml:"origin"`
+	// Path that it is asked for, with a query if needed. Default /.
+	Path string `yaml:"path"`
+	// Copy lists up to 32 fields of a 2xx answer that are added to the request, such as
+	// Remote-User. They are removed from every client request to this host. A request that
+	// gets one bypasses the cache, unless cache.key.headers names the field.
+	Copy []string `yaml:"copy"`
+}
+
+// Credentials are the checks of a route; a request must pass all that are not nil.
+type Credentials struct {
+	Passwords *Passwords
+	Signature *Signature
+	Ask       *Ask // Copy in lower case
+}
+
+// Required reports whether there is any check.
+func (c *Credentials) Required() bool { return *c != Credentials{} }
+
+// Passwords are the users of Basic authentication.
+type Passwords struct {
+	htpasswd.Users
+	// Challenge is the value of WWW-Authenticate.
+	Challenge string
+}
+
+// ownCredentials are those that one host, route or rule configures itself.
+type ownCredentials struct {
+	Credentials
+	public bool
+}
+
+// over returns the inherited checks with the own ones in their place.
+func (own *ownCredentials) over(inherited Credentials) Credentials {
+	if own.public {
+		return own.Credentials
+	}
+	return Credentials{cmp.Or(own.Passwords, inherited.Passwords), cmp.Or(own.Signature, inherited.Signature), cmp.Or(own.Ask, inherited.Ask)}
+}
+
+// loadCredentials reads the files that a valid Access names.
+func loadCredentials(a *Access) (own ownCredentials, err error) {
+	own.public = a.Public
+	if a.Ask != nil {
+		own.Ask = &Ask{Origin: a.Ask.Origin, Path: cmp.Or(a.Ask.Path, "/"), Copy: lower(a.Ask.Copy)}
+	}
+	if a.Signed != nil {
+		if own.Signature, err = loadSignature(a.Signed); err != nil {
+			return own, err
+		}
+	}
+	if a.Users == nil && a.UsersFile == "" {
+		return own, nil
+	}
+	own.Passwords = &Passwords{Challenge: `Basic realm="` + cmp.Or(a.Realm, "Restricted") + `", charset="UTF-8"`}
+	for name, hash := range a.Users {
+		err = errors.Join(err, own.Passwords.Add(name, hash))
+	}
+	if a.UsersFile != "" {
+		err = errors.Join(err, own.Passwords.AddFile(a.UsersFile))
+	}
+	return own, err
+}
+
+// loadCredentials gives the routes and rules of a host their checks.
+func (h *host) loadCredentials(given *Host) (problems error) {
+	var copied []string
+	load := func(at string, a *Access) ownCredentials {
+		own, err := loadCredentials(a)
+		if err != nil {
+			problems = errors.Join(problems, fmt.Errorf("route: hosts[%d]%s.access: %w", h.own.HostIndex, at, err))
+		}
+		if own.Ask != nil {
+			copied = lower(append(copied, own.Ask.Copy...))
+		}
+		return own
+	}
+	ofHost, ofPath := load("", &given.Access), map[string]ownCredentials{}
+	for i := range given.Routes {
+		ofPath[given.Routes[i].Path] = load(fmt.Sprintf(".routes[%d]", i), &given.Routes[i].Access)
+	}
+	for i := range given.Rules {
+		h.rules.list[i].credentials = load(fmt.Sprintf(".rules[%d]", i), &given.Rules[i].Access)
+	}
+	for _, r := range h.routes() {
+		own := ofPath[r.Pattern]
+		r.Credentials, r.Copied = own.over(ofHost.Credentials), copied
+	}
+	return problems
+}
+
+// IsCopied reports whether only an authorising origin may set a field, named in lower
+// case. "_", "." and "-" count as the same, because CGI and PHP give them one variable.
+func (r *Route) IsCopied(name string) bool {
+	return slices.ContainsFunc(r.Copied, func(copied string) bool {
+		return slices.EqualFunc([]byte(copied), []byte(name), func(a, b byte) bool {
+			return a == b || strings.IndexByte("-_.", a) >= 0 && strings.IndexByte("-_.", b) >= 0
+		})
+	})
+}
+
+func validateCredentials(at string, a *Access, origin func(string) string, r reporter) {
+	if a.Users != nil && len(a.Users) == 0 {
+		r.add(at+".users", "is empty: name a user, or write public: true to ask for no password")
+	}
+	for _, name := range slices.Sorted(maps.Keys(a.Users)) {
+		if err := new(htpasswd.Users).Add(name, a.Users[name]); err != nil {
+			r.add(at+".users."+name, "%v", err)
+		}
+	}
+	switch {
+	case a.Realm != "" && a.Users == nil && a.UsersFile == "":
+		r.add(at+".realm", "protects nothing: write users or users_file beside it")
+	case !fieldValue(a.Realm) || strings.ContainsAny(a.Realm, `"\`):
+		r.add(at+".realm", "must be one line without quotes and backslashes")
+	}
+	if a.Signed != nil {
+		a.Signed.validate(at+".signed", r)
+	}
+	if a.Ask != nil {
+		a.Ask.validate(at+".ask", origin, r)
+	}
+}
+
+// notCopied are fields that the authorising origin needs from the client or from the edge.
+var notCopied = []string{"cookie", "forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto"}
+
+func (a *Ask) validate(at string, origin func(string) string, r reporter) {
+	if a.Origin == "" {
+		r.add(at+".origin", "is missing: name the origin that authorises requests")
+	}
+	validateOrigin(at+".origin", a.Origin, origin, r)
+	if a.Path != "" && (a.Path[0] != '/' || string(appendVisible(nil, a.Path)) != a.Path) {
+		r.add(at+".path", "%q is not a path: write one such as /verify", a.Path)
+	}
+	if len(a.Copy) > keyPartsMax {
+		r.add(at+".copy", "%d fields are too many: at most %d", len(a.Copy), keyPartsMax)
+	}
+	for k, name := range a.Copy {
+		if low := strings.ToLower(name); !token(name) || strings.Contains(name, "*") || fixed(low) || slices.Contains(notCopied, low) {
+			r.add(fmt.Sprintf("%s.copy[%d]", at, k), "%q cannot be copied: name a field such as Remote-User", name)
+		}
+	}
+}

@@ -1,0 +1,169 @@
+package route
+
+// fallback.go compiles what replaces an origin's answer: other origins and error pages.
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+)
+
+// Fallback says what replaces an origin's failure or error response. A path inherits its
+// host's, key by key.
+type Fallback struct {
+	// Origin is origins with a single name.
+	Origin string `yaml:"origin"`
+	// Origins are asked in turn, for GET and HEAD, while there is no answer or one with a
+	// listed status; at most 8. What replaces a 4xx is cached like any response; what replaces
+	// a 5xx or a failure is not stored. If 404 is listed, other methods go straight to the
+	// first of these origins that is neither a directory nor a bucket.
+	Origins []string `yaml:"origins"`
+	// Statuses that lead to the next origin, from 400 to 599. Default [502, 503, 504].
+	Statuses []int `yaml:"statuses"`
+	// Rewrite replaces the route's rewrite for these origins; {} sends them the client's
+	// target. Default: the route's.
+	Rewrite *Rewrite `yaml:"rewrite"`
+	// Page is a file that is sent where no origin gives an answer, of at most 1 MiB. If
+	// statuses is written beside it, it is the page for those statuses. It is read with the
+	// configuration.
+	Page string `yaml:"page"`
+	// Status of that page. Default: the status that it replaces, or 502, 503 or 504.
+	Status int `yaml:"status"`
+	// Pages are files by status (404) or class (5xx). They replace the body of such responses,
+	// whether an origin or the edge made them.
+	Pages map[string]string `yaml:"pages"`
+
+	// Resolved is Page and Pages by status, once the route is compiled.
+	Resolved map[string]ErrorPage `yaml:"-"`
+}
+
+// ErrorPage is a file that is sent in place of an error response.
+type ErrorPage struct {
+	Body, Type string
+	Status     int // 0 keeps the response's
+	file       string
+}
+
+const fallbacksMax = 8
+
+// resolved writes the short forms out. It runs before merging: a host's page for outages
+// must not become the page for a route's 404.
+func (f Fallback) resolved() Fallback {
+	if f.Resolved != nil {
+		return f
+	}
+	f.Resolved = map[string]ErrorPage{}
+	if f.Origin != "" {
+		f.Origins = []string{f.Origin}
+	}
+	if f.Page != "" && len(f.Statuses) > 0 {
+		for _, status := range f.Statuses {
+			f.Resolved[strconv.Itoa(status)] = ErrorPage{file: f.Page, Status: f.Status}
+		}
+		if slices.Max(f.Statuses) < 500 { // "not found" is no page for an outage
+			f.Page, f.Status = "", 0
+		}
+	}
+	for status, file := range lowerKeys(f.Pages) {
+		f.Resolved[status] = ErrorPage{file: file}
+	}
+	return f
+}
+
+func mergeFallback(host, path Fallback) Fallback {
+	host, out := host.resolved(), path.resolved()
+	if out.Origins == nil {
+		out.Origins = host.Origins
+	}
+	if out.Statuses == nil {
+		out.Statuses = host.Statuses
+	}
+	inherit(&out.Rewrite, host.Rewrite)
+	out.Page, out.Status = cmp.Or(out.Page, host.Page), cmp.Or(out.Status, host.Status)
+	own := out.Resolved
+	out.Resolved = maps.Clone(host.Resolved)
+	maps.Copy(out.Resolved, own)
+	return out
+}
+
+func (r *Route) compileFallback(p *Policy) {
+	f := p.Fallback.resolved()
+	r.Fallbacks = slices.DeleteFunc(slices.Clone(f.Origins), func(name string) bool { return name == p.Origin })
+	r.fallbackStatuses = f.Statuses
+	if f.Statuses == nil {
+		r.fallbackStatuses = []int{502, 503, 504}
+	}
+	r.fallbackRewrite = compileRewrite(cmp.Or(f.Rewrite, p.Rewrite))
+	r.outagePage = ErrorPage{file: f.Page, Status: f.Status}
+	if len(f.Resolved) > 0 {
+		r.errorPages = maps.Clone(f.Resolved)
+	}
+}
+
+// FallsBack reports whether a status leads to the next origin.
+func (r *Route) FallsBack(status int) bool { return slices.Contains(r.fallbackStatuses, status) }
+
+// NextOrigin returns the fallback that follows an origin, "" after the last.
+func (r *Route) NextOrigin(after string) string {
+	if i := slices.Index(r.Fallbacks, after) + 1; i < len(r.Fallbacks) {
+		return r.Fallbacks[i]
+	}
+	return ""
+}
+
+// PageFor returns the page that replaces responses with a status.
+func (r *Route) PageFor(status int) (page ErrorPage, ok bool) {
+	if r.errorPages == nil || status < 400 {
+		return page, false
+	}
+	code := strconv.Itoa(status)
+	if page, ok = r.errorPages[code]; !ok {
+		page, ok = r.errorPages[code[:1]+"xx"]
+	}
+	return page, ok && page.file != ""
+}
+
+// OutagePage is PageFor where no origin has answered.
+func (r *Route) OutagePage(status int) (ErrorPage, bool) {
+	if r.outagePage.file != "" {
+		return r.outagePage, true
+	}
+	return r.PageFor(status)
+}
+
+func validateFallback(at string, p *Policy, origin func(string) string, r reporter) {
+	f := &p.Fallback
+	check := func(at, name string) {
+		validateOrigin(at, name, origin, r)
+		if name != "" && name == p.Origin {
+			r.add(at, "%q is the origin that it would stand in for: name another", name)
+		}
+	}
+	check(at+".origin", f.Origin)
+	if f.Origin != "" && f.Origins != nil {
+		r.add(at+".origins", "is given beside origin: keep one of them")
+	}
+	for k, name := range f.Origins {
+		if k >= fallbacksMax || name == "" || slices.Index(f.Origins, name) < k {
+			r.add(at+".origins", "must name at most %d origins, each once", fallbacksMax)
+			break
+		}
+		check(fmt.Sprintf("%s.origins[%d]", at, k), name)
+	}
+	for k, status := range f.Statuses {
+		if status < 400 || status > 599 {
+			r.add(fmt.Sprintf("%s.statuses[%d]", at, k), "%d is not an error status: choose from 400 to 599", status)
+		}
+	}
+	for _, status := range slices.Sorted(maps.Keys(f.Pages)) {
+		if _, _, ok := parseStatus(status); !ok || status[0] < '4' {
+			r.add(at+".pages."+status, "%q is not an error status: write one from 400 to 599, 4xx or 5xx", status)
+		}
+	}
+	f.Rewrite.validate(at+".rewrite", r)
+	if f.Status != 0 && (f.Status < 200 || f.Status > 599 || f.Status == 204 || f.Status == 205 || f.Status == 206 || f.Status/100 == 3) {
+		r.add(at+".status", "%d does not fit a page of its own: choose 503 or another of 4xx and 5xx, or 200", f.Status)
+	}
+}
