@@ -136,13 +136,25 @@ func (x *exchange) sendFollowed(f *fill, reader *follower, a *answer, now int64)
 	reader.advance(a.off)
 	body := reader.reader(x.hr.Context())
 	if a.n >= 0 {
-		body = io.LimitReader(body, a.n)
+		body = &sizedReader{io.LimitedReader{R: body, N: a.n}}
 	}
 	x.copyFrom(body)
 	if a.status == 200 {
 		x.writeTrailers(f.endTrailers())
 	}
 	x.spend()
+}
+
+// sizedReader returns io.EOF together with the last bytes, so that they leave in one write
+// with the end of the response.
+type sizedReader struct{ io.LimitedReader }
+
+func (r *sizedReader) Read(p []byte) (int, error) {
+	n, err := r.LimitedReader.Read(p)
+	if r.N == 0 && err == nil {
+		err = io.EOF
+	}
+	return n, err
 }
 
 // spend lets the engine reuse a request that was answered from the store or from a fill.

@@ -1,6 +1,6 @@
 package server
 
-// cork.go gathers what crypto/tls writes record by record, so that a large answer
+// cork.go gathers what crypto/tls writes record by record, so that an answer
 // leaves in few system calls.
 
 import "sync"

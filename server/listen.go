@@ -169,7 +169,7 @@ func listenerName(a net.Addr) string {
 }
 
 func listenTCP(key, address string) (*net.TCPListener, error) {
-	ln, err := net.Listen("tcp", address)
+	ln, err := listenKeepAlive(address)
 	if err != nil {
 		return nil, bindError(key, address, "TCP", err)
 	}

@@ -84,6 +84,13 @@ func (d *Deadline) apply() error {
 	return d.Set(d.user)
 }
 
+// Restore sets the deadline again after somebody else has changed it on the connection.
+func (d *Deadline) Restore() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	_ = d.apply() // as above
+}
+
 // Clear forgets what a handler has set.
 func (d *Deadline) Clear() {
 	d.mu.Lock()

@@ -109,6 +109,7 @@ func (c *conn) hand(x *gate.Exchange, body []byte) {
 		}
 		body = nil
 	}
+	c.last = c.closing
 	if c.send(body) != nil {
 		x.Aborted = true
 	}

@@ -63,11 +63,13 @@ type conn struct {
 	empty     func(fd uintptr) bool // writeRaw
 	writes    gate.Deadline
 	taken     gate.WriteMeter
+	tlsBytes  gate.TLSWritten
 
 	request  wire.Request
 	exchange *gate.Exchange // under way, nil for none
 	requests int
 	closing  bool // after what is under way
+	last     bool // the next write completes the last response
 	broken   bool // what is written does not arrive, or must not
 	reset    bool // close so that the client cannot take it for an end
 	lingers  bool // the client may still be sending

@@ -207,7 +207,7 @@ func (s *stream) End(trailers []cache.Field) error {
 		}
 		c.out = append(c.out, '\r', '\n')
 	}
-	s.ended = true
+	s.ended, c.last = true, c.closing
 	return c.flush()
 }
 

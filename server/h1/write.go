@@ -4,6 +4,7 @@ package h1
 // the end.
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
 	"os"
@@ -160,7 +161,8 @@ func (c *conn) sendTLS(body []byte) error {
 		c.out = append(c.out, body[:n]...)
 		body = body[n:]
 	}
-	corked := c.cork != nil && c.socket != nil && len(c.out)+len(body) > outBytes
+	size := len(c.out) + len(body)
+	corked := c.cork != nil && c.socket != nil && (c.tlsBytes.Add(size) || c.last)
 	if corked {
 		c.cork.Cork()
 	}
@@ -178,6 +180,10 @@ func (c *conn) sendTLS(body []byte) error {
 			})
 			b = b[sent:]
 		}
+	}
+	if corked && c.last && size <= outBytes && err == nil {
+		err = c.nc.(*tls.Conn).CloseWrite() // close_notify leaves in the same write
+		c.writes.Restore()                  // CloseWrite sets a deadline in the past
 	}
 	if corked {
 		_, sendErr := c.waiting(func() (int64, error) { return 0, c.cork.Uncork() })

@@ -54,6 +54,7 @@ type conn struct {
 	nc       net.Conn
 	bottom   net.Conn    // below TLS; closing it never waits
 	cork     gate.Corker // the same, where it is one
+	tlsBytes gate.TLSWritten
 	tls      *tls.ConnectionState
 	client   netip.AddrPort
 	local    netip.AddrPort

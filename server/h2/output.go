@@ -109,7 +109,7 @@ func (c *conn) write() {
 
 // send writes b.
 func (c *conn) send(b []byte) (int, error) {
-	if c.cork == nil || len(b) <= frameBytesMax {
+	if c.cork == nil || !c.tlsBytes.Add(len(b)) {
 		return c.nc.Write(b)
 	}
 	c.cork.Cork()
