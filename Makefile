@@ -45,10 +45,9 @@ soak: export EDGE_SOAK = $(SOAKTIME)
 soak: setup build ## long kill, flood and endurance runs, SOAKTIME each (default 10m)
 	$(GO) test -count=1 -timeout 120m -run '^TestSoak' -v ./...
 
-bench: build ## measure CPU per request beside nginx and write bench/results and docs/performance.md
+bench: build ## measure CPU per request beside nginx and write docs/performance.md; BENCH="-topics miss,pass" for some tables
 	@tools/setup.sh bench
-	$(GO) run ./bench -edge bin/edge -origin bin/origin
-	$(GO) run ./bench -assemble
+	$(GO) run ./bench -edge bin/edge -origin bin/origin $(BENCH)
 
 bench-short: build ## a quick look at the same, nothing written
 	@tools/setup.sh bench

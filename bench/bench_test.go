@@ -1,24 +1,57 @@
 package main
 
 import (
+	"context"
 	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-func TestParseStat(t *testing.T) {
-	got, err := parseStat("42 (a b) c) S 1 42 42 0 -1 4194560 1 2 3 4 150 25 7 8 20 0 1 0 100 1 1")
-	if want := 1750 * time.Millisecond; err != nil || got != want {
-		t.Errorf("%v, %v, want %v", got, err, want)
+func TestCPUClock(t *testing.T) {
+	before, _ := cpuOf(os.Getpid())
+	var own unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &own); err != nil {
+		t.Fatal(err)
 	}
-	for _, bad := range []string{"", "1 (x) S 1 2", "1 (x) S 1 42 42 0 -1 4194560 1 2 3 4 x 25 7 8"} {
-		if got, err := parseStat(bad); err == nil {
-			t.Errorf("%q: %v without an error", bad, got)
-		}
+	after, err := cpuOf(os.Getpid())
+	if used := time.Duration(own.Nano()); err != nil || before <= 0 || before > used || used > after {
+		t.Errorf("%v is not between %v and %v: %v", used, before, after, err)
 	}
-	if used, err := cpuOf(os.Getpid()); err != nil || used < 0 {
-		t.Errorf("this process: %v, %v", used, err)
+}
+
+func TestSidesTakeTurnsAndWarmUp(t *testing.T) {
+	s := &stage{settings: settings{rounds: 3, warmup: time.Second, duration: 2 * time.Second}}
+	sleeper, err := start(t.TempDir(), "sleep", "sleep", "600")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer sleeper.stop()
+	if _, err := sleeper.cpu(); err != nil {
+		t.Skip("SKIPPED: the kernel does not list the children of a process: ", err)
+	}
+	var calls []string
+	_, err = s.measure(t.Context(), &topic{
+		sides: []*server{{process: sleeper, name: "a"}, {process: sleeper, name: "b"}}, rows: []row{{}}, prepare: prepareNothing,
+		load: func(_ context.Context, _ *stage, to *server, _ *row, d time.Duration) (int64, error) {
+			calls = append(calls, to.name+d.String())
+			return 1, nil
+		},
+	})
+	if got, want := strings.Join(calls, " "), "a1s a2s b1s b2s b1s b2s a1s a2s a1s a2s b1s b2s"; err != nil || got != want {
+		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+}
+
+func TestChooseTopics(t *testing.T) {
+	all := []*topic{{name: "a"}, {name: "b"}, {name: "c"}}
+	if got, err := choose(all, "c, a"); err != nil || len(got) != 2 || got[0] != all[2] || got[1] != all[0] {
+		t.Errorf("c, a: %v, %v", got, err)
+	}
+	if _, err := choose(all, "a,d"); err == nil || !strings.Contains(err.Error(), "a, b, c") {
+		t.Errorf("an unknown topic: %v", err)
 	}
 }
 

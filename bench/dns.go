@@ -339,7 +339,7 @@ func loadDNS(ctx context.Context, s *stage, to *server, what *row, d time.Durati
 		return 0, err
 	}
 	host, port, _ := net.SplitHostPort(to.udp)
-	seconds := strconv.Itoa(max(1, int(d.Seconds()+0.5)))
+	seconds := strconv.FormatFloat(d.Seconds(), 'f', 2, 64)
 	out, err := exec.CommandContext(ctx, "dnsperf", "-s", host, "-p", port, "-B", "-d", queries, "-l", seconds, "-c", "16", "-q", "100", "-t", "2").CombinedOutput()
 	if err != nil {
 		return 0, fmt.Errorf("dnsperf: %w\n%s", err, out)

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -24,22 +25,22 @@ const idleConnections = 9000
 // the server has grown.
 func measureIdle(ctx context.Context, s *stage, t *topic) (*result, error) {
 	r := s.newResult(t)
-	r.Text = fmt.Sprintf("Growth of the server's resident memory by %d kept-alive connections after a request of 1kB on each, in MB.", idleConnections)
-	r.Columns = []string{""}
-	lines := [][]string{{"in the clear"}, {"TLS 1.3"}}
-	for _, side := range t.sides {
-		r.Columns = append(r.Columns, side.name)
-		for i, secure := range []bool{false, true} {
-			grown, err := idleGrowth(ctx, side, secure)
+	r.Text = fmt.Sprintf("Growth of the server's resident memory by %d kept-alive connections after a request of 1kB on each, in MB, a second after the last. The edge returns free memory to the system only after a quiet minute.", idleConnections)
+	for i, name := range []string{"in the clear", "TLS 1.3"} {
+		var grown []float64
+		t.sides = nil
+		for _, start := range []starter{s.newEdge, s.newNginx} { // a used one has memory to spare
+			side, err := start(ctx)
+			if err != nil {
+				return nil, err
+			}
+			bytes, err := idleGrowth(ctx, side, i == 1)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", side.name, err)
 			}
-			lines[i] = append(lines[i], fmt.Sprintf("%.0f", grown/1e6))
+			t.sides, grown = append(t.sides, side), append(grown, bytes/1e6)
 		}
-	}
-	r.Rows = lines
-	for _, line := range lines {
-		fmt.Println(t.name, strings.Join(line, "  "))
+		r.Columns, r.Rows = t.columns(), append(r.Rows, cells(name, "%.0f", grown))
 	}
 	return r, nil
 }
@@ -50,11 +51,7 @@ func idleGrowth(ctx context.Context, side *server, secure bool) (float64, error)
 		return 0, err
 	}
 	conns := make([]net.Conn, 0, idleConnections)
-	defer func() {
-		for _, c := range conns {
-			c.Close()
-		}
-	}()
+	defer func() { resetAll(conns) }()
 	for range idleConnections {
 		c, err := openIdle(ctx, side, secure)
 		if err != nil {
@@ -63,7 +60,7 @@ func idleGrowth(ctx context.Context, side *server, secure bool) (float64, error)
 		conns = append(conns, c)
 	}
 	select { // what a server gives back at once is no cost of being idle
-	case <-time.After(3 * time.Second):
+	case <-time.After(time.Second):
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
@@ -82,15 +79,24 @@ func openIdle(ctx context.Context, side *server, secure bool) (c net.Conn, err e
 	if err != nil {
 		return nil, err
 	}
-	if _, err := fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: %s\r\n\r\n", sizes[0].paths(1)[0], address); err != nil {
-		return nil, err
+	return c, askSmall(c, bufio.NewReaderSize(c, 2048), address)
+}
+
+// askSmall asks for a body of 1kB and reads the answer.
+func askSmall(c net.Conn, in *bufio.Reader, host string) error {
+	c.SetDeadline(time.Now().Add(time.Minute))
+	if _, err := fmt.Fprintf(c, "GET /video/1kB.bin HTTP/1.1\r\nHost: %s\r\n\r\n", host); err != nil {
+		return err
 	}
-	resp, err := http.ReadResponse(bufio.NewReaderSize(c, 2048), nil)
+	resp, err := http.ReadResponse(in, nil)
 	if err != nil {
-		return nil, err
+		return err
+	}
+	if resp.StatusCode != http.StatusOK {
+		return errors.New(resp.Status)
 	}
 	_, err = io.Copy(io.Discard, resp.Body)
-	return c, err
+	return err
 }
 
 // resident returns the bytes of memory of the process and its children.

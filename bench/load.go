@@ -44,21 +44,36 @@ func wrk(ctx context.Context, s *stage, base string, what *row, d time.Duration)
 	}
 	one := "return wrk.format('GET', paths[n], headers)"
 	if what.fresh {
-		fmt.Fprintf(&text, "local total = 0\n")
-		one = fmt.Sprintf("total = total + 1; return wrk.format('GET', paths[n] .. '&fresh=%d-' .. total, headers)", time.Now().UnixNano())
+		one = fmt.Sprintf("return wrk.format('GET', paths[n] .. '&fresh=%d-' .. total, headers)", time.Now().UnixNano())
 	}
-	text.WriteString("local n = 0\nrequest = function() n = n % #paths + 1; " + one + " end\n")
+	fmt.Fprintf(&text, `local n, total = 0, 0
+request = function()
+	n, total = n %% #paths + 1, total + 1
+	if total == %d then io.stderr:write("under way\n") end
+	%s
+end
+`, 2*what.connections, one)
 	script := filepath.Join(s.dir, "wrk.lua")
 	if err := os.WriteFile(script, []byte(text.String()), 0o600); err != nil {
 		return 0, err
 	}
-	// wrk knows whole seconds only.
-	seconds := strconv.Itoa(max(1, int(d.Seconds()+0.5)))
-	out, err := exec.CommandContext(ctx, "wrk", "-t1", "-c", strconv.Itoa(what.connections), "-d", seconds+"s", "-s", script, base).CombinedOutput()
-	if err != nil {
-		return 0, fmt.Errorf("wrk: %w\n%s", err, out)
+	// wrk knows whole seconds only, but it also reports when it is interrupted.
+	cmd := exec.CommandContext(ctx, "wrk", "-t1", "-c", strconv.Itoa(what.connections), "-d", strconv.Itoa(int(d.Seconds())+2), "--timeout", "20s", "-s", script, base)
+	var out strings.Builder
+	cmd.Stdout = &out
+	stderr, err := cmd.StderrPipe()
+	if err == nil {
+		err = cmd.Start()
 	}
-	return parseWrk(string(out))
+	if err != nil {
+		return 0, fmt.Errorf("wrk: %w", err)
+	}
+	said, _ := bufio.NewReader(stderr).ReadString('\n') // the script's line, or a complaint
+	defer time.AfterFunc(d, func() { cmd.Process.Signal(os.Interrupt) }).Stop()
+	if err := cmd.Wait(); err != nil {
+		return 0, fmt.Errorf("wrk: %w\n%s%s", err, said, &out)
+	}
+	return parseWrk(out.String())
 }
 
 var (
@@ -202,6 +217,9 @@ func loadHandshakes(ctx context.Context, s *stage, to *server, what *row, d time
 	for range what.connections {
 		loops.run(func() (n int64, err error) {
 			config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}}
+			if !what.hybrid {
+				config.CurvePreferences = []tls.CurveID{tls.X25519}
+			}
 			if what.resume {
 				config.ClientSessionCache = tls.NewLRUClientSessionCache(4)
 			}
@@ -283,6 +301,22 @@ func prepareDisk(ctx context.Context, s *stage, to *server, what *row) error {
 	return fill(ctx, s, to, "http://"+to.clear, what, 3)
 }
 
+// prepareMiss checks that a server stores the answers: it reports a hit, or their Age grows.
+func prepareMiss(ctx context.Context, _ *stage, to *server, what *row) error {
+	return to.await(ctx, func() error {
+		resp, err := client.Get("http://" + to.clear + what.paths[0])
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		_, err = io.Copy(io.Discard, resp.Body)
+		if age, _ := strconv.Atoi(resp.Header.Get("Age")); age < 2 && !strings.Contains(strings.ToLower(resp.Header.Get("Cache-Status")), "hit") {
+			return errors.New("the answer is not stored")
+		}
+		return err
+	})
+}
+
 func prepareNothing(context.Context, *stage, *server, *row) error { return nil }
 
 func fill(ctx context.Context, s *stage, to *server, base string, what *row, times int) error {
@@ -313,21 +347,25 @@ func fill(ctx context.Context, s *stage, to *server, base string, what *row, tim
 }
 
 // client trusts anybody: the certificate was made for this run.
-var client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableCompression: true}}
+var client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableCompression: true, MaxIdleConnsPerHost: 16}, Timeout: time.Minute}
 
 func body(ctx context.Context, url string) (text []byte, cacheStatus string, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, "", err
 	}
+	return send(req)
+}
+
+func send(req *http.Request) (text []byte, cacheStatus string, err error) {
 	resp, err := client.Do(req)
 	if err != nil {
 		return nil, "", err
 	}
 	defer resp.Body.Close()
 	text, err = io.ReadAll(resp.Body)
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s", url, resp.Status)
+	if err == nil && resp.StatusCode/100 != 2 {
+		err = fmt.Errorf("%s: %s", req.URL, resp.Status)
 	}
 	return text, resp.Header.Get("Cache-Status"), err
 }

@@ -1,19 +1,22 @@
 // Command bench measures what it costs to serve: CPU of the server per request,
-// read from /proc, side by side with others on the same machine in the same
+// side by side with others on the same machine in the same
 // run. Rates on a shared machine vary from run to run; CPU per request and its
 // ratio hold. The two sides take turns, and the median of several rounds counts.
 //
-// Each topic writes one file under bench/results; -assemble makes
-// docs/performance.md of them.
+// Each topic writes one file under bench/results, and docs/performance.md is
+// assembled from all of them.
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -26,6 +29,7 @@ type settings struct {
 	docs         string        // the page to assemble
 	rounds       int           // how often the sides take turns
 	duration     time.Duration // of load in each round
+	warmup       time.Duration // of load before each round
 	topics       string        // which to run, separated by commas; "" is all
 	short        bool
 	assemble     bool
@@ -41,20 +45,21 @@ func main() {
 	flag.StringVar(&s.edge, "edge", "bin/edge", "the edge `program`")
 	flag.StringVar(&s.origin, "origin", "bin/origin", "the origin `program`")
 	flag.StringVar(&s.results, "results", "bench/results", "`directory` of results")
-	flag.StringVar(&s.docs, "docs", "docs/performance.md", "`file` that -assemble writes")
+	flag.StringVar(&s.docs, "docs", "docs/performance.md", "`file` of the page")
 	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each measurement")
 	flag.DurationVar(&s.duration, "duration", 2*time.Second, "load in each round")
-	flag.StringVar(&s.topics, "topics", "", "only these, such as http1,http3")
+	flag.DurationVar(&s.warmup, "warmup", time.Second, "load before each round that is not counted")
+	flag.StringVar(&s.topics, "topics", "", "measure only these, in this order, such as miss,http3; the other tables stay")
 	flag.BoolVar(&s.short, "short", false, "2 rounds of half a second, nothing written")
 	flag.BoolVar(&s.assemble, "assemble", false, "make the page of the results and do nothing else")
 	flag.BoolVar(&s.store, "store", false, "run the store's Go benchmarks, write their results and do nothing else")
-	flag.StringVar(&s.reference, "reference", "", "serve with Go's own servers at these three `addresses` (used by the measurement)")
+	flag.StringVar(&s.reference, "reference", "", "serve with Go's own servers at these two `addresses` (used by the measurement)")
 	flag.StringVar(&s.referenceDNS, "reference-dns", "", "serve DNS with miekg/dns at this `address` (used by the measurement)")
 	flag.StringVar(&s.behind, "behind", "", "origin `URL` for -reference")
 	flag.StringVar(&s.tlsDir, "tls", "", "`directory` of the certificate for -reference")
 	flag.Parse()
 	if s.short {
-		s.rounds, s.duration = 2, 500*time.Millisecond
+		s.rounds, s.duration, s.warmup = 2, 500*time.Millisecond, 200*time.Millisecond
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -81,28 +86,73 @@ func run(ctx context.Context, s settings) error {
 	case s.reference != "":
 		return serveReference(ctx, s.reference, s.tlsDir, s.behind)
 	}
-	ctx, cancel := context.WithTimeout(ctx, 40*time.Minute)
+	if s.rounds < 1 || s.duration < 100*time.Millisecond || s.warmup < 100*time.Millisecond {
+		return errors.New("-rounds must be at least 1, -duration and -warmup at least 100ms")
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
 	stage, err := newStage(ctx, s)
 	if err != nil {
 		return err
 	}
 	defer stage.close()
-	for _, t := range topics(stage) {
-		if s.topics != "" && !strings.Contains(","+s.topics+",", ","+t.name+",") {
-			continue
+	chosen, err := choose(topics(stage), s.topics)
+	for _, t := range chosen {
+		if ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
 		}
-		result, err := stage.measure(ctx, t)
-		if err != nil {
-			return fmt.Errorf("%s: %w", t.name, err)
-		}
-		fmt.Println(result.markdown())
-		if s.short {
-			continue
-		}
-		if err := result.write(filepath.Join(s.results, t.name+".json")); err != nil {
-			return err
+		if failed := stage.report(ctx, t); failed != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", t.name, failed))
 		}
 	}
-	return nil
+	return err
+}
+
+// choose returns the topics that a list names; all for an empty list.
+func choose(all []*topic, list string) (chosen []*topic, err error) {
+	if list == "" {
+		return all, nil
+	}
+	var names []string
+	for _, t := range all {
+		names = append(names, t.name)
+	}
+	for name := range strings.SplitSeq(list, ",") {
+		i := slices.Index(names, strings.TrimSpace(name))
+		if i < 0 {
+			return nil, fmt.Errorf("unknown topic %q: choose from %s", name, strings.Join(names, ", "))
+		}
+		chosen = append(chosen, all[i])
+	}
+	return chosen, nil
+}
+
+// report measures a topic and brings the page up to date, so that a run can be interrupted.
+func (s *stage) report(ctx context.Context, t *topic) error {
+	defer s.stopFrom(len(s.processes))
+	defer func(common map[string]string) { s.versions = common }(maps.Clone(s.versions))
+	for _, start := range t.start {
+		side, err := start(ctx)
+		if err != nil {
+			return err
+		}
+		t.sides = append(t.sides, side)
+	}
+	began := time.Now()
+	r, err := s.measure(ctx, t)
+	if err != nil {
+		return err
+	}
+	var system syscall.Sysinfo_t
+	if syscall.Sysinfo(&system) == nil {
+		r.Machine += fmt.Sprintf("; load average %.1f", float64(system.Loads[0])/(1<<16))
+	}
+	fmt.Printf("%s(%s took %.0fs)\n\n", r.markdown(), t.name, time.Since(began).Seconds())
+	if s.short {
+		return nil
+	}
+	if err := r.write(filepath.Join(s.results, t.name+".json")); err != nil {
+		return err
+	}
+	return assemble(s.results, s.docs)
 }

@@ -14,14 +14,18 @@ import (
 // kind of load, in several rows.
 type topic struct {
 	name, title, text string
-	note              string    // why a bound is missed
-	sides             []*server // the edge first; ratios are to the second
+	note              string    // how to read the table; no figures
+	sides             []*server // the edge first; ratios are to each of the others
+	start             []starter // of further sides, which run for this topic alone
 	rows              []row
 	prepare           func(ctx context.Context, s *stage, to *server, r *row) error
 	load              load
 	// instead measures what is not CPU for each request.
 	instead func(ctx context.Context, s *stage, t *topic) (*result, error)
 }
+
+// starter starts a server.
+type starter func(context.Context) (*server, error)
 
 // row is one line of a table: which requests, over how many connections.
 type row struct {
@@ -32,6 +36,7 @@ type row struct {
 	connections int
 	streams     int // on each connection, over HTTP/2 and HTTP/3
 	resume      bool
+	hybrid      bool // the client offers X25519MLKEM768 as well as X25519
 	fresh       bool // each request is for a URL that nobody has asked for before
 }
 
@@ -49,7 +54,7 @@ func (s *stage) newResult(t *topic) *result {
 	return &result{
 		Topic: t.name, Title: t.title, Note: t.note,
 		Date:    time.Now().UTC().Format(time.DateOnly),
-		Command: fmt.Sprintf("go run ./bench -topics %s -rounds %d -duration %v", t.name, s.rounds, s.duration),
+		Command: fmt.Sprintf("go run ./bench -topics %s -rounds %d -duration %v -warmup %v", t.name, s.rounds, s.duration, s.warmup),
 		Machine: machine(), Versions: s.versions, Samples: map[string][]sample{},
 	}
 }
@@ -60,15 +65,8 @@ func (s *stage) measure(ctx context.Context, t *topic) (*result, error) {
 		return t.instead(ctx, s, t)
 	}
 	r := s.newResult(t)
-	r.Text = fmt.Sprintf("%s Server CPU (user and system) in µs a request, median of %d rounds of %v in turns; ratio below 1: the edge costs less.", t.text, s.rounds, s.duration)
-	r.Columns = []string{""}
-	for _, side := range t.sides {
-		r.Columns = append(r.Columns, side.name)
-	}
-	for _, other := range t.sides[1:] {
-		r.Columns = append(r.Columns, "ratio to "+other.name)
-	}
-	r.Columns = append(r.Columns, "edge, requests/s")
+	r.Text = fmt.Sprintf("%s Server CPU in µs a request.", t.text)
+	r.Columns = append(t.columns(), "edge, requests/s")
 	for i := range t.rows {
 		if err := s.measureRow(ctx, t, &t.rows[i], r); err != nil {
 			return nil, fmt.Errorf("%s: %w", t.rows[i].name, err)
@@ -83,21 +81,14 @@ func (s *stage) measureRow(ctx context.Context, t *topic, what *row, r *result) 
 			return err
 		}
 	}
-	sides := slices.Clone(t.sides)
-	for round := range s.rounds {
-		if round%2 == 1 { // no side always goes first
-			slices.Reverse(sides)
+	for _, side := range s.turns(t) {
+		got, err := s.sample(ctx, t, side, what)
+		if err != nil {
+			return err
 		}
-		for _, side := range sides {
-			got, err := s.sample(ctx, t, side, what)
-			if err != nil {
-				return err
-			}
-			key := what.name + " " + side.name
-			r.Samples[key] = append(r.Samples[key], got)
-		}
+		key := what.name + " " + side.name
+		r.Samples[key] = append(r.Samples[key], got)
 	}
-	line := []string{what.name}
 	var cost []float64
 	var rate float64
 	for i, side := range t.sides {
@@ -105,24 +96,87 @@ func (s *stage) measureRow(ctx context.Context, t *topic, what *row, r *result) 
 		if cost = append(cost, us); i == 0 {
 			rate = rps
 		}
-		line = append(line, fmt.Sprintf("%.1f", us))
 	}
-	for _, other := range cost[1:] {
-		line = append(line, fmt.Sprintf("%.2f", cost[0]/other))
-	}
-	r.Rows = append(r.Rows, append(line, fmt.Sprintf("%.0f", rate)))
+	r.Rows = append(r.Rows, append(cells(what.name, "%.1f", cost), fmt.Sprintf("%.0f", rate)))
 	r.Bars = append(r.Bars, bars{what.name, cost})
 	fmt.Println(t.name, strings.Join(r.Rows[len(r.Rows)-1], "  "))
 	return nil
 }
 
+// turns lists each side once a round. No side always goes first.
+func (s *stage) turns(t *topic) []*server {
+	var all []*server
+	sides := slices.Clone(t.sides)
+	for range s.rounds {
+		all = append(all, sides...)
+		slices.Reverse(sides)
+	}
+	return all
+}
+
+func (t *topic) columns() []string {
+	columns := []string{""}
+	for _, side := range t.sides {
+		columns = append(columns, side.name)
+	}
+	for _, other := range t.sides[1:] {
+		columns = append(columns, "ratio to "+other.name)
+	}
+	return columns
+}
+
+// cells is the line under columns for one value of each side.
+func cells(name, format string, values []float64) []string {
+	line := []string{name}
+	for _, value := range values {
+		line = append(line, fmt.Sprintf(format, value))
+	}
+	for _, other := range values[1:] {
+		line = append(line, fmt.Sprintf("%.2f", values[0]/other))
+	}
+	return line
+}
+
+// compare adds a line of medians for each name. A round returns one value for each name.
+func (s *stage) compare(t *topic, r *result, names []string, round func(*server) ([]float64, error)) error {
+	values := map[string][]float64{}
+	for _, side := range s.turns(t) {
+		got, err := round(side)
+		if err != nil {
+			return fmt.Errorf("%s: %w", side.name, err)
+		}
+		fmt.Printf("%s %s %.0f\n", t.name, side.name, got)
+		for i, name := range names {
+			values[name+side.name] = append(values[name+side.name], got[i])
+		}
+	}
+	r.Columns = t.columns()
+	for _, name := range names {
+		var line []float64
+		for _, side := range t.sides {
+			line = append(line, median(values[name+side.name]))
+		}
+		r.Rows = append(r.Rows, cells(name, "%.0f", line))
+	}
+	return nil
+}
+
+// sample warms a side up and measures one round.
 func (s *stage) sample(ctx context.Context, t *topic, side *server, what *row) (sample, error) {
+	if _, err := t.load(ctx, s, side, what, s.warmup); err != nil {
+		return sample{}, err
+	}
+	return side.costOf(func() (int64, error) { return t.load(ctx, s, side, what, s.duration) })
+}
+
+// costOf measures what the requests of load cost a server.
+func (side *server) costOf(load func() (int64, error)) (sample, error) {
 	before, err := side.cpu()
 	if err != nil {
 		return sample{}, err
 	}
 	started := time.Now()
-	n, err := t.load(ctx, s, side, what, s.duration)
+	n, err := load()
 	if err != nil {
 		return sample{}, err
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -15,6 +16,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // process is a running server.
@@ -22,6 +25,8 @@ type process struct {
 	cmd    *exec.Cmd
 	log    string
 	exited chan struct{}
+	// admin and token are the address and the token of an edge's admin API.
+	admin, token string
 }
 
 // start runs a program until stop; what it says goes to a file in dir.
@@ -78,20 +83,18 @@ func (p *process) await(ctx context.Context, ask func() error) error {
 
 func answers(url string) func() error {
 	return func() error {
-		resp, err := http.Get(url)
+		resp, err := client.Get(url)
 		if err != nil {
 			return err
 		}
-		resp.Body.Close()
+		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusOK {
 			return errors.New(resp.Status)
 		}
-		return nil
+		_, err = io.Copy(io.Discard, resp.Body)
+		return err
 	}
 }
-
-// ticksPerSecond is the unit of times in /proc on every Linux that Go runs on.
-const ticksPerSecond = 100
 
 // cpu returns the time that the process and its children have used, user and
 // system.
@@ -125,31 +128,11 @@ func (p *process) pids() ([]int, error) {
 	return pids, nil
 }
 
+// cpuOf reads a process's CPU clock, as clock_getcpuclockid(3) names it.
 func cpuOf(pid int) (time.Duration, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, err
-	}
-	return parseStat(string(text))
-}
-
-// parseStat reads utime and stime out of /proc/PID/stat. The name in
-// parentheses may hold anything, so fields count from the last ")".
-func parseStat(text string) (time.Duration, error) {
-	end := strings.LastIndexByte(text, ')')
-	fields := strings.Fields(text[end+1:])
-	if end < 0 || len(fields) < 13 {
-		return 0, fmt.Errorf("stat: %q", text)
-	}
-	user, err := strconv.ParseInt(fields[11], 10, 64)
-	if err != nil {
-		return 0, fmt.Errorf("stat: %w", err)
-	}
-	system, err := strconv.ParseInt(fields[12], 10, 64)
-	if err != nil {
-		return 0, fmt.Errorf("stat: %w", err)
-	}
-	return time.Duration(user+system) * time.Second / ticksPerSecond, nil
+	var used unix.Timespec
+	err := unix.ClockGettime(int32(^pid<<3|2), &used)
+	return time.Duration(used.Nano()), err
 }
 
 // freeAddresses returns so many of them.

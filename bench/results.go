@@ -15,7 +15,7 @@ type result struct {
 	Topic    string              `json:"topic"`
 	Title    string              `json:"title"`
 	Text     string              `json:"text"`
-	Note     string              `json:"note,omitempty"` // why a bound is missed
+	Note     string              `json:"note,omitempty"`
 	Date     string              `json:"date"`
 	Command  string              `json:"command"`
 	Machine  string              `json:"machine"`
@@ -67,12 +67,20 @@ const pageHead = `# What it costs to serve
 
 Assembled by ` + "`make bench`" + ` from bench/results; do not edit by hand.
 
-Each table compares processes on one machine in one run. The CPU that a server
-spends on a request, and its ratio to another's, hold from run to run; rates do
-not, because clients and servers share the machine.
+Each table compares programs on one machine in one run. They take turns, each is warmed up
+before each round, and the median round counts. CPU is user and system time of the server.
+A ratio below 1 means that the edge takes less. The proxies write access logs; nginx, HAProxy
+and Traffic Server have one worker, the edge uses all cores.
+
+Compare figures within a table only. Clients and servers share the machine, so rates and
+times vary far more than ratios of CPU. A load average well above the number of cores means
+that other work ran too. After ` + "`make build`" + `, the command under a table measures it again.
 `
 
-// loadResults reads all results in a directory, in the order of their file names.
+// firstTopics lead the page, in this order.
+var firstTopics = []string{"http1", "http1-tls", "http2", "http3", "other", "disk", "miss", "pass", "pass-h2", "handshakes", "burst", "latency", "heap", "idle"}
+
+// loadResults reads all results in a directory, in the order of the page.
 func loadResults(dir string) ([]*result, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.json"))
 	if err != nil {
@@ -90,6 +98,8 @@ func loadResults(dir string) ([]*result, error) {
 		}
 		all = append(all, r)
 	}
+	rank := func(r *result) int { return slices.Index(append(slices.Clip(firstTopics), r.Topic), r.Topic) }
+	slices.SortStableFunc(all, func(a, b *result) int { return rank(a) - rank(b) })
 	return all, nil
 }
 

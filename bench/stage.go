@@ -10,13 +10,14 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
-	"fmt"
+	"errors"
 	"math/big"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -37,7 +38,6 @@ type stage struct {
 	nginxPush *server // with tcp_nopush
 	edgeDisk  *server // with little memory
 	goStd     *server
-	goPlain   *server // its ReverseProxy as it comes
 	edgeH2    *server // before an origin that speaks HTTP/2
 	goH2      *server
 	versions  map[string]string
@@ -71,10 +71,19 @@ func newStage(ctx context.Context, set settings) (_ *stage, err error) {
 }
 
 func (s *stage) close() {
-	for _, p := range s.processes {
-		p.stop()
-	}
+	s.stopFrom(0)
 	os.RemoveAll(s.dir)
+}
+
+// stopFrom stops all programs but the first n.
+func (s *stage) stopFrom(n int) {
+	client.CloseIdleConnections()
+	var stopping sync.WaitGroup
+	for _, p := range s.processes[n:] {
+		stopping.Go(p.stop)
+	}
+	stopping.Wait()
+	s.processes = s.processes[:n]
 }
 
 // run starts a program of the stage and waits until it answers.
@@ -98,13 +107,17 @@ func (s *stage) startOrigin(ctx context.Context) error {
 }
 
 func (s *stage) startEdge(ctx context.Context) (err error) {
-	s.edgeNode, err = s.startEdgeNode(ctx, "edge", "{url: "+s.originURL+"}", "")
+	s.edgeNode, err = s.newEdge(ctx)
 	return err
+}
+
+// newEdge starts an edge with an empty store.
+func (s *stage) newEdge(ctx context.Context) (*server, error) {
+	return s.startEdgeNode(ctx, "edge-"+rand.Text()[:8], "{url: "+s.originURL+"}", "")
 }
 
 func (s *stage) startEdgeDisk(ctx context.Context) (err error) {
 	s.edgeDisk, err = s.startEdgeNode(ctx, "edge-disk", "{url: "+s.originURL+"}", "store: {memory: {bytes: 16MiB}, disk: [{path: "+filepath.Join(s.dir, "edge-disk-tier")+", bytes: 2GiB}]}\n")
-	s.edgeDisk.name = "edge"
 	return err
 }
 
@@ -123,7 +136,12 @@ func (s *stage) startEdgeNode(ctx context.Context, name, origin, more string) (*
 		return nil, err
 	}
 	p, err := s.run(ctx, name, answers("http://"+admin+"/readyz"), s.edge, "serve", "--config", file)
-	return &server{p, name, clear, tls, tls}, err
+	if err != nil {
+		return nil, err
+	}
+	token, err := os.ReadFile(filepath.Join(s.dir, name, "admin.token"))
+	p.admin, p.token = admin, strings.TrimSpace(string(token))
+	return &server{p, "edge", clear, tls, tls}, err
 }
 
 const edgeConfig = `data: {dir}/{name}
@@ -141,32 +159,43 @@ hosts:
     origin: bench
 `
 
-func (s *stage) startNginx(ctx context.Context) error {
-	program, err := exec.LookPath("nginx")
+func (s *stage) startNginx(ctx context.Context) (err error) {
+	s.nginx, s.nginxPush, err = s.runNginx(ctx)
+	return err
+}
+
+// newNginx starts an nginx with an empty cache.
+func (s *stage) newNginx(ctx context.Context) (*server, error) {
+	plain, _, err := s.runNginx(ctx)
+	return plain, err
+}
+
+func (s *stage) runNginx(ctx context.Context) (plain, noPush *server, err error) {
+	program, err := s.installed("nginx", "-v")
 	if err != nil {
-		if program, err = exec.LookPath("/usr/sbin/nginx"); err != nil {
-			return fmt.Errorf("nginx is not installed (make bench installs it where it may): %w", err)
-		}
+		return nil, nil, err
+	}
+	dir, err := os.MkdirTemp(s.dir, "nginx-")
+	if err != nil {
+		return nil, nil, err
 	}
 	at, err := freeAddresses(3)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	clear, tls, push := at[0], at[1], at[2]
 	user := ""
 	if os.Getuid() == 0 {
 		user = "user root;"
 	}
-	config := strings.NewReplacer("{user}", user, "{dir}", s.dir, "{clear}", clear, "{tls}", tls, "{push}", push,
+	config := strings.NewReplacer("{user}", user, "{dir}", dir, "{clear}", clear, "{tls}", tls, "{push}", push,
 		"{origin}", strings.TrimPrefix(s.originURL, "http://")).Replace(nginxConfig)
-	file := filepath.Join(s.dir, "nginx.conf")
+	file := filepath.Join(dir, "nginx.conf")
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
-		return err
+		return nil, nil, err
 	}
-	p, err := s.run(ctx, "nginx", answers("http://"+clear+"/_origin/"), program, "-c", file, "-p", s.dir, "-e", filepath.Join(s.dir, "nginx-error.log"))
-	s.nginx = &server{p, "nginx", clear, tls, ""}
-	s.nginxPush = &server{p, "nginx with tcp_nopush", push, "", ""}
-	return err
+	p, err := s.run(ctx, "nginx", answers("http://"+clear+"/_origin/"), program, "-c", file, "-p", dir, "-e", filepath.Join(dir, "nginx-error.log"))
+	return &server{p, "nginx", clear, tls, ""}, &server{p, "nginx with tcp_nopush", push, "", ""}, err
 }
 
 // nginxConfig is what a careful operator would write for this job. It logs as
@@ -190,7 +219,7 @@ http {
 	fastcgi_temp_path {dir}/nginx-fastcgi;
 	uwsgi_temp_path {dir}/nginx-uwsgi;
 	scgi_temp_path {dir}/nginx-scgi;
-	proxy_cache_path {dir}/nginx-cache levels=1:2 keys_zone=bench:10m max_size=1g inactive=1h use_temp_path=off;
+	proxy_cache_path {dir}/nginx-cache levels=1:2 keys_zone=bench:64m max_size=4g inactive=1h use_temp_path=off;
 	upstream origin { server {origin}; keepalive 32; }
 	proxy_http_version 1.1;
 	proxy_set_header Connection "";
@@ -201,8 +230,8 @@ http {
 	server {
 		listen {clear} backlog=4096;
 		listen {tls} ssl http2 backlog=4096;
-		ssl_certificate {dir}/cert.pem;
-		ssl_certificate_key {dir}/key.pem;
+		ssl_certificate {dir}/../cert.pem;
+		ssl_certificate_key {dir}/../key.pem;
 		ssl_protocols TLSv1.3;
 		ssl_session_cache shared:tls:1m;
 		location / { proxy_pass http://origin; }
@@ -216,7 +245,7 @@ http {
 `
 
 func (s *stage) startReference(ctx context.Context) (err error) {
-	s.goStd, s.goPlain, err = s.startReferenceBefore(ctx, "reference", s.originURL)
+	s.goStd, err = s.startReferenceBefore(ctx, "reference", s.originURL)
 	return err
 }
 
@@ -242,45 +271,32 @@ func (s *stage) startH2(ctx context.Context) error {
 	if s.edgeH2, err = s.startEdgeNode(ctx, "edge-h2", "{url: "+origin+", ca: "+ca+"}", ""); err != nil {
 		return err
 	}
-	s.edgeH2.name = "edge"
-	s.goH2, _, err = s.startReferenceBefore(ctx, "reference-h2", origin)
+	s.goH2, err = s.startReferenceBefore(ctx, "reference-h2", origin)
 	return err
 }
 
-// startReferenceBefore runs Go's own servers before an origin: with a transport that
-// keeps as many connections as it is asked on, and with the one that all programs have.
-func (s *stage) startReferenceBefore(ctx context.Context, name, behind string) (tuned, plain *server, err error) {
-	at, err := freeAddresses(3)
+// startReferenceBefore runs Go's own servers before an origin.
+func (s *stage) startReferenceBefore(ctx context.Context, name, behind string) (*server, error) {
+	at, err := freeAddresses(2)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	program, err := os.Executable()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	clear, secure := at[0], at[1]
 	p, err := s.run(ctx, name, func() error { return tryHTTP3(ctx, "https://"+secure+"/video/1kB.bin") },
 		program, "-reference", strings.Join(at, ","), "-tls", s.dir, "-behind", behind)
-	return &server{p, "Go's own", clear, secure, secure}, &server{p, "Go's own as it comes", at[2], "", ""}, err
+	return &server{p, "Go's own", clear, secure, secure}, err
 }
 
 func (s *stage) readVersions() error {
-	for name, command := range map[string][]string{
-		"edge":   {s.edge, "version"},
-		"nginx":  {s.nginx.cmd.Path, "-v"},
-		"wrk":    {"wrk", "-v"},
-		"h2load": {"h2load", "--version"},
-	} {
-		// wrk ends with an error after its version.
-		out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
-		if len(out) == 0 {
-			return fmt.Errorf("%s is not installed (make bench installs it where it may): %w", name, err)
-		}
-		line, _, _ := strings.Cut(string(out), "\n")
-		line, _, _ = strings.Cut(line, " [")
-		s.versions[name] = strings.TrimSpace(strings.TrimPrefix(line, "nginx version: "))
-	}
-	return nil
+	out, err := exec.Command(s.edge, "version").Output()
+	s.versions["edge"], _, _ = strings.Cut(strings.TrimSpace(string(out)), " (")
+	_, noWrk := s.installed("wrk", "-v")
+	_, noH2load := s.installed("h2load", "--version")
+	return errors.Join(err, noWrk, noH2load)
 }
 
 func makeCertificate(dir string) error {

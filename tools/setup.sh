@@ -25,6 +25,8 @@ iptables iptables tests of the images
 debootstrap debootstrap tests of the packages
 rpm rpm tests of the packages'
 bench_needs='nginx nginx-light the comparison with nginx
+haproxy haproxy the comparison with HAProxy
+traffic_server trafficserver the comparison with Traffic Server
 wrk wrk load over HTTP/1.1
 h2load nghttp2-client load over HTTP/2
 dnsperf dnsperf load over DNS

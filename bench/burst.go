@@ -1,0 +1,75 @@
+package main
+
+// Many clients that connect at the same moment.
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+)
+
+const burstConnections = 9500
+
+func measureBurst(ctx context.Context, s *stage, t *topic) (*result, error) {
+	r := s.newResult(t)
+	r.Text = fmt.Sprintf("%d clients connect in the clear as fast as one Go program can, each asks for a hit of 1kB and stays connected. Median of %d rounds in turns, after one that is not counted.", burstConnections, s.rounds)
+	for _, side := range t.sides {
+		if err := answers("http://" + side.clear + "/video/1kB.bin")(); err != nil {
+			return nil, err
+		}
+		if _, err := burst(ctx, side); err != nil {
+			return nil, err
+		}
+	}
+	err := s.compare(t, r, []string{"until all are answered, ms", "server CPU a connection, µs"}, func(side *server) ([]float64, error) {
+		return burst(ctx, side)
+	})
+	return r, err
+}
+
+// burst returns the milliseconds until all were answered and the server's microseconds for each.
+func burst(ctx context.Context, side *server) ([]float64, error) {
+	conns := make([]net.Conn, burstConnections)
+	defer func() {
+		resetAll(conns)
+		side.awaitIdle()
+	}()
+	cost, err := side.costOf(func() (int64, error) {
+		var clients loops
+		for i := range conns {
+			clients.run(func() (_ int64, err error) {
+				conns[i], err = openIdle(ctx, side, false)
+				return 1, err
+			})
+		}
+		return clients.wait()
+	})
+	return []float64{1000 * burstConnections / cost.Rate, cost.Microseconds}, err
+}
+
+// resetAll closes connections without leaving their ports in TIME_WAIT.
+func resetAll(conns []net.Conn) {
+	for _, c := range conns {
+		if tcp, ok := c.(*net.TCPConn); ok {
+			tcp.SetLinger(0)
+		}
+		if c != nil {
+			c.Close()
+		}
+	}
+}
+
+// awaitIdle waits a few seconds at most for a server to finish its work, so that it does not
+// slow down the next one's round.
+func (p *process) awaitIdle() {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for range 50 {
+		before, _ := p.cpu()
+		<-tick.C
+		if after, err := p.cpu(); err != nil || after-before < 2*time.Millisecond {
+			return
+		}
+	}
+}

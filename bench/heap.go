@@ -1,0 +1,69 @@
+package main
+
+// What a stored object takes of the Go heap.
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const heapObjects = 20_000
+
+var heapAlloc = regexp.MustCompile(`# HeapAlloc = (\d+)`)
+
+func measureHeap(ctx context.Context, s *stage, t *topic) (*result, error) {
+	r, edge := s.newResult(t), t.sides[0]
+	r.Text = fmt.Sprintf("Growth of the live Go heap by %d stored responses of 1kB: key, header and the indexes of both tiers. Bodies are outside the heap. The first hit over each protocol adds the header as that protocol sends it.", heapObjects)
+	r.Columns = []string{"", "bytes an object"}
+	before, err := edge.liveHeap(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, state := range []string{"stored", "after a hit over HTTP/1.1"} {
+		var clients loops
+		for paths := range slices.Chunk(sizes[0].paths(heapObjects), heapObjects/8) {
+			clients.run(func() (_ int64, err error) {
+				for i := 0; i < len(paths) && err == nil; i++ {
+					_, _, err = body(ctx, "http://"+edge.clear+paths[i])
+				}
+				return 0, err
+			})
+		}
+		if _, err := clients.wait(); err != nil {
+			return nil, err
+		}
+		after, err := edge.liveHeap(ctx)
+		if err != nil {
+			return nil, err
+		}
+		r.Rows = append(r.Rows, []string{state, fmt.Sprint((after - before) / heapObjects)})
+	}
+	return r, nil
+}
+
+func (side *server) liveHeap(ctx context.Context) (_ int64, err error) {
+	side.awaitIdle()
+	var profile string
+	for range 2 { // the second collection empties the pools
+		if profile, err = side.askAdmin(ctx, http.MethodGet, "/debug/pprof/heap?gc=1&debug=1", ""); err != nil {
+			return 0, err
+		}
+	}
+	return firstNumber("the heap profile", heapAlloc, profile)
+}
+
+// askAdmin sends a request to an edge's admin API.
+func (side *server) askAdmin(ctx context.Context, method, path, content string) (string, error) {
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+side.admin+path, strings.NewReader(content))
+	if err != nil {
+		return "", err
+	}
+	req.Header.Set("Authorization", "Bearer "+side.token)
+	req.Header.Set("Content-Type", "application/json")
+	text, _, err := send(req)
+	return string(text), err
+}

@@ -1,0 +1,131 @@
+package main
+
+// How long hits take in an open loop: each is timed from the moment it was due, so a server
+// that stalls is charged for all the requests that had to wait.
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+)
+
+// Requests a second, and the connections that hits use.
+const (
+	hitRate, missRate, purgeRate = 5000, 400, 50
+	latencyConnections           = 64
+)
+
+func measureLatency(ctx context.Context, s *stage, t *topic) (*result, error) {
+	r := s.newResult(t)
+	r.Text = fmt.Sprintf("%d hits of 1kB a second on %d connections in the clear, timed from when each was due; µs, median of %d rounds of %v in turns. "+
+		"Busy: also %d misses of 100kB a second, which both servers write to disk, and for the edge alone %d purges a second.",
+		hitRate, latencyConnections, s.rounds, 2*s.duration, missRate, purgeRate)
+	for _, state := range []string{"hits alone", "busy"} {
+		err := s.compare(t, r, []string{state + ", p50", state + ", p99", state + ", p99.9"}, func(side *server) ([]float64, error) {
+			defer side.awaitIdle()
+			took, err := s.timeHits(ctx, side, state == "busy")
+			if err != nil {
+				return nil, err
+			}
+			slices.Sort(took)
+			return []float64{took[len(took)/2], took[len(took)*99/100], took[len(took)*999/1000]}, nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return r, nil
+}
+
+// timeHits returns the microseconds of each hit after the warm-up.
+func (s *stage) timeHits(ctx context.Context, side *server, busy bool) ([]float64, error) {
+	conns, readers := make([]net.Conn, latencyConnections), make([]*bufio.Reader, latencyConnections)
+	defer resetAll(conns)
+	for i := range conns {
+		var err error
+		if conns[i], err = openIdle(ctx, side, false); err != nil {
+			return nil, err
+		}
+		readers[i] = bufio.NewReader(conns[i])
+	}
+	length, round := s.warmup+2*s.duration, time.Now().UnixNano()
+	fresh := func(n int) string { return fmt.Sprintf("http://%s/video/100kB.bin?fresh=%d-%d", side.clear, round, n) }
+	var group errgroup.Group
+	took := make([]float64, countAt(hitRate, length))
+	atRate(&group, hitRate, length, len(conns), func(worker, n int, due time.Time) error {
+		err := askSmall(conns[worker], readers[worker], side.clear)
+		took[n] = float64(time.Since(due).Microseconds())
+		return err
+	})
+	if busy {
+		atRate(&group, missRate, length, 8, func(_, n int, _ time.Time) error { return answers(fresh(n))() })
+	}
+	if busy && side.admin != "" {
+		atRate(&group, purgeRate, length, 4, func(_, n int, _ time.Time) error {
+			_, err := side.askAdmin(ctx, http.MethodPost, "/v1/purges", fmt.Sprintf(`{"urls": [%q]}`, fresh(n)))
+			return err
+		})
+	}
+	return took[countAt(hitRate, s.warmup):], group.Wait()
+}
+
+func countAt(rate int, d time.Duration) int { return int(d * time.Duration(rate) / time.Second) }
+
+// atRate has workers call do rate times a second for d, however long the calls take.
+func atRate(group *errgroup.Group, rate int, d time.Duration, workers int, do func(worker, n int, due time.Time) error) {
+	var start time.Time // set before anything is queued
+	queue := make(chan int, countAt(rate, d))
+	due := func(n int) time.Time { return start.Add(time.Duration(n) * time.Second / time.Duration(rate)) }
+	group.Go(func() error {
+		defer close(queue)
+		start = time.Now()
+		// Go's timers are good to a millisecond only.
+		ticker, err := newTimerFD(time.Second / time.Duration(rate))
+		if err != nil {
+			return err
+		}
+		defer ticker.Close()
+		ticks := make([]byte, 8)
+		for n := range cap(queue) {
+			for time.Now().Before(due(n)) {
+				if _, err := ticker.Read(ticks); err != nil {
+					return err
+				}
+			}
+			queue <- n
+		}
+		return nil
+	})
+	for worker := range workers {
+		group.Go(func() error {
+			for n := range queue {
+				if err := do(worker, n, due(n)); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+}
+
+// newTimerFD returns a file that becomes readable at each interval from now on.
+func newTimerFD(interval time.Duration) (*os.File, error) {
+	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	file, every := os.NewFile(uintptr(fd), "timer"), unix.NsecToTimespec(int64(interval))
+	if err := unix.TimerfdSettime(fd, 0, &unix.ItimerSpec{Interval: every, Value: every}, nil); err != nil {
+		file.Close()
+		return nil, err
+	}
+	return file, nil
+}

@@ -1,0 +1,120 @@
+package main
+
+// The other proxies that the edge is compared with. Like nginx, each has one worker and
+// writes an access log.
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+var versionNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
+
+// installed finds a program and notes its version for the results.
+func (s *stage) installed(name, versionFlag string) (program string, err error) {
+	if program, err = exec.LookPath(name); err != nil {
+		if program, err = exec.LookPath("/usr/sbin/" + name); err != nil {
+			return "", fmt.Errorf("%s is not installed (make bench installs it where it may): %w", name, err)
+		}
+	}
+	out, _ := exec.Command(program, versionFlag).CombinedOutput() // wrk fails after printing it
+	s.versions[name] = name + " " + versionNumber.FindString(string(out))
+	return program, nil
+}
+
+// startProxy writes a program's configuration files into a directory of its own and runs it.
+// {dir}, {port} and {origin} are replaced in files and arguments.
+func (s *stage) startProxy(ctx context.Context, name, program string, files map[string]string, args ...string) (*server, error) {
+	dir, err := os.MkdirTemp(s.dir, "proxy-")
+	if err != nil {
+		return nil, err
+	}
+	address, err := freeAddress()
+	if err != nil {
+		return nil, err
+	}
+	_, port, _ := net.SplitHostPort(address)
+	values := strings.NewReplacer("{dir}", dir, "{port}", port, "{origin}", strings.TrimPrefix(s.originURL, "http://"))
+	for file, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, file), []byte(values.Replace(text)), 0o644); err != nil {
+			return nil, err
+		}
+	}
+	for i := range args {
+		args[i] = values.Replace(args[i])
+	}
+	p, err := s.run(ctx, name, answers("http://"+address+"/_origin/"), program, args...)
+	return &server{process: p, name: name, clear: address}, err
+}
+
+func (s *stage) startHTTPHAProxy(ctx context.Context) (*server, error) {
+	program, err := s.installed("haproxy", "-v")
+	if err != nil {
+		return nil, err
+	}
+	return s.startProxy(ctx, "HAProxy", program, map[string]string{"haproxy.cfg": `global
+	nbthread 1
+	maxconn 1000
+	log stdout format raw local0
+listen bench
+	bind 127.0.0.1:{port}
+	mode http
+	log global
+	option httplog clf
+	option forwardfor
+	timeout connect 10s
+	timeout client 60s
+	timeout server 60s
+	http-reuse always
+	server origin {origin}
+`}, "-db", "-f", "{dir}/haproxy.cfg")
+}
+
+func (s *stage) startTrafficServer(ctx context.Context) (*server, error) {
+	program, err := s.installed("traffic_server", "-V")
+	if err != nil {
+		return nil, err
+	}
+	return s.startProxy(ctx, "Traffic Server", program, trafficServerFiles, "--run-root={dir}/runroot.yaml")
+}
+
+// trafficServerFiles are for version 9.
+var trafficServerFiles = map[string]string{
+	"runroot.yaml": `prefix: {dir}
+exec_prefix: /usr
+bindir: /usr/bin
+sbindir: /usr/sbin
+includedir: /usr/include
+libdir: /usr/lib/trafficserver
+libexecdir: /usr/lib/trafficserver/modules
+sysconfdir: {dir}
+datadir: {dir}
+localstatedir: {dir}
+runtimedir: {dir}
+logdir: {dir}
+cachedir: {dir}
+`,
+	"records.config": `CONFIG proxy.config.http.server_ports STRING {port}:ip-in=127.0.0.1
+CONFIG proxy.config.admin.user_id STRING #-1
+CONFIG proxy.config.crash_log_helper STRING NULL
+CONFIG proxy.config.exec_thread.autoconfig INT 0
+CONFIG proxy.config.exec_thread.limit INT 1
+CONFIG proxy.config.http.wait_for_cache INT 2
+CONFIG proxy.config.cache.min_average_object_size INT 2000
+CONFIG proxy.config.dns.nameservers STRING 127.0.0.1:{port}
+CONFIG proxy.config.dns.resolv_conf STRING NULL
+`,
+	"remap.config":   "map / http://{origin}/\n",
+	"storage.config": "{dir} 1G\n",
+	"ip_allow.yaml":  "ip_allow: [{apply: in, ip_addrs: 127.0.0.1, action: allow, methods: ALL}]\n",
+	"logging.yaml": `logging:
+  formats: [{name: common, format: '%<chi> - - [%<cqtn>] "%<cqhm> %<cqu> %<cqpv>" %<pssc> %<pscl>'}]
+  logs: [{filename: access, format: common, mode: ascii}]
+`,
+}
