@@ -46,9 +46,9 @@ type Token struct {
 	// prefixes, hosts and groups. purge:all: everything at once. read: metrics,
 	// status, profiles, receipts, the configuration with secrets masked. config:
 	// reload, list and revoke tokens. drain and dns: for what changes the node's
-	// part in traffic and in DNS.
+	// part in traffic and in DNS. publish: upload sites and change their versions.
 	Scopes []string `yaml:"scopes"`
-	// Hosts limits the scope purge to these: exact names and wildcards
+	// Hosts limits the scopes purge and publish to these: exact names and wildcards
 	// ("*.example.com", one or more labels), any port. None: all hosts. Other
 	// scopes cannot be limited; give them a token of their own.
 	Hosts []string `yaml:"hosts"`
@@ -121,7 +121,7 @@ func (t Token) validate(report func(path, problem string)) {
 	for i, scope := range t.Scopes {
 		if !slices.Contains(allScopes, Scope(scope)) {
 			report(fmt.Sprintf("scopes[%d]", i), fmt.Sprintf("%.80q is not a scope: choose from %s", scope, scopeNames()))
-		} else if len(t.Hosts) > 0 && Scope(scope) != ScopePurge {
+		} else if len(t.Hosts) > 0 && Scope(scope) != ScopePurge && Scope(scope) != ScopePublish {
 			report(fmt.Sprintf("scopes[%d]", i), fmt.Sprintf("%s cannot be limited to hosts: leave hosts out, or give %s a token of its own", scope, scope))
 		}
 	}

@@ -40,7 +40,7 @@ func (s *Server) endpoints() []endpoint {
 		ErrorLog:            slog.NewLogLogger(s.log.Handler(), slog.LevelError),
 		MaxRequestsInFlight: scrapesMax,
 	}).ServeHTTP
-	return []endpoint{
+	return append([]endpoint{
 		{method: "GET", path: "/healthz", open: true, handle: s.health},
 		{method: "GET", path: "/readyz", open: true, handle: s.ready},
 		{method: "GET", path: "/metrics", scopes: read, handle: metrics},
@@ -70,7 +70,7 @@ func (s *Server) endpoints() []endpoint {
 		{method: "GET", path: "/debug/pprof/profile", scopes: read, handle: pprof.Profile},
 		{method: "GET", path: "/debug/pprof/symbol", scopes: read, handle: pprof.Symbol},
 		{method: "GET", path: "/debug/pprof/trace", scopes: read, handle: pprof.Trace},
-	}
+	}, s.siteEndpoints()...)
 }
 
 // handler answers by the table. Only what is open is answered without a token; a
@@ -97,7 +97,9 @@ func (s *Server) handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		r.Body = http.MaxBytesReader(w, r.Body, bodyBytesMax)
+		if !strings.HasPrefix(r.URL.Path, sitesPrefix) {
+			r.Body = http.MaxBytesReader(w, r.Body, bodyBytesMax)
+		}
 		if r.Method == methodPurge {
 			// Its Host is that of what is purged. No browser sends the method
 			// without asking first (Fetch 4.8), and none has the token.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"edgecdn/cache"
+	"edgecdn/publish"
 	"edgecdn/purge"
 )
 
@@ -33,6 +34,7 @@ type node struct {
 	nodes     NodeList
 	changes   []NodeChange
 	changeErr error
+	sites     *publish.Sites
 	told      []string // hashes of revoked tokens that others were told of
 	toldErr   error
 	texts     *textsFake // nil: no DNS
@@ -45,6 +47,7 @@ func (n *node) sources(data string) Sources {
 		Status: func() Status {
 			return Status{Version: "test", Phase: "serving", Started: time.Now().Add(-time.Minute), Config: ConfigStatus{File: "edge.yaml", Reloads: uint64(n.reloads)}}
 		},
+		Sites:   func() *publish.Sites { return n.sites },
 		Origins: func() []Origin { return n.origins },
 		Config: func(w io.Writer) error {
 			if n.configErr != nil {

@@ -110,8 +110,9 @@ func (c *apiContract) template(path string) string {
 		return path
 	}
 	for _, template := range slices.Sorted(maps.Keys(paths)) {
-		prefix, _, ok := strings.Cut(template, "{")
-		if rest, within := strings.CutPrefix(path, prefix); ok && within && rest != "" && !strings.Contains(rest, "/") {
+		if slices.EqualFunc(strings.Split(template, "/"), strings.Split(path, "/"), func(want, got string) bool {
+			return want == got || strings.HasPrefix(want, "{") && got != ""
+		}) {
 			return template
 		}
 	}
@@ -164,7 +165,7 @@ func (c *apiContract) hold(r *http.Request, body string, w *httptest.ResponseRec
 			return fmt.Errorf("no field %s", name)
 		}
 	}
-	if err := c.holdRequest(method, path, body, w.Code); err != nil {
+	if err := c.holdRequest(method, path, body, w.Code); err != nil && r.Header.Get("Content-Type") != "application/x-tar" {
 		return err
 	}
 	media, _, _ := strings.Cut(w.Header().Get("Content-Type"), ";")

@@ -24,9 +24,10 @@ const (
 	ScopeConfig   Scope = "config"
 	ScopeDrain    Scope = "drain"
 	ScopeDNS      Scope = "dns"
+	ScopePublish  Scope = "publish"
 )
 
-var allScopes = []Scope{ScopePurge, ScopePurgeAll, ScopeRead, ScopeConfig, ScopeDrain, ScopeDNS}
+var allScopes = []Scope{ScopePurge, ScopePurgeAll, ScopeRead, ScopeConfig, ScopeDrain, ScopeDNS, ScopePublish}
 
 func scopeNames() string { return joinScopes(allScopes, ", ") }
 
@@ -81,9 +82,11 @@ func (c *credential) may(anyOf []Scope) bool {
 
 // mayPurge says whether host, canonical, is within the limit of the token.
 func (c *credential) mayPurge(host string) bool {
-	if !slices.Contains(c.scopes, ScopePurge) {
-		return false
-	}
+	return slices.Contains(c.scopes, ScopePurge) && c.coversHost(host)
+}
+
+// coversHost reports whether host, canonical, is among the hosts of the token.
+func (c *credential) coversHost(host string) bool {
 	if len(c.hosts) == 0 {
 		return true
 	}

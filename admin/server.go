@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"edgecdn/publish"
 )
 
 // What this listener bears: it serves few clients, so that bounds can be tight.
@@ -73,6 +75,8 @@ type Sources struct {
 	Texts func() Texts
 	// Purges forgets what operators name; nil while the node starts.
 	Purges func() Purges
+	// Sites are the published sites; nil while the node starts or answers only DNS.
+	Sites func() *publish.Sites
 }
 
 const dnsOnlyProblem = "this node answers DNS alone and has neither origins nor a cache: ask one that runs edge serve"

@@ -427,6 +427,7 @@ func (f *fill) fillStore(resp *fetched) {
 		p.index()
 	}
 	key, meta := f.chooseKey(p), f.meta(p, resp.ContentLength)
+	meta.MemoryOnly = meta.MemoryOnly || f.smallPublished(resp.ContentLength)
 	writer, err := c.store.Create(c.store.Hasher().Key(key), meta)
 	if err != nil {
 		c.stats.StoreErrors.Add(1)

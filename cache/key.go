@@ -30,6 +30,9 @@ func appendKey(b []byte, r *Request) []byte {
 	if r.graphQL != nil {
 		b = append(append(appendLine(b, "@graphql"), '='), r.graphQL.key...)
 	}
+	if version := r.Route.Version(); version != "" {
+		b = append(append(appendLine(b, "@version"), '='), version...)
+	}
 	key := &r.Route.Key
 	for _, name := range key.Headers {
 		b = appendLine(b, name)

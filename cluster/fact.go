@@ -21,6 +21,8 @@ const (
 	KindGone
 	// KindRevoked revokes a token of the admin listener: key is its SHA-256 in hexadecimal.
 	KindRevoked
+	// KindPublished names the current state of a published site: key is its host.
+	KindPublished
 )
 
 // Fact is one of them.

@@ -25,6 +25,7 @@ import (
 	"edgecdn/cluster"
 	"edgecdn/dnsgeo"
 	"edgecdn/origin"
+	"edgecdn/publish"
 	"edgecdn/route"
 	"edgecdn/server"
 	"edgecdn/stream"
@@ -54,6 +55,8 @@ type Config struct {
 	Store store.Config `yaml:"store"`
 	// Origins by the name that hosts and routes use for them.
 	Origins map[string]origin.Config `yaml:"origins"`
+	// Publish limits what is kept of sites with origin: published.
+	Publish publish.Config `yaml:"publish"`
 	// Hosts are the web properties that are served. At least one, unless there are streams.
 	Hosts []route.Host `yaml:"hosts"`
 	// Streams balance TCP connections and UDP datagrams over endpoints, by name.
@@ -231,6 +234,7 @@ func (c *Config) fillDefaults() {
 		c.Store.Disk = []store.DiskConfig{{Path: filepath.Join(c.Data, diskDirectory)}}
 	}
 	c.Store = c.Store.WithDefaults()
+	c.Publish = c.Publish.WithDefaults()
 	for name, o := range c.Origins {
 		c.Origins[name] = o.WithDefaults()
 	}
@@ -270,6 +274,7 @@ func (c *Config) validate(report func(path, problem string)) {
 	c.Admin.Validate(under("admin"))
 	c.Cluster.Validate(under("cluster"))
 	c.Store.Validate(under("store"))
+	c.Publish.Validate(under("publish"))
 	for _, name := range slices.Sorted(maps.Keys(c.Origins)) {
 		c.Origins[name].Validate(under(join("origins", name)))
 	}
@@ -280,7 +285,7 @@ func (c *Config) validate(report func(path, problem string)) {
 }
 
 func (c *Config) originProblem(name string) string {
-	if _, ok := c.Origins[name]; ok {
+	if _, ok := c.Origins[name]; ok || name == route.Published {
 		return ""
 	}
 	if near := nearest(name, slices.Collect(maps.Keys(c.Origins))); near != "" {

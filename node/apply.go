@@ -71,6 +71,7 @@ func (n *node) apply(next *config.Config) error {
 	}
 	n.cache.SkipTo(order)
 	table.SetRuleStats(&n.ruleStats)
+	n.applySites(next, table)
 	n.table.Store(table)
 	return nil
 }

@@ -55,6 +55,7 @@ func (n *node) samples(to func(admin.Sample)) {
 	emit.certificates(n.server.Certificates(), n.server.MissingCertificates())
 	emit.cache(n.cache.Stats())
 	emit.purges(n.purges.Stats(), n.spread)
+	emit.sites(n.sites)
 	kept := n.store.Stats()
 	emit.store(kept)
 	emit.disk(kept.Disk)

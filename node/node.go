@@ -23,6 +23,7 @@ import (
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
 	"edgecdn/origin"
+	"edgecdn/publish"
 	"edgecdn/purge"
 	"edgecdn/route"
 	"edgecdn/server"
@@ -87,6 +88,7 @@ type node struct {
 	store      *store.Tiered
 	table      atomic.Pointer[route.Table] // replaced whole by a reload
 	ruleStats  route.RuleStats
+	sites      *publish.Sites
 	origin     *origin.Transport
 	cache      *cache.Cache
 	access     *access.Access
@@ -110,6 +112,7 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 		Reload:   n.reload, Drain: n.drain, Release: n.release,
 		Samples: n.samples,
 		Purges:  n.operatorPurges,
+		Sites:   n.operatorSites,
 		Locate:  n.locate, Texts: n.operatorTXTRecords,
 		Nodes: n.nodes, Change: n.changeNodes, Revoked: n.tokenRevoked,
 	}, n.log)
@@ -150,6 +153,9 @@ func (n *node) open(cfg *config.Config) (err error) {
 		Log:      n.log,
 	})
 	if err := n.remember(cfg); err != nil {
+		return err
+	}
+	if err := n.openSites(cfg); err != nil {
 		return err
 	}
 	n.access = access.New()

@@ -98,6 +98,7 @@ func (n *node) status() admin.Status {
 		down, certificates, missing = n.originsDown(), n.server.Certificates(), n.server.MissingCertificates()
 	}
 	st.Problems = problems(&st, down, certificates, missing, time.Now())
+	st.Problems = append(st.Problems, n.siteProblems()...)
 	n.addStreams(&st)
 	return st
 }

@@ -76,7 +76,7 @@ func (d visit) answer(r *http.Request, target string, now time.Time) (*http.Resp
 		return methodNotAllowed(r), nil
 	}
 	raw, query, hasQuery := strings.Cut(target, "?")
-	name, ok := d.name(raw)
+	name, ok := fileName(raw, d.cfg.Dotfiles)
 	if !ok {
 		return plainResponse(r, http.StatusNotFound, ""), nil
 	}
@@ -88,7 +88,7 @@ func (d visit) answer(r *http.Request, target string, now time.Time) (*http.Resp
 				query = "?" + query
 			}
 			resp := plainResponse(r, http.StatusMovedPermanently, "")
-			resp.Header.Set("Location", raw+"/"+query) // a path: name refuses "//" at its start
+			resp.Header.Set("Location", raw+"/"+query) // a path: fileName refuses "//" at its start
 			return resp, nil
 		}
 		name = path.Join(name, d.cfg.Index)
@@ -140,10 +140,10 @@ func (d visit) open(name string) (*os.File, fs.FileInfo, error) {
 	return f, info, nil
 }
 
-// name returns the file that a path is of. There is one path for each file: no empty
+// fileName returns the file that a path is of. There is one path for each file: no empty
 // segments, no dots to resolve, no encoded slashes. Names that begin with a dot are
 // nobody's business unless the configuration says so, but for .well-known (RFC 8615).
-func (d *directory) name(raw string) (string, bool) {
+func fileName(raw string, dotfiles bool) (string, bool) {
 	decoded, err := url.PathUnescape(raw)
 	if err != nil || !strings.HasPrefix(decoded, "/") || strings.Count(decoded, "/") != strings.Count(raw, "/") ||
 		strings.ContainsAny(decoded, "\x00\\") {
@@ -155,7 +155,7 @@ func (d *directory) name(raw string) (string, bool) {
 	}
 	for segment := range strings.SplitSeq(trimmed, "/") {
 		if segment == "" || segment == "." || segment == ".." ||
-			segment[0] == '.' && segment != ".well-known" && !d.cfg.Dotfiles {
+			segment[0] == '.' && segment != ".well-known" && !dotfiles {
 			return "", false
 		}
 	}
@@ -169,11 +169,7 @@ func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo,
 		_ = f.Close() // the error that is returned says more
 		return nil, err
 	}
-	kind := mediaType(name)
-	if plain.utf8 && strings.HasPrefix(kind, "text/") { // else what the text says of itself must count
-		kind += "; charset=utf-8"
-	}
-	h := http.Header{"Content-Type": {kind}, "Accept-Ranges": {"bytes"}}
+	h := http.Header{"Content-Type": {contentType(name, plain.utf8)}, "Accept-Ranges": {"bytes"}}
 	if d.cfg.CacheControl != "" {
 		h["Cache-Control"] = []string{d.cfg.CacheControl}
 	}
@@ -199,17 +195,7 @@ func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo,
 		h["Last-Modified"] = []string{modified.Format(http.TimeFormat)}
 	}
 	status, off, n := choose(r, tag, modified, info.Size())
-	resp := newResponse(r, status, h)
-	switch status {
-	case http.StatusPartialContent:
-		h["Content-Range"] = []string{fmt.Sprintf("bytes %d-%d/%d", off, off+n-1, info.Size())}
-	case http.StatusRequestedRangeNotSatisfiable:
-		h["Content-Range"] = []string{fmt.Sprintf("bytes */%d", info.Size())}
-	}
-	if status != http.StatusNotModified {
-		resp.ContentLength = n
-		h["Content-Length"] = []string{strconv.FormatInt(n, 10)}
-	}
+	resp := partResponse(r, status, h, off, n, info.Size())
 	if r.Method == http.MethodHead || n == 0 {
 		_ = f.Close() // read only
 		return resp, nil
@@ -217,6 +203,22 @@ func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo,
 	d.stats.Active.Add(1)
 	resp.Body = &fileBody{SectionReader: io.NewSectionReader(f, off, n), file: f, info: info, dir: d.directory}
 	return resp, nil
+}
+
+// partResponse returns a response, still without a body, for the part of a file that choose picked.
+func partResponse(r *http.Request, status int, h http.Header, off, n, size int64) *http.Response {
+	resp := newResponse(r, status, h)
+	switch status {
+	case http.StatusPartialContent:
+		h["Content-Range"] = []string{fmt.Sprintf("bytes %d-%d/%d", off, off+n-1, size)}
+	case http.StatusRequestedRangeNotSatisfiable:
+		h["Content-Range"] = []string{fmt.Sprintf("bytes */%d", size)}
+	}
+	if status != http.StatusNotModified {
+		resp.ContentLength = n
+		h["Content-Length"] = []string{strconv.FormatInt(n, 10)}
+	}
+	return resp
 }
 
 type sibling struct {

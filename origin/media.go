@@ -15,6 +15,15 @@ func mediaType(name string) string {
 	return cmp.Or(mediaTypes[strings.ToLower(strings.TrimPrefix(path.Ext(name), "."))], "application/octet-stream")
 }
 
+// contentType is mediaType with a charset for text in UTF-8. Other text has to declare its own.
+func contentType(name string, utf8 bool) string {
+	kind := mediaType(name)
+	if utf8 && strings.HasPrefix(kind, "text/") {
+		kind += "; charset=utf-8"
+	}
+	return kind
+}
+
 var mediaTypes = map[string]string{
 	// What browsers show.
 	"html": "text/html", "htm": "text/html", "xhtml": "application/xhtml+xml", "xht": "application/xhtml+xml", "css": "text/css",

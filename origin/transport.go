@@ -20,13 +20,15 @@ import (
 
 	"edgecdn/internal/pemfile"
 	"edgecdn/pool"
+	"edgecdn/publish"
 )
 
 // Transport sends requests to configured origins. Safe for concurrent use.
 type Transport struct {
 	log       *slog.Logger
 	upstreams atomic.Pointer[map[string]*upstream]
-	changed   chan struct{} // wakes Run
+	changed   chan struct{}  // wakes Run
+	sites     *publish.Sites // see ServePublished
 
 	mu     sync.Mutex // of Apply and Close
 	closed bool
@@ -224,16 +226,16 @@ func (t *Transport) Pools() iter.Seq2[string, *pool.Pool] {
 	}
 }
 
-// Local reports whether an origin is a directory on this machine.
+// Local reports whether an origin is a directory or a published site on this machine.
 func (t *Transport) Local(origin string) bool {
 	up := (*t.upstreams.Load())[origin]
-	return up != nil && up.files != nil
+	return up != nil && up.files != nil || t.isPublished(origin)
 }
 
-// ReadOnly reports whether an origin is a directory or a bucket.
+// ReadOnly reports whether an origin is a directory, a bucket or a published site.
 func (t *Transport) ReadOnly(origin string) bool {
 	up := (*t.upstreams.Load())[origin]
-	return up != nil && (up.files != nil || up.cfg.S3 != nil)
+	return up != nil && (up.files != nil || up.cfg.S3 != nil) || t.isPublished(origin)
 }
 
 // Stats yields the statistics of each configured origin, by name.
@@ -273,6 +275,9 @@ func (t *Transport) Stats() iter.Seq2[string, *Stats] {
 // neither its fields nor its body. It holds something only once that response is over, to
 // the end of its body, and nobody here knows r, fields or early any longer.
 func (t *Transport) Forward(r *http.Request, origin, target string, fields []Field, keyed bool, early func(status int, fields []Field), scratch *any) (*http.Response, []Field, error) {
+	if t.isPublished(origin) {
+		return t.forwardPublished(r, target, fields, scratch)
+	}
 	up, err := t.upstream(r, origin)
 	if err != nil {
 		return nil, nil, err

@@ -259,6 +259,7 @@ func compilePolicy(p *Policy) *Route {
 	c := &p.Cache
 	r := &Route{
 		Origin:               p.Origin,
+		published:            p.storesPublished(),
 		Access:               compileAccess(&p.Access),
 		BodyBytes:            int64(p.BodyBytes),
 		Request:              compileFields(p.Request),

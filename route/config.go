@@ -56,7 +56,8 @@ type Path struct {
 
 // Policy is what can be said of a host and refined for a path of it.
 type Policy struct {
-	// Origin is the name of the origin that answers misses.
+	// Origin is the name of the origin that answers misses, or published for the files
+	// that `edge publish` uploads.
 	Origin string `yaml:"origin"`
 	// PurgeFrom lists networks and addresses from which PURGE is taken without a token. What
 	// counts is the client's own address; a request that came through a proxy which

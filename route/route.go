@@ -96,6 +96,9 @@ type Route struct {
 
 	compressTypes []string
 
+	published bool // see Version
+	version   func() string
+
 	fallbackStatuses []int
 	fallbackRewrite  *rewriter
 	outagePage       ErrorPage

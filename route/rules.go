@@ -281,6 +281,7 @@ func (r *Route) with(hold uint64) *Route {
 	out.Host, out.Pattern, out.HostIndex, out.redirects = r.Host, r.Pattern, r.HostIndex, r.redirects
 	out.ClientCA, out.HSTS, out.Shares, out.KeysSince = r.ClientCA, r.HSTS, r.Shares, r.KeysSince
 	out.captures, out.Credentials, out.Copied = captures, credentials, r.Copied
+	out.version = r.version
 	out.base = r.base // whose country counts
 	if access.Allow != nil || len(access.Deny)+len(access.Rates) > 0 {
 		out.Access = &access

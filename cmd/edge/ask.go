@@ -108,7 +108,12 @@ func (f nodeFlags) askOrPrint(method, path string, answer any, raw bool, stdout 
 // ask sends a request to the node's admin listener and decodes its answer into
 // answer. All answers but 200 are errors.
 func (f nodeFlags) ask(method, path string, answer any) error {
-	got, err := f.send(nodeRequest{method: method, path: path, timeout: answerTimeout})
+	return f.askFor(nodeRequest{method: method, path: path, timeout: answerTimeout}, answer)
+}
+
+// askFor is ask for any request.
+func (f nodeFlags) askFor(q nodeRequest, answer any) error {
+	got, err := f.send(q)
 	if err != nil {
 		return err
 	}
@@ -124,6 +129,8 @@ type nodeRequest struct {
 	body         []byte // JSON; nil for none
 	key          string // Idempotency-Key; "" for none
 	timeout      time.Duration
+	// stream opens a body of unknown length, which is sent instead of body.
+	stream func() io.ReadCloser
 }
 
 // nodeAnswer is what the node says, whatever the status.
@@ -163,6 +170,9 @@ func (q *nodeRequest) send(base, token string) (*nodeAnswer, error) {
 	req.Header.Set("Authorization", "Bearer "+token)
 	if q.body != nil {
 		req.Header.Set("Content-Type", "application/json")
+	}
+	if q.stream != nil {
+		req.Body, req.GetBody, req.ContentLength = q.stream(), nil, -1
 	}
 	if q.key != "" {
 		req.Header.Set("Idempotency-Key", q.key)

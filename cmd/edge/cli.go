@@ -23,6 +23,7 @@ type cli struct {
 	Undrain     undrainCmd     `cmd:"" help:"Have a drained node take clients again."`
 	Nodes       nodesCmd       `cmd:"" help:"Show the nodes of the cluster, take some out of DNS, or declare them gone."`
 	Purge       purgeCmd       `cmd:"" help:"Have a node forget what is stored."`
+	Publish     publishCmd     `cmd:"" help:"Put a static site on all nodes, or roll it back."`
 	Healthcheck healthcheckCmd `cmd:"" help:"Succeed where a node is well, for whoever restarts it."`
 	DNS         dnsCmd         `cmd:"" name:"dns" help:"Answer DNS for zones, with the nodes nearest to each client."`
 	Locate      locateCmd      `cmd:"" help:"Tell which nodes a client is given by DNS, and why."`

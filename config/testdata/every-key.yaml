@@ -85,6 +85,7 @@ store:
     - path: /srv/edge/cache
       bytes: 200GiB
       write_rate: 100MB
+publish: {bytes: 20GiB, keep: 10, previous: 48h}
 origins:
   web:
     url: https://origin.example.com

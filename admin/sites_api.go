@@ -1,0 +1,272 @@
+package admin
+
+// Published sites over the REST API.
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"net/url"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"edgecdn/publish"
+)
+
+const (
+	// sitesPrefix begins the paths whose handlers limit the request body themselves.
+	sitesPrefix = "/v1/sites/"
+	// uploadsMax limits concurrent uploads and publishes; the other changes have as many again.
+	uploadsMax = 8
+)
+
+// SiteList is what GET /v1/sites answers.
+type SiteList struct {
+	Sites []publish.Status `json:"sites"`
+}
+
+// FileList is the JSON that names the files of a version.
+type FileList struct {
+	Files []publish.File `json:"files"`
+}
+
+// MissingList names the files that a node does not have.
+type MissingList struct {
+	Missing []publish.Hash `json:"missing"`
+}
+
+func (s *Server) siteEndpoints() []endpoint {
+	write := []Scope{ScopePublish}
+	uploads, changes := make(chan struct{}, uploadsMax), make(chan struct{}, uploadsMax)
+	const site = sitesPrefix + "{host}"
+	return []endpoint{
+		{method: "GET", path: "/v1/sites", scopes: []Scope{ScopeRead, ScopePublish}, handle: s.listSites},
+		{method: "PUT", path: site, scopes: write, handle: s.onSite(uploads, publish.Publish, publishFiles, "path", "spa", "forget", "without", "timeout")},
+		{method: "DELETE", path: site, scopes: write, handle: s.onSite(changes, publish.Remove, changeSite)},
+		{method: "POST", path: site + "/missing", scopes: write, handle: s.onSite(uploads, publish.Publish, missingFiles)},
+		{method: "POST", path: site + "/files", scopes: write, handle: s.onSite(uploads, publish.Publish, uploadFiles)},
+		{method: "POST", path: site + "/rollback", scopes: write, handle: s.onSite(changes, publish.Rollback, changeSite, "to", "forget")},
+		{method: "POST", path: site + "/forget", scopes: write, handle: s.onSite(changes, publish.Forget, changeSite)},
+	}
+}
+
+// sites returns the published sites, or answers and returns nil.
+func (s *Server) sites(w http.ResponseWriter) *publish.Sites {
+	sites := s.src.Sites()
+	if s.src.DNSOnly {
+		writeProblem(w, http.StatusServiceUnavailable, dnsOnlyProblem)
+	} else if sites == nil {
+		writeProblem(w, http.StatusServiceUnavailable, "the node is starting: try again")
+	}
+	return sites
+}
+
+// uncovered returns a name of the site that the token is not valid for, or "". A change
+// affects all names of a site.
+func (c *credential) uncovered(site *publish.Site) string {
+	for _, name := range site.Names() {
+		if !c.coversHost(name) {
+			return name
+		}
+	}
+	return ""
+}
+
+func (s *Server) listSites(w http.ResponseWriter, r *http.Request) {
+	sites := s.sites(w)
+	if sites == nil {
+		return
+	}
+	query, ok := queryOf(w, r, "host")
+	if !ok {
+		return
+	}
+	all := sites.Published()
+	if host := query.Get("host"); host != "" {
+		site, err := sites.Site(host, true)
+		if err != nil {
+			writeProblem(w, publish.HTTPStatus(err), err.Error())
+			return
+		}
+		all = []*publish.Site{site}
+	}
+	list := SiteList{Sites: []publish.Status{}}
+	for _, site := range all {
+		if st := site.Status(); credentialOf(r).uncovered(site) == "" && (len(st.Versions) > 0 || st.Problem != "") {
+			list.Sites = append(list.Sites, st)
+		}
+	}
+	writeJSON(w, http.StatusOK, list)
+}
+
+// siteHandler does the work of a request for a site, and returns the answer.
+type siteHandler func(*http.Request, *publish.Site, publish.Change) (any, error)
+
+// onSite finds the site, checks the token and the query parameters, takes one of slots,
+// and runs handle.
+func (s *Server) onSite(slots chan struct{}, action publish.Action, handle siteHandler, parameters ...string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		sites, c := s.sites(w), credentialOf(r)
+		if sites == nil {
+			return
+		}
+		refuse := func(status int, detail string) {
+			sites.Stats().Refused.Add(1)
+			s.audit.note(c, r, string(action), status, detail)
+			writeProblem(w, status, detail)
+		}
+		query, ok := queryOf(w, r, parameters...)
+		if !ok {
+			return
+		}
+		change := publish.Change{Action: action, Actor: c.name}
+		if err := parseChange(query, &change); err != nil {
+			refuse(http.StatusBadRequest, err.Error())
+			return
+		}
+		site, err := sites.Site(r.PathValue("host"), action == publish.Remove)
+		if err != nil {
+			refuse(publish.HTTPStatus(err), err.Error())
+			return
+		}
+		if scope, detail := c.lacksFor(site, &change); detail != "" {
+			s.audit.note(c, r, string(action), http.StatusForbidden, detail)
+			s.forbid(w, []Scope{scope}, detail)
+			return
+		}
+		select {
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
+		default:
+			retryAfter(w, time.Second)
+			refuse(http.StatusTooManyRequests, fmt.Sprintf("the limit of %d concurrent requests for sites is reached: try again", cap(slots)))
+			return
+		}
+		allowLongUpload(w, r)
+		answer, err := handle(r, site, change)
+		if err != nil {
+			refuse(publish.HTTPStatus(err), err.Error())
+			return
+		}
+		result := "done"
+		if receipt, ok := answer.(publish.Receipt); ok && receipt.Version != nil {
+			result = "version " + receipt.Version.ID.Short() + " is live"
+		}
+		s.audit.note(c, r, string(action), http.StatusOK, result)
+		writeJSON(w, http.StatusOK, answer)
+	}
+}
+
+// lacksFor says why the token may not make a change; "" if it may.
+func (c *credential) lacksFor(site *publish.Site, change *publish.Change) (Scope, string) {
+	if name := c.uncovered(site); name != "" {
+		return ScopePublish, fmt.Sprintf("the site is served as %s, which is not among the hosts of the token %s", name, c.name)
+	}
+	if len(change.Without) > 0 && !c.may([]Scope{ScopeDrain}) {
+		return ScopeDrain, fmt.Sprintf("taking a node out of DNS affects all hosts and needs the scope drain, which the token %s lacks", c.name)
+	}
+	return "", ""
+}
+
+// allowLongUpload replaces the listener's timeouts: the body may take publish.TimeoutMax,
+// but must not stall for messageTimeout.
+func allowLongUpload(w http.ResponseWriter, r *http.Request) {
+	control := http.NewResponseController(w)
+	_ = control.SetWriteDeadline(time.Now().Add(2*publish.TimeoutMax + messageTimeout)) // fails only on a closed connection
+	r.Body = &uploadBody{r.Body, control, time.Now().Add(publish.TimeoutMax)}
+}
+
+type uploadBody struct {
+	io.ReadCloser
+	control *http.ResponseController
+	end     time.Time
+}
+
+func (b *uploadBody) Read(p []byte) (int, error) {
+	if time.Now().After(b.end) {
+		return 0, context.DeadlineExceeded
+	}
+	_ = b.control.SetReadDeadline(time.Now().Add(messageTimeout)) // else the read fails
+	defer b.control.SetReadDeadline(time.Time{})                  // a deadline would cancel the wait for the nodes
+	return b.ReadCloser.Read(p)
+}
+
+func parseChange(query url.Values, c *publish.Change) (err error) {
+	for name, values := range query {
+		switch value := values[0]; name {
+		case "path":
+			c.Path = strings.Trim(value, "/")
+		case "to":
+			c.To = value
+		case "without":
+			c.Without = strings.Split(value, ",")
+		case "spa":
+			c.SPA, err = strconv.ParseBool(value)
+		case "forget":
+			c.Forget, err = strconv.ParseBool(value)
+		case "timeout":
+			if c.Timeout, err = time.ParseDuration(value); err != nil || c.Timeout <= 0 || c.Timeout > publish.TimeoutMax {
+				return fmt.Errorf("timeout must be a duration of up to %v, such as 90s", publish.TimeoutMax)
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("%s must be true or false", name)
+		}
+	}
+	return nil
+}
+
+func readFileList(r *http.Request) ([]publish.File, error) {
+	var list FileList
+	decoder := json.NewDecoder(http.MaxBytesReader(nil, r.Body, publish.IndexBytesMax))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&list); err != nil {
+		return nil, fmt.Errorf(`%w: the body is not like {"files":[{"path":"index.html","sha256":"...","size":512}]}: %v`, publish.ErrInvalid, err)
+	}
+	return list.Files, nil
+}
+
+func missingFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, error) {
+	files, err := readFileList(r)
+	if err != nil {
+		return nil, err
+	}
+	missing, err := site.Missing(files)
+	return MissingList{missing}, site.Failed(err)
+}
+
+func uploadFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, error) {
+	return struct{}{}, site.Failed(site.Upload(r.Body))
+}
+
+// publishFiles takes a list of uploaded files in JSON, or else a tar archive.
+func publishFiles(r *http.Request, site *publish.Site, c publish.Change) (_ any, err error) {
+	var listing publish.Listing
+	if media, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); media == "application/json" {
+		listing.Files, err = readFileList(r)
+	} else {
+		listing, err = site.Unpack(r.Body)
+		for i := range listing.Files {
+			listing.Files[i].Path = path.Join(c.Path, listing.Files[i].Path)
+		}
+	}
+	if err != nil {
+		return nil, site.Failed(err)
+	}
+	if err := listing.CheckNotEmpty(); err != nil {
+		return nil, err
+	}
+	c.Files = listing.Files
+	receipt, err := site.Change(r.Context(), c)
+	receipt.Omitted = listing.Omitted
+	return receipt, err
+}
+
+func changeSite(r *http.Request, site *publish.Site, c publish.Change) (any, error) {
+	return site.Change(r.Context(), c)
+}

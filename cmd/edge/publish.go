@@ -1,0 +1,256 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"edgecdn/admin"
+	"edgecdn/publish"
+)
+
+// publishCmd uploads a site, or manages its versions.
+type publishCmd struct {
+	Source    string        `arg:"" optional:"" help:"Directory to publish, or a file with --path."`
+	Host      string        `placeholder:"HOST" help:"Host of the site. It needs origin: published in the configuration."`
+	Path      string        `placeholder:"PATH" help:"Replace only this file or directory of the live version."`
+	SPA       bool          `name:"spa" help:"Answer unknown paths without a file extension with index.html."`
+	Without   []string      `placeholder:"NODE" help:"Take this node out of DNS instead of waiting for it; may be given more than once. Needs the scope drain."`
+	Timeout   time.Duration `default:"2m" help:"How long to wait for all nodes to copy the files."`
+	List      bool          `help:"List the versions that are kept."`
+	Rollback  bool          `help:"Make the previous version live again."`
+	To        string        `placeholder:"VERSION" help:"With --rollback: make this version live."`
+	Forget    bool          `help:"Drop all earlier versions and stop serving their files. Alone, or with a publish or rollback."`
+	Remove    bool          `help:"Drop the whole site, including the live version."`
+	JSON      bool          `name:"json" help:"Print the receipt or list as JSON."`
+	nodeFlags `embed:""`
+}
+
+// Help is shown below the flags.
+func (c *publishCmd) Help() string {
+	return `Uploads the files that are new, waits until every serving node has them, and switches all nodes to the new version. Files of earlier versions, except HTML, are still served for a day. Links, and names that begin with a dot except .well-known, are left out. Needs a token with the scope publish.
+
+Examples:
+
+  edge publish ./dist --host www.example.com
+  edge publish report.pdf --host www.example.com --path /files/report.pdf
+  edge publish --list
+  edge publish --rollback --host www.example.com
+  edge publish --forget --host www.example.com`
+}
+
+// Run publishes.
+func (c *publishCmd) Run() error {
+	if problem := c.usageProblem(); problem != "" {
+		return codedError{errors.New("publish: " + problem), exitUsage}
+	}
+	if err := c.run(os.Stdout, os.Stderr); err != nil {
+		return fmt.Errorf("publish: %w", err)
+	}
+	return nil
+}
+
+func (c *publishCmd) usageProblem() string {
+	actions := 0
+	for _, given := range []bool{c.Source != "", c.List, c.Rollback, c.Remove, c.Forget && c.Source == "" && !c.Rollback} {
+		if given {
+			actions++
+		}
+	}
+	switch {
+	case actions != 1:
+		return "give one of a directory, --list, --rollback, --forget and --remove, as in: edge publish ./dist --host www.example.com"
+	case c.Host == "" && !c.List:
+		return "name the site with --host, such as --host www.example.com"
+	case strings.Contains(c.Host, "/"):
+		return "--host takes a name without scheme and path, such as www.example.com"
+	case c.To != "" && !c.Rollback:
+		return "--to needs --rollback"
+	case c.Source == "" && (c.Path != "" || c.SPA || len(c.Without) > 0):
+		return "--path, --spa and --without need a directory or file to publish"
+	}
+	return ""
+}
+
+func (c *publishCmd) run(stdout, stderr io.Writer) error {
+	if c.List {
+		return c.list(stdout)
+	}
+	var receipt publish.Receipt
+	var err error
+	switch {
+	case c.Source != "":
+		receipt, err = c.publish(stderr)
+	case c.Rollback:
+		query := url.Values{"to": {c.To}, "forget": {fmt.Sprint(c.Forget)}}
+		err = c.askSite(nodeRequest{method: http.MethodPost, path: "/rollback?" + query.Encode()}, &receipt)
+	case c.Remove:
+		err = c.askSite(nodeRequest{method: http.MethodDelete}, &receipt)
+	default:
+		err = c.askSite(nodeRequest{method: http.MethodPost, path: "/forget"}, &receipt)
+	}
+	if err != nil {
+		return err
+	}
+	if c.JSON {
+		out := json.NewEncoder(stdout)
+		out.SetIndent("", "  ")
+		err = out.Encode(receipt)
+	} else {
+		err = printSiteReceipt(stdout, &receipt)
+	}
+	if !receipt.Converged {
+		return errors.New("the change is live, but the pending nodes have not confirmed it and may still serve the earlier files")
+	}
+	return err
+}
+
+// askSite sends a request whose path is relative to the site.
+func (c *publishCmd) askSite(q nodeRequest, answer any) error {
+	q.path, q.timeout = "/v1/sites/"+url.PathEscape(c.Host)+q.path, cmp.Or(q.timeout, c.Timeout+answerTimeout)
+	return c.askFor(q, answer)
+}
+
+func (c *publishCmd) publish(stderr io.Writer) (receipt publish.Receipt, err error) {
+	dir, root, at, err := c.locate()
+	if err != nil {
+		return receipt, err
+	}
+	listing, err := publish.Scan(dir, root)
+	if err = cmp.Or(err, listing.CheckNotEmpty()); err != nil {
+		return receipt, fmt.Errorf("%s: %w", c.Source, err)
+	}
+	for _, s := range listing.Skipped {
+		fmt.Fprintf(stderr, "left out %q: %s\n", s.Path, s.Reason)
+	}
+	if more := listing.SkippedTotal - len(listing.Skipped); more > 0 {
+		fmt.Fprintf(stderr, "left out %d more\n", more)
+	}
+	files := slices.Clone(listing.Files)
+	for i, f := range listing.Files {
+		if files[i].Path = at; root == "." {
+			files[i].Path = path.Join(at, f.Path)
+		}
+	}
+	body, _ := json.Marshal(admin.FileList{Files: files}) // cannot fail
+	var list admin.MissingList
+	if err := c.askSite(nodeRequest{method: http.MethodPost, path: "/missing", body: body}, &list); err != nil {
+		return receipt, err
+	}
+	if err := c.upload(dir, listing.Files, list.Missing, stderr); err != nil {
+		return receipt, err
+	}
+	query := url.Values{"path": {at}, "spa": {fmt.Sprint(c.SPA)}, "forget": {fmt.Sprint(c.Forget)}, "timeout": {c.Timeout.String()}}
+	if len(c.Without) > 0 {
+		query.Set("without", strings.Join(c.Without, ","))
+	}
+	err = c.askSite(nodeRequest{method: http.MethodPut, path: "?" + query.Encode(), body: body}, &receipt)
+	receipt.Omitted = listing.Omitted
+	return receipt, err
+}
+
+// locate returns the directory of the source, the source's name in it, and its path in the site.
+func (c *publishCmd) locate() (dir fs.FS, root, at string, err error) {
+	info, err := os.Stat(c.Source)
+	root, at = filepath.Base(c.Source), strings.Trim(c.Path, "/")
+	switch {
+	case err != nil:
+		return nil, "", "", err
+	case info.IsDir():
+		return os.DirFS(c.Source), ".", at, nil
+	case c.Path == "":
+		return nil, "", "", codedError{fmt.Errorf("%s is a file: give a directory, or add the file to the site with --path /%s", c.Source, root), exitUsage}
+	case strings.HasSuffix(c.Path, "/"):
+		at = path.Join(at, root)
+	}
+	return os.DirFS(filepath.Dir(c.Source)), root, at, nil
+}
+
+// upload sends the files with the missing hashes in one request.
+func (c *publishCmd) upload(dir fs.FS, files []publish.File, missing []publish.Hash, stderr io.Writer) error {
+	if len(missing) == 0 {
+		return nil
+	}
+	byHash := map[publish.Hash]publish.File{}
+	for _, f := range files {
+		byHash[f.Hash] = f
+	}
+	var wanted []publish.File
+	var size int64
+	for _, h := range missing {
+		wanted, size = append(wanted, byHash[h]), size+byHash[h].Size
+	}
+	fmt.Fprintf(stderr, "uploading %d of %s, %s\n", len(wanted), count(int64(len(files)), "file"), rounded(size))
+	err := c.askSite(nodeRequest{method: http.MethodPost, path: "/files", timeout: publish.TimeoutMax, stream: func() io.ReadCloser {
+		r, w := io.Pipe()
+		go func() {
+			if err := publish.WriteBlobs(w, dir, wanted); err != nil {
+				w.CloseWithError(codedError{fmt.Errorf("%s changed or became unreadable during the upload: %w", c.Source, err), exitFailed})
+			}
+			w.Close()
+		}()
+		return r
+	}}, new(any))
+	if local, ok := errors.AsType[codedError](err); ok {
+		return local // not the node's fault
+	}
+	return err
+}
+
+func printSiteReceipt(stdout io.Writer, r *publish.Receipt) error {
+	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	if v := r.Version; v != nil {
+		fmt.Fprintf(w, "%s: version %s is live, %s, %s\n", r.Host, v.ID.Short(), count(int64(v.Files), "file"), rounded(v.Bytes))
+	} else {
+		fmt.Fprintf(w, "%s: removed\n", r.Host)
+	}
+	for _, n := range r.Nodes {
+		fmt.Fprintf(w, "  %s\t%s\n", n.Name, strings.TrimSuffix(n.State+": "+n.Detail, ": "))
+	}
+	if r.Retained > 0 {
+		fmt.Fprintf(w, "still served until %s at the latest: %s of earlier versions; --forget drops them now\n",
+			instant(&r.RetainedUntil, ""), count(int64(r.Retained), "file"))
+	}
+	if r.Note != "" {
+		fmt.Fprintln(w, "note:", r.Note)
+	}
+	return w.Flush()
+}
+
+func (c *publishCmd) list(stdout io.Writer) error {
+	var list admin.SiteList
+	if err := c.askOrPrint(http.MethodGet, "/v1/sites?host="+url.QueryEscape(c.Host), &list, c.JSON, stdout); err != nil || c.JSON {
+		return err
+	}
+	if len(list.Sites) == 0 {
+		_, err := fmt.Fprintln(stdout, "nothing is published")
+		return err
+	}
+	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "HOST\tVERSION\tSTATE\tPUBLISHED\tBY\tFILES\tSIZE")
+	for _, site := range list.Sites {
+		state := "live"
+		for _, v := range site.Versions {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", site.Host, v.ID.Short(), state, instant(&v.Time, ""), v.Actor, v.Files, rounded(v.Bytes))
+			state = "kept"
+		}
+	}
+	for _, site := range list.Sites {
+		if site.MissingFiles > 0 || site.Problem != "" {
+			fmt.Fprintf(w, "%s is incomplete on this node: %s\n", site.Host, cmp.Or(site.Problem, count(site.MissingFiles, "file")+" to copy"))
+		}
+	}
+	return w.Flush()
+}

@@ -1,0 +1,246 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	network "edgecdn/e2e/relay"
+)
+
+// siteCDN is a cluster that serves a published site.
+type siteCDN struct {
+	nodes []*member
+	seed  string
+	delay time.Duration // one way, between nodes
+}
+
+func startSiteCDN(t *testing.T, size int, delay time.Duration) *siteCDN {
+	t.Helper()
+	c := &siteCDN{delay: delay}
+	for range size {
+		c.add(t)
+	}
+	c.settle(t)
+	return c
+}
+
+func (c *siteCDN) settle(t *testing.T) {
+	t.Helper()
+	within(t, 3*patience, "all nodes know each other", func() bool { return together(t, c.nodes...) })
+}
+
+func (c *siteCDN) add(t *testing.T) *member {
+	t.Helper()
+	m := &member{node: newNode(t), name: string(rune('a' + len(c.nodes)))}
+	listen := address(t)
+	advertise := c.link(t, listen)
+	if c.seed == "" {
+		c.seed = advertise
+	}
+	m.file = filepath.Join(t.TempDir(), "edge.yaml")
+	writeFile(t, m.file, m.fill(publishedFile+publishedHosts)+fmt.Sprintf(
+		"node: %s\npublish: {keep: 20}\ncluster: {listen: %q, advertise: %q, seeds: [%q], preset: local, secrets: [the secret of all nodes]}\n",
+		m.name, listen, advertise, c.seed))
+	m.args = []string{"serve", "--config", m.file}
+	m.start(t)
+	c.nodes = append(c.nodes, m)
+	return m
+}
+
+// link returns an address that leads to another with the cluster's delay.
+func (c *siteCDN) link(t *testing.T, to string) string {
+	t.Helper()
+	if c.delay == 0 {
+		return to
+	}
+	r, err := network.Listen(address(t), to, network.Weather{Delay: c.delay})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan struct{})
+	go func() { r.Run(t.Context()); close(ended) }()
+	t.Cleanup(func() { <-ended })
+	return r.Address()
+}
+
+func (c *siteCDN) wantPages(t *testing.T, pairs ...string) {
+	t.Helper()
+	for _, m := range c.nodes {
+		if m.running() {
+			m.wantPages(t, pairs...)
+		}
+	}
+}
+
+func (m *member) siteHead() string {
+	text, _ := os.ReadFile(filepath.Join(m.data, "publish", "*", "head.json"))
+	return string(text)
+}
+
+// alone starts a node without a cluster on a copy of m's published files.
+func (m *member) alone(t *testing.T) *node {
+	t.Helper()
+	n := newNode(t)
+	ran(t, "cp", "-al", filepath.Join(m.data, "publish"), n.data)
+	file := filepath.Join(t.TempDir(), "edge.yaml")
+	writeFile(t, file, n.fill(publishedFile+publishedHosts))
+	n.args = []string{"serve", "--config", file}
+	n.start(t)
+	return n
+}
+
+func TestPublishToNodesThatAreAwayOrNew(t *testing.T) {
+	t.Parallel()
+	cdn := startSiteCDN(t, 3, 0)
+	a, b, c := cdn.nodes[0], cdn.nodes[1], cdn.nodes[2]
+	a.publish(t, 0, siteDir(t, "index.html", "one", "secret.pdf", "secret"))
+	wantAll(t, b.publish(t, 0, siteDir(t, "index.html", "two")), "a +applied", "b +applied", "c +applied", "1 file of earlier versions")
+	cdn.wantPages(t, "/", "200 two", "/secret.pdf", "200 secret")
+	c.publish(t, 0, "--rollback")
+	cdn.wantPages(t, "/", "200 one", "/secret.pdf", "200 secret")
+
+	c.kill()
+	wantAll(t, a.publish(t, 0, siteDir(t, "index.html", "three", "3.js", "js")), "b +applied", "c +away")
+	cdn.wantPages(t, "/secret.pdf", "200 secret")
+	wantAll(t, a.publish(t, 0, "--forget"), "a +applied", "b +applied", "c +away")
+	cdn.wantPages(t, "/secret.pdf", "404")
+
+	c.start(t)
+	d := cdn.add(t)
+	d.serving(t) // from here on DNS gives it clients
+	d.wantPages(t, "/", "200 three", "/3.js", "200 js")
+	for _, m := range []*member{c, d} {
+		eventually(t, m.name+" has the version on disk", func() bool { return m.siteHead() == a.siteHead() })
+		m.wantPages(t, "/", "200 three", "/secret.pdf", "404")
+		m.kill()
+		m.alone(t).wantPages(t, "/", "200 three", "/3.js", "200 js", "/secret.pdf", "404")
+	}
+}
+
+func TestPublishWithAFullDisk(t *testing.T) {
+	t.Parallel()
+	cdn := startSiteCDN(t, 3, 0)
+	a, c := cdn.nodes[0], cdn.nodes[2]
+	tmpfs(t, filepath.Join(c.data, "publish"))
+	a.publish(t, 0, siteDir(t, "index.html", "one"))
+	large := siteDir(t, "index.html", "two", "large.bin", strings.Repeat("x", 8<<20))
+	wantAll(t, a.publish(t, 1, large), `version \w+ stays live: node c: the disk is full`, "--without c")
+	wantAll(t, c.publish(t, 1, large), `version \w+ stays live: node c: the disk is full`)
+	cdn.wantPages(t, "/", "200 one", "/large.bin", "404")
+
+	wantAll(t, a.publish(t, 0, large, "--without", "c"), "b +applied", "c +away")
+	wantAll(t, edge(t, "nodes", "--data", a.data), `(?m)^c .* out`)
+	cdn.wantPages(t, "/", "200 two", "/large.bin", "200 xxx") // c reads from its peers
+	eventually(t, "c reports its disk", func() bool {
+		out, _, _ := run(t, c.program, "status", "--data", c.data)
+		return strings.Contains(out, "is incomplete: the disk is full")
+	})
+}
+
+// numberedSite writes a site whose files all differ and all begin with the version.
+func numberedSite(t *testing.T, version string, files, size int) string {
+	t.Helper()
+	all := []string{"index.html", version}
+	for i := 1; i < files; i++ {
+		all = append(all, fmt.Sprintf("%d.js", i), fmt.Sprintf("%s %-*d", version, size, i))
+	}
+	return siteDir(t, all...)
+}
+
+// wholeVersion returns the version of a numberedSite, after checking all its files.
+func (n *node) wholeVersion(t *testing.T, files, size int) string {
+	t.Helper()
+	for {
+		version, wrong := n.page(t, "/"), ""
+		for i := 1; i < files; i++ {
+			if got := n.page(t, fmt.Sprintf("/%d.js", i)); got != fmt.Sprintf("%s %-*d", version, size, i) {
+				wrong = got
+			}
+		}
+		if wrong == "" {
+			return strings.TrimPrefix(version, "200 ")
+		} else if n.page(t, "/") == version { // else it switched meanwhile
+			t.Fatalf("version %q has a file %.60q", version, wrong)
+		}
+	}
+}
+
+// The coordinator, a, or a peer, b, is killed when the disks show that a step is reached.
+func TestPublishKilledAtEachStep(t *testing.T) {
+	full(t)
+	t.Parallel()
+	const files, size = 40, 50_000
+	cdn := startSiteCDN(t, 3, 10*time.Millisecond)
+	a, b := cdn.nodes[0], cdn.nodes[1]
+	grows := func(m *member, pattern string, by int) func() bool {
+		count := func() int {
+			names, _ := filepath.Glob(filepath.Join(m.data, "publish", "*", "blobs", pattern))
+			return len(names)
+		}
+		before := count()
+		return func() bool { return count() >= before+by }
+	}
+	switches := func(m *member) func() bool {
+		before := m.siteHead()
+		return func() bool { return m.siteHead() != before }
+	}
+	live := "first"
+	a.publish(t, 0, numberedSite(t, live, files, size))
+	for _, victim := range []*member{a, b} {
+		for i, step := range []string{"uploading", "uploaded", "copying", "staged", "committed", "applied"} {
+			reached := []func() bool{
+				grows(a, "*", 2), grows(a, "[0-9a-f]*", files), grows(b, "*", 2), grows(b, "[0-9a-f]*", files+2), switches(a), switches(b),
+			}[i]
+			next := victim.name + "-" + step
+			command := start(t, a.program, a.publishArgs(numberedSite(t, next, files, size))...)
+			for !reached() && command.running() {
+			}
+			victim.kill()
+			alone := victim.alone(t)
+			for _, n := range []*node{alone, a.node, b.node, cdn.nodes[2].node} {
+				if !n.running() {
+					continue
+				}
+				if got := n.wholeVersion(t, files, size); got != live && got != next {
+					t.Fatalf("%s: version %q is served", next, got)
+				}
+			}
+			alone.kill()
+			victim.start(t)
+			code := command.wait(t)
+			cdn.settle(t)
+			eventually(t, "all nodes agree", func() bool { return a.siteHead() == b.siteHead() && a.siteHead() == cdn.nodes[2].siteHead() })
+			if live = victim.wholeVersion(t, files, size); code == 0 && live != next {
+				t.Fatalf("%s was published, but %s is live", next, live)
+			}
+			t.Logf("killed %s: exit code %d, new version live: %v", next, code, live == next)
+		}
+	}
+}
+
+// The times are logged for docs/publish.md. With one round trip a file the command would
+// not end within the test's patience.
+func TestPublishManyFilesOverASlowLink(t *testing.T) {
+	full(t)
+	const files, size = 20_000, 4000
+	cdn := startSiteCDN(t, 3, 25*time.Millisecond)
+	a := cdn.nodes[0]
+	admin, dir := cdn.link(t, a.admin), numberedSite(t, "one", files, size)
+	timed := func(what string, args ...string) {
+		began := time.Now()
+		command := start(t, a.program, a.publishArgs(append(args, "--admin", admin)...)...)
+		within(t, 10*patience, what, func() bool { return !command.running() })
+		t.Logf("%s: %v", what, time.Since(began).Round(10*time.Millisecond))
+		wantAll(t, command.output.String(), "20000 files", "a +applied", "b +applied", "c +applied")
+	}
+	timed("first publish", dir)
+	writeFile(t, filepath.Join(dir, "index.html"), "two")
+	timed("one file changed", dir)
+	cdn.wantPages(t, "/", "200 two", "/19999.js", "200 one 19999 ")
+	timed("rollback", "--rollback")
+	cdn.wantPages(t, "/", "200 one")
+}

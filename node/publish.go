@@ -1,0 +1,142 @@
+package node
+
+// How published sites are connected to routes, origins, the cluster and operators.
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"edgecdn/cluster"
+	"edgecdn/config"
+	"edgecdn/publish"
+	"edgecdn/route"
+)
+
+// openSites reads the published sites. The cluster is open but does not run yet.
+func (n *node) openSites(cfg *config.Config) (err error) {
+	self := publish.Node{Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"), Host: n.hostOf}
+	if n.cluster != nil {
+		self.Cluster = siteCluster{n.cluster, n.cluster.Listen(publish.Protocol)}
+		n.cluster.Facts().Watch(cluster.KindPublished, func(all []cluster.Fact) {
+			for _, f := range all {
+				n.sites.Learn(f.Key, headOf(f))
+			}
+		})
+	}
+	if n.sites, err = publish.Open(self, n.log); err != nil {
+		return err
+	}
+	n.origin.ServePublished(n.sites)
+	n.applySites(cfg, n.table.Load())
+	return nil
+}
+
+// applySites connects a table that is not in use yet to the sites of its hosts.
+func (n *node) applySites(cfg *config.Config, table *route.Table) {
+	var hosts [][]string
+	_, shadowed := cfg.Origins[route.Published]
+	for i := range cfg.Hosts {
+		if h := &cfg.Hosts[i]; !shadowed && h.UsesPublished() {
+			hosts = append(hosts, h.Names)
+		}
+	}
+	n.sites.Apply(cfg.Publish, hosts)
+	table.SetVersions(n.sites.CacheVersion)
+}
+
+// hostOf returns the first name of the configured host that serves a name, or "".
+func (n *node) hostOf(name string) string {
+	if r, _ := n.match(strings.ToLower(name), "*"); r != nil { // also where only some paths have an origin
+		return r.Host
+	}
+	return ""
+}
+
+// operatorSites is nil while the node starts, and where it answers only DNS.
+func (n *node) operatorSites() *publish.Sites {
+	if n.state.now() == starting {
+		return nil
+	}
+	return n.sites
+}
+
+func (n *node) siteProblems() (all []string) {
+	if n.operatorSites() == nil {
+		return nil
+	}
+	for _, site := range n.sites.Published() {
+		if st := site.Status(); st.Problem != "" {
+			all = append(all, fmt.Sprintf("the published site %s is incomplete: %s", st.Host, st.Problem))
+		}
+	}
+	return all
+}
+
+// siteCluster implements publish.Cluster.
+type siteCluster struct {
+	*cluster.Cluster
+	listener net.Listener
+}
+
+func (c siteCluster) Listener() net.Listener { return c.listener }
+
+func (c siteCluster) Dial(ctx context.Context, node string) (net.Conn, error) {
+	return c.Cluster.Dial(ctx, node, publish.Protocol)
+}
+
+func (c siteCluster) Peers() (peers []publish.Peer) {
+	for _, m := range c.Members() {
+		if !m.Self && !m.Gone {
+			peers = append(peers, publish.Peer{
+				Name: m.Name, Reachable: m.Status == cluster.Alive, Dead: m.Status == cluster.Dead, Out: m.Out || m.Status == cluster.Left,
+			})
+		}
+	}
+	return peers
+}
+
+func (c siteCluster) Announce(site string, h publish.Head) error {
+	value, _ := json.Marshal(h) // cannot fail
+	return c.Facts().Set(cluster.KindPublished, site, value, time.Time{})
+}
+
+func (c siteCluster) Announced(site string) publish.Head {
+	f, _ := c.Facts().Get(cluster.KindPublished, site)
+	return headOf(f)
+}
+
+func (c siteCluster) TakeOut(node, actor string) error {
+	return c.Facts().Set(cluster.KindOut, cluster.OutNode(node), []byte(actor), time.Time{})
+}
+
+// headOf returns the zero Head for a missing or malformed fact.
+func headOf(f cluster.Fact) (h publish.Head) {
+	if json.Unmarshal(f.Value, &h) != nil {
+		return publish.Head{}
+	}
+	return h
+}
+
+func (emit emitter) sites(sites *publish.Sites) {
+	var versions, missing float64
+	for _, site := range sites.Published() {
+		st := site.Status()
+		versions, missing = versions+float64(len(st.Versions)), missing+float64(st.MissingFiles)
+	}
+	s := sites.Stats()
+	emit.gauge("edge_publish_bytes", "Disk space of published files, as counted against publish.bytes.", float64(s.Bytes.Load()))
+	emit.gauge("edge_publish_versions", "Versions that are kept, of all published sites.", versions)
+	emit.gauge("edge_publish_missing_files", "Published files that are not on this node's disk yet.", missing)
+	emit.counter("edge_publish_switches_total", "Changes of published sites that went live on this node.", s.Switches.Load())
+	emit.counter("edge_publish_fetched_bytes_total", "Bytes of published sites received from other nodes.", s.FetchedBytes.Load())
+	emit.counter("edge_publish_remote_reads_total", "Requests for which a published file was read from another node.", s.RemoteReads.Load())
+	emit.counter("edge_publish_damaged_files_total", "Published files that were lost or had the wrong hash.", s.Damaged.Load())
+	emit.counter("edge_publish_no_space_total", "Uploads and copies refused because of publish.bytes or a full disk.", s.NoSpace.Load())
+	emit.counter("edge_publish_refused_total", "Requests to upload or change a site that failed or hit a limit.", s.Refused.Load())
+	emit.counter("edge_publish_retained_dropped_total", "Files of earlier versions dropped early because a site had too many.", s.RetainedDropped.Load())
+}

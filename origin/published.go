@@ -1,0 +1,122 @@
+package origin
+
+// published.go is the origin of published sites. Package publish finds the file; this file
+// makes the response.
+
+import (
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"edgecdn/publish"
+	"edgecdn/route"
+)
+
+// ServePublished answers requests for the origin route.Published from sites, unless an
+// origin is configured under that name. Call it before the Transport is used.
+func (t *Transport) ServePublished(sites *publish.Sites) { t.sites = sites }
+
+func (t *Transport) isPublished(origin string) bool {
+	return origin == route.Published && t.sites != nil && (*t.upstreams.Load())[origin] == nil
+}
+
+func (t *Transport) forwardPublished(r *http.Request, target string, fields []Field, scratch *any) (*http.Response, []Field, error) {
+	closeBody(r)
+	if scratch != nil {
+		*scratch = nil // not used, so it must not say that this request is over
+	}
+	r = r.WithContext(r.Context())
+	r.Header = mapOf(fields)
+	resp, err := t.answerPublished(r, target)
+	if err != nil && !canceled(r.Context()) {
+		err = &Error{Kind: KindUnavailable, Err: err}
+	}
+	return listed(resp, nil, err)
+}
+
+func (t *Transport) answerPublished(r *http.Request, target string) (*http.Response, error) {
+	if r.Method != http.MethodGet && r.Method != http.MethodHead {
+		return methodNotAllowed(r), nil
+	}
+	raw, _, _ := strings.Cut(target, "?")
+	name, ok := fileName(raw, false)
+	if !ok {
+		return plainResponse(r, http.StatusNotFound, ""), nil
+	}
+	if strings.HasSuffix(raw, "/") {
+		name = strings.TrimPrefix(name+"/", "./")
+	}
+	found, err := t.sites.Find(r.Context(), r.Host, name)
+	if err != nil {
+		return nil, err
+	}
+	resp := plainResponse(r, found.Status, "")
+	if found.Status == http.StatusMovedPermanently {
+		// Relative, so that it also holds where a route strips a prefix.
+		resp.Header.Set("Location", "."+raw[strings.LastIndexByte(raw, '/'):]+"/"+target[len(raw):])
+	} else if found.File.Path != "" {
+		if resp, err = servePublished(r, &found); err != nil {
+			return nil, err
+		}
+	}
+	// Browsers revalidate. This cache need not: its keys change with the site.
+	resp.Header.Set("Cache-Control", "public, max-age=0, must-revalidate")
+	resp.Header.Set("Surrogate-Control", "must-revalidate, max-age="+strconv.Itoa(int(found.Lifetime.Seconds())))
+	return resp, nil
+}
+
+func servePublished(r *http.Request, found *publish.Found) (*http.Response, error) {
+	h := http.Header{"Content-Type": {contentType(found.File.Path, found.File.UTF8)}}
+	file := representation(r, found, h)
+	status, off, n := found.Status, int64(0), file.Size
+	if status == http.StatusOK {
+		tag := `"` + file.Hash.String() + `"`
+		h["Etag"], h["Accept-Ranges"] = []string{tag}, []string{"bytes"}
+		r.Header.Del("If-Modified-Since") // files have no date: a rollback would move it backwards
+		status, off, n = choose(r, tag, time.Time{}, file.Size)
+	}
+	resp := partResponse(r, status, h, off, n, file.Size)
+	if r.Method == http.MethodHead || n == 0 {
+		return resp, nil
+	}
+	content, err := found.Open(r.Context(), file, off, n)
+	resp.Body = &publishedBody{content, n}
+	return resp, err
+}
+
+// representation picks the file or a precompressed sibling, and describes the choice in h.
+func representation(r *http.Request, found *publish.Found, h http.Header) publish.File {
+	file, most := found.File, 0.0
+	for _, s := range siblings {
+		if smaller, ok := found.Sibling(s.suffix); ok {
+			h["Vary"] = []string{"Accept-Encoding"}
+			if weight := codingWeight(r.Header["Accept-Encoding"], s.coding); weight > most {
+				file, most, h["Content-Encoding"] = smaller, weight, []string{s.coding}
+			}
+		}
+	}
+	var begun publish.Hash
+	if r.Header["Range"] != nil && begun.UnmarshalText([]byte(strings.Trim(r.Header.Get("If-Range"), `"`))) == nil {
+		if earlier, ok := found.Replaced(file.Path, begun); ok {
+			return earlier
+		}
+	}
+	return file
+}
+
+// publishedBody fails if the content ends early.
+type publishedBody struct {
+	io.ReadCloser
+	left int64
+}
+
+// Read implements io.Reader.
+func (b *publishedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if b.left -= int64(n); err != nil && (err != io.EOF || b.left != 0) {
+		return n, errorf(KindResponseIncomplete, "reading a published file: %v", err)
+	}
+	return n, err
+}

@@ -1,0 +1,332 @@
+package publish
+
+// The blobs of a site on disk. A blob gets its name only after its content is synced.
+// Sites share no blobs, so a token for one site cannot publish the files of another.
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/durable"
+	"edgecdn/internal/unit"
+)
+
+const (
+	// pinTime is how long a blob that no state refers to is kept for a change in progress.
+	pinTime    = 2 * time.Hour
+	blockBytes = 4096
+	// A batch is committed when it has this many files or bytes.
+	batchFiles = 8192
+	batchBytes = 256 << 20
+	// fsyncFilesMax is the largest batch that is synced file by file; larger ones use syncfs.
+	fsyncFilesMax = 64
+)
+
+type blobs struct {
+	dir     string
+	sites   *Sites
+	damaged atomic.Bool // a blob was lost since the last maintenance
+
+	mu    sync.Mutex
+	index map[Hash]*blob
+}
+
+type blob struct {
+	size     int64
+	pinned   time.Time // not collected before
+	verified time.Time // the file's modification time when its hash was last checked
+}
+
+// diskBytes is what a blob counts against Config.Bytes.
+func diskBytes(size int64) int64 { return (size + blockBytes - 1) / blockBytes * blockBytes }
+
+func (b *blobs) path(h Hash) string { return filepath.Join(b.dir, h.String()) }
+
+// load builds the index and removes temporary files that a crash left.
+func (b *blobs) load() error {
+	entries, err := os.ReadDir(b.dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, entry := range entries {
+		var h Hash
+		if h.UnmarshalText([]byte(entry.Name())) != nil {
+			_ = os.Remove(filepath.Join(b.dir, entry.Name())) // tried again at the next start
+		} else if info, err := entry.Info(); err == nil {
+			b.index[h] = &blob{size: info.Size(), pinned: time.Now().Add(pinTime)}
+			b.sites.stats.Bytes.Add(diskBytes(info.Size()))
+		}
+	}
+	return err
+}
+
+func (b *blobs) get(h Hash) (blob, bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if known := b.index[h]; known != nil {
+		return *known, true
+	}
+	return blob{}, false
+}
+
+// missing returns one file for each blob of files that is not stored.
+func (b *blobs) missing(files []File) (lacking []File) {
+	seen := map[Hash]bool{}
+	for _, f := range files {
+		if known, ok := b.get(f.Hash); (!ok || known.size != f.Size) && !seen[f.Hash] {
+			seen[f.Hash] = true
+			lacking = append(lacking, f)
+		}
+	}
+	return lacking
+}
+
+// pin keeps the blobs of files until a time; the zero time unpins them.
+func (b *blobs) pin(files []File, until time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, f := range files {
+		if known := b.index[f.Hash]; known != nil {
+			known.pinned = until
+		}
+	}
+}
+
+func (b *blobs) unpinAll() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, known := range b.index {
+		known.pinned = time.Time{}
+	}
+}
+
+// open opens a blob. Its hash is checked at the first use after a start and whenever the
+// file was modified. A damaged blob is removed and reported as ErrNotFound.
+func (b *blobs) open(h Hash) (*os.File, int64, error) {
+	known, ok := b.get(h)
+	if !ok {
+		return nil, 0, ErrNotFound
+	}
+	f, err := os.Open(b.path(h))
+	if err == nil {
+		if err = b.verify(f, h, known); err == nil {
+			return f, known.size, nil
+		}
+		_ = f.Close() // read only
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return nil, 0, err
+	}
+	if b.removeIf(h, func(*blob) bool { return true }) {
+		b.damaged.Store(true)
+		b.sites.stats.Damaged.Add(1)
+		b.sites.log.Error("publish: a stored file is damaged and was removed", "file", b.path(h), "err", err)
+	}
+	return nil, 0, ErrNotFound
+}
+
+func (b *blobs) verify(f *os.File, h Hash, known blob) error {
+	info, err := f.Stat()
+	if err != nil || info.ModTime().Equal(known.verified) && info.Size() == known.size {
+		return err
+	}
+	got, err := digest(io.Discard, io.NewSectionReader(f, 0, info.Size()), nil)
+	if err != nil || got.Hash != h {
+		return cmp.Or(err, errors.New("wrong hash"))
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if current := b.index[h]; current != nil {
+		current.verified = info.ModTime()
+	}
+	return nil
+}
+
+func (b *blobs) removeIf(h Hash, condition func(*blob) bool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	known := b.index[h]
+	if known == nil || !condition(known) {
+		return false
+	}
+	if err := os.Remove(b.path(h)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		b.sites.log.Warn("publish: cannot remove a file", "err", err)
+	}
+	delete(b.index, h)
+	b.sites.stats.Bytes.Add(-diskBytes(known.size))
+	return true
+}
+
+// sweep removes the blobs that are neither in keep nor pinned.
+func (b *blobs) sweep(keep map[Hash]bool) {
+	var unused []Hash
+	b.mu.Lock()
+	for h := range b.index {
+		if !keep[h] {
+			unused = append(unused, h)
+		}
+	}
+	b.mu.Unlock()
+	now := time.Now()
+	for _, h := range unused {
+		b.removeIf(h, func(known *blob) bool { return known.pinned.Before(now) })
+	}
+}
+
+// put stores a manifest or state. It may exceed Config.Bytes, so that a full node can
+// still roll back and forget.
+func (b *blobs) put(h Hash, content []byte) error {
+	if f, _, err := b.open(h); err == nil {
+		return f.Close()
+	}
+	one := batch{blobs: b}
+	_, err := one.write(bytes.NewReader(content), func() error { return nil })
+	return cmp.Or(err, one.commit())
+}
+
+// batch writes blobs and syncs many at a time.
+type batch struct {
+	*blobs
+	buf     []byte
+	pending map[Hash]pendingBlob
+	bytes   int64
+}
+
+type pendingBlob struct {
+	blob
+	temporary string
+}
+
+// add writes a blob that is expected to have size bytes.
+func (b *batch) add(content io.Reader, size int64) (File, error) {
+	f, err := b.write(content, func() error { return b.sites.checkRoom(diskBytes(size)) })
+	if err == nil && (len(b.pending) >= batchFiles || b.bytes >= batchBytes) {
+		err = b.commit()
+	}
+	return f, err
+}
+
+// write copies content to a temporary file, and keeps that if it is new and admitted.
+func (b *batch) write(content io.Reader, admit func() error) (File, error) {
+	if b.pending == nil {
+		if err := makeDir(b.dir); err != nil {
+			return File{}, diskError(err)
+		}
+		b.pending, b.buf = map[Hash]pendingBlob{}, make([]byte, copyBufferBytes)
+	}
+	out, err := os.CreateTemp(b.dir, "new-")
+	if err != nil {
+		return File{}, diskError(err)
+	}
+	f, err := digest(out, content, b.buf)
+	info, statErr := out.Stat()
+	err = cmp.Or(err, statErr, out.Close())
+	if err == nil && !b.has(f) {
+		if err = admit(); err == nil {
+			b.pending[f.Hash] = pendingBlob{blob{f.Size, time.Now().Add(pinTime), info.ModTime()}, out.Name()}
+			b.bytes += f.Size
+			b.sites.stats.Bytes.Add(diskBytes(f.Size))
+			return f, nil
+		}
+	}
+	return f, diskError(cmp.Or(err, os.Remove(out.Name())))
+}
+
+// has reports whether the content of f is pending, or stored and intact. It pins it.
+func (b *batch) has(f File) bool {
+	b.pin([]File{f}, time.Now().Add(pinTime))
+	if stored, _, err := b.open(f.Hash); err == nil {
+		return stored.Close() == nil
+	}
+	_, pending := b.pending[f.Hash]
+	return pending
+}
+
+// commit makes the pending blobs durable and visible, or removes them.
+func (b *batch) commit() error {
+	if len(b.pending) == 0 {
+		return nil
+	}
+	err := b.sync()
+	for h, p := range b.pending {
+		if err == nil {
+			err = b.install(h, p)
+		}
+		if err != nil {
+			_ = os.Remove(p.temporary) // else at the next start
+			b.sites.stats.Bytes.Add(-diskBytes(p.size))
+		}
+	}
+	clear(b.pending)
+	b.bytes = 0
+	return diskError(cmp.Or(err, durable.SyncDir(b.dir)))
+}
+
+func (b *blobs) install(h Hash, p pendingBlob) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err := os.Rename(p.temporary, b.path(h)); err != nil {
+		return err
+	}
+	if old := b.index[h]; old != nil { // from a concurrent batch
+		b.sites.stats.Bytes.Add(-diskBytes(old.size))
+	}
+	b.index[h] = new(p.blob)
+	return nil
+}
+
+func (b *batch) sync() error {
+	for _, p := range b.pending {
+		f, err := os.Open(p.temporary)
+		if err != nil {
+			return err
+		}
+		if len(b.pending) > fsyncFilesMax {
+			return cmp.Or(os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd()))), f.Close())
+		}
+		if err := cmp.Or(f.Sync(), f.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// makeDir is os.MkdirAll, durably.
+func makeDir(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	parent := filepath.Dir(dir)
+	return cmp.Or(makeDir(parent), os.MkdirAll(dir, 0o700), durable.SyncDir(parent))
+}
+
+// diskError gives errors of the file system their kind.
+func diskError(err error) error {
+	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+		return fail(ErrNoSpace, "the disk is full (%v)", err)
+	}
+	if _, ok := errors.AsType[*fs.PathError](err); ok {
+		return fail(ErrUnavailable, "%v", err)
+	}
+	return err
+}
+
+func (s *Sites) limit() int64 { return int64(s.cfg.Load().Bytes) }
+
+// checkRoom fails if so many more bytes would exceed Config.Bytes.
+func (s *Sites) checkRoom(more int64) error {
+	if used := s.stats.Bytes.Load(); more > 0 && used+more > s.limit() {
+		return fail(ErrNoSpace, "publish.bytes (%v) is too small for %v more: raise it, or drop earlier versions with edge publish --forget",
+			unit.Bytes(s.limit()), unit.Bytes(more))
+	}
+	return nil
+}

@@ -1,0 +1,262 @@
+package publish
+
+// The coordinator of a change. It takes no lock: if the head moves while it works, it
+// builds its change again on the new state.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/text/unicode/norm"
+)
+
+// Action is a kind of change.
+type Action string
+
+// The actions.
+const (
+	Publish  Action = "publish"  // make Files the live version
+	Rollback Action = "rollback" // make an earlier version live
+	Forget   Action = "forget"   // drop all but the live version
+	Remove   Action = "remove"   // drop all versions
+)
+
+// How long a publish waits for the nodes to copy its files.
+const (
+	TimeoutDefault = 2 * time.Minute
+	TimeoutMax     = time.Hour
+)
+
+const attemptsMax = 32
+
+// Change is a request to change a site.
+type Change struct {
+	Action Action
+	Actor  string
+	// Files must have been uploaded. With Path they replace only that file or directory of
+	// the live version, and their paths include it.
+	Files []File
+	Path  string
+	// SPA answers unknown paths without a file extension with index.html.
+	SPA bool
+	// To is the start of the ID to roll back to; "" for the previous version.
+	To string
+	// Forget adds the effect of that action to a publish or rollback.
+	Forget bool
+	// Without names nodes to take out of DNS instead of waiting for them.
+	Without []string
+	Timeout time.Duration
+}
+
+// Receipt is the result of a change that went live.
+type Receipt struct {
+	Host    string   `json:"host"`
+	Version *Version `json:"version,omitempty"` // live now; nil after Remove
+	// Retained counts the files of earlier versions that are still served, the last of
+	// them until RetainedUntil.
+	Retained      int       `json:"retained"`
+	RetainedUntil time.Time `json:"retained_until,omitzero"`
+	// Converged is true if no node is Pending.
+	Converged bool         `json:"converged"`
+	Nodes     []NodeResult `json:"nodes"`
+	Note      string       `json:"note,omitempty"`
+	Omitted
+}
+
+// NodeResult says how far a node is.
+type NodeResult struct {
+	Name   string `json:"name"`
+	State  string `json:"state"`
+	Detail string `json:"detail,omitempty"`
+}
+
+// States of a node in a receipt.
+const (
+	Applied = "applied" // it serves the change, also after a restart
+	Pending = "pending" // it may have clients, and has not confirmed the change
+	Away    = "away"    // it is down or out of DNS, and has not confirmed the change
+)
+
+var errConflict = errors.New("too many concurrent changes of this site: try again")
+
+// Change makes a change on all nodes. After an error the change is not live.
+func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
+	<-s.sites.joined
+	if err := s.checkChange(&c); err != nil {
+		return Receipt{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.Timeout, TimeoutDefault))
+	defer cancel()
+	defer s.hold(&c)()
+	for range attemptsMax {
+		if receipt, err := s.attempt(ctx, &c); err != errConflict {
+			return receipt, err
+		}
+	}
+	return Receipt{}, errConflict
+}
+
+// hold keeps the files of a change on disk until release is called.
+func (s *Site) hold(c *Change) (release func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.changes[c] = true
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.changes, c)
+	}
+}
+
+func (s *Site) checkChange(c *Change) error {
+	peers := s.sites.peers()
+	for _, name := range c.Without {
+		if name == s.sites.node.Name {
+			return fail(ErrInvalid, "%s is the node that was asked: to go on without it, ask another node", name)
+		}
+		if !slices.ContainsFunc(peers, func(p Peer) bool { return p.Name == name }) {
+			return fail(ErrInvalid, "no node is named %.80q: edge nodes shows all", name)
+		}
+	}
+	if s.sites.isolated() {
+		return fail(ErrUnavailable, "this node has not joined its cluster yet: ask another node")
+	}
+	_, err := s.sites.admit(s.name)
+	return err
+}
+
+// isolated reports whether the node belongs to a cluster of which it knows no member yet.
+func (s *Sites) isolated() bool {
+	return s.node.Cluster != nil && s.node.Cluster.Searching() && len(s.peers()) == 0
+}
+
+func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
+	base, err := s.catchUp(ctx)
+	lost := errors.Is(err, ErrNotFound) && !slices.ContainsFunc(s.sites.peers(), func(p Peer) bool {
+		return !p.Reachable && !p.Out && !slices.Contains(c.Without, p.Name) // it may have the state
+	})
+	if lost && (c.Action == Remove || c.Action == Publish && c.Path == "") {
+		base = &snapshot{head: s.head()} // this change needs no earlier state
+	} else if err != nil {
+		return Receipt{}, fail(ErrUnavailable, "cannot read the site's versions: %v", err)
+	}
+	next, err := s.build(base, c)
+	if err != nil {
+		return Receipt{}, err
+	}
+	r := rollout{Site: s, change: c, next: next}
+	if err = r.stageAll(ctx); err == nil {
+		err = r.commit(base.head)
+	}
+	ctx = context.WithoutCancel(ctx) // the other nodes are told even if the client has left
+	if err != nil {
+		r.abort(ctx)
+		if s.head() != base.head {
+			return Receipt{}, errConflict
+		}
+		return Receipt{}, s.unchanged(err)
+	}
+	nodes := r.applyAll(ctx)
+	if now, _ := s.catchUp(ctx); now.head != next.head && !slices.Contains(now.Ancestors, next.head.State) {
+		return Receipt{}, errConflict // another coordinator committed at the same time, and won
+	}
+	return s.receipt(next, nodes), nil
+}
+
+// Failed adds to an error of Missing, Upload or Unpack which node failed and which version
+// stays live. Errors of the request itself are returned as they are.
+func (s *Site) Failed(err error) error {
+	if err == nil || errors.Is(err, ErrInvalid) {
+		return err
+	}
+	return s.unchanged(s.blame(err))
+}
+
+func (s *Site) unchanged(err error) error {
+	if versions := s.current.Load().Versions; len(versions) > 0 {
+		return fmt.Errorf("version %s stays live: %w", versions[0].ID.Short(), err)
+	}
+	return fmt.Errorf("nothing was published: %w", err)
+}
+
+// build returns the snapshot that c makes of base.
+func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
+	var version Version
+	var m *manifest
+	var err error
+	switch {
+	case c.Action == Publish:
+		version, m, err = s.newVersion(base, c)
+	case c.Action == Remove && s.exists():
+	case len(base.Versions) == 0:
+		err = fail(ErrInvalid, "nothing is published for %s", s.name)
+	case c.Action == Rollback:
+		version, err = base.earlier(c.To)
+		m = base.manifests[version.ID]
+	default:
+		version, m = base.Versions[0], base.live()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return base.successor(version, m, c.Forget || c.Action == Forget, s.sites.cfg.Load(), &s.sites.stats)
+}
+
+func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error) {
+	m, err := newManifest(c.Files, c.SPA)
+	if err == nil && c.Path != "" {
+		m, err = base.live().replace(norm.NFC.String(c.Path), m)
+	}
+	if err != nil {
+		return Version{}, nil, err
+	}
+	if lacking := s.blobs.missing(c.Files); len(lacking) > 0 {
+		return Version{}, nil, fail(ErrInvalid, "%q was not uploaded, or has another size: publish again", lacking[0].Path)
+	}
+	version := Version{Time: time.Now().UTC().Truncate(time.Second), Actor: c.Actor, Files: len(m.Files)}
+	for _, f := range m.Files {
+		version.Bytes += f.Size
+	}
+	m.encoded, version.ID, err = encode(m)
+	if len(base.Versions) > 0 {
+		if version.Previous = base.Versions[0].ID; version.Previous == version.ID {
+			version = base.Versions[0]
+		}
+	}
+	return version, m, err
+}
+
+// replace returns m with the files of part in place of the file or directory at name.
+func (m *manifest) replace(name string, part *manifest) (*manifest, error) {
+	within := func(f File) bool {
+		return f.Path == name || uncompressed(f.Path) == name || strings.HasPrefix(f.Path, name+"/")
+	}
+	for _, f := range part.Files {
+		if !within(f) {
+			return nil, fail(ErrInvalid, "%q is not within the path %.200q", f.Path, name)
+		}
+	}
+	return newManifest(append(slices.DeleteFunc(slices.Clone(m.Files), within), part.Files...), m.SPA || part.SPA)
+}
+
+func (s *Site) receipt(v *snapshot, nodes []NodeResult) Receipt {
+	r := Receipt{Host: s.name, Retained: len(v.Retained), Nodes: nodes}
+	r.Converged = !slices.ContainsFunc(nodes, func(n NodeResult) bool { return n.State == Pending })
+	for _, f := range v.Retained {
+		if f.Until.After(r.RetainedUntil) {
+			r.RetainedUntil = f.Until
+		}
+	}
+	if len(v.Versions) > 0 {
+		r.Version = new(v.Versions[0])
+		if _, ok := v.live().find(indexFile); !ok {
+			r.Note = "there is no index.html at the top, so / is a 404"
+		}
+	}
+	return r
+}

@@ -1,0 +1,87 @@
+// Package publish keeps sites that have no origin: their files are on every node, and a
+// new version goes live on all nodes together.
+//
+// Everything of a site is a blob, named by its SHA-256: each file, the manifest of each
+// version (manifest.go), and the state, which lists the versions and the retained files of
+// earlier ones (state.go). Only the head changes: it names the current state, and of two
+// heads the later one wins.
+//
+// The node that is asked for a change coordinates it (change.go): it builds the next state,
+// has all nodes stage it, and then moves the head. A node that missed the change learns the
+// head from the cluster and reads from its peers until it has all files (replicate.go).
+package publish
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"edgecdn/internal/unit"
+)
+
+// Config limits what is kept of published sites.
+type Config struct {
+	// Bytes that all published files may take on this node, beside the cache. Default 10GiB.
+	Bytes unit.Bytes `yaml:"bytes"`
+	// Keep is the number of versions of a site that are kept for rollbacks, including the
+	// live one. Default 5.
+	Keep int `yaml:"keep"`
+	// Previous is how long files of earlier versions, except HTML, are still served after
+	// a version without them went live. Default 24h.
+	Previous *time.Duration `yaml:"previous"`
+}
+
+// Limits; docs/limits.md lists them.
+const (
+	sitesMax     = 1024
+	keepMax      = 100
+	filesMax     = 50_000
+	fileBytesMax = unit.GiB
+	pathBytesMax = 1024
+	retainedMax  = 100_000
+	skippedMax   = 1000 // that are listed; all are counted
+	stagedMax    = 16   // states of one site
+	// IndexBytesMax limits a list of files in JSON.
+	IndexBytesMax = 32 << 20
+)
+
+// Kinds of failure, for errors.Is.
+var (
+	ErrInvalid     = errors.New("invalid request")
+	ErrNotFound    = errors.New("not found")
+	ErrNoSpace     = errors.New("no space")
+	ErrUnavailable = errors.New("unavailable")
+)
+
+// failure is an error of one of those kinds, with a message of its own.
+type failure struct {
+	kind error
+	text string
+}
+
+func (f failure) Error() string { return f.text }
+func (f failure) Unwrap() error { return f.kind }
+
+func fail(kind error, format string, args ...any) error {
+	return failure{kind, fmt.Sprintf(format, args...)}
+}
+
+// WithDefaults returns the configuration with what was left out filled in.
+func (c Config) WithDefaults() Config {
+	return Config{Bytes: cmp.Or(c.Bytes, 10*unit.GiB), Keep: cmp.Or(c.Keep, 5), Previous: cmp.Or(c.Previous, new(24*time.Hour))}
+}
+
+// Validate reports everything that is wrong, each by its path in this struct.
+func (c Config) Validate(report func(path, problem string)) {
+	c = c.WithDefaults()
+	if c.Bytes < unit.MiB {
+		report("bytes", fmt.Sprintf("%v is too little: choose 1MiB or more", c.Bytes))
+	}
+	if c.Keep < 1 || c.Keep > keepMax {
+		report("keep", fmt.Sprintf("%d is out of bounds: choose from 1 to %d", c.Keep, keepMax))
+	}
+	if *c.Previous < 0 || *c.Previous > 365*24*time.Hour {
+		report("previous", fmt.Sprintf("%v is out of bounds: choose from 0s to 8760h", *c.Previous))
+	}
+}

@@ -1,0 +1,144 @@
+package publish
+
+// Which file answers a request.
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/text/unicode/norm"
+)
+
+const (
+	indexFile    = "index.html"
+	notFoundFile = "404.html"
+	// lifetimeMax is how long the cache may keep an answer; a change of the site ends it sooner.
+	lifetimeMax = 24 * time.Hour
+	// catchUpTimeout is how long a request waits for a state that is on other nodes.
+	catchUpTimeout = 5 * time.Second
+)
+
+// Found is the answer for a path.
+type Found struct {
+	// Status is 200, 404, or 301 for a directory that was named without its slash.
+	Status int
+	// File is the body; its Path is "" if there is none.
+	File File
+	// Lifetime is how long the answer may be cached under the site's cache version.
+	Lifetime time.Duration
+
+	site *Site
+	live *manifest
+}
+
+// Find looks up a decoded path, without its leading slash, in the site of a host.
+func (s *Sites) Find(ctx context.Context, host, name string) (Found, error) {
+	<-s.joined
+	site, err := s.Site(host, false)
+	if err == nil && !site.exists() {
+		s.refresh() // this node may be new
+		site, err = s.Site(host, false)
+	}
+	if err != nil {
+		return Found{}, err
+	}
+	if !site.exists() && s.isolated() {
+		return Found{}, fail(ErrUnavailable, "this node has not joined its cluster yet")
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	return site.find(ctx, norm.NFC.String(name))
+}
+
+func (s *Site) find(ctx context.Context, name string) (Found, error) {
+	if s.onlyStaged(name) {
+		// The page that links here may come from a node that has already switched.
+		s.sites.refresh()
+	}
+	v, err := s.catchUp(ctx)
+	if err != nil && v.head == (Head{}) {
+		return Found{}, err
+	}
+	found, ok := v.resolve(name)
+	if !ok {
+		found = v.fallback(name)
+	}
+	if err != nil { // an outdated version is better than none, but must not be cached
+		found.Lifetime = 0
+	}
+	found.site, found.live = s, v.live()
+	return found, nil
+}
+
+// onlyStaged reports whether a staged state has a path that the current one lacks.
+func (s *Site) onlyStaged(name string) bool {
+	current := s.current.Load()
+	if _, ok := current.resolve(name); ok {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for h, st := range s.staged {
+		if _, ok := st.resolve(name); ok && h.after(s.head()) {
+			return true
+		}
+	}
+	return false
+}
+
+func (v *snapshot) resolve(name string) (Found, bool) {
+	candidates := []string{name, name + ".html"}
+	if name == "" || strings.HasSuffix(name, "/") {
+		candidates = []string{name + indexFile}
+	}
+	for _, candidate := range candidates {
+		if f, ok := v.live().find(candidate); ok {
+			return Found{Status: http.StatusOK, File: f, Lifetime: lifetimeMax}, true
+		}
+	}
+	if _, ok := v.live().find(name + "/" + indexFile); ok {
+		return Found{Status: http.StatusMovedPermanently}, true
+	}
+	i, ok := slices.BinarySearchFunc(v.Retained, name, func(f retainedFile, name string) int { return strings.Compare(f.Path, name) })
+	if !ok {
+		return Found{}, false
+	}
+	left := time.Until(v.Retained[i].Until)
+	return Found{Status: http.StatusOK, File: v.Retained[i].File, Lifetime: min(left, lifetimeMax)}, left > 0
+}
+
+// fallback answers for a path that does not exist. The answer is not cached, as other
+// nodes may switch to a version with that path a moment before this one.
+func (v *snapshot) fallback(name string) Found {
+	if index, ok := v.live().find(indexFile); ok && v.live().SPA && path.Ext(name) == "" {
+		return Found{Status: http.StatusOK, File: index}
+	}
+	page, _ := v.live().find(notFoundFile)
+	return Found{Status: http.StatusNotFound, File: page}
+}
+
+// Sibling returns the file of the live version whose name is that of File plus a suffix.
+func (f *Found) Sibling(suffix string) (File, bool) { return f.live.find(f.File.Path + suffix) }
+
+// Replaced returns the content with hash h that a path had in an earlier version, so that
+// a download in ranges can finish after a switch.
+func (f *Found) Replaced(name string, h Hash) (File, bool) {
+	f.site.mu.Lock()
+	defer f.site.mu.Unlock()
+	file, ok := f.site.replaced[pathAndHash{name, h}]
+	return file, ok
+}
+
+// Open returns n bytes at off of a file of the site, from disk or else from a peer.
+func (f *Found) Open(ctx context.Context, file File, off, n int64) (io.ReadCloser, error) {
+	if content, err := f.site.readLocal(file.Hash, off, n); err == nil {
+		return content, nil
+	}
+	f.site.sites.stats.RemoteReads.Add(1)
+	return f.site.readRemote(ctx, file.Hash, off, n, "")
+}

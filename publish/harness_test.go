@@ -1,0 +1,207 @@
+package publish
+
+// A cluster in memory, for tests in a synctest bubble.
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const testHost = "www.example.com"
+
+type testCluster struct {
+	t     *testing.T
+	mu    sync.Mutex
+	nodes []*testNode
+}
+
+// testNode implements Cluster and net.Listener. Announcements are lost, so heads travel
+// only by the protocol between nodes.
+type testNode struct {
+	*Sites
+	cluster *testCluster
+	peer    Peer // under cluster.mu
+	refuses bool // connections, as an older edge does
+	dir     string
+	cfg     Config
+	conns   chan net.Conn
+	ctx     context.Context
+	stop    func()
+}
+
+func inCluster(t *testing.T, size int, test func(t *testing.T, nodes []*testNode)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &testCluster{t: t}
+		for range size {
+			c.add(Config{})
+		}
+		test(t, c.nodes)
+	})
+}
+
+func (c *testCluster) add(cfg Config) *testNode {
+	n := &testNode{cluster: c, peer: Peer{Name: string(rune('a' + len(c.nodes)))}, dir: c.t.TempDir(), cfg: cfg, conns: make(chan net.Conn)}
+	c.mu.Lock()
+	c.nodes = append(c.nodes, n)
+	c.mu.Unlock()
+	n.start()
+	return n
+}
+
+func (n *testNode) set(change func()) {
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	change()
+}
+
+func (n *testNode) start() {
+	t := n.cluster.t
+	sites, err := Open(Node{Name: n.peer.Name, Dir: n.dir, Host: func(string) string { return "" }, Cluster: n}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	sites.Apply(n.cfg, [][]string{{testHost}})
+	ctx, cancel := context.WithCancel(t.Context())
+	n.set(func() { n.Sites, n.ctx, n.peer.Reachable, n.peer.Dead = sites, ctx, true, false })
+	var running sync.WaitGroup
+	running.Go(func() { sites.Run(ctx) })
+	n.stop = func() {
+		n.set(func() { n.peer.Reachable, n.peer.Dead = false, true })
+		cancel()
+		running.Wait()
+		synctest.Wait()
+	}
+	t.Cleanup(n.stop)
+	<-sites.joined
+}
+
+func (n *testNode) Peers() (peers []Peer) {
+	n.set(func() {
+		for _, other := range n.cluster.nodes {
+			if other != n {
+				peers = append(peers, other.peer)
+			}
+		}
+	})
+	return peers
+}
+
+func (n *testNode) Dial(_ context.Context, name string) (net.Conn, error) {
+	n.cluster.mu.Lock()
+	to := n.cluster.nodes[name[0]-'a']
+	refuses, ctx := to.refuses, to.ctx
+	n.cluster.mu.Unlock()
+	if near, far := net.Pipe(); !refuses {
+		select {
+		case to.conns <- far:
+			return near, nil
+		case <-ctx.Done():
+		}
+	}
+	return nil, errors.New("connection refused")
+}
+
+func (n *testNode) Accept() (net.Conn, error) {
+	select {
+	case conn := <-n.conns:
+		return conn, nil
+	case <-n.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+func (n *testNode) TakeOut(name, _ string) error {
+	n.set(func() { n.cluster.nodes[name[0]-'a'].peer.Out = true })
+	return nil
+}
+
+func (n *testNode) Searching() bool             { return false }
+func (n *testNode) Listener() net.Listener      { return n }
+func (n *testNode) Announce(string, Head) error { return nil }
+func (n *testNode) Announced(string) Head       { return Head{} }
+func (n *testNode) Close() error                { return nil }
+func (n *testNode) Addr() net.Addr              { return &net.TCPAddr{} }
+
+// archive makes a tar of files, given as name, content, name, content, and further entries.
+func archive(files []string, more ...tar.Header) []byte {
+	var b bytes.Buffer
+	w := tar.NewWriter(&b)
+	for i := 0; i < len(files); i += 2 {
+		w.WriteHeader(&tar.Header{Name: files[i], Size: int64(len(files[i+1]))})
+		io.WriteString(w, files[i+1])
+	}
+	for _, h := range more {
+		w.WriteHeader(&h)
+	}
+	w.Close()
+	return b.Bytes()
+}
+
+func (n *testNode) try(c Change, files ...string) (Receipt, error) {
+	site := n.site(testHost)
+	if files != nil {
+		l, err := site.Unpack(bytes.NewReader(archive(files)))
+		if err != nil {
+			return Receipt{}, err
+		}
+		c.Action, c.Files = Publish, l.Files
+	}
+	return site.Change(n.ctx, c)
+}
+
+func (n *testNode) change(c Change, files ...string) Receipt {
+	n.cluster.t.Helper()
+	r, err := n.try(c, files...)
+	if err != nil {
+		n.cluster.t.Fatal(err)
+	}
+	return r
+}
+
+func (n *testNode) publish(files ...string) Receipt {
+	n.cluster.t.Helper()
+	return n.change(Change{}, files...)
+}
+
+// get returns the content of a path, or its status, or "error".
+func (n *testNode) get(name string) string {
+	found, err := n.Find(n.ctx, testHost, name)
+	if err != nil {
+		return "error"
+	} else if found.Status != 200 {
+		return fmt.Sprint(found.Status)
+	}
+	r, err := found.Open(n.ctx, found.File, 0, found.File.Size)
+	if err != nil {
+		return "error"
+	}
+	defer r.Close()
+	content, _ := io.ReadAll(r)
+	return string(content)
+}
+
+// want takes pairs of a path and what get returns for it.
+func (n *testNode) want(pairs ...string) {
+	n.cluster.t.Helper()
+	for i := 0; i < len(pairs); i += 2 {
+		if got := n.get(pairs[i]); got != pairs[i+1] {
+			n.cluster.t.Errorf("node %s, /%s: %.40q, want %.40q", n.node.Name, pairs[i], got, pairs[i+1])
+		}
+	}
+}
+
+func wait(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}

@@ -1,0 +1,286 @@
+package publish
+
+// The protocol between nodes: HTTP/1.1 on connections that the cluster authenticates. Each
+// request is a POST of a message to the path of an operation.
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// Protocol is the ALPN name of these connections.
+const Protocol = "edge-publish/1"
+
+// Cluster is what publishing needs of the cluster.
+type Cluster interface {
+	// Peers returns the other nodes, except those declared gone.
+	Peers() []Peer
+	// Searching reports whether there may be nodes that this one has not heard from.
+	Searching() bool
+	Dial(ctx context.Context, node string) (net.Conn, error)
+	Listener() net.Listener
+	// Announce has Sites.Learn called on all nodes, including those that join later.
+	Announce(site string, h Head) error
+	// Announced returns the last head that any node announced.
+	Announced(site string) Head
+	// TakeOut takes a node out of DNS.
+	TakeOut(node, actor string) error
+}
+
+// Peer is another node.
+type Peer struct {
+	Name      string
+	Reachable bool // the cluster considers it alive
+	Dead      bool // the cluster has given up on it
+	Out       bool // it was shut down, or taken out of DNS
+}
+
+// Operations. All but opRead and opBlobs are answered with heads by site, in JSON.
+const (
+	opHeads   = "/heads"   // of all sites
+	opStage   = "/stage"   // Head, with blobs from node From
+	opUnstage = "/unstage" // Head
+	opApply   = "/apply"   // Head
+	opRead    = "/read"    // up to Length bytes at Offset of one blob
+	opBlobs   = "/blobs"   // those of Blobs that the node has, as a tar archive
+)
+
+type message struct {
+	Site   string `json:"site,omitempty"`
+	Head   Head   `json:"head,omitzero"`
+	From   string `json:"from,omitempty"`
+	Blobs  []Hash `json:"blobs,omitempty"`
+	Offset int64  `json:"offset,omitempty"`
+	Length int64  `json:"length,omitempty"`
+}
+
+const (
+	messageBytesMax = 4 << 20
+	idleTimeout     = time.Minute
+	// stallTimeout limits the wait for the next bytes of a peer's answer.
+	stallTimeout = 30 * time.Second
+)
+
+var statuses = map[error]int{
+	ErrInvalid: http.StatusUnprocessableEntity, ErrNotFound: http.StatusNotFound,
+	ErrNoSpace: http.StatusInsufficientStorage, ErrUnavailable: http.StatusServiceUnavailable,
+}
+
+// HTTPStatus returns the status code for an error of this package.
+func HTTPStatus(err error) int {
+	for kind, status := range statuses {
+		if errors.Is(err, kind) {
+			return status
+		}
+	}
+	return http.StatusServiceUnavailable
+}
+
+func (s *Sites) peers() []Peer {
+	if s.node.Cluster == nil {
+		return nil
+	}
+	return s.node.Cluster.Peers()
+}
+
+// sources returns first, if given, and then the reachable peers in random order.
+func (s *Sites) sources(first string) (names []string) {
+	for _, p := range s.peers() {
+		if p.Reachable && p.Name != first {
+			names = slices.Insert(names, rand.IntN(len(names)+1), p.Name)
+		}
+	}
+	if first != "" {
+		names = slices.Insert(names, 0, first)
+	}
+	return names
+}
+
+func (s *Sites) newClient() *http.Transport {
+	return &http.Transport{
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			name, _, _ := net.SplitHostPort(address) // made by send
+			return s.node.Cluster.Dial(ctx, name)
+		},
+		MaxConnsPerHost: 64, MaxIdleConnsPerHost: 4, IdleConnTimeout: idleTimeout / 2, DisableCompression: true,
+	}
+}
+
+// send runs an operation on a peer and returns the body of the answer.
+func (s *Sites) send(ctx context.Context, peer, op string, m message) (io.ReadCloser, error) {
+	text, _ := json.Marshal(m) // cannot fail
+	ctx, cancel := context.WithCancel(ctx)
+	stall := time.AfterFunc(stallTimeout, cancel)
+	defer stall.Stop()
+	if op == opStage { // answered when all files are copied
+		stall.Stop()
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+peer+op, bytes.NewReader(text))
+	var resp *http.Response
+	if err == nil {
+		req.Header["Idempotency-Key"] = nil // net/http then retries if an idle connection was closed
+		resp, err = s.client.RoundTrip(req)
+	}
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	body := &peerBody{resp.Body, stall, cancel, &s.stats}
+	if resp.StatusCode == http.StatusOK {
+		return body, nil
+	}
+	defer body.Close()
+	text, _ = io.ReadAll(io.LimitReader(body, 2<<10)) // the status is enough
+	refusal := failure{ErrUnavailable, string(bytes.TrimSpace(text))}
+	for kind, status := range statuses {
+		if status == resp.StatusCode {
+			refusal.kind = kind
+		}
+	}
+	return nil, refusal
+}
+
+// peerBody is the body of an answer. It fails if the peer stalls.
+type peerBody struct {
+	body   io.ReadCloser
+	stall  *time.Timer
+	cancel context.CancelFunc
+	stats  *Stats
+}
+
+func (b *peerBody) Read(p []byte) (int, error) {
+	b.stall.Reset(stallTimeout)
+	defer b.stall.Stop()
+	n, err := b.body.Read(p)
+	b.stats.FetchedBytes.Add(uint64(n))
+	return n, err
+}
+
+func (b *peerBody) Close() error {
+	defer b.cancel()
+	return b.body.Close()
+}
+
+// call runs an operation on a peer and learns the heads that it answers with.
+func (s *Sites) call(ctx context.Context, peer, op string, m message) error {
+	body, err := s.send(ctx, peer, op, m)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	var heads map[string]Head
+	if err := json.NewDecoder(io.LimitReader(body, messageBytesMax)).Decode(&heads); err != nil {
+		return err
+	}
+	for name, h := range heads {
+		s.Learn(name, h)
+	}
+	return nil
+}
+
+// servePeers answers other nodes until ctx ends.
+func (s *Sites) servePeers(ctx context.Context) {
+	server := &http.Server{
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if err := s.answerPeer(w, r); err != nil {
+				http.Error(w, err.Error(), HTTPStatus(err))
+			}
+		}),
+		BaseContext:       func(net.Listener) context.Context { return ctx },
+		ReadHeaderTimeout: idleTimeout, IdleTimeout: idleTimeout, WriteTimeout: TimeoutMax,
+		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
+	}
+	context.AfterFunc(ctx, func() { _ = server.Close() }) // the node is stopping
+	_ = server.Serve(s.node.Cluster.Listener())           // ends only when it is closed
+}
+
+func (s *Sites) answerPeer(w http.ResponseWriter, r *http.Request) error {
+	var m message
+	if err := json.NewDecoder(io.LimitReader(r.Body, messageBytesMax)).Decode(&m); err != nil {
+		return fail(ErrInvalid, "malformed message: %v", err)
+	}
+	if r.URL.Path == opHeads {
+		return writeHeads(w, s.Published()...)
+	}
+	site, err := s.admit(m.Site)
+	if err != nil {
+		return err
+	}
+	switch r.URL.Path {
+	case opRead:
+		return site.sendPart(w, m)
+	case opBlobs:
+		abortIf(site.sendBlobs(w, m.Blobs))
+		return nil
+	case opStage:
+		var v *snapshot
+		if v, err = site.load(r.Context(), m.Head, m.From); err == nil {
+			err = site.stage(r.Context(), v, m.From)
+		}
+		if site.head().after(m.Head) {
+			err = nil // the coordinator learns the later head and starts again
+		}
+	case opUnstage:
+		site.unstage(m.Head)
+	case opApply:
+		err = site.apply(r.Context(), m.Head)
+	default:
+		err = fail(ErrInvalid, "unknown operation %.80q", r.URL.Path)
+	}
+	if err != nil {
+		return err
+	}
+	return writeHeads(w, site)
+}
+
+func writeHeads(w io.Writer, sites ...*Site) error {
+	heads := map[string]Head{}
+	for _, site := range sites {
+		heads[site.name] = site.head()
+	}
+	return json.NewEncoder(w).Encode(heads)
+}
+
+// abortIf cuts the connection after an error, so that a partial answer is not taken as whole.
+func abortIf(err error) {
+	if err != nil {
+		panic(http.ErrAbortHandler)
+	}
+}
+
+func (s *Site) sendPart(w io.Writer, m message) error {
+	if len(m.Blobs) != 1 || m.Offset < 0 || m.Length < 0 {
+		return fail(ErrInvalid, "malformed read")
+	}
+	content, err := s.readLocal(m.Blobs[0], m.Offset, m.Length)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	_, err = io.Copy(w, content)
+	abortIf(err)
+	return nil
+}
+
+func (s *Site) sendBlobs(w io.Writer, hashes []Hash) error {
+	out := newBlobWriter(w)
+	for _, h := range hashes {
+		f, size, err := s.blobs.open(h)
+		if err != nil {
+			continue // the peer asks another node
+		}
+		if err := out.add(h, size, f); err != nil {
+			return err
+		}
+	}
+	return out.close()
+}

@@ -1,0 +1,288 @@
+package publish
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"edgecdn/internal/unit"
+)
+
+func wantError(t *testing.T, err, kind error, text string) {
+	t.Helper()
+	if !errors.Is(err, kind) || !strings.Contains(err.Error(), text) {
+		t.Errorf("got %v, want %v with %q", err, kind, text)
+	}
+}
+
+func (n *testNode) blobFile(content string) string {
+	return n.site(testHost).blobs.path(sha256.Sum256([]byte(content)))
+}
+
+func (n *testNode) wantStored(content string, want bool) {
+	n.cluster.t.Helper()
+	if got, _ := os.ReadFile(n.blobFile(content)); (string(got) == content) != want {
+		n.cluster.t.Errorf("node %s: %.20q is on disk: %v", n.node.Name, content, !want)
+	}
+}
+
+func TestEarlierFilesAreServedForADay(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		a.publish("old.html", "page", "old.HTM.gz", "page", "first.js", "first")
+		for i := range 7 { // more than are kept for rollbacks
+			a.publish("index.html", "home", fmt.Sprint(i, ".js"), fmt.Sprint(i))
+			wait(time.Minute)
+		}
+		a.want("first.js", "first", "old.html", "404", "old.HTM.gz", "404")
+		a.wantStored("page", false)
+		a.stop()
+		wait(24*time.Hour - 8*time.Minute)
+		a.start()
+		if found, _ := a.Find(a.ctx, testHost, "first.js"); found.Status != 200 || found.Lifetime != time.Minute {
+			t.Errorf("a minute before the end: %+v", found)
+		}
+		wait(time.Minute)
+		a.want("first.js", "404", "0.js", "0")
+		wait(pinTime + maintainInterval)
+		a.wantStored("first", false)
+		a.want("6.js", "6")
+	})
+}
+
+func TestRollback(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a, b := nodes[0], nodes[1]
+		a.publish("index.html", "good")
+		bad := a.publish("index.html", "bad", "bad.js", "js")
+		b.change(Change{Action: Rollback})
+		a.want("", "good", "bad.js", "js")
+		a.publish("index.html", "worse")
+		a.publish("index.html", "worse") // no new version
+		a.change(Change{Action: Rollback})
+		b.want("", "good")
+		_, err := a.try(Change{Action: Rollback})
+		wantError(t, err, ErrInvalid, "no version before")
+		a.change(Change{Action: Rollback, To: bad.Version.ID.Short(), Forget: true})
+		wait(time.Second)
+		b.want("", "bad")
+		b.wantStored("good", false)
+	})
+}
+
+func TestPathReplacesOnlyItsPart(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		a.publish("docs/old.html", "old", "docs2.html", "other", "a.js", "one", "a.js.gz", "one")
+		a.change(Change{Path: "docs"}, "docs/new.html", "new")
+		a.change(Change{Path: "a.js", Forget: true}, "a.js", "two")
+		a.want("docs/old", "404", "docs/new", "new", "docs2", "other", "a.js", "two", "a.js.gz", "404")
+	})
+}
+
+// A staged file is not served, until any node has switched to it.
+func TestNodeThatHasNotSwitchedYet(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a, b := nodes[0], nodes[1]
+		a.publish("index.html", "one")
+		site := a.site(testHost)
+		l, _ := site.Unpack(bytes.NewReader(archive([]string{"index.html", "two", "2.js", "js"})))
+		r := rollout{Site: site, change: &Change{Action: Publish, Files: l.Files}}
+		r.next, _ = site.build(site.current.Load(), r.change)
+		if err := r.stageAll(a.ctx); err != nil {
+			t.Fatal(err)
+		}
+		b.want("2.js", "404", "", "one")
+		before := b.CacheVersion(testHost)()
+		if err := r.commit(site.head()); err != nil {
+			t.Fatal(err)
+		}
+		b.want("", "one", "2.js", "js", "", "two")
+		if b.CacheVersion(testHost)() == before {
+			t.Error("the cache version is unchanged")
+		}
+	})
+}
+
+func TestConcurrentChangesAreAllKept(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, nodes []*testNode) {
+		var work sync.WaitGroup
+		var want []string
+		for i := range 6 {
+			name := fmt.Sprint(i, ".html")
+			want = append(want, name, name)
+			work.Go(func() {
+				if _, err := nodes[i%3].try(Change{Path: name}, name, name); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		work.Wait()
+		for _, n := range nodes {
+			n.want(want...)
+		}
+	})
+}
+
+func TestNodeThatCannotBeReached(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, nodes []*testNode) {
+		a, b, c := nodes[0], nodes[1], nodes[2]
+		a.publish("index.html", "zero", "secret.pdf", "secret")
+		a.publish("index.html", "one")
+		c.set(func() { c.refuses = true })
+		wait(idleTimeout)
+		_, err := a.try(Change{}, "index.html", "two", "2.js", "js")
+		wantError(t, err, ErrUnavailable, "node c: connection refused")
+		b.want("", "one", "2.js", "404")
+
+		r := a.change(Change{Action: Forget})
+		want := []NodeResult{{"a", Applied, ""}, {"b", Applied, ""}, {"c", Pending, "connection refused"}}
+		if diff := cmp.Diff(want, r.Nodes); diff != "" || r.Converged {
+			t.Errorf("converged %v\n%s", r.Converged, diff)
+		}
+		b.want("secret.pdf", "404")
+		c.want("secret.pdf", "secret")
+		c.set(func() { c.refuses = false })
+		c.publish("index.html", "from an outdated node") // must not bring the file back
+		b.want("", "from an outdated node", "secret.pdf", "404")
+
+		if r := a.change(Change{Without: []string{"c"}}, "index.html", "two"); !r.Converged || !a.Peers()[1].Out {
+			t.Errorf("without c: %+v", r)
+		}
+	})
+}
+
+func TestMinorityDoesNotPublish(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, nodes []*testNode) {
+		a, b, c := nodes[0], nodes[1], nodes[2]
+		c.stop()
+		a.publish("index.html", "one")
+		b.stop()
+		_, err := a.try(Change{}, "index.html", "two")
+		wantError(t, err, ErrUnavailable, "--without b,c")
+		c.start()
+		c.want("", "one")
+	})
+}
+
+func TestSpace(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a, large := nodes[0], func(s string) string { return strings.Repeat(s, 600<<10) }
+		a.publish("1.bin", large("1"), "2.bin", large("2"))
+		small := a.cluster.add(Config{Bytes: unit.MiB})
+		small.want("1.bin", large("1")) // from a
+		wait(time.Second)
+		if st := small.site(testHost).Status(); st.MissingFiles != 2 || !strings.Contains(st.Problem, "publish.bytes") {
+			t.Errorf("status: %+v", st)
+		}
+		a.change(Change{Forget: true}, "1.bin", large("1"))
+		_, err := a.try(Change{}, "3.bin", large("3"))
+		wantError(t, err, ErrNoSpace, "node b: publish.bytes")
+		_, err = small.try(Change{}, "3.bin", large("3"))
+		wantError(t, err, ErrNoSpace, "publish.bytes")
+		small.publish("again.bin", large("1")) // needs no space
+		a.change(Change{Action: Remove})
+		wait(time.Second)
+		for _, n := range []*testNode{a, small} {
+			if got := n.stats.Bytes.Load(); got != blockBytes {
+				t.Errorf("%d bytes are left on %s, want only the state", got, n.node.Name)
+			}
+		}
+	})
+}
+
+func TestDamage(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a, b := nodes[0], nodes[1]
+		a.publish("index.html", "home", "a.js", "script")
+		os.WriteFile(b.blobFile("home"), []byte("garbage"), 0o600)
+		os.Remove(b.blobFile("script"))
+		b.want("", "home", "a.js", "script")
+		wait(2 * time.Second)
+		b.wantStored("home", true)
+		b.wantStored("script", true)
+
+		b.stop()
+		os.Remove(a.blobFile("home"))
+		a.want("", "error", "a.js", "script")
+		for _, file := range []string{a.site(testHost).blobs.path(a.site(testHost).head().State), a.site(testHost).headFile} {
+			a.stop()
+			os.WriteFile(file, []byte("garbage"), 0o600)
+			a.start()
+			a.change(Change{Without: []string{"b"}}, "index.html", "home")
+			a.want("", "home")
+		}
+	})
+}
+
+func TestNamesOfAHostMayChange(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		a.publish("index.html", "home")
+		a.Apply(Config{}, [][]string{{"example.com", testHost}})
+		a.want("", "home")
+	})
+}
+
+func TestUnpack(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		site := nodes[0].site(testHost)
+		var zipped bytes.Buffer
+		w := gzip.NewWriter(&zipped)
+		w.Write(archive([]string{"./a", "old", "a", "new", "../up", "x", "/abs", "x", "d/../../up", "x", "d/.env", "x", `d\e`, "x", "\xff", "x"},
+			tar.Header{Name: "./", Typeflag: tar.TypeDir}, tar.Header{Name: "soft", Typeflag: tar.TypeSymlink, Linkname: "a"},
+			tar.Header{Name: "hard", Typeflag: tar.TypeLink, Linkname: "./a"}, tar.Header{Name: "env", Typeflag: tar.TypeLink, Linkname: "d/.env"},
+			tar.Header{Name: "pipe", Typeflag: tar.TypeFifo}))
+		w.Close()
+		l, err := site.Unpack(bytes.NewReader(zipped.Bytes()))
+		const out = "path leads out of the directory"
+		want := []Skipped{
+			{"../up", out}, {"/abs", out}, {"d/../../up", out}, {"d/.env", "name begins with a dot"}, {`d\e`, "name has a backslash or control character"},
+			{"\xff", "name is not UTF-8"}, {"soft", "link"}, {"env", "link"}, {"pipe", "not a regular file"},
+		}
+		if diff := cmp.Diff(want, l.Skipped); err != nil || diff != "" || len(l.Files) != 2 {
+			t.Fatalf("%v, %v\n%s", l.Files, err, diff)
+		}
+		nodes[0].change(Change{Action: Publish, Files: l.Files})
+		nodes[0].want("a", "new", "hard", "new")
+
+		whole := archive([]string{"a", "new", ".skipped", strings.Repeat("x", 2000), strings.Repeat("long", 50), "new"})
+		for cut := 0; cut < len(whole); cut += 256 {
+			_, err := site.Unpack(bytes.NewReader(whole[:cut]))
+			wantError(t, err, ErrInvalid, "not a complete tar")
+		}
+		_, err = site.Unpack(bytes.NewReader(zipped.Bytes()[:zipped.Len()-2]))
+		wantError(t, err, ErrInvalid, "not a complete tar")
+		_, err = site.Unpack(bytes.NewReader(archive(nil, tar.Header{Name: "huge", Size: 2 << 30})))
+		wantError(t, err, ErrInvalid, "limit for a file")
+		wantError(t, site.Upload(bytes.NewReader(archive([]string{Hash{}.String(), "x"}))), ErrInvalid, "another hash")
+	})
+}
+
+func TestLimitsOfLists(t *testing.T) {
+	var files []File
+	for i := range retainedMax + 1 {
+		files = append(files, File{Path: fmt.Sprintf("%06d", i)})
+	}
+	_, err := newManifest(files, false)
+	wantError(t, err, ErrInvalid, "at most 50000 files")
+	_, err = newManifest([]File{{Path: "\u00e9"}, {Path: "e\u0301"}}, false)
+	wantError(t, err, ErrInvalid, "twice")
+
+	now, stats := time.Now(), new(Stats)
+	v := &snapshot{manifests: map[Hash]*manifest{{}: {Files: files[1:]}}}
+	v.Versions, v.Retained = []Version{{}}, []retainedFile{{files[0], now.Add(time.Minute)}}
+	if got := v.retain(&manifest{}, now, time.Hour, stats); len(got) != retainedMax || got[0].File != files[1] || stats.RetainedDropped.Load() != 1 {
+		t.Errorf("%d files are retained, the first is %v", len(got), got[0])
+	}
+}

@@ -1,0 +1,183 @@
+package publish
+
+// A rollout takes one state to all nodes: stage everywhere, commit here, apply everywhere.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// briefTimeout limits steps that a change does not depend on.
+	briefTimeout = 500 * time.Millisecond
+	applyTimeout = 10 * time.Second
+	// refusalTimeout is how long a node that is alive may fail before it is given up.
+	refusalTimeout = 5 * time.Second
+)
+
+type rollout struct {
+	*Site
+	change *Change
+	next   *snapshot
+}
+
+// peer returns a node as the cluster sees it now, and whether it may have clients. Dead
+// nodes have none, unless they are the majority: then this node may be the one cut off.
+func (r *rollout) peer(name string) (found Peer, serves bool) {
+	found.Out = true // if it is no longer known
+	alive, dead := 1, 0
+	for _, p := range r.sites.peers() {
+		p.Out = p.Out || slices.Contains(r.change.Without, p.Name)
+		if p.Name == name {
+			found = p
+		}
+		if p.Dead && !p.Out {
+			dead++
+		} else if !p.Out {
+			alive++
+		}
+	}
+	return found, !found.Out && (!found.Dead || dead > alive)
+}
+
+// each runs step for all peers at once, and returns them with their errors.
+func (r *rollout) each(step func(Peer) error) ([]Peer, []error) {
+	peers := r.sites.peers()
+	errs := make([]error, len(peers))
+	var work sync.WaitGroup
+	for i, p := range peers {
+		work.Go(func() { errs[i] = step(p) })
+	}
+	work.Wait()
+	return peers, errs
+}
+
+var errUnreachable = errors.New("not reachable")
+
+// call runs an operation on a peer. It gives up when the cluster finds the peer dead.
+func (r *rollout) call(ctx context.Context, p Peer, op string) error {
+	if p.Dead || p.Out && !p.Reachable {
+		return errUnreachable
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		for pause(ctx, briefTimeout) {
+			if now, _ := r.peer(p.Name); now.Dead {
+				cancel(errUnreachable)
+			}
+		}
+	}()
+	err := r.sites.call(ctx, p.Name, op, message{Site: r.name, Head: r.next.head, From: r.sites.node.Name})
+	if errors.Is(err, context.DeadlineExceeded) {
+		return errors.New("not finished within the timeout")
+	}
+	return err
+}
+
+func (r *rollout) broadcast(ctx context.Context, op string, timeout time.Duration) ([]Peer, []error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return r.each(func(p Peer) error { return r.call(ctx, p, op) })
+}
+
+// stageAll returns nil when the head may move. Only a publish waits for other nodes: the
+// other actions bring no new files, and are urgent.
+func (r *rollout) stageAll(ctx context.Context) error {
+	if err := r.stage(ctx, r.next, ""); err != nil {
+		return r.blame(err)
+	}
+	if r.change.Action != Publish {
+		r.broadcast(ctx, opStage, briefTimeout)
+		return ctx.Err()
+	}
+	peers, errs := r.each(func(p Peer) error { return r.stageOn(ctx, p.Name) })
+	kind := ErrUnavailable
+	var names, lines []string
+	for i, err := range errs {
+		if err != nil {
+			names, lines = append(names, peers[i].Name), append(lines, fmt.Sprintf("node %s: %v", peers[i].Name, err))
+		}
+		if errors.Is(err, ErrNoSpace) {
+			kind = ErrNoSpace
+		}
+	}
+	if names == nil {
+		return ctx.Err()
+	}
+	return fail(kind, "%s\nTo take such nodes out of DNS and go on, add --without %s", strings.Join(lines, "\n"), strings.Join(names, ","))
+}
+
+// blame adds this node's name to an error.
+func (s *Site) blame(err error) error {
+	return fmt.Errorf("node %s: %w", s.sites.node.Name, err)
+}
+
+// stageOn retries until a node has staged the state, serves no clients, or clearly cannot.
+func (r *rollout) stageOn(ctx context.Context, name string) error {
+	var failingSince time.Time
+	for {
+		p, serves := r.peer(name)
+		if !serves {
+			return nil
+		}
+		err := r.call(ctx, p, opStage)
+		if _, refused := errors.AsType[failure](err); err == nil || refused {
+			return err
+		}
+		if failingSince.IsZero() || !p.Reachable && !p.Dead { // wait until it is back or dead
+			failingSince = time.Now()
+		}
+		if time.Since(failingSince) > refusalTimeout || !pause(ctx, 4*pollInterval) {
+			return err
+		}
+	}
+}
+
+// commit moves the head from base to the next state, on this node and on its disk.
+func (r *rollout) commit(base Head) error {
+	r.disk.Lock()
+	defer r.disk.Unlock()
+	if r.head() != base {
+		return errConflict
+	}
+	for _, name := range r.change.Without {
+		if err := r.sites.node.Cluster.TakeOut(name, r.change.Actor); err != nil {
+			return fmt.Errorf("take %s out of DNS: %w", name, err)
+		}
+	}
+	if err := r.save(r.next); err != nil {
+		return r.blame(err)
+	}
+	r.learn(r.next.head)
+	r.activate(r.next)
+	return nil
+}
+
+func (r *rollout) abort(ctx context.Context) {
+	r.unstage(r.next.head)
+	r.broadcast(ctx, opUnstage, briefTimeout) // else it expires there
+}
+
+// applyAll tells all peers the new head and returns how far each node is.
+func (r *rollout) applyAll(ctx context.Context) []NodeResult {
+	nodes := []NodeResult{{Name: r.sites.node.Name, State: Applied}}
+	peers, errs := r.broadcast(ctx, opApply, applyTimeout)
+	for i, p := range peers {
+		result := NodeResult{Name: p.Name, State: Applied}
+		if errs[i] != nil {
+			result.State, result.Detail = Away, errs[i].Error()
+			if _, serves := r.peer(p.Name); serves {
+				result.State = Pending
+			}
+		}
+		nodes = append(nodes, result)
+	}
+	slices.SortFunc(nodes, func(a, b NodeResult) int { return strings.Compare(a.Name, b.Name) })
+	return nodes
+}
