@@ -13,7 +13,7 @@ import (
 // then be late, so the request neither waits for another's fetch nor makes others wait.
 func (r *Request) acceptsEvents() bool {
 	accept, _ := r.Field("accept")
-	return relay.AcceptsEvents(accept)
+	return r.graphQL == nil && relay.AcceptsEvents(accept) // urql offers it with every query
 }
 
 func isEvents(fields []Field) bool {

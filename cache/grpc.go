@@ -32,7 +32,6 @@ func (x *exchange) grpc() {
 	x.r.Outcome.SetGRPC(relay.Canceled) // unless it gets to an end
 	out := x.own()
 	out.early = nil
-	out.fields = append(out.fields, Field{"te", "trailers"})
 	value, _ := x.r.Field("grpc-timeout")
 	if timeout, ok := relay.ParseTimeout(value); ok {
 		x.deadline = time.Now().Add(timeout)

@@ -352,6 +352,9 @@ func (x *exchange) pass(fwd Fwd, detail string) {
 func (x *exchange) own() originRequest {
 	out := x.cache.outgoingOf(x.r, true, x.r.Route.Origin, x.r.scratch)
 	x.hr.RemoteAddr = x.r.addresses()
+	if contentType, _ := x.r.Field("content-type"); relay.IsGRPCType(contentType) {
+		out.fields = append(out.fields, Field{"te", "trailers"}) // servers check it before the method
+	}
 	out.request = x.hr // for all but its header
 	if x.hr.Close || x.hr.Host != x.r.Authority {
 		out.request = x.hr.WithContext(x.hr.Context())

@@ -95,7 +95,7 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	ctx, cancelLate := context.WithTimeout(ctx, 4*patience)
 	t.Cleanup(cancelLate)
 
-	b := &browser{ctx: ctx, base: "https://" + host}
+	b := &browser{ctx: ctx, base: "https://" + host, seen: map[string]seen{}}
 	err = chromedp.Listen(ctx, func(event any) {
 		received, ok := event.(*network.EventResponseReceived)
 		if !ok {

@@ -48,3 +48,22 @@ func TestWHIPSessionAffinity(t *testing.T) {
 		t.Errorf("a session of an unknown endpoint: %s", a.body)
 	}
 }
+
+// pion publishes and plays through the edge, to two endpoints, as it does directly.
+func TestWHIPWithPion(t *testing.T) {
+	whip, first, second := apiProgram(t, "./whip"), address(t), address(t)
+	start(t, whip, "serve", first, second).says(t, "listening")
+	play := func(url string) {
+		t.Helper()
+		if out, errs, _ := run(t, whip, "play", url); out != "201 412 204 201 412 204 sound 200 200 " {
+			t.Errorf("%s: %s\n%s", url, out, errs)
+		}
+	}
+	play("http://" + first)
+	for _, policy := range []string{"round-robin", "maglev, hash: client"} {
+		n := startAPI(t, fmt.Sprintf(`url: "http://%s", endpoints: [{address: "%[1]s"}, {address: "%s"}], policy: %s`, first, second, policy), "")
+		t.Setenv("SSL_CERT_FILE", n.ca())
+		play("http://" + n.http)
+		play("https://" + n.https)
+	}
+}

@@ -29,7 +29,7 @@ func KindOf(status int, contentType string, grpc bool) Kind {
 		return 0
 	case IsEvents(contentType):
 		return Events
-	case grpc && isGRPCType(contentType):
+	case grpc && IsGRPCType(contentType):
 		return GRPC
 	}
 	return 0
@@ -49,9 +49,10 @@ func AcceptsEvents(accept string) bool {
 }
 
 // IsGRPC reports whether a request is a native gRPC call. gRPC-Web is not.
-func IsGRPC(method, contentType string) bool { return method == "POST" && isGRPCType(contentType) }
+func IsGRPC(method, contentType string) bool { return method == "POST" && IsGRPCType(contentType) }
 
-func isGRPCType(contentType string) bool { return hasType(contentType, "application/grpc", "+; \t") }
+// IsGRPCType reports whether a content type is that of native gRPC.
+func IsGRPCType(contentType string) bool { return hasType(contentType, "application/grpc", "+; \t") }
 
 // hasType reports whether s is mediaType, alone or followed by one of the separators.
 func hasType(s, mediaType, separators string) bool {

@@ -143,6 +143,7 @@ func merge(host, path *Policy) Policy {
 	}
 	inherit(&out.IdempotencyKey, host.IdempotencyKey)
 	inherit(&out.GraphQL, host.GraphQL)
+	inherit(&out.GRPCWeb, host.GRPCWeb)
 	out.Access = mergeAccess(&host.Access, &path.Access)
 	if out.BodyBytes == 0 {
 		out.BodyBytes = host.BodyBytes
@@ -303,7 +304,7 @@ func compilePolicy(p *Policy) *Route {
 		}
 		r.allow = strings.Join(r.Methods, ", ")
 	}
-	r.GraphQL = p.GraphQL != nil && *p.GraphQL
+	r.GraphQL, r.GRPCWeb = p.GraphQL != nil && *p.GraphQL, p.GRPCWeb
 	r.IdempotencyKey = p.IdempotencyKey != nil && *p.IdempotencyKey
 	r.Purge, r.PurgeFrom = p.Purge != nil && *p.Purge, NewAddresses(p.PurgeFrom)
 	if r.Allows("PURGE") {

@@ -83,6 +83,9 @@ type Policy struct {
 	// GraphQL caches GraphQL queries, sent by GET or POST, under one normalised key.
 	// Results with errors are not stored. Set it for the endpoint's path. Default false.
 	GraphQL *bool `yaml:"graphql"`
+	// GRPCWeb translates gRPC-Web calls of browsers for an origin that speaks gRPC; {} turns
+	// it on. Default: such calls are passed on unchanged.
+	GRPCWeb *GRPCWeb `yaml:"grpc_web"`
 	// Cache rules.
 	Cache Cache `yaml:"cache"`
 	// Rewrite changes the target that the origin sees. The cache key keeps the

@@ -50,6 +50,8 @@ type Route struct {
 	IdempotencyKey bool
 	// GraphQL: queries are cached, those sent by POST too.
 	GraphQL bool
+	// GRPCWeb is nil where gRPC-Web is not translated.
+	GRPCWeb *GRPCWeb
 	// Access is nil where every client may ask as often as it likes.
 	Access *Clients
 	// BodyBytes that a request may have; 0 where the server's limit holds.

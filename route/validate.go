@@ -257,6 +257,7 @@ func validatePolicy(at string, p *Policy, origin func(string) string, r reporter
 	p.Rewrite.validate(at+".rewrite", r)
 	validateFields(at+".request", p.Request, requestFieldsKept, nil, r)
 	validateFields(at+".response", p.Response, responseFieldsKept, hidden, r)
+	p.GRPCWeb.validate(at+".grpc_web", r)
 	validateCache(at+".cache", &p.Cache, r)
 }
 

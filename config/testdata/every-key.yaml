@@ -220,6 +220,7 @@ hosts:
     purge_from: [192.0.2.7]
     idempotency_key: true
     graphql: true
+    grpc_web: {allow: ["https://app.example.com"], credentials: true}
     access:
       allow: [192.0.2.0/24, "2001:db8::/32"]
       deny: [192.0.2.66]
@@ -302,6 +303,7 @@ hosts:
         purge_from: []
         idempotency_key: false
         graphql: true
+        grpc_web: {allow: ["https://app.example.com"], credentials: true}
         access:
           allow: [10.0.0.0/8]
           deny: [10.66.0.0/16]

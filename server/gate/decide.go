@@ -184,6 +184,9 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 		return v, x.ambiguous()
 	}
 	req.Route = matched
+	if matched.GRPCWeb != nil && x.beginGRPCWeb() {
+		return v, true
+	}
 	if matched.Origin == "" && matched.Respond == nil { // only redirects and rules, and none applied
 		x.Refuse(http.StatusNotFound, "nothing is served under this path")
 		return v, true

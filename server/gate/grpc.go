@@ -14,6 +14,11 @@ import (
 // lets a streaming client be silent between two messages.
 func (b *requestBody) readMessages() {
 	upload := &relay.Upload{Body: b.stream, MaxBytes: b.left}
+	if web, ok := b.stream.(*webStream); ok {
+		if b.stream = web.Stream; web.call.textIn { // the engine's stream may be a Duplex
+			upload.Body = relay.NewTextReader(b.stream)
+		}
+	}
 	if stream, ok := b.stream.(Duplex); ok && b.x.ContentLength < 0 {
 		upload.AllowIdle = stream.AllowIdle
 	}
@@ -27,5 +32,8 @@ func (x *Exchange) refuseGRPC(status int, reason string) Decision {
 	x.Status, x.Reply.Status = http.StatusOK, http.StatusOK
 	x.Reply.Fields = append(append(x.Reply.Fields, refusal.Trailers()...),
 		cache.Field{Name: "content-type", Value: "application/grpc"}, cache.Field{Name: "content-length", Value: "0"})
+	if x.web != nil {
+		x.Reply.Fields, _ = x.web.header(x.Reply.Fields)
+	}
 	return SendReply
 }

@@ -1,0 +1,47 @@
+package route
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"edgecdn/internal/authority"
+)
+
+// GRPCWeb says which web pages may make gRPC-Web calls.
+type GRPCWeb struct {
+	// Allow lists the origins of other pages that may call (CORS), each exactly, such as
+	// "https://app.example.com", or "*" for all. Default: only pages of the same origin.
+	Allow []string `yaml:"allow"`
+	// Credentials lets those pages send cookies. It cannot be combined with "*".
+	// Default false.
+	Credentials bool `yaml:"credentials"`
+}
+
+// AllowOrigin returns Access-Control-Allow-Origin for a request's Origin, "" if it is not allowed.
+func (g *GRPCWeb) AllowOrigin(origin string) string {
+	if i := slices.IndexFunc(g.Allow, func(allowed string) bool { return allowed == origin || allowed == "*" }); i >= 0 {
+		return g.Allow[i]
+	}
+	return ""
+}
+
+func (g *GRPCWeb) validate(at string, r reporter) {
+	if g == nil {
+		return
+	}
+	for i, origin := range g.Allow {
+		at := fmt.Sprintf("%s.allow[%d]", at, i)
+		scheme, rest, _ := strings.Cut(strings.ToLower(origin), "://")
+		rest, _, _ = strings.Cut(rest, "/")
+		switch host, ok := authority.Parse(rest, scheme); {
+		case origin == "*" && g.Credentials:
+			r.add(at, `"*" with credentials would let any page call as the user: list the origins, or remove credentials`)
+		case origin == "*":
+		case !ok || !token(scheme) || strings.Contains(origin, "*"):
+			r.add(at, "%q is not an origin: write scheme and host without wildcards, such as https://app.example.com", origin)
+		case origin != scheme+"://"+host:
+			r.add(at, "%q would never match: write %s://%s, as browsers send it", origin, scheme, host)
+		}
+	}
+}

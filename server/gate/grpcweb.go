@@ -1,0 +1,130 @@
+package gate
+
+// grpcweb.go translates between gRPC-Web and gRPC, for routes with grpc_web. From here on
+// the request is a native call, with the limits, errors and logging of one.
+
+import (
+	"encoding/base64"
+	"net/http"
+	"slices"
+	"strings"
+
+	"edgecdn/cache"
+	"edgecdn/relay"
+)
+
+// preflightMaxAge is the most that Chromium accepts, in seconds.
+const preflightMaxAge = "7200"
+
+// webCall is a call that came as gRPC-Web.
+type webCall struct {
+	textIn, textOut bool          // the request, the response is in base64
+	cors            []cache.Field // nil if the page's origin is not allowed
+}
+
+// beginGRPCWeb turns a gRPC-Web call into a native one, or answers the preflight for one.
+// It comes before access rules, because a preflight has no credentials.
+func (x *Exchange) beginGRPCWeb() (answered bool) {
+	req := &x.Request
+	if req.Method == http.MethodOptions {
+		return x.preflight()
+	}
+	contentType, _ := req.Field("content-type")
+	native, text := relay.FromWebType(contentType)
+	if req.Method != http.MethodPost || native == "" {
+		return false
+	}
+	accept, _ := req.Field("accept")
+	_, acceptsText := relay.FromWebType(accept)
+	x.web = &webCall{textIn: text, textOut: text || acceptsText, cors: corsFields(req)}
+	req.Fields = slices.DeleteFunc(req.Fields, func(f cache.Field) bool {
+		return f.Name == "content-type" || f.Name == "accept-encoding" // a trailer frame cannot follow a coded body
+	})
+	req.Fields = append(req.Fields, cache.Field{Name: "content-type", Value: native})
+	return false
+}
+
+// preflight answers only for gRPC-Web, whose clients send X-Grpc-Web. The route may carry
+// other APIs, whose CORS is up to the origin server.
+func (x *Exchange) preflight() (answered bool) {
+	headers, _ := x.Request.Field("access-control-request-headers")
+	if !hasToken([]string{headers}, "x-grpc-web") {
+		return false
+	}
+	cors := corsFields(&x.Request)
+	if cors == nil {
+		x.listener.stats.Denied.Add(1)
+		x.Refuse(http.StatusForbidden, "the page's origin is not in grpc_web.allow")
+		return true
+	}
+	x.Status, x.Reply.Status = http.StatusNoContent, http.StatusNoContent
+	x.Reply.Fields = append(append(x.Reply.Fields, cors...),
+		cache.Field{Name: "access-control-allow-methods", Value: http.MethodPost},
+		cache.Field{Name: "access-control-allow-headers", Value: strings.Clone(headers)},
+		cache.Field{Name: "access-control-max-age", Value: preflightMaxAge})
+	return true
+}
+
+func corsFields(req *cache.Request) []cache.Field {
+	origin, _ := req.Field("origin")
+	allowed := req.Route.GRPCWeb.AllowOrigin(origin)
+	if allowed == "" {
+		return nil
+	}
+	fields := []cache.Field{{Name: "access-control-allow-origin", Value: allowed}, {Name: "vary", Value: "origin"}}
+	if req.Route.GRPCWeb.Credentials {
+		fields = append(fields, cache.Field{Name: "access-control-allow-credentials", Value: "true"})
+	}
+	return fields
+}
+
+// header translates a response's fields, and reports whether the response is gRPC.
+// The route alone decides on CORS.
+func (c *webCall) header(fields []cache.Field) (out []cache.Field, grpc bool) {
+	var names []string
+	for _, f := range fields {
+		if web := relay.ToWebType(f.Value, c.textOut); f.Name == "content-type" && web != "" {
+			f.Value, grpc = web, true
+		}
+		if !strings.HasPrefix(f.Name, "access-control-") {
+			out, names = append(out, f), append(names, f.Name)
+		}
+	}
+	if c.cors != nil { // any field may be metadata, and "*" does not work with credentials
+		out = append(append(out, c.cors...), cache.Field{Name: "access-control-expose-headers", Value: strings.Join(slices.Compact(names), ", ")})
+	}
+	return out, grpc
+}
+
+// webStream sends a gRPC response as gRPC-Web, and the body of any other as it is.
+type webStream struct {
+	Stream
+	call *webCall
+	grpc bool
+}
+
+func (s *webStream) Head(status int, fields []cache.Field, framing Framing) error {
+	if fields, s.grpc = s.call.header(fields); s.grpc {
+		framing.Length, framing.Trailers = -1, false
+	}
+	return s.Stream.Head(status, fields, framing)
+}
+
+func (s *webStream) Write(p []byte) (int, error) {
+	if !s.grpc || !s.call.textOut {
+		return s.Stream.Write(p)
+	}
+	if _, err := s.Stream.Write(base64.StdEncoding.AppendEncode(nil, p)); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+func (s *webStream) End(trailers []cache.Field) error {
+	if s.grpc && len(trailers) > 0 {
+		if _, err := s.Write(relay.TrailerFrame(trailers)); err != nil {
+			return err
+		}
+	}
+	return s.Stream.End(nil)
+}
