@@ -23,6 +23,16 @@ docker-compose docker-compose tests of the compose file
 busybox busybox-static tests of the images
 iptables iptables tests of the images
 debootstrap debootstrap tests of the packages
+sshd openssh-server layer 4 tests with ssh
+swaks swaks layer 4 tests with mail
+aiosmtpd python3-aiosmtpd layer 4 tests with mail
+mosquitto mosquitto layer 4 tests with MQTT
+mosquitto_pub mosquitto-clients layer 4 tests with MQTT
+redis-server redis-server layer 4 tests with Redis
+pg_ctlcluster postgresql layer 4 tests with PostgreSQL
+dnsperf dnsperf layer 4 tests with DNS
+iperf3 iperf3 layer 4 tests with iperf3
+gtlsserver ngtcp2-server layer 4 tests with QUIC
 rpm rpm tests of the packages'
 bench_needs='nginx nginx-light the comparison with nginx
 haproxy haproxy the comparison with HAProxy

@@ -1,0 +1,314 @@
+package e2e
+
+// Layer 4 streams: what the cases share, and the cases that need no other programs.
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/quic-go/quic-go"
+
+	"edgecdn/internal/proxyproto"
+)
+
+// balancer is a node with streams. Its configuration ends in the section streams.
+type balancer struct {
+	*node
+	file, text string
+}
+
+func startBalancer(t *testing.T, format string, args ...any) *balancer {
+	t.Helper()
+	text := "admin: {listen: '{admin}'}\ndata: {data}\n" + fmt.Sprintf(format, args...)
+	n, file := startConfigured(t, text)
+	return &balancer{n, file, n.fill(text)}
+}
+
+func (m *machine) startBalancer(t *testing.T, format string, args ...any) *balancer {
+	t.Helper()
+	b := &balancer{node: newNode(t), file: filepath.Join(t.TempDir(), "edge.yaml")}
+	b.text = "admin: {listen: 'off'}\ndata: " + b.data + "\n" + fmt.Sprintf(format, args...)
+	writeFile(t, b.file, b.text)
+	b.process = m.start(t, b.program, "serve", "--config", b.file)
+	b.says(t, `"serving"`)
+	return b
+}
+
+// reload replaces one extra stream by another, with new listeners, and waits for that.
+func (b *balancer) reload(i int) error {
+	count := func() int { return strings.Count(b.output.String(), "configuration reloaded") }
+	before := count()
+	text := fmt.Sprintf("%s\n  extra%d: {listen: ['127.0.0.1:0'], udp: ['127.0.0.1:0'], endpoints: [{address: '%s'}]}\n", b.text, i, b.http)
+	err := errors.Join(os.WriteFile(b.file+".new", []byte(text), 0o644), os.Rename(b.file+".new", b.file), b.cmd.Process.Signal(syscall.SIGHUP))
+	for deadline := time.Now().Add(patience); err == nil && count() == before; <-time.After(5 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			return errors.New("the node does not reload")
+		}
+	}
+	return err
+}
+
+// whileReloading repeats step while the node reloads, until it has reloaded 100 times.
+func (b *balancer) whileReloading(t *testing.T, step func()) {
+	t.Helper()
+	var reloads atomic.Int64
+	var reloading sync.WaitGroup
+	defer reloading.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	reloading.Go(func() {
+		for i := 0; i < 1000 && ctx.Err() == nil && !t.Failed(); i++ {
+			if err := b.reload(i); err != nil {
+				t.Error(err)
+			}
+			reloads.Add(1)
+		}
+	})
+	for step(); reloads.Load() < 100 && !t.Failed(); {
+		step()
+	}
+}
+
+// sure returns v, for steps of a test's setup that do not fail.
+func sure[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// serveLines answers each line with the prefix that begin returns for the connection.
+func serveLines(t *testing.T, ln net.Listener, begin func(net.Conn) (net.Conn, string)) string {
+	t.Cleanup(func() { ln.Close() })
+	go func() {
+		for c, err := ln.Accept(); err == nil; c, err = ln.Accept() {
+			go func() {
+				c, prefix := begin(c)
+				defer c.Close()
+				for lines := bufio.NewScanner(c); lines.Scan(); {
+					fmt.Fprintln(c, prefix, lines.Text())
+				}
+			}()
+		}
+	}()
+	return ln.Addr().String()
+}
+
+// askLine sends a line and returns the prefix of the answer, or the error.
+func askLine(c net.Conn, wait time.Duration) string {
+	c.SetDeadline(time.Now().Add(wait))
+	io.WriteString(c, "ping\n")
+	line, err := bufio.NewReader(c).ReadString('\n')
+	if err != nil {
+		return err.Error()
+	}
+	return strings.TrimSuffix(line, " ping\n")
+}
+
+func wantAnswerFrom(t *testing.T, c net.Conn, want string) {
+	t.Helper()
+	if got := askLine(c, patience); got != want {
+		t.Fatalf("got %q, want an answer from %q", got, want)
+	}
+}
+
+// fragmentedHello cuts the ClientHello into records of a size.
+type fragmentedHello struct {
+	net.Conn
+	size int
+}
+
+func (f *fragmentedHello) Write(p []byte) (int, error) {
+	if f.size == 0 {
+		return f.Conn.Write(p)
+	}
+	for body := p[5:]; len(body) > 0; {
+		n := min(f.size, len(body))
+		f.Conn.Write(append([]byte{p[0], p[1], p[2], byte(n >> 8), byte(n)}, body[:n]...))
+		body = body[n:]
+	}
+	f.size = 0
+	return len(p), nil
+}
+
+// Sites and streams share the HTTPS port, behind a proxy, until the node has stopped.
+func TestLayer4Names(t *testing.T) {
+	t.Parallel()
+	own := &tls.Config{Certificates: []tls.Certificate{sure(tls.LoadX509KeyPair(selfSigned(t, t.TempDir())))}, NextProtos: []string{"acme-tls/1"}}
+	behind := func(secure bool) string {
+		return serveLines(t, sure(net.Listen("tcp", "127.0.0.1:0")), func(c net.Conn) (net.Conn, string) {
+			h, _ := proxyproto.Read(c)
+			if secure {
+				c = tls.Server(c, own)
+			}
+			return c, h.Client.String()
+		})
+	}
+	b := startBalancer(t, `server: {https: ['{https}'], proxy_protocol: {trust: [127.0.0.1]}, limits: {drain_timeout: 5m}}
+origins: {files: {directory: %s}}
+hosts: [{names: [www.example.test], origin: files}]
+streams:
+  passed: {names: ['*.example.test'], endpoints: [{address: '%s'}], proxy_protocol: v1}
+  decrypted: {names: [mqtt.example.test], tls: true, alpn: [mqtt], endpoints: [{address: '%s'}], proxy_protocol: v2, log: true}`,
+		t.TempDir(), behind(true), behind(false))
+	dial := func(name, protocol string, records int) *tls.Conn {
+		raw := sure(net.Dial("tcp", b.https))
+		raw.SetDeadline(time.Now().Add(patience))
+		io.WriteString(raw, "PROXY TCP4 192.0.2.7 192.0.2.1 8000 443\r\n")
+		config := trust(t, b.node)
+		config.ServerName, config.NextProtos, config.InsecureSkipVerify = name, []string{protocol}, name == "DB.example.test"
+		c := tls.Client(&fragmentedHello{raw, records}, config)
+		t.Cleanup(func() { c.Close() })
+		if err := c.Handshake(); err != nil || c.ConnectionState().NegotiatedProtocol != protocol {
+			t.Fatalf("%s in records of %d: %q, %v", name, records, c.ConnectionState().NegotiatedProtocol, err)
+		}
+		return c
+	}
+	var sessions []*tls.Conn
+	for _, records := range []int{0, 700, 1} {
+		dial("www.example.test", "h2", records).Close()
+		sessions = append(sessions, dial("DB.example.test", "acme-tls/1", records), dial("mqtt.example.test", "mqtt", records))
+	}
+	talk := func() {
+		for _, c := range sessions {
+			wantAnswerFrom(t, c, "192.0.2.7:8000")
+		}
+	}
+	b.whileReloading(t, talk)
+	if shown := edge(t, "streams", "--data", b.data); !strings.Contains(shown, "passed: least-connections, 3 of 10000 sessions open") {
+		t.Errorf("edge streams:\n%s", shown)
+	}
+	b.signal(t, syscall.SIGTERM)
+	b.says(t, "drain begins")
+	talk()
+	for _, c := range sessions {
+		io.WriteString(c, "last") // answered only after the half close
+		c.CloseWrite()
+		if got, err := io.ReadAll(c); err != nil || string(got) != "192.0.2.7:8000 last\n" {
+			t.Errorf("after a half close: %q, %v", got, err)
+		}
+		c.Close()
+	}
+	if code := b.wait(t); code != 0 {
+		t.Errorf("exit code %d", code)
+	}
+	b.says(t, `"client":"192.0.2.7:8000"`)
+}
+
+// startNAT relays one client's datagrams. It moves to a new outside port, and closes the
+// old one, before each datagram for which rebind says so.
+func startNAT(t *testing.T, to string, rebind func(datagram int) bool) string {
+	inside := sure(net.ListenPacket("udp", "127.0.0.1:0"))
+	t.Cleanup(func() { inside.Close() })
+	go func() {
+		var outside net.Conn
+		for i, b := 0, make([]byte, 65536); ; i++ {
+			n, client, err := inside.ReadFrom(b)
+			if err != nil {
+				return
+			}
+			if i == 0 || rebind(i) {
+				next := sure(net.Dial("udp", to))
+				context.AfterFunc(t.Context(), func() { next.Close() })
+				if outside != nil {
+					outside.Close()
+				}
+				outside = next
+				go func() {
+					b := make([]byte, 65536)
+					for n, err := next.Read(b); err == nil; n, err = next.Read(b) {
+						inside.WriteTo(b[:n], client)
+					}
+				}()
+			}
+			outside.Write(b[:n])
+		}
+	}()
+	return inside.LocalAddr().String()
+}
+
+func TestLayer4QUICRebinding(t *testing.T) {
+	t.Parallel()
+	config := &tls.Config{Certificates: []tls.Certificate{sure(tls.LoadX509KeyPair(selfSigned(t, t.TempDir())))}, NextProtos: []string{"echo"}, InsecureSkipVerify: true}
+	slow := &quic.Config{HandshakeIdleTimeout: patience}
+	server := func() net.Addr {
+		ln := sure(quic.ListenAddr("127.0.0.1:0", config, slow))
+		t.Cleanup(func() { ln.Close() })
+		go func() {
+			if c, err := ln.Accept(t.Context()); err == nil {
+				if s, err := c.AcceptStream(t.Context()); err == nil {
+					io.Copy(s, s)
+				}
+			}
+		}()
+		return ln.Addr()
+	}
+	front := address(t)
+	b := startBalancer(t, "streams:\n  quic: {udp: ['%s'], quic: true, policy: round-robin, endpoints: [{address: '%s'}, {address: '%s'}]}", front, server(), server())
+	c := sure(quic.DialAddr(t.Context(), startNAT(t, front, func(i int) bool { return i == 100 }), config, slow))
+	defer c.CloseWithError(0, "")
+	s := sure(c.OpenStream())
+	b.whileReloading(t, func() {
+		for range 200 {
+			s.Write([]byte{1})
+			if _, err := io.ReadFull(s, make([]byte, 1)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+	if got := metric(t, b.node, `edge_stream_quic_rebindings_total{stream="quic"}`); got != 1 {
+		t.Errorf("%v rebindings, want 1", got)
+	}
+}
+
+// An endpoint loses its cable, so nothing tells the edge but silence.
+func TestLayer4EndpointCut(t *testing.T) {
+	full(t)
+	t.Parallel()
+	lan := newLAN(t)
+	front, primary, standby := lan.machine(t, "10.0.0.1/8"), lan.machine(t, "10.0.0.2/8"), lan.machine(t, "10.0.0.3/8")
+	for name, m := range map[string]*machine{"primary": primary, "standby": standby} {
+		m.in(t, func() {
+			serveLines(t, sure(net.Listen("tcp", ":7")), func(c net.Conn) (net.Conn, string) { return c, name })
+			c := sure(net.ListenPacket("udp", ":7"))
+			t.Cleanup(func() { c.Close() })
+			go func() {
+				b := make([]byte, 100)
+				for n, from, err := c.ReadFrom(b); err == nil; n, from, err = c.ReadFrom(b) {
+					c.WriteTo(fmt.Appendf(nil, "%s %s", name, b[:n]), from)
+				}
+			}()
+		})
+	}
+	front.startBalancer(t, `streams:
+  probed: {listen: [':7'], udp: [':7'], %[1]s, on_down: close, health: {type: udp, send: ping, expect: ping, interval: 100ms, fall: 2}}
+  plain: {listen: [':8'], %[1]s, dial_timeout: 2s}`, "endpoints: [{address: '10.0.0.2:7'}, {address: '10.0.0.3:7', priority: 1}]")
+	dial := func(network, port, want string) net.Conn {
+		c := sure(standby.dial(t.Context(), network, "10.0.0.1:"+port))
+		t.Cleanup(func() { c.Close() })
+		wantAnswerFrom(t, c, want)
+		return c
+	}
+	closed, moved, kept := dial("tcp", "7", "primary"), dial("udp", "7", "primary"), dial("tcp", "8", "primary")
+	primary.unplug(t)
+	dial("tcp", "8", "standby")
+	if _, err := closed.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("with on_down: close: %v, want a reset", err)
+	}
+	eventually(t, "the UDP session moves", func() bool { return askLine(moved, time.Second) == "standby" })
+	primary.plug(t)
+	wantAnswerFrom(t, kept, "primary")
+}
