@@ -41,6 +41,8 @@ type pump struct {
 	pipe   *pipe
 	n      int
 	err    error
+
+	written int // of those n
 }
 
 func newPump(n *session, to direction, dst, src net.Conn) *pump {
@@ -57,9 +59,9 @@ func rawConn(c net.Conn) (raw syscall.RawConn) {
 // run returns io.EOF at the end of src, errWrite, or the error of a read.
 func (p *pump) run() error {
 	defer p.giveBack()
-	read, drain := p.read, p.drainPipe // allocated once
+	read, write := p.read, p.write // allocated once
 	for p.err == nil {
-		if p.rawSrc == nil {
+		if p.rawSrc == nil { // TLS needs a buffer while it waits
 			p.buffer = buffers.Get().(*[bufferBytes]byte)
 			p.n, p.err = p.src.Read(p.buffer[:])
 		} else if err := p.rawSrc.Read(read); err != nil {
@@ -68,8 +70,8 @@ func (p *pump) run() error {
 		p.bulk = p.n >= bulkBytes && p.rawDst != nil
 		switch {
 		case p.n == 0:
-		case p.pipe != nil:
-			if p.rawDst.Write(drain) != nil || p.n > 0 {
+		case p.rawDst != nil:
+			if p.rawDst.Write(write) != nil || p.written < p.n {
 				return errWrite
 			}
 		default:
@@ -89,7 +91,7 @@ func (p *pump) read(fd uintptr) bool {
 		return true
 	}
 	p.buffer = buffers.Get().(*[bufferBytes]byte)
-	switch n, err := receive(fd, p.buffer[:]); {
+	switch n, err := transfer(unix.SYS_RECVFROM, fd, p.buffer[:]); {
 	case err == unix.EAGAIN:
 		p.giveBack()
 		return false
@@ -120,16 +122,22 @@ func (p *pump) fillPipe(fd int) bool {
 	return true
 }
 
-// drainPipe empties the pipe into dst. It returns false if it has to wait.
-func (p *pump) drainPipe(fd uintptr) bool {
-	for p.n > 0 {
-		n, err := splice(p.pipe.r, int(fd), p.n)
+// write passes what was read on to dst. It returns false if it has to wait.
+func (p *pump) write(fd uintptr) bool {
+	for p.written < p.n {
+		var n int
+		var err error
+		if p.pipe != nil {
+			n, err = splice(p.pipe.r, int(fd), p.n-p.written)
+			p.session.stream.stats.Spliced.Add(uint64(n))
+		} else {
+			n, err = transfer(unix.SYS_SENDTO, fd, p.buffer[p.written:p.n])
+		}
 		if n == 0 {
 			return err != unix.EAGAIN
 		}
-		p.n -= n
+		p.written += n
 		p.session.moved(p.to, n)
-		p.session.stream.stats.Spliced.Add(uint64(n))
 	}
 	return true
 }
@@ -139,14 +147,17 @@ func (p *pump) giveBack() {
 		buffers.Put(p.buffer)
 	}
 	if p.pipe != nil {
-		p.session.stream.proxy.pipes.put(p.pipe, p.n == 0)
+		p.session.stream.proxy.pipes.put(p.pipe, p.written == p.n)
 	}
-	p.buffer, p.pipe, p.n = nil, nil, 0
+	p.buffer, p.pipe, p.n, p.written = nil, nil, 0, 0
 }
 
 type pipe struct{ r, w int }
 
-func (p *pipe) close() { _, _ = unix.Close(p.r), unix.Close(p.w) }
+func (p *pipe) close() {
+	closeFD(p.r)
+	closeFD(p.w)
+}
 
 // pipePool holds at most pipesMax pipes. The zero value is ready.
 type pipePool struct {

@@ -69,6 +69,9 @@ func (s *stream) resolveEndpoints(ctx context.Context) {
 
 // resolve returns the lowest address of host:port, which is IPv4 if there is one.
 func resolve(ctx context.Context, endpoint string) (netip.AddrPort, error) {
+	if address, err := netip.ParseAddrPort(endpoint); err == nil {
+		return unmap(address), nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	host, port, _ := net.SplitHostPort(endpoint) // the pool has joined them

@@ -1,6 +1,6 @@
 package stream
 
-// syscalls.go has the system calls that move data. None of them blocks, so they are made
+// syscalls.go has the most frequent system calls. None of them blocks, so they are made
 // without telling Go's scheduler, which would wake other threads to take over.
 
 import (
@@ -28,11 +28,22 @@ func retry(call func() (n, _ uintptr, errno unix.Errno)) (int, error) {
 	}
 }
 
-func receive(fd uintptr, b []byte) (int, error) {
+// transfer calls recvfrom or sendto on a connected socket.
+func transfer(number, fd uintptr, b []byte) (int, error) {
 	return retry(func() (uintptr, uintptr, unix.Errno) {
-		return unix.RawSyscall6(unix.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), 0, 0, 0)
+		return unix.RawSyscall6(number, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), unix.MSG_NOSIGNAL, 0, 0)
 	})
 }
+
+func connectUDP(fd int, to *sockaddr) error {
+	_, err := retry(func() (uintptr, uintptr, unix.Errno) {
+		return unix.RawSyscall(unix.SYS_CONNECT, uintptr(fd), uintptr(unsafe.Pointer(to)), uintptr(len(to)))
+	})
+	return err
+}
+
+// closeFD has no error to report: the descriptor is gone in any case.
+func closeFD(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }
 
 func splice(from, to, bytes int) (int, error) {
 	return retry(func() (uintptr, uintptr, unix.Errno) {

@@ -114,29 +114,16 @@ func (l *udpListener) close() {
 
 // dialUDP returns a connected socket: the kernel gives it datagrams from that address only.
 func dialUDP(to netip.AddrPort) (int, error) {
-	family, address := sockaddrOf(to)
-	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	address := sockaddrOf(to)
+	fd, err := unix.Socket(address.family(), unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return 0, os.NewSyscallError("socket", err)
 	}
-	if err := unix.Connect(fd, address); err != nil {
+	if err := connectUDP(fd, &address); err != nil {
 		if err == unix.EAGAIN { // no free port; pool.Lacks knows it by TCP's error
 			err = unix.EADDRNOTAVAIL
 		}
 		return 0, errors.Join(os.NewSyscallError("connect", err), unix.Close(fd))
 	}
 	return fd, nil
-}
-
-func sockaddrOf(a netip.AddrPort) (family int, _ unix.Sockaddr) {
-	if a.Addr().Is4() {
-		return unix.AF_INET, &unix.SockaddrInet4{Addr: a.Addr().As4(), Port: int(a.Port())}
-	}
-	address := &unix.SockaddrInet6{Addr: a.Addr().As16(), Port: int(a.Port())}
-	if zone := a.Addr().Zone(); zone != "" {
-		if link, err := net.InterfaceByName(zone); err == nil { // otherwise connect fails
-			address.ZoneId = uint32(link.Index)
-		}
-	}
-	return unix.AF_INET6, address
 }

@@ -6,6 +6,7 @@ package stream
 
 import (
 	"encoding/binary"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -28,9 +29,27 @@ var batches = sync.Pool{New: func() any { return newBatch() }}
 // sockaddr is the kernel's sockaddr_in or sockaddr_in6.
 type sockaddr [unix.SizeofSockaddrInet6]byte
 
+func sockaddrOf(address netip.AddrPort) (a sockaddr) {
+	ip, family, at := address.Addr(), uint16(unix.AF_INET), 4
+	if ip.Is6() {
+		family, at = unix.AF_INET6, 8
+	}
+	binary.NativeEndian.PutUint16(a[:], family)
+	binary.BigEndian.PutUint16(a[2:], address.Port())
+	copy(a[at:], ip.AsSlice())
+	if ip.Zone() != "" {
+		if link, err := net.InterfaceByName(ip.Zone()); err == nil { // otherwise connect fails
+			binary.NativeEndian.PutUint32(a[24:], uint32(link.Index))
+		}
+	}
+	return a
+}
+
+func (a *sockaddr) family() int { return int(binary.NativeEndian.Uint16(a[:])) }
+
 func (a *sockaddr) addrPort() netip.AddrPort {
 	ip := netip.AddrFrom4([4]byte(a[4:]))
-	if binary.NativeEndian.Uint16(a[:]) == unix.AF_INET6 {
+	if a.family() == unix.AF_INET6 {
 		ip = netip.AddrFrom16([16]byte(a[8:])).Unmap()
 	}
 	return netip.AddrPortFrom(ip, binary.BigEndian.Uint16(a[2:]))

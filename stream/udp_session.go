@@ -215,7 +215,7 @@ func (u *udpSession) finish(why ending) {
 func (u *udpSession) close() {
 	delete(u.worker.sessions, u.key)
 	delete(u.worker.bySocket, int32(u.socket))
-	_ = unix.Close(u.socket) // also takes it out of the epoll instance
+	closeFD(u.socket) // also takes it out of the epoll instance
 	for _, id := range u.quic.ids {
 		u.stream.quic.remove(id)
 	}

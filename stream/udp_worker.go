@@ -60,7 +60,7 @@ func (w *udpWorker) watch(fd int) error {
 // close is called when there are no sessions and none can be admitted.
 func (w *udpWorker) close() {
 	_ = w.epollFile.Close() // waits for the current round
-	_ = unix.Close(w.socket)
+	closeFD(w.socket)
 }
 
 func (w *udpWorker) serve() {
