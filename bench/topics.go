@@ -90,6 +90,7 @@ func topics(s *stage) []*topic {
 		{name: "latency", title: "Latency of hits", start: fresh, instead: measureLatency},
 		{name: "heap", title: "Memory for each object", start: fresh[:1], instead: measureHeap},
 		{name: "idle", title: "Idle connections", instead: measureIdle},
+		s.layer4TCP(), s.layer4UDP(),
 		{name: "dns", title: "DNS over UDP, addresses by the client's network", text: dnsLoadText, instead: measureDNS},
 		{
 			name: "dns-map", title: "DNS with a map of 1,000,000 networks and a city database of 300,000",

@@ -3,7 +3,7 @@
 # use and that are missing, where it may; else says what will be skipped for it.
 set -euo pipefail
 
-# command that must exist, package that has it, what goes without it
+# command or file that must exist, package that has it, what goes without it
 test_needs='gcc gcc the race detector
 curl curl end-to-end tests with curl
 chromium chromium end-to-end tests in a browser
@@ -36,6 +36,7 @@ gtlsserver ngtcp2-server layer 4 tests with QUIC
 rpm rpm tests of the packages'
 bench_needs='nginx nginx-light the comparison with nginx
 haproxy haproxy the comparison with HAProxy
+/usr/lib/nginx/modules/ngx_stream_module.so libnginx-mod-stream the layer 4 comparison with nginx
 traffic_server trafficserver the comparison with Traffic Server
 wrk wrk load over HTTP/1.1
 h2load nghttp2-client load over HTTP/2
@@ -50,7 +51,7 @@ bench) needs=$bench_needs ;;
 esac
 
 PATH=$PATH:/usr/sbin:/sbin
-missing() { while read -r command package what; do command -v "$command" >/dev/null 2>&1 || echo "$command $package $what"; done <<<"$needs"; }
+missing() { while read -r command package what; do command -v "$command" >/dev/null 2>&1 || [[ $command = /* && -e $command ]] || echo "$command $package $what"; done <<<"$needs"; }
 
 # A package that starts a daemon when installed must not: tests start their own.
 policy=/usr/sbin/policy-rc.d

@@ -1,0 +1,138 @@
+package main
+
+// Layer 4: streams beside nginx's stream module and HAProxy, in front of an endpoint in
+// this process.
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// layer4Case is a row. exchange is what each client repeats; it returns how many of the
+// row's units came back.
+type layer4Case struct {
+	name     string
+	clients  int
+	fresh    bool // a new socket for each exchange
+	exchange func(c net.Conn, buffer []byte) (int, error)
+}
+
+// layer4Proxy is a side. flags precede its configuration file.
+type layer4Proxy struct{ name, program, flags, config string }
+
+func (s *stage) layer4TCP() *topic {
+	return &topic{
+		name: "layer4-tcp", title: "TCP streams", text: "A request is what its row names. Here nginx and HAProxy use all cores, and no side logs sessions.",
+		note: "The aims: for bulk data at most 0.45 of nginx and of HAProxy without splice, for a new connection 1.6 of nginx, for small messages 1.5.",
+		instead: measureLayer4("tcp", append(s.layer4Proxies(),
+			layer4Proxy{"HAProxy", "haproxy", "-db -f", layer4HAProxy},
+			layer4Proxy{"HAProxy with splice", "haproxy", "-db -f", layer4HAProxy + "  option splice-request\n  option splice-response\n"}),
+			layer4Case{"1 MB to the client", 4, false, exchangeTCP(8, 16e6, 16)},
+			layer4Case{"1 MB from the client", 4, false, exchangeTCP(16e6, 8, 16)},
+			layer4Case{"100 bytes each way", 32, false, exchangeTCP(100, 100, 1)},
+			layer4Case{"a new connection", 32, true, exchangeTCP(9, 9, 1)}),
+	}
+}
+
+func (s *stage) layer4UDP() *topic {
+	return &topic{
+		name: "layer4-udp", title: "UDP streams", text: "A request is a datagram and its echo. nginx uses all cores, and no side logs sessions. HAProxy does not forward UDP.",
+		note: "Datagrams have 100 bytes, and 1200 in bursts. With a new port for each, as in DNS, a session ends with its answer. The aims: at most 0.5 of nginx, and 1.0 with new ports.",
+		instead: measureLayer4("udp", s.layer4Proxies(),
+			layer4Case{"64 clients, 1 at a time", 64, false, exchangeUDP(100, 1)},
+			layer4Case{"64 clients, 8 at a time", 64, false, exchangeUDP(100, 8)},
+			layer4Case{"8 clients, bursts of 32", 8, false, exchangeUDP(1200, 32)},
+			layer4Case{"a new port for each", 64, true, exchangeUDP(100, 1)}),
+	}
+}
+
+func (s *stage) layer4Proxies() []layer4Proxy {
+	return []layer4Proxy{{"edge", s.edge, "serve --config", layer4Edge}, {"nginx", "nginx", "-e stderr -c", layer4Nginx}}
+}
+
+const (
+	layer4Edge = `data: {file}.data
+admin: {listen: "off"}
+streams:
+  echo: {listen: ["{front}"], udp: ["{front}"], endpoints: [{address: "{back}"}], limits: ` + layer4Limits + `}
+  once: {udp: ["{once}"], answers: 1, endpoints: [{address: "{back}"}], limits: ` + layer4Limits + "}\n"
+	layer4Limits = "{sessions_per_address: 10000, sessions_per_prefix: 10000, session_rate_per_prefix: 10000000, answer_rate_per_prefix: 10000000}"
+	layer4Nginx  = `load_module /usr/lib/nginx/modules/ngx_stream_module.so;
+daemon off; pid {file}.pid; worker_processes auto; worker_rlimit_nofile 16384;
+events { worker_connections 16384; }
+stream {
+  server { listen {front}; listen {front} udp reuseport rcvbuf=4m; proxy_pass {back}; proxy_timeout 1m; }
+  server { listen {once} udp reuseport rcvbuf=4m; proxy_pass {back}; proxy_responses 1; }
+}
+`
+	layer4HAProxy = `global
+  maxconn 1000
+listen echo
+  bind {front}
+  server back {back}
+  timeout connect 5s
+  timeout client 10m
+  timeout server 10m
+`
+)
+
+func measureLayer4(network string, proxies []layer4Proxy, cases ...layer4Case) func(context.Context, *stage, *topic) (*result, error) {
+	return func(ctx context.Context, s *stage, t *topic) (*result, error) {
+		ctx, stop := context.WithCancel(ctx)
+		defer stop()
+		back, err := startLayer4Endpoint(ctx)
+		if err != nil {
+			return nil, err
+		}
+		measured := topic{name: t.name, title: t.title, text: t.text, note: t.note}
+		for _, proxy := range proxies {
+			side, err := s.startLayer4Proxy(ctx, proxy, network, back)
+			if err != nil {
+				return nil, err
+			}
+			measured.sides = append(measured.sides, side)
+		}
+		for _, c := range cases {
+			measured.rows = append(measured.rows, row{name: c.name})
+		}
+		measured.prepare = func(context.Context, *stage, *server, *row) error { return nil }
+		measured.load = func(ctx context.Context, _ *stage, to *server, r *row, d time.Duration) (int64, error) {
+			c := cases[slices.IndexFunc(cases, func(c layer4Case) bool { return c.name == r.name })]
+			if c.fresh && network == "udp" {
+				return c.load(ctx, network, to.udp, d)
+			}
+			return c.load(ctx, network, to.clear, d)
+		}
+		return s.measure(ctx, &measured)
+	}
+}
+
+// startLayer4Proxy returns a side with TCP and UDP at clear, and UDP with one answer at udp.
+func (s *stage) startLayer4Proxy(ctx context.Context, proxy layer4Proxy, network, back string) (*server, error) {
+	at, err := freeAddresses(2)
+	if err != nil {
+		return nil, err
+	}
+	if proxy.program != s.edge {
+		if proxy.program, err = s.installed(proxy.program, "-v"); err != nil {
+			return nil, err
+		}
+	}
+	name := proxy.name + "-" + network
+	file := filepath.Join(s.dir, name+".conf")
+	config := strings.NewReplacer("{file}", file, "{front}", at[0], "{once}", at[1], "{back}", back).Replace(proxy.config)
+	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
+		return nil, err
+	}
+	probe := layer4Case{fresh: true, exchange: exchangeTCP(8, 8, 1)}
+	p, err := s.run(ctx, name, func() error {
+		_, err := probe.session(ctx, "tcp", at[0], make([]byte, 8))
+		return err
+	}, proxy.program, append(strings.Fields(proxy.flags), file)...)
+	return &server{process: p, name: proxy.name, clear: at[0], udp: at[1]}, err
+}
