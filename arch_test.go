@@ -26,14 +26,14 @@ const module = "edgecdn"
 var allowedImports = map[string][]string{
 	"":                      {},
 	"access":                {"route"},
-	"admin":                 {"purge", "publish"},
+	"admin":                 {"purge", "publish", "view"},
 	"bench":                 {},
 	"cache":                 {"route", "graphql", "cache/store"},
 	"cache/cachetest":       {},
 	"cache/store":           {},
 	"cache/store/storetest": {"cache/store"},
 	"cluster":               {},
-	"cmd/edge":              {"admin", "cache/store", "config", "dnsgeo", "node", "purge", "server", "publish"},
+	"cmd/edge":              {"admin", "cache/store", "config", "dnsgeo", "node", "purge", "server", "publish", "view"},
 	"cmd/origin":            {"cmd/origin/script"},
 	"cmd/origin/script":     {},
 	"config":                {"server", "server/gate", "route", "access", "cache", "cache/store", "origin", "admin", "cluster", "dnsgeo", "stream", "publish"},
@@ -67,6 +67,7 @@ var allowedImports = map[string][]string{
 	"server/h1":             {"cache", "server/gate", "internal/h1"},
 	"server/h2":             {"cache", "server/gate", "internal/h1", "internal/huffman"},
 	"server/h3":             {"cache", "server/gate", "internal/h1", "internal/huffman"},
+	"view":                  {},
 	"server/wiretest":       {"server/gate", "access", "cache", "route"},
 }
 

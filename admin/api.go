@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"time"
+
+	"edgecdn/view"
 )
 
 // Status is what GET /v1/status answers.
@@ -21,8 +23,8 @@ type Status struct {
 	Fence *Fence `json:"fence,omitempty"`
 	// NotReady holds the reasons why /readyz answers 503; empty when ready.
 	NotReady []string `json:"not_ready"`
-	// Problems say what is wrong, the worst first; empty where all is well.
-	Problems []string `json:"problems"`
+	// Problems say what is wrong in the cluster, the worst first; empty where all is well.
+	Problems []view.Problem `json:"problems"`
 	// Listeners that are open.
 	Listeners []Listener `json:"listeners"`
 	// Config says what was loaded and how the last reload went.
@@ -143,10 +145,10 @@ func (s *Server) release(w http.ResponseWriter, r *http.Request) {
 
 var errNoFence = errors.New("the node is not fenced")
 
-func (s *Server) status(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 	st := s.src.Status()
 	st.NotReady = append([]string{}, s.src.NotReady()...)
-	st.Problems = append([]string{}, st.Problems...)
+	st.Problems = s.src.Problems(r.Context())
 	st.UptimeSeconds = int64(time.Since(st.Started).Seconds())
 	writeJSON(w, http.StatusOK, st)
 }

@@ -44,7 +44,8 @@ type Token struct {
 	SHA256 string `yaml:"sha256"`
 	// Scopes say what the token may do; there is no default. purge: URLs,
 	// prefixes, hosts and groups. purge:all: everything at once. read: metrics,
-	// status, profiles, receipts, the configuration with secrets masked. config:
+	// status, profiles, receipts, the configuration with secrets masked, the live page,
+	// edge explain. requests: top lists and single requests, with clients and URLs. config:
 	// reload, list and revoke tokens. drain and dns: for what changes the node's
 	// part in traffic and in DNS. publish: upload sites and change their versions.
 	Scopes []string `yaml:"scopes"`

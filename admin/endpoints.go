@@ -43,6 +43,12 @@ func (s *Server) endpoints() []endpoint {
 	return append([]endpoint{
 		{method: "GET", path: "/healthz", open: true, handle: s.health},
 		{method: "GET", path: "/readyz", open: true, handle: s.ready},
+		{method: "GET", path: "/{$}", open: true, handle: s.page},
+		{method: "GET", path: "/page/{file}", open: true, handle: s.page},
+		{method: "GET", path: "/v1/me", scopes: []Scope{ScopeRead, ScopeRequests, ScopePurge, ScopePurgeAll}, handle: s.me},
+		{method: "GET", path: "/v1/live", scopes: read, handle: s.watchOverview},
+		{method: "GET", path: "/v1/tail", scopes: []Scope{ScopeRequests}, handle: s.tail},
+		{method: "POST", path: "/v1/explain", scopes: read, handle: s.explain},
 		{method: "GET", path: "/metrics", scopes: read, handle: metrics},
 		{method: "GET", path: "/v1/openapi.json", scopes: read, handle: s.openapi},
 		{method: "GET", path: "/v1/status", scopes: read, handle: s.status},

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"edgecdn/purge"
@@ -26,26 +27,42 @@ const (
 // holds no longer. A client that comes back with Last-Event-ID is told first what
 // was made since.
 func (s *Server) watchPurges(w http.ResponseWriter, r *http.Request) {
-	purges := s.purges(w)
-	if purges == nil {
-		return
+	if purges := s.purges(w); purges != nil {
+		s.watchers.serve(w, r, func(out *eventStream) { s.sendPurges(out, r, purges) })
 	}
+}
+
+// streamLimit bounds and counts the open streams of one kind.
+type streamLimit struct {
+	slots   chan struct{}
+	open    *atomic.Int64
+	refused *atomic.Uint64
+}
+
+// serve answers with the events that send writes, unless too many streams are open.
+func (l *streamLimit) serve(w http.ResponseWriter, r *http.Request, send func(*eventStream)) {
 	select {
-	case s.watchers <- struct{}{}:
-		defer func() { <-s.watchers }()
+	case l.slots <- struct{}{}:
+		defer func() { <-l.slots }()
 	default:
-		s.stats.WatchersRefused.Add(1)
+		l.refused.Add(1)
 		retryAfter(w, heartbeat)
-		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d clients watch purges already", watchersMax))
+		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d streams of events are open already", watchersMax))
 		return
 	}
-	s.stats.Watchers.Add(1)
-	defer s.stats.Watchers.Add(-1)
+	l.open.Add(1)
+	defer l.open.Add(-1)
 	out := &eventStream{w: w, control: http.NewResponseController(w), c: credentialOf(r)}
 	w.Header().Set("Content-Type", "text/event-stream")
-	if r.Method == http.MethodHead {
-		return
+	w.Header().Set("X-Accel-Buffering", "no") // for nginx in front
+	// The listener's read timeout would cancel the request. Recorders in tests have none.
+	_ = out.control.SetReadDeadline(time.Time{})
+	if r.Method != http.MethodHead {
+		send(out)
 	}
+}
+
+func (s *Server) sendPurges(out *eventStream, r *http.Request, purges Purges) {
 	events := purges.Watch(r.Context())
 	if !out.write(": purges as they are made and swept\nretry: 2000\n\n") || !out.missed(r.Context(), purges, r.Header.Get("Last-Event-ID")) {
 		return
@@ -59,7 +76,7 @@ func (s *Server) watchPurges(w http.ResponseWriter, r *http.Request) {
 				return
 			}
 		case now := <-tick.C:
-			if out.c = s.stillReads(out.c, now); out.c == nil || !out.write(": still here\n\n") {
+			if out.c = s.stillMay(out.c, now, receiptScopes...); out.c == nil || !out.write(": still here\n\n") {
 				return
 			}
 		case <-r.Context().Done():
@@ -68,12 +85,12 @@ func (s *Server) watchPurges(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// stillReads returns a watcher's token as it is now, or nil where it is revoked, has
-// expired, is not configured any more, or may no longer see receipts.
-func (s *Server) stillReads(was *credential, now time.Time) *credential {
+// stillMay returns a watcher's token as it is now, or nil where it is revoked, has
+// expired, is not configured any more, or has none of the scopes.
+func (s *Server) stillMay(was *credential, now time.Time, anyOf ...Scope) *credential {
 	all := s.live.Load().credentials
 	i := slices.IndexFunc(all, func(c *credential) bool { return c.hash == was.hash })
-	if i < 0 || s.invalid(all[i], now) != "" || !all[i].may(receiptScopes) {
+	if i < 0 || s.invalid(all[i], now) != "" || !all[i].may(anyOf) {
 		return nil
 	}
 	return all[i]

@@ -153,13 +153,13 @@ func TestMissedEventsAreBounded(t *testing.T) {
 func TestWatchersAreBounded(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{purges: &purgesFake{}})
 	for range watchersMax {
-		s.watchers <- struct{}{}
+		s.watchers.slots <- struct{}{}
 	}
 	a := ask{path: "/v1/purges/events", authorization: "Bearer " + token}
 	if w := s.answer(a); w.Code != 503 || s.stats.WatchersRefused.Load() != 1 {
 		t.Errorf("one over the bound: %d", w.Code)
 	}
-	<-s.watchers
+	<-s.watchers.slots
 	a.gone = true
 	for range 3 {
 		if w := s.answer(a); w.Code != 200 {
@@ -167,7 +167,7 @@ func TestWatchersAreBounded(t *testing.T) {
 		}
 	}
 	a.method = "HEAD"
-	if w := s.answer(a); w.Code != 200 || w.Body.Len() > 0 || len(s.watchers) != watchersMax-1 {
+	if w := s.answer(a); w.Code != 200 || w.Body.Len() > 0 || len(s.watchers.slots) != watchersMax-1 {
 		t.Errorf("HEAD: %d %s", w.Code, w.Body)
 	}
 }

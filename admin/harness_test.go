@@ -19,6 +19,7 @@ import (
 	"edgecdn/cache"
 	"edgecdn/publish"
 	"edgecdn/purge"
+	"edgecdn/view"
 )
 
 // node is what a test changes of the node that the server shows.
@@ -41,7 +42,9 @@ type node struct {
 }
 
 func (n *node) sources(data string) Sources {
+	v := testView()
 	return Sources{
+		Problems: v.Problems, View: func() *view.View { return v },
 		Data:     data,
 		NotReady: func() []string { return n.notReady },
 		Status: func() Status {

@@ -209,6 +209,7 @@ func TestDocumentNamesEveryEndpoint(t *testing.T) {
 	var inTable []string
 	for _, e := range s.endpoints() {
 		method := strings.ToLower(e.method)
+		e.path = strings.TrimSuffix(e.path, "{$}")
 		inTable = append(inTable, method+" "+e.path)
 		operation, _ := contract.at("paths", e.path, method)
 		var scopes []Scope

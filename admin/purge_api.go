@@ -221,7 +221,7 @@ func (s *Server) allowed(w http.ResponseWriter, r *http.Request, c *credential, 
 		}
 		s.stats.PurgesRefused.Add(1)
 		s.audit.note(c, r, p.what(), http.StatusForbidden, "no scope "+string(ScopePurgeAll))
-		s.forbid(w, []Scope{ScopePurgeAll}, fmt.Sprintf("the token %s has no scope %s", c.name, ScopePurgeAll))
+		s.forbid(w, []Scope{ScopePurgeAll}, s.missingScope(c, ScopePurgeAll))
 		return false
 	}
 	var denied FieldErrors

@@ -21,13 +21,14 @@ const (
 	ScopePurge    Scope = "purge"
 	ScopePurgeAll Scope = "purge:all"
 	ScopeRead     Scope = "read"
+	ScopeRequests Scope = "requests"
 	ScopeConfig   Scope = "config"
 	ScopeDrain    Scope = "drain"
 	ScopeDNS      Scope = "dns"
 	ScopePublish  Scope = "publish"
 )
 
-var allScopes = []Scope{ScopePurge, ScopePurgeAll, ScopeRead, ScopeConfig, ScopeDrain, ScopeDNS, ScopePublish}
+var allScopes = []Scope{ScopePurge, ScopePurgeAll, ScopeRead, ScopeRequests, ScopeConfig, ScopeDrain, ScopeDNS, ScopePublish}
 
 func scopeNames() string { return joinScopes(allScopes, ", ") }
 

@@ -17,9 +17,9 @@ import (
 // comes of it, and the PURGE method.
 func asksFor(s *Server) (asks []ask, scopes [][]Scope, open []bool) {
 	for _, e := range s.endpoints() {
-		a := ask{method: e.method, path: strings.NewReplacer("{id}", "p1", "{name}", "nobody").Replace(e.path)}
+		a := ask{method: e.method, path: strings.NewReplacer("{$}", "", "{file}", "app.js", "{id}", "p1", "{name}", "nobody").Replace(e.path)}
 		switch a.path {
-		case "/v1/purges/events", "/debug/pprof/profile", "/debug/pprof/trace":
+		case "/v1/live", "/v1/purges/events", "/debug/pprof/profile", "/debug/pprof/trace":
 			a.gone = true // they would go on
 		case "/v1/purges":
 			if a.method == "POST" {
@@ -75,7 +75,7 @@ func TestAuthorisationMatrix(t *testing.T) {
 
 func TestTokensAreLimited(t *testing.T) {
 	s, _, _ := newTestServer(t, &node{purges: &purgesFake{}})
-	token := addToken(t, s, Token{Name: "busy", Scopes: []string{"purge", "read", "config", "drain", "dns", "publish"}})
+	token := addToken(t, s, Token{Name: "busy", Scopes: []string{"purge", "read", "requests", "config", "drain", "dns", "publish"}})
 	busy := identify(s.live.Load().credentials, token)
 	exhaust := func() {
 		busy.use.mu.Lock()
@@ -91,7 +91,7 @@ func TestTokensAreLimited(t *testing.T) {
 			t.Errorf("%s %s: %d %s", a.method, a.path, w.Code, w.Body)
 		}
 	}
-	if got := s.stats.TokenLimited.Load(); got != uint64(len(asks)-2) {
+	if got := s.stats.TokenLimited.Load(); got != uint64(len(asks)-4) {
 		t.Errorf("counted %d", got)
 	}
 	// A reload forgives nothing.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"edgecdn/publish"
+	"edgecdn/view"
 )
 
 // What this listener bears: it serves few clients, so that bounds can be tight.
@@ -40,8 +41,12 @@ type Sources struct {
 	Data string
 	// NotReady returns why the node does not want traffic; none: it does.
 	NotReady func() []string
-	// Status of the node; NotReady and UptimeSeconds are filled in here.
+	// Status of the node; NotReady, Problems and UptimeSeconds are filled in here.
 	Status func() Status
+	// Problems returns what is wrong in the cluster, the worst first.
+	Problems func(context.Context) []view.Problem
+	// View shows the traffic of the cluster; nil while the node starts.
+	View func() *view.View
 	// Origins returns the configured origins, none while the node starts.
 	Origins func() []Origin
 	// Streams returns the layer 4 streams. nil: there are none.
@@ -93,6 +98,8 @@ type Stats struct {
 	PurgesRefused      atomic.Uint64 // purges that were refused, by API and by method, once a token was shown
 	Watchers           atomic.Int64  // streams of events that are open
 	WatchersRefused    atomic.Uint64 // streams refused: too many were open
+	Viewers            atomic.Int64  // open streams of the overview and the tail
+	ViewersRefused     atomic.Uint64
 	AuditErrors        atomic.Uint64 // lines that are missing in the audit log
 }
 
@@ -111,7 +118,8 @@ type Server struct {
 	revoked  *revoked
 	audit    *audit
 	bodies   chan struct{} // slots for purges that are read
-	watchers chan struct{} // slots for streams of events
+	watchers streamLimit   // of purge events
+	viewers  streamLimit   // of the overview and the tail
 	stats    Stats
 	http     *http.Server
 	listener net.Listener
@@ -122,8 +130,10 @@ type Server struct {
 func New(cfg Config, src Sources, log *slog.Logger) (*Server, error) {
 	s := &Server{
 		cfg: cfg.WithDefaults(), src: src, log: log,
-		bodies: make(chan struct{}, bodiesMax), watchers: make(chan struct{}, watchersMax),
+		bodies: make(chan struct{}, bodiesMax),
 	}
+	s.watchers = streamLimit{make(chan struct{}, watchersMax), &s.stats.Watchers, &s.stats.WatchersRefused}
+	s.viewers = streamLimit{make(chan struct{}, watchersMax), &s.stats.Viewers, &s.stats.ViewersRefused}
 	s.audit = newAudit(src.Data, log, &s.stats.AuditErrors)
 	var err error
 	if s.revoked, err = openRevoked(src.Data); err != nil {

@@ -47,12 +47,19 @@ func isGraphQL(r *Request) bool {
 
 // serveGraphQL answers a query from the store and passes all else on.
 func (x *exchange) serveGraphQL() {
+	if why := x.asGraphQLQuery(x.serve); why != "" {
+		x.pass(FwdRequest, why)
+	}
+}
+
+// asGraphQLQuery calls do while the request has the form in which its query is looked up,
+// or returns why it is not cached.
+func (x *exchange) asGraphQLQuery(do func()) string {
 	r := x.r
 	parameters, others := graphql.SplitParameters(r.Query())
 	query, why := x.readGraphQL(parameters)
 	if query == nil {
-		x.pass(FwdRequest, why)
-		return
+		return why
 	}
 	method, target, hasBody := r.Method, r.Target, r.HasBody
 	defer func() { r.Method, r.Target, r.HasBody = method, target, hasBody }() // for the log
@@ -65,7 +72,8 @@ func (x *exchange) serveGraphQL() {
 		r.Method, r.Fields = http.MethodGet, dropConditions(r.Fields)
 	}
 	x.conds = conditionsOf(r.Fields)
-	x.serve()
+	do()
+	return ""
 }
 
 func dropConditions(fields []Field) []Field {

@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"iter"
 	"net/http"
 	"strconv"
 	"strings"
@@ -282,25 +283,35 @@ func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 
 // complete says whether all that an answer from fd needs is stored.
 func (x *exchange) complete(fd *found) bool {
-	p := fd.resp
-	if !p.sliced || x.r.Method == http.MethodHead {
-		return true
-	}
-	a := x.conds.answerParts(x.r.Method, p, p.total)
-	wanted := []span{{a.off, a.n}}
-	if a.parts != nil {
-		wanted = a.parts.spans
-	}
-	for _, s := range wanted {
-		for number := s.off / sliceBytes; number*sliceBytes < s.off+s.n; number++ {
-			stored := x.cache.open(sliceKey(fd.key, p, number))
-			if stored == nil {
-				return false
-			}
-			stored.Close()
+	for number := range x.slicesOf(fd.resp) {
+		stored := x.cache.open(sliceKey(fd.key, fd.resp, number))
+		if stored == nil {
+			return false
 		}
+		stored.Close()
 	}
 	return true
+}
+
+// slicesOf yields the numbers of the slices that an answer from p needs.
+func (x *exchange) slicesOf(p *response) iter.Seq[int64] {
+	return func(yield func(int64) bool) {
+		if !p.sliced || x.r.Method == http.MethodHead {
+			return
+		}
+		a := x.conds.answerParts(x.r.Method, p, p.total)
+		wanted := []span{{a.off, a.n}}
+		if a.parts != nil {
+			wanted = a.parts.spans
+		}
+		for _, s := range wanted {
+			for number := s.off / sliceBytes; number*sliceBytes < s.off+s.n; number++ {
+				if !yield(number) {
+					return
+				}
+			}
+		}
+	}
 }
 
 var errPurged = errors.New("cache: the response was purged while it was fetched")

@@ -48,6 +48,7 @@ func (n *node) samples(to func(admin.Sample)) {
 	emit.server(front.Gate)
 	emit.access(n.access.Stats())
 	emit.rules(&n.ruleStats)
+	emit.view(n.view.Stats())
 	emit.h1(front.H1)
 	emit.h2(front.H2)
 	emit.h3(front.H3)
@@ -186,6 +187,8 @@ func (emit emitter) admin(s *admin.Stats) {
 	emit.counter("edge_admin_purges_refused_total", "Purges refused, by the API and by the method PURGE, after a token was shown.", s.PurgesRefused.Load())
 	emit.gauge("edge_admin_watchers", "Streams of purge events that are open.", float64(s.Watchers.Load()))
 	emit.counter("edge_admin_watchers_refused_total", "Streams of purge events refused because too many were open.", s.WatchersRefused.Load())
+	emit.gauge("edge_admin_viewers", "Open streams to the live page, edge top and edge logs.", float64(s.Viewers.Load()))
+	emit.counter("edge_admin_viewers_refused_total", "Such streams refused because too many were open.", s.ViewersRefused.Load())
 	emit.counter("edge_admin_audit_errors_total", "Lines that could not be written to the audit log.", s.AuditErrors.Load())
 	emit.counter("edge_admin_connections_refused_total", "Connections closed on the admin listener because too many were open: unused ones first.", s.ConnectionsRefused.Load())
 }

@@ -29,6 +29,7 @@ import (
 	"edgecdn/server"
 	"edgecdn/server/gate"
 	"edgecdn/stream"
+	"edgecdn/view"
 )
 
 // Config is what a node runs on.
@@ -94,6 +95,7 @@ type node struct {
 	access     *access.Access
 	server     *server.Server
 	streams    *stream.Proxy
+	view       *view.View
 	dns        *dnsgeo.Responder // nil without
 	txtRecords txtRecords
 }
@@ -105,6 +107,7 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 		Data:     cfg.Data,
 		NotReady: n.notReady,
 		Status:   n.status,
+		Problems: n.clusterProblems, View: n.operatorView,
 		Origins:  n.origins,
 		Streams:  n.operatorStreams,
 		Config:   n.config,
@@ -158,10 +161,11 @@ func (n *node) open(cfg *config.Config) (err error) {
 	if err := n.openSites(cfg); err != nil {
 		return err
 	}
+	n.openView()
 	n.access = access.New()
 	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
-		Hooks:    gate.Hooks{Match: n.match, Access: n.access.Check, Credentials: n.access, Ask: n.cache.Ask, Lookup: n.cache.Lookup, Handler: n.keepPurges(n.cache), Bare: bare, Country: n.country},
+		Hooks:    gate.Hooks{Match: n.match, Access: n.access.Check, Credentials: n.access, Ask: n.cache.Ask, Lookup: n.cache.Lookup, Handler: n.keepPurges(n.cache), Bare: bare, Country: n.country, Observe: n.observe},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
 		Draining: func() { n.state.enter(draining); n.tellPhase() },
 		Proofs:   &n.txtRecords,

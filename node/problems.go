@@ -1,82 +1,130 @@
 package node
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"edgecdn/admin"
 	"edgecdn/pool"
 	"edgecdn/server"
+	"edgecdn/view"
 )
 
-// problems says what is wrong with a node, the worst first: what clients meet, then what
-// they will meet if nobody looks after it.
-func problems(st *admin.Status, down []string, certificates []server.CertificateStatus, missing int, now time.Time) (all []string) {
-	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
-	for _, origin := range down {
-		add("origin %s", origin)
+// clusterProblems lists what is wrong on any node, the worst first.
+func (n *node) clusterProblems(ctx context.Context) []view.Problem {
+	if v := n.operatorView(); v != nil {
+		return v.Problems(ctx)
 	}
-	for _, c := range certificates {
-		if !now.Before(c.NotAfter) {
-			add("the certificate for %s ended on %s: clients refuse it", c.Name, c.NotAfter.Local().Format(time.DateTime))
+	return view.MergeProblems(n.problems())
+}
+
+// problems lists what is wrong on this node.
+func (n *node) problems() (all []view.Problem) {
+	if n.state.now() != starting && n.server != nil {
+		for name, p := range n.origin.Pools() {
+			all = append(all, poolProblems("origin "+name, p.State())...)
 		}
+		for _, s := range n.streamStates() {
+			if !s.Draining {
+				all = append(all, poolProblems("stream "+s.Name, s.Pool)...)
+			}
+		}
+		all = append(all, certificateProblems(n.server.Certificates(), n.server.MissingCertificates(), time.Now())...)
 	}
-	if missing > 0 {
-		add("%s without a certificate from the ACME authority: the log says why", count(missing, "name"))
+	if why := n.state.aside.Load(); why != nil {
+		all = append(all, nodeProblem(view.Critical, "the node is out of service", *why, time.Time{}))
+	}
+	st := n.status()
+	return slices.Concat(all, statusProblems(&st), n.siteProblems())
+}
+
+func nodeProblem(level, what, detail string, since time.Time) view.Problem {
+	return view.Problem{Level: level, Area: "nodes", What: what, Detail: detail, Since: since}
+}
+
+func statusProblems(st *admin.Status) (all []view.Problem) {
+	if st.Cluster != nil {
+		for _, name := range st.Cluster.Silent {
+			all = append(all, nodeProblem(view.Degraded, "node "+name+" is silent", "purges do not reach it", time.Time{}))
+		}
 	}
 	for _, t := range st.Store {
 		if t.State != "" && t.State != "serving" {
-			add("disk %s takes nothing new, it is %s: %s", t.Path, t.State, t.Error)
+			all = append(all, nodeProblem(view.Degraded, "disk "+t.Path+" is "+t.State, t.Error, time.Time{}))
 		}
-	}
-	for _, c := range certificates {
-		if now.Before(c.NotAfter) && c.EndsSoon(now) {
-			add("the certificate for %s ends on %s: replace it", c.Name, c.NotAfter.Local().Format(time.DateTime))
-		}
-	}
-	if st.Config.LastError != "" {
-		first, _, _ := strings.Cut(st.Config.LastError, "\n")
-		add("the last reload was refused, and the configuration before it is in force: %s", first)
 	}
 	if st.Fence != nil {
-		add("nothing stored before %s is served: %s", st.Fence.Since.Local().Format(time.DateTime), st.Fence.Why)
+		all = append(all, nodeProblem(view.Degraded, "older stored responses are not served", st.Fence.Why, st.Fence.Since))
 	}
-	if st.Cluster != nil && len(st.Cluster.Silent) > 0 {
-		add("nothing is heard of %s", strings.Join(st.Cluster.Silent, ", "))
+	if st.Config.LastErrorAt != nil {
+		first, _, _ := strings.Cut(st.Config.LastError, "\n")
+		all = append(all, nodeProblem(view.Warning, "the last reload was refused", first, *st.Config.LastErrorAt))
 	}
 	return all
 }
 
-// failuresMax in a row make an endpoint out of order: the breaker of a last one stays closed.
-const failuresMax = 3
-
-// originsDown lists the origins without an endpoint that answers, and why.
-func (n *node) originsDown() (down []string) {
-	for name, p := range n.origin.Pools() {
-		if why := originDown(p.State()); why != "" {
-			down = append(down, name+" is down: "+why)
+func certificateProblems(certificates []server.CertificateStatus, missing int, now time.Time) (all []view.Problem) {
+	for _, c := range certificates {
+		what := "the certificate for " + c.Name
+		if !now.Before(c.NotAfter) {
+			all = append(all, nodeProblem(view.Critical, what+" has expired", "clients refuse it", c.NotAfter))
+		} else if c.EndsSoon(now) {
+			all = append(all, nodeProblem(view.Warning, what+" expires soon", "replace it before "+c.NotAfter.UTC().Format("2006-01-02 15:04 MST"), time.Time{}))
 		}
 	}
-	return down
+	if missing > 0 {
+		all = append(all, nodeProblem(view.Critical, "no ACME certificate for "+count(missing, "name"), "the log says why", time.Time{}))
+	}
+	return all
 }
 
-// originDown says why no endpoint is of use; "" where one is. A directory has none.
-func originDown(s pool.State) (why string) {
-	if len(s.Endpoints) == 0 {
-		return s.ResolutionError
-	}
-	for i := range s.Endpoints {
-		switch e := &s.Endpoints[i]; {
-		case e.Probed && !e.Up:
-			why = fmt.Sprintf("%s fails its probe: %s", e.Address, e.ProbeError)
-		case e.Breaker != "closed" || e.InRow >= failuresMax:
-			why = fmt.Sprintf("%s fails, %d of %s so far", e.Address, e.Failures, count(int(e.Requests), "request"))
-		default:
-			return ""
+// poolProblems returns one problem if no endpoint works, else one for each that fails.
+func poolProblems(name string, s pool.State) (all []view.Problem) {
+	down := view.Problem{Level: view.Critical, Area: "origins", What: name + " is down", Detail: s.ResolutionError}
+	for _, e := range s.Endpoints {
+		if why, since := endpointFailure(&e); why != "" {
+			all = append(all, view.Problem{Level: view.Degraded, Area: "origins", What: name + ": " + e.Address + " is down", Detail: why, Since: since})
+			if !since.Before(down.Since) {
+				down.Detail, down.Since = e.Address+": "+why, since
+			}
 		}
 	}
-	return why
+	if len(all) == len(s.Endpoints) && down.Detail != "" {
+		return []view.Problem{down}
+	}
+	for i := range all {
+		all[i].Detail += fmt.Sprintf("; %d of %d endpoints left", len(s.Endpoints)-len(all), len(s.Endpoints))
+	}
+	for _, e := range s.Endpoints {
+		if why, _ := endpointFailure(&e); why == "" && e.ProbeError != "" { // it takes several to be down
+			all = append(all, view.Problem{Level: view.Degraded, Area: "origins", What: name + ": " + e.Address + " failed its last probe", Detail: e.ProbeError})
+		}
+	}
+	if s.ResolutionError != "" {
+		all = append(all, view.Problem{Level: view.Warning, Area: "origins", What: name + ": DNS lookups fail", Detail: s.ResolutionError})
+	}
+	return all
+}
+
+// failuresMax in a row mean that an endpoint is down: the breaker of a last one stays closed.
+const failuresMax = 3
+
+// endpointFailure says why an endpoint is down, "" if it is not, and since when if that is known.
+func endpointFailure(e *pool.EndpointState) (why string, since time.Time) {
+	switch {
+	case e.Probed && !e.Up && e.ProbeError == "":
+		return "recovering, the last probe succeeded", e.Since
+	case e.Probed && !e.Up:
+		return "probe fails: " + e.ProbeError, e.Since
+	case e.InRow >= failuresMax:
+		return fmt.Sprintf("the last %d requests failed", e.InRow), since
+	case e.Breaker != "closed":
+		return "circuit breaker is " + e.Breaker, since
+	}
+	return "", since
 }
 
 func count(n int, what string) string {

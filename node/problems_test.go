@@ -1,65 +1,65 @@
 package node
 
 import (
-	"strings"
+	"slices"
 	"testing"
 	"time"
 
 	"edgecdn/admin"
 	"edgecdn/pool"
 	"edgecdn/server"
+	"edgecdn/view"
 )
 
-func TestProblems(t *testing.T) {
-	now := time.Now()
-	day := 24 * time.Hour
-	certificate := func(name string, begin, end time.Duration) server.CertificateStatus {
-		return server.CertificateStatus{Name: name, NotBefore: now.Add(begin), NotAfter: now.Add(end)}
+func wantProblems(t *testing.T, problems []view.Problem, want ...string) {
+	t.Helper()
+	var got []string
+	for _, p := range view.MergeProblems(problems) {
+		got = append(got, p.Level+" | "+p.What+" | "+p.Detail)
 	}
-	if got := problems(&admin.Status{Store: []admin.Tier{{Name: "memory"}, {Name: "disk", State: "serving"}}},
-		nil, []server.CertificateStatus{certificate("long.example", -day, 89*day), certificate("short.example", -day, 5*day)}, 0, now); len(got) != 0 {
-		t.Errorf("a node that is well: %q", got)
-	}
-	got := problems(&admin.Status{
-		Store:   []admin.Tier{{Name: "disk", Path: "/srv/a", State: "broken", Error: "input/output error"}},
-		Config:  admin.ConfigStatus{LastError: "edge.yaml:3: no such key\nedge.yaml:9: no such origin"},
-		Fence:   &admin.Fence{Why: "it has not heard of the others", Since: now},
-		Cluster: &admin.ClusterStatus{Silent: []string{"fra2", "fra3"}},
-	}, []string{"web is down: no answer"},
-		[]server.CertificateStatus{certificate("a.example", -80*day, 10*day), certificate("b.example", -90*day, -day)}, 2, now)
-	want := []string{
-		"origin web is down: no answer",
-		"b.example ended", "2 names without a certificate", "disk /srv/a takes nothing new, it is broken: input/output error",
-		"a.example ends on", "in force: edge.yaml:3: no such key", "it has not heard of the others", "nothing is heard of fra2, fra3",
-	}
-	if len(got) != len(want) {
-		t.Fatalf("%d problems, want %d: %q", len(got), len(want), got)
-	}
-	for i := range want {
-		if !strings.Contains(got[i], want[i]) {
-			t.Errorf("%d: %q, want %q", i, got[i], want[i])
-		}
+	if !slices.Equal(got, want) {
+		t.Errorf("got  %q\nwant %q", got, want)
 	}
 }
 
-func TestOriginDown(t *testing.T) {
-	well := pool.EndpointState{Address: "10.0.0.1:80", Up: true, Breaker: "closed", InRow: 1}
-	last := pool.EndpointState{Address: "10.0.0.2:80", Up: true, Breaker: "closed", InRow: 9, Requests: 9, Failures: 9}
-	open := pool.EndpointState{Address: "10.0.0.3:80", Up: true, Breaker: "open", Requests: 1, Failures: 1}
-	down := pool.EndpointState{Address: "10.0.0.4:80", Probed: true, ProbeError: "answered 500", Breaker: "closed"}
-	for _, tt := range []struct {
-		state pool.State
-		want  string
-	}{
-		{pool.State{}, ""},
-		{pool.State{ResolutionError: "no such host"}, "no such host"},
-		{pool.State{Endpoints: []pool.EndpointState{open, down, well}}, ""},
-		{pool.State{Endpoints: []pool.EndpointState{last}}, "10.0.0.2:80 fails, 9 of 9 requests so far"},
-		{pool.State{Endpoints: []pool.EndpointState{down, open}}, "10.0.0.3:80 fails, 1 of 1 request so far"},
-		{pool.State{Endpoints: []pool.EndpointState{open, down}}, "10.0.0.4:80 fails its probe: answered 500"},
-	} {
-		if got := originDown(tt.state); got != tt.want {
-			t.Errorf("%q, want %q", got, tt.want)
-		}
+func TestProblems(t *testing.T) {
+	now := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
+	certificate := func(name string, begin, end int) server.CertificateStatus {
+		return server.CertificateStatus{Name: name, NotBefore: now.AddDate(0, 0, begin), NotAfter: now.AddDate(0, 0, end)}
 	}
+	wantProblems(t, statusProblems(&admin.Status{Store: []admin.Tier{{Name: "memory"}, {Name: "disk", State: "serving"}}}))
+	wantProblems(t, certificateProblems([]server.CertificateStatus{certificate("long.example", -1, 89), certificate("short.example", -1, 5)}, 0, now))
+	wantProblems(t, append(statusProblems(&admin.Status{
+		Store:   []admin.Tier{{Name: "disk", Path: "/srv/a", State: "broken", Error: "input/output error"}},
+		Config:  admin.ConfigStatus{LastError: "edge.yaml:3: no such key\nedge.yaml:9: no such origin", LastErrorAt: &now},
+		Fence:   &admin.Fence{Why: "it has not heard of the others", Since: now},
+		Cluster: &admin.ClusterStatus{Silent: []string{"fra2"}},
+	}), certificateProblems([]server.CertificateStatus{certificate("a.example", -80, 10), certificate("b.example", -90, -1)}, 2, now)...),
+		"critical | the certificate for b.example has expired | clients refuse it",
+		"critical | no ACME certificate for 2 names | the log says why",
+		"degraded | node fra2 is silent | purges do not reach it",
+		"degraded | disk /srv/a is broken | input/output error",
+		"degraded | older stored responses are not served | it has not heard of the others",
+		"warning | the last reload was refused | edge.yaml:3: no such key",
+		"warning | the certificate for a.example expires soon | replace it before 2026-03-11 00:00 UTC")
+}
+
+func TestOriginProblems(t *testing.T) {
+	well := pool.EndpointState{Address: "10.0.0.1:80", Up: true, Breaker: "closed", InRow: 1}
+	last := pool.EndpointState{Address: "10.0.0.2:80", Up: true, Breaker: "closed", InRow: 9}
+	open := pool.EndpointState{Address: "10.0.0.3:80", Up: true, Breaker: "open"}
+	down := pool.EndpointState{Address: "10.0.0.4:80", Probed: true, ProbeError: "answered 500", Breaker: "closed"}
+	of := func(dnsError string, endpoints ...pool.EndpointState) []view.Problem {
+		return poolProblems("origin web", pool.State{Endpoints: endpoints, ResolutionError: dnsError})
+	}
+	wantProblems(t, of(""))
+	wantProblems(t, of("", well))
+	wantProblems(t, of("no such host"), "critical | origin web is down | no such host")
+	wantProblems(t, of("no such host", well), "warning | origin web: DNS lookups fail | no such host")
+	wantProblems(t, of("", open, well), "degraded | origin web: 10.0.0.3:80 is down | circuit breaker is open; 1 of 2 endpoints left")
+	failing := well
+	failing.ProbeError = "timeout"
+	wantProblems(t, of("", failing), "degraded | origin web: 10.0.0.1:80 failed its last probe | timeout")
+	wantProblems(t, of("", last), "critical | origin web is down | 10.0.0.2:80: the last 9 requests failed")
+	wantProblems(t, of("", open, down), "critical | origin web is down | 10.0.0.4:80: probe fails: answered 500")
 }

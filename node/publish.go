@@ -5,7 +5,6 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"net"
 	"path/filepath"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"edgecdn/config"
 	"edgecdn/publish"
 	"edgecdn/route"
+	"edgecdn/view"
 )
 
 // openSites reads the published sites. The cluster is open but does not run yet.
@@ -65,13 +65,13 @@ func (n *node) operatorSites() *publish.Sites {
 	return n.sites
 }
 
-func (n *node) siteProblems() (all []string) {
+func (n *node) siteProblems() (all []view.Problem) {
 	if n.operatorSites() == nil {
 		return nil
 	}
 	for _, site := range n.sites.Published() {
 		if st := site.Status(); st.Problem != "" {
-			all = append(all, fmt.Sprintf("the published site %s is incomplete: %s", st.Host, st.Problem))
+			all = append(all, nodeProblem(view.Degraded, "the published site "+st.Host+" is incomplete", st.Problem, time.Time{}))
 		}
 	}
 	return all

@@ -51,6 +51,8 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 		}
 		group.Go(func() error { return n.store.Run(background) })
 		group.Go(func() error { return n.cache.Run(background) })
+		group.Go(func() error { return n.view.Run(background) })
+		group.Go(func() error { return n.serveView(background) })
 		group.Go(func() error { return n.origin.Run(background) })
 		group.Go(func() error { return n.streams.Run(background) })
 		group.Go(func() error { return n.sites.Run(background) })
@@ -117,12 +119,12 @@ func (n *node) announce(cfg *config.Config) {
 		n.log.Warn("the service manager was not told that the node serves", "err", err)
 	}
 	if IsTerminal(os.Stderr) {
-		_, _ = n.lines.Write([]byte(hints(cfg.Data, http, https, n.admin.Addr() != ""))) // never fails
+		_, _ = n.lines.Write([]byte(hints(cfg.Data, http, https, n.admin.Addr()))) // never fails
 	}
 }
 
 // hints says what to try with a node that has just started.
-func hints(data string, http, https []string, admin bool) string {
+func hints(data string, http, https []string, admin string) string {
 	var b strings.Builder
 	b.WriteString("\nTry:\n\n")
 	for _, addr := range http {
@@ -137,8 +139,9 @@ func hints(data string, http, https []string, admin bool) string {
 		}
 		fmt.Fprintf(&b, "  edge get --repeat 2 --http3 --data %s https://%s/\n", data, reachable(addr))
 	}
-	if admin {
+	if admin != "" {
 		fmt.Fprintf(&b, "  edge status --data %s\n", data)
+		fmt.Fprintf(&b, "\nThe live page is at http://%s/ and asks for the token in admin.token.\n", reachable(admin))
 	}
 	b.WriteString("\nCtrl-C stops.\n\n")
 	return b.String()

@@ -19,7 +19,7 @@ import (
 )
 
 func TestHints(t *testing.T) {
-	got := hints("d", []string{"[::]:80"}, []string{"127.0.0.1:8443"}, true)
+	got := hints("d", []string{"[::]:80"}, []string{"127.0.0.1:8443"}, "127.0.0.1:8081")
 	want := `
 Try:
 
@@ -27,13 +27,15 @@ Try:
   edge get --repeat 2 --http3 --data d https://127.0.0.1:8443/
   edge status --data d
 
+The live page is at http://127.0.0.1:8081/ and asks for the token in admin.token.
+
 Ctrl-C stops.
 
 `
 	if got != want {
 		t.Errorf("got %q\nwant %q", got, want)
 	}
-	if got := hints("d", nil, nil, false); strings.Contains(got, "edge ") {
+	if got := hints("d", nil, nil, ""); strings.Contains(got, "edge ") {
 		t.Errorf("nothing listens, but %q", got)
 	}
 }

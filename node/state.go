@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"edgecdn/admin"
-	"edgecdn/server"
 )
 
 // phase of a node; it only goes forward.
@@ -89,22 +88,8 @@ func (n *node) drain(on bool) error {
 
 func (n *node) config(w io.Writer) error { return n.reloader.Current().WriteJSON(w) }
 
+// status tells of each part of the node.
 func (n *node) status() admin.Status {
-	st := n.parts()
-	var down []string
-	var certificates []server.CertificateStatus
-	missing := 0
-	if n.state.now() != starting && n.server != nil {
-		down, certificates, missing = n.originsDown(), n.server.Certificates(), n.server.MissingCertificates()
-	}
-	st.Problems = problems(&st, down, certificates, missing, time.Now())
-	st.Problems = append(st.Problems, n.siteProblems()...)
-	n.addStreams(&st)
-	return st
-}
-
-// parts tells of each part of the node.
-func (n *node) parts() admin.Status {
 	phase := n.state.now()
 	st := admin.Status{Version: n.version, Started: n.state.started, Phase: n.state.phaseName(), Config: n.configStatus()}
 	if phase == starting {
@@ -131,6 +116,7 @@ func (n *node) parts() admin.Status {
 		}
 	}
 	st.Listeners = append(st.Listeners, admin.Listener{Protocol: "admin", Address: n.admin.Addr()})
+	n.addStreams(&st)
 	st.Store = n.tiers()
 	st.Cluster = n.clusterStatus()
 	return st

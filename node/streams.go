@@ -53,9 +53,8 @@ func nonZero(names []string, counts []atomic.Uint64) map[string]uint64 {
 	return byName
 }
 
-// addStreams adds the streams' listeners and problems to a status.
+// addStreams adds the streams' listeners to a status.
 func (n *node) addStreams(st *admin.Status) {
-	var down []string
 	for _, s := range n.streamStates() {
 		for _, address := range s.TCP {
 			st.Listeners = append(st.Listeners, admin.Listener{Protocol: "tcp", Address: address})
@@ -63,11 +62,7 @@ func (n *node) addStreams(st *admin.Status) {
 		for _, address := range s.UDP {
 			st.Listeners = append(st.Listeners, admin.Listener{Protocol: "udp", Address: address})
 		}
-		if why := originDown(s.Pool); why != "" && !s.Draining {
-			down = append(down, "stream "+s.Name+" is down: "+why)
-		}
 	}
-	st.Problems = append(down, st.Problems...)
 }
 
 func (emit emitter) stream(state *stream.State) {

@@ -131,6 +131,8 @@ type nodeRequest struct {
 	timeout      time.Duration
 	// stream opens a body of unknown length, which is sent instead of body.
 	stream func() io.ReadCloser
+	// read, if set, reads the body of a 200. Calling alive starts the timeout again.
+	read func(body io.Reader, alive func()) error
 }
 
 // nodeAnswer is what the node says, whatever the status.
@@ -161,8 +163,10 @@ func (f nodeFlags) send(q nodeRequest) (*nodeAnswer, error) {
 }
 
 func (q *nodeRequest) send(base, token string) (*nodeAnswer, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), q.timeout)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(context.Background())
+	defer cancel(nil)
+	timer := time.AfterFunc(q.timeout, func() { cancel(context.DeadlineExceeded) })
+	defer timer.Stop()
 	req, err := http.NewRequestWithContext(ctx, q.method, base+q.path, bytes.NewReader(q.body))
 	if err != nil {
 		return nil, err
@@ -187,6 +191,9 @@ func (q *nodeRequest) send(base, token string) (*nodeAnswer, error) {
 		return nil, fmt.Errorf("no node answers at %s: %w", base, errors.Unwrap(err))
 	}
 	defer resp.Body.Close()
+	if q.read != nil && resp.StatusCode == http.StatusOK {
+		return &nodeAnswer{status: resp.StatusCode}, q.read(resp.Body, func() { timer.Reset(q.timeout) })
+	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, answerBytesMax))
 	if err != nil {
 		return nil, fmt.Errorf("%s%s: %w", base, q.path, err)

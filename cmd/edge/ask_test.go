@@ -13,6 +13,7 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/node"
+	"edgecdn/view"
 )
 
 // adminNode runs an admin listener as a node does and returns its data directory.
@@ -27,13 +28,15 @@ func startAdmin(t *testing.T) *adminNode {
 	t.Helper()
 	n := &adminNode{data: t.TempDir(), purges: &purgesFake{}}
 	s, err := admin.New(admin.Config{Listen: "127.0.0.1:0"}, admin.Sources{
+		Problems: func(context.Context) []view.Problem {
+			return []view.Problem{{Level: view.Critical, What: "origin web is down", Detail: "no\x1banswer"}, {Level: view.Degraded, What: "node fra2 is silent", Where: "on fra1"}}
+		},
 		Data:     n.data,
 		NotReady: func() []string { return n.notReady },
 		Status: func() admin.Status {
 			at := time.Now()
 			return admin.Status{
 				Version: "v1", Phase: "serving", Started: at.Add(-time.Hour),
-				Problems:  []string{"origin web is down: no answer", "nothing is heard of fra2"},
 				Listeners: []admin.Listener{{Protocol: "http", Address: "127.0.0.1:1234"}},
 				Store:     []admin.Tier{{Name: "memory", Objects: 3, Bytes: 5 << 20, BytesMax: 256 << 20}, {Name: "disk", Path: "data/cache", Objects: 1, Bytes: 64 << 20, BytesFilled: 300, BytesMax: 1 << 30, State: "full", Error: "no space left on device"}},
 				Config:    admin.ConfigStatus{File: "edge.yaml", Loaded: at, Failures: 1, LastError: "edge.yaml:3: no such origin\nedge.yaml:9: no such key", LastErrorAt: &at},
@@ -72,7 +75,7 @@ func TestStatus(t *testing.T) {
 	if err := c.run(&out); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"problem  origin web is down: no answer\nproblem  nothing is heard of fra2\nphase    serving\n", "0 reloads, 1 refused", "up       1h0m0s\n", "http     127.0.0.1:1234\n", "memory   3 objects, 5.0 MiB of 256MiB\n", "disk     1 object, 300 B, 64.0 MiB reserved of 1GiB, data/cache, FULL: no space left on device\n", "edge.yaml, loaded ", "refused: edge.yaml:3: no such origin\n         edge.yaml:9: no such key\n"} {
+	for _, want := range []string{"CRITICAL  origin web is down: no%1Banswer\nDEGRADED  node fra2 is silent (on fra1)\n\nphase    serving\n", "0 reloads, 1 refused", "up       1h0m0s\n", "http     127.0.0.1:1234\n", "memory   3 objects, 5.0 MiB of 256MiB\n", "disk     1 object, 300 B, 64.0 MiB reserved of 1GiB, data/cache, FULL: no space left on device\n", "edge.yaml, loaded ", "refused: edge.yaml:3: no such origin\n         edge.yaml:9: no such key\n"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in:\n%s", want, &out)
 		}

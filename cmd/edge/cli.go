@@ -16,6 +16,9 @@ type cli struct {
 	Init        initCmd        `cmd:"" help:"Write the files that a new installation begins with."`
 	Check       checkCmd       `cmd:"" help:"Validate a configuration and print what it comes to."`
 	Status      statusCmd      `cmd:"" help:"Show how a node is doing."`
+	Top         topCmd         `cmd:"" help:"Show the traffic of all nodes live, and the URLs that cost the origins most."`
+	Logs        logsCmd        `cmd:"" help:"Show or follow the requests of all nodes."`
+	Explain     explainCmd     `cmd:"" help:"Tell whether a URL is cached on each node, and why."`
 	Origins     originsCmd     `cmd:"" help:"Show origins, their endpoints, what probes say, and breakers."`
 	Streams     streamsCmd     `cmd:"" help:"Show TCP and UDP streams, their sessions and endpoints."`
 	Reload      reloadCmd      `cmd:"" help:"Have a node read its configuration again."`

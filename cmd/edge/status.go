@@ -13,6 +13,7 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/internal/unit"
+	"edgecdn/view"
 )
 
 // statusCmd shows what a node says of itself.
@@ -23,7 +24,7 @@ type statusCmd struct {
 
 // Help is shown below the flags.
 func (c *statusCmd) Help() string {
-	return `Says first what is wrong, the worst first. Fails where no node answers or the node does not want traffic, so that it can serve as a health check.
+	return `Says first what is wrong on any node, the worst first. Fails where no node answers or the node does not want traffic, so that it can serve as a health check.
 
 Examples:
 
@@ -55,13 +56,29 @@ func (c *statusCmd) run(stdout io.Writer) error {
 	return nil
 }
 
+func printProblems(stdout io.Writer, problems []view.Problem) {
+	w := newColumns(stdout)
+	defer w.Flush()
+	for _, p := range problems {
+		text, note := joinSome(": ", p.What, p.Detail), p.Where
+		if !p.Since.IsZero() {
+			note = joinSome(", ", note, "for "+since(p.Since))
+		}
+		if note != "" {
+			text += " (" + note + ")"
+		}
+		w.row(strings.ToUpper(p.Level), text)
+	}
+	if len(problems) > 0 {
+		w.row()
+	}
+}
+
 func printStatus(stdout io.Writer, st *admin.Status) {
+	printProblems(stdout, st.Problems)
 	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 	defer w.Flush()
 	row := func(name, value string) { fmt.Fprintf(w, "%s\t%s\n", name, value) }
-	for _, p := range st.Problems {
-		row("problem", p)
-	}
 	row("phase", st.Phase)
 	row("version", st.Version)
 	row("up", (time.Duration(st.UptimeSeconds) * time.Second).String())

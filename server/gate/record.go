@@ -42,7 +42,7 @@ type record struct {
 func (x *Exchange) record(took time.Duration) record {
 	r := record{
 		time: x.start, client: x.Request.Client, method: x.Request.Method, scheme: x.Request.Scheme,
-		host: x.Request.Host, target: x.Request.Target, version: x.version(), status: x.Status,
+		host: x.Request.Host, target: x.Request.Target, version: x.Version(), status: x.Status,
 		bytes: x.Written, took: took, firstByte: x.FirstByte, outcome: &x.Request.Outcome, aborted: x.Aborted, refused: x.Refused,
 	}
 	if rt := x.Request.Route; rt != nil {
@@ -57,7 +57,8 @@ func (x *Exchange) record(took time.Duration) record {
 	return r
 }
 
-func (x *Exchange) version() string {
+// Version returns the protocol, such as "HTTP/1.1".
+func (x *Exchange) Version() string {
 	switch {
 	case x.Request.Proto == cache.HTTP2:
 		return "HTTP/2.0"

@@ -34,7 +34,7 @@ admin:
     # Its token is in {{.TokenFile}}; commands take it by --token or EDGE_TOKEN.
     - name: admin
       sha256: {{.TokenHash}}
-      scopes: [read, purge, "purge:all", config, drain, dns, publish]
+      scopes: [read, requests, purge, "purge:all", config, drain, dns, publish]
 
 log: {level: info}
 

@@ -1,0 +1,54 @@
+package admin
+
+// The page: five static files without any data, so they need no token.
+
+import (
+	"cmp"
+	"embed"
+	"fmt"
+	"net/http"
+	"path"
+)
+
+//go:embed page
+var pageFiles embed.FS
+
+var pageTypes = map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml", ".txt": "text/plain"}
+
+const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
+	"form-action 'none'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+
+func (s *Server) page(w http.ResponseWriter, r *http.Request) {
+	name := cmp.Or(r.PathValue("file"), "index.html")
+	content, err := pageFiles.ReadFile("page/" + name)
+	if err != nil {
+		writeProblem(w, http.StatusNotFound, fmt.Sprintf("the page has no file %.80q", name))
+		return
+	}
+	h := w.Header()
+	h.Set("Content-Type", pageTypes[path.Ext(name)]+"; charset=utf-8")
+	h.Set("Content-Security-Policy", pagePolicy)
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	w.Write(content) // fails only when the client has left
+}
+
+// Me is what GET /v1/me answers.
+type Me struct {
+	Name   string  `json:"name"`
+	Scopes []Scope `json:"scopes"`
+	// Missing says for each other scope how to add it.
+	Missing map[Scope]string `json:"missing"`
+}
+
+func (s *Server) me(w http.ResponseWriter, r *http.Request) {
+	c := credentialOf(r)
+	me := Me{Name: c.name, Scopes: c.scopes, Missing: map[Scope]string{}}
+	for _, scope := range allScopes {
+		if !c.may([]Scope{scope}) {
+			me.Missing[scope] = s.missingScope(c, scope)
+		}
+	}
+	writeJSON(w, http.StatusOK, me)
+}

@@ -1,0 +1,575 @@
+// The admin page. The node computes all figures and sends them whole each second; this
+// file draws them. Data only ever becomes text nodes and attribute values, never markup.
+
+// ---- Elements
+
+const at = (id) => document.getElementById(id);
+const all = (selector) => [...document.querySelectorAll(selector)];
+
+function make(name, attributes = {}, ...children) {
+  const svg = /^(svg|path|line|rect|circle|text)$/.test(name);
+  const e = svg ? document.createElementNS("http://www.w3.org/2000/svg", name) : document.createElement(name);
+  for (const [key, value] of Object.entries(attributes)) if (value !== undefined) e.setAttribute(key, value);
+  e.append(...children.flat(Infinity).filter((c) => c || c === 0));
+  return e;
+}
+
+// show updates an element in place, so that focus, selection and scrolling survive.
+const show = (id, ...children) => patch(at(id), make("div", {}, children));
+function patch(parent, model) {
+  const have = [...parent.childNodes], want = [...model.childNodes];
+  want.forEach((next, i) => {
+    const old = have[i];
+    if (!old) return parent.append(next);
+    if (old.isEqualNode(next)) return;
+    if (old.nodeName !== next.nodeName || old.nodeType === Node.TEXT_NODE) return old.replaceWith(next);
+    for (const name of old.getAttributeNames()) if (!next.hasAttribute(name)) old.removeAttribute(name);
+    for (const { name, value } of next.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+    patch(old, next);
+  });
+  for (const old of have.slice(want.length)) old.remove();
+}
+
+// showList is show for rows that change places: they stand still while one is aimed at.
+function showList(id, ...children) {
+  const aimed = matchMedia("(hover: hover)").matches ? ":is(a, button):is(:hover, :focus-visible)" : ":is(a, button):focus-visible";
+  if (!at(id).querySelector(aimed)) show(id, children);
+}
+
+const span = (c, ...children) => make("span", { class: c }, children);
+const quiet = (text) => make("p", { class: "quiet" }, text);
+const heading = (title, note) => make("h2", {}, title, note && make("small", {}, note));
+const onPhone = (text) => make("small", { class: "narrow" }, text);
+const query = (params) => new URLSearchParams(Object.entries(params).filter(([, value]) => value));
+const link = (screen, params, text) => make("a", { href: `#${screen}?${query(params)}`, title: text }, text);
+const button = (text, action, value, c = "link") => make("button", { type: "button", class: c, "data-action": action, value }, text);
+const facts = (rows) => make("dl", { class: "facts" }, rows.filter(([, value]) => value).map(([name, value]) => [make("dt", {}, name), make("dd", {}, value)]));
+
+// table takes columns as "Title" or "Title|classes". A row that is an element spans them all.
+function table(name, columns, rows, empty = "Nothing yet.") {
+  if (!rows.length) return quiet(empty);
+  const heads = columns.map((c) => c.split("|"));
+  const cells = (row) => row instanceof Element ? make("td", { colspan: heads.length, class: "wrap" }, row) : heads.map(([, c], i) => make("td", { class: c }, row[i] ?? "–"));
+  return make("div", { class: "scroll" }, make("table", { "aria-label": name },
+    make("thead", {}, make("tr", {}, heads.map(([text, c]) => make("th", { class: c, scope: "col" }, text)))),
+    make("tbody", {}, rows.map((row) => make("tr", {}, cells(row))))));
+}
+const titled = (name, note, ...rest) => [heading(name, note), table(name, ...rest)];
+
+// ---- Numbers
+
+const sum = (list) => list.reduce((a, b) => a + b, 0);
+const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 }).format;
+const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 }).format;
+const short = (n) => n >= 99.95 || n === 0 ? whole(n) : n.toFixed(n >= 9.995 ? 1 : 2);
+const count = (n, what) => `${whole(n)} ${what}${n === 1 ? "" : "s"}`;
+const percent = (f) => (f > .9995 || f === 0 ? Math.round(f * 100) : (f * 100).toFixed(1)) + " %";
+const millis = (ms) => !ms ? "–" : ms < 1 ? whole(ms * 1000) + " µs" : ms < 1000 ? short(ms) + " ms" : short(ms / 1000) + " s";
+const seconds = (s) => s < 120 ? whole(Math.max(s, 0)) + " s" : s < 7200 ? whole(s / 60) + " min" : s < 172800 ? whole(s / 3600) + " h" : whole(s / 86400) + " days";
+const clock = (t) => new Date(t).toTimeString().slice(0, 8);
+const age = (t) => ((overview ? Date.parse(overview.time) : Date.now()) - Date.parse(t)) / 1000;
+const ago = (t) => seconds(age(t)) + " ago";
+const some = (separator, ...parts) => parts.filter(Boolean).join(separator);
+const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+const lines = (text) => text.split("\n").map((line) => line.trim()).filter(Boolean);
+function bytes(n) {
+  let unit = 0;
+  for (; n >= 999.5 && unit < 4; unit++) n /= 1024;
+  return unit ? `${short(n)} ${" KMGT"[unit]}iB` : whole(n) + " B";
+}
+
+// ---- The API
+
+let me; // the token's name and scopes; undefined before sign-in
+let overview; // the latest one
+let heard = 0; // when it came, or when its stream was opened
+let visit = new AbortController(); // ends the requests of the current screen
+
+const may = (scope) => me.scopes.includes(scope);
+
+async function request(path, body, signal) {
+  const headers = { Authorization: "Bearer " + sessionStorage.token, ...(body && { "Content-Type": "application/json" }) };
+  const response = await fetch("v1/" + path, { method: body ? "POST" : "GET", headers, body: JSON.stringify(body), signal })
+    .catch((error) => { throw signal?.aborted ? error : new Error("the node does not answer"); });
+  if (response.ok) return response;
+  const problem = await response.json().catch(() => ({}));
+  const message = some(": ", problem.detail ?? `status ${response.status}`, problem.errors?.map((e) => `${e.field} ${e.detail}`).join("; "));
+  if (response.status === 401) signOut(message);
+  throw Object.assign(new Error(message), { status: response.status });
+}
+const api = async (...args) => (await request(...args)).json();
+
+// report shows an error. One that is retried is marked, and goes when a stream works again.
+const temporary = (error) => error.status >= 500 || error.status === 429;
+function report(error, retried) {
+  if (me && error.name !== "AbortError") show("notice", span(retried ? "retried" : undefined, capital(error.message) + "."));
+}
+
+// repeat calls step again a second after it ends, until the screen is left or the node refuses.
+async function repeat(step) {
+  const { signal } = visit;
+  while (!signal.aborted) {
+    try {
+      await step(signal);
+    } catch (error) {
+      if (error.status) report(error, temporary(error));
+      if (error.status && !temporary(error)) return;
+    }
+    await new Promise((done) => setTimeout(done, 1000));
+  }
+}
+
+// stream reads server-sent events. EventSource cannot send the token in a header.
+const stream = (path, each) => repeat(async (signal) => {
+  const reader = (await request(path, undefined, signal)).body.pipeThrough(new TextDecoderStream()).getReader();
+  at("notice").querySelector(".retried")?.remove();
+  let rest = "", first = true;
+  for (let chunk; !(chunk = await reader.read()).done && !signal.aborted;) {
+    const events = (rest + chunk.value).split("\n\n");
+    rest = events.pop();
+    for (const event of events) {
+      try { each(JSON.parse(event.slice("data: ".length)), first); } catch (error) { reportError(error); }
+      first = false;
+    }
+  }
+});
+
+// ---- Plots
+
+const kinds = { hit: "from cache", validated: "validated", fetched: "fetched", uncacheable: "not cacheable", local: "answered here" };
+const key = (kind, ...text) => span("key", make("i", { class: kind }), text);
+const plotHeight = 190, plotLeft = 34, plotBottom = 170;
+// Each plot has a cursor at one of its points, or at -1.
+const plots = { traffic: { draw: drawTraffic, cursor: -1, points: 0 }, times: { draw: drawTimes, cursor: -1, points: 0 } };
+
+// frame returns a plot with round marks from 0 to at least most, and its scale.
+function frame(width, most, unit = "") {
+  const power = 10 ** Math.floor(Math.log10(most / 4));
+  const step = [1, 2, 2.5, 5, 10].map((m) => m * power).find((s) => s >= most / 4), steps = Math.ceil(most / step);
+  const y = (v) => +(plotBottom - (v / (steps * step)) * (plotBottom - 14)).toFixed(1);
+  const chart = make("svg", { height: plotHeight, "aria-hidden": "true" });
+  for (let i = 0; i <= steps; i++) {
+    const v = i * step;
+    chart.append(make("line", { class: "rule", x1: plotLeft, x2: width, y1: y(v), y2: y(v) }), label(plotLeft - 6, y(v) + 4, "end", compact(v) + unit));
+  }
+  return { chart, y };
+}
+const label = (x, y, anchor, text, c) => make("text", { x, y, "text-anchor": anchor, class: c }, text);
+const upright = (c, x, top = 14) => make("line", { class: c, x1: x, x2: x, y1: top, y2: plotBottom });
+const caption = (cursor, title, note, keys) => make("figcaption", { "aria-live": cursor < 0 ? undefined : "polite" }, title, make("small", {}, note),
+  keys.map(([kind, value]) => key(kind, kinds[kind] + " ", make("b", {}, value))));
+
+function drawTraffic(o) {
+  const width = at("traffic").clientWidth, { cursor } = plots.traffic, n = plots.traffic.points = o.series.hit.length;
+  const smooth = (list) => list.map((_, i) => sum(list.slice(Math.max(0, i - 4), i + 1)) / Math.min(i + 1, 5));
+  const rows = Object.keys(kinds).filter((kind) => kind !== "local" || sum(o.series.local)).map((kind) => [kind, smooth(o.series[kind])]);
+  const { chart, y } = frame(width, Math.max(1, ...o.series.hit.map((_, i) => sum(rows.map(([, row]) => row[i])))));
+  const x = (i) => +(plotLeft + (i / (n - 1)) * (width - plotLeft)).toFixed(1), timeAt = (i) => Date.parse(o.time) - (n - 1 - i) * 1000;
+  const points = (list) => list.map((v, i) => `${x(i)} ${y(v)}`);
+  let below = Array(n).fill(0);
+  for (const [kind, row] of rows) {
+    const above = below.map((v, i) => v + row[i]);
+    chart.append(make("path", { class: kind, d: `M${points(above).join("L")}L${points(below).reverse().join("L")}Z` }));
+    below = above;
+  }
+  for (let i = 0; i < n; i++) if (timeAt(i) % 60000 === 0) chart.append(label(x(i), plotHeight - 4, x(i) > width - 16 ? "end" : "middle", clock(timeAt(i)).slice(0, 5)));
+  o.problems.filter((p) => age(p.since) < n - 1).forEach((p, rank) => {
+    const from = x(n - 1 - Math.max(age(p.since), 0)), left = from > width / 2;
+    chart.append(upright("mark", from, rank ? 14 : 0));
+    if (rank === 0 && width > 560) chart.append(label(from + (left ? -4 : 4), 8, left ? "end" : "start", p.what.slice(0, 45)));
+  });
+  if (cursor >= 0) chart.append(upright("cursor", x(cursor)));
+  const note = cursor < 0 ? `${whole(o.requests)} in 5 minutes` : "at " + clock(timeAt(cursor));
+  show("traffic", caption(cursor, "Requests a second", note, rows.map(([kind, row]) => [kind, short(row.at(cursor))])), chart);
+}
+
+function drawTimes(o) {
+  const width = at("times").clientWidth, { cursor } = plots.times, bounds = o.latency_bounds_ms;
+  const rows = [["hit", o.hit_latency], ["fetched", o.fetch_latency]];
+  const both = o.hit_latency.buckets.map((v, i) => v + o.fetch_latency.buckets[i]), total = sum(both) || 1;
+  const n = plots.times.points = Math.max(both.findLastIndex(Boolean) + 1, 12), slot = (width - plotLeft) / n;
+  const { chart, y } = frame(width, (Math.max(...both) / total) * 100 || 100, "%");
+  const bound = (i) => millis(bounds[i]).replace(/\.0+ /, " ");
+  for (let i = 0; i < n; i++) {
+    let below = 0;
+    for (const [kind, { buckets }] of rows) {
+      const above = below + (buckets[i] / total) * 100;
+      if (buckets[i]) chart.append(make("rect", { class: kind, x: plotLeft + i * slot + 1, width: slot - 2, y: y(above), height: Math.max(y(below) - y(above), .75) }));
+      below = above;
+    }
+    if (Number.isInteger(Math.log10(bounds[i]))) chart.append(label(plotLeft + (i + 1) * slot, plotHeight - 4, i === n - 1 ? "end" : "middle", bound(i)));
+  }
+  if (cursor >= 0) chart.append(upright("cursor", plotLeft + (cursor + .5) * slot));
+  const note = cursor < 0 ? "median" : cursor === bounds.length ? "over " + bound(cursor - 1) : `${cursor ? bound(cursor - 1) : "up"} to ${bound(cursor)}`;
+  show("times", caption(cursor, "Response times", note, rows.map(([kind, l]) => [kind, cursor < 0 ? millis(l.p50_ms) : percent(l.buckets[cursor] / total)])), chart);
+}
+
+for (const [id, plot] of Object.entries(plots)) {
+  const figure = at(id);
+  const move = (to) => { plot.cursor = Math.min(to, plot.points - 1); if (overview) plot.draw(overview); };
+  figure.onpointermove = (e) => move(Math.max(0, Math.floor((e.clientX - figure.getBoundingClientRect().x - plotLeft) / (figure.clientWidth - plotLeft) * plot.points)));
+  figure.onpointerleave = figure.onblur = () => move(-1);
+  figure.onkeydown = (e) => {
+    const by = { ArrowLeft: -1, ArrowRight: 1, PageUp: -30, PageDown: 30 }[e.key];
+    if (e.key === "Escape") move(-1);
+    if (!by) return;
+    e.preventDefault();
+    move(plot.cursor >= 0 ? Math.max(0, plot.cursor + by) : by < 0 ? Infinity : 0);
+  };
+}
+
+function spark(series) {
+  const most = Math.max(...series, 1), points = series.map((v, i) => `${i * 1.5} ${(17 - (v / most) * 15).toFixed(1)}`);
+  return make("svg", { class: "spark", "aria-hidden": "true" }, make("path", { d: "M" + points.join("L") }));
+}
+
+function gauge(tier) {
+  if (!tier.bytes_max) return undefined;
+  const part = Math.min(tier.bytes / tier.bytes_max, 1), bar = (c, width) => make("rect", { class: c, width, height: 6 });
+  return [make("svg", { class: "fill", "aria-hidden": "true" }, bar("room", 40), bar("used", Math.round(part * 40))), span("num", whole(part * 100) + " %")];
+}
+
+// The land outline is in half degrees. The map runs from 170° W to 190° E and 78° N to 56° S.
+let land = "";
+function drawMap(o) {
+  const sites = new Map();
+  for (const n of o.nodes.filter((n) => n.place)) {
+    const name = n.site || n.name, site = sites.get(name) ?? { name, ...n.place, rate: 0 };
+    sites.set(name, { ...site, rate: site.rate + n.requests_per_second, missing: site.missing || n.missing });
+  }
+  if (!sites.size) return show("map");
+  const list = [...sites.values()], most = Math.max(...list.map((s) => s.rate), 1), width = Math.min(at("map").parentElement.clientWidth, 720), k = width / 720;
+  const chart = make("svg", { height: Math.round(268 * k), role: "img", "aria-label": "Requests a second by site: " + list.map((s) => `${s.name} ${short(s.rate)}`).join(", ") },
+    make("path", { class: "land", d: land, transform: `scale(${k}) translate(340 156)` }));
+  const labelled = [];
+  for (const s of list) {
+    const x = ((s.lon * 2 + 1060) % 720) * k, y = (156 - s.lat * 2) * k, r = 4 + 10 * Math.sqrt(s.rate / most);
+    chart.append(make("circle", { class: s.missing ? "site warn" : "site", cx: x, cy: y, r }));
+    if (labelled.some(([lx, ly]) => Math.abs(lx - x) < 50 && Math.abs(ly - y) < 24)) continue;
+    labelled.push([x, y]);
+    const [from, anchor] = x < width - 70 ? [x + r + 4, "start"] : [x - r - 4, "end"];
+    chart.append(label(from, y, anchor, s.name), label(from, y + 12, anchor, short(s.rate) + "/s", "sub"));
+  }
+  show("map", make("figcaption", {}, "Sites", make("small", {}, "requests a second")), chart);
+}
+
+// ---- Now
+
+function drawProblems({ problems }) {
+  const shapes = { critical: "M1 1H11V11H1Z", degraded: "M6 1a5 5 0 1 0 .01 0Z", warning: "M6 1 11.5 11H.5Z" };
+  const items = problems.map((p) => make("li", {},
+    make("svg", { viewBox: "0 0 12 12", class: p.level === "warning" ? "warn" : "bad", role: "img", "aria-label": p.level }, make("path", { d: shapes[p.level], fill: "currentColor" })),
+    link(p.area, {}, capital(p.what)), span("more", some(" ", p.detail, p.where && `(${p.where})`)), span("quiet", p.since && "for " + seconds(age(p.since)))));
+  show("problems", items.length ? make("ul", {}, items) : current === "now" && make("p", { class: "card quiet" }, "Nothing is wrong."));
+}
+
+function drawNow(o) {
+  const figure = (name, value, unit, c) => make("div", {}, make("dt", {}, name), make("dd", { class: c }, value, " ", make("small", {}, unit)));
+  const share = (ratio) => o.requests ? percent(ratio) : "–";
+  show("figures",
+    figure("Requests", short(o.requests_per_second), "a second"),
+    figure("From cache", share(o.hit_ratio), "of requests"),
+    figure("From cache", share(o.byte_hit_ratio), "of bytes"),
+    figure("Server errors", whole(o.errors_last_minute), "a minute", o.errors_last_minute > .01 * 60 * o.requests_per_second ? "bad" : undefined),
+    figure("99 % from cache", millis(o.hit_latency.p99_ms), "or less"),
+    figure("99 % fetched", millis(o.fetch_latency.p99_ms), "or less"),
+    figure("Out", bytes(o.bytes_per_second), "a second"),
+    figure("Connections", whole(o.connections), "open"));
+  drawTraffic(o);
+  drawTimes(o);
+  drawMap(o);
+  show("node-traffic", titled("Nodes", answering(o), ["Node", "State|l", "Requests/s", "5 minutes|wide l", "From cache", "Out/s|wide", "Memory|wide", "Disk|wide", "CPU|wide"],
+    o.nodes.map((n) => [link("nodes", {}, n.name), nodeState(n), ...n.state
+      ? [short(n.requests_per_second), spark(n.series), percent(n.hit_ratio), bytes(n.bytes_per_second), gauge(n.state.memory), gauge(n.state.disk), percent(n.cpu)] : []])));
+  showList("missed", may("requests") ? fetchList(o) : [heading("Most fetched from origins"), quiet(capital(me.missing.requests) + ".")]);
+  showList("hosts", titled("Hosts", "", ["Host|url", "Requests/s", "From cache", "Errors/s|wide", "Out/s|wide"],
+    o.hosts.map((h) => [link("requests", { host: h.name }, h.name), short(h.requests_per_second), ...h.requests_per_second
+      ? [percent(h.hit_ratio), h.errors_per_second ? short(h.errors_per_second) : "–", bytes(h.bytes_per_second)] : []])));
+  show("origin-summary", o.endpoints.length > 0 && titled("Origins", "", ["Origin", "Endpoint|url", "State|l", "Requests|wide", "Failed|wide", "Latency"],
+    o.endpoints.map((e, i) => [e.origin === o.endpoints[i - 1]?.origin ? "" : link("origins", {}, e.origin), e.address, endpointState(e), ...endpointFigures(e)])));
+}
+
+const answering = (o) => `${o.nodes.filter((n) => n.state).length} of ${o.nodes.length} answer`;
+function nodeState(n) {
+  const text = some(", ", n.missing ?? n.state?.phase, n.out && "out of DNS");
+  return span(n.missing === "silent" ? "bad" : text === "serving" ? undefined : "warn", text);
+}
+const endpointState = (e) => !e.down ? "up" : span("bad", e.down < e.nodes ? `down on ${e.down} of ${e.nodes}` : "down");
+const endpointFigures = (e) => [whole(e.requests), e.failures ? whole(e.failures) : "–", millis(e.down || !e.requests ? 0 : e.latency_ms)];
+
+// ---- Requests
+
+const topRows = (o, list) => (o.top?.[list] ?? []).slice(0, current === "now" ? 14 : 10);
+const pathLink = (r) => [link("url", { url: `${r.scheme}://${r.key}` }, r.key), r.why && onPhone(r.why)];
+const fetchList = (o) => titled("Most fetched from origins", "and why", ["URL|url", "A minute", "From cache|wide", "Why|wide l", "Took|wide"],
+  topRows(o, "fetches").map((r) => [pathLink(r), short(r.per_minute), percent(r.hit_ratio), r.why, millis(r.fetch_ms)]), "No recent fetches.");
+
+function drawTop(o) {
+  const section = (c, content) => make("section", { class: c }, content);
+  const plain = (title, column, list) => titled(title, "", [column + "|url", "A minute"], topRows(o, list).map((r) => [make("span", { title: r.key }, r.key), short(r.per_minute)]), "None.");
+  const paths = (title, list, format) => titled(title, "", ["URL|url", "A minute", "From cache|wide"], topRows(o, list).map((r) => [pathLink(r), format(r.per_minute), percent(r.hit_ratio)]), "None.");
+  showList("top",
+    section("w7", fetchList(o)), section("w5", plain("Why origins are asked", "Reason", "reasons")),
+    section("w7", paths("Most requested", "requests", short)), section("w5", paths("Most bytes", "bytes", bytes)),
+    section("w7", titled("Most errors", "", ["URL|url", "A minute", "Why|wide l"], topRows(o, "errors").map((r) => [pathLink(r), short(r.per_minute), r.why]), "None.")),
+    section("w5", plain("Clients", "Address", "clients")),
+    section("w7", plain("User agents", "User agent", "agents")), section("w5", plain("Referrers", "Referrer", "referrers")));
+}
+
+const tailRows = 15;
+// shown are the rows on the screen, opened is the index of the one whose details are open.
+const tail = { latest: [], shown: [], opened: -1, paused: false };
+
+function followTail(params, resumed) {
+  if (!resumed) for (const field of at("filter").querySelectorAll("[name]")) field.value = params[field.name] ?? "";
+  stream("tail?" + query({ ...params, recent: tailRows, follow: true }), (batch, first) => {
+    const matched = batch.requests.length + (batch.skipped ?? 0);
+    tail.latest = [...batch.requests.reverse(), ...first ? [] : tail.latest].slice(0, tailRows);
+    show("tail-note", some("; ", !first && `${whole(matched)} in the last second`, ...Object.entries(batch.missing ?? {}).map(([node, why]) => `${node}: ${why}`)));
+    if (!tail.paused) pauseTail(false, params.id ? 0 : -1);
+  });
+}
+
+function pauseTail(paused, opened = -1) {
+  Object.assign(tail, { paused, opened, shown: paused ? tail.shown : tail.latest });
+  show("pause", paused ? "Resume" : "Pause");
+  const row = (r, i) => {
+    const open = button(clock(r.time), "openRequest", i);
+    open.setAttribute("aria-expanded", i === opened);
+    return [open, r.node, span(r.status >= 500 ? "bad" : undefined, r.status || "–"), key(r.kind, r.kind),
+      [r.method !== "GET" && r.method + " ", link("url", { url: `${r.scheme}://${r.host}${r.target}` }, r.host + r.target), onPhone(some(": ", r.kind, r.why))], r.why ?? "", bytes(r.bytes), millis(r.ms)];
+  };
+  show("tail", table("Latest requests", ["Time", "Node|wide l", "Status", "Outcome|wide l outcome", "URL|url", "Why|wider l why", "Size|wide amount", "Took|wide amount"],
+    tail.shown.flatMap((r, i) => i === opened ? [row(r, i), requestFacts(r)] : [row(r, i)]), "No recent request matches."));
+}
+at("tail").addEventListener("focusin", () => pauseTail(true, tail.opened));
+
+const requestFacts = (r) => facts([
+  ["Request", `${r.method} ${r.scheme}://${r.host}${r.target} ${r.protocol}`], ["Id", r.id], ["Trace", r.trace],
+  ["Client", some(", ", r.client, r.user_agent)], ["Referrer", r.referer],
+  ["Response", some(", ", r.status, `${bytes(r.bytes)} in ${millis(r.ms)} from ${r.node}`, r.aborted && "aborted")], ["Cache", some(": ", r.kind, r.why)],
+  ["Fetch", r.origin && `origin ${r.origin}, ${millis(r.fetch_ms)}`], ["Shared with", r.shared_with && link("requests", { id: r.shared_with }, r.shared_with)],
+  ...(r.try_list ?? []).map((t, i, list) => [`Try ${i === list.length - 1 ? r.tries : i + 1}`, `${t.endpoint}: ${t.error ?? t.status} after ${millis(t.ms)}`])]);
+
+// ---- URL
+
+async function explain({ url = "" }, resumed) {
+  if (resumed && at("explanation").hasChildNodes()) return;
+  const fields = at("explain").elements;
+  fields.url.value = url;
+  show("explanation", !url && quiet("Enter a URL to see what each node has stored for it and what it would do now. Nothing is fetched."));
+  if (!url) return;
+  const { summary: s, nodes } = await api("explain", { url, headers: lines(fields.headers.value), client: fields.client.value.trim() }, visit.signal);
+  const copy = s.copy, { host, pathname } = URL.parse(s.url) ?? {};
+  show("explanation",
+    make("section", {}, heading(s.url, `a hit on ${nodes.filter((n) => n.hit).length} of ${count(nodes.length, "node")}`), facts([
+      ["Route", s.route], ["Origin", s.origin], ["Cache key", s.key?.map((line) => make("div", {}, line))],
+      ["Varies by", s.vary && `${s.vary.join(", ")} (${count(s.variants ?? 0, "variant")} on ${s.node})`],
+      ["Response", copy && `${copy.status}, ${bytes(copy.bytes)}`], ["Cache-Control", copy?.cache_control],
+      ["Lifetime", copy && `${seconds(copy.lifetime)}, by ${copy.lifetime_from}`], ["Groups", copy?.groups?.join(", ")],
+      ...(s.purges ?? []).map((p) => [p.soft ? "Made stale" : "Purged", [`${ago(p.time)} by ${p.actor}: `, link("purge", { id: p.id }, p.what)]])])),
+    table("What each node would do", ["Node", "Now|l wrap", "Stored in|wide l", "ETag|wider l wrap", "Age|wide", "Fresh for"], nodes.map((n) => [
+      n.node, [key(n.hit ? "hit" : n.key ? "fetched" : "uncacheable"), n.action, n.why && span("quiet", ": " + n.why)],
+      ...n.copy ? [n.copy.tiers.join(" and "), n.copy.etag, seconds(n.copy.age), n.copy.ttl > 0 ? seconds(n.copy.ttl) : "stale"] : []])),
+    make("p", { class: "actions" }, may("purge") && s.key && link("purge", { url: s.url }, "Purge this URL"), may("requests") && link("requests", { host, path: pathname }, "Show its requests")));
+}
+
+// ---- Purge
+
+const purgeExamples = { urls: "https://www.example.com/page", prefixes: "www.example.com/products", hosts: "www.example.com", groups: "product-101" };
+const purgeTargets = (r) => r.kind === "all" ? "everything" : some(" ", r.kind !== "url" && r.kind, r.targets[0], r.targets_total > 1 && `and ${whole(r.targets_total - 1)} more`, r.host && "of " + r.host);
+const purgeState = (state) => /applied|swept/.test(state) ? "applied" : span(state === "unreachable" ? "bad" : "warn", state);
+
+function purgeFormChanged() {
+  const { kind, host, targets } = at("purge-form").elements;
+  host.parentElement.hidden = kind.value !== "groups";
+  targets.parentElement.hidden = kind.value === "all";
+  targets.placeholder = purgeExamples[kind.value] ?? "";
+  show("preview");
+}
+at("purge-form").oninput = purgeFormChanged;
+
+function purgeBody() {
+  const { kind, host, targets, mode, reason } = Object.fromEntries(new FormData(at("purge-form")));
+  return { [kind]: { all: true, groups: { host: host.trim(), names: lines(targets) } }[kind] ?? lines(targets), mode, reason };
+}
+
+// previewPurge offers a button that makes exactly the purge that was previewed.
+async function previewPurge() {
+  const body = purgeBody(), r = await api("purges", { ...body, dry_run: true }, visit.signal);
+  show("preview", make("p", {}, `On this node, ${purgeTargets(r)} matches ${count(r.counts.memory, "response")} in memory${r.counts.disk ? ` and about ${whole(r.counts.disk)} on disk` : ""}.`),
+    r.note && quiet(r.note), button("Purge on all nodes", "purge", JSON.stringify(body), "primary"));
+}
+
+async function enterPurge({ id, url }, resumed) {
+  const form = at("purge-form");
+  form.hidden = !may("purge") && !may("purge:all");
+  if (form.hidden) report(new Error(me.missing.purge));
+  if (url && !resumed) [form.elements.kind.value, form.elements.targets.value] = ["urls", url];
+  if (!resumed) purgeFormChanged();
+  show("receipt");
+  repeat(async (signal) => {
+    const { purges } = await api("purges", undefined, signal);
+    showList("purges", titled("Recent purges", "", ["What|url", "Mode|wide l", "By|wide l", "State|l", "When"],
+      purges.map((r) => [link("purge", { id: r.id }, purgeTargets(r)), r.mode, r.actor, purgeState(r.state), ago(r.time)]), "None."));
+  });
+  if (id) repeat(async (signal) => drawReceipt(await api(`purges/${encodeURIComponent(id)}?counts=all`, undefined, signal)));
+  if (url && !resumed && !form.hidden) await previewPurge();
+}
+
+function drawReceipt(r) {
+  show("receipt", heading("Purge of " + purgeTargets(r), some("; ", r.converged ? "in force on all nodes" : "not yet in force on all nodes", r.reason)),
+    table("State on each node", ["Node", "State|l", "At|wide", "In memory", "On disk"],
+      r.nodes.with(0, { ...r.nodes[0], counts: r.counts }).map((n) => [n.node, purgeState(n.state), n.at && clock(n.at), n.counts?.memory, n.counts?.disk])));
+}
+
+// ---- Origins and Nodes
+
+function drawOrigins(o) {
+  const figures = (e) => [e.active, ...endpointFigures(e)];
+  const detail = (e) => [[endpointState(e), e.error && span("quiet wider", ": " + e.error)], e.health === "unprobed" ? "none" : e.health, e.breaker, percent(e.share ?? 0), ...figures(e)];
+  const rows = (e) => o.nodes.length === 1 ? [[e.address, ...detail(e)]] : [
+    [make("b", {}, e.address), endpointState(e), "", "", "", ...figures(e)],
+    ...o.nodes.flatMap((n) => (n.endpoints ?? []).filter((own) => own.origin === e.origin && own.address === e.address).map((own) => [span("quiet indent", "from " + n.name), ...detail(own)]))];
+  const columns = ["Endpoint|name", "State|l wrap grow", "Probe|wide l amount", "Breaker|wide l amount", "Share|wider amount", "Active|wider amount", "Requests|wide amount", "Failed|amount", "Latency|amount"];
+  const origins = [...Map.groupBy(o.endpoints, (e) => e.origin)].map(([name, list]) =>
+    make("section", {}, titled(name, `${list.filter((e) => !e.down).length} of ${count(list.length, "endpoint")} up`, columns, list.flatMap(rows))));
+  show("origin-list", origins.length ? origins : quiet("No origin has endpoints."));
+}
+
+function drawNodes(o) {
+  const section = (...args) => make("section", {}, titled(...args)), known = o.nodes.filter((n) => n.state);
+  const controls = (n) => span("actions",
+    n.self && (n.state.phase === "draining" ? button("Undrain", "undrain", n.name) : button("Drain", "drain", n.name)),
+    o.nodes.length > 1 && (n.out ? button("Put in", "putIn", n.name) : button("Take out", "takeOut", n.name)));
+  const tier = (title, name) => make("section", { class: "w6" }, titled(title, "", ["Node", "Full", "Used", "Of|wide", "Objects", "Evicted|wide"],
+    known.map(({ name: node, state: { [name]: t } }) => [node, gauge(t), bytes(t.bytes), bytes(t.bytes_max), whole(t.objects), whole(t.evictions)])));
+  const certificates = Map.groupBy(known.flatMap((n) => (n.state.certificates ?? []).map((c) => ({ ...c, node: n.name }))), (c) => c.name + c.expires);
+  show("node-list",
+    section("Nodes", answering(o), ["Node", "Site|wide l", "State|l wrap", "Version|wide l", "Configuration|wider l", "Connections|wide", "Up for", ...may("drain") ? ["Traffic"] : []],
+      o.nodes.map((n) => [[n.name, n.self && span("quiet wide", " (this one)")], n.site, nodeState(n), n.state?.version,
+        n.state && `${n.state.config_hash.slice(0, 8)}, loaded ${ago(n.state.config_loaded)}`, n.state?.connections, n.state && seconds(age(n.state.started)), controls(n)])),
+    make("div", { class: "grid" }, tier("Memory", "memory"), tier("Disk", "disk")),
+    section("Certificates", "those that expire first", ["Name|wrap", "Nodes|l wrap", "Expires in"],
+      [...certificates.values()].map((list) => [list[0].name, list.map((c) => c.node).join(", "), age(list[0].expires) < 0 ? seconds(-age(list[0].expires)) : span("bad", "expired")]), "None."),
+    !may("drain") && quiet(`Nodes cannot be drained or taken out here, because ${me.missing.drain}.`));
+}
+
+// ---- Screens, sign-in and events
+
+// A screen needs a scope, wants parts of the overview, draws it, and may start requests on entry.
+const screens = {
+  now: { scope: "read", wants: () => ({ lists: may("requests") && "fetches" }), draw: drawNow },
+  requests: { scope: "requests", wants: ({ host }) => ({ host, lists: "fetches,requests,bytes,errors,reasons,clients,agents,referrers" }), draw: drawTop, enter: followTail },
+  url: { scope: "read", enter: explain },
+  purge: { enter: enterPurge },
+  origins: { scope: "read", wants: () => ({ by_node: true }), draw: drawOrigins },
+  nodes: { scope: "read", draw: drawNodes },
+};
+let current; // the name of the screen that is shown
+let entered; // its address
+
+// enter shows the screen in the address and opens its streams. A hidden tab has none.
+async function enter() {
+  visit.abort();
+  visit = new AbortController();
+  if (document.hidden) document.title = "edge";
+  if (!me || document.hidden) return;
+  const [, wanted, search] = location.hash.match(/^#?(\w*)\??(.*)/), params = Object.fromEntries(new URLSearchParams(search));
+  const name = Object.hasOwn(screens, wanted) ? wanted : may("read") ? "now" : may("requests") ? "requests" : "purge";
+  const missing = me.missing[screens[name].scope];
+  const resumed = entered === location.href; // the tab was hidden: keep what was typed
+  entered = location.href;
+  reveal(missing ? undefined : name);
+  for (const a of all("nav a")) a.ariaCurrent = a.hash === "#" + name ? "page" : null;
+  show("notice", missing && capital(missing) + ".");
+  if (!document.body.classList.contains("stale")) heard = Date.now();
+  if (may("read")) stream("live?" + query(screens[current]?.wants?.(params) ?? {}), (o) => { overview = o; heard = Date.now(); draw(); });
+  try { await screens[current]?.enter?.(params, resumed); } catch (error) { report(error); }
+}
+
+function reveal(name) {
+  current = name;
+  for (const e of all("[data-screen]")) e.hidden = e.dataset.screen !== name;
+}
+
+function go(screen, params) {
+  const hash = `#${screen}?${query(params)}`;
+  entered = undefined;
+  if (location.hash === hash) enter();
+  else location.hash = hash;
+}
+
+function draw() {
+  if (!overview) return;
+  drawProblems(overview);
+  screens[current]?.draw?.(overview);
+  drawClock();
+}
+
+function drawClock() {
+  if (!overview || document.hidden) return;
+  const stale = Date.now() - heard > 3000, [worst] = overview.problems;
+  document.body.classList.toggle("stale", stale);
+  document.title = some(" – ", stale ? "Not live" : worst && `(${overview.problems.length}) ${capital(worst.what)}`, "edge");
+  show("live", stale ? make("span", { class: "bad", role: "alert" }, "not live since " + clock(overview.time)) : `live on ${overview.nodes.find((n) => n.self).name}, ${clock(overview.time)}`);
+}
+
+async function signIn(token) {
+  if (/[^!-~]/.test(token)) return signOut("a token has no spaces or special characters");
+  sessionStorage.token = token;
+  try { me = await api("me"); } catch (error) { return signOut(error.message); }
+  at("login").reset();
+  [at("login").hidden, at("header").hidden] = [true, false];
+  enter();
+}
+
+function signOut(why) {
+  visit.abort();
+  sessionStorage.clear();
+  me = overview = entered = undefined;
+  Object.assign(tail, { latest: [], shown: [], paused: false });
+  reveal();
+  for (const e of all("[data-output]")) e.replaceChildren();
+  for (const form of document.forms) form.reset();
+  [at("login").hidden, at("header").hidden, document.title, document.body.className] = [false, true, "edge", ""];
+  show("login-error", why && capital(why) + ".");
+  at("login").elements.token.focus();
+}
+
+// What forms do, by their id, and buttons, by their data-action.
+const actions = {
+  login: ({ token }) => signIn(token.trim()),
+  search: ({ url }) => { at("search").reset(); go("url", { url }); },
+  explain: ({ url }) => go("url", { url }),
+  filter: (params) => go("requests", params),
+  "purge-form": previewPurge,
+  purge: async (body) => { show("preview"); go("purge", { id: (await api("purges", JSON.parse(body))).id }); },
+  skip: () => at("main").focus(),
+  signOut,
+  pause: () => pauseTail(!tail.paused),
+  openRequest: (i) => { pauseTail(true, tail.opened === +i ? -1 : +i); at("tail").querySelectorAll("button")[i].focus(); },
+  takeOut: (target) => confirm(`Take ${target} out of DNS answers?`) && api("nodes", { action: "out", target }),
+  putIn: (target) => api("nodes", { action: "in", target }),
+  drain: (name) => confirm(`Send the clients of ${name} elsewhere?`) && api("drain", {}),
+  undrain: () => api("undrain", {}),
+};
+async function act(name, argument) {
+  show("notice");
+  try { await actions[name](argument); } catch (error) { report(error); }
+}
+
+addEventListener("submit", (e) => { e.preventDefault(); act(e.target.getAttribute("id"), Object.fromEntries(new FormData(e.target))); });
+addEventListener("click", (e) => { if (e.target.dataset.action) act(e.target.dataset.action, e.target.value); });
+addEventListener("keydown", (e) => {
+  if (e.key !== "/" || e.target.closest("input, textarea, select")) return;
+  e.preventDefault();
+  at("search").elements.url.focus();
+});
+addEventListener("hashchange", () => { tail.paused = false; scrollTo(0, 0); enter(); });
+addEventListener("resize", draw);
+document.addEventListener("visibilitychange", enter);
+setInterval(drawClock, 1000);
+if (sessionStorage.token) signIn(sessionStorage.token);
+else signOut();
+land = await (await fetch("page/land.txt")).text();

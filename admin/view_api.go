@@ -1,0 +1,122 @@
+package admin
+
+// The cluster's traffic over the API: the overview and the tail as server-sent events,
+// and explanations.
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"edgecdn/view"
+)
+
+const (
+	// pollOffset into each second is when streams query the nodes, which read their
+	// counters at its start.
+	pollOffset      = 200 * time.Millisecond
+	explainBytesMax = 64 << 10
+)
+
+// view returns the node's view, or answers that it has none.
+func (s *Server) view(w http.ResponseWriter) *view.View {
+	if s.purges(w) == nil { // both exist from the moment that the node serves
+		return nil
+	}
+	return s.src.View()
+}
+
+// watchOverview sends an overview each second.
+func (s *Server) watchOverview(w http.ResponseWriter, r *http.Request) {
+	params, ok := queryOf(w, r, "lists", "host", "by_node")
+	if !ok {
+		return
+	}
+	q, scopes := view.OverviewQuery{Host: params.Get("host"), ByNode: params.Get("by_node") == "true"}, []Scope{ScopeRead}
+	if lists := params.Get("lists"); lists != "" {
+		if !s.authorize(w, r, credentialOf(r), ScopeRequests) {
+			return
+		}
+		q.Lists, scopes = strings.Split(lists, ","), append(scopes, ScopeRequests)
+	}
+	for _, name := range q.Lists {
+		if !slices.Contains(view.ListNames[:], name) {
+			writeProblem(w, http.StatusBadRequest, fmt.Sprintf("list %.80q is not one of %s", name, strings.Join(view.ListNames[:], ", ")))
+			return
+		}
+	}
+	if v := s.view(w); v != nil {
+		s.poll(w, r, scopes, true, func() any { return v.Overview(r.Context(), q) })
+	}
+}
+
+// tail sends recent requests and, with follow, new ones each second.
+func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
+	params, ok := queryOf(w, r, append([]string{"node", "recent", "follow"}, view.FilterNames...)...)
+	if !ok {
+		return
+	}
+	filter, err := view.ParseFilter(params.Get)
+	recent, wrong := strconv.Atoi(cmp.Or(params.Get("recent"), "20"))
+	if wrong != nil || recent < 0 || recent > view.RecentMax {
+		err = fmt.Errorf("the number of recent requests must be from 0 to %d", view.RecentMax)
+	}
+	if err != nil {
+		writeProblem(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	v := s.view(w)
+	if v == nil {
+		return
+	}
+	follow := params.Get("follow") == "true"
+	tail, err := v.Tail(filter, params.Get("node"), recent, follow)
+	if err != nil {
+		writeProblem(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	s.poll(w, r, []Scope{ScopeRequests}, follow, func() any { return tail.Poll(r.Context()) })
+}
+
+// poll sends what next returns as an event. With repeat it does so each second, until the
+// client leaves or its token no longer has all the scopes.
+func (s *Server) poll(w http.ResponseWriter, r *http.Request, scopes []Scope, repeat bool, next func() any) {
+	s.viewers.serve(w, r, func(out *eventStream) {
+		if slices.Contains(scopes, ScopeRequests) {
+			s.audit.note(out.c, r, "view requests", http.StatusOK, "shown")
+		}
+		lost := func(scope Scope) bool { return s.stillMay(out.c, time.Now(), scope) == nil }
+		for !slices.ContainsFunc(scopes, lost) {
+			data, err := json.Marshal(next())
+			if err != nil || !out.write("data: "+string(data)+"\n\n") || !repeat || !view.WaitForSecond(r.Context(), pollOffset) {
+				return
+			}
+		}
+	})
+}
+
+// explain takes its question as a body, since headers in it may hold cookies.
+func (s *Server) explain(w http.ResponseWriter, r *http.Request) {
+	var q view.ExplainQuery
+	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, explainBytesMax))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&q); err != nil {
+		writeProblem(w, http.StatusBadRequest, `the body is not like {"url":"https://www.example.com/"}: `+err.Error())
+		return
+	}
+	v := s.view(w)
+	if v == nil {
+		return
+	}
+	explanation, err := v.Explain(r.Context(), q)
+	if err != nil {
+		writeProblem(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	writeJSON(w, http.StatusOK, explanation)
+}

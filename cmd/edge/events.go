@@ -1,0 +1,69 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"text/tabwriter"
+
+	"edgecdn/view"
+)
+
+const eventBytesMax = 64 << 20
+
+// watch calls each with the server-sent events of a path, until it returns false.
+func watch[T any](f nodeFlags, path string, each func(*T) bool) error {
+	got, err := f.send(nodeRequest{method: http.MethodGet, path: path, timeout: answerTimeout, read: func(body io.Reader, alive func()) error {
+		lines := bufio.NewScanner(body)
+		lines.Buffer(nil, eventBytesMax)
+		for ; lines.Scan(); alive() {
+			if data, ok := bytes.CutPrefix(lines.Bytes(), []byte("data: ")); ok {
+				var event T
+				if err := json.Unmarshal(data, &event); err != nil || !each(&event) {
+					return err
+				}
+			}
+		}
+		return errors.New("the stream has ended: the node has stopped or does not answer, or the token is no longer valid")
+	}})
+	if err == nil && got.status != http.StatusOK {
+		return got.problem()
+	}
+	return err
+}
+
+// columns prints aligned rows. No cell can control the terminal.
+type columns struct{ *tabwriter.Writer }
+
+func newColumns(w io.Writer) columns { return columns{tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)} }
+
+// row prints a row; without cells, an empty line that starts a new table.
+func (c columns) row(cells ...string) {
+	for i := range cells {
+		cells[i] = view.Printable(cells[i])
+	}
+	fmt.Fprintln(c, strings.Join(cells, "\t"))
+}
+
+// field prints a name and its value, if there is one.
+func (c columns) field(name, value string) {
+	if value != "" {
+		c.row(name, value)
+	}
+}
+
+// joinSome joins the parts that are not empty.
+func joinSome(separator string, parts ...string) (text string) {
+	for _, part := range parts {
+		if text != "" && part != "" {
+			text += separator
+		}
+		text += part
+	}
+	return text
+}

@@ -1,0 +1,116 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/url"
+	"os"
+	"slices"
+	"strconv"
+
+	"edgecdn/view"
+)
+
+// logsCmd shows requests of all nodes.
+type logsCmd struct {
+	nodeFlags `embed:""`
+	ID        string `arg:"" optional:"" help:"Show the request with this X-Request-Id in full."`
+	Follow    bool   `short:"f" help:"Keep printing new requests."`
+	Recent    int    `short:"n" default:"20" placeholder:"N" help:"Begin with the last N requests, at most 1000."`
+	Host      string `help:"Only this host."`
+	Path      string `placeholder:"PREFIX" help:"Only paths that begin with this."`
+	Status    string `help:"Only this status, such as 404 or 5xx."`
+	Outcome   string `help:"Only hit, validated, fetched, uncacheable or local; miss is all that ask an origin."`
+	Slower    string `placeholder:"DURATION" help:"Only requests that took at least this long, such as 500ms."`
+	Node      string `help:"Only this node."`
+	JSON      bool   `name:"json" help:"Print a line of JSON for each request."`
+}
+
+// Help is shown below the flags.
+func (c *logsCmd) Help() string {
+	return `Works without an access log: each node keeps its latest requests in memory, and a sample of its hits. Needs a token with the scope requests.
+
+Examples:
+
+  edge logs --status 5xx
+  edge logs -f --host www.example.com --path /account --slower 500ms
+  edge logs 7f3a09c2d41be605`
+}
+
+// Run prints requests.
+func (c *logsCmd) Run() error {
+	q := url.Values{
+		"id": {c.ID}, "host": {c.Host}, "path": {c.Path}, "status": {c.Status}, "outcome": {c.Outcome}, "slower": {c.Slower},
+		"node": {c.Node}, "recent": {strconv.Itoa(c.Recent)}, "follow": {strconv.FormatBool(c.Follow)},
+	}
+	maps.DeleteFunc(q, func(_ string, values []string) bool { return values[0] == "" })
+	if _, err := view.ParseFilter(q.Get); err != nil {
+		return codedError{fmt.Errorf("logs: --%w", err), exitUsage}
+	}
+	var last view.Batch
+	err := watch(c.nodeFlags, "/v1/tail?"+q.Encode(), func(b *view.Batch) bool {
+		for _, name := range slices.Sorted(maps.Keys(b.Missing)) {
+			if last.Missing[name] == "" {
+				complain(fmt.Sprintf("no requests from %s: %s", name, b.Missing[name]))
+			}
+		}
+		for i := range b.Requests {
+			c.print(os.Stdout, &b.Requests[i])
+		}
+		if b.Skipped > 0 {
+			complain(count(int64(b.Skipped), "request") + " skipped: narrow the filter")
+		}
+		last = *b
+		return c.Follow
+	})
+	if err != nil {
+		return fmt.Errorf("logs: %w", err)
+	}
+	if c.ID != "" && len(last.Requests) == 0 {
+		return fmt.Errorf("logs: no node remembers a request %.130q: look for it in the access log", c.ID)
+	}
+	return nil
+}
+
+func (c *logsCmd) print(stdout io.Writer, e *view.Entry) {
+	switch {
+	case c.JSON:
+		_ = json.NewEncoder(stdout).Encode(e) // a closed pipe ends the program
+	case c.ID != "":
+		printRequest(stdout, e)
+	default:
+		line := fmt.Sprintf("%s %s %3d %-11s %7.1f ms  %s %s%s", e.Time.Local().Format("15:04:05.000"), e.Node, e.Status, e.Kind, e.MS, e.Method, e.Host, e.Target)
+		if e.Why != "" {
+			line += "  (" + e.Why + ")"
+		}
+		fmt.Fprintln(stdout, view.Printable(joinSome("  ", line, e.ID)))
+	}
+}
+
+func printRequest(stdout io.Writer, e *view.Entry) {
+	w := newColumns(stdout)
+	defer w.Flush()
+	w.field("request", fmt.Sprintf("%s %s://%s%s %s", e.Method, e.Scheme, e.Host, e.Target, e.Protocol))
+	w.field("time", e.Time.Local().Format("2006-01-02 15:04:05.000")+" on "+e.Node)
+	w.field("client", joinSome(", ", e.Client, e.Agent))
+	w.field("referrer", e.Referrer)
+	w.field("trace", e.Trace)
+	w.field("response", fmt.Sprintf("%d, %s in %.1f ms", e.Status, rounded(e.Bytes), e.MS))
+	if e.Aborted {
+		w.field("aborted", "the response was not sent to its end")
+	}
+	w.field("cache", joinSome(": ", e.Kind, e.Why))
+	if e.Origin != "" {
+		w.field("fetch", fmt.Sprintf("origin %s, %.1f ms", e.Origin, e.FetchMS))
+	}
+	w.field("shared with", e.SharedWith)
+	for i, try := range e.TryList {
+		if i == len(e.TryList)-1 { // some before the last may be left out
+			i = e.Tries - 1
+		}
+		w.field(fmt.Sprint("try ", i+1), fmt.Sprintf("%s: %s after %.1f ms", try.Endpoint, cmp.Or(try.Error, strconv.Itoa(try.Status)), try.MS))
+	}
+}

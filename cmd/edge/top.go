@@ -1,0 +1,137 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"edgecdn/admin"
+	"edgecdn/view"
+)
+
+// topCmd shows the cluster's traffic.
+type topCmd struct {
+	nodeFlags `embed:""`
+	By        string `default:"fetches" enum:"fetches,requests,bytes,errors,reasons,clients,agents,referrers" help:"The top list: paths by fetches, requests, bytes or errors; or reasons, clients, agents, referrers."`
+	Host      string `help:"Restrict the top list to this host."`
+	Once      bool   `help:"Print once, as without a terminal."`
+	JSON      bool   `name:"json" help:"Print once, as JSON."`
+}
+
+// Help is shown below the flags.
+func (c *topCmd) Help() string {
+	return `Shows problems, rates, nodes, hosts, and the URLs that cost the origins most. In a terminal it updates each second; Ctrl-C ends it. The top list needs a token with the scope requests.
+
+Examples:
+
+  edge top
+  edge top --by bytes --host img.example.com`
+}
+
+// Run prints the overview.
+func (c *topCmd) Run() error {
+	var me admin.Me
+	if err := c.ask(http.MethodGet, "/v1/me", &me); err != nil {
+		return fmt.Errorf("top: %w", err)
+	}
+	q, noList := url.Values{}, me.Missing[admin.ScopeRequests]
+	if noList == "" {
+		q = url.Values{"lists": {c.By}, "host": {c.Host}}
+	}
+	err := watch(c.nodeFlags, "/v1/live?"+q.Encode(), func(o *view.Overview) bool {
+		if c.JSON {
+			_ = json.NewEncoder(os.Stdout).Encode(o) // a closed pipe ends the program
+			return false
+		}
+		size, err := unix.IoctlGetWinsize(int(os.Stdout.Fd()), unix.TIOCGWINSZ)
+		if err != nil || c.Once {
+			c.print(os.Stdout, o, noList, len(o.Nodes)+len(o.Hosts))
+			return false
+		}
+		var text strings.Builder
+		width, height := int(cmp.Or(size.Col, 80)), int(cmp.Or(size.Row, 24))
+		c.print(&text, o, noList, height/6)
+		fmt.Print(redraw(text.String(), width, height))
+		return true
+	})
+	if err != nil {
+		return fmt.Errorf("top: %w", err)
+	}
+	return nil
+}
+
+// redraw returns what overwrites a terminal with as much of text as fits.
+func redraw(text string, width, height int) string {
+	const home, clearLine, clearBelow = "\x1b[H", "\x1b[K", "\x1b[J"
+	screen, lines := home, strings.Split(strings.TrimSuffix(text, "\n"), "\n")
+	for _, line := range lines[:min(len(lines), height-1)] {
+		screen += fmt.Sprintf("%.*s%s\n", width-1, line, clearLine)
+	}
+	return screen + clearBelow
+}
+
+// print shows up to rows nodes and as many hosts. noList says why there is no top list.
+func (c *topCmd) print(stdout io.Writer, o *view.Overview, noList string, rows int) {
+	printProblems(stdout, o.Problems)
+	w := newColumns(stdout)
+	defer w.Flush()
+	w.row(fmt.Sprintf("%s  %.1f requests/s, %s/s, %s, %s a minute", o.Time.Local().Format(time.TimeOnly),
+		o.Rate, rounded(int64(o.ByteRate)), count(o.Connections, "connection"), count(int64(o.Errors), "error")))
+	w.row(fmt.Sprintf("from cache %s of requests, %s of bytes; p99 hit %.1f ms, fetch %.1f ms", percent(o.HitRatio), percent(o.ByteHitRatio), o.HitLatency.P99, o.FetchLatency.P99))
+	w.row()
+	w.row(heading("NODE", rows, len(o.Nodes)), "STATE", "REQUESTS/S", "FROM CACHE", "OUT/S", "MEMORY", "DISK", "CPU")
+	for _, n := range o.Nodes[:min(len(o.Nodes), rows)] {
+		if s := n.State; s != nil {
+			w.row(n.Name, s.Phase, tenths(n.Rate), percent(n.HitRatio), rounded(int64(n.ByteRate)), rounded(s.Memory.Bytes), rounded(s.Disk.Bytes), percent(n.CPU))
+		} else {
+			w.row(n.Name, n.Missing, "-", "-", "-", "-", "-", "-")
+		}
+	}
+	w.row()
+	w.row(heading("HOST", rows, len(o.Hosts)), "REQUESTS/S", "FROM CACHE", "OUT/S", "ERRORS/S")
+	for _, h := range o.Hosts[:min(len(o.Hosts), rows)] {
+		w.row(h.Name, tenths(h.Rate), percent(h.HitRatio), rounded(int64(h.ByteRate)), tenths(h.ErrorRate))
+	}
+	w.row()
+	if noList != "" {
+		w.row("no top list: " + noList)
+		return
+	}
+	c.printList(w, o.Top[c.By])
+}
+
+func (c *topCmd) printList(w columns, rows []view.Row) {
+	w.row("A MINUTE", "TOP "+strings.ToUpper(c.By))
+	for _, r := range rows {
+		amount, note := tenths(r.PerMinute), r.Why
+		if c.By == "bytes" {
+			amount = rounded(int64(r.PerMinute))
+		}
+		if r.Scheme != "" {
+			note = joinSome(", ", note, percent(r.HitRatio)+" from cache")
+		}
+		if r.FetchMS > 0 {
+			note += ", " + tenths(r.FetchMS) + " ms"
+		}
+		w.row(amount, fmt.Sprintf("%.100s", r.Key), note)
+	}
+}
+
+func heading(name string, shown, all int) string {
+	if shown < all {
+		return fmt.Sprintf("%s (%d of %d)", name, shown, all)
+	}
+	return name
+}
+
+func tenths(f float64) string { return fmt.Sprintf("%.1f", f) }
+
+func percent(ratio float64) string { return tenths(100*ratio) + "%" }

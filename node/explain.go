@@ -1,0 +1,96 @@
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"edgecdn/cache"
+	"edgecdn/server/gate"
+	"edgecdn/view"
+)
+
+var actionTexts = map[cache.Action]string{
+	cache.ActionHit:      "answers at once",
+	cache.ActionStale:    "answers at once, then revalidates",
+	cache.ActionValidate: "validates with the origin",
+	cache.ActionFetch:    "asks the origin",
+	cache.ActionRefuse:   "answers 504 itself",
+}
+
+// explain says what this node would do with a request.
+func (n *node) explain(q view.ExplainQuery) (e view.NodeExplanation) {
+	parsed, err := q.Parse()
+	if err != nil {
+		return view.NodeExplanation{Action: "unknown", Why: err.Error()}
+	}
+	scheme, local := n.listenerFor(parsed.Scheme, parsed.Authority)
+	x := n.server.Preview(&cache.Request{
+		Method: parsed.Method, Scheme: scheme, Authority: parsed.Authority, Target: parsed.Target, Fields: parsed.Fields,
+		Client: netip.AddrPortFrom(q.Client.Unmap(), 0), Local: local, Proto: cache.HTTP1,
+	})
+	r := &x.Request
+	e.URL = scheme + "://" + r.Host + r.Target
+	if r.Route != nil {
+		e.Route = r.Route.Host + " " + r.Route.Pattern
+	}
+	if x.Status != 0 {
+		e.Action, e.Why = fmt.Sprintf("answers %d itself", x.Status), replyReason(x)
+		return e
+	}
+	told := n.cache.Explain(r)
+	e.Hit, e.Action, e.Why = told.Action <= cache.ActionStale, actionTexts[told.Action], view.Reason(told.Why)
+	if told.Why == string(cache.FwdURIMiss) { // the cache forgets the reason after a minute
+		if why := n.view.LastUncacheable(r.Host, r.Target); why != "" {
+			e.Why = "not stored last time (" + why + ")"
+		}
+	}
+	if want := r.Route.Credentials; want.Ask != nil {
+		e.Action += " if origin " + want.Ask.Origin + " lets the client in"
+	} else if want.Passwords != nil {
+		e.Action += " if the password is right"
+	}
+	e.Origin, e.Vary, e.Variants, e.Copy = r.Route.Origin, told.Vary, told.Variants, (*view.Copy)(told.Copy)
+	if told.Key != "" {
+		e.Key, e.Purges = strings.Split(told.Key, "\n"), n.purgesOf(r, told.Copy)
+	}
+	return e
+}
+
+// listenerFor guesses which listener a request comes to: the one with its port, else the
+// first of its scheme. Without a scheme https comes first.
+func (n *node) listenerFor(scheme, authority string) (found string, local netip.AddrPort) {
+	http, https := n.server.Addresses()
+	addresses := map[string][]string{"http": http, "https": https}
+	for _, candidate := range []string{"https", "http"} {
+		for _, text := range addresses[candidate] {
+			address, _ := netip.ParseAddrPort(text) // zero for a unix socket
+			if cmp.Or(scheme, candidate) == candidate && (found == "" || strings.HasSuffix(authority, fmt.Sprint(":", address.Port()))) {
+				found, local = candidate, address
+			}
+		}
+	}
+	return cmp.Or(found, scheme), local
+}
+
+func replyReason(x *gate.Exchange) string {
+	for _, f := range x.Reply.Fields {
+		if f.Name == "location" {
+			return "redirect to " + f.Value
+		}
+	}
+	return cmp.Or(x.Refused, "a rule answers")
+}
+
+func (n *node) purgesOf(r *cache.Request, stored *cache.Copy) (all []view.Purge) {
+	var groups []string
+	if stored != nil {
+		groups = stored.Groups
+	}
+	for _, e := range n.purges.Search(n.cache.PurgeMatcher(r, groups), view.PurgesShown) {
+		p := e.Purges[0]
+		all = append(all, view.Purge{ID: e.ID.String(), Time: e.Time, Actor: e.Actor, What: strings.TrimSpace(p.Kind.String() + " " + p.String()), Soft: p.Soft})
+	}
+	return all
+}

@@ -1,0 +1,193 @@
+package node
+
+// What the node tells package view: its requests, counters, state and members.
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+	"slices"
+	"syscall"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/cluster"
+	"edgecdn/internal/trace"
+	"edgecdn/pool"
+	"edgecdn/server/gate"
+	"edgecdn/view"
+)
+
+// certificatesShown of each node: those that expire first.
+const certificatesShown = 10
+
+func (n *node) openView() {
+	n.view = view.New(view.Config{
+		Members: n.viewMembers, Counters: n.viewCounters, LatencyBounds: gate.LatencyBounds[:],
+		State: n.viewState, Problems: n.problems, Explain: n.explain,
+		Dial: func(ctx context.Context, node string) (net.Conn, error) {
+			return n.cluster.Dial(ctx, node, view.Protocol)
+		},
+	})
+}
+
+// serveView answers the queries of other nodes until ctx ends.
+func (n *node) serveView(ctx context.Context) error {
+	if n.cluster != nil {
+		listener := n.cluster.Listen(view.Protocol)
+		defer context.AfterFunc(ctx, func() { listener.Close() })()
+		n.view.Serve(listener)
+	}
+	return nil
+}
+
+// operatorView is nil while the node starts, and if it only answers DNS.
+func (n *node) operatorView() *view.View {
+	if n.state.now() == starting {
+		return nil
+	}
+	return n.view
+}
+
+// observe records a request that has ended. Hits pass through here: it must stay cheap.
+func (n *node) observe(x *gate.Exchange, start time.Time, took time.Duration) {
+	r, o := &x.Request, &x.Request.Outcome
+	s := view.Summary{Host: r.Host, Target: r.Target, Status: x.Status, Bytes: x.Written, Took: took, ID: r.Trace.ID()}
+	if r.Route != nil {
+		s.Route = r.Route.Host
+	}
+	if !o.Hit {
+		s.Kind = kindOfMiss(o, x.Status)
+	}
+	n.view.Record(&s, func() view.Request {
+		agent, _ := r.Field("user-agent")
+		referrer, _ := r.Field("referer")
+		parent, _ := r.Field("traceparent")
+		return view.Request{
+			Summary: s, Start: start, Client: r.Client.Addr(), Method: r.Method, Scheme: r.Scheme, Protocol: x.Version(),
+			Agent: agent, Referrer: referrer, TraceID: trace.ParentID(parent), Outcome: o.Token(), Detail: o.Detail,
+			Refused: x.Refused, Stored: o.Stored, Aborted: x.Aborted, TTL: o.TTL, Fetch: r.Trace.Fetch(),
+		}
+	})
+}
+
+func kindOfMiss(o *cache.Outcome, status int) view.Kind {
+	switch {
+	case o.Fwd == cache.FwdNone:
+		return view.Local
+	case o.HasTTL && cmp.Or(o.FwdStatus, status) == http.StatusNotModified:
+		return view.Validated
+	case o.HasTTL:
+		return view.Fetched
+	}
+	return view.Uncacheable
+}
+
+func (n *node) viewCounters(host func(string, view.HostCounters)) (c view.Counters) {
+	stats := n.server.Stats().Gate
+	hit, local := slices.Index(cache.Tokens, "hit"), slices.Index(cache.Tokens, "none")
+	for _, h := range stats.Hosts() {
+		counters := view.HostCounters{Errors: h.Errors.Load(), Bytes: h.Bytes.Load()}
+		for protocol := range h.Requests {
+			counters.Hits += h.Requests[protocol][hit].Load()
+			for outcome := range h.Requests[protocol] {
+				counters.Requests += h.Requests[protocol][outcome].Load()
+			}
+		}
+		host(h.Name, counters)
+	}
+	for outcome := range stats.Latency {
+		for i := range stats.Latency[outcome].Buckets {
+			if count := stats.Latency[outcome].Buckets[i].Load(); outcome == hit {
+				c.HitLatency[i] = count
+			} else if outcome != local {
+				c.FetchLatency[i] += count
+			}
+		}
+	}
+	var usage syscall.Rusage
+	if syscall.Getrusage(syscall.RUSAGE_SELF, &usage) == nil {
+		c.CPU = time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	}
+	return c
+}
+
+func (n *node) viewMembers() (all []view.Member) {
+	if n.cluster == nil {
+		return []view.Member{{Name: n.reloader.Current().Node, Self: true}}
+	}
+	for _, m := range n.cluster.Members() {
+		member := view.Member{Name: m.Name, Self: m.Self, Site: m.Site, Out: m.Out}
+		if m.Place.Known {
+			member.Place = &view.Place{Lat: m.Place.Lat, Lon: m.Place.Lon}
+		}
+		switch {
+		case m.Self:
+		case m.Gone:
+			continue
+		case m.Status == cluster.Left:
+			member.Missing = "left"
+		case m.Status != cluster.Alive:
+			member.Missing = "silent"
+		case m.Release == 0:
+			member.Missing = "older version"
+		}
+		all = append(all, member)
+	}
+	slices.SortFunc(all, func(a, b view.Member) int { return cmp.Compare(a.Name, b.Name) })
+	return all
+}
+
+func (n *node) viewState() (view.State, []view.Endpoint) {
+	st, stored, front := n.status(), n.store.Stats(), n.server.Stats().Gate
+	s := view.State{
+		Phase: st.Phase, Version: st.Version, Started: st.Started, ConfigHash: st.Config.Hash, ConfigLoaded: st.Config.Loaded,
+		Memory: view.Tier{Objects: stored.Memory.Objects, Bytes: stored.Memory.Used, BytesMax: stored.Memory.Budget, Evictions: stored.Memory.Evictions},
+	}
+	for _, d := range stored.Disk.Directories {
+		s.Disk.Objects += int64(d.Objects)
+		s.Disk.Bytes += d.BytesFilled
+		s.Disk.BytesMax += d.BytesMax
+		s.Disk.Evictions += d.Evicted
+	}
+	for protocol := range front.ConnectionsOpen {
+		s.Connections += front.ConnectionsOpen[protocol].Load()
+	}
+	for _, c := range n.server.Certificates() {
+		s.Certificates = append(s.Certificates, view.Certificate{Name: c.Name, Expires: c.NotAfter})
+	}
+	slices.SortStableFunc(s.Certificates, func(a, b view.Certificate) int { return a.Expires.Compare(b.Expires) })
+	s.Certificates = s.Certificates[:min(len(s.Certificates), certificatesShown)]
+	return s, n.viewEndpoints()
+}
+
+func (n *node) viewEndpoints() (all []view.Endpoint) {
+	add := func(name string, state pool.State) {
+		for _, e := range state.Endpoints {
+			shown := view.Endpoint{
+				Origin: name, Address: e.Address, Nodes: 1, Active: e.Active, Requests: e.Requests, Failures: e.Failures,
+				LatencyMS: float64(e.Latency.Microseconds()) / 1000, Health: healthName(&e), Breaker: e.Breaker, Share: e.Share,
+			}
+			if shown.Error, _ = endpointFailure(&e); shown.Error != "" {
+				shown.Down = 1
+			}
+			all = append(all, shown)
+		}
+	}
+	for name, p := range n.origin.Pools() {
+		add(name, p.State())
+	}
+	for _, s := range n.streamStates() {
+		if !s.Draining {
+			add("stream "+s.Name, s.Pool)
+		}
+	}
+	return all
+}
+
+func (emit emitter) view(s *view.Stats) {
+	emit.counter("edge_view_unanswered_total", "Queries for the admin page and commands that another node did not answer in time.", s.Unanswered.Load())
+	emit.counter("edge_view_refused_total", "Such queries that this node refused at a concurrency limit.", s.Refused.Load())
+	emit.counter("edge_view_skipped_total", "Requests that matched the filter of a viewer and were too many to show.", s.Skipped.Load())
+}

@@ -1,0 +1,40 @@
+package node
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/route"
+	"edgecdn/server/gate"
+	"edgecdn/view"
+)
+
+// observedHit returns a function that records a hit, with or without a tail that wants it.
+func observedHit(t testing.TB, watched bool) func() {
+	n := &node{view: view.New(view.Config{Members: func() []view.Member { return []view.Member{{Self: true}} }})}
+	tail, _ := n.view.Tail(view.Filter{}, "", 0, watched)
+	tail.Poll(t.Context())
+	x := &gate.Exchange{Status: 200, Written: 1000, Request: cache.Request{
+		Host: "www.example.com", Target: "/app.css", Route: &route.Route{}, Outcome: cache.Outcome{Hit: true},
+		Client: netip.MustParseAddrPort("[2001:db8::1]:1"), Fields: []cache.Field{{Name: "user-agent", Value: "curl"}},
+	}}
+	return func() { n.observe(x, time.Time{}, time.Millisecond) }
+}
+
+func TestObserveAllocatesNothing(t *testing.T) {
+	if allocations := testing.AllocsPerRun(50, observedHit(t, true)); allocations != 0 { // so few that each is kept
+		t.Errorf("%v allocations", allocations)
+	}
+}
+
+func BenchmarkObserveHit(b *testing.B) {
+	for _, name := range []string{"alone", "watched"} {
+		b.Run(name, func(b *testing.B) {
+			for observe := observedHit(b, name == "watched"); b.Loop(); {
+				observe()
+			}
+		})
+	}
+}

@@ -1,0 +1,37 @@
+package purge
+
+import (
+	"slices"
+
+	"edgecdn/cache"
+)
+
+// How far Search reads back.
+const (
+	searchEntriesMax = 1000
+	searchTargetsMax = 50_000
+)
+
+// Search returns up to limit recent entries with a purge that matches, the newest first.
+// Each has only that purge left.
+func (l *Log) Search(matches func(cache.Purge) bool, limit int) (found []Entry) {
+	l.mu.Lock()
+	recent := slices.Clone(l.index[max(0, len(l.index)-searchEntriesMax):])
+	l.mu.Unlock()
+	targets := 0
+	for _, r := range slices.Backward(recent) {
+		e, err := l.readEntry(&r)
+		if err != nil { // it has left the log
+			continue
+		}
+		targets += len(e.Purges)
+		if i := slices.IndexFunc(e.Purges, matches); i >= 0 {
+			e.Purges = e.Purges[i : i+1]
+			found = append(found, e)
+		}
+		if len(found) == limit || targets >= searchTargetsMax {
+			break
+		}
+	}
+	return found
+}

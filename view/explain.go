@@ -1,0 +1,173 @@
+package view
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/net/http/httpguts"
+	"golang.org/x/net/idna"
+
+	"edgecdn/internal/authority"
+	"edgecdn/internal/textfile"
+)
+
+// PurgesShown is how many purges an Explanation names.
+const PurgesShown = 5
+
+// ExplainQuery describes a request.
+type ExplainQuery struct {
+	// URL may lack the scheme; a node then takes https if it listens for it.
+	URL string `json:"url"`
+	// Method is GET by default.
+	Method string `json:"method,omitempty"`
+	// Headers are lines like "Name: value".
+	Headers []string `json:"headers,omitempty"`
+	// Client is the address that the request comes from, for rules and access lists.
+	Client netip.Addr `json:"client,omitzero"`
+}
+
+// ParsedQuery is an ExplainQuery as a client would send it.
+type ParsedQuery struct {
+	Method, Scheme, Authority, Target string
+	Fields                            []struct{ Name, Value string }
+}
+
+// Parse checks q and takes it apart.
+func (q *ExplainQuery) Parse() (p ParsedQuery, err error) {
+	rest, _, _ := strings.Cut(textfile.Trim(q.URL), "#")
+	if scheme, after, ok := strings.Cut(rest, "://"); ok && !strings.ContainsAny(scheme, "/?") {
+		p.Scheme, rest = strings.ToLower(scheme), after
+	}
+	end := strings.IndexAny(rest+"/", "/?")
+	p.Target = "/" + escapeTarget(strings.TrimPrefix(rest[end:], "/"))
+	p.Authority, _ = idna.ToASCII(strings.ToLower(rest[:end])) // checked next
+	if _, ok := authority.Parse(p.Authority, p.Scheme); !ok || !slices.Contains([]string{"", "http", "https"}, p.Scheme) {
+		return p, fmt.Errorf("%.80q is not a URL like https://www.example.com/page", q.URL)
+	}
+	if p.Method = cmp.Or(q.Method, "GET"); !httpguts.ValidHeaderFieldName(p.Method) {
+		return p, fmt.Errorf("%.80q is not a method", q.Method)
+	}
+	for _, line := range q.Headers {
+		name, value, ok := strings.Cut(line, ":")
+		name, value = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(value)
+		switch {
+		case !ok || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value):
+			return p, fmt.Errorf("%.80q is not a header like \"Accept-Language: de\"", line)
+		case name == "host":
+			p.Authority = value
+		default:
+			p.Fields = append(p.Fields, struct{ Name, Value string }{name, value})
+		}
+	}
+	return p, nil
+}
+
+// escapeTarget percent-encodes what no client sends as it is.
+func escapeTarget(target string) string {
+	var b []byte
+	for _, c := range []byte(target) {
+		if c <= ' ' || c > '~' {
+			b = fmt.Appendf(b, "%%%02X", c)
+		} else {
+			b = append(b, c)
+		}
+	}
+	return string(b)
+}
+
+// Explanation says what each node would do with a request.
+type Explanation struct {
+	// Summary is the answer of the node with the newest copy, else of the one that was asked.
+	Summary NodeExplanation   `json:"summary"`
+	Nodes   []NodeExplanation `json:"nodes"`
+}
+
+// NodeExplanation is one node's answer.
+type NodeExplanation struct {
+	Node string `json:"node"`
+	// Hit says that the request would be a hit; Action is what would happen, in words.
+	Hit    bool   `json:"hit"`
+	Action string `json:"action"`
+	Why    string `json:"why,omitempty"`
+	URL    string `json:"url,omitempty"`
+	Route  string `json:"route,omitempty"`
+	Origin string `json:"origin,omitempty"`
+	// Key has the lines of the cache key.
+	Key []string `json:"key,omitempty"`
+	// Vary names the request fields that select one of Variants stored responses.
+	Vary     []string `json:"vary,omitempty"`
+	Variants int      `json:"variants,omitempty"`
+	Copy     *Copy    `json:"copy,omitempty"`
+	// Purges that named the URL, the newest first; in the summary only.
+	Purges []Purge `json:"purges,omitempty"`
+}
+
+// Copy is a stored response. Times are in seconds.
+type Copy struct {
+	Tiers        []string `json:"tiers"`
+	Status       int      `json:"status"`
+	Bytes        int64    `json:"bytes"`
+	Age          int64    `json:"age"`
+	TTL          int64    `json:"ttl"`
+	Lifetime     int64    `json:"lifetime"`
+	LifetimeFrom string   `json:"lifetime_from"`
+	CacheControl string   `json:"cache_control,omitempty"`
+	ETag         string   `json:"etag,omitempty"`
+	Groups       []string `json:"groups,omitempty"`
+}
+
+// Purge is one that named a URL.
+type Purge struct {
+	ID    string    `json:"id"`
+	Time  time.Time `json:"time"`
+	Actor string    `json:"actor"`
+	What  string    `json:"what"`
+	Soft  bool      `json:"soft"`
+}
+
+// Explain asks all nodes about a request. An error says what is wrong with q.
+func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error) {
+	if _, err := q.Parse(); err != nil {
+		return nil, err
+	}
+	e := new(Explanation)
+	var purges []Purge
+	for _, a := range v.ask(ctx, v.cfg.Members(), &query{Explain: &q}) {
+		n := a.Explanation
+		if a.Missing != "" {
+			n.Action, n.Why = "unknown", a.Missing
+		}
+		purges = append(purges, n.Purges...)
+		n.Node, n.Purges = a.Name, nil
+		e.Nodes = append(e.Nodes, n)
+		if best := e.Summary.Copy; best == nil && (a.Self || n.Copy != nil) || best != nil && n.Copy != nil && n.Copy.Age < best.Age {
+			e.Summary = n
+		}
+	}
+	slices.SortFunc(purges, func(a, b Purge) int { return cmp.Compare(b.ID, a.ID) }) // ids sort by time
+	e.Summary.Purges = first(slices.CompactFunc(purges, func(a, b Purge) bool { return a.ID == b.ID }), PurgesShown)
+	return e, nil
+}
+
+// LastUncacheable says why the latest GET of a URL that went to an origin was not stored.
+// It returns "" if it was stored, or if none is remembered.
+func (c *recorder) LastUncacheable(host, target string) (why string) {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	var latest time.Time
+	for _, g := range []*ring{&c.others, &c.failures} {
+		for i := range g.slots {
+			if r := &g.slots[i]; r.Target == target && r.Host == host && r.Method == "GET" && r.Kind != Local && r.Start.After(latest) {
+				if latest, why = r.Start, ""; r.Kind == Uncacheable {
+					why = Reason(r.cause())
+				}
+			}
+		}
+	}
+	return why
+}

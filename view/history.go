@@ -1,0 +1,165 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	historySeconds = 300 // of plots, ratios and latencies
+	rateSeconds    = 10  // that rates are the mean of
+	hostsShown     = 20
+	// LatencyBuckets is the length of a histogram.
+	LatencyBuckets = 19
+)
+
+// Histogram counts requests by how long they took.
+type Histogram [LatencyBuckets]uint64
+
+// Counters are a node's totals since its start.
+type Counters struct {
+	HitLatency, FetchLatency Histogram
+	CPU                      time.Duration
+}
+
+// HostCounters are a host's totals since the node's start.
+type HostCounters struct{ Requests, Hits, Errors, Bytes uint64 }
+
+// totals are all counters at one instant.
+type totals struct {
+	Counters
+	requests                   [kinds]uint64
+	errors, bytes, originBytes uint64
+}
+
+// history keeps the totals of each second. What happened in a span is a difference.
+type history struct {
+	mu      sync.Mutex
+	seconds int // since the start
+	totals  [historySeconds + 1]totals
+	hosts   map[string]*[rateSeconds + 1]HostCounters // as many as the server counts
+}
+
+func (h *history) add(read func(func(string, HostCounters)) Counters, c *recorder) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.hosts == nil {
+		h.hosts = map[string]*[rateSeconds + 1]HostCounters{}
+	}
+	h.seconds++
+	t := h.ago(0)
+	*t = totals{originBytes: c.originBytes.Load()}
+	for k := range t.requests {
+		t.requests[k] = c.counts[k].Load()
+	}
+	t.Counters = read(func(name string, host HostCounters) {
+		if h.hosts[name] == nil {
+			h.hosts[name] = new([rateSeconds + 1]HostCounters)
+		}
+		h.hosts[name][h.seconds%(rateSeconds+1)] = host
+		t.requests[Hit] += host.Hits
+		t.errors += host.Errors
+		t.bytes += host.Bytes
+	})
+}
+
+// ago returns the totals of so many seconds ago; before the start they are zero.
+func (h *history) ago(seconds int) *totals { return &h.totals[max(h.seconds-seconds, 0)%len(h.totals)] }
+
+// series has the requests of each second by kind, the newest last.
+type series [kinds][historySeconds]uint64
+
+// traffic is what a node tells of its history.
+type traffic struct {
+	Series                   series
+	HitLatency, FetchLatency Histogram
+	Bytes, OriginBytes       uint64  // in historySeconds
+	Errors                   uint64  // in a minute
+	Rate, ByteRate, CPU      float64 // a second
+	Hosts                    []Host
+}
+
+// Host is the traffic of a configured host in the last ten seconds.
+type Host struct {
+	Name      string  `json:"name"`
+	Rate      float64 `json:"requests_per_second"`
+	HitRatio  float64 `json:"hit_ratio"`
+	ErrorRate float64 `json:"errors_per_second"`
+	ByteRate  float64 `json:"bytes_per_second"`
+}
+
+func (h *history) traffic() *traffic {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	now, recent, old := h.ago(0), h.ago(rateSeconds), h.ago(historySeconds)
+	span := uint64(min(h.seconds, rateSeconds))
+	t := &traffic{
+		Bytes: now.bytes - old.bytes, OriginBytes: now.originBytes - old.originBytes, Errors: now.errors - h.ago(60).errors,
+		Rate: ratio(sum(now.requests[:])-sum(recent.requests[:]), span), ByteRate: ratio(now.bytes-recent.bytes, span),
+		CPU: ratio((now.CPU - recent.CPU).Seconds(), float64(span)),
+	}
+	for ago := range historySeconds {
+		for k := range kinds {
+			t.Series[k][historySeconds-1-ago] = h.ago(ago).requests[k] - h.ago(ago + 1).requests[k]
+		}
+	}
+	for i := range LatencyBuckets {
+		t.HitLatency[i], t.FetchLatency[i] = now.HitLatency[i]-old.HitLatency[i], now.FetchLatency[i]-old.FetchLatency[i]
+	}
+	for name, past := range h.hosts {
+		to, from := past[h.seconds%len(past)], past[(h.seconds+1)%len(past)]
+		if requests := to.Requests - from.Requests; name != "" {
+			t.Hosts = append(t.Hosts, Host{name, ratio(requests, span), ratio(to.Hits-from.Hits, requests), ratio(to.Errors-from.Errors, span), ratio(to.Bytes-from.Bytes, span)})
+		}
+	}
+	t.Hosts = mergeHosts(t.Hosts)
+	return t
+}
+
+// mergeHosts adds up hosts of the same name and returns the busiest.
+func mergeHosts(hosts []Host) []Host {
+	hosts = mergeBy(hosts, func(h *Host) string { return h.Name }, func(sum, h *Host) {
+		sum.HitRatio = mean(sum.HitRatio, sum.Rate, h.HitRatio, h.Rate)
+		sum.Rate, sum.ErrorRate, sum.ByteRate = sum.Rate+h.Rate, sum.ErrorRate+h.ErrorRate, sum.ByteRate+h.ByteRate
+	})
+	slices.SortFunc(hosts, func(a, b Host) int { return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Name, b.Name)) })
+	return first(hosts, hostsShown)
+}
+
+func sum(counts []uint64) (n uint64) {
+	for _, c := range counts {
+		n += c
+	}
+	return n
+}
+
+// addTo adds each of counts to the element of sums with the same index.
+func addTo(sums, counts []uint64) {
+	for i, c := range counts {
+		sums[i] += c
+	}
+}
+
+// total returns the requests of all kinds in seconds from to to.
+func (s *series) total(from, to int) (n uint64) {
+	for k := range s {
+		n += sum(s[k][from:to])
+	}
+	return n
+}
+
+func (s *series) hitRatio() float64 { return ratio(sum(s[Hit][:]), s.total(0, historySeconds)) }
+
+// quantile interpolates within a bucket. The last bucket has no upper bound and gives its lower.
+func (h *Histogram) quantile(q float64, bounds []float64) float64 {
+	left, low := q*float64(sum(h[:])), 0.0
+	for i, high := range bounds {
+		if left <= float64(h[i]) {
+			return low + (high-low)*ratio(left, float64(h[i]))
+		}
+		left, low = left-float64(h[i]), high
+	}
+	return low
+}

@@ -1,0 +1,76 @@
+package view
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+const problemsShown = 100
+
+// Levels of problems, the worst first.
+const (
+	Critical = "critical" // clients get errors
+	Degraded = "degraded" // something has failed, and clients are still served
+	Warning  = "warning"  // somebody should act before clients notice
+)
+
+var levels = []string{Critical, Degraded, Warning}
+
+// Problem is one thing that is wrong.
+type Problem struct {
+	Level string `json:"level"`
+	// Area is "origins" or "nodes".
+	Area string `json:"area"`
+	// What is the same on all nodes that see the problem.
+	What   string    `json:"what"`
+	Detail string    `json:"detail,omitempty"`
+	Since  time.Time `json:"since,omitzero"`
+	// Nodes that report it, and the same in words. Both are left out without a cluster.
+	Nodes []string `json:"nodes,omitempty"`
+	Where string   `json:"where,omitempty"`
+}
+
+// Problems returns what is wrong in the cluster, the worst first.
+func (v *View) Problems(ctx context.Context) []Problem {
+	return problemsOf(v.ask(ctx, v.cfg.Members(), &query{Problems: true}))
+}
+
+func problemsOf(answers []answer) []Problem {
+	var all []Problem
+	for _, a := range answers {
+		for _, p := range a.Problems {
+			if len(answers) > 1 {
+				p.Nodes = []string{a.Name}
+			}
+			all = append(all, p)
+		}
+	}
+	all = MergeProblems(all)
+	for i := range all {
+		switch p := &all[i]; {
+		case len(p.Nodes) > 3 || len(p.Nodes) == len(answers):
+			p.Where = fmt.Sprintf("on %d of %d nodes", len(p.Nodes), len(answers))
+		case len(p.Nodes) > 0:
+			p.Where = "on " + strings.Join(p.Nodes, ", ")
+		}
+	}
+	return all
+}
+
+// MergeProblems joins reports of the same problem and puts the worst first.
+func MergeProblems(all []Problem) []Problem {
+	all = mergeBy(all, func(p *Problem) string { return p.What }, func(sum, p *Problem) {
+		sum.Nodes = append(sum.Nodes, p.Nodes...)
+		if sum.Since.IsZero() || !p.Since.IsZero() && p.Since.Before(sum.Since) {
+			sum.Since = p.Since
+		}
+	})
+	slices.SortStableFunc(all, func(a, b Problem) int {
+		return cmp.Compare(slices.Index(levels, a.Level), slices.Index(levels, b.Level))
+	})
+	return first(all, problemsShown)
+}

@@ -1,0 +1,123 @@
+package view
+
+import (
+	"math/bits"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// Requests a second that go into the top lists one by one. Of more, a sample is taken.
+	hitsSampled   = 64
+	othersSampled = 1024
+
+	// The latest requests that are kept. Failures have their own ring so that they last.
+	hitsKept     = 256
+	othersKept   = 2048
+	failuresKept = 512
+)
+
+// sampler picks about budget requests a second at random.
+type sampler struct {
+	budget uint32
+	shift  atomic.Uint32 // one request in 1<<shift is picked
+	picked atomic.Uint32 // this second
+	seen   atomic.Uint32 // estimate of this second's requests
+}
+
+// pick returns how many requests this one stands for, 0 if it is not picked.
+func (s *sampler) pick() uint32 {
+	weight := uint32(1) << s.shift.Load()
+	if rand.Uint32()&(weight-1) != 0 {
+		return 0
+	}
+	s.seen.Add(weight)
+	if s.picked.Add(1)%s.budget == 0 { // a burst: do not wait for the next tick
+		s.shift.Add(1)
+	}
+	return weight
+}
+
+func (s *sampler) tick() {
+	s.picked.Store(0)
+	s.shift.Store(uint32(bits.Len32(s.seen.Swap(0) / s.budget)))
+}
+
+// recorder keeps what is known of single requests.
+type recorder struct {
+	hitSampler sampler
+	watches    atomic.Pointer[[]*watch] // replaced under lock
+
+	_            [64]byte // hits only read what is above
+	otherSampler sampler
+	counts       [kinds]atomic.Uint64 // of all but hits, which the server counts
+	originBytes  atomic.Uint64        // sent to clients from an origin's response
+
+	lock                   sync.Mutex
+	hits, others, failures ring
+	top                    topLists
+}
+
+func (c *recorder) init() {
+	c.hitSampler.budget, c.otherSampler.budget = hitsSampled, othersSampled
+	c.hits, c.others, c.failures = newRing(hitsKept), newRing(othersKept), newRing(failuresKept)
+	c.watches.Store(new([]*watch))
+	c.top.init()
+}
+
+// Record takes a finished request. It calls complete for the whole request only if that is
+// kept, which most hits are not. It allocates nothing.
+func (c *recorder) Record(s *Summary, complete func() Request) {
+	var weight uint32
+	if s.Kind == Hit {
+		weight = c.hitSampler.pick()
+	} else {
+		weight = c.otherSampler.pick()
+		c.counts[s.Kind].Add(1)
+		if s.Kind == Fetched || s.Kind == Uncacheable {
+			c.originBytes.Add(uint64(s.Bytes))
+		}
+	}
+	watches := *c.watches.Load()
+	var wanted uint64 // a bit for each watch
+	for i, w := range watches {
+		if w.wants(s) {
+			wanted |= 1 << i
+		}
+	}
+	if s.Kind != Hit || weight > 0 || wanted != 0 {
+		c.keep(complete, weight, watches, wanted)
+	}
+}
+
+func (c *recorder) keep(complete func() Request, weight uint32, watches []*watch, wanted uint64) {
+	r := complete()
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	switch {
+	case r.failed():
+		c.failures.add(&r)
+	case r.Kind == Hit:
+		c.hits.add(&r)
+	default:
+		c.others.add(&r)
+	}
+	c.top.add(&r, float64(weight))
+	for i, w := range watches {
+		if wanted&(1<<i) != 0 {
+			w.add(&r)
+		}
+	}
+}
+
+// tick is called once a second.
+func (c *recorder) tick(now time.Time) {
+	c.hitSampler.tick()
+	c.otherSampler.tick()
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	c.top.decay()
+	c.expireWatches(now)
+}

@@ -1,0 +1,220 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+	"unsafe"
+
+	"edgecdn/internal/trace"
+)
+
+// Summary is the part of a finished request that counters and filters need.
+type Summary struct {
+	Route        string // the first configured name of the host
+	Host, Target string
+	ID           string
+	Kind         Kind
+	Status       int
+	Bytes        int64
+	Took         time.Duration
+}
+
+// Request is a finished request. Strings that come from the client may point into
+// buffers that are reused.
+type Request struct {
+	Summary
+	Start                    time.Time
+	Client                   netip.Addr
+	Method, Scheme, Protocol string
+	Agent, Referrer, TraceID string
+	Outcome, Detail          string // tokens of Cache-Status
+	Refused                  string
+	Stored, Aborted          bool
+	TTL                      int64
+	Fetch                    trace.Fetch
+}
+
+// Kind is how a request was answered.
+type Kind int
+
+// The kinds. Local is what the node answers itself: redirects and refusals.
+const (
+	Hit Kind = iota
+	Validated
+	Fetched
+	Uncacheable
+	Local
+	kinds
+)
+
+var kindNames = [kinds]string{"hit", "validated", "fetched", "uncacheable", "local"}
+
+func (r *Request) failed() bool { return r.Status >= 500 || r.Fetch.Error != "" }
+
+// cause returns a token for why the request was no plain hit.
+func (r *Request) cause() string {
+	switch {
+	case r.Fetch.Background:
+		return "stale"
+	case r.Kind == Hit || r.Kind == Local:
+		return r.Refused
+	case r.Fetch.Error == "" && r.Status >= 500:
+		return "server-error"
+	}
+	return cmp.Or(r.Fetch.Error, r.Fetch.Uncacheable, r.Detail, r.Outcome)
+}
+
+// reasons has the tokens of Cache-Status in words.
+var reasons = map[string]string{
+	"no-store": "origin says no-store", "private": "origin says private", "set-cookie": "response sets a cookie",
+	"no-freshness": "origin gives no lifetime", "vary-star": "origin says Vary: *", "vary-too-many": "too many fields in Vary",
+	"too-large": "larger than the route stores", "unframed": "response has no length", "status": "status cannot be stored",
+	"server-error": "origin answers with an error", "store-full": "store is full", "too-many-groups": "too many cache groups",
+	"authorization": "request has Authorization", "request-no-store": "request says no-store", "request": "request rules out the stored copy",
+	"precondition": "only the origin can check the condition", "method": "method is not cached", "bypass": "route says bypass",
+	"uri-miss": "not stored yet", "miss": "not stored yet", "vary-miss": "this variant is not stored yet",
+	"partial": "this part is not stored yet", "stale": "stored copy is stale", "no-cache": "origin says no-cache",
+	"stale-if-error": "origin fails, stale copy sent", "fallback": "origin fails, fallback answers",
+	"hit-for-miss": "last response was not storable", "not-reusable": "response must be validated for each request",
+	"fills-refused": "concurrency limit of fetches reached", "upgrade": "WebSocket",
+	"graphql-operation": "GraphQL operation is not a known query", "graphql-errors": "GraphQL result has errors",
+	"graphql-cookie": "GraphQL request has a cookie that is not in the key", "graphql-post": "unless the body is a stored GraphQL query",
+	"purged": "stored copy is purged", "fenced": "node may have missed purges", "rekeyed": "key rules have changed",
+}
+
+// Reason puts a token of Cache-Status or Proxy-Status into words.
+func Reason(token string) string {
+	return cmp.Or(reasons[token], strings.ReplaceAll(token, "_", " "))
+}
+
+// Entry is a request as operators see it. Fields that the access log has too have the same names.
+type Entry struct {
+	Time       time.Time `json:"time"`
+	Node       string    `json:"node"`
+	ID         string    `json:"id,omitempty"`
+	Trace      string    `json:"trace,omitempty"`
+	Client     string    `json:"client,omitempty"`
+	Method     string    `json:"method"`
+	Scheme     string    `json:"scheme"`
+	Host       string    `json:"host"`
+	Target     string    `json:"target"`
+	Protocol   string    `json:"protocol"`
+	Status     int       `json:"status"`
+	Bytes      int64     `json:"bytes"`
+	MS         float64   `json:"ms"`
+	Kind       string    `json:"kind"`
+	Outcome    string    `json:"outcome"`
+	Why        string    `json:"why,omitempty"`
+	Aborted    bool      `json:"aborted,omitempty"`
+	Agent      string    `json:"user_agent,omitempty"`
+	Referrer   string    `json:"referer,omitempty"`
+	Origin     string    `json:"origin,omitempty"`
+	FetchMS    float64   `json:"fetch_ms,omitempty"`
+	SharedWith string    `json:"shared_with,omitempty"`
+	Tries      int       `json:"tries,omitempty"`
+	TryList    []Try     `json:"try_list,omitempty"`
+}
+
+// Try is one request to one endpoint.
+type Try struct {
+	Endpoint string  `json:"endpoint"`
+	Status   int     `json:"status,omitempty"`
+	Error    string  `json:"error,omitempty"`
+	MS       float64 `json:"ms"`
+}
+
+func (r *Request) entry() Entry {
+	e := Entry{
+		Time: r.Start.UTC(), ID: Printable(r.ID), Trace: Printable(r.TraceID), Method: Printable(r.Method), Scheme: Printable(r.Scheme),
+		Host: Printable(r.Host), Target: Printable(r.Target), Protocol: r.Protocol, Status: r.Status, Bytes: r.Bytes, MS: millis(r.Took),
+		Kind: kindNames[r.Kind], Outcome: r.Outcome, Why: Printable(Reason(r.cause())), Aborted: r.Aborted,
+		Agent: Printable(r.Agent), Referrer: Printable(r.Referrer),
+		Origin: r.Fetch.Origin, FetchMS: millis(r.Fetch.Took), SharedWith: r.Fetch.SharedWith, Tries: r.Fetch.Count,
+	}
+	if r.Client.IsValid() {
+		e.Client = r.Client.String()
+	}
+	for _, try := range r.Fetch.Tries() {
+		e.TryList = append(e.TryList, Try{try.Endpoint, try.Status, try.Error, millis(try.Took)})
+	}
+	return e
+}
+
+func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
+
+// Printable returns a copy of s in which invalid UTF-8 and characters that control a
+// terminal or the direction of text are percent-encoded.
+func Printable(s string) string {
+	var b strings.Builder
+	b.Grow(len(s))
+	for len(s) > 0 {
+		c, size := utf8.DecodeRuneInString(s)
+		if c != utf8.RuneError && unicode.IsPrint(c) {
+			b.WriteRune(c)
+		} else {
+			for i := range size {
+				fmt.Fprintf(&b, "%%%02X", s[i])
+			}
+		}
+		s = s[size:]
+	}
+	return b.String()
+}
+
+// textBytesMax is how much a ring keeps of the client's strings in one request.
+const textBytesMax = 768
+
+// ring keeps the latest requests without allocating.
+type ring struct {
+	slots []Request
+	text  [][textBytesMax]byte
+	added int
+}
+
+func newRing(size int) ring {
+	return ring{slots: make([]Request, size), text: make([][textBytesMax]byte, size)}
+}
+
+func (g *ring) add(from *Request) {
+	i := g.added % len(g.slots)
+	g.added++
+	r, room := &g.slots[i], g.text[i][:]
+	*r = *from
+	keep := func(s *string, most int) {
+		n := copyCut(room[:min(most, len(room))], *s)
+		*s, room = unsafe.String(unsafe.SliceData(room), n), room[n:]
+	}
+	keep(&r.ID, 128)
+	keep(&r.TraceID, 32)
+	keep(&r.Method, 16)
+	keep(&r.Scheme, 8)
+	keep(&r.Host, 128)
+	keep(&r.Target, 448)
+	keep(&r.Agent, 160)
+	keep(&r.Referrer, 256)
+}
+
+// copyCut is copy that ends in an ellipsis where s does not fit.
+func copyCut(to []byte, s string) int {
+	const ellipsis = "…"
+	n := copy(to, s)
+	if n < len(s) && n >= len(ellipsis) {
+		copy(to[n-len(ellipsis):], ellipsis)
+	}
+	return n
+}
+
+// appendLatest appends up to n requests that match, the newest first.
+func (g *ring) appendLatest(entries []Entry, f *Filter, n int) []Entry {
+	for i := g.added - 1; i >= max(0, g.added-len(g.slots)) && n > 0; i-- {
+		if r := &g.slots[i%len(g.slots)]; f.matches(&r.Summary) {
+			entries, n = append(entries, r.entry()), n-1
+		}
+	}
+	return entries
+}

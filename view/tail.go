@@ -1,0 +1,218 @@
+package view
+
+// A tail polls every node. The first poll returns recent requests and leaves a watch on the
+// node, which collects matching requests for the next poll and expires if none comes.
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	watchesMax   = 64  // on one node; Record has a bit for each
+	watchEntries = 200 // between two polls
+	watchTimeout = 5 * time.Second
+	// RecentMax is how many past requests a tail can begin with.
+	RecentMax = 1000
+)
+
+// Filter selects requests. The zero value selects all.
+type Filter struct {
+	Host                 string
+	Path                 string // a prefix of the target
+	ID                   string
+	StatusFrom, StatusTo int
+	Kinds                uint // a bit for each Kind
+	Slower               time.Duration
+}
+
+// FilterNames are the parameters of ParseFilter.
+var FilterNames = []string{"host", "path", "id", "status", "outcome", "slower"}
+
+var statusPattern = regexp.MustCompile(`^[1-9](\d\d|xx)$`)
+
+// ParseFilter reads a filter from parameters, of which any may be "".
+func ParseFilter(get func(name string) string) (f Filter, err error) {
+	f = Filter{Host: get("host"), Path: get("path"), ID: get("id")}
+	if f.Path != "" && f.Path[0] != '/' {
+		return f, fmt.Errorf("path %.80q must begin with a slash", f.Path)
+	}
+	if status := strings.ToLower(get("status")); status != "" {
+		if !statusPattern.MatchString(status) {
+			return f, fmt.Errorf("status %.80q is not like 404 or 5xx", status)
+		}
+		f.StatusFrom, _ = strconv.Atoi(strings.ReplaceAll(status, "x", "0")) // digits
+		f.StatusTo, _ = strconv.Atoi(strings.ReplaceAll(status, "x", "9"))
+	}
+	switch outcome := strings.ToLower(get("outcome")); {
+	case outcome == "miss":
+		f.Kinds = 1<<Validated | 1<<Fetched | 1<<Uncacheable
+	case slices.Contains(kindNames[:], outcome):
+		f.Kinds = 1 << slices.Index(kindNames[:], outcome)
+	case outcome != "":
+		return f, fmt.Errorf("outcome %.80q is not one of miss, %s", outcome, strings.Join(kindNames[:], ", "))
+	}
+	if slower := get("slower"); slower != "" {
+		if f.Slower, err = time.ParseDuration(slower); err != nil {
+			return f, fmt.Errorf("slower %.80q is not a duration such as 500ms", slower)
+		}
+	}
+	return f, nil
+}
+
+func (f *Filter) matches(s *Summary) bool {
+	return s.Took >= f.Slower && (f.Kinds == 0 || f.Kinds&(1<<s.Kind) != 0) &&
+		(f.StatusTo == 0 || f.StatusFrom <= s.Status && s.Status <= f.StatusTo) &&
+		(f.ID == "" || f.ID == s.ID) && strings.HasPrefix(s.Target, f.Path) && isHost(f.Host, s.Route, s.Host)
+}
+
+// isHost says whether wanted is empty, the configured name, or the host with or without its port.
+func isHost(wanted, route, host string) bool {
+	if n := len(wanted); len(host) > n && host[n] == ':' {
+		host = host[:n]
+	}
+	return wanted == "" || strings.EqualFold(wanted, route) || strings.EqualFold(wanted, host)
+}
+
+// watch collects requests for one tail.
+type watch struct {
+	id      uint64
+	filter  Filter
+	full    atomic.Bool
+	skipped atomic.Uint64
+
+	// Under recorder.lock:
+	pending ring
+	sent    uint64
+	polled  time.Time
+}
+
+// wants says whether to add a request. One that finds no room is counted without a lock.
+func (w *watch) wants(s *Summary) bool {
+	if !w.filter.matches(s) {
+		return false
+	}
+	if w.full.Load() {
+		w.skipped.Add(1)
+		return false
+	}
+	return true
+}
+
+func (w *watch) add(r *Request) {
+	w.pending.add(r)
+	w.full.Store(w.pending.added >= watchEntries)
+}
+
+func (c *recorder) expireWatches(now time.Time) {
+	if watches := *c.watches.Load(); len(watches) > 0 {
+		kept := slices.DeleteFunc(slices.Clone(watches), func(w *watch) bool { return now.Sub(w.polled) > watchTimeout })
+		c.watches.Store(&kept)
+	}
+}
+
+type tailQuery struct {
+	Filter Filter
+	Recent int    // past requests wanted
+	Watch  uint64 // id; 0 for none
+}
+
+type tailAnswer struct {
+	Entries []Entry
+	// Matched counts all requests since the watch began, sent or not; 0 if it is new. So
+	// the tail also knows what it lost with an answer that did not arrive.
+	Matched uint64
+	Refused bool
+}
+
+func (c *recorder) answerTail(q *tailQuery) (a tailAnswer) {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	watches := *c.watches.Load()
+	if i := slices.IndexFunc(watches, func(w *watch) bool { return w.id == q.Watch }); i >= 0 {
+		w := watches[i]
+		a.Entries = w.pending.appendLatest(nil, &Filter{}, watchEntries)
+		w.sent, w.pending.added, w.polled = w.sent+uint64(w.pending.added), 0, time.Now()
+		w.full.Store(false)
+		a.Matched = w.sent + w.skipped.Load()
+		return a
+	}
+	for _, g := range []*ring{&c.hits, &c.others, &c.failures} {
+		a.Entries = g.appendLatest(a.Entries, &q.Filter, min(q.Recent, RecentMax))
+	}
+	if a.Refused = q.Watch != 0 && len(watches) == watchesMax; q.Watch != 0 && !a.Refused {
+		watches = append(slices.Clone(watches), &watch{id: q.Watch, filter: q.Filter, pending: newRing(watchEntries), polled: time.Now()})
+		c.watches.Store(&watches)
+	}
+	return a
+}
+
+// Tail reads the requests of the cluster. It belongs to one goroutine.
+type Tail struct {
+	view    *View
+	node    string
+	query   tailQuery
+	matched map[string]uint64 // by node
+}
+
+// Batch is what a poll returns.
+type Batch struct {
+	// Requests in the order of their start.
+	Requests []Entry `json:"requests"`
+	// Skipped counts requests that matched and were too many to send.
+	Skipped uint64 `json:"skipped,omitempty"`
+	// Missing says by node why its requests are not included.
+	Missing map[string]string `json:"missing,omitempty"`
+}
+
+// Tail prepares to read requests of a node, or of all for "". The first poll returns up to
+// recent past ones; with follow, later polls return new ones.
+func (v *View) Tail(f Filter, node string, recent int, follow bool) (*Tail, error) {
+	t := &Tail{view: v, node: node, query: tailQuery{Filter: f, Recent: recent}, matched: map[string]uint64{}}
+	if len(t.members()) == 0 {
+		return nil, fmt.Errorf("no node is named %.80q: edge nodes shows all", node)
+	}
+	if follow {
+		t.query.Watch = rand.Uint64() | 1
+	}
+	return t, nil
+}
+
+func (t *Tail) members() []Member {
+	return slices.DeleteFunc(t.view.cfg.Members(), func(m Member) bool { return t.node != "" && m.Name != t.node })
+}
+
+// Poll returns the next batch. Call it about once a second.
+func (t *Tail) Poll(ctx context.Context) Batch {
+	b := Batch{Requests: []Entry{}, Missing: map[string]string{}}
+	for _, a := range t.view.ask(ctx, t.members(), &query{Tail: &t.query}) {
+		if a.Tail.Refused {
+			a.Missing = "too many viewers"
+		}
+		if a.Missing != "" {
+			b.Missing[a.Name] = a.Missing
+			continue
+		}
+		for _, e := range slices.Backward(a.Tail.Entries) {
+			e.Node = a.Name
+			b.Requests = append(b.Requests, e)
+		}
+		if known := t.matched[a.Name] + uint64(len(a.Tail.Entries)); a.Tail.Matched > known {
+			b.Skipped += a.Tail.Matched - known
+		}
+		t.matched[a.Name] = a.Tail.Matched
+	}
+	t.view.stats.Skipped.Add(b.Skipped)
+	slices.SortStableFunc(b.Requests, func(a, b Entry) int { return a.Time.Compare(b.Time) })
+	if t.query.Recent > 0 {
+		b.Requests, t.query.Recent = b.Requests[max(0, len(b.Requests)-t.query.Recent):], 0
+	}
+	return b
+}

@@ -1,0 +1,276 @@
+package view
+
+// Top lists use Space-Saving (Metwally, Agrawal and El Abbadi, 2005) in sets of eight
+// slots: a new key replaces the least of its set and inherits that rank. Counts decay
+// with a time constant of a minute, so that a count reads as a rate per minute.
+
+import (
+	"cmp"
+	"fmt"
+	"hash/maphash"
+	"math"
+	"math/bits"
+	"slices"
+	"strings"
+	"unsafe"
+)
+
+const (
+	topSlots    = 512
+	topWays     = 8
+	keyBytesMax = 256
+	// topRows is the length of a merged list. Each node sends twice as many.
+	topRows        = 20
+	decayPerSecond = 1 - 1.0/60
+	countMin       = 0.02 // a key is dropped below it: four minutes after a single request
+)
+
+// The lists. The first four are of paths.
+const (
+	byFetches = iota
+	byRequests
+	byBytes
+	byErrors
+	byReasons
+	byClients
+	byAgents
+	byReferrers
+	lists
+)
+
+// ListNames are the names of the top lists.
+var ListNames = [lists]string{"fetches", "requests", "bytes", "errors", "reasons", "clients", "agents", "referrers"}
+
+type topLists struct {
+	seed  maphash.Seed
+	lists [lists]topList
+}
+
+type topList struct {
+	hash  [topSlots]uint64
+	rank  [topSlots]float64 // count plus what was inherited; 0 in an empty slot
+	slots []topSlot
+	keys  [][keyBytesMax]byte // the host, then the text
+}
+
+type topSlot struct {
+	route           string
+	hostEnd, keyEnd int
+	secure          bool
+	count           float64
+	hits            float64 // of count
+	fetchMS, timed  float64 // sum of fetch times, and their number
+	cause           string  // of the latest request
+	lifetime        int64   // of the latest response if it was stored, else -1
+	queries         uint64  // a bit for the hash of each query
+}
+
+func (t *topLists) init() {
+	t.seed = maphash.MakeSeed()
+	for i := range t.lists {
+		t.lists[i].slots, t.lists[i].keys = make([]topSlot, topSlots), make([][keyBytesMax]byte, topSlots)
+	}
+}
+
+// add counts a request that stands for weight requests. Queries are left out: they may
+// hold secrets.
+func (t *topLists) add(r *Request, weight float64) {
+	path, query, _ := strings.Cut(r.Target, "?")
+	if r.failed() && r.Kind != Hit { // rare and wanted, so never sampled
+		t.count(byErrors, r, path, 1).cause = r.cause()
+	}
+	if weight == 0 {
+		return
+	}
+	if s := t.count(byRequests, r, path, weight); r.Kind == Hit {
+		s.hits += weight
+	}
+	if r.Bytes > 0 {
+		t.count(byBytes, r, path, weight*float64(r.Bytes))
+	}
+	if r.Fetch.Background || r.Fetch.Origin != "" && r.Fetch.SharedWith == "" {
+		t.addFetch(r, path, query, weight)
+	}
+	if r.Client.IsValid() {
+		var room [64]byte
+		address := r.Client.AppendTo(room[:0])
+		t.count(byClients, r, unsafe.String(&address[0], len(address)), weight)
+	}
+	if r.Agent != "" {
+		t.count(byAgents, r, r.Agent, weight)
+	}
+	if referrer, _, _ := strings.Cut(r.Referrer, "?"); referrer != "" {
+		t.count(byReferrers, r, referrer, weight)
+	}
+}
+
+func (t *topLists) addFetch(r *Request, path, query string, weight float64) {
+	s := t.count(byFetches, r, path, weight)
+	s.cause, s.lifetime = r.cause(), -1
+	s.queries |= 1 << (maphash.String(t.seed, query) % 64)
+	if r.Stored {
+		s.lifetime = max(r.TTL, 0)
+	}
+	if !r.Fetch.Background {
+		s.fetchMS, s.timed = s.fetchMS+weight*millis(r.Fetch.Took), s.timed+weight
+	}
+	t.count(byReasons, r, s.cause, weight)
+}
+
+func (t *topLists) count(list int, r *Request, text string, weight float64) *topSlot {
+	l := &t.lists[list]
+	hash := maphash.String(t.seed, r.Host)*31 + maphash.String(t.seed, text)
+	i, found := l.find(hash)
+	s := &l.slots[i]
+	if !found {
+		l.hash[i] = hash
+		*s = topSlot{route: r.Route, lifetime: -1, hostEnd: copyCut(l.keys[i][:keyBytesMax/2], r.Host)}
+		s.keyEnd = s.hostEnd + copyCut(l.keys[i][s.hostEnd:], text)
+	}
+	l.rank[i] += weight
+	s.count, s.secure = s.count+weight, r.Scheme == "https"
+	return s
+}
+
+// find returns the slot of a hash, or else the least of its set.
+func (l *topList) find(hash uint64) (slot int, found bool) {
+	first := int(hash%(topSlots/topWays)) * topWays
+	slot = first
+	for i := first; i < first+topWays; i++ {
+		if l.hash[i] == hash && l.rank[i] > 0 {
+			return i, true
+		}
+		if l.rank[i] < l.rank[slot] {
+			slot = i
+		}
+	}
+	return slot, false
+}
+
+func (t *topLists) decay() {
+	for list := range t.lists {
+		l := &t.lists[list]
+		for i := range l.rank {
+			if l.rank[i] == 0 {
+				continue
+			}
+			s := &l.slots[i]
+			for _, n := range [...]*float64{&l.rank[i], &s.count, &s.hits, &s.fetchMS, &s.timed} {
+				*n *= decayPerSecond
+			}
+			if s.count < countMin {
+				l.rank[i] = 0
+			}
+		}
+	}
+}
+
+// Row is a line of a top list.
+type Row struct {
+	// Key is host and path, or a reason, client, user agent or referrer.
+	Key string `json:"key"`
+	// Scheme of the latest request, in lists of paths.
+	Scheme string `json:"scheme,omitempty"`
+	// PerMinute is what the list counts: requests, fetches, bytes or errors.
+	PerMinute float64 `json:"per_minute"`
+	// HitRatio is the share of the path's requests that were hits.
+	HitRatio float64 `json:"hit_ratio"`
+	FetchMS  float64 `json:"fetch_ms,omitempty"`
+	Why      string  `json:"why,omitempty"`
+}
+
+// topRowsOf returns this node's part of a list, for one host or all.
+func (c *recorder) topRowsOf(list int, host string) []Row {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	l := &c.top.lists[list]
+	var used []int
+	for i := range l.rank {
+		if s := &l.slots[i]; l.rank[i] > 0 && isHost(host, s.route, unsafe.String(&l.keys[i][0], s.hostEnd)) {
+			used = append(used, i)
+		}
+	}
+	slices.SortFunc(used, func(a, b int) int { return cmp.Compare(l.slots[b].count, l.slots[a].count) })
+	rows := make([]Row, min(len(used), 2*topRows))
+	for n := range rows {
+		rows[n] = c.top.row(list, used[n])
+	}
+	return rows
+}
+
+func (t *topLists) row(list, i int) Row {
+	l := &t.lists[list]
+	s := &l.slots[i]
+	key := string(l.keys[i][:s.keyEnd])
+	switch {
+	case list == byReasons:
+		return Row{Key: Reason(key[s.hostEnd:]), PerMinute: s.count}
+	case list > byErrors:
+		return Row{Key: Printable(key[s.hostEnd:]), PerMinute: s.count}
+	}
+	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timed), Why: s.why()}
+	if s.secure {
+		row.Scheme = "https"
+	}
+	requests := &t.lists[byRequests]
+	if at, found := requests.find(l.hash[i]); found {
+		row.HitRatio = ratio(requests.slots[at].hits, requests.slots[at].count)
+	}
+	return row
+}
+
+// why names what to change so that the path is fetched less.
+func (s *topSlot) why() string {
+	const manyQueries, shortLifetime = 16, 120
+	switch queries := bits.OnesCount64(s.queries); {
+	case s.lifetime > 0 && s.cause == "uri-miss" && queries >= manyQueries:
+		return fmt.Sprintf("%d or more different queries: see key.query", queries)
+	case s.lifetime == 0:
+		return "validated for each request"
+	case s.lifetime > 0 && s.lifetime < shortLifetime:
+		return fmt.Sprintf("fresh for only %d s", s.lifetime)
+	}
+	return Reason(s.cause)
+}
+
+// mergeRows adds up rows with the same key and returns the largest.
+func mergeRows(rows []Row) []Row {
+	largestFirst := func(a, b Row) int { return cmp.Or(cmp.Compare(b.PerMinute, a.PerMinute), cmp.Compare(a.Key, b.Key)) }
+	slices.SortFunc(rows, largestFirst) // the busiest node gives the reason
+	merged := mergeBy(rows, func(r *Row) string { return r.Key }, func(sum, r *Row) {
+		sum.HitRatio = mean(sum.HitRatio, sum.PerMinute, r.HitRatio, r.PerMinute)
+		sum.FetchMS = mean(sum.FetchMS, sum.PerMinute, r.FetchMS, r.PerMinute)
+		sum.PerMinute += r.PerMinute
+	})
+	slices.SortFunc(merged, largestFirst)
+	return first(merged, topRows)
+}
+
+// mergeBy folds items with the same key into the first of them. The result is not nil.
+func mergeBy[T any](items []T, key func(*T) string, add func(sum, item *T)) []T {
+	merged, index := []T{}, map[string]int{}
+	for i := range items {
+		k := key(&items[i])
+		if at, ok := index[k]; ok {
+			add(&merged[at], &items[i])
+		} else {
+			index[k], merged = len(merged), append(merged, items[i])
+		}
+	}
+	return merged
+}
+
+func first[T any](items []T, n int) []T { return items[:min(len(items), n)] }
+
+// mean is the weighted mean of two values.
+func mean(a, weightA, b, weightB float64) float64 {
+	return ratio(a*weightA+b*weightB, weightA+weightB)
+}
+
+// ratio divides to six decimals, and is 0 where there is nothing to divide by.
+func ratio[N uint64 | float64](part, whole N) float64 {
+	if whole == 0 {
+		return 0
+	}
+	return math.Round(float64(part)/float64(whole)*1e6) / 1e6
+}

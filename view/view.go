@@ -1,0 +1,112 @@
+// Package view is what operators see of the traffic of a whole cluster: rates, problems,
+// top lists, single requests, and why a URL is cached or not. The admin page and the
+// commands only print what it computes.
+//
+// Each node records its own traffic in fixed memory. Nothing is sent between nodes until
+// somebody looks: then the viewer's node queries all others and merges their answers.
+//
+//	record.go request.go   what is kept of each request
+//	history.go top.go      counters of the last five minutes; the most frequent keys
+//	query.go               queries between nodes
+//	overview.go problem.go tail.go explain.go   the merged answers
+package view
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Config connects a View to its node. The functions must be safe for concurrent use.
+type Config struct {
+	// Members returns all nodes, this one included, sorted by name.
+	Members func() []Member
+	// Dial connects to another node's Serve. It is not called on a node that is alone.
+	Dial func(ctx context.Context, node string) (net.Conn, error)
+	// Counters returns the node's totals, and calls host with those of each host.
+	Counters func(host func(name string, c HostCounters)) Counters
+	// LatencyBounds are the upper bounds of all buckets in Counters but the last.
+	LatencyBounds []time.Duration
+	// State returns the node's state and that of its origins' endpoints.
+	State func() (State, []Endpoint)
+	// Problems returns what is wrong on this node.
+	Problems func() []Problem
+	// Explain says what this node would do with a request.
+	Explain func(ExplainQuery) NodeExplanation
+}
+
+// Member is a node of the cluster.
+type Member struct {
+	Name  string `json:"name"`
+	Self  bool   `json:"self,omitempty"`
+	Site  string `json:"site,omitempty"`
+	Place *Place `json:"place,omitempty"`
+	// Out says that an operator has taken it out of DNS.
+	Out bool `json:"out,omitempty"`
+	// Missing says why there is no answer from it: silent, left, older version, no answer.
+	Missing string `json:"missing,omitempty"`
+}
+
+// Place is a position in degrees.
+type Place struct {
+	Lat float64 `json:"lat"`
+	Lon float64 `json:"lon"`
+}
+
+// Stats counts the limits that were hit.
+type Stats struct {
+	Unanswered atomic.Uint64 // queries to other nodes that failed or timed out
+	Refused    atomic.Uint64 // queries refused at a concurrency limit
+	Skipped    atomic.Uint64 // requests left out of a tail
+}
+
+// View records this node's traffic and answers for the cluster. It is safe for concurrent use.
+type View struct {
+	cfg       Config
+	stats     Stats
+	client    *http.Transport
+	answering chan struct{} // slots for queries of other nodes
+
+	recorder
+	history history
+
+	mu       sync.Mutex
+	lastSeen map[string]pastSeries // by node: its part of the plot stays when it fails
+}
+
+// New returns a View. It starts nothing.
+func New(cfg Config) *View {
+	v := &View{cfg: cfg, answering: make(chan struct{}, answeringMax), lastSeen: map[string]pastSeries{}}
+	v.client = &http.Transport{DialContext: v.dial, MaxConnsPerHost: connectionsMax, IdleConnTimeout: idleTimeout / 2}
+	v.recorder.init()
+	return v
+}
+
+// Stats returns the counters.
+func (v *View) Stats() *Stats { return &v.stats }
+
+// Run reads the counters at the start of each second until ctx ends.
+func (v *View) Run(ctx context.Context) error {
+	defer v.client.CloseIdleConnections()
+	for WaitForSecond(ctx, 0) {
+		v.history.add(v.cfg.Counters, &v.recorder)
+		v.recorder.tick(time.Now())
+	}
+	return nil
+}
+
+// WaitForSecond waits until the clock is next at offset past a full second, so that
+// nodes and viewers work in step. It returns false if ctx ends first.
+func WaitForSecond(ctx context.Context, offset time.Duration) bool {
+	const early = 10 * time.Millisecond // a timer may fire before the wall clock is there
+	next := time.Now().Add(early - offset).Truncate(time.Second).Add(time.Second + offset)
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(time.Until(next)):
+		return true
+	}
+}

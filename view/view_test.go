@@ -1,0 +1,279 @@
+package view
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"net/url"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+	"unsafe"
+
+	"edgecdn/internal/trace"
+)
+
+// testNode is a View over a fake server. It is its own listener, over pipes.
+type testNode struct {
+	*View
+	hits, requests atomic.Uint64
+	problems       []Problem
+	conns          chan net.Conn
+	stop           context.CancelFunc
+	stopped        <-chan struct{}
+}
+
+func (n *testNode) Addr() net.Addr { return &net.TCPAddr{} }
+func (n *testNode) Close() error   { n.stop(); return nil }
+func (n *testNode) Accept() (net.Conn, error) {
+	select {
+	case c := <-n.conns:
+		return c, nil
+	case <-n.stopped:
+		return nil, net.ErrClosed
+	}
+}
+
+// inCluster runs a test in a bubble with nodes named a, b and c, half a second after a tick.
+func inCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var wg sync.WaitGroup
+		t.Cleanup(func() { wg.Wait(); time.Sleep(idleTimeout) })
+		nodes := map[string]*testNode{"a": {}, "b": {}, "c": {}}
+		for name, n := range nodes {
+			ctx, stop := context.WithCancel(t.Context())
+			n.conns, n.stop, n.stopped = make(chan net.Conn), stop, ctx.Done()
+			n.View = New(Config{
+				Members: func() []Member {
+					return []Member{{Name: "a", Self: name == "a"}, {Name: "b", Self: name == "b"}, {Name: "c", Self: name == "c"}}
+				},
+				Dial: func(ctx context.Context, to string) (net.Conn, error) {
+					here, there := net.Pipe()
+					select {
+					case nodes[to].conns <- there:
+						return here, nil
+					case <-ctx.Done():
+						return nil, ctx.Err()
+					}
+				},
+				Counters: func(host func(string, HostCounters)) Counters {
+					host("a.test", HostCounters{Requests: n.requests.Load(), Hits: n.hits.Load(), Bytes: 100 * n.requests.Load()})
+					return Counters{HitLatency: Histogram{1: n.hits.Load()}}
+				},
+				LatencyBounds: []time.Duration{time.Millisecond, 3 * time.Millisecond},
+				State:         func() (State, []Endpoint) { return State{}, []Endpoint{{Origin: "web", Nodes: 1, Requests: 2}} },
+				Problems:      func() []Problem { return n.problems },
+			})
+			wg.Go(func() { n.Run(ctx) })
+			wg.Go(func() { n.Serve(n) })
+		}
+		time.Sleep(time.Second / 2)
+		test(t, nodes["a"], nodes["b"], nodes["c"])
+	})
+}
+
+func request(kind Kind, target string) Request {
+	r := Request{
+		Summary: Summary{Route: "*.test", Host: "a.test:8080", Target: target, Kind: kind, Status: 200, Bytes: 100},
+		Start:   time.Now(), Method: "GET", Client: netip.MustParseAddr("192.0.2.1"), Agent: "curl", Referrer: "https://b.test/?secret",
+	}
+	switch kind {
+	case Fetched:
+		r.Outcome, r.Stored, r.TTL, r.Fetch = "uri-miss", true, 20, trace.Fetch{Origin: "web", Took: time.Millisecond}
+	case Uncacheable:
+		r.Fetch = trace.Fetch{Origin: "web", Uncacheable: "private"}
+	}
+	return r
+}
+
+func (n *testNode) serve(times int, r Request) {
+	for range times {
+		if n.requests.Add(1); r.Kind == Hit {
+			n.hits.Add(1)
+		}
+		n.Record(&r.Summary, func() Request { return r })
+	}
+}
+
+func equal[T any](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%s: got %+v, want %+v", what, got, want)
+	}
+}
+
+func TestOverviewAddsUpAllNodes(t *testing.T) {
+	inCluster(t, func(t *testing.T, a, b, c *testNode) {
+		for range historySeconds + 20 { // nobody looks
+			a.serve(1, request(Hit, "/"))
+			b.serve(1, request(Uncacheable, "/cart"))
+			c.serve(2, request(Hit, "/"))
+			time.Sleep(time.Second)
+		}
+		for _, n := range []*testNode{a, b, c} {
+			o := n.Overview(t.Context(), OverviewQuery{})
+			equal(t, "plot", o.Series["hit"], slices.Repeat([]uint64{3}, historySeconds))
+			equal(t, "figures", []float64{o.Rate, o.ByteRate, o.HitRatio, o.ByteHitRatio, o.HitLatency.P50}, []float64{4, 400, .75, .75, 2})
+			equal(t, "hosts", o.Hosts, []Host{{"a.test", 4, .75, 0, 400}})
+			equal(t, "endpoints", o.Endpoints, []Endpoint{{Origin: "web", Nodes: 3, Requests: 6}})
+			equal(t, "lists that nobody asked for", len(o.Top), 0)
+		}
+		c.stop()
+		time.Sleep(8 * time.Second)
+		o := a.Overview(t.Context(), OverviewQuery{})
+		equal(t, "missing", o.Nodes[1].Missing+","+o.Nodes[2].Missing, ",no answer")
+		equal(t, "the past of the missing node stays", o.Series["hit"][100], 3)
+		equal(t, "its present does not", o.Series["hit"][historySeconds-1], 0)
+	})
+}
+
+func TestProblemsAreMergedWorstFirst(t *testing.T) {
+	inCluster(t, func(t *testing.T, a, b, c *testNode) {
+		down, since := Problem{Level: Critical, What: "down"}, time.Now().UTC()
+		a.problems, b.problems, c.problems = []Problem{{Level: Warning, What: "soon"}}, []Problem{down, down}, []Problem{down}
+		c.problems[0].Since = since
+		equal(t, "problems", b.Problems(t.Context()), []Problem{
+			{Level: Critical, What: "down", Since: since, Nodes: []string{"b", "c"}, Where: "on b, c"},
+			{Level: Warning, What: "soon", Nodes: []string{"a"}, Where: "on a"},
+		})
+	})
+}
+
+func TestTopLists(t *testing.T) {
+	inCluster(t, func(t *testing.T, a, b, _ *testNode) {
+		for i := range 400 {
+			a.serve(1, request(Fetched, fmt.Sprint("/search?secret=", i)))
+		}
+		a.serve(20, request(Uncacheable, "/cart"))
+		b.serve(10, request(Uncacheable, "/cart"))
+		b.serve(5, request(Fetched, "/news"))
+		b.serve(15, request(Hit, "/news"))
+		collapsed := request(Fetched, "/waited")
+		collapsed.Fetch.SharedWith = "another"
+		b.serve(1, collapsed)
+		top := func(host string) map[string][]Row {
+			return a.Overview(t.Context(), OverviewQuery{Lists: ListNames[:], Host: host}).Top
+		}
+		all := top("")
+		equal(t, "fetches", all["fetches"][1:], []Row{{"a.test:8080/cart", "http", 30, 0, 0, "origin says private"}, {"a.test:8080/news", "http", 5, .75, 1, "fresh for only 20 s"}})
+		equal(t, "advice on queries", strings.Contains(all["fetches"][0].Why, "key.query"), true)
+		equal(t, "queries shown", strings.Contains(fmt.Sprint(all), "secret"), false)
+		equal(t, "clients", all["clients"], []Row{{Key: "192.0.2.1", PerMinute: 451}})
+		equal(t, "by host", top("A.test"), all)
+		equal(t, "by configured name", top("*.test"), all)
+		equal(t, "by another host", top("a.tes")["requests"], []Row{})
+		time.Sleep(15 * time.Minute)
+		equal(t, "much later", top("")["requests"], []Row{})
+		equal(t, "remembered reason", b.LastUncacheable("a.test:8080", "/cart")+b.LastUncacheable("a.test:8080", "/news"), "origin says private")
+	})
+}
+
+// Half of the hits are for URLs that never come again, and only a sample is counted.
+func TestTopListUnderLoad(t *testing.T) {
+	inCluster(t, func(t *testing.T, a, _, _ *testNode) {
+		rng := rand.New(rand.NewPCG(1, 2))
+		for range 240 {
+			for range 200 {
+				a.serve(1, request(Hit, "/hot"))
+				a.serve(1, request(Hit, fmt.Sprint("/", rng.Uint64())))
+			}
+			time.Sleep(time.Second)
+		}
+		if hot := a.topRowsOf(byRequests, "")[0]; hot.Key != "a.test:8080/hot" || math.Abs(hot.PerMinute/12000-1) > .2 { // over eight standard deviations
+			t.Errorf("first is %+v, want /hot at 12000 a minute", hot)
+		}
+	})
+}
+
+func TestTail(t *testing.T) {
+	inCluster(t, func(t *testing.T, a, b, c *testNode) {
+		failed := request(Uncacheable, "/x/failed")
+		failed.Status = 502
+		c.serve(1, failed)
+		c.serve(othersKept, request(Fetched, "/other"))
+		tail, _ := a.Tail(Filter{Path: "/x"}, "", 10, true)
+		poll := func() (text string) {
+			for _, e := range tail.Poll(t.Context()).Requests {
+				text += e.Node + e.Target + " "
+			}
+			return text
+		}
+		equal(t, "past", poll(), "c/x/failed ")
+		b.serve(50_000, request(Hit, "/other")) // hardly any hit is sampled now
+		b.serve(1, request(Hit, "/x/1"))
+		time.Sleep(time.Millisecond)
+		a.serve(1, request(Fetched, "/x/2"))
+		equal(t, "new", poll(), "b/x/1 a/x/2 ")
+		equal(t, "nothing twice", poll(), "")
+		var wg sync.WaitGroup
+		for range 4 {
+			wg.Go(func() { b.serve(250, request(Hit, "/x")) })
+		}
+		wg.Wait()
+		batch := tail.Poll(t.Context())
+		equal(t, "shown and skipped", []int{len(batch.Requests), int(batch.Skipped)}, []int{watchEntries, 1000 - watchEntries})
+		for range watchesMax {
+			tail, _ = a.Tail(Filter{}, "b", 0, true)
+			batch = tail.Poll(t.Context())
+		}
+		equal(t, "over the limit", batch.Missing, map[string]string{"b": "too many viewers"})
+		time.Sleep(2 * watchTimeout)
+		equal(t, "watches left", len(*b.watches.Load()), 0)
+	})
+}
+
+func TestFilters(t *testing.T) {
+	s := Summary{Host: "a.test", Target: "/a/b", ID: "7f", Kind: Validated, Status: 404, Took: time.Second}
+	for want, queries := range map[string]string{
+		"true":  "status=404 status=4XX outcome=miss outcome=validated slower=1s path=/a&id=7f",
+		"false": "status=403 status=5xx outcome=hit slower=2s path=/b id=7 host=b.test",
+		"error": "status=4 status=40x outcome=good slower=5 path=a",
+	} {
+		for query := range strings.FieldsSeq(queries) {
+			values, _ := url.ParseQuery(query)
+			got := "error"
+			if f, err := ParseFilter(values.Get); err == nil {
+				got = fmt.Sprint(f.matches(&s))
+			}
+			equal(t, query, got, want)
+		}
+	}
+}
+
+func TestClientTextIsCopiedCutAndEscaped(t *testing.T) {
+	n := &testNode{View: New(Config{})}
+	buffer := []byte("/\x1b\xff\u202eä" + strings.Repeat("x", 8<<10))
+	text := unsafe.String(&buffer[0], len(buffer))
+	r := request(Fetched, text)
+	r.Host, r.ID, r.Method, r.Agent, r.Referrer = text, text, text, text, text
+	n.serve(1, r)
+	clear(buffer)
+	for _, got := range []string{n.answerTail(&tailQuery{Recent: 1}).Entries[0].Target, n.topRowsOf(byFetches, "")[0].Key, n.topRowsOf(byAgents, "")[0].Key} {
+		if !strings.HasPrefix(got, "/%1B%FF%E2%80%AEäx") || !strings.HasSuffix(got, "x…") || len(got) > 512 {
+			t.Errorf("got %q", got)
+		}
+	}
+}
+
+func TestParseExplainQuery(t *testing.T) {
+	for text, want := range map[string]string{
+		" HTTPS://A.test/a b?ä#top\n": "https a.test /a%20b?%C3%A4", "a.test?to=http://b": " a.test /?to=http://b",
+		"[::1]:8080//x": " [::1]:8080 //x", "bücher.test": " xn--bcher-kva.test /",
+		"": "error", "/path": "error", "ftp://a.test/": "error", "user@a.test/": "error",
+	} {
+		got := "error"
+		if p, err := (&ExplainQuery{URL: text}).Parse(); err == nil {
+			got = p.Scheme + " " + p.Authority + " " + p.Target
+		}
+		equal(t, text, got, want)
+	}
+}
