@@ -35,8 +35,7 @@ func (s *Simulation) store(key Key, size int64) {
 		return
 	}
 	s.m.slabs.enter()
-	o := &object{m: s.m}
-	o.setKey(key)
+	o := objectWith(s.m, key)
 	o.refs.Store(1)
 	o.record.Store(&record{charge: size})
 	s.m.publish(o)

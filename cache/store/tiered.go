@@ -259,7 +259,7 @@ func (d *Disk) touch(h Hash) (found bool) {
 // copyOut writes o to disk, unless its stripe has changed since version.
 func (t *Tiered) copyOut(o *object, version uint64) (done bool, err error) {
 	meta := o.record.Load().meta
-	store, err := t.disk.copyOf(o.key(), meta, o.data)
+	store, err := t.disk.copyOf(o.key(), meta, o.bytes())
 	if err != nil {
 		return false, err
 	}
