@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 )
 
@@ -13,19 +14,24 @@ const burstConnections = 9500
 
 func measureBurst(ctx context.Context, s *stage, t *topic) (*result, error) {
 	r := s.newResult(t)
-	r.Text = fmt.Sprintf("%d clients connect in the clear as fast as one Go program can, each asks for a hit of 1kB and stays connected. Median of %d rounds in turns, after one that is not counted.", burstConnections, s.rounds)
-	for _, side := range t.sides {
-		if err := answers("http://" + side.clear + "/video/1kB.bin")(); err != nil {
+	r.Text = fmt.Sprintf("%d clients connect in the clear as fast as one Go program can, each asks for a hit of 1kB and stays connected. Each round starts a new server and sends it two such bursts.", burstConnections)
+	names := []string{"first: until all are answered, ms", "first: server CPU a connection, µs", "second: until all are answered, ms", "second: server CPU a connection, µs"}
+	return r, s.compare(t, r, names, func(like *server) ([]float64, error) {
+		defer s.stopFrom(len(s.processes))
+		side, err := t.start[slices.Index(t.sides, like)](ctx)
+		if err == nil {
+			err = answers("http://" + side.clear + "/video/1kB.bin")()
+		}
+		if err != nil {
 			return nil, err
 		}
-		if _, err := burst(ctx, side); err != nil {
+		first, err := burst(ctx, side)
+		if err != nil {
 			return nil, err
 		}
-	}
-	err := s.compare(t, r, []string{"until all are answered, ms", "server CPU a connection, µs"}, func(side *server) ([]float64, error) {
-		return burst(ctx, side)
+		second, err := burst(ctx, side)
+		return append(first, second...), err
 	})
-	return r, err
 }
 
 // burst returns the milliseconds until all were answered and the server's microseconds for each.
