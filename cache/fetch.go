@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
+	"edgecdn/internal/stack"
 )
 
 const copyBytes = 64 << 10
@@ -116,6 +117,7 @@ func (c *Cache) register(f *fill, key string) {
 
 // run is the fill's goroutine.
 func (f *fill) run() {
+	stack.Grow16K()
 	defer f.cache.work.Done()
 	defer f.cache.stats.Fills.Add(-1)
 	defer f.cache.forget(f)

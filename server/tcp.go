@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"edgecdn/internal/proxyproto"
+	"edgecdn/internal/stack"
 	"edgecdn/server/gate"
 	"edgecdn/server/h1"
 	"edgecdn/server/h2"
@@ -97,6 +98,9 @@ func (e *tcpEngine) admit(nc net.Conn) {
 		return
 	}
 	e.serving.Go(func() {
+		if e.tls != nil {
+			stack.Grow16K()
+		}
 		serve := e.negotiate(c, admission)
 		if serve == nil {
 			admission.Leave()
@@ -106,6 +110,7 @@ func (e *tcpEngine) admit(nc net.Conn) {
 		// connection would keep it so.
 		e.serving.Go(func() {
 			defer admission.Leave()
+			stack.Grow8K()
 			serve()
 		})
 	})
