@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"edgecdn/cache"
@@ -114,7 +115,7 @@ type Log struct {
 	frame []byte
 	fresh bool // it began anew with this start
 	// failing is whether the last purges could not be written; it has been told.
-	failing bool
+	failing atomic.Bool
 	number  uint64 // of the next entry here, whoever took it first
 	own     uint64 // of the last entry that was taken here first
 	// dropped is the last boot in which a sweep was noted.
@@ -145,6 +146,8 @@ type Log struct {
 	last     ID     // of those made here
 	keys     keys
 	watchers map[chan Receipt]struct{}
+	// unnumbered counts the purges made here that are admitted and not yet written.
+	unnumbered uint64
 }
 
 // segment is one file of the log. Only Run changes it, under Log.mu.
@@ -322,12 +325,12 @@ func (l *Log) commit() {
 // tell logs when writing begins to fail, and when it works again.
 func (l *Log) tell(err error) {
 	switch {
-	case err != nil && !l.failing:
+	case err != nil && !l.failing.Load():
 		l.log.Error("purges are applied but not durable: the log of purges cannot be written", "err", err)
-	case err == nil && l.failing:
+	case err == nil && l.failing.Load():
 		l.log.Info("purges are durable again", "not_durable", l.stats.NotDurable.Load())
 	}
-	l.failing = err != nil
+	l.failing.Store(err != nil)
 }
 
 // batch takes a frame's worth of purges off the queue.
@@ -356,6 +359,9 @@ func (l *Log) settle(batch []*pending, err error) {
 		l.queued -= len(p.code)
 		l.stats.Pending.Add(-1)
 		l.keys.settle(p)
+		if err != nil && p.from == fromHere {
+			l.unnumbered--
+		}
 		if err == nil {
 			l.stats.Purges.Add(1)
 			l.publish(l.receipt(&l.index[p.slot-l.base], p.entry))
@@ -403,6 +409,7 @@ func (l *Log) write(batch []*pending) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.unnumbered -= own - l.own
 	for _, r := range records {
 		l.enter(r)
 	}

@@ -158,6 +158,7 @@ type machine struct {
 	goneSelf  bool
 	searching bool // nobody has told it yet who there is
 	adopting  bool
+	informed  bool // see mayAsk
 }
 
 // newMachine begins with what the log says. alone: no other node is configured;

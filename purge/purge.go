@@ -185,6 +185,9 @@ func (l *Log) admit(p *pending) (earlier *use, err error) {
 	}
 	l.queued += len(p.code)
 	l.stats.Pending.Add(1)
+	if p.from == fromHere {
+		l.unnumbered++
+	}
 	if p.entry.Key != [16]byte{} && l.keys.uses[p.entry.Key] == nil {
 		l.keys.add(p.entry.Key, &use{fingerprint: p.entry.Fingerprint, pending: p}, now, &l.t, &l.stats)
 	}

@@ -36,6 +36,7 @@ type simObject struct {
 	url   int
 	order uint64
 	began int
+	lost  int // see lostPurge
 }
 
 func (c *simCache) raise(order uint64, all []cache.Purge) {
@@ -98,6 +99,7 @@ type simNode struct {
 	said      map[Incarnation]uint64 // of itself: that it has applied so much
 	swore     map[Incarnation]uint64 // that it serves nothing older than this
 	forgot    map[Incarnation]uint64 // logs, and how far they were known
+	lost      map[Incarnation]uint64 // see loseLog
 	lastSaid  *byte
 	busy      time.Duration // until when its head is being written
 }
@@ -163,6 +165,7 @@ type sim struct {
 	fences, adopted    uint64
 	forgotten          int
 	listed, everywhere int
+	sharing            simSharing
 }
 
 var simEpoch = time.Unix(1_800_000_000, 0)
@@ -221,6 +224,7 @@ func (s *sim) start(n *simNode) {
 	}
 	if n.disk.owner != l.Incarnation() {
 		n.disk.owner, n.disk.objects = l.Incarnation(), nil
+		n.loseLog()
 		n.said, n.swore, n.forgot = map[Incarnation]uint64{}, map[Incarnation]uint64{}, map[Incarnation]uint64{}
 	}
 	n.up, n.life, n.log, n.busy = true, n.life+1, l, 0
@@ -537,12 +541,8 @@ func (s *sim) commitOwn(n *simNode, p *pending, url, made int, began time.Durati
 func (s *sim) fetch(n *simNode) {
 	url, order := s.rng.IntN(simURLs), n.cache.order
 	s.world++
-	o := simObject{url, order, s.world}
-	s.later(n, time.Duration(s.rng.IntN(300))*time.Millisecond, func() {
-		if n.cache.live(o) && o.order >= n.cache.swept {
-			n.disk.objects = append(n.disk.objects, o)
-		}
-	})
+	o := simObject{url: url, order: order, began: s.world}
+	s.later(n, time.Duration(s.rng.IntN(300))*time.Millisecond, func() { n.keep(o) })
 }
 
 func (s *sim) claim(node string, p *simPurge) {
@@ -584,7 +584,7 @@ func (s *sim) hold(n *simNode, least *[simURLs]int, why string) {
 		return
 	}
 	for _, o := range n.disk.objects {
-		if n.cache.live(o) && o.order >= n.cache.fence && o.began < least[o.url] {
+		if n.cache.live(o) && o.order >= n.cache.fence && max(o.began, o.lost) < least[o.url] {
 			s.failed = fmt.Sprintf("%v: %s serves /%d of %d, purged at %d: %s", s.now, n.name, o.url, o.began, least[o.url], why)
 		}
 	}

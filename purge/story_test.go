@@ -117,9 +117,12 @@ func (s *sim) rewireAll() {
 }
 
 // story is one seed.
-func simStory(t testing.TB, seed uint64) *sim {
+func simStory(t testing.TB, seed uint64) *sim { return simStoryUnder(t, seed, wholeBarrier) }
+
+func simStoryUnder(t testing.TB, seed uint64, rule simRule) *sim {
 	rng := rand.New(rand.NewPCG(seed, 3))
 	s := newSim(t, seed, 2+rng.IntN(4))
+	s.sharing = simSharing{rng: rand.New(rand.NewPCG(seed, 5)), rule: rule}
 	end := 30 * time.Second
 	if s.long = rng.IntN(4) == 0; s.long {
 		end = time.Minute
@@ -142,6 +145,7 @@ func simStory(t testing.TB, seed uint64) *sim {
 		default:
 			s.look(n)
 		}
+		s.share(n)
 	}
 	clear(s.side)
 	for _, n := range s.nodes {
@@ -213,6 +217,7 @@ func TestSimulationSeeds(t *testing.T) {
 		259553771965383, 151457597962680, 232385330128162,
 		130279354383868, // a log was asked of a node that had forgotten it, and did not say so
 		142340323781780, // a wiped node took a young purge, adopted by another, for one that it had forgotten
+		51885719742589,  // a wiped node fetched from one that lacked its earlier purges
 	} {
 		if s := simStory(t, seed); s.failed != "" {
 			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failed)
@@ -235,16 +240,18 @@ func simulate(t *testing.T, seeds int) {
 		}
 		return
 	}
-	var purges, listed, everywhere, fences, adopted, forgotten int
+	var purges, listed, everywhere, fences, adopted, forgotten, answered, refused int
 	first := rand.Uint64() >> 16
 	for i := range seeds {
 		seed := first + uint64(i)
 		s := simStory(t, seed)
 		if s.failed != "" {
-			t.Fatalf("EDGE_TEST_SEED=%d: %s", seed, s.failed)
+			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failed)
 		}
 		purges, listed, everywhere, fences, adopted = purges+len(s.purges), listed+s.listed, everywhere+s.everywhere, fences+int(s.fences), adopted+int(s.adopted)
 		forgotten += s.forgotten
+		answered, refused = answered+s.sharing.answered, refused+s.sharing.refused
 	}
+	t.Logf("nodes answered %d fetches of other nodes and refused %d", answered, refused)
 	t.Logf("%d seeds from %d: %d purges, %d times listed, %d times everywhere, %d fences and %d adoptions at the end, %d logs forgotten", seeds, first, purges, listed, everywhere, fences, adopted, forgotten)
 }

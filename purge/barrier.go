@@ -1,0 +1,110 @@
+package purge
+
+// barrier.go keeps a node that lags from handing purged content to another node.
+//
+// A fetch is stored with the order at which it began, so only later purges drop it. If this
+// node has applied a purge and the node that it asks has not, the old content would come back
+// for good. So the request carries a barrier: for each log, the highest entry that may be in
+// force here. The other node looks into its cache only after it has applied all of them.
+
+import (
+	"context"
+	"encoding/binary"
+)
+
+// Barrier returns what another node must have applied before it answers a fetch that has
+// begun here. false: that cannot be said now, so the fetch must go to the origin.
+func (s *Spread) Barrier() ([]byte, bool) {
+	own, ok := s.log.ownHighest()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.machine.barrier(own), ok && s.machine.mayAsk()
+}
+
+// Await reports whether this node has reached the Barrier of another. If not yet, it calls
+// waiting once and waits until ctx ends.
+func (s *Spread) Await(ctx context.Context, from string, barrier []byte, waiting func()) bool {
+	for first := true; ; first = false {
+		s.mu.Lock()
+		reached, possible, changed := s.machine.reached(from, barrier), s.machine.mayAnswer(from), s.changed
+		s.mu.Unlock()
+		if reached || !possible {
+			return reached
+		}
+		if first {
+			waiting()
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// ownHighest returns the number that the newest purge made here has, or will get: a purge is
+// applied before it is written and numbered. false: the last write failed, so purges are in
+// force that will never have a number.
+func (l *Log) ownHighest() (uint64, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.own + l.unnumbered, !l.failing.Load()
+}
+
+// mayShare is false while the logs do not describe what this node's cache may hold.
+func (m *machine) mayShare() bool { return !m.fenced && !m.adopting }
+
+// mayAsk also wants the positions of all reachable peers, once: a node that has lost its log
+// learns from them which purges it had applied before.
+func (m *machine) mayAsk() bool {
+	m.informed = m.informed || m.compared()
+	return m.informed && m.mayShare()
+}
+
+// mayAnswer also wants the asking peer's position: only that comparison shows a node that it
+// has been away for too long.
+func (m *machine) mayAnswer(from string) bool {
+	p := m.peers[from]
+	return p != nil && p.compared && m.mayShare()
+}
+
+// barrier encodes pairs of an incarnation and a number. Like positions, it leaves out logs
+// that have long been quiet: new nodes never learn of those.
+func (m *machine) barrier(own uint64) []byte {
+	var b []byte
+	for log, t := range m.logs {
+		number := t.highest // covers entries that are applied but not yet durable
+		for ahead := range t.ahead {
+			number = max(number, ahead)
+		}
+		if log == m.own {
+			number = max(number, own)
+		}
+		if number > 0 && !m.isOld(log, t, m.cfg.quietAfter) {
+			b = binary.AppendUvarint(append(b, log[:]...), number)
+		}
+	}
+	return b
+}
+
+// reached reports whether this node may answer a peer's request that carries the barrier.
+func (m *machine) reached(from string, barrier []byte) bool {
+	if !m.mayAnswer(from) {
+		return false
+	}
+	for log, t := range m.logs { // what the peer once said still holds if it has lost its log since
+		if at := m.peers[from].at[log]; at != nil && at.safe > max(at.has, t.number) {
+			return false
+		}
+	}
+	for len(barrier) > 0 {
+		var log Incarnation
+		barrier = barrier[copy(log[:], barrier):]
+		number, size := binary.Uvarint(barrier)
+		if t := m.logs[log]; size <= 0 || t == nil || t.number < number {
+			return false
+		}
+		barrier = barrier[size:]
+	}
+	return true
+}
