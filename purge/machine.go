@@ -282,8 +282,9 @@ func (m *machine) receive(from string, msg *message) {
 	case kindEntries:
 		m.receiveEntries(from, msg.entries, msg.codes)
 	case kindRequest:
-		if t := m.logs[msg.source.Log]; t == nil || t.number <= msg.source.Number {
-			m.replyBehind(from, msg.source.Log)
+		log, after := msg.source.Log, msg.source.Number
+		if t := m.logs[log]; t == nil || t.number <= after || m.isOld(log, t, m.cfg.quietAfter) && m.floor(log) > after {
+			m.replyBehind(from, log)
 			return
 		}
 		m.do(action{kind: doServe, to: from, source: msg.source, offset: msg.offset})
@@ -294,8 +295,8 @@ func (m *machine) receive(from string, msg *message) {
 	}
 }
 
-// replyBehind tells a peer that asks for more of a log than there is how far this node is with
-// it: it has forgotten, and logs that are old and nobody's are not spoken of.
+// replyBehind tells a peer that asks for entries which this node no longer has what it does have.
+// Regular positions would not: they leave out logs that are old and nobody's.
 func (m *machine) replyBehind(from string, log Incarnation) {
 	l := logPosition{log: log, age: uint64(m.cfg.forgetAfter / time.Millisecond)}
 	if t := m.logs[log]; t != nil {

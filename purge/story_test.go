@@ -218,6 +218,7 @@ func TestSimulationSeeds(t *testing.T) {
 		130279354383868, // a log was asked of a node that had forgotten it, and did not say so
 		142340323781780, // a wiped node took a young purge, adopted by another, for one that it had forgotten
 		51885719742589,  // a wiped node fetched from one that lacked its earlier purges
+		47762133182705,  // a node kept asking for entries of an old log that its peer had dropped
 	} {
 		if s := simStory(t, seed); s.failed != "" {
 			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failed)
