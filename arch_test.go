@@ -53,6 +53,7 @@ var allowedImports = map[string][]string{
 	"internal/trace":        {},
 	"internal/textfiletest": {},
 	"internal/unit":         {},
+	"peer":                  {"cache", "cluster", "route", "internal/h1"},
 	"pool":                  {},
 	"node":                  {"*"},
 	"origin":                {"pool", "route", "internal/h1", "publish"},

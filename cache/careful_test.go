@@ -28,7 +28,7 @@ func TestDownloadIsOneRequest(t *testing.T) {
 		// Neither is one that goes on in the middle many.
 		o.ranges = nil
 		if w := b.do(context.Background(), b.request("GET", "/resumed", Field{"range", "bytes=7000000-"})); w.status != 206 ||
-			!bytes.Equal(w.body.Bytes(), o.bytes(7e6, size-7e6)) || len(o.ranges) > onwardAfter+2 {
+			!bytes.Equal(w.body.Bytes(), o.bytes(7e6, size-7e6)) || len(o.ranges) > onwardAfter+3 { // one more if the first slice is stored before it is read
 			t.Error(w.status, w.body.Len(), o.ranges)
 		}
 		// Who leaves early does not keep the origin waiting.

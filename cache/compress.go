@@ -65,7 +65,7 @@ type negotiation struct {
 // size bytes, -1 where that is not known. A route without codings makes none.
 func (c *conditions) negotiate(r *Request, p *response, size int64) {
 	c.negotiation = negotiation{}
-	if !p.negotiable || c.cacheFields && parseControl(r.Fields, "cache-control").noTransform { // RFC 9111 5.2.1.6
+	if !p.negotiable || r.level != LevelClient || c.cacheFields && parseControl(r.Fields, "cache-control").noTransform { // RFC 9111 5.2.1.6
 		return
 	}
 	c.weights = codingWeights(r.Fields)

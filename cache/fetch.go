@@ -45,13 +45,14 @@ const (
 // starts it where there is none. key is what others join by, part what is wanted
 // of the body (nil: all), shared whether others may take part.
 func (c *Cache) join(r *Request, fd found, key string, part *slice, shared bool) (*fill, *follower, role) {
+	hop := c.nextHop(r, part)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ofKnown := part != nil && part.of != nil
 	if fd.order < c.purges.swept.Load() && !ofKnown {
 		return nil, nil, roleRetry // what was not found out may have left the table
 	}
-	if shared {
+	if shared = shared && r.mayWaitFor(c.fills[key]); shared {
 		if f := c.fills[key]; f != nil && (ofKnown || !c.overtaken(f, r)) {
 			c.stats.Collapsed.Add(1)
 			return f, f.follow(), roleFollower
@@ -76,6 +77,7 @@ func (c *Cache) join(r *Request, fd found, key string, part *slice, shared bool)
 	f := c.newFill(r, fd.order)
 	f.found, f.slice, f.ofKnown, f.length = fd, part, ofKnown, -1
 	f.ready = make(chan struct{})
+	f.peer.hop = hop
 	c.begin(f)
 	f.ctx, f.cancel = context.WithCancel(c.background)
 	if shared {
@@ -143,8 +145,8 @@ func (f *fill) run() {
 	}
 }
 
-// forward asks the origin for all or a part, with our own conditions if any.
-func (f *fill) forward(ctx context.Context, part *slice, validators []Field) (*fetched, error) {
+// askOrigin asks the origin for all or a part, with our own conditions if any.
+func (f *fill) askOrigin(ctx context.Context, part *slice, validators []Field) (*fetched, error) {
 	c := f.cache
 	m := fetchScratches.Get().(*fetchScratch)
 	out := c.outgoingIn(ctx, f.request, false, f.request.Route.Origin, m)
@@ -160,7 +162,9 @@ func (f *fill) forward(ctx context.Context, part *slice, validators []Field) (*f
 	resp, fields, err := c.forward(&out)
 	f.origin = out.origin
 	if err != nil {
-		c.stats.FetchErrors.Add(1)
+		if context.Cause(ctx) != errPeerFirst {
+			c.stats.FetchErrors.Add(1)
+		}
 		return nil, err
 	}
 	m.fetched = fetched{resp, c.receive(f.request, resp, fields, sent)}
@@ -232,6 +236,10 @@ func (f *fill) decide(resp *fetched) error {
 		}
 		f.fwdStatus = resp.status
 	}
+	if f.peer.noStore != "" {
+		f.relayFromPeer(resp)
+		return nil
+	}
 	if prior != nil && serverError(resp.status) && prior.usableOnError(time.Now().UnixNano()) {
 		_ = resp.Body.Close()
 		f.standIn()
@@ -254,7 +262,7 @@ func (f *fill) decide(resp *fetched) error {
 		ok = true
 	}
 	if ok && c.unframed(resp.Response) {
-		ok, why = false, "unframed"
+		ok, why = false, detailUnframed
 	}
 	if _, few := groupsOf(resp.fields, rt.Groups); ok && !few {
 		c.stats.GroupsRefused.Add(1)
@@ -295,7 +303,7 @@ func (f *fill) fail(err error) {
 // standIn serves the stale response that was to be validated.
 func (f *fill) standIn() {
 	f.cache.stats.StaleOnError.Add(1)
-	f.detail = "stale-if-error"
+	f.detail = detailStaleIfError
 	if f.found.resp.sliced {
 		f.again(f.found.resp)
 		return
@@ -415,6 +423,7 @@ func (f *fill) meta(p *response, length int64) store.Meta {
 		Header: p.encode(), Length: length, Stored: time.Now().UnixNano(),
 		FreshUntil: p.freshUntil, KeepUntil: p.keepUntil(), Order: f.order,
 		URL: f.named.URL, Host: f.named.Host, Groups: f.cache.labels(f.request, p.fields.list()),
+		MemoryOnly: f.borrowed(p),
 	}
 }
 
@@ -430,7 +439,7 @@ func (f *fill) fillStore(resp *fetched) {
 	}
 	key, meta := f.chooseKey(p), f.meta(p, resp.ContentLength)
 	meta.MemoryOnly = meta.MemoryOnly || f.smallPublished(resp.ContentLength)
-	writer, err := c.store.Create(c.store.Hasher().Key(key), meta)
+	writer, err := f.createBody(c.store.Hasher().Key(key), &meta)
 	if err != nil {
 		c.stats.StoreErrors.Add(1)
 		f.passOn(resp, "store-full")
@@ -440,7 +449,7 @@ func (f *fill) fillStore(resp *fetched) {
 	f.writer, f.resp, f.length, f.verdict = writer, p, resp.ContentLength, verdictFollow
 	f.announced = len(resp.Trailer) > 0
 	f.mu.Lock()
-	f.storing, f.alone = true, time.Now()
+	f.storing, f.alone = !f.overflow, time.Now()
 	f.mu.Unlock()
 	close(f.ready)
 	err = f.copyBody(resp.Body)

@@ -80,6 +80,8 @@ type fill struct {
 
 	scratch *fetchScratch // of the last request to the origin
 
+	peer peerFill
+
 	ready chan struct{} // closed when what follows is set
 	verdict
 	resp      *response
@@ -322,7 +324,9 @@ func (f *fill) add(p []byte) error {
 			}
 			return nil
 		}
-		f.cache.stats.StoreErrors.Add(1)
+		if !f.borrowed(f.resp) { // a copy may outgrow memory
+			f.cache.stats.StoreErrors.Add(1)
+		}
 		f.spill()
 	}
 	return f.addTail(p)

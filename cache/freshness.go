@@ -29,6 +29,8 @@ type received struct {
 	// targeted: control came from a targeted field, so that Expires does not count.
 	targeted bool
 	local    bool // from an origin on this machine
+	// freshFor, unless 0, limits the freshness to what is left on the node that sent it.
+	freshFor time.Duration
 	// Instants at which the request was sent and the header arrived.
 	requestTime, responseTime time.Time
 }
@@ -147,6 +149,9 @@ func (p *received) settle(rt *route.Route) *response {
 	r := &response{status: p.status, fields: pack(drop(append(make([]Field, 0, usualFields), p.fields...), "age"))}
 	r.ageZero = p.responseTime.Add(-p.initialAge()).UnixNano()
 	r.freshUntil = r.ageZero + int64(lifetime)
+	if p.freshFor != 0 {
+		r.freshUntil = min(r.freshUntil, p.responseTime.Add(p.freshFor).UnixNano())
+	}
 	c := &p.control
 	configuredWhile, configuredError := rt.StaleWhileRevalidate, rt.StaleIfError
 	if c.sMaxAge != absent {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"edgecdn/cache/store"
+	"edgecdn/route"
 )
 
 // invalidGroupsMax is how many groups an answer to an unsafe request may name, as many
@@ -65,16 +66,17 @@ func (c *Cache) changed(r *Request, fields []Field, own *fill) (keys []string, h
 			targets = append(targets, other)
 		}
 	}
+	groups := listedGroups(valuesOf(fields, "cache-group-invalidation"))
+	if len(groups) > invalidGroupsMax {
+		c.stats.InvalidGroupsCut.Add(1)
+		groups = groups[:invalidGroupsMax]
+	}
+	c.tellPeers(r, targets, groups)
 	for _, target := range targets {
 		key := string(appendKey(nil, target))
 		if hash := c.names.url.Sum(string(appendURL(nil, target))); !slices.Contains(hashes, hash) && c.known(target, key, hash, own) {
 			keys, hashes = append(keys, key), append(hashes, hash)
 		}
-	}
-	groups := listedGroups(valuesOf(fields, "cache-group-invalidation"))
-	if len(groups) > invalidGroupsMax {
-		c.stats.InvalidGroupsCut.Add(1)
-		groups = groups[:invalidGroupsMax]
 	}
 	for _, group := range groups {
 		hashes = append(hashes, c.names.group.Sum(hostName(r)+"\n"+group))
@@ -86,10 +88,16 @@ func (c *Cache) changed(r *Request, fields []Field, own *fill) (keys []string, h
 // or, but for own, on its way. Where fields and cookies of requests are part of the
 // key nobody can tell.
 func (c *Cache) known(r *Request, key string, url uint64, own *fill) bool {
-	if !keyable(r) {
-		return false
-	}
-	if len(r.Route.Key.Headers)+len(r.Route.Key.Cookies) > 0 || r.Route.Cookies.Any() || c.store.Has(c.store.Hasher().Key(key)) {
+	return keyable(r) && (splitsURL(r.Route) || c.storedOrFetched(key, url, own))
+}
+
+// splitsURL says whether requests for one URL may have different keys.
+func splitsURL(rt *route.Route) bool {
+	return len(rt.Key.Headers)+len(rt.Key.Cookies) > 0 || rt.Cookies.Any() || rt.KeyCountry || rt.RulesSplitKeys()
+}
+
+func (c *Cache) storedOrFetched(key string, url uint64, own *fill) bool {
+	if c.store.Has(c.store.Hasher().Key(key)) {
 		return true
 	}
 	c.mu.Lock()

@@ -164,6 +164,10 @@ func (x *exchange) spend() { x.r.Spent = x.hr.Body == http.NoBody }
 // writeAnswer writes status and fields of a stored response. A body that
 // trailers follow is sent without a length over HTTP/1, which needs chunks for them.
 func (x *exchange) writeAnswer(p *response, a *answer, now int64, trailers bool) {
+	if x.notePeer(); x.peer != nil {
+		x.answerPeer(p, a, now, trailers)
+		return
+	}
 	m := x.r.scratch
 	m.answer = x.cache.appendAnswer(slices.Grow(m.answer[:0], usualFields), x.r, p, a, p.sentAge(x.r.Route, now))
 	fields := m.answer
@@ -271,6 +275,10 @@ func (x *exchange) writeTrailers(trailers []Field) {
 
 // early relays a 1xx response.
 func (x *exchange) early(e earlyResponse) {
+	if x.peer != nil {
+		x.peer.Early(e.status, e.fields)
+		return
+	}
 	if !x.hr.ProtoAtLeast(1, 1) {
 		return
 	}
@@ -294,6 +302,9 @@ func (x *exchange) early(e earlyResponse) {
 // pass forwards the request as it is, with its body and its own conditions, and
 // the response as it comes. Nothing is stored.
 func (x *exchange) pass(fwd Fwd, detail string) {
+	if x.viaPeer = false; x.refusePeer("pass") {
+		return
+	}
 	x.r.Outcome = Outcome{Fwd: fwd, Detail: detail}
 	out := x.own()
 	if x.r.HasBody {
@@ -375,6 +386,10 @@ func (x *exchange) hint(status int, fields []Field) {
 
 // relay sends an origin's response on, streaming. sized: it came with a Content-Length.
 func (x *exchange) relay(resp *http.Response, fields []Field, sized bool) {
+	if x.notePeer(); x.peer != nil {
+		x.relayToPeer(resp, fields, sized)
+		return
+	}
 	resp, fields = x.cache.withPage(x.r, resp, fields)
 	defer func() { _ = resp.Body.Close() }() // the body has been read or given up
 	kind := x.lastingKind(resp, fields)
@@ -442,7 +457,7 @@ func (x *exchange) failFetch(err error) {
 	}
 	x.cache.log.Warn("cache: fetch failed", "host", x.r.Host, "origin", x.r.Route.Origin, "err", err)
 	later := retryAfter(err, status)
-	if x.sendPage(status, token, later...) {
+	if x.refusePeer(token) || x.sendPage(status, token, later...) {
 		return
 	}
 	x.fail(status, token, "the origin could not be asked or gave no usable answer", later...)
@@ -460,6 +475,9 @@ func retryAfter(err error, status int) []Field {
 
 // fail answers with an error of our own (RFC 9209).
 func (x *exchange) fail(status int, token, why string, more ...Field) {
+	if x.refusePeer(token) {
+		return
+	}
 	if x.r.IsGRPC() {
 		x.failGRPC(&relay.Status{Code: relay.CodeOf(status), Message: why}, token)
 		return

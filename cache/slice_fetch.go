@@ -51,7 +51,7 @@ func (f *fill) fetchSlice() error {
 // that, all the rest of the body is asked for: one request where the origin counts them.
 func (f *fill) askPart() (*source, error) {
 	part := *f.slice
-	part.have, part.toEnd = f.written, part.onward
+	part.have, part.toEnd, part.limit = f.written, part.onward, f.fetchLimit()
 	var failed error
 	for range partTries {
 		ctx, cancel := context.WithCancel(f.cache.background)

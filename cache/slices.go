@@ -34,9 +34,10 @@ type slice struct {
 	number int64
 	// of is the manifest that the part belongs to; nil when it is not known yet.
 	of *response
-	// have is how much of it is there already; toEnd: all that follows is wanted too.
-	have  int64
-	toEnd bool
+	// have is how much of it is there already; toEnd: all that follows is wanted too, up to
+	// the offset limit.
+	have, limit int64
+	toEnd       bool
 	// onward: whoever wants it reads on. So the origin is asked for the rest of the body
 	// with it, if it has to be asked.
 	onward bool
@@ -47,7 +48,7 @@ func (s *slice) span() span {
 	at := span{s.number*sliceBytes + s.have, sliceBytes - s.have}
 	switch {
 	case s.toEnd:
-		at.n = s.of.total - at.off
+		at.n = min(s.of.total, s.limit) - at.off
 	case s.of != nil:
 		at.n = min(at.n, s.of.total-at.off)
 	}
@@ -56,8 +57,7 @@ func (s *slice) span() span {
 
 // ask adds the fields that ask the origin for the part.
 func (s *slice) ask(fields []Field) []Field {
-	at := s.span()
-	fields = setField(fields, "range", "bytes="+strconv.FormatInt(at.off, 10)+"-"+strconv.FormatInt(at.off+at.n-1, 10))
+	fields = append(drop(fields, "range"), rangeField(s.span()))
 	if s.of != nil {
 		fields = setField(fields, "if-range", s.of.etag)
 	}
@@ -127,7 +127,7 @@ func (f *fill) takeFirstPart(resp *fetched) {
 // fillFirstSlice fills from the response that began a body kept in slices, whose own body
 // ends at end of that.
 func (f *fill) fillFirstSlice(resp *fetched, end int64) {
-	s := &source{salt: f.slice.of.salt, body: resp.Body, end: end, next: f.slice.number}
+	s := &source{salt: f.slice.of.salt, body: resp.Body, end: min(end, f.fetchLimit()), next: f.slice.number}
 	f.mu.Lock()
 	s.cancel = f.cancel // the request may outlast f
 	f.ctx, f.cancel = context.WithCancel(f.cache.background)
@@ -153,6 +153,7 @@ func (f *fill) writeManifest(resp *fetched, size, number int64) (*response, erro
 	c := f.cache
 	p := resp.settle(f.request.Route)
 	p.sliced, p.total, p.salt = true, size, newSalt()
+	f.peer.sliced = true
 	key := f.chooseKey(p)
 	f.sliceKey = sliceKey(key, p, number)
 	c.register(f, f.sliceKey)
@@ -249,7 +250,7 @@ func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 	a := x.conds.answerParts(x.r.Method, p, p.total)
 	in := &pieces{x: x, fd: fd, manifest: p, number: -1, noFetch: x.noStore() || x.onlyIfCached()}
 	defer in.close()
-	defer x.cache.sources.read(p.salt)()
+	defer x.readSlices(p.salt)()
 	first := a.off
 	if a.parts != nil {
 		first = a.parts.spans[0].off
@@ -355,17 +356,19 @@ func (in *pieces) seek(number int64) error {
 		}
 		in.fetched = true
 		fd := found{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
-		if f, in.open, at = c.join(x.r, fd, key, &slice{number: number, of: in.manifest}, true); at != roleRetry {
+		if f, in.open, at = c.join(x.r, fd, key, &slice{number: number, of: in.manifest, onward: x.onward}, true); at != roleRetry {
 			break
 		}
 	}
 	if f == nil {
 		return errors.New("cache: too many fetches are under way")
 	}
+	x.tellWaiting()
 	if err := f.await(x.hr.Context(), x.early); err != nil {
 		return err
 	}
 	x.r.Trace.Join(f.request.Trace)
+	x.viaPeer = f.peer.answered.Load()
 	switch {
 	case f.verdict == verdictFailed:
 		return f.err

@@ -185,7 +185,7 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 // describe puts what the configuration says into self. c.mu is held, or nobody else there.
 func (c *Cluster) describe(cfg Config) {
 	c.self.Site, c.self.Place, c.self.Version = cfg.Site, cfg.place(), cfg.Version
-	c.self.Weight = *cfg.Weight
+	c.self.Weight, c.self.Shares = *cfg.Weight, *cfg.Share
 	c.self.Public = cfg.speaks(c.transport.advertise.Addr())
 }
 

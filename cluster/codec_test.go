@@ -24,7 +24,7 @@ var update = flags.Bool("update", false, "rewrite golden files")
 
 func exampleMeta() meta {
 	return meta{
-		phase: Serving, boot: 7, weight: 100, streamPort: 7946, place: Place{Lat: 50.11, Lon: -8.68, Known: true}, site: "fra", version: "v1.2.3", release: 1,
+		phase: Serving, boot: 7, weight: 100, streamPort: 7946, place: Place{Lat: 50.11, Lon: -8.68, Known: true}, site: "fra", version: "v1.2.3", release: 1, shares: true,
 		public: []Address{
 			{IP: netip.MustParseAddr("192.0.2.1"), HTTP: 80, HTTPS: 443, H3: 443},
 			{IP: netip.MustParseAddr("2001:db8::1"), HTTPS: 443},

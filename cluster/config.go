@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"edgecdn/internal/textfile"
 )
@@ -49,6 +50,12 @@ type Config struct {
 	// Weight is the node's share of clients among those of its site, 0 to 1000.
 	// Default 100.
 	Weight *int `yaml:"weight"`
+	// Share lets this node ask the other nodes of its site, and those of an origin's shield,
+	// before the origin, and answer them. Default true.
+	Share *bool `yaml:"share"`
+	// ShareTimeout is how long another node may take to react, on top of the network's
+	// round trips, before the origin is asked too. Default 50ms.
+	ShareTimeout *time.Duration `yaml:"share_timeout"`
 
 	// The rest is filled in by package node.
 
@@ -77,6 +84,9 @@ const (
 	addressesMax   = 8
 )
 
+// IsSite says whether a site may have that name.
+func IsSite(name string) bool { return isName(name, siteBytesMax) }
+
 // On says whether the node is part of a cluster.
 func (c Config) On() bool { return c.Listen != "" }
 
@@ -87,6 +97,8 @@ func (c Config) WithDefaults() Config {
 	}
 	c.Label = cmp.Or(c.Label, labelDefault)
 	c.Preset = cmp.Or(c.Preset, presetDefault)
+	c.Share = cmp.Or(c.Share, new(true))
+	c.ShareTimeout = cmp.Or(c.ShareTimeout, new(50*time.Millisecond))
 	if c.Weight == nil {
 		weight := weightDefault
 		c.Weight = &weight
@@ -105,6 +117,9 @@ func (c Config) Validate(report func(path, problem string)) {
 	}
 	if _, _, err := splitAddress(c.Listen); err != nil {
 		report("listen", fmt.Sprintf(`%q is no address: write host:port with an IP or nothing as host, such as ":7946"`, c.Listen))
+	}
+	if d := c.ShareTimeout; d != nil && (*d < time.Millisecond || *d > time.Minute) {
+		report("share_timeout", fmt.Sprintf("%v is out of bounds: choose from 1ms to 1m", *d))
 	}
 	if c.Advertise != "" {
 		if a, err := parseEndpoint(c.Advertise, portDefault); err != nil || a.Addr().IsUnspecified() {

@@ -20,7 +20,9 @@ type Member struct {
 	// Release counts what nodes may say to it: 0 is the first release, which may also be
 	// that nothing is known. Since 1 purges are of all spellings of a URL.
 	Release uint8
-	Self    bool
+	// Shares says that it answers other nodes from its cache. Older versions do not.
+	Shares bool
+	Self   bool
 
 	Address netip.AddrPort // of its cluster listener
 	Status  Status

@@ -206,7 +206,7 @@ func (c *Cluster) noteStreams(suspected map[string]bool) {
 func metaOf(m *Member) meta {
 	return meta{
 		phase: m.Phase, boot: m.Boot, weight: uint16(m.Weight), streamPort: m.Address.Port(),
-		place: m.Place, site: m.Site, version: m.Version, public: m.Public, release: m.Release,
+		place: m.Place, site: m.Site, version: m.Version, public: m.Public, release: m.Release, shares: m.Shares,
 	}
 }
 
@@ -243,6 +243,7 @@ func (c *Cluster) seen(n *memberlist.Node) {
 	}
 	m.Boot, m.Phase, m.Site, m.Place = facts.boot, facts.phase, facts.site, facts.place
 	m.Public, m.Weight, m.Version, m.Release = facts.public, int(facts.weight), facts.version, facts.release
+	m.Shares = facts.shares
 }
 
 // lost notes that gossip has given a node up. memberlist holds its lock, and does

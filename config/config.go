@@ -277,6 +277,7 @@ func (c *Config) validate(report func(path, problem string)) {
 	c.Publish.Validate(under("publish"))
 	for _, name := range slices.Sorted(maps.Keys(c.Origins)) {
 		c.Origins[name].Validate(under(join("origins", name)))
+		c.validateShield(c.Origins[name], under(join("origins", name)))
 	}
 	if c.DNS != nil {
 		c.DNS.Validate(under("dns"))

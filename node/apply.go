@@ -65,6 +65,7 @@ func (n *node) apply(next *config.Config) error {
 		if err := n.cluster.Apply(n.clusterConfig(next)); err != nil {
 			return err
 		}
+		n.peers.Apply(peerConfig(next))
 	}
 	if err := setLevel(n.level, next.Log.Level); err != nil {
 		return err

@@ -43,6 +43,7 @@ func (n *node) samples(to func(admin.Sample)) {
 	}
 	if n.cluster != nil {
 		emit.cluster(n.cluster.Members(), n.cluster.Stats())
+		emit.peers(n.peers.Stats())
 	}
 	front := n.server.Stats()
 	emit.server(front.Gate)

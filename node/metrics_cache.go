@@ -40,6 +40,7 @@ func (emit emitter) cache(s *cache.Stats) {
 		{"edge_cache_fallbacks_total", "Answers of a route's fallback origin, where its own failed.", &s.Fallbacks},
 		{"edge_cache_fallback_errors_total", "Times that the fallback origin failed, too.", &s.FallbackErrors},
 		{"edge_cache_error_pages_total", "Pages sent where no origin answered.", &s.Pages},
+		{"edge_cache_resumed_total", "Bodies from other nodes that broke off and were continued from the origin.", &s.Resumed},
 		{"edge_cache_truncated_total", "Responses whose body broke off at the origin.", &s.Truncated},
 		{"edge_cache_loops_total", "Requests refused because they had come through this node before.", &s.Loops},
 		{"edge_cache_background_total", "Revalidations behind a stale answer.", &s.Background},

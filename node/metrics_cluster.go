@@ -35,7 +35,7 @@ func (emit emitter) cluster(members []cluster.Member, s *cluster.Stats) {
 		{"edge_cluster_gossip_refused_total", "Packets and connections of nodes with another secret or label.", &s.GossipRefused},
 		{"edge_cluster_packets_sent_total", "UDP packets sent.", &s.PacketsSent},
 		{"edge_cluster_packets_received_total", "UDP packets received.", &s.PacketsReceived},
-		{"edge_cluster_connections_refused_total", "Connections closed at once because too many had not shown who they are.", &s.ConnectionsRefused},
+		{"edge_cluster_connections_refused_total", "Connections closed at once because there were too many, or their node is not a live member.", &s.ConnectionsRefused},
 		{"edge_cluster_joins_failed_total", "Addresses at which no node of the cluster was found.", &s.JoinsFailed},
 		{"edge_cluster_facts_exchanged_total", "Times that all facts were sent to a peer because it had others.", &s.FactsExchanged},
 		{"edge_cluster_facts_refused_total", "Facts refused: too many, or from too far in the future.", &s.FactsRefused},

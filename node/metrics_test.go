@@ -32,6 +32,7 @@ import (
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
 	"edgecdn/origin"
+	"edgecdn/peer"
 	"edgecdn/pool"
 	"edgecdn/purge"
 	"edgecdn/route"
@@ -282,6 +283,7 @@ func TestEveryCountIsExported(t *testing.T) {
 		{new(purge.Stats), func(e emitter, s any) { e.purges(s.(*purge.Stats), purgeSpread(t)) }},
 		{new(dnsgeo.Stats), func(e emitter, s any) { e.dns(s.(*dnsgeo.Stats), 0) }},
 		{new(cluster.Stats), func(e emitter, s any) { e.cluster(nil, s.(*cluster.Stats)) }},
+		{new(peer.Stats), func(e emitter, s any) { e.peers(s.(*peer.Stats)) }},
 		{new(admin.Stats), func(e emitter, s any) { e.admin(s.(*admin.Stats)) }},
 		{&store.Stats{Disk: store.DiskStats{Directories: make([]store.DirectoryStats, 1)}}, func(e emitter, s any) {
 			e.store(*s.(*store.Stats))

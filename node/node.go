@@ -23,6 +23,7 @@ import (
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
 	"edgecdn/origin"
+	"edgecdn/peer"
 	"edgecdn/publish"
 	"edgecdn/purge"
 	"edgecdn/route"
@@ -83,6 +84,7 @@ type node struct {
 	purges     *purge.Log
 	spread     *purge.Spread
 	cluster    *cluster.Cluster // nil without
+	peers      *peer.Peers      // nil without a cluster
 	probes     selfProbes
 	coldStart  coldStart
 	keyRules   *keyRules

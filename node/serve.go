@@ -59,6 +59,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 		group.Go(func() error { return n.purges.Run(background) })
 		group.Go(func() error { return n.spread.Run(background) })
 		group.Go(func() error { return n.runCluster(background) })
+		group.Go(func() error { return n.runPeers(background) })
 		group.Go(func() error { return n.runDNS(background) })
 		group.Go(func() error { return n.probeSelf(background) })
 		group.Go(func() error { return followBudget(background, n.storeMemory) })
@@ -71,6 +72,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 		serving, cancel := context.WithCancel(ctx)
 		defer context.AfterFunc(background, cancel)()
 		err = n.server.Run(serving)
+		n.drainPeers(background)
 		n.cache.Close() // fills that nobody waits for any more
 	}
 	stop()

@@ -23,6 +23,7 @@ func (n *node) openSpread(cfg *config.Config) error {
 	n.spread = purge.NewSpread(n.purges, n.cache, mesh{n}, len(cfg.Cluster.Seeds) == 0, n.log)
 	n.cluster.Handle(kindPurges, n.spread.Receive)
 	n.spread.Begin()
+	n.openPeers(cfg)
 	return nil
 }
 

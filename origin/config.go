@@ -67,6 +67,9 @@ type Config struct {
 	Pool pool.Config `yaml:",inline"`
 	// Hash is what policy maglev spreads by: url or client. Default url.
 	Hash string `yaml:"hash"`
+	// Shield is the site whose nodes ask this origin for the whole cluster: nodes of other
+	// sites ask them first. Default: none.
+	Shield string `yaml:"shield"`
 	// Retries says what is sent again when an endpoint fails.
 	Retries Retries `yaml:"retries"`
 	// Hedging says what is sent twice because an endpoint is slow.

@@ -17,6 +17,7 @@ const maxBytesDefault = unit.GiB
 func (h Host) WithDefaults() Host {
 	c := &h.Cache
 	fill(&c.Bypass, false)
+	fill(&c.Share, true)
 	fill(&c.Key.Host, true)
 	fill(&c.Key.Only, false)
 	fill(&c.Key.Query.Sort, false)
@@ -161,6 +162,7 @@ func merge(host, path *Policy) Policy {
 func mergeCache(host, path *Cache) Cache {
 	out := *path
 	inherit(&out.Bypass, host.Bypass)
+	inherit(&out.Share, host.Share)
 	inherit(&out.StaleWhileRevalidate, host.StaleWhileRevalidate)
 	inherit(&out.StaleIfError, host.StaleIfError)
 	inherit(&out.RequestDirectives, host.RequestDirectives)
@@ -266,6 +268,7 @@ func compilePolicy(p *Policy) *Route {
 		Request:              compileFields(p.Request),
 		Response:             compileFields(p.Response),
 		Bypass:               *c.Bypass,
+		NoShare:              !*c.Share,
 		Key:                  c.Key,
 		Freshness:            c.Freshness,
 		StaleWhileRevalidate: *c.StaleWhileRevalidate,

@@ -195,6 +195,9 @@ type Redirect struct {
 type Cache struct {
 	// Bypass sends every request to the origin and stores nothing. Default false.
 	Bypass *bool `yaml:"bypass"`
+	// Share asks other nodes of the site, and the origin's shield, before the origin.
+	// Default true.
+	Share *bool `yaml:"share"`
 	// Key says what tells stored responses apart.
 	Key Key `yaml:"key"`
 	// Freshness gives lifetimes; the first rule that matches a response wins.

@@ -60,6 +60,8 @@ type Route struct {
 	Response  Fields // as Request
 
 	Bypass bool
+	// NoShare: other nodes are neither asked nor answered.
+	NoShare bool
 	// Key has Headers in lower case, Headers and Cookies sorted and without
 	// duplicates, and Host and Only set. Its Query is applied by AppendQuery.
 	Key                  Key

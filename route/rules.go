@@ -148,6 +148,7 @@ func (w *When) text() string {
 // of their answers, so that others may not get those.
 func (r *Rule) changesStored() bool {
 	c := r.Cache
+	c.Share = nil
 	c.Bypass, c.StatusKey, c.Compress = nil, nil, Compress{} // which is made of what is stored
 	return r.Origin != "" || r.Rewrite != nil || r.Request.Any() || !reflect.ValueOf(r.Fallback).IsZero() || !reflect.ValueOf(c).IsZero()
 }
@@ -158,6 +159,11 @@ func (f *Fields) Any() bool { return len(f.Set)+len(f.Add)+len(f.Default)+len(f.
 // Conditional says whether Apply can change anything, or redirects look at more than the
 // URL: the Request must be whole then.
 func (r *Route) Conditional() bool { return r.base != nil }
+
+// RulesSplitKeys says whether requests for one URL may differ in RulesKey.
+func (r *Route) RulesSplitKeys() bool {
+	return r.base != nil && slices.ContainsFunc(r.base.rules.list, func(g rule) bool { return g.key != "" })
+}
 
 // AsksCountry says whether the Request must have the client's country.
 func (r *Route) AsksCountry() bool { return r.base != nil && r.base.rules.country }

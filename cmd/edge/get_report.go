@@ -197,21 +197,34 @@ func explainCacheStatus(values []string) []string {
 		return []string{"not readable as RFC 9211 wants it: " + err.Error()}
 	}
 	var lines []string
-	for _, member := range list {
+	previous, past := "another node", 0
+	for i, member := range list {
 		item, ok := member.(httpsfv.Item)
 		if !ok {
 			lines = append(lines, "a list where the name of a cache should be")
 			continue
 		}
-		lines = append(lines, fmt.Sprintf("%v %s", item.Value, explainCache(item.Params)))
+		lines = append(lines, fmt.Sprintf("%v %s", item.Value, explainCache(item.Params, previous)))
+		previous = fmt.Sprint(item.Value)
+		if hit, _ := item.Params.Get("hit"); hit == true {
+			past = i // the members before a hit were stored with the response
+		}
+	}
+	for i := range past {
+		lines[i] = "earlier: " + lines[i]
 	}
 	return lines
 }
 
-func explainCache(params *httpsfv.Params) string {
+// explainCache explains one member. previous names the one before it, nearer to the origin.
+func explainCache(params *httpsfv.Params, previous string) string {
 	var said []string
 	say := func(text string) { said = append(said, text) }
 	get := func(name string) any { value, _ := params.Get(name); return value }
+	asked, fromPeer := "the origin", get("detail") == httpsfv.Token("peer")
+	if fromPeer {
+		asked = "the owner " + previous
+	}
 
 	if get("hit") == true {
 		say("answered from what it had stored")
@@ -221,13 +234,13 @@ func explainCache(params *httpsfv.Params) string {
 		if !known {
 			words = fmt.Sprintf("asked the origin (%v)", reason)
 		}
-		say(words)
+		say(strings.Replace(words, "the origin", asked, 1))
 	}
 	if status, ok := get("fwd-status").(int64); ok {
 		if status == http.StatusNotModified {
-			say("the origin said that the stored one is still good (304)")
+			say(asked + " said that the stored one is still good (304)")
 		} else {
-			say(fmt.Sprintf("the origin answered %d", status))
+			say(fmt.Sprintf("%s answered %d", asked, status))
 		}
 	}
 	if get("collapsed") == true {
@@ -249,7 +262,7 @@ func explainCache(params *httpsfv.Params) string {
 	if key := get("key"); key != nil {
 		say(fmt.Sprintf("cache key %q", key))
 	}
-	if detail := get("detail"); detail != nil {
+	if detail := get("detail"); detail != nil && !fromPeer {
 		say(fmt.Sprintf("adds: %v", detail))
 	}
 	if len(said) == 0 {

@@ -23,6 +23,10 @@ func TestExplainCacheStatus(t *testing.T) {
 		{"stale", "edge; hit; ttl=-130", []string{"edge answered from what it had stored; stale for 2 minutes"}},
 		{"origin status", "edge; fwd=partial; fwd-status=206", []string{"edge had only a part of the response and asked the origin for the rest; the origin answered 206"}},
 		{"two caches", `inner; hit; key="/a", "outer one"; fwd=request; detail=why`, []string{`inner answered from what it had stored; cache key "/a"`, "outer one had a fresh response, but the request wanted one from the origin; adds: why"}},
+		{"from an owner", "c; fwd=uri-miss, b; hit, a; fwd=stale; fwd-status=304; detail=peer", []string{
+			"earlier: c had nothing under this URL and asked the origin", "b answered from what it had stored",
+			"a had a stale response and asked the owner b; the owner b said that the stored one is still good (304)",
+		}},
 		{"false is not said", "edge; hit=?0; stored=?0", []string{"edge did not say what it did"}},
 		{"unknown reason", "edge; fwd=mood", []string{"edge asked the origin (mood)"}},
 		{"wrong types", `edge; ttl="x"; fwd-status=ok`, []string{"edge did not say what it did"}},

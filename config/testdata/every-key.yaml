@@ -75,6 +75,8 @@ cluster:
     lon: 8.68
   public: [192.0.2.17, "2001:db8::17"]
   weight: 50
+  share: true
+  share_timeout: 100ms
 log:
   level: debug
   format: json
@@ -112,6 +114,7 @@ origins:
       ttl_max: 2m
     policy: maglev
     hash: client
+    shield: fra
     slow_start: 30s
     health:
       type: http
@@ -232,6 +235,7 @@ hosts:
     body_bytes: 2MiB
     cache:
       bypass: false
+      share: true
       key:
         query:
           allow: [id, "page*"]

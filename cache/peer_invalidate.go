@@ -1,0 +1,101 @@
+package cache
+
+// peer_invalidate.go keeps other nodes from bringing back what an unsafe request has changed.
+// They are told to forget it; and until that has surely arrived, they are not asked for it.
+
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// changedFor is how long the origin is asked directly for what was invalidated.
+const changedFor = 5 * time.Second
+
+// InvalidationKind says what an Invalidation names. Its values are sent between nodes.
+type InvalidationKind uint8
+
+// The kinds of invalidations.
+const (
+	InvalidateURL      InvalidationKind = iota + 1 // a URL that is its own cache key
+	InvalidateSplitURL                             // a cache key whose URL may have other keys too
+	InvalidateGroup                                // a host, a line break and a group
+)
+
+// Invalidation names something that an unsafe request has changed.
+type Invalidation struct {
+	Kind InvalidationKind
+	Name string
+}
+
+// recentChanges remembers invalidated names for changedFor. Names that share a slot are all
+// fetched from the origin, which is safe.
+type recentChanges struct {
+	epoch time.Time
+	until [1 << 16]atomic.Int64 // since epoch
+}
+
+func (t *recentChanges) add(hash uint64) {
+	t.until[hash%uint64(len(t.until))].Store(int64(time.Since(t.epoch) + changedFor))
+}
+
+func (t *recentChanges) has(hash uint64, at time.Time) bool {
+	return int64(at.Sub(t.epoch)) < t.until[hash%uint64(len(t.until))].Load()
+}
+
+// inChangedGroup says whether a response is in a group that had just been invalidated when it
+// was requested.
+func (c *Cache) inChangedGroup(r *Request, fields []Field, requested time.Time) bool {
+	groups, _ := groupsOf(fields, r.Route.Groups)
+	return slices.ContainsFunc(groups, func(group string) bool {
+		return c.peers.recent.has(c.names.group.Sum(hostName(r)+"\n"+group), requested)
+	})
+}
+
+func (c *Cache) hashOf(v Invalidation) uint64 {
+	if v.Kind == InvalidateGroup {
+		return c.names.group.Sum(v.Name)
+	}
+	url, _, _ := strings.Cut(v.Name, "\n")
+	return c.names.url.Sum(url)
+}
+
+// tellPeers passes on what the answer to r has changed, before it is forgotten here.
+func (c *Cache) tellPeers(r *Request, targets []*Request, groups []string) {
+	if c.peers == nil {
+		return
+	}
+	tell := func(v Invalidation) {
+		c.peers.recent.add(c.hashOf(v))
+		c.peers.Invalidate(v)
+	}
+	for _, target := range targets {
+		rt := target.Route
+		if !keyable(target) || (rt.Bypass || rt.NoShare) && !rt.Conditional() {
+			continue // no request for this URL goes to another node
+		}
+		v := Invalidation{InvalidateURL, string(appendKey(nil, target))}
+		if splitsURL(rt) {
+			v.Kind = InvalidateSplitURL
+		}
+		tell(v)
+	}
+	for _, group := range groups {
+		tell(Invalidation{InvalidateGroup, hostName(r) + "\n" + group})
+	}
+}
+
+// InvalidateFromPeer forgets what an unsafe request on another node has changed.
+func (c *Cache) InvalidateFromPeer(v Invalidation) {
+	hash := c.hashOf(v)
+	c.peers.recent.add(hash)
+	if v.Kind == InvalidateURL && !c.storedOrFetched(v.Name, hash, nil) {
+		return
+	}
+	c.stats.Invalidated.Add(1)
+	c.purges.invalidate([]uint64{hash}, nil, 0)
+	if v.Kind != InvalidateGroup {
+		c.removeTarget(v.Name)
+	}
+}

@@ -1,0 +1,121 @@
+package cache
+
+// peer_serve.go answers another node's fetch. The request takes the same path as a client's,
+// with these differences: the response is sent as it is stored, without response rules or
+// codings; nothing stale is sent unless the origin fails; and what would be passed through is
+// refused, since the other node can ask the origin itself.
+
+import (
+	"net/http"
+	"time"
+)
+
+// peerLinger is how long a response of the origin stays open for another node's next slice.
+const peerLinger = 20 * time.Second
+
+// PeerWriter takes the answer to another node. The ResponseWriter takes body and trailers.
+type PeerWriter interface {
+	http.ResponseWriter
+	// Waiting says that the answer waits for a fetch, so that this node does not seem slow.
+	Waiting()
+	// Early sends a 1xx response of the origin.
+	Early(status int, fields []Field)
+	// Answer sends the header.
+	Answer(PeerHeader)
+	// Refuse sends no response but a reason: an error type of RFC 9209 2.3 if a fetch failed.
+	Refuse(reason string)
+}
+
+// ServePeer answers another node. The caller has matched the route, compared the keys and
+// waited for purges.
+func (c *Cache) ServePeer(w PeerWriter, hr *http.Request, q *PeerRequest) {
+	r := &q.Request
+	if !c.shareable(r) || !keyable(r) || c.looped(r) {
+		w.Refuse("not-shared")
+		return
+	}
+	r.level = q.Level
+	x := &exchange{cache: c, w: w, hr: hr, r: r, conds: conditionsOf(r.Fields), order: c.purges.order.Load(), peer: w, onward: q.Onward}
+	x.serve()
+}
+
+// refusePeer refuses the request if it is another node's, and reports whether it was.
+func (x *exchange) refusePeer(reason string) bool {
+	if x.peer != nil {
+		x.peer.Refuse(reason)
+	}
+	return x.peer != nil
+}
+
+// tellWaiting is called before the exchange waits for a fill.
+func (x *exchange) tellWaiting() {
+	if x.peer != nil {
+		x.peer.Waiting()
+	}
+}
+
+// notePeer shows in Cache-Status and the access log that another node supplied the response.
+func (x *exchange) notePeer() {
+	if o := &x.r.Outcome; x.viaPeer && !o.Hit {
+		o.Tier = detailPeer
+		if o.Detail == "" {
+			o.Detail = detailPeer
+		}
+	}
+}
+
+// answerPeer sends the header of an answer from a stored response.
+func (x *exchange) answerPeer(p *response, a *answer, now int64, trailers bool) {
+	r := x.r
+	if a.status == http.StatusRequestedRangeNotSatisfiable && a.status != p.status {
+		x.peer.Refuse("range")
+		return
+	}
+	fields := p.fields.list()
+	if a.n >= 0 && !noBody(a.status) {
+		fields = append(fields, Field{"content-length", r.number(a.n)})
+	}
+	if a.status == http.StatusPartialContent {
+		fields = append(fields, Field{"content-range", r.contentRange(a.off, a.n, a.size)})
+	}
+	fields = append(fields, Field{"age", r.number(p.sentAge(r.Route, now))})
+	x.sendPeerHeader(PeerHeader{Status: a.status, Fields: fields, Trailers: trailers && a.status == p.status, FreshFor: time.Duration(p.freshTo() - now)})
+}
+
+// relayToPeer sends a response that is not stored here.
+func (x *exchange) relayToPeer(resp *http.Response, fields []Field, sized bool) {
+	defer func() { _ = resp.Body.Close() }()
+	if x.lastingKind(resp, fields) != 0 {
+		x.peer.Refuse("lasting") // it would end when this node restarts
+		return
+	}
+	if sized && resp.ContentLength >= 0 && !noBody(resp.StatusCode) {
+		fields = append(fields, Field{"content-length", x.r.number(resp.ContentLength)})
+	}
+	if x.proxy != "" {
+		fields = append(fields, Field{"proxy-status", x.proxy})
+	}
+	x.sendPeerHeader(PeerHeader{Status: resp.StatusCode, Fields: fields, Trailers: len(resp.Trailer) > 0})
+	x.copyFrom(resp.Body)
+	x.writeTrailers(trailersOf(resp))
+}
+
+func (x *exchange) sendPeerHeader(h PeerHeader) {
+	o := &x.r.Outcome
+	h.Fields, h.Hit = append(h.Fields, x.cache.statusField(x.r)), o.Hit
+	switch o.Detail {
+	case detailStaleIfError, detailFallback, detailUnframed:
+		h.NoStore = o.Detail
+	}
+	x.peer.Answer(h)
+}
+
+// readSlices keeps the source of a sliced body open until leave is called. Another node asks
+// for each slice with a request of its own, so for it the source stays open a little longer.
+func (x *exchange) readSlices(salt string) (leave func()) {
+	done := x.cache.sources.read(salt)
+	if x.peer == nil {
+		return done
+	}
+	return func() { time.AfterFunc(peerLinger, done) }
+}

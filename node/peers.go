@@ -1,0 +1,54 @@
+package node
+
+// How this node's cache is connected to those of other nodes.
+
+import (
+	"context"
+
+	"edgecdn/admin"
+	"edgecdn/config"
+	"edgecdn/peer"
+)
+
+// openPeers needs the cluster, the cache and the spreading of purges.
+func (n *node) openPeers(cfg *config.Config) {
+	n.peers = peer.New(peerConfig(cfg), peer.Hooks{Cluster: n.cluster, Purges: n.spread, Cache: n.cache, Match: n.match}, n.log)
+	n.cache.SetPeers(n.peers)
+}
+
+func peerConfig(cfg *config.Config) peer.Config {
+	c := peer.Config{Timeout: *cfg.Cluster.ShareTimeout, Origins: map[string]peer.Origin{}}
+	for name, o := range cfg.Origins {
+		c.Origins[name] = peer.Origin{Identity: o.URL + " " + o.Host, Shield: o.Shield, Timeout: max(o.HeaderTimeout, o.StallTimeout)}
+	}
+	return c
+}
+
+func (n *node) runPeers(ctx context.Context) error {
+	if n.peers != nil {
+		n.peers.Run(ctx)
+	}
+	return nil
+}
+
+// drainPeers lets answers to other nodes finish.
+func (n *node) drainPeers(ctx context.Context) {
+	if n.peers != nil {
+		ctx, cancel := context.WithTimeout(ctx, n.reloader.Current().Server.Limits.DrainTimeout)
+		defer cancel()
+		n.peers.Drain(ctx)
+	}
+}
+
+func (emit emitter) peers(s *peer.Stats) {
+	for i, result := range peer.Results {
+		emit.counter("edge_peer_requests_total", "Fetches meant for another node, by result.", s.Requests[i].Load(), admin.Label{Name: "result", Value: result})
+	}
+	const bytesHelp = "Bytes of bodies received from and sent to other nodes."
+	emit.counter("edge_peer_bytes_total", bytesHelp, s.Received.Load(), admin.Label{Name: "direction", Value: "received"})
+	emit.counter("edge_peer_bytes_total", bytesHelp, s.Sent.Load(), admin.Label{Name: "direction", Value: "sent"})
+	emit.seconds("edge_peer_wait_seconds", "Time until another node's answer began.", peer.WaitBounds[:], s.Wait.Counts[:], s.Wait.Sum.Load())
+	emit.gauge("edge_peer_owners", "Nodes of this site that own URLs, this one included.", float64(s.Owners.Load()))
+	emit.counter("edge_peer_served_total", "Requests of other nodes that this one answered.", s.Served.Load())
+	emit.counter("edge_peer_invalidations_dropped_total", "Invalidations that a node was not told of because its queue was full.", s.InvalidationsDropped.Load())
+}

@@ -1,0 +1,150 @@
+package peer
+
+// Who owns a URL: of the nodes of a site, the one whose name hashes highest with it
+// (rendezvous hashing). When a node comes or goes, only its own URLs move.
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"edgecdn/cache"
+	"edgecdn/cluster"
+)
+
+const (
+	// After failuresMax failures in a row, a node owns nothing for skipFor.
+	failuresMax = 3
+	skipFor     = time.Second
+	// distantConnect is assumed for a connection to another site until one has been timed.
+	distantConnect = 500 * time.Millisecond
+)
+
+// view is the members at one moment. It is not changed once it is in use.
+type view struct {
+	self    cluster.Member
+	members map[string]*member   // that are alive
+	owners  map[string][]*member // by site
+}
+
+// member is a node for as long as it stays alive.
+type member struct {
+	name      string
+	alive     context.Context
+	lose      context.CancelFunc
+	transport *http.Transport
+
+	fetches   atomic.Int64
+	failures  atomic.Int64 // in a row
+	skipUntil atomic.Pointer[time.Time]
+	connect   atomic.Int64 // nanoseconds of the fastest connect, which is two round trips; 0: unknown
+}
+
+func (p *Peers) newMember(ctx context.Context, name string) *member {
+	m := &member{name: name}
+	m.alive, m.lose = context.WithCancel(ctx)
+	m.transport = &http.Transport{
+		MaxIdleConnsPerHost: idleConnsMax, MaxConnsPerHost: fetchesMax, IdleConnTimeout: idleTimeout,
+		DisableCompression: true, MaxResponseHeaderBytes: http.DefaultMaxHeaderBytes,
+		DialContext: func(context.Context, string, string) (net.Conn, error) {
+			start := time.Now()
+			conn, err := p.hooks.Cluster.Dial(m.alive, name, protocol)
+			if took, fastest := int64(time.Since(start)), m.connect.Load(); err == nil && (fastest == 0 || took < fastest) {
+				m.connect.Store(max(took, 1))
+			}
+			return conn, err
+		},
+	}
+	context.AfterFunc(m.alive, m.transport.CloseIdleConnections)
+	return m
+}
+
+// refresh takes a new view of the cluster, and ends the requests to nodes that fell silent.
+func (p *Peers) refresh(ctx context.Context) {
+	all, old := p.hooks.Cluster.Members(), p.view.Load()
+	next := &view{members: map[string]*member{}, owners: map[string][]*member{}}
+	for i := range all {
+		is := &all[i]
+		if is.Self {
+			next.self = *is
+		}
+		if is.Status != cluster.Alive || is.Gone {
+			continue
+		}
+		m := old.members[is.Name]
+		if m == nil {
+			m = p.newMember(ctx, is.Name)
+		}
+		next.members[is.Name] = m
+		if is.Shares && is.Site != "" && is.Phase == cluster.Serving && (is.Stream || is.Self) {
+			next.owners[is.Site] = append(next.owners[is.Site], m)
+		}
+	}
+	p.setRecipients(&next.self, all)
+	p.view.Store(next)
+	p.stats.Owners.Store(int64(len(next.owners[next.self.Site])))
+	for name, m := range old.members {
+		if next.members[name] == nil {
+			m.lose()
+		}
+	}
+}
+
+// owner returns the node of a site that owns a hash; "" if the site has no owners.
+func (v *view) owner(site string, hash uint64) (name string) {
+	highest := uint64(0)
+	for _, m := range v.owners[site] {
+		if score := xxh3.HashStringSeed(m.name, hash); score >= highest && !m.skipped() {
+			name, highest = m.name, score
+		}
+	}
+	return name
+}
+
+// Owner returns the node of a site that owns the response to r, which needs Scheme, Host,
+// Target and Route. "" if the site has no node that shares and serves.
+func (p *Peers) Owner(site string, r *cache.Request) string {
+	return p.view.Load().owner(site, r.OwnerHash())
+}
+
+// Next implements cache.Peers.
+func (p *Peers) Next(origin string, from cache.Level, hash uint64) cache.Hop {
+	v := p.view.Load()
+	o, known := p.cfg.Load().Origins[origin]
+	if !known || !v.self.Shares {
+		return cache.Hop{}
+	}
+	hop := cache.Hop{Spread: len(v.owners[v.self.Site]) > 1}
+	if owner := v.owner(v.self.Site, hash); from < cache.LevelSite && owner != "" && owner != v.self.Name {
+		hop.Node, hop.Level = owner, cache.LevelSite
+	} else if from < cache.LevelShield && o.Shield != v.self.Site {
+		hop.Node, hop.Level = v.owner(o.Shield, hash), cache.LevelShield
+	}
+	return hop
+}
+
+func (m *member) skipped() bool {
+	until := m.skipUntil.Load()
+	return until != nil && time.Now().Before(*until)
+}
+
+// fail notes that the node has made a request wait in vain.
+func (m *member) fail() {
+	if m.failures.Add(1) >= failuresMax {
+		m.skipUntil.Store(new(time.Now().Add(skipFor)))
+	}
+}
+
+// roundTrips is the time that the network may take of a request: four round trips, of which
+// one on a new connection needs three.
+func (m *member) roundTrips(level cache.Level) time.Duration {
+	connect := time.Duration(m.connect.Load())
+	if connect == 0 && level == cache.LevelShield {
+		connect = distantConnect
+	}
+	return 2 * min(connect, distantConnect)
+}

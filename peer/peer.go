@@ -1,0 +1,168 @@
+// Package peer lets nodes share their caches. It chooses the node that owns a URL (owners.go),
+// asks it (fetch.go), answers other nodes (serve.go) and tells them what unsafe requests have
+// changed (invalidate.go). The cache decides what is asked for and what is stored.
+package peer
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"edgecdn/cache"
+	"edgecdn/cluster"
+	"edgecdn/route"
+)
+
+const (
+	fetchesMax   = 1024 // concurrent requests to one node
+	servingMax   = 4096 // concurrent requests of all other nodes
+	idleConnsMax = 64   // to one node
+	idleTimeout  = 90 * time.Second
+	refreshEvery = 100 * time.Millisecond // the view of the members
+)
+
+// Config is what a reload may change. Site and cluster.share come from the cluster.
+type Config struct {
+	// Timeout is how long a node may take to react, on top of round trips.
+	Timeout time.Duration
+	Origins map[string]Origin
+}
+
+// Origin is what sharing needs to know of a configured origin.
+type Origin struct {
+	// Identity is equal on nodes that mean the same origin.
+	Identity string
+	// Shield is the site that asks it for all others; "" for none.
+	Shield string
+	// Timeout is the longest that a node waits for its header or for more of a body.
+	Timeout time.Duration
+}
+
+// Cluster is the part of a cluster.Cluster that is used here.
+type Cluster interface {
+	Members() []cluster.Member
+	Dial(ctx context.Context, node, alpn string) (net.Conn, error)
+	Listen(alpn string) net.Listener
+	Handle(kind uint8, f cluster.Handler)
+	Send(node string, kind uint8, msg []byte) error
+}
+
+// Purges is the part of a purge.Spread that is used here.
+type Purges interface {
+	Barrier() ([]byte, bool)
+	Await(ctx context.Context, from string, barrier []byte, waiting func()) bool
+}
+
+// Hooks are the other parts of the node. All must be set.
+type Hooks struct {
+	Cluster Cluster
+	Purges  Purges
+	Cache   *cache.Cache
+	Match   func(host, target string) (*route.Route, error)
+}
+
+// result is how a fetch from another node ended.
+type result int
+
+const (
+	resultHit      result = iota // it had the response
+	resultMiss                   // it fetched the response
+	resultBehind                 // it, or this node, is not up to date with purges
+	resultSlow                   // the origin was asked too
+	resultMismatch               // it has another key or origin for the request
+	resultRefused                // it would have passed the request through, or its fetch failed
+	resultBusy                   // concurrency limit reached
+	resultError                  // no connection, or a broken one
+)
+
+// Results names the elements of Stats.Requests.
+var Results = [...]string{"hit", "miss", "behind", "slow", "mismatch", "refused", "busy", "error"}
+
+// WaitBounds are the upper bounds of a Histogram.
+var WaitBounds = [...]time.Duration{time.Millisecond, 5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond, 2500 * time.Millisecond}
+
+// Histogram counts durations.
+type Histogram struct {
+	Counts [len(WaitBounds) + 1]atomic.Uint64
+	Sum    atomic.Int64 // nanoseconds
+}
+
+// Stats counts since the start.
+type Stats struct {
+	Requests             [len(Results)]atomic.Uint64
+	Wait                 Histogram
+	Received, Sent       atomic.Uint64 // bytes of bodies
+	Served               atomic.Uint64
+	Owners               atomic.Int64 // in this site
+	InvalidationsDropped atomic.Uint64
+}
+
+// Peers is this node's side of sharing. It implements cache.Peers.
+type Peers struct {
+	hooks    Hooks
+	log      *slog.Logger
+	listener net.Listener
+	cfg      atomic.Pointer[Config]
+	view     atomic.Pointer[view]
+	serving  *semaphore.Weighted
+	outbox   outbox
+	stats    Stats
+}
+
+// New registers with the cluster, which must not run yet. Nothing is shared before Run.
+func New(cfg Config, hooks Hooks, log *slog.Logger) *Peers {
+	p := &Peers{hooks: hooks, log: log, listener: hooks.Cluster.Listen(protocol), serving: semaphore.NewWeighted(servingMax)}
+	p.outbox.wake = make(chan struct{}, 1)
+	p.Apply(cfg)
+	p.view.Store(&view{})
+	hooks.Cluster.Handle(kindInvalidations, p.receiveInvalidations)
+	return p
+}
+
+// Apply puts another configuration in force.
+func (p *Peers) Apply(cfg Config) { p.cfg.Store(&cfg) }
+
+// Stats returns the counters.
+func (p *Peers) Stats() *Stats { return &p.stats }
+
+// Run answers other nodes and follows the members until ctx ends.
+func (p *Peers) Run(ctx context.Context) {
+	server := &http.Server{
+		Handler: http.HandlerFunc(p.serve), ReadHeaderTimeout: 2 * idleTimeout, IdleTimeout: 2 * idleTimeout,
+		ErrorLog:    slog.NewLogLogger(p.log.Handler(), slog.LevelError),
+		BaseContext: func(net.Listener) context.Context { return ctx },
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return context.WithValue(ctx, nodeKey{}, c.(*cluster.Conn).Node)
+		},
+	}
+	p.refresh(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { _ = server.Serve(p.listener) }) // it fails only when the listener is closed
+	tick := time.NewTicker(refreshEvery)
+	defer tick.Stop()
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+			p.refresh(ctx)
+		case <-p.outbox.wake:
+		}
+		p.sendInvalidations()
+	}
+	_ = server.Close()
+	running.Wait()
+	p.Drain(context.WithoutCancel(ctx)) // their connections are closed
+}
+
+// Drain refuses further requests of other nodes while it waits for those under way.
+func (p *Peers) Drain(ctx context.Context) {
+	if p.serving.Acquire(ctx, servingMax) == nil {
+		p.serving.Release(servingMax)
+	}
+}

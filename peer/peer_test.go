@@ -1,0 +1,403 @@
+package peer
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/textproto"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/cluster"
+)
+
+func hello(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") }
+
+func noise(size int) string {
+	b := make([]byte, size)
+	rand.NewChaCha8([32]byte{}).Read(b)
+	return string(b)
+}
+
+func file(tag, body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("ETag", tag)
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(body))
+	}
+}
+
+func TestOwnersAreEvenAndStable(t *testing.T) {
+	var members []*member
+	for i := range 10 {
+		members = append(members, &member{name: fmt.Sprintf("edge-fra-%d", i)})
+	}
+	v, owned := view{owners: map[string][]*member{"all": members, "fewer": members[1:]}}, map[string]int{}
+	for hash := range uint64(20_000) { // consecutive, as the runs of a large body
+		before, after := v.owner("all", hash), v.owner("fewer", hash)
+		if owned[before]++; before != after && before != members[0].name {
+			t.Fatalf("%d moved from %s to %s", hash, before, after)
+		}
+	}
+	for _, m := range members {
+		if n := owned[m.name]; n < 1800 || n > 2200 {
+			t.Errorf("%s owns %d of 20,000", m.name, n)
+		}
+	}
+}
+
+func TestCopyStaysInMemory(t *testing.T) {
+	s, asker, owner := pair(t, "", hello)
+	want := fmt.Sprintf(`^%s; fwd=uri-miss;[^,]*stored, %s; fwd=uri-miss;.*stored; detail=peer$`, owner.name, asker.name)
+	if got := hops(asker.expect("hello")); !regexp.MustCompile(want).MatchString(got) {
+		t.Errorf("Cache-Status: %s", got)
+	}
+	for _, n := range []*testNode{asker, asker, owner, owner} {
+		n.expect("hello")
+	}
+	s.expectFetches(1)
+	asker.expectResults("miss=1")
+	if a, o := asker.objectsOnDisk(), owner.objectsOnDisk(); a != 0 || o != 1 {
+		t.Errorf("objects on disk: %d, and %d at the owner", a, o)
+	}
+}
+
+func TestShield(t *testing.T) {
+	s := newSite(t, "", hello, "fra", "fra", "shield", "")
+	var all sync.WaitGroup
+	for i := range 40 {
+		all.Go(func() { s.nodes[i%4].expect("hello") })
+	}
+	all.Wait()
+	s.expectFetches(1)
+	owner := s.owner("fra", path)
+	if owner.objectsOnDisk() != 1 {
+		t.Error("the site's owner does not keep on disk what came from the shield")
+	}
+	s.purge(false)
+	owner.believe(s.nodes[2], func(m *cluster.Member) { m.Status = cluster.Dead })
+	owner.expect("hello")
+	owner.site.expectFetches(2)
+}
+
+// Each rule is applied once, and the owner's rules see the client.
+func TestRules(t *testing.T) {
+	s, asker, owner := pair(t, `rewrite: {add_prefix: /v1}, response: {add: {X-Edge: "yes"}, remove: [Cache-Tag]},
+  rules: [{when: {clients: [192.0.2.7], ports: [8080]}, request: {add: {X-Staff: "{client}"}}}]`, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "no-store")
+		w.Header().Set("Surrogate-Control", "max-age=600")
+		w.Header().Set("Cache-Tag", "news")
+		w.Header().Set(fieldStatus, "500")
+		fmt.Fprint(w, r.URL, r.Header["X-Staff"], r.Header["X-Forwarded-For"], r.Header[fieldClient])
+	})
+	const want = "/v1/page [192.0.2.7] [192.0.2.7] [192.0.2.66:1]"
+	for range 2 {
+		resp := asker.expect(want, fieldClient+": 192.0.2.66:1", "X-Forwarded-For: 192.0.2.66")
+		if h := resp.Header; resp.StatusCode != 200 || len(h["X-Edge"]) != 1 || h["Cache-Tag"] != nil || h["Surrogate-Control"] != nil {
+			t.Errorf("%s %v", resp.Status, h)
+		}
+	}
+	must(asker.cache.Purge([]cache.Purge{{Kind: cache.PurgeGroup, Host: "a.test", Name: "news"}}))
+	asker.expect(want)
+	asker.expectResults("hit=1 miss=1")
+	s.expectFetches(1)
+
+	s.purge(false)
+	owner.configure("rewrite: {add_prefix: /v1}") // a reload has reached the owner first
+	asker.expect("/v1/page [192.0.2.7] [192.0.2.7] []")
+	asker.expectResults("hit=1 miss=1 mismatch=1")
+}
+
+func TestNotShared(t *testing.T) {
+	s, asker, owner := pair(t, "rules: [{when: {headers: [X-Alone]}, cache: {share: false}}]", hello)
+	for _, field := range []string{"X-Alone: 1", "Authorization: Basic eDp5", "Cache-Control: no-store"} {
+		asker.expect("hello", field)
+		s.purge(false)
+	}
+	asker.expectResults("")
+	owner.configure("cache: {share: false}")
+	asker.expect("hello")
+	s.purge(false)
+	asker.believe(owner, func(m *cluster.Member) { m.Shares = false }) // an older version
+	asker.expect("hello")
+	asker.expectResults("refused=1")
+	s.expectFetches(5)
+}
+
+func TestVariants(t *testing.T) {
+	text := strings.Repeat(" text", 1000)
+	s, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Vary", "Accept-Language")
+		io.WriteString(w, r.Header.Get("Accept-Language")+text)
+	})
+	for _, language := range []string{"de", "en"} {
+		field := "Accept-Language: " + language
+		for _, n := range []*testNode{owner, asker} {
+			eventually(t, "the body is compressed", func() bool {
+				resp := n.open("GET", path, field, "Accept-Encoding: gzip")
+				defer resp.Body.Close()
+				return resp.Header.Get("Content-Encoding") == "gzip"
+			})
+			n.expect(language+text, field)
+		}
+	}
+	s.expectFetches(2)
+	if got := asker.peers.stats.Received.Load(); got != uint64(2*(2+len(text))) || asker.objectsOnDisk() != 0 {
+		t.Errorf("received %d bytes, and has %d objects on disk", got, asker.objectsOnDisk())
+	}
+}
+
+func TestPrivateResponse(t *testing.T) {
+	s, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "private")
+		io.WriteString(w, r.Header.Get("Cookie"))
+	})
+	for i, n := range []*testNode{asker, asker, owner} {
+		n.expect(fmt.Sprint("user=", i), fmt.Sprint("Cookie: user=", i))
+	}
+	s.expectFetches(3)
+	asker.expectResults("miss=1")
+}
+
+func TestHintsAndTrailers(t *testing.T) {
+	hinted := make(chan struct{})
+	s, asker, _ := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Link", "</a.css>; rel=preload")
+		w.WriteHeader(http.StatusEarlyHints)
+		<-hinted
+		w.Header().Set("Trailer", "X-Sum")
+		hello(w, r)
+		w.Header().Set("X-Sum", "5")
+	})
+	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
+		if close(hinted); code != 103 || h.Get("Link") == "" {
+			t.Errorf("the client is sent %d %v", code, h)
+		}
+		return nil
+	}})
+	resp := must(asker.front.Client().Do(must(http.NewRequestWithContext(ctx, "GET", asker.front.URL+path, nil))))
+	defer resp.Body.Close()
+	must(io.ReadAll(resp.Body))
+	for _, resp := range []*http.Response{resp, asker.expect("hello")} {
+		if len(resp.Trailer) != 1 || resp.Trailer.Get("X-Sum") != "5" {
+			t.Errorf("trailers: %v", resp.Trailer)
+		}
+	}
+	s.expectFetches(1)
+}
+
+// Each node takes the other for the owner.
+func TestDisagreement(t *testing.T) {
+	s, a, b := pair(t, "", hello)
+	for _, n := range s.nodes {
+		n.believe(n, func(m *cluster.Member) { m.Phase = cluster.Draining })
+	}
+	for range 20 {
+		var both sync.WaitGroup
+		both.Go(func() { a.expect("hello") })
+		both.Go(func() { b.expect("hello") })
+		both.Wait()
+		s.purge(false)
+	}
+	if n := len(s.fetches()); n > 40 || a.peers.stats.Requests[resultError].Load()+b.peers.stats.Requests[resultError].Load() > 0 {
+		t.Errorf("%d requests at the origin, or nodes waited for each other until a timeout", n)
+	}
+}
+
+func TestOwnerDoesNotAnswer(t *testing.T) {
+	s, asker, owner := pair(t, "", hello)
+	ask := func() { asker.expect("hello"); s.purge(false) }
+	owner.peers.serving.TryAcquire(servingMax)
+	ask()
+	owner.peers.serving.Release(servingMax)
+	owner.behind.Store(true)
+	ask()
+	owner.frozen.Store(true)
+	asker.peers.Apply(configWith(time.Millisecond))
+	ask()
+	ask()
+	asker.expectResults("behind=1 slow=2 busy=1")
+	s.expectFetches(4)
+	if m := asker.peers.view.Load().members[owner.name]; m.skipUntil.Load() == nil || m.fetches.Load() != 0 {
+		t.Errorf("after three failures: skipped until %v, %d requests open", m.skipUntil.Load(), m.fetches.Load())
+	}
+}
+
+func TestOriginTimeoutIsNotRepeated(t *testing.T) {
+	_, asker, _ := pair(t, "routes: [{path: /page, origin: impatient}]", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	resp := asker.open("GET", path)
+	resp.Body.Close()
+	if own := asker.cache.Stats().FetchErrors.Load(); resp.StatusCode != 504 || own != 0 {
+		t.Errorf("%s after %d fetches of its own", resp.Status, own)
+	}
+}
+
+func TestStale(t *testing.T) {
+	var version atomic.Int64
+	s, asker, owner := pair(t, "cache: {stale_while_revalidate: 1h, stale_if_error: 1h}", func(w http.ResponseWriter, r *http.Request) {
+		if v := version.Load(); v >= 0 {
+			file(fmt.Sprintf(`"%d"`, v), fmt.Sprint(v))(w, r)
+			return
+		}
+		w.WriteHeader(http.StatusInternalServerError)
+	})
+	owner.expect("0")
+	s.purge(true)
+	version.Store(-1)
+	if got := hops(asker.expect("0")); !strings.HasSuffix(got, "detail=stale-if-error") || asker.store.Stats().Memory.Objects != 0 {
+		t.Errorf("a stale answer is stored, or not marked: %s", got)
+	}
+	version.Store(1)
+	asker.expect("1") // the owner would give its own clients the stale one
+	s.purge(true)
+	asker.expect("1")
+	eventually(t, "both have revalidated", func() bool {
+		return asker.cache.Stats().Freshened.Load() == 1 && owner.cache.Stats().Freshened.Load() == 1
+	})
+	s.expectFetches(4)
+}
+
+func TestCopyExpiresWithTheOriginal(t *testing.T) {
+	_, asker, owner := pair(t, "", hello)
+	owner.configure("cache: {freshness: [{lifetime: 99s, force: true}]}")
+	if got := hops(asker.expect("hello")); !regexp.MustCompile(`ttl=\d\d; stored; detail=peer$`).MatchString(got) {
+		t.Errorf("Cache-Status: %s", got)
+	}
+}
+
+func TestUnsafeRequests(t *testing.T) {
+	for _, posted := range []string{path, "/location", "/group"} {
+		t.Run(posted, func(t *testing.T) {
+			var version atomic.Int64
+			_, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Cache-Groups", `"news"`)
+				switch r.URL.Path {
+				case "/location":
+					w.Header().Set("Location", path)
+				case "/group":
+					w.Header().Set("Cache-Group-Invalidation", `"news"`)
+				}
+				fmt.Fprint(w, version.Load())
+			})
+			owner.expect("0")
+			asker.muted.Store(true)
+			version.Store(1)
+			asker.open("POST", posted).Body.Close()
+			asker.expect("1")
+			owner.expect("0")
+			asker.muted.Store(false)
+			eventually(t, "the owner is told", func() bool {
+				resp := owner.open("GET", path)
+				defer resp.Body.Close()
+				return string(must(io.ReadAll(resp.Body))) == "1"
+			})
+		})
+	}
+}
+
+func TestLargeCopy(t *testing.T) {
+	body := noise(1<<20 + 1)
+	s, asker, _ := pair(t, "", file(`"1"`, body))
+	for i, want := range []int{0, 0, 1, 1} {
+		if asker.expect(body); asker.objectsOnDisk() != want {
+			t.Errorf("request %d: %d objects on disk", i+1, asker.objectsOnDisk())
+		}
+	}
+	s.expectFetches(1)
+	asker.expectResults("hit=2 miss=1")
+}
+
+func TestSlices(t *testing.T) {
+	body := strings.Repeat(noise(1<<20+1), 40)
+	s := newSite(t, "", file(`"1"`, body), "fra", "fra", "fra")
+	for _, n := range s.nodes {
+		n.expect(body[38<<20:][:10], fmt.Sprintf("Range: bytes=%d-%d", 38<<20, 38<<20+9))
+	}
+	s.expectFetches(1)
+	s.purge(false)
+	s.nodes[0].expect(body)
+	first := s.fetches()
+	if t.Logf("ranges at the origin: %q", first); len(first) > 10 {
+		t.Error("slices are fetched one by one")
+	}
+	s.nodes[1].expect(body)
+	s.expectFetches(len(first))
+}
+
+func TestBodyBreaksOff(t *testing.T) {
+	body := noise(200_000)
+	whole := func(w http.ResponseWriter, r *http.Request) { r.Header.Del("Range"); file(`"1"`, body)(w, r) }
+	for _, tt := range []struct {
+		name, tag string
+		then      http.HandlerFunc
+		silent    bool // the connection stays, but the cluster loses the owner
+		resumed   bool
+	}{
+		{"strong", `"1"`, file(`"1"`, body), false, true},
+		{"frozen owner", `"1"`, file(`"1"`, body), true, true},
+		{"origin without ranges", `"1"`, whole, false, true},
+		{"weak", `W/"1"`, file(`W/"1"`, body), false, false},
+		{"changed", `"1"`, file(`"2"`, body), false, false},
+		{"other size", `"1"`, file(`"1"`, body+"more"), false, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			var asked atomic.Bool
+			_, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+				if asked.Swap(true) {
+					tt.then(w, r)
+					return
+				}
+				w.Header().Set("ETag", tt.tag)
+				w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+				io.WriteString(w, body[:50_000])
+				<-r.Context().Done()
+			})
+			resp := asker.open("GET", path)
+			defer resp.Body.Close()
+			if tt.silent {
+				asker.believe(owner, func(m *cluster.Member) { m.Status = cluster.Suspect })
+			} else {
+				for conn := range asker.conns.Range {
+					conn.(net.Conn).Close()
+				}
+			}
+			got, err := io.ReadAll(resp.Body)
+			if (err == nil) != tt.resumed || !strings.HasPrefix(body, string(got)) || (asker.store.Stats().Memory.Objects == 1) != tt.resumed {
+				t.Errorf("%d bytes, %v, %d objects stored", len(got), err, asker.store.Stats().Memory.Objects)
+			}
+		})
+	}
+}
+
+func TestMalformedMessages(t *testing.T) {
+	s, asker, owner := pair(t, "", hello)
+	q := &cache.PeerRequest{Request: *asker.request("GET", path, nil), Level: cache.LevelSite}
+	for _, tt := range []struct {
+		field, value string
+		status       int
+	}{
+		{fieldLevel, "0", 400}, {fieldLevel, "257", 400}, {fieldProto, "9", 400}, {fieldPurges, "?", 400}, {fieldField, "no colon", 400},
+		{fieldKey, "another", 409}, {fieldTarget, "", 409}, {fieldHost, "", 409}, {"Edge-Of-A-Later-Version", "1", 200},
+	} {
+		req := must(http.NewRequest("GET", "http://peer/", nil))
+		req.Header = encodeRequest(q, digest(q.ShareKey(), Origin{}), []byte(asker.name))
+		req.Header.Set(tt.field, tt.value)
+		resp := must(asker.peers.view.Load().members[owner.name].transport.RoundTrip(req))
+		if resp.Body.Close(); resp.StatusCode != tt.status {
+			t.Errorf("%s: %s is answered %s", tt.field, tt.value, resp.Status)
+		}
+	}
+	for _, msg := range []string{"\x01", "\x01\x09short", "\x03\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "\x09\x12http://a.test/page"} {
+		owner.peers.receiveInvalidations(asker.name, []byte(msg))
+	}
+	owner.expect("hello")
+	s.expectFetches(1)
+}

@@ -1,0 +1,128 @@
+package peer
+
+// The answering side. The node that the client reached has checked access and writes the
+// access log, so neither happens here.
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/route"
+)
+
+// purgeWait is how long a request waits for purges that its sender has and this node lacks.
+const purgeWait = 200 * time.Millisecond
+
+// nodeKey is the context key of the asking node's name.
+type nodeKey struct{}
+
+func (p *Peers) serve(rw http.ResponseWriter, hr *http.Request) {
+	w := &writer{ResponseWriter: rw, stats: &p.stats}
+	if !p.serving.TryAcquire(1) {
+		w.Refuse(refusedBusy)
+		return
+	}
+	defer p.serving.Release(1)
+	q, barrier, err := decodeRequest(hr.Header)
+	switch {
+	case err != nil:
+		http.Error(rw, err.Error(), http.StatusBadRequest)
+	case !p.view.Load().self.Shares || !p.match(q):
+		w.Refuse(refusedMismatch)
+	case !p.awaitPurges(hr.Context(), barrier, w):
+		w.Refuse(refusedBehind)
+	default:
+		p.hooks.Cache.ServePeer(w, hr, q)
+	}
+}
+
+// match gives q its route by this node's rules, and reports whether they lead to the same key
+// and origin as the asking node's.
+func (p *Peers) match(q *cache.PeerRequest) bool {
+	rt, err := p.hooks.Match(q.Host, q.Target)
+	if err != nil {
+		return false
+	}
+	q.Route, err = rt.Apply(&route.Request{
+		Method: q.Method, Scheme: q.Scheme, Host: q.Host, Target: q.Target, Fields: q.Fields,
+		Client: q.Client.Addr(), Country: q.Country, Port: q.Local.Port(),
+	})
+	if err != nil {
+		return false
+	}
+	origin, known := p.cfg.Load().Origins[q.Route.Origin]
+	return known && digest(q.ShareKey(), origin) == q.Key
+}
+
+func (p *Peers) awaitPurges(ctx context.Context, barrier []byte, w *writer) bool {
+	ctx, cancel := context.WithTimeout(ctx, purgeWait)
+	defer cancel()
+	return p.hooks.Purges.Await(ctx, ctx.Value(nodeKey{}).(string), barrier, w.Waiting)
+}
+
+// writer implements cache.PeerWriter.
+type writer struct {
+	http.ResponseWriter
+	stats            *Stats
+	waiting, started bool // the 102 and the final header have been written
+}
+
+// Unwrap is for http.ResponseController.
+func (w *writer) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w *writer) Write(b []byte) (int, error) {
+	n, err := w.ResponseWriter.Write(b)
+	w.stats.Sent.Add(uint64(n))
+	return n, err
+}
+
+// Waiting sends the 102, once.
+func (w *writer) Waiting() {
+	if !w.waiting && !w.started {
+		w.waiting = true
+		w.WriteHeader(http.StatusProcessing)
+	}
+}
+
+// Early sends a 103.
+func (w *writer) Early(status int, fields []cache.Field) {
+	if !w.started {
+		w.wrap(http.StatusEarlyHints, status, fields)
+		clear(w.Header())
+	}
+}
+
+// Answer sends the 200.
+func (w *writer) Answer(head cache.PeerHeader) {
+	w.started = true
+	w.stats.Served.Add(1)
+	h := w.Header()
+	h["Content-Type"], h["Date"] = nil, nil
+	h.Set(fieldHit, strconv.FormatBool(head.Hit))
+	h.Set(fieldNoStore, head.NoStore)
+	h.Set(fieldFresh, strconv.FormatInt(int64(head.FreshFor), 10))
+	for _, f := range head.Fields {
+		if f.Name == "content-length" && !head.Trailers {
+			h.Set("Content-Length", f.Value)
+		}
+	}
+	if head.Trailers {
+		h.Set("Trailer", "Edge-Trailers") // never sent: the real names are not known yet
+	}
+	w.wrap(http.StatusOK, head.Status, head.Fields)
+}
+
+func (w *writer) wrap(outer, status int, fields []cache.Field) {
+	w.Header().Set(fieldStatus, strconv.Itoa(status))
+	w.Header()[fieldField] = encodeFields(fields)
+	w.WriteHeader(outer)
+}
+
+// Refuse sends the 409.
+func (w *writer) Refuse(reason string) {
+	w.Header().Set(fieldRefused, reason)
+	w.WriteHeader(http.StatusConflict)
+}

@@ -1,0 +1,130 @@
+package peer
+
+// The protocol edge-fill/1 is HTTP/1.1, with the client's request and the origin's response
+// wrapped inside. Their fields travel as values of Edge-Field, so they arrive unchanged and
+// can never be taken for fields of the protocol.
+//
+//	GET /   Edge-Level, Edge-Key, Edge-Purges, and the client's request
+//	102     the node waits for purges or for a fetch
+//	103     a 1xx response of the origin, in Edge-Status and Edge-Field
+//	200     the response, in Edge-Status, Edge-Field, the body and the trailers
+//	409     no response, for the reason in Edge-Refused: ask the origin
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"net/http"
+	"net/netip"
+	"strconv"
+	"strings"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/internal/h1"
+	"edgecdn/internal/trace"
+)
+
+const protocol = "edge-fill/1"
+
+const (
+	fieldLevel   = "Edge-Level"
+	fieldKey     = "Edge-Key"    // see digest
+	fieldPurges  = "Edge-Purges" // the barrier, in base64
+	fieldScheme  = "Edge-Scheme"
+	fieldHost    = "Edge-Host"
+	fieldTarget  = "Edge-Target"
+	fieldProto   = "Edge-Proto"  // the client's major version of HTTP
+	fieldClient  = "Edge-Client" // address and port
+	fieldLocal   = "Edge-Local"  // address and port that the client connected to
+	fieldCountry = "Edge-Country"
+	fieldID      = "Edge-Id"
+	fieldOnward  = "Edge-Onward"
+	fieldField   = "Edge-Field" // name:value
+	fieldStatus  = "Edge-Status"
+	fieldHit     = "Edge-Hit"
+	fieldNoStore = "Edge-No-Store"
+	fieldFresh   = "Edge-Fresh-For" // nanoseconds
+	fieldRefused = "Edge-Refused"
+)
+
+// Reasons for a 409 that the asking node tells apart.
+const (
+	refusedBehind   = "behind"
+	refusedMismatch = "mismatch"
+	refusedBusy     = "busy"
+	refusedTimeout  = "http_response_timeout" // the origin's
+)
+
+var errMalformed = errors.New("peer: malformed message")
+
+// digest is equal on two nodes that would store the same response under the same key.
+func digest(shareKey string, o Origin) string {
+	sum := sha256.Sum256([]byte(o.Identity + "\n" + shareKey))
+	return base64.RawStdEncoding.EncodeToString(sum[:])
+}
+
+func encodeRequest(q *cache.PeerRequest, key string, barrier []byte) http.Header {
+	client, local := q.Client.AppendTo(nil), q.Local.AppendTo(nil)
+	return http.Header{
+		fieldLevel: {strconv.Itoa(int(q.Level))}, fieldKey: {key}, fieldPurges: {base64.RawStdEncoding.EncodeToString(barrier)},
+		fieldScheme: {q.Scheme}, fieldHost: {q.Host}, fieldTarget: {q.Target}, fieldProto: {strconv.Itoa(int(q.Proto))},
+		fieldClient: {string(client)}, fieldLocal: {string(local)}, fieldCountry: {q.Country}, fieldID: {q.Trace.ID()},
+		fieldOnward: {strconv.FormatBool(q.Onward)}, fieldField: encodeFields(q.Fields), "User-Agent": nil,
+	}
+}
+
+// decodeRequest returns a request without a route. Its Key is the digest.
+func decodeRequest(h http.Header) (q *cache.PeerRequest, barrier []byte, err error) {
+	level, _ := strconv.Atoi(h.Get(fieldLevel))
+	proto, _ := strconv.Atoi(h.Get(fieldProto))
+	fields, ok := decodeFields(h)
+	barrier, err = base64.RawStdEncoding.DecodeString(h.Get(fieldPurges))
+	if err != nil || !ok || level < int(cache.LevelSite) || level > int(cache.LevelShield) || proto < int(cache.HTTP1) || proto > int(cache.HTTP3) {
+		return nil, nil, errMalformed
+	}
+	q = &cache.PeerRequest{Level: cache.Level(level), Key: h.Get(fieldKey), Onward: h.Get(fieldOnward) == "true", Request: cache.Request{
+		Method: http.MethodGet, Scheme: h.Get(fieldScheme), Authority: h.Get(fieldHost), Host: h.Get(fieldHost), Target: h.Get(fieldTarget),
+		Proto: cache.Proto(proto), Country: h.Get(fieldCountry), Fields: fields,
+	}}
+	q.Client, _ = netip.ParseAddrPort(h.Get(fieldClient)) // clients on unix sockets have none
+	q.Local, _ = netip.ParseAddrPort(h.Get(fieldLocal))
+	if id := h.Get(fieldID); id != "" {
+		q.Trace = new(trace.Trace)
+		q.Trace.Start(id)
+	}
+	return q, barrier, nil
+}
+
+// encodeFields leaves out what HTTP/1.1 cannot carry.
+func encodeFields(fields []cache.Field) []string {
+	lines := make([]string, 0, len(fields))
+	for _, f := range fields {
+		if h1.Sendable(f.Name, f.Value) {
+			lines = append(lines, f.Name+":"+f.Value)
+		}
+	}
+	return lines
+}
+
+func decodeFields(h http.Header) ([]cache.Field, bool) {
+	fields := make([]cache.Field, 0, len(h[fieldField])+2)
+	for _, line := range h[fieldField] {
+		name, value, ok := strings.Cut(line, ":")
+		if !ok || !h1.Sendable(name, value) {
+			return nil, false
+		}
+		fields = append(fields, cache.Field{Name: strings.ToLower(name), Value: value})
+	}
+	return fields, true
+}
+
+// decodeHeader reads the header of a 103 or a 200.
+func decodeHeader(h http.Header) (cache.PeerHeader, bool) {
+	status, err := strconv.Atoi(h.Get(fieldStatus))
+	fields, ok := decodeFields(h)
+	fresh, _ := strconv.ParseInt(h.Get(fieldFresh), 10, 64)
+	noStore := h.Get(fieldNoStore)
+	return cache.PeerHeader{Status: status, Fields: fields, Hit: h.Get(fieldHit) == "true", NoStore: noStore, FreshFor: time.Duration(fresh)},
+		ok && err == nil && status > http.StatusSwitchingProtocols && status <= 999 && (noStore == "" || h1.IsToken(noStore))
+}
