@@ -20,33 +20,20 @@ func setRules(fields []Field, r *Request, target string) []Field {
 	if len(rules.Remove) > 0 {
 		fields = slices.DeleteFunc(fields, func(f Field) bool { return rules.Removes(f.Name) })
 	}
-	fill := func(value string) string {
-		if strings.IndexByte(value, '{') < 0 {
-			return value
+	for _, e := range r.Route.RequestEdits() {
+		if e.Replaces {
+			fields = drop(fields, e.Name)
 		}
-		return string(r.appendFilled(nil, value, target, nil, false, appendText))
-	}
-	for name, value := range rules.Set {
-		fields = drop(fields, name)
-		fields = appendSaid(fields, name, fill(value), value)
-	}
-	for name, value := range rules.Add {
-		fields = appendSaid(fields, name, fill(value), value)
-	}
-	for name, value := range rules.Default {
-		if _, there := fieldValue(fields, name); !there {
-			fields = appendSaid(fields, name, fill(value), value)
+		if _, there := fieldValue(fields, e.Name); there && e.IfMissing {
+			continue
+		}
+		if len(e.Value) == 1 {
+			fields = append(fields, Field{e.Name, e.Value[0].Text})
+		} else if value := r.appendFilled(nil, e.Value, target, nil, appendText); len(value) > 0 {
+			fields = append(fields, Field{e.Name, text(value)})
 		}
 	}
 	return fields
-}
-
-// appendSaid leaves a field out of whose value nothing has come.
-func appendSaid(fields []Field, name, value, template string) []Field {
-	if value == "" && template != "" {
-		return fields
-	}
-	return append(fields, Field{name, value})
 }
 
 // ApplyRules applies the rules of the request's route to the fields of a response for the
@@ -57,30 +44,35 @@ func ApplyRules(fields []Field, r *Request) []Field {
 		return fields
 	}
 	n := len(fields) // what came: placeholders speak of it, even of what is removed
-	fill := func(value string) string {
-		if strings.IndexByte(value, '{') < 0 {
-			return value
+	edits := r.Route.ResponseEdits()
+	for _, e := range edits {
+		if e.IfMissing {
+			if _, there := fieldValue(fields[:n], e.Name); there && !rules.Removes(e.Name) {
+				continue
+			}
 		}
-		at := len(r.values)
-		r.values = r.appendFilled(r.values, value, r.Target, fields[:n], true, appendText)
-		return text(r.values[at:])
-	}
-	for name, value := range rules.Set {
-		fields = appendSaid(fields, name, fill(value), value)
-	}
-	for name, value := range rules.Add {
-		fields = appendSaid(fields, name, fill(value), value)
-	}
-	for name, value := range rules.Default {
-		if _, there := fieldValue(fields[:n], name); !there {
-			fields = appendSaid(fields, name, fill(value), value)
+		if at := len(r.values); len(e.Value) == 1 {
+			fields = append(fields, Field{e.Name, e.Value[0].Text})
+		} else if r.values = r.appendFilled(r.values, e.Value, r.Target, fields[:n], appendText); len(r.values) > at {
+			fields = append(fields, Field{e.Name, text(r.values[at:])})
 		}
 	}
-	kept := slices.DeleteFunc(fields[:n], func(f Field) bool {
-		_, set := rules.Set[f.Name]
-		return set || rules.Removes(f.Name)
-	})
+	kept := fields[:0]
+	for _, f := range fields[:n] {
+		if !replaces(edits, f.Name) && (len(rules.Remove) == 0 || !rules.Removes(f.Name)) {
+			kept = append(kept, f)
+		}
+	}
 	return append(kept, fields[n:]...)
+}
+
+func replaces(edits []route.Edit, name string) bool {
+	for i := range edits {
+		if edits[i].Replaces && edits[i].Name == name {
+			return true
+		}
+	}
+	return false
 }
 
 // tellClients puts what the route has clients told of a response in the place of what it
@@ -102,29 +94,27 @@ func (r *Request) tellClients(fields []Field, status int, contentType string) []
 
 // AnswerText returns the body of an answer of the edge's own.
 func (r *Request) AnswerText(a *route.Answer) string {
-	if !a.Filled || strings.IndexByte(a.Text, '{') < 0 {
-		return a.Text
+	if len(a.Text) == 1 {
+		return a.Text[0].Text
 	}
-	return string(r.appendFilled(nil, a.Text, r.Target, nil, true, a.AppendValue))
+	return text(r.appendFilled(nil, a.Text, r.Target, nil, a.AppendValue))
 }
 
 func appendText(b []byte, value string) []byte { return append(b, value...) }
 
 // appendFilled appends a text with the values of its placeholders, each by add.
-func (r *Request) appendFilled(b []byte, template, target string, response []Field, answers bool, add func([]byte, string) []byte) []byte {
-	for {
-		before, name, rest, ok := route.Placeholder(template, answers)
-		b = append(b, before...)
-		if !ok {
-			return b
+func (r *Request) appendFilled(b []byte, template route.Template, target string, response []Field, add func([]byte, string) []byte) []byte {
+	for _, part := range template {
+		b = append(b, part.Text...)
+		switch part.Placeholder {
+		case "":
+		case "client":
+			b = r.Client.Addr().Unmap().WithZone("").AppendTo(b)
+		default:
+			b = add(b, r.said(part.Placeholder, target, response))
 		}
-		if name != "client" {
-			b = add(b, r.said(name, target, response))
-		} else if client := r.Client.Addr().Unmap().WithZone(""); client.IsValid() {
-			b = client.AppendTo(b)
-		}
-		template = rest
 	}
+	return b
 }
 
 // said is what a placeholder but that of the client stands for.
@@ -141,6 +131,8 @@ func (r *Request) said(name, target string, response []Field) string {
 		return query
 	case "country":
 		return r.Country
+	case "id":
+		return r.Trace.ID()
 	case "cache":
 		return r.Outcome.Token()
 	}

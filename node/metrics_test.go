@@ -72,7 +72,7 @@ func startNode(t *testing.T, origin http.HandlerFunc) (n *node, data string) {
 }
 
 // startServing runs a node in this process and returns it when it serves.
-func startServing(t *testing.T, cfg *config.Config, file string) *node {
+func startServing(t testing.TB, cfg *config.Config, file string) *node {
 	t.Helper()
 	n := &node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler), lines: newLogWriter(io.Discard)}
 	ctx, cancel := context.WithCancel(t.Context())

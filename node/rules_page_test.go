@@ -82,7 +82,7 @@ var rulesPage = map[string][]string{
 }
 
 // scripted is an origin that tells what it has got, and answers as X-Say says.
-func scripted(t *testing.T, name string) string {
+func scripted(t testing.TB, name string) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h, status := w.Header(), 200
 		h.Set("X-Origin", name)
@@ -165,7 +165,7 @@ func TestRulesPage(t *testing.T) {
 }
 
 // exchange makes the request of a line and says what is not as it wants.
-func exchange(t *testing.T, address, host, line string) (problem string) {
+func exchange(t testing.TB, address, host, line string) (problem string) {
 	t.Helper()
 	asked, wanted, _ := strings.Cut(line, " > ")
 	parts := strings.Split(asked, " | ")

@@ -13,14 +13,14 @@ import (
 // ruleSite is a node in front of scripted origins and a directory of files.
 type ruleSite struct {
 	*node
-	t   *testing.T
+	t   testing.TB
 	dir string
 }
 
 // startRuleSite runs a configuration in which WEB and API are the URLs of scripted origins
 // and DIR is a directory with the files. A file is "NAME=CONTENT", or "NAME" if its name is
 // its content.
-func startRuleSite(t *testing.T, yaml string, files ...string) *ruleSite {
+func startRuleSite(t testing.TB, yaml string, files ...string) *ruleSite {
 	t.Helper()
 	s := &ruleSite{t: t, dir: t.TempDir()}
 	s.write(files...)

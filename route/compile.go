@@ -297,6 +297,7 @@ func compilePolicy(p *Policy) *Route {
 	}
 	r.Key.Headers = lower(c.Key.Headers)
 	r.Key.Cookies, r.Cookies = compileCookies(c.Key.Cookies)
+	r.requestEdits, r.responseEdits = compileEdits(&r.Request, false), compileEdits(&r.Response, true)
 	r.keyPlaceholders()
 	r.rewrite = compileRewrite(p.Rewrite)
 	r.compileFallback(p)

@@ -143,7 +143,7 @@ type Rate struct {
 
 // Fields removes, sets and adds header fields, in this order. Fields that frame the
 // message or belong to one connection cannot be named. In values {client} is the client's
-// address, {scheme}, {host}, {path}, {query} and {country} what else is known of the request,
+// address, {scheme}, {host}, {path}, {query}, {id} and {country} what else is known of the request,
 // and {header.NAME} a field of it; in responses {cache} is hit or why it was none, as in the
 // access log, and {response.NAME} a field of the origin's. Other braces are text. A field
 // without a value then is left out.

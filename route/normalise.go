@@ -37,6 +37,7 @@ func normal(path string) bool {
 	}
 	for i := 0; i < len(path); i++ {
 		switch c := path[i]; {
+		case c-'a' < 26: // most are
 		case c == '/':
 			if i+1 < len(path) && (path[i+1] == '/' || path[i+1] == '.' && dots(segment(path[i+1:])) > 0) {
 				return false

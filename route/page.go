@@ -94,13 +94,13 @@ func (r *Route) RefusalPage(status int) (ErrorPage, bool) {
 
 // answer makes a Respond of a route ready, whose file has been read.
 func (p pages) answer(r *Respond, of *Route) *Answer {
-	a := &Answer{Status: cmp.Or(r.Status, 200), Type: r.Type, Text: r.Text, Filled: true}
+	a := &Answer{Status: cmp.Or(r.Status, 200), Type: r.Type, Text: compileTemplate(r.Text, true)}
 	page, ok := p[r.File]
 	if !ok && r.Text == "" {
 		page, ok = of.RefusalPage(a.Status)
 	}
 	if ok {
-		a.Text, a.Type, a.Filled = page.Body, cmp.Or(r.Type, page.Type), false
+		a.Text, a.Type = Template{{Text: page.Body}}, cmp.Or(r.Type, page.Type)
 	}
 	a.Type = cmp.Or(a.Type, "text/plain; charset=utf-8")
 	return a

@@ -71,6 +71,9 @@ func (p *CookiePatterns) Match(name string) bool {
 // go by their full names alone.
 func (f *Fields) Removes(name string) bool {
 	for _, pattern := range f.Remove {
+		if name != "" && pattern[0] != name[0] && pattern[0] != '*' {
+			continue
+		}
 		if pattern == name || strings.Contains(pattern, "*") && matchesPattern(pattern, name) && !fixed(name) {
 			return true
 		}

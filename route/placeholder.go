@@ -18,13 +18,13 @@ const (
 // placeholdersOfRequests are known in request fields, those of responses beside them in
 // response fields and texts.
 var (
-	placeholdersOfRequests  = []string{"client", "scheme", "host", "path", "query", "country"}
+	placeholdersOfRequests  = []string{"client", "scheme", "host", "path", "query", "country", "id"}
 	placeholdersOfResponses = []string{"cache"}
 )
 
-// Placeholder splits a text at its first placeholder: name is what stands in the braces,
+// cutPlaceholder splits a text at its first placeholder: name is what stands in the braces,
 // names of fields in lower case. ok is false where there is none.
-func Placeholder(text string, response bool) (before, name, rest string, ok bool) {
+func cutPlaceholder(text string, response bool) (before, name, rest string, ok bool) {
 	for from := 0; ; from++ {
 		i := strings.IndexByte(text[from:], '{')
 		if i < 0 {
@@ -68,16 +68,12 @@ func ResponseOf(placeholder string) (name string, ok bool) {
 // keyPlaceholders makes the request fields and the country part of the key that the
 // origin is told by placeholders: its answers may follow from them.
 func (r *Route) keyPlaceholders() {
-	for _, values := range []map[string]string{r.Request.Set, r.Request.Add, r.Request.Default} {
-		for _, rest := range values {
-			for more := true; more; {
-				var name string
-				_, name, rest, more = Placeholder(rest, false)
-				if field, ok := HeaderOf(name); ok {
-					r.Key.Headers = lower(append(slices.Clone(r.Key.Headers), field))
-				}
-				r.KeyCountry = r.KeyCountry || name == "country"
+	for _, e := range r.requestEdits {
+		for _, part := range e.Value {
+			if field, ok := HeaderOf(part.Placeholder); ok {
+				r.Key.Headers = lower(append(slices.Clone(r.Key.Headers), field))
 			}
+			r.KeyCountry = r.KeyCountry || part.Placeholder == "country"
 		}
 	}
 }
@@ -97,9 +93,7 @@ func (f *Fields) asksCountry() bool {
 type Answer struct {
 	Status int
 	Type   string
-	Text   string
-	// Filled: Text may have placeholders. Their values go through AppendValue.
-	Filled bool
+	Text   Template // the values of its placeholders go through AppendValue
 }
 
 // markup is how values are kept from being more than text.

@@ -100,8 +100,9 @@ type Route struct {
 
 	compressTypes []string
 
-	published bool // see Version
-	version   func() string
+	published                   bool // see Version
+	version                     func() string
+	requestEdits, responseEdits []Edit
 
 	fallbackStatuses []int
 	fallbackRewrite  *rewriter

@@ -371,7 +371,7 @@ func (a *Respond) validate(at string, r reporter) {
 			r.add(at+".type", "%q is no media type: write one such as text/html", a.Type)
 		}
 	}
-	if _, name, _, ok := Placeholder(a.Text, true); ok && markupOf(a.Type) == unsafeText {
+	if _, name, _, ok := cutPlaceholder(a.Text, true); ok && markupOf(a.Type) == unsafeText {
 		r.add(at+".text", "has {%s}, whose value cannot be kept from being more than text in %s: use text/plain, HTML, XML or JSON", name, a.Type)
 	}
 }

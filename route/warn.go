@@ -84,7 +84,7 @@ func warnPlaceholders(at string, f Fields, response bool, r reporter) {
 	}{{".set.", f.Set}, {".add.", f.Add}, {".default.", f.Default}} {
 		for _, name := range slices.Sorted(maps.Keys(rules.values)) {
 			for _, found := range slices.Compact(placeholder.FindAllString(rules.values[name], -1)) {
-				if _, _, _, known := Placeholder(found, response); !known {
+				if _, _, _, known := cutPlaceholder(found, response); !known {
 					r.add(at+rules.key+name, "%s has no meaning here: it is sent as this text", found)
 				}
 			}

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -63,11 +64,12 @@ type conditions struct {
 	path      bool        // is asked for
 	paths     []wildcards // for whole paths
 	names     []wildcards // for one name in them
+	filter    *prefilter  // for names
 	methods   []string
 	scheme    string
-	query     []member
-	headers   []member
-	cookies   []member
+	query     *members
+	headers   *members
+	cookies   *members
 	clients   Addresses
 	countries []string
 	ports     []int
@@ -79,6 +81,12 @@ type member struct {
 	value *wildcards // nil: any
 }
 
+// members is a list of which one has to be in the request.
+type members struct {
+	list   []member
+	filter prefilter
+}
+
 // when is a compiled When.
 type when struct{ all, not conditions }
 
@@ -88,18 +96,17 @@ func compileWhen(w *When) when {
 
 func compileConditions(c *Conditions) conditions {
 	out := conditions{
-		path: c.Path != nil, methods: c.Methods, scheme: c.Scheme, query: compileMembers(c.Query), cookies: compileMembers(c.Cookies),
-		headers: compileMembers(c.Headers), clients: NewAddresses(c.Clients), ports: c.Ports,
+		path: c.Path != nil, methods: c.Methods, scheme: c.Scheme, query: compileMembers(c.Query, false), cookies: compileMembers(c.Cookies, false),
+		headers: compileMembers(c.Headers, true), clients: NewAddresses(c.Clients), ports: c.Ports,
 	}
 	for _, pattern := range c.Path {
 		if strings.HasPrefix(pattern, "/") {
 			out.paths = append(out.paths, compilePath(pattern))
 		} else {
 			out.names = append(out.names, compileName(pattern))
+			out.filter = cmp.Or(out.filter, new(prefilter))
+			out.filter.add(pattern)
 		}
-	}
-	for i := range out.headers {
-		out.headers[i].name = strings.ToLower(out.headers[i].name)
 	}
 	for _, country := range c.Countries {
 		out.countries = append(out.countries, strings.ToUpper(country))
@@ -114,15 +121,23 @@ func (c *conditions) beyondURL() bool {
 	return c.query != nil || c.headers != nil || c.cookies != nil || c.clients != nil || c.countries != nil || c.ports != nil
 }
 
-func compileMembers(texts []string) (out []member) {
+func compileMembers(texts []string, lowerNames bool) *members {
+	if len(texts) == 0 {
+		return nil
+	}
+	out := new(members)
 	for _, text := range texts {
 		name, value, valued := strings.Cut(text, "=")
+		if lowerNames {
+			name = strings.ToLower(name)
+		}
+		out.filter.add(name)
 		m := member{name: name}
 		if valued {
 			w := compileValue(value)
 			m.value = &w
 		}
-		out = append(out, m)
+		out.list = append(out.list, m)
 	}
 	return out
 }
@@ -170,8 +185,12 @@ func (c *conditions) hasPath(path string, found *captures) bool {
 	if len(c.names) == 0 {
 		return false
 	}
-	for at := 1; at < len(path); {
-		name := segment(path[at:])
+	for rest := path[min(1, len(path)):]; rest != ""; {
+		at := len(path) - len(rest)
+		var name string
+		if name, rest = cutByte(rest, '/'); !c.filter.allows(name) {
+			continue
+		}
 		for i := range c.names {
 			if c.names[i].match(name, found) {
 				if found != nil {
@@ -180,17 +199,50 @@ func (c *conditions) hasPath(path string, found *captures) bool {
 				return true
 			}
 		}
-		at += len(name) + 1
 	}
 	return false
 }
 
-func (m *member) has(value string) bool { return m.value == nil || m.value.match(value, nil) }
+// cutByte is strings.Cut for one byte, small enough to be inlined.
+func cutByte(s string, separator byte) (before, after string) {
+	for i := range len(s) {
+		if s[i] == separator {
+			return s[:i], s[i+1:]
+		}
+	}
+	return s, ""
+}
 
-func hasField(wanted []member, r *Request) bool {
-	for i := range wanted {
-		for k := range r.Fields {
-			if f := &r.Fields[k]; matchesPattern(wanted[i].name, f.Name) && wanted[i].has(strings.Trim(f.Value, " \t")) {
+// has reports whether a parameter, field or cookie is one of the list.
+func (m *members) has(name, value string) bool {
+	if name == "" || !m.filter.allows(name) {
+		return false
+	}
+	for _, want := range m.list {
+		if (want.name[0] == name[0] || want.name[0] == '*') && (want.name == name || matchesPattern(want.name, name)) &&
+			(want.value == nil || want.value.match(value, nil)) {
+			return true
+		}
+	}
+	return false
+}
+
+func hasField(wanted *members, r *Request) bool {
+	for k := 0; wanted != nil && k < len(r.Fields); k++ {
+		if f := &r.Fields[k]; wanted.filter.allows(f.Name) && wanted.has(f.Name, strings.TrimSpace(f.Value)) {
+			return true
+		}
+	}
+	return false
+}
+
+func hasCookie(wanted *members, r *Request) bool {
+	for k := 0; wanted != nil && k < len(r.Fields); k++ {
+		if r.Fields[k].Name != "cookie" {
+			continue
+		}
+		for pair := range strings.SplitSeq(r.Fields[k].Value, ";") {
+			if wanted.has(cutByte(strings.TrimSpace(pair), '=')) {
 				return true
 			}
 		}
@@ -198,34 +250,13 @@ func hasField(wanted []member, r *Request) bool {
 	return false
 }
 
-func hasCookie(wanted []member, r *Request) bool {
-	if len(wanted) == 0 {
-		return false
-	}
-	for k := range r.Fields {
-		if r.Fields[k].Name != "cookie" {
-			continue
-		}
-		for rest := r.Fields[k].Value; rest != ""; {
-			var pair string
-			pair, rest, _ = strings.Cut(rest, ";")
-			name, value, _ := strings.Cut(strings.Trim(pair, " \t"), "=")
-			for i := range wanted {
-				if name != "" && matchesPattern(wanted[i].name, name) && wanted[i].has(value) {
-					return true
-				}
-			}
-		}
-	}
-	return false
-}
-
 // hasParameter compares parameters as origins read them, which is decoded.
-func hasParameter(wanted []member, target string) bool {
-	if len(wanted) == 0 {
+func hasParameter(wanted *members, target string) bool {
+	at := strings.IndexByte(target, '?')
+	if wanted == nil || at < 0 {
 		return false
 	}
-	_, query, _ := strings.Cut(target, "?")
+	query := target[at+1:]
 	var buffer [512]byte
 	for query != "" {
 		var pair string
@@ -237,10 +268,8 @@ func hasParameter(wanted []member, target string) bool {
 			b = appendDecoded(b, value)
 			name, value = view(b[:n]), view(b[n:])
 		}
-		for i := range wanted {
-			if name != "" && matchesPattern(wanted[i].name, name) && wanted[i].has(value) {
-				return true
-			}
+		if wanted.has(name, value) {
+			return true
 		}
 	}
 	return false

@@ -28,13 +28,13 @@ const (
 type part struct {
 	kind partKind
 	text string // of a literal
+	fold bool   // the literal is in lower case and matches in any case
 	n    int    // which wildcard it is
 }
 
 // wildcards is a compiled pattern.
 type wildcards struct {
 	parts []part
-	fold  bool // letters are the same in any case; literals are in lower case
 }
 
 // captures says where in a text the wildcards of a pattern stand for something, in their
@@ -64,6 +64,11 @@ func (c *captures) shift(by int) {
 func compilePath(pattern string) wildcards {
 	pattern, subtree := strings.CutSuffix(pattern, "/*")
 	w := compileParts(pattern, anyInName)
+	for i := range w.parts { // "/uploads/**.php" must not let x.PHP through
+		if p := &w.parts[i]; strings.HasPrefix(p.text, ".") && !strings.Contains(p.text, "/") {
+			p.text, p.fold = strings.ToLower(p.text), true
+		}
+	}
 	if subtree {
 		w.parts = append(w.parts, part{kind: below, n: w.count()})
 	}
@@ -72,15 +77,17 @@ func compilePath(pattern string) wildcards {
 
 // compileName reads a pattern for one name of a path.
 func compileName(pattern string) wildcards {
-	w := compileParts(strings.ToLower(strings.ReplaceAll(pattern, "**", "*")), anyInName)
-	w.fold = true
-	return w
+	return compileFolded(strings.ReplaceAll(pattern, "**", "*"), anyInName)
 }
 
 // compileValue reads a pattern for a value, in which "*" is any text.
-func compileValue(pattern string) wildcards {
-	w := compileParts(strings.ToLower(pattern), anyText)
-	w.fold = true
+func compileValue(pattern string) wildcards { return compileFolded(pattern, anyText) }
+
+func compileFolded(pattern string, star partKind) wildcards {
+	w := compileParts(strings.ToLower(pattern), star)
+	for i := range w.parts {
+		w.parts[i].fold = true
+	}
 	return w
 }
 
@@ -147,14 +154,20 @@ func (w *wildcards) match(s string, found *captures) bool {
 	if len(w.parts) == 0 {
 		return s == ""
 	}
-	if first := &w.parts[0]; first.kind == literal && !w.begins(s, first.text) {
+	first, last := &w.parts[0], &w.parts[len(w.parts)-1]
+	if len(s) < len(last.text) || !last.begins(s[len(s)-len(last.text):]) || !first.begins(s) {
 		return false
 	}
-	if last := &w.parts[len(w.parts)-1]; last.kind == literal && !w.begins(s[max(len(s)-len(last.text), 0):], last.text) {
-		return false
+	switch {
+	case len(w.parts) == 1 && first.kind == literal:
+		return len(s) == len(first.text)
+	case len(w.parts) == 2 && first.kind == anyInName && last.kind == literal && found == nil: // "*.jpg"
+		return strings.IndexByte(s[:len(s)-len(last.text)], '/') < 0
 	}
-	if len(w.parts) == 1 && w.parts[0].kind == literal {
-		return len(s) == len(w.parts[0].text)
+	for i := 1; i < len(w.parts)-1; i++ {
+		if p := &w.parts[i]; p.kind == literal && !p.occursIn(s) {
+			return false
+		}
 	}
 	return w.search(s, found)
 }
@@ -178,7 +191,7 @@ func (w *wildcards) search(s string, found *captures) bool {
 			}
 			switch p.kind {
 			case literal:
-				if fits = w.begins(s[at:], p.text); fits {
+				if fits = p.begins(s[at:]); fits {
 					at += len(p.text)
 				}
 			case number:
@@ -265,22 +278,34 @@ func digits(s string) (n int) {
 	return n
 }
 
-// begins reports whether s begins with a literal of the pattern.
-func (w *wildcards) begins(s, text string) bool {
-	if !w.fold {
-		return strings.HasPrefix(s, text)
-	}
-	if len(s) < len(text) {
+// begins reports whether s begins with the part's text. A wildcard has none.
+func (p *part) begins(s string) bool {
+	if len(s) < len(p.text) {
 		return false
 	}
-	for i := range len(text) {
-		c := s[i]
-		if c >= 'A' && c <= 'Z' {
-			c |= 0x20
-		}
-		if c != text[i] {
+	for i := range len(p.text) {
+		if c := s[i]; c != p.text[i] && (!p.fold || c < 'A' || c > 'Z' || c|0x20 != p.text[i]) {
 			return false
 		}
 	}
 	return true
+}
+
+// occursIn reports whether a literal is anywhere in s, much faster than search can.
+func (p *part) occursIn(s string) bool {
+	if !p.fold {
+		return strings.Contains(s, p.text)
+	}
+	for _, first := range [...]byte{p.text[0], p.text[0] &^ 0x20} {
+		for rest := s; ; rest = rest[1:] {
+			i := strings.IndexByte(rest, first)
+			if i < 0 {
+				break
+			}
+			if rest = rest[i:]; p.begins(rest) {
+				return true
+			}
+		}
+	}
+	return false
 }

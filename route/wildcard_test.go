@@ -58,6 +58,7 @@ func TestNameAndValuePatterns(t *testing.T) {
 		{compileName, "wp-*.php", "wp-login.php", true}, {compileName, "wp-*.PHP", "wp-login.phps", false},
 		{compileValue, "*bytespider*", "Mozilla/5.0 (compatible; Bytespider)", true}, {compileValue, "*a/b*", "x, a/b;q=1", true},
 		{compileValue, "beta", "Beta", true}, {compileValue, "v#", "v12", true}, {compileValue, "v#", "v", false}, {compileValue, "*", "", true},
+		{compilePath, "/up/**.php", "/up/a.PhP", true}, {compilePath, "/up/**.php", "/UP/a.php", false},
 		{compileValue, "", "", true}, {compileValue, "", "a", false},
 	} {
 		if w := test.compile(test.pattern); w.match(test.on, nil) != test.want {
@@ -73,7 +74,7 @@ func matchesSlowly(parts []part, s string, at int) bool {
 	}
 	switch p := parts[0]; p.kind {
 	case literal:
-		return strings.HasPrefix(s[at:], p.text) && matchesSlowly(parts[1:], s, at+len(p.text))
+		return p.begins(s[at:]) && matchesSlowly(parts[1:], s, at+len(p.text))
 	case number:
 		n := digits(s[at:])
 		return n > 0 && matchesSlowly(parts[1:], s, at+n)
@@ -125,6 +126,25 @@ func checkPattern(t *testing.T, pattern, path string) {
 	}
 }
 
+// checkNameAndValue also holds the prefilter to what matches.
+func checkNameAndValue(t *testing.T, pattern, text string) {
+	for _, w := range []wildcards{compileName(pattern), compileValue(pattern)} {
+		if patternProblem(pattern, w) != "" {
+			continue
+		}
+		got := w.match(text, nil)
+		if got != matchesSlowly(w.parts, text, 0) {
+			t.Fatalf("%q on %q: %v", pattern, text, got)
+		}
+		if got && pattern != "" {
+			var filter prefilter
+			if filter.add(strings.ToLower(pattern)); !filter.allows(text) {
+				t.Fatalf("the prefilter of %q rejects %q", pattern, text)
+			}
+		}
+	}
+}
+
 func TestPatternsAgainstAllWays(t *testing.T) {
 	random := rand.New(rand.NewPCG(26, 1))
 	pick := func(from []string, most int) string {
@@ -140,6 +160,7 @@ func TestPatternsAgainstAllWays(t *testing.T) {
 	for range 60_000 {
 		pattern, path := "/"+pick(pieces, 7), "/"+pick(letters, 12)
 		checkPattern(t, pattern, path)
+		checkNameAndValue(t, pick(pieces, 3), strings.ToUpper(pick(letters, 3)))
 		if w := compilePath(pattern); w.match(path, nil) {
 			matching++
 		}
@@ -156,6 +177,7 @@ func FuzzWildcards(f *testing.F) {
 	f.Fuzz(func(t *testing.T, pattern, path string) {
 		if len(path) < 64 && len(pattern) < 32 { // what tries everything takes long
 			checkPattern(t, "/"+pattern, path)
+			checkNameAndValue(t, pattern, path)
 		}
 	})
 }

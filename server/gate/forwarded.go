@@ -200,7 +200,7 @@ func parseNode(text string) (netip.Addr, bool) {
 func namesProxy(fields []cache.Field) bool {
 	for i := range fields {
 		switch name := fields[i].Name; name {
-		case "via", "forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "cdn-loop":
+		case "via", "forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "cf-connecting-ip", "cdn-loop":
 			return true
 		default:
 			if strings.HasPrefix(name, "x-forwarded-") {

@@ -1,0 +1,102 @@
+package node
+
+import (
+	"net/netip"
+	"testing"
+
+	"edgecdn/cache"
+	wire "edgecdn/internal/h1"
+	"edgecdn/server/gate"
+	"edgecdn/server/wiretest"
+)
+
+// costSite has a host without rules, one with the ten rules of a WordPress site, and one
+// for each other thing that a hit can pay for.
+const costSite = `
+origins: {web: {url: WEB}}
+hosts:
+  - {names: [none], origin: web}
+  - names: [ten]
+    origin: web
+    rules:
+      - {when: {path: [".*", "*.ini", "*.log", "*.conf", "/**/uploads/**.php", "/**/files/**.php"], not: {path: [/.well-known/*]}}, respond: {status: 403}}
+      - {when: {path: [wp-admin, wp-json, xmlrpc.php, "wp-*.php", feed, index.php, "sitemap*.xml", cart, checkout, my-account]}, cache: {bypass: true}}
+      - {when: {query: ["*"]}, cache: {bypass: true}}
+      - {when: {cookies: ["comment_author*", "wordpress_logged_in*", wordpress_no_cache, "wp-postpass*", "*_items_in_cart"]}, cache: {bypass: true}}
+      - {when: {path: ["*.css", "*.js", "*.jpg", "*.png", "*.svg"]}, response: {set: {Cache-Control: max-age=31536000}}}
+      - {when: {headers: ["User-Agent=*Bytespider*"]}, respond: {status: 403}}
+      - {when: {methods: [POST]}, body_bytes: 1MiB}
+      - {when: {scheme: https}, cache: {bypass: true}}
+      - {when: {path: ["/static/version*/**"]}, rewrite: {to: "/static/{2}"}}
+      - {when: {clients: [10.0.0.0/8]}, cache: {bypass: true}}
+  - names: [fields]
+    origin: web
+    cache: {freshness: [{cache_control: max-age=5}]}
+    response: {set: {X-Cache: "{cache}", X-Accept: "{header.Accept}"}, default: {X-Frame-Options: DENY}, remove: ["x-amz-*"]}
+  - {names: [password], origin: web, access: {users: {alice: "` + aliceHash + `"}}}
+  - {names: [signed], origin: web, access: {signed: {secrets: [secret], hash: md5, text: "{expires}{path} {secret}"}}}`
+
+// eachHit calls do with functions that take a stored response from the parsed request to the
+// encoded header, as the HTTP/1.1 engine does.
+func eachHit(t testing.TB, do func(name string, hit func())) {
+	s := startRuleSite(t, costSite)
+	hooks := gate.Hooks{Match: s.match, Access: s.access.Check, Credentials: s.access, Lookup: s.cache.Lookup, Handler: s.cache}
+	listener := &gate.Listener{Gate: wiretest.Gate(t, hooks, gate.Limits{}, t.Output()), Scheme: "http"}
+	client := netip.MustParseAddrPort("192.0.2.7:1")
+	const page, image, cookies = "/2024/05/a-title/", "/wp-content/uploads/2024/05/picture.jpg", "_ga=GA1.2.3; _gid=GA1.2.4; consent=yes; theme=dark"
+	for _, c := range []struct{ name, host, target, field, value string }{
+		{"page", "none", page, "cookie", cookies}, {"page", "ten", page, "cookie", cookies},
+		{"image", "none", image, "cookie", cookies}, {"image", "ten", image, "cookie", cookies},
+		{"page", "fields", page, "cookie", cookies}, {"page", "password", page, "authorization", "Basic YWxpY2U6c2VjcmV0"},
+		{"page", "signed", "/a.zip?expires=4102444800&sig=EKqTlqQ_tMyuDETOXdRBIA", "cookie", cookies},
+	} {
+		s.expect(c.host, "GET "+c.target+" | X-Say: Cache-Control: max-age=9999 | "+c.field+": "+c.value+" > 200")
+		request := []cache.Field{
+			{Name: "user-agent", Value: "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"},
+			{Name: "accept", Value: "*/*"}, {Name: "accept-language", Value: "en"}, {Name: c.field, Value: c.value},
+		}
+		var out []byte
+		var fields []cache.Field
+		do(c.name+"/"+c.host, func() {
+			x := listener.Begin(cache.HTTP1)
+			r := &x.Request
+			r.Method, r.Authority, r.Target, r.Client, r.Fields = "GET", c.host, c.target, client, append(r.Fields, request...)
+			if x.Decide() != gate.SendHit {
+				t.Fatalf("%s: no hit: %d", c.host, x.Status)
+			}
+			if out = append(out[:0], x.Hit.Block(cache.HTTP1)...); len(out) > 0 {
+				fields = x.Hit.AppendTail(fields[:0])
+			} else {
+				fields = x.Hit.AppendFields(fields[:0])
+			}
+			for _, f := range fields {
+				out = wire.AppendField(out, f.Name, f.Value)
+			}
+			x.Hit.Release()
+			x.End()
+		})
+	}
+}
+
+func TestHitsUnderRulesAllocateNothing(t *testing.T) {
+	eachHit(t, func(name string, hit func()) {
+		// The best run counts: the node works in the background, and -race empties pools at random.
+		for range 1000 {
+			if testing.AllocsPerRun(1, hit) == 0 {
+				return
+			}
+		}
+		t.Errorf("%s allocates", name)
+	})
+}
+
+func BenchmarkHitUnderRules(b *testing.B) {
+	eachHit(b, func(name string, hit func()) {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				hit()
+			}
+		})
+	})
+}

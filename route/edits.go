@@ -1,0 +1,48 @@
+package route
+
+// edits.go compiles header field rules into a list, which hits can apply without
+// iterating over maps or parsing placeholders.
+
+import (
+	"maps"
+	"slices"
+)
+
+// Edit is one field of Fields.Set, Add or Default.
+type Edit struct {
+	Name  string
+	Value Template
+	// Replaces is true for Set, IfMissing for Default.
+	Replaces, IfMissing bool
+}
+
+// Template is a text split at its placeholders. The last part has none.
+type Template []struct{ Text, Placeholder string }
+
+func compileTemplate(text string, response bool) (t Template) {
+	for more := true; more; {
+		var before, name string
+		before, name, text, more = cutPlaceholder(text, response)
+		t = append(t, Template{{before, name}}...)
+	}
+	return t
+}
+
+func compileEdits(f *Fields, response bool) (edits []Edit) {
+	add := func(values map[string]string, e Edit) {
+		for _, name := range slices.Sorted(maps.Keys(values)) {
+			e.Name, e.Value = name, compileTemplate(values[name], response)
+			edits = append(edits, e)
+		}
+	}
+	add(f.Set, Edit{Replaces: true})
+	add(f.Add, Edit{})
+	add(f.Default, Edit{IfMissing: true})
+	return edits
+}
+
+// RequestEdits returns what Request sets, adds and defaults, in this order.
+func (r *Route) RequestEdits() []Edit { return r.requestEdits }
+
+// ResponseEdits is RequestEdits for Response.
+func (r *Route) ResponseEdits() []Edit { return r.responseEdits }

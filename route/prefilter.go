@@ -1,0 +1,33 @@
+package route
+
+// prefilter rejects most names before any pattern is tried: it has a bit for each pair of
+// first and last character that some pattern allows. Case is ignored.
+type prefilter [64]uint64
+
+func characterClass(c byte) byte {
+	if c >= 'a' {
+		c -= 'a' - 'A'
+	}
+	return c % 64
+}
+
+// add allows the names that a pattern, which is not empty, can match.
+func (f *prefilter) add(pattern string) {
+	classes := func(c byte) uint64 {
+		if c == '*' || c == '#' {
+			return ^uint64(0)
+		}
+		return 1 << characterClass(c)
+	}
+	first, last := classes(pattern[0]), classes(pattern[len(pattern)-1])
+	for i := range f {
+		if first>>i&1 != 0 {
+			f[i] |= last
+		}
+	}
+}
+
+// allows reports whether some pattern may match the name.
+func (f *prefilter) allows(name string) bool {
+	return name == "" || f[characterClass(name[0])]>>characterClass(name[len(name)-1])&1 != 0
+}
