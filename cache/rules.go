@@ -4,6 +4,7 @@ package cache
 // and texts say of a request.
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -89,7 +90,9 @@ func (r *Request) tellClients(fields []Field, status int, contentType string) []
 		}
 		return false
 	})
-	return append(fields, Field{"cache-control", control}, Field{"date", httpDate(time.Now())})
+	at := len(r.values)
+	r.values = time.Now().UTC().AppendFormat(r.values, http.TimeFormat)
+	return append(fields, Field{"cache-control", control}, Field{"date", text(r.values[at:])})
 }
 
 // AnswerText returns the body of an answer of the edge's own.

@@ -1,56 +1,58 @@
 package node
 
 import (
-	"fmt"
 	"os"
-	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
-
-	"edgecdn/config"
 )
 
-// The examples of deploy/examples answer as the servers did whose rules they have.
+// The examples of deploy/examples answer as the servers did whose rules they have. A recording
+// has lines as in rulesPage, and "file NAME" for the files that were served. An indented line
+// "RECORDED => EDGE # reason" names a known difference in the answer above it.
 func TestExamplesAnswerAsTheirOriginals(t *testing.T) {
-	files, err := filepath.Glob("../deploy/examples/*.yaml")
-	if err != nil || len(files) == 0 {
-		t.Fatal("no examples", err)
-	}
-	web, api := scripted(t, "web"), scripted(t, "api")
-	states := strings.NewReplacer("X-Cache: HIT", "X-Cache: hit", "X-Cache: MISS", "X-Cache: *miss", "X-Cache: BYPASS", "X-Cache: bypass")
-	for _, file := range files {
-		name := strings.TrimSuffix(filepath.Base(file), ".yaml")
+	here := strings.NewReplacer("server:\n  http: [\":80\"]", "", "http://127.0.0.1:9000", "WEB", "http://127.0.0.1:9001", "API", "/var/www", "DIR", "/etc/edge", "DIR")
+	// The cache states of nginx and Varnish in edge's words. Varnish calls a pass a MISS, too.
+	states := strings.NewReplacer("X-Varnish-Cache: HIT", "X-Cache: hit", "X-Varnish-Cache: MISS", "Cache-Status: *fwd=*",
+		"X-Cache: HIT", "X-Cache: hit", "X-Cache: MISS", "X-Cache: *miss", "X-Cache: BYPASS", "X-Cache: bypass")
+	for _, name := range []string{"wordpress", "drupal", "lemmy", "peertube", "package-files", "single-page-app"} {
 		t.Run(name, func(t *testing.T) {
-			text, err := os.ReadFile(file)
+			example, err := os.ReadFile("../deploy/examples/" + name + ".yaml")
 			if err != nil {
 				t.Fatal(err)
 			}
-			here := strings.NewReplacer(`http: [":80"]`, `access_log: {format: off}
-  http: ["127.0.0.1:0"]`, "http://127.0.0.1:9000", web, "http://127.0.0.1:9001", api).Replace(string(text))
-			here += fmt.Sprintf("\ndata: %s\nadmin: {listen: \"off\"}\n", t.TempDir())
-			copied := filepath.Join(t.TempDir(), "edge.yaml")
-			if err := os.WriteFile(copied, []byte(here), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			cfg, err := config.Load(copied)
-			if err != nil {
-				t.Fatal(err)
-			}
-			n := startServing(t, cfg, copied)
-			front, _ := n.server.Addresses()
-			recorded, err := os.ReadFile("testdata/recorded/" + name + ".txt")
-			if err != nil {
-				t.Fatal(err)
-			}
-			for line := range strings.Lines(string(recorded)) {
-				line = strings.TrimSuffix(line, "\n")
-				if strings.HasPrefix(line, "#") {
-					continue
-				}
-				if problem := exchange(t, front[0], "www.example.com", states.Replace(line)); problem != "" {
-					t.Errorf("%s\n  %s", line, problem)
-				}
+			files, lines := readRecording(t, "testdata/recorded/"+name+".txt")
+			s := startRuleSite(t, here.Replace(string(example)), files...)
+			for _, line := range lines {
+				s.expect("www.example.com", states.Replace(line))
 			}
 		})
 	}
+}
+
+// readRecording returns the requests with the answers that edge must give.
+func readRecording(t *testing.T, file string) (files, lines []string) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	difference := regexp.MustCompile(`^  (.+) => (.+) # .+$`)
+	for line := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {
+		if name, ok := strings.CutPrefix(line, "file "); ok {
+			files = append(files, name)
+		} else if m := difference.FindStringSubmatch(line); m != nil {
+			request, answer, _ := strings.Cut(lines[len(lines)-1], " > ")
+			parts := strings.Split(answer, " | ")
+			i := slices.Index(parts, m[1])
+			if i < 0 {
+				t.Fatalf("%s: %q was not recorded", request, m[1])
+			}
+			parts[i] = m[2]
+			lines[len(lines)-1] = request + " > " + strings.Join(parts, " | ")
+		} else if !strings.HasPrefix(line, "#") {
+			lines = append(lines, line)
+		}
+	}
+	return files, lines
 }

@@ -30,14 +30,24 @@ func escape(s string, i int) int {
 	return -1
 }
 
+// ordinary marks the bytes that are normal wherever they stand.
+var ordinary = func() (table [256]bool) {
+	for c := '!'; c <= '~'; c++ {
+		table[c] = c != '/' && c != '%' && c != '\\'
+	}
+	return table
+}()
+
 // normal reports whether path is its own normalised form; most are.
 func normal(path string) bool {
 	if path == "" || path[0] != '/' {
 		return false
 	}
 	for i := 0; i < len(path); i++ {
+		for i < len(path)-1 && ordinary[path[i]] {
+			i++
+		}
 		switch c := path[i]; {
-		case c-'a' < 26: // most are
 		case c == '/':
 			if i+1 < len(path) && (path[i+1] == '/' || path[i+1] == '.' && dots(segment(path[i+1:])) > 0) {
 				return false

@@ -142,7 +142,7 @@ func (h *host) match(target string) (*Route, error) {
 		return nil, ErrNoRoute
 	}
 	raw := h.find(path)
-	if normal(path) || len(h.exact)+len(h.prefix) == 0 {
+	if len(h.exact)+len(h.prefix) == 0 || normal(path) {
 		return raw, nil
 	}
 	var buffer [1024]byte

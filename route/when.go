@@ -241,8 +241,20 @@ func hasCookie(wanted *members, r *Request) bool {
 		if r.Fields[k].Name != "cookie" {
 			continue
 		}
-		for pair := range strings.SplitSeq(r.Fields[k].Value, ";") {
-			if wanted.has(cutByte(strings.TrimSpace(pair), '=')) {
+		for rest := r.Fields[k].Value; rest != ""; {
+			if rest[0] <= ' ' || rest[0] == ';' {
+				rest = rest[1:]
+				continue
+			}
+			end := strings.IndexByte(rest, ';')
+			if end < 0 {
+				end = len(rest)
+			}
+			name, value := cutByte(rest[:end], '=')
+			for name != "" && name[len(name)-1] <= ' ' {
+				name = name[:len(name)-1]
+			}
+			if rest = rest[end:]; wanted.filter.allows(name) && wanted.has(name, strings.TrimSpace(value)) {
 				return true
 			}
 		}

@@ -1,12 +1,11 @@
-# WordPress, with the rules that are common for nginx before PHP. All pages are kept for an
-# hour, whatever the application says, but not for who is logged in or has commented, and not
-# with a query. Nobody reads hidden files or runs PHP among uploads.
-# What nginx does else: it keeps a page with the cookie that it came with, and gives that to
-# the next visitor. Here it is stored without, and nobody gets it.
+# WordPress. Static files come from disk; a web server with PHP makes the pages. They are cached
+# for an hour, except with a query and for visitors who are logged in or have commented.
 server:
   http: [":80"] # https: docs/tls.md
 origins:
   web: {url: "http://127.0.0.1:9000"}
+  files: {directory: /var/www/wordpress}
+  webp: {directory: /var/www/wordpress, try: ["{path}.webp", "{path}"]}
 hosts:
   - names: [www.example.com]
     origin: web
@@ -22,15 +21,28 @@ hosts:
         X-Xss-Protection: "1; mode=block"
         X-Cache: "{cache}"
     rules:
-      - when: {path: [".*", "/**/uploads/**.php", "/**/files/**.php"], not: {path: [/.well-known/*]}}
+      - when: {path: [".*", "/**/uploads/**.php/*", "/**/files/**.php/*"], not: {path: [/.well-known/*]}}
         respond: {status: 403}
-      - when: {path: ["/**/uploads/**.PHP", "/**/files/**.PHP"]}
-        respond: {status: 403}
-      - when: {path: [wp-admin, "wp-*.php", xmlrpc.php, index.php, feed, "sitemap*.xml", cart, checkout, my-account]}
+      - when: {path: [wp-admin, wp-json, "wp-*.php", xmlrpc.php, index.php, feed, "sitemap*.xml", cart, checkout, my-account]}
         cache: {bypass: true}
       - when: {query: ["*"]}
         cache: {bypass: true}
-      - when: {cookies: ["comment_author*", "wordpress_*", "wp-postpass*", "*_items_in_cart"]}
+      - when: {cookies: ["comment_author*", "wordpress_logged_in*", wordpress_no_cache, "wp-postpass*", "*_items_in_cart"]}
         cache: {bypass: true}
-      - when: {path: ["*.css", "*.js", "*.jpg", "*.jpeg", "*.png", "*.gif", "*.svg", "*.webp", "*.ico"]}
-        response: {set: {Cache-Control: max-age=31536000}}
+      # Name the extensions that are read from disk: the directory also has the PHP sources.
+      - when: {path: [/**.css, /**.js, /**.jpg, /**.jpeg, /**.png, /**.gif, /**.svg, /**.webp, /**.ico, /**.mp4, /**.webm, /**.ttf, /**.woff, /**.woff2]}
+        origin: files
+        cache: {bypass: false, freshness: [{lifetime: 1m, cache_control: max-age=31536000}]}
+      - when: {path: [/**.html, /**.xml, /**.json]}
+        origin: files
+        fallback: {statuses: [404], origins: [web]}
+        cache: {freshness: [{cache_control: max-age=0}]}
+      - when: {path: [/**.rss, /**.atom]}
+        origin: files
+        cache: {freshness: [{cache_control: max-age=3600}]}
+      - when: {path: [/**.ttf, /**.woff, /**.woff2]}
+        response: {set: {Access-Control-Allow-Origin: "*"}}
+      - when: {path: &photos [/**.jpg, /**.jpeg, /**.png]}
+        response: {add: {Vary: Accept}}
+      - when: {path: *photos, headers: ["Accept=*webp*"]}
+        origin: webp

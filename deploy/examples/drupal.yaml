@@ -1,0 +1,42 @@
+# Drupal. Visitors without a session share cached pages, whatever other cookies and tracking
+# parameters they have. Have Drupal send PURGE, with a URL or with tags in Cache-Tags.
+server:
+  http: [":80"] # https: docs/tls.md
+origins:
+  web: {url: "http://127.0.0.1:9000", header_timeout: 90s}
+hosts:
+  - names: [www.example.com]
+    origin: web
+    methods: [GET, POST, PUT, PATCH, DELETE, OPTIONS] # so that a BAN fails visibly
+    purge_from: [127.0.0.1] # Drupal's address
+    cache:
+      key: {query: {deny: [gclid, "utm_*"]}, only: true}
+      groups: [Cache-Tags]
+      freshness:
+        - &errors {status: [403, 404], lifetime: 10s, force: true, ignore: [no-store, private, no-cache]}
+        - {lifetime: 2m}
+      stale_while_revalidate: 30s
+      stale_if_error: 6h
+    response: {set: {X-Cache: "{cache}"}, remove: [Server, X-Generator, Cache-Tags]}
+    rules:
+      - when: {path: [/varnish_status]}
+        respond: {text: OK}
+      - when: {path: [/xmlrpc.php]}
+        respond: {status: 401, text: XML-RPC is closed}
+      - when: {cookies: ["SESS*", "SSESS*", NO_CACHE]}
+        cache: {bypass: true}
+      - when: # static files are the same for everybody
+          path: [/**.css, /**.js, /**.jpg, /**.jpeg, /**.gif, /**.ico, /**.png, /**.svg, /**.html, /**.mp4, /**.ttf, /**.woff, /**.woff2]
+          not: {path: &private [/status.php, /update.php, /admin/*, /info/*, /flag/*, /**/system/files/*, /cgi**]}
+        cache:
+          bypass: false
+          strip_set_cookie: true
+          freshness:
+            - *errors
+            - {lifetime: 730h, force: true, ignore: [no-store, private, no-cache], cache_control: "public, max-age=2628001"}
+      - when: {path: *private}
+        cache: {bypass: true}
+      - when: {path: [/**.zip, /**.gz, /**.tgz, /**.exe, /**.dmg, /**.msi, /**.pkg]}
+        cache: {bypass: true}
+      - when: {headers: [Authorization, X-Blackfire-Query, CF-RAY, Fastly-FF, X-Pull]}
+        cache: {bypass: true}

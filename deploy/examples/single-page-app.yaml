@@ -1,0 +1,27 @@
+# A single-page app: the API goes to a server, every other path is a file or else index.html.
+server:
+  http: [":80"] # https: docs/tls.md
+origins:
+  app: {directory: /var/www/app, try: ["{path}", /index.html]}
+  api: {url: "http://127.0.0.1:9000"}
+hosts:
+  - names: [www.example.com]
+    origin: app
+    cache:
+      freshness: [&html {types: [text/html], cache_control: "no-cache, no-store, must-revalidate"}]
+    response:
+      set:
+        Strict-Transport-Security: max-age=31536000
+        X-Content-Type-Options: nosniff
+        X-Frame-Options: DENY
+        Referrer-Policy: strict-origin-when-cross-origin
+    routes:
+      - {path: /api/*, origin: api, cache: {bypass: true}}
+      - {path: /healthz, origin: api, cache: {bypass: true}}
+      - {path: /sw.js, response: {set: {Cache-Control: no-cache}}}
+    rules:
+      - when: {path: [/assets/*, /**.png, /**.svg], not: {path: [/api/*]}}
+        cache:
+          freshness:
+            - *html # index.html in place of a missing asset must not be kept for a year
+            - {cache_control: "public, max-age=31536000"}
