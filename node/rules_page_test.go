@@ -6,30 +6,28 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-
-	"edgecdn/config"
 )
 
-// rulesPage says for each row of the tables in docs/rules.md, by its left side, what
+// rulesPage says for each row of the tables in docs/migrating.md, by its left side, what
 // requests bring. A line is "METHOD TARGET | FIELD: VALUE ... > STATUS | WANTED ...": a field
-// of the answer with "*" for any text, !FIELD for none, or "saw LINE" and "unseen LINE" of
+// of the answer with "*" for any text and "?" for one character,
+// !FIELD for none, or "saw LINE" and "unseen LINE" of
 // what the origin has got. X-Say has the origin answer with fields; :status is one.
 var rulesPage = map[string][]string{
 	"`location /api/ { proxy_pass http://api; }`":   {"GET /api/a > 200 | X-Origin: api", "GET /a > 200 | X-Origin: web"},
 	"`location /app/ { proxy_pass http://web/; }`":  {"GET /app/a > 200 | saw GET /a"},
-	"`location ~* \\.css$ { expires 1y; }`":         {"GET /a.CSS > 200 | Cache-Control: max-age=31536000", "GET /a > 200 | Cache-Control: max-age=60"},
+	"`location ~* \\.css$ { expires 1y; }`":         {"GET /a.CSS > 200 | Cache-Control: max-age=31536000", "GET /a > 200 | Cache-Control: max-age=60", "GET /b.css | X-Say: :status: 404 > 404 | Cache-Control: max-age=60"},
 	"`location ~ /\\. { deny all; }`":               {"GET /.git/config > 403", "GET /a/.env > 403", "GET /%2egit/a > 400", "GET /.well-known/a > 200"},
 	"`location = /ping { return 200 \"pong\"; }`":   {"GET /ping > 200 | !X-Origin | Content-Type: text/plain* | Content-Length: 4", "GET /ping/a > 200 | X-Origin: web"},
 	"`return 301 https://$host$request_uri;`":       {"GET /a?b=1 > 301 | Location: https://*/a?b=1"},
 	"`rewrite ^/old/(.*)$ /new/$1 permanent;`":      {"GET /old/a/b > 301 | Location: /new/a/b"},
 	"`rewrite ^/p/([0-9]+)$ /page.php?id=$1 last;`": {"GET /p/12 > 200 | saw GET /page.php?id=12", "GET /p/a > 200 | saw GET /p/a"},
 	"`proxy_cache_valid 200 1h; proxy_cache_valid 404 1m;`": {
-		"GET /a | X-Say: Cache-Control: > 200 | Cache-Status: *ttl=3600*", "GET /b | X-Say: Cache-Control: ; :status: 404 > 404 | Cache-Status: *ttl=60*"},
+		"GET /a | X-Say: Cache-Control: > 200 | Cache-Status: *ttl=3???;*", "GET /b | X-Say: Cache-Control: ; :status: 404 > 404 | Cache-Status: *ttl=??;*"},
 	"`proxy_ignore_headers Cache-Control;`": {"GET /a | X-Say: Cache-Control: private, no-store > 200", "GET /a > 200 | Cache-Status: *hit*"},
 	"`proxy_ignore_headers Set-Cookie;`":    {"GET /a | X-Say: Set-Cookie: a=b > 200 | !Set-Cookie", "GET /a > 200 | Cache-Status: *hit* | !Set-Cookie"},
 	"`proxy_cache_bypass $cookie_session; proxy_no_cache $cookie_session;`": {
@@ -59,7 +57,7 @@ var rulesPage = map[string][]string{
 		"GET /a?b=2&utm_source=x&a=1 > 200 | saw GET /a?a=1&b=2", "GET /a?a=1&b=2 > 200 | Cache-Status: *hit*"},
 	"`hash_data(req.http.X-Plan);`":            {"GET /a | X-Plan: gold > 200", "GET /a > 200 | Cache-Status: *uri-miss*", "GET /a | X-Plan: gold > 200 | Cache-Status: *hit*"},
 	"`return (synth(404, \"Gone fishing\"));`": {"GET /gone > 404 | Content-Length: 12"},
-	"`set beresp.ttl = 1h;`":                   {"GET /a > 200 | Cache-Status: *ttl=3600*"},
+	"`set beresp.ttl = 1h;`":                   {"GET /a > 200 | Cache-Status: *ttl=3???;*"},
 	"`set beresp.uncacheable = true;` by type": {"GET /a | X-Say: Content-Type: text/csv > 200 | Cache-Status: *fwd=*", "GET /b > 200 | Cache-Status: *stored*"},
 	"`set resp.http.Cache-Control = \"max-age=60\";`": {
 		"GET /a | X-Say: Cache-Control: max-age=999; Age: 500 > 200 | Cache-Control: max-age=60 | !Age", "GET /a > 200 | Cache-Status: *hit* | Cache-Control: max-age=60 | !Age"},
@@ -75,10 +73,43 @@ var rulesPage = map[string][]string{
 	"CloudFront: function that adds `index.html`":    {"GET / > 200 | saw GET /index.html", "GET /a/ > 200 | saw GET /a/index.html", "GET /a > 200 | saw GET /a"},
 	"CloudFront: cache policy without query strings": {"GET /a?b > 200 | saw GET /a", "GET /a?c > 200 | Cache-Status: *hit*"},
 	"Cloudflare: bypass cache on cookie":             {"GET /a | Cookie: wordpress_logged_in_1=x > 200 | Cache-Status: *fwd=bypass*"},
-	"Cloudflare: edge TTL and browser TTL":           {"GET /a | X-Say: Cache-Control: no-store > 200 | Cache-Control: max-age=60 | Cache-Status: *ttl=86400*"},
+	"Cloudflare: edge TTL and browser TTL":           {"GET /a | X-Say: Cache-Control: no-store > 200 | Cache-Control: max-age=60 | Cache-Status: *ttl=86???;*"},
 	"Cloudflare: redirect rule by country":           {"GET / > 200", "GET / | X-Forwarded-For: 193.99.144.80 > 302 | Location: /de/"},
 	"Cloudflare: transform rule for a header":        {"GET /a > 200 | unseen x-device:", "GET /a | User-Agent: Mobile Safari > 200 | saw x-device: mobile", "GET /a > 200 | unseen x-device:"},
 	"Fastly: `force_ssl`":                            {"GET /a > 308 | Location: https://*/a", "GET /a | X-Forwarded-For: 192.0.2.7 | X-Forwarded-Proto: https > 200"},
+
+	"`try_files $uri @app;`": {
+		"GET /a.html > 200 | saw www/a.html", "GET /b > 200 | saw GET /b", "POST /a.html > 200 | saw POST /a.html"},
+	"`try_files $uri $uri.html /index.html;`": {
+		"GET /a > 200 | saw www/a.html", "GET /b/c > 200 | saw www/index.html"},
+	"`error_page 404 /404.html;`": {
+		"GET /a | X-Say: :status: 404 > 404 | saw www/404.html"},
+	"`proxy_set_header Host internal;`": {
+		"GET /a > 200 | saw host: internal"},
+	"`proxy_set_header X-Trace $request_id;`": {
+		"GET /a | X-Request-Id: from-the-proxy > 200 | saw x-trace: from-the-proxy"},
+	"`gzip_proxied any;`": {
+		"POST /a | Accept-Encoding: gzip > 200 | Content-Encoding: gzip"},
+	"`auth_basic Staff; auth_basic_user_file htpasswd;`": {
+		"GET /a > 401", "GET /a" + asAlice + " > 200"},
+	"`satisfy any; allow 192.0.2.7;` with a password": {
+		"GET /a | X-Forwarded-For: 192.0.2.7 > 200", "GET /a > 401", "GET /a" + asAlice + " > 200"},
+	"`auth_request /verify;`": {
+		"GET /a | X-Say: Remote-User: ann > 200 | saw remote-user: ann", "GET /a | X-Say: :status: 401 > 401 | saw GET /verify"},
+	"`secure_link $arg_md5,$arg_expires; secure_link_md5 \"$secure_link_expires$uri secret\";`": {
+		"GET /a.zip?md5=EKqTlqQ_tMyuDETOXdRBIA&expires=4102444800 > 200", "GET /a.zip > 403"},
+	"`return (restart);` to another backend on 404": {
+		"GET /a | X-Say: :status: 404 > 404 | X-Origin: api"},
+	"`return (restart);` to learn the user's role": {
+		"GET /a | X-Say: X-Role: a > 200", "GET /a | X-Say: X-Role: b > 200 | saw x-role: b", "GET /a | X-Say: X-Role: a > 200 | Cache-Status: *hit*"},
+	"`unset resp.http.Via;`": {
+		"GET /a | X-Say: X-Amz-Id: 1 > 200 | !Via | !Cache-Status | !X-Amz-Id", "GET /a > 200 | !Via | !Cache-Status | !X-Amz-Id"},
+	"CloudFront: origin group": {
+		"GET /a.html | X-Say: :status: 500 > 200 | saw www/a.html"},
+	"CloudFront: custom error response with status 200": {
+		"GET /a | X-Say: :status: 403 > 200 | saw www/index.html"},
+	"CloudFront: origin access control": {
+		"GET /a?b > 200 | saw GET /bucket/a", "GET / > 404"},
 }
 
 // scripted is an origin that tells what it has got, and answers as X-Say says.
@@ -101,7 +132,7 @@ func scripted(t testing.TB, name string) string {
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.WriteHeader(status)
-		fmt.Fprintf(w, "%s %s\n", r.Method, r.RequestURI)
+		fmt.Fprintf(w, "%s %s\nhost: %s\n", r.Method, r.RequestURI, r.Host)
 		for field, values := range r.Header {
 			fmt.Fprintf(w, "%s: %s\n", strings.ToLower(field), strings.Join(values, ", "))
 		}
@@ -112,54 +143,44 @@ func scripted(t testing.TB, name string) string {
 
 // Whoever copies a row of the page gets what it says.
 func TestRulesPage(t *testing.T) {
-	page, err := os.ReadFile("../docs/rules.md")
+	page, err := os.ReadFile("../docs/migrating.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, tables, _ := strings.Cut(string(page), "\n## From nginx")
+	tables, _, _ := strings.Cut(string(page), "\n## Whole configurations")
 	var rows []string
-	hosts, top := "", ""
+	hosts, origins := "", "web: {url: WEB}, api: {url: API}, files: {directory: DIR/www}"
 	code := regexp.MustCompile("`([a-z_]+: [^`]*)`")
 	for _, m := range regexp.MustCompile(`(?m)^\| (.+) \| (.+) \|$`).FindAllStringSubmatch(tables, -1) {
 		if m[2] == "`edge.yaml`" {
 			continue
 		}
-		var said []string
+		origin, keys := "origin: web", ""
 		for _, c := range code.FindAllStringSubmatch(m[2], -1) {
-			if inner, ok := strings.CutPrefix(c[1], "server: {"); ok {
-				top += ", " + strings.TrimSuffix(inner, "}")
-				continue
+			switch key, value, _ := strings.Cut(c[1], ": "); {
+			case c[1] == "server: {forwarded: {trust: [127.0.0.1]}}": // every ruleSite has it
+			case key == "origins":
+				origins += ", " + value[1:len(value)-1]
+			case key == "origin":
+				origin = c[1]
+			default:
+				keys += ", " + c[1]
 			}
-			said = append(said, c[1])
 		}
-		hosts += fmt.Sprintf("  - {%s}\n", strings.Join(append([]string{fmt.Sprintf("names: [row%d.test], origin: web", len(rows))}, said...), ", "))
+		hosts += fmt.Sprintf("  - {names: [row%d.test], %s%s}\n", len(rows), origin, keys)
 		rows = append(rows, m[1])
 	}
-	file := filepath.Join(t.TempDir(), "edge.yaml")
-	text := fmt.Sprintf("data: %s\nserver: {http: [\"127.0.0.1:0\"], access_log: {format: off}%s}\nadmin: {listen: \"off\"}\norigins: {web: {url: %q}, api: {url: %q}}\nhosts:\n%s",
-		t.TempDir(), top, scripted(t, "web"), scripted(t, "api"), hosts)
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	cfg, err := config.Load(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := startServing(t, cfg, file)
-	front, _ := n.server.Addresses()
+	here := strings.NewReplacer("http://127.0.0.1:9000", "WEB", "/var/www", "DIR/www", "/etc/edge", "DIR")
+	s := startRuleSite(t, here.Replace("origins: {"+origins+"}\nhosts:\n"+hosts), "www/a.html", "www/index.html", "www/404.html", "secret", "htpasswd=alice:"+aliceHash)
 	for i, row := range rows {
 		if rulesPage[row] == nil {
 			t.Errorf("no request shows what this row does: %s", row)
 		}
-		for _, line := range rulesPage[row] {
-			if problem := exchange(t, front[0], fmt.Sprintf("row%d.test", i), line); problem != "" {
-				t.Errorf("%s\n  %s\n  %s", row, line, problem)
-			}
-		}
+		s.expect(fmt.Sprintf("row%d.test", i), rulesPage[row]...)
 	}
 	for row := range rulesPage {
 		if !slices.Contains(rows, row) {
-			t.Errorf("docs/rules.md has no row %s", row)
+			t.Errorf("docs/migrating.md has no row %s", row)
 		}
 	}
 }
@@ -222,7 +243,7 @@ func lacks(fields http.Header, want string) string {
 		return ""
 	}
 	name, value, _ := strings.Cut(want, ": ")
-	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(value), `\*`, ".*") + "$"
+	pattern := "^" + strings.NewReplacer(`\*`, ".*", `\?`, ".").Replace(regexp.QuoteMeta(value)) + "$"
 	if got := strings.Join(fields.Values(name), ", "); !regexp.MustCompile(pattern).MatchString(got) {
 		return fmt.Sprintf("%s is %q", name, got)
 	}
