@@ -54,6 +54,9 @@ func (c *Cache) askRequest(ctx context.Context, r *Request, path string) originR
 		return conditional(name) || hopByHop(name) || strings.HasPrefix(name, "content-") ||
 			strings.HasPrefix(name, "x-original-") || name != f.Name && untrusted(name)
 	})
+	if r.acceptsEvents() { // the header timeout must hold, which it does not for event streams
+		out.fields = drop(out.fields, "accept")
+	}
 	out.fields = append(out.fields,
 		Field{"x-forwarded-method", r.Method}, Field{"x-forwarded-uri", r.Target},
 		Field{"x-original-method", r.Method}, Field{"x-original-uri", r.Target},

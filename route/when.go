@@ -111,14 +111,14 @@ func compileConditions(c *Conditions) conditions {
 	for _, country := range c.Countries {
 		out.countries = append(out.countries, strings.ToUpper(country))
 	}
-	out.empty = !out.path && out.methods == nil && out.scheme == "" && !out.beyondURL()
+	out.empty = !out.path && out.scheme == "" && !out.beyondURL()
 	return out
 }
 
-// beyondURL says whether more is looked at than path, method and scheme: requests for one
-// URL may differ in it.
+// beyondURL says whether more is looked at than path and scheme: requests for one URL may
+// differ in it. Methods count, because the answer to a POST (GraphQL) may be stored for GET.
 func (c *conditions) beyondURL() bool {
-	return c.query != nil || c.headers != nil || c.cookies != nil || c.clients != nil || c.countries != nil || c.ports != nil
+	return c.methods != nil || c.query != nil || c.headers != nil || c.cookies != nil || c.clients != nil || c.countries != nil || c.ports != nil
 }
 
 func compileMembers(texts []string, lowerNames bool) *members {
