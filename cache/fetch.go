@@ -432,7 +432,9 @@ func (f *fill) fillStore(resp *fetched) {
 	c := f.cache
 	resp.Response, resp.fields = c.withPage(f.request, resp.Response, resp.fields)
 	p := resp.settle(f.request.Route)
-	p.status = resp.StatusCode // a page may have its own, and keeps the lifetime of the error
+	if p.status >= http.StatusBadRequest {
+		p.status = resp.StatusCode // a page may have its own, and keeps the lifetime of the error
+	}
 	if p.encodable(f.request.Route, resp.ContentLength, len(resp.Trailer) > 0) {
 		p.salt = newSalt()
 		p.index()

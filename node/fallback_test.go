@@ -3,8 +3,10 @@ package node
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // alwaysAnswers is an origin with one status, or no answer for 0. It counts its requests.
@@ -37,7 +39,7 @@ hosts:
   - {names: [bypass.test], origin: empty, cache: {bypass: true}, fallback: {statuses: [404], origins: [web]}}
   - {names: [default.test], origin: broken, fallback: {origin: web}}`, "a/1", "b/1", "b/2")
 	s.expect("files.test",
-		"GET /1 > 200 | saw a/1", "GET /2 > 200 | saw b/2", "GET /2 | Range: bytes=0-0 > 206",
+		"GET /1 > 200 | saw a/1", "GET /2 | Range: bytes=0-0 > 206 | Content-Length: 1", "GET /2 > 200 | saw b/2",
 		"GET /3?x > 200 | saw GET /3?x"+isStored, "HEAD /3?x > 200"+isHit, "GET /4 | X-Say: :status: 404 > 404 | X-Origin: web",
 		"POST /1 | Content-Length: 5 > 200 | saw POST /1 | saw content-length: 5", "DELETE /3?x > 200", "GET /3?x > 200"+isStored,
 		"GET /1 | Connection: Upgrade | Upgrade: websocket > 200 | saw upgrade: websocket",
@@ -150,4 +152,20 @@ hosts:
 		s.expect("a.test", purge+" > 200")
 		each(isStored)
 	}
+}
+
+// always200 sends every status as 200, as rclone's S3 server does with ranges.
+type always200 struct{ http.ResponseWriter }
+
+func (always200) WriteHeader(int) {}
+
+func TestPartWithStatus200IsNotTheWhole(t *testing.T) {
+	o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=600")
+		w.Header().Set("ETag", `"1"`)
+		http.ServeContent(always200{w}, r, "", time.Time{}, strings.NewReader(strings.Repeat("a", 1100000)))
+	}))
+	t.Cleanup(o.Close)
+	startRuleSite(t, "origins: {o: {url: "+o.URL+"}}\nhosts: [{names: [a.test], origin: o}]").expect("a.test",
+		"GET /a | Range: bytes=1099990- > 206 | Content-Length: 10", "GET /a > 200 | Content-Length: 1100000")
 }
