@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"edgecdn/internal/textfile"
 	"edgecdn/publish"
 )
 
@@ -23,6 +24,8 @@ const (
 	sitesPrefix = "/v1/sites/"
 	// uploadsMax limits concurrent uploads and publishes; the other changes have as many again.
 	uploadsMax = 8
+	// drainBytesMax of a failed upload are still read: a client that is sending may miss the answer.
+	drainBytesMax = 64 << 20
 )
 
 // SiteList is what GET /v1/sites answers.
@@ -150,6 +153,7 @@ func (s *Server) onSite(slots chan struct{}, action publish.Action, handle siteH
 		allowLongUpload(w, r)
 		answer, err := handle(r, site, change)
 		if err != nil {
+			_, _ = io.CopyN(io.Discard, r.Body, drainBytesMax) // best effort
 			refuse(publish.HTTPStatus(err), err.Error())
 			return
 		}
@@ -223,7 +227,11 @@ func parseChange(query url.Values, c *publish.Change) (err error) {
 
 func readFileList(r *http.Request) ([]publish.File, error) {
 	var list FileList
-	decoder := json.NewDecoder(http.MaxBytesReader(nil, r.Body, publish.IndexBytesMax))
+	text, err := textfile.ReadFrom(r.Body, "the list of files", publish.IndexBytesMax)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %v", publish.ErrInvalid, err)
+	}
+	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&list); err != nil {
 		return nil, fmt.Errorf(`%w: the body is not like {"files":[{"path":"index.html","sha256":"...","size":512}]}: %v`, publish.ErrInvalid, err)

@@ -5,6 +5,7 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net"
 	"path/filepath"
 	"strings"
@@ -86,7 +87,11 @@ type siteCluster struct {
 func (c siteCluster) Listener() net.Listener { return c.listener }
 
 func (c siteCluster) Dial(ctx context.Context, node string) (net.Conn, error) {
-	return c.Cluster.Dial(ctx, node, publish.Protocol)
+	conn, err := c.Cluster.Dial(ctx, node, publish.Protocol)
+	if err != nil && strings.Contains(err.Error(), "no application protocol") { // crypto/tls exports no such error
+		return nil, errors.New("it runs an edge that cannot publish: upgrade it")
+	}
+	return conn, err
 }
 
 func (c siteCluster) Peers() (peers []publish.Peer) {

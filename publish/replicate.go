@@ -277,7 +277,9 @@ func (s *Site) complete(ctx context.Context) error {
 		return err
 	}
 	s.disk.Lock()
-	err = cmp.Or(s.save(v), s.storeIndexes(s.current.Load()))
+	if err = s.save(v); s.saved == v {
+		err = s.storeIndexes(v) // again, in case one was damaged
+	}
 	s.disk.Unlock()
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -157,6 +158,9 @@ func (c *publishCmd) publish(stderr io.Writer) (receipt publish.Receipt, err err
 		query.Set("without", strings.Join(c.Without, ","))
 	}
 	err = c.askSite(nodeRequest{method: http.MethodPut, path: "?" + query.Encode(), body: body}, &receipt)
+	if _, broken := errors.AsType[net.Error](err); broken || errors.Is(err, io.EOF) {
+		err = fmt.Errorf("%w\nThe new version may or may not be live: check with edge publish --list, or publish again", err)
+	}
 	receipt.Omitted = listing.Omitted
 	return receipt, err
 }
