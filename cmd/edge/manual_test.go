@@ -43,7 +43,7 @@ func TestManual(t *testing.T) {
 func TestComplete(t *testing.T) {
 	root := model(t)
 	for line, want := range map[string][]string{
-		"edge pu":                    {"purge"},
+		"edge pur":                   {"purge"},
 		"edge dns t":                 {"txt"},
 		"edge init --shape ":         {"single", "cluster", "kubernetes"},
 		"edge init --shape k":        {"kubernetes"},
