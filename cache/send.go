@@ -422,8 +422,11 @@ func (x *exchange) relay(resp *http.Response, fields []Field, sized bool) {
 	if x.proxy != "" {
 		fields = append(fields, Field{"proxy-status", x.proxy})
 	}
-	contentType, _ := fieldValue(fields, "content-type")
-	x.writeHeader(resp.StatusCode, ApplyRules(x.r.tellClients(fields, resp.StatusCode, contentType), x.r))
+	if kind == 0 {
+		contentType, _ := fieldValue(fields, "content-type")
+		fields = x.r.tellClients(fields, resp.StatusCode, contentType)
+	}
+	x.writeHeader(resp.StatusCode, ApplyRules(fields, x.r))
 	switch {
 	case x.r.Method == http.MethodHead:
 	case kind == relay.Events:

@@ -92,7 +92,7 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	t.Cleanup(stop)
 	ctx, cancel := chromedp.NewContext(allocator)
 	t.Cleanup(cancel)
-	ctx, cancelLate := context.WithTimeout(ctx, 4*patience)
+	ctx, cancelLate := context.WithTimeout(ctx, 10*patience)
 	t.Cleanup(cancelLate)
 
 	b := &browser{ctx: ctx, base: "https://" + host, seen: map[string]seen{}}

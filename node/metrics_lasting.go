@@ -27,3 +27,17 @@ func (emit emitter) originLasting(label admin.Label, s *origin.Stats) {
 	emit.gauge("edge_origin_lasting", "WebSockets, event streams and gRPC calls that are open to the origin.", float64(open), label)
 	emit.counter("edge_origin_lasting_refused_total", "Exchanges refused by the origin's lasting limit.", refused, label)
 }
+
+func (emit emitter) sharedEvents(s *relay.HubStats) {
+	emit.gauge("edge_shared_events_streams", "Event streams of origins that are shared.", float64(s.Streams.Load()))
+	emit.gauge("edge_shared_events_clients", "Clients of shared event streams.", float64(s.Subscribers.Load()))
+	emit.gauge("edge_shared_events_bytes", "Events kept for replay.", float64(s.Bytes.Load()))
+	emit.counter("edge_shared_events_reconnects_total", "Attempts to reopen a shared event stream.", s.Reconnects.Load())
+	limit := func(name string, n uint64) {
+		emit.counter("edge_shared_events_limited_total", "Times that a limit of shared event streams was reached.", n, admin.Label{Name: "limit", Value: name})
+	}
+	limit("streams", s.TooMany.Load())
+	limit("event_bytes", s.TooLong.Load())
+	limit("slow_client", s.TooSlow.Load())
+	limit("memory", s.MemoryFull.Load())
+}

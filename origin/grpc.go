@@ -5,6 +5,7 @@ package origin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -33,11 +34,14 @@ func (e *endpoint) roundTripH2C(m message) (*http.Response, []Field, error) {
 			closeBody(m.Request)
 			return nil, nil, unsent(err)
 		}
-	}
-	if !e.speaksH2.Load() {
-		return e.h1.roundTrip(m)
+		if !e.speaksH2.Load() {
+			return e.h1.roundTrip(m)
+		}
 	}
 	resp, err := e.grpc.roundTrip(m)
+	if _, reset := errors.AsType[*relay.Status](err); blames(err) && !reset && !over(m.Context()) {
+		e.speaksH2.Store(false) // another server may have taken the address
+	}
 	return resp, nil, err
 }
 

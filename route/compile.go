@@ -142,6 +142,8 @@ func merge(host, path *Policy) Policy {
 	if out.PurgeFrom == nil {
 		out.PurgeFrom = host.PurgeFrom
 	}
+	inherit(&out.Events.Share, host.Events.Share)
+	out.Events.Replay = cmp.Or(out.Events.Replay, host.Events.Replay)
 	inherit(&out.IdempotencyKey, host.IdempotencyKey)
 	inherit(&out.GraphQL, host.GraphQL)
 	inherit(&out.GRPCWeb, host.GRPCWeb)
@@ -309,6 +311,7 @@ func compilePolicy(p *Policy) *Route {
 		r.allow = strings.Join(r.Methods, ", ")
 	}
 	r.GraphQL, r.GRPCWeb = p.GraphQL != nil && *p.GraphQL, p.GRPCWeb
+	r.ShareEvents, r.EventsReplay = p.Events.Share != nil && *p.Events.Share, int64(cmp.Or(p.Events.Replay, 256<<10))
 	r.IdempotencyKey = p.IdempotencyKey != nil && *p.IdempotencyKey
 	r.Purge, r.PurgeFrom = p.Purge != nil && *p.Purge, NewAddresses(p.PurgeFrom)
 	if r.Allows("PURGE") {

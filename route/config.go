@@ -86,6 +86,8 @@ type Policy struct {
 	// GRPCWeb translates gRPC-Web calls of browsers for an origin that speaks gRPC; {} turns
 	// it on. Default: such calls are passed on unchanged.
 	GRPCWeb *GRPCWeb `yaml:"grpc_web"`
+	// Events says whether clients share the origin's server-sent events.
+	Events Events `yaml:"events"`
 	// Cache rules.
 	Cache Cache `yaml:"cache"`
 	// Rewrite changes the target that the origin sees. The cache key keeps the
@@ -98,6 +100,16 @@ type Policy struct {
 	// Fallback says what clients get when the origin fails and nothing stale may be
 	// sent.
 	Fallback Fallback `yaml:"fallback"`
+}
+
+// Events says whether clients share the origin's server-sent events. A path has its host's,
+// key by key.
+type Events struct {
+	// Share sends one stream of the origin to all clients with the same cache key. Default false.
+	Share *bool `yaml:"share"`
+	// Replay is how much of a shared stream is kept for clients that reconnect with
+	// Last-Event-ID. Default 256KiB.
+	Replay unit.Bytes `yaml:"replay"`
 }
 
 // Access says which clients may ask, and how often. A path that says something

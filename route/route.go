@@ -54,6 +54,9 @@ type Route struct {
 	GRPCWeb *GRPCWeb
 	// Access is nil where every client may ask as often as it likes.
 	Access *Clients
+	// ShareEvents: clients share the origin's event stream, of which EventsReplay bytes are kept.
+	ShareEvents  bool
+	EventsReplay int64
 	// BodyBytes that a request may have; 0 where the server's limit holds.
 	BodyBytes int64
 	Request   Fields // names in lower case; Removes, then Set, then Add

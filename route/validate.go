@@ -251,6 +251,9 @@ func validatePolicy(at string, p *Policy, origin func(string) string, r reporter
 	}
 	validateAccess(at+".access", &p.Access, r)
 	validateNetworks(at+".purge_from", p.PurgeFrom, r)
+	if p.Events.Replay < 0 || p.Events.Replay > 16*unit.MiB {
+		r.add(at+".events.replay", "%s is out of bounds: choose from 1B to 16MiB", p.Events.Replay)
+	}
 	if p.BodyBytes < 0 || p.BodyBytes > unit.TiB {
 		r.add(at+".body_bytes", "%s is out of bounds: choose from 1B to 1TiB", p.BodyBytes)
 	}

@@ -55,6 +55,9 @@ func warnPolicy(at string, p *Policy, r reporter) {
 	if _, err := loadCredentials(&p.Access); err != nil && !errors.Is(err, fs.ErrNotExist) { // config reports missing files
 		r.add(at+".access", "%v", err)
 	}
+	if share, bypass := p.Events.Share, p.Cache.Bypass; share != nil && *share && bypass != nil && *bypass {
+		r.add(at+".events.share", "has no effect with cache.bypass: remove the bypass, event streams are never stored")
+	}
 	warnPlaceholders(at+".request", p.Request, false, r)
 	warnPlaceholders(at+".response", p.Response, true, r)
 	for _, list := range []struct {

@@ -18,6 +18,8 @@ systemd-analyze systemd tests of the systemd units
 promtool prometheus tests of the alert rules and dashboards'
 full_needs='node nodejs tests with clients and servers from npm
 npm npm tests with clients and servers from npm
+/usr/lib/python3/dist-packages/grpc python3-grpcio tests with the gRPC of Python
+/usr/lib/python3/dist-packages/websockets python3-websockets tests with the WebSockets of Python
 dockerd docker.io tests of the images
 docker-compose docker-compose tests of the compose file
 busybox busybox-static tests of the images

@@ -222,6 +222,7 @@ hosts:
     purge: true
     purge_from: [192.0.2.7]
     idempotency_key: true
+    events: {share: true, replay: 1MiB}
     graphql: true
     grpc_web: {allow: ["https://app.example.com"], credentials: true}
     access:
@@ -306,6 +307,7 @@ hosts:
         purge: false
         purge_from: []
         idempotency_key: false
+        events: {share: false, replay: 64KiB}
         graphql: true
         grpc_web: {allow: ["https://app.example.com"], credentials: true}
         access:

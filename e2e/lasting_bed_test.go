@@ -1,0 +1,332 @@
+package e2e
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	coder "github.com/coder/websocket"
+	"github.com/gobwas/ws"
+	"github.com/gobwas/ws/wsutil"
+	gorilla "github.com/gorilla/websocket"
+	"github.com/tmaxmax/go-sse"
+	"golang.org/x/net/http2"
+)
+
+// lastingOrigin serves WebSockets by gorilla and coder, events by go-sse, and an echo in
+// gRPC's framing. Tests add handlers of their own.
+type lastingOrigin struct {
+	*httptest.Server
+	*http.ServeMux
+	events      *sse.Server
+	subscribers atomic.Int64 // of /events, now
+	lateAsked   atomic.Int64
+}
+
+func startLastingOrigin(t *testing.T, h2c bool) *lastingOrigin {
+	t.Helper()
+	replayer, err := sse.NewFiniteReplayer(10000, false)
+	noError(t, err)
+	o := &lastingOrigin{ServeMux: http.NewServeMux(), events: &sse.Server{Provider: &sse.Joe{Replayer: headerSender{replayer}}}}
+	o.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "<!doctype html>", r.Proto) })
+	o.HandleFunc("/gorilla", gorillaEcho)
+	o.HandleFunc("/coder", coderEcho)
+	o.HandleFunc("/grpc", grpcEcho)
+	o.HandleFunc("/events", func(w http.ResponseWriter, r *http.Request) {
+		o.subscribers.Add(1)
+		defer o.subscribers.Add(-1)
+		o.events.ServeHTTP(w, r)
+	})
+	o.HandleFunc("/late/{after}", func(w http.ResponseWriter, r *http.Request) {
+		o.lateAsked.Add(1)
+		after, _ := time.ParseDuration(r.PathValue("after"))
+		select {
+		case <-time.After(after):
+			sendEvents(w, "data: late\n\n")
+		case <-r.Context().Done():
+		}
+	})
+	o.Server = httptest.NewUnstartedServer(o.ServeMux)
+	o.Config.Protocols = new(http.Protocols)
+	o.Config.Protocols.SetHTTP1(true)
+	o.Config.Protocols.SetUnencryptedHTTP2(h2c)
+	o.Start()
+	t.Cleanup(func() { o.Close(); o.events.Shutdown(context.Background()) })
+	return o
+}
+
+// headerSender sends the header at the moment of subscription: a client that has the header
+// gets all that is published afterwards.
+type headerSender struct{ sse.Replayer }
+
+func (h headerSender) Replay(s sse.Subscription) error {
+	if err := s.Client.Flush(); err != nil {
+		return err
+	}
+	return h.Replayer.Replay(s)
+}
+
+// publish sends an event whose ID and data are the number.
+func (o *lastingOrigin) publish(t *testing.T, number int) {
+	t.Helper()
+	m := &sse.Message{ID: sse.ID(fmt.Sprint(number))}
+	m.AppendData(fmt.Sprint(number))
+	noError(t, o.events.Publish(m))
+}
+
+func sendEvents(w http.ResponseWriter, text string) {
+	w.Header().Set("Content-Type", "text/event-stream")
+	io.WriteString(w, text)
+	w.(http.Flusher).Flush()
+}
+
+// gorillaEcho, like the other echo servers, sets the cookie that it was sent and answers
+// "close" with Close 3001.
+func gorillaEcho(w http.ResponseWriter, r *http.Request) {
+	upgrader := gorilla.Upgrader{Subprotocols: []string{"echo"}, EnableCompression: true}
+	c, err := upgrader.Upgrade(w, r, http.Header{"Set-Cookie": r.Header["Cookie"]})
+	if err != nil {
+		return
+	}
+	defer c.Close()
+	for {
+		kind, message, err := c.ReadMessage()
+		if err != nil {
+			return
+		}
+		if string(message) == "close" {
+			kind, message = gorilla.CloseMessage, gorilla.FormatCloseMessage(3001, "")
+		}
+		c.WriteMessage(kind, message)
+	}
+}
+
+func coderEcho(w http.ResponseWriter, r *http.Request) {
+	w.Header()["Set-Cookie"] = r.Header["Cookie"]
+	c, err := coder.Accept(w, r, &coder.AcceptOptions{Subprotocols: []string{"echo"}, CompressionMode: coder.CompressionNoContextTakeover})
+	if err != nil {
+		return
+	}
+	defer c.Close(3001, "")
+	c.SetReadLimit(-1)
+	for {
+		kind, message, err := c.Read(r.Context())
+		if err != nil || string(message) == "close" {
+			return
+		}
+		c.Write(r.Context(), kind, message)
+	}
+}
+
+// grpcEcho sends its header with the first message, and ends the call on the message "fail".
+func grpcEcho(w http.ResponseWriter, r *http.Request) {
+	if r.ProtoMajor != 2 || r.Header.Get("Te") != "trailers" {
+		http.Error(w, "not gRPC", http.StatusUnsupportedMediaType)
+		return
+	}
+	w.Header().Set("Content-Type", "application/grpc")
+	for {
+		switch message, err := readGRPCMessage(r.Body); {
+		case err != nil:
+			w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+			return
+		case message == "fail":
+			w.Header().Set(http.TrailerPrefix+"Grpc-Status", "9")
+			return
+		case message == "reset":
+			panic(http.ErrAbortHandler)
+		default:
+			io.WriteString(w, grpcMessage(message))
+			w.(http.Flusher).Flush()
+		}
+	}
+}
+
+func grpcMessage(text string) string {
+	return string(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(text)))) + text
+}
+
+func readGRPCMessage(r io.Reader) (string, error) {
+	var prefix [5]byte
+	if _, err := io.ReadFull(r, prefix[:]); err != nil {
+		return "", err
+	}
+	message := make([]byte, binary.BigEndian.Uint32(prefix[1:]))
+	_, err := io.ReadFull(r, message)
+	return string(message), err
+}
+
+// lastingConfig has further keys of the server, the origin and the host, in YAML's flow style.
+type lastingConfig struct{ server, origin, host string }
+
+func (c lastingConfig) text(url string) string {
+	return fmt.Sprintf(`server: {http: ["{http}"], https: ["{https}"], h2c: true, %s}
+admin: {listen: "{admin}"}
+data: "{data}"
+origins: {web: {url: %q, %s}}
+hosts: [{names: ["*"], origin: web, %s}]
+`, c.server, url, c.origin, c.host)
+}
+
+func (c lastingConfig) start(t *testing.T, url string) *node {
+	t.Helper()
+	n, _ := startConfigured(t, c.text(url))
+	return n
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func awaitCount(t *testing.T, n *node, want float64, name string, labels ...string) {
+	t.Helper()
+	eventually(t, fmt.Sprint(name, labels, " is ", want), func() bool { return count(t, n, name, labels...) == want })
+}
+
+// duplex is an exchange whose two directions are open.
+type duplex struct {
+	*bufio.Reader
+	io.Writer
+	resp       *http.Response
+	closeWrite func() error
+	close      func()
+}
+
+// duplexPatience ends an exchange of a test that hangs.
+const duplexPatience = 5 * time.Minute
+
+// dialDuplex sends a request whose body, unless it is a GET, begins with first and stays open.
+// fields are name, value, name, value.
+func dialDuplex(t *testing.T, n *node, protocol, method, path, first string, fields ...string) (*duplex, error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), duplexPatience)
+	body, w := io.Pipe()
+	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
+	t.Cleanup(cancel)
+	c := newClient(t, n, protocol)
+	req, err := http.NewRequestWithContext(ctx, method, c.base+path, nil)
+	noError(t, err)
+	if method != "GET" {
+		req.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.MultiReader(strings.NewReader(first), body), body}
+	}
+	for i := 0; i < len(fields); i += 2 {
+		req.Header.Set(fields[i], fields[i+1])
+	}
+	if method == "CONNECT" && protocol == "h2" { // net/http refuses to send :protocol
+		config := trust(t, n)
+		config.NextProtos = []string{"h2"}
+		conn, err := tls.Dial("tcp", n.https, config)
+		noError(t, err)
+		c.Transport, err = new(http2.Transport).NewClientConn(conn)
+		noError(t, err)
+		req.Header.Set(":protocol", "websocket")
+	} else if method == "CONNECT" {
+		req.Proto = "websocket"
+	}
+	resp, err := c.Transport.RoundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	return &duplex{bufio.NewReader(resp.Body), w, resp, w.Close, cancel}, nil
+}
+
+func openSocket(t *testing.T, n *node, protocol, path string, fields ...string) *duplex {
+	t.Helper()
+	method := "CONNECT"
+	if strings.HasPrefix(protocol, "h1") {
+		method = "GET"
+		fields = append(fields, "Connection", "Upgrade", "Upgrade", "websocket", "Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ==")
+	}
+	d, err := dialDuplex(t, n, protocol, method, path, "", append(fields, "Sec-WebSocket-Version", "13")...)
+	noError(t, err)
+	if conn, ok := d.resp.Body.(interface {
+		io.WriteCloser
+		CloseWrite() error
+	}); ok && method == "GET" {
+		d.Writer, d.closeWrite = conn, conn.CloseWrite
+		context.AfterFunc(d.resp.Request.Context(), func() { conn.Close() })
+	}
+	return d
+}
+
+func (d *duplex) echoFrame(t *testing.T, message string) {
+	t.Helper()
+	noError(t, wsutil.WriteClientMessage(d, ws.OpBinary, []byte(message)))
+	if got, err := wsutil.ReadServerBinary(d); err != nil || string(got) != message {
+		t.Fatalf("%s %s: sent %d bytes, got %d, %v", d.resp.Proto, d.resp.Status, len(message), len(got), err)
+	}
+}
+
+func openEvents(t *testing.T, n *node, protocol, path string, fields ...string) *duplex {
+	t.Helper()
+	d, err := dialDuplex(t, n, protocol, "GET", path, "", append([]string{"Accept", "text/event-stream"}, fields...)...)
+	noError(t, err)
+	return d
+}
+
+// wantEvents reads an event for each of the data.
+func (d *duplex) wantEvents(t *testing.T, data ...any) {
+	t.Helper()
+	for got := ""; len(data) > 0; {
+		line, err := d.ReadString('\n')
+		if text, ok := strings.CutPrefix(line, "data: "); ok {
+			got = text
+		} else if err != nil || line == "\n" && got != fmt.Sprintln(data[0]) {
+			t.Fatalf("%s %s: event %q, %v; want %v", d.resp.Proto, d.resp.Status, got, err, data[0])
+		} else if line == "\n" {
+			data = data[1:]
+		}
+	}
+}
+
+func openCall(t *testing.T, n *node, protocol, path, first string, fields ...string) *duplex {
+	t.Helper()
+	d, err := dialDuplex(t, n, protocol, "POST", path, first, append([]string{"Content-Type", "application/grpc+proto"}, fields...)...)
+	noError(t, err)
+	return d
+}
+
+// openEchoCall returns a call to grpcEcho that has been answered once.
+func openEchoCall(t *testing.T, n *node, protocol string) *duplex {
+	t.Helper()
+	d := openCall(t, n, protocol, "/grpc", grpcMessage(""))
+	_, err := readGRPCMessage(d)
+	noError(t, err)
+	return d
+}
+
+func (d *duplex) echoMessage(t *testing.T, message string) {
+	t.Helper()
+	io.WriteString(d, grpcMessage(message))
+	if got, err := readGRPCMessage(d); err != nil || got != message {
+		t.Fatalf("%s: sent %d bytes, got %d, %v, %v", d.resp.Proto, len(message), len(got), err, d.resp.Trailer)
+	}
+}
+
+// wantStatus reads a call to its end.
+func (d *duplex) wantStatus(t *testing.T, code, reason string) {
+	t.Helper()
+	_, err := io.Copy(io.Discard, d)
+	fields := d.resp.Trailer
+	if len(fields) == 0 {
+		fields = d.resp.Header
+	}
+	if err != nil || d.resp.StatusCode != 200 || fields.Get("Grpc-Status") != code || !strings.Contains(fields.Get("Grpc-Message"), reason) {
+		t.Errorf("%s %s, %v, %v; want status %s with %q", d.resp.Proto, d.resp.Status, fields, err, code, reason)
+	}
+}

@@ -1,0 +1,133 @@
+package e2e
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+)
+
+// openLastingPage opens a page on which listen(path, n) makes n EventSources, and heard(n)
+// waits until each has noted n things and returns the distinct notes.
+func openLastingPage(t *testing.T, n *node, forceHTTP3 bool) *browser {
+	t.Helper()
+	need(t, "chromium")
+	b := startBrowser(t, n, forceHTTP3)
+	noError(t, chromedp.Do(b.ctx, chromedp.Navigate(b.base+"/")))
+	b.wantResult(t, "", `var sources = [];
+		function listen(path, n) {
+			sources.forEach(s => s.close());
+			sources = Array.from({length: n}, () => {
+				const s = Object.assign(new EventSource(path), {notes: []});
+				s.onopen = s.onmessage = e => s.notes.push(e.data ?? e.type);
+				s.onerror = () => { s.notes.push("end"); s.close() };
+				return s;
+			});
+		}
+		async function heard(n) {
+			while (sources.some(s => s.notes.length < n && s.readyState != s.CLOSED)) await new Promise(r => setTimeout(r, 10));
+			return [...new Set(sources.map(s => s.notes.join(" ")))].join("|");
+		}
+		""`)
+	return b
+}
+
+func (b *browser) wantResult(t *testing.T, want, script string) {
+	t.Helper()
+	if got, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](script, chromedp.EvalAwaitPromise)); err != nil || got != want {
+		t.Fatalf("%.60s: %q, %v; want %q", script, got, err, want)
+	}
+}
+
+const browserSocket = `(async () => {
+	window.socket = new WebSocket("wss://" + location.host + "/gorilla");
+	window.ended = new Promise(r => socket.onclose = e => r(e.code + " " + e.wasClean));
+	await new Promise(r => socket.onopen = r);
+	const echo = data => new Promise(r => { socket.onmessage = e => r(e.data); socket.send(data) });
+	return await echo("text") + " " + (await echo(Uint8Array.from({length: 300000}, (_, i) => i * i % 65521))).size;
+})()`
+
+func TestLastingInBrowser(t *testing.T) {
+	full(t)
+	for _, http3 := range []bool{false, true} {
+		t.Run(fmt.Sprint("http3=", http3), func(t *testing.T) {
+			o := startLastingOrigin(t, false)
+			o.answerTogether("/together", 10)
+			n := lastingConfig{server: fmt.Sprint("http3: ", http3), host: "routes: [{path: /events, events: {share: true}}]"}.start(t, o.URL)
+			b := openLastingPage(t, n, http3)
+			if !http3 {
+				b.wantResult(t, "text 300000", browserSocket)
+				b.wantResult(t, "3001 true", `socket.close(3001); ended`)
+				n.says(t, `"lasting":"websocket"`)
+				if !regexp.MustCompile(`"/gorilla".*"HTTP/2.0"`).MatchString(n.output.String()) {
+					t.Error("the socket did not use HTTP/2")
+				}
+				b.wantResult(t, "text 300000", browserSocket)
+			}
+			b.wantResult(t, "open together end", `listen("/together", 10); heard(3)`)
+			start := time.Now()
+			b.wantResult(t, "open late end", `listen("/late/2s", 10); heard(3)`)
+			t.Log("ten headers that are 2 s late took", time.Since(start))
+
+			b.wantResult(t, "open", `listen("/events", 50); heard(1)`)
+			o.publish(t, 1)
+			b.wantResult(t, "open 1", `heard(2)`)
+			if got := o.subscribers.Load(); got != 1 {
+				t.Errorf("%d subscribers at the origin", got)
+			}
+			o.cutEvents(t, n)
+			o.publish(t, 2)
+			b.wantResult(t, "open 1 2", `heard(3)`)
+
+			n.signal(t, syscall.SIGTERM)
+			b.wantResult(t, "open 1 2 end", `heard(4)`)
+			if !http3 {
+				b.wantResult(t, "1001 true", `ended`)
+			}
+			n.says(t, `"requests_cut":0`)
+		})
+	}
+}
+
+// Minutes of silence, with the default limits.
+func TestLastingMinutesOfSilence(t *testing.T) {
+	full(t)
+	t.Parallel()
+	program := grpcInterop(t)
+	grpcCase := func(name string) func(*testing.T) {
+		return func(t *testing.T) {
+			_, address := startListening(t, program, "server", "http")
+			outputOf(t, program, "client", lastingConfig{}.start(t, "http://"+address).http, "", name)
+		}
+	}
+	sideBySide(t, map[string]func(*testing.T){
+		"health watch":       grpcCase("watch"),
+		"late first message": grpcCase("late_message"),
+		"each kind": func(t *testing.T) {
+			o := startLastingOrigin(t, true)
+			all := openOneOfEach(t, lastingConfig{}.start(t, o.URL))
+			<-time.After(3 * time.Minute)
+			all.stillWork(t, o, 1)
+		},
+		"EventSource": func(t *testing.T) {
+			o := startLastingOrigin(t, false)
+			b := openLastingPage(t, lastingConfig{}.start(t, o.URL), false)
+			b.wantResult(t, "open", `listen("/events", 1); heard(1)`)
+			<-time.After(2 * time.Minute)
+			o.publish(t, 1)
+			b.wantResult(t, "open 1", `heard(2)`)
+		},
+		"late header": func(t *testing.T) {
+			need(t, "curl")
+			o := startLastingOrigin(t, false)
+			got := outputOf(t, "curl", "-fsN", "-H", "Accept: text/event-stream", lastingConfig{}.start(t, o.URL).http+"/late/40s")
+			if !strings.Contains(got, "data: late") || o.lateAsked.Load() != 1 {
+				t.Errorf("%q after %d requests", got, o.lateAsked.Load())
+			}
+		},
+	})
+}

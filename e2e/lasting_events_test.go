@@ -1,0 +1,144 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"sync/atomic"
+	"testing"
+)
+
+func TestEventsAreNeitherStoredNorDelayed(t *testing.T) {
+	t.Parallel()
+	o := startLastingOrigin(t, false)
+	o.answerTogether("/together", 10)
+	n := lastingConfig{host: `cache: {freshness: [{lifetime: 1h}], compress: {passing: true}}`}.start(t, o.URL)
+	for i, protocol := range protocols {
+		for _, accept := range []string{"text/event-stream", "*/*"} {
+			s := openEvents(t, n, protocol, "/events", "Accept", accept, "Accept-Encoding", "br")
+			o.publish(t, i)
+			s.wantEvents(t, i)
+			s.close()
+		}
+	}
+	eventually(t, "the origin has no subscribers", func() bool { return o.subscribers.Load() == 0 })
+
+	c := newClient(t, n, "h2")
+	c.get(t, "/late/0s").want(t, 200, ".*detail=events")
+	c.get(t, "/page", "Accept", "text/event-stream").want(t, 200, ".*stored.*")
+	awaitCount(t, n, 0, "edge_cache_fills")
+	c.get(t, "/page", "Accept", "text/event-stream").want(t, 200, ".*; hit.*")
+
+	clients := map[string]func(*testing.T){}
+	for i := range 10 {
+		clients[fmt.Sprint(i)] = func(t *testing.T) { openEvents(t, n, "h1", "/together").wantEvents(t, "together") }
+	}
+	sideBySide(t, clients)
+}
+
+// answerTogether sends no header before so many requests have come, so none of them may
+// wait for another's.
+func (o *lastingOrigin) answerTogether(path string, requests int64) {
+	var arrived atomic.Int64
+	complete := make(chan struct{})
+	o.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+		if arrived.Add(1) == requests {
+			close(complete)
+		}
+		select {
+		case <-complete:
+			sendEvents(w, "data: together\n\n")
+		case <-r.Context().Done():
+		}
+	})
+}
+
+// cutEvents cuts the connection of a shared stream.
+func (o *lastingOrigin) cutEvents(t *testing.T, n *node) {
+	t.Helper()
+	o.CloseClientConnections()
+	eventually(t, "the origin notices the cut", func() bool {
+		return o.subscribers.Load() == 0 || count(t, n, "edge_shared_events_reconnects_total") > 0
+	})
+}
+
+func TestSharedEvents(t *testing.T) {
+	t.Parallel()
+	o := startLastingOrigin(t, false)
+	n := lastingConfig{host: "events: {share: true}"}.start(t, o.URL)
+	o.publish(t, 1)
+	o.publish(t, 2)
+	var clients []*duplex
+	for i := range 50 {
+		clients = append(clients, openEvents(t, n, []string{"h1s", "h2", "h3"}[i%3], "/events"))
+	}
+	last := 2
+	next := func() {
+		last++
+		o.publish(t, last)
+		for _, c := range clients {
+			c.wantEvents(t, last)
+		}
+	}
+	next()
+	next()
+	replayed := openEvents(t, n, "h2", "/events", "Last-Event-ID", "3")
+	replayed.wantEvents(t, 4)
+	if got := o.subscribers.Load(); got != 1 {
+		t.Fatalf("%d subscribers at the origin", got)
+	}
+	clients = append(clients, replayed)
+	o.cutEvents(t, n)
+	next()
+
+	behind := openEvents(t, n, "h1s", "/events", "Last-Event-ID", "1") // from before the shared stream
+	behind.wantEvents(t, 2, 3, 4, 5)
+	clients = append(clients, behind)
+	next()
+	eventually(t, "the client has moved to the shared stream", func() bool { return o.subscribers.Load() == 1 })
+	next()
+
+	edge(t, "drain", "--data", n.data)
+	for _, c := range clients {
+		_, err := io.ReadAll(c)
+		noError(t, err)
+	}
+	awaitCount(t, n, 0, "edge_shared_events_clients")
+}
+
+// The origin echoes X-Name, which shows whose stream a client is on.
+func TestPersonalEventsAreNotShared(t *testing.T) {
+	t.Parallel()
+	o := startLastingOrigin(t, false)
+	o.HandleFunc("/greet/", func(w http.ResponseWriter, r *http.Request) {
+		for name, values := range r.URL.Query() {
+			w.Header()[name] = values
+		}
+		w.Header().Set("X-Name", r.Header.Get("X-Name"))
+		sendEvents(w, "")
+		<-r.Context().Done()
+	})
+	n := lastingConfig{host: `events: {share: true}, routes: [{path: /greet/bypass, cache: {bypass: true}},
+  {path: /greet/only, cache: {key: {only: true}}}, {path: /greet/keyed, cache: {key: {cookies: [id], headers: [Authorization]}}}]`}.start(t, o.URL)
+	for _, tt := range []struct{ path, field, want string }{
+		{"public", "X-Other", "000"},
+		{"only", "Cookie", "000"},
+		{"cookie", "Cookie", "012"},
+		{"authorization", "Authorization", "012"},
+		{"keyed", "Cookie", "011"},
+		{"keyed", "Authorization", "011"},
+		{"bypass", "X-Other", "012"},
+		{"?Cache-Control=private", "X-Other", "012"},
+		{"?Set-Cookie=a", "X-Other", "012"},
+		{"?Vary=*", "X-Other", "012"},
+		{"?Vary=Origin", "Origin", "011"},
+	} {
+		got := ""
+		for i, value := range []string{"id=a", "id=b", "id=b"} {
+			got += openEvents(t, n, "h1", "/greet/"+tt.path, "X-Name", fmt.Sprint(i), tt.field, value).resp.Header.Get("X-Name")
+		}
+		if got != tt.want {
+			t.Errorf("%+v: three clients got the streams %s", tt, got)
+		}
+	}
+}

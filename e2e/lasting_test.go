@@ -1,0 +1,198 @@
+package e2e
+
+import (
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gobwas/ws"
+)
+
+// oneOfEach is a lasting exchange of each kind over each version of HTTP.
+type oneOfEach struct{ sockets, events, calls []*duplex }
+
+func openOneOfEach(t *testing.T, n *node) (all oneOfEach) {
+	t.Helper()
+	for _, protocol := range protocols {
+		all.sockets = append(all.sockets, openSocket(t, n, protocol, "/gorilla"))
+		all.events = append(all.events, openEvents(t, n, protocol, "/events"))
+		if protocol != "h1" {
+			all.calls = append(all.calls, openEchoCall(t, n, protocol))
+		}
+	}
+	return all
+}
+
+func (all oneOfEach) stillWork(t *testing.T, o *lastingOrigin, event int) {
+	t.Helper()
+	o.publish(t, event)
+	for i := range protocols {
+		all.sockets[i].echoFrame(t, "still here")
+		all.events[i].wantEvents(t, event)
+	}
+	for _, call := range all.calls {
+		call.echoMessage(t, "still here")
+	}
+}
+
+// Lasting exchanges outlive every timeout; requests that only look like them do not.
+func TestLastingSilence(t *testing.T) {
+	t.Parallel()
+	o := startLastingOrigin(t, true)
+	o.HandleFunc("/stalls", func(w http.ResponseWriter, r *http.Request) {
+		io.WriteString(w, "no events")
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	})
+	o.HandleFunc("/flood", func(w http.ResponseWriter, r *http.Request) {
+		conn, _, _, err := ws.UpgradeHTTP(r, w)
+		for frame := ws.NewBinaryFrame(make([]byte, 1<<16)); err == nil; {
+			err = ws.WriteFrame(conn, frame)
+		}
+	})
+	o.HandleFunc("/grpc/late", func(w http.ResponseWriter, r *http.Request) {
+		<-time.After(3 * time.Second)
+		grpcEcho(w, r)
+	})
+	n := lastingConfig{
+		server: "limits: {stall_timeout: 2s, idle_timeout: 2s, header_timeout: 2s}",
+		origin: "stall_timeout: 2s, header_timeout: 2s, events_header_timeout: 1m",
+	}.start(t, o.URL)
+	all := openOneOfEach(t, n)
+	for _, protocol := range protocols {
+		openSocket(t, n, protocol, "/flood") // and never read
+	}
+	sideBySide(t, map[string]func(*testing.T){
+		"late header": func(t *testing.T) { openEvents(t, n, "h1", "/late/3s").wantEvents(t, "late") },
+		"late header of a call": func(t *testing.T) {
+			req := newClient(t, n, "h2").request(t, "POST", "/grpc/late", strings.NewReader(grpcMessage("x")))
+			req.Header.Set("Content-Type", "application/grpc")
+			if a := newClient(t, n, "h2").do(t, req); a.body != grpcMessage("x") {
+				t.Errorf("%q, %v", a.body, a.Header)
+			}
+		},
+		"late header without Accept": func(t *testing.T) { newClient(t, n, "h1").get(t, "/late/1h").want(t, 504, ".*") },
+		"Accept alone": func(t *testing.T) {
+			if _, err := io.ReadAll(openEvents(t, n, "h1", "/stalls")); err != io.ErrUnexpectedEOF {
+				t.Errorf("a stalled response ended with %v", err)
+			}
+		},
+		"within a message, h2": func(t *testing.T) { openCall(t, n, "h2", "/grpc", "\x00\x00").wantStatus(t, "14", "stalled") },
+		"within a message, h3": func(t *testing.T) { openCall(t, n, "h3", "/grpc", "\x00\x00").wantStatus(t, "14", "stalled") },
+	})
+	awaitCount(t, n, 3, "edge_lasting", `kind="websocket"`) // the slow readers are cut
+	all.stillWork(t, o, 1)
+	if asked := o.lateAsked.Load(); asked != 2 {
+		t.Errorf("the origin was asked %d times for two late headers", asked)
+	}
+}
+
+// sideBySide runs subtests that mostly wait, all at once whatever -parallel says.
+func sideBySide(t *testing.T, tests map[string]func(*testing.T)) {
+	var all sync.WaitGroup
+	for name, test := range tests {
+		all.Go(func() { t.Run(name, test) })
+	}
+	all.Wait()
+}
+
+func TestLastingReloadAndDrain(t *testing.T) {
+	t.Parallel()
+	o := startLastingOrigin(t, true)
+	n, file := startConfigured(t, lastingConfig{}.text(o.URL))
+	all := openOneOfEach(t, n)
+
+	other := startLastingOrigin(t, true)
+	writeFile(t, file, n.fill(lastingConfig{server: "extended_connect: false, limits: {drain_timeout: 1h}"}.text(other.URL)))
+	edge(t, "reload", "--data", n.data)
+	all.stillWork(t, o, 1)
+	openSocket(t, n, "h1", "/gorilla").echoFrame(t, "HTTP/1.1 has no switch")
+	for _, protocol := range []string{"h2", "h3"} {
+		if _, err := dialDuplex(t, n, protocol, "CONNECT", "/gorilla", ""); err == nil || !strings.Contains(strings.ToLower(err.Error()), "extended connect") {
+			t.Errorf("%s: extended CONNECT is still offered: %v", protocol, err)
+		}
+	}
+
+	edge(t, "drain", "--data", n.data)
+	all.wantTold(t)
+	for _, call := range all.calls {
+		call.echoMessage(t, "calls go on")
+		call.closeWrite()
+		call.wantStatus(t, "0", "")
+	}
+	n.says(t, `"lasting":"websocket"`, `"lasting":"events"`, `"lasting":"grpc","grpc_status":0`)
+}
+
+// wantTold checks that sockets and event streams end as a drain should end them.
+func (all oneOfEach) wantTold(t *testing.T) {
+	t.Helper()
+	for i, protocol := range protocols {
+		frame, err := ws.ReadFrame(all.sockets[i])
+		if code, _ := ws.ParseCloseFrameData(frame.Payload); err != nil || frame.Header.OpCode != ws.OpClose || code != ws.StatusGoingAway {
+			t.Fatalf("%s: %+v, %v; want Close 1001", protocol, frame, err)
+		}
+		noError(t, ws.WriteFrame(all.sockets[i], ws.MaskFrame(frame)))
+		for _, d := range []*duplex{all.sockets[i], all.events[i]} {
+			if rest, err := io.ReadAll(d); err != nil || len(rest) > 0 {
+				t.Errorf("%s %s: %q, %v; want a clean end", protocol, d.resp.Request.URL.Path, rest, err)
+			}
+			d.closeWrite()
+		}
+	}
+}
+
+func TestLastingStop(t *testing.T) {
+	full(t)
+	t.Parallel()
+	n := lastingConfig{server: "limits: {drain_timeout: 12s}"}.start(t, startLastingOrigin(t, true).URL)
+	all := openOneOfEach(t, n)
+	n.signal(t, syscall.SIGTERM)
+	all.wantTold(t)
+	for _, call := range all.calls {
+		call.wantStatus(t, "14", "shutting down")
+	}
+	n.says(t, `"requests_cut":0`)
+}
+
+func TestLastingLimits(t *testing.T) {
+	t.Parallel()
+	o := startLastingOrigin(t, true)
+	for refusals, config := range map[string]lastingConfig{
+		"edge_requests_refused_total":       {server: "limits: {lasting: 8, handlers: 6}"},
+		"edge_origin_lasting_refused_total": {origin: "lasting: 8, connections: 1, concurrency: 1"},
+	} {
+		n := config.start(t, o.URL)
+		all := openOneOfEach(t, n)
+		newClient(t, n, "h1").get(t, "/").want(t, 200, ".*")
+		for _, d := range []*duplex{openSocket(t, n, "h2", "/gorilla"), openEvents(t, n, "h1", "/events")} {
+			if d.resp.StatusCode != 503 || d.resp.Header.Get("Retry-After") == "" {
+				t.Errorf("%+v: beyond the limit: %s, %v", config, d.resp.Status, d.resp.Header)
+			}
+		}
+		openCall(t, n, "h2", "/grpc", "").wantStatus(t, "14", "")
+		awaitCount(t, n, 3, refusals)
+		for _, d := range slices.Concat(all.sockets, all.events, all.calls) {
+			d.close()
+		}
+		for _, gauge := range []string{"edge_lasting", "edge_origin_lasting", "edge_handlers"} {
+			awaitCount(t, n, 0, gauge)
+		}
+		openSocket(t, n, "h3", "/gorilla").echoFrame(t, "room again")
+	}
+}
+
+// A limit that is written without lasting includes lasting exchanges.
+func TestLastingCountsInWrittenLimits(t *testing.T) {
+	t.Parallel()
+	o := startLastingOrigin(t, false)
+	for _, config := range []lastingConfig{{server: "limits: {handlers: 1}"}, {origin: "connections: 1, dial_timeout: 1s"}} {
+		n := config.start(t, o.URL)
+		openSocket(t, n, "h1", "/gorilla").echoFrame(t, "open")
+		newClient(t, n, "h1").get(t, "/").want(t, 503, ".*")
+	}
+}

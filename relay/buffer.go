@@ -1,0 +1,120 @@
+package relay
+
+// buffer.go keeps the recent events of a shared stream.
+
+import (
+	"cmp"
+	"sync"
+	"time"
+)
+
+type event struct {
+	text    []byte // never changed
+	id      string
+	arrived time.Time
+}
+
+func (e *event) size() int64 { return int64(len(e.text) + len(e.id) + eventOverhead) }
+
+// eventBuffer has one writer and many readers. A position is the number of an event since
+// the stream began.
+type eventBuffer struct {
+	replay int64
+	stats  *HubStats
+
+	mu      sync.Mutex
+	events  []event
+	first   int64 // position of events[0]
+	size    int64
+	lastID  string
+	retry   time.Duration
+	changed chan struct{} // closed by the next event; nil once the stream has ended
+}
+
+// add appends the event that s has just scanned.
+func (b *eventBuffer) add(text []byte, s *eventScanner) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if s.hasID {
+		b.lastID = s.id
+	}
+	b.retry = cmp.Or(s.retry, b.retry)
+	e := event{text, s.id, time.Now()}
+	b.events = append(b.events, e)
+	b.grow(e.size())
+	for len(b.events) > 1 && b.mustEvict(e.arrived) {
+		b.grow(-b.events[0].size())
+		b.events[0] = event{}
+		b.events = b.events[1:]
+		b.first++
+	}
+	close(b.changed)
+	b.changed = make(chan struct{})
+}
+
+func (b *eventBuffer) mustEvict(now time.Time) bool {
+	if b.size > hubsBytesMax/hubsMax && b.stats.Bytes.Load() > hubsBytesMax {
+		b.stats.MemoryFull.Add(1)
+		return true
+	}
+	return b.size > b.replay+burstBytes || b.size > b.replay && now.Sub(b.events[0].arrived) > burstTime
+}
+
+func (b *eventBuffer) grow(n int64) {
+	b.size += n
+	b.stats.Bytes.Add(n)
+}
+
+// close ends the stream. Readers still get what is there.
+func (b *eventBuffer) close() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.grow(-b.size)
+	close(b.changed)
+	b.changed = nil
+}
+
+// end returns the position of the next event to come.
+func (b *eventBuffer) end() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.first + int64(len(b.events))
+}
+
+// after returns the position that follows the event with an ID, if exactly one has it and
+// the stream goes on.
+func (b *eventBuffer) after(id string) (position int64, ok bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	found := 0
+	for i := range b.events {
+		if b.events[i].id == id {
+			position = b.first + int64(i) + 1
+			found++
+		}
+	}
+	return position, found == 1 && b.changed != nil
+}
+
+// from returns the text of n whole events from a position on. If there are none yet, it
+// returns a channel to wait on; nil if there will be none, or they have been evicted.
+func (b *eventBuffer) from(position int64) (text []byte, n int64, wait <-chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if position < b.first {
+		b.stats.TooSlow.Add(1)
+		return nil, 0, nil
+	}
+	for _, e := range b.events[position-b.first:] {
+		switch {
+		case n == 0:
+			text = e.text[:len(e.text):len(e.text)] // shared: append must copy
+		case len(text)+len(e.text) > largeBuffer:
+			return text, n, nil
+		default:
+			text = append(text, e.text...)
+		}
+		n++
+	}
+	return text, n, b.changed
+}

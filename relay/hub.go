@@ -1,0 +1,207 @@
+package relay
+
+// hub.go shares one event stream of an origin among many clients. A goroutine reads whole
+// events into a buffer; each subscriber has a position in it and never holds the others back.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	hubsMax       = 4096
+	hubsBytesMax  = 256 << 20 // of the events of all hubs
+	eventBytesMax = 1 << 20
+	eventOverhead = 64 // bytes counted for an event beside its text
+	// Beyond the replay size, so much is kept for so long, for clients to catch up with a burst.
+	burstBytes, burstTime = 4 << 20, 5 * time.Second
+	// hubLinger is how long a hub outlives its last subscriber, and how long it is remembered
+	// that a response cannot be shared.
+	hubLinger = 5 * time.Second
+	// The pause before a reconnect is the stream's retry field, within bounds.
+	retryDefault, retryMin, retryMax = time.Second, 100 * time.Millisecond, 30 * time.Second
+	reconnectsMax                    = 10 // that fail in a row
+)
+
+// ErrNotShareable says that the origin has answered, but not with a stream for everybody.
+var ErrNotShareable = errors.New("relay: the response cannot be shared")
+
+var errEventTooLong = errors.New("relay: event too long")
+
+// Opener asks the origin for the events after lastID, or from now on if that is "". Subscribers
+// get the header of the first response. The body must end with ctx.
+type Opener[H any] func(ctx context.Context, lastID string) (header *H, body io.ReadCloser, err error)
+
+// HubStats counts what the hubs do.
+type HubStats struct {
+	Streams, Subscribers, Bytes atomic.Int64
+
+	Reconnects atomic.Uint64
+	// How often each limit was reached.
+	TooMany, TooLong, TooSlow, MemoryFull atomic.Uint64
+}
+
+// Hubs holds the shared streams of a node by key. H is the type of their response headers.
+type Hubs[H any] struct {
+	ctx   context.Context
+	stats *HubStats
+	work  sync.WaitGroup
+
+	mu    sync.Mutex
+	byKey map[string]*hub[H]
+}
+
+// NewHubs returns hubs whose streams end with ctx.
+func NewHubs[H any](ctx context.Context, stats *HubStats) *Hubs[H] {
+	return &Hubs[H]{ctx: ctx, stats: stats, byKey: map[string]*hub[H]{}}
+}
+
+// Wait waits for the streams to end, after the context has.
+func (all *Hubs[H]) Wait() {
+	all.mu.Lock() // a Subscribe in progress may still start one
+	clear(all.byKey)
+	all.mu.Unlock()
+	all.work.Wait()
+}
+
+type hub[H any] struct {
+	eventBuffer
+	all    *Hubs[H]
+	key    string
+	cancel context.CancelFunc
+	opened chan struct{} // closed when the origin has answered or failed
+	header *H            // nil where there is nothing to share
+
+	// Guarded by all.mu.
+	subscribers int
+	idleSince   time.Time
+}
+
+// Subscribe joins the stream of a key at its current end. A new stream is opened by open and
+// keeps replay bytes of events. It returns nil where there are too many streams.
+func (all *Hubs[H]) Subscribe(key string, replay int64, open Opener[H]) *Subscriber[H] {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	h := all.byKey[key]
+	if h == nil {
+		if len(all.byKey) >= hubsMax || all.ctx.Err() != nil {
+			all.stats.TooMany.Add(1)
+			return nil
+		}
+		ctx, cancel := context.WithCancel(all.ctx)
+		h = &hub[H]{all: all, key: key, cancel: cancel, opened: make(chan struct{})}
+		h.replay, h.stats, h.changed = replay, all.stats, make(chan struct{})
+		all.byKey[key] = h
+		defer all.work.Go(func() { h.run(ctx, open) }) // once the subscriber has its position
+	}
+	h.subscribers++
+	all.stats.Subscribers.Add(1)
+	return &Subscriber[H]{hub: h, next: h.end()}
+}
+
+func (h *hub[H]) unsubscribe() {
+	h.all.mu.Lock()
+	defer h.all.mu.Unlock()
+	h.stats.Subscribers.Add(-1)
+	if h.subscribers--; h.subscribers > 0 {
+		return
+	}
+	h.idleSince = time.Now()
+	time.AfterFunc(hubLinger, func() {
+		h.all.mu.Lock()
+		defer h.all.mu.Unlock()
+		if h.subscribers == 0 && time.Since(h.idleSince) >= hubLinger {
+			h.remove()
+		}
+	})
+}
+
+// remove ends the hub. It is called with all.mu held.
+func (h *hub[H]) remove() {
+	h.cancel()
+	if h.all.byKey[h.key] == h {
+		delete(h.all.byKey, h.key)
+	}
+}
+
+func (h *hub[H]) run(ctx context.Context, open Opener[H]) {
+	header, body, err := open(ctx, "")
+	h.header = header
+	close(h.opened)
+	switch {
+	case err == nil:
+		h.stats.Streams.Add(1)
+		for body != nil && h.read(body) {
+			body = h.reconnect(ctx, open)
+		}
+		h.stats.Streams.Add(-1)
+	case errors.Is(err, ErrNotShareable):
+		sleep(ctx, hubLinger)
+	}
+	h.all.mu.Lock()
+	h.remove()
+	h.all.mu.Unlock()
+	h.close()
+}
+
+// read takes the whole events of one response, and reports whether to reconnect.
+func (h *hub[H]) read(body io.ReadCloser) (again bool) {
+	defer func() { _ = body.Close() }() // read to its end, or given up
+	err := Copy(&eventSplitter{buffer: &h.eventBuffer}, body)
+	if err == errEventTooLong {
+		h.stats.TooLong.Add(1)
+		return false
+	}
+	return err != nil || h.lastID != "" // a finished stream without IDs would only be repeated
+}
+
+// reconnect asks the origin again, as an EventSource does. It returns nil to give up.
+func (h *hub[H]) reconnect(ctx context.Context, open Opener[H]) io.ReadCloser {
+	for range reconnectsMax {
+		if !sleep(ctx, min(max(cmp.Or(h.retry, retryDefault), retryMin), retryMax)) {
+			break
+		}
+		h.stats.Reconnects.Add(1)
+		if _, body, err := open(ctx, h.lastID); err == nil || errors.Is(err, ErrNotShareable) {
+			return body
+		}
+	}
+	return nil
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// eventSplitter adds each whole event or comment that is written to it to a buffer.
+type eventSplitter struct {
+	buffer  *eventBuffer
+	scanner eventScanner
+	text    []byte
+}
+
+func (s *eventSplitter) Write(p []byte) (int, error) {
+	for at := 0; at < len(p); {
+		n := s.scanner.scan(p[at:])
+		s.text = append(s.text, p[at:at+n]...)
+		if at += n; len(s.text) > eventBytesMax {
+			return at, errEventTooLong
+		}
+		if s.scanner.atBoundary() {
+			s.buffer.add(bytes.TrimPrefix(s.text, []byte(byteOrderMark)), &s.scanner)
+			s.text = nil
+		}
+	}
+	return len(p), nil
+}
