@@ -42,7 +42,8 @@ func (s *stage) layer4TCP() *topic {
 func (s *stage) layer4UDP() *topic {
 	return &topic{
 		name: "layer4-udp", title: "UDP streams", text: "A request is a datagram and its echo. nginx uses all cores, and no side logs sessions. HAProxy does not forward UDP.",
-		note: "Datagrams have 100 bytes, and 1200 in bursts. With a new port for each, as in DNS, a session ends with its answer. The aims: at most 0.5 of nginx, and 1.0 with new ports.",
+		note: "Datagrams have 100 bytes, and 1200 in bursts. With a new port for each, as in DNS, a session ends with its answer. The aims: at most 0.5 of nginx, and 1.0 with new ports. " +
+			"One datagram at a time gains least: there is nothing to join by GSO, and most of the cost is in the kernel.",
 		instead: measureLayer4("udp", s.layer4Proxies(),
 			layer4Case{"64 clients, 1 at a time", 64, false, exchangeUDP(100, 1)},
 			layer4Case{"64 clients, 8 at a time", 64, false, exchangeUDP(100, 8)},
