@@ -76,7 +76,7 @@ func (s *Server) endpoints() []endpoint {
 		{method: "GET", path: "/debug/pprof/profile", scopes: read, handle: pprof.Profile},
 		{method: "GET", path: "/debug/pprof/symbol", scopes: read, handle: pprof.Symbol},
 		{method: "GET", path: "/debug/pprof/trace", scopes: read, handle: pprof.Trace},
-	}, s.siteEndpoints()...)
+	}, slices.Concat(s.siteEndpoints(), s.preloadEndpoints())...)
 }
 
 // handler answers by the table. Only what is open is answered without a token; a
@@ -103,7 +103,9 @@ func (s *Server) handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		if !strings.HasPrefix(r.URL.Path, sitesPrefix) {
+		if r.URL.Path == preloadsPath {
+			r.Body = http.MaxBytesReader(w, r.Body, preloadBytesMax)
+		} else if !strings.HasPrefix(r.URL.Path, sitesPrefix) {
 			r.Body = http.MaxBytesReader(w, r.Body, bodyBytesMax)
 		}
 		if r.Method == methodPurge {

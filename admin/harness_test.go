@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"edgecdn/cache"
+	"edgecdn/preload"
 	"edgecdn/publish"
 	"edgecdn/purge"
 	"edgecdn/view"
@@ -36,6 +37,7 @@ type node struct {
 	changes   []NodeChange
 	changeErr error
 	sites     *publish.Sites
+	preloader *preload.Preloader
 	told      []string // hashes of revoked tokens that others were told of
 	toldErr   error
 	texts     *textsFake // nil: no DNS
@@ -50,8 +52,9 @@ func (n *node) sources(data string) Sources {
 		Status: func() Status {
 			return Status{Version: "test", Phase: "serving", Started: time.Now().Add(-time.Minute), Config: ConfigStatus{File: "edge.yaml", Reloads: uint64(n.reloads)}}
 		},
-		Sites:   func() *publish.Sites { return n.sites },
-		Origins: func() []Origin { return n.origins },
+		Sites:     func() *publish.Sites { return n.sites },
+		Preloader: func() *preload.Preloader { return n.preloader },
+		Origins:   func() []Origin { return n.origins },
 		Config: func(w io.Writer) error {
 			if n.configErr != nil {
 				return n.configErr

@@ -26,9 +26,10 @@ const (
 	ScopeDrain    Scope = "drain"
 	ScopeDNS      Scope = "dns"
 	ScopePublish  Scope = "publish"
+	ScopePreload  Scope = "preload"
 )
 
-var allScopes = []Scope{ScopePurge, ScopePurgeAll, ScopeRead, ScopeRequests, ScopeConfig, ScopeDrain, ScopeDNS, ScopePublish}
+var allScopes = []Scope{ScopePurge, ScopePurgeAll, ScopeRead, ScopeRequests, ScopeConfig, ScopeDrain, ScopeDNS, ScopePublish, ScopePreload}
 
 func scopeNames() string { return joinScopes(allScopes, ", ") }
 

@@ -75,7 +75,7 @@ func TestAuthorisationMatrix(t *testing.T) {
 
 func TestTokensAreLimited(t *testing.T) {
 	s, _, _ := newTestServer(t, &node{purges: &purgesFake{}})
-	token := addToken(t, s, Token{Name: "busy", Scopes: []string{"purge", "read", "requests", "config", "drain", "dns", "publish"}})
+	token := addToken(t, s, Token{Name: "busy", Scopes: []string{"purge", "read", "requests", "config", "drain", "dns", "publish", "preload"}})
 	busy := identify(s.live.Load().credentials, token)
 	exhaust := func() {
 		busy.use.mu.Lock()

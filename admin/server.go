@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"edgecdn/preload"
 	"edgecdn/publish"
 	"edgecdn/view"
 )
@@ -82,6 +83,8 @@ type Sources struct {
 	Purges func() Purges
 	// Sites are the published sites; nil while the node starts or answers only DNS.
 	Sites func() *publish.Sites
+	// Preloader is nil when Sites is.
+	Preloader func() *preload.Preloader
 }
 
 const dnsOnlyProblem = "this node answers DNS alone and has neither origins nor a cache: ask one that runs edge serve"
@@ -118,7 +121,7 @@ type Server struct {
 	revoked  *revoked
 	audit    *audit
 	bodies   chan struct{} // slots for purges that are read
-	watchers streamLimit   // of purge events
+	watchers streamLimit   // of events of purges and preloads
 	viewers  streamLimit   // of the overview and the tail
 	stats    Stats
 	http     *http.Server

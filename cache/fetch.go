@@ -423,7 +423,7 @@ func (f *fill) meta(p *response, length int64) store.Meta {
 		Header: p.encode(), Length: length, Stored: time.Now().UnixNano(),
 		FreshUntil: p.freshUntil, KeepUntil: p.keepUntil(), Order: f.order,
 		URL: f.named.URL, Host: f.named.Host, Groups: f.cache.labels(f.request, p.fields.list()),
-		MemoryOnly: f.borrowed(p),
+		MemoryOnly: f.borrowed(p), Wanted: f.request.Preload,
 	}
 }
 

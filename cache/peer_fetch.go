@@ -126,8 +126,8 @@ func (r *Request) ShareKey() string {
 	return string(appendKey(nil, r)) + "\n" + r.Route.Target(string(appendTarget(nil, r)))
 }
 
-// shareable says whether a request may go to another node, or be answered for one.
-func (c *Cache) shareable(r *Request) bool {
+// Shareable says whether a request may go to another node, or be answered for one.
+func (c *Cache) Shareable(r *Request) bool {
 	rt := r.Route
 	if c.peers == nil || rt.NoShare || rt.Bypass || rt.Origin == "" || c.local(rt.Origin) || rt.Version() != "" {
 		return false
@@ -138,7 +138,7 @@ func (c *Cache) shareable(r *Request) bool {
 
 // nextHop chooses where a fill for r, or for a part of its body, goes.
 func (c *Cache) nextHop(r *Request, part *slice) Hop {
-	if !c.shareable(r) {
+	if !c.Shareable(r) {
 		return Hop{}
 	}
 	hash := r.OwnerHash()

@@ -30,7 +30,7 @@ type PeerWriter interface {
 // waited for purges.
 func (c *Cache) ServePeer(w PeerWriter, hr *http.Request, q *PeerRequest) {
 	r := &q.Request
-	if !c.shareable(r) || !keyable(r) || c.looped(r) {
+	if !c.Shareable(r) || !keyable(r) || c.looped(r) {
 		w.Refuse("not-shared")
 		return
 	}

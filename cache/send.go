@@ -302,10 +302,10 @@ func (x *exchange) early(e earlyResponse) {
 // pass forwards the request as it is, with its body and its own conditions, and
 // the response as it comes. Nothing is stored.
 func (x *exchange) pass(fwd Fwd, detail string) {
+	x.r.Outcome = Outcome{Fwd: fwd, Detail: detail}
 	if x.viaPeer = false; x.refusePeer("pass") {
 		return
 	}
-	x.r.Outcome = Outcome{Fwd: fwd, Detail: detail}
 	out := x.own()
 	if x.r.HasBody {
 		// An answer may begin before the request has ended; not every engine can.

@@ -58,6 +58,7 @@ func (n *node) samples(to func(admin.Sample)) {
 	emit.cache(n.cache.Stats())
 	emit.purges(n.purges.Stats(), n.spread)
 	emit.sites(n.sites)
+	emit.preloads(n.preloader.Stats())
 	kept := n.store.Stats()
 	emit.store(kept)
 	emit.disk(kept.Disk)

@@ -24,6 +24,7 @@ import (
 	"edgecdn/dnsgeo"
 	"edgecdn/origin"
 	"edgecdn/peer"
+	"edgecdn/preload"
 	"edgecdn/publish"
 	"edgecdn/purge"
 	"edgecdn/route"
@@ -92,6 +93,7 @@ type node struct {
 	table      atomic.Pointer[route.Table] // replaced whole by a reload
 	ruleStats  route.RuleStats
 	sites      *publish.Sites
+	preloader  *preload.Preloader
 	origin     *origin.Transport
 	cache      *cache.Cache
 	access     *access.Access
@@ -117,8 +119,8 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 		Reload:   n.reload, Drain: n.drain, Release: n.release,
 		Samples: n.samples,
 		Purges:  n.operatorPurges,
-		Sites:   n.operatorSites,
-		Locate:  n.locate, Texts: n.operatorTXTRecords,
+		Sites:   n.operatorSites, Preloader: n.operatorPreloader,
+		Locate: n.locate, Texts: n.operatorTXTRecords,
 		Nodes: n.nodes, Change: n.changeNodes, Revoked: n.tokenRevoked,
 	}, n.log)
 	if err != nil {
@@ -164,6 +166,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 		return err
 	}
 	n.openView()
+	n.openPreloader(cfg)
 	n.access = access.New()
 	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{

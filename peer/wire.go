@@ -40,6 +40,7 @@ const (
 	fieldCountry = "Edge-Country"
 	fieldID      = "Edge-Id"
 	fieldOnward  = "Edge-Onward"
+	fieldPreload = "Edge-Preload"
 	fieldField   = "Edge-Field" // name:value
 	fieldStatus  = "Edge-Status"
 	fieldHit     = "Edge-Hit"
@@ -71,6 +72,7 @@ func encodeRequest(q *cache.PeerRequest, key string, barrier []byte) http.Header
 		fieldScheme: {q.Scheme}, fieldHost: {q.Host}, fieldTarget: {q.Target}, fieldProto: {strconv.Itoa(int(q.Proto))},
 		fieldClient: {string(client)}, fieldLocal: {string(local)}, fieldCountry: {q.Country}, fieldID: {q.Trace.ID()},
 		fieldOnward: {strconv.FormatBool(q.Onward)}, fieldField: encodeFields(q.Fields), "User-Agent": nil,
+		fieldPreload: {strconv.FormatBool(q.Preload)},
 	}
 }
 
@@ -85,7 +87,7 @@ func decodeRequest(h http.Header) (q *cache.PeerRequest, barrier []byte, err err
 	}
 	q = &cache.PeerRequest{Level: cache.Level(level), Key: h.Get(fieldKey), Onward: h.Get(fieldOnward) == "true", Request: cache.Request{
 		Method: http.MethodGet, Scheme: h.Get(fieldScheme), Authority: h.Get(fieldHost), Host: h.Get(fieldHost), Target: h.Get(fieldTarget),
-		Proto: cache.Proto(proto), Country: h.Get(fieldCountry), Fields: fields,
+		Proto: cache.Proto(proto), Country: h.Get(fieldCountry), Fields: fields, Preload: h.Get(fieldPreload) == "true",
 	}}
 	q.Client, _ = netip.ParseAddrPort(h.Get(fieldClient)) // clients on unix sockets have none
 	q.Local, _ = netip.ParseAddrPort(h.Get(fieldLocal))

@@ -34,6 +34,9 @@ func TestDiskAdmits(t *testing.T) {
 	if !r.Admits(keyOf(r.Disk, 3), meta) || !r.Admits(keyOf(r.Disk, 1), meta) {
 		t.Error("a second request is refused")
 	}
+	if meta.Wanted = true; !r.Admits(keyOf(r.Disk, 4), meta) {
+		t.Error("a wanted object is refused")
+	}
 	if n := r.Stats().Directories[0].FirstTimers; n != 1 {
 		t.Errorf("%d first-timers counted, want 1", n)
 	}

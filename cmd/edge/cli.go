@@ -26,6 +26,7 @@ type cli struct {
 	Undrain     undrainCmd     `cmd:"" help:"Have a drained node take clients again."`
 	Nodes       nodesCmd       `cmd:"" help:"Show the nodes of the cluster, take some out of DNS, or declare them gone."`
 	Purge       purgeCmd       `cmd:"" help:"Have a node forget what is stored."`
+	Preload     preloadCmd     `cmd:"" help:"Fetch URLs, a sitemap or a playlist into the caches."`
 	Publish     publishCmd     `cmd:"" help:"Put a static site on all nodes, or roll it back."`
 	Healthcheck healthcheckCmd `cmd:"" help:"Succeed where a node is well, for whoever restarts it."`
 	DNS         dnsCmd         `cmd:"" name:"dns" help:"Answer DNS for zones, with the nodes nearest to each client."`

@@ -1,0 +1,181 @@
+package admin
+
+// Preloads over the REST API.
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"edgecdn/preload"
+)
+
+const (
+	preloadsPath      = "/v1/preloads"
+	preloadBytesMax   = 32 << 20
+	preloadBodiesMax  = 8 // read at once
+	preloadEventEvery = time.Second
+)
+
+// PreloadList is what GET /v1/preloads answers.
+type PreloadList struct {
+	Preloads []preload.Receipt `json:"preloads"`
+}
+
+// preloadReaders is a table: the scopes that show receipts of preloads.
+var preloadReaders = []Scope{ScopeRead, ScopePreload}
+
+func (s *Server) preloadEndpoints() []endpoint {
+	write, bodies := []Scope{ScopePreload}, make(chan struct{}, preloadBodiesMax)
+	post := func(w http.ResponseWriter, r *http.Request) { s.postPreload(w, r, bodies) }
+	return []endpoint{
+		{method: "POST", path: preloadsPath, scopes: write, handle: post},
+		{method: "GET", path: preloadsPath, scopes: preloadReaders, handle: s.listPreloads},
+		{method: "GET", path: preloadsPath + "/{id}", scopes: preloadReaders, handle: s.onPreload(getPreload)},
+		{method: "DELETE", path: preloadsPath + "/{id}", scopes: write, handle: s.onPreload(s.cancelPreload)},
+		{method: "GET", path: preloadsPath + "/{id}/events", scopes: preloadReaders, handle: s.onPreload(s.watchPreload)},
+	}
+}
+
+// postPreload reads the request in one of the slots of bodies.
+func (s *Server) postPreload(w http.ResponseWriter, r *http.Request, bodies chan struct{}) {
+	c := credentialOf(r)
+	job, status, err := s.startPreload(r, c, bodies)
+	if err != nil {
+		s.audit.note(c, r, "preload", status, err.Error())
+		if status == http.StatusForbidden {
+			s.forbid(w, []Scope{ScopePreload}, err.Error())
+			return
+		}
+		writeProblem(w, status, err.Error())
+		return
+	}
+	receipt := job.Receipt()
+	s.audit.note(c, r, "preload", status, "preload "+receipt.ID)
+	w.Header().Set("Location", preloadsPath+"/"+receipt.ID)
+	writeJSON(w, status, receipt)
+}
+
+func (s *Server) startPreload(r *http.Request, c *credential, bodies chan struct{}) (job *preload.Job, status int, err error) {
+	preloader := s.src.Preloader()
+	if s.src.DNSOnly {
+		return nil, http.StatusServiceUnavailable, errors.New(dnsOnlyProblem)
+	} else if preloader == nil {
+		return nil, http.StatusServiceUnavailable, errors.New("the node is starting: try again")
+	}
+	select {
+	case bodies <- struct{}{}:
+		defer func() { <-bodies }()
+	default:
+		preloader.Stats().Limited.Add(1)
+		return nil, http.StatusServiceUnavailable, errors.New("too many preload requests are being read: try again")
+	}
+	var q preload.Request
+	err = decodePreload(r.Body, &q)
+	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		preloader.Stats().Limited.Add(1)
+		return nil, http.StatusRequestEntityTooLarge, fmt.Errorf("the body is larger than %d bytes: split the preload", large.Limit)
+	} else if err != nil {
+		return nil, http.StatusBadRequest, fmt.Errorf(`the body is not JSON such as {"urls": ["..."]}: %.200s`, strings.TrimPrefix(err.Error(), "json: "))
+	}
+	switch job, err = preloader.Start(q, c.name, c.coversHost); {
+	case errors.Is(err, preload.ErrForbidden):
+		return nil, http.StatusForbidden, err
+	case errors.Is(err, preload.ErrBusy):
+		return nil, http.StatusServiceUnavailable, err
+	case err != nil:
+		return nil, http.StatusUnprocessableEntity, err
+	}
+	return job, http.StatusAccepted, nil
+}
+
+func decodePreload(body io.Reader, q *preload.Request) error {
+	raw, err := io.ReadAll(body)
+	if err != nil {
+		return err
+	}
+	decoder := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(raw, []byte("\ufeff"))))
+	decoder.DisallowUnknownFields()
+	if err = decoder.Decode(q); err == nil && decoder.More() {
+		return errors.New("more follows the object")
+	}
+	return err
+}
+
+// visiblePreloads returns a token's own jobs, or all if it has the scope read.
+func (s *Server) visiblePreloads(c *credential) (jobs []*preload.Job) {
+	if preloader := s.src.Preloader(); preloader != nil {
+		for _, job := range preloader.Jobs() {
+			if seesPreload(c, job) {
+				jobs = append(jobs, job)
+			}
+		}
+	}
+	return jobs
+}
+
+func seesPreload(c *credential, job *preload.Job) bool {
+	return c.may([]Scope{ScopeRead}) || job.Receipt().Actor == c.name
+}
+
+// listPreloads leaves out the failures, which can be long.
+func (s *Server) listPreloads(w http.ResponseWriter, r *http.Request) {
+	list := PreloadList{[]preload.Receipt{}}
+	for _, job := range s.visiblePreloads(credentialOf(r)) {
+		receipt := job.Receipt()
+		receipt.Failures = receipt.Failures[:0]
+		list.Preloads = append(list.Preloads, receipt)
+	}
+	writeJSON(w, http.StatusOK, list)
+}
+
+// onPreload finds the job that the path names.
+func (s *Server) onPreload(handle func(http.ResponseWriter, *http.Request, *preload.Job)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		for _, job := range s.visiblePreloads(credentialOf(r)) {
+			if job.Receipt().ID == r.PathValue("id") {
+				handle(w, r, job)
+				return
+			}
+		}
+		writeProblem(w, http.StatusNotFound, "unknown preload: only the node that ran it knows it, until it restarts")
+	}
+}
+
+func getPreload(w http.ResponseWriter, _ *http.Request, job *preload.Job) {
+	writeJSON(w, http.StatusOK, job.Receipt())
+}
+
+func (s *Server) cancelPreload(w http.ResponseWriter, r *http.Request, job *preload.Job) {
+	job.Cancel()
+	receipt := job.Receipt()
+	s.audit.note(credentialOf(r), r, "cancel preload "+receipt.ID, http.StatusOK, string(receipt.State))
+	writeJSON(w, http.StatusOK, receipt)
+}
+
+// watchPreload sends the receipt every second, and the final one as the event "end".
+func (s *Server) watchPreload(w http.ResponseWriter, r *http.Request, job *preload.Job) {
+	s.watchers.serve(w, r, func(out *eventStream) {
+		for ; out.c != nil && seesPreload(out.c, job); out.c = s.stillMay(out.c, time.Now(), preloadReaders...) {
+			receipt, event := job.Receipt(), "progress"
+			if receipt.Ended() {
+				event = "end"
+			}
+			data, _ := json.Marshal(receipt) // cannot fail
+			if !out.write(fmt.Sprintf("event: %s\ndata: %s\n\n", event, data)) || receipt.Ended() {
+				return
+			}
+			select {
+			case <-time.After(preloadEventEvery):
+			case <-job.Done():
+			case <-r.Context().Done():
+				return
+			}
+		}
+	})
+}

@@ -1,0 +1,165 @@
+package cache
+
+// preload.go fetches a response into the store without a client. It takes the path of another
+// node's request, which validates what is stale and passes nothing through.
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+)
+
+// A body is committed just after its last byte was read. A preload looks for it this often,
+// for at most so long.
+const commitPoll, commitWait = time.Millisecond, 10 * time.Second
+
+const preloadNotKept = "not kept: the store has no room, or the URL was purged meanwhile"
+
+// Preloaded is the result of Preload. Nodes send it to each other.
+type Preloaded struct {
+	Cached  bool   `json:"cached,omitempty"`  // it was in the store already
+	Failure string `json:"failure,omitempty"` // why it is not in the store
+	// Retry says that the failure may be temporary; RetryAfter is the pause that the origin asks for.
+	Retry      bool          `json:"retry,omitempty"`
+	RetryAfter time.Duration `json:"retry_after,omitempty"`
+}
+
+// Preload returns when the response to a routed GET is in the store. It calls progress with
+// the size of each piece of the body that it reads.
+func (c *Cache) Preload(ctx context.Context, r *Request, progress func(bytes int64)) Preloaded {
+	switch {
+	case r.Route.Bypass:
+		return Preloaded{Failure: "not cacheable: bypass"}
+	case r.Route.KeyCountry:
+		return Preloaded{Failure: "the cache key depends on the client's country"}
+	case !keyable(r) || isGraphQL(r):
+		return Preloaded{Failure: "this kind of URL cannot be preloaded"}
+	}
+	r.Preload = true
+	w := &preloadWriter{ctx: ctx, r: r, progress: progress, had: c.holds(r, false)}
+	w.serve(&exchange{cache: c, w: w, peer: w, hr: new(http.Request).WithContext(ctx), r: r, conds: conditionsOf(r.Fields), order: c.purges.order.Load()})
+	if w.result == (Preloaded{}) && !c.awaitStored(ctx, r) {
+		return Preloaded{Failure: preloadNotKept}
+	}
+	return w.result
+}
+
+// holds reports whether all of r's response is in the store. With ownOnly, slices that other
+// nodes of the site own may be missing.
+func (c *Cache) holds(r *Request, ownOnly bool) bool {
+	fd := c.find(r)
+	defer fd.close()
+	if fd.stored == nil {
+		return false
+	}
+	for number := int64(0); fd.resp.sliced && number*sliceBytes < fd.resp.total; number++ {
+		elsewhere := ownOnly && c.nextHop(r, &slice{number: number}).Level == LevelSite
+		if !elsewhere && !c.store.Has(c.store.Hasher().Key(sliceKey(fd.key, fd.resp, number))) {
+			return false
+		}
+	}
+	return true
+}
+
+// awaitStored waits for the fetches of r's URL to end, and reports whether they have stored it.
+func (c *Cache) awaitStored(ctx context.Context, r *Request) bool {
+	url := c.names.url.Sum(string(appendURL(nil, r)))
+	for deadline := time.Now().Add(commitWait); ; <-time.After(commitPoll) {
+		c.mu.Lock()
+		fetching := c.flights.urls[url] > 0
+		c.mu.Unlock()
+		if held := c.holds(r, true); held || !fetching || ctx.Err() != nil || time.Now().After(deadline) {
+			return held
+		}
+	}
+}
+
+// preloadWriter is a PeerWriter that discards the body, and ends the exchange as soon as the
+// header shows that there is no use in reading it.
+type preloadWriter struct {
+	ctx      context.Context
+	r        *Request
+	progress func(int64)
+	had      bool // the whole body was stored before
+	result   Preloaded
+}
+
+func (w *preloadWriter) serve(x *exchange) {
+	defer func() {
+		if p := recover(); p == http.ErrAbortHandler {
+			w.result = cmp.Or(w.result, Preloaded{Failure: "the response broke off", Retry: true})
+		} else if p != nil {
+			panic(p)
+		}
+	}()
+	x.serve()
+}
+
+func (w *preloadWriter) Answer(h PeerHeader) {
+	o := &w.r.Outcome
+	switch location, _ := fieldValue(h.Fields, "location"); {
+	case h.NoStore == detailStaleIfError || h.NoStore == detailFallback:
+		w.Refuse(h.NoStore)
+	case h.Status/100 == 3 && location != "":
+		w.result.Failure = "redirects to " + location
+	case h.Status/100 != 2:
+		w.result = Preloaded{Failure: "status " + strconv.Itoa(h.Status), RetryAfter: requestedPause(h)}
+		w.result.Retry = w.result.RetryAfter > 0 || h.Status == http.StatusBadGateway || h.Status == http.StatusGatewayTimeout
+	case w.had && (o.Hit || o.FwdStatus == http.StatusNotModified):
+		w.result.Cached = true
+	case o.Hit || o.Stored:
+		return
+	case o.Detail == "" || o.Detail == detailPeer || o.Detail == "store-full":
+		w.result.Failure = preloadNotKept
+	default:
+		w.result.Failure = "not cacheable: " + o.Detail
+	}
+	panic(http.ErrAbortHandler)
+}
+
+// requestedPause returns how long an overloaded origin wants to be left alone, else 0.
+func requestedPause(h PeerHeader) time.Duration {
+	if h.Status != http.StatusTooManyRequests && h.Status != http.StatusServiceUnavailable {
+		return 0
+	}
+	value, _ := fieldValue(h.Fields, "retry-after")
+	if date, err := http.ParseTime(value); err == nil {
+		return max(time.Second, time.Until(date))
+	}
+	seconds, _ := strconv.ParseUint(value, 10, 31)
+	return time.Duration(max(1, seconds)) * time.Second
+}
+
+func (w *preloadWriter) Refuse(reason string) {
+	if reason == "pass" || reason == "lasting" { // after "pass" a fetch of our own may succeed
+		w.result = Preloaded{Failure: "not cacheable: " + cmp.Or(w.r.Outcome.Detail, reason), Retry: reason == "pass"}
+		return
+	}
+	w.result = Preloaded{Failure: "the origin failed: " + cmp.Or(reason, "no response"), Retry: true}
+}
+
+func (w *preloadWriter) Write(p []byte) (int, error) {
+	w.progress(int64(len(p)))
+	return len(p), w.ctx.Err()
+}
+
+func (*preloadWriter) Header() http.Header { return http.Header{} }
+func (*preloadWriter) WriteHeader(int)     {}
+func (*preloadWriter) Waiting()            {}
+func (*preloadWriter) Early(int, []Field)  {}
+
+// FetchUncached asks the origin of a routed GET, without using the store.
+func (c *Cache) FetchUncached(ctx context.Context, r *Request) (*http.Response, error) {
+	out := c.outgoing(ctx, r, true)
+	resp, fields, err := c.forward(&out)
+	if err != nil {
+		return nil, err
+	}
+	resp.Header = http.Header{}
+	for _, f := range fields {
+		resp.Header.Add(f.Name, f.Value)
+	}
+	return resp, nil
+}

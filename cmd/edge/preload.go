@@ -1,0 +1,191 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"edgecdn/internal/textfile"
+	"edgecdn/internal/unit"
+	"edgecdn/node"
+	"edgecdn/preload"
+)
+
+// preloadCmd fetches URLs into the caches.
+type preloadCmd struct {
+	URLs     []string   `arg:"" optional:"" name:"url" sep:"none" help:"URLs; - reads them from standard input, one a line."`
+	Sitemap  []string   `sep:"none" placeholder:"URL" help:"Preload what this sitemap or sitemap index lists. May be repeated."`
+	Playlist []string   `sep:"none" placeholder:"URL" help:"Preload this HLS playlist with its variants and segments. May be repeated."`
+	Site     []string   `placeholder:"SITE" help:"Sites to preload into. Default: all."`
+	Rate     float64    `default:"100" help:"URLs a second for each site."`
+	MaxBytes unit.Bytes `placeholder:"SIZE" help:"Stop a site when it has fetched more than this, such as 10GiB. Default: half of its store."`
+	Header   []string   `short:"H" sep:"none" placeholder:"'NAME: VALUE'" help:"Request header that selects a variant. May be repeated."`
+	JSON     bool       `name:"json" help:"Print the receipt as JSON."`
+
+	nodeFlags `embed:""`
+}
+
+const (
+	preloadListMax  = 32 * unit.MiB
+	preloadPoll     = 200 * time.Millisecond
+	preloadLogEvery = 10 * time.Second // progress that does not go to a terminal
+)
+
+// Help is shown below the flags.
+func (c *preloadCmd) Help() string {
+	return `Returns when every URL is stored in every site, and fails if one is not. What is cached already is not fetched again. Ctrl-C cancels the preload.
+
+Examples:
+
+  edge preload https://www.example.com/app.js https://www.example.com/app.css
+  edge preload --sitemap https://www.example.com/sitemap.xml --site fra,ams --rate 50
+  edge preload --playlist https://www.example.com/film/master.m3u8 --max-bytes 20GiB
+  generate-urls | edge preload - --json`
+}
+
+// Run preloads.
+func (c *preloadCmd) Run() error {
+	if err := c.run(); err != nil {
+		return fmt.Errorf("preload: %w", err)
+	}
+	return nil
+}
+
+func (c *preloadCmd) run() error {
+	body, err := c.body(os.Stdin)
+	if err != nil {
+		return codedError{err, exitUsage}
+	}
+	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(interrupted, stop) // a second signal ends the program
+	got, err := c.send(nodeRequest{method: http.MethodPost, path: "/v1/preloads", body: body, timeout: answerTimeout})
+	if err != nil {
+		return err
+	}
+	if got.status != http.StatusAccepted {
+		return got.problem()
+	}
+	var receipt preload.Receipt
+	if err := got.decode(&receipt); err != nil {
+		return err
+	}
+	if err := c.follow(interrupted, &receipt); err != nil {
+		return fmt.Errorf("%w; run the preload again", err)
+	}
+	if c.JSON {
+		err = json.NewEncoder(os.Stdout).Encode(receipt)
+	} else {
+		_, err = fmt.Print(preloadTable(&receipt), preloadFailures(&receipt))
+	}
+	switch {
+	case receipt.Error != "":
+		return errors.New(receipt.Error)
+	case receipt.State != preload.Done || receipt.Failed > 0:
+		return errors.New("not everything was stored")
+	}
+	return err
+}
+
+// body is the JSON of the request.
+func (c *preloadCmd) body(stdin io.Reader) ([]byte, error) {
+	q := preload.Request{Sitemaps: c.Sitemap, Playlists: c.Playlist, Sites: c.Site, Rate: c.Rate, MaxBytes: int64(c.MaxBytes), Headers: map[string]string{}}
+	for _, header := range c.Header {
+		name, value, ok := strings.Cut(header, ":")
+		if name = strings.ToLower(name); !ok || q.Headers[name] != "" {
+			return nil, fmt.Errorf("--header %q: write NAME: VALUE, each name once", header)
+		}
+		q.Headers[name] = value
+	}
+	for _, argument := range c.URLs {
+		if argument != "-" {
+			q.URLs = append(q.URLs, textfile.Trim(argument))
+			continue
+		}
+		text, err := textfile.ReadFrom(stdin, "standard input", preloadListMax)
+		if err != nil {
+			return nil, err
+		}
+		urls, err := preload.ParseList("standard input", text)
+		if err != nil {
+			return nil, err
+		}
+		q.URLs = append(q.URLs, urls...)
+	}
+	switch {
+	case len(q.URLs)+len(q.Sitemaps)+len(q.Playlists) == 0:
+		return nil, errors.New("nothing to preload: give URLs as arguments or on standard input (-), --sitemap or --playlist")
+	case !(c.Rate > 0):
+		return nil, errors.New("--rate must be more than 0")
+	}
+	return json.Marshal(q)
+}
+
+// follow updates the receipt and shows the progress until the job has ended.
+func (c *preloadCmd) follow(interrupted context.Context, receipt *preload.Receipt) error {
+	terminal, logged := node.IsTerminal(os.Stderr), time.Now()
+	for !receipt.Ended() {
+		if terminal || time.Since(logged) >= preloadLogEvery {
+			fmt.Fprint(os.Stderr, preloadTable(receipt))
+			logged = time.Now()
+		}
+		method := http.MethodGet
+		select {
+		case <-time.After(preloadPoll):
+		case <-interrupted.Done():
+			method = http.MethodDelete
+		}
+		if err := c.ask(method, "/v1/preloads/"+receipt.ID, receipt); err != nil {
+			return err
+		}
+		if terminal {
+			fmt.Fprintf(os.Stderr, "\r\x1b[%dA\x1b[J", len(receipt.Sites)+1) // erases the table
+		}
+	}
+	return nil
+}
+
+func preloadTable(r *preload.Receipt) string {
+	var b strings.Builder
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "SITE\tURLS\tSTORED\tALREADY CACHED\tFAILED\tFETCHED")
+	for _, s := range r.Sites {
+		fmt.Fprintf(w, "%s\t%d of %d\t%d\t%d\t%d\t%s\n", cmp.Or(s.Name, "-"), s.Stored+s.Cached+s.Failed, r.URLs, s.Stored, s.Cached, s.Failed, bytesInWords(s.Bytes))
+	}
+	_ = w.Flush() // to memory
+	return b.String()
+}
+
+func preloadFailures(r *preload.Receipt) string {
+	var b strings.Builder
+	line := func(what, site, text string) {
+		if site != "" {
+			what += " in " + site
+		}
+		quoted := strconv.Quote(text) // it may come from a sitemap: no control characters
+		fmt.Fprintf(&b, "%s: %s\n", what, quoted[1:len(quoted)-1])
+	}
+	for _, s := range r.Sites {
+		if s.Error != "" {
+			line("stopped", s.Name, s.Error)
+		}
+	}
+	for _, f := range r.Failures {
+		line("failed", f.Site, strings.TrimPrefix(f.URL+": "+f.Reason, ": "))
+	}
+	if more := r.Failed - len(r.Failures); more > 0 {
+		fmt.Fprintf(&b, "and %d more failures\n", more)
+	}
+	return b.String()
+}

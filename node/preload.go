@@ -1,0 +1,74 @@
+package node
+
+// How preloads reach the cache and the other nodes.
+
+import (
+	"context"
+	"net"
+
+	"edgecdn/admin"
+	"edgecdn/cache"
+	"edgecdn/cluster"
+	"edgecdn/config"
+	"edgecdn/preload"
+)
+
+// openPreloader needs the cache and, if there is one, the cluster.
+func (n *node) openPreloader(cfg *config.Config) {
+	alone := []preload.Node{{Name: cfg.Node, Serving: true}}
+	p := preload.Config{
+		Self: cfg.Node, Cache: n.cache, Match: n.match, Capacity: n.storeCapacity, Owner: n.owner,
+		Nodes: func() []preload.Node { return alone },
+	}
+	if n.cluster != nil {
+		p.Nodes, p.Listener = n.preloadNodes, n.cluster.Listen(preload.Protocol)
+		p.Dial = func(ctx context.Context, node string) (net.Conn, error) {
+			return n.cluster.Dial(ctx, node, preload.Protocol)
+		}
+	}
+	n.preloader = preload.New(p)
+}
+
+func (n *node) preloadNodes() (nodes []preload.Node) {
+	for _, m := range n.cluster.Members() {
+		if !m.Gone && m.Status != cluster.Left {
+			serving := m.Status == cluster.Alive && m.Phase == cluster.Serving
+			nodes = append(nodes, preload.Node{Name: m.Name, Site: m.Site, Serving: serving, Shares: m.Shares})
+		}
+	}
+	return nodes
+}
+
+// owner returns "" for a response that each node stores for itself.
+func (n *node) owner(site string, r *cache.Request) string {
+	if !n.cache.Shareable(r) {
+		return ""
+	}
+	return n.peers.Owner(site, r)
+}
+
+// storeCapacity is that of the larger tier, since memory holds copies of what is on disk.
+func (n *node) storeCapacity() int64 {
+	stats, disk := n.store.Stats(), int64(0)
+	for _, d := range stats.Disk.Directories {
+		disk += d.BytesMax
+	}
+	return max(stats.Memory.Budget, disk)
+}
+
+// operatorPreloader is nil while the node starts, and where it answers only DNS.
+func (n *node) operatorPreloader() *preload.Preloader {
+	if n.state.now() == starting {
+		return nil
+	}
+	return n.preloader
+}
+
+func (emit emitter) preloads(s *preload.Stats) {
+	emit.gauge("edge_preload_jobs", "Preloads that this node is running.", float64(s.Running.Load()))
+	for result, count := range map[string]uint64{"stored": s.Stored.Load(), "cached": s.Cached.Load(), "failed": s.Failed.Load()} {
+		emit.counter("edge_preload_urls_total", "URLs of this node's preloads, once for each site, by result.", count, admin.Label{Name: "result", Value: result})
+	}
+	emit.counter("edge_preload_bytes_total", "Bytes that all sites fetched for this node's preloads.", s.Bytes.Load())
+	emit.counter("edge_preload_limited_total", "Preloads refused or stopped by a limit.", s.Limited.Load())
+}

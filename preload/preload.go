@@ -1,0 +1,148 @@
+// Package preload fetches URLs into the caches of a cluster before clients ask for them.
+//
+// The node that gets the request runs the job: it reads sitemaps and playlists, and tells
+// the owner of each URL in each site to fetch it. Bodies do not pass through that node.
+// Jobs are kept in memory only; running one again skips what is cached.
+package preload
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/route"
+)
+
+const (
+	runningMax  = 8
+	receiptsMax = 64
+)
+
+// ErrBusy says that a job cannot start now.
+var ErrBusy = fmt.Errorf("%d preloads are running: wait for one to end, or cancel one", runningMax)
+
+var errStopping = errors.New("the node is stopping; run the preload again")
+
+// Cache is this node's *cache.Cache.
+type Cache interface {
+	Preload(ctx context.Context, r *cache.Request, progress func(bytes int64)) cache.Preloaded
+	FetchUncached(ctx context.Context, r *cache.Request) (*http.Response, error)
+}
+
+// Node is a node that has a cache.
+type Node struct {
+	Name, Site string
+	Serving    bool
+	Shares     bool // it fetches from owners, and can be one
+}
+
+// Config connects a Preloader to its node.
+type Config struct {
+	Self  string
+	Cache Cache
+	Match func(host, target string) (*route.Route, error)
+	// Capacity is the size of this node's store in bytes.
+	Capacity func() int64
+	// Nodes lists all nodes, this one included.
+	Nodes func() []Node
+	// Owner names the node of a site that stores a response for the others, "" for none.
+	Owner func(site string, r *cache.Request) string
+	// Listener and Dial carry Protocol between nodes. They are nil without a cluster.
+	Listener net.Listener
+	Dial     func(ctx context.Context, node string) (net.Conn, error)
+}
+
+// Stats counts the jobs of this node.
+type Stats struct {
+	Running                atomic.Int64
+	Stored, Cached, Failed atomic.Uint64 // URLs, once for each site
+	Bytes                  atomic.Uint64
+	Limited                atomic.Uint64 // times that a limit was hit
+}
+
+// Preloader runs this node's jobs and fetches for those of other nodes.
+type Preloader struct {
+	cfg       Config
+	stats     Stats
+	transport *http.Transport
+	work      sync.WaitGroup // jobs, and fetches for other nodes
+
+	mu      sync.Mutex
+	jobs    []*Job // oldest first
+	stopped bool
+}
+
+// New returns a Preloader. Other nodes are answered while it Runs.
+func New(cfg Config) *Preloader { return &Preloader{cfg: cfg, transport: newTransport(cfg.Dial)} }
+
+// Stats returns the counters.
+func (p *Preloader) Stats() *Stats { return &p.stats }
+
+// Run answers other nodes until ctx ends. Then it stops all jobs and waits for them.
+func (p *Preloader) Run(ctx context.Context) error {
+	server := &http.Server{Handler: p.handler(), ReadHeaderTimeout: answerTimeout, IdleTimeout: 2 * idleTimeout}
+	if p.cfg.Listener != nil {
+		p.work.Go(func() { _ = server.Serve(p.cfg.Listener) }) // fails only by being closed
+	}
+	<-ctx.Done()
+	p.mu.Lock()
+	p.stopped = true
+	for _, j := range p.jobs {
+		j.cancel(errStopping)
+	}
+	p.mu.Unlock()
+	_ = server.Close() // the cluster may have closed the listener
+	p.work.Wait()
+	p.transport.CloseIdleConnections()
+	return nil
+}
+
+// Start starts a job. allowed says which hosts the actor may preload. An error other than
+// ErrBusy and ErrForbidden says what is wrong with the request.
+func (p *Preloader) Start(q Request, actor string, allowed func(host string) bool) (*Job, error) {
+	j := &Job{p: p, request: q, allowed: allowed, done: make(chan struct{})}
+	j.receipt = Receipt{ID: rand.Text(), Actor: actor, State: Reading, Started: time.Now().UTC(), Failures: []Failure{}}
+	if err := j.validate(); err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.stopped {
+		return nil, errStopping
+	}
+	if p.stats.Running.Load() >= runningMax {
+		return nil, p.limited(ErrBusy)
+	}
+	if len(p.jobs) == receiptsMax {
+		oldest := slices.IndexFunc(p.jobs, func(j *Job) bool { return j.Receipt().Ended() })
+		p.jobs = slices.Delete(p.jobs, oldest, oldest+1)
+	}
+	ctx, cancel := context.WithCancelCause(context.Background())
+	j.cancel, p.jobs = cancel, append(p.jobs, j)
+	p.stats.Running.Add(1)
+	p.work.Go(func() { j.run(ctx) })
+	return j, nil
+}
+
+// Jobs returns the running and the recent jobs, newest first.
+func (p *Preloader) Jobs() []*Job {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	jobs := slices.Clone(p.jobs)
+	slices.Reverse(jobs)
+	return jobs
+}
+
+// limited counts an error that is due to a limit.
+func (p *Preloader) limited(err error) error {
+	p.stats.Limited.Add(1)
+	return err
+}

@@ -1,0 +1,197 @@
+package preload
+
+// request.go checks what an operator asks for, and makes requests for the cache of it.
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"golang.org/x/net/http/httpguts"
+
+	"edgecdn/cache"
+	"edgecdn/internal/authority"
+	"edgecdn/internal/target"
+	"edgecdn/route"
+)
+
+const (
+	rateDefault    = 100
+	rateMin        = 0.001
+	urlBytesMax    = 8 << 10
+	headerBytesMax = 8 << 10
+)
+
+// ErrForbidden says that a URL's host is not among those of the actor.
+var ErrForbidden = errors.New("the token is not valid for this host")
+
+var errURL = errors.New("not an absolute http or https URL, such as https://www.example.com/logo.svg")
+
+// Request says what to preload.
+type Request struct {
+	URLs      []string `json:"urls,omitempty"`
+	Sitemaps  []string `json:"sitemaps,omitempty"`
+	Playlists []string `json:"playlists,omitempty"`
+	// Sites to preload into; none means all.
+	Sites []string `json:"sites,omitempty"`
+	// Rate is URLs a second for each site; 0 means 100.
+	Rate float64 `json:"rate,omitempty"`
+	// MaxBytes is how much each site may fetch; 0 means half of its store.
+	MaxBytes int64 `json:"max_bytes,omitempty"`
+	// Headers are sent with each request, to select a variant.
+	Headers map[string]string `json:"headers,omitempty"`
+}
+
+// validate checks the job's request and settles its fields and sites.
+func (j *Job) validate() (err error) {
+	q := &j.request
+	all := slices.Concat(q.URLs, q.Sitemaps, q.Playlists)
+	switch {
+	case len(all) == 0:
+		return errors.New("name URLs, sitemaps or playlists")
+	case len(all) > urlsMax:
+		return j.p.limited(errTooManyURLs)
+	case q.Rate != 0 && q.Rate < rateMin:
+		return fmt.Errorf("the rate must be at least %v", rateMin)
+	case q.MaxBytes < 0:
+		return errors.New("the byte limit must not be negative")
+	}
+	for _, text := range all {
+		if _, err := j.resolve("", text); err != nil {
+			return fmt.Errorf("%.200q: %w", text, err)
+		}
+	}
+	if j.fields, err = requestFields(q.Headers); err != nil {
+		return err
+	}
+	j.receipt.Sites, err = chooseSites(j.p.cfg.Nodes(), q.Sites)
+	return err
+}
+
+// requestFields returns what a browser would send, changed by headers.
+func requestFields(headers map[string]string) (fields []cache.Field, err error) {
+	values := map[string]string{"accept": "*/*", "accept-encoding": "gzip, deflate, br, zstd", "user-agent": "edge-preload"}
+	reserved := []string{"authorization", "cache-control", "connection", "host", "range", "upgrade"}
+	size := 0
+	for name, value := range headers {
+		name = strings.ToLower(name)
+		switch size += len(name) + len(value); {
+		case !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value):
+			return nil, fmt.Errorf("header %.80q: invalid name or value", name)
+		case slices.Contains(reserved, name) || strings.HasPrefix(name, "if-"):
+			return nil, fmt.Errorf("header %.80q cannot be set in a preload", name)
+		case size > headerBytesMax:
+			return nil, fmt.Errorf("the headers are longer than %d bytes", headerBytesMax)
+		}
+		values[name] = strings.TrimSpace(value)
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		fields = append(fields, cache.Field{Name: name, Value: values[name]})
+	}
+	return fields, nil
+}
+
+func chooseSites(nodes []Node, wanted []string) (sites []Site, err error) {
+	var known []string
+	for _, n := range nodes {
+		known = append(known, n.Site)
+	}
+	slices.Sort(known)
+	known = slices.Compact(known)
+	for _, name := range wanted {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("unknown site %.80q: the nodes have cluster.site %q", name, known)
+		}
+	}
+	for _, name := range known {
+		if len(wanted) == 0 || slices.Contains(wanted, name) {
+			sites = append(sites, Site{Name: name})
+		}
+	}
+	return sites, nil
+}
+
+// resolve returns the canonical URL of a reference in the document at base, if the job may
+// fetch it. Every URL of a job comes from here.
+func (j *Job) resolve(base, reference string) (string, error) {
+	r, err := parseURL(base, reference)
+	if err != nil {
+		return "", err
+	}
+	if !j.allowed(r.Host) {
+		return "", ErrForbidden
+	}
+	if _, err := j.p.cfg.Match(r.Host, r.Target); errors.Is(err, route.ErrNoHost) {
+		return "", errors.New("this host is not served here")
+	}
+	return r.Scheme + "://" + r.Host + r.Target, nil
+}
+
+// parseURL returns a GET without fields and route. It escapes what browsers escape.
+func parseURL(base, reference string) (*cache.Request, error) {
+	var escaped []byte
+	for _, c := range []byte(reference[:min(len(reference), urlBytesMax+1)]) {
+		if c > '~' || strings.IndexByte(` "<>`, c) >= 0 {
+			escaped = fmt.Appendf(escaped, "%%%02X", c)
+		} else {
+			escaped = append(escaped, c)
+		}
+	}
+	u, err := url.Parse(base)
+	if err == nil {
+		u, err = u.Parse(string(escaped))
+	}
+	if err != nil || u.User != nil || u.Scheme != "http" && u.Scheme != "https" {
+		return nil, errURL
+	}
+	if max(len(reference), len(u.String())) > urlBytesMax {
+		return nil, fmt.Errorf("the URL is longer than %d bytes", urlBytesMax)
+	}
+	host, ok := authority.Parse(u.Host, u.Scheme)
+	if !ok {
+		return nil, errURL
+	}
+	return &cache.Request{
+		Method: http.MethodGet, Proto: cache.HTTP1, Scheme: u.Scheme, Authority: host, Host: host, Target: target.Canonical(u.RequestURI()),
+	}, nil
+}
+
+// task is one URL for one node.
+type task struct {
+	URL    string        `json:"url"`
+	Fields []cache.Field `json:"fields"`
+}
+
+// redirectError is a redirect to this location.
+type redirectError string
+
+func (e redirectError) Error() string { return "redirects to " + string(e) }
+
+// request routes a task as a client's request would be. Access rules are for clients and
+// do not apply.
+func (p *Preloader) request(t task) (*cache.Request, error) {
+	r, err := parseURL("", t.URL)
+	if err != nil {
+		return nil, err
+	}
+	rt, err := p.cfg.Match(r.Host, r.Target)
+	if err != nil {
+		return nil, err
+	}
+	r.Fields = slices.DeleteFunc(slices.Clone(t.Fields), func(f cache.Field) bool { return slices.Contains(rt.Copied, f.Name) })
+	asked := route.Request{Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Fields: r.Fields}
+	if location, _, ok := rt.Redirect(&asked); ok {
+		return nil, redirectError(location)
+	}
+	if r.Route, err = rt.Apply(&asked); err != nil {
+		return nil, err
+	}
+	if r.Route.Origin == "" || r.Route.Respond != nil {
+		return nil, errors.New("no origin serves this path")
+	}
+	return r, nil
+}

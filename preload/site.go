@@ -1,0 +1,175 @@
+package preload
+
+// site.go preloads the URLs of a job into one site, within its rate and byte limit.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/internal/unit"
+)
+
+const (
+	concurrency = 16 // URLs at once in a site
+	triesMax    = 3
+	retryPause  = time.Second // doubles with each try
+	pauseMax    = time.Minute // whatever Retry-After says
+)
+
+var errNoNode = errors.New("no node of this site is available")
+
+// siteRun is the part of a job that concerns one site.
+type siteRun struct {
+	*Job
+	site     *Site // guarded by the job's mutex, but for its name
+	maxBytes int64
+	skipped  []string // nodes
+	stop     context.CancelCauseFunc
+	pace     pacer
+}
+
+func (s *siteRun) run(job context.Context, urls []string) {
+	ctx, stop := context.WithCancelCause(job)
+	defer stop(nil)
+	capacity := s.capacity(ctx)
+	if capacity == 0 {
+		stop(errNoNode)
+	}
+	s.stop, s.maxBytes = stop, cmp.Or(s.request.MaxBytes, capacity/2)
+	s.pace.interval = time.Duration(float64(time.Second) / cmp.Or(s.request.Rate, rateDefault))
+	slots := make(chan struct{}, concurrency)
+	var workers sync.WaitGroup
+	for _, url := range urls {
+		if slots <- struct{}{}; !s.pace.wait(ctx) {
+			break
+		}
+		workers.Go(func() {
+			s.load(ctx, url)
+			<-slots
+		})
+	}
+	workers.Wait()
+	if ctx.Err() != nil && job.Err() == nil {
+		s.update(func() { s.site.Error = context.Cause(ctx).Error() })
+	}
+}
+
+// nodes returns the serving nodes that must store what has this owner: all if there is none.
+func (s *siteRun) nodes(owner string) (names []string) {
+	for _, n := range s.p.cfg.Nodes() {
+		ownCopy := (owner == "" || !n.Shares) && !slices.Contains(s.skipped, n.Name)
+		if n.Site == s.site.Name && n.Serving && (n.Name == owner || ownCopy) {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}
+
+// capacity adds up the stores of the site's nodes. A node that does not answer, such as
+// one of an older version, is one failure and not one for each URL.
+func (s *siteRun) capacity(ctx context.Context) (sum int64) {
+	for _, node := range s.nodes("") {
+		bytes, err := s.p.capacityOf(ctx, node)
+		if sum += bytes; err != nil && ctx.Err() == nil {
+			s.skipped = append(s.skipped, node)
+			s.fail(Failure{Site: s.site.Name, Node: node, Reason: err.Error()})
+		}
+	}
+	return sum
+}
+
+// load preloads a URL and notes the result.
+func (s *siteRun) load(ctx context.Context, url string) {
+	result, node := s.try(ctx, url)
+	for try := 1; result.Retry && try < triesMax; try++ {
+		s.pace.pause(min(result.RetryAfter, pauseMax))
+		if !sleep(ctx, retryPause<<(try-1)) || !s.pace.wait(ctx) {
+			return
+		}
+		result, node = s.try(ctx, url)
+	}
+	switch {
+	case result.Failure != "" && ctx.Err() != nil: // stopped, not failed
+	case result.Failure != "":
+		s.update(func() { s.site.Failed++ })
+		s.fail(Failure{url, s.site.Name, node, result.Failure})
+	case result.Cached:
+		s.p.stats.Cached.Add(1)
+		s.update(func() { s.site.Cached++ })
+	default:
+		s.p.stats.Stored.Add(1)
+		s.update(func() { s.site.Stored++ })
+	}
+}
+
+// try asks each node that must store a URL, and returns the worst result.
+func (s *siteRun) try(ctx context.Context, url string) (worst cache.Preloaded, worstNode string) {
+	t := task{url, s.fields}
+	r, err := s.p.request(t)
+	if err != nil {
+		return cache.Preloaded{Failure: err.Error()}, ""
+	}
+	worst = cache.Preloaded{Failure: errNoNode.Error(), Retry: true}
+	for i, node := range s.nodes(s.p.cfg.Owner(s.site.Name, r)) {
+		if result := s.p.loadOn(ctx, node, t, s.addBytes); i == 0 || worst.Failure == "" && !result.Cached {
+			worst, worstNode = result, node
+		}
+	}
+	return worst, worstNode
+}
+
+// addBytes counts fetched bytes, and stops the site when they pass its limit.
+func (s *siteRun) addBytes(n int64) {
+	s.p.stats.Bytes.Add(uint64(n))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.site.Bytes += n; s.site.Bytes > s.maxBytes && s.site.Bytes-n <= s.maxBytes {
+		s.stop(s.p.limited(fmt.Errorf("byte limit of %s reached", unit.Bytes(s.maxBytes))))
+	}
+}
+
+// pacer lets callers pass one at a time, at least an interval apart.
+type pacer struct {
+	interval time.Duration
+	mu       sync.Mutex
+	next     time.Time
+}
+
+// wait reports false if ctx ends first.
+func (p *pacer) wait(ctx context.Context) bool {
+	for {
+		p.mu.Lock()
+		left := time.Until(p.next)
+		if left <= 0 {
+			p.next = time.Now().Add(p.interval)
+		}
+		p.mu.Unlock()
+		if left <= 0 || !sleep(ctx, left) {
+			return ctx.Err() == nil
+		}
+	}
+}
+
+// pause lets nobody pass for a while.
+func (p *pacer) pause(d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if until := time.Now().Add(d); until.After(p.next) {
+		p.next = until
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
