@@ -26,6 +26,7 @@ server:
   #: limits:
   #:   idle_timeout: 2m
   #:   handlers: 10000
+  #:   lasting: 50000
   # One line for each request: json, combined or off.
   access_log:
     format: json
@@ -61,6 +62,7 @@ origins:
   #:   url: https://origin.example.com
   #:   host: www.example.com
   #:   connections: 256
+  #:   lasting: 10000
 
 # What is served. The most specific name wins, and of its routes the longest.
 hosts:
