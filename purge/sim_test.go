@@ -132,6 +132,8 @@ type simPurge struct {
 	made   int // when in the world
 	at     time.Duration
 	there  map[string]time.Duration // when it was applied where
+	// stranded is for how long only nodes that were down or cut off had it.
+	stranded time.Duration
 }
 
 type sim struct {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -97,6 +98,7 @@ func (s *sim) passDays() {
 	var step func()
 	step = func() {
 		s.days += 48 * time.Hour
+		s.strand(48 * time.Hour)
 		left--
 		s.passing = left > 0
 		if s.passing {
@@ -104,6 +106,19 @@ func (s *sim) passDays() {
 		}
 	}
 	s.after(4*time.Second, step)
+}
+
+// strand ages the purges whose own log is wiped and that no connected node has. Once such a
+// log is quiet nobody passes it on, so its purges never converge.
+func (s *sim) strand(by time.Duration) {
+	for _, p := range s.purges {
+		log := p.source.Log
+		if !slices.ContainsFunc(s.nodes, func(n *simNode) bool {
+			return n.log.Incarnation() == log || n.up && s.side[n.name] == 0 && max(n.log.far(log), n.forgot[log]) >= p.source.Number
+		}) {
+			p.stranded += by
+		}
+	}
 }
 
 func (s *sim) rewireAll() {
@@ -196,7 +211,7 @@ func (s *sim) unsettled() string {
 	}
 	var least [simURLs]int
 	for _, p := range s.purges {
-		if p.source.Number <= max(most[p.source.Log], forgot[p.source.Log]) {
+		if p.source.Number <= max(most[p.source.Log], forgot[p.source.Log]) && p.stranded < s.cfg.awayMax {
 			least[p.url] = max(least[p.url], p.made)
 		}
 	}
@@ -207,7 +222,7 @@ func (s *sim) unsettled() string {
 }
 
 // TestSimulation runs many seeds; EDGE_TEST_SEED=N one of them.
-func TestSimulation(t *testing.T) { simulate(t, 200) }
+func TestSimulation(t *testing.T) { simulate(t, 1, 200) }
 
 // Stories that went wrong once.
 func TestSimulationSeeds(t *testing.T) {
@@ -219,6 +234,7 @@ func TestSimulationSeeds(t *testing.T) {
 		142340323781780, // a wiped node took a young purge, adopted by another, for one that it had forgotten
 		51885719742589,  // a wiped node fetched from one that lacked its earlier purges
 		47762133182705,  // a node kept asking for entries of an old log that its peer had dropped
+		147523276398402, // the only node that still had a purge was cut off for weeks
 	} {
 		if s := simStory(t, seed); s.failed != "" {
 			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failed)
@@ -231,10 +247,10 @@ func TestSoakSimulation(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
 		t.Skip("EDGE_SOAK is not set")
 	}
-	simulate(t, 10_000)
+	simulate(t, rand.Uint64()>>16, 10_000)
 }
 
-func simulate(t *testing.T, seeds int) {
+func simulate(t *testing.T, first uint64, seeds int) {
 	if text := os.Getenv("EDGE_TEST_SEED"); text != "" {
 		if s := simStory(t, seedOf(t)); s.failed != "" {
 			t.Fatal(s.failed)
@@ -242,7 +258,6 @@ func simulate(t *testing.T, seeds int) {
 		return
 	}
 	var purges, listed, everywhere, fences, adopted, forgotten, answered, refused int
-	first := rand.Uint64() >> 16
 	for i := range seeds {
 		seed := first + uint64(i)
 		s := simStory(t, seed)

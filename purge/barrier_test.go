@@ -1,0 +1,48 @@
+package purge
+
+import (
+	"context"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestBarrier(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, disk := &hub{nodes: map[string]*hubNode{}}, newMemFS(1)
+		asker, owner := startSpread(t, h, "asker", disk), startSpread(t, h, "owner", newMemFS(2))
+		defer asker.stop()
+		defer owner.stop()
+		time.Sleep(2 * time.Second)
+		await := func(from string, barrier []byte, waiting func()) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+			defer cancel()
+			return owner.spread.Await(ctx, from, barrier, waiting)
+		}
+		if !await("asker", nil, nil) || await("stranger", nil, nil) || await("asker", []byte("damaged"), func() {}) {
+			t.Error("only a known peer with a readable barrier is answered")
+		}
+
+		written := make(chan struct{})
+		go asker.do(t.Context(), func() error { <-written; return nil }) // holds up the log
+		synctest.Wait()
+		go asker.purgeURL(urlOf(1))
+		synctest.Wait()
+		barrier, ok := asker.spread.Barrier()
+		if !ok || await("asker", barrier, func() {}) {
+			t.Error("the owner answers without a purge that the asker has applied but not written")
+		}
+		if !await("asker", barrier, func() { close(written) }) {
+			t.Error("the owner does not answer when the purge has arrived")
+		}
+
+		for _, fault := range []error{syscall.EIO, nil} {
+			asker.do(t.Context(), func() error { disk.fault = func(string, string) error { return fault }; return nil })
+			asker.purgeURL(urlOf(2))
+			if barrier, ok = asker.spread.Barrier(); ok != (fault == nil) || !await("asker", barrier, func() {}) {
+				t.Errorf("after a write that ended with %v: barrier %x, %v", fault, barrier, ok)
+			}
+		}
+	})
+}
