@@ -233,7 +233,8 @@ func (c *compose) get(address, path string) (int, string) {
 	}
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, resp.Body)
-	return resp.StatusCode, resp.Header.Get("Cache-Status")
+	members := append([]string{""}, resp.Header.Values("Cache-Status")...)
+	return resp.StatusCode, members[len(members)-1] // those before are the shield's
 }
 
 // api asks a node's admin listener.
@@ -311,6 +312,7 @@ func (c *compose) testReadme() {
 			said = append(said, [2]string{line, c.typed(v1.Replace(line))})
 			if strings.Contains(line, " up -d ") {
 				c.settle() // what --wait is for
+				c.shielded()
 			}
 		}
 	}
@@ -319,6 +321,9 @@ func (c *compose) testReadme() {
 		{`^docker compose .* up -d --build --wait$`, ``},
 		{`^curl `, `200 OK(?s:.*)Cache-Status: fra;`},
 		{`^curl `, `"node": "fra"(?s:.*)"node": "iad"(?s:.*)"node": "sin"`},
+		{`^for .*alone`, `^$`},
+		{`^for .*www`, `^$`},
+		{`^curl .*stats$`, `"/favicon.ico": 3,(?s:.*)"/robots.txt": 1\b`},
 		{`^dig .*192\.0\.2\.0/24`, `^` + composeNodes["fra"] + `\n$`},
 		{`^dig .*203\.0\.113\.0/24`, `^` + composeNodes["sin"] + `\n$`},
 		{`^docker compose .* kill sin$`, ``},
@@ -333,6 +338,16 @@ func (c *compose) testReadme() {
 		if !regexp.MustCompile(w.line).MatchString(said[i][0]) || !regexp.MustCompile(w.says).MatchString(said[i][1]) {
 			c.t.Errorf("%s says\n%s\nwant %s", said[i][0], said[i][1], w.says)
 		}
+	}
+}
+
+// shielded waits until the other nodes are answered by the shield.
+func (c *compose) shielded() {
+	for _, node := range []string{"iad", "sin"} {
+		eventually(c.t, node+" asks the shield", func() bool {
+			_, says := c.get(composeNodes[node], "/?"+strconv.FormatInt(time.Now().UnixNano(), 10))
+			return strings.HasSuffix(says, "detail=peer")
+		})
 	}
 }
 

@@ -20,6 +20,7 @@ cluster:
   seeds: [fra, iad, sin]
   secrets: ["${EDGE_SECRET}"]
   site: ${EDGE_NODE}
+  share_timeout: 1s # all nodes are on one machine, which may be busy
   place: {lat: "${EDGE_LAT}", lon: "${EDGE_LON}"}
   public: ["${EDGE_ADDRESS}"]
 dns:
@@ -35,7 +36,11 @@ dns:
         - {name: www, ttl: 5s, answers: 1}
   places: {map: /etc/edge/places.txt}
 origins:
-  web: {url: "${EDGE_ORIGIN}"}
+  web: {url: "${EDGE_ORIGIN}", shield: fra}
 hosts:
   - names: ["*"]
     origin: web
+  # For comparison: under this name each node asks the origin itself.
+  - names: [alone.cdn.example]
+    origin: web
+    cache: {share: false}

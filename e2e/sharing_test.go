@@ -1,0 +1,350 @@
+package e2e
+
+// Real nodes share their caches (docs/sharing.md).
+
+import (
+	"crypto/rand"
+	"fmt"
+	"io"
+	mathrand "math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// sharedCluster is nodes in front of an origin that answers each path with its version.
+// Paths under /strong/ and /weak/ have heldBody with such an ETag; the first response stops halfway.
+type sharedCluster struct {
+	nodes             []*clusterNode
+	client            *http.Client
+	versions, fetches counts
+	total             atomic.Int64
+}
+
+var heldBody = strings.Repeat("0123456789abcdefg", 20_000)
+
+type counts struct{ sync.Map }
+
+func (c *counts) of(key string) *atomic.Int64 {
+	count, _ := c.LoadOrStore(key, new(atomic.Int64))
+	return count.(*atomic.Int64)
+}
+
+func (c *sharedCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	path := r.URL.Path
+	c.total.Add(1)
+	first := c.fetches.of(path).Add(1) == 1
+	w.Header().Set("Cache-Control", "max-age=3600")
+	tag := map[string]string{"strong": `"1"`, "weak": `W/"1"`}[strings.Split(path, "/")[1]]
+	if tag == "" {
+		fmt.Fprint(w, c.versions.of(path).Load())
+		return
+	}
+	if w.Header().Set("ETag", tag); !first {
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(heldBody))
+		return
+	}
+	w.Header().Set("Content-Length", strconv.Itoa(len(heldBody)))
+	io.WriteString(w, heldBody[:len(heldBody)/2])
+	<-r.Context().Done()
+}
+
+// startSharing starts a node in each of the sites, with fra as the shield. The timeout is long, so
+// that owners answer in time on a busy machine.
+func startSharing(t *testing.T, sites ...string) *sharedCluster {
+	c := &sharedCluster{client: &http.Client{Timeout: 4 * patience, Transport: &http.Transport{MaxIdleConnsPerHost: 100}}}
+	origin := httptest.NewServer(c)
+	t.Cleanup(origin.Close)
+	t.Cleanup(c.client.CloseIdleConnections)
+	for i := range sites {
+		n := &clusterNode{node: newNode(t), name: fmt.Sprintf("n%d", i), listen: address(t), client: c.client}
+		for range 8 {
+			n.tokens = append(n.tokens, rand.Text())
+		}
+		c.nodes = append(c.nodes, n)
+	}
+	configureCluster(t, c.nodes, origin.URL)
+	for i, n := range c.nodes {
+		n.edit(t, "preset: local", "preset: wan\n  share: true\n  share_timeout: 20s\n  site: "+sites[i], "{url:", "{shield: fra, url:", "https: []", "https: [], access_log: {format: \"off\"}")
+		n.start(t)
+	}
+	c.settle(t, 1)
+	return c
+}
+
+// edit replaces pairs of texts in the node's configuration. A running node reloads it.
+func (n *clusterNode) edit(t *testing.T, pairs ...string) {
+	file := n.args[len(n.args)-1]
+	writeFile(t, file+".new", strings.NewReplacer(pairs...).Replace(readText(t, file)))
+	if err := os.Rename(file+".new", file); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// settle waits until new URLs, requested from all nodes, reach the origin so many times each.
+func (c *sharedCluster) settle(t *testing.T, fetches int64) {
+	t.Helper()
+	within(t, 4*patience, fmt.Sprintf("a URL is fetched %d times", fetches), func() bool {
+		for range 5 * len(c.nodes) {
+			if c.rush(t, "/"+rand.Text(), len(c.nodes)) != fetches {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+func (c *sharedCluster) open(n *clusterNode, path string) (*http.Response, error) {
+	req, err := http.NewRequest("GET", "http://"+n.http+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Host = "a.test"
+	return c.client.Do(req)
+}
+
+// version returns the version of a path that a node serves.
+func (c *sharedCluster) version(t *testing.T, n *clusterNode, path string) (version int64) {
+	resp, err := c.open(n, path)
+	if err != nil {
+		t.Error(err)
+		return -1
+	}
+	defer resp.Body.Close()
+	if _, err := fmt.Fscan(resp.Body, &version); err != nil || resp.StatusCode != 200 {
+		t.Errorf("%s%s: %s, %v", n.name, path, resp.Status, err)
+	}
+	return version
+}
+
+// rush has clients of all nodes ask for a path at once, and returns the requests at the origin.
+func (c *sharedCluster) rush(t *testing.T, path string, clients int) int64 {
+	before, begin := c.fetches.of(path).Load(), make(chan struct{})
+	var all sync.WaitGroup
+	for i := range clients {
+		all.Go(func() {
+			<-begin
+			if got, want := c.version(t, c.nodes[i%len(c.nodes)], path), c.versions.of(path).Load(); got != want {
+				t.Errorf("%s: version %d, want %d", path, got, want)
+			}
+		})
+	}
+	close(begin)
+	all.Wait()
+	return c.fetches.of(path).Load() - before
+}
+
+// sum adds up the series of all nodes that match a pattern.
+func (c *sharedCluster) sum(t *testing.T, series string) (sum int) {
+	for _, n := range c.nodes {
+		for _, m := range regexp.MustCompile(`(?m)^(?:`+series+`) (\d+)$`).FindAllStringSubmatch(n.text(t, "/metrics"), -1) {
+			value, _ := strconv.Atoi(m[1])
+			sum += value
+		}
+	}
+	return sum
+}
+
+func purgeOfPath(path string) string { return `{"urls": ["http://a.test` + path + `"]}` }
+
+func TestSharingHops(t *testing.T) {
+	t.Parallel()
+	c := startSharing(t, "ams", "ams", "fra")
+	hops := regexp.MustCompile(`n2 had nothing.* asked the origin.*\n +n1 had nothing.* asked the owner n2.*\n +n0 had nothing.* asked the owner n1`)
+	eventually(t, "edge get explains three hops", func() bool {
+		return hops.MatchString(edge(t, "get", "http://"+c.nodes[0].http+"/"+rand.Text()))
+	})
+
+	c.rush(t, "/comments", 3)
+	c.versions.of("/comments").Add(1)
+	post, _ := http.NewRequest("POST", "http://"+c.nodes[0].http+"/comments", nil)
+	post.Host = "a.test"
+	resp, err := c.client.Do(post)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if resp.Body.Close(); c.version(t, c.nodes[0], "/comments") != 1 {
+		t.Error("the old page is served after a POST")
+	}
+	for _, n := range c.nodes {
+		eventually(t, n.name+" has heard of the POST", func() bool { return c.version(t, n, "/comments") == 1 })
+	}
+
+	c.nodes[2].edit(t, "share: true", "share: false")
+	c.settle(t, 2)
+}
+
+func TestSharingInOneSite(t *testing.T) {
+	full(t)
+	c := startSharing(t, slices.Repeat([]string{"fra"}, 10)...)
+	t.Run("1000 clients", c.testRush)
+	t.Run("purges", c.testPurges)
+	t.Run("kill", c.testKill)
+	t.Run("freeze", c.testFreeze)
+}
+
+func (c *sharedCluster) testRush(t *testing.T) {
+	const stalls = `edge_peer_requests_total{result="(?:behind|slow)"}|edge_cluster_streams_silent_total`
+	within(t, 4*patience, "a round in which no node stalls", func() bool {
+		path, stalled := "/"+rand.Text(), c.sum(t, stalls)
+		fresh := c.rush(t, path, 1000)
+		c.versions.of(path).Add(1)
+		if _, complete := c.nodes[3].purgeWait(t, purgeOfPath(path), "30s"); !complete {
+			t.Fatal("the purge has not reached all nodes")
+		}
+		purged := c.rush(t, path, 1000)
+		t.Logf("requests at the origin: %d for a new URL, %d after its purge", fresh, purged)
+		if fresh+purged != 2 && c.sum(t, stalls) == stalled {
+			t.Fatal("want one each")
+		}
+		return fresh+purged == 2
+	})
+}
+
+// load has clients call ask until stop is called, and counts their requests.
+func (c *sharedCluster) load(clients int, ask func(*mathrand.Rand)) (done *atomic.Int64, stop func()) {
+	var all sync.WaitGroup
+	var over atomic.Bool
+	done = new(atomic.Int64)
+	for i := range clients {
+		all.Go(func() {
+			for rng := mathrand.New(mathrand.NewPCG(1, uint64(i))); !over.Load(); done.Add(1) {
+				ask(rng)
+			}
+		})
+	}
+	return done, func() { over.Store(true); all.Wait() }
+}
+
+// A node may not serve what it has acknowledged a purge of, nor what a complete receipt covers.
+func (c *sharedCluster) testPurges(t *testing.T) {
+	const urls, purges = 500, 5000
+	var least counts // by node and path
+	check := func(n *clusterNode, path string) {
+		if want, got := least.of(n.name+path).Load(), c.version(t, n, path); got < want {
+			t.Errorf("%s serves version %d of %s after the purge for version %d", n.name, got, path, want)
+		}
+	}
+	requests, stop := c.load(8, func(rng *mathrand.Rand) {
+		check(c.nodes[rng.IntN(len(c.nodes))], fmt.Sprint("/storm/", rng.IntN(urls)))
+	})
+	before, began := c.total.Load(), time.Now()
+	var all sync.WaitGroup
+	var acknowledged atomic.Int64
+	for url := range urls {
+		all.Go(func() {
+			path := fmt.Sprint("/storm/", url)
+			for i := url; i < purges; i += urls {
+				<-time.After(time.Until(began.Add(time.Duration(i) * time.Millisecond)))
+				n, version := c.nodes[(url+i/urls)%len(c.nodes)], c.versions.of(path).Add(1)
+				query, covered := "", []*clusterNode{n}
+				if i%47 == 0 {
+					query = "?wait=all&timeout=30s"
+				}
+				status := n.api(t, "POST", "/v1/purges"+query, purgeOfPath(path), nil)
+				if status/100 != 2 {
+					continue
+				}
+				if acknowledged.Add(1); query != "" && status == 200 {
+					covered = c.nodes
+				}
+				for _, n := range covered {
+					least.of(n.name + path).Store(version)
+				}
+				check(n, path) // while the owner is most likely to lag
+			}
+		})
+	}
+	all.Wait()
+	took := time.Since(began)
+	stop()
+	t.Logf("%d purges in %.1f s; %d requests, %d at the origin; %d found an owner behind", acknowledged.Load(), took.Seconds(),
+		requests.Load()+acknowledged.Load(), c.total.Load()-before, c.sum(t, `edge_peer_requests_total{result="behind"}`))
+	if acknowledged.Load() < purges/2 {
+		t.Error("most purges were refused")
+	}
+	c.settle(t, 1)
+}
+
+// held returns a response that is half way from an owner to the first node.
+func (c *sharedCluster) held(t *testing.T, kind string, owner *clusterNode) *http.Response {
+	for i := range 300 {
+		resp, err := c.open(c.nodes[0], fmt.Sprintf("/%s/%s/%d", kind, owner.name, i))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.HasPrefix(resp.Header.Get("Cache-Status"), owner.name+";") {
+			t.Cleanup(func() { resp.Body.Close() })
+			return resp
+		}
+		resp.Body.Close()
+	}
+	t.Fatal(owner.name, " owns nothing")
+	return nil
+}
+
+func (c *sharedCluster) testKill(t *testing.T)   { c.loseOwner(t, syscall.SIGKILL) }
+func (c *sharedCluster) testFreeze(t *testing.T) { c.loseOwner(t, syscall.SIGSTOP) }
+
+// loseOwner signals the last node while clients of the others ask for new URLs.
+func (c *sharedCluster) loseOwner(t *testing.T, signal os.Signal) {
+	owner := c.nodes[len(c.nodes)-1]
+	c.nodes = c.nodes[:len(c.nodes)-1]
+	strong, weak := c.held(t, "strong", owner), c.held(t, "weak", owner)
+	requests, stop := c.load(32, func(rng *mathrand.Rand) { c.version(t, c.nodes[rng.IntN(len(c.nodes))], "/"+rand.Text()) })
+	defer stop()
+	eventually(t, "there is load", func() bool { return requests.Load() > 500 })
+	owner.signal(t, signal)
+	if body, err := io.ReadAll(strong.Body); err != nil || string(body) != heldBody {
+		t.Errorf("with a strong ETag: %d bytes, %v", len(body), err)
+	}
+	if body, err := io.ReadAll(weak.Body); err == nil {
+		t.Errorf("with a weak ETag the body ends without an error after %d bytes", len(body))
+	}
+	c.settle(t, 1)
+	t.Logf("%d requests; %d fetches from nodes have failed so far", requests.Load(), c.sum(t, `edge_peer_requests_total{result="error"}`))
+}
+
+// The same requests go to three sites of three nodes: with a shield, without, and without sharing.
+func TestSharingSaves(t *testing.T) {
+	full(t)
+	const requests, urls = 10_000, 2000
+	c := startSharing(t, slices.Repeat([]string{"fra", "iad", "sin"}, 3)...)
+	fewer := int64(0)
+	for _, mode := range []struct {
+		name    string
+		edit    []string
+		fetches int64
+	}{{"shield", nil, 1}, {"sites", []string{"shield: fra, ", ""}, 3}, {"alone", []string{"share: true", "share: false"}, 9}} {
+		for _, n := range c.nodes {
+			n.edit(t, mode.edit...)
+		}
+		c.settle(t, mode.fetches)
+		before := c.total.Load()
+		var all sync.WaitGroup
+		for client := range uint64(10) {
+			all.Go(func() {
+				rng := mathrand.New(mathrand.NewPCG(1, client))
+				zipf := mathrand.NewZipf(rng, 1.01, 1, urls-1)
+				for range requests / 10 {
+					c.version(t, c.nodes[rng.IntN(len(c.nodes))], fmt.Sprintf("/%s/%d", mode.name, zipf.Uint64()))
+				}
+			})
+		}
+		all.Wait()
+		fetches := c.total.Load() - before
+		if t.Logf("%s: %d of %d requests reach the origin", mode.name, fetches, requests); fetches <= fewer {
+			t.Errorf("that is no more than the %d before", fewer)
+		}
+		fewer = fetches
+	}
+}
