@@ -297,14 +297,19 @@ func (f *fill) borrowed(p *response) bool {
 // kept here has no writer and is only streamed, so that the next request asks that node again.
 func (f *fill) createBody(key store.Key, meta *store.Meta) (store.Writer, error) {
 	c := f.cache
-	if meta.Length > store.BodyMax && meta.MemoryOnly && f.peer.answered.Load() {
-		f.mu.Lock()
-		collapsed := len(f.readers) > 1 // streaming would tie them all to the slowest
-		f.mu.Unlock()
+	if !f.peer.answered.Load() {
+		return c.store.Create(key, *meta)
+	}
+	f.mu.Lock()
+	collapsed := len(f.readers) > 1 // streaming would tie them all to the slowest
+	f.mu.Unlock()
+	if meta.Length > store.BodyMax && meta.MemoryOnly {
 		meta.MemoryOnly = c.peers.large.add(key.Hash.Lo) < hotFetches && !collapsed && f.found.resp == nil
 	}
 	if f.peer.noStore == "" {
-		if writer, err := c.store.Create(key, *meta); err == nil || !f.peer.answered.Load() {
+		growing := *meta // a body of unknown length may outgrow memory
+		growing.MemoryOnly = meta.MemoryOnly && !collapsed
+		if writer, err := c.store.Create(key, growing); err == nil || collapsed {
 			return writer, err
 		}
 	}

@@ -181,6 +181,10 @@ func TestSharingHops(t *testing.T) {
 
 	c.nodes[2].edit(t, "share: true", "share: false")
 	c.settle(t, 2)
+	eventually(t, "edge status warns", func() bool {
+		out, _, _ := run(t, "env", "EDGE_TOKEN="+c.nodes[0].tokens[0], c.nodes[0].program, "status", "--admin", c.nodes[0].admin)
+		return strings.Contains(out, "origin o has no shield")
+	})
 }
 
 func TestSharingInOneSite(t *testing.T) {

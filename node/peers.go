@@ -8,6 +8,7 @@ import (
 	"edgecdn/admin"
 	"edgecdn/config"
 	"edgecdn/peer"
+	"edgecdn/view"
 )
 
 // openPeers needs the cluster, the cache and the spreading of purges.
@@ -38,6 +39,16 @@ func (n *node) drainPeers(ctx context.Context) {
 		defer cancel()
 		n.peers.Drain(ctx)
 	}
+}
+
+// shieldProblems names the shields that cannot be asked: their site is down, or misspelt.
+func (n *node) shieldProblems() (all []view.Problem) {
+	for name, o := range n.reloader.Current().Origins {
+		if o.Shield != "" && n.peers != nil && !n.peers.HasOwners(o.Shield) {
+			all = append(all, view.Problem{Level: view.Warning, Area: "origins", What: "origin " + name + " has no shield", Detail: "no node of site " + o.Shield + " serves and shares"})
+		}
+	}
+	return all
 }
 
 func (emit emitter) peers(s *peer.Stats) {

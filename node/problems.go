@@ -32,6 +32,7 @@ func (n *node) problems() (all []view.Problem) {
 				all = append(all, poolProblems("stream "+s.Name, s.Pool)...)
 			}
 		}
+		all = append(all, n.shieldProblems()...)
 		all = append(all, certificateProblems(n.server.Certificates(), n.server.MissingCertificates(), time.Now())...)
 	}
 	if why := n.state.aside.Load(); why != nil {

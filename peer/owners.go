@@ -111,6 +111,9 @@ func (p *Peers) Owner(site string, r *cache.Request) string {
 	return p.view.Load().owner(site, r.OwnerHash())
 }
 
+// HasOwners says whether a site has a node that shares and serves.
+func (p *Peers) HasOwners(site string) bool { return len(p.view.Load().owners[site]) > 0 }
+
 // Next implements cache.Peers.
 func (p *Peers) Next(origin string, from cache.Level, hash uint64) cache.Hop {
 	v := p.view.Load()
