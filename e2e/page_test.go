@@ -1,0 +1,369 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/heapprofiler"
+	"github.com/chromedp/cdproto/log"
+	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/cdproto/page"
+	"github.com/chromedp/cdproto/runtime"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"edgecdn/admin"
+)
+
+// pageTab is a browser tab with the admin page. Scripts may use testdata/page-probe.js.
+type pageTab struct {
+	*viewed
+	t, owner         *testing.T // the current step, and the whole test
+	ctx              context.Context
+	requests, errors output // a line each
+}
+
+// pageScreens has each screen's address and an element that it shows once it has data.
+var pageScreens = [][2]string{
+	{"now", "#missed table"}, {"requests", "#top table"}, {"url?url=http://www.example.com/a/page", "#explanation table"},
+	{"purge", "#purges h2"}, {"origins", "#origin-list table"}, {"nodes", "#node-list table"},
+}
+
+func openPage(t *testing.T, ctx context.Context, v *viewed) *pageTab {
+	p := &pageTab{viewed: v, t: t, owner: t, ctx: ctx}
+	p.must(nil, chromedp.Listen(ctx, func(event any) {
+		switch e := event.(type) {
+		case *network.EventRequestWillBeSent:
+			fmt.Fprintln(&p.requests, e.Request.URL+e.Request.URLFragment)
+		case *runtime.EventExceptionThrown:
+			fmt.Fprintln(&p.errors, e.ExceptionDetails.Exception.Description)
+		case *log.EventEntryAdded:
+			if e.Entry.Level == "error" && e.Entry.Source != "network" { // violations of the policy
+				fmt.Fprintln(&p.errors, e.Entry.Text)
+			}
+		}
+	}))
+	probe, err := os.ReadFile("testdata/page-probe.js")
+	p.must(nil, err)
+	p.must(chromedp.Call(ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: string(probe)}))
+	p.must(nil, chromedp.Do(ctx, chromedp.EmulateViewport(1440, 900)))
+	p.must(chromedp.Call(ctx, page.BringToFront, cdp.Empty{}))
+	p.load(0)
+	p.shows("#login", "Admin token")
+	return p
+}
+
+func (p *pageTab) must(_ any, err error) {
+	p.t.Helper()
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+func (p *pageTab) load(node int) {
+	p.must(nil, chromedp.Do(p.ctx, chromedp.Navigate("http://"+p.nodes[node].admin+"/")))
+}
+
+func (p *pageTab) eval(script string) string {
+	p.t.Helper()
+	value, err := chromedp.Run(p.ctx, chromedp.Evaluate[string]("Promise.resolve(("+script+")).then(String)", chromedp.EvalAwaitPromise))
+	p.must(nil, err)
+	return value
+}
+
+// until waits for a condition and returns how long that took.
+func (p *pageTab) until(condition string) time.Duration {
+	p.t.Helper()
+	began := time.Now()
+	eventually(p.t, condition, func() bool { return p.eval("!!("+condition+")") == "true" })
+	return time.Since(began).Round(100 * time.Millisecond)
+}
+
+func (p *pageTab) shows(selector, pattern string) time.Duration {
+	p.t.Helper()
+	return p.until(fmt.Sprintf("new RegExp(%q).test(text(%q))", pattern, selector))
+}
+
+func (p *pageTab) keys(keys string) { p.must(nil, chromedp.Do(p.ctx, chromedp.KeyEvent(keys))) }
+
+func (p *pageTab) visit(screen string) { p.eval(fmt.Sprintf("location.hash = %q", screen)) }
+
+// press presses Enter on an element, once it is there.
+func (p *pageTab) press(selector string) {
+	p.t.Helper()
+	p.until(fmt.Sprintf("visible(%q)[0]?.focus(), document.activeElement.matches(%[1]q)", selector))
+	p.keys(kb.Enter)
+}
+
+func (p *pageTab) signIn(token string) {
+	p.shows("#login", "Admin token")
+	p.eval(fmt.Sprintf("$('[name=token]').value = %q", token))
+	p.press("[name=token]")
+}
+
+// The steps build on each other. Times are logged and not judged.
+func TestPage(t *testing.T) {
+	full(t)
+	need(t, "chromium")
+	p := openPage(t, startChromium(t, 30*patience), startViewed(t, 3))
+	for _, step := range []struct {
+		name string
+		run  func()
+	}{
+		{"wrong token", p.wrongToken}, {"history and sums on each node", p.sums}, {"second tab, hidden tab", p.tabs},
+		{"endpoint down and back", p.endpointDown}, {"hostile text", p.hostileText}, {"sizes and schemes", p.layouts},
+		{"keyboard", p.keyboard}, {"heap", func() { p.heap(200) }}, {"node controls", p.nodeControls},
+		{"purge, silent node", p.purges}, {"read alone, revoked", p.readOnly}, {"not live", p.notLive}, {"policy and token", p.policy},
+	} {
+		if !t.Run(step.name, func(t *testing.T) { p.t = t; step.run() }) {
+			p.t = t
+			t.Fatalf("%s\nthe page shows:\n%s", &p.errors, p.eval("text('body')"))
+		}
+	}
+}
+
+// Five minutes of traffic before the page is opened, then an hour's worth of events.
+func TestSoakPage(t *testing.T) {
+	if os.Getenv("EDGE_SOAK") == "" {
+		t.Skip("long: runs with EDGE_SOAK, as in make soak")
+	}
+	need(t, "chromium")
+	v, tick := startViewed(t, 1), time.Tick(100*time.Millisecond)
+	for range 3000 {
+		<-tick
+		v.get(t, 0, "/a/page")
+	}
+	p := openPage(t, startChromium(t, time.Hour), v)
+	p.signIn(v.ops)
+	p.shows("#traffic", `(2,\d\d\d|3,000) in 5 minutes`)
+	p.eval("$('#traffic').focus()")
+	p.keys(kb.ArrowRight)
+	p.shows("#traffic", `at \S+\s+from cache [1-9]`) // the oldest second
+	p.heap(3600)
+}
+
+func (p *pageTab) wrongToken() {
+	p.until("performance.getEntriesByType('navigation')[0].responseStatus === 200 && !/example|127/.test(text('body'))")
+	p.signIn("wrong")
+	p.shows("#login-error", "not known here")
+	p.eval("new Promise((done) => setTimeout(done, 1500))") // longer than the pause before a retry
+	if n := strings.Count(p.requests.String(), "/v1/"); n != 1 {
+		p.t.Errorf("%d requests to the API:\n%s", n, &p.requests)
+	}
+}
+
+// The counts are exact, so the nodes' probes of themselves are not among them.
+func (p *pageTab) sums() {
+	for i := range 30 {
+		p.get(p.t, i%3, "/a/page")
+	}
+	for _, node := range []int{2, 1, 0} {
+		p.load(node)
+		p.signIn(p.ops)
+		p.shows("#traffic", `\s30 in 5 minutes`)
+		p.until("$('#traffic path.hit').getBBox().height > 0 && visible('#map circle').length === 3")
+	}
+	for range 1000 {
+		p.get(p.t, 1, "/a/page")
+	}
+	p.t.Log("1,000 hits shown after", p.shows("#traffic", `\s1,030 in 5 minutes`))
+	p.shows("#figures", `99\.\d % of requests`)
+}
+
+func (p *pageTab) tabs() {
+	writeFile(p.t, filepath.Join(p.nodes[0].data, admin.TokenFile), p.ops)
+	streams := func(n string) {
+		eventually(p.t, n+" streams are open", func() bool { return strings.Contains(p.nodes[0].metrics(p.t), "\nedge_admin_viewers "+n+"\n") })
+	}
+	p.visit("requests")
+	streams("2")
+	p.eval("$('[name=path]').value = '/typed'")
+	second, closeTab := chromedp.NewContext(p.ctx)
+	defer closeTab()
+	openPage(p.t, second, p.viewed) // it asks for the token
+	p.until("document.hidden")
+	streams("0")
+	p.must(chromedp.Call(p.ctx, page.BringToFront, cdp.Empty{}))
+	streams("2")
+	p.until("$('[name=path]').value === '/typed'")
+}
+
+func (p *pageTab) endpointDown() {
+	address := p.spare.Listener.Addr().String()
+	p.visit("now")
+	p.spare.Close()
+	p.t.Log("shown after", p.shows("#problems li:first-child", address+" is down"))
+	p.until("document.title.includes('" + address + " is down')")
+	p.prints(p.t, "^DEGRADED +origin web: "+address+" is down", "status")
+	p.spare = p.listen(p.owner, address)
+	p.until("text('#problems') === 'Nothing is wrong.' && document.title === 'edge'")
+}
+
+func (p *pageTab) hostileText() {
+	const markup = `<img/src=x/onerror=alert(1)>"'`
+	for _, target := range []string{"/" + markup, "/long" + strings.Repeat("x", 8<<10), "/bad\xff\xfe"} {
+		rawHTTP1(p.t, p.nodes[0].http, "GET "+target+" HTTP/1.1\r\nHost: www.example.com\r\nUser-Agent: "+target+"\r\nReferer: javascript:"+target+"\r\nConnection: close\r\n\r\n")
+	}
+	p.visit("requests")
+	for _, list := range []string{"#tail", "[aria-label='Most requested']", "[aria-label='User agents']", "[aria-label=Referrers]"} {
+		for _, want := range []string{`<img/src=x/onerror=alert\(1\)>"'`, "/longx+…", "/bad%FF%FE"} {
+			p.shows(list, want)
+		}
+	}
+	p.visit("url?url=" + url.QueryEscape("http://www.example.com/"+markup))
+	p.shows("#explanation", "<img")
+	p.until(`!$('img') && !$('a:not([href^="#"])')`)
+}
+
+func (p *pageTab) layouts() {
+	for _, screen := range pageScreens {
+		p.visit(screen[0])
+		p.shows(screen[1], ".")
+		for _, size := range [][2]int64{{390, 1}, {720, 2}, {1440, 1}} { // the second is 1440 at 200 %
+			p.must(nil, chromedp.Do(p.ctx, chromedp.EmulateViewport(size[0], 900, chromedp.EmulateScale(float64(size[1])))))
+			p.until(fmt.Sprintf("innerWidth === %d && visible('html, .scroll').every((e) => e.scrollWidth <= e.clientWidth)", size[0]))
+		}
+		for scheme, ground := range map[string]string{"light": "251", "dark": "20"} {
+			p.must(chromedp.Call(p.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}))
+			p.until("getComputedStyle($('html')).backgroundColor.startsWith('rgb(" + ground + ",') && contrast() >= 4.5")
+		}
+	}
+}
+
+func (p *pageTab) keyboard() {
+	p.eval("addEventListener('focusin', (e) => { e.target.reached = true; })")
+	for _, screen := range pageScreens {
+		p.visit(screen[0])
+		p.shows(screen[1], ".")
+		p.eval("$('.skip').focus()")
+		within(p.t, 4*patience, "Tab reaches all of "+screen[0], func() bool {
+			p.keys(kb.Tab + kb.Tab + kb.Tab)
+			return p.eval(`visible('a, button, input, select, textarea, [tabindex="0"]').every((e) => e.reached)`) == "true"
+		})
+	}
+	p.press("nav [href='#now']")
+	for plot, want := range map[string]string{"#traffic": `at \d\d:`, "#times": "up to 100 µs"} {
+		p.press(plot)
+		p.keys(kb.ArrowRight)
+		p.shows(plot+" [aria-live]", want)
+	}
+	p.get(p.t, 0, "/cart")
+	p.keys("/http://www.example.com/cart" + kb.Enter)
+	p.shows("#explanation", "origin says private")
+	p.press("#explanation [href^='#requests']")
+	p.until("visible('#tail button').length === 1")
+	p.press("#tail button")
+	p.shows("#tail .facts", `Try \d\s+127\S+ 200`)
+}
+
+// heap replays so many seconds of events on the two screens that change most.
+func (p *pageTab) heap(seconds int) {
+	after := func(seconds int) float64 {
+		p.eval(fmt.Sprintf("replay(%d)", seconds))
+		p.must(chromedp.Call(p.ctx, heapprofiler.CollectGarbage, cdp.Empty{}))
+		usage, err := chromedp.Call(p.ctx, runtime.GetHeapUsage, cdp.Empty{})
+		p.must(nil, err)
+		return usage.UsedSize
+	}
+	for i, screen := range []string{"now", "requests"} {
+		p.visit(screen)
+		p.until(fmt.Sprintf("taps.size === %d && [...taps].every((tap) => tap.events.length === 3)", i+1))
+		warm := after(200)
+		end := after(seconds)
+		p.t.Logf("%s: %.0f bytes, and %.0f after %d more events", screen, warm, end, seconds)
+		if end > 1.1*warm {
+			p.t.Error("the heap grows")
+		}
+	}
+}
+
+func (p *pageTab) nodeControls() {
+	p.visit("nodes")
+	p.press("[data-action=takeOut][value=b]")
+	p.press("[data-action=drain]")
+	p.shows("#node-list", `draining[^]*out of DNS`)
+	p.press("[data-action=putIn]")
+	p.press("[data-action=undrain]")
+	p.until("!/draining|out of DNS/.test(text('#node-list'))")
+}
+
+func (p *pageTab) purges() {
+	purge := func(prefix, want string) {
+		p.visit("purge")
+		p.shows("#purge-form", "Preview")
+		p.eval("$('[name=kind]').value = 'prefixes', $('[name=targets]').value = '" + prefix + "'")
+		p.press("#purge-form > button")
+		p.press("[data-action=purge]")
+		p.shows("#receipt", prefix+want)
+	}
+	purge("www.example.com/a", `[^]*a\sapplied[^]*b\sapplied[^]*c\sapplied`)
+	if status := p.get(p.t, 1, "/a/page").Get("Cache-Status"); strings.Contains(status, "; hit") {
+		p.t.Errorf("after the purge: %s", status)
+	}
+	p.visit("now")
+	p.nodes[2].kill()
+	p.t.Log("silent after", p.shows("#node-traffic", `a\sserving[^]*b\sserving[^]*c\ssilent`))
+	p.shows("#problems", "Node c is silent")
+	purge("www.example.com/b", `[^]*a\sapplied[^]*b\sapplied[^]*c\sunreachable`)
+}
+
+func (p *pageTab) readOnly() {
+	p.press("[data-action=signOut]")
+	p.visit("now")
+	p.signIn(p.reader)
+	const hint = `" to its scopes at \S+edge.yaml:7`
+	p.shows("#missed", `add "requests`+hint)
+	p.visit("requests")
+	p.shows("#notice", `add "requests`+hint)
+	p.until("!document.body.textContent.includes('example.com/')")
+	p.visit("purge")
+	p.shows("#notice", `add "purge`+hint)
+	p.until("!visible('#purge-form').length")
+	if status := p.eval("fetch('v1/tail', {headers: {Authorization: 'Bearer ' + sessionStorage.token}}).then((r) => r.status)"); status != "403" {
+		p.t.Errorf("the tail: %s", status)
+	}
+	p.visit("nodes")
+	p.shows("#node-list", `add "drain`+hint)
+	p.edge(p.t, 0, "token", "revoke", "reader")
+	p.t.Log("signed out after", p.shows("#login-error", "revoked"))
+	p.until("!$('table') && !sessionStorage.length")
+}
+
+func (p *pageTab) notLive() {
+	p.signIn(p.ops)
+	p.shows("#live", "^live on a")
+	if strings.Contains(p.nodes[0].output.String(), p.ops) {
+		p.t.Error("the token is in the node's log")
+	}
+	p.nodes[0].kill()
+	p.shows("#live", "not live since")
+	p.nodes[0].start(p.owner)
+	p.shows("#live", "^live on a")
+}
+
+func (p *pageTab) policy() {
+	for line := range strings.Lines(p.requests.String()) {
+		if !slices.ContainsFunc(p.nodes, func(n *node) bool { return strings.HasPrefix(line, "http://"+n.admin+"/") }) {
+			p.t.Errorf("a request to %s", line)
+		}
+	}
+	audit, err := os.ReadFile(filepath.Join(p.nodes[0].data, admin.AuditFile))
+	p.must(nil, err)
+	if strings.Contains(p.requests.String()+string(audit), p.ops) || p.eval("document.cookie + localStorage.length") != "0" {
+		p.t.Error("the token is in a URL, the audit log, a cookie or localStorage")
+	}
+	if errors := p.errors.String(); errors != "" {
+		p.t.Error(errors)
+	}
+	p.eval("document.body.setAttribute('style', 'color: red')")
+	eventually(p.t, "a violation of the policy is noticed", func() bool { return strings.Contains(p.errors.String(), "style-src") })
+}

@@ -1,0 +1,243 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"edgecdn/admin"
+)
+
+const viewedFile = `node: %s
+data: "{data}"
+admin:
+  listen: "{admin}"
+  tokens:
+    - {name: ops, sha256: "%s", scopes: [read, requests, purge, config, drain]}
+    - {name: reader, sha256: "%s", scopes: [read]}
+server: {http: ["{http}"], https: ["{https}"], forwarded: {trust: [%s]}}
+cluster: {listen: "%s", site: %[1]s, place: {lat: 40, lon: %[6]d}, seeds: ["%s"], secret_file: "%s"}
+origins:
+  web: {url: "http://%s", endpoints: [{address: "%[9]s"}, {address: "%s"}], health: {type: http, path: /healthz, interval: 1s}}
+  dead: {url: "http://%s"}
+hosts:
+  - names: [www.example.com]
+    origin: web
+    routes:
+      - {path: /dead, origin: dead}
+      - {path: /bypass, cache: {bypass: true}}
+      - {path: /closed, access: {allow: [192.0.2.1]}}
+      - {path: /anonymous, request: {remove: [x-request-id]}, response: {remove: [x-request-id]}}
+`
+
+// viewed is a cluster in front of an origin with two endpoints. Node b trusts loopback as a proxy.
+type viewed struct {
+	nodes       []*node
+	ops, reader string // tokens
+	spare       *httptest.Server
+	failNext    atomic.Bool
+	hold        sync.RWMutex // keeps back the answer to /slow
+}
+
+func (v *viewed) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h := w.Header()
+	h.Set("Cache-Control", "max-age=3600")
+	h.Set("Saw-Id", r.Header.Get("X-Request-Id"))
+	h.Set("Saw-Traceparent", r.Header.Get("Traceparent"))
+	h["X-Request-Id"] = r.Header["X-Request-Id"] // as many frameworks do
+	switch r.URL.Path {
+	case "/cart":
+		h.Set("Cache-Control", "private")
+	case "/vary":
+		h.Set("Vary", "Accept-Language")
+	case "/slow":
+		v.hold.RLock()
+		defer v.hold.RUnlock()
+	case "/flaky":
+		if v.failNext.Swap(false) {
+			w.WriteHeader(503)
+		}
+	}
+	io.WriteString(w, "content")
+}
+
+func startViewed(t *testing.T, nodes int) *viewed {
+	v := new(viewed)
+	var opsHash, readerHash string
+	v.ops, opsHash = admin.NewToken()
+	v.reader, readerHash = admin.NewToken()
+	first := v.listen(t, address(t))
+	v.spare = v.listen(t, address(t))
+	secret, dead, gossip := filepath.Join(t.TempDir(), "secret"), address(t), []string{address(t), address(t), address(t)}
+	writeFile(t, secret, "the secret of all nodes\n")
+	for i := range nodes {
+		n, _ := startConfigured(t, fmt.Sprintf(viewedFile, "abc"[i:i+1], opsHash, readerHash, map[int]string{1: "127.0.0.1"}[i],
+			gossip[i], 90*i-90, gossip[0], secret, first.Listener.Addr(), v.spare.Listener.Addr(), dead))
+		v.nodes = append(v.nodes, n)
+	}
+	for i := range nodes {
+		eventually(t, "all nodes serve", func() bool { return strings.Count(v.edge(t, i, "top"), "  serving  ") == nodes })
+	}
+	return v
+}
+
+func (v *viewed) listen(t *testing.T, address string) *httptest.Server {
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &httptest.Server{Listener: listener, Config: &http.Server{Handler: v}}
+	s.Start()
+	t.Cleanup(s.Close)
+	return s
+}
+
+func (v *viewed) edge(t *testing.T, node int, args ...string) string {
+	t.Helper()
+	return edge(t, append(args, "--admin", v.nodes[node].admin, "--token", v.ops)...)
+}
+
+// prints waits until a command on the first node prints what matches the pattern.
+func (v *viewed) prints(t *testing.T, pattern string, args ...string) {
+	t.Helper()
+	var last string
+	defer func() {
+		if t.Failed() {
+			t.Log(last)
+		}
+	}()
+	eventually(t, fmt.Sprint(args, " prints ", pattern), func() bool {
+		stdout, stderr, _ := run(t, filepath.Join(bin, "edge"), append(args, "--admin", v.nodes[0].admin, "--token", v.ops)...)
+		last = stdout + stderr
+		return regexp.MustCompile(pattern).MatchString(last)
+	})
+}
+
+// get returns the header of a response. Headers are lines like "Name: value".
+func (v *viewed) get(t *testing.T, node int, target string, headers ...string) http.Header {
+	req, _ := http.NewRequest("GET", "http://"+v.nodes[node].http+target, nil)
+	req.Host = "www.example.com"
+	for _, line := range headers {
+		name, value, _ := strings.Cut(line, ": ")
+		req.Header.Add(name, value)
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Error(err)
+		return nil
+	}
+	defer resp.Body.Close()
+	io.Copy(io.Discard, resp.Body)
+	return resp.Header
+}
+
+// logged waits for the access log line of a response and matches what follows its id.
+func (v *viewed) logged(t *testing.T, node int, h http.Header, pattern string) {
+	t.Helper()
+	line := regexp.MustCompile(`"id":"` + h.Get("X-Request-Id") + `"` + pattern)
+	eventually(t, "the access log has "+line.String(), func() bool { return line.MatchString(v.nodes[node].output.String()) })
+}
+
+func TestRequestIDsAndLogFields(t *testing.T) {
+	v := startViewed(t, 1)
+	const parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+	h := v.get(t, 0, "/page", "X-Request-Id: forged", "Traceparent: "+parent)
+	if id := h["X-Request-Id"]; len(id) != 1 || len(id[0]) != 16 || h.Get("Saw-Id") != id[0] || h.Get("Saw-Traceparent") != parent {
+		t.Errorf("a miss: %v", h)
+	}
+	v.logged(t, 0, h, `,"trace":"`+parent[3:35]+`","origin":"web","endpoint":"127[^"]+","tries":1,"fetch_ms":`)
+	if h = v.get(t, 0, "/page"); h["X-Request-Id"] != nil {
+		t.Errorf("a hit: %v", h)
+	}
+	if h = v.get(t, 0, "/anonymous"); h.Get("X-Request-Id")+h.Get("Saw-Id") != "" {
+		t.Errorf("a route that removes the field: %v", h)
+	}
+	for range 2 { // the second is a hit-for-miss
+		v.logged(t, 0, v.get(t, 0, "/cart"), `.*"uncacheable":"private"`)
+	}
+	v.logged(t, 0, v.get(t, 0, "/dead"), `,"origin":"dead".*"error":"connection_refused"`)
+	v.nodes[0].says(t, `"refused":"address not allowed","id":"`+v.get(t, 0, "/closed").Get("X-Request-Id")+`"`)
+
+	v.failNext.Store(true)
+	v.prints(t, `fetch +origin web.*\ntry 1 +127\S+ 503 after.*\ntry 2 +127\S+ 200 after`, "logs", v.get(t, 0, "/flaky").Get("X-Request-Id"))
+
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	v.hold.Lock()
+	release := sync.OnceFunc(v.hold.Unlock)
+	defer release()
+	for range 2 {
+		wg.Go(func() { v.get(t, 0, "/slow") })
+	}
+	writeFile(t, filepath.Join(v.nodes[0].data, admin.TokenFile), v.ops)
+	eventually(t, "one request waits for the other", func() bool { return strings.Contains(v.nodes[0].metrics(t), "collapsed_total 1\n") })
+	release()
+	v.prints(t, `"origin":"web".*"shared_with":"[0-9a-f]{16}"`, "logs", "--json", "--path", "/slow")
+}
+
+func TestCommandsSeeAllNodes(t *testing.T) {
+	v := startViewed(t, 2)
+	if h := v.get(t, 1, "/cart", "X-Request-Id: from-the-proxy"); h.Get("Saw-Id") != "from-the-proxy" {
+		t.Errorf("the id of a trusted proxy: %v", h)
+	}
+	v.prints(t, `(?s) on b\n.*uncacheable: origin says private`, "logs", "from-the-proxy")
+	v.prints(t, `no node remembers`, "logs", "unknown")
+	v.prints(t, `www.example.com/cart +origin says private`, "top")
+	v.prints(t, `\nb .*origin says private`, "explain", "http://www.example.com/cart")
+	v.prints(t, `answers 403 itself: address not allowed`, "explain", "www.example.com/closed")
+	v.prints(t, `(?s)key +https://www.example.com/closed.*not stored yet`, "explain", "www.example.com/closed", "--client", "192.0.2.1")
+	v.prints(t, `answers 421 itself`, "explain", "other.example.com")
+
+	follow := start(t, filepath.Join(bin, "edge"), "logs", "-f", "-n0", "--outcome", "hit", "--admin", v.nodes[0].admin, "--token", v.ops)
+	v.edge(t, 1, "purge", "--wait", "--prefix", "www.example.com/a")
+	eventually(t, "edge logs -f shows a hit of the other node", func() bool {
+		v.get(t, 1, "/a/page")
+		return strings.Contains(follow.output.String(), " b 200 hit ")
+	})
+	v.prints(t, `(?s)60 minutes, by max-age.*ago by ops: prefix www.example.com/a\n.*\nb +memory[^\n]*answers at once`, "explain", "http://www.example.com/a/page")
+
+	for range 3 {
+		v.get(t, 1, "/dead")
+	}
+	v.prints(t, `^CRITICAL  origin dead is down: .*\(on `, "status")
+	_, stderr, code := run(t, filepath.Join(bin, "edge"), "logs", "--admin", v.nodes[0].admin, "--token", v.reader)
+	if code != 1 || !regexp.MustCompile(`add "requests" to its scopes at \S+edge.yaml:7\n`).MatchString(stderr) {
+		t.Errorf("without the scope: %d, %s", code, stderr)
+	}
+}
+
+// The real commands agree. Package cache tests the same with time, disks and restarts.
+func TestExplainAgreesWithGet(t *testing.T) {
+	full(t)
+	v, rng, hits := startViewed(t, 1), rand.New(rand.NewPCG(31, 15)), 0
+	pick := func(all ...string) string { return all[rng.IntN(len(all))] }
+	for step := range 80 {
+		path := pick("/page", "/page?a=1", "/p%61ge", "/vary", "/vary", "/cart", "/bypass", "/closed")
+		if rng.IntN(10) == 0 {
+			v.edge(t, 0, "purge", pick("--soft", "--wait"), "http://www.example.com"+path)
+		}
+		request := []string{"http://" + v.nodes[0].http + path, "-H", "Host: www.example.com",
+			"-H", pick("Accept-Language: de", "Accept-Language: en", "Authorization: Bearer x", "Cookie: a=b", "Accept-Encoding: br", "Cache-Control: no-cache")}
+		explained := v.edge(t, 0, append([]string{"explain"}, request...)...)
+		got, _, _ := run(t, filepath.Join(bin, "edge"), append([]string{"get"}, request...)...)
+		hit := strings.Contains(got, "a; hit")
+		if hit != strings.Contains(explained, "answers at once") {
+			t.Fatalf("step %d: %q\n%s\n%s", step, request, explained, got)
+		}
+		if hit {
+			hits++
+		}
+	}
+	if hits < 10 {
+		t.Errorf("only %d hits", hits)
+	}
+}
