@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
@@ -66,6 +67,27 @@ type seen struct {
 	protocol, cacheStatus string
 }
 
+// startChromium starts a browser that is ended after the test, or after limit.
+func startChromium(t *testing.T, limit time.Duration, more ...chromedp.ExecAllocatorOption) context.Context {
+	options := append([]chromedp.ExecAllocatorOption{
+		chromedp.ExecPath("chromium"),
+		chromedp.Headless, chromedp.NoSandbox, chromedp.DisableGPU, chromedp.NoFirstRun,
+		chromedp.UserDataDir(t.TempDir()),
+		chromedp.WSURLReadTimeout(2 * patience), // it is slow to start on a busy machine
+		chromedp.Flag("disable-background-networking", true),
+		chromedp.Flag("disable-component-update", true),
+		chromedp.Flag("disable-sync", true),
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
+	}, more...)
+	allocator, stop := chromedp.NewExecAllocator(t.Context(), options...)
+	t.Cleanup(stop)
+	ctx, cancel := chromedp.NewContext(allocator)
+	t.Cleanup(cancel)
+	ctx, cancelLate := context.WithTimeout(ctx, limit)
+	t.Cleanup(cancelLate)
+	return ctx
+}
+
 // startBrowser starts a browser that knows the node as edge.test.
 func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	t.Helper()
@@ -75,25 +97,13 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	}
 	host := net.JoinHostPort("edge.test", port)
 	options := []chromedp.ExecAllocatorOption{
-		chromedp.ExecPath("chromium"),
-		chromedp.Headless, chromedp.NoSandbox, chromedp.DisableGPU, chromedp.NoFirstRun,
-		chromedp.UserDataDir(t.TempDir()),
-		chromedp.WSURLReadTimeout(2 * patience), // it is slow to start on a busy machine
-		chromedp.Flag("disable-background-networking", true),
-		chromedp.Flag("disable-component-update", true),
-		chromedp.Flag("disable-sync", true),
 		chromedp.Flag("host-resolver-rules", "MAP edge.test 127.0.0.1"),
 		chromedp.Flag("ignore-certificate-errors-spki-list", pin(t, n)),
 	}
 	if forceHTTP3 {
 		options = append(options, chromedp.Flag("origin-to-force-quic-on", host))
 	}
-	allocator, stop := chromedp.NewExecAllocator(t.Context(), options...)
-	t.Cleanup(stop)
-	ctx, cancel := chromedp.NewContext(allocator)
-	t.Cleanup(cancel)
-	ctx, cancelLate := context.WithTimeout(ctx, 10*patience)
-	t.Cleanup(cancelLate)
+	ctx := startChromium(t, 10*patience, options...)
 
 	b := &browser{ctx: ctx, base: "https://" + host, seen: map[string]seen{}}
 	err = chromedp.Listen(ctx, func(event any) {

@@ -18,6 +18,7 @@ import (
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/cdproto/runtime"
+	"github.com/chromedp/cdproto/target"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
@@ -187,7 +188,9 @@ func (p *pageTab) tabs() {
 	p.visit("requests")
 	streams("2")
 	p.eval("$('[name=path]').value = '/typed'")
-	second, closeTab := chromedp.NewContext(p.ctx)
+	tab, err := chromedp.CallBrowser(p.ctx, target.CreateTarget, target.CreateTargetParams{URL: "about:blank"}) // in the same window
+	p.must(nil, err)
+	second, closeTab := chromedp.NewContext(p.ctx, chromedp.WithTargetID(tab.TargetID))
 	defer closeTab()
 	openPage(p.t, second, p.viewed) // it asks for the token
 	p.until("document.hidden")

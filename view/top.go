@@ -173,7 +173,8 @@ type Row struct {
 	Scheme string `json:"scheme,omitempty"`
 	// PerMinute is what the list counts: requests, fetches, bytes or errors.
 	PerMinute float64 `json:"per_minute"`
-	// HitRatio is the share of the path's requests that were hits.
+	// Requests for the path in a minute, and the share of them that were hits.
+	Requests float64 `json:"requests,omitempty"`
 	HitRatio float64 `json:"hit_ratio"`
 	FetchMS  float64 `json:"fetch_ms,omitempty"`
 	Why      string  `json:"why,omitempty"`
@@ -214,7 +215,8 @@ func (t *topLists) row(list, i int) Row {
 	}
 	requests := &t.lists[byRequests]
 	if at, found := requests.find(l.hash[i]); found {
-		row.HitRatio = ratio(requests.slots[at].hits, requests.slots[at].count)
+		row.Requests = requests.slots[at].count
+		row.HitRatio = ratio(requests.slots[at].hits, row.Requests)
 	}
 	return row
 }
@@ -238,9 +240,9 @@ func mergeRows(rows []Row) []Row {
 	largestFirst := func(a, b Row) int { return cmp.Or(cmp.Compare(b.PerMinute, a.PerMinute), cmp.Compare(a.Key, b.Key)) }
 	slices.SortFunc(rows, largestFirst) // the busiest node gives the reason
 	merged := mergeBy(rows, func(r *Row) string { return r.Key }, func(sum, r *Row) {
-		sum.HitRatio = mean(sum.HitRatio, sum.PerMinute, r.HitRatio, r.PerMinute)
+		sum.HitRatio = mean(sum.HitRatio, sum.Requests, r.HitRatio, r.Requests)
 		sum.FetchMS = mean(sum.FetchMS, sum.PerMinute, r.FetchMS, r.PerMinute)
-		sum.PerMinute += r.PerMinute
+		sum.PerMinute, sum.Requests = sum.PerMinute+r.PerMinute, sum.Requests+r.Requests
 	})
 	slices.SortFunc(merged, largestFirst)
 	return first(merged, topRows)

@@ -156,6 +156,7 @@ func TestTopLists(t *testing.T) {
 		a.serve(20, request(Uncacheable, "/cart"))
 		b.serve(10, request(Uncacheable, "/cart"))
 		b.serve(5, request(Fetched, "/news"))
+		a.serve(5, request(Fetched, "/news"))
 		b.serve(15, request(Hit, "/news"))
 		collapsed := request(Fetched, "/waited")
 		collapsed.Fetch.SharedWith = "another"
@@ -164,10 +165,10 @@ func TestTopLists(t *testing.T) {
 			return a.Overview(t.Context(), OverviewQuery{Lists: ListNames[:], Host: host}).Top
 		}
 		all := top("")
-		equal(t, "fetches", all["fetches"][1:], []Row{{"a.test:8080/cart", "http", 30, 0, 0, "origin says private"}, {"a.test:8080/news", "http", 5, .75, 1, "fresh for only 20 s"}})
+		equal(t, "fetches", all["fetches"][1:], []Row{{"a.test:8080/cart", "http", 30, 30, 0, 0, "origin says private"}, {"a.test:8080/news", "http", 10, 25, .6, 1, "fresh for only 20 s"}})
 		equal(t, "advice on queries", strings.Contains(all["fetches"][0].Why, "key.query"), true)
 		equal(t, "queries shown", strings.Contains(fmt.Sprint(all), "secret"), false)
-		equal(t, "clients", all["clients"], []Row{{Key: "192.0.2.1", PerMinute: 451}})
+		equal(t, "clients", all["clients"], []Row{{Key: "192.0.2.1", PerMinute: 456}})
 		equal(t, "by host", top("A.test"), all)
 		equal(t, "by configured name", top("*.test"), all)
 		equal(t, "by another host", top("a.tes")["requests"], []Row{})
