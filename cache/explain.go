@@ -32,6 +32,7 @@ type Explanation struct {
 	Action Action
 	Why    string // a token, as in Cache-Status
 	Key    string // "" if the request is not looked up
+	Peer   string // the node that is asked before the origin, or ""
 	// Vary names the request fields that select one of Variants responses.
 	Vary     []string
 	Variants int
@@ -81,6 +82,11 @@ func (x *exchange) explainLookup(e *Explanation) {
 	c, r, now := x.cache, x.r, time.Now().UnixNano()
 	e.Key = string(appendKey(nil, r))
 	key, miss := e.Key, FwdURIMiss
+	defer func() {
+		if e.Action > ActionStale && c.hitForMissReason(key) == "" {
+			e.Peer = c.nextHop(r, nil).Node
+		}
+	}()
 	s := c.peek(r, key)
 	if s.resp != nil && s.resp.varyBy != nil && s.unusable == "" {
 		e.Vary, e.Variants = s.resp.varyBy, int(s.resp.variants)

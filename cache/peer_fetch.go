@@ -213,7 +213,7 @@ func (f *fill) askPeer(ctx context.Context, part *slice, validators []Field, slo
 		}
 		return nil, "", err
 	}
-	try.Status = answer.Status
+	try.Status, try.PeerHit = answer.Status, answer.Hit
 	r.Trace.AddTry(try)
 	r.Trace.AddFetch(r.Route.Origin, try.Took, "")
 	// Age already includes the time that the other node waited for the origin.

@@ -115,7 +115,7 @@ func (p *pageTab) signIn(token string) {
 func TestPage(t *testing.T) {
 	full(t)
 	need(t, "chromium")
-	p := openPage(t, startChromium(t, 30*patience), startViewed(t, 3))
+	p := openPage(t, startChromium(t, 30*patience), startViewed(t, "xyz"))
 	for _, step := range []struct {
 		name string
 		run  func()
@@ -138,7 +138,7 @@ func TestSoakPage(t *testing.T) {
 		t.Skip("long: runs with EDGE_SOAK, as in make soak")
 	}
 	need(t, "chromium")
-	v, tick := startViewed(t, 1), time.Tick(100*time.Millisecond)
+	v, tick := startViewed(t, "x"), time.Tick(100*time.Millisecond)
 	for range 3000 {
 		<-tick
 		v.get(t, 0, "/a/page")
@@ -213,10 +213,12 @@ func (p *pageTab) endpointDown() {
 
 func (p *pageTab) hostileText() {
 	const markup = `<img/src=x/onerror=alert(1)>"'`
-	for _, target := range []string{"/" + markup, "/long" + strings.Repeat("x", 8<<10), "/bad\xff\xfe"} {
-		rawHTTP1(p.t, p.nodes[0].http, "GET "+target+" HTTP/1.1\r\nHost: www.example.com\r\nUser-Agent: "+target+"\r\nReferer: javascript:"+target+"\r\nConnection: close\r\n\r\n")
+	for _, path := range []string{"/" + markup, "/long" + strings.Repeat("x", 8<<10), "/bad\xff\xfe"} {
+		rawHTTP1(p.t, p.nodes[0].http, "GET "+path+" HTTP/1.1\r\nHost: www.example.com\r\nUser-Agent: "+path+"\r\nReferer: javascript:"+path+"\r\nConnection: close\r\n\r\n")
 	}
+	p.get(p.t, 0, "/bad%FF%FE", "User-Agent: /bad\xff\xfe", "Referer: /bad\xff\xfe") // unescaped in the target, it was refused
 	p.visit("requests")
+	p.shows("#tail", `400\slocal`)
 	for _, list := range []string{"#tail", "[aria-label='Most requested']", "[aria-label='User agents']", "[aria-label=Referrers]"} {
 		for _, want := range []string{`<img/src=x/onerror=alert\(1\)>"'`, "/longx+…", "/bad%FF%FE"} {
 			p.shows(list, want)
@@ -260,7 +262,9 @@ func (p *pageTab) keyboard() {
 		p.shows(plot+" [aria-live]", want)
 	}
 	p.get(p.t, 0, "/cart")
-	p.keys("/http://www.example.com/cart" + kb.Enter)
+	p.keys("/")
+	p.eval("document.activeElement.select()") // chromedp types the slash even if the page prevents it
+	p.keys("http://www.example.com/cart" + kb.Enter)
 	p.shows("#explanation", "origin says private")
 	p.press("#explanation [href^='#requests']")
 	p.until("visible('#tail button').length === 1")

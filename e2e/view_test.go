@@ -25,9 +25,9 @@ admin:
     - {name: ops, sha256: "%s", scopes: [read, requests, purge, config, drain]}
     - {name: reader, sha256: "%s", scopes: [read]}
 server: {http: ["{http}"], https: ["{https}"], forwarded: {trust: [%s]}}
-cluster: {listen: "%s", site: %[1]s, place: {lat: 40, lon: %[6]d}, seeds: ["%s"], secret_file: "%s"}
+cluster: {listen: "%s", site: %s, place: {lat: 40, lon: %d}, seeds: ["%s"], secret_file: "%s"}
 origins:
-  web: {url: "http://%s", endpoints: [{address: "%[9]s"}, {address: "%s"}], health: {type: http, path: /healthz, interval: 1s}}
+  web: {url: "http://%s", endpoints: [{address: "%[10]s"}, {address: "%s"}], health: {type: http, path: /healthz, interval: 1s}}
   dead: {url: "http://%s"}
 hosts:
   - names: [www.example.com]
@@ -70,7 +70,9 @@ func (v *viewed) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	io.WriteString(w, "content")
 }
 
-func startViewed(t *testing.T, nodes int) *viewed {
+// startViewed starts nodes a, b, c, one for each letter of sites.
+func startViewed(t *testing.T, sites string) *viewed {
+	nodes := len(sites)
 	v := new(viewed)
 	var opsHash, readerHash string
 	v.ops, opsHash = admin.NewToken()
@@ -81,7 +83,7 @@ func startViewed(t *testing.T, nodes int) *viewed {
 	writeFile(t, secret, "the secret of all nodes\n")
 	for i := range nodes {
 		n, _ := startConfigured(t, fmt.Sprintf(viewedFile, "abc"[i:i+1], opsHash, readerHash, map[int]string{1: "127.0.0.1"}[i],
-			gossip[i], 90*i-90, gossip[0], secret, first.Listener.Addr(), v.spare.Listener.Addr(), dead))
+			gossip[i], sites[i:i+1], 90*i-90, gossip[0], secret, first.Listener.Addr(), v.spare.Listener.Addr(), dead))
 		v.nodes = append(v.nodes, n)
 	}
 	for i := range nodes {
@@ -148,7 +150,7 @@ func (v *viewed) logged(t *testing.T, node int, h http.Header, pattern string) {
 }
 
 func TestRequestIDsAndLogFields(t *testing.T) {
-	v := startViewed(t, 1)
+	v := startViewed(t, "x")
 	const parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 	h := v.get(t, 0, "/page", "X-Request-Id: forged", "Traceparent: "+parent)
 	if id := h["X-Request-Id"]; len(id) != 1 || len(id[0]) != 16 || h.Get("Saw-Id") != id[0] || h.Get("Saw-Traceparent") != parent {
@@ -185,7 +187,7 @@ func TestRequestIDsAndLogFields(t *testing.T) {
 }
 
 func TestCommandsSeeAllNodes(t *testing.T) {
-	v := startViewed(t, 2)
+	v := startViewed(t, "xy")
 	if h := v.get(t, 1, "/cart", "X-Request-Id: from-the-proxy"); h.Get("Saw-Id") != "from-the-proxy" {
 		t.Errorf("the id of a trusted proxy: %v", h)
 	}
@@ -195,6 +197,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	v.prints(t, `\nb .*origin says private`, "explain", "http://www.example.com/cart")
 	v.prints(t, `answers 403 itself: address not allowed`, "explain", "www.example.com/closed")
 	v.prints(t, `(?s)key +https://www.example.com/closed.*not stored yet`, "explain", "www.example.com/closed", "--client", "192.0.2.1")
+	v.prints(t, `method is not cached`, "explain", "www.example.com/call", "-XPOST", "-H", "Content-Type: application/grpc")
 	v.prints(t, `answers 421 itself`, "explain", "other.example.com")
 
 	follow := start(t, filepath.Join(bin, "edge"), "logs", "-f", "-n0", "--outcome", "hit", "--admin", v.nodes[0].admin, "--token", v.ops)
@@ -215,10 +218,24 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	}
 }
 
+func TestHitsOfOtherNodesCostTheOriginNothing(t *testing.T) {
+	v, path, tried := startViewed(t, "xx"), "", 0
+	eventually(t, "a URL that b owns comes to a from there", func() bool {
+		tried++
+		path = fmt.Sprint("/shared/", tried)
+		return strings.Contains(v.edge(t, 0, "explain", "http://www.example.com"+path), "asks node b") &&
+			!strings.Contains(v.get(t, 1, path).Get("Cache-Status"), "a;") && strings.Contains(v.get(t, 0, path).Get("Cache-Status"), "b; hit")
+	})
+	v.prints(t, `\(stored on another node\)`, "logs", "--node", "a", "--path", path)
+	if top := v.edge(t, 0, "top"); !regexp.MustCompile(`\n(1\.0|0\.\d) +www.example.com` + path + " ").MatchString(top) {
+		t.Errorf("not one fetch:\n%s", top)
+	}
+}
+
 // The real commands agree. Package cache tests the same with time, disks and restarts.
 func TestExplainAgreesWithGet(t *testing.T) {
 	full(t)
-	v, rng, hits := startViewed(t, 1), rand.New(rand.NewPCG(31, 15)), 0
+	v, rng, hits := startViewed(t, "x"), rand.New(rand.NewPCG(31, 15)), 0
 	pick := func(all ...string) string { return all[rng.IntN(len(all))] }
 	for step := range 80 {
 		path := pick("/page", "/page?a=1", "/p%61ge", "/vary", "/vary", "/cart", "/bypass", "/closed")

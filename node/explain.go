@@ -41,6 +41,9 @@ func (n *node) explain(q view.ExplainQuery) (e view.NodeExplanation) {
 	}
 	told := n.cache.Explain(r)
 	e.Hit, e.Action, e.Why = told.Action <= cache.ActionStale, actionTexts[told.Action], view.Reason(told.Why)
+	if told.Peer != "" {
+		e.Action = strings.Replace(e.Action, "the origin", "node "+told.Peer, 1)
+	}
 	if told.Why == string(cache.FwdURIMiss) { // the cache forgets the reason after a minute
 		if why := n.view.LastUncacheable(r.Host, r.Target); why != "" {
 			e.Why = "not stored last time (" + why + ")"

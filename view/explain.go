@@ -19,6 +19,9 @@ import (
 // PurgesShown is how many purges an Explanation names.
 const PurgesShown = 5
 
+// explainingMax bounds concurrent explanations on a node: each reads the disk.
+const explainingMax = 8
+
 // ExplainQuery describes a request.
 type ExplainQuery struct {
 	// URL may lack the scheme; a node then takes https if it listens for it.
@@ -152,6 +155,17 @@ func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error
 	slices.SortFunc(purges, func(a, b Purge) int { return cmp.Compare(b.ID, a.ID) }) // ids sort by time
 	e.Summary.Purges = first(slices.CompactFunc(purges, func(a, b Purge) bool { return a.ID == b.ID }), PurgesShown)
 	return e, nil
+}
+
+func (v *View) explainHere(q ExplainQuery) NodeExplanation {
+	select {
+	case v.explaining <- struct{}{}:
+		defer func() { <-v.explaining }()
+		return v.cfg.Explain(q)
+	default:
+		v.stats.Refused.Add(1)
+		return NodeExplanation{Action: "unknown", Why: "concurrency limit reached"}
+	}
 }
 
 // LastUncacheable says why the latest GET of a URL that went to an origin was not stored.

@@ -71,7 +71,7 @@ func (v *View) answer(q *query) (a answer) {
 		}
 	}
 	if q.Explain != nil {
-		a.Explanation = v.cfg.Explain(*q.Explain)
+		a.Explanation = v.explainHere(*q.Explain)
 	}
 	return a
 }
@@ -83,16 +83,20 @@ func (v *View) ask(ctx context.Context, members []Member, q *query) []answer {
 	answers := make([]answer, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
+		if answers[i].Member = m; m.Self || m.Missing != "" {
+			continue
+		}
 		wg.Go(func() {
-			a := &answers[i]
-			if m.Self {
-				*a = v.answer(q)
-			} else if m.Missing == "" && v.askNode(ctx, m.Name, q, a) != nil {
+			if v.askNode(ctx, m.Name, q, &answers[i]) != nil {
 				v.stats.Unanswered.Add(1)
-				*a, m.Missing = answer{}, "no answer"
+				m.Missing = "no answer"
+				answers[i] = answer{Member: m}
 			}
-			a.Member = m
 		})
+	}
+	if i := slices.IndexFunc(members, func(m Member) bool { return m.Self }); i >= 0 {
+		answers[i] = v.answer(q)
+		answers[i].Member = members[i]
 	}
 	wg.Wait()
 	return answers

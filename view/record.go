@@ -53,7 +53,7 @@ type recorder struct {
 	_            [64]byte // hits only read what is above
 	otherSampler sampler
 	counts       [kinds]atomic.Uint64 // of all but hits, which the server counts
-	originBytes  atomic.Uint64        // sent to clients from an origin's response
+	originBytes  atomic.Uint64        // sent to clients who caused a fetch from an origin
 
 	lock                   sync.Mutex
 	hits, others, failures ring
@@ -76,9 +76,6 @@ func (c *recorder) Record(s *Summary, complete func() Request) {
 	} else {
 		weight = c.otherSampler.pick()
 		c.counts[s.Kind].Add(1)
-		if s.Kind == Fetched || s.Kind == Uncacheable {
-			c.originBytes.Add(uint64(s.Bytes))
-		}
 	}
 	watches := *c.watches.Load()
 	var wanted uint64 // a bit for each watch
@@ -94,6 +91,9 @@ func (c *recorder) Record(s *Summary, complete func() Request) {
 
 func (c *recorder) keep(complete func() Request, weight uint32, watches []*watch, wanted uint64) {
 	r := complete()
+	if (r.Kind == Fetched || r.Kind == Uncacheable) && r.askedOrigin() {
+		c.originBytes.Add(uint64(r.Bytes))
+	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	switch {

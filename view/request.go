@@ -56,6 +56,11 @@ var kindNames = [kinds]string{"hit", "validated", "fetched", "uncacheable", "loc
 
 func (r *Request) failed() bool { return r.Status >= 500 || r.Fetch.Error != "" }
 
+// askedOrigin says whether the request cost an origin a fetch.
+func (r *Request) askedOrigin() bool {
+	return r.Fetch.Background || r.Fetch.Origin != "" && r.Fetch.SharedWith == "" && !r.Fetch.Last().PeerHit
+}
+
 // cause returns a token for why the request was no plain hit.
 func (r *Request) cause() string {
 	switch {
@@ -65,6 +70,8 @@ func (r *Request) cause() string {
 		return r.Refused
 	case r.Fetch.Error == "" && r.Status >= 500:
 		return "server-error"
+	case r.Detail == "peer" && !r.Fetch.Last().PeerHit:
+		return r.Outcome
 	}
 	return cmp.Or(r.Fetch.Error, r.Fetch.Uncacheable, r.Detail, r.Outcome)
 }
@@ -81,7 +88,7 @@ var reasons = map[string]string{
 	"partial": "this part is not stored yet", "stale": "stored copy is stale", "no-cache": "origin says no-cache",
 	"stale-if-error": "origin fails, stale copy sent", "fallback": "origin fails, fallback answers",
 	"hit-for-miss": "last response was not storable", "not-reusable": "response must be validated for each request",
-	"fills-refused": "concurrency limit of fetches reached", "upgrade": "WebSocket",
+	"fills-refused": "concurrency limit of fetches reached", "upgrade": "WebSocket", "peer": "stored on another node",
 	"graphql-operation": "GraphQL operation is not a known query", "graphql-errors": "GraphQL result has errors",
 	"graphql-cookie": "GraphQL request has a cookie that is not in the key", "graphql-post": "unless the body is a stored GraphQL query",
 	"peer":   "fetched from another node",

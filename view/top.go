@@ -76,6 +76,7 @@ func (t *topLists) init() {
 // hold secrets.
 func (t *topLists) add(r *Request, weight float64) {
 	path, query, _ := strings.Cut(r.Target, "?")
+	path = cmp.Or(path, "(malformed)")
 	if r.failed() && r.Kind != Hit { // rare and wanted, so never sampled
 		t.count(byErrors, r, path, 1).cause = r.cause()
 	}
@@ -88,7 +89,7 @@ func (t *topLists) add(r *Request, weight float64) {
 	if r.Bytes > 0 {
 		t.count(byBytes, r, path, weight*float64(r.Bytes))
 	}
-	if r.Fetch.Background || r.Fetch.Origin != "" && r.Fetch.SharedWith == "" {
+	if r.askedOrigin() {
 		t.addFetch(r, path, query, weight)
 	}
 	if r.Client.IsValid() {

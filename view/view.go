@@ -65,10 +65,11 @@ type Stats struct {
 
 // View records this node's traffic and answers for the cluster. It is safe for concurrent use.
 type View struct {
-	cfg       Config
-	stats     Stats
-	client    *http.Transport
-	answering chan struct{} // slots for queries of other nodes
+	cfg        Config
+	stats      Stats
+	client     *http.Transport
+	answering  chan struct{} // slots for queries of other nodes
+	explaining chan struct{} // slots for explanations
 
 	recorder
 	history history
@@ -79,7 +80,7 @@ type View struct {
 
 // New returns a View. It starts nothing.
 func New(cfg Config) *View {
-	v := &View{cfg: cfg, answering: make(chan struct{}, answeringMax), lastSeen: map[string]pastSeries{}}
+	v := &View{cfg: cfg, answering: make(chan struct{}, answeringMax), explaining: make(chan struct{}, explainingMax), lastSeen: map[string]pastSeries{}}
 	v.client = &http.Transport{DialContext: v.dial, MaxConnsPerHost: connectionsMax, IdleConnTimeout: idleTimeout / 2}
 	v.recorder.init()
 	return v

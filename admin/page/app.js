@@ -337,7 +337,7 @@ function pauseTail(paused, opened = -1) {
     const open = button(clock(r.time), "openRequest", i);
     open.setAttribute("aria-expanded", i === opened);
     return [open, r.node, span(r.status >= 500 ? "bad" : undefined, r.status || "–"), key(r.kind, r.kind),
-      [r.method !== "GET" && r.method + " ", link("url", { url: `${r.scheme}://${r.host}${r.target}` }, r.host + r.target), onPhone(some(": ", r.kind, r.why))], r.why ?? "", bytes(r.bytes), millis(r.ms)];
+      [r.method !== "GET" && r.method + " ", r.target && link("url", { url: `${r.scheme}://${r.host}${r.target}` }, r.host + r.target), onPhone(some(": ", r.kind, r.why))], r.why ?? "", bytes(r.bytes), millis(r.ms)];
   };
   show("tail", table("Latest requests", ["Time", "Node|wide l", "Status", "Outcome|wide l outcome", "URL|url", "Why|wider l why", "Size|wide amount", "Took|wide amount"],
     tail.shown.flatMap((r, i) => i === opened ? [row(r, i), requestFacts(r)] : [row(r, i)]), "No recent request matches."));
@@ -570,6 +570,7 @@ addEventListener("hashchange", () => { tail.paused = false; scrollTo(0, 0); ente
 addEventListener("resize", draw);
 document.addEventListener("visibilitychange", enter);
 setInterval(drawClock, 1000);
+setInterval(() => { if (overview && Date.now() - heard > 10000) enter(); }, 10000); // a connection may die without closing
 if (sessionStorage.token) signIn(sessionStorage.token);
 else signOut();
 land = await (await fetch("page/land.txt")).text();

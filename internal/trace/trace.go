@@ -26,6 +26,7 @@ type Try struct {
 	Status   int    // 0 without a response
 	Error    string // error type of RFC 9209 2.3, or "canceled"
 	Took     time.Duration
+	PeerHit  bool // the endpoint is another node, which had the response stored
 }
 
 // Fetch is what was asked of origins for a request.
@@ -47,12 +48,12 @@ type Fetch struct {
 // Tries returns the tries that were kept, the one that decided last.
 func (f *Fetch) Tries() []Try { return f.tries[:min(f.Count, TriesMax)] }
 
-// Endpoint returns the address of the last try, "" if there was none.
-func (f *Fetch) Endpoint() string {
+// Last returns the try that decided, or the zero Try.
+func (f *Fetch) Last() Try {
 	if tries := f.Tries(); len(tries) > 0 {
-		return tries[len(tries)-1].Endpoint
+		return tries[len(tries)-1]
 	}
-	return ""
+	return Try{}
 }
 
 // Trace belongs to one request. It is safe for concurrent use between calls of Start.

@@ -106,7 +106,7 @@ func appendJSON(b []byte, r *record) []byte {
 
 func appendFetch(b []byte, f trace.Fetch) []byte {
 	b = member(b, "origin", f.Origin)
-	b = member(b, "endpoint", f.Endpoint())
+	b = member(b, "endpoint", f.Last().Endpoint)
 	if f.Count > 0 {
 		b = number(b, "tries", int64(f.Count))
 	}
