@@ -192,6 +192,11 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 		t.Errorf("the id of a trusted proxy: %v", h)
 	}
 	v.prints(t, `(?s) on b\n.*uncacheable: origin says private`, "logs", "from-the-proxy")
+	for line := range strings.Lines(strings.TrimSpace(readManual(t).take(t, "operating.md", "edge explain"))) {
+		if v.edge(t, 1, strings.Fields(line)[1:]...) == "" {
+			t.Errorf("%s prints nothing", line)
+		}
+	}
 	v.prints(t, `no node remembers`, "logs", "unknown")
 	v.prints(t, `www.example.com/cart +origin says private`, "top")
 	v.prints(t, `\nb .*origin says private`, "explain", "http://www.example.com/cart")
