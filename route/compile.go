@@ -311,7 +311,9 @@ func compilePolicy(p *Policy) *Route {
 		r.allow = strings.Join(r.Methods, ", ")
 	}
 	r.GraphQL, r.GRPCWeb = p.GraphQL != nil && *p.GraphQL, p.GRPCWeb
-	r.ShareEvents, r.EventsReplay = p.Events.Share != nil && *p.Events.Share, int64(cmp.Or(p.Events.Replay, 256<<10))
+	if p.Events.Share != nil && *p.Events.Share {
+		r.ShareEvents, r.EventsReplay = true, int64(cmp.Or(p.Events.Replay, 256<<10))
+	}
 	r.IdempotencyKey = p.IdempotencyKey != nil && *p.IdempotencyKey
 	r.Purge, r.PurgeFrom = p.Purge != nil && *p.Purge, NewAddresses(p.PurgeFrom)
 	if r.Allows("PURGE") {
