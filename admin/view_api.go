@@ -62,10 +62,14 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	filter, err := view.ParseFilter(params.Get)
-	recent, wrong := strconv.Atoi(cmp.Or(params.Get("recent"), "20"))
-	if wrong != nil || recent < 0 || recent > view.RecentMax {
-		err = fmt.Errorf("the number of recent requests must be from 0 to %d", view.RecentMax)
+	count := func(name, otherwise string, most int) int {
+		n, wrong := strconv.Atoi(cmp.Or(params.Get(name), otherwise))
+		if wrong != nil || n < 0 || n > most {
+			err = fmt.Errorf("%s must be a number from 0 to %d", name, most)
+		}
+		return n
 	}
+	recent, follow := count("recent", "20", view.RecentMax), count("follow", "0", view.FollowMax)
 	if err != nil {
 		writeProblem(w, http.StatusBadRequest, err.Error())
 		return
@@ -74,13 +78,12 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 	if v == nil {
 		return
 	}
-	follow := params.Get("follow") == "true"
 	tail, err := v.Tail(filter, params.Get("node"), recent, follow)
 	if err != nil {
 		writeProblem(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	s.poll(w, r, []Scope{ScopeRequests}, follow, func() any { return tail.Poll(r.Context()) })
+	s.poll(w, r, []Scope{ScopeRequests}, follow > 0, func() any { return tail.Poll(r.Context()) })
 }
 
 // poll sends what next returns as an event. With repeat it does so each second, until the

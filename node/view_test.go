@@ -11,10 +11,10 @@ import (
 	"edgecdn/view"
 )
 
-// observedHit returns a function that records a hit, with or without a tail that wants it.
-func observedHit(t testing.TB, watched bool) func() {
+// observedHit returns a function that records a hit, which a tail wants if follow is not 0.
+func observedHit(t testing.TB, follow int) func() {
 	n := &node{view: view.New(view.Config{Members: func() []view.Member { return []view.Member{{Self: true}} }})}
-	tail, _ := n.view.Tail(view.Filter{}, "", 0, watched)
+	tail, _ := n.view.Tail(view.Filter{}, "", 0, follow)
 	tail.Poll(t.Context())
 	x := &gate.Exchange{Status: 200, Written: 1000, Request: cache.Request{
 		Host: "www.example.com", Target: "/app.css", Route: &route.Route{}, Outcome: cache.Outcome{Hit: true},
@@ -24,15 +24,15 @@ func observedHit(t testing.TB, watched bool) func() {
 }
 
 func TestObserveAllocatesNothing(t *testing.T) {
-	if allocations := testing.AllocsPerRun(50, observedHit(t, true)); allocations != 0 { // so few that each is kept
+	if allocations := testing.AllocsPerRun(50, observedHit(t, view.FollowMax)); allocations != 0 { // so few that each is kept
 		t.Errorf("%v allocations", allocations)
 	}
 }
 
 func BenchmarkObserveHit(b *testing.B) {
-	for _, name := range []string{"alone", "watched"} {
+	for follow, name := range []string{"alone", "watched"} {
 		b.Run(name, func(b *testing.B) {
-			for observe := observedHit(b, name == "watched"); b.Loop(); {
+			for observe := observedHit(b, follow); b.Loop(); {
 				observe()
 			}
 		})

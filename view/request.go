@@ -91,6 +91,8 @@ var reasons = map[string]string{
 	"fills-refused": "concurrency limit of fetches reached", "upgrade": "WebSocket", "peer": "stored on another node",
 	"graphql-operation": "GraphQL operation is not a known query", "graphql-errors": "GraphQL result has errors",
 	"graphql-cookie": "GraphQL request has a cookie that is not in the key", "graphql-post": "unless the body is a stored GraphQL query",
+	"graphql-limit": "GraphQL request or result is over a limit", "graphql-unsupported": "form of GraphQL request is not cached",
+	"coding": "client does not accept the stored encoding", "not-sliceable": "range cannot be stored", "shared-events": "shared event stream",
 	"purged": "stored copy is purged", "fenced": "node may have missed purges", "rekeyed": "key rules have changed",
 }
 

@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	watchesMax   = 64  // on one node; Record has a bit for each
-	watchEntries = 200 // between two polls
+	watchesMax   = 64 // on one node; Record has a bit for each
 	watchTimeout = 5 * time.Second
+	// FollowMax is how many new requests a poll can get from a node.
+	FollowMax = 200
 	// RecentMax is how many past requests a tail can begin with.
 	RecentMax = 1000
 )
@@ -108,7 +109,7 @@ func (w *watch) wants(s *Summary) bool {
 
 func (w *watch) add(r *Request) {
 	w.pending.add(r)
-	w.full.Store(w.pending.added >= watchEntries)
+	w.full.Store(w.pending.added >= len(w.pending.slots))
 }
 
 func (c *recorder) expireWatches(now time.Time) {
@@ -121,7 +122,8 @@ func (c *recorder) expireWatches(now time.Time) {
 type tailQuery struct {
 	Filter Filter
 	Recent int    // past requests wanted
-	Watch  uint64 // id; 0 for none
+	Follow int    // new requests wanted in each poll; 0: no watch
+	Watch  uint64 // id
 }
 
 type tailAnswer struct {
@@ -138,7 +140,7 @@ func (c *recorder) answerTail(q *tailQuery) (a tailAnswer) {
 	watches := *c.watches.Load()
 	if i := slices.IndexFunc(watches, func(w *watch) bool { return w.id == q.Watch }); i >= 0 {
 		w := watches[i]
-		a.Entries = w.pending.appendLatest(nil, &Filter{}, watchEntries)
+		a.Entries = w.pending.appendLatest(nil, &Filter{}, FollowMax)
 		w.sent, w.pending.added, w.polled = w.sent+uint64(w.pending.added), 0, time.Now()
 		w.full.Store(false)
 		a.Matched = w.sent + w.skipped.Load()
@@ -147,8 +149,8 @@ func (c *recorder) answerTail(q *tailQuery) (a tailAnswer) {
 	for _, g := range []*ring{&c.hits, &c.others, &c.failures} {
 		a.Entries = g.appendLatest(a.Entries, &q.Filter, min(q.Recent, RecentMax))
 	}
-	if a.Refused = q.Watch != 0 && len(watches) == watchesMax; q.Watch != 0 && !a.Refused {
-		watches = append(slices.Clone(watches), &watch{id: q.Watch, filter: q.Filter, pending: newRing(watchEntries), polled: time.Now()})
+	if a.Refused = q.Follow > 0 && len(watches) == watchesMax; q.Follow > 0 && !a.Refused {
+		watches = append(slices.Clone(watches), &watch{id: q.Watch, filter: q.Filter, pending: newRing(min(q.Follow, FollowMax)), polled: time.Now()})
 		c.watches.Store(&watches)
 	}
 	return a
@@ -173,14 +175,11 @@ type Batch struct {
 }
 
 // Tail prepares to read requests of a node, or of all for "". The first poll returns up to
-// recent past ones; with follow, later polls return new ones.
-func (v *View) Tail(f Filter, node string, recent int, follow bool) (*Tail, error) {
-	t := &Tail{view: v, node: node, query: tailQuery{Filter: f, Recent: recent}, matched: map[string]uint64{}}
+// recent past ones; each later poll up to follow new ones from each node.
+func (v *View) Tail(f Filter, node string, recent, follow int) (*Tail, error) {
+	t := &Tail{view: v, node: node, query: tailQuery{Filter: f, Recent: recent, Follow: follow, Watch: rand.Uint64()}, matched: map[string]uint64{}}
 	if len(t.members()) == 0 {
 		return nil, fmt.Errorf("no node is named %.80q: edge nodes shows all", node)
-	}
-	if follow {
-		t.query.Watch = rand.Uint64() | 1
 	}
 	return t, nil
 }

@@ -210,7 +210,7 @@ func (t *topLists) row(list, i int) Row {
 	case list > byErrors:
 		return Row{Key: Printable(key[s.hostEnd:]), PerMinute: s.count}
 	}
-	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timed), Why: s.why()}
+	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timed), Why: Printable(s.why())}
 	if s.secure {
 		row.Scheme = "https"
 	}

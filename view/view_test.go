@@ -201,7 +201,7 @@ func TestTail(t *testing.T) {
 		failed.Status = 502
 		c.serve(1, failed)
 		c.serve(othersKept, request(Fetched, "/other"))
-		tail, _ := a.Tail(Filter{Path: "/x"}, "", 10, true)
+		tail, _ := a.Tail(Filter{Path: "/x"}, "", 10, FollowMax)
 		poll := func() (text string) {
 			for _, e := range tail.Poll(t.Context()).Requests {
 				text += e.Node + e.Target + " "
@@ -221,9 +221,9 @@ func TestTail(t *testing.T) {
 		}
 		wg.Wait()
 		batch := tail.Poll(t.Context())
-		equal(t, "shown and skipped", []int{len(batch.Requests), int(batch.Skipped)}, []int{watchEntries, 1000 - watchEntries})
+		equal(t, "shown and skipped", []int{len(batch.Requests), int(batch.Skipped)}, []int{FollowMax, 1000 - FollowMax})
 		for range watchesMax {
-			tail, _ = a.Tail(Filter{}, "b", 0, true)
+			tail, _ = a.Tail(Filter{}, "b", 0, FollowMax)
 			batch = tail.Poll(t.Context())
 		}
 		equal(t, "over the limit", batch.Missing, map[string]string{"b": "too many viewers"})

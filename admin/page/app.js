@@ -322,7 +322,7 @@ const tail = { latest: [], shown: [], opened: -1, paused: false };
 
 function followTail(params, resumed) {
   if (!resumed) for (const field of at("filter").querySelectorAll("[name]")) field.value = params[field.name] ?? "";
-  stream("tail?" + query({ ...params, recent: tailRows, follow: true }), (batch, first) => {
+  stream("tail?" + query({ ...params, recent: tailRows, follow: tailRows }), (batch, first) => {
     const matched = batch.requests.length + (batch.skipped ?? 0);
     tail.latest = [...batch.requests.reverse(), ...first ? [] : tail.latest].slice(0, tailRows);
     show("tail-note", some("; ", !first && `${whole(matched)} in the last second`, ...Object.entries(batch.missing ?? {}).map(([node, why]) => `${node}: ${why}`)));

@@ -67,3 +67,11 @@ func joinSome(separator string, parts ...string) (text string) {
 	}
 	return text
 }
+
+// shorten cuts text to at most n characters.
+func shorten(text string, n int) string {
+	if runes := []rune(text); len(runes) > n {
+		return string(runes[:n-1]) + "…"
+	}
+	return text
+}

@@ -92,7 +92,7 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 				fresh = secondsInWords(c.TTL)
 			}
 		}
-		w.row(n.Node, tiers, age, fresh, etag, joinSome(": ", n.Action, n.Why))
+		w.row(n.Node, tiers, age, fresh, shorten(etag, 24), joinSome(": ", n.Action, n.Why))
 	}
 }
 

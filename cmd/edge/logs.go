@@ -44,7 +44,10 @@ Examples:
 func (c *logsCmd) Run() error {
 	q := url.Values{
 		"id": {c.ID}, "host": {c.Host}, "path": {c.Path}, "status": {c.Status}, "outcome": {c.Outcome}, "slower": {c.Slower},
-		"node": {c.Node}, "recent": {strconv.Itoa(c.Recent)}, "follow": {strconv.FormatBool(c.Follow)},
+		"node": {c.Node}, "recent": {strconv.Itoa(c.Recent)},
+	}
+	if c.Follow {
+		q.Set("follow", strconv.Itoa(view.FollowMax))
 	}
 	maps.DeleteFunc(q, func(_ string, values []string) bool { return values[0] == "" })
 	if _, err := view.ParseFilter(q.Get); err != nil {

@@ -121,7 +121,7 @@ func (c *topCmd) printList(w columns, rows []view.Row) {
 		if r.FetchMS > 0 {
 			note += ", " + tenths(r.FetchMS) + " ms"
 		}
-		w.row(amount, fmt.Sprintf("%.100s", r.Key), note)
+		w.row(amount, shorten(r.Key, 80), note)
 	}
 }
 
