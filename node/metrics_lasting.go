@@ -14,8 +14,8 @@ import (
 func (emit emitter) lasting(s *gate.Stats) {
 	for kind := relay.WebSocket; kind < relay.Kinds; kind++ {
 		label := admin.Label{Name: "kind", Value: kind.String()}
-		emit.gauge("edge_lasting", "WebSockets, event streams and gRPC calls that are open.", float64(s.LastingOpen[kind].Load()), label)
-		emit.counter("edge_lasting_opened_total", "WebSockets, event streams and gRPC calls that were opened.", s.LastingBegun[kind].Load(), label)
+		emit.gauge("edge_lasting", "WebSockets, event streams and gRPC calls that are open.", float64(s.LastingOpen[kind-1].Load()), label)
+		emit.counter("edge_lasting_opened_total", "WebSockets, event streams and gRPC calls that were opened.", s.LastingBegun[kind-1].Load(), label)
 	}
 	for code := range s.GRPCCalls {
 		emit.counter("edge_grpc_calls_total", "Finished gRPC calls, by gRPC status.", s.GRPCCalls[code].Load(), admin.Label{Name: "code", Value: strconv.Itoa(code)})

@@ -45,8 +45,8 @@ func (x *Exchange) BeginLasting(kind relay.Kind) (drain context.Context, ok bool
 	drain, tell := context.WithCancel(context.Background())
 	x.lasting = &lasting{kind: kind, tell: tell}
 	set.open[x.lasting] = struct{}{}
-	g.stats.LastingOpen[kind].Add(1)
-	g.stats.LastingBegun[kind].Add(1)
+	g.stats.LastingOpen[kind-1].Add(1)
+	g.stats.LastingBegun[kind-1].Add(1)
 	switch {
 	case !set.endCalls.IsZero():
 		set.schedule(x.lasting, 0)
@@ -59,8 +59,8 @@ func (x *Exchange) BeginLasting(kind relay.Kind) (drain context.Context, ok bool
 // admitLasting reports whether limits.lasting has room for one more, and counts a refusal.
 func (g *Gate) admitLasting() bool {
 	var open int64
-	for kind := range relay.Kinds {
-		open += g.stats.LastingOpen[kind].Load()
+	for i := range g.stats.LastingOpen {
+		open += g.stats.LastingOpen[i].Load()
 	}
 	if most := g.Limits().Lasting; most > 0 && open >= int64(most) {
 		g.stats.LastingRefused.Add(1)
@@ -74,7 +74,7 @@ func (g *Gate) endLasting(l *lasting) {
 	defer g.lasting.mu.Unlock()
 	l.unschedule()
 	delete(g.lasting.open, l)
-	g.stats.LastingOpen[l.kind].Add(-1)
+	g.stats.LastingOpen[l.kind-1].Add(-1)
 }
 
 // Drain tells connections and lasting exchanges to go elsewhere; stop says that the node

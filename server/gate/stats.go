@@ -99,9 +99,9 @@ type Stats struct {
 	HandlersBusy atomic.Int64
 	// HandlersRefused counts requests answered 503 because limits.handlers was reached.
 	HandlersRefused atomic.Uint64
-	// LastingOpen and LastingBegun count lasting exchanges by relay.Kind.
-	LastingOpen  [relay.Kinds]atomic.Int64
-	LastingBegun [relay.Kinds]atomic.Uint64
+	// LastingOpen and LastingBegun count lasting exchanges by relay.Kind - 1.
+	LastingOpen  [relay.Kinds - 1]atomic.Int64
+	LastingBegun [relay.Kinds - 1]atomic.Uint64
 	// LastingRefused counts those refused because of limits.lasting.
 	LastingRefused atomic.Uint64
 	// GRPCCalls counts finished calls by relay.Code.
