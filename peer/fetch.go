@@ -46,7 +46,7 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	var late atomic.Bool
 	hedge := time.AfterFunc(cfg.Timeout+m.roundTrips(q.Level), func() {
 		late.Store(true)
-		m.fail()
+		m.fail(start)
 		slow()
 	})
 	interim := &httptrace.ClientTrace{Got1xxResponse: func(_ int, h textproto.MIMEHeader) error {
@@ -71,7 +71,7 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	case ctx.Err() != nil:
 		return resp, err // nobody wants it any more
 	case result == resultError || result == resultBehind:
-		m.fail()
+		m.fail(start)
 	default:
 		m.failures.Store(0)
 	}

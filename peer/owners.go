@@ -38,10 +38,10 @@ type member struct {
 	lose      context.CancelFunc
 	transport *http.Transport
 
-	fetches   atomic.Int64
-	failures  atomic.Int64 // in a row
-	skipUntil atomic.Pointer[time.Time]
-	connect   atomic.Int64 // nanoseconds of the fastest connect, which is two round trips; 0: unknown
+	fetches  atomic.Int64
+	failures atomic.Int64              // in a row
+	failedAt atomic.Pointer[time.Time] // of the last one
+	connect  atomic.Int64              // nanoseconds of the fastest connect, which is two round trips; 0: unknown
 }
 
 func (p *Peers) newMember(ctx context.Context, name string) *member {
@@ -131,14 +131,14 @@ func (p *Peers) Next(origin string, from cache.Level, hash uint64) cache.Hop {
 }
 
 func (m *member) skipped() bool {
-	until := m.skipUntil.Load()
-	return until != nil && time.Now().Before(*until)
+	return m.failures.Load() >= failuresMax && time.Since(*m.failedAt.Load()) < skipFor
 }
 
-// fail notes that the node has made a request wait in vain.
-func (m *member) fail() {
-	if m.failures.Add(1) >= failuresMax {
-		m.skipUntil.Store(new(time.Now().Add(skipFor)))
+// fail notes that a request has waited in vain. Concurrent requests count once, so that a
+// single pause of a busy node does not move its URLs.
+func (m *member) fail(sent time.Time) {
+	if last := m.failedAt.Load(); (last == nil || !sent.Before(*last)) && m.failedAt.CompareAndSwap(last, new(time.Now())) {
+		m.failures.Add(1)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"edgecdn/cache"
@@ -52,6 +53,26 @@ func TestOwnersAreEvenAndStable(t *testing.T) {
 			t.Errorf("%s owns %d of 20,000", m.name, n)
 		}
 	}
+}
+
+func TestFailingOwnerIsSkipped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &member{name: "a"}
+		v := view{owners: map[string][]*member{"fra": {m}}}
+		for pause, want := range []string{"a", "a", ""} {
+			sent := time.Now()
+			time.Sleep(50 * time.Millisecond)
+			for range 10 {
+				m.fail(sent)
+			}
+			if got := v.owner("fra", 1); got != want {
+				t.Errorf("after pause %d the owner is %q", pause+1, got)
+			}
+		}
+		if time.Sleep(skipFor); v.owner("fra", 1) != "a" {
+			t.Error("the owner is not tried again")
+		}
+	})
 }
 
 func TestCopyStaysInMemory(t *testing.T) {
@@ -226,8 +247,8 @@ func TestOwnerDoesNotAnswer(t *testing.T) {
 	ask()
 	asker.expectResults("behind=1 slow=2 busy=1")
 	s.expectFetches(4)
-	if m := asker.peers.view.Load().members[owner.name]; m.skipUntil.Load() == nil || m.fetches.Load() != 0 {
-		t.Errorf("after three failures: skipped until %v, %d requests open", m.skipUntil.Load(), m.fetches.Load())
+	if m := asker.peers.view.Load().members[owner.name]; m.failures.Load() != 3 || m.fetches.Load() != 0 {
+		t.Errorf("%d failures, %d requests open", m.failures.Load(), m.fetches.Load())
 	}
 }
 
