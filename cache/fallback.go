@@ -27,18 +27,31 @@ func discard(resp *http.Response) {
 	_ = resp.Body.Close()
 }
 
+// repeatable reports whether q is a plain GET or HEAD.
+func (q *originRequest) repeatable() bool {
+	r := q.request
+	_, upgrade := fieldValue(q.fields, "upgrade")
+	return !upgrade && (r.Body == nil || r.Body == http.NoBody) && (r.Method == http.MethodGet || r.Method == http.MethodHead)
+}
+
+// withoutScratch is called before q may be sent twice: scratch memory serves one request.
+func (q *originRequest) withoutScratch() {
+	if q.scratch != nil {
+		*q.scratch, q.scratch = nil, nil
+	}
+}
+
 // forwardChain is forward for a route with fallbacks. It leaves the origin that was asked
 // last in q.origin.
 func (c *Cache) forwardChain(q *originRequest) (*http.Response, []Field, error) {
-	rt, r := q.route, q.request
+	rt := q.route
 	turnTo := func(origin string) {
 		q.origin, q.target = origin, rt.TargetAt(origin, q.clientTarget)
 		if q.graphQL != nil {
 			q.graphQL.restore(q)
 		}
 	}
-	_, upgrade := fieldValue(q.fields, "upgrade")
-	if upgrade || r.Body != nil && r.Body != http.NoBody || r.Method != http.MethodGet && r.Method != http.MethodHead {
+	if !q.repeatable() {
 		// This can be sent only once, so it skips the files and goes to the application.
 		i := slices.IndexFunc(rt.Fallbacks, func(origin string) bool { return c.readOnly == nil || !c.readOnly(origin) })
 		if i >= 0 && q.origin == rt.Origin && rt.FallsBack(http.StatusNotFound) {
@@ -46,9 +59,7 @@ func (c *Cache) forwardChain(q *originRequest) (*http.Response, []Field, error) 
 		}
 		return c.forwardOnce(q)
 	}
-	if q.scratch != nil { // it is for one request
-		*q.scratch, q.scratch = nil, nil
-	}
+	q.withoutScratch()
 	for {
 		resp, fields, err := c.forwardOnce(q)
 		next := rt.NextOrigin(q.origin)

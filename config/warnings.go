@@ -109,7 +109,7 @@ func (c *Config) warnZeros(d *decoder) {
 // itself.
 var (
 	files = regexp.MustCompile(`^(server\.tls\.(certificates\[\d+\]\.(cert|key)|acme\.ca_root)|origins\.[^.]+\.(ca|certificate|key|directory|s3\.secret_file)|cluster\.secret_file|` +
-		`hosts\[\d+\]\.client_ca|hosts\[.*\.(fallback\.page|fallback\.pages\.\w+|access\.users_file|signed\.secret_file|respond\.file)|dns\.(zones\[\d+\]\.(file|dnssec\.keys)|places\.(map|databases\[\d+\])|cookies\.secret_file))$`)
+		`hosts\[\d+\]\.client_ca|hosts\[.*\.(fallback\.page|fallback\.pages\.\w+|access\.users_file|signed\.secret_file|cloudfront_keys\.\w+|respond\.file)|dns\.(zones\[\d+\]\.(file|dnssec\.keys)|places\.(map|databases\[\d+\])|cookies\.secret_file))$`)
 	inPEM   = regexp.MustCompile(`(\.cert|\.key|\.ca|\.certificate|_ca|_root)$`)
 	written = regexp.MustCompile(`^(data|server\.access_log\.path|store\.disk\[\d+\]\.path)$`)
 )

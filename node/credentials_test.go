@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 )
@@ -129,4 +130,30 @@ hosts:
 	s.expect("other.example.com", "GET /a.zip?v=1&"+sig+" > 403")
 	const link = "GET /a%20b.zip?md5=yP8XrTcU1I3OqTmhfurdaQ&expires=4102444800"
 	s.expect("nginx.test", link+" > 200 | saw GET /a%20b.zip", link+" | X-Forwarded-For: 192.0.2.7 > 403")
+}
+
+// The links were made by botocore 1.29.27's CloudFrontSigner.
+func TestCloudFrontLinks(t *testing.T) {
+	links, err := os.ReadFile("testdata/cloudfront-links.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	signed := strings.NewReplacer(strings.Fields(string(links))...)
+	s := startRuleSite(t, `
+origins: {web: {url: WEB}}
+hosts: [{names: ["*"], origin: web, access: {signed: {cloudfront_keys: {K1: testdata/cloudfront.pub}}}}]`)
+	for _, line := range []string{
+		"GET /a%20b?CANNED > 200 | saw GET /a%20b?v=1", "GET /a%20b?CANNED > 200" + isHit, "GET /a%20b?v=1 > 403",
+		"GET /b?CANNED > 403", "GET /a%20b?CANNED&w=1 > 403", "GET /a%20b?CANNED2 > 403", "GET /a?EXPIRED > 410",
+		"GET /a?NEWHASH&Hash-Algorithm=SHA256 > 200 | saw GET /a", "GET /a?NEWHASH > 403", "GET /a?NEWHASH&Hash-Algorithm=MD5 > 403",
+		"GET /v/1/a.ts?b=1&FOLDER > 200 | saw GET /v/1/a.ts?b=1", "GET /v/a?FOLDER | X-Forwarded-For: 192.0.2.7 > 403",
+		"GET /w/a?FOLDER > 403", "GET /v/%2e%2e/w?FOLDER > 403", "GET /w/://a.test/v/?FOLDER > 403",
+		"GET /a/b.jpg?IMAGES > 200", "GET /secret?.jpg&IMAGES > 403", "GET /a?EARLY > 403", "GET /a?LATE > 410",
+	} {
+		s.expect("a.test", signed.Replace(line))
+	}
+	s.expect("b.test", signed.Replace("GET /v/a?FOLDER > 403"), signed.Replace("GET /a%20b?CANNED > 403"))
+	policy, _, _ := strings.Cut(signed.Replace("FOLDER"), "&")
+	_, otherSignature, _ := strings.Cut(signed.Replace("IMAGES"), "&")
+	s.expect("a.test", "GET /v/a?"+policy+"&"+otherSignature+" > 403")
 }

@@ -88,6 +88,8 @@ var rulesPage = map[string][]string{
 		"GET /a > 200 | saw host: internal"},
 	"`proxy_set_header X-Trace $request_id;`": {
 		"GET /a | X-Request-Id: from-the-proxy > 200 | saw x-trace: from-the-proxy"},
+	"`sub_filter /old/ /new/; sub_filter_once off;`": {
+		"GET /old/old/ | X-Say: Content-Type: text/html > 200 | saw GET /new/old/"},
 	"`gzip_proxied any;`": {
 		"POST /a | Accept-Encoding: gzip > 200 | Content-Encoding: gzip"},
 	"`auth_basic Staff; auth_basic_user_file htpasswd;`": {

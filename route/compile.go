@@ -154,6 +154,7 @@ func merge(host, path *Policy) Policy {
 	if out.Rewrite == nil {
 		out.Rewrite = host.Rewrite
 	}
+	inherit(&out.Replace, host.Replace)
 	out.Request = mergeFields(host.Request, path.Request)
 	out.Response = mergeFields(host.Response, path.Response)
 	out.Cache = mergeCache(&host.Cache, &path.Cache)
@@ -301,7 +302,7 @@ func compilePolicy(p *Policy) *Route {
 	r.Key.Cookies, r.Cookies = compileCookies(c.Key.Cookies)
 	r.requestEdits, r.responseEdits = compileEdits(&r.Request, false), compileEdits(&r.Response, true)
 	r.keyPlaceholders()
-	r.rewrite = compileRewrite(p.Rewrite)
+	r.rewrite, r.replace = compileRewrite(p.Rewrite), compileReplace(p.Replace)
 	r.compileFallback(p)
 	if p.Methods != nil {
 		r.Methods = slices.Clone(p.Methods)

@@ -93,6 +93,8 @@ type Policy struct {
 	// Rewrite changes the target that the origin sees. The cache key keeps the
 	// client's own.
 	Rewrite *Rewrite `yaml:"rewrite"`
+	// Replace changes text in response bodies before they are stored; {} turns that off.
+	Replace *Replace `yaml:"replace"`
 	// Request fields changed on the way to the origin.
 	Request Fields `yaml:"request"`
 	// Response fields changed on the way to the client, after the cache.

@@ -106,6 +106,7 @@ type Route struct {
 	published                   bool // see Version
 	version                     func() string
 	requestEdits, responseEdits []Edit
+	replace                     *Replace
 
 	fallbackStatuses []int
 	fallbackRewrite  *rewriter

@@ -150,7 +150,7 @@ func (r *Rule) changesStored() bool {
 	c := r.Cache
 	c.Share = nil
 	c.Bypass, c.StatusKey, c.Compress = nil, nil, Compress{} // which is made of what is stored
-	return r.Origin != "" || r.Rewrite != nil || r.Request.Any() || !reflect.ValueOf(r.Fallback).IsZero() || !reflect.ValueOf(c).IsZero()
+	return r.Origin != "" || r.Rewrite != nil || r.Replace != nil || r.Request.Any() || !reflect.ValueOf(r.Fallback).IsZero() || !reflect.ValueOf(c).IsZero()
 }
 
 // Any reports whether there is something to do.

@@ -43,6 +43,9 @@ type Signed struct {
 	// Expires names the parameter with the expiry in Unix seconds. Links never expire if the
 	// text has no {expires}. Default query.expires.
 	Expires string `yaml:"expires"`
+	// CloudFrontKeys accepts links in Amazon CloudFront's format instead: PEM files with RSA
+	// public keys, by Key-Pair-Id.
+	CloudFrontKeys map[string]string `yaml:"cloudfront_keys"`
 }
 
 // Why Verify refuses a URL.
@@ -72,6 +75,7 @@ type Signature struct {
 	literals, names    []string // of the text; literals[i] comes before names[i]
 	parameter, expires string   // expires is "" where links do not expire
 	verifiers          sync.Pool
+	cloudFront         cloudFrontKeys // if not nil, instead of all the above
 }
 
 // verifier is reused memory, so that a signed hit allocates nothing.
@@ -81,6 +85,10 @@ type verifier struct {
 }
 
 func loadSignature(c *Signed) (*Signature, error) {
+	if len(c.CloudFrontKeys) > 0 {
+		keys, err := loadCloudFrontKeys(c.CloudFrontKeys)
+		return &Signature{cloudFront: keys}, err
+	}
 	text := cmp.Or(c.Text, signedTextDefault)
 	s := &Signature{
 		secrets: slices.Clone(c.Secrets), literals: signedPlaceholder.Split(text, -1),
@@ -121,11 +129,14 @@ func loadSignature(c *Signed) (*Signature, error) {
 
 // Verify checks the request's URL and returns its target without signature and expiry.
 func (s *Signature) Verify(r *Request, now time.Time) (target string, err error) {
+	if s.cloudFront != nil {
+		return s.cloudFront.verify(r, now)
+	}
 	given, once := parameterValue(r.Target, s.parameter)
 	if !once {
 		return "", ErrSignature
 	}
-	target = s.unsigned(r.Target)
+	target = withoutParameters(r.Target, s.parameter, s.expires)
 	if !s.matches(r, target, given) {
 		return "", ErrSignature
 	}
@@ -216,13 +227,13 @@ func (s *Signature) appendText(b []byte, r *Request, target, secret string) (_ [
 	return append(b, s.literals[len(s.names)]...), true
 }
 
-// unsigned removes signature and expiry. It allocates only if other parameters follow them.
-func (s *Signature) unsigned(target string) string {
+// withoutParameters removes parameters by name. It allocates only if other parameters follow them.
+func withoutParameters(target string, names ...string) string {
 	path, query, _ := strings.Cut(target, "?")
 	var buffer [1024]byte
 	kept, separator := append(buffer[:0], path...), byte('?')
 	for pair := range strings.SplitSeq(query, "&") {
-		if name, _, _ := strings.Cut(pair, "="); name == "" || name != s.parameter && name != s.expires {
+		if name, _, _ := strings.Cut(pair, "="); name == "" || !slices.Contains(names, name) {
 			kept, separator = append(append(kept, separator), pair...), '&'
 		}
 	}
@@ -269,6 +280,11 @@ func appendUnescaped(b []byte, raw string) []byte {
 
 func (c *Signed) validate(at string, r reporter) {
 	switch {
+	case len(c.CloudFrontKeys) > 0:
+		if c.Secrets != nil || c.SecretFile+c.Text+c.Hash+c.Signature+c.Expires != "" {
+			r.add(at+".cloudfront_keys", "decides the whole format: leave the other keys of signed out")
+		}
+		return
 	case len(c.Secrets) == 0 && c.SecretFile == "":
 		r.add(at+".secret_file", "is missing: name a file with the secret that links are signed with")
 	case len(c.Secrets) > secretsMax || slices.Contains(c.Secrets, ""):

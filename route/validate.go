@@ -257,6 +257,7 @@ func validatePolicy(at string, p *Policy, origin func(string) string, r reporter
 	if p.BodyBytes < 0 || p.BodyBytes > unit.TiB {
 		r.add(at+".body_bytes", "%s is out of bounds: choose from 1B to 1TiB", p.BodyBytes)
 	}
+	p.Replace.validate(at+".replace", r)
 	p.Rewrite.validate(at+".rewrite", r)
 	validateFields(at+".request", p.Request, requestFieldsKept, nil, r)
 	validateFields(at+".response", p.Response, responseFieldsKept, hidden, r)

@@ -321,6 +321,7 @@ hosts:
         body_bytes: 1MiB
         cache: {bypass: true}
         rewrite: {}
+        replace: {}
         request: {set: {X-Api: "1"}}
         response: {remove: [X-Debug]}
         fallback: {status: 502}
@@ -351,6 +352,8 @@ hosts:
         signature: query.md5
         expires: query.until
   - names: [blog.example.com]
+    replace: {texts: {"http://backend": "{scheme}://{host}"}, types: [text/html, application/json]}
+    access: {signed: {cloudfront_keys: {K2EXAMPLE: /etc/edge/cloudfront.pub}}}
     origin: files
     fallback: {origins: [web], statuses: [404], rewrite: {to: "/index.php?q={1}"}}
 dns:

@@ -5,6 +5,7 @@ package pemfile
 
 import (
 	"bytes"
+	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -124,6 +125,17 @@ func (f File) Certificates() (all []*x509.Certificate, err error) {
 		return nil, f.without("certificate")
 	}
 	return all, nil
+}
+
+// RSAPublicKey returns the first RSA public key in the file.
+func (f File) RSAPublicKey() (*rsa.PublicKey, error) {
+	for _, b := range f.blocks() {
+		parsed, _ := x509.ParsePKIXPublicKey(b.Bytes) // nil for any other block
+		if key, ok := parsed.(*rsa.PublicKey); ok {
+			return key, nil
+		}
+	}
+	return nil, textfile.At(f.Name, 0, errors.New("has no RSA public key: make one from the private key with openssl rsa -pubout"))
 }
 
 // without is the error for a file that lacks what it should hold.
