@@ -217,3 +217,14 @@ func TestRulesThatCannotBe(t *testing.T) {
 		}
 	}
 }
+
+// The answer to a POST may be stored for GET, which has another origin here.
+func TestMethodsCountInTheKey(t *testing.T) {
+	host := simpleHost("web", "*")
+	host.Rules = []Rule{{When: When{Conditions: Conditions{Methods: []string{"POST"}}}, Policy: Policy{Origin: "api"}}}
+	table, post := newTable(t, host), get("/graphql")
+	post.Method = "POST"
+	if apply(t, table, post).RulesKey == apply(t, table, get("/graphql")).RulesKey {
+		t.Error("GET and POST have one key")
+	}
+}

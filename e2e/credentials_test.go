@@ -1,0 +1,140 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const (
+	aliceUsers = `users: {alice: "$2y$04$Kxl17VdsoobuaPVTdYymp.WndiNHdL7aIQogii8x/4psLROnKo9cu"}`
+	aliceLogin = "Basic YWxpY2U6c2VjcmV0" // alice:secret
+	askForUser = "ask: {origin: web, path: /verify, copy: [Remote-User]}"
+)
+
+// startGuardedOrigin authorises whoever sends X-Token, and names that user unless it is
+// "guest". Under /who/ it answers with the user whom it was told, in X-User.
+func startGuardedOrigin(t *testing.T) *lastingOrigin {
+	o := startLastingOrigin(t, true)
+	o.HandleFunc("/verify", func(w http.ResponseWriter, r *http.Request) {
+		if user := r.Header.Get("X-Token"); user == "" {
+			w.WriteHeader(http.StatusUnauthorized)
+		} else if user != "guest" {
+			w.Header().Set("Remote-User", user)
+		}
+	})
+	o.HandleFunc("/who/", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-User", r.Header.Get("Remote-User")+r.Header.Get("Authorization"))
+		if strings.HasSuffix(r.URL.Path, "/events") {
+			sendEvents(w, "")
+			<-r.Context().Done()
+			return
+		}
+		w.Header().Set("Cache-Control", "public, max-age=600")
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"data": {"a": 1}}`)
+	})
+	return o
+}
+
+func wantUser(t *testing.T, resp *http.Response, status int, user string) {
+	t.Helper()
+	if resp.StatusCode != status || resp.Header.Get("X-User") != user {
+		t.Errorf("%s %s: %s %v, want %d for user %q", resp.Proto, resp.Request.URL, resp.Status, resp.Header, status, user)
+	}
+}
+
+// What one client has opened or had stored is not reachable without its credentials.
+func TestCredentialsGuardEveryKindOfExchange(t *testing.T) {
+	t.Parallel()
+	o := startGuardedOrigin(t)
+	n := lastingConfig{host: "access: {" + aliceUsers + ", " + askForUser + `}, events: {share: true},
+  routes: [{path: /who/graphql, graphql: true}]`}.start(t, o.URL)
+	as := func(user string) []string {
+		return []string{"Authorization", aliceLogin, "X-Token", user, "Remote-User", "root"}
+	}
+	for _, protocol := range []string{"h1", "h2", "h3"} {
+		c := newClient(t, n, protocol)
+		check := func(fields []string, status int, user string) {
+			t.Helper()
+			query := c.request(t, "POST", "/who/graphql", strings.NewReader(`{"query": "{a}"}`))
+			query.Header.Set("Content-Type", "application/json")
+			for i := 0; i < len(fields); i += 2 {
+				query.Header.Set(fields[i], fields[i+1])
+			}
+			wantUser(t, c.do(t, query).Response, status, user)
+			wantUser(t, c.get(t, "/who/page", fields...).Response, status, user)
+			wantUser(t, openEvents(t, n, protocol, "/who/events", fields...).resp, status, user)
+		}
+		check(as("ann"), 200, "ann")
+		check(as("guest"), 200, "")
+		check(as("bob"), 200, "bob")
+		if status := openEvents(t, n, protocol, "/who/events", as("guest")...).resp.Header.Get("Cache-Status"); !strings.Contains(status, "shared-events") {
+			t.Errorf("%s: guests do not share a stream: %s", protocol, status)
+		}
+		eventually(t, "guests share a query", func() bool {
+			return strings.Contains(c.get(t, "/who/graphql?query=%7Ba%7D", as("guest")...).Header.Get("Cache-Status"), "hit")
+		})
+		openSocket(t, n, protocol, "/gorilla", as("ann")...).echoFrame(t, "hello")
+		for _, fields := range [][]string{{"X-Token", "guest"}, {"X-Token", "guest", "Authorization", "Basic YWxpY2U6bm8="}, as("")} {
+			check(fields, 401, "")
+			wantUser(t, openSocket(t, n, protocol, "/gorilla", fields...).resp, 401, "")
+		}
+	}
+	if got, err := readGRPCMessage(openCall(t, n, "h2", "/grpc", grpcMessage("hello"), as("ann")...)); got != "hello" {
+		t.Errorf("an authorised call: %q, %v", got, err)
+	}
+	openCall(t, n, "h2", "/grpc", grpcMessage(""), "Authorization", "Basic YWxpY2U6bm8=").wantStatus(t, "16", "password")
+	wantUser(t, openCall(t, n, "h2", "/grpc", grpcMessage(""), as("")...).resp, 401, "")
+}
+
+func TestCredentialsHoldBetweenNodes(t *testing.T) {
+	t.Parallel()
+	o, addresses := startGuardedOrigin(t), free(t, "127.0.0.1", "127.0.0.1")
+	var clients []*client
+	for i, address := range addresses {
+		n, _ := startConfigured(t, fmt.Sprintf("node: n%d\ncluster: {listen: %q, seeds: [%q], preset: local, site: one, share: true, secrets: [the secret of all nodes]}\n", i, address, addresses[0])+
+			lastingConfig{host: "access: {" + aliceUsers + ", " + askForUser + "}, routes: [{path: /who/keyed/*, cache: {key: {headers: [Remote-User]}}}]"}.text(o.URL))
+		clients = append(clients, newClient(t, n, "h1"))
+	}
+	get := func(c *client, path, password, user string) *http.Response {
+		req := c.request(t, "GET", path, nil)
+		req.Host, req.Header = "a.test", http.Header{"Authorization": {password}, "X-Token": {user}, "Remote-User": {"ann"}}
+		return c.do(t, req).Response
+	}
+	for folder, sharer := range map[string]string{"personal": "guest", "keyed": "ann"} {
+		page := 0
+		eventually(t, "a response comes from the other node", func() (shared bool) {
+			page++
+			path := fmt.Sprint("/who/", folder, "/", page)
+			for _, c := range clients {
+				for _, user := range []string{"ann", "guest", "bob"} {
+					resp := get(c, path, aliceLogin, user)
+					wantUser(t, resp, 200, strings.TrimPrefix(user, "guest"))
+					shared = shared || user == sharer && strings.Contains(strings.Join(resp.Header["Cache-Status"], ","), "detail=peer")
+				}
+				wantUser(t, get(c, path, "", "ann"), 401, "")
+				wantUser(t, get(c, path, aliceLogin, ""), 401, "")
+			}
+			return shared
+		})
+	}
+}
+
+func TestSignedLinkOfTheManual(t *testing.T) {
+	t.Parallel()
+	need(t, "openssl")
+	secret := filepath.Join(t.TempDir(), "links.secret")
+	writeFile(t, secret, "new secret\nold secret\n")
+	n := lastingConfig{host: fmt.Sprintf("access: {signed: {secret_file: %q}}", secret)}.start(t, startGuardedOrigin(t).URL)
+	script := readManual(t).take(t, "access.md", "openssl dgst")
+	link := strings.TrimSpace(outputOf(t, "sh", "-c", strings.ReplaceAll(script, "/etc/edge/links.secret", secret)))
+	c := newClient(t, n, "h1")
+	for suffix, status := range map[string]int{"": 200, "&a": 403} {
+		req := c.request(t, "GET", strings.TrimPrefix(link, "https://files.example.com")+suffix, nil)
+		req.Host = "files.example.com"
+		wantUser(t, c.do(t, req).Response, status, "")
+	}
+}
