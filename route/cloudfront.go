@@ -18,10 +18,12 @@ import (
 // cloudFrontKeys are public keys by Key-Pair-Id.
 type cloudFrontKeys map[string]*rsa.PublicKey
 
-var (
-	cloudFrontBase64 = base64.NewEncoding("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-~").WithPadding('_')
-	cloudFrontHashes = map[string]crypto.Hash{"": crypto.SHA1, "SHA1": crypto.SHA1, "SHA256": crypto.SHA256}
-)
+var cloudFrontHashes = map[string]crypto.Hash{"": crypto.SHA1, "SHA1": crypto.SHA1, "SHA256": crypto.SHA256}
+
+// decodeCloudFront reads CloudFront's variant of base64.
+func decodeCloudFront(text string) ([]byte, error) {
+	return base64.RawURLEncoding.DecodeString(strings.ReplaceAll(strings.TrimRight(text, "_"), "~", "_"))
+}
 
 func loadCloudFrontKeys(files map[string]string) (cloudFrontKeys, error) {
 	keys := cloudFrontKeys{}
@@ -46,7 +48,7 @@ func (keys cloudFrontKeys) verify(r *Request, now time.Time) (string, error) {
 	}
 	signs := func(policy []byte) bool {
 		key, algorithm := keys[get("Key-Pair-Id")], cloudFrontHashes[get("Hash-Algorithm")]
-		signature, err := cloudFrontBase64.DecodeString(get("Signature"))
+		signature, err := decodeCloudFront(get("Signature"))
 		if key == nil || algorithm == 0 || err != nil {
 			return false
 		}
@@ -56,7 +58,7 @@ func (keys cloudFrontKeys) verify(r *Request, now time.Time) (string, error) {
 	}
 	unsigned := withoutParameters(r.Target, "Expires", "Policy", "Signature", "Key-Pair-Id", "Hash-Algorithm")
 	if encoded := get("Policy"); encoded != "" {
-		policy, err := cloudFrontBase64.DecodeString(encoded)
+		policy, err := decodeCloudFront(encoded)
 		if err != nil || !signs(policy) {
 			return "", ErrSignature
 		}
