@@ -98,6 +98,25 @@ func TestCarefulOriginsAreAskedAgain(t *testing.T) {
 	}
 }
 
+// An origin that sends a few bytes for each range is not asked without end.
+func TestTinyPartsAreBounded(t *testing.T) {
+	bothTiers(t, func(t *testing.T, disk bool) {
+		b, o := newRangingBed(t, 6<<20, disk)
+		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+			first, _, _ := strings.Cut(strings.TrimPrefix(r.Header.Get("Range"), "bytes="), "-")
+			from, _ := strconv.Atoi(first)
+			r.Header.Set("Range", "bytes="+first+"-"+strconv.Itoa(from+99))
+			return o.answer(r)
+		}
+		w := b.getRange("bytes=10-1000000")
+		time.Sleep(time.Minute)
+		// The client may find the first fetch of the slice failed, and start a few more.
+		if !w.aborted && w.status < 500 || len(o.ranges) > 8*partsMax {
+			t.Error(w.status, w.aborted, len(o.ranges))
+		}
+	})
+}
+
 // liveStream sends a kilobyte every tenth of a second, without end.
 func liveStream(*http.Request) (*http.Response, error) {
 	return answering(200, readerFunc(func(p []byte) (int, error) {

@@ -124,7 +124,8 @@ func TestHeaderBlocks(t *testing.T) {
 			})
 		}
 		group.Wait()
-		if kept := &p.block(HTTP1, 1234)[0] == &p.block(HTTP1, 1234)[0]; kept != (long < blockMax) {
+		once, again := p.block(HTTP1, 1234), p.block(HTTP1, 1234)
+		if kept := &once[0] == &again[0]; kept != (long < blockMax) {
 			t.Errorf("a header with a field of %d bytes is kept: %v", long, kept)
 		}
 		if p.block(HTTP2, 1234) != nil {

@@ -18,7 +18,7 @@ const (
 	// partTries bounds how often a part is asked for until the right one comes.
 	partTries = 3
 	// partsMax bounds the answers that one slice is put together from.
-	partsMax = 64
+	partsMax = 256
 	// partWait is how long an origin that is busy is left alone where it does not say, and
 	// partWaitMax at most.
 	partWait    = time.Second
@@ -150,7 +150,7 @@ func (f *fill) fillSlice(from *source, first bool) {
 // copySlice reads the slice from a source, and what is missing then from others.
 func (f *fill) copySlice(from *source) error {
 	at := f.slice.span()
-	for failures := 0; ; {
+	for parts, failures := 1, 0; ; parts++ {
 		before := f.written
 		err := f.copyBody(io.LimitReader(from.body, min(at.off+at.n, from.end)-at.off-before))
 		if f.written == at.n {
@@ -161,7 +161,7 @@ func (f *fill) copySlice(from *source) error {
 		if err != nil || f.written == before {
 			failures++
 		}
-		if errors.Is(err, errAbandoned) || f.ctx.Err() != nil || failures > partTries {
+		if errors.Is(err, errAbandoned) || f.ctx.Err() != nil || failures > partTries || parts == partsMax {
 			return errBroken
 		}
 		if from, err = f.askPart(); err != nil {
