@@ -16,8 +16,12 @@ func warnOfFiles(cfg *config.Config, log *slog.Logger) {
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		return // nothing is known
 	}
-	if wanted := uint64(cfg.Server.Limits.Connections + filesBeside); limit.Cur < wanted {
-		log.Warn("fewer files may be open than server.limits.connections needs: raise the limit (LimitNOFILE=, ulimit -n), or lower that key",
+	wanted := cfg.Server.Limits.Connections + filesBeside
+	for name := range cfg.Streams {
+		wanted += 2 * cfg.Streams[name].Limits.Sessions // to the client and to the endpoint
+	}
+	if limit.Cur < uint64(wanted) {
+		log.Warn("fewer files may be open than server.limits.connections and the sessions of streams need: raise the limit (LimitNOFILE=, ulimit -n), or lower those keys",
 			"limit", limit.Cur, "wanted", wanted)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"edgecdn/cache"
 )
 
-// Forgetter is what applies purges: a cache.Cache.
+// Cache is what applies purges: a cache.Cache.
 type Cache interface {
 	// Purge forgets what is named, at once, and returns the local order of that.
 	Purge([]cache.Purge) (order uint64, err error)

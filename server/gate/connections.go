@@ -102,7 +102,7 @@ func (r *Connections) Resume() {
 // stops.
 func (r *Connections) Draining() bool { return r.draining.Load() }
 
-// Stopping: see Draining.
+// Stopping reports whether the server has begun to stop; see Draining.
 func (r *Connections) Stopping() bool { return r.stopping.Load() }
 
 // Cut closes all connections, those to come included.
