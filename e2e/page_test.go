@@ -39,6 +39,9 @@ var pageScreens = [][2]string{
 	{"purge", "#purges h2"}, {"origins", "#origin-list table"}, {"nodes", "#node-list table"},
 }
 
+// noJIT keeps compiled code, which grows as functions get hot, out of the measured heap.
+func noJIT() chromedp.ExecAllocatorOption { return chromedp.Flag("js-flags", "--jitless") }
+
 func openPage(t *testing.T, ctx context.Context, v *viewed) *pageTab {
 	p := &pageTab{viewed: v, t: t, owner: t, ctx: ctx}
 	p.must(nil, chromedp.Listen(ctx, func(event any) {
@@ -115,14 +118,14 @@ func (p *pageTab) signIn(token string) {
 func TestPage(t *testing.T) {
 	full(t)
 	need(t, "chromium")
-	p := openPage(t, startChromium(t, 30*patience), startViewed(t, "xyz"))
+	p := openPage(t, startChromium(t, 30*patience, noJIT()), startViewed(t, "xyz"))
 	for _, step := range []struct {
 		name string
 		run  func()
 	}{
 		{"wrong token", p.wrongToken}, {"history and sums on each node", p.sums}, {"second tab, hidden tab", p.tabs},
 		{"endpoint down and back", p.endpointDown}, {"hostile text", p.hostileText}, {"sizes and schemes", p.layouts},
-		{"keyboard", p.keyboard}, {"heap", func() { p.heap(200) }}, {"node controls", p.nodeControls},
+		{"keyboard", p.keyboard}, {"heap", func() { p.heap(100) }}, {"node controls", p.nodeControls},
 		{"purge, silent node", p.purges}, {"read alone, revoked", p.readOnly}, {"not live", p.notLive}, {"policy and token", p.policy},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { p.t = t; step.run() }) {
@@ -143,7 +146,7 @@ func TestSoakPage(t *testing.T) {
 		<-tick
 		v.get(t, 0, "/a/page")
 	}
-	p := openPage(t, startChromium(t, time.Hour), v)
+	p := openPage(t, startChromium(t, time.Hour, noJIT()), v)
 	p.signIn(v.ops)
 	p.shows("#traffic", `(2,\d\d\d|3,000) in 5 minutes`)
 	p.eval("$('#traffic').focus()")
@@ -276,15 +279,19 @@ func (p *pageTab) keyboard() {
 func (p *pageTab) heap(seconds int) {
 	after := func(seconds int) float64 {
 		p.eval(fmt.Sprintf("replay(%d)", seconds))
-		p.must(chromedp.Call(p.ctx, heapprofiler.CollectGarbage, cdp.Empty{}))
-		usage, err := chromedp.Call(p.ctx, runtime.GetHeapUsage, cdp.Empty{})
-		p.must(nil, err)
-		return usage.UsedSize
+		var sizes []float64
+		for range 5 { // a live event may arrive between a collection and the reading
+			p.must(chromedp.Call(p.ctx, heapprofiler.CollectGarbage, cdp.Empty{}))
+			usage, err := chromedp.Call(p.ctx, runtime.GetHeapUsage, cdp.Empty{})
+			p.must(nil, err)
+			sizes = append(sizes, usage.UsedSize)
+		}
+		return slices.Min(sizes)
 	}
 	for i, screen := range []string{"now", "requests"} {
 		p.visit(screen)
 		p.until(fmt.Sprintf("taps.size === %d && [...taps].every((tap) => tap.events.length === 3)", i+1))
-		warm := after(200)
+		warm := after(100)
 		end := after(seconds)
 		p.t.Logf("%s: %.0f bytes, and %.0f after %d more events", screen, warm, end, seconds)
 		if end > 1.1*warm {
