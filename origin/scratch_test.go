@@ -71,6 +71,22 @@ func TestScratch(t *testing.T) {
 	}
 }
 
+// The fields of a 1xx response are sent on while the next header is read, so they must not
+// share its memory.
+func TestScratchLeavesEarlyFields(t *testing.T) {
+	_, cfg := scripted(t, "h1")
+	f := open(t, cfg)
+	var scratch any
+	var links []string
+	early := func(_ int, fields []Field) { links = append(links, firstOf(fields, "link")) }
+	for i := range 3 {
+		target := fmt.Sprintf("/_origin/respond?body=x&early=Link:%d.css", i)
+		resp, _, err := f.Forward(f.request(t.Context(), "GET", "/", nil), "o", target, nil, false, early, &scratch)
+		finish(t, resp, err)
+	}
+	want(t, "links", strings.Join(links, " "), "0.css 1.css 2.css")
+}
+
 // TestScratchOfHedge: the other try may go on for a while.
 func TestScratchOfHedge(t *testing.T) {
 	f := among(t, func(cfg *Config) { cfg.Hedging = Hedging{Enabled: true, DelayMin: time.Millisecond} },
