@@ -191,7 +191,6 @@ func TestSharingInOneSite(t *testing.T) {
 	full(t)
 	c := startSharing(t, slices.Repeat([]string{"fra"}, 10)...)
 	t.Run("1000 clients", c.testRush)
-	t.Run("purges", c.testPurges)
 	t.Run("kill", c.testKill)
 	t.Run("freeze", c.testFreeze)
 }
@@ -230,26 +229,33 @@ func (c *sharedCluster) load(clients int, ask func(*mathrand.Rand)) (done *atomi
 }
 
 // A node may not serve what it has acknowledged a purge of, nor what a complete receipt covers.
-func (c *sharedCluster) testPurges(t *testing.T) {
-	const urls, purges = 500, 5000
-	var least counts // by node and path
-	check := func(n *clusterNode, path string) {
+// Three nodes, since each writes every purge to its log, all on this machine.
+func TestSharingDuringPurges(t *testing.T) {
+	full(t)
+	c := startSharing(t, "fra", "fra", "fra")
+	const urls, purges, workers = 500, 5000, 50 // each URL is purged by one worker
+	var least counts                            // by node and path
+	var last atomic.Int64                       // the purge that was acknowledged last: its owner is most likely to lag
+	requests, stop := c.load(16, func(rng *mathrand.Rand) {
+		<-time.After(10 * time.Millisecond)
+		i := int(last.Load())
+		if rng.IntN(2) == 0 {
+			i = rng.IntN(purges)
+		}
+		n, path := c.nodes[i%len(c.nodes)], fmt.Sprint("/storm/", i%urls)
 		if want, got := least.of(n.name+path).Load(), c.version(t, n, path); got < want {
 			t.Errorf("%s serves version %d of %s after the purge for version %d", n.name, got, path, want)
 		}
-	}
-	requests, stop := c.load(8, func(rng *mathrand.Rand) {
-		check(c.nodes[rng.IntN(len(c.nodes))], fmt.Sprint("/storm/", rng.IntN(urls)))
 	})
 	before, began := c.total.Load(), time.Now()
 	var all sync.WaitGroup
 	var acknowledged atomic.Int64
-	for url := range urls {
+	for worker := range workers {
 		all.Go(func() {
-			path := fmt.Sprint("/storm/", url)
-			for i := url; i < purges; i += urls {
+			for i := worker; i < purges; i += workers {
+				path := fmt.Sprint("/storm/", i%urls)
 				<-time.After(time.Until(began.Add(time.Duration(i) * time.Millisecond)))
-				n, version := c.nodes[(url+i/urls)%len(c.nodes)], c.versions.of(path).Add(1)
+				n, version := c.nodes[i%len(c.nodes)], c.versions.of(path).Add(1)
 				query, covered := "", []*clusterNode{n}
 				if i%47 == 0 {
 					query = "?wait=all&timeout=30s"
@@ -264,7 +270,7 @@ func (c *sharedCluster) testPurges(t *testing.T) {
 				for _, n := range covered {
 					least.of(n.name + path).Store(version)
 				}
-				check(n, path) // while the owner is most likely to lag
+				last.Store(int64(i))
 			}
 		})
 	}
@@ -272,7 +278,7 @@ func (c *sharedCluster) testPurges(t *testing.T) {
 	took := time.Since(began)
 	stop()
 	t.Logf("%d purges in %.1f s; %d requests, %d at the origin; %d found an owner behind", acknowledged.Load(), took.Seconds(),
-		requests.Load()+acknowledged.Load(), c.total.Load()-before, c.sum(t, `edge_peer_requests_total{result="behind"}`))
+		requests.Load(), c.total.Load()-before, c.sum(t, `edge_peer_requests_total{result="behind"}`))
 	if acknowledged.Load() < purges/2 {
 		t.Error("most purges were refused")
 	}
