@@ -4,6 +4,7 @@ package cache
 // events.share. The rules are those of a stored response: same key, nothing personal.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -43,17 +44,7 @@ func (x *exchange) mayShareEvents() bool {
 	if x.conds.authorization && !slices.Contains(rt.Key.Headers, "authorization") {
 		return false
 	}
-	if onlyKeyCookies(rt) || slices.Contains(rt.Key.Headers, "cookie") {
-		return true
-	}
-	_, unkeyed := r.Field("cookie") // also where no cookie in it has a name
-	for name, value := range cookies(r.Fields) {
-		if !rt.Cookies.Match(name) && (!slices.Contains(rt.Key.Cookies, name) || value != cookie(r.Fields, name)) {
-			return false
-		}
-		unkeyed = false
-	}
-	return !unkeyed
+	return !sendsUnkeyedCookies(r)
 }
 
 // openEvents asks the origin for a stream that all requests with r's key may get.
@@ -96,8 +87,14 @@ type subscription struct {
 // join subscribes to the stream of a key, in place of the current one.
 func (s *subscription) join(key string) bool {
 	c, r := s.x.cache, s.x.r.clone()
+	var first *sharedHeader
 	next := c.hubs.Subscribe(key, r.Route.EventsReplay, func(ctx context.Context, lastID string) (*sharedHeader, io.ReadCloser, error) {
-		return c.openEvents(ctx, r.clone(), lastID) // a trace of its own for each reconnect
+		h, body, err := c.openEvents(ctx, r.clone(), lastID) // a trace of its own for each reconnect
+		if first = cmp.Or(first, h); err == nil && h.variant != first.variant {
+			_ = body.Close() // Vary has changed, so the stream may no longer fit its subscribers
+			return nil, nil, relay.ErrNotShareable
+		}
+		return h, body, err
 	})
 	if next == nil {
 		return false

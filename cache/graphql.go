@@ -87,7 +87,7 @@ func (x *exchange) readGraphQL(parameters string) (query *graphQLQuery, why stri
 	switch {
 	case format == "" || !keyable(r) || r.HasBody != post || post && (parameters != "" || !isPlainJSON(r.Fields)):
 		return nil, "graphql-unsupported"
-	case hasUnkeyedCookies(r):
+	case sendsUnkeyedCookies(r): // one endpoint serves public and personal data
 		return nil, "graphql-cookie"
 	}
 	query = &graphQLQuery{parameters: strings.Clone(parameters)}
@@ -140,13 +140,6 @@ func isPlainJSON(fields []Field) bool {
 	_, coded := fieldValue(fields, "content-encoding")
 	return err == nil && mediaType == "application/json" && !coded &&
 		(len(params) == 0 || len(params) == 1 && strings.EqualFold(params["charset"], "utf-8"))
-}
-
-// hasUnkeyedCookies reports whether r has cookies and its route does not say which
-// matter. One endpoint serves public and personal data, so any may be a session.
-func hasUnkeyedCookies(r *Request) bool {
-	_, has := r.Field("cookie")
-	return has && len(r.Route.Key.Cookies) == 0 && !r.Route.Cookies.Any() && !onlyKeyCookies(r.Route)
 }
 
 // restore turns the cache's GET back into the client's request.

@@ -126,6 +126,14 @@ func TestGraphQLRequestsThatPass(t *testing.T) {
 func TestGraphQLCookiesInTheKey(t *testing.T) {
 	testGraphQL(t, route.Key{Cookies: []string{"session"}}, func(b *graphQLBed) {
 		b.ask("/g?query={a}", "", "stored")
+		b.ask("/g?query={a}", "", "stored", Field{"cookie", "session=1"})
+		b.ask("/g?query={a}", "", "; hit", Field{"cookie", "session=1;"})
+		for _, unkeyed := range []string{"login=ann", "session=1; login=ann", "session=; session=ann", "session=1; ann"} {
+			b.ask("/g?query={me}", "", "detail=graphql-cookie", Field{"cookie", unkeyed})
+		}
+	})
+	testGraphQL(t, route.Key{Cookies: []string{"session"}, Only: new(true)}, func(b *graphQLBed) {
+		b.ask("/g?query={a}", "", "stored")
 		b.ask("/g?query={a}", "", "; hit", Field{"cookie", "_ga=1"})
 		b.ask("/g?query={a}", "", "stored", Field{"cookie", "session=1"})
 	})

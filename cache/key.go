@@ -169,9 +169,27 @@ func leavesOut(r *Request) bool {
 	if query := r.Query(); len(r.Route.AppendQuery(nil, query)) != len(query) {
 		return true
 	}
-	if !onlyKeyCookies(r.Route) {
+	return onlyKeyCookies(r.Route) && hasUnkeyedCookies(r)
+}
+
+// sendsUnkeyedCookies reports whether a fetch on behalf of all with r's key would carry a
+// cookie that the key does not have. Any such cookie may be a session.
+func sendsUnkeyedCookies(r *Request) bool {
+	if onlyKeyCookies(r.Route) || slices.Contains(r.Route.Key.Headers, "cookie") {
 		return false
 	}
+	for _, line := range valuesOf(r.Fields, "cookie") {
+		for pair := range strings.SplitSeq(line, ";") {
+			if strings.Trim(pair, " \t") != "" && !strings.Contains(pair, "=") {
+				return true // it has no name
+			}
+		}
+	}
+	return hasUnkeyedCookies(r)
+}
+
+// hasUnkeyedCookies reports whether r has a named cookie whose value is not in the key.
+func hasUnkeyedCookies(r *Request) bool {
 	for name, value := range cookies(r.Fields) {
 		if slices.Contains(r.Route.Key.Cookies, name) {
 			if value != cookie(r.Fields, name) {

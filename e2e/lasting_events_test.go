@@ -142,3 +142,35 @@ func TestPersonalEventsAreNotShared(t *testing.T) {
 		}
 	}
 }
+
+func TestSharedEventsEndWhenVaryChanges(t *testing.T) {
+	t.Parallel()
+	o := startLastingOrigin(t, false)
+	o.HandleFunc("/changes", func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Last-Event-ID") == "" {
+			sendEvents(w, "retry: 100\nid: 1\ndata: public\n\n")
+			return
+		}
+		w.Header().Set("Vary", "X-Name")
+		sendEvents(w, "data: personal\n\n")
+	})
+	s := openEvents(t, lastingConfig{host: "events: {share: true}"}.start(t, o.URL), "h1", "/changes")
+	s.wantEvents(t, "public")
+	if line, err := s.ReadString('a'); err != io.EOF { // heartbeats may come, but no "data"
+		t.Errorf("after the reconnect: %q, %v", line, err)
+	}
+}
+
+// cache.key.only removes cookies only from what is fetched for everybody.
+func TestOwnEventsKeepTheirCookies(t *testing.T) {
+	t.Parallel()
+	o := startLastingOrigin(t, false)
+	o.HandleFunc("/mine/", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", r.URL.RawQuery)
+		sendEvents(w, "data: "+r.Header.Get("Cookie")+"\n\n")
+	})
+	n := lastingConfig{host: "cache: {key: {only: true}}, routes: [{path: /mine/shared, events: {share: true}}]"}.start(t, o.URL)
+	for _, path := range []string{"/mine/?no-cache", "/mine/?private", "/mine/shared?private"} {
+		openEvents(t, n, "h1", path, "Cookie", "id=a").wantEvents(t, "id=a")
+	}
+}
