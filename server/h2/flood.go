@@ -19,7 +19,7 @@ const (
 	windowGrant, windowGrantBytes = 4, 512
 	windowGrantMax                = 1 << 20
 	// pingGrant is how many PING frames each flush of a lasting exchange calls for: one for
-	// each DATA frame that it may have.
+	// each DATA frame that it may have. They come at once, so only floodBurst of them add up.
 	pingGrant = 2
 )
 
@@ -55,5 +55,9 @@ func (b *budgets) spend(kind int, now time.Time) bool {
 
 // grant gives some of a kind back, or beforehand.
 func (b *budgets) grant(kind int, n int) {
-	b[kind].spent = max(b[kind].spent-int32(min(n, windowGrantMax)), -windowGrantMax)
+	most := windowGrantMax
+	if kind == floodPing {
+		most = floodBurst
+	}
+	b[kind].spent = max(b[kind].spent-int32(min(n, most)), -int32(most))
 }

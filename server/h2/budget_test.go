@@ -1,0 +1,20 @@
+package h2
+
+import (
+	"testing"
+	"time"
+)
+
+func TestPingsCannotBeSavedUp(t *testing.T) {
+	var b budgets
+	for range 100 * floodBurst {
+		b.grant(floodPing, pingGrant)
+	}
+	allowed := 0
+	for now := time.Now(); b.spend(floodPing, now); {
+		allowed++
+	}
+	if allowed != 2*floodBurst {
+		t.Errorf("%d PING frames at once, want %d", allowed, 2*floodBurst)
+	}
+}
