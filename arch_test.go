@@ -66,7 +66,7 @@ var allowedImports = map[string][]string{
 	"internal/h1":           {},
 	"internal/huffman":      {},
 	"server":                {"route", "access", "cache", "server/gate", "server/h1", "server/h2", "server/h3"},
-	"server/gate":           {"route", "access", "cache", "internal/h1"},
+	"server/gate":           {"route", "access", "cache", "pool", "internal/h1"},
 	"server/h1":             {"cache", "server/gate", "internal/h1"},
 	"server/h2":             {"cache", "server/gate", "internal/h1", "internal/huffman"},
 	"server/h3":             {"cache", "server/gate", "internal/h1", "internal/huffman"},

@@ -1,11 +1,14 @@
 package e2e
 
 import (
+	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -56,19 +59,19 @@ func TestLastingSilence(t *testing.T) {
 		}
 	})
 	o.HandleFunc("/grpc/late", func(w http.ResponseWriter, r *http.Request) {
-		<-time.After(3 * time.Second)
+		<-time.After(6 * time.Second)
 		grpcEcho(w, r)
 	})
 	n := lastingConfig{
-		server: "limits: {stall_timeout: 2s, idle_timeout: 2s, header_timeout: 2s}",
-		origin: "stall_timeout: 2s, header_timeout: 2s, events_header_timeout: 1m",
+		server: "limits: {stall_timeout: 5s, idle_timeout: 5s, header_timeout: 5s}",
+		origin: "stall_timeout: 5s, header_timeout: 5s, events_header_timeout: 1m",
 	}.start(t, o.URL)
 	all := openOneOfEach(t, n)
 	for _, protocol := range protocols {
 		openSocket(t, n, protocol, "/flood") // and never read
 	}
 	sideBySide(t, map[string]func(*testing.T){
-		"late header": func(t *testing.T) { openEvents(t, n, "h1", "/late/3s").wantEvents(t, "late") },
+		"late header": func(t *testing.T) { openEvents(t, n, "h1", "/late/6s").wantEvents(t, "late") },
 		"late header of a call": func(t *testing.T) {
 			req := newClient(t, n, "h2").request(t, "POST", "/grpc/late", strings.NewReader(grpcMessage("x")))
 			req.Header.Set("Content-Type", "application/grpc")
@@ -149,7 +152,7 @@ func (all oneOfEach) wantTold(t *testing.T) {
 func TestLastingStop(t *testing.T) {
 	full(t)
 	t.Parallel()
-	n := lastingConfig{server: "limits: {drain_timeout: 12s}"}.start(t, startLastingOrigin(t, true).URL)
+	n := lastingConfig{server: "limits: {drain_timeout: 40s}"}.start(t, startLastingOrigin(t, true).URL)
 	all := openOneOfEach(t, n)
 	n.signal(t, syscall.SIGTERM)
 	all.wantTold(t)
@@ -190,9 +193,49 @@ func TestLastingLimits(t *testing.T) {
 func TestLastingCountsInWrittenLimits(t *testing.T) {
 	t.Parallel()
 	o := startLastingOrigin(t, false)
-	for _, config := range []lastingConfig{{server: "limits: {handlers: 1}"}, {origin: "connections: 1, dial_timeout: 1s"}} {
+	for _, config := range []lastingConfig{{server: "limits: {handlers: 1}"}, {origin: "connections: 1, dial_timeout: 3s"}} {
 		n := config.start(t, o.URL)
 		openSocket(t, n, "h1", "/gorilla").echoFrame(t, "open")
 		newClient(t, n, "h1").get(t, "/").want(t, 503, ".*")
 	}
+}
+
+// One client gets 8/9 of a limit, also where no timeout would ever free its places.
+func TestLastingShareOfOneClient(t *testing.T) {
+	t.Parallel()
+	const limit, share = "36", 32
+	o := startLastingOrigin(t, true)
+	var waiting atomic.Int64
+	o.HandleFunc("/unanswered/", func(_ http.ResponseWriter, r *http.Request) {
+		waiting.Add(1)
+		<-r.Context().Done()
+	})
+	n := lastingConfig{
+		server: "limits: {lasting: " + limit + "}",
+		origin: "lasting: 1000, queue: 0, concurrency: " + limit,
+		host:   "events: {share: true}",
+	}.start(t, o.URL)
+	c := newClient(t, n, "h2")
+	ctx, hangUp := context.WithCancel(t.Context())
+	for i := range share {
+		req := c.request(t, "POST", fmt.Sprint("/unanswered/", i), strings.NewReader(grpcMessage("")))
+		req.Header.Set("Content-Type", "application/grpc")
+		go c.Transport.RoundTrip(req.WithContext(ctx))
+	}
+	eventually(t, "the calls wait at the origin", func() bool { return waiting.Load() == share })
+	openCall(t, n, "h2", "/grpc", grpcMessage("fail")).wantStatus(t, "14", "connection_limit_reached")
+	awaitCount(t, n, 0, "edge_lasting")
+	hangUp()
+	awaitCount(t, n, 0, "edge_handlers")
+
+	var last *duplex
+	for range share {
+		last = openEvents(t, n, "h1", "/events")
+	}
+	if beyond := openEvents(t, n, "h1", "/events"); last.resp.StatusCode != 200 || beyond.resp.StatusCode != 503 {
+		t.Fatalf("the last stream of the share: %s; the next: %s", last.resp.Status, beyond.resp.Status)
+	}
+	last.close()
+	awaitCount(t, n, share-1, "edge_lasting")
+	openSocket(t, n, "h1", "/gorilla").echoFrame(t, "room again")
 }

@@ -12,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/zeebo/xxh3"
-
 	"edgecdn/internal/unit"
 	"edgecdn/pool"
 )
@@ -165,11 +163,7 @@ func clientHash(remote string) uint64 {
 	if err != nil {
 		return 0
 	}
-	whole := at.Addr().As16()
-	if !at.Addr().Unmap().Is4() {
-		return xxh3.Hash(whole[:8])
-	}
-	return xxh3.Hash(whole[:])
+	return pool.ClientHash(at.Addr())
 }
 
 // clientHost returns the address in host:port, which another may follow.

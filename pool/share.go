@@ -5,6 +5,12 @@ package pool
 // the next, however many take as much as they can: a client alone gets 8/9, two get 8/17
 // each (dynamic thresholds: Choudhury and Hahne, 1998).
 
+import (
+	"net/netip"
+
+	"github.com/zeebo/xxh3"
+)
+
 const (
 	clientShare = 8
 	urlShare    = 4
@@ -15,6 +21,15 @@ const (
 // User is for whom something is used: hashes of the client's address and of the URL without
 // its query. 0 is nobody's, who is not bounded.
 type User struct{ Client, URL uint64 }
+
+// ClientHash returns User.Client for an address. An IPv6 /64 is one client.
+func ClientHash(address netip.Addr) uint64 {
+	whole := address.As16()
+	if !address.Unmap().Is4() {
+		return xxh3.Hash(whole[:8])
+	}
+	return xxh3.Hash(whole[:])
+}
 
 // Shares counts what is in use. The zero value is ready. Its owner has the lock.
 type Shares struct {

@@ -62,7 +62,7 @@ func (x *Exchange) Decide() Decision {
 func (x *Exchange) handOver(limits *Limits) Decision {
 	g, req := x.listener.Gate, &x.Request
 	if req.IsGRPC() {
-		if !g.admitLasting() {
+		if !x.admitCall() {
 			return x.Refuse(http.StatusServiceUnavailable, cache.LastingLimitReached)
 		}
 	} else if most := x.bodyBytesMax(); x.ContentLength > most && req.HasBody {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"edgecdn/pool"
 	"edgecdn/relay"
 )
 
@@ -17,6 +18,7 @@ const drainStep = 10 * time.Millisecond
 type lastingSet struct {
 	mu       sync.Mutex
 	open     map[*lasting]struct{}
+	shares   pool.Shares // of limits.lasting, by client
 	draining bool
 	endCalls time.Time // when gRPC calls are ended; zero unless the node stops
 }
@@ -24,6 +26,7 @@ type lastingSet struct {
 // lasting is one of them.
 type lasting struct {
 	kind  relay.Kind
+	user  pool.User
 	tell  context.CancelFunc
 	timer *time.Timer // calls tell; guarded by the set's mu
 }
@@ -31,11 +34,11 @@ type lasting struct {
 // BeginLasting implements cache.Server.
 func (x *Exchange) BeginLasting(kind relay.Kind) (drain context.Context, ok bool) {
 	g := x.listener.Gate
-	set, limits := &g.lasting, g.Limits()
+	set, limits, user := &g.lasting, g.Limits(), x.user()
 	set.mu.Lock()
 	defer set.mu.Unlock()
 	// A gRPC call may have had its effect by now, so Decide has checked the limit for it.
-	if kind != relay.GRPC && !g.admitLasting() {
+	if kind != relay.GRPC && !g.admitLasting(user) {
 		return nil, false
 	}
 	if limits.Lasting > 0 && x.slot {
@@ -43,7 +46,8 @@ func (x *Exchange) BeginLasting(kind relay.Kind) (drain context.Context, ok bool
 		g.stats.HandlersBusy.Add(-1)
 	}
 	drain, tell := context.WithCancel(context.Background())
-	x.lasting = &lasting{kind: kind, tell: tell}
+	x.lasting = &lasting{kind: kind, user: user, tell: tell}
+	set.shares.Take(user)
 	set.open[x.lasting] = struct{}{}
 	g.stats.LastingOpen[kind-1].Add(1)
 	g.stats.LastingBegun[kind-1].Add(1)
@@ -56,13 +60,22 @@ func (x *Exchange) BeginLasting(kind relay.Kind) (drain context.Context, ok bool
 	return drain, true
 }
 
-// admitLasting reports whether limits.lasting has room for one more, and counts a refusal.
-func (g *Gate) admitLasting() bool {
-	var open int64
-	for i := range g.stats.LastingOpen {
-		open += g.stats.LastingOpen[i].Load()
-	}
-	if most := g.Limits().Lasting; most > 0 && open >= int64(most) {
+func (x *Exchange) user() pool.User {
+	return pool.User{Client: pool.ClientHash(x.Request.Client.Addr())}
+}
+
+// admitCall checks limits.lasting for a gRPC call before it is sent.
+func (x *Exchange) admitCall() bool {
+	g := x.listener.Gate
+	g.lasting.mu.Lock()
+	defer g.lasting.mu.Unlock()
+	return g.admitLasting(x.user())
+}
+
+// admitLasting reports whether a client's share of limits.lasting has room for one more, and
+// counts a refusal. It is called with the set's mu held.
+func (g *Gate) admitLasting(user pool.User) bool {
+	if most := g.Limits().Lasting; most > 0 && !g.lasting.shares.May(user, most) {
 		g.stats.LastingRefused.Add(1)
 		return false
 	}
@@ -74,6 +87,7 @@ func (g *Gate) endLasting(l *lasting) {
 	defer g.lasting.mu.Unlock()
 	l.unschedule()
 	delete(g.lasting.open, l)
+	g.lasting.shares.Give(l.user)
 	g.stats.LastingOpen[l.kind-1].Add(-1)
 }
 
