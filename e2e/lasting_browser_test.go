@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"net/http"
 	"regexp"
 	"strings"
 	"syscall"
@@ -51,13 +52,35 @@ const browserSocket = `(async () => {
 	return await echo("text") + " " + (await echo(Uint8Array.from({length: 300000}, (_, i) => i * i % 65521))).size;
 })()`
 
+// wantEachEventAtOnce checks that compression holds nothing back from a browser that accepts
+// Brotli: an event is published only when the one before it has arrived.
+func (b *browser) wantEachEventAtOnce(t *testing.T, o *lastingOrigin) {
+	t.Helper()
+	o.HandleFunc("/brotli", func(w http.ResponseWriter, r *http.Request) {
+		if accepted := r.Header.Get("Accept-Encoding"); !strings.Contains(accepted, "br") {
+			t.Errorf("the browser accepts only %q", accepted)
+		}
+		o.events.ServeHTTP(w, r)
+	})
+	want := "open"
+	b.wantResult(t, want, `listen("/brotli", 1); heard(1)`)
+	for i := range 3 {
+		o.publish(t, 100+i)
+		want += fmt.Sprint(" ", 100+i)
+		b.wantResult(t, want, fmt.Sprintf("heard(%d)", i+2))
+	}
+}
+
 func TestLastingInBrowser(t *testing.T) {
 	full(t)
 	for _, http3 := range []bool{false, true} {
 		t.Run(fmt.Sprint("http3=", http3), func(t *testing.T) {
 			o := startLastingOrigin(t, false)
 			o.answerTogether("/together", 10)
-			n := lastingConfig{server: fmt.Sprint("http3: ", http3), host: "routes: [{path: /events, events: {share: true}}]"}.start(t, o.URL)
+			n := lastingConfig{
+				server: fmt.Sprint("limits: {drain_timeout: 5m}, http3: ", http3),
+				host:   "cache: {compress: {passing: true}}, routes: [{path: /events, events: {share: true}}]",
+			}.start(t, o.URL)
 			b := openLastingPage(t, n, http3)
 			if !http3 {
 				b.wantResult(t, "text 300000", browserSocket)
@@ -72,6 +95,7 @@ func TestLastingInBrowser(t *testing.T) {
 			start := time.Now()
 			b.wantResult(t, "open late end", `listen("/late/2s", 10); heard(3)`)
 			t.Log("ten headers that are 2 s late took", time.Since(start))
+			b.wantEachEventAtOnce(t, o)
 
 			b.wantResult(t, "open", `listen("/events", 50); heard(1)`)
 			o.publish(t, 1)
@@ -104,6 +128,16 @@ func TestLastingMinutesOfSilence(t *testing.T) {
 			outputOf(t, program, "client", lastingConfig{}.start(t, "http://"+address).http, "", name)
 		}
 	}
+	lateHeader := func(config lastingConfig, flags ...string) func(*testing.T) {
+		return func(t *testing.T) {
+			need(t, "curl")
+			o := startLastingOrigin(t, false)
+			got := outputOf(t, "curl", append(flags, "-fsN", config.start(t, o.URL).http+"/late/40s")...)
+			if !strings.Contains(got, "data: late") || o.lateAsked.Load() != 1 {
+				t.Errorf("%q after %d requests", got, o.lateAsked.Load())
+			}
+		}
+	}
 	sideBySide(t, map[string]func(*testing.T){
 		"health watch":       grpcCase("watch"),
 		"late first message": grpcCase("late_message"),
@@ -121,13 +155,7 @@ func TestLastingMinutesOfSilence(t *testing.T) {
 			o.publish(t, 1)
 			b.wantResult(t, "open 1", `heard(2)`)
 		},
-		"late header": func(t *testing.T) {
-			need(t, "curl")
-			o := startLastingOrigin(t, false)
-			got := outputOf(t, "curl", "-fsN", "-H", "Accept: text/event-stream", lastingConfig{}.start(t, o.URL).http+"/late/40s")
-			if !strings.Contains(got, "data: late") || o.lateAsked.Load() != 1 {
-				t.Errorf("%q after %d requests", got, o.lateAsked.Load())
-			}
-		},
+		"late header":             lateHeader(lastingConfig{}, "-H", "Accept: text/event-stream"),
+		"late header, plain curl": lateHeader(lastingConfig{origin: "header_timeout: 2m"}),
 	})
 }

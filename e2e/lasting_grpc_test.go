@@ -113,8 +113,11 @@ func TestGRPCInterop(t *testing.T) {
 		if scheme == "https" {
 			client = []string{"client", n.https, n.ca()}
 		}
-		t.Log(scheme, "\n", outputOf(t, program, append(client, "interop", "early_status", "long_upload", "many_calls", "deadline")...))
-		server.says(t, "the sleeping call was cancelled")
+		t.Log(scheme, "\n", outputOf(t, program, append(client, "interop", "early_status", "long_upload", "many_calls")...))
+		eventually(t, "the server sees a call cancelled", func() bool { // a deadline may pass before the call arrives
+			outputOf(t, program, append(client, "deadline")...)
+			return strings.Contains(server.output.String(), "the sleeping call was cancelled")
+		})
 		server.kill()
 		outputOf(t, program, append(client, "unavailable")...)
 	}

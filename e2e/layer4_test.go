@@ -295,7 +295,7 @@ func TestLayer4EndpointCut(t *testing.T) {
 	}
 	front.startBalancer(t, `streams:
   probed: {listen: [':7'], udp: [':7'], %[1]s, on_down: close, health: {type: udp, send: ping, expect: ping, interval: 100ms, fall: 2}}
-  plain: {listen: [':8'], %[1]s, dial_timeout: 2s}`, "endpoints: [{address: '10.0.0.2:7'}, {address: '10.0.0.3:7', priority: 1}]")
+  plain: {listen: [':8'], %[1]s, dial_timeout: 5s}`, "endpoints: [{address: '10.0.0.2:7'}, {address: '10.0.0.3:7', priority: 1}]")
 	dial := func(network, port, want string) net.Conn {
 		c := sure(standby.dial(t.Context(), network, "10.0.0.1:"+port))
 		t.Cleanup(func() { c.Close() })
