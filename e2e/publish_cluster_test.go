@@ -224,8 +224,8 @@ func TestPublishKilledAtEachStep(t *testing.T) {
 
 // The times are logged for docs/publish.md. With one round trip a file the command would
 // not end within the test's patience.
-func TestPublishManyFilesOverASlowLink(t *testing.T) {
-	full(t)
+func TestSoakPublishManyFiles(t *testing.T) {
+	soak(t)
 	const files, size = 20_000, 4000
 	cdn := startSiteCDN(t, 3, 25*time.Millisecond)
 	a := cdn.nodes[0]

@@ -23,8 +23,9 @@ import (
 
 const (
 	// pinTime is how long a blob that no state refers to is kept for a change in progress.
-	pinTime    = 2 * time.Hour
-	blockBytes = 4096
+	pinTime       = 2 * time.Hour
+	blockBytes    = 4096
+	droppedSuffix = ".old"
 	// A batch is committed when it has this many files or bytes.
 	batchFiles = 8192
 	batchBytes = 256 << 20
@@ -61,7 +62,7 @@ func (b *blobs) load() error {
 	for _, entry := range entries {
 		var h Hash
 		if h.UnmarshalText([]byte(entry.Name())) != nil {
-			_ = os.Remove(filepath.Join(b.dir, entry.Name())) // tried again at the next start
+			b.remove(filepath.Join(b.dir, entry.Name()))
 		} else if info, err := entry.Info(); err == nil {
 			b.index[h] = &blob{size: info.Size(), pinned: time.Now().Add(pinTime)}
 			b.sites.stats.Bytes.Add(diskBytes(info.Size()))
@@ -126,7 +127,8 @@ func (b *blobs) open(h Hash) (*os.File, int64, error) {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, err
 	}
-	if b.removeIf(h, func(*blob) bool { return true }) {
+	if b.dropIf(h, func(*blob) bool { return true }) {
+		b.erase(h)
 		b.damaged.Store(true)
 		b.sites.stats.Damaged.Add(1)
 		b.sites.log.Error("publish: a stored file is damaged and was removed", "file", b.path(h), "err", err)
@@ -151,23 +153,37 @@ func (b *blobs) verify(f *os.File, h Hash, known blob) error {
 	return nil
 }
 
-func (b *blobs) removeIf(h Hash, condition func(*blob) bool) bool {
+// dropIf takes a blob out of the index and renames its file. The caller must erase it.
+func (b *blobs) dropIf(h Hash, condition func(*blob) bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	known := b.index[h]
 	if known == nil || !condition(known) {
 		return false
 	}
-	if err := os.Remove(b.path(h)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		b.sites.log.Warn("publish: cannot remove a file", "err", err)
+	if os.Rename(b.path(h), b.path(h)+droppedSuffix) != nil { // a full disk may refuse the new name
+		b.remove(b.path(h))
 	}
 	delete(b.index, h)
 	b.sites.stats.Bytes.Add(-diskBytes(known.size))
 	return true
 }
 
-// sweep removes the blobs that are neither in keep nor pinned.
-func (b *blobs) sweep(keep map[Hash]bool) {
+// erase removes the files of dropped blobs. That can be slow, so no lock is held.
+func (b *blobs) erase(dropped ...Hash) {
+	for _, h := range dropped {
+		b.remove(b.path(h) + droppedSuffix)
+	}
+}
+
+func (b *blobs) remove(file string) {
+	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		b.sites.log.Warn("publish: cannot remove a file", "err", err)
+	}
+}
+
+// sweep drops the blobs that are neither in keep nor pinned.
+func (b *blobs) sweep(keep map[Hash]bool) (dropped []Hash) {
 	var unused []Hash
 	b.mu.Lock()
 	for h := range b.index {
@@ -178,8 +194,11 @@ func (b *blobs) sweep(keep map[Hash]bool) {
 	b.mu.Unlock()
 	now := time.Now()
 	for _, h := range unused {
-		b.removeIf(h, func(known *blob) bool { return known.pinned.Before(now) })
+		if b.dropIf(h, func(known *blob) bool { return known.pinned.Before(now) }) {
+			dropped = append(dropped, h)
+		}
 	}
+	return dropped
 }
 
 // put stores a manifest or state. It may exceed Config.Bytes, so that a full node can
@@ -262,7 +281,7 @@ func (b *batch) commit() error {
 			err = b.install(h, p)
 		}
 		if err != nil {
-			_ = os.Remove(p.temporary) // else at the next start
+			b.remove(p.temporary)
 			b.sites.stats.Bytes.Add(-diskBytes(p.size))
 		}
 	}

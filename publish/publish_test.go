@@ -194,8 +194,9 @@ func TestSpace(t *testing.T) {
 		a.change(Change{Action: Remove})
 		wait(time.Second)
 		for _, n := range []*testNode{a, small} {
-			if got := n.stats.Bytes.Load(); got != blockBytes {
-				t.Errorf("%d bytes are left on %s, want only the state", got, n.node.Name)
+			files, _ := os.ReadDir(n.site(testHost).blobs.dir)
+			if got := n.stats.Bytes.Load(); got != blockBytes || len(files) != 1 {
+				t.Errorf("%d bytes in %d files are left on %s, want only the state", got, len(files), n.node.Name)
 			}
 		}
 	})

@@ -250,7 +250,9 @@ func (s *Site) apply(ctx context.Context, h Head) error {
 }
 
 // collect removes the blobs that nothing refers to.
-func (s *Site) collect() {
+func (s *Site) collect() { s.blobs.erase(s.dropUnused()...) }
+
+func (s *Site) dropUnused() []Hash {
 	s.disk.Lock()
 	defer s.disk.Unlock()
 	s.mu.Lock()
@@ -262,7 +264,7 @@ func (s *Site) collect() {
 	}
 	s.mu.Unlock()
 	if current.head != s.head() {
-		return // what the latest state refers to is not known
+		return nil // what the latest state refers to is not known
 	}
 	keep := map[Hash]bool{}
 	for _, v := range used {
@@ -278,7 +280,7 @@ func (s *Site) collect() {
 	}
 	maps.DeleteFunc(s.replaced, func(k pathAndHash, _ File) bool { return !keep[k.hash] })
 	s.mu.Unlock()
-	s.blobs.sweep(keep)
+	return s.blobs.sweep(keep)
 }
 
 // store runs write on a batch. If space runs out, unpublished uploads are removed.
