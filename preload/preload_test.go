@@ -270,3 +270,14 @@ func FuzzLists(f *testing.F) {
 		parsePlaylist(text, found)
 	})
 }
+
+// A preload must not store a user's page for everybody.
+func TestCopiedFieldsAreRemoved(t *testing.T) {
+	p := New(Config{Match: func(string, string) (*route.Route, error) {
+		return &route.Route{Origin: "o", Copied: []string{"remote-user"}}, nil
+	}})
+	r, err := p.request(task{"https://a.test/", []cache.Field{{Name: "remote-user"}, {Name: "remote_user"}, {Name: "accept"}}})
+	if err != nil || len(r.Fields) != 1 {
+		t.Errorf("%+v, %v", r, err)
+	}
+}

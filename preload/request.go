@@ -182,7 +182,7 @@ func (p *Preloader) request(t task) (*cache.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Fields = slices.DeleteFunc(slices.Clone(t.Fields), func(f cache.Field) bool { return slices.Contains(rt.Copied, f.Name) })
+	r.Fields = slices.DeleteFunc(slices.Clone(t.Fields), func(f cache.Field) bool { return rt.IsCopied(f.Name) })
 	asked := route.Request{Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Fields: r.Fields}
 	if location, _, ok := rt.Redirect(&asked); ok {
 		return nil, redirectError(location)
