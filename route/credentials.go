@@ -101,9 +101,13 @@ func (h *host) loadCredentials(given *Host) (problems error) {
 	}
 	for i := range given.Rules {
 		h.rules.list[i].credentials = load(fmt.Sprintf(".rules[%d]", i), &given.Rules[i].Access)
+		if g := &h.rules.list[i]; g.credentials != (ownCredentials{}) && (g.all.path || g.not.path) {
+			h.rules.protectsPaths = true
+		}
 	}
 	for _, r := range h.routes() {
 		own := ofPath[r.Pattern]
+		h.protectsPaths = h.protectsPaths || own.Required()
 		r.Credentials, r.Copied = own.over(ofHost.Credentials), copied
 	}
 	return problems

@@ -67,6 +67,8 @@ type rules struct {
 	pages   pages // of their files
 	stats   *RuleStats
 
+	protectsPaths bool // a rule changes the credentials of some paths
+
 	mu       sync.Mutex
 	combined int // of all routes of the host
 }
@@ -203,6 +205,9 @@ func (r *Route) refined(asked *Request) (*Route, error) {
 		if b.rules.hold(view(appendNormal(buffer[:0], path)), asked) != hold {
 			return nil, ErrAmbiguous
 		}
+	}
+	if b.rules.protectsPaths && b.rules.avoidsCredentials(path, asked, hold) {
+		return nil, ErrAmbiguous
 	}
 	if hold == 0 {
 		return r, nil

@@ -25,6 +25,8 @@ type host struct {
 	prefix  map[string]*Route
 	longest int // length of the longest prefix, which bounds the walk
 	rules   *rules
+
+	protectsPaths bool // a route has credentials of its own
 }
 
 // hostBytesMax bounds the host of a request: a DNS name of 253 bytes, its final
@@ -142,6 +144,9 @@ func (h *host) match(target string) (*Route, error) {
 		return nil, ErrNoRoute
 	}
 	raw := h.find(path)
+	if h.protectsPaths && h.avoidsCredentials(path, raw) {
+		return nil, ErrAmbiguous
+	}
 	if len(h.exact)+len(h.prefix) == 0 || normal(path) {
 		return raw, nil
 	}

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -27,6 +28,7 @@ func WarnHosts(hosts []Host, report func(path, warning string)) {
 			if !slices.ContainsFunc(h.Routes, func(other Path) bool { return other.Path == below }) {
 				warnPath(at+".path", route.Path, r)
 			}
+			warnAlias(at+".path", h, route, r)
 			warnPolicy(at, &route.Policy, r)
 		}
 		for k := range h.Rules {
@@ -38,6 +40,23 @@ func WarnHosts(hosts []Host, report func(path, warning string)) {
 func warnPath(at, pattern string, r reporter) {
 	if len(pattern) > 1 && strings.HasSuffix(pattern, "/") {
 		r.add(at, "%q is that path alone: write %q if what is below it is meant, too", pattern, pattern+"*")
+	}
+}
+
+// warnAlias reports a protected page that a published site also serves under a shorter path.
+func warnAlias(at string, h *Host, page *Path, r reporter) {
+	protected := func(a *Access) bool {
+		return a.Users != nil || a.UsersFile != "" || a.Signed != nil || a.Ask != nil || a.Allow != nil
+	}
+	alias, isPage := strings.CutSuffix(page.Path, ".html")
+	if !isPage || cmp.Or(page.Origin, h.Origin) != Published || !protected(&page.Access) {
+		return
+	}
+	if strings.HasSuffix(alias, "/index") {
+		alias = strings.TrimSuffix(alias, "index")
+	}
+	if !slices.ContainsFunc(h.Routes, func(p Path) bool { return protected(&p.Access) && matchesPattern(p.Path, alias) }) {
+		r.add(at, "this page is also served as %q, without this route's access checks: protect a whole directory instead", alias)
 	}
 }
 
