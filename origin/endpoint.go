@@ -9,6 +9,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -161,7 +162,7 @@ func (e *endpoint) dialH1(ctx context.Context, client string) (*h1Conn, error) {
 	}
 	c := newH1Conn(nc, e.dialer.up.stats)
 	if e.dialer.up.cfg.ProxyProtocol != "" {
-		c.client = client
+		c.client = strings.Clone(client) // the request's memory is reused
 	}
 	return c, nil
 }

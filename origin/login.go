@@ -48,7 +48,7 @@ func (x *h1Exchange) login() {
 	c := x.conn
 	credentials := logsIn(x.request.fields)
 	if !c.personal && (credentials || challenges(x.fields)) {
-		c.client, c.personal = x.request.RemoteAddr, true
+		c.client, c.personal = strings.Clone(x.request.RemoteAddr), true // the request's memory is reused
 		x.client.pool.personal.Store(true)
 		if c.client != "" && x.client.homes != nil {
 			c.home = x.client.homes.enter(c.client, x.client.address)

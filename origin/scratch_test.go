@@ -1,14 +1,17 @@
 package origin
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
+	"unsafe"
 )
 
 // TestScratch: what a request was made of serves the next one, and is left to nobody while
@@ -102,5 +105,30 @@ func TestScratchOfHedge(t *testing.T) {
 		if scratch != nil {
 			t.Fatal("left by a request that may have been at two endpoints")
 		}
+	}
+}
+
+// The next client's address may be written over that of an earlier request. A connection that
+// belongs to one client must not become the next one's by that.
+func TestConnectionKeepsItsClient(t *testing.T) {
+	proxied := raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+		line, _ := r.ReadString('\n')
+		for {
+			if _, err := http.ReadRequest(r); err != nil {
+				return
+			}
+			fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(line), line)
+		}
+	})
+	proxied.ProxyProtocol = "v1"
+	for _, cfg := range []Config{logins(t, "Negotiate"), proxied} {
+		f, address := open(t, cfg), []byte("192.0.2.1:1000")
+		_, first, _ := f.as(unsafe.String(&address[0], len(address)), Field{"authorization", "Negotiate ann"})
+		copy(address, "192.0.2.2:2000")
+		if _, second, _ := f.as(string(address)); second == first {
+			t.Errorf("the second client was answered as %q", first)
+		}
+		_, again, _ := f.as("192.0.2.1:1000")
+		want(t, "the first client", again, first)
 	}
 }
