@@ -349,7 +349,7 @@ func (p *pageTab) readOnly() {
 	p.shows("#node-list", `add "drain`+hint)
 	p.edge(p.t, 0, "token", "revoke", "reader")
 	p.t.Log("signed out after", p.shows("#login-error", "revoked"))
-	p.until("!$('table') && !sessionStorage.length")
+	p.until("!$('table') && !$('#live').textContent && !sessionStorage.length")
 }
 
 func (p *pageTab) notLive() {

@@ -508,7 +508,8 @@ function draw() {
 }
 
 function drawClock() {
-  if (!overview || document.hidden) return;
+  if (!me || document.hidden) return;
+  if (!overview) return show("live", may("read") && "connecting");
   const stale = Date.now() - heard > 3000, [worst] = overview.problems;
   document.body.classList.toggle("stale", stale);
   document.title = some(" – ", stale ? "Not live" : worst && `(${overview.problems.length}) ${capital(worst.what)}`, "edge");
