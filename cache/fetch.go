@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
-	"edgecdn/internal/stack"
 )
 
 const copyBytes = 64 << 10
@@ -119,7 +118,6 @@ func (c *Cache) register(f *fill, key string) {
 
 // run is the fill's goroutine.
 func (f *fill) run() {
-	stack.Grow16K()
 	defer f.cache.work.Done()
 	defer f.cache.stats.Fills.Add(-1)
 	defer f.cache.forget(f)
