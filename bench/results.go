@@ -69,8 +69,8 @@ Assembled by ` + "`make bench`" + ` from bench/results; do not edit by hand.
 
 Each table compares programs on one machine in one run. They take turns, each is warmed up
 before each round, and the median round counts. CPU is user and system time of the server.
-A ratio below 1 means that the edge takes less. The proxies write access logs; nginx, HAProxy
-and Traffic Server have one worker, the edge uses all cores.
+A ratio below 1 means that the edge takes less. Unless a table says otherwise, the edge uses
+all cores, nginx, HAProxy and Traffic Server have one worker, and all four write access logs.
 
 Compare figures within a table only. Clients and servers share the machine, so rates and
 times vary far more than ratios of CPU. A load average well above the number of cores means
@@ -78,7 +78,7 @@ that other work ran too. After ` + "`make build`" + `, the command under a table
 `
 
 // firstTopics lead the page, in this order.
-var firstTopics = []string{"http1", "http1-tls", "http2", "http3", "other", "disk", "miss", "pass", "pass-h2", "handshakes", "burst", "latency", "heap", "idle"}
+var firstTopics = []string{"http1", "http1-tls", "http2", "http3", "other", "disk", "miss", "pass", "pass-h2", "handshakes", "burst", "latency", "heap", "idle", "layer4-tcp", "layer4-udp"}
 
 // loadResults reads all results in a directory, in the order of the page.
 func loadResults(dir string) ([]*result, error) {
