@@ -2,8 +2,12 @@ package main
 
 import (
 	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,6 +46,22 @@ func TestSidesTakeTurnsAndWarmUp(t *testing.T) {
 	})
 	if got, want := strings.Join(calls, " "), "a1s a2s b1s b2s b1s b2s a1s a2s a1s a2s b1s b2s"; err != nil || got != want {
 		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+}
+
+func TestFillAsksForEachPathAndComparesBodies(t *testing.T) {
+	var asked atomic.Int64
+	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		asked.Add(1)
+		io.WriteString(w, r.URL.Path)
+	}))
+	defer echo.Close()
+	s, what := &stage{originURL: echo.URL}, &row{paths: []string{"/a", "/b", "/a"}}
+	if err := fill(t.Context(), s, &server{}, echo.URL, what, 3); err != nil || asked.Load() != 2*(1+3) {
+		t.Errorf("%d requests, %v", asked.Load(), err)
+	}
+	if fill(t.Context(), s, &server{}, echo.URL+"/other", what, 3) == nil {
+		t.Error("wrong bodies pass")
 	}
 }
 

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go/http3"
+	"golang.org/x/sync/errgroup"
 )
 
 // loadWrk is wrk in the clear, loadWrkTLS the same over TLS.
@@ -89,9 +90,12 @@ func parseWrk(out string) (int64, error) {
 }
 
 // loadHTTP2 is h2load over TLS. It stops by count exactly and by time roughly,
-// so the count comes from the rate seen in prepareHTTP2.
+// so the count comes from the rate of the run before.
 func loadHTTP2(ctx context.Context, s *stage, to *server, what *row, d time.Duration) (int64, error) {
-	return h2load(ctx, to, what, max(what.probe(), int64(s.http2Rate[to.name+what.name]*d.Seconds())))
+	started := time.Now()
+	n, err := h2load(ctx, to, what, max(what.probe(), int64(s.http2Rate[to.name+what.name]*d.Seconds())))
+	s.http2Rate[to.name+what.name] = float64(n) / time.Since(started).Seconds()
+	return n, err
 }
 
 // probe is enough requests to see a rate and to open every connection.
@@ -103,14 +107,8 @@ func prepareHTTP2(ctx context.Context, s *stage, to *server, what *row) error {
 	if err := prepareTLS(ctx, s, to, what); err != nil {
 		return err
 	}
-	for range 3 {
-		started := time.Now()
-		if _, err := h2load(ctx, to, what, what.probe()); err != nil {
-			return err
-		}
-		s.http2Rate[to.name+what.name] = float64(what.probe()) / time.Since(started).Seconds()
-	}
-	return nil
+	_, err := loadHTTP2(ctx, s, to, what, 0)
+	return err
 }
 
 // prepareHTTP3 fills the cache over HTTP/3.
@@ -320,27 +318,33 @@ func prepareMiss(ctx context.Context, _ *stage, to *server, what *row) error {
 func prepareNothing(context.Context, *stage, *server, *row) error { return nil }
 
 func fill(ctx context.Context, s *stage, to *server, base string, what *row, times int) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(8)
 	seen := map[string]bool{}
 	for _, path := range what.paths {
-		if seen[path] {
-			continue
+		if !seen[path] {
+			seen[path] = true
+			group.Go(func() error { return fillPath(ctx, s, to, base, path, times) })
 		}
-		seen[path] = true
-		want, _, err := body(ctx, s.originURL+path)
+	}
+	return group.Wait()
+}
+
+func fillPath(ctx context.Context, s *stage, to *server, base, path string, times int) error {
+	want, _, err := body(ctx, s.originURL+path)
+	if err != nil {
+		return err
+	}
+	for n := range times {
+		got, status, err := body(ctx, base+path)
 		if err != nil {
 			return err
 		}
-		for n := range times {
-			got, status, err := body(ctx, base+path)
-			if err != nil {
-				return err
-			}
-			if !bytes.Equal(got, want) && to != s.goStd {
-				return fmt.Errorf("%s: %s: not the origin's bytes", to.name, path)
-			}
-			if n > 1 && strings.Contains(strings.ToLower(status), "hit") {
-				break
-			}
+		if !bytes.Equal(got, want) && to != s.goStd {
+			return fmt.Errorf("%s: %s: not the origin's bytes", to.name, path)
+		}
+		if n > 1 && strings.Contains(strings.ToLower(status), "hit") {
+			break
 		}
 	}
 	return nil
