@@ -78,7 +78,7 @@ that other work ran too. After ` + "`make build`" + `, the command under a table
 `
 
 // firstTopics lead the page, in this order.
-var firstTopics = []string{"http1", "http1-tls", "http2", "http3", "other", "disk", "miss", "pass", "pass-h2", "handshakes", "burst", "latency", "heap", "idle", "layer4-tcp", "layer4-udp"}
+var firstTopics = []string{"http1", "http1-tls", "http2", "http3", "other", "viewer", "disk", "miss", "pass", "pass-h2", "handshakes", "burst", "latency", "heap", "idle", "layer4-tcp", "layer4-udp"}
 
 // loadResults reads all results in a directory, in the order of the page.
 func loadResults(dir string) ([]*result, error) {

@@ -69,7 +69,7 @@ func topics(s *stage) []*topic {
 				{name: "Zipf mix, 1kB to 1MB", paths: zipfMix(), connections: 32},
 			},
 		},
-		missTopic(s), passTopic(s), passH2Topic(s),
+		viewerTopic(s), missTopic(s), passTopic(s), passH2Topic(s),
 		{
 			name: "disk", title: "Hits on disk, page cache warm", note: diskNote, text: fmt.Sprintf("wrk, 32 connections, %d URLs in turn; the edge has 16 MiB of memory for them.", diskURLs),
 			sides: []*server{s.edgeDisk, s.nginx, s.nginxPush}, prepare: prepareDisk, load: loadWrk,

@@ -1,0 +1,62 @@
+package main
+
+// What the live page adds to the cost of a hit.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+)
+
+// pageStreams are what the page reads on its busiest screen, Requests.
+var pageStreams = []string{
+	"/v1/live?lists=fetches,requests,bytes,errors,reasons,clients,agents,referrers",
+	"/v1/tail?recent=15&follow=15",
+}
+
+func viewerTopic(s *stage) *topic {
+	ended := make(chan error, len(pageStreams))
+	watched := func(ctx context.Context) (*server, error) {
+		edge, err := s.newEdge(ctx)
+		if err != nil {
+			return nil, err
+		}
+		edge.name = "edge with a viewer"
+		for _, path := range pageStreams {
+			go func() { ended <- fmt.Errorf("%s ended: %w", path, edge.watch(ctx, path)) }()
+		}
+		return edge, nil
+	}
+	return &topic{
+		name: "viewer", title: "Hits while the live page is open",
+		text:  "wrk, 32 connections over HTTP/1.1 in the clear. The viewer reads the two event streams of the screen Requests.",
+		start: []starter{watched, s.newEdge}, rows: bySize(32, 0)[:1], prepare: prepareClear,
+		load: func(ctx context.Context, s *stage, to *server, r *row, d time.Duration) (int64, error) {
+			n, err := loadWrk(ctx, s, to, r, d)
+			if len(ended) > 0 {
+				err = <-ended
+			}
+			return n, err
+		},
+	}
+}
+
+// watch reads an event stream until the node is stopped, and returns why it ended.
+func (side *server) watch(ctx context.Context, path string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+side.admin+path, nil)
+	if err != nil {
+		return err
+	}
+	req.Header = http.Header{"Authorization": {"Bearer " + side.token}, "Accept": {"text/event-stream"}}
+	resp, err := client.Transport.RoundTrip(req) // without the client's timeout
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	_, err = io.Copy(io.Discard, resp.Body)
+	return cmp.Or(err, errors.New(resp.Status))
+}
