@@ -232,6 +232,7 @@ func dialDuplex(t *testing.T, n *node, protocol, method, path, first string, fie
 		config.NextProtos = []string{"h2"}
 		conn, err := tls.Dial("tcp", n.https, config)
 		noError(t, err)
+		//lint:ignore SA1019 net/http refuses the field :protocol, which extended CONNECT needs.
 		c.Transport, err = new(http2.Transport).NewClientConn(conn)
 		noError(t, err)
 		req.Header.Set(":protocol", "websocket")

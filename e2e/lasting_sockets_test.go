@@ -47,7 +47,7 @@ func TestSocketsOverEachVersion(t *testing.T) {
 
 		s = openSocket(t, n, protocol, "/half/client")
 		noError(t, s.closeWrite())
-		if frame, err := ws.ReadFrame(s); err != nil || len(frame.Payload) != 4<<20 || <-heard != "" {
+		if frame, err := nextSocketFrame(s); err != nil || len(frame.Payload) != 4<<20 || <-heard != "" {
 			t.Fatalf("%s: after the client's half close: %v", protocol, err)
 		}
 		s = openSocket(t, n, protocol, "/half/origin")
@@ -76,7 +76,7 @@ func wantDeflate(t *testing.T, s *duplex) {
 	var packed []byte
 	for frame := (ws.Frame{}); !frame.Header.Fin; packed = append(packed, frame.Payload...) {
 		var err error
-		frame, err = ws.ReadFrame(s)
+		frame, err = nextSocketFrame(s)
 		noError(t, err)
 	}
 	if got, err := wsflate.DefaultHelper.Decompress(packed); string(got) != message {
@@ -208,4 +208,13 @@ func coderTalks(t *testing.T, url string) string {
 	}()
 	_, _, err = c.Read(ctx)
 	return fmt.Sprintln(c.Subprotocol(), resp.Header.Get("Set-Cookie"), int(coder.CloseStatus(err)), resp.Header.Get("Sec-WebSocket-Extensions"))
+}
+
+// nextSocketFrame reads one WebSocket frame.
+func nextSocketFrame(r io.Reader) (frame ws.Frame, err error) {
+	if frame.Header, err = ws.ReadHeader(r); err == nil {
+		frame.Payload = make([]byte, min(frame.Header.Length, 16<<20))
+		_, err = io.ReadFull(r, frame.Payload)
+	}
+	return frame, err
 }

@@ -135,7 +135,7 @@ func TestLastingReloadAndDrain(t *testing.T) {
 func (all oneOfEach) wantTold(t *testing.T) {
 	t.Helper()
 	for i, protocol := range protocols {
-		frame, err := ws.ReadFrame(all.sockets[i])
+		frame, err := nextSocketFrame(all.sockets[i])
 		if code, _ := ws.ParseCloseFrameData(frame.Payload); err != nil || frame.Header.OpCode != ws.OpClose || code != ws.StatusGoingAway {
 			t.Fatalf("%s: %+v, %v; want Close 1001", protocol, frame, err)
 		}
