@@ -38,9 +38,7 @@ var ErrNamesake = errors.New("cluster: another node has this name: give each its
 // meetNamesake decides who of two nodes keeps the name. It returns an error where this
 // one has to end.
 func (c *Cluster) meetNamesake(ctx context.Context, other netip.AddrPort) error {
-	asked, cancel := context.WithTimeout(ctx, namesakeTimeout)
-	theirs, err := c.askNamesake(asked, other)
-	cancel()
+	theirs, err := c.askNamesake(ctx, other)
 	switch {
 	case ctx.Err() != nil:
 		return nil
@@ -50,11 +48,24 @@ func (c *Cluster) meetNamesake(ctx context.Context, other netip.AddrPort) error 
 			c.log.Warn("the name of a node that does not answer cannot be taken over yet", "address", other, "err", err)
 		}
 		return nil
+	case theirs.up == 0 && c.hasGivenUp(ctx, other):
+		return nil
 	case c.startedAfter(theirs, other):
 		return fmt.Errorf("%w: %s answers at %s, and was there first", ErrNamesake, c.cfg.Name, other)
 	}
 	c.log.Error("two nodes have one name: the later one has to end; give each its own under node", "node", c.cfg.Name, "address", c.Address(), "other", other)
 	return nil
+}
+
+// hasGivenUp tells apart two nodes that send no heartbeat: one of the first release still
+// accepts connections a moment later, one that was just giving up the name does not.
+func (c *Cluster) hasGivenUp(ctx context.Context, other netip.AddrPort) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(farewell):
+	}
+	_, err := c.askNamesake(ctx, other)
+	return err != nil
 }
 
 // startedAfter reports whether this node started later than the one that sent a heartbeat.
@@ -78,6 +89,8 @@ func (c *Cluster) startedAfter(theirs heartbeat, other netip.AddrPort) bool {
 // askNamesake returns a heartbeat of the node of our name at an address, or an empty one where
 // that node is of the first release. An error means that no such node answers.
 func (c *Cluster) askNamesake(ctx context.Context, at netip.AddrPort) (heartbeat, error) {
+	ctx, cancel := context.WithTimeout(ctx, namesakeTimeout)
+	defer cancel()
 	s, guard, err := c.connect(ctx, c.cfg.Name, at)
 	if err != nil {
 		return heartbeat{}, err
