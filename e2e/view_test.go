@@ -25,7 +25,7 @@ admin:
     - {name: ops, sha256: "%s", scopes: [read, requests, purge, config, drain]}
     - {name: reader, sha256: "%s", scopes: [read]}
 server: {http: ["{http}"], https: ["{https}"], forwarded: {trust: [%s]}}
-cluster: {listen: "%s", site: %s, place: {lat: 40, lon: %d}, seeds: ["%s"], secret_file: "%s"}
+cluster: {listen: "%s", site: %s, place: {lat: 40, lon: %d}, seeds: ["%s"], secret_file: "%s", share_timeout: 20s}
 origins:
   web: {url: "http://%s", endpoints: [{address: "%[10]s"}, {address: "%s"}], health: {type: http, path: /healthz, interval: 1s}}
   dead: {url: "http://%s"}
@@ -225,6 +225,10 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 
 func TestHitsOfOtherNodesCostTheOriginNothing(t *testing.T) {
 	v, path, tried := startViewed(t, "xx"), "", 0
+	eventually(t, "the nodes share", func() bool { // by one path, which is one row of the top list
+		tried++
+		return strings.Contains(strings.Join(v.get(t, 0, fmt.Sprint("/shared/first?", tried)).Values("Cache-Status"), ","), "b;")
+	})
 	eventually(t, "a URL that b owns comes to a from there", func() bool {
 		tried++
 		path = fmt.Sprint("/shared/", tried)
