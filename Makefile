@@ -14,7 +14,7 @@ FUZZTIME ?= 10s
 SOAKTIME ?= 10m
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package install run test test-full soak check check-modules unit e2e bench bench-short bench-hitratio bench-store fuzz setup setup-full deploy-test clean
+.PHONY: help build dist package install run test test-full soak check check-modules unit race e2e bench bench-short bench-hitratio bench-store fuzz setup setup-full deploy-test clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -39,7 +39,7 @@ run: build ## start the sample origin and an edge in front of it on loopback, an
 test: setup check unit e2e ## set up, check the style, run unit and end-to-end tests (under 15 minutes)
 
 test-full: export EDGE_FULL = 1
-test-full: setup setup-full check check-modules unit deploy-test e2e ## as test, with the slow tests too
+test-full: setup setup-full check check-modules race deploy-test e2e ## as test, with the race detector and the slow tests
 
 soak: export EDGE_SOAK = $(SOAKTIME)
 soak: setup build ## long kill, flood and endurance runs, SOAKTIME each (default 10m)
@@ -74,6 +74,7 @@ setup:
 setup-full:
 	@tools/setup.sh full
 
+check: export GOGC = 200
 check:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted (run gofmt -w):"; echo "$$unformatted"; exit 1; fi
 	$(GO) mod tidy -diff
@@ -81,14 +82,14 @@ check:
 	$(TOOL) staticcheck ./...
 	@dead=$$($(TOOL) deadcode -test ./...) || exit 1; if [ -n "$$dead" ]; then echo "nothing calls:"; echo "$$dead"; exit 1; fi
 
-# The race detector needs a C compiler; without one the tests still run. Memory is
-# measured in a pass without it, as are the tests that only read source or replay traces.
-unit: export GORACE = atexit_sleep_ms=0
 unit:
-	$(GO) test . ./bench
-	@packages=$$($(GO) list ./... | grep -vxE 'edgecdn(/e2e|/bench)?') || exit 1; \
-	if command -v gcc >/dev/null 2>&1; then cgo=1 race=-race; else cgo=0 race=; echo "SKIPPED: race detector (no gcc)"; fi; \
-	set -x; CGO_ENABLED=$$cgo $(GO) test $$race -timeout 20m $$packages && $(GO) test -count=1 -run 'HoldsItsBudget|AllocatesNothing|IdleMemory' ./cache/... ./server/... ./node ./route
+	@packages=$$($(GO) list ./... | grep -v '/e2e$$') && $(GO) test -timeout 20m $$packages
+
+# Without the tests that only read source or replay traces. It needs a C compiler.
+race:
+	@command -v gcc >/dev/null 2>&1 || { echo "SKIPPED: race detector (no gcc)"; exit 0; }; \
+	packages=$$($(GO) list ./... | grep -vxE 'edgecdn(/e2e|/bench)?') && \
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -timeout 20m $$packages
 
 # Tests with large dependencies are modules of their own.
 check-modules:

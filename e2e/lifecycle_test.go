@@ -96,6 +96,7 @@ func TestOriginDown(t *testing.T) {
 // The node answers right when it is built with the race detector, which then
 // has nothing to say.
 func TestRaceBuild(t *testing.T) {
+	full(t)
 	need(t, "gcc")
 	program := filepath.Join(t.TempDir(), "edge-race")
 	if out, err := build("edge", program, "-race"); err != nil {
