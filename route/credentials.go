@@ -82,7 +82,8 @@ func loadCredentials(a *Access) (own ownCredentials, err error) {
 	return own, err
 }
 
-// loadCredentials gives the routes and rules of a host their checks.
+// loadCredentials gives the routes and rules of a host their checks. A route inherits from
+// the routes that enclose it, and the outermost from the host.
 func (h *host) loadCredentials(given *Host) (problems error) {
 	var copied []string
 	load := func(at string, a *Access) ownCredentials {
@@ -95,20 +96,19 @@ func (h *host) loadCredentials(given *Host) (problems error) {
 		}
 		return own
 	}
-	ofHost, ofPath := load("", &given.Access), map[string]ownCredentials{}
+	ofHost, ofRoute := load("", &given.Access), make([]ownCredentials, len(given.Routes))
 	for i := range given.Routes {
-		ofPath[given.Routes[i].Path] = load(fmt.Sprintf(".routes[%d]", i), &given.Routes[i].Access)
+		ofRoute[i] = load(fmt.Sprintf(".routes[%d]", i), &given.Routes[i].Access)
 	}
 	for i := range given.Rules {
 		h.rules.list[i].credentials = load(fmt.Sprintf(".rules[%d]", i), &given.Rules[i].Access)
-		if g := &h.rules.list[i]; g.credentials != (ownCredentials{}) && (g.all.path || g.not.path) {
-			h.rules.protectsPaths = true
-		}
 	}
+	nested := newNesting(given.Routes)
 	for _, r := range h.routes() {
-		own := ofPath[r.Pattern]
-		h.protectsPaths = h.protectsPaths || own.Required()
-		r.Credentials, r.Copied = own.over(ofHost.Credentials), copied
+		r.Credentials, r.Copied = ofHost.Credentials, copied
+		for _, i := range nested.chain(r.Pattern) {
+			r.Credentials = ofRoute[i].over(r.Credentials)
+		}
 	}
 	return problems
 }

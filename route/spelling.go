@@ -48,3 +48,15 @@ func (s *rules) avoidsCredentials(path string, asked *Request, hold uint64) bool
 	}
 	return false
 }
+
+// markProtected notes whether credentials depend on the path.
+func (h *host) markProtected() {
+	for _, r := range h.routes() {
+		h.protectsPaths = h.protectsPaths || r.Credentials != h.own.Credentials
+	}
+	for i := 0; h.rules != nil && i < len(h.rules.list); i++ {
+		if g := &h.rules.list[i]; g.credentials != (ownCredentials{}) && (g.all.path || g.not.path) {
+			h.rules.protectsPaths = true
+		}
+	}
+}

@@ -50,6 +50,7 @@ func NewTable(hosts []Host) (*Table, error) {
 		if err := errors.Join(read.load(compiled, &hosts[i]), compiled.loadCredentials(&hosts[i])); err != nil {
 			return nil, err
 		}
+		compiled.markProtected()
 		t.names = append(t.names, compiled.own.Host)
 		for _, name := range hosts[i].Names {
 			name = strings.ToLower(name)

@@ -1,0 +1,36 @@
+package route
+
+// nesting.go finds the routes that enclose a route.
+
+import "strings"
+
+// nesting has the index in Host.Routes of each route pattern.
+type nesting map[string]int
+
+func newNesting(routes []Path) nesting {
+	n := make(nesting, len(routes))
+	for i := range routes {
+		n[routes[i].Path] = i
+	}
+	return n
+}
+
+// chain returns the routes that enclose a pattern, outermost first, and then the route
+// with that pattern.
+func (n nesting) chain(pattern string) (indexes []int) {
+	add := func(pattern string) {
+		if i, ok := n[pattern]; ok {
+			indexes = append(indexes, i)
+		}
+	}
+	path, isPrefix := strings.CutSuffix(pattern, "/*")
+	for end := range len(path) + 1 {
+		if end == len(path) || path[end] == '/' {
+			add(path[:end] + "/*")
+		}
+	}
+	if !isPrefix {
+		add(pattern)
+	}
+	return indexes
+}
