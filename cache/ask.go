@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"edgecdn/internal/target"
 	"edgecdn/route"
 )
 
@@ -47,7 +48,8 @@ func (c *Cache) Ask(ctx context.Context, w http.ResponseWriter, r *Request) bool
 // (X-Forwarded-*) and for nginx (X-Original-*) read.
 func (c *Cache) askRequest(ctx context.Context, r *Request, path string) originRequest {
 	r.Authority = r.Host // one spelling, the one that chose the route
-	out := c.outgoing(ctx, r, true)
+	// With the origin's try list, a 403 would lead on to a page whose 200 allows everybody.
+	out := c.outgoing(target.WithExact(ctx), r, true)
 	out.request.Method, out.target = http.MethodGet, path
 	out.fields = slices.DeleteFunc(out.fields, func(f Field) bool {
 		name := strings.ReplaceAll(f.Name, "_", "-") // as CGI reads it

@@ -283,7 +283,7 @@ func (t *Transport) Forward(r *http.Request, origin, target string, fields []Fie
 		return nil, nil, err
 	}
 	m := message{Request: r, target: target, fields: fields, keyed: keyed, early: early}
-	tries := len(up.cfg.Try) > 0 && m.readsOnly()
+	tries := up.triesPaths(&m)
 	if scratch != nil && (tries || up.cfg.S3 != nil) {
 		*scratch = nil // not used, so it must not say that this request is over
 	}

@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"strings"
+
+	"edgecdn/internal/target"
 )
 
 const (
@@ -15,6 +17,11 @@ const (
 	// errorBytesMax is how much of an unwanted error response is read to keep its connection.
 	errorBytesMax = 16 << 10
 )
+
+// triesPaths reports whether the try list applies to m.
+func (up *upstream) triesPaths(m *message) bool {
+	return len(up.cfg.Try) > 0 && m.readsOnly() && !target.IsExact(m.Context())
+}
 
 // try returns the first response that is not 404 or 403, else the last. Buckets answer 403
 // for a missing object to those who may not list them.

@@ -1,0 +1,14 @@
+package target
+
+import "context"
+
+type exactKey struct{}
+
+// WithExact marks an origin request whose target must be the only one sent: the origin's
+// try list does not apply to it.
+func WithExact(ctx context.Context) context.Context {
+	return context.WithValue(ctx, exactKey{}, true)
+}
+
+// IsExact reports whether ctx comes from WithExact.
+func IsExact(ctx context.Context) bool { return ctx.Value(exactKey{}) != nil }
