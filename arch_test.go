@@ -33,6 +33,7 @@ var allowedImports = map[string][]string{
 	"cache/store":           {},
 	"cache/store/storetest": {"cache/store"},
 	"cluster":               {},
+	"cluster/clustertest":   {"cluster"},
 	"cmd/edge":              {"preload", "admin", "cache/store", "config", "dnsgeo", "node", "purge", "server", "publish", "view"},
 	"cmd/origin":            {"cmd/origin/script"},
 	"cmd/origin/script":     {},
@@ -57,8 +58,8 @@ var allowedImports = map[string][]string{
 	"pool":                  {},
 	"node":                  {"*"},
 	"origin":                {"pool", "route", "internal/h1", "publish"},
-	"preload":               {"cache", "route"},
-	"publish":               {},
+	"preload":               {"cache", "cluster", "route"},
+	"publish":               {"cluster"},
 	"purge":                 {"cache"},
 	"relay":                 {},
 	"route":                 {"internal/htpasswd"},
@@ -70,7 +71,7 @@ var allowedImports = map[string][]string{
 	"server/h1":             {"cache", "server/gate", "internal/h1"},
 	"server/h2":             {"cache", "server/gate", "internal/h1", "internal/huffman"},
 	"server/h3":             {"cache", "server/gate", "internal/h1", "internal/huffman"},
-	"view":                  {},
+	"view":                  {"cluster"},
 	"server/wiretest":       {"server/gate", "access", "cache", "route"},
 }
 

@@ -13,7 +13,7 @@
 // One port carries all of it: UDP for gossip, TCP for gossip's larger exchanges and
 // for streams, told apart by the first byte. All of it is encrypted with keys that
 // are derived from the cluster's secrets (trust.go), each purpose with its own label.
-// Other packages get connections of their own on that port (protocols.go).
+// Other packages call nodes over HTTP on that port (client.go, server.go, protocols.go).
 //
 // What arrives is hostile until it is decrypted, and bounded even then: a member
 // may be broken, or of another version.

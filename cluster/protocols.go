@@ -13,6 +13,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 )
 
@@ -21,6 +22,17 @@ const acceptedMax = 4096
 
 // ErrNotLive says that a node is unknown, dead, has left or was declared gone.
 var ErrNotLive = errors.New("cluster: not a live member")
+
+// ErrUnsupported means that a node does not serve a protocol, usually because it is older.
+var ErrUnsupported = errors.New("the node does not support the protocol")
+
+// NodeAddr is a node's name as a net.Addr.
+type NodeAddr string
+
+// Network implements net.Addr.
+func (NodeAddr) Network() string { return "cluster" }
+
+func (a NodeAddr) String() string { return string(a) }
 
 // Conn is an encrypted connection to another member. The cluster closes it when that
 // member is no longer live, when its secret is removed, and when Run returns.
@@ -33,6 +45,9 @@ type Conn struct {
 	signer  *authority
 	release func()
 }
+
+// RemoteAddr returns Node as a NodeAddr.
+func (c *Conn) RemoteAddr() net.Addr { return NodeAddr(c.Node) }
 
 // Close closes the connection at once. It sends no TLS alert, which could block.
 func (c *Conn) Close() error {
@@ -62,7 +77,7 @@ func (c *Cluster) Listen(alpn string) net.Listener {
 }
 
 // Dial connects to a live member's listener for an ALPN protocol and returns a *Conn.
-// It fails if the member does not Listen for the protocol, as older versions do not.
+// It fails with ErrUnsupported if the member does not Listen for the protocol.
 // If the member does not consider this node live, the first Read fails.
 func (c *Cluster) Dial(ctx context.Context, node, alpn string) (net.Conn, error) {
 	to, live := c.liveAddress(node)
@@ -82,6 +97,9 @@ func (c *Cluster) Dial(ctx context.Context, node, alpn string) (net.Conn, error)
 	signer, err := c.handshake(ctx, conn, expect(node))
 	if err != nil {
 		raw.Close()
+		if strings.Contains(err.Error(), "no application protocol") { // crypto/tls exports no such error
+			err = ErrUnsupported
+		}
 		return nil, fmt.Errorf("cluster: connect to %s with %s: %w", node, alpn, err)
 	}
 	return c.protocols.track(conn, node, signer, func() {}), nil

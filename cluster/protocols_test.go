@@ -32,7 +32,7 @@ func TestDialByProtocol(t *testing.T) {
 		if _, err := a.Dial(t.Context(), "z", "greet/1"); !errors.Is(err, ErrNotLive) {
 			t.Errorf("to an unknown node: %v", err)
 		}
-		if _, err := b.Dial(t.Context(), "a", "greet/1"); err == nil {
+		if _, err := b.Dial(t.Context(), "a", "greet/1"); !errors.Is(err, ErrUnsupported) {
 			t.Error("connected to a node that does not listen for the protocol")
 		}
 		conn, err := a.Dial(t.Context(), "b", "greet/1")

@@ -3,9 +3,6 @@ package node
 // How preloads reach the cache and the other nodes.
 
 import (
-	"context"
-	"net"
-
 	"edgecdn/admin"
 	"edgecdn/cache"
 	"edgecdn/cluster"
@@ -17,14 +14,11 @@ import (
 func (n *node) openPreloader(cfg *config.Config) {
 	alone := []preload.Node{{Name: cfg.Node, Serving: true}}
 	p := preload.Config{
-		Self: cfg.Node, Cache: n.cache, Match: n.match, Capacity: n.storeCapacity, Owner: n.owner,
+		Self: cfg.Node, Cache: n.cache, Match: n.match, Capacity: n.storeCapacity, Owner: n.owner, Log: n.log,
 		Nodes: func() []preload.Node { return alone },
 	}
 	if n.cluster != nil {
-		p.Nodes, p.Listener = n.preloadNodes, n.cluster.Listen(preload.Protocol)
-		p.Dial = func(ctx context.Context, node string) (net.Conn, error) {
-			return n.cluster.Dial(ctx, node, preload.Protocol)
-		}
+		p.Nodes, p.Network = n.preloadNodes, n.cluster
 	}
 	n.preloader = preload.New(p)
 }

@@ -3,10 +3,7 @@ package node
 // How published sites are connected to routes, origins, the cluster and operators.
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
-	"net"
 	"path/filepath"
 	"strings"
 	"time"
@@ -22,7 +19,7 @@ import (
 func (n *node) openSites(cfg *config.Config) (err error) {
 	self := publish.Node{Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"), Host: n.hostOf}
 	if n.cluster != nil {
-		self.Cluster = siteCluster{n.cluster, n.cluster.Listen(publish.Protocol)}
+		self.Cluster = siteCluster{n.cluster}
 		n.cluster.Facts().Watch(cluster.KindPublished, func(all []cluster.Fact) {
 			for _, f := range all {
 				n.sites.Learn(f.Key, headOf(f))
@@ -79,20 +76,7 @@ func (n *node) siteProblems() (all []view.Problem) {
 }
 
 // siteCluster implements publish.Cluster.
-type siteCluster struct {
-	*cluster.Cluster
-	listener net.Listener
-}
-
-func (c siteCluster) Listener() net.Listener { return c.listener }
-
-func (c siteCluster) Dial(ctx context.Context, node string) (net.Conn, error) {
-	conn, err := c.Cluster.Dial(ctx, node, publish.Protocol)
-	if err != nil && strings.Contains(err.Error(), "no application protocol") { // crypto/tls exports no such error
-		return nil, errors.New("it runs an edge that cannot publish: upgrade it")
-	}
-	return conn, err
-}
+type siteCluster struct{ *cluster.Cluster }
 
 func (c siteCluster) Peers() (peers []publish.Peer) {
 	for _, m := range c.Members() {

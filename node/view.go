@@ -26,8 +26,8 @@ func (n *node) openView() {
 	n.view = view.New(view.Config{
 		Members: n.viewMembers, Counters: n.viewCounters, LatencyBounds: gate.LatencyBounds[:],
 		State: n.viewState, Problems: n.problems, Explain: n.explain,
-		Dial: func(ctx context.Context, node string) (net.Conn, error) {
-			return n.cluster.Dial(ctx, node, view.Protocol)
+		Dial: func(ctx context.Context, node, alpn string) (net.Conn, error) {
+			return n.cluster.Dial(ctx, node, alpn)
 		},
 	})
 }
@@ -35,9 +35,7 @@ func (n *node) openView() {
 // serveView answers the queries of other nodes until ctx ends.
 func (n *node) serveView(ctx context.Context) error {
 	if n.cluster != nil {
-		listener := n.cluster.Listen(view.Protocol)
-		defer context.AfterFunc(ctx, func() { listener.Close() })()
-		n.view.Serve(listener)
+		n.view.Serve(ctx, n.cluster, n.log)
 	}
 	return nil
 }

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
-	"net/url"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -126,7 +125,6 @@ func (s *Stats) count(r result, waited time.Duration) {
 type transfer struct {
 	ctx      context.Context
 	stall    time.Duration
-	watchdog *time.Timer
 	body     *bufio.Reader
 	received *atomic.Uint64
 	end      func()
@@ -136,7 +134,7 @@ type transfer struct {
 func (p *Peers) newTransfer(ctx context.Context, m *member, stall time.Duration) *transfer {
 	ctx, cancel := context.WithCancel(ctx)
 	unwatch := context.AfterFunc(m.alive, cancel)
-	t := &transfer{ctx: ctx, stall: stall, watchdog: time.AfterFunc(stall, cancel), received: &p.stats.Received}
+	t := &transfer{ctx: ctx, stall: stall, received: &p.stats.Received}
 	t.end = sync.OnceFunc(func() {
 		unwatch()
 		cancel() // closes the connection unless the body was read to its end
@@ -148,20 +146,18 @@ func (p *Peers) newTransfer(ctx context.Context, m *member, stall time.Duration)
 // roundTrip returns once the body has begun. Before that no client has been sent anything, so
 // the origin can still take over unnoticed.
 func (t *transfer) roundTrip(m *member, header http.Header) (*cache.PeerResponse, error) {
-	defer t.watchdog.Stop()
-	request := http.Request{Method: http.MethodGet, URL: &url.URL{Scheme: "http", Host: "peer", Path: "/"}, Header: header}
-	resp, err := m.transport.RoundTrip(request.WithContext(t.ctx))
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode == http.StatusConflict {
-		if reason := resp.Header.Get(fieldRefused); reason != refusedTimeout {
+	resp, err := m.client.Do(t.ctx, m.name, cluster.Request{Method: http.MethodGet, Header: header, HeaderTimeout: t.stall, StallTimeout: t.stall})
+	if status, ok := errors.AsType[*cluster.StatusError](err); ok && status.Status == http.StatusConflict {
+		if reason := status.Header.Get(fieldRefused); reason != refusedTimeout {
 			return nil, refusal(reason)
 		}
 		return nil, originTimeout{}
 	}
+	if err != nil {
+		return nil, err
+	}
 	head, ok := decodeHeader(resp.Header)
-	if !ok || resp.StatusCode != http.StatusOK || head.Status < http.StatusOK {
+	if !ok || head.Status < http.StatusOK {
 		return nil, errMalformed
 	}
 	t.body = bufio.NewReader(resp.Body)
@@ -173,8 +169,6 @@ func (t *transfer) roundTrip(m *member, header http.Header) (*cache.PeerResponse
 }
 
 func (t *transfer) Read(b []byte) (int, error) {
-	t.watchdog.Reset(t.stall)
-	defer t.watchdog.Stop()
 	n, err := t.body.Read(b)
 	t.received.Add(uint64(n))
 	return n, err

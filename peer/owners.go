@@ -6,7 +6,6 @@ package peer
 import (
 	"context"
 	"net"
-	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -33,10 +32,10 @@ type view struct {
 
 // member is a node for as long as it stays alive.
 type member struct {
-	name      string
-	alive     context.Context
-	lose      context.CancelFunc
-	transport *http.Transport
+	name   string
+	alive  context.Context
+	lose   context.CancelFunc
+	client *cluster.Client
 
 	fetches  atomic.Int64
 	failures atomic.Int64              // in a row
@@ -47,19 +46,16 @@ type member struct {
 func (p *Peers) newMember(ctx context.Context, name string) *member {
 	m := &member{name: name}
 	m.alive, m.lose = context.WithCancel(ctx)
-	m.transport = &http.Transport{
-		MaxIdleConnsPerHost: idleConnsMax, MaxConnsPerHost: fetchesMax, IdleConnTimeout: idleTimeout,
-		DisableCompression: true, MaxResponseHeaderBytes: http.DefaultMaxHeaderBytes,
-		DialContext: func(context.Context, string, string) (net.Conn, error) {
-			start := time.Now()
-			conn, err := p.hooks.Cluster.Dial(m.alive, name, protocol)
-			if took, fastest := int64(time.Since(start)), m.connect.Load(); err == nil && (fastest == 0 || took < fastest) {
-				m.connect.Store(max(took, 1))
-			}
-			return conn, err
-		},
+	dial := func(_ context.Context, node, alpn string) (net.Conn, error) {
+		start := time.Now()
+		conn, err := p.hooks.Cluster.Dial(m.alive, node, alpn)
+		if took, fastest := int64(time.Since(start)), m.connect.Load(); err == nil && (fastest == 0 || took < fastest) {
+			m.connect.Store(max(took, 1))
+		}
+		return conn, err
 	}
-	context.AfterFunc(m.alive, m.transport.CloseIdleConnections)
+	m.client = cluster.NewClient(cluster.DialFunc(dial), protocol)
+	context.AfterFunc(m.alive, m.client.Close)
 	return m
 }
 

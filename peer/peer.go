@@ -6,7 +6,6 @@ package peer
 import (
 	"context"
 	"log/slog"
-	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -20,10 +19,8 @@ import (
 )
 
 const (
-	fetchesMax   = 1024 // concurrent requests to one node
-	servingMax   = 4096 // concurrent requests of all other nodes
-	idleConnsMax = 64   // to one node
-	idleTimeout  = 90 * time.Second
+	fetchesMax   = 1024                   // concurrent requests to one node
+	servingMax   = 4096                   // concurrent requests of all other nodes
 	refreshEvery = 100 * time.Millisecond // the view of the members
 )
 
@@ -46,9 +43,8 @@ type Origin struct {
 
 // Cluster is the part of a cluster.Cluster that is used here.
 type Cluster interface {
+	cluster.Network
 	Members() []cluster.Member
-	Dial(ctx context.Context, node, alpn string) (net.Conn, error)
-	Listen(alpn string) net.Listener
 	Handle(kind uint8, f cluster.Handler)
 	Send(node string, kind uint8, msg []byte) error
 }
@@ -105,19 +101,19 @@ type Stats struct {
 
 // Peers is this node's side of sharing. It implements cache.Peers.
 type Peers struct {
-	hooks    Hooks
-	log      *slog.Logger
-	listener net.Listener
-	cfg      atomic.Pointer[Config]
-	view     atomic.Pointer[view]
-	serving  *semaphore.Weighted
-	outbox   outbox
-	stats    Stats
+	hooks   Hooks
+	log     *slog.Logger
+	server  *cluster.Server
+	cfg     atomic.Pointer[Config]
+	view    atomic.Pointer[view]
+	serving *semaphore.Weighted
+	outbox  outbox
+	stats   Stats
 }
 
 // New registers with the cluster, which must not run yet. Nothing is shared before Run.
 func New(cfg Config, hooks Hooks, log *slog.Logger) *Peers {
-	p := &Peers{hooks: hooks, log: log, listener: hooks.Cluster.Listen(protocol), serving: semaphore.NewWeighted(servingMax)}
+	p := &Peers{hooks: hooks, log: log, server: cluster.NewServer(hooks.Cluster, protocol, log), serving: semaphore.NewWeighted(servingMax)}
 	p.outbox.wake = make(chan struct{}, 1)
 	p.Apply(cfg)
 	p.view.Store(&view{})
@@ -133,17 +129,9 @@ func (p *Peers) Stats() *Stats { return &p.stats }
 
 // Run answers other nodes and follows the members until ctx ends.
 func (p *Peers) Run(ctx context.Context) {
-	server := &http.Server{
-		Handler: http.HandlerFunc(p.serve), ReadHeaderTimeout: 2 * idleTimeout, IdleTimeout: 2 * idleTimeout,
-		ErrorLog:    slog.NewLogLogger(p.log.Handler(), slog.LevelError),
-		BaseContext: func(net.Listener) context.Context { return ctx },
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			return context.WithValue(ctx, nodeKey{}, c.(*cluster.Conn).Node)
-		},
-	}
 	p.refresh(ctx)
 	var running sync.WaitGroup
-	running.Go(func() { _ = server.Serve(p.listener) }) // it fails only when the listener is closed
+	running.Go(func() { p.server.Serve(ctx, http.HandlerFunc(p.serve)) })
 	tick := time.NewTicker(refreshEvery)
 	defer tick.Stop()
 	for ctx.Err() == nil {
@@ -155,9 +143,7 @@ func (p *Peers) Run(ctx context.Context) {
 		}
 		p.sendInvalidations()
 	}
-	_ = server.Close()
 	running.Wait()
-	p.Drain(context.WithoutCancel(ctx)) // their connections are closed
 }
 
 // Drain refuses further requests of other nodes while it waits for those under way.

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -408,12 +409,11 @@ func TestMalformedMessages(t *testing.T) {
 		{fieldLevel, "0", 400}, {fieldLevel, "257", 400}, {fieldProto, "9", 400}, {fieldPurges, "?", 400}, {fieldField, "no colon", 400},
 		{fieldKey, "another", 409}, {fieldTarget, "", 409}, {fieldHost, "", 409}, {"Edge-Of-A-Later-Version", "1", 200},
 	} {
-		req := must(http.NewRequest("GET", "http://peer/", nil))
-		req.Header = encodeRequest(q, digest(q.ShareKey(), Origin{}), []byte(asker.name))
+		req := cluster.Request{Method: "GET", Header: encodeRequest(q, digest(q.ShareKey(), Origin{}), []byte(asker.name))}
 		req.Header.Set(tt.field, tt.value)
-		resp := must(asker.peers.view.Load().members[owner.name].transport.RoundTrip(req))
-		if resp.Body.Close(); resp.StatusCode != tt.status {
-			t.Errorf("%s: %s is answered %s", tt.field, tt.value, resp.Status)
+		err := asker.peers.view.Load().members[owner.name].client.Call(t.Context(), owner.name, req, nil)
+		if refused, ok := errors.AsType[*cluster.StatusError](err); !(ok && refused.Status == tt.status || err == nil && tt.status == 200) {
+			t.Errorf("%s: %s gives %v, want status %d", tt.field, tt.value, err, tt.status)
 		}
 	}
 	for _, msg := range []string{"\x01", "\x01\x09short", "\x03\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "\x09\x12http://a.test/page"} {

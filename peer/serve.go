@@ -10,14 +10,12 @@ import (
 	"time"
 
 	"edgecdn/cache"
+	"edgecdn/cluster"
 	"edgecdn/route"
 )
 
 // purgeWait is how long a request waits for purges that its sender has and this node lacks.
 const purgeWait = 200 * time.Millisecond
-
-// nodeKey is the context key of the asking node's name.
-type nodeKey struct{}
 
 func (p *Peers) serve(rw http.ResponseWriter, hr *http.Request) {
 	w := &writer{ResponseWriter: rw, stats: &p.stats}
@@ -32,7 +30,7 @@ func (p *Peers) serve(rw http.ResponseWriter, hr *http.Request) {
 		http.Error(rw, err.Error(), http.StatusBadRequest)
 	case !p.view.Load().self.Shares || !p.match(q):
 		w.Refuse(refusedMismatch)
-	case !p.awaitPurges(hr.Context(), barrier, w):
+	case !p.awaitPurges(hr, barrier, w):
 		w.Refuse(refusedBehind)
 	default:
 		p.hooks.Cache.ServePeer(w, hr, q)
@@ -57,10 +55,10 @@ func (p *Peers) match(q *cache.PeerRequest) bool {
 	return known && digest(q.ShareKey(), origin) == q.Key
 }
 
-func (p *Peers) awaitPurges(ctx context.Context, barrier []byte, w *writer) bool {
-	ctx, cancel := context.WithTimeout(ctx, purgeWait)
+func (p *Peers) awaitPurges(hr *http.Request, barrier []byte, w *writer) bool {
+	ctx, cancel := context.WithTimeout(hr.Context(), purgeWait)
 	defer cancel()
-	return p.hooks.Purges.Await(ctx, ctx.Value(nodeKey{}).(string), barrier, w.Waiting)
+	return p.hooks.Purges.Await(ctx, cluster.Caller(hr), barrier, w.Waiting)
 }
 
 // writer implements cache.PeerWriter.

@@ -21,11 +21,12 @@ import (
 	"time"
 
 	"edgecdn/cache"
+	"edgecdn/cluster"
 	"edgecdn/internal/h1"
 	"edgecdn/internal/trace"
 )
 
-const protocol = "edge-fill/1"
+var protocol = cluster.Protocol{Name: "edge-fill/1", ConnectionsMax: fetchesMax}
 
 const (
 	fieldLevel   = "Edge-Level"

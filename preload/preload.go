@@ -10,7 +10,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
+	"log/slog"
 	"net/http"
 	"slices"
 	"sync"
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"edgecdn/cache"
+	"edgecdn/cluster"
 	"edgecdn/route"
 )
 
@@ -55,9 +56,9 @@ type Config struct {
 	Nodes func() []Node
 	// Owner names the node of a site that stores a response for the others, "" for none.
 	Owner func(site string, r *cache.Request) string
-	// Listener and Dial carry Protocol between nodes. They are nil without a cluster.
-	Listener net.Listener
-	Dial     func(ctx context.Context, node string) (net.Conn, error)
+	// Network reaches the other nodes. It is nil without a cluster.
+	Network cluster.Network
+	Log     *slog.Logger
 }
 
 // Stats counts the jobs of this node.
@@ -70,10 +71,11 @@ type Stats struct {
 
 // Preloader runs this node's jobs and fetches for those of other nodes.
 type Preloader struct {
-	cfg       Config
-	stats     Stats
-	transport *http.Transport
-	work      sync.WaitGroup // jobs, and fetches for other nodes
+	cfg    Config
+	stats  Stats
+	client *cluster.Client
+	server *cluster.Server // nil without a cluster
+	work   sync.WaitGroup  // jobs, and fetches for other nodes
 
 	mu      sync.Mutex
 	jobs    []*Job // oldest first
@@ -81,16 +83,21 @@ type Preloader struct {
 }
 
 // New returns a Preloader. Other nodes are answered while it Runs.
-func New(cfg Config) *Preloader { return &Preloader{cfg: cfg, transport: newTransport(cfg.Dial)} }
+func New(cfg Config) *Preloader {
+	p := &Preloader{cfg: cfg, client: cluster.NewClient(cfg.Network, protocol)}
+	if cfg.Network != nil {
+		p.server = cluster.NewServer(cfg.Network, protocol, cfg.Log)
+	}
+	return p
+}
 
 // Stats returns the counters.
 func (p *Preloader) Stats() *Stats { return &p.stats }
 
 // Run answers other nodes until ctx ends. Then it stops all jobs and waits for them.
 func (p *Preloader) Run(ctx context.Context) error {
-	server := &http.Server{Handler: p.handler(), ReadHeaderTimeout: answerTimeout, IdleTimeout: 2 * idleTimeout}
-	if p.cfg.Listener != nil {
-		p.work.Go(func() { _ = server.Serve(p.cfg.Listener) }) // fails only by being closed
+	if p.server != nil {
+		p.work.Go(func() { p.server.Serve(ctx, p.handler()) })
 	}
 	<-ctx.Done()
 	p.mu.Lock()
@@ -99,9 +106,8 @@ func (p *Preloader) Run(ctx context.Context) error {
 		j.cancel(errStopping)
 	}
 	p.mu.Unlock()
-	_ = server.Close() // the cluster may have closed the listener
 	p.work.Wait()
-	p.transport.CloseIdleConnections()
+	p.client.Close()
 	return nil
 }
 

@@ -15,17 +15,20 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"edgecdn/cluster/clustertest"
 )
 
 const testHost = "www.example.com"
 
 type testCluster struct {
-	t     *testing.T
-	mu    sync.Mutex
-	nodes []*testNode
+	t       *testing.T
+	mu      sync.Mutex
+	nodes   []*testNode
+	network clustertest.Network
 }
 
-// testNode implements Cluster and net.Listener. Announcements are lost, so heads travel
+// testNode implements Cluster. Announcements are lost, so heads travel
 // only by the protocol between nodes.
 type testNode struct {
 	*Sites
@@ -34,7 +37,6 @@ type testNode struct {
 	refuses bool // connections, as an older edge does
 	dir     string
 	cfg     Config
-	conns   chan net.Conn
 	ctx     context.Context
 	stop    func()
 }
@@ -51,7 +53,7 @@ func inCluster(t *testing.T, size int, test func(t *testing.T, nodes []*testNode
 }
 
 func (c *testCluster) add(cfg Config) *testNode {
-	n := &testNode{cluster: c, peer: Peer{Name: string(rune('a' + len(c.nodes)))}, dir: c.t.TempDir(), cfg: cfg, conns: make(chan net.Conn)}
+	n := &testNode{cluster: c, peer: Peer{Name: string(rune('a' + len(c.nodes)))}, dir: c.t.TempDir(), cfg: cfg}
 	c.mu.Lock()
 	c.nodes = append(c.nodes, n)
 	c.mu.Unlock()
@@ -97,28 +99,16 @@ func (n *testNode) Peers() (peers []Peer) {
 	return peers
 }
 
-func (n *testNode) Dial(_ context.Context, name string) (net.Conn, error) {
-	n.cluster.mu.Lock()
-	to := n.cluster.nodes[name[0]-'a']
-	refuses, ctx := to.refuses, to.ctx
-	n.cluster.mu.Unlock()
-	if near, far := net.Pipe(); !refuses {
-		select {
-		case to.conns <- far:
-			return near, nil
-		case <-ctx.Done():
-		}
+func (n *testNode) Dial(ctx context.Context, name, alpn string) (net.Conn, error) {
+	var refuses bool
+	if n.set(func() { refuses = n.cluster.nodes[name[0]-'a'].refuses }); refuses {
+		return nil, errors.New("connection refused")
 	}
-	return nil, errors.New("connection refused")
+	return n.cluster.network.Node(n.peer.Name).Dial(ctx, name, alpn)
 }
 
-func (n *testNode) Accept() (net.Conn, error) {
-	select {
-	case conn := <-n.conns:
-		return conn, nil
-	case <-n.ctx.Done():
-		return nil, net.ErrClosed
-	}
+func (n *testNode) Listen(alpn string) net.Listener {
+	return n.cluster.network.Node(n.peer.Name).Listen(alpn)
 }
 
 func (n *testNode) TakeOut(name, _ string) error {
@@ -127,11 +117,8 @@ func (n *testNode) TakeOut(name, _ string) error {
 }
 
 func (n *testNode) Searching() bool             { return false }
-func (n *testNode) Listener() net.Listener      { return n }
 func (n *testNode) Announce(string, Head) error { return nil }
 func (n *testNode) Announced(string) Head       { return Head{} }
-func (n *testNode) Close() error                { return nil }
-func (n *testNode) Addr() net.Addr              { return &net.TCPAddr{} }
 
 // archive makes a tar of files, given as name, content, name, content, and further entries.
 func archive(files []string, more ...tar.Header) []byte {

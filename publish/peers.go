@@ -4,30 +4,26 @@ package publish
 // request is a POST of a message to the path of an operation.
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
-	"log/slog"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"slices"
-	"time"
+
+	"edgecdn/cluster"
 )
 
-// Protocol is the ALPN name of these connections.
-const Protocol = "edge-publish/1"
+var protocol = cluster.Protocol{Name: "edge-publish/1", WriteTimeout: TimeoutMax}
 
 // Cluster is what publishing needs of the cluster.
 type Cluster interface {
+	cluster.Network
 	// Peers returns the other nodes, except those declared gone.
 	Peers() []Peer
 	// Searching reports whether there may be nodes that this one has not heard from.
 	Searching() bool
-	Dial(ctx context.Context, node string) (net.Conn, error)
-	Listener() net.Listener
 	// Announce has Sites.Learn called on all nodes, including those that join later.
 	Announce(site string, h Head) error
 	// Announced returns the last head that any node announced.
@@ -62,13 +58,6 @@ type message struct {
 	Offset int64  `json:"offset,omitempty"`
 	Length int64  `json:"length,omitempty"`
 }
-
-const (
-	messageBytesMax = 4 << 20
-	idleTimeout     = time.Minute
-	// stallTimeout limits the wait for the next bytes of a peer's answer.
-	stallTimeout = 30 * time.Second
-)
 
 var statuses = map[error]int{
 	ErrInvalid: http.StatusUnprocessableEntity, ErrNotFound: http.StatusNotFound,
@@ -105,81 +94,57 @@ func (s *Sites) sources(first string) (names []string) {
 	return names
 }
 
-func (s *Sites) newClient() *http.Transport {
-	return &http.Transport{
-		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-			name, _, _ := net.SplitHostPort(address) // made by send
-			return s.node.Cluster.Dial(ctx, name)
-		},
-		MaxConnsPerHost: 64, MaxIdleConnsPerHost: 4, IdleConnTimeout: idleTimeout / 2, DisableCompression: true,
+func peerRequest(op string, m message) cluster.Request {
+	r := cluster.Request{Path: op, Body: m, Idempotent: true}
+	if op == opStage { // the response comes when all files are copied
+		r.HeaderTimeout = TimeoutMax
 	}
+	return r
 }
 
-// send runs an operation on a peer and returns the body of the answer.
-func (s *Sites) send(ctx context.Context, peer, op string, m message) (io.ReadCloser, error) {
-	text, _ := json.Marshal(m) // cannot fail
-	ctx, cancel := context.WithCancel(ctx)
-	stall := time.AfterFunc(stallTimeout, cancel)
-	defer stall.Stop()
-	if op == opStage { // answered when all files are copied
-		stall.Stop()
+// peerError converts the error of a call to an error of this package.
+func peerError(err error) error {
+	if errors.Is(err, cluster.ErrUnsupported) {
+		return errors.New("it runs an edge that cannot publish: upgrade it")
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+peer+op, bytes.NewReader(text))
-	var resp *http.Response
-	if err == nil {
-		req.Header["Idempotency-Key"] = nil // net/http then retries if an idle connection was closed
-		resp, err = s.client.RoundTrip(req)
+	refusal, ok := errors.AsType[*cluster.StatusError](err)
+	if !ok {
+		return err
 	}
-	if err != nil {
-		cancel()
-		return nil, err
-	}
-	body := &peerBody{resp.Body, stall, cancel, &s.stats}
-	if resp.StatusCode == http.StatusOK {
-		return body, nil
-	}
-	defer body.Close()
-	text, _ = io.ReadAll(io.LimitReader(body, 2<<10)) // the status is enough
-	refusal := failure{ErrUnavailable, string(bytes.TrimSpace(text))}
 	for kind, status := range statuses {
-		if status == resp.StatusCode {
-			refusal.kind = kind
+		if status == refusal.Status {
+			return failure{kind, refusal.Error()}
 		}
 	}
-	return nil, refusal
+	return failure{ErrUnavailable, refusal.Error()}
 }
 
-// peerBody is the body of an answer. It fails if the peer stalls.
-type peerBody struct {
-	body   io.ReadCloser
-	stall  *time.Timer
-	cancel context.CancelFunc
-	stats  *Stats
+// send runs an operation on a peer and returns the response body.
+func (s *Sites) send(ctx context.Context, peer, op string, m message) (io.ReadCloser, error) {
+	resp, err := s.client.Do(ctx, peer, peerRequest(op, m))
+	if err != nil {
+		return nil, peerError(err)
+	}
+	return countedBody{resp.Body, &s.stats}, nil
 }
 
-func (b *peerBody) Read(p []byte) (int, error) {
-	b.stall.Reset(stallTimeout)
-	defer b.stall.Stop()
-	n, err := b.body.Read(p)
+// countedBody adds the bytes that are read to Stats.FetchedBytes.
+type countedBody struct {
+	io.ReadCloser
+	stats *Stats
+}
+
+func (b countedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
 	b.stats.FetchedBytes.Add(uint64(n))
 	return n, err
 }
 
-func (b *peerBody) Close() error {
-	defer b.cancel()
-	return b.body.Close()
-}
-
-// call runs an operation on a peer and learns the heads that it answers with.
+// call runs an operation on a peer and learns the heads that it returns.
 func (s *Sites) call(ctx context.Context, peer, op string, m message) error {
-	body, err := s.send(ctx, peer, op, m)
-	if err != nil {
-		return err
-	}
-	defer body.Close()
 	var heads map[string]Head
-	if err := json.NewDecoder(io.LimitReader(body, messageBytesMax)).Decode(&heads); err != nil {
-		return err
+	if err := s.client.Call(ctx, peer, peerRequest(op, m), &heads); err != nil {
+		return peerError(err)
 	}
 	for name, h := range heads {
 		s.Learn(name, h)
@@ -187,25 +152,18 @@ func (s *Sites) call(ctx context.Context, peer, op string, m message) error {
 	return nil
 }
 
-// servePeers answers other nodes until ctx ends.
+// servePeers serves other nodes until ctx ends.
 func (s *Sites) servePeers(ctx context.Context) {
-	server := &http.Server{
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if err := s.answerPeer(w, r); err != nil {
-				http.Error(w, err.Error(), HTTPStatus(err))
-			}
-		}),
-		BaseContext:       func(net.Listener) context.Context { return ctx },
-		ReadHeaderTimeout: idleTimeout, IdleTimeout: idleTimeout, WriteTimeout: TimeoutMax,
-		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
-	}
-	context.AfterFunc(ctx, func() { _ = server.Close() }) // the node is stopping
-	_ = server.Serve(s.node.Cluster.Listener())           // ends only when it is closed
+	s.server.Serve(ctx, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := s.answerPeer(w, r); err != nil {
+			http.Error(w, err.Error(), HTTPStatus(err))
+		}
+	}))
 }
 
 func (s *Sites) answerPeer(w http.ResponseWriter, r *http.Request) error {
 	var m message
-	if err := json.NewDecoder(io.LimitReader(r.Body, messageBytesMax)).Decode(&m); err != nil {
+	if err := cluster.ReadJSON(r, &m); err != nil {
 		return fail(ErrInvalid, "malformed message: %v", err)
 	}
 	if r.URL.Path == opHeads {

@@ -140,7 +140,7 @@ func TestNodeThatCannotBeReached(t *testing.T) {
 		a.publish("index.html", "zero", "secret.pdf", "secret")
 		a.publish("index.html", "one")
 		c.set(func() { c.refuses = true })
-		wait(idleTimeout)
+		wait(time.Minute)
 		_, err := a.try(Change{}, "index.html", "two", "2.js", "js")
 		wantError(t, err, ErrUnavailable, "node c: connection refused")
 		b.want("", "one", "2.js", "404")

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
-	"net/http"
 	"os"
 	"regexp"
 	"slices"
@@ -17,6 +16,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/cluster"
 )
 
 // Node is what Sites needs of the node that it runs on.
@@ -47,7 +48,8 @@ type Sites struct {
 	stats  Stats
 	cfg    atomic.Pointer[Config]
 	hosts  atomic.Pointer[map[string]host] // by each of their names
-	client *http.Transport
+	client *cluster.Client
+	server *cluster.Server // nil for a single node
 	wakeUp chan struct{}
 	// joined is closed when the node has asked its peers for their heads, or given up.
 	joined chan struct{}
@@ -78,7 +80,10 @@ var siteName = regexp.MustCompile(`^[a-z0-9_*\[-][a-z0-9_.:\]-]{0,254}$`)
 // Open reads the sites that are on disk. Apply must be called before they are used.
 func Open(node Node, log *slog.Logger) (*Sites, error) {
 	s := &Sites{node: node, log: log, all: map[string]*Site{}, wakeUp: make(chan struct{}, 1), joined: make(chan struct{})}
-	s.client = s.newClient()
+	s.client = cluster.NewClient(node.Cluster, protocol)
+	if node.Cluster != nil {
+		s.server = cluster.NewServer(node.Cluster, protocol, log)
+	}
 	entries, err := os.ReadDir(node.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("publish: %w", err)
@@ -189,7 +194,7 @@ const maintainersMax = 4
 // Run answers other nodes, copies missing files and removes unused ones, until ctx ends.
 func (s *Sites) Run(ctx context.Context) error {
 	var work sync.WaitGroup
-	defer s.client.CloseIdleConnections()
+	defer s.client.Close()
 	defer work.Wait()
 	if s.node.Cluster != nil {
 		work.Go(func() { s.servePeers(ctx) })

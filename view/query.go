@@ -4,30 +4,23 @@ package view
 // never delay a purge. A node ignores fields that it does not know.
 
 import (
-	"bytes"
 	"context"
-	"encoding/hex"
 	"encoding/json"
-	"errors"
-	"io"
-	"net"
+	"log/slog"
 	"net/http"
 	"slices"
-	"strings"
-	"sync"
 	"time"
+
+	"edgecdn/cluster"
 )
 
-// Protocol is the ALPN name of the connections.
-const Protocol = "edge-view/1"
+var protocol = cluster.Protocol{
+	Name: "edge-view/1", RequestBytesMax: 512 << 10, ResponseBytesMax: 8 << 20, ConnectionsMax: 8, WriteTimeout: 4 * queryTimeout,
+}
 
 const (
-	queryTimeout   = 1500 * time.Millisecond
-	idleTimeout    = time.Minute
-	connectionsMax = 8  // to each node
-	answeringMax   = 64 // concurrent queries from all nodes
-	queryBytesMax  = 512 << 10
-	answerBytesMax = 8 << 20
+	queryTimeout = 1500 * time.Millisecond
+	answeringMax = 64 // concurrent queries from all nodes
 )
 
 // query names the parts of an answer that are wanted.
@@ -81,71 +74,33 @@ func (v *View) ask(ctx context.Context, members []Member, q *query) []answer {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	answers := make([]answer, len(members))
-	var wg sync.WaitGroup
-	for i, m := range members {
-		if answers[i].Member = m; m.Self || m.Missing != "" {
-			continue
+	var others []string
+	for _, m := range members {
+		if !m.Self && m.Missing == "" {
+			others = append(others, m.Name)
 		}
-		wg.Go(func() {
-			if v.askNode(ctx, m.Name, q, &answers[i]) != nil {
-				v.stats.Unanswered.Add(1)
-				m.Missing = "no answer"
-				answers[i] = answer{Member: m}
-			}
-		})
 	}
+	remote := make(chan []cluster.Result[answer], 1)
+	go func() { remote <- cluster.CallAll[answer](ctx, v.client, others, cluster.Request{Body: q}) }()
 	if i := slices.IndexFunc(members, func(m Member) bool { return m.Self }); i >= 0 {
 		answers[i] = v.answer(q)
-		answers[i].Member = members[i]
 	}
-	wg.Wait()
+	results := <-remote
+	for i, m := range members {
+		if k := slices.Index(others, m.Name); k >= 0 {
+			if answers[i] = results[k].Value; results[k].Err != nil {
+				v.stats.Unanswered.Add(1)
+				m.Missing = "no answer"
+			}
+		}
+		answers[i].Member = m
+	}
 	return answers
 }
 
-func (v *View) askNode(ctx context.Context, node string, q *query, a *answer) error {
-	body, err := json.Marshal(q)
-	if err != nil {
-		return err
-	}
-	// In hexadecimal, since a node's name need not be a host name.
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+hex.EncodeToString([]byte(node))+"/", bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	resp, err := v.client.RoundTrip(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return errors.New(resp.Status)
-	}
-	if body, err = io.ReadAll(io.LimitReader(resp.Body, answerBytesMax)); err != nil {
-		return err
-	}
-	return json.Unmarshal(body, a)
-}
-
-func (v *View) dial(ctx context.Context, _, address string) (net.Conn, error) {
-	node, err := hex.DecodeString(strings.TrimSuffix(address, ":80"))
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, 4*queryTimeout) // a late connection serves the next query
-	defer cancel()
-	return v.cfg.Dial(ctx, string(node))
-}
-
-// Serve answers the queries of other nodes until the listener is closed. The listener must
-// accept members of the cluster only.
-func (v *View) Serve(listener net.Listener) {
-	server := &http.Server{Handler: http.HandlerFunc(v.serveQuery), ReadTimeout: 4 * queryTimeout, WriteTimeout: 4 * queryTimeout, IdleTimeout: idleTimeout}
-	_ = server.Serve(listener) // always an error: the listener was closed
-	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
-	defer cancel()
-	if server.Shutdown(ctx) != nil { // answers read the store, which is closed next
-		_ = server.Close()
-	}
+// Serve responds to the queries of other nodes until ctx ends.
+func (v *View) Serve(ctx context.Context, network cluster.Network, log *slog.Logger) {
+	cluster.NewServer(network, protocol, log).Serve(ctx, http.HandlerFunc(v.serveQuery))
 }
 
 func (v *View) serveQuery(w http.ResponseWriter, r *http.Request) {
@@ -158,7 +113,7 @@ func (v *View) serveQuery(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var q query
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, queryBytesMax)).Decode(&q); err != nil {
+	if err := cluster.ReadJSON(r, &q); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}

@@ -13,11 +13,11 @@ package view
 
 import (
 	"context"
-	"net"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/cluster"
 )
 
 // Config connects a View to its node. The functions must be safe for concurrent use.
@@ -25,7 +25,7 @@ type Config struct {
 	// Members returns all nodes, this one included, sorted by name.
 	Members func() []Member
 	// Dial connects to another node's Serve. It is not called on a node that is alone.
-	Dial func(ctx context.Context, node string) (net.Conn, error)
+	Dial cluster.DialFunc
 	// Counters returns the node's totals, and calls host with those of each host.
 	Counters func(host func(name string, c HostCounters)) Counters
 	// LatencyBounds are the upper bounds of all buckets in Counters but the last.
@@ -67,7 +67,7 @@ type Stats struct {
 type View struct {
 	cfg        Config
 	stats      Stats
-	client     *http.Transport
+	client     *cluster.Client
 	answering  chan struct{} // slots for queries of other nodes
 	explaining chan struct{} // slots for explanations
 
@@ -81,7 +81,7 @@ type View struct {
 // New returns a View. It starts nothing.
 func New(cfg Config) *View {
 	v := &View{cfg: cfg, answering: make(chan struct{}, answeringMax), explaining: make(chan struct{}, explainingMax), lastSeen: map[string]pastSeries{}}
-	v.client = &http.Transport{DialContext: v.dial, MaxConnsPerHost: connectionsMax, IdleConnTimeout: idleTimeout / 2}
+	v.client = cluster.NewClient(cfg.Dial, protocol)
 	v.recorder.init()
 	return v
 }
@@ -91,7 +91,7 @@ func (v *View) Stats() *Stats { return &v.stats }
 
 // Run reads the counters at the start of each second until ctx ends.
 func (v *View) Run(ctx context.Context) error {
-	defer v.client.CloseIdleConnections()
+	defer v.client.Close()
 	for WaitForSecond(ctx, 0) {
 		v.history.add(v.cfg.Counters, &v.recorder)
 		v.recorder.tick(time.Now())

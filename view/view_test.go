@@ -3,9 +3,9 @@ package view
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math"
 	"math/rand/v2"
-	"net"
 	"net/netip"
 	"net/url"
 	"reflect"
@@ -18,28 +18,16 @@ import (
 	"time"
 	"unsafe"
 
+	"edgecdn/cluster/clustertest"
 	"edgecdn/internal/trace"
 )
 
-// testNode is a View over a fake server. It is its own listener, over pipes.
+// testNode is a View over a fake server.
 type testNode struct {
 	*View
 	hits, requests atomic.Uint64
 	problems       []Problem
-	conns          chan net.Conn
 	stop           context.CancelFunc
-	stopped        <-chan struct{}
-}
-
-func (n *testNode) Addr() net.Addr { return &net.TCPAddr{} }
-func (n *testNode) Close() error   { n.stop(); return nil }
-func (n *testNode) Accept() (net.Conn, error) {
-	select {
-	case c := <-n.conns:
-		return c, nil
-	case <-n.stopped:
-		return nil, net.ErrClosed
-	}
 }
 
 // inCluster runs a test in a bubble with nodes named a, b and c, half a second after a tick.
@@ -47,24 +35,17 @@ func inCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var wg sync.WaitGroup
-		t.Cleanup(func() { wg.Wait(); time.Sleep(idleTimeout) })
+		t.Cleanup(func() { wg.Wait(); time.Sleep(time.Minute) })
+		var network clustertest.Network
 		nodes := map[string]*testNode{"a": {}, "b": {}, "c": {}}
 		for name, n := range nodes {
 			ctx, stop := context.WithCancel(t.Context())
-			n.conns, n.stop, n.stopped = make(chan net.Conn), stop, ctx.Done()
+			n.stop = stop
 			n.View = New(Config{
 				Members: func() []Member {
 					return []Member{{Name: "a", Self: name == "a"}, {Name: "b", Self: name == "b"}, {Name: "c", Self: name == "c"}}
 				},
-				Dial: func(ctx context.Context, to string) (net.Conn, error) {
-					here, there := net.Pipe()
-					select {
-					case nodes[to].conns <- there:
-						return here, nil
-					case <-ctx.Done():
-						return nil, ctx.Err()
-					}
-				},
+				Dial: network.Node(name).Dial,
 				Counters: func(host func(string, HostCounters)) Counters {
 					host("a.test", HostCounters{Requests: n.requests.Load(), Hits: n.hits.Load(), Bytes: 100 * n.requests.Load()})
 					return Counters{HitLatency: Histogram{1: n.hits.Load()}}
@@ -74,7 +55,7 @@ func inCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
 				Problems:      func() []Problem { return n.problems },
 			})
 			wg.Go(func() { n.Run(ctx) })
-			wg.Go(func() { n.Serve(n) })
+			wg.Go(func() { n.Serve(ctx, network.Node(name), slog.New(slog.DiscardHandler)) })
 		}
 		time.Sleep(time.Second / 2)
 		test(t, nodes["a"], nodes["b"], nodes["c"])
