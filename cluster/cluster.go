@@ -8,7 +8,7 @@
 //	            says who is alive; small broadcasts ride on it
 //	streams     peers.go, stream.go: one TLS 1.3 connection for each pair of nodes,
 //	            with a heartbeat every 500 ms that carries the node's report
-//	facts       facts.go: what operators have said, the same on all nodes
+//	facts       fact_replication.go: what operators have said, the same on all nodes
 //
 // One port carries all of it: UDP for gossip, TCP for gossip's larger exchanges and
 // for streams, told apart by the first byte. All of it is encrypted with keys that

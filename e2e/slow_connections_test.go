@@ -1,6 +1,6 @@
 package e2e
 
-// doors_test.go: many who want nothing good do not keep out those who do.
+// slow_connections_test.go: many who want nothing good do not keep out those who do.
 
 import (
 	"crypto/tls"

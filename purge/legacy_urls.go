@@ -1,6 +1,6 @@
 package purge
 
-// firstrelease.go has nodes of the first release forget the same as this one. They compare
+// legacy_urls.go has nodes of the first release forget the same as this one. They compare
 // URLs and prefixes byte by byte, and a URL with its scheme and query alone. So while one of
 // them is in the cluster, other ways to write what is purged go before it, as purges of
 // their own: who has the last one has all.

@@ -1,6 +1,6 @@
 package origin
 
-// senders.go keeps a sender for each endpoint, for as long as connections are made in
+// sender_registry.go keeps a sender for each endpoint, for as long as connections are made in
 // the same way.
 
 import "sync"
