@@ -105,6 +105,10 @@ func (p *purgeBody) field(name string, raw json.RawMessage, twice bool) {
 // targets reads a list of them.
 func (p *purgeBody) targets(field string, kind purge.Kind, raw json.RawMessage) {
 	p.fields = append(p.fields, strings.SplitN(field, ".", 2)[0])
+	if n := countItems([]byte(raw), 1); n > kind.Max() {
+		p.fail(field, fmt.Sprintf("has %d entries; at most %d are taken at once", n, kind.Max()))
+		return
+	}
 	var list []json.RawMessage
 	switch err := json.Unmarshal(raw, &list); {
 	case err != nil || list == nil:
@@ -112,9 +116,6 @@ func (p *purgeBody) targets(field string, kind purge.Kind, raw json.RawMessage) 
 		return
 	case len(list) == 0:
 		p.fail(field, "is empty: name at least one, or leave the field out")
-		return
-	case len(list) > kind.Max():
-		p.fail(field, fmt.Sprintf("has %d entries; at most %d are taken at once", len(list), kind.Max()))
 		return
 	}
 	p.Kind = kind

@@ -80,6 +80,9 @@ func (s *Server) startPreload(r *http.Request, c *credential, bodies chan struct
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		preloader.Stats().Limited.Add(1)
 		return nil, http.StatusRequestEntityTooLarge, fmt.Errorf("the body is larger than %d bytes: split the preload", large.Limit)
+	} else if errors.Is(err, errTooManyItems) {
+		preloader.Stats().Limited.Add(1)
+		return nil, http.StatusUnprocessableEntity, fmt.Errorf("%w: split the preload", err)
 	} else if err != nil {
 		return nil, http.StatusBadRequest, fmt.Errorf(`the body is not JSON such as {"urls": ["..."]}: %.200s`, strings.TrimPrefix(err.Error(), "json: "))
 	}
@@ -96,6 +99,9 @@ func (s *Server) startPreload(r *http.Request, c *credential, bodies chan struct
 
 func decodePreload(body io.Reader, q *preload.Request) error {
 	raw, err := io.ReadAll(body)
+	if err == nil {
+		err = checkItemLimit(raw)
+	}
 	if err != nil {
 		return err
 	}

@@ -228,6 +228,9 @@ func parseChange(query url.Values, c *publish.Change) (err error) {
 func readFileList(r *http.Request) ([]publish.File, error) {
 	var list FileList
 	text, err := textfile.ReadFrom(r.Body, "the list of files", publish.IndexBytesMax)
+	if err == nil {
+		err = checkItemLimit(text)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", publish.ErrInvalid, err)
 	}

@@ -12,9 +12,18 @@ import (
 	"unicode/utf8"
 
 	"edgecdn/internal/textfile"
+	"edgecdn/internal/unit"
 )
 
-const xmlDepthMax = 32
+const (
+	xmlDepthMax = 32
+	// tagBytesMax limits an XML tag and a playlist line: parsed attributes take many times their size.
+	tagBytesMax = 64 * unit.KiB
+	// xmlTextBytesMax limits a comment, and the text between two tags.
+	xmlTextBytesMax = unit.MiB
+)
+
+var errLongToken = fmt.Errorf("a tag is longer than %v, or a text or comment is longer than %v", tagBytesMax, xmlTextBytesMax)
 
 var errNoSitemap = errors.New("not a sitemap: expected <urlset>, <sitemapindex> or one URL a line")
 
@@ -50,8 +59,31 @@ func ParseList(name, text string) (urls []string, err error) {
 	return urls, nil
 }
 
+// tokenLimiter stops an xml.Decoder, which reads byte by byte, inside a token that is too long.
+type tokenLimiter struct {
+	*strings.Reader
+	left unit.Bytes
+}
+
+// startToken sets the limit for the token at the start of rest.
+func (l *tokenLimiter) startToken(rest string) {
+	l.left = xmlTextBytesMax
+	if strings.HasPrefix(rest, "<") && !strings.HasPrefix(rest, "<!") {
+		l.left = tagBytesMax
+	}
+}
+
+func (l *tokenLimiter) ReadByte() (byte, error) {
+	if l.left == 0 {
+		return 0, errLongToken
+	}
+	l.left--
+	return l.Reader.ReadByte()
+}
+
 func parseXMLSitemap(text string, found func(entry)) error {
-	d := xml.NewDecoder(strings.NewReader(text))
+	in := &tokenLimiter{Reader: strings.NewReader(text)}
+	d := xml.NewDecoder(in)
 	d.Strict = false // many sitemaps have a bare & in URLs
 	// UTF-16 has been converted, and other bytes that are not UTF-8 are a syntax error.
 	d.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
@@ -59,7 +91,12 @@ func parseXMLSitemap(text string, found func(entry)) error {
 	var path []string
 	var content []byte
 	for {
+		in.startToken(text[d.InputOffset():])
 		token, err := d.Token()
+		if errors.Is(err, errLongToken) || len(content) > int(xmlTextBytesMax) {
+			line, _ := d.InputPos()
+			return fmt.Errorf("line %d: %w", line, errLongToken)
+		}
 		if err == io.EOF {
 			return errNoSitemap
 		}
@@ -101,6 +138,8 @@ func parsePlaylist(text string, found func(entry)) error {
 		line, number = textfile.Trim(line), number+1
 		tag, attributes, _ := strings.Cut(line, ":")
 		switch k, hasURI := withURI[tag]; {
+		case len(line) > int(tagBytesMax) && (hasURI || line[0] != '#'):
+			return fmt.Errorf("line %d is longer than %v", number, tagBytesMax)
 		case hasURI:
 			if match := uriAttribute.FindStringSubmatch(attributes); match != nil {
 				found(entry{k, match[1]})
