@@ -178,6 +178,9 @@ func (c *Config) scalarNode(path string, v reflect.Value) *yaml.Node {
 	if c.secrets[path] || carriesCredentials(path) {
 		return text(mask)
 	}
+	if name, _, ok := cutSecretCondition(path, v.String()); ok {
+		return text(name + "=" + mask)
+	}
 	if v.Kind() == reflect.Struct {
 		return &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Style: yaml.FlowStyle}
 	}

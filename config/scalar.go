@@ -39,6 +39,8 @@ func (d *decoder) scalar(n *yaml.Node, line int, path string, out reflect.Value)
 	}
 	if carriesCredentials(path) {
 		d.hide(text)
+	} else if _, secret, ok := cutSecretCondition(path, text); ok {
+		d.hide(secret)
 	}
 	if files.MatchString(path) || written.MatchString(path) {
 		if text, err = d.file(text); err != nil {

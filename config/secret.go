@@ -57,10 +57,20 @@ func carriesCredentials(path string) bool {
 	}
 	path = strings.Replace(path, "request.default.", "request.set.", 1)
 	i := max(strings.LastIndex(path, ".set."), strings.LastIndex(path, ".add."))
-	if i < 0 {
-		return false
-	}
-	name := strings.ReplaceAll(strings.ToLower(path[i+len(".set."):]), "bypass", "")
+	return i >= 0 && isSecretName(path[i+len(".set."):])
+}
+
+var conditionPath = regexp.MustCompile(`\.when(\.not)?\.(headers|cookies|query)(\[\d+\])?$`)
+
+// cutSecretCondition splits a condition such as "X-Api-Key=abc", if its name suggests a secret.
+func cutSecretCondition(path, text string) (name, secret string, ok bool) {
+	name, secret, _ = strings.Cut(text, "=")
+	return name, secret, strings.Trim(secret, "*") != "" && isSecretName(name) && conditionPath.MatchString(path)
+}
+
+// isSecretName reports whether a header, cookie or parameter of this name usually holds a secret.
+func isSecretName(name string) bool {
+	name = strings.ReplaceAll(strings.ToLower(name), "bypass", "")
 	for _, word := range []string{"auth", "cookie", "token", "secret", "pass", "pwd", "key", "signature", "credential", "session", "jwt"} {
 		if strings.Contains(name, word) {
 			return true
