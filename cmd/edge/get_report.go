@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/dunglas/httpsfv"
+
+	"edgecdn/view"
 )
 
 // fetched is one fetch of `edge get` and what it was seen to do.
@@ -67,7 +69,7 @@ func (f *fetched) report(w io.Writer) {
 		fmt.Fprintln(w, "no response")
 		return
 	}
-	fmt.Fprintf(w, "%s, %s, %s\n", strings.TrimSpace(resp.Status+" "), resp.Proto, bytesInWords(f.size))
+	fmt.Fprintf(w, "%s, %s, %s\n", view.Printable(strings.TrimSpace(resp.Status)), resp.Proto, bytesInWords(f.size))
 	fmt.Fprintf(w, "   time: %s\n", f.times())
 	if resp.StatusCode == http.StatusMisdirectedRequest && resp.Request != nil {
 		fmt.Fprint(w, explainMisdirected(resp.Request))
@@ -81,10 +83,10 @@ func (f *fetched) report(w io.Writer) {
 		if name == "Etag" {
 			name = "ETag"
 		}
-		fmt.Fprintf(w, "   %s: %s\n", name, strings.Join(values, ", "))
+		fmt.Fprintf(w, "   %s: %s\n", name, view.Printable(strings.Join(values, ", ")))
 		if field.explain != nil {
 			for _, line := range field.explain(values) {
-				fmt.Fprintf(w, "     %s\n", line)
+				fmt.Fprintf(w, "     %s\n", view.Printable(line))
 			}
 		}
 	}
@@ -97,7 +99,7 @@ func (f *fetched) report(w io.Writer) {
 func writeFields(w io.Writer, fields http.Header) {
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		for _, value := range fields[name] {
-			fmt.Fprintf(w, "     %s: %s\n", name, value)
+			fmt.Fprintf(w, "     %s: %s\n", view.Printable(name), view.Printable(value))
 		}
 	}
 }
