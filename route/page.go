@@ -103,6 +103,7 @@ func (p pages) answer(r *Respond, of *Route) *Answer {
 		a.Text, a.Type = Template{{Text: page.Body}}, cmp.Or(r.Type, page.Type)
 	}
 	a.Type = cmp.Or(a.Type, "text/plain; charset=utf-8")
+	a.markup = of.finalMarkup(a.Type)
 	return a
 }
 

@@ -3,6 +3,7 @@ package route
 import (
 	"encoding/json"
 	"html"
+	"net/url"
 	"slices"
 	"strings"
 )
@@ -94,9 +95,11 @@ type Answer struct {
 	Status int
 	Type   string
 	Text   Template // the values of its placeholders go through AppendValue
+
+	markup markup
 }
 
-// markup is how values are kept from being more than text.
+// markup selects how the values of placeholders are escaped.
 type markup uint8
 
 const (
@@ -119,9 +122,31 @@ func markupOf(mediaType string) markup {
 	return unsafeText
 }
 
-// AppendValue appends what a placeholder stands for, so that it is text and no markup.
+// finalMarkup returns the markup of a response after the route's header rules have changed its
+// Content-Type. It is unsafeText if the type is missing, ambiguous or depends on the request.
+func (r *Route) finalMarkup(contentType string) markup {
+	m, present := markupOf(contentType), true
+	if r.Response.Removes("content-type") {
+		m, present = unsafeText, false
+	}
+	for _, e := range r.responseEdits {
+		if e.Name != "content-type" || e.IfMissing && !r.Response.Removes(e.Name) {
+			continue
+		}
+		next := markupOf(e.Value[0].Text)
+		if len(e.Value) > 1 || e.Value[0].Text == "" || present && !e.Replaces && next != m {
+			return unsafeText
+		}
+		m, present = next, true
+	}
+	return m
+}
+
+// AppendValue appends the value of a placeholder, escaped for the response's final Content-Type.
 func (a *Answer) AppendValue(b []byte, value string) []byte {
-	switch markupOf(a.Type) {
+	switch a.markup {
+	case unsafeText:
+		return append(b, url.QueryEscape(value)...)
 	case tags:
 		return append(b, html.EscapeString(value)...)
 	case quotes:

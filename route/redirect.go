@@ -124,7 +124,7 @@ func (r *redirect) match(path string, asked *Request, found *captures) bool {
 // appendTo fills the placeholders in. It reports false where a host is wanted
 // and the request had none that could be written.
 func appendTo(dst []byte, pieces []piece, host, target, path, query string, found *captures) ([]byte, bool) {
-	for _, p := range pieces {
+	for i, p := range pieces {
 		switch p.placeholder {
 		case 0:
 			dst = append(dst, p.text...)
@@ -135,32 +135,36 @@ func appendTo(dst []byte, pieces []piece, host, target, path, query string, foun
 			}
 			dst = append(dst, name...)
 		case 'p':
-			dst = appendVisible(dst, path)
+			dst = appendURLPart(dst, path)
 		case 'q':
-			if query == "" && len(dst) > 0 && dst[len(dst)-1] == '?' {
+			endsQuery := i == len(pieces)-1 || strings.HasPrefix(pieces[i+1].text, "#")
+			if query == "" && endsQuery && len(dst) > 0 && dst[len(dst)-1] == '?' {
 				dst = dst[:len(dst)-1]
 			}
 			dst = appendVisible(dst, query)
 		case 't':
-			dst = appendVisible(dst, target)
+			dst = appendURLPart(dst, target)
 		case 'r':
-			dst = appendVisible(dst, found.text(path, found.n-1))
+			dst = appendURLPart(dst, found.text(path, found.n-1))
 		default:
-			dst = appendCapture(dst, found.text(path, int(p.placeholder-'1')))
+			dst = appendURLPart(dst, found.text(path, int(p.placeholder-'1')))
 		}
 	}
 	return sameHost(dst), true
 }
 
-// appendCapture appends what a wildcard stands for. In a query it stays one value.
-func appendCapture(dst []byte, text string) []byte {
-	if strings.Contains(view(dst), "?") {
-		text = queryEscaper.Replace(text)
+// appendURLPart appends a part of the client's URL. In a query it stays one value.
+func appendURLPart(dst []byte, text string) []byte {
+	inQuery := strings.Contains(view(dst), "?")
+	for {
+		i := strings.IndexAny(text, "&;+")
+		if !inQuery || i < 0 {
+			return appendVisible(dst, text)
+		}
+		dst = append(appendVisible(dst, text[:i]), '%', upperHex[text[i]>>4], upperHex[text[i]&15])
+		text = text[i+1:]
 	}
-	return appendVisible(dst, text)
 }
-
-var queryEscaper = strings.NewReplacer("&", "%26", ";", "%3B", "+", "%2B")
 
 // sameHost makes "//evil.example" and "/\evil.example", which browsers read as
 // another host (RFC 3986 4.2), start with one "/".
