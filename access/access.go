@@ -59,13 +59,12 @@ type Stats struct {
 type Access struct {
 	stats   Stats
 	made    sync.Once
-	buckets *Buckets      // made for the first rate
-	hashers chan struct{} // one element for each password being hashed
-	waiting atomic.Int64  // for hashers
+	buckets *Buckets // made for the first rate
+	hashers hashQueue
 }
 
 // New returns an Access that has seen nobody.
-func New() *Access { return &Access{hashers: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))} }
+func New() *Access { return &Access{hashers: hashQueue{free: max(1, runtime.GOMAXPROCS(0)/2)}} }
 
 // Stats returns the counters.
 func (a *Access) Stats() *Stats { return &a.stats }

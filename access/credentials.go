@@ -7,19 +7,15 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"net/netip"
 	"strings"
 	"time"
 
 	"edgecdn/route"
 )
 
-const (
-	// credentialsBytesMax limits name and password together: some hashes cost more for long ones.
-	credentialsBytesMax = 384
-	// passwordQueueMax limits the requests that wait for a password hash, passwordWaitMax their wait.
-	passwordQueueMax = 256
-	passwordWaitMax  = 10 * time.Second
-)
+// credentialsBytesMax limits name and password together: some hashes cost more for long ones.
+const credentialsBytesMax = 384
 
 // CheckSignature verifies a signed URL and returns the target without its signature.
 func (a *Access) CheckSignature(s *route.Signature, r *route.Request) (target string, v Verdict) {
@@ -50,15 +46,14 @@ func (a *Access) CheckPassword(p *route.Passwords, authorization string) Verdict
 
 // VerifyPassword computes the password's hash. At most half of the cores do that at a
 // time, so that guessing cannot stop other requests.
-func (a *Access) VerifyPassword(ctx context.Context, p *route.Passwords, authorization string) Verdict {
+func (a *Access) VerifyPassword(ctx context.Context, p *route.Passwords, authorization string, client netip.Addr) Verdict {
 	if v := a.CheckPassword(p, authorization); v.Action != NeedsHandler {
 		return v
 	}
-	if !a.waitForHasher(ctx) {
-		a.stats.PasswordQueue.Add(1)
-		return Verdict{Action: Deny, Status: 503, RetryAfter: time.Second, Reason: "too many password checks are waiting"}
+	if !a.hashers.acquire(ctx, client) {
+		return a.queueFull()
 	}
-	defer func() { <-a.hashers }()
+	defer a.hashers.release()
 	name, password, _ := parseBasic(new([credentialsBytesMax]byte), authorization)
 	// A request ahead in the queue may have verified the same password.
 	if p.Verified(name, password) || p.Verify(name, password) {
@@ -67,18 +62,48 @@ func (a *Access) VerifyPassword(ctx context.Context, p *route.Passwords, authori
 	return a.challenge(p, "wrong user name or password")
 }
 
-func (a *Access) waitForHasher(ctx context.Context) bool {
-	defer a.waiting.Add(-1)
-	if a.waiting.Add(1) > passwordQueueMax {
-		return false
+// RecognizePassword reports whether a request that needs no password carries one of the host's
+// passwords anyway. Without a hash that may be uncertain; unverified are then the users to try.
+func RecognizePassword(realms []route.Realm, target, authorization string) (ours bool, unverified []*route.Passwords) {
+	var buffer [credentialsBytesMax]byte
+	name, password, ok := parseBasic(&buffer, authorization)
+	if !ok {
+		return false, nil
 	}
-	select {
-	case a.hashers <- struct{}{}:
-		return true
-	case <-time.After(passwordWaitMax):
-	case <-ctx.Done():
+	for _, realm := range realms {
+		if realm.Passwords.Verified(name, password) {
+			return true, nil
+		}
 	}
-	return false
+	for _, realm := range realms {
+		if strings.HasPrefix(target, realm.Prefix) && !realm.Passwords.Rejected(name, password) {
+			unverified = append(unverified, realm.Passwords)
+		}
+	}
+	return false, unverified
+}
+
+// VerifyUnsolicited is RecognizePassword with hashing. It refuses only if the queue is full.
+func (a *Access) VerifyUnsolicited(ctx context.Context, realms []route.Realm, target, authorization string, client netip.Addr) (ours bool, v Verdict) {
+	ours, unverified := RecognizePassword(realms, target, authorization)
+	if unverified == nil {
+		return ours, v
+	}
+	if !a.hashers.acquire(ctx, client) {
+		return false, a.queueFull()
+	}
+	defer a.hashers.release()
+	ours, unverified = RecognizePassword(realms, target, authorization) // again, after the wait
+	name, password, _ := parseBasic(new([credentialsBytesMax]byte), authorization)
+	for _, p := range unverified {
+		ours = ours || p.Verify(name, password)
+	}
+	return ours, v
+}
+
+func (a *Access) queueFull() Verdict {
+	a.stats.PasswordQueue.Add(1)
+	return Verdict{Action: Deny, Status: 503, RetryAfter: time.Second, Reason: "too many password checks are waiting"}
 }
 
 func (a *Access) challenge(p *route.Passwords, reason string) Verdict {

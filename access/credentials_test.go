@@ -1,6 +1,7 @@
 package access
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,16 +17,16 @@ func TestPasswordQueueIsBounded(t *testing.T) {
 		if err := p.Add("bob", "$apr1$Ml9UQAla$L9VAsv5VdUVdClcybolb21"); err != nil {
 			t.Fatal(err)
 		}
-		status := func(authorization string) int { return a.VerifyPassword(t.Context(), p, authorization).Status }
+		status := func(authorization string) int {
+			return a.VerifyPassword(t.Context(), p, authorization, netip.Addr{}).Status
+		}
 		for field, want := range map[string]int{right: 0, wrong: 401, "": 401, "Basic !": 401, "Bearer Ym9iOm90aGVy": 401,
 			"Basic " + strings.Repeat("Ojo6", 128): 401, "Basic " + strings.Repeat("Ojo6", 129): 401} {
 			if got := status(field); got != want {
 				t.Errorf("%q: %d", field, got)
 			}
 		}
-		for range cap(a.hashers) {
-			a.hashers <- struct{}{}
-		}
+		a.hashers.free = 0
 		waited := make(chan int)
 		for range passwordQueueMax + 1 {
 			go func() { waited <- status(wrong) }()

@@ -170,7 +170,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.access = access.New()
 	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
-		Hooks:    gate.Hooks{Match: n.match, Access: n.access.Check, Credentials: n.access, Ask: n.cache.Ask, Lookup: n.cache.Lookup, Handler: n.keepPurges(n.cache), Bare: bare, Country: n.country, Observe: n.observe},
+		Hooks:    gate.Hooks{Match: n.match, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Ask: n.cache.Ask, Lookup: n.cache.Lookup, Handler: n.keepPurges(n.cache), Bare: bare, Country: n.country, Observe: n.observe},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
 		Draining: func() { n.state.enter(draining); n.tellPhase() },
 		Proofs:   &n.txtRecords,
@@ -200,3 +200,5 @@ func (n *node) country(client netip.Addr) string {
 func (n *node) match(host, target string) (*route.Route, error) {
 	return n.table.Load().Match(host, target)
 }
+
+func (n *node) secrets(host string) route.Secrets { return n.table.Load().Secrets(host) }

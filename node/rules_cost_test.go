@@ -33,14 +33,14 @@ hosts:
     origin: web
     cache: {freshness: [{cache_control: max-age=5}]}
     response: {set: {X-Cache: "{cache}", X-Accept: "{header.Accept}"}, default: {X-Frame-Options: DENY}, remove: ["x-amz-*"]}
-  - {names: [password], origin: web, access: {users: {alice: "` + aliceHash + `"}}}
+  - {names: [password], origin: web, access: {users: {alice: "` + aliceHash + `"}}, routes: [{path: /open/*, access: {public: true}}]}
   - {names: [signed], origin: web, access: {signed: {secrets: [secret], hash: md5, text: "{expires}{path} {secret}"}}}`
 
 // eachHit calls do with functions that take a stored response from the parsed request to the
 // encoded header, as the HTTP/1.1 engine does.
 func eachHit(t testing.TB, do func(name string, hit func())) {
 	s := startRuleSite(t, costSite)
-	hooks := gate.Hooks{Match: s.match, Access: s.access.Check, Credentials: s.access, Lookup: s.cache.Lookup, Handler: s.cache}
+	hooks := gate.Hooks{Match: s.match, Access: s.access.Check, Credentials: s.access, Secrets: s.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
 	listener := &gate.Listener{Gate: wiretest.Gate(t, hooks, gate.Limits{}, t.Output()), Scheme: "http"}
 	client := netip.MustParseAddrPort("192.0.2.7:1")
 	const page, image, cookies = "/2024/05/a-title/", "/wp-content/uploads/2024/05/picture.jpg", "_ga=GA1.2.3; _gid=GA1.2.4; consent=yes; theme=dark"
@@ -48,6 +48,8 @@ func eachHit(t testing.TB, do func(name string, hit func())) {
 		{"page", "none", page, "cookie", cookies}, {"page", "ten", page, "cookie", cookies},
 		{"image", "none", image, "cookie", cookies}, {"image", "ten", image, "cookie", cookies},
 		{"page", "fields", page, "cookie", cookies}, {"page", "password", page, "authorization", "Basic YWxpY2U6c2VjcmV0"},
+		{"public", "password", "/open/a", "authorization", "Basic YWxpY2U6c2VjcmV0"},
+		{"referer", "none", page, "referer", "https://signed/a?sig=1&b"},
 		{"page", "signed", "/a.zip?expires=4102444800&sig=EKqTlqQ_tMyuDETOXdRBIA", "cookie", cookies},
 	} {
 		s.expect(c.host, "GET "+c.target+" | X-Say: Cache-Control: max-age=9999 | "+c.field+": "+c.value+" > 200")
@@ -72,6 +74,7 @@ func eachHit(t testing.TB, do func(name string, hit func())) {
 			for _, f := range fields {
 				out = wire.AppendField(out, f.Name, f.Value)
 			}
+			out = append(append(out, x.LoggedTarget()...), x.LoggedReferer()...)
 			x.Hit.Release()
 			x.End()
 		})

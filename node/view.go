@@ -51,7 +51,7 @@ func (n *node) operatorView() *view.View {
 // observe records a request that has ended. Hits pass through here: it must stay cheap.
 func (n *node) observe(x *gate.Exchange, start time.Time, took time.Duration) {
 	r, o := &x.Request, &x.Request.Outcome
-	s := view.Summary{Host: r.Host, Target: r.Target, Status: x.Status, Bytes: x.Written, Took: took, ID: r.Trace.ID()}
+	s := view.Summary{Host: r.Host, Target: x.LoggedTarget(), Status: x.Status, Bytes: x.Written, Took: took, ID: r.Trace.ID()}
 	if r.Route != nil {
 		s.Route = r.Route.Host
 	}
@@ -60,11 +60,10 @@ func (n *node) observe(x *gate.Exchange, start time.Time, took time.Duration) {
 	}
 	n.view.Record(&s, func() view.Request {
 		agent, _ := r.Field("user-agent")
-		referrer, _ := r.Field("referer")
 		parent, _ := r.Field("traceparent")
 		return view.Request{
 			Summary: s, Start: start, Client: r.Client.Addr(), Method: r.Method, Scheme: r.Scheme, Protocol: x.Version(),
-			Agent: agent, Referrer: referrer, TraceID: trace.ParentID(parent), Outcome: o.Token(), Detail: o.Detail,
+			Agent: agent, Referrer: x.LoggedReferer(), TraceID: trace.ParentID(parent), Outcome: o.Token(), Detail: o.Detail,
 			Refused: x.Refused, Stored: o.Stored, Aborted: x.Aborted, TTL: o.TTL, Fetch: r.Trace.Fetch(),
 		}
 	})

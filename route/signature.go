@@ -87,7 +87,7 @@ type verifier struct {
 func loadSignature(c *Signed) (*Signature, error) {
 	if len(c.CloudFrontKeys) > 0 {
 		keys, err := loadCloudFrontKeys(c.CloudFrontKeys)
-		return &Signature{cloudFront: keys}, err
+		return &Signature{cloudFront: keys, parameter: "Signature"}, err
 	}
 	text := cmp.Or(c.Text, signedTextDefault)
 	s := &Signature{
@@ -241,6 +241,27 @@ func withoutParameters(target string, names ...string) string {
 		return target[:len(kept)]
 	}
 	return string(kept)
+}
+
+// AppendMasked appends a URL with "***" for the values of the named parameters. It also finds
+// them in damaged links, after "&amp;" or a second "?", since those are easy to repair.
+func AppendMasked(b []byte, url string, parameters []string) []byte {
+	for inQuery := false; ; inQuery = true {
+		end := strings.IndexAny(url, "?&;")
+		if end < 0 {
+			end = len(url)
+		}
+		key, value, _ := strings.Cut(url[:end], "=")
+		if inQuery && value != "" && slices.ContainsFunc(parameters, func(p string) bool { return strings.EqualFold(p, key) || (&name{text: p}).matches(key) }) {
+			b = append(append(b, key...), "=***"...)
+		} else {
+			b = append(b, url[:end]...)
+		}
+		if end == len(url) {
+			return b
+		}
+		b, url = append(b, url[end]), url[end+1:]
+	}
 }
 
 // parameterValue returns a parameter's value as sent, "" if it is missing. ok is false if

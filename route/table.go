@@ -16,6 +16,7 @@ type Table struct {
 	wildcard map[string]*host // ".example.com" for "*.example.com"
 	rest     *host            // "*", or nil
 	names    []string
+	secrets  map[*host]Secrets
 }
 
 // host is one compiled Host. Paths are normalised patterns without "/*".
@@ -63,6 +64,7 @@ func NewTable(hosts []Host) (*Table, error) {
 			}
 		}
 	}
+	t.collectSecrets()
 	return t, nil
 }
 

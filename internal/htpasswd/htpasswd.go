@@ -43,7 +43,9 @@ type Users struct {
 
 type user struct {
 	hash, salt string
-	verified   atomic.Pointer[[sha256.Size]byte] // digest of the password that last matched
+	verified   atomic.Pointer[[sha256.Size]byte]    // digest of the password that last matched
+	rejected   [8]atomic.Pointer[[sha256.Size]byte] // digests of the latest wrong passwords
+	rejections atomic.Uint32
 }
 
 // Add adds a user. Errors never quote the hash, which may be a password by mistake.
@@ -95,6 +97,21 @@ func (u *Users) Verified(name, password []byte) bool {
 	return want != nil && subtle.ConstantTimeCompare(want[:], got[:]) == 1
 }
 
+// Rejected reports whether the user is unknown, or Verify has recently refused this password. It is fast.
+func (u *Users) Rejected(name, password []byte) bool {
+	known := u.byName[string(name)]
+	if known == nil {
+		return true
+	}
+	got := known.digest(password)
+	for i := range known.rejected {
+		if wrong := known.rejected[i].Load(); wrong != nil && *wrong == got {
+			return true
+		}
+	}
+	return false
+}
+
 // Verify checks a password against the user's hash, which is slow by design.
 func (u *Users) Verify(name, password []byte) bool {
 	known := u.byName[string(name)]
@@ -103,6 +120,7 @@ func (u *Users) Verify(name, password []byte) bool {
 		return false
 	}
 	if !matches(known.hash, password) {
+		known.rejected[known.rejections.Add(1)%uint32(len(known.rejected))].Store(new(known.digest(password)))
 		return false
 	}
 	known.verified.Store(new(known.digest(password)))

@@ -44,6 +44,12 @@ func (x *Exchange) checkCredentials() (v access.Verdict) {
 		if v = checker.CheckPassword(want.Passwords, authorization); v.Action != access.Allow {
 			return v
 		}
+	} else if authorization, ok := req.Field("authorization"); ok {
+		if ours, unverified := access.RecognizePassword(x.realms, req.Target, authorization); ours {
+			x.dropAuthorization()
+		} else if unverified != nil {
+			v.Action = access.NeedsHandler
+		}
 	}
 	if want.Ask != nil {
 		return access.Verdict{Action: access.NeedsHandler}
@@ -59,13 +65,19 @@ func (w *response) authorize(ctx context.Context) bool {
 	x := w.x
 	hooks, req := &x.listener.hooks, &x.Request
 	want := req.Route.Credentials
+	authorization, _ := req.Field("authorization")
+	ours, v := true, access.Verdict{}
 	if want.Passwords != nil {
-		authorization, _ := req.Field("authorization")
-		if v := hooks.Credentials.VerifyPassword(ctx, want.Passwords, authorization); v.Action == access.Deny {
-			x.deny(v)
-			w.sendReply()
-			return false
-		}
+		v = hooks.Credentials.VerifyPassword(ctx, want.Passwords, authorization, req.Client.Addr())
+	} else {
+		ours, v = hooks.Credentials.VerifyUnsolicited(ctx, x.realms, req.Target, authorization, req.Client.Addr())
+	}
+	if v.Action == access.Deny {
+		x.deny(v)
+		w.sendReply()
+		return false
+	}
+	if ours {
 		x.dropAuthorization()
 	}
 	if want.Ask != nil {

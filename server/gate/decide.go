@@ -206,7 +206,7 @@ func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
 		x.Refuse(http.StatusOK, "answered by the edge, as Max-Forwards asks")
 		return v, true
 	}
-	if matched.Credentials.Required() {
+	if x.realms = g.secrets(req.Host).Realms; matched.Credentials.Required() || x.realms != nil {
 		if v = x.checkCredentials(); v.Action == access.Deny {
 			x.deny(v)
 			return v, true

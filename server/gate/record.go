@@ -42,14 +42,14 @@ type record struct {
 func (x *Exchange) record(took time.Duration) record {
 	r := record{
 		time: x.start, client: x.Request.Client, method: x.Request.Method, scheme: x.Request.Scheme,
-		host: x.Request.Host, target: x.Request.Target, version: x.Version(), status: x.Status,
+		host: x.Request.Host, target: x.LoggedTarget(), version: x.Version(), status: x.Status,
 		bytes: x.Written, took: took, firstByte: x.FirstByte, outcome: &x.Request.Outcome, aborted: x.Aborted, refused: x.Refused,
 	}
 	if rt := x.Request.Route; rt != nil {
 		r.route, r.pattern = rt.Host, rt.Pattern
 	}
 	r.agent, _ = x.Request.Field("user-agent")
-	r.referer, _ = x.Request.Field("referer")
+	r.referer = x.LoggedReferer()
 	r.id, r.trace = x.ID(), x.Request.Trace
 	if parent, ok := x.Request.Field("traceparent"); ok {
 		r.traceID = trace.ParentID(parent)

@@ -1,0 +1,70 @@
+package node
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/server/gate"
+	"edgecdn/server/wiretest"
+)
+
+func TestPasswordIsRemovedOnPublicPaths(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {web: {url: WEB}}
+hosts:
+  - names: [a.test]
+    origin: web
+    access: {users: {alice: "`+aliceHash+`"}}
+    routes:
+      - {path: /open/*, access: {public: true}}
+      - {path: /bob/*, access: {users: {bob: "`+bobHash+`"}}}
+  - {names: [b.test], origin: web}`)
+	const otherPassword = "GET /open/c | Authorization: Basic YWxpY2U6d3Jvbmc= > 200 | saw authorization: Basic YWxpY2U6d3Jvbmc="
+	s.expect("a.test", otherPassword, otherPassword,
+		// The user has logged in at another node, or before a reload.
+		"GET /open/a"+asAlice+" > 200 | unseen authorization"+isStored, "GET /open/a"+asAlice+" > 200"+isHit,
+		"POST /open/a"+asAlice+" > 200 | unseen authorization",
+		"GET /bob"+asBob+" > 200", "GET /open/b"+asBob+" > 200 | unseen authorization",
+		"GET /open/d | Authorization: Bearer x > 200 | saw authorization: Bearer x")
+	s.expect("b.test", "GET /a"+asAlice+" > 200 | saw authorization: Basic YWxpY2U6c2VjcmV0")
+}
+
+func TestSignaturesAreMaskedInLogs(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {web: {url: WEB}}
+hosts:
+  - names: [a.test]
+    origin: web
+    redirects: [{path: /moved, to: "https://{host}{target}"}]
+    routes: [{path: /files/*, methods: [POST], access: {signed: {secrets: [k]}}}]
+    rules: [{when: {path: [/aws]}, access: {signed: {cloudfront_keys: {K1: testdata/cloudfront.pub}}}}]
+  - {names: [b.test], origin: web}`)
+	var logged string
+	hooks := gate.Hooks{Match: s.match, Access: s.access.Check, Credentials: s.access, Secrets: s.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
+	hooks.Observe = func(x *gate.Exchange, _ time.Time, _ time.Duration) {
+		logged = x.LoggedTarget() + " " + x.LoggedReferer()
+	}
+	listener := &gate.Listener{Gate: wiretest.Gate(t, hooks, gate.Limits{}, t.Output()), Scheme: "http"}
+	for _, c := range []struct {
+		host, target, referer string
+		headerBytes           int
+	}{
+		{"a.test", "/moved?expires=1&sig=SECRET&a=b", "", 0},
+		{"a.test", "/files/a?sig=SECRET&%73ig=SECRET&amp;sig=SECRET?SIG=SECRET&design=1", "", 0},
+		{"a.test", "/x/../files/a?sig=SECRET", "", 0},
+		{"A.test:80", "/files/a?sig=SECRET", "", 1 << 30},
+		{"a.test", "/aws?Signature=SECRET", "/files/a?sig=SECRET", 0},
+		{"b.test", "/?sig=of-the-origin", "https://a.test:8443/files/a?sig=SECRET", 0},
+	} {
+		x := listener.Begin(cache.HTTP1)
+		x.Request.Method, x.Request.Authority, x.Request.Target, x.HeaderBytes = "GET", c.host, c.target, c.headerBytes
+		x.Request.Fields = append(x.Request.Fields, cache.Field{Name: "referer", Value: c.referer})
+		x.Decide()
+		x.End()
+		if want := strings.ReplaceAll(c.target+" "+c.referer, "SECRET", "***"); logged != want {
+			t.Errorf("logged %q, want %q", logged, want)
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package route
+
+import (
+	"slices"
+	"strings"
+)
+
+// Secrets describes the credentials that any route or rule of a host accepts. Clients also
+// send them with requests that need none, and they must not reach logs or origins then.
+type Secrets struct {
+	// Parameters are the names of the query parameters that hold signatures.
+	Parameters []string
+	Realms     []Realm
+}
+
+// Realm is a set of users, and the path prefix below which browsers send their passwords
+// without being challenged (RFC 7617 2.2).
+type Realm struct {
+	Passwords *Passwords
+	Prefix    string
+}
+
+// Secrets returns the secrets of a host, named in lower case.
+func (t *Table) Secrets(host string) Secrets {
+	if len(t.secrets) == 0 {
+		return Secrets{}
+	}
+	return t.secrets[t.host(host)]
+}
+
+// collectSecrets runs after all hosts have loaded their credentials.
+func (t *Table) collectSecrets() {
+	t.secrets = map[*host]Secrets{}
+	for h := range t.hosts {
+		var s Secrets
+		for _, r := range h.routes() {
+			s.add(r.Credentials, r.Pattern[:strings.LastIndexByte(r.Pattern, '/')+1])
+		}
+		for i := 0; h.rules != nil && i < len(h.rules.list); i++ {
+			s.add(h.rules.list[i].credentials.Credentials, "/")
+		}
+		if s.Parameters != nil || s.Realms != nil {
+			t.secrets[h] = s
+		}
+	}
+}
+
+func (s *Secrets) add(c Credentials, prefix string) {
+	if c.Signature != nil && !slices.Contains(s.Parameters, c.Signature.parameter) {
+		s.Parameters = append(s.Parameters, c.Signature.parameter)
+	}
+	if c.Passwords == nil {
+		return
+	}
+	if i := slices.IndexFunc(s.Realms, func(r Realm) bool { return r.Passwords == c.Passwords }); i < 0 {
+		s.Realms = append(s.Realms, Realm{c.Passwords, prefix})
+	} else if len(prefix) < len(s.Realms[i].Prefix) { // the longer one inherited the users
+		s.Realms[i].Prefix = prefix
+	}
+}
