@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"edgecdn/internal/discarded"
 	"edgecdn/route"
 )
 
@@ -60,12 +61,14 @@ func (c *Cache) forwardChain(q *originRequest) (*http.Response, []Field, error) 
 		return c.forwardOnce(q)
 	}
 	q.withoutScratch()
+	var skipped discarded.Headers
 	for {
 		resp, fields, err := c.forwardOnce(q)
 		next := rt.NextOrigin(q.origin)
 		if err != nil || next == "" || resp.StatusCode >= 500 || !rt.FallsBack(resp.StatusCode) {
-			return resp, fields, err
+			return resp, skipped.ApplyTo(fields), err
 		}
+		skipped.Add(fields)
 		discard(resp)
 		turnTo(next)
 	}

@@ -1,0 +1,26 @@
+package discarded
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestRestrictionsCarryOver(t *testing.T) {
+	final := []field{{"cache-control", "public, max-age=60"}, {"cdn-cache-control", "max-age=600"}}
+	for _, c := range []struct {
+		discarded field
+		want      []field
+	}{
+		{field{"cache-control", "no-cache"}, final},
+		{field{"vary", "Accept-Encoding"}, final},
+		{field{"vary", "Accept-Encoding, Cookie"}, append(slices.Clone(final), field{"vary", "Cookie"})},
+		{field{"cache-control", `max-age=0, Private="x"`}, []field{{"cache-control", "private, max-age=60"}}},
+		{field{"surrogate-control", "no-store"}, []field{{"cache-control", "no-store, max-age=60"}}},
+	} {
+		var h Headers
+		h.Add([]field{c.discarded})
+		if got := h.ApplyTo(slices.Clone(final)); !slices.Equal(got, c.want) {
+			t.Errorf("after %v: got %v, want %v", c.discarded, got, c.want)
+		}
+	}
+}
