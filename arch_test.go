@@ -48,6 +48,7 @@ var allowedImports = map[string][]string{
 	"internal/listen":       {},
 	"internal/proxyproto":   {},
 	"stream":                {"access", "pool", "route"},
+	"internal/poison":       {},
 	"internal/stack":        {},
 	"internal/target":       {},
 	"internal/pemfile":      {},
@@ -77,7 +78,7 @@ var allowedImports = map[string][]string{
 }
 
 // leaves may be imported by all; what else is in internal/ may not.
-var leaves = []string{"relay", "internal/authority", "internal/discarded", "internal/durable", "internal/listen", "internal/pemfile", "internal/proxyproto", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
+var leaves = []string{"relay", "internal/authority", "internal/discarded", "internal/durable", "internal/listen", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
+	"edgecdn/internal/poison"
 )
 
 const copyBytes = 64 << 10
@@ -26,7 +27,7 @@ func (r *Request) clone() *Request {
 	c.key, c.values, c.owned, c.scratch = nil, nil, nil, nil
 	c.Trace = r.Trace.Fork()
 	c.Fields = slices.Clone(r.Fields)
-	c.Own()
+	c.copyStrings(nil)
 	return &c
 }
 
@@ -182,7 +183,9 @@ var fetchScratches = sync.Pool{New: func() any { return new(fetchScratch) }}
 // recycle passes the memory of the fill's last request on to another fill, provided that the
 // origin is done with it. What forward returned must not be used afterwards.
 func (f *fill) recycle() {
-	if m := f.scratch; m != nil && m.origin != nil && cap(m.values) <= scratchKept {
+	if m := f.scratch; m != nil && m.origin != nil {
+		poison.Fields(m.fields)
+		poison.Fields(m.fetched.fields)
 		f.scratch = nil
 		fetchScratches.Put(m)
 	}

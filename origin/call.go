@@ -97,13 +97,10 @@ func callIn(scratch *any) *call {
 	if c == nil {
 		return &call{scratch: scratch}
 	}
-	section, fields, stop := c.exchange.section[:0], c.exchange.fields[:0], c.exchange.stop
+	fields, stop := c.exchange.fields[:0], c.exchange.stop
 	clear(fields[:cap(fields)])
-	if cap(section) > sectionKept {
-		section = nil
-	}
 	*c = call{scratch: scratch}
-	c.exchange.section, c.exchange.fields, c.exchange.stop = section, fields, stop
+	c.exchange.fields, c.exchange.stop = fields, stop
 	return c
 }
 

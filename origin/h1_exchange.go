@@ -36,8 +36,6 @@ const (
 	fieldsMax = 256
 	// replaysMax bounds how often a request meets a connection that has been closed.
 	replaysMax = 3
-	// sectionKept bounds the room for a header that is left to the next request.
-	sectionKept = 4 << 10
 	// continueWait is how long we wait for 100 (Continue) where it was asked for.
 	continueWait = time.Second
 )
@@ -88,7 +86,6 @@ type h1Exchange struct {
 	watcher watcher // in the place of unwatch
 	stop    func()  // interrupt
 	over    bool    // and nobody else knows of it
-	section []byte  // room for the header
 
 	lasting   bool // silence is no stall
 	uncounted bool // the connection has left the pool's count

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unsafe"
 )
 
 // IDField is the header field that carries a request's id.
@@ -58,8 +57,7 @@ func (f *Fetch) Last() Try {
 
 // Trace belongs to one request. It is safe for concurrent use between calls of Start.
 type Trace struct {
-	id     string
-	buffer [16]byte // holds an id that fits
+	id string
 
 	mu    sync.Mutex
 	fetch Fetch
@@ -67,20 +65,15 @@ type Trace struct {
 
 // Start resets t for a request with that id, or with a random one if id is "".
 func (t *Trace) Start(id string) {
-	t.fetch = Fetch{}
-	switch {
-	case id == "":
+	t.fetch, t.id = Fetch{}, strings.Clone(id)
+	if id == "" {
 		var random [8]byte
 		binary.LittleEndian.PutUint64(random[:], rand.Uint64())
-		t.id = unsafe.String(&t.buffer[0], hex.Encode(t.buffer[:], random[:]))
-	case len(id) <= len(t.buffer):
-		t.id = unsafe.String(&t.buffer[0], copy(t.buffer[:], id))
-	default:
-		t.id = strings.Clone(id)
+		t.id = hex.EncodeToString(random[:])
 	}
 }
 
-// ID returns the request's id. The string is valid until the next Start.
+// ID returns the request's id.
 func (t *Trace) ID() string {
 	if t == nil {
 		return ""
@@ -93,9 +86,7 @@ func (t *Trace) Fork() *Trace {
 	if t == nil {
 		return nil
 	}
-	fork := new(Trace)
-	fork.Start(t.id)
-	return fork
+	return &Trace{id: t.id}
 }
 
 // Join copies the fetch that the request waited for: that of its own Fork, or another's.
@@ -105,7 +96,7 @@ func (t *Trace) Join(other *Trace) {
 	}
 	fetch := other.Fetch()
 	if other.id != t.ID() {
-		fetch.SharedWith = strings.Clone(other.id)
+		fetch.SharedWith = other.id
 	}
 	t.update(func(f *Fetch) { *f = fetch })
 }

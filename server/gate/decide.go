@@ -81,7 +81,8 @@ func (x *Exchange) handOver(limits *Limits) Decision {
 		return x.Refuse(http.StatusServiceUnavailable, "too many concurrent requests")
 	}
 	x.slot = true
-	x.Own()
+	x.Request.Detach()
+	x.own, x.OtherHost = true, ""
 	return Handle
 }
 
