@@ -299,27 +299,27 @@ func TestCollapseByVariant(t *testing.T) {
 	})
 }
 
-func TestEarlyHintsReachEveryWaiter(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+func TestEarlyHintsReachOnlyTheirOwnClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, route.Host{Policy: route.Policy{Response: route.Fields{Remove: []string{"X-Debug"}}}}, false)
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
-			trace := httptrace.ContextClientTrace(r.Context())
-			time.Sleep(time.Second)
-			if err := trace.Got1xxResponse(103, textproto.MIMEHeader{"Link": {"</a.css>"}}); err != nil {
+			hints := textproto.MIMEHeader{"Set-Cookie": {r.Header.Get("Cookie")}, "X-Debug": {"1"}}
+			if err := httptrace.ContextClientTrace(r.Context()).Got1xxResponse(103, hints); err != nil {
 				return nil, err
 			}
 			time.Sleep(time.Second)
-			return answering(200, bytes.NewReader([]byte("ok")), 2, "Cache-Control", "max-age=60")(r)
+			return reply(200, http.Header{"Cache-Control": {"private"}}, nil, r), nil
 		}
-		var wg sync.WaitGroup
-		for range 3 {
-			wg.Go(func() {
-				w := b.do(context.Background(), b.request("GET", "/a"))
-				if len(w.early) != 1 || w.early[0].Get("Link") != "</a.css>" || w.sent.Get("Link") != "" {
-					t.Error(w.early, w.sent)
+		var clients sync.WaitGroup
+		for _, cookie := range []string{"s=ann", "s=bob", "s=cyd"} {
+			clients.Go(func() {
+				w := b.do(t.Context(), b.request("GET", "/", Field{"cookie", cookie}))
+				if len(w.early) != 1 || w.early[0].Get("Set-Cookie") != cookie || w.early[0].Get("X-Debug") != "" || w.sent.Get("Set-Cookie") != "" {
+					t.Errorf("%s got the hints %v and the header %v", cookie, w.early, w.sent)
 				}
 			})
 		}
-		wg.Wait()
+		clients.Wait()
 	})
 }
 

@@ -196,7 +196,7 @@ func (c *Cache) receive(r *Request, resp *http.Response, fields []Field, sent ti
 	now, rt := time.Now(), r.Route
 	_, sized := fieldValue(fields, "content-length")
 	fields = r.dropEchoedID(c.responseFields(resp, fields, now))
-	if rt.StripSetCookie && !rt.Bypass && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+	if stripsCookies(r) {
 		fields = without(fields, "set-cookie")
 	}
 	if rt.HSTS != "" {
@@ -205,6 +205,11 @@ func (c *Cache) receive(r *Request, resp *http.Response, fields []Field, sent ti
 	got := received{status: resp.StatusCode, fields: fields, sized: sized, local: c.local(rt.Origin), requestTime: sent, responseTime: now}
 	got.direct(rt)
 	return got
+}
+
+// stripsCookies reports whether Set-Cookie is removed from the responses to r.
+func stripsCookies(r *Request) bool {
+	return r.Route.StripSetCookie && !r.Route.Bypass && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 }
 
 // fetched is an origin's response with its header read.

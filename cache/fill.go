@@ -126,15 +126,18 @@ type follower struct {
 // signal wakes everybody who waits for the fill; called with mu held.
 func (f *fill) signal() { f.moved.wake() }
 
-// await returns when the header has been judged, relaying early responses.
-func (f *fill) await(ctx context.Context, early func(earlyResponse)) error {
+// await returns when the header has been judged. Only the leader, whose request the fill sent,
+// gets the 1xx responses: they arrive before anything shows whether the response is personal.
+func (f *fill) await(ctx context.Context, leader bool, early func(earlyResponse)) error {
 	sent := 0
 	for {
 		f.mu.RLock()
 		hints, moved := f.early[sent:], f.moved.next()
 		f.mu.RUnlock()
 		for _, e := range hints {
-			early(e)
+			if leader {
+				early(e)
+			}
 		}
 		sent += len(hints)
 		select {

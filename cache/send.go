@@ -284,7 +284,10 @@ func (x *exchange) early(e earlyResponse) {
 	}
 	h := x.w.Header()
 	var added []string
-	for _, f := range e.fields {
+	for _, f := range ApplyRules(slices.Clone(e.fields), x.r) {
+		if _, sent := fieldValue(e.fields, f.Name); !sent || f.Name == "set-cookie" && stripsCookies(x.r) {
+			continue // rules remove and replace headers here, but add none
+		}
 		name := textproto.CanonicalMIMEHeaderKey(f.Name)
 		if ours := slices.Contains(added, name); !hopByHop(f.Name) && (ours || h[name] == nil) {
 			h[name] = append(h[name], f.Value)

@@ -364,7 +364,7 @@ func (in *pieces) seek(number int64) error {
 		return errors.New("cache: too many fetches are under way")
 	}
 	x.tellWaiting()
-	if err := f.await(x.hr.Context(), x.early); err != nil {
+	if err := f.await(x.hr.Context(), at == roleFetcher, x.early); err != nil {
 		return err
 	}
 	x.r.Trace.Join(f.request.Trace)
