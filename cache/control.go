@@ -6,6 +6,8 @@ package cache
 import (
 	"strings"
 	"time"
+
+	"edgecdn/route"
 )
 
 // deltaMax is what an overflowing delta-seconds means (RFC 9111 1.2.2).
@@ -43,7 +45,14 @@ func parseControl(fields []Field, name string) control {
 }
 
 func (c *control) set(directive, value string) {
-	switch strings.ToLower(directive) {
+	var buffer [len("stale-while-revalidate") + 1]byte // hits must not allocate
+	lower := buffer[:copy(buffer[:], directive)]
+	for i, b := range lower {
+		if 'A' <= b && b <= 'Z' {
+			lower[i] = b + 'a' - 'A'
+		}
+	}
+	switch string(lower) {
 	case "no-store":
 		c.noStore = true
 	case "no-cache":
@@ -80,6 +89,13 @@ func (c *control) set(directive, value string) {
 		}
 		setDelta(&c.maxStale, value)
 	}
+}
+
+// ignore clears the directives that the route ignores.
+func (c *control) ignore(ignored route.Ignored) {
+	c.noCache = c.noCache && ignored&route.IgnoreNoCache == 0
+	c.noStore = c.noStore && ignored&route.IgnoreNoStore == 0
+	c.private = c.private && ignored&route.IgnorePrivate == 0
 }
 
 func setDelta(d *time.Duration, value string) {

@@ -60,11 +60,13 @@ func (c *Cache) openEvents(ctx context.Context, r *Request, lastID string) (*sha
 		c.stats.FetchErrors.Add(1)
 		return nil, nil, err
 	}
+	// ignore and strip_set_cookie are meant for stored responses, so this looks at the original header.
+	directives, _ := effectiveControl(fields, r.Route.Targets)
+	isPersonal := personal(r.Route, fields, &directives, false) != ""
+	vary, _ := varyNames(fields)
 	got := c.receive(r, resp, fields, sent)
-	_, cookie := fieldValue(got.fields, "set-cookie")
 	_, coded := fieldValue(got.fields, "content-encoding")
-	vary, known := varyNames(got.fields)
-	if got.status != http.StatusOK || !isEvents(got.fields) || got.control.private || cookie || coded || !known {
+	if got.status != http.StatusOK || !isEvents(got.fields) || isPersonal || coded {
 		_ = resp.Body.Close() // each client asks for itself
 		if serverError(got.status) {
 			return nil, nil, errors.New(resp.Status)

@@ -44,10 +44,7 @@ func (p *received) direct(rt *route.Route) {
 	if ignored == 0 {
 		return
 	}
-	c := &p.control
-	c.noCache = c.noCache && ignored&route.IgnoreNoCache == 0
-	c.noStore = c.noStore && ignored&route.IgnoreNoStore == 0
-	c.private = c.private && ignored&route.IgnorePrivate == 0
+	p.control.ignore(ignored)
 	if ignored&route.IgnoreVary != 0 {
 		p.fields = without(p.fields, "vary")
 	}

@@ -174,7 +174,7 @@ func (c *Cache) appendAnswer(fields []Field, r *Request, p *response, a *answer,
 	fields = c.appendTail(fields, r, age)
 	if r.Route.TellsClients {
 		contentType, _ := p.field("content-type")
-		fields = r.tellClients(fields, p.status, contentType)
+		fields = r.tellClients(fields, p.status, contentType, true)
 	}
 	return ApplyRules(fields, r)
 }

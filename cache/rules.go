@@ -78,8 +78,8 @@ func replaces(edits []route.Edit, name string) bool {
 
 // tellClients puts what the route has clients told of a response in the place of what it
 // says itself. They count from now: for them the edge has made it.
-func (r *Request) tellClients(fields []Field, status int, contentType string) []Field {
-	control := r.Route.CacheControl(status, contentType)
+func (r *Request) tellClients(fields []Field, status int, contentType string, stored bool) []Field {
+	control := clientControl(r, status, contentType, fields, stored)
 	if control == "" {
 		return fields
 	}

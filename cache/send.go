@@ -427,7 +427,7 @@ func (x *exchange) relay(resp *http.Response, fields []Field, sized bool) {
 	}
 	if kind == 0 {
 		contentType, _ := fieldValue(fields, "content-type")
-		fields = x.r.tellClients(fields, resp.StatusCode, contentType)
+		fields = x.r.tellClients(fields, resp.StatusCode, contentType, false)
 	}
 	x.writeHeader(resp.StatusCode, ApplyRules(fields, x.r))
 	switch {

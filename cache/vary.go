@@ -72,6 +72,9 @@ func appendVariant(b []byte, r *Request, marker *response) []byte {
 // appendSelecting appends what a field says to whoever selects by it: where the
 // route lists values, the first of them that the client asks for.
 func appendSelecting(b []byte, r *Request, name string) []byte {
+	if (name == "host" || name == "x-forwarded-host") && r.Route.Key.Host != nil && !*r.Route.Key.Host {
+		b = append(append(b, r.Host...), ' ') // edge sends it, and the key does not have it
+	}
 	listed, ok := r.Route.Vary[name]
 	if !ok {
 		return appendValues(b, r.Fields, name)

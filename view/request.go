@@ -79,7 +79,7 @@ func (r *Request) cause() string {
 // reasons has the tokens of Cache-Status in words.
 var reasons = map[string]string{
 	"no-store": "origin says no-store", "private": "origin says private", "set-cookie": "response sets a cookie",
-	"no-freshness": "origin gives no lifetime", "vary-star": "origin says Vary: *", "vary-too-many": "too many fields in Vary",
+	"no-freshness": "origin gives no lifetime", "vary-client": "origin varies by client address or request id", "vary-star": "origin says Vary: *", "vary-too-many": "too many fields in Vary",
 	"too-large": "larger than the route stores", "unframed": "response has no length", "status": "status cannot be stored",
 	"server-error": "origin answers with an error", "store-full": "store is full", "too-many-groups": "too many cache groups",
 	"authorization": "request has Authorization", "request-no-store": "request says no-store", "request": "request rules out the stored copy",
