@@ -128,7 +128,8 @@ func TestGraphQLCookiesInTheKey(t *testing.T) {
 		b.ask("/g?query={a}", "", "stored")
 		b.ask("/g?query={a}", "", "stored", Field{"cookie", "session=1"})
 		b.ask("/g?query={a}", "", "; hit", Field{"cookie", "session=1;"})
-		for _, unkeyed := range []string{"login=ann", "session=1; login=ann", "session=; session=ann", "session=1; ann"} {
+		b.ask("/g?query={a}", "", "uri-miss", Field{"cookie", "session=; session=ann"})
+		for _, unkeyed := range []string{"login=ann", "session=1; login=ann", "session=1; ann"} {
 			b.ask("/g?query={me}", "", "detail=graphql-cookie", Field{"cookie", unkeyed})
 		}
 	})

@@ -38,13 +38,9 @@ func appendKey(b []byte, r *Request) []byte {
 		b = appendLine(b, name)
 		b = appendSelecting(b, r, name)
 	}
-	for _, name := range key.Cookies {
-		b = append(appendLine(b, "cookie"), name...)
-		b = append(append(b, '='), cookie(r.Fields, name)...)
-	}
-	if r.Route.Cookies.Any() {
+	if len(key.Cookies) > 0 || r.Route.Cookies.Any() {
 		var some [32]pair // further ones go to the heap
-		for _, c := range matchingCookies(some[:0], r) {
+		for _, c := range keyedCookies(some[:0], r) {
 			b = append(appendLine(b, "cookie"), c.name...)
 			b = append(append(b, '='), c.value...)
 		}
@@ -55,16 +51,28 @@ func appendKey(b []byte, r *Request) []byte {
 // pair is a cookie.
 type pair struct{ name, value string }
 
-// matchingCookies appends the cookies that the route's patterns take, by name, so that
-// their order in the request makes no difference. Those of one name stay in order: a
-// site may go by any of them.
-func matchingCookies(found []pair, r *Request) []pair {
+// keyedCookies appends the cookies that are in the key: the named ones, then those that match a
+// pattern, each sorted by name. All values of a repeated cookie count, in order, because an
+// origin may read any of them. A named cookie that is missing counts as empty.
+func keyedCookies(found []pair, r *Request) []pair {
+	for _, wanted := range r.Route.Key.Cookies {
+		before := len(found)
+		for name, value := range cookies(r.Fields) {
+			if name == wanted {
+				found = append(found, pair{name, value})
+			}
+		}
+		if len(found) == before {
+			found = append(found, pair{wanted, ""})
+		}
+	}
+	named := len(found)
 	for name, value := range cookies(r.Fields) {
 		if r.Route.Cookies.Match(name) {
 			found = append(found, pair{name, value})
 		}
 	}
-	slices.SortStableFunc(found, func(a, b pair) int { return strings.Compare(a.name, b.name) })
+	slices.SortStableFunc(found[named:], func(a, b pair) int { return strings.Compare(a.name, b.name) })
 	return found
 }
 
@@ -125,22 +133,12 @@ func cookies(fields []Field) iter.Seq2[string, string] {
 			for rest := fields[i].Value; rest != ""; {
 				var pair string
 				pair, rest, _ = strings.Cut(rest, ";")
-				if name, value, ok := strings.Cut(strings.Trim(pair, " \t"), "="); ok && !yield(name, value) {
+				if name, value, ok := strings.Cut(strings.Trim(pair, " \t"), "="); ok && !yield(strings.TrimRight(name, " \t"), value) {
 					return
 				}
 			}
 		}
 	}
-}
-
-// cookie returns the value of the first cookie of that name.
-func cookie(fields []Field, name string) string {
-	for known, value := range cookies(fields) {
-		if known == name {
-			return value
-		}
-	}
-	return ""
 }
 
 // onlyKeyCookies says whether the origin gets no cookies on a fetch for the store but
@@ -152,13 +150,10 @@ func onlyKeyCookies(rt *route.Route) bool {
 // keyCookies returns the cookies that are in the key as a field value, "" for none.
 func keyCookies(r *Request) string {
 	var pairs []string
-	for _, name := range r.Route.Key.Cookies {
-		if value := cookie(r.Fields, name); value != "" {
-			pairs = append(pairs, name+"="+value)
+	for _, c := range keyedCookies(nil, r) {
+		if c.value != "" || !slices.Contains(r.Route.Key.Cookies, c.name) {
+			pairs = append(pairs, c.name+"="+c.value)
 		}
-	}
-	for _, c := range matchingCookies(nil, r) {
-		pairs = append(pairs, c.name+"="+c.value)
 	}
 	return strings.Join(pairs, "; ")
 }
@@ -190,12 +185,8 @@ func sendsUnkeyedCookies(r *Request) bool {
 
 // hasUnkeyedCookies reports whether r has a named cookie whose value is not in the key.
 func hasUnkeyedCookies(r *Request) bool {
-	for name, value := range cookies(r.Fields) {
-		if slices.Contains(r.Route.Key.Cookies, name) {
-			if value != cookie(r.Fields, name) {
-				return true // the second of that name
-			}
-		} else if !r.Route.Cookies.Match(name) {
+	for name := range cookies(r.Fields) {
+		if !slices.Contains(r.Route.Key.Cookies, name) && !r.Route.Cookies.Match(name) {
 			return true
 		}
 	}
