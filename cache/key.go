@@ -118,6 +118,8 @@ func appendValues(b []byte, fields []Field, name string) []byte {
 		if fields[i].Name == name {
 			b = append(append(b, before...), strings.Trim(fields[i].Value, " \t")...)
 			before = ", "
+		} else if sameName(fields[i].Name, name) { // some origins read it as this header, others do not
+			b = append(append(appendLine(b, fields[i].Name), fields[i].Value...), '\n')
 		}
 	}
 	return b

@@ -13,10 +13,14 @@ import (
 )
 
 // setRules applies the rules to a message for the origin. target is what it is asked for.
-func setRules(fields []Field, r *Request, target string) []Field {
+func setRules(fields []Field, r *Request, target string, asIs bool) []Field {
 	rules := &r.Route.Request
 	if !rules.Any() {
 		return fields
+	}
+	if !asIs && !*r.Route.Key.Host { // all names share the response, so no client may choose {host}
+		r = new(*r)
+		r.Host = r.Route.Host
 	}
 	if len(rules.Remove) > 0 {
 		fields = slices.DeleteFunc(fields, func(f Field) bool { return rules.Removes(f.Name) })
