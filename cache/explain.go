@@ -59,6 +59,8 @@ func (c *Cache) Explain(r *Request) Explanation {
 		e.Why = "upgrade"
 	case r.Route.Bypass:
 		e.Why = string(FwdBypass)
+	case hasGraphQLCookie(r):
+		e.Why = "graphql-cookie"
 	case r.Method == http.MethodPost && r.Route.GraphQL:
 		e.Why = "graphql-post"
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:

@@ -259,7 +259,7 @@ func (f *fill) decide(resp *fetched) error {
 		f.slice = nil
 		c.register(f, f.found.key)
 	}
-	if f.request.graphQL != nil && f.refuseGraphQL(resp) {
+	if rt.GraphQL && f.refuseGraphQL(resp) {
 		return nil
 	}
 	ok, why := storable(f.asked(), &resp.received, rt, resp.ContentLength)

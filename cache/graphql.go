@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"edgecdn/graphql"
 	"edgecdn/route"
@@ -21,7 +22,7 @@ import (
 const (
 	graphQLRequestMax = 64 << 10 // of a request body
 	graphQLResultMax  = 2 << 20  // of a decoded result, which is read whole before it is stored
-	graphQLReadingMax = 256      // results being read at once
+	graphQLMemoryMax  = 32 << 20 // of all results that are held in memory to be checked
 
 	detailGraphQLErrors = "graphql-errors"
 )
@@ -44,6 +45,11 @@ func isGraphQL(r *Request) bool {
 	parameters, _ := graphql.SplitParameters(r.Query())
 	return parameters != "" && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 }
+
+// hasGraphQLCookie reports whether r is on a GraphQL route and has a cookie that is not in the
+// key. One endpoint serves public and personal data, and servers name stored queries in many
+// ways, so no such request is cached, whether or not it looks like a query.
+func hasGraphQLCookie(r *Request) bool { return r.Route.GraphQL && sendsUnkeyedCookies(r) }
 
 // serveGraphQL answers a query from the store and passes all else on.
 func (x *exchange) serveGraphQL() {
@@ -87,15 +93,13 @@ func (x *exchange) readGraphQL(parameters string) (query *graphQLQuery, why stri
 	switch {
 	case format == "" || !keyable(r) || r.HasBody != post || post && (parameters != "" || !isPlainJSON(r.Fields)):
 		return nil, "graphql-unsupported"
-	case sendsUnkeyedCookies(r): // one endpoint serves public and personal data
-		return nil, "graphql-cookie"
 	}
 	query = &graphQLQuery{parameters: strings.Clone(parameters)}
 	var parsed graphql.Query
 	var err error
 	if !post {
 		parsed, err = graphql.ParseGet(parameters)
-	} else if query.body, err = peekBody(&x.hr.Body, graphQLRequestMax); err == nil {
+	} else if query.body, err = peekBody(&x.hr.Body, x.hr.ContentLength, graphQLRequestMax, nil); err == nil {
 		parsed, err = graphql.ParsePost(query.body)
 	}
 	switch {
@@ -159,7 +163,7 @@ func (g *graphQLQuery) restore(q *originRequest) {
 
 // refuseGraphQL passes a result on that must not be stored, and reports whether it did.
 func (f *fill) refuseGraphQL(resp *fetched) bool {
-	why := f.cache.checkGraphQL(resp)
+	why := f.cache.checkGraphQL(resp, f.request.graphQL != nil)
 	if why != "" {
 		f.personal = true // an error may be due to cookies that the fetch left out
 		f.passOn(resp, why)
@@ -167,26 +171,37 @@ func (f *fill) refuseGraphQL(resp *fetched) bool {
 	return why != ""
 }
 
-// checkGraphQL reads a result and says why it must not be stored, "" if it may. The
-// types in it become its groups.
-func (c *Cache) checkGraphQL(resp *fetched) (why string) {
-	contentType, _ := fieldValue(resp.fields, "content-type")
-	if mediaType, _, _ := mime.ParseMediaType(contentType); !strings.HasSuffix(mediaType, "json") {
-		return detailGraphQLErrors
+func isJSON(fields []Field) bool {
+	contentType, _ := fieldValue(fields, "content-type")
+	mediaType, _, _ := mime.ParseMediaType(contentType)
+	return strings.HasSuffix(mediaType, "json")
+}
+
+// checkGraphQL reads a response on a GraphQL route and returns why it must not be stored, or "".
+// The types in it become its groups. If the request was not recognised as a query, the response
+// need not be a result: it may be an IDE's page or a file.
+func (c *Cache) checkGraphQL(resp *fetched, query bool) (why string) {
+	if !isJSON(resp.fields) {
+		if query {
+			return detailGraphQLErrors
+		}
+		return ""
 	}
-	defer c.graphQLReading.Add(-1)
-	if c.graphQLReading.Add(1) > graphQLReadingMax || resp.ContentLength > graphQLResultMax {
-		return c.graphQLLimited()
-	}
-	body, err := peekBody(&resp.Body, graphQLResultMax)
+	body, err := peekBody(&resp.Body, resp.ContentLength, graphQLResultMax, &c.graphQLMemory)
 	if coded := codingOf(resp.fields); err == nil && coded != 0 {
-		body, err = decodeResult(route.Codings[bits.TrailingZeros8(uint8(coded))], body)
+		var d decoding
+		defer d.close()
+		if err = d.open(route.Codings[bits.TrailingZeros8(uint8(coded))], bufio.NewReader(bytes.NewReader(body))); err == nil {
+			plain := io.NopCloser(d.plain)
+			body, err = peekBody(&plain, -1, graphQLResultMax, &c.graphQLMemory)
+			defer plain.Close()
+		}
 	}
 	if errors.Is(err, errPeekLimit) {
 		return c.graphQLLimited()
 	}
 	types, ok := graphql.ReadResult(body)
-	if err != nil || !ok || resp.status != http.StatusOK {
+	if err != nil || (!ok || resp.status != http.StatusOK) && (query || bytes.Contains(body, []byte(`"errors"`))) {
 		return detailGraphQLErrors
 	}
 	if len(types) > 0 {
@@ -196,34 +211,74 @@ func (c *Cache) checkGraphQL(resp *fetched) (why string) {
 	return ""
 }
 
-func decodeResult(coding string, body []byte) ([]byte, error) {
-	var d decoding
-	defer d.close()
-	if err := d.open(coding, bufio.NewReader(bytes.NewReader(body))); err != nil {
-		return nil, err
-	}
-	plain := io.NopCloser(d.plain)
-	return peekBody(&plain, graphQLResultMax)
-}
-
 var errPeekLimit = errors.New("cache: body too long to be read ahead")
 
-// peekBody reads a body of at most limit bytes, and replaces it by one that gives the
-// same bytes and the same error again.
-func peekBody(body *io.ReadCloser, limit int64) ([]byte, error) {
-	var rest io.Reader = *body
-	read, err := io.ReadAll(io.LimitReader(rest, limit+1))
-	switch {
-	case err != nil:
-		rest = readerFunc(func([]byte) (int, error) { return 0, err })
-	case int64(len(read)) > limit:
-		err = errPeekLimit
-	default:
-		rest = http.NoBody
+// peekBody reads a body of at most limit bytes, and replaces it by one that gives the same bytes
+// and the same error again. length is -1 if unknown. Unless memory is nil, the buffer counts
+// there, up to graphQLMemoryMax, until the body is closed.
+func peekBody(body *io.ReadCloser, length, limit int64, memory *atomic.Int64) ([]byte, error) {
+	p := &peekedBody{rest: *body, memory: memory}
+	*body = p
+	for p.err == nil {
+		if n := int64(len(p.ahead)); n == int64(cap(p.ahead)) {
+			if max(n, length) > limit || !p.grow(min(max(2*n, length+1, 512), limit+1)) {
+				return nil, errPeekLimit
+			}
+		}
+		var n int
+		n, p.err = p.rest.Read(p.ahead[len(p.ahead):cap(p.ahead)])
+		p.ahead = p.ahead[:len(p.ahead)+n]
 	}
-	*body = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(bytes.NewReader(read), rest), *body}
-	return read, err
+	switch {
+	case p.err != io.EOF:
+		return p.ahead, p.err
+	case int64(len(p.ahead)) > limit:
+		return nil, errPeekLimit
+	}
+	return p.ahead, nil
+}
+
+// peekedBody is a body whose start has been read ahead.
+type peekedBody struct {
+	ahead    []byte
+	err      error // that followed ahead
+	rest     io.ReadCloser
+	memory   *atomic.Int64
+	reserved int64
+}
+
+func (p *peekedBody) grow(size int64) bool {
+	if more := size - p.reserved; p.memory != nil {
+		if p.memory.Add(more) > graphQLMemoryMax {
+			p.memory.Add(-more)
+			return false
+		}
+		p.reserved = size
+	}
+	p.ahead = append(make([]byte, 0, size), p.ahead...)
+	return true
+}
+
+func (p *peekedBody) release() {
+	if p.memory != nil {
+		p.memory.Add(-p.reserved)
+		p.ahead, p.reserved = nil, 0
+	}
+}
+
+func (p *peekedBody) Read(b []byte) (int, error) {
+	if len(p.ahead) > 0 {
+		n := copy(b, p.ahead)
+		p.ahead = p.ahead[n:]
+		return n, nil
+	}
+	if p.release(); p.err != nil {
+		return 0, p.err
+	}
+	return p.rest.Read(b)
+}
+
+func (p *peekedBody) Close() error {
+	p.release()
+	return p.rest.Close()
 }

@@ -157,7 +157,9 @@ func TestGraphQLResults(t *testing.T) {
 			}
 		}
 		b.result, b.fields = postResult, nil
-		b.cache.graphQLReading.Add(graphQLReadingMax)
+		if n := b.cache.graphQLMemory.Swap(graphQLMemoryMax); n != 0 {
+			b.t.Errorf("%d bytes are still reserved", n)
+		}
 		b.ask("/g?query={a}", "", "detail=graphql-limit")
 		if n := b.cache.stats.GraphQLLimited.Load(); n != 3 {
 			b.t.Errorf("%d limits counted", n)
@@ -202,7 +204,7 @@ func TestGraphQLPurges(t *testing.T) {
 
 func TestPeekBodyKeepsTheError(t *testing.T) {
 	body := io.NopCloser(iotest.TimeoutReader(strings.NewReader("part"))) // fails once, then ends
-	first, _ := peekBody(&body, 100)
+	first, _ := peekBody(&body, -1, 100, nil)
 	if again, err := io.ReadAll(body); !bytes.Equal(first, again) || err != iotest.ErrTimeout {
 		t.Errorf("%q, %v", again, err)
 	}

@@ -175,8 +175,11 @@ func sendsUnkeyedCookies(r *Request) bool {
 	if onlyKeyCookies(r.Route) || slices.Contains(r.Route.Key.Headers, "cookie") {
 		return false
 	}
-	for _, line := range valuesOf(r.Fields, "cookie") {
-		for pair := range strings.SplitSeq(line, ";") {
+	for _, f := range r.Fields {
+		if f.Name != "cookie" {
+			continue
+		}
+		for pair := range strings.SplitSeq(f.Value, ";") {
 			if strings.Trim(pair, " \t") != "" && !strings.Contains(pair, "=") {
 				return true // it has no name
 			}

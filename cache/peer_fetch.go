@@ -133,7 +133,7 @@ func (c *Cache) Shareable(r *Request) bool {
 		return false
 	}
 	_, authorized := r.Field("authorization")
-	return !authorized && !parseControl(r.Fields, "cache-control").noStore && !r.acceptsEvents() && r.graphQL == nil
+	return !authorized && !parseControl(r.Fields, "cache-control").noStore && !r.acceptsEvents() && r.graphQL == nil && !hasGraphQLCookie(r)
 }
 
 // nextHop chooses where a fill for r, or for a part of its body, goes.

@@ -14,7 +14,7 @@ import (
 // before it is sent; nil where it may not. The caller forgets it.
 func (x *exchange) beginPost() *fill {
 	c, r := x.cache, x.r
-	if r.Method != http.MethodPost || r.Route.Bypass || !keyable(r) || leavesOut(r) {
+	if r.Method != http.MethodPost || r.Route.Bypass || r.Route.GraphQL || !keyable(r) || leavesOut(r) {
 		return nil
 	}
 	f := c.newFill(r, x.order)

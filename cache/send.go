@@ -342,7 +342,7 @@ func (x *exchange) pass(fwd Fwd, detail string) {
 		x.cache.invalidateAfter(x.r, got.fields, posted)
 	}
 	kept := posted != nil || unsafeMethod(x.r.Method)
-	if x.r.Method == http.MethodHead && !x.r.Route.Bypass && keyable(x.r) && !leavesOut(x.r) {
+	if x.r.Method == http.MethodHead && !x.r.Route.Bypass && keyable(x.r) && !leavesOut(x.r) && !hasGraphQLCookie(x.r) {
 		kept = x.learnFromHead(resp, &got)
 	}
 	if posted != nil {

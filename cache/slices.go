@@ -105,7 +105,8 @@ func (f *fill) takeFirstPart(resp *fetched) {
 	whole.status, whole.fields = http.StatusOK, without(resp.fields, "content-range")
 	storing, why := storable(f.asked(), &whole.received, f.request.Route, -1)
 	want := f.slice.span()
-	if !ok || !storing || !resp.strong() || at.off != want.off || at.n > want.n {
+	unchecked := f.request.Route.GraphQL && isJSON(resp.fields) // a part cannot be checked for errors
+	if !ok || !storing || unchecked || !resp.strong() || at.off != want.off || at.n > want.n {
 		f.passSlice(resp, why)
 		return
 	}
