@@ -209,3 +209,14 @@ func TestPeekBodyKeepsTheError(t *testing.T) {
 		t.Errorf("%q, %v", again, err)
 	}
 }
+
+func TestGraphQLOriginIsInTheKey(t *testing.T) {
+	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
+		for _, want := range []string{"stored", "; hit"} {
+			for _, fields := range [][]Field{nil, {{"origin", "https://a.example"}}, {{"origin", "https://b.example"}}} {
+				b.ask("/g", `{"query":"{a}"}`, want, fields...)
+				b.ask("/g?queryId=a", "", want, fields...)
+			}
+		}
+	})
+}

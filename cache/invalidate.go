@@ -93,7 +93,7 @@ func (c *Cache) known(r *Request, key string, url uint64, own *fill) bool {
 
 // splitsURL says whether requests for one URL may have different keys.
 func splitsURL(rt *route.Route) bool {
-	return len(rt.Key.Headers)+len(rt.Key.Cookies) > 0 || rt.Cookies.Any() || rt.KeyCountry || rt.RulesSplitKeys()
+	return len(rt.Key.Headers)+len(rt.Key.Cookies) > 0 || rt.Cookies.Any() || rt.KeyCountry || rt.GraphQL || rt.RulesSplitKeys()
 }
 
 func (c *Cache) storedOrFetched(key string, url uint64, own *fill) bool {

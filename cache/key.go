@@ -34,6 +34,12 @@ func appendKey(b []byte, r *Request) []byte {
 		b = append(append(appendLine(b, "@version"), '='), version...)
 	}
 	key := &r.Route.Key
+	if r.Route.GraphQL && !slices.Contains(key.Headers, "origin") {
+		// GraphQL servers send CORS headers, and Vary, only to requests with an Origin.
+		if _, ok := r.Field("origin"); ok {
+			b = appendSelecting(appendLine(b, "origin"), r, "origin")
+		}
+	}
 	for _, name := range key.Headers {
 		b = appendLine(b, name)
 		b = appendSelecting(b, r, name)

@@ -123,7 +123,8 @@ hosts: [{names: [a.test], origin: bucket, cache: {bypass: true}}, {names: [site.
 	for _, method := range []string{"PUT", "POST", "DELETE", "OPTIONS"} {
 		s.expect("a.test", method+" /a > 405 | !X-Origin")
 	}
-	s.expect("site.test", "GET / > 200 | saw GET /bucket/index.html", "GET / > 200"+isHit)
+	s.expect("site.test", "GET / > 200 | saw GET /bucket/index.html", "GET / > 200"+isHit,
+		"GET / | Origin: https://app.test > 200 | saw origin: https://app.test", "GET / | Origin: https://app.test > 200"+isHit)
 	s.expect("store.test", "GET /bucket > 404", "GET /bucket/a > 403 | saw 403 Forbidden: AccessDenied | unseen AKIA")
 }
 

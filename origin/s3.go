@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/net/http/httpguts"
+
 	"edgecdn/internal/target"
 	"edgecdn/internal/textfile"
 )
@@ -91,7 +93,18 @@ func (up *upstream) getObject(m message) (*http.Response, []Field, error) {
 		_ = resp.Body.Close()
 		return plainResponse(m.Request, http.StatusNotFound, ""), nil, nil
 	}
-	return resp, fields, err
+	return resp, varyByOrigin(fields), err
+}
+
+// varyByOrigin adds Origin to Vary. S3 omits it, along with the CORS headers, if the request has
+// no Origin, and caches would then give that response to requests that need those headers.
+func varyByOrigin(fields []Field) []Field {
+	for _, f := range fields {
+		if f.Name == "vary" && httpguts.HeaderValuesContainsToken([]string{f.Value}, "origin") {
+			return fields
+		}
+	}
+	return append(fields, Field{"vary", "Origin"})
 }
 
 // errorCode reduces an error of S3 to its code: the rest names the key and the account.
