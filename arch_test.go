@@ -25,7 +25,9 @@ const module = "edgecdn"
 // beside the leaves; "*" is all.
 var allowedImports = map[string][]string{
 	"":                      {},
-	"access":                {"route"},
+	"access":                {"route", "access/signedurl"},
+	"access/htpasswd":       {},
+	"access/signedurl":      {},
 	"admin":                 {"preload", "purge", "publish", "view"},
 	"bench":                 {},
 	"cache":                 {"route", "graphql", "cache/store"},
@@ -64,12 +66,12 @@ var allowedImports = map[string][]string{
 	"publish":               {"cluster"},
 	"purge":                 {"cache"},
 	"relay":                 {},
-	"route":                 {"internal/htpasswd"},
-	"internal/htpasswd":     {},
+	"route":                 {"access/htpasswd", "access/signedurl"},
+	"internal/glob":         {},
 	"internal/h1":           {},
 	"internal/huffman":      {},
 	"server":                {"route", "access", "cache", "server/gate", "server/h1", "server/h2", "server/h3"},
-	"server/gate":           {"route", "access", "cache", "pool", "internal/h1"},
+	"server/gate":           {"route", "access", "access/signedurl", "cache", "pool", "internal/h1"},
 	"server/h1":             {"cache", "server/gate", "internal/h1"},
 	"server/h2":             {"cache", "server/gate", "internal/h1", "internal/huffman"},
 	"server/h3":             {"cache", "server/gate", "internal/h1", "internal/huffman"},
@@ -78,7 +80,7 @@ var allowedImports = map[string][]string{
 }
 
 // leaves may be imported by all; what else is in internal/ may not.
-var leaves = []string{"relay", "internal/authority", "internal/discarded", "internal/durable", "internal/listen", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
+var leaves = []string{"relay", "internal/authority", "internal/discarded", "internal/durable", "internal/glob", "internal/listen", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"edgecdn/access/signedurl"
 	"edgecdn/route"
 )
 
@@ -18,14 +19,14 @@ import (
 const credentialsBytesMax = 384
 
 // CheckSignature verifies a signed URL and returns the target without its signature.
-func (a *Access) CheckSignature(s *route.Signature, r *route.Request) (target string, v Verdict) {
+func (a *Access) CheckSignature(s *signedurl.Verifier, r *signedurl.Request) (target string, v Verdict) {
 	target, err := s.Verify(r, time.Now())
 	if err == nil {
 		return target, Verdict{}
 	}
 	a.stats.Signatures.Add(1)
 	v = Verdict{Action: Deny, Status: 403, Reason: err.Error()}
-	if errors.Is(err, route.ErrExpired) {
+	if errors.Is(err, signedurl.ErrExpired) {
 		v.Status = 410
 	}
 	return r.Target, v

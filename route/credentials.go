@@ -1,7 +1,7 @@
 package route
 
-// credentials.go compiles what a request must prove: a password, a signature, or the
-// consent of an authorising origin. Package access and the gate enforce it.
+// credentials.go decides which passwords, signatures and forward authentication apply to
+// each route. Package access enforces them.
 
 import (
 	"cmp"
@@ -11,8 +11,12 @@ import (
 	"slices"
 	"strings"
 
-	"edgecdn/internal/htpasswd"
+	"edgecdn/access/htpasswd"
+	"edgecdn/access/signedurl"
 )
+
+// Signed is the configuration under access.signed.
+type Signed = signedurl.Config
 
 // Ask names an origin that authorises each request.
 type Ask struct {
@@ -30,7 +34,7 @@ type Ask struct {
 // Credentials are the checks of a route; a request must pass all that are not nil.
 type Credentials struct {
 	Passwords *Passwords
-	Signature *Signature
+	Signature *signedurl.Verifier
 	Ask       *Ask // Copy in lower case
 }
 
@@ -65,7 +69,7 @@ func loadCredentials(a *Access) (own ownCredentials, err error) {
 		own.Ask = &Ask{Origin: a.Ask.Origin, Path: cmp.Or(a.Ask.Path, "/"), Copy: lower(a.Ask.Copy)}
 	}
 	if a.Signed != nil {
-		if own.Signature, err = loadSignature(a.Signed); err != nil {
+		if own.Signature, err = signedurl.Load(a.Signed); err != nil {
 			return own, err
 		}
 	}
@@ -139,7 +143,7 @@ func validateCredentials(at string, a *Access, origin func(string) string, r rep
 		r.add(at+".realm", "must be one line without quotes and backslashes")
 	}
 	if a.Signed != nil {
-		a.Signed.validate(at+".signed", r)
+		a.Signed.Validate(func(path, format string, args ...any) { r.add(at+".signed"+path, format, args...) })
 	}
 	if a.Ask != nil {
 		a.Ask.validate(at+".ask", origin, r)

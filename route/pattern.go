@@ -3,26 +3,9 @@ package route
 import (
 	"slices"
 	"strings"
-)
 
-// matches reports whether name is of the form of a pattern, in which "*" stands for
-// any text, also for none.
-func matchesPattern(pattern, name string) bool {
-	first, rest, some := strings.Cut(pattern, "*")
-	if !some {
-		return pattern == name
-	}
-	name, ok := strings.CutPrefix(name, first)
-	for ok {
-		var part string
-		if part, rest, some = strings.Cut(rest, "*"); !some {
-			return strings.HasSuffix(name, part)
-		}
-		// The first place will do: what follows has the most left to match.
-		_, name, ok = strings.Cut(name, part)
-	}
-	return false
-}
+	"edgecdn/internal/glob"
+)
 
 // CookiePatterns says which cookies are part of the cache key beside those that are
 // named in full.
@@ -55,7 +38,7 @@ func compileCookies(names []string) (exact []string, patterns CookiePatterns) {
 }
 
 func matchesAny(patterns []string, name string) bool {
-	return slices.ContainsFunc(patterns, func(pattern string) bool { return matchesPattern(pattern, name) })
+	return slices.ContainsFunc(patterns, func(pattern string) bool { return glob.Match(pattern, name) })
 }
 
 // Any reports whether there are patterns.
@@ -74,7 +57,7 @@ func (f *Fields) Removes(name string) bool {
 		if name != "" && pattern[0] != name[0] && pattern[0] != '*' {
 			continue
 		}
-		if pattern == name || strings.Contains(pattern, "*") && matchesPattern(pattern, name) && !fixed(name) {
+		if pattern == name || strings.Contains(pattern, "*") && glob.Match(pattern, name) && !fixed(name) {
 			return true
 		}
 	}

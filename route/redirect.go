@@ -3,6 +3,8 @@ package route
 import (
 	"fmt"
 	"strings"
+
+	"edgecdn/internal/authority"
 )
 
 // redirect is a compiled Redirect.
@@ -129,7 +131,7 @@ func appendTo(dst []byte, pieces []piece, host, target, path, query string, foun
 		case 0:
 			dst = append(dst, p.text...)
 		case 'h':
-			name := withoutPort(host)
+			name := authority.WithoutPort(host)
 			if name == "" || !plainHost(name) {
 				return dst, false
 			}

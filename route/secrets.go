@@ -46,8 +46,8 @@ func (t *Table) collectSecrets() {
 }
 
 func (s *Secrets) add(c Credentials, prefix string) {
-	if c.Signature != nil && !slices.Contains(s.Parameters, c.Signature.parameter) {
-		s.Parameters = append(s.Parameters, c.Signature.parameter)
+	if c.Signature != nil && !slices.Contains(s.Parameters, c.Signature.Parameter()) {
+		s.Parameters = append(s.Parameters, c.Signature.Parameter())
 	}
 	if c.Passwords == nil {
 		return

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unsafe"
 
+	"edgecdn/internal/authority"
 	"edgecdn/internal/target"
 )
 
@@ -103,7 +104,7 @@ func (t *Table) host(name string) *host {
 	if len(name) > hostBytesMax || !plainHost(name) {
 		return nil
 	}
-	name = strings.TrimSuffix(withoutPort(name), ".")
+	name = strings.TrimSuffix(authority.WithoutPort(name), ".")
 	if h := t.exact[name]; h != nil {
 		return h
 	}
@@ -128,14 +129,6 @@ func plainHost(name string) bool {
 		}
 	}
 	return true
-}
-
-// withoutPort cuts ":8080" off; the colons of "[::1]" are not ports.
-func withoutPort(name string) string {
-	if i := strings.LastIndexByte(name, ':'); i >= 0 && strings.LastIndexByte(name, ']') < i {
-		return name[:i]
-	}
-	return name
 }
 
 func (h *host) match(target string) (*Route, error) {

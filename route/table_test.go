@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"edgecdn/internal/authority"
 	"edgecdn/internal/unit"
 )
 
@@ -326,7 +327,7 @@ func FuzzMatch(f *testing.F) {
 			}
 		}
 		if rest, ok := strings.CutPrefix(location, "https://"); ok &&
-			!strings.HasPrefix(rest, "www.example.com/") && !strings.HasPrefix(rest, withoutPort(name)+"/") {
+			!strings.HasPrefix(rest, "www.example.com/") && !strings.HasPrefix(rest, authority.WithoutPort(name)+"/") {
 			t.Errorf("%q redirects to another host: %q", target, location)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"edgecdn/internal/authority"
 	"edgecdn/internal/target"
 	"edgecdn/internal/unit"
 )
@@ -98,7 +99,7 @@ func hostProblem(name string) string {
 		return "is a URL: write the host's name only"
 	case strings.Contains(base, "*"):
 		return `has a "*" that is not its whole first label: write "*.example.com" or "*"`
-	case withoutPort(base) != base:
+	case authority.WithoutPort(base) != base:
 		return "has a port: names hold for all ports, leave it out"
 	case strings.HasSuffix(base, "."):
 		return "ends in a dot: leave it out, it is matched with and without"

@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"edgecdn/internal/glob"
 )
 
 // WarnHosts reports what is valid and surely not meant, with paths as those of
@@ -55,7 +57,7 @@ func warnAlias(at string, h *Host, page *Path, r reporter) {
 	if strings.HasSuffix(alias, "/index") {
 		alias = strings.TrimSuffix(alias, "index")
 	}
-	if !slices.ContainsFunc(h.Routes, func(p Path) bool { return protected(&p.Access) && matchesPattern(p.Path, alias) }) {
+	if !slices.ContainsFunc(h.Routes, func(p Path) bool { return protected(&p.Access) && glob.Match(p.Path, alias) }) {
 		r.add(at, "this page is also served as %q, without this route's access checks: protect a whole directory instead", alias)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"edgecdn/internal/glob"
 )
 
 // When says for which requests a rule or a redirect holds: those for which all that is
@@ -219,7 +221,7 @@ func (m *members) has(name, value string) bool {
 		return false
 	}
 	for _, want := range m.list {
-		if (want.name[0] == name[0] || want.name[0] == '*') && (want.name == name || matchesPattern(want.name, name)) &&
+		if (want.name[0] == name[0] || want.name[0] == '*') && (want.name == name || glob.Match(want.name, name)) &&
 			(want.value == nil || want.value.match(value, nil)) {
 			return true
 		}

@@ -107,3 +107,11 @@ func plainName(name string) bool {
 	}
 	return label > 0
 }
+
+// WithoutPort removes a port such as ":8080"; the colons of "[::1]" are not ports.
+func WithoutPort(name string) string {
+	if i := strings.LastIndexByte(name, ':'); i >= 0 && strings.LastIndexByte(name, ']') < i {
+		return name[:i]
+	}
+	return name
+}

@@ -10,9 +10,9 @@ import (
 	"slices"
 
 	"edgecdn/access"
+	"edgecdn/access/signedurl"
 	"edgecdn/cache"
 	"edgecdn/internal/target"
-	"edgecdn/route"
 )
 
 // dropCopied removes the fields that only an authorising origin may set.
@@ -34,7 +34,7 @@ func (x *Exchange) checkCredentials() (v access.Verdict) {
 		return v // needs a token or an address of purge_from instead
 	}
 	if want.Signature != nil {
-		signed := route.Request{Method: req.Method, Scheme: req.Scheme, Host: req.Host, Target: req.Target, Client: req.Client.Addr()}
+		signed := signedurl.Request{Method: req.Method, Scheme: req.Scheme, Host: req.Host, Target: req.Target, Client: req.Client.Addr()}
 		if req.Target, v = checker.CheckSignature(want.Signature, &signed); v.Action == access.Deny {
 			return v
 		}

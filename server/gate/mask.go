@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unsafe"
 
+	"edgecdn/access/signedurl"
 	"edgecdn/route"
 )
 
@@ -35,7 +36,7 @@ func (x *Exchange) maskSignatures(buffer *[]byte, url string) string {
 	if len(parameters) == 0 {
 		return url
 	}
-	*buffer = route.AppendMasked((*buffer)[:0], url, parameters)
+	*buffer = signedurl.AppendMasked((*buffer)[:0], url, parameters)
 	return unsafe.String(unsafe.SliceData(*buffer), len(*buffer))
 }
 

@@ -1,4 +1,4 @@
-package route
+package signedurl
 
 // cloudfront.go verifies URLs that were signed for Amazon CloudFront with an RSA key.
 
@@ -7,10 +7,12 @@ import (
 	"crypto/rsa"
 	"encoding/base64"
 	"encoding/json"
+	"net/netip"
 	"strconv"
 	"strings"
 	"time"
 
+	"edgecdn/internal/glob"
 	"edgecdn/internal/pemfile"
 	"edgecdn/internal/target"
 )
@@ -39,7 +41,7 @@ func loadCloudFrontKeys(files map[string]string) (cloudFrontKeys, error) {
 	return keys, nil
 }
 
-// verify is Signature.Verify for a canned policy, which is rebuilt from the URL, or a
+// verify is Verifier.Verify for a canned policy, which is rebuilt from the URL, or a
 // custom one, which is in the URL.
 func (keys cloudFrontKeys) verify(r *Request, now time.Time) (string, error) {
 	get := func(name string) string {
@@ -93,11 +95,8 @@ func checkCustomPolicy(text []byte, r *Request, unsigned string, now time.Time) 
 		return ErrSignature
 	}
 	resource, condition := policy.Statement[0].Resource, policy.Statement[0].Condition
-	if condition.IPAddress != nil {
-		network, err := parseNetwork(condition.IPAddress.Network)
-		if err != nil || network.Bits() > 0 && !network.Contains(r.Client.Unmap()) { // signers write 0.0.0.0/0 for everybody
-			return ErrSignature
-		}
+	if condition.IPAddress != nil && !coversClient(condition.IPAddress.Network, r.Client.Unmap()) {
+		return ErrSignature
 	}
 	switch {
 	case resource != nil && !coversURL(*resource, r, unsigned) || now.Unix() < condition.DateGreaterThan.Seconds:
@@ -106,6 +105,16 @@ func checkCustomPolicy(text []byte, r *Request, unsigned string, now time.Time) 
 		return ErrExpired
 	}
 	return nil
+}
+
+// coversClient matches a network or a single address. Signers write 0.0.0.0/0 for all
+// clients, including those with IPv6.
+func coversClient(source string, client netip.Addr) bool {
+	if network, err := netip.ParsePrefix(source); err == nil {
+		return network.Bits() == 0 || network.Contains(client)
+	}
+	address, err := netip.ParseAddr(source)
+	return err == nil && address.Zone() == "" && address == client
 }
 
 // coversURL matches scheme, host, path and query one by one, so that "*.jpg" is not
@@ -119,6 +128,6 @@ func coversURL(resource string, r *Request, unsigned string) bool {
 	}
 	wantHost, wantPath, hasPath := strings.Cut(rest, "/")
 	path, query, _ := strings.Cut(unsigned, "?")
-	return !target.HasDotSegment(path) && matchesPattern(wantScheme, r.Scheme) && matchesPattern(strings.ToLower(wantHost), r.Host) &&
-		(open && !hasPath && !hasQuery || matchesPattern("/"+wantPath, path)) && (open && !hasQuery || matchesPattern(wantQuery, query))
+	return !target.HasDotSegment(path) && glob.Match(wantScheme, r.Scheme) && glob.Match(strings.ToLower(wantHost), r.Host) &&
+		(open && !hasPath && !hasQuery || glob.Match("/"+wantPath, path)) && (open && !hasQuery || glob.Match(wantQuery, query))
 }

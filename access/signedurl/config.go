@@ -1,0 +1,63 @@
+package signedurl
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// Config describes how URLs are signed.
+type Config struct {
+	// Secrets that are accepted, at most 8. List the new and the old one while rotating.
+	Secrets []string `yaml:"secrets"`
+	// SecretFile has more secrets, one a line. It is read with the configuration.
+	SecretFile string `yaml:"secret_file"`
+	// Text that is hashed. {target} is path and query as sent, without the parameters for
+	// signature and expiry; {path} is the decoded path (nginx's $uri). Also known: {expires},
+	// {secret}, {host}, {client}, {method}, {query.NAME}. Default "{expires} {host}{target}".
+	Text string `yaml:"text"`
+	// Hash is md5, sha1 or sha256, with {secret} in the text, or hmac-md5, hmac-sha1 or
+	// hmac-sha256. Default hmac-sha256.
+	Hash string `yaml:"hash"`
+	// Signature names the parameter with the hash in hex, base64 or base64url. Default query.sig.
+	Signature string `yaml:"signature"`
+	// Expires names the parameter with the expiry in Unix seconds. Links never expire if the
+	// text has no {expires}. Default query.expires.
+	Expires string `yaml:"expires"`
+	// CloudFrontKeys accepts links in Amazon CloudFront's format instead: PEM files with RSA
+	// public keys, by Key-Pair-Id.
+	CloudFrontKeys map[string]string `yaml:"cloudfront_keys"`
+}
+
+// Validate reports each invalid key, as a path such as ".hash".
+func (c *Config) Validate(report func(path, format string, args ...any)) {
+	switch {
+	case len(c.CloudFrontKeys) > 0:
+		if c.Secrets != nil || c.SecretFile+c.Text+c.Hash+c.Signature+c.Expires != "" {
+			report(".cloudfront_keys", "decides the whole format: leave the other keys of signed out")
+		}
+		return
+	case len(c.Secrets) == 0 && c.SecretFile == "":
+		report(".secret_file", "is missing: name a file with the secret that links are signed with")
+	case len(c.Secrets) > secretsMax || slices.Contains(c.Secrets, ""):
+		report(".secrets", "must list at most %d secrets, none of them empty", secretsMax)
+	}
+	text := cmp.Or(c.Text, textDefault)
+	switch name, keyed := strings.CutPrefix(cmp.Or(c.Hash, hashDefault), "hmac-"); {
+	case hashes[name] == nil:
+		report(".hash", "%q is unknown: write md5, sha1 or sha256, or one of them after hmac-", c.Hash)
+	case !keyed && !strings.Contains(text, "{secret}"):
+		report(".text", "has no {secret}, so anybody could sign: add it, or write hash: hmac-%s", name)
+	case strings.Contains(placeholder.ReplaceAllString(text, ""), "{"):
+		report(".text", "has an unknown placeholder: use {target}, {path}, {expires}, {secret}, {host}, {client}, {method} or {query.NAME}")
+	case !strings.Contains(strings.ReplaceAll(text, "{secret}", ""), "{"):
+		report(".text", "signs no part of the request: write placeholders, such as {expires}{path} for nginx's $secure_link_expires$uri")
+	case c.Expires != "" && !strings.Contains(text, "{expires}"):
+		report(".text", "has no {expires}, so anybody could change the expiry: add it")
+	}
+	for _, key := range [][2]string{{".signature", c.Signature}, {".expires", c.Expires}} {
+		if key[1] != "" && !parameterName.MatchString(key[1]) {
+			report(key[0], "%q names no parameter: write query.NAME", key[1])
+		}
+	}
+}

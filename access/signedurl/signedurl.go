@@ -1,0 +1,221 @@
+// Package signedurl verifies signed URLs. The signed text, the hash and the parameter names
+// are configurable, so that links created for nginx or CloudFront stay valid.
+//
+// Load reads all files. A Verifier does no I/O, keeps no part of a request and is safe for
+// concurrent use.
+package signedurl
+
+import (
+	"cmp"
+	"crypto/hmac"
+	"crypto/md5"
+	"crypto/sha1"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"edgecdn/internal/authority"
+	"edgecdn/internal/textfile"
+	"edgecdn/internal/unit"
+)
+
+// The errors of Verify.
+var (
+	ErrSignature = errors.New("the signature is missing or wrong")
+	ErrExpired   = errors.New("the link has expired")
+)
+
+const (
+	secretsMax  = 8
+	textDefault = "{expires} {host}{target}"
+	hashDefault = "hmac-sha256"
+	inQuery     = "query."
+	// expiryDigits is a limit, so that no digit can move into the expiry from the text beside it.
+	expiryDigits = 10
+)
+
+var (
+	hashes        = map[string]func() hash.Hash{"md5": md5.New, "sha1": sha1.New, "sha256": sha256.New}
+	placeholder   = regexp.MustCompile(`\{(target|path|expires|secret|host|client|method|query\.[\w.~-]+)\}`)
+	parameterName = regexp.MustCompile(`^query\.[\w.~-]+$`)
+)
+
+// Request holds the parts of a request that a signature can cover.
+type Request struct {
+	Method, Scheme string
+	Host           string // in lower case, without the default port
+	Target         string // path and query as sent
+	Client         netip.Addr
+}
+
+// Verifier checks the URLs of one Config.
+type Verifier struct {
+	secrets            []string
+	literals, names    []string // of the text; literals[i] comes before names[i]
+	parameter, expires string   // expires is "" if links do not expire
+	scratch            sync.Pool
+	cloudFront         cloudFrontKeys // if not nil, instead of all the above
+}
+
+// scratch is reused memory, so that a signed hit allocates nothing.
+type scratch struct {
+	hashes           []hash.Hash // one for each secret
+	text, given, sum []byte
+}
+
+// Load reads the secrets or keys of a valid Config.
+func Load(c *Config) (*Verifier, error) {
+	if len(c.CloudFrontKeys) > 0 {
+		keys, err := loadCloudFrontKeys(c.CloudFrontKeys)
+		return &Verifier{cloudFront: keys, parameter: "Signature"}, err
+	}
+	text := cmp.Or(c.Text, textDefault)
+	s := &Verifier{
+		secrets: slices.Clone(c.Secrets), literals: placeholder.Split(text, -1),
+		parameter: strings.TrimPrefix(cmp.Or(c.Signature, "sig"), inQuery),
+	}
+	for _, found := range placeholder.FindAllStringSubmatch(text, -1) {
+		s.names = append(s.names, found[1])
+	}
+	if slices.Contains(s.names, "expires") {
+		s.expires = strings.TrimPrefix(cmp.Or(c.Expires, "expires"), inQuery)
+	}
+	if c.SecretFile != "" {
+		content, err := textfile.Read(c.SecretFile, 64*unit.KiB)
+		if err != nil {
+			return nil, err
+		}
+		for _, secret := range textfile.Lines(content) {
+			s.secrets = append(s.secrets, secret)
+		}
+		if n := len(s.secrets); n == 0 || n > secretsMax {
+			return nil, fmt.Errorf("%s: found %d secrets: give 1 to %d, one a line", c.SecretFile, n, secretsMax)
+		}
+	}
+	name, keyed := strings.CutPrefix(cmp.Or(c.Hash, hashDefault), "hmac-")
+	s.scratch.New = func() any {
+		v := new(scratch)
+		for _, secret := range s.secrets {
+			h := hashes[name]()
+			if keyed {
+				h = hmac.New(hashes[name], []byte(secret))
+			}
+			v.hashes = append(v.hashes, h)
+		}
+		return v
+	}
+	return s, nil
+}
+
+// Parameter returns the name of the query parameter that holds the signature.
+func (s *Verifier) Parameter() string { return s.parameter }
+
+// Verify checks the request's URL and returns its target without signature and expiry.
+func (s *Verifier) Verify(r *Request, now time.Time) (target string, err error) {
+	if s.cloudFront != nil {
+		return s.cloudFront.verify(r, now)
+	}
+	given, once := parameterValue(r.Target, s.parameter)
+	if !once {
+		return "", ErrSignature
+	}
+	target = withoutParameters(r.Target, s.parameter, s.expires)
+	if !s.matches(r, target, given) {
+		return "", ErrSignature
+	}
+	if s.expires == "" {
+		return target, nil
+	}
+	expires, _ := parameterValue(r.Target, s.expires)
+	seconds, err := strconv.ParseUint(expires, 10, 63)
+	switch {
+	case err != nil || len(expires) > expiryDigits:
+		return "", ErrSignature
+	case now.Unix() > int64(seconds):
+		return "", ErrExpired
+	}
+	return target, nil
+}
+
+func (s *Verifier) matches(r *Request, target, given string) bool {
+	v := s.scratch.Get().(*scratch)
+	defer s.scratch.Put(v)
+	if !v.decode(given) {
+		return false
+	}
+	for i, h := range v.hashes {
+		var ok bool
+		if v.text, ok = s.appendText(v.text[:0], r, target, s.secrets[i]); !ok {
+			return false
+		}
+		h.Reset()
+		_, _ = h.Write(v.text) // never fails
+		if v.sum = h.Sum(v.sum[:0]); hmac.Equal(v.sum, v.given) {
+			return true
+		}
+	}
+	return false
+}
+
+// decode reads a signature in hex or either base64 alphabet into v.given.
+func (v *scratch) decode(signature string) bool {
+	v.text = appendUnescaped(v.text[:0], signature)
+	text := v.text[:len(strings.TrimRight(asString(v.text), "="))]
+	var err error
+	switch {
+	case len(text) == 2*v.hashes[0].Size():
+		v.given, err = hex.AppendDecode(v.given[:0], text)
+	case strings.ContainsAny(asString(text), "+/"):
+		v.given, err = base64.RawStdEncoding.AppendDecode(v.given[:0], text)
+	default:
+		v.given, err = base64.RawURLEncoding.AppendDecode(v.given[:0], text)
+	}
+	return err == nil
+}
+
+// appendText appends what is signed. It refuses a signed parameter that is repeated, since
+// the origin might read the other one, and NUL bytes, which a length extension needs.
+func (s *Verifier) appendText(b []byte, r *Request, target, secret string) (_ []byte, ok bool) {
+	for i, name := range s.names {
+		b = append(b, s.literals[i]...)
+		switch name {
+		case "target":
+			b = append(b, target...)
+		case "path":
+			path, _, _ := strings.Cut(target, "?")
+			if strings.Contains(path, "%00") {
+				return b, false
+			}
+			b = appendUnescaped(b, path)
+		case "secret":
+			b = append(b, secret...)
+		case "host":
+			b = append(b, authority.WithoutPort(r.Host)...)
+		case "client":
+			b = r.Client.Unmap().AppendTo(b)
+		case "method":
+			b = append(b, r.Method...)
+		default:
+			parameter, named := strings.CutPrefix(name, inQuery)
+			if !named {
+				parameter = s.expires
+			}
+			value, once := parameterValue(r.Target, parameter)
+			if !once {
+				return b, false
+			}
+			b = append(b, value...)
+		}
+	}
+	return append(b, s.literals[len(s.names)]...), true
+}
