@@ -4,6 +4,7 @@ package gate
 // it in a field. Whoever is not trusted says nothing about others.
 
 import (
+	"cmp"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -122,14 +123,12 @@ func (p *proxies) client(fields []cache.Field) (client netip.Addr, scheme string
 			if p.field == "forwarded" {
 				last, proto = forwardedElement(last)
 			}
+			scheme = cmp.Or(proto, scheme) // a proxy may hide the address (RFC 7239 6)
 			address, ok := parseNode(last)
 			if !ok {
 				return client, p.scheme(fields, scheme, trusted), true, true
 			}
 			client, named = address, true
-			if proto != "" {
-				scheme = proto
-			}
 			if p.trusts(address) {
 				trusted++
 			}
@@ -160,12 +159,13 @@ func (p *proxies) scheme(fields []cache.Field, said string, trusted int) string 
 }
 
 // knownScheme returns "http", "https" or "" as a constant: the text is in an engine's
-// buffer, which Request.Scheme outlives.
+// buffer, which Request.Scheme outlives. Traefik sends ws and wss for WebSockets.
 func knownScheme(text string) string {
-	for _, scheme := range [...]string{"http", "https"} {
-		if strings.EqualFold(strings.Trim(text, " \t"), scheme) {
-			return scheme
-		}
+	switch text = strings.Trim(text, " \t"); {
+	case strings.EqualFold(text, "https") || strings.EqualFold(text, "wss"):
+		return "https"
+	case strings.EqualFold(text, "http") || strings.EqualFold(text, "ws"):
+		return "http"
 	}
 	return ""
 }
@@ -187,6 +187,7 @@ func forwardedElement(element string) (node, proto string) {
 
 // parseNode reads an address with or without brackets and port.
 func parseNode(text string) (netip.Addr, bool) {
+	text, _, _ = strings.Cut(text, ":_") // an obfuscated port (RFC 7239 6.3)
 	address, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(text, "["), "]"))
 	if err != nil {
 		var with netip.AddrPort

@@ -30,6 +30,12 @@ func TestClientsThatProxiesName(t *testing.T) {
 		{"a scheme that a client made up", "", trusted, "x-forwarded-for: 192.0.2.7| x-forwarded-proto: https, http", "192.0.2.7", "http", false},
 		{"no scheme at all", "", trusted, "x-forwarded-proto: gopher", trusted, "http", true},
 		{"RFC 7239", "Forwarded", trusted, `forwarded: for=203.0.113.5, For="[2001:db8::1]:99";proto=https;by=10.0.0.1`, "2001:db8::1", "https", true},
+		{"a WebSocket over TLS", "", trusted, "x-forwarded-for: 192.0.2.7| x-forwarded-proto: wss", "192.0.2.7", "https", false},
+		{"a plain WebSocket", "Forwarded", trusted, "forwarded: for=192.0.2.7;proto=ws, for=10.0.0.2;proto=wss", "192.0.2.7", "http", false},
+		{"an unknown client", "Forwarded", trusted, "forwarded: for=unknown;proto=https", trusted, "https", true},
+		{"only a scheme", "Forwarded", trusted, "forwarded: for=192.0.2.7, proto=https", trusted, "https", true},
+		{"a hidden port", "Forwarded", trusted, `forwarded: for="[2001:db8::1]:_a";proto=https`, "2001:db8::1", "https", false},
+		{"a scheme sent by the client", "Forwarded", trusted, "forwarded: proto=https, for=192.0.2.7", "192.0.2.7", "http", true},
 		{"another field", "CF-Connecting-IP", trusted, "cf-connecting-ip: 192.0.2.7| x-forwarded-for: 203.0.113.5", "192.0.2.7", "http", false},
 		{"a proxy that does not name the client", "", trusted, "via: 1.1 proxy", trusted, "http", true},
 	} {
