@@ -50,6 +50,11 @@ hosts:
 	if err := s.reload(t.Context()); err == nil || !strings.Contains(err.Error(), "users:2") || strings.Contains(err.Error(), "plain-password") {
 		t.Errorf("reload with a broken file: %v", err)
 	}
+	s.write("users=alice:!" + aliceHash + "\nbob:" + bobHash)
+	if err := s.reload(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	s.expect("a.test", "GET /a"+asAlice+" > 401", "GET /a"+asBob+" > 200")
 	s.write("users=")
 	if err := s.reload(t.Context()); err != nil {
 		t.Fatal(err)

@@ -73,8 +73,12 @@ func warnPolicy(at string, p *Policy, r reporter) {
 			}
 		}
 	}
-	if _, err := loadCredentials(&p.Access); err != nil && !errors.Is(err, fs.ErrNotExist) { // config reports missing files
+	if own, err := loadCredentials(&p.Access); err != nil && !errors.Is(err, fs.ErrNotExist) { // config reports missing files
 		r.add(at+".access", "%v", err)
+	} else if own.Passwords != nil {
+		for _, warning := range own.Passwords.Warnings() {
+			r.add(at+".access.users_file", "%v", warning)
+		}
 	}
 	if share, bypass := p.Events.Share, p.Cache.Bypass; share != nil && *share && bypass != nil && *bypass {
 		r.add(at+".events.share", "has no effect with cache.bypass: remove the bypass, event streams are never stored")

@@ -25,7 +25,10 @@ import (
 	"edgecdn/internal/unit"
 )
 
-const fileBytesMax = 4 * unit.MiB
+const (
+	fileBytesMax = 4 * unit.MiB
+	warningsMax  = 20
+)
 
 // supportedHash also limits the cost: bcrypt 17, as htpasswd does, and 999,999 rounds.
 var supportedHash = regexp.MustCompile(`^(\$2[aby]\$(0[4-9]|1[0-7])\$[./A-Za-z0-9]{53}` +
@@ -39,6 +42,9 @@ var supportedHash = regexp.MustCompile(`^(\$2[aby]\$(0[4-9]|1[0-7])\$[./A-Za-z0-
 type Users struct {
 	byName map[string]*user
 	decoy  string // verified for unknown names, so that timing does not reveal who exists
+
+	disabled map[string]bool
+	warnings []error
 }
 
 type user struct {
@@ -65,7 +71,9 @@ func (u *Users) Add(name, hash string) error {
 	return nil
 }
 
-// AddFile adds the users of a file with lines NAME:HASH or NAME:HASH:COMMENT.
+// AddFile adds the users of a file with lines NAME:HASH or NAME:HASH:COMMENT. A user
+// whose entry is locked, ambiguous or of an unknown scheme is disabled, with a warning. An
+// error would keep the previous file active, and with it that user's access.
 func (u *Users) AddFile(path string) error {
 	text, err := textfile.Read(path, fileBytesMax)
 	if err != nil {
@@ -80,12 +88,41 @@ func (u *Users) AddFile(path string) error {
 			return textfile.At(path, n, errors.New("the user name is not UTF-8: save the file as UTF-8"))
 		}
 		hash, _, _ := strings.Cut(rest, ":")
-		if err := u.Add(textfile.Trim(name), textfile.Trim(hash)); err != nil {
+		name, hash = textfile.Trim(name), textfile.Trim(hash)
+		if reason := u.reasonToDisable(name, hash); reason != "" {
+			u.disable(name, textfile.At(path, n, fmt.Errorf("user %q cannot log in: %s", name, reason)))
+		} else if err := u.Add(name, hash); err != nil {
 			return textfile.At(path, n, err)
 		}
 	}
 	return nil
 }
+
+func (u *Users) reasonToDisable(name, hash string) string {
+	switch known := u.byName[name]; {
+	case hash == "" || hash[0] == '!' || hash[0] == '*':
+		return "the entry is locked"
+	case u.disabled[name] || known != nil && known.hash != hash:
+		return "the name is listed twice: keep one entry"
+	case (hash[0] == '$' || hash[0] == '{') && !supportedHash.MatchString(hash):
+		return "the hash is not supported: create one with htpasswd -nB NAME"
+	}
+	return ""
+}
+
+func (u *Users) disable(name string, warning error) {
+	if u.disabled == nil {
+		u.disabled = map[string]bool{}
+	}
+	u.disabled[name] = true
+	delete(u.byName, name)
+	if len(u.warnings) < warningsMax {
+		u.warnings = append(u.warnings, warning)
+	}
+}
+
+// Warnings names the first 20 entries that AddFile has disabled, with file and line.
+func (u *Users) Warnings() []error { return u.warnings }
 
 // Verified reports whether Verify has accepted this password before. It is fast.
 func (u *Users) Verified(name, password []byte) bool {

@@ -1,6 +1,7 @@
 package htpasswd
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,12 +31,30 @@ func TestHashes(t *testing.T) {
 
 func TestBadLines(t *testing.T) {
 	for line, want := range map[string]string{
-		"hunter2": "NAME:HASH", "b:hunter2": "no supported", "b:": "no supported", ":x": "empty", "zo\xeb:x": "UTF-8",
-		"b:$2y$31$1pTDsNi8OLPqDkyDMLFeueo.2EHIEi6/fhx2CEXoszFlckoKg5juW": "no supported", "a:$1$/0tUzRYO$Onp.7STBKxYbbijTsbem6.": "twice",
+		"hunter2": "NAME:HASH", "b:hunter2": "no supported", ":x": "empty", "zo\xeb:x": "UTF-8",
 	} {
 		_, err := read(t, "a:{SHA}mv+lvY+FCRFB92XTd/NN2zycIlw=\n"+line)
 		if err == nil || !strings.Contains(err.Error(), "users:2") || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: %v", line, err)
+		}
+	}
+}
+
+func TestUnusableEntryDisablesOnlyItsUser(t *testing.T) {
+	const hash = "{SHA}mv+lvY+FCRFB92XTd/NN2zycIlw="
+	password := []byte("pä:ss w")
+	for entry, want := range map[string]string{
+		"!" + hash: "locked", "*": "locked", "": "locked", "!\nb:" + hash: "locked", hash + "\nb:!": "locked",
+		"{SSHA}hunter2": "not supported", "$y$j9T$a$b": "not supported",
+		"$2y$31$1pTDsNi8OLPqDkyDMLFeueo.2EHIEi6/fhx2CEXoszFlckoKg5juW": "not supported",
+		hash + "\nb:$1$/0tUzRYO$Onp.7STBKxYbbijTsbem6.\nb:" + hash:     "twice",
+	} {
+		u, err := read(t, "b:"+entry+"\na:"+hash+"\na:"+hash)
+		if err != nil || !u.Verify([]byte("a"), password) || u.Verify([]byte("b"), password) || u.Verify([]byte("b"), nil) {
+			t.Errorf("%q: want only a to log in; error: %v", entry, err)
+		}
+		if got := fmt.Sprint(u.Warnings()); !strings.Contains(got, "users:") || !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
+			t.Errorf("%q: %s", entry, got)
 		}
 	}
 }
