@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"edgecdn/config"
+	"edgecdn/origin"
 	"edgecdn/route"
 )
 
@@ -71,6 +72,7 @@ func (n *node) apply(next *config.Config) error {
 		return err
 	}
 	n.cache.SkipTo(order)
+	table.SetLayouts(origin.Layouts(next.Origins))
 	table.SetRuleStats(&n.ruleStats)
 	n.applySites(next, table)
 	n.table.Store(table)

@@ -144,6 +144,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	if err != nil {
 		return err
 	}
+	table.SetLayouts(origin.Layouts(cfg.Origins))
 	table.SetRuleStats(&n.ruleStats)
 	n.table.Store(table)
 	if n.origin, err = origin.New(cfg.Origins, n.log); err != nil {

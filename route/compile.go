@@ -89,6 +89,7 @@ func compileHost(given *Host, index int) *host {
 		return r
 	}
 	out := &host{exact: make(map[string]*Route), prefix: make(map[string]*Route), rules: refined}
+	out.origins, out.pathDecides = h.origins(), h.pathDecides()
 	out.own = compile("/*", &h.Policy)
 	out.own.Access.name(name, "")
 	for i := range h.Routes {

@@ -22,6 +22,10 @@ type Table struct {
 
 // host is one compiled Host. Paths are normalised patterns without "/*".
 type host struct {
+	origins []string
+	// pathDecides: dot segments are refused, because origins resolve them in different ways.
+	pathDecides bool
+
 	own     *Route // the host's own policy
 	exact   map[string]*Route
 	prefix  map[string]*Route

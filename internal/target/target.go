@@ -107,12 +107,23 @@ func Unreserved(c byte) bool {
 // escaped or not, between slashes or backslashes, with or without ";" parameters.
 func HasDotSegment(raw string) bool {
 	path, _, _ := strings.Cut(raw, "?")
-	for segment := range strings.SplitSeq(separators.Replace(Canonical(path)), "/") {
-		if name, _, _ := strings.Cut(segment, ";"); name == "." || name == ".." {
+	const other = 3 // the segment is something else
+	dots := 0
+	for i := 0; i < len(path); i++ {
+		c := path[i]
+		if decoded, ok := Unescape(path, i); ok {
+			c, i = decoded, i+2
+		}
+		switch separator := c == '/' || c == '\\'; {
+		case (separator || c == ';') && (dots == 1 || dots == 2):
 			return true
+		case separator:
+			dots = 0
+		case c == '.':
+			dots++
+		default:
+			dots = other
 		}
 	}
-	return false
+	return dots == 1 || dots == 2
 }
-
-var separators = strings.NewReplacer("%2F", "/", "%5C", "/", `\`, "/")

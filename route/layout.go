@@ -1,0 +1,63 @@
+package route
+
+// layout.go describes how origins map request paths to content.
+
+import "slices"
+
+// Layout is what access checks must know about an origin.
+type Layout struct {
+	// Server is false for directories, buckets and published sites, which refuse dot segments.
+	Server bool
+	// Folder reports that requests go to one folder of the origin.
+	Folder bool
+	// Try is the origin's try list.
+	Try []string
+	// Index is the file that is served for a directory, if edge reads the files itself.
+	Index string
+	// Compressed has the suffixes of precompressed copies of a file.
+	Compressed []string
+}
+
+// SetLayouts gives the table the layouts of the origins, by name. Call it before the table is used.
+func (t *Table) SetLayouts(layouts map[string]*Layout) {
+	for h := range t.hosts {
+		for _, name := range h.origins {
+			if l := layouts[name]; l != nil && l.Server && l.Folder {
+				h.pathDecides = true
+			}
+		}
+	}
+}
+
+// policies yields the policy of the host and those of its routes and rules.
+func (h *Host) policies(yield func(*Policy) bool) {
+	more := yield(&h.Policy)
+	for i := 0; more && i < len(h.Routes); i++ {
+		more = yield(&h.Routes[i].Policy)
+	}
+	for i := 0; more && i < len(h.Rules); i++ {
+		more = yield(&h.Rules[i].Policy)
+	}
+}
+
+// origins returns the names of the origins that serve the host's content.
+func (h *Host) origins() (names []string) {
+	for p := range h.policies {
+		names = append(append(names, p.Origin, p.Fallback.Origin), p.Fallback.Origins...)
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
+}
+
+// pathDecides reports whether a route, a rule or a rewrite depends on the request's path.
+func (h *Host) pathDecides() bool {
+	for p := range h.policies {
+		if compileRewrite(p.Rewrite) != nil || compileRewrite(p.Fallback.Rewrite) != nil {
+			return true
+		}
+	}
+	return slices.ContainsFunc(h.Routes, func(p Path) bool { return p.Path != "/*" }) ||
+		slices.ContainsFunc(h.Rules, func(r Rule) bool { return r.When.hasPath() })
+}
+
+func (w *When) hasPath() bool { return w.Path != nil || w.Not.Path != nil }
