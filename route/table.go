@@ -135,11 +135,14 @@ func plainHost(name string) bool {
 	return true
 }
 
-func (h *host) match(target string) (*Route, error) {
-	if target == "*" {
+func (h *host) match(sent string) (*Route, error) {
+	if sent == "*" {
 		return h.own, nil
 	}
-	path, _, _ := strings.Cut(target, "?")
+	path, _, _ := strings.Cut(sent, "?")
+	if h.pathDecides && target.HasDotSegment(path) {
+		return nil, ErrAmbiguous
+	}
 	if path == "" || path[0] != '/' {
 		return nil, ErrNoRoute
 	}

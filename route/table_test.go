@@ -115,8 +115,10 @@ func TestMatchPath(t *testing.T) {
 		// Both readings agree: nothing is wrong with these.
 		{"/static/a%2Fb", "/static/*", nil},
 		{"/static//a", "/static/*", nil},
-		{"/static/x/../y", "/static/*", nil},
-		{"/other/%7Euser//x/..", "/*", nil},
+		{"/other/%7Euser//x", "/*", nil},
+		// Origins resolve dot segments in more than two ways.
+		{"/static/x/../y", "", ErrAmbiguous},
+		{"/x%5Cy/../static/a", "", ErrAmbiguous},
 		// They disagree: an origin may take either.
 		{"/static/../admin", "", ErrAmbiguous},
 		{"/static/%2e%2e/admin", "", ErrAmbiguous},
@@ -129,7 +131,7 @@ func TestMatchPath(t *testing.T) {
 		{"/st%61tic/x", "", ErrAmbiguous},
 		{"/x/../static/a", "", ErrAmbiguous},
 		{"/caf%c3%a9/x", "", ErrAmbiguous},
-		{"/" + strings.Repeat("x/", 2000) + "%2e%2e", "/*", nil},
+		{"/" + strings.Repeat("x/", 2000) + "%2e%2e", "", ErrAmbiguous},
 		{"", "", ErrNoRoute},
 		{"http://a/", "", ErrNoRoute},
 		{"?x", "", ErrNoRoute},
@@ -274,7 +276,7 @@ func TestMatchAllocatesNothing(t *testing.T) {
 	table := bigTable(t)
 	targets := []string{
 		"/", "/section-7/deep/er/app.js?v=1234567890", "/assets/%E2%82%AC/a",
-		"/assets/" + strings.Repeat("long/", 100), "/assets//x/%7Euser/../y",
+		"/assets/" + strings.Repeat("long/", 100), "/assets//x/%7Euser/..y",
 	}
 	for _, target := range targets {
 		allocs := testing.AllocsPerRun(100, func() {
