@@ -3,6 +3,7 @@ package route
 // rewrite.go makes the target that an origin is asked for.
 
 import (
+	"cmp"
 	"strings"
 
 	"edgecdn/internal/target"
@@ -12,7 +13,8 @@ import (
 type rewriter struct {
 	strip, add string
 	to         []piece
-	keepsQuery bool // to says nothing about the query
+	toPath     []piece // to without its query
+	keepsQuery bool    // to says nothing about the query
 }
 
 func compileRewrite(w *Rewrite) *rewriter {
@@ -20,9 +22,14 @@ func compileRewrite(w *Rewrite) *rewriter {
 		return nil
 	}
 	to, _ := parseTo(w.To)
+	path, _, _ := strings.Cut(w.To, "?")
+	if target.HasDotSegment(path) { // the operator's own are allowed
+		path = string(appendNormal(nil, path))
+	}
+	toPath, _ := parseTo(path)
 	return &rewriter{
 		strip: target.Canonical(strings.TrimSuffix(w.StripPrefix, "/")), add: strings.TrimSuffix(w.AddPrefix, "/"),
-		to: to, keepsQuery: !strings.Contains(w.To, "?") && !strings.Contains(w.To, "{target}"),
+		to: to, toPath: toPath, keepsQuery: !strings.Contains(w.To, "?") && !strings.Contains(w.To, "{target}"),
 	}
 }
 
@@ -32,11 +39,18 @@ func (r *Route) Target(raw string) string { return r.rewrite.apply(raw, r.captur
 
 // TargetAt is Target for the route's origin or one of its fallbacks.
 func (r *Route) TargetAt(origin, raw string) string {
-	if origin == r.Origin {
-		return r.Target(raw)
-	}
-	return r.fallbackRewrite.apply(raw, r.captures)
+	return r.rewriteAt(origin).apply(raw, r.captures)
 }
+
+func (r *Route) rewriteAt(origin string) *rewriter {
+	if origin == r.Origin {
+		return r.rewrite
+	}
+	return r.fallbackRewrite
+}
+
+// moves reports whether w changes every path, and not only those with a prefix.
+func (w *rewriter) moves() bool { return w != nil && (w.add != "" || w.to != nil) }
 
 func (w *rewriter) apply(raw string, patterns *conditions) string {
 	if w == nil || !strings.HasPrefix(raw, "/") {
@@ -75,13 +89,40 @@ func (w *rewriter) fill(raw string, patterns *conditions) string {
 	return strings.TrimSuffix(string(to), "?")
 }
 
-// traverses reports whether a wildcard puts ".." into the rewritten path: with
-// "/img/*.jpg" to "/public/{1}/full", /img/...jpg would leave /public.
-func (w *rewriter) traverses(raw string, patterns *conditions) bool {
-	return w != nil && w.to != nil &&
-		(strings.Contains(raw, "..") || strings.Contains(raw, "%2e") || strings.Contains(raw, "%2E")) &&
-		target.HasDotSegment(w.fill(raw, patterns))
+// rewritten returns the path that w makes of a target, in canonical form.
+func (b *pathBuffer) rewritten(w *rewriter, raw string, patterns *conditions) string {
+	path, query, _ := strings.Cut(raw, "?")
+	if w.to == nil {
+		path = b.join(path)
+		if rest, ok := strings.CutPrefix(path, w.strip); ok && (rest == "" || rest[0] == '/') {
+			path = cmp.Or(rest, "/")
+		}
+		return b.join(w.add, path)
+	}
+	var found captures
+	if start := b.mark(); !patterns.hasPath(path, &found) {
+		b.bytes = appendNormal(b.bytes, path)
+		path = b.since(start)
+		patterns.hasPath(path, &found)
+	}
+	start := b.mark()
+	to, _ := appendTo(b.bytes[start:], w.toPath, "", raw, path, query, &found)
+	b.bytes = target.Rewrite(append(b.bytes, to...), start)
+	path, _, _ = strings.Cut(b.since(start), "?")
+	return path
 }
+
+// traverses reports whether a wildcard puts a dot segment into a rewritten path: with
+// "/img/*.jpg" to "/public/{1}/full", /img/...jpg would leave /public.
+func (r *Route) traverses(raw string, b *pathBuffer) bool {
+	check := func(w *rewriter) bool {
+		return w != nil && w.to != nil && !w.fixed() && target.HasDotSegment(b.rewritten(w, raw, r.captures))
+	}
+	return strings.HasPrefix(raw, "/") && (check(r.rewrite) || len(r.Fallbacks) > 0 && check(r.fallbackRewrite))
+}
+
+// fixed reports whether w gives every request the same path.
+func (w *rewriter) fixed() bool { return len(w.toPath) == 1 && w.toPath[0].placeholder == 0 }
 
 func (w *Rewrite) validate(at string, r reporter) {
 	if w != nil {

@@ -12,8 +12,8 @@ var (
 	ErrNoHost = errors.New("route: no such host")
 	// ErrNoRoute: the host has no origin for this path (404 to the client).
 	ErrNoRoute = errors.New("route: no such path")
-	// ErrAmbiguous: raw and normalised path match different routes (400 to the client).
-	ErrAmbiguous = errors.New("route: raw and normalised path match different routes")
+	// ErrAmbiguous: an origin could read the path as one with other rules (400 to the client).
+	ErrAmbiguous = errors.New("route: ambiguous path")
 )
 
 // Route is the compiled policy of a host and path. Immutable: a reload makes
@@ -100,6 +100,8 @@ type Route struct {
 	lifetimes []lifetime
 	query     query
 	allow     string
+
+	guarded
 
 	compressTypes []string
 

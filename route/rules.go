@@ -67,8 +67,6 @@ type rules struct {
 	pages   pages // of their files
 	stats   *RuleStats
 
-	protectsPaths bool // a rule changes the credentials of some paths
-
 	mu       sync.Mutex
 	combined int // of all routes of the host
 }
@@ -77,6 +75,7 @@ type rule struct {
 	when
 	policy      *Policy
 	respond     *Respond
+	fallbacks   []string
 	access      Clients // what of it is nil is not said
 	credentials ownCredentials
 	rated       string // names its rates
@@ -103,7 +102,7 @@ func compileRules(h *Host) *rules {
 	out := &rules{stats: new(RuleStats), country: h.asksCountry()}
 	for i := range h.Rules {
 		g := &h.Rules[i]
-		r := rule{when: compileWhen(&g.When), policy: &g.Policy, respond: g.Respond}
+		r := rule{when: compileWhen(&g.When), policy: &g.Policy, respond: g.Respond, fallbacks: g.Fallback.resolved().Origins}
 		r.access = Clients{Allow: NewAddresses(g.Access.Allow), Deny: NewAddresses(g.Access.Deny)}
 		if g.Access.Rates != nil {
 			r.access.Rates = append([]Bucket{}, compileRates(g.Access.Rates)...)
@@ -182,15 +181,23 @@ func (h *Host) asksCountry() bool {
 		})
 }
 
-// Apply returns the route with the rules that hold for a request. It fails with
-// ErrAmbiguous where the path as sent falls under other rules than its normalised form.
-// Where the same rules held before, and the path is in the usual form, nothing is allocated.
+// Apply returns the route with the rules that hold for a request. It fails with ErrAmbiguous
+// if the path as sent falls under other rules than its normalised form, or if the request
+// would escape a restriction (guard.go). If the same rules held before, nothing is allocated.
 func (r *Route) Apply(asked *Request) (*Route, error) {
-	r, err := r.refined(asked)
-	if err != nil || r.captures != nil && (r.rewrite.traverses(asked.Target, r.captures) || r.fallbackRewrite.traverses(asked.Target, r.captures)) {
+	applied, err := r.refined(asked)
+	if err != nil || r.guard == nil && applied.rewrite == nil && applied.fallbackRewrite == nil {
+		return applied, err
+	}
+	buffer := pathBuffers.Get().(*pathBuffer)
+	defer buffer.recycle()
+	if applied.traverses(asked.Target, buffer) {
 		return nil, ErrAmbiguous
 	}
-	return r, nil
+	if r.guard == nil {
+		return applied, nil
+	}
+	return r.guard.inspect(r, applied, asked, buffer)
 }
 
 func (r *Route) refined(asked *Request) (*Route, error) {
@@ -205,9 +212,6 @@ func (r *Route) refined(asked *Request) (*Route, error) {
 		if b.rules.hold(view(appendNormal(buffer[:0], path)), asked) != hold {
 			return nil, ErrAmbiguous
 		}
-	}
-	if b.rules.protectsPaths && b.rules.avoidsCredentials(path, asked, hold) {
-		return nil, ErrAmbiguous
 	}
 	if hold == 0 {
 		return r, nil
@@ -292,7 +296,7 @@ func (r *Route) with(hold uint64) *Route {
 	out.Host, out.Pattern, out.HostIndex, out.redirects = r.Host, r.Pattern, r.HostIndex, r.redirects
 	out.ClientCA, out.HSTS, out.Shares, out.KeysSince = r.ClientCA, r.HSTS, r.Shares, r.KeysSince
 	out.captures, out.Credentials, out.Copied = captures, credentials, r.Copied
-	out.version = r.version
+	out.version, out.guarded = r.version, r.guarded
 	out.base = r.base // whose country counts
 	if access.Allow != nil || len(access.Deny)+len(access.Rates) > 0 {
 		out.Access = &access

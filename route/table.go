@@ -31,8 +31,6 @@ type host struct {
 	prefix  map[string]*Route
 	longest int // length of the longest prefix, which bounds the walk
 	rules   *rules
-
-	protectsPaths bool // a route has credentials of its own
 }
 
 // hostBytesMax bounds the host of a request: a DNS name of 253 bytes, its final
@@ -56,7 +54,7 @@ func NewTable(hosts []Host) (*Table, error) {
 		if err := errors.Join(read.load(compiled, &hosts[i]), compiled.loadCredentials(&hosts[i])); err != nil {
 			return nil, err
 		}
-		compiled.markProtected()
+		compiled.compileGuard(&hosts[i])
 		t.names = append(t.names, compiled.own.Host)
 		for _, name := range hosts[i].Names {
 			name = strings.ToLower(name)
@@ -147,9 +145,6 @@ func (h *host) match(sent string) (*Route, error) {
 		return nil, ErrNoRoute
 	}
 	raw := h.find(path)
-	if h.protectsPaths && h.avoidsCredentials(path, raw) {
-		return nil, ErrAmbiguous
-	}
 	if len(h.exact)+len(h.prefix) == 0 || normal(path) {
 		return raw, nil
 	}

@@ -224,12 +224,12 @@ func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
 // asked is the request as redirects and rules look at it.
 func (x *Exchange) asked() route.Request {
 	req := &x.Request
-	asked := route.Request{Scheme: req.Scheme, Host: req.Host, Target: req.Target}
+	asked := route.Request{Method: req.Method, Scheme: req.Scheme, Host: req.Host, Target: req.Target, Client: req.Client.Addr()}
 	if req.Route.Conditional() {
 		if country := x.listener.hooks.Country; country != nil && req.Route.AsksCountry() {
 			req.Country = country(req.Client.Addr().Unmap())
 		}
-		asked.Method, asked.Fields, asked.Client, asked.Country, asked.Port = req.Method, req.Fields, req.Client.Addr(), req.Country, req.Local.Port()
+		asked.Fields, asked.Country, asked.Port = req.Fields, req.Country, req.Local.Port()
 	}
 	return asked
 }

@@ -1,0 +1,226 @@
+package route
+
+// guard.go is the one path comparison behind all restrictions: credentials, address lists,
+// methods and rules that respond with an error. Routes and rules are chosen by the path as
+// sent. The guard refuses a request if an origin could read that path as one with a
+// restriction that the request would escape.
+
+import (
+	"slices"
+	"strings"
+	"sync"
+)
+
+// guard has the folded patterns of a host whose restrictions depend on the path.
+type guard struct {
+	host     *host
+	routes   map[string][]*Route // by folded
+	longest  int                 // length of the longest key of routes
+	rules    []guardedRule
+	settings checkSettings
+}
+
+// guardedRule is a rule with its path conditions apart from the others.
+type guardedRule struct {
+	*rule
+	bit                  uint64
+	otherwise            when // all conditions except paths
+	foldedAll, foldedNot conditions
+}
+
+// guarded is the part of a Route that the guard uses.
+type guarded struct {
+	guard  *guard // nil if all paths of the host have the same restrictions
+	folded string // the pattern, without a final "/*" or slash
+	// audience is the route that says whom this one is for: itself, an enclosing route, or nil.
+	audience *Route
+}
+
+// compileGuard gives the host's routes a guard if they need one. They must have their credentials.
+func (h *host) compileGuard(given *Host) {
+	restricts := func(r Rule) bool { return r.changesAccess() || r.Respond != nil }
+	if !slices.ContainsFunc(given.Routes, func(p Path) bool { return p.changesAccess() }) &&
+		!slices.ContainsFunc(given.Rules, func(r Rule) bool { return restricts(r) && r.When.hasPath() }) {
+		return
+	}
+	g := &guard{host: h, routes: map[string][]*Route{}, settings: checkSettings{}}
+	nested, byPattern := newNesting(given.Routes), map[string]*Route{}
+	for _, r := range h.routes() {
+		r.guard, r.folded = g, strings.TrimSuffix(foldText(strings.TrimSuffix(r.Pattern, "/*")), "/")
+		g.routes[r.folded], g.longest, byPattern[r.Pattern] = append(g.routes[r.folded], r), max(g.longest, len(r.folded)), r
+	}
+	if _, replaced := nested["/*"]; !replaced {
+		g.settings.add(h.own.Credentials, &given.Access)
+	}
+	for i := range given.Routes {
+		r := byPattern[given.Routes[i].Path]
+		g.settings.add(r.Credentials, &given.Routes[i].Access)
+		for _, k := range nested.chain(r.Pattern) {
+			if a := &given.Routes[k].Access; a.addsCredentials() || a.Public || k == i && a.Allow != nil {
+				r.audience = byPattern[given.Routes[k].Path]
+			}
+		}
+	}
+	for i, r := range given.Rules {
+		if rule := &h.rules.list[i]; restricts(r) || r.Origin != "" || rule.fallbacks != nil {
+			r.When.Path, r.When.Not.Path = nil, nil
+			g.rules = append(g.rules, guardedRule{rule, 1 << i, compileWhen(&r.When), foldPatterns(&rule.all), foldPatterns(&rule.not)})
+			g.settings.add(rule.credentials.Credentials, &r.Access)
+		}
+	}
+}
+
+func (r *Route) isPrefix() bool { return strings.HasSuffix(r.Pattern, "/*") }
+
+// contains reports whether the route's pattern matches a path as it is written.
+func (r *Route) contains(path string) bool {
+	base, isPrefix := strings.CutSuffix(r.Pattern, "/*")
+	rest, ok := strings.CutPrefix(path, base)
+	return ok && (rest == "" || isPrefix && rest[0] == '/')
+}
+
+// inspection is the guard's work on one request.
+type inspection struct {
+	*guard
+	*pathBuffer
+	request Request // a pointer would move the caller's to the heap
+	path    string  // as sent
+	matched *Route  // by the path
+	applied *Route  // with the rules
+	active  uint64  // the rules whose conditions hold, paths aside
+}
+
+// pathBufferMax is the largest buffer that is kept for another request.
+const pathBufferMax = 64 << 10
+
+var pathBuffers = sync.Pool{New: func() any { return &pathBuffer{bytes: make([]byte, 0, 1024)} }}
+
+func (b *pathBuffer) recycle() {
+	if b.release(0); cap(b.bytes) <= pathBufferMax {
+		pathBuffers.Put(b)
+	}
+}
+
+// inspect returns the route that serves a request, or ErrAmbiguous.
+func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer) (*Route, error) {
+	path, _, _ := strings.Cut(r.Target, "?")
+	if own := applied.restrictions(0); applied.Respond != nil || r.Method == "PURGE" || !strings.HasPrefix(path, "/") || own.refuse(r) {
+		return applied, nil // the client gets no content of an origin
+	}
+	in := inspection{guard: g, pathBuffer: buffer, request: *r, path: path, matched: matched, applied: applied}
+	for i := range g.rules {
+		if g.rules[i].otherwise.holds("", r) {
+			in.active |= g.rules[i].bit
+		}
+	}
+	if in.evades(path, matched, in.active, &scope{}) {
+		return nil, ErrAmbiguous
+	}
+	return applied, nil
+}
+
+// evades reports whether some reading of a path has a restriction that the request escapes.
+// route is the path's as written.
+func (in *inspection) evades(path string, route *Route, active uint64, s *scope) bool {
+	defer in.release(in.mark())
+	folded, found := in.fold(path, everySyntax)
+	for use := found; ; {
+		hold := in.rulesFor(path, folded, active)
+		if in.escapes(route, hold, s) || in.escapesFolded(path, folded, route.audience, hold, s) {
+			return true
+		}
+		if use == 0 {
+			return false
+		}
+		use = (use - 1) & found
+		folded, _ = in.fold(path, use)
+	}
+}
+
+// ruleSet has the rules that hold however a path is read, and those that hold for some origins.
+type ruleSet struct{ always, sometimes uint64 }
+
+func (in *inspection) rulesFor(path, folded string, active uint64) (set ruleSet) {
+	for i := range in.rules {
+		r := &in.rules[i]
+		if active&r.bit == 0 {
+			continue
+		}
+		always, possibly := true, true
+		if r.all.path {
+			a, b := r.all.hasPath(path, nil), r.foldedAll.matchesFolded(folded)
+			always, possibly = a && b, a || b
+		}
+		if possibly && r.not.path {
+			a, b := r.not.hasPath(path, nil), r.foldedNot.matchesFolded(folded)
+			always, possibly = always && !a && !b, !a || !b
+		}
+		if always {
+			set.always |= r.bit
+		} else if possibly {
+			set.sometimes |= r.bit
+		}
+	}
+	return set
+}
+
+// escapesFolded tries the routes that match a path only when it is folded, from the inside
+// out. It stops at audience, which is a deliberate exception from what encloses it.
+func (in *inspection) escapesFolded(path, folded string, audience *Route, hold ruleSet, s *scope) bool {
+	folded = strings.TrimSuffix(folded, "/")
+	for end := min(len(folded), in.longest); end >= 0; end-- {
+		whole := end == len(folded)
+		if !whole && folded[end] != '/' {
+			continue
+		}
+		last := audience != nil && audience.folded == folded[:end]
+		for _, r := range in.routes[folded[:end]] {
+			matches := whole || r.isPrefix() || hasExtension(r.folded)
+			if last { // only "/a" is further inside than "/a/*"
+				matches = whole && !r.isPrefix() && audience.isPrefix()
+			}
+			if matches && !r.contains(path) && in.escapes(r, hold, s) {
+				return true
+			}
+		}
+		if last {
+			break
+		}
+	}
+	return false
+}
+
+// escapes reports whether the request escapes a restriction of a route with rules. The last
+// rule that sets a restriction decides it, so uncertain rules can be added one at a time.
+func (in *inspection) escapes(r *Route, hold ruleSet, s *scope) bool {
+	for rest := hold.sometimes; ; rest &= rest - 1 {
+		want := r.restrictions(hold.always | rest&-rest)
+		if s.narrow(r, &want) && (want.refuse(&in.request) || !in.settings.covers(&in.applied.Credentials, &want.credentials)) {
+			return true
+		}
+		if rest == 0 {
+			return false
+		}
+	}
+}
+
+// scope limits the restrictions that count for a path. The zero value includes all.
+type scope struct {
+	origin string // only those of routes that use this origin
+	// unmoved leaves out routes that rewrite the path: they protect other content.
+	unmoved bool
+	// anyMethod leaves out lists of methods, and unblocked rules that respond with an error.
+	anyMethod, unblocked bool
+}
+
+// narrow removes from want what is out of scope, and reports whether the route counts at all.
+func (s *scope) narrow(r *Route, want *restrictions) bool {
+	if s.origin == "" {
+		return true
+	}
+	if s.anyMethod {
+		want.methods = nil
+	}
+	want.blocked = want.blocked && !s.unblocked
+	return (want.origin == s.origin || slices.Contains(want.fallbacks, s.origin)) && (!s.unmoved || !r.rewriteAt(s.origin).moves())
+}

@@ -1,0 +1,136 @@
+package route
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"golang.org/x/text/unicode/norm"
+)
+
+var (
+	withLogin      = Policy{Access: Access{Ask: &Ask{Origin: "auth"}}}
+	withOtherLogin = Policy{Access: Access{Ask: &Ask{Origin: "board"}}}
+	public         = Policy{Access: Access{Public: true}}
+)
+
+// outcome says what a request without credentials meets: "400", "checked" or "open".
+func outcome(table *Table, request *Request) (string, *Route) {
+	r, err := table.Match(request.Host, request.Target)
+	if err == nil {
+		r, err = r.Apply(request)
+	}
+	switch {
+	case err != nil:
+		return "400", nil
+	case r.Credentials.Required(), r.Respond != nil, !r.Allows(request.Method),
+		r.Access != nil && (r.Access.Deny.Contains(request.Client) || r.Access.Allow != nil && !r.Access.Allow.Contains(request.Client)):
+		return "checked", r
+	}
+	return "open", r
+}
+
+// expectOutcomes takes targets, separated by spaces, by their outcome.
+func expectOutcomes(t *testing.T, name string, table *Table, outcomes map[string]string) {
+	t.Helper()
+	for want, targets := range outcomes {
+		for target := range strings.FieldsSeq(targets) {
+			request := get(target)
+			if got, _ := outcome(table, request); got != want {
+				t.Errorf("%s: %s is %s, want %s", name, target, got, want)
+			}
+			if n := testing.AllocsPerRun(40, func() { outcome(table, request) }); n != 0 {
+				t.Errorf("%s: %s takes %v allocations", name, target, n)
+			}
+		}
+	}
+}
+
+// restrictedHosts returns a host for each way to restrict the patterns.
+func restrictedHosts(origin string, patterns ...string) map[string]Host {
+	blocking := simpleHost(origin, "*")
+	blocking.Rules = []Rule{{When: path1(patterns...), Respond: &Respond{Status: 403}}}
+	hosts := map[string]Host{"respond": blocking}
+	for name, p := range map[string]Policy{
+		"ask":     withLogin,
+		"users":   {Access: Access{Users: map[string]string{"bob": "$apr1$Ml9UQAla$L9VAsv5VdUVdClcybolb21"}}},
+		"signed":  {Access: Access{Signed: &Signed{Secrets: []string{"k"}}}},
+		"allow":   {Access: Access{Allow: []string{"192.0.2.1"}}},
+		"deny":    {Access: Access{Deny: []string{"192.0.2.7"}}},
+		"methods": {Methods: []string{"POST"}},
+	} {
+		routes, rules := simpleHost(origin, "*"), simpleHost(origin, "*")
+		for _, pattern := range patterns {
+			routes.Routes = append(routes.Routes, Path{Path: pattern, Policy: p})
+			rules.Rules = append(rules.Rules, Rule{When: path1(pattern), Policy: p})
+		}
+		hosts[name+" in routes"], hosts[name+" in rules"] = routes, rules
+	}
+	return hosts
+}
+
+func TestEveryRestrictionCoversEverySpelling(t *testing.T) {
+	for name, host := range restrictedHosts("web", "/b%C3%BCro/*", "/Kunden/*", "/@team/*", "/a%7Bb/*", "/c%2B%2B/*", "/x/y/*",
+		"/metrics", "/list/", "/admin.php", "/v1.2", "/both", "/both/*", "/a%2A") {
+		expectOutcomes(t, name, newTable(t, host), map[string]string{
+			"400": "/bu%CC%88ro/a /bu\u0308ro/a /B%C3%9CRO /%E2%84%AAunden/a /kunden /%40team/a /a{b/a /c++/a /metrics/ /Metrics;a /list " +
+				`/x;a/y /;/x/y /x%3Ba/y /x;a%2Fb/y /x;a%5Cb/y /X%2Fy /X\y //X//y /admin.php/a /ADMIN.PHP;a/b /a*`,
+			"checked": "/b%C3%BCro/u%CC%88 /Kunden/a%20b /@team/%40 /a%7Bb/a /x/y/A;b /metrics?A /list/ /both /both/",
+			"open":    "/ /u%CC%88ber /buro /%2540team/a /100% /%FF /metrics/a /list/a /admin.phpx /v1.2/a /About;a/ /ab /x/yz",
+		})
+	}
+}
+
+func TestWildcardsCoverEverySpelling(t *testing.T) {
+	host := simpleHost("web", "*")
+	host.Rules = []Rule{
+		{When: path1("/api/*/keys", "/up/**.php", "/@a/*.pdf", "/dirs/**/", "*.sql", "%C3%9C*"), Policy: withLogin},
+		{When: When{Conditions: Conditions{Path: []string{".*"}}, Not: Conditions{Path: []string{"/.well-known/*"}}}, Policy: withLogin},
+		{When: When{Conditions: Conditions{Path: []string{"/draft/*"}, Cookies: []string{"a"}}}, Policy: withLogin},
+	}
+	expectOutcomes(t, "wildcards", newTable(t, host), map[string]string{
+		"400":     "/API/a%2Fb/keys /api%2Fa%5Cb/keys /api/a/keys/ /up/a.php/b /%40a/b;c.pdf /DIRS/a/ /a.sql;b /u%CC%88ber",
+		"checked": "/api/A/keys /.WELL-KNOWN/a /dirs/a/",
+		"open":    "/.well-known/A /dirs/a /api/a/b /DRAFT/a",
+	})
+}
+
+func TestExceptionsHoldOnlyAsWritten(t *testing.T) {
+	host := simpleHost("web", "*")
+	host.Routes = []Path{
+		{"/team/*", withLogin}, {"/team/open/*", public}, {"/team/board/*", withOtherLogin}, {"/Team/*", public}, {Path: "/TEAM/files/*"},
+		{"/a.php", withLogin}, {"/a.php/open/*", public}, {"/office/*", Policy{Access: Access{Allow: []string{"192.0.2.7"}}}},
+	}
+	host.Rules = []Rule{{When: path1("/**.css"), Policy: public}}
+	expectOutcomes(t, "exceptions", newTable(t, host), map[string]string{
+		"400":     "/team;a/OPEN/a /team/BOARD/a /TEAM/files/a /team/plan.txt;.css /Team/board/a",
+		"checked": "/team/OPEN/a /team/board/a",
+		"open":    "/team/open/A /Team/a /team/a.css /a.php/open/a /OFFICE/a",
+	})
+}
+
+// The guard looks routes up by path; it never walks over them.
+func TestGuardWithMostRoutes(t *testing.T) {
+	host := simpleHost("web", "*")
+	for i := range routesMax {
+		host.Routes = append(host.Routes, Path{fmt.Sprintf("/s%d/*", i), withLogin})
+	}
+	expectOutcomes(t, "many", newTable(t, host), map[string]string{"400": "/S9999/a", "checked": "/s9999/a", "open": "/s/a"})
+}
+
+func FuzzFold(f *testing.F) {
+	for _, seed := range []string{"B\u00fcro", "\u212a;a", "\u1112\u1161\u11ab", "a\u0323\u0307", "\xff\u0308", "100%", "\u0344\u0f73"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		got := foldText(url.PathEscape(name))
+		if len(name) > 24 || !utf8.ValidString(name) { // long runs of accents get separators
+			return
+		}
+		if other := foldText(url.PathEscape(norm.NFD.String(name))); other != got {
+			t.Errorf("%+q folds to %+q, and decomposed to %+q", name, got, other)
+		}
+	})
+}

@@ -1,0 +1,99 @@
+package route
+
+// restrictions.go works out which checks a route and a set of rules put on a request.
+
+import (
+	"cmp"
+	"encoding/json"
+	"math/bits"
+	"net/http"
+	"slices"
+)
+
+func (a *Access) hasUsers() bool { return a.Users != nil || a.UsersFile != "" }
+
+func (a *Access) addsCredentials() bool { return a.hasUsers() || a.Signed != nil || a.Ask != nil }
+
+// namesAudience reports whether a says whom the content is for. Deny lists and rates do not.
+func (a *Access) namesAudience() bool { return a.addsCredentials() || a.Public || a.Allow != nil }
+
+// changesAccess reports whether p adds, replaces or drops a restriction.
+func (p *Policy) changesAccess() bool {
+	return p.Access.namesAudience() || p.Access.Deny != nil || p.Methods != nil
+}
+
+// restrictions are the part of a route with rules that decides whether a request is served.
+type restrictions struct {
+	credentials Credentials
+	allow, deny Addresses
+	methods     []string
+	blocked     bool // a rule responds with an error
+	origin      string
+	fallbacks   []string
+}
+
+// restrictions returns those of r.with(hold) without creating that route.
+func (r *Route) restrictions(hold uint64) restrictions {
+	out := restrictions{credentials: r.Credentials, methods: r.Methods, origin: r.Origin, fallbacks: r.Fallbacks}
+	if r.Access != nil {
+		out.allow, out.deny = r.Access.Allow, r.Access.Deny
+	}
+	for ; hold != 0; hold &= hold - 1 {
+		rule := &r.base.rules.list[bits.TrailingZeros64(hold)]
+		out.credentials, out.origin = rule.credentials.over(out.credentials), cmp.Or(rule.policy.Origin, out.origin)
+		if rule.access.Allow != nil {
+			out.allow = rule.access.Allow
+		}
+		if rule.access.Deny != nil {
+			out.deny = rule.access.Deny
+		}
+		if rule.policy.Methods != nil {
+			out.methods = rule.policy.Methods
+		}
+		if rule.fallbacks != nil {
+			out.fallbacks = rule.fallbacks
+		}
+		if rule.respond != nil {
+			out.blocked = rule.respond.Status >= http.StatusBadRequest
+			break
+		}
+	}
+	return out
+}
+
+// refuse reports whether the request is refused whatever its credentials are.
+func (s *restrictions) refuse(r *Request) bool {
+	allowsMethod := s.methods == nil || slices.Contains(s.methods, r.Method) ||
+		r.Method == http.MethodHead && slices.Contains(s.methods, http.MethodGet)
+	return s.blocked || !allowsMethod || s.allow != nil && !s.allow.Contains(r.Client) || len(s.deny) > 0 && s.deny.Contains(r.Client)
+}
+
+// checkSettings maps each check in Credentials to its configuration, so that the same users
+// on two routes count as one check.
+type checkSettings map[any]string
+
+// add records the checks of c that a configures.
+func (s checkSettings) add(c Credentials, a *Access) {
+	record := func(check any, settings ...any) {
+		if text, err := json.Marshal(settings); err == nil {
+			s[check] = string(text)
+		}
+	}
+	if a.hasUsers() {
+		record(c.Passwords, a.Users, a.UsersFile)
+	}
+	if a.Signed != nil {
+		record(c.Signature, a.Signed)
+	}
+	if a.Ask != nil {
+		record(c.Ask, a.Ask)
+	}
+}
+
+// covers reports whether have includes every check of want.
+func (s checkSettings) covers(have, want *Credentials) bool {
+	same := func(a, b any) bool { return a == b || s[a] != "" && s[a] == s[b] }
+	return (want.Passwords == nil || same(have.Passwords, want.Passwords)) &&
+		(want.Signature == nil || same(have.Signature, want.Signature)) &&
+		(want.Ask == nil || same(have.Ask, want.Ask))
+}
