@@ -141,7 +141,7 @@ hosts:
 			{"/a.css", nil, "Vary", "200 plain Accept-Encoding"},
 			{"/caf%C3%A9%201.txt", nil, "", "200 é"},
 			{"/empty.txt", nil, "Content-Length", "200  0"},
-			{"/docs/../index.html", nil, "", "404"},
+			{"/docs/../index.html", nil, "", "400"},
 		} {
 			a := c.get(t, tt.target, tt.fields...)
 			if got := fmt.Sprint(a.StatusCode, " ", a.body, " ", a.Header.Get(tt.field)); !strings.HasPrefix(got, tt.want) || a.Header["Surrogate-Control"] != nil {

@@ -24,7 +24,7 @@ func Layouts(origins map[string]Config) map[string]*route.Layout {
 		}
 		base, err := url.Parse(cfg.URL)
 		l.Folder = err == nil && strings.Trim(base.Path, "/") != "" ||
-			slices.ContainsFunc(cfg.Try, func(entry string) bool { return strings.Index(entry, pathPlaceholder) > 0 })
+			slices.ContainsFunc(cfg.Try, func(entry string) bool { return strings.Index(entry, route.PathPlaceholder) > 0 })
 		layouts[name] = l
 	}
 	return layouts

@@ -10,6 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/text/unicode/norm"
+
+	"edgecdn/internal/target"
 	"edgecdn/publish"
 	"edgecdn/route"
 )
@@ -52,6 +55,9 @@ func (t *Transport) answerPublished(r *http.Request, target string) (*http.Respo
 	if err != nil {
 		return nil, err
 	}
+	if isWithheld(r, name, &found) {
+		found = publish.Found{Status: http.StatusNotFound}
+	}
 	resp := plainResponse(r, found.Status, "")
 	if found.Status == http.StatusMovedPermanently {
 		// Relative, so that it also holds where a route strips a prefix.
@@ -65,6 +71,11 @@ func (t *Transport) answerPublished(r *http.Request, target string) (*http.Respo
 	resp.Header.Set("Cache-Control", "public, max-age=0, must-revalidate")
 	resp.Header.Set("Surrogate-Control", "must-revalidate, max-age="+strconv.Itoa(int(found.Lifetime.Seconds())))
 	return resp, nil
+}
+
+// isWithheld reports whether the file was found by adding ".html", which r does not allow.
+func isWithheld(r *http.Request, name string, found *publish.Found) bool {
+	return target.IsLiteral(r.Context()) && found.File.Path == norm.NFC.String(strings.TrimSuffix(name, "/"))+".html"
 }
 
 func servePublished(r *http.Request, found *publish.Found) (*http.Response, error) {

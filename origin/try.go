@@ -6,14 +6,15 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"edgecdn/internal/target"
+	"edgecdn/route"
 )
 
 const (
-	tryMax          = 8
-	pathPlaceholder = "{path}"
+	tryMax = 8
 	// errorBytesMax is how much of an unwanted error response is read to keep its connection.
 	errorBytesMax = 16 << 10
 )
@@ -28,19 +29,19 @@ func (up *upstream) triesPaths(m *message) bool {
 func (up *upstream) try(m message) (resp *http.Response, fields []Field, err error) {
 	path, _, _ := strings.Cut(m.target, "?")
 	query := m.target[len(path):]
-	for i, pattern := range up.cfg.Try {
-		if i > 0 {
+	// Without an entry for the path itself, all candidates have passed the access checks.
+	literal := target.IsLiteral(m.Context()) && slices.Contains(up.cfg.Try, route.PathPlaceholder)
+	for _, pattern := range up.cfg.Try {
+		before, after, derived := strings.Cut(pattern, route.PathPlaceholder)
+		if literal && derived && pattern != route.PathPlaceholder {
+			continue
+		}
+		if resp != nil {
 			_, _ = io.CopyN(io.Discard, resp.Body, errorBytesMax) // a failure only costs the connection
 			_ = resp.Body.Close()
 		}
-		before, after, found := strings.Cut(pattern, pathPlaceholder)
-		switch {
-		case !found:
-			m.target = pattern + query
-		case after == "" || path == "/" && after[0] != '/':
-			m.target = before + path + after + query
-		default: // "/a/" and "/a" both lead to /a.html and /a/index.html
-			m.target = before + strings.TrimSuffix(path, "/") + after + query
+		if m.target = pattern + query; derived {
+			m.target = before + route.TryStem(path, after) + after + query
 		}
 		resp, fields, err = up.send(m, nil)
 		if err != nil || resp.StatusCode != http.StatusNotFound && resp.StatusCode != http.StatusForbidden {
@@ -60,7 +61,7 @@ func (c *Config) validateTry(report func(path, problem string)) {
 		report("try", fmt.Sprintf("%d paths are too many: at most %d", len(c.Try), tryMax))
 	}
 	for i, pattern := range c.Try {
-		sample := strings.Replace(pattern, pathPlaceholder, "/a", 1)
+		sample := strings.Replace(pattern, route.PathPlaceholder, "/a", 1)
 		if checkTarget(sample) != nil || strings.ContainsAny(sample, "{}?#*$") || strings.Contains(sample, "//") {
 			report(fmt.Sprintf("try[%d]", i), fmt.Sprintf(`%q is not a path: write one such as "{path}", "{path}.html" or /index.html`, pattern))
 		}

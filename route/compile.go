@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"edgecdn/internal/unit"
 )
@@ -284,6 +285,7 @@ func compilePolicy(p *Policy) *Route {
 		lifetimes:            compileLifetimes(c.Freshness),
 		query:                compileQuery(&c.Key.Query),
 		allow:                defaultMethods,
+		literal:              new(atomic.Pointer[Route]),
 	}
 	r.compileCompress(&c.Compress)
 	r.TellsClients = slices.ContainsFunc(c.Freshness, func(f Freshness) bool { return f.CacheControl != "" })

@@ -18,6 +18,8 @@ type guard struct {
 	longest  int                 // length of the longest key of routes
 	rules    []guardedRule
 	settings checkSettings
+	layouts  map[string]*Layout // by origin
+	tries    bool               // an origin of the host has a try list
 }
 
 // guardedRule is a rule with its path conditions apart from the others.
@@ -116,7 +118,7 @@ func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer)
 	if in.evades(path, matched, in.active, &scope{}) {
 		return nil, ErrAmbiguous
 	}
-	return applied, nil
+	return in.inspectDerived()
 }
 
 // evades reports whether some reading of a path has a restriction that the request escapes.
@@ -206,7 +208,8 @@ func (in *inspection) escapes(r *Route, hold ruleSet, s *scope) bool {
 
 // scope limits the restrictions that count for a path. The zero value includes all.
 type scope struct {
-	origin string // only those of routes that use this origin
+	origin    string // only those of routes that use this origin
+	rewritten bool   // the path comes from a rewrite
 	// unmoved leaves out routes that rewrite the path: they protect other content.
 	unmoved bool
 	// anyMethod leaves out lists of methods, and unblocked rules that respond with an error.

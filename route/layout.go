@@ -2,7 +2,22 @@ package route
 
 // layout.go describes how origins map request paths to content.
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
+
+// PathPlaceholder stands for the request's path in an entry of an origin's try list.
+const PathPlaceholder = "{path}"
+
+// TryStem returns what replaces PathPlaceholder before a suffix: "/a/" and "/a" both lead to
+// /a.html and /a/index.html.
+func TryStem(path, suffix string) string {
+	if suffix == "" || path == "/" && suffix[0] != '/' {
+		return path
+	}
+	return strings.TrimSuffix(path, "/")
+}
 
 // Layout is what access checks must know about an origin.
 type Layout struct {
@@ -18,12 +33,26 @@ type Layout struct {
 	Compressed []string
 }
 
+var onlyPath = []string{PathPlaceholder}
+
+func (l *Layout) entries() []string {
+	if len(l.Try) == 0 {
+		return onlyPath
+	}
+	return l.Try
+}
+
 // SetLayouts gives the table the layouts of the origins, by name. Call it before the table is used.
 func (t *Table) SetLayouts(layouts map[string]*Layout) {
 	for h := range t.hosts {
 		for _, name := range h.origins {
-			if l := layouts[name]; l != nil && l.Server && l.Folder {
-				h.pathDecides = true
+			l := layouts[name]
+			if l == nil {
+				continue
+			}
+			h.pathDecides = h.pathDecides || l.Server && l.Folder
+			if g := h.own.guard; g != nil {
+				g.layouts, g.tries = layouts, g.tries || len(l.Try) > 0
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package route
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -90,6 +91,8 @@ type Route struct {
 	// as the client's country is with KeyCountry.
 	RulesKey   string
 	KeyCountry bool
+	// Literal: origins must not try other names for the path, because one is restricted.
+	Literal bool
 	// Respond is what the edge answers itself, nil where it does not.
 	Respond *Answer
 
@@ -102,6 +105,7 @@ type Route struct {
 	allow     string
 
 	guarded
+	literal *atomic.Pointer[Route] // see asLiteral
 
 	compressTypes []string
 

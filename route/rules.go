@@ -163,7 +163,8 @@ func (r *Route) Conditional() bool { return r.base != nil }
 
 // RulesSplitKeys says whether requests for one URL may differ in RulesKey.
 func (r *Route) RulesSplitKeys() bool {
-	return r.base != nil && slices.ContainsFunc(r.base.rules.list, func(g rule) bool { return g.key != "" })
+	return r.guard != nil && r.guard.tries ||
+		r.base != nil && slices.ContainsFunc(r.base.rules.list, func(g rule) bool { return g.key != "" })
 }
 
 // AsksCountry says whether the Request must have the client's country.

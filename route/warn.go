@@ -1,7 +1,6 @@
 package route
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,8 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"edgecdn/internal/glob"
 )
 
 // WarnHosts reports what is valid and surely not meant, with paths as those of
@@ -30,7 +27,6 @@ func WarnHosts(hosts []Host, report func(path, warning string)) {
 			if !slices.ContainsFunc(h.Routes, func(other Path) bool { return other.Path == below }) {
 				warnPath(at+".path", route.Path, r)
 			}
-			warnAlias(at+".path", h, route, r)
 			warnPolicy(at, &route.Policy, r)
 		}
 		for k := range h.Rules {
@@ -42,23 +38,6 @@ func WarnHosts(hosts []Host, report func(path, warning string)) {
 func warnPath(at, pattern string, r reporter) {
 	if len(pattern) > 1 && strings.HasSuffix(pattern, "/") {
 		r.add(at, "%q is that path alone: write %q if what is below it is meant, too", pattern, pattern+"*")
-	}
-}
-
-// warnAlias reports a protected page that a published site also serves under a shorter path.
-func warnAlias(at string, h *Host, page *Path, r reporter) {
-	protected := func(a *Access) bool {
-		return a.Users != nil || a.UsersFile != "" || a.Signed != nil || a.Ask != nil || a.Allow != nil
-	}
-	alias, isPage := strings.CutSuffix(page.Path, ".html")
-	if !isPage || cmp.Or(page.Origin, h.Origin) != Published || !protected(&page.Access) {
-		return
-	}
-	if strings.HasSuffix(alias, "/index") {
-		alias = strings.TrimSuffix(alias, "index")
-	}
-	if !slices.ContainsFunc(h.Routes, func(p Path) bool { return protected(&p.Access) && glob.Match(p.Path, alias) }) {
-		r.add(at, "this page is also served as %q, without this route's access checks: protect a whole directory instead", alias)
 	}
 }
 

@@ -12,3 +12,14 @@ func WithExact(ctx context.Context) context.Context {
 
 // IsExact reports whether ctx comes from WithExact.
 func IsExact(ctx context.Context) bool { return ctx.Value(exactKey{}) != nil }
+
+type literalKey struct{}
+
+// WithLiteral marks an origin request for which no other names may be derived from the
+// path, such as "{path}.html". Fixed try entries and the index of a directory still apply.
+func WithLiteral(ctx context.Context) context.Context {
+	return context.WithValue(ctx, literalKey{}, true)
+}
+
+// IsLiteral reports whether ctx comes from WithLiteral.
+func IsLiteral(ctx context.Context) bool { return ctx.Value(literalKey{}) != nil }

@@ -1,0 +1,67 @@
+package route
+
+import "testing"
+
+func tableWithLayouts(t *testing.T, host Host) *Table {
+	table := newTable(t, host)
+	table.SetLayouts(map[string]*Layout{
+		"files":  {Try: []string{"{path}", "{path}.html", "/app.html"}, Index: "index.html", Compressed: []string{".gz", ".br"}},
+		"bucket": {Try: []string{"/v2{path}", "/v2{path}/index.html"}},
+		"web":    {Server: true},
+	})
+	return table
+}
+
+func TestRestrictionsHoldUnderEveryNameOfAFile(t *testing.T) {
+	for name, host := range restrictedHosts("files", "/report.html", "/staff/*", "/a/index.html", "/b/", "/app.html", "/both", "/both.html") {
+		host.Routes = append(host.Routes, Path{"/en/*", Policy{Rewrite: &Rewrite{StripPrefix: "/en"}}},
+			Path{"/p/*", Policy{Rewrite: &Rewrite{To: "/{1}.html?from={1}"}}},
+			Path{"/api/*", Policy{Origin: "web", Rewrite: &Rewrite{StripPrefix: "/api"}}},
+			Path{"/old/*", Policy{Origin: "web", Fallback: Fallback{Origin: "files", Rewrite: &Rewrite{StripPrefix: "/old"}}}},
+			Path{"/shared/*", Policy{Access: public.Access, Rewrite: &Rewrite{To: "/staff/shared/{1}"}}})
+		expectOutcomes(t, name, tableWithLayouts(t, host), map[string]string{
+			"400": "/report /r%65port /report.html.gz /report.html%2EBR /staff.html /staff.html.gz /a/ /b/index.html " +
+				"/en/staff/a /en/STAFF/a /en//staff/a /en/report /en/report.html.gz /p/report /p/staff/a /old/staff/a",
+			"checked": "/report.html /staff /staff/ /staff/a.gz /a/index.html /b/ /both /both.html",
+			"open":    "/ /about /about.html.gz /a/b /b/c /en /en/about /p/about /api/staff/a /old/a /shared/a",
+		})
+	}
+	for name, host := range restrictedHosts("bucket", "/v2/*", "/a/index.html", "/b") {
+		expectOutcomes(t, name, tableWithLayouts(t, host), map[string]string{"400": "/a /a/ /b/index.html", "open": "/ /c"})
+	}
+}
+
+func TestRewritesAreComparedInTheHostsPaths(t *testing.T) {
+	for name, host := range restrictedHosts("web", "/team/*", "/site/*") {
+		host.Rewrite = &Rewrite{AddPrefix: "/site"}
+		host.Routes = append(host.Routes, Path{"/en/*", Policy{Rewrite: &Rewrite{StripPrefix: "/en", AddPrefix: "/site"}}},
+			Path{"/raw/*", Policy{Rewrite: &Rewrite{StripPrefix: "/raw"}}})
+		expectOutcomes(t, name, tableWithLayouts(t, host), map[string]string{
+			"400": "/en/team/a /raw/site/team/a /raw//SITE;a/team/a", "checked": "/team/a", "open": "/a /en/a /raw/team/a /raw/site/a",
+		})
+	}
+}
+
+func TestDeliberateAccessToDerivedPaths(t *testing.T) {
+	host := simpleHost("files", "*")
+	host.Access = withLogin.Access
+	host.Routes = []Path{
+		{"/", public}, {"/login", public}, {"/terms.html", public}, {"/open/*", public}, {"/open/report.html", withLogin},
+		{"/docs/*", public}, {"/docs.html", withOtherLogin}, {"/board.html", withOtherLogin},
+		{"/links/*", Policy{Access: Access{Public: true, Signed: &Signed{Secrets: []string{"k"}}}, Rewrite: &Rewrite{To: "/private/{1}"}}},
+		{"/app/*", Policy{Rewrite: &Rewrite{To: "/index.php?q={1}"}}},
+	}
+	host.Rules = []Rule{{When: path1("/help", "/**.css"), Policy: public}, {When: path1("/private/*", "*.php", ".*"), Respond: &Respond{Status: 404}}}
+	expectOutcomes(t, "deliberate", tableWithLayouts(t, host), map[string]string{
+		"400": "/open/report /docs /board", "checked": "/a /links/a /app/a", "open": "/ /login /terms.html /open /open/ /docs/ /help /a.css",
+	})
+}
+
+func TestRewriteCannotAssembleDotSegments(t *testing.T) {
+	host := simpleHost("web", "*")
+	host.Rules = []Rule{
+		{When: path1("/a/*-*"), Policy: Policy{Rewrite: &Rewrite{To: "/public/{1}{2}/a"}}},
+		{When: path1("/b/*"), Policy: Policy{Rewrite: &Rewrite{To: "/../beside/{1}"}}},
+	}
+	expectOutcomes(t, "dots", newTable(t, host), map[string]string{"400": "/a/.-. /a/.%2-e", "open": "/a/b.-.c /b/c"})
+}
