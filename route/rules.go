@@ -145,13 +145,26 @@ func (w *When) text() string {
 	return b.String()
 }
 
-// changesStored says whether a rule changes what origins are asked for or what is stored
-// of their answers, so that others may not get those.
+// changesStored reports whether responses fetched under a rule must be kept from other
+// requests. That is so unless all its settings are known to be harmless.
 func (r *Rule) changesStored() bool {
-	c := r.Cache
-	c.Share = nil
-	c.Bypass, c.StatusKey, c.Compress = nil, nil, Compress{} // which is made of what is stored
-	return r.Origin != "" || r.Rewrite != nil || r.Replace != nil || r.Request.Any() || !reflect.ValueOf(r.Fallback).IsZero() || !reflect.ValueOf(c).IsZero()
+	p := r.Policy
+	p.Methods, p.Purge, p.PurgeFrom, p.BodyBytes, p.IdempotencyKey, p.Access.Rates = nil, nil, nil, 0, nil, nil
+	p.Response, p.Cache.StatusKey, p.Cache.Compress = Fields{}, nil, Compress{} // applied after the cache
+	p.Cache.Bypass, p.Cache.Share, p.GraphQL, p.GRPCWeb, p.Events = nil, nil, nil, nil, Events{}
+	if !p.Request.Any() {
+		p.Request = Fields{}
+	}
+	if !r.When.selectsContent() && !r.When.Not.selectsContent() { // such as an office that needs no password
+		p.Access.Public, p.Access.Allow, p.Access.Deny = false, nil, nil
+	}
+	return !reflect.ValueOf(p).IsZero()
+}
+
+// selectsContent reports whether c looks at a part of the request, other than the path, by
+// which an origin may choose its response.
+func (c *Conditions) selectsContent() bool {
+	return c.Methods != nil || c.Query != nil || c.Headers != nil || c.Cookies != nil
 }
 
 // Any reports whether there is something to do.
