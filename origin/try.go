@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"edgecdn/internal/discarded"
 	"edgecdn/internal/target"
 	"edgecdn/route"
 )
@@ -25,18 +26,24 @@ func (up *upstream) triesPaths(m *message) bool {
 }
 
 // try returns the first response that is not 404 or 403, else the last. Buckets answer 403
-// for a missing object to those who may not list them.
+// for a missing object to clients that may not list them. The result is no more shareable
+// than the discarded responses that led to it.
 func (up *upstream) try(m message) (resp *http.Response, fields []Field, err error) {
 	path, _, _ := strings.Cut(m.target, "?")
 	query := m.target[len(path):]
 	// Without an entry for the path itself, all candidates have passed the access checks.
 	literal := target.IsLiteral(m.Context()) && slices.Contains(up.cfg.Try, route.PathPlaceholder)
+	var earlier discarded.Headers
 	for _, pattern := range up.cfg.Try {
 		before, after, derived := strings.Cut(pattern, route.PathPlaceholder)
 		if literal && derived && pattern != route.PathPlaceholder {
 			continue
 		}
 		if resp != nil {
+			earlier.Add(fields)
+			if slices.ContainsFunc(fields, func(f Field) bool { return f.Name == "set-cookie" }) {
+				earlier.Add([]Field{{Name: "cache-control", Value: "private"}})
+			}
 			_, _ = io.CopyN(io.Discard, resp.Body, errorBytesMax) // a failure only costs the connection
 			_ = resp.Body.Close()
 		}
@@ -44,11 +51,14 @@ func (up *upstream) try(m message) (resp *http.Response, fields []Field, err err
 			m.target = before + route.TryStem(path, after) + after + query
 		}
 		resp, fields, err = up.send(m, nil)
-		if err != nil || resp.StatusCode != http.StatusNotFound && resp.StatusCode != http.StatusForbidden {
+		if err != nil {
+			return nil, nil, err
+		}
+		if resp.StatusCode != http.StatusNotFound && resp.StatusCode != http.StatusForbidden {
 			break
 		}
 	}
-	return resp, fields, err
+	return resp, earlier.ApplyTo(fields), nil
 }
 
 // readsOnly reports whether m is a plain GET or HEAD.
