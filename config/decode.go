@@ -82,13 +82,17 @@ func (d *decoder) report(path, text string) {
 
 // warn takes what is valid and surely not meant.
 func (d *decoder) warn(path, text string) {
-	line := 0
+	if len(d.warnings) < problemsMax {
+		d.warnings = append(d.warnings, Problem{d.name, d.nearestLine(path), path, d.masked(text)})
+	}
+}
+
+// nearestLine returns the line of a key, or of the nearest enclosing key that is in the file.
+func (d *decoder) nearestLine(path string) (line int) {
 	for at := path; line == 0 && at != ""; at = parent(at) {
 		line = d.lines[at]
 	}
-	if len(d.warnings) < problemsMax {
-		d.warnings = append(d.warnings, Problem{d.name, line, path, d.masked(text)})
-	}
+	return line
 }
 
 // problem takes a problem that makes the value at path useless.

@@ -25,6 +25,7 @@ import (
 	"edgecdn/internal/pemfile"
 	"edgecdn/internal/textfile"
 	"edgecdn/internal/unit"
+	"edgecdn/origin"
 	"edgecdn/route"
 )
 
@@ -39,7 +40,9 @@ func (c *Config) warn(d *decoder) {
 	if !c.dnsAlone {
 		c.warnOrigins(d)
 		c.warnStreams(d)
-		route.WarnHosts(c.Hosts, func(path, text string) { d.warn(join("hosts", path), text) })
+		report := func(path, text string) { d.warn(join("hosts", path), text) }
+		route.WarnAccess(c.Hosts, origin.Layouts(c.Origins), func(path string) int { return d.nearestLine(join("hosts", path)) }, report)
+		route.WarnHosts(c.Hosts, report)
 	}
 	slices.SortStableFunc(d.warnings, func(a, b Problem) int { return a.Line - b.Line })
 	c.warnings = d.warnings

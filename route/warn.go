@@ -21,10 +21,11 @@ func WarnHosts(hosts []Host, report func(path, warning string)) {
 			warnPath(fmt.Sprintf("%s.redirects[%d].path", at, k), h.Redirects[k].Path, r)
 		}
 		warnPolicy(at, &h.Policy, r)
+		nested := newNesting(h.Routes)
 		for k := range h.Routes {
 			route, at := &h.Routes[k], fmt.Sprintf("%s.routes[%d]", at, k)
 			below := strings.TrimSuffix(route.Path, "/") + "/*"
-			if !slices.ContainsFunc(h.Routes, func(other Path) bool { return other.Path == below }) {
+			if _, ok := nested[below]; !ok {
 				warnPath(at+".path", route.Path, r)
 			}
 			warnPolicy(at, &route.Policy, r)

@@ -1,0 +1,39 @@
+package config
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestAccessWarnings(t *testing.T) {
+	const ask = "access: {ask: {origin: web}}, "
+	nested := func(outer, inner string) string {
+		return "routes: [\n  {path: /a/*, " + outer + "},\n  {path: /a/b/*, " + inner + "}]"
+	}
+	for host, want := range map[string]string{
+		nested("access: {allow: []}", ""):                                                       "edge.yaml:5: hosts[0].routes[1].path: /a/b/* does not inherit access.allow from /a/* (line 4)",
+		nested("access: {deny: [192.0.2.1]}", ""):                                               "access.deny from /a/* (line 4)",
+		nested("methods: [GET]", ""):                                                            "methods from /a/* (line 4)",
+		nested("cache: {bypass: true}", ""):                                                     "cache.bypass from /a/* (line 4)",
+		nested("cache: {bypass: true}", "cache: {bypass: false}"):                               "",
+		nested("cache: {bypass: false}", ""):                                                    "",
+		nested(ask, ""):                                                                         "",
+		"methods: [GET], " + nested("methods: [GET]", ""):                                       "",
+		ask + nested("access: {public: true}", ""):                                              "inside the public /a/* (line 4)",
+		ask + nested("access: {public: true}", ask):                                             "",
+		ask + nested("access: {public: true}", "access: {public: true}"):                        "",
+		"access: {deny: [192.0.2.1]}, " + nested("", "access: {deny: [192.0.2.2]}"):             "replaces the list of the host (line 3), so 192.0.2.1",
+		"access: {deny: [192.0.2.1]}, " + nested("", "access: {deny: [192.0.2.0/24]}"):          "",
+		ask + `rules: [{when: {path: ["/**.css"]}, access: {public: true}}]`:                    "admin.php/a.css",
+		ask + `rules: [{when: {path: ["/**.css"]}, origin: published, access: {public: true}}]`: "",
+		ask + `rules: [{when: {path: [/assets/*, /robots.txt]}, access: {public: true}}]`:       "",
+	} {
+		c, err := Parse("edge.yaml", []byte(strings.Replace(least, "origin: web", "origin: web, "+host, 1)), environment(""))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Warnings(); len(got) != min(len(want), 1) || want != "" && !strings.Contains(got[0].String(), want) {
+			t.Errorf("%s:\ngot  %v\nwant %s", host, got, want)
+		}
+	}
+}

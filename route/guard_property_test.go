@@ -1,0 +1,121 @@
+package route
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/text/unicode/norm"
+)
+
+func pickOne[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
+
+func randomPath(r *rand.Rand) (path string) {
+	for range 1 + r.IntN(3) {
+		path += pickOne(r, "/a", "/a", "/@b", "/%C3%BC", "/c.php")
+	}
+	return path
+}
+
+// addRandomRoute adds a route with a pattern that the host does not have yet.
+func addRandomRoute(r *rand.Rand, h *Host, p Policy) {
+	for {
+		pattern := pickOne(r, randomPath(r), randomPath(r)+"/*", "/a/*", "/*")
+		if !slices.ContainsFunc(h.Routes, func(p Path) bool { return p.Path == pattern }) {
+			h.Routes = append(h.Routes, Path{pattern, p})
+			return
+		}
+	}
+}
+
+func randomRestrictedHost(r *rand.Rand) Host {
+	policies := []Policy{
+		withLogin, withOtherLogin, public, {Methods: []string{"POST"}}, {Methods: []string{"GET"}},
+		{Access: Access{Allow: []string{}}}, {Access: Access{Allow: []string{"192.0.2.7"}}}, {Access: Access{Deny: []string{"192.0.2.7"}}},
+	}
+	h := Host{Names: []string{"*"}, Policy: pickOne(r, Policy{}, pickOne(r, policies...))}
+	h.Origin = "web"
+	for range r.IntN(5) {
+		addRandomRoute(r, &h, pickOne(r, policies...))
+	}
+	for range r.IntN(3) {
+		patterns := Conditions{Path: []string{pickOne(r, randomPath(r), randomPath(r)+"/*", "/*"+randomPath(r))}}
+		h.Rules = append(h.Rules, Rule{When: pickOne(r, When{Conditions: patterns}, When{Not: patterns}), Policy: pickOne(r, policies...)})
+	}
+	return h
+}
+
+func randomSpelling(r *rand.Rand) (sent string) {
+	for name := range strings.SplitSeq(randomPath(r)[1:], "/") {
+		other := strings.NewReplacer("@", "%40", "%C3%BC", "u%CC%88").Replace(name)
+		sent += "/" + pickOne(r, name, name, name, name, other, strings.ToUpper(name), name+";x", name+";x%2Fy", ";/"+name, "x%5Cy/../"+name)
+	}
+	return sent + pickOne(r, "", "", "/")
+}
+
+func TestRouteWithoutAccessOpensNothingSilently(t *testing.T) {
+	refusals := 0
+	for seed := range uint64(1500) {
+		r := rand.New(rand.NewPCG(seed, 1))
+		h := randomRestrictedHost(r)
+		before := newTable(t, h)
+		addRandomRoute(r, &h, Policy{BodyBytes: 1})
+		after, added, warned := newTable(t, h), len(h.Routes)-1, false
+		WarnAccess([]Host{h}, nil, func(string) int { return 0 }, func(path, _ string) {
+			warned = warned || strings.HasPrefix(path, fmt.Sprintf("[0].routes[%d]", added))
+		})
+		for i := 0; i < 40 && !warned; i++ {
+			request := get(pickOne(r, randomPath(r), randomSpelling(r)))
+			if was, _ := outcome(before, request); was != "open" {
+				refusals++
+				if is, _ := outcome(after, request); is == "open" {
+					t.Fatalf("seed %d: the route %s opens %s", seed, h.Routes[added].Path, request.Target)
+				}
+			}
+		}
+	}
+	if refusals < 10_000 {
+		t.Errorf("only %d refusals were compared", refusals)
+	}
+}
+
+// An origin with any mix of habits never reads an open path as a restricted one.
+func TestNoOriginReadsAnOpenPathAsRestricted(t *testing.T) {
+	parameters, slashes := regexp.MustCompile(";[^/]*"), regexp.MustCompile("/+")
+	habits := []func(string) string{
+		func(p string) string { return parameters.ReplaceAllString(p, "") },
+		func(p string) string { p, _ = url.PathUnescape(p); return p },
+		norm.NFC.String,
+		strings.ToLower,
+		func(p string) string { return slashes.ReplaceAllString(p, "/") },
+		func(p string) string { return strings.TrimSuffix(p, "/") },
+	}
+	escape, compared := strings.NewReplacer("\u00fc", "%C3%BC", "%c3%bc", "%C3%BC"), 0
+	for seed := range uint64(1500) {
+		r := rand.New(rand.NewPCG(seed, 2))
+		table := newTable(t, randomRestrictedHost(r))
+		for range 40 {
+			sent := randomSpelling(r)
+			if got, _ := outcome(table, get(sent)); got != "open" {
+				continue
+			}
+			read := sent
+			for _, habit := range habits {
+				if r.IntN(4) > 0 {
+					read = habit(read)
+				}
+			}
+			compared++
+			if got, _ := outcome(table, get(escape.Replace(read))); got == "checked" {
+				t.Fatalf("seed %d: %s is open, but an origin reads it as the restricted %s", seed, sent, read)
+			}
+		}
+	}
+	if compared < 10_000 {
+		t.Errorf("only %d paths were compared", compared)
+	}
+}

@@ -1,0 +1,128 @@
+package route
+
+// warn_access.go reports settings that remove a restriction without saying so.
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// WarnAccess reports routes and rules that lose a restriction, with paths like those of
+// ValidateHosts. line returns the line of the file that has such a path.
+func WarnAccess(hosts []Host, layouts map[string]*Layout, line func(path string) int, report func(path, warning string)) {
+	for i := range hosts {
+		h := &hosts[i]
+		w := accessWarnings{host: placedPolicy{&h.Policy, fmt.Sprintf("[%d]", i), "the host"}, line: line, reporter: report}
+		nested := newNesting(h.Routes)
+		for k := range h.Routes {
+			var chain []placedPolicy
+			for _, n := range nested.chain(h.Routes[k].Path) {
+				chain = append(chain, placedPolicy{&h.Routes[n].Policy, fmt.Sprintf("%s.routes[%d]", w.host.at, n), h.Routes[n].Path})
+			}
+			slices.Reverse(chain)
+			w.warnNotInherited(chain[0], chain[1:])
+			w.warnInheritedPublic(chain[0], chain[1:])
+			w.warnReplacedDeny(chain[0], append(chain[1:], w.host))
+		}
+		isServer := func(origin string) bool { return layouts[origin] != nil && layouts[origin].Server }
+		hasServer := slices.ContainsFunc(h.origins(), isServer)
+		for k := range h.Rules {
+			rule := placedPolicy{&h.Rules[k].Policy, fmt.Sprintf("%s.rules[%d]", w.host.at, k), "this rule"}
+			w.warnReplacedDeny(rule, []placedPolicy{w.host})
+			if rule.Access.Public && (isServer(rule.Origin) || rule.Origin == "" && hasServer) {
+				w.warnPublicExtension(rule.at, h.Rules[k].When.Path)
+			}
+		}
+	}
+}
+
+// placedPolicy is a policy with its path in the configuration and a name for messages.
+type placedPolicy struct {
+	*Policy
+	at, name string
+}
+
+type accessWarnings struct {
+	reporter
+	host placedPolicy
+	line func(path string) int
+}
+
+// hostInherited are the restrictions that a route inherits from its host, and not from an
+// enclosing route. value returns nil if the key is not set; off restricts nothing.
+var hostInherited = []struct {
+	key   string
+	value func(*Policy) (value []string, off bool)
+}{
+	{"access.allow", func(p *Policy) ([]string, bool) { return p.Access.Allow, false }},
+	{"access.deny", func(p *Policy) ([]string, bool) { return p.Access.Deny, len(p.Access.Deny) == 0 }},
+	{"methods", func(p *Policy) ([]string, bool) { return p.Methods, false }},
+	{"cache.bypass", func(p *Policy) ([]string, bool) {
+		if p.Cache.Bypass == nil {
+			return nil, true
+		}
+		return []string{fmt.Sprint(*p.Cache.Bypass)}, !*p.Cache.Bypass
+	}},
+}
+
+// warnNotInherited takes the enclosing routes from the inside out, as do the next two.
+func (w *accessWarnings) warnNotInherited(inner placedPolicy, enclosing []placedPolicy) {
+	for _, setting := range hostInherited {
+		isSet := func(p placedPolicy) bool { value, _ := setting.value(p.Policy); return value != nil }
+		i := slices.IndexFunc(enclosing, isSet)
+		if i < 0 || isSet(inner) {
+			continue
+		}
+		outer := enclosing[i]
+		lost, off := setting.value(outer.Policy)
+		if got, _ := setting.value(w.host.Policy); !off && (got == nil || !slices.Equal(got, lost)) {
+			w.add(inner.at+".path", "%s does not inherit %s from %s (line %d): set it on this route too",
+				inner.name, setting.key, outer.name, w.line(outer.at+"."+setting.key))
+		}
+	}
+}
+
+// warnInheritedPublic reports a route that an enclosing route exempts from the host's credentials.
+func (w *accessWarnings) warnInheritedPublic(inner placedPolicy, enclosing []placedPolicy) {
+	a := &w.host.Access
+	users, signed, ask := a.hasUsers(), a.Signed != nil, a.Ask != nil
+	for i, p := range append([]placedPolicy{inner}, enclosing...) {
+		a = &p.Access
+		users, signed, ask = users && !a.hasUsers(), signed && a.Signed == nil, ask && a.Ask == nil
+		if !a.Public {
+			continue
+		}
+		if i > 0 && (users || signed || ask) {
+			w.add(inner.at+".path", "%s is inside the public %s (line %d), so the host's credentials do not apply: set them on this route, or confirm with public: true",
+				inner.name, p.name, w.line(p.at+".access.public"))
+		}
+		return
+	}
+}
+
+// warnReplacedDeny reports a deny list that looks like an addition. An empty list is deliberate.
+func (w *accessWarnings) warnReplacedDeny(inner placedPolicy, enclosing []placedPolicy) {
+	i := slices.IndexFunc(enclosing, func(p placedPolicy) bool { return p.Access.Deny != nil })
+	if i < 0 || len(inner.Access.Deny) == 0 {
+		return
+	}
+	own, outer := NewAddresses(inner.Access.Deny), enclosing[i]
+	for _, text := range outer.Access.Deny {
+		if p, err := parseNetwork(text); err == nil && (!own.Contains(p.Addr()) || !own.Contains(lastOf(p))) {
+			w.add(inner.at+".access.deny", "replaces the list of %s (line %d), so %s is not denied here: repeat those entries",
+				outer.name, w.line(outer.at+".access.deny"), text)
+			return
+		}
+	}
+}
+
+func (w *accessWarnings) warnPublicExtension(at string, patterns []string) {
+	for k, pattern := range patterns {
+		if hasExtension(pattern) && (strings.Contains(pattern, "**") || pattern[0] == '*') {
+			w.add(fmt.Sprintf("%s.when.path[%d]", at, k), "public: true for %q also opens scripts, because servers run admin.php for admin.php/a%s: name a folder such as /assets/* instead",
+				pattern, pattern[strings.LastIndexByte(pattern, '.'):])
+			return
+		}
+	}
+}
