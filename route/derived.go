@@ -167,7 +167,10 @@ func (in *inspection) evadesAs(other string, s *scope) bool {
 		case r.not.hasPath(in.path, nil):
 			active &^= r.bit
 		case r.policy.Access.namesAudience() && r.all.hasPath(in.path, nil) && !r.all.hasPath(other, nil):
-			return false
+			isFolder := r.all.hasPath(in.join(in.path, "/a"), nil)
+			if s.rewritten || r.credentials.Required() || !isFolder || !in.singlesOut(other) {
+				return false
+			}
 		}
 	}
 	route := in.host.find(other)
@@ -175,6 +178,16 @@ func (in *inspection) evadesAs(other string, s *scope) bool {
 		route = in.matched // which is further inside
 	}
 	return in.evades(other, route, active, s)
+}
+
+// singlesOut reports whether a route or rule matches another path, but not the path as sent.
+func (in *inspection) singlesOut(other string) bool {
+	for i := range in.rules {
+		if r := &in.rules[i]; in.active&r.bit != 0 && r.all.hasPath(other, nil) && !r.all.hasPath(in.path, nil) {
+			return true
+		}
+	}
+	return !in.host.find(other).contains(in.path)
 }
 
 // cutFolder returns the part of a path that is inside a folder, however the folder is spelled.

@@ -47,13 +47,13 @@ func TestDeliberateAccessToDerivedPaths(t *testing.T) {
 	host.Access = withLogin.Access
 	host.Routes = []Path{
 		{"/", public}, {"/login", public}, {"/terms.html", public}, {"/open/*", public}, {"/open/report.html", withLogin},
-		{"/docs/*", public}, {"/docs.html", withOtherLogin}, {"/board.html", withOtherLogin},
+		{"/docs/*", public}, {"/docs.html", withOtherLogin}, {"/board.html", withOtherLogin}, {"/chair.html", withOtherLogin},
 		{"/links/*", Policy{Access: Access{Public: true, Signed: &Signed{Secrets: []string{"k"}}}, Rewrite: &Rewrite{To: "/private/{1}"}}},
 		{"/app/*", Policy{Rewrite: &Rewrite{To: "/index.php?q={1}"}}},
 	}
-	host.Rules = []Rule{{When: path1("/help", "/**.css"), Policy: public}, {When: path1("/private/*", "*.php", ".*"), Respond: &Respond{Status: 404}}}
+	host.Rules = []Rule{{When: path1("/help", "/faq/*", "/board/*", "/wiki/*", "/**.css"), Policy: public}, {When: path1("/private/*", "/wiki.html", "*.php", ".*"), Respond: &Respond{Status: 404}}}
 	expectOutcomes(t, "deliberate", tableWithLayouts(t, host), map[string]string{
-		"400": "/open/report /docs /board", "checked": "/a /links/a /app/a", "open": "/ /login /terms.html /open /open/ /docs/ /help /a.css",
+		"400": "/open/report /docs /board /wiki /chair", "checked": "/a /links/a /app/a", "open": "/ /login /terms.html /open /open/ /docs/ /help /faq /wiki/a /a.css",
 	})
 }
 
