@@ -25,6 +25,8 @@ import (
 	"time"
 
 	wire "edgecdn/internal/h1"
+
+	"edgecdn/internal/poison"
 )
 
 const (
@@ -48,6 +50,13 @@ type h1Buffer struct {
 }
 
 var h1Buffers = sync.Pool{New: func() any { return &h1Buffer{out: make([]byte, 0, h1Bytes)} }}
+
+func (b *h1Buffer) release() {
+	poison.Bytes(b.out)
+	poison.Bytes(b.in[:])
+	poison.Fields(b.fields[:])
+	h1Buffers.Put(b)
+}
 
 // h1Client is a sender that speaks HTTP/1.1.
 type h1Client struct {
@@ -344,7 +353,7 @@ func (x *h1Exchange) finish(reusable bool) {
 	buf := x.buf
 	x.buf, x.in = nil, nil
 	if cap(buf.out) <= 2*(h1Bytes+bodyHeld) && (x.upload == nil || x.upload.idle()) {
-		h1Buffers.Put(buf)
+		buf.release()
 	}
 	x.client.stats.Active.Add(-1)
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"edgecdn/internal/poison"
 )
 
 const (
@@ -156,7 +158,7 @@ func (u *h1Upload) send(c *h1Conn, head []byte) error {
 		}
 	}
 	buf := uploadBuffers.Get().(*[uploadBytes]byte)
-	defer uploadBuffers.Put(buf)
+	defer poison.Put(&uploadBuffers, buf, buf[:])
 	if u.length < 0 {
 		return u.sendChunks(c, buf[:])
 	}

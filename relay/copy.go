@@ -7,6 +7,8 @@ import (
 	"errors"
 	"io"
 	"sync"
+
+	"edgecdn/internal/poison"
 )
 
 const smallBuffer, largeBuffer = 2 << 10, 32 << 10
@@ -24,7 +26,7 @@ func Copy(to io.Writer, from io.Reader) error {
 			for full {
 				full, err = copyOnce(to, from, large[:])
 			}
-			largeBuffers.Put(large)
+			poison.Put(&largeBuffers, large, large[:])
 		}
 		if err == io.EOF {
 			return nil

@@ -3,7 +3,11 @@ package server
 // cork.go gathers what crypto/tls writes record by record, so that an answer
 // leaves in few system calls.
 
-import "sync"
+import (
+	"sync"
+
+	"edgecdn/internal/poison"
+)
 
 // corkMax is how much is held back at most. Whoever corks writes less at a time.
 const corkMax = 256 << 10
@@ -56,6 +60,6 @@ func (c *conn) Uncork() error {
 	c.cork.held = nil
 	_, err := c.Conn.Write(*held)
 	*held = (*held)[:0]
-	corkBuffers.Put(held)
+	poison.Put(&corkBuffers, held, *held)
 	return err
 }

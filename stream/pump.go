@@ -13,6 +13,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/poison"
 )
 
 const (
@@ -144,7 +146,7 @@ func (p *pump) write(fd uintptr) bool {
 
 func (p *pump) giveBack() {
 	if p.buffer != nil {
-		buffers.Put(p.buffer)
+		poison.Put(&buffers, p.buffer, p.buffer[:])
 	}
 	if p.pipe != nil {
 		p.session.stream.proxy.pipes.put(p.pipe, p.written == p.n)

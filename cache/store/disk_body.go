@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/poison"
 )
 
 // diskBody is the body of a stored object on disk: one piece, or the slices of
@@ -124,11 +126,11 @@ func (v *volume) readPiece(pc *piece, length int64, want []byte, off int64) (int
 		}
 		buf := blocks.Get().(*[]byte)
 		if err := v.readBlock(pc, (*buf)[:size], begin, sums[block]); err != nil {
-			blocks.Put(buf)
+			poison.Put(&blocks, buf, *buf)
 			return done, err
 		}
 		n := copy(want[done:], (*buf)[off-begin:size])
-		blocks.Put(buf)
+		poison.Put(&blocks, buf, *buf)
 		done += n
 		off += int64(n)
 	}
@@ -324,7 +326,7 @@ func (v *volume) verifyOnce(pc *piece, length int64) error {
 		return nil
 	}
 	buf := blocks.Get().(*[]byte)
-	defer blocks.Put(buf)
+	defer poison.Put(&blocks, buf, *buf)
 	for off := int64(0); off < length; off += blockBytes {
 		if _, err := v.readPiece(pc, length, (*buf)[:min(blockBytes, length-off)], off); err != nil {
 			return err

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"edgecdn/internal/poison"
 )
 
 const (
@@ -294,7 +296,7 @@ func describe(p prefix, rest []byte) (uint64, []uint32, error) {
 
 func bodyIsSound(r io.ReaderAt, off int64, length int, sums []uint32) bool {
 	buf := blocks.Get().(*[]byte)
-	defer blocks.Put(buf)
+	defer poison.Put(&blocks, buf, *buf)
 	for _, sum := range sums {
 		b := (*buf)[:min(length, blockBytes)]
 		if _, err := r.ReadAt(b, off); err != nil || crc32.Checksum(b, castagnoli) != sum {

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"edgecdn/internal/poison"
 )
 
 // A segment is one append-only file. Its life:
@@ -335,7 +337,7 @@ func (s *segment) wrote(n int) {
 		// Not s.pending[1:]: what is before it would hold the buffer for as long as
 		// there is the segment, though the pool has given it away.
 		s.pending = slices.Delete(s.pending, 0, 1)
-		batches.Put(c.buf)
+		poison.Put(&batches, c.buf, c.buf[:])
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/poison"
 )
 
 // Bodies live in slots outside of the Go heap, so that the collector neither
@@ -276,8 +278,10 @@ func (s *slabs) leave() {
 func (s *slabs) drop(b block) {
 	switch {
 	case b.span != nil:
+		poison.Bytes(b.mem)
 		b.span.class.drop(s, b)
 	case b.slot != nil:
+		poison.Bytes(b.slot.mem[:0:b.slot.resident])
 		s.dropPages(b.slot)
 	}
 	s.leave()

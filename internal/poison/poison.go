@@ -2,6 +2,8 @@
 // reads it fails in tests every time. It does nothing without the build tag "poison".
 package poison
 
+import "sync"
+
 // Mark is the text that released memory is filled with.
 const Mark = "poisoned"
 
@@ -13,6 +15,12 @@ func Bytes(b []byte) {
 			copy(b[n:], b[:n])
 		}
 	}
+}
+
+// Put overwrites the memory of an item and returns the item to its pool.
+func Put(pool *sync.Pool, item any, memory []byte) {
+	Bytes(memory)
+	pool.Put(item)
 }
 
 // Fields overwrites a header list up to its capacity.

@@ -12,6 +12,7 @@ import (
 
 	"edgecdn/cache"
 	"edgecdn/internal/h1"
+	"edgecdn/internal/poison"
 )
 
 // Header is the header or trailer section of a request that is being decoded. It is
@@ -64,6 +65,7 @@ const (
 // Reset prepares for a section.
 func (h *Header) Reset(trailer bool, limits *Limits) {
 	clear(h.Fields)
+	poison.Bytes(h.cookie)
 	cookie := h.cookie[:0]
 	if cap(cookie) > maxCookieBuffer {
 		cookie = nil

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"edgecdn/cache"
+	"edgecdn/internal/poison"
 	"edgecdn/server/gate"
 
 	wire "edgecdn/internal/h1"
@@ -80,7 +81,7 @@ func (c *conn) sendFile(x *gate.Exchange) {
 // copyFile reads and writes what the kernel cannot send, from sent on.
 func (c *conn) copyFile(hit *cache.Hit, sent int64) (int64, error) {
 	buffer := fileBuffers.Get().(*[fileBytes]byte)
-	defer fileBuffers.Put(buffer)
+	defer poison.Put(&fileBuffers, buffer, buffer[:])
 	for sent < hit.Length {
 		n, err := hit.ReadAt(buffer[:], sent)
 		if n == 0 {

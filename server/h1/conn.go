@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"edgecdn/internal/poison"
 	"edgecdn/server/gate"
 
 	wire "edgecdn/internal/h1"
@@ -277,7 +278,7 @@ func (c *conn) hold() {
 // release gives an empty buffer back.
 func (c *conn) release() {
 	if c.inBuffer != nil {
-		c.engine.ins.Put(c.inBuffer)
+		poison.Put(&c.engine.ins, c.inBuffer, c.inBuffer[:])
 	}
 	c.inBuffer, c.in, c.r, c.w = nil, nil, 0, 0
 }

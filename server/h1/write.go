@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"edgecdn/internal/poison"
 	"edgecdn/server/gate"
 
 	wire "edgecdn/internal/h1"
@@ -45,7 +46,8 @@ func (c *conn) flush() error {
 		return nil
 	}
 	err := c.send(nil)
-	c.engine.outs.Put(c.outBuffer)
+	poison.Fields(c.outBuffer.fields[:])
+	poison.Put(&c.engine.outs, c.outBuffer, c.outBuffer.bytes[:])
 	c.outBuffer, c.out = nil, nil
 	return err
 }
@@ -252,7 +254,7 @@ func (c *conn) linger() {
 	}
 	c.release()
 	buffer := fileBuffers.Get().(*[fileBytes]byte)
-	defer fileBuffers.Put(buffer)
+	defer poison.Put(&fileBuffers, buffer, buffer[:])
 	draining := false
 	for end := time.Now().Add(lingerTime); ; {
 		by := time.Now().Add(lingerSilence)

@@ -8,6 +8,7 @@ import (
 	"net/http"
 
 	"edgecdn/cache"
+	"edgecdn/internal/poison"
 )
 
 // chunk is a piece of a body.
@@ -65,7 +66,7 @@ func (s *stream) dropBody() {
 	for k := s.bodyHead; k != nil; {
 		next := k.next
 		s.c.giveBack(k.to - k.from)
-		s.c.engine.chunks.Put(k)
+		poison.Put(&s.c.engine.chunks, k, k.b[:])
 		k = next
 	}
 	s.bodyHead, s.tail = nil, nil
@@ -134,7 +135,7 @@ func (s *stream) takeOut(p []byte) (n int) {
 		if s.bodyHead = k.next; s.bodyHead == nil {
 			s.tail = nil
 		}
-		s.c.engine.chunks.Put(k)
+		poison.Put(&s.c.engine.chunks, k, k.b[:])
 	}
 	return n
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"edgecdn/cache"
+	"edgecdn/internal/poison"
 	"edgecdn/server/gate"
 )
 
@@ -280,7 +281,7 @@ func (c *conn) makeSpace(need int) {
 	have := c.to - c.from
 	switch {
 	case have == 0 && need <= idleInput && c.large != nil:
-		c.engine.inputs.Put(c.large)
+		poison.Put(&c.engine.inputs, c.large, c.large[:])
 		c.large, c.in = nil, c.small[:]
 	case c.large == nil && (need > idleInput || c.to == idleInput && have > 0):
 		c.large = c.engine.inputs.Get().(*[inputBytesMax]byte)
@@ -455,7 +456,7 @@ func (c *conn) finish() {
 	c.written.Broadcast()
 	_ = c.nc.Close() // Cut may have
 	if c.large != nil {
-		c.engine.inputs.Put(c.large)
+		poison.Put(&c.engine.inputs, c.large, c.large[:])
 		c.large = nil
 	}
 	c.mu.Unlock()

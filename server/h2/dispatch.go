@@ -3,7 +3,11 @@ package h2
 // dispatch.go is what frames of requests do: HEADERS, CONTINUATION, DATA and
 // RST_STREAM. A frame is whole when it comes here, but for DATA.
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"edgecdn/internal/poison"
+)
 
 // continuationsMax is how many CONTINUATION frames one header block may have.
 const continuationsMax = 64
@@ -144,6 +148,7 @@ func (c *conn) headerBlock(id uint32, block []byte) {
 		c.lastID, c.answeredID = id, id
 		c.request(id)
 	}
+	poison.Bytes(c.text)
 	if cap(c.text) > 4*frameBytesMax {
 		c.text = nil
 	}

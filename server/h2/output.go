@@ -9,6 +9,8 @@ import (
 	"errors"
 	"io"
 	"time"
+
+	"edgecdn/internal/poison"
 )
 
 const (
@@ -46,7 +48,7 @@ func (c *conn) pending() int {
 func (e *Engine) discard(o *output) {
 	if cap(o.b) <= outputKeep {
 		o.b = o.b[:0]
-		e.outputs.Put(o)
+		poison.Put(&e.outputs, o, o.b)
 	}
 }
 
