@@ -69,10 +69,14 @@ func (m *machine) mayAnswer(from string) bool {
 }
 
 // barrier encodes pairs of an incarnation and a number. Like positions, it leaves out logs
-// that have long been quiet: new nodes never learn of those.
+// that have long been quiet, and archived ones unless this node has just caught up with them:
+// new nodes never learn of those.
 func (m *machine) barrier(own uint64) []byte {
 	var b []byte
 	for log, t := range m.logs {
+		if t.archived && t.highest <= t.number && m.wall-t.moved > m.cfg.mentionedWithin.Milliseconds() {
+			continue
+		}
 		number := t.highest // covers entries that are applied but not yet durable
 		for ahead := range t.ahead {
 			number = max(number, ahead)

@@ -57,9 +57,12 @@ func (m *machine) fence(why string) {
 // raised again.
 func (m *machine) setGoals() {
 	raised := false
-	keep := headUpdate{goals: map[Incarnation]uint64{}, moved: map[Incarnation]uint32{}, contact: m.contact}
+	keep := headUpdate{goals: map[Incarnation]uint64{}, archived: map[Incarnation]uint64{}, moved: map[Incarnation]uint32{}, contact: m.contact}
 	for log, t := range m.logs {
 		keep.moved[log] = uint32(t.moved / 60_000)
+		if t.archived {
+			keep.archived[log] = t.highest
+		}
 		if m.fenced && t.highest > t.goal && t.highest > t.number {
 			t.goal, raised = t.highest, true
 		}
@@ -70,8 +73,8 @@ func (m *machine) setGoals() {
 	if raised && !m.since.Equal(m.now) {
 		m.do(action{kind: doFence, reason: m.why})
 	}
-	if len(keep.goals) > 0 || m.contact-m.keptContact > time.Hour.Milliseconds() || m.now.Sub(m.keptAt) > time.Hour && len(m.peers) > 0 {
-		m.keptAt, m.keptContact = m.now, m.contact
+	if len(keep.goals) > 0 || m.archiveChanged || m.contact-m.keptContact > time.Hour.Milliseconds() || m.now.Sub(m.keptAt) > time.Hour && len(m.peers) > 0 {
+		m.keptAt, m.keptContact, m.archiveChanged = m.now, m.contact, false
 		m.do(action{kind: doKeep, keep: keep})
 	}
 }
@@ -79,13 +82,12 @@ func (m *machine) setGoals() {
 // compare takes the first comparison with a peer since it became reachable.
 func (m *machine) compare(p *peer, behind bool) {
 	if m.wasAway() {
-		m.away = true
-		m.fence("it was alone for longer than others remember purges")
+		m.startOver("it was alone for longer than others remember purges")
 	}
 	if behind {
 		m.fence(fmt.Sprintf("%s knows of purges that it has missed", p.Name))
 	}
-	if behind || m.away {
+	if behind || m.away != "" {
 		m.setGoals() // also of a fence that is up already
 	}
 	if behind && m.fresh {
@@ -96,6 +98,13 @@ func (m *machine) compare(p *peer, behind bool) {
 	}
 	m.fresh, m.met = false, true
 	m.keepContact()
+}
+
+// startOver fences the node until it has purged its whole cache: it may have missed purges
+// that no peer reports any more.
+func (m *machine) startOver(why string) {
+	m.away = why
+	m.fence(why)
 }
 
 // wasAway tells whether others may have forgotten logs since it last heard of them.
@@ -118,12 +127,11 @@ func (m *machine) deserted() bool {
 // those who have forgotten it, so that all is forgotten here, however little they say.
 func (m *machine) keepContact() {
 	if m.contact != 0 && m.ticked != 0 && m.wall-m.ticked > m.cfg.awayMax.Milliseconds() {
-		m.away = true // the machine slept
-		m.fence("its clock has gone on by more than others remember purges")
+		m.startOver("its clock has gone on by more than others remember purges")
 	}
 	m.ticked = m.wall
-	if m.away {
-		m.adopt("it was alone for longer than others remember purges", func(Incarnation, *logState) bool { return true })
+	if m.away != "" {
+		m.adopt(m.away, func(Incarnation, *logState) bool { return true })
 		return
 	}
 	with := m.met && m.deserted()
@@ -140,11 +148,8 @@ func (m *machine) requestMissing() {
 	if m.part.of.Number != 0 && m.now.Sub(m.part.at) > m.cfg.retryAfter {
 		m.part = assembly{}
 	}
-	for _, log := range m.sortedLogs() {
+	for _, log := range m.sortedLogs(func(_ Incarnation, t *logState) bool { return t.highest > t.number }) {
 		t := m.logs[log]
-		if t.highest <= t.number {
-			continue
-		}
 		late := m.now.Sub(t.missingSince)
 		if t.missing > t.number && late >= m.cfg.fenceAfter && t.goal < t.missing {
 			m.fence("it has missed purges")
@@ -229,7 +234,7 @@ func (m *machine) adopt(why string, which func(Incarnation, *logState) bool) {
 			keep.known[log], keep.moved[log] = t.highest, uint32(t.moved/60_000)
 		}
 	}
-	if len(keep.known) == 0 && !m.away {
+	if len(keep.known) == 0 && m.away == "" {
 		return
 	}
 	m.adopting = true
@@ -242,7 +247,7 @@ func (m *machine) adopted(keep *headUpdate, ok bool) {
 		return
 	}
 	m.stats.Adopted.Add(1)
-	m.away = false
+	m.away = ""
 	for log, number := range keep.known {
 		if t := m.logs[log]; t != nil && t.number < number {
 			moved := t.moved
@@ -273,7 +278,7 @@ func (m *machine) compared() bool {
 
 // unfence lifts the fence when nothing is missed any more.
 func (m *machine) unfence() {
-	if m.goneSelf || m.adopting || m.away || m.starting && !m.compared() {
+	if m.goneSelf || m.adopting || m.away != "" || m.starting && !m.compared() {
 		return
 	}
 	for _, t := range m.logs {
@@ -386,6 +391,9 @@ func (m *machine) isOld(log Incarnation, t *logState, age time.Duration) bool {
 
 // forgetOld forgets the logs that nobody needs.
 func (m *machine) forgetOld() {
+	if len(m.logs) > m.cfg.logsMax && len(m.held) == 0 && m.compared() { // a start finds forgotten logs in the segments
+		m.forgetOldest(m.wall)
+	}
 	for log, t := range m.logs {
 		if m.isOld(log, t, m.cfg.forgetAfter) && m.now.Sub(t.spoken) > m.cfg.mentionedWithin {
 			m.forgetLog(log)
@@ -397,7 +405,7 @@ func (m *machine) forgetOld() {
 func (m *machine) forgetOldest(than int64) bool {
 	var oldest Incarnation
 	for log, t := range m.logs {
-		if m.isOld(log, t, 0) && (oldest == (Incarnation{}) || t.moved < m.logs[oldest].moved) {
+		if (oldest == (Incarnation{}) || t.moved < m.logs[oldest].moved) && m.isOld(log, t, 0) {
 			oldest = log
 		}
 	}

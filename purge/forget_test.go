@@ -204,16 +204,18 @@ func TestSleeperForgetsAll(t *testing.T) {
 // Of too many logs the one that has been nobody's for longest makes room.
 func TestOldestLogMakesRoom(t *testing.T) {
 	s := calm(t, 2)
+	const limit = activeLogsMax + 20
+	s.limitLogs(limit)
 	first := s.purged(0)
 	s.run(s.now + time.Second)
-	for range logsMax {
+	for range limit {
 		s.wipe(0)
 		s.purged(0)
 		s.run(s.now + 500*time.Millisecond)
 		s.days += time.Minute
 	}
 	m := s.nodes[1].machine
-	s.want("the first has made room", len(m.logs) <= logsMax && m.logs[first.source.Log] == nil)
+	s.want("the first has made room", len(m.logs) <= limit && m.logs[first.source.Log] == nil)
 	s.want("the last is known", s.knows(1, s.purges[len(s.purges)-1]) && m.stats.LogsRefused.Load() > 0)
 	s.want("no log is being forgotten for ever", len(m.held) == 0)
 }

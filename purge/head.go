@@ -42,9 +42,11 @@ type head struct {
 	// contact is when another node was last compared with, in milliseconds since
 	// 1970; 0: never. Of version 2, as is what follows.
 	contact int64
-	// marks say how far each log is known. At most logsMax; entries that are in the
+	// marks say how far each log is known. At most activeLogsMax; entries that are in the
 	// segments may be more than they say.
 	marks []mark
+	// archive has the marks that do not fit; see archive.go.
+	archive []mark
 }
 
 // encode: magic 8, version u16, zero u16, writes u64, incarnation 16, boot u64,
@@ -63,14 +65,19 @@ func (h *head) encode() []byte {
 	}
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.contact))
-	b = binary.LittleEndian.AppendUint16(b, uint16(len(h.marks)))
-	for _, m := range h.marks {
+	b = appendMarks(b, h.marks)
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
+func appendMarks(b []byte, marks []mark) []byte {
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(marks)))
+	for _, m := range marks {
 		b = append(b, m.log[:]...)
 		b = binary.LittleEndian.AppendUint64(b, m.number)
 		b = binary.LittleEndian.AppendUint64(b, m.goal)
 		b = binary.LittleEndian.AppendUint32(b, m.moved)
 	}
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return b
 }
 
 // decodeHead reads a slot, or what there is of it.
@@ -96,31 +103,32 @@ func decodeHead(b []byte) (h head, err error) {
 		h.marks = []mark{{log: h.incarnation, number: max(h.number, 1) - 1}}
 		return h, nil
 	}
-	if err := h.decodeMarks(b); err != nil {
+	if h.marks, err = decodeMarks(b, headBytes+8, activeLogsMax); err != nil {
 		return head{}, err
 	}
+	h.contact = int64(binary.LittleEndian.Uint64(b[headBytes:]))
 	return h, nil
 }
 
-func (h *head) decodeMarks(b []byte) error {
-	if len(b) < headBytes+14 {
-		return errDamaged
+// decodeMarks reads up to limit marks at start. A checksum of b up to their end must follow.
+func decodeMarks(b []byte, start, limit int) (marks []mark, err error) {
+	if len(b) < start+2 {
+		return nil, errDamaged
 	}
-	n := int(binary.LittleEndian.Uint16(b[headBytes+8:]))
-	end := headBytes + 10 + n*markBytes
-	if n > logsMax || len(b) < end+4 || binary.LittleEndian.Uint32(b[end:]) != crc32.Checksum(b[:end], castagnoli) {
-		return errDamaged
+	n := int(binary.LittleEndian.Uint16(b[start:]))
+	end := start + 2 + n*markBytes
+	if n > limit || len(b) < end+4 || binary.LittleEndian.Uint32(b[end:]) != crc32.Checksum(b[:end], castagnoli) {
+		return nil, errDamaged
 	}
-	h.contact = int64(binary.LittleEndian.Uint64(b[headBytes:]))
-	for at := headBytes + 10; at < end; at += markBytes {
+	for at := start + 2; at < end; at += markBytes {
 		m := mark{
 			number: binary.LittleEndian.Uint64(b[at+16:]), goal: binary.LittleEndian.Uint64(b[at+24:]),
 			moved: binary.LittleEndian.Uint32(b[at+32:]),
 		}
 		copy(m.log[:], b[at:])
-		h.marks = append(h.marks, m)
+		marks = append(marks, m)
 	}
-	return nil
+	return marks, nil
 }
 
 // headFile is the file that the head is in.
@@ -167,6 +175,7 @@ func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) 
 	// A slot that cannot be read was torn, or has rotted and was the newer one:
 	// it may have promised one boot more.
 	h.head.boot += uint64(lost)
+	h.readArchive()
 	return h, found, nil
 }
 
@@ -174,6 +183,7 @@ func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) 
 // force still.
 func (h *headFile) write(next head) error {
 	next.writes = h.head.writes + 1
+	h.writeArchive(&next)
 	// A slot is written over only by the write after the next: the one in force
 	// stays until this one is synced.
 	if _, err := h.file.WriteAt(next.encode(), int64(next.writes%headSlots)*headSlot); err != nil {

@@ -29,7 +29,7 @@ func (m *machine) lags() {
 		next := map[Incarnation]lag{}
 		for log, t := range m.logs {
 			// Of a log that has long stood still some nodes have forgotten how far it went.
-			if t.number == 0 || m.wall-t.moved > m.cfg.awayMax.Milliseconds() {
+			if t.number == 0 || t.archived || m.wall-t.moved > m.cfg.awayMax.Milliseconds() {
 				continue
 			}
 			var number uint64 // of a log that it has not heard of

@@ -137,6 +137,7 @@ type Log struct {
 	index    []record // by number here, and so by order
 	base     uint64   // the number here of index[0]
 	slots    map[ID]uint64
+	archived map[Incarnation]uint64  // archived logs, with their last numbers
 	reached  vector                  // how far each log is known, durably
 	series   map[Incarnation]*series // where the entries of each log are
 	moved    map[Incarnation]uint32  // when each was last heard of, in minutes

@@ -28,6 +28,7 @@ type spreadConfig struct {
 	quietAfter       time.Duration // logs of nobody are left out of positions, long before
 	forgetAfter      time.Duration // they are forgotten
 	mentionedWithin  time.Duration // but not what peers still send: it would be learnt again
+	logsMax          int           // known logs
 	inFlightMax      int           // entries on their way into our log
 	bytes            int           // of them
 	waiting          int           // purges of ours that are waited for
@@ -46,6 +47,7 @@ var defaultSpreadConfig = spreadConfig{
 	quietAfter:       29 * 24 * time.Hour,
 	forgetAfter:      30 * 24 * time.Hour,
 	mentionedWithin:  10 * time.Second,
+	logsMax:          logsMax,
 	inFlightMax:      8192,
 	bytes:            16 << 20,
 	waiting:          1 << 16,
@@ -111,6 +113,8 @@ type logState struct {
 	goal         uint64    // the fence stays until this is reached
 	promised     uint64    // of goal, what is durable
 	moved        int64     // when number moved last, in milliseconds since 1970
+	lastPurge    int64     // when the highest entry was made, at the latest; same unit
+	archived     bool      // left out of full positions; see archive.go
 	spoken       time.Time // when a peer last had it among all its logs
 	told         uint64    // number when it was last told
 	inFlight     map[uint64]int
@@ -149,16 +153,18 @@ type machine struct {
 	fenced    bool
 	why       string
 	since     time.Time
-	starting  bool // the fence is that of a start
-	alone     bool // nobody is configured
-	began     bool // peers have been seen once
-	fresh     bool // nothing is stored that was there before
-	met       bool // it has compared since its start
-	away      bool // it was alone for too long, and has not forgotten all yet
+	starting  bool   // the fence is that of a start
+	alone     bool   // nobody is configured
+	began     bool   // peers have been seen once
+	fresh     bool   // nothing is stored that was there before
+	met       bool   // it has compared since its start
+	away      string // why it must purge its whole cache; "" if it need not
 	goneSelf  bool
 	searching bool // nobody has told it yet who there is
 	adopting  bool
 	informed  bool // see mayAsk
+
+	archiveChanged bool // since the head was last written
 }
 
 // newMachine begins with what the log says. alone: no other node is configured;
@@ -175,9 +181,12 @@ func newMachine(l *Log, p spreadConfig, alone, fresh bool, stats *Stats) *machin
 		}
 		t.goal, t.promised = l.goals[log], l.goals[log]
 		t.highest = max(t.highest, t.goal)
+		t.lastPurge, t.archived = t.moved+time.Minute.Milliseconds(), l.isArchived(log) // moved is rounded down
 		m.logs[log] = t
 	}
-	m.logState(m.own)
+	if m.logs[m.own] == nil {
+		m.logs[m.own] = &logState{}
+	}
 	return m
 }
 
@@ -231,11 +240,11 @@ func (m *machine) logStateOf(log Incarnation, moved int64) *logState {
 		return nil
 	}
 	if t == nil {
-		if len(m.logs) >= logsMax && !m.forgetOldest(moved) {
+		if len(m.logs) >= m.cfg.logsMax && !m.forgetOldest(moved) {
 			m.stats.LogsRefused.Add(1)
 			return nil
 		}
-		t = &logState{moved: moved}
+		t = &logState{moved: moved, lastPurge: moved}
 		m.logs[log] = t
 	}
 	return t
@@ -318,6 +327,7 @@ func (m *machine) receiveEntries(from string, entries []Entry, codes [][]byte) {
 		if t.askedOf == from {
 			t.asked = time.Time{}
 		}
+		t.notePurge(p.Number, m.wall)
 		t.announced(p.Number, m.now)
 		switch {
 		case m.has(p):
@@ -430,15 +440,21 @@ func (m *machine) logPosition(log Incarnation, t *logState) logPosition {
 	return l
 }
 
-// position says how far this node is: with all logs, or those that have moved since
+// position says how far this node is: with all active logs, or those that have moved since
 // it last said so; nil where none has.
 func (m *machine) position(full bool) []byte {
 	msg := positionMessage{own: m.own, full: full, fenced: m.fenced, time: m.wall}
-	for _, log := range m.sortedLogs() {
-		t := m.logs[log]
-		if !full && t.number == t.told || full && m.isOld(log, t, m.cfg.quietAfter) {
-			continue
+	if full {
+		m.archiveOldest()
+	}
+	logs := m.sortedLogs(func(log Incarnation, t *logState) bool {
+		if full {
+			return !t.archived && !m.isOld(log, t, m.cfg.quietAfter)
 		}
+		return t.number != t.told
+	})
+	for _, log := range logs[:min(len(logs), activeLogsMax)] {
+		t := m.logs[log]
 		t.told = t.number
 		msg.logs = append(msg.logs, m.logPosition(log, t))
 	}

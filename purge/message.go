@@ -190,7 +190,7 @@ func (d *decoder) position(p *positionMessage) {
 	d.bad = d.bad || flags > flagFull|flagFenced
 	p.full, p.fenced = flags&flagFull != 0, flags&flagFenced != 0
 	p.time = int64(d.uint64())
-	for n := d.uvarint(logsMax); n > 0 && !d.bad; n-- {
+	for n := d.uvarint(activeLogsMax); n > 0 && !d.bad; n-- {
 		var l logPosition
 		d.copy(l.log[:])
 		l.number, l.floor, l.goal, l.age = d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax)

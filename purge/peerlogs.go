@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"edgecdn/cache"
@@ -15,13 +16,17 @@ import (
 // forget makes the log one that knows nothing.
 func (l *Log) forget() {
 	l.slots, l.reached, l.series = map[ID]uint64{}, vector{}, map[Incarnation]*series{}
+	l.archived = map[Incarnation]uint64{}
 	l.moved, l.goals, l.own, l.contact = map[Incarnation]uint32{}, map[Incarnation]uint64{}, 0, 0
 }
 
 // recall takes what the head says; the segments may know more.
 func (l *Log) recall(h *head) {
 	l.contact = h.contact
-	for _, m := range h.marks {
+	for _, m := range h.archive {
+		l.archived[m.log] = m.number
+	}
+	for _, m := range slices.Concat(h.marks, h.archive) {
 		l.reached.of(m.log).raise(m.number)
 		l.moved[m.log], l.goals[m.log] = m.moved, m.goal
 	}
@@ -36,13 +41,8 @@ func (l *Log) nextHead() head {
 	next.number, next.dropped = l.number, l.dropped
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	next.contact, next.marks = l.contact, nil
-	for log, r := range l.reached {
-		if len(next.marks) < logsMax {
-			next.marks = append(next.marks, mark{log, r.number, l.goals[log], l.moved[log]})
-		}
-	}
-	sortMarks(next.marks)
+	next.contact = l.contact
+	next.marks, next.archive = l.splitMarks()
 	return next
 }
 
@@ -62,6 +62,9 @@ func (l *Log) keep(k headUpdate) error {
 	l.mu.Lock()
 	if k.contact != 0 {
 		l.contact = k.contact
+	}
+	if k.archived != nil {
+		l.archived = k.archived
 	}
 	for log, goal := range k.goals {
 		l.goals[log] = goal
@@ -95,6 +98,7 @@ type headUpdate struct {
 	goals     map[Incarnation]uint64
 	known     map[Incarnation]uint64 // all up to these are taken for known
 	moved     map[Incarnation]uint32
+	archived  map[Incarnation]uint64 // replaces Log.archived unless nil
 	forgotten []Incarnation
 }
 

@@ -136,13 +136,16 @@ func (m *machine) receivePosition(p *peer, msg *positionMessage) {
 	}
 	p.own, p.fenced = msg.own, msg.fenced
 	first := msg.full && p.Reachable && !p.compared
-	behind := false
+	missed := 0 // logs
 	for _, l := range msg.logs {
-		if m.recall(&l, msg.time) {
+		if empty := l.number == 0 && l.goal == 0; empty && m.logs[l.log] == nil || m.recall(&l, msg.time) {
 			continue
 		}
 		moved := m.wall - int64(min(l.age, uint64(m.cfg.forgetAfter/time.Millisecond)))
 		t := m.logStateOf(l.log, moved)
+		if t == nil && l.log == msg.own { // the log of a running node gets room at any age
+			t = m.logState(l.log)
+		}
 		if t == nil {
 			continue
 		}
@@ -166,15 +169,25 @@ func (m *machine) receivePosition(p *peer, msg *positionMessage) {
 		if safe > at.safe {
 			at.safe, at.safeAt = safe, msg.time
 		}
+		t.notePurge(l.number, moved)
 		t.announced(l.number, m.now)
 		if msg.full {
 			t.spoken = m.now
 		}
-		behind = behind || t.number < l.number
+		if t.number < l.number {
+			missed++
+		}
+	}
+	if missed > missedLogsMax && !m.fresh && !m.adopting {
+		m.startOver("too many nodes were replaced while it was away")
+		m.keepContact()
+	}
+	if msg.full {
+		m.confirmArchived(p, msg.logs)
 	}
 	if first {
 		p.compared = true
-		m.compare(p, behind)
+		m.compare(p, missed > 0)
 	}
 }
 
@@ -229,10 +242,12 @@ func (m *machine) sortedPeers() []*peer {
 	return all
 }
 
-func (m *machine) sortedLogs() []Incarnation {
-	all := make([]Incarnation, 0, len(m.logs))
-	for log := range m.logs {
-		all = append(all, log)
+// sortedLogs returns the logs that match, in a fixed order.
+func (m *machine) sortedLogs(match func(Incarnation, *logState) bool) (all []Incarnation) {
+	for log, t := range m.logs {
+		if match(log, t) {
+			all = append(all, log)
+		}
 	}
 	slices.SortFunc(all, func(a, b Incarnation) int { return bytes.Compare(a[:], b[:]) })
 	return all

@@ -505,8 +505,9 @@ func (s *sim) receive(to, from *simNode, msg []byte) (isNew bool) {
 }
 
 // purge makes a purge on a node; it counts when it is durable.
-func (s *sim) purge(n *simNode) {
-	url := s.rng.IntN(simURLs)
+func (s *sim) purge(n *simNode) { s.purgeURL(n, s.rng.IntN(simURLs)) }
+
+func (s *sim) purgeURL(n *simNode, url int) {
 	p := &pending{done: make(chan struct{})}
 	p.entry = Entry{Time: time.UnixMilli(s.wall(n).UnixMilli()).UTC(), Actor: "sim", Purges: []cache.Purge{{Kind: cache.PurgeURL, Scheme: "http", Host: "a.test", Name: fmt.Sprintf("/%d", url)}}}
 	p.code = appendEntry(nil, &p.entry)

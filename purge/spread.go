@@ -438,10 +438,8 @@ func (s *Spread) Position() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := fnv.New64a()
-	for _, log := range s.machine.sortedLogs() {
-		if n := s.machine.logs[log].number; n > 0 {
-			_, _ = fmt.Fprintf(h, "%x %d\n", log[:], n)
-		}
+	for _, log := range s.machine.sortedLogs(func(_ Incarnation, t *logState) bool { return t.number > 0 && !t.archived }) {
+		_, _ = fmt.Fprintf(h, "%x %d\n", log[:], s.machine.logs[log].number)
 	}
 	return h.Sum(nil)
 }

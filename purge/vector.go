@@ -9,13 +9,8 @@ import (
 	"sort"
 )
 
-const (
-	// logsMax bounds the logs that are known of: those of the cluster's nodes, and of
-	// nodes that were wiped or have gone.
-	logsMax = 96
-	// aheadMax bounds the entries of one log that are known behind a gap.
-	aheadMax = 4096
-)
+// aheadMax bounds the entries of one log that are known behind a gap.
+const aheadMax = 4096
 
 // reach is how far one log is known: all up to number, and some after a gap.
 type reach struct {

@@ -1,0 +1,117 @@
+package purge
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// replace gives a node an empty disk several times. Each time it takes a purge, but never of /0.
+func (s *sim) replace(node, times int) {
+	for range times {
+		s.wipe(node)
+		s.purgeURL(s.nodes[node], 1+s.rng.IntN(simURLs-1))
+		s.run(s.now + 500*time.Millisecond)
+	}
+}
+
+// store caches /0 on a node, and returns a check of whether the node would serve that copy.
+func (s *sim) store(node int) (served func() bool) {
+	n := s.nodes[node]
+	o := simObject{order: n.cache.order, began: s.world}
+	n.keep(o)
+	return func() bool { return slices.Contains(n.disk.objects, o) && n.cache.live(o) && o.order >= n.cache.fence }
+}
+
+func (s *sim) wantHealthy() {
+	s.t.Helper()
+	s.run(s.now + 6*time.Second)
+	for _, n := range s.nodes {
+		for _, other := range s.nodes {
+			if other != n {
+				s.want(n.name+" may fetch from "+other.name, other.machine.reached(n.name, n.machine.barrier(0)))
+				s.want(n.name+" sees no lag at "+other.name, len(n.machine.peers[other.name].behind) == 0)
+			}
+		}
+	}
+}
+
+func TestReplacingNodesGoesOn(t *testing.T) {
+	s := calm(t, 3)
+	s.limitLogs(150)
+	s.purgeURL(s.nodes[1], 1) // a lasting node's log gets archived too
+	s.run(s.now + time.Second)
+	kept1, kept2 := s.store(1), s.store(2)
+	for round := range 5 {
+		s.replace(0, 50)
+		s.run(s.now + 3*time.Second)
+		kept0, n := s.store(0), s.nodes[2]
+		if round%2 == 0 { // so that only the head knows the old logs
+			n.cache.sweep()
+			n.log.followSweep()
+		}
+		s.stop(2)
+		s.begin(2)
+		s.wantHealthy()
+		s.want("the new node keeps its cache", kept0())
+		s.want("the lasting nodes keep their caches", kept1() && kept2())
+		s.want("the logs are limited", len(n.machine.logs) <= 150)
+	}
+	p := s.purged(1)
+	s.run(s.now + time.Second)
+	s.want("a purge converges", s.state(1, 0, p) == Applied && s.state(1, 2, p) == Applied)
+}
+
+func TestAbsentNodeMissesNoArchivedPurge(t *testing.T) {
+	for _, down := range []bool{true, false} {
+		s := calm(t, 3)
+		for _, replaced := range []int{activeLogsMax + 10, 20, activeLogsMax} {
+			served := s.store(2)
+			if down {
+				s.stop(2)
+			} else {
+				s.cut(2)
+			}
+			s.purgeURL(s.nodes[0], 0)
+			s.run(s.now + time.Second)
+			kept := s.store(1)
+			s.replace(0, replaced)
+			if down {
+				s.begin(2)
+			} else {
+				s.cut()
+			}
+			adopted := s.nodes[2].log.stats.Adopted.Load()
+			s.wantHealthy()
+			s.want("the purged page is gone", !served())
+			s.want("only a long absence costs the cache", (s.nodes[2].log.stats.Adopted.Load() > adopted) == (replaced > missedLogsMax))
+			s.want("the lasting node keeps its cache", kept())
+		}
+	}
+}
+
+func TestNodesWithoutPurgesLeaveNoLog(t *testing.T) {
+	s := calm(t, 2)
+	s.wipe(0)
+	s.want("only its own log is known", len(s.nodes[1].machine.logs) == 1)
+}
+
+func TestDamagedArchiveKeepsTheLog(t *testing.T) {
+	s := calm(t, 2)
+	s.replace(0, activeLogsMax+5)
+	served, h := s.store(1), s.nodes[1].log.head
+	s.want("there is an archive", len(h.head.archive) > 0)
+	h.file.WriteAt([]byte("damage"), h.head.archiveOffset()+30)
+	h.file.Sync()
+	s.stop(1)
+	s.begin(1)
+	s.wantHealthy()
+	s.want("the cache is kept", served())
+}
+
+func (s *sim) limitLogs(limit int) {
+	s.cfg.logsMax = limit
+	for _, n := range s.nodes {
+		n.machine.cfg = s.cfg
+	}
+}
