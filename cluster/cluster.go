@@ -29,6 +29,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -49,9 +50,6 @@ const (
 	GossipBytesMax = 1 << 10
 	// KindMin is the first kind that Handle takes; those below are ours.
 	KindMin = 16
-	// MembersMax bounds how many nodes are known at once. The stated size of a
-	// cluster is 50.
-	MembersMax = 256
 )
 
 // Errors of Send and Broadcast.
@@ -97,25 +95,30 @@ type Cluster struct {
 	report    atomic.Pointer[Report] // the last of hooks.Report
 	beat      atomic.Pointer[[]byte] // the last heartbeat
 	started   time.Time
-	searching atomic.Bool             // see Searching
 	end       context.CancelCauseFunc // ends Run
 	announces chan struct{}           // one bit: our facts have changed
 	rejoin    chan struct{}           // one bit: look for others now
 	notes     chan note               // what callbacks of memberlist have seen
 
-	mu      sync.RWMutex
-	cfg     Config // its Name, Label, Preset and Dir never change
-	self    Member
-	members map[string]*Member // without self; Status is gossip's word
-	changed bool               // since writePeers
+	nodesMax int64 // NodesMax, except in tests
+	// refusedWith is the size of this node's group when a full cluster refused it, or 0.
+	refusedWith atomic.Int64
+
+	mu         sync.RWMutex
+	cfg        Config // its Name, Label, Preset and Dir never change
+	self       Member
+	members    map[string]*Member // without self; Status is gossip's word
+	changed    bool               // since writePeers
+	historyDue bool               // see sendHistory
+	gone       map[string]bool    // the keys of KindGone, copied by forget
+	search     search
 }
 
 const (
-	leaveTimeout   = 2 * time.Second
-	announceWait   = 5 * time.Second
-	notesMax       = 256
-	peersSaved     = 2 * time.Second
-	forgottenAfter = 72 * time.Hour
+	leaveTimeout = 2 * time.Second
+	announceWait = 5 * time.Second
+	notesMax     = 256
+	peersSaved   = 2 * time.Second
 )
 
 // note is something to be logged that was seen with somebody's locks held.
@@ -138,7 +141,7 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
 	c := &Cluster{
-		log: log, hooks: hooks, cfg: cfg, started: time.Now(),
+		log: log, hooks: hooks, cfg: cfg, started: time.Now(), nodesMax: NodesMax,
 		handlers:  make(map[uint8]Handler),
 		peers:     peers{streams: make(map[string]*stream), dials: make(map[string]*dialling)},
 		protocols: protocols{listeners: make(map[string]*listener), conns: make(map[*Conn]struct{})},
@@ -178,7 +181,7 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 	}
 	c.self = Member{Name: cfg.Name, Boot: boot, Self: true, Status: Alive, Since: time.Now(), Phase: Joining, Address: c.transport.advertise, Release: release}
 	c.describe(cfg)
-	c.searching.Store(len(cfg.Seeds) > 0 || len(c.members) > 0)
+	c.self.process = rand.Uint64()
 	return c, nil
 }
 
@@ -331,10 +334,6 @@ func (m *Member) judge(now time.Time) Status {
 	}
 	return Suspect
 }
-
-// Searching says whether there may be nodes that this one has not heard of: it has seeds
-// or knows others, and none of them has answered since it started.
-func (c *Cluster) Searching() bool { return c.searching.Load() }
 
 // Self returns this node as others see it.
 func (c *Cluster) Self() Member {

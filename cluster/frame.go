@@ -25,6 +25,7 @@ const (
 	kindHeartbeat = 1
 	kindFacts     = 2
 	kindMembers   = 3
+	kindHistory   = 4
 
 	probesMax        = 32
 	probeBytesMax    = 64

@@ -62,7 +62,7 @@ func (g *gossiper) begin(keyring *memberlist.Keyring) error {
 	conf.Name, conf.Label, conf.Keyring = g.c.cfg.Name, g.c.cfg.Label, keyring
 	conf.Transport = g.c.transport
 	conf.AdvertiseAddr, conf.AdvertisePort = g.c.transport.advertise.Addr().String(), int(g.c.transport.advertise.Port())
-	conf.Delegate, conf.Events, conf.Alive, conf.Conflict = g, g, g, g
+	conf.Delegate, conf.Events, conf.Alive, conf.Conflict, conf.Merge = g, g, g, g, g
 	conf.Logger = log.New(&logAdapter{log: g.c.log, stats: &g.c.stats}, "", 0)
 	conf.EnableCompression = false // what is sent is small or encrypted; what comes need not be inflated
 	conf.HandoffQueueDepth = handoffDepth
@@ -124,6 +124,17 @@ func (g *gossiper) NotifyAlive(n *memberlist.Node) error {
 		return nil
 	}
 	return errMany
+}
+
+// NotifyMerge is of memberlist.MergeDelegate. Both sides of a join call it.
+func (g *gossiper) NotifyMerge(group []*memberlist.Node) error {
+	for _, n := range group {
+		// memberlist reports no conflict with a suspect, such as this node's killed predecessor.
+		if n.Name == g.c.cfg.Name && n.State == memberlist.StateSuspect && nodeAddress(n) != g.c.Address() {
+			g.NotifyConflict(&memberlist.Node{Name: n.Name}, n)
+		}
+	}
+	return g.c.admit(group)
 }
 
 // NotifyJoin is of memberlist.EventDelegate.

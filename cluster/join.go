@@ -4,8 +4,7 @@ package cluster
 // has been dead for half a minute, on both sides of a partition, so that it would
 // never heal by itself. Every 15 to 60 seconds each node tries its seeds, and
 // those it has known, as far as they are not alive; alone, sooner: a name that is a seed
-// may not be there yet, or have this node's address only; and soon those that gossip
-// calls alive and to which there is no stream: they may not have heard of this node.
+// may not be there yet, or have this node's address only. See also reconnect.go.
 
 import (
 	"context"
@@ -14,6 +13,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -36,9 +36,9 @@ func (c *Cluster) keepJoined(ctx context.Context) {
 	for {
 		tried, err := c.joinRound(ctx)
 		alone := c.gossiper.alive.Load() <= 1
-		if !alone || tried == 0 && err == nil { // or there is nobody to ask
-			c.searching.Store(false)
-		}
+		c.mu.Lock()
+		c.search.nobody = c.search.nobody || tried == 0 && err == nil && alone
+		c.mu.Unlock()
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -50,7 +50,7 @@ func (c *Cluster) keepJoined(ctx context.Context) {
 			c.log.Info("joined the cluster", "members", c.gossiper.alive.Load())
 		}
 		wait := rejoinMin + rand.N(rejoinMax-rejoinMin)
-		if alone && (tried > 0 || c.hasSeeds()) {
+		if alone && (tried > 0 || len(c.seeds()) > 0) {
 			wait = backoff/2 + rand.N(backoff)
 			backoff = min(2*backoff, rejoinMin)
 		} else {
@@ -68,10 +68,16 @@ func (c *Cluster) keepJoined(ctx context.Context) {
 	}
 }
 
-func (c *Cluster) hasSeeds() bool {
+func (c *Cluster) seeds() []string {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return len(c.cfg.Seeds) > 0
+	return c.cfg.Seeds
+}
+
+// join exchanges the state of gossip with the node at an address.
+func (c *Cluster) join(to netip.AddrPort) error {
+	_, err := c.gossiper.list.Load().Join([]string{to.String()})
+	return err
 }
 
 // joinRound tries everybody who might be there and is not known to live.
@@ -87,7 +93,7 @@ func (c *Cluster) joinRound(ctx context.Context) (tried int, err error) {
 		slots <- struct{}{}
 		running.Go(func() {
 			defer func() { <-slots }()
-			if _, failed := c.gossiper.list.Load().Join([]string{to.String()}); failed != nil {
+			if failed := c.join(to); failed != nil {
 				c.stats.JoinsFailed.Add(1)
 				mu.Lock()
 				defer mu.Unlock()
@@ -118,12 +124,14 @@ func (c *Cluster) joinTargets(ctx context.Context) ([]netip.AddrPort, error) {
 	c.mu.RLock()
 	seeds := c.cfg.Seeds
 	alive := map[netip.AddrPort]bool{c.self.Address: true}
-	var known []netip.AddrPort
+	var dead, departed []netip.AddrPort
 	for _, m := range c.members {
 		if m.Status == Alive && !unheard[m.Name] {
 			alive[m.Address] = true
-		} else if m.Address.IsValid() {
-			known = append(known, m.Address)
+		} else if c.departed(m) {
+			departed = append(departed, m.Address)
+		} else {
+			dead = append(dead, m.Address)
 		}
 	}
 	c.mu.RUnlock()
@@ -136,10 +144,9 @@ func (c *Cluster) joinTargets(ctx context.Context) ([]netip.AddrPort, error) {
 		}
 		targets = append(targets, addresses...)
 	}
-	rand.Shuffle(len(known), func(i, j int) { known[i], known[j] = known[j], known[i] })
 	var fresh []netip.AddrPort
-	for _, a := range append(targets, known...) {
-		if !alive[a] && len(fresh) < joinsMax {
+	for _, a := range slices.Concat(targets, shuffled(dead), shuffled(departed)[:min(len(departed), joinsAtOnce)]) {
+		if a.IsValid() && !alive[a] && len(fresh) < joinsMax {
 			alive[a] = true
 			fresh = append(fresh, a)
 		}

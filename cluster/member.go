@@ -43,6 +43,9 @@ type Member struct {
 	// Agreed is when it last told that it had the same facts as this node; zero: not
 	// since it is known. What was said here before is in force there.
 	Agreed time.Time
+
+	process uint64    // random for each start; 0 for earlier releases
+	arrived time.Time // when that process was first seen
 }
 
 // Place on the globe, in degrees.

@@ -2,7 +2,7 @@ package cluster
 
 // Whom a node knows is the first thing that it tells each peer on a new stream. So a node
 // that is new, or has lost its disk, learns of those who are away, of whom gossip says
-// nothing: purges wait for them.
+// nothing: purges wait for them. All releases read this message; departures.go adds to it.
 
 import (
 	"encoding/binary"
@@ -41,7 +41,7 @@ func (c *Cluster) learn(b []byte, now time.Time) error {
 	n := int(r.uint16())
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for range min(n, MembersMax) {
+	for range min(n, rememberedMax) {
 		m := &Member{Name: r.text(nameBytesMax), Site: r.text(siteBytesMax), Status: Dead}
 		address := r.text(addressBytesMax)
 		m.Release, m.Since = r.byte(), now.Add(-time.Duration(r.uint32())*time.Second)
@@ -49,12 +49,9 @@ func (c *Cluster) learn(b []byte, now time.Time) error {
 			return r.err
 		}
 		m.Address, _ = netip.ParseAddrPort(address)
-		if !isName(m.Name, nameBytesMax) || m.Site != "" && !isName(m.Site, siteBytesMax) ||
-			m.Name == c.self.Name || c.members[m.Name] != nil || !c.makeRoom() {
-			continue
+		if c.members[m.Name] == nil {
+			c.addAbsent(m)
 		}
-		c.members[m.Name], c.changed = m, true
-		c.noteAt("others know a node that is away, or has just come", m.Name, m)
 	}
 	return nil
 }

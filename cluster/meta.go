@@ -6,7 +6,8 @@ package cluster
 //	version 1, least version that a reader must know 1, phase, boot 8, weight 2,
 //	stream port 2, place known 1, latitude 4, longitude 4 (millionths of a degree),
 //	site 1+n, version 1+n, count of addresses 1, each: 4 or 16, IP, three ports;
-//	release 1, which the first does not have; shares 1, which the first two do not have
+//	release 1, which the first does not have; shares 1, which the first two do not have;
+//	process 8, optional
 //
 // A later version may add at the end; one that changes what is here raises the
 // second byte, and older nodes then know that they cannot read it.
@@ -40,6 +41,7 @@ type meta struct {
 	public     []Address
 	release    uint8
 	shares     bool
+	process    uint64
 }
 
 func (m meta) encode() []byte {
@@ -61,7 +63,11 @@ func (m meta) encode() []byte {
 			b = binary.BigEndian.AppendUint16(b, port)
 		}
 	}
-	return append(b, m.release, flag(m.shares))
+	b = append(b, m.release, flag(m.shares))
+	if m.process != 0 {
+		b = binary.BigEndian.AppendUint64(b, m.process)
+	}
+	return b
 }
 
 func decodeMeta(b []byte) (m meta, err error) {
@@ -94,6 +100,9 @@ func decodeMeta(b []byte) (m meta, err error) {
 	}
 	if r.err == nil && len(r.b) > 0 {
 		m.shares = r.byte() != 0
+	}
+	if len(r.b) >= 8 {
+		m.process = r.uint64()
 	}
 	if p := m.place; p.Lat < -90 || p.Lat > 90 || p.Lon < -180 || p.Lon > 180 {
 		m.place = Place{}

@@ -16,6 +16,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -34,6 +35,7 @@ type peers struct {
 	streams map[string]*stream
 	dials   map[string]*dialling
 	running sync.WaitGroup
+	ended   atomic.Uint64 // streams that have ended
 }
 
 // dialling is how reaching a peer goes.
@@ -42,7 +44,6 @@ type dialling struct {
 	next    time.Time
 	backoff time.Duration
 	since   time.Time // without a stream
-	asked   bool      // since then joinRound has been asked to tell the peer of us
 }
 
 // unheard says whether the peer may not know this node, so that it refuses its
@@ -121,11 +122,7 @@ func (c *Cluster) reach(ctx context.Context, now time.Time) {
 			continue
 		}
 		if d.since.IsZero() {
-			d.since, d.asked, d.backoff, d.next = now, false, 0, now
-		}
-		if d.unheard(now) && !d.asked {
-			d.asked = true
-			wakeUp(c.rejoin)
+			d.since, d.backoff, d.next = now, 0, now
 		}
 		if d.under || now.Before(d.next) || c.cfg.Name > t.name && now.Sub(d.since) < yieldDelay {
 			continue
@@ -246,6 +243,7 @@ func (c *Cluster) serve(ctx context.Context, s *stream, guard *guarded) {
 	}
 	defer context.AfterFunc(ctx, s.close)()
 	c.stats.StreamsOpened.Add(1)
+	_ = s.send(appendFrame(nil, 0, kindHistory, c.encodeHistory(time.Now(), true)))
 	_ = s.send(appendFrame(nil, 0, kindMembers, c.knownMembers(time.Now()))) // the queue is empty
 	s.sendHeartbeat(c.heartbeat())
 	var writer sync.WaitGroup
@@ -253,6 +251,7 @@ func (c *Cluster) serve(ctx context.Context, s *stream, guard *guarded) {
 	err := s.read(guard, func(f frame) error { return c.take(s, f) })
 	writer.Wait()
 	c.release(s)
+	c.peers.ended.Add(1)
 	if ctx.Err() == nil && !errors.Is(err, net.ErrClosed) {
 		level := c.log.Info
 		if errors.Is(err, io.EOF) {
@@ -301,7 +300,10 @@ func (c *Cluster) take(s *stream, f frame) error {
 		if isNew && f.flags&flagBroadcast != 0 {
 			c.gossip(kindFacts, s.peer, f.payload)
 		}
+	case f.kind == kindHistory:
+		return c.mergeHistory(f.payload, time.Now())
 	case f.kind == kindMembers:
+		s.listed = true
 		return c.learn(f.payload, time.Now())
 	case f.kind >= KindMin && c.handlers[f.kind] != nil:
 		if c.handlers[f.kind](s.peer, f.payload) && f.flags&flagBroadcast != 0 {
@@ -328,6 +330,9 @@ func (c *Cluster) receiveHeartbeat(s *stream, h heartbeat) {
 	m := c.members[s.peer]
 	if m == nil {
 		return
+	}
+	if s.listed || m.Release == 0 { // the first release sends no list
+		c.search.heard(now, h.up, agreed)
 	}
 	if agreed { // now was before the sum: whoever waits for a fact waits too long rather than too short
 		m.Agreed = now

@@ -21,6 +21,11 @@ func (c *Cluster) Run(ctx context.Context) error {
 	defer c.end(nil)
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
+	c.mu.Lock()
+	if len(c.members) == 0 {
+		c.search.notBefore = time.Now().Add(discoveryTime)
+	}
+	c.mu.Unlock()
 	c.transport.begin(func(conn *transportConn) { c.accept(inner, conn) })
 	var running sync.WaitGroup
 	running.Go(c.transport.run)
@@ -36,6 +41,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	running.Go(func() { c.readGossip(inner) })
 	running.Go(func() { c.beatOn(inner) })
 	running.Go(func() { c.keepJoined(inner) })
+	running.Go(func() { c.reconnect(ctx) })
 	running.Go(func() { c.maintain(inner) })
 
 	c.announceOn(ctx) // until it ends
@@ -160,6 +166,7 @@ func (c *Cluster) maintain(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+			c.sendHistory(time.Now())
 		case n := <-c.notes:
 			c.log.Info(n.text, "node", n.node, "address", n.address)
 		case x := <-c.gossiper.conflicts:
@@ -206,7 +213,7 @@ func (c *Cluster) noteStreams(suspected map[string]bool) {
 func metaOf(m *Member) meta {
 	return meta{
 		phase: m.Phase, boot: m.Boot, weight: uint16(m.Weight), streamPort: m.Address.Port(),
-		place: m.Place, site: m.Site, version: m.Version, public: m.Public, release: m.Release, shares: m.Shares,
+		place: m.Place, site: m.Site, version: m.Version, public: m.Public, release: m.Release, shares: m.Shares, process: m.process,
 	}
 }
 
@@ -244,6 +251,9 @@ func (c *Cluster) seen(n *memberlist.Node) {
 	m.Boot, m.Phase, m.Site, m.Place = facts.boot, facts.phase, facts.site, facts.place
 	m.Public, m.Weight, m.Version, m.Release = facts.public, int(facts.weight), facts.version, facts.release
 	m.Shares = facts.shares
+	if facts.process != m.process || facts.process == 0 && m.Phase != leaving {
+		m.process, m.arrived = facts.process, time.Now()
+	}
 }
 
 // lost notes that gossip has given a node up. memberlist holds its lock, and does
@@ -261,7 +271,7 @@ func (c *Cluster) lost(name string) {
 	if m.Phase == leaving {
 		text, m.Status = "a node has left", Left
 	}
-	c.changed = true
+	c.changed, c.historyDue = true, true
 	c.noteAt(text, name, m)
 }
 
@@ -285,40 +295,7 @@ func (c *Cluster) countAlive() {
 		}
 	}
 	c.gossiper.alive.Store(n)
-}
-
-// makeRoom says whether one more node can be known; it forgets the one that has
-// been away longest where that helps. c.mu is held.
-func (c *Cluster) makeRoom() bool {
-	if len(c.members) < MembersMax-1 {
-		return true
-	}
-	var oldest *Member
-	for _, m := range c.members {
-		if m.Status != Alive && (oldest == nil || m.Since.Before(oldest.Since)) {
-			oldest = m
-		}
-	}
-	c.stats.MembersForgotten.Add(1)
-	if oldest == nil {
-		return false
-	}
-	delete(c.members, oldest.Name)
-	return true
-}
-
-// forget lets go of those that have left, or been declared gone, long ago.
-func (c *Cluster) forget(now time.Time) {
-	gone := make(map[string]bool)
-	for _, f := range c.facts.All(KindGone) {
-		gone[f.Key] = true
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for name, m := range c.members {
-		if (m.Status == Left || m.Status == Dead && gone[name]) && now.Sub(m.Since) > forgottenAfter {
-			delete(c.members, name)
-			c.changed = true
-		}
+	if n > c.refusedWith.Load() {
+		c.refusedWith.Store(0)
 	}
 }

@@ -85,10 +85,10 @@ func TestNothingIsKeptOfTheGone(t *testing.T) {
 		a.stop()
 	})
 	f := newFacts("a", "", new(Stats))
-	for i := range 3 * MembersMax {
+	for i := range 3 * rememberedMax {
 		f.differs(fmt.Sprint(i), 1, time.Now())
 	}
-	if len(f.peers) > MembersMax {
+	if len(f.peers) > rememberedMax {
 		t.Errorf("comparing with %d peers", len(f.peers))
 	}
 }

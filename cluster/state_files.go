@@ -33,6 +33,8 @@ type knownPeer struct {
 	Left    bool      `json:"left,omitempty"`
 	Release uint8     `json:"release,omitempty"`
 	Since   time.Time `json:"since"` // of its status
+	Process uint64    `json:"process,omitempty"`
+	Arrived time.Time `json:"arrived,omitzero"`
 }
 
 // countBoot returns the number of this start, which is higher than all before. One
@@ -80,11 +82,11 @@ func readPeers(dir string) ([]*Member, error) {
 		return nil, fmt.Errorf("cluster: %s: %w", name, err)
 	}
 	var members []*Member
-	for _, k := range known[:min(len(known), MembersMax)] {
+	for _, k := range known[:min(len(known), rememberedMax)] {
 		if !isName(k.Name, nameBytesMax) {
 			continue
 		}
-		m := &Member{Name: k.Name, Site: k.Site, Status: Dead, Since: k.Since, Release: k.Release}
+		m := &Member{Name: k.Name, Site: k.Site, Status: Dead, Since: k.Since, Release: k.Release, process: k.Process, arrived: k.Arrived}
 		if k.Left {
 			m.Status = Left
 		}
@@ -100,7 +102,7 @@ func (c *Cluster) writePeers() error {
 	known := make([]knownPeer, 0, len(c.members))
 	for _, m := range c.members {
 		if m.Address.IsValid() {
-			known = append(known, knownPeer{m.Name, m.Address.String(), m.Site, m.Status == Left, m.Release, m.Since.UTC()})
+			known = append(known, knownPeer{m.Name, m.Address.String(), m.Site, m.Status == Left, m.Release, m.Since.UTC(), m.process, m.arrived.UTC()})
 		}
 	}
 	c.mu.RUnlock()

@@ -27,6 +27,8 @@ const (
 
 // stream is one.
 type stream struct {
+	listed bool // the peer has sent its members; used by the reader only
+
 	peer   string
 	boot   atomic.Uint64 // of the peer, from its heartbeats
 	conn   *tls.Conn

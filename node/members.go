@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"edgecdn/admin"
@@ -76,6 +77,9 @@ func (n *node) changeNodes(change admin.NodeChange) error {
 			return err
 		}
 		if change.Action == "in" {
+			if n.isRunning(change.Target) {
+				return errors.Join(facts.Delete(cluster.KindOut, key), facts.Delete(cluster.KindGone, change.Target))
+			}
 			return facts.Delete(cluster.KindOut, key)
 		}
 		return facts.Set(cluster.KindOut, key, []byte(change.By), time.Time{})
@@ -91,6 +95,22 @@ func (n *node) changeNodes(change admin.NodeChange) error {
 		return fmt.Errorf("no node is named %q: edge nodes shows all", change.Target)
 	}
 	return fmt.Errorf("%q is no action: write out, in or gone", change.Action)
+}
+
+func (n *node) isRunning(name string) bool {
+	return slices.ContainsFunc(n.cluster.Members(), func(m cluster.Member) bool {
+		return m.Name == name && (m.Status == cluster.Alive || m.Status == cluster.Suspect)
+	})
+}
+
+// outOfService says why this node cannot be a member of its cluster, or returns nil.
+func (n *node) outOfService() *string {
+	if n.state.now() != starting && n.cluster != nil {
+		if err := n.cluster.Refused(); err != nil {
+			return new(err.Error())
+		}
+	}
+	return n.state.aside.Load()
 }
 
 // outKey is for a node of that name, or else a site.

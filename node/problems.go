@@ -35,7 +35,7 @@ func (n *node) problems() (all []view.Problem) {
 		all = append(all, n.shieldProblems()...)
 		all = append(all, certificateProblems(n.server.Certificates(), n.server.MissingCertificates(), time.Now())...)
 	}
-	if why := n.state.aside.Load(); why != nil {
+	if why := n.outOfService(); why != nil {
 		all = append(all, nodeProblem(view.Critical, "the node is out of service", *why, time.Time{}))
 	}
 	st := n.status()

@@ -56,7 +56,7 @@ func (n *node) notReady() []string {
 	if p := n.state.now(); p != serving {
 		return []string{p.String()}
 	}
-	if why := n.state.aside.Load(); why != nil {
+	if why := n.outOfService(); why != nil {
 		return []string{*why}
 	}
 	if n.state.drained.Load() {

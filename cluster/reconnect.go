@@ -1,0 +1,115 @@
+package cluster
+
+// Joins that cannot wait for the next round of join.go. A seed that returns with an empty disk
+// knows no other node, so the others must find it before it concludes that it is alone. And a
+// node that has just joined or moved is often known to only some of the others.
+
+import (
+	"context"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	reconnectInterval = time.Second
+	// discoveryTime is how long a node that knows no others waits for them to find it.
+	discoveryTime = 3 * reconnectInterval
+	// reconnectsMax limits the addresses tried in one interval, for each seed and for all members.
+	reconnectsMax = 3
+	// factsWait limits the wait for the first peer's facts, some of which may be refused here.
+	factsWait = 2 * time.Second
+)
+
+// search is how far a node is with learning who is in its cluster. Cluster.mu guards it.
+type search struct {
+	notBefore time.Time // until then, nodes that this one does not know may find it
+	firstPeer time.Time // of the first heartbeat
+	informed  bool      // a peer has sent its members and facts
+	nobody    bool      // there is no address to join
+}
+
+// Searching reports whether the list of members may be incomplete. That is so until a peer has
+// sent its members and facts. A node that starts without known members also waits for
+// discoveryTime, unless a peer has already been running for that long.
+func (c *Cluster) Searching() bool {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	s := &c.search
+	alone := s.nobody && c.gossiper.alive.Load() <= 1
+	return !s.informed && !alone || time.Now().Before(s.notBefore) || c.Refused() != nil
+}
+
+// heard notes the heartbeat of a peer that has sent its members.
+func (s *search) heard(now time.Time, uptime time.Duration, sameFacts bool) {
+	if s.firstPeer.IsZero() {
+		s.firstPeer = now
+	}
+	s.informed = s.informed || sameFacts || now.Sub(s.firstPeer) >= factsWait
+	if found := now.Add(discoveryTime - uptime); found.Before(s.notBefore) {
+		s.notBefore = found
+	}
+}
+
+// reconnect joins absent seeds and half-connected members until ctx ends. Attempts overlap, so
+// that one which waits for its timeout does not delay the next.
+func (c *Cluster) reconnect(ctx context.Context) {
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
+	var reached sync.Map // by seed: peers.ended when it was last reached
+	tick := time.NewTicker(reconnectInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		ended := c.peers.ended.Load()
+		for _, seed := range c.seeds() {
+			if at, _ := reached.Load(seed); at != ended {
+				attempts.Go(func() {
+					if c.reachSeed(ctx, seed) {
+						reached.Store(seed, ended)
+					}
+				})
+			}
+		}
+		for _, to := range sample(c.halfConnected()) {
+			attempts.Go(func() { _ = c.join(to) }) // repeated while it is needed
+		}
+	}
+}
+
+// reachSeed joins a seed unless it is connected, and reports whether it is in the cluster now.
+func (c *Cluster) reachSeed(ctx context.Context, seed string) bool {
+	addresses, _ := c.resolve(ctx, seed) // keepJoined logs failures
+	for _, m := range c.Members() {
+		if (m.Self || m.Stream) && slices.Contains(addresses, m.Address) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(sample(addresses), func(to netip.AddrPort) bool { return ctx.Err() == nil && c.join(to) == nil })
+}
+
+// halfConnected returns the members on which gossip and streams disagree.
+func (c *Cluster) halfConnected() (addresses []netip.AddrPort) {
+	unheard := c.unheardBy(time.Now())
+	for _, m := range c.Members() {
+		if unheard[m.Name] || m.Stream && m.Status != Alive && m.Phase != leaving {
+			addresses = append(addresses, m.Address)
+		}
+	}
+	return addresses
+}
+
+func sample(all []netip.AddrPort) []netip.AddrPort {
+	return shuffled(all)[:min(len(all), reconnectsMax)]
+}
+
+func shuffled(all []netip.AddrPort) []netip.AddrPort {
+	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all
+}

@@ -1,0 +1,117 @@
+package cluster
+
+// The size limit of a cluster, and what is remembered of nodes that have departed.
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+const (
+	// NodesMax limits the running nodes of a cluster. Dead and departed nodes do not count.
+	NodesMax = 64
+	// rememberedMax limits the known nodes, including the dead and the departed.
+	rememberedMax = 256
+	// orphanFactsMax limits the "gone" and "out" facts about nodes that are no longer known.
+	orphanFactsMax = 512
+	forgottenAfter = 72 * time.Hour
+)
+
+var errClusterFull = fmt.Errorf("the cluster is full: the limit is %d running nodes; this node joins when another stops", NodesMax)
+
+// Refused returns an error while the size limit keeps this node out of its cluster.
+func (c *Cluster) Refused() error {
+	if c.refusedWith.Load() > 0 {
+		return errClusterFull
+	}
+	return nil
+}
+
+// admit decides whether this node and its peers may merge with another group of nodes. Both
+// sides of a join run it and reach the same result. Nodes that join concurrently through
+// different members can exceed the limit; they then are full members.
+func (c *Cluster) admit(group []*memberlist.Node) error {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	ours, theirs := c.gossiper.alive.Load(), int64(0)
+	for _, n := range group {
+		if !isRunning(n) {
+			continue
+		}
+		if m := c.members[n.Name]; n.Name == c.self.Name || m != nil && m.Status == Alive {
+			return nil // already one cluster
+		}
+		theirs++
+	}
+	if ours+theirs <= c.nodesMax {
+		return nil
+	}
+	c.stats.MembersForgotten.Add(1)
+	if ours < theirs && c.refusedWith.Swap(ours) == 0 {
+		c.noteAt(errClusterFull.Error(), c.self.Name, &c.self)
+	}
+	return errClusterFull
+}
+
+func isRunning(n *memberlist.Node) bool {
+	return n.State == memberlist.StateAlive || n.State == memberlist.StateSuspect
+}
+
+// makeRoom reports whether one more node can be known, and removes the oldest absent one if
+// necessary. Dead nodes are removed last: they may only be cut off. c.mu is held.
+func (c *Cluster) makeRoom() bool {
+	if len(c.members) < rememberedMax-1 {
+		return true
+	}
+	c.stats.MembersForgotten.Add(1)
+	return c.removeOldest(c.departed) || c.removeOldest(func(m *Member) bool { return m.Status != Alive })
+}
+
+func (c *Cluster) removeOldest(among func(*Member) bool) bool {
+	var oldest *Member
+	for _, m := range c.members {
+		if among(m) && (oldest == nil || m.Since.Before(oldest.Since)) {
+			oldest = m
+		}
+	}
+	if oldest != nil {
+		delete(c.members, oldest.Name)
+	}
+	return oldest != nil
+}
+
+// departed reports whether a node has left or was declared gone. c.mu is held.
+func (c *Cluster) departed(m *Member) bool {
+	return m.Status == Left || m.Status == Dead && c.gone[m.Name]
+}
+
+// forget removes nodes that departed long ago, and the oldest fact about removed nodes if
+// there are too many.
+func (c *Cluster) forget(now time.Time) {
+	facts, gone := c.facts.All(KindGone), make(map[string]bool)
+	for _, f := range facts {
+		gone[f.Key] = true
+	}
+	facts = append(facts, c.facts.All(KindOut)...)
+	c.mu.Lock()
+	c.gone = gone
+	for name, m := range c.members {
+		if c.departed(m) && now.Sub(m.Since) > forgottenAfter {
+			delete(c.members, name)
+			c.changed = true
+		}
+	}
+	orphans := slices.DeleteFunc(facts, func(f Fact) bool {
+		name := strings.TrimPrefix(f.Key, OutNode(""))
+		return strings.HasPrefix(f.Key, OutSite("")) || name == c.self.Name || c.members[name] != nil
+	})
+	c.mu.Unlock()
+	if len(orphans) > orphanFactsMax && !c.Searching() {
+		oldest := slices.MinFunc(orphans, func(a, b Fact) int { return a.Time.Compare(b.Time) })
+		_ = c.facts.Delete(oldest.Kind, oldest.Key) // Facts.run retries and logs a failed write
+	}
+}
