@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -86,23 +85,9 @@ func TestTwoNodesOfOneName(t *testing.T) {
 	})
 }
 
-// firstRelease builds the first release from the history of the project.
-func firstRelease(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	build := exec.Command("sh", "-c", `git archive e4b49e4 | tar -x -C "$0" && cd "$0" && CGO_ENABLED=0 go build -trimpath -o edge ./cmd/edge`, dir)
-	build.Dir = ".."
-	out, err := build.CombinedOutput()
-	if err != nil {
-		t.Skipf("SKIPPED: the first release cannot be built here: %v\n%s", err, out)
-	}
-	return filepath.Join(dir, "edge")
-}
-
 // A node of the first release and one of this forget the same pages.
 func TestPurgesWithTheFirstRelease(t *testing.T) {
-	full(t)
-	program := firstRelease(t)
+	program := releasedEdge(t, firstRelease)
 	origin := countingOrigin(t).url
 	nodes := []*clusterNode{}
 	for i := range 2 {
@@ -159,4 +144,23 @@ func TestPurgesWithTheFirstRelease(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A machine is declared gone, and its replacement gets the same name.
+func TestGoneIsTakenBack(t *testing.T) {
+	t.Parallel()
+	nodes := startCluster(t, "http://127.0.0.1:1", 2)
+	a, b := nodes[0], nodes[1]
+	eventually(t, "they know each other", func() bool { return strings.Contains(edge(t, "nodes", "--data", a.data), b.name) })
+	b.kill()
+	eventually(t, "it is declared gone", func() bool {
+		_, _, code := run(t, a.program, "nodes", "gone", b.name, "--data", a.data)
+		return code == 0
+	})
+	b.start(t)
+	eventually(t, "it knows that", func() bool {
+		return strings.Contains(edge(t, "nodes", "--data", b.data), "gone") && b.phase(t) == "fenced"
+	})
+	edge(t, "nodes", "in", b.name, "--data", a.data)
+	eventually(t, "it serves again", func() bool { return b.phase(t) == "serving" })
 }

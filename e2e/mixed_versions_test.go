@@ -1,0 +1,99 @@
+package e2e
+
+// Nodes of earlier releases in one cluster with this one.
+
+import (
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// The commits of earlier releases.
+const firstRelease, secondRelease = "e4b49e4", "c12f149"
+
+var releaseBuilds sync.Mutex
+
+// releasedEdge returns the program of an earlier release. It is built once from the history of
+// the project, unless a variable such as EDGE_RELEASE_c12f149 names it.
+func releasedEdge(t *testing.T, commit string) string {
+	t.Helper()
+	full(t)
+	if program := os.Getenv("EDGE_RELEASE_" + commit); program != "" {
+		return program
+	}
+	releaseBuilds.Lock()
+	defer releaseBuilds.Unlock()
+	program := filepath.Join(bin, "edge-"+commit)
+	if _, err := os.Stat(program); err == nil {
+		return program
+	}
+	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
+		t.Skipf("SKIPPED: commit %s is not in this checkout; fetch the history, or set EDGE_RELEASE_%[1]s to its binary", commit)
+	}
+	const script = `git -C .. archive "$0" | tar -x -C "$1" && cd "$1" && CGO_ENABLED=0 go build -trimpath -o "$2" ./cmd/edge`
+	if out, err := exec.Command("sh", "-c", script, commit, t.TempDir(), program).CombinedOutput(); err != nil {
+		t.Fatalf("build %s: %v\n%s", commit, err, out)
+	}
+	return program
+}
+
+func TestClusterWithTheSecondRelease(t *testing.T) {
+	program := releasedEdge(t, secondRelease)
+	c := &sharedCluster{client: http.DefaultClient}
+	origin := httptest.NewServer(c)
+	t.Cleanup(origin.Close)
+	for _, name := range []string{"old", "new"} {
+		c.nodes = append(c.nodes, &clusterNode{node: newNode(t), name: name, listen: address(t), client: c.client})
+	}
+	c.nodes[0].program = program
+	configureCluster(t, c.nodes, origin.URL)
+	for _, n := range c.nodes {
+		n.edit(t, "preset: local", "preset: wan\n  share_timeout: 20s\n  site: fra", "hosts: [", "hosts: [{names: [www.example.com], origin: published}, ")
+		n.start(t)
+	}
+	c.settle(t, 1)
+	for i, from := range c.nodes {
+		t.Run("from the "+from.name+" node", func(t *testing.T) { c.testCalls(t, from, c.nodes[1-i]) })
+	}
+}
+
+// testCalls uses each protocol between nodes in one direction.
+func (c *sharedCluster) testCalls(t *testing.T, from, to *clusterNode) {
+	command := func(args ...string) string {
+		stdout, stderr, code := run(t, from.program, append(args, "--data", from.data)...)
+		if code != 0 {
+			t.Fatalf("edge %v: exit code %d\n%s%s", args, code, stdout, stderr)
+		}
+		return stdout
+	}
+	servedAs := func(n *clusterNode, path, prefix string) bool {
+		resp, err := c.open(n, path)
+		return err == nil && resp.Body.Close() == nil && strings.HasPrefix(resp.Header.Get("Cache-Status"), prefix)
+	}
+	var path string
+	eventually(t, "a response is shared", func() bool {
+		path = "/" + rand.Text()
+		return servedAs(from, path, to.name+"; fwd=")
+	})
+	url := "http://a.test" + path
+	eventually(t, "a view query is answered", func() bool {
+		return strings.Contains(strings.Join(strings.Fields(command("explain", url)), " "), to.name+" memory")
+	})
+
+	c.versions.of(path).Add(1)
+	command("purge", "--wait", url)
+	command("preload", url)
+	if !servedAs(to, path, to.name+"; hit") || c.version(t, to, path) != 1 || c.version(t, from, path) != 1 || c.fetches.of(path).Load() != 2 {
+		t.Errorf("after a purge and a preload: version %d, %d origin requests", c.version(t, to, path), c.fetches.of(path).Load())
+	}
+
+	from.publish(t, 0, siteDir(t, "index.html", from.name))
+	to.wantPages(t, "/", fmt.Sprint("200 ", from.name))
+}
