@@ -30,6 +30,7 @@ const (
 
 var (
 	errTooManyURLs  = fmt.Errorf("more than %d URLs or %s of them: split the preload", urlsMax, allURLBytesMax)
+	errEmptyList    = errors.New("it lists no URLs")
 	errTooManyLists = fmt.Errorf("more than %d sitemaps and playlists: split the preload", listsMax)
 )
 
@@ -47,11 +48,23 @@ type entry struct {
 	url  string
 }
 
+// source is the sitemap or playlist in which an entry was found. It is zero for the request itself.
+type source struct {
+	url       string
+	variables map[string]string // of a playlist
+}
+
+// list is a sitemap or playlist to read.
+type list struct {
+	entry
+	from source
+}
+
 // collector gathers URLs, each once.
 type collector struct {
 	*Job
 	seen  map[entry]bool
-	lists []entry
+	lists []list
 	urls  []string
 	bytes unit.Bytes
 }
@@ -61,7 +74,7 @@ func (j *Job) collect(ctx context.Context) []string {
 	c := collector{Job: j, seen: map[entry]bool{}}
 	for k, urls := range [][]string{file: j.request.URLs, sitemap: j.request.Sitemaps, playlist: j.request.Playlists} {
 		for _, url := range urls {
-			c.add(ctx, "", entry{kind(k), url})
+			c.add(ctx, source{}, entry{kind(k), url})
 		}
 	}
 	for i := 0; i < len(c.lists) && ctx.Err() == nil; i++ {
@@ -69,15 +82,18 @@ func (j *Job) collect(ctx context.Context) []string {
 			j.fail(Failure{URL: c.lists[i].url, Reason: err.Error()})
 		}
 	}
+	if len(c.urls) == 0 && ctx.Err() == nil && j.Receipt().Failed == 0 { // an index of empty sitemaps
+		j.fail(Failure{URL: c.lists[0].url, Reason: errEmptyList.Error()})
+	}
 	return c.urls
 }
 
-// add takes a reference that was found in the list at base.
-func (c *collector) add(ctx context.Context, base string, found entry) {
+// add takes a reference that was found in a source.
+func (c *collector) add(ctx context.Context, from source, found entry) {
 	if ctx.Err() != nil {
 		return
 	}
-	url, err := c.resolve(base, found.url)
+	url, err := c.resolve(from.url, found.url)
 	switch e := (entry{found.kind, url}); {
 	case err != nil:
 		c.fail(Failure{URL: found.url, Reason: err.Error()})
@@ -85,7 +101,7 @@ func (c *collector) add(ctx context.Context, base string, found entry) {
 	case e.kind != file && len(c.lists) == listsMax:
 		c.cancel(c.p.limited(errTooManyLists))
 	case e.kind != file:
-		c.seen[e], c.lists = true, append(c.lists, e)
+		c.seen[e], c.lists = true, append(c.lists, list{e, from})
 	case len(c.urls) == urlsMax || c.bytes > allURLBytesMax:
 		c.cancel(c.p.limited(errTooManyURLs))
 	default:
@@ -95,8 +111,8 @@ func (c *collector) add(ctx context.Context, base string, found entry) {
 }
 
 // expand adds what a list names.
-func (c *collector) expand(ctx context.Context, list entry) error {
-	url := list.url
+func (c *collector) expand(ctx context.Context, l list) error {
+	url := l.url
 	for range redirectsMax + 1 {
 		text, err := c.read(ctx, url)
 		if to, ok := errors.AsType[redirectError](err); ok {
@@ -108,14 +124,27 @@ func (c *collector) expand(ctx context.Context, list entry) error {
 		if err != nil {
 			return err
 		}
-		found := func(e entry) { c.add(ctx, url, e) }
-		if list.kind == sitemap {
-			return parseSitemap(text, found)
-		}
-		found(entry{file, url}) // players ask for the playlist too
-		return parsePlaylist(text, found)
+		return c.parse(ctx, l, url, text)
 	}
 	return fmt.Errorf("more than %d redirects", redirectsMax)
+}
+
+// parse adds the entries of a list whose text came from url.
+func (c *collector) parse(ctx context.Context, l list, url, text string) error {
+	parse, from, empty := parseSitemap, source{url: url}, true
+	if l.kind == playlist {
+		c.add(ctx, from, entry{file, url}) // players request the playlist too
+		p := newPlaylistParser(url, l.from.variables)
+		parse, from.variables = p.parse, p.variables
+	}
+	err := parse(text, func(e entry) {
+		c.add(ctx, from, e)
+		empty = false
+	})
+	if err == nil && empty && l.from.url == "" { // an index may well name an empty sitemap
+		return errEmptyList
+	}
+	return err
 }
 
 // read gets a list from its origin, since a cached one may be outdated.

@@ -1,6 +1,6 @@
 package preload
 
-// formats.go parses sitemaps (sitemaps.org) and HLS playlists (RFC 8216).
+// formats.go parses sitemaps (sitemaps.org) and lists of URLs.
 
 import (
 	"encoding/xml"
@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"unicode/utf8"
+
+	"golang.org/x/net/html/charset"
 
 	"edgecdn/internal/textfile"
 	"edgecdn/internal/unit"
@@ -24,6 +26,8 @@ const (
 )
 
 var errLongToken = fmt.Errorf("a tag is longer than %v, or a text or comment is longer than %v", tagBytesMax, xmlTextBytesMax)
+
+var errNoLoc = errors.New("no entry of the sitemap has a URL in <loc>")
 
 var errNoSitemap = errors.New("not a sitemap: expected <urlset>, <sitemapindex> or one URL a line")
 
@@ -42,21 +46,44 @@ func parseSitemap(text string, found func(entry)) error {
 	return err
 }
 
-// ParseList reads one URL a line. name stands for the text in errors.
+// ParseList reads URLs separated by line ends, spaces, commas or semicolons. name stands for the text in errors.
 func ParseList(name, text string) (urls []string, err error) {
 	if err := textfile.CheckUTF8(name, text); err != nil {
 		return nil, err
 	}
 	for number, line := range textfile.Lines(text) {
-		url := strings.Trim(line, `"`)
-		if _, err := parseURL("", url); err != nil {
-			return nil, textfile.At(name, number, err)
-		}
-		if urls = append(urls, url); len(urls) > urlsMax {
-			return nil, textfile.At(name, number, errTooManyURLs)
+		for line = strings.Trim(line, listSeparators); line != ""; {
+			var url string
+			url, line = cutURL(line)
+			if _, err := parseURL("", url); err != nil {
+				return nil, textfile.At(name, number, err)
+			}
+			if urls = append(urls, url); len(urls) > urlsMax {
+				return nil, textfile.At(name, number, errTooManyURLs)
+			}
 		}
 	}
 	return urls, nil
+}
+
+const listSeparators = " \t,;\""
+
+var nextURL = regexp.MustCompile(`(?i)([` + listSeparators + `]+)https?://`)
+
+// cutURL returns the first URL of a line. In a query, a lone comma or semicolon is part of the URL.
+func cutURL(line string) (url, rest string) {
+	for from := 0; from <= urlBytesMax; {
+		at := nextURL.FindStringSubmatchIndex(line[from:])
+		if at == nil {
+			break
+		}
+		url, rest = line[:from+at[2]], line[from+at[3]:]
+		if separator := line[len(url) : from+at[3]]; separator != "," && separator != ";" || !strings.Contains(url, "?") {
+			return url, rest
+		}
+		from += at[1]
+	}
+	return line, ""
 }
 
 // tokenLimiter stops an xml.Decoder, which reads byte by byte, inside a token that is too long.
@@ -82,14 +109,19 @@ func (l *tokenLimiter) ReadByte() (byte, error) {
 }
 
 func parseXMLSitemap(text string, found func(entry)) error {
+	text, err := repairXML(text)
+	if err != nil {
+		return err
+	}
 	in := &tokenLimiter{Reader: strings.NewReader(text)}
 	d := xml.NewDecoder(in)
 	d.Strict = false // many sitemaps have a bare & in URLs
-	// UTF-16 has been converted, and other bytes that are not UTF-8 are a syntax error.
+	// The text is UTF-8 by now, whatever it declares.
 	d.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
 	kinds := map[string]kind{"urlset/url/loc": file, "urlset/url/image/loc": file, "sitemapindex/sitemap/loc": sitemap}
 	var path []string
 	var content []byte
+	var hasEntries, hasURLs bool
 	for {
 		in.startToken(text[d.InputOffset():])
 		token, err := d.Token()
@@ -115,7 +147,12 @@ func parseXMLSitemap(text string, found func(entry)) error {
 			url := textfile.Trim(string(content))
 			if k, ok := kinds[strings.Join(path, "/")]; ok && url != "" {
 				found(entry{k, url})
+				hasURLs = true
 			}
+			if len(path) == 1 && hasEntries && !hasURLs {
+				return errNoLoc
+			}
+			hasEntries = true
 			if path, content = path[:len(path)-1], content[:0]; len(path) == 0 {
 				return nil
 			}
@@ -123,40 +160,29 @@ func parseXMLSitemap(text string, found func(entry)) error {
 	}
 }
 
-// uriAttribute skips the attributes before it, whose quoted values may contain anything.
-var uriAttribute = regexp.MustCompile(`^(?:(?:[^",]|"[^"]*")*,)*\s*URI="([^"]*)"`)
+var (
+	declaredEncoding = regexp.MustCompile(`^\s*<\?xml[^>]{0,100}\sencoding\s*=\s*["']([\w.:-]{1,40})`)
+	// controlReference matches references to the control characters that XML forbids.
+	controlReference = regexp.MustCompile(`&#(?:0*(?:[0-8]|1[124-9]|2\d|3[01])|x0*(?i:[0-8bcef]|1[\da-f]));`)
+)
 
-// parsePlaylist finds variants, renditions, initialisation sections and segments. Keys are
-// left out: they are not meant for shared caches.
-func parsePlaylist(text string, found func(entry)) error {
-	if !strings.HasPrefix(textfile.Trim(text), "#EXTM3U") {
-		return errors.New("not an HLS playlist: it does not begin with #EXTM3U")
-	}
-	withURI := map[string]kind{"#EXT-X-MEDIA": playlist, "#EXT-X-I-FRAME-STREAM-INF": playlist, "#EXT-X-MAP": file}
-	next, gap, number := file, false, 0
-	for line := range strings.Lines(text) {
-		line, number = textfile.Trim(line), number+1
-		tag, attributes, _ := strings.Cut(line, ":")
-		switch k, hasURI := withURI[tag]; {
-		case len(line) > int(tagBytesMax) && (hasURI || line[0] != '#'):
-			return fmt.Errorf("line %d is longer than %v", number, tagBytesMax)
-		case hasURI:
-			if match := uriAttribute.FindStringSubmatch(attributes); match != nil {
-				found(entry{k, match[1]})
-			}
-		case tag == "#EXT-X-STREAM-INF":
-			next = playlist
-		case tag == "#EXT-X-GAP":
-			gap = true
-		case line == "" || line[0] == '#':
-		case !utf8.ValidString(line):
-			return fmt.Errorf("line %d is not in UTF-8", number)
-		default:
-			if !gap {
-				found(entry{next, line})
-			}
-			next, gap = file, false
+// repairXML converts text from its declared encoding, unless it is valid UTF-8. Characters that
+// XML forbids become DEL, which XML allows and URLs do not: a damaged title does no harm, and a
+// damaged URL fails alone.
+func repairXML(text string) (_ string, err error) {
+	if declared := declaredEncoding.FindStringSubmatch(text); declared != nil && !utf8.ValidString(text) {
+		if encoding, name := charset.Lookup(declared[1]); encoding != nil && !strings.HasPrefix(name, "utf-") {
+			text, err = textfile.ReadFrom(encoding.NewDecoder().Reader(strings.NewReader(text)), "the list", listBytesMax)
 		}
 	}
-	return nil
+	const del = '\x7f'
+	if controlReference.MatchString(text) { // replacing always copies
+		text = controlReference.ReplaceAllLiteralString(text, string(del))
+	}
+	return strings.Map(func(r rune) rune {
+		if r < ' ' && r != '\t' && r != '\n' && r != '\r' || utf8.RuneError <= r && r <= 0xFFFF {
+			return del
+		}
+		return r
+	}, text), err
 }

@@ -243,6 +243,7 @@ func TestRefusedRequests(t *testing.T) {
 			"longer than":           {URLs: []string{one[0] + strings.Repeat("x", urlBytesMax)}},
 			"split the preload":     {URLs: make([]string, urlsMax+1)},
 			`["down" "fra"]`:        {URLs: one, Sites: []string{"ams"}},
+			"no wildcards":          {URLs: []string{"https://a.test/img/*"}},
 			"the rate":              {URLs: one, Rate: -1},
 			"cannot be set":         {URLs: one, Headers: map[string]string{"Range": "bytes=0-"}},
 			"invalid name or value": {URLs: one, Headers: map[string]string{"a": "b\r\nc: d"}},

@@ -7,15 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
 	"golang.org/x/net/http/httpguts"
 
 	"edgecdn/cache"
-	"edgecdn/internal/authority"
-	"edgecdn/internal/target"
 	"edgecdn/route"
 )
 
@@ -28,8 +25,6 @@ const (
 
 // ErrForbidden says that a URL's host is not among those of the actor.
 var ErrForbidden = errors.New("the token is not valid for this host")
-
-var errURL = errors.New("not an absolute http or https URL, such as https://www.example.com/logo.svg")
 
 // Request says what to preload.
 type Request struct {
@@ -63,6 +58,9 @@ func (j *Job) validate() (err error) {
 	for _, text := range all {
 		if _, err := j.resolve("", text); err != nil {
 			return fmt.Errorf("%.200q: %w", text, err)
+		}
+		if strings.HasSuffix(text, "/*") && !strings.Contains(text, "?") {
+			return fmt.Errorf("%.200q: a preload has no wildcards: list the URLs, or name a sitemap", text)
 		}
 	}
 	if j.fields, err = requestFields(q.Headers); err != nil {
@@ -131,32 +129,14 @@ func (j *Job) resolve(base, reference string) (string, error) {
 	return r.Scheme + "://" + r.Host + r.Target, nil
 }
 
-// parseURL returns a GET without fields and route. It escapes what browsers escape.
+// parseURL returns a GET without fields and route.
 func parseURL(base, reference string) (*cache.Request, error) {
-	var escaped []byte
-	for _, c := range []byte(reference[:min(len(reference), urlBytesMax+1)]) {
-		if c > '~' || strings.IndexByte(` "<>`, c) >= 0 {
-			escaped = fmt.Appendf(escaped, "%%%02X", c)
-		} else {
-			escaped = append(escaped, c)
-		}
-	}
-	u, err := url.Parse(base)
-	if err == nil {
-		u, err = u.Parse(string(escaped))
-	}
-	if err != nil || u.User != nil || u.Scheme != "http" && u.Scheme != "https" {
-		return nil, errURL
-	}
-	if max(len(reference), len(u.String())) > urlBytesMax {
-		return nil, fmt.Errorf("the URL is longer than %d bytes", urlBytesMax)
-	}
-	host, ok := authority.Parse(u.Host, u.Scheme)
-	if !ok {
-		return nil, errURL
+	u, err := resolveAsBrowser(base, reference)
+	if err != nil {
+		return nil, err
 	}
 	return &cache.Request{
-		Method: http.MethodGet, Proto: cache.HTTP1, Scheme: u.Scheme, Authority: host, Host: host, Target: target.Canonical(u.RequestURI()),
+		Method: http.MethodGet, Proto: cache.HTTP1, Scheme: u.scheme, Authority: u.host, Host: u.host, Target: u.target,
 	}, nil
 }
 
