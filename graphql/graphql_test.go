@@ -46,7 +46,8 @@ func TestKeys(t *testing.T) {
 		{get(`{a(n:[1 -2e+3])}`), get(`{a(n:[1,-2e+3])}`)},
 		{get(`{a(n:[1-2e+3])}`)},
 		{get(`query mutation($a:I={b:1}){mutation...F}fragment F on Q{b}`), get(`query mutation($a: I = {b: 1}) { mutation ... F } fragment F on Q { b }`)},
-		{"?extensions=" + persisted("{a b}"), `{"query":"{a b}","extensions":` + persisted("{a b}") + `}`},
+		{"?extensions=" + persisted("{a b}"), `{"query":"{a b}","extensions":` + persisted("{a b}") + `}`,
+			`{"query":"{a b}","extensions":` + strings.TrimSuffix(persisted("{a b}"), "}}") + `,"miss":true}}}`},
 		{"?documentId=" + digest([]byte("{a b}"))},
 	} {
 		for k, request := range row {

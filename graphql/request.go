@@ -138,6 +138,9 @@ func persistedHash(extension, document string) (hash string, err error) {
 	if members == nil {
 		return "", err
 	}
+	if members["miss"] == "true" { // urql marks the retry that carries the text
+		delete(members, "miss")
+	}
 	if len(members) != 2 || members["version"] != "1" || json.Unmarshal([]byte(members["sha256Hash"]), &hash) != nil {
 		return "", ErrInvalid
 	}
