@@ -81,6 +81,9 @@ func parseRecords(text, file string, cfg *Zone, warn func(format string, args ..
 	p.SetDefaultTTL(seconds)
 	var records []dns.RR
 	for rr, ok := p.Next(); ok; rr, ok = p.Next() {
+		if _, err := dns.PackRR(dns.Copy(rr), make([]byte, dns.Len(rr)+1), 0, nil, false); err != nil { // the parser does not check hex and base64
+			return nil, at(0, fmt.Errorf("the %v record of %s has invalid data: %w", dns.Type(rr.Header().Rrtype), rr.Header().Name, err))
+		}
 		if records = append(records, rr); len(records) > recordsMax {
 			return nil, at(0, fmt.Errorf("has more than %d records", recordsMax))
 		}
@@ -253,6 +256,13 @@ func notARecord(words []string, at int) error {
 // ofText lists types whose data is text and no names.
 var ofText = []string{"TXT", "SPF", "HINFO", "CAA", "NAPTR", "URI", "ISDN", "X25", "AVC", "NINFO", "RESINFO", "GPOS", "UINFO"}
 
+// dataFieldsMin lists types whose last fields the library lets one leave out. It then sends a
+// malformed record, or takes the next line for the missing data.
+var dataFieldsMin = map[string]int{
+	"TLSA": 4, "SMIMEA": 4, "SSHFP": 3, "DS": 4, "CDS": 4, "DLV": 4, "TA": 4, "DNSKEY": 4, "CDNSKEY": 4, "RKEY": 4,
+	"CERT": 4, "ZONEMD": 4, "RRSIG": 9, "SIG": 9, "CAA": 3, "URI": 3, "NSEC3PARAM": 4,
+}
+
 // mendData returns a record's type and data.
 func (z *zoneText) mendData(qtype string, data []string) ([]string, error) {
 	if !slices.Contains(ofText, qtype) {
@@ -264,6 +274,8 @@ func (z *zoneText) mendData(qtype string, data []string) ([]string, error) {
 	}
 	switch {
 	case data[0] == `\#`:
+	case len(data) < dataFieldsMin[qtype]:
+		return nil, fmt.Errorf("the %s record %q is incomplete: it needs %d fields", qtype, strings.Join(data, " "), dataFieldsMin[qtype])
 	case qtype == "SOA" && len(data) > 1 && strings.Contains(strings.ReplaceAll(data[1], `\@`, ""), "@") && data[1] != "@":
 		z.warn("the SOA record names the mailbox %s as it is, with the @: write it with a dot instead, such as hostmaster.example.com.", data[1])
 	case qtype == "LOC":
