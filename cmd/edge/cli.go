@@ -65,7 +65,7 @@ func run(args []string) int {
 	if len(args) == 0 {
 		args = []string{"--help"}
 	}
-	ctx, err := parser.Parse(joinToken(args))
+	ctx, err := parser.Parse(protectTXTValues(joinToken(args)))
 	if err != nil {
 		complain(fmt.Sprintf("%v\nSee edge --help, or edge COMMAND --help.", err))
 		return exitUsage

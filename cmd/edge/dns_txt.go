@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -77,6 +79,29 @@ Examples:
 
   edge dns txt put _acme-challenge.cdn.example.com gfj9XqRg85nM --for 1h
   edge dns txt put _site-verification.cdn.example.com 8c1d --add`
+}
+
+// flagLike matches flags, also mistyped ones. An ACME value has 43 characters and never matches.
+var flagLike = regexp.MustCompile(`^(-h|--[a-z][a-z-]{0,19}(=.*)?|-(add|for|admin|token|data|help)(=.*)?)$`)
+
+// protectTXTValues moves the name and values of "dns txt put" behind "--", since one ACME value
+// in 64 starts with a dash.
+func protectTXTValues(args []string) []string {
+	command := []string{"dns", "txt", "put"}
+	if len(args) < len(command) || !slices.Equal(args[:len(command)], command) || slices.Contains(args, "--") {
+		return args
+	}
+	var values []string
+	flagValue := false
+	for _, arg := range args[len(command):] {
+		if !flagValue && !flagLike.MatchString(arg) {
+			values = append(values, arg)
+			continue
+		}
+		command = append(command, arg)
+		flagValue = !flagValue && !strings.Contains(arg, "=") && !slices.Contains([]string{"--add", "--help", "-h"}, arg)
+	}
+	return slices.Concat(command, []string{"--"}, values)
 }
 
 // Run replaces them.
