@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -61,7 +62,18 @@ func (e *heldError) Error() string {
 // osFS is the real file system.
 type osFS struct{}
 
-func (osFS) mkdir(path string) error { return os.MkdirAll(path, 0o750) }
+// mkdir reports a dangling link in the path as a missing device. Creating the link's target
+// would fill the file system below the mount point.
+func (osFS) mkdir(path string) error {
+	err := os.MkdirAll(path, 0o750)
+	if failed, ok := errors.AsType[*os.PathError](err); ok && errors.Is(err, os.ErrExist) {
+		link := filepath.Clean(failed.Path)
+		if to, err := os.Readlink(link); err == nil {
+			return fmt.Errorf("%s is a link to %s, which cannot be reached (is the disk mounted?): %w", link, to, syscall.ENODEV)
+		}
+	}
+	return err
+}
 
 func (osFS) list(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
