@@ -142,7 +142,7 @@ func TestWarnings(t *testing.T) {
 		{`url: "http://127.0.0.1:81"`, `url: "http://127.0.0.1:80"`, "edge.yaml:2: origins.web.url: 127.0.0.1:80 is this node itself, which listens on 127.0.0.1:80: requests would go round in a circle"},
 		{`url: "http://127.0.0.1:81"`, `url: "http://bücher.example"`, `edge.yaml:2: origins.web.url: "bücher.example" is not looked up as it is written: write "xn--bcher-kva.example"`},
 		{`url: "http://127.0.0.1:81"`, `directory: testdata/none`, "edge.yaml:2: origins.web.directory: testdata/none: there is no such file"},
-		{`{url:`, `{header_timeout: 0s, url:`, "edge.yaml:2: origins.web.header_timeout: 0 has no meaning here, so the default is in force: 30s"},
+		{`{url:`, `{header_timeout: 0s, url:`, "edge.yaml:2: origins.web.header_timeout: 0 has no meaning here, so the default is in force: 1m"},
 		{`origin: web`, `origin: web, body_bytes: 0`, "edge.yaml:3: hosts[0].body_bytes: 0 has no meaning here, so it counts as left out"},
 		{`origin: web`, `origin: “web”`, "edge.yaml:3: hosts[0].origin: has typographic quotes around it, which were left out: write straight ones"},
 		{`server:`, "store: {memory: {bytes: 64k}}\nserver:", "edge.yaml:1: store.memory.bytes: 64kB is too small, so the minimum is in force: 8MiB"},

@@ -74,12 +74,14 @@ func newCall(up *upstream, m message, scratch *any) *call {
 	}
 	path, _, _ := strings.Cut(m.target, "?")
 	c.user = pool.User{Client: clientHash(r.RemoteAddr), URL: xxh3.HashString(path) + 31*xxh3.HashString(m.host)}
+	c.user.Write = m.Method != http.MethodGet && m.Method != http.MethodHead
+	c.user.Upload = c.body != nil && c.streamsBody()
 	c.hint.User, c.hint.Prefer = c.user, up.senders.homes.of(r.RemoteAddr)
 	c.hint.Steady = !c.again
 	c.followSession()
 	if up.cfg.Pool.Policy == pool.PolicyMaglev {
 		if up.cfg.Hash == hashClient {
-			c.hint.Hash = xxh3.HashString(clientHost(r.RemoteAddr))
+			c.hint.Hash, c.hint.Sticky = xxh3.HashString(clientHost(r.RemoteAddr)), true
 		} else {
 			c.hint.Hash = xxh3.HashString(m.host + m.target)
 		}
@@ -161,11 +163,10 @@ func (c *call) run() (*http.Response, []Field, error) {
 // connection are taken: who sends slowly has none of them meanwhile. A long body, or one of
 // unknown length, goes out as it comes, since its sender may wait for an answer to a part.
 func (c *call) hold() error {
-	length := bodyLength(c.Request)
-	if length < 0 || length > heldEach || c.has("expect") {
+	if c.user.Upload {
 		return nil
 	}
-	err := c.body.hold(c.Context(), length, &c.up.held)
+	err := c.body.hold(c.Context(), bodyLength(c.Request), &c.up.held)
 	switch {
 	case err == nil:
 		return nil
@@ -173,6 +174,12 @@ func (c *call) hold() error {
 		return contextError(c.Context())
 	}
 	return errorf(KindRequest, "read the request's body: %w", err)
+}
+
+// streamsBody reports whether the request body is forwarded as it arrives.
+func (c *call) streamsBody() bool {
+	length := bodyLength(c.Request)
+	return length < 0 || length > heldEach || c.has("expect")
 }
 
 // first is the next try; the very first may be hedged.

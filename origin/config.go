@@ -74,7 +74,7 @@ type Config struct {
 	Retries Retries `yaml:"retries"`
 	// Hedging says what is sent twice because an endpoint is slow.
 	Hedging Hedging `yaml:"hedging"`
-	// Connections open at once to each endpoint; further requests wait. Default 256.
+	// Connections open at once to each endpoint; further requests wait. Default 2048.
 	Connections int `yaml:"connections"`
 	// Lasting is how many WebSockets, event streams and gRPC calls may be open to the origin at
 	// once; more are answered 503. They count neither in connections nor in concurrency,
@@ -88,7 +88,7 @@ type Config struct {
 	// Timeout for the whole, from the request to the last byte of the response; 0s
 	// sets none. Default 0s.
 	Timeout time.Duration `yaml:"timeout"`
-	// HeaderTimeout from the request sent to the response's header. Default 30s.
+	// HeaderTimeout from the request sent to the response's header. Default 1m.
 	HeaderTimeout time.Duration `yaml:"header_timeout"`
 	// EventsHeaderTimeout replaces header_timeout for requests that accept text/event-stream,
 	// whose header may come with the first event. Where only header_timeout is written, that
@@ -109,10 +109,10 @@ func (c Config) WithDefaults() Config {
 	if c.Connections == 0 && c.Pool.Concurrency == 0 {
 		c.Lasting = cmp.Or(c.Lasting, 10000)
 	}
-	c.Connections = cmp.Or(c.Connections, 256)
+	c.Connections = cmp.Or(c.Connections, 2048)
 	c.DialTimeout = cmp.Or(c.DialTimeout, 5*time.Second)
 	c.EventsHeaderTimeout = cmp.Or(c.EventsHeaderTimeout, c.HeaderTimeout, 2*time.Minute)
-	c.HeaderTimeout = cmp.Or(c.HeaderTimeout, 30*time.Second)
+	c.HeaderTimeout = cmp.Or(c.HeaderTimeout, time.Minute)
 	c.StallTimeout = cmp.Or(c.StallTimeout, 30*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 90*time.Second)
 	return c.withPool()

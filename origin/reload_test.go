@@ -152,7 +152,7 @@ func TestApplyKeepsWhatIsUnchanged(t *testing.T) {
 		apply(t, f, map[string]Config{"o": cfg, "p": other})
 		want(t, "same connection", f.echo("/_origin/echo").Remote, remote)
 		explicit := cfg
-		explicit.Connections = 256 // the default, written out
+		explicit.Connections = 2048 // the default, written out
 		apply(t, f, map[string]Config{"o": explicit})
 		want(t, "same connection", f.echo("/_origin/echo").Remote, remote)
 

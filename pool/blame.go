@@ -92,7 +92,7 @@ func (p *Pool) record(now time.Time, l *Lease, o Outcome) {
 	e, cfg := l.e, &p.cfg.Breaker
 	trial := l.trial || l.forced
 	if !o.Failed || o.Answered {
-		e.silence = silence{}
+		e.silence, e.lastResponse = silence{}, now
 		if e.breaker.last || !o.Failed && e.breaker.state != breakerClosed && p.last(e) { // it answers, and nobody else does
 			e.breaker = breaker{trials: e.breaker.trials}
 		}

@@ -26,12 +26,17 @@ type endpoint struct {
 	outages  outages
 	removed  bool // from the pool
 
+	lastResponse time.Time
+	firstCheck   *firstCheck // nil once it has ended, and without health checks
+
 	up        bool // what probes say
 	probed    bool
 	since     time.Time // of up, or of the endpoint
 	row       int       // probes in a row that say otherwise
 	probeErr  string
 	recovered time.Time // slow start from here; zero for none
+	// generation is the pool's when the endpoint was added; 0 once it has recovered from an outage.
+	generation int
 }
 
 // way is how an endpoint came to be chosen.
@@ -54,21 +59,34 @@ func (p *Pool) candidates(now time.Time, hint Hint) (list []*endpoint, all bool)
 		}
 	}
 	all = out*100 > p.cfg.Breaker.OpenShare*len(p.endpoints)
-	list = p.tier(now, hint, all, false)
-	if len(list) == 0 && !hint.Only && len(hint.Avoid) > 0 {
-		list = p.tier(now, hint, all, true)
+	for {
+		if list = p.tier(now, hint, all, false); len(list) == 0 {
+			list = p.tier(now, hint, all, true)
+		}
+		if len(list) > 0 || hint.Only || len(hint.Avoid) == 0 {
+			return list, all
+		}
+		hint.Avoid = nil
 	}
-	return list, all
+}
+
+// doubtful reports whether an endpoint is only a last resort for this request, whatever its
+// priority. Called with mu held.
+func (p *Pool) doubtful(now time.Time, hint *Hint, e *endpoint) bool {
+	if e.firstCheck != nil && e.firstCheck.othersPassed && e.address != hint.Prefer {
+		return true
+	}
+	return hint.Silence > 0 && now.Sub(e.lastResponse) >= hint.Silence && p.failing.fails(now, p.cfg.Breaker.Window, hint.URL, e)
 }
 
 // tier returns those of the lowest tier that has any. Called with mu held.
-func (p *Pool) tier(now time.Time, hint Hint, all, again bool) []*endpoint {
+func (p *Pool) tier(now time.Time, hint Hint, all, lastResort bool) []*endpoint {
 	list, lowest := p.scratch[:0], math.MaxInt
 	for _, e := range p.endpoints {
-		if *e.spec.Weight == 0 || e.spec.Priority > lowest || !again && slices.Contains(hint.Avoid, e.address) {
+		if *e.spec.Weight == 0 || e.spec.Priority > lowest || slices.Contains(hint.Avoid, e.address) {
 			continue
 		}
-		if !all && !e.up {
+		if !all && !e.up || !lastResort && p.doubtful(now, &hint, e) {
 			continue
 		}
 		if !all && e.breaker.state != breakerClosed {
@@ -85,20 +103,26 @@ func (p *Pool) tier(now time.Time, hint Hint, all, again bool) []*endpoint {
 	return list
 }
 
-// choose picks an endpoint, nil if there is none. One that is due for a trial comes
-// first: the policy alone might never ask it again. Called with mu held.
+// choose picks an endpoint, nil if there is none. Unless the request has affinity, an
+// endpoint that is due for a trial comes first: the policy might never choose it. Called with mu held.
 func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, way) {
 	list, all := p.candidates(now, hint)
 	if len(list) == 0 {
 		return nil, wayClosed
 	}
+	e := p.byAffinity(now, hint, list)
 	if all {
 		p.stats.AllTried.Add(1)
-		e := p.policy(now, hint, list)
+		if e == nil {
+			e = p.policy(now, hint, list)
+		}
 		if e.breaker.state != breakerClosed {
 			return e, wayForced
 		}
 		return e, wayClosed
+	}
+	if e != nil {
+		list = append(list[:0], e)
 	}
 	closed := list[:0:0]
 	for _, e := range list {
@@ -121,13 +145,21 @@ func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, way) {
 	return p.policy(now, hint, closed), wayClosed
 }
 
+// byAffinity returns the endpoint in list that the request is tied to, or nil. Called with mu held.
+func (p *Pool) byAffinity(now time.Time, hint Hint, list []*endpoint) *endpoint {
+	if i := slices.IndexFunc(list, func(e *endpoint) bool { return e.address == hint.Prefer }); i >= 0 {
+		return list[i]
+	}
+	if hint.Sticky && len(list) > 1 {
+		return p.byHash(now, hint.Hash, list)
+	}
+	return nil
+}
+
 // policy picks one of a list. Called with mu held.
 func (p *Pool) policy(now time.Time, hint Hint, list []*endpoint) *endpoint {
 	if len(list) == 1 {
 		return list[0]
-	}
-	if i := slices.IndexFunc(list, func(e *endpoint) bool { return e.address == hint.Prefer }); i >= 0 {
-		return list[i]
 	}
 	switch p.cfg.Policy {
 	case PolicyRoundRobin:

@@ -18,7 +18,7 @@ const (
 	priorityMax  = 100
 	resolversMax = 8
 	payloadMax   = 4096
-	// readyTimeout is how long requests wait for the first answer of DNS.
+	// readyTimeout is how long requests wait for the first answer of DNS, or a first health check.
 	readyTimeout = 5 * time.Second
 )
 
@@ -72,6 +72,8 @@ func (d Discover) key() string {
 type Health struct {
 	// Type is http, tcp, udp (streams only) or off. Default off: only requests tell.
 	Type string `yaml:"type"`
+	// Port to check instead of the endpoint's own. It gets no PROXY header. Default: the endpoint's.
+	Port int `yaml:"port"`
 	// Path to ask for by http. Default /.
 	Path string `yaml:"path"`
 	// Host to ask for by http. Default: that of the service.
@@ -134,7 +136,7 @@ type Config struct {
 	Health Health `yaml:"health"`
 	// Breaker says when an endpoint is left alone.
 	Breaker Breaker `yaml:"breaker"`
-	// Concurrency is how many requests may be under way at once; further ones queue. Default 1024.
+	// Concurrency is how many requests may be under way at once; further ones queue. Default 2048.
 	Concurrency int `yaml:"concurrency"`
 	// Queue is how many may wait; 0 refuses them at once. Default 1024.
 	Queue *int `yaml:"queue"`
@@ -157,7 +159,7 @@ func (c Config) WithDefaults() Config {
 	}
 	c.Policy = cmp.Or(c.Policy, PolicyEWMA)
 	c.SlowStart = cmp.Or(c.SlowStart, new(10*time.Second))
-	c.Concurrency = cmp.Or(c.Concurrency, 1024)
+	c.Concurrency = cmp.Or(c.Concurrency, 2048)
 	c.Queue = cmp.Or(c.Queue, new(1024))
 	c.QueueTimeout = cmp.Or(c.QueueTimeout, 5*time.Second)
 	d, h, b := &c.Discover, &c.Health, &c.Breaker
@@ -253,6 +255,9 @@ func (h Health) validate(report func(path, problem string)) {
 	h.validatePayload(report, "expect", h.Expect)
 	switch h.Type {
 	case "", HealthOff:
+		if h.Port != 0 {
+			report("port", "has no effect without a type: add one, such as type: http")
+		}
 		if web {
 			report("type", "is off, so that path, host, statuses and body have no effect: write http")
 		}
@@ -281,6 +286,7 @@ func (h Health) validate(report func(path, problem string)) {
 	}
 	within(report, "interval", h.Interval, 100*time.Millisecond, time.Hour)
 	within(report, "timeout", h.Timeout, 10*time.Millisecond, 10*time.Minute)
+	bounds(report, "port", h.Port, 1, 65535)
 	bounds(report, "rise", h.Rise, 1, 100)
 	bounds(report, "fall", h.Fall, 1, 100)
 }

@@ -6,6 +6,9 @@ package pool
 import (
 	"context"
 	"math/rand/v2"
+	"net"
+	"slices"
+	"strconv"
 	"time"
 )
 
@@ -13,44 +16,104 @@ import (
 // endpoints are probed at once.
 const firstProbe = time.Second
 
+// firstCheck is the pending first health check of a new endpoint.
+type firstCheck struct {
+	othersPassed bool          // the pool had a healthy endpoint when this one was added
+	wanted       chan struct{} // holds one; starts the check without delay
+	done         chan struct{}
+}
+
+// planChecks marks the endpoints that were just added as unchecked, or discards all results
+// if health checks are off. Called with mu held.
+func (p *Pool) planChecks() {
+	passed := slices.ContainsFunc(p.endpoints, func(e *endpoint) bool { return e.probed && e.up })
+	for _, e := range p.endpoints {
+		if p.cfg.Health.Type == HealthOff {
+			e.resetHealth()
+		} else if e.generation == p.generation {
+			e.firstCheck = &firstCheck{passed, make(chan struct{}, 1), make(chan struct{})}
+		}
+	}
+}
+
+// awaitFirstCheck waits for the first health check of a chosen endpoint, at most until the
+// endpoint is readyTimeout old. It reports whether it waited. Called with mu held, which it
+// releases meanwhile.
+func (p *Pool) awaitFirstCheck(ctx context.Context, e *endpoint) bool {
+	check := e.firstCheck
+	if check == nil || len(p.endpoints) == 1 {
+		return false
+	}
+	select {
+	case check.wanted <- struct{}{}:
+	default:
+	}
+	left := readyTimeout - time.Since(e.since)
+	if left <= 0 || ctx.Err() != nil {
+		return false
+	}
+	p.mu.Unlock()
+	defer p.mu.Lock()
+	select {
+	case <-check.done:
+	case <-ctx.Done():
+	case <-time.After(left):
+	}
+	return true
+}
+
+func (e *endpoint) endFirstCheck() {
+	if e.firstCheck != nil {
+		close(e.firstCheck.done)
+		e.firstCheck = nil
+	}
+}
+
 // watch probes until ctx ends.
 func (p *Pool) watch(ctx context.Context, e *endpoint) {
 	p.mu.Lock()
 	h := p.cfg.Health
+	var wanted chan struct{}
+	if e.firstCheck != nil {
+		wanted = e.firstCheck.wanted
+	}
 	p.mu.Unlock()
 	pause := rand.N(min(h.Interval, firstProbe))
-	for {
+	for first := true; ; first, wanted = false, nil {
 		select {
 		case <-ctx.Done():
-			p.unwatched(e)
 			return
+		case <-wanted:
 		case <-time.After(pause):
 		}
 		p.mu.Lock()
 		probe := p.cfg.Probe.by(h)
 		p.mu.Unlock()
-		start := time.Now()
-		err := probe.Check(ctx, e.address)
-		if ctx.Err() != nil {
-			continue
+		start, address := time.Now(), e.address
+		if host, port := split(address); h.Port != 0 && port != strconv.Itoa(h.Port) {
+			address = net.JoinHostPort(host, strconv.Itoa(h.Port))
+			probe.ProxyProtocol, probe.H2 = "", false // these describe the service's own port
 		}
-		p.probed(e, err, &h)
+		err := probe.Check(ctx, address)
+		if ctx.Err() != nil {
+			return
+		}
+		p.probed(e, err, &h, first)
 		pause = max(0, jitter(h.Interval)-time.Since(start))
 	}
 }
 
-// unwatched forgets what probes said, which nobody will correct any more.
-func (p *Pool) unwatched(e *endpoint) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// resetHealth discards the results of health checks.
+func (e *endpoint) resetHealth() {
+	e.endFirstCheck()
 	if !e.up {
 		e.up, e.since = true, time.Now()
 	}
 	e.probed, e.row, e.probeErr = false, 0, ""
 }
 
-// probed takes the result of a probe.
-func (p *Pool) probed(e *endpoint, err error, h *Health) {
+// probed takes the result of a health check. first says that it is the first with these settings.
+func (p *Pool) probed(e *endpoint, err error, h *Health, first bool) {
 	p.stats.Probes.Add(1)
 	if Lacks(err) {
 		return // it says nothing of the endpoint
@@ -59,7 +122,12 @@ func (p *Pool) probed(e *endpoint, err error, h *Health) {
 		p.stats.ProbesFailed.Add(1)
 	}
 	p.mu.Lock()
-	first := !e.probed
+	if p.cfg.Health.Type == HealthOff { // since this check began
+		p.mu.Unlock()
+		return
+	}
+	e.endFirstCheck()
+	first = first || !e.probed
 	e.probed, e.probeErr = true, ""
 	if err != nil {
 		e.probeErr = err.Error()
@@ -82,7 +150,7 @@ func (p *Pool) probed(e *endpoint, err error, h *Health) {
 	e.up, e.since, e.row = err == nil, now, 0
 	up := e.up
 	if up {
-		e.recovered = now
+		e.recovered, e.generation = now, 0
 		e.breaker.until = now // a trial at once, where the breaker is open
 	} else {
 		e.outages.down++

@@ -176,3 +176,55 @@ func TestRiseAndFall(t *testing.T) {
 		want(t, "Run", <-done, nil)
 	})
 }
+
+func TestUncheckedEndpointGetsNoTraffic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := Config{Health: Health{Type: HealthTCP}, Endpoints: []Endpoint{
+			{Address: "replica:1"}, {Address: "primary:1", Priority: 1}, {Address: "standby:1", Priority: 2},
+		}}
+		cfg.Probe.Dial = func(ctx context.Context, _, address string) (net.Conn, error) {
+			if address != "standby:1" { // which passes first
+				select {
+				case <-time.After(1500 * time.Millisecond):
+				case <-ctx.Done():
+				}
+			}
+			if strings.HasPrefix(address, "replica") {
+				return nil, errors.New("read only")
+			}
+			conn, _ := net.Pipe()
+			return conn, nil
+		}
+		p := open(t, cfg)
+		go p.Run(t.Context())
+		want(t, "after the start", use(t, p, Hint{}, good), "primary:1")
+		reload := func(what string) {
+			want(t, "Apply", p.Apply(cfg), nil)
+			for range 40 {
+				began := time.Now()
+				want(t, what, use(t, p, Hint{}, good), "primary:1")
+				want(t, what+": wait", time.Since(began), 0)
+				time.Sleep(100 * time.Millisecond)
+			}
+		}
+		cfg.Endpoints = append(cfg.Endpoints, Endpoint{Address: "replica:2"})
+		reload("another replica")
+		cfg.Health.Interval = time.Minute
+		reload("other health settings")
+		cfg.Endpoints = append(cfg.Endpoints, Endpoint{Address: "new:1"})
+		want(t, "Apply", p.Apply(cfg), nil)
+		want(t, "a session from another node", use(t, p, Hint{Prefer: "new:1"}, good), "new:1")
+	})
+}
+
+func TestHealthPort(t *testing.T) {
+	management := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer management.Close()
+	p := open(t, Config{
+		Endpoints: []Endpoint{{Address: "127.0.0.2:1"}, {Address: "127.0.0.1:1", Priority: 1}},
+		Health:    Health{Type: HealthHTTP, Port: management.Listener.Addr().(*net.TCPAddr).Port, Timeout: time.Minute},
+		Probe:     Probe{ProxyProtocol: "v2", H2: true},
+	})
+	go p.Run(t.Context())
+	want(t, "the endpoint whose management port responds", use(t, p, Hint{}, good), "127.0.0.1:1")
+}

@@ -118,7 +118,7 @@ func (l *Lease) Observe(o Outcome) {
 	l.trial, l.known = false, true
 	after := e.breaker.state
 	if before != breakerClosed && after == breakerClosed {
-		e.recovered = now
+		e.recovered, e.generation = now, 0
 	}
 	if before != breakerOpen && after == breakerOpen {
 		e.outages.opened++

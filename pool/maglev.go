@@ -6,7 +6,7 @@ package pool
 // place: its hashes alone go elsewhere, each to another, and come back to it.
 
 import (
-	"math/rand/v2"
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -26,6 +26,9 @@ type maglev struct {
 // own permutation, and one of half the weight every second turn.
 func newMaglev(members []*endpoint) *maglev {
 	m := &maglev{members: members}
+	if len(members) == 0 {
+		return m
+	}
 	heaviest := 1
 	for _, e := range members {
 		heaviest = max(heaviest, *e.spec.Weight)
@@ -62,37 +65,50 @@ func (m *maglev) at(hash uint64, n int) *endpoint {
 	return m.members[m.entries[(hash+uint64(n)*step)%maglevSize]]
 }
 
-// byHash returns the first choice for a hash that is in the list. One that starts
-// slowly leaves some to the next. Called with mu held.
+// byHash returns the endpoint in list for a hash. An endpoint in slow start takes its hashes
+// over one by one. Until then each goes where it went without that endpoint, so it moves
+// only once. Called with mu held.
 func (p *Pool) byHash(now time.Time, hash uint64, list []*endpoint) *endpoint {
 	tier := list[0].spec.Priority
-	if p.tables == nil {
-		p.tables = make(map[int]*maglev)
+	final := p.table(tableKey{tier: tier}).first(hash, func(e *endpoint) bool { return slices.Contains(list, e) })
+	if final == nil {
+		return list[hash%uint64(len(list))]
 	}
-	table := p.tables[tier]
-	if table == nil {
+	turn := float64(hash*0x9e3779b97f4a7c15>>40) / (1 << 24) // in [0, 1), independent of the table
+	ready := func(e *endpoint) bool {
+		return slices.Contains(list, e) && turn < p.share(now, e)/float64(*e.spec.Weight)
+	}
+	if ready(final) {
+		return final
+	}
+	return cmp.Or(p.table(tableKey{tier, final.generation}).first(hash, ready), final)
+}
+
+// first returns the first choice for a hash that is accepted, or nil.
+func (m *maglev) first(hash uint64, accept func(*endpoint) bool) *endpoint {
+	for n := range 8 * len(m.members) {
+		if e := m.at(hash, n); accept(e) {
+			return e
+		}
+	}
+	return nil
+}
+
+// tableKey selects the endpoints of a tier: those added before a generation, or all for 0.
+type tableKey struct{ tier, before int }
+
+// table is called with mu held.
+func (p *Pool) table(key tableKey) *maglev {
+	if p.tables[key] == nil {
 		var members []*endpoint
 		for _, e := range p.endpoints {
-			if e.spec.Priority == tier {
+			if e.spec.Priority == key.tier && *e.spec.Weight > 0 && (key.before == 0 || e.generation < key.before) {
 				members = append(members, e)
 			}
 		}
 		// The order of DNS answers must not matter.
 		slices.SortFunc(members, func(a, b *endpoint) int { return strings.Compare(a.address, b.address) })
-		table = newMaglev(members)
-		p.tables[tier] = table
+		p.tables[key] = newMaglev(members)
 	}
-	var slow *endpoint
-	for n := range 8 * len(table.members) {
-		e := table.at(hash, n)
-		if e == slow || !slices.Contains(list, e) {
-			continue
-		}
-		if share := p.share(now, e) / float64(*e.spec.Weight); slow == nil && share < 1 && rand.Float64() >= share {
-			slow = e
-			continue
-		}
-		return e
-	}
-	return list[hash%uint64(len(list))]
+	return p.tables[key]
 }

@@ -32,6 +32,7 @@ func walk(t *testing.T, r *rand.Rand) {
 		cfg.Policy = policies[r.IntN(len(policies))]
 		cfg.Breaker = Breaker{Consecutive: 1 + r.IntN(4), Trials: 1 + r.IntN(3), OpenShare: 1 + r.IntN(100)}
 		cfg.Concurrency, cfg.QueueTimeout = 1+r.IntN(12), time.Millisecond
+		cfg.Health.Type = HealthTCP
 		return cfg
 	}
 	cfg := config()
@@ -44,6 +45,9 @@ func walk(t *testing.T, r *rand.Rand) {
 		return l
 	}
 	for range 600 {
+		for _, e := range p.endpoints {
+			e.endFirstCheck() // the walk supplies all results itself
+		}
 		switch op := r.IntN(20); {
 		case op < 8:
 			before := p.State()
@@ -80,7 +84,7 @@ func walk(t *testing.T, r *rand.Rand) {
 			}
 			p.mu.Unlock()
 			if e != nil {
-				p.probed(e, []error{nil, errors.New("x")}[r.IntN(2)], &Health{Rise: 1 + r.IntN(2), Fall: 1 + r.IntN(3)})
+				p.probed(e, []error{nil, errors.New("x")}[r.IntN(2)], &Health{Rise: 1 + r.IntN(2), Fall: 1 + r.IntN(3)}, false)
 			}
 		default:
 			time.Sleep(time.Duration(r.IntN(3e9)))

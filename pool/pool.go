@@ -42,15 +42,16 @@ type Pool struct {
 	limit limit
 	stats Stats
 
-	mu        sync.Mutex
-	cfg       Config // with defaults
-	endpoints []*endpoint
-	found     []Endpoint // by DNS, the last good answer
-	asked     bool       // DNS has answered or failed once, or is not used
-	resolved  resolution
-	tables    map[int]*maglev // by tier; nil when the endpoints have changed
-	scratch   []*endpoint
-	failing   failing
+	mu         sync.Mutex
+	cfg        Config // with defaults
+	endpoints  []*endpoint
+	found      []Endpoint // by DNS, the last good answer
+	asked      bool       // DNS has answered or failed once, or is not used
+	resolved   resolution
+	tables     map[tableKey]*maglev // emptied when the endpoints change
+	generation int                  // counts those changes
+	scratch    []*endpoint
+	failing    failing
 
 	ready   chan struct{} // closed once asked
 	changed chan struct{} // endpoints or configuration: wakes Run
@@ -137,6 +138,7 @@ func (p *Pool) renew(slow bool) (gone []string) {
 	}
 	now := time.Now()
 	slow = slow && len(old) > 0
+	p.generation++
 	var next []*endpoint
 	for i, spec := range slices.Concat(p.cfg.Endpoints, p.found) {
 		spec = spec.withPort(p.cfg.Port)
@@ -149,7 +151,7 @@ func (p *Pool) renew(slow bool) (gone []string) {
 		}
 		e := old[spec.Address]
 		if e == nil {
-			e = &endpoint{address: spec.Address, up: true, since: now}
+			e = &endpoint{address: spec.Address, up: true, since: now, generation: p.generation}
 			if slow {
 				e.recovered = now
 			}
@@ -163,10 +165,12 @@ func (p *Pool) renew(slow bool) (gone []string) {
 	}
 	for address, e := range old {
 		e.removed = true
+		e.endFirstCheck()
 		gone = append(gone, address)
 	}
 	p.endpoints = next
-	p.tables = nil
+	p.tables = map[tableKey]*maglev{}
+	p.planChecks()
 	return gone
 }
 
@@ -235,6 +239,12 @@ func (t *task) stop() {
 type Hint struct {
 	// Hash of what shall always lead to the same endpoint; for policy maglev.
 	Hash uint64
+	// Sticky says that Hash identifies a session. It then decides under any policy, and the
+	// request is not diverted to another endpoint's trial.
+	Sticky bool
+	// Silence, if not 0, avoids endpoints at which URL has just failed and that have sent
+	// no response to anyone for this long.
+	Silence time.Duration
 	// User says who asks, and for what: what fails at one URL must not count as if all did.
 	User
 	// Prefer is the address to take if it is usable; "" for none.
@@ -301,6 +311,14 @@ func (p *Pool) PickTo(ctx context.Context, hint Hint, l *Lease) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e, way := p.choose(now, hint)
+	for e != nil && way == wayClosed && p.awaitFirstCheck(ctx, e) {
+		retry := hint
+		if retry.Prefer == "" {
+			retry.Prefer = e.address // if it has passed
+		}
+		now = time.Now()
+		e, way = p.choose(now, retry)
+	}
 	if e == nil {
 		p.limit.give(hint.User)
 		p.stats.Unavailable.Add(1)

@@ -20,7 +20,22 @@ const (
 
 // User is for whom something is used: hashes of the client's address and of the URL without
 // its query. 0 is nobody's, who is not bounded.
-type User struct{ Client, URL uint64 }
+type User struct {
+	Client, URL uint64
+	// Write marks methods other than GET and HEAD. They have their own share of the URL, so
+	// that long polls cannot lock out the messages that would end them.
+	Write bool
+	// Upload marks a request whose body arrives at the client's pace. However small the
+	// limit, it does not take the last slot if its client already has one.
+	Upload bool
+}
+
+func (u User) urlKey() uint64 {
+	if u.Write {
+		return ^u.URL
+	}
+	return u.URL
+}
 
 // ClientHash returns User.Client for an address. An IPv6 /64 is one client.
 func ClientHash(address netip.Addr) uint64 {
@@ -43,8 +58,11 @@ func (s *Shares) Busy() int { return s.busy }
 // May says whether u may have one more of so many.
 func (s *Shares) May(u User, all int) bool {
 	free := all - s.busy
+	if u.Upload && free == 1 && s.clients[u.Client] > 0 {
+		return false
+	}
 	return free > 0 && (all < sharedFrom ||
-		(u.Client == 0 || s.clients[u.Client] < clientShare*free) && (u.URL == 0 || s.urls[u.URL] < urlShare*free))
+		(u.Client == 0 || s.clients[u.Client] < clientShare*free) && (u.URL == 0 || s.urls[u.urlKey()] < urlShare*free))
 }
 
 // Take counts one more for u.
@@ -57,7 +75,7 @@ func (s *Shares) Take(u User) {
 		s.clients[u.Client]++
 	}
 	if u.URL != 0 {
-		s.urls[u.URL]++
+		s.urls[u.urlKey()]++
 	}
 }
 
@@ -65,7 +83,7 @@ func (s *Shares) Take(u User) {
 func (s *Shares) Give(u User) {
 	s.busy--
 	less(s.clients, u.Client)
-	less(s.urls, u.URL)
+	less(s.urls, u.urlKey())
 }
 
 func less(counts map[uint64]int, key uint64) {

@@ -31,7 +31,7 @@ func TestSharesLeaveSomething(t *testing.T) {
 		}
 	}
 	var s Shares
-	u := User{1, 1}
+	u := User{Client: 1, URL: 1}
 	for range sharedFrom - 1 {
 		if !s.May(u, sharedFrom-1) {
 			t.Fatal("few are not shared")
@@ -44,4 +44,14 @@ func TestSharesLeaveSomething(t *testing.T) {
 	if s.Busy()+len(s.clients)+len(s.urls) != 0 {
 		t.Errorf("left: %+v", s)
 	}
+}
+
+func TestPollsLeaveRoomForMessages(t *testing.T) {
+	var s Shares
+	limit := Config{}.WithDefaults().Concurrency
+	for poll := (User{Client: 1, URL: 1}); s.May(poll, limit); poll.Client++ {
+		s.Take(poll)
+	}
+	want(t, "polls", s.Busy(), 1639)
+	want(t, "a POST to the same path", s.May(User{Client: 1, URL: 1, Write: true}, limit), true)
 }

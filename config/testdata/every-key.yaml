@@ -118,6 +118,7 @@ origins:
     slow_start: 30s
     health:
       type: http
+      port: 8081
       path: /healthz
       host: www.example.com
       statuses: [200, 204]
