@@ -241,7 +241,9 @@ func TestLayer4Iperf(t *testing.T) {
 	port := loopbackPort(t)
 	b, front := balancePorts(t, "", port)
 	b.whileReloading(t, func() {
-		for _, mode := range []string{"-b 1G --bidir", "-u -l 1200 -b 500K", "-u -l 1200 -b 500K -R"} {
+		// Not --bidir: it tells its two connections apart by their order of arrival, which a
+		// proxy does not keep.
+		for _, mode := range []string{"-b 1G", "-b 1G -R", "-u -l 1200 -b 500K", "-u -l 1200 -b 500K -R"} {
 			server := startCommand(t, "iperf3 -s -1 --forceflush -B 127.0.0.1 -p %s", port)
 			server.says(t, "listening")
 			var report struct {

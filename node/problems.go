@@ -29,7 +29,7 @@ func (n *node) problems() (all []view.Problem) {
 		}
 		for _, s := range n.streamStates() {
 			if !s.Draining {
-				all = append(all, poolProblems("stream "+s.Name, s.Pool)...)
+				all = append(all, streamProblems(&s)...)
 			}
 		}
 		all = append(all, n.shieldProblems()...)

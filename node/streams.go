@@ -8,6 +8,7 @@ import (
 	"edgecdn/admin"
 	"edgecdn/config"
 	"edgecdn/stream"
+	"edgecdn/view"
 )
 
 func (n *node) applyStreams(cfg *config.Config) error {
@@ -41,6 +42,19 @@ func (n *node) operatorStreams() (list []admin.Stream) {
 		list = append(list, shown)
 	}
 	return list
+}
+
+// streamProblems lists a stream's failing endpoints and the limits that it has just reached.
+func streamProblems(s *stream.State) []view.Problem {
+	all := poolProblems("stream "+s.Name, s.Pool)
+	advice := "new sessions were refused in the last minute: raise the limit"
+	if len(s.UDP) > 0 {
+		advice += ", or end sessions sooner with answers (1 for DNS) or idle"
+	}
+	for _, key := range s.LimitsReached {
+		all = append(all, view.Problem{Level: view.Warning, Area: "origins", What: "stream " + s.Name + " reached limits." + key, Detail: advice})
+	}
+	return all
 }
 
 func nonZero(names []string, counts []atomic.Uint64) map[string]uint64 {

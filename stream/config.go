@@ -66,8 +66,8 @@ type Config struct {
 	QUIC bool `yaml:"quic"`
 	// DialTimeout is how long an endpoint may take to accept a TCP connection. Default 5s.
 	DialTimeout time.Duration `yaml:"dial_timeout"`
-	// AnswerTimeout is how long an endpoint may take to answer if answers is 1 or more.
-	// Default 5s.
+	// AnswerTimeout is how long an endpoint may take to answer if answers is 1 or more,
+	// or after the endpoint was removed. Default 5s.
 	AnswerTimeout time.Duration `yaml:"answer_timeout"`
 	// Idle ends a session without traffic in either direction. Default 10m for TCP, 1m for UDP.
 	Idle time.Duration `yaml:"idle"`
@@ -127,7 +127,7 @@ func (c Config) WithDefaults() Config {
 		c.Policy = cmp.Or(c.Policy, pool.PolicyRoundRobin)
 	}
 	c.Policy = cmp.Or(c.Policy, pool.PolicyLeastConnections)
-	if c.Policy == pool.PolicyMaglev { // a slow start would send one client to two endpoints
+	if c.Policy == pool.PolicyMaglev { // nodes would move a client at different times
 		c.SlowStart = cmp.Or(c.SlowStart, new(time.Duration))
 	}
 	p := c.poolConfig().WithDefaults()

@@ -11,16 +11,21 @@ import (
 	"edgecdn/internal/proxyproto"
 )
 
-// nameTable maps server names and wildcards to streams. Those of sites map to nil, so
+// nameTable maps server names and wildcards to streams. Those of sites have no stream, so
 // that the most specific name wins whoever has it.
-type nameTable map[string]*stream
+type nameTable map[string]nameOwner
+
+type nameOwner struct {
+	stream  *stream
+	pattern string
+}
 
 // newNameTable returns nil if no stream has names.
 func newNameTable(configs map[string]Config, streams map[string]*stream, hostNames []string) *nameTable {
 	table := nameTable{}
 	for owner, cfg := range configs {
 		for _, name := range cfg.Names {
-			table[CanonicalName(name)] = streams[owner]
+			table[CanonicalName(name)] = nameOwner{streams[owner], CanonicalName(name)}
 		}
 	}
 	if len(table) == 0 {
@@ -28,8 +33,8 @@ func newNameTable(configs map[string]Config, streams map[string]*stream, hostNam
 	}
 	for _, name := range hostNames {
 		name, _, _ = strings.Cut(name, ":")
-		if name = CanonicalName(name); table[name] == nil {
-			table[name] = nil
+		if name = CanonicalName(name); table[name].stream == nil {
+			table[name] = nameOwner{pattern: name}
 		}
 	}
 	return &table
@@ -38,16 +43,30 @@ func newNameTable(configs map[string]Config, streams map[string]*stream, hostNam
 // serverNameMax is the longest name in DNS.
 const serverNameMax = 253
 
-// match returns the stream for a name and the pattern that matched.
+// match returns the stream for a name and the pattern that matched. It does not allocate.
 func (t nameTable) match(name string) (*stream, string) {
-	for pattern, more := name, len(name) <= serverNameMax; more; {
-		if s, ok := t[pattern]; ok {
-			return s, pattern
+	var buffer [serverNameMax + len("*.")]byte
+	owner, found := t[name]
+	for more := len(name) <= serverNameMax; more && !found; {
+		if _, name, more = strings.Cut(name, "."); more {
+			owner, found = t[string(append(append(buffer[:0], "*."...), name...))]
 		}
-		_, name, more = strings.Cut(name, ".")
-		pattern = "*." + name
 	}
-	return t["*"], "*"
+	if !found {
+		owner = t["*"]
+	}
+	return owner.stream, owner.pattern
+}
+
+// Owns reports whether TLS connections for a host, which may have a port, go to a stream.
+func (p *Proxy) Owns(host string) bool {
+	table := p.names.Load()
+	if table == nil {
+		return false
+	}
+	name, _, _ := strings.Cut(host, ":")
+	s, _ := table.match(CanonicalName(name))
+	return s != nil
 }
 
 // HasNames reports whether any stream takes connections from the HTTPS port.

@@ -86,7 +86,7 @@ func (p *Proxy) withinRate(bucket uint64, network netip.Prefix, perSecond int) b
 // connect calls dial for one endpoint after another, beginning with that of n.lease if it
 // is set. If it succeeds, end must follow.
 func (n *session) connect(ctx context.Context, dial func(endpoint string) error) bool {
-	s, choice := n.stream, hint(n.addresses.Client.Addr())
+	s, choice := n.stream, n.stream.hint(n.addresses.Client.Addr())
 	for range triesMax {
 		var err error
 		if n.lease == nil {

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"edgecdn/pool"
 )
@@ -94,6 +95,7 @@ type State struct {
 	TCP, UDP, Names []string // addresses as they are bound, and server names
 	Draining        bool     // no longer configured, and sessions are left
 	SessionsMax     int
+	LimitsReached   []string // keys of the limits that refused a session in the last minute
 	Stats           *Stats
 	Pool            pool.State
 	PoolStats       *pool.Stats
@@ -108,6 +110,11 @@ func (p *Proxy) States() []State {
 		s := p.streams[name]
 		cfg := s.settings.Load()
 		state := State{Name: name, Draining: cfg.removed(), SessionsMax: cfg.Limits.Sessions, Stats: &s.stats, Pool: s.pool.State(), PoolStats: s.pool.Stats()}
+		for why := range s.limited {
+			if time.Since(time.Unix(s.limited[why].Load(), 0)) < time.Minute {
+				state.LimitsReached = append(state.LimitsReached, RefusalNames[why])
+			}
+		}
 		if !state.Draining {
 			var bound [len(TransportNames)][]string
 			for _, key := range cfg.listeners {

@@ -28,8 +28,9 @@ type stream struct {
 	resolver resolver
 	quic     quicTable
 	stats    Stats
-	stop     context.CancelFunc // ends probes and look-ups
-	warned   atomic.Int64       // when warn last logged, in Unix seconds
+	stop     context.CancelFunc            // ends probes and look-ups
+	warned   atomic.Int64                  // when warn last logged, in Unix seconds
+	limited  [refusedRate + 1]atomic.Int64 // when each limit last refused a session, likewise
 
 	sessionBucket, answerBucket uint64 // rules in Proxy.rates
 
@@ -106,6 +107,9 @@ func (s *stream) sweep(now time.Time) (busy bool) {
 
 // refuse counts a refusal and returns false.
 func (s *stream) refuse(why refusal) bool {
+	if refusedSessions <= why && why <= refusedRate {
+		s.limited[why].Store(time.Now().Unix())
+	}
 	s.stats.Refused[why].Add(1)
 	return false
 }
@@ -118,11 +122,13 @@ func (s *stream) warn(message string, args ...any) {
 }
 
 // hint returns what the pool needs to choose for a client. The hash is the same on every
-// node. As User.URL it keeps one client's unanswered datagrams from opening breakers.
-func hint(client netip.Addr) pool.Hint {
+// node. As User.URL it keeps one client's unanswered datagrams from opening breakers:
+// that client tries another endpoint first.
+func (s *stream) hint(client netip.Addr) pool.Hint {
 	address := client.As16()
 	hash := xxh3.Hash(address[:])
-	return pool.Hint{Hash: hash, User: pool.User{URL: hash}, Only: true}
+	cfg := s.settings.Load()
+	return pool.Hint{Hash: hash, Sticky: cfg.Policy == pool.PolicyMaglev, Silence: cfg.AnswerTimeout, User: pool.User{URL: hash}, Only: true}
 }
 
 // blame tells the pool that an endpoint could not be reached.

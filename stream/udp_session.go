@@ -18,6 +18,9 @@ const (
 	confirmAfter = time.Second
 	// shutdownIdle replaces the idle timeout while the node stops: UDP has no goodbye.
 	shutdownIdle = time.Second
+	// resendAfter separates a client that keeps sending from one whose last datagrams, such
+	// as acknowledgements, needed no reply.
+	resendAfter = time.Second
 )
 
 // udpSession is guarded by its worker's lock.
@@ -33,7 +36,8 @@ type udpSession struct {
 	quic      quicSession
 
 	owed         int       // answers that the endpoint may still send
-	waitingSince time.Time // the first request since the last answer, if answers are expected
+	waitingSince time.Time // the first request since the last answer
+	resentAt     time.Time // the first request at least resendAfter later
 	confirmed    bool      // the pool has been told that the endpoint works
 	finished     bool
 	why          ending
@@ -90,9 +94,11 @@ func (u *udpSession) socketFor(to direction) int {
 func (u *udpSession) request(addresses proxyproto.Header, payload []byte) datagram {
 	if u.cfg.expectsAnswers() {
 		u.owed += *u.cfg.Answers
-		if u.waitingSince.IsZero() {
-			u.waitingSince = u.worker.now
-		}
+	}
+	if now := u.worker.now; u.waitingSince.IsZero() {
+		u.waitingSince = now
+	} else if u.resentAt.IsZero() && now.Sub(u.waitingSince) >= resendAfter {
+		u.resentAt = now
 	}
 	if u.cfg.QUIC {
 		u.learnFromClient(payload)
@@ -110,7 +116,7 @@ func (u *udpSession) readAnswers(b *batch) {
 		u.checkError(err)
 		return
 	}
-	u.waitingSince = time.Time{}
+	u.waitingSince, u.resentAt = time.Time{}, time.Time{}
 	u.confirm(u.worker.now.Sub(u.began))
 	for i := range messages {
 		for payload := range messages[i].datagrams {
@@ -178,13 +184,15 @@ func (u *udpSession) confirm(latency time.Duration) {
 }
 
 func (u *udpSession) sweep(now time.Time) {
-	s, waiting := u.stream, !u.waitingSince.IsZero()
+	s, waiting := u.stream, u.cfg.expectsAnswers() && !u.waitingSince.IsZero()
 	switch why, expired := u.expired(now); {
 	case expired:
 		u.finish(why)
 	case waiting && now.Sub(u.waitingSince) >= s.settings.Load().AnswerTimeout:
 		u.blameSilence()
 		u.finish(endUnanswered)
+	case u.getsNoReplies(now) && u.lease.State().Removed: // health checks no longer cover it
+		u.finish(endDrain)
 	case s.proxy.stopping.Load() && (u.cfg.oneWay() || now.Sub(u.lastActive) >= shutdownIdle):
 		u.finish(endShutdown)
 	case !waiting && now.Sub(u.began) >= confirmAfter:
@@ -192,10 +200,15 @@ func (u *udpSession) sweep(now time.Time) {
 	}
 }
 
+// getsNoReplies reports whether the client sends without any sign that the endpoint is alive.
+func (u *udpSession) getsNoReplies(now time.Time) bool {
+	return u.cfg.oneWay() || !u.resentAt.IsZero() && now.Sub(u.resentAt) >= u.stream.settings.Load().AnswerTimeout
+}
+
 // blameSilence counts a missing answer against the endpoint, unless it is the last usable
 // one: the client may have sent something that no server answers.
 func (u *udpSession) blameSilence() {
-	others := hint(u.addresses.Client.Addr())
+	others := u.stream.hint(u.addresses.Client.Addr())
 	others.Avoid = []string{u.lease.Address()}
 	if u.stream.pool.Spare(others) {
 		u.stream.stats.EndpointFailures.Add(1)

@@ -171,7 +171,7 @@ func (w *udpWorker) sessionFor(s *stream, cfg *settings, m *message, addresses p
 // and only sessions have one. So a trial that falls to an open session takes that
 // session's outcome, or is skipped while there is none.
 func (w *udpWorker) pickForPacket(s *stream, key flow) *pool.Lease {
-	choice := hint(key.client.Addr())
+	choice := s.hint(key.client.Addr())
 	lease, err := s.pool.Pick(w.noWait, choice)
 	if err != nil || !lease.State().Trial {
 		return lease
