@@ -159,7 +159,7 @@ func TestLayer4Names(t *testing.T) {
 	}
 	b := startBalancer(t, `server: {https: ['{https}'], proxy_protocol: {trust: [127.0.0.1]}, limits: {drain_timeout: 5m}}
 origins: {files: {directory: %s}}
-hosts: [{names: [www.example.test], origin: files}]
+hosts: [{names: [www.example.test, '*'], origin: files}]
 streams:
   passed: {names: ['*.example.test'], endpoints: [{address: '%s'}], proxy_protocol: v1}
   decrypted: {names: [mqtt.example.test], tls: true, alpn: [mqtt], endpoints: [{address: '%s'}], proxy_protocol: v2, log: true}`,
@@ -182,6 +182,12 @@ streams:
 		dial("www.example.test", "h2", records).Close()
 		sessions = append(sessions, dial("DB.example.test", "acme-tls/1", records), dial("mqtt.example.test", "mqtt", records))
 	}
+	reused := dial("www.example.test", "http/1.1", 0)
+	io.WriteString(reused, "GET / HTTP/1.1\r\nHost: db.example.test\r\nConnection: close\r\n\r\n")
+	if got, _ := io.ReadAll(reused); !strings.HasPrefix(string(got), "HTTP/1.1 421") {
+		t.Errorf("a stream's name on a site's connection: %s", got)
+	}
+	reused.Close()
 	talk := func() {
 		for _, c := range sessions {
 			wantAnswerFrom(t, c, "192.0.2.7:8000")

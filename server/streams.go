@@ -15,6 +15,8 @@ import (
 type Streams interface {
 	// HasNames reports whether Claim may take any connection.
 	HasNames() bool
+	// Owns reports whether TLS connections for a host go to a stream.
+	Owns(host string) bool
 	// Claim returns what serves a connection to its end, or nil to leave it to the sites.
 	Claim(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte)
 	// Shutdown lets sessions finish until ctx is done, and returns when all are gone.

@@ -36,6 +36,10 @@ func AppendField(b []byte, name, value string) []byte {
 	if len(b) == start {
 		return b
 	}
+	// Some peers accept only the spelling of RFC 6455.
+	if n := len("Sec-Websocket-"); len(name) > n && string(b[start:start+n]) == "Sec-Websocket-" {
+		copy(b[start:], "Sec-WebSocket-")
+	}
 	b = append(b, ':', ' ')
 	at := len(b)
 	b = append(b, value...)

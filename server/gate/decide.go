@@ -152,6 +152,9 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 	g, req := x.listener.Gate, &x.Request
 	matched, err := g.hooks.Match(req.Host, req.Target)
 	switch {
+	case x.TLS != nil && g.hooks.IsStream != nil && g.hooks.IsStream(req.Host): // RFC 9113 9.1.1
+		x.Refuse(http.StatusMisdirectedRequest, "this host needs its own connection")
+		return v, true
 	case errors.Is(err, route.ErrNoHost):
 		x.Refuse(http.StatusMisdirectedRequest, "this host is not served here")
 		return v, true

@@ -175,10 +175,12 @@ func (c *conn) rstFrame(h *frameHeader, payload []byte) {
 		c.fail(codeProtocol, "RST_STREAM on an idle stream")
 		return
 	}
-	if c.flooded(floodReset) {
+	// Cancelling is the normal end of a watch. A rapid reset does not wait for the response.
+	s := c.streams[h.stream]
+	if responded := s != nil && s.headed; !responded && c.flooded(floodReset) {
 		return
 	}
-	if s := c.streams[h.stream]; s != nil {
+	if s != nil {
 		c.drop(s, errReset)
 		c.remember(h.stream, false)
 	}

@@ -56,8 +56,11 @@ func (b *budgets) spend(kind int, now time.Time) bool {
 // grant gives some of a kind back, or beforehand.
 func (b *budgets) grant(kind int, n int) {
 	most := windowGrantMax
-	if kind == floodPing {
+	switch kind {
+	case floodPing:
 		most = floodBurst
+	case floodReset:
+		most = resetBurst
 	}
 	b[kind].spent = max(b[kind].spent-int32(min(n, most)), -int32(most))
 }
