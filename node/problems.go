@@ -26,6 +26,9 @@ func (n *node) problems() (all []view.Problem) {
 	if n.state.now() != starting && n.server != nil {
 		for name, p := range n.origin.Pools() {
 			all = append(all, poolProblems("origin "+name, p.State())...)
+			if r := n.origin.Rejection(name); r != nil {
+				all = append(all, view.Problem{Level: view.Critical, Area: "origins", What: "origin " + name + ": the bucket rejects requests", Detail: r.Reason, Since: r.Since})
+			}
 		}
 		for _, s := range n.streamStates() {
 			if !s.Draining {

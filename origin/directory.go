@@ -185,6 +185,7 @@ func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo,
 			}
 		}
 	}
+	declareSVGZ(h, name, plain.utf8)
 	tag := `"` + plain.tag + `"`
 	if settling(info, now) {
 		tag = "W/" + tag

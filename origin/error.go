@@ -25,6 +25,7 @@ type Kind string
 // The kinds that occur here.
 const (
 	KindInternal           Kind = "proxy_internal_error"
+	KindConfiguration      Kind = "proxy_configuration_error"
 	KindNotFound           Kind = "destination_not_found"
 	KindUnavailable        Kind = "destination_unavailable"
 	KindUnroutable         Kind = "destination_ip_unroutable"
@@ -48,13 +49,14 @@ const (
 	KindProtocol           Kind = "http_protocol_error"
 )
 
-const kinds = 22
+const kinds = 23
 
 // Kinds lists every kind, for those who count errors by it.
 var Kinds = [kinds]Kind{
 	KindInternal, KindNotFound, KindUnavailable, KindUnroutable, KindDNS, KindDNSTimeout, KindRefused, KindTerminated,
 	KindConnectTimeout, KindReadTimeout, KindWriteTimeout, KindConnectionLimit, KindTLS, KindCertificate, KindAlert,
 	KindRequest, KindResponseIncomplete, KindHeaderSize, KindTransferCoding, KindResponseTimeout, KindUpgrade, KindProtocol,
+	KindConfiguration,
 }
 
 func (k Kind) index() int {

@@ -5,6 +5,7 @@ package origin
 
 import (
 	"cmp"
+	"net/http"
 	"path"
 	"strings"
 )
@@ -12,6 +13,9 @@ import (
 // mediaType returns the type of a file. Texts have no charset here: which one it is the
 // content tells.
 func mediaType(name string) string {
+	if path.Base(name) == "apple-app-site-association" {
+		return "application/json"
+	}
 	return cmp.Or(mediaTypes[strings.ToLower(strings.TrimPrefix(path.Ext(name), "."))], "application/octet-stream")
 }
 
@@ -22,6 +26,14 @@ func contentType(name string, utf8 bool) string {
 		kind += "; charset=utf-8"
 	}
 	return kind
+}
+
+// declareSVGZ adds the content coding without which browsers cannot show a .svgz file. A file
+// that is text is not compressed, whatever its name.
+func declareSVGZ(h http.Header, name string, utf8 bool) {
+	if !utf8 && strings.EqualFold(path.Ext(name), ".svgz") {
+		h["Content-Encoding"] = append([]string{"gzip"}, h["Content-Encoding"]...)
+	}
 }
 
 var mediaTypes = map[string]string{
@@ -42,7 +54,7 @@ var mediaTypes = map[string]string{
 	"avifs": "image/avif", "jxl": "image/jxl", "heic": "image/heic", "heif": "image/heif", "ico": "image/vnd.microsoft.icon",
 	"cur": "image/vnd.microsoft.icon", "bmp": "image/bmp", "dib": "image/bmp", "tif": "image/tiff", "tiff": "image/tiff",
 	"psd": "image/vnd.adobe.photoshop", "woff": "font/woff", "woff2": "font/woff2", "ttf": "font/ttf", "otf": "font/otf", "ttc": "font/collection",
-	"eot": "application/vnd.ms-fontobject",
+	"eot": "application/vnd.ms-fontobject", "svgz": "image/svg+xml",
 	// Sound and films.
 	"mp4": "video/mp4", "m4v": "video/mp4", "webm": "video/webm", "ogv": "video/ogg", "mov": "video/quicktime", "qt": "video/quicktime",
 	"ts": "video/mp2t", "m2ts": "video/mp2t", "m4s": "video/iso.segment", "avi": "video/x-msvideo", "wmv": "video/x-ms-wmv", "mkv": "video/matroska",
@@ -61,6 +73,8 @@ var mediaTypes = map[string]string{
 	"odg": "application/vnd.oasis.opendocument.graphics", "rtf": "application/rtf", "epub": "application/epub+zip", "ps": "application/postscript",
 	"eps": "application/postscript", "gpx": "application/gpx+xml", "kml": "application/vnd.google-earth.kml+xml",
 	"kmz": "application/vnd.google-earth.kmz", "gltf": "model/gltf+json", "glb": "model/gltf-binary", "stl": "model/stl", "obj": "model/obj",
+	"usdz": "model/vnd.usdz+zip", "pkpass": "application/vnd.apple.pkpass", "mobileconfig": "application/x-apple-aspen-config",
+	"xpi": "application/x-xpinstall",
 	// What is saved.
 	"zip": "application/zip", "gz": "application/gzip", "tgz": "application/gzip", "tar": "application/x-tar", "zst": "application/zstd",
 	"bz2": "application/x-bzip2", "tbz2": "application/x-bzip2", "xz": "application/x-xz", "txz": "application/x-xz",

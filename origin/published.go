@@ -81,6 +81,7 @@ func isWithheld(r *http.Request, name string, found *publish.Found) bool {
 func servePublished(r *http.Request, found *publish.Found) (*http.Response, error) {
 	h := http.Header{"Content-Type": {contentType(found.File.Path, found.File.UTF8)}}
 	file := representation(r, found, h)
+	declareSVGZ(h, found.File.Path, found.File.UTF8)
 	status, off, n := found.Status, int64(0), file.Size
 	if status == http.StatusOK {
 		tag := `"` + file.Hash.String() + `"`

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,10 +35,7 @@ type S3 struct {
 
 const emptySHA256 = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
-var (
-	s3Name      = regexp.MustCompile(`^[\w.:@+-]+$`)
-	s3ErrorCode = regexp.MustCompile(`<Code>(\w{1,64})</Code>`)
-)
+var s3Name = regexp.MustCompile(`^[\w.:@+-]+$`)
 
 func (s *S3) validate(report func(path, problem string)) {
 	if !s3Name.MatchString(s.Region) {
@@ -68,32 +66,70 @@ func (up *upstream) getObject(m message) (*http.Response, []Field, error) {
 		closeBody(m.Request)
 		return methodNotAllowed(m.Request), nil, nil
 	}
-	path, ok := objectPath(m.target)
+	raw, _, _ := strings.Cut(m.target, "?")
+	resp, fields, err := up.getKey(m, raw)
+	// S3 and CloudFront read "+" as a space. Trying that second keeps keys with a "+" working.
+	if err == nil && strings.Contains(raw, "+") && (resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusForbidden) {
+		_ = resp.Body.Close()
+		return up.getKey(m, strings.ReplaceAll(raw, "+", "%20"))
+	}
+	return resp, fields, err
+}
+
+// BucketHeaders are the only request headers that a bucket receives, apart from the signature.
+var BucketHeaders = []string{
+	"range", "if-range", "if-match", "if-none-match", "if-modified-since", "if-unmodified-since",
+	"accept-encoding", "origin", "user-agent", "via", "cdn-loop",
+}
+
+// getKey requests the object at an escaped path.
+func (up *upstream) getKey(m message, raw string) (*http.Response, []Field, error) {
+	path, ok := objectPath(raw)
 	if !ok {
 		return plainResponse(m.Request, http.StatusNotFound, ""), nil, nil
 	}
-	prefix := strings.TrimSuffix(up.base.Path, "/")
-	signed := up.cfg.S3.sign(up.pem.s3Secret, m.Method, up.cfg.host(up.base), s3Escape(prefix)+path, time.Now())
-	for _, f := range m.fields {
-		switch f.Name {
-		case "range", "if-range", "if-match", "if-none-match", "if-modified-since", "if-unmodified-since",
-			"accept-encoding", "origin", "user-agent", "via", "cdn-loop":
-			signed = append(signed, f)
-		}
-	}
-	m.target, m.fields = path, signed
-	resp, fields, err := listed(up.roundTrip(m, nil))
+	m.target = path
+	resp, fields, err := up.sendSigned(m)
 	switch {
 	case err != nil:
-	case resp.StatusCode == http.StatusBadRequest, resp.StatusCode == http.StatusForbidden:
-		return plainResponse(m.Request, resp.StatusCode, errorCode(resp)), nil, nil
-	case prefix == "" && strings.Count(path, "/") == 1 && resp.StatusCode == http.StatusOK &&
+		return nil, nil, err
+	case resp.StatusCode >= http.StatusBadRequest, resp.StatusCode == http.StatusMovedPermanently && firstOf(fields, "location") == "":
+		return up.bucketError(m, resp, fields)
+	case up.bucketPrefix() == "" && strings.Count(path, "/") == 1 && resp.StatusCode == http.StatusOK &&
 		firstOf(fields, "etag") == "" && strings.Contains(firstOf(fields, "content-type"), "/xml"):
 		// The URL names no bucket, so this path did. Objects have an ETag; this is a listing.
 		_ = resp.Body.Close()
 		return plainResponse(m.Request, http.StatusNotFound, ""), nil, nil
 	}
-	return resp, varyByOrigin(fields), err
+	up.rejection.Store(nil)
+	return resp, varyByOrigin(fields), nil
+}
+
+// bucketPrefix returns the path of the origin's URL in the form that is signed.
+func (up *upstream) bucketPrefix() string { return s3Escape(strings.TrimSuffix(up.base.Path, "/")) }
+
+func (up *upstream) sendSigned(m message) (*http.Response, []Field, error) {
+	signed := up.cfg.S3.sign(up.pem.s3Secret, m.Method, up.cfg.host(up.base), up.bucketPrefix()+m.target, time.Now())
+	for _, f := range m.fields {
+		if slices.Contains(BucketHeaders, f.Name) {
+			signed = append(signed, f)
+		}
+	}
+	m.fields = signed
+	return listed(up.roundTrip(m, nil))
+}
+
+// signHealthCheck turns a health check into a signed request for an object. Its path may
+// include the path of the origin's URL or be relative to it.
+func (up *upstream) signHealthCheck(r *http.Request) {
+	path, _ := objectPath(r.URL.Opaque)
+	if !strings.HasPrefix(path, up.bucketPrefix()+"/") {
+		path = up.bucketPrefix() + path
+	}
+	r.URL.Opaque = path
+	for _, f := range up.cfg.S3.sign(up.pem.s3Secret, r.Method, r.Host, path, time.Now()) {
+		r.Header.Set(f.Name, f.Value)
+	}
 }
 
 // varyByOrigin adds Origin to Vary. S3 omits it, along with the CORS headers, if the request has
@@ -105,16 +141,6 @@ func varyByOrigin(fields []Field) []Field {
 		}
 	}
 	return append(fields, Field{"vary", "Origin"})
-}
-
-// errorCode reduces an error of S3 to its code: the rest names the key and the account.
-func errorCode(resp *http.Response) string {
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, errorBytesMax)) // a part may do
-	_ = resp.Body.Close()
-	if found := s3ErrorCode.FindSubmatch(body); found != nil {
-		return string(found[1])
-	}
-	return ""
 }
 
 // objectPath returns the target's path in the form that is signed. It refuses what a

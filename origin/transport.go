@@ -121,6 +121,7 @@ func renew(old *upstream, cfg Config, log *slog.Logger) (*upstream, error) {
 	if err != nil || up.files != nil {
 		return up, err
 	}
+	up.log = log
 	if old != nil && old.files == nil {
 		if up.pool, up.budget, up.delays = old.pool, old.budget, old.delays; old.cfg.sameLink(cfg) && old.pem.equal(&pem) {
 			up.senders = old.senders

@@ -38,6 +38,9 @@ type Probe struct {
 	Send, Expect []byte // without HTTP
 	// ProxyProtocol is the version of the PROXY header to send first; "" for none.
 	ProxyProtocol string
+	// Sign, if not nil, authenticates an HTTP check. A check that fails is repeated without it:
+	// status pages such as MinIO's accept only anonymous requests.
+	Sign func(*http.Request)
 	// Dial opens connections; nil is a plain dialer's.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -64,7 +67,11 @@ func (p Probe) Check(ctx context.Context, address string) error {
 	}
 	var err error
 	if p.HTTP {
-		err = p.ask(ctx, address)
+		if err = p.ask(ctx, address); err != nil && p.Sign != nil {
+			if p.Sign = nil; p.ask(ctx, address) == nil {
+				return nil
+			}
+		}
 	} else {
 		err = p.exchange(ctx, address)
 	}
@@ -157,6 +164,9 @@ func (p *Probe) ask(ctx context.Context, address string) error {
 		u.Opaque = "//" + host + u.Opaque
 	}
 	r := &http.Request{Method: http.MethodGet, URL: u, Host: host, Header: http.Header{"User-Agent": {"edge-probe"}}}
+	if p.Sign != nil {
+		p.Sign(r)
+	}
 	resp, err := client.RoundTrip(r.WithContext(ctx))
 	if err != nil {
 		return err

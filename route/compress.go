@@ -20,11 +20,14 @@ const (
 // compressTypesDefault are the media types that shrink by much and that nobody
 // sends encoded already: text, code, data, vector images and plain fonts.
 var compressTypesDefault = []string{
-	"text/*", "application/javascript", "application/x-javascript", "application/json", "application/ld+json",
-	"application/manifest+json", "application/problem+json", "application/xml", "application/xhtml+xml",
-	"application/rss+xml", "application/atom+xml", "application/wasm", "application/vnd.ms-fontobject",
-	"image/svg+xml", "image/bmp", "image/x-icon", "font/ttf", "font/otf",
+	"text/*", "application/javascript", "application/x-javascript", "application/json", "application/*+json",
+	"application/xml", "application/*+xml", "application/yaml", "application/toml", "application/wasm",
+	"application/vnd.apple.mpegurl", "application/x-mpegurl", "audio/mpegurl", "audio/x-mpegurl", "model/*+json", "model/*+xml",
+	"image/svg+xml", "image/bmp", "image/x-icon", "image/vnd.microsoft.icon", "application/vnd.ms-fontobject", "font/ttf", "font/otf",
 }
+
+// framedTypes end in "+json" but are RPC streams, which compress each message themselves.
+var framedTypes = []string{"application/grpc+json", "application/grpc-web+json", "application/connect+json"}
 
 func (c *Compress) fillDefaults() {
 	if c.Codings == nil {
@@ -64,7 +67,7 @@ func (r *Route) compileCompress(c *Compress) {
 // Compressible says whether responses with this Content-Type are to be encoded.
 // It holds for none where there is no coding to do it with.
 func (r *Route) Compressible(contentType string) bool {
-	return r.Codings != 0 && len(r.compressTypes) > 0 && hasType(r.compressTypes, contentType)
+	return r.Codings != 0 && len(r.compressTypes) > 0 && hasType(r.compressTypes, contentType) && !hasType(framedTypes, contentType)
 }
 
 func validateCompress(at string, c *Compress, r reporter) {
@@ -83,12 +86,14 @@ func validateCompress(at string, c *Compress, r reporter) {
 	}
 }
 
-// compileTypes returns media types in lower case, those ending in "/" for all of
-// their kind.
+// compileTypes returns media types in lower case.
 func compileTypes(types []string) []string {
 	out := make([]string, len(types))
 	for i, mediaType := range types {
-		out[i] = strings.ToLower(strings.TrimSuffix(mediaType, "*"))
+		out[i] = strings.ToLower(mediaType)
+		if !strings.HasSuffix(mediaType, "/*") {
+			out[i] = strings.TrimSuffix(out[i], "*") // "text/html*" is text/html with any parameters
+		}
 	}
 	return out
 }

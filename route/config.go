@@ -263,7 +263,7 @@ type Compress struct {
 	// best, of equals the first of br, zstd, gzip. An empty list that is present
 	// makes none. Default [br, zstd, gzip].
 	Codings []string `yaml:"codings"`
-	// Types are the media types ("text/*", "image/svg+xml") that are encoded. What
+	// Types are the media types ("text/*", "application/*+json", "font/ttf") that are encoded. What
 	// the default leaves out gains little or comes encoded.
 	Types []string `yaml:"types"`
 	// MinBytes that a body must have to be encoded; those over 8MiB are not.

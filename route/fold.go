@@ -59,6 +59,8 @@ func (b *pathBuffer) fold(path string, use syntax) (folded string, found syntax)
 			}
 		}
 		switch {
+		case c == '+': // buckets read it as a space
+			c = ' '
 		case c == ';':
 			found |= pathParameters
 			inParameter = use&pathParameters != 0

@@ -115,8 +115,8 @@ func hasType(types []string, contentType string) bool {
 	mediaType, _, _ := strings.Cut(contentType, ";")
 	mediaType = strings.Trim(mediaType, " \t")
 	for _, want := range types {
-		if strings.HasSuffix(want, "/") {
-			if len(mediaType) > len(want) && strings.EqualFold(mediaType[:len(want)], want) {
+		if prefix, suffix, wild := strings.Cut(want, "*"); wild {
+			if len(mediaType) >= len(want) && strings.EqualFold(mediaType[:len(prefix)], prefix) && strings.EqualFold(mediaType[len(mediaType)-len(suffix):], suffix) {
 				return true
 			}
 		} else if strings.EqualFold(mediaType, want) {

@@ -1,0 +1,90 @@
+package origin
+
+// s3_error.go separates a bucket's errors about an object from those about edge's credentials.
+
+import (
+	"io"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+var s3ErrorCode = regexp.MustCompile(`<Code>(\w{1,64})</Code>`)
+
+// rejectionCauses has the error codes that only the operator can fix, and what to check.
+// AccessDenied is not among them: it is also the code for a missing object.
+var rejectionCauses = map[string]string{
+	"InvalidAccessKeyId":           "s3.key",
+	"InvalidSecurity":              "s3.key",
+	"InvalidToken":                 "s3.key",
+	"ExpiredToken":                 "s3.key",
+	"Unauthorized":                 "s3.key",
+	"SignatureDoesNotMatch":        "s3.secret_file",
+	"AuthorizationHeaderMalformed": "s3.region",
+	"InvalidRegion":                "s3.region",
+	"PermanentRedirect":            "the region in the url",
+	"RequestTimeTooSkewed":         "this node's clock",
+	"AccountProblem":               "the bucket's account",
+	"NotSignedUp":                  "the bucket's account",
+}
+
+// Rejection reports that a bucket does not accept edge's credentials or signature.
+type Rejection struct {
+	Reason string
+	Since  time.Time
+}
+
+// Rejection returns nil unless the origin is a bucket that rejected its latest request.
+func (t *Transport) Rejection(origin string) *Rejection {
+	if up := (*t.upstreams.Load())[origin]; up != nil {
+		return up.rejection.Load()
+	}
+	return nil
+}
+
+// bucketError turns a rejection into an origin failure. It reduces other errors to their code,
+// since the rest names the bucket, the key and the account.
+func (up *upstream) bucketError(m message, resp *http.Response, fields []Field) (*http.Response, []Field, error) {
+	code := errorCode(resp)
+	if m.Method == http.MethodHead && resp.StatusCode <= http.StatusForbidden { // the code is in the body
+		get := m
+		get.Request = m.WithContext(m.Context())
+		get.Method = http.MethodGet
+		if again, _, err := up.sendSigned(get); err == nil {
+			code = errorCode(again)
+		}
+	}
+	if cause, rejected := rejectionCauses[code]; rejected {
+		next := &Rejection{code + ": check " + cause, time.Now()}
+		if last := up.rejection.Load(); (last == nil || last.Reason != next.Reason) && up.rejection.CompareAndSwap(last, next) {
+			up.log.Error("origin: the bucket rejects requests", "err", next.Reason)
+		}
+		return nil, nil, up.count(errorf(KindConfiguration, "the bucket responded %s", next.Reason))
+	}
+	if resp.StatusCode < http.StatusInternalServerError {
+		up.rejection.Store(nil)
+	}
+	kept := []string{"cache-control", "content-range", "date", "expires", "retry-after", "vary"}
+	fields = slices.DeleteFunc(fields, func(f Field) bool {
+		return !slices.Contains(kept, f.Name) && !strings.HasPrefix(f.Name, "access-control-")
+	})
+	short := plainResponse(m.Request, resp.StatusCode, code)
+	maps.Copy(short.Header, mapOf(varyByOrigin(fields)))
+	return short, nil, nil
+}
+
+// errorCode returns the code in an error response, if any, and closes the body.
+func errorCode(resp *http.Response) string {
+	defer resp.Body.Close()
+	if resp.StatusCode < http.StatusMultipleChoices {
+		return ""
+	}
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, errorBytesMax)) // a part may do
+	if found := s3ErrorCode.FindSubmatch(body); found != nil {
+		return string(found[1])
+	}
+	return ""
+}
