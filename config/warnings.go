@@ -17,6 +17,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"golang.org/x/net/idna"
 	"golang.org/x/sys/unix"
@@ -37,6 +38,7 @@ func (c *Config) warn(d *decoder) {
 	c.warnZeros(d)
 	c.warnFiles(d)
 	c.warnMachine(d)
+	c.warnIneffective(d)
 	if !c.dnsAlone {
 		c.warnOrigins(d)
 		c.warnStreams(d)
@@ -100,11 +102,22 @@ func (c *Config) warnZeros(d *decoder) {
 		switch {
 		case !zeros[path]:
 		case !v.IsZero():
-			d.warn(path, fmt.Sprintf("0 has no meaning here, so the default is in force: %v", v.Interface()))
+			d.warn(path, fmt.Sprintf("0 has no meaning here, so the default is in force: %v%s", v.Interface(), zeroAdvice(path)))
 		case elsewhere.MatchString(path):
-			d.warn(path, "0 has no meaning here, so it counts as left out")
+			d.warn(path, "0 has no meaning here, so it counts as left out"+zeroAdvice(path))
 		}
 	}
+}
+
+// zeroAdvice names the settings for what a limit of 0 means in other proxies.
+func zeroAdvice(path string) string {
+	switch {
+	case strings.HasSuffix(path, ".body_bytes"):
+		return "; write a large size such as 1TiB to lift the limit, or methods: [GET] to refuse uploads"
+	case strings.HasSuffix(path, ".cache.max_bytes"):
+		return "; write a larger size to raise the limit, or bypass: true to store nothing"
+	}
+	return ""
 }
 
 // files are the keys whose values are paths of files that have to be there, inPEM

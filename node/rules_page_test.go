@@ -24,15 +24,15 @@ var rulesPage = map[string][]string{
 	"`location ~ /\\. { deny all; }`":               {"GET /.git/config > 403", "GET /a/.env > 403", "GET /%2egit/a > 400", "GET /.well-known/a > 200"},
 	"`location = /ping { return 200 \"pong\"; }`":   {"GET /ping > 200 | !X-Origin | Content-Type: text/plain* | Content-Length: 4", "GET /ping/a > 200 | X-Origin: web"},
 	"`return 301 https://$host$request_uri;`":       {"GET /a?b=1 > 301 | Location: https://*/a?b=1"},
-	"`rewrite ^/old/(.*)$ /new/$1 permanent;`":      {"GET /old/a/b > 301 | Location: /new/a/b"},
-	"`rewrite ^/p/([0-9]+)$ /page.php?id=$1 last;`": {"GET /p/12 > 200 | saw GET /page.php?id=12", "GET /p/a > 200 | saw GET /p/a"},
+	"`rewrite ^/old/(.*)$ /new/$1 permanent;`":      {"GET /old/a/b > 301 | Location: /new/a/b", "GET /old/a?q=1&r > 301 | Location: /new/a?q=1&r"},
+	"`rewrite ^/p/([0-9]+)$ /page.php?id=$1 last;`": {"GET /p/12 > 200 | saw GET /page.php?id=12", "GET /p/12?a=1 > 200 | saw GET /page.php?id=12&a=1", "GET /p/a > 200 | saw GET /p/a"},
 	"`proxy_cache_valid 200 1h; proxy_cache_valid 404 1m;`": {
 		"GET /a | X-Say: Cache-Control: > 200 | Cache-Status: *ttl=3???;*", "GET /b | X-Say: Cache-Control: ; :status: 404 > 404 | Cache-Status: *ttl=??;*"},
 	"`proxy_ignore_headers Cache-Control;`": {"GET /a | X-Say: Cache-Control: private, no-store > 200", "GET /a > 200 | Cache-Status: *hit*"},
 	"`proxy_ignore_headers Set-Cookie;`":    {"GET /a | X-Say: Set-Cookie: a=b > 200 | !Set-Cookie", "GET /a > 200 | Cache-Status: *hit* | !Set-Cookie"},
 	"`proxy_cache_bypass $cookie_session; proxy_no_cache $cookie_session;`": {
 		"GET /a > 200", "GET /a > 200 | Cache-Status: *hit*", "GET /a | Cookie: session=1 > 200 | Cache-Status: *fwd=bypass*"},
-	"`proxy_cache_key $host$uri$cookie_lang;`":     {"GET /a?x | Cookie: lang=de > 200", "GET /a | Cookie: lang=de; b=1 > 200 | Cache-Status: *hit*", "GET /a > 200 | Cache-Status: *uri-miss*"},
+	"`proxy_cache_key $host$uri$cookie_lang;`":     {"GET /a?x | Cookie: lang=de > 200 | saw GET /a", "GET /a | Cookie: lang=de; b=1 > 200 | Cache-Status: *hit*", "GET /a > 200 | Cache-Status: *uri-miss*"},
 	"`proxy_cache_use_stale error http_503;`":      {"GET /a | X-Say: Cache-Control: max-age=0 > 200", "GET /a | X-Say: :status: 503 > 200 | Cache-Status: *fwd=stale*"},
 	"`add_header X-Cache $upstream_cache_status;`": {"GET /a > 200 | X-Cache: uri-miss", "GET /a > 200 | X-Cache: hit"},
 	"`proxy_hide_header X-Powered-By;`":            {"GET /a | X-Say: X-Powered-By: PHP > 200 | !X-Powered-By"},

@@ -48,6 +48,9 @@ type ErrorPage struct {
 
 const fallbacksMax = 8
 
+// HasOrigins reports whether f itself names an origin.
+func (f Fallback) HasOrigins() bool { return f.Origin != "" || len(f.Origins) > 0 }
+
 // resolved writes the short forms out. It runs before merging: a host's page for outages
 // must not become the page for a route's 404.
 func (f Fallback) resolved() Fallback {

@@ -58,8 +58,8 @@ func (t *Table) SetLayouts(layouts map[string]*Layout) {
 	}
 }
 
-// policies yields the policy of the host and those of its routes and rules.
-func (h *Host) policies(yield func(*Policy) bool) {
+// Policies yields the policy of the host and those of its routes and rules.
+func (h *Host) Policies(yield func(*Policy) bool) {
 	more := yield(&h.Policy)
 	for i := 0; more && i < len(h.Routes); i++ {
 		more = yield(&h.Routes[i].Policy)
@@ -71,7 +71,7 @@ func (h *Host) policies(yield func(*Policy) bool) {
 
 // origins returns the names of the origins that serve the host's content.
 func (h *Host) origins() (names []string) {
-	for p := range h.policies {
+	for p := range h.Policies {
 		names = append(append(names, p.Origin, p.Fallback.Origin), p.Fallback.Origins...)
 	}
 	slices.Sort(names)
@@ -80,7 +80,7 @@ func (h *Host) origins() (names []string) {
 
 // pathDecides reports whether a route, a rule or a rewrite depends on the request's path.
 func (h *Host) pathDecides() bool {
-	for p := range h.policies {
+	for p := range h.Policies {
 		if compileRewrite(p.Rewrite) != nil || compileRewrite(p.Fallback.Rewrite) != nil {
 			return true
 		}

@@ -140,7 +140,7 @@ func appendTo(dst []byte, pieces []piece, host, target, path, query string, foun
 			dst = appendURLPart(dst, path)
 		case 'q':
 			endsQuery := i == len(pieces)-1 || strings.HasPrefix(pieces[i+1].text, "#")
-			if query == "" && endsQuery && len(dst) > 0 && dst[len(dst)-1] == '?' {
+			if query == "" && endsQuery && len(dst) > 0 && (dst[len(dst)-1] == '?' || strings.HasSuffix(pieces[i-1].text, "&")) {
 				dst = dst[:len(dst)-1]
 			}
 			dst = appendVisible(dst, query)

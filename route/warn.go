@@ -17,9 +17,7 @@ func WarnHosts(hosts []Host, report func(path, warning string)) {
 	r := reporter(report)
 	for i := range hosts {
 		h, at := &hosts[i], fmt.Sprintf("[%d]", i)
-		for k := range h.Redirects {
-			warnPath(fmt.Sprintf("%s.redirects[%d].path", at, k), h.Redirects[k].Path, r)
-		}
+		warnRedirects(at, h, r)
 		warnPolicy(at, &h.Policy, r)
 		nested := newNesting(h.Routes)
 		for k := range h.Routes {
@@ -37,7 +35,7 @@ func WarnHosts(hosts []Host, report func(path, warning string)) {
 }
 
 func warnPath(at, pattern string, r reporter) {
-	if len(pattern) > 1 && strings.HasSuffix(pattern, "/") {
+	if len(pattern) > 1 && strings.HasSuffix(pattern, "/") && !strings.Contains(pattern, "*") {
 		r.add(at, "%q is that path alone: write %q if what is below it is meant, too", pattern, pattern+"*")
 	}
 }
@@ -63,6 +61,8 @@ func warnPolicy(at string, p *Policy, r reporter) {
 	if share, bypass := p.Events.Share, p.Cache.Bypass; share != nil && *share && bypass != nil && *bypass {
 		r.add(at+".events.share", "has no effect with cache.bypass: remove the bypass, event streams are never stored")
 	}
+	p.Rewrite.warn(at+".rewrite", r)
+	p.Fallback.Rewrite.warn(at+".fallback.rewrite", r)
 	warnPlaceholders(at+".request", p.Request, false, r)
 	warnPlaceholders(at+".response", p.Response, true, r)
 	for _, list := range []struct {

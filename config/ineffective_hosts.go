@@ -1,0 +1,85 @@
+package config
+
+// ineffective_hosts.go is ineffective.go for hosts, routes and rules.
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"edgecdn/origin"
+	"edgecdn/route"
+)
+
+// hostFeatures says what a host turns on in any of its policies. Settings are inherited, so
+// one that depends on a feature is reported only if the whole host lacks that feature.
+type hostFeatures struct {
+	sharedEvents, fallbackOrigins, fallbackPage, codings bool
+	endsBypass                                           bool // a route or rule has bypass: false
+	otherThanBuckets                                     bool
+}
+
+func (c *Config) featuresOf(h *route.Host) (f hostFeatures) {
+	for p := range h.Policies {
+		f.sharedEvents = f.sharedEvents || isTrue(p.Events.Share)
+		f.fallbackOrigins = f.fallbackOrigins || p.Fallback.HasOrigins()
+		f.fallbackPage = f.fallbackPage || p.Fallback.Page != ""
+		f.codings = f.codings || len(p.Cache.Compress.Codings) > 0
+		f.endsBypass = f.endsBypass || p != &h.Policy && p.Cache.Bypass != nil && !*p.Cache.Bypass
+		f.otherThanBuckets = f.otherThanBuckets || p.Access.Ask != nil ||
+			slices.ContainsFunc(append([]string{p.Origin, p.Fallback.Origin}, p.Fallback.Origins...), func(name string) bool {
+				return name != "" && c.Origins[name].S3 == nil
+			})
+	}
+	return f
+}
+
+func isTrue(b *bool) bool { return b != nil && *b }
+
+func (c *Config) warnIneffectiveOnHost(d *decoder, path string, h *route.Host) {
+	features, defaults := c.featuresOf(h), route.Host{}.WithDefaults()
+	check := func(path string, p *route.Policy) {
+		s := block{d, path, p, &defaults.Policy}
+		features.warn(s, p)
+		if !features.endsBypass && (isTrue(p.Cache.Bypass) || isTrue(h.Cache.Bypass)) {
+			const reason = "with cache.bypass"
+			s.unusedIf(true, reason, "cache.stale_while_revalidate", "cache.stale_if_error", "cache.max_bytes", "cache.request_directives")
+			s.unusedIf(!slices.ContainsFunc(p.Cache.Freshness, func(f route.Freshness) bool { return f.CacheControl != "" }), reason, "cache.freshness")
+		}
+		if !features.otherThanBuckets || p != &h.Policy && c.Origins[p.Origin].S3 != nil && !features.fallbackOrigins {
+			s.unusedIf(true, "on a bucket, which receives only ranges, conditions, Accept-Encoding, Origin and User-Agent", droppedByBuckets(p.Request)...)
+		}
+	}
+	check(path, &h.Policy)
+	for i := range h.Routes {
+		check(fmt.Sprintf("%s.routes[%d]", path, i), &h.Routes[i].Policy)
+	}
+	for i := range h.Rules {
+		at, rule := fmt.Sprintf("%s.rules[%d]", path, i), &h.Rules[i]
+		if rule.Respond == nil {
+			check(at, &rule.Policy)
+		}
+		block{d, at, rule, route.Rule{}}.unusedIf(rule.Respond != nil, "with respond", "origin", "cache", "rewrite", "replace", "graphql", "events")
+	}
+}
+
+func (f hostFeatures) warn(s block, p *route.Policy) {
+	s.unusedIf(!f.sharedEvents, "without events.share", "events.replay")
+	s.unusedIf(!f.codings, "without compress.codings", "cache.compress.types", "cache.compress.min_bytes", "cache.compress.passing")
+	s.unusedIf(!f.fallbackOrigins, "without fallback.origins", "fallback.rewrite")
+	s.unusedIf(!f.fallbackOrigins && p.Fallback.Page == "", "without fallback.origins, or a fallback.page beside it", "fallback.statuses")
+	s.unusedIf(!f.fallbackPage && !p.Fallback.HasOrigins(), "without fallback.page, or fallback.origins beside it", "fallback.status")
+}
+
+// droppedByBuckets returns the keys of the request headers that a bucket does not receive.
+func droppedByBuckets(f route.Fields) (keys []string) {
+	for verb, headers := range map[string]map[string]string{"set": f.Set, "add": f.Add, "default": f.Default} {
+		for name := range headers {
+			if !slices.Contains(origin.BucketHeaders, strings.ToLower(name)) {
+				keys = append(keys, "request."+verb+"."+name)
+			}
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
