@@ -30,7 +30,14 @@ var allowedImports = map[string][]string{
 	"access/signedurl":      {},
 	"admin":                 {"preload", "purge", "publish", "view"},
 	"bench":                 {},
-	"cache":                 {"route", "graphql", "cache/store"},
+	"cache":                 {"route", "graphql", "message", "proxy", "cache/cachekey", "cache/compress", "cache/policy", "cache/purged", "cache/store"},
+	"cache/cachekey":        {"route", "message", "cache/compress"},
+	"cache/compress":        {"route", "message"},
+	"cache/policy":          {"route", "message", "cache/compress"},
+	"cache/purged":          {"route", "message", "cache/cachekey", "cache/policy", "cache/store"},
+	"message":               {"route"},
+	"proxy":                 {"route", "message", "cache/cachekey", "cache/compress", "cache/policy"},
+	"internal/buffers":      {},
 	"cache/cachetest":       {},
 	"cache/store":           {},
 	"cache/store/storetest": {"cache/store"},
@@ -58,29 +65,29 @@ var allowedImports = map[string][]string{
 	"internal/trace":        {},
 	"internal/textfiletest": {},
 	"internal/unit":         {},
-	"peer":                  {"cache", "cluster", "route", "internal/h1"},
+	"peer":                  {"cache", "message", "cluster", "route", "internal/h1"},
 	"pool":                  {},
 	"node":                  {"*"},
 	"origin":                {"pool", "route", "internal/h1", "publish"},
-	"preload":               {"cache", "cluster", "route"},
+	"preload":               {"cache", "message", "cluster", "route"},
 	"publish":               {"cluster"},
-	"purge":                 {"cache"},
+	"purge":                 {"cache/purged"},
 	"relay":                 {},
 	"route":                 {"access/htpasswd", "access/signedurl"},
 	"internal/glob":         {},
 	"internal/h1":           {},
 	"internal/huffman":      {},
-	"server":                {"route", "access", "cache", "server/gate", "server/h1", "server/h2", "server/h3"},
-	"server/gate":           {"route", "access", "access/signedurl", "cache", "pool", "internal/h1"},
-	"server/h1":             {"cache", "server/gate", "internal/h1"},
-	"server/h2":             {"cache", "server/gate", "internal/h1", "internal/huffman"},
-	"server/h3":             {"cache", "server/gate", "internal/h1", "internal/huffman"},
+	"server":                {"route", "access", "cache", "message", "server/gate", "server/h1", "server/h2", "server/h3"},
+	"server/gate":           {"route", "access", "access/signedurl", "cache", "message", "pool", "internal/h1"},
+	"server/h1":             {"cache", "message", "server/gate", "internal/h1"},
+	"server/h2":             {"cache", "message", "server/gate", "internal/h1", "internal/huffman"},
+	"server/h3":             {"cache", "message", "server/gate", "internal/h1", "internal/huffman"},
 	"view":                  {"cluster"},
-	"server/wiretest":       {"server/gate", "access", "cache", "route"},
+	"server/wiretest":       {"server/gate", "access", "cache", "message", "route"},
 }
 
 // leaves may be imported by all; what else is in internal/ may not.
-var leaves = []string{"relay", "internal/authority", "internal/discarded", "internal/durable", "internal/glob", "internal/listen", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
+var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/discarded", "internal/durable", "internal/glob", "internal/listen", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{
@@ -102,7 +109,9 @@ var importers = map[string][]string{
 
 // forbiddenImports may never be imported by a package, whatever the reason.
 var forbiddenImports = map[string][]string{
-	"cache/store": {"net/http"}, // knows no HTTP
+	"cache/store":  {"net/http"},        // knows no HTTP
+	"cache":        {module + "/relay"}, // WebSocket, gRPC and event streams belong to proxy
+	"cache/policy": {"io", "net", "os"}, // pure functions
 }
 
 const (

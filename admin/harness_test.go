@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 	"edgecdn/preload"
 	"edgecdn/publish"
 	"edgecdn/purge"
@@ -155,7 +155,7 @@ func (f *purgesFake) Purge(_ context.Context, r purge.Request) (purge.Receipt, e
 func receiptOf(r purge.Request) purge.Receipt {
 	receipt := purge.Receipt{
 		Time: time.Now().UTC(), Actor: r.Actor, Reason: r.Reason, Kind: r.Kind, Mode: purge.Hard, State: purge.Applied,
-		Targets: names(r), TargetsTotal: len(r.Targets), Counts: cache.PurgeCount{Memory: 1, Disk: 2}, Nodes: []purge.Node{},
+		Targets: names(r), TargetsTotal: len(r.Targets), Counts: purged.Count{Memory: 1, Disk: 2}, Nodes: []purge.Node{},
 	}
 	if r.Soft {
 		receipt.Mode = purge.Soft
@@ -220,7 +220,7 @@ func (f *purgesFake) Counts(ctx context.Context, id purge.ID) (purge.Receipt, bo
 	receipt, ok := f.Receipt(ctx, id)
 	receipt.Nodes = slices.Clone(receipt.Nodes)
 	for i := range receipt.Nodes {
-		receipt.Nodes[i].Counts = &cache.PurgeCount{Memory: 7}
+		receipt.Nodes[i].Counts = &purged.Count{Memory: 7}
 	}
 	return receipt, ok
 }

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/preload"
 	"edgecdn/route"
 )
@@ -15,7 +16,7 @@ import (
 // refusingCache stores nothing.
 type refusingCache struct{ preload.Cache }
 
-func (refusingCache) Preload(context.Context, *cache.Request, func(int64)) cache.Preloaded {
+func (refusingCache) Preload(context.Context, *message.Request, func(int64)) cache.Preloaded {
 	return cache.Preloaded{Failure: "status 404"}
 }
 
@@ -25,7 +26,7 @@ func TestPreloadAPI(t *testing.T) {
 			Self: "a", Cache: refusingCache{}, Capacity: func() int64 { return 1 },
 			Match: func(string, string) (*route.Route, error) { return &route.Route{Origin: "o"}, nil },
 			Nodes: func() []preload.Node { return []preload.Node{{Name: "a", Site: "fra", Serving: true}} },
-			Owner: func(string, *cache.Request) string { return "" },
+			Owner: func(string, *message.Request) string { return "" },
 		})
 		var running sync.WaitGroup
 		running.Go(func() { preloader.Run(t.Context()) })

@@ -10,11 +10,13 @@ import (
 
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
+	"edgecdn/message"
+	"edgecdn/proxy"
 	"edgecdn/route"
 )
 
 // browserFields are what a browser sends.
-var browserFields = []Field{
+var browserFields = []message.Field{
 	{"connection", "keep-alive"},
 	{"user-agent", "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36"},
 	{"accept", "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,image/webp,*/*;q=0.8"},
@@ -36,7 +38,7 @@ var browserFields = []Field{
 // hitCase is a request that memory answers, by what has to be judged for it.
 type hitCase struct {
 	name   string
-	fields []Field
+	fields []message.Field
 	host   route.Host
 	vary   string
 	more   []string // fields of the response: name, value, ...
@@ -45,27 +47,27 @@ type hitCase struct {
 }
 
 var hitCases = []hitCase{
-	{name: "bare", fields: []Field{}, status: 200},
+	{name: "bare", fields: []message.Field{}, status: 200},
 	{name: "browser", status: 200},
-	{name: "if-none-match", fields: append([]Field{{"if-none-match", `"0", W/"1"`}}, browserFields...), status: 304},
-	{name: "if-modified-since", fields: append([]Field{{"if-modified-since", "Mon, 01 Jan 2024 00:00:00 GMT"}}, browserFields...), status: 304},
-	{name: "if-match", fields: append([]Field{{"if-match", `"1"`}}, browserFields...), status: 200},
-	{name: "range", fields: append([]Field{{"range", "bytes=100-199"}, {"if-range", `"1"`}}, browserFields...), status: 206},
-	{name: "no-range", fields: append([]Field{{"range", "bytes=100000-"}}, browserFields...), status: 416},
-	{name: "authorization", fields: append([]Field{{"authorization", "Bearer x"}}, browserFields...), status: 200},
+	{name: "if-none-match", fields: append([]message.Field{{"if-none-match", `"0", W/"1"`}}, browserFields...), status: 304},
+	{name: "if-modified-since", fields: append([]message.Field{{"if-modified-since", "Mon, 01 Jan 2024 00:00:00 GMT"}}, browserFields...), status: 304},
+	{name: "if-match", fields: append([]message.Field{{"if-match", `"1"`}}, browserFields...), status: 200},
+	{name: "range", fields: append([]message.Field{{"range", "bytes=100-199"}, {"if-range", `"1"`}}, browserFields...), status: 206},
+	{name: "no-range", fields: append([]message.Field{{"range", "bytes=100000-"}}, browserFields...), status: 416},
+	{name: "authorization", fields: append([]message.Field{{"authorization", "Bearer x"}}, browserFields...), status: 200},
 	{name: "vary", vary: "Accept-Encoding, Accept-Language", status: 200},
 	{name: "vary-listed", vary: "Accept-Language", status: 200,
 		host: route.Host{Policy: route.Policy{Cache: route.Cache{Vary: map[string][]string{"Accept-Language": {"de", "en"}}}}}},
 	{name: "groups", status: 200, more: []string{"Cache-Groups", `"a", "b"`, "Surrogate-Key", "c d e", "Cache-Tag", "f,g,h"}},
 	{name: "stale-windows", status: 200, more: []string{"CDN-Cache-Control", "max-age=36000, stale-while-revalidate=60, stale-if-error=600"}},
 	{name: "coded", status: 200, coding: "br", more: []string{"Content-Type", "text/css"}},
-	{name: "coded-304", fields: append([]Field{{"if-none-match", `W/"1"`}}, browserFields...), status: 304, more: []string{"Content-Type", "text/css"}},
+	{name: "coded-304", fields: append([]message.Field{{"if-none-match", `W/"1"`}}, browserFields...), status: 304, more: []string{"Content-Type", "text/css"}},
 	{name: "key", status: 200, host: route.Host{Policy: route.Policy{Cache: route.Cache{
 		Key: route.Key{Headers: []string{"Accept-Language"}, Cookies: []string{"theme"}, Query: route.Query{Deny: []string{"utm_*"}}}}}}},
 }
 
 // hitBed is a cache with so many stored responses, and the request for each.
-func hitBed(t testing.TB, hc hitCase, keys int) (*Cache, []*Request) {
+func hitBed(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request) {
 	t.Helper()
 	memory, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 256 << 20}, Prepare: Prepare}, nil)
 	if err != nil {
@@ -90,17 +92,18 @@ func hitBed(t testing.TB, hc hitCase, keys int) (*Cache, []*Request) {
 		}
 		return resp, err
 	}}}
-	c := New(Config{Store: memory, Origin: cachetest.Origin(o.answer)})
+	c := New(Config{Store: memory, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(o.answer)})})
 	b := &bed{cache: c, table: table, origin: o}
 	if fields == nil {
 		fields = browserFields
 	}
-	requests := make([]*Request, keys)
+	requests := make([]*message.Request, keys)
 	for i := range requests {
 		target := fmt.Sprintf("/assets/%d/page-%d.html?v=%d", i%97, i, i)
 		for range 2 { // fetched, and asked for in a coding
 			b.do(t.Context(), b.request("GET", target, browserFields...))
 			c.work.Wait()
+			c.compression.Wait()
 		}
 		requests[i] = b.request("GET", target, fields...)
 	}
@@ -121,13 +124,13 @@ func TestHitAllocatesNothing(t *testing.T) {
 			r := requests[0]
 			allocs := testing.AllocsPerRun(200, func() {
 				hit, ok := c.Lookup(r)
-				if !ok || hit.Status != hc.status || hit.coding != hc.coding {
-					t.Fatal(ok, hit.Status, hit.coding)
+				if !ok || hit.Status != hc.status {
+					t.Fatal(ok, hit.Status)
 				}
 				hit.Release()
 			})
-			if allocs != 0 {
-				t.Errorf("%v allocations", allocs)
+			if coding := hitCoding(c, r); allocs != 0 || coding != hc.coding {
+				t.Errorf("%v allocations, coding %q", allocs, coding)
 			}
 		})
 	}
@@ -159,12 +162,12 @@ func BenchmarkHitFence(b *testing.B) {
 	const slice = 500
 	best := [2]time.Duration{time.Hour, time.Hour}
 	var caches [2]*Cache
-	var requests [2][]*Request
+	var requests [2][]*message.Request
 	for side := range caches {
 		caches[side], requests[side] = hitBed(b, hitCase{}, slice)
 	}
-	caches[1].Fence()
-	caches[1].Unfence()
+	caches[1].purges.Fence()
+	caches[1].purges.Unfence()
 	for b.Loop() {
 		for side, c := range caches {
 			began := time.Now()
@@ -190,7 +193,7 @@ func BenchmarkFields(b *testing.B) {
 		b.Fatal("no hit")
 	}
 	defer hit.Release()
-	fields := make([]Field, 0, 32)
+	fields := make([]message.Field, 0, 32)
 	b.ReportAllocs()
 	for b.Loop() {
 		fields = hit.AppendFields(fields[:0])
@@ -201,7 +204,7 @@ func BenchmarkFields(b *testing.B) {
 func BenchmarkMiss(b *testing.B) {
 	c, requests := hitBed(b, hitCase{}, 1)
 	r := requests[0]
-	hr, err := http.NewRequestWithContext(NewContext(b.Context(), r), "GET", "https://a.test/", nil)
+	hr, err := http.NewRequestWithContext(message.NewContext(b.Context(), r), "GET", "https://a.test/", nil)
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"testing"
+
+	"edgecdn/message"
 )
 
 // bodies counts the bodies of an origin's responses that are not closed: each holds a
@@ -48,7 +50,7 @@ func TestPartOfWhatIsNotStored(t *testing.T) {
 		}
 		for _, status = range []int{200, 404} {
 			path := map[int]string{200: "/a", 404: "/b"}[status]
-			w := b.do(t.Context(), b.request("GET", path, Field{"range", "bytes=1000-1009"}))
+			w := b.do(t.Context(), b.request("GET", path, message.Field{"range", "bytes=1000-1009"}))
 			if n := b.origin.bodies.open.Load(); w.status != status || n != 0 {
 				t.Errorf("status %d, want %d; %d bodies left open", w.status, status, n)
 			}

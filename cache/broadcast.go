@@ -1,6 +1,8 @@
 package cache
 
-import "sync"
+import (
+	"sync"
+)
 
 // broadcast wakes all goroutines that wait for a change. It allocates only when one waits.
 type broadcast struct {

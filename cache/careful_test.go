@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"edgecdn/cache/policy"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -27,7 +29,7 @@ func TestDownloadIsOneRequest(t *testing.T) {
 		}
 		// Neither is one that goes on in the middle many.
 		o.ranges = nil
-		if w := b.do(context.Background(), b.request("GET", "/resumed", Field{"range", "bytes=7000000-"})); w.status != 206 ||
+		if w := b.do(context.Background(), b.request("GET", "/resumed", message.Field{"range", "bytes=7000000-"})); w.status != 206 ||
 			!bytes.Equal(w.body.Bytes(), o.bytes(7e6, size-7e6)) || len(o.ranges) > onwardAfter+3 { // one more if the first slice is stored before it is read
 			t.Error(w.status, w.body.Len(), o.ranges)
 		}
@@ -164,9 +166,9 @@ func TestVariantsAreBoundedAtOnce(t *testing.T) {
 			time.Sleep(time.Duration(len(r.Header.Get("X-V"))) * time.Millisecond)
 			return answering(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Vary", "X-V")(r)
 		}
-		const all = 5*variantsMax + 7
+		const all = 5*policy.VariantsMax + 7
 		ask := func(i int) *recorder {
-			return b.do(context.Background(), b.request("GET", "/a", Field{"x-v", strconv.Itoa(i)}))
+			return b.do(context.Background(), b.request("GET", "/a", message.Field{"x-v", strconv.Itoa(i)}))
 		}
 		done := make(chan bool)
 		for first := range 32 {
@@ -182,13 +184,13 @@ func TestVariantsAreBoundedAtOnce(t *testing.T) {
 		}
 		kept := 0
 		for i := range all {
-			r := b.request("GET", "/a", Field{"x-v", strconv.Itoa(i)})
+			r := b.request("GET", "/a", message.Field{"x-v", strconv.Itoa(i)})
 			if hit, ok := b.cache.Lookup(r); ok {
 				hit.Release()
 				kept++
 			}
 		}
-		if kept == 0 || kept > variantsMax {
+		if kept == 0 || kept > policy.VariantsMax {
 			t.Error(kept, "variants are kept")
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptrace"
 	"net/textproto"
 	"sync"
 	"sync/atomic"
@@ -15,8 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"net/http/httptrace"
-
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -286,7 +286,7 @@ func TestCollapseByVariant(t *testing.T) {
 		for i := range 90 {
 			lang := []string{"de", "en", "fr"}[i%3]
 			wg.Go(func() {
-				w := b.do(context.Background(), b.request("GET", "/a", Field{"accept-language", lang}))
+				w := b.do(context.Background(), b.request("GET", "/a", message.Field{"accept-language", lang}))
 				if w.body.String() != lang {
 					t.Error("asked for", lang, "got", w.body.String())
 				}
@@ -313,7 +313,7 @@ func TestEarlyHintsReachOnlyTheirOwnClient(t *testing.T) {
 		var clients sync.WaitGroup
 		for _, cookie := range []string{"s=ann", "s=bob", "s=cyd"} {
 			clients.Go(func() {
-				w := b.do(t.Context(), b.request("GET", "/", Field{"cookie", cookie}))
+				w := b.do(t.Context(), b.request("GET", "/", message.Field{"cookie", cookie}))
 				if len(w.early) != 1 || w.early[0].Get("Set-Cookie") != cookie || w.early[0].Get("X-Debug") != "" || w.sent.Get("Set-Cookie") != "" {
 					t.Errorf("%s got the hints %v and the header %v", cookie, w.early, w.sent)
 				}
@@ -392,8 +392,8 @@ func TestLoopIsRefused(t *testing.T) {
 		b.origin.answers[""] = answering(200, http.NoBody, 0)
 		b.do(context.Background(), b.request("GET", "/a"))
 		loop := b.origin.last.Header.Get("Cdn-Loop")
-		w := b.do(context.Background(), b.request("GET", "/a", Field{"cdn-loop", "other, " + loop}))
-		if w.status != http.StatusLoopDetected || b.cache.stats.Loops.Load() != 1 {
+		w := b.do(context.Background(), b.request("GET", "/a", message.Field{"cdn-loop", "other, " + loop}))
+		if w.status != http.StatusLoopDetected || b.cache.proxy.Stats().Loops.Load() != 1 {
 			t.Error(w.status)
 		}
 	})
@@ -432,7 +432,7 @@ func TestRangeFarAheadOfAFill(t *testing.T) {
 		wg.Go(func() { b.do(ctx, b.request("GET", "/a")) })
 		_, _ = in.Write([]byte("begin"))
 		synctest.Wait()
-		w := b.do(context.Background(), b.request("GET", "/a", Field{"range", "bytes=900000000-900000002"}))
+		w := b.do(context.Background(), b.request("GET", "/a", message.Field{"range", "bytes=900000000-900000002"}))
 		if w.status != 206 || w.body.String() != "far" {
 			t.Error(w.status, w.body.String())
 		}

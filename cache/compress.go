@@ -17,92 +17,29 @@ package cache
 // must bring the plain body's tag for that, since a date does not tell plain from coded.
 
 import (
-	"sync/atomic"
-
+	"edgecdn/cache/compress"
+	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
-// encodeBytesMax is the size over which bodies are not encoded: it bounds what one
-// costs, to the processor and to those behind it in the queue.
-const encodeBytesMax = 8 << 20
-
-// encodable says whether the edge may encode a response that it is about to store.
-// length is the body's, -1 where unknown.
-func (p *response) encodable(rt *route.Route, length int64, trailers bool) bool {
-	if _, coded := p.field("content-encoding"); coded || trailers {
-		return false
-	}
-	contentType, _ := p.field("content-type")
-	return p.status == 200 && !p.has(flagNoTransform) && rt.Compressible(contentType) &&
-		(length < 0 || length >= rt.CompressBytesMin && length <= encodeBytesMax)
-}
-
-// indexCodings is index for what negotiation asks.
-func (p *response) indexCodings(fields []Field) {
-	p.coded = codingOf(fields)
-	p.negotiable = (p.salt != "" || p.coded != 0) && p.varyBy == nil && !p.sliced && p.status == 200 && !p.has(flagNoTransform)
-	if p.addVary = p.negotiable; !p.negotiable {
-		return
-	}
-	names, _ := varyNames(fields)
-	for _, name := range names {
-		p.addVary = p.addVary && name != acceptEncoding
-	}
-}
-
-// negotiation is what a request and a stored response agree on.
-type negotiation struct {
-	weights weights
-	// encode are the codings in which the client may get a body that is stored
-	// without one.
-	encode accepted
-	// decode: the client does not take the coding that the body is stored in.
-	decode bool
-}
-
-// negotiate finds out in which codings r may be answered from p, whose body has
-// size bytes, -1 where that is not known. A route without codings makes none.
-func (c *conditions) negotiate(r *Request, p *response, size int64) {
-	c.negotiation = negotiation{}
-	if !p.negotiable || r.level != LevelClient || c.cacheFields && parseControl(r.Fields, "cache-control").noTransform { // RFC 9111 5.2.1.6
-		return
-	}
-	c.weights = codingWeights(r.Fields)
-	if p.coded != 0 {
-		c.decode = c.weights.accepted()&p.coded == 0 && !isCodedFile(r, p)
-		return
-	}
-	if size < 0 || size >= r.Route.CompressBytesMin && size <= encodeBytesMax {
-		c.encode = c.weights.accepted() & accepted(r.Route.Codings)
-	}
-}
-
-// mayDiffer says whether the client might get other bytes than the stored ones.
-func (n *negotiation) mayDiffer() bool { return n.decode || n.encode != 0 }
-
-// wantsCoded says whether a coded body may take the place of an answer's: not where
-// the client speaks of the plain bytes.
-func (c *conditions) wantsCoded(a *answer) bool {
-	return c.encode != 0 && a.status == 200 && !c.hasIfMatch
-}
-
 // appendCoded makes a stored response's key the one of its body in a coding.
-func appendCoded(key []byte, p *response, coding int) []byte {
-	return append(append(append(key, "\ncoded"...), p.salt...), route.Codings[coding]...)
+func appendCoded(key []byte, p *policy.Response, coding int) []byte {
+	return append(append(append(key, "\ncoded"...), p.Salt()...), route.Codings[coding]...)
 }
 
 // coded returns the body of p in the coding that the client likes best of those
 // that there are, and asks for the one that it likes best of all. r.key holds
 // the key of p. Without deep only memory is looked into.
-func (c *Cache) coded(r *Request, p *response, n *negotiation, now int64, deep bool) (body store.Stored, coding int, ok bool) {
-	key, asked := len(r.key), false
-	for left := n.encode; ; left &^= 1 << coding {
-		if coding = n.weights.best(left); coding < 0 {
+func (c *Cache) coded(r *message.Request, p *policy.Response, conds *policy.Conditions, now int64, deep bool) (body store.Stored, coding int, ok bool) {
+	key, asked := len(r.KeyBuffer), false
+	for tried := compress.Set(0); ; tried |= 1 << coding {
+		if coding = conds.BestCoding(tried); coding < 0 {
 			return store.Stored{}, 0, false
 		}
-		r.key = appendCoded(r.key[:key], p, coding)
-		at := c.store.Hasher().Key(text(r.key))
+		r.KeyBuffer = appendCoded(r.KeyBuffer[:key], p, coding)
+		at := c.store.Hasher().Key(message.View(r.KeyBuffer))
 		body, ok = c.store.Lookup(at)
 		if !ok && deep {
 			if found, err := c.store.Open(at); err == nil {
@@ -116,68 +53,36 @@ func (c *Cache) coded(r *Request, p *response, n *negotiation, now int64, deep b
 			body.Close()
 			return store.Stored{}, 0, false
 		case !asked:
-			c.ask(text(r.key[:key]), p, coding, at.Hash.Lo, now)
+			if !c.compression.Add(compress.Job{Key: message.View(r.KeyBuffer[:key]), Salt: p.Salt(), Coding: coding}, at.Hash.Lo, now) {
+				c.stats.EncodingsDropped.Add(1)
+			}
 			asked = true
 		}
 	}
 }
 
-// encode gives the hit the body in the coding that suits its client.
-func (h *Hit) encode(conds *conditions, now int64) {
-	if !conds.wantsCoded(&answer{status: h.Status}) {
-		return
+// useCompressed replaces the hit's body with a compressed one from memory, if there is one.
+func (h *Hit) useCompressed(conds *policy.Conditions, now int64) bool {
+	body, coding, ok := h.cache.coded(h.request, h.resp, conds, now, false)
+	if ok {
+		h.stored.Close()
+		h.stored = body
+		h.SetCompressed(coding, body.Meta().Length)
 	}
-	body, coding, ok := h.cache.coded(h.request, h.resp, &conds.negotiation, now, false)
-	if !ok {
-		return
-	}
-	h.stored.Close()
-	h.stored, h.coding = body, route.Codings[coding]
-	h.Length, h.other = body.Meta().Length, true
+	return ok
 }
 
 // encode gives an answer from p, which is stored under key, the body in the coding
 // that suits the client. nil: the answer stays as it is.
-func (x *exchange) encode(key string, p *response, a *answer, now int64) *store.Stored {
-	if !x.conds.wantsCoded(a) {
+func (x *exchange) encode(key string, p *policy.Response, a *policy.Selection, now int64) *store.Stored {
+	if !x.conds.WantsCompressed(a) {
 		return nil
 	}
-	x.r.key = append(x.r.key[:0], key...)
-	body, coding, ok := x.cache.coded(x.r, p, &x.conds.negotiation, now, true)
+	x.r.KeyBuffer = append(x.r.KeyBuffer[:0], key...)
+	body, coding, ok := x.cache.coded(x.r, p, &x.conds, now, true)
 	if !ok {
 		return nil
 	}
-	a.coding, a.n, a.size, a.other = route.Codings[coding], body.Meta().Length, body.Meta().Length, true
+	a.SetCompressed(coding, body.Meta().Length)
 	return &body
-}
-
-// askMarks remember which coded bodies have been asked for of late. Two that share
-// a slot forget each other, which costs a look at what there is and no more.
-type askMarks [1 << 12]atomic.Uint64
-
-const (
-	// askAgain is for how many seconds a body is not asked for again.
-	askAgain = 10
-	// askClock is the part of a mark that holds seconds, the rest is of the hash.
-	askClock = 1<<24 - 1
-)
-
-// first says whether nobody has asked for this of late, and marks it.
-func (m *askMarks) first(hash uint64, now int64) bool {
-	mark := &m[hash%uint64(len(m))]
-	old, second := mark.Load(), uint64(now/1e9)&askClock
-	if old&^askClock == hash&^askClock && (second-old)&askClock < askAgain {
-		return false
-	}
-	return mark.CompareAndSwap(old, hash&^askClock|second)
-}
-
-// describesBytes names the fields of a response that hold for its bytes as they
-// are stored and not for the same in another coding.
-func describesBytes(name string) bool {
-	switch name {
-	case "etag", "content-encoding", "accept-ranges", "content-md5", "digest", "content-digest", "repr-digest":
-		return true
-	}
-	return false
 }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"edgecdn/cache/compress"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -117,20 +119,20 @@ func (m *codingModel) step() {
 }
 
 func (m *codingModel) request(path string) {
-	var fields []Field
+	var fields []message.Field
 	if m.rnd.IntN(8) > 0 {
-		fields = append(fields, Field{acceptEncoding, []string{"br", "gzip", "zstd", "gzip, deflate, br, zstd", "*", "br;q=0, *;q=0.1",
+		fields = append(fields, message.Field{message.AcceptEncoding, []string{"br", "gzip", "zstd", "gzip, deflate, br, zstd", "*", "br;q=0, *;q=0.1",
 			"identity", "identity;q=0, gzip", "gzip;q=0.5, identity;q=0.9", "gzip;q=0.9, zstd;q=0.4", "", "deflate"}[m.rnd.IntN(12)]})
 	}
 	if seen := m.seen[path]; len(seen) > 0 {
 		tag := seen[m.rnd.IntN(len(seen))]
 		switch m.rnd.IntN(6) {
 		case 0:
-			fields = append(fields, Field{"if-none-match", tag})
+			fields = append(fields, message.Field{"if-none-match", tag})
 		case 1:
-			fields = append(fields, Field{"if-range", tag}, Field{"range", "bytes=100-299"})
+			fields = append(fields, message.Field{"if-range", tag}, message.Field{"range", "bytes=100-299"})
 		case 2:
-			fields = append(fields, Field{"range", "bytes=100-299"})
+			fields = append(fields, message.Field{"range", "bytes=100-299"})
 		}
 	}
 	method := "GET"
@@ -147,14 +149,14 @@ func (m *codingModel) request(path string) {
 }
 
 // check compares a response with the edition that its entity-tag names.
-func (m *codingModel) check(r *Request, w *recorder) {
+func (m *codingModel) check(r *message.Request, w *recorder) {
 	m.t.Helper()
 	fail := func(args ...any) {
 		m.t.Helper()
 		m.t.Error(append([]any{m.last, "->", w.status, w.sent, ":"}, args...)...)
 	}
 	tag := w.sent.Get("Etag")
-	opaque, made := originTags(strings.TrimPrefix(tag, "W/")), strings.Contains(tag, tagMark)
+	opaque, made := compress.OriginETags(strings.TrimPrefix(tag, "W/")), strings.Contains(tag, "-edge-")
 	var e *edition
 	for i, one := range m.editions[r.Target] {
 		if one.tag == opaque || one.varies && `"gz-`+one.tag[1:] == opaque {
@@ -186,7 +188,7 @@ func (m *codingModel) check(r *Request, w *recorder) {
 	switch w.status {
 	case 304:
 		match, _ := r.Field("if-none-match")
-		if !matchAny(match, tag, false) {
+		if !matchAny(match, tag, false) && !matchAny(compress.OriginETags(match), tag, false) {
 			fail("not what the client has")
 		}
 	case 206:
@@ -212,14 +214,14 @@ func (m *codingModel) check(r *Request, w *recorder) {
 	}
 }
 
-func (m *codingModel) checkWhole(r *Request, w *recorder, e *edition, own string, fail func(...any)) {
-	coding, made := w.sent.Get("Content-Encoding"), strings.Contains(w.sent.Get("Etag"), tagMark)
-	weights := codingWeights(r.Fields)
+func (m *codingModel) checkWhole(r *message.Request, w *recorder, e *edition, own string, fail func(...any)) {
+	coding, made := w.sent.Get("Content-Encoding"), strings.Contains(w.sent.Get("Etag"), "-edge-")
+	weights := compress.ParseWeights(r.Fields)
 	for i, name := range route.Codings {
-		if name == coding && weights.of[i] == 0 && !e.unchanged {
+		if name == coding && weights.Accepted()&(1<<i) == 0 && !e.unchanged {
 			fail("a coding that the client refuses")
 		}
-		if name == coding && coding != own && weights.of[i] < weights.identity {
+		if name == coding && coding != own && weights.Best(1<<i) != i {
 			fail("a coding that the client likes less than none")
 		}
 	}

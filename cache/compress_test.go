@@ -7,6 +7,8 @@ import (
 	"github.com/andybalholm/brotli"
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+
+	"edgecdn/cache/compress"
 )
 
 // decoded returns the body that a client makes of a response, or what is wrong
@@ -38,15 +40,12 @@ func decoded(w *recorder) string {
 // coded returns what a client may send that accepts codings in which the body is.
 func inCoding(coding string, body []byte) []byte {
 	var out bytes.Buffer
-	var made encoders
 	for i, name := range [...]string{"br", "gzip", "zstd"} {
 		if name != coding {
 			continue
 		}
-		encoder, err := made.encoder(i, &out)
-		if err == nil {
-			_, err = encoder.Write(body)
-		}
+		encoder := compress.NewEncoder(&out, i, compress.Stored)
+		_, err := encoder.Write(body)
 		if err == nil {
 			err = encoder.Close()
 		}

@@ -14,14 +14,15 @@ func TestDetailsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sources, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
+	var sources []string
+	for _, dir := range []string{".", "policy", "../proxy"} {
+		files, _ := filepath.Glob(dir + "/*.go")
+		sources = append(sources, files...)
 	}
-	detail := regexp.MustCompile(`(?:[.](?:pass|passOn|passSlice|forward)\(.*, |return false, |return "|(?:Detail: |detail|why) *:?=? *(?:false, )?|ok, why = false, )"([a-z]+(?:-[a-z]+)*)"`)
+	detail := regexp.MustCompile(`(?:[.](?:pass|passOn|passSlice|forward)\(.*, |return false, |return "|(?:[Dd]etail: |detail|why) *:?=? *(?:false, )?|ok, why = false, )"([a-z]+(?:-[a-z]+)*)"`)
 	found := 0
 	for _, source := range sources {
-		if strings.HasSuffix(source, "_test.go") || source == "request.go" {
+		if strings.HasSuffix(source, "_test.go") {
 			continue
 		}
 		code, err := os.ReadFile(source)

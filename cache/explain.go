@@ -1,17 +1,18 @@
 package cache
 
-// explain.go says what is stored for a request and what would happen to it. It follows
-// handler.go and calls the same checks, but fetches nothing and counts no request.
+// explain.go says what is stored for a request and what would happen to it. It uses the
+// decisions of decide.go, but fetches nothing and counts no request.
 
 import (
 	"cmp"
 	"net/http"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
-	"edgecdn/cache/store"
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -50,101 +51,82 @@ type Copy struct {
 }
 
 // Explain says what would happen to r now. r must have its route.
-func (c *Cache) Explain(r *Request) Explanation {
-	r.dropListed()
-	x := &exchange{cache: c, r: r, conds: conditionsOf(r.Fields)}
-	e := Explanation{Action: ActionFetch}
-	switch {
-	case x.conds.upgrade:
-		e.Why = "upgrade"
-	case r.Route.Bypass:
-		e.Why = string(FwdBypass)
-	case hasGraphQLCookie(r):
-		e.Why = "graphql-cookie"
-	case r.Method == http.MethodPost && r.Route.GraphQL:
-		e.Why = "graphql-post"
-	case r.Method != http.MethodGet && r.Method != http.MethodHead:
-		e.Why = string(FwdMethod)
-	case r.HasBody || !keyable(r):
-		e.Why = string(FwdRequest)
-	case isGraphQL(r):
-		if why := x.asGraphQLQuery(func() { x.explainLookup(&e) }); why != "" {
-			e.Why = why
+func (c *Cache) Explain(r *message.Request) Explanation {
+	x := c.newExchange(nil, nil, r)
+	d := x.classify()
+	if d.step == stepGraphQL {
+		if r.Method == http.MethodPost {
+			return Explanation{Action: ActionFetch, Why: "graphql-post"} // the body would decide
 		}
-	default:
-		x.explainLookup(&e)
+		defer restoreRequest(r, r.Method, r.Target, r.HasBody)
+		d = x.rewriteGraphQL()
 	}
-	if e.Key != "" && e.Action > ActionStale && x.onlyIfCached() {
+	if d.step != stepLookup {
+		return Explanation{Action: ActionFetch, Why: cmp.Or(d.detail, string(d.fwd))}
+	}
+	return x.explainLookup()
+}
+
+func (x *exchange) explainLookup() Explanation {
+	c, r, now := x.cache, x.r, time.Now().UnixNano()
+	e := Explanation{Action: ActionFetch, Key: string(cachekey.Append(nil, r))}
+	fd := found{primary: e.Key, key: e.Key, fwd: message.FwdURIMiss}
+	s := c.peek(r, fd.key)
+	if s.resp != nil && s.resp.VaryBy() != nil && s.unusable == "" {
+		e.Vary, e.Variants = s.resp.VaryBy(), s.resp.Variants()
+		fd.key, fd.fwd = string(appendVariant([]byte(fd.key), r, s.resp)), message.FwdVaryMiss
+		s = c.peek(r, fd.key)
+	}
+	if s.resp != nil && s.resp.VaryBy() == nil {
+		e.Copy = s.describe(r.Route, now)
+	}
+	if s.unusable == "" {
+		fd.resp = s.resp
+	}
+	has := func(key string) bool { return c.peek(r, key).resp != nil }
+	d := x.decide(&fd, now, has)
+	e.Why = cmp.Or(d.uncacheable, s.unusable, d.detail, string(d.fwd))
+	switch {
+	case d.step == stepRefuse:
 		e.Action, e.Why = ActionRefuse, "only-if-cached"
+	case d.step == stepPass || fd.resp == nil:
+	case d.step == stepFetch:
+		if fd.resp.NoCache() {
+			e.Why = "no-cache"
+		}
+		if len(fd.validators()) > 0 {
+			e.Action = ActionValidate
+		}
+	case !x.hasFirstSlice(&fd, has):
+		e.Why = string(message.FwdPartial)
+	case d.step == stepStale:
+		e.Action = ActionStale
+	default:
+		e.Action = ActionHit
+	}
+	if e.Action > ActionStale && d.step != stepPass && d.step != stepRefuse {
+		e.Peer = c.nextHop(r, nil).Node
 	}
 	return e
 }
 
-func (x *exchange) explainLookup(e *Explanation) {
-	c, r, now := x.cache, x.r, time.Now().UnixNano()
-	e.Key = string(appendKey(nil, r))
-	key, miss := e.Key, FwdURIMiss
-	defer func() {
-		if e.Action > ActionStale && c.hitForMissReason(key) == "" {
-			e.Peer = c.nextHop(r, nil).Node
-		}
-	}()
-	s := c.peek(r, key)
-	if s.resp != nil && s.resp.varyBy != nil && s.unusable == "" {
-		e.Vary, e.Variants = s.resp.varyBy, int(s.resp.variants)
-		key, miss = string(appendVariant([]byte(key), r, s.resp)), FwdVaryMiss
-		s = c.peek(r, key)
-	}
-	p := s.resp
-	if p != nil && p.varyBy == nil {
-		e.Copy = s.describe(r.Route, now)
-	}
-	if p == nil || s.unusable != "" {
-		e.Why = cmp.Or(c.hitForMissReason(key), s.unusable, string(miss))
-		return
-	}
-	switch use, fwd := x.use(p, now); {
-	case x.unfit(p) != "":
-		e.Why = x.unfit(p)
-	case use == useValidate:
-		if e.Why = string(fwd); p.has(flagNoCache) {
-			e.Why = "no-cache"
-		}
-		if len(p.validators()) > 0 && !x.noStore() {
-			e.Action = ActionValidate
-		}
-	case p.sliced && !x.hasSlices(key, p):
-		e.Why = string(FwdPartial)
-	case use == useStale:
-		e.Action, e.Why = ActionStale, string(FwdStale)
-	default:
-		e.Action = ActionHit
-	}
-}
-
-// hasSlices says whether a sliced response can begin without a fetch. A request that
-// allows no fetch needs all its slices.
-func (x *exchange) hasSlices(key string, p *response) bool {
-	for number := range x.slicesOf(p) {
-		if x.cache.peek(x.r, sliceKey(key, p, number)).resp == nil {
-			return false
-		}
-		if !x.noStore() && !x.onlyIfCached() {
-			break
-		}
+// hasFirstSlice reports whether the response can begin without fetching a slice.
+func (x *exchange) hasFirstSlice(fd *found, has func(key string) bool) bool {
+	for number := range x.slicesOf(fd.resp) {
+		return has(sliceKey(fd.key, fd.resp, number))
 	}
 	return true
 }
 
 // peeked is a private copy of a stored header.
 type peeked struct {
-	resp     *response // nil if nothing is stored
+	resp     *policy.Response // nil if nothing is stored
 	tiers    []string
 	length   int64
 	unusable string // purged, fenced or rekeyed
 }
 
-func (c *Cache) peek(r *Request, key string) (s peeked) {
+func (c *Cache) peek(r *message.Request, key string) (s peeked) {
 	found := c.store.Peek(c.store.Hasher().Key(key))
 	for _, stored := range found {
 		defer stored.Close()
@@ -154,81 +136,28 @@ func (c *Cache) peek(r *Request, key string) (s peeked) {
 		return s
 	}
 	meta := found[0].Meta()
-	shared, ok := found[0].Value().(*response)
-	p, err := decode(slices.Clone(meta.Header))
+	shared, ok := found[0].Value().(*policy.Response)
+	p, err := policy.Decode(slices.Clone(meta.Header))
 	if !ok || err != nil {
 		return s
 	}
-	s.resp, s.length, p.stale = p, meta.Length, atomic.LoadInt64(&shared.stale)
-	switch m := c.purges.lookUp(meta, found[0].Seen()); {
-	case rekeyed(r, meta.Order):
-		s.unusable = "rekeyed"
-	case m.checked == forgotten || m.hard != 0:
-		s.unusable = "purged"
-	case m.fenced:
-		s.unusable = "fenced"
-	case m.soft != 0:
-		p.goStale(m.since)
+	unusable, staleAt := c.purges.Peek(found[0])
+	if cachekey.RulesChanged(r, meta.Order) {
+		unusable = "rekeyed"
 	}
+	if p.MarkStale(shared.StaleAt()); staleAt != 0 {
+		p.MarkStale(staleAt)
+	}
+	s.resp, s.length, s.unusable = p, meta.Length, unusable
 	return s
 }
 
 func (s *peeked) describe(rt *route.Route, now int64) *Copy {
-	p, fields := s.resp, s.resp.fields.list()
-	d := &Copy{Tiers: s.tiers, Status: p.status, Bytes: max(s.length, p.total), Age: p.age(now), TTL: p.ttl(now), ETag: p.etag}
-	d.CacheControl = strings.Join(valuesOf(fields, "cache-control"), ", ")
-	d.Groups, _ = groupsOf(fields, rt.Groups)
-	said := received{status: p.status, fields: fields, responseTime: time.Unix(0, p.ageZero)}
-	said.direct(rt)
-	lifetime, _ := said.lifetime(rt)
-	stored := time.Duration(p.freshUntil - p.ageZero)
-	d.Lifetime, d.LifetimeFrom = int64(max(stored, 0)/time.Second), said.lifetimeSource(rt)
-	switch {
-	case stored == 0 && p.has(flagHeuristic):
-		d.LifetimeFrom = "default: neither the origin nor the route gives one"
-	case stored < lifetime-time.Second:
-		d.LifetimeFrom = "a soft purge, or the configuration when it was stored"
-	case stored > lifetime+time.Second:
-		d.LifetimeFrom = "the configuration when it was stored"
-	}
+	p, fields := s.resp, s.resp.Fields()
+	d := &Copy{Tiers: s.tiers, Status: p.Status(), Bytes: max(s.length, p.Size()), Age: p.Age(now), TTL: p.TTL(now), ETag: p.ETag()}
+	d.CacheControl = strings.Join(message.Values(fields, "cache-control"), ", ")
+	d.Groups, _ = policy.Groups(fields, rt.Groups)
+	lifetime, source := p.Lifetime(rt)
+	d.Lifetime, d.LifetimeFrom = int64(lifetime/time.Second), source
 	return d
-}
-
-// lifetimeSource names what lifetime goes by.
-func (p *received) lifetimeSource(rt *route.Route) string {
-	field := "Cache-Control"
-	for i, name := range rt.Targets {
-		if _, targeted := effectiveControl(p.fields, rt.Targets[i:i+1]); targeted {
-			field = name
-			break
-		}
-	}
-	_, own := p.ownLifetime()
-	switch _, explicit := p.lifetime(rt); {
-	case p.forced(rt):
-		return "the route's freshness rule, which overrides the origin"
-	case p.control.sMaxAge != absent:
-		return "s-maxage in " + field
-	case p.control.maxAge != absent:
-		return "max-age in " + field
-	case own:
-		return "Expires"
-	case explicit:
-		return "the route's freshness rule, since the origin gives none"
-	}
-	return "a tenth of the time since Last-Modified"
-}
-
-// PurgeMatcher returns a function that says whether a purge names r's URL or one of groups.
-func (c *Cache) PurgeMatcher(r *Request, groups []string) func(Purge) bool {
-	meta := store.Meta{URL: c.names.url.Sum(string(appendURL(nil, r))), Host: c.names.host.Sum(hostName(r)), Groups: c.labels(r, nil)}
-	return func(p Purge) (matches bool) {
-		if p.Kind == PurgeGroup {
-			return slices.Contains(groups, p.Name) && slices.Contains(c.hostNames(p.Host), hostName(r))
-		}
-		c.eachHash(p, func(hash uint64) {
-			matches = matches || hash == meta.URL || hash == meta.Host || slices.Contains(meta.Groups, hash)
-		})
-		return matches || p.Kind == PurgeEverything
-	}
 }

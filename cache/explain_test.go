@@ -12,6 +12,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"edgecdn/cache/purged"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -38,9 +40,9 @@ func TestExplainPredictsHits(t *testing.T) {
 				disturb(t, b, rng, target)
 				r := newAsking(b, rng, id, target).Request
 				if directives := []string{"no-cache", "max-stale", "max-age=3", "min-fresh=20", "only-if-cached"}; rng.IntN(6) == 0 {
-					r.Fields = append(r.Fields, Field{"cache-control", directives[rng.IntN(len(directives))]})
+					r.Fields = append(r.Fields, message.Field{"cache-control", directives[rng.IntN(len(directives))]})
 				}
-				e := b.cache.Explain(r.clone())
+				e := b.cache.Explain(r.Clone())
 				b.do(t.Context(), r)
 				if (e.Action <= ActionStale) != r.Outcome.Hit {
 					t.Fatalf("seed %d, step %d: %s %s %v\nexplained %+v %+v\ngot %+v", seed, id, r.Method, r.Target, r.Fields, e, e.Copy, r.Outcome)
@@ -64,12 +66,12 @@ func TestExplainPredictsHits(t *testing.T) {
 
 // disturb sometimes changes what is stored, or lets time pass.
 func disturb(t *testing.T, b *bed, rng *rand.Rand, target int) {
-	b.cache.Unfence()
+	b.cache.purges.Unfence()
 	switch rng.IntN(30) {
 	case 0, 1, 2:
-		b.purge(Purge{Kind: PurgeURL + PurgeKind(rng.IntN(3)), Soft: rng.IntN(2) == 0, Host: "a.test", Name: fmt.Sprint("/", target)})
+		b.purge(purged.Purge{Kind: purged.URL + purged.Kind(rng.IntN(3)), Soft: rng.IntN(2) == 0, Host: "a.test", Name: fmt.Sprint("/", target)})
 	case 3:
-		b.cache.Fence()
+		b.cache.purges.Fence()
 	case 4, 5:
 		if err := b.restart(false); err != nil {
 			t.Fatal(err)
@@ -116,9 +118,9 @@ func TestExplainNamesLifetimeAndPurges(t *testing.T) {
 			if after := b.cache.store.Stats().Memory; after != before {
 				t.Errorf("Explain counted: %+v, then %+v", before, after)
 			}
-			matches := b.cache.PurgeMatcher(r, c.Groups)
-			for kind, name := range map[PurgeKind]string{PurgeURL: "/a/b", PurgePrefix: "/a", PurgeGroup: "lamps"} {
-				if !matches(Purge{Kind: kind, Host: "a.test", Name: name}) || matches(Purge{Kind: kind, Host: "a.test", Name: name + "x"}) || matches(Purge{Kind: kind, Host: "b.test", Name: name}) {
+			matches := b.cache.purges.Matcher(r, c.Groups)
+			for kind, name := range map[purged.Kind]string{purged.URL: "/a/b", purged.Prefix: "/a", purged.Group: "lamps"} {
+				if !matches(purged.Purge{Kind: kind, Host: "a.test", Name: name}) || matches(purged.Purge{Kind: kind, Host: "a.test", Name: name + "x"}) || matches(purged.Purge{Kind: kind, Host: "b.test", Name: name}) {
 					t.Errorf("purges by %v are matched wrongly", kind)
 				}
 			}

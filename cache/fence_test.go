@@ -22,7 +22,7 @@ func TestFenceDuringFetch(t *testing.T) {
 			var all sync.WaitGroup
 			all.Go(func() { first = b.do(context.Background(), b.request("GET", "/a")) })
 			synctest.Wait()
-			b.cache.Fence()
+			b.cache.purges.Fence()
 			all.Go(func() { second = b.do(context.Background(), b.request("GET", "/a")) })
 			all.Wait()
 			if first.body.String() != "1" || second.body.String() != "2" {
@@ -47,7 +47,7 @@ func TestFenceDuringRevalidation(t *testing.T) {
 			t.Fatalf("stale while revalidated: %q", w.body.String())
 		}
 		synctest.Wait()
-		b.cache.Fence()
+		b.cache.purges.Fence()
 		b.origin.mu.Lock()
 		b.origin.answers[""] = scripted([]byte("200\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"2\"\n\nnew"))
 		b.origin.mu.Unlock()

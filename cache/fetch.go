@@ -9,113 +9,14 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"slices"
-	"sync"
 	"time"
 
+	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
-	"edgecdn/internal/poison"
+	"edgecdn/internal/buffers"
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
-
-const copyBytes = 64 << 10
-
-var copyBuffers = sync.Pool{New: func() any { return new([copyBytes]byte) }}
-
-// clone copies r so that it outlives the engine's buffers.
-func (r *Request) clone() *Request {
-	c := *r
-	c.key, c.values, c.owned, c.scratch = nil, nil, nil, nil
-	c.Trace = r.Trace.Fork()
-	c.Fields = slices.Clone(r.Fields)
-	c.copyStrings(nil)
-	return &c
-}
-
-// A role is how a request takes part in a fill.
-type role int
-
-const (
-	roleRefused  role = iota // no more fills may be under way
-	roleFetcher              // the fill was made for it
-	roleFollower             // it waits for another's
-	roleRetry                // none: another's has just ended, look again
-)
-
-// join takes part in the fill for what was not found or is to be validated, and
-// starts it where there is none. key is what others join by, part what is wanted
-// of the body (nil: all), shared whether others may take part.
-func (c *Cache) join(r *Request, fd found, key string, part *slice, shared bool) (*fill, *follower, role) {
-	hop := c.nextHop(r, part)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	ofKnown := part != nil && part.of != nil
-	if fd.order < c.purges.swept.Load() && !ofKnown {
-		return nil, nil, roleRetry // what was not found out may have left the table
-	}
-	if shared = shared && r.mayWaitFor(c.fills[key]); shared {
-		if f := c.fills[key]; f != nil && (ofKnown || !c.overtaken(f, r)) {
-			c.stats.Collapsed.Add(1)
-			return f, f.follow(), roleFollower
-		}
-		wanted := key
-		if part != nil && part.of == nil {
-			wanted = fd.key
-		}
-		// A fill is on the list until its response can be found.
-		if stored, ok := c.store.Lookup(c.store.Hasher().Key(wanted)); ok {
-			value, live := stored.Value(), c.admits(&stored)
-			stored.Close()
-			if live && value != any(fd.resp) && (fd.marker == nil || value != any(fd.marker)) {
-				return nil, nil, roleRetry
-			}
-		}
-	}
-	if c.stats.Fills.Load() >= c.fillsMax || c.background.Err() != nil {
-		c.stats.FillsRefused.Add(1)
-		return nil, nil, roleRefused
-	}
-	f := c.newFill(r, fd.order)
-	f.found, f.slice, f.ofKnown, f.length = fd, part, ofKnown, -1
-	f.ready = make(chan struct{})
-	f.peer.hop = hop
-	c.begin(f)
-	f.ctx, f.cancel = context.WithCancel(c.background)
-	if shared {
-		f.joined, f.keys, c.fills[key] = key, []string{key}, f
-	}
-	c.stats.Fills.Add(1)
-	c.work.Add(1)
-	reader := f.follow()
-	go f.run()
-	return f, reader, roleFetcher
-}
-
-// forget takes a fill off the list that others join from.
-func (c *Cache) forget(f *fill) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.unlist(f)
-	c.flights.remove(f)
-}
-
-// unlist is forget for whoever holds mu.
-func (c *Cache) unlist(f *fill) {
-	for _, key := range f.keys {
-		if c.fills[key] == f {
-			delete(c.fills, key)
-		}
-	}
-	f.keys = nil
-}
-
-// register lets others join a shared fill under one more key.
-func (c *Cache) register(f *fill, key string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if f.joined != "" && c.fills[key] == nil && !f.overtaken.Load() {
-		f.keys, c.fills[key] = append(f.keys, key), f
-	}
-}
 
 // run is the fill's goroutine.
 func (f *fill) run() {
@@ -144,89 +45,24 @@ func (f *fill) run() {
 	}
 }
 
-// askOrigin asks the origin for all or a part, with our own conditions if any.
-func (f *fill) askOrigin(ctx context.Context, part *slice, validators []Field) (*fetched, error) {
-	c := f.cache
-	m := fetchScratches.Get().(*fetchScratch)
-	out := c.outgoingIn(ctx, f.request, false, f.request.Route.Origin, m)
-	out.early, out.scratch = f.addEarly, &m.origin
-	f.scratch = m
+// askOrigin fetches the body, or a part of it, from the origin.
+func (f *fill) askOrigin(ctx context.Context, part *slice, conditions []message.Field) (resp *proxy.Response, err error) {
 	if part != nil {
-		out.fields = part.ask(out.fields)
+		conditions = append(part.ask(nil), conditions...)
 	}
-	for _, v := range validators {
-		out.fields = setField(out.fields, v.Name, v.Value)
-	}
-	sent := time.Now()
-	resp, fields, err := c.forward(&out)
-	f.origin = out.origin
-	if err != nil {
-		if context.Cause(ctx) != errPeerFirst {
-			c.stats.FetchErrors.Add(1)
-		}
-		return nil, err
-	}
-	m.fetched = fetched{resp, c.receive(f.request, resp, fields, sent)}
-	m.fetched.local = c.local(out.origin)
-	return &m.fetched, nil
-}
-
-// fetchScratch is the memory of one request to an origin and of its response header.
-type fetchScratch struct {
-	scratch
-	request http.Request
-	fetched fetched
-}
-
-var fetchScratches = sync.Pool{New: func() any { return new(fetchScratch) }}
-
-// recycle passes the memory of the fill's last request on to another fill, provided that the
-// origin is done with it. What forward returned must not be used afterwards.
-func (f *fill) recycle() {
-	if m := f.scratch; m != nil && m.origin != nil {
-		poison.Fields(m.fields)
-		poison.Fields(m.fetched.fields)
-		f.scratch = nil
-		fetchScratches.Put(m)
-	}
-}
-
-// receive reads the header of a response that has just arrived.
-func (c *Cache) receive(r *Request, resp *http.Response, fields []Field, sent time.Time) received {
-	now, rt := time.Now(), r.Route
-	_, sized := fieldValue(fields, "content-length")
-	fields = r.dropEchoedID(c.responseFields(resp, fields, now))
-	if stripsCookies(r) {
-		fields = without(fields, "set-cookie")
-	}
-	if rt.HSTS != "" {
-		fields = without(fields, "strict-transport-security") // the engines say ours
-	}
-	got := received{status: resp.StatusCode, fields: fields, sized: sized, local: c.local(rt.Origin), requestTime: sent, responseTime: now}
-	got.direct(rt)
-	return got
-}
-
-// stripsCookies reports whether Set-Cookie is removed from the responses to r.
-func stripsCookies(r *Request) bool {
-	return r.Route.StripSetCookie && !r.Route.Bypass && (r.Method == http.MethodGet || r.Method == http.MethodHead)
-}
-
-// fetched is an origin's response with its header read.
-type fetched struct {
-	*http.Response
-	received
+	resp, f.origin, err = f.cache.proxy.FetchShared(ctx, f.request, conditions, f.addEarly)
+	return resp, err
 }
 
 // decide says what becomes of a response, by its header alone.
-func (f *fill) decide(resp *fetched) error {
+func (f *fill) decide(resp *proxy.Response) error {
 	c, rt := f.cache, f.request.Route
-	f.fwdStatus = resp.status
+	f.fwdStatus = resp.Code
 	prior := f.prior()
-	if f.found.resp != nil && resp.status == http.StatusNotModified {
+	if f.found.resp != nil && resp.Code == http.StatusNotModified {
 		_ = resp.Body.Close() // a 304 has no body
-		if prior != nil && confirms(resp.fields, prior) {
-			if p := f.merged(&resp.received); p != nil {
+		if prior != nil && policy.Confirms(resp.Fields, prior) {
+			if p := f.merged(&resp.Received); p != nil {
 				f.freshen(p)
 				return nil
 			}
@@ -240,18 +76,18 @@ func (f *fill) decide(resp *fetched) error {
 		if resp, err = f.forward(f.ctx, f.slice, nil); err != nil {
 			return err
 		}
-		f.fwdStatus = resp.status
+		f.fwdStatus = resp.Code
 	}
 	if f.peer.noStore != "" {
 		f.relayFromPeer(resp)
 		return nil
 	}
-	if prior != nil && serverError(resp.status) && prior.usableOnError(time.Now().UnixNano()) {
+	if prior != nil && message.IsServerError(resp.Code) && prior.UsableOnError(time.Now().UnixNano()) {
 		_ = resp.Body.Close()
 		f.standIn()
 		return nil
 	}
-	if f.slice != nil && resp.status == http.StatusPartialContent {
+	if f.slice != nil && resp.Code == http.StatusPartialContent {
 		f.takeFirstPart(resp)
 		return nil
 	}
@@ -262,15 +98,15 @@ func (f *fill) decide(resp *fetched) error {
 	if rt.GraphQL && f.refuseGraphQL(resp) {
 		return nil
 	}
-	ok, why := storable(f.asked(), &resp.received, rt, resp.ContentLength)
+	ok, why := policy.Storable(f.request, &resp.Received, resp.ContentLength)
 	f.personal = !ok && why != "too-large"
 	if !ok && why == "too-large" && sliceable(resp) {
 		ok = true
 	}
-	if ok && c.unframed(resp.Response) {
+	if ok && c.proxy.IsUnframed(resp.Response) {
 		ok, why = false, detailUnframed
 	}
-	if _, few := groupsOf(resp.fields, rt.Groups); ok && !few {
+	if _, few := policy.Groups(resp.Fields, rt.Groups); ok && !few {
 		c.stats.GroupsRefused.Add(1)
 		ok, why = false, "too-many-groups"
 	}
@@ -286,20 +122,10 @@ func (f *fill) decide(resp *fetched) error {
 	return nil
 }
 
-func (f *fill) asked() asked {
-	conds := conditionsOf(f.request.Fields)
-	return asked{method: http.MethodGet, authorization: conds.authorization,
-		noStore: conds.cacheFields && parseControl(f.request.Fields, "cache-control").noStore}
-}
-
-func serverError(status int) bool {
-	return status == 500 || status == 502 || status == 503 || status == 504
-}
-
 // fail ends a fill that got no response. A stale stored response may stand in
 // (RFC 5861 4).
 func (f *fill) fail(err error) {
-	if p := f.prior(); p != nil && p.usableOnError(time.Now().UnixNano()) {
+	if p := f.prior(); p != nil && p.UsableOnError(time.Now().UnixNano()) {
 		f.standIn()
 		return
 	}
@@ -310,7 +136,7 @@ func (f *fill) fail(err error) {
 func (f *fill) standIn() {
 	f.cache.stats.StaleOnError.Add(1)
 	f.detail = detailStaleIfError
-	if f.found.resp.sliced {
+	if f.found.resp.Sliced() {
 		f.again(f.found.resp)
 		return
 	}
@@ -318,14 +144,14 @@ func (f *fill) standIn() {
 }
 
 // again sends everybody back to what is stored, under header p.
-func (f *fill) again(p *response) {
+func (f *fill) again(p *policy.Response) {
 	f.found.close()
 	f.verdict, f.resp = verdictAgain, p
 	close(f.ready)
 }
 
 // serveStored lets everybody read the body that was found, under header p.
-func (f *fill) serveStored(p *response) {
+func (f *fill) serveStored(p *policy.Response) {
 	f.verdict, f.resp, f.kept = verdictFollow, p, true
 	f.length = f.found.stored.Meta().Length
 	f.mu.Lock()
@@ -339,33 +165,12 @@ func (f *fill) serveStored(p *response) {
 
 // merged returns what the stored response becomes with a 304, or with the answer to
 // a HEAD (RFC 9111 3.2, 4.3.4, 4.3.5). nil: it may not be stored any longer.
-func (f *fill) merged(news *received) *response {
-	rt, prior := f.request.Route, f.found.resp
-	merged := *news
-	merged.status = prior.status
-	// Age is that of the news, not of the stored response (RFC 9111 4.2.3).
-	merged.fields = freshened(prior, news.fields)
-	merged.direct(rt)
-	length := f.found.stored.Meta().Length
-	if prior.sliced {
-		length = -1
-	}
-	names, _ := varyNames(merged.fields)
-	if ok, _ := storable(f.asked(), &merged, rt, length); !ok ||
-		len(names) > 0 && (f.found.marker == nil || !contains(f.found.marker.varyBy, names)) {
-		return nil
-	}
-	if groups, few := groupsOf(merged.fields, rt.Groups); !few || !inGroupsOf(prior, groups, rt.Groups) {
-		return nil
-	}
-	p := merged.settle(rt)
-	p.trailers, p.sliced, p.total, p.salt = prior.trailers, prior.sliced, prior.total, prior.salt
-	p.index()
-	return p
+func (f *fill) merged(news *policy.Received) *policy.Response {
+	return f.found.resp.Updated(f.request, *news, f.found.marker, f.found.stored.Meta().Length)
 }
 
 // renew stores the found response's new header.
-func (f *fill) renew(p *response) {
+func (f *fill) renew(p *policy.Response) {
 	c := f.cache
 	c.stats.Freshened.Add(1)
 	lock := c.target(f.found.primary)
@@ -394,9 +199,9 @@ func (f *fill) dropPrior() {
 }
 
 // freshen answers with the stored response that a 304 has confirmed.
-func (f *fill) freshen(p *response) {
+func (f *fill) freshen(p *policy.Response) {
 	f.renew(p)
-	if p.sliced {
+	if p.Sliced() {
 		f.again(p)
 		return
 	}
@@ -405,13 +210,13 @@ func (f *fill) freshen(p *response) {
 
 // passOn gives a response that may not be stored to the first client; the others
 // ask for themselves, and for a while nobody waits for this key.
-func (f *fill) passOn(resp *fetched, why string) {
+func (f *fill) passOn(resp *proxy.Response, why string) {
 	c := f.cache
 	c.stats.Uncacheable.Add(1)
 	f.request.Trace.SetUncacheable(why)
 	if f.joined != "" && why != detailGraphQLErrors { // after PersistedQueryNotFound the next result is to be stored
 		last := hitForMissTime
-		if resp.status >= 500 || why == detailFallback {
+		if resp.Code >= 500 || why == proxy.DetailFallback {
 			last = hitForMissErrorTime
 		}
 		c.markHitForMiss(f.joined, last, why)
@@ -424,27 +229,20 @@ func (f *fill) passOn(resp *fetched, why string) {
 }
 
 // meta makes what the store keeps of a response beside its body.
-func (f *fill) meta(p *response, length int64) store.Meta {
+func (f *fill) meta(p *policy.Response, length int64) store.Meta {
 	return store.Meta{
-		Header: p.encode(), Length: length, Stored: time.Now().UnixNano(),
-		FreshUntil: p.freshUntil, KeepUntil: p.keepUntil(), Order: f.order,
-		URL: f.named.URL, Host: f.named.Host, Groups: f.cache.labels(f.request, p.fields.list()),
+		Header: p.Encode(), Length: length, Stored: time.Now().UnixNano(),
+		FreshUntil: p.FreshUntil(), KeepUntil: p.KeepUntil(), Order: f.order,
+		URL: f.named.URL, Host: f.named.Host, Groups: f.cache.purges.Labels(f.request, p.Fields()),
 		MemoryOnly: f.borrowed(p), Wanted: f.request.Preload,
 	}
 }
 
 // fillStore streams a storable response into the store and to all who follow.
-func (f *fill) fillStore(resp *fetched) {
+func (f *fill) fillStore(resp *proxy.Response) {
 	c := f.cache
-	resp.Response, resp.fields = c.withPage(f.request, resp.Response, resp.fields)
-	p := resp.settle(f.request.Route)
-	if p.status >= http.StatusBadRequest {
-		p.status = resp.StatusCode // a page may have its own, and keeps the lifetime of the error
-	}
-	if p.encodable(f.request.Route, resp.ContentLength, len(resp.Trailer) > 0) {
-		p.salt = newSalt()
-		p.index()
-	}
+	resp.Response, resp.Fields = c.proxy.WithPage(f.request, resp.Response, resp.Fields)
+	p := resp.Whole(f.request.Route, resp.StatusCode, resp.ContentLength, len(resp.Trailer) > 0)
 	key, meta := f.chooseKey(p), f.meta(p, resp.ContentLength)
 	meta.MemoryOnly = meta.MemoryOnly || f.smallPublished(resp.ContentLength)
 	writer, err := f.createBody(c.store.Hasher().Key(key), &meta)
@@ -462,20 +260,18 @@ func (f *fill) fillStore(resp *fetched) {
 	close(f.ready)
 	err = f.copyBody(resp.Body)
 	_ = resp.Body.Close() // read to its end, or broken
-	trailers := trailersOf(resp.Response)
+	trailers := message.Trailers(resp.Response)
 	if trailers == nil {
-		f.recycle()
+		resp.Release()
 	} else {
-		whole := *p
-		whole.trailers, whole.salt = trailers, "" // no coded bodies: trailers may describe the bytes
-		meta.Header = whole.encode()
+		meta.Header = p.WithTrailers(trailers).Encode()
 	}
 	meta.Length = f.written
 	f.end(err, meta, trailers)
 }
 
 // end ends the body: stored when it is complete, broken for all when it is not.
-func (f *fill) end(err error, meta store.Meta, trailers []Field) {
+func (f *fill) end(err error, meta store.Meta, trailers []message.Field) {
 	if err == nil {
 		f.commit(meta, trailers)
 		return
@@ -487,8 +283,8 @@ func (f *fill) end(err error, meta store.Meta, trailers []Field) {
 }
 
 func (f *fill) copyBody(body io.Reader) error {
-	buffer := copyBuffers.Get().(*[copyBytes]byte)
-	defer copyBuffers.Put(buffer)
+	buffer := buffers.Get()
+	defer buffers.Put(buffer)
 	for {
 		n, err := body.Read(buffer[:])
 		if n > 0 {
@@ -507,7 +303,7 @@ func (f *fill) copyBody(body io.Reader) error {
 
 // commit makes the complete response visible, unless it was invalidated or the
 // store gave up meanwhile.
-func (f *fill) commit(meta store.Meta, trailers []Field) {
+func (f *fill) commit(meta store.Meta, trailers []message.Field) {
 	c := f.cache
 	lock := c.target(f.found.primary)
 	lock.Lock()
@@ -532,4 +328,30 @@ func (f *fill) commit(meta store.Meta, trailers []Field) {
 		c.stats.StoreErrors.Add(1)
 	}
 	f.finish(stored, nil)
+}
+
+// failingFetch says whether a fill has fetched nothing, or a 5xx.
+func failingFetch(resp *proxy.Response, err error) bool { return err != nil || resp.StatusCode >= 500 }
+
+// fallBack is that of a fill; true: it has an answer, for its first client alone.
+func (f *fill) fallBack(resp *proxy.Response, err error) bool {
+	if p := f.prior(); p != nil && p.UsableOnError(time.Now().UnixNano()) && (err != nil || message.IsServerError(resp.Code)) {
+		return false // stale comes first
+	}
+	other := f.cache.proxy.FallBackShared(f.ctx, f.request, f.origin, f.addEarly, resp, err)
+	if other == nil {
+		return false
+	}
+	f.fwdStatus, f.slice = other.StatusCode, nil
+	f.passOn(other, proxy.DetailFallback)
+	return true
+}
+
+// failWith ends a fill without a stored response that could stand in. Who comes once
+// that is known asks again: it is a failure of those who waited alone.
+func (f *fill) failWith(err error) {
+	f.cache.forget(f)
+	f.found.close()
+	f.verdict, f.err = verdictFailed, err
+	close(f.ready)
 }

@@ -23,7 +23,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
 
 type verdict int
@@ -57,16 +60,16 @@ var (
 
 type earlyResponse struct {
 	status int
-	fields []Field
+	fields []message.Field
 }
 
 type fill struct {
 	cache   *Cache
-	request *Request // a copy that outlives the client's
-	found   found    // what was known when it began; owns found.stored
-	joined  string   // key that others join by; "" if nobody may
-	variant string   // secondary key and its marker, once the header is known and varies
-	varies  *response
+	request *message.Request // a copy that outlives the client's
+	found   found            // what was known when it began; owns found.stored
+	joined  string           // key that others join by; "" if nobody may
+	variant string           // secondary key and its marker, once the header is known and varies
+	varies  *policy.Response
 	slice   *slice   // what is fetched is a part of a body (slices.go)
 	keys    []string // in Cache.fills, guarded by Cache.mu
 	ctx     context.Context
@@ -78,23 +81,20 @@ type fill struct {
 	overtaken atomic.Bool
 	ofKnown   bool // it fetches a slice of a manifest that is known
 
-	scratch *fetchScratch // of the last request to the origin
-
 	peer peerFill
 
 	ready chan struct{} // closed when what follows is set
 	verdict
-	resp      *response
+	resp      *policy.Response
 	length    int64 // of the body; -1 while unknown
 	fwdStatus int
 	detail    string
-	origin    string   // that was asked last
-	proxy     string   // Proxy-Status of an answer by another origin
-	announced bool     // trailers were announced
-	kept      bool     // the body was stored before, it is not fetched
-	fetched   *fetched // with verdictLive
-	personal  bool     // with verdictLive: it may not be stored, whatever its size
-	sliceKey  string   // of the slice that the body is
+	origin    string          // that was asked last
+	announced bool            // trailers were announced
+	kept      bool            // the body was stored before, it is not fetched
+	fetched   *proxy.Response // with verdictLive
+	personal  bool            // with verdictLive: it may not be stored, whatever its size
+	sliceKey  string          // of the slice that the body is
 	storing   bool
 	err       error
 
@@ -106,7 +106,7 @@ type fill struct {
 	written  int64
 	done     bool
 	broken   error
-	trailers []Field
+	trailers []message.Field
 	writer   store.Writer
 	stored   *store.Stored // after Commit, or from the start if nothing is fetched
 	readers  []*follower
@@ -150,7 +150,7 @@ func (f *fill) await(ctx context.Context, leader bool, early func(earlyResponse)
 	}
 }
 
-func (f *fill) addEarly(status int, fields []Field) {
+func (f *fill) addEarly(status int, fields []message.Field) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.early) < earlyMax {
@@ -419,7 +419,7 @@ func (f *fill) progress() (written int64, done, storing bool) {
 }
 
 // endTrailers returns the trailers of a complete body.
-func (f *fill) endTrailers() []Field {
+func (f *fill) endTrailers() []message.Field {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.trailers

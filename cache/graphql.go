@@ -4,19 +4,20 @@ package cache
 // with one more line in its key. The origin is asked in the form that the client chose.
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"io"
-	"math/bits"
 	"mime"
 	"net/http"
-	"slices"
 	"strings"
 	"sync/atomic"
 
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/compress"
+	"edgecdn/cache/policy"
 	"edgecdn/graphql"
-	"edgecdn/route"
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
 
 const (
@@ -27,15 +28,8 @@ const (
 	detailGraphQLErrors = "graphql-errors"
 )
 
-// graphQLQuery is what was taken out of a request to make it a plain GET.
-type graphQLQuery struct {
-	key        string
-	parameters string // of a GET
-	body       []byte // of a POST
-}
-
 // isGraphQL reports whether r is a GraphQL request, and not, say, one for an IDE's page.
-func isGraphQL(r *Request) bool {
+func isGraphQL(r *message.Request) bool {
 	if !r.Route.GraphQL {
 		return false
 	}
@@ -49,58 +43,50 @@ func isGraphQL(r *Request) bool {
 // hasGraphQLCookie reports whether r is on a GraphQL route and has a cookie that is not in the
 // key. One endpoint serves public and personal data, and servers name stored queries in many
 // ways, so no such request is cached, whether or not it looks like a query.
-func hasGraphQLCookie(r *Request) bool { return r.Route.GraphQL && sendsUnkeyedCookies(r) }
-
-// serveGraphQL answers a query from the store and passes all else on.
-func (x *exchange) serveGraphQL() {
-	if why := x.asGraphQLQuery(x.serve); why != "" {
-		x.pass(FwdRequest, why)
-	}
+func hasGraphQLCookie(r *message.Request) bool {
+	return r.Route.GraphQL && cachekey.SendsUnkeyedCookies(r)
 }
 
-// asGraphQLQuery calls do while the request has the form in which its query is looked up,
-// or returns why it is not cached.
-func (x *exchange) asGraphQLQuery(do func()) string {
+// restoreRequest undoes rewriteGraphQL, for the access log.
+func restoreRequest(r *message.Request, method, target string, hasBody bool) {
+	r.Method, r.Target, r.HasBody = method, target, hasBody
+}
+
+// rewriteGraphQL turns a cacheable query into the GET that is looked up, and returns the next step.
+func (x *exchange) rewriteGraphQL() decision {
 	r := x.r
 	parameters, others := graphql.SplitParameters(r.Query())
 	query, why := x.readGraphQL(parameters)
 	if query == nil {
-		return why
+		return decision{step: stepPass, fwd: message.FwdRequest, detail: why}
 	}
-	method, target, hasBody := r.Method, r.Target, r.HasBody
-	defer func() { r.Method, r.Target, r.HasBody = method, target, hasBody }() // for the log
-	r.graphQL, r.Target, r.HasBody = query, r.Path(), false
+	r.GraphQL, r.Target, r.HasBody = query, r.Path(), false
 	if others != "" {
 		r.Target += "?" + others
 	}
-	r.Fields = drop(r.Fields, "range") // a part of a result cannot be checked for errors
-	if method == http.MethodPost {
-		r.Method, r.Fields = http.MethodGet, dropConditions(r.Fields)
+	r.Fields = message.Drop(r.Fields, "range") // a part of a result cannot be checked for errors
+	if r.Method == http.MethodPost {
+		r.Method, r.Fields = http.MethodGet, message.DropConditions(r.Fields)
 	}
-	x.conds = conditionsOf(r.Fields)
-	do()
-	return ""
-}
-
-func dropConditions(fields []Field) []Field {
-	return slices.DeleteFunc(fields, func(f Field) bool { return conditional(f.Name) })
+	x.conds = policy.ParseConditions(r.Fields)
+	return decision{step: stepLookup}
 }
 
 // readGraphQL returns the query, or why the request is not cached.
-func (x *exchange) readGraphQL(parameters string) (query *graphQLQuery, why string) {
+func (x *exchange) readGraphQL(parameters string) (query *message.GraphQLQuery, why string) {
 	c, r := x.cache, x.r
 	post, format := r.Method == http.MethodPost, graphQLFormat(r.Fields)
 	switch {
-	case format == "" || !keyable(r) || r.HasBody != post || post && (parameters != "" || !isPlainJSON(r.Fields)):
+	case format == "" || !cachekey.Possible(r) || r.HasBody != post || post && (parameters != "" || !isPlainJSON(r.Fields)):
 		return nil, "graphql-unsupported"
 	}
-	query = &graphQLQuery{parameters: strings.Clone(parameters)}
+	query = &message.GraphQLQuery{Parameters: strings.Clone(parameters)}
 	var parsed graphql.Query
 	var err error
 	if !post {
 		parsed, err = graphql.ParseGet(parameters)
-	} else if query.body, err = peekBody(&x.hr.Body, x.hr.ContentLength, graphQLRequestMax, nil); err == nil {
-		parsed, err = graphql.ParsePost(query.body)
+	} else if query.Body, err = peekBody(&x.hr.Body, x.hr.ContentLength, graphQLRequestMax, nil); err == nil {
+		parsed, err = graphql.ParsePost(query.Body)
 	}
 	switch {
 	case errors.Is(err, errPeekLimit):
@@ -115,7 +101,7 @@ func (x *exchange) readGraphQL(parameters string) (query *graphQLQuery, why stri
 	if parsed.Hash != "" && !parsed.ByReference && c.queryHashes.Add(parsed.Hash) {
 		c.stats.GraphQLEvicted.Add(1)
 	}
-	query.key = parsed.Key + " " + format
+	query.Key = parsed.Key + " " + format
 	return query, ""
 }
 
@@ -126,8 +112,8 @@ func (c *Cache) graphQLLimited() (detail string) {
 
 // graphQLFormat names the media type of results that a client accepts, "" for neither.
 // It is part of the key, because servers negotiate it without sending Vary.
-func graphQLFormat(fields []Field) string {
-	accept := strings.ToLower(string(appendJoined(nil, fields, "accept")))
+func graphQLFormat(fields []message.Field) string {
+	accept := strings.ToLower(string(message.AppendJoined(nil, fields, "accept")))
 	switch {
 	case strings.Contains(accept, "text/html"): // servers answer browsers with an IDE
 	case strings.Contains(accept, "application/graphql-response+json"):
@@ -139,31 +125,16 @@ func graphQLFormat(fields []Field) string {
 }
 
 // isPlainJSON reports whether a request's body is JSON in UTF-8 without a content coding.
-func isPlainJSON(fields []Field) bool {
-	mediaType, params, err := mime.ParseMediaType(strings.Join(valuesOf(fields, "content-type"), ","))
-	_, coded := fieldValue(fields, "content-encoding")
+func isPlainJSON(fields []message.Field) bool {
+	mediaType, params, err := mime.ParseMediaType(strings.Join(message.Values(fields, "content-type"), ","))
+	_, coded := message.Get(fields, "content-encoding")
 	return err == nil && mediaType == "application/json" && !coded &&
 		(len(params) == 0 || len(params) == 1 && strings.EqualFold(params["charset"], "utf-8"))
 }
 
-// restore turns the cache's GET back into the client's request.
-func (g *graphQLQuery) restore(q *originRequest) {
-	switch {
-	case g.body != nil:
-		q.request = q.request.WithContext(q.request.Context())
-		q.request.Method, q.request.ContentLength, q.request.TransferEncoding = http.MethodPost, int64(len(g.body)), nil
-		q.request.Body = io.NopCloser(bytes.NewReader(g.body))
-		q.fields = dropConditions(q.fields) // a POST would be answered 412, not 304
-	case strings.Contains(q.target, "?"):
-		q.target += "&" + g.parameters
-	default:
-		q.target += "?" + g.parameters
-	}
-}
-
 // refuseGraphQL passes a result on that must not be stored, and reports whether it did.
-func (f *fill) refuseGraphQL(resp *fetched) bool {
-	why := f.cache.checkGraphQL(resp, f.request.graphQL != nil)
+func (f *fill) refuseGraphQL(resp *proxy.Response) bool {
+	why := f.cache.checkGraphQL(resp, f.request.GraphQL != nil)
 	if why != "" {
 		f.personal = true // an error may be due to cookies that the fetch left out
 		f.passOn(resp, why)
@@ -171,8 +142,8 @@ func (f *fill) refuseGraphQL(resp *fetched) bool {
 	return why != ""
 }
 
-func isJSON(fields []Field) bool {
-	contentType, _ := fieldValue(fields, "content-type")
+func isJSON(fields []message.Field) bool {
+	contentType, _ := message.Get(fields, "content-type")
 	mediaType, _, _ := mime.ParseMediaType(contentType)
 	return strings.HasSuffix(mediaType, "json")
 }
@@ -180,33 +151,31 @@ func isJSON(fields []Field) bool {
 // checkGraphQL reads a response on a GraphQL route and returns why it must not be stored, or "".
 // The types in it become its groups. If the request was not recognised as a query, the response
 // need not be a result: it may be an IDE's page or a file.
-func (c *Cache) checkGraphQL(resp *fetched, query bool) (why string) {
-	if !isJSON(resp.fields) {
+func (c *Cache) checkGraphQL(resp *proxy.Response, query bool) (why string) {
+	if !isJSON(resp.Fields) {
 		if query {
 			return detailGraphQLErrors
 		}
 		return ""
 	}
 	body, err := peekBody(&resp.Body, resp.ContentLength, graphQLResultMax, &c.graphQLMemory)
-	if coded := codingOf(resp.fields); err == nil && coded != 0 {
-		var d decoding
-		defer d.close()
-		if err = d.open(route.Codings[bits.TrailingZeros8(uint8(coded))], bufio.NewReader(bytes.NewReader(body))); err == nil {
-			plain := io.NopCloser(d.plain)
+	if coded := compress.Of(resp.Fields); err == nil && coded != 0 {
+		var plain io.ReadCloser
+		if plain, err = compress.NewDecoder(bytes.NewReader(body), coded.Only()); err == nil {
 			body, err = peekBody(&plain, -1, graphQLResultMax, &c.graphQLMemory)
 			defer plain.Close()
 		}
 	}
-	if errors.Is(err, errPeekLimit) {
+	if errors.Is(err, errPeekLimit) || errors.Is(err, compress.ErrExpands) {
 		return c.graphQLLimited()
 	}
 	types, ok := graphql.ReadResult(body)
-	if err != nil || (!ok || resp.status != http.StatusOK) && (query || bytes.Contains(body, []byte(`"errors"`))) {
+	if err != nil || (!ok || resp.Code != http.StatusOK) && (query || bytes.Contains(body, []byte(`"errors"`))) {
 		return detailGraphQLErrors
 	}
 	if len(types) > 0 {
-		resp.fields = append(resp.fields, Field{"surrogate-key", strings.Join(types, " ")})
-		sortFields(resp.fields)
+		resp.Fields = append(resp.Fields, message.Field{"surrogate-key", strings.Join(types, " ")})
+		message.Sort(resp.Fields)
 	}
 	return ""
 }

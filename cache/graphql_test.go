@@ -14,6 +14,9 @@ import (
 	"time"
 
 	"edgecdn/cache/cachetest"
+	"edgecdn/cache/purged"
+	"edgecdn/message"
+	"edgecdn/proxy"
 	"edgecdn/route"
 )
 
@@ -31,7 +34,7 @@ func testGraphQL(t *testing.T, key route.Key, test func(*graphQLBed)) {
 	synctest.Test(t, func(t *testing.T) {
 		host := route.Host{Policy: route.Policy{GraphQL: new(true), Cache: route.Cache{Key: key}}}
 		b := &graphQLBed{bed: newBed(t, host, false), result: postResult}
-		b.cache.origin = cachetest.Origin(func(r *http.Request) (*http.Response, error) {
+		origin := cachetest.Origin(func(r *http.Request) (*http.Response, error) {
 			var body []byte
 			if r.Body != nil {
 				body, _ = io.ReadAll(r.Body)
@@ -41,19 +44,20 @@ func testGraphQL(t *testing.T, key route.Key, test func(*graphQLBed)) {
 			fields := append([]string{"Content-Type", "application/json", "Cache-Control", "max-age=60", "Etag", `"1"`}, b.fields...)
 			return answering(200, strings.NewReader(b.result), -1, fields...)(r)
 		})
+		b.cache.proxy = proxy.New(proxy.Config{Origin: origin})
 		test(b)
 	})
 }
 
 // ask sends a POST if there is a body, else a GET, and checks Cache-Status.
-func (b *graphQLBed) ask(target, body, cacheStatus string, fields ...Field) string {
+func (b *graphQLBed) ask(target, body, cacheStatus string, fields ...message.Field) string {
 	b.t.Helper()
 	r := b.request("GET", target, fields...)
 	if body != "" {
-		r.Method, r.HasBody, r.Fields = "POST", true, append(fields, Field{"content-type", "application/json"})
+		r.Method, r.HasBody, r.Fields = "POST", true, append(fields, message.Field{"content-type", "application/json"})
 	}
 	w := &recorder{header: http.Header{}}
-	hr, _ := http.NewRequestWithContext(NewContext(b.t.Context(), r), r.Method, "https://a.test/", strings.NewReader(body))
+	hr, _ := http.NewRequestWithContext(message.NewContext(b.t.Context(), r), r.Method, "https://a.test/", strings.NewReader(body))
 	b.cache.ServeHTTP(w, hr)
 	if got := w.sent.Get("Cache-Status"); !strings.Contains(got, cacheStatus) || w.status != 200 {
 		b.t.Errorf("%s %.60s: %d %s, want %s", target, body, w.status, got, cacheStatus)
@@ -80,13 +84,13 @@ func TestGraphQLGetAndPostShareResults(t *testing.T) {
 			clients.Go(func() { b.ask("/g", `{"query":"{ a }"}`, "uri-miss") })
 		}
 		clients.Wait()
-		if got := b.ask("/g?query={a}", "", "; hit", Field{"range", "bytes=1-2"}); got != postResult {
+		if got := b.ask("/g?query={a}", "", "; hit", message.Field{"range", "bytes=1-2"}); got != postResult {
 			b.t.Error(got)
 		}
-		b.ask("/g", `{"query":"{a}"}`, "; hit", Field{"if-none-match", `"1"`})
+		b.ask("/g", `{"query":"{a}"}`, "; hit", message.Field{"if-none-match", `"1"`})
 		b.ask("/g?query={a}&shop=2", "", "stored")
 		b.ask("/g?shop=2", `{"query":"{a}"}`, "; hit")
-		b.ask("/g?query={a}", "", "stored", Field{"accept", "application/graphql-response+json"})
+		b.ask("/g?query={a}", "", "stored", message.Field{"accept", "application/graphql-response+json"})
 		b.wantAsked(`POST /g {"query":"{ a }"}`, "GET /g?shop=2&query={a} ", "GET /g?query={a} ")
 
 		time.Sleep(time.Minute)
@@ -104,17 +108,17 @@ func TestGraphQLRequestsThatPass(t *testing.T) {
 		b.asked = nil
 		for _, tt := range []struct {
 			target, body, detail string
-			fields               []Field
+			fields               []message.Field
 		}{
 			{"/g", `{"query":"mutation{a}"}`, "graphql-operation", nil},
 			{"/g", `{"documentId":"7"}`, "graphql-operation", nil},
 			{"/g", "[" + query + "]", "graphql-unsupported", nil},
 			{"/g?query={b}", query, "graphql-unsupported", nil},
-			{"/g", query, "graphql-unsupported", []Field{{"accept", "text/event-stream"}}},
-			{"/g", query, "graphql-unsupported", []Field{{"content-type", "text/plain"}}},
+			{"/g", query, "graphql-unsupported", []message.Field{{"accept", "text/event-stream"}}},
+			{"/g", query, "graphql-unsupported", []message.Field{{"content-type", "text/plain"}}},
 			{"/g", query + strings.Repeat(" ", 2*graphQLRequestMax), "graphql-limit", nil},
-			{"/g", query, "graphql-cookie", []Field{{"cookie", "session=1"}}},
-			{"/g", query, "authorization", []Field{{"authorization", "Bearer x"}}},
+			{"/g", query, "graphql-cookie", []message.Field{{"cookie", "session=1"}}},
+			{"/g", query, "authorization", []message.Field{{"authorization", "Bearer x"}}},
 		} {
 			b.ask(tt.target, tt.body, "detail="+tt.detail, tt.fields...)
 			b.wantAsked("POST " + tt.target + " " + tt.body)
@@ -126,17 +130,17 @@ func TestGraphQLRequestsThatPass(t *testing.T) {
 func TestGraphQLCookiesInTheKey(t *testing.T) {
 	testGraphQL(t, route.Key{Cookies: []string{"session"}}, func(b *graphQLBed) {
 		b.ask("/g?query={a}", "", "stored")
-		b.ask("/g?query={a}", "", "stored", Field{"cookie", "session=1"})
-		b.ask("/g?query={a}", "", "; hit", Field{"cookie", "session=1;"})
-		b.ask("/g?query={a}", "", "uri-miss", Field{"cookie", "session=; session=ann"})
+		b.ask("/g?query={a}", "", "stored", message.Field{"cookie", "session=1"})
+		b.ask("/g?query={a}", "", "; hit", message.Field{"cookie", "session=1;"})
+		b.ask("/g?query={a}", "", "uri-miss", message.Field{"cookie", "session=; session=ann"})
 		for _, unkeyed := range []string{"login=ann", "session=1; login=ann", "session=1; ann"} {
-			b.ask("/g?query={me}", "", "detail=graphql-cookie", Field{"cookie", unkeyed})
+			b.ask("/g?query={me}", "", "detail=graphql-cookie", message.Field{"cookie", unkeyed})
 		}
 	})
 	testGraphQL(t, route.Key{Cookies: []string{"session"}, Only: new(true)}, func(b *graphQLBed) {
 		b.ask("/g?query={a}", "", "stored")
-		b.ask("/g?query={a}", "", "; hit", Field{"cookie", "_ga=1"})
-		b.ask("/g?query={a}", "", "stored", Field{"cookie", "session=1"})
+		b.ask("/g?query={a}", "", "; hit", message.Field{"cookie", "_ga=1"})
+		b.ask("/g?query={a}", "", "stored", message.Field{"cookie", "session=1"})
 	})
 }
 
@@ -151,7 +155,7 @@ func TestGraphQLResults(t *testing.T) {
 				if b.result, b.fields = tt.result, nil; coding == "gzip" {
 					b.result, b.fields = string(inCoding(coding, []byte(tt.result))), []string{"Content-Encoding", coding}
 				}
-				if b.ask(fmt.Sprintf("/g?query={%s%d}", coding, i), "", tt.want, Field{"accept-encoding", coding}) != b.result {
+				if b.ask(fmt.Sprintf("/g?query={%s%d}", coding, i), "", tt.want, message.Field{"accept-encoding", coding}) != b.result {
 					b.t.Errorf("result %d in %s was changed", i, coding)
 				}
 			}
@@ -186,12 +190,12 @@ func TestGraphQLPersistedQueries(t *testing.T) {
 func TestGraphQLPurges(t *testing.T) {
 	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
 		b.ask("/g?query={a}", "", "stored")
-		for p, want := range map[Purge]string{
-			{Kind: PurgeGroup, Name: "User"}: "; hit", {Kind: PurgeGroup, Name: "Post"}: "stored",
-			{Kind: PurgeURL, Name: "/g"}: "stored", {Kind: PurgeURL, Name: "/g?query={a}"}: "stored",
+		for p, want := range map[purged.Purge]string{
+			{Kind: purged.Group, Name: "User"}: "; hit", {Kind: purged.Group, Name: "Post"}: "stored",
+			{Kind: purged.URL, Name: "/g"}: "stored", {Kind: purged.URL, Name: "/g?query={a}"}: "stored",
 		} {
 			p.Host = "a.test"
-			if _, err := b.cache.Purge([]Purge{p}); err != nil {
+			if _, err := b.cache.purges.Purge([]purged.Purge{p}); err != nil {
 				b.t.Fatal(err)
 			}
 			b.ask("/g?query={a}", "", want)
@@ -213,7 +217,7 @@ func TestPeekBodyKeepsTheError(t *testing.T) {
 func TestGraphQLOriginIsInTheKey(t *testing.T) {
 	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
 		for _, want := range []string{"stored", "; hit"} {
-			for _, fields := range [][]Field{nil, {{"origin", "https://a.example"}}, {{"origin", "https://b.example"}}} {
+			for _, fields := range [][]message.Field{nil, {{"origin", "https://a.example"}}, {{"origin", "https://b.example"}}} {
 				b.ask("/g", `{"query":"{a}"}`, want, fields...)
 				b.ask("/g?queryId=a", "", want, fields...)
 			}

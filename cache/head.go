@@ -7,27 +7,28 @@ import (
 	"errors"
 	"net/http"
 
+	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
 )
 
 // learnFromHead updates or forgets the stored response that the answer to a HEAD
 // speaks of (RFC 9111 4.3.5). kept: fields of the answer are in it now.
-func (x *exchange) learnFromHead(resp *http.Response, got *received) (kept bool) {
+func (x *exchange) learnFromHead(resp *http.Response, got *policy.Received) (kept bool) {
 	c, r := x.cache, x.r
 	f := c.newFill(r, x.order)
 	f.found = c.find(r)
 	defer f.found.close()
 	p := f.found.resp
-	if p == nil || p.status != http.StatusOK || got.status != http.StatusOK || mustDecode(r, p) ||
-		conditionsOf(r.Fields).authorization && !p.has(flagAuthorized) {
+	if p == nil || p.Status() != http.StatusOK || got.Code != http.StatusOK || policy.MustDecompress(r, p) ||
+		!x.conds.MayShare(p) {
 		return false // not what the HEAD could have been answered from
 	}
 	f.order = max(f.order, f.found.stored.Meta().Order)
-	size := p.total
-	if !p.sliced {
+	size := p.Size()
+	if !p.Sliced() {
 		size = f.found.stored.Meta().Length
 	}
-	if sameValidators(got.fields, p) && (resp.ContentLength < 0 || !got.sized || resp.ContentLength == size) {
+	if policy.SameValidators(got.Fields, p) && (resp.ContentLength < 0 || !got.HasLength || resp.ContentLength == size) {
 		if news := f.merged(got); news != nil {
 			f.renew(news)
 			return true
@@ -38,18 +39,4 @@ func (x *exchange) learnFromHead(resp *http.Response, got *received) (kept bool)
 	}
 	c.stats.Invalidated.Add(1)
 	return false
-}
-
-// sameValidators says whether fields have validators and all are p's.
-func sameValidators(fields []Field, p *response) bool {
-	tag, tagged := fieldValue(fields, "etag")
-	if tagged && tag != p.etag {
-		return false
-	}
-	value, dated := fieldValue(fields, "last-modified")
-	if !dated {
-		return tagged
-	}
-	t, valid := parseTime(value)
-	return valid && t.Unix() == p.lastModified
 }

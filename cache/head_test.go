@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
+	"edgecdn/internal/buffers"
 	"edgecdn/route"
 )
 
@@ -83,8 +84,8 @@ func TestHeadCostsNoBody(t *testing.T) {
 		served int64
 	}{
 		{"private", []string{"Cache-Control", "private"}, 0},
-		{"slices", nil, sliceBytes + copyBytes},
-		{"whole", []string{"Accept-Ranges", "none"}, copyBytes},
+		{"slices", nil, sliceBytes + buffers.Size},
+		{"whole", []string{"Accept-Ranges", "none"}, buffers.Size},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -1,5 +1,3 @@
-//go:build !race
-
 package cache
 
 import (
@@ -8,6 +6,7 @@ import (
 	"testing"
 
 	"edgecdn/cache/store"
+	"edgecdn/message"
 )
 
 // heapOfObject is what an object of 1 kB may take of the Go heap, all told, beside its
@@ -21,10 +20,10 @@ func TestHeapOfObjectHoldsItsBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer kept.Close()
-	header := (&response{status: 200, freshUntil: 1 << 62, fields: pack([]Field{
+	header := freshResponse([]message.Field{
 		{"cache-control", "public, max-age=3600"}, {"content-type", "text/html; charset=utf-8"}, {"date", "Fri, 18 Dec 2026 23:39:26 GMT"},
 		{"etag", `"5f3c-61a2b3c4d5e6f"`}, {"last-modified", "Thu, 17 Dec 2026 08:00:00 GMT"}, {"server", "nginx"}, {"vary", "Accept-Encoding"}, {"x-frame-options", "DENY"},
-	})}).encode()
+	}).Encode()
 	const objects = 20_000
 	before := liveHeap()
 	body := make([]byte, 1000)

@@ -1,6 +1,8 @@
 package cache
 
-import "time"
+import (
+	"time"
+)
 
 const (
 	hitForMissSlots = 1 << 14
@@ -41,4 +43,36 @@ func (m *hitForMiss) reason(lo uint64, now time.Time) string {
 		return s.why
 	}
 	return ""
+}
+
+// markHitForMiss has nobody wait for a key for a while; "" is the key of what nobody
+// waits for anyway.
+func (c *Cache) markHitForMiss(key string, last time.Duration, why string) {
+	if key == "" {
+		return
+	}
+	lo := c.store.Hasher().Key(key).Hash.Lo
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.passed.set(lo, time.Now().Add(last), why)
+}
+
+// noteHitForMiss counts a request that found a mark with that reason, unless it is "".
+func (x *exchange) noteHitForMiss(why string) {
+	if why != "" {
+		x.cache.stats.HitForMiss.Add(1)
+		x.r.Trace.SetUncacheable(why)
+	}
+}
+
+// hitForMissReason says why a recent response for key was not stored; "" if none is known.
+func (x *exchange) hitForMissReason(key string) string {
+	if x.r.Preload {
+		return ""
+	}
+	c := x.cache
+	lo := c.store.Hasher().Key(key).Hash.Lo
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.passed.reason(lo, time.Now())
 }

@@ -7,31 +7,34 @@ import (
 
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
+	"edgecdn/message"
+	"edgecdn/proxy"
 	"edgecdn/route"
 )
 
 // warmBed returns a bed outside of a bubble, and a request that memory answers: for
 // a text of 20 kB in the coding that accept likes best, or for what is no text.
-func warmBed(tb testing.TB, contentType, accept string) (*bed, *Request) {
+func warmBed(tb testing.TB, contentType, accept string) (*bed, *message.Request) {
 	memory, err := store.Open(store.Config{Prepare: Prepare}, nil)
 	if err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _ = memory.Close() })
 	body := bytes.Repeat([]byte("body { color: red }\n"), 1000)
-	c := New(Config{Store: memory, Origin: cachetest.Origin(answering(200, bytes.NewReader(body), int64(len(body)),
-		"Cache-Control", "max-age=60", "ETag", `"1"`, "Content-Type", contentType))})
+	c := New(Config{Store: memory, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(answering(200, bytes.NewReader(body), int64(len(body)),
+		"Cache-Control", "max-age=60", "ETag", `"1"`, "Content-Type", contentType))})})
 	table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}}})
 	if err != nil {
 		tb.Fatal(err)
 	}
 	b := &bed{cache: c, table: table}
-	request := func() *Request {
-		return b.request("GET", "/a", Field{"user-agent", "bench"}, Field{"accept", "*/*"}, Field{"accept-encoding", accept})
+	request := func() *message.Request {
+		return b.request("GET", "/a", message.Field{"user-agent", "bench"}, message.Field{"accept", "*/*"}, message.Field{"accept-encoding", accept})
 	}
 	for range 3 { // fetched, asked for, coded
 		b.do(context.Background(), request())
 		c.work.Wait()
+		c.compression.Wait()
 	}
 	return b, request()
 }
@@ -64,13 +67,12 @@ func BenchmarkLookup(b *testing.B) {
 func TestLookupAllocatesNothing(t *testing.T) {
 	for _, accept := range []string{browserAccepts, "GZIP;q=0.5, x-gzip, BR ; q=0.001, *;q=0", "identity"} {
 		b, r := warmBed(t, "text/css", accept)
-		coded := false
+		coded := hitCoding(b.cache, r) != ""
 		if n := testing.AllocsPerRun(100, func() {
 			hit, ok := b.cache.Lookup(r)
 			if !ok {
 				t.Fatal("no hit")
 			}
-			coded = hit.coding != ""
 			hit.Release()
 		}); n != 0 || coded != (accept != "identity") {
 			t.Errorf("%s: %v allocations, coded %v", accept, n, coded)

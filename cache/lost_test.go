@@ -16,6 +16,7 @@ import (
 
 	"edgecdn/cache/store"
 	"edgecdn/internal/unit"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -62,7 +63,7 @@ func TestLostPartIsFetchedAgain(t *testing.T) {
 			t.Error("aborted", w.aborted, "after", w.body.Len())
 		}
 		// What is whole is still there ...
-		w = b.do(context.Background(), b.request("GET", "/a", Field{"range", "bytes=100-199"}))
+		w = b.do(context.Background(), b.request("GET", "/a", message.Field{"range", "bytes=100-199"}))
 		if w.sent.Get("Cache-Status") != "edge; hit; ttl=595" || !bytes.Equal(w.body.Bytes(), body[100:200]) {
 			t.Error(w.sent)
 		}
@@ -149,7 +150,7 @@ func findSlice(t *testing.T, b *bed, parts int) (number int, path string, at int
 		}
 		for _, m := range keys.FindAllIndex(data, -1) {
 			for number := 10; number < parts; number++ { // in two digits
-				key := string(data[m[0]:m[1]+len(newSalt())]) + ":" + strconv.Itoa(number)
+				key := string(data[m[0]:m[1]+8]) + ":" + strconv.Itoa(number)
 				if !bytes.HasPrefix(data[m[0]:], []byte(key)) {
 					continue
 				}

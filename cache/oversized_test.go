@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"edgecdn/message"
 )
 
 // What is too large to be kept, or to be a key, passes: it fails nobody.
@@ -14,20 +16,20 @@ func TestOversizedPasses(t *testing.T) {
 	long := strings.Repeat("x", 40<<10)
 	for _, tt := range []struct {
 		name, target string
-		fields       []Field  // of the request
-		header       []string // of the response
+		fields       []message.Field // of the request
+		header       []string        // of the response
 		status       [2]string
 	}{
 		{"target", "/" + long, nil, nil, [2]string{"edge; fwd=request", "edge; fwd=request"}},
 		{"header", "/a", nil, []string{"X-Long", strings.Repeat(long, 4)},
 			[2]string{"edge; fwd=uri-miss; detail=store-full", "edge; fwd=uri-miss; detail=hit-for-miss"}},
-		{"variant", "/a", []Field{{"cookie", long}}, []string{"Vary", "Cookie"},
+		{"variant", "/a", []message.Field{{"cookie", long}}, []string{"Vary", "Cookie"},
 			[2]string{"edge; fwd=uri-miss; ttl=60; stored", "edge; hit; ttl=60"}},
 		{"names", "/a", nil, []string{"Vary", strings.Repeat(long, 4)},
 			[2]string{"edge; fwd=uri-miss; detail=store-full", "edge; fwd=uri-miss; detail=hit-for-miss"}},
 		{"group", "/a", nil, []string{"Cache-Tag", long},
 			[2]string{"edge; fwd=uri-miss; detail=too-many-groups", "edge; fwd=uri-miss; detail=hit-for-miss"}},
-		{"tag", "/a", []Field{{"if-none-match", `"` + long + `"`}}, []string{"Etag", `"` + long + `"`},
+		{"tag", "/a", []message.Field{{"if-none-match", `"` + long + `"`}}, []string{"Etag", `"` + long + `"`},
 			[2]string{"edge; fwd=uri-miss; fwd-status=200; ttl=60; stored", "edge; hit; ttl=60"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -11,31 +11,24 @@ import (
 	"errors"
 	"net/http"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/zeebo/xxh3"
 
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
 	"edgecdn/internal/trace"
-)
-
-// Level says how far a request has come on its way to the origin.
-type Level uint8
-
-// The levels, in the order in which a request passes them.
-const (
-	LevelClient Level = iota // from a client
-	LevelSite                // to the owner in the same site
-	LevelShield              // to the owner in the origin's shield site
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
 
 // Hop is where a fetch goes next.
 type Hop struct {
 	Node  string // "" for the origin
-	Level Level
+	Level message.Level
 	// Spread says that the site has other owners, so that large bodies are spread over them.
 	Spread bool
 }
@@ -43,18 +36,18 @@ type Hop struct {
 // Peers connects a cache to those of other nodes.
 type Peers interface {
 	// Next chooses the hop for a request of a level by its OwnerHash. It does not block.
-	Next(origin string, from Level, hash uint64) Hop
+	Next(origin string, from message.Level, hash uint64) Hop
 	// Fetch asks a node. If the node does not react in time, Fetch calls slow on another
 	// goroutine and keeps waiting. An error with a ProxyError method is the origin's.
-	Fetch(ctx context.Context, node string, q *PeerRequest, early func(int, []Field), slow func()) (*PeerResponse, error)
+	Fetch(ctx context.Context, node string, q *PeerRequest, early func(int, []message.Field), slow func()) (*PeerResponse, error)
 	// Invalidate tells the nodes that this one may ask. It does not block.
 	Invalidate(Invalidation)
 }
 
 // PeerRequest is a client's request as one node passes it to another.
 type PeerRequest struct {
-	Request
-	Level Level
+	message.Request
+	Level message.Level
 	// Key is the asking node's ShareKey.
 	Key string
 	// Onward says that the slices after the requested one will be wanted too.
@@ -64,7 +57,7 @@ type PeerRequest struct {
 // PeerHeader is the header of one node's answer to another.
 type PeerHeader struct {
 	Status   int
-	Fields   []Field
+	Fields   []message.Field
 	Hit      bool
 	Trailers bool // trailers follow the body
 	// NoStore is a reason not to store the response that its fields do not show.
@@ -93,7 +86,6 @@ const (
 var (
 	errPeerUnusable = errors.New("cache: the other node's answer cannot be used")
 	errPeerOrigin   = errors.New("cache: the origin failed for the node that was asked")
-	errPeerFirst    = errors.New("cache: another node answered before the origin")
 )
 
 // sharing is the state of a cache that has peers.
@@ -118,45 +110,45 @@ type peerFill struct {
 }
 
 // OwnerHash is what the owner of r's response is chosen by. All variants have the same.
-func (r *Request) OwnerHash() uint64 { return xxh3.Hash(appendURL(nil, r)) }
+func OwnerHash(r *message.Request) uint64 { return xxh3.Hash(cachekey.AppendURL(nil, r)) }
 
 // ShareKey must be equal on two nodes for one to answer the other: it is the cache key, which
 // has the hash of the rules that held, and the target that the origin is asked for.
-func (r *Request) ShareKey() string {
-	return string(appendKey(nil, r)) + "\n" + r.Route.Target(string(appendTarget(nil, r)))
+func ShareKey(r *message.Request) string {
+	return string(cachekey.Append(nil, r)) + "\n" + r.Route.Target(string(cachekey.AppendTarget(nil, r)))
 }
 
 // Shareable says whether a request may go to another node, or be answered for one.
-func (c *Cache) Shareable(r *Request) bool {
+func (c *Cache) Shareable(r *message.Request) bool {
 	rt := r.Route
-	if c.peers == nil || rt.NoShare || rt.Bypass || rt.Origin == "" || c.local(rt.Origin) || rt.Version() != "" {
+	if c.peers == nil || rt.NoShare || rt.Bypass || rt.Origin == "" || c.proxy.IsLocal(rt.Origin) || rt.Version() != "" {
 		return false
 	}
-	_, authorized := r.Field("authorization")
-	return !authorized && !parseControl(r.Fields, "cache-control").noStore && !r.acceptsEvents() && r.graphQL == nil && !hasGraphQLCookie(r)
+	conds := policy.ParseConditions(r.Fields)
+	return !conds.Authorization && !conds.NoStore(r) && !r.AcceptsEvents() && r.GraphQL == nil && !hasGraphQLCookie(r)
 }
 
 // nextHop chooses where a fill for r, or for a part of its body, goes.
-func (c *Cache) nextHop(r *Request, part *slice) Hop {
+func (c *Cache) nextHop(r *message.Request, part *slice) Hop {
 	if !c.Shareable(r) {
 		return Hop{}
 	}
-	hash := r.OwnerHash()
+	hash := OwnerHash(r)
 	if part != nil {
 		hash += uint64(part.number / runSlices)
 	}
-	return c.peers.Next(r.Route.Origin, r.level, hash)
+	return c.peers.Next(r.Route.Origin, r.PeerLevel, hash)
 }
 
 // mayWaitFor says whether r may join f, which may be nil. If f waits for a node at r's level,
 // that may be the node that r comes from.
-func (r *Request) mayWaitFor(f *fill) bool {
-	return f == nil || f.peer.hop.Node == "" || f.peer.hop.Level > r.level
+func mayWaitFor(r *message.Request, f *fill) bool {
+	return f == nil || f.peer.hop.Node == "" || f.peer.hop.Level > r.PeerLevel
 }
 
 // forward asks for all or a part, with our own conditions if any. It asks the fill's hop
 // first, and the origin if that fails. If the hop is slow it asks both; the first header wins.
-func (f *fill) forward(ctx context.Context, part *slice, validators []Field) (*fetched, error) {
+func (f *fill) forward(ctx context.Context, part *slice, validators []message.Field) (*proxy.Response, error) {
 	f.peer.answered.Store(false)
 	f.peer.noStore = ""
 	if f.peer.hop.Node == "" || f.cache.peers.recent.has(f.named.URL, time.Now()) {
@@ -165,9 +157,9 @@ func (f *fill) forward(ctx context.Context, part *slice, validators []Field) (*f
 	peerCtx, stopPeer := context.WithCancel(ctx)
 	originCtx, stopOrigin := context.WithCancelCause(ctx)
 	var decided atomic.Bool
-	askOrigin := sync.OnceValues(func() (*fetched, error) {
+	askOrigin := sync.OnceValues(func() (*proxy.Response, error) {
 		if decided.Load() {
-			return nil, errPeerFirst
+			return nil, proxy.ErrSuperseded
 		}
 		resp, err := f.askOrigin(originCtx, part, validators)
 		if !failingFetch(resp, err) && !decided.Swap(true) {
@@ -176,14 +168,13 @@ func (f *fill) forward(ctx context.Context, part *slice, validators []Field) (*f
 		return resp, err
 	})
 	cancelOrigin := func() {
-		stopOrigin(errPeerFirst)
+		stopOrigin(proxy.ErrSuperseded)
 		if late, err := askOrigin(); err == nil {
 			_ = late.Body.Close()
 		}
-		f.scratch = nil // a cancelled request may still use it
 	}
 	resp, noStore, err := f.askPeer(peerCtx, part, validators, func() { _, _ = askOrigin() })
-	if final := err == nil || errors.Is(err, errPeerOrigin) || errorToken(err) != ""; !final || decided.Swap(true) {
+	if final := err == nil || errors.Is(err, errPeerOrigin) || proxy.ErrorType(err) != ""; !final || decided.Swap(true) {
 		if err == nil {
 			_ = resp.Body.Close()
 		}
@@ -200,12 +191,12 @@ func (f *fill) forward(ctx context.Context, part *slice, validators []Field) (*f
 }
 
 // askPeer asks the fill's hop and checks its answer.
-func (f *fill) askPeer(ctx context.Context, part *slice, validators []Field, slow func()) (resp *fetched, noStore string, err error) {
+func (f *fill) askPeer(ctx context.Context, part *slice, validators []message.Field, slow func()) (resp *proxy.Response, noStore string, err error) {
 	c, r, node, sent := f.cache, f.request, f.peer.hop.Node, time.Now()
 	answer, err := c.peers.Fetch(ctx, node, f.peerRequest(part, validators), f.addEarly, slow)
 	try := trace.Try{Endpoint: "node " + node, Took: time.Since(sent)}
 	if err != nil {
-		if try.Error = errorToken(err); try.Error == "" {
+		if try.Error = proxy.ErrorType(err); try.Error == "" {
 			try.Error = "destination_unavailable"
 		}
 		if ctx.Err() == nil {
@@ -217,8 +208,8 @@ func (f *fill) askPeer(ctx context.Context, part *slice, validators []Field, slo
 	r.Trace.AddTry(try)
 	r.Trace.AddFetch(r.Route.Origin, try.Took, "")
 	// Age already includes the time that the other node waited for the origin.
-	resp = &fetched{answer.Message, c.receive(r, answer.Message, answer.Fields, time.Now())}
-	resp.freshFor = answer.FreshFor
+	resp = new(c.proxy.Receive(r, answer.Message, answer.Fields, time.Now()))
+	resp.FreshFor = answer.FreshFor
 	if err := f.checkPeerAnswer(resp, part, answer.NoStore, sent); err != nil {
 		_ = resp.Body.Close()
 		return nil, "", err
@@ -228,54 +219,45 @@ func (f *fill) askPeer(ctx context.Context, part *slice, validators []Field, slo
 
 // peerRequest is the client's request with the fill's conditions instead of the client's.
 // Slices are requested one at a time.
-func (f *fill) peerRequest(part *slice, validators []Field) *PeerRequest {
-	q := &PeerRequest{Request: *f.request, Level: f.peer.hop.Level, Key: f.request.ShareKey()}
-	fields := slices.DeleteFunc(slices.Clone(q.Fields), func(f Field) bool { return hopByHop(f.Name) || conditional(f.Name) })
-	fields = append(append(fields, validators...), Field{"cdn-loop", f.cache.loopID})
+func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest {
+	q := &PeerRequest{Request: *f.request, Level: f.peer.hop.Level, Key: ShareKey(f.request)}
+	fields := slices.DeleteFunc(slices.Clone(q.Fields), func(f message.Field) bool { return message.IsHopByHop(f.Name) || message.IsConditional(f.Name) })
+	fields = append(append(fields, validators...), f.cache.proxy.LoopField())
 	if part != nil {
 		one := *part
 		one.toEnd, q.Onward = false, part.onward
-		fields = append(fields, rangeField(one.span()))
+		fields = append(fields, policy.RangeField(one.span()))
 		if part.of != nil {
-			fields = append(fields, Field{"if-match", part.of.etag})
+			fields = append(fields, message.Field{"if-match", part.of.ETag()})
 		}
 	}
 	q.Fields = fields
 	return q
 }
 
-// rangeField asks for a span; for all from its offset on if its length is negative.
-func rangeField(at span) Field {
-	value := "bytes=" + strconv.FormatInt(at.off, 10) + "-"
-	if at.n >= 0 {
-		value += strconv.FormatInt(at.off+at.n-1, 10)
-	}
-	return Field{"range", value}
-}
-
 // checkPeerAnswer says why another node's answer is not used.
-func (f *fill) checkPeerAnswer(resp *fetched, part *slice, noStore string, sent time.Time) error {
-	partial := resp.status == http.StatusPartialContent
+func (f *fill) checkPeerAnswer(resp *proxy.Response, part *slice, noStore string, sent time.Time) error {
+	partial := resp.Code == http.StatusPartialContent
 	if part != nil && part.of != nil { // the entity-tag proves the bytes, stale or not
-		if tag, _ := fieldValue(resp.fields, "etag"); !partial || tag != part.of.etag {
+		if tag, _ := message.Get(resp.Fields, "etag"); !partial || tag != part.of.ETag() {
 			return errPeerUnusable
 		}
 		return nil
 	}
-	if noStore == detailStaleIfError || noStore == detailFallback {
-		if p := f.prior(); p != nil && p.usableOnError(time.Now().UnixNano()) {
+	if noStore == detailStaleIfError || noStore == proxy.DetailFallback {
+		if p := f.prior(); p != nil && p.UsableOnError(time.Now().UnixNano()) {
 			return errPeerOrigin
 		}
 	}
-	if noStore != "" && (partial || resp.status == http.StatusNotModified) || partial && !resp.strong() ||
-		f.cache.inChangedGroup(f.request, resp.fields, sent) {
+	if noStore != "" && (partial || resp.Code == http.StatusNotModified) || partial && !resp.HasStrongETag() ||
+		f.cache.inChangedGroup(f.request, resp.Fields, sent) {
 		return errPeerUnusable
 	}
 	return nil
 }
 
 // relayFromPeer passes on a response that the other node marked as not to be stored.
-func (f *fill) relayFromPeer(resp *fetched) {
+func (f *fill) relayFromPeer(resp *proxy.Response) {
 	f.slice = nil
 	if f.peer.noStore != detailStaleIfError {
 		f.passOn(resp, f.peer.noStore)
@@ -288,9 +270,9 @@ func (f *fill) relayFromPeer(resp *fetched) {
 
 // borrowed says whether p is a copy of what another node of the site keeps. Manifests and their
 // markers are not: they also lead to the slices that this node owns.
-func (f *fill) borrowed(p *response) bool {
-	leadsToSlices := p.sliced || f.peer.sliced && p.varyBy != nil
-	return f.peer.answered.Load() && f.peer.hop.Level == LevelSite && !leadsToSlices
+func (f *fill) borrowed(p *policy.Response) bool {
+	leadsToSlices := p.Sliced() || f.peer.sliced && p.VaryBy() != nil
+	return f.peer.answered.Load() && f.peer.hop.Level == message.LevelSite && !leadsToSlices
 }
 
 // createBody opens the store's writer for a whole body. What came from another node and is not
@@ -326,7 +308,7 @@ func (f *fill) fetchLimit() int64 {
 	case f.peer.hop.Spread:
 		return (f.slice.number/runSlices + 1) * runSlices * sliceBytes
 	}
-	return f.slice.of.total
+	return f.slice.of.Size()
 }
 
 // fetchCounts counts fetches by key, up to hotFetches. Keys that share a slot reset each other.

@@ -8,6 +8,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
+	"edgecdn/message"
 )
 
 // changedFor is how long the origin is asked directly for what was invalidated.
@@ -46,23 +50,23 @@ func (t *recentChanges) has(hash uint64, at time.Time) bool {
 
 // inChangedGroup says whether a response is in a group that had just been invalidated when it
 // was requested.
-func (c *Cache) inChangedGroup(r *Request, fields []Field, requested time.Time) bool {
-	groups, _ := groupsOf(fields, r.Route.Groups)
+func (c *Cache) inChangedGroup(r *message.Request, fields []message.Field, requested time.Time) bool {
+	groups, _ := policy.Groups(fields, r.Route.Groups)
 	return slices.ContainsFunc(groups, func(group string) bool {
-		return c.peers.recent.has(c.names.group.Sum(hostName(r)+"\n"+group), requested)
+		return c.peers.recent.has(c.purges.GroupHash(cachekey.Host(r)+"\n"+group), requested)
 	})
 }
 
 func (c *Cache) hashOf(v Invalidation) uint64 {
 	if v.Kind == InvalidateGroup {
-		return c.names.group.Sum(v.Name)
+		return c.purges.GroupHash(v.Name)
 	}
 	url, _, _ := strings.Cut(v.Name, "\n")
-	return c.names.url.Sum(url)
+	return c.purges.URLHash(url)
 }
 
 // tellPeers passes on what the answer to r has changed, before it is forgotten here.
-func (c *Cache) tellPeers(r *Request, targets []*Request, groups []string) {
+func (c *Cache) tellPeers(r *message.Request, targets []*message.Request, groups []string) {
 	if c.peers == nil {
 		return
 	}
@@ -72,17 +76,17 @@ func (c *Cache) tellPeers(r *Request, targets []*Request, groups []string) {
 	}
 	for _, target := range targets {
 		rt := target.Route
-		if !keyable(target) || (rt.Bypass || rt.NoShare) && !rt.Conditional() {
+		if !cachekey.Possible(target) || (rt.Bypass || rt.NoShare) && !rt.Conditional() {
 			continue // no request for this URL goes to another node
 		}
-		v := Invalidation{InvalidateURL, string(appendKey(nil, target))}
-		if splitsURL(rt) {
+		v := Invalidation{InvalidateURL, string(cachekey.Append(nil, target))}
+		if cachekey.SplitsURL(rt) {
 			v.Kind = InvalidateSplitURL
 		}
 		tell(v)
 	}
 	for _, group := range groups {
-		tell(Invalidation{InvalidateGroup, hostName(r) + "\n" + group})
+		tell(Invalidation{InvalidateGroup, cachekey.Host(r) + "\n" + group})
 	}
 }
 
@@ -94,7 +98,7 @@ func (c *Cache) InvalidateFromPeer(v Invalidation) {
 		return
 	}
 	c.stats.Invalidated.Add(1)
-	c.purges.invalidate([]uint64{hash}, nil, 0)
+	c.purges.Invalidate([]uint64{hash}, nil, 0)
 	if v.Kind != InvalidateGroup {
 		c.removeTarget(v.Name)
 	}

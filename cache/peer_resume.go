@@ -7,33 +7,37 @@ import (
 	"io"
 	"net/http"
 	"slices"
+
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
 
 // resumable is a body from another node that has a strong entity-tag.
 type resumable struct {
 	io.ReadCloser
-	rest   span // what has not been read; the length is negative if it is unknown
-	resume func(rest span) io.ReadCloser
+	rest   policy.Span // what has not been read; the length is negative if it is unknown
+	resume func(rest policy.Span) io.ReadCloser
 }
 
 // makeResumable lets the body of another node's answer continue from the origin, once.
-func (f *fill) makeResumable(ctx context.Context, resp *fetched) {
-	at, size, ok := resp.extent()
-	if !ok || !resp.strong() || f.peer.noStore != "" || len(resp.Trailer) > 0 {
+func (f *fill) makeResumable(ctx context.Context, resp *proxy.Response) {
+	at, size, ok := extent(resp)
+	if !ok || !resp.HasStrongETag() || f.peer.noStore != "" || len(resp.Trailer) > 0 {
 		return
 	}
-	tag, _ := fieldValue(resp.fields, "etag")
-	codings := valuesOf(resp.fields, "content-encoding")
-	resp.Body = &resumable{resp.Body, at, func(rest span) io.ReadCloser {
+	tag, _ := message.Get(resp.Fields, "etag")
+	codings := message.Values(resp.Fields, "content-encoding")
+	resp.Body = &resumable{resp.Body, at, func(rest policy.Span) io.ReadCloser {
 		if ctx.Err() != nil {
 			return nil
 		}
-		more, err := f.askOrigin(ctx, nil, []Field{rangeField(rest), {"if-range", tag}})
+		more, err := f.askOrigin(ctx, nil, []message.Field{policy.RangeField(rest), {"if-range", tag}})
 		if err != nil {
 			return nil
 		}
-		moreTag, _ := fieldValue(more.fields, "etag")
-		if moreTag != tag || !slices.Equal(valuesOf(more.fields, "content-encoding"), codings) || !more.skipTo(rest, size) {
+		moreTag, _ := message.Get(more.Fields, "etag")
+		if moreTag != tag || !slices.Equal(message.Values(more.Fields, "content-encoding"), codings) || !skipTo(more, rest, size) {
 			_ = more.Body.Close()
 			return nil
 		}
@@ -43,23 +47,23 @@ func (f *fill) makeResumable(ctx context.Context, resp *fetched) {
 }
 
 // extent returns which part of a body of what size a 200 or 206 has; -1 where unknown.
-func (resp *fetched) extent() (at span, size int64, ok bool) {
-	if resp.status == http.StatusPartialContent {
-		value, _ := fieldValue(resp.fields, "content-range")
-		return parseContentRange(value)
+func extent(resp *proxy.Response) (at policy.Span, size int64, ok bool) {
+	if resp.Code == http.StatusPartialContent {
+		value, _ := message.Get(resp.Fields, "content-range")
+		return policy.ParseContentRange(value)
 	}
-	return span{0, resp.ContentLength}, resp.ContentLength, resp.status == http.StatusOK
+	return policy.Span{Offset: 0, Length: resp.ContentLength}, resp.ContentLength, resp.Code == http.StatusOK
 }
 
 // skipTo reports whether the response has exactly the rest of a body of that size, after
 // discarding what an origin that ignores Range sends before it.
-func (resp *fetched) skipTo(rest span, size int64) bool {
-	at, total, ok := resp.extent()
-	end, skip := total, rest.off-at.off
-	if rest.n >= 0 {
-		end = rest.off + rest.n
+func skipTo(resp *proxy.Response, rest policy.Span, size int64) bool {
+	at, total, ok := extent(resp)
+	end, skip := total, rest.Offset-at.Offset
+	if rest.Length >= 0 {
+		end = rest.Offset + rest.Length
 	}
-	if !ok || total < 0 || size >= 0 && total != size || at.off+at.n != end || resp.ContentLength != at.n || skip < 0 || skip > skipMax {
+	if !ok || total < 0 || size >= 0 && total != size || at.Offset+at.Length != end || resp.ContentLength != at.Length || skip < 0 || skip > skipMax {
 		return false
 	}
 	_, err := io.CopyN(io.Discard, resp.Body, skip)
@@ -68,7 +72,7 @@ func (resp *fetched) skipTo(rest span, size int64) bool {
 
 func (b *resumable) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	b.rest = span{b.rest.off + int64(n), b.rest.n - int64(n)}
+	b.rest = policy.Span{Offset: b.rest.Offset + int64(n), Length: b.rest.Length - int64(n)}
 	if err == nil || err == io.EOF || b.resume == nil {
 		return n, err
 	}

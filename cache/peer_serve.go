@@ -8,6 +8,11 @@ package cache
 import (
 	"net/http"
 	"time"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
 
 // peerLinger is how long a response of the origin stays open for another node's next slice.
@@ -19,7 +24,7 @@ type PeerWriter interface {
 	// Waiting says that the answer waits for a fetch, so that this node does not seem slow.
 	Waiting()
 	// Early sends a 1xx response of the origin.
-	Early(status int, fields []Field)
+	Early(status int, fields []message.Field)
 	// Answer sends the header.
 	Answer(PeerHeader)
 	// Refuse sends no response but a reason: an error type of RFC 9209 2.3 if a fetch failed.
@@ -30,13 +35,14 @@ type PeerWriter interface {
 // waited for purges.
 func (c *Cache) ServePeer(w PeerWriter, hr *http.Request, q *PeerRequest) {
 	r := &q.Request
-	if !c.Shareable(r) || !keyable(r) || c.looped(r) {
+	if !c.Shareable(r) || !cachekey.Possible(r) || c.proxy.Looped(r) {
 		w.Refuse("not-shared")
 		return
 	}
-	r.level = q.Level
-	x := &exchange{cache: c, w: w, hr: hr, r: r, conds: conditionsOf(r.Fields), order: c.purges.order.Load(), peer: w, onward: q.Onward}
-	x.serve()
+	r.PeerLevel = q.Level
+	x := c.newExchange(w, hr, r)
+	x.peer, x.onward = w, q.Onward
+	x.run(decision{step: stepLookup})
 }
 
 // refusePeer refuses the request if it is another node's, and reports whether it was.
@@ -65,46 +71,47 @@ func (x *exchange) notePeer() {
 }
 
 // answerPeer sends the header of an answer from a stored response.
-func (x *exchange) answerPeer(p *response, a *answer, now int64, trailers bool) {
+func (x *exchange) answerPeer(p *policy.Response, a *policy.Selection, now int64, trailers bool) {
 	r := x.r
-	if a.status == http.StatusRequestedRangeNotSatisfiable && a.status != p.status {
+	if a.Status == http.StatusRequestedRangeNotSatisfiable && a.Status != p.Status() {
 		x.peer.Refuse("range")
 		return
 	}
-	fields := p.fields.list()
-	if a.n >= 0 && !noBody(a.status) {
-		fields = append(fields, Field{"content-length", r.number(a.n)})
+	fields := p.Fields()
+	if a.Length >= 0 && !message.HasNoBody(a.Status) {
+		fields = append(fields, message.Field{"content-length", r.Number(a.Length)})
 	}
-	if a.status == http.StatusPartialContent {
-		fields = append(fields, Field{"content-range", r.contentRange(a.off, a.n, a.size)})
+	if a.Status == http.StatusPartialContent {
+		fields = append(fields, message.Field{"content-range", a.ContentRange(r)})
 	}
-	fields = append(fields, Field{"age", r.number(p.sentAge(r.Route, now))})
-	x.sendPeerHeader(PeerHeader{Status: a.status, Fields: fields, Trailers: trailers && a.status == p.status, FreshFor: time.Duration(p.freshTo() - now)})
+	fields = append(fields, message.Field{"age", r.Number(p.SentAge(r.Route, now))})
+	x.sendPeerHeader(PeerHeader{Status: a.Status, Fields: fields, Trailers: trailers && a.Status == p.Status(), FreshFor: time.Duration(p.StaleAt() - now)})
 }
 
 // relayToPeer sends a response that is not stored here.
-func (x *exchange) relayToPeer(resp *http.Response, fields []Field, sized bool) {
+func (x *exchange) relayToPeer(resp *proxy.Response) {
+	fields := resp.Fields
 	defer func() { _ = resp.Body.Close() }()
-	if x.lastingKind(resp, fields) != 0 {
+	if x.client.IsLongLived(resp) {
 		x.peer.Refuse("lasting") // it would end when this node restarts
 		return
 	}
-	if sized && resp.ContentLength >= 0 && !noBody(resp.StatusCode) {
-		fields = append(fields, Field{"content-length", x.r.number(resp.ContentLength)})
+	if resp.HasLength && resp.ContentLength >= 0 && !message.HasNoBody(resp.StatusCode) {
+		fields = append(fields, message.Field{"content-length", x.r.Number(resp.ContentLength)})
 	}
-	if x.proxy != "" {
-		fields = append(fields, Field{"proxy-status", x.proxy})
+	if resp.ProxyStatus != "" {
+		fields = append(fields, message.Field{"proxy-status", resp.ProxyStatus})
 	}
 	x.sendPeerHeader(PeerHeader{Status: resp.StatusCode, Fields: fields, Trailers: len(resp.Trailer) > 0})
-	x.copyFrom(resp.Body)
-	x.writeTrailers(trailersOf(resp))
+	x.client.Copy(resp.Body)
+	x.client.WriteTrailers(message.Trailers(resp.Response))
 }
 
 func (x *exchange) sendPeerHeader(h PeerHeader) {
 	o := &x.r.Outcome
-	h.Fields, h.Hit = append(h.Fields, x.cache.statusField(x.r)), o.Hit
+	h.Fields, h.Hit = append(h.Fields, x.cache.proxy.CacheStatus(x.r)), o.Hit
 	switch o.Detail {
-	case detailStaleIfError, detailFallback, detailUnframed:
+	case detailStaleIfError, proxy.DetailFallback, detailUnframed:
 		h.NoStore = o.Detail
 	}
 	x.peer.Answer(h)

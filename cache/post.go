@@ -6,19 +6,22 @@ import (
 	"io"
 	"net/http"
 
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
 	"edgecdn/internal/target"
+	"edgecdn/message"
 )
 
 // beginPost makes a POST whose answer may be kept one of the fetches under way,
 // before it is sent; nil where it may not. The caller forgets it.
 func (x *exchange) beginPost() *fill {
 	c, r := x.cache, x.r
-	if r.Method != http.MethodPost || r.Route.Bypass || r.Route.GraphQL || !keyable(r) || leavesOut(r) {
+	if r.Method != http.MethodPost || r.Route.Bypass || r.Route.GraphQL || !cachekey.Possible(r) || cachekey.OmitsInput(r) {
 		return nil
 	}
 	f := c.newFill(r, x.order)
-	f.found.primary = string(appendKey(nil, r))
+	f.found.primary = string(cachekey.Append(nil, r))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.begin(f)
@@ -27,20 +30,20 @@ func (x *exchange) beginPost() *fill {
 
 // keepPost begins to store the answer to a POST under the key of a GET; nil where
 // it may not be. The caller copies the body through keeping and calls end.
-func (f *fill) keepPost(resp *http.Response, got *received) *keeping {
+func (f *fill) keepPost(resp *http.Response, got *policy.Received) *keeping {
 	c, r := f.cache, f.request
 	if !representsTarget(c, r, got) {
 		return nil
 	}
-	_, few := groupsOf(got.fields, r.Route.Groups)
-	ok, _ := storable(f.asked(), got, r.Route, resp.ContentLength)
-	if !ok || !few || resp.ContentLength < 0 || len(resp.Trailer) > 0 || c.unframed(resp) {
+	_, few := policy.Groups(got.Fields, r.Route.Groups)
+	ok, _ := policy.Storable(f.request, got, resp.ContentLength)
+	if !ok || !few || resp.ContentLength < 0 || len(resp.Trailer) > 0 || c.proxy.IsUnframed(resp) {
 		return nil
 	}
 	fd := c.find(r)
 	fd.close()
 	f.found.key, f.found.resp, f.found.marker = fd.key, fd.resp, fd.marker // not primary, which others read
-	p := got.settle(r.Route)
+	p := got.Response(r.Route)
 	meta := f.meta(p, resp.ContentLength)
 	writer, err := c.store.Create(c.store.Hasher().Key(f.chooseKey(p)), meta)
 	if err != nil {
@@ -52,12 +55,11 @@ func (f *fill) keepPost(resp *http.Response, got *received) *keeping {
 
 // representsTarget says whether the answer to a POST is what a GET of its target
 // would have: it says so itself, and for how long (RFC 9110 9.3.3).
-func representsTarget(c *Cache, r *Request, got *received) bool {
-	lifetime, explicit := got.ownLifetime()
-	if got.status != http.StatusOK || !explicit || lifetime <= got.initialAge() {
+func representsTarget(c *Cache, r *message.Request, got *policy.Received) bool {
+	if got.Code != http.StatusOK || !got.ExplicitlyFresh() {
 		return false
 	}
-	location, _ := fieldValue(got.fields, "content-location")
+	location, _ := message.Get(got.Fields, "content-location")
 	same := c.sameOrigin(r, location)
 	return same != nil && target.Canonical(same.Target) == target.Canonical(r.Target)
 }
@@ -65,7 +67,7 @@ func representsTarget(c *Cache, r *Request, got *received) bool {
 // keeping is a body that is stored while it passes.
 type keeping struct {
 	*fill
-	response *response
+	response *policy.Response
 	meta     store.Meta
 	body     io.Reader
 	writer   store.Writer

@@ -9,6 +9,10 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
 
 // A body is committed just after its last byte was read. A preload looks for it this often,
@@ -28,18 +32,18 @@ type Preloaded struct {
 
 // Preload returns when the response to a routed GET is in the store. It calls progress with
 // the size of each piece of the body that it reads.
-func (c *Cache) Preload(ctx context.Context, r *Request, progress func(bytes int64)) Preloaded {
+func (c *Cache) Preload(ctx context.Context, r *message.Request, progress func(bytes int64)) Preloaded {
 	switch {
 	case r.Route.Bypass:
 		return Preloaded{Failure: "not cacheable: bypass"}
 	case r.Route.KeyCountry:
 		return Preloaded{Failure: "the cache key depends on the client's country"}
-	case !keyable(r) || isGraphQL(r):
+	case !cachekey.Possible(r) || isGraphQL(r):
 		return Preloaded{Failure: "this kind of URL cannot be preloaded"}
 	}
 	r.Preload = true
 	w := &preloadWriter{ctx: ctx, r: r, progress: progress, had: c.holds(r, false)}
-	w.serve(&exchange{cache: c, w: w, peer: w, hr: new(http.Request).WithContext(ctx), r: r, conds: conditionsOf(r.Fields), order: c.purges.order.Load()})
+	w.serve(c.newExchange(w, new(http.Request).WithContext(ctx), r))
 	if w.result == (Preloaded{}) && !c.awaitStored(ctx, r) {
 		return Preloaded{Failure: preloadNotKept}
 	}
@@ -48,14 +52,14 @@ func (c *Cache) Preload(ctx context.Context, r *Request, progress func(bytes int
 
 // holds reports whether all of r's response is in the store. With ownOnly, slices that other
 // nodes of the site own may be missing.
-func (c *Cache) holds(r *Request, ownOnly bool) bool {
+func (c *Cache) holds(r *message.Request, ownOnly bool) bool {
 	fd := c.find(r)
 	defer fd.close()
 	if fd.stored == nil {
 		return false
 	}
-	for number := int64(0); fd.resp.sliced && number*sliceBytes < fd.resp.total; number++ {
-		elsewhere := ownOnly && c.nextHop(r, &slice{number: number}).Level == LevelSite
+	for number := int64(0); fd.resp.Sliced() && number*sliceBytes < fd.resp.Size(); number++ {
+		elsewhere := ownOnly && c.nextHop(r, &slice{number: number}).Level == message.LevelSite
 		if !elsewhere && !c.store.Has(c.store.Hasher().Key(sliceKey(fd.key, fd.resp, number))) {
 			return false
 		}
@@ -64,8 +68,8 @@ func (c *Cache) holds(r *Request, ownOnly bool) bool {
 }
 
 // awaitStored waits for the fetches of r's URL to end, and reports whether they have stored it.
-func (c *Cache) awaitStored(ctx context.Context, r *Request) bool {
-	url := c.names.url.Sum(string(appendURL(nil, r)))
+func (c *Cache) awaitStored(ctx context.Context, r *message.Request) bool {
+	url := c.purges.URLHash(string(cachekey.AppendURL(nil, r)))
 	for deadline := time.Now().Add(commitWait); ; <-time.After(commitPoll) {
 		c.mu.Lock()
 		fetching := c.flights.urls[url] > 0
@@ -80,7 +84,7 @@ func (c *Cache) awaitStored(ctx context.Context, r *Request) bool {
 // header shows that there is no use in reading it.
 type preloadWriter struct {
 	ctx      context.Context
-	r        *Request
+	r        *message.Request
 	progress func(int64)
 	had      bool // the whole body was stored before
 	result   Preloaded
@@ -94,13 +98,14 @@ func (w *preloadWriter) serve(x *exchange) {
 			panic(p)
 		}
 	}()
-	x.serve()
+	x.peer = w
+	x.run(decision{step: stepLookup})
 }
 
 func (w *preloadWriter) Answer(h PeerHeader) {
 	o := &w.r.Outcome
-	switch location, _ := fieldValue(h.Fields, "location"); {
-	case h.NoStore == detailStaleIfError || h.NoStore == detailFallback:
+	switch location, _ := message.Get(h.Fields, "location"); {
+	case h.NoStore == detailStaleIfError || h.NoStore == proxy.DetailFallback:
 		w.Refuse(h.NoStore)
 	case h.Status/100 == 3 && location != "":
 		w.result.Failure = "redirects to " + location
@@ -124,7 +129,7 @@ func requestedPause(h PeerHeader) time.Duration {
 	if h.Status != http.StatusTooManyRequests && h.Status != http.StatusServiceUnavailable {
 		return 0
 	}
-	value, _ := fieldValue(h.Fields, "retry-after")
+	value, _ := message.Get(h.Fields, "retry-after")
 	if date, err := http.ParseTime(value); err == nil {
 		return max(time.Second, time.Until(date))
 	}
@@ -145,21 +150,12 @@ func (w *preloadWriter) Write(p []byte) (int, error) {
 	return len(p), w.ctx.Err()
 }
 
-func (*preloadWriter) Header() http.Header { return http.Header{} }
-func (*preloadWriter) WriteHeader(int)     {}
-func (*preloadWriter) Waiting()            {}
-func (*preloadWriter) Early(int, []Field)  {}
+func (*preloadWriter) Header() http.Header        { return http.Header{} }
+func (*preloadWriter) WriteHeader(int)            {}
+func (*preloadWriter) Waiting()                   {}
+func (*preloadWriter) Early(int, []message.Field) {}
 
-// FetchUncached asks the origin of a routed GET, without using the store.
-func (c *Cache) FetchUncached(ctx context.Context, r *Request) (*http.Response, error) {
-	out := c.outgoing(ctx, r, true)
-	resp, fields, err := c.forward(&out)
-	if err != nil {
-		return nil, err
-	}
-	resp.Header = http.Header{}
-	for _, f := range fields {
-		resp.Header.Add(f.Name, f.Value)
-	}
-	return resp, nil
+// FetchUncached fetches a routed GET without using the store, such as a sitemap to preload.
+func (c *Cache) FetchUncached(ctx context.Context, r *message.Request) (*http.Response, error) {
+	return c.proxy.FetchUncached(ctx, r)
 }

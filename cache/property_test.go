@@ -21,6 +21,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache/policy"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -75,7 +77,7 @@ func TestNothingLeaksOrMixes(t *testing.T) {
 
 // asking is a client's request and what became of it.
 type asking struct {
-	*Request
+	*message.Request
 	id, target int
 	lang       string
 	begun      int
@@ -122,29 +124,29 @@ func runProperty(t *testing.T, b *bed, o *world, rng *rand.Rand) {
 func newAsking(b *bed, rng *rand.Rand, id, target int) *asking {
 	method := []string{"GET", "GET", "GET", "GET", "GET", "GET", "HEAD", "POST"}[rng.IntN(8)]
 	a := &asking{id: id, target: target}
-	fields := []Field{{"x-request", fmt.Sprint(id)}}
+	fields := []message.Field{{"x-request", fmt.Sprint(id)}}
 	if a.lang = []string{"", "de", "en"}[rng.IntN(3)]; a.lang != "" {
-		fields = append(fields, Field{"accept-language", a.lang})
+		fields = append(fields, message.Field{"accept-language", a.lang})
 	}
 	if rng.IntN(4) == 0 {
-		fields = append(fields, Field{"authorization", fmt.Sprint("Bearer ", id)})
+		fields = append(fields, message.Field{"authorization", fmt.Sprint("Bearer ", id)})
 	}
 	tag, _ := representation(target, a.lang, rng.IntN(6))
 	switch rng.IntN(9) {
 	case 0:
-		fields = append(fields, Field{"if-none-match", tag})
+		fields = append(fields, message.Field{"if-none-match", tag})
 	case 1:
-		fields = append(fields, Field{"if-match", tag})
+		fields = append(fields, message.Field{"if-match", tag})
 	case 2:
-		fields = append(fields, Field{"cache-control", "no-store"})
+		fields = append(fields, message.Field{"cache-control", "no-store"})
 	case 3, 4:
 		off := rng.Int64N(worldSize(target))
-		fields = append(fields, Field{"range", fmt.Sprintf("bytes=%d-%d", off, off+rng.Int64N(worldSize(target)))})
+		fields = append(fields, message.Field{"range", fmt.Sprintf("bytes=%d-%d", off, off+rng.Int64N(worldSize(target)))})
 		if rng.IntN(2) == 0 {
-			fields = append(fields, Field{"if-range", tag})
+			fields = append(fields, message.Field{"if-range", tag})
 		}
 	case 5:
-		fields = append(fields, Field{"range", "bytes=0-9, 20-29, -5"})
+		fields = append(fields, message.Field{"range", "bytes=0-9, 20-29, -5"})
 	}
 	a.Request = b.request(method, fmt.Sprint("/", target), fields...)
 	a.HasBody = method == "POST"
@@ -201,7 +203,7 @@ func (a *asking) checkReuse(t *testing.T, from *said, o *world) {
 	freshFor := a.w.at.Sub(from.at.Add(from.lifetime))
 	status := a.w.sent.Get("Cache-Status")
 	switch {
-	case unsafeMethod(a.Method):
+	case message.IsUnsafe(a.Method):
 		t.Errorf("%s was answered from what is stored", a)
 	case !from.shared:
 		t.Errorf("%s got what was for request %d alone: %+v", a, from.request, from.rule)
@@ -289,12 +291,12 @@ func (a *asking) parts(t *testing.T, body []byte) []part {
 
 func ranged(t *testing.T, value string, body []byte) []byte {
 	t.Helper()
-	at, size, ok := parseContentRange(value)
+	at, size, ok := policy.ParseContentRange(value)
 	if !ok || size != int64(len(body)) {
 		t.Errorf("Content-Range %q of %d bytes", value, len(body))
 		return nil
 	}
-	return body[at.off : at.off+at.n]
+	return body[at.Offset : at.Offset+at.Length]
 }
 
 func (a *asking) String() string {

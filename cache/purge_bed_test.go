@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
 )
 
@@ -23,7 +24,7 @@ type purgeLog struct {
 
 type purgeEntry struct {
 	order uint64
-	all   []Purge
+	all   []purged.Purge
 }
 
 // replay starts a cache as a node does: the store is claimed, what the log has is
@@ -31,23 +32,23 @@ type purgeEntry struct {
 func (b *bed) replay(tiered *store.Tiered, cache func()) {
 	b.t.Helper()
 	b.log.boot++
-	if _, err := tiered.Claim([16]byte{1}, b.log.boot, BootOf(b.log.dropped)); err != nil {
+	if _, err := tiered.Claim([16]byte{1}, b.log.boot, purged.BootOf(b.log.dropped)); err != nil {
 		b.t.Fatal(err)
 	}
 	cache()
-	b.cache.BeginOrder(b.log.boot)
+	b.cache.purges.BeginOrder(b.log.boot)
 	for _, e := range b.log.entries {
-		if err := b.cache.Replay(e.order, e.all); err != nil {
+		if err := b.cache.purges.Replay(e.order, e.all); err != nil {
 			b.t.Fatal(err)
 		}
 	}
 }
 
 // purge purges, logs it, and drops from the log what is swept.
-func (b *bed) purge(all ...Purge) uint64 {
+func (b *bed) purge(all ...purged.Purge) uint64 {
 	b.t.Helper()
 	b.drop()
-	order, err := b.cache.Purge(all)
+	order, err := b.cache.purges.Purge(all)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -56,7 +57,7 @@ func (b *bed) purge(all ...Purge) uint64 {
 }
 
 func (b *bed) drop() {
-	swept := b.cache.SweptOrder()
+	swept := b.cache.purges.SweptOrder()
 	b.log.entries = slices.DeleteFunc(b.log.entries, func(e purgeEntry) bool {
 		if e.order <= swept {
 			b.log.dropped = max(b.log.dropped, e.order)
@@ -69,7 +70,7 @@ func (b *bed) drop() {
 func (b *bed) sweep() error {
 	for range 600 {
 		b.drop()
-		if len(b.log.entries) == 0 && !b.cache.purges.pending() {
+		if len(b.log.entries) == 0 && !b.cache.purges.NeedsSweep() {
 			return nil
 		}
 		time.Sleep(time.Second)
@@ -108,27 +109,27 @@ func (b *bed) purgeStep(verb string, args []string) error {
 	case "restart", "crash":
 		return b.restart(verb == "crash")
 	case "fence":
-		b.cache.Fence()
+		b.cache.purges.Fence()
 		return nil
 	case "unfence":
-		b.cache.Unfence()
+		b.cache.purges.Unfence()
 		return nil
 	}
-	p := Purge{Host: b.request("GET", "/").Host}
+	p := purged.Purge{Host: b.request("GET", "/").Host}
 	if len(args) > 0 && args[0] == "soft" {
 		p.Soft, args = true, args[1:]
 	}
 	if len(args) == 0 {
 		return errors.New("a purge of what?")
 	}
-	p.Kind = PurgeKind(slices.Index(PurgeKinds[:], args[0]) + 1)
+	p.Kind = purged.Kind(slices.Index(purged.Kinds[:], args[0]) + 1)
 	p.Name = strings.Join(args[1:], " ")
 	switch p.Kind {
-	case PurgeHost:
+	case purged.Host:
 		if p.Name != "" {
 			p.Host, p.Name = p.Name, ""
 		}
-	case PurgeEverything:
+	case purged.Everything:
 		p.Host = ""
 	case 0:
 		return fmt.Errorf("unknown kind %q", args[0])

@@ -5,13 +5,16 @@ import (
 	"fmt"
 	"testing"
 
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
 // purgeBed returns a cache with n responses of one host in memory, five segments
 // deep and in eight groups each, and the requests that find them.
-func purgeBed(tb testing.TB, n int) (*bed, []*Request) {
+func purgeBed(tb testing.TB, n int) (*bed, []*message.Request) {
 	keep, err := store.Open(store.Config{Prepare: Prepare, Memory: store.MemoryConfig{Bytes: 14 << 30}}, nil)
 	if err != nil {
 		tb.Fatal(err)
@@ -22,15 +25,15 @@ func purgeBed(tb testing.TB, n int) (*bed, []*Request) {
 		tb.Fatal(err)
 	}
 	b := &bed{table: table, cache: New(Config{Store: keep, Match: table.Match})}
-	requests := make([]*Request, n)
+	requests := make([]*message.Request, n)
 	for i := range requests {
-		r := b.request("GET", fmt.Sprintf("/shop/%d/%d/%d/item-%d", i%10, i%100, i%1000, i), Field{"accept", "*/*"})
+		r := b.request("GET", fmt.Sprintf("/shop/%d/%d/%d/item-%d", i%10, i%100, i%1000, i), message.Field{"accept", "*/*"})
 		requests[i] = r
-		fields := []Field{{"cache-tag", fmt.Sprintf("a%d,b%d,c%d,d%d,e%d,f%d,g%d,item-%d", i%2, i%3, i%5, i%7, i%11, i%1009, i%10007, i)},
+		fields := []message.Field{{"cache-tag", fmt.Sprintf("a%d,b%d,c%d,d%d,e%d,f%d,g%d,item-%d", i%2, i%3, i%5, i%7, i%11, i%1009, i%10007, i)},
 			{"date", "Sun, 22 Nov 2026 22:46:00 GMT"}}
 		f := b.cache.newFill(r, 0)
-		p := &response{status: 200, fields: pack(fields), freshUntil: 1 << 62}
-		writer, err := keep.Create(keep.Hasher().Key(string(appendKey(nil, r))), f.meta(p, 16))
+		p := freshResponse(fields)
+		writer, err := keep.Create(keep.Hasher().Key(string(cachekey.Append(nil, r))), f.meta(p, 16))
 		if err != nil {
 			tb.Fatal(err)
 		}
@@ -47,12 +50,12 @@ func purgeBed(tb testing.TB, n int) (*bed, []*Request) {
 }
 
 // otherPurge names something that nobody has stored.
-func otherPurge(i int) Purge {
-	p := Purge{Kind: []PurgeKind{PurgeURL, PurgePrefix, PurgeHost, PurgeGroup}[i%4], Soft: i/4%4 == 0, Scheme: "https", Host: "a.test"}
+func otherPurge(i int) purged.Purge {
+	p := purged.Purge{Kind: []purged.Kind{purged.URL, purged.Prefix, purged.Host, purged.Group}[i%4], Soft: i/4%4 == 0, Scheme: "https", Host: "a.test"}
 	switch p.Kind {
-	case PurgeHost:
+	case purged.Host:
 		p.Host = fmt.Sprintf("h%d.test", i)
-	case PurgeGroup:
+	case purged.Group:
 		p.Name = fmt.Sprintf("other-%d", i)
 	default:
 		p.Name = fmt.Sprintf("/other/%d/%d", i%10, i)

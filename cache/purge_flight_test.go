@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache/purged"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -29,9 +31,9 @@ func numbered(b *bed, fields string) {
 // Who comes after a purge does not wait for a fetch that began before it, whatever
 // the purge names; who came before gets what that brings.
 func TestNobodyJoinsAcrossAPurge(t *testing.T) {
-	for _, p := range []Purge{
-		{Kind: PurgeURL, Host: "a.test", Name: "/a/b"}, {Kind: PurgePrefix, Host: "a.test", Name: "/a"},
-		{Kind: PurgeHost, Host: "a.test"}, {Kind: PurgeGroup, Host: "a.test", Name: "g"}, {Kind: PurgeEverything},
+	for _, p := range []purged.Purge{
+		{Kind: purged.URL, Host: "a.test", Name: "/a/b"}, {Kind: purged.Prefix, Host: "a.test", Name: "/a"},
+		{Kind: purged.Host, Host: "a.test"}, {Kind: purged.Group, Host: "a.test", Name: "g"}, {Kind: purged.Everything},
 	} {
 		for _, p.Soft = range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
@@ -45,7 +47,7 @@ func TestNobodyJoinsAcrossAPurge(t *testing.T) {
 				}
 				ask(0)
 				ask(1)
-				b.purge(Purge{Kind: PurgeHost, Host: "b.test"}, p)
+				b.purge(purged.Purge{Kind: purged.Host, Host: "b.test"}, p)
 				ask(2)
 				ask(3)
 				all.Wait()
@@ -92,7 +94,7 @@ func TestPurgeDuringRevalidation(t *testing.T) {
 			var done sync.WaitGroup
 			done.Go(func() { w = b.do(context.Background(), b.request("GET", "/a")) })
 			synctest.Wait()
-			b.purge(Purge{Kind: PurgePrefix, Host: "a.test", Name: "/", Soft: tt.soft})
+			b.purge(purged.Purge{Kind: purged.Prefix, Host: "a.test", Name: "/", Soft: tt.soft})
 			done.Wait()
 			if w.body.String() != tt.want {
 				t.Errorf("%+v: %d %s: %s", tt, w.status, w.body.String(), w.sent.Get("Cache-Status"))
@@ -112,8 +114,8 @@ func TestPurgedIsKnownAfterTheSweep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
 		begin := func() *fill {
-			f := b.cache.newFill(b.request("GET", "/a"), b.cache.purges.order.Load())
-			f.resp = &response{status: 200, fields: pack([]Field{{"cache-tag", "g"}})}
+			f := b.cache.newFill(b.request("GET", "/a"), b.cache.purges.Order())
+			f.resp = freshResponse([]message.Field{{"cache-tag", "g"}})
 			b.cache.mu.Lock()
 			defer b.cache.mu.Unlock()
 			b.cache.begin(f)
@@ -128,16 +130,16 @@ func TestPurgedIsKnownAfterTheSweep(t *testing.T) {
 		if b.cache.purged(f) {
 			t.Error("purged before anything was")
 		}
-		order := b.purge(Purge{Kind: PurgeGroup, Host: "a.test", Name: "g"})
+		order := b.purge(purged.Purge{Kind: purged.Group, Host: "a.test", Name: "g"})
 		time.Sleep(30 * time.Second)
-		if b.cache.SweptOrder() >= order {
+		if b.cache.purges.SweptOrder() >= order {
 			t.Fatal("swept while the fetch is under way")
 		}
 		end(f)
 		if err := b.sweep(); err != nil {
 			t.Fatal(err)
 		}
-		if b.cache.SweptOrder() < order || b.cache.purges.match(&f.named, f.order) != (match{}) {
+		if b.cache.purges.SweptOrder() < order || b.cache.purges.ChangedSince(&f.named, f.order) {
 			t.Fatal("the table still knows the purge")
 		}
 		if !b.cache.purged(f) {

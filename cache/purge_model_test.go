@@ -20,6 +20,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache/purged"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -40,25 +42,25 @@ type fetchOf struct {
 
 // forgetting is a purge or invalidation that was acknowledged.
 type forgetting struct {
-	Purge
+	purged.Purge
 	begun, acked int
 	order        uint64
 }
 
 func (p *forgetting) names(f *fetchOf, groups []string) bool {
-	path, _ := splitTarget(f.target)
-	if p.Kind == PurgeEverything {
+	path, _ := message.SplitTarget(f.target)
+	if p.Kind == purged.Everything {
 		return true
 	}
 	if p.Host != f.host {
 		return false
 	}
 	switch p.Kind {
-	case PurgeURL:
+	case purged.URL:
 		return p.Name == f.target
-	case PurgePrefix:
+	case purged.Prefix:
 		return path == p.Name || strings.HasPrefix(path, strings.TrimSuffix(p.Name, "/")+"/")
-	case PurgeGroup:
+	case purged.Group:
 		return slices.Contains(groups, p.Name)
 	}
 	return true
@@ -136,7 +138,7 @@ func (m *purgeModel) answer(r *http.Request) (*http.Response, error) {
 	m.fetches = append(m.fetches, fetchOf{begun: begun, host: r.Host, target: target, groups: a.groups})
 	m.mu.Unlock()
 	time.Sleep(wait)
-	h := http.Header{"Cache-Control": {a.control}, "Accept-Ranges": {"bytes"}, "Date": {httpDate(time.Now())},
+	h := http.Header{"Cache-Control": {a.control}, "Accept-Ranges": {"bytes"}, "Date": {message.FormatDate(time.Now())},
 		"X-Valid": {strconv.Itoa(serial)}, "Surrogate-Key": {strings.Join(a.groups, " ")}}
 	tag := fmt.Sprintf(`"%s-%d-%s"`, r.Host, a.edition, lang)
 	h.Set("Etag", tag)
@@ -146,7 +148,7 @@ func (m *purgeModel) answer(r *http.Request) (*http.Response, error) {
 	switch {
 	case fails:
 		return reply(503, http.Header{}, nil, r), nil
-	case unsafeMethod(r.Method):
+	case message.IsUnsafe(r.Method):
 		if m.oneIn(2) {
 			h.Set("Cache-Group-Invalidation", `"g0"`)
 		}
@@ -179,9 +181,9 @@ func (m *purgeModel) oneIn(n int) bool {
 }
 
 // get asks, and checks the answer against all purges acknowledged before.
-func (m *purgeModel) get(host, target, lang string, quiet bool, fields ...Field) {
+func (m *purgeModel) get(host, target, lang string, quiet bool, fields ...message.Field) {
 	if lang != "" {
-		fields = append(fields, Field{"accept-language", lang})
+		fields = append(fields, message.Field{"accept-language", lang})
 	}
 	r := m.b.request("GET", target, fields...)
 	r.Authority, r.Host = host, host
@@ -239,15 +241,15 @@ func (m *purgeModel) check(p *forgetting, n, valid int, groups []string, fresh b
 // forget purges, or invalidates by an unsafe request.
 func (m *purgeModel) forget() {
 	host := modelHosts[m.rng.IntN(2)]
-	p := Purge{Kind: PurgeKind(1 + m.rng.IntN(5)), Soft: m.rng.IntN(3) == 0, Host: host}
+	p := purged.Purge{Kind: purged.Kind(1 + m.rng.IntN(5)), Soft: m.rng.IntN(3) == 0, Host: host}
 	switch p.Kind {
-	case PurgeURL:
+	case purged.URL:
 		p.Name = modelTargets[m.rng.IntN(len(modelTargets))]
-	case PurgePrefix:
+	case purged.Prefix:
 		p.Name = []string{"/p", "/p/a", "/v/", "/"}[m.rng.IntN(4)]
-	case PurgeGroup:
+	case purged.Group:
 		p.Name = modelGroups[m.rng.IntN(3)]
-	case PurgeEverything:
+	case purged.Everything:
 		if m.rng.IntN(4) > 0 {
 			return
 		}
@@ -261,18 +263,18 @@ func (m *purgeModel) forget() {
 	defer m.mu.Unlock()
 	done.acked = m.tick()
 	m.purges = append(m.purges, done)
-	m.trace = append(m.trace, fmt.Sprintf("%d: purge %v at %d swept %d", done.begun, p, done.order, m.b.cache.SweptOrder()))
+	m.trace = append(m.trace, fmt.Sprintf("%d: purge %v at %d swept %d", done.begun, p, done.order, m.b.cache.purges.SweptOrder()))
 	m.unkeep(&done)
 }
 
 // unkeep expects what was forgotten no more, nor anything where invalidations have met
 // in a place: they forget more than they name.
 func (m *purgeModel) unkeep(p *forgetting) {
-	if m.b.cache.stats.InvalidShared.Load() > 0 {
+	if m.b.cache.purges.Stats().InvalidShared.Load() > 0 {
 		clear(m.kept)
 	}
 	for key, n := range m.kept {
-		if f := &m.fetches[n]; p.names(f, f.groups) || p.Kind == PurgeGroup {
+		if f := &m.fetches[n]; p.names(f, f.groups) || p.Kind == purged.Group {
 			delete(m.kept, key)
 		}
 	}
@@ -291,9 +293,9 @@ func (m *purgeModel) post() {
 	if w.status != 204 {
 		return
 	}
-	done := []forgetting{{Purge: Purge{Kind: PurgeURL, Host: host, Name: target}, begun: begun, acked: m.tick()}}
+	done := []forgetting{{Purge: purged.Purge{Kind: purged.URL, Host: host, Name: target}, begun: begun, acked: m.tick()}}
 	if w.sent.Get("Cache-Group-Invalidation") != "" {
-		done = append(done, forgetting{Purge: Purge{Kind: PurgeGroup, Host: host, Name: "g0"}, begun: begun, acked: m.tick()})
+		done = append(done, forgetting{Purge: purged.Purge{Kind: purged.Group, Host: host, Name: "g0"}, begun: begun, acked: m.tick()})
 	}
 	for i := range done {
 		m.purges = append(m.purges, done[i])
@@ -319,12 +321,12 @@ func (m *purgeModel) step() {
 	if strings.HasPrefix(target, "/v/") {
 		lang = []string{"de", "en"}[m.rng.IntN(2)]
 	}
-	var fields []Field
+	var fields []message.Field
 	if m.rng.IntN(2) == 0 {
-		fields = append(fields, Field{acceptEncoding, "br"})
+		fields = append(fields, message.Field{message.AcceptEncoding, "br"})
 	}
 	if target == "/big" && m.rng.IntN(2) == 0 {
-		fields = append(fields, Field{"range", []string{"bytes=0-99", fmt.Sprint("bytes=", sliceBytes, "-")}[m.rng.IntN(2)]})
+		fields = append(fields, message.Field{"range", []string{"bytes=0-99", fmt.Sprint("bytes=", sliceBytes, "-")}[m.rng.IntN(2)]})
 	}
 	switch n := m.rng.IntN(40); {
 	case n == 0:

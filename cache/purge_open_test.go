@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
 	"edgecdn/route"
 )
@@ -38,17 +39,17 @@ func TestPurgeSweptWhileOpening(t *testing.T) {
 			first := scripted([]byte("304\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"1\"\n\n"))
 			next := scripted([]byte("200\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"2\"\n\nnew"))
 			b.origin.answers[""] = first
-			purged := make(chan struct{})
+			done := make(chan struct{})
 			b.cache.store = &pausing{b.cache.store, func() {
-				b.purge(Purge{Kind: PurgeURL, Host: "a.test", Name: "/a"})
+				b.purge(purged.Purge{Kind: purged.URL, Host: "a.test", Name: "/a"})
 				if err := b.sweep(); err != nil {
 					t.Error(err)
 				}
-				close(purged)
+				close(done)
 			}}
 			var all sync.WaitGroup
 			all.Go(func() { b.do(context.Background(), b.request("GET", "/a")) }) // it came before
-			<-purged
+			<-done
 			synctest.Wait()
 			b.origin.answers[""] = next
 			if w := b.do(context.Background(), b.request("GET", "/a")); w.body.String() != "new" {

@@ -5,6 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/purged"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -19,7 +22,7 @@ func TestSharingBeginsWithNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b.table, b.cache.match = table, table.Match
+			b.table = table
 		}
 		get := func(authority, want string) {
 			t.Helper()
@@ -33,7 +36,7 @@ func TestSharingBeginsWithNothing(t *testing.T) {
 		get("a.test", "old")
 		b.origin.answers[""] = scripted([]byte("200\nCache-Control: max-age=60\n\nnew"))
 		shared(new(false))
-		b.purge(Purge{Kind: PurgeHost, Host: "b.test"})
+		b.purge(purged.Purge{Kind: purged.Host, Host: "b.test"})
 		get("b.test", "new")
 		get("a.test", "new")
 	})
@@ -47,10 +50,10 @@ func TestPurgeOfSharingPath(t *testing.T) {
 		"others do not share":   {Policy: route.Policy{Origin: "o"}},
 		"others have no origin": {},
 	} {
-		for kind, purge := range map[string]Purge{
-			"host":   {Kind: PurgeHost, Host: "b.test"},
-			"prefix": {Kind: PurgePrefix, Host: "b.test", Name: "/shared"},
-			"group":  {Kind: PurgeGroup, Host: "b.test", Name: "g"},
+		for kind, purge := range map[string]purged.Purge{
+			"host":   {Kind: purged.Host, Host: "b.test"},
+			"prefix": {Kind: purged.Prefix, Host: "b.test", Name: "/shared"},
+			"group":  {Kind: purged.Group, Host: "b.test", Name: "g"},
 		} {
 			synctest.Test(t, func(t *testing.T) {
 				host.Names = []string{"a.test", "b.test"}
@@ -60,7 +63,7 @@ func TestPurgeOfSharingPath(t *testing.T) {
 					t.Fatal(err)
 				}
 				b := newBed(t, route.Host{}, false)
-				b.table, b.cache.match = table, table.Match
+				b.table = table
 				b.authority = "a.test"
 				for _, want := range []string{"old", "new"} {
 					b.origin.answers[""] = scripted([]byte("200\nCache-Control: max-age=60\nCache-Tag: g\n\n" + want))
@@ -78,11 +81,11 @@ func TestPurgeOfSharingPath(t *testing.T) {
 func TestRekeyedAllocatesNothing(t *testing.T) {
 	rt := &route.Route{KeysSince: route.KeysSince{All: 3, Queries: 9}}
 	for target, want := range map[string]bool{"/a": false, "/a?id=1": true} {
-		r := &Request{Scheme: "https", Host: "www.example.com", Target: target, Route: rt}
-		if rekeyed(r, 5) != want || !rekeyed(r, 2) || rekeyed(r, 9) {
+		r := &message.Request{Scheme: "https", Host: "www.example.com", Target: target, Route: rt}
+		if cachekey.RulesChanged(r, 5) != want || !cachekey.RulesChanged(r, 2) || cachekey.RulesChanged(r, 9) {
 			t.Errorf("%s: %v at 5, want %v", target, !want, want)
 		}
-		if n := testing.AllocsPerRun(100, func() { rekeyed(r, 5) }); n != 0 {
+		if n := testing.AllocsPerRun(100, func() { cachekey.RulesChanged(r, 5) }); n != 0 {
 			t.Errorf("%s: %v allocations", target, n)
 		}
 	}
@@ -100,7 +103,7 @@ func TestPurgeWhileHostIsAway(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b.table, b.cache.match = table, table.Match
+			b.table = table
 		}
 		serve("a.test")
 		b.authority = "a.test"
@@ -110,7 +113,7 @@ func TestPurgeWhileHostIsAway(t *testing.T) {
 				t.Errorf("%q, want %q: %s", w.body.String(), want, w.sent.Get("Cache-Status"))
 			}
 			serve("b.test")
-			b.purge(Purge{Kind: PurgeURL, Host: "a.test", Name: "/a?utm_source=y&id=1"})
+			b.purge(purged.Purge{Kind: purged.URL, Host: "a.test", Name: "/a?utm_source=y&id=1"})
 			serve("a.test")
 		}
 	})

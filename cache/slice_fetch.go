@@ -12,6 +12,10 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
 
 const (
@@ -35,7 +39,7 @@ var (
 // fetchSlice fills from a source that is at the slice, or asks the origin for it.
 func (f *fill) fetchSlice() error {
 	c, part := f.cache, f.slice
-	from := c.sources.take(f.ctx, part.of.salt, part.number)
+	from := c.sources.take(f.ctx, part.of.Salt(), part.number)
 	f.fwdStatus = http.StatusPartialContent
 	if from == nil {
 		var err error
@@ -62,7 +66,7 @@ func (f *fill) askPart() (*source, error) {
 		}
 		end, wait, err := f.checkPart(resp, part.span())
 		if err == nil {
-			s := &source{salt: part.of.salt, body: resp.Body, cancel: cancel, end: end, next: part.number}
+			s := &source{salt: part.of.Salt(), body: resp.Body, cancel: cancel, end: end, next: part.number}
 			f.cache.sources.offer(s)
 			return s, nil
 		}
@@ -83,35 +87,35 @@ func (f *fill) askPart() (*source, error) {
 
 // checkPart says where the body of an answer for a part ends, in the whole, or why it is not
 // that, and how long to wait before it is asked for again; less than 0: never.
-func (f *fill) checkPart(resp *fetched, want span) (end int64, wait time.Duration, err error) {
+func (f *fill) checkPart(resp *proxy.Response, want policy.Span) (end int64, wait time.Duration, err error) {
 	manifest := f.slice.of
-	value, _ := fieldValue(resp.fields, "content-range")
-	at, size, ranged := parseContentRange(value)
-	tag, _ := fieldValue(resp.fields, "etag")
-	whole := resp.received
-	whole.status = http.StatusOK
-	storing, _ := storable(f.asked(), &whole, f.request.Route, -1)
+	value, _ := message.Get(resp.Fields, "content-range")
+	at, size, ranged := policy.ParseContentRange(value)
+	tag, _ := message.Get(resp.Fields, "etag")
+	whole := resp.Received
+	whole.Code = http.StatusOK
+	storing, _ := policy.Storable(f.request, &whole, -1)
 	switch {
-	case resp.status == http.StatusTooManyRequests || serverError(resp.status):
-		return 0, pause(resp.fields), fmt.Errorf("%w: status %d", errBusy, resp.status)
-	case resp.status != http.StatusOK && resp.status != http.StatusPartialContent || !storing:
+	case resp.Code == http.StatusTooManyRequests || message.IsServerError(resp.Code):
+		return 0, pause(resp.Fields), fmt.Errorf("%w: status %d", errBusy, resp.Code)
+	case resp.Code != http.StatusOK && resp.Code != http.StatusPartialContent || !storing:
 		return 0, -1, errVoid
-	case tag != manifest.etag:
+	case tag != manifest.ETag():
 		return 0, 0, errVoid // another replica's, perhaps
-	case resp.status == http.StatusPartialContent && ranged && size == manifest.total && at.off == want.off:
-		return at.off + at.n, 0, nil
-	case resp.status == http.StatusOK && resp.ContentLength == manifest.total && want.off <= skipMax:
-		if _, err := io.CopyN(io.Discard, resp.Body, want.off); err != nil {
+	case resp.Code == http.StatusPartialContent && ranged && size == manifest.Size() && at.Offset == want.Offset:
+		return at.Offset + at.Length, 0, nil
+	case resp.Code == http.StatusOK && resp.ContentLength == manifest.Size() && want.Offset <= skipMax:
+		if _, err := io.CopyN(io.Discard, resp.Body, want.Offset); err != nil {
 			return 0, 0, fmt.Errorf("%w: %w", errBusy, err)
 		}
-		return manifest.total, 0, nil
+		return manifest.Size(), 0, nil
 	}
 	return 0, -1, errVoid
 }
 
 // pause is how long an origin wants to be left alone, within bounds.
-func pause(fields []Field) time.Duration {
-	value, ok := fieldValue(fields, "retry-after")
+func pause(fields []message.Field) time.Duration {
+	value, ok := message.Get(fields, "retry-after")
 	seconds, err := strconv.ParseUint(value, 10, 31)
 	if !ok || err != nil {
 		return partWait
@@ -125,9 +129,9 @@ func (f *fill) fillSlice(from *source, first bool) {
 	c, part := f.cache, f.slice
 	at := part.span()
 	key := sliceKey(f.found.key, part.of, part.number)
-	header := &response{status: http.StatusPartialContent, freshUntil: part.of.freshUntil}
-	meta := f.meta(header, at.n)
-	meta.KeepUntil, meta.Groups = endless, c.labels(f.request, part.of.fields.list())
+	header := part.of.Part()
+	meta := f.meta(header, at.Length)
+	meta.KeepUntil, meta.Groups = endless, c.purges.Labels(f.request, part.of.Fields())
 	writer, err := c.store.Create(c.store.Hasher().Key(key), meta)
 	if err != nil {
 		c.sources.drop(from) // the store will not have it
@@ -135,7 +139,7 @@ func (f *fill) fillSlice(from *source, first bool) {
 		f.failWith(err)
 		return
 	}
-	f.writer, f.resp, f.length, f.verdict = writer, header, at.n, verdictFollow
+	f.writer, f.resp, f.length, f.verdict = writer, header, at.Length, verdictFollow
 	f.sliceKey = key
 	if first {
 		f.verdict = verdictAgain
@@ -152,8 +156,8 @@ func (f *fill) copySlice(from *source) error {
 	at := f.slice.span()
 	for parts, failures := 1, 0; ; parts++ {
 		before := f.written
-		err := f.copyBody(io.LimitReader(from.body, min(at.off+at.n, from.end)-at.off-before))
-		if f.written == at.n {
+		err := f.copyBody(io.LimitReader(from.body, min(at.Offset+at.Length, from.end)-at.Offset-before))
+		if f.written == at.Length {
 			f.cache.sources.release(from, f.slice.number+1)
 			return nil
 		}

@@ -17,7 +17,10 @@ import (
 	"strconv"
 	"strings"
 
+	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
 
 const (
@@ -33,7 +36,7 @@ const (
 type slice struct {
 	number int64
 	// of is the manifest that the part belongs to; nil when it is not known yet.
-	of *response
+	of *policy.Response
 	// have is how much of it is there already; toEnd: all that follows is wanted too, up to
 	// the offset limit.
 	have, limit int64
@@ -44,50 +47,45 @@ type slice struct {
 }
 
 // span is what is missing.
-func (s *slice) span() span {
-	at := span{s.number*sliceBytes + s.have, sliceBytes - s.have}
+func (s *slice) span() policy.Span {
+	at := policy.Span{Offset: s.number*sliceBytes + s.have, Length: sliceBytes - s.have}
 	switch {
 	case s.toEnd:
-		at.n = min(s.of.total, s.limit) - at.off
+		at.Length = min(s.of.Size(), s.limit) - at.Offset
 	case s.of != nil:
-		at.n = min(at.n, s.of.total-at.off)
+		at.Length = min(at.Length, s.of.Size()-at.Offset)
 	}
 	return at
 }
 
 // ask adds the fields that ask the origin for the part.
-func (s *slice) ask(fields []Field) []Field {
-	fields = append(drop(fields, "range"), rangeField(s.span()))
+func (s *slice) ask(fields []message.Field) []message.Field {
+	fields = append(message.Drop(fields, "range"), policy.RangeField(s.span()))
 	if s.of != nil {
-		fields = setField(fields, "if-range", s.of.etag)
+		fields = message.Set(fields, "if-range", s.of.ETag())
 	}
 	return fields
 }
 
 // sliceKey is the key of a slice; the part of a body whose manifest is not known
 // yet has one that nothing is stored under.
-func sliceKey(key string, manifest *response, number int64) string {
+func sliceKey(key string, manifest *policy.Response, number int64) string {
 	salt := ""
 	if manifest != nil {
-		salt = manifest.salt
+		salt = manifest.Salt()
 	}
 	return key + "\nslice" + salt + ":" + strconv.FormatInt(number, 10)
 }
 
 // sliceable says whether the rest of a body can be asked for part by part.
-func sliceable(resp *fetched) bool {
-	ranges, _ := fieldValue(resp.fields, "accept-ranges")
-	return resp.status == http.StatusOK && strings.EqualFold(ranges, "bytes") && resp.strong() && len(resp.Trailer) == 0
-}
-
-func (p *received) strong() bool {
-	tag, _ := fieldValue(p.fields, "etag")
-	return validETag(tag) && !strings.HasPrefix(tag, "W/")
+func sliceable(resp *proxy.Response) bool {
+	ranges, _ := message.Get(resp.Fields, "accept-ranges")
+	return resp.Code == http.StatusOK && strings.EqualFold(ranges, "bytes") && resp.HasStrongETag() && len(resp.Trailer) == 0
 }
 
 // sliceWhole begins to keep a large response in slices: the manifest, and the
 // first slice from what the origin is sending already.
-func (f *fill) sliceWhole(resp *fetched) {
+func (f *fill) sliceWhole(resp *proxy.Response) {
 	manifest, err := f.writeManifest(resp, resp.ContentLength, 0)
 	if err != nil {
 		f.passOn(resp, "store-full")
@@ -98,19 +96,19 @@ func (f *fill) sliceWhole(resp *fetched) {
 }
 
 // takeFirstPart takes the first part of a body that nothing is known of.
-func (f *fill) takeFirstPart(resp *fetched) {
-	value, _ := fieldValue(resp.fields, "content-range")
-	at, size, ok := parseContentRange(value)
+func (f *fill) takeFirstPart(resp *proxy.Response) {
+	value, _ := message.Get(resp.Fields, "content-range")
+	at, size, ok := policy.ParseContentRange(value)
 	whole := *resp
-	whole.status, whole.fields = http.StatusOK, without(resp.fields, "content-range")
-	storing, why := storable(f.asked(), &whole.received, f.request.Route, -1)
+	whole.Code, whole.Fields = http.StatusOK, message.Without(resp.Fields, "content-range")
+	storing, why := policy.Storable(f.request, &whole.Received, -1)
 	want := f.slice.span()
-	unchecked := f.request.Route.GraphQL && isJSON(resp.fields) // a part cannot be checked for errors
-	if !ok || !storing || unchecked || !resp.strong() || at.off != want.off || at.n > want.n {
+	unchecked := f.request.Route.GraphQL && isJSON(resp.Fields) // a part cannot be checked for errors
+	if !ok || !storing || unchecked || !resp.HasStrongETag() || at.Offset != want.Offset || at.Length > want.Length {
 		f.passSlice(resp, why)
 		return
 	}
-	if at.n == size { // it is all there is
+	if at.Length == size { // it is all there is
 		whole.ContentLength = size
 		f.slice = nil
 		f.fillStore(&whole)
@@ -122,13 +120,13 @@ func (f *fill) takeFirstPart(resp *fetched) {
 		return
 	}
 	f.slice.of = manifest
-	f.fillFirstSlice(resp, at.off+at.n)
+	f.fillFirstSlice(resp, at.Offset+at.Length)
 }
 
 // fillFirstSlice fills from the response that began a body kept in slices, whose own body
 // ends at end of that.
-func (f *fill) fillFirstSlice(resp *fetched, end int64) {
-	s := &source{salt: f.slice.of.salt, body: resp.Body, end: min(end, f.fetchLimit()), next: f.slice.number}
+func (f *fill) fillFirstSlice(resp *proxy.Response, end int64) {
+	s := &source{salt: f.slice.of.Salt(), body: resp.Body, end: min(end, f.fetchLimit()), next: f.slice.number}
 	f.mu.Lock()
 	s.cancel = f.cancel // the request may outlast f
 	f.ctx, f.cancel = context.WithCancel(f.cache.background)
@@ -138,7 +136,7 @@ func (f *fill) fillFirstSlice(resp *fetched, end int64) {
 }
 
 // passSlice sends everybody to the origin for themselves: this part is not theirs.
-func (f *fill) passSlice(resp *fetched, why string) {
+func (f *fill) passSlice(resp *proxy.Response, why string) {
 	f.mu.Lock()
 	f.gone = true
 	f.mu.Unlock()
@@ -150,10 +148,9 @@ func (f *fill) passSlice(resp *fetched, why string) {
 
 // writeManifest stores header and size of a body kept in slices. The fill can be
 // joined by the slice that it brings before anybody can know of it.
-func (f *fill) writeManifest(resp *fetched, size, number int64) (*response, error) {
+func (f *fill) writeManifest(resp *proxy.Response, size, number int64) (*policy.Response, error) {
 	c := f.cache
-	p := resp.settle(f.request.Route)
-	p.sliced, p.total, p.salt = true, size, newSalt()
+	p := resp.Manifest(f.request.Route, size)
 	f.peer.sliced = true
 	key := f.chooseKey(p)
 	f.sliceKey = sliceKey(key, p, number)
@@ -181,21 +178,13 @@ func (f *fill) writeManifest(resp *fetched, size, number int64) (*response, erro
 	return p, nil
 }
 
-// failWith ends a fill without a stored response that could stand in. Who comes once
-// that is known asks again: it is a failure of those who waited alone.
-func (f *fill) failWith(err error) {
-	f.cache.forget(f)
-	f.found.close()
-	f.verdict, f.err = verdictFailed, err
-	close(f.ready)
-}
-
 // rangeMiss fetches the slice that a range starts in; true: look again.
 func (x *exchange) rangeMiss(fd found, first int64) bool {
 	c := x.cache
 	part := &slice{number: first / sliceBytes}
 	key := sliceKey(fd.key, nil, part.number)
-	if x.isHitForMiss(key) {
+	if why := x.hitForMissReason(key); why != "" {
+		x.r.Trace.SetUncacheable(why)
 		x.pass(fd.fwd, "hit-for-miss")
 		return false
 	}
@@ -209,7 +198,7 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 	}
 	defer reader.leave()
 	leader := at == roleFetcher
-	x.r.Outcome = Outcome{Fwd: fd.fwd, Collapsed: !leader}
+	x.r.Outcome = message.Outcome{Fwd: fd.fwd, Collapsed: !leader}
 	x.await(f, leader)
 	switch f.verdict {
 	case verdictAgain:
@@ -234,7 +223,7 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 type pieces struct {
 	x        *exchange
 	fd       *found
-	manifest *response
+	manifest *policy.Response
 	open     *follower     // of the slice at number, when it is being fetched
 	stored   *store.Stored // of the slice at number, when it is stored
 	number   int64
@@ -248,15 +237,15 @@ type pieces struct {
 func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 	defer fd.close()
 	p := fd.resp
-	a := x.conds.answerParts(x.r.Method, p, p.total)
-	in := &pieces{x: x, fd: fd, manifest: p, number: -1, noFetch: x.noStore() || x.onlyIfCached()}
+	a := x.conds.SelectParts(x.r.Method, p, p.Size())
+	in := &pieces{x: x, fd: fd, manifest: p, number: -1, noFetch: x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)}
 	defer in.close()
-	defer x.readSlices(p.salt)()
-	first := a.off
-	if a.parts != nil {
-		first = a.parts.spans[0].off
+	defer x.readSlices(p.Salt())()
+	first := a.Offset
+	if a.Parts != nil {
+		first = a.Parts.Spans[0].Offset
 	}
-	if a.n > 0 && x.r.Method != http.MethodHead {
+	if a.Length > 0 && x.r.Method != http.MethodHead {
 		if err := in.seek(first / sliceBytes); err != nil {
 			if errors.Is(err, errVoid) {
 				return true
@@ -265,15 +254,15 @@ func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 			return false
 		}
 	}
-	o := Outcome{HasTTL: true, TTL: p.ttl(now), Detail: detail}
+	o := message.Outcome{HasTTL: true, TTL: p.TTL(now), Detail: detail}
 	switch {
-	case x.filled != FwdNone:
+	case x.filled != message.FwdNone:
 		o.Fwd, o.Stored = x.filled, detail == ""
-		if x.filledStatus != a.status {
+		if x.filledStatus != a.Status {
 			o.FwdStatus = x.filledStatus
 		}
 	case in.fetched:
-		o.Fwd, o.Stored = FwdPartial, true
+		o.Fwd, o.Stored = message.FwdPartial, true
 	default:
 		o.Hit, o.Tier = true, in.tier()
 	}
@@ -284,30 +273,28 @@ func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 }
 
 // complete says whether all that an answer from fd needs is stored.
-func (x *exchange) complete(fd *found) bool {
+func (x *exchange) complete(fd *found, has func(key string) bool) bool {
 	for number := range x.slicesOf(fd.resp) {
-		stored := x.cache.open(sliceKey(fd.key, fd.resp, number))
-		if stored == nil {
+		if !has(sliceKey(fd.key, fd.resp, number)) {
 			return false
 		}
-		stored.Close()
 	}
 	return true
 }
 
 // slicesOf yields the numbers of the slices that an answer from p needs.
-func (x *exchange) slicesOf(p *response) iter.Seq[int64] {
+func (x *exchange) slicesOf(p *policy.Response) iter.Seq[int64] {
 	return func(yield func(int64) bool) {
-		if !p.sliced || x.r.Method == http.MethodHead {
+		if !p.Sliced() || x.r.Method == http.MethodHead {
 			return
 		}
-		a := x.conds.answerParts(x.r.Method, p, p.total)
-		wanted := []span{{a.off, a.n}}
-		if a.parts != nil {
-			wanted = a.parts.spans
+		a := x.conds.SelectParts(x.r.Method, p, p.Size())
+		wanted := []policy.Span{{Offset: a.Offset, Length: a.Length}}
+		if a.Parts != nil {
+			wanted = a.Parts.Spans
 		}
 		for _, s := range wanted {
-			for number := s.off / sliceBytes; number*sliceBytes < s.off+s.n; number++ {
+			for number := s.Offset / sliceBytes; number*sliceBytes < s.Offset+s.Length; number++ {
 				if !yield(number) {
 					return
 				}
@@ -391,8 +378,7 @@ func (in *pieces) ahead(end int64) {
 	if c.filling(key) {
 		return
 	}
-	if stored := c.open(key); stored != nil {
-		stored.Close()
+	if c.has(key) {
 		in.row = 0
 		return
 	}
@@ -417,9 +403,9 @@ func (in *pieces) send(off, n int64) {
 		switch {
 		case in.stored == nil:
 			in.open.advance(from - in.open.off)
-			in.x.copyFrom(io.LimitReader(in.open.reader(in.x.hr.Context()), m))
+			in.x.client.Copy(io.LimitReader(in.open.reader(in.x.hr.Context()), m))
 		case in.stored.Bytes() != nil:
-			in.x.writeAll(in.stored.Bytes()[from : from+m])
+			in.x.client.Write(in.stored.Bytes()[from : from+m])
 		default:
 			m = in.sendStored(from, m)
 		}
@@ -430,7 +416,7 @@ func (in *pieces) send(off, n int64) {
 // sendStored sends a part of a stored slice and returns how much of it: what the
 // disk has lost is forgotten, so that the next look fetches that slice alone.
 func (in *pieces) sendStored(off, n int64) int64 {
-	sent, err := in.x.copySome(io.NewSectionReader(in.stored, off, n))
+	sent, err := in.x.client.TryCopy(io.NewSectionReader(in.stored, off, n))
 	if err == nil {
 		return n
 	}

@@ -16,6 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache/policy"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -53,7 +55,7 @@ func (o *ranging) answer(r *http.Request) (*http.Response, error) {
 	}
 	off, n := int64(0), o.size
 	if match := r.Header.Get("If-Range"); value != "" && !o.noRanges && (match == "" || match == o.etag) {
-		var verdict rangeVerdict
+		var verdict int
 		if off, n, verdict = parseRange(value, o.size); verdict == rangeUnsatisfiable {
 			resp.StatusCode, resp.Body, resp.ContentLength = 416, http.NoBody, 0
 			return resp, nil
@@ -99,7 +101,7 @@ func newRangingBed(t *testing.T, size int64, disk bool) (*bed, *ranging) {
 }
 
 func (b *bed) getRange(value string) *recorder {
-	w := b.do(context.Background(), b.request("GET", "/video", Field{"range", value}))
+	w := b.do(context.Background(), b.request("GET", "/video", message.Field{"range", value}))
 	synctest.Wait()
 	return w
 }
@@ -296,7 +298,7 @@ func TestSlicesCollapse(t *testing.T) {
 		for i := range 100 {
 			wg.Go(func() {
 				off := int64(i * 10)
-				w := b.do(context.Background(), b.request("GET", "/video", Field{"range", fmt.Sprintf("bytes=%d-%d", off, off+9)}))
+				w := b.do(context.Background(), b.request("GET", "/video", message.Field{"range", fmt.Sprintf("bytes=%d-%d", off, off+9)}))
 				if !bytes.Equal(w.body.Bytes(), o.bytes(off, 10)) {
 					t.Error("wrong bytes at", off)
 				}
@@ -314,10 +316,10 @@ func TestMultipleRanges(t *testing.T) {
 		for _, size := range []int64{1000, 5 << 20} {
 			b, o := newRangingBed(t, size, disk)
 			b.getRange("bytes=0-10")
-			spans := []span{{size - 10, 10}, {0, 5}, {size / 2, 100}}
+			spans := []policy.Span{{Offset: size - 10, Length: 10}, {Offset: 0, Length: 5}, {Offset: size / 2, Length: 100}}
 			var specs []string
 			for _, s := range spans {
-				specs = append(specs, fmt.Sprintf("%d-%d", s.off, s.off+s.n-1))
+				specs = append(specs, fmt.Sprintf("%d-%d", s.Offset, s.Offset+s.Length-1))
 			}
 			w := b.getRange("bytes=" + strings.Join(specs, ", "))
 			if n, _ := strconv.Atoi(w.sent.Get("Content-Length")); w.status != 206 || n != w.body.Len() {
@@ -334,7 +336,7 @@ func TestMultipleRanges(t *testing.T) {
 					t.Fatal(err)
 				}
 				body, _ := io.ReadAll(part)
-				if part.Header.Get("Content-Range") != contentRange(s.off, s.n, size) || !bytes.Equal(body, o.bytes(s.off, s.n)) {
+				if part.Header.Get("Content-Range") != contentRange(s.Offset, s.Length, size) || !bytes.Equal(body, o.bytes(s.Offset, s.Length)) {
 					t.Error(part.Header, len(body))
 				}
 			}
@@ -393,36 +395,6 @@ func TestRandomRangesNeverMix(t *testing.T) {
 	})
 }
 
-func FuzzParseContentRange(f *testing.F) {
-	f.Add("bytes 0-1/2")
-	f.Fuzz(func(t *testing.T, value string) {
-		if at, size, ok := parseContentRange(value); ok && (at.off < 0 || at.n <= 0 || at.off+at.n > size) {
-			t.Error(at, size)
-		}
-	})
-}
-
-func FuzzParseRanges(f *testing.F) {
-	f.Add("bytes=0-1, 4-", int64(10))
-	f.Fuzz(func(t *testing.T, value string, size int64) {
-		size &= 1<<40 - 1
-		spans, verdict := parseRanges(value, size)
-		if verdict != rangeOne {
-			return
-		}
-		total := int64(0)
-		for _, s := range spans {
-			if s.off < 0 || s.n <= 0 || s.off+s.n > size {
-				t.Error(s, size)
-			}
-			total += s.n
-		}
-		if len(spans) > rangesMax || total > size {
-			t.Error(len(spans), total, size)
-		}
-	})
-}
-
 // A suffix of what is not stored costs the first slice, which says how much there
 // is, and those that it is in; several ranges, the slices that they are in.
 func TestSuffixAndSeveralOfACold(t *testing.T) {
@@ -434,7 +406,7 @@ func TestSuffixAndSeveralOfACold(t *testing.T) {
 		}
 		b.origin.answers["/several"] = o.answer
 		o.served = 0
-		r := b.request("GET", "/several", Field{"range", "bytes=5000000-5000009, 0-9, -1"})
+		r := b.request("GET", "/several", message.Field{"range", "bytes=5000000-5000009, 0-9, -1"})
 		if w := b.do(context.Background(), r); w.status != 206 || !strings.HasPrefix(w.sent.Get("Content-Type"), "multipart/byteranges") ||
 			!bytes.Contains(w.body.Bytes(), o.bytes(5000000, 10)) {
 			t.Error(w.status, w.sent, o.served)
@@ -469,7 +441,7 @@ func TestStoredSlicesAnswerAlone(t *testing.T) {
 			{"no-store", "bytes=2000000-3999999", "edge; hit; ttl=60", 206},
 			{"no-store", "bytes=9000000-9000009", "edge; fwd=request; detail=request-no-store", 206},
 		} {
-			w := b.do(context.Background(), b.request("GET", "/video", Field{"range", tt.value}, Field{"cache-control", tt.directive}))
+			w := b.do(context.Background(), b.request("GET", "/video", message.Field{"range", tt.value}, message.Field{"cache-control", tt.directive}))
 			synctest.Wait()
 			if got := w.sent.Get("Cache-Status"); w.status != tt.code || got != tt.status {
 				t.Error(tt, w.status, got)
@@ -478,7 +450,7 @@ func TestStoredSlicesAnswerAlone(t *testing.T) {
 		if len(o.ranges) != 1 || o.ranges[0] != "bytes=9000000-9000009" {
 			t.Error("the origin was asked for", o.ranges)
 		}
-		head := b.do(context.Background(), b.request("HEAD", "/video", Field{"cache-control", "only-if-cached"}))
+		head := b.do(context.Background(), b.request("HEAD", "/video", message.Field{"cache-control", "only-if-cached"}))
 		if head.status != 200 || head.sent.Get("Content-Length") != "10485760" {
 			t.Error(head.status, head.sent)
 		}
@@ -501,7 +473,7 @@ func TestSlicesInACoding(t *testing.T) {
 			return resp, err
 		}
 		get := func(method, accept string) *recorder {
-			w := b.do(context.Background(), b.request(method, "/video", Field{"range", "bytes=10-19"}, Field{acceptEncoding, accept}))
+			w := b.do(context.Background(), b.request(method, "/video", message.Field{"range", "bytes=10-19"}, message.Field{message.AcceptEncoding, accept}))
 			synctest.Wait()
 			return w
 		}

@@ -51,6 +51,8 @@ import (
 
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
+	"edgecdn/message"
+	"edgecdn/proxy"
 	"edgecdn/route"
 )
 
@@ -133,12 +135,11 @@ func (b *bed) apply(host route.Host) error {
 	b.table = table
 	rules := route.KeyRulesOf(hosts)
 	if b.cache != nil {
-		since := b.cache.OrderAhead()
+		since := b.cache.purges.OrderAhead()
 		if err := rules.Follow(b.rules, since); err != nil {
 			return err
 		}
-		b.cache.SkipTo(since)
-		b.cache.match = table.Match
+		b.cache.purges.SkipTo(since)
 	}
 	table.SetKeysSince(rules)
 	b.rules = rules
@@ -161,13 +162,14 @@ func (b *bed) open(disk store.DiskConfig) {
 		kept = wrap(kept)
 	}
 	b.replay(tiered, func() {
-		b.cache = New(Config{Store: kept, Origin: cachetest.Origin(b.origin.answer), Match: b.table.Match})
+		b.cache = New(Config{Store: kept, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(b.origin.answer)}), Match: b.match})
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 2)
 	go func() { ran <- tiered.Run(ctx) }()
-	go func() { ran <- b.cache.Run(ctx) }()
+	go func() { ran <- b.cache.purges.Run(ctx) }()
 	b.close = func() {
+		b.cache.proxy.Close()
 		b.cache.Close()
 		cancel()
 		for range 2 {
@@ -196,7 +198,7 @@ type scriptedOrigin struct {
 }
 
 func (o *scriptedOrigin) answer(r *http.Request) (*http.Response, error) {
-	path, _ := splitTarget(r.RequestURI)
+	path, _ := message.SplitTarget(r.RequestURI)
 	o.mu.Lock()
 	o.requests++
 	o.last = r
@@ -235,7 +237,7 @@ func scripted(data []byte) answerFunc {
 					return nil, err
 				}
 			}
-			text = before + httpDate(time.Now().Add(d)) + after
+			text = before + message.FormatDate(time.Now().Add(d)) + after
 		}
 		in := textproto.NewReader(bufio.NewReader(strings.NewReader(text)))
 		line, err := in.ReadLine()
@@ -319,14 +321,14 @@ func (w *recorder) Write(p []byte) (int, error) {
 
 func (w *recorder) Flush() {}
 
-func (b *bed) request(method, target string, fields ...Field) *Request {
+func (b *bed) request(method, target string, fields ...message.Field) *message.Request {
 	rt, err := b.table.Match("a.test", target)
 	if err != nil {
 		b.t.Fatal(target, err)
 	}
 	authority := cmp.Or(b.authority, "a.test")
-	r := &Request{Method: method, Scheme: "https", Authority: authority, Host: strings.TrimSuffix(strings.ToLower(authority), ":443"), Target: target,
-		Fields: fields, Client: netip.MustParseAddrPort("192.0.2.7:1234"), Proto: HTTP2, Country: "DE"}
+	r := &message.Request{Method: method, Scheme: "https", Authority: authority, Host: strings.TrimSuffix(strings.ToLower(authority), ":443"), Target: target,
+		Fields: fields, Client: netip.MustParseAddrPort("192.0.2.7:1234"), Proto: message.HTTP2, Country: "DE"}
 	if r.Route, err = rt.Apply(&route.Request{Method: method, Scheme: r.Scheme, Host: r.Host, Target: target, Fields: fields, Client: r.Client.Addr()}); err != nil {
 		b.t.Fatal(target, err)
 	}
@@ -334,13 +336,13 @@ func (b *bed) request(method, target string, fields ...Field) *Request {
 }
 
 // do sends a request the way an engine does.
-func (b *bed) do(ctx context.Context, r *Request) *recorder {
+func (b *bed) do(ctx context.Context, r *message.Request) *recorder {
 	w := &recorder{header: http.Header{}}
 	b.serve(ctx, w, r)
 	return w
 }
 
-func (b *bed) serve(ctx context.Context, w *recorder, r *Request) {
+func (b *bed) serve(ctx context.Context, w *recorder, r *message.Request) {
 	if hit, ok := b.cache.Lookup(r); ok {
 		defer hit.Release()
 		for _, f := range hit.AppendFields(nil) {
@@ -352,7 +354,7 @@ func (b *bed) serve(ctx context.Context, w *recorder, r *Request) {
 		}
 		return
 	}
-	hr, _ := http.NewRequestWithContext(NewContext(ctx, r), r.Method, "https://a.test/", strings.NewReader("upload"))
+	hr, _ := http.NewRequestWithContext(message.NewContext(ctx, r), r.Method, "https://a.test/", strings.NewReader("upload"))
 	hr.ProtoMajor, hr.Proto = 2, "HTTP/2.0"
 	defer func() {
 		if p := recover(); p == http.ErrAbortHandler {
@@ -380,11 +382,11 @@ func runStory(t *testing.T, story *txtar.Archive, disk bool) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		var fields []Field
+		var fields []message.Field
 		for i+1 < len(lines) && strings.HasPrefix(lines[i+1], "  ") {
 			i++
 			name, value, _ := strings.Cut(strings.TrimSpace(lines[i]), ":")
-			fields = append(fields, Field{strings.ToLower(name), strings.TrimSpace(value)})
+			fields = append(fields, message.Field{strings.ToLower(name), strings.TrimSpace(value)})
 		}
 		verb, rest, _ := strings.Cut(line, " ")
 		if err := b.step(verb, rest, fields, files); err != nil {
@@ -393,7 +395,7 @@ func runStory(t *testing.T, story *txtar.Archive, disk bool) {
 	}
 }
 
-func (b *bed) step(verb, rest string, fields []Field, files map[string][]byte) error {
+func (b *bed) step(verb, rest string, fields []message.Field, files map[string][]byte) error {
 	arg, value, _ := strings.Cut(rest, " ")
 	switch verb {
 	case "origin":
@@ -496,3 +498,5 @@ func (o *scriptedOrigin) check(verb, arg, value string) error {
 	}
 	return nil
 }
+
+func (b *bed) match(host, target string) (*route.Route, error) { return b.table.Match(host, target) }

@@ -6,12 +6,14 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+
+	"edgecdn/internal/buffers"
 )
 
 // However many bodies the store does not take, little is held of all together, and each
 // reaches its reader whole.
 func TestTailsAreBounded(t *testing.T) {
-	const fills, size = 400, 32 * copyBytes
+	const fills, size = 400, 32 * buffers.Size
 	synctest.Test(t, func(t *testing.T) {
 		c := &Cache{}
 		var done sync.WaitGroup
@@ -21,8 +23,8 @@ func TestTailsAreBounded(t *testing.T) {
 			r := f.follow()
 			readers = append(readers, r)
 			done.Go(func() {
-				for n := byte(0); n < size/copyBytes; n++ {
-					piece := make([]byte, copyBytes)
+				for n := byte(0); n < size/buffers.Size; n++ {
+					piece := make([]byte, buffers.Size)
 					for i := range piece {
 						piece[i] = n
 					}
@@ -37,7 +39,7 @@ func TestTailsAreBounded(t *testing.T) {
 			})
 		}
 		synctest.Wait() // all wait for their readers
-		if held := c.tails.Load(); held < tailsMax || held > tailsMax+fills*2*copyBytes {
+		if held := c.tails.Load(); held < tailsMax || held > tailsMax+fills*2*buffers.Size {
 			t.Errorf("%d bytes are held", held)
 		}
 		for _, r := range readers {
@@ -48,7 +50,7 @@ func TestTailsAreBounded(t *testing.T) {
 					return
 				}
 				for i, b := range body {
-					if b != byte(i/copyBytes) {
+					if b != byte(i/buffers.Size) {
 						t.Errorf("byte %d is of piece %d", i, b)
 						return
 					}

@@ -4,15 +4,17 @@ package cache
 
 import (
 	"errors"
-	"slices"
 
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
+	"edgecdn/message"
 )
 
 // chooseKey returns the key to store p under. Where it varies, the target's
 // marker is written first and the fill can be joined by its variant.
-func (f *fill) chooseKey(p *response) string {
-	names, _ := varyNames(p.fields.list()) // "*" was turned away
+func (f *fill) chooseKey(p *policy.Response) string {
+	names, _ := policy.VaryNames(p.Fields()) // "*" was turned away
 	marker := f.found.marker
 	if len(names) == 0 && marker == nil {
 		return f.found.key
@@ -20,7 +22,7 @@ func (f *fill) chooseKey(p *response) string {
 	if len(names) == 0 {
 		return f.found.primary // replaces the marker: any request is answered
 	}
-	if marker == nil || f.found.resp == nil || !contains(marker.varyBy, names) {
+	if f.found.resp == nil || !marker.Covers(names) {
 		f.countVariant(names)
 		return f.variant
 	}
@@ -29,19 +31,9 @@ func (f *fill) chooseKey(p *response) string {
 }
 
 // setVariant lets others join by the key that marker gives the response.
-func (f *fill) setVariant(marker *response) {
+func (f *fill) setVariant(marker *policy.Response) {
 	f.variant, f.varies = string(appendVariant([]byte(f.found.primary), f.request, marker)), marker
 	f.cache.register(f, f.variant)
-}
-
-// mergeMarker returns a marker for names beside those of an older one.
-func mergeMarker(old *response, names []string) *response {
-	if old != nil {
-		if merged := mergeNames(old.varyBy, names); len(merged) <= varyNamesMax {
-			names = merged
-		}
-	}
-	return newMarker(names)
 }
 
 // countVariant notes in the target's marker that there is one more variant, by names. Where
@@ -52,22 +44,22 @@ func (f *fill) countVariant(names []string) {
 	lock := c.target(f.found.primary)
 	lock.Lock()
 	defer lock.Unlock()
-	var marker *response // the one in force: others may have counted since f began
+	var marker *policy.Response // the one in force: others may have counted since f began
 	if current, _ := c.openLive(f.found.primary); current != nil {
-		if marker = current.Value().(*response); marker.varyBy == nil {
+		if marker = current.Value().(*policy.Response); marker.VaryBy() == nil {
 			marker = nil
 		}
 		current.Close()
 	}
-	known := marker != nil && contains(marker.varyBy, names)
+	known := marker.Covers(names)
 	switch {
-	case known && marker.variants < variantsMax:
-		marker = &response{varyBy: marker.varyBy, salt: marker.salt, variants: marker.variants + 1}
+	case known && marker.Variants() < policy.VariantsMax:
+		marker = marker.WithVariant()
 	case known:
 		c.stats.VariantsReset.Add(1)
-		marker, known = newMarker(marker.varyBy), false
+		marker, known = policy.MergeMarker(nil, marker.VaryBy()), false
 	default:
-		marker = mergeMarker(marker, names)
+		marker = policy.MergeMarker(marker, names)
 	}
 	f.setVariant(marker) // before anybody can know of it
 	meta := f.markerMeta(marker)
@@ -102,17 +94,13 @@ func (c *Cache) storeMarker(key store.Key, meta store.Meta, known bool) error {
 const endless = 1 << 62
 
 // markerMeta is the meta of a marker: it does not age.
-func (f *fill) markerMeta(marker *response) store.Meta {
+func (f *fill) markerMeta(marker *policy.Response) store.Meta {
 	meta := f.meta(marker, 0)
 	meta.FreshUntil, meta.KeepUntil = endless, endless
 	return meta
 }
 
-func contains(all, some []string) bool {
-	for _, s := range some {
-		if !slices.Contains(all, s) {
-			return false
-		}
-	}
-	return true
+// appendVariant turns a primary key into the key of the variant that r selects.
+func appendVariant(key []byte, r *message.Request, marker *policy.Response) []byte {
+	return cachekey.AppendVariant(key, r, marker.Salt(), marker.VaryBy())
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"edgecdn/message"
 )
 
 // Other requests for what a GET is fetching wait for its header and answer from it:
@@ -24,14 +26,14 @@ func TestOthersWhileAGetFills(t *testing.T) {
 		_, _ = in.Write([]byte("half"))
 		synctest.Wait()
 		head := b.do(context.Background(), b.request("HEAD", "/a"))
-		same := b.do(context.Background(), b.request("GET", "/a", Field{"if-none-match", `"1"`}))
-		first := b.do(context.Background(), b.request("GET", "/a", Field{"range", "bytes=1-2"}))
+		same := b.do(context.Background(), b.request("GET", "/a", message.Field{"if-none-match", `"1"`}))
+		first := b.do(context.Background(), b.request("GET", "/a", message.Field{"range", "bytes=1-2"}))
 		if head.status != 200 || head.sent.Get("Content-Length") != "8" || head.body.Len() > 0 ||
 			same.status != 304 || first.status != 206 || first.body.String() != "al" {
 			t.Error(head.status, head.sent, same.status, first.status, first.body.String())
 		}
 		var last *recorder
-		wg.Go(func() { last = b.do(context.Background(), b.request("GET", "/a", Field{"range", "bytes=-2"})) })
+		wg.Go(func() { last = b.do(context.Background(), b.request("GET", "/a", message.Field{"range", "bytes=-2"})) })
 		synctest.Wait()
 		_, _ = in.Write([]byte("full"))
 		_ = in.Close()
@@ -64,7 +66,7 @@ func TestCollapseWithAuthorization(t *testing.T) {
 			wg.Go(func() { plain = b.do(context.Background(), b.request("GET", "/a")) })
 			synctest.Wait()
 			wg.Go(func() {
-				authorized = b.do(context.Background(), b.request("GET", "/a", Field{"authorization", "Basic eDp5"}))
+				authorized = b.do(context.Background(), b.request("GET", "/a", message.Field{"authorization", "Basic eDp5"}))
 			})
 			wg.Wait()
 			if plain.body.String() != "for all" || authorized.body.String() != want {
@@ -105,7 +107,7 @@ func TestPostOutdatedByAnother(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		body, in := io.Pipe()
 		b.origin.answers[""] = answering(200, body, 3, "Cache-Control", "max-age=60", "Content-Location", "/a")
-		post := func() *Request { r := b.request("POST", "/a"); r.HasBody = true; return r }
+		post := func() *message.Request { r := b.request("POST", "/a"); r.HasBody = true; return r }
 		var wg sync.WaitGroup
 		wg.Go(func() { b.do(context.Background(), post()) })
 		_, _ = in.Write([]byte("ol"))

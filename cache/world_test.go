@@ -16,6 +16,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"edgecdn/message"
 )
 
 const worldTargets = 6
@@ -119,7 +121,7 @@ func bodyOf(name string, size int64) []byte {
 
 // answer is the origin's.
 func (o *world) answer(r *http.Request) (*http.Response, error) {
-	path, _ := splitTarget(r.RequestURI)
+	path, _ := message.SplitTarget(r.RequestURI)
 	target, _ := strconv.Atoi(strings.TrimPrefix(path, "/"))
 	request, _ := strconv.Atoi(r.Header.Get("X-Request"))
 	o.mu.Lock()
@@ -141,7 +143,7 @@ func (o *world) answer(r *http.Request) (*http.Response, error) {
 	h := o.header(rng, r, request, begun)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if unsafeMethod(r.Method) {
+	if message.IsUnsafe(r.Method) {
 		if rng.IntN(4) == 0 {
 			return reply(500, http.Header{}, nil, r), nil
 		}
@@ -162,7 +164,7 @@ func (o *world) answer(r *http.Request) (*http.Response, error) {
 		h.Set("Vary", "Accept-Language")
 	}
 	switch {
-	case unsafeMethod(r.Method):
+	case message.IsUnsafe(r.Method):
 	case r.Header.Get("If-Match") != "" && !matchAny(r.Header.Get("If-Match"), tag, true):
 		return reply(412, http.Header{}, nil, r), nil
 	case matchAny(r.Header.Get("If-None-Match"), tag, false):
@@ -188,7 +190,7 @@ func (o *world) header(rng *rand.Rand, r *http.Request, request, begun int) http
 	shared := !given.secret && (given.authorized || r.Header.Get("Authorization") == "") &&
 		!strings.Contains(r.Header.Get("Cache-Control"), "no-store")
 	o.said = append(o.said, said{rule: given, request: request, begun: begun, at: time.Now(), shared: shared})
-	h := http.Header{"Cache-Control": {given.control}, "X-Serial": {strconv.Itoa(serial)}, "Date": {httpDate(time.Now())}}
+	h := http.Header{"Cache-Control": {given.control}, "X-Serial": {strconv.Itoa(serial)}, "Date": {message.FormatDate(time.Now())}}
 	if given.setCookie {
 		h.Set("Set-Cookie", fmt.Sprint("id=", request))
 	}

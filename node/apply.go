@@ -46,7 +46,7 @@ func (n *node) apply(next *config.Config) error {
 	if err := n.applyStreams(next); err != nil { // an address may be in use
 		return err
 	}
-	order := n.cache.OrderAhead()
+	order := n.cache.Purges().OrderAhead()
 	if err := n.keyRules.follow(next.Hosts, table, order); err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (n *node) apply(next *config.Config) error {
 	if err := setLevel(n.level, next.Log.Level); err != nil {
 		return err
 	}
-	n.cache.SkipTo(order)
+	n.cache.Purges().SkipTo(order)
 	table.SetLayouts(origin.Layouts(next.Origins))
 	table.SetRuleStats(&n.ruleStats)
 	n.applySites(next, table)

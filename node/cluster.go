@@ -115,7 +115,7 @@ func (n *node) standAside(ctx context.Context, why error) {
 	ticker := time.NewTicker(asideEvery)
 	defer ticker.Stop()
 	for {
-		n.cache.Fence()
+		n.cache.Purges().Fence()
 		select {
 		case <-ctx.Done():
 			return

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 	"edgecdn/view"
 )
@@ -26,9 +27,9 @@ func (n *node) explain(q view.ExplainQuery) (e view.NodeExplanation) {
 		return view.NodeExplanation{Action: "unknown", Why: err.Error()}
 	}
 	scheme, local := n.listenerFor(parsed.Scheme, parsed.Authority)
-	x := n.server.Preview(&cache.Request{
+	x := n.server.Preview(&message.Request{
 		Method: parsed.Method, Scheme: scheme, Authority: parsed.Authority, Target: parsed.Target, Fields: parsed.Fields,
-		Client: netip.AddrPortFrom(q.Client.Unmap(), 0), Local: local, Proto: cache.HTTP1,
+		Client: netip.AddrPortFrom(q.Client.Unmap(), 0), Local: local, Proto: message.HTTP1,
 	})
 	r := &x.Request
 	e.URL = scheme + "://" + r.Host + r.Target
@@ -44,7 +45,7 @@ func (n *node) explain(q view.ExplainQuery) (e view.NodeExplanation) {
 	if told.Peer != "" {
 		e.Action = strings.Replace(e.Action, "the origin", "node "+told.Peer, 1)
 	}
-	if told.Why == string(cache.FwdURIMiss) { // the cache forgets the reason after a minute
+	if told.Why == string(message.FwdURIMiss) { // the cache forgets the reason after a minute
 		if why := n.view.LastUncacheable(r.Host, r.Target); why != "" {
 			e.Why = "not stored last time (" + why + ")"
 		}
@@ -86,12 +87,12 @@ func replyReason(x *gate.Exchange) string {
 	return cmp.Or(x.Refused, "a rule answers")
 }
 
-func (n *node) purgesOf(r *cache.Request, stored *cache.Copy) (all []view.Purge) {
+func (n *node) purgesOf(r *message.Request, stored *cache.Copy) (all []view.Purge) {
 	var groups []string
 	if stored != nil {
 		groups = stored.Groups
 	}
-	for _, e := range n.purges.Search(n.cache.PurgeMatcher(r, groups), view.PurgesShown) {
+	for _, e := range n.purges.Search(n.cache.Purges().Matcher(r, groups), view.PurgesShown) {
 		p := e.Purges[0]
 		all = append(all, view.Purge{ID: e.ID.String(), Time: e.Time, Actor: e.Actor, What: strings.TrimSpace(p.Kind.String() + " " + p.String()), Soft: p.Soft})
 	}

@@ -12,12 +12,12 @@ import (
 
 	"edgecdn/access"
 	"edgecdn/admin"
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 	"edgecdn/server/gate"
 )
 
-// protocolNames are label values by cache.Proto - 1.
+// protocolNames are label values by message.Proto - 1.
 var protocolNames = [...]string{"h1", "h2", "h3"}
 
 // samples gives all metrics of the node.
@@ -55,7 +55,7 @@ func (n *node) samples(to func(admin.Sample)) {
 	emit.h3(front.H3)
 	emit.tls(front.TLS)
 	emit.certificates(n.server.Certificates(), n.server.MissingCertificates())
-	emit.cache(n.cache.Stats())
+	emit.cache(n.cache.Stats(), n.proxy.Stats(), n.cache.Purges().Stats())
 	emit.purges(n.purges.Stats(), n.spread)
 	emit.sites(n.sites)
 	emit.preloads(n.preloader.Stats())
@@ -111,7 +111,7 @@ func (emit emitter) server(s *gate.Stats) {
 				// Most combinations never happen; they are left out.
 				if n := host.Requests[p][o].Load(); n > 0 {
 					emit.counter("edge_requests_total", "Requests answered, by configured host (empty: no host matched), protocol and outcome.", n,
-						admin.Label{Name: "host", Value: host.Name}, admin.Label{Name: "protocol", Value: protocolNames[p]}, admin.Label{Name: "outcome", Value: cache.Tokens[o]})
+						admin.Label{Name: "host", Value: host.Name}, admin.Label{Name: "protocol", Value: protocolNames[p]}, admin.Label{Name: "outcome", Value: message.Tokens[o]})
 				}
 			}
 		}
@@ -125,7 +125,7 @@ func (emit emitter) server(s *gate.Stats) {
 	for o := range s.Latency {
 		h := &s.Latency[o]
 		emit.seconds("edge_request_duration_seconds", "Time from the request's header read to the last byte written, by outcome.",
-			gate.LatencyBounds[:], h.Buckets[:], h.Sum.Load(), admin.Label{Name: "outcome", Value: cache.Tokens[o]})
+			gate.LatencyBounds[:], h.Buckets[:], h.Sum.Load(), admin.Label{Name: "outcome", Value: message.Tokens[o]})
 	}
 	emit.byProtocol("edge_response_body_bytes_total", "Body bytes sent to clients.", &s.BytesSent)
 	emit.byProtocol("edge_request_body_bytes_total", "Body bytes received from clients.", &s.BytesReceived)

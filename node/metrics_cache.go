@@ -7,8 +7,10 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/cache"
+	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
 	"edgecdn/origin"
+	"edgecdn/proxy"
 )
 
 // Help of the metrics that both tiers have.
@@ -18,16 +20,16 @@ const (
 	helpMaxBytes = "Bytes that may be used, by tier and directory."
 )
 
-func (emit emitter) cache(s *cache.Stats) {
-	emit.sharedEvents(&s.SharedEvents)
+func (emit emitter) cache(s *cache.Stats, proxied *proxy.Stats, purges *purged.Stats) {
+	emit.sharedEvents(&proxied.SharedEvents)
 	emit.gauge("edge_cache_fills", "Fetches for the store under way.", float64(s.Fills.Load()))
-	emit.gauge("edge_cache_fenced", "1 while what was stored before the fence is not used.", float64(s.Fenced.Load()))
-	emit.gauge("edge_cache_purge_entries", "Names in the table of purges that are not swept yet.", float64(s.PurgeEntries.Load()))
-	for i, kind := range cache.PurgeKinds {
-		emit.counter("edge_cache_purges_total", "Purges applied, by kind.", s.Purges[i].Load(), admin.Label{Name: "kind", Value: kind})
+	emit.gauge("edge_cache_fenced", "1 while what was stored before the fence is not used.", float64(purges.Fenced.Load()))
+	emit.gauge("edge_cache_purge_entries", "Names in the table of purges that are not swept yet.", float64(purges.PurgeEntries.Load()))
+	for i, kind := range purged.Kinds {
+		emit.counter("edge_cache_purges_total", "Purges applied, by kind.", purges.Purges[i].Load(), admin.Label{Name: "kind", Value: kind})
 	}
 	emit.gauge("edge_cache_decodings", "Bodies being decoded for clients that do not take their coding.", float64(s.Decodings.Load()))
-	emit.gauge("edge_cache_passing_encodings", "Bodies being encoded that are not stored.", float64(s.Passing.Load()))
+	emit.gauge("edge_cache_passing_encodings", "Bodies being encoded that are not stored.", float64(proxied.Passing.Load()))
 	for _, c := range []struct {
 		name, help string
 		count      *atomic.Uint64
@@ -37,13 +39,13 @@ func (emit emitter) cache(s *cache.Stats) {
 		{"edge_cache_freshened_total", "Stored responses freshened by a 304.", &s.Freshened},
 		{"edge_cache_collapsed_total", "Requests that waited for another's fetch.", &s.Collapsed},
 		{"edge_cache_store_errors_total", "Fetches that the store would not take or lost.", &s.StoreErrors},
-		{"edge_cache_fetch_errors_total", "Fetches that ended without a response header.", &s.FetchErrors},
-		{"edge_cache_fallbacks_total", "Answers of a route's fallback origin, where its own failed.", &s.Fallbacks},
-		{"edge_cache_fallback_errors_total", "Times that the fallback origin failed, too.", &s.FallbackErrors},
-		{"edge_cache_error_pages_total", "Pages sent where no origin answered.", &s.Pages},
+		{"edge_cache_fetch_errors_total", "Fetches that ended without a response header.", &proxied.FetchErrors},
+		{"edge_cache_fallbacks_total", "Answers of a route's fallback origin, where its own failed.", &proxied.Fallbacks},
+		{"edge_cache_fallback_errors_total", "Times that the fallback origin failed, too.", &proxied.FallbackErrors},
+		{"edge_cache_error_pages_total", "Pages sent where no origin answered.", &proxied.Pages},
 		{"edge_cache_resumed_total", "Bodies from other nodes that broke off and were continued from the origin.", &s.Resumed},
 		{"edge_cache_truncated_total", "Responses whose body broke off at the origin.", &s.Truncated},
-		{"edge_cache_loops_total", "Requests refused because they had come through this node before.", &s.Loops},
+		{"edge_cache_loops_total", "Requests refused because they had come through this node before.", &proxied.Loops},
 		{"edge_cache_background_total", "Revalidations behind a stale answer.", &s.Background},
 		{"edge_cache_stale_on_error_total", "Stale responses sent because the origin failed.", &s.StaleOnError},
 		{"edge_cache_uncacheable_total", "Fetched responses that may not be stored.", &s.Uncacheable},
@@ -57,24 +59,24 @@ func (emit emitter) cache(s *cache.Stats) {
 		{"edge_cache_variants_reset_total", "Targets whose variants were forgotten for being too many.", &s.VariantsReset},
 		{"edge_cache_invalidated_total", "Targets and groups forgotten after an unsafe request (RFC 9111 4.4, RFC 9875 3).", &s.Invalidated},
 		{"edge_cache_invalidation_groups_cut_total", "Answers to unsafe requests that named more than 256 groups, of which the first 256 were invalidated.", &s.InvalidGroupsCut},
-		{"edge_cache_invalidations_shared_total", "Invalidations that met another in their place and hit more than they name.", &s.InvalidShared},
-		{"edge_cache_fenced_found_total", "Requests that found a stored response behind the fence.", &s.FencedFound},
-		{"edge_cache_purged_found_total", "Requests that found a stored response that is purged.", &s.PurgedFound},
-		{"edge_cache_purges_full_total", "Waits of purges because the table was at its bound.", &s.PurgesFull},
-		{"edge_cache_sweeps_total", "Passes over all that is stored, because of purges.", &s.Sweeps},
-		{"edge_cache_sweeps_failed_total", "Such passes that did not get to the end; they are made again.", &s.SweepsFailed},
-		{"edge_cache_swept_total", "Objects removed because they were purged, derived ones included.", &s.Swept},
+		{"edge_cache_invalidations_shared_total", "Invalidations that met another in their place and hit more than they name.", &purges.InvalidShared},
+		{"edge_cache_fenced_found_total", "Requests that found a stored response behind the fence.", &purges.FencedFound},
+		{"edge_cache_purged_found_total", "Requests that found a stored response that is purged.", &purges.PurgedFound},
+		{"edge_cache_purges_full_total", "Waits of purges because the table was at its bound.", &purges.PurgesFull},
+		{"edge_cache_sweeps_total", "Passes over all that is stored, because of purges.", &purges.Sweeps},
+		{"edge_cache_sweeps_failed_total", "Such passes that did not get to the end; they are made again.", &purges.SweepsFailed},
+		{"edge_cache_swept_total", "Objects removed because they were purged, derived ones included.", &purges.Swept},
 		{"edge_cache_encoded_total", "Bodies encoded and stored beside the plain ones.", &s.Encoded},
 		{"edge_cache_encoded_saved_bytes_total", "Bytes that encoded bodies are smaller by than the plain ones, once for each.", &s.EncodedSaved},
 		{"edge_cache_encodings_vain_total", "Bodies that hardly got smaller by being encoded; they stay plain.", &s.EncodingsVain},
-		{"edge_cache_encodings_dropped_total", "Bodies not encoded because too many were waiting or under way.", &s.EncodingsDropped},
 		{"edge_cache_encodings_failed_total", "Bodies whose encoding the store would not take or lost.", &s.EncodingsFailed},
 		{"edge_cache_decodings_refused_total", "Requests passed through because too many bodies were being decoded.", &s.DecodingsRefused},
 		{"edge_cache_decodings_failed_total", "Bodies to be decoded that were damaged or expanded beyond the bounds.", &s.DecodingsFailed},
-		{"edge_cache_clients_gone_total", "Clients that went away before their response ended.", &s.ClientsDropped},
+		{"edge_cache_clients_gone_total", "Clients that went away before their response ended.", &proxied.ClientsDropped},
 	} {
 		emit.counter(c.name, c.help, c.count.Load())
 	}
+	emit.counter("edge_cache_encodings_dropped_total", "Bodies not encoded because too many were waiting or under way.", s.EncodingsDropped.Load()+proxied.PassingRefused.Load())
 }
 
 func (emit emitter) store(s store.Stats) {

@@ -27,6 +27,7 @@ import (
 	"edgecdn/access"
 	"edgecdn/admin"
 	"edgecdn/cache"
+	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
 	"edgecdn/cluster"
 	"edgecdn/config"
@@ -34,6 +35,7 @@ import (
 	"edgecdn/origin"
 	"edgecdn/peer"
 	"edgecdn/pool"
+	"edgecdn/proxy"
 	"edgecdn/purge"
 	"edgecdn/route"
 	"edgecdn/server"
@@ -276,7 +278,9 @@ func TestEveryCountIsExported(t *testing.T) {
 		{new(h2.Stats), func(e emitter, s any) { e.h2(s.(*h2.Stats)) }},
 		{new(h3.Stats), func(e emitter, s any) { e.h3(s.(*h3.Stats)) }},
 		{new(server.TLSStats), func(e emitter, s any) { e.tls(s.(*server.TLSStats)) }},
-		{new(cache.Stats), func(e emitter, s any) { e.cache(s.(*cache.Stats)) }},
+		{new(cache.Stats), func(e emitter, s any) { e.cache(s.(*cache.Stats), new(proxy.Stats), new(purged.Stats)) }},
+		{new(proxy.Stats), func(e emitter, s any) { e.cache(new(cache.Stats), s.(*proxy.Stats), new(purged.Stats)) }},
+		{new(purged.Stats), func(e emitter, s any) { e.cache(new(cache.Stats), new(proxy.Stats), s.(*purged.Stats)) }},
 		{new(origin.Stats), func(e emitter, s any) { e.origin("o", s.(*origin.Stats)) }},
 		{new(pool.Stats), func(e emitter, s any) { e.pool("o", pool.State{}, s.(*pool.Stats)) }},
 		{new(stream.Stats), func(e emitter, s any) { e.stream(&stream.State{Stats: s.(*stream.Stats), PoolStats: new(pool.Stats)}) }},

@@ -25,6 +25,7 @@ import (
 	"edgecdn/origin"
 	"edgecdn/peer"
 	"edgecdn/preload"
+	"edgecdn/proxy"
 	"edgecdn/publish"
 	"edgecdn/purge"
 	"edgecdn/route"
@@ -96,6 +97,7 @@ type node struct {
 	preloader  *preload.Preloader
 	origin     *origin.Transport
 	cache      *cache.Cache
+	proxy      *proxy.Proxy
 	access     *access.Access
 	server     *server.Server
 	streams    *stream.Proxy
@@ -150,16 +152,10 @@ func (n *node) open(cfg *config.Config) (err error) {
 	if n.origin, err = origin.New(cfg.Origins, n.log); err != nil {
 		return err
 	}
-	n.cache = cache.New(cache.Config{
-		Name:     cfg.Node,
-		Store:    n.store,
-		Origin:   n.origin,
-		Unframed: origin.Delimited,
-		Local:    n.origin.Local,
-		ReadOnly: n.origin.ReadOnly,
-		Match:    n.match,
-		Log:      n.log,
+	n.proxy = proxy.New(proxy.Config{
+		Name: cfg.Node, Origin: n.origin, Unframed: origin.Delimited, Local: n.origin.Local, ReadOnly: n.origin.ReadOnly, Log: n.log,
 	})
+	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.match, Log: n.log})
 	if err := n.remember(cfg); err != nil {
 		return err
 	}
@@ -171,7 +167,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.access = access.New()
 	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
-		Hooks:    gate.Hooks{Match: n.match, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Ask: n.cache.Ask, Lookup: n.cache.Lookup, Handler: n.keepPurges(n.cache), Bare: bare, Country: n.country, Observe: n.observe},
+		Hooks:    gate.Hooks{Match: n.match, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Ask: n.proxy.Ask, Lookup: n.cache.Lookup, Handler: n.keepPurges(n.cache), Bare: bare, Country: n.country, Observe: n.observe},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
 		Draining: func() { n.state.enter(draining); n.tellPhase() },
 		Proofs:   &n.txtRecords,

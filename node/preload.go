@@ -4,9 +4,9 @@ package node
 
 import (
 	"edgecdn/admin"
-	"edgecdn/cache"
 	"edgecdn/cluster"
 	"edgecdn/config"
+	"edgecdn/message"
 	"edgecdn/preload"
 )
 
@@ -34,7 +34,7 @@ func (n *node) preloadNodes() (nodes []preload.Node) {
 }
 
 // owner returns "" for a response that each node stores for itself.
-func (n *node) owner(site string, r *cache.Request) string {
+func (n *node) owner(site string, r *message.Request) string {
 	if !n.cache.Shareable(r) {
 		return ""
 	}

@@ -6,14 +6,15 @@ import (
 	"net/http"
 
 	"edgecdn/admin"
-	"edgecdn/cache"
+	"edgecdn/cache/policy"
+	"edgecdn/message"
 )
 
 // methodPurge is let in where a route says so.
 const methodPurge = "PURGE"
 
 // bare says for what the handler needs no header but the cache's.
-func bare(r *cache.Request) bool { return r.Method != methodPurge }
+func bare(r *message.Request) bool { return r.Method != methodPurge }
 
 // keepPurges lets all but PURGE through to next: no origin ever sees one.
 func (n *node) keepPurges(next http.Handler) http.Handler {
@@ -22,13 +23,13 @@ func (n *node) keepPurges(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		req := cache.FromContext(r.Context())
+		req := message.FromContext(r.Context())
 		if req.EarlyData {
 			// Whoever recorded it could send it again (RFC 8470 5.2).
 			http.Error(w, "425 Too Early: send it again after the handshake", http.StatusTooEarly)
 			return
 		}
-		p := admin.PublicPurge{URL: req.Scheme + "://" + req.Host + req.Target, Groups: req.PurgedGroups(), Host: req.Host}
+		p := admin.PublicPurge{URL: req.Scheme + "://" + req.Host + req.Target, Groups: policy.PurgedGroups(req), Host: req.Host}
 		client := req.Client.Addr()
 		switch trusted := req.Route.PurgeFrom.Contains(client); {
 		case trusted && !req.Proxied:

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"edgecdn/admin"
-	"edgecdn/cache"
 	"edgecdn/config"
+	"edgecdn/message"
 )
 
 // Whatever becomes of a PURGE, no origin sees it.
@@ -114,7 +114,7 @@ hosts:
 func TestPurgeInEarlyData(t *testing.T) {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequest(methodPurge, "https://www.example.com/", nil)
-	r = r.WithContext(cache.NewContext(r.Context(), &cache.Request{EarlyData: true}))
+	r = r.WithContext(message.NewContext(r.Context(), &message.Request{EarlyData: true}))
 	(&node{}).keepPurges(nil).ServeHTTP(w, r)
 	if w.Code != http.StatusTooEarly {
 		t.Errorf("status %d", w.Code)

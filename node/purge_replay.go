@@ -16,16 +16,16 @@ func (n *node) remember(cfg *config.Config) (err error) {
 	if _, err := n.store.Claim(log.Incarnation(), log.Boot(), log.Dropped()); err != nil {
 		return fmt.Errorf("the store cannot be used: %w", err)
 	}
-	n.cache.BeginOrder(log.Boot())
-	order := n.cache.OrderAhead()
+	n.cache.Purges().BeginOrder(log.Boot())
+	order := n.cache.Purges().OrderAhead()
 	if n.keyRules, err = openKeyRules(cfg.Data, log, cfg.Hosts, order); err != nil {
 		return err
 	}
 	if err := n.keyRules.follow(cfg.Hosts, n.table.Load(), order); err != nil {
 		return err
 	}
-	n.cache.SkipTo(order)
-	if err := log.Replay(n.cache); err != nil {
+	n.cache.Purges().SkipTo(order)
+	if err := log.Replay(n.cache.Purges()); err != nil {
 		return err
 	}
 	return n.openSpread(cfg)

@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"edgecdn/cache"
 	wire "edgecdn/internal/h1"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
 )
@@ -53,20 +53,20 @@ func eachHit(t testing.TB, do func(name string, hit func())) {
 		{"page", "signed", "/a.zip?expires=4102444800&sig=EKqTlqQ_tMyuDETOXdRBIA", "cookie", cookies},
 	} {
 		s.expect(c.host, "GET "+c.target+" | X-Say: Cache-Control: max-age=9999 | "+c.field+": "+c.value+" > 200")
-		request := []cache.Field{
+		request := []message.Field{
 			{Name: "user-agent", Value: "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"},
 			{Name: "accept", Value: "*/*"}, {Name: "accept-language", Value: "en"}, {Name: c.field, Value: c.value},
 		}
 		var out []byte
-		var fields []cache.Field
+		var fields []message.Field
 		do(c.name+"/"+c.host, func() {
-			x := listener.Begin(cache.HTTP1)
+			x := listener.Begin(message.HTTP1)
 			r := &x.Request
 			r.Method, r.Authority, r.Target, r.Client, r.Fields = "GET", c.host, c.target, client, append(r.Fields, request...)
 			if x.Decide() != gate.SendHit {
 				t.Fatalf("%s: no hit: %d", c.host, x.Status)
 			}
-			if out = append(out[:0], x.Hit.Block(cache.HTTP1)...); len(out) > 0 {
+			if out = append(out[:0], x.Hit.Block(message.HTTP1)...); len(out) > 0 {
 				fields = x.Hit.AppendTail(fields[:0])
 			} else {
 				fields = x.Hit.AppendFields(fields[:0])

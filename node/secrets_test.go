@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
 )
@@ -58,9 +58,9 @@ hosts:
 		{"a.test", "/aws?Signature=SECRET", "/files/a?sig=SECRET", 0},
 		{"b.test", "/?sig=of-the-origin", "https://a.test:8443/files/a?sig=SECRET", 0},
 	} {
-		x := listener.Begin(cache.HTTP1)
+		x := listener.Begin(message.HTTP1)
 		x.Request.Method, x.Request.Authority, x.Request.Target, x.HeaderBytes = "GET", c.host, c.target, c.headerBytes
-		x.Request.Fields = append(x.Request.Fields, cache.Field{Name: "referer", Value: c.referer})
+		x.Request.Fields = append(x.Request.Fields, message.Field{Name: "referer", Value: c.referer})
 		x.Decide()
 		x.End()
 		if want := strings.ReplaceAll(c.target+" "+c.referer, "SECRET", "***"); logged != want {

@@ -50,7 +50,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 			n.log.Warn("commands do not find this node by its data directory: give them --admin", "err", err)
 		}
 		group.Go(func() error { return n.store.Run(background) })
-		group.Go(func() error { return n.cache.Run(background) })
+		group.Go(func() error { return n.cache.Purges().Run(background) })
 		group.Go(func() error { return n.view.Run(background) })
 		group.Go(func() error { return n.serveView(background) })
 		group.Go(func() error { return n.origin.Run(background) })
@@ -74,6 +74,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 		defer context.AfterFunc(background, cancel)()
 		err = n.server.Run(serving)
 		n.drainPeers(background)
+		n.proxy.Close()
 		n.cache.Close() // fills that nobody waits for any more
 	}
 	stop()

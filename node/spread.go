@@ -17,10 +17,10 @@ func (n *node) openSpread(cfg *config.Config) error {
 		return err
 	}
 	if n.cluster == nil {
-		n.spread = purge.NewSpread(n.purges, n.cache, nil, true, n.log)
+		n.spread = purge.NewSpread(n.purges, n.cache.Purges(), nil, true, n.log)
 		return nil
 	}
-	n.spread = purge.NewSpread(n.purges, n.cache, mesh{n}, len(cfg.Cluster.Seeds) == 0, n.log)
+	n.spread = purge.NewSpread(n.purges, n.cache.Purges(), mesh{n}, len(cfg.Cluster.Seeds) == 0, n.log)
 	n.cluster.Handle(kindPurges, n.spread.Receive)
 	n.spread.Begin()
 	n.openPeers(cfg)

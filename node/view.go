@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
-	"edgecdn/cache"
 	"edgecdn/cluster"
 	"edgecdn/internal/trace"
+	"edgecdn/message"
 	"edgecdn/pool"
 	"edgecdn/server/gate"
 	"edgecdn/view"
@@ -69,9 +69,9 @@ func (n *node) observe(x *gate.Exchange, start time.Time, took time.Duration) {
 	})
 }
 
-func kindOfMiss(o *cache.Outcome, status int) view.Kind {
+func kindOfMiss(o *message.Outcome, status int) view.Kind {
 	switch {
-	case o.Fwd == cache.FwdNone:
+	case o.Fwd == message.FwdNone:
 		return view.Local
 	case o.HasTTL && cmp.Or(o.FwdStatus, status) == http.StatusNotModified:
 		return view.Validated
@@ -83,7 +83,7 @@ func kindOfMiss(o *cache.Outcome, status int) view.Kind {
 
 func (n *node) viewCounters(host func(string, view.HostCounters)) (c view.Counters) {
 	stats := n.server.Stats().Gate
-	hit, local := slices.Index(cache.Tokens, "hit"), slices.Index(cache.Tokens, "none")
+	hit, local := slices.Index(message.Tokens, "hit"), slices.Index(message.Tokens, "none")
 	for _, h := range stats.Hosts() {
 		counters := view.HostCounters{Errors: h.Errors.Load(), Bytes: h.Bytes.Load()}
 		for protocol := range h.Requests {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 	"edgecdn/server/gate"
 	"edgecdn/view"
@@ -16,9 +16,9 @@ func observedHit(t testing.TB, follow int) func() {
 	n := &node{view: view.New(view.Config{Members: func() []view.Member { return []view.Member{{Self: true}} }})}
 	tail, _ := n.view.Tail(view.Filter{}, "", 0, follow)
 	tail.Poll(t.Context())
-	x := &gate.Exchange{Status: 200, Written: 1000, Request: cache.Request{
-		Host: "www.example.com", Target: "/app.css", Route: &route.Route{}, Outcome: cache.Outcome{Hit: true},
-		Client: netip.MustParseAddrPort("[2001:db8::1]:1"), Fields: []cache.Field{{Name: "user-agent", Value: "curl"}},
+	x := &gate.Exchange{Status: 200, Written: 1000, Request: message.Request{
+		Host: "www.example.com", Target: "/app.css", Route: &route.Route{}, Outcome: message.Outcome{Hit: true},
+		Client: netip.MustParseAddrPort("[2001:db8::1]:1"), Fields: []message.Field{{Name: "user-agent", Value: "curl"}},
 	}}
 	return func() { n.observe(x, time.Time{}, time.Millisecond) }
 }

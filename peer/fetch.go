@@ -17,6 +17,7 @@ import (
 
 	"edgecdn/cache"
 	"edgecdn/cluster"
+	"edgecdn/message"
 )
 
 // refusal is the reason why a node gave no response, or was not asked.
@@ -34,7 +35,7 @@ func (originTimeout) Error() string { return "peer: the origin did not answer th
 func (originTimeout) ProxyError() (string, int) { return refusedTimeout, http.StatusGatewayTimeout }
 
 // Fetch implements cache.Peers.
-func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, early func(int, []cache.Field), slow func()) (*cache.PeerResponse, error) {
+func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, early func(int, []message.Field), slow func()) (*cache.PeerResponse, error) {
 	m, barrier, err := p.reserve(node)
 	if err != nil {
 		p.stats.Requests[resultOf(nil, err)].Add(1)

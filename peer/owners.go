@@ -13,6 +13,7 @@ import (
 
 	"edgecdn/cache"
 	"edgecdn/cluster"
+	"edgecdn/message"
 )
 
 const (
@@ -103,25 +104,25 @@ func (v *view) owner(site string, hash uint64) (name string) {
 
 // Owner returns the node of a site that owns the response to r, which needs Scheme, Host,
 // Target and Route. "" if the site has no node that shares and serves.
-func (p *Peers) Owner(site string, r *cache.Request) string {
-	return p.view.Load().owner(site, r.OwnerHash())
+func (p *Peers) Owner(site string, r *message.Request) string {
+	return p.view.Load().owner(site, cache.OwnerHash(r))
 }
 
 // HasOwners says whether a site has a node that shares and serves.
 func (p *Peers) HasOwners(site string) bool { return len(p.view.Load().owners[site]) > 0 }
 
 // Next implements cache.Peers.
-func (p *Peers) Next(origin string, from cache.Level, hash uint64) cache.Hop {
+func (p *Peers) Next(origin string, from message.Level, hash uint64) cache.Hop {
 	v := p.view.Load()
 	o, known := p.cfg.Load().Origins[origin]
 	if !known || !v.self.Shares {
 		return cache.Hop{}
 	}
 	hop := cache.Hop{Spread: len(v.owners[v.self.Site]) > 1}
-	if owner := v.owner(v.self.Site, hash); from < cache.LevelSite && owner != "" && owner != v.self.Name {
-		hop.Node, hop.Level = owner, cache.LevelSite
-	} else if from < cache.LevelShield && o.Shield != v.self.Site {
-		hop.Node, hop.Level = v.owner(o.Shield, hash), cache.LevelShield
+	if owner := v.owner(v.self.Site, hash); from < message.LevelSite && owner != "" && owner != v.self.Name {
+		hop.Node, hop.Level = owner, message.LevelSite
+	} else if from < message.LevelShield && o.Shield != v.self.Site {
+		hop.Node, hop.Level = v.owner(o.Shield, hash), message.LevelShield
 	}
 	return hop
 }
@@ -140,9 +141,9 @@ func (m *member) fail(sent time.Time) {
 
 // roundTrips is the time that the network may take of a request: four round trips, of which
 // one on a new connection needs three.
-func (m *member) roundTrips(level cache.Level) time.Duration {
+func (m *member) roundTrips(level message.Level) time.Duration {
 	connect := time.Duration(m.connect.Load())
-	if connect == 0 && level == cache.LevelShield {
+	if connect == 0 && level == message.LevelShield {
 		connect = distantConnect
 	}
 	return 2 * min(connect, distantConnect)

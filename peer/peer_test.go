@@ -19,7 +19,9 @@ import (
 	"time"
 
 	"edgecdn/cache"
+	"edgecdn/cache/purged"
 	"edgecdn/cluster"
+	"edgecdn/message"
 )
 
 func hello(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") }
@@ -127,7 +129,7 @@ func TestRules(t *testing.T) {
 			t.Errorf("%s %v", resp.Status, h)
 		}
 	}
-	must(asker.cache.Purge([]cache.Purge{{Kind: cache.PurgeGroup, Host: "a.test", Name: "news"}}))
+	must(asker.cache.Purges().Purge([]purged.Purge{{Kind: purged.Group, Host: "a.test", Name: "news"}}))
 	asker.expect(want)
 	asker.expectResults("hit=1 miss=1")
 	s.expectFetches(1)
@@ -257,7 +259,7 @@ func TestOriginTimeoutIsNotRepeated(t *testing.T) {
 	_, asker, _ := pair(t, "routes: [{path: /page, origin: impatient}]", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	resp := asker.open("GET", path)
 	resp.Body.Close()
-	if own := asker.cache.Stats().FetchErrors.Load(); resp.StatusCode != 504 || own != 0 {
+	if own := asker.proxy.Stats().FetchErrors.Load(); resp.StatusCode != 504 || own != 0 {
 		t.Errorf("%s after %d fetches of its own", resp.Status, own)
 	}
 }
@@ -401,7 +403,7 @@ func TestBodyBreaksOff(t *testing.T) {
 
 func TestMalformedMessages(t *testing.T) {
 	s, asker, owner := pair(t, "", hello)
-	q := &cache.PeerRequest{Request: *asker.request("GET", path, nil), Level: cache.LevelSite}
+	q := &cache.PeerRequest{Request: *asker.request("GET", path, nil), Level: message.LevelSite}
 	for _, tt := range []struct {
 		field, value string
 		status       int
@@ -409,7 +411,7 @@ func TestMalformedMessages(t *testing.T) {
 		{fieldLevel, "0", 400}, {fieldLevel, "257", 400}, {fieldProto, "9", 400}, {fieldPurges, "?", 400}, {fieldField, "no colon", 400},
 		{fieldKey, "another", 409}, {fieldTarget, "", 409}, {fieldHost, "", 409}, {"Edge-Of-A-Later-Version", "1", 200},
 	} {
-		req := cluster.Request{Method: "GET", Header: encodeRequest(q, digest(q.ShareKey(), Origin{}), []byte(asker.name))}
+		req := cluster.Request{Method: "GET", Header: encodeRequest(q, digest(cache.ShareKey(&q.Request), Origin{}), []byte(asker.name))}
 		req.Header.Set(tt.field, tt.value)
 		err := asker.peers.view.Load().members[owner.name].client.Call(t.Context(), owner.name, req, nil)
 		if refused, ok := errors.AsType[*cluster.StatusError](err); !(ok && refused.Status == tt.status || err == nil && tt.status == 200) {

@@ -11,6 +11,7 @@ import (
 
 	"edgecdn/cache"
 	"edgecdn/cluster"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -52,7 +53,7 @@ func (p *Peers) match(q *cache.PeerRequest) bool {
 		return false
 	}
 	origin, known := p.cfg.Load().Origins[q.Route.Origin]
-	return known && digest(q.ShareKey(), origin) == q.Key
+	return known && digest(cache.ShareKey(&q.Request), origin) == q.Key
 }
 
 func (p *Peers) awaitPurges(hr *http.Request, barrier []byte, w *writer) bool {
@@ -86,7 +87,7 @@ func (w *writer) Waiting() {
 }
 
 // Early sends a 103.
-func (w *writer) Early(status int, fields []cache.Field) {
+func (w *writer) Early(status int, fields []message.Field) {
 	if !w.started {
 		w.wrap(http.StatusEarlyHints, status, fields)
 		clear(w.Header())
@@ -113,7 +114,7 @@ func (w *writer) Answer(head cache.PeerHeader) {
 	w.wrap(http.StatusOK, head.Status, head.Fields)
 }
 
-func (w *writer) wrap(outer, status int, fields []cache.Field) {
+func (w *writer) wrap(outer, status int, fields []message.Field) {
 	w.Header().Set(fieldStatus, strconv.Itoa(status))
 	w.Header()[fieldField] = encodeFields(fields)
 	w.WriteHeader(outer)

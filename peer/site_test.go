@@ -22,10 +22,13 @@ import (
 	"go.uber.org/goleak"
 
 	"edgecdn/cache"
+	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
 	"edgecdn/cluster"
 	"edgecdn/config"
+	"edgecdn/message"
 	"edgecdn/origin"
+	"edgecdn/proxy"
 	"edgecdn/route"
 )
 
@@ -78,6 +81,7 @@ type testNode struct {
 	name   string
 	peers  *Peers
 	cache  *cache.Cache
+	proxy  *proxy.Proxy
 	store  *store.Tiered
 	table  atomic.Pointer[route.Table]
 	front  *httptest.Server
@@ -194,11 +198,12 @@ func (n *testNode) start(cfg *config.Config) {
 	cfg.Store.Prepare, cfg.Cluster.Dir = cache.Prepare, must(os.MkdirTemp("", "cluster"))
 	n.Cluster, n.store = must(cluster.New(cfg.Cluster, cluster.Hooks{}, log)), must(store.Open(cfg.Store, log))
 	origins := must(origin.New(cfg.Origins, log))
-	n.cache = cache.New(cache.Config{Name: n.name, Store: n.store, Origin: origins, Unframed: origin.Delimited, Match: n.match})
+	n.proxy = proxy.New(proxy.Config{Name: n.name, Origin: origins, Unframed: origin.Delimited})
+	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.match})
 	n.peers = New(configWith(time.Minute), Hooks{Cluster: n, Purges: n, Cache: n.cache, Match: n.match}, log)
 	n.cache.SetPeers(n.peers)
 	n.front = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		n.cache.ServeHTTP(w, r.WithContext(cache.NewContext(r.Context(), n.request(r.Method, r.RequestURI, r.Header))))
+		n.cache.ServeHTTP(w, r.WithContext(message.NewContext(r.Context(), n.request(r.Method, r.RequestURI, r.Header))))
 	}))
 	n.front.Client().Transport.(*http.Transport).DisableCompression = true
 	var running sync.WaitGroup
@@ -223,13 +228,13 @@ func (n *testNode) match(host, target string) (*route.Route, error) {
 }
 
 // request does the gate's work.
-func (n *testNode) request(method, target string, header http.Header) *cache.Request {
-	r := &cache.Request{
-		Method: method, Scheme: "http", Authority: "a.test", Host: "a.test", Target: target, Proto: cache.HTTP1,
+func (n *testNode) request(method, target string, header http.Header) *message.Request {
+	r := &message.Request{
+		Method: method, Scheme: "http", Authority: "a.test", Host: "a.test", Target: target, Proto: message.HTTP1,
 		Client: netip.MustParseAddrPort("192.0.2.7:4711"), Local: netip.MustParseAddrPort("192.0.2.1:8080"),
 	}
 	for name := range header {
-		r.Fields = append(r.Fields, cache.Field{Name: strings.ToLower(name), Value: header.Get(name)})
+		r.Fields = append(r.Fields, message.Field{Name: strings.ToLower(name), Value: header.Get(name)})
 	}
 	asked := route.Request{Method: method, Scheme: r.Scheme, Host: r.Host, Target: target, Fields: r.Fields, Client: r.Client.Addr(), Port: r.Local.Port()}
 	r.Route = must(must(n.match(r.Host, target)).Apply(&asked))
@@ -309,6 +314,6 @@ func (n *testNode) objectsOnDisk() int {
 
 func (s *site) purge(soft bool) {
 	for _, n := range s.nodes {
-		must(n.cache.Purge([]cache.Purge{{Kind: cache.PurgeEverything, Soft: soft, At: time.Now()}}))
+		must(n.cache.Purges().Purge([]purged.Purge{{Kind: purged.Everything, Soft: soft, At: time.Now()}}))
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"edgecdn/cluster"
 	"edgecdn/internal/h1"
 	"edgecdn/internal/trace"
+	"edgecdn/message"
 )
 
 var protocol = cluster.Protocol{Name: "edge-fill/1", ConnectionsMax: fetchesMax}
@@ -83,12 +84,12 @@ func decodeRequest(h http.Header) (q *cache.PeerRequest, barrier []byte, err err
 	proto, _ := strconv.Atoi(h.Get(fieldProto))
 	fields, ok := decodeFields(h)
 	barrier, err = base64.RawStdEncoding.DecodeString(h.Get(fieldPurges))
-	if err != nil || !ok || level < int(cache.LevelSite) || level > int(cache.LevelShield) || proto < int(cache.HTTP1) || proto > int(cache.HTTP3) {
+	if err != nil || !ok || level < int(message.LevelSite) || level > int(message.LevelShield) || proto < int(message.HTTP1) || proto > int(message.HTTP3) {
 		return nil, nil, errMalformed
 	}
-	q = &cache.PeerRequest{Level: cache.Level(level), Key: h.Get(fieldKey), Onward: h.Get(fieldOnward) == "true", Request: cache.Request{
+	q = &cache.PeerRequest{Level: message.Level(level), Key: h.Get(fieldKey), Onward: h.Get(fieldOnward) == "true", Request: message.Request{
 		Method: http.MethodGet, Scheme: h.Get(fieldScheme), Authority: h.Get(fieldHost), Host: h.Get(fieldHost), Target: h.Get(fieldTarget),
-		Proto: cache.Proto(proto), Country: h.Get(fieldCountry), Fields: fields, Preload: h.Get(fieldPreload) == "true",
+		Proto: message.Proto(proto), Country: h.Get(fieldCountry), Fields: fields, Preload: h.Get(fieldPreload) == "true",
 	}}
 	q.Client, _ = netip.ParseAddrPort(h.Get(fieldClient)) // clients on unix sockets have none
 	q.Local, _ = netip.ParseAddrPort(h.Get(fieldLocal))
@@ -100,7 +101,7 @@ func decodeRequest(h http.Header) (q *cache.PeerRequest, barrier []byte, err err
 }
 
 // encodeFields leaves out what HTTP/1.1 cannot carry.
-func encodeFields(fields []cache.Field) []string {
+func encodeFields(fields []message.Field) []string {
 	lines := make([]string, 0, len(fields))
 	for _, f := range fields {
 		if h1.Sendable(f.Name, f.Value) {
@@ -110,14 +111,14 @@ func encodeFields(fields []cache.Field) []string {
 	return lines
 }
 
-func decodeFields(h http.Header) ([]cache.Field, bool) {
-	fields := make([]cache.Field, 0, len(h[fieldField])+2)
+func decodeFields(h http.Header) ([]message.Field, bool) {
+	fields := make([]message.Field, 0, len(h[fieldField])+2)
 	for _, line := range h[fieldField] {
 		name, value, ok := strings.Cut(line, ":")
 		if !ok || !h1.Sendable(name, value) {
 			return nil, false
 		}
-		fields = append(fields, cache.Field{Name: strings.ToLower(name), Value: value})
+		fields = append(fields, message.Field{Name: strings.ToLower(name), Value: value})
 	}
 	return fields, true
 }

@@ -13,9 +13,9 @@ import (
 	"slices"
 	"time"
 
-	"edgecdn/cache"
 	"edgecdn/internal/textfile"
 	"edgecdn/internal/unit"
+	"edgecdn/message"
 )
 
 const (
@@ -151,8 +151,8 @@ func (c *collector) parse(ctx context.Context, l list, url, text string) error {
 func (c *collector) read(ctx context.Context, url string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	fields := slices.DeleteFunc(slices.Clone(c.fields), func(f cache.Field) bool { return f.Name == "accept-encoding" })
-	r, err := c.p.request(task{url, append(fields, cache.Field{Name: "accept-encoding", Value: "gzip"})})
+	fields := slices.DeleteFunc(slices.Clone(c.fields), func(f message.Field) bool { return f.Name == "accept-encoding" })
+	r, err := c.p.request(task{url, append(fields, message.Field{Name: "accept-encoding", Value: "gzip"})})
 	if err != nil {
 		return "", err
 	}

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // failuresMax is how many failures a receipt names.
@@ -67,7 +67,7 @@ type Failure struct {
 type Job struct {
 	p       *Preloader
 	request Request
-	fields  []cache.Field
+	fields  []message.Field
 	allowed func(host string) bool
 	cancel  context.CancelCauseFunc
 	done    chan struct{}

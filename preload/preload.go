@@ -19,6 +19,7 @@ import (
 
 	"edgecdn/cache"
 	"edgecdn/cluster"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -34,8 +35,8 @@ var errStopping = errors.New("the node is stopping; run the preload again")
 
 // Cache is this node's *cache.Cache.
 type Cache interface {
-	Preload(ctx context.Context, r *cache.Request, progress func(bytes int64)) cache.Preloaded
-	FetchUncached(ctx context.Context, r *cache.Request) (*http.Response, error)
+	Preload(ctx context.Context, r *message.Request, progress func(bytes int64)) cache.Preloaded
+	FetchUncached(ctx context.Context, r *message.Request) (*http.Response, error)
 }
 
 // Node is a node that has a cache.
@@ -55,7 +56,7 @@ type Config struct {
 	// Nodes lists all nodes, this one included.
 	Nodes func() []Node
 	// Owner names the node of a site that stores a response for the others, "" for none.
-	Owner func(site string, r *cache.Request) string
+	Owner func(site string, r *message.Request) string
 	// Network reaches the other nodes. It is nil without a cluster.
 	Network cluster.Network
 	Log     *slog.Logger

@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -45,7 +46,7 @@ func inBed(t *testing.T, test func(*bed)) {
 		b.Preloader = New(Config{
 			Self: "a", Cache: b, Match: table.Match, Capacity: func() int64 { return 10_000 },
 			Nodes: func() []Node { return []Node{{Name: "a", Site: "fra", Serving: true}, {Name: "b", Site: "down"}} },
-			Owner: func(string, *cache.Request) string { return "" },
+			Owner: func(string, *message.Request) string { return "" },
 		})
 		var running sync.WaitGroup
 		running.Go(func() { b.Run(t.Context()) })
@@ -54,7 +55,7 @@ func inBed(t *testing.T, test func(*bed)) {
 	})
 }
 
-func (b *bed) Preload(_ context.Context, r *cache.Request, progress func(int64)) cache.Preloaded {
+func (b *bed) Preload(_ context.Context, r *message.Request, progress func(int64)) cache.Preloaded {
 	b.mu.Lock()
 	b.loaded = append(b.loaded, r.Target)
 	b.mu.Unlock()
@@ -62,7 +63,7 @@ func (b *bed) Preload(_ context.Context, r *cache.Request, progress func(int64))
 	return b.result(r.Target)
 }
 
-func (b *bed) FetchUncached(_ context.Context, r *cache.Request) (*http.Response, error) {
+func (b *bed) FetchUncached(_ context.Context, r *message.Request) (*http.Response, error) {
 	text, found := b.lists[r.Target]
 	resp := &http.Response{StatusCode: 200, Body: io.NopCloser(strings.NewReader(text))}
 	if to, ok := strings.CutPrefix(text, "->"); ok {
@@ -277,7 +278,7 @@ func TestCopiedFieldsAreRemoved(t *testing.T) {
 	p := New(Config{Match: func(string, string) (*route.Route, error) {
 		return &route.Route{Origin: "o", Copied: []string{"remote-user"}}, nil
 	}})
-	r, err := p.request(task{"https://a.test/", []cache.Field{{Name: "remote-user"}, {Name: "remote_user"}, {Name: "accept"}}})
+	r, err := p.request(task{"https://a.test/", []message.Field{{Name: "remote-user"}, {Name: "remote_user"}, {Name: "accept"}}})
 	if err != nil || len(r.Fields) != 1 {
 		t.Errorf("%+v, %v", r, err)
 	}

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -71,7 +71,7 @@ func (j *Job) validate() (err error) {
 }
 
 // requestFields returns what a browser would send, changed by headers.
-func requestFields(headers map[string]string) (fields []cache.Field, err error) {
+func requestFields(headers map[string]string) (fields []message.Field, err error) {
 	values := map[string]string{"accept": "*/*", "accept-encoding": "gzip, deflate, br, zstd", "user-agent": "edge-preload"}
 	reserved := []string{"authorization", "cache-control", "connection", "host", "range", "upgrade"}
 	size := 0
@@ -88,7 +88,7 @@ func requestFields(headers map[string]string) (fields []cache.Field, err error) 
 		values[name] = strings.TrimSpace(value)
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		fields = append(fields, cache.Field{Name: name, Value: values[name]})
+		fields = append(fields, message.Field{Name: name, Value: values[name]})
 	}
 	return fields, nil
 }
@@ -130,20 +130,20 @@ func (j *Job) resolve(base, reference string) (string, error) {
 }
 
 // parseURL returns a GET without fields and route.
-func parseURL(base, reference string) (*cache.Request, error) {
+func parseURL(base, reference string) (*message.Request, error) {
 	u, err := resolveAsBrowser(base, reference)
 	if err != nil {
 		return nil, err
 	}
-	return &cache.Request{
-		Method: http.MethodGet, Proto: cache.HTTP1, Scheme: u.scheme, Authority: u.host, Host: u.host, Target: u.target,
+	return &message.Request{
+		Method: http.MethodGet, Proto: message.HTTP1, Scheme: u.scheme, Authority: u.host, Host: u.host, Target: u.target,
 	}, nil
 }
 
 // task is one URL for one node.
 type task struct {
-	URL    string        `json:"url"`
-	Fields []cache.Field `json:"fields"`
+	URL    string          `json:"url"`
+	Fields []message.Field `json:"fields"`
 }
 
 // redirectError is a redirect to this location.
@@ -153,7 +153,7 @@ func (e redirectError) Error() string { return "redirects to " + string(e) }
 
 // request routes a task as a client's request would be. Access rules are for clients and
 // do not apply.
-func (p *Preloader) request(t task) (*cache.Request, error) {
+func (p *Preloader) request(t task) (*message.Request, error) {
 	r, err := parseURL("", t.URL)
 	if err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func (p *Preloader) request(t task) (*cache.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Fields = slices.DeleteFunc(slices.Clone(t.Fields), func(f cache.Field) bool { return rt.IsCopied(f.Name) })
+	r.Fields = slices.DeleteFunc(slices.Clone(t.Fields), func(f message.Field) bool { return rt.IsCopied(f.Name) })
 	asked := route.Request{Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Fields: r.Fields}
 	if location, _, ok := rt.Redirect(&asked); ok {
 		return nil, redirectError(location)

@@ -16,35 +16,35 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 var update = flag.Bool("update", false, "write golden files")
 
 // samples are entries of every kind.
 func samples() []Entry {
-	var many []cache.Purge
+	var many []purged.Purge
 	for i := range 300 {
-		many = append(many, cache.Purge{Kind: cache.PurgeURL, Scheme: "https", Host: "www.example.com", Name: fmt.Sprintf("/%d?q=a%%20b", i)})
+		many = append(many, purged.Purge{Kind: purged.URL, Scheme: "https", Host: "www.example.com", Name: fmt.Sprintf("/%d?q=a%%20b", i)})
 	}
-	many = append(many, cache.Purge{Kind: cache.PurgeURL, Scheme: "http", Host: "[2001:db8::1]:8080", Name: "/"})
+	many = append(many, purged.Purge{Kind: purged.URL, Scheme: "http", Host: "[2001:db8::1]:8080", Name: "/"})
 	base := Entry{
 		ID:     ID{1, 0x9a, 0xbc, 1, 2, 3, 0x70, 1, 0x80, 9, 8, 7, 6, 5, 4, 3},
 		Source: EntryID{Incarnation{0xfe, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, 7},
 		Order:  3<<40 | 12, Time: time.UnixMilli(1763800000123).UTC(),
 	}
-	with := func(actor, reason string, purges ...cache.Purge) Entry {
+	with := func(actor, reason string, purges ...purged.Purge) Entry {
 		e := base
 		e.Actor, e.Reason, e.Purges = actor, reason, purges
 		e.begin()
 		return e
 	}
-	keyed := with("ci", "Über-Reason", cache.Purge{Kind: cache.PurgeGroup, Soft: true, Host: "www.example.com", Name: "product-7"})
+	keyed := with("ci", "Über-Reason", purged.Purge{Kind: purged.Group, Soft: true, Host: "www.example.com", Name: "product-7"})
 	keyed.Key, keyed.Fingerprint = [16]byte{1, 2, 3}, [16]byte{4, 5, 6}
 	return []Entry{
-		with("admin", "", cache.Purge{Kind: cache.PurgeEverything}),
-		with("admin", "", cache.Purge{Kind: cache.PurgeHost, Host: "www.example.com"}, cache.Purge{Kind: cache.PurgeHost, Host: "b.example.com"}),
-		with("admin", "x", cache.Purge{Kind: cache.PurgePrefix, Soft: true, Host: "www.example.com", Name: "/static"}),
+		with("admin", "", purged.Purge{Kind: purged.Everything}),
+		with("admin", "", purged.Purge{Kind: purged.Host, Host: "www.example.com"}, purged.Purge{Kind: purged.Host, Host: "b.example.com"}),
+		with("admin", "x", purged.Purge{Kind: purged.Prefix, Soft: true, Host: "www.example.com", Name: "/static"}),
 		keyed,
 		with("admin", "", many...),
 	}

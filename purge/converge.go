@@ -7,7 +7,7 @@ import (
 	"errors"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 // ErrUnknownPurge says that there is no such purge, or it has left the log.
@@ -247,7 +247,7 @@ func (s *Spread) forgetAsk(source EntryID, answers chan Node) {
 
 // counted hands an answer to those who asked.
 func (s *Spread) counted(from string, m *message) {
-	n := Node{Name: from, Counts: &cache.PurgeCount{Memory: int64(m.count.memory), Disk: int64(m.count.disk), MemoryCounted: m.count.counted, Counted: m.count.counted}}
+	n := Node{Name: from, Counts: &purged.Count{Memory: int64(m.count.memory), Disk: int64(m.count.disk), MemoryCounted: m.count.counted, Counted: m.count.counted}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, answers := range s.asks[m.source] {

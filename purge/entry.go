@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 // ID names a purge: a UUID of version 7 (RFC 9562 5.7). Those of one log sort by
@@ -92,7 +92,7 @@ type Entry struct {
 	Actor  string
 	Reason string
 	// Purges is what was named; all are of one mode, and of one time.
-	Purges []cache.Purge
+	Purges []purged.Purge
 	// Key is a hash of actor and idempotency key, Print one of what they asked
 	// for. Zero: no key was given.
 	Key, Fingerprint [16]byte
@@ -172,7 +172,7 @@ func stamp(code []byte, e *Entry) {
 }
 
 // run returns how many of all, from the first, differ only by name.
-func run(all []cache.Purge) int {
+func run(all []purged.Purge) int {
 	first := all[0]
 	for n := 1; n < len(all); n++ {
 		next := all[n]
@@ -184,7 +184,7 @@ func run(all []cache.Purge) int {
 	return len(all)
 }
 
-func countRuns(all []cache.Purge) (n int) {
+func countRuns(all []purged.Purge) (n int) {
 	for ; len(all) > 0; n++ {
 		all = all[run(all):]
 	}
@@ -222,9 +222,9 @@ func decodeEntry(b []byte) (Entry, error) {
 
 // run reads one run of purges into e.
 func (d *decoder) run(e *Entry) {
-	kind, soft := cache.PurgeKind(d.byte()), d.byte()
-	d.bad = d.bad || kind < cache.PurgeURL || kind > cache.PurgeEverything || soft > 1
-	p := cache.Purge{Kind: kind, Soft: soft == 1, Scheme: d.text(8), Host: d.text(hostBytesMax)}
+	kind, soft := purged.Kind(d.byte()), d.byte()
+	d.bad = d.bad || kind < purged.URL || kind > purged.Everything || soft > 1
+	p := purged.Purge{Kind: kind, Soft: soft == 1, Scheme: d.text(8), Host: d.text(hostBytesMax)}
 	n := d.uvarint(purgesMax)
 	d.bad = d.bad || n == 0 || uint64(len(e.Purges))+n > purgesMax
 	for ; n > 0 && !d.bad; n-- {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 const day = 24 * time.Hour
@@ -282,7 +282,7 @@ func TestGapKeepsSegment(t *testing.T) {
 	n := s.nodes[1]
 	other := Incarnation{7}
 	take := func(number uint64) {
-		e := Entry{ID: ID{byte(number)}, Source: EntryID{other, number}, Time: simEpoch, Actor: "a test", Purges: []cache.Purge{{Kind: cache.PurgeURL, Scheme: "http", Host: "a.test", Name: "/1"}}}
+		e := Entry{ID: ID{byte(number)}, Source: EntryID{other, number}, Time: simEpoch, Actor: "a test", Purges: []purged.Purge{{Kind: purged.URL, Scheme: "http", Host: "a.test", Name: "/1"}}}
 		if err := n.log.receive(context.Background(), e, appendEntry(nil, &e)); err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 	"edgecdn/internal/authority"
 )
 
@@ -62,12 +62,12 @@ func (m *machine) hasFirstRelease() bool {
 func spellings(t *Target) (all []Target) {
 	names, schemes := []string{t.Name}, []string{t.Scheme}
 	switch t.Kind {
-	case cache.PurgeURL:
+	case purged.URL:
 		schemes = []string{"http", "https"}
 		if path, _, has := strings.Cut(t.Name, "?"); has {
 			names = append(names, path)
 		}
-	case cache.PurgePrefix:
+	case purged.Prefix:
 	default:
 		return nil
 	}
@@ -83,7 +83,7 @@ func spellings(t *Target) (all []Target) {
 	}
 	for _, scheme := range schemes {
 		host := t.Host
-		if t.Kind == cache.PurgeURL {
+		if t.Kind == purged.URL {
 			host, _ = authority.Parse(t.Host, scheme)
 		}
 		for _, name := range names {

@@ -13,20 +13,20 @@ import (
 	"sync/atomic"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 // Cache is what applies purges: a cache.Cache.
 type Cache interface {
 	// Purge forgets what is named, at once, and returns the local order of that.
-	Purge([]cache.Purge) (order uint64, err error)
+	Purge([]purged.Purge) (order uint64, err error)
 	// Replay does what Purge did at that order; what was stored later stays.
-	Replay(order uint64, all []cache.Purge) error
+	Replay(order uint64, all []purged.Purge) error
 	// CountPurge tells what Purge would forget.
-	CountPurge(context.Context, []cache.Purge) (cache.PurgeCount, error)
+	CountPurge(context.Context, []purged.Purge) (purged.Count, error)
 	// PurgeCount tells what the purge of that order has forgotten, while that is
 	// known.
-	PurgeCount(order uint64) (cache.PurgeCount, bool)
+	PurgeCount(order uint64) (purged.Count, bool)
 	// CountMemory returns when PurgeCount is exact for what was in memory at that order.
 	CountMemory(ctx context.Context, order uint64) error
 	// SweptOrder is the order up to which nothing is left to forget, durably.

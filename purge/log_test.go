@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 func TestMain(m *testing.M) { leaks(m) }
@@ -385,7 +385,7 @@ func TestReceiptsOfSwept(t *testing.T) {
 	fsys, disk := newMemFS(1), &objects{}
 	n := startNode(t, smallTuning(fsys), disk)
 	all := made(t, n, 0, 40)
-	if r := all[0]; r.State != Applied || r.Counts != (cache.PurgeCount{Memory: 1, MemoryCounted: true}) ||
+	if r := all[0]; r.State != Applied || r.Counts != (purged.Count{Memory: 1, MemoryCounted: true}) ||
 		len(r.Nodes) != 1 || r.Nodes[0].Name != "edge" || r.Nodes[0].State != Applied || r.Nodes[0].At.Before(r.Time) {
 		t.Errorf("%+v", r)
 	}
@@ -405,7 +405,7 @@ func TestReceiptsOfSwept(t *testing.T) {
 	if diff := cmp.Diff(kept, again); diff != "" {
 		t.Error(diff)
 	}
-	if r := again[0]; r.State != Swept || r.Counts != (cache.PurgeCount{Memory: 1, Disk: 2, MemoryCounted: true, Counted: true}) {
+	if r := again[0]; r.State != Swept || r.Counts != (purged.Count{Memory: 1, Disk: 2, MemoryCounted: true, Counted: true}) {
 		t.Errorf("%+v", r)
 	}
 	if m.Stats().Entries.Load() != int64(len(kept)) || m.Stats().EntriesUnswept.Load() != 0 {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 	"edgecdn/internal/authority"
 	"edgecdn/internal/target"
 )
@@ -35,9 +35,9 @@ const (
 	All Kind = "all"
 )
 
-// kinds by cache.PurgeKind.
-var kinds = map[cache.PurgeKind]Kind{
-	cache.PurgeURL: URL, cache.PurgePrefix: Prefix, cache.PurgeHost: Host, cache.PurgeGroup: Group, cache.PurgeEverything: All,
+// kinds by purged.Kind.
+var kinds = map[purged.Kind]Kind{
+	purged.URL: URL, purged.Prefix: Prefix, purged.Host: Host, purged.Group: Group, purged.Everything: All,
 }
 
 // What one purge may name.
@@ -56,7 +56,7 @@ func (k Kind) Max() int {
 }
 
 // Target is one thing that is purged, in canonical form.
-type Target = cache.Purge
+type Target = purged.Purge
 
 // Parse reads a target as operators write it, or says what is wrong with it. A group
 // gets its Host from whoever asks.
@@ -67,10 +67,10 @@ func (k Kind) Parse(text string) (t Target, problem string) {
 	case Prefix:
 		t, problem = parsePrefix(text)
 	case Host:
-		t.Kind = cache.PurgeHost
+		t.Kind = purged.Host
 		t.Host, problem = ParseHost(text)
 	case Group:
-		return Target{Kind: cache.PurgeGroup, Name: text}, groupProblem(text)
+		return Target{Kind: purged.Group, Name: text}, groupProblem(text)
 	default:
 		return t, "takes no targets"
 	}
@@ -78,7 +78,7 @@ func (k Kind) Parse(text string) (t Target, problem string) {
 		return Target{}, problem
 	}
 	if err := t.Check(); err != nil {
-		return Target{}, strings.TrimPrefix(err.Error(), cache.ErrPurge.Error()+": ")
+		return Target{}, strings.TrimPrefix(err.Error(), purged.ErrInvalid.Error()+": ")
 	}
 	return t, ""
 }
@@ -105,7 +105,7 @@ func parseURL(text string) (Target, string) {
 	if !strings.HasPrefix(path, "/") {
 		path = "/" + path // nothing, or a query alone
 	}
-	return Target{Kind: cache.PurgeURL, Scheme: scheme, Host: host, Name: target.Canonical(path)}, ""
+	return Target{Kind: purged.URL, Scheme: scheme, Host: host, Name: target.Canonical(path)}, ""
 }
 
 func parsePrefix(text string) (Target, string) {
@@ -127,7 +127,7 @@ func parsePrefix(text string) (Target, string) {
 	case strings.ContainsAny(path, "?*"):
 		return Target{}, "a prefix is a path: leave query and * out; it holds for all that goes on with a /"
 	}
-	return Target{Kind: cache.PurgePrefix, Host: host, Name: target.Canonical(strings.TrimSuffix(path, "/"))}, ""
+	return Target{Kind: purged.Prefix, Host: host, Name: target.Canonical(strings.TrimSuffix(path, "/"))}, ""
 }
 
 // ParseHost reads a host, which has a port only where that is not the scheme's own.
@@ -201,18 +201,18 @@ func cutAuthority(text string) (named, rest string) {
 var ErrInvalid = errors.New("purge: not valid")
 
 // purges returns what the cache is to forget.
-func (r *Request) purges() ([]cache.Purge, error) {
+func (r *Request) purges() ([]purged.Purge, error) {
 	switch {
 	case len(r.Actor) > actorBytesMax || !plain(r.Actor):
 		return nil, fmt.Errorf("%w: the actor must be text of at most %d bytes", ErrInvalid, actorBytesMax)
 	case len(r.Reason) > ReasonBytesMax || !plain(r.Reason):
 		return nil, fmt.Errorf("%w: the reason must be text of at most %d bytes, without control characters", ErrInvalid, ReasonBytesMax)
 	case r.Kind == All && len(r.Targets) == 0:
-		return []cache.Purge{{Kind: cache.PurgeEverything, Soft: r.Soft}}, nil
+		return []purged.Purge{{Kind: purged.Everything, Soft: r.Soft}}, nil
 	case len(r.Targets) == 0 || len(r.Targets) > r.Kind.Max():
 		return nil, fmt.Errorf("%w: %d targets of kind %q: name 1 to %d", ErrInvalid, len(r.Targets), r.Kind, r.Kind.Max())
 	}
-	all := make([]cache.Purge, len(r.Targets))
+	all := make([]purged.Purge, len(r.Targets))
 	for i, t := range r.Targets {
 		if kinds[t.Kind] != r.Kind {
 			return nil, fmt.Errorf("%w: a target of kind %q in a purge of kind %q", ErrInvalid, kinds[t.Kind], r.Kind)

@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 // fakeCache applies purges to objects that survive restarts, as the cache and its
@@ -21,8 +21,8 @@ import (
 type fakeCache struct {
 	mu      sync.Mutex
 	order   uint64
-	applied map[cache.Purge]uint64 // highest order by what was named
-	counts  map[uint64]cache.PurgeCount
+	applied map[purged.Purge]uint64 // highest order by what was named
+	counts  map[uint64]purged.Count
 	swept   uint64
 	full    bool
 	block   chan struct{} // Purge waits for it, where it is not nil
@@ -48,43 +48,43 @@ func (o *objects) claim(log Incarnation) {
 }
 
 func newFakeCache(boot uint64, disk *objects) *fakeCache {
-	return &fakeCache{order: boot << 40, applied: map[cache.Purge]uint64{}, counts: map[uint64]cache.PurgeCount{}, disk: disk}
+	return &fakeCache{order: boot << 40, applied: map[purged.Purge]uint64{}, counts: map[uint64]purged.Count{}, disk: disk}
 }
 
-func (c *fakeCache) Purge(all []cache.Purge) (uint64, error) {
+func (c *fakeCache) Purge(all []purged.Purge) (uint64, error) {
 	if c.block != nil {
 		<-c.block
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.full {
-		return 0, cache.ErrPurgesFull
+		return 0, purged.ErrFull
 	}
 	c.order++
 	c.raise(c.order, all)
-	c.counts[c.order] = cache.PurgeCount{Memory: int64(len(all)), MemoryCounted: true}
+	c.counts[c.order] = purged.Count{Memory: int64(len(all)), MemoryCounted: true}
 	return c.order, nil
 }
 
-func (c *fakeCache) Replay(order uint64, all []cache.Purge) error {
+func (c *fakeCache) Replay(order uint64, all []purged.Purge) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.raise(order, all)
 	return nil
 }
 
-func (c *fakeCache) raise(order uint64, all []cache.Purge) {
+func (c *fakeCache) raise(order uint64, all []purged.Purge) {
 	for _, p := range all {
 		p.Soft, p.At = false, time.Time{}
 		c.applied[p] = max(c.applied[p], order)
 	}
 }
 
-func (c *fakeCache) CountPurge(context.Context, []cache.Purge) (cache.PurgeCount, error) {
-	return cache.PurgeCount{Memory: 3, Disk: 4}, nil
+func (c *fakeCache) CountPurge(context.Context, []purged.Purge) (purged.Count, error) {
+	return purged.Count{Memory: 3, Disk: 4}, nil
 }
 
-func (c *fakeCache) PurgeCount(order uint64) (cache.PurgeCount, bool) {
+func (c *fakeCache) PurgeCount(order uint64) (purged.Count, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n, ok := c.counts[order]
@@ -134,7 +134,7 @@ func (c *fakeCache) sweep() {
 	}
 }
 
-func purgeOf(url string) cache.Purge {
+func purgeOf(url string) purged.Purge {
 	return urlRequest(url).Targets[0]
 }
 

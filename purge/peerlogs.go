@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 // forget makes the log one that knows nothing.
@@ -122,7 +122,7 @@ func (l *Log) takeIn(ctx context.Context, p *pending) error {
 // everything is the entry that forgets all that is stored here, and here alone.
 func (l *Log) everything(reason string) *pending {
 	p := &pending{from: fromNobody, done: make(chan struct{})}
-	p.entry = Entry{Time: time.Now().Truncate(time.Millisecond).UTC(), Actor: "edge", Reason: reason, Purges: []cache.Purge{{Kind: cache.PurgeEverything}}}
+	p.entry = Entry{Time: time.Now().Truncate(time.Millisecond).UTC(), Actor: "edge", Reason: reason, Purges: []purged.Purge{{Kind: purged.Everything}}}
 	p.code = appendEntry(nil, &p.entry)
 	return p
 }

@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 // Request is a purge that is asked for.
@@ -129,7 +129,7 @@ func (l *Log) take(ctx context.Context, p *pending) (earlier *use, err error) {
 	if err == nil {
 		return nil, nil
 	}
-	if errors.Is(err, cache.ErrPurgesFull) {
+	if errors.Is(err, purged.ErrFull) {
 		l.stats.Full.Add(1)
 		err = fmt.Errorf("%w: %w", ErrFull, err)
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 func TestTargets(t *testing.T) {
@@ -23,16 +23,16 @@ func TestTargets(t *testing.T) {
 		text string
 		want Target
 	}{
-		{URL, "https://www.example.com/a?b=%20", Target{Kind: cache.PurgeURL, Scheme: "https", Host: example, Name: "/a?b=%20"}},
-		{URL, "HTTP://WWW.example.COM.:80", Target{Kind: cache.PurgeURL, Scheme: "http", Host: example, Name: "/"}},
-		{URL, "https://www.example.com?x", Target{Kind: cache.PurgeURL, Scheme: "https", Host: example, Name: "/?x"}},
-		{URL, "http://[2001:DB8:0::1]:8080/A/../b//c", Target{Kind: cache.PurgeURL, Scheme: "http", Host: "[2001:db8::1]:8080", Name: "/A/../b//c"}},
-		{URL, "http://www.example.com/%7ejoe/caf%c3%a9?q=*", Target{Kind: cache.PurgeURL, Scheme: "http", Host: example, Name: "/~joe/caf%C3%A9?q=*"}},
-		{Prefix, "www.Example.com/static/", Target{Kind: cache.PurgePrefix, Host: example, Name: "/static"}},
-		{Prefix, "www.example.com/caf%c3%a9/b", Target{Kind: cache.PurgePrefix, Host: example, Name: "/caf%C3%A9/b"}},
-		{Host, "WWW.example.com.", Target{Kind: cache.PurgeHost, Host: example}},
-		{Host, "a.example:8443", Target{Kind: cache.PurgeHost, Host: "a.example:8443"}},
-		{Group, "Product 7, large", Target{Kind: cache.PurgeGroup, Name: "Product 7, large"}},
+		{URL, "https://www.example.com/a?b=%20", Target{Kind: purged.URL, Scheme: "https", Host: example, Name: "/a?b=%20"}},
+		{URL, "HTTP://WWW.example.COM.:80", Target{Kind: purged.URL, Scheme: "http", Host: example, Name: "/"}},
+		{URL, "https://www.example.com?x", Target{Kind: purged.URL, Scheme: "https", Host: example, Name: "/?x"}},
+		{URL, "http://[2001:DB8:0::1]:8080/A/../b//c", Target{Kind: purged.URL, Scheme: "http", Host: "[2001:db8::1]:8080", Name: "/A/../b//c"}},
+		{URL, "http://www.example.com/%7ejoe/caf%c3%a9?q=*", Target{Kind: purged.URL, Scheme: "http", Host: example, Name: "/~joe/caf%C3%A9?q=*"}},
+		{Prefix, "www.Example.com/static/", Target{Kind: purged.Prefix, Host: example, Name: "/static"}},
+		{Prefix, "www.example.com/caf%c3%a9/b", Target{Kind: purged.Prefix, Host: example, Name: "/caf%C3%A9/b"}},
+		{Host, "WWW.example.com.", Target{Kind: purged.Host, Host: example}},
+		{Host, "a.example:8443", Target{Kind: purged.Host, Host: "a.example:8443"}},
+		{Group, "Product 7, large", Target{Kind: purged.Group, Name: "Product 7, large"}},
 	} {
 		got, problem := tt.kind.Parse(tt.text)
 		if diff := cmp.Diff(tt.want, got); diff != "" || problem != "" {
@@ -62,7 +62,7 @@ func TestWrongTargets(t *testing.T) {
 		{Prefix, "a.example", "under hosts"},
 		{Prefix, "a.example/img/*", "* out"},
 		{Prefix, "a.example/img?x", "query"},
-		{Prefix, "a.example" + strings.Repeat("/x", cache.PrefixDepthMax+1), "segments"},
+		{Prefix, "a.example" + strings.Repeat("/x", purged.PrefixDepthMax+1), "segments"},
 		{Host, "*.b.example", "wildcards"},
 		{Host, "b.example:443", "port"},
 		{Group, "x\ny", "header"},
@@ -137,7 +137,7 @@ func TestIdempotencyKeys(t *testing.T) {
 	n.stop()
 	tune.fs = fsys.restart(true)
 	n = startNode(t, tune, disk)
-	first.Counts = cache.PurgeCount{} // forgotten by the cache
+	first.Counts = purged.Count{} // forgotten by the cache
 	check(n)
 
 	// One whose receipt has left is the same still.

@@ -23,6 +23,8 @@ import (
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
 	"edgecdn/internal/unit"
+	httpmessage "edgecdn/message"
+	"edgecdn/proxy"
 	"edgecdn/route"
 )
 
@@ -90,15 +92,15 @@ func startRealNode(t *testing.T, dir string, o *realOrigin) *realNode {
 	n.table, err = route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}}})
 	must(err)
 	n.cache = cache.New(cache.Config{
-		Store: n.store, Origin: cachetest.Origin(o.answer), Match: n.table.Match,
+		Store: n.store, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(o.answer)}), Match: n.table.Match,
 	})
 	_, err = n.store.Claim(n.log.Incarnation(), n.log.Boot(), n.log.Dropped())
 	must(err)
-	n.cache.BeginOrder(n.log.Boot())
-	must(n.log.Replay(n.cache))
+	n.cache.Purges().BeginOrder(n.log.Boot())
+	must(n.log.Replay(n.cache.Purges()))
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
-	for _, run := range []func(context.Context) error{n.store.Run, n.cache.Run, n.log.Run} {
+	for _, run := range []func(context.Context) error{n.store.Run, n.cache.Purges().Run, n.log.Run} {
 		n.work.Go(func() {
 			if err := run(ctx); err != nil {
 				t.Error(err)
@@ -130,10 +132,10 @@ func (n *realNode) get(host, target string) (version int, hit bool) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	r := &cache.Request{Method: "GET", Scheme: "https", Authority: host, Host: host, Target: target, Route: rt}
+	r := &httpmessage.Request{Method: "GET", Scheme: "https", Authority: host, Host: host, Target: target, Route: rt}
 	req := httptest.NewRequest("GET", "https://"+host+target, nil)
 	w := httptest.NewRecorder()
-	n.cache.ServeHTTP(w, req.WithContext(cache.NewContext(n.t.Context(), r)))
+	n.cache.ServeHTTP(w, req.WithContext(httpmessage.NewContext(n.t.Context(), r)))
 	version, err = strconv.Atoi(w.Body.String())
 	if w.Code == 502 {
 		return 0, false

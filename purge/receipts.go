@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 // State is how far a purge is. On one node it only goes forward, but for Unreachable
@@ -58,7 +58,7 @@ type Receipt struct {
 	// Entry is that of this node's log; zero for a dry run.
 	Entry EntryAt `json:"entry,omitzero"`
 	// Counts are what it met on this node: exact once Counted is set.
-	Counts cache.PurgeCount `json:"counts"`
+	Counts purged.Count `json:"counts"`
 	// Note says in words what an operator may not expect.
 	Note string `json:"note,omitempty"`
 	// Converged: it is in force on all nodes that it concerns, but for those that are
@@ -93,7 +93,7 @@ type Node struct {
 	State State     `json:"state"`
 	At    time.Time `json:"at,omitzero"`
 	// Counts on that node, where it was asked and has answered.
-	Counts *cache.PurgeCount `json:"counts,omitempty"`
+	Counts *purged.Count `json:"counts,omitempty"`
 }
 
 // receiptOf returns what an entry says itself.
@@ -106,10 +106,10 @@ func receiptOf(e *Entry) Receipt {
 	if first.Soft {
 		r.Mode = Soft
 	}
-	if first.Kind == cache.PurgeGroup {
+	if first.Kind == purged.Group {
 		r.Host = first.Host
 	}
-	if first.Kind != cache.PurgeEverything {
+	if first.Kind != purged.Everything {
 		r.TargetsTotal = len(e.Purges)
 		for i := range e.Purges[:min(len(e.Purges), targetsShown)] {
 			r.Targets = append(r.Targets, e.Purges[i].String())
@@ -127,7 +127,7 @@ func (l *Log) receipt(r *record, e Entry) Receipt {
 	}
 	if r.swept != 0 {
 		node.State, node.At = Swept, time.UnixMilli(r.swept).UTC()
-		out.Counts = cache.PurgeCount{Memory: int64(r.memory), Disk: int64(r.disk), MemoryCounted: r.counted, Counted: r.counted}
+		out.Counts = purged.Count{Memory: int64(r.memory), Disk: int64(r.disk), MemoryCounted: r.counted, Counted: r.counted}
 	} else if l.apply != nil {
 		out.Counts, _ = l.apply.PurgeCount(e.Order) // unknown: nothing to tell yet
 	}

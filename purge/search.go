@@ -3,7 +3,7 @@ package purge
 import (
 	"slices"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 // How far Search reads back.
@@ -14,7 +14,7 @@ const (
 
 // Search returns up to limit recent entries with a purge that matches, the newest first.
 // Each has only that purge left.
-func (l *Log) Search(matches func(cache.Purge) bool, limit int) (found []Entry) {
+func (l *Log) Search(matches func(purged.Purge) bool, limit int) (found []Entry) {
 	l.mu.Lock()
 	recent := slices.Clone(l.index[max(0, len(l.index)-searchEntriesMax):])
 	l.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 )
 
 const simURLs = 6
@@ -39,9 +39,9 @@ type simObject struct {
 	lost  int // see lostPurge
 }
 
-func (c *simCache) raise(order uint64, all []cache.Purge) {
+func (c *simCache) raise(order uint64, all []purged.Purge) {
 	for _, p := range all {
-		if p.Kind == cache.PurgeEverything {
+		if p.Kind == purged.Everything {
 			c.all = max(c.all, order)
 			continue
 		}
@@ -49,25 +49,25 @@ func (c *simCache) raise(order uint64, all []cache.Purge) {
 	}
 }
 
-func simURL(p cache.Purge) (url int) { _, _ = fmt.Sscanf(p.Name, "/%d", &url); return url }
+func simURL(p purged.Purge) (url int) { _, _ = fmt.Sscanf(p.Name, "/%d", &url); return url }
 
-func (c *simCache) Purge(all []cache.Purge) (uint64, error) {
+func (c *simCache) Purge(all []purged.Purge) (uint64, error) {
 	c.order++
 	c.raise(c.order, all)
 	return c.order, nil
 }
 
-func (c *simCache) Replay(order uint64, all []cache.Purge) error {
+func (c *simCache) Replay(order uint64, all []purged.Purge) error {
 	c.raise(order, all)
 	return nil
 }
 
-func (c *simCache) CountPurge(context.Context, []cache.Purge) (n cache.PurgeCount, err error) {
+func (c *simCache) CountPurge(context.Context, []purged.Purge) (n purged.Count, err error) {
 	return n, nil
 }
-func (c *simCache) PurgeCount(uint64) (n cache.PurgeCount, ok bool) { return n, false }
-func (c *simCache) CountMemory(context.Context, uint64) error       { return nil }
-func (c *simCache) SweptOrder() uint64                              { return c.swept }
+func (c *simCache) PurgeCount(uint64) (n purged.Count, ok bool) { return n, false }
+func (c *simCache) CountMemory(context.Context, uint64) error   { return nil }
+func (c *simCache) SweptOrder() uint64                          { return c.swept }
 
 func (c *simCache) live(o simObject) bool { return o.order >= max(c.all, c.of[o.url]) }
 
@@ -509,7 +509,7 @@ func (s *sim) purge(n *simNode) { s.purgeURL(n, s.rng.IntN(simURLs)) }
 
 func (s *sim) purgeURL(n *simNode, url int) {
 	p := &pending{done: make(chan struct{})}
-	p.entry = Entry{Time: time.UnixMilli(s.wall(n).UnixMilli()).UTC(), Actor: "sim", Purges: []cache.Purge{{Kind: cache.PurgeURL, Scheme: "http", Host: "a.test", Name: fmt.Sprintf("/%d", url)}}}
+	p.entry = Entry{Time: time.UnixMilli(s.wall(n).UnixMilli()).UTC(), Actor: "sim", Purges: []purged.Purge{{Kind: purged.URL, Scheme: "http", Host: "a.test", Name: fmt.Sprintf("/%d", url)}}}
 	p.code = appendEntry(nil, &p.entry)
 	s.world++
 	made := s.world

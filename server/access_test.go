@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -16,7 +17,7 @@ import (
 func TestAccessComesBeforeLookup(t *testing.T) {
 	var looked atomic.Int64
 	e := start(t, setup{
-		lookup: func(*cache.Request) (cache.Hit, bool) { looked.Add(1); return cache.Hit{}, false },
+		lookup: func(*message.Request) (cache.Hit, bool) { looked.Add(1); return cache.Hit{}, false },
 		hosts: []route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}, Routes: []route.Path{
 			{Path: "/denied", Policy: route.Policy{Access: route.Access{Deny: []string{"127.0.0.0/8"}}}},
 			{Path: "/h1", Policy: often(2)}, {Path: "/h1-over-TLS", Policy: often(2)}, {Path: "/h2", Policy: often(2)}, {Path: "/h3", Policy: often(2)},

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // logged waits for so many lines in a file and returns them.
@@ -70,7 +70,7 @@ func TestRequestsAreLogged(t *testing.T) {
 				want["target"], want["user_agent"], want["referer"] = r.URL.RequestURI(), "tester", "https://from.test/"
 			}
 			want["client"], want["method"], want["route"] = "127.0.0.1", "GET", "*"
-			want["protocol"] = map[cache.Proto]string{cache.HTTP1: "HTTP/1.1", cache.HTTP2: "HTTP/2.0", cache.HTTP3: "HTTP/3.0"}[client.proto]
+			want["protocol"] = map[message.Proto]string{message.HTTP1: "HTTP/1.1", message.HTTP2: "HTTP/2.0", message.HTTP3: "HTTP/3.0"}[client.proto]
 			want["host"] = r.URL.Host
 			for key, value := range want {
 				if lines[i][key] != value {

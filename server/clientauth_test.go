@@ -18,7 +18,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -80,23 +80,23 @@ func startGuarded(t *testing.T) *guarded {
 
 // ask connects to the edge by one name and asks for another's page. It returns
 // the status, 0 where no answer came.
-func (g *guarded) ask(t *testing.T, proto cache.Proto, sni, host string, certificates ...tls.Certificate) int {
+func (g *guarded) ask(t *testing.T, proto message.Proto, sni, host string, certificates ...tls.Certificate) int {
 	t.Helper()
 	c := g.connect(t, proto, sni, certificates...)
 	return g.status(t, c, host)
 }
 
-func (g *guarded) connect(t *testing.T, proto cache.Proto, sni string, certificates ...tls.Certificate) *http.Client {
+func (g *guarded) connect(t *testing.T, proto message.Proto, sni string, certificates ...tls.Certificate) *http.Client {
 	t.Helper()
 	config := &tls.Config{ServerName: sni, InsecureSkipVerify: true, Certificates: certificates}
-	if proto == cache.HTTP3 {
+	if proto == message.HTTP3 {
 		tr := &http3.Transport{TLSClientConfig: config, Dial: func(ctx context.Context, _ string, tc *tls.Config, qc *quic.Config) (*quic.Conn, error) {
 			return quic.DialAddr(ctx, g.https, tc, qc)
 		}}
 		t.Cleanup(func() { _ = tr.Close() })
 		return plainClient(tr)
 	}
-	tr := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: proto == cache.HTTP2, DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+	tr := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: proto == message.HTTP2, DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, g.https)
 	}}
 	t.Cleanup(tr.CloseIdleConnections)
@@ -117,7 +117,7 @@ func (g *guarded) status(t *testing.T, c *http.Client, host string) int {
 func TestClientCertificates(t *testing.T) {
 	g := startGuarded(t)
 	_, outsider := clientAuthorityFile(t)
-	for _, proto := range []cache.Proto{cache.HTTP1, cache.HTTP2, cache.HTTP3} {
+	for _, proto := range []message.Proto{message.HTTP1, message.HTTP2, message.HTTP3} {
 		for _, test := range []struct {
 			name, sni, host string
 			certificates    []tls.Certificate
@@ -165,7 +165,7 @@ func TestClientCertificatesInTheClear(t *testing.T) {
 // TestClientAuthorityChanges: a connection that was good under the authority before
 // proves nothing to the next one, nor does one from before there was any.
 func TestClientAuthorityChanges(t *testing.T) {
-	for _, proto := range []cache.Proto{cache.HTTP1, cache.HTTP2, cache.HTTP3} {
+	for _, proto := range []message.Proto{message.HTTP1, message.HTTP2, message.HTTP3} {
 		g := startGuarded(t)
 		open := g.connect(t, proto, "staff.test", g.client)
 		if got := g.status(t, open, "staff.test"); got != 200 {

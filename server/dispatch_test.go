@@ -11,12 +11,13 @@ import (
 
 	"edgecdn/access"
 	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
 // echo answers with what it was told.
 func echo(w http.ResponseWriter, r *http.Request) {
-	in := cache.FromContext(r.Context())
+	in := message.FromContext(r.Context())
 	fmt.Fprintf(w, "%s %s %s body=%v", in.Method, in.Host, in.Target, in.HasBody)
 }
 
@@ -136,9 +137,9 @@ func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 func TestHasBody(t *testing.T) {
 	looked := make(chan string, 1)
 	e := start(t, setup{
-		lookup: func(r *cache.Request) (cache.Hit, bool) { looked <- r.Target; return cache.Hit{}, false },
+		lookup: func(r *message.Request) (cache.Hit, bool) { looked <- r.Target; return cache.Hit{}, false },
 		handler: func(w http.ResponseWriter, r *http.Request) {
-			in := cache.FromContext(r.Context())
+			in := message.FromContext(r.Context())
 			body, err := io.ReadAll(r.Body)
 			fmt.Fprintf(w, "%v %d %q %v", in.HasBody, r.ContentLength, body, err)
 		},
@@ -231,7 +232,7 @@ func TestRefusals(t *testing.T) {
 }
 
 func TestAccessCanKeepARequestFromLookup(t *testing.T) {
-	o := setup{lookup: func(*cache.Request) (cache.Hit, bool) { panic("looked up") }}
+	o := setup{lookup: func(*message.Request) (cache.Hit, bool) { panic("looked up") }}
 	hooks := o.fill(t)
 	hooks.Access = func(*route.Route, string, netip.Addr) access.Verdict {
 		return access.Verdict{Action: access.NeedsHandler}

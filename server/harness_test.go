@@ -25,6 +25,7 @@ import (
 	"go.uber.org/goleak"
 
 	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 	"edgecdn/server/wiretest"
 )
@@ -59,7 +60,7 @@ type setup struct {
 	config  Config
 	hosts   []route.Host
 	handler http.HandlerFunc
-	lookup  func(*cache.Request) (cache.Hit, bool)
+	lookup  func(*message.Request) (cache.Hit, bool)
 	drained func()
 }
 
@@ -130,7 +131,7 @@ func (e *edge) tls(protocols ...string) *tls.Config {
 // client speaks one protocol to an edge.
 type client struct {
 	name  string
-	proto cache.Proto
+	proto message.Proto
 	base  string // URL without a path
 	*http.Client
 }
@@ -140,25 +141,25 @@ const clientTimeout = patience
 func (e *edge) h1() *client {
 	tr := &http.Transport{DisableCompression: true}
 	e.t.Cleanup(tr.CloseIdleConnections)
-	return &client{"h1", cache.HTTP1, "http://" + e.http, plainClient(tr)}
+	return &client{"h1", message.HTTP1, "http://" + e.http, plainClient(tr)}
 }
 
 func (e *edge) h1s() *client {
 	tr := &http.Transport{DisableCompression: true, TLSClientConfig: e.tls("http/1.1")}
 	e.t.Cleanup(tr.CloseIdleConnections)
-	return &client{"h1 over TLS", cache.HTTP1, "https://" + e.https, plainClient(tr)}
+	return &client{"h1 over TLS", message.HTTP1, "https://" + e.https, plainClient(tr)}
 }
 
 func (e *edge) h2() *client {
 	tr := &http.Transport{DisableCompression: true, ForceAttemptHTTP2: true, TLSClientConfig: e.tls()}
 	e.t.Cleanup(tr.CloseIdleConnections)
-	return &client{"h2", cache.HTTP2, "https://" + e.https, plainClient(tr)}
+	return &client{"h2", message.HTTP2, "https://" + e.https, plainClient(tr)}
 }
 
 func (e *edge) h3() *client {
 	tr := &http3.Transport{DisableCompression: true, TLSClientConfig: e.tls(), QUICConfig: &quic.Config{MaxIdleTimeout: patience}}
 	e.t.Cleanup(func() { _ = tr.Close() })
-	return &client{"h3", cache.HTTP3, "https://" + e.https, plainClient(tr)}
+	return &client{"h3", message.HTTP3, "https://" + e.https, plainClient(tr)}
 }
 
 func plainClient(tr http.RoundTripper) *http.Client {
@@ -269,11 +270,11 @@ func (e *edge) raw(t testing.TB, request string, want int) []*http.Response {
 }
 
 // recorded copies what the handler was told of a request.
-func recorded(r *http.Request) cache.Request {
-	in := cache.FromContext(r.Context())
-	return cache.Request{
+func recorded(r *http.Request) message.Request {
+	in := message.FromContext(r.Context())
+	return message.Request{
 		Method: in.Method, Scheme: in.Scheme, Authority: in.Authority, Host: in.Host, Target: in.Target,
-		Fields: append([]cache.Field(nil), in.Fields...), Client: in.Client, Listener: in.Listener,
+		Fields: append([]message.Field(nil), in.Fields...), Client: in.Client, Listener: in.Listener,
 		Proto: in.Proto, HasBody: in.HasBody, Route: in.Route,
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
 
 // origin makes responses without a network.
@@ -39,7 +41,7 @@ func realCache(t testing.TB, o origin) *cache.Cache {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := cache.New(cache.Config{Store: kept, Origin: o})
+	c := cache.New(cache.Config{Store: kept, Proxy: proxy.New(proxy.Config{Origin: o})})
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
 	go func() { ran <- kept.Run(ctx) }()
@@ -66,7 +68,7 @@ func startCached(t testing.TB, o origin) (e *edge, asked, inline *atomic.Int64) 
 	})
 	e = start(t, setup{
 		handler: c.ServeHTTP,
-		lookup: func(r *cache.Request) (cache.Hit, bool) {
+		lookup: func(r *message.Request) (cache.Hit, bool) {
 			hit, ok := c.Lookup(r)
 			if ok {
 				inline.Add(1)
@@ -164,7 +166,7 @@ func TestFieldsGoOutAsSet(t *testing.T) {
 				t.Errorf("%s: Date %q", path, got)
 			}
 			want := ""
-			if strings.HasPrefix(c.base, "https") && c.proto != cache.HTTP3 {
+			if strings.HasPrefix(c.base, "https") && c.proto != message.HTTP3 {
 				want = `h3=":` + e.https[strings.LastIndexByte(e.https, ':')+1:] + `"; ma=86400`
 			}
 			if got := strings.Join(resp.Header["Alt-Svc"], "|"); got != want {

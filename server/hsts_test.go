@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -46,7 +47,7 @@ func TestHSTSOfHits(t *testing.T) {
 	})
 	var inline atomic.Int64
 	host := route.Host{Names: []string{"*"}, HSTS: route.HSTS{MaxAge: time.Hour}, Policy: route.Policy{Origin: "o"}}
-	e := start(t, setup{hosts: []route.Host{host}, handler: c.ServeHTTP, lookup: func(r *cache.Request) (cache.Hit, bool) {
+	e := start(t, setup{hosts: []route.Host{host}, handler: c.ServeHTTP, lookup: func(r *message.Request) (cache.Hit, bool) {
 		hit, ok := c.Lookup(r)
 		if ok {
 			inline.Add(1)

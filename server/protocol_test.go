@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 func (e *edge) quicEngine() *quicEngine {
@@ -59,7 +59,7 @@ func TestConnectIsNotOffered(t *testing.T) {
 // TestHostSpellings: one host in two spellings gets the same answer over HTTP/2 and 3.
 func TestHostSpellings(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.WriteString(w, cache.FromContext(r.Context()).Host)
+		_, _ = io.WriteString(w, message.FromContext(r.Context()).Host)
 	}})
 	c := e.rawHTTP2(t)
 	for i, test := range []struct{ host, want string }{{"edge.test:443", "200"}, {"Edge.Test", "200"}, {"other.test", "400"}} {

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 func TestServesEveryProtocol(t *testing.T) {
-	seen := make(chan cache.Request, 1)
+	seen := make(chan message.Request, 1)
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		seen <- recorded(r)
 		w.Header().Set("X-From", "handler")

@@ -19,7 +19,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/server/wiretest"
 )
 
@@ -412,7 +412,7 @@ func TestConnectionsAreCounted(t *testing.T) {
 		c.get(t, "/")
 		r := c.request(t, "GET", "/", nil)
 		c.do(t, r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-			if c.proto == cache.HTTP1 && !got.Reused { // a client that is busy may not have noticed yet that it could
+			if c.proto == message.HTTP1 && !got.Reused { // a client that is busy may not have noticed yet that it could
 				dialed++
 			}
 		}})))
@@ -424,7 +424,7 @@ func TestConnectionsAreCounted(t *testing.T) {
 			_ = tr.Close()
 		}
 	}
-	for p := cache.HTTP1; p <= cache.HTTP3; p++ {
+	for p := message.HTTP1; p <= message.HTTP3; p++ {
 		eventually(t, "HTTP/"+p.String()+" connections gone", func() bool { return e.Stats().Gate.ConnectionsOpen[p-1].Load() == 0 })
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // TestAbortsAreVisible: a response that breaks off must never look whole.
@@ -309,8 +309,8 @@ func TestHandlersLearnThatTheClientLeft(t *testing.T) {
 // TestRequestsAreNotReused: what a handler was given stays true when other
 // requests come, even if it is kept too long.
 func TestRequestsAreNotReused(t *testing.T) {
-	kept := make(chan *cache.Request, 100)
-	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) { kept <- cache.FromContext(r.Context()) }})
+	kept := make(chan *message.Request, 100)
+	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) { kept <- message.FromContext(r.Context()) }})
 	c := e.h1()
 	for i := range 50 {
 		c.get(t, fmt.Sprintf("/%d", i))

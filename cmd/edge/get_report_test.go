@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 func TestExplainCacheStatus(t *testing.T) {
@@ -45,7 +45,7 @@ func TestExplainCacheStatus(t *testing.T) {
 
 // Every outcome that our cache can give has words of its own.
 func TestForwardsComplete(t *testing.T) {
-	for _, token := range cache.Tokens {
+	for _, token := range message.Tokens {
 		if _, ok := forwards[token]; !ok && !slices.Contains([]string{"none", "hit"}, token) {
 			t.Errorf("fwd=%s has no words", token)
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"edgecdn/admin"
-	"edgecdn/cache"
+	"edgecdn/cache/purged"
 	"edgecdn/internal/textfiletest"
 	"edgecdn/node"
 	"edgecdn/purge"
@@ -41,7 +41,7 @@ func (f *purgesFake) Purge(ctx context.Context, r purge.Request) (purge.Receipt,
 }
 
 func (f *purgesFake) DryRun(_ context.Context, r purge.Request) (purge.Receipt, error) {
-	return purge.Receipt{Actor: r.Actor, Kind: r.Kind, Mode: purge.Hard, TargetsTotal: len(r.Targets), State: purge.Pending, DryRun: true, Counts: cache.PurgeCount{MemoryCounted: true, Disk: 7}, Nodes: []purge.Node{}}, nil
+	return purge.Receipt{Actor: r.Actor, Kind: r.Kind, Mode: purge.Hard, TargetsTotal: len(r.Targets), State: purge.Pending, DryRun: true, Counts: purged.Count{MemoryCounted: true, Disk: 7}, Nodes: []purge.Node{}}, nil
 }
 
 func (f *purgesFake) Receipt(_ context.Context, id purge.ID) (purge.Receipt, bool) {
@@ -51,7 +51,7 @@ func (f *purgesFake) Receipt(_ context.Context, id purge.ID) (purge.Receipt, boo
 	}
 	r := f.made[i]
 	receipt := purge.Receipt{ID: id, Actor: r.Actor, Kind: r.Kind, Mode: purge.Hard, TargetsTotal: len(r.Targets), State: purge.Swept,
-		Counts: cache.PurgeCount{Memory: 1, MemoryCounted: true, Disk: 2, Counted: true}, Nodes: []purge.Node{{Name: "edge", State: purge.Swept}}}
+		Counts: purged.Count{Memory: 1, MemoryCounted: true, Disk: 2, Counted: true}, Nodes: []purge.Node{{Name: "edge", State: purge.Swept}}}
 	if r.Soft {
 		receipt.Mode = purge.Soft
 	}

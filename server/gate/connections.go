@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"edgecdn/access"
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // prefixShare is the part of all handshakes under way that one network may have.
@@ -36,7 +36,7 @@ type Connections struct {
 	stopping atomic.Bool // likewise
 
 	mu        sync.Mutex // guards what follows
-	served    map[Served]cache.Proto
+	served    map[Served]message.Proto
 	cut       bool
 	open      int
 	shaking   int
@@ -50,14 +50,14 @@ type Connections struct {
 type network struct{ open, shaking int }
 
 func newConnections(g *Gate) *Connections {
-	return &Connections{gate: g, rates: access.NewBuckets(), served: map[Served]cache.Proto{},
+	return &Connections{gate: g, rates: access.NewBuckets(), served: map[Served]message.Proto{},
 		addresses: map[netip.Addr]int{}, networks: map[netip.Prefix]network{}}
 }
 
 // Add notes a connection that speaks p, 0 while that is not known. draining: the client
 // is to be told with its first request, for some clients fail that otherwise instead of
 // going elsewhere with it. ok is false where the connection is to be closed unserved.
-func (r *Connections) Add(p cache.Proto, s Served) (draining, ok bool) {
+func (r *Connections) Add(p message.Proto, s Served) (draining, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.cut || p == 0 && r.stopping.Load() {

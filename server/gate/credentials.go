@@ -11,18 +11,18 @@ import (
 
 	"edgecdn/access"
 	"edgecdn/access/signedurl"
-	"edgecdn/cache"
 	"edgecdn/internal/target"
+	"edgecdn/message"
 )
 
 // dropCopied removes the fields that only an authorising origin may set.
 func (x *Exchange) dropCopied() {
 	req := &x.Request
-	req.Fields = slices.DeleteFunc(req.Fields, func(f cache.Field) bool { return req.Route.IsCopied(f.Name) })
+	req.Fields = slices.DeleteFunc(req.Fields, func(f message.Field) bool { return req.Route.IsCopied(f.Name) })
 }
 
 func (x *Exchange) dropAuthorization() {
-	x.Request.Fields = slices.DeleteFunc(x.Request.Fields, func(f cache.Field) bool { return f.Name == "authorization" })
+	x.Request.Fields = slices.DeleteFunc(x.Request.Fields, func(f message.Field) bool { return f.Name == "authorization" })
 }
 
 // checkCredentials does the checks that cannot block. After NeedsHandler, authorize does

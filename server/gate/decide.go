@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"edgecdn/access"
-	"edgecdn/cache"
 	"edgecdn/internal/authority"
 	"edgecdn/internal/unit"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -63,7 +63,7 @@ func (x *Exchange) handOver(limits *Limits) Decision {
 	g, req := x.listener.Gate, &x.Request
 	if req.IsGRPC() {
 		if !x.admitCall() {
-			return x.Refuse(http.StatusServiceUnavailable, cache.LastingLimitReached)
+			return x.Refuse(http.StatusServiceUnavailable, message.LastingLimitReached)
 		}
 	} else if most := x.bodyBytesMax(); x.ContentLength > most && req.HasBody {
 		g.stats.BodiesRefused.Add(1)
@@ -77,7 +77,7 @@ func (x *Exchange) handOver(limits *Limits) Decision {
 	if g.stats.HandlersBusy.Add(1) > int64(limits.Handlers) {
 		g.stats.HandlersBusy.Add(-1)
 		g.stats.HandlersRefused.Add(1)
-		x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "retry-after", Value: "1"})
+		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "retry-after", Value: "1"})
 		return x.Refuse(http.StatusServiceUnavailable, "too many concurrent requests")
 	}
 	x.slot = true
@@ -95,7 +95,7 @@ func (x *Exchange) proof() bool {
 	}
 	answer, ok := g.hooks.Challenge(req.Host, req.Target)
 	if ok {
-		x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "cache-control", Value: "no-store"})
+		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "cache-control", Value: "no-store"})
 		x.plain(http.StatusOK, answer)
 	}
 	return ok
@@ -128,7 +128,7 @@ func (x *Exchange) resolve() problem {
 		return p
 	}
 	if named != "" {
-		if req.Proto != cache.HTTP1 {
+		if req.Proto != message.HTTP1 {
 			return problemTarget // RFC 9113 8.3.1, RFC 9114 4.3.1
 		}
 		req.Authority = named // RFC 9112 3.2.2
@@ -206,7 +206,7 @@ func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
 		return v, true
 	}
 	if req.Method == http.MethodOptions && x.lastHop() {
-		x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "allow", Value: matched.AllowField()})
+		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "allow", Value: matched.AllowField()})
 		x.Refuse(http.StatusOK, "answered by the edge, as Max-Forwards asks")
 		return v, true
 	}
@@ -249,14 +249,14 @@ func (x *Exchange) respond(a *route.Answer) {
 	x.Status, x.Reply.Status = a.Status, a.Status
 	if a.Status != http.StatusNoContent {
 		if body != "" {
-			x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "content-type", Value: a.Type}, cache.Field{Name: "x-content-type-options", Value: "nosniff"})
+			x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "content-type", Value: a.Type}, message.Field{Name: "x-content-type-options", Value: "nosniff"})
 		}
-		x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "content-length", Value: strconv.Itoa(len(body))})
+		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "content-length", Value: strconv.Itoa(len(body))})
 	}
 	if a.Status >= http.StatusBadRequest {
 		x.Refused = "a rule answers"
 	}
-	x.Reply.Fields = cache.ApplyRules(x.Reply.Fields, &x.Request)
+	x.Reply.Fields = message.ApplyResponseRules(x.Reply.Fields, &x.Request)
 	if x.Request.Method != http.MethodHead {
 		x.Reply.Body = body
 	}
@@ -270,21 +270,21 @@ func (x *Exchange) lastHop() bool {
 }
 
 func (x *Exchange) redirect(location string, status int) {
-	x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "location", Value: location})
+	x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "location", Value: location})
 	x.reply(status, "see "+location)
 }
 
 func (x *Exchange) deny(v access.Verdict) Decision {
 	x.listener.stats.Denied.Add(1)
 	if v.Allow != "" {
-		x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "allow", Value: v.Allow})
+		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "allow", Value: v.Allow})
 	}
 	if v.Challenge != "" {
-		x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "www-authenticate", Value: v.Challenge})
+		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "www-authenticate", Value: v.Challenge})
 	}
 	if v.RetryAfter > 0 {
 		seconds := int64((v.RetryAfter + time.Second - 1) / time.Second)
-		x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "retry-after", Value: strconv.FormatInt(seconds, 10)})
+		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "retry-after", Value: strconv.FormatInt(seconds, 10)})
 	}
 	return x.Refuse(v.Status, v.Reason)
 }
@@ -292,7 +292,7 @@ func (x *Exchange) deny(v access.Verdict) Decision {
 // Refuse makes Reply an error of ours, which nobody stores. Engines use it for
 // what they find wrong with a request themselves.
 func (x *Exchange) Refuse(status int, reason string) Decision {
-	x.Reply.Fields = append(x.Reply.Fields, cache.Field{Name: "cache-control", Value: "no-store"})
+	x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "cache-control", Value: "no-store"})
 	x.Reply.Close = status == http.StatusBadRequest // RFC 9112 9.6
 	if status >= http.StatusBadRequest {
 		x.Refused = reason
@@ -318,9 +318,9 @@ func (x *Exchange) plain(status int, body string) Decision {
 		}
 	}
 	x.Reply.Fields = append(x.Reply.Fields,
-		cache.Field{Name: "content-type", Value: mediaType},
-		cache.Field{Name: "x-content-type-options", Value: "nosniff"},
-		cache.Field{Name: "content-length", Value: strconv.Itoa(len(body))})
+		message.Field{Name: "content-type", Value: mediaType},
+		message.Field{Name: "x-content-type-options", Value: "nosniff"},
+		message.Field{Name: "content-length", Value: strconv.Itoa(len(body))})
 	if x.Request.Method != http.MethodHead {
 		x.Reply.Body = body
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // docs/logs.md has every field that a line can have.
@@ -18,7 +18,7 @@ func TestLogFieldsAreDocumented(t *testing.T) {
 	}
 	r := record{
 		method: "GET", scheme: "https", host: "h", target: "/", version: "HTTP/2.0", status: 200, bytes: 1, took: time.Second,
-		outcome: &cache.Outcome{FwdStatus: 200, HasTTL: true, Stored: true, Collapsed: true, Detail: "d", Tier: "memory"},
+		outcome: &message.Outcome{FwdStatus: 200, HasTTL: true, Stored: true, Collapsed: true, Detail: "d", Tier: "memory"},
 		route:   "r", pattern: "/*", agent: "a", referer: "r", aborted: true, refused: "body_bytes",
 	}
 	var fields map[string]any

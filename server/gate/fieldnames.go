@@ -1,7 +1,7 @@
 package gate
 
 // fieldnames.go turns the canonical names that net/http keys its maps with into
-// the lower case of cache.Field, and back, without allocating for known ones.
+// the lower case of message.Field, and back, without allocating for known ones.
 
 import (
 	"net/textproto"

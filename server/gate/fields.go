@@ -12,13 +12,13 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
-var _ cache.FieldWriter = (*response)(nil)
+var _ message.FieldWriter = (*response)(nil)
 
-// WriteFields implements cache.FieldWriter.
-func (w *response) WriteFields(status int, fields []cache.Field) {
+// WriteFields implements message.FieldWriter.
+func (w *response) WriteFields(status int, fields []message.Field) {
 	if w.wrote || w.hijacked != nil {
 		return
 	}
@@ -34,7 +34,7 @@ func (w *response) WriteFields(status int, fields []cache.Field) {
 	w.wrote, x.Status, x.FirstByte = true, status, time.Since(x.start)
 	w.framing = Framing{Length: -1, Bodyless: x.Request.Method == http.MethodHead || !bodyAllowed(status)}
 	dated := false
-	w.fields = slices.DeleteFunc(fields, func(f cache.Field) bool {
+	w.fields = slices.DeleteFunc(fields, func(f message.Field) bool {
 		switch f.Name {
 		case "content-length":
 			if n, err := strconv.ParseInt(f.Value, 10, 64); err == nil && n >= 0 && status != http.StatusNoContent {
@@ -54,13 +54,13 @@ func (w *response) WriteFields(status int, fields []cache.Field) {
 	})
 	w.fields = x.appendID(w.fields)
 	if !dated {
-		w.fields = append(w.fields, cache.Field{Name: "date", Value: time.Now().UTC().Format(http.TimeFormat)}) // RFC 9110 6.6.1
+		w.fields = append(w.fields, message.Field{Name: "date", Value: time.Now().UTC().Format(http.TimeFormat)}) // RFC 9110 6.6.1
 	}
 	if x.listener.AltSvc != "" {
-		w.fields = append(w.fields, cache.Field{Name: "alt-svc", Value: x.listener.AltSvc})
+		w.fields = append(w.fields, message.Field{Name: "alt-svc", Value: x.listener.AltSvc})
 	}
 	if hsts := x.HSTS(); hsts != "" {
-		w.fields = append(w.fields, cache.Field{Name: "strict-transport-security", Value: hsts})
+		w.fields = append(w.fields, message.Field{Name: "strict-transport-security", Value: hsts})
 	}
-	slices.SortStableFunc(w.fields, func(a, b cache.Field) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(w.fields, func(a, b message.Field) int { return strings.Compare(a.Name, b.Name) })
 }

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -100,7 +100,7 @@ const methodPurge = "PURGE"
 
 // client walks through the addresses, the last first. more says that others are before the
 // client's, or that it cannot be read; named that there was one.
-func (p *proxies) client(fields []cache.Field) (client netip.Addr, scheme string, more, named bool) {
+func (p *proxies) client(fields []message.Field) (client netip.Addr, scheme string, more, named bool) {
 	trusted := 0
 	for i := len(fields) - 1; i >= 0; i-- {
 		if fields[i].Name != p.field {
@@ -139,7 +139,7 @@ func (p *proxies) client(fields []cache.Field) (client netip.Addr, scheme string
 
 // scheme returns what X-Forwarded-Proto says, unless Forwarded did: of a list the item that
 // the proxy wrote who had the client.
-func (p *proxies) scheme(fields []cache.Field, said string, trusted int) string {
+func (p *proxies) scheme(fields []message.Field, said string, trusted int) string {
 	if p.field == "forwarded" {
 		return said
 	}
@@ -198,7 +198,7 @@ func parseNode(text string) (netip.Addr, bool) {
 }
 
 // namesProxy says whether fields tell of a proxy.
-func namesProxy(fields []cache.Field) bool {
+func namesProxy(fields []message.Field) bool {
 	for i := range fields {
 		switch name := fields[i].Name; name {
 		case "via", "forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "cf-connecting-ip", "cdn-loop":

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 func TestClientsThatProxiesName(t *testing.T) {
@@ -46,7 +46,7 @@ func TestClientsThatProxiesName(t *testing.T) {
 		x.Request.Client = netip.AddrPortFrom(netip.MustParseAddr(tt.peer), 1234)
 		for line := range strings.SplitSeq(tt.fields, "| ") {
 			if name, value, ok := strings.Cut(line, ": "); ok {
-				x.Request.Fields = append(x.Request.Fields, cache.Field{Name: name, Value: value})
+				x.Request.Fields = append(x.Request.Fields, message.Field{Name: name, Value: value})
 			}
 		}
 		x.identify()
@@ -65,7 +65,7 @@ func FuzzForwarded(f *testing.F) {
 			g.SetForwarded(Forwarded{Trust: []string{"10.0.0.0/8"}, Field: field})
 			x := &Exchange{listener: &Listener{Gate: g, Scheme: "http"}}
 			x.Request.Scheme, x.Request.Client = "http", netip.MustParseAddrPort("10.0.0.1:1")
-			x.Request.Fields = []cache.Field{{Name: field, Value: value}, {Name: "x-forwarded-proto", Value: proto}}
+			x.Request.Fields = []message.Field{{Name: field, Value: value}, {Name: "x-forwarded-proto", Value: proto}}
 			x.identify()
 			if r := &x.Request; !r.Client.IsValid() || r.Scheme != "http" && r.Scheme != "https" {
 				t.Errorf("%q: %v over %q", value, r.Client, r.Scheme)

@@ -6,7 +6,7 @@ import (
 	"math"
 	"net/http"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/relay"
 )
 
@@ -31,7 +31,7 @@ func (x *Exchange) refuseGRPC(status int, reason string) Decision {
 	x.Request.Outcome.SetGRPC(refusal.Code)
 	x.Status, x.Reply.Status = http.StatusOK, http.StatusOK
 	x.Reply.Fields = append(append(x.Reply.Fields, refusal.Trailers()...),
-		cache.Field{Name: "content-type", Value: "application/grpc"}, cache.Field{Name: "content-length", Value: "0"})
+		message.Field{Name: "content-type", Value: "application/grpc"}, message.Field{Name: "content-length", Value: "0"})
 	if x.web != nil {
 		x.Reply.Fields, _ = x.web.header(x.Reply.Fields)
 	}

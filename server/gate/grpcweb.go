@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/relay"
 )
 
@@ -18,8 +18,8 @@ const preflightMaxAge = "7200"
 
 // webCall is a call that came as gRPC-Web.
 type webCall struct {
-	textIn, textOut bool          // the request, the response is in base64
-	cors            []cache.Field // nil if the page's origin is not allowed
+	textIn, textOut bool            // the request, the response is in base64
+	cors            []message.Field // nil if the page's origin is not allowed
 }
 
 // beginGRPCWeb turns a gRPC-Web call into a native one, or answers the preflight for one.
@@ -37,10 +37,10 @@ func (x *Exchange) beginGRPCWeb() (answered bool) {
 	accept, _ := req.Field("accept")
 	_, acceptsText := relay.FromWebType(accept)
 	x.web = &webCall{textIn: text, textOut: text || acceptsText, cors: corsFields(req)}
-	req.Fields = slices.DeleteFunc(req.Fields, func(f cache.Field) bool {
+	req.Fields = slices.DeleteFunc(req.Fields, func(f message.Field) bool {
 		return f.Name == "content-type" || f.Name == "accept-encoding" // a trailer frame cannot follow a coded body
 	})
-	req.Fields = append(req.Fields, cache.Field{Name: "content-type", Value: native})
+	req.Fields = append(req.Fields, message.Field{Name: "content-type", Value: native})
 	return false
 }
 
@@ -59,28 +59,28 @@ func (x *Exchange) preflight() (answered bool) {
 	}
 	x.Status, x.Reply.Status = http.StatusNoContent, http.StatusNoContent
 	x.Reply.Fields = append(append(x.Reply.Fields, cors...),
-		cache.Field{Name: "access-control-allow-methods", Value: http.MethodPost},
-		cache.Field{Name: "access-control-allow-headers", Value: strings.Clone(headers)},
-		cache.Field{Name: "access-control-max-age", Value: preflightMaxAge})
+		message.Field{Name: "access-control-allow-methods", Value: http.MethodPost},
+		message.Field{Name: "access-control-allow-headers", Value: strings.Clone(headers)},
+		message.Field{Name: "access-control-max-age", Value: preflightMaxAge})
 	return true
 }
 
-func corsFields(req *cache.Request) []cache.Field {
+func corsFields(req *message.Request) []message.Field {
 	origin, _ := req.Field("origin")
 	allowed := req.Route.GRPCWeb.AllowOrigin(origin)
 	if allowed == "" {
 		return nil
 	}
-	fields := []cache.Field{{Name: "access-control-allow-origin", Value: allowed}, {Name: "vary", Value: "origin"}}
+	fields := []message.Field{{Name: "access-control-allow-origin", Value: allowed}, {Name: "vary", Value: "origin"}}
 	if req.Route.GRPCWeb.Credentials {
-		fields = append(fields, cache.Field{Name: "access-control-allow-credentials", Value: "true"})
+		fields = append(fields, message.Field{Name: "access-control-allow-credentials", Value: "true"})
 	}
 	return fields
 }
 
 // header translates a response's fields, and reports whether the response is gRPC.
 // The route alone decides on CORS.
-func (c *webCall) header(fields []cache.Field) (out []cache.Field, grpc bool) {
+func (c *webCall) header(fields []message.Field) (out []message.Field, grpc bool) {
 	var names []string
 	for _, f := range fields {
 		if web := relay.ToWebType(f.Value, c.textOut); f.Name == "content-type" && web != "" {
@@ -91,7 +91,7 @@ func (c *webCall) header(fields []cache.Field) (out []cache.Field, grpc bool) {
 		}
 	}
 	if c.cors != nil { // any field may be metadata, and "*" does not work with credentials
-		out = append(append(out, c.cors...), cache.Field{Name: "access-control-expose-headers", Value: strings.Join(slices.Compact(names), ", ")})
+		out = append(append(out, c.cors...), message.Field{Name: "access-control-expose-headers", Value: strings.Join(slices.Compact(names), ", ")})
 	}
 	return out, grpc
 }
@@ -103,7 +103,7 @@ type webStream struct {
 	grpc bool
 }
 
-func (s *webStream) Head(status int, fields []cache.Field, framing Framing) error {
+func (s *webStream) Head(status int, fields []message.Field, framing Framing) error {
 	if fields, s.grpc = s.call.header(fields); s.grpc {
 		framing.Length, framing.Trailers = -1, false
 	}
@@ -120,7 +120,7 @@ func (s *webStream) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (s *webStream) End(trailers []cache.Field) error {
+func (s *webStream) End(trailers []message.Field) error {
 	if s.grpc && len(trailers) > 0 {
 		if _, err := s.Write(relay.TrailerFrame(trailers)); err != nil {
 			return err

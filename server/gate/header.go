@@ -10,9 +10,9 @@ import (
 	"strings"
 	"unsafe"
 
-	"edgecdn/cache"
 	"edgecdn/internal/h1"
 	"edgecdn/internal/poison"
+	"edgecdn/message"
 )
 
 // Header is the header or trailer section of a request that is being decoded. It is
@@ -21,7 +21,7 @@ type Header struct {
 	Method, Scheme, Authority, Path, Protocol, Host string
 
 	// Fields without pseudo-header fields and Host.
-	Fields []cache.Field
+	Fields []message.Field
 	// Length is Content-Length, -1 for none.
 	Length int64
 	// Priority of the response.
@@ -180,7 +180,7 @@ func (h *Header) addField(name, value string) {
 	case "priority":
 		h.Priority = ParsePriority(value)
 	}
-	h.Fields = append(h.Fields, cache.Field{Name: name, Value: value})
+	h.Fields = append(h.Fields, message.Field{Name: name, Value: value})
 }
 
 // Complete checks the header section of a request as a whole. ended says that no
@@ -209,10 +209,10 @@ func (h *Header) Complete(ended bool) {
 }
 
 // Trailers returns a copy of the fields that may stand in a trailer section.
-func (h *Header) Trailers() (fields []cache.Field) {
+func (h *Header) Trailers() (fields []message.Field) {
 	for _, f := range h.Fields {
 		if h1.TrailerField(f.Name) {
-			fields = append(fields, cache.Field{Name: strings.Clone(f.Name), Value: strings.Clone(f.Value)})
+			fields = append(fields, message.Field{Name: strings.Clone(f.Name), Value: strings.Clone(f.Value)})
 		}
 	}
 	return fields

@@ -6,7 +6,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // inflight counts exchanges by protocol and lets a drain wait for their end.
@@ -21,9 +21,9 @@ func (f *inflight) init() {
 	}
 }
 
-func (f *inflight) enter(p cache.Proto) { f.counts[int(p)-1].Add(1) }
+func (f *inflight) enter(p message.Proto) { f.counts[int(p)-1].Add(1) }
 
-func (f *inflight) leave(p cache.Proto) {
+func (f *inflight) leave(p message.Proto) {
 	i := int(p) - 1
 	if f.counts[i].Add(-1) == 0 {
 		f.wake(i)

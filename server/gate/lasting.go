@@ -31,7 +31,7 @@ type lasting struct {
 	timer *time.Timer // calls tell; guarded by the set's mu
 }
 
-// BeginLasting implements cache.Server.
+// BeginLasting implements message.Server.
 func (x *Exchange) BeginLasting(kind relay.Kind) (drain context.Context, ok bool) {
 	g := x.listener.Gate
 	set, limits, user := &g.lasting, g.Limits(), x.user()

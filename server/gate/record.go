@@ -10,8 +10,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"edgecdn/cache"
 	"edgecdn/internal/trace"
+	"edgecdn/message"
 )
 
 // record is one line, its strings still those of the request.
@@ -27,7 +27,7 @@ type record struct {
 	bytes     int64 // of the body sent
 	took      time.Duration
 	firstByte time.Duration
-	outcome   *cache.Outcome
+	outcome   *message.Outcome
 	route     string // the configured host's first name
 	pattern   string
 	agent     string
@@ -60,9 +60,9 @@ func (x *Exchange) record(took time.Duration) record {
 // Version returns the protocol, such as "HTTP/1.1".
 func (x *Exchange) Version() string {
 	switch {
-	case x.Request.Proto == cache.HTTP2:
+	case x.Request.Proto == message.HTTP2:
 		return "HTTP/2.0"
-	case x.Request.Proto == cache.HTTP3:
+	case x.Request.Proto == message.HTTP3:
 		return "HTTP/3.0"
 	case x.HTTP10:
 		return "HTTP/1.0"
@@ -118,7 +118,7 @@ func appendFetch(b []byte, f trace.Fetch) []byte {
 	return member(b, "shared_with", f.SharedWith)
 }
 
-func appendOutcome(b []byte, o *cache.Outcome) []byte {
+func appendOutcome(b []byte, o *message.Outcome) []byte {
 	if o.FwdStatus != 0 {
 		b = number(b, "fwd_status", int64(o.FwdStatus))
 	}

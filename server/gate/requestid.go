@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"edgecdn/cache"
 	"edgecdn/internal/trace"
+	"edgecdn/message"
 )
 
 // idBytesMax bounds an id that a trusted proxy chose.
@@ -35,11 +35,11 @@ func (x *Exchange) ID() string {
 
 // appendID adds the id to the fields of a response, unless it is a hit, has an id from
 // the origin, or the route removes the field.
-func (x *Exchange) appendID(fields []cache.Field) []cache.Field {
+func (x *Exchange) appendID(fields []message.Field) []message.Field {
 	r := &x.Request
 	if r.Trace == nil || r.Outcome.Hit || r.Route != nil && r.Route.Response.Removes(trace.IDField) ||
-		slices.ContainsFunc(fields, func(f cache.Field) bool { return f.Name == trace.IDField }) {
+		slices.ContainsFunc(fields, func(f message.Field) bool { return f.Name == trace.IDField }) {
 		return fields
 	}
-	return append(fields, cache.Field{Name: trace.IDField, Value: r.Trace.ID()})
+	return append(fields, message.Field{Name: trace.IDField, Value: r.Trace.ID()})
 }

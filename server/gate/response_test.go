@@ -23,6 +23,7 @@ import (
 
 	"edgecdn/access"
 	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -30,7 +31,7 @@ import (
 type script struct {
 	calls    []string
 	body     io.Reader // of the request
-	trailers []cache.Field
+	trailers []message.Field
 	fail     error // of every write from failFrom on
 	failFrom int
 	writes   int
@@ -38,7 +39,7 @@ type script struct {
 	conn     net.Conn // to hijack
 }
 
-func list(fields []cache.Field) string {
+func list(fields []message.Field) string {
 	var b strings.Builder
 	for _, f := range fields {
 		if f.Name == "date" {
@@ -54,17 +55,17 @@ func (s *script) say(format string, args ...any) {
 }
 
 func (s *script) Read(p []byte) (int, error)       { return s.body.Read(p) }
-func (s *script) Trailers() []cache.Field          { return s.trailers }
+func (s *script) Trailers() []message.Field        { return s.trailers }
 func (s *script) Abort()                           { s.say("abort") }
 func (s *script) SetReadDeadline(time.Time) error  { s.say("read deadline"); return nil }
 func (s *script) SetWriteDeadline(time.Time) error { s.say("write deadline"); return nil }
 
-func (s *script) Inform(status int, fields []cache.Field) error {
+func (s *script) Inform(status int, fields []message.Field) error {
 	s.say("inform %d%s", status, list(fields))
 	return s.write()
 }
 
-func (s *script) Head(status int, fields []cache.Field, h Framing) error {
+func (s *script) Head(status int, fields []message.Field, h Framing) error {
 	flags := ""
 	for _, f := range []struct {
 		name string
@@ -99,7 +100,7 @@ func (s *script) Flush() error {
 	return s.write()
 }
 
-func (s *script) End(trailers []cache.Field) error {
+func (s *script) End(trailers []message.Field) error {
 	s.say("end%s", list(trailers))
 	return s.write()
 }
@@ -135,7 +136,7 @@ func testListener(t testing.TB, handler http.HandlerFunc) *Listener {
 		t.Fatal(err)
 	}
 	hooks := Hooks{Match: table.Match, Access: access.New().Check, Handler: handler,
-		Lookup: func(*cache.Request) (cache.Hit, bool) { return cache.Hit{}, false }}
+		Lookup: func(*message.Request) (cache.Hit, bool) { return cache.Hit{}, false }}
 	g, err := New(hooks, Limits{}, AccessLog{Format: "off"}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -144,7 +145,7 @@ func testListener(t testing.TB, handler http.HandlerFunc) *Listener {
 }
 
 // ask runs one request through a listener.
-func ask(t testing.TB, d *Listener, s Stream, p cache.Proto, method string, set func(*Exchange)) *Exchange {
+func ask(t testing.TB, d *Listener, s Stream, p message.Proto, method string, set func(*Exchange)) *Exchange {
 	t.Helper()
 	x := d.Begin(p)
 	x.Request.Method, x.Request.Authority, x.Request.Target = method, "a.test", "/path?query"
@@ -263,7 +264,7 @@ func TestResponseOverStream(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			s := &script{}
 			d := testListener(t, test.handler)
-			x := ask(t, d, s, cache.HTTP1, test.method, nil)
+			x := ask(t, d, s, message.HTTP1, test.method, nil)
 			if !slices.Equal(s.calls, test.want) {
 				t.Errorf("calls\n%q, want\n%q", s.calls, test.want)
 			}
@@ -293,7 +294,7 @@ func TestWritesThatFail(t *testing.T) {
 				errs = append(errs, err)
 			}
 		})
-		x := ask(t, d, s, cache.HTTP2, "GET", nil)
+		x := ask(t, d, s, message.HTTP2, "GET", nil)
 		x.End()
 		if last := s.calls[len(s.calls)-1]; last != "abort" || !x.Aborted || d.Stats().Stalled.Load() != 1 || d.Stats().Aborted.Load() != 1 {
 			t.Errorf("failing from write %d on: %q, %d stalled", from, s.calls, d.Stats().Stalled.Load())
@@ -316,10 +317,10 @@ func TestRequestOverStream(t *testing.T) {
 		n, err := r.Body.Read(make([]byte, 1))
 		late = fmt.Sprint(n, err)
 	})
-	s := &script{body: strings.NewReader("hello"), trailers: []cache.Field{{Name: "x-sum", Value: "1"}, {Name: "x-other", Value: "2"}, {Name: "content-length", Value: "9"}}}
-	x := ask(t, d, s, cache.HTTP1, "POST", func(x *Exchange) {
+	s := &script{body: strings.NewReader("hello"), trailers: []message.Field{{Name: "x-sum", Value: "1"}, {Name: "x-other", Value: "2"}, {Name: "content-length", Value: "9"}}}
+	x := ask(t, d, s, message.HTTP1, "POST", func(x *Exchange) {
 		x.Request.HasBody, x.ContentLength = true, -1
-		x.Request.Fields = append(x.Request.Fields, cache.Field{Name: "x-a", Value: "1"}, cache.Field{Name: "trailer", Value: "X-Sum"}, cache.Field{Name: "x-a", Value: "2"})
+		x.Request.Fields = append(x.Request.Fields, message.Field{Name: "x-a", Value: "1"}, message.Field{Name: "trailer", Value: "X-Sum"}, message.Field{Name: "x-a", Value: "2"})
 	})
 	x.End()
 	if body != "hello<nil>" || late != "0 EOF" {
@@ -338,7 +339,7 @@ func TestRequestOverStream(t *testing.T) {
 	if n, err := got.Body.Read(make([]byte, 1)); n != 0 || !errors.Is(err, http.ErrBodyReadAfterClose) {
 		t.Errorf("reading when the handler has returned: %d, %v", n, err)
 	}
-	if cache.FromContext(got.Context()) != &x.Request {
+	if message.FromContext(got.Context()) != &x.Request {
 		t.Error("the context has another request")
 	}
 }
@@ -362,7 +363,7 @@ func TestHijackOverStream(t *testing.T) {
 		b, _ := io.ReadAll(theirs)
 		read <- string(b)
 	}()
-	x := ask(t, d, s, cache.HTTP1, "GET", nil)
+	x := ask(t, d, s, message.HTTP1, "GET", nil)
 	x.End()
 	if got := <-read; got != "HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\n\r\ntunnel" {
 		t.Errorf("%q", got)
@@ -392,7 +393,7 @@ func TestCopying(t *testing.T) {
 				t.Errorf("%s: %d, %v", test.name, n, err)
 			}
 		})
-		x := ask(t, d, s, cache.HTTP1, "GET", nil)
+		x := ask(t, d, s, message.HTTP1, "GET", nil)
 		if !slices.Equal(s.calls, test.want) || s.written.String() != "first"+body || x.Written != 10_005 {
 			t.Errorf("%s: %q, %d counted", test.name, s.calls, x.Written)
 		}
@@ -429,7 +430,7 @@ func TestDirect(t *testing.T) {
 				t.Errorf("%s: %d, %v", test.name, n, err)
 			}
 		})
-		x := ask(t, d, test.stream(s), cache.HTTP1, "GET", nil)
+		x := ask(t, d, test.stream(s), message.HTTP1, "GET", nil)
 		x.End()
 		if x.Aborted != test.aborted {
 			t.Errorf("%s: %q, aborted %v", test.name, s.calls, x.Aborted)

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // SetExtendedConnect says whether new HTTP/2 and HTTP/3 connections are offered WebSocket.
@@ -30,11 +30,11 @@ func (x *Exchange) asUpgrade(protocol string) bool {
 	}
 	r := &x.Request
 	r.Method, r.HasBody = http.MethodGet, false
-	r.Fields = append(r.Fields, cache.Field{Name: "upgrade", Value: "websocket"})
+	r.Fields = append(r.Fields, message.Field{Name: "upgrade", Value: "websocket"})
 	return true
 }
 
-// Socket implements cache.Server.
+// Socket implements message.Server.
 func (x *Exchange) Socket() (io.ReadWriteCloser, error) {
 	w := &x.response
 	if stream, ok := w.stream.(Duplex); ok {

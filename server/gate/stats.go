@@ -7,14 +7,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/relay"
 )
 
-// protocols is the number of protocols in arrays indexed by cache.Proto - 1.
+// protocols is the number of protocols in arrays indexed by message.Proto - 1.
 const protocols = 3
 
-// tokens is the number of outcome tokens in arrays indexed as cache.Tokens.
+// tokens is the number of outcome tokens in arrays indexed as message.Tokens.
 const tokens = 10
 
 // hostsMax bounds the labels counted; requests of further hosts are counted
@@ -69,11 +69,11 @@ func (h *Histogram) observe(d time.Duration) {
 
 // Stats counts since start. Every field may be read at any time.
 type Stats struct {
-	// Status counts finished requests by protocol (cache.Proto - 1) and class of
+	// Status counts finished requests by protocol (message.Proto - 1) and class of
 	// status (1xx is 0).
 	Status [protocols][5]atomic.Uint64
 	// Latency is the time from header read to last byte written, by outcome
-	// (index into cache.Tokens). WebSockets are left out; other lasting exchanges count
+	// (index into message.Tokens). WebSockets are left out; other lasting exchanges count
 	// until their header.
 	Latency [tokens]Histogram
 	// BytesSent counts body bytes of responses by protocol.
@@ -139,7 +139,7 @@ type HostStats struct {
 	// Name is the host's first configured name, "" for requests that match no
 	// host, "other" for hosts beyond the bound.
 	Name string
-	// Requests by protocol (cache.Proto - 1) and outcome (index into cache.Tokens).
+	// Requests by protocol (message.Proto - 1) and outcome (index into message.Tokens).
 	Requests [protocols][tokens]atomic.Uint64
 	// Bytes counts body bytes of responses, Errors responses with status 5xx.
 	Bytes, Errors atomic.Uint64
@@ -191,16 +191,16 @@ func (s *Stats) Hosts() []*HostStats {
 	return append([]*HostStats{&s.hosts.none}, s.hosts.ordered...)
 }
 
-// outcomeIndex is the index of o's token in cache.Tokens.
-func outcomeIndex(o *cache.Outcome) int {
+// outcomeIndex is the index of o's token in message.Tokens.
+func outcomeIndex(o *message.Outcome) int {
 	switch {
 	case o.Hit:
 		return 1
-	case o.Fwd == cache.FwdNone:
+	case o.Fwd == message.FwdNone:
 		return 0
 	}
 	for i := 2; i < tokens; i++ {
-		if cache.Tokens[i] == string(o.Fwd) {
+		if message.Tokens[i] == string(o.Fwd) {
 			return i
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 func TestHostStats(t *testing.T) {
@@ -32,16 +32,16 @@ func TestHostStats(t *testing.T) {
 func TestNoAnswerIsNoResponse(t *testing.T) {
 	var s Stats
 	for _, status := range []int{0, 101, 200} {
-		s.finished(&Exchange{Request: cache.Request{Proto: cache.HTTP2}, Status: status}, 0)
+		s.finished(&Exchange{Request: message.Request{Proto: message.HTTP2}, Status: status}, 0)
 	}
 	var got [5]uint64
 	for class := range got {
-		got[class] = s.Status[cache.HTTP2-1][class].Load()
+		got[class] = s.Status[message.HTTP2-1][class].Load()
 	}
 	if got != [5]uint64{1, 1} {
 		t.Errorf("responses by class: %v", got)
 	}
-	if n := s.Hosts()[0].Requests[cache.HTTP2-1][0].Load(); n != 3 {
+	if n := s.Hosts()[0].Requests[message.HTTP2-1][0].Load(); n != 3 {
 		t.Errorf("%d requests", n)
 	}
 }

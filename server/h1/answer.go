@@ -12,11 +12,12 @@ import (
 	"edgecdn/server/gate"
 
 	wire "edgecdn/internal/h1"
+	"edgecdn/message"
 )
 
 // Encode appends the start of a header section: status line and field lines. It
-// is a cache.Encoder.
-func Encode(b []byte, status int, fields []cache.Field) []byte {
+// is a message.Encoder.
+func Encode(b []byte, status int, fields []message.Field) []byte {
 	b = wire.AppendStatus(b, status)
 	for _, f := range fields {
 		b = wire.AppendField(b, f.Name, f.Value)
@@ -29,7 +30,7 @@ func (c *conn) sendHit(x *gate.Exchange) {
 	hit := &x.Hit
 	c.buffer()
 	fields := c.outBuffer.fields[:0]
-	if block := hit.Block(cache.HTTP1); block != nil {
+	if block := hit.Block(message.HTTP1); block != nil {
 		c.out = append(c.out, block...)
 		fields = hit.AppendTail(fields)
 	} else {
@@ -38,7 +39,7 @@ func (c *conn) sendHit(x *gate.Exchange) {
 	}
 	for i := range fields {
 		c.out = wire.AppendField(c.out, fields[i].Name, fields[i].Value)
-		fields[i] = cache.Field{}
+		fields[i] = message.Field{}
 	}
 	c.endHeader(x)
 	switch {

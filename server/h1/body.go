@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"edgecdn/cache"
 	"edgecdn/server/gate"
 
 	wire "edgecdn/internal/h1"
+	"edgecdn/message"
 )
 
 // body is the body of the request that is under way. Once it has ended, or for
@@ -23,7 +23,7 @@ type body struct {
 	chunked  bool
 	left     int64 // of a body that is not chunked
 	chunks   wire.Chunks
-	trailers []cache.Field
+	trailers []message.Field
 	ended    bool
 	err      error        // why it never will
 	by       time.Time    // when reading ends at the latest, zero for never
@@ -118,7 +118,7 @@ func (b *body) readTrailers() error {
 
 func (b *body) takeTrailers(section []byte, most int) error {
 	var facts wire.Facts
-	fields, fault := wire.AppendFields([]cache.Field(nil), section, most, &facts)
+	fields, fault := wire.AppendFields([]message.Field(nil), section, most, &facts)
 	if fault != 0 {
 		return b.malformed(fault)
 	}
@@ -128,7 +128,7 @@ func (b *body) takeTrailers(section []byte, most int) error {
 			dropped++
 			continue
 		}
-		b.trailers = append(b.trailers, cache.Field{Name: strings.Clone(f.Name), Value: strings.Clone(f.Value)})
+		b.trailers = append(b.trailers, message.Field{Name: strings.Clone(f.Name), Value: strings.Clone(f.Value)})
 	}
 	b.c.engine.stats.TrailersDropped.Add(uint64(dropped))
 	b.ended = true

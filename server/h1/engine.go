@@ -19,7 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 )
 
@@ -50,7 +50,7 @@ type inBuffer [inBytes]byte
 
 type outBuffer struct {
 	bytes  [outBytes]byte
-	fields [32]cache.Field // scratch
+	fields [32]message.Field // scratch
 }
 
 // date is the value of Date for one second.
@@ -75,7 +75,7 @@ func New(listener *gate.Listener, stats *Stats) *Engine {
 // Ahead() []byte what has been read of it already.
 func (e *Engine) ServeConn(c net.Conn, state *tls.ConnectionState) {
 	k := newConn(e, c, state)
-	if _, ok := e.listener.Connections.Add(cache.HTTP1, k); !ok {
+	if _, ok := e.listener.Connections.Add(message.HTTP1, k); !ok {
 		_ = c.Close() // nothing was read or sent
 		return
 	}

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/cache"
 	"edgecdn/internal/unit"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 )
 
@@ -26,7 +26,7 @@ func FuzzConnection(f *testing.F) {
 	}
 	calls := make(chan string, 1000)
 	e := start(f, setup{limits: gate.Limits{HeaderBytes: 2 * unit.KiB, HeaderFields: 32}, handler: func(w http.ResponseWriter, r *http.Request) {
-		in := cache.FromContext(r.Context())
+		in := message.FromContext(r.Context())
 		line := in.Method + in.Target + in.Host
 		for _, field := range in.Fields {
 			line += field.Name + field.Value

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
@@ -47,7 +48,7 @@ type setup struct {
 	limits  gate.Limits
 	hosts   []route.Host
 	handler http.HandlerFunc
-	lookup  func(*cache.Request) (cache.Hit, bool)
+	lookup  func(*message.Request) (cache.Hit, bool)
 	secure  bool
 	altSvc  string
 	memory  bool // connections are in memory, for bubbles

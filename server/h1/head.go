@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/cache"
 	"edgecdn/internal/authority"
 	"edgecdn/server/gate"
 
 	wire "edgecdn/internal/h1"
+	"edgecdn/message"
 )
 
 // next serves one request; false: the connection is to be closed.
@@ -29,7 +29,7 @@ func (c *conn) next() bool {
 	if err != nil {
 		return false
 	}
-	x := c.engine.listener.Begin(cache.HTTP1)
+	x := c.engine.listener.Begin(message.HTTP1)
 	c.exchange = x
 	x.Request.Client, x.Request.Local, x.TLS, x.HeaderBytes = c.client, c.local, c.tls, len(head)
 	if fault != (refusal{}) {
@@ -188,7 +188,7 @@ func (c *conn) settleClose(r *wire.Request, limits *gate.Limits) {
 }
 
 // check refuses what the wire form allows and nobody means.
-func (c *conn) check(req *cache.Request) refusal {
+func (c *conn) check(req *message.Request) refusal {
 	r := &c.request
 	switch {
 	case r.Expects:
@@ -208,7 +208,7 @@ func (c *conn) check(req *cache.Request) refusal {
 // dropUpgrade takes away offers of protocols that nobody here would switch to,
 // such as h2c, and those that HTTP/1.0 cannot make (RFC 9110 7.8): the request is
 // one like any other then.
-func dropUpgrade(req *cache.Request, offered bool) {
+func dropUpgrade(req *message.Request, offered bool) {
 	value, ok := req.Field("upgrade")
 	if !ok || offered && strings.EqualFold(value, "websocket") {
 		return

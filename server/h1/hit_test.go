@@ -19,6 +19,8 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
 
 // origin makes responses without a network.
@@ -49,7 +51,7 @@ type cached struct {
 
 func startCached(t testing.TB, o setup, config store.Config, from origin) *cached {
 	t.Helper()
-	config.Prepare = cache.Preparer([3]cache.Encoder{Encode})
+	config.Prepare = cache.Preparer([3]message.Encoder{Encode})
 	kept, err := store.Open(config, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -57,16 +59,16 @@ func startCached(t testing.TB, o setup, config store.Config, from origin) *cache
 	c := &cached{kept: kept}
 	c.cache = cache.New(cache.Config{
 		Store: kept,
-		Origin: origin(func(r *http.Request) (*http.Response, error) {
+		Proxy: proxy.New(proxy.Config{Origin: origin(func(r *http.Request) (*http.Response, error) {
 			c.asked.Add(1)
 			return from(r)
-		}),
+		})}),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
 	go func() { ran <- kept.Run(ctx) }()
 	o.handler = c.cache.ServeHTTP
-	o.lookup = func(r *cache.Request) (cache.Hit, bool) {
+	o.lookup = func(r *message.Request) (cache.Hit, bool) {
 		hit, ok := c.cache.Lookup(r)
 		if ok {
 			c.inline.Add(1)

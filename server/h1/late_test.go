@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"testing"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // TestLateRead: a transport that begins to read a body when its handler has gone says
@@ -22,7 +22,7 @@ func TestLateRead(t *testing.T) {
 	}()
 	c := newConn(e.Engine, server, nil)
 	c.request.Continue = true
-	x := e.listener.Begin(cache.HTTP1)
+	x := e.listener.Begin(message.HTTP1)
 	s := new(stream)
 	s.begin(c, x, 5, func() {})
 	s.finish()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 func echo(w http.ResponseWriter, r *http.Request) {
@@ -72,7 +73,7 @@ func TestPipelining(t *testing.T) {
 // TestPanicsEndTheirConnectionAlone: a mistake on the way to an answer is logged,
 // and others are served.
 func TestPanicsEndTheirConnectionAlone(t *testing.T) {
-	e := start(t, setup{handler: echo, lookup: func(r *cache.Request) (cache.Hit, bool) {
+	e := start(t, setup{handler: echo, lookup: func(r *message.Request) (cache.Hit, bool) {
 		if r.Target == "/panic" {
 			panic("mistaken")
 		}

@@ -15,10 +15,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"edgecdn/cache"
 	"edgecdn/server/gate"
 
 	wire "edgecdn/internal/h1"
+	"edgecdn/message"
 )
 
 var (
@@ -117,14 +117,14 @@ func (s *stream) sendContinue() {
 }
 
 // Trailers implements gate.Stream.
-func (s *stream) Trailers() []cache.Field {
+func (s *stream) Trailers() []message.Field {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	return s.body.trailers
 }
 
 // Inform implements gate.Stream.
-func (s *stream) Inform(status int, fields []cache.Field) error {
+func (s *stream) Inform(status int, fields []message.Field) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	if s.http10 || s.headed {
@@ -139,7 +139,7 @@ func (s *stream) Inform(status int, fields []cache.Field) error {
 }
 
 // Head implements gate.Stream.
-func (s *stream) Head(status int, fields []cache.Field, h gate.Framing) error {
+func (s *stream) Head(status int, fields []message.Field, h gate.Framing) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	c := s.c
@@ -195,7 +195,7 @@ func (s *stream) Flush() error {
 }
 
 // End implements gate.Stream.
-func (s *stream) End(trailers []cache.Field) error {
+func (s *stream) End(trailers []message.Field) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	c := s.c

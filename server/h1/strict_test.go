@@ -17,8 +17,8 @@ import (
 	"sync"
 	"testing"
 
-	"edgecdn/cache"
 	"edgecdn/internal/unit"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 )
 
@@ -180,7 +180,7 @@ type recorder struct {
 }
 
 func (o *recorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	in := cache.FromContext(r.Context())
+	in := message.FromContext(r.Context())
 	line := in.Method + " " + in.Target + " " + in.Host
 	for _, f := range in.Fields {
 		line += " " + f.Name + "=" + f.Value

@@ -7,8 +7,8 @@ import (
 	"io"
 	"net/http"
 
-	"edgecdn/cache"
 	"edgecdn/internal/poison"
+	"edgecdn/message"
 )
 
 // chunk is a piece of a body.
@@ -153,7 +153,7 @@ func (s *stream) proceed() {
 }
 
 // Trailers implements gate.Stream.
-func (s *stream) Trailers() []cache.Field {
+func (s *stream) Trailers() []message.Field {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	return s.trailer

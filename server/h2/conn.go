@@ -16,8 +16,8 @@ import (
 	"sync"
 	"time"
 
-	"edgecdn/cache"
 	"edgecdn/internal/poison"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 )
 
@@ -91,7 +91,7 @@ type conn struct {
 	blockEnd bool   // END_STREAM
 	selfDep  bool   // it depends on itself
 	extra    int    // CONTINUATION frames so far
-	fields   []cache.Field
+	fields   []message.Field
 
 	// Writing.
 	out     *output

@@ -6,13 +6,13 @@ package h2
 import (
 	"strconv"
 
-	"edgecdn/cache"
 	"edgecdn/internal/huffman"
+	"edgecdn/message"
 )
 
-// Encode appends a header block of status and fields; it is a cache.Encoder.
+// Encode appends a header block of status and fields; it is a message.Encoder.
 // Names are in lower case. It may be called from many goroutines at once.
-func Encode(b []byte, status int, fields []cache.Field) []byte {
+func Encode(b []byte, status int, fields []message.Field) []byte {
 	b = appendStatus(b, status)
 	for i := range fields {
 		b = appendField(b, fields[i].Name, fields[i].Value)

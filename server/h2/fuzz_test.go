@@ -11,6 +11,7 @@ import (
 
 	"edgecdn/access"
 	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 	"edgecdn/server/gate"
 )
@@ -44,7 +45,7 @@ func FuzzConnection(f *testing.F) {
 		f.Fatal(err)
 	}
 	hooks := gate.Hooks{
-		Match: table.Match, Access: access.New().Check, Lookup: func(*cache.Request) (cache.Hit, bool) { return cache.Hit{}, false },
+		Match: table.Match, Access: access.New().Check, Lookup: func(*message.Request) (cache.Hit, bool) { return cache.Hit{}, false },
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			n, _ := io.Copy(io.Discard, r.Body)
 			_, _ = w.Write(make([]byte, min(n*100, 1<<20)+10))

@@ -21,7 +21,7 @@ import (
 	"net"
 	"sync"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 )
 
@@ -50,7 +50,7 @@ func New(listener *gate.Listener, stats *Stats) *Engine {
 // connection cut may still run when it returns; gate.Wait waits for them.
 func (e *Engine) ServeConn(nc net.Conn, state *tls.ConnectionState) {
 	c := newConn(e, nc, state)
-	draining, ok := e.listener.Connections.Add(cache.HTTP2, c)
+	draining, ok := e.listener.Connections.Add(message.HTTP2, c)
 	if !ok {
 		_ = nc.Close() // nobody was promised anything
 		return

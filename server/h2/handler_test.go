@@ -13,14 +13,14 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // TestRequestsArriveAsSent: what the cache is told of a request.
 func TestRequestsArriveAsSent(t *testing.T) {
 	seen := make(chan string, 1)
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
-		in := cache.FromContext(r.Context())
+		in := message.FromContext(r.Context())
 		seen <- fmt.Sprint(in.Method, " ", in.Scheme, " ", in.Authority, " ", in.Host, " ", in.Target, " ", in.Fields, " ", in.Proto, " ", in.HasBody, " ", r.ContentLength)
 	}})
 	w := e.dial(t)

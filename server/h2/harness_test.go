@@ -26,6 +26,8 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
+	"edgecdn/message"
+	"edgecdn/proxy"
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
 )
@@ -41,7 +43,7 @@ var eventually = wiretest.Eventually
 type setup struct {
 	limits  gate.Limits
 	handler http.HandlerFunc
-	lookup  func(*cache.Request) (cache.Hit, bool)
+	lookup  func(*message.Request) (cache.Hit, bool)
 	altSvc  string
 	memory  bool // connections in the clear are in memory, for bubbles; there are no others
 }
@@ -367,12 +369,12 @@ func sized(r *http.Request) (*http.Response, error) {
 // realCache returns a cache in memory in front of o.
 func realCache(t testing.TB, o origin) *cache.Cache {
 	t.Helper()
-	prepare := cache.Preparer([3]cache.Encoder{nil, Encode, nil})
+	prepare := cache.Preparer([3]message.Encoder{nil, Encode, nil})
 	kept, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: prepare}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := cache.New(cache.Config{Store: kept, Origin: o})
+	c := cache.New(cache.Config{Store: kept, Proxy: proxy.New(proxy.Config{Origin: o})})
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
 	go func() { ran <- kept.Run(ctx) }()

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/net/http2/hpack"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 )
 
@@ -19,7 +19,7 @@ var usual = gate.Limits{HeaderBytes: 1 << 15, HeaderFields: 100}
 
 // take decodes a block and returns its regular lines; pseudo-header fields and
 // host are told apart by gate.Header, which strict_test.go is about.
-func take(d *decoder, block []byte) (got []cache.Field, err error) {
+func take(d *decoder, block []byte) (got []message.Field, err error) {
 	var h gate.Header
 	h.Reset(true, &gate.Limits{HeaderBytes: 1 << 20, HeaderFields: 1 << 16})
 	_, err = d.decode(block, nil, &h)
@@ -78,7 +78,7 @@ func TestTable(t *testing.T) {
 		if r.IntN(50) == 0 {
 			enc.SetMaxDynamicTableSize(uint32(r.IntN(tableBytesMax + 1)))
 		}
-		var want []cache.Field
+		var want []message.Field
 		for range r.IntN(12) {
 			f := hpack.HeaderField{Name: "x-" + strings.Repeat("n", r.IntN(30)), Value: strings.Repeat("v", r.IntN(60)), Sensitive: r.IntN(8) == 0}
 			switch r.IntN(40) {
@@ -90,7 +90,7 @@ func TestTable(t *testing.T) {
 			if err := enc.WriteField(f); err != nil {
 				t.Fatal(err)
 			}
-			want = append(want, cache.Field{Name: f.Name, Value: f.Value})
+			want = append(want, message.Field{Name: f.Name, Value: f.Value})
 		}
 		got, err := take(&d, block.Bytes())
 		if err != nil || len(got) != len(want) {
@@ -111,8 +111,8 @@ func TestTable(t *testing.T) {
 func TestEncode(t *testing.T) {
 	for _, status := range []int{200, 204, 206, 304, 400, 404, 500, 103, 418, 599} {
 		want := []hpack.HeaderField{{Name: ":status", Value: string([]byte{byte('0' + status/100), byte('0' + status/10%10), byte('0' + status%10)})}}
-		var fields []cache.Field
-		for _, f := range []cache.Field{
+		var fields []message.Field
+		for _, f := range []message.Field{
 			{Name: "content-type", Value: "text/html"}, {Name: "cache-status", Value: "edge; hit"}, {Name: "alt-svc", Value: `h3=":443"`},
 			{Name: "x-unknown", Value: ""}, {Name: "x-" + strings.Repeat("long", 100), Value: strings.Repeat("\x00\xff", 1000)}, {Name: "set-cookie", Value: "a=b"},
 		} {

@@ -3,12 +3,12 @@ package h2
 // static.go is HPACK's static table (RFC 7541 Appendix A).
 
 import (
-	"edgecdn/cache"
 	"edgecdn/internal/huffman"
+	"edgecdn/message"
 )
 
 // staticTable is indexed by index - 1.
-var staticTable = [...]cache.Field{
+var staticTable = [...]message.Field{
 	{Name: ":authority"}, {Name: ":method", Value: "GET"}, {Name: ":method", Value: "POST"}, {Name: ":path", Value: "/"},
 	{Name: ":path", Value: "/index.html"}, {Name: ":scheme", Value: "http"}, {Name: ":scheme", Value: "https"},
 	{Name: ":status", Value: "200"}, {Name: ":status", Value: "204"}, {Name: ":status", Value: "206"}, {Name: ":status", Value: "304"},

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // reading is a handler that reads the body and says what it was told.
@@ -35,9 +35,9 @@ func allowedRequests() []allowed {
 		{"4.1", "a body without content-length", [][]byte{post, dataFrame("ab"), dataFrame("cd")}, "200", `body="abcd" length=-1`},
 		{"4.1", "an empty body", [][]byte{post}, "200", `body="" length=0`},
 		{"4.1", "a GET with a body", [][]byte{good, dataFrame("ab")}, "200", `body="ab" length=-1`},
-		{"4.1", "trailers", [][]byte{post, dataFrame("ab"), headersFrame(cache.Field{Name: "sum", Value: "1"})}, "200", `trailer=map[Sum:[1]]`},
-		{"4.1", "trailers without a body", [][]byte{good, headersFrame(cache.Field{Name: "sum", Value: "1"})}, "200", `trailer=map[Sum:[1]]`},
-		{"RFC 9110 6.5.1", "trailers that say how a message is processed are left out", [][]byte{post, dataFrame("ab"), headersFrame(cache.Field{Name: "sum", Value: "1"}, cache.Field{Name: "authorization", Value: "x"})}, "200", `trailer=map[Sum:[1]]`},
+		{"4.1", "trailers", [][]byte{post, dataFrame("ab"), headersFrame(message.Field{Name: "sum", Value: "1"})}, "200", `trailer=map[Sum:[1]]`},
+		{"4.1", "trailers without a body", [][]byte{good, headersFrame(message.Field{Name: "sum", Value: "1"})}, "200", `trailer=map[Sum:[1]]`},
+		{"RFC 9110 6.5.1", "trailers that say how a message is processed are left out", [][]byte{post, dataFrame("ab"), headersFrame(message.Field{Name: "sum", Value: "1"}, message.Field{Name: "authorization", Value: "x"})}, "200", `trailer=map[Sum:[1]]`},
 		{"RFC 9110 10.1.1", "an expectation that is not understood", with("expect", "wonders"), "417", ""},
 		{"4.1", "empty DATA frames", [][]byte{post, dataFrame(""), dataFrame("ab"), dataFrame("")}, "200", `body="ab"`},
 		{"4.1", "empty DATA frames and nothing else", [][]byte{good, dataFrame(""), dataFrame("")}, "200", `body=""`},
@@ -56,7 +56,7 @@ func allowedRequests() []allowed {
 		{"4.3.1", "a path without a slash", only(":method", "GET", ":scheme", "https", ":authority", "edge.test", ":path", "h/"), "400", ""},
 		{"4.4", "CONNECT is refused", only(":method", "CONNECT", ":authority", "edge.test:443"), "501", ""},
 		{"RFC 9220 3", "extended CONNECT is for WebSocket only", only(":method", "CONNECT", ":protocol", "connect-udp", ":scheme", "https", ":authority", "edge.test", ":path", "/h/"), "501", ""},
-		{"9", "unknown frames before, between and after", [][]byte{grease, post, grease, dataFrame("ab"), grease, dataFrame("c"), grease, headersFrame(cache.Field{Name: "sum", Value: "1"}), grease}, "200", `body="abc"`},
+		{"9", "unknown frames before, between and after", [][]byte{grease, post, grease, dataFrame("ab"), grease, dataFrame("c"), grease, headersFrame(message.Field{Name: "sum", Value: "1"}), grease}, "200", `body="abc"`},
 		{"9", "a long unknown frame", [][]byte{frame(0x21, make([]byte, 10_000)), post, frame(0x21, make([]byte, 10_000)), dataFrame("ab")}, "200", `body="ab"`},
 		{"RFC 9000 16", "lengths longer than they need be", [][]byte{append([]byte{0x40, frameHeaders, 0x80, 0, 0, byte(len(good) - 2)}, good[2:]...)}, "200", "GET /h/"},
 		{"RFC 9204 4.5.1", "a delta base", [][]byte{frame(frameHeaders, append([]byte{0, 5}, good[4:]...))}, "200", "GET /h/"},
@@ -218,7 +218,7 @@ func TestContinue(t *testing.T) {
 		}})
 		c := newTalk(t, e.dial())
 		s := c.open()
-		s.write(headersFrame(fieldsOf("POST", "/h/", cache.Field{Name: "expect", Value: "100-continue"}, cache.Field{Name: "content-length", Value: "4"})...))
+		s.write(headersFrame(fieldsOf("POST", "/h/", message.Field{Name: "expect", Value: "100-continue"}, message.Field{Name: "content-length", Value: "4"})...))
 		if reads {
 			a := &answer{}
 			if err := s.next(a); err != nil || len(a.informed) != 1 || a.informed[0][":status"] != "100" {

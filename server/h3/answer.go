@@ -10,7 +10,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/quicvarint"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 const (
@@ -102,7 +102,7 @@ func appendData(b []byte, length int64) []byte {
 
 func (r *request) composeHit() {
 	hit := &r.x.Hit
-	if block := hit.Block(cache.HTTP3); block != nil {
+	if block := hit.Block(message.HTTP3); block != nil {
 		r.out = append(r.out, block...)
 		r.fields = hit.AppendTail(r.fields[:0])
 		for i := range r.fields {

@@ -24,7 +24,7 @@ import (
 	"github.com/quic-go/quic-go/http3"
 	"golang.org/x/sys/unix"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 const (
@@ -105,7 +105,7 @@ type load struct {
 }
 
 func newLoad(address string, size int) (*load, error) {
-	l := &load{size: size, request: headersFrame(getFields("/"+strconv.Itoa(size), cache.Field{Name: "user-agent", Value: "bench"}, cache.Field{Name: "accept", Value: "*/*"})...)}
+	l := &load{size: size, request: headersFrame(getFields("/"+strconv.Itoa(size), message.Field{Name: "user-agent", Value: "bench"}, message.Field{Name: "accept", Value: "*/*"})...)}
 	config := insecure()
 	for range benchConns {
 		q, err := quic.DialAddr(context.Background(), address, config, &quic.Config{})

@@ -9,7 +9,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // connectionBreach ends the connection with code.
@@ -45,8 +45,8 @@ var post = headersFrame(fieldsOf("POST", "/h/read")...)
 func connectionBreaches() []connectionBreach {
 	breaches := []connectionBreach{
 		{"4.1", "DATA before HEADERS", ask(dataFrame("x"), good), codeFrameUnexpected},
-		{"4.1", "DATA after trailers", ask(post, dataFrame("x"), headersFrame(cache.Field{Name: "a", Value: "b"}), dataFrame("y")), codeFrameUnexpected},
-		{"4.1", "HEADERS after trailers", ask(post, dataFrame("x"), headersFrame(cache.Field{Name: "a", Value: "b"}), headersFrame(cache.Field{Name: "a", Value: "b"})), codeFrameUnexpected},
+		{"4.1", "DATA after trailers", ask(post, dataFrame("x"), headersFrame(message.Field{Name: "a", Value: "b"}), dataFrame("y")), codeFrameUnexpected},
+		{"4.1", "HEADERS after trailers", ask(post, dataFrame("x"), headersFrame(message.Field{Name: "a", Value: "b"}), headersFrame(message.Field{Name: "a", Value: "b"})), codeFrameUnexpected},
 		{"5.2", "GOAWAY with a higher identifier", control(frame(frameGoaway, varints(4)), frame(frameGoaway, varints(8))), codeIDError},
 		{"6.2", "a critical stream type twice: control", func(c *talk) { control()(c); control()(c) }, codeStreamCreationError},
 		{"6.2.1", "control stream without SETTINGS first", func(c *talk) { c.uni(streamControl, frame(frameGoaway, varints(0))) }, codeMissingSettings},
@@ -144,24 +144,24 @@ type streamBreach struct {
 
 // with is a GET with fields added.
 func with(pairs ...string) [][]byte {
-	var more []cache.Field
+	var more []message.Field
 	for i := 0; i < len(pairs); i += 2 {
-		more = append(more, cache.Field{Name: pairs[i], Value: pairs[i+1]})
+		more = append(more, message.Field{Name: pairs[i], Value: pairs[i+1]})
 	}
 	return [][]byte{headersFrame(getFields("/h/", more...)...)}
 }
 
 // only is a request of these fields.
 func only(pairs ...string) [][]byte {
-	var fields []cache.Field
+	var fields []message.Field
 	for i := 0; i < len(pairs); i += 2 {
-		fields = append(fields, cache.Field{Name: pairs[i], Value: pairs[i+1]})
+		fields = append(fields, message.Field{Name: pairs[i], Value: pairs[i+1]})
 	}
 	return [][]byte{headersFrame(fields...)}
 }
 
 func posted(length string, frames ...[]byte) [][]byte {
-	return append([][]byte{headersFrame(fieldsOf("POST", "/h/read", cache.Field{Name: "content-length", Value: length})...)}, frames...)
+	return append([][]byte{headersFrame(fieldsOf("POST", "/h/read", message.Field{Name: "content-length", Value: length})...)}, frames...)
 }
 
 func streamBreaches() []streamBreach {
@@ -194,11 +194,11 @@ func streamBreaches() []streamBreach {
 		{"4.3", "an unknown pseudo-header field", with(":secret", "x"), codeMessageError},
 		{"4.3", "a pseudo-header field of responses", with(":status", "200"), codeMessageError},
 		{"4.3", "a pseudo-header field after a regular one", only(m, "GET", s, "https", a, "edge.test", "accept", "x", p, "/h/"), codeMessageError},
-		{"4.3", "a pseudo-header field in trailers", [][]byte{post, headersFrame(cache.Field{Name: p, Value: "/"})}, codeMessageError},
-		{"4.3", "a connection-specific field in trailers", [][]byte{post, headersFrame(cache.Field{Name: "connection", Value: "close"})}, codeMessageError},
-		{"4.3", "content-length in trailers", [][]byte{post, headersFrame(cache.Field{Name: "content-length", Value: "0"})}, codeMessageError},
-		{"4.3", "host in trailers", [][]byte{post, headersFrame(cache.Field{Name: "host", Value: "edge.test"})}, codeMessageError},
-		{"4.3", "upper case in trailers", [][]byte{post, headersFrame(cache.Field{Name: "Sum", Value: "1"})}, codeMessageError},
+		{"4.3", "a pseudo-header field in trailers", [][]byte{post, headersFrame(message.Field{Name: p, Value: "/"})}, codeMessageError},
+		{"4.3", "a connection-specific field in trailers", [][]byte{post, headersFrame(message.Field{Name: "connection", Value: "close"})}, codeMessageError},
+		{"4.3", "content-length in trailers", [][]byte{post, headersFrame(message.Field{Name: "content-length", Value: "0"})}, codeMessageError},
+		{"4.3", "host in trailers", [][]byte{post, headersFrame(message.Field{Name: "host", Value: "edge.test"})}, codeMessageError},
+		{"4.3", "upper case in trailers", [][]byte{post, headersFrame(message.Field{Name: "Sum", Value: "1"})}, codeMessageError},
 		{"4.3.1", "no method", only(s, "https", a, "edge.test", p, "/h/"), codeMessageError},
 		{"4.3.1", "no scheme", only(m, "GET", a, "edge.test", p, "/h/"), codeMessageError},
 		{"4.3.1", "no path", only(m, "GET", s, "https", a, "edge.test"), codeMessageError},

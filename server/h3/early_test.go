@@ -11,7 +11,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // relay passes datagrams on between one client and a server, and holds back the
@@ -136,7 +136,7 @@ func TestEarlyData(t *testing.T) {
 		t.Errorf("0-RTT used: %v, handled %d", q.ConnectionState().Used0RTT, handled.Load())
 	}
 	c.wantAlive()
-	if resp := c.ask(headersFrame(getFields("/h/", cache.Field{Name: "early-data", Value: "1"})...)).response(); resp.status() != "425" {
+	if resp := c.ask(headersFrame(getFields("/h/", message.Field{Name: "early-data", Value: "1"})...)).response(); resp.status() != "425" {
 		t.Errorf("early at a proxy before us: %+v", resp)
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 )
 
@@ -58,7 +58,7 @@ func New(listener *gate.Listener, stats *Stats) *Engine {
 // ends and everything that was started for it is gone.
 func (e *Engine) ServeConn(q *quic.Conn) {
 	c := newConn(e, q)
-	draining, ok := e.listener.Connections.Add(cache.HTTP3, c)
+	draining, ok := e.listener.Connections.Add(message.HTTP3, c)
 	if !ok {
 		c.close(codeNoError, "")
 		return

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"net/http"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 const (
@@ -55,7 +55,7 @@ func (r *request) shorten(at int) error {
 	r.shortened, r.x.Status = true, http.StatusInternalServerError
 	r.out = r.out[:at]
 	r.startHeaders()
-	r.out = Encode(r.out, r.x.Status, []cache.Field{{Name: "content-length", Value: "0"}})
+	r.out = Encode(r.out, r.x.Status, []message.Field{{Name: "content-length", Value: "0"}})
 	if !r.fits(at) {
 		r.out = r.out[:at]
 		return errUnsayable

@@ -28,6 +28,8 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
+	"edgecdn/message"
+	"edgecdn/proxy"
 	"edgecdn/route"
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
@@ -109,12 +111,12 @@ func content(n int) []byte { return bytes.Repeat([]byte("0123456789"), n/10+1)[:
 // newCache returns the real thing over origin, with HTTP/3's encoder.
 func newCache(t testing.TB) *cache.Cache {
 	t.Helper()
-	memory, err := store.Open(store.Config{Prepare: cache.Preparer([3]cache.Encoder{2: Encode})}, nil)
+	memory, err := store.Open(store.Config{Prepare: cache.Preparer([3]message.Encoder{2: Encode})}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = memory.Close() })
-	return cache.New(cache.Config{Store: memory, Origin: cachetest.Origin(origin)})
+	return cache.New(cache.Config{Store: memory, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(origin)})})
 }
 
 // newGate returns a gate before the cache and the test's handler.
@@ -294,4 +296,4 @@ func (e *edge) sectionMax() (n uint64) {
 	return n
 }
 
-func (e *edge) connections() int { return int(e.gate.Stats().ConnectionsOpen[cache.HTTP3-1].Load()) }
+func (e *edge) connections() int { return int(e.gate.Stats().ConnectionsOpen[message.HTTP3-1].Load()) }

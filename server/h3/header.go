@@ -4,7 +4,7 @@ package h3
 // (RFC 9114 4.1.2): a stream error.
 
 import (
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 )
 
@@ -27,7 +27,7 @@ func readSection(block, text []byte, h *gate.Header) ([]byte, error) {
 
 // readTrailers takes an encoded field section at the end of a request. What it
 // returns is independent of block.
-func readTrailers(block []byte, limits *gate.Limits) ([]cache.Field, error) {
+func readTrailers(block []byte, limits *gate.Limits) ([]message.Field, error) {
 	var h gate.Header
 	h.Reset(true, limits)
 	switch _, err := readSection(block, nil, &h); {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/quic-go/quic-go/quicvarint"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // dribble gives a few bytes at each Read, and the end with the last ones.
@@ -29,7 +29,7 @@ func (d *dribble) Read(p []byte) (int, error) {
 // agree with one that has all bytes before it.
 func FuzzRequestStream(f *testing.F) {
 	f.Add(append(append([]byte{}, post...), dataFrame("some body")...), uint8(1))
-	f.Add(append(append(frame(0x21, []byte("x")), post...), headersFrame(cache.Field{Name: "a", Value: "b"})...), uint8(3))
+	f.Add(append(append(frame(0x21, []byte("x")), post...), headersFrame(message.Field{Name: "a", Value: "b"})...), uint8(3))
 	f.Add(append(append([]byte{}, post...), 0, 0x80), uint8(7))
 	f.Fuzz(func(t *testing.T, b []byte, n uint8) {
 		want, wantErr := expect(b)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 )
 
@@ -24,23 +24,23 @@ func TestHeaderLimits(t *testing.T) {
 	if got := c.settings()[settingMaxFieldSectionSize]; got != 2048 {
 		t.Errorf("SETTINGS_MAX_FIELD_SECTION_SIZE is %d", got)
 	}
-	many := func(n int) (fields []cache.Field) {
+	many := func(n int) (fields []message.Field) {
 		for i := range n {
-			fields = append(fields, cache.Field{Name: fmt.Sprint("x", i), Value: "v"})
+			fields = append(fields, message.Field{Name: fmt.Sprint("x", i), Value: "v"})
 		}
 		return fields
 	}
-	long := func(n int) cache.Field { return cache.Field{Name: "x", Value: strings.Repeat("\"", n)} }
+	long := func(n int) message.Field { return message.Field{Name: "x", Value: strings.Repeat("\"", n)} }
 	for _, tt := range []struct {
 		name   string
-		fields []cache.Field
+		fields []message.Field
 		status string
 	}{
 		{"fields within", many(20), "200"},
 		{"fields beyond", many(21), "431"},
-		{"bytes within", []cache.Field{long(1900)}, "200"},
-		{"bytes beyond", []cache.Field{long(2048)}, "431"},
-		{"bytes far beyond, not even read", []cache.Field{long(100_000)}, "431"},
+		{"bytes within", []message.Field{long(1900)}, "200"},
+		{"bytes beyond", []message.Field{long(2048)}, "431"},
+		{"bytes far beyond, not even read", []message.Field{long(100_000)}, "431"},
 	} {
 		before := e.gate.Stats().HeadersRefused.Load()
 		resp := c.ask(headersFrame(getFields("/h/", tt.fields...)...)).response()
@@ -61,7 +61,7 @@ func TestTrailerLimits(t *testing.T) {
 	e := start(t, setup{limits: gate.Limits{HeaderBytes: 2048}, handler: reading})
 	c := newTalk(t, e.dial())
 	for _, n := range []int{2048, 100_000} {
-		s := c.ask(post, dataFrame("x"), headersFrame(cache.Field{Name: "x", Value: strings.Repeat("\"", n)}))
+		s := c.ask(post, dataFrame("x"), headersFrame(message.Field{Name: "x", Value: strings.Repeat("\"", n)}))
 		s.wantReset(codeExcessiveLoad)
 	}
 	c.wantAlive()
@@ -445,7 +445,7 @@ func TestHitNeedsNoEnd(t *testing.T) {
 		t.Errorf("%+v", resp.header)
 	}
 	never := c.open()
-	never.write(headersFrame(getFields("/1000", cache.Field{Name: "content-length", Value: "0"})...))
+	never.write(headersFrame(getFields("/1000", message.Field{Name: "content-length", Value: "0"})...))
 	if resp := never.response(); !strings.HasPrefix(resp.header["cache-status"], "edge; hit") {
 		t.Errorf("%+v", resp.header)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // TestOrder has the urgent one of two answers go first, hit or not, whether the
@@ -37,7 +37,7 @@ func TestOrder(t *testing.T) {
 					eventually(t, "the update read", func() bool { return e.stats.Ignored.Load() > before })
 				}
 				request := func(priority string) []byte {
-					return headersFrame(getFields(tt.path, cache.Field{Name: "priority", Value: priority})...)
+					return headersFrame(getFields(tt.path, message.Field{Name: "priority", Value: priority})...)
 				}
 				slow := c.ask(request(tt.first))
 				slow.head()

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"unsafe"
 
-	"edgecdn/cache"
 	"edgecdn/internal/huffman"
+	"edgecdn/message"
 )
 
 // errQPACK is said of every field section that cannot be read.
@@ -140,14 +140,14 @@ func (s *section) string(bits uint) (string, bool) {
 func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // Encode appends the start of a response's field section: prefix, status and
-// fields. It is a cache.Encoder.
-func Encode(b []byte, status int, fields []cache.Field) []byte {
+// fields. It is a message.Encoder.
+func Encode(b []byte, status int, fields []message.Field) []byte {
 	b = append(b, 0, 0) // no entry required, base 0
 	b = appendField(b, ":status", strconv.Itoa(status))
 	return appendFields(b, fields)
 }
 
-func appendFields(b []byte, fields []cache.Field) []byte {
+func appendFields(b []byte, fields []message.Field) []byte {
 	for i := range fields {
 		b = appendField(b, fields[i].Name, fields[i].Value)
 	}

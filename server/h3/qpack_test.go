@@ -8,12 +8,12 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/server/gate"
 )
 
 // lines decodes a field section into a list.
-func lines(b []byte) (got []cache.Field, err error) {
+func lines(b []byte) (got []message.Field, err error) {
 	s := section{rest: b}
 	if err := s.prefix(); err != nil {
 		return nil, err
@@ -23,7 +23,7 @@ func lines(b []byte) (got []cache.Field, err error) {
 		if err != nil {
 			return nil, err
 		}
-		got = append(got, cache.Field{Name: name, Value: value})
+		got = append(got, message.Field{Name: name, Value: value})
 	}
 	return got, nil
 }
@@ -31,18 +31,18 @@ func lines(b []byte) (got []cache.Field, err error) {
 func TestEncode(t *testing.T) {
 	for _, tt := range []struct {
 		status int
-		fields []cache.Field
+		fields []message.Field
 		want   string
 	}{
 		{200, nil, "0000 d9"},
 		{206, nil, "0000 ff02"},
 		{418, nil, "0000 5f09 03343138"},
-		{304, []cache.Field{{Name: "vary", Value: "accept-encoding"}, {Name: "etag", Value: `"ab"`}}, "0000 da fb 57 04 22616222"},
-		{200, []cache.Field{{Name: "cache-status", Value: "edge"}, {Name: "age", Value: "7"}}, ""},
+		{304, []message.Field{{Name: "vary", Value: "accept-encoding"}, {Name: "etag", Value: `"ab"`}}, "0000 da fb 57 04 22616222"},
+		{200, []message.Field{{Name: "cache-status", Value: "edge"}, {Name: "age", Value: "7"}}, ""},
 	} {
 		got := Encode(nil, tt.status, tt.fields)
 		back, err := lines(got)
-		want := append([]cache.Field{{Name: ":status", Value: fmt.Sprint(tt.status)}}, tt.fields...)
+		want := append([]message.Field{{Name: ":status", Value: fmt.Sprint(tt.status)}}, tt.fields...)
 		if err != nil || !reflect.DeepEqual(back, want) {
 			t.Errorf("%d %v came back as %v, %v", tt.status, tt.fields, back, err)
 		}
@@ -56,7 +56,7 @@ func TestEncode(t *testing.T) {
 func TestExample(t *testing.T) {
 	b, _ := hex.DecodeString("0000510b2f696e6465782e68746d6c")
 	got, err := lines(b)
-	if want := []cache.Field{{Name: ":path", Value: "/index.html"}}; err != nil || !reflect.DeepEqual(got, want) {
+	if want := []message.Field{{Name: ":path", Value: "/index.html"}}; err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%v, %v", got, err)
 	}
 }
@@ -90,7 +90,7 @@ func TestIntegers(t *testing.T) {
 // FuzzFieldSection has no bytes crash the decoder, and what it reads come back
 // when it is written.
 func FuzzFieldSection(f *testing.F) {
-	for _, fields := range [][]cache.Field{nil, getFields("/"), getFields("/a?b", cache.Field{Name: "cookie", Value: "x"}, cache.Field{Name: "x-odd", Value: "\x00ü"})} {
+	for _, fields := range [][]message.Field{nil, getFields("/"), getFields("/a?b", message.Field{Name: "cookie", Value: "x"}, message.Field{Name: "x-odd", Value: "\x00ü"})} {
 		f.Add(appendFields([]byte{0, 0}, fields))
 	}
 	f.Add([]byte{0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f})

@@ -14,7 +14,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/quicvarint"
 
-	"edgecdn/cache"
+	"edgecdn/message"
 )
 
 // talk is a connection.
@@ -302,22 +302,24 @@ func varints(ns ...uint64) (b []byte) {
 }
 
 // headersFrame has a field section of literals and static lines.
-func headersFrame(fields ...cache.Field) []byte {
+func headersFrame(fields ...message.Field) []byte {
 	return frame(frameHeaders, appendFields([]byte{0, 0}, fields))
 }
 
 // getFields is a plain request.
-func getFields(path string, more ...cache.Field) []cache.Field { return fieldsOf("GET", path, more...) }
+func getFields(path string, more ...message.Field) []message.Field {
+	return fieldsOf("GET", path, more...)
+}
 
-func fieldsOf(method, path string, more ...cache.Field) []cache.Field {
-	return append([]cache.Field{
+func fieldsOf(method, path string, more ...message.Field) []message.Field {
+	return append([]message.Field{
 		{Name: ":method", Value: method}, {Name: ":scheme", Value: "https"},
 		{Name: ":authority", Value: "edge.test"}, {Name: ":path", Value: path},
 	}, more...)
 }
 
 // usual are fields that browsers send.
-var usual = []cache.Field{
+var usual = []message.Field{
 	{Name: "user-agent", Value: "Mozilla/5.0 (X11; Linux x86_64)"}, {Name: "accept", Value: "*/*"},
 	{Name: "accept-encoding", Value: "gzip, deflate, br"}, {Name: "cookie", Value: "a=1"},
 }

@@ -20,6 +20,7 @@ import (
 
 	"edgecdn/access"
 	"edgecdn/cache"
+	"edgecdn/message"
 	"edgecdn/route"
 	"edgecdn/server/gate"
 )
@@ -60,11 +61,11 @@ func (l *LogBuffer) String() string {
 }
 
 // MissAll is a lookup that finds nothing.
-func MissAll(*cache.Request) (cache.Hit, bool) { return cache.Hit{}, false }
+func MissAll(*message.Request) (cache.Hit, bool) { return cache.Hit{}, false }
 
 // Hooks returns hooks for hosts, all where there are none, before a lookup and a handler;
 // nil is one that misses, and one that says "made by the handler".
-func Hooks(t testing.TB, hosts []route.Host, lookup func(*cache.Request) (cache.Hit, bool), handler http.HandlerFunc) gate.Hooks {
+func Hooks(t testing.TB, hosts []route.Host, lookup func(*message.Request) (cache.Hit, bool), handler http.HandlerFunc) gate.Hooks {
 	t.Helper()
 	if hosts == nil {
 		hosts = []route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}}}

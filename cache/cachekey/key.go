@@ -1,0 +1,157 @@
+// Package cachekey builds the text of cache keys from a request and its route. The primary key
+// names the target; a variant's key adds the header values that Vary selects by (RFC 9111 2, 4.1).
+//
+// The text is a stored format (see ARCHITECTURE.md). The Append functions allocate nothing if the
+// buffer has room. A shared fetch must send the origin no more of the target than the key has, so
+// the proxy builds its request with the same functions.
+package cachekey
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"edgecdn/internal/target"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// keyMax bounds the text of a key; requests over it are not cached.
+const keyMax = 16 << 10
+
+// Append appends the primary key of r: scheme, host and target as the route's
+// rules see them, then the configured fields and cookies, each on a line of its
+// own. Targets have no line breaks, so lines cannot be forged.
+func Append(b []byte, r *message.Request) []byte {
+	b = AppendURL(b, r)
+	if r.Route.RulesKey != "" {
+		b = append(append(appendLine(b, "@rules"), '='), r.Route.RulesKey...)
+	}
+	if r.Route.KeyCountry {
+		b = append(append(appendLine(b, "@country"), '='), r.Country...)
+	}
+	if r.GraphQL != nil {
+		b = append(append(appendLine(b, "@graphql"), '='), r.GraphQL.Key...)
+	}
+	if version := r.Route.Version(); version != "" {
+		b = append(append(appendLine(b, "@version"), '='), version...)
+	}
+	key := &r.Route.Key
+	if r.Route.GraphQL && !slices.Contains(key.Headers, "origin") {
+		// GraphQL servers send CORS headers, and Vary, only to requests with an Origin.
+		if _, ok := r.Field("origin"); ok {
+			b = AppendHeader(appendLine(b, "origin"), r, "origin")
+		}
+	}
+	for _, name := range key.Headers {
+		b = appendLine(b, name)
+		b = AppendHeader(b, r, name)
+	}
+	if len(key.Cookies) > 0 || r.Route.Cookies.Any() {
+		var some [32]cookie // further ones go to the heap
+		for _, c := range keyedCookies(some[:0], r) {
+			b = append(appendLine(b, "cookie"), c.name...)
+			b = append(append(b, '='), c.value...)
+		}
+	}
+	return b
+}
+
+// AppendURL appends the part of the key that a purge by URL names.
+func AppendURL(b []byte, r *message.Request) []byte {
+	b = append(append(b, r.Scheme...), "://"...)
+	if hosted := r.Route.Key.Host; hosted == nil || *hosted {
+		b = append(b, r.Host...)
+	} else {
+		// No host of a request begins so: what one host has had for itself is not what
+		// all share when the rule changes.
+		b = append(append(b, '*'), r.Route.Host...)
+	}
+	return AppendTarget(b, r)
+}
+
+// AppendTarget appends the target as the key has it, which is what the origin is asked
+// for on behalf of all with the same key: in canonical form, with the parameters that
+// count.
+func AppendTarget(b []byte, r *message.Request) []byte {
+	path, query := message.SplitTarget(r.Target)
+	at := len(b)
+	b = append(b, path...)
+	if len(path) < len(r.Target) {
+		mark := len(b)
+		b = append(b, '?')
+		b = r.Route.AppendQuery(b, query)
+		if len(b) == mark+1 && query != "" { // all parameters were dropped
+			b = b[:mark]
+		}
+	}
+	return target.Rewrite(b, at)
+}
+
+func appendLine(b []byte, name string) []byte { return append(append(append(b, '\n'), name...), ':') }
+
+// appendValues appends all values of a field, white space trimmed, joined as a
+// list (RFC 9110 5.3): several lines and one with all of it are the same. Absent
+// and empty differ (RFC 9111 4.1).
+func appendValues(b []byte, fields []message.Field, name string) []byte {
+	before := "="
+	for i := range fields {
+		if fields[i].Name == name {
+			b = append(append(b, before...), strings.Trim(fields[i].Value, " \t")...)
+			before = ", "
+		} else if message.SameName(fields[i].Name, name) { // some origins read it as this header, others do not
+			b = append(append(appendLine(b, fields[i].Name), fields[i].Value...), '\n')
+		}
+	}
+	return b
+}
+
+// OmitsInput says whether a fetch for the store leaves out parameters or cookies of r.
+// What the origin answers to r itself is not what all with the same key may get then.
+func OmitsInput(r *message.Request) bool {
+	if query := r.Query(); len(r.Route.AppendQuery(nil, query)) != len(query) {
+		return true
+	}
+	return OnlyKeyCookies(r.Route) && hasUnkeyedCookies(r)
+}
+
+// Possible says whether the target can be part of a key: no control characters,
+// no line breaks, of bounded length.
+func Possible(r *message.Request) bool {
+	if len(r.Target) > keyMax || r.Target == "" || r.Target[0] != '/' {
+		return false
+	}
+	for i := range len(r.Target) {
+		if r.Target[i] <= ' ' || r.Target[i] == 0x7f {
+			return false
+		}
+	}
+	return true
+}
+
+// Host is the host that what is stored for r belongs to: its own, or one that
+// those who share the responses of a route have in common and no request can name.
+func Host(r *message.Request) string {
+	if hosted := r.Route.Key.Host; hosted == nil || *hosted {
+		return r.Host
+	}
+	return SharedHost(r.Route)
+}
+
+func SharedHost(r *route.Route) string { return "\n" + r.Host }
+
+// SplitsURL says whether requests for one URL may have different keys.
+func SplitsURL(rt *route.Route) bool {
+	return len(rt.Key.Headers)+len(rt.Key.Cookies) > 0 || rt.Cookies.Any() || rt.KeyCountry || rt.GraphQL || rt.RulesSplitKeys()
+}
+
+// RulesChanged says whether what began to be fetched at an order was stored under other rules
+// for keys than r's, so that a purge by URL may have missed it.
+func RulesChanged(r *message.Request, order uint64) bool {
+	since := &r.Route.KeysSince
+	if order >= max(since.All, since.Queries) {
+		return false
+	}
+	var room [512]byte // hits allocate nothing
+	return order < since.All || strings.IndexByte(r.Target, '?') >= 0 && bytes.IndexByte(AppendURL(room[:0], r), '?') >= 0
+}

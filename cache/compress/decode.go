@@ -1,0 +1,96 @@
+package compress
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"io"
+
+	"github.com/andybalholm/brotli"
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
+
+	"edgecdn/internal/buffers"
+	"edgecdn/route"
+)
+
+const (
+	// A body may become decodedRatio times as large as what was read of it and
+	// decodedSpare more, at most decodedMax in all. What goes beyond was made to, and
+	// is cut.
+	decodedRatio = 256
+	decodedSpare = 1 << 20
+	decodedMax   = 512 << 20
+	// decodedWindow is what a zstd body may ask its reader to remember (RFC 9659).
+	decodedWindow = 8 << 20
+)
+
+// ErrExpands means that a body decompresses to more than the limits allow.
+var ErrExpands = errors.New("compress: the decompressed body exceeds the limit")
+
+// HasSignature tells by a body's first bytes what an origin labelled and did not
+// encode, which is common: such a body is sent as it is. br has no mark.
+func HasSignature(coding int, head []byte) bool {
+	switch route.Codings[coding] {
+	case "gzip":
+		return bytes.HasPrefix(head, []byte{0x1f, 0x8b})
+	case "zstd":
+		return bytes.Equal(head, []byte{0x28, 0xb5, 0x2f, 0xfd})
+	}
+	return len(head) > 0
+}
+
+// Decoder reads the plain form of a body within the bounds.
+type Decoder struct {
+	in        countingReader
+	out       int64
+	plain     io.Reader
+	closeZstd func()
+}
+
+// NewDecoder returns a Decoder for a body in a coding. Close it unless there is an error.
+func NewDecoder(body io.Reader, coding int) (d *Decoder, err error) {
+	d = &Decoder{in: countingReader{Reader: body}}
+	coded := bufio.NewReaderSize(&d.in, buffers.Size)
+	switch route.Codings[coding] {
+	case "br":
+		d.plain = brotli.NewReader(coded)
+	case "gzip":
+		d.plain, err = gzip.NewReader(coded)
+	default:
+		var decoder *zstd.Decoder
+		decoder, err = zstd.NewReader(coded, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
+			zstd.WithDecoderMaxWindow(decodedWindow))
+		if err == nil {
+			d.plain, d.closeZstd = decoder, decoder.Close
+		}
+	}
+	return d, err
+}
+
+// Close releases the Decoder.
+func (d *Decoder) Close() error {
+	if d.closeZstd != nil {
+		d.closeZstd()
+	}
+	return nil
+}
+
+func (d *Decoder) Read(p []byte) (int, error) {
+	n, err := d.plain.Read(p)
+	if d.out += int64(n); d.out > min(decodedMax, decodedSpare+decodedRatio*d.in.n) {
+		return 0, ErrExpands
+	}
+	return n, err
+}
+
+type countingReader struct {
+	io.Reader
+	n int64
+}
+
+func (r *countingReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.n += int64(n)
+	return n, err
+}

@@ -1,0 +1,138 @@
+package compress
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+
+	"github.com/andybalholm/brotli"
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
+
+	"edgecdn/internal/buffers"
+	"edgecdn/route"
+)
+
+const (
+	// QueueMax bounds the queue; what does not fit is asked for again later.
+	QueueMax = 256
+	// gainShare of its bytes must be saved for a coded body to be kept.
+	gainShare = 10
+	// zstdWindow keeps within what clients must be able to undo (RFC 9659) and what
+	// one encoder may hold.
+	zstdWindow = 1 << 20
+
+	brotliQuality = 5
+	gzipLevel     = 6
+	// Of br while a body passes, and the window of that and of zstd, as a power of two.
+	passingQuality = 4
+	passingWindow  = 18
+)
+
+// BodyMax is the size over which bodies are not encoded: it bounds what one
+// costs, to the processor and to those behind it in the queue.
+const BodyMax = 8 << 20
+
+// ErrNoGain means that compression saves too little to be worth storing.
+var ErrNoGain = errors.New("compress: the compressed body is hardly smaller")
+
+// Mode says what an Encoder is tuned for.
+type Mode int
+
+// The modes.
+const (
+	Stored  Mode = iota // small output, which is sent many times
+	Passing             // little memory and CPU, since many encoders run concurrently
+)
+
+// encoders has the idle encoders of each mode and coding.
+var encoders = [Passing + 1][len(route.Codings)]sync.Pool{}
+
+// Encoder compresses one body.
+type Encoder struct {
+	codec
+	pool *sync.Pool
+}
+
+type codec interface {
+	io.WriteCloser
+	Flush() error
+	Reset(io.Writer)
+}
+
+// NewEncoder returns an Encoder that writes to w. Close ends the body.
+func NewEncoder(w io.Writer, coding int, mode Mode) Encoder {
+	pool := &encoders[mode][coding]
+	c, ok := pool.Get().(codec)
+	if !ok {
+		c = newCodec(route.Codings[coding], mode)
+	}
+	c.Reset(w)
+	return Encoder{c, pool}
+}
+
+// Release makes the Encoder's memory available for another body.
+func (e Encoder) Release() {
+	e.Reset(io.Discard)
+	e.pool.Put(e.codec)
+}
+
+func newCodec(coding string, mode Mode) (c codec) {
+	options, window := brotli.WriterOptions{Quality: brotliQuality}, zstdWindow
+	if mode == Passing {
+		options, window = brotli.WriterOptions{Quality: passingQuality, LGWin: passingWindow}, 1<<passingWindow
+	}
+	var err error
+	switch coding {
+	case "br":
+		c = brotli.NewWriterOptions(nil, options)
+	case "gzip":
+		c, err = gzip.NewWriterLevel(nil, gzipLevel)
+	default:
+		c, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(window))
+	}
+	if err != nil {
+		panic(err) // the options are constants
+	}
+	return c
+}
+
+// Body compresses a whole body into w and returns the compressed size. It stops with ErrNoGain
+// as soon as the output is too large.
+func Body(ctx context.Context, w io.Writer, body *io.SectionReader, coding int) (int64, error) {
+	out := &gainWriter{to: w, max: body.Size() - body.Size()/gainShare - 1}
+	encoder := NewEncoder(out, coding, Stored)
+	defer encoder.Release()
+	buffer := buffers.Get()
+	defer buffers.Put(buffer)
+	for ctx.Err() == nil {
+		n, err := body.Read(buffer[:])
+		if _, err := encoder.Write(buffer[:n]); err != nil {
+			return 0, err
+		}
+		if err == io.EOF {
+			err = encoder.Close()
+			return out.written, err
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	return 0, ctx.Err()
+}
+
+// gainWriter fails as soon as the gain is too small.
+type gainWriter struct {
+	to           io.Writer
+	written, max int64
+}
+
+func (w *gainWriter) Write(p []byte) (int, error) {
+	if w.written+int64(len(p)) > w.max {
+		return 0, ErrNoGain
+	}
+	n, err := w.to.Write(p)
+	w.written += int64(n)
+	return n, err
+}

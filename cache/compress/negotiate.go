@@ -1,0 +1,211 @@
+// Package compress implements the content codings br, gzip and zstd (RFC 9110 8.4): negotiation,
+// encoders, decoders with limits on expansion, the ETags of recoded bodies, and a queue for
+// compressing in the background. It knows nothing of stored responses.
+//
+// A single coding is an index into route.Codings.
+package compress
+
+import (
+	"math/bits"
+	"strings"
+
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// Set is a set of codings, bit i for route.Codings[i].
+type Set uint8
+
+// preferredOrder numbers the codings as we like them, for clients to whom they are
+// equal: br makes the least bytes, zstd is the cheapest to undo.
+var preferredOrder = [...]int{0, 2, 1}
+
+// Weights are what a client says of the codings, in thousandths; 0 is a refusal.
+type Weights struct {
+	of       [len(route.Codings)]int16
+	identity int16 // unsaid where the client does not speak of it
+}
+
+// unspecified is the weight of what a client does not name.
+const unspecified = -1
+
+// ParseWeights reads all Accept-Encoding lines. "*" speaks for what is not named;
+// of several weights of one coding the highest counts.
+func ParseWeights(fields []message.Field) Weights {
+	w := Weights{identity: unspecified}
+	for i := range w.of {
+		w.of[i] = unspecified
+	}
+	others := int16(unspecified)
+	for i := range fields {
+		if fields[i].Name != message.AcceptEncoding {
+			continue
+		}
+		for rest := fields[i].Value; rest != ""; {
+			var coding, params string
+			coding, params, rest = nextCoding(rest)
+			if of := w.named(coding, &others); of != nil {
+				*of = max(*of, quality(params))
+			}
+		}
+	}
+	for i := range w.of {
+		if w.of[i] == unspecified {
+			w.of[i] = max(others, 0)
+		}
+	}
+	if w.identity == unspecified && others == 0 {
+		w.identity = 0
+	}
+	return w
+}
+
+// nextCoding cuts the first member off a list: a name and what follows it.
+func nextCoding(list string) (coding, params, rest string) {
+	i := 0
+	for i < len(list) && (list[i] == ' ' || list[i] == '\t' || list[i] == ',') {
+		i++
+	}
+	from := i
+	for i < len(list) && list[i] != ',' && list[i] != ';' && list[i] != ' ' && list[i] != '\t' {
+		i++
+	}
+	coding = list[from:i]
+	from = i
+	for i < len(list) && list[i] != ',' {
+		i++
+	}
+	return coding, list[from:i], list[i:]
+}
+
+// named returns the weight that a name speaks of, nil for what we do not know.
+func (w *Weights) named(coding string, others *int16) *int16 {
+	for i, known := range route.Codings {
+		if len(coding) == len(known) && (coding == known || strings.EqualFold(coding, known)) {
+			return &w.of[i]
+		}
+	}
+	switch {
+	case coding == "*":
+		return others
+	case strings.EqualFold(coding, "identity"):
+		return &w.identity
+	case strings.EqualFold(coding, "x-gzip"): // RFC 9110 8.4.1.3
+		return w.named("gzip", others)
+	}
+	return nil
+}
+
+// quality returns the weight among what follows a name, 1000 where there is none or
+// what there is is no qvalue (RFC 9110 12.4.2). What makes no list member of it has
+// no say.
+func quality(params string) int16 {
+	params = strings.TrimLeft(params, " \t")
+	if params != "" && params[0] != ';' {
+		return unspecified
+	}
+	for params != "" {
+		var param string
+		param, params, _ = strings.Cut(params, ";")
+		param = strings.Trim(param, " \t")
+		if len(param) >= 2 && param[0]|0x20 == 'q' && param[1] == '=' {
+			return qvalue(param[2:])
+		}
+	}
+	return 1000
+}
+
+// qvalue reads 0 to 1 with any number of decimals. What is more than 0 does not
+// become 0 by being rounded.
+func qvalue(s string) int16 {
+	if s == "" || s[0] != '0' || len(s) > 1 && s[1] != '.' {
+		return 1000
+	}
+	q, unit, more := int16(0), int16(100), false
+	for i := 2; i < len(s); i++ {
+		if s[i] < '0' || s[i] > '9' {
+			return 1000
+		}
+		more = more || s[i] != '0'
+		q += int16(s[i]-'0') * unit
+		unit /= 10
+	}
+	if q == 0 && more {
+		return 1
+	}
+	return q
+}
+
+// Accepted returns the codings that are not refused.
+func (w *Weights) Accepted() (set Set) {
+	for i, q := range w.of {
+		if q > 0 {
+			set |= 1 << i
+		}
+	}
+	return set
+}
+
+// Best returns the coding among some that the client likes best and at least as
+// much as none at all; -1 where there is none.
+func (w *Weights) Best(among Set) int {
+	best, most := -1, max(w.identity, 1)
+	for _, i := range preferredOrder {
+		if q := w.of[i]; among&(1<<i) != 0 && q >= most && (best < 0 || q > w.of[best]) {
+			best = i
+		}
+	}
+	return best
+}
+
+// Accepted returns the codings that a request takes.
+func Accepted(fields []message.Field) Set {
+	w := ParseWeights(fields)
+	return w.Accepted()
+}
+
+// Of returns the coding of a response as a set of one; none for identity,
+// and for what we do not know: several at once among them.
+func Of(fields []message.Field) Set {
+	values := message.Values(fields, "content-encoding")
+	if len(values) != 1 {
+		return 0
+	}
+	w, others := Weights{}, int16(0)
+	if of := w.named(strings.Trim(values[0], " \t"), &others); of != nil {
+		*of = 1
+	}
+	return w.Accepted()
+}
+
+// Append writes the set as a field value: "br, gzip", or "identity".
+func (a Set) Append(b []byte) []byte {
+	if a == 0 {
+		return append(b, "identity"...)
+	}
+	first := true
+	for i, coding := range route.Codings {
+		if a&(1<<i) == 0 {
+			continue
+		}
+		if !first {
+			b = append(b, ", "...)
+		}
+		first = false
+		b = append(b, coding...)
+	}
+	return b
+}
+
+// DescribesBytes names the fields of a response that hold for its bytes as they
+// are stored and not for the same in another coding.
+func DescribesBytes(name string) bool {
+	switch name {
+	case "etag", "content-encoding", "accept-ranges", "content-md5", "digest", "content-digest", "repr-digest":
+		return true
+	}
+	return false
+}
+
+// Only returns the coding of a set that has exactly one.
+func (a Set) Only() int { return bits.TrailingZeros8(uint8(a)) }

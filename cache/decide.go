@@ -1,0 +1,125 @@
+package cache
+
+// decide.go chooses the next step of a request. It changes nothing, so Explain uses it too.
+
+import (
+	"net/http"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/proxy"
+)
+
+// step is one thing that can happen to a request.
+type step int
+
+const (
+	stepProxy      step = iota + 1 // the proxy serves it alone
+	stepGraphQL                    // read the query, and rewrite the request for the lookup
+	stepLookup                     // find the stored response
+	stepStale                      // send it, and revalidate it in the background
+	stepHit                        // send it
+	stepFetch                      // fetch or revalidate the response for the store
+	stepFetchRange                 // fetch the slice in which the requested range starts
+	stepPass                       // forward the request as it is
+	stepRefuse                     // only-if-cached, and nothing usable is stored
+)
+
+// decision is a step with its arguments.
+type decision struct {
+	step   step
+	fwd    message.Fwd // for Cache-Status, as is detail
+	detail string
+
+	serve       func(*proxy.Exchange) // stepProxy
+	collapse    bool                  // stepFetch: other requests may share the fetch
+	offset      int64                 // stepFetchRange
+	uncacheable string                // why a recent response for the key was not stored
+}
+
+// classify chooses the first step, from the request alone.
+func (x *exchange) classify() decision {
+	r := x.r
+	switch serve, why := x.cache.proxy.Handler(r); {
+	case serve != nil:
+		return decision{step: stepProxy, serve: serve, detail: why}
+	case x.conds.Upgrade: // the request is valid without it (RFC 9110 7.8)
+		return decision{step: stepPass, fwd: message.FwdBypass, detail: "upgrade-ignored"}
+	case r.Route.Bypass:
+		return decision{step: stepPass, fwd: message.FwdBypass}
+	case hasGraphQLCookie(r):
+		return decision{step: stepPass, fwd: message.FwdRequest, detail: "graphql-cookie"}
+	case isGraphQL(r):
+		return decision{step: stepGraphQL}
+	case r.Method != http.MethodGet && r.Method != http.MethodHead:
+		return decision{step: stepPass, fwd: message.FwdMethod}
+	case r.HasBody || !cachekey.Possible(r):
+		return decision{step: stepPass, fwd: message.FwdRequest}
+	}
+	return decision{step: stepLookup}
+}
+
+// decide chooses the step after a lookup. has reports whether a key is in the store.
+func (x *exchange) decide(fd *found, now int64, has func(key string) bool) (d decision) {
+	if fd.resp == nil {
+		d = x.decideMiss(fd)
+	} else {
+		d = x.decideStored(fd, now, has)
+	}
+	if d.step != stepHit && d.step != stepStale && x.conds.OnlyIfCached(x.r) {
+		return decision{step: stepRefuse}
+	}
+	return d
+}
+
+func (x *exchange) decideStored(fd *found, now int64, has func(key string) bool) decision {
+	use, fwd := x.conds.Use(x.r, fd.resp, now)
+	if x.peer != nil && fd.resp.Usable(now) != policy.UseFresh {
+		use, fwd = policy.UseValidate, message.FwdStale
+	}
+	switch why := x.unfit(fd.resp); {
+	case why != "":
+		return decision{step: stepPass, fwd: fwd, detail: why}
+	case (x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)) && (use == policy.UseValidate || !x.complete(fd, has)):
+		// Neither a 304 nor a missing slice may be stored (RFC 9111 5.2.1.5).
+		return decision{step: stepPass, fwd: fwd, detail: "request-no-store"}
+	case use == policy.UseFresh:
+		return decision{step: stepHit}
+	case use == policy.UseStale:
+		return decision{step: stepStale, fwd: message.FwdStale}
+	}
+	return decision{step: stepFetch, fwd: fwd, collapse: true}
+}
+
+func (x *exchange) decideMiss(fd *found) decision {
+	r := x.r
+	private := x.conds.Authorization || x.conds.NoStore(r)
+	switch why := x.hitForMissReason(fd.key); {
+	case why != "":
+		return decision{step: stepPass, fwd: fd.fwd, detail: "hit-for-miss", uncacheable: why}
+	case x.cache.filling(fd.key):
+	case private && (r.Method == http.MethodHead || cachekey.OmitsInput(r)):
+		return decision{step: stepPass, fwd: fd.fwd} // a shared fetch would hardly get this client's response
+	case r.Method == http.MethodGet && x.conds.Range != "" && !policy.IsWholeRange(x.conds.Range):
+		offset, ok := policy.FirstRangeStart(x.conds.Range)
+		if !ok || x.conds.RepeatedRange || private {
+			return decision{step: stepPass, fwd: fd.fwd}
+		}
+		return decision{step: stepFetchRange, fwd: fd.fwd, offset: offset}
+	}
+	return decision{step: stepFetch, fwd: fd.fwd, collapse: !private}
+}
+
+// unfit returns why a stored response, fresh or not, cannot serve this request, or "".
+func (x *exchange) unfit(p *policy.Response) string {
+	switch {
+	case !x.conds.MayShare(p):
+		return "authorization"
+	case !x.conds.MetBy(p):
+		return "precondition"
+	case p.Sliced() && x.peer == nil && policy.MustDecompress(x.r, p):
+		return "coding" // slices are not decompressed; the origin may have another coding
+	}
+	return ""
+}

@@ -1,0 +1,72 @@
+package cache
+
+// pass.go forwards a request as it is, and applies the response's effects on the cache.
+
+import (
+	"io"
+	"net/http"
+	"time"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/message"
+)
+
+// pass forwards the request as it is and relays the response.
+func (x *exchange) pass(fwd message.Fwd, detail string) {
+	c, r := x.cache, x.r
+	r.Outcome = message.Outcome{Fwd: fwd, Detail: detail}
+	if x.viaPeer = false; x.refusePeer("pass") {
+		return
+	}
+	posted := x.beginPost()
+	if posted != nil {
+		defer c.forget(posted)
+	}
+	resp, err := x.client.Forward()
+	switch {
+	case err != nil:
+		x.client.FailFetch(err)
+		return
+	case resp.ProxyStatus != "": // a fallback says nothing about what is stored
+		x.client.Relay(&resp)
+		return
+	}
+	kept := message.IsUnsafe(r.Method)
+	if kept && resp.StatusCode >= 200 && resp.StatusCode < 400 {
+		c.invalidateAfter(r, resp.Fields, posted)
+	}
+	if r.Method == http.MethodHead && !r.Route.Bypass && cachekey.Possible(r) && !cachekey.OmitsInput(r) && !hasGraphQLCookie(r) {
+		kept = x.learnFromHead(resp.Response, &resp.Received)
+	}
+	if posted != nil {
+		if keeping := posted.keepPost(resp.Response, &resp.Received); keeping != nil {
+			defer keeping.end()
+			resp.Body = struct {
+				io.Reader
+				io.Closer
+			}{keeping, resp.Body}
+			o := &r.Outcome
+			o.Stored, o.HasTTL, o.TTL = true, true, keeping.response.TTL(time.Now().UnixNano())
+		} else {
+			c.forget(posted) // now: the response may last for hours
+		}
+	}
+	x.client.Relay(&resp)
+	r.Spent = !r.HasBody && !kept && x.client.Reusable()
+}
+
+// forward sends the request to the origin as it is, unless it wants no answer from
+// there.
+func (x *exchange) forward(fwd message.Fwd, detail string) {
+	if x.conds.OnlyIfCached(x.r) {
+		x.failUncached()
+		return
+	}
+	x.pass(fwd, detail)
+}
+
+// failUncached answers only-if-cached where nothing stored can (RFC 9111 5.2.1.7).
+func (x *exchange) failUncached() {
+	x.r.Outcome = message.Outcome{Detail: "only-if-cached"}
+	x.fail(http.StatusGatewayTimeout, "proxy_internal_response", "nothing is stored and the request wants no other answer (only-if-cached)")
+}

@@ -1,0 +1,55 @@
+package policy
+
+// block.go keeps a response's header in the wire format of each protocol.
+
+import (
+	"bytes"
+	"encoding/binary"
+	"sync/atomic"
+	"unsafe"
+
+	"edgecdn/message"
+)
+
+// Prepare decodes a stored header for lookups and estimates its memory. encoders may be nil.
+func Prepare(header []byte, encoders *[message.ProtoCount]message.Encoder) (*Response, int64, error) {
+	p, err := Decode(header)
+	if err != nil {
+		return nil, 0, err
+	}
+	if p.varyBy == nil && !p.sliced && p.trailers == nil { // else there is no Hit
+		p.encoders = encoders
+	}
+	const fieldSize, responseSize = 32, 256
+	block := len(header) // about; few are asked for by several protocols
+	return p, int64(block + responseSize + fieldSize*(len(p.trailers)+len(p.varyBy))), nil
+}
+
+const (
+	// blockMax bounds the blocks that are kept: there may be three of a header, and the
+	// memory of one is accounted for.
+	blockMax = 4 << 10
+	// blockLength is the room before each for its length.
+	blockLength = 4
+)
+
+// Block returns the header of a whole answer with a body of that length as a protocol
+// sends it, without what differs from answer to answer; nil where the protocol's engine
+// wants none. It is made for the first hit that wants it.
+func (p *Response) Block(proto message.Proto, length int64) []byte {
+	kept := &p.blocks[proto-1]
+	if first := (*byte)(atomic.LoadPointer(kept)); first != nil {
+		n := binary.LittleEndian.Uint32(unsafe.Slice(first, blockLength))
+		return unsafe.Slice(first, blockLength+n)[blockLength:]
+	}
+	if p.encoders == nil || p.encoders[proto-1] == nil {
+		return nil
+	}
+	fields := AppendHeader(make([]message.Field, 0, message.UsualFields), new(message.Request), p, &Selection{Status: p.status, Length: length, Size: length})
+	b := bytes.Clone(p.encoders[proto-1](make([]byte, blockLength, 1024), p.status, fields))
+	binary.LittleEndian.PutUint32(b, uint32(len(b)-blockLength))
+	if len(b) <= blockMax {
+		atomic.StorePointer(kept, unsafe.Pointer(&b[0]))
+	}
+	return b[blockLength:]
+}

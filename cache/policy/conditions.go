@@ -1,0 +1,214 @@
+package policy
+
+// conditions.go evaluates the preconditions of a client's request (RFC 9110 13).
+
+import (
+	"strings"
+
+	"edgecdn/cache/compress"
+	"edgecdn/message"
+)
+
+// Conditions are the precondition fields of a request, found in one pass.
+type Conditions struct {
+	ifMatch, ifNoneMatch                  string
+	hasIfMatch, hasIfNoneMatch            bool
+	ifModifiedSince, ifUnmodifiedSince    string
+	Range, ifRange                        string
+	RepeatedRange                         bool
+	Authorization, Upgrade, hasDirectives bool
+	Connection                            bool // lists fields that end here (Request.DropConnectionFields)
+	negotiation                                // with the stored response at hand
+}
+
+// ParseConditions reads the fields that decide how a stored response answers.
+// Several If-None-Match lines are taken as one list.
+func ParseConditions(fields []message.Field) (c Conditions) {
+	for i := range fields {
+		name, value := fields[i].Name, fields[i].Value
+		switch name {
+		case "if-none-match":
+			c.ifNoneMatch = joinLists(c.ifNoneMatch, value, c.hasIfNoneMatch)
+			c.hasIfNoneMatch = true
+		case "if-match":
+			c.ifMatch = joinLists(c.ifMatch, value, c.hasIfMatch)
+			c.hasIfMatch = true
+		case "if-modified-since": // a second one makes no date of both (RFC 9110 13.1.3)
+			c.ifModifiedSince = joinLists(c.ifModifiedSince, value, c.ifModifiedSince != "")
+		case "if-unmodified-since":
+			c.ifUnmodifiedSince = joinLists(c.ifUnmodifiedSince, value, c.ifUnmodifiedSince != "")
+		case "range":
+			c.RepeatedRange = c.RepeatedRange || c.Range != ""
+			c.Range = value
+		case "if-range":
+			c.ifRange = joinLists(c.ifRange, value, c.ifRange != "")
+		case "authorization":
+			c.Authorization = true
+		case "upgrade":
+			c.Upgrade = true
+		case "connection":
+			c.Connection = c.Connection || !message.IsPlainConnection(value)
+		case "cache-control", "pragma":
+			c.hasDirectives = true
+		}
+	}
+	return c
+}
+
+func joinLists(a, b string, has bool) string {
+	if !has {
+		return b
+	}
+	return a + "," + b
+}
+
+// ForOrigin says whether the request carries conditions that only an origin may
+// answer in the negative (RFC 9111 4.3.2).
+func (c *Conditions) ForOrigin() bool { return c.hasIfMatch || c.ifUnmodifiedSince != "" }
+
+// MetBy says whether p meets the conditions for the origin. Where it does not, the
+// origin must be asked with them: what is stored can serve those that it meets, but
+// is no ground for a 412 (RFC 9111 4.3.2, RFC 9110 13.1.1).
+func (c *Conditions) MetBy(p *Response) bool {
+	switch {
+	case p.status != 200 || !c.ForOrigin():
+		return true
+	case c.hasIfMatch:
+		return matchAny(c.ifMatch, p.etag, true)
+	}
+	t, ok := message.ParseDate(c.ifUnmodifiedSince)
+	return !ok || p.lastModified == 0 || p.lastModified <= t.Unix()
+}
+
+// evaluate returns the status that a stored response answers with, its own or
+// 304, in the order of RFC 9110 13.2.2. Conditions hold for 200 only.
+func (c *Conditions) evaluate(p *Response) int {
+	if p.status != 200 {
+		return p.status
+	}
+	switch {
+	case c.hasIfNoneMatch:
+		if matchAny(c.ifNoneMatch, p.etag, false) {
+			return 304
+		}
+	case c.ifModifiedSince != "":
+		if t, ok := message.ParseDate(c.ifModifiedSince); ok && p.modified() != 0 && p.modified() <= t.Unix() {
+			return 304
+		}
+	}
+	return p.status
+}
+
+// modified is Last-Modified, or Date where there is none (RFC 9111 4.3.2).
+func (p *Response) modified() int64 {
+	if p.lastModified != 0 {
+		return p.lastModified
+	}
+	if s, ok := p.field("date"); ok {
+		if t, ok := message.ParseDate(s); ok {
+			return t.Unix()
+		}
+	}
+	return 0
+}
+
+// matchAny reports whether an entity-tag list or "*" holds tag. The strong
+// comparison wants both strong (RFC 9110 8.8.3.2). What is not an entity-tag in
+// the list matches nothing.
+func matchAny(list, tag string, strong bool) bool {
+	_, ok := matchETag(list, tag, strong)
+	return ok
+}
+
+// matchETag is matchAny that also returns what matched, where it is strong: tag, or that of a
+// body that the edge has made of the one with tag.
+func matchETag(list, tag string, strong bool) (matched string, ok bool) {
+	if strings.Trim(list, " \t") == "*" {
+		return "", true
+	}
+	if tag == "" || strong && strings.HasPrefix(tag, "W/") {
+		return "", false
+	}
+	opaque := strings.TrimPrefix(tag, "W/")
+	for list != "" {
+		list = strings.TrimLeft(list, " \t,")
+		weak := strings.HasPrefix(list, "W/")
+		rest := strings.TrimPrefix(list, "W/")
+		if !strings.HasPrefix(rest, `"`) {
+			list = skipToComma(list)
+			continue
+		}
+		end := strings.IndexByte(rest[1:], '"')
+		if end < 0 {
+			return "", false
+		}
+		if one := rest[:end+2]; (one == opaque || compress.IsDerivedETag(one, opaque)) && !(strong && weak) {
+			if weak {
+				one = ""
+			}
+			return one, true
+		}
+		list = rest[end+2:]
+	}
+	return "", false
+}
+
+// rangeApplies evaluates If-Range (RFC 9110 13.1.5): only a strong validator
+// that matches exactly lets the range through.
+func (c *Conditions) rangeApplies(p *Response) bool {
+	if c.ifRange == "" {
+		return true
+	}
+	if validETag(c.ifRange) {
+		return !strings.HasPrefix(c.ifRange, "W/") && c.ifRange == p.etag
+	}
+	t, ok := message.ParseDate(c.ifRange)
+	if !ok || c.mayDiffer() || p.lastModified == 0 || t.Unix() != p.lastModified {
+		return false
+	}
+	return p.strongDate()
+}
+
+// strongDate says whether Last-Modified is a strong validator: the response was
+// made well after it (RFC 9110 8.8.2.2).
+func (p *Response) strongDate() bool {
+	s, _ := p.field("date")
+	date, ok := message.ParseDate(s)
+	return ok && p.lastModified != 0 && date.Unix()-p.lastModified >= 1
+}
+
+// NoStore reports whether the request forbids storing its response (RFC 9111 5.2.1.5).
+func (c *Conditions) NoStore(r *message.Request) bool {
+	return c.hasDirectives && parseDirectives(r.Fields, "cache-control").noStore
+}
+
+// HasDirectives reports whether the request has cache directives and the route honours them.
+func (c *Conditions) HasDirectives(r *message.Request) bool {
+	return c.hasDirectives && r.Route.RequestDirectives
+}
+
+// OnlyIfCached reports whether the request forbids a fetch (RFC 9111 5.2.1.7).
+func (c *Conditions) OnlyIfCached(r *message.Request) bool {
+	return c.HasDirectives(r) && parseDirectives(r.Fields, "cache-control").onlyIfCached
+}
+
+// MayShare reports whether the request's Authorization, if any, allows using p (RFC 9111 3.5).
+func (c *Conditions) MayShare(p *Response) bool { return !c.Authorization || p.has(flagAuthorized) }
+
+// Use returns how p may be used for the request now, and the reason to give if it is forwarded.
+func (c *Conditions) Use(r *message.Request, p *Response, now int64) (Use, message.Fwd) {
+	if c.HasDirectives(r) {
+		return p.usableFor(parseDirectives(r.Fields, "cache-control"), parseDirectives(r.Fields, "pragma").noCache, now)
+	}
+	if u := p.Usable(now); u != UseValidate {
+		return u, message.FwdRequest
+	}
+	return UseValidate, message.FwdStale
+}
+
+// ClientETag returns the strong ETag in If-None-Match that is the origin's tag or was derived
+// from it, or "".
+func (c *Conditions) ClientETag(tag string) string {
+	known, _ := matchETag(c.ifNoneMatch, tag, false)
+	return known
+}

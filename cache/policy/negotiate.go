@@ -1,0 +1,112 @@
+package policy
+
+// negotiate.go decides in which content coding a stored response is sent (RFC 9110 12.5.3).
+
+import (
+	"mime"
+	"path"
+	"strings"
+
+	"edgecdn/cache/compress"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// compressible says whether the edge may encode a response that it is about to store.
+// length is the body's, -1 where unknown.
+func (p *Response) compressible(rt *route.Route, length int64, trailers bool) bool {
+	if _, coded := p.field("content-encoding"); coded || trailers {
+		return false
+	}
+	contentType, _ := p.field("content-type")
+	return p.status == 200 && !p.has(flagNoTransform) && rt.Compressible(contentType) &&
+		(length < 0 || length >= rt.CompressBytesMin && length <= compress.BodyMax)
+}
+
+// indexCodings is index for what negotiation asks.
+func (p *Response) indexCodings(fields []message.Field) {
+	p.coded = compress.Of(fields)
+	p.negotiable = (p.salt != "" || p.coded != 0) && p.varyBy == nil && !p.sliced && p.status == 200 && !p.has(flagNoTransform)
+	if p.addVary = p.negotiable; !p.negotiable {
+		return
+	}
+	names, _ := VaryNames(fields)
+	for _, name := range names {
+		p.addVary = p.addVary && name != message.AcceptEncoding
+	}
+}
+
+// negotiation is what a request and a stored response agree on.
+type negotiation struct {
+	weights compress.Weights
+	// encode are the codings in which the client may get a body that is stored
+	// without one.
+	encode compress.Set
+	// decode: the client does not take the coding that the body is stored in.
+	Decompress bool
+}
+
+// Negotiate finds out in which codings r may be answered from p, whose body has
+// size bytes, -1 where that is not known. A route without codings makes none.
+func (c *Conditions) Negotiate(r *message.Request, p *Response, size int64) {
+	c.negotiation = negotiation{}
+	if !p.negotiable || r.PeerLevel != message.LevelClient || c.hasDirectives && parseDirectives(r.Fields, "cache-control").noTransform { // RFC 9111 5.2.1.6
+		return
+	}
+	c.weights = compress.ParseWeights(r.Fields)
+	if p.coded != 0 {
+		c.Decompress = c.weights.Accepted()&p.coded == 0 && !isCompressedFile(r, p)
+		return
+	}
+	if size < 0 || size >= r.Route.CompressBytesMin && size <= compress.BodyMax {
+		c.encode = c.weights.Accepted() & compress.Set(r.Route.Codings)
+	}
+}
+
+// mayDiffer says whether the client might get other bytes than the stored ones.
+func (n *negotiation) mayDiffer() bool { return n.Decompress || n.encode != 0 }
+
+// WantsCompressed says whether a coded body may take the place of an answer's: not where
+// the client speaks of the plain bytes.
+func (c *Conditions) WantsCompressed(a *Selection) bool {
+	return c.encode != 0 && a.Status == 200 && !c.hasIfMatch
+}
+
+// isCompressedFile says whether the coded bytes of p are the file that r asks for: by the name
+// that it is saved under, or by its media type.
+func isCompressedFile(r *message.Request, p *Response) bool {
+	name := r.Path()
+	disposition, _ := p.field("content-disposition")
+	if _, params, err := mime.ParseMediaType(disposition); err == nil && params["filename"] != "" {
+		name = params["filename"]
+	}
+	switch strings.ToLower(path.Ext(name)) {
+	case ".gz", ".tgz", ".taz", ".gzip", ".svgz", ".emz", ".wmz", ".br", ".zst", ".tzst", ".zstd":
+		return true
+	case ".tar": // coded on its way
+		return false
+	}
+	contentType, _ := p.field("content-type")
+	contentType, _, _ = strings.Cut(strings.ToLower(contentType), ";")
+	for _, archive := range []string{"gzip", "zstd", "brotli", "x-tar", "gtar", "compressed", "-tgz", ".tar"} {
+		if strings.Contains(contentType, archive) {
+			return true
+		}
+	}
+	return false
+}
+
+// MustDecompress says whether r's client does not take the coding that p is stored in.
+func MustDecompress(r *message.Request, p *Response) bool {
+	return p.coded&^compress.Accepted(r.Fields) != 0 && !isCompressedFile(r, p)
+}
+
+// Coding returns the coding that the body is stored in; it is empty for identity.
+func (p *Response) Coding() compress.Set { return p.coded }
+
+// Negotiable reports whether the body may be sent in another coding than the stored one.
+func (p *Response) Negotiable() bool { return p.negotiable }
+
+// BestCoding returns the client's preferred coding among those that edge may produce for it,
+// or -1.
+func (c *Conditions) BestCoding(except compress.Set) int { return c.weights.Best(c.encode &^ except) }

@@ -1,0 +1,88 @@
+package policy
+
+// packed.go reads the fields of a stored response straight from their encoding. A decoded
+// list would take as much memory again, and the collector would have to scan it.
+
+import (
+	"iter"
+	"slices"
+
+	"edgecdn/message"
+)
+
+// packedFields is what appendFields writes; the zero value has no fields. It comes from pack
+// or from a decoder, so it is well formed.
+type packedFields struct{ encoded string }
+
+// pack copies fields.
+func pack(fields []message.Field) packedFields {
+	if len(fields) == 0 {
+		return packedFields{}
+	}
+	size := 2
+	for _, f := range fields {
+		size += len(f.Name) + len(f.Value) + 3
+	}
+	return packedFields{message.View(appendFields(make([]byte, 0, size), fields))}
+}
+
+// packedFields checks a list of fields and returns it undecoded.
+func (d *decoder) packedFields() packedFields {
+	from := d.rest
+	n := d.count()
+	for range 2 * n {
+		d.string()
+	}
+	if n == 0 || d.err != nil {
+		return packedFields{}
+	}
+	return packedFields{from[:len(from)-len(d.rest)]}
+}
+
+func (p packedFields) empty() bool { return p.encoded == "" }
+
+// appendEncoded appends the same bytes as appendFields.
+func (p packedFields) appendEncoded(b []byte) []byte {
+	if p.empty() {
+		return appendFields(b, nil)
+	}
+	return append(b, p.encoded...)
+}
+
+// all yields the fields in order, without allocating.
+func (p packedFields) all() iter.Seq[message.Field] {
+	return func(yield func(message.Field) bool) {
+		for _, rest := cutLength(p.encoded); rest != ""; {
+			n, name := cutLength(rest)
+			m, value := cutLength(name[n:])
+			if !yield(message.Field{name[:n], value[:m]}) {
+				return
+			}
+			rest = value[m:]
+		}
+	}
+}
+
+// cutLength takes a varint off s. Unlike a decoder it checks nothing: hits call it.
+func cutLength(s string) (n int, rest string) {
+	for i := range len(s) {
+		if n |= int(s[i]&0x7f) << (7 * uint(i)); s[i] < 0x80 {
+			return n, s[i+1:]
+		}
+	}
+	return 0, ""
+}
+
+// list returns the fields in a new list, on the caller's stack if the caller does not keep it.
+func (p packedFields) list() []message.Field {
+	return p.appendTo(make([]message.Field, 0, message.UsualFields))
+}
+
+func (p packedFields) appendTo(fields []message.Field) []message.Field {
+	n, _ := cutLength(p.encoded)
+	fields = slices.Grow(fields, n)
+	for f := range p.all() {
+		fields = append(fields, f)
+	}
+	return fields
+}

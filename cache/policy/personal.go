@@ -1,0 +1,114 @@
+package policy
+
+// personal.go decides whether a response may go to other clients than the one that requested it.
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"edgecdn/internal/trace"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// personal returns why a response is for one client only, as a Cache-Status detail, or "".
+// Every way of sharing a response depends on it: fills, GraphQL results, event streams and
+// the Cache-Control that later caches receive. authorized says that the request had an
+// Authorization header that other clients may lack.
+func personal(rt *route.Route, fields []message.Field, c *directives, authorized bool) string {
+	_, cookie := message.Get(fields, "set-cookie")
+	names, known := VaryNames(fields)
+	switch {
+	case c.private:
+		return "private"
+	case authorized && !c.public && c.sMaxAge == absent && !c.mustRevalidate:
+		return "authorization" // RFC 9111 3.5
+	case cookie:
+		return "set-cookie"
+	case !known:
+		return "vary-star"
+	case slices.ContainsFunc(names, func(name string) bool { return setPerClient(rt, name) }):
+		return "vary-client"
+	}
+	return ""
+}
+
+// setPerClient reports whether edge gives a request header a different value for each client
+// or request. Variants are selected by the client's headers, which do not show that value.
+func setPerClient(rt *route.Route, name string) bool {
+	perClient := slices.ContainsFunc([]string{"x-forwarded-for", "forwarded", trace.IDField}, func(own string) bool {
+		_, replaced := rt.Request.Set[own]
+		return message.SameName(own, name) && !rt.Request.Removes(own) && !replaced
+	})
+	for _, e := range rt.RequestEdits() {
+		for _, part := range e.Value {
+			perClient = perClient || message.SameName(e.Name, name) && (part.Placeholder == "client" || part.Placeholder == "id")
+		}
+	}
+	return perClient
+}
+
+// clientControl returns the Cache-Control that the route sends to clients in place of the
+// response's own, or "" to keep that. It never makes a personal response public. stored says
+// that the response is already known not to be personal.
+func clientControl(r *message.Request, status int, contentType string, fields []message.Field, stored bool) string {
+	value := r.Route.CacheControl(status, contentType)
+	if value == "" {
+		return ""
+	}
+	own, configured := parseDirectives(fields, "cache-control"), parseDirectives([]message.Field{{"cache-control", value}}, "cache-control")
+	own.ignore(r.Route.Ignores(status, contentType))
+	_, authorized := r.Field("authorization")
+	switch {
+	case configured.noStore:
+		return value
+	case own.noStore, own.private && !configured.private:
+		return ""
+	case stored || configured.private || personal(r.Route, fields, &own, authorized) == "":
+		return value
+	}
+	private := "private"
+	for member := range strings.SplitSeq(value, ",") {
+		if name, _, _ := nextDirective(strings.ToLower(member)); name != "public" && name != "s-maxage" {
+			private += ", " + strings.TrimSpace(member)
+		}
+	}
+	return private
+}
+
+// applyClientControl puts what the route has clients told of a response in the place of what it
+// says itself. They count from now: for them the edge has made it.
+func applyClientControl(r *message.Request, fields []message.Field, status int, contentType string, stored bool, now time.Time) []message.Field {
+	control := clientControl(r, status, contentType, fields, stored)
+	if control == "" {
+		return fields
+	}
+	fields = slices.DeleteFunc(fields, func(f message.Field) bool {
+		switch f.Name {
+		case "cache-control", "expires", "pragma", "age", "date":
+			return true
+		}
+		return false
+	})
+	return append(fields, message.Field{"cache-control", control}, message.Field{"date", r.Date(now)})
+}
+
+// ApplyClientControl applies the route's cache_control to a response that is not stored.
+func ApplyClientControl(r *message.Request, fields []message.Field, status int, now time.Time) []message.Field {
+	contentType, _ := message.Get(fields, "content-type")
+	return applyClientControl(r, fields, status, contentType, false, now)
+}
+
+// ApplyClientControl applies the route's cache_control to headers that are sent from p.
+func (p *Response) ApplyClientControl(r *message.Request, fields []message.Field, now time.Time) []message.Field {
+	contentType, _ := p.field("content-type")
+	return applyClientControl(r, fields, p.status, contentType, true, now)
+}
+
+// IsPersonal reports whether a response is for one client only, by the origin's own headers:
+// the route's ignore does not apply.
+func IsPersonal(rt *route.Route, fields []message.Field) bool {
+	c, _ := effectiveDirectives(fields, rt.Targets)
+	return personal(rt, fields, &c, false) != ""
+}

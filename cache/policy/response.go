@@ -1,0 +1,197 @@
+package policy
+
+// response.go is the decoded header of a stored object.
+
+import (
+	"crypto/rand"
+	"net/http"
+	"strings"
+	"unsafe"
+
+	"edgecdn/cache/compress"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// Response is a decoded stored header. Immutable once made, but for what is known
+// of purges: freshening makes a new one. Instants and spans are in nanoseconds, instants since 1970.
+//
+// What a hit reads comes first, in three lines of the processor's cache, and is asked of
+// memory at once.
+type Response struct {
+	// varyBy and variants, of a vary marker: the request fields that select, and how many
+	// variants have been stored under its salt.
+	varyBy   []string
+	variants uint16
+	flags    uint8
+	// sliced: the body of total bytes is kept in slices (slices.go).
+	sliced bool
+	// What negotiation asks: whether the body may be sent in another coding, the one
+	// that it is stored in if we know it, and whether Vary has to name it.
+	negotiable, addVary bool
+	coded               compress.Set
+	status              int
+	// ageZero is the instant at which the response's Age was 0 (RFC 9111 4.2.3).
+	ageZero int64
+	// stale is, of one that is stored, atomic, the instant from which a soft purge makes
+	// it stale; 0 if none.
+	stale      int64
+	freshUntil int64
+
+	trailers []message.Field
+	// blocks are what block has made, atomic, each with its length before it.
+	blocks   [message.ProtoCount]unsafe.Pointer
+	encoders *[message.ProtoCount]message.Encoder // nil: none
+	fields   packedFields                         // end to end, lower-case names, sorted by name
+	// Windows after freshUntil in which a stale response may be used (RFC 5861).
+	staleWhileRevalidate, staleIfError int64
+
+	etag         string // as sent, W/ included; "" if none
+	lastModified int64  // seconds since 1970; 0 if none
+	total        int64
+	// salt is part of the keys of a marker's variants, of a body's slices, or of a
+	// response's coded bodies (compress.go).
+	salt string
+
+	_ [56]byte // so that the allocator begins it with a line
+}
+
+// Flags of an encoded response.
+const (
+	flagNoCache     = 1 << iota // validate before each use (RFC 9111 5.2.2.4)
+	flagNeverStale              // must-revalidate, proxy-revalidate
+	flagAuthorized              // may answer requests with Authorization (RFC 9111 3.5)
+	flagHeuristic               // lifetime is heuristic (RFC 9111 4.2.2)
+	flagNoTransform             // RFC 9111 5.2.2.6
+	flagSMaxAge                 // no client's max-stale counts (RFC 9111 5.2.2.10)
+)
+
+func (p *Response) has(flag uint8) bool { return p.flags&flag != 0 }
+
+// Age returns the current age in whole seconds (RFC 9111 4.2.3).
+func (p *Response) Age(now int64) int64 { return max(0, now-p.ageZero) / 1e9 }
+
+// TTL returns the seconds of freshness left, so that it and the age make up the
+// lifetime; negative when stale.
+func (p *Response) TTL(now int64) int64 {
+	d := p.StaleAt() - now
+	if d < 0 {
+		return (d - (1e9 - 1)) / 1e9
+	}
+	return (d + 1e9 - 1) / 1e9
+}
+
+// index fills in what is read out of the fields once and asked often.
+func (p *Response) index() {
+	fields := p.fields.list()
+	p.etag, _ = message.Get(fields, "etag")
+	if !validETag(p.etag) {
+		p.etag = ""
+	}
+	if s, ok := message.Get(fields, "last-modified"); ok {
+		if t, ok := message.ParseDate(s); ok {
+			p.lastModified = t.Unix()
+		}
+	}
+	p.indexCodings(fields)
+}
+
+func (p *Response) IsResponse() bool { return p.varyBy == nil && !p.fields.empty() }
+
+// field returns the first value of a field.
+func (p *Response) field(name string) (string, bool) {
+	for f := range p.fields.all() {
+		if f.Name == name {
+			return f.Value, true
+		}
+	}
+	return "", false
+}
+
+func newSalt() string {
+	salt := make([]byte, 8)
+	_, _ = rand.Read(salt) // never fails
+	return string(salt)
+}
+
+// validETag reports whether s is an entity-tag (RFC 9110 8.8.3).
+func validETag(s string) bool {
+	s = strings.TrimPrefix(s, "W/")
+	if len(s) < 2 || s[0] != '"' || s[len(s)-1] != '"' {
+		return false
+	}
+	for i := 1; i < len(s)-1; i++ {
+		if s[i] == '"' || s[i] < 0x21 || s[i] == 0x7f {
+			return false
+		}
+	}
+	return true
+}
+
+// Status returns the status code.
+func (p *Response) Status() int { return p.status }
+
+// Fields returns the headers in a new list.
+func (p *Response) Fields() []message.Field { return p.fields.list() }
+
+// Trailers returns the trailers, which must not be modified.
+func (p *Response) Trailers() []message.Field { return p.trailers }
+
+// ETag returns the ETag as the origin sent it, or "" if there is no valid one.
+func (p *Response) ETag() string { return p.etag }
+
+// Salt returns the random part of the keys of p's variants, slices or compressed bodies.
+func (p *Response) Salt() string { return p.salt }
+
+// Sliced reports whether p is the manifest of a body that is stored in slices.
+func (p *Response) Sliced() bool { return p.sliced }
+
+// Size returns the size of a sliced body.
+func (p *Response) Size() int64 { return p.total }
+
+// FreshUntil returns the end of the TTL. StaleAt also considers soft purges.
+func (p *Response) FreshUntil() int64 { return p.freshUntil }
+
+// Whole returns the stored form of a response with a body of that length, -1 if unknown. An error
+// page may replace an error's status, and keeps the error's TTL.
+func (p *Received) Whole(rt *route.Route, pageStatus int, length int64, trailers bool) *Response {
+	r := p.Response(rt)
+	if r.status >= http.StatusBadRequest {
+		r.status = pageStatus
+	}
+	if r.compressible(rt, length, trailers) {
+		r.salt = newSalt()
+		r.index()
+	}
+	return r
+}
+
+// Manifest returns the stored form of a response whose body is stored in slices.
+func (p *Received) Manifest(rt *route.Route, size int64) *Response {
+	r := p.Response(rt)
+	r.sliced, r.total, r.salt = true, size, newSalt()
+	return r
+}
+
+// Part returns the header of one of p's slices, or of a compressed copy of its body.
+func (p *Response) Part() *Response {
+	if p.sliced {
+		return &Response{status: http.StatusPartialContent, freshUntil: p.freshUntil}
+	}
+	return &Response{status: p.status, freshUntil: p.freshUntil}
+}
+
+// WithTrailers returns a copy with trailers. They may describe the bytes, so the body is not
+// compressed.
+func (p *Response) WithTrailers(trailers []message.Field) *Response {
+	whole := *p
+	whole.trailers, whole.salt = trailers, ""
+	return &whole
+}
+
+// ExpiredAt returns a copy whose TTL ends at an instant. No other goroutine may be using p.
+func (p *Response) ExpiredAt(at int64) *Response {
+	expired := *p
+	expired.freshUntil = at
+	return &expired
+}

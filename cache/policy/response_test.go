@@ -1,0 +1,168 @@
+package policy
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"unsafe"
+
+	"github.com/google/go-cmp/cmp"
+
+	"edgecdn/message"
+)
+
+func sample() *Response {
+	p := &Response{status: 200, flags: flagNoCache | flagAuthorized, ageZero: 5, freshUntil: -7,
+		staleWhileRevalidate: 1 << 40, staleIfError: 3,
+		fields:   pack([]message.Field{{"etag", `"1"`}, {"last-modified", "Mon, 01 Jan 2024 00:00:00 GMT"}, {"x", ""}}),
+		trailers: []message.Field{{"x-sum", "1"}}}
+	p.index()
+	return p
+}
+
+func TestResponseRoundTrip(t *testing.T) {
+	for name, want := range map[string]*Response{
+		"response": sample(),
+		"marker":   newMarker([]string{"accept", "accept-language"}),
+		"empty":    {status: 404},
+		"sliced":   {status: 200, sliced: true, total: 1 << 40, salt: "12345678"},
+	} {
+		got, err := Decode(want.Encode())
+		if err != nil {
+			t.Fatal(name, err)
+		}
+		if diff := cmp.Diff(want, got, cmp.AllowUnexported(Response{}, packedFields{})); diff != "" {
+			t.Error(name, diff)
+		}
+	}
+	if p := sample(); p.etag != `"1"` || p.lastModified != 1704067200 {
+		t.Error("validators were not read", p.etag, p.lastModified)
+	}
+}
+
+func TestDecodeRefusesDamage(t *testing.T) {
+	whole := sample().Encode()
+	for n := range whole {
+		if _, err := Decode(whole[:n]); err == nil {
+			t.Errorf("the first %d of %d bytes were taken", n, len(whole))
+		}
+	}
+	if _, err := Decode(append(whole, 0)); err == nil {
+		t.Error("a byte too many was taken")
+	}
+	newer := append([]byte{codecVersion + 1}, whole[1:]...)
+	if _, err := Decode(newer); err == nil {
+		t.Error("a newer version was taken")
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	f.Add(sample().Encode())
+	f.Add(newMarker([]string{"accept"}).Encode())
+	f.Add((&Response{status: 200, sliced: true, total: 5, salt: "s"}).Encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		p, err := Decode(b)
+		if err != nil {
+			return
+		}
+		again, err := Decode(p.Encode())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff(p, again, cmp.AllowUnexported(Response{}, packedFields{})); diff != "" {
+			t.Error(diff)
+		}
+	})
+}
+
+func TestPrepareCharges(t *testing.T) {
+	header := sample().Encode()
+	value, bytes, err := Prepare(header, nil)
+	if value == nil || err != nil || bytes <= int64(len(header)) {
+		t.Error(value, bytes, err)
+	}
+}
+
+func TestValidETag(t *testing.T) {
+	for tag, want := range map[string]bool{`"a"`: true, `W/"a"`: true, `""`: true, `a`: false, `"a`: false,
+		`"a"b"`: false, ``: false, `W/`: false, `w/"a"`: false, "\"a b\"": false, "\"\x7f\"": false, "\"\xff\"": true} {
+		if got := validETag(tag); got != want {
+			t.Errorf("%q: %v", tag, got)
+		}
+	}
+}
+
+// Each protocol gets the header that its encoder makes, once, whoever asks at the same time;
+// large ones are made for each hit, and where there is no encoder there is none.
+func TestHeaderBlocks(t *testing.T) {
+	encoder := func(proto byte) message.Encoder {
+		return func(b []byte, status int, fields []message.Field) []byte {
+			b = append(b, proto)
+			for _, f := range fields {
+				b = append(append(b, f.Name...), f.Value...)
+			}
+			return b
+		}
+	}
+	encoders := &[message.ProtoCount]message.Encoder{encoder(1), nil, encoder(3)}
+	for _, long := range []int{10, blockMax} {
+		header := (&Response{status: 200, fields: pack([]message.Field{{"x-long", strings.Repeat("x", long)}})}).Encode()
+		p, _, err := Prepare(header, encoders)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var group sync.WaitGroup
+		for range 4 {
+			group.Go(func() {
+				for _, proto := range []message.Proto{message.HTTP1, message.HTTP3} {
+					b := p.Block(proto, 1234)
+					if b[0] != byte(proto) || !bytes.Contains(b, []byte("content-length1234")) {
+						t.Errorf("protocol %d: %.60q", proto, b)
+					}
+				}
+			})
+		}
+		group.Wait()
+		once, again := p.Block(message.HTTP1, 1234), p.Block(message.HTTP1, 1234)
+		if kept := &once[0] == &again[0]; kept != (long < blockMax) {
+			t.Errorf("a header with a field of %d bytes is kept: %v", long, kept)
+		}
+		if p.Block(message.HTTP2, 1234) != nil {
+			t.Error("a block that nobody encodes")
+		}
+	}
+}
+
+func TestPackedFieldsReadBack(t *testing.T) {
+	var fields []message.Field
+	for i := range 200 { // counts of one and two bytes, lengths of one to three
+		packed := pack(fields)
+		if !slices.Equal(packed.list(), fields) {
+			t.Fatalf("%d fields are not read back", i)
+		}
+		encoded := packed.appendEncoded(nil)
+		if !bytes.Equal(encoded, appendFields(nil, fields)) {
+			t.Fatalf("%d fields are not in the stored format", i)
+		}
+		whole, cut := decoder{rest: message.View(encoded)}, decoder{rest: message.View(encoded[:len(encoded)-1])}
+		if whole.packedFields() != packed || !cut.packedFields().empty() || cut.err == nil {
+			t.Fatalf("%d fields: whole %v, cut short %v", i, whole.err, cut.err)
+		}
+		length := i
+		if i == 150 {
+			length = 20_000
+		}
+		fields = append(fields, message.Field{strings.Repeat("n", i+1), strings.Repeat("v", length)})
+	}
+}
+
+// TestDecodedHeaderFillsItsClass: prepare charges what the allocator gives for a decoded
+// header, and that begins with a line of the processor's cache.
+func TestDecodedHeaderFillsItsClass(t *testing.T) {
+	var p Response
+	if size := unsafe.Sizeof(p); size != 256 {
+		t.Errorf("a decoded header takes %d bytes: adapt what prepare charges", size)
+	}
+}

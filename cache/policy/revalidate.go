@@ -1,0 +1,112 @@
+package policy
+
+// revalidate.go builds conditional requests and applies their results (RFC 9111 4.3).
+
+import (
+	"strings"
+
+	"edgecdn/message"
+)
+
+// Validators returns the fields that ask the origin whether p is still current
+// (RFC 9111 4.3.1); none where p has no validator.
+func (p *Response) Validators() []message.Field {
+	var fields []message.Field
+	if p.etag != "" {
+		fields = append(fields, message.Field{"if-none-match", p.etag})
+	}
+	if p.lastModified != 0 {
+		s, _ := p.field("last-modified")
+		fields = append(fields, message.Field{"if-modified-since", s})
+	}
+	return fields
+}
+
+// Confirms says whether a 304 speaks of p (RFC 9111 4.3.4): a strong validator in
+// it must be p's, else a weak one. One without any answers what we asked, which was
+// about p alone.
+func Confirms(fields []message.Field, p *Response) bool {
+	tag, _ := message.Get(fields, "etag")
+	value, hasModified := message.Get(fields, "last-modified")
+	modified, valid := message.ParseDate(value)
+	dated := hasModified && valid && p.lastModified != 0 && modified.Unix() == p.lastModified
+	switch {
+	case validETag(tag) && p.etag != "" && !strings.HasPrefix(tag, "W/"):
+		return tag == p.etag
+	case validETag(tag) && p.etag != "":
+		return strings.TrimPrefix(tag, "W/") == strings.TrimPrefix(p.etag, "W/")
+	case validETag(tag) && !strings.HasPrefix(tag, "W/"):
+		return dated && p.strongDate()
+	case hasModified && p.lastModified != 0:
+		return dated
+	}
+	return true
+}
+
+// SameValidators says whether fields have validators and all are p's.
+func SameValidators(fields []message.Field, p *Response) bool {
+	tag, tagged := message.Get(fields, "etag")
+	if tagged && tag != p.etag {
+		return false
+	}
+	value, dated := message.Get(fields, "last-modified")
+	if !dated {
+		return tagged
+	}
+	t, valid := message.ParseDate(value)
+	return valid && t.Unix() == p.lastModified
+}
+
+// freshened returns p's fields updated by those of a 304 (RFC 9111 3.2): each
+// name in update replaces all lines of that name, but for what describes the
+// stored bytes. A weak form of our strong entity-tag does not weaken it.
+func freshened(p *Response, update []message.Field) []message.Field {
+	fields := make([]message.Field, 0, message.UsualFields)
+	for f := range p.fields.all() {
+		if _, ok := message.Get(update, f.Name); !ok || keptOnFreshen(p, f.Name) {
+			fields = append(fields, f)
+		}
+	}
+	for _, f := range update {
+		if !keptOnFreshen(p, f.Name) {
+			fields = append(fields, f)
+		}
+	}
+	message.Sort(fields)
+	return fields
+}
+
+// keptOnFreshen names what a 304 cannot change: how the stored bytes are coded and
+// framed (RFC 9111 3.2).
+func keptOnFreshen(p *Response, name string) bool {
+	switch name {
+	case "content-length", "content-encoding", "content-range", "transfer-encoding":
+		return true
+	case "etag":
+		return p.etag != ""
+	}
+	return false
+}
+
+// Updated returns p updated by a 304 or by the response to a HEAD (RFC 9111 3.2, 4.3.4, 4.3.5),
+// or nil if the result may not be stored. marker is the one that p is stored under, if any.
+func (p *Response) Updated(r *message.Request, update Received, marker *Response, length int64) *Response {
+	rt := r.Route
+	// The age is that of the update, not of the stored response (RFC 9111 4.2.3).
+	update.Code, update.Fields = p.status, freshened(p, update.Fields)
+	update.readDirectives(rt)
+	if p.sliced {
+		length = -1
+	}
+	names, _ := VaryNames(update.Fields)
+	if ok, _ := Storable(r, &update, length); !ok || len(names) > 0 && !marker.Covers(names) {
+		return nil
+	}
+	if groups, few := Groups(update.Fields, rt.Groups); !few || !inGroupsOf(p, groups, rt.Groups) {
+		return nil
+	}
+	next := update.Response(rt)
+	next.trailers, next.sliced, next.total, next.salt = p.trailers, p.sliced, p.total, p.salt
+	next.index()
+	return next
+}

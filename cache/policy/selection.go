@@ -1,0 +1,145 @@
+package policy
+
+// selection.go chooses the status, headers and bytes that a request gets from a stored response.
+
+import (
+	"strings"
+
+	"edgecdn/cache/compress"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// Selection is what is sent of a stored response: its status and which bytes.
+type Selection struct {
+	Status               int
+	Offset, Length, Size int64 // size of the whole body; -1 while it is unknown
+	Parts                *Multipart
+	coding               string // that the edge made for it
+	// other: its bytes are not the stored ones, or for a 304 need not be.
+	recoded bool
+	// known is, of a 304, the entity-tag of the body that the client has, where it says so.
+	clientETag string
+}
+
+// Select applies the conditions and a single range of a request to a response
+// whose body has size bytes, -1 where that is not known yet (no range then).
+func (c *Conditions) Select(method string, p *Response, size int64) Selection {
+	a := Selection{Status: c.evaluate(p), Length: size, Size: size}
+	if a.Status == 304 && c.mayDiffer() {
+		a.recoded = true
+		a.clientETag, _ = matchETag(c.ifNoneMatch, p.etag, false)
+	}
+	switch {
+	case a.Status != p.status || message.HasNoBody(a.Status):
+		a.Length = 0
+	case a.Status == 200 && c.ranged(method) && size >= 0 && !c.MultipleRanges() && c.rangeApplies(p):
+		off, n, verdict := parseRange(c.Range, size)
+		switch verdict {
+		case rangeOne:
+			a.Status, a.Offset, a.Length = 206, off, n
+		case rangeUnsatisfiable:
+			a.Status, a.Length = 416, 0
+		}
+	}
+	return a
+}
+
+// SelectParts is answer for whoever can send several ranges.
+func (c *Conditions) SelectParts(method string, p *Response, size int64) Selection {
+	a := c.Select(method, p, size)
+	if a.Status != 200 || p.status != 200 || !c.ranged(method) || !c.MultipleRanges() || !c.rangeApplies(p) {
+		return a
+	}
+	spans, verdict := parseRanges(c.Range, size)
+	switch {
+	case verdict == rangeUnsatisfiable:
+		a.Status, a.Length = 416, 0
+	case verdict == rangeOne && len(spans) == 1:
+		a.Status, a.Offset, a.Length = 206, spans[0].Offset, spans[0].Length
+	case verdict == rangeOne:
+		contentType, _ := p.field("content-type")
+		a.Status, a.Parts = 206, newByteRanges(spans, contentType, size)
+		a.Length = a.Parts.length
+	}
+	return a
+}
+
+func (c *Conditions) ranged(method string) bool {
+	return c.Range != "" && !c.RepeatedRange && method == "GET" && !c.Decompress
+}
+
+func (c *Conditions) MultipleRanges() bool { return strings.IndexByte(c.Range, ',') >= 0 }
+
+// AppendHeader appends the headers that go with a selection from p.
+func AppendHeader(fields []message.Field, r *message.Request, p *Response, a *Selection) []message.Field {
+	for f := range p.fields.all() {
+		switch {
+		case a.Status == 304 && !sentWith304(f.Name, p):
+		case a.Parts != nil && f.Name == "content-type", f.Name == message.SurrogateControl:
+		case a.recoded && compress.DescribesBytes(f.Name):
+		default:
+			fields = append(fields, f)
+		}
+	}
+	if a.recoded && p.etag != "" {
+		fields = append(fields, message.Field{"etag", a.etag(r, p)})
+	}
+	if a.coding != "" {
+		fields = append(fields, message.Field{"content-encoding", a.coding})
+	}
+	if p.addVary {
+		fields = append(fields, message.Field{"vary", "Accept-Encoding"})
+	}
+	if a.Parts != nil {
+		fields = append(fields, message.Field{"content-type", "multipart/byteranges; boundary=" + a.Parts.boundary})
+	}
+	if a.Length >= 0 && !message.HasNoBody(a.Status) {
+		fields = append(fields, message.Field{"content-length", r.Number(a.Length)})
+	}
+	if a.Status == 206 && a.Parts == nil {
+		fields = append(fields, message.Field{"content-range", a.ContentRange(r)})
+	}
+	return fields
+}
+
+// sentWith304 leaves out what describes a body that is not sent (RFC 9110 15.4.5).
+func sentWith304(name string, p *Response) bool {
+	switch name {
+	case "content-type", "content-encoding", "content-language", "content-range", "accept-ranges":
+		return false
+	case "last-modified":
+		return p.etag == ""
+	}
+	return true
+}
+
+// tag returns the entity-tag of what a sends of p, where that is not what is stored; ""
+// for none. It is valid until the request is reset.
+func (a *Selection) etag(r *message.Request, p *Response) string {
+	switch {
+	case p.etag == "" || p.etag[0] != '"':
+		return p.etag
+	case a.Status == 304 && a.clientETag != "":
+		return a.clientETag
+	case a.Status == 304: // nobody knows which body the client has
+		return r.Join("W/", p.etag)
+	}
+	return compress.ETag(r, p.etag, a.coding)
+}
+
+// ContentRange returns the Content-Range of a single range, valid until r is reset.
+func (a *Selection) ContentRange(r *message.Request) string {
+	return r.Join("bytes ", r.Number(a.Offset), "-", r.Number(a.Offset+a.Length-1), "/", r.Number(a.Size))
+}
+
+// SetCompressed replaces the selected body with a compressed copy of that length.
+func (a *Selection) SetCompressed(coding int, length int64) {
+	a.coding, a.Length, a.Size, a.recoded = route.Codings[coding], length, length, true
+}
+
+// SetDecompressed replaces the selected body with its decompressed form, of unknown length.
+func (a *Selection) SetDecompressed() { a.Length, a.Size, a.recoded = -1, -1, true }
+
+// IsAsStored reports whether the selection is all of p, unchanged.
+func (a *Selection) IsAsStored(p *Response) bool { return a.Status == p.status && !a.recoded }

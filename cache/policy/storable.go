@@ -1,0 +1,91 @@
+// Package policy implements the rules of a shared HTTP cache (RFC 9111) as pure functions: no
+// I/O, and the time is an argument.
+//
+// Receive parses an origin's response header, and Storable decides whether it may be stored. It
+// then becomes a Response, which is immutable except for soft purges and has a stable encoding.
+// Conditions evaluates a request against a Response and returns the Selection to send. Nothing
+// that a hit calls allocates.
+package policy
+
+import (
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// Storable says whether a shared cache may store the response; if not, why, as a
+// token for Cache-Status' detail. length is the body's, -1 where unknown.
+func Storable(r *message.Request, resp *Received, length int64) (bool, string) {
+	rt, req := r.Route, ParseConditions(r.Fields)
+	c := &resp.directives
+	switch {
+	case r.Method != "GET":
+		return false, "method"
+	case rt.Bypass:
+		return false, "bypass"
+	case message.IsEventStream(resp.Fields):
+		return false, "events"
+	case req.NoStore(r):
+		return false, "request-no-store"
+	case resp.Code < 200 || resp.Code == 206 || resp.Code == 304:
+		return false, "status"
+	case c.noStore && !(c.mustUnderstand && understood(resp.Code)):
+		return false, "no-store"
+	case c.mustUnderstand && !understood(resp.Code):
+		return false, "must-understand"
+	}
+	if why := personal(rt, resp.Fields, c, req.Authorization); why != "" {
+		return false, why
+	}
+	if ok, why := worthStoring(resp, rt); !ok {
+		return false, why
+	}
+	if length > rt.MaxBytes && rt.MaxBytes > 0 {
+		return false, "too-large" // last: parts of it may be stored all the same
+	}
+	return true, ""
+}
+
+// worthStoring turns away what could never be reused: neither fresh nor to be
+// validated, or selected by something that no request repeats.
+func worthStoring(resp *Received, rt *route.Route) (bool, string) {
+	if names, _ := VaryNames(resp.Fields); len(names) > varyNamesMax {
+		return false, "vary-too-many"
+	}
+	d, explicit := resp.lifetime(rt)
+	if !explicit && !heuristicallyCacheable(resp.Code) && !resp.directives.public {
+		return false, "no-freshness"
+	}
+	if d > 0 && resp.initialAge() < d {
+		return true, ""
+	}
+	if resp.Code == 200 && resp.hasValidator() {
+		return true, ""
+	}
+	window := max(window(resp.directives.staleWhileRevalidate, rt.StaleWhileRevalidate),
+		window(resp.directives.staleIfError, rt.StaleIfError))
+	if explicit && window > 0 {
+		return true, ""
+	}
+	return false, "no-freshness"
+}
+
+func (p *Received) hasValidator() bool {
+	if s, ok := message.Get(p.Fields, "etag"); ok && validETag(s) {
+		return true
+	}
+	s, ok := message.Get(p.Fields, "last-modified")
+	if ok {
+		_, ok = message.ParseDate(s)
+	}
+	return ok
+}
+
+// understood lists the status codes whose caching requirements we know
+// (RFC 9111 5.2.2.3).
+func understood(status int) bool {
+	switch status {
+	case 200, 203, 204, 300, 301, 302, 303, 307, 308, 404, 405, 410, 414, 501:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,87 @@
+package policy
+
+// vary.go selects among the responses of one target (RFC 9111 4.1). A target
+// whose responses vary has a marker under its primary key that names the fields;
+// the responses are stored under secondary keys.
+
+import (
+	"slices"
+	"strings"
+
+	"edgecdn/message"
+)
+
+// varyNamesMax bounds the fields that responses may vary by.
+const varyNamesMax = 16
+
+// VariantsMax bounds the stored variants of a target.
+const VariantsMax = 64
+
+// VaryNames returns the lower-case names in Vary, sorted and without
+// duplicates; false where it holds "*", which no request matches.
+func VaryNames(fields []message.Field) (names []string, ok bool) {
+	for _, f := range fields {
+		if f.Name != "vary" {
+			continue
+		}
+		for name := range strings.SplitSeq(f.Value, ",") {
+			name = strings.ToLower(strings.Trim(name, " \t"))
+			switch name {
+			case "":
+			case "*":
+				return nil, false
+			default:
+				names = append(names, name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), true
+}
+
+// newMarker returns the marker of a target whose responses vary by names. Its
+// salt is part of the secondary keys: removing a marker forgets all variants, and
+// a later marker does not bring them back.
+func newMarker(names []string) *Response {
+	return &Response{varyBy: names, salt: newSalt(), variants: 1}
+}
+
+// mergeNames returns the union of two sorted lists.
+func mergeNames(a, b []string) []string {
+	names := slices.Concat(a, b)
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// MergeMarker returns a marker for names beside those of an older one.
+func MergeMarker(old *Response, names []string) *Response {
+	if old != nil {
+		if merged := mergeNames(old.varyBy, names); len(merged) <= varyNamesMax {
+			names = merged
+		}
+	}
+	return newMarker(names)
+}
+
+func containsAll(all, some []string) bool {
+	for _, s := range some {
+		if !slices.Contains(all, s) {
+			return false
+		}
+	}
+	return true
+}
+
+// VaryBy returns the request headers that select a variant if p is a marker, else nil.
+func (p *Response) VaryBy() []string { return p.varyBy }
+
+// Variants returns how many variants have been stored under a marker.
+func (p *Response) Variants() int { return int(p.variants) }
+
+// Covers reports whether p, which may be nil, is a marker that selects by all of names.
+func (p *Response) Covers(names []string) bool { return p != nil && containsAll(p.varyBy, names) }
+
+// WithVariant returns the marker with one more variant counted.
+func (p *Response) WithVariant() *Response {
+	return &Response{varyBy: p.varyBy, salt: p.salt, variants: p.variants + 1}
+}

@@ -1,0 +1,130 @@
+// Package purged is the table that says whether a stored object is purged.
+//
+// A purge visits no objects. It takes the next order, a number that only grows, and records it
+// under the hash of each name. Every fetch notes the latest order at its start (store.Meta.Order),
+// and an object is purged if its URL, a prefix, its host or a group has a higher one. Clocks play
+// no part. Once Purge returns, no later check admits a matching object. Checks take no lock and
+// allocate nothing. A background sweep deletes purged objects, and then the table's entries.
+//
+// The table is in memory only; package purge makes purges durable and spreads them.
+package purged
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"edgecdn/cache/policy"
+	"edgecdn/cache/store"
+	"edgecdn/route"
+)
+
+// Store is what the table needs from the store.
+type Store interface {
+	Hasher() store.Hasher
+	// SetCheck, once, before anything else: what is stored, copied from tier to tier
+	// or freshened from then on is so only while check returns the meta it is given.
+	SetCheck(check func(*store.Meta) *store.Meta)
+	// SetLeaving, likewise: leaving is called with what leaves memory and is not on
+	// disk, or no longer.
+	SetLeaving(leaving func(store.Stored))
+	// Walk calls do for what is in memory; Sweep checks all there is.
+	Walk(ctx context.Context, do func(s store.Stored)) error
+	Sweep(ctx context.Context, s store.Sweep) error
+	Stats() store.Stats
+}
+
+// Config configures a Table. Only Match may be nil.
+type Config struct {
+	Store Store
+	// Match finds the route, and so the key rules, of a purged URL.
+	Match func(host, target string) (*route.Route, error)
+	// Settled returns the highest order, up to the given one, that no fetch in flight precedes.
+	Settled func(order uint64) uint64
+	Log     *slog.Logger
+}
+
+// Stats counts what the table has done. All fields may be read at any time.
+type Stats struct {
+	Purges        [len(Kinds)]atomic.Uint64 // by Kind - 1
+	PurgeEntries  atomic.Int64              // names in the table of purges that are not swept
+	InvalidShared atomic.Uint64             // invalidations that met another in their place, and hit more than they name
+	PurgesFull    atomic.Uint64             // purges that had to wait or failed because the table was at its bound
+	Sweeps        atomic.Uint64             // passes over all that is stored, because of purges
+	SweepsFailed  atomic.Uint64             // such passes that did not get to the end; they are made again
+	Swept         atomic.Uint64             // objects that they removed
+	PurgedFound   atomic.Uint64             // requests that found a stored response that is purged
+	Fenced        atomic.Int64              // 1 while what was stored before the fence is not used
+	FencedFound   atomic.Uint64             // requests that found a stored response behind the fence
+}
+
+// Table holds the purges that have not been swept. It is safe for concurrent use.
+type Table struct {
+	purges  generations
+	names   names
+	store   Store
+	match   func(host, target string) (*route.Route, error)
+	settled func(order uint64) uint64
+	log     *slog.Logger
+	stats   Stats
+
+	counting  chan struct{} // held while matches in memory are counted; guards countNext
+	countNext time.Time
+}
+
+// New returns an empty Table, which from now on checks every object that enters the store.
+func New(cfg Config) *Table {
+	t := &Table{names: newNames(cfg.Store.Hasher()), store: cfg.Store, match: cfg.Match, settled: cfg.Settled, log: cfg.Log, counting: make(chan struct{}, 1)}
+	t.purges.init(&t.stats)
+	t.store.SetCheck(t.Filter)
+	t.store.SetLeaving(t.purges.find)
+	return t
+}
+
+// Stats returns the counters.
+func (t *Table) Stats() *Stats { return &t.stats }
+
+// Order returns the order of the latest purge, invalidation or fence.
+func (t *Table) Order() uint64 { return t.purges.order.Load() }
+
+// Admits reports whether a stored response may still be used. It marks the response stale if a
+// soft purge matches.
+func (t *Table) Admits(s *store.Stored) bool { return t.Finish(t.Begin(s), s) }
+
+// Begin and Finish are Admits in two steps, so that a hit can do other work while the CPU loads
+// the table's memory.
+func (t *Table) Begin(s *store.Stored) Pending { return t.purges.lookUp(s.Meta(), s.Seen()) }
+
+// Finish completes Begin.
+func (t *Table) Finish(m Pending, s *store.Stored) bool {
+	return t.purges.note(m, s.Value().(*policy.Response), s.Seen(), s.InMemory())
+}
+
+// Peek is Admits without side effects. It returns why s is unusable ("purged", "fenced" or ""),
+// and the instant at which a soft purge made it stale, or 0.
+func (t *Table) Peek(s *store.Stored) (unusable string, staleAt int64) {
+	m := t.Begin(s)
+	switch {
+	case m.checked == hardPurged || m.hard != 0:
+		return "purged", 0
+	case m.fenced:
+		return "fenced", 0
+	}
+	return "", m.since
+}
+
+// Discard treats one stored object as purged from now on.
+func Discard(s *store.Stored) { s.Seen().Store(hardPurged) }
+
+// ChangedSince reports whether a purge or invalidation after order, or the fence, applies to names.
+func (t *Table) ChangedSince(names *store.Meta, order uint64) bool {
+	return t.purges.match(names, order) != match{}
+}
+
+// Invalidate records what an unsafe request has changed, and returns the new order. kept, which
+// may be nil, names that request's own response, whose fetch began at since; ok is false if
+// something else has purged it meanwhile.
+func (t *Table) Invalidate(hashes []uint64, kept *store.Meta, since uint64) (order uint64, ok bool) {
+	return t.purges.invalidate(hashes, kept, since)
+}

@@ -1,0 +1,296 @@
+package purged
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"edgecdn/cache/policy"
+	"edgecdn/cache/store"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+func newGenerations() *generations {
+	g := &generations{}
+	g.init(&Stats{})
+	return g
+}
+
+// The table says what a map would, whatever is purged, and forgets what is swept and
+// no more.
+func TestGenerationsAsAMap(t *testing.T) {
+	const seed = 1
+	rng := rand.New(rand.NewPCG(seed, 0))
+	g := newGenerations()
+	type orders struct{ hard, soft uint64 }
+	want := map[uint64]*orders{}
+	hashes := make([]uint64, 3000)
+	for i := range hashes {
+		hashes[i] = rng.Uint64()>>1 | uint64(i%2)<<63
+		if i%5 == 0 { // of one place in slots and filter
+			hashes[i] = uint64(i)<<40 | 77
+		}
+	}
+	for range 20_000 {
+		hash := hashes[rng.IntN(len(hashes))]
+		m := mark{hash: hash, kind: []Kind{URL, Prefix, Host, Group}[hash%4], soft: rng.IntN(2) == 0, since: 1}
+		order, err := g.apply([]mark{m})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if want[hash] == nil {
+			want[hash] = &orders{}
+		}
+		if m.soft {
+			want[hash].soft = order
+		} else {
+			want[hash].hard = order
+		}
+		if rng.IntN(1000) == 0 {
+			swept := order - rng.Uint64N(2000)%order
+			g.dropSwept(swept)
+		}
+		hash = hashes[rng.IntN(len(hashes))]
+		above := max(g.swept.Load(), order-rng.Uint64N(3000)%order)
+		var expected orders
+		if w := want[hash]; w != nil {
+			expected = *w
+		}
+		meta := []store.Meta{{URL: hash}, {Host: hash}, {Groups: []uint64{0, hash}}}[rng.IntN(3)]
+		got := g.match(&meta, above)
+		got.since = 0
+		for _, n := range []*uint64{&expected.hard, &expected.soft} {
+			if *n <= above {
+				*n = 0
+			}
+		}
+		if got != (match{hard: expected.hard, soft: expected.soft}) {
+			t.Fatalf("seed %d: %x above %d: %+v, want %+v", seed, hash, above, got, expected)
+		}
+	}
+	if n := g.table.Load().used; n > len(want) {
+		t.Errorf("%d entries for %d hashes", n, len(want))
+	}
+}
+
+// Nearly all names that were not purged are told from those that were without the table.
+func TestFilterTellsMuch(t *testing.T) {
+	table := newGenerationTable(10_000)
+	for range 10_000 {
+		hash := rand.Uint64()
+		table.place(hash).key.Store(hash)
+	}
+	wrong := 0
+	for range 10_000 {
+		if table.filter.mayHave(rand.Uint64()) {
+			wrong++
+		}
+	}
+	if wrong > 200 {
+		t.Errorf("of 10,000 names that are not there the filter has %d", wrong)
+	}
+}
+
+// Two invalidations in one place hit too much rather than too little, and a place
+// that is swept is free.
+func TestInvalidationsShareAPlace(t *testing.T) {
+	g := newGenerations()
+	a, b, other := uint64(5)<<50, uint64(5)<<50|1, uint64(5)<<50|2
+	hit := func(hash, above uint64) bool { return g.match(&store.Meta{URL: hash}, above).hard != 0 }
+	first, _ := g.invalidate([]uint64{a}, nil, 0)
+	if !hit(a, first-1) || hit(a, first) || hit(b, first-1) {
+		t.Error("one alone")
+	}
+	second, _ := g.invalidate([]uint64{b}, nil, 0)
+	if !hit(a, first-1) || !hit(b, first) || !hit(other, first) || g.stats.InvalidShared.Load() != 1 {
+		t.Error("two in a place")
+	}
+	g.dropSwept(second)
+	third, _ := g.invalidate([]uint64{other}, nil, 0)
+	if !hit(other, second) || hit(a, second) || g.stats.InvalidShared.Load() != 1 {
+		t.Error("after the sweep")
+	}
+	const elsewhere = uint64(9) << 50
+	if _, ok := g.invalidate([]uint64{elsewhere}, &store.Meta{URL: other}, third-1); ok {
+		t.Error("a response that was invalidated while it was fetched may stay")
+	}
+	if _, ok := g.invalidate([]uint64{elsewhere}, &store.Meta{URL: other}, third); !ok {
+		t.Error("one that was not may not")
+	}
+}
+
+// Over the bound a purge waits for the sweep, and fails when that does not come. No
+// invalidation takes its room.
+func TestPurgesFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGenerations()
+		marks := make([]mark, generationsMax)
+		for i := range marks {
+			marks[i] = mark{hash: rand.Uint64(), kind: Group}
+		}
+		order, err := g.apply(marks)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 100 {
+			g.invalidate([]uint64{rand.Uint64()}, nil, 0)
+		}
+		one := []mark{{hash: 3, kind: URL}}
+		start := time.Now()
+		if _, err := g.apply(one); !errors.Is(err, ErrFull) || time.Since(start) != roomWait {
+			t.Error(err, "after", time.Since(start))
+		}
+		if g.match(&store.Meta{URL: 3}, 0).hard != 0 {
+			t.Error("applied though refused")
+		}
+		go func() {
+			time.Sleep(time.Second)
+			g.dropSwept(order)
+		}()
+		if _, err := g.apply(one); err != nil || time.Since(start) != roomWait+time.Second {
+			t.Error(err, "after", time.Since(start))
+		}
+		if g.match(&store.Meta{URL: 3}, 0).hard == 0 {
+			t.Error("not applied")
+		}
+		if g.stats.PurgesFull.Load() == 0 || g.stats.PurgeEntries.Load() != 1 {
+			t.Error(g.stats.PurgesFull.Load(), g.stats.PurgeEntries.Load())
+		}
+	})
+}
+
+// Walks over memory may come one after the other, those over a disk leave it alone most of
+// the time.
+func TestPauseAfterSweep(t *testing.T) {
+	for _, tt := range []struct{ memory, disk, pause time.Duration }{
+		{0, 0, time.Second}, {10 * time.Second, 0, 10 * time.Second}, {0, 10 * time.Second, 400 * time.Second},
+		{10 * time.Second, 5 * time.Second, 210 * time.Second}, {0, time.Hour, 10 * time.Minute},
+	} {
+		if pause := pauseAfter(tt.memory, tt.disk); pause != tt.pause {
+			t.Errorf("memory %v, disk %v: %v", tt.memory, tt.disk, pause)
+		}
+	}
+	synctest.Test(t, func(t *testing.T) {
+		table := filledTable(t, 1)
+		if pause, err := table.Sweep(t.Context(), func() bool { return false }); pause != sweepPause || err != nil {
+			t.Error(pause, err)
+		}
+	})
+}
+
+func TestPurgeCheck(t *testing.T) {
+	deep := strings.Repeat("/a", PrefixDepthMax)
+	for _, tt := range []struct {
+		p    Purge
+		good bool
+	}{
+		{Purge{Kind: URL, Host: "a.test", Name: "/"}, true},
+		{Purge{Kind: URL, Host: "a.test:8443", Scheme: "https", Name: "/a?b"}, true},
+		{Purge{Kind: URL, Host: "a.test", Name: "a"}, false},
+		{Purge{Kind: URL, Host: "a.test", Name: "/a b"}, false},
+		{Purge{Kind: URL, Host: "A.test", Name: "/"}, false},
+		{Purge{Kind: URL, Name: "/"}, false},
+		{Purge{Kind: URL, Host: "a.test", Scheme: "ftp", Name: "/"}, false},
+		{Purge{Kind: Prefix, Host: "a.test", Name: deep}, true},
+		{Purge{Kind: Prefix, Host: "a.test", Name: deep + "/"}, true},
+		{Purge{Kind: Prefix, Host: "a.test", Name: deep + "/a"}, false},
+		{Purge{Kind: Prefix, Host: "a.test", Name: "/a?b"}, false},
+		{Purge{Kind: Group, Host: "a.test"}, false},
+		{Purge{Kind: Host, Host: "a.test/x"}, false},
+		{Purge{Kind: Everything}, true},
+		{Purge{}, false},
+		{Purge{Kind: 6}, false},
+	} {
+		if err := tt.p.Check(); (err == nil) != tt.good || err != nil && !errors.Is(err, ErrInvalid) {
+			t.Errorf("%+v: %v", tt.p, err)
+		}
+	}
+}
+
+// A path is under its prefixes of up to 32 segments, however deep it is, and a prefix
+// names what is under it.
+func TestPrefixes(t *testing.T) {
+	n := newNames(store.NewHasher(1))
+	under := func(path, prefix string) bool {
+		return slices.Contains(n.appendPrefixes(nil, "https://a", path), n.prefix.Sum("https://a"+prefixOf(prefix)))
+	}
+	deep := strings.Repeat("/a", PrefixDepthMax)
+	for _, tt := range []struct {
+		path, prefix string
+		want         bool
+	}{
+		{"/", "/", true}, {"/a", "/", true}, {"/a/b", "/a", true}, {"/a/b", "/a/", true}, {"/a/b", "/a/b", true},
+		{"/a/b", "/a/b/", true}, {"/a/", "/a", true}, {"/a/", "/a/", true}, {"/ab", "/a", false}, {"/a", "/a/b", false},
+		{"/a//b", "/a/", true}, {"/a//b", "/a//", true}, {"/a/b", "/a//", false}, {"/A", "/a", false}, {"/a/", "/a//", false},
+		{deep, deep, true}, {deep + "/a", deep, true}, {deep + "/a/a", deep, true}, {deep + "/", deep, true}, {deep + "b", deep, false},
+	} {
+		if got := under(tt.path, tt.prefix); got != tt.want {
+			t.Errorf("%s under %s: %v", tt.path, tt.prefix, got)
+		}
+	}
+	if got := len(n.appendPrefixes(nil, "https://a", strings.Repeat("/", 16<<10))); got > PrefixDepthMax+1 {
+		t.Errorf("%d hashes", got)
+	}
+}
+
+// Who counts leaves the processor to others, and gives up when asked to.
+func TestCountsAreBounded(t *testing.T) {
+	table := filledTable(t, 3) // which nobody sweeps
+	table.countNext = time.Now().Add(time.Hour)
+	order, err := table.Purge([]Purge{{Kind: Host, Host: "a.test"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := table.CountMemory(ctx, order); err == nil {
+		t.Error("counted though it was not its turn")
+	}
+	if c, ok := table.PurgeCount(order); !ok || c.MemoryCounted {
+		t.Errorf("%+v", c)
+	}
+	if err := table.CountMemory(t.Context(), order+1); err != nil {
+		t.Errorf("an order that there is not: %v", err)
+	}
+	table.countNext = time.Time{}
+	if err := table.CountMemory(t.Context(), order); err != nil {
+		t.Error(err)
+	}
+	if c, _ := table.PurgeCount(order); c != (Count{Memory: 3, MemoryCounted: true}) {
+		t.Errorf("%+v", c)
+	}
+}
+
+// filledTable returns a table over a store with n responses of a.test.
+func filledTable(t *testing.T, n int) *Table {
+	prepare := func(m *store.Meta) (any, int64, error) { return policy.Prepare(m.Header, nil) }
+	kept, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: prepare}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = kept.Close() })
+	table, rt := New(Config{Store: kept, Settled: func(order uint64) uint64 { return order }}), new(route.Route)
+	received := policy.Receive(rt, 200, []message.Field{{"cache-control", "max-age=60"}}, time.Now(), time.Now())
+	for i := range n {
+		r := &message.Request{Scheme: "https", Host: "a.test", Target: fmt.Sprint("/", i), Route: rt}
+		meta := table.Names(r)
+		meta.Header, meta.FreshUntil, meta.KeepUntil = received.Response(rt).Encode(), 1<<62, 1<<62
+		w, err := kept.Create(kept.Hasher().Key(r.Target), meta)
+		if err != nil {
+			t.Fatal(err)
+		}
+		stored, err := w.Commit(meta)
+		if err != nil {
+			t.Fatal(err)
+		}
+		stored.Close()
+	}
+	return table
+}

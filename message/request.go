@@ -1,0 +1,283 @@
+// Package message has the types that protocol engines, the proxy and the cache share: a
+// Request, its header list and the Outcome of serving it. It does no I/O.
+//
+// Header names are in lower case. An engine owns each Request and reuses it. On the hit path its
+// strings point into reused buffers, and code that keeps one must clone it. After Detach they
+// never change. The Request itself and its lists are still reused, so work that outlives the
+// response uses a Clone.
+package message
+
+import (
+	"net/http"
+	"net/netip"
+	"slices"
+	"strconv"
+	"time"
+	"unsafe"
+
+	"edgecdn/internal/poison"
+	"edgecdn/internal/trace"
+	"edgecdn/relay"
+	"edgecdn/route"
+)
+
+// Proto is the HTTP version that a request came over.
+type Proto uint8
+
+// The protocols that engines speak.
+const (
+	HTTP1 Proto = iota + 1
+	HTTP2
+	HTTP3
+)
+
+// ProtoCount is their number, in arrays indexed by Proto - 1.
+const ProtoCount = 3
+
+// String returns the token used in logs, metrics and Via: "1.1", "2" or "3".
+func (p Proto) String() string {
+	switch p {
+	case HTTP2:
+		return "2"
+	case HTTP3:
+		return "3"
+	}
+	return "1.1"
+}
+
+// Request is what an engine knows of a request when its header has been read.
+// Engines own and reuse it: strings may point into their buffers and are valid
+// only until the response is finished; whoever keeps one longer copies it.
+type Request struct {
+	Method string
+	Scheme string // "http" or "https"
+	// Authority is what the client sent in Host or :authority; Host is the same
+	// in lower case and without the scheme's default port.
+	Authority, Host string
+	// Target is the request target in origin form, its bytes as sent: neither
+	// cleaned nor decoded. "*" for OPTIONS *.
+	Target string
+	Fields []Field
+	Client netip.AddrPort
+	// Local is the address that the client came to, zero on unix sockets. Handlers find
+	// it under http.LocalAddrContextKey.
+	Local netip.AddrPort
+	// Listener is the local address that took the request.
+	Listener  string
+	Proto     Proto
+	EarlyData bool // came in TLS early data (RFC 8470)
+	// Proxied: a PURGE came through a proxy that is not trusted, so that Client need not be
+	// who sent it.
+	Proxied bool
+	HasBody bool // a body follows, even an empty chunked one
+	// FromFile: the engine can send a body out of a file, inline (Hit.Body is nil then).
+	FromFile bool
+	// Preload: an operator wants the response stored, however rarely it was asked for.
+	Preload bool
+	// Country of the client, as an ISO code; "" where it is not known or nobody asks.
+	Country string
+	// Route is matched once, by the engine, before anything is looked up.
+	Route *route.Route
+	// Server took the request; nil for requests that the node makes itself.
+	Server Server
+	// Spent is set by a handler that has answered and kept nothing of the request, nor
+	// has anybody whom it asked, so that the engine may use its record again, when the
+	// response has been sent: fields of that are still in its scratch.
+	Spent bool
+	// Outcome is filled in by whoever answers and read by the access log.
+	Outcome Outcome
+	// Trace has the request's id and records its fetch. May be nil.
+	Trace *trace.Trace
+
+	// GraphQL is set while the request stands for a cacheable GraphQL query.
+	GraphQL *GraphQLQuery
+	// PeerLevel is above LevelClient if the request comes from another node.
+	PeerLevel Level
+
+	// KeyBuffer is room for building cache keys, so that a hit allocates nothing.
+	KeyBuffer []byte
+	// Scratch is the handler's own state. It survives Reset, for the next request to reuse.
+	Scratch interface{ Poison() }
+
+	values   []byte // holds the values built for response headers; only appended to
+	owned    []byte // holds the copies made by Own
+	parked   []byte // the hit path's values, while the request is detached
+	detached bool
+}
+
+// ownedKept bounds what is kept of Own's buffer.
+const ownedKept = 4 << 10
+
+// Reset clears r for another request and keeps its buffers.
+func (r *Request) Reset() {
+	clear(r.Fields)
+	if r.detached {
+		r.values = r.parked
+	}
+	*r = Request{Fields: r.Fields[:0], KeyBuffer: r.KeyBuffer[:0], values: r.values[:0], owned: r.owned[:0], Scratch: r.Scratch}
+	if cap(r.owned) > ownedKept {
+		r.owned = nil
+	}
+}
+
+// AppendAddresses appends what http.Request.RemoteAddr has on the way to an origin: the
+// client's address, then the one that it came to.
+func (r *Request) AppendAddresses(b []byte) []byte {
+	if !r.Client.IsValid() {
+		return b
+	}
+	if b = r.Client.AppendTo(b); r.Local.IsValid() {
+		b = r.Local.AppendTo(append(b, ' '))
+	}
+	return b
+}
+
+// Addresses is AppendAddresses, valid until Reset.
+func (r *Request) Addresses() string {
+	at := len(r.values)
+	r.values = r.AppendAddresses(r.values)
+	return View(r.values[at:])
+}
+
+// Path returns the target up to its query.
+func (r *Request) Path() string { path, _ := SplitTarget(r.Target); return path }
+
+// Query returns what follows the first "?" of the target, without it.
+func (r *Request) Query() string { _, query := SplitTarget(r.Target); return query }
+
+func SplitTarget(target string) (path, query string) {
+	for i := range len(target) {
+		if target[i] == '?' {
+			return target[:i], target[i+1:]
+		}
+	}
+	return target, ""
+}
+
+// Field returns the first value of a header and whether there is one.
+func (r *Request) Field(name string) (string, bool) { return Get(r.Fields, name) }
+
+// Date returns t as an HTTP date, valid until Reset.
+func (r *Request) Date(t time.Time) string {
+	at := len(r.values)
+	r.values = t.UTC().AppendFormat(r.values, http.TimeFormat)
+	return View(r.values[at:])
+}
+
+// CacheStatus returns r.Outcome as the Cache-Status member of a node, valid until Reset.
+func (r *Request) CacheStatus(node string) string {
+	at := len(r.values)
+	r.values = r.Outcome.AppendStatus(r.values, node)
+	return View(r.values[at:])
+}
+
+// Number returns n in decimal, valid until Reset.
+func (r *Request) Number(n int64) string {
+	at := len(r.values)
+	r.values = strconv.AppendInt(r.values, n, 10)
+	return View(r.values[at:])
+}
+
+// Poison overwrites the memory that the next request will reuse; see package poison.
+func (r *Request) Poison() {
+	poison.Fields(r.Fields)
+	poison.Bytes(r.KeyBuffer)
+	poison.Bytes(r.owned)
+	if !r.detached {
+		poison.Bytes(r.values)
+	}
+	if r.Scratch != nil {
+		r.Scratch.Poison()
+	}
+}
+
+// Own copies r's strings out of the engine's buffers, for a hit that outlasts those. The
+// copies are valid until Reset.
+func (r *Request) Own() { r.owned = r.copyStrings(r.owned) }
+
+// Detach takes r off the hit path: its strings, and all that are built for it from now on,
+// are in memory that is never written again, so any code may keep them.
+func (r *Request) Detach() {
+	r.copyStrings(nil)
+	r.parked, r.values, r.detached = r.values, make([]byte, 0, 128), true
+}
+
+// copyStrings moves r's strings to b, or to a new buffer if b is too small, and returns it.
+func (r *Request) copyStrings(b []byte) []byte {
+	n := len(r.Method) + len(r.Authority) + len(r.Host) + len(r.Target)
+	for i := range r.Fields {
+		n += len(r.Fields[i].Name) + len(r.Fields[i].Value)
+	}
+	if cap(b) < n {
+		b = make([]byte, 0, n)
+	}
+	own := func(s *string) {
+		at := len(b)
+		b = append(b, *s...)
+		*s = View(b[at:])
+	}
+	for _, s := range []*string{&r.Method, &r.Authority, &r.Host, &r.Target} {
+		own(s)
+	}
+	for i := range r.Fields {
+		own(&r.Fields[i].Name)
+		own(&r.Fields[i].Value)
+	}
+	return b
+}
+
+// Clone copies r so that it outlives the engine's buffers.
+func (r *Request) Clone() *Request {
+	c := *r
+	c.KeyBuffer, c.values, c.owned, c.parked, c.Scratch = nil, nil, nil, nil, nil
+	c.Trace = r.Trace.Fork()
+	c.Fields = slices.Clone(r.Fields)
+	c.copyStrings(nil)
+	return &c
+}
+
+// Join returns its parts as one string, valid until Reset.
+func (r *Request) Join(parts ...string) string {
+	at := len(r.values)
+	for _, part := range parts {
+		r.values = append(r.values, part...)
+	}
+	return View(r.values[at:])
+}
+
+// IsGRPC reports whether the request is a native gRPC call.
+func (r *Request) IsGRPC() bool {
+	if r.Method != http.MethodPost {
+		return false
+	}
+	contentType, _ := r.Field("content-type")
+	return relay.IsGRPC(r.Method, contentType)
+}
+
+// AcceptsEvents reports whether the response may well be an event stream. Its header may
+// then be late, so the request neither waits for another's fetch nor makes others wait.
+func (r *Request) AcceptsEvents() bool {
+	accept, _ := r.Field("accept")
+	return r.GraphQL == nil && relay.AcceptsEvents(accept) // urql offers it with every query
+}
+
+// GraphQLQuery is what was taken out of a request to make it a plain GET.
+type GraphQLQuery struct {
+	Key        string
+	Parameters string // of a GET
+	Body       []byte // of a POST
+}
+
+// Level says how far a request has come on its way to the origin.
+type Level uint8
+
+// The levels, in the order in which a request passes them.
+const (
+	LevelClient Level = iota // from a client
+	LevelSite                // to the owner in the same site
+	LevelShield              // to the owner in the origin's shield site
+)
+
+// View returns b as a string without a copy, for keys that are hashed and
+// compared before b is used again.
+func View(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

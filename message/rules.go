@@ -1,0 +1,132 @@
+package message
+
+// rules.go applies the operator's rules for header fields, and fills in what their values
+// and texts say of a request.
+
+import (
+	"slices"
+	"strings"
+
+	"edgecdn/route"
+)
+
+// ApplyRequestRules applies the rules to a message for the origin. target is what it is asked for.
+func ApplyRequestRules(fields []Field, r *Request, target string, asIs bool) []Field {
+	rules := &r.Route.Request
+	if !rules.Any() {
+		return fields
+	}
+	if !asIs && !*r.Route.Key.Host { // all names share the response, so no client may choose {host}
+		r = new(*r)
+		r.Host = r.Route.Host
+	}
+	if len(rules.Remove) > 0 {
+		fields = slices.DeleteFunc(fields, func(f Field) bool { return rules.Removes(f.Name) })
+	}
+	for _, e := range r.Route.RequestEdits() {
+		if e.Replaces {
+			fields = Drop(fields, e.Name)
+		}
+		if _, there := Get(fields, e.Name); there && e.IfMissing {
+			continue
+		}
+		if len(e.Value) == 1 {
+			fields = append(fields, Field{e.Name, e.Value[0].Text})
+		} else if value := r.appendTemplate(nil, e.Value, target, nil, appendText); len(value) > 0 {
+			fields = append(fields, Field{e.Name, View(value)})
+		}
+	}
+	return fields
+}
+
+// ApplyResponseRules applies the rules of the request's route to the fields of a response for the
+// client, in place. Values are valid until the request is reset.
+func ApplyResponseRules(fields []Field, r *Request) []Field {
+	rules := &r.Route.Response
+	if !rules.Any() {
+		return fields
+	}
+	n := len(fields) // what came: placeholders speak of it, even of what is removed
+	edits := r.Route.ResponseEdits()
+	for _, e := range edits {
+		if e.IfMissing {
+			if _, there := Get(fields[:n], e.Name); there && !rules.Removes(e.Name) {
+				continue
+			}
+		}
+		if at := len(r.values); len(e.Value) == 1 {
+			fields = append(fields, Field{e.Name, e.Value[0].Text})
+		} else if r.values = r.appendTemplate(r.values, e.Value, r.Target, fields[:n], appendText); len(r.values) > at {
+			fields = append(fields, Field{e.Name, View(r.values[at:])})
+		}
+	}
+	kept := fields[:0]
+	for _, f := range fields[:n] {
+		if !replaces(edits, f.Name) && (len(rules.Remove) == 0 || !rules.Removes(f.Name)) {
+			kept = append(kept, f)
+		}
+	}
+	return append(kept, fields[n:]...)
+}
+
+func replaces(edits []route.Edit, name string) bool {
+	for i := range edits {
+		if edits[i].Replaces && edits[i].Name == name {
+			return true
+		}
+	}
+	return false
+}
+
+// AnswerText returns the body of an answer of the edge's own.
+func (r *Request) AnswerText(a *route.Answer) string {
+	if len(a.Text) == 1 {
+		return a.Text[0].Text
+	}
+	return View(r.appendTemplate(nil, a.Text, r.Target, nil, a.AppendValue))
+}
+
+func appendText(b []byte, value string) []byte { return append(b, value...) }
+
+// appendTemplate appends a text with the values of its placeholders, each by add.
+func (r *Request) appendTemplate(b []byte, template route.Template, target string, response []Field, add func([]byte, string) []byte) []byte {
+	for _, part := range template {
+		b = append(b, part.Text...)
+		switch part.Placeholder {
+		case "":
+		case "client":
+			b = r.Client.Addr().Unmap().WithZone("").AppendTo(b)
+		default:
+			b = add(b, r.placeholder(part.Placeholder, target, response))
+		}
+	}
+	return b
+}
+
+// placeholder is what a placeholder but that of the client stands for.
+func (r *Request) placeholder(name, target string, response []Field) string {
+	path, query := SplitTarget(target)
+	switch name {
+	case "scheme":
+		return r.Scheme
+	case "host":
+		return r.Host
+	case "path":
+		return path
+	case "query":
+		return query
+	case "country":
+		return r.Country
+	case "id":
+		return r.Trace.ID()
+	case "cache":
+		return r.Outcome.Token()
+	}
+	value := ""
+	if field, ok := route.HeaderOf(name); ok {
+		value, _ = r.Field(field)
+	} else if field, ok := route.ResponseOf(name); ok {
+		value, _ = Get(response, field)
+	}
+	return strings.Trim(value, " \t")
+}

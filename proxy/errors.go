@@ -1,0 +1,142 @@
+package proxy
+
+// errors.go sends edge's own error responses and the route's error pages.
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"edgecdn/cache/compress"
+	"edgecdn/message"
+	"edgecdn/relay"
+)
+
+// originError is what an Origin may tell of a failure beside its
+// text: the token of RFC 9209 2.3 and the status that fits.
+type originError interface {
+	error
+	ProxyError() (token string, status int)
+}
+
+// ErrorType returns the RFC 9209 error type of a failed fetch, or "".
+func ErrorType(err error) string {
+	var failed originError
+	if errors.As(err, &failed) {
+		token, _ := failed.ProxyError()
+		return token
+	}
+	return ""
+}
+
+// FailFetch answers a request whose fetch brought no response.
+func (x *Exchange) FailFetch(err error) {
+	if x.hr.Context().Err() != nil {
+		panic(http.ErrAbortHandler)
+	}
+	token, status := "", http.StatusBadGateway
+	var failed originError
+	if errors.As(err, &failed) {
+		token, status = failed.ProxyError()
+	}
+	x.proxy.log.Warn("cache: fetch failed", "host", x.r.Host, "origin", x.r.Route.Origin, "err", err)
+	later := retryAfter(err, status)
+	if x.sendPage(status, token, later...) {
+		return
+	}
+	x.Fail(status, token, "the origin could not be asked or gave no usable answer", later...)
+}
+
+// retryAfter returns the field that says when to ask again, where an error knows.
+func retryAfter(err error, status int) []message.Field {
+	var known interface{ RetryAfter() time.Duration }
+	if status != http.StatusServiceUnavailable || !errors.As(err, &known) || known.RetryAfter() <= 0 {
+		return nil
+	}
+	// Rounded up: who comes early comes for nothing.
+	return []message.Field{{"retry-after", strconv.FormatInt(int64((known.RetryAfter()+time.Second-1)/time.Second), 10)}}
+}
+
+// Fail answers with an error of our own (RFC 9209).
+func (x *Exchange) Fail(status int, token, why string, more ...message.Field) {
+	if x.r.IsGRPC() {
+		x.failGRPC(&relay.Status{Code: relay.CodeOf(status), Message: why}, token)
+		return
+	}
+	body := strconv.Itoa(status) + " " + http.StatusText(status) + ": " + why + "\n"
+	x.WriteHeader(status, append([]message.Field{
+		{"content-type", "text/plain; charset=utf-8"},
+		{"content-length", strconv.Itoa(len(body))},
+		{"cache-control", "no-store"},
+		{"date", message.FormatDate(time.Now())},
+		x.proxy.proxyStatus(token),
+		x.proxy.CacheStatus(x.r),
+	}, more...))
+	if x.r.Method != http.MethodHead {
+		x.Write([]byte(body))
+	}
+}
+
+func (x *Exchange) failLoop() {
+	x.proxy.stats.Loops.Add(1)
+	x.Fail(http.StatusLoopDetected, "proxy_loop_detected", "this request came through here before (CDN-Loop)")
+}
+
+// proxyStatus returns the Proxy-Status of an error of our own; token may be "".
+func (p *Proxy) proxyStatus(token string) message.Field {
+	if token == "" {
+		return message.Field{"proxy-status", p.name}
+	}
+	return message.Field{"proxy-status", p.name + "; error=" + token}
+}
+
+// sendPage answers with the route's page; false where there is none.
+func (x *Exchange) sendPage(status int, token string, more ...message.Field) bool {
+	page, ok := x.r.Route.OutagePage(status)
+	if !ok {
+		return false
+	}
+	status = cmp.Or(page.Status, status)
+	x.proxy.stats.Pages.Add(1)
+	x.r.Outcome.Detail = detailPage
+	x.WriteHeader(status, message.ApplyResponseRules(append([]message.Field{
+		{"content-type", page.Type},
+		{"content-length", strconv.Itoa(len(page.Body))},
+		{"cache-control", "no-store"},
+		{"date", message.FormatDate(time.Now())},
+		x.proxy.proxyStatus(token),
+		x.proxy.CacheStatus(x.r),
+	}, more...), x.r))
+	if x.r.Method != http.MethodHead {
+		x.Write([]byte(page.Body))
+	}
+	return true
+}
+
+// WithPage replaces the body of an error response if the route has a page for its status.
+// Fields that do not describe the body stay: Retry-After, WWW-Authenticate, Cache-Control.
+func (p *Proxy) WithPage(r *message.Request, resp *http.Response, fields []message.Field) (*http.Response, []message.Field) {
+	page, ok := r.Route.PageFor(resp.StatusCode)
+	if !ok {
+		return resp, fields
+	}
+	p.stats.Pages.Add(1)
+	fields = slices.DeleteFunc(slices.Clone(fields), func(f message.Field) bool {
+		return compress.DescribesBytes(f.Name) || f.Name == "last-modified" || strings.HasPrefix(f.Name, "content-") && f.Name != "content-range"
+	})
+	fields = append(fields, message.Field{"content-type", page.Type})
+	status := resp.StatusCode
+	if page.Status != 0 && !message.IsUnsafe(r.Method) { // a failed write must not look like a success
+		if status = page.Status; resp.StatusCode >= 500 {
+			fields = message.Set(fields, "cache-control", "no-store")
+		}
+	}
+	message.Sort(fields)
+	_ = resp.Body.Close() // replaced
+	return &http.Response{StatusCode: status, ContentLength: int64(len(page.Body)), Body: io.NopCloser(strings.NewReader(page.Body))}, fields
+}

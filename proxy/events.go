@@ -1,0 +1,31 @@
+package proxy
+
+// events.go relays server-sent events.
+
+import (
+	"context"
+	"net/http"
+
+	"edgecdn/message"
+	"edgecdn/relay"
+)
+
+// copyEvents sends an event stream whose header has been written. coded says that the origin
+// has compressed it.
+func (x *Exchange) copyEvents(drain context.Context, resp *http.Response, coded bool) {
+	x.flush()
+	var err error
+	if coded || x.r.Method != http.MethodGet || resp.ContentLength >= 0 {
+		// The ends of events cannot be seen, or the client would take an early end for the
+		// real one. A drain treats these like any other response.
+		err = relay.Copy(unbuffered{x}, resp.Body)
+	} else {
+		err = relay.CopyEvents(drain, unbuffered{x}, resp.Body)
+	}
+	switch {
+	case err == nil && drain.Err() == nil:
+		x.WriteTrailers(message.Trailers(resp))
+	case err != nil:
+		panic(http.ErrAbortHandler)
+	}
+}

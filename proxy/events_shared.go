@@ -1,0 +1,186 @@
+package proxy
+
+// events_shared.go decides which clients share an origin's event stream, on routes with
+// events.share. The rules are those of a stored response: same key, nothing personal.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/relay"
+)
+
+const lastEventID = "last-event-id"
+
+// sharedHeader is the response header of a shared stream. It is never changed.
+type sharedHeader struct {
+	fields  []message.Field
+	vary    []string
+	variant string // of the request that opened the stream
+}
+
+// variantOf returns a request's values of the fields that the stream varies by.
+func (h *sharedHeader) variantOf(r *message.Request) string {
+	var b []byte
+	for _, name := range h.vary {
+		if name != message.AcceptEncoding && name != lastEventID { // the edge chooses these
+			b = cachekey.AppendHeader(append(append(b, '\n'), name...), r, name)
+		}
+	}
+	return string(b)
+}
+
+// mayShareEvents reports whether a request may get the same events as others with its key.
+func (x *Exchange) mayShareEvents() bool {
+	r, rt := x.r, x.r.Route
+	if !rt.ShareEvents || r.Method != http.MethodGet || !r.AcceptsEvents() {
+		return false
+	}
+	if _, authorized := r.Field("authorization"); authorized && !slices.Contains(rt.Key.Headers, "authorization") {
+		return false
+	}
+	return !cachekey.SendsUnkeyedCookies(r)
+}
+
+// openEvents asks the origin for a stream that all requests with r's key may get.
+func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID string) (*sharedHeader, io.ReadCloser, error) {
+	out := p.outgoing(ctx, r, false)
+	out.fields = message.Set(message.Drop(out.fields, lastEventID), message.AcceptEncoding, "identity")
+	if lastID != "" {
+		out.fields = append(out.fields, message.Field{lastEventID, lastID})
+	}
+	sent := time.Now()
+	resp, fields, err := p.forward(&out)
+	if err != nil {
+		p.stats.FetchErrors.Add(1)
+		return nil, nil, err
+	}
+	// ignore and strip_set_cookie are meant for stored responses, so this looks at the original header.
+	isPersonal := policy.IsPersonal(r.Route, fields)
+	vary, _ := policy.VaryNames(fields)
+	got := p.Receive(r, resp, fields, sent)
+	_, coded := message.Get(got.Fields, "content-encoding")
+	if got.Code != http.StatusOK || !message.IsEventStream(got.Fields) || isPersonal || coded {
+		_ = resp.Body.Close() // each client asks for itself
+		if message.IsServerError(got.Code) {
+			return nil, nil, errors.New(resp.Status)
+		}
+		return nil, nil, relay.ErrNotShareable
+	}
+	h := &sharedHeader{fields: message.Drop(got.Fields, message.SurrogateControl), vary: vary}
+	h.variant = h.variantOf(r)
+	return h, resp.Body, nil
+}
+
+// subscription is a client's part in the shared stream that fits its request.
+type subscription struct {
+	*relay.Subscriber[sharedHeader]
+	x      *Exchange
+	key    string
+	varied bool // it has moved on to the stream of its variant
+}
+
+// join subscribes to the stream of a key, in place of the current one.
+func (s *subscription) join(key string) bool {
+	p, r := s.x.proxy, s.x.r.Clone()
+	var first *sharedHeader
+	next := p.hubs.Subscribe(key, r.Route.EventsReplay, func(ctx context.Context, lastID string) (*sharedHeader, io.ReadCloser, error) {
+		h, body, err := p.openEvents(ctx, r.Clone(), lastID) // a trace of its own for each reconnect
+		if first = cmp.Or(first, h); err == nil && h.variant != first.variant {
+			_ = body.Close() // Vary has changed, so the stream may no longer fit its subscribers
+			return nil, nil, relay.ErrNotShareable
+		}
+		return h, body, err
+	})
+	if next == nil {
+		return false
+	}
+	if s.Subscriber != nil {
+		s.Close()
+	}
+	s.Subscriber, s.key = next, key
+	return true
+}
+
+// ready reports whether the stream is open and fits the request.
+func (s *subscription) ready(wait bool) bool {
+	if wait {
+		select {
+		case <-s.Opened():
+		case <-s.x.hr.Context().Done():
+			panic(http.ErrAbortHandler)
+		}
+	}
+	h := s.Header()
+	if h == nil {
+		return false
+	}
+	variant := h.variantOf(s.x.r)
+	if variant == h.variant || s.varied {
+		return variant == h.variant
+	}
+	s.varied = true
+	return s.join(s.key+variant) && s.ready(wait)
+}
+
+func (s *subscription) resume(id string) bool { return s.ready(false) && s.Resume(id) }
+
+// ShareEvents serves a cache miss from the shared event stream of its key. It reports false,
+// having sent nothing, if the route, the request or the response rules that out.
+func (x *Exchange) ShareEvents(key string, fwd message.Fwd) bool {
+	if !x.mayShareEvents() {
+		return false
+	}
+	s := &subscription{x: x}
+	if !s.join(key + "\n@origin:" + x.r.Route.Origin) { // a reload may name another origin
+		return false
+	}
+	defer func() { s.Close() }() // the subscriber may have changed
+	lastID, _ := x.r.Field(lastEventID)
+	switch {
+	case lastID == "" && !s.ready(true):
+		return false
+	case lastID == "" || s.resume(lastID):
+		s.send(fwd, s.Header(), nil)
+		return true
+	}
+	// Only the origin knows what this client has missed.
+	header, own, err := x.proxy.openEvents(x.hr.Context(), x.r, lastID)
+	if err == nil {
+		defer func() { _ = own.Close() }() // read to its end, or given up
+		s.send(fwd, header, own)
+	}
+	return err == nil
+}
+
+// send sends the client's own stream, if it has one, until it has caught up, then the shared one.
+func (s *subscription) send(fwd message.Fwd, header *sharedHeader, own io.ReadCloser) {
+	x := s.x
+	x.r.Outcome = message.Outcome{Fwd: fwd, Collapsed: own == nil, Detail: "shared-events"}
+	drain, ok := x.beginLasting(relay.Events)
+	if !ok {
+		return
+	}
+	fields := append(message.Without(header.fields, "date"), message.Field{"date", message.FormatDate(time.Now())}, x.proxy.CacheStatus(x.r))
+	x.WriteHeader(http.StatusOK, message.ApplyResponseRules(fields, x.r))
+	x.flush()
+	err := relay.ErrCaughtUp
+	if own != nil {
+		err = relay.CopyEvents(drain, relay.CatchUp(unbuffered{x}, s.resume), own)
+		_ = own.Close() // now, not when the shared stream ends
+	}
+	if err == relay.ErrCaughtUp {
+		err = s.Send(x.hr.Context(), drain, unbuffered{x})
+	}
+	if err != nil {
+		panic(http.ErrAbortHandler)
+	}
+}

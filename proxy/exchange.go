@@ -1,0 +1,168 @@
+package proxy
+
+import (
+	"net/http"
+	"net/textproto"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"edgecdn/cache/policy"
+	"edgecdn/internal/poison"
+	"edgecdn/message"
+	"edgecdn/relay"
+)
+
+// Exchange serves one client request. It can be reused with Reset.
+type Exchange struct {
+	proxy    *Proxy
+	w        http.ResponseWriter
+	hr       *http.Request
+	r        *message.Request
+	deadline time.Time // of a gRPC call, zero for none
+
+	scratch scratch
+	onEarly func(int, []message.Field) // hint, bound once
+
+	hints sync.Mutex // guards over: a 1xx may arrive on another goroutine
+	over  bool       // the final response has arrived
+}
+
+// Reset prepares x for a request. hr supplies the context and the body.
+func (x *Exchange) Reset(p *Proxy, w http.ResponseWriter, hr *http.Request, r *message.Request) {
+	clear(x.scratch.fields[:cap(x.scratch.fields)])
+	*x = Exchange{proxy: p, w: w, hr: hr, r: r, scratch: x.scratch, onEarly: x.onEarly}
+	if x.onEarly == nil {
+		x.onEarly = x.hint
+	}
+}
+
+// Reusable reports, after Forward and Relay, whether the origin client has let go of the request.
+func (x *Exchange) Reusable() bool { return x.scratch.origin != nil }
+
+// Poison overwrites the memory that the next request will reuse; see package poison.
+func (x *Exchange) Poison() { poison.Fields(x.scratch.fields) }
+
+// Handler returns the function that serves r if r is no ordinary HTTP request, and so has no
+// effect on a cache: a loop, a WebSocket or a gRPC call. Otherwise it returns nil. why is a
+// Cache-Status token.
+func (p *Proxy) Handler(r *message.Request) (serve func(*Exchange), why string) {
+	protocol, upgrade := r.Field("upgrade")
+	switch {
+	case p.Looped(r):
+		return (*Exchange).failLoop, "proxy_loop_detected"
+	case !r.HasBody && strings.EqualFold(protocol, "websocket"):
+		return (*Exchange).upgrade, "upgrade"
+	case !upgrade && r.IsGRPC():
+		return (*Exchange).grpc, string(message.FwdMethod)
+	}
+	return nil, ""
+}
+
+// Forward sends the client's request as it is, with its body and conditions, and tries the
+// fallbacks if the origin fails. The caller continues with Relay or FailFetch.
+func (x *Exchange) Forward() (Response, error) {
+	out := x.ownRequest()
+	if x.r.HasBody {
+		// A response may begin before the request has ended; not every engine supports that.
+		_ = http.NewResponseController(x.w).EnableFullDuplex()
+	}
+	resp, err := x.proxy.fetch(x.r, &out)
+	other := x.proxy.fallBack(x.hr.Context(), x.r, out.origin, true, out.early, resp.Response, err)
+	x.hints.Lock()
+	x.over = true
+	x.hints.Unlock()
+	if other != nil {
+		x.r.Outcome.Detail = DetailFallback
+		return *other, nil
+	}
+	return resp, err
+}
+
+// hint relays a 1xx response while the final one is waited for.
+func (x *Exchange) hint(status int, fields []message.Field) {
+	x.hints.Lock()
+	defer x.hints.Unlock()
+	if !x.over {
+		x.Early(status, fields)
+	}
+}
+
+// Early relays a 1xx response.
+func (x *Exchange) Early(status int, fields []message.Field) {
+	if !x.hr.ProtoAtLeast(1, 1) {
+		return
+	}
+	h := x.w.Header()
+	var added []string
+	for _, f := range message.ApplyResponseRules(slices.Clone(fields), x.r) {
+		if _, sent := message.Get(fields, f.Name); !sent || f.Name == "set-cookie" && stripsCookies(x.r) {
+			continue // rules remove and replace headers here, but add none
+		}
+		name := textproto.CanonicalMIMEHeaderKey(f.Name)
+		if ours := slices.Contains(added, name); !message.IsHopByHop(f.Name) && (ours || h[name] == nil) {
+			h[name] = append(h[name], f.Value)
+			if !ours {
+				added = append(added, name)
+			}
+		}
+	}
+	x.w.WriteHeader(status)
+	for _, name := range added {
+		delete(h, name)
+	}
+}
+
+// Relay sends an origin's response on, streaming. It closes the body.
+func (x *Exchange) Relay(got *Response) {
+	resp, fields := x.proxy.WithPage(x.r, got.Response, got.Fields)
+	defer func() { _ = resp.Body.Close() }() // the body has been read or given up
+	kind := x.lastingKind(resp, fields)
+	drain, ok := x.beginLasting(kind)
+	if !ok {
+		return
+	}
+	_, coded := message.Get(fields, "content-encoding")
+	coding := x.passingCoding(resp, fields)
+	if coding >= 0 && x.r.Method != http.MethodHead {
+		defer x.proxy.stats.Passing.Add(-1)
+		if x.proxy.stats.Passing.Add(1) > passingMax {
+			x.proxy.stats.PassingRefused.Add(1)
+			coding = -1
+		}
+	}
+	if coding >= 0 {
+		fields = codedFields(x.r, fields, coding)
+	} else if length := resp.ContentLength; length >= 0 && !message.HasNoBody(resp.StatusCode) && (length > 0 || got.HasLength) {
+		if len(resp.Trailer) == 0 || x.r.Proto != message.HTTP1 {
+			fields = append(fields, message.Field{"content-length", x.r.Number(length)})
+		}
+	}
+	if tag, _ := message.Get(fields, "etag"); tag != "" && resp.StatusCode == http.StatusNotModified {
+		conditions := policy.ParseConditions(x.r.Fields)
+		if known := conditions.ClientETag(tag); known != "" { // the origin has been sent its own
+			fields = message.Set(fields, "etag", known)
+		}
+	}
+	fields = append(message.Drop(fields, message.SurrogateControl), x.proxy.CacheStatus(x.r))
+	if got.ProxyStatus != "" {
+		fields = append(fields, message.Field{"proxy-status", got.ProxyStatus})
+	}
+	if kind == 0 && x.r.Route.TellsClients {
+		fields = policy.ApplyClientControl(x.r, fields, resp.StatusCode, time.Now())
+	}
+	x.WriteHeader(resp.StatusCode, message.ApplyResponseRules(fields, x.r))
+	switch {
+	case x.r.Method == http.MethodHead:
+	case kind == relay.Events:
+		x.copyEvents(drain, resp, coded)
+	case kind == relay.GRPC:
+		x.copyMessages(drain, resp)
+	case coding >= 0:
+		x.copyCoded(resp, coding)
+	default:
+		x.Copy(resp.Body)
+		x.WriteTrailers(message.Trailers(resp))
+	}
+}

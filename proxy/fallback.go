@@ -1,0 +1,137 @@
+package proxy
+
+// fallback.go replaces an origin's failure or error response with the answer of another
+// origin or with a page. A 4xx is replaced within forward, so the result is cached like any
+// response. Failures and 5xx are replaced only if nothing stale may be sent, and the result
+// is not stored.
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"edgecdn/internal/discarded"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// discardMax is how much of an unwanted body is read to keep its connection.
+const discardMax = 16 << 10
+
+func discard(resp *http.Response) {
+	_, _ = io.CopyN(io.Discard, resp.Body, discardMax) // a failure only costs the connection
+	_ = resp.Body.Close()
+}
+
+// repeatable reports whether q is a plain GET or HEAD.
+func (q *originRequest) repeatable() bool {
+	r := q.request
+	_, upgrade := message.Get(q.fields, "upgrade")
+	return !upgrade && (r.Body == nil || r.Body == http.NoBody) && (r.Method == http.MethodGet || r.Method == http.MethodHead)
+}
+
+// withoutScratch is called before q may be sent twice: scratch memory serves one request.
+func (q *originRequest) withoutScratch() {
+	if q.scratch != nil {
+		*q.scratch, q.scratch = nil, nil
+	}
+}
+
+// forwardChain is forward for a route with fallbacks. It leaves the origin that was asked
+// last in q.origin.
+func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field, error) {
+	rt := q.route
+	turnTo := func(origin string) {
+		q.origin, q.target = origin, rt.TargetAt(origin, q.clientTarget)
+		q.restoreGraphQL()
+	}
+	if !q.repeatable() {
+		// This can be sent only once, so it skips the files and goes to the application.
+		i := slices.IndexFunc(rt.Fallbacks, func(origin string) bool { return p.readOnly == nil || !p.readOnly(origin) })
+		if i >= 0 && q.origin == rt.Origin && rt.FallsBack(http.StatusNotFound) {
+			turnTo(rt.Fallbacks[i])
+		}
+		return p.forwardOnce(q)
+	}
+	q.withoutScratch()
+	var skipped discarded.Headers
+	for {
+		resp, fields, err := p.forwardOnce(q)
+		next := rt.NextOrigin(q.origin)
+		if err != nil || next == "" || resp.StatusCode >= 500 || !rt.FallsBack(resp.StatusCode) {
+			return resp, skipped.ApplyTo(fields), err
+		}
+		skipped.Add(fields)
+		discard(resp)
+		turnTo(next)
+	}
+}
+
+// failing says whether a fetch brought no answer, or a 5xx that the route falls back on.
+func failing(rt *route.Route, resp *http.Response, err error) bool {
+	return err != nil || resp.StatusCode >= 500 && rt.FallsBack(resp.StatusCode)
+}
+
+// tryFallbacks returns the first answer of the origins after the failed one, and who gave it.
+func (p *Proxy) tryFallbacks(ctx context.Context, r *message.Request, failed string, asIs bool, early func(int, []message.Field)) (*http.Response, []message.Field, string) {
+	for next := r.Route.NextOrigin(failed); next != "" && ctx.Err() == nil; {
+		out := p.outgoingTo(ctx, r, asIs, next)
+		out.early = early
+		resp, fields, err := p.forward(&out)
+		if !failing(r.Route, resp, err) {
+			return resp, fields, out.origin
+		}
+		if err == nil {
+			_ = resp.Body.Close() // nothing in it is wanted
+			err = errors.New("status " + strconv.Itoa(resp.StatusCode))
+		}
+		p.stats.FallbackErrors.Add(1)
+		p.log.Warn("cache: the fallback fails, too", "host", r.Host, "origin", out.origin, "err", err)
+		next = r.Route.NextOrigin(out.origin)
+	}
+	return nil, nil, ""
+}
+
+// FallBackShared tries the route's fallbacks after FetchShared returned resp or err from origin.
+// It returns nil if that was no failure, or if no fallback responds. Otherwise it closes resp.
+func (p *Proxy) FallBackShared(ctx context.Context, r *message.Request, origin string, early func(int, []message.Field), resp *Response, err error) *Response {
+	if err != nil {
+		return p.fallBack(ctx, r, origin, false, early, nil, err)
+	}
+	return p.fallBack(ctx, r, origin, false, early, resp.Response, nil)
+}
+
+func (p *Proxy) fallBack(ctx context.Context, r *message.Request, origin string, asIs bool, early func(int, []message.Field), resp *http.Response, err error) *Response {
+	if !failing(r.Route, resp, err) || r.HasBody || r.Method != http.MethodGet && r.Method != http.MethodHead {
+		return nil
+	}
+	sent := time.Now()
+	other, fields, fallback := p.tryFallbacks(ctx, r, origin, asIs, early)
+	if other == nil {
+		return nil
+	}
+	status := p.name
+	if err == nil {
+		status += "; received-status=" + strconv.Itoa(resp.StatusCode)
+		_ = resp.Body.Close() // replaced
+		err = errors.New("status " + strconv.Itoa(resp.StatusCode))
+	} else if token := ErrorType(err); token != "" {
+		status += "; error=" + token
+	}
+	p.stats.Fallbacks.Add(1)
+	p.log.Warn("cache: fetch failed, answered by the fallback", "host", r.Host, "origin", origin, "fallback", fallback, "err", err)
+	got := p.Receive(r, other, fields, sent)
+	got.ProxyStatus = status + "; next-hop=" + quoteForwarded(fallback) // a token, or quoted (RFC 9209 2.1.2)
+	return &got
+}
+
+// DetailFallback is what Cache-Status says of answers of another origin, detailPage
+// of the route's page.
+const (
+	DetailFallback = "fallback"
+	detailPage     = "error-page"
+)

@@ -1,0 +1,189 @@
+package proxy
+
+// fetch.go sends a request to an origin and reads the response header.
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"edgecdn/cache/policy"
+	"edgecdn/internal/poison"
+	"edgecdn/internal/trace"
+	"edgecdn/message"
+)
+
+// Response is an origin's response whose header has been parsed. The headers are in Fields.
+type Response struct {
+	*http.Response
+	policy.Received
+	// ProxyStatus is set if the response comes from a fallback because the origin failed.
+	ProxyStatus string
+
+	memory *fetchScratch // nil unless from FetchShared
+}
+
+// ErrSuperseded is the cause with which to cancel a fetch that is no longer needed, so that it
+// does not count as an error.
+var ErrSuperseded = errors.New("proxy: the response came from elsewhere first")
+
+// FetchShared fetches a response for all clients with r's cache key: the request has the key's
+// form of the target, and the given conditions in place of the client's. early receives 1xx
+// responses. origin is the last origin that was tried, also after an error.
+func (p *Proxy) FetchShared(ctx context.Context, r *message.Request, conditions []message.Field, early func(int, []message.Field)) (resp *Response, origin string, err error) {
+	m := fetchScratches.Get().(*fetchScratch)
+	out := p.outgoingIn(ctx, r, false, r.Route.Origin, m)
+	out.early, out.scratch = early, &m.origin
+	for _, f := range conditions {
+		out.fields = message.Set(out.fields, f.Name, f.Value)
+	}
+	if m.fetched, err = p.fetch(r, &out); err != nil {
+		return nil, out.origin, err
+	}
+	m.fetched.Local, m.fetched.memory = p.IsLocal(out.origin), m
+	return &m.fetched, out.origin, nil
+}
+
+// Release lets another fetch reuse the memory of a response whose body is closed. It is optional.
+// The response must not be used afterwards.
+func (resp *Response) Release() {
+	if m := resp.memory; m != nil && m.origin != nil { // else the origin client still uses it
+		poison.Fields(m.fields)
+		poison.Fields(m.fetched.Fields)
+		fetchScratches.Put(m)
+	}
+}
+
+// fetch sends q and parses the response header.
+func (p *Proxy) fetch(r *message.Request, q *originRequest) (Response, error) {
+	sent := time.Now()
+	resp, fields, err := p.forward(q)
+	if err != nil {
+		if context.Cause(q.request.Context()) != ErrSuperseded {
+			p.stats.FetchErrors.Add(1)
+		}
+		return Response{}, err
+	}
+	return p.Receive(r, resp, fields, sent), nil
+}
+
+// forward sends a request and returns the response, and its fields as a list that is the
+// caller's.
+func (p *Proxy) forward(q *originRequest) (*http.Response, []message.Field, error) {
+	q.restoreGraphQL()
+	if q.replacements != nil {
+		return p.forwardReplacing(q)
+	}
+	if len(q.route.Fallbacks) > 0 {
+		return p.forwardChain(q)
+	}
+	return p.forwardOnce(q)
+}
+
+func (p *Proxy) forwardOnce(q *originRequest) (*http.Response, []message.Field, error) {
+	start, failure := time.Now(), ""
+	resp, fields, err := p.origin.Forward(q.request, q.origin, q.target, q.fields, q.keyed, q.early, q.scratch)
+	if err != nil {
+		failure = ErrorType(err)
+	} else if isMislabelledPart(q, resp, fields) {
+		resp.StatusCode = http.StatusPartialContent
+	}
+	trace.From(q.request.Context()).AddFetch(q.origin, time.Since(start), failure)
+	return resp, fields, err
+}
+
+// isMislabelledPart reports whether a 200 has only the range that was asked for, as some
+// S3 servers answer. It must not be stored as the whole body.
+func isMislabelledPart(q *originRequest, resp *http.Response, fields []message.Field) bool {
+	if _, ranged := message.Get(q.fields, "range"); !ranged || resp.StatusCode != http.StatusOK {
+		return false
+	}
+	value, _ := message.Get(fields, "content-range")
+	part, size, ok := policy.ParseContentRange(value)
+	return ok && part.Length < size && part.Length == resp.ContentLength
+}
+
+// Receive reads the header of a response that has just arrived.
+func (p *Proxy) Receive(r *message.Request, resp *http.Response, fields []message.Field, sent time.Time) Response {
+	now, rt := time.Now(), r.Route
+	_, sized := message.Get(fields, "content-length")
+	fields = dropEchoedID(r, p.responseFields(resp, fields, now))
+	if stripsCookies(r) {
+		fields = message.Without(fields, "set-cookie")
+	}
+	if rt.HSTS != "" {
+		fields = message.Without(fields, "strict-transport-security") // the engines say ours
+	}
+	got := Response{Response: resp, Received: policy.Receive(rt, resp.StatusCode, fields, sent, now)}
+	got.HasLength, got.Local = sized, p.IsLocal(rt.Origin)
+	return got
+}
+
+// stripsCookies reports whether Set-Cookie is removed from the responses to r.
+func stripsCookies(r *message.Request) bool {
+	return r.Route.StripSetCookie && !r.Route.Bypass && (r.Method == http.MethodGet || r.Method == http.MethodHead)
+}
+
+// dropEchoedID removes the request's id from the origin's response, so that it is not
+// stored and sent to other clients.
+func dropEchoedID(r *message.Request, fields []message.Field) []message.Field {
+	if id, _ := message.Get(fields, trace.IDField); id != "" && id == r.Trace.ID() {
+		return message.Drop(fields, trace.IDField)
+	}
+	return fields
+}
+
+// responseFields leaves in a list what goes on: end to end, without what we write
+// ourselves (Age, Content-Length, Date where missing, Via). The list is used again.
+func (p *Proxy) responseFields(resp *http.Response, fields []message.Field, now time.Time) []message.Field {
+	connection, dated := message.ConnectionNames(fields), false
+	fields = slices.DeleteFunc(fields, func(f message.Field) bool {
+		dated = dated || f.Name == "date"
+		return message.IsHopByHop(f.Name) || f.Name == "content-length" || f.Name == "alt-svc" || f.Name == "trailer" ||
+			len(connection) > 0 && slices.Contains(connection, f.Name)
+	})
+	if !dated || len(connection) > 0 && slices.Contains(connection, "date") {
+		fields = append(fields, message.Field{"date", message.FormatDate(now)})
+	}
+	via := p.via
+	if resp.ProtoMajor != 1 || resp.ProtoMinor != 1 {
+		version := strings.TrimPrefix(resp.Proto, "HTTP/")
+		via = strings.TrimSuffix(version, ".0") + " " + p.name
+	}
+	fields = append(fields, message.Field{"via", via})
+	message.Sort(fields)
+	return fields
+}
+
+// scratch is the memory that one request to an origin leaves for the next.
+type scratch struct {
+	fields []message.Field
+	origin any // see Origin
+}
+
+// fetchScratch is the memory of one request to an origin and of its response header.
+type fetchScratch struct {
+	scratch
+	request http.Request
+	fetched Response
+}
+
+var fetchScratches = sync.Pool{New: func() any { return new(fetchScratch) }}
+
+// FetchUncached asks the origin of a routed GET, without using the store.
+func (p *Proxy) FetchUncached(ctx context.Context, r *message.Request) (*http.Response, error) {
+	out := p.outgoing(ctx, r, true)
+	resp, fields, err := p.forward(&out)
+	if err != nil {
+		return nil, err
+	}
+	resp.Header = http.Header{}
+	for _, f := range fields {
+		resp.Header.Add(f.Name, f.Value)
+	}
+	return resp, nil
+}

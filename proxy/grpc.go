@@ -1,0 +1,88 @@
+package proxy
+
+// grpc.go relays native gRPC calls and reports failures as gRPC statuses.
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"edgecdn/message"
+	"edgecdn/relay"
+)
+
+// grpc forwards a call within its deadline. A call neither stores nor invalidates anything.
+func (x *Exchange) grpc() {
+	x.r.Outcome = message.Outcome{Fwd: message.FwdMethod}
+	if x.r.Route.Bypass {
+		x.r.Outcome.Fwd = message.FwdBypass
+	}
+	x.r.Outcome.SetGRPC(relay.Canceled) // unless it gets to an end
+	out := x.ownRequest()
+	out.early = nil
+	value, _ := x.r.Field("grpc-timeout")
+	if timeout, ok := relay.ParseTimeout(value); ok {
+		x.deadline = time.Now().Add(timeout)
+		ctx, cancel := context.WithDeadline(out.request.Context(), x.deadline)
+		defer cancel()
+		out.request = out.request.WithContext(ctx)
+	}
+	got, err := x.proxy.fetch(x.r, &out)
+	if err != nil {
+		x.failGRPC(x.grpcStatus(err), ErrorType(err))
+		return
+	}
+	if x.lastingKind(got.Response, got.Fields) != relay.GRPC { // trailers-only, or not gRPC
+		status, _ := message.Get(got.Fields, "grpc-status")
+		x.r.Outcome.SetGRPC(relay.ParseCode(status))
+	}
+	x.Relay(&got)
+}
+
+// copyMessages sends the messages and the status of a call whose header has been written.
+func (x *Exchange) copyMessages(drain context.Context, resp *http.Response) {
+	x.flush()
+	whole, err := relay.CopyMessages(drain, unbuffered{x}, resp.Body)
+	if err == nil {
+		x.r.Outcome.SetGRPC(relay.ParseCode(resp.Trailer.Get("Grpc-Status")))
+		x.WriteTrailers(message.Trailers(resp))
+		return
+	}
+	status := x.grpcStatus(err)
+	x.r.Outcome.SetGRPC(status.Code)
+	if !whole {
+		panic(http.ErrAbortHandler)
+	}
+	x.WriteTrailers(status.Trailers())
+}
+
+// deadlineSlack is how much earlier than ours the client's timer may cancel a call.
+const deadlineSlack = 20 * time.Millisecond
+
+// grpcStatus returns the status of a call that has failed.
+func (x *Exchange) grpcStatus(err error) *relay.Status {
+	if !x.deadline.IsZero() {
+		if left := time.Until(x.deadline); left <= 0 || left < deadlineSlack && x.hr.Context().Err() != nil {
+			return &relay.Status{Code: relay.DeadlineExceeded, Message: "deadline exceeded"}
+		}
+	}
+	if status, ok := errors.AsType[*relay.Status](err); ok {
+		return status
+	}
+	failed, ok := errors.AsType[originError](err)
+	if !ok || x.hr.Context().Err() != nil { // the client is gone
+		panic(http.ErrAbortHandler)
+	}
+	x.proxy.log.Warn("cache: gRPC call failed", "host", x.r.Host, "origin", x.r.Route.Origin, "err", err)
+	token, status := failed.ProxyError()
+	return &relay.Status{Code: relay.CodeOf(status), Message: "the call to the origin failed: " + token}
+}
+
+// failGRPC answers with a trailers-only response. token is the error type of Proxy-Status.
+func (x *Exchange) failGRPC(status *relay.Status, token string) {
+	x.r.Outcome.SetGRPC(status.Code)
+	x.WriteHeader(http.StatusOK, append(status.Trailers(),
+		message.Field{"content-type", "application/grpc"}, message.Field{"date", message.FormatDate(time.Now())},
+		x.proxy.proxyStatus(token), x.proxy.CacheStatus(x.r)))
+}

@@ -1,0 +1,135 @@
+// Package proxy forwards requests to origins and relays their responses. It stores nothing.
+//
+// It builds the origin's request (forwarding headers, header rules, rewrites), follows fallbacks,
+// replaces text, relays WebSockets, gRPC calls and event streams, and writes error responses.
+// An Exchange does this for one client. FetchShared fetches on behalf of all clients with the
+// same cache key.
+//
+// If either side fails in the middle of a response, an Exchange panics with
+// http.ErrAbortHandler, so that a truncated response never looks complete.
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync/atomic"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/message"
+	"edgecdn/relay"
+)
+
+// Config configures a Proxy. Only Origin is required.
+type Config struct {
+	// Name identifies this node in Cache-Status, Via and CDN-Loop. Default "edge".
+	Name   string
+	Origin Origin
+	// Unframed reports whether the end of a body looks the same as a broken connection.
+	Unframed func(*http.Response) bool
+	// Local reports whether an origin is on this machine.
+	Local func(origin string) bool
+	// ReadOnly reports whether an origin accepts only GET and HEAD.
+	ReadOnly func(origin string) bool
+	Log      *slog.Logger
+}
+
+// Stats counts what the proxy has done. All fields may be read at any time.
+type Stats struct {
+	FetchErrors    atomic.Uint64 // fetches without a response header
+	Fallbacks      atomic.Uint64 // answered by the route's other origin
+	FallbackErrors atomic.Uint64 // times that it failed, too
+	Pages          atomic.Uint64 // error pages sent
+	Loops          atomic.Uint64 // requests refused because they came through here before
+	ClientsDropped atomic.Uint64 // clients that went away before their response ended
+	Passing        atomic.Int64  // bodies being encoded while they pass
+	SharedEvents   relay.HubStats
+	PassingRefused atomic.Uint64 // bodies sent uncompressed because Passing was at its limit
+}
+
+// Proxy is safe for concurrent use.
+type Proxy struct {
+	name            string
+	via             string // for responses received over HTTP/1.1
+	loopID          string
+	loopToken       string // the part of loopID that survives reformatting
+	origin          Origin
+	unframed        func(*http.Response) bool
+	local, readOnly func(origin string) bool
+	log             *slog.Logger
+	stats           Stats
+	hubs            *relay.Hubs[sharedHeader]
+
+	background context.Context // ends with Close
+	stop       context.CancelFunc
+}
+
+// New returns a Proxy. It starts nothing.
+func New(cfg Config) *Proxy {
+	random := make([]byte, 8)
+	_, _ = rand.Read(random) // never fails
+	name, id := cmp.Or(cfg.Name, "edge"), hex.EncodeToString(random)
+	p := &Proxy{
+		name: name, via: "1.1 " + name, loopID: name + ";id=" + id, loopToken: id,
+		origin: cfg.Origin, unframed: cfg.Unframed, local: cfg.Local, readOnly: cfg.ReadOnly,
+		log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
+	}
+	p.background, p.stop = context.WithCancel(context.Background())
+	p.hubs = relay.NewHubs[sharedHeader](p.background, &p.stats.SharedEvents)
+	return p
+}
+
+// Close ends WebSockets and shared event streams.
+func (p *Proxy) Close() {
+	p.stop()
+	p.hubs.Wait()
+}
+
+// Stats returns the counters.
+func (p *Proxy) Stats() *Stats { return &p.stats }
+
+// IsLocal reports whether an origin is on this machine.
+func (p *Proxy) IsLocal(origin string) bool { return p.local != nil && p.local(origin) }
+
+// IsUnframed reports whether the end of a body looks the same as a broken connection.
+func (p *Proxy) IsUnframed(resp *http.Response) bool { return p.unframed != nil && p.unframed(resp) }
+
+// LoopField returns the CDN-Loop header that Looped recognises.
+func (p *Proxy) LoopField() message.Field { return message.Field{"cdn-loop", p.loopID} }
+
+// Origin sends requests to the configured origins. fields are those of the request, names
+// in lower case; those of the response come back in the same form, as a list that is the
+// caller's. Of r neither header nor URL are looked at, and the response has no header.
+// keyed says that a request with an Idempotency-Key may be sent again, whatever its
+// method. early gets 1xx responses but 100 and 101, whose fields are its own during the
+// call only; it may be nil.
+//
+// scratch, which may be nil, keeps the origin's state of a request for the next one that
+// comes with it, by when nobody looks at this one's response any more. It holds something
+// once that response is over and the origin knows nothing of the request any longer.
+type Origin interface {
+	Forward(r *http.Request, origin, target string, fields []message.Field, keyed bool, early func(status int, fields []message.Field), scratch *any) (*http.Response, []message.Field, error)
+}
+
+// Looped says whether the request came through this cache before (RFC 8586).
+func (p *Proxy) Looped(r *message.Request) bool {
+	for _, f := range r.Fields {
+		if f.Name == "cdn-loop" && strings.Contains(f.Value, p.loopToken) {
+			return true
+		}
+	}
+	return false
+}
+
+// CacheStatus returns the Cache-Status header for r.Outcome.
+func (p *Proxy) CacheStatus(r *message.Request) message.Field {
+	o := &r.Outcome
+	if r.Route.StatusKey && cachekey.Possible(r) {
+		o.Key = string(cachekey.AppendURL(nil, r))
+	}
+	return message.Field{"cache-status", r.CacheStatus(p.name)}
+}

@@ -1,0 +1,103 @@
+package proxy
+
+// replace.go replaces texts in a body as it comes from the origin, so hits pay nothing for it.
+
+import (
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+
+	"edgecdn/cache/compress"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// forwardReplacing is forward for a route with replacements.
+func (p *Proxy) forwardReplacing(q *originRequest) (*http.Response, []message.Field, error) {
+	q.withoutScratch()
+	q.fields = message.Set(q.fields, message.AcceptEncoding, "identity")
+	resp, fields, err := p.forwardChain(q)
+	contentType, _ := message.Get(fields, "content-type")
+	if err == nil && resp.StatusCode == http.StatusPartialContent && q.repeatable() &&
+		(q.route.ReplacesIn(contentType) || strings.HasPrefix(contentType, "multipart/byteranges")) {
+		_ = resp.Body.Close() // its offsets are not those of the changed body
+		q.fields = message.Drop(message.Without(q.fields, "range"), "if-range")
+		resp, fields, err = p.forwardChain(q)
+		contentType, _ = message.Get(fields, "content-type")
+	}
+	if _, coded := message.Get(fields, "content-encoding"); err != nil || coded || !q.route.ReplacesIn(contentType) ||
+		resp.StatusCode < http.StatusOK || message.HasNoBody(resp.StatusCode) || resp.StatusCode == http.StatusPartialContent {
+		return resp, fields, err
+	}
+	changed := *resp
+	changed.Body, changed.ContentLength, changed.Trailer = newReplacer(resp.Body, q.replacements), -1, nil
+	if !p.IsUnframed(resp) {
+		changed.TransferEncoding = []string{"chunked"} // its end is still certain
+	}
+	// Without validators no 304 can keep a body alive whose replacements have been changed.
+	return &changed, slices.DeleteFunc(fields, func(f message.Field) bool {
+		return compress.DescribesBytes(f.Name) || f.Name == "last-modified" || f.Name == "content-length"
+	}), nil
+}
+
+// replacer streams a body. It holds back only bytes that may be the start of a text.
+type replacer struct {
+	io.ReadCloser
+	list   []route.Replacement // longest first
+	starts [256]bool
+	buffer [8 << 10]byte
+	in     []byte // read, and not yet looked at
+	out    string // the rest of a replacement
+	err    error
+}
+
+func newReplacer(body io.ReadCloser, list []route.Replacement) *replacer {
+	r := &replacer{ReadCloser: body, list: list}
+	for _, each := range list {
+		r.starts[each.Old[0]] = true
+	}
+	return r
+}
+
+// Read implements io.Reader.
+func (r *replacer) Read(p []byte) (n int, err error) {
+	for n < len(p) {
+		if r.out != "" {
+			copied := copy(p[n:], r.out)
+			n, r.out = n+copied, r.out[copied:]
+			continue
+		}
+		switch found, decided := r.match(); {
+		case found != nil:
+			r.in, r.out = r.in[len(found.Old):], found.New
+		case decided:
+			p[n] = r.in[0]
+			n, r.in = n+1, r.in[1:]
+		case n > 0 || r.err != nil:
+			return n, r.err
+		default:
+			kept, more := copy(r.buffer[:], r.in), 0
+			more, r.err = r.ReadCloser.Read(r.buffer[kept:])
+			r.in = r.buffer[:kept+more]
+		}
+	}
+	return n, nil
+}
+
+// match returns the replacement for the start of the input, if any. decided is false if
+// that takes more input.
+func (r *replacer) match() (found *route.Replacement, decided bool) {
+	if len(r.in) == 0 || !r.starts[r.in[0]] {
+		return nil, len(r.in) > 0
+	}
+	for i, each := range r.list {
+		if strings.HasPrefix(message.View(r.in), each.Old) {
+			return &r.list[i], true
+		}
+		if r.err == nil && strings.HasPrefix(each.Old, message.View(r.in)) {
+			return nil, false
+		}
+	}
+	return nil, true
+}

@@ -1,0 +1,274 @@
+package proxy
+
+// request.go builds the request that an origin receives. Hop-by-hop headers end here, and only
+// edge says who the client is.
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/net/http/httpguts"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/compress"
+	"edgecdn/internal/trace"
+	"edgecdn/message"
+	"edgecdn/relay"
+	"edgecdn/route"
+)
+
+// untrusted request fields would let a client choose what the origin believes of
+// it without being part of the key; they never pass.
+func untrusted(name string) bool {
+	switch name {
+	case "forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "x-original-url", "x-original-host",
+		"x-rewrite-url", "x-host", "x-http-method", "x-http-method-override", "x-method-override",
+		"x-forwarded", "x-http-host-override", "x-http-path-override", "x-scheme", "x-url-scheme", "front-end-https",
+		"x-cluster-client-ip", "proxy", "early-data", "alt-used":
+		return true
+	}
+	return strings.HasPrefix(name, "x-forwarded-")
+}
+
+// identifiesClient: fields that say who asks, which is ours alone to say, or that no client
+// has a say in whatever the route does.
+func identifiesClient(name string) bool {
+	switch name {
+	case "forwarded", "x-forwarded-for", "x-forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "x-cluster-client-ip",
+		"proxy", "early-data", "alt-used":
+		return true
+	}
+	return false
+}
+
+// passesInKey says whether a field that is untrusted passes all the same: where the route's
+// key has it, nobody else is sent what the origin makes of it. A copied field is not the client's.
+func passesInKey(name string, r *message.Request) bool {
+	return slices.Contains(r.Route.Key.Headers, name) && !identifiesClient(name) || r.Route.IsCopied(name)
+}
+
+var separators = strings.NewReplacer("_", "-", ".", "-")
+
+// isAlias reports whether a client's header is another spelling (see SameName) of one that
+// edge drops, sets or removes.
+func isAlias(name string, r *message.Request, asIs bool) bool {
+	rt := r.Route
+	other := func(own string) bool { return own != name && message.SameName(own, name) }
+	alias := slices.ContainsFunc(rt.Request.Remove, other) ||
+		slices.ContainsFunc(rt.RequestEdits(), func(e route.Edit) bool { return e.Replaces && other(e.Name) })
+	if plain := separators.Replace(name); plain != name {
+		alias = alias || message.IsHopByHop(plain) || writtenByEdge(plain) || plain == trace.IDField || rt.Request.Removes(plain) ||
+			identifiesClient(plain) || untrusted(plain) && !slices.Contains(rt.Key.Headers, name) ||
+			!asIs && (message.IsConditional(plain) || plain == message.AcceptEncoding)
+	}
+	for listed := range rt.Vary {
+		alias = alias || !asIs && other(listed)
+	}
+	return alias && !rt.IsCopied(name)
+}
+
+// writtenByEdge are request fields that we write ourselves or that framing decides.
+func writtenByEdge(name string) bool {
+	switch name {
+	case "host", "content-length", "expect", "trailer", "via", "cdn-loop", "max-forwards":
+		return true
+	}
+	return false
+}
+
+// originRequest is a request on its way to an origin.
+type originRequest struct {
+	request        *http.Request // all but header and target
+	origin, target string
+	route          *route.Route
+	clientTarget   string // before the rewrite
+	replacements   []route.Replacement
+	fields         []message.Field
+	keyed          bool                                     // Idempotency-Key is trusted
+	early          func(status int, fields []message.Field) // of 1xx but 100 and 101; may be nil
+	scratch        *any                                     // of Origin.Forward; may be nil
+	graphQL        *message.GraphQLQuery                    // may be nil
+}
+
+// outgoing makes the request for the origin: asIs for a client's own, with its
+// conditions; else for the store, whose answer must fit all with the same key.
+func (p *Proxy) outgoing(ctx context.Context, r *message.Request, asIs bool) originRequest {
+	return p.outgoingTo(ctx, r, asIs, r.Route.Origin)
+}
+
+// outgoingTo is outgoing for an origin of that name.
+func (p *Proxy) outgoingTo(ctx context.Context, r *message.Request, asIs bool, origin string) originRequest {
+	return p.outgoingIn(ctx, r, asIs, origin, new(fetchScratch))
+}
+
+// outgoingIn is outgoingTo in the given memory.
+func (p *Proxy) outgoingIn(ctx context.Context, r *message.Request, asIs bool, origin string, m *fetchScratch) originRequest {
+	q := p.outgoingOf(r, asIs, origin, &m.scratch)
+	out := http.Request{Method: r.Method, Host: r.Host, ProtoMajor: 1, ProtoMinor: 1, Proto: "HTTP/1.1"}
+	if asIs {
+		out.Host = r.Authority
+	}
+	if r.Client.IsValid() { // for origins that take the PROXY protocol
+		out.RemoteAddr = string(r.AppendAddresses(make([]byte, 0, 128)))
+	}
+	m.request = *out.WithContext(message.NewContext(ctx, r)) // for its Trace
+	q.request = &m.request
+	return q
+}
+
+// outgoingOf makes all but the http.Request. The list of fields is in m.
+func (p *Proxy) outgoingOf(r *message.Request, asIs bool, origin string, m *scratch) originRequest {
+	fields := m.fields[:0]
+	if cap(fields) < len(r.Fields)+8 {
+		fields = make([]message.Field, 0, len(r.Fields)+8)
+	}
+	for _, f := range r.Fields {
+		if message.IsHopByHop(f.Name) || untrusted(f.Name) && !passesInKey(f.Name, r) || writtenByEdge(f.Name) || !asIs && message.IsConditional(f.Name) ||
+			strings.HasPrefix(f.Name, ":") || isAlias(f.Name, r, asIs) {
+			continue
+		}
+		if f.Name == "if-match" || f.Name == "if-none-match" {
+			f.Value = compress.OriginETags(f.Value)
+		}
+		fields = append(fields, f)
+	}
+	if !asIs && cachekey.OnlyKeyCookies(r.Route) {
+		fields = message.Drop(fields, "cookie")
+		if value := cachekey.CookieHeader(r); value != "" {
+			fields = append(fields, message.Field{"cookie", value})
+		}
+	}
+	if !asIs {
+		fields = message.Set(fields, "accept-encoding", string(compress.Accepted(r.Fields).Append(nil)))
+		for name, listed := range r.Route.Vary {
+			fields = message.Drop(fields, name)
+			if value := cachekey.FirstListed(r.Fields, name, listed); value != "" {
+				fields = append(fields, message.Field{name, value})
+			}
+		}
+	}
+	if left, ok := forwardsLeft(r); ok {
+		fields = message.Set(fields, "max-forwards", left)
+	}
+	authority := r.Host // as in the key: another spelling must not get another answer stored
+	if asIs {
+		authority = r.Authority
+	}
+	fields = p.appendForwarded(fields, r, authority)
+	target := r.Target
+	if !asIs {
+		target = message.View(cachekey.AppendTarget(make([]byte, 0, len(target)), r))
+	}
+	if id := r.Trace.ID(); id != "" {
+		fields = message.Set(fields, trace.IDField, id)
+	}
+	fields = message.ApplyRequestRules(fields, r, target, asIs)
+	m.fields = fields
+	return originRequest{origin: origin, target: r.Route.TargetAt(origin, target), route: r.Route, clientTarget: target,
+		replacements: r.Route.Replacements(r.Scheme, r.Host), fields: fields, keyed: r.Route.IdempotencyKey, graphQL: r.GraphQL}
+}
+
+// forwardsLeft returns the Max-Forwards to send on with OPTIONS (RFC 9110 7.6.2).
+func forwardsLeft(r *message.Request) (string, bool) {
+	value, ok := r.Field("max-forwards")
+	if !ok || r.Method != http.MethodOptions {
+		return "", false
+	}
+	n, err := strconv.ParseUint(value, 10, 31)
+	if err != nil || n == 0 {
+		return "", false
+	}
+	return strconv.FormatUint(n-1, 10), true
+}
+
+// appendForwarded says who asks and by whom. The client's own fields of these names
+// are in the list only where they are kept, and then ours are not. All values are cut from one piece.
+func (p *Proxy) appendForwarded(fields []message.Field, r *message.Request, authority string) []message.Field {
+	b := make([]byte, 0, 112)
+	value := func(from int) string { return message.View(b[from:]) }
+	if client := r.Client.Addr().Unmap(); client.IsValid() {
+		at := len(b)
+		b = client.AppendTo(b)
+		address := value(at)
+		at = len(b)
+		b = append(b, "for="...)
+		if client.Is6() {
+			b = append(append(append(b, `"[`...), address...), `]"`...)
+		} else {
+			b = append(b, address...)
+		}
+		b = append(append(appendQuoted(append(b, ";host="...), authority), ";proto="...), r.Scheme...)
+		fields = append(fields, message.Field{"x-forwarded-for", address}, message.Field{"forwarded", value(at)})
+	}
+	at := len(b)
+	b = message.AppendJoined(b, r.Fields, "via")
+	b = append(append(append(b, r.Proto.String()...), ' '), p.name...)
+	via := value(at)
+	loop := p.loopID
+	if _, ok := message.Get(r.Fields, "cdn-loop"); ok {
+		at = len(b)
+		b = append(message.AppendJoined(b, r.Fields, "cdn-loop"), p.loopID...)
+		loop = value(at)
+	}
+	for _, own := range [...]message.Field{{"x-forwarded-host", authority}, {"x-forwarded-proto", r.Scheme}} {
+		if _, ok := r.Field(own.Name); !ok || !passesInKey(own.Name, r) {
+			fields = append(fields, own)
+		}
+	}
+	return append(fields, message.Field{"via", via}, message.Field{"cdn-loop", loop})
+}
+
+// quoteForwarded quotes a value that is not a token, as a host with a port
+// (RFC 7239 4).
+func quoteForwarded(s string) string { return string(appendQuoted(nil, s)) }
+
+func appendQuoted(b []byte, s string) []byte {
+	if httpguts.ValidHeaderFieldName(s) {
+		return append(b, s...)
+	}
+	b = append(b, '"')
+	for i := range len(s) {
+		if s[i] == '\\' || s[i] == '"' {
+			b = append(b, '\\')
+		}
+		b = append(b, s[i])
+	}
+	return append(b, '"')
+}
+
+// restoreGraphQL turns the cache's GET back into the client's request.
+func (q *originRequest) restoreGraphQL() {
+	switch g := q.graphQL; {
+	case g == nil:
+	case g.Body != nil:
+		q.request = q.request.WithContext(q.request.Context())
+		q.request.Method, q.request.ContentLength, q.request.TransferEncoding = http.MethodPost, int64(len(g.Body)), nil
+		q.request.Body = io.NopCloser(bytes.NewReader(g.Body))
+		q.fields = message.DropConditions(q.fields) // a POST would be answered 412, not 304
+	case strings.Contains(q.target, "?"):
+		q.target += "&" + g.Parameters
+	default:
+		q.target += "?" + g.Parameters
+	}
+}
+
+// ownRequest is the client's request as it goes on, with its body.
+func (x *Exchange) ownRequest() originRequest {
+	out := x.proxy.outgoingOf(x.r, true, x.r.Route.Origin, &x.scratch)
+	x.hr.RemoteAddr = x.r.Addresses()
+	if contentType, _ := x.r.Field("content-type"); relay.IsGRPCType(contentType) {
+		out.fields = append(out.fields, message.Field{"te", "trailers"}) // servers check it before the method
+	}
+	out.request = x.hr // for all but its header
+	if x.hr.Close || x.hr.Host != x.r.Authority {
+		out.request = x.hr.WithContext(x.hr.Context())
+		out.request.Close, out.request.Host = false, x.r.Authority
+	}
+	out.early, out.scratch = x.onEarly, &x.scratch.origin
+	return out
+}

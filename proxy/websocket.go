@@ -1,0 +1,86 @@
+package proxy
+
+// websocket.go relays a WebSocket. The origin is asked over HTTP/1.1 (RFC 6455 4), whichever
+// version the client speaks.
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha1"
+	"encoding/base64"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/relay"
+)
+
+func (x *Exchange) upgrade() {
+	x.r.Outcome = message.Outcome{Fwd: message.FwdBypass, Detail: "upgrade"}
+	protocol, _ := x.r.Field("upgrade")
+	ctx, cancel := context.WithCancel(x.hr.Context())
+	defer cancel()
+	defer context.AfterFunc(x.proxy.background, cancel)()
+	out := x.proxy.outgoing(ctx, x.r, true)
+	out.fields = append(out.fields, message.Field{"connection", "Upgrade"}, message.Field{"upgrade", protocol})
+	key := ""
+	if x.r.Proto != message.HTTP1 { // the client has sent none (RFC 8441 5)
+		key = newSocketKey()
+		out.fields = message.Set(out.fields, "sec-websocket-key", key)
+	}
+	resp, fields, err := x.proxy.forward(&out)
+	if err != nil {
+		x.proxy.stats.FetchErrors.Add(1)
+		x.FailFetch(err)
+		return
+	}
+	defer func() { _ = resp.Body.Close() }() // the exchange has ended
+	origin, open := resp.Body.(io.ReadWriteCloser)
+	switched, _ := message.Get(fields, "upgrade")
+	accept, _ := message.Get(fields, "sec-websocket-accept")
+	_, sized := message.Get(fields, "content-length")
+	fields = x.proxy.responseFields(resp, fields, time.Now())
+	switch {
+	case resp.StatusCode/100 == 2 && x.r.Proto != message.HTTP1: // the client would take it for an open socket
+		x.Fail(http.StatusBadGateway, "http_upgrade_failed", "the origin did not switch protocols")
+	case resp.StatusCode != http.StatusSwitchingProtocols:
+		x.Relay(&Response{Response: resp, Received: policy.Received{Fields: fields, HasLength: sized}})
+	case !open || !strings.EqualFold(switched, protocol):
+		x.Fail(http.StatusBadGateway, "http_upgrade_failed", "the origin switched to a protocol that was not asked for")
+	case x.r.Proto == message.HTTP1:
+		x.tunnel(ctx, origin, append(fields, message.Field{"connection", "Upgrade"}, message.Field{"upgrade", protocol}))
+	case accept != socketAccept(key):
+		x.Fail(http.StatusBadGateway, "http_upgrade_failed", "the origin sent a wrong Sec-WebSocket-Accept")
+	default:
+		x.tunnel(ctx, origin, message.Drop(fields, "sec-websocket-accept"))
+	}
+}
+
+func newSocketKey() string {
+	var nonce [16]byte
+	_, _ = rand.Read(nonce[:]) // never fails
+	return base64.StdEncoding.EncodeToString(nonce[:])
+}
+
+// socketAccept returns the Sec-WebSocket-Accept that answers a key (RFC 6455 4.2.2).
+func socketAccept(key string) string {
+	sum := sha1.Sum([]byte(key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"))
+	return base64.StdEncoding.EncodeToString(sum[:])
+}
+
+// tunnel opens the client's socket and copies both ways until it ends.
+func (x *Exchange) tunnel(ctx context.Context, origin io.ReadWriteCloser, fields []message.Field) {
+	drain, ok := x.beginLasting(relay.WebSocket)
+	if !ok {
+		return
+	}
+	x.WriteHeader(http.StatusSwitchingProtocols, append(fields, x.proxy.CacheStatus(x.r)))
+	client, err := x.r.Server.Socket()
+	if err != nil {
+		x.ClientGone()
+	}
+	relay.CopySocket(ctx, drain, client, origin)
+}

@@ -1,0 +1,102 @@
+package proxy
+
+// write.go writes a response to the client.
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/textproto"
+
+	"edgecdn/internal/buffers"
+	"edgecdn/message"
+)
+
+// WriteHeader writes the header of a response. What net/http would add by itself
+// is kept away: fields are sent as they stand.
+func (x *Exchange) WriteHeader(status int, fields []message.Field) {
+	if w, ok := x.w.(message.FieldWriter); ok && status >= 200 {
+		w.WriteFields(status, fields)
+		return
+	}
+	h := x.w.Header()
+	for _, f := range fields {
+		name := textproto.CanonicalMIMEHeaderKey(f.Name)
+		h[name] = append(h[name], f.Value)
+	}
+	for _, name := range []string{"Content-Type", "Date"} {
+		if _, ok := h[name]; !ok {
+			h[name] = nil
+		}
+	}
+	x.w.WriteHeader(status)
+}
+
+// Write writes in pieces, so that a client is judged stalled by the piece.
+func (x *Exchange) Write(body []byte) {
+	for len(body) > 0 {
+		n := min(len(body), buffers.Size)
+		if _, err := x.w.Write(body[:n]); err != nil {
+			x.ClientGone()
+		}
+		body = body[n:]
+	}
+}
+
+// Copy sends a body. When either side fails the client must see it: the
+// response is cut, never ended as if it were whole.
+func (x *Exchange) Copy(body io.Reader) {
+	if _, err := x.TryCopy(body); err != nil {
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// TryCopy sends a body as far as it can be read, and returns how much that was
+// and why it ended early.
+func (x *Exchange) TryCopy(body io.Reader) (sent int64, err error) {
+	buffer := buffers.Get()
+	defer buffers.Put(buffer)
+	for {
+		n, err := body.Read(buffer[:])
+		if n > 0 {
+			if _, err := x.w.Write(buffer[:n]); err != nil {
+				x.ClientGone()
+			}
+			sent += int64(n)
+		}
+		if err == io.EOF {
+			return sent, nil
+		}
+		if err != nil {
+			return sent, err
+		}
+		if n < len(buffer) { // no more for now: what is there must not wait
+			x.flush()
+		}
+	}
+}
+
+// flush has the client get what was written.
+func (x *Exchange) flush() {
+	if err := http.NewResponseController(x.w).Flush(); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		x.ClientGone()
+	}
+}
+
+// ClientGone ends the handler of a client that is no longer there.
+func (x *Exchange) ClientGone() {
+	x.proxy.stats.ClientsDropped.Add(1)
+	panic(http.ErrAbortHandler)
+}
+
+func (x *Exchange) WriteTrailers(trailers []message.Field) {
+	if len(trailers) == 0 {
+		return
+	}
+	// A small body must have gone out, in chunks: net/http gives it a length otherwise.
+	x.flush()
+	h := x.w.Header()
+	for _, f := range trailers {
+		h.Add(http.TrailerPrefix+textproto.CanonicalMIMEHeaderKey(f.Name), f.Value)
+	}
+}
