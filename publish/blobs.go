@@ -9,8 +9,10 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -90,6 +92,41 @@ func (b *blobs) missing(files []File) (lacking []File) {
 		}
 	}
 	return lacking
+}
+
+func (b *blobs) hashes() []Hash {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Collect(maps.Keys(b.index))
+}
+
+// dropDamaged checks the stored blobs of files, so that damaged ones count as missing.
+func (b *blobs) dropDamaged(files []File) {
+	for _, file := range files {
+		if f, _, err := b.open(file.Hash); err == nil {
+			_ = f.Close() // read only
+		}
+	}
+}
+
+// link adds the blobs of files that another site has, as hard links.
+func (b *blobs) link(from *blobs, files []File) error {
+	if err := makeDir(b.dir); err != nil {
+		return diskError(err)
+	}
+	for _, f := range b.missing(files) {
+		err := os.Link(from.path(f.Hash), b.path(f.Hash))
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) {
+			continue
+		} else if err != nil {
+			return diskError(err)
+		}
+		b.mu.Lock()
+		b.index[f.Hash] = &blob{size: f.Size, pinned: time.Now().Add(pinTime)}
+		b.mu.Unlock()
+		b.sites.stats.Bytes.Add(diskBytes(f.Size))
+	}
+	return diskError(durable.SyncDir(b.dir))
 }
 
 // pin keeps the blobs of files until a time; the zero time unpins them.

@@ -51,7 +51,13 @@ type Change struct {
 	// Without names nodes to take out of DNS instead of waiting for them.
 	Without []string
 	Timeout time.Duration
+
+	// What earlier attempts have done, for the message if the last one fails.
+	committed bool
+	takenOut  []string
 }
+
+func (c *Change) forgets() bool { return c.Forget || c.Action == Forget || c.Action == Remove }
 
 // Receipt is the result of a change that went live.
 type Receipt struct {
@@ -84,21 +90,35 @@ const (
 
 var errConflict = errors.New("too many concurrent changes of this site: try again")
 
-// Change makes a change on all nodes. After an error the change is not live.
+// Change makes a change on all nodes. After an error nothing has changed, except for what the
+// error names.
 func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
-	<-s.sites.joined
+	s.sites.awaitCluster(ctx)
 	if err := s.checkChange(&c); err != nil {
 		return Receipt{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.Timeout, TimeoutDefault))
 	defer cancel()
 	defer s.hold(&c)()
-	for range attemptsMax {
-		if receipt, err := s.attempt(ctx, &c); err != errConflict {
-			return receipt, err
-		}
+	s.blobs.dropDamaged(c.Files)
+	receipt, err := s.attempt(ctx, &c)
+	for n := 1; err == errConflict && n < attemptsMax; n++ {
+		receipt, err = s.attempt(ctx, &c)
 	}
-	return Receipt{}, errConflict
+	if err != nil && c.committed {
+		err = fmt.Errorf("%w\nThe %s was applied, but a concurrent change then replaced the live version: edge publish --list shows what is kept", err, c.Action)
+	}
+	if err != nil && len(c.takenOut) > 0 {
+		err = fmt.Errorf("%w\nTaken out of DNS until edge nodes in: %s", err, strings.Join(c.takenOut, ", "))
+	}
+	return receipt, err
+}
+
+// awaitCluster gives a node that has just started a moment to find its cluster.
+func (s *Sites) awaitCluster(ctx context.Context) {
+	<-s.joined
+	for s.node.Cluster != nil && s.node.Cluster.Searching() && time.Since(s.opened) < 2*joinTimeout && pause(ctx, pollInterval) {
+	}
 }
 
 // hold keeps the files of a change on disk until release is called.
@@ -140,9 +160,7 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 	lost := errors.Is(err, ErrNotFound) && !slices.ContainsFunc(s.sites.peers(), func(p Peer) bool {
 		return !p.Reachable && !p.Out && !slices.Contains(c.Without, p.Name) // it may have the state
 	})
-	if lost && (c.Action == Remove || c.Action == Publish && c.Path == "") {
-		base = &snapshot{head: s.head()} // this change needs no earlier state
-	} else if err != nil {
+	if err != nil && (!lost || c.Path != "") { // a path must not be added to an outdated version
 		return Receipt{}, fail(ErrUnavailable, "cannot read the site's versions: %v", err)
 	}
 	next, err := s.build(base, c)
@@ -156,14 +174,19 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 	ctx = context.WithoutCancel(ctx) // the other nodes are told even if the client has left
 	if err != nil {
 		r.abort(ctx)
-		if s.head() != base.head {
+		if s.movedFrom(base.head) {
 			return Receipt{}, errConflict
 		}
 		return Receipt{}, s.unchanged(err)
 	}
 	nodes := r.applyAll(ctx)
-	if now, _ := s.catchUp(ctx); now.head != next.head && !slices.Contains(now.Ancestors, next.head.State) {
-		return Receipt{}, errConflict // another coordinator committed at the same time, and won
+	now, _ := s.catchUp(ctx)
+	if now.liveID() != next.liveID() && !slices.Contains(now.Ancestors, next.head.State) { // a concurrent change won
+		if c.Action == Forget && now.History.Floor < next.head.Time { // and was merged with this one
+			return s.receipt(now, nodes), nil
+		}
+		c.To = next.liveID().String() // a rollback keeps its target
+		return Receipt{}, errConflict
 	}
 	return s.receipt(next, nodes), nil
 }
@@ -189,22 +212,34 @@ func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
 	var version Version
 	var m *manifest
 	var err error
+	listed := base
+	if s.damaged.Load() || len(base.Versions) == 0 && c.Action == Rollback && c.To != "" {
+		listed = s.salvage()
+	}
 	switch {
 	case c.Action == Publish:
 		version, m, err = s.newVersion(base, c)
 	case c.Action == Remove && s.exists():
+	case c.Action == Rollback && len(listed.Versions) > 0:
+		version, err = listed.earlier(c.To)
+		m = listed.manifests[version.ID]
 	case len(base.Versions) == 0:
-		err = fail(ErrInvalid, "nothing is published for %s", s.name)
-	case c.Action == Rollback:
-		version, err = base.earlier(c.To)
-		m = base.manifests[version.ID]
+		err = fail(ErrInvalid, "nothing is published for %s", s.displayName())
 	default:
 		version, m = base.Versions[0], base.live()
 	}
 	if err != nil {
 		return nil, err
 	}
-	return base.successor(version, m, c.Forget || c.Action == Forget, s.sites.cfg.Load(), &s.sites.stats)
+	next := s.successor(base, c, version, m)
+	if listed != base && !c.forgets() {
+		for _, found := range listed.Versions {
+			if !next.lists(found.ID) && len(next.Versions) < keepMax {
+				next.list(found, listed.manifests[found.ID], activation{Change: next.head.Time})
+			}
+		}
+	}
+	return next, next.seal()
 }
 
 func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error) {
@@ -218,11 +253,7 @@ func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error)
 	if lacking := s.blobs.missing(c.Files); len(lacking) > 0 {
 		return Version{}, nil, fail(ErrInvalid, "%q was not uploaded, or has another size: publish again", lacking[0].Path)
 	}
-	version := Version{Time: time.Now().UTC().Truncate(time.Second), Actor: c.Actor, Files: len(m.Files)}
-	for _, f := range m.Files {
-		version.Bytes += f.Size
-	}
-	m.encoded, version.ID, err = encode(m)
+	version, err := m.describe(c.Actor, s.sites.now())
 	if len(base.Versions) > 0 {
 		if version.Previous = base.Versions[0].ID; version.Previous == version.ID {
 			version = base.Versions[0]
@@ -245,7 +276,7 @@ func (m *manifest) replace(name string, part *manifest) (*manifest, error) {
 }
 
 func (s *Site) receipt(v *snapshot, nodes []NodeResult) Receipt {
-	r := Receipt{Host: s.name, Retained: len(v.Retained), Nodes: nodes}
+	r := Receipt{Host: s.displayName(), Retained: len(v.Retained), Nodes: nodes}
 	r.Converged = !slices.ContainsFunc(nodes, func(n NodeResult) bool { return n.State == Pending })
 	for _, f := range v.Retained {
 		if f.Until.After(r.RetainedUntil) {

@@ -3,8 +3,8 @@
 //
 // Everything of a site is a blob, named by its SHA-256: each file, the manifest of each
 // version (manifest.go), and the state, which lists the versions and the retained files of
-// earlier ones (state.go). Only the head changes: it names the current state, and of two
-// heads the later one wins.
+// earlier ones (state.go). Only the head changes: it names the current state. Nodes follow
+// the latest head, and merge its state with their own if it lacks changes (merge.go).
 //
 // The node that is asked for a change coordinates it (change.go): it builds the next state,
 // has all nodes stage it, and then moves the head. A node that missed the change learns the
@@ -34,14 +34,17 @@ type Config struct {
 
 // Limits; docs/limits.md lists them.
 const (
-	sitesMax     = 1024
-	keepMax      = 100
-	filesMax     = 50_000
-	fileBytesMax = unit.GiB
-	pathBytesMax = 1024
-	retainedMax  = 100_000
-	skippedMax   = 1000 // that are listed; all are counted
-	stagedMax    = 16   // states of one site
+	sitesMax      = 1024
+	keepMax       = 100
+	filesMax      = 50_000
+	fileBytesMax  = unit.GiB
+	pathBytesMax  = 1024
+	retainedMax   = 100_000
+	skippedMax    = 1000    // that are listed; all are counted
+	stagedMax     = 16      // states of one site
+	heardMax      = 64      // heads of one site that wait to be loaded
+	changesMax    = 1000    // that a state remembers
+	tombstonesMax = 100_000 // forgotten files that a state remembers
 	// IndexBytesMax limits a list of files in JSON.
 	IndexBytesMax = 32 << 20
 )

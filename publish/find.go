@@ -42,6 +42,7 @@ func (s *Sites) Find(ctx context.Context, host, name string) (Found, error) {
 	site, err := s.Site(host, false)
 	if err == nil && !site.exists() {
 		s.refresh() // this node may be new
+		s.catchUpUnserved(ctx)
 		site, err = s.Site(host, false)
 	}
 	if err != nil {
@@ -53,6 +54,17 @@ func (s *Sites) Find(ctx context.Context, host, name string) (Found, error) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	return site.find(ctx, norm.NFC.String(name))
+}
+
+// catchUpUnserved loads the sites that this node has only heard of, which tells it their names.
+func (s *Sites) catchUpUnserved(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	for _, site := range s.Published() {
+		if site.head() == (Head{}) && site.host() == nil {
+			_, _ = site.catchUp(ctx) // maintain reports the error
+		}
+	}
 }
 
 func (s *Site) find(ctx context.Context, name string) (Found, error) {
@@ -136,9 +148,13 @@ func (f *Found) Replaced(name string, h Hash) (File, bool) {
 
 // Open returns n bytes at off of a file of the site, from disk or else from a peer.
 func (f *Found) Open(ctx context.Context, file File, off, n int64) (io.ReadCloser, error) {
-	if content, err := f.site.readLocal(file.Hash, off, n); err == nil {
+	return f.site.open(ctx, file, off, n)
+}
+
+func (s *Site) open(ctx context.Context, file File, off, n int64) (io.ReadCloser, error) {
+	if content, err := s.readLocal(file.Hash, off, n); err == nil {
 		return content, nil
 	}
-	f.site.sites.stats.RemoteReads.Add(1)
-	return f.site.readRemote(ctx, file.Hash, off, n, "")
+	s.sites.stats.RemoteReads.Add(1)
+	return s.readRemote(ctx, file.Hash, off, n, "")
 }

@@ -40,7 +40,7 @@ type Peer struct {
 	Out       bool // it was shut down, or taken out of DNS
 }
 
-// Operations. All but opRead and opBlobs are answered with heads by site, in JSON.
+// Operations. The first four return heads by site, in JSON.
 const (
 	opHeads   = "/heads"   // of all sites
 	opStage   = "/stage"   // Head, with blobs from node From
@@ -48,6 +48,7 @@ const (
 	opApply   = "/apply"   // Head
 	opRead    = "/read"    // up to Length bytes at Offset of one blob
 	opBlobs   = "/blobs"   // those of Blobs that the node has, as a tar archive
+	opLacking = "/lacking" // those of Blobs that the node does not have, in JSON
 )
 
 type message struct {
@@ -102,10 +103,12 @@ func peerRequest(op string, m message) cluster.Request {
 	return r
 }
 
+var errCannotPublish = errors.New("it runs an edge that cannot publish: upgrade it")
+
 // peerError converts the error of a call to an error of this package.
 func peerError(err error) error {
 	if errors.Is(err, cluster.ErrUnsupported) {
-		return errors.New("it runs an edge that cannot publish: upgrade it")
+		return errCannotPublish
 	}
 	refusal, ok := errors.AsType[*cluster.StatusError](err)
 	if !ok {
@@ -179,6 +182,11 @@ func (s *Sites) answerPeer(w http.ResponseWriter, r *http.Request) error {
 	case opBlobs:
 		abortIf(site.sendBlobs(w, m.Blobs))
 		return nil
+	case opLacking:
+		return json.NewEncoder(w).Encode(slices.DeleteFunc(m.Blobs, func(h Hash) bool {
+			_, stored := site.blobs.get(h)
+			return stored
+		}))
 	case opStage:
 		var v *snapshot
 		if v, err = site.load(r.Context(), m.Head, m.From); err == nil {
@@ -190,7 +198,7 @@ func (s *Sites) answerPeer(w http.ResponseWriter, r *http.Request) error {
 	case opUnstage:
 		site.unstage(m.Head)
 	case opApply:
-		err = site.apply(r.Context(), m.Head)
+		err = site.apply(r.Context(), m.Head, m.From)
 	default:
 		err = fail(ErrInvalid, "unknown operation %.80q", r.URL.Path)
 	}

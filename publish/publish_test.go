@@ -216,7 +216,7 @@ func TestDamage(t *testing.T) {
 		b.stop()
 		os.Remove(a.blobFile("home"))
 		a.want("", "error", "a.js", "script")
-		for _, file := range []string{a.site(testHost).blobs.path(a.site(testHost).head().State), a.site(testHost).headFile} {
+		for _, file := range []string{a.site(testHost).blobs.path(a.site(testHost).head().State), a.site(testHost).file(headFile)} {
 			a.stop()
 			os.WriteFile(file, []byte("garbage"), 0o600)
 			a.start()

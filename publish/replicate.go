@@ -3,6 +3,8 @@ package publish
 // How a node gets the heads, states and files that other nodes have.
 
 import (
+	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -48,17 +50,26 @@ func pause(ctx context.Context, d time.Duration) bool {
 // refresh learns the heads that reachable peers have now. Concurrent callers share a round.
 func (s *Sites) refresh() {
 	called := time.Now()
-	s.refreshing.Lock()
-	defer s.refreshing.Unlock()
+	s.refreshing <- struct{}{}
+	defer func() { <-s.refreshing }()
 	if s.refreshed.After(called) {
 		return
 	}
 	s.refreshed = time.Now()
-	ctx, cancel := context.WithTimeout(context.Background(), refreshTimeout)
+	s.fetchHeads(context.Background(), s.sources(""))
+}
+
+func (s *Sites) fetchHeads(ctx context.Context, peers []string) {
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 	var asked sync.WaitGroup
-	for _, peer := range s.sources("") {
-		asked.Go(func() { _ = s.call(ctx, peer, opHeads, message{}) }) // else the cluster tells later
+	for _, peer := range peers {
+		asked.Go(func() {
+			if err := s.call(ctx, peer, opHeads, message{}); err == nil || errors.Is(err, errCannotPublish) {
+				s.survey.responded(peer)
+				s.wake()
+			}
+		})
 	}
 	asked.Wait()
 }
@@ -102,20 +113,31 @@ func (s *Site) load(ctx context.Context, h Head, from string) (*snapshot, error)
 	if v.Format != stateFormat {
 		return nil, fail(ErrUnavailable, "the site has format %d, which needs a newer edge", v.Format)
 	}
+	if len(v.History.Changes) == 0 {
+		v.History = legacyHistory(h, v.Versions)
+	}
+	if len(v.History.Activations) != len(v.Versions) || slices.ContainsFunc(v.Versions, func(version Version) bool { return !v.lists(version.ID) }) {
+		return nil, fail(ErrUnavailable, "state %s is malformed", h.State.Short())
+	}
+	return v, s.loadManifests(ctx, v, from)
+}
+
+// loadManifests fills in v.manifests. Only that of the live version is required.
+func (s *Site) loadManifests(ctx context.Context, v *snapshot, from string) (err error) {
+	known := s.current.Load().manifests
 	for i, version := range v.Versions {
-		m := current.manifests[version.ID]
+		m := known[version.ID]
 		if m == nil {
 			m = new(manifest)
-			m.encoded, err = s.readIndex(ctx, version.ID, from, m)
-			if i > 0 && errors.Is(err, ErrNotFound) {
-				continue // only a rollback to it is lost
+			if m.encoded, err = s.readIndex(ctx, version.ID, from, m); i > 0 && errors.Is(err, ErrNotFound) {
+				continue // maintain tries again
 			} else if err != nil {
-				return nil, err
+				return err
 			}
 		}
 		v.manifests[version.ID] = m
 	}
-	return v, nil
+	return nil
 }
 
 // readIndex decodes a manifest or state and returns its blob.
@@ -141,13 +163,21 @@ type section struct {
 	io.Closer
 }
 
-// readLocal returns up to n bytes of a stored blob.
+// readLocal returns up to n bytes of a stored blob, or of an index of the current state,
+// which may not be saved yet.
 func (s *Site) readLocal(h Hash, off, n int64) (io.ReadCloser, error) {
 	f, _, err := s.blobs.open(h)
-	if err != nil {
+	if err == nil {
+		return section{io.NewSectionReader(f, off, n), f}, nil
+	}
+	v := s.current.Load()
+	index := v.encoded
+	if m := v.manifests[h]; m != nil {
+		index = m.encoded
+	} else if h != v.head.State || index == nil {
 		return nil, err
 	}
-	return section{io.NewSectionReader(f, off, n), f}, nil
+	return io.NopCloser(io.NewSectionReader(bytes.NewReader(index), off, n)), nil
 }
 
 // readRemote is readLocal on the first peer that has the blob.
@@ -157,7 +187,7 @@ func (s *Site) readRemote(ctx context.Context, h Hash, off, n int64, from string
 		body, err := s.sites.send(ctx, peer, opRead, message{Site: s.name, Blobs: []Hash{h}, Offset: off, Length: n})
 		if err == nil {
 			return body, nil
-		} else if !errors.Is(err, ErrNotFound) {
+		} else if !errors.Is(err, ErrNotFound) && !errors.Is(err, errCannotPublish) {
 			last = fmt.Errorf("read from %s: %w", peer, err)
 		}
 	}
@@ -173,9 +203,9 @@ func (s *Site) fetch(ctx context.Context, files []File, from string) (last error
 			return err
 		}
 		for some := range slices.Chunk(hashes, filesMax) {
-			if err := s.fetchFrom(ctx, peer, some); errors.Is(err, ErrNoSpace) {
+			if err := s.fetchFrom(ctx, peer, some, from == ""); errors.Is(err, ErrNoSpace) {
 				return err
-			} else if err != nil {
+			} else if err != nil && !errors.Is(err, errCannotPublish) {
 				last = fail(ErrUnavailable, "copy from %s: %v", peer, err)
 			}
 		}
@@ -186,13 +216,19 @@ func (s *Site) fetch(ctx context.Context, files []File, from string) (last error
 	return last
 }
 
-func (s *Site) fetchFrom(ctx context.Context, peer string, hashes []Hash) error {
+// fetchFrom copies blobs from a peer. With forReadiness, the node stops being ready if the peer
+// has any of them and the current state is incomplete.
+func (s *Site) fetchFrom(ctx context.Context, peer string, hashes []Hash, forReadiness bool) error {
 	body, err := s.sites.send(ctx, peer, opBlobs, message{Site: s.name, Blobs: hashes})
 	if err != nil {
 		return err
 	}
 	defer body.Close()
-	return s.Upload(body)
+	archive := bufio.NewReaderSize(body, copyBufferBytes)
+	if first, _ := archive.Peek(1); forReadiness && len(first) == 1 && first[0] != 0 { // not an empty archive
+		s.copying.Store(s.awaitsFiles(s.current.Load()))
+	}
+	return s.Upload(archive)
 }
 
 // stage puts v and its live version on disk without serving it. Files of earlier versions
@@ -212,7 +248,7 @@ func (s *Site) stage(ctx context.Context, v *snapshot, from string) error {
 	s.staged[v.head] = stagedState{v, time.Now().Add(TimeoutMax)}
 	s.mu.Unlock()
 	s.disk.Unlock()
-	err := s.fetch(ctx, v.live().Files, from)
+	err := cmp.Or(s.fetch(ctx, v.live().Files, from), s.checkComplete(v))
 	if err == nil {
 		err = s.storeIndexes(v)
 	}
@@ -231,58 +267,4 @@ func (s *Site) unstage(h Head) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.staged, h)
-}
-
-// claimMaintenance reports whether maintain is due. If so the caller must run it.
-func (s *Site) claimMaintenance() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.maintaining || time.Now().Before(s.maintainAt) && !s.blobs.damaged.Swap(false) {
-		return false
-	}
-	s.maintaining, s.maintainAt = true, time.Now().Add(maintainInterval)
-	return true
-}
-
-// maintain brings the disk in line with the latest state.
-func (s *Site) maintain(ctx context.Context) {
-	err := s.complete(ctx)
-	s.collect()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.maintaining = false
-	s.missing.Store(int64(len(s.blobs.missing(s.current.Load().files()))))
-	if s.maintainAt.IsZero() { // the head moved meanwhile
-		s.sites.wake()
-	} else if err != nil || s.missing.Load() > 0 {
-		s.maintainAt = time.Now().Add(retryInterval)
-	}
-	if err == nil || ctx.Err() != nil {
-		s.problem = ""
-		return
-	}
-	if s.problem == "" {
-		s.sites.log.Warn("publish: a site is incomplete on this node", "host", s.name, "err", err)
-	}
-	s.problem = err.Error()
-}
-
-// complete copies what is missing of the latest state, the live version first.
-func (s *Site) complete(ctx context.Context) error {
-	v, err := s.catchUp(ctx)
-	if err != nil || v.head == (Head{}) {
-		return err
-	}
-	if err := s.fetch(ctx, v.live().Files, ""); err != nil {
-		return err
-	}
-	s.disk.Lock()
-	if err = s.save(v); s.saved == v {
-		err = s.storeIndexes(v) // again, in case one was damaged
-	}
-	s.disk.Unlock()
-	if err != nil {
-		return err
-	}
-	return s.fetch(ctx, v.files(), "")
 }

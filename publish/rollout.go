@@ -29,20 +29,27 @@ type rollout struct {
 // peer returns a node as the cluster sees it now, and whether it may have clients. Dead
 // nodes have none, unless they are the majority: then this node may be the one cut off.
 func (r *rollout) peer(name string) (found Peer, serves bool) {
+	peers, minority := r.sites.peersWithout(r.change.Without)
 	found.Out = true // if it is no longer known
+	if i := slices.IndexFunc(peers, func(p Peer) bool { return p.Name == name }); i >= 0 {
+		found = peers[i]
+	}
+	return found, !found.Out && (!found.Dead || minority)
+}
+
+// peersWithout returns the peers, with the named ones marked as Out, and whether most of the
+// remaining nodes are dead.
+func (s *Sites) peersWithout(names []string) (peers []Peer, minority bool) {
 	alive, dead := 1, 0
-	for _, p := range r.sites.peers() {
-		p.Out = p.Out || slices.Contains(r.change.Without, p.Name)
-		if p.Name == name {
-			found = p
-		}
-		if p.Dead && !p.Out {
+	for _, p := range s.peers() {
+		p.Out = p.Out || slices.Contains(names, p.Name)
+		if peers = append(peers, p); p.Dead && !p.Out {
 			dead++
 		} else if !p.Out {
 			alive++
 		}
 	}
-	return found, !found.Out && (!found.Dead || dead > alive)
+	return peers, dead > alive
 }
 
 // each runs step for all peers at once, and returns them with their errors.
@@ -110,6 +117,9 @@ func (r *rollout) stageAll(ctx context.Context) error {
 	if names == nil {
 		return ctx.Err()
 	}
+	if slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, errUnreachable) }) {
+		lines = append(lines, "If a node will not return, run edge nodes gone NODE, so that publishes and purges stop waiting for it.")
+	}
 	return fail(kind, "%s\nTo take such nodes out of DNS and go on, add --without %s", strings.Join(lines, "\n"), strings.Join(names, ","))
 }
 
@@ -143,20 +153,27 @@ func (r *rollout) stageOn(ctx context.Context, name string) error {
 func (r *rollout) commit(base Head) error {
 	r.disk.Lock()
 	defer r.disk.Unlock()
-	if r.head() != base {
+	if r.movedFrom(base) {
 		return errConflict
 	}
 	for _, name := range r.change.Without {
 		if err := r.sites.node.Cluster.TakeOut(name, r.change.Actor); err != nil {
 			return fmt.Errorf("take %s out of DNS: %w", name, err)
 		}
+		r.change.takenOut = sortedSet(r.change.takenOut, []string{name})
 	}
 	if err := r.save(r.next); err != nil {
 		return r.blame(err)
 	}
-	r.learn(r.next.head)
-	r.activate(r.next)
-	return nil
+	r.change.committed = true
+	return r.activate(r.next)
+}
+
+// movedFrom reports whether a state later than base is known and may be available.
+func (s *Site) movedFrom(base Head) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.head() != base || slices.ContainsFunc(s.heard, func(h Head) bool { return h != s.unavailable })
 }
 
 func (r *rollout) abort(ctx context.Context) {

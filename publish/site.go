@@ -3,9 +3,11 @@ package publish
 // One site on one node. A state passes through up to four roles here:
 //
 //	staged   its files are on disk, and a coordinator may move the head to it
-//	latest   the latest head that this node has heard of names it
+//	heard    another node has named its head, which is later than the current one
 //	current  requests are answered from it; files not yet on disk are read from peers
-//	saved    its live version is complete on disk, and a restart begins with it
+//	saved    a restart begins with it; its live version is on disk, as far as any peer had it
+//
+// Each current state includes all changes of the one before it.
 //
 // Lock order: loading, disk, mu, blobs.mu.
 
@@ -13,48 +15,45 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
-	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"edgecdn/internal/durable"
 )
 
 // Site is a published site.
 type Site struct {
-	sites    *Sites
-	name     string
-	headFile string
-	blobs    *blobs
+	sites *Sites
+	name  string // of its directory
+	blobs *blobs
 
-	latest  atomic.Pointer[latest]   // written under mu
-	current atomic.Pointer[snapshot] // written under mu
-	missing atomic.Int64             // files of current that are not on disk
-	loading chan struct{}            // a lock, held while the latest state is loaded
+	current      atomic.Pointer[snapshot] // written under mu
+	cacheVersion atomic.Pointer[string]
+	known        atomic.Bool   // something was published, here or on another node
+	behind       atomic.Bool   // heard is not empty; written under mu
+	damaged      atomic.Bool   // the saved state is unreadable, and there is no current one
+	copying      atomic.Bool   // files that readiness waits for may be on a peer
+	missing      atomic.Int64  // files of current that are not on disk
+	loading      chan struct{} // a lock, held while heard states are loaded
 
-	disk  sync.Mutex // held to save and to collect
-	saved *snapshot
+	disk   sync.Mutex // held to save and to collect
+	saved  *snapshot
+	resave bool // a file of the saved state is damaged or missing
 
-	mu      sync.Mutex
-	staged  map[Head]stagedState
-	changes map[*Change]bool // in progress; their files are not collected
+	mu    sync.Mutex
+	heard []Head // the latest first
+	// unavailable is the latest head whose state no reachable node had.
+	unavailable Head
+	staged      map[Head]stagedState
+	changes     map[*Change]bool // in progress; their files are not collected
 	// replaced has files whose paths have other content now, for downloads in progress.
 	replaced    map[pathAndHash]File
 	maintaining bool
 	maintainAt  time.Time
 	problem     string // why the last maintenance failed
-}
-
-type latest struct {
-	Head
-	cacheVersion string
 }
 
 type stagedState struct {
@@ -70,29 +69,25 @@ type pathAndHash struct {
 func newSite(sites *Sites, name string) *Site {
 	dir := filepath.Join(sites.node.Dir, name)
 	s := &Site{
-		sites: sites, name: name, headFile: filepath.Join(dir, "head.json"), loading: make(chan struct{}, 1),
+		sites: sites, name: name, loading: make(chan struct{}, 1),
 		blobs: &blobs{dir: filepath.Join(dir, "blobs"), sites: sites, index: map[Hash]*blob{}},
 		saved: &snapshot{}, changes: map[*Change]bool{}, staged: map[Head]stagedState{}, replaced: map[pathAndHash]File{},
 	}
-	s.setHead(Head{})
+	s.invalidateCache()
 	s.current.Store(s.saved)
 	return s
 }
 
-func (s *Site) head() Head   { return s.latest.Load().Head }
-func (s *Site) exists() bool { return s.head() != Head{} }
+func (s *Site) head() Head   { return s.current.Load().head }
+func (s *Site) exists() bool { return s.known.Load() }
 
-func (s *Site) setHead(h Head) { s.latest.Store(&latest{h, rand.Text()[:13]}) }
+func (s *Site) invalidateCache() { s.cacheVersion.Store(new(rand.Text()[:13])) }
 
-// Names returns all host names under which the site is served.
-func (s *Site) Names() []string {
-	names := []string{s.name}
-	for _, other := range (*s.sites.hosts.Load())[s.name] {
-		if other != s {
-			names = append(names, other.name)
-		}
-	}
-	return names
+// latestTime returns the time that the head of a new change must exceed.
+func (s *Site) latestTime() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(s.head().Time, s.unavailable.Time)
 }
 
 // Status is a site as one node has it.
@@ -102,95 +97,163 @@ type Status struct {
 	// MissingFiles are not on this node's disk yet.
 	MissingFiles int64  `json:"missing_files"`
 	Problem      string `json:"problem,omitempty"`
+	// Conflicts are versions that were live on some nodes and lost in a merge, since the last change.
+	Conflicts []Hash `json:"conflicts,omitempty"`
 }
 
 // Status describes the site.
 func (s *Site) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return Status{s.name, append([]Version{}, s.current.Load().Versions...), s.missing.Load(), s.problem}
+	v := s.current.Load()
+	st := Status{Host: s.displayName(), Versions: append([]Version{}, v.Versions...), MissingFiles: s.missing.Load(), Problem: s.problem}
+	for _, version := range v.Versions {
+		if v.History.Activations[version.ID].Conflict {
+			st.Conflicts = append(st.Conflicts, version.ID)
+		}
+	}
+	return st
 }
 
-// restore reads the site from disk. Damage does not stop the node: peers or the next
-// publish repair it.
-func (s *Site) restore() error {
-	if err := s.blobs.load(); err != nil {
-		return err
-	}
-	text, err := os.ReadFile(s.headFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	var head Head
-	if err = json.Unmarshal(text, &head); err == nil {
-		s.setHead(head)
-		s.saved, err = s.catchUp(context.Background())
-		s.blobs.pin(s.saved.blobs(), time.Time{})
-	}
-	if err != nil {
-		s.sites.log.Error("publish: cannot read a site: unless another node has it, publish it again", "file", s.headFile, "err", err)
-	}
-	return nil
-}
-
-// learn notes a head if it is later than the known one.
+// learn notes a head if it is later than the current one. A node with an earlier head merges
+// by itself when it learns this node's.
 func (s *Site) learn(h Head) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !h.after(s.head()) {
+	if !h.after(s.head()) || slices.Contains(s.heard, h) {
 		return
 	}
-	s.setHead(h)
-	s.maintainAt = time.Time{}
-	s.sites.wake()
+	heard := append(s.heard, h)
+	slices.SortFunc(heard, func(a, b Head) int { return cmp.Compare(b.Time, a.Time) })
+	s.heard = heard[:min(len(heard), heardMax)] // a later survey finds the others
+	s.behind.Store(true)
+	s.invalidateCache()
+	if !s.known.Swap(true) {
+		s.sites.bind(nil)
+	}
+	if h.after(s.unavailable) {
+		s.maintainAt = time.Time{}
+		s.sites.wake()
+	}
 }
 
-// catchUp makes the latest state current. It returns the current one even with an error.
-func (s *Site) catchUp(ctx context.Context) (*snapshot, error) {
-	if v := s.current.Load(); v.head == s.head() {
+// dropHeard removes a head from heard, and all that the current one has passed. s.mu is held.
+func (s *Site) dropHeard(done Head) {
+	s.heard = slices.DeleteFunc(s.heard, func(h Head) bool { return h == done || !h.after(s.head()) })
+	s.behind.Store(len(s.heard) > 0)
+}
+
+var (
+	errStateUnavailable = failure{ErrNotFound, "no reachable node has the site's latest state: start the node that has it, or publish or roll back"}
+	errStateDamaged     = failure{ErrNotFound, headFile + " or a file that it names is damaged: publish again, which also lists the versions on this disk"}
+)
+
+// catchUp activates the states that other nodes have named. It returns the current state,
+// with an error if that is not the latest.
+func (s *Site) catchUp(ctx context.Context) (_ *snapshot, err error) {
+	if s.behind.Load() {
+		select {
+		case s.loading <- struct{}{}:
+			defer func() { <-s.loading }()
+		case <-ctx.Done():
+			return s.current.Load(), ctx.Err()
+		}
+		err = s.loadHeard(ctx)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch v := s.current.Load(); {
+	case err != nil && len(s.heard) > 0:
+		return v, err
+	case s.damaged.Load():
+		return v, errStateDamaged
+	case s.unavailable.after(v.head):
+		return v, errStateUnavailable
+	default:
 		return v, nil
 	}
-	select {
-	case s.loading <- struct{}{}:
-		defer func() { <-s.loading }()
-	case <-ctx.Done():
-		return s.current.Load(), ctx.Err()
-	}
-	for {
-		head := s.head()
-		v, err := s.load(ctx, head, "")
-		if err == nil {
-			s.activate(v)
-		} else if errors.Is(err, ErrNotFound) {
-			s.sites.refresh() // the peers may have replaced that state already
-		}
-		if err == nil || s.head() == head {
-			return s.current.Load(), err
-		}
-	}
 }
 
-// activate answers requests from v, unless a later state is current.
-func (s *Site) activate(v *snapshot) {
+// loadHeard tries each heard head once. A state that no node has does not block earlier ones.
+func (s *Site) loadHeard(ctx context.Context) (last error) {
+	for tried := map[Head]bool{}; len(tried) < heardMax; {
+		h, ok := s.nextHeard(tried)
+		if !ok {
+			break
+		}
+		tried[h] = true
+		if err := s.adopt(ctx, h, ""); errors.Is(err, ErrNotFound) {
+			s.sites.refresh() // the peers may have replaced that state already
+			s.mu.Lock()
+			if s.dropHeard(h); h.after(s.unavailable) {
+				s.unavailable = h
+			}
+			s.mu.Unlock()
+		} else if err != nil {
+			last = err
+		}
+	}
+	return last
+}
+
+func (s *Site) nextHeard(tried map[Head]bool) (Head, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, h := range s.heard {
+		if !tried[h] {
+			return h, true
+		}
+	}
+	return Head{}, false
+}
+
+// adopt loads and activates the state of a head. from is asked first.
+func (s *Site) adopt(ctx context.Context, h Head, from string) error {
+	v, err := s.load(ctx, h, from)
+	if err != nil {
+		return err
+	}
+	return s.activate(v)
+}
+
+// activate merges v into the current state and serves the result.
+func (s *Site) activate(v *snapshot) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old := s.current.Load()
-	if !v.head.after(old.head) {
-		return
+	v, err := merge(old, v, &s.sites.stats)
+	if err != nil || v == old {
+		return err
 	}
 	for _, f := range old.live().Files {
 		if now, ok := v.live().find(f.Path); ok && now.Hash != f.Hash && len(s.replaced) < filesMax {
 			s.replaced[pathAndHash{f.Path, f.Hash}] = f
 		}
 	}
-	if v.Forgotten != old.Forgotten {
+	if v.forgotSince(old) {
 		clear(s.replaced)
 	}
 	s.missing.Store(int64(len(s.blobs.missing(v.files()))))
+	s.copying.Store(s.awaitsFiles(v))
 	s.current.Store(v)
+	s.invalidateCache()
+	s.known.Store(true)
+	s.damaged.Store(false)
+	s.sites.bind(nil)
+	s.dropHeard(v.head)
 	s.sites.stats.Switches.Add(1)
+	s.maintainAt = time.Time{}
+	s.sites.wake()
+	return nil
+}
+
+// awaitsFiles reports whether readiness depends on missing files of v. A starting node needs
+// the earlier versions too, because the node that it replaces may be stopped next.
+func (s *Site) awaitsFiles(v *snapshot) bool {
+	if s.sites.started.Load() {
+		return s.checkComplete(v) != nil
+	}
+	return v.lacksManifests() || len(s.blobs.missing(v.files())) > 0
 }
 
 // checkComplete fails unless all files of v's live version are on disk.
@@ -201,51 +264,24 @@ func (s *Site) checkComplete(v *snapshot) error {
 	return nil
 }
 
-// save makes v the state that a restart begins with. s.disk is held.
-func (s *Site) save(v *snapshot) error {
-	if !v.head.after(s.saved.head) {
-		return nil
-	}
-	if err := s.storeIndexes(v); err != nil {
-		return err
-	}
-	text, _ := json.Marshal(v.head) // cannot fail
-	if err := durable.WriteFile(s.headFile, text, 0o600); err != nil {
-		return diskError(err)
-	}
-	s.blobs.pin(v.blobs(), time.Time{})
-	if len(v.Versions) == 0 {
-		s.blobs.unpinAll()
-	} else if v.Forgotten != s.saved.Forgotten {
-		s.blobs.pin(s.saved.blobs(), time.Time{})
-	}
-	s.saved = v
-	return nil
-}
-
-// storeIndexes writes v's manifests and then its state. A state is thus on disk only if
-// its live version is complete there.
-func (s *Site) storeIndexes(v *snapshot) error {
-	if err := s.checkComplete(v); err != nil {
-		return err
-	}
-	for id, m := range v.manifests {
-		if err := s.blobs.put(id, m.encoded); err != nil {
-			return err
+// apply activates and saves the state of a head that node from has committed.
+func (s *Site) apply(ctx context.Context, h Head, from string) error {
+	included := func(v *snapshot) bool { return !h.after(v.head) && v.History.includes(h.Time) }
+	if !included(s.current.Load()) {
+		if err := s.adopt(ctx, h, from); err != nil {
+			s.learn(h)
+			s.sites.refresh() // that node may have merged it into a later state
+			if v, _ := s.catchUp(ctx); !included(v) {
+				return err
+			}
 		}
-	}
-	return s.blobs.put(v.head.State, v.encoded)
-}
-
-// apply switches to a head, or to a later one, and saves it.
-func (s *Site) apply(ctx context.Context, h Head) error {
-	s.learn(h)
-	v, err := s.catchUp(ctx)
-	if err != nil {
-		return err
 	}
 	s.disk.Lock() // also waits for a commit in progress, which the coordinator then learns of
 	defer s.disk.Unlock()
+	v := s.current.Load()
+	if err := s.checkComplete(v); err != nil {
+		return err
+	}
 	return s.save(v)
 }
 
@@ -263,7 +299,7 @@ func (s *Site) dropUnused() []Hash {
 		used = append(used, st.snapshot)
 	}
 	s.mu.Unlock()
-	if current.head != s.head() {
+	if s.behind.Load() || s.damaged.Load() || current != s.current.Load() || current.lacksManifests() {
 		return nil // what the latest state refers to is not known
 	}
 	keep := map[Hash]bool{}
@@ -302,6 +338,7 @@ func (s *Site) Missing(files []File) ([]Hash, error) {
 		return nil, err
 	}
 	s.blobs.pin(files, time.Now().Add(pinTime))
+	s.blobs.dropDamaged(files)
 	return s.makeRoom(files)
 }
 

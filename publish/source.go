@@ -20,6 +20,7 @@ import (
 // Listing is the content of a directory or archive.
 type Listing struct {
 	Files []File
+	SPA   bool // the archive is the export of a single-page application
 	Omitted
 }
 
@@ -162,6 +163,7 @@ func (s *Site) Unpack(r io.Reader) (Listing, error) {
 		return readTar(r, s.sites.limit(), func(h *tar.Header, content io.Reader) (err error) {
 			name, mode := entryName(h.Name), h.FileInfo().Mode()
 			if h.Typeflag == tar.TypeXGlobalHeader || mode.IsDir() && (name == "" || name == ".") {
+				l.SPA = l.SPA || h.PAXRecords["comment"] == spaComment
 				return nil
 			}
 			// tar writes the second name of a file as a hard link to the first.

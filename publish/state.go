@@ -46,8 +46,11 @@ type state struct {
 	Retained []retainedFile `json:"retained"` // sorted by path
 	// Forgotten is the time of the last head that dropped all earlier files.
 	Forgotten int64 `json:"forgotten,omitempty"`
-	// Ancestors are the last states that this one was built on, the latest first.
-	Ancestors []Hash `json:"ancestors"`
+	// Ancestors are the last states that this one was built on, the latest first. After a
+	// merge they are those of the side whose version is live.
+	Ancestors []Hash   `json:"ancestors"`
+	Names     []string `json:"names,omitempty"` // of the host that serves the site, sorted
+	History   history  `json:"history"`
 }
 
 // retainedFile is a file of an earlier version that the live version lacks.
@@ -59,9 +62,54 @@ type retainedFile struct {
 // snapshot is a state with its manifests. It is immutable.
 type snapshot struct {
 	state
-	head      Head
-	encoded   []byte // the state's blob
+	head    Head
+	encoded []byte // the state's blob
+	// manifests always has that of the live version. Others may be on no reachable node.
 	manifests map[Hash]*manifest
+}
+
+// newSnapshot begins a state without versions that includes the changes of base.
+func newSnapshot(id changeID, base *snapshot) *snapshot {
+	v := &snapshot{head: Head{Time: id}, manifests: map[Hash]*manifest{}}
+	v.Format, v.Forgotten, v.Ancestors = stateFormat, base.Forgotten, base.lineage()
+	v.History = history{Changes: base.History.Changes, Floor: base.History.Floor, Activations: map[Hash]activation{}}
+	return v
+}
+
+// list adds a version to a state that is not sealed yet. m may be nil.
+func (v *snapshot) list(version Version, m *manifest, active activation) {
+	if !v.lists(version.ID) {
+		v.Versions = append(v.Versions, version)
+	}
+	if v.History.Activations[version.ID] = active; m != nil {
+		v.manifests[version.ID] = m
+	}
+}
+
+// seal encodes the state and completes its head.
+func (v *snapshot) seal() (err error) {
+	v.encoded, v.head.State, err = encode(v.state)
+	return err
+}
+
+func (v *snapshot) lists(id Hash) bool {
+	_, ok := v.History.Activations[id]
+	return ok
+}
+
+func (v *snapshot) lacksManifests() bool { return len(v.manifests) < len(v.Versions) }
+
+// lineage returns the Ancestors of a state that is built on v.
+func (v *snapshot) lineage() []Hash {
+	return append([]Hash{v.head.State}, v.Ancestors[:min(len(v.Ancestors), ancestorsMax-1)]...)
+}
+
+// liveID is zero if there is no version.
+func (v *snapshot) liveID() Hash {
+	if len(v.Versions) == 0 {
+		return Hash{}
+	}
+	return v.Versions[0].ID
 }
 
 func (v *snapshot) live() *manifest {
@@ -94,26 +142,37 @@ func (v *snapshot) blobs() []File {
 	return all
 }
 
-// successor builds the snapshot in which version, with manifest m, is live. If m is nil
-// the site is empty.
-func (v *snapshot) successor(version Version, m *manifest, forget bool, cfg *Config, stats *Stats) (next *snapshot, err error) {
-	now := time.Now().UTC()
-	next = &snapshot{head: Head{Time: max(now.UnixNano(), v.head.Time+1)}, manifests: map[Hash]*manifest{}}
-	next.Format, next.Forgotten = stateFormat, next.head.Time
-	next.Ancestors = append([]Hash{v.head.State}, v.Ancestors[:min(len(v.Ancestors), ancestorsMax-1)]...)
-	if m != nil {
-		next.Versions, next.manifests[version.ID] = []Version{version}, m
+// successor builds the snapshot in which c has made version live, with manifest m. If m is
+// nil the site is empty. The caller seals it.
+func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest) *snapshot {
+	cfg, now := s.sites.cfg.Load(), s.sites.now().UTC()
+	_, minority := s.sites.peersWithout(c.Without)
+	by := activation{Change: newChangeID(s.latestTime(), now), Minority: minority && c.Action != Publish}
+	if by.Minority { // as early as possible, for older releases, which compare only the time
+		by.Change = newChangeID(s.latestTime(), time.Unix(0, 0))
 	}
-	if m != nil && !forget {
-		for _, old := range v.Versions {
-			if old.ID != version.ID && v.manifests[old.ID] != nil && len(next.Versions) < cfg.Keep {
-				next.Versions, next.manifests[old.ID] = append(next.Versions, old), v.manifests[old.ID]
-			}
+	next := newSnapshot(by.Change, base)
+	next.Names = sortedSet(s.Names())
+	next.History.add(by.Change)
+	next.History.Partial = base.History.Partial && c.Action != Publish || c.Path != "" && (base.History.Partial || base.head == Head{})
+	if c.Action == Forget { // makes nothing live, so it does not compete with a concurrent publish
+		next.list(version, m, base.History.Activations[version.ID])
+	} else if m != nil {
+		next.list(version, m, by)
+	}
+	if c.forgets() {
+		next.Forgotten = by.Change
+		next.History.setTombstones(append(slices.Clip(base.History.Tombstones), newTombstone(by, base.files())), next.live())
+		return next
+	}
+	for _, old := range base.Versions {
+		if old.ID != version.ID && len(next.Versions) < cfg.Keep {
+			next.list(old, base.manifests[old.ID], activation{Change: base.History.Activations[old.ID].Change})
 		}
-		next.Forgotten, next.Retained = v.Forgotten, v.retain(m, now, *cfg.Previous, stats)
 	}
-	next.encoded, next.head.State, err = encode(next.state)
-	return next, err
+	next.History.setTombstones(base.History.Tombstones, m)
+	next.Retained = base.retain(m, now, *cfg.Previous, &s.sites.stats)
+	return next
 }
 
 // retain returns the files that are still served once m is live.
@@ -126,9 +185,14 @@ func (v *snapshot) retain(m *manifest, now time.Time, span time.Duration, stats 
 		_, live := m.find(f.Path)
 		return live || isHTML(f.Path) || !now.Before(f.Until)
 	})
+	return limitRetained(all, stats)
+}
+
+// limitRetained drops the oldest files beyond retainedMax and sorts the others.
+func limitRetained(all []retainedFile, stats *Stats) []retainedFile {
 	if len(all) > retainedMax {
 		stats.RetainedDropped.Add(uint64(len(all) - retainedMax))
-		slices.SortFunc(all, func(a, b retainedFile) int { return b.Until.Compare(a.Until) })
+		slices.SortFunc(all, func(a, b retainedFile) int { return cmp.Or(b.Until.Compare(a.Until), strings.Compare(a.Path, b.Path)) })
 		all = all[:retainedMax]
 	}
 	slices.SortFunc(all, func(a, b retainedFile) int { return strings.Compare(a.Path, b.Path) })
@@ -149,6 +213,16 @@ func (v *snapshot) earlier(prefix string) (Version, error) {
 		return Version{}, fail(ErrInvalid, "no version before %s is kept: edge publish --list shows all", v.Versions[0].ID.Short())
 	}
 	return Version{}, fail(ErrInvalid, "%d versions begin with %.80q: edge publish --list shows all", len(found), prefix)
+}
+
+// describe encodes m and returns its version.
+func (m *manifest) describe(actor string, published time.Time) (version Version, err error) {
+	version = Version{Time: published.UTC().Truncate(time.Second), Actor: actor, Files: len(m.Files)}
+	for _, f := range m.Files {
+		version.Bytes += f.Size
+	}
+	m.encoded, version.ID, err = encode(m)
+	return version, err
 }
 
 // encode returns the blob of a manifest or state.

@@ -27,6 +27,8 @@ type Node struct {
 	// Host returns the first name of the configured host that serves a name, or "".
 	Host    func(name string) string
 	Cluster Cluster // nil for a single node
+	// ReadinessChanged, if set, is called when the result of Sites.NotReady may have changed.
+	ReadinessChanged func()
 }
 
 // Stats counts since the start.
@@ -43,35 +45,28 @@ type Stats struct {
 
 // Sites holds the published sites of a node. It is safe for concurrent use.
 type Sites struct {
-	node   Node
-	log    *slog.Logger
-	stats  Stats
-	cfg    atomic.Pointer[Config]
-	hosts  atomic.Pointer[map[string]host] // by each of their names
-	client *cluster.Client
-	server *cluster.Server // nil for a single node
-	wakeUp chan struct{}
+	node    Node
+	log     *slog.Logger
+	stats   Stats
+	cfg     atomic.Pointer[Config]
+	hosts   atomic.Pointer[hostTable] // written under binding
+	binding sync.Mutex
+	now     func() time.Time // the clock that dates changes
+	opened  time.Time
+	client  *cluster.Client
+	server  *cluster.Server // nil for a single node
+	wakeUp  chan struct{}
 	// joined is closed when the node has asked its peers for their heads, or given up.
 	joined chan struct{}
+	// started is set once the node has been ready while it could reach a peer.
+	started atomic.Bool
+	survey  survey
 
-	refreshing sync.Mutex
-	refreshed  time.Time // when the last refresh began
+	refreshing chan struct{} // a lock
+	refreshed  time.Time     // when the last refresh began
 
 	mu  sync.Mutex
 	all map[string]*Site
-}
-
-// host is a configured host, as one Site for each of its names. It serves the first that
-// was ever published, so names can be added and reordered.
-type host []*Site
-
-func (h host) site() *Site {
-	for _, s := range h {
-		if s.exists() {
-			return s
-		}
-	}
-	return h[0]
 }
 
 // siteName matches host names, which are also safe as names of directories.
@@ -80,6 +75,8 @@ var siteName = regexp.MustCompile(`^[a-z0-9_*\[-][a-z0-9_.:\]-]{0,254}$`)
 // Open reads the sites that are on disk. Apply must be called before they are used.
 func Open(node Node, log *slog.Logger) (*Sites, error) {
 	s := &Sites{node: node, log: log, all: map[string]*Site{}, wakeUp: make(chan struct{}, 1), joined: make(chan struct{})}
+	s.now, s.opened, s.refreshing, s.survey.peers = time.Now, time.Now(), make(chan struct{}, 1), map[string]surveyedPeer{}
+	s.hosts.Store(new(hostTable))
 	s.client = cluster.NewClient(node.Cluster, protocol)
 	if node.Cluster != nil {
 		s.server = cluster.NewServer(node.Cluster, protocol, log)
@@ -96,31 +93,6 @@ func Open(node Node, log *slog.Logger) (*Sites, error) {
 		}
 	}
 	return s, nil
-}
-
-// Apply sets the limits and the hosts that serve published sites, each as its names.
-func (s *Sites) Apply(cfg Config, hosts [][]string) {
-	s.cfg.Store(new(cfg.WithDefaults()))
-	byName := map[string]host{}
-	for _, names := range hosts {
-		h := make(host, len(names))
-		for i, name := range names {
-			name = strings.ToLower(name)
-			h[i], byName[name] = s.site(name), h
-		}
-	}
-	s.hosts.Store(&byName)
-}
-
-// CacheVersion returns a function that gives the cache key part for the configured host
-// with a name, or nil if that host serves no published site. The part changes with every
-// change of the site and never repeats.
-func (s *Sites) CacheVersion(name string) func() string {
-	h := (*s.hosts.Load())[name]
-	if h == nil {
-		return nil
-	}
-	return func() string { return h.site().latest.Load().cacheVersion }
 }
 
 // Stats returns the counters.
@@ -148,25 +120,6 @@ func (s *Sites) Published() []*Site {
 	return all
 }
 
-// Site returns the site that is served under a host name. With unserved it also finds a
-// site that is stored under that name but no longer configured.
-func (s *Sites) Site(name string, unserved bool) (*Site, error) {
-	hosts := *s.hosts.Load()
-	if h := hosts[name]; h != nil {
-		return h.site(), nil
-	}
-	s.mu.Lock()
-	stored := s.all[name]
-	s.mu.Unlock()
-	if unserved && stored != nil && stored.exists() {
-		return stored, nil
-	}
-	if h := hosts[s.node.Host(name)]; h != nil {
-		return h.site(), nil
-	}
-	return nil, fail(ErrNotFound, "%.260q is not a published host: give it origin: published under hosts in the configuration", name)
-}
-
 // admit returns the site of a name, unless that would be one too many.
 func (s *Sites) admit(name string) (*Site, error) {
 	if !siteName.MatchString(name) {
@@ -179,6 +132,15 @@ func (s *Sites) admit(name string) (*Site, error) {
 		return nil, fail(ErrInvalid, "the limit of %d published sites is reached", sitesMax)
 	}
 	return s.site(name), nil
+}
+
+func (s *Sites) hasJoined() bool {
+	select {
+	case <-s.joined:
+		return true
+	default:
+		return false
+	}
 }
 
 func (s *Sites) wake() {
@@ -199,12 +161,21 @@ func (s *Sites) Run(ctx context.Context) error {
 	if s.node.Cluster != nil {
 		work.Go(func() { s.servePeers(ctx) })
 		s.join(ctx)
+		work.Go(func() { s.surveyPeers(ctx) })
 	}
+	s.copySplitSites(s.hosts.Load())
 	close(s.joined)
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	slots := make(chan struct{}, maintainersMax)
 	for {
+		s.copySplitSites(s.hosts.Load())
+		if len(s.sources("")) > 0 && !s.node.Cluster.Searching() && s.NotReady() == "" {
+			s.started.Store(true)
+		}
+		if s.node.ReadinessChanged != nil {
+			s.node.ReadinessChanged()
+		}
 		for _, site := range s.list() {
 			site.announce()
 			if site.claimMaintenance() {

@@ -1,0 +1,186 @@
+package publish
+
+// How the state of a site is saved and read again, also from a full or damaged disk.
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/durable"
+)
+
+// Files in the directory of a site, beside blobs/.
+const (
+	headFile    = "head.json"
+	spareFile   = "spare.json" // a second copy of the head and its state
+	reserveFile = "reserve"    // space for a rollback or forget on a full disk
+)
+
+type spare struct {
+	Head  Head            `json:"head"`
+	State json.RawMessage `json:"state"`
+}
+
+func (s *Site) file(name string) string { return filepath.Join(s.sites.node.Dir, s.name, name) }
+
+func (s *Site) readJSON(name string, value any) error {
+	text, err := os.ReadFile(s.file(name))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, value)
+}
+
+// restore reads the site from disk. Damage does not stop the node.
+func (s *Site) restore() error {
+	if err := s.blobs.load(); err != nil {
+		return err
+	}
+	var head Head
+	var second spare
+	headErr, spareErr := s.readJSON(headFile, &head), s.readJSON(spareFile, &second)
+	if errors.Is(headErr, fs.ErrNotExist) && errors.Is(spareErr, fs.ErrNotExist) {
+		return nil
+	}
+	if spareErr == nil && sha256.Sum256(second.State) == second.Head.State {
+		spareErr = s.blobs.put(second.Head.State, second.State)
+	}
+	v, err := s.load(context.Background(), head, "")
+	if err = cmp.Or(headErr, err); err != nil || head == (Head{}) || head.State == second.Head.State && head != second.Head {
+		s.sites.stats.Damaged.Add(1)
+		s.sites.log.Error("publish: cannot read a site's state; trying its second copy", "file", s.file(headFile), "err", err)
+		v, err = s.load(context.Background(), second.Head, "")
+	}
+	if err != nil || v.head == (Head{}) {
+		s.damaged.Store(true)
+		s.known.Store(true)
+		s.learn(head)
+		return nil
+	}
+	s.saved, s.resave = v, spareErr != nil || v.head != head || v.head != second.Head
+	s.blobs.pin(v.blobs(), time.Time{})
+	return s.activate(v)
+}
+
+// save makes v the state that a restart begins with. v includes the saved state. s.disk is held.
+func (s *Site) save(v *snapshot) error {
+	if v.head == s.saved.head && !s.resave {
+		s.saved = v // it may have more manifests
+		return nil
+	}
+	if err := s.storeIndexes(v); err != nil {
+		return err
+	}
+	if err := s.withReserve(func() error { return s.writeJSON(headFile, v.head) }); err != nil {
+		return err
+	}
+	if s.resave = s.writeJSON(spareFile, spare{v.head, v.encoded}) != nil; s.resave {
+		s.blobs.remove(s.file(spareFile)) // an outdated copy could bring forgotten files back
+	}
+	s.blobs.pin(v.blobs(), time.Time{})
+	switch {
+	case len(v.Versions) == 0 && len(s.saved.Versions) > 0 && v.Forgotten < s.sites.opened.UnixNano():
+		s.blobs.pin(s.saved.blobs(), time.Now().Add(pinTime)) // this disk may be a restored backup
+		s.sites.log.Warn("publish: a site was removed while this node was down; to restore it, run edge publish --rollback --to VERSION on this node",
+			"host", s.name, "version", s.saved.liveID().Short(), "within", pinTime)
+	case len(v.Versions) == 0:
+		s.blobs.unpinAll()
+	case v.forgotSince(s.saved):
+		s.blobs.pin(s.saved.blobs(), time.Time{})
+	}
+	s.saved = v
+	return nil
+}
+
+func (s *Site) writeJSON(name string, value any) error {
+	text, _ := json.Marshal(value) // cannot fail
+	return diskError(durable.WriteFile(s.file(name), text, 0o600))
+}
+
+// storeIndexes writes v's manifests and then its state.
+func (s *Site) storeIndexes(v *snapshot) error {
+	for id, m := range v.manifests {
+		if err := s.blobs.put(id, m.encoded); err != nil {
+			return err
+		}
+	}
+	return s.withReserve(func() error { return s.blobs.put(v.head.State, v.encoded) })
+}
+
+// withReserve runs write, and if the disk is full runs it again in the reserved space.
+func (s *Site) withReserve(write func() error) error {
+	err := write()
+	if errors.Is(err, ErrNoSpace) && os.Remove(s.file(reserveFile)) == nil {
+		_ = durable.SyncDir(s.file("")) // some file systems reuse space only after a commit
+		return write()
+	}
+	return err
+}
+
+// reserve allocates space for the next state, or as much of that as is free.
+func (s *Site) reserve() {
+	s.disk.Lock()
+	defer s.disk.Unlock()
+	v := s.saved
+	if len(v.Versions) == 0 {
+		s.blobs.remove(s.file(reserveFile))
+		return
+	}
+	f, err := os.OpenFile(s.file(reserveFile), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return // the next maintenance tries again
+	}
+	defer f.Close()
+	// A rollback may retain all live files, and a forget adds a tombstone for all others.
+	const tombstoneBytes = 17
+	size := int64(16*blockBytes + len(v.encoded) + 2*len(v.live().encoded) + tombstoneBytes*min(len(v.files()), tombstonesMax))
+	for size >= blockBytes && unix.Fallocate(int(f.Fd()), 0, 0, size) != nil {
+		size /= 2
+	}
+}
+
+// salvage returns the complete versions on this node's disk, the newest first, whether or
+// not a state lists them.
+func (s *Site) salvage() *snapshot {
+	found := newSnapshot(0, &snapshot{})
+	for _, h := range s.blobs.hashes() {
+		m, written := s.readManifest(h)
+		if m == nil || len(s.blobs.missing(m.Files)) > 0 {
+			continue
+		}
+		if version, err := m.describe("(recovered)", written); err == nil && version.ID == h {
+			found.list(version, m, activation{})
+		}
+	}
+	slices.SortFunc(found.Versions, func(a, b Version) int { return b.Time.Compare(a.Time) })
+	return found
+}
+
+// readManifest returns nil unless a blob is a valid manifest.
+func (s *Site) readManifest(h Hash) (m *manifest, written time.Time) {
+	const prefix = `{"files":[{"path":`
+	f, err := os.Open(s.blobs.path(h))
+	if err != nil {
+		return nil, written
+	}
+	defer f.Close()
+	start := make([]byte, len(prefix))
+	_, _ = f.ReadAt(start, 0) // a short read does not match
+	info, err := f.Stat()
+	if err != nil || string(start) != prefix || json.NewDecoder(io.LimitReader(f, IndexBytesMax)).Decode(&m) != nil {
+		return nil, written
+	}
+	m, _ = newManifest(m.Files, m.SPA) // nil if it is invalid
+	return m, info.ModTime()
+}

@@ -1,0 +1,132 @@
+package publish
+
+// The part of a state that a merge needs: which changes it includes, and what they did.
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// changeID identifies a change. It is the Time of the head that the change created, and so
+// is greater than the IDs of all changes that it was built on, whatever the clocks say.
+type changeID = int64
+
+// idSpread is the range of the random part of a changeID, which keeps concurrent ones apart.
+const idSpread = 1 << 24
+
+func newChangeID(after changeID, now time.Time) changeID {
+	return max(now.UnixNano(), after+1) + rand.Int64N(idSpread)
+}
+
+// derivedChangeID returns an ID after h that is the same on all nodes, so that nodes which
+// take the same automatic step arrive at the same state.
+func derivedChangeID(h Head, input []byte) changeID {
+	sum := sha256.Sum256(append(h.State[:], input...))
+	return h.Time + 1 + int64(binary.BigEndian.Uint32(sum[:])%idSpread)
+}
+
+// history is stored in each state. Older releases ignore it and write none.
+type history struct {
+	// Changes are the last changesMax changes that the state includes, sorted. All changes up
+	// to Floor count as included too.
+	Changes     []changeID          `json:"changes"`
+	Floor       changeID            `json:"floor,omitempty"`
+	Activations map[Hash]activation `json:"activations,omitempty"` // of each listed version
+	Tombstones  []tombstone         `json:"tombstones,omitempty"`  // the latest first
+	// Partial is true if only single paths were ever published.
+	Partial bool `json:"partial,omitempty"`
+}
+
+// activation is the change that last made a version live.
+type activation struct {
+	Change   changeID `json:"change"`
+	Minority bool     `json:"minority,omitempty"` // made while most nodes were unreachable
+	Conflict bool     `json:"conflict,omitempty"` // it lost in a merge, and no change followed
+}
+
+// tombstone lists the files that a change forgot and that were not published again since.
+type tombstone struct {
+	Change   changeID `json:"change"`
+	Minority bool     `json:"minority,omitempty"`
+	Files    []fileID `json:"files"` // sorted
+}
+
+// fileID is a 52-bit hash of a file's path and content.
+type fileID uint64
+
+func (f File) id() fileID {
+	sum := sha256.Sum256(append(f.Hash[:], f.Path...))
+	return fileID(binary.BigEndian.Uint64(sum[:]) >> 12)
+}
+
+type fileSet map[fileID]bool
+
+func setOf(files []File) fileSet {
+	set := fileSet{}
+	for _, f := range files {
+		set[f.id()] = true
+	}
+	return set
+}
+
+func (set fileSet) has(f File) bool { return len(set) > 0 && set[f.id()] }
+
+// legacyHistory stands in for the history of a state that has none. As in the release that
+// wrote it, such a state replaces everything earlier.
+func legacyHistory(h Head, versions []Version) history {
+	past := history{Changes: []changeID{h.Time}, Floor: h.Time, Activations: map[Hash]activation{}}
+	for i, version := range versions {
+		past.Activations[version.ID] = activation{Change: h.Time - int64(i)}
+	}
+	return past
+}
+
+func (h *history) includes(id changeID) bool {
+	_, found := slices.BinarySearch(h.Changes, id)
+	return found || id <= h.Floor
+}
+
+// covers reports whether h includes all changes of other.
+func (h *history) covers(other *history) bool {
+	return !slices.ContainsFunc(other.Changes, func(id changeID) bool { return !h.includes(id) })
+}
+
+// add includes more changes. It does not modify the slice that h may share with another state.
+func (h *history) add(ids ...changeID) {
+	h.Changes = slices.Concat(h.Changes, ids)
+	slices.Sort(h.Changes)
+	h.Changes = slices.Compact(h.Changes)
+	if excess := len(h.Changes) - changesMax; excess > 0 {
+		h.Floor, h.Changes = max(h.Floor, h.Changes[excess-1]), h.Changes[excess:]
+	}
+}
+
+func newTombstone(by activation, files []File) tombstone {
+	return tombstone{by.Change, by.Minority, slices.Sorted(maps.Keys(setOf(files)))}
+}
+
+// setTombstones keeps the latest tombstonesMax files of all, except those that are live.
+func (h *history) setTombstones(all []tombstone, live *manifest) {
+	h.Tombstones = nil
+	if len(all) == 0 {
+		return
+	}
+	served, room := setOf(live.Files), tombstonesMax
+	for _, t := range slices.SortedFunc(slices.Values(all), func(a, b tombstone) int { return cmp.Compare(b.Change, a.Change) }) {
+		t.Files = slices.DeleteFunc(slices.Clone(t.Files), func(id fileID) bool { return served[id] })
+		if t.Files = t.Files[:min(len(t.Files), room)]; len(t.Files) > 0 && t.Change > h.Floor {
+			h.Tombstones, room = append(h.Tombstones, t), room-len(t.Files)
+		}
+	}
+}
+
+// forgotSince reports whether v forgot files in a change that old does not include.
+func (v *snapshot) forgotSince(old *snapshot) bool {
+	return !old.History.includes(v.Forgotten) ||
+		slices.ContainsFunc(v.History.Tombstones, func(t tombstone) bool { return !old.History.includes(t.Change) })
+}

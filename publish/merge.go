@@ -1,0 +1,187 @@
+package publish
+
+// How two states of a site become one.
+//
+// Versions and tombstones are observed-remove sets: an entry of one state is dropped only if
+// the other includes the change that added it and no longer has it. Clocks only break the
+// tie between two live versions.
+//
+// The node with the earlier head merges. The result has a later head than both, so all nodes,
+// also of older releases, follow it. It depends on nothing but the two states.
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+// mergeActor is the Actor of a version that a merge created.
+const mergeActor = "(merge)"
+
+// merge returns a state that includes all changes of a and b.
+func merge(a, b *snapshot, stats *Stats) (*snapshot, error) {
+	if b.head.after(a.head) {
+		a, b = b, a
+	}
+	if a.History.covers(&b.History) {
+		return a, nil
+	}
+	next := newSnapshot(derivedChangeID(a.head, b.head.State[:]), a)
+	next.Forgotten, next.Names = max(a.Forgotten, b.Forgotten), sortedSet(a.Names, b.Names)
+	next.History.Floor, next.History.Partial = max(a.History.Floor, b.History.Floor), a.History.Partial && b.History.Partial
+	next.History.add(b.History.Changes...)
+	next.mergeVersions(a, b)
+	next.mergeVersions(b, a)
+	tombstones := mergeTombstones(&a.History, &b.History)
+	forgotten := confirmedFiles(tombstones)
+
+	winner, loser := a, b
+	if slices.Compare(next.rank(b, a, forgotten), next.rank(a, b, forgotten)) > 0 {
+		winner, loser = b, a
+	}
+	next.Ancestors = winner.lineage()
+	if err := next.chooseLive(winner, loser, forgotten); err != nil {
+		return nil, err
+	}
+	next.History.setTombstones(tombstones, next.live())
+	next.mergeRetained(winner, loser, stats)
+	return next, next.seal()
+}
+
+// mergeVersions adds the versions of from that other has not dropped.
+func (v *snapshot) mergeVersions(from, other *snapshot) {
+	for _, version := range from.Versions {
+		ours := from.History.Activations[version.ID]
+		theirs, shared := other.History.Activations[version.ID]
+		if v.lists(version.ID) || theirs.Change > ours.Change || !shared && other.History.includes(ours.Change) {
+			continue
+		}
+		ours.Conflict = ours.Conflict || theirs.Change == ours.Change && theirs.Conflict
+		v.list(version, cmp.Or(from.manifests[version.ID], other.manifests[version.ID]), ours)
+	}
+}
+
+func mergeTombstones(a, b *history) (all []tombstone) {
+	for _, t := range a.Tombstones {
+		if i := slices.IndexFunc(b.Tombstones, func(other tombstone) bool { return other.Change == t.Change }); i >= 0 {
+			t.Files = slices.DeleteFunc(slices.Clone(t.Files), func(id fileID) bool {
+				_, shared := slices.BinarySearch(b.Tombstones[i].Files, id)
+				return !shared
+			})
+		} else if b.includes(t.Change) {
+			continue
+		}
+		all = append(all, t)
+	}
+	for _, t := range b.Tombstones {
+		if !a.includes(t.Change) {
+			all = append(all, t)
+		}
+	}
+	return all
+}
+
+// confirmedFiles returns the files that a merge must not make live. A minority cannot rule
+// out a version that the majority has confirmed.
+func confirmedFiles(tombstones []tombstone) fileSet {
+	files := fileSet{}
+	for _, t := range tombstones {
+		for _, id := range t.Files {
+			files[id] = files[id] || !t.Minority
+		}
+	}
+	return files
+}
+
+// rank returns the claim of side's live version to be live in v. The greater rank wins.
+func (v *snapshot) rank(side, other *snapshot, forgotten fileSet) (rank []int64) {
+	if !v.lists(side.liveID()) {
+		return nil
+	}
+	active := side.History.Activations[side.liveID()]
+	for _, drawback := range []bool{
+		slices.ContainsFunc(side.live().Files, forgotten.has),
+		other.History.includes(active.Change), // the other side has replaced it
+		side.History.Partial && !slices.ContainsFunc(side.History.Changes, other.History.includes) &&
+			(!other.History.Partial || side.History.Changes[0] > other.History.Changes[0]), // a path published on an empty node
+		active.Minority,
+	} {
+		if rank = append(rank, 1); drawback {
+			rank[len(rank)-1] = 0
+		}
+	}
+	return append(rank, active.Change)
+}
+
+// chooseLive orders the versions, and marks those that were live and lost.
+func (v *snapshot) chooseLive(winner, loser *snapshot, forgotten fileSet) error {
+	if len(v.Versions) == 0 {
+		return nil
+	}
+	active := v.History.Activations
+	slices.SortStableFunc(v.Versions, func(a, b Version) int { return cmp.Compare(active[b.ID].Change, active[a.ID].Change) })
+	if lost := loser.liveID(); v.lists(lost) && !winner.History.includes(active[lost].Change) {
+		v.moveToFront(lost, true) // so that retention drops it last
+	}
+	live := winner.liveID()
+	if !v.lists(live) {
+		live = v.Versions[0].ID
+	}
+	if m := v.manifests[live]; m == nil || slices.ContainsFunc(m.Files, forgotten.has) {
+		v.moveToFront(live, true)
+		m = cmp.Or(m, new(manifest)).without(forgotten, loser.live())
+		version, err := m.describe(mergeActor, time.Unix(0, v.head.Time))
+		if err != nil {
+			return err
+		}
+		v.History.add(v.head.Time)
+		v.list(version, m, activation{Change: v.head.Time})
+		live = version.ID
+	}
+	v.moveToFront(live, false)
+	return nil
+}
+
+func (v *snapshot) moveToFront(id Hash, conflict bool) {
+	i := slices.IndexFunc(v.Versions, func(version Version) bool { return version.ID == id })
+	v.Versions = slices.Concat(v.Versions[i:i+1], v.Versions[:i], v.Versions[i+1:])
+	active := v.History.Activations[id]
+	active.Conflict = conflict
+	v.History.Activations[id] = active
+}
+
+// without returns m with each forgotten file left out, or replaced by the one at its path in other.
+func (m *manifest) without(forgotten fileSet, other *manifest) *manifest {
+	clean := &manifest{SPA: m.SPA}
+	for _, f := range m.Files {
+		if !forgotten.has(f) {
+			clean.Files = append(clean.Files, f)
+		} else if f, ok := other.find(f.Path); ok && !forgotten.has(f) {
+			clean.Files = append(clean.Files, f)
+		}
+	}
+	return clean
+}
+
+// mergeRetained keeps the retained files of each side, unless the other has run a forget.
+func (v *snapshot) mergeRetained(winner, loser *snapshot, stats *Stats) {
+	byPath := map[string]retainedFile{}
+	for _, sides := range [][2]*snapshot{{loser, winner}, {winner, loser}} {
+		if len(v.Versions) == 0 || sides[1].forgotSince(sides[0]) {
+			continue
+		}
+		for _, f := range sides[0].Retained {
+			if _, live := v.live().find(f.Path); !live && !f.Until.Before(byPath[f.Path].Until) {
+				byPath[f.Path] = f
+			}
+		}
+	}
+	v.Retained = limitRetained(slices.Collect(maps.Values(byPath)), stats)
+}
+
+func sortedSet(lists ...[]string) []string {
+	all := slices.Concat(lists...)
+	slices.Sort(all)
+	return slices.Compact(all)
+}

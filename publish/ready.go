@@ -1,0 +1,150 @@
+package publish
+
+// Whether a node may take clients, and whether it may leave.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// surveyTimeout is how long a starting node waits for a reachable peer that does not respond.
+	surveyTimeout = 30 * time.Second
+	// surveyInterval is how often heads are compared in case an announcement was lost.
+	surveyInterval = time.Minute
+	// lastCopyTimeout limits the search for other copies during a drain.
+	lastCopyTimeout = 3 * time.Second
+)
+
+// NotReady returns why the node lacks published files that it could have, or "".
+func (s *Sites) NotReady() string {
+	hosts := s.hosts.Load().all
+	starting := !s.started.Load()
+	switch {
+	case s.node.Cluster == nil || len(hosts) == 0:
+		return ""
+	case !s.hasJoined() || starting && len(s.unsurveyed(surveyTimeout)) > 0:
+		return "comparing published sites with the other nodes"
+	case s.isolated() && len(s.Published()) == 0:
+		return "looking for the cluster, which may have published sites"
+	}
+	for _, site := range s.Published() {
+		// A running node is behind for a moment in every publish, with all files staged.
+		if site.behind.Load() && (starting || site.head() == Head{}) || site.copying.Load() {
+			return "copying the published site " + site.displayName()
+		}
+	}
+	return ""
+}
+
+// survey records which reachable peers have reported their heads.
+type survey struct {
+	mu    sync.Mutex
+	peers map[string]surveyedPeer
+}
+
+type surveyedPeer struct {
+	since     time.Time // reachable
+	responded bool
+}
+
+func (s *survey) responded(peer string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.peers[peer] = surveyedPeer{responded: true}
+}
+
+// unsurveyed returns the peers that became reachable within a time and have not reported
+// their heads since.
+func (s *Sites) unsurveyed(within time.Duration) []string {
+	s.survey.mu.Lock()
+	defer s.survey.mu.Unlock()
+	reachable, known := s.sources(""), s.survey.peers
+	maps.DeleteFunc(known, func(name string, _ surveyedPeer) bool { return !slices.Contains(reachable, name) })
+	return slices.DeleteFunc(reachable, func(name string) bool {
+		if _, ok := known[name]; !ok {
+			known[name] = surveyedPeer{since: time.Now()}
+		}
+		return known[name].responded || time.Since(known[name].since) > within
+	})
+}
+
+// surveyPeers compares heads with each peer that becomes reachable, and now and then with a
+// random one, until ctx ends.
+func (s *Sites) surveyPeers(ctx context.Context) {
+	for last := time.Now(); pause(ctx, 5*pollInterval); {
+		if len(s.hosts.Load().all) == 0 {
+			continue
+		}
+		peers := s.unsurveyed(surveyTimeout)
+		if len(peers) == 0 && time.Since(last) > surveyInterval {
+			peers, last = s.sources(""), time.Now()
+			peers = peers[:min(len(peers), 1)]
+		}
+		s.fetchHeads(ctx, peers)
+	}
+}
+
+// LastCopies returns a warning for each site of which this node has files that no reachable
+// node has. A node without a cluster returns none.
+func (s *Sites) LastCopies(ctx context.Context) (warnings []string) {
+	if s.node.Cluster == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, lastCopyTimeout)
+	defer cancel()
+	sites := s.Published()
+	counts := make([]int, len(sites))
+	var work sync.WaitGroup
+	for i, site := range sites {
+		work.Go(func() { counts[i] = site.countLastCopies(ctx) })
+	}
+	work.Wait()
+	for i, site := range sites {
+		if name := site.displayName(); counts[i] > 0 {
+			warnings = append(warnings, fmt.Sprintf("this node has the last copy of the published site %s: no reachable node has %d of its files. "+
+				"Keep the data directory, or run edge publish --export site.tar --host %[1]s", name, counts[i]))
+		}
+	}
+	return warnings
+}
+
+func (s *Site) countLastCopies(ctx context.Context) int {
+	v, stored := s.current.Load(), map[Hash]bool{}
+	for _, f := range v.files() {
+		if _, ok := s.blobs.get(f.Hash); ok {
+			stored[f.Hash] = true
+		}
+	}
+	only := slices.Collect(maps.Keys(stored))
+	for _, peer := range s.sites.sources("") {
+		only = s.lackingOn(ctx, peer, v, only)
+	}
+	return len(only)
+}
+
+// lackingOn returns the blobs of v among hashes that a peer does not confirm to have.
+func (s *Site) lackingOn(ctx context.Context, peer string, v *snapshot, hashes []Hash) (lacking []Hash) {
+	ctx, cancel := context.WithTimeout(ctx, lastCopyTimeout/2)
+	defer cancel()
+	for some := range slices.Chunk(hashes, filesMax) {
+		var absent []Hash
+		err := peerError(s.sites.client.Call(ctx, peer, peerRequest(opLacking, message{Site: s.name, Blobs: some}), &absent))
+		if errors.Is(err, ErrInvalid) { // an older release, which stores a state after its live version
+			if body, err := s.sites.send(ctx, peer, opRead, message{Site: s.name, Blobs: []Hash{v.head.State}}); err == nil {
+				_ = body.Close() // empty
+				return nil
+			}
+		}
+		if err != nil {
+			return hashes
+		}
+		lacking = append(lacking, absent...)
+	}
+	return lacking
+}
