@@ -106,6 +106,11 @@ type readiness struct {
 	Reasons []string `json:"reasons,omitempty"`
 }
 
+type drainResult struct {
+	readiness
+	Warnings []string `json:"warnings,omitempty"`
+}
+
 // drain answers when readiness has been withdrawn, or is back, with what /readyz
 // says then.
 func (s *Server) drain(on bool) http.HandlerFunc {
@@ -122,7 +127,11 @@ func (s *Server) drain(on bool) http.HandlerFunc {
 		}
 		s.audit.note(c, r, what, http.StatusOK, "done")
 		reasons := s.src.NotReady()
-		writeJSON(w, http.StatusOK, readiness{len(reasons) == 0, reasons})
+		result := drainResult{readiness: readiness{len(reasons) == 0, reasons}}
+		if sites := s.src.Sites(); on && sites != nil {
+			result.Warnings = sites.LastCopies(r.Context())
+		}
+		writeJSON(w, http.StatusOK, result)
 	}
 }
 

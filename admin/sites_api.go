@@ -22,7 +22,7 @@ import (
 const (
 	// sitesPrefix begins the paths whose handlers limit the request body themselves.
 	sitesPrefix = "/v1/sites/"
-	// uploadsMax limits concurrent uploads and publishes; the other changes have as many again.
+	// uploadsMax limits concurrent uploads and publishes; the other changes and exports each have as many again.
 	uploadsMax = 8
 	// drainBytesMax of a failed upload are still read: a client that is sending may miss the answer.
 	drainBytesMax = 64 << 20
@@ -55,6 +55,7 @@ func (s *Server) siteEndpoints() []endpoint {
 		{method: "POST", path: site + "/files", scopes: write, handle: s.onSite(uploads, publish.Publish, uploadFiles)},
 		{method: "POST", path: site + "/rollback", scopes: write, handle: s.onSite(changes, publish.Rollback, changeSite, "to", "forget")},
 		{method: "POST", path: site + "/forget", scopes: write, handle: s.onSite(changes, publish.Forget, changeSite)},
+		{method: "GET", path: site + "/export", scopes: write, handle: s.onSite(make(chan struct{}, uploadsMax), exportAction, exportVersion, "version")},
 	}
 }
 
@@ -132,7 +133,7 @@ func (s *Server) onSite(slots chan struct{}, action publish.Action, handle siteH
 			refuse(http.StatusBadRequest, err.Error())
 			return
 		}
-		site, err := sites.Site(r.PathValue("host"), action == publish.Remove)
+		site, err := sites.Site(r.PathValue("host"), action == publish.Remove || action == exportAction)
 		if err != nil {
 			refuse(publish.HTTPStatus(err), err.Error())
 			return
@@ -155,6 +156,10 @@ func (s *Server) onSite(slots chan struct{}, action publish.Action, handle siteH
 		if err != nil {
 			_, _ = io.CopyN(io.Discard, r.Body, drainBytesMax) // best effort
 			refuse(publish.HTTPStatus(err), err.Error())
+			return
+		}
+		if export, ok := answer.(*publish.Export); ok {
+			s.sendExport(w, r, export)
 			return
 		}
 		result := "done"
@@ -272,7 +277,7 @@ func publishFiles(r *http.Request, site *publish.Site, c publish.Change) (_ any,
 	if err := listing.CheckNotEmpty(); err != nil {
 		return nil, err
 	}
-	c.Files = listing.Files
+	c.Files, c.SPA = listing.Files, c.SPA || listing.SPA && c.Path == ""
 	receipt, err := site.Change(r.Context(), c)
 	receipt.Omitted = listing.Omitted
 	return receipt, err

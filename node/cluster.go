@@ -140,6 +140,8 @@ func (n *node) tellPhase() {
 		phase = cluster.Draining
 	case fenced:
 		phase = cluster.Fenced
+	case n.sitesNotReady() != "":
+		phase = cluster.Joining
 	}
 	n.cluster.SetPhase(phase)
 }

@@ -3,7 +3,9 @@ package node
 // How published sites are connected to routes, origins, the cluster and operators.
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"time"
@@ -17,7 +19,7 @@ import (
 
 // openSites reads the published sites. The cluster is open but does not run yet.
 func (n *node) openSites(cfg *config.Config) (err error) {
-	self := publish.Node{Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"), Host: n.hostOf}
+	self := publish.Node{Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"), Host: n.hostOf, ReadinessChanged: n.tellPhase}
 	if n.cluster != nil {
 		self.Cluster = siteCluster{n.cluster}
 		n.cluster.Facts().Watch(cluster.KindPublished, func(all []cluster.Fact) {
@@ -68,11 +70,31 @@ func (n *node) siteProblems() (all []view.Problem) {
 		return nil
 	}
 	for _, site := range n.sites.Published() {
-		if st := site.Status(); st.Problem != "" {
+		st := site.Status()
+		if st.Problem != "" {
 			all = append(all, nodeProblem(view.Degraded, "the published site "+st.Host+" is incomplete", st.Problem, time.Time{}))
+		}
+		for _, id := range st.Conflicts {
+			all = append(all, nodeProblem(view.Warning, fmt.Sprintf("version %s of the published site %s lost to a concurrent change", id.Short(), st.Host),
+				"it is kept; publish again, or choose a version with edge publish --rollback --to", time.Time{}))
 		}
 	}
 	return all
+}
+
+// sitesNotReady returns why published sites keep the node from being ready, or "".
+func (n *node) sitesNotReady() string {
+	if sites := n.operatorSites(); sites != nil {
+		return sites.NotReady()
+	}
+	return ""
+}
+
+// warnOfLastCopies logs the sites that would be lost with this node's disk.
+func (n *node) warnOfLastCopies(ctx context.Context) {
+	for _, warning := range n.sites.LastCopies(ctx) {
+		n.log.Warn("publish: " + warning)
+	}
 }
 
 // siteCluster implements publish.Cluster.

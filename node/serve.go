@@ -76,6 +76,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 		n.drainPeers(background)
 		n.proxy.Close()
 		n.cache.Close() // fills that nobody waits for any more
+		n.warnOfLastCopies(background)
 	}
 	stop()
 	return errors.Join(err, group.Wait(), n.close())

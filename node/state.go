@@ -62,6 +62,9 @@ func (n *node) notReady() []string {
 	if n.state.drained.Load() {
 		return []string{"drained: edge undrain takes it back"}
 	}
+	if why := n.sitesNotReady(); why != "" {
+		return []string{why}
+	}
 	return nil
 }
 
@@ -104,6 +107,9 @@ func (n *node) status() admin.Status {
 	}
 	if st.Fence = n.fence(); st.Fence != nil && st.Phase == serving.String() {
 		st.Phase = "fenced"
+	}
+	if st.Phase == serving.String() && n.sitesNotReady() != "" {
+		st.Phase = starting.String()
 	}
 	http, https := n.server.Addresses()
 	for _, addr := range http {

@@ -11,7 +11,11 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
+	"path/filepath"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,29 +26,37 @@ import (
 const testHost = "www.example.com"
 
 type testCluster struct {
-	t       *testing.T
-	mu      sync.Mutex
-	nodes   []*testNode
-	network clustertest.Network
+	t         *testing.T
+	mu        sync.Mutex
+	nodes     []*testNode
+	network   clustertest.Network
+	dir       string
+	hosts     [][]string
+	slow      bool // see slowConn
+	announces bool
 }
 
-// testNode implements Cluster. Announcements are lost, so heads travel
-// only by the protocol between nodes.
+// testNode implements Cluster. Unless the cluster announces, heads travel only by the
+// protocol between nodes.
 type testNode struct {
 	*Sites
-	cluster *testCluster
-	peer    Peer // under cluster.mu
-	refuses bool // connections, as an older edge does
-	dir     string
-	cfg     Config
-	ctx     context.Context
-	stop    func()
+	cluster   *testCluster
+	peer      Peer // under cluster.mu
+	refuses   bool // connections, as an older edge does
+	dir       string
+	cfg       Config
+	ctx       context.Context
+	stop      func()
+	skew      atomic.Int64 // of its clock
+	part      atomic.Int32 // of a partition
+	alone     bool         // it knows no node outside its part; under cluster.mu
+	announced Head         // under cluster.mu
 }
 
 func inCluster(t *testing.T, size int, test func(t *testing.T, nodes []*testNode)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &testCluster{t: t}
+		c := &testCluster{t: t, dir: fastTempDir(t), hosts: [][]string{{testHost}}}
 		for range size {
 			c.add(Config{})
 		}
@@ -53,7 +65,7 @@ func inCluster(t *testing.T, size int, test func(t *testing.T, nodes []*testNode
 }
 
 func (c *testCluster) add(cfg Config) *testNode {
-	n := &testNode{cluster: c, peer: Peer{Name: string(rune('a' + len(c.nodes)))}, dir: c.t.TempDir(), cfg: cfg}
+	n := &testNode{cluster: c, peer: Peer{Name: string(rune('a' + len(c.nodes)))}, dir: filepath.Join(c.dir, fmt.Sprint(len(c.nodes))), cfg: cfg}
 	c.mu.Lock()
 	c.nodes = append(c.nodes, n)
 	c.mu.Unlock()
@@ -73,7 +85,8 @@ func (n *testNode) start() {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sites.Apply(n.cfg, [][]string{{testHost}})
+	sites.now = func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) }
+	sites.Apply(n.cfg, n.cluster.hosts)
 	ctx, cancel := context.WithCancel(t.Context())
 	n.set(func() { n.Sites, n.ctx, n.peer.Reachable, n.peer.Dead = sites, ctx, true, false })
 	var running sync.WaitGroup
@@ -91,8 +104,10 @@ func (n *testNode) start() {
 func (n *testNode) Peers() (peers []Peer) {
 	n.set(func() {
 		for _, other := range n.cluster.nodes {
-			if other != n {
+			if other != n && other.part.Load() == n.part.Load() {
 				peers = append(peers, other.peer)
+			} else if other != n && !n.alone {
+				peers = append(peers, Peer{Name: other.peer.Name, Dead: true, Out: other.peer.Out})
 			}
 		}
 	})
@@ -100,11 +115,67 @@ func (n *testNode) Peers() (peers []Peer) {
 }
 
 func (n *testNode) Dial(ctx context.Context, name, alpn string) (net.Conn, error) {
-	var refuses bool
-	if n.set(func() { refuses = n.cluster.nodes[name[0]-'a'].refuses }); refuses {
+	var refuses, slow bool
+	if n.set(func() { refuses, slow = n.cluster.nodes[name[0]-'a'].refuses || n.peer.Dead, n.cluster.slow }); refuses {
 		return nil, errors.New("connection refused")
 	}
-	return n.cluster.network.Node(n.peer.Name).Dial(ctx, name, alpn)
+	conn, err := n.cluster.network.Node(n.peer.Name).Dial(ctx, name, alpn)
+	if err == nil && slow {
+		conn = &slowConn{Conn: conn, ctx: n.cluster.t.Context()}
+	}
+	return conn, err
+}
+
+// slowConn takes 5 ms for each request and 400 ms for each file in an archive.
+type slowConn struct {
+	net.Conn
+	ctx    context.Context
+	inFile bool
+}
+
+func (c *slowConn) Write(p []byte) (int, error) {
+	pause(c.ctx, 5*time.Millisecond)
+	return c.Conn.Write(p)
+}
+
+func (c *slowConn) Read(p []byte) (int, error) {
+	if c.inFile {
+		pause(c.ctx, 400*time.Millisecond)
+	}
+	n, err := c.Conn.Read(p[:min(len(p), 1024)])
+	c.inFile = bytes.Contains(p[:n], []byte("ustar"))
+	return n, err
+}
+
+// split separates some nodes from the others. Without nodes it ends the partition.
+func (c *testCluster) split(apart ...*testNode) {
+	cut := map[string]bool{}
+	for _, n := range c.nodes {
+		n.set(func() { n.alone = false })
+		if cut[n.peer.Name] = slices.Contains(apart, n); cut[n.peer.Name] {
+			n.part.Store(1)
+		} else {
+			n.part.Store(0)
+		}
+	}
+	c.network.Partition(func(from, to string) bool { return cut[from] != cut[to] })
+}
+
+// wipe stops a node and empties its disk.
+func (n *testNode) wipe() {
+	n.stop()
+	os.RemoveAll(n.dir)
+	n.set(func() { n.announced = Head{} })
+}
+
+// fastTempDir prefers a file system in memory, where the many syncs cost nothing.
+func fastTempDir(t *testing.T) string {
+	dir, err := os.MkdirTemp("/dev/shm", "edge-test-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
 }
 
 func (n *testNode) Listen(alpn string) net.Listener {
@@ -116,9 +187,33 @@ func (n *testNode) TakeOut(name, _ string) error {
 	return nil
 }
 
-func (n *testNode) Searching() bool             { return false }
-func (n *testNode) Announce(string, Head) error { return nil }
-func (n *testNode) Announced(string) Head       { return Head{} }
+func (n *testNode) Searching() bool { return false }
+
+func (n *testNode) Announce(site string, h Head) error {
+	var told []*Sites
+	n.set(func() {
+		for _, other := range n.cluster.nodes {
+			if n.cluster.announces && other.peer.Reachable && other.part.Load() == n.part.Load() && h.after(other.announced) {
+				other.announced, told = h, append(told, other.Sites)
+			}
+		}
+	})
+	for _, sites := range told {
+		sites.Learn(site, h)
+	}
+	return nil
+}
+
+func (n *testNode) Announced(string) (h Head) {
+	n.set(func() { h = n.announced })
+	return h
+}
+
+// served returns the site of testHost.
+func (n *testNode) served() *Site {
+	site, _ := n.Site(testHost, false)
+	return site
+}
 
 // archive makes a tar of files, given as name, content, name, content, and further entries.
 func archive(files []string, more ...tar.Header) []byte {
@@ -136,7 +231,7 @@ func archive(files []string, more ...tar.Header) []byte {
 }
 
 func (n *testNode) try(c Change, files ...string) (Receipt, error) {
-	site := n.site(testHost)
+	site := n.served()
 	if files != nil {
 		l, err := site.Unpack(bytes.NewReader(archive(files)))
 		if err != nil {

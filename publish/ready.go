@@ -30,7 +30,7 @@ func (s *Sites) NotReady() string {
 		return ""
 	case !s.hasJoined() || starting && len(s.unsurveyed(surveyTimeout)) > 0:
 		return "comparing published sites with the other nodes"
-	case s.isolated() && len(s.Published()) == 0:
+	case s.node.Cluster.Searching() && len(s.sources("")) == 0 && len(s.Published()) == 0:
 		return "looking for the cluster, which may have published sites"
 	}
 	for _, site := range s.Published() {
@@ -86,7 +86,15 @@ func (s *Sites) surveyPeers(ctx context.Context) {
 			peers, last = s.sources(""), time.Now()
 			peers = peers[:min(len(peers), 1)]
 		}
+		if len(peers) == 0 {
+			continue
+		}
 		s.fetchHeads(ctx, peers)
+		for _, site := range s.list() {
+			if site.missing.Load() > 0 { // these peers may have the files
+				site.maintainSoon()
+			}
+		}
 	}
 }
 

@@ -224,7 +224,7 @@ func (s *Site) fetchFrom(ctx context.Context, peer string, hashes []Hash, forRea
 		return err
 	}
 	defer body.Close()
-	archive := bufio.NewReaderSize(body, copyBufferBytes)
+	archive := bufio.NewReaderSize(body, 1)                                            // larger reads bypass it
 	if first, _ := archive.Peek(1); forReadiness && len(first) == 1 && first[0] != 0 { // not an empty archive
 		s.copying.Store(s.awaitsFiles(s.current.Load()))
 	}

@@ -53,9 +53,12 @@ func (c *undrainCmd) run(stdout io.Writer) error {
 
 // steer asks for a change of the node's part in traffic.
 func (f nodeFlags) steer(stdout io.Writer, what, done string) error {
-	var answer struct{ Ready bool }
+	var answer struct{ Warnings []string }
 	if err := f.ask(http.MethodPost, "/v1/"+what, &answer); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
+	}
+	for _, warning := range answer.Warnings {
+		done += "\nwarning: " + warning
 	}
 	_, err := fmt.Fprintln(stdout, done)
 	return err

@@ -35,6 +35,9 @@ type publishCmd struct {
 	To        string        `placeholder:"VERSION" help:"With --rollback: make this version live."`
 	Forget    bool          `help:"Drop all earlier versions and stop serving their files. Alone, or with a publish or rollback."`
 	Remove    bool          `help:"Drop the whole site, including the live version."`
+	Export    string        `placeholder:"FILE" help:"Write the live version to this tar archive; - for standard output."`
+	From      string        `placeholder:"VERSION" help:"With --export: write this version."`
+	Restore   string        `placeholder:"FILE" help:"Publish this tar or tar.gz archive, such as one from --export."`
 	JSON      bool          `name:"json" help:"Print the receipt or list as JSON."`
 	nodeFlags `embed:""`
 }
@@ -49,7 +52,9 @@ Examples:
   edge publish report.pdf --host www.example.com --path /files/report.pdf
   edge publish --list
   edge publish --rollback --host www.example.com
-  edge publish --forget --host www.example.com`
+  edge publish --forget --host www.example.com
+  edge publish --export site.tar --host www.example.com
+  edge publish --restore site.tar --host www.example.com`
 }
 
 // Run publishes.
@@ -64,22 +69,26 @@ func (c *publishCmd) Run() error {
 }
 
 func (c *publishCmd) usageProblem() string {
-	actions := 0
-	for _, given := range []bool{c.Source != "", c.List, c.Rollback, c.Remove, c.Forget && c.Source == "" && !c.Rollback} {
+	actions, uploads := 0, c.Source != "" || c.Restore != ""
+	for _, given := range []bool{c.Source != "", c.List, c.Rollback, c.Remove, c.Export != "", c.Restore != "", c.Forget && !uploads && !c.Rollback} {
 		if given {
 			actions++
 		}
 	}
 	switch {
 	case actions != 1:
-		return "give one of a directory, --list, --rollback, --forget and --remove, as in: edge publish ./dist --host www.example.com"
+		return "give one of a directory, --list, --rollback, --forget, --remove, --export and --restore, as in: edge publish ./dist --host www.example.com"
 	case c.Host == "" && !c.List:
 		return "name the site with --host, such as --host www.example.com"
 	case strings.Contains(c.Host, "/"):
 		return "--host takes a name without scheme and path, such as www.example.com"
 	case c.To != "" && !c.Rollback:
 		return "--to needs --rollback"
-	case c.Source == "" && (c.Path != "" || c.SPA || len(c.Without) > 0):
+	case c.From != "" && c.Export == "":
+		return "--from needs --export"
+	case c.JSON && c.Export != "":
+		return "--export writes a tar archive and has no --json"
+	case !uploads && (c.Path != "" || c.SPA || len(c.Without) > 0):
 		return "--path, --spa and --without need a directory or file to publish"
 	}
 	return ""
@@ -89,18 +98,23 @@ func (c *publishCmd) run(stdout, stderr io.Writer) error {
 	if c.List {
 		return c.list(stdout)
 	}
+	if c.Export != "" {
+		return c.export(stdout)
+	}
 	var receipt publish.Receipt
 	var err error
 	switch {
 	case c.Source != "":
 		receipt, err = c.publish(stderr)
+	case c.Restore != "":
+		receipt, err = c.restore(stderr)
 	case c.Rollback:
 		query := url.Values{"to": {c.To}, "forget": {fmt.Sprint(c.Forget)}}
-		err = c.askSite(nodeRequest{method: http.MethodPost, path: "/rollback?" + query.Encode()}, &receipt)
+		err = c.change(nodeRequest{method: http.MethodPost, path: "/rollback?" + query.Encode()}, &receipt)
 	case c.Remove:
-		err = c.askSite(nodeRequest{method: http.MethodDelete}, &receipt)
+		err = c.change(nodeRequest{method: http.MethodDelete}, &receipt)
 	default:
-		err = c.askSite(nodeRequest{method: http.MethodPost, path: "/forget"}, &receipt)
+		err = c.change(nodeRequest{method: http.MethodPost, path: "/forget"}, &receipt)
 	}
 	if err != nil {
 		return err
@@ -120,8 +134,41 @@ func (c *publishCmd) run(stdout, stderr io.Writer) error {
 
 // askSite sends a request whose path is relative to the site.
 func (c *publishCmd) askSite(q nodeRequest, answer any) error {
-	q.path, q.timeout = "/v1/sites/"+url.PathEscape(c.Host)+q.path, cmp.Or(q.timeout, c.Timeout+answerTimeout)
+	q.path, q.timeout = c.sitePath(q.path), cmp.Or(q.timeout, c.Timeout+answerTimeout)
 	return c.askFor(q, answer)
+}
+
+func (c *publishCmd) sitePath(rest string) string {
+	return "/v1/sites/" + url.PathEscape(c.Host) + rest
+}
+
+// change is askSite for a request that may take effect even if its response is lost.
+func (c *publishCmd) change(q nodeRequest, receipt *publish.Receipt) error {
+	err := c.askSite(q, receipt)
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+		return err
+	}
+	if _, broken := errors.AsType[net.Error](err); broken || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("%w\nThe change may or may not be live: check with edge publish --list", err)
+	}
+	return err
+}
+
+func (c *publishCmd) publishQuery(at string) string {
+	query := url.Values{"path": {at}, "spa": {fmt.Sprint(c.SPA)}, "forget": {fmt.Sprint(c.Forget)}, "timeout": {c.Timeout.String()}}
+	if len(c.Without) > 0 {
+		query.Set("without", strings.Join(c.Without, ","))
+	}
+	return "?" + query.Encode()
+}
+
+func printOmitted(stderr io.Writer, omitted publish.Omitted) {
+	for _, s := range omitted.Skipped {
+		fmt.Fprintf(stderr, "left out %q: %s\n", s.Path, s.Reason)
+	}
+	if more := omitted.SkippedTotal - len(omitted.Skipped); more > 0 {
+		fmt.Fprintf(stderr, "left out %d more\n", more)
+	}
 }
 
 func (c *publishCmd) publish(stderr io.Writer) (receipt publish.Receipt, err error) {
@@ -133,12 +180,7 @@ func (c *publishCmd) publish(stderr io.Writer) (receipt publish.Receipt, err err
 	if err = cmp.Or(err, listing.CheckNotEmpty()); err != nil {
 		return receipt, fmt.Errorf("%s: %w", c.Source, err)
 	}
-	for _, s := range listing.Skipped {
-		fmt.Fprintf(stderr, "left out %q: %s\n", s.Path, s.Reason)
-	}
-	if more := listing.SkippedTotal - len(listing.Skipped); more > 0 {
-		fmt.Fprintf(stderr, "left out %d more\n", more)
-	}
+	printOmitted(stderr, listing.Omitted)
 	files := slices.Clone(listing.Files)
 	for i, f := range listing.Files {
 		if files[i].Path = at; root == "." {
@@ -153,14 +195,7 @@ func (c *publishCmd) publish(stderr io.Writer) (receipt publish.Receipt, err err
 	if err := c.upload(dir, listing.Files, list.Missing, stderr); err != nil {
 		return receipt, err
 	}
-	query := url.Values{"path": {at}, "spa": {fmt.Sprint(c.SPA)}, "forget": {fmt.Sprint(c.Forget)}, "timeout": {c.Timeout.String()}}
-	if len(c.Without) > 0 {
-		query.Set("without", strings.Join(c.Without, ","))
-	}
-	err = c.askSite(nodeRequest{method: http.MethodPut, path: "?" + query.Encode(), body: body}, &receipt)
-	if _, broken := errors.AsType[net.Error](err); broken || errors.Is(err, io.EOF) {
-		err = fmt.Errorf("%w\nThe new version may or may not be live: check with edge publish --list, or publish again", err)
-	}
+	err = c.change(nodeRequest{method: http.MethodPut, path: c.publishQuery(at), body: body}, &receipt)
 	receipt.Omitted = listing.Omitted
 	return receipt, err
 }
@@ -247,6 +282,9 @@ func (c *publishCmd) list(stdout io.Writer) error {
 	for _, site := range list.Sites {
 		state := "live"
 		for _, v := range site.Versions {
+			if slices.Contains(site.Conflicts, v.ID) {
+				state = "conflict"
+			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", site.Host, v.ID.Short(), state, instant(&v.Time, ""), v.Actor, v.Files, rounded(v.Bytes))
 			state = "kept"
 		}

@@ -1,0 +1,38 @@
+package admin
+
+// The download of a published version as a tar archive.
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+
+	"edgecdn/publish"
+)
+
+// exportAction names an export in the audit log.
+const exportAction publish.Action = "export"
+
+func exportVersion(r *http.Request, site *publish.Site, _ publish.Change) (any, error) {
+	return site.Export(r.Context(), r.URL.Query().Get("version"))
+}
+
+// sendExport aborts the connection after an error, so that no client takes a part for the whole.
+func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, export *publish.Export) {
+	w.Header().Set("Content-Type", "application/x-tar")
+	w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s.tar"`, export.Version.ID.Short()))
+	if err := export.WriteTar(r.Context(), downloadWriter{w}); err != nil {
+		s.audit.note(credentialOf(r), r, string(exportAction), http.StatusServiceUnavailable, err.Error())
+		_ = http.NewResponseController(w).Flush() // with the headers, the client sees a truncated body
+		panic(http.ErrAbortHandler)
+	}
+	s.audit.note(credentialOf(r), r, string(exportAction), http.StatusOK, "version "+export.Version.ID.Short())
+}
+
+// downloadWriter fails if the client stalls for messageTimeout.
+type downloadWriter struct{ w http.ResponseWriter }
+
+func (d downloadWriter) Write(p []byte) (int, error) {
+	_ = http.NewResponseController(d.w).SetWriteDeadline(time.Now().Add(messageTimeout)) // else the write fails
+	return d.w.Write(p)
+}

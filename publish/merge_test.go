@@ -1,0 +1,149 @@
+package publish
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+// apart runs changes while the last node is cut off, and waits until the nodes agree again.
+func apart(nodes []*testNode, changes func()) {
+	c := nodes[0].cluster
+	c.split(nodes[len(nodes)-1])
+	wait(time.Second)
+	changes()
+	c.split()
+	wait(10 * time.Second)
+}
+
+func inAnnouncingCluster(t *testing.T, size int, test func(t *testing.T, nodes []*testNode)) {
+	inCluster(t, size, func(t *testing.T, nodes []*testNode) {
+		nodes[0].set(func() { nodes[0].cluster.announces = true })
+		test(t, nodes)
+	})
+}
+
+func (n *testNode) wantVersions(count int, conflicts ...Hash) {
+	n.cluster.t.Helper()
+	if st := n.served().Status(); len(st.Versions) != count || !slices.Equal(st.Conflicts, conflicts) || st.Problem != "" {
+		n.cluster.t.Errorf("node %s: %+v, want %d versions and the conflicts %v", n.node.Name, st, count, conflicts)
+	}
+}
+
+func TestLosingVersionStaysListed(t *testing.T) {
+	inAnnouncingCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a, b := nodes[0], nodes[1]
+		a.publish("index.html", "home")
+		var lost Hash
+		apart(nodes, func() {
+			lost = a.publish("index.html", "from a").Version.ID
+			wait(time.Second)
+			for i := range 2 * ancestorsMax {
+				b.publish("index.html", fmt.Sprint(i))
+			}
+		})
+		a.want("", "63")
+		a.wantVersions(6, lost) // a merge applies no retention
+		b.wantVersions(6, lost)
+		a.stop()
+		b.publish("index.html", "next")
+		b.wantVersions(5)
+		b.change(Change{Action: Rollback, To: lost.Short()})
+		b.want("", "from a")
+	})
+}
+
+func TestMinorityDoesNotUndoConfirmedChanges(t *testing.T) {
+	for _, action := range []Action{Forget, Rollback, Remove} {
+		t.Run(string(action), func(t *testing.T) {
+			inAnnouncingCluster(t, 3, func(t *testing.T, nodes []*testNode) {
+				a, c := nodes[0], nodes[2]
+				a.publish("index.html", "zero", "logo.png", "logo")
+				a.publish("index.html", "one")
+				apart(nodes, func() {
+					a.skew.Store(int64(-time.Hour))
+					a.publish("index.html", "two", "logo.png", "logo")
+					if c.change(Change{Action: action}).Converged {
+						t.Error("a minority has confirmed a change")
+					}
+				})
+				for _, n := range nodes {
+					n.want("", "two", "logo.png", "logo")
+				}
+			})
+		})
+	}
+}
+
+func TestForgottenFilesDoNotReturnInAMerge(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change Change
+		files, want []string
+	}{
+		"rollback": {Change{Action: Rollback}, nil, []string{"", "clean"}},
+		"path": {Change{Path: "news"}, []string{"news", "news"}, []string{"", "clean"}},
+		"with the file": {Change{}, []string{"index.html", "b", "a.pdf", "a"}, []string{"", "clean"}},
+		"without the file": {Change{}, []string{"index.html", "b"}, []string{"", "b"}},
+		"another forget": {Change{Forget: true}, []string{"index.html", "one", "a.pdf", "a"}, []string{"", "clean", "b.pdf", "404"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inAnnouncingCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+				a, b := nodes[0], nodes[1]
+				a.publish("index.html", "zero", "a.pdf", "a")
+				a.publish("index.html", "one", "a.pdf", "a", "b.pdf", "b")
+				var fromA, fromB Receipt
+				apart(nodes, func() {
+					fromA = a.change(Change{Forget: true}, "index.html", "clean", "b.pdf", "b")
+					wait(time.Second)
+					fromB = b.change(tt.change, tt.files...)
+				})
+				for _, n := range nodes {
+					n.want(append(tt.want, "a.pdf", "404")...)
+					if !n.state().lists(fromA.Version.ID) || !n.state().lists(fromB.Version.ID) {
+						t.Errorf("a confirmed version is lost: %+v", n.served().Status())
+					}
+				}
+				a.publish("a.pdf", "a") // on purpose
+				apart(nodes, func() {
+					a.change(Change{Path: "1"}, "1", "1")
+					b.change(Change{Path: "2"}, "2", "2")
+				})
+				b.want("a.pdf", "a")
+			})
+		})
+	}
+}
+
+func TestPathOnAnEmptyNodeDoesNotReplaceTheSite(t *testing.T) {
+	inAnnouncingCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a, b := nodes[0], nodes[1]
+		a.publish("index.html", "home")
+		var news Receipt
+		apart(nodes, func() {
+			b.wipe()
+			b.start()
+			news = b.change(Change{Path: "news"}, "news", "news")
+		})
+		b.want("", "home")
+		a.wantVersions(2, news.Version.ID)
+	})
+}
+
+func TestNodeThatMissedMoreChangesThanAreRemembered(t *testing.T) {
+	inAnnouncingCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a, b := nodes[0], nodes[1]
+		a.publish("secret.pdf", "secret")
+		apart(nodes, func() {
+			a.publish("index.html", "home")
+			for range changesMax + 1 {
+				a.change(Change{Action: Forget})
+			}
+		})
+		b.want("", "home", "secret.pdf", "404")
+		b.wantVersions(1)
+		if got := len(b.state().History.Changes); got != changesMax {
+			t.Errorf("%d changes are remembered", got)
+		}
+	})
+}

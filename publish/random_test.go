@@ -1,0 +1,273 @@
+package publish
+
+// Random commands and failures in a synctest bubble, checked against the guarantees of
+// docs/publish.md. A seed fixes the random choices; goroutines still interleave freely.
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestRandomOperations(t *testing.T) { runSeeds(t, 25) }
+
+func TestSoakRandomOperations(t *testing.T) {
+	if os.Getenv("EDGE_SOAK") == "" {
+		t.Skip("runs in make soak")
+	}
+	runSeeds(t, 1000)
+}
+
+func runSeeds(t *testing.T, seeds int) {
+	for seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+				s := &simulation{testCluster: nodes[0].cluster, rand: rand.New(rand.NewPCG(uint64(seed), 0)), confirmed: map[Hash][]File{}}
+				nodes[0].stop()
+				s.slow, s.announces, nodes[0].cfg.Keep = true, true, keepMax // no retention
+				nodes[0].start()
+				for range 1 + seed%3 {
+					s.add(nodes[0].cfg)
+				}
+				s.run()
+			})
+		})
+	}
+}
+
+type simulation struct {
+	*testCluster
+	rand  *rand.Rand
+	steps []string
+	// confirmed has the versions that no forget or remove could have known of since.
+	confirmed map[Hash][]File
+	forgotten []forgottenFile
+	refused   []string // files that only failed publishes had
+}
+
+type forgottenFile struct {
+	File
+	by changeID
+}
+
+func (s *simulation) note(format string, args ...any) {
+	s.steps = append(s.steps, fmt.Sprintf(format, args...))
+}
+
+func (s *simulation) fail(format string, args ...any) {
+	s.t.Helper()
+	s.t.Fatalf("%s, after\n%s", fmt.Sprintf(format, args...), strings.Join(s.steps, "\n"))
+}
+
+func (n *testNode) running() bool    { return n.ctx.Err() == nil }
+func (n *testNode) state() *snapshot { return n.served().current.Load() }
+
+func (n *testNode) hasOnDisk(f File) bool {
+	_, err := os.Stat(n.served().blobs.path(f.Hash))
+	return err == nil
+}
+
+// reachable returns the running nodes in n's part, including n.
+func (n *testNode) reachable() []*testNode {
+	return slices.DeleteFunc(slices.Clone(n.cluster.nodes), func(other *testNode) bool { return !other.running() || other.part.Load() != n.part.Load() })
+}
+
+func (s *simulation) run() {
+	for range 30 {
+		s.step(s.nodes[s.rand.IntN(len(s.nodes))])
+		wait(600 * time.Millisecond) // heads spread in this time; most copies take longer
+		for _, n := range s.nodes {
+			if n.running() {
+				s.gossip(n)
+				s.checkServed(n, false)
+			}
+		}
+	}
+	s.split()
+	for _, n := range s.nodes {
+		if !n.running() {
+			n.start()
+		}
+	}
+	wait(40 * time.Second)
+	for _, n := range s.nodes {
+		if n.state().head != s.nodes[0].state().head || n.NotReady() != "" {
+			s.fail("%s has not converged: %q, %+v", n.peer.Name, n.NotReady(), n.served().Status())
+		}
+		n.stop()
+	}
+	for _, n := range s.nodes { // each from its own disk, and after unpinned files are collected
+		n.start()
+		n.served().blobs.unpinAll()
+		n.served().collect()
+		s.checkServed(n, true)
+		for id, files := range s.confirmed {
+			if !n.state().lists(id) || slices.ContainsFunc(files, func(f File) bool { return !n.hasOnDisk(f) }) {
+				s.fail("%s has lost version %s (listed: %v)", n.peer.Name, id.Short(), n.state().lists(id))
+			}
+		}
+		n.stop()
+	}
+}
+
+// gossip passes on the announced head, as the cluster does even if no node has its state.
+func (s *simulation) gossip(n *testNode) { n.Announce(testHost, n.Announced(testHost)) }
+
+func (s *simulation) step(n *testNode) {
+	switch dice := s.rand.IntN(100); {
+	case !n.running():
+		s.start(n)
+	case dice < 55:
+		s.command(n)
+	case dice < 70:
+		apart := []*testNode{n, s.nodes[s.rand.IntN(len(s.nodes))]}
+		s.note("split off %s and %s", n.peer.Name, apart[1].peer.Name)
+		s.split(apart...)
+	case dice < 76:
+		s.note("heal")
+		s.split()
+	case dice < 82:
+		n.skew.Store(int64(s.rand.IntN(21)-10) * int64(time.Hour))
+		s.note("skew %s by %v", n.peer.Name, time.Duration(n.skew.Load()))
+	case dice < 88:
+		s.note("kill %s", n.peer.Name)
+		if n.stop(); dice%2 == 0 {
+			os.WriteFile(n.served().file(headFile), nil, 0o600)
+		}
+	default:
+		s.replace(n)
+	}
+}
+
+// replace gives a node an empty disk, unless its drain warns.
+func (s *simulation) replace(n *testNode) {
+	if len(n.state().Versions) == 0 && len(n.reachable()) == 1 || len(n.LastCopies(n.ctx)) > 0 {
+		return
+	}
+	s.note("wipe %s", n.peer.Name)
+	n.wipe()
+	if s.rand.IntN(3) == 0 {
+		s.note("%s believes it is the whole cluster", n.peer.Name)
+		s.split(n)
+		n.set(func() { n.alone = true })
+	}
+	s.start(n)
+}
+
+// start checks that a node is complete as soon as it is ready.
+func (s *simulation) start(n *testNode) {
+	s.note("start %s", n.peer.Name)
+	var heads []Head
+	held := map[File]bool{}
+	for _, peer := range n.reachable() {
+		heads = append(heads, peer.state().head)
+		for _, f := range peer.state().files() {
+			held[f] = held[f] || peer.hasOnDisk(f)
+		}
+	}
+	n.start()
+	for began := time.Now(); n.NotReady() != ""; wait(100 * time.Millisecond) {
+		if time.Since(began) > time.Minute {
+			s.fail("%s stays unready: %s", n.peer.Name, n.NotReady())
+		}
+	}
+	if slices.ContainsFunc(heads, func(h Head) bool { return h.after(n.state().head) }) {
+		s.fail("%s is ready with an outdated state", n.peer.Name)
+	}
+	for _, f := range n.state().live().Files {
+		if held[f] && !n.hasOnDisk(f) {
+			s.fail("%s is ready without %s", n.peer.Name, f.Path)
+		}
+	}
+}
+
+func (s *simulation) randomChange(v *snapshot) (c Change, files []string) {
+	unique := fmt.Sprint(len(s.steps), ".js")
+	c.Forget = s.rand.IntN(8) == 0
+	switch dice := s.rand.IntN(100); {
+	case dice < 35:
+		c.Action, files = Publish, []string{unique, unique, "index.html", "page of " + unique}
+	case dice < 65 || len(v.Versions) == 0:
+		c.Action, c.Path, files = Publish, unique, []string{unique, unique}
+	case dice < 82:
+		c.Action, c.To = Rollback, v.Versions[dice%len(v.Versions)].ID.Short()
+	case dice < 97:
+		c.Action = Forget
+	default:
+		c.Action = Remove
+	}
+	return c, files
+}
+
+// command runs a random change, during which a node may be killed or cut off.
+func (s *simulation) command(n *testNode) {
+	before := n.state()
+	c, files := s.randomChange(before)
+	var known []Version
+	for _, peer := range n.reachable() {
+		known = append(known, peer.state().Versions...)
+	}
+	var receipt Receipt
+	done := make(chan error)
+	go func() {
+		r, err := n.try(c, files...)
+		receipt = r
+		done <- err
+	}()
+	if victim := s.nodes[s.rand.IntN(len(s.nodes))]; s.rand.IntN(5) == 0 {
+		wait(time.Duration(s.rand.IntN(3)*400+s.rand.IntN(30)) * time.Millisecond)
+		if s.rand.IntN(2) == 0 && len(n.reachable()) == len(s.nodes) {
+			s.note("during the next command, split off %s", victim.peer.Name)
+			s.split(victim)
+		} else {
+			s.note("during the next command, kill %s", victim.peer.Name)
+			victim.stop()
+		}
+	}
+	err := <-done
+	after := n.state()
+	s.note("%s: %s %q path=%q to=%q forget=%v: live %s, %v, %v", n.peer.Name, c.Action, files, c.Path, c.To, c.Forget, after.liveID().Short(), receipt.Nodes, err)
+	if err != nil && !strings.Contains(err.Error(), "was applied") {
+		s.refused = append(s.refused, files[:min(len(files), 1)]...)
+		return
+	}
+	if c.forgets() {
+		for _, version := range known {
+			if version.ID != after.liveID() {
+				delete(s.confirmed, version.ID)
+			}
+		}
+	}
+	if c.Action == Rollback { // on purpose, by a user who could know of the forget
+		s.forgotten = slices.DeleteFunc(s.forgotten, func(f forgottenFile) bool {
+			return after.History.includes(f.by) && slices.Contains(after.live().Files, f.File)
+		})
+	}
+	if receipt.Converged && (c.Action == Publish || c.Action == Rollback) {
+		s.confirmed[receipt.Version.ID] = after.manifests[receipt.Version.ID].Files
+	}
+	for _, f := range before.files() {
+		if receipt.Converged && c.forgets() && !slices.Contains(after.live().Files, f) {
+			s.forgotten = append(s.forgotten, forgottenFile{f, after.Forgotten})
+		}
+	}
+}
+
+// checkServed checks what must not be served, once a node has heard of it or at the end.
+func (s *simulation) checkServed(n *testNode, final bool) {
+	v := n.state()
+	for _, f := range s.forgotten {
+		if found, ok := v.resolve(f.Path); ok && found.File == f.File && (final || v.History.includes(f.by)) {
+			s.fail("%s serves the forgotten file %s", n.peer.Name, f.Path)
+		}
+	}
+	for _, f := range v.files() {
+		if slices.Contains(s.refused, f.Path) {
+			s.fail("%s lists %s of a failed publish", n.peer.Name, f.Path)
+		}
+	}
+}

@@ -1,0 +1,225 @@
+package publish
+
+import (
+	"bytes"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestRollingReplacementKeepsAllVersions(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		old := nodes[0]
+		old.publish("index.html", "one", "1.html", "1")
+		old.publish("index.html", "two", "2.html", "2", "lost.html", "lost")
+		os.Remove(old.blobFile("lost")) // must not keep nodes unready for ever
+		old.want("lost", "error")
+		old.set(func() { old.cluster.slow = true })
+		for range 3 {
+			next := old.cluster.add(Config{})
+			if warnings := old.LastCopies(old.ctx); len(warnings) != 1 || next.NotReady() == "" {
+				t.Fatalf("before the copy: warnings %q, not ready: %q", warnings, next.NotReady())
+			}
+			for i := 0; i < 1000 && next.NotReady() != ""; i++ {
+				wait(10 * time.Millisecond)
+			}
+			if warnings := old.LastCopies(old.ctx); warnings != nil || next.NotReady() != "" {
+				t.Fatalf("after the copy: warnings %q, not ready: %q", warnings, next.NotReady())
+			}
+			if old.set(func() { old.peer.Draining = true }); next.LastCopies(next.ctx) == nil {
+				t.Error("the copy on a draining node counts")
+			}
+			old.wipe()
+			next.stop()
+			next.start()
+			old = next
+		}
+		old.want("", "two", "2", "2")
+		old.change(Change{Action: Rollback})
+		old.want("", "one", "1", "1")
+	})
+}
+
+func TestRunningNodeIsUnreadyWhileItCatchesUp(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a, b := nodes[0], nodes[1]
+		a.publish("index.html", "one")
+		wait(time.Second)
+		a.set(func() { a.cluster.slow = true })
+		a.cluster.split(b)
+		a.publish("1", "1", "2", "2", "3", "3", "4", "4", "5", "5", "6", "6")
+		for range 2 { // the second time after an interrupted copy
+			if wait(10 * time.Second); b.NotReady() != "" {
+				t.Errorf("unready without a reachable peer: %s", b.NotReady())
+			}
+			a.cluster.split()
+			if wait(600 * time.Millisecond); b.NotReady() == "" || a.NotReady() != "" {
+				t.Errorf("during the copy: a %q, b %q", a.NotReady(), b.NotReady())
+			}
+			a.cluster.split(b)
+		}
+	})
+}
+
+func TestDamagedStateFilesLoseNothing(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		first := a.publish("index.html", "one").Version.ID
+		a.publish("index.html", "two")
+		site := a.served()
+		restartWith := func(content string, files ...string) {
+			a.stop()
+			for _, file := range files {
+				if os.WriteFile(file, []byte(content), 0o600); content == "missing" {
+					os.Remove(file)
+				}
+			}
+			a.start()
+			wait(time.Second)
+			a.served().blobs.unpinAll()
+			a.served().collect()
+		}
+		for _, content := range []string{"", "{}", "\x00\x00", `{"time":1}`, "missing"} {
+			for _, file := range []string{site.file(headFile), site.file(spareFile), site.blobs.path(site.head().State)} {
+				restartWith(content, file)
+				a.want("", "two")
+				a.wantVersions(2)
+			}
+		}
+		restartWith("", site.file(headFile), site.file(spareFile))
+		a.want("", "error")
+		if problem := a.served().Status().Problem; !strings.Contains(problem, headFile) || !strings.Contains(problem, first.Short()) {
+			t.Errorf("problem: %q", problem)
+		}
+		a.change(Change{Action: Rollback, To: first.Short()})
+		a.want("", "one")
+		wait(time.Second)
+		a.wantVersions(2)
+	})
+}
+
+func TestPublishingAgainRepairsAnUnreadFile(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		a.publish("index.html", "home")
+		a.stop()
+		os.WriteFile(a.blobFile("home"), []byte("HOME"), 0o600)
+		a.start()
+		if missing, err := a.served().Missing(a.state().live().Files); len(missing) != 1 {
+			t.Errorf("missing: %v, %v", missing, err)
+		}
+	})
+}
+
+func TestRestoredDirectory(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a, b, backup := nodes[0], nodes[1], t.TempDir()
+		id := a.publish("index.html", "home").Version.ID
+		wait(time.Second)
+		os.CopyFS(backup, os.DirFS(a.dir))
+		restore := func() {
+			wait(time.Second)
+			a.wipe()
+			os.CopyFS(a.dir, os.DirFS(backup))
+			a.start()
+			wait(time.Minute)
+		}
+		a.change(Change{Action: Remove})
+		restore()
+		a.want("", "404")
+		a.change(Change{Action: Rollback, To: id.Short()})
+		b.want("", "home")
+
+		// The cluster still announces a head whose state is on no disk.
+		announced := a.state().head
+		b.wipe()
+		restore()
+		b.start()
+		for _, n := range nodes {
+			n.Learn(testHost, announced)
+			n.want("", "home")
+		}
+		b.change(Change{Action: Forget})
+		wait(time.Second)
+		a.wantVersions(1)
+	})
+}
+
+func TestFailedChangeNamesTheNodesItTookOut(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		a.publish("index.html", "one")
+		os.Mkdir(a.served().file(headFile+".new"), 0o700) // the head cannot be written
+		_, err := a.try(Change{Without: []string{"b"}}, "index.html", "two")
+		wantError(t, err, ErrUnavailable, "Taken out of DNS until edge nodes in: b")
+		a.want("", "one")
+	})
+}
+
+func (c *testCluster) configure(hosts ...[]string) {
+	c.hosts = hosts
+	for _, n := range c.nodes {
+		n.Apply(n.cfg, hosts)
+	}
+	wait(time.Second)
+}
+
+func TestSiteFollowsItsNames(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a, c := nodes[0], nodes[0].cluster
+		c.configure([]string{"example.com"})
+		first, _ := a.Site("example.com", false)
+		l, _ := first.Unpack(bytes.NewReader(archive([]string{"index.html", "home"})))
+		first.Change(a.ctx, Change{Action: Publish, Files: l.Files})
+		c.configure([]string{"example.com", testHost})
+		c.configure([]string{testHost})
+		a.want("", "home")
+		b := c.add(Config{})
+		b.want("", "home")
+		_, err := a.Site("example.com", true) // --remove with the old name must not hit the site
+		wantError(t, err, ErrNotFound, "not a published host")
+		if r := b.change(Change{Path: "news"}, "news", "news"); r.Host != testHost {
+			t.Errorf("the receipt names %s", r.Host)
+		}
+		b.stop()
+		b.start()
+		b.want("", "home", "news", "news")
+
+		c.configure([]string{"example.com"}, []string{testHost}) // two sites from here on
+		if _, err := first.Change(a.ctx, Change{Action: Remove}); err != nil {
+			t.Fatal(err)
+		}
+		wait(time.Second)
+		b.want("", "home", "news", "news")
+		c.configure([]string{"example.com", testHost}) // a removed site hides no other
+		b.change(Change{Action: Rollback})
+		a.want("", "home")
+	})
+}
+
+func TestExportRestoresTheSameVersion(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		id := a.change(Change{SPA: true}, "index.html", "home", "copy.html", "home", "empty", "", strings.Repeat("ü/", 200)+"a b", "\xff").Version.ID
+		a.publish("index.html", "later")
+		export, err := a.served().Export(a.ctx, id.Short())
+		if err != nil {
+			t.Fatal(err)
+		}
+		var whole, part bytes.Buffer
+		if err := export.WriteTar(a.ctx, &whole); err != nil {
+			t.Fatal(err)
+		}
+		os.WriteFile(a.blobFile("\xff"), []byte("damaged"), 0o600)
+		wantError(t, export.WriteTar(a.ctx, &part), ErrNotFound, "a b")
+		a.wipe()
+		a.start()
+		_, err = a.served().Unpack(&part)
+		wantError(t, err, ErrInvalid, "not a complete tar")
+		l, _ := a.served().Unpack(&whole)
+		if got := a.change(Change{Action: Publish, Files: l.Files, SPA: l.SPA}).Version.ID; got != id {
+			t.Errorf("restored %s, exported %s", got, id)
+		}
+	})
+}
