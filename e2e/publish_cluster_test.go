@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,9 +14,10 @@ import (
 
 // siteCDN is a cluster that serves a published site.
 type siteCDN struct {
-	nodes []*member
-	seed  string
-	delay time.Duration // one way, between nodes
+	nodes   []*member
+	seed    string
+	delay   time.Duration // one way, between nodes
+	program string        // of the nodes that are added; "" for this build
 }
 
 func startSiteCDN(t *testing.T, size int, delay time.Duration) *siteCDN {
@@ -36,6 +38,7 @@ func (c *siteCDN) settle(t *testing.T) {
 func (c *siteCDN) add(t *testing.T) *member {
 	t.Helper()
 	m := &member{node: newNode(t), name: string(rune('a' + len(c.nodes)))}
+	m.program = cmp.Or(c.program, m.program)
 	listen := address(t)
 	advertise := c.link(t, listen)
 	if c.seed == "" {
@@ -139,6 +142,7 @@ func TestPublishWithAFullDisk(t *testing.T) {
 		out, _, _ := run(t, c.program, "status", "--data", c.data)
 		return strings.Contains(out, "is incomplete: the disk is full")
 	})
+	wantAll(t, c.statusText(t), "does not want traffic: copying the published site")
 }
 
 // numberedSite writes a site whose files all differ and all begin with the version.

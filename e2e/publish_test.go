@@ -1,12 +1,14 @@
 package e2e
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -105,8 +107,22 @@ func TestPublishAsDocumented(t *testing.T) {
 	wantAll(t, n.publish(t, 2, filepath.Join(second, "2.js")), "--path /2.js")
 	wantAll(t, n.publish(t, 2, first, "--rollback"), "give one of")
 	wantAll(t, n.publish(t, 1, first, "--host", "other.example"), "origin: published")
+
+	live := regexp.MustCompile(`version \w+ is live`).FindString(n.publish(t, 0, first, "--spa"))
+	wantAll(t, typed(first, readManual(t).take(t, "publish.md", "--export")), "exported to site.tar", live)
+	backup := filepath.Join(first, "..", "site.tar")
+	wantAll(t, typed(first, "edge publish --export - --host www.example.com | tar xO index.html"), "^one$")
 	n.publish(t, 0, "--remove")
 	n.wantPages(t, "/", "404")
+	wantAll(t, n.publish(t, 1, "--export", backup), "nothing is published") // and the backup stays
+	wantAll(t, n.publish(t, 1, "--restore", filepath.Join(first, "1.js")), "not a complete tar")
+	wantAll(t, n.publish(t, 0, "--restore", backup), live)
+	n.wantPages(t, "/route", "200 one", "/.well-known/x", "200 known")
+
+	writeFile(t, filepath.Join(n.data, "publish", "www.example.com", "blobs", fmt.Sprintf("%x", sha256.Sum256([]byte("old")))), "bad")
+	wantAll(t, n.publish(t, 1, "--export", backup), "the export is incomplete")
+	n.publish(t, 0, "--restore", backup)
+	n.wantPages(t, "/old", "200 old")
 }
 
 func TestPublishedResponses(t *testing.T) {

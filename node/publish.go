@@ -105,6 +105,7 @@ func (c siteCluster) Peers() (peers []publish.Peer) {
 		if !m.Self && !m.Gone {
 			peers = append(peers, publish.Peer{
 				Name: m.Name, Reachable: m.Status == cluster.Alive, Dead: m.Status == cluster.Dead, Out: m.Out || m.Status == cluster.Left,
+				Draining: m.Phase == cluster.Draining,
 			})
 		}
 	}

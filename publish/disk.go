@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -63,6 +64,11 @@ func (s *Site) restore() error {
 		v, err = s.load(context.Background(), second.Head, "")
 	}
 	if err != nil || v.head == (Head{}) {
+		var ids []string
+		for _, version := range s.salvage().Versions {
+			ids = append(ids, version.ID.Short())
+		}
+		s.recoverable = cmp.Or(strings.Join(ids[:min(len(ids), keepMax)], ", "), "none is complete")
 		s.damaged.Store(true)
 		s.known.Store(true)
 		s.learn(head)

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -38,6 +39,9 @@ func (s *Site) maintain(ctx context.Context) {
 		s.sites.refresh() // its announcement hides all earlier heads
 	}
 	_, err := s.catchUp(ctx)
+	if errors.Is(err, errStateDamaged) {
+		err = fmt.Errorf("%w: %s", err, s.recoverable)
+	}
 	err = cmp.Or(s.recordNames(), s.completeManifests(ctx), s.complete(ctx), err)
 	s.collect()
 	s.reserve()

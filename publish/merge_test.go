@@ -78,14 +78,14 @@ func TestMinorityDoesNotUndoConfirmedChanges(t *testing.T) {
 
 func TestForgottenFilesDoNotReturnInAMerge(t *testing.T) {
 	for name, tt := range map[string]struct {
-		change Change
+		change      Change
 		files, want []string
 	}{
-		"rollback": {Change{Action: Rollback}, nil, []string{"", "clean"}},
-		"path": {Change{Path: "news"}, []string{"news", "news"}, []string{"", "clean"}},
-		"with the file": {Change{}, []string{"index.html", "b", "a.pdf", "a"}, []string{"", "clean"}},
+		"rollback":         {Change{Action: Rollback}, nil, []string{"", "clean"}},
+		"path":             {Change{Path: "news"}, []string{"news", "news"}, []string{"", "clean"}},
+		"with the file":    {Change{}, []string{"index.html", "b", "a.pdf", "a"}, []string{"", "clean"}},
 		"without the file": {Change{}, []string{"index.html", "b"}, []string{"", "b"}},
-		"another forget": {Change{Forget: true}, []string{"index.html", "one", "a.pdf", "a"}, []string{"", "clean", "b.pdf", "404"}},
+		"another forget":   {Change{Forget: true}, []string{"index.html", "one", "a.pdf", "a"}, []string{"", "clean", "b.pdf", "404"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inAnnouncingCluster(t, 2, func(t *testing.T, nodes []*testNode) {

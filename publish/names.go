@@ -85,14 +85,20 @@ func (s *Sites) assign(table *hostTable) (sites, splitFrom map[*host]*Site) {
 }
 
 // yieldsTo reports whether a host that could serve both sites serves other rather than s: if
-// s was never published, or was removed while the two had no name in common.
+// s was never published, or was removed and that removal was not meant for other's names.
 func (s *Site) yieldsTo(other *Site) bool {
 	if !s.exists() {
 		return other.exists()
 	}
 	ours, theirs := s.current.Load(), other.current.Load()
+	if len(ours.Versions) > 0 || len(ours.Names) == 0 {
+		return false
+	}
+	if theirs.head.after(ours.head) && slices.Contains(theirs.Names, s.name) {
+		return true // other was changed under this name since
+	}
 	shared := func(name string) bool { return name == other.name || slices.Contains(theirs.Names, name) }
-	return len(ours.Versions) == 0 && len(theirs.Versions) > 0 && len(ours.Names) > 0 && !slices.ContainsFunc(ours.Names, shared)
+	return len(theirs.Versions) > 0 && !slices.ContainsFunc(ours.Names, shared)
 }
 
 // copySplitSites gives a host that was split off another its own copy of their site. Each node

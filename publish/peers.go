@@ -38,6 +38,7 @@ type Peer struct {
 	Reachable bool // the cluster considers it alive
 	Dead      bool // the cluster has given up on it
 	Out       bool // it was shut down, or taken out of DNS
+	Draining  bool // it may be about to leave
 }
 
 // Operations. The first four return heads by site, in JSON.

@@ -170,6 +170,7 @@ func TestMinorityDoesNotPublish(t *testing.T) {
 		b.stop()
 		_, err := a.try(Change{}, "index.html", "two")
 		wantError(t, err, ErrUnavailable, "--without b,c")
+		wantError(t, err, ErrUnavailable, "edge nodes gone")
 		c.start()
 		c.want("", "one")
 	})

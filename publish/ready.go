@@ -99,7 +99,7 @@ func (s *Sites) surveyPeers(ctx context.Context) {
 }
 
 // LastCopies returns a warning for each site of which this node has files that no reachable
-// node has. A node without a cluster returns none.
+// node has, except draining ones. A node without a cluster returns none.
 func (s *Sites) LastCopies(ctx context.Context) (warnings []string) {
 	if s.node.Cluster == nil {
 		return nil
@@ -115,7 +115,7 @@ func (s *Sites) LastCopies(ctx context.Context) (warnings []string) {
 	work.Wait()
 	for i, site := range sites {
 		if name := site.displayName(); counts[i] > 0 {
-			warnings = append(warnings, fmt.Sprintf("this node has the last copy of the published site %s: no reachable node has %d of its files. "+
+			warnings = append(warnings, fmt.Sprintf("this node has the last copy of the published site %s: %d of its files are on no other serving node. "+
 				"Keep the data directory, or run edge publish --export site.tar --host %[1]s", name, counts[i]))
 		}
 	}
@@ -130,8 +130,10 @@ func (s *Site) countLastCopies(ctx context.Context) int {
 		}
 	}
 	only := slices.Collect(maps.Keys(stored))
-	for _, peer := range s.sites.sources("") {
-		only = s.lackingOn(ctx, peer, v, only)
+	for _, peer := range s.sites.peers() {
+		if peer.Reachable && !peer.Draining {
+			only = s.lackingOn(ctx, peer.Name, v, only)
+		}
 	}
 	return len(only)
 }

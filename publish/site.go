@@ -29,6 +29,8 @@ type Site struct {
 	sites *Sites
 	name  string // of its directory
 	blobs *blobs
+	// recoverable names the versions that were on disk when the site was found damaged.
+	recoverable string
 
 	current      atomic.Pointer[snapshot] // written under mu
 	cacheVersion atomic.Pointer[string]
@@ -145,7 +147,7 @@ func (s *Site) dropHeard(done Head) {
 
 var (
 	errStateUnavailable = failure{ErrNotFound, "no reachable node has the site's latest state: start the node that has it, or publish or roll back"}
-	errStateDamaged     = failure{ErrNotFound, headFile + " or a file that it names is damaged: publish again, which also lists the versions on this disk"}
+	errStateDamaged     = failure{ErrNotFound, headFile + " or a file that it names is damaged: publish again, or use --rollback --to with a version on this disk"}
 )
 
 // catchUp activates the states that other nodes have named. It returns the current state,

@@ -147,9 +147,13 @@ func (v *snapshot) blobs() []File {
 func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest) *snapshot {
 	cfg, now := s.sites.cfg.Load(), s.sites.now().UTC()
 	_, minority := s.sites.peersWithout(c.Without)
-	by := activation{Change: newChangeID(s.latestTime(), now), Minority: minority && c.Action != Publish}
+	after := s.latestTime()
+	for _, name := range s.Names() { // see yieldsTo
+		after = max(after, s.sites.site(name).head().Time)
+	}
+	by := activation{Change: newChangeID(after, now), Minority: minority && c.Action != Publish}
 	if by.Minority { // as early as possible, for older releases, which compare only the time
-		by.Change = newChangeID(s.latestTime(), time.Unix(0, 0))
+		by.Change = newChangeID(after, time.Unix(0, 0))
 	}
 	next := newSnapshot(by.Change, base)
 	next.Names = sortedSet(s.Names())
