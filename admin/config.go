@@ -46,7 +46,7 @@ type Token struct {
 	// prefixes, hosts and groups. purge:all: everything at once. read: metrics,
 	// status, profiles, receipts, the configuration with secrets masked, the live page,
 	// edge explain. requests: top lists and single requests, with clients and URLs. config:
-	// reload, list and revoke tokens. drain and dns: for what changes the node's
+	// reload, renew certificates, list and revoke tokens. drain and dns: for what changes the node's
 	// part in traffic and in DNS. publish: upload sites and change their versions.
 	// preload: fetch URLs into the caches.
 	Scopes []string `yaml:"scopes"`

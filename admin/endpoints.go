@@ -76,7 +76,7 @@ func (s *Server) endpoints() []endpoint {
 		{method: "GET", path: "/debug/pprof/profile", scopes: read, handle: pprof.Profile},
 		{method: "GET", path: "/debug/pprof/symbol", scopes: read, handle: pprof.Symbol},
 		{method: "GET", path: "/debug/pprof/trace", scopes: read, handle: pprof.Trace},
-	}, slices.Concat(s.siteEndpoints(), s.preloadEndpoints())...)
+	}, slices.Concat(s.siteEndpoints(), s.preloadEndpoints(), s.certificateEndpoints())...)
 }
 
 // handler answers by the table. Only what is open is answered without a token; a

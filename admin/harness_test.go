@@ -38,6 +38,7 @@ type node struct {
 	changeErr error
 	sites     *publish.Sites
 	preloader *preload.Preloader
+	certs     Certificates
 	told      []string // hashes of revoked tokens that others were told of
 	toldErr   error
 	texts     *textsFake // nil: no DNS
@@ -52,9 +53,10 @@ func (n *node) sources(data string) Sources {
 		Status: func() Status {
 			return Status{Version: "test", Phase: "serving", Started: time.Now().Add(-time.Minute), Config: ConfigStatus{File: "edge.yaml", Reloads: uint64(n.reloads)}}
 		},
-		Sites:     func() *publish.Sites { return n.sites },
-		Preloader: func() *preload.Preloader { return n.preloader },
-		Origins:   func() []Origin { return n.origins },
+		Sites:        func() *publish.Sites { return n.sites },
+		Preloader:    func() *preload.Preloader { return n.preloader },
+		Certificates: func() Certificates { return n.certs },
+		Origins:      func() []Origin { return n.origins },
 		Config: func(w io.Writer) error {
 			if n.configErr != nil {
 				return n.configErr

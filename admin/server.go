@@ -85,6 +85,8 @@ type Sources struct {
 	Sites func() *publish.Sites
 	// Preloader is nil when Sites is.
 	Preloader func() *preload.Preloader
+	// Certificates is nil when Sites is.
+	Certificates func() Certificates
 }
 
 const dnsOnlyProblem = "this node answers DNS alone and has neither origins nor a cache: ask one that runs edge serve"

@@ -23,7 +23,7 @@ import (
 const schemaFile = "edge.schema.json"
 
 // packages whose Config is part of ours, by directory.
-var roomDirs = []string{".", "../server", "../server/gate", "../admin", "../cluster", "../cache/store", "../origin", "../route", "../access/signedurl", "../dnsgeo", "../pool", "../publish", "../stream"}
+var roomDirs = []string{".", "../certs", "../server", "../server/gate", "../admin", "../cluster", "../cache/store", "../origin", "../route", "../access/signedurl", "../dnsgeo", "../pool", "../publish", "../stream"}
 
 // reflector reads the doc comments of all packages.
 func reflector(t *testing.T) *jsonschema.Reflector {

@@ -9,12 +9,10 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/json"
 	"encoding/pem"
 	"math/big"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -40,41 +38,6 @@ dns:
   zones: [{name: cdn.example, name_servers: [ns1.cdn.example], dynamic: [{name: www}]}]
 `
 
-// startAuthority runs pebble, an ACME authority for tests, which asks a DNS server of ours.
-func startAuthority(t *testing.T, asks string) (directory, root string) {
-	t.Helper()
-	dir := t.TempDir()
-	build := exec.Command("go", "build", "-modfile=tools/go.mod", "-o", dir+"/", "github.com/letsencrypt/pebble/v2/cmd/pebble")
-	build.Dir = ".."
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	listen := address(t)
-	cert, key := selfSigned(t, dir)
-	config, err := json.Marshal(map[string]any{"pebble": map[string]any{
-		"listenAddress": listen, "certificate": cert, "privateKey": key, "httpPort": 1, "tlsPort": 1,
-		"keyAlgorithm": "ecdsa", "retryAfter": map[string]int{"authz": 1, "order": 1},
-		"profiles": map[string]any{"default": map[string]any{"description": "usual", "validityPeriod": 777600}},
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(dir, "pebble.json")
-	writeFile(t, file, string(config))
-	t.Setenv("PEBBLE_VA_NOSLEEP", "1")
-	t.Setenv("PEBBLE_WFE_NONCEREJECT", "0")
-	start(t, filepath.Join(dir, "pebble"), "-config", file, "-dnsserver", asks, "-strict")
-	eventually(t, "the authority listens", func() bool {
-		c, err := net.Dial("tcp", listen)
-		if err != nil {
-			return false
-		}
-		_ = c.Close()
-		return true
-	})
-	return "https://" + listen + "/dir", cert
-}
-
 // texts are the TXT records that a responder has for a name.
 func texts(t *testing.T, at, name string) (all []string) {
 	t.Helper()
@@ -98,7 +61,8 @@ func texts(t *testing.T, at, name string) (all []string) {
 func TestProofsByOurDNS(t *testing.T) {
 	full(t)
 	listen, answers := free(t, "127.0.0.1", "127.0.0.1"), free(t, "127.0.0.1", "127.0.0.1")
-	directory, root := startAuthority(t, answers[0])
+	ca := startCA(t, answers[0], address(t), address(t), longLifetime)
+	directory, root := ca.directory, ca.root
 	var nodes []*node
 	for i := range 2 {
 		n := newNode(t)

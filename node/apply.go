@@ -24,7 +24,7 @@ func (n *node) check(next *config.Config) error {
 	if n.cluster != nil {
 		err = errors.Join(err, n.cluster.Check(n.clusterConfig(next)))
 	}
-	return errors.Join(err, n.store.Check(next.Store), n.server.Check(next.Server), n.admin.Check(next.Admin))
+	return errors.Join(err, n.store.Check(next.Store), n.server.Check(next.Server), n.certs.Check(certsConfig(next)), n.admin.Check(next.Admin))
 }
 
 // apply has every package take it. Connections and requests under way are not
@@ -54,6 +54,9 @@ func (n *node) apply(next *config.Config) error {
 		return err
 	}
 	if err := n.server.Apply(next.Server); err != nil {
+		return err
+	}
+	if err := n.certs.Apply(certsConfig(next)); err != nil { // after the server, which knows the certificate files
 		return err
 	}
 	if err := n.store.Apply(fitMemory(next.Store, groupLimit(os.DirFS("/")), n.log)); err != nil {

@@ -140,7 +140,7 @@ func (n *node) tellPhase() {
 		phase = cluster.Draining
 	case fenced:
 		phase = cluster.Fenced
-	case n.sitesNotReady() != "":
+	case n.sitesNotReady() != "", n.copyingCertificates():
 		phase = cluster.Joining
 	}
 	n.cluster.SetPhase(phase)

@@ -24,7 +24,7 @@ const (
 	txtWait       = 30 * time.Second // for all responders to have a record
 	txtUnknown    = 10 * time.Second // for who the others are, after a start
 	txtLook       = 100 * time.Millisecond
-	challengeLife = time.Hour
+	challengeLife = 10 * time.Minute // its tombstone occupies one of cluster.FactsMax for as long
 )
 
 // txtRecords keeps them. A record is a fact of its own: nodes that prove the same name
@@ -275,14 +275,10 @@ func (t *txtRecords) CleanUp(name, value string) error {
 	return t.change(nil, drop)
 }
 
-// Resolvers are this node's own responder; none where it has none.
-func (t *txtRecords) Resolvers() []string {
-	if t.n.dns == nil {
-		return nil
+// CanPresent returns an error if a TXT record with this name would not be served.
+func (t *txtRecords) CanPresent(name string) error {
+	if t.n.dns == nil && t.n.cluster == nil {
+		return errors.New("the name needs DNS-01, but this node has neither a DNS server nor a cluster")
 	}
-	var all []string
-	for _, address := range t.n.dns.Addresses() {
-		all = append(all, reachable(address))
-	}
-	return all
+	return t.check(&dnsgeo.TXTRecord{Name: name, Value: "check", Expires: time.Now().Add(challengeLife)})
 }

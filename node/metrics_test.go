@@ -29,6 +29,7 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
+	"edgecdn/certs"
 	"edgecdn/cluster"
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
@@ -278,6 +279,7 @@ func TestEveryCountIsExported(t *testing.T) {
 		{new(h2.Stats), func(e emitter, s any) { e.h2(s.(*h2.Stats)) }},
 		{new(h3.Stats), func(e emitter, s any) { e.h3(s.(*h3.Stats)) }},
 		{new(server.TLSStats), func(e emitter, s any) { e.tls(s.(*server.TLSStats)) }},
+		{new(certs.Stats), func(e emitter, s any) { e.acme(s.(*certs.Stats)) }},
 		{new(cache.Stats), func(e emitter, s any) { e.cache(s.(*cache.Stats), new(proxy.Stats), new(purged.Stats)) }},
 		{new(proxy.Stats), func(e emitter, s any) { e.cache(new(cache.Stats), s.(*proxy.Stats), new(purged.Stats)) }},
 		{new(purged.Stats), func(e emitter, s any) { e.cache(new(cache.Stats), new(proxy.Stats), s.(*purged.Stats)) }},

@@ -19,6 +19,7 @@ import (
 	"edgecdn/admin"
 	"edgecdn/cache"
 	"edgecdn/cache/store"
+	"edgecdn/certs"
 	"edgecdn/cluster"
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
@@ -100,6 +101,7 @@ type node struct {
 	proxy      *proxy.Proxy
 	access     *access.Access
 	server     *server.Server
+	certs      *certs.Manager
 	streams    *stream.Proxy
 	view       *view.View
 	dns        *dnsgeo.Responder // nil without
@@ -123,7 +125,8 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 		Purges:  n.operatorPurges,
 		Sites:   n.operatorSites, Preloader: n.operatorPreloader,
 		Locate: n.locate, Texts: n.operatorTXTRecords,
-		Nodes: n.nodes, Change: n.changeNodes, Revoked: n.tokenRevoked,
+		Certificates: n.operatorCertificates,
+		Nodes:        n.nodes, Change: n.changeNodes, Revoked: n.tokenRevoked,
 	}, n.log)
 	if err != nil {
 		return err
@@ -162,6 +165,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	if err := n.openSites(cfg); err != nil {
 		return err
 	}
+	n.openCerts(cfg)
 	n.openView()
 	n.openPreloader(cfg)
 	n.access = access.New()
@@ -170,7 +174,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 		Hooks:    gate.Hooks{Match: n.match, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Ask: n.proxy.Ask, Lookup: n.cache.Lookup, Handler: n.keepPurges(n.cache), Bare: bare, Country: n.country, Observe: n.observe},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
 		Draining: func() { n.state.enter(draining); n.tellPhase() },
-		Proofs:   &n.txtRecords,
+		ACME:     n.certs,
 		Streams:  n.streams,
 	}, n.log)
 	if err != nil {
@@ -179,7 +183,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	if err := n.openDNS(cfg); err != nil {
 		return err
 	}
-	return errors.Join(n.server.Listen(), n.applyStreams(cfg))
+	return errors.Join(n.certs.Apply(certsConfig(cfg)), n.server.Listen(), n.applyStreams(cfg))
 }
 
 // country finds out where a client is.

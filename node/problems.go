@@ -36,7 +36,8 @@ func (n *node) problems() (all []view.Problem) {
 			}
 		}
 		all = append(all, n.shieldProblems()...)
-		all = append(all, certificateProblems(n.server.Certificates(), n.server.MissingCertificates(), time.Now())...)
+		all = append(all, certificateProblems(n.server.Certificates(), time.Now())...)
+		all = append(all, acmeProblems(n.certs.Failing(), n.certs.Unrevoked(), n.certs.WriteError())...)
 	}
 	if why := n.outOfService(); why != nil {
 		all = append(all, nodeProblem(view.Critical, "the node is out of service", *why, time.Time{}))
@@ -70,7 +71,7 @@ func statusProblems(st *admin.Status) (all []view.Problem) {
 	return all
 }
 
-func certificateProblems(certificates []server.CertificateStatus, missing int, now time.Time) (all []view.Problem) {
+func certificateProblems(certificates []server.CertificateStatus, now time.Time) (all []view.Problem) {
 	for _, c := range certificates {
 		what := "the certificate for " + c.Name
 		if !now.Before(c.NotAfter) {
@@ -78,9 +79,6 @@ func certificateProblems(certificates []server.CertificateStatus, missing int, n
 		} else if c.EndsSoon(now) {
 			all = append(all, nodeProblem(view.Warning, what+" expires soon", "replace it before "+c.NotAfter.UTC().Format("2006-01-02 15:04 MST"), time.Time{}))
 		}
-	}
-	if missing > 0 {
-		all = append(all, nodeProblem(view.Critical, "no ACME certificate for "+count(missing, "name"), "the log says why", time.Time{}))
 	}
 	return all
 }

@@ -1,11 +1,13 @@
 package node
 
 import (
+	"io/fs"
 	"slices"
 	"testing"
 	"time"
 
 	"edgecdn/admin"
+	"edgecdn/certs"
 	"edgecdn/pool"
 	"edgecdn/server"
 	"edgecdn/view"
@@ -28,15 +30,14 @@ func TestProblems(t *testing.T) {
 		return server.CertificateStatus{Name: name, NotBefore: now.AddDate(0, 0, begin), NotAfter: now.AddDate(0, 0, end)}
 	}
 	wantProblems(t, statusProblems(&admin.Status{Store: []admin.Tier{{Name: "memory"}, {Name: "disk", State: "serving"}}}))
-	wantProblems(t, certificateProblems([]server.CertificateStatus{certificate("long.example", -1, 89), certificate("short.example", -1, 5)}, 0, now))
+	wantProblems(t, certificateProblems([]server.CertificateStatus{certificate("long.example", -1, 89), certificate("short.example", -1, 5)}, now))
 	wantProblems(t, append(statusProblems(&admin.Status{
 		Store:   []admin.Tier{{Name: "disk", Path: "/srv/a", State: "broken", Error: "input/output error"}},
 		Config:  admin.ConfigStatus{LastError: "edge.yaml:3: no such key\nedge.yaml:9: no such origin", LastErrorAt: &now},
 		Fence:   &admin.Fence{Why: "it has not heard of the others", Since: now},
 		Cluster: &admin.ClusterStatus{Silent: []string{"fra2"}},
-	}), certificateProblems([]server.CertificateStatus{certificate("a.example", -80, 10), certificate("b.example", -90, -1)}, 2, now)...),
+	}), certificateProblems([]server.CertificateStatus{certificate("a.example", -80, 10), certificate("b.example", -90, -1)}, now)...),
 		"critical | the certificate for b.example has expired | clients refuse it",
-		"critical | no ACME certificate for 2 names | the log says why",
 		"degraded | node fra2 is silent | purges do not reach it",
 		"degraded | disk /srv/a is broken | input/output error",
 		"degraded | older stored responses are not served | it has not heard of the others",
@@ -62,4 +63,21 @@ func TestOriginProblems(t *testing.T) {
 	wantProblems(t, of("", failing), "degraded | origin web: 10.0.0.1:80 failed its last probe | timeout")
 	wantProblems(t, of("", last), "critical | origin web is down | 10.0.0.2:80: the last 9 requests failed")
 	wantProblems(t, of("", open, down), "critical | origin web is down | 10.0.0.4:80: probe fails: answered 500")
+}
+
+func TestACMEProblems(t *testing.T) {
+	next := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+	wantProblems(t, acmeProblems([]certs.Status{
+		{Name: "a.example", LastError: "no address", NextAttempt: next},
+		{Name: "b.example", Serial: "1f", LastError: "CAA", NextAttempt: next},
+		{Name: "c.example"},
+	}, 1, fs.ErrPermission),
+		"critical | no ACME certificate for a.example | no address; next attempt 2026-03-01 12:00 UTC",
+		"critical | no ACME certificate for c.example | it is being ordered",
+		"degraded | ACME certificates cannot be saved | permission denied",
+		"warning | cannot renew the certificate for b.example | CAA; next attempt 2026-03-01 12:00 UTC",
+		"warning | revocations are pending | 1 certificate; a restart of the node would drop them")
+	if all := acmeProblems(make([]certs.Status, 500), 0, nil); len(all) != 11 || all[10].Detail != "490 names: see edge certs" {
+		t.Errorf("500 failing names: %v", all)
+	}
 }

@@ -56,6 +56,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 		group.Go(func() error { return n.origin.Run(background) })
 		group.Go(func() error { return n.streams.Run(background) })
 		group.Go(func() error { return n.sites.Run(background) })
+		group.Go(func() error { return n.certs.Run(background) })
 		group.Go(func() error { return n.preloader.Run(background) })
 		group.Go(func() error { return n.purges.Run(background) })
 		group.Go(func() error { return n.spread.Run(background) })

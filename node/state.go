@@ -65,6 +65,9 @@ func (n *node) notReady() []string {
 	if why := n.sitesNotReady(); why != "" {
 		return []string{why}
 	}
+	if n.copyingCertificates() {
+		return []string{"copying certificates from other nodes"}
+	}
 	return nil
 }
 
@@ -108,7 +111,7 @@ func (n *node) status() admin.Status {
 	if st.Fence = n.fence(); st.Fence != nil && st.Phase == serving.String() {
 		st.Phase = "fenced"
 	}
-	if st.Phase == serving.String() && n.sitesNotReady() != "" {
+	if st.Phase == serving.String() && (n.sitesNotReady() != "" || n.copyingCertificates()) {
 		st.Phase = starting.String()
 	}
 	http, https := n.server.Addresses()

@@ -78,6 +78,9 @@ func (c Config) WithDefaults() Config {
 	if c.ExtendedConnect == nil {
 		c.ExtendedConnect = new(true)
 	}
+	if c.TLS.Share == nil {
+		c.TLS.Share = new(true)
+	}
 	if c.HTTP3 == nil {
 		on := true
 		c.HTTP3 = &on
@@ -112,6 +115,9 @@ func (c *Config) Validate(report func(path, problem string)) {
 	}
 	if len(c.TLS.ACME.Names) > 0 && len(c.HTTPS) == 0 && !c.StreamsDecrypt {
 		report("tls.acme.names", "asks for certificates where nothing listens for TLS: give addresses under https")
+	}
+	if c.TLS.ACME.Hosts && len(c.HTTPS) == 0 {
+		report("tls.acme.hosts", "requires a TLS listener: give addresses under https")
 	}
 	c.TLS.validate(func(path, problem string) { report("tls."+path, problem) })
 	switch c.AccessLog.Format {

@@ -30,13 +30,7 @@ import (
 	"edgecdn/server/wiretest"
 )
 
-func TestMain(m *testing.M) {
-	// certmagic keeps a limiter for each authority for good, and watches each of
-	// its locks for some seconds after it was given back.
-	goleak.VerifyTestMain(m,
-		goleak.IgnoreAnyFunction("github.com/caddyserver/certmagic.(*RingBufferRateLimiter).loop"),
-		goleak.IgnoreAnyFunction("github.com/caddyserver/certmagic.keepLockfileFresh"))
-}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience bounds every wait for something that must happen.
 const patience = wiretest.Patience

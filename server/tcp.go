@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mholt/acmez/v3"
 	"golang.org/x/sys/unix"
 
 	"edgecdn/internal/proxyproto"
@@ -152,7 +151,7 @@ func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 		return func() { e.h1.ServeConn(c, nil) }
 	}
 	state := secure.ConnectionState()
-	if state.NegotiatedProtocol == acmez.ACMETLS1Protocol {
+	if state.NegotiatedProtocol == acmeProtocol {
 		_ = secure.Close() // the handshake was all that was wanted
 		return nil
 	}

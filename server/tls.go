@@ -7,6 +7,8 @@ import (
 	"crypto/tls"
 	"fmt"
 	"sync/atomic"
+
+	"edgecdn/certs"
 )
 
 // TLS says which certificates to show, and to whom.
@@ -14,16 +16,18 @@ type TLS struct {
 	// Certificates by name in them. Files that change are read again within
 	// seconds. Several for one name are tried in order: the first whose key the
 	// client can use is shown. None: a development certificate is made under the
-	// data directory, for loopback and the names under hosts, unless acme has names.
+	// data directory, for loopback and the names under hosts, unless acme is used.
 	Certificates []Certificate `yaml:"certificates"`
 	// Unknown says what clients get that ask for a name in no certificate, or for
 	// none: first shows the first of certificates, refuse ends the handshake with
 	// the alert unrecognized_name, and a name shows the certificate for it.
 	// Default first.
 	Unknown string `yaml:"unknown"`
-	// ACME has certificates from an authority by itself. A name that files have
-	// a certificate for too is shown those first.
-	ACME ACME `yaml:"acme"`
+	// ACME orders and renews certificates. If a file covers a name too, the file is preferred.
+	ACME certs.ACME `yaml:"acme"`
+	// Share exchanges ACME certificates, their keys, the account and challenges with the other
+	// nodes of the cluster. Keys from certificate files are never shared. Default true.
+	Share *bool `yaml:"share"`
 }
 
 // Certificate is a chain and its key, both in PEM files.
@@ -48,7 +52,7 @@ func (t *TLS) validate(report func(path, problem string)) {
 		report("certificates", fmt.Sprintf("%d certificates are too many: at most %d", len(t.Certificates), certificatesMax))
 		return
 	}
-	t.ACME.validate(func(path, problem string) { report("acme."+path, problem) })
+	t.ACME.Validate(func(path, problem string) { report("acme."+path, problem) })
 	for i, certificate := range t.Certificates {
 		if certificate.Cert == "" {
 			report(fmt.Sprintf("certificates[%d].cert", i), "is missing: name the PEM file of the chain")
@@ -68,8 +72,6 @@ type TLSStats struct {
 	UnknownNames atomic.Uint64
 	// Reloaded counts certificates whose files changed and were read again.
 	Reloaded atomic.Uint64
-	// Obtained counts certificates had by ACME, NotObtained attempts in vain.
-	Obtained, NotObtained atomic.Uint64
 	// ReloadsFailed counts changed files that could not be read: the certificate
 	// before stays.
 	ReloadsFailed atomic.Uint64
@@ -108,7 +110,7 @@ func (s *Server) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, erro
 	if set == nil {
 		return nil, nil // a reload is adding or removing the only stream that decrypts
 	}
-	chosen, known := set.choose(hello, s.acme.Load())
+	chosen, known := set.choose(hello, s.acme)
 	if !known {
 		s.stats.TLS.UnknownNames.Add(1)
 	}

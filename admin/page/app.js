@@ -437,6 +437,23 @@ function drawOrigins(o) {
   show("origin-list", origins.length ? origins : quiet("No origin has endpoints."));
 }
 
+let certificates; // the latest list
+
+const followCertificates = () => void repeat(async (signal) => {
+  certificates = await api("certificates?limit=50", undefined, signal);
+  draw();
+  await new Promise((done) => setTimeout(done, 4000));
+});
+
+function certificateTable({ certificates: list, total, unavailable = {} }) {
+  const left = (t) => age(t) < 0 && seconds(-age(t));
+  const rows = list.flatMap((c) => [
+    [c.name, c.source, c.nodes.join(", "), left(c.expires) || span("bad", c.expires ? "expired" : "missing"), c.source === "acme" ? left(c.next_attempt) || "now" : undefined],
+    ...c.last_error ? [span("bad", c.last_error)] : []]);
+  return [titled("Certificates", total > list.length && `the ${list.length} most urgent of ${whole(total)}`, ["Name|wrap", "Source|wide l", "Nodes|l wrap", "Expires in", "Next attempt"], rows, "None."),
+    Object.entries(unavailable).map(([node, why]) => quiet(`Node ${node} is not included: ${why}.`))];
+}
+
 function drawNodes(o) {
   const section = (...args) => make("section", {}, titled(...args)), known = o.nodes.filter((n) => n.state);
   const controls = (n) => span("actions",
@@ -444,14 +461,12 @@ function drawNodes(o) {
     o.nodes.length > 1 && (n.out ? button("Put in", "putIn", n.name) : button("Take out", "takeOut", n.name)));
   const tier = (title, name) => make("section", { class: "w6" }, titled(title, "", ["Node", "Full", "Used", "Of|wide", "Objects", "Evicted|wide"],
     known.map(({ name: node, state: { [name]: t } }) => [node, gauge(t), bytes(t.bytes), bytes(t.bytes_max), whole(t.objects), whole(t.evictions)])));
-  const certificates = Map.groupBy(known.flatMap((n) => (n.state.certificates ?? []).map((c) => ({ ...c, node: n.name }))), (c) => c.name + c.expires);
   show("node-list",
     section("Nodes", answering(o), ["Node", "Site|wide l", "State|l wrap", "Version|wide l", "Configuration|wider l", "Connections|wide", "Up for", ...may("drain") ? ["Traffic"] : []],
       o.nodes.map((n) => [[n.name, n.self && span("quiet wide", " (this one)")], n.site, nodeState(n), n.state?.version,
         n.state && `${n.state.config_hash.slice(0, 8)}, loaded ${ago(n.state.config_loaded)}`, n.state?.connections, n.state && seconds(age(n.state.started)), controls(n)])),
     make("div", { class: "grid" }, tier("Memory", "memory"), tier("Disk", "disk")),
-    section("Certificates", "those that expire first", ["Name|wrap", "Nodes|l wrap", "Expires in"],
-      [...certificates.values()].map((list) => [list[0].name, list.map((c) => c.node).join(", "), age(list[0].expires) < 0 ? seconds(-age(list[0].expires)) : span("bad", "expired")]), "None."),
+    certificates && make("section", {}, certificateTable(certificates)),
     !may("drain") && quiet(`Nodes cannot be drained or taken out here, because ${me.missing.drain}.`));
 }
 
@@ -464,7 +479,7 @@ const screens = {
   url: { scope: "read", enter: explain },
   purge: { enter: enterPurge },
   origins: { scope: "read", wants: () => ({ by_node: true }), draw: drawOrigins },
-  nodes: { scope: "read", draw: drawNodes },
+  nodes: { scope: "read", draw: drawNodes, enter: followCertificates },
 };
 let current; // the name of the screen that is shown
 let entered; // its address
@@ -528,7 +543,7 @@ async function signIn(token) {
 function signOut(why) {
   visit.abort();
   sessionStorage.clear();
-  me = overview = entered = undefined;
+  me = overview = certificates = entered = undefined;
   Object.assign(tail, { latest: [], shown: [], paused: false });
   reveal();
   for (const e of all("[data-output]")) e.replaceChildren();

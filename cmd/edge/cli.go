@@ -21,6 +21,7 @@ type cli struct {
 	Explain     explainCmd     `cmd:"" help:"Tell whether a URL is cached on each node, and why."`
 	Origins     originsCmd     `cmd:"" help:"Show origins, their endpoints, what probes say, and breakers."`
 	Streams     streamsCmd     `cmd:"" help:"Show TCP and UDP streams, their sessions and endpoints."`
+	Certs       certsCmd       `cmd:"" help:"Show the certificates of all nodes, or renew them."`
 	Reload      reloadCmd      `cmd:"" help:"Have a node read its configuration again."`
 	Drain       drainCmd       `cmd:"" help:"Have a node send its clients elsewhere."`
 	Undrain     undrainCmd     `cmd:"" help:"Have a drained node take clients again."`

@@ -20,7 +20,11 @@ server:
       - cert: /etc/edge/www.example.com.pem
         key: /etc/edge/www.example.com.key
     unknown: refuse
+    share: false
     acme:
+      hosts: true
+      delegate: cdn.example.com
+      resolvers: ["192.0.2.53:53"]
       names: [shop.example.com, "*.cdn.example.com"]
       challenge: dns
       email: operators@example.com

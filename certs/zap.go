@@ -1,17 +1,23 @@
-package server
+package certs
 
-// zap.go has certmagic log into ours. What it says is one level less grave there:
-// what operators must know they are told by acme.go.
+// certmagic logs with zap. Its messages go to our log one level lower, because the outcome of
+// each order is logged by this package.
 
 import (
 	"context"
 	"log/slog"
+	"net/http"
 
 	"go.uber.org/zap/zapcore"
 )
 
 // zapCore is a zapcore.Core over a slog.Logger.
-type zapCore struct{ log *slog.Logger }
+type zapCore struct {
+	log *slog.Logger
+	// onResponse sees each response of the CA. certmagic exposes Retry-After neither in its
+	// errors nor through its HTTP client, only in a debug message.
+	onResponse func(status int, header http.Header)
+}
 
 func slogLevel(level zapcore.Level) slog.Level {
 	switch {
@@ -24,26 +30,37 @@ func slogLevel(level zapcore.Level) slog.Level {
 }
 
 // Enabled implements zapcore.LevelEnabler.
-func (c zapCore) Enabled(level zapcore.Level) bool {
-	return level > zapcore.DebugLevel && c.log.Enabled(context.Background(), slogLevel(level))
-}
+func (c zapCore) Enabled(zapcore.Level) bool { return true }
 
 // With implements zapcore.Core.
 func (c zapCore) With(fields []zapcore.Field) zapcore.Core {
-	return zapCore{c.log.With(attributes(fields)...)}
+	return zapCore{c.log.With(attributes(fields)...), c.onResponse}
 }
 
 // Check implements zapcore.Core.
 func (c zapCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zapcore.CheckedEntry {
-	if c.Enabled(entry.Level) {
-		return checked.AddCore(entry, c)
-	}
-	return checked
+	return checked.AddCore(entry, c)
 }
 
 // Write implements zapcore.Core.
 func (c zapCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
-	c.log.Log(context.Background(), slogLevel(entry.Level), entry.Message, attributes(fields)...)
+	if entry.Level > zapcore.DebugLevel {
+		c.log.Log(context.Background(), slogLevel(entry.Level), entry.Message, attributes(fields)...)
+		return nil
+	}
+	var status int
+	var header http.Header
+	for _, f := range fields {
+		switch f.Key {
+		case "status_code":
+			status = int(f.Integer)
+		case "response_headers":
+			header, _ = f.Interface.(http.Header)
+		}
+	}
+	if header != nil {
+		c.onResponse(status, header)
+	}
 	return nil
 }
 

@@ -1,0 +1,63 @@
+package certs
+
+// The cluster's ACME account is only a key: registering a known key returns the existing account
+// (RFC 8555 7.3.1). So a node can create the key offline and agree on it in its claim.
+
+import (
+	"cmp"
+	"regexp"
+	"time"
+
+	"github.com/caddyserver/certmagic"
+)
+
+var accountPattern = regexp.MustCompile(`^account-[0-9a-f]{16}$`)
+
+// accountName is the record name of the account with a contact address. It has no dot, so it is
+// not the name of any certificate.
+func accountName(email string) string {
+	return "account-" + checksum([]byte(certmagic.StorageKeys.Safe(cmp.Or(email, "default"))))[:16]
+}
+
+func (s *settings) accountKey() key { return s.key(accountName(s.Email)) }
+
+// accountVersion makes a replacement win over the account it replaces. Otherwise the oldest
+// account wins, because it has ordered the most certificates.
+func accountVersion(replaced *record, created time.Time) int64 {
+	const generation = 1 << 44 // more than any time in milliseconds
+	end := int64(generation)
+	if replaced != nil {
+		end = (replaced.Version/generation + 2) * generation
+	}
+	return end - max(created.UnixMilli(), 1)
+}
+
+// account returns the account, and creates one if there is none.
+func (m *Manager) account(s *settings) (*record, error) {
+	m.creatingAccount.Lock()
+	defer m.creatingAccount.Unlock()
+	if account := m.store.get(s.accountKey()); account != nil {
+		return account, nil
+	}
+	return m.createAccount(s.accountKey(), nil)
+}
+
+func (m *Manager) createAccount(k key, replaced *record) (*record, error) {
+	private, err := certmagic.DefaultKeyGenerator.GenerateKey()
+	if err != nil {
+		return nil, err
+	}
+	keyPEM, err := certmagic.PEMEncodePrivateKey(private)
+	if err != nil {
+		return nil, err
+	}
+	r, err := newRecord(header{summary: summary{k, revision{Version: accountVersion(replaced, time.Now())}}}, keyPEM)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := m.store.put(r); err != nil {
+		return nil, err
+	}
+	m.store.save(k)
+	return m.store.get(k), nil
+}

@@ -1,0 +1,207 @@
+package certs
+
+// The ACME client. certmagic makes the orders. Accounts and revocation with a certificate's own
+// key need acmez, the library below it.
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/caddyserver/certmagic"
+	"github.com/mholt/acmez/v3/acme"
+	"go.uber.org/zap"
+	"go.uber.org/zap/exp/zapslog"
+)
+
+// acmeClient implements authority.
+type acmeClient struct {
+	node Node
+	log  *slog.Logger
+}
+
+// session is one operation at the CA.
+type session struct {
+	*acme.Client
+	log        *zap.Logger
+	retryAfter time.Time // of a 429 or 503
+}
+
+func (c acmeClient) connect(s *settings) *session {
+	ca := new(session)
+	core := zapCore{c.log.With("from", "certmagic"), ca.noteRetryAfter}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: s.roots}, DisableKeepAlives: true}
+	ca.log = zap.New(core)
+	ca.Client = &acme.Client{Directory: s.CA, Logger: slog.New(zapslog.NewHandler(core)), HTTPClient: &http.Client{Transport: transport, Timeout: certmagic.HTTPTimeout}}
+	return ca
+}
+
+func (ca *session) noteRetryAfter(status int, header http.Header) {
+	if status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable {
+		return
+	}
+	if seconds, err := strconv.ParseUint(header.Get("Retry-After"), 10, 32); err == nil {
+		ca.retryAfter = time.Now().Add(time.Duration(seconds) * time.Second)
+	} else if date, err := http.ParseTime(header.Get("Retry-After")); err == nil {
+		ca.retryAfter = date
+	}
+}
+
+// explain reduces an error to what the CA said.
+func (ca *session) explain(err error) error {
+	if problem, ok := errors.AsType[acme.Problem](err); ok {
+		problem.Type = strings.TrimPrefix(problem.Type, acme.ProblemTypeNamespace)
+		err = fmt.Errorf("the CA reports: %.700s", problem.Error())
+	}
+	if !ca.retryAfter.IsZero() {
+		return retryAfterError{err, ca.retryAfter}
+	}
+	return err
+}
+
+func problemType(err error) string {
+	problem, _ := errors.AsType[acme.Problem](err)
+	return problem.Type
+}
+
+func (c acmeClient) issue(ctx context.Context, o *order) (*record, error) {
+	ca := c.connect(o.settings)
+	issuer, err := c.issuerFor(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	account := acme.Account{PrivateKey: o.account.signer, TermsOfServiceAgreed: true}
+	if o.Email != "" {
+		account.Contact = []string{"mailto:" + o.Email}
+	}
+	account, err = ca.NewAccount(ctx, account)
+	if problemType(err) == acme.ProblemTypeUnauthorized || err == nil && account.Status != acme.StatusValid {
+		return nil, errors.Join(errAccountClosed, err)
+	}
+	if err != nil {
+		return nil, ca.explain(err)
+	}
+	// An order that names the certificate it replaces is exempt from some rate limits, but only
+	// the account that ordered that certificate may name it (RFC 9773 5).
+	replace := o.current != nil && o.current.Account == account.Location
+	blocks, err := ca.order(ctx, o, issuer, account, replace)
+	if replace && orderRefused(err) && ca.retryAfter.IsZero() {
+		blocks, err = ca.order(ctx, o, issuer, account, false)
+	}
+	if err != nil {
+		return nil, ca.explain(err)
+	}
+	return o.result(account.Location, blocks)
+}
+
+// orderRefused reports whether the CA refused to create the order, other than for a rate limit.
+func orderRefused(err error) bool {
+	kind := problemType(err)
+	return kind != "" && kind != acme.ProblemTypeRateLimited && strings.Contains(err.Error(), "creating new order")
+}
+
+// issuerFor chooses the challenges.
+func (c acmeClient) issuerFor(ctx context.Context, o *order) (certmagic.ACMEIssuer, error) {
+	issuer := certmagic.ACMEIssuer{CA: o.CA, Email: o.Email, Agreed: true, TrustedRoots: o.roots, HTTPProxy: closeAfterUse}
+	if name := o.txtName(ctx); name != "" {
+		issuer.DNS01Solver = dnsSolver{c.node.DNS, name}
+		return issuer, c.node.DNS.CanPresent(name)
+	}
+	// certmagic tries to listen at these addresses, finds them in use, and leaves the challenge to us.
+	plain, secure := c.node.Listeners()
+	web, alpn := firstTCP(plain), firstTCP(secure)
+	issuer.AltHTTPPort, issuer.DisableHTTPChallenge = int(web.Port()), !web.IsValid()
+	issuer.AltTLSALPNPort, issuer.DisableTLSALPNChallenge = int(alpn.Port()), !alpn.IsValid()
+	if host := cmp.Or(web, alpn).Addr(); host.IsValid() && !host.IsUnspecified() && host == cmp.Or(alpn, web).Addr() {
+		issuer.ListenHost = host.String()
+	}
+	return issuer, nil
+}
+
+// closeAfterUse is the only access to the transport that certmagic creates for each issuer, which
+// never closes an idle connection. Without it every order would leave one open.
+func closeAfterUse(r *http.Request) (*url.URL, error) {
+	r.Close = true
+	return http.ProxyFromEnvironment(r)
+}
+
+func firstTCP(addresses []string) netip.AddrPort {
+	for _, address := range addresses {
+		if parsed, err := netip.ParseAddrPort(address); err == nil {
+			return parsed
+		}
+	}
+	return netip.AddrPort{}
+}
+
+// order runs certmagic once and returns key and chain in PEM. certmagic's Sync calls may prompt on
+// standard input, and its Async calls retry for 30 days, so the first failure cancels the call.
+func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIssuer, account acme.Account, replace bool) (blocks []byte, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	slots := map[string][]byte{slotAccountKey: o.account.pem}
+	slots[slotAccount], _ = json.Marshal(account) // cannot fail
+	var config *certmagic.Config
+	cache := certmagic.NewCache(certmagic.CacheOptions{Logger: ca.log, GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return config, nil }})
+	defer cache.Stop()
+	config = certmagic.New(cache, certmagic.Config{
+		Storage: &scratch{slots: slots, announce: o.announce}, DisableStorageCheck: true, Logger: zap.NewNop(),
+		OnEvent: func(_ context.Context, event string, data map[string]any) error {
+			if cause, _ := data["error"].(error); event == "cert_failed" {
+				cancel(cause)
+			}
+			return nil
+		},
+	})
+	issuer.Logger = ca.log
+	config.Issuers = []certmagic.Issuer{certmagic.NewACMEIssuer(config, issuer)}
+	if replace {
+		slots[slotKey], slots[slotChain] = o.current.pem, o.current.pem
+		slots[slotMetadata], _ = json.Marshal(certmagicMetadata{[]string{o.name}, acme.Certificate{CA: o.CA}}) // cannot fail
+		err = config.RenewCertAsync(ctx, o.name, true)
+	} else {
+		err = config.ObtainCertAsync(ctx, o.name)
+	}
+	if err == nil {
+		return joinLines(slots[slotKey], slots[slotChain]), nil
+	}
+	if ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return nil, err
+}
+
+func (c acmeClient) renewalInfo(ctx context.Context, s *settings, r *record) (acme.RenewalInfo, error) {
+	return c.connect(s).GetRenewalInfo(ctx, r.certificate.Leaf)
+}
+
+func (c acmeClient) revoke(ctx context.Context, s *settings, r *record) error {
+	ca := c.connect(s)
+	err := ca.RevokeCertificate(ctx, acme.Account{}, r.certificate.Leaf, r.signer, acme.ReasonKeyCompromise)
+	if err == nil || problemType(err) == acme.ProblemTypeAlreadyRevoked {
+		return nil
+	}
+	return ca.explain(err)
+}
+
+func (c acmeClient) deactivate(ctx context.Context, s *settings, r *record) error {
+	ca := c.connect(s)
+	account, err := ca.GetAccount(ctx, acme.Account{PrivateKey: r.signer})
+	if err == nil {
+		_, err = ca.UpdateAccount(ctx, acme.Account{PrivateKey: r.signer, Location: account.Location, Status: acme.StatusDeactivated})
+	}
+	if kind := problemType(err); err == nil || kind == acme.ProblemTypeAccountDoesNotExist || kind == acme.ProblemTypeUnauthorized {
+		return nil // deactivated now, never registered, or deactivated before
+	}
+	return ca.explain(err)
+}

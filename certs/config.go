@@ -1,0 +1,95 @@
+package certs
+
+// The section server.tls.acme of the configuration.
+
+import (
+	"fmt"
+	"net/netip"
+	"net/url"
+	"strings"
+
+	"github.com/caddyserver/certmagic"
+)
+
+// ACME says which certificates are ordered from a certificate authority (CA).
+type ACME struct {
+	// Names that get a certificate each. A name must resolve to a node of the cluster, on
+	// port 80 (HTTP-01) or 443 (TLS-ALPN-01). Wildcards, such as "*.example.com", are
+	// validated with a TXT record (DNS-01) in a zone under dns. Default: none.
+	Names []string `yaml:"names"`
+	// Hosts adds the names under hosts, except "*", addresses, names without a dot, and
+	// names that a certificate file or an ACME wildcard covers. Default false.
+	Hosts bool `yaml:"hosts"`
+	// Challenge dns validates all names with DNS-01, so that they need not resolve to a
+	// node. Default: DNS-01 only for wildcards and delegated names.
+	Challenge string `yaml:"challenge"`
+	// Delegate is one of the cluster's DNS zones. A name is validated with DNS-01 if
+	// _acme-challenge.NAME is a CNAME for _acme-challenge.NAME.ZONE. Default: none.
+	Delegate string `yaml:"delegate"`
+	// Resolvers that look up this CNAME, as address and port. Default: those of
+	// /etc/resolv.conf.
+	Resolvers []string `yaml:"resolvers"`
+	// Email is the contact of the account. Ordering a certificate accepts the CA's terms.
+	Email string `yaml:"email"`
+	// CA is the URL of the CA's directory.
+	// Default https://acme-v02.api.letsencrypt.org/directory.
+	CA string `yaml:"ca"`
+	// CARoot is a PEM file with the roots that verify the CA's own HTTPS certificate.
+	// Default: the system's roots.
+	CARoot string `yaml:"ca_root"`
+}
+
+const (
+	namesMax     = 20_000
+	defaultCA    = certmagic.LetsEncryptProductionCA
+	challengeDNS = "dns"
+)
+
+// Enabled reports whether the node uses ACME.
+func (a *ACME) Enabled() bool { return a.Hosts || len(a.Names) > 0 }
+
+// RequiresDNS reports whether a name can be validated only with DNS-01.
+func (a *ACME) RequiresDNS(name string) bool { return a.Challenge == challengeDNS || isWildcard(name) }
+
+// Validate reports each problem with the path of its key. It opens no file.
+func (a *ACME) Validate(report func(path, problem string)) {
+	if len(a.Names) > namesMax {
+		report("names", fmt.Sprintf("%d names are too many: at most %d", len(a.Names), namesMax))
+		return
+	}
+	seen := make(map[string]bool, len(a.Names))
+	for i, name := range a.Names {
+		path := fmt.Sprintf("names[%d]", i)
+		_, addressErr := netip.ParseAddr(strings.Trim(name, "[]"))
+		below := strings.TrimPrefix(name, "*.")
+		switch {
+		case strings.Contains(below, "*"):
+			report(path, fmt.Sprintf("%q is not a valid wildcard: write a star for the first label, such as *.example.com", name))
+		case addressErr == nil || !certmagic.SubjectQualifiesForCert(below) || name != strings.ToLower(name) || !strings.Contains(below, "."):
+			report(path, fmt.Sprintf("%q is not a valid certificate name: write it in lower case, such as www.example.com", name))
+		case seen[name]:
+			report(path, fmt.Sprintf("%q is listed twice: remove one", name))
+		}
+		seen[name] = true
+	}
+	if a.Challenge != "" && a.Challenge != challengeDNS {
+		report("challenge", fmt.Sprintf("%q is not a valid challenge: write dns, or leave it out", a.Challenge))
+	}
+	if a.Email != "" && !strings.Contains(a.Email, "@") {
+		report("email", fmt.Sprintf("%q is not an email address", a.Email))
+	}
+	if at, err := url.Parse(a.CA); a.CA != "" && (err != nil || at.Scheme != "https" || at.Host == "") {
+		report("ca", fmt.Sprintf("%q is not a valid directory URL: write one with https, such as %s", a.CA, defaultCA))
+	}
+	if a.Delegate != "" && (!validName(canonical(a.Delegate)) || isWildcard(a.Delegate)) {
+		report("delegate", fmt.Sprintf("%q is not a valid zone: name one under dns.zones, such as cdn.example.com", a.Delegate))
+	}
+	for i, resolver := range a.Resolvers {
+		if _, err := netip.ParseAddrPort(resolver); err != nil {
+			report(fmt.Sprintf("resolvers[%d]", i), fmt.Sprintf("%q is not an IP address with a port, such as 192.0.2.53:53", resolver))
+		}
+	}
+	if !a.Enabled() && (a.Email+a.CA+a.CARoot+a.Challenge+a.Delegate != "" || len(a.Resolvers) > 0) {
+		report("names", "is missing: list the names, or write hosts: true")
+	}
+}

@@ -1,0 +1,40 @@
+package certs
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestACMEValidation(t *testing.T) {
+	for _, test := range []struct {
+		in   ACME
+		want string
+	}{
+		{ACME{}, ""},
+		{ACME{Hosts: true, Delegate: "CDN.example.", Resolvers: []string{"[::1]:53"}}, ""},
+		{ACME{Hosts: true, Delegate: "*.cdn.example"}, "delegate:"},
+		{ACME{Hosts: true, Resolvers: []string{"127.0.0.1"}}, "resolvers[0]:"},
+		{ACME{Names: []string{"a.test", "xn--bcher-kva.example"}, Email: "a@b.test", CA: "https://ca.test/dir"}, ""},
+		{ACME{Names: []string{"*.a.test", "a.test"}, Challenge: "dns"}, ""},
+		{ACME{Names: []string{"*.*.a.test"}}, "names[0]: \"*.*.a.test\" is not a valid wildcard"},
+		{ACME{Names: []string{"w*.a.test"}}, "names[0]: \"w*.a.test\" is not a valid wildcard"},
+		{ACME{Names: []string{"*.test"}}, "names[0]: \"*.test\" is not a valid certificate name"},
+		{ACME{Names: []string{"a.test"}, Challenge: "http"}, "challenge: \"http\" is not a valid challenge"},
+		{ACME{Challenge: "dns"}, "names: is missing"},
+		{ACME{Names: []string{"192.0.2.1"}}, "names[0]: \"192.0.2.1\" is not a valid certificate name"},
+		{ACME{Names: []string{"localhost"}}, "names[0]: \"localhost\" is not a valid certificate name"},
+		{ACME{Names: []string{"A.test"}}, "names[0]: \"A.test\" is not a valid certificate name"},
+		{ACME{Names: []string{"a test.org"}}, "names[0]: \"a test.org\" is not a valid certificate name"},
+		{ACME{Names: []string{"a.test", "a.test"}}, "names[1]: \"a.test\" is listed twice"},
+		{ACME{Names: []string{"a.test"}, Email: "a"}, "email: \"a\" is not an email address"},
+		{ACME{Names: []string{"a.test"}, CA: "http://ca.test"}, "ca: \"http://ca.test\" is not a valid directory URL"},
+		{ACME{Email: "a@b.test"}, "names: is missing"},
+		{ACME{Names: make([]string, namesMax+1)}, "names: 20001 names are too many"},
+	} {
+		var got []string
+		test.in.Validate(func(path, problem string) { got = append(got, path+": "+problem) })
+		if all := strings.Join(got, "\n"); !strings.HasPrefix(all, test.want) || (test.want == "") != (all == "") || len(got) > 1 {
+			t.Errorf("%+v: %q", test.in, got)
+		}
+	}
+}

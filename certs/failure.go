@@ -1,0 +1,92 @@
+package certs
+
+// Failed attempts. They are sent to all nodes, so that one backoff holds for the cluster.
+
+import (
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"time"
+	"unicode"
+)
+
+const (
+	// The backoff doubles from retryFirst to retryLast. Half of each wait is random.
+	retryFirst, retryLast = 2 * time.Minute, 6 * time.Hour
+	retryAfterMax         = 7 * 24 * time.Hour
+	messageBytesMax       = 1000
+	attemptsMax           = 1 << 20 // where the count stops
+)
+
+// failure is the last failed attempt for a name. It is immutable once it is in a job.
+type failure struct {
+	key
+	// Replaces is the record that the attempt was to replace, and Method is settings.method.
+	Replaces revision  `json:"replaces"`
+	Method   string    `json:"method"`
+	Attempts int       `json:"attempts"`
+	Message  string    `json:"message"`
+	Next     time.Time `json:"next"`
+	// RetryAfter is the CA's demand, which operators cannot override.
+	RetryAfter time.Time `json:"retry_after,omitzero"`
+}
+
+// retryAfterError is an error of the CA that came with Retry-After.
+type retryAfterError struct {
+	error
+	until time.Time
+}
+
+func (e retryAfterError) Unwrap() error { return e.error }
+
+func newFailure(o *order, previous *failure, err error) *failure {
+	f := &failure{key: o.key(o.name), Replaces: revisionOf(o.current), Method: o.method, Attempts: previous.attempts() + 1, Message: err.Error()}
+	if limited, ok := errors.AsType[retryAfterError](err); ok {
+		f.RetryAfter = limited.until
+	}
+	wait := min(retryFirst<<min(f.Attempts-1, 10), retryLast)
+	f.Next = later(time.Now().Add(wait/2+rand.N(wait/2)), f.RetryAfter)
+	if previous != nil { // the later Next wins, and an operator may have ordered before previous.Next
+		f.Next = later(f.Next, previous.Next.Add(time.Second))
+	}
+	return f
+}
+
+// applies is false once there is a newer certificate or the operator has changed the method.
+func (f *failure) applies(s *settings, current *record) bool {
+	return f != nil && !revisionOf(current).after(f.Replaces) && (f.Method == s.method || time.Now().Before(f.RetryAfter))
+}
+
+func (f *failure) attempts() int {
+	if f == nil {
+		return 0
+	}
+	return f.Attempts
+}
+
+// noteFailure keeps a failure of any node, unless a later one is known.
+func (m *Manager) noteFailure(f *failure) {
+	limit := time.Now().Add(retryAfterMax)
+	f.Next, f.RetryAfter = earlier(f.Next, limit).UTC(), earlier(f.RetryAfter, limit).UTC()
+	f.Message, f.Attempts = printable(f.Message), min(max(f.Attempts, 1), attemptsMax)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s, j, current := m.settings.Load(), m.jobs[f.key], m.store.get(f.key)
+	if j == nil || !f.applies(s, current) {
+		return
+	}
+	if old := j.lastFailure(s, current); old == nil || f.Next.After(old.Next) {
+		j.failure, j.startAt = f, time.Time{}
+		m.wake()
+	}
+}
+
+// printable makes one short line of a message. CAs quote what a stranger's server sent them.
+func printable(message string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return ' '
+	}, strings.ToValidUTF8(message[:min(len(message), messageBytesMax)], ""))
+}

@@ -1,0 +1,207 @@
+package certs
+
+// A cluster and a CA in memory, for a synctest bubble. e2e/certs_test.go has a real CA.
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/caddyserver/certmagic"
+	"github.com/mholt/acmez/v3/acme"
+
+	"edgecdn/cluster"
+	"edgecdn/cluster/clustertest"
+)
+
+const (
+	www      = "www.example.test"
+	testCA   = "https://ca.test/dir"
+	testCAID = "ca.test-dir"
+)
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func equal[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: %v, want %v", what, got, want)
+	}
+}
+
+func selfSigned(name string, begin time.Time, lifetime time.Duration) (keyPEM, chain []byte) {
+	private := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	template := &x509.Certificate{DNSNames: []string{name}, NotBefore: begin, NotAfter: begin.Add(lifetime)}
+	der := must(x509.CreateCertificate(rand.Reader, template, template, private.Public(), private))
+	return must(certmagic.PEMEncodePrivateKey(private)), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+}
+
+// testRecord is valid for an hour from an offset to now.
+func testRecord(ca, name string, begin time.Duration) *record {
+	return must(newRecord(header{summary: summary{key: key{ca, name}}}, joinLines(selfSigned(name, time.Now().Add(begin), time.Hour))))
+}
+
+func configFor(names ...string) Config {
+	return Config{Share: true, ACME: ACME{CA: testCA, Names: names}}
+}
+
+func testNode(name, data string) Node {
+	return Node{
+		Name: name, Data: data, ReadyChanged: func() {}, Files: func() []Status { return nil },
+		HasFile: func(name string) bool { return name == "file.example.test" },
+	}
+}
+
+func open(node Node, cfg Config) *Manager {
+	m := Open(node, slog.New(slog.DiscardHandler))
+	m.store.roots = x509.NewCertPool()
+	return must(m, m.Apply(cfg))
+}
+
+type attemptSeen struct {
+	node, name, account string
+	at                  time.Time
+}
+
+type world struct {
+	t       *testing.T
+	network clustertest.Network
+
+	mu       sync.Mutex
+	members  []cluster.Member
+	attempts []attemptSeen
+	revoked  []string
+	polls    int
+	refuse   func(node string) error
+}
+
+func simulate(t *testing.T, test func(*testing.T, *world)) {
+	synctest.Test(t, func(t *testing.T) { test(t, &world{t: t}) })
+}
+
+func elapse(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+// simNode is also its own Cluster and authority.
+type simNode struct {
+	*Manager
+	cluster.Network
+	authority
+	w    *world
+	name string
+	stop func()
+}
+
+// start runs a node. Without a name, it has no cluster.
+func (w *world) start(name string, cfg Config) *simNode {
+	n := &simNode{w: w, name: name, Network: w.network.Node(name)}
+	node := testNode(name, w.t.TempDir())
+	if name != "" {
+		node.Cluster = n
+	}
+	n.Manager = open(node, cfg)
+	n.ca = n
+	w.mu.Lock()
+	w.members = append(w.members, cluster.Member{Name: name, Status: cluster.Alive})
+	w.mu.Unlock()
+	ctx, cancel := context.WithCancel(w.t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { n.Run(ctx) })
+	n.stop = func() { cancel(); running.Wait() }
+	w.t.Cleanup(n.stop)
+	return n
+}
+
+func (w *world) startAll(names string, cfg Config) (nodes []*simNode) {
+	for _, name := range names {
+		nodes = append(nodes, w.start(string(name), cfg))
+	}
+	return nodes
+}
+
+func (w *world) seen() []attemptSeen {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clone(w.attempts)
+}
+
+func (w *world) setRefuse(f func(node string) error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.refuse = f
+}
+
+func refuseAll(string) error { return errors.New("refused\x1b[2J\n") }
+
+// agreed returns the serial number that all nodes must serve.
+func (w *world) agreed(name string, nodes ...*simNode) string {
+	w.t.Helper()
+	want := servedSerial(nodes[0].Manager, name)
+	for _, n := range nodes {
+		if got := servedSerial(n.Manager, name); got == "" || got != want {
+			w.t.Fatalf("%s: node %s serves %q, node %s %q", name, n.name, got, nodes[0].name, want)
+		}
+	}
+	return want
+}
+
+func servedSerial(m *Manager, name string) string {
+	if all := m.Certificates(name); len(all) > 0 {
+		return serial(all[0].Leaf)
+	}
+	return ""
+}
+
+func (n *simNode) Searching() bool { return false }
+
+func (n *simNode) Members() []cluster.Member {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(n.w.members), func(m cluster.Member) bool { return m.Name == n.name })
+}
+
+// issue takes 3 s. Its certificates last an hour, and NotBefore is rounded to the minute.
+func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
+	n.w.mu.Lock()
+	n.w.attempts = append(n.w.attempts, attemptSeen{n.name, o.name, o.account.Sum, time.Now()})
+	refuse := n.w.refuse
+	n.w.mu.Unlock()
+	if !pause(ctx, 3*time.Second) {
+		return nil, ctx.Err()
+	}
+	if refuse != nil && refuse(n.name) != nil {
+		return nil, refuse(n.name)
+	}
+	return o.result("", joinLines(selfSigned(o.name, time.Now().Truncate(time.Minute), time.Hour)))
+}
+
+func (n *simNode) revoke(_ context.Context, _ *settings, r *record) error {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	n.w.revoked = append(n.w.revoked, serial(r.certificate.Leaf))
+	return nil
+}
+
+func (n *simNode) renewalInfo(context.Context, *settings, *record) (acme.RenewalInfo, error) {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	n.w.polls++
+	return acme.RenewalInfo{}, acme.ErrUnsupported
+}

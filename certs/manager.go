@@ -1,0 +1,230 @@
+// Package certs obtains certificates with ACME (RFC 8555) and shares them in the cluster. One node
+// orders, all nodes respond to the challenge, and the result is copied to all. There is no lock
+// and no leader: if two nodes order at the same time, the cost is one extra certificate.
+//
+//	schedule.go   decides when a name is due, and delays each node by its rank
+//	claim.go      checks that no other node has the certificate or is ordering it
+//	order.go      makes one attempt (client.go, with certmagic) and publishes the outcome
+//	challenge.go  holds the challenges of all nodes
+//	sync.go       copies the records that this node has missed
+//
+// A node without a cluster runs the same code with no peers.
+package certs
+
+import (
+	"context"
+	"crypto/tls"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"edgecdn/cluster"
+)
+
+const sweepInterval = time.Minute
+
+// Node is the node that a Manager runs on.
+type Node struct {
+	Name string
+	// Data is the data directory.
+	Data string
+	// Cluster is nil without a cluster.
+	Cluster Cluster
+	// DNS serves the TXT records of DNS-01.
+	DNS DNS
+	// Listeners returns the addresses at which the node responds to challenges.
+	Listeners func() (http, https []string)
+	// HasFile reports whether a certificate file covers a name.
+	HasFile func(name string) bool
+	// Files describes the certificates that do not come from ACME.
+	Files func() []Status
+	// ReadyChanged is called when Ready has changed.
+	ReadyChanged func()
+}
+
+// Stats counts since the start.
+type Stats struct {
+	Obtained      atomic.Uint64 // certificates that this node ordered
+	Failures      atomic.Uint64 // its failed attempts
+	Copied        atomic.Uint64 // certificates received from other nodes
+	Rejected      atomic.Uint64 // records and challenges that were invalid or over a limit
+	Damaged       atomic.Uint64 // files that could not be loaded
+	WriteFailures atomic.Uint64
+}
+
+// Manager holds a node's ACME certificates. It is safe for concurrent use.
+type Manager struct {
+	node       Node
+	log        *slog.Logger
+	stats      Stats
+	settings   atomic.Pointer[settings]
+	store      *store
+	challenges challenges
+	ca         authority
+	client     *cluster.Client
+	server     *cluster.Server // nil without a cluster
+	startup    startup
+
+	changed         chan struct{} // wakes the scheduler
+	orderSlots      chan struct{}
+	fetchSlot       chan struct{}
+	creatingAccount sync.Mutex
+
+	mu        sync.Mutex // before the locks of the store
+	jobs      map[key]*job
+	claims    map[key]*claim
+	peers     map[string]*peerState
+	unrevoked map[*record]*settings // to revoke at that CA once they are replaced
+}
+
+// Open loads the stored certificates. Call Apply before Run.
+func Open(node Node, log *slog.Logger) *Manager {
+	m := &Manager{
+		node: node, log: log, ca: acmeClient{node, log}, client: cluster.NewClient(node.Cluster, protocol),
+		changed: make(chan struct{}, 1), orderSlots: make(chan struct{}, ordersMax), fetchSlot: make(chan struct{}, 1),
+		jobs: map[key]*job{}, claims: map[key]*claim{}, peers: map[string]*peerState{}, unrevoked: map[*record]*settings{},
+	}
+	m.challenges.byID = map[challengeID]*heldChallenge{}
+	m.settings.Store(new(settings))
+	m.store = &store{dir: filepath.Join(node.Data, "certs"), log: log, stats: &m.stats, byName: map[string][]*record{}, unsaved: map[key]bool{}}
+	m.store.load()
+	m.store.importLegacy(filepath.Join(node.Data, "acme"))
+	if node.Cluster != nil {
+		m.server = cluster.NewServer(node.Cluster, protocol, log)
+	}
+	return m
+}
+
+// Check reports why Apply would fail.
+func (m *Manager) Check(cfg Config) error {
+	_, err := newSettings(cfg, m.node.HasFile)
+	return err
+}
+
+// Apply changes the configuration. Names that stay keep their certificates, orders and backoff.
+func (m *Manager) Apply(cfg Config) error {
+	s, err := newSettings(cfg, m.node.HasFile)
+	if err != nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if old := m.settings.Swap(s); old.digest != s.digest || old.share != s.share {
+		for _, p := range m.peers {
+			p.nextSync = time.Time{}
+		}
+	}
+	maps.DeleteFunc(m.jobs, func(k key, _ *job) bool { return k.CA != s.caID || !s.names[k.Name] })
+	for name := range s.names {
+		if m.jobs[s.key(name)] == nil {
+			m.jobs[s.key(name)] = new(job)
+		}
+	}
+	for k, c := range m.claims {
+		if m.jobs[k] == nil {
+			c.cancel()
+		}
+	}
+	if !m.sharing() || m.Missing() == 0 {
+		m.startup.complete.Store(true)
+	}
+	m.wake()
+	return nil
+}
+
+// Run orders, renews and exchanges certificates until ctx ends.
+func (m *Manager) Run(ctx context.Context) error {
+	var running sync.WaitGroup
+	if m.server != nil {
+		running.Go(func() { m.server.Serve(ctx, m.handler()) })
+		running.Go(func() { m.followPeers(ctx) })
+	}
+	running.Go(func() { m.schedule(ctx) })
+	running.Go(func() { m.followAdvice(ctx) })
+	running.Go(func() { m.retryRevocations(ctx) })
+	for pause(ctx, sweepInterval) {
+		m.sweep(ctx)
+	}
+	running.Wait()
+	m.client.Close()
+	return nil
+}
+
+// sweep deletes expired certificates and repeats failed writes. A name's last certificate stays
+// until it is replaced, so that status shows the expiry and a wrong clock destroys nothing.
+func (m *Manager) sweep(ctx context.Context) {
+	s, now := m.settings.Load(), time.Now()
+	for _, r := range m.store.all() {
+		if !r.valid(now) && r != m.served(s, r.Name) {
+			m.store.remove(r)
+		}
+	}
+	m.store.flush(ctx)
+}
+
+// served returns the record that is served for exactly this name, or nil.
+func (m *Manager) served(s *settings, name string) *record {
+	if s.names[name] || s.covered[name] && !m.store.best(wildcardOf(name), s.caID).valid(time.Now()) {
+		return m.store.best(name, s.caID)
+	}
+	return nil
+}
+
+// Certificates returns the certificates for a server name in lower case, exact before wildcard.
+func (m *Manager) Certificates(name string) (all []*tls.Certificate) {
+	s := m.settings.Load()
+	if len(s.names) == 0 {
+		return nil
+	}
+	for _, r := range [...]*record{m.served(s, name), m.served(s, wildcardOf(name))} {
+		if r != nil {
+			all = append(all, r.certificate)
+		}
+	}
+	return all
+}
+
+// All returns the certificates of all managed names.
+func (m *Manager) All() (all []*tls.Certificate) {
+	s := m.settings.Load()
+	for name := range s.names {
+		if r := m.served(s, name); r != nil {
+			all = append(all, r.certificate)
+		}
+	}
+	return all
+}
+
+// Missing returns the number of managed names without a valid certificate.
+func (m *Manager) Missing() (n int) {
+	s, now := m.settings.Load(), time.Now()
+	for name := range s.names {
+		if !m.served(s, name).valid(now) {
+			n++
+		}
+	}
+	return n
+}
+
+// WriteError returns why some certificates are only in memory, or nil.
+func (m *Manager) WriteError() error {
+	m.store.mu.RLock()
+	defer m.store.mu.RUnlock()
+	return m.store.writeErr
+}
+
+// Stats returns the counters.
+func (m *Manager) Stats() *Stats { return &m.stats }
+
+// pause waits for d, and returns false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

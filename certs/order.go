@@ -1,0 +1,122 @@
+package certs
+
+// One attempt to get a certificate, from the claim to its publication.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mholt/acmez/v3/acme"
+)
+
+const orderTimeout = 5 * time.Minute
+
+var errAccountClosed = errors.New("the CA no longer accepts the account")
+
+// authority is the CA that the settings name. No method retries for long.
+type authority interface {
+	issue(ctx context.Context, o *order) (*record, error)
+	renewalInfo(ctx context.Context, s *settings, certificate *record) (acme.RenewalInfo, error)
+	revoke(ctx context.Context, s *settings, certificate *record) error
+	deactivate(ctx context.Context, s *settings, account *record) error
+}
+
+// order is the input of authority.issue.
+type order struct {
+	*settings
+	name    string
+	account *record
+	current *record // nil unless this is a renewal
+	// announce returns when all nodes have an HTTP-01 or TLS-ALPN-01 challenge.
+	announce func(context.Context, challenge) error
+	// hints are possible causes, which are added to the CA's error.
+	hints []string
+}
+
+func (o *order) hint(text string) {
+	if !slices.Contains(o.hints, text) {
+		o.hints = append(o.hints, text)
+	}
+}
+
+// result makes the record of the certificate that the CA issued.
+func (o *order) result(accountURL string, blocks []byte) (*record, error) {
+	h := header{Account: accountURL, Obtained: time.Now().UTC()}
+	h.key, h.Version = o.key(o.name), revisionOf(o.current).Version+1
+	r, err := newRecord(h, blocks)
+	if err == nil && !r.valid(time.Now()) {
+		return nil, errors.New("the new certificate has already expired: check this node's clock")
+	}
+	return r, err
+}
+
+// attempt claims and orders a name. It returns the record that was replaced, if any.
+func (m *Manager) attempt(ctx context.Context, name string, why trigger) (*record, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	o := &order{settings: m.settings.Load(), name: name}
+	k := o.key(name)
+	if err := m.beginClaim(k, cancel); err != nil {
+		return nil, err
+	}
+	defer m.endClaim(k)
+	_, _ = m.account(o.settings) // concurrent claims must see it; obtain reports an error
+	if err := m.winClaim(ctx, o.settings, k, why); err != nil {
+		return nil, err
+	}
+	o.current = m.store.get(k)
+	r, err := m.obtain(ctx, o)
+	if err == nil {
+		_, err = m.store.put(r)
+	}
+	if err != nil && ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	if err != nil {
+		return nil, m.fail(ctx, o, err)
+	}
+	m.stats.Obtained.Add(1)
+	m.store.save(k)
+	m.log.Info("obtained a certificate", "name", name, "renewal", o.current != nil, "expires", r.certificate.Leaf.NotAfter)
+	m.publish(context.WithoutCancel(ctx), update{Records: [][]byte{r.encode(), o.account.encode()}})
+	return o.current, nil
+}
+
+func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
+	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
+	defer cancel()
+	if !validName(o.name) {
+		return nil, errors.New("the name is not a valid DNS name: write international names in their xn-- form")
+	}
+	if o.account, err = m.account(o.settings); err != nil {
+		return nil, err
+	}
+	o.announce = func(ctx context.Context, c challenge) error { return m.announce(ctx, c, o.hint) }
+	if r, err = m.ca.issue(ctx, o); !errors.Is(err, errAccountClosed) {
+		return r, err
+	}
+	m.log.Warn("replacing the ACME account", "error", err)
+	if o.account, err = m.createAccount(o.account.key, o.account); err != nil {
+		return nil, err
+	}
+	return m.ca.issue(ctx, o)
+}
+
+// fail starts the backoff on all nodes and returns the error as operators see it.
+func (m *Manager) fail(ctx context.Context, o *order, err error) error {
+	if len(o.hints) > 0 {
+		err = fmt.Errorf("%w; %s", err, strings.Join(o.hints, "; "))
+	}
+	m.mu.Lock()
+	f := newFailure(o, m.jobs[o.key(o.name)].lastFailure(o.settings, o.current), err)
+	m.mu.Unlock()
+	m.stats.Failures.Add(1)
+	m.noteFailure(f)
+	m.log.Error("cannot obtain a certificate", "name", o.name, "renewal", o.current != nil, "error", f.Message, "next_attempt", f.Next)
+	m.publish(ctx, update{Failure: f})
+	return errors.New(f.Message)
+}

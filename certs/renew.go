@@ -1,0 +1,128 @@
+package certs
+
+// What operators can request: a new certificate, a revocation, a new account.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+)
+
+const (
+	// RenewTimeout limits Renew and ReplaceAccount.
+	RenewTimeout  = 110 * time.Second
+	revokeTimeout = 20 * time.Second
+	revokeRetry   = time.Minute
+)
+
+var errStillServed = errors.New("the old certificate is not revoked: it is served until there is a publicly trusted replacement")
+
+// Renew orders a certificate with a new key now, and returns when it has been sent to all live
+// nodes. With revoke, it then revokes the replaced certificate for key compromise. A step that
+// fails is retried in the background.
+func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, error) {
+	s := m.settings.Load()
+	k := s.key(canonical(name))
+	if !s.names[k.Name] {
+		return Status{}, ErrUnknownName
+	}
+	before := m.store.get(k)
+	replaced, err := m.orderNow(ctx, k.Name)
+	if revoke {
+		m.mu.Lock()
+		for _, r := range []*record{before, replaced} { // they differ if the claim brought a newer one
+			if r != nil {
+				m.unrevoked[r] = s
+			}
+		}
+		m.mu.Unlock()
+		if err == nil && replaced != nil {
+			err = m.revoke(ctx, s, replaced)
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.statusLocked(s, k.Name), err
+}
+
+// retryRevocations revokes the marked certificates that have been replaced by now.
+func (m *Manager) retryRevocations(ctx context.Context) {
+	for pause(ctx, revokeRetry) {
+		m.mu.Lock()
+		maps.DeleteFunc(m.unrevoked, func(r *record, _ *settings) bool { return !r.valid(time.Now()) })
+		pending := maps.Clone(m.unrevoked)
+		m.mu.Unlock()
+		for r, s := range pending {
+			if err := m.revoke(ctx, s, r); err != nil && !errors.Is(err, errStillServed) {
+				m.log.Error("cannot revoke a certificate", "name", r.Name, "error", err)
+				break // spare the CA until the next round
+			}
+		}
+	}
+}
+
+// Unrevoked returns the number of certificates that this node has yet to revoke.
+func (m *Manager) Unrevoked() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.unrevoked)
+}
+
+func (m *Manager) orderNow(ctx context.Context, name string) (replaced *record, err error) {
+	const limit = RenewTimeout - revokeTimeout
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the order did not finish within %v", limit))
+	defer cancel()
+	select {
+	case m.orderSlots <- struct{}{}:
+		defer m.releaseSlot()
+		return m.attempt(ctx, name, byOperator)
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+func (m *Manager) revoke(ctx context.Context, s *settings, r *record) error {
+	ctx, cancel := context.WithTimeout(ctx, revokeTimeout)
+	defer cancel()
+	if revisionOf(m.served(m.settings.Load(), r.Name)).Sum == r.Sum {
+		return errStillServed
+	}
+	if err := m.ca.revoke(ctx, s, r); err != nil {
+		return fmt.Errorf("renewed, but the old certificate %s is not revoked yet: %s", serial(r.certificate.Leaf), printable(err.Error()))
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.unrevoked, r)
+	m.log.Info("revoked a certificate", "name", r.Name, "serial", serial(r.certificate.Leaf))
+	return nil
+}
+
+// ReplaceAccount deactivates the cluster's accounts at the configured CA, so that a stolen key
+// cannot use their authorizations, and gives all nodes new ones.
+func (m *Manager) ReplaceAccount(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, RenewTimeout)
+	defer cancel()
+	s := m.settings.Load()
+	if !s.Enabled() {
+		return errors.New("this node does not use ACME")
+	}
+	if !m.caughtUp() {
+		return errors.New("the node is still copying certificates: try again")
+	}
+	for _, old := range m.store.all() {
+		if old.certificate != nil || old.CA != s.caID {
+			continue
+		}
+		if err := m.ca.deactivate(ctx, s, old); err != nil {
+			return errors.New("cannot deactivate the ACME account: " + printable(err.Error()))
+		}
+		account, err := m.createAccount(old.key, old)
+		if err != nil {
+			return err
+		}
+		m.publish(ctx, update{Records: [][]byte{account.encode()}})
+	}
+	return nil
+}

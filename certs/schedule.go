@@ -1,0 +1,144 @@
+package certs
+
+// When this node tries to order a name.
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/zeebo/xxh3"
+)
+
+const (
+	ordersMax    = 4 // concurrent orders of a node
+	rankDelay    = 2 * time.Second
+	rankDelayMax = 20 * time.Second
+	// claimRetry is the wait after another node was found to be ordering.
+	claimRetry = 5 * time.Second
+	// The scheduler looks at all names after a change, within these limits.
+	scanIntervalMin, scanIntervalMax = 100 * time.Millisecond, time.Minute
+)
+
+// job is the state of a managed name, guarded by Manager.mu.
+type job struct {
+	startAt time.Time // this node's turn; zero unless the name is due
+	failure *failure  // the cluster's last; see lastFailure
+	advice  advice
+}
+
+// lastFailure returns the failure that still applies, or nil.
+func (j *job) lastFailure(s *settings, current *record) *failure {
+	if j == nil || !j.failure.applies(s, current) {
+		return nil
+	}
+	return j.failure
+}
+
+// dueAt returns when the cluster should order next.
+func (j *job) dueAt(s *settings, current *record) time.Time {
+	switch f := j.lastFailure(s, current); {
+	case f != nil:
+		return f.Next
+	case current == nil:
+		return time.Time{}
+	case j.advice.about == current.revision && j.advice.info.HasWindow():
+		return earlier(j.advice.info.SelectedTime, current.renewAt())
+	}
+	return current.renewAt()
+}
+
+func (m *Manager) wake() {
+	select {
+	case m.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (m *Manager) schedule(ctx context.Context) {
+	var orders sync.WaitGroup
+	defer orders.Wait()
+	for pause(ctx, scanIntervalMin) {
+		due, next := m.scan()
+		for _, d := range due[:min(len(due), ordersMax)] {
+			select {
+			case m.orderSlots <- struct{}{}:
+				orders.Go(func() {
+					defer m.releaseSlot()
+					_, _ = m.attempt(ctx, d.name, whenDue) // recorded in the job
+				})
+			default:
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-m.changed:
+		case <-time.After(time.Until(next)):
+		}
+	}
+}
+
+func (m *Manager) releaseSlot() {
+	<-m.orderSlots
+	m.wake()
+}
+
+type dueName struct {
+	name     string
+	priority int // the lowest first: renewals, new names, then new names by their failures
+	startAt  time.Time
+}
+
+// scan returns the names whose turn has come, the most urgent first, and when to scan again.
+func (m *Manager) scan() (due []dueName, next time.Time) {
+	now := time.Now()
+	next = now.Add(scanIntervalMax)
+	if !m.caughtUp() {
+		return nil, now.Add(peerInterval)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.settings.Load()
+	rivals := m.peersLocked(func(p *peerState) bool { return p.digest != "" })
+	for k, j := range m.jobs {
+		current := m.store.get(k)
+		if at := j.dueAt(s, current); at.After(now) {
+			j.startAt, next = time.Time{}, earlier(next, at)
+			continue
+		}
+		failures := j.lastFailure(s, current).attempts()
+		if j.startAt.IsZero() {
+			// The ranks rotate with each failure: a node that cannot reach the CA must not always go first.
+			turn := (rank(m.node.Name, rivals, k.Name) + failures) % (len(rivals) + 1)
+			j.startAt = now.Add(min(time.Duration(turn)*rankDelay, rankDelayMax))
+		}
+		switch {
+		case m.claims[k] != nil:
+		case j.startAt.After(now):
+			next = earlier(next, j.startAt)
+		case current != nil:
+			due = append(due, dueName{k.Name, -1, j.startAt})
+		default:
+			due = append(due, dueName{k.Name, failures, j.startAt})
+		}
+	}
+	slices.SortFunc(due, func(a, b dueName) int { return cmp.Or(a.priority-b.priority, a.startAt.Compare(b.startAt)) })
+	return due, next
+}
+
+// rank returns the number of peers that precede a node for a name.
+func rank(node string, peers []string, name string) (n int) {
+	for _, peer := range peers {
+		if precedes(peer, node, name) {
+			n++
+		}
+	}
+	return n
+}
+
+// precedes orders two nodes for a name by rendezvous hashing.
+func precedes(a, b, name string) bool {
+	return xxh3.HashString(a+" "+name) > xxh3.HashString(b+" "+name)
+}

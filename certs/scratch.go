@@ -1,0 +1,85 @@
+package certs
+
+// The certmagic.Storage of one order. It lives in memory: certmagic writes key and chain one
+// after the other, and only the finished pair may reach the disk.
+
+import (
+	"context"
+	"encoding/json"
+	"io/fs"
+	"path"
+	"strings"
+
+	"github.com/caddyserver/certmagic"
+	"github.com/mholt/acmez/v3/acme"
+)
+
+// An order has one account and one certificate, so the top directory and the extension of a
+// storage key identify a file.
+const (
+	slotAccount    = "acme.json"
+	slotAccountKey = "acme.key"
+	slotChain      = "certificates.crt"
+	slotKey        = "certificates.key"
+	slotMetadata   = "certificates.json"
+	slotChallenge  = "challenge"
+)
+
+func slotOf(storageKey string) string {
+	if path.Base(path.Dir(storageKey)) == "challenge_tokens" {
+		return slotChallenge
+	}
+	top, _, _ := strings.Cut(storageKey, "/")
+	return top + path.Ext(storageKey)
+}
+
+// scratch is used by one goroutine.
+type scratch struct {
+	slots    map[string][]byte
+	announce func(context.Context, challenge) error
+	open     challenge
+}
+
+// Store announces a challenge; certmagic starts the validation only after it has returned.
+func (s *scratch) Store(ctx context.Context, storageKey string, value []byte) error {
+	if slot := slotOf(storageKey); slot != slotChallenge {
+		s.slots[slot] = value
+		return nil
+	}
+	var c acme.Challenge
+	if err := json.Unmarshal(value, &c); err != nil {
+		return err
+	}
+	s.open = challenge{Type: c.Type, Name: c.Identifier.Value, Response: c.KeyAuthorization}
+	return s.announce(ctx, s.open)
+}
+
+// Delete withdraws a challenge. It keeps the account, or certmagic would register its own.
+func (s *scratch) Delete(ctx context.Context, storageKey string) error {
+	if slotOf(storageKey) != slotChallenge {
+		return fs.ErrPermission
+	}
+	s.open.Done = true
+	return s.announce(ctx, s.open)
+}
+
+func (s *scratch) Load(_ context.Context, storageKey string) ([]byte, error) {
+	if value := s.slots[slotOf(storageKey)]; value != nil {
+		return value, nil
+	}
+	return nil, fs.ErrNotExist
+}
+
+func (s *scratch) Exists(_ context.Context, storageKey string) bool {
+	return s.slots[slotOf(storageKey)] != nil
+}
+
+func (*scratch) List(context.Context, string, bool) ([]string, error) { return nil, fs.ErrNotExist }
+
+func (*scratch) Stat(context.Context, string) (certmagic.KeyInfo, error) {
+	return certmagic.KeyInfo{}, fs.ErrNotExist
+}
+
+// Lock and Unlock do nothing: the claim has taken their place.
+func (*scratch) Lock(context.Context, string) error   { return nil }
+func (*scratch) Unlock(context.Context, string) error { return nil }

@@ -1,0 +1,123 @@
+package certs
+
+// From the configuration to the set of managed names.
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/caddyserver/certmagic"
+
+	"edgecdn/internal/pemfile"
+)
+
+// Config is what a reload can change.
+type Config struct {
+	ACME ACME
+	// Share is server.tls.share.
+	Share bool
+	// HostNames are the names under hosts.
+	HostNames []string
+}
+
+// settings is a prepared Config. It is immutable.
+type settings struct {
+	ACME
+	share bool
+	caID  string         // the CA's name in paths and records
+	roots *x509.CertPool // nil: the system's
+	// names are ordered and served. A covered name is a host under one of their wildcards: it is
+	// not ordered, but a certificate that it has is served until the wildcard has one.
+	names, covered map[string]bool
+	// method is a hash of how orders are made, and digest of that and the names.
+	method, digest string
+}
+
+func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) {
+	s := &settings{ACME: cfg.ACME, share: cfg.Share, names: map[string]bool{}, covered: map[string]bool{}}
+	s.CA, s.Delegate, s.Email = cmp.Or(s.CA, defaultCA), canonical(s.Delegate), strings.ToLower(strings.TrimSpace(s.Email))
+	s.caID = certmagic.StorageKeys.Safe((&certmagic.ACMEIssuer{CA: s.CA}).IssuerKey())
+	for _, name := range s.Names {
+		s.names[name] = true
+	}
+	if s.Hosts {
+		s.addHosts(cfg.HostNames, hasFile)
+	}
+	if len(s.names) > namesMax {
+		return nil, fmt.Errorf("server.tls.acme.hosts: %d names are too many: at most %d", len(s.names), namesMax)
+	}
+	method := fmt.Appendln(nil, s.CA, s.Email, s.Challenge, s.Delegate)
+	if s.CARoot != "" {
+		roots, err := readRoots(s.CARoot)
+		if err != nil {
+			return nil, fmt.Errorf("server.tls.acme.ca_root: %w", err)
+		}
+		s.roots = x509.NewCertPool()
+		for _, root := range roots {
+			s.roots.AddCert(root)
+			method = append(method, root.Raw...)
+		}
+	}
+	s.method = checksum(method)
+	s.digest = checksum(fmt.Append(method, slices.Sorted(maps.Keys(s.names))))
+	return s, nil
+}
+
+func readRoots(path string) ([]*x509.Certificate, error) {
+	file, err := pemfile.Read(path)
+	if err != nil {
+		return nil, err
+	}
+	return file.Certificates()
+}
+
+func (s *settings) addHosts(hosts []string, hasFile func(name string) bool) {
+	var added []string
+	for _, name := range hosts {
+		if name = canonical(name); validName(name) && !s.names[name] && !hasFile(name) {
+			s.names[name] = true
+			added = append(added, name)
+		}
+	}
+	for _, name := range added {
+		if !isWildcard(name) && s.names[wildcardOf(name)] {
+			delete(s.names, name)
+			s.covered[name] = true
+		}
+	}
+}
+
+// key identifies the configured CA's record for a name.
+func (s *settings) key(name string) key { return key{CA: s.caID, Name: name} }
+
+const nameBytesMax = 253
+
+var namePattern = regexp.MustCompile(`^(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)+$`)
+
+func validName(name string) bool {
+	_, notAddress := netip.ParseAddr(name)
+	return notAddress != nil && len(name) <= nameBytesMax && namePattern.MatchString(name)
+}
+
+func canonical(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
+
+func isWildcard(name string) bool { return strings.HasPrefix(name, "*.") }
+
+// wildcardOf returns the wildcard that covers a name.
+func wildcardOf(name string) string {
+	_, parent, _ := strings.Cut(name, ".")
+	return "*." + parent
+}
+
+func checksum(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:])
+}

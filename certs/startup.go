@@ -1,0 +1,52 @@
+package certs
+
+// A starting node takes no clients and orders nothing until it has copied its peers' certificates.
+// It never waits for a certificate that no node has.
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// startupWait limits the wait for the member list, and for a peer whose calls fail.
+const startupWait = 10 * time.Second
+
+// startup holds flags that are never cleared.
+type startup struct {
+	complete atomic.Bool // no certificate was missing
+	synced   atomic.Bool // all peers have been compared with
+	// alone: no peer appeared in time, and the node has no certificate. If peers appear later,
+	// it still has to copy theirs before they put it into DNS.
+	alone atomic.Bool
+}
+
+// Ready reports whether the node may take clients.
+func (m *Manager) Ready() bool { return m.startup.complete.Load() || m.caughtUp() }
+
+func (m *Manager) caughtUp() bool {
+	return m.startup.synced.Load() || !m.sharing() || m.startup.alone.Load() && len(m.livePeers()) == 0
+}
+
+// advanceStartup reports whether the startup has just ended.
+func (m *Manager) advanceStartup(started time.Time, searching bool) bool {
+	if m.startup.synced.Load() {
+		return false
+	}
+	m.mu.Lock()
+	peers, pending := len(m.peers), len(m.peersLocked(func(p *peerState) bool { return !p.settled }))
+	m.mu.Unlock()
+	missing, late := m.Missing(), time.Since(started) >= startupWait
+	membersKnown := !searching || late
+	if missing == 0 {
+		m.startup.complete.Store(true)
+	}
+	switch {
+	case !m.sharing(), peers > 0 && pending == 0 && membersKnown:
+		m.startup.synced.Store(true)
+	case peers == 0 && membersKnown && missing < len(m.settings.Load().names):
+		m.startup.synced.Store(true)
+	case peers == 0 && late: // an emptied seed knows no peers: they have to find it
+		m.startup.alone.Store(true)
+	}
+	return m.startup.synced.Load()
+}

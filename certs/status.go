@@ -1,0 +1,165 @@
+package certs
+
+// What operators see. No type in this file holds a key.
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+)
+
+const statusTimeout = 3 * time.Second
+
+// Source is where a certificate comes from.
+type Source string
+
+// The sources.
+const (
+	SourceACME        Source = "acme"
+	SourceFile        Source = "file"
+	SourceDevelopment Source = "development"
+)
+
+// Status describes the certificate that a node serves for a name.
+type Status struct {
+	Name   string `json:"name"`
+	Source Source `json:"source"`
+	// Serial, Issuer and Expires are empty if there is no certificate.
+	Serial  string    `json:"serial,omitempty"`
+	Issuer  string    `json:"issuer,omitempty"`
+	Expires time.Time `json:"expires,omitzero"`
+	// LastError is that of the last attempt by any node, if it failed.
+	LastError string `json:"last_error,omitempty"`
+	// NextAttempt is the next retry, or the latest time of renewal. It is zero for files and
+	// before the first attempt has ended.
+	NextAttempt time.Time `json:"next_attempt,omitzero"`
+}
+
+// Entry is a certificate, or the lack of one, and the nodes that are in this state.
+type Entry struct {
+	Status
+	Nodes []string `json:"nodes"`
+}
+
+// List is the state of the cluster's certificates.
+type List struct {
+	// Certificates has failing names first, then those that expire first.
+	Certificates []Entry `json:"certificates"`
+	// Total is their number before any limit.
+	Total int `json:"total"`
+	// Unavailable gives the reason for each live node that is not included.
+	Unavailable map[string]string `json:"unavailable,omitempty"`
+}
+
+type statusResponse struct {
+	// Same replaces a list that equals the caller's.
+	Same         bool     `json:"same,omitempty"`
+	Certificates []Status `json:"certificates,omitempty"`
+}
+
+// serial returns a certificate's serial number in hexadecimal.
+func serial(leaf *x509.Certificate) string { return fmt.Sprintf("%x", leaf.SerialNumber) }
+
+// Describe returns the Status of a certificate.
+func Describe(name string, source Source, leaf *x509.Certificate) Status {
+	return Status{Name: name, Source: source, Serial: serial(leaf), Issuer: printable(leaf.Issuer.CommonName), Expires: leaf.NotAfter}
+}
+
+func (m *Manager) statusLocked(s *settings, name string) Status {
+	st := Status{Name: name, Source: SourceACME}
+	if r := m.served(s, name); r != nil {
+		st = Describe(name, SourceACME, r.certificate.Leaf)
+	}
+	current := m.store.get(s.key(name))
+	if f := m.jobs[s.key(name)].lastFailure(s, current); f != nil {
+		st.LastError, st.NextAttempt = f.Message, f.Next
+	} else if current != nil {
+		st.NextAttempt = current.renewAt()
+	}
+	st.NextAttempt = st.NextAttempt.Truncate(time.Second)
+	return st
+}
+
+// Failing returns this node's names that have no certificate or whose last attempt failed.
+func (m *Manager) Failing() (all []Status) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.settings.Load()
+	for k, j := range m.jobs {
+		if m.served(s, k.Name) == nil || j.failure != nil && j.lastFailure(s, m.store.get(k)) != nil {
+			all = append(all, m.statusLocked(s, k.Name))
+		}
+	}
+	slices.SortFunc(all, byUrgency)
+	return all
+}
+
+// local returns the certificates of this node and their digest.
+func (m *Manager) local() ([]Status, string) {
+	all := m.node.Files()
+	m.mu.Lock()
+	s := m.settings.Load()
+	for name := range s.names {
+		all = append(all, m.statusLocked(s, name))
+	}
+	m.mu.Unlock()
+	slices.SortFunc(all, byUrgency)
+	data, _ := json.Marshal(all) // cannot fail
+	return all, checksum(data)
+}
+
+func byUrgency(a, b Status) int {
+	if (a.LastError == "") != (b.LastError == "") {
+		return cmp.Compare(b.LastError, a.LastError)
+	}
+	return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Serial, b.Serial))
+}
+
+func (m *Manager) serveStatus(_, theirDigest string) (statusResponse, error) {
+	all, digest := m.local()
+	if digest == theirDigest {
+		return statusResponse{Same: true}, nil
+	}
+	return statusResponse{Certificates: all}, nil
+}
+
+// List queries all live nodes.
+func (m *Manager) List(ctx context.Context) List {
+	list := List{Certificates: []Entry{}, Unavailable: map[string]string{}}
+	index := map[Status]int{}
+	add := func(node string, all []Status) {
+		for _, st := range all {
+			id := Status{Name: st.Name, Source: st.Source, Serial: st.Serial}
+			if _, known := index[id]; !known {
+				index[id] = len(list.Certificates)
+				list.Certificates = append(list.Certificates, Entry{Status: st})
+			}
+			entry := &list.Certificates[index[id]]
+			if entry.LastError == "" && st.LastError != "" {
+				entry.Status = st
+			}
+			if at, found := slices.BinarySearch(entry.Nodes, node); !found {
+				entry.Nodes = slices.Insert(entry.Nodes, at, node)
+			}
+		}
+	}
+	own, digest := m.local()
+	add(m.node.Name, own)
+	for _, r := range callPeers[statusResponse](ctx, m, statusTimeout, pathStatus, digest) {
+		switch {
+		case r.Err != nil:
+			list.Unavailable[r.Node] = reason(r.Err)
+		case r.Value.Same:
+			add(r.Node, own)
+		default:
+			add(r.Node, r.Value.Certificates)
+		}
+	}
+	slices.SortFunc(list.Certificates, func(a, b Entry) int { return byUrgency(a.Status, b.Status) })
+	list.Total = len(list.Certificates)
+	return list
+}

@@ -1,0 +1,141 @@
+package certs
+
+// The records in memory, and which of them is served.
+
+import (
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	recordsMax = 3 * namesMax
+	// displacedSuffix makes the CA name under which a publicly trusted certificate is kept if
+	// its own CA replaces it with an untrusted one.
+	displacedSuffix = ".trusted"
+)
+
+var errFull = fmt.Errorf("the limit of %d stored certificates is reached", recordsMax)
+
+type store struct {
+	dir   string
+	roots *x509.CertPool // nil: the system's
+	log   *slog.Logger
+	stats *Stats
+
+	writing sync.Mutex // held while a file changes; before mu
+
+	mu       sync.RWMutex
+	byName   map[string][]*record // one for each CA; the slices are immutable
+	count    int
+	unsaved  map[key]bool
+	writeErr error // the last one, until everything is saved
+}
+
+func (s *store) named(name string) []*record {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.byName[name]
+}
+
+func ofCA(records []*record, ca string) *record {
+	for _, r := range records {
+		if r.CA == ca {
+			return r
+		}
+	}
+	return nil
+}
+
+// get returns nil if the record is missing or has expired.
+func (s *store) get(k key) *record {
+	if r := ofCA(s.named(k.Name), k.CA); r.valid(time.Now()) {
+		return r
+	}
+	return nil
+}
+
+// best returns the certificate to serve, or nil: valid before expired, then publicly trusted
+// before untrusted, then that of the configured CA, then the newest.
+func (s *store) best(name, ca string) (best *record) {
+	for _, r := range s.named(name) {
+		if r.certificate != nil && (best == nil || s.better(r, best, ca)) {
+			best = r
+		}
+	}
+	return best
+}
+
+func (s *store) better(a, b *record, ca string) bool {
+	switch now := time.Now(); {
+	case a.valid(now) != b.valid(now):
+		return a.valid(now)
+	case a.verifies(s.roots) != b.verifies(s.roots):
+		return a.verifies(s.roots)
+	case a.CA == ca || b.CA == ca:
+		return a.CA == ca
+	}
+	return a.after(b.revision)
+}
+
+// put keeps a record in memory if it is newer than the present one. See save and flush.
+func (s *store) put(r *record) (kept bool, err error) {
+	if old := s.get(r.key); old != nil && r.after(old.revision) && old.verifies(s.roots) && !r.verifies(s.roots) {
+		displaced := &record{header: old.header, pem: old.pem, signer: old.signer, certificate: old.certificate}
+		displaced.CA += displacedSuffix
+		if _, err := s.put(displaced); err != nil {
+			return false, err
+		}
+		s.save(displaced.key)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old := ofCA(s.byName[r.Name], r.CA)
+	if old.valid(time.Now()) && !r.after(old.revision) {
+		return false, nil
+	}
+	if old == nil && s.count >= recordsMax {
+		return false, errFull
+	}
+	if old != nil {
+		s.removeLocked(old)
+	}
+	s.byName[r.Name] = append(slices.Clip(s.byName[r.Name]), r)
+	s.count++
+	s.unsaved[r.key] = true
+	return true, nil
+}
+
+// remove does nothing if the record has been replaced.
+func (s *store) remove(r *record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.removeLocked(r)
+}
+
+func (s *store) removeLocked(r *record) {
+	records := s.byName[r.Name]
+	i := slices.Index(records, r)
+	if i < 0 {
+		return
+	}
+	if s.byName[r.Name] = slices.Concat(records[:i], records[i+1:]); len(records) == 1 {
+		delete(s.byName, r.Name)
+	}
+	s.count--
+	s.unsaved[r.key] = true
+}
+
+// all includes expired records.
+func (s *store) all() []*record {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	all := make([]*record, 0, s.count)
+	for _, records := range s.byName {
+		all = append(all, records...)
+	}
+	return all
+}

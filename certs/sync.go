@@ -1,0 +1,188 @@
+package certs
+
+// Catch-up: a node compares a digest of its records with each peer at start, when the peer
+// returns, after a reload and every minute, and fetches what is newer.
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"edgecdn/cluster"
+)
+
+const (
+	peerInterval = 250 * time.Millisecond // between looks at the membership
+	syncInterval = time.Minute
+	syncRetry    = time.Second
+	fetchBatch   = 200 // records in one call
+)
+
+// peerState is what is known of a live peer, guarded by Manager.mu.
+type peerState struct {
+	boot     uint64
+	status   cluster.Status
+	syncing  bool
+	nextSync time.Time
+	failing  time.Time // since when; zero if the last comparison worked
+	// settled: the start need not wait for this peer any longer.
+	settled bool
+	// digest is the peer's settings.digest; "" unless it shares certificates.
+	digest string
+}
+
+type compareRequest struct {
+	Records  uint64 `json:"records"`
+	Settings string `json:"settings"`
+}
+
+type compareResponse struct {
+	Settings string `json:"settings"`
+	// Records is empty if the digests are equal.
+	Records []summary `json:"records,omitempty"`
+}
+
+func (m *Manager) peersLocked(match func(*peerState) bool) (names []string) {
+	for name, p := range m.peers {
+		if match(p) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (m *Manager) followPeers(ctx context.Context) {
+	var syncs sync.WaitGroup
+	defer syncs.Wait()
+	started, wasReady := time.Now(), m.Ready()
+	for running := true; running; running = pause(ctx, peerInterval) {
+		searching := m.node.Cluster.Searching() // before the members, which are complete once it is false
+		for name, p := range m.peersToSync() {
+			syncs.Go(func() {
+				digest, err := m.syncWith(ctx, name)
+				m.finishSync(p, digest, err)
+				if m.WriteError() == nil { // else sweep retries
+					m.store.flush(ctx)
+				}
+			})
+		}
+		if m.advanceStartup(started, searching) || m.Ready() != wasReady {
+			wasReady = m.Ready()
+			m.node.ReadyChanged()
+		}
+	}
+}
+
+// peersToSync follows the membership and returns the peers that are due for a comparison.
+func (m *Manager) peersToSync() map[string]*peerState {
+	var live []cluster.Member
+	if m.sharing() {
+		live = m.livePeers()
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(m.peers, func(name string, _ *peerState) bool {
+		return !slices.ContainsFunc(live, func(member cluster.Member) bool { return member.Name == name })
+	})
+	due, now := map[string]*peerState{}, time.Now()
+	for _, member := range live {
+		p := m.peers[member.Name]
+		if p == nil {
+			p = new(peerState)
+			m.peers[member.Name] = p
+		}
+		if !p.syncing && (p.boot != member.Boot || p.status != member.Status || !now.Before(p.nextSync)) {
+			p.boot, p.status, p.syncing, p.nextSync = member.Boot, member.Status, true, now.Add(syncInterval)
+			due[member.Name] = p
+		}
+	}
+	return due
+}
+
+func (m *Manager) finishSync(p *peerState, digest string, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	p.syncing, p.digest = false, digest
+	if err == nil || declined(err) {
+		p.settled, p.failing = true, time.Time{}
+		return
+	}
+	if p.failing.IsZero() {
+		p.failing = time.Now()
+	}
+	failing := time.Since(p.failing)
+	p.settled = p.settled || failing >= startupWait
+	p.nextSync = time.Now().Add(min(max(failing/4, syncRetry), syncInterval))
+}
+
+// syncWith copies a peer's newer records into memory and returns the digest of its settings.
+func (m *Manager) syncWith(ctx context.Context, node string) (string, error) {
+	var theirs compareResponse
+	if err := m.call(ctx, node, pathCompare, compareRequest{m.recordsDigest(), m.settings.Load().digest}, &theirs); err != nil {
+		return "", err
+	}
+	select { // one peer at a time, or a new node would fetch everything from each of them
+	case m.fetchSlot <- struct{}{}:
+		defer func() { <-m.fetchSlot }()
+	case <-ctx.Done():
+		return "", ctx.Err()
+	}
+	var wanted []key
+	for _, r := range theirs.Records {
+		if r.after(revisionOf(m.store.get(r.key))) {
+			wanted = append(wanted, r.key)
+		}
+	}
+	for batch := range slices.Chunk(wanted, fetchBatch) {
+		var u update
+		if err := m.call(ctx, node, pathFetch, batch, &u); err != nil {
+			return "", err
+		}
+		m.receive(node, u.Records)
+	}
+	return theirs.Settings, nil
+}
+
+func (m *Manager) validRecords() []*record {
+	now := time.Now()
+	return slices.DeleteFunc(m.store.all(), func(r *record) bool { return !r.valid(now) })
+}
+
+func (m *Manager) recordsDigest() (digest uint64) {
+	for _, r := range m.validRecords() {
+		digest += xxh3.HashStringSeed(r.Sum, xxh3.HashString(r.CA)+uint64(r.Version))
+	}
+	return digest
+}
+
+func (m *Manager) serveCompare(from string, request compareRequest) (compareResponse, error) {
+	m.mu.Lock()
+	if p := m.peers[from]; p != nil && p.digest != request.Settings {
+		p.digest, p.nextSync = request.Settings, time.Time{}
+	}
+	m.mu.Unlock()
+	response := compareResponse{Settings: m.settings.Load().digest}
+	if request.Records != m.recordsDigest() {
+		for _, r := range m.validRecords() {
+			response.Records = append(response.Records, r.summary)
+		}
+	}
+	return response, nil
+}
+
+func (m *Manager) serveFetch(_ string, keys []key) (u update, _ error) {
+	if len(keys) > fetchBatch {
+		return u, fmt.Errorf("at most %d records can be fetched in one call", fetchBatch)
+	}
+	for _, k := range keys {
+		if r := m.store.get(k); r != nil {
+			u.Records = append(u.Records, r.encode())
+		}
+	}
+	return u, nil
+}

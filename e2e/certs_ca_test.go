@@ -1,0 +1,158 @@
+package e2e
+
+// The world outside the CDN in certificate tests: a CA, and a resolver with customers' CNAMEs.
+
+import (
+	"bytes"
+	"crypto/tls"
+	"encoding/json"
+	"encoding/pem"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+const longLifetime = 90 * 24 * time.Hour
+
+// testCA is pebble behind a proxy through which a test can interfere.
+type testCA struct {
+	*process
+	directory, root, management string
+	client                      *http.Client
+	connections                 atomic.Int64 // open at the proxy
+	only                        atomic.Value // the one type of challenge that is offered
+	middleware                  atomic.Pointer[caMiddleware]
+}
+
+type caMiddleware func(w http.ResponseWriter, r *http.Request, pebble http.Handler)
+
+func (ca *testCA) intercept(f caMiddleware) { ca.middleware.Store(&f) }
+
+// The counts come from pebble's own log.
+func (ca *testCA) logged(text string) int { return strings.Count(ca.output.String(), text) }
+func (ca *testCA) orders() int            { return ca.logged("Added order") }
+func (ca *testCA) issued() int            { return ca.logged("Issued certificate") }
+func (ca *testCA) accounts() int          { return ca.logged("accounts in memory") }
+func (ca *testCA) replacements() int      { return ca.logged("is a replacement of") }
+
+// startCA validates with the given DNS server, at the ports of two addresses.
+func startCA(t *testing.T, resolver, plain, secure string, lifetime time.Duration) *testCA {
+	t.Helper()
+	program := filepath.Join(bin, "pebble")
+	if _, err := os.Stat(program); err != nil {
+		build := exec.Command("go", "build", "-modfile=tools/go.mod", "-o", program, "github.com/letsencrypt/pebble/v2/cmd/pebble")
+		build.Dir = ".."
+		if out, err := build.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	dir, listen := t.TempDir(), address(t)
+	ca := &testCA{management: address(t), root: filepath.Join(dir, "proxy.pem")}
+	ca.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	cert, key := selfSigned(t, dir)
+	file := filepath.Join(dir, "pebble.json")
+	writeFile(t, file, string(sure(json.Marshal(map[string]any{"pebble": map[string]any{
+		"listenAddress": listen, "managementListenAddress": ca.management, "certificate": cert, "privateKey": key,
+		"httpPort": netip.MustParseAddrPort(plain).Port(), "tlsPort": netip.MustParseAddrPort(secure).Port(),
+		"keyAlgorithm": "ecdsa", "retryAfter": map[string]int{"authz": 1, "order": 1},
+		"profiles": map[string]any{"default": map[string]any{"description": "test", "validityPeriod": int(lifetime.Seconds())}},
+	}}))))
+	ca.process = start(t, "env", "PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0", program, "-config", file, "-dnsserver", resolver, "-strict")
+	eventually(t, "the CA listens", func() bool {
+		resp, err := ca.client.Get("https://" + listen + "/dir")
+		return err == nil && resp.Body.Close() == nil
+	})
+	quiet := log.New(io.Discard, "", 0)
+	pebble := &httputil.ReverseProxy{Transport: ca.client.Transport, ModifyResponse: ca.filterChallenges, ErrorLog: quiet, Rewrite: func(r *httputil.ProxyRequest) {
+		r.Out.URL.Scheme, r.Out.URL.Host = "https", listen
+	}}
+	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if f := ca.middleware.Load(); f != nil && *f != nil {
+			(*f)(w, r, pebble)
+		} else {
+			pebble.ServeHTTP(w, r)
+		}
+	}))
+	proxy.EnableHTTP2, proxy.Config.ErrorLog = true, quiet
+	proxy.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+		ca.connections.Add(map[http.ConnState]int64{http.StateNew: 1, http.StateClosed: -1}[state])
+	}
+	proxy.StartTLS()
+	t.Cleanup(proxy.Close)
+	ca.directory = proxy.URL + "/dir"
+	writeFile(t, ca.root, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: proxy.Certificate().Raw})))
+	return ca
+}
+
+func (ca *testCA) filterChallenges(resp *http.Response) error {
+	only := ca.only.Load()
+	if only == nil || !strings.HasPrefix(resp.Request.URL.Path, "/authZ/") {
+		return nil
+	}
+	defer resp.Body.Close()
+	var authorization map[string]any
+	if err := json.NewDecoder(resp.Body).Decode(&authorization); err != nil {
+		return err
+	}
+	offered, _ := authorization["challenges"].([]any)
+	authorization["challenges"] = slices.DeleteFunc(offered, func(c any) bool { return c.(map[string]any)["type"] != only })
+	resp.Header.Del("Content-Length")
+	resp.Body = io.NopCloser(bytes.NewReader(sure(json.Marshal(authorization))))
+	return nil
+}
+
+func (ca *testCA) revoked(serial string) bool {
+	resp := sure(ca.client.Get("https://" + ca.management + "/cert-status-by-serial/" + serial))
+	defer resp.Body.Close()
+	return strings.Contains(string(sure(io.ReadAll(resp.Body))), `"Revoked"`)
+}
+
+func acmeProblem(w http.ResponseWriter, status int, kind string) {
+	w.Header().Set("Content-Type", "application/problem+json")
+	w.WriteHeader(status)
+	io.WriteString(w, `{"type": "urn:ietf:params:acme:error:`+kind+`", "detail": "refused by the <b>test</b>"}`)
+}
+
+// startResolver follows two kinds of CNAME into edge's DNS: NAME.customer.example has moved its
+// traffic, and NAME.delegated.example has delegated only its validation.
+func startResolver(t *testing.T, edgeDNS string) string {
+	handler := dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
+		q, reply := query.Question[0], new(dns.Msg).SetReply(query)
+		target, validation := q.Name, strings.HasPrefix(q.Name, "_acme-challenge.")
+		if validation && strings.HasSuffix(q.Name, ".delegated.example.") {
+			target += "cdn.example."
+		} else if !validation && strings.HasSuffix(q.Name, ".customer.example.") {
+			target = "first.cdn.example."
+		}
+		if target != q.Name {
+			reply.Answer = []dns.RR{sure(dns.NewRR(q.Name + " CNAME " + target))}
+		}
+		if !strings.HasSuffix(target, ".cdn.example.") {
+			reply.Rcode = dns.RcodeNameError
+		} else if answer, err := dns.Exchange(new(dns.Msg).SetQuestion(target, q.Qtype), edgeDNS); err == nil {
+			reply.Answer = append(reply.Answer, answer.Answer...)
+		}
+		w.WriteMsg(reply)
+	})
+	at := address(t)
+	for _, server := range []*dns.Server{{Listener: sure(net.Listen("tcp", at))}, {PacketConn: sure(net.ListenPacket("udp", at))}} {
+		server.Handler = handler
+		go server.ActivateAndServe()
+		t.Cleanup(func() { server.Shutdown() })
+	}
+	return at
+}

@@ -1,0 +1,197 @@
+package e2e
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"edgecdn/certs"
+)
+
+// certFleet is a cluster whose nodes have the same ports on different loopback addresses. Its DNS
+// sends the CA to the first node only.
+type certFleet struct {
+	t                                   *testing.T
+	ca                                  *testCA
+	nodes                               []*certNode
+	http, https, dns, cluster, resolver string
+	hosts                               []string
+}
+
+type certNode struct {
+	*node
+	name, ip, advertise string
+	acme, tls           string // keys of these sections
+}
+
+// at returns the node's address with the port of another.
+func (n *certNode) at(address string) string { return n.ip + address[strings.LastIndex(address, ":"):] }
+
+// newCertFleet prepares nodes, but does not start them.
+func newCertFleet(t *testing.T, size int, lifetime time.Duration) *certFleet {
+	full(t)
+	f := &certFleet{t: t, http: address(t), https: address(t), dns: address(t), cluster: address(t), hosts: []string{"*"}}
+	f.resolver = startResolver(t, f.dns)
+	f.ca = startCA(t, f.resolver, f.http, f.https, lifetime)
+	for range size {
+		f.add()
+	}
+	return f
+}
+
+func (f *certFleet) add() *certNode {
+	number := len(f.nodes) + 1
+	n := &certNode{node: newNode(f.t), name: fmt.Sprint("n", number), ip: fmt.Sprint("127.0.0.", number)}
+	n.http, n.https, n.advertise = n.at(f.http), n.at(f.https), n.at(f.cluster)
+	n.acme = fmt.Sprintf("hosts: true, delegate: cdn.example, resolvers: [%q]", f.resolver)
+	n.args = []string{"serve", "--config", filepath.Join(f.t.TempDir(), "edge.yaml")}
+	f.nodes = append(f.nodes, n)
+	return n
+}
+
+func (f *certFleet) write(n *certNode) {
+	writeFile(f.t, n.args[2]+".new", n.fill(fmt.Sprintf(`node: %s
+data: "{data}"
+server:
+  http: ["{http}"]
+  https: ["{https}"]
+  tls: {unknown: refuse, acme: {ca: %q, ca_root: %q, %s}, %s}
+admin: {listen: "{admin}"}
+cluster: {listen: %q, advertise: %q, seeds: [%q], public: [%s], site: %[1]s, place: {lat: 50, lon: 8}, preset: local, secrets: [the secret of all nodes]}
+origins: {o: {directory: %[10]q}}
+hosts: [{names: %s, origin: o}]
+dns:
+  listen: [%q]
+  response_limits: {off: true}
+  leave: {cold: false}
+  zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: first, sites: [n1]}, {name: all, answers: 8, answer_sites: 8}]}]
+`, n.name, f.ca.directory, f.ca.root, n.acme, n.tls, n.at(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.t.TempDir(), sure(json.Marshal(f.hosts)), n.at(f.dns))))
+	if err := os.Rename(n.args[2]+".new", n.args[2]); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// start starts the nodes that are not running, and waits until each has all in its DNS.
+func (f *certFleet) start() *certFleet {
+	f.t.Helper()
+	for _, n := range f.nodes {
+		if n.process == nil || !n.running() {
+			f.launch(n)
+		}
+	}
+	for _, n := range f.nodes {
+		eventually(f.t, "all nodes are in the DNS of "+n.name, func() bool { return len(f.inDNS(n)) == len(f.nodes) })
+	}
+	return f
+}
+
+func (f *certFleet) launch(n *certNode) {
+	f.write(n)
+	n.process = start(f.t, n.program, n.args...)
+}
+
+func (f *certFleet) inDNS(server *certNode) (addresses []string) {
+	if answer, err := dns.Exchange(new(dns.Msg).SetQuestion("all.cdn.example.", dns.TypeA), server.at(f.dns)); err == nil {
+		for _, rr := range answer.Answer {
+			addresses = append(addresses, rr.(*dns.A).A.String())
+		}
+	}
+	return addresses
+}
+
+// addHosts changes the files of some nodes, which reload them.
+func (f *certFleet) addHosts(nodes []*certNode, names ...string) {
+	f.hosts = append(f.hosts, names...)
+	for _, n := range nodes {
+		f.write(n)
+	}
+}
+
+// serial returns that of the certificate in a handshake, or "" if there is no valid one.
+func (n *certNode) serial(name string) string {
+	name = strings.Replace(name, "*", "any", 1)
+	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: patience}, "tcp", n.https, &tls.Config{ServerName: name, InsecureSkipVerify: true})
+	if err != nil {
+		return ""
+	}
+	defer conn.Close()
+	leaf := conn.ConnectionState().PeerCertificates[0]
+	if leaf.VerifyHostname(name) != nil || time.Now().After(leaf.NotAfter) {
+		return ""
+	}
+	return leaf.SerialNumber.Text(16)
+}
+
+// agree waits until the running nodes serve one certificate other than old. If there is an old
+// one, no handshake may fail meanwhile.
+func (f *certFleet) agree(limit time.Duration, name, old string) string {
+	f.t.Helper()
+	var serials []string
+	within(f.t, limit, "all nodes serve one new certificate for "+name, func() bool {
+		serials = nil
+		for _, n := range f.nodes {
+			if n.running() {
+				serials = append(serials, n.serial(name))
+			}
+		}
+		if old != "" && slices.Contains(serials, "") {
+			f.t.Fatalf("a handshake for %s failed: %q", name, serials)
+		}
+		return len(slices.Compact(serials)) == 1 && serials[0] != old
+	})
+	return serials[0]
+}
+
+// orderer returns the node that obtained a name.
+func (f *certFleet) orderer(name string) *certNode {
+	var i int
+	eventually(f.t, "a node logs the order", func() bool {
+		i = slices.IndexFunc(f.nodes, func(n *certNode) bool {
+			return strings.Contains(n.output.String(), `"obtained a certificate","name":"`+name)
+		})
+		return i >= 0
+	})
+	return f.nodes[i]
+}
+
+func (f *certFleet) list(n *certNode) (list certs.List) {
+	if err := json.Unmarshal([]byte(edge(f.t, "certs", "--json", "--data", n.data)), &list); err != nil {
+		f.t.Fatal(err)
+	}
+	return list
+}
+
+// failure waits until a name has failed.
+func (f *certFleet) failure(n *certNode) certs.Entry {
+	f.t.Helper()
+	var all []certs.Entry
+	eventually(f.t, "a name fails", func() bool {
+		all = f.list(n).Certificates
+		return len(all) > 0 && all[0].LastError != ""
+	})
+	return all[0]
+}
+
+// fails runs a command that must exit with 1, and returns its output.
+func (f *certFleet) fails(n *certNode, args ...string) string {
+	f.t.Helper()
+	stdout, stderr, code := run(f.t, n.program, append(args, "--data", n.data)...)
+	f.want(fmt.Sprint("exit code of ", args), code, 1)
+	return stdout + stderr
+}
+
+func (f *certFleet) want(what string, got, want any) {
+	f.t.Helper()
+	if got != want {
+		f.t.Errorf("%s: %v, want %v", what, got, want)
+	}
+}

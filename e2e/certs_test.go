@@ -1,0 +1,318 @@
+package e2e
+
+// Certificates in a cluster. pebble validates every challenge through edge's own DNS.
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	network "edgecdn/e2e/relay"
+)
+
+const customerName = "www.customer.example"
+
+func TestCertsOneOrderForSixNodes(t *testing.T) {
+	f := newCertFleet(t, 6, longLifetime).start()
+	for i, c := range []struct{ challenge, name string }{
+		{"http-01", customerName}, {"tls-alpn-01", "shop.customer.example"},
+		{"dns-01", "*.cdn.example"}, {"dns-01", "*.delegated.example"}, {"dns-01", "delegated.example"},
+	} {
+		f.ca.only.Store(c.challenge)
+		began := time.Now()
+		f.addHosts(f.nodes, c.name)
+		f.agree(15*time.Second, c.name, "")
+		t.Logf("%s with %s: ordered by %s, on all nodes after %v", c.name, c.challenge, f.orderer(c.name).name, time.Since(began).Round(time.Millisecond))
+		f.want("orders", f.ca.orders(), i+1)
+	}
+	f.want("accounts", f.ca.accounts(), 1)
+	wantAll(t, edge(t, "certs", "--data", f.nodes[3].data), customerName, "acme", "n1,n2,n3,n4,n5,n6")
+	eventually(t, "no connection to the CA stays open", func() bool { return f.ca.connections.Load() == 0 })
+
+	// With the CA down: a seventh node, an emptied node, and the emptied seed.
+	var requests atomic.Int64
+	f.ca.intercept(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		requests.Add(1)
+		acmeProblem(w, 503, "serverInternal")
+	})
+	witness := f.nodes[1]
+	for _, n := range []*certNode{f.add(), f.nodes[2], f.nodes[0]} {
+		if n.process != nil {
+			n.kill()
+			eventually(t, n.name+" leaves DNS", func() bool { return !slices.Contains(f.inDNS(witness), n.ip) })
+			n.data = t.TempDir()
+		}
+		f.launch(n)
+		eventually(t, n.name+" is ready or in DNS", func() bool {
+			return n.ready() == 200 || slices.Contains(f.inDNS(witness), n.ip) || slices.Contains(f.inDNS(n), n.ip)
+		})
+		for _, name := range f.hosts[1:] {
+			f.want(name+" on "+n.name, n.serial(name), witness.serial(name))
+		}
+		f.start()
+	}
+	f.want("requests to the CA", requests.Load(), int64(0))
+}
+
+func TestCertsOrderingNodeIsKilled(t *testing.T) {
+	f := newCertFleet(t, 3, longLifetime)
+	for i, step := range []string{"/sign-me-up", "/order-plz", "/chalZ/", "/finalize-order/", "/certZ/"} {
+		f.start()
+		name, before := fmt.Sprintf("step%d.customer.example", i), f.ca.issued()
+		var first, reached atomic.Bool
+		f.ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
+			if !strings.HasPrefix(r.URL.Path, step) || first.Swap(true) {
+				pebble.ServeHTTP(w, r)
+				return
+			}
+			pebble.ServeHTTP(httptest.NewRecorder(), r) // the CA acts, but the node never learns of it
+			reached.Store(true)
+			<-r.Context().Done()
+		})
+		f.addHosts(f.nodes[2:], name)
+		eventually(t, "the order reaches "+step, reached.Load)
+		f.addHosts(f.nodes[:2])
+		edge(t, "reload", "--data", f.nodes[0].data)
+		f.nodes[2].kill()
+		began := time.Now()
+		f.agree(time.Minute, name, "")
+		issued := f.ca.issued() - before
+		t.Logf("killed at %s: %d certificates, served after %v", step, issued, time.Since(began).Round(time.Millisecond))
+		f.want("at most two certificates", issued <= 2, true)
+	}
+}
+
+// The CA requests the renewal: without that, it would begin only after 40 s.
+func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
+	f := newCertFleet(t, 3, time.Minute).start()
+	f.ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
+		if !strings.Contains(r.URL.Path, "renewalInfo") {
+			pebble.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}}`)
+	})
+	f.addHosts(f.nodes[2:], customerName) // the node that the CA reaches does not list the name yet
+	gone := f.orderer(customerName)
+	f.addHosts(f.nodes[:2])
+	old := f.agree(patience, customerName, "")
+	gone.kill()
+	f.agree(35*time.Second, customerName, old)
+	f.want("certificates", f.ca.issued(), 2)
+	f.want("replacements", f.ca.replacements(), 1)
+	f.want("accounts", f.ca.accounts(), 1)
+}
+
+func TestCertsOlderNodeAndImport(t *testing.T) {
+	f := newCertFleet(t, 2, longLifetime)
+	old, current := f.nodes[0], f.nodes[1]
+	const names = "email: Ops+cdn@example.com, names: [" + customerName + ", '*.cdn.example']"
+	old.program, old.acme = releasedEdge(t, secondRelease), "email: Ops+cdn@example.com, names: ['*.cdn.example']"
+	f.start()
+	eventually(t, "the older node has its wildcard", func() bool { return old.serial("*.cdn.example") != "" })
+	old.acme = names
+	f.write(old)
+	eventually(t, "the older node orders for itself", func() bool { return old.serial(customerName) != "" })
+	imported, wildcard := old.serial(customerName), old.serial("*.cdn.example")
+
+	f.addHosts(f.nodes[1:], customerName)
+	wantAll(t, f.failure(current).LastError, "the CA reports", "node n1 cannot answer challenges: it runs an older edge")
+	wantAll(t, edge(t, "certs", "--data", current.data), "Node n1 is not included")
+
+	orders := f.ca.orders()
+	old.kill()
+	old.program = current.program
+	f.start()
+	current.acme = names
+	f.write(current)
+	f.want("certificate after the upgrade", f.agree(patience, customerName, ""), imported)
+	f.want("wildcard after the upgrade", f.agree(patience, "*.cdn.example", ""), wildcard)
+	f.want("orders after the upgrade", f.ca.orders(), orders)
+	f.want("certificates left for a downgrade", len(sure(filepath.Glob(old.data+"/acme/certificates/*/*/*.crt"))), 2)
+
+	// The importing node loses its data, and the other renews with the imported account.
+	old.kill()
+	old.data = t.TempDir()
+	f.start()
+	eventually(t, "both nodes are connected", func() bool { return len(f.list(current).Certificates[0].Nodes) == 2 })
+	edge(t, "certs", "renew", customerName, "--data", current.data)
+	f.agree(patience, customerName, imported)
+	f.want("replacements", f.ca.replacements(), 1)
+}
+
+func TestCertsPartitionDuringRenewal(t *testing.T) {
+	f := newCertFleet(t, 4, longLifetime)
+	var relays []*network.Relay
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	for _, n := range f.nodes {
+		r := sure(network.Listen(n.at(address(t)), n.advertise, network.Weather{}))
+		relays, n.advertise = append(relays, r), r.Address()
+		running.Go(func() { r.Run(t.Context()) })
+	}
+	f.start().addHosts(f.nodes, customerName)
+	old := f.agree(patience, customerName, "")
+	// The network splits after the validation, before the new certificate is sent.
+	f.ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
+		if strings.HasPrefix(r.URL.Path, "/finalize-order/") {
+			for i, relay := range relays {
+				relay.Cut(netip.MustParseAddr(f.nodes[i^2].ip), netip.MustParseAddr(f.nodes[i^3].ip))
+			}
+		}
+		pebble.ServeHTTP(w, r)
+	})
+	edge(t, "certs", "renew", customerName, "--data", f.nodes[3].data)
+	f.want("certificate on the other side", f.nodes[0].serial(customerName), old)
+	edge(t, "certs", "renew", customerName, "--data", f.nodes[1].data)
+	newer, older := f.nodes[0].serial(customerName), f.nodes[2].serial(customerName)
+	if newer == older || slices.Contains([]string{"", old}, newer) || slices.Contains([]string{"", old}, older) {
+		t.Fatalf("the sides serve %q and %q, and before %q", newer, older, old)
+	}
+	for _, r := range relays {
+		r.Heal()
+	}
+	f.want("certificate after healing", f.agree(3*patience, customerName, old), newer)
+	f.want("certificates", f.ca.issued(), 3)
+}
+
+func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
+	const wrong = "www.forgotten.example"
+	f := newCertFleet(t, 6, longLifetime).start()
+	names := []string{wrong}
+	for i := range 99 {
+		names = append(names, fmt.Sprintf("www%d.customer.example", i))
+	}
+	began := time.Now()
+	f.addHosts(f.nodes, names...)
+	within(t, 3*patience, "99 certificates", func() bool { return f.ca.issued() >= 99 })
+	for _, name := range names[1:] {
+		f.agree(patience, name, "")
+	}
+	failed := f.failure(f.nodes[4])
+	f.want("failing name", failed.Name, wrong)
+	f.want("nodes that lack it", len(failed.Nodes), 6)
+	f.want("next attempt is a minute away", failed.NextAttempt.Sub(began) >= time.Minute, true)
+	status, _, _ := run(t, f.nodes[2].program, "status", "--data", f.nodes[2].data)
+	wantAll(t, status, "no ACME certificate for "+wrong, "the CA reports", "next attempt", "CNAME")
+
+	f.add() // a new node neither waits for the name nor tries it again
+	f.start()
+	attempts := 0
+	for _, n := range f.nodes {
+		attempts += strings.Count(n.output.String(), "cannot obtain a certificate")
+	}
+	t.Logf("%d orders and %d failed attempts in %v", f.ca.orders(), attempts, time.Since(began).Round(time.Second))
+	f.want("at most one attempt a minute", attempts <= 1+int(time.Since(began).Minutes()), true)
+	f.want("certificates", f.ca.issued(), 99)
+	f.want("accounts", f.ca.accounts(), 1)
+}
+
+func TestCertsRenewAndRevoke(t *testing.T) {
+	f := newCertFleet(t, 2, longLifetime)
+	a, b := f.nodes[0], f.nodes[1]
+	cert, key := selfSigned(t, t.TempDir())
+	a.tls = fmt.Sprintf("certificates: [{cert: %q, key: %q}]", cert, key)
+	f.start().addHosts(f.nodes, customerName)
+	first := f.agree(patience, customerName, "")
+	wantAll(t, f.fails(b, "certs", "renew", "other.example"), "not configured")
+
+	refuseOnce := func(path string, status int, kind, retryAfter string) {
+		var done atomic.Bool
+		f.ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
+			if r.URL.Path != path || done.Swap(true) {
+				pebble.ServeHTTP(w, r)
+				return
+			}
+			w.Header().Set("Retry-After", retryAfter)
+			acmeProblem(w, status, kind)
+		})
+	}
+	refuseOnce("/order-plz", 400, "malformed", "") // the order that names its predecessor
+	edge(t, "certs", "renew", customerName, "--data", b.data)
+	second := f.agree(patience, customerName, first)
+	f.want("revoked without --revoke", f.ca.revoked(first), false)
+
+	accountFile := sure(filepath.Glob(a.data + "/certs/*/account-*.pem"))[0]
+	stolen := readText(t, accountFile)
+	wantAll(t, edge(t, "certs", "renew", "--all", "--revoke", "--data", b.data), "Replaced the ACME account")
+	third := f.agree(patience, customerName, second)
+	f.want("old certificate is revoked", f.ca.revoked(second), true)
+	f.want("new certificate is revoked", f.ca.revoked(third), false)
+	f.want("certificates", f.ca.issued(), 3)
+	f.want("accounts", f.ca.accounts(), 2)
+
+	refuseOnce("/revoke-cert", 400, "malformed", "")
+	wantAll(t, f.fails(a, "certs", "renew", customerName, "--revoke"), third+" is not revoked yet")
+	fourth := f.agree(patience, customerName, third)
+
+	refuseOnce("/order-plz", 429, "rateLimited", "7200")
+	wantAll(t, f.fails(b, "certs", "renew", customerName), "rateLimited")
+	wantAll(t, f.fails(a, "certs", "renew", customerName), "allows no attempt before")
+	f.want("next attempt", time.Until(f.failure(a).NextAttempt).Round(10*time.Minute), 2*time.Hour)
+	f.want("certificate after a failed renewal", f.agree(patience, customerName, ""), fourth)
+
+	shown := edge(t, "certs", "--json", "--data", b.data)
+	wantAll(t, shown, `"source":"file"`)
+	f.want("the API shows a key", strings.Contains(shown, "PRIVATE"), false)
+	f.want("records: one account, one ACME certificate", len(sure(filepath.Glob(b.data+"/certs/*/*"))), 2)
+	t.Run("dashboard", func(t *testing.T) {
+		need(t, "chromium")
+		p := openPage(t, startChromium(t, 4*patience), &viewed{nodes: []*node{b.node}})
+		p.signIn(strings.TrimSpace(readText(t, b.data+"/admin.token")))
+		p.visit("nodes")
+		p.shows("#node-list", customerName+`\s+acme\s+n1, n2\s+90 days\s+1\d\d min[^]*refused by the <b>test</b>`)
+		f.want("errors of the page", p.errors.String(), "")
+	})
+
+	// A backup brings the old account back. The CA refuses it, and the node replaces it.
+	b.kill()
+	a.kill()
+	if err := os.WriteFile(accountFile, []byte(stolen), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	a.start(t)
+	edge(t, "certs", "renew", customerName, "--data", a.data)
+	a.says(t, "replacing the ACME account")
+}
+
+// The records are written by hand, which also pins format 1.
+func TestCertsTenThousandStoredNames(t *testing.T) {
+	f := newCertFleet(t, 1, longLifetime)
+	n, ca := f.nodes[0], strings.NewReplacer("https://", "", ":", "-", "/", "-").Replace(f.ca.directory)
+	dir := filepath.Join(n.data, "certs", ca)
+	os.MkdirAll(dir, 0o700)
+	private := sure(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	key := string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: sure(x509.MarshalECPrivateKey(private))}))
+	var names []string
+	for i := range 10_000 {
+		names = append(names, fmt.Sprintf("www%d.customer.example", i))
+		template := &x509.Certificate{DNSNames: names[i:], NotBefore: time.Now(), NotAfter: time.Now().Add(longLifetime)}
+		der := sure(x509.CreateCertificate(rand.Reader, template, template, private.Public(), private))
+		blocks := key + strings.Repeat(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), 6) // about 3 kB
+		writeFile(t, filepath.Join(dir, names[i]+".pem"), fmt.Sprintf(`{"format":1,"ca":%q,"name":%q,"version":1,"sha256":"%x"}`+"\n%s", ca, names[i], sha256.Sum256([]byte(blocks)), blocks))
+	}
+	n.acme = "names: [" + strings.Join(names, ",") + "]"
+	f.write(n)
+	n.start(t)
+	f.want("the last name is served", n.serial(names[len(names)-1]) != "", true)
+	n.kill()
+	used := n.cmd.ProcessState.UserTime() + n.cmd.ProcessState.SystemTime()
+	t.Logf("the start took %v of CPU", used)
+	f.want("under 3 s of CPU", used < 3*time.Second, true)
+}

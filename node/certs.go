@@ -1,0 +1,68 @@
+package node
+
+// How ACME certificates are connected to the server, DNS, the cluster and operators.
+
+import (
+	"time"
+
+	"edgecdn/admin"
+	"edgecdn/certs"
+	"edgecdn/config"
+	"edgecdn/view"
+)
+
+// failingNamesShown keeps a large import from hiding all other problems.
+const failingNamesShown = 10
+
+// openCerts loads the stored certificates. The server does not exist yet.
+func (n *node) openCerts(cfg *config.Config) {
+	self := certs.Node{
+		Name: cfg.Node, Data: cfg.Data, DNS: &n.txtRecords, ReadyChanged: n.tellPhase,
+		Listeners: func() (http, https []string) { return n.server.Addresses() },
+		HasFile:   func(name string) bool { return n.server.HasCertificateFile(name) },
+		Files:     func() []certs.Status { return n.server.CertificateFiles() },
+	}
+	if n.cluster != nil {
+		self.Cluster = n.cluster
+	}
+	n.certs = certs.Open(self, n.log)
+}
+
+func certsConfig(cfg *config.Config) certs.Config {
+	return certs.Config{ACME: cfg.Server.TLS.ACME, Share: *cfg.Server.TLS.Share, HostNames: cfg.Server.HostNames}
+}
+
+// copyingCertificates may be called only after the node has started.
+func (n *node) copyingCertificates() bool { return n.certs != nil && !n.certs.Ready() }
+
+// operatorCertificates is nil while the node starts, and if it serves only DNS.
+func (n *node) operatorCertificates() admin.Certificates {
+	if n.state.now() == starting || n.certs == nil {
+		return nil
+	}
+	return n.certs
+}
+
+func acmeProblems(failing []certs.Status, unrevoked int, writeErr error) (all []view.Problem) {
+	shown := min(len(failing), failingNamesShown)
+	for _, st := range failing[:shown] {
+		level, what, detail := view.Critical, "no ACME certificate for ", "it is being ordered"
+		if st.Serial != "" {
+			level, what = view.Warning, "cannot renew the certificate for "
+		}
+		if st.LastError != "" {
+			detail = st.LastError + "; next attempt " + st.NextAttempt.UTC().Format("2006-01-02 15:04 MST")
+		}
+		all = append(all, nodeProblem(level, what+st.Name, detail, time.Time{}))
+	}
+	if rest := len(failing) - shown; rest > 0 {
+		all = append(all, nodeProblem(view.Warning, "more ACME certificates are missing or not renewed", count(rest, "name")+": see edge certs", time.Time{}))
+	}
+	if unrevoked > 0 {
+		all = append(all, nodeProblem(view.Warning, "revocations are pending", count(unrevoked, "certificate")+"; a restart of the node would drop them", time.Time{}))
+	}
+	if writeErr != nil {
+		all = append(all, nodeProblem(view.Degraded, "ACME certificates cannot be saved", writeErr.Error(), time.Time{}))
+	}
+	return all
+}
