@@ -13,6 +13,7 @@ import (
 
 	"edgecdn/cache/policy"
 	"edgecdn/internal/poison"
+	"edgecdn/internal/target"
 	"edgecdn/internal/trace"
 	"edgecdn/message"
 )
@@ -86,7 +87,11 @@ func (p *Proxy) forward(q *originRequest) (*http.Response, []message.Field, erro
 
 func (p *Proxy) forwardOnce(q *originRequest) (*http.Response, []message.Field, error) {
 	start, failure := time.Now(), ""
-	resp, fields, err := p.origin.Forward(q.request, q.origin, q.target, q.fields, q.keyed, q.early, q.scratch)
+	request := q.request
+	if q.route.Literal {
+		request = request.WithContext(target.WithLiteral(request.Context()))
+	}
+	resp, fields, err := p.origin.Forward(request, q.origin, q.target, q.fields, q.keyed, q.early, q.scratch)
 	if err != nil {
 		failure = ErrorType(err)
 	} else if isMislabelledPart(q, resp, fields) {

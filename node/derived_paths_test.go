@@ -1,0 +1,20 @@
+package node
+
+import "testing"
+
+func TestRestrictedTryCandidatesAreNotServed(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {files: {directory: DIR/d, cache_control: max-age=60, try: ["{path}", "{path}.html"]}}
+hosts:
+  - {names: [rule.test], origin: files, rules: [{when: {path: ["*.html"]}, access: {allow: [192.0.2.7]}}]}
+  - {names: [route.test], origin: files, routes: [{path: /report.html, access: &a {allow: [192.0.2.7]}}, {path: /b.js.html, access: *a}]}`,
+		"d/a.js", "d/b.js.html", "d/report.html")
+	const office = " | X-Forwarded-For: 192.0.2.7"
+	for _, host := range []string{"rule.test", "route.test"} {
+		s.expect(host, "GET /b.js"+office+" > 200 | saw d/b.js.html", "GET /report"+office+" > 200", "GET /report/"+office+" > 200",
+			"GET /a.js > 200 | saw d/a.js", "GET /a.js > 200"+isHit, "GET /b.js > 404", "HEAD /b.js > 404",
+			"GET /report > 400", "GET /report.html.gz > 400", "GET /report.html > 403", "GET /b.js"+office+" > 200"+isHit)
+	}
+	s.expect("route.test", "GET /report/ > 404")
+	s.expect("rule.test", "GET /report/ > 400") // its index is restricted
+}
