@@ -46,8 +46,18 @@ func ApplyResponseRules(fields []Field, r *Request) []Field {
 	if !rules.Any() {
 		return fields
 	}
+	return r.applyEdits(fields, r.Route.ResponseEdits(), rules)
+}
+
+// ApplySecurityRules is ApplyResponseRules for edge's own redirects and errors, which get only
+// the route's CORS and security headers.
+func ApplySecurityRules(fields []Field, r *Request) []Field {
+	return r.applyEdits(fields, r.Route.SecurityEdits(), &route.Fields{})
+}
+
+// applyEdits applies edits, and the removals of rules.
+func (r *Request) applyEdits(fields []Field, edits []route.Edit, rules *route.Fields) []Field {
 	n := len(fields) // what came: placeholders speak of it, even of what is removed
-	edits := r.Route.ResponseEdits()
 	for _, e := range edits {
 		if e.IfMissing {
 			if _, there := Get(fields[:n], e.Name); there && !rules.Removes(e.Name) {

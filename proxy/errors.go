@@ -69,14 +69,14 @@ func (x *Exchange) Fail(status int, token, why string, more ...message.Field) {
 		return
 	}
 	body := strconv.Itoa(status) + " " + http.StatusText(status) + ": " + why + "\n"
-	x.WriteHeader(status, append([]message.Field{
+	x.WriteHeader(status, message.ApplySecurityRules(append([]message.Field{
 		{"content-type", "text/plain; charset=utf-8"},
 		{"content-length", strconv.Itoa(len(body))},
 		{"cache-control", "no-store"},
 		{"date", message.FormatDate(time.Now())},
 		x.proxy.proxyStatus(token),
 		x.proxy.CacheStatus(x.r),
-	}, more...))
+	}, more...), x.r))
 	if x.r.Method != http.MethodHead {
 		x.Write([]byte(body))
 	}

@@ -51,7 +51,9 @@ func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field,
 	}
 	if !q.repeatable() {
 		// This can be sent only once, so it skips the files and goes to the application.
-		i := slices.IndexFunc(rt.Fallbacks, func(origin string) bool { return p.readOnly == nil || !p.readOnly(origin) })
+		i := slices.IndexFunc(rt.Fallbacks, func(origin string) bool {
+			return (p.readOnly == nil || !p.readOnly(origin)) && rt.StatusAt(origin) == 0
+		})
 		if i >= 0 && q.origin == rt.Origin && rt.FallsBack(http.StatusNotFound) {
 			turnTo(rt.Fallbacks[i])
 		}
@@ -60,7 +62,7 @@ func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field,
 	q.withoutScratch()
 	var skipped discarded.Headers
 	for {
-		resp, fields, err := p.forwardOnce(q)
+		resp, fields, err := p.forwardWithStatus(q)
 		next := rt.NextOrigin(q.origin)
 		if err != nil || next == "" || resp.StatusCode >= 500 || !rt.FallsBack(resp.StatusCode) {
 			return resp, skipped.ApplyTo(fields), err
@@ -71,6 +73,28 @@ func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field,
 	}
 }
 
+// forwardWithStatus is forwardOnce with fallback.status applied. The ranges and validators of
+// an error page have nothing to do with those of the requested URL.
+func (p *Proxy) forwardWithStatus(q *originRequest) (*http.Response, []message.Field, error) {
+	status := q.route.StatusAt(q.origin)
+	if status == 0 {
+		return p.forwardOnce(q)
+	}
+	q.fields = slices.DeleteFunc(slices.Clone(q.fields), func(f message.Field) bool { return message.IsConditional(f.Name) })
+	resp, fields, err := p.forwardOnce(q)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		return resp, fields, err
+	}
+	resp.StatusCode, q.errorPage = status, true
+	fields = slices.DeleteFunc(fields, func(f message.Field) bool {
+		return f.Name == "etag" || f.Name == "last-modified" || f.Name == "accept-ranges"
+	})
+	if status >= 500 {
+		fields = message.Set(fields, "cache-control", "no-store")
+	}
+	return resp, fields, nil
+}
+
 // failing says whether a fetch brought no answer, or a 5xx that the route falls back on.
 func failing(rt *route.Route, resp *http.Response, err error) bool {
 	return err != nil || resp.StatusCode >= 500 && rt.FallsBack(resp.StatusCode)
@@ -78,11 +102,11 @@ func failing(rt *route.Route, resp *http.Response, err error) bool {
 
 // tryFallbacks returns the first answer of the origins after the failed one, and who gave it.
 func (p *Proxy) tryFallbacks(ctx context.Context, r *message.Request, failed string, asIs bool, early func(int, []message.Field)) (*http.Response, []message.Field, string) {
-	for next := r.Route.NextOrigin(failed); next != "" && ctx.Err() == nil; {
+	for next := r.Route.NextAfterFailure(failed); next != "" && ctx.Err() == nil; {
 		out := p.outgoingTo(ctx, r, asIs, next)
 		out.early = early
 		resp, fields, err := p.forward(&out)
-		if !failing(r.Route, resp, err) {
+		if err == nil && out.errorPage || !failing(r.Route, resp, err) {
 			return resp, fields, out.origin
 		}
 		if err == nil {
@@ -91,7 +115,7 @@ func (p *Proxy) tryFallbacks(ctx context.Context, r *message.Request, failed str
 		}
 		p.stats.FallbackErrors.Add(1)
 		p.log.Warn("cache: the fallback fails, too", "host", r.Host, "origin", out.origin, "err", err)
-		next = r.Route.NextOrigin(out.origin)
+		next = r.Route.NextAfterFailure(out.origin)
 	}
 	return nil, nil, ""
 }

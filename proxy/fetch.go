@@ -96,6 +96,8 @@ func (p *Proxy) forwardOnce(q *originRequest) (*http.Response, []message.Field, 
 		failure = ErrorType(err)
 	} else if isMislabelledPart(q, resp, fields) {
 		resp.StatusCode = http.StatusPartialContent
+	} else if p.IsLocal(q.origin) {
+		fields = q.redirectToSlash(resp, fields)
 	}
 	trace.From(q.request.Context()).AddFetch(q.origin, time.Since(start), failure)
 	return resp, fields, err

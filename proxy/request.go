@@ -87,6 +87,7 @@ type originRequest struct {
 	origin, target string
 	route          *route.Route
 	clientTarget   string // before the rewrite
+	errorPage      bool   // the response got its status from fallback.status
 	replacements   []route.Replacement
 	fields         []message.Field
 	keyed          bool                                     // Idempotency-Key is trusted

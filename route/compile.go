@@ -304,6 +304,7 @@ func compilePolicy(p *Policy) *Route {
 	r.Key.Headers = lower(c.Key.Headers)
 	r.Key.Cookies, r.Cookies = compileCookies(c.Key.Cookies)
 	r.requestEdits, r.responseEdits = compileEdits(&r.Request, false), compileEdits(&r.Response, true)
+	r.securityEdits = securityEdits(r.responseEdits)
 	r.keyPlaceholders()
 	r.rewrite, r.replace = compileRewrite(p.Rewrite), compileReplace(p.Replace)
 	r.compileFallback(p)

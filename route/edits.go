@@ -6,6 +6,7 @@ package route
 import (
 	"maps"
 	"slices"
+	"strings"
 )
 
 // Edit is one field of Fields.Set, Add or Default.
@@ -46,3 +47,19 @@ func (r *Route) RequestEdits() []Edit { return r.requestEdits }
 
 // ResponseEdits is RequestEdits for Response.
 func (r *Route) ResponseEdits() []Edit { return r.responseEdits }
+
+// SecurityEdits returns the ResponseEdits that also apply to edge's own redirects and errors.
+func (r *Route) SecurityEdits() []Edit { return r.securityEdits }
+
+// securityEdits selects CORS and browser security headers. Others may describe the content, or
+// be meant only for clients that pass the access checks.
+func securityEdits(edits []Edit) []Edit {
+	return slices.DeleteFunc(slices.Clone(edits), func(e Edit) bool {
+		switch strings.TrimSuffix(e.Name, "-report-only") {
+		case "vary", "timing-allow-origin", "content-security-policy", "permissions-policy", "referrer-policy", "strict-transport-security",
+			"x-frame-options", "x-permitted-cross-domain-policies", "x-robots-tag", "x-xss-protection":
+			return false
+		}
+		return !strings.HasPrefix(e.Name, "access-control-") && !strings.HasPrefix(e.Name, "cross-origin-")
+	})
+}

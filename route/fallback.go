@@ -29,7 +29,9 @@ type Fallback struct {
 	// statuses is written beside it, it is the page for those statuses. It is read with the
 	// configuration.
 	Page string `yaml:"page"`
-	// Status of that page. Default: the status that it replaces, or 502, 503 or 504.
+	// Status of that page. Written beside origins and without page, it replaces a 200 of the
+	// last origin, which then serves error pages. Default: a page gets the status that it replaces,
+	// and an origin keeps its own.
 	Status int `yaml:"status"`
 	// Pages are files by status (404) or class (5xx). They replace the body of such responses,
 	// whether an origin or the edge made them.
@@ -37,6 +39,8 @@ type Fallback struct {
 
 	// Resolved is Page and Pages by status, once the route is compiled.
 	Resolved map[string]ErrorPage `yaml:"-"`
+	// OriginStatus is Status if it is meant for the last of Origins, once the route is compiled.
+	OriginStatus int `yaml:"-"`
 }
 
 // ErrorPage is a file that is sent in place of an error response.
@@ -61,6 +65,11 @@ func (f Fallback) resolved() Fallback {
 	if f.Origin != "" {
 		f.Origins = []string{f.Origin}
 	}
+	if f.HasOrigins() && f.Page == "" && f.Status >= 400 {
+		if f.OriginStatus = f.Status; f.Status < 500 { // not for an inherited outage page
+			f.Status = 0
+		}
+	}
 	if f.Page != "" && len(f.Statuses) > 0 {
 		for _, status := range f.Statuses {
 			f.Resolved[strconv.Itoa(status)] = ErrorPage{file: f.Page, Status: f.Status}
@@ -78,7 +87,7 @@ func (f Fallback) resolved() Fallback {
 func mergeFallback(host, path Fallback) Fallback {
 	host, out := host.resolved(), path.resolved()
 	if out.Origins == nil {
-		out.Origins = host.Origins
+		out.Origins, out.OriginStatus = host.Origins, host.OriginStatus
 	}
 	if out.Statuses == nil {
 		out.Statuses = host.Statuses
@@ -94,6 +103,10 @@ func mergeFallback(host, path Fallback) Fallback {
 func (r *Route) compileFallback(p *Policy) {
 	f := p.Fallback.resolved()
 	r.Fallbacks = slices.DeleteFunc(slices.Clone(f.Origins), func(name string) bool { return name == p.Origin })
+	// A 5xx belongs to the outage page if there is one, even an inherited one.
+	if f.OriginStatus != 0 && (f.OriginStatus < 500 || f.Page == "") && f.Origins[len(f.Origins)-1] != p.Origin {
+		r.errorOriginStatus = f.OriginStatus
+	}
 	r.fallbackStatuses = f.Statuses
 	if f.Statuses == nil {
 		r.fallbackStatuses = []int{502, 503, 504}
@@ -114,6 +127,24 @@ func (r *Route) NextOrigin(after string) string {
 		return r.Fallbacks[i]
 	}
 	return ""
+}
+
+// StatusAt returns the status that replaces a 200 of a fallback origin, or 0.
+func (r *Route) StatusAt(origin string) int {
+	if r.errorOriginStatus == 0 || origin != r.Fallbacks[len(r.Fallbacks)-1] {
+		return 0
+	}
+	return r.errorOriginStatus
+}
+
+// NextAfterFailure is NextOrigin after an outage. It leaves out an origin that only has the
+// page for a 4xx: an outage must not be reported as "not found".
+func (r *Route) NextAfterFailure(failed string) string {
+	next := r.NextOrigin(failed)
+	if r.StatusAt(next)/100 == 4 && !slices.ContainsFunc(r.fallbackStatuses, func(status int) bool { return status >= 500 }) {
+		return ""
+	}
+	return next
 }
 
 // PageFor returns the page that replaces responses with a status.

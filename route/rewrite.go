@@ -42,6 +42,18 @@ func (r *Route) TargetAt(origin, raw string) string {
 	return r.rewriteAt(origin).apply(raw, r.captures)
 }
 
+// WithSlash adds a trailing slash to the path of a client's target. It reports false if there
+// is one already, or if the result would not lead to the given directory of the origin.
+func (r *Route) WithSlash(origin, raw, directory string) (location string, ok bool) {
+	path, _, _ := strings.Cut(raw, "?")
+	if w := r.rewriteAt(origin); strings.HasSuffix(path, "/") || w != nil && (w.fixed() || !r.captures.hasPath(path+"/", nil)) {
+		return "", false
+	}
+	location = path + "/" + raw[len(path):]
+	reached, _, _ := strings.Cut(r.TargetAt(origin, location), "?")
+	return string(sameHost(appendVisible(nil, location))), reached == strings.TrimSuffix(directory, "/")+"/"
+}
+
 func (r *Route) rewriteAt(origin string) *rewriter {
 	if origin == r.Origin {
 		return r.rewrite

@@ -112,12 +112,14 @@ type Route struct {
 	published                   bool // see Version
 	version                     func() string
 	requestEdits, responseEdits []Edit
+	securityEdits               []Edit
 	replace                     *Replace
 
-	fallbackStatuses []int
-	fallbackRewrite  *rewriter
-	outagePage       ErrorPage
-	errorPages       map[string]ErrorPage // by status or class
+	fallbackStatuses  []int
+	errorOriginStatus int // see StatusAt
+	fallbackRewrite   *rewriter
+	outagePage        ErrorPage
+	errorPages        map[string]ErrorPage // by status or class
 }
 
 // defaultMethods is what Allow fields say where no methods are configured.

@@ -176,6 +176,9 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 	}
 	asked := x.asked()
 	if location, status, ok := matched.Redirect(&asked); ok {
+		if applied, err := matched.Apply(&asked); err == nil { // for the CORS headers of rules
+			req.Route = applied
+		}
 		x.redirect(location, status)
 		return v, true
 	}
@@ -313,6 +316,7 @@ func (x *Exchange) plain(status int, body string) Decision {
 	x.Status, x.Reply.Status = status, status
 	mediaType := "text/plain; charset=utf-8"
 	if rt := x.Request.Route; rt != nil {
+		x.Reply.Fields = message.ApplySecurityRules(x.Reply.Fields, &x.Request)
 		if page, ok := rt.RefusalPage(status); ok {
 			mediaType, body = page.Type, page.Body
 		}

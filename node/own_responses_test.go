@@ -1,0 +1,84 @@
+package node
+
+import "testing"
+
+func TestOwnResponsesGetCORSAndSecurityHeaders(t *testing.T) {
+	dead, _ := alwaysAnswers(t, 0)
+	s := startRuleSite(t, `
+origins: {dead: {url: `+dead+`, breaker: {off: true}}}
+hosts:
+  - names: [a.test]
+    origin: dead
+    methods: [GET, POST]
+    body_bytes: 10
+    response: {set: {Content-Security-Policy: sandbox, Cache-Control: max-age=9, Content-Type: image/png, Set-Cookie: member=1}}
+    redirects: [{path: /old, to: /new}]
+    routes:
+      - {path: /rate, access: {rates: [{requests: 1, per: 1h}]}}
+      - {path: /closed, access: {allow: []}}
+      - {path: /staff, access: {users: {alice: "`+aliceHash+`"}}}
+    rules: [{when: {headers: ["Origin=https://app.test"]}, response: {set: {Access-Control-Allow-Origin: "{header.Origin}"}, add: {Vary: Origin}}}]`)
+	const from = " | Origin: https://app.test > "
+	const want = " | Access-Control-Allow-Origin: https://app.test | Vary: Origin | Content-Security-Policy: sandbox | Content-Type: text/plain* | !Set-Cookie"
+	s.expect("a.test", "GET /old"+from+"308 | !Cache-Control"+want, "GET /old | Origin: https://other.test > 308 | !Access-Control-Allow-Origin")
+	for _, c := range [][2]string{
+		{"GET /rate", "502"}, {"GET /rate", "429"}, {"POST /a", "502"}, {"GET /closed", "403"}, {"GET /staff", "401"},
+		{"GET /staff" + asBob, "401"}, {"PUT /a", "405"}, {"POST /a | Content-Length: 11", "413"},
+	} {
+		s.expect("a.test", c[0]+from+c[1]+" | Cache-Control: no-store"+want)
+	}
+}
+
+func TestSlashRedirectKeepsTheClientsPath(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {web: {url: WEB}, files: {directory: DIR/d}, below: {directory: DIR, try: ["/d{path}"]}}
+hosts:
+  - names: [a.test]
+    origin: files
+    routes:
+      - {path: /docs/*, rewrite: {strip_prefix: /docs}}
+      - {path: /pass/*, rewrite: {strip_prefix: /pass, add_prefix: /guide}, cache: {bypass: true}}
+      - {path: /to/*, rewrite: {to: "/{1}"}}
+      - {path: /exact, rewrite: {strip_prefix: /exact}}
+      - {path: /spa/*, rewrite: {to: /}}
+      - {path: /app/*, origin: web, rewrite: {strip_prefix: /app}}
+  - {names: [try.test], origin: below}`, "d/index.html", "d/guide/index.html", "d/guide/one/index.html")
+	s.expect("a.test", "GET /docs/guide?a=1 > 301 | Location: /docs/guide/?a=1", "GET /docs/guide/ > 200 | saw d/guide/index.html",
+		"GET /docs?a=1 > 301 | Location: /docs/?a=1 | !ETag", "GET /docs | Range: bytes=0-1 > 301", "GET /docs/ > 200 | saw d/index.html",
+		"HEAD /pass > 301 | Location: /pass/", "GET /pass/one > 301 | Location: /pass/one/", "GET /to/guide > 301 | Location: /to/guide/",
+		"GET /exact > 200", "GET /spa/a > 200", "GET /app > 200 | saw GET /")
+	s.expect("try.test", "GET /guide > 301 | Location: /guide/")
+}
+
+func TestFallbackStatusWithOrigins(t *testing.T) {
+	b := startFakeBucket(t, "a", "404.html")
+	dead, _ := alwaysAnswers(t, 0)
+	s := startRuleSite(t, `
+origins:
+  bucket: {`+b.settings+`}
+  errors: {`+b.settings+`, try: [/404.html]}
+  files: {directory: DIR/d}
+  web: {url: WEB}
+  dead: {url: `+dead+`, breaker: {off: true}}
+hosts:
+  - names: [a.test]
+    origin: bucket
+    fallback: {statuses: [403, 404], origins: [files, errors], status: 404}
+    routes:
+      - {path: /pass, cache: {bypass: true}}
+      - {path: /down, origin: dead, fallback: {origins: [errors], status: 404}}
+      - {path: /app, fallback: {origins: [web]}}
+      - {path: /gone, fallback: {origins: [web], status: 410}}
+  - names: [down.test]
+    origin: dead
+    fallback: {origin: web, status: 503}
+    routes: [{path: /text, replace: {texts: {a: b}}}, {path: /page, fallback: {page: DIR/d/old}}]
+  - {names: [page.test], origin: dead, fallback: {origin: web, page: DIR/d/old, status: 503}}`, "secret", "d/old")
+	for _, request := range []string{"GET /b", "GET /b", "GET /c | Range: bytes=1-2", "GET /pass | Range: bytes=1-2", `GET /pass | If-None-Match: "1"`} {
+		s.expect("a.test", request+" > 404 | saw 404.html | !ETag")
+	}
+	s.expect("a.test", "GET /a > 200", "GET /old > 200", "HEAD /d > 404", "GET /down > 502", "GET /app > 200",
+		"GET /gone > 410", "GET /gone > 410"+isHit, "POST /gone > 405")
+	s.expect("down.test", "GET /a > 503 | saw GET /a | Cache-Control: no-store", "GET /text > 503 | X-Origin: web", "GET /page > 200")
+	s.expect("page.test", "GET /a > 200")
+}

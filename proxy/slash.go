@@ -1,0 +1,34 @@
+package proxy
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"edgecdn/message"
+)
+
+// redirectToSlash makes the trailing-slash redirect of a directory or published site from the
+// client's path. These origins know only the rewritten path: with /docs stripped, they would
+// redirect /docs/guide to /guide/, and serve /docs although its relative links need the slash.
+func (q *originRequest) redirectToSlash(resp *http.Response, fields []message.Field) []message.Field {
+	path, _, _ := strings.Cut(q.target, "?")
+	location, _ := message.Get(fields, "location")
+	location, _, _ = strings.Cut(location, "?")
+	addsSlash := strings.HasPrefix(location, "/") && strings.HasSuffix(location, path+"/")
+	isIndex := strings.HasSuffix(path, "/") && (resp.StatusCode/100 == 2 || resp.StatusCode == http.StatusNotModified) &&
+		q.route.Credentials.Signature == nil // the signature would not fit the new path
+	if !addsSlash && !isIndex {
+		return fields
+	}
+	location, ok := q.route.WithSlash(q.origin, q.clientTarget, path)
+	if !ok {
+		return fields
+	}
+	if isIndex {
+		_ = resp.Body.Close() // replaced
+		resp.StatusCode, resp.ContentLength, resp.Body = http.StatusMovedPermanently, 0, http.NoBody
+		fields = slices.DeleteFunc(fields, func(f message.Field) bool { return f.Name != "cache-control" && f.Name != "surrogate-control" })
+	}
+	return message.Set(fields, "location", location)
+}
