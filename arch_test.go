@@ -47,7 +47,7 @@ var allowedImports = map[string][]string{
 	"cmd/edge":              {"certs", "preload", "admin", "cache/store", "config", "dnsgeo", "node", "purge", "server", "publish", "view"},
 	"cmd/origin":            {"cmd/origin/script"},
 	"cmd/origin/script":     {},
-	"config":                {"server", "server/gate", "route", "access", "cache", "cache/store", "origin", "admin", "cluster", "dnsgeo", "stream", "publish"},
+	"config":                {"server", "server/gate", "route", "access", "cache", "cache/store", "origin", "pool", "admin", "cluster", "dnsgeo", "stream", "publish"},
 	"dnsgeo":                {},
 	"e2e":                   {},
 	"e2e/relay":             {},
