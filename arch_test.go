@@ -25,7 +25,7 @@ const module = "edgecdn"
 // beside the leaves; "*" is all.
 var allowedImports = map[string][]string{
 	"":                      {},
-	"access":                {"route", "access/signedurl"},
+	"access":                {"route", "message", "access/signedurl"},
 	"access/htpasswd":       {},
 	"access/signedurl":      {},
 	"admin":                 {"certs", "preload", "purge", "publish", "view"},

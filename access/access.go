@@ -1,6 +1,17 @@
-// Package access says who may ask: a verdict on each request before anything is
-// looked up: the method, the client's address, how often it asks, its password or
-// signature. What is not configured costs nothing.
+// Package access decides whether a request may be served: by method, client address, rate,
+// signed URL, password and forward authentication. The request's route says which checks
+// apply; a check that is not configured costs nothing.
+//
+// Before any cache lookup, the server calls these in order:
+//
+//	DropIdentity      before rules see the request's headers
+//	Check             address, rate and method; never blocks
+//	CheckCredentials  signature and known passwords; never blocks
+//	Authorize         only after NeedsHandler: password hashing and forward authentication
+//
+// An allowed request no longer has the signature or password that was checked, and its
+// identity headers come only from the login service. The cache and the proxy therefore need
+// no knowledge of credentials. A check that cannot be completed refuses the request.
 package access
 
 import (
@@ -13,32 +24,33 @@ import (
 	"edgecdn/route"
 )
 
-// Action is what an engine does with a request.
+// Action is what the server must do with a request.
 type Action uint8
 
-// The three actions.
+// The actions.
 const (
-	// Allow: look it up, then hand it to the handler.
+	// Allow: serve the request.
 	Allow Action = iota
-	// Deny: answer with the verdict's status.
+	// Deny: respond with the verdict's status.
 	Deny
-	// NeedsHandler: the verdict wants work that may block, so the request must
-	// not be answered inline; the handler decides.
+	// NeedsHandler: a check may block. Skip the inline lookup and call Authorize.
 	NeedsHandler
+	// Responded: the request is refused, and Authorize has written the response.
+	Responded
 )
 
-// Verdict is what access says of a request. The zero value allows it.
+// Verdict is the result of a check. The zero value allows the request.
 type Verdict struct {
 	Action Action
-	// Status to answer with, for Deny.
+	// Status to respond with, for Deny.
 	Status int
-	// Allow is the value of the Allow field that goes with a 405 (RFC 9110 15.5.6).
+	// Allow is the value of the Allow header that goes with a 405 (RFC 9110 15.5.6).
 	Allow string
 	// Challenge is the value of WWW-Authenticate, for a 401.
 	Challenge string
 	// RetryAfter is how long the client should wait, for a 429.
 	RetryAfter time.Duration
-	// Reason says in a few words, to people, why.
+	// Reason explains a refusal in a few words.
 	Reason string
 }
 
@@ -46,15 +58,15 @@ type Verdict struct {
 type Stats struct {
 	// Addresses counts requests refused because of the client's address.
 	Addresses atomic.Uint64
-	// Rates counts requests refused because the client asks too often.
+	// Rates counts requests refused by a rate limit.
 	Rates atomic.Uint64
-	// Passwords, Signatures and Asks count requests that failed these checks.
-	Passwords, Signatures, Asks atomic.Uint64
+	// Passwords, Signatures and ForwardAuth count requests that failed these checks.
+	Passwords, Signatures, ForwardAuth atomic.Uint64
 	// PasswordQueue counts requests that got no turn to have their password verified.
 	PasswordQueue atomic.Uint64
 }
 
-// Access checks requests and remembers how often clients have asked. Its methods
+// Access checks requests and keeps the state of rate limits. Its methods
 // may be called from any goroutine.
 type Access struct {
 	stats   Stats
@@ -63,13 +75,13 @@ type Access struct {
 	hashers hashQueue
 }
 
-// New returns an Access that has seen nobody.
+// New returns an Access with unused rate limits.
 func New() *Access { return &Access{hashers: hashQueue{free: max(1, runtime.GOMAXPROCS(0)/2)}} }
 
 // Stats returns the counters.
 func (a *Access) Stats() *Stats { return &a.stats }
 
-// Check says whether a request may be asked of a route by a client. It does no
+// Check applies a route's address lists, rate limits and methods. It does no
 // I/O, never waits and, when it allows, allocates nothing. Only CONNECT, whose
 // target names no path, may come with a nil route. A client without an address (on
 // a unix socket) is in no list and has no rate.

@@ -1,125 +1,89 @@
 package access
 
-// credentials.go checks signed URLs and passwords.
+// credentials.go runs a route's checks in order: signature, password, forward authentication.
 
 import (
-	"bytes"
 	"context"
-	"encoding/base64"
 	"errors"
-	"net/netip"
-	"strings"
+	"net/http"
 	"time"
 
 	"edgecdn/access/signedurl"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
-// credentialsBytesMax limits name and password together: some hashes cost more for long ones.
-const credentialsBytesMax = 384
-
-// CheckSignature verifies a signed URL and returns the target without its signature.
-func (a *Access) CheckSignature(s *signedurl.Verifier, r *signedurl.Request) (target string, v Verdict) {
-	target, err := s.Verify(r, time.Now())
-	if err == nil {
-		return target, Verdict{}
+// CheckCredentials runs the checks that cannot block, and removes the credentials that passed
+// from r. After NeedsHandler, Authorize must follow. realms are those of r's host.
+func (a *Access) CheckCredentials(r *message.Request, realms []route.Realm) (v Verdict) {
+	required := &r.Route.Credentials
+	if r.Method == "PURGE" && r.Route.Respond == nil {
+		return v // needs a token or an address of purge_from instead
 	}
-	a.stats.Signatures.Add(1)
-	v = Verdict{Action: Deny, Status: 403, Reason: err.Error()}
-	if errors.Is(err, signedurl.ErrExpired) {
-		v.Status = 410
+	if required.Signature != nil {
+		if v = a.checkSignature(r); v.Action == Deny {
+			return v
+		}
 	}
-	return r.Target, v
+	authorization, _ := r.Field("authorization")
+	ours, unverified := true, []*route.Passwords(nil)
+	if required.Passwords != nil {
+		v = a.checkPassword(required.Passwords, authorization)
+	} else {
+		ours, unverified = recognizePassword(realms, r.Target, authorization)
+	}
+	switch {
+	case v.Action != Allow:
+	case required.Ask != nil || unverified != nil:
+		v.Action = NeedsHandler
+	case ours:
+		dropAuthorization(r)
+	}
+	return v
 }
 
-// CheckPassword judges an Authorization field without blocking or allocating. NeedsHandler
-// means that the password is new, and VerifyPassword has to decide.
-func (a *Access) CheckPassword(p *route.Passwords, authorization string) Verdict {
-	var buffer [credentialsBytesMax]byte
-	switch name, password, ok := parseBasic(&buffer, authorization); {
-	case !ok:
-		return a.challenge(p, "a password is required")
-	case p.Verified(name, password):
-		return Verdict{}
+// Authorize runs the checks that may block: a password hash and forward authentication. It
+// returns Allow, Deny or Responded. Only a route with access.ask uses w and send.
+func (a *Access) Authorize(ctx context.Context, w http.ResponseWriter, r *message.Request, realms []route.Realm, send Subrequest) (v Verdict) {
+	required, ours := &r.Route.Credentials, true
+	if authorization, _ := r.Field("authorization"); required.Passwords != nil {
+		v = a.verifyPassword(ctx, required.Passwords, authorization, r.Client.Addr())
+	} else {
+		ours, v = a.verifyUnsolicited(ctx, realms, r.Target, authorization, r.Client.Addr())
 	}
-	return Verdict{Action: NeedsHandler}
-}
-
-// VerifyPassword computes the password's hash. At most half of the cores do that at a
-// time, so that guessing cannot stop other requests.
-func (a *Access) VerifyPassword(ctx context.Context, p *route.Passwords, authorization string, client netip.Addr) Verdict {
-	if v := a.CheckPassword(p, authorization); v.Action != NeedsHandler {
+	if v.Action == Deny {
 		return v
 	}
-	if !a.hashers.acquire(ctx, client) {
-		return a.queueFull()
+	if ours {
+		dropAuthorization(r)
 	}
-	defer a.hashers.release()
-	name, password, _ := parseBasic(new([credentialsBytesMax]byte), authorization)
-	// A request ahead in the queue may have verified the same password.
-	if p.Verified(name, password) || p.Verify(name, password) {
+	if required.Ask != nil {
+		return a.forwardAuth(ctx, w, r, send)
+	}
+	return v
+}
+
+// AssumeAuthorized replaces Authorize for a request that is only explained, never served.
+func AssumeAuthorized(r *message.Request) {
+	if r.Route.Credentials.Passwords != nil {
+		dropAuthorization(r)
+	}
+}
+
+func dropAuthorization(r *message.Request) { r.Fields = message.Drop(r.Fields, "authorization") }
+
+// checkSignature verifies a signed URL and removes the signature from r.Target.
+func (a *Access) checkSignature(r *message.Request) Verdict {
+	signed := signedurl.Request{Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Client: r.Client.Addr()}
+	unsigned, err := r.Route.Credentials.Signature.Verify(&signed, time.Now())
+	if err == nil {
+		r.Target = unsigned
 		return Verdict{}
 	}
-	return a.challenge(p, "wrong user name or password")
-}
-
-// RecognizePassword reports whether a request that needs no password carries one of the host's
-// passwords anyway. Without a hash that may be uncertain; unverified are then the users to try.
-func RecognizePassword(realms []route.Realm, target, authorization string) (ours bool, unverified []*route.Passwords) {
-	var buffer [credentialsBytesMax]byte
-	name, password, ok := parseBasic(&buffer, authorization)
-	if !ok {
-		return false, nil
+	a.stats.Signatures.Add(1)
+	v := Verdict{Action: Deny, Status: http.StatusForbidden, Reason: err.Error()}
+	if errors.Is(err, signedurl.ErrExpired) {
+		v.Status = http.StatusGone
 	}
-	for _, realm := range realms {
-		if realm.Passwords.Verified(name, password) {
-			return true, nil
-		}
-	}
-	for _, realm := range realms {
-		if strings.HasPrefix(target, realm.Prefix) && !realm.Passwords.Rejected(name, password) {
-			unverified = append(unverified, realm.Passwords)
-		}
-	}
-	return false, unverified
-}
-
-// VerifyUnsolicited is RecognizePassword with hashing. It refuses only if the queue is full.
-func (a *Access) VerifyUnsolicited(ctx context.Context, realms []route.Realm, target, authorization string, client netip.Addr) (ours bool, v Verdict) {
-	ours, unverified := RecognizePassword(realms, target, authorization)
-	if unverified == nil {
-		return ours, v
-	}
-	if !a.hashers.acquire(ctx, client) {
-		return false, a.queueFull()
-	}
-	defer a.hashers.release()
-	ours, unverified = RecognizePassword(realms, target, authorization) // again, after the wait
-	name, password, _ := parseBasic(new([credentialsBytesMax]byte), authorization)
-	for _, p := range unverified {
-		ours = ours || p.Verify(name, password)
-	}
-	return ours, v
-}
-
-func (a *Access) queueFull() Verdict {
-	a.stats.PasswordQueue.Add(1)
-	return Verdict{Action: Deny, Status: 503, RetryAfter: time.Second, Reason: "too many password checks are waiting"}
-}
-
-func (a *Access) challenge(p *route.Passwords, reason string) Verdict {
-	a.stats.Passwords.Add(1)
-	return Verdict{Action: Deny, Status: 401, Challenge: p.Challenge, Reason: reason}
-}
-
-// parseBasic decodes Basic credentials (RFC 7617) into buffer.
-func parseBasic(buffer *[credentialsBytesMax]byte, authorization string) (name, password []byte, ok bool) {
-	scheme, encoded, _ := strings.Cut(authorization, " ")
-	encoded = strings.Trim(encoded, " =")
-	if !strings.EqualFold(scheme, "Basic") || len(encoded) > base64.RawStdEncoding.EncodedLen(len(buffer)) {
-		return nil, nil, false
-	}
-	n, err := base64.RawStdEncoding.Decode(buffer[:], []byte(encoded))
-	name, password, ok = bytes.Cut(buffer[:n], []byte(":"))
-	return name, password, ok && err == nil
+	return v
 }

@@ -174,7 +174,7 @@ func (emit emitter) access(s *access.Stats) {
 	emit.counter(name, help, s.Passwords.Load(), admin.Label{Name: "reason", Value: "password"})
 	emit.counter(name, help, s.PasswordQueue.Load(), admin.Label{Name: "reason", Value: "password_queue"})
 	emit.counter(name, help, s.Signatures.Load(), admin.Label{Name: "reason", Value: "signature"})
-	emit.counter(name, help, s.Asks.Load(), admin.Label{Name: "reason", Value: "ask"})
+	emit.counter(name, help, s.ForwardAuth.Load(), admin.Label{Name: "reason", Value: "ask"})
 }
 
 func (emit emitter) admin(s *admin.Stats) {

@@ -171,9 +171,7 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 		x.Refuse(http.StatusMisdirectedRequest, "this host wants a client certificate, which this connection was not asked for: connect to it by its name")
 		return v, true
 	}
-	if len(matched.Copied) > 0 {
-		x.dropCopied()
-	}
+	access.DropIdentity(req)
 	asked := x.asked()
 	if location, status, ok := matched.Redirect(&asked); ok {
 		if applied, err := matched.Apply(&asked); err == nil { // for the CORS headers of rules
@@ -214,7 +212,7 @@ func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
 		return v, true
 	}
 	if x.realms = g.secrets(req.Host).Realms; matched.Credentials.Required() || x.realms != nil {
-		if v = x.checkCredentials(); v.Action == access.Deny {
+		if v = g.hooks.Credentials.CheckCredentials(req, x.realms); v.Action == access.Deny {
 			x.deny(v)
 			return v, true
 		}

@@ -18,7 +18,7 @@ func TestPasswordQueueIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		status := func(authorization string) int {
-			return a.VerifyPassword(t.Context(), p, authorization, netip.Addr{}).Status
+			return a.verifyPassword(t.Context(), p, authorization, netip.Addr{}).Status
 		}
 		for field, want := range map[string]int{right: 0, wrong: 401, "": 401, "Basic !": 401, "Bearer Ym9iOm90aGVy": 401,
 			"Basic " + strings.Repeat("Ojo6", 128): 401, "Basic " + strings.Repeat("Ojo6", 129): 401} {
@@ -40,7 +40,7 @@ func TestPasswordQueueIsBounded(t *testing.T) {
 				t.Errorf("after the wait: %d", got)
 			}
 		}
-		if n := testing.AllocsPerRun(100, func() { a.CheckPassword(p, right) }); n != 0 {
+		if n := testing.AllocsPerRun(100, func() { a.checkPassword(p, right) }); n != 0 {
 			t.Errorf("a known password allocates %v times", n)
 		}
 	})

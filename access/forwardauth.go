@@ -1,0 +1,79 @@
+package access
+
+// forwardauth.go lets a login service decide on each request (access.ask).
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"edgecdn/internal/target"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// Subrequest sends a GET for path to the origin of r, with r's forwarded headers as changed by
+// edit. It returns the headers of a 2xx response. Otherwise it writes the response, or an
+// error, to w and returns false. Package proxy implements it.
+type Subrequest func(ctx context.Context, w http.ResponseWriter, r *message.Request, path string, edit func([]message.Field) []message.Field) ([]message.Field, bool)
+
+// DropIdentity removes the headers that only a login service may set. It must run before
+// rules look at the request.
+func DropIdentity(r *message.Request) {
+	if len(r.Route.Copied) > 0 {
+		r.Fields = slices.DeleteFunc(r.Fields, func(f message.Field) bool { return r.Route.IsCopied(f.Name) })
+	}
+}
+
+func (a *Access) forwardAuth(ctx context.Context, w http.ResponseWriter, r *message.Request, send Subrequest) Verdict {
+	if target.HasDotSegment(r.Target) { // the service and the origin could read /public/../admin differently
+		return Verdict{Action: Deny, Status: http.StatusBadRequest, Reason: "ambiguous path"}
+	}
+	r.DropConnectionFields()
+	service, sub := r.Route.Credentials.Ask, r.Clone()
+	// The route's rules are for the site: a TTL or a fallback must not apply to a refusal.
+	sub.Route = &route.Route{Origin: service.Origin, HSTS: r.Route.HSTS, Response: route.Fields{Remove: r.Route.Response.Remove}}
+	sub.Authority = sub.Host // one spelling, the one that chose the route
+	sub.Outcome = message.Outcome{Detail: "ask"}
+	response, ok := send(ctx, w, sub, service.Path, func(fields []message.Field) []message.Field { return describeRequest(fields, sub) })
+	if !ok {
+		a.stats.ForwardAuth.Add(1)
+		return Verdict{Action: Responded, Reason: "not authorised by origin " + service.Origin}
+	}
+	copyIdentity(r, response)
+	return Verdict{}
+}
+
+// describeRequest adds the headers that services written for Traefik and Caddy (X-Forwarded-*)
+// and for nginx (X-Original-*) read, and removes those that only apply to the real request.
+func describeRequest(fields []message.Field, r *message.Request) []message.Field {
+	fields = slices.DeleteFunc(fields, func(f message.Field) bool {
+		name := strings.ReplaceAll(f.Name, "_", "-") // as CGI reads it
+		return message.IsConditional(name) || strings.HasPrefix(name, "content-") || strings.HasPrefix(name, "x-original-")
+	})
+	if r.AcceptsEvents() { // the header timeout does not apply to event streams, but must here
+		fields = message.Drop(fields, "accept")
+	}
+	return append(fields, []message.Field{
+		{"x-forwarded-method", r.Method}, {"x-forwarded-uri", r.Target},
+		{"x-original-method", r.Method}, {"x-original-uri", r.Target},
+		{"x-original-url", r.Scheme + "://" + r.Host + r.Target},
+	}...)
+}
+
+// copyIdentity adds the headers under ask.copy to the request. If one of them is not in the
+// cache key, the response is personal, so the request bypasses the cache.
+func copyIdentity(r *message.Request, response []message.Field) {
+	personal := false
+	for _, f := range response {
+		if slices.Contains(r.Route.Credentials.Ask.Copy, f.Name) {
+			r.Fields = append(r.Fields, message.Field{strings.Clone(f.Name), strings.Clone(f.Value)})
+			personal = personal || !slices.Contains(r.Route.Key.Headers, f.Name)
+		}
+	}
+	if personal {
+		r.Route = new(*r.Route)
+		r.Route.Bypass = true
+	}
+}

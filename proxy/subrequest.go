@@ -1,0 +1,40 @@
+package proxy
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"edgecdn/internal/target"
+	"edgecdn/message"
+)
+
+// Subrequest sends a GET without a body for path to the origin of r, and returns the headers
+// of a 2xx response. edit changes the headers that would be sent for r itself. Any other
+// response, or an error, is written to w with Cache-Control: no-store, and ok is false.
+func (p *Proxy) Subrequest(ctx context.Context, w http.ResponseWriter, r *message.Request, path string, edit func([]message.Field) []message.Field) (fields []message.Field, ok bool) {
+	// With the origin's try list, a 403 would lead on to another page and become a 200.
+	out := p.outgoing(target.WithExact(ctx), r, true)
+	out.request.Method, out.target, out.fields = http.MethodGet, path, edit(out.fields)
+	x := &Exchange{proxy: p, w: w, hr: out.request, r: r}
+	if p.Looped(r) {
+		x.failLoop()
+		return nil, false
+	}
+	sent := time.Now()
+	resp, fields, err := p.forward(&out)
+	switch {
+	case err != nil:
+		p.stats.FetchErrors.Add(1)
+		x.FailFetch(err)
+	case resp.StatusCode/100 != 2:
+		got := p.Receive(r, resp, fields, sent)
+		got.Fields = message.Set(got.Fields, "cache-control", "no-store")
+		x.Relay(&got)
+	default:
+		defer discard(resp)
+		return slices.Clone(fields), true
+	}
+	return nil, false
+}
