@@ -5,6 +5,7 @@ package access
 import (
 	"context"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -42,6 +43,9 @@ func (a *Access) forwardAuth(ctx context.Context, w http.ResponseWriter, r *mess
 		return Verdict{Action: Responded, Reason: "not authorised by origin " + service.Origin}
 	}
 	copyIdentity(r, response)
+	if !r.Route.Response.Removes("set-cookie") {
+		r.SetCookies = append(r.SetCookies, message.Values(response, "set-cookie")...)
+	}
 	return Verdict{}
 }
 
@@ -49,11 +53,14 @@ func (a *Access) forwardAuth(ctx context.Context, w http.ResponseWriter, r *mess
 // and for nginx (X-Original-*) read, and removes those that only apply to the real request.
 func describeRequest(fields []message.Field, r *message.Request) []message.Field {
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool {
-		name := strings.ReplaceAll(f.Name, "_", "-") // as CGI reads it
+		name := strings.ReplaceAll(strings.ReplaceAll(f.Name, "_", "-"), ".", "-") // as CGI and PHP read it
 		return message.IsConditional(name) || strings.HasPrefix(name, "content-") || strings.HasPrefix(name, "x-original-")
 	})
 	if r.AcceptsEvents() { // the header timeout does not apply to event streams, but must here
 		fields = message.Drop(fields, "accept")
+	}
+	if address, ok := message.Get(fields, "x-forwarded-for"); ok {
+		fields = message.Set(fields, "x-real-ip", address)
 	}
 	return append(fields, []message.Field{
 		{"x-forwarded-method", r.Method}, {"x-forwarded-uri", r.Target},
@@ -77,3 +84,26 @@ func copyIdentity(r *message.Request, response []message.Field) {
 		r.Route.Bypass = true
 	}
 }
+
+// MakePrivate keeps a response that carries a login service's cookies out of shared caches
+// between edge and the client. The browser's own TTL is unchanged.
+func MakePrivate(h http.Header) {
+	directives := []string{"private"}
+	for _, directive := range cacheDirective.FindAllString(strings.Join(h["Cache-Control"], ","), -1) {
+		directive = strings.TrimSpace(directive)
+		switch name, _, _ := strings.Cut(strings.ToLower(directive), "="); name {
+		case "", "public", "private", "s-maxage":
+		default:
+			directives = append(directives, directive)
+		}
+	}
+	h.Set("Cache-Control", strings.Join(directives, ", "))
+	for name := range h { // these take precedence over Cache-Control
+		if name == "Surrogate-Control" || name == "X-Accel-Expires" || strings.HasSuffix(name, "-Cache-Control") {
+			delete(h, name)
+		}
+	}
+}
+
+// cacheDirective matches up to the next comma that is not quoted.
+var cacheDirective = regexp.MustCompile(`(?:"[^"]*"|[^,])+`)

@@ -19,6 +19,7 @@ const (
 func startGuardedOrigin(t *testing.T) *lastingOrigin {
 	o := startLastingOrigin(t, true)
 	o.HandleFunc("/verify", func(w http.ResponseWriter, r *http.Request) {
+		w.Header()["Set-Cookie"] = r.Header["X-Renew"]
 		if user := r.Header.Get("X-Token"); user == "" {
 			w.WriteHeader(http.StatusUnauthorized)
 		} else if user != "guest" {
@@ -88,6 +89,29 @@ func TestCredentialsGuardEveryKindOfExchange(t *testing.T) {
 	}
 	openCall(t, n, "h2", "/grpc", grpcMessage(""), "Authorization", "Basic YWxpY2U6bm8=").wantStatus(t, "16", "password")
 	wantUser(t, openCall(t, n, "h2", "/grpc", grpcMessage(""), as("")...).resp, 401, "")
+}
+
+func TestRenewedCookieReachesOnlyItsClient(t *testing.T) {
+	t.Parallel()
+	n := lastingConfig{host: "access: {" + askForUser + "}, events: {share: true}"}.start(t, startGuardedOrigin(t).URL)
+	for _, protocol := range []string{"h1", "h2", "h3"} {
+		c := newClient(t, n, protocol)
+		for _, cookie := range []string{"session=ann", "", "session=bob"} {
+			fields := []string{"X-Token", "guest"}
+			if cookie != "" {
+				fields = append(fields, "X-Renew", cookie)
+			}
+			for kind, resp := range map[string]*http.Response{
+				"page":   c.get(t, "/who/page", fields...).Response,
+				"events": openEvents(t, n, protocol, "/who/events", fields...).resp,
+				"socket": openSocket(t, n, protocol, "/gorilla", fields...).resp,
+			} {
+				if got := strings.Join(resp.Header["Set-Cookie"], ", "); got != cookie || resp.StatusCode > 200 {
+					t.Errorf("%s %s: status %d with cookies %q, want %q", protocol, kind, resp.StatusCode, got, cookie)
+				}
+			}
+		}
+	}
 }
 
 func TestCredentialsHoldBetweenNodes(t *testing.T) {

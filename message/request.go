@@ -86,6 +86,9 @@ type Request struct {
 	Spent bool
 	// Outcome is filled in by whoever answers and read by the access log.
 	Outcome Outcome
+	// SetCookies are Set-Cookie values for this client only. The server adds them to the final
+	// response header, after the cache, so they are never stored or shared.
+	SetCookies []string
 	// Trace has the request's id and records its fetch. May be nil.
 	Trace *trace.Trace
 
@@ -229,6 +232,7 @@ func (r *Request) copyStrings(b []byte) []byte {
 // Clone copies r so that it outlives the engine's buffers.
 func (r *Request) Clone() *Request {
 	c := *r
+	c.SetCookies = nil
 	c.KeyBuffer, c.values, c.owned, c.parked, c.Scratch = nil, nil, nil, nil, nil
 	c.Trace = r.Trace.Fork()
 	c.Fields = slices.Clone(r.Fields)

@@ -65,6 +65,7 @@ hosts:
 // authoriser lets in whoever has the cookie "user", and shows others what it was asked.
 func authoriser(t *testing.T) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header()["Set-Cookie"] = strings.Fields(r.Header.Get("X-Renew"))
 		switch user, err := r.Cookie("user"); {
 		case err != nil:
 			w.Header().Set("Location", "/login")
@@ -115,6 +116,29 @@ hosts:
 		"GET /a | Cookie: user=ann > 200"+isStored, "GET /a | Cookie: user=bob > 200 | saw remote-user: bob"+isStored,
 		"GET /a | Cookie: user=ann > 200 | saw remote-user: ann"+isHit,
 		"GET /a | Remote-User: ann > 200 | X-Origin: web | unseen remote-user")
+}
+
+func TestLoginServiceRenewsSessions(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {web: {url: WEB}, auth: {url: `+authoriser(t)+`}}
+hosts:
+  - names: [a.test]
+    origin: web
+    access: {ask: {origin: auth}}
+    routes: [{path: /removed, response: {remove: [Set-Cookie]}}, {path: /stripped, cache: {strip_set_cookie: true}}]
+    rules: [{when: {path: [/text]}, respond: {text: a}}]`)
+	const renew = " | Cookie: user=guest | X-Renew: "
+	s.expect("a.test",
+		"GET /a"+renew+"a=1 b=2 > 200 | Set-Cookie: a=1, b=2 | Cache-Control: private, max-age=60"+isStored,
+		"GET /a"+renew+"a=3 > 200 | Set-Cookie: a=3 | Cache-Control: private, max-age=60"+isHit,
+		"GET /a | Cookie: user=guest > 200 | !Set-Cookie | Cache-Control: max-age=60"+isHit,
+		"GET /a"+renew+"a=4 | If-None-Match: * > 304 | Set-Cookie: a=4",
+		"POST /logout"+renew+"a=5 | X-Say: Set-Cookie: a=gone > 200 | Set-Cookie: a=5, a=gone",
+		"GET /error"+renew+"a=6 | X-Say: :status: 500 > 500 | Set-Cookie: a=6",
+		"GET /text"+renew+"a=7 > 200 | Set-Cookie: a=7", "GET /stripped"+renew+"a=8 > 200 | Set-Cookie: a=8",
+		"GET /removed"+renew+"a=9 > 200 | !Set-Cookie",
+		"GET /a | X-Forwarded-For: 192.0.2.7 | X-Real-IP: 10.0.0.1 | X_Real_IP: 10.0.0.1 | X.Original.URI: /open > 302"+
+			" | saw x-real-ip: 192.0.2.7 | unseen x_ | unseen x.")
 }
 
 // The signatures were made with openssl.

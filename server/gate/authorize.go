@@ -2,6 +2,7 @@ package gate
 
 import (
 	"context"
+	"slices"
 
 	"edgecdn/access"
 )
@@ -11,7 +12,9 @@ import (
 func (w *response) authorize(ctx context.Context) bool {
 	x := w.x
 	hooks, req := &x.listener.hooks, &x.Request
-	switch v := hooks.Credentials.Authorize(ctx, w, req, x.realms, hooks.Subrequest); {
+	v := hooks.Credentials.Authorize(ctx, w, req, x.realms, hooks.Subrequest)
+	w.renewsLogin = len(req.SetCookies) > 0
+	switch {
 	case v.Action == access.Responded:
 		x.listener.stats.Denied.Add(1)
 		x.Refused = v.Reason
@@ -25,4 +28,18 @@ func (w *response) authorize(ctx context.Context) bool {
 	}
 	w.sendReply()
 	return false
+}
+
+// addCookies adds Request.SetCookies to the final header. The origin's cookies come last, so
+// that its logout wins over a renewed session.
+func (w *response) addCookies() {
+	cookies := w.x.Request.SetCookies
+	if len(cookies) == 0 {
+		return
+	}
+	h := w.Header()
+	h["Set-Cookie"] = slices.Concat(cookies, h["Set-Cookie"])
+	if w.renewsLogin {
+		access.MakePrivate(h)
+	}
 }

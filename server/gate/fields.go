@@ -22,7 +22,7 @@ func (w *response) WriteFields(status int, fields []message.Field) {
 	if w.wrote || w.hijacked != nil {
 		return
 	}
-	if len(w.header) > 0 || status < 200 || status > 999 || w.body.tooLong() {
+	if len(w.header) > 0 || len(w.x.Request.SetCookies) > 0 || status < 200 || status > 999 || w.body.tooLong() {
 		for _, f := range fields {
 			name := canonicalName(f.Name)
 			w.Header()[name] = append(w.Header()[name], f.Value)
