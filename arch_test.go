@@ -69,7 +69,7 @@ var allowedImports = map[string][]string{
 	"peer":                  {"cache", "message", "cluster", "route", "internal/h1"},
 	"pool":                  {},
 	"node":                  {"*"},
-	"origin":                {"pool", "route", "internal/h1", "publish"},
+	"origin":                {"message", "pool", "route", "internal/h1", "publish"},
 	"preload":               {"cache", "message", "cluster", "route"},
 	"publish":               {"cluster"},
 	"purge":                 {"cache/purged"},

@@ -60,6 +60,10 @@ type PeerHeader struct {
 	Fields   []message.Field
 	Hit      bool
 	Trailers bool // trailers follow the body
+	// Stream says that the body is a message stream, which may be silent.
+	Stream bool
+	// AffinityCookie is for the client of this request alone; see message.AffinityHeader.
+	AffinityCookie string
 	// NoStore is a reason not to store the response that its fields do not show.
 	NoStore string
 	// FreshFor is the freshness that is left on the answering node; 0 if it stores nothing.

@@ -92,7 +92,8 @@ func (x *exchange) answerPeer(p *policy.Response, a *policy.Selection, now int64
 func (x *exchange) relayToPeer(resp *proxy.Response) {
 	fields := resp.Fields
 	defer func() { _ = resp.Body.Close() }()
-	if x.client.IsLongLived(resp) {
+	longLived, stream := x.client.IsLongLived(resp)
+	if longLived && !stream { // a message stream may be a download, which must not be requested twice
 		x.peer.Refuse("lasting") // it would end when this node restarts
 		return
 	}
@@ -102,7 +103,14 @@ func (x *exchange) relayToPeer(resp *proxy.Response) {
 	if resp.ProxyStatus != "" {
 		fields = append(fields, message.Field{"proxy-status", resp.ProxyStatus})
 	}
-	x.sendPeerHeader(PeerHeader{Status: resp.StatusCode, Fields: fields, Trailers: len(resp.Trailer) > 0})
+	x.sendPeerHeader(PeerHeader{
+		Status: resp.StatusCode, Fields: fields, Trailers: len(resp.Trailer) > 0,
+		Stream: stream, AffinityCookie: resp.Header.Get(message.AffinityHeader),
+	})
+	if stream {
+		x.client.CopyStream(resp)
+		return
+	}
 	x.client.Copy(resp.Body)
 	x.client.WriteTrailers(message.Trailers(resp.Response))
 }

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"strings"
@@ -180,6 +181,9 @@ type responseBody struct {
 	timer  *time.Timer
 	cancel context.CancelCauseFunc
 }
+
+// AllowSilence turns the stall timeout off.
+func (b *responseBody) AllowSilence() { b.stall = math.MaxInt64 }
 
 func (b *responseBody) Read(p []byte) (int, error) {
 	b.timer.Reset(b.stall)

@@ -238,6 +238,7 @@ func (c *Config) fillDefaults() {
 	for name, o := range c.Origins {
 		c.Origins[name] = o.WithDefaults()
 	}
+	c.Server.AffinityCookies = c.affinityCookies()
 	c.fillStreamDefaults()
 	if c.DNS != nil {
 		dns := c.DNS.WithDefaults()
@@ -270,6 +271,7 @@ func (c *Config) validate(report func(path, problem string)) {
 	}
 	c.validateOwn(report)
 	c.validateStreams(report)
+	c.validateAffinityCookies(report)
 	c.Server.Validate(under("server"))
 	c.Admin.Validate(under("admin"))
 	c.Cluster.Validate(under("cluster"))

@@ -5,7 +5,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -90,5 +92,101 @@ func TestWebSocketHeaderSpelling(t *testing.T) {
 		if !strings.Contains(both, "Sec-WebSocket-"+name) {
 			t.Errorf("Sec-WebSocket-%s is missing:\n%s", name, both)
 		}
+	}
+}
+
+func TestUpgradeProtocols(t *testing.T) {
+	t.Parallel()
+	n := lastingConfig{host: "upgrade: [SPDY/3.1], routes: [{path: /derp, upgrade: [DERP]}, {path: /none, upgrade: []}, " +
+		"{path: /denied, access: {allow: [192.0.2.1]}}, {path: /inherited, body_bytes: 1KiB}]"}.start(t, startSwitchingOrigin(t))
+	for _, c := range []struct{ request, offer, status, forwarded string }{
+		{"GET /", "h2c", "200", ""},
+		{"GET /", "DERP", "200", ""},
+		{"GET /", "h2c, spdy/3.1", "101", "spdy/3.1"}, // although the 200 is stored by now
+		{"POST /inherited", "SPDY/3.1\r\nContent-Length: 0", "101", "SPDY/3.1"},
+		{"GET /derp", "DERP\r\nUpgrade: h2c", "101", "DERP"},
+		{"GET /derp", "DERP\r\nX-Switch: h2c", "502", ""},
+		{"GET /none", "SPDY/3.1", "200", ""},
+		{"GET /denied", "SPDY/3.1", "403", ""},
+	} {
+		conn, r := offerUpgrade(t, n, c.request, "Upgrade: "+c.offer)
+		if header := readRawHeader(r); !strings.HasPrefix(header, "HTTP/1.1 "+c.status) {
+			t.Fatalf("%q: %s", c, header)
+		}
+		if c.forwarded == "" {
+			continue
+		}
+		if seen := readRawHeader(r); !strings.Contains(seen, "Upgrade: "+c.forwarded+"\r\n") || strings.Contains(seen, "h2c") {
+			t.Errorf("%q: the origin received %s", c, seen)
+		}
+		awaitCount(t, n, 1, "edge_lasting", `kind="tunnel"`)
+		io.WriteString(conn, "\x88\xffany bytes")
+		conn.CloseWrite()
+		if got, err := io.ReadAll(r); string(got) != "\x88\xffany bytes" || err != nil {
+			t.Errorf("%q: echo %q, %v", c, got, err)
+		}
+	}
+}
+
+func TestCheckRefusesUpgradeAndAffinityMistakes(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "edge.yaml")
+	writeFile(t, file, `server: {http: ["127.0.0.1:8080"]}
+origins:
+  a: {url: "http://127.0.0.1:1", affinity: {cookie: pin}, health: {port: 81}}
+  b: {url: "http://127.0.0.1:1", affinity: {cookie: pin}}
+  c: {url: "http://127.0.0.1:1", affinity: {cookie: "a;b"}}
+  d: {url: "http://127.0.0.1:1", affinity: {cookie: c, header: h}}
+hosts: [{names: ["*"], origin: a, upgrade: [H2C, HTTP/2.0, "tcp, h2c", "*"]}]
+`)
+	out, errs, code := run(t, filepath.Join(bin, "edge"), "check", "--config", file)
+	for _, key := range []string{"a.health.port", "b.affinity.cookie", "c.affinity.cookie", "d.affinity", "upgrade[0]", "upgrade[1]", "upgrade[2]", "upgrade[3]"} {
+		if code == 0 || !strings.Contains(out+errs, key) {
+			t.Fatalf("%s is accepted:\n%s%s", key, out, errs)
+		}
+	}
+}
+
+// quietStream sends a header with the type in the query, and the body much later.
+func quietStream(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", r.URL.RawQuery)
+	w.(http.Flusher).Flush()
+	<-time.After(2 * time.Second)
+	io.WriteString(w, "late")
+}
+
+func TestQuietMessageStreams(t *testing.T) {
+	t.Parallel()
+	o := startLastingOrigin(t, true)
+	o.HandleFunc("/quiet", quietStream)
+	o.HandleFunc("/hung", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=600")
+		quietStream(w, r)
+		<-r.Context().Done()
+	})
+	var all sync.WaitGroup
+	var nodes []*node
+	for _, protocol := range []string{"http/1.1", "h2"} {
+		n := lastingConfig{origin: "stall_timeout: 500ms, protocol: " + protocol}.start(t, o.URL)
+		c := newClient(t, n, "h2")
+		nodes = append(nodes, n)
+		for _, request := range []string{
+			"POST /quiet?application/connect+proto", "POST /quiet?application/grpc-web-text", "GET /quiet?application/x-ndjson;charset=utf-8",
+			"POST /hung?application/json", "GET /hung?application/x-ndjson", // not a stream, and being stored
+		} {
+			method, target, _ := strings.Cut(request, " ")
+			req := c.request(t, method, target, nil)
+			all.Go(func() {
+				if a, err := c.try(req); (err == nil && a.body == "late") != strings.HasPrefix(target, "/quiet") {
+					t.Errorf("%s over %s: %q, %v", request, protocol, a.body, err)
+				}
+			})
+		}
+	}
+	all.Wait()
+	for _, n := range nodes {
+		awaitCount(t, n, 3, "edge_lasting_opened_total", `kind="stream"`)
+		awaitCount(t, n, 2, "edge_origin_errors_total")
+		awaitCount(t, n, 0, "edge_origin_lasting")
 	}
 }

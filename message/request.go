@@ -76,6 +76,8 @@ type Request struct {
 	Preload bool
 	// Country of the client, as an ISO code; "" where it is not known or nobody asks.
 	Country string
+	// AffinityCookies were taken out of the Cookie header, and have its format.
+	AffinityCookies string
 	// Route is matched once, by the engine, before anything is looked up.
 	Route *route.Route
 	// Server took the request; nil for requests that the node makes itself.
@@ -207,7 +209,7 @@ func (r *Request) Detach() {
 
 // copyStrings moves r's strings to b, or to a new buffer if b is too small, and returns it.
 func (r *Request) copyStrings(b []byte) []byte {
-	n := len(r.Method) + len(r.Authority) + len(r.Host) + len(r.Target)
+	n := len(r.Method) + len(r.Authority) + len(r.Host) + len(r.Target) + len(r.AffinityCookies)
 	for i := range r.Fields {
 		n += len(r.Fields[i].Name) + len(r.Fields[i].Value)
 	}
@@ -219,7 +221,7 @@ func (r *Request) copyStrings(b []byte) []byte {
 		b = append(b, *s...)
 		*s = View(b[at:])
 	}
-	for _, s := range []*string{&r.Method, &r.Authority, &r.Host, &r.Target} {
+	for _, s := range []*string{&r.Method, &r.Authority, &r.Host, &r.Target, &r.AffinityCookies} {
 		own(s)
 	}
 	for i := range r.Fields {

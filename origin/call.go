@@ -86,6 +86,7 @@ func newCall(up *upstream, m message, scratch *any) *call {
 			c.hint.Hash = xxh3.HashString(m.host + m.target)
 		}
 	}
+	c.followAffinity()
 	return c
 }
 
@@ -397,6 +398,9 @@ func (c *call) deliver(t *try) (*http.Response, []Field, error) {
 	}
 	t.resp.Request = c.Request
 	c.tagSession(t)
+	if c.cookie != nil && c.good(t) {
+		c.cookie.servedBy = t.lease.Address()
+	}
 	t.answer(c)
 	return t.resp, t.fields, nil
 }

@@ -67,6 +67,8 @@ type Config struct {
 	Pool pool.Config `yaml:",inline"`
 	// Hash is what policy maglev spreads by: url or client. Default url.
 	Hash string `yaml:"hash"`
+	// Affinity keeps the requests of a session at one endpoint, by a cookie or a header.
+	Affinity Affinity `yaml:"affinity"`
 	// Shield is the site whose nodes ask this origin for the whole cluster: nodes of other
 	// sites ask them first. Default: none.
 	Shield string `yaml:"shield"`
@@ -163,6 +165,7 @@ func (c Config) Validate(report func(path, problem string)) {
 	}
 	c.validateConnection(report)
 	c.validatePool(report)
+	c.validateAffinity(report)
 	if c.Connections < 0 || c.Connections > connectionsMax {
 		report("connections", fmt.Sprintf("%d is out of bounds: choose from 1 to %d", c.Connections, connectionsMax))
 	}

@@ -14,6 +14,7 @@ import (
 // mayHedge says whether the request may be at two endpoints at once.
 func (c *call) mayHedge() bool {
 	return c.up.cfg.Hedging.Enabled && c.body == nil && !c.has("upgrade") && !c.acceptsEvents && c.hint.Prefer == "" &&
+		(!c.hint.Sticky || c.up.cfg.Affinity.Header == "") &&
 		(c.Method == http.MethodGet || c.Method == http.MethodHead)
 }
 

@@ -82,6 +82,17 @@ func (c *call) beginLasting(t *try) error {
 	case relay.GRPC:
 		most = 0 // checkLasting has admitted it
 	}
+	return c.makeLasting(t, body, most)
+}
+
+// AllowSilence makes the response a long-lived one; see relay.AllowSilence.
+func (a *answer) AllowSilence() {
+	if body, ok := a.ReadCloser.(lastingBody); ok && a.err == nil && !a.t.lasting.Load() {
+		_ = a.c.makeLasting(a.t, body, a.c.up.cfg.Lasting) // at the limit it stays an ordinary response
+	}
+}
+
+func (c *call) makeLasting(t *try, body lastingBody, most int) error {
 	if err := c.up.stats.Lasting.take(c.user.Client, most); err != nil {
 		return err
 	}

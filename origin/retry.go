@@ -150,7 +150,7 @@ func portOf(u *url.URL) int {
 func (c Config) sameLink(other Config) bool {
 	for _, cfg := range []*Config{&c, &other} {
 		cfg.Pool, cfg.Retries, cfg.Hedging, cfg.Hash = pool.Config{}, Retries{}, Hedging{}, ""
-		cfg.Lasting = 0
+		cfg.Lasting, cfg.Affinity = 0, Affinity{}
 	}
 	return reflect.DeepEqual(c, other)
 }

@@ -29,6 +29,8 @@ type message struct {
 	keyed bool
 	// grpc: it is a native gRPC call. acceptsEvents: the response may well be an event stream.
 	grpc, acceptsEvents bool
+	// cookie is nil without affinity.cookie.
+	cookie *affinityCookie
 	// early takes 1xx responses, nil for none.
 	early func(status int, fields []Field)
 	// exchange is what an exchange over HTTP/1.1 may be kept in; nil for none.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"github.com/zeebo/xxh3"
@@ -54,9 +55,16 @@ func (c *call) followSession() {
 		return
 	}
 	c.target = target
-	for _, e := range c.up.pool.State().Endpoints {
-		if endpointTag(e.Address) == tag {
-			c.hint.Prefer, c.hint.Steady = e.Address, true
-		}
+	if address := c.up.endpointOf(tag); address != "" {
+		c.hint.Prefer, c.hint.Steady = address, true
 	}
+}
+
+// endpointOf returns the address of the endpoint with that tag, or "".
+func (up *upstream) endpointOf(tag string) string {
+	hash, err := strconv.ParseUint(tag, 16, 64)
+	if err != nil {
+		return ""
+	}
+	return up.pool.Find(func(address string) bool { return xxh3.HashString(address) == hash })
 }

@@ -259,7 +259,8 @@ func (t *Transport) Stats() iter.Seq2[string, *Stats] {
 // idempotent whatever its method. early takes the fields of 1xx responses, which are its own
 // during the call only, and of which there may be 16; it may be nil.
 //
-// The fields of the response are in the list alone, which is the caller's. Errors are *Error,
+// The fields of the response are in the list alone, which is the caller's. Its Header has at
+// most a new affinity cookie. Errors are *Error,
 // or context.Canceled when the caller ended the request. They may also come from the
 // response's Body: only io.EOF says that it is whole, and not even that if Delimited says so.
 // The Body must be closed, and ends with the request's context; after status 101 it is an
@@ -304,6 +305,8 @@ func (up *upstream) send(m message, scratch *any) (*http.Response, []Field, erro
 		return listed(resp, nil, err)
 	case up.cfg.S3 != nil:
 		return listed(up.getObject(m))
+	case up.cfg.Affinity.Cookie != "":
+		return up.sendWithCookie(m, scratch)
 	}
 	return listed(up.roundTrip(m, scratch))
 }

@@ -18,6 +18,7 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cluster"
 	"edgecdn/message"
+	"edgecdn/relay"
 )
 
 // refusal is the reason why a node gave no response, or was not asked.
@@ -162,7 +163,9 @@ func (t *transfer) roundTrip(m *member, header http.Header) (*cache.PeerResponse
 		return nil, errMalformed
 	}
 	t.body = bufio.NewReader(resp.Body)
-	if _, err := t.body.Peek(1); err != nil && err != io.EOF {
+	if resp.Header.Get(fieldStream) == "true" {
+		relay.AllowSilence(resp.Body)
+	} else if _, err := t.body.Peek(1); err != nil && err != io.EOF {
 		return nil, err
 	}
 	resp.StatusCode, resp.Body = head.Status, t

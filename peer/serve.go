@@ -102,6 +102,8 @@ func (w *writer) Answer(head cache.PeerHeader) {
 	h["Content-Type"], h["Date"] = nil, nil
 	h.Set(fieldHit, strconv.FormatBool(head.Hit))
 	h.Set(fieldNoStore, head.NoStore)
+	h.Set(fieldAffinity, head.AffinityCookie)
+	h.Set(fieldStream, strconv.FormatBool(head.Stream))
 	h.Set(fieldFresh, strconv.FormatInt(int64(head.FreshFor), 10))
 	for _, f := range head.Fields {
 		if f.Name == "content-length" && !head.Trailers {

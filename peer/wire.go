@@ -30,25 +30,27 @@ import (
 var protocol = cluster.Protocol{Name: "edge-fill/1", ConnectionsMax: fetchesMax}
 
 const (
-	fieldLevel   = "Edge-Level"
-	fieldKey     = "Edge-Key"    // see digest
-	fieldPurges  = "Edge-Purges" // the barrier, in base64
-	fieldScheme  = "Edge-Scheme"
-	fieldHost    = "Edge-Host"
-	fieldTarget  = "Edge-Target"
-	fieldProto   = "Edge-Proto"  // the client's major version of HTTP
-	fieldClient  = "Edge-Client" // address and port
-	fieldLocal   = "Edge-Local"  // address and port that the client connected to
-	fieldCountry = "Edge-Country"
-	fieldID      = "Edge-Id"
-	fieldOnward  = "Edge-Onward"
-	fieldPreload = "Edge-Preload"
-	fieldField   = "Edge-Field" // name:value
-	fieldStatus  = "Edge-Status"
-	fieldHit     = "Edge-Hit"
-	fieldNoStore = "Edge-No-Store"
-	fieldFresh   = "Edge-Fresh-For" // nanoseconds
-	fieldRefused = "Edge-Refused"
+	fieldLevel    = "Edge-Level"
+	fieldKey      = "Edge-Key"    // see digest
+	fieldPurges   = "Edge-Purges" // the barrier, in base64
+	fieldScheme   = "Edge-Scheme"
+	fieldHost     = "Edge-Host"
+	fieldTarget   = "Edge-Target"
+	fieldProto    = "Edge-Proto"  // the client's major version of HTTP
+	fieldClient   = "Edge-Client" // address and port
+	fieldLocal    = "Edge-Local"  // address and port that the client connected to
+	fieldCountry  = "Edge-Country"
+	fieldID       = "Edge-Id"
+	fieldOnward   = "Edge-Onward"
+	fieldPreload  = "Edge-Preload"
+	fieldField    = "Edge-Field" // name:value
+	fieldStatus   = "Edge-Status"
+	fieldHit      = "Edge-Hit"
+	fieldNoStore  = "Edge-No-Store"
+	fieldFresh    = "Edge-Fresh-For"       // nanoseconds
+	fieldStream   = "Edge-Stream"          // the body may be silent, also at its start
+	fieldAffinity = message.AffinityHeader // Cookie in a request, Set-Cookie in a response
+	fieldRefused  = "Edge-Refused"
 )
 
 // Reasons for a 409 that the asking node tells apart.
@@ -74,7 +76,7 @@ func encodeRequest(q *cache.PeerRequest, key string, barrier []byte) http.Header
 		fieldScheme: {q.Scheme}, fieldHost: {q.Host}, fieldTarget: {q.Target}, fieldProto: {strconv.Itoa(int(q.Proto))},
 		fieldClient: {string(client)}, fieldLocal: {string(local)}, fieldCountry: {q.Country}, fieldID: {q.Trace.ID()},
 		fieldOnward: {strconv.FormatBool(q.Onward)}, fieldField: encodeFields(q.Fields), "User-Agent": nil,
-		fieldPreload: {strconv.FormatBool(q.Preload)},
+		fieldPreload: {strconv.FormatBool(q.Preload)}, fieldAffinity: {q.AffinityCookies},
 	}
 }
 
@@ -90,6 +92,7 @@ func decodeRequest(h http.Header) (q *cache.PeerRequest, barrier []byte, err err
 	q = &cache.PeerRequest{Level: message.Level(level), Key: h.Get(fieldKey), Onward: h.Get(fieldOnward) == "true", Request: message.Request{
 		Method: http.MethodGet, Scheme: h.Get(fieldScheme), Authority: h.Get(fieldHost), Host: h.Get(fieldHost), Target: h.Get(fieldTarget),
 		Proto: message.Proto(proto), Country: h.Get(fieldCountry), Fields: fields, Preload: h.Get(fieldPreload) == "true",
+		AffinityCookies: h.Get(fieldAffinity),
 	}}
 	q.Client, _ = netip.ParseAddrPort(h.Get(fieldClient)) // clients on unix sockets have none
 	q.Local, _ = netip.ParseAddrPort(h.Get(fieldLocal))

@@ -372,6 +372,18 @@ func (p *Pool) Has(address string) bool {
 	return slices.ContainsFunc(p.endpoints, func(e *endpoint) bool { return e.address == address })
 }
 
+// Find returns the first endpoint address that matches, or "". match must not use the pool.
+func (p *Pool) Find(match func(address string) bool) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, e := range p.endpoints {
+		if match(e.address) {
+			return e.address
+		}
+	}
+	return ""
+}
+
 // Spare says whether there is a usable endpoint beside those that hint avoids, and not
 // one at which its URL failed when it was last asked for.
 func (p *Pool) Spare(hint Hint) bool {

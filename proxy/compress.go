@@ -12,6 +12,7 @@ import (
 	"edgecdn/cache/policy"
 	"edgecdn/internal/buffers"
 	"edgecdn/message"
+	"edgecdn/relay"
 	"edgecdn/route"
 )
 
@@ -24,7 +25,7 @@ func (x *Exchange) passingCoding(resp *http.Response, fields []message.Field) in
 	contentType, _ := message.Get(fields, "content-type")
 	_, coded := message.Get(fields, "content-encoding")
 	if !rt.CompressPassing || coded || resp.StatusCode != http.StatusOK || len(resp.Trailer) > 0 ||
-		!rt.Compressible(contentType) || x.r.Outcome.Lasting != 0 || message.IsEventStream(fields) ||
+		!rt.Compressible(contentType) || x.r.Outcome.Lasting == relay.GRPC || message.IsEventStream(fields) ||
 		resp.ContentLength >= 0 && resp.ContentLength < rt.CompressBytesMin ||
 		policy.NoTransform(fields) || policy.NoTransform(x.r.Fields) {
 		return -1

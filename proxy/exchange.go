@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"net/textproto"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -45,14 +44,14 @@ func (x *Exchange) Reusable() bool { return x.scratch.origin != nil }
 func (x *Exchange) Poison() { poison.Fields(x.scratch.fields) }
 
 // Handler returns the function that serves r if r is no ordinary HTTP request, and so has no
-// effect on a cache: a loop, a WebSocket or a gRPC call. Otherwise it returns nil. why is a
+// effect on a cache: a loop, an Upgrade or a gRPC call. Otherwise it returns nil. why is a
 // Cache-Status token.
 func (p *Proxy) Handler(r *message.Request) (serve func(*Exchange), why string) {
 	protocol, upgrade := r.Field("upgrade")
 	switch {
 	case p.Looped(r):
 		return (*Exchange).failLoop, "proxy_loop_detected"
-	case !r.HasBody && strings.EqualFold(protocol, "websocket"):
+	case !r.HasBody && upgrade && (isWebSocket(protocol) || r.Route.ChooseUpgrade(protocol) == protocol):
 		return (*Exchange).upgrade, "upgrade"
 	case !upgrade && r.IsGRPC():
 		return (*Exchange).grpc, string(message.FwdMethod)
@@ -123,6 +122,10 @@ func (x *Exchange) Relay(got *Response) {
 	if !ok {
 		return
 	}
+	if x.r.Outcome.Lasting == relay.Stream {
+		relay.AllowSilence(resp.Body)
+	}
+	x.setAffinityCookie(got.Response)
 	_, coded := message.Get(fields, "content-encoding")
 	coding := x.passingCoding(resp, fields)
 	if coding >= 0 && x.r.Method != http.MethodHead {
@@ -149,7 +152,7 @@ func (x *Exchange) Relay(got *Response) {
 	if got.ProxyStatus != "" {
 		fields = append(fields, message.Field{"proxy-status", got.ProxyStatus})
 	}
-	if kind == 0 && x.r.Route.TellsClients {
+	if (kind == 0 || kind == relay.Stream) && x.r.Route.TellsClients {
 		fields = policy.ApplyClientControl(x.r, fields, resp.StatusCode, time.Now())
 	}
 	x.WriteHeader(resp.StatusCode, message.ApplyResponseRules(fields, x.r))
@@ -161,6 +164,8 @@ func (x *Exchange) Relay(got *Response) {
 		x.copyMessages(drain, resp)
 	case coding >= 0:
 		x.copyCoded(resp, coding)
+	case kind == relay.Stream:
+		x.copyUnbuffered(resp)
 	default:
 		x.Copy(resp.Body)
 		x.WriteTrailers(message.Trailers(resp))

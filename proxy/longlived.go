@@ -17,6 +17,9 @@ func (x *Exchange) beginLasting(kind relay.Kind) (drain context.Context, ok bool
 		return context.Background(), true
 	}
 	if drain, ok = x.r.Server.BeginLasting(kind); !ok {
+		if kind == relay.Stream { // it also works as an ordinary response
+			return context.Background(), true
+		}
 		x.Fail(http.StatusServiceUnavailable, "connection_limit_reached", message.LastingLimitReached, message.Field{"retry-after", "1"})
 		return nil, false
 	}
@@ -33,6 +36,9 @@ func (x *Exchange) lastingKind(resp *http.Response, fields []message.Field) rela
 		return 0
 	}
 	contentType, _ := message.Get(fields, "content-type")
+	if resp.StatusCode == http.StatusOK && resp.ContentLength < 0 && relay.IsStreamType(contentType) {
+		return relay.Stream
+	}
 	return relay.KindOf(resp.StatusCode, contentType, x.r.IsGRPC())
 }
 
@@ -50,7 +56,24 @@ func (u unbuffered) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// IsLongLived reports whether a response begins an exchange that may stay open indefinitely.
-func (x *Exchange) IsLongLived(resp *Response) bool {
-	return x.lastingKind(resp.Response, resp.Fields) != 0
+// IsLongLived reports whether a response begins an exchange that may stay open indefinitely,
+// and whether that is a message stream.
+func (x *Exchange) IsLongLived(resp *Response) (longLived, stream bool) {
+	kind := x.lastingKind(resp.Response, resp.Fields)
+	return kind != 0, kind == relay.Stream
+}
+
+// CopyStream sends a message stream to another node, after its header has been written.
+func (x *Exchange) CopyStream(resp *Response) {
+	relay.AllowSilence(resp.Body)
+	x.copyUnbuffered(resp.Response)
+}
+
+// copyUnbuffered sends the header that has been written, then each part of the body as it arrives.
+func (x *Exchange) copyUnbuffered(resp *http.Response) {
+	x.flush()
+	if relay.Copy(unbuffered{x}, resp.Body) != nil {
+		panic(http.ErrAbortHandler)
+	}
+	x.WriteTrailers(message.Trailers(resp))
 }

@@ -1,6 +1,7 @@
 package proxy
 
-// websocket.go relays a WebSocket. The origin is asked over HTTP/1.1 (RFC 6455 4), whichever
+// websocket.go relays a WebSocket, or another protocol that the route allows.
+// The origin is asked over HTTP/1.1 (RFC 6455 4), whichever
 // version the client speaks.
 
 import (
@@ -51,13 +52,17 @@ func (x *Exchange) upgrade() {
 	case !open || !strings.EqualFold(switched, protocol):
 		x.Fail(http.StatusBadGateway, "http_upgrade_failed", "the origin switched to a protocol that was not asked for")
 	case x.r.Proto == message.HTTP1:
+		x.setAffinityCookie(resp)
 		x.tunnel(ctx, origin, append(fields, message.Field{"connection", "Upgrade"}, message.Field{"upgrade", protocol}))
 	case accept != socketAccept(key):
 		x.Fail(http.StatusBadGateway, "http_upgrade_failed", "the origin sent a wrong Sec-WebSocket-Accept")
 	default:
+		x.setAffinityCookie(resp)
 		x.tunnel(ctx, origin, message.Drop(fields, "sec-websocket-accept"))
 	}
 }
+
+func isWebSocket(protocol string) bool { return strings.EqualFold(protocol, "websocket") }
 
 func newSocketKey() string {
 	var nonce [16]byte
@@ -73,7 +78,11 @@ func socketAccept(key string) string {
 
 // tunnel opens the client's socket and copies both ways until it ends.
 func (x *Exchange) tunnel(ctx context.Context, origin io.ReadWriteCloser, fields []message.Field) {
-	drain, ok := x.beginLasting(relay.WebSocket)
+	kind, copyBothWays := relay.Tunnel, relay.CopyTunnel
+	if protocol, _ := x.r.Field("upgrade"); isWebSocket(protocol) {
+		kind, copyBothWays = relay.WebSocket, relay.CopySocket
+	}
+	drain, ok := x.beginLasting(kind)
 	if !ok {
 		return
 	}
@@ -82,5 +91,5 @@ func (x *Exchange) tunnel(ctx context.Context, origin io.ReadWriteCloser, fields
 	if err != nil {
 		x.ClientGone()
 	}
-	relay.CopySocket(ctx, drain, client, origin)
+	copyBothWays(ctx, drain, client, origin)
 }

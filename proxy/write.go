@@ -100,3 +100,10 @@ func (x *Exchange) WriteTrailers(trailers []message.Field) {
 		h.Add(http.TrailerPrefix+textproto.CanonicalMIMEHeaderKey(f.Name), f.Value)
 	}
 }
+
+// setAffinityCookie gives this client the affinity cookie of the response to its own request.
+func (x *Exchange) setAffinityCookie(resp *http.Response) {
+	if cookie := resp.Header.Get(message.AffinityHeader); cookie != "" {
+		x.r.SetCookies = append(x.r.SetCookies, cookie)
+	}
+}

@@ -3,7 +3,11 @@
 // shared, or ended between two of them. It knows neither caching nor the HTTP versions.
 package relay
 
-import "strings"
+import (
+	"io"
+	"slices"
+	"strings"
+)
 
 // Kind is a kind of lasting exchange. The zero value is an ordinary request.
 type Kind uint8
@@ -13,11 +17,15 @@ const (
 	WebSocket Kind = iota + 1
 	Events
 	GRPC
+	Stream // messages in another format, such as NDJSON
+	Tunnel // an Upgrade to a protocol other than WebSocket
 	Kinds
 )
 
 // String returns the name in logs and metrics, "" for an ordinary request.
-func (k Kind) String() string { return [Kinds]string{"", "websocket", "events", "grpc"}[k] }
+func (k Kind) String() string {
+	return [Kinds]string{"", "websocket", "events", "grpc", "stream", "tunnel"}[k]
+}
 
 // KindOf returns the kind of exchange that an origin's response begins. grpc says whether
 // the request is a gRPC call.
@@ -33,6 +41,24 @@ func KindOf(status int, contentType string, grpc bool) Kind {
 		return GRPC
 	}
 	return 0
+}
+
+var streamTypes = []string{
+	"application/connect", "application/grpc-web", "application/grpc-web-text", "application/x-ndjson", "application/ndjson",
+	"application/jsonl", "application/json-seq", "application/stream+json", "multipart/x-mixed-replace",
+}
+
+// IsStreamType reports whether a content type is a sequence of messages. Files have these types
+// too, so a response is a Stream only if it has no length and is not being stored.
+func IsStreamType(contentType string) bool {
+	return slices.ContainsFunc(streamTypes, func(t string) bool { return hasType(contentType, t, "+; \t") })
+}
+
+// AllowSilence turns off the stall timeout of a body that supports it. Call it before the first Read.
+func AllowSilence(body io.Reader) {
+	if b, ok := body.(interface{ AllowSilence() }); ok {
+		b.AllowSilence()
+	}
 }
 
 // IsEvents reports whether a content type is text/event-stream.

@@ -1,6 +1,6 @@
 package relay
 
-// socket.go copies both directions of a WebSocket.
+// socket.go copies both directions of a WebSocket or tunnel.
 
 import (
 	"context"
@@ -22,6 +22,28 @@ const goingAway = "\x88\x02\x03\xe9"
 // closes both. When drain ends, the client gets Close 1001 between two frames; its answer
 // tells the origin. Close must wake a Read or Write in progress.
 func CopySocket(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
+	copyBothWays(ctx, client, origin, func(toClient *direction) error {
+		frames := new(frameScanner)
+		w := drainWriter{to: toClient, scanner: frames, onStop: func() {
+			if !frames.closed {
+				_, _ = io.WriteString(toClient, goingAway) // a failure ends the socket
+			}
+			time.AfterFunc(socketLinger, toClient.cut)
+		}}
+		return w.copyFrom(drain, origin)
+	})
+}
+
+// CopyTunnel is CopySocket for an unknown protocol: when drain ends, it closes both sides.
+func CopyTunnel(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
+	copyBothWays(ctx, client, origin, func(toClient *direction) error {
+		defer context.AfterFunc(drain, toClient.cut)()
+		return Copy(toClient, origin)
+	})
+}
+
+// copyBothWays copies from the client to the origin, while downstream copies the other way.
+func copyBothWays(ctx context.Context, client, origin io.ReadWriteCloser, downstream func(toClient *direction) error) {
 	closeBoth := sync.OnceFunc(func() { _, _ = client.Close(), origin.Close() })
 	defer closeBoth()
 	defer context.AfterFunc(ctx, closeBoth)()
@@ -32,14 +54,7 @@ func CopySocket(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
 		toOrigin.closeWrite()
 		toClient.linger()
 	})
-	frames := new(frameScanner)
-	w := drainWriter{to: toClient, scanner: frames, onStop: func() {
-		if !frames.closed {
-			_, _ = io.WriteString(toClient, goingAway) // a failure ends the socket below
-		}
-		time.AfterFunc(socketLinger, closeBoth)
-	}}
-	if err := w.copyFrom(drain, origin); err != nil && toClient.failed {
+	if err := downstream(toClient); err != nil && toClient.failed {
 		closeBoth()
 	}
 	toClient.closeWrite()

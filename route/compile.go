@@ -147,6 +147,9 @@ func merge(host, path *Policy) Policy {
 	inherit(&out.Events.Share, host.Events.Share)
 	out.Events.Replay = cmp.Or(out.Events.Replay, host.Events.Replay)
 	inherit(&out.IdempotencyKey, host.IdempotencyKey)
+	if out.Upgrade == nil {
+		out.Upgrade = host.Upgrade
+	}
 	inherit(&out.GraphQL, host.GraphQL)
 	inherit(&out.GRPCWeb, host.GRPCWeb)
 	out.Access = mergeAccess(&host.Access, &path.Access)
@@ -319,6 +322,7 @@ func compilePolicy(p *Policy) *Route {
 	if p.Events.Share != nil && *p.Events.Share {
 		r.ShareEvents, r.EventsReplay = true, int64(cmp.Or(p.Events.Replay, 256<<10))
 	}
+	r.Upgrade = p.Upgrade
 	r.IdempotencyKey = p.IdempotencyKey != nil && *p.IdempotencyKey
 	r.Purge, r.PurgeFrom = p.Purge != nil && *p.Purge, NewAddresses(p.PurgeFrom)
 	if r.Allows("PURGE") {

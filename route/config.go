@@ -83,6 +83,9 @@ type Policy struct {
 	// GraphQL caches GraphQL queries, sent by GET or POST, under one normalised key.
 	// Results with errors are not stored. Set it for the endpoint's path. Default false.
 	GraphQL *bool `yaml:"graphql"`
+	// Upgrade lists the protocols besides WebSocket that HTTP/1.1 clients may switch to, such as
+	// SPDY/3.1. h2c is never allowed. Default: none.
+	Upgrade []string `yaml:"upgrade"`
 	// GRPCWeb translates gRPC-Web calls of browsers for an origin that speaks gRPC; {} turns
 	// it on. Default: such calls are passed on unchanged.
 	GRPCWeb *GRPCWeb `yaml:"grpc_web"`

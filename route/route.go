@@ -51,6 +51,8 @@ type Route struct {
 	IdempotencyKey bool
 	// GraphQL: queries are cached, those sent by POST too.
 	GraphQL bool
+	// Upgrade lists the protocols besides WebSocket that clients may switch to.
+	Upgrade []string
 	// GRPCWeb is nil where gRPC-Web is not translated.
 	GRPCWeb *GRPCWeb
 	// Access is nil where every client may ask as often as it likes.

@@ -152,6 +152,7 @@ func (r *Rule) changesStored() bool {
 	p.Methods, p.Purge, p.PurgeFrom, p.BodyBytes, p.IdempotencyKey, p.Access.Rates = nil, nil, nil, 0, nil, nil
 	p.Response, p.Cache.StatusKey, p.Cache.Compress = Fields{}, nil, Compress{} // applied after the cache
 	p.Cache.Bypass, p.Cache.Share, p.GraphQL, p.GRPCWeb, p.Events = nil, nil, nil, nil, Events{}
+	p.Upgrade = nil
 	if !p.Request.Any() {
 		p.Request = Fields{}
 	}

@@ -262,6 +262,7 @@ func validatePolicy(at string, p *Policy, origin func(string) string, r reporter
 	p.Rewrite.validate(at+".rewrite", r)
 	validateFields(at+".request", p.Request, requestFieldsKept, nil, r)
 	validateFields(at+".response", p.Response, responseFieldsKept, hidden, r)
+	validateUpgrade(at+".upgrade", p.Upgrade, r)
 	p.GRPCWeb.validate(at+".grpc_web", r)
 	validateCache(at+".cache", &p.Cache, r)
 }

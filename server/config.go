@@ -55,6 +55,8 @@ type Config struct {
 	// ClientCAs are the files that hosts name as client_ca. Not part of the file:
 	// the hosts'.
 	ClientCAs []string `yaml:"-"`
+	// AffinityCookies are the names under affinity.cookie of all origins.
+	AffinityCookies map[string]bool `yaml:"-"`
 	// HostNames are those of the hosts, for the development certificate. Not part of the
 	// file either.
 	HostNames []string `yaml:"-"`

@@ -88,7 +88,7 @@ var reasons = map[string]string{
 	"partial": "this part is not stored yet", "stale": "stored copy is stale", "no-cache": "origin says no-cache",
 	"stale-if-error": "origin fails, stale copy sent", "fallback": "origin fails, fallback answers",
 	"hit-for-miss": "last response was not storable", "not-reusable": "response must be validated for each request",
-	"fills-refused": "concurrency limit of fetches reached", "upgrade": "WebSocket", "upgrade-ignored": "request has an Upgrade header", "peer": "stored on another node",
+	"fills-refused": "concurrency limit of fetches reached", "upgrade": "WebSocket or tunnel", "upgrade-ignored": "request has an Upgrade header", "peer": "stored on another node",
 	"graphql-operation": "GraphQL operation is not a known query", "graphql-errors": "GraphQL result has errors",
 	"graphql-cookie": "GraphQL request has a cookie that is not in the key", "graphql-post": "unless the body is a stored GraphQL query",
 	"graphql-limit": "GraphQL request or result is over a limit", "graphql-unsupported": "form of GraphQL request is not cached",

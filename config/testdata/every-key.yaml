@@ -118,6 +118,7 @@ origins:
       ttl_max: 2m
     policy: maglev
     hash: client
+    affinity: {cookie: edge_app}
     shield: fra
     slow_start: 30s
     health:
@@ -170,6 +171,7 @@ origins:
     url: https://www.example.com
     host_from: url
     health: {type: tcp, send: "PING\r\n", expect: PONG}
+    affinity: {header: X-Session-Id}
   bucket:
     url: https://assets.s3.eu-west-1.amazonaws.com
     s3: {region: eu-west-1, key: AKIAEXAMPLE, secret_file: /etc/edge/s3.secret, requester_pays: true}
@@ -227,6 +229,7 @@ hosts:
     purge: true
     purge_from: [192.0.2.7]
     idempotency_key: true
+    upgrade: [SPDY/3.1]
     events: {share: true, replay: 1MiB}
     graphql: true
     grpc_web: {allow: ["https://app.example.com"], credentials: true}
@@ -312,6 +315,7 @@ hosts:
         purge: false
         purge_from: []
         idempotency_key: false
+        upgrade: [DERP]
         events: {share: false, replay: 64KiB}
         graphql: true
         grpc_web: {allow: ["https://app.example.com"], credentials: true}

@@ -44,6 +44,9 @@ func (x *Exchange) Decide() Decision {
 	if x.proof() {
 		return SendReply
 	}
+	if names := g.affinityCookies.Load(); names != nil && len(*names) > 0 {
+		req.TakeAffinityCookies(*names)
+	}
 	verdict, decided := x.admit()
 	if decided {
 		return SendReply
@@ -189,6 +192,7 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 		return v, x.ambiguous()
 	}
 	req.Route = matched
+	x.allowUpgrade()
 	if matched.GRPCWeb != nil && x.beginGRPCWeb() {
 		return v, true
 	}

@@ -126,7 +126,7 @@ func (g *Gate) Resume() {
 func (set *lastingSet) schedule(l *lasting, delay time.Duration) {
 	l.unschedule()
 	switch {
-	case l.kind != relay.GRPC:
+	case l.kind != relay.GRPC && l.kind != relay.Tunnel: // a tunnel cannot be ended cleanly
 		l.timer = time.AfterFunc(delay, l.tell)
 	case !set.endCalls.IsZero():
 		l.timer = time.AfterFunc(time.Until(set.endCalls), l.tell)

@@ -17,6 +17,7 @@ func (g *Gate) Preview(r *message.Request) *Exchange {
 	dry := &Gate{hooks: g.hooks, log: g.log}
 	dry.limits.Store(g.Limits())
 	dry.hooks.Access, dry.hooks.Credentials = checker.Check, checker
+	dry.affinityCookies.Store(g.affinityCookies.Load())
 	dry.hooks.Proven = func(string, *tls.ConnectionState) bool { return true }
 	dry.hooks.Lookup = func(*message.Request) (cache.Hit, bool) { return cache.Hit{}, false }
 	x := &Exchange{Request: *r, listener: &Listener{Gate: dry, Scheme: r.Scheme}}

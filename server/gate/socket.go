@@ -34,6 +34,17 @@ func (x *Exchange) asUpgrade(protocol string) bool {
 	return true
 }
 
+// allowUpgrade gives the request an Upgrade header with the one offered protocol that its route allows.
+func (x *Exchange) allowUpgrade() {
+	r := &x.Request
+	if x.UpgradeOffer == "" || r.HasBody {
+		return
+	}
+	if protocol := r.Route.ChooseUpgrade(x.UpgradeOffer); protocol != "" {
+		r.Fields = append(r.Fields, message.Field{Name: "upgrade", Value: protocol})
+	}
+}
+
 // Socket implements message.Server.
 func (x *Exchange) Socket() (io.ReadWriteCloser, error) {
 	w := &x.response

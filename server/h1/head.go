@@ -162,6 +162,7 @@ func (c *conn) serve(x *gate.Exchange, head []byte, limits *gate.Limits) bool {
 	}
 	req.HasBody, req.FromFile = length != 0, c.raw != nil
 	x.ContentLength = length
+	x.UpgradeOffer = dropUpgrade(req, r.Upgrade && r.Minor > 0)
 	c.settleClose(r, limits)
 	switch x.Decide() {
 	case gate.SendHit:
@@ -201,17 +202,18 @@ func (c *conn) check(req *message.Request) refusal {
 			return faultRefusal(wire.FaultHost)
 		}
 	}
-	dropUpgrade(req, r.Upgrade && r.Minor > 0)
 	return refusal{}
 }
 
-// dropUpgrade takes away offers of protocols that nobody here would switch to,
-// such as h2c, and those that HTTP/1.0 cannot make (RFC 9110 7.8): the request is
-// one like any other then.
-func dropUpgrade(req *message.Request, offered bool) {
+// dropUpgrade removes the Upgrade header unless it is a valid offer of WebSocket (RFC 9110 7.8).
+// It returns a valid offer of other protocols, which the route may allow.
+func dropUpgrade(req *message.Request, offered bool) (offer string) {
 	value, ok := req.Field("upgrade")
 	if !ok || offered && strings.EqualFold(value, "websocket") {
-		return
+		return ""
+	}
+	if offered {
+		offer = value
 	}
 	kept := req.Fields[:0]
 	for _, f := range req.Fields {
@@ -220,6 +222,7 @@ func dropUpgrade(req *message.Request, offered bool) {
 		}
 	}
 	req.Fields = kept
+	return offer
 }
 
 // reply sends a short answer and reads away the body of the request, if it is

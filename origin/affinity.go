@@ -1,0 +1,82 @@
+package origin
+
+// affinity.go keeps the requests of a session at one endpoint. Nodes keep no state for it:
+// a cookie identifies the endpoint, and a header is hashed alike on every node.
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	wire "edgecdn/internal/h1"
+	client "edgecdn/message"
+)
+
+// Affinity keeps the requests of a session at one endpoint.
+type Affinity struct {
+	// Cookie is the name of a cookie that edge sets to remember the endpoint. Choose one that
+	// the application does not use: origins never receive it. Default: none.
+	Cookie string `yaml:"cookie"`
+	// Header is the name of a request header whose value is hashed to choose the endpoint.
+	// Default: none.
+	Header string `yaml:"header"`
+}
+
+func (c *Config) validateAffinity(report func(path, problem string)) {
+	switch a := c.Affinity; {
+	case a == Affinity{}:
+	case c.Directory != "" || c.S3 != nil:
+		report("affinity", "has no effect on a directory or a bucket: remove it")
+	case a.Cookie != "" && a.Header != "":
+		report("affinity", "has both cookie and header: keep one of them")
+	case a.Cookie != "" && !wire.IsToken(a.Cookie):
+		report("affinity.cookie", fmt.Sprintf("%q is not a valid cookie name: write one such as edge_app", a.Cookie))
+	case a.Header != "" && !wire.IsToken(a.Header):
+		report("affinity.header", fmt.Sprintf("%q is not a valid header name: write one such as X-Session-Id", a.Header))
+	}
+}
+
+// followAffinity ties the call to the endpoint of its session. A connection-based login or a
+// WHIP session takes precedence.
+func (c *call) followAffinity() {
+	switch name := c.up.cfg.Affinity.Header; {
+	case c.hint.Prefer != "":
+	case c.cookie != nil:
+		c.hint.Prefer = c.up.endpointOf(c.cookie.tag)
+	case name != "":
+		value := firstOf(c.fields, name)
+		if strings.EqualFold(name, "host") {
+			value = strings.ToLower(c.Host)
+		}
+		if value != "" {
+			c.hint.Hash, c.hint.Sticky = xxh3.HashString(value), true
+		}
+	}
+}
+
+// affinityCookie is the state of one request's cookie.
+type affinityCookie struct {
+	tag      string // as the client sent it
+	servedBy string // the endpoint's address; "" unless it gave a good response
+}
+
+// sendWithCookie sends m to the endpoint in the client's affinity cookie. If another endpoint
+// serves it, the response carries a new cookie.
+func (up *upstream) sendWithCookie(m message, scratch *any) (*http.Response, []Field, error) {
+	name, secure := up.cfg.Affinity.Cookie, false
+	m.cookie = new(affinityCookie)
+	if r := client.FromContext(m.Context()); r != nil {
+		m.cookie.tag, secure = r.AffinityCookie(name), r.Scheme == "https"
+	}
+	resp, fields, err := listed(up.roundTrip(m, scratch))
+	if tag := endpointTag(m.cookie.servedBy); m.cookie.servedBy != "" && tag != m.cookie.tag {
+		cookie := http.Cookie{Name: name, Value: tag, Path: "/", HttpOnly: true, Secure: secure, SameSite: http.SameSiteLaxMode}
+		if secure { // it is not a credential, and pages on other sites need it too
+			cookie.SameSite = http.SameSiteNoneMode
+		}
+		resp.Header = http.Header{client.AffinityHeader: {cookie.String()}}
+	}
+	return resp, fields, err
+}
