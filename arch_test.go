@@ -59,6 +59,7 @@ var allowedImports = map[string][]string{
 	"internal/proxyproto":   {},
 	"stream":                {"access", "pool", "route"},
 	"internal/poison":       {},
+	"internal/resend":       {},
 	"internal/stack":        {},
 	"internal/target":       {},
 	"internal/pemfile":      {},
@@ -88,7 +89,7 @@ var allowedImports = map[string][]string{
 }
 
 // leaves may be imported by all; what else is in internal/ may not.
-var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/discarded", "internal/durable", "internal/glob", "internal/listen", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
+var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/discarded", "internal/durable", "internal/glob", "internal/listen", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/resend", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{

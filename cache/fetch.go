@@ -338,7 +338,7 @@ func (f *fill) fallBack(resp *proxy.Response, err error) bool {
 	if p := f.prior(); p != nil && p.UsableOnError(time.Now().UnixNano()) && (err != nil || message.IsServerError(resp.Code)) {
 		return false // stale comes first
 	}
-	other := f.cache.proxy.FallBackShared(f.ctx, f.request, f.origin, f.addEarly, resp, err)
+	other := f.cache.proxy.FallBackShared(f.limitRetries(f.ctx), f.request, f.origin, f.addEarly, resp, err)
 	if other == nil {
 		return false
 	}

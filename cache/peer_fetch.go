@@ -20,6 +20,7 @@ import (
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
+	"edgecdn/internal/resend"
 	"edgecdn/internal/trace"
 	"edgecdn/message"
 	"edgecdn/proxy"
@@ -39,10 +40,25 @@ type Peers interface {
 	Next(origin string, from message.Level, hash uint64) Hop
 	// Fetch asks a node. If the node does not react in time, Fetch calls slow on another
 	// goroutine and keeps waiting. An error with a ProxyError method is the origin's.
-	Fetch(ctx context.Context, node string, q *PeerRequest, early func(int, []message.Field), slow func()) (*PeerResponse, error)
+	Fetch(ctx context.Context, node string, q *PeerRequest, early func(int, []message.Field), slow func()) (*PeerResponse, Retry, error)
+	// Observe reports how this node's own fetch from the origin ended.
+	Observe(r *message.Request, failed bool)
+	// Recheck offers a request that is safe to repeat, for checking owners that have failed. It
+	// calls request only if a check is due, and does not block.
+	Recheck(origin string, request func() *PeerRequest)
 	// Invalidate tells the nodes that this one may ask. It does not block.
 	Invalidate(Invalidation)
 }
+
+// Retry says whether this node goes to the origin after a fetch from another node.
+type Retry int
+
+// The values of Retry.
+const (
+	RetryAsUsual Retry = iota // the other node has not fetched
+	RetryOnce                 // its fetch has failed and used up the retries, but the fault may be its own
+	RetryNever                // its response or error is final
+)
 
 // PeerRequest is a client's request as one node passes it to another.
 type PeerRequest struct {
@@ -52,6 +68,8 @@ type PeerRequest struct {
 	Key string
 	// Onward says that the slices after the requested one will be wanted too.
 	Onward bool
+	// Tentative forbids fetching a URL of which nothing is stored: it may be a one-time link.
+	Tentative bool
 }
 
 // PeerHeader is the header of one node's answer to another.
@@ -68,6 +86,13 @@ type PeerHeader struct {
 	NoStore string
 	// FreshFor is the freshness that is left on the answering node; 0 if it stores nothing.
 	FreshFor time.Duration
+}
+
+// Substitute reports whether the response replaces that of an origin which has failed.
+func (h *PeerHeader) Substitute() bool { return isSubstitute(h.NoStore) }
+
+func isSubstitute(noStore string) bool {
+	return noStore == detailStaleIfError || noStore == proxy.DetailFallback
 }
 
 // PeerResponse is another node's answer. Message has its body, length and trailers.
@@ -97,6 +122,7 @@ type sharing struct {
 	Peers
 	recent recentChanges
 	large  fetchCounts
+	paths  pathHistory
 }
 
 // SetPeers makes the cache share with other nodes. Call it before any request is served.
@@ -110,6 +136,8 @@ type peerFill struct {
 	hop      Hop         // never changes
 	answered atomic.Bool // the response is from hop.Node
 	noStore  string      // of that response
+	retried  atomic.Bool // hop.Node has used up the retries
+	unusable bool        // hop.Node is not asked again
 	sliced   bool        // the fill writes a manifest
 }
 
@@ -134,7 +162,8 @@ func (c *Cache) Shareable(r *message.Request) bool {
 
 // nextHop chooses where a fill for r, or for a part of its body, goes.
 func (c *Cache) nextHop(r *message.Request, part *slice) Hop {
-	if !c.Shareable(r) {
+	known := r.Preload || part != nil && part.of != nil
+	if !c.Shareable(r) || !known && c.peers.paths.unstorable(r) {
 		return Hop{}
 	}
 	hash := OwnerHash(r)
@@ -150,41 +179,76 @@ func mayWaitFor(r *message.Request, f *fill) bool {
 	return f == nil || f.peer.hop.Node == "" || f.peer.hop.Level > r.PeerLevel
 }
 
-// forward asks for all or a part, with our own conditions if any. It asks the fill's hop
-// first, and the origin if that fails. If the hop is slow it asks both; the first header wins.
-func (f *fill) forward(ctx context.Context, part *slice, validators []message.Field) (*proxy.Response, error) {
+// forward fetches the body or a part of it, with the cache's own conditions if any, from the
+// fill's hop or from the origin.
+func (f *fill) forward(ctx context.Context, part *slice, validators []message.Field) (resp *proxy.Response, err error) {
 	f.peer.answered.Store(false)
 	f.peer.noStore = ""
-	if f.peer.hop.Node == "" || f.cache.peers.recent.has(f.named.URL, time.Now()) {
+	switch {
+	case !f.cache.Shareable(f.request):
 		return f.askOrigin(ctx, part, validators)
+	case f.peer.hop.Node == "" || f.peer.unusable || f.cache.peers.recent.has(f.named.URL, time.Now()):
+		resp, err = f.fetchDirect(ctx, part, validators)
+	default:
+		resp, err = f.fetchViaPeer(ctx, part, validators)
+		f.peer.unusable = !f.peer.answered.Load()
 	}
+	if err == nil {
+		f.learnFrom(resp, part)
+	}
+	return resp, err
+}
+
+// fetchDirect is askOrigin for a request that could have been shared.
+func (f *fill) fetchDirect(ctx context.Context, part *slice, validators []message.Field) (*proxy.Response, error) {
+	resp, err := f.askOrigin(f.limitRetries(ctx), part, validators)
+	if ctx.Err() == nil {
+		f.cache.peers.Observe(f.request, failingFetch(resp, err))
+	}
+	return resp, err
+}
+
+// limitRetries forbids retries if another node has used them up.
+func (f *fill) limitRetries(ctx context.Context) context.Context {
+	if f.peer.retried.Load() {
+		return resend.Forbid(ctx)
+	}
+	return ctx
+}
+
+// fetchViaPeer fetches from the fill's hop, and from the origin if the hop fails or is slow.
+// The first good response wins.
+func (f *fill) fetchViaPeer(ctx context.Context, part *slice, validators []message.Field) (*proxy.Response, error) {
 	peerCtx, stopPeer := context.WithCancel(ctx)
 	originCtx, stopOrigin := context.WithCancelCause(ctx)
 	var decided atomic.Bool
-	askOrigin := sync.OnceValues(func() (*proxy.Response, error) {
+	direct := sync.OnceValues(func() (*proxy.Response, error) {
 		if decided.Load() {
 			return nil, proxy.ErrSuperseded
 		}
-		resp, err := f.askOrigin(originCtx, part, validators)
+		resp, err := f.fetchDirect(originCtx, part, validators)
 		if !failingFetch(resp, err) && !decided.Swap(true) {
 			stopPeer()
 		}
 		return resp, err
 	})
-	cancelOrigin := func() {
+	cancelDirect := func() {
 		stopOrigin(proxy.ErrSuperseded)
-		if late, err := askOrigin(); err == nil {
+		if late, err := direct(); err == nil {
 			_ = late.Body.Close()
 		}
 	}
-	resp, noStore, err := f.askPeer(peerCtx, part, validators, func() { _, _ = askOrigin() })
-	if final := err == nil || errors.Is(err, errPeerOrigin) || proxy.ErrorType(err) != ""; !final || decided.Swap(true) {
+	resp, noStore, retry, err := f.askPeer(peerCtx, part, validators, func() { _, _ = direct() })
+	if f.peer.retried.Store(retry == RetryOnce); retry != RetryNever {
+		_, _ = direct() // if it fails too, a stale or fallback response of the hop is still of use
+	}
+	if retry != RetryNever && err != nil || decided.Swap(true) {
 		if err == nil {
 			_ = resp.Body.Close()
 		}
-		return askOrigin()
+		return direct()
 	}
-	cancelOrigin()
+	cancelDirect()
 	f.origin = f.request.Route.Origin
 	if err == nil {
 		f.peer.answered.Store(true)
@@ -194,10 +258,10 @@ func (f *fill) forward(ctx context.Context, part *slice, validators []message.Fi
 	return resp, err
 }
 
-// askPeer asks the fill's hop and checks its answer.
-func (f *fill) askPeer(ctx context.Context, part *slice, validators []message.Field, slow func()) (resp *proxy.Response, noStore string, err error) {
+// askPeer fetches from the fill's hop and checks the response.
+func (f *fill) askPeer(ctx context.Context, part *slice, validators []message.Field, slow func()) (resp *proxy.Response, noStore string, retry Retry, err error) {
 	c, r, node, sent := f.cache, f.request, f.peer.hop.Node, time.Now()
-	answer, err := c.peers.Fetch(ctx, node, f.peerRequest(part, validators), f.addEarly, slow)
+	answer, retry, err := c.peers.Fetch(ctx, node, f.peerRequest(part, validators), f.addEarly, slow)
 	try := trace.Try{Endpoint: "node " + node, Took: time.Since(sent)}
 	if err != nil {
 		if try.Error = proxy.ErrorType(err); try.Error == "" {
@@ -206,7 +270,7 @@ func (f *fill) askPeer(ctx context.Context, part *slice, validators []message.Fi
 		if ctx.Err() == nil {
 			r.Trace.AddTry(try)
 		}
-		return nil, "", err
+		return nil, "", retry, err
 	}
 	try.Status, try.PeerHit = answer.Status, answer.Hit
 	r.Trace.AddTry(try)
@@ -216,9 +280,15 @@ func (f *fill) askPeer(ctx context.Context, part *slice, validators []message.Fi
 	resp.FreshFor = answer.FreshFor
 	if err := f.checkPeerAnswer(resp, part, answer.NoStore, sent); err != nil {
 		_ = resp.Body.Close()
-		return nil, "", err
+		if retry == RetryNever && errors.Is(err, errPeerUnusable) {
+			retry = RetryAsUsual
+		}
+		return nil, "", retry, err
 	}
-	return resp, answer.NoStore, nil
+	if part != nil && part.of != nil {
+		retry = RetryNever // a stale slice has the same bytes
+	}
+	return resp, answer.NoStore, retry, nil
 }
 
 // peerRequest is the client's request with the fill's conditions instead of the client's.
@@ -235,7 +305,7 @@ func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest
 			fields = append(fields, message.Field{"if-match", part.of.ETag()})
 		}
 	}
-	q.Fields = fields
+	q.Fields, q.Tentative = fields, f.found.resp == nil && !q.Preload && (part == nil || part.of == nil)
 	return q
 }
 
@@ -248,13 +318,13 @@ func (f *fill) checkPeerAnswer(resp *proxy.Response, part *slice, noStore string
 		}
 		return nil
 	}
-	if noStore == detailStaleIfError || noStore == proxy.DetailFallback {
+	if isSubstitute(noStore) {
 		if p := f.prior(); p != nil && p.UsableOnError(time.Now().UnixNano()) {
 			return errPeerOrigin
 		}
 	}
 	if noStore != "" && (partial || resp.Code == http.StatusNotModified) || partial && !resp.HasStrongETag() ||
-		f.cache.inChangedGroup(f.request, resp.Fields, sent) {
+		f.cache.inChangedGroup(f.request, resp.Fields, sent) && (resp.FreshFor != 0 || f.storable(resp)) {
 		return errPeerUnusable
 	}
 	return nil

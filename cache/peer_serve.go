@@ -6,6 +6,7 @@ package cache
 // refused, since the other node can ask the origin itself.
 
 import (
+	"errors"
 	"net/http"
 	"time"
 
@@ -41,7 +42,7 @@ func (c *Cache) ServePeer(w PeerWriter, hr *http.Request, q *PeerRequest) {
 	}
 	r.PeerLevel = q.Level
 	x := c.newExchange(w, hr, r)
-	x.peer, x.onward = w, q.Onward
+	x.peer, x.onward, x.tentative = w, q.Onward, q.Tentative
 	x.run(decision{step: stepLookup})
 }
 
@@ -51,6 +52,22 @@ func (x *exchange) refusePeer(reason string) bool {
 		x.peer.Refuse(reason)
 	}
 	return x.peer != nil
+}
+
+// RefusedTentative is the reason given for a PeerRequest that is Tentative and needs a fetch.
+const RefusedTentative = "tentative"
+
+// refuseTentative refuses such a request, and reports whether it did.
+func (x *exchange) refuseTentative(fd *found, d decision) bool {
+	return x.tentative && fd.resp == nil && d.step != stepPass && x.refusePeer(RefusedTentative)
+}
+
+// refusalFor returns the reason that another node is given for a failed fetch.
+func refusalFor(err error) string {
+	if errors.Is(err, errBusy) {
+		return "http_response_incomplete"
+	}
+	return proxy.ErrorType(err)
 }
 
 // tellWaiting is called before the exchange waits for a fill.

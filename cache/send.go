@@ -201,7 +201,7 @@ func (x *exchange) failFetch(err error) {
 		return
 	}
 	x.cache.log.Warn("cache: fetch failed", "host", x.r.Host, "origin", x.r.Route.Origin, "err", err)
-	x.peer.Refuse(proxy.ErrorType(err))
+	x.peer.Refuse(refusalFor(err))
 }
 
 // fail sends an error response with an RFC 9209 error type.

@@ -72,7 +72,7 @@ func (f *fill) askPart() (*source, error) {
 		}
 		_ = resp.Body.Close() // it is not what is missing
 		cancel()
-		if failed = err; wait < 0 {
+		if failed = err; wait < 0 || f.peer.retried.Load() && errors.Is(err, errBusy) {
 			break
 		}
 		select {
@@ -183,6 +183,7 @@ func (f *fill) endSlice(err error) {
 	}
 	c := f.cache
 	c.stats.SlicesVoid.Add(1)
+	c.tellPeers(f.request, []*message.Request{f.request}, nil) // or the owner would supply it again
 	if err := c.store.Remove(c.store.Hasher().Key(f.found.key)); err != nil {
 		c.stats.StoreErrors.Add(1)
 	}

@@ -20,7 +20,10 @@ func (n *node) openPeers(cfg *config.Config) {
 func peerConfig(cfg *config.Config) peer.Config {
 	c := peer.Config{Timeout: *cfg.Cluster.ShareTimeout, Origins: map[string]peer.Origin{}}
 	for name, o := range cfg.Origins {
-		c.Origins[name] = peer.Origin{Identity: o.URL + " " + o.Host, Shield: o.Shield, Timeout: max(o.HeaderTimeout, o.StallTimeout)}
+		c.Origins[name] = peer.Origin{
+			Identity: o.URL + " " + o.Host, Shield: o.Shield, Timeout: max(o.HeaderTimeout, o.StallTimeout),
+			HeaderTimeout: o.HeaderTimeout, NoRetries: o.Retries.Off || o.Retries.Max != nil && *o.Retries.Max == 0,
+		}
 	}
 	return c
 }
@@ -41,10 +44,16 @@ func (n *node) drainPeers(ctx context.Context) {
 	}
 }
 
-// shieldProblems names the shields that cannot be asked: their site is down, or misspelt.
-func (n *node) shieldProblems() (all []view.Problem) {
+// sharingProblems names suspended owners, and shields whose site is down, out or misspelt.
+func (n *node) sharingProblems() (all []view.Problem) {
+	if n.peers == nil {
+		return nil
+	}
 	for name, o := range n.reloader.Current().Origins {
-		if o.Shield != "" && n.peers != nil && !n.peers.HasOwners(o.Shield) {
+		for _, owner := range n.peers.Suspended(name) {
+			all = append(all, view.Problem{Level: view.Warning, Area: "origins", What: "node " + owner + " failed to fetch from origin " + name, Detail: "it is skipped as an owner until a check succeeds"})
+		}
+		if o.Shield != "" && !n.peers.HasOwners(o.Shield) {
 			all = append(all, view.Problem{Level: view.Warning, Area: "origins", What: "origin " + name + " has no shield", Detail: "no node of site " + o.Shield + " serves and shares"})
 		}
 	}
@@ -60,6 +69,7 @@ func (emit emitter) peers(s *peer.Stats) {
 	emit.counter("edge_peer_bytes_total", bytesHelp, s.Sent.Load(), admin.Label{Name: "direction", Value: "sent"})
 	emit.seconds("edge_peer_wait_seconds", "Time until another node's answer began.", peer.WaitBounds[:], s.Wait.Counts[:], s.Wait.Sum.Load())
 	emit.gauge("edge_peer_owners", "Nodes of this site that own URLs, this one included.", float64(s.Owners.Load()))
+	emit.counter("edge_peer_checks_total", "Background requests to owners that had failed or were slow.", s.Checks.Load())
 	emit.counter("edge_peer_served_total", "Requests of other nodes that this one answered.", s.Served.Load())
 	emit.counter("edge_peer_invalidations_dropped_total", "Invalidations that a node was not told of because its queue was full.", s.InvalidationsDropped.Load())
 }

@@ -35,7 +35,7 @@ func (n *node) problems() (all []view.Problem) {
 				all = append(all, streamProblems(&s)...)
 			}
 		}
-		all = append(all, n.shieldProblems()...)
+		all = append(all, n.sharingProblems()...)
 		all = append(all, certificateProblems(n.server.Certificates(), time.Now())...)
 		all = append(all, acmeProblems(n.certs.Failing(), n.certs.Unrevoked(), n.certs.WriteError())...)
 	}

@@ -26,6 +26,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"edgecdn/internal/resend"
 	"edgecdn/pool"
 	"edgecdn/relay"
 )
@@ -338,7 +339,7 @@ func (c *call) repeat(t *try) (wait time.Duration, ok bool) {
 		stats.RetriesRefused[RefusedMethod].Add(1)
 	case c.body != nil && !c.body.replayable():
 		stats.RetriesRefused[RefusedBody].Add(1)
-	case c.tries > *cfg.Max:
+	case c.tries > *cfg.Max, reason != RetryConnect && resend.Forbidden(c.Context()):
 		stats.RetriesRefused[RefusedMax].Add(1)
 	case !c.up.budget.take(time.Now()):
 		stats.RetriesRefused[RefusedBudget].Add(1)

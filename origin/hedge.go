@@ -9,13 +9,15 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"edgecdn/internal/resend"
 )
 
 // mayHedge says whether the request may be at two endpoints at once.
 func (c *call) mayHedge() bool {
 	return c.up.cfg.Hedging.Enabled && c.body == nil && !c.has("upgrade") && !c.acceptsEvents && c.hint.Prefer == "" &&
 		(!c.hint.Sticky || c.up.cfg.Affinity.Header == "") &&
-		(c.Method == http.MethodGet || c.Method == http.MethodHead)
+		(c.Method == http.MethodGet || c.Method == http.MethodHead) && !resend.Forbidden(c.Context())
 }
 
 // hedged is a first try and, if it is late, a second beside it. It returns the

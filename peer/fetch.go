@@ -3,22 +3,19 @@ package peer
 // The asking side.
 
 import (
-	"bufio"
 	"context"
 	"errors"
-	"io"
+	"maps"
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"edgecdn/cache"
 	"edgecdn/cluster"
 	"edgecdn/message"
-	"edgecdn/relay"
 )
 
 // refusal is the reason why a node gave no response, or was not asked.
@@ -26,32 +23,25 @@ type refusal string
 
 func (r refusal) Error() string { return "peer: refused: " + string(r) }
 
-// originTimeout says that the origin did not answer the other node in time. Asking it again
-// would double the client's wait and the origin's load.
-type originTimeout struct{}
-
-func (originTimeout) Error() string { return "peer: the origin did not answer the owner in time" }
-
-// ProxyError returns the error type of RFC 9209 and the status for the client.
-func (originTimeout) ProxyError() (string, int) { return refusedTimeout, http.StatusGatewayTimeout }
+// committedWait is how long an owner that was told to fetch may take to react before the origin
+// gets the request a second time. The cluster notices a frozen node in the same time.
+const committedWait = 2 * time.Second
 
 // Fetch implements cache.Peers.
-func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, early func(int, []message.Field), slow func()) (*cache.PeerResponse, error) {
+func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, early func(int, []message.Field), slow func()) (*cache.PeerResponse, cache.Retry, error) {
 	m, barrier, err := p.reserve(node)
 	if err != nil {
 		p.stats.Requests[resultOf(nil, err)].Add(1)
-		return nil, err
+		return nil, cache.RetryAsUsual, err
 	}
 	cfg, start := p.cfg.Load(), time.Now()
-	origin := cfg.Origins[q.Route.Origin]
-	var late atomic.Bool
-	hedge := time.AfterFunc(cfg.Timeout+m.roundTrips(q.Level), func() {
-		late.Store(true)
+	origin, wait := cfg.Origins[q.Route.Origin], cfg.Timeout+m.roundTrips(q.Level)
+	hedge := &hedge{fire: func() {
 		m.fail(start)
 		slow()
-	})
+	}}
 	interim := &httptrace.ClientTrace{Got1xxResponse: func(_ int, h textproto.MIMEHeader) error {
-		hedge.Stop()
+		hedge.stop()
 		if hint, ok := decodeHeader(http.Header(h)); ok && hint.Status < http.StatusOK {
 			early(hint.Status, hint.Fields)
 		}
@@ -59,25 +49,57 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	}}
 	// Twice the origin's timeout, so that the other node's own timeouts come first.
 	t := p.newTransfer(httptrace.WithClientTrace(ctx, interim), m, 2*origin.Timeout)
-	resp, err := t.roundTrip(m, encodeRequest(q, digest(q.Key, origin), barrier))
-	hedge.Stop()
-	if err != nil {
+	header := encodeRequest(q, digest(q.Key, origin), barrier)
+	hedge.start(wait)
+	resp, err := t.roundTrip(m, header)
+	if late := hedge.stop(); !late && errors.Is(err, refusal(cache.RefusedTentative)) {
+		header = maps.Clone(header)
+		header.Del(fieldTentative)
+		hedge.start(max(wait, committedWait))
+		resp, err = t.roundTrip(m, header)
+	}
+	if err == nil {
+		p.watchSpeed(t, m, q, resp)
+	} else {
 		_ = t.Close()
 		p.log.Debug("no response from another node", "node", node, "host", q.Host, "err", err)
 	}
 	result := resultOf(resp, err)
-	switch {
-	case late.Load():
+	switch late := hedge.stop(); {
+	case late:
 		result = resultSlow
 	case ctx.Err() != nil:
-		return resp, err // nobody wants it any more
+		return resp, cache.RetryAsUsual, err // the caller has gone
 	case result == resultError || result == resultBehind:
 		m.fail(start)
 	default:
 		m.failures.Store(0)
 	}
 	p.stats.count(result, time.Since(start))
-	return resp, err
+	return resp, p.judge(m, q, start, resp, err), err
+}
+
+// hedge calls fire unless it is stopped in time.
+type hedge struct {
+	fire  func()
+	mu    sync.Mutex
+	timer *time.Timer // nil when stopped
+	fired bool
+}
+
+func (h *hedge) start(wait time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.timer = time.AfterFunc(wait, h.fire)
+}
+
+func (h *hedge) stop() (fired bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.timer != nil {
+		h.fired, h.timer = !h.timer.Stop(), nil
+	}
+	return h.fired
 }
 
 // reserve takes a place for a request to a node, and returns the request's barrier.
@@ -97,13 +119,14 @@ func (p *Peers) reserve(node string) (*member, []byte, error) {
 }
 
 func resultOf(resp *cache.PeerResponse, err error) result {
+	failure, failed := errors.AsType[originFailure](err)
 	reason, refused := errors.AsType[refusal](err)
 	switch {
 	case err == nil && resp.Hit:
 		return resultHit
-	case err == nil || errors.Is(err, originTimeout{}):
+	case err == nil || failure.timeout():
 		return resultMiss
-	case !refused:
+	case !refused && !failed:
 		return resultError
 	case reason == refusedBehind:
 		return resultBehind
@@ -120,66 +143,4 @@ func (s *Stats) count(r result, waited time.Duration) {
 	s.Requests[r].Add(1)
 	s.Wait.Counts[bucket].Add(1)
 	s.Wait.Sum.Add(int64(waited))
-}
-
-// transfer is one request to a node, and then the body of its answer. It fails when the node
-// is no longer alive, or sends nothing for stall.
-type transfer struct {
-	ctx      context.Context
-	stall    time.Duration
-	body     *bufio.Reader
-	received *atomic.Uint64
-	end      func()
-}
-
-// newTransfer takes over the place that reserve has taken.
-func (p *Peers) newTransfer(ctx context.Context, m *member, stall time.Duration) *transfer {
-	ctx, cancel := context.WithCancel(ctx)
-	unwatch := context.AfterFunc(m.alive, cancel)
-	t := &transfer{ctx: ctx, stall: stall, received: &p.stats.Received}
-	t.end = sync.OnceFunc(func() {
-		unwatch()
-		cancel() // closes the connection unless the body was read to its end
-		m.fetches.Add(-1)
-	})
-	return t
-}
-
-// roundTrip returns once the body has begun. Before that no client has been sent anything, so
-// the origin can still take over unnoticed.
-func (t *transfer) roundTrip(m *member, header http.Header) (*cache.PeerResponse, error) {
-	resp, err := m.client.Do(t.ctx, m.name, cluster.Request{Method: http.MethodGet, Header: header, HeaderTimeout: t.stall, StallTimeout: t.stall})
-	if status, ok := errors.AsType[*cluster.StatusError](err); ok && status.Status == http.StatusConflict {
-		if reason := status.Header.Get(fieldRefused); reason != refusedTimeout {
-			return nil, refusal(reason)
-		}
-		return nil, originTimeout{}
-	}
-	if err != nil {
-		return nil, err
-	}
-	head, ok := decodeHeader(resp.Header)
-	if !ok || head.Status < http.StatusOK {
-		return nil, errMalformed
-	}
-	t.body = bufio.NewReader(resp.Body)
-	if resp.Header.Get(fieldStream) == "true" {
-		relay.AllowSilence(resp.Body)
-	} else if _, err := t.body.Peek(1); err != nil && err != io.EOF {
-		return nil, err
-	}
-	resp.StatusCode, resp.Body = head.Status, t
-	return &cache.PeerResponse{PeerHeader: head, Message: resp}, nil
-}
-
-func (t *transfer) Read(b []byte) (int, error) {
-	n, err := t.body.Read(b)
-	t.received.Add(uint64(n))
-	return n, err
-}
-
-// Close gives the place back.
-func (t *transfer) Close() error {
-	t.end()
-	return nil
 }

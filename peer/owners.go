@@ -42,6 +42,9 @@ type member struct {
 	failures atomic.Int64              // in a row
 	failedAt atomic.Pointer[time.Time] // of the last one
 	connect  atomic.Int64              // nanoseconds of the fastest connect, which is two round trips; 0: unknown
+
+	origins                 reachabilities
+	congested, speedChecked period
 }
 
 func (p *Peers) newMember(ctx context.Context, name string) *member {
@@ -77,7 +80,7 @@ func (p *Peers) refresh(ctx context.Context) {
 			m = p.newMember(ctx, is.Name)
 		}
 		next.members[is.Name] = m
-		if is.Shares && is.Site != "" && is.Phase == cluster.Serving && (is.Stream || is.Self) {
+		if is.Shares && !is.Out && is.Site != "" && is.Phase == cluster.Serving && (is.Stream || is.Self) {
 			next.owners[is.Site] = append(next.owners[is.Site], m)
 		}
 	}
@@ -92,10 +95,10 @@ func (p *Peers) refresh(ctx context.Context) {
 }
 
 // owner returns the node of a site that owns a hash; "" if the site has no owners.
-func (v *view) owner(site string, hash uint64) (name string) {
+func (v *view) owner(site, origin string, hash uint64) (name string) {
 	highest := uint64(0)
 	for _, m := range v.owners[site] {
-		if score := xxh3.HashStringSeed(m.name, hash); score >= highest && !m.skipped() {
+		if score := xxh3.HashStringSeed(m.name, hash); score >= highest && !m.skipped() && !m.origins.of(origin).suspended() {
 			name, highest = m.name, score
 		}
 	}
@@ -105,7 +108,7 @@ func (v *view) owner(site string, hash uint64) (name string) {
 // Owner returns the node of a site that owns the response to r, which needs Scheme, Host,
 // Target and Route. "" if the site has no node that shares and serves.
 func (p *Peers) Owner(site string, r *message.Request) string {
-	return p.view.Load().owner(site, cache.OwnerHash(r))
+	return p.view.Load().owner(site, r.Route.Origin, cache.OwnerHash(r))
 }
 
 // HasOwners says whether a site has a node that shares and serves.
@@ -119,16 +122,16 @@ func (p *Peers) Next(origin string, from message.Level, hash uint64) cache.Hop {
 		return cache.Hop{}
 	}
 	hop := cache.Hop{Spread: len(v.owners[v.self.Site]) > 1}
-	if owner := v.owner(v.self.Site, hash); from < message.LevelSite && owner != "" && owner != v.self.Name {
+	if owner := v.owner(v.self.Site, origin, hash); from < message.LevelSite && owner != "" && owner != v.self.Name {
 		hop.Node, hop.Level = owner, message.LevelSite
 	} else if from < message.LevelShield && o.Shield != v.self.Site {
-		hop.Node, hop.Level = v.owner(o.Shield, hash), message.LevelShield
+		hop.Node, hop.Level = v.owner(o.Shield, origin, hash), message.LevelShield
 	}
 	return hop
 }
 
 func (m *member) skipped() bool {
-	return m.failures.Load() >= failuresMax && time.Since(*m.failedAt.Load()) < skipFor
+	return m.congested.active() || m.failures.Load() >= failuresMax && time.Since(*m.failedAt.Load()) < skipFor
 }
 
 // fail notes that a request has waited in vain. Concurrent requests count once, so that a

@@ -1,6 +1,6 @@
 // Package peer lets nodes share their caches. It chooses the node that owns a URL (owners.go),
-// asks it (fetch.go), answers other nodes (serve.go) and tells them what unsafe requests have
-// changed (invalidate.go). The cache decides what is asked for and what is stored.
+// fetches from it (fetch.go), skips it if it fails (health.go), serves other nodes (serve.go) and
+// reports changes to them (invalidate.go). The cache decides what is asked for and what is stored.
 package peer
 
 import (
@@ -38,7 +38,10 @@ type Origin struct {
 	// Shield is the site that asks it for all others; "" for none.
 	Shield string
 	// Timeout is the longest that a node waits for its header or for more of a body.
-	Timeout time.Duration
+	Timeout       time.Duration
+	HeaderTimeout time.Duration
+	// NoRetries means that a request which the origin has received is never repeated.
+	NoRetries bool
 }
 
 // Cluster is the part of a cluster.Cluster that is used here.
@@ -95,7 +98,8 @@ type Stats struct {
 	Wait                 Histogram
 	Received, Sent       atomic.Uint64 // bytes of bodies
 	Served               atomic.Uint64
-	Owners               atomic.Int64 // in this site
+	Checks               atomic.Uint64 // background requests to owners that failed or were slow
+	Owners               atomic.Int64  // in this site
 	InvalidationsDropped atomic.Uint64
 }
 
@@ -107,6 +111,8 @@ type Peers struct {
 	cfg     atomic.Pointer[Config]
 	view    atomic.Pointer[view]
 	serving *semaphore.Weighted
+	checks  *semaphore.Weighted
+	origins reachabilities // from this node
 	outbox  outbox
 	stats   Stats
 }
@@ -114,6 +120,7 @@ type Peers struct {
 // New registers with the cluster, which must not run yet. Nothing is shared before Run.
 func New(cfg Config, hooks Hooks, log *slog.Logger) *Peers {
 	p := &Peers{hooks: hooks, log: log, server: cluster.NewServer(hooks.Cluster, protocol, log), serving: semaphore.NewWeighted(servingMax)}
+	p.checks = semaphore.NewWeighted(checksMax)
 	p.outbox.wake = make(chan struct{}, 1)
 	p.Apply(cfg)
 	p.view.Store(&view{})
@@ -144,6 +151,7 @@ func (p *Peers) Run(ctx context.Context) {
 		p.sendInvalidations()
 	}
 	running.Wait()
+	_ = p.checks.Acquire(context.WithoutCancel(ctx), checksMax) // waits for the checks, and prevents more
 }
 
 // Drain refuses further requests of other nodes while it waits for those under way.

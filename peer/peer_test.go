@@ -46,7 +46,7 @@ func TestOwnersAreEvenAndStable(t *testing.T) {
 	}
 	v, owned := view{owners: map[string][]*member{"all": members, "fewer": members[1:]}}, map[string]int{}
 	for hash := range uint64(20_000) { // consecutive, as the runs of a large body
-		before, after := v.owner("all", hash), v.owner("fewer", hash)
+		before, after := v.owner("all", "o", hash), v.owner("fewer", "o", hash)
 		if owned[before]++; before != after && before != members[0].name {
 			t.Fatalf("%d moved from %s to %s", hash, before, after)
 		}
@@ -68,11 +68,11 @@ func TestFailingOwnerIsSkipped(t *testing.T) {
 			for range 10 {
 				m.fail(sent)
 			}
-			if got := v.owner("fra", 1); got != want {
+			if got := v.owner("fra", "o", 1); got != want {
 				t.Errorf("after pause %d the owner is %q", pause+1, got)
 			}
 		}
-		if time.Sleep(skipFor); v.owner("fra", 1) != "a" {
+		if time.Sleep(skipFor); v.owner("fra", "o", 1) != "a" {
 			t.Error("the owner is not tried again")
 		}
 	})
@@ -286,7 +286,7 @@ func TestStale(t *testing.T) {
 	eventually(t, "both have revalidated", func() bool {
 		return asker.cache.Stats().Freshened.Load() == 1 && owner.cache.Stats().Freshened.Load() == 1
 	})
-	s.expectFetches(4)
+	s.expectFetches(5) // both nodes tried when the origin failed
 }
 
 func TestCopyExpiresWithTheOriginal(t *testing.T) {

@@ -87,8 +87,10 @@ type testNode struct {
 	front  *httptest.Server
 	belief atomic.Pointer[[]cluster.Member]
 
-	behind, frozen, muted atomic.Bool // refuses for purges; does not react; cannot Send
-	conns                 sync.Map    // that it has dialled
+	behind, frozen, muted atomic.Bool  // refuses for purges; does not react; cannot Send
+	congested             atomic.Bool  // the connections that it dials are slow
+	paused                sync.RWMutex // it reacts once this is unlocked
+	conns                 sync.Map     // that it has dialled
 }
 
 func (n *testNode) Members() []cluster.Member { return *n.belief.Load() }
@@ -97,6 +99,9 @@ func (n *testNode) Dial(ctx context.Context, node, alpn string) (net.Conn, error
 	conn, err := n.Cluster.Dial(ctx, node, alpn)
 	if err == nil {
 		n.conns.Store(conn, nil)
+		if n.congested.Load() {
+			conn = slowConn{conn}
+		}
 	}
 	return conn, err
 }
@@ -112,6 +117,8 @@ func (n *testNode) Send(node string, _ uint8, msg []byte) error {
 func (n *testNode) Barrier() ([]byte, bool) { return []byte(n.name), true }
 
 func (n *testNode) Await(_ context.Context, from string, barrier []byte, _ func()) bool {
+	n.paused.RLock()
+	defer n.paused.RUnlock()
 	if n.frozen.Load() {
 		<-n.site.t.Context().Done()
 	}
@@ -186,7 +193,7 @@ hosts: [{names: ["*"], origin: o, %s}]
 }
 
 func configWith(timeout time.Duration) Config {
-	o := Origin{Shield: "shield", Timeout: time.Minute}
+	o := Origin{Shield: "shield", Timeout: time.Minute, HeaderTimeout: time.Minute}
 	return Config{Timeout: timeout, Origins: map[string]Origin{"o": o, "impatient": o}}
 }
 

@@ -9,6 +9,10 @@ package peer
 //	103     a 1xx response of the origin, in Edge-Status and Edge-Field
 //	200     the response, in Edge-Status, Edge-Field, the body and the trailers
 //	409     no response, for the reason in Edge-Refused: ask the origin
+//
+// With Edge-Tentative, a node that has nothing stored refuses instead of fetching. The sender then
+// repeats the request without it, unless it has turned to the origin meanwhile. So only one of the
+// two sends the request there. Earlier releases ignore the header.
 
 import (
 	"crypto/sha256"
@@ -30,27 +34,28 @@ import (
 var protocol = cluster.Protocol{Name: "edge-fill/1", ConnectionsMax: fetchesMax}
 
 const (
-	fieldLevel    = "Edge-Level"
-	fieldKey      = "Edge-Key"    // see digest
-	fieldPurges   = "Edge-Purges" // the barrier, in base64
-	fieldScheme   = "Edge-Scheme"
-	fieldHost     = "Edge-Host"
-	fieldTarget   = "Edge-Target"
-	fieldProto    = "Edge-Proto"  // the client's major version of HTTP
-	fieldClient   = "Edge-Client" // address and port
-	fieldLocal    = "Edge-Local"  // address and port that the client connected to
-	fieldCountry  = "Edge-Country"
-	fieldID       = "Edge-Id"
-	fieldOnward   = "Edge-Onward"
-	fieldPreload  = "Edge-Preload"
-	fieldField    = "Edge-Field" // name:value
-	fieldStatus   = "Edge-Status"
-	fieldHit      = "Edge-Hit"
-	fieldNoStore  = "Edge-No-Store"
-	fieldFresh    = "Edge-Fresh-For"       // nanoseconds
-	fieldStream   = "Edge-Stream"          // the body may be silent, also at its start
-	fieldAffinity = message.AffinityHeader // Cookie in a request, Set-Cookie in a response
-	fieldRefused  = "Edge-Refused"
+	fieldLevel     = "Edge-Level"
+	fieldKey       = "Edge-Key"    // see digest
+	fieldPurges    = "Edge-Purges" // the barrier, in base64
+	fieldScheme    = "Edge-Scheme"
+	fieldHost      = "Edge-Host"
+	fieldTarget    = "Edge-Target"
+	fieldProto     = "Edge-Proto"  // the client's major version of HTTP
+	fieldClient    = "Edge-Client" // address and port
+	fieldLocal     = "Edge-Local"  // address and port that the client connected to
+	fieldCountry   = "Edge-Country"
+	fieldID        = "Edge-Id"
+	fieldOnward    = "Edge-Onward"
+	fieldPreload   = "Edge-Preload"
+	fieldTentative = "Edge-Tentative"
+	fieldField     = "Edge-Field" // name:value
+	fieldStatus    = "Edge-Status"
+	fieldHit       = "Edge-Hit"
+	fieldNoStore   = "Edge-No-Store"
+	fieldFresh     = "Edge-Fresh-For"       // nanoseconds
+	fieldStream    = "Edge-Stream"          // the body may be silent, also at its start
+	fieldAffinity  = message.AffinityHeader // Cookie in a request, Set-Cookie in a response
+	fieldRefused   = "Edge-Refused"
 )
 
 // Reasons for a 409 that the asking node tells apart.
@@ -58,7 +63,6 @@ const (
 	refusedBehind   = "behind"
 	refusedMismatch = "mismatch"
 	refusedBusy     = "busy"
-	refusedTimeout  = "http_response_timeout" // the origin's
 )
 
 var errMalformed = errors.New("peer: malformed message")
@@ -76,7 +80,7 @@ func encodeRequest(q *cache.PeerRequest, key string, barrier []byte) http.Header
 		fieldScheme: {q.Scheme}, fieldHost: {q.Host}, fieldTarget: {q.Target}, fieldProto: {strconv.Itoa(int(q.Proto))},
 		fieldClient: {string(client)}, fieldLocal: {string(local)}, fieldCountry: {q.Country}, fieldID: {q.Trace.ID()},
 		fieldOnward: {strconv.FormatBool(q.Onward)}, fieldField: encodeFields(q.Fields), "User-Agent": nil,
-		fieldPreload: {strconv.FormatBool(q.Preload)}, fieldAffinity: {q.AffinityCookies},
+		fieldPreload: {strconv.FormatBool(q.Preload)}, fieldAffinity: {q.AffinityCookies}, fieldTentative: {strconv.FormatBool(q.Tentative)},
 	}
 }
 
@@ -94,6 +98,7 @@ func decodeRequest(h http.Header) (q *cache.PeerRequest, barrier []byte, err err
 		Proto: message.Proto(proto), Country: h.Get(fieldCountry), Fields: fields, Preload: h.Get(fieldPreload) == "true",
 		AffinityCookies: h.Get(fieldAffinity),
 	}}
+	q.Tentative = h.Get(fieldTentative) == "true"
 	q.Client, _ = netip.ParseAddrPort(h.Get(fieldClient)) // clients on unix sockets have none
 	q.Local, _ = netip.ParseAddrPort(h.Get(fieldLocal))
 	if id := h.Get(fieldID); id != "" {

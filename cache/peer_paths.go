@@ -1,0 +1,89 @@
+package cache
+
+// peer_paths.go learns which paths have responses that cannot be stored. Their requests go
+// straight to the origin: another node could only add delay and a way to fail.
+
+import (
+	"net/http"
+	"strings"
+	"sync/atomic"
+
+	"github.com/zeebo/xxh3"
+
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/proxy"
+)
+
+// pathHistory has a state for each path, whatever the query, and for each directory. The state is
+// pathStorable or a count of unstorable responses. Names that share a slot replace each other.
+type pathHistory [1 << 16]atomic.Uint64
+
+const (
+	pathStateBits = 0xff
+	pathStorable  = pathStateBits
+	// After this many unstorable responses and no storable one, new paths in a directory, such as
+	// /login/TOKEN, are expected to be unstorable too.
+	unstorableDirectory = 8
+)
+
+func pathHashes(r *message.Request) (path, directory uint64) {
+	name, _, _ := strings.Cut(r.Target, "?")
+	host := xxh3.HashString(r.Host)
+	return xxh3.HashStringSeed(name, host), xxh3.HashStringSeed(name[:strings.LastIndexByte(name, '/')+1], ^host)
+}
+
+func (h *pathHistory) get(hash uint64) uint64 {
+	if slot := h[hash%uint64(len(h))].Load(); slot&^pathStateBits == hash&^pathStateBits {
+		return slot & pathStateBits
+	}
+	return 0
+}
+
+func (h *pathHistory) set(hash, state uint64) {
+	h[hash%uint64(len(h))].Store(hash&^pathStateBits | state)
+}
+
+func (h *pathHistory) add(r *message.Request, storable bool) {
+	path, directory := pathHashes(r)
+	if storable {
+		h.set(path, pathStorable)
+		h.set(directory, pathStorable)
+		return
+	}
+	h.set(path, 1)
+	if count := h.get(directory); count < unstorableDirectory {
+		h.set(directory, count+1)
+	}
+}
+
+// unstorable predicts that the response to r cannot be stored.
+func (h *pathHistory) unstorable(r *message.Request) bool {
+	path, directory := pathHashes(r)
+	if state := h.get(path); state != 0 {
+		return state != pathStorable
+	}
+	return h.get(directory) == unstorableDirectory
+}
+
+// learnFrom records whether a response is storable. Errors say nothing about their path.
+func (f *fill) learnFrom(resp *proxy.Response, part *slice) {
+	if resp.Code >= http.StatusBadRequest || f.peer.noStore != "" {
+		return
+	}
+	storable := f.storable(resp)
+	f.cache.peers.paths.add(f.request, storable)
+	if storable && (part == nil || part.of == nil) {
+		f.cache.peers.Recheck(f.request.Route.Origin, func() *PeerRequest { return f.peerRequest(part, nil) })
+	}
+}
+
+// storable reports whether resp is, confirms or is part of a storable response of any size.
+func (f *fill) storable(resp *proxy.Response) bool {
+	whole := resp.Received
+	if whole.Code == http.StatusPartialContent {
+		whole.Code = http.StatusOK
+	}
+	ok, _ := policy.Storable(f.request, &whole, -1)
+	return ok || resp.Code == http.StatusNotModified
+}

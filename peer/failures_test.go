@@ -1,0 +1,273 @@
+package peer
+
+// With sharing, a client gets what it would get without.
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/cluster"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// get returns the status and body of a target.
+func (n *testNode) get(target string, fields ...string) string {
+	resp := n.open("GET", target, fields...)
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(resp.Body)
+	return fmt.Sprint(resp.StatusCode, " ", string(body))
+}
+
+// targets returns targets with a prefix that n owns.
+func (n *testNode) targets(prefix string, count int) (all []string) {
+	for i := 0; len(all) < count; i++ {
+		if target := fmt.Sprint(prefix, i); n.peers.Owner("fra", n.request("GET", target, nil)) == n.name {
+			all = append(all, target)
+		}
+	}
+	return all
+}
+
+// viaOwner reports whether a request at the origin has passed more than one node.
+func viaOwner(r *http.Request) bool {
+	return strings.Contains(strings.Join(r.Header.Values("Cdn-Loop"), ","), ",")
+}
+
+func crash(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+
+func badGateway(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Del("Cache-Control")
+	w.WriteHeader(http.StatusBadGateway)
+}
+
+func TestOwnerThatCannotFetch(t *testing.T) {
+	for name, tt := range map[string]struct {
+		host string
+		fail http.HandlerFunc
+	}{"reset": {"", crash}, "502": {"", badGateway}, "stale": {"cache: {stale_if_error: 1h}", badGateway}} {
+		t.Run(name, func(t *testing.T) {
+			var broken atomic.Bool
+			s, asker, owner := pair(t, tt.host, func(w http.ResponseWriter, r *http.Request) {
+				if broken.Load() && viaOwner(r) {
+					tt.fail(w, r)
+					return
+				}
+				fmt.Fprint(w, broken.Load())
+			})
+			targets := owner.targets("/", failuresMax+1)
+			for _, target := range targets {
+				asker.get(target)
+			}
+			s.purge(tt.host != "")
+			broken.Store(true)
+			for _, target := range targets {
+				if got := asker.get(target); got != "200 true" {
+					t.Errorf("%s: %s", target, got)
+				}
+			}
+			if asker.peers.Owner("fra", asker.request("GET", path, nil)) != asker.name {
+				t.Fatal("the owner is not skipped")
+			}
+			broken.Store(false)
+			eventually(t, "a check restores the owner", func() bool {
+				asker.get(fmt.Sprint("/new/", time.Now().UnixMilli()/100))
+				return asker.peers.Suspended("o") == nil
+			})
+		})
+	}
+}
+
+func TestWhoIsAtFault(t *testing.T) {
+	const timeout = originFailure("http_response_timeout")
+	request := func(target string) *cache.PeerRequest {
+		return &cache.PeerRequest{Request: message.Request{Target: target, Route: &route.Route{Origin: "o"}}}
+	}
+	for _, tt := range []struct {
+		err       error
+		took      time.Duration
+		meanwhile string
+		retry     cache.Retry
+		suspended bool
+	}{
+		{timeout, time.Minute, "", cache.RetryNever, true},
+		{timeout, time.Minute, "self", cache.RetryOnce, true},
+		{timeout, time.Minute, "self owner", cache.RetryNever, false},
+		{timeout, time.Minute, "self outage", cache.RetryNever, false},
+		{errorOf("connection_timeout"), 5 * time.Second, "", cache.RetryAsUsual, true},
+		{errorOf("connection_refused"), 0, "", cache.RetryAsUsual, false},
+		{errorOf("connection_terminated"), 0, "", cache.RetryOnce, false},
+		{errorOf("connection_terminated"), 0, "outage", cache.RetryNever, false},
+		{errorOf("connection_terminated"), 0, "retries-off", cache.RetryNever, false},
+		{errorOf("pass"), time.Minute, "", cache.RetryAsUsual, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p, m, start := new(Peers), new(member), time.Now()
+			p.Apply(configWith(time.Second))
+			p.view.Store(&view{members: map[string]*member{"a": m}})
+			time.Sleep(tt.took)
+			for event := range strings.FieldsSeq(tt.meanwhile) {
+				switch event {
+				case "self":
+					p.Observe(&request("/other").Request, false)
+				case "owner":
+					p.judge(m, request("/other"), start, new(cache.PeerResponse), nil)
+				case "retries-off":
+					p.Apply(Config{Origins: map[string]Origin{"o": {NoRetries: true, HeaderTimeout: time.Minute}}})
+				case "outage":
+					for i := range failuresMax {
+						p.Observe(&request(fmt.Sprint("/", i)).Request, true)
+					}
+				}
+			}
+			for range 2 * failuresMax { // one URL
+				if retry := p.judge(m, request(path), start, nil, tt.err); retry != tt.retry || (p.Suspended("o") != nil) != tt.suspended {
+					t.Fatalf("%+v: retry %v, suspended %v", tt, retry, p.Suspended("o"))
+				}
+			}
+		})
+	}
+}
+
+func TestOwnersServeDuringAnOutage(t *testing.T) {
+	var down atomic.Bool
+	s, asker, owner := pair(t, "cache: {stale_if_error: 1h}", func(w http.ResponseWriter, r *http.Request) {
+		if down.Load() {
+			badGateway(w, r)
+		}
+	})
+	targets := owner.targets("/", 8)
+	for _, target := range targets {
+		owner.get(target)
+	}
+	s.purge(true)
+	down.Store(true)
+	for _, target := range targets {
+		if got := asker.get(target); got != "200 " {
+			t.Errorf("%s: %s", target, got)
+		}
+	}
+	if n := len(s.fetches()); n > 2*len(targets)+failuresMax {
+		t.Errorf("%d origin requests", n)
+	}
+}
+
+func TestNodeThatIsOutOwnsNothing(t *testing.T) {
+	s := newSite(t, "", hello, "fra", "fra", "shield")
+	asker, target := s.nodes[0], s.nodes[1].targets("/", 1)[0]
+	for _, n := range s.nodes[1:] {
+		asker.believe(n, func(m *cluster.Member) { m.Out = true })
+	}
+	asker.get(target)
+	asker.expectResults("")
+}
+
+func TestRetriesDoNotMultiply(t *testing.T) {
+	s := newSite(t, "", crash, "fra", "fra", "shield")
+	if got := s.nodes[0].get(s.nodes[1].targets("/", 1)[0]); !strings.HasPrefix(got, "502") {
+		t.Error(got)
+	}
+	s.expectFetches(3 + 1 + 1)
+}
+
+// The owner wakes up while the origin is working on the other node's request.
+func TestPauseDoesNotRepeatAOneTimeLink(t *testing.T) {
+	var used atomic.Bool
+	arrived, finish := make(chan struct{}), make(chan struct{})
+	s, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+		if w.Header().Set("Cache-Control", "no-store"); !used.Swap(true) {
+			close(arrived)
+			<-finish
+			hello(w, r)
+		}
+	})
+	asker.peers.Apply(configWith(time.Millisecond))
+	owner.paused.Lock()
+	var client sync.WaitGroup
+	client.Go(func() { asker.expect("hello") })
+	<-arrived
+	owner.paused.Unlock()
+	eventually(t, "the owner responds", func() bool { return asker.peers.stats.Requests[resultSlow].Load() == 1 })
+	close(finish)
+	client.Wait()
+	s.expectFetches(1)
+}
+
+func TestUnstorablePathsGoToTheOrigin(t *testing.T) {
+	_, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(r.RequestURI, "public") {
+			w.Header().Set("Cache-Control", "private")
+		}
+		fmt.Fprint(w, viaOwner(r))
+	})
+	for _, tt := range []struct{ prefix, want string }{
+		{"/export?id=", "o--"},
+		{"/export?public=", "-oo"},
+		{"/login/", "oooooooo--"},
+		{"/mixed/public", "o"},
+		{"/mixed/", "oooooooooo"},
+	} {
+		got := ""
+		for _, target := range owner.targets(tt.prefix, len(tt.want)) {
+			got += map[string]string{"200 true": "o", "200 false": "-"}[asker.get(target)]
+		}
+		if got != tt.want {
+			t.Errorf("%s: %s, want %s (o: through the owner)", tt.prefix, got, tt.want)
+		}
+	}
+}
+
+// slowConn reads at most 100 kB a second.
+type slowConn struct{ net.Conn }
+
+func (c slowConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	<-time.After(time.Duration(n) * time.Second / 100_000)
+	return n, err
+}
+
+func TestCongestedOwnerIsSkipped(t *testing.T) {
+	body := noise(200_000)
+	_, asker, owner := pair(t, "", file(`"1"`, body))
+	m := asker.peers.view.Load().members[owner.name]
+	m.connect.Store(1)
+	asker.congested.Store(true)
+	asker.peers.Apply(configWith(slowBodyAfter))
+	eventually(t, "the owner is skipped after misses alone", func() bool {
+		if got := asker.get(fmt.Sprint("/", time.Now().UnixNano())); got != "200 "+body {
+			t.Errorf("got %d bytes", len(got))
+		}
+		return m.congested.active() && m.skipped()
+	})
+}
+
+func TestReplacedLargeFile(t *testing.T) {
+	const size = 33 << 20
+	var replaced atomic.Bool
+	before, after := strings.Repeat("a", size), strings.Repeat("b", size)
+	_, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+		map[bool]http.HandlerFunc{false: file(`"a"`, before), true: file(`"b"`, after)}[replaced.Load()](w, r)
+	})
+	targets := owner.targets("/", 50)
+	target := targets[slices.IndexFunc(targets, func(target string) bool { // the second run is not the owner's
+		return asker.peers.Next("o", message.LevelClient, cache.OwnerHash(asker.request("GET", target, nil))+1).Node == ""
+	})]
+	asker.get(target, "Range: bytes=0-0")
+	replaced.Store(true)
+	for _, span := range []string{"-1", "0-0"} {
+		if got := asker.get(target, "Range: bytes="+span); got != "206 b" {
+			t.Errorf("bytes %s: %s", span, got)
+		}
+	}
+	eventually(t, "the owner drops the old file", func() bool { return owner.get(target, "Range: bytes=0-0") == "206 b" })
+}

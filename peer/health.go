@@ -1,0 +1,248 @@
+package peer
+
+// An owner can be alive and still fail to reach an origin. This file decides whether the owner or
+// the origin is at fault. A faulty owner is suspended for that origin until a background check
+// succeeds, so that no client waits for the check.
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/message"
+)
+
+const (
+	// A failed fetch that took slowFailure suspends an owner; otherwise failuresMax in a row do.
+	slowFailure = time.Second
+	suspendMax  = 10 * time.Minute
+	// outageFor is how long this node's own failures excuse those of owners.
+	outageFor    = 10 * time.Second
+	recheckSoon  = time.Second
+	recheckLater = 10 * time.Second // after a failed check
+	checksMax    = 16               // concurrent background checks
+	// checkBytesMax is how much of a body a check reads.
+	checkBytesMax = 1 << 20
+)
+
+// reachability is how the fetches of one node from one origin have ended lately.
+type reachability struct {
+	mu             sync.Mutex
+	succeeded      time.Time
+	failed         time.Time
+	failedURLs     []uint64 // since the last success, up to failuresMax: one broken URL counts once
+	suspendedUntil time.Time
+	nextCheck      time.Time
+}
+
+// reachabilities holds a *reachability for each origin.
+type reachabilities struct{ sync.Map }
+
+func (all *reachabilities) of(origin string) *reachability {
+	r, ok := all.Load(origin)
+	if !ok {
+		r, _ = all.LoadOrStore(origin, new(reachability))
+	}
+	return r.(*reachability)
+}
+
+func (r *reachability) succeed() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.succeeded, r.failedURLs, r.suspendedUntil = time.Now(), nil, time.Time{}
+}
+
+// excuse takes the failures back: they were the origin's.
+func (r *reachability) excuse() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failedURLs, r.suspendedUntil = nil, time.Time{}
+}
+
+func (r *reachability) fail(url uint64, slow bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failed = time.Now()
+	if len(r.failedURLs) < failuresMax && !slices.Contains(r.failedURLs, url) {
+		r.failedURLs = append(r.failedURLs, url)
+	}
+	if slow || len(r.failedURLs) == failuresMax {
+		r.suspendedUntil, r.nextCheck = r.failed.Add(suspendMax), r.failed.Add(recheckSoon)
+	}
+}
+
+func (r *reachability) succeededSince(start time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.succeeded.After(start)
+}
+
+func (r *reachability) inOutage() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.failedURLs) == failuresMax && time.Since(r.failed) < outageFor
+}
+
+func (r *reachability) suspended() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Until(r.suspendedUntil) > 0
+}
+
+// startCheck reports whether a check is due. The caller must then call scheduleCheck.
+func (r *reachability) startCheck() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	due := !r.suspendedUntil.IsZero() && time.Since(r.nextCheck) >= 0
+	if due {
+		r.nextCheck = time.Now().Add(suspendMax)
+	}
+	return due
+}
+
+func (r *reachability) scheduleCheck(after time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.nextCheck = time.Now().Add(after)
+}
+
+// originFailure is an RFC 9209 error type that an owner got after it had sent the request.
+type originFailure string
+
+func (e originFailure) Error() string { return "peer: the origin failed for the owner: " + string(e) }
+
+// ProxyError returns the error type and the status for the client.
+func (e originFailure) ProxyError() (string, int) {
+	if e.timeout() {
+		return string(e), http.StatusGatewayTimeout
+	}
+	return string(e), http.StatusBadGateway
+}
+
+func (e originFailure) timeout() bool { return strings.HasSuffix(string(e), "_timeout") }
+
+// errorOf converts the reason of a 409.
+func errorOf(reason string) error {
+	switch reason {
+	case "http_response_timeout", "connection_read_timeout", "connection_write_timeout", "connection_terminated",
+		"http_response_incomplete", "http_response_header_section_size", "http_response_transfer_coding", "http_protocol_error":
+		return originFailure(reason)
+	}
+	return refusal(reason)
+}
+
+// fetchFailed reports whether the owner's fetch failed, and whether the origin may have received it.
+func fetchFailed(resp *cache.PeerResponse, err error) (failed, sent bool) {
+	if reason, ok := errors.AsType[refusal](err); ok {
+		family, _, _ := strings.Cut(string(reason), "_") // of an RFC 9209 error type
+		return slices.Contains([]string{"connection", "destination", "dns", "tls"}, family), false
+	}
+	if _, sent = errors.AsType[originFailure](err); err == nil {
+		sent = resp.Substitute() || resp.FreshFor == 0 && resp.Status >= http.StatusBadGateway && resp.Status <= http.StatusGatewayTimeout
+	}
+	return sent, sent
+}
+
+// judge records how an owner's fetch ended, and decides whether this node fetches itself.
+func (p *Peers) judge(m *member, q *cache.PeerRequest, start time.Time, resp *cache.PeerResponse, err error) cache.Retry {
+	origin, took := p.cfg.Load().Origins[q.Route.Origin], time.Since(start)
+	own, owner := p.origins.of(q.Route.Origin), m.origins.of(q.Route.Origin)
+	failed, sent := fetchFailed(resp, err)
+	if !failed && err == nil {
+		if !resp.Hit {
+			owner.succeed()
+		}
+		return cache.RetryNever
+	}
+	outage := own.inOutage()
+	suspect := failed && !outage && !owner.succeededSince(start)
+	if suspect {
+		owner.fail(cache.OwnerHash(&q.Request), took >= slowFailure)
+	}
+	failure, _ := errors.AsType[originFailure](err)
+	switch {
+	case !sent:
+		return cache.RetryAsUsual
+	case outage || origin.NoRetries || err == nil && hasRetryAfter(resp):
+		return cache.RetryNever
+	case (failure.timeout() || took >= origin.HeaderTimeout) && !(suspect && own.succeededSince(start)):
+		return cache.RetryNever // the URL may be slow, and a second attempt would double the wait
+	}
+	return cache.RetryOnce
+}
+
+func hasRetryAfter(resp *cache.PeerResponse) bool {
+	_, ok := message.Get(resp.Fields, "retry-after")
+	return ok
+}
+
+// Observe implements cache.Peers. If the origin fails for this node too, sharing continues:
+// the owners' stored responses are then most valuable.
+func (p *Peers) Observe(r *message.Request, failed bool) {
+	own := p.origins.of(r.Route.Origin)
+	if !failed {
+		own.succeed()
+		return
+	}
+	if own.fail(cache.OwnerHash(r), false); own.inOutage() {
+		for _, m := range p.view.Load().members {
+			m.origins.of(r.Route.Origin).excuse()
+		}
+	}
+}
+
+// Recheck implements cache.Peers.
+func (p *Peers) Recheck(origin string, request func() *cache.PeerRequest) {
+	for _, m := range p.view.Load().members {
+		if owner := m.origins.of(origin); owner.startCheck() {
+			p.check(m, request(), func(failed bool) {
+				if failed {
+					owner.scheduleCheck(recheckLater)
+				} else {
+					owner.scheduleCheck(recheckSoon) // a hit proves nothing
+				}
+			})
+		}
+	}
+}
+
+// check repeats a request with a storable response in the background, to see how a node does.
+func (p *Peers) check(m *member, template *cache.PeerRequest, done func(failed bool)) {
+	if !p.checks.TryAcquire(1) {
+		done(false)
+		return
+	}
+	q := &cache.PeerRequest{Request: *template.Clone(), Key: template.Key, Level: message.LevelShield}
+	if v := p.view.Load(); slices.Contains(v.owners[v.self.Site], m) {
+		q.Level = message.LevelSite
+	}
+	p.stats.Checks.Add(1)
+	go func() {
+		defer p.checks.Release(1)
+		// The request ends with m.alive, so at the latest when Run does.
+		resp, _, err := p.Fetch(context.Background(), m.name, q, func(int, []message.Field) {}, func() {})
+		if err == nil {
+			_, _ = io.CopyN(io.Discard, resp.Message.Body, checkBytesMax) // timed by transfer.Read
+			_ = resp.Message.Body.Close()
+		}
+		failed, _ := fetchFailed(resp, err)
+		done(failed)
+	}()
+}
+
+// Suspended returns the nodes that are not used as owners because they fail to reach an origin.
+func (p *Peers) Suspended(origin string) (nodes []string) {
+	for name, m := range p.view.Load().members {
+		if m.origins.of(origin).suspended() {
+			nodes = append(nodes, name)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}
