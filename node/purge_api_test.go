@@ -166,15 +166,17 @@ func TestPurgeEvents(t *testing.T) {
 	n, data := startNode(t, func(http.ResponseWriter, *http.Request) {})
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	o := newOperator(t, n, data)
+	var made struct{ ID string }
+	// A new node first waits for others to find it. The events of this purge are skipped below.
+	o.ask("POST", "/v1/purges?wait=all&timeout=30s", `{"hosts": ["other.example.com"]}`, "", 200, &made)
 	resp := o.send("GET", "/v1/purges/events", "", "")
 	defer resp.Body.Close()
 	lines := bufio.NewScanner(resp.Body)
 	lines.Scan() // the stream is open
-	var made struct{ ID string }
 	o.ask("POST", "/v1/purges", `{"hosts": ["www.example.com"]}`, "", 202, &made)
 	for _, state := range []string{"applied", "swept"} {
 		for lines.Scan() {
-			if text, ok := strings.CutPrefix(lines.Text(), "data:"); ok {
+			if text, ok := strings.CutPrefix(lines.Text(), "data:"); ok && !strings.Contains(text, "other.example.com") {
 				var r purge.Receipt
 				if err := json.Unmarshal([]byte(text), &r); err != nil || r.ID.String() != made.ID || string(r.State) != state {
 					t.Errorf("%s %v, want %s", text, err, state)

@@ -271,3 +271,13 @@ func TestReplacedLargeFile(t *testing.T) {
 	}
 	eventually(t, "the owner drops the old file", func() bool { return owner.get(target, "Range: bytes=0-0") == "206 b" })
 }
+
+func TestThousandClientsCauseOneFetch(t *testing.T) {
+	s := newSite(t, "", hello, slices.Repeat([]string{"fra"}, 10)...)
+	var clients sync.WaitGroup
+	for i := range 1000 {
+		clients.Go(func() { s.nodes[i%len(s.nodes)].expect("hello") })
+	}
+	clients.Wait()
+	s.expectFetches(1)
+}
