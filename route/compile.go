@@ -179,6 +179,9 @@ func mergeCache(host, path *Cache) Cache {
 	if out.Targets == nil {
 		out.Targets = host.Targets
 	}
+	if out.NoStoreHeaders == nil {
+		out.NoStoreHeaders = host.NoStoreHeaders
+	}
 	if out.Groups == nil {
 		out.Groups = host.Groups
 	}
@@ -284,6 +287,7 @@ func compilePolicy(p *Policy) *Route {
 		MaxBytes:             int64(c.MaxBytes),
 		RequestDirectives:    *c.RequestDirectives,
 		StripSetCookie:       *c.StripSetCookie,
+		NoStoreHeaders:       lower(c.NoStoreHeaders),
 		StatusKey:            *c.StatusKey,
 		lifetimes:            compileLifetimes(c.Freshness),
 		query:                compileQuery(&c.Key.Query),

@@ -236,6 +236,9 @@ type Cache struct {
 	// are stored; nobody gets a cookie by them. For origins that set one on what is
 	// the same for all. Default false: what has Set-Cookie is not stored.
 	StripSetCookie *bool `yaml:"strip_set_cookie"`
+	// NoStoreHeaders lists response headers, such as X-Logged-In. A response that has one of
+	// them is neither stored nor shared, whatever its Cache-Control says. Default: none.
+	NoStoreHeaders []string `yaml:"no_store_headers"`
 	// Targets are the response fields with directives for this cache, the first
 	// that is there and valid wins over Cache-Control and Expires (RFC 9213). An
 	// empty list that is present leaves Cache-Control alone.

@@ -146,6 +146,11 @@ func validateCache(at string, c *Cache, r reporter) {
 			r.add(fmt.Sprintf("%s.groups[%d]", at, k), "%q is no field that can name groups: write one such as xkey", name)
 		}
 	}
+	for k, name := range c.NoStoreHeaders {
+		if !token(name) || strings.Contains(name, "*") || bothFieldsKept[strings.ToLower(name)] != "" {
+			r.add(fmt.Sprintf("%s.no_store_headers[%d]", at, k), "%q is not the name of an end-to-end header: write one such as X-Logged-In", name)
+		}
+	}
 	validateVary(at+".vary", c.Vary, r)
 	validateKey(at+".key", &c.Key, r)
 	validateCompress(at+".compress", &c.Compress, r)

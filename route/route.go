@@ -82,6 +82,7 @@ type Route struct {
 	Targets              []string            // names in lower case
 	Groups               []string            // as Targets
 	Vary                 map[string][]string // names in lower case
+	NoStoreHeaders       []string            // names in lower case
 	StatusKey            bool
 	// Codings that the edge makes, bit i for Codings[i]; see Compressible.
 	Codings          uint8

@@ -80,7 +80,8 @@ func (r *Request) cause() string {
 var reasons = map[string]string{
 	"no-store": "origin says no-store", "private": "origin says private", "set-cookie": "response sets a cookie",
 	"no-freshness": "origin gives no lifetime", "vary-client": "origin varies by client address or request id", "vary-star": "origin says Vary: *", "vary-too-many": "too many fields in Vary",
-	"too-large": "larger than the route stores", "unframed": "response has no length", "status": "status cannot be stored",
+	"no-store-header": "response has a header in cache.no_store_headers",
+	"too-large":       "larger than the route stores", "unframed": "response has no length", "status": "status cannot be stored",
 	"server-error": "origin answers with an error", "store-full": "store is full", "too-many-groups": "too many cache groups",
 	"authorization": "request has Authorization", "request-no-store": "request says no-store", "request": "request rules out the stored copy",
 	"precondition": "only the origin can check the condition", "method": "method is not cached", "bypass": "route says bypass",

@@ -26,6 +26,8 @@ func personal(rt *route.Route, fields []message.Field, c *directives, authorized
 		return "authorization" // RFC 9111 3.5
 	case cookie:
 		return "set-cookie"
+	case slices.ContainsFunc(fields, func(f message.Field) bool { return slices.Contains(rt.NoStoreHeaders, f.Name) }):
+		return "no-store-header"
 	case !known:
 		return "vary-star"
 	case slices.ContainsFunc(names, func(name string) bool { return setPerClient(rt, name) }):

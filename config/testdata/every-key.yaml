@@ -266,6 +266,7 @@ hosts:
       max_bytes: 100MB
       request_directives: true
       strip_set_cookie: true
+      no_store_headers: [X-Logged-In]
       targets: [Example-Cache-Control, CDN-Cache-Control]
       groups: [xkey]
       vary: {Accept-Language: [de, en]}
