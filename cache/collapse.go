@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"time"
 
-	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
 	"edgecdn/message"
 )
@@ -67,7 +66,8 @@ func (x *exchange) fetch(fd found, shared bool) bool {
 		x.failFetch(f.err)
 		return false
 	case verdictLive:
-		return x.live(f, first)
+		x.sendUnstored(f, first)
+		return false
 	}
 	return x.join(f, reader, first)
 }
@@ -85,36 +85,6 @@ func (x *exchange) await(f *fill, first bool) {
 		}
 		panic(http.ErrAbortHandler)
 	}
-}
-
-// live answers from a response that may not be stored: it is the first client's.
-func (x *exchange) live(f *fill, first bool) bool {
-	var resp *http.Response
-	if first {
-		resp = f.take()
-	}
-	if resp == nil {
-		x.pass(f.found.fwd, "hit-for-miss")
-		return false
-	}
-	defer f.cancel()
-	why := ""
-	switch {
-	case x.conds.ForOrigin():
-		why = "precondition"
-	case f.personal && cachekey.OmitsInput(x.r) && x.peer == nil:
-		why = f.detail
-	}
-	if why != "" { // the origin was asked without what this client sent
-		_ = resp.Body.Close() // another answer is on its way
-		x.pass(f.found.fwd, why)
-		return false
-	}
-	stop := context.AfterFunc(x.hr.Context(), f.cancel)
-	defer stop()
-	x.r.Outcome.Detail = f.detail
-	x.relay(f.fetched)
-	return false
 }
 
 // join answers from the fill's body while it grows; true: the response is not for

@@ -99,6 +99,8 @@ func (x *exchange) decideMiss(fd *found) decision {
 	case why != "":
 		return decision{step: stepPass, fwd: fd.fwd, detail: "hit-for-miss", uncacheable: why}
 	case x.cache.filling(fd.key):
+	case r.Method == http.MethodHead && r.Query() != "":
+		return decision{step: stepPass, fwd: fd.fwd} // a GET in its place would use up a one-time link
 	case private && (r.Method == http.MethodHead || cachekey.OmitsInput(r)):
 		return decision{step: stepPass, fwd: fd.fwd} // a shared fetch would hardly get this client's response
 	case r.Method == http.MethodGet && x.conds.Range != "" && !policy.IsWholeRange(x.conds.Range):

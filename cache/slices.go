@@ -9,10 +9,12 @@ package cache
 // slice whose validator is another's makes the manifest void.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"iter"
+	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -44,6 +46,9 @@ type slice struct {
 	// onward: whoever wants it reads on. So the origin is asked for the rest of the body
 	// with it, if it has to be asked.
 	onward bool
+	// clientEnd is where the client's range ends. While the manifest is unknown, the origin is asked
+	// for that much, so that a response that may not be stored still serves the client.
+	clientEnd int64
 }
 
 // span is what is missing.
@@ -60,7 +65,15 @@ func (s *slice) span() policy.Span {
 
 // ask adds the fields that ask the origin for the part.
 func (s *slice) ask(fields []message.Field) []message.Field {
-	fields = append(message.Drop(fields, "range"), policy.RangeField(s.span()))
+	at := s.span()
+	switch {
+	case s.of != nil:
+	case s.clientEnd > math.MaxInt64-sliceBytes:
+		at.Length = -1
+	case s.clientEnd > at.Offset:
+		at.Length = (s.clientEnd+sliceBytes-1)/sliceBytes*sliceBytes - at.Offset
+	}
+	fields = append(message.Drop(fields, "range"), policy.RangeField(at))
 	if s.of != nil {
 		fields = message.Set(fields, "if-range", s.of.ETag())
 	}
@@ -104,11 +117,12 @@ func (f *fill) takeFirstPart(resp *proxy.Response) {
 	storing, why := policy.Storable(f.request, &whole.Received, -1)
 	want := f.slice.span()
 	unchecked := f.request.Route.GraphQL && isJSON(resp.Fields) // a part cannot be checked for errors
-	if !ok || !storing || unchecked || !resp.HasStrongETag() || at.Offset != want.Offset || at.Length > want.Length {
-		f.passSlice(resp, why)
+	if !ok || !storing || unchecked || !resp.HasStrongETag() || at.Offset != want.Offset {
+		f.personal = !storing
+		f.passOn(resp, cmp.Or(why, "not-sliceable"))
 		return
 	}
-	if at.Length == size { // it is all there is
+	if at.Length == size && size <= sliceBytes { // it is all there is
 		whole.ContentLength = size
 		f.slice = nil
 		f.fillStore(&whole)
@@ -116,7 +130,7 @@ func (f *fill) takeFirstPart(resp *proxy.Response) {
 	}
 	manifest, err := f.writeManifest(&whole, size, f.slice.number)
 	if err != nil {
-		f.passSlice(resp, "store-full")
+		f.passOn(resp, "store-full")
 		return
 	}
 	f.slice.of = manifest
@@ -133,17 +147,6 @@ func (f *fill) fillFirstSlice(resp *proxy.Response, end int64) {
 	f.mu.Unlock()
 	f.cache.sources.offer(s)
 	f.fillSlice(s, true)
-}
-
-// passSlice sends everybody to the origin for themselves: this part is not theirs.
-func (f *fill) passSlice(resp *proxy.Response, why string) {
-	f.mu.Lock()
-	f.gone = true
-	f.mu.Unlock()
-	if why == "" {
-		why = "not-sliceable"
-	}
-	f.passOn(resp, why)
 }
 
 // writeManifest stores header and size of a body kept in slices. The fill can be
@@ -181,7 +184,7 @@ func (f *fill) writeManifest(resp *proxy.Response, size, number int64) (*policy.
 // rangeMiss fetches the slice that a range starts in; true: look again.
 func (x *exchange) rangeMiss(fd found, first int64) bool {
 	c := x.cache
-	part := &slice{number: first / sliceBytes}
+	part := &slice{number: first / sliceBytes, clientEnd: policy.SingleRangeEnd(x.conds.Range)}
 	key := sliceKey(fd.key, nil, part.number)
 	if why := x.hitForMissReason(key); why != "" {
 		x.r.Trace.SetUncacheable(why)
@@ -209,12 +212,8 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 	case verdictFailed:
 		x.failFetch(f.err)
 		return false
-	case verdictLive:
-		if leader {
-			f.abandon() // what came is no part: it is asked for as the client does
-		}
 	}
-	x.pass(fd.fwd, f.detail)
+	x.sendUnstored(f, leader)
 	return false
 }
 

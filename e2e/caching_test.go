@@ -55,8 +55,9 @@ var cachingScenarios = []struct {
 		{cache: hit, body: "x", header: []string{"Age", `^\d+$`, "Via", `^1\.1 edge$`}},
 	}},
 	{"head", respond("body", "hello", "header", "Cache-Control:max-age=60"), []step{
-		{method: "HEAD", cache: miss, header: []string{"Content-Length", "^5$"}},
-		{cache: `edge; (hit; ttl=\d+|fwd=uri-miss; ttl=\d+; stored; collapsed)`, body: "hello", header: []string{"X-Origin-Count", "^1$"}},
+		{method: "HEAD", cache: "edge; fwd=uri-miss", header: []string{"Content-Length", "^5$"}}, // passed, because of the query
+		{cache: miss},
+		{cache: `edge; (hit; ttl=\d+|fwd=uri-miss; ttl=\d+; stored; collapsed)`, body: "hello", header: []string{"X-Origin-Count", "^2$"}},
 		{method: "HEAD", cache: hit, header: []string{"Content-Length", "^5$"}},
 	}},
 	{"conditions of clients", respond("body", "tagged", "etag", tagged, "header", "Cache-Control:max-age=60", "header", "Last-Modified:Mon, 01 Jan 2024 00:00:00 GMT"), []step{

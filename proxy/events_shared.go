@@ -50,9 +50,21 @@ func (x *Exchange) mayShareEvents() bool {
 	return !cachekey.SendsUnkeyedCookies(r)
 }
 
-// openEvents asks the origin for a stream that all requests with r's key may get.
-func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID string) (*sharedHeader, io.ReadCloser, error) {
-	out := p.outgoing(ctx, r, false)
+// unshared is a response that turned out to be for the client whose request fetched it.
+type unshared struct {
+	Response
+	why    string
+	claim  func() bool // reports false if the response has been closed because nobody took it
+	cancel context.CancelFunc
+}
+
+// openEvents requests a stream for all clients with r's key. If the response can serve only r's
+// client, it is left in own until ctx ends; own may be nil.
+func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID string, own chan<- *unshared) (*sharedHeader, io.ReadCloser, error) {
+	fetchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	unlink := context.AfterFunc(ctx, cancel)
+	release := func() { unlink(); cancel() }
+	out := p.outgoing(fetchCtx, r, false)
 	out.fields = message.Set(message.Drop(out.fields, lastEventID), message.AcceptEncoding, "identity")
 	if lastID != "" {
 		out.fields = append(out.fields, message.Field{lastEventID, lastID})
@@ -60,6 +72,7 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 	sent := time.Now()
 	resp, fields, err := p.forward(&out)
 	if err != nil {
+		release()
 		p.stats.FetchErrors.Add(1)
 		return nil, nil, err
 	}
@@ -69,7 +82,14 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 	got := p.Receive(r, resp, fields, sent)
 	_, coded := message.Get(got.Fields, "content-encoding")
 	if got.Code != http.StatusOK || !message.IsEventStream(got.Fields) || isPersonal || coded {
-		_ = resp.Body.Close() // each client asks for itself
+		conditions := policy.ParseConditions(r.Fields)
+		storable, why := policy.Storable(r, &got.Received, resp.ContentLength)
+		if own != nil && !storable && got.Code < 500 && !conditions.ForOrigin() && !cachekey.OmitsNeededInput(r) && unlink() {
+			own <- &unshared{got, why, context.AfterFunc(ctx, func() { cancel(); _ = resp.Body.Close() }), cancel}
+			return nil, nil, relay.ErrNotShareable
+		}
+		_ = resp.Body.Close() // each client sends its own request
+		release()
 		if message.IsServerError(got.Code) {
 			return nil, nil, errors.New(resp.Status)
 		}
@@ -77,7 +97,17 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 	}
 	h := &sharedHeader{fields: message.Drop(got.Fields, message.SurrogateControl), vary: vary}
 	h.variant = h.variantOf(r)
-	return h, resp.Body, nil
+	return h, releasingBody{resp.Body, release}, nil
+}
+
+type releasingBody struct {
+	io.ReadCloser
+	release func()
+}
+
+func (b releasingBody) Close() error {
+	defer b.release()
+	return b.ReadCloser.Close()
 }
 
 // subscription is a client's part in the shared stream that fits its request.
@@ -85,15 +115,21 @@ type subscription struct {
 	*relay.Subscriber[sharedHeader]
 	x      *Exchange
 	key    string
-	varied bool // it has moved on to the stream of its variant
+	own    chan *unshared // see openEvents
+	varied bool           // it has moved on to the stream of its variant
 }
 
 // join subscribes to the stream of a key, in place of the current one.
 func (s *subscription) join(key string) bool {
 	p, r := s.x.proxy, s.x.r.Clone()
 	var first *sharedHeader
+	own := s.own
+	if id, _ := r.Field(lastEventID); id != "" {
+		own = nil // the shared stream does not begin where this client resumes
+	}
 	next := p.hubs.Subscribe(key, r.Route.EventsReplay, func(ctx context.Context, lastID string) (*sharedHeader, io.ReadCloser, error) {
-		h, body, err := p.openEvents(ctx, r.Clone(), lastID) // a trace of its own for each reconnect
+		h, body, err := p.openEvents(ctx, r.Clone(), lastID, own) // a trace of its own for each reconnect
+		own = nil
 		if first = cmp.Or(first, h); err == nil && h.variant != first.variant {
 			_ = body.Close() // Vary has changed, so the stream may no longer fit its subscribers
 			return nil, nil, relay.ErrNotShareable
@@ -103,9 +139,7 @@ func (s *subscription) join(key string) bool {
 	if next == nil {
 		return false
 	}
-	if s.Subscriber != nil {
-		s.Close()
-	}
+	s.leave()
 	s.Subscriber, s.key = next, key
 	return true
 }
@@ -131,7 +165,9 @@ func (s *subscription) ready(wait bool) bool {
 	return s.join(s.key+variant) && s.ready(wait)
 }
 
-func (s *subscription) resume(id string) bool { return s.ready(false) && s.Resume(id) }
+func (s *subscription) resume(id string) bool {
+	return s.Subscriber != nil && s.ready(false) && s.Resume(id)
+}
 
 // ShareEvents serves a cache miss from the shared event stream of its key. It reports false,
 // having sent nothing, if the route, the request or the response rules that out.
@@ -139,26 +175,56 @@ func (x *Exchange) ShareEvents(key string, fwd message.Fwd) bool {
 	if !x.mayShareEvents() {
 		return false
 	}
-	s := &subscription{x: x}
-	if !s.join(key + "\n@origin:" + x.r.Route.Origin) { // a reload may name another origin
+	s := &subscription{x: x, own: make(chan *unshared, 1)}
+	defer s.leave()
+	key += "\n@origin:" + x.r.Route.Origin // a reload may name another origin
+	lastID, _ := x.r.Field(lastEventID)
+	if (lastID == "" || x.proxy.hubs.Has(key)) && !s.join(key) {
 		return false
 	}
-	defer func() { s.Close() }() // the subscriber may have changed
-	lastID, _ := x.r.Field(lastEventID)
 	switch {
 	case lastID == "" && !s.ready(true):
-		return false
+		return s.sendUnshared(fwd)
 	case lastID == "" || s.resume(lastID):
 		s.send(fwd, s.Header(), nil)
 		return true
 	}
 	// Only the origin knows what this client has missed.
-	header, own, err := x.proxy.openEvents(x.hr.Context(), x.r, lastID)
-	if err == nil {
-		defer func() { _ = own.Close() }() // read to its end, or given up
-		s.send(fwd, header, own)
+	header, body, err := x.proxy.openEvents(x.hr.Context(), x.r, lastID, s.own)
+	if err != nil {
+		return s.sendUnshared(fwd)
 	}
-	return err == nil
+	defer func() { _ = body.Close() }() // read to its end, or given up
+	if s.Subscriber == nil {
+		s.join(key) // at the limit of streams, the client stays on its own
+	}
+	s.send(fwd, header, body)
+	return true
+}
+
+func (s *subscription) leave() {
+	if s.Subscriber != nil {
+		s.Close()
+		s.Subscriber = nil
+	}
+}
+
+// sendUnshared sends the response to this client's own request, and reports whether there is one.
+func (s *subscription) sendUnshared(fwd message.Fwd) bool {
+	select {
+	case u := <-s.own:
+		if !u.claim() {
+			return false
+		}
+		s.leave()
+		defer u.cancel()
+		defer context.AfterFunc(s.x.hr.Context(), u.cancel)()
+		s.x.r.Outcome = message.Outcome{Fwd: fwd, Detail: u.why}
+		s.x.Relay(&u.Response)
+		return true
+	default:
+		return false
+	}
 }
 
 // send sends the client's own stream, if it has one, until it has caught up, then the shared one.

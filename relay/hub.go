@@ -83,6 +83,13 @@ type hub[H any] struct {
 	idleSince   time.Time
 }
 
+// Has reports whether a key has a stream.
+func (all *Hubs[H]) Has(key string) bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return all.byKey[key] != nil
+}
+
 // Subscribe joins the stream of a key at its current end. A new stream is opened by open and
 // keeps replay bytes of events. It returns nil where there are too many streams.
 func (all *Hubs[H]) Subscribe(key string, replay int64, open Opener[H]) *Subscriber[H] {

@@ -155,3 +155,19 @@ func RulesChanged(r *message.Request, order uint64) bool {
 	var room [512]byte // hits allocate nothing
 	return order < since.All || strings.IndexByte(r.Target, '?') >= 0 && bytes.IndexByte(AppendURL(room[:0], r), '?') >= 0
 }
+
+// OmitsNeededInput is OmitsInput without the query parameters that are known to make no
+// difference: those that the route denies by name, and those of campaign tracking. An allow list
+// also drops parameters that the operator did not think of, such as a token.
+func OmitsNeededInput(r *message.Request) bool {
+	if r.Route.Key.Query.Allow != nil {
+		for parameter := range strings.SplitSeq(r.Query(), "&") {
+			name, _, _ := strings.Cut(parameter, "=")
+			tracking := strings.HasPrefix(name, "utm_") || name == "fbclid" || name == "gclid"
+			if !tracking && len(r.Route.AppendQuery(nil, parameter)) != len(parameter) {
+				return true
+			}
+		}
+	}
+	return OnlyKeyCookies(r.Route) && hasUnkeyedCookies(r)
+}

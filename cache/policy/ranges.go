@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 
@@ -220,4 +221,14 @@ func RangeField(at Span) message.Field {
 		value += strconv.FormatInt(at.Offset+at.Length-1, 10)
 	}
 	return message.Field{"range", value}
+}
+
+// SingleRangeEnd returns the offset after a single range that has a start: math.MaxInt64 if it is
+// open. For any other Range it returns 0.
+func SingleRangeEnd(value string) int64 {
+	if _, ok := SingleRangeStart(value); !ok {
+		return 0
+	}
+	off, n, _ := parseRange(value, math.MaxInt64)
+	return off + n
 }

@@ -1,0 +1,91 @@
+package cache
+
+// unstored.go serves a fill's response that may not be stored. The request may have had an effect
+// at the origin, as a sign-in link has, so it is repeated only if the response cannot serve the
+// client.
+
+import (
+	"context"
+	"io"
+	"net/http"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/proxy"
+)
+
+// sendUnstored gives the response to the fill's leader. All other requests are passed.
+func (x *exchange) sendUnstored(f *fill, leader bool) {
+	if !leader || f.take() == nil {
+		x.pass(f.found.fwd, "hit-for-miss")
+		return
+	}
+	defer f.cancel()
+	if why := x.adapt(f); why != "" {
+		_ = f.fetched.Body.Close()
+		x.pass(f.found.fwd, why)
+		return
+	}
+	defer context.AfterFunc(x.hr.Context(), f.cancel)()
+	x.r.Outcome.Detail = f.detail
+	x.relay(f.fetched)
+}
+
+// adapt applies what the fill left out of the client's request to the response, or returns why
+// the origin must see the request as it was sent.
+func (x *exchange) adapt(f *fill) (why string) {
+	resp := f.fetched
+	if f.personal && cachekey.OmitsNeededInput(x.r) && x.peer == nil {
+		return f.detail
+	}
+	if resp.Code == http.StatusRequestedRangeNotSatisfiable && (x.conds.MultipleRanges() || x.conds.HasIfRange()) {
+		return f.detail
+	}
+	partial := resp.Code == http.StatusPartialContent && x.conds.Range != ""
+	if !partial && !x.conds.ForOrigin() {
+		return ""
+	}
+	whole := resp.Received
+	if partial {
+		whole.Code = http.StatusOK
+	}
+	switch p := whole.Response(x.r.Route); {
+	case !x.conds.MetBy(p), x.conds.ForOrigin() && len(p.Validators()) == 0:
+		return "precondition"
+	case partial && !x.cutRange(resp, p):
+		return f.detail
+	}
+	return ""
+}
+
+// cutRange reduces a 206 to what the client has requested. It reports false if some of that is
+// missing. p is the header of the whole response.
+func (x *exchange) cutRange(resp *proxy.Response, p *policy.Response) bool {
+	have, size, ok := extent(resp)
+	if !ok {
+		return false
+	}
+	want := x.conds.Select(x.r.Method, p, size)
+	if want.Length > 0 {
+		if want.Offset < have.Offset || want.Offset+want.Length > have.Offset+have.Length {
+			return false
+		}
+		if _, err := io.CopyN(io.Discard, resp.Body, want.Offset-have.Offset); err != nil {
+			return false
+		}
+	}
+	switch resp.Fields = message.Drop(resp.Fields, "content-range"); want.Status {
+	case http.StatusPartialContent:
+		resp.Fields = append(resp.Fields, message.Field{"content-range", want.ContentRange(x.r)})
+	case http.StatusRequestedRangeNotSatisfiable:
+		resp.Fields = append(resp.Fields, message.Field{"content-range", "bytes */" + x.r.Number(size)})
+	}
+	resp.Fields = message.Drop(message.Drop(resp.Fields, "content-digest"), "content-md5")
+	resp.Response = &http.Response{StatusCode: want.Status, ContentLength: want.Length, Body: struct {
+		io.Reader
+		io.Closer
+	}{io.LimitReader(resp.Body, want.Length), resp.Body}}
+	resp.Code, resp.HasLength = want.Status, true
+	return true
+}

@@ -1,0 +1,53 @@
+package cache
+
+import (
+	"bytes"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// contentOrigin serves body with net/http's own ranges and conditions.
+func contentOrigin(body []byte, cacheControl string) answerFunc {
+	return func(r *http.Request) (*http.Response, error) {
+		w := httptest.NewRecorder()
+		w.Header().Set("Cache-Control", cacheControl)
+		w.Header().Set("Etag", `"1"`)
+		http.ServeContent(w, r, "a.zip", time.Time{}, bytes.NewReader(body))
+		return w.Result(), nil
+	}
+}
+
+func TestPrivateRangeIsRequestedOnce(t *testing.T) {
+	for _, c := range []struct {
+		size     int64
+		value    string
+		other    message.Field
+		status   int
+		from, to int64
+	}{
+		{1000, "10-19", message.Field{"if-match", `"1"`}, 206, 10, 20},
+		{1000, "10-19", message.Field{"if-range", `"0"`}, 200, 0, 1000},
+		{1000, "10-19", message.Field{"if-none-match", `"1"`}, 304, 0, 0},
+		{1000, "-10", message.Field{}, 206, 990, 1000},
+		{1000, "0-1,5-6", message.Field{}, 200, 0, 1000},
+		{1000, "1000-", message.Field{}, 416, 0, 0},
+		{4 << 20, "1500000-", message.Field{"if-range", `"1"`}, 206, 1500000, 4 << 20},
+		{4 << 20, "5-2500000", message.Field{}, 206, 5, 2500001},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b, body := newBed(t, route.Host{}, false), bodyOf("private", c.size)
+			b.origin.answers[""] = contentOrigin(body, "private")
+			w := b.do(t.Context(), b.request("GET", "/", message.Field{"range", "bytes=" + c.value}, c.other))
+			if w.status != c.status || !bytes.Equal(w.body.Bytes(), body[c.from:c.to]) || b.origin.requests != 1 ||
+				c.status == 206 && w.sent.Get("Content-Range") != contentRange(c.from, c.to-c.from, c.size) {
+				t.Errorf("%v: status %d, %d bytes, %d requests, %v", c, w.status, w.body.Len(), b.origin.requests, w.sent)
+			}
+		})
+	}
+}
