@@ -214,11 +214,7 @@ func (f *fill) passOn(resp *proxy.Response, why string) {
 	c := f.cache
 	c.stats.Uncacheable.Add(1)
 	f.request.Trace.SetUncacheable(why)
-	if f.joined != "" && why != detailGraphQLErrors { // after PersistedQueryNotFound the next result is to be stored
-		last := hitForMissTime
-		if resp.Code >= 500 || why == proxy.DetailFallback {
-			last = hitForMissErrorTime
-		}
+	if last := hitForMissDuration(f.request, resp.Code, why); last > 0 {
 		c.markHitForMiss(f.joined, last, why)
 	}
 	c.forget(f)

@@ -2,6 +2,11 @@ package cache
 
 import (
 	"time"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/proxy"
 )
 
 const (
@@ -58,8 +63,9 @@ func (c *Cache) markHitForMiss(key string, last time.Duration, why string) {
 }
 
 // noteHitForMiss counts a request that found a mark with that reason, unless it is "".
-func (x *exchange) noteHitForMiss(why string) {
+func (x *exchange) noteHitForMiss(key, why string) {
 	if why != "" {
+		x.mark.key, x.mark.why = key, why
 		x.cache.stats.HitForMiss.Add(1)
 		x.r.Trace.SetUncacheable(why)
 	}
@@ -75,4 +81,29 @@ func (x *exchange) hitForMissReason(key string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.passed.reason(lo, time.Now())
+}
+
+// hitForMissDuration returns how long requests skip collapsing after a response was not stored.
+func hitForMissDuration(r *message.Request, status int, why string) time.Duration {
+	switch {
+	case why == detailGraphQLErrors: // after PersistedQueryNotFound the next result is storable
+		return 0
+	case status >= 500 || why == proxy.DetailFallback:
+		return hitForMissErrorTime
+	case status >= 400 && !cachekey.OmitsNeededInput(r): // such as a live segment that is about to appear
+		return 0
+	}
+	return hitForMissTime
+}
+
+// clearHitForMiss removes the mark that made a request pass, if the response shows that its
+// reason is gone.
+func (x *exchange) clearHitForMiss(resp *proxy.Response) {
+	switch x.mark.why {
+	case "", "too-large", "too-many-groups", "store-full", "graphql-limit", detailUnframed:
+		return // no mark, or a reason that Storable may not see
+	}
+	if ok, _ := policy.Storable(x.r, &resp.Received, resp.ContentLength); ok && !cachekey.OmitsNeededInput(x.r) {
+		x.cache.markHitForMiss(x.mark.key, 0, "")
+	}
 }

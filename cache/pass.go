@@ -31,6 +31,7 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 		x.client.Relay(&resp)
 		return
 	}
+	x.clearHitForMiss(&resp)
 	kept := message.IsUnsafe(r.Method)
 	if kept && resp.StatusCode >= 200 && resp.StatusCode < 400 {
 		c.invalidateAfter(r, resp.Fields, posted)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -47,6 +48,43 @@ func TestPrivateRangeIsRequestedOnce(t *testing.T) {
 			if w.status != c.status || !bytes.Equal(w.body.Bytes(), body[c.from:c.to]) || b.origin.requests != 1 ||
 				c.status == 206 && w.sent.Get("Content-Range") != contentRange(c.from, c.to-c.from, c.size) {
 				t.Errorf("%v: status %d, %d bytes, %d requests, %v", c, w.status, w.body.Len(), b.origin.requests, w.sent)
+			}
+		})
+	}
+}
+
+// together sends n requests at once to an origin that takes a second, and returns the statuses
+// that the origin sent.
+func (b *bed) together(n int, origin answerFunc, want string) (statuses map[int]int) {
+	var mu sync.Mutex
+	statuses = map[int]int{}
+	b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		time.Sleep(time.Second)
+		resp, err := origin(r)
+		mu.Lock()
+		defer mu.Unlock()
+		statuses[resp.StatusCode]++
+		return resp, err
+	}
+	var clients sync.WaitGroup
+	for range n {
+		clients.Go(func() {
+			if w := b.do(b.t.Context(), b.request("GET", "/")); w.body.String() != want {
+				b.t.Errorf("got %d %q, want %q", w.status, w.body.String(), want)
+			}
+		})
+	}
+	clients.Wait()
+	return statuses
+}
+
+func TestEarlyErrorDoesNotStopCollapsing(t *testing.T) {
+	for _, early := range []string{"404", "403", "404\nCache-Control: no-store"} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBed(t, route.Host{}, false)
+			b.together(1, scripted([]byte(early+"\n\nnot yet")), "not yet")
+			if got := b.together(50, contentOrigin([]byte("segment"), "max-age=60"), "segment"); got[200] != 1 {
+				t.Errorf("after %q the origin sent %v", early, got)
 			}
 		})
 	}
