@@ -82,6 +82,7 @@ func (x *exchange) await(f *fill, first bool) {
 	if err != nil {
 		if first {
 			f.abandon()
+			f.cancelUnshared()
 		}
 		panic(http.ErrAbortHandler)
 	}
@@ -103,6 +104,10 @@ func (x *exchange) join(f *fill, reader *follower, first bool) bool {
 		}
 		now := time.Now().UnixNano()
 		if f.detail == "" && f.resp.Usable(now) == policy.UseValidate {
+			if len(f.resp.Validators()) > 0 && f.awaitBody() {
+				x.alone = true
+				return true
+			}
 			x.pass(f.found.fwd, "not-reusable")
 			return false
 		}

@@ -89,7 +89,7 @@ func (x *exchange) decideStored(fd *found, now int64, has func(key string) bool)
 	case use == policy.UseStale:
 		return decision{step: stepStale, fwd: message.FwdStale}
 	}
-	return decision{step: stepFetch, fwd: fwd, collapse: true}
+	return decision{step: stepFetch, fwd: fwd, collapse: !x.alone}
 }
 
 func (x *exchange) decideMiss(fd *found) decision {
@@ -110,7 +110,7 @@ func (x *exchange) decideMiss(fd *found) decision {
 		}
 		return decision{step: stepFetchRange, fwd: fd.fwd, offset: offset}
 	}
-	return decision{step: stepFetch, fwd: fd.fwd, collapse: !private}
+	return decision{step: stepFetch, fwd: fd.fwd, collapse: !private && !x.alone}
 }
 
 // unfit returns why a stored response, fresh or not, cannot serve this request, or "".

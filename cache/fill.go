@@ -457,3 +457,32 @@ func (f *fill) abandon() {
 		f.cancel()
 	}
 }
+
+// cancelUnshared cancels a fetch that no other request can join.
+func (f *fill) cancelUnshared() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.joined == "" {
+		f.cancel()
+	}
+}
+
+// bodyWait is how long a client waits for a body to be stored, in order to revalidate it instead
+// of downloading it again.
+const bodyWait = time.Second
+
+// awaitBody reports whether the body is complete within bodyWait.
+func (f *fill) awaitBody() bool {
+	timeout := time.After(bodyWait)
+	for {
+		moved := f.moved.next()
+		if _, done, storing := f.progress(); done || !storing {
+			return done
+		}
+		select {
+		case <-moved:
+		case <-timeout:
+			return false
+		}
+	}
+}

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"bytes"
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -85,6 +86,35 @@ func TestEarlyErrorDoesNotStopCollapsing(t *testing.T) {
 			b.together(1, scripted([]byte(early+"\n\nnot yet")), "not yet")
 			if got := b.together(50, contentOrigin([]byte("segment"), "max-age=60"), "segment"); got[200] != 1 {
 				t.Errorf("after %q the origin sent %v", early, got)
+			}
+		})
+	}
+}
+
+func TestWaitingClientsRevalidate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, route.Host{}, false)
+		for _, bodies := range []int{1, 0} {
+			if got := b.together(20, contentOrigin([]byte("page"), "no-cache"), "page"); got[200] != bodies || got[304] != 20-bodies {
+				t.Errorf("the origin sent %v, want %d bodies and 304 otherwise", got, bodies)
+			}
+		}
+	})
+}
+
+func TestUnsharedFetchEndsWithItsClient(t *testing.T) {
+	for _, f := range []message.Field{{"authorization", "Bearer x"}, {"accept", "text/event-stream"}, {"cache-control", "no-store"}} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBed(t, route.Host{}, false)
+			b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+				<-r.Context().Done()
+				return nil, r.Context().Err()
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			b.do(ctx, b.request("GET", "/", f))
+			if synctest.Wait(); b.cache.stats.Fills.Load() != 0 {
+				t.Errorf("with %v the fetch outlives its client", f)
 			}
 		})
 	}
