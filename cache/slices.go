@@ -18,6 +18,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
@@ -245,7 +246,11 @@ func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 		first = a.Parts.Spans[0].Offset
 	}
 	if a.Length > 0 && x.r.Method != http.MethodHead {
-		if err := in.seek(first / sliceBytes); err != nil {
+		err := in.seek(first / sliceBytes)
+		if err == nil && !in.fetched && x.filled == message.FwdNone && x.peer == nil {
+			err = in.checkFirstGap()
+		}
+		if err != nil {
 			if errors.Is(err, errVoid) {
 				return true
 			}
@@ -361,6 +366,39 @@ func (in *pieces) seek(number int64) error {
 		return f.err
 	case f.sliceKey != key:
 		return errVoid
+	}
+	return nil
+}
+
+// gapWait is how long the response header waits for checkFirstGap.
+const gapWait = time.Second
+
+// checkFirstGap fetches the first slice that the response needs and the store lacks. If the file
+// has moved or changed, that shows before the header is sent, and not in the middle of the body.
+func (in *pieces) checkFirstGap() error {
+	x, c := in.x, in.x.cache
+	for number := range x.slicesOf(in.manifest) {
+		key := sliceKey(in.fd.key, in.manifest, number)
+		if c.store.Has(c.store.Hasher().Key(key)) {
+			continue
+		}
+		if in.noFetch {
+			break
+		}
+		fd := found{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
+		f, reader, _ := c.join(x.r, fd, key, &slice{number: number, of: in.manifest}, true)
+		if f == nil {
+			break
+		}
+		reader.leave()
+		select {
+		case <-f.ready:
+			if f.verdict != verdictFailed && f.sliceKey != key {
+				return errVoid
+			}
+		case <-time.After(gapWait):
+		}
+		break
 	}
 	return nil
 }

@@ -119,3 +119,16 @@ func TestUnsharedFetchEndsWithItsClient(t *testing.T) {
 		})
 	}
 }
+
+func TestMovedFileIsNoticedBeforeTheHeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, route.Host{}, false)
+		b.origin.answers[""] = contentOrigin(bodyOf("game", 3<<20), "max-age=60")
+		b.do(t.Context(), b.request("GET", "/", message.Field{"range", "bytes=0-99"}))
+		synctest.Wait()
+		b.origin.answers[""] = scripted([]byte("302\nLocation: /mirror\n\n"))
+		if w := b.do(t.Context(), b.request("GET", "/")); w.status != 302 || w.aborted {
+			t.Errorf("status %d, aborted %v", w.status, w.aborted)
+		}
+	})
+}
