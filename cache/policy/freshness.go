@@ -135,7 +135,7 @@ func (p *Received) ownLifetime() (d time.Duration, ok bool) {
 // is no guess without it.
 func (p *Received) heuristic() time.Duration {
 	s, ok := message.Get(p.Fields, "last-modified")
-	if !ok || p.Local || !heuristicallyCacheable(p.Code) && !p.directives.public {
+	if !ok || p.Local || isPlaylist(p.Fields) || !heuristicallyCacheable(p.Code) && !p.directives.public {
 		return 0
 	}
 	t, ok := message.ParseDate(s)
@@ -143,6 +143,14 @@ func (p *Received) heuristic() time.Duration {
 		return 0
 	}
 	return min(heuristicMax, max(0, p.date().Sub(t)/heuristicShare))
+}
+
+// isPlaylist reports whether a response is an HLS or DASH playlist. One that has not changed
+// since yesterday may go live at any moment.
+func isPlaylist(fields []message.Field) bool {
+	contentType, _ := message.Get(fields, "content-type")
+	contentType = strings.ToLower(contentType)
+	return strings.Contains(contentType, "mpegurl") || strings.Contains(contentType, "dash+xml")
 }
 
 // heuristicallyCacheable lists the status codes of RFC 9110 15.1.
