@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-func TestRandomOperations(t *testing.T) { runSeeds(t, 25) }
+func TestRandomOperations(t *testing.T) { runSeeds(t, 50) }
 
 func TestSoakRandomOperations(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
@@ -46,7 +46,9 @@ type simulation struct {
 	// confirmed has the versions that no forget or remove could have known of since.
 	confirmed map[Hash][]File
 	forgotten []forgottenFile
-	refused   []string // files that only failed publishes had
+	// dropped versions were forgotten. Only a rollback in another part may keep them listed.
+	dropped, rolledBackTo []Hash
+	refused               []string // files that only failed publishes had
 }
 
 type forgottenFile struct {
@@ -243,12 +245,18 @@ func (s *simulation) command(n *testNode) {
 		}
 	}
 	if c.Action == Rollback { // on purpose, by a user who could know of the forget
+		s.rolledBackTo = append(s.rolledBackTo, after.liveID())
 		s.forgotten = slices.DeleteFunc(s.forgotten, func(f forgottenFile) bool {
 			return after.History.includes(f.by) && slices.Contains(after.live().Files, f.File)
 		})
 	}
 	if receipt.Converged && (c.Action == Publish || c.Action == Rollback) {
 		s.confirmed[receipt.Version.ID] = after.manifests[receipt.Version.ID].Files
+	}
+	for _, version := range before.Versions {
+		if receipt.Converged && c.forgets() && version.ID != after.liveID() {
+			s.dropped = append(s.dropped, version.ID)
+		}
 	}
 	for _, f := range before.files() {
 		if receipt.Converged && c.forgets() && !slices.Contains(after.live().Files, f) {
@@ -263,6 +271,11 @@ func (s *simulation) checkServed(n *testNode, final bool) {
 	for _, f := range s.forgotten {
 		if found, ok := v.resolve(f.Path); ok && found.File == f.File && (final || v.History.includes(f.by)) {
 			s.fail("%s serves the forgotten file %s", n.peer.Name, f.Path)
+		}
+	}
+	for _, version := range v.Versions {
+		if final && version.Actor != mergeActor && slices.Contains(s.dropped, version.ID) && !slices.Contains(s.rolledBackTo, version.ID) {
+			s.fail("%s lists the forgotten version %s", n.peer.Name, version.ID.Short())
 		}
 	}
 	for _, f := range v.files() {
