@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"edgecdn/internal/poison"
 )
 
 // guard has the folded patterns of a host whose restrictions depend on the path.
@@ -99,7 +101,7 @@ var pathBuffers = sync.Pool{New: func() any { return &pathBuffer{bytes: make([]b
 
 func (b *pathBuffer) recycle() {
 	if b.release(0); cap(b.bytes) <= pathBufferMax {
-		pathBuffers.Put(b)
+		poison.Put(&pathBuffers, b, b.bytes)
 	}
 }
 
