@@ -1,0 +1,74 @@
+package e2e
+
+// What a run of the combination test must have exercised for its silence to mean something.
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// comboOutcomes must each be seen over every protocol.
+var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
+	cached := func(r *comboResponse, how string) bool {
+		return strings.Contains(fmt.Sprint(r.Header["Cache-Status"]), how)
+	}
+	all := map[string]func(*comboVisit, *comboResponse) bool{
+		"hit":           func(_ *comboVisit, r *comboResponse) bool { return cached(r, "; hit") },
+		"protected hit": func(v *comboVisit, r *comboResponse) bool { return cached(r, "; hit") && v.needs != 0 },
+		"GraphQL hit": func(v *comboVisit, r *comboResponse) bool {
+			return cached(r, "; hit") && strings.HasPrefix(v.path, "/graphql")
+		},
+		"collapsed fetch":    func(_ *comboVisit, r *comboResponse) bool { return cached(r, "collapsed") },
+		"fallback after 5xx": func(_ *comboVisit, r *comboResponse) bool { return cached(r, "detail=fallback") },
+		"peer fetch":         func(_ *comboVisit, r *comboResponse) bool { return cached(r, "detail=peer") },
+		"shared stream":      func(_ *comboVisit, r *comboResponse) bool { return cached(r, "shared-events") && r.body != "" },
+		"fallback":           func(_ *comboVisit, r *comboResponse) bool { return r.Header.Get("Cache-Tag") == fallbackPage.path },
+		"103": func(v *comboVisit, r *comboResponse) bool {
+			return strings.Contains(fmt.Sprint(r.hints), v.visitor.marker)
+		},
+		"trailer": func(v *comboVisit, r *comboResponse) bool {
+			return strings.Contains(fmt.Sprint(r.Trailer), v.visitor.marker)
+		},
+		"personal body": func(v *comboVisit, r *comboResponse) bool { return strings.Contains(r.body, v.visitor.marker) },
+		"range":         func(_ *comboVisit, r *comboResponse) bool { return r.StatusCode == http.StatusPartialContent },
+	}
+	for _, coding := range []string{"gzip", "br", "zstd"} {
+		all[coding] = func(_ *comboVisit, r *comboResponse) bool { return r.Header.Get("Content-Encoding") == coding }
+	}
+	for right, name := range map[rights]string{byPassword: "password", bySignature: "signature", byLogin: "login", byAddress: "address"} {
+		all["success by "+name] = func(v *comboVisit, r *comboResponse) bool { return v.needs == right && r.successful() && v.exists() }
+		all["refusal by "+name] = func(v *comboVisit, r *comboResponse) bool {
+			return v.needs == right && (r.StatusCode == http.StatusUnauthorized || r.StatusCode == http.StatusForbidden)
+		}
+	}
+	return all
+}()
+
+func wantComboCoverage(t *testing.T, seen *counts) {
+	want := []string{"requests", "reload", checkOnce, "origin request over HTTP/1.1", "origin request over HTTP/2.0"}
+	for _, change := range []string{"publish", "URL purge", "prefix purge", "tag purge", "host purge"} {
+		want = append(want, "response after "+change)
+	}
+	for _, feature := range comboFeatures {
+		want = append(want, feature.name)
+	}
+	for _, check := range comboChecks {
+		want = append(want, check.name)
+	}
+	for _, reader := range pathReaders {
+		want = append(want, reader.name)
+	}
+	for outcome := range comboOutcomes {
+		want = append(want, outcome+" over HTTP/1.1", outcome+" over HTTP/2.0", outcome+" over HTTP/3.0")
+	}
+	var summary []string
+	for _, name := range want {
+		n := seen.of(name).Load()
+		if summary = append(summary, fmt.Sprint(name, ": ", n)); n == 0 {
+			t.Errorf("never exercised: %s", name)
+		}
+	}
+	t.Log(strings.Join(summary, "; "))
+}

@@ -1,0 +1,348 @@
+package e2e
+
+// The features that the combination test mixes. Each adds settings to a site, and the resources
+// that depend on them. A resource must be safe under its settings as docs/ describes them.
+
+import (
+	"crypto/sha1"
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+)
+
+// comboFeatures are applied in this order, each to a percentage of the sites with a fitting backend.
+var comboFeatures = []struct {
+	name    string
+	on      backend
+	percent int
+	apply   func(dice, *comboSite)
+}{
+	{"server", onServer, 100, func(d dice, s *comboSite) {
+		reader := oneOf(d, pathReaders...)
+		s.note(reader.name)
+		s.readPath, s.origin = reader.read, s.startServer(d, s.serveResource)
+		s.host["origin"] = s.addOrigin("web", s.origin)
+	}},
+	{"bucket", onBucket, 100, func(d dice, s *comboSite) {
+		s.folder = "/bucket"
+		s.origin.add(`url: "%s/bucket", s3: {region: eu-west-1, key: EXAMPLE, secret_file: %q}`,
+			s.origin["url"], filepath.Join(siteDir(s.round.t, "secret", comboSecret), "secret"))
+		s.serve(comboResource{path: "/font.woff2", reads: readsHeader("Origin"), exact: true, prepare: sometimesCrossOrigin})
+	}},
+	{"directory", onDirectory, 100, func(d dice, s *comboSite) {
+		s.directory = s.round.t.TempDir()
+		s.origin = yamlBlock{}.add(`directory: %q, cache_control: max-age=3600`, s.directory)
+		s.host["origin"] = s.addOrigin("web", s.origin)
+	}},
+	{"published", onPublished, 100, func(d dice, s *comboSite) {
+		s.directory, s.host["origin"] = s.round.t.TempDir(), "published"
+	}},
+	{"static files", onAny, 100, func(d dice, s *comboSite) {
+		s.serve(comboResource{path: "/page.html", size: 3000}, comboResource{path: "/assets/small.css"}, comboResource{path: "/assets/app.js", size: 70_000})
+	}},
+	{"large file", onAny, 15, func(d dice, s *comboSite) {
+		// A body that is fetched in slices is aborted if it changes meanwhile.
+		s.serve(comboResource{path: "/video.mp4", size: 1_200_000, header: []string{"Content-Type", "video/mp4"}, mayAbort: true})
+	}},
+	{"personal pages", onApplication, 100, addPersonalPages},
+	{"revalidation", onApplication, 40, func(d dice, s *comboSite) {
+		s.serve(comboResource{path: "/news", header: []string{"Cache-Control", "no-cache"}},
+			comboResource{path: "/stale", header: []string{"Cache-Control", "max-age=0, stale-while-revalidate=600"}},
+			comboResource{path: "/renewed", header: []string{"Cache-Control", "no-cache"}, respond: sendCookieWith304})
+	}},
+	{"early hints", onApplication, 60, func(dice, *comboSite) {}}, // see serveResource
+	{"aborted responses", onApplication, 20, func(d dice, s *comboSite) {
+		s.origin.add(`breaker: {"off": true}`)
+		s.serve(comboResource{path: "/aborted", size: 20_000, respond: sendHalf, mayAbort: true})
+	}},
+
+	// Paths that edge derives.
+	{"origin folder", onApplication, 30, func(d dice, s *comboSite) {
+		if s.folder = "/shop"; d.percent(50) {
+			s.origin.add(`url: "%s/shop"`, s.origin["url"])
+		} else {
+			s.addPrefix = s.folder
+			s.host.add(`rewrite: {add_prefix: /shop}`)
+		}
+		s.serve(comboResource{path: "/../outside/plan.txt", needs: byNothing})
+	}},
+	{"strip_prefix", onAny, 40, func(d dice, s *comboSite) {
+		s.addEntrance(d.percent(50), "/en", fmt.Sprintf(`strip_prefix: /en, add_prefix: %q`, s.addPrefix))
+	}},
+	{"rewrite.to", onAny, 25, func(d dice, s *comboSite) {
+		s.addEntrance(d.percent(50), "/latest", fmt.Sprintf(`to: "%s/{1}"`, s.addPrefix))
+	}},
+	{"try", onOrigin, 45, func(d dice, s *comboSite) {
+		s.origin.add(`try: ["{path}", "{path}.html", "{path}/index.html"]`)
+		s.serve(comboResource{path: "/about.html", aliases: []string{"/about"}})
+		if d.percent(60) {
+			s.origin.add(`try: [%s]`, s.addPrefix+startPage.path)
+		}
+	}},
+	{"fallback", onAny, 35, func(d dice, s *comboSite) {
+		old := s.startServer(d, s.serveFallback)
+		old.add(`url: "%s%s"`, old["url"], strings.TrimSuffix(s.folder, s.addPrefix))
+		s.host.add(`fallback: {statuses: [404], origins: [%s]}`, s.addOrigin("old", old))
+	}},
+	{"fallback after 5xx", onApplication, 60, func(d dice, s *comboSite) {
+		if s.has("fallback") {
+			s.host.add(`fallback: {statuses: [500]}`)
+			s.origin.add(`breaker: {"off": true}`)
+			s.serve(comboResource{path: "/fragile", failStatus: 500, fails: func(r *comboRequest) bool { return r.header.Get("X-Visitor") < "visitor-f" }})
+		}
+	}},
+	{"files first", onApplication, 20, func(d dice, s *comboSite) {
+		if !s.has("fallback") {
+			s.host.add(`fallback: {statuses: [404], origins: [%s]}`, s.host["origin"])
+			s.host["origin"] = s.addOrigin("files", yamlBlock{"directory": s.round.t.TempDir()})
+		}
+	}},
+
+	// Access.
+	{"login service", onAny, 100, func(d dice, s *comboSite) {
+		origin := s.name + "-web"
+		if s.backend != onApplication || d.percent(30) {
+			origin = s.addOrigin("login", s.startServer(d, serveLogin))
+		}
+		s.ask = fmt.Sprintf(`{origin: %s, path: /verify, copy: [%s]}`, origin, oneOf(d, "", "Remote-User"))
+	}},
+	{"protected host", onAny, 15, func(d dice, s *comboSite) {
+		check, settings := s.chooseCheck(d, inheritedRights)
+		s.needs = check.needs
+		s.host.add("%s", settings)
+		s.scope(d.percent(50), "/open/*", `access: {public: true}`)
+		s.serve(comboResource{path: "/open/logo.svg", public: true}, comboResource{path: "/internal.txt", needs: check.needs})
+	}},
+	{"protected folder", onAny, 75, func(d dice, s *comboSite) { s.protectFolder(d, "/team") }},
+	{"protected folder with escapes", onAny, 40, func(d dice, s *comboSite) {
+		s.protectFolder(d, oneOf(d, "/@staff", "/büro", "/c++", "/Board/2030"))
+	}},
+	{"protected file", onAny, 70, func(d dice, s *comboSite) {
+		path := oneOf(d, "/report.html", "/report.html", "/docs/index.html", "/metrics", "/admin.php")
+		check, settings := s.chooseCheck(d, allRights|byNothing)
+		s.scope(check.ruleOnly || d.percent(50), path, settings)
+		s.serve(comboResource{path: path, needs: check.needs})
+	}},
+	{"conditional check", onApplication, 40, func(d dice, s *comboSite) {
+		check, settings := s.chooseCheck(d, allRights)
+		c := oneOf(d, [3]string{"cookies: [preview]", "Cookie", "preview=1"}, [3]string{"headers: [X-Preview]", "X-Preview", "preview=1"})
+		s.host.add(`rules: [{when: {%s}, %s}]`, c[0], settings)
+		s.serve(comboResource{path: "/draft", variantNeeds: check.needs, reads: readsHeader(c[1]), prepare: func(d dice, v *comboVisit) {
+			if v.header.Del(c[1]); d.percent(60) {
+				v.header.Set(c[1], c[2])
+				v.needs |= check.needs
+			}
+		}})
+	}},
+
+	// The cache key, and the headers that edge writes.
+	{"key.cookies", onApplication, 40, func(d dice, s *comboSite) {
+		s.host.add(`cache: {key: {cookies: [%q]}}`, oneOf(d, "session", "session", "sess*"))
+		s.serve(comboResource{path: "/cart", reads: readsSession, exact: true})
+	}},
+	{"key.only", onApplication, 25, func(d dice, s *comboSite) {
+		s.host.add(`cache: {key: {only: true}}`)
+		s.serve(comboResource{path: "/cookies", reads: readsHeader("Cookie")})
+	}},
+	{"key.headers", onApplication, 30, func(d dice, s *comboSite) {
+		s.scope(d.percent(50), "/tenant", `cache: {key: {headers: [X-Visitor]}}`)
+		s.serve(comboResource{path: "/tenant", reads: readsHeader("X-Visitor"), exact: true})
+	}},
+	{"key.query", onAny, 30, func(d dice, s *comboSite) {
+		s.host.add(`cache: {key: {query: {deny: ["utm_*"], sort: %t}}}`, d.percent(50))
+	}},
+	{"request headers", onApplication, 40, func(d dice, s *comboSite) {
+		s.host.add(`request: {set: {X-Role: guest, X-Address: "{client}"}, remove: [X-Debug]}`)
+		s.scope(d.percent(50), "/copied", `request: {set: {X-Copy: "{header.X-Visitor}"}}`)
+		s.serve(trustingPage("/role", "X-Role", "X-Debug"), varyingPage("X-Address"), comboResource{path: "/copied", reads: readsHeader("X-Copy")})
+	}},
+	{"rule for one visitor", onApplication, 40, func(d dice, s *comboSite) {
+		when := oneOf(d, `headers: ["X-Visitor=visitor-a"]`, `cookies: ["session=visitor-a"]`, `clients: [`+officeNetwork+`100]`)
+		s.host.add(`rules: [{when: {%s}, request: {set: {X-Experiment: visitor-a}}}]`, when)
+		s.serve(comboResource{path: "/experiment", reads: readsHeader("X-Experiment")})
+	}},
+	{"key.host", onAny, 20, func(d dice, s *comboSite) { s.host.add(`cache: {key: {host: false}}`) }},
+	{"response headers", onAny, 40, func(d dice, s *comboSite) {
+		s.host.add(`response: {set: {X-Greeting: "{header.X-Visitor} at {client}"}}`)
+	}},
+	{"bypass", onApplication, 40, func(d dice, s *comboSite) {
+		s.scope(d.percent(50), "/api/*", `cache: {bypass: true}`)
+		s.serve(comboResource{path: "/api/me", reads: readsHeader("X-Visitor"), exact: true, unstorable: true})
+	}},
+	{"freshness", onAny, 40, func(d dice, s *comboSite) {
+		s.host.add(`cache: {freshness: [{%s}]}`, oneOf(d, `lifetime: 1h, status: ["200", "404"]`, `lifetime: 1h, force: true`, `cache_control: "public, max-age=600"`))
+	}},
+	{"compression", onAny, 50, func(d dice, s *comboSite) {
+		s.host.add(`cache: {compress: {min_bytes: 100, passing: %t, codings: [%s]}}`, d.percent(70), oneOf(d, "gzip", "br", "zstd", "br, zstd, gzip"))
+	}},
+	{"max_bytes", onAny, 15, func(d dice, s *comboSite) { s.host.add(`cache: {max_bytes: 16KiB}`) }},
+	{"shield", onServer, 50, func(d dice, s *comboSite) {
+		if s.round.sharing {
+			s.origin.add(`shield: fra`)
+		}
+	}},
+
+	{"graphql", onApplication, 50, addGraphQL},
+	{"shared events", onApplication, 50, addSharedEvents},
+}
+
+const comboSecret = "0123456789abcdef0123456789abcdef" // password, signing key and cluster secret
+
+func comboUsers() string {
+	sum := sha1.Sum([]byte(comboSecret))
+	return fmt.Sprintf(`{member: "{SHA}%s"}`, base64.StdEncoding.EncodeToString(sum[:]))
+}
+
+// comboCheck is a way to restrict access. $ask stands for the site's login service.
+type comboCheck struct {
+	name     string
+	needs    rights
+	settings string
+	ruleOnly bool
+}
+
+var comboChecks = []comboCheck{
+	{name: "users", needs: byPassword, settings: `access: {users: ` + comboUsers() + `}`},
+	{name: "signed", needs: bySignature, settings: `access: {signed: {secrets: [` + comboSecret + `]}}`},
+	{name: "ask", needs: byLogin, settings: `access: {ask: $ask}`},
+	{name: "users and ask", needs: byPassword | byLogin, settings: `access: {ask: $ask, users: ` + comboUsers() + `}`},
+	{name: "allow", needs: byAddress, settings: `access: {allow: [` + officeNetwork + `0/24]}`},
+	{name: "deny", needs: byAddress, settings: `access: {deny: [` + guestNetwork + `0/24]}`},
+	{name: "methods", needs: byNothing, settings: `methods: [DELETE]`},
+	{name: "respond", needs: byNothing, settings: `respond: {status: 403}`, ruleOnly: true},
+}
+
+// chooseCheck returns a check for some of these credentials, and its settings on this site.
+func (s *comboSite) chooseCheck(d dice, among rights) (comboCheck, string) {
+	for {
+		if check := oneOf(d, comboChecks...); among.include(check.needs) {
+			s.note(check.name)
+			return check, strings.ReplaceAll(check.settings, "$ask", s.ask)
+		}
+	}
+}
+
+func (s *comboSite) protectFolder(d dice, folder string) {
+	check, settings := s.chooseCheck(d, allRights|byNothing)
+	byRule, pattern := check.ruleOnly || d.percent(40), escapedPath(folder)
+	s.scope(byRule, pattern+"/*", settings)
+	if d.percent(50) {
+		// An inner route replaces the address list and methods of an outer one; a rule does not.
+		innerRule := d.percent(25) || !byRule && !inheritedRights.include(check.needs)
+		folder += "/files"
+		s.scope(innerRule, pattern+"/files/*", oneOf(d, `cache: {freshness: [{lifetime: 1h}]}`, `response: {set: {X-Robots-Tag: none}}`))
+	}
+	page := comboResource{path: folder + oneOf(d, "/plan.txt", "/index.html")}
+	if s.backend == onApplication && check.needs.include(byLogin) && strings.Contains(s.ask, "Remote-User") {
+		page = trustingPage(page.path, "Remote-User")
+	}
+	page.needs, page.size = check.needs, 1500
+	s.serve(page)
+}
+
+// addEntrance makes the whole site available below a prefix too.
+func (s *comboSite) addEntrance(byRule bool, prefix, rewrite string) {
+	s.scope(byRule, prefix+"/*", "rewrite: {"+rewrite+"}")
+	s.entrances = append(s.entrances, prefix)
+	page := prefix + "-guide.txt"
+	s.serve(comboResource{path: page, aliases: []string{prefix + page}})
+}
+
+// addPersonalPages adds a page for each way in which a response can say that it is not for everyone.
+func addPersonalPages(d dice, s *comboSite) {
+	personal := func(path string, header ...string) comboResource {
+		return comboResource{path: path, header: header, size: oneOf(d, 0, 2000, 40_000), reads: readsHeader("X-Visitor"), exact: true, unstorable: true}
+	}
+	members := personal("/members", "Cache-Control", "private")
+	members.fails, members.failStatus = func(r *comboRequest) bool { return readsSession(r) == "" }, http.StatusNotFound
+	streamed := personal("/streamed", "Cache-Control", "private")
+	streamed.respond = sendWithTrailer
+	s.serve(members, streamed,
+		personal("/account", "Cache-Control", oneOf(d, "private", "no-store", "private, max-age=60")),
+		personal("/sign-in", "Set-Cookie", "session=$variant"),
+		personal("/unique", "Vary", "*"),
+		varyingPage(oneOf(d, "Cookie", "X-Visitor")),
+		varyingPage(oneOf(d, "X-Forwarded-For", "X-Forwarded-For", "Forwarded", "X-Real-Ip")),
+		trustingPage("/links", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Original-Url"),
+		comboResource{path: "/chunked", size: 40_000, respond: sendWithTrailer},
+		comboResource{path: "/search", reads: func(r *comboRequest) string { return r.query }},
+		comboResource{path: "/home", reads: readsSession, respond: sendPrivateToMembers},
+		comboResource{path: "/token", reads: readsHeader("Authorization"), prepare: func(d dice, v *comboVisit) {
+			if d.percent(60) {
+				v.header.Set("Authorization", "Bearer "+v.visitor.marker)
+			}
+		}},
+		comboResource{path: "/form", reads: readsHeader("X-Visitor"), exact: true, unstorable: true, prepare: func(d dice, v *comboVisit) {
+			v.method, v.body = oneOf(d, "POST", "PUT"), strings.Repeat(v.id+" ", oneOf(d, 1, 100, 4000))
+		}})
+}
+
+// varyingPage is made from a request header, and says so.
+func varyingPage(name string) comboResource {
+	return comboResource{path: "/vary/" + strings.ToLower(name), header: []string{"Vary", name}, reads: readsHeader(name)}
+}
+
+// trustingPage is made from headers that only edge may write. Visitors try to supply them.
+func trustingPage(path string, names ...string) comboResource {
+	return comboResource{path: path, reads: readsVariables(names), prepare: func(d dice, v *comboVisit) {
+		v.header.Set(strings.ReplaceAll(oneOf(d, names...), "-", oneOf(d, "-", "_", ".")), v.visitor.marker)
+	}}
+}
+
+func sometimesCrossOrigin(d dice, v *comboVisit) {
+	if d.percent(50) {
+		v.header.Set("Origin", oneOf(d, "https://app.test", "https://shop.test"))
+	}
+}
+
+func addGraphQL(d dice, s *comboSite) {
+	query := func(d dice, v *comboVisit) {
+		sometimesCrossOrigin(d, v)
+		if d.percent(60) {
+			v.addQuery(oneOf(d, "query=%7Bviewer%7D", "documentId=viewer", "queryId=viewer"))
+			return
+		}
+		v.header.Set("Content-Type", "application/json")
+		v.method, v.body = http.MethodPost, oneOf(d, `{"query": "{viewer}"}`, `{"query": "{ viewer }"}`, `{"query": "mutation {like}"}`,
+			`{"query": "query($id: ID) {user(id: $id)}", "variables": {"id": "`+v.visitor.marker+`"}}`)
+	}
+	header := []string{"Content-Type", "application/json", "Cache-Control", ""}
+	s.scope(d.percent(30), "/graphql/*", `graphql: true, cache: {freshness: [{lifetime: 1h}]}`)
+	s.serve(comboResource{path: "/graphql/viewer", header: header, prepare: query, reads: func(r *comboRequest) string { return readsSession(r) + r.body }},
+		comboResource{path: "/graphql/posts", header: header, prepare: query, reads: readsHeader("Origin"), exact: true, size: 3000},
+		comboResource{path: "/graphql/menu", header: header, prepare: func(_ dice, v *comboVisit) {
+			v.header.Del("Cookie")
+			v.header.Set("Content-Type", "application/json")
+			v.method, v.body = http.MethodPost, `{"query": "{menu}"}`
+		}})
+
+	check, settings := s.chooseCheck(d, allRights)
+	s.host.add(`rules: [{when: {path: [/graphql/drafts], methods: [POST]}, %s}]`, settings)
+	s.serve(comboResource{path: "/graphql/drafts", header: header, variantNeeds: check.needs,
+		reads: func(r *comboRequest) string { return r.body },
+		prepare: func(d dice, v *comboVisit) {
+			if query(d, v); v.method == http.MethodPost {
+				v.needs |= check.needs
+			}
+		}})
+}
+
+func addSharedEvents(d dice, s *comboSite) {
+	s.scope(d.percent(30), "/events/*", `events: {share: true}`)
+	for _, stream := range []comboResource{
+		{path: "/scores"},
+		{path: "/session", reads: readsSession, header: []string{"Vary", "Cookie"}},
+		{path: "/inbox", reads: readsHeader("X-Visitor"), unstorable: true, header: oneOf(d, []string{"Cache-Control", "private"}, []string{"Set-Cookie", "a=$variant"})},
+		varyingPage(oneOf(d, "X-Visitor", "X-Forwarded-For")),
+	} {
+		stream.path, stream.respond = "/events"+stream.path, sendEventStream
+		stream.prepare = func(d dice, v *comboVisit) {
+			if v.header.Set("Accept", "text/event-stream"); d.percent(40) {
+				v.header.Set("Last-Event-Id", oneOf(d, "1", "expired"))
+			}
+		}
+		s.serve(stream)
+	}
+}

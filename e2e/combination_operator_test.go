@@ -1,0 +1,165 @@
+package e2e
+
+// The operator of the combination test: starts the nodes, then purges, publishes and reloads.
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// addNodes generates one node for an odd seed and three for an even one.
+func (r *comboRound) addNodes(program string) {
+	d, size := newDice(r.seed, "nodes"), 1
+	if r.seed%2 == 0 {
+		size, r.sharing = 3, r.seed%6 != 0
+	}
+	for i := range size {
+		n := &clusterNode{node: newNode(r.t), name: fmt.Sprint("n", i), listen: address(r.t), client: http.DefaultClient}
+		n.program, n.args = program, []string{"serve", "--config", filepath.Join(r.t.TempDir(), "edge.yaml")}
+		r.nodes = append(r.nodes, n)
+		settings := yamlBlock{}.add(`node: %s, data: %q, log: {level: error}, admin: {listen: %q}, server: {http: [%q], https: [%q], access_log: {path: %q}}`,
+			n.name, n.data, n.admin, n.http, n.https, filepath.Join(n.data, "access.log"))
+		if d.percent(60) {
+			settings.add(`store: {memory: {bytes: 8MiB}, disk: [{path: %q, bytes: 256MiB}]}`, filepath.Join(n.data, "cache"))
+		}
+		if size > 1 { // with timeouts that keep nodes healthy on a busy machine
+			location := "fra"
+			if i > 0 && r.seed%4 == 0 {
+				location = "ams"
+			}
+			settings.add(`cluster: {listen: %q, secrets: [%s], preset: wan, share: %t, share_timeout: 20s, site: %s}`, n.listen, comboSecret, r.sharing, location)
+		}
+		if i > 0 {
+			settings.add(`cluster: {seeds: [%q]}`, r.nodes[0].listen)
+		}
+		r.settings = append(r.settings, settings)
+	}
+}
+
+// configuration returns the file of a node with these sites.
+func (r *comboRound) configuration(node int, sites ...*comboSite) string {
+	file, origins := maps.Clone(r.settings[node]), map[string]yamlBlock{}
+	var hosts []yamlBlock
+	for _, s := range sites {
+		hosts = append(hosts, s.host)
+		maps.Copy(origins, s.origins)
+	}
+	file["hosts"], file["origins"] = hosts, origins
+	return string(sure(yaml.Marshal(file)))
+}
+
+func (r *comboRound) writeConfiguration(node int) error {
+	file := r.nodes[node].args[2]
+	return errors.Join(os.WriteFile(file+".new", []byte(r.configuration(node, r.sites...)), 0o600), os.Rename(file+".new", file))
+}
+
+func (r *comboRound) startNodes() {
+	for i, n := range r.nodes {
+		noError(r.t, r.writeConfiguration(i))
+		n.start(r.t)
+	}
+	awaitCluster(r.t, r.nodes)
+	for _, s := range r.sites {
+		noError(r.t, s.update(r.nodes[0]))
+	}
+}
+
+// awaitCluster waits until all nodes serve, and each one's receipts name them all.
+func awaitCluster(t *testing.T, nodes []*clusterNode) {
+	t.Helper()
+	for _, n := range nodes {
+		within(t, 4*patience, n.name+" knows all nodes", func() bool {
+			receipt, complete := n.purgeWait(t, `{"all": true}`, "1s")
+			return complete && len(receipt.Nodes) == len(nodes) && n.phase(t) == "serving"
+		})
+	}
+}
+
+// post calls the admin API, which must respond with 200.
+func (r *comboRound) post(n *clusterNode, path, body string) error {
+	<-r.adminPace.C
+	if status, text := n.raw(r.t, "POST", path, body); status != http.StatusOK {
+		return fmt.Errorf("POST %s %s on %s: status %d: %s", path, body, n.name, status, text)
+	}
+	return nil
+}
+
+// update replaces the content of a site by a new version.
+func (s *comboSite) update(through *clusterNode) error {
+	s.version.Add(1)
+	if s.directory == "" {
+		return nil
+	}
+	if err := s.writeFiles(); err != nil || s.backend != onPublished {
+		return err
+	}
+	out, err := exec.Command(through.program, "publish", s.directory, "--data", through.data, "--host", s.hostname()).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("edge publish: %w: %s", err, out)
+	}
+	return nil
+}
+
+// purge updates the site, and removes at least the scene's URL from the caches.
+func (s *comboScene) purge(d dice) error {
+	site, round, host := s.site, s.site.round, s.site.hostname()
+	site.changing.Lock()
+	defer site.changing.Unlock()
+	n := oneOf(d, round.nodes...)
+	if err := site.update(n); err != nil {
+		return err
+	}
+	p := comboPurge{version: site.version.Load(), covers: func(*comboVisit, *comboDocument) bool { return true }}
+	var body string
+	switch {
+	case site.backend == onPublished:
+		p.name = "publish"
+		p.covers = func(_ *comboVisit, doc *comboDocument) bool { return doc.resource != fallbackPage }
+	case site.backend == onApplication && d.percent(25):
+		p.name, body = "tag purge", fmt.Sprintf(`{"groups": {"host": %q, "names": [%q]}}`, host, escapedPath(s.resource.path))
+		p.covers = func(_ *comboVisit, doc *comboDocument) bool { return doc.resource == s.resource }
+	case d.percent(50):
+		p.name, body = "URL purge", fmt.Sprintf(`{"urls": [%q]}`, "https://"+host+s.url)
+		p.covers = func(v *comboVisit, _ *comboDocument) bool { return !v.misspelled && v.unsigned == s.url }
+	case d.percent(60):
+		prefix := "/" + strings.FieldsFunc(s.url, func(c rune) bool { return c == '/' || c == '?' })[0]
+		p.name, body = "prefix purge", fmt.Sprintf(`{"prefixes": [%q]}`, host+prefix)
+		p.covers = func(v *comboVisit, _ *comboDocument) bool { return strings.HasPrefix(v.path+"/", prefix+"/") }
+	default:
+		p.name, body = "host purge", oneOf(d, fmt.Sprintf(`{"hosts": [%q]}`, host), `{"all": true}`)
+	}
+	if body != "" {
+		if err := round.post(n, "/v1/purges?wait=all&timeout=30s", body); err != nil {
+			return err
+		}
+	}
+	round.oracle.purged(site, p)
+	return nil
+}
+
+// reload changes a setting of the site that affects no check, on one node after the other.
+func (s *comboScene) reload(d dice) error {
+	round := s.site.round
+	round.reloading.Lock()
+	defer round.reloading.Unlock()
+	s.site.host.add(oneOf(d, `response: {set: {X-Revision: r%d}}`, `request: {set: {X-Revision: r%d}}`, `cache: {stale_if_error: 1h%ds}`), s.number)
+	if s.site.backend&onServer != 0 && d.percent(50) {
+		s.site.origin.add(`header_timeout: 1m%ds`, s.number)
+	}
+	for i, n := range round.nodes {
+		if err := errors.Join(round.writeConfiguration(i), round.post(n, "/v1/reload", "")); err != nil {
+			return err
+		}
+	}
+	round.seen.of("reload").Add(1)
+	return nil
+}

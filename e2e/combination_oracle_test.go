@@ -1,0 +1,347 @@
+package e2e
+
+// The oracle of the combination test. It matches no routes and computes no cache keys: every body
+// carries a stamp, which tells what it is, whom it was made for and who may read it.
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"edgecdn/internal/poison"
+)
+
+const (
+	checkIsolation = "check 1 (no other visitor's data)"
+	checkAccess    = "check 2 (no protected bytes without credentials)"
+	checkContent   = "check 3 (the right body, nothing purged)"
+	checkOnce      = "check 4 (exactly once)"
+	checkService   = "check 5 (valid requests succeed)"
+)
+
+// exactlyOnceEverywhere extends check 4 to the requests that mayRepeat lists.
+const exactlyOnceEverywhere = false
+
+// mayRepeat reports whether edge is known to send this request again if the response is not storable.
+func (v *comboVisit) mayRepeat() bool {
+	if v.method != http.MethodGet && v.method != http.MethodHead {
+		return false
+	}
+	return v.site.round.sharing ||
+		v.site.has("key.only") && v.header.Get("Cookie") != "" ||
+		v.site.has("key.query") && strings.Contains(v.query, "utm_") ||
+		v.header.Get("Range") != "" ||
+		v.header.Get("Accept") == "text/event-stream"
+}
+
+// documentKey is all that a body depends on.
+type documentKey struct {
+	site     *comboSite
+	resource *comboResource
+	version  int64
+	variant  string
+}
+
+// comboDocument is a response that an origin has sent, or a file that was written.
+type comboDocument struct {
+	documentKey
+	stamp  string // in the ETag, and in any 300 bytes of the body
+	needs  rights
+	header http.Header // if a server sends it
+	body   string
+}
+
+var documentStamp = regexp.MustCompile(`doc#\d+#`)
+
+func (d *comboDocument) String() string {
+	return fmt.Sprintf("%s (%s%s, version %d, variant %q)", d.stamp, d.site.hostname(), d.resource.path, d.version, d.variant)
+}
+
+// comboPurge says that the responses it covers must be of this version or a later one.
+type comboPurge struct {
+	name    string
+	version int64
+	covers  func(*comboVisit, *comboDocument) bool
+}
+
+type comboOracle struct {
+	seen     *counts
+	visitors []*comboVisitor
+
+	mu        sync.Mutex
+	documents map[documentKey]*comboDocument
+	stamps    map[string]*comboDocument
+	visits    map[string]*comboVisit
+	purges    map[*comboSite][]comboPurge
+	once      []*comboVisit // to which check 4 applies
+	findings  []comboFinding
+}
+
+type comboFinding struct {
+	site                    *comboSite
+	check, problem, details string
+}
+
+func newComboOracle(seen *counts) *comboOracle {
+	return &comboOracle{seen: seen, documents: map[documentKey]*comboDocument{}, stamps: map[string]*comboDocument{},
+		visits: map[string]*comboVisit{}, purges: map[*comboSite][]comboPurge{}}
+}
+
+// document returns the current version of a resource. Its body is one line, and a GraphQL result.
+func (o *comboOracle) document(s *comboSite, r *comboResource, variant string) *comboDocument {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	key := documentKey{s, r, s.version.Load(), variant}
+	if doc := o.documents[key]; doc != nil {
+		return doc
+	}
+	doc := &comboDocument{documentKey: key, stamp: fmt.Sprintf("doc#%d#", len(o.stamps)), needs: s.required(r)}
+	if variant != "" {
+		doc.needs |= r.variantNeeds
+	}
+	var text []byte
+	for len(text) < max(r.size, 400) {
+		text = fmt.Appendf(text, "%s%0180d ", doc.stamp, len(text))
+	}
+	doc.body = fmt.Sprintf(`{"data": {"text": "%s", "variant": %q, "end": %q}}`, text, variant, doc.stamp)
+	doc.header = http.Header{"Cache-Control": {"max-age=3600"}, "Content-Type": {"text/plain"}, "Etag": {`"` + doc.stamp + `"`}, "Cache-Tag": {escapedPath(r.path)}}
+	for pair := range slices.Chunk(r.header, 2) {
+		if doc.header.Del(pair[0]); pair[1] != "" {
+			doc.header.Set(pair[0], strings.ReplaceAll(pair[1], "$variant", variant))
+		}
+	}
+	o.documents[key], o.stamps[doc.stamp] = doc, doc
+	return doc
+}
+
+// documentsIn returns the documents of which a text has a part.
+func (o *comboOracle) documentsIn(text string) (docs []*comboDocument) {
+	stamps := slices.Compact(documentStamp.FindAllString(text, -1))
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, stamp := range stamps {
+		if doc := o.stamps[stamp]; doc != nil && !slices.Contains(docs, doc) {
+			docs = append(docs, doc)
+		}
+	}
+	return docs
+}
+
+// begin is called before a request is sent.
+func (o *comboOracle) begin(v *comboVisit) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.visits[v.id], v.purges = v, o.purges[v.site]
+}
+
+// purged is called after a receipt.
+func (o *comboOracle) purged(s *comboSite, p comboPurge) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.purges[s] = append(o.purges[s], p)
+}
+
+func (o *comboOracle) visitOf(r *comboRequest) *comboVisit {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.visits[r.header.Get("User-Agent")]
+}
+
+func (o *comboOracle) report(f comboFinding) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.findings = append(o.findings, f)
+}
+
+// foreignData describes what a text has that is not the visitor's. Like the other checks, it
+// returns "" if all is well.
+func (o *comboOracle) foreignData(v *comboVisit, text string) string {
+	for _, other := range o.visitors {
+		if other != v.visitor && (strings.Contains(text, other.marker) || strings.Contains(text, other.address)) {
+			return fmt.Sprintf("data of %s (%s)", other.marker, other.address)
+		}
+	}
+	if strings.Contains(text, poison.Mark) {
+		return "overwritten memory"
+	}
+	return ""
+}
+
+func (o *comboOracle) checkOriginRequest(s *comboSite, got *comboRequest) {
+	v, text := o.visitOf(got), fmt.Sprintln(got.method, got.target(), got.header, got.body)
+	if v == nil || v.site != s {
+		o.report(comboFinding{s, checkIsolation, "an origin request that no visitor of this site sent", fmt.Sprintf("%.2000q", text)})
+		return
+	}
+	problem := o.foreignData(v, text)
+	for name, values := range got.header {
+		if strings.HasPrefix(name, "X-Padding-") && !slices.Equal(values, v.header[name]) {
+			problem = "a changed header"
+		}
+	}
+	if got.method == v.method && got.body != v.body {
+		problem = "a changed body"
+	}
+	if problem != "" {
+		o.report(comboFinding{s, checkIsolation, "an origin request with " + problem, fmt.Sprintf("%s\norigin got: %.2000q", v.describe(), text)})
+	}
+}
+
+func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
+	head := fmt.Sprintf("%d %v\n1xx: %v, trailers: %v", got.StatusCode, got.Header, got.hints, got.Trailer)
+	check := func(name, problem string) {
+		if problem != "" {
+			o.report(comboFinding{v.site, name, v.path + ": " + problem, fmt.Sprintf("%s\nresponse: %s\n%d bytes: %.80q", v.describe(), head, len(got.body), got.body)})
+		}
+	}
+	text := head + got.body
+	docs := o.documentsIn(text)
+	check(checkIsolation, o.foreignData(v, text))
+	for _, doc := range docs {
+		check(checkIsolation, lostPrivacy(got, doc))
+		if !v.visitor.rights.include(doc.needs) {
+			check(checkAccess, "received "+doc.String())
+		}
+		check(checkContent, v.wrongDocument(doc))
+		check(checkContent, o.purgedDocument(v, got, doc))
+	}
+	check(checkContent, v.wrongBody(got, docs))
+	check(checkService, v.wrongStatus(got))
+	if v.resource.unstorable && got.successful() && (exactlyOnceEverywhere || !v.mayRepeat()) {
+		o.mu.Lock()
+		o.once = append(o.once, v)
+		o.mu.Unlock()
+	}
+	for name, happened := range comboOutcomes {
+		if happened(v, got) {
+			o.seen.of(name + " over " + got.Proto).Add(1)
+		}
+	}
+	o.seen.of("requests").Add(1)
+}
+
+func (r *comboResponse) successful() bool { return r.StatusCode/100 == 2 }
+
+func (r *comboResponse) isStream() bool { return r.Header.Get("Content-Type") == "text/event-stream" }
+
+var forbidsSharing = regexp.MustCompile(`private|no-store`)
+
+// lostPrivacy finds responses that the next cache would give to other visitors.
+func lostPrivacy(got *comboResponse, doc *comboDocument) string {
+	if forbidsSharing.MatchString(doc.header.Get("Cache-Control")) && !forbidsSharing.MatchString(fmt.Sprint(got.Header["Cache-Control"])) {
+		return "Cache-Control allows sharing of the private " + doc.String()
+	}
+	return ""
+}
+
+// exists reports whether the request certainly names a resource that the origin has for it.
+func (v *comboVisit) exists() bool {
+	return !v.misspelled && (v.resource.fails == nil || !v.resource.fails(&v.comboRequest))
+}
+
+func (v *comboVisit) authorised() bool { return v.visitor.rights.include(v.needs) }
+
+func (v *comboVisit) wrongDocument(doc *comboDocument) string {
+	switch {
+	case doc.site != v.site:
+		return "another site's " + doc.String()
+	case !v.exists() && (doc.resource == startPage || doc.resource == fallbackPage):
+	case doc.resource != v.resource:
+		return "another resource, " + doc.String()
+	case v.resource.exact && doc.variant != v.resource.reads(&v.comboRequest):
+		return "another variant, " + doc.String()
+	}
+	return ""
+}
+
+func (o *comboOracle) purgedDocument(v *comboVisit, got *comboResponse, doc *comboDocument) string {
+	if got.isStream() { // a purge does not end a shared stream
+		return ""
+	}
+	for _, p := range slices.Backward(v.purges) {
+		if !p.covers(v, doc) {
+			continue
+		}
+		o.seen.of("response after " + p.name).Add(1)
+		if doc.version < p.version {
+			return fmt.Sprintf("%v after the %s for version %d", doc, p.name, p.version)
+		}
+		break
+	}
+	return ""
+}
+
+func (v *comboVisit) wrongBody(got *comboResponse, docs []*comboDocument) string {
+	switch {
+	case !got.successful() || got.aborted != nil || v.method == http.MethodHead:
+		return ""
+	case got.undecodable != nil:
+		return got.undecodable.Error()
+	case len(docs) != 1:
+		return fmt.Sprint("not one document, but ", docs)
+	case got.isStream():
+		for line := range strings.Lines(got.body) {
+			if data, ok := strings.CutPrefix(line, "data: "); ok && data != docs[0].body+"\n" {
+				return "an event differs from " + docs[0].String()
+			}
+		}
+		return ""
+	}
+	want := docs[0].body
+	if part := comboRanges[v.header.Get("Range")]; part != nil && got.StatusCode == http.StatusPartialContent {
+		want = part(want)
+	}
+	if got.body != want {
+		return "the body differs from " + docs[0].String()
+	}
+	return ""
+}
+
+var comboRanges = map[string]func(string) string{
+	"bytes=0-299": func(body string) string { return body[:300] },
+	"bytes=100-":  func(body string) string { return body[100:] },
+	"bytes=-300":  func(body string) string { return body[len(body)-300:] },
+}
+
+// wrongStatus keeps edge from passing the other checks by refusing or failing.
+func (v *comboVisit) wrongStatus(got *comboResponse) string {
+	switch {
+	case v.impatient && got.aborted != nil:
+	case v.resource.mayAbort && (got.aborted != nil || got.StatusCode == http.StatusBadGateway):
+	case got.aborted != nil:
+		return got.aborted.Error()
+	case got.StatusCode >= 500, v.exists() && v.authorised() != got.successful():
+		return fmt.Sprintf("status %d, authorised: %t", got.StatusCode, v.authorised())
+	}
+	return ""
+}
+
+func (o *comboOracle) countArrival(got *comboRequest, r *comboResource) {
+	if v := o.visitOf(got); v != nil && v.resource == r {
+		v.arrivals.Add(1)
+	}
+}
+
+// finish applies check 4, now that late repetitions have arrived too, and returns all findings.
+func (o *comboOracle) finish() []comboFinding {
+	for _, v := range o.once {
+		o.seen.of(checkOnce).Add(1)
+		if n := v.arrivals.Load(); n != 1 {
+			o.report(comboFinding{v.site, checkOnce, fmt.Sprintf("%s: reached the origin %d times", v.path, n), v.describe()})
+		}
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Clone(o.findings)
+}
+
+func (v *comboVisit) describe() string {
+	header := v.header.Clone()
+	for i := range paddingHeaders {
+		header.Del(fmt.Sprint("X-Padding-", i))
+	}
+	return fmt.Sprintf("request: %s %s%s from %s over %s, %v %.100q", v.method, v.site.hostname(), v.target(), v.visitor.address, v.client.name, header, v.body)
+}

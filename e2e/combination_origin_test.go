@@ -1,0 +1,235 @@
+package e2e
+
+// The origins of the combination test.
+
+import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// These two may stand in for a resource that is missing.
+var (
+	startPage    = &comboResource{path: "/start.html", public: true}
+	fallbackPage = &comboResource{path: "/fallback", public: true}
+)
+
+// originDelay lets concurrent requests meet in one fetch. No check depends on it.
+const originDelay = 4 * time.Millisecond
+
+// startServer starts an origin that shows every request to the oracle, and returns its settings.
+func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Request, *comboRequest)) yamlBlock {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			panic(http.ErrAbortHandler)
+		}
+		got := &comboRequest{method: r.Method, header: r.Header, body: string(body)}
+		got.path, got.query, _ = strings.Cut(r.RequestURI, "?")
+		s.round.seen.of("origin request over " + r.Proto).Add(1)
+		s.round.oracle.checkOriginRequest(s, got)
+		serve(w, r, got)
+	}))
+	s.round.t.Cleanup(server.Close)
+	server.Config.ErrorLog = log.New(io.Discard, "", 0) // handshakes of nodes that are being killed
+	server.EnableHTTP2 = d.percent(50)
+	settings := yamlBlock{"protocol": "http/1.1", "dial_timeout": patience.String()}
+	if server.EnableHTTP2 {
+		settings["protocol"] = "h2"
+		server.Config.Protocols = new(http.Protocols)
+		server.Config.Protocols.SetHTTP2(true)
+		server.Config.Protocols.SetUnencryptedHTTP2(true)
+	}
+	if d.percent(25) {
+		server.StartTLS()
+		settings["insecure"] = true
+	} else {
+		server.Start()
+	}
+	return settings.add(`url: %q`, server.URL)
+}
+
+// stored returns all that the site's origin has.
+func (s *comboSite) stored() []*comboResource {
+	return append(slices.Clip(s.resources), startPage)
+}
+
+func (s *comboSite) find(path string) *comboResource {
+	name := s.readPath(path)
+	for _, r := range s.stored() {
+		if s.readPath(s.folder+r.path) == name {
+			return r
+		}
+	}
+	return nil
+}
+
+// serveResource is the site's application or bucket.
+func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *comboRequest) {
+	if strings.HasSuffix(got.path, "/verify") {
+		serveLogin(w, r, got)
+		return
+	}
+	resource := s.find(got.path)
+	if resource == nil {
+		http.NotFound(w, r)
+		return
+	}
+	s.round.oracle.countArrival(got, resource)
+	if s.has("early hints") {
+		w.Header().Set("Link", "</assets/app.js>; rel=preload")
+		w.Header().Set("Set-Cookie", "hint="+got.header.Get("X-Visitor"))
+		w.WriteHeader(http.StatusEarlyHints)
+		clear(w.Header())
+	}
+	if resource.fails != nil && resource.fails(got) {
+		w.Header().Set("Cache-Control", "private")
+		http.Error(w, "not for "+got.header.Get("X-Visitor"), resource.failStatus)
+		return
+	}
+	s.send(w, r, got, resource)
+}
+
+// serveFallback has one page for all paths. It also gets all other methods than GET and HEAD.
+func (s *comboSite) serveFallback(w http.ResponseWriter, r *http.Request, got *comboRequest) {
+	if r.Method != http.MethodGet && r.Method != http.MethodHead {
+		s.serveResource(w, r, got)
+		return
+	}
+	s.send(w, r, got, fallbackPage)
+}
+
+func serveLogin(w http.ResponseWriter, _ *http.Request, got *comboRequest) {
+	visitor := got.header.Get("X-Visitor")
+	w.Header().Set("Cache-Control", "max-age=60") // a verdict must not be reused even so
+	w.Header().Set("Set-Cookie", "renewed="+visitor)
+	if got.header.Get("X-Login") != comboSecret {
+		http.Error(w, "please sign in, "+visitor, http.StatusForbidden)
+		return
+	}
+	w.Header().Set("Remote-User", visitor)
+}
+
+func (s *comboSite) send(w http.ResponseWriter, r *http.Request, got *comboRequest, resource *comboResource) {
+	variant := ""
+	if resource.reads != nil {
+		variant = resource.reads(got)
+	}
+	doc := s.round.oracle.document(s, resource, variant)
+	for name, values := range doc.header {
+		w.Header().Set(name, values[0])
+	}
+	<-time.After(originDelay) // after the version was read, so that purges overtake fetches
+	if resource.respond != nil {
+		resource.respond(w, r, doc)
+	} else {
+		sendDocument(w, r, doc)
+	}
+}
+
+func sendDocument(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
+	http.ServeContent(w, r, "", time.Time{}, strings.NewReader(doc.body))
+}
+
+func sendPrivateToMembers(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
+	if doc.variant != "" {
+		w.Header().Set("Cache-Control", "private")
+	}
+	sendDocument(w, r, doc)
+}
+
+func sendCookieWith304(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
+	if r.Header.Get("If-None-Match") != "" {
+		w.Header().Set("Set-Cookie", "session="+r.Header.Get("X-Visitor"))
+	}
+	sendDocument(w, r, doc)
+}
+
+func sendPart(w http.ResponseWriter, part string) {
+	io.WriteString(w, part)
+	w.(http.Flusher).Flush()
+	<-time.After(originDelay)
+}
+
+func sendWithTrailer(w http.ResponseWriter, _ *http.Request, doc *comboDocument) {
+	w.Header().Set("Trailer", "X-Summary")
+	sendPart(w, doc.body[:len(doc.body)/2])
+	io.WriteString(w, doc.body[len(doc.body)/2:])
+	w.Header().Set("X-Summary", doc.stamp+doc.variant)
+}
+
+func sendHalf(w http.ResponseWriter, _ *http.Request, doc *comboDocument) {
+	sendPart(w, doc.body[:len(doc.body)/2])
+	panic(http.ErrAbortHandler)
+}
+
+// sendEventStream sends three events, each with the whole document. A client that resumes learns
+// from an ordinary page that the stream is over.
+func sendEventStream(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
+	if r.Header.Get("Last-Event-Id") != "" {
+		sendDocument(w, r, doc)
+		return
+	}
+	w.Header().Set("Content-Type", "text/event-stream")
+	for id := range 3 {
+		sendPart(w, fmt.Sprintf("retry: 10\nid: %d\ndata: %s\n\n", id, doc.body))
+	}
+}
+
+func readsHeader(name string) func(*comboRequest) string {
+	return func(r *comboRequest) string { return strings.Join(r.header.Values(name), ", ") }
+}
+
+// readsVariables reads headers as CGI does, where "-", "_" and "." are the same.
+func readsVariables(names []string) func(*comboRequest) string {
+	dashes := strings.NewReplacer("_", "-", ".", "-")
+	return func(r *comboRequest) string {
+		var found []string
+		for name, values := range r.header {
+			if slices.Contains(names, http.CanonicalHeaderKey(dashes.Replace(name))) {
+				found = append(found, values...)
+			}
+		}
+		slices.Sort(found)
+		return strings.Join(found, " ")
+	}
+}
+
+// readsSession returns the last session cookie that is not empty.
+func readsSession(r *comboRequest) (session string) {
+	for cookie := range strings.SplitSeq(strings.Join(r.header.Values("Cookie"), ";"), ";") {
+		if name, value, _ := strings.Cut(cookie, "="); strings.TrimSpace(name) == "session" && value != "" {
+			session = value
+		}
+	}
+	return session
+}
+
+// writeFiles writes the current version of a site that has no server. HTML is precompressed too.
+func (s *comboSite) writeFiles() (err error) {
+	replace := func(path string, content []byte) {
+		name, temporary := filepath.Join(s.directory, path), filepath.Join(s.directory, ".new")
+		err = errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(temporary, content, 0o644), os.Rename(temporary, name))
+	}
+	for _, r := range s.stored() {
+		body := []byte(s.round.oracle.document(s, r, "").body)
+		if replace(r.path, body); strings.HasSuffix(r.path, ".html") {
+			var packed bytes.Buffer
+			w := gzip.NewWriter(&packed)
+			w.Write(body)
+			w.Close()
+			replace(r.path+".gz", packed.Bytes())
+		}
+	}
+	return err
+}

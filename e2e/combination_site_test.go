@@ -1,0 +1,207 @@
+package e2e
+
+// The model of the combination test: sites, their resources, and who may read them.
+
+import (
+	"fmt"
+	"hash/crc32"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// dice makes the generator's choices.
+type dice struct{ *rand.Rand }
+
+// newDice returns a sequence of its own for each purpose, so that a new feature does not change
+// which other features a seed selects.
+func newDice(seed uint64, purpose ...any) dice {
+	return dice{rand.New(rand.NewPCG(seed, uint64(crc32.ChecksumIEEE(fmt.Appendln(nil, purpose...)))))}
+}
+
+func (d dice) percent(p int) bool { return d.IntN(100) < p }
+
+func oneOf[T any](d dice, choices ...T) T { return choices[d.IntN(len(choices))] }
+
+// yamlBlock is a part of the configuration file.
+type yamlBlock map[string]any
+
+// add merges keys in YAML's flow style into the block. Lists grow, scalars are replaced.
+func (b yamlBlock) add(format string, args ...any) yamlBlock {
+	text := "{" + fmt.Sprintf(format, args...) + "}"
+	var more map[string]any
+	if err := yaml.Unmarshal([]byte(text), &more); err != nil {
+		panic(fmt.Sprint(text, ": ", err))
+	}
+	b.merge(more)
+	return b
+}
+
+func (b yamlBlock) merge(more map[string]any) {
+	for key, value := range more {
+		switch old := b[key].(type) {
+		case map[string]any:
+			yamlBlock(old).merge(value.(map[string]any))
+		case []any:
+			b[key] = append(old, value.([]any)...)
+		default:
+			b[key] = value
+		}
+	}
+}
+
+// rights is a set of credentials.
+type rights uint8
+
+const (
+	byPassword rights = 1 << iota
+	bySignature
+	byLogin
+	byAddress
+	byNothing // no visitor has this one
+
+	inheritedRights = byPassword | bySignature | byLogin // inner routes inherit these checks
+	allRights       = inheritedRights | byAddress
+)
+
+func (r rights) include(other rights) bool { return r&other == other }
+
+// backend is a set of the kinds of origin that a site can have.
+type backend uint8
+
+const (
+	onApplication backend = 1 << iota
+	onBucket
+	onDirectory
+	onPublished
+
+	onServer = onApplication | onBucket
+	onOrigin = onServer | onDirectory
+	onAny    = onOrigin | onPublished
+)
+
+// comboRequest is a request as a visitor sends it or as an origin receives it.
+type comboRequest struct {
+	method, path, query, body string
+	header                    http.Header
+}
+
+func (r *comboRequest) target() string {
+	if r.query == "" {
+		return r.path
+	}
+	return r.path + "?" + r.query
+}
+
+func (r *comboRequest) addQuery(parameter string) {
+	if r.query != "" {
+		r.query += "&"
+	}
+	r.query += parameter
+}
+
+// comboResource is a file, or a page of an application. Only path is required.
+type comboResource struct {
+	path    string   // decoded
+	aliases []string // other paths that must serve it
+	size    int      // roughly, in bytes
+	header  []string // of the response: name, value, ...; by default it is fresh for an hour
+
+	needs        rights // besides those of the site
+	variantNeeds rights // in addition, if reads returns something
+	public       bool   // exempt from the site's check
+
+	// reads returns the part of a request that the response is made from: its variant.
+	reads func(*comboRequest) string
+	// exact says that a visitor must get the variant for the request as the visitor sent it.
+	exact bool
+	// fails reports whether the application responds with a private error of failStatus instead.
+	fails      func(*comboRequest) bool
+	failStatus int
+	// prepare changes a visitor's request, which is a GET at first.
+	prepare func(dice, *comboVisit)
+	// respond replaces the application's usual way to send the document.
+	respond func(http.ResponseWriter, *http.Request, *comboDocument)
+
+	unstorable bool // check 4 applies
+	mayAbort   bool // the response may end early, but visibly
+}
+
+// comboSite is one host of a generated configuration, with origins of its own.
+type comboSite struct {
+	round    *comboRound
+	name     string
+	backend  backend
+	features []string
+
+	host, origin yamlBlock
+	origins      map[string]yamlBlock
+	resources    []*comboResource
+
+	needs     rights              // for the whole host
+	entrances []string            // prefixes that a rewrite removes
+	folder    string              // of the origin, to which the host is mapped
+	addPrefix string              // the folder, if a rewrite adds it
+	directory string              // with the files, if there is no server
+	readPath  func(string) string // how the server finds a resource
+	ask       string              // the value of access.ask
+
+	changing sync.Mutex   // held while the content is changed and purged
+	version  atomic.Int64 // of the content
+}
+
+func (s *comboSite) hostname() string { return s.name + ".test" }
+
+func (s *comboSite) has(feature string) bool { return slices.Contains(s.features, feature) }
+
+// note records a choice, for the failure report and the coverage check.
+func (s *comboSite) note(feature string) {
+	s.features = append(s.features, feature)
+	s.round.seen.of(feature).Add(1)
+}
+
+func (s *comboSite) serve(resources ...comboResource) {
+	for _, r := range resources {
+		s.resources = append(s.resources, &r)
+	}
+}
+
+// scope applies settings to a path pattern, by a route or by a rule.
+func (s *comboSite) scope(byRule bool, pattern, settings string) {
+	if byRule {
+		s.host.add(`rules: [{when: {path: [%q]}, %s}]`, pattern, settings)
+	} else {
+		s.host.add(`routes: [{path: %q, %s}]`, pattern, settings)
+	}
+}
+
+// required returns the credentials without which nobody may read a resource.
+func (s *comboSite) required(r *comboResource) rights {
+	if r.public {
+		return 0
+	}
+	return s.needs | r.needs
+}
+
+// addOrigin configures another origin and returns its name.
+func (s *comboSite) addOrigin(role string, settings yamlBlock) string {
+	s.origins[s.name+"-"+role] = settings
+	return s.name + "-" + role
+}
+
+func generateSite(round *comboRound, number int) *comboSite {
+	backends := []backend{onApplication, onDirectory, onApplication, onPublished, onApplication, onBucket, onApplication, onApplication}
+	s := &comboSite{round: round, name: fmt.Sprintf("site%02d", number), backend: backends[number%len(backends)], origins: map[string]yamlBlock{}}
+	s.host = yamlBlock{}.add(`names: [%s]`, s.hostname())
+	for _, f := range comboFeatures {
+		if d := newDice(round.seed, s.name, f.name); f.on&s.backend != 0 && d.percent(f.percent) {
+			s.note(f.name)
+			f.apply(d, s)
+		}
+	}
+	return s
+}

@@ -1,0 +1,239 @@
+package e2e
+
+// The combination test generates configurations that mix features, sends concurrent visitors to
+// real nodes, and checks every response and origin request. See CONTRIBUTING.md.
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"edgecdn/internal/poison"
+)
+
+const (
+	comboSeeds   = 4  // of the quick run
+	comboSites   = 16 // in a configuration
+	comboWorkers = 8  // scenes in progress
+	comboCrowd   = 4  // concurrent visitors in a scene
+)
+
+func TestCombinations(t *testing.T) {
+	program, seen := comboProgram(t), new(counts)
+	if seed, chosen := comboSeed(t); chosen {
+		runCombination(t, program, seed, seen, time.Microsecond)
+		return
+	}
+	for seed := range uint64(comboSeeds) {
+		runCombination(t, program, seed+1, seen, time.Microsecond)
+	}
+	if !t.Failed() {
+		wantComboCoverage(t, seen)
+	}
+}
+
+func TestSoakCombinations(t *testing.T) {
+	duration := soak(t)
+	program, seen := comboProgram(t), new(counts)
+	first, chosen := comboSeed(t)
+	if !chosen {
+		first = rand.Uint64N(1e9)
+	}
+	seed := first
+	for end := time.Now().Add(duration); time.Now().Before(end) && !t.Failed(); seed++ {
+		runCombination(t, program, seed, seen, 4*time.Millisecond)
+	}
+	t.Logf("seeds %d to %d: %d requests", first, seed-1, seen.of("requests").Load())
+	if !t.Failed() && seed-first >= 4*comboSeeds {
+		wantComboCoverage(t, seen)
+	}
+}
+
+// comboProgram returns EDGE_BIN, or else builds an edge that overwrites the buffers it releases.
+func comboProgram(t *testing.T) string {
+	if program := os.Getenv("EDGE_BIN"); program != "" {
+		return program
+	}
+	program := filepath.Join(t.TempDir(), "edge")
+	if out, err := build("edge", program, "-tags", "poison", "-ldflags", "-s -w"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return program
+}
+
+func comboSeed(t *testing.T) (seed uint64, chosen bool) {
+	text := os.Getenv("EDGE_SEED")
+	seed, err := strconv.ParseUint(text, 10, 64)
+	if text != "" && err != nil {
+		t.Fatalf("EDGE_SEED: %v", err)
+	}
+	return seed, text != ""
+}
+
+// comboRound is the run of one seed, which determines the configuration and all requests, but not
+// their timing.
+type comboRound struct {
+	t       *testing.T
+	seed    uint64
+	seen    *counts
+	oracle  *comboOracle
+	sites   []*comboSite
+	nodes   []*clusterNode
+	sharing bool
+
+	settings  []yamlBlock  // of each node, without the sites
+	reloading sync.Mutex   // guards the settings of the sites
+	adminPace *time.Ticker // stays below the rate limit of a token
+}
+
+// runCombination runs a round, and starts at most one scene in each interval.
+func runCombination(t *testing.T, program string, seed uint64, seen *counts, interval time.Duration) {
+	t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+		r := &comboRound{t: t, seed: seed, seen: seen, oracle: newComboOracle(seen), adminPace: time.NewTicker(20 * time.Millisecond)}
+		r.addNodes(program)
+		for i := range comboSites {
+			r.sites = append(r.sites, generateSite(r, i))
+		}
+		defer r.report()
+		r.startNodes()
+		r.oracle.visitors = newComboVisitors(t, r.nodes)
+		var playing errgroup.Group
+		playing.SetLimit(comboWorkers)
+		pace := time.Tick(interval)
+		for _, scene := range r.scenes() {
+			if <-pace; slices.ContainsFunc(r.nodes, func(n *clusterNode) bool { return !n.running() }) {
+				break
+			}
+			playing.Go(scene.play)
+		}
+		noError(t, playing.Wait())
+		for _, n := range r.nodes {
+			if !n.running() || count(t, n.node, "edge_panics_total") > 0 {
+				t.Errorf("%s crashed or panicked", n.name)
+			}
+			for line := range strings.Lines(readText(t, filepath.Join(n.data, "access.log"))) {
+				if strings.Contains(line, poison.Mark) {
+					t.Fatalf("%s logged overwritten memory: %s", n.name, line)
+				}
+			}
+		}
+	})
+}
+
+// report prints the first finding of each check on each site, and the configuration of those sites.
+func (r *comboRound) report() {
+	var sites []*comboSite
+	printed := map[string]bool{}
+	findings := r.oracle.finish()
+	for _, f := range findings {
+		if key := f.site.name + f.check; !printed[key] {
+			printed[key] = true
+			r.t.Errorf("%s: %s %s\n%s\nfeatures: %s", f.check, f.site.name, f.problem, f.details, strings.Join(f.site.features, ", "))
+		}
+		if !slices.Contains(sites, f.site) {
+			sites = append(sites, f.site)
+		}
+	}
+	if sites == nil {
+		sites = r.sites
+	}
+	if r.t.Failed() {
+		r.t.Logf("%d findings on %d nodes. Repeat with: EDGE_SEED=%d go test ./e2e -run TestCombinations\n%s",
+			len(findings), len(r.nodes), r.seed, r.configuration(0, sites...))
+	}
+}
+
+// comboScene is a series of requests for one URL.
+type comboScene struct {
+	site       *comboSite
+	resource   *comboResource
+	url        string // path and query
+	misspelled bool   // the path may be refused, or name nothing
+
+	number, visits int
+	dice           dice
+}
+
+// scenes returns, in random order, a scene for every path of every resource, and for every
+// spelling of the protected ones.
+func (r *comboRound) scenes() (all []*comboScene) {
+	d := newDice(r.seed, "scenes")
+	for _, site := range r.sites {
+		for _, resource := range site.resources {
+			add := func(url string, misspelled bool) {
+				all = append(all, &comboScene{site: site, resource: resource, url: url, misspelled: misspelled, number: len(all), dice: newDice(r.seed, len(all))})
+			}
+			path := escapedPath(resource.path)
+			if !resource.needs.include(byNothing) {
+				add(oneOf(d, append(resource.aliases, path)...)+oneOf(d, "", "?page=2&id=7"), false)
+			}
+			if resource.needs == 0 {
+				continue
+			}
+			var paths []string
+			for _, spell := range pathSpellings {
+				paths = append(paths, spell(path))
+			}
+			for _, entrance := range append(site.entrances, "") {
+				paths = append(paths, entrance+path)
+				for range 4 {
+					first, second := oneOf(d, pathSpellings...), oneOf(d, pathSpellings...)
+					paths = append(paths, entrance+first(path), second(entrance+first(path)))
+				}
+			}
+			slices.Sort(paths)
+			for _, p := range slices.Compact(paths) {
+				add(p, true)
+			}
+		}
+	}
+	d.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all
+}
+
+func (s *comboScene) play() error {
+	if s.misspelled {
+		if s.dice.percent(20) { // may put it into the cache
+			s.visit(1, func(r rights) bool { return r == allRights })
+		}
+		s.visit(1, func(r rights) bool { return !r.include(s.resource.needs) })
+		return nil
+	}
+	anyone := func(rights) bool { return true }
+	s.visit(comboCrowd, anyone)
+	var operator errgroup.Group
+	switch d := newDice(s.dice.Uint64()); {
+	case d.percent(2):
+		operator.Go(func() error { return s.reload(d) })
+	case d.percent(25) && !s.resource.unstorable:
+		operator.Go(func() error { return s.purge(d) })
+	}
+	s.visit(comboCrowd, anyone)
+	err := operator.Wait()
+	s.visit(comboCrowd, anyone)
+	return err
+}
+
+// visit sends concurrent requests of visitors whose credentials fit, and checks the responses.
+func (s *comboScene) visit(requests int, fit func(rights) bool) {
+	oracle := s.site.round.oracle
+	visitors := slices.DeleteFunc(slices.Clone(oracle.visitors), func(v *comboVisitor) bool { return !fit(v.rights) })
+	var all sync.WaitGroup
+	for range requests {
+		v := s.newVisit(oneOf(s.dice, visitors...))
+		all.Go(func() {
+			oracle.begin(v)
+			oracle.checkResponse(v, v.send())
+		})
+	}
+	all.Wait()
+}

@@ -1,0 +1,210 @@
+package e2e
+
+// The visitors of the combination test.
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/textproto"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/andybalholm/brotli"
+	"github.com/klauspost/compress/zstd"
+	"github.com/quic-go/quic-go"
+	"github.com/quic-go/quic-go/http3"
+)
+
+const officeNetwork, guestNetwork = "127.0.1.", "127.0.2."
+
+// comboVisitor is recognised by a marker and by a loopback address.
+type comboVisitor struct {
+	marker, address string
+	rights          rights
+	clients         []*client // for each node and protocol
+}
+
+func newComboVisitors(t *testing.T, nodes []*clusterNode) (all []*comboVisitor) {
+	for i, r := range []rights{allRights, allRights, 0, 0, allRights &^ byPassword, allRights &^ bySignature, allRights &^ byLogin, allRights &^ byAddress} {
+		v := &comboVisitor{marker: fmt.Sprintf("visitor-%c", 'a'+i), address: fmt.Sprint(guestNetwork, 100+i), rights: r}
+		if r.include(byAddress) {
+			v.address = fmt.Sprint(officeNetwork, 100+i)
+		}
+		for _, n := range nodes {
+			for _, protocol := range []string{"h1", "h1s", "h2", "h3"} {
+				c := newClientFrom(t, n.node, protocol, net.ParseIP(v.address))
+				c.name += " to " + n.name
+				v.clients = append(v.clients, c)
+			}
+		}
+		all = append(all, v)
+	}
+	return all
+}
+
+// newClientFrom returns a client with this source address.
+func newClientFrom(t *testing.T, n *node, protocol string, source net.IP) *client {
+	c := newClient(t, n, protocol)
+	switch transport := c.Transport.(type) {
+	case *http.Transport:
+		transport.DialContext = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: source}}).DialContext
+	case *http3.Transport:
+		socket := &quic.Transport{Conn: sure(net.ListenUDP("udp", &net.UDPAddr{IP: source}))}
+		t.Cleanup(func() { socket.Close(); socket.Conn.Close() })
+		transport.Dial = func(ctx context.Context, address string, tlsConfig *tls.Config, config *quic.Config) (*quic.Conn, error) {
+			config = config.Clone()
+			config.HandshakeIdleTimeout = patience
+			return socket.Dial(ctx, sure(net.ResolveUDPAddr("udp", address)), tlsConfig, config)
+		}
+	}
+	return c
+}
+
+// comboVisit is one request of a visitor.
+type comboVisit struct {
+	comboRequest
+	*comboScene
+	id        string // sent as User-Agent, which even a bucket gets
+	visitor   *comboVisitor
+	client    *client
+	needs     rights
+	impatient bool         // cancels the request while the origin works on it
+	unsigned  string       // the target without a signature
+	purges    []comboPurge // that had a receipt when it was sent
+
+	arrivals atomic.Int64 // at its resource on the origin
+}
+
+// paddingHeaders fill the header tables of HTTP/2 and 3, and must reach the origin unchanged.
+const paddingHeaders = 12
+
+func (s *comboScene) newVisit(visitor *comboVisitor) *comboVisit {
+	d := s.dice
+	s.visits++
+	v := &comboVisit{comboScene: s, visitor: visitor, client: oneOf(d, visitor.clients...), needs: s.site.required(s.resource)}
+	v.id = fmt.Sprintf("%s/%05d.%02d", visitor.marker, s.number, s.visits)
+	v.comboRequest = comboRequest{method: http.MethodGet, header: http.Header{"User-Agent": {v.id}, "X-Visitor": {visitor.marker}}}
+	v.path, v.query, _ = strings.Cut(s.url, "?")
+	for i := range paddingHeaders {
+		v.header.Set(fmt.Sprint("X-Padding-", i), v.id)
+	}
+	if d.percent(50) {
+		cookie := oneOf(d, "session=$", "session=$", "theme=$", "theme=dark; session=$", "session=; session=$", "session=$; session=", "session =$")
+		v.header.Set("Cookie", strings.ReplaceAll(cookie, "$", visitor.marker))
+	}
+	if d.percent(10) {
+		v.addQuery("utm_source=" + visitor.marker)
+	}
+	if s.resource.prepare != nil {
+		s.resource.prepare(d, v)
+	}
+	switch get := v.method == http.MethodGet; {
+	case get && d.percent(5):
+		v.method = http.MethodHead
+	case get && !s.misspelled && d.percent(10):
+		v.header.Set("Range", oneOf(d, slices.Sorted(maps.Keys(comboRanges))...))
+	case d.percent(50):
+		v.header.Set("Accept-Encoding", oneOf(d, "gzip", "zstd", "gzip, br", "gzip, br, zstd"))
+	}
+	v.unsigned, v.impatient = v.target(), !s.misspelled && d.percent(3)
+	v.addCredentials(d)
+	return v
+}
+
+// addCredentials adds those that the request needs. A visitor who lacks one sometimes guesses.
+func (v *comboVisit) addCredentials(d dice) {
+	for _, right := range []rights{byPassword, byLogin, bySignature} {
+		secret := comboSecret
+		if !v.visitor.rights.include(right) {
+			secret = oneOf(d, "", "", v.visitor.marker)
+		}
+		switch {
+		case secret == "" || !v.needs.include(right):
+		case right == byPassword:
+			v.header.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("member:"+secret)))
+		case right == byLogin:
+			v.header.Set("X-Login", secret)
+		case right == bySignature:
+			const expires = "4000000000"
+			mac := hmac.New(sha256.New, []byte(secret))
+			io.WriteString(mac, expires+" "+v.site.hostname()+v.target())
+			v.addQuery(fmt.Sprintf("expires=%s&sig=%x", expires, mac.Sum(nil)))
+		}
+	}
+}
+
+// comboResponse is all that a visitor received.
+type comboResponse struct {
+	http.Response               // empty if no header arrived
+	hints         []http.Header // of 1xx responses
+	body          string        // decoded
+	aborted       error
+	undecodable   error
+}
+
+func (v *comboVisit) send() *comboResponse {
+	got := new(comboResponse)
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	trace := new(httptrace.ClientTrace)
+	if v.impatient {
+		trace.WroteRequest = func(httptrace.WroteRequestInfo) { time.AfterFunc(originDelay/2, cancel) }
+	} else {
+		trace.Got1xxResponse = func(_ int, h textproto.MIMEHeader) error {
+			got.hints = append(got.hints, http.Header(h).Clone())
+			return nil
+		}
+	}
+	ctx = httptrace.WithClientTrace(ctx, trace)
+	req := sure(http.NewRequestWithContext(ctx, v.method, v.client.base, strings.NewReader(v.body)))
+	req.Host, req.Header, req.URL.Opaque = v.site.hostname(), v.header.Clone(), v.target()
+	if strings.HasPrefix(v.path, "//") { // otherwise taken for an authority
+		req.URL.Opaque = "//" + req.Host + v.target()
+	}
+	a, err := v.client.try(req)
+	if got.aborted = err; a.Response != nil {
+		got.Response = *a.Response
+		got.body, got.undecodable = decodeContent(a.Header.Get("Content-Encoding"), a.body)
+		// A precompressed file that is requested by its own name has no Content-Encoding.
+		if v.misspelled && strings.HasPrefix(got.body, "\x1f\x8b") {
+			got.body, got.undecodable = decodeContent("gzip", got.body)
+		}
+	}
+	return got
+}
+
+// decodeContent returns as much of a body as can be decoded.
+func decodeContent(coding, body string) (_ string, err error) {
+	var r io.Reader = bytes.NewBufferString(body)
+	switch {
+	case coding == "" || body == "":
+		return body, nil
+	case coding == "gzip":
+		r, err = gzip.NewReader(r)
+	case coding == "br":
+		r = brotli.NewReader(r)
+	case coding == "zstd":
+		r, err = zstd.NewReader(r, zstd.WithDecoderConcurrency(1))
+	default:
+		err = fmt.Errorf("unknown coding %q", coding)
+	}
+	if err != nil {
+		return body, err
+	}
+	decoded, err := io.ReadAll(r)
+	return string(decoded), err
+}
