@@ -9,6 +9,7 @@ curl curl end-to-end tests with curl
 chromium chromium end-to-end tests in a browser
 h2load nghttp2-client end-to-end tests and load over HTTP/2 with nghttp2
 gtlsclient ngtcp2-client end-to-end tests over HTTP/3 with ngtcp2
+nginx nginx-light end-to-end tests with nginx as the origin
 ip iproute2 end-to-end tests between several hosts
 delv bind9-dnsutils validation of signed answers by delv
 dig bind9-dnsutils end-to-end tests with dig
