@@ -32,7 +32,7 @@ func accountVersion(replaced *record, created time.Time) int64 {
 	return end - max(created.UnixMilli(), 1)
 }
 
-// account returns the account, and creates one if there is none.
+// account returns the account, and creates one in memory if there is none.
 func (m *Manager) account(s *settings) (*record, error) {
 	m.creatingAccount.Lock()
 	defer m.creatingAccount.Unlock()
@@ -58,6 +58,5 @@ func (m *Manager) createAccount(k key, replaced *record) (*record, error) {
 	if _, err := m.store.put(r); err != nil {
 		return nil, err
 	}
-	m.store.save(k)
 	return m.store.get(k), nil
 }

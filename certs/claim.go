@@ -96,6 +96,9 @@ func (m *Manager) summarize(k key) summary { return summary{k, revisionOf(m.stor
 
 // serveClaim responds to a peer's claim. Of two concurrent claims the better rank goes on.
 func (m *Manager) serveClaim(from string, request claimRequest) (response claimResponse, _ error) {
+	if s := m.settings.Load(); request.Account.key == s.accountKey() {
+		_, _ = m.account(s) // one that this node created later could win through clock skew
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	k := request.Have.key

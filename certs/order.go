@@ -95,6 +95,7 @@ func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
 	if o.account, err = m.account(o.settings); err != nil {
 		return nil, err
 	}
+	m.store.save(o.account.key)
 	o.announce = func(ctx context.Context, c challenge) error { return m.announce(ctx, c, o.hint) }
 	if r, err = m.ca.issue(ctx, o); !errors.Is(err, errAccountClosed) {
 		return r, err
@@ -103,6 +104,7 @@ func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
 	if o.account, err = m.createAccount(o.account.key, o.account); err != nil {
 		return nil, err
 	}
+	m.store.save(o.account.key)
 	return m.ca.issue(ctx, o)
 }
 

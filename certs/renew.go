@@ -122,6 +122,7 @@ func (m *Manager) ReplaceAccount(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		m.store.save(account.key)
 		m.publish(ctx, update{Records: [][]byte{account.encode()}})
 	}
 	return nil

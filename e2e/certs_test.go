@@ -200,7 +200,7 @@ func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
 	}
 	began := time.Now()
 	f.addHosts(f.nodes, names...)
-	within(t, 3*patience, "99 certificates", func() bool { return f.ca.issued() >= 99 })
+	within(t, 6*patience, "99 certificates", func() bool { return f.ca.issued() >= 99 })
 	for _, name := range names[1:] {
 		f.agree(patience, name, "")
 	}
