@@ -287,6 +287,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.start(t)
+	eventually(t, "its DNS server responds", func() bool { return len(f.inDNS(a)) > 0 })
 	edge(t, "certs", "renew", customerName, "--data", a.data)
 	a.says(t, "replacing the ACME account")
 }
