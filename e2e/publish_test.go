@@ -132,7 +132,7 @@ func TestPublishedResponses(t *testing.T) {
 hosts:
   - names: ["*"]
     origin: published
-    routes: [{path: /_origin/*, origin: api}]
+    routes: [{path: /_origin/*, origin: api}, {path: /v1/*, rewrite: {strip_prefix: /v1}}]
     rules: [{when: {path: ["/app.js"]}, response: {set: {Cache-Control: immutable}}}]
 `)
 	n.publish(t, 0, "--spa", siteDir(t, "index.html", "home", "404.html", "sorry", "docs/index.html", "docs", "app.js", "0123456789",
@@ -149,6 +149,8 @@ hosts:
 			{"/", []string{"If-None-Match", c.get(t, "/").Header.Get("Etag")}, "", "304"},
 			{"/docs?a=1", nil, "Location", "301 301 Moved Permanently\n ./docs/?a=1"},
 			{"/docs/", nil, "Content-Type", "200 docs text/html; charset=utf-8"},
+			{"/v1?a=1", nil, "Location", "301  /v1/?a=1"},
+			{"/v1/", nil, "", "200 home"},
 			{"/users/7", nil, "", "200 home"},
 			{"/gone.js", nil, "Content-Type", "404 sorry text/html"},
 			{"/app.js", nil, "Cache-Control", "200 0123456789 immutable"},
