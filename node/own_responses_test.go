@@ -73,12 +73,18 @@ hosts:
     origin: dead
     fallback: {origin: web, status: 503}
     routes: [{path: /text, replace: {texts: {a: b}}}, {path: /page, fallback: {page: DIR/d/old}}]
-  - {names: [page.test], origin: dead, fallback: {origin: web, page: DIR/d/old, status: 503}}`, "secret", "d/old")
+  - names: [page.test]
+    origin: dead
+    fallback: {origin: web, page: DIR/d/old, status: 503}
+    routes:
+      - {path: /busy, fallback: {origin: web, status: 429}}
+      - {path: /down, fallback: &missing {statuses: [404], origin: errors, status: 404}}
+      - {path: /missing, origin: bucket, fallback: *missing}`, "secret", "d/old")
 	for _, request := range []string{"GET /b", "GET /b", "GET /c | Range: bytes=1-2", "GET /pass | Range: bytes=1-2", `GET /pass | If-None-Match: "1"`} {
 		s.expect("a.test", request+" > 404 | saw 404.html | !ETag")
 	}
 	s.expect("a.test", "GET /a > 200", "GET /old > 200", "HEAD /d > 404", "GET /down > 502", "GET /app > 200",
 		"GET /gone > 410", "GET /gone > 410"+isHit, "POST /gone > 405")
 	s.expect("down.test", "GET /a > 503 | saw GET /a | Cache-Control: no-store", "GET /text > 503 | X-Origin: web", "GET /page > 200")
-	s.expect("page.test", "GET /a > 200")
+	s.expect("page.test", "GET /a > 200", "GET /busy > 200", "GET /down > 502 | saw d/old", "GET /missing > 404 | saw 404.html")
 }

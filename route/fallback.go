@@ -66,9 +66,7 @@ func (f Fallback) resolved() Fallback {
 		f.Origins = []string{f.Origin}
 	}
 	if f.HasOrigins() && f.Page == "" && f.Status >= 400 {
-		if f.OriginStatus = f.Status; f.Status < 500 { // not for an inherited outage page
-			f.Status = 0
-		}
+		f.OriginStatus = f.Status
 	}
 	if f.Page != "" && len(f.Statuses) > 0 {
 		for _, status := range f.Statuses {
@@ -103,13 +101,16 @@ func mergeFallback(host, path Fallback) Fallback {
 func (r *Route) compileFallback(p *Policy) {
 	f := p.Fallback.resolved()
 	r.Fallbacks = slices.DeleteFunc(slices.Clone(f.Origins), func(name string) bool { return name == p.Origin })
-	// A 5xx belongs to the outage page if there is one, even an inherited one.
-	if f.OriginStatus != 0 && (f.OriginStatus < 500 || f.Page == "") && f.Origins[len(f.Origins)-1] != p.Origin {
-		r.errorOriginStatus = f.OriginStatus
-	}
 	r.fallbackStatuses = f.Statuses
 	if f.Statuses == nil {
 		r.fallbackStatuses = []int{502, 503, 504}
+	}
+	// An outage page, even an inherited one, has the status, unless it is a 4xx for 4xx responses.
+	notFound := f.OriginStatus/100 == 4 && !r.fallsBackOn5xx()
+	if f.OriginStatus != 0 && (notFound || f.Page == "") && f.Origins[len(f.Origins)-1] != p.Origin {
+		if r.errorOriginStatus = f.OriginStatus; f.Status == f.OriginStatus {
+			f.Status = 0
+		}
 	}
 	r.fallbackRewrite = compileRewrite(cmp.Or(f.Rewrite, p.Rewrite))
 	r.outagePage = ErrorPage{file: f.Page, Status: f.Status}
@@ -120,6 +121,10 @@ func (r *Route) compileFallback(p *Policy) {
 
 // FallsBack reports whether a status leads to the next origin.
 func (r *Route) FallsBack(status int) bool { return slices.Contains(r.fallbackStatuses, status) }
+
+func (r *Route) fallsBackOn5xx() bool {
+	return slices.ContainsFunc(r.fallbackStatuses, func(status int) bool { return status >= 500 })
+}
 
 // NextOrigin returns the fallback that follows an origin, "" after the last.
 func (r *Route) NextOrigin(after string) string {
@@ -141,7 +146,7 @@ func (r *Route) StatusAt(origin string) int {
 // page for a 4xx: an outage must not be reported as "not found".
 func (r *Route) NextAfterFailure(failed string) string {
 	next := r.NextOrigin(failed)
-	if r.StatusAt(next)/100 == 4 && !slices.ContainsFunc(r.fallbackStatuses, func(status int) bool { return status >= 500 }) {
+	if r.StatusAt(next)/100 == 4 && !r.fallsBackOn5xx() {
 		return ""
 	}
 	return next
