@@ -170,6 +170,17 @@ func TestRevocationWaitsForTheReplacement(t *testing.T) {
 	})
 }
 
+func TestAccountInUseIsSavedByTheNodeThatProposedIt(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		nodes := w.startAll("ab", Config{Share: true, ACME: ACME{CA: testCA, Hosts: true}})
+		elapse(time.Second)
+		proposer := nodes[1]
+		account := must(proposer.account(proposer.settings.Load()))
+		proposer.merge("a", update{Records: [][]byte{account.encode()}})
+		equal(t, "account files", len(glob(proposer.store.dir, "*/account-*.pem")), 1)
+	})
+}
+
 func TestReadiness(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		a := w.start("a", configFor(www))

@@ -151,7 +151,8 @@ func (m *Manager) merge(from string, u update) {
 	}
 }
 
-// receive puts the records that are valid and new into memory, and returns their keys.
+// receive puts the records that are valid and new into memory, and returns the keys of all valid
+// ones: an account that this node proposed is saved only when it comes back as the one in use.
 func (m *Manager) receive(from string, records [][]byte) (keys []key) {
 	for _, data := range records {
 		r, err := decodeCurrent(data)
@@ -162,11 +163,9 @@ func (m *Manager) receive(from string, records [][]byte) (keys []key) {
 		if err != nil {
 			m.stats.Rejected.Add(1)
 			m.log.Warn("rejected a certificate from another node", "node", from, "error", err)
-		}
-		if !kept {
 			continue
 		}
-		if r.certificate != nil {
+		if kept && r.certificate != nil {
 			m.stats.Copied.Add(1)
 		}
 		keys = append(keys, r.key)

@@ -248,7 +248,9 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	second := f.agree(patience, customerName, first)
 	f.want("revoked without --revoke", f.ca.revoked(first), false)
 
-	accountFile := sure(filepath.Glob(a.data + "/certs/*/account-*.pem"))[0]
+	accountFiles := func() []string { return sure(filepath.Glob(a.data + "/certs/*/account-*.pem")) }
+	eventually(t, "the account is saved", func() bool { return len(accountFiles()) == 1 })
+	accountFile := accountFiles()[0]
 	stolen := readText(t, accountFile)
 	wantAll(t, edge(t, "certs", "renew", "--all", "--revoke", "--data", b.data), "Replaced the ACME account")
 	third := f.agree(patience, customerName, second)
