@@ -221,7 +221,9 @@ func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
 		version, m, err = s.newVersion(base, c)
 	case c.Action == Remove && s.exists():
 	case c.Action == Rollback && len(listed.Versions) > 0:
-		version, err = listed.earlier(c.To)
+		if version, err = listed.earlier(c.To); err == nil {
+			err = listed.checkNotForgotten(version.ID)
+		}
 		m = listed.manifests[version.ID]
 	case len(base.Versions) == 0:
 		err = fail(ErrInvalid, "nothing is published for %s", s.displayName())

@@ -76,16 +76,6 @@ func setOf(files []File) fileSet {
 
 func (set fileSet) has(f File) bool { return len(set) > 0 && set[f.id()] }
 
-// legacyHistory stands in for the history of a state that has none. As in the release that
-// wrote it, such a state replaces everything earlier.
-func legacyHistory(h Head, versions []Version) history {
-	past := history{Changes: []changeID{h.Time}, Floor: h.Time, Activations: map[Hash]activation{}}
-	for i, version := range versions {
-		past.Activations[version.ID] = activation{Change: h.Time - int64(i)}
-	}
-	return past
-}
-
 func (h *history) includes(id changeID) bool {
 	_, found := slices.BinarySearch(h.Changes, id)
 	return found || id <= h.Floor
@@ -129,4 +119,14 @@ func (h *history) setTombstones(all []tombstone, live *manifest) {
 func (v *snapshot) forgotSince(old *snapshot) bool {
 	return !old.History.includes(v.Forgotten) ||
 		slices.ContainsFunc(v.History.Tombstones, func(t tombstone) bool { return !old.History.includes(t.Change) })
+}
+
+// checkNotForgotten fails if a version has forgotten files, as one that lost in a merge may.
+func (v *snapshot) checkNotForgotten(id Hash) error {
+	files := v.manifests[id].Files
+	if i := slices.IndexFunc(files, confirmedFiles(v.History.Tombstones).has); i >= 0 {
+		return fail(ErrInvalid, "version %s has files that --forget or --remove took down, such as %q. "+
+			"Get its files with --export FILE --from %[1]s, and publish those that you want", id.Short(), files[i].Path)
+	}
+	return nil
 }

@@ -96,7 +96,7 @@ func (s *Site) complete(ctx context.Context) error {
 	}
 	before := s.sites.sources("")
 	if err := s.fetch(ctx, v.live().Files, ""); err != nil {
-		return err
+		return cmp.Or(err, s.saveIncomplete(v, errors.Is(err, ErrNoSpace)))
 	}
 	// The state is saved even if no peer had some files: this node may soon be the last that has it.
 	var saveErr error
@@ -112,6 +112,17 @@ func (s *Site) complete(ctx context.Context) error {
 	})
 	s.updateCopying(v, !unasked && (err == nil || errors.Is(err, ErrNoSpace)))
 	return cmp.Or(saveErr, s.checkComplete(v), err)
+}
+
+// saveIncomplete saves v without its live version if the saved state does harm: a restart would
+// serve forgotten files, or versions that v has dropped take the space that v needs.
+func (s *Site) saveIncomplete(v *snapshot, full bool) error {
+	s.disk.Lock()
+	defer s.disk.Unlock()
+	if s.current.Load() != v || len(s.saved.Versions) == 0 || !full && !v.forgotSince(s.saved) {
+		return nil
+	}
+	return s.save(v)
 }
 
 // updateCopying ends the wait for v's files if they have arrived, or if no more can be copied.

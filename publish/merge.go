@@ -24,7 +24,9 @@ func merge(a, b *snapshot, stats *Stats) (*snapshot, error) {
 	if b.head.after(a.head) {
 		a, b = b, a
 	}
-	if a.History.covers(&b.History) {
+	if a.isLegacy() && a.forkedFrom(b) && a.Forgotten < b.head.Time {
+		a = a.asFork(b)
+	} else if a.History.covers(&b.History) {
 		return a, nil
 	}
 	next := newSnapshot(derivedChangeID(a.head, b.head.State[:]), a)

@@ -104,6 +104,10 @@ func TestForgottenFilesDoNotReturnInAMerge(t *testing.T) {
 						t.Errorf("a confirmed version is lost: %+v", n.served().Status())
 					}
 				}
+				if name != "without the file" {
+					_, err := b.try(Change{Action: Rollback, To: fromB.Version.ID.Short()})
+					wantError(t, err, ErrInvalid, `took down, such as "a.pdf"`)
+				}
 				a.publish("a.pdf", "a") // on purpose
 				apart(nodes, func() {
 					a.change(Change{Path: "1"}, "1", "1")

@@ -28,7 +28,7 @@ func runSeeds(t *testing.T, seeds int) {
 			inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 				s := &simulation{testCluster: nodes[0].cluster, rand: rand.New(rand.NewPCG(uint64(seed), 0)), confirmed: map[Hash][]File{}}
 				nodes[0].stop()
-				s.slow, s.announces, nodes[0].cfg.Keep = true, true, keepMax // no retention
+				s.slow, s.announces, nodes[0].cfg.Keep = true, true, []int{1, 2, 3, 5, keepMax}[seed%5]
 				nodes[0].start()
 				for range 1 + seed%3 {
 					s.add(nodes[0].cfg)
@@ -43,7 +43,8 @@ type simulation struct {
 	*testCluster
 	rand  *rand.Rand
 	steps []string
-	// confirmed has the versions that no forget or remove could have known of since.
+	// confirmed has the versions that no forget or remove could have known of since, and that
+	// retention has not reached.
 	confirmed map[Hash][]File
 	forgotten []forgottenFile
 	// dropped versions were forgotten. Only a rollback in another part may keep them listed.
@@ -80,12 +81,21 @@ func (n *testNode) reachable() []*testNode {
 
 func (s *simulation) run() {
 	for range 30 {
+		var serving []*Sites
+		for _, n := range s.nodes {
+			if n.running() && n.state().head != (Head{}) && n.NotReady() == "" {
+				serving = append(serving, n.Sites)
+			}
+		}
 		s.step(s.nodes[s.rand.IntN(len(s.nodes))])
 		wait(600 * time.Millisecond) // heads spread in this time; most copies take longer
 		for _, n := range s.nodes {
 			if n.running() {
 				s.gossip(n)
 				s.checkServed(n, false)
+				if why := n.NotReady(); why != "" && slices.Contains(serving, n.Sites) {
+					s.fail("%s has stopped being ready: %s", n.peer.Name, why)
+				}
 			}
 		}
 	}
@@ -244,11 +254,11 @@ func (s *simulation) command(n *testNode) {
 			}
 		}
 	}
-	if c.Action == Rollback { // on purpose, by a user who could know of the forget
+	if !c.forgets() {
+		s.checkRetention(n.cfg.Keep, before, after, known)
+	}
+	if c.Action == Rollback {
 		s.rolledBackTo = append(s.rolledBackTo, after.liveID())
-		s.forgotten = slices.DeleteFunc(s.forgotten, func(f forgottenFile) bool {
-			return after.History.includes(f.by) && slices.Contains(after.live().Files, f.File)
-		})
 	}
 	if receipt.Converged && (c.Action == Publish || c.Action == Rollback) {
 		s.confirmed[receipt.Version.ID] = after.manifests[receipt.Version.ID].Files
@@ -261,6 +271,21 @@ func (s *simulation) command(n *testNode) {
 	for _, f := range before.files() {
 		if receipt.Converged && c.forgets() && !slices.Contains(after.live().Files, f) {
 			s.forgotten = append(s.forgotten, forgottenFile{f, after.Forgotten})
+		}
+	}
+}
+
+// checkRetention releases the versions that a publish or rollback had no room for.
+func (s *simulation) checkRetention(keep int, before, after *snapshot, known []Version) {
+	if slices.Equal(before.History.Changes, after.History.Changes[:len(after.History.Changes)-1]) { // nothing else happened
+		want := slices.DeleteFunc(slices.Clone(before.Versions), func(v Version) bool { return v.ID == after.liveID() })
+		if known = before.Versions; !slices.Equal(after.Versions[1:], want[:min(len(want), keep-1)]) {
+			s.fail("keep: %d turned %v into %v", keep, before.Versions, after.Versions)
+		}
+	}
+	for _, version := range known {
+		if len(after.Versions) >= keep && !after.lists(version.ID) {
+			delete(s.confirmed, version.ID)
 		}
 	}
 }

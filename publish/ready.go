@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -21,22 +22,40 @@ const (
 	lastCopyTimeout = 3 * time.Second
 )
 
-// NotReady returns why the node lacks published files that it could have, or "".
+// NotReady returns why a starting node lacks published files that it could have, or "".
+//
+// A node that has started stays ready and reads missing files from its peers. Otherwise the end
+// of a partition, when each part lacks files of the other, would take all nodes out of DNS.
 func (s *Sites) NotReady() string {
-	hosts := s.hosts.Load().all
-	starting := !s.started.Load()
-	switch {
-	case s.node.Cluster == nil || len(hosts) == 0:
+	if s.node.Cluster == nil || s.started.Load() {
 		return ""
-	case !s.hasJoined() || starting && len(s.unsurveyed(surveyTimeout)) > 0:
+	}
+	if why := s.awaited(); why != "" || !s.hasJoined() {
+		return why
+	}
+	// An empty node without peers may be a reinstalled seed that its cluster has not found yet.
+	hasState := slices.ContainsFunc(s.Published(), func(site *Site) bool { return site.head() != Head{} })
+	inCluster := len(s.sources("")) > 0 && !s.node.Cluster.Searching() && len(s.unsurveyed(surveyTimeout)) == 0
+	if s.wasReady.Store(true); (hasState || inCluster) && s.awaited() == "" { // a head may just have arrived
+		s.started.Store(true)
+	}
+	return ""
+}
+
+// awaited returns what a starting node waits for, or "".
+func (s *Sites) awaited() string {
+	switch first := !s.wasReady.Load(); {
+	case len(s.hosts.Load().all) == 0:
+		return ""
+	case !s.hasJoined() || first && len(s.unsurveyed(surveyTimeout)) > 0:
 		return "comparing published sites with the other nodes"
-	case s.node.Cluster.Searching() && len(s.sources("")) == 0 && len(s.Published()) == 0:
+	case first && s.node.Cluster.Searching() && len(s.sources("")) == 0 && len(s.Published()) == 0:
 		return "looking for the cluster, which may have published sites"
 	}
 	for _, site := range s.Published() {
-		// A running node is behind for a moment in every publish, with all files staged.
-		if site.behind.Load() && (starting || site.head() == Head{}) || site.copying.Load() {
-			return "copying the published site " + site.displayName()
+		if site.behind.Load() || site.copying.Load() {
+			st := site.Status()
+			return strings.TrimSuffix("copying the published site "+st.Host+": "+st.Problem, ": ")
 		}
 	}
 	return ""

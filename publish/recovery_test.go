@@ -41,24 +41,74 @@ func TestRollingReplacementKeepsAllVersions(t *testing.T) {
 	})
 }
 
-func TestRunningNodeIsUnreadyWhileItCatchesUp(t *testing.T) {
-	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+// wantReadyFor checks that the nodes are ready throughout a time.
+func wantReadyFor(d time.Duration, nodes ...*testNode) {
+	for end := time.Now().Add(d); time.Now().Before(end); wait(20 * time.Millisecond) {
+		for _, n := range nodes {
+			if why := n.NotReady(); why != "" {
+				n.cluster.t.Fatalf("node %s is not ready: %s", n.node.Name, why)
+			}
+		}
+	}
+}
+
+func TestNodesStayReadyWhenAPartitionHeals(t *testing.T) {
+	inAnnouncingCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, b := nodes[0], nodes[1]
-		a.publish("index.html", "one")
-		wait(time.Second)
 		a.set(func() { a.cluster.slow = true })
-		a.cluster.split(b)
-		a.publish("1", "1", "2", "2", "3", "3", "4", "4", "5", "5", "6", "6")
-		for range 2 { // the second time after an interrupted copy
-			if wait(10 * time.Second); b.NotReady() != "" {
-				t.Errorf("unready without a reachable peer: %s", b.NotReady())
+		for _, round := range []string{"running", "restarted"} {
+			a.cluster.split(b)
+			for _, n := range nodes {
+				if n.publish("1", round+n.node.Name, "2", n.node.Name+round); round == "restarted" {
+					n.stop()
+					n.start()
+				}
+				wait(time.Second)
 			}
 			a.cluster.split()
-			if wait(600 * time.Millisecond); b.NotReady() == "" || a.NotReady() != "" {
-				t.Errorf("during the copy: a %q, b %q", a.NotReady(), b.NotReady())
-			}
-			a.cluster.split(b)
+			wantReadyFor(5*time.Second, a, b)
+			a.wantStored(round+"b", true)
+			b.wantStored(round+"a", true)
 		}
+	})
+}
+
+func TestEmptyNodeThatIsFoundLateWaitsForTheSite(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a, b := nodes[0], nodes[1]
+		a.publish("1", "1", "2", "2", "3", "3", "4", "4")
+		b.wipe()
+		a.cluster.split(b)
+		b.set(func() { b.alone, b.cluster.slow = true, true })
+		b.start()
+		wantReadyFor(time.Second, a, b)
+		a.cluster.split()
+		if wantReadyFor(600*time.Millisecond, a); b.NotReady() == "" {
+			t.Error("ready during the first copy")
+		}
+		wait(5 * time.Second)
+		wantReadyFor(time.Second, a, b)
+	})
+}
+
+func TestSiteThatDoesNotFit(t *testing.T) {
+	inAnnouncingCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a, large := nodes[0], func(s string) string { return strings.Repeat(s, 600<<10) }
+		small := a.cluster.add(Config{Bytes: 1 << 20})
+		a.publish("old.bin", large("1"))
+		apart(a.cluster.nodes, func() { a.publish("new.bin", large("2")) })
+		wantReadyFor(time.Second, small)
+		small.want("new.bin", large("2"))
+		small.stop()
+		small.start()
+		if wait(time.Second); !strings.Contains(small.NotReady(), "publish.bytes") {
+			t.Errorf("a starting node reports %q", small.NotReady())
+		}
+		a.change(Change{Action: Forget}) // as that message advises
+		wait(2 * retryInterval)
+		small.wantStored(large("1"), false)
+		small.wantStored(large("2"), true)
+		wantReadyFor(time.Second, small)
 	})
 }
 

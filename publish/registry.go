@@ -58,9 +58,9 @@ type Sites struct {
 	wakeUp  chan struct{}
 	// joined is closed when the node has asked its peers for their heads, or given up.
 	joined chan struct{}
-	// started is set once the node has been ready while it could reach a peer.
-	started atomic.Bool
-	survey  survey
+	// wasReady is set once NotReady has returned "", and started once it always will.
+	wasReady, started atomic.Bool
+	survey            survey
 
 	refreshing chan struct{} // a lock
 	refreshed  time.Time     // when the last refresh began
@@ -170,9 +170,7 @@ func (s *Sites) Run(ctx context.Context) error {
 	slots := make(chan struct{}, maintainersMax)
 	for {
 		s.copySplitSites(s.hosts.Load())
-		if len(s.sources("")) > 0 && !s.node.Cluster.Searching() && s.NotReady() == "" {
-			s.started.Store(true)
-		}
+		s.NotReady() // sets started even if nobody checks readiness
 		if s.node.ReadinessChanged != nil {
 			s.node.ReadinessChanged()
 		}

@@ -216,7 +216,7 @@ func (s *Site) fetch(ctx context.Context, files []File, from string) (last error
 	return last
 }
 
-// fetchFrom copies blobs from a peer. With forReadiness, the node stops being ready if the peer
+// fetchFrom copies blobs from a peer. With forReadiness, a starting node waits if the peer
 // has any of them and the current state is incomplete.
 func (s *Site) fetchFrom(ctx context.Context, peer string, hashes []Hash, forReadiness bool) error {
 	body, err := s.sites.send(ctx, peer, opBlobs, message{Site: s.name, Blobs: hashes})

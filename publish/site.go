@@ -5,7 +5,7 @@ package publish
 //	staged   its files are on disk, and a coordinator may move the head to it
 //	heard    another node has named its head, which is later than the current one
 //	current  requests are answered from it; files not yet on disk are read from peers
-//	saved    a restart begins with it; its live version is on disk, as far as any peer had it
+//	saved    a restart begins with it; its live version is on disk, as far as it could be copied
 //
 // Each current state includes all changes of the one before it.
 //
