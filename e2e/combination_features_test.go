@@ -99,6 +99,11 @@ var comboFeatures = []struct {
 			s.host["origin"] = s.addOrigin("files", yamlBlock{"directory": s.round.t.TempDir()})
 		}
 	}},
+	{"fallback.status", onAny, 40, func(d dice, s *comboSite) {
+		if !s.has("fallback") && !s.has("files first") {
+			s.host.add(`fallback: {statuses: [404], origins: [%s], status: 404}`, s.addOrigin("errors", s.startServer(d, s.serveFallback)))
+		}
+	}},
 
 	// Access.
 	{"login service", onAny, 100, func(d dice, s *comboSite) {
@@ -118,6 +123,10 @@ var comboFeatures = []struct {
 	{"protected folder", onAny, 75, func(d dice, s *comboSite) { s.protectFolder(d, "/team") }},
 	{"protected folder with escapes", onAny, 40, func(d dice, s *comboSite) {
 		s.protectFolder(d, oneOf(d, "/@staff", "/büro", "/c++", "/Board/2030"))
+	}},
+	{"plus for space", onBucket, 100, func(d dice, s *comboSite) {
+		s.serve(comboResource{path: "/price list.txt", aliases: []string{"/price+list.txt"}})
+		s.protectFolder(d, "/staff only")
 	}},
 	{"protected file", onAny, 70, func(d dice, s *comboSite) {
 		path := oneOf(d, "/report.html", "/report.html", "/docs/index.html", "/metrics", "/admin.php")
@@ -166,6 +175,9 @@ var comboFeatures = []struct {
 	{"key.host", onAny, 20, func(d dice, s *comboSite) { s.host.add(`cache: {key: {host: false}}`) }},
 	{"response headers", onAny, 40, func(d dice, s *comboSite) {
 		s.host.add(`response: {set: {X-Greeting: "{header.X-Visitor} at {client}"}}`)
+	}},
+	{"CORS headers", onAny, 40, func(d dice, s *comboSite) { // edge's own refusals get these too
+		s.host.add(`response: {set: {Access-Control-Allow-Origin: "https://{header.X-Visitor}.test"}}`)
 	}},
 	{"bypass", onApplication, 40, func(d dice, s *comboSite) {
 		s.scope(d.percent(50), "/api/*", `cache: {bypass: true}`)

@@ -24,7 +24,7 @@ var pathSpellings = func() []func(string) string {
 		func(p string) string { return strings.TrimSuffix(p, "/index.html") },
 		func(p string) string { return escapedPath(norm.NFD.String(decodedPath(p))) },
 		func(p string) string { return fmt.Sprintf("/%%%02x%s", p[1], p[2:]) },
-		strings.NewReplacer("@", "%40", "%2B", "+").Replace,
+		strings.NewReplacer("@", "%40", "%2B", "+", "%20", "+").Replace,
 		strings.NewReplacer(".", "%2E").Replace,
 	}
 	for _, prefix := range []string{"/", "/.", "/..", "/;a", "/x/..", "/open/..", "/open/%2e%2E", "/open/..;", "/x%5Cy/..", `/x\y/..`, "/x%2Fy/..", "/x//..", "/open%2F.."} {
