@@ -28,6 +28,8 @@ func (r *comboRound) addNodes(program string) {
 		r.nodes = append(r.nodes, n)
 		settings := yamlBlock{}.add(`node: %s, data: %q, log: {level: error}, admin: {listen: %q}, server: {http: [%q], https: [%q], access_log: {path: %q}}`,
 			n.name, n.data, n.admin, n.http, n.https, filepath.Join(n.data, "access.log"))
+		// Clients keep spare connections, and do not repeat a POST if edge closes one as they use it.
+		settings.add(`server: {limits: {header_timeout: 1h, idle_timeout: 1h}}`)
 		if d.percent(60) {
 			settings.add(`store: {memory: {bytes: 8MiB}, disk: [{path: %q, bytes: 256MiB}]}`, filepath.Join(n.data, "cache"))
 		}
