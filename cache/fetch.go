@@ -9,6 +9,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"edgecdn/cache/policy"
@@ -177,13 +178,27 @@ func (f *fill) renew(p *policy.Response) {
 	lock.Lock()
 	defer lock.Unlock()
 	meta := f.meta(p, -1)
-	if f.outdated(&meta) {
+	key := c.store.Hasher().Key(f.found.key)
+	if f.outdated(&meta) || f.replaced(key) {
 		return
 	}
-	key := c.store.Hasher().Key(f.found.key)
 	if err := c.store.Freshen(key, meta); err != nil && !errors.Is(err, store.ErrNotFound) {
 		c.stats.StoreErrors.Add(1)
 	}
+}
+
+// replaced reports whether a concurrent fill has stored another representation under key. Its
+// body must not get the revalidated header. The caller holds the target's lock.
+func (f *fill) replaced(key store.Key) (replaced bool) {
+	old := f.found.resp
+	for i, stored := range f.cache.store.Peek(key) {
+		if p, ok := stored.Value().(*policy.Response); ok && i == 0 {
+			replaced = p.Salt() != old.Salt() || p.Status() != old.Status() || p.Coding() != old.Coding() ||
+				stored.Meta().Length != f.found.stored.Meta().Length || !slices.Equal(p.Validators(), old.Validators())
+		}
+		stored.Close()
+	}
+	return replaced
 }
 
 // dropPrior forgets what was to be validated: it may not be stored any longer.
