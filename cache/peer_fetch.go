@@ -70,6 +70,9 @@ type PeerRequest struct {
 	Onward bool
 	// Tentative forbids fetching a URL of which nothing is stored: it may be a one-time link.
 	Tentative bool
+	// MissRange, if set, replaces Range after a Tentative request is refused. It covers the client's
+	// range, so that an unstorable response need not be requested again.
+	MissRange string
 }
 
 // PeerHeader is the header of one node's answer to another.
@@ -303,6 +306,8 @@ func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest
 		fields = append(fields, policy.RangeField(one.span()))
 		if part.of != nil {
 			fields = append(fields, message.Field{"if-match", part.of.ETag()})
+		} else {
+			q.MissRange, _ = message.Get(one.ask(nil), "range")
 		}
 	}
 	q.Fields, q.Tentative = fields, f.found.resp == nil && !q.Preload && (part == nil || part.of == nil)

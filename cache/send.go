@@ -153,6 +153,8 @@ func (r *sizedReader) Read(p []byte) (int, error) {
 	n, err := r.LimitedReader.Read(p)
 	if r.N == 0 && err == nil {
 		err = io.EOF
+	} else if r.N > 0 && err == io.EOF {
+		err = io.ErrUnexpectedEOF
 	}
 	return n, err
 }

@@ -247,7 +247,7 @@ func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 	}
 	if a.Length > 0 && x.r.Method != http.MethodHead {
 		err := in.seek(first / sliceBytes)
-		if err == nil && !in.fetched && x.filled == message.FwdNone && x.peer == nil {
+		if err == nil && !in.fetched && x.filled == message.FwdNone {
 			err = in.checkFirstGap()
 		}
 		if err != nil {
@@ -382,7 +382,7 @@ func (in *pieces) checkFirstGap() error {
 		if c.store.Has(c.store.Hasher().Key(key)) {
 			continue
 		}
-		if in.noFetch {
+		if in.noFetch || x.peer != nil && number/runSlices != in.number/runSlices { // that run has its own owner
 			break
 		}
 		fd := found{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
@@ -391,6 +391,7 @@ func (in *pieces) checkFirstGap() error {
 			break
 		}
 		reader.leave()
+		x.tellWaiting()
 		select {
 		case <-f.ready:
 			if f.verdict != verdictFailed && f.sliceKey != key {

@@ -42,7 +42,7 @@ func (x *exchange) adapt(f *fill) (why string) {
 	if resp.Code == http.StatusRequestedRangeNotSatisfiable && (x.conds.MultipleRanges() || x.conds.HasIfRange()) {
 		return f.detail
 	}
-	partial := resp.Code == http.StatusPartialContent && x.conds.Range != ""
+	partial := resp.StatusCode == http.StatusPartialContent && x.conds.Range != "" // Code is 200 if it has the whole body
 	if !partial && !x.conds.ForOrigin() {
 		return ""
 	}
@@ -82,10 +82,10 @@ func (x *exchange) cutRange(resp *proxy.Response, p *policy.Response) bool {
 		resp.Fields = append(resp.Fields, message.Field{"content-range", "bytes */" + x.r.Number(size)})
 	}
 	resp.Fields = message.Drop(message.Drop(resp.Fields, "content-digest"), "content-md5")
-	resp.Response = &http.Response{StatusCode: want.Status, ContentLength: want.Length, Body: struct {
+	resp.Response = &http.Response{StatusCode: want.Status, Header: resp.Header, ContentLength: want.Length, Body: struct {
 		io.Reader
 		io.Closer
-	}{io.LimitReader(resp.Body, want.Length), resp.Body}}
+	}{&sizedReader{io.LimitedReader{R: resp.Body, N: want.Length}}, resp.Body}}
 	resp.Code, resp.HasLength = want.Status, true
 	return true
 }

@@ -3,13 +3,16 @@ package cache
 import (
 	"bytes"
 	"context"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache/store"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -131,4 +134,68 @@ func TestMovedFileIsNoticedBeforeTheHeader(t *testing.T) {
 			t.Errorf("status %d, aborted %v", w.status, w.aborted)
 		}
 	})
+}
+
+func TestLate304LeavesANewerResponseAlone(t *testing.T) {
+	bothTiers(t, func(t *testing.T, disk bool) {
+		b := newBed(t, route.Host{}, disk)
+		b.origin.answers[""] = scripted([]byte("200\nCache-Control: no-cache\nEtag: \"old\"\n\nold"))
+		b.do(t.Context(), b.request("GET", "/"))
+		synctest.Wait()
+		// The second client waits for the first, then revalidates alone. The third overtakes it.
+		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+			if r.Header.Get("X-Third") != "" {
+				return scripted([]byte("200\nCache-Control: max-age=60\nEtag: \"new\"\n\nnew"))(r)
+			}
+			time.Sleep(2 * time.Second)
+			return scripted([]byte("304\n\n"))(r)
+		}
+		var clients sync.WaitGroup
+		for range 2 {
+			clients.Go(func() { b.do(t.Context(), b.request("GET", "/")) })
+		}
+		time.Sleep(3 * time.Second)
+		b.do(t.Context(), b.request("GET", "/", message.Field{"x-third", "1"}))
+		clients.Wait()
+		if w := b.do(t.Context(), b.request("GET", "/")); w.sent.Get("Etag") != `"new"` || w.body.String() != "new" {
+			t.Errorf("body %q has ETag %s", w.body.String(), w.sent.Get("Etag"))
+		}
+	})
+}
+
+func TestShortChunkedPartIsAborted(t *testing.T) {
+	for _, control := range []string{"private", "max-age=60"} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBed(t, route.Host{}, false)
+			b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+				resp, err := contentOrigin(make([]byte, 100), control)(r)
+				resp.Header.Del("Content-Length")
+				resp.ContentLength, resp.Body = -1, io.NopCloser(strings.NewReader("short"))
+				return resp, err
+			}
+			w := b.do(t.Context(), b.request("GET", "/", message.Field{"range", "bytes=0-49"}))
+			if synctest.Wait(); !w.aborted || b.cache.stats.Stored.Load() != 0 {
+				t.Errorf("%s: %q, aborted %v, %d stored", control, w.body.String(), w.aborted, b.cache.stats.Stored.Load())
+			}
+		})
+	}
+}
+
+type unwritableStore struct{ Store }
+
+func (unwritableStore) Create(store.Key, store.Meta) (store.Writer, error) {
+	return nil, store.ErrBroken
+}
+
+func TestRangeWithUnwritableStore(t *testing.T) {
+	for _, size := range []int64{1000, 3 << 20} {
+		synctest.Test(t, func(t *testing.T) {
+			b, body := newBed(t, route.Host{}, false, func(s Store) Store { return unwritableStore{s} }), bodyOf("a", size)
+			b.origin.answers[""] = contentOrigin(body, "max-age=60")
+			w := b.do(t.Context(), b.request("GET", "/", message.Field{"range", "bytes=10-19"}))
+			if w.status != 206 || w.sent.Get("Content-Range") != contentRange(10, 10, size) || !bytes.Equal(w.body.Bytes(), body[10:20]) {
+				t.Errorf("size %d: status %d, %d bytes, %v", size, w.status, w.body.Len(), w.sent)
+			}
+		})
+	}
 }

@@ -55,6 +55,9 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	if late := hedge.stop(); !late && errors.Is(err, refusal(cache.RefusedTentative)) {
 		header = maps.Clone(header)
 		header.Del(fieldTentative)
+		if q.MissRange != "" {
+			header[fieldField] = encodeFields(message.Set(message.Without(q.Fields, "range"), "range", q.MissRange))
+		}
 		hedge.start(max(wait, committedWait))
 		resp, err = t.roundTrip(m, header)
 	}

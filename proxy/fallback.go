@@ -123,10 +123,11 @@ func (p *Proxy) tryFallbacks(ctx context.Context, r *message.Request, failed str
 // FallBackShared tries the route's fallbacks after FetchShared returned resp or err from origin.
 // It returns nil if that was no failure, or if no fallback responds. Otherwise it closes resp.
 func (p *Proxy) FallBackShared(ctx context.Context, r *message.Request, origin string, early func(int, []message.Field), resp *Response, err error) *Response {
+	_, asIs := r.Field("range") // the response is not stored, so only the fallback can apply the range
 	if err != nil {
-		return p.fallBack(ctx, r, origin, false, early, nil, err)
+		return p.fallBack(ctx, r, origin, asIs, early, nil, err)
 	}
-	return p.fallBack(ctx, r, origin, false, early, resp.Response, nil)
+	return p.fallBack(ctx, r, origin, asIs, early, resp.Response, nil)
 }
 
 func (p *Proxy) fallBack(ctx context.Context, r *message.Request, origin string, asIs bool, early func(int, []message.Field), resp *http.Response, err error) *Response {
