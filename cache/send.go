@@ -159,6 +159,14 @@ func (r *sizedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// sizedBody wraps a body in a sizedReader.
+func sizedBody(body io.ReadCloser, n int64) io.ReadCloser {
+	return struct {
+		io.Reader
+		io.Closer
+	}{&sizedReader{io.LimitedReader{R: body, N: n}}, body}
+}
+
 // spend lets the engine reuse a request that was answered from the store or from a fill.
 // No origin has seen it: fills work on a copy.
 func (x *exchange) spend() { x.r.Spent = x.hr.Body == http.NoBody }

@@ -124,7 +124,9 @@ func (f *fill) takeFirstPart(resp *proxy.Response) {
 		return
 	}
 	if at.Length == size && size <= sliceBytes { // it is all there is
-		whole.ContentLength = size
+		if whole.ContentLength != size { // the framing would not reveal a short body
+			whole.ContentLength, whole.Body = size, sizedBody(whole.Body, size)
+		}
 		f.slice = nil
 		f.fillStore(&whole)
 		return

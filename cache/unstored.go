@@ -82,10 +82,7 @@ func (x *exchange) cutRange(resp *proxy.Response, p *policy.Response) bool {
 		resp.Fields = append(resp.Fields, message.Field{"content-range", "bytes */" + x.r.Number(size)})
 	}
 	resp.Fields = message.Drop(message.Drop(resp.Fields, "content-digest"), "content-md5")
-	resp.Response = &http.Response{StatusCode: want.Status, Header: resp.Header, ContentLength: want.Length, Body: struct {
-		io.Reader
-		io.Closer
-	}{&sizedReader{io.LimitedReader{R: resp.Body, N: want.Length}}, resp.Body}}
+	resp.Response = &http.Response{StatusCode: want.Status, Header: resp.Header, ContentLength: want.Length, Body: sizedBody(resp.Body, want.Length)}
 	resp.Code, resp.HasLength = want.Status, true
 	return true
 }
