@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// IsHopByHop fields belong to one connection (RFC 9110 7.6.1).
+// IsHopByHop reports whether a header applies to one connection only (RFC 9110 7.6.1).
 func IsHopByHop(name string) bool {
 	switch name {
 	case "connection", "keep-alive", "proxy-connection", "te", "transfer-encoding", "upgrade",
@@ -17,9 +17,8 @@ func IsHopByHop(name string) bool {
 	return false
 }
 
-// ConnectionNames returns the field names that Connection lists and may: those that
-// are for all who pass a message on are none of them (RFC 9110 7.6.1), and whoever
-// names them would hide from us what they say.
+// ConnectionNames returns the header names listed in Connection. It skips headers meant for every
+// intermediary (RFC 9110 7.6.1): listing one would hide it from edge.
 func ConnectionNames(fields []Field) (names []string) {
 	for _, f := range fields {
 		if f.Name != "connection" {
@@ -37,8 +36,7 @@ func ConnectionNames(fields []Field) (names []string) {
 	return names
 }
 
-// IsPlainConnection says whether a value of Connection names no field that goes by it, at a
-// glance: the rest is looked at closely.
+// IsPlainConnection is a fast check for common Connection values that list no header to drop.
 func IsPlainConnection(connection string) bool {
 	for _, plain := range []string{"keep-alive", "close", "upgrade", "keep-alive, upgrade"} {
 		if strings.EqualFold(connection, plain) {
@@ -48,9 +46,8 @@ func IsPlainConnection(connection string) bool {
 	return false
 }
 
-// DropConnectionFields takes the fields off a request that Connection lists. They end here, so
-// they must not count here: a key made of them would be one for what the origin never
-// saw.
+// DropConnectionFields removes the headers listed in Connection. The origin never sees them, so they must
+// not affect the cache key.
 func (r *Request) DropConnectionFields() {
 	names := ConnectionNames(r.Fields)
 	r.Fields = slices.DeleteFunc(r.Fields, func(f Field) bool { return slices.Contains(names, f.Name) && !r.Route.IsCopied(f.Name) })

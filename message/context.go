@@ -10,8 +10,7 @@ import (
 
 type requestKey struct{}
 
-// Context is what NewContext returns, to be used again by who knows that nobody else
-// does.
+// Context carries a Request. An engine may reuse one that nothing else refers to.
 type Context struct {
 	context.Context
 	Request *Request
@@ -32,29 +31,28 @@ func (c *Context) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// watcher is a context that can tell one of its end without an allocation.
+// watcher is a context that can report its cancellation without allocating.
 type watcher interface {
 	Watch(stop func()) bool
 	Unwatch() bool
 }
 
-// Watch has stop called when the context ends, as context.AfterFunc would, where what is
-// below can do that and does not for another.
+// Watch is context.AfterFunc without an allocation. It reports false if the parent context does not
+// support that or already has a watcher.
 func (c *Context) Watch(stop func()) bool {
 	w, ok := c.Context.(watcher)
 	return ok && w.Watch(stop)
 }
 
-// Unwatch takes Watch back, after it has returned true. It says whether stop has not
-// been called and will not be.
+// Unwatch undoes a successful Watch. It reports whether it prevented the call to stop.
 func (c *Context) Unwatch() bool { return c.Context.(watcher).Unwatch() }
 
-// NewContext returns a context that carries r to the general path's handler.
+// NewContext returns a context that carries r to an http.Handler.
 func NewContext(ctx context.Context, r *Request) context.Context {
 	return &Context{ctx, r}
 }
 
-// FromContext returns the Request that an engine put there, or nil.
+// FromContext returns the Request in ctx, or nil.
 func FromContext(ctx context.Context) *Request {
 	r, _ := ctx.Value(requestKey{}).(*Request)
 	return r

@@ -1,23 +1,22 @@
 package message
 
-// date.go reads HTTP-date (RFC 9110 5.6.7). The time package alone is too lenient: it
-// lets hours of one digit, more spaces, fractions and zones of any name pass, and what
-// is no date must be taken for one that has passed (RFC 9111 4.2, 5.3).
+// date.go parses HTTP dates (RFC 9110 5.6.7). An invalid date must count as expired (RFC 9111 4.2, 5.3),
+// but package time accepts one-digit hours, extra spaces, fractions and any zone name.
 
 import (
 	"strings"
 	"time"
 )
 
-// The forms that dates have, without their zone.
+// The date layouts, without the zone.
 const (
 	dateIMF     = "Mon, 02 Jan 2006 15:04:05"
 	dateRFC850  = "Monday, 02-Jan-06 15:04:05"
 	dateASCTime = "Mon Jan _2 15:04:05 2006"
 )
 
-// ParseDate reads an HTTP-date in any of its three forms. Names of days, months and
-// the zone have no case to a cache; no other zone than GMT is one (RFC 9111 4.2).
+// ParseDate parses any of the three HTTP date formats. Names are case-insensitive, and the only valid zone
+// is GMT (RFC 9111 4.2).
 func ParseDate(s string) (time.Time, bool) {
 	layout := dateASCTime
 	if local, zone := cutZone(s); zone {
@@ -26,19 +25,19 @@ func ParseDate(s string) (time.Time, bool) {
 		}
 	}
 	_, got, _ := strings.Cut(s, ",")
-	_, want, weekdayAside := strings.Cut(layout, ",")
-	if !weekdayAside {
+	_, want, hasComma := strings.Cut(layout, ",")
+	if !hasComma {
 		got, want = s, layout
 	}
-	if !spacedAs(got, want) {
+	if !matchesSpacing(got, want) {
 		return time.Time{}, false
 	}
 	t, err := time.Parse(layout, s)
 	return t, err == nil
 }
 
-// ParseDateAt is ParseDate for an instant that may be to come: a year of two digits is
-// the one that is at most 50 years ahead of now.
+// ParseDateAt is ParseDate for a date that may be in the future. A two-digit year is at most 50 years
+// after now.
 func ParseDateAt(s string, now time.Time) (time.Time, bool) {
 	t, ok := ParseDate(s)
 	if weekday, _, cut := strings.Cut(s, ","); !ok || !cut || len(weekday) == len("Mon") {
@@ -54,8 +53,8 @@ func ParseDateAt(s string, now time.Time) (time.Time, bool) {
 	return t, true
 }
 
-// spacedAs says whether s is as long as its layout and has spaces where that has them.
-func spacedAs(s, layout string) bool {
+// matchesSpacing reports whether s has the length and the space positions of layout.
+func matchesSpacing(s, layout string) bool {
 	if len(s) != len(layout) {
 		return false
 	}
@@ -67,7 +66,7 @@ func spacedAs(s, layout string) bool {
 	return true
 }
 
-// cutZone takes the zone off a date.
+// cutZone removes the " GMT" suffix.
 func cutZone(s string) (local string, ok bool) {
 	const zone = " GMT"
 	n := len(s) - len(zone)
@@ -77,4 +76,5 @@ func cutZone(s string) (local string, ok bool) {
 	return s[:n], true
 }
 
+// FormatDate returns t as an HTTP date.
 func FormatDate(t time.Time) string { return t.UTC().Format(dateIMF + " GMT") }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestParseTime(t *testing.T) {
+func TestParseDate(t *testing.T) {
 	want := time.Date(2050, 8, 8, 2, 1, 18, 0, time.UTC)
 	for _, s := range []string{
 		"Mon, 08 Aug 2050 02:01:18 GMT", "MON, 08 AUG 2050 02:01:18 gmt", "mon, 08 aug 2050 02:01:18 Gmt",
@@ -37,7 +37,7 @@ func TestParseTime(t *testing.T) {
 	}
 }
 
-func TestParseTimeAt(t *testing.T) {
+func TestParseDateAt(t *testing.T) {
 	for _, tt := range []struct {
 		date      string
 		now, want int
@@ -62,7 +62,7 @@ func TestParseTimeAt(t *testing.T) {
 	}
 }
 
-// What is taken for a date is one in exactly one form.
+// An accepted date matches exactly one format.
 func FuzzParseTime(f *testing.F) {
 	for _, s := range []string{"Mon, 08 Aug 2050 02:01:18 GMT", "Monday, 08-Aug-50 02:01:18 GMT", "Mon Aug  8 02:01:18 2050", "0"} {
 		f.Add(s)

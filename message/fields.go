@@ -11,10 +11,11 @@ import (
 	"edgecdn/relay"
 )
 
-// Field is one field line of a request or response. Names are lower case. It has no
-// name of its own, so that lists go to origins and back as they are (Origin).
+// Field is one header line, with a lower-case name. It is an alias so that other packages can exchange
+// header lists without a conversion.
 type Field = struct{ Name, Value string }
 
+// Get returns the first value of a header and whether there is one.
 func Get(fields []Field, name string) (string, bool) {
 	for i := range fields {
 		if fields[i].Name == name {
@@ -24,6 +25,7 @@ func Get(fields []Field, name string) (string, bool) {
 	return "", false
 }
 
+// Values returns all values of a header.
 func Values(fields []Field, name string) (values []string) {
 	for i := range fields {
 		if fields[i].Name == name {
@@ -33,17 +35,17 @@ func Values(fields []Field, name string) (values []string) {
 	return values
 }
 
-// Set returns fields with one of that name, and no other.
+// Set replaces all values of a header, in place.
 func Set(fields []Field, name, value string) []Field {
 	return append(Drop(fields, name), Field{name, value})
 }
 
-// Drop takes the fields of a name off a list, in place.
+// Drop removes a header, in place.
 func Drop(fields []Field, name string) []Field {
 	return slices.DeleteFunc(fields, func(f Field) bool { return f.Name == name })
 }
 
-// Without returns fields without those of a name.
+// Without returns a copy of fields without the named header.
 func Without(fields []Field, name string) []Field {
 	kept := make([]Field, 0, len(fields))
 	for _, f := range fields {
@@ -54,12 +56,12 @@ func Without(fields []Field, name string) []Field {
 	return kept
 }
 
+// Sort sorts by name and keeps the order of each header's values.
 func Sort(fields []Field) {
 	slices.SortStableFunc(fields, func(a, b Field) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// AppendJoined appends the values of a field as one list, and what goes before another
-// member.
+// AppendJoined appends a header's values as a list, with a trailing ", " unless it is empty.
 func AppendJoined(b []byte, fields []Field, name string) []byte {
 	at := len(b)
 	for _, f := range fields {
@@ -75,22 +77,6 @@ func AppendJoined(b []byte, fields []Field, name string) []byte {
 	}
 	return b
 }
-
-// SameName reports whether CGI, PHP and WSGI read two lower-case header names as one: they do
-// not distinguish "-", "_" and ".".
-func SameName(a, b string) bool {
-	if len(a) != len(b) {
-		return false
-	}
-	for i := range len(a) {
-		if a[i] != b[i] && !(isSeparator(a[i]) && isSeparator(b[i])) {
-			return false
-		}
-	}
-	return true
-}
-
-func isSeparator(c byte) bool { return c == '-' || c == '_' || c == '.' }
 
 // Cookies yields the names and values of the cookies of a request.
 func Cookies(fields []Field) iter.Seq2[string, string] {
@@ -110,6 +96,7 @@ func Cookies(fields []Field) iter.Seq2[string, string] {
 	}
 }
 
+// IsEventStream reports whether Content-Type is text/event-stream.
 func IsEventStream(fields []Field) bool {
 	contentType, _ := Get(fields, "content-type")
 	return relay.IsEvents(contentType)
@@ -127,7 +114,7 @@ func Trailers(resp *http.Response) []Field {
 	return fields
 }
 
-// IsConditional fields are answered by the cache and left out of its own fetches.
+// IsConditional reports whether the cache evaluates a header itself and omits it from shared fetches.
 func IsConditional(name string) bool {
 	switch name {
 	case "if-match", "if-none-match", "if-modified-since", "if-unmodified-since", "range", "if-range":
@@ -136,17 +123,20 @@ func IsConditional(name string) bool {
 	return false
 }
 
+// DropConditions removes precondition and range headers, in place.
 func DropConditions(fields []Field) []Field {
 	return slices.DeleteFunc(fields, func(f Field) bool { return IsConditional(f.Name) })
 }
 
-// HasNoBody lists the final statuses that never have a body (RFC 9110 6.4.1).
+// HasNoBody reports whether a final status never has a body (RFC 9110 6.4.1).
 func HasNoBody(status int) bool { return status == 204 || status == 304 }
 
+// IsServerError reports whether stale-if-error applies to a status (RFC 5861 4).
 func IsServerError(status int) bool {
 	return status == 500 || status == 502 || status == 503 || status == 504
 }
 
+// IsUnsafe reports whether a method may change state at the origin (RFC 9110 9.2.1).
 func IsUnsafe(method string) bool {
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace:

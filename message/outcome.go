@@ -10,7 +10,7 @@ import (
 // the same in Cache-Status, the access log, metric labels and test names.
 type Fwd string
 
-// RFC 9211 2.2.
+// The reasons of RFC 9211 2.2.
 const (
 	FwdNone     Fwd = ""
 	FwdBypass   Fwd = "bypass"
@@ -23,32 +23,32 @@ const (
 	FwdPartial  Fwd = "partial"
 )
 
-// Outcome says how a request was answered.
+// Outcome records how a request was served.
 type Outcome struct {
 	Hit       bool
 	Fwd       Fwd
-	FwdStatus int   // status of the origin's answer where it differs from ours; 0: none
+	FwdStatus int   // the origin's status if it differs from the one sent, else 0
 	Stored    bool  // the forwarded response was stored
 	Collapsed bool  // waited for another request's fetch
 	HasTTL    bool  // TTL has been set
-	TTL       int64 // seconds of freshness left; negative: stale for so long
+	TTL       int64 // seconds of freshness left; negative when stale
 	Detail    string
-	// Key is shown where the route wants it: the URL that what is stored is found by.
+	// Key is the URL part of the cache key, if the route shows it.
 	Key string
-	// Tier that the body came from, "memory" or "disk"; "" when it came from the origin.
+	// Tier is the source of the body: "memory", "disk", "peer", or "" for the origin.
 	Tier string
-	// Lasting is the kind of exchange that the response began, 0 for an ordinary one.
+	// Lasting is the kind of long-lived connection that the response started, or 0.
 	Lasting relay.Kind
 	// GRPC is the status of a gRPC call, if HasGRPC.
 	HasGRPC bool
 	GRPC    relay.Code
 }
 
-// Tokens lists every value that Token returns, for those who count outcomes.
+// Tokens lists every value that Token returns.
 var Tokens = []string{"none", "hit", "bypass", "method", "uri-miss", "vary-miss", "miss", "request", "stale", "partial"}
 
-// Token names the outcome in one word: "hit", the forward reason, or "none"
-// where the cache was not asked (redirects, refusals, errors of ours).
+// Token returns "hit", the forward reason, or "none" if the cache was not involved (edge's own redirects,
+// refusals and errors).
 func (o *Outcome) Token() string {
 	switch {
 	case o.Hit:
@@ -59,8 +59,8 @@ func (o *Outcome) Token() string {
 	return "none"
 }
 
-// appendSFString appends a string as a structured field has it (RFC 9651 3.3.3);
-// what it cannot hold is percent-encoded.
+// appendSFString appends a structured field string (RFC 9651 3.3.3). It percent-encodes bytes that the
+// format does not allow.
 func appendSFString(b []byte, s string) []byte {
 	b = append(b, '"')
 	for i := range len(s) {
@@ -109,5 +109,5 @@ func (o *Outcome) AppendStatus(b []byte, name string) []byte {
 	return b
 }
 
-// SetGRPC notes the status that a gRPC call ends with.
+// SetGRPC records the final status of a gRPC call.
 func (o *Outcome) SetGRPC(code relay.Code) { o.HasGRPC, o.GRPC = true, code }

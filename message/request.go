@@ -31,7 +31,7 @@ const (
 	HTTP3
 )
 
-// ProtoCount is their number, in arrays indexed by Proto - 1.
+// ProtoCount is the length of arrays indexed by Proto - 1.
 const ProtoCount = 3
 
 // String returns the token used in logs, metrics and Via: "1.1", "2" or "3".
@@ -45,9 +45,7 @@ func (p Proto) String() string {
 	return "1.1"
 }
 
-// Request is what an engine knows of a request when its header has been read.
-// Engines own and reuse it: strings may point into their buffers and are valid
-// only until the response is finished; whoever keeps one longer copies it.
+// Request is a parsed request header. The package comment says how long its strings are valid.
 type Request struct {
 	Method string
 	Scheme string // "http" or "https"
@@ -59,34 +57,32 @@ type Request struct {
 	Target string
 	Fields []Field
 	Client netip.AddrPort
-	// Local is the address that the client came to, zero on unix sockets. Handlers find
-	// it under http.LocalAddrContextKey.
+	// Local is the address that the client connected to, zero on Unix sockets. Handlers find it under
+	// http.LocalAddrContextKey.
 	Local netip.AddrPort
-	// Listener is the local address that took the request.
+	// Listener is the address of the accepting listener.
 	Listener  string
 	Proto     Proto
 	EarlyData bool // came in TLS early data (RFC 8470)
-	// Proxied: a PURGE came through a proxy that is not trusted, so that Client need not be
-	// who sent it.
+	// Proxied is set if a PURGE came through an untrusted proxy, so Client may not be its sender.
 	Proxied bool
 	HasBody bool // a body follows, even an empty chunked one
-	// FromFile: the engine can send a body out of a file, inline (Hit.Body is nil then).
+	// FromFile is set if the engine can send a hit's body directly from a file.
 	FromFile bool
-	// Preload: an operator wants the response stored, however rarely it was asked for.
+	// Preload requests that the response be stored however rarely it is used.
 	Preload bool
-	// Country of the client, as an ISO code; "" where it is not known or nobody asks.
+	// Country is the client's ISO country code, or "" if it is unknown or not needed.
 	Country string
 	// AffinityCookies were taken out of the Cookie header, and have its format.
 	AffinityCookies string
 	// Route is matched once, by the engine, before anything is looked up.
 	Route *route.Route
-	// Server took the request; nil for requests that the node makes itself.
+	// Server accepted the request. It is nil for the node's own requests.
 	Server Server
-	// Spent is set by a handler that has answered and kept nothing of the request, nor
-	// has anybody whom it asked, so that the engine may use its record again, when the
-	// response has been sent: fields of that are still in its scratch.
+	// Spent is set by a handler when nothing refers to the request any longer. The engine may reuse it
+	// after sending the response, whose headers are still in Scratch.
 	Spent bool
-	// Outcome is filled in by whoever answers and read by the access log.
+	// Outcome is set by the handler and read by the access log.
 	Outcome Outcome
 	// SetCookies are Set-Cookie values for this client only. The server adds them to the final
 	// response header, after the cache, so they are never stored or shared.
@@ -110,8 +106,8 @@ type Request struct {
 	detached bool
 }
 
-// ownedKept bounds what is kept of Own's buffer.
-const ownedKept = 4 << 10
+// ownedBytesMax is the largest buffer of Own that Reset keeps.
+const ownedBytesMax = 4 << 10
 
 // Reset clears r for another request and keeps its buffers.
 func (r *Request) Reset() {
@@ -120,13 +116,13 @@ func (r *Request) Reset() {
 		r.values = r.parked
 	}
 	*r = Request{Fields: r.Fields[:0], KeyBuffer: r.KeyBuffer[:0], values: r.values[:0], owned: r.owned[:0], Scratch: r.Scratch}
-	if cap(r.owned) > ownedKept {
+	if cap(r.owned) > ownedBytesMax {
 		r.owned = nil
 	}
 }
 
-// AppendAddresses appends what http.Request.RemoteAddr has on the way to an origin: the
-// client's address, then the one that it came to.
+// AppendAddresses appends the RemoteAddr of an origin request: the client's address, a space and the local
+// address.
 func (r *Request) AppendAddresses(b []byte) []byte {
 	if !r.Client.IsValid() {
 		return b
@@ -150,6 +146,7 @@ func (r *Request) Path() string { path, _ := SplitTarget(r.Target); return path 
 // Query returns what follows the first "?" of the target, without it.
 func (r *Request) Query() string { _, query := SplitTarget(r.Target); return query }
 
+// SplitTarget splits a request target at the first "?".
 func SplitTarget(target string) (path, query string) {
 	for i := range len(target) {
 		if target[i] == '?' {
@@ -274,7 +271,7 @@ type GraphQLQuery struct {
 	Body       []byte // of a POST
 }
 
-// Level says how far a request has come on its way to the origin.
+// Level is a request's position on the path from client to origin.
 type Level uint8
 
 // The levels, in the order in which a request passes them.
@@ -284,6 +281,5 @@ const (
 	LevelShield              // to the owner in the origin's shield site
 )
 
-// View returns b as a string without a copy, for keys that are hashed and
-// compared before b is used again.
+// View returns b as a string without copying. b must not change while the string is in use.
 func View(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -1,7 +1,6 @@
 package message
 
-// rules.go applies the operator's rules for header fields, and fills in what their values
-// and texts say of a request.
+// rules.go applies a route's header rules and expands their placeholders.
 
 import (
 	"slices"
@@ -10,7 +9,7 @@ import (
 	"edgecdn/route"
 )
 
-// ApplyRequestRules applies the rules to a message for the origin. target is what it is asked for.
+// ApplyRequestRules edits the headers of an origin request for target. asIs is false for a shared fetch.
 func ApplyRequestRules(fields []Field, r *Request, target string, asIs bool) []Field {
 	rules := &r.Route.Request
 	if !rules.Any() {
@@ -39,8 +38,8 @@ func ApplyRequestRules(fields []Field, r *Request, target string, asIs bool) []F
 	return fields
 }
 
-// ApplyResponseRules applies the rules of the request's route to the fields of a response for the
-// client, in place. Values are valid until the request is reset.
+// ApplyResponseRules edits the headers of a response to the client, in place. The values are valid until r
+// is reset.
 func ApplyResponseRules(fields []Field, r *Request) []Field {
 	rules := &r.Route.Response
 	if !rules.Any() {
@@ -57,7 +56,7 @@ func ApplySecurityRules(fields []Field, r *Request) []Field {
 
 // applyEdits applies edits, and the removals of rules.
 func (r *Request) applyEdits(fields []Field, edits []route.Edit, rules *route.Fields) []Field {
-	n := len(fields) // what came: placeholders speak of it, even of what is removed
+	n := len(fields) // placeholders read the original headers, including removed ones
 	for _, e := range edits {
 		if e.IfMissing {
 			if _, there := Get(fields[:n], e.Name); there && !rules.Removes(e.Name) {
@@ -88,7 +87,7 @@ func replaces(edits []route.Edit, name string) bool {
 	return false
 }
 
-// AnswerText returns the body of an answer of the edge's own.
+// AnswerText returns the body of a response that the route defines.
 func (r *Request) AnswerText(a *route.Answer) string {
 	if len(a.Text) == 1 {
 		return a.Text[0].Text
@@ -98,7 +97,7 @@ func (r *Request) AnswerText(a *route.Answer) string {
 
 func appendText(b []byte, value string) []byte { return append(b, value...) }
 
-// appendTemplate appends a text with the values of its placeholders, each by add.
+// appendTemplate expands a template. add appends, and may escape, each placeholder's value.
 func (r *Request) appendTemplate(b []byte, template route.Template, target string, response []Field, add func([]byte, string) []byte) []byte {
 	for _, part := range template {
 		b = append(b, part.Text...)
@@ -113,7 +112,7 @@ func (r *Request) appendTemplate(b []byte, template route.Template, target strin
 	return b
 }
 
-// placeholder is what a placeholder but that of the client stands for.
+// placeholder returns the value of any placeholder except {client}.
 func (r *Request) placeholder(name, target string, response []Field) string {
 	path, query := SplitTarget(target)
 	switch name {

@@ -1,7 +1,6 @@
 package proxy
 
-// compress.go encodes what is not stored, while it passes, where the route asks for
-// that.
+// compress.go compresses uncached responses on the fly, if the route enables that.
 
 import (
 	"io"
@@ -16,11 +15,11 @@ import (
 	"edgecdn/route"
 )
 
-// passingMax bounds the bodies that are encoded while they pass; more are sent as they are.
-const passingMax = 128
+// onTheFlyMax limits concurrent on-the-fly compression. Further bodies are sent uncompressed.
+const onTheFlyMax = 128
 
-// passingCoding returns the coding that a response is to get on its way, -1 for none.
-func (x *Exchange) passingCoding(resp *http.Response, fields []message.Field) int {
+// onTheFlyCoding returns the coding to apply on the fly, or -1.
+func (x *Exchange) onTheFlyCoding(resp *http.Response, fields []message.Field) int {
 	rt := x.r.Route
 	contentType, _ := message.Get(fields, "content-type")
 	_, coded := message.Get(fields, "content-encoding")
@@ -34,8 +33,8 @@ func (x *Exchange) passingCoding(resp *http.Response, fields []message.Field) in
 	return weights.Best(weights.Accepted() & compress.Set(rt.Codings))
 }
 
-// codedFields returns the fields of a response whose body is sent in a coding.
-func codedFields(r *message.Request, fields []message.Field, coding int) []message.Field {
+// compressedHeaders adjusts response headers for a compressed body.
+func compressedHeaders(r *message.Request, fields []message.Field, coding int) []message.Field {
 	tag, _ := message.Get(fields, "etag")
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return compress.DescribesBytes(f.Name) })
 	if tag != "" {
@@ -47,9 +46,8 @@ func codedFields(r *message.Request, fields []message.Field, coding int) []messa
 	return append(fields, message.Field{"content-encoding", route.Codings[coding]})
 }
 
-// copyCoded sends a body in a coding. What comes in pieces of a body without a length
-// does not wait for the next.
-func (x *Exchange) copyCoded(resp *http.Response, coding int) {
+// copyCompressed compresses and sends a body. If the length is unknown, it flushes after each short read.
+func (x *Exchange) copyCompressed(resp *http.Response, coding int) {
 	encoder := compress.NewEncoder(x.w, coding, compress.Passing)
 	buffer := buffers.Get()
 	defer buffers.Put(buffer)

@@ -17,8 +17,7 @@ import (
 	"edgecdn/relay"
 )
 
-// originError is what an Origin may tell of a failure beside its
-// text: the token of RFC 9209 2.3 and the status that fits.
+// originError is an Origin error with an RFC 9209 2.3 error type and a status.
 type originError interface {
 	error
 	ProxyError() (token string, status int)
@@ -34,7 +33,7 @@ func ErrorType(err error) string {
 	return ""
 }
 
-// FailFetch answers a request whose fetch brought no response.
+// FailFetch sends the error response for a fetch that got no response.
 func (x *Exchange) FailFetch(err error) {
 	if x.hr.Context().Err() != nil {
 		panic(http.ErrAbortHandler)
@@ -52,17 +51,17 @@ func (x *Exchange) FailFetch(err error) {
 	x.Fail(status, token, "the origin could not be asked or gave no usable answer", later...)
 }
 
-// retryAfter returns the field that says when to ask again, where an error knows.
+// retryAfter returns a Retry-After header if err provides a delay.
 func retryAfter(err error, status int) []message.Field {
 	var known interface{ RetryAfter() time.Duration }
 	if status != http.StatusServiceUnavailable || !errors.As(err, &known) || known.RetryAfter() <= 0 {
 		return nil
 	}
-	// Rounded up: who comes early comes for nothing.
+	// Round up: an early retry would fail.
 	return []message.Field{{"retry-after", strconv.FormatInt(int64((known.RetryAfter()+time.Second-1)/time.Second), 10)}}
 }
 
-// Fail answers with an error of our own (RFC 9209).
+// Fail sends edge's own error response. token is the RFC 9209 error type.
 func (x *Exchange) Fail(status int, token, why string, more ...message.Field) {
 	if x.r.IsGRPC() {
 		x.failGRPC(&relay.Status{Code: relay.CodeOf(status), Message: why}, token)
@@ -87,7 +86,7 @@ func (x *Exchange) failLoop() {
 	x.Fail(http.StatusLoopDetected, "proxy_loop_detected", "this request came through here before (CDN-Loop)")
 }
 
-// proxyStatus returns the Proxy-Status of an error of our own; token may be "".
+// proxyStatus returns the Proxy-Status header for an error type, which may be "".
 func (p *Proxy) proxyStatus(token string) message.Field {
 	if token == "" {
 		return message.Field{"proxy-status", p.name}
@@ -95,7 +94,7 @@ func (p *Proxy) proxyStatus(token string) message.Field {
 	return message.Field{"proxy-status", p.name + "; error=" + token}
 }
 
-// sendPage answers with the route's page; false where there is none.
+// sendPage sends the route's error page, and reports whether there is one.
 func (x *Exchange) sendPage(status int, token string, more ...message.Field) bool {
 	page, ok := x.r.Route.OutagePage(status)
 	if !ok {

@@ -16,8 +16,8 @@ func (x *Exchange) copyEvents(drain context.Context, resp *http.Response, coded 
 	x.flush()
 	var err error
 	if coded || x.r.Method != http.MethodGet || resp.ContentLength >= 0 {
-		// The ends of events cannot be seen, or the client would take an early end for the
-		// real one. A drain treats these like any other response.
+		// Event boundaries are invisible, or the client would mistake an early close for the end. A drain
+		// treats these like any other response.
 		err = relay.Copy(unbuffered{x}, resp.Body)
 	} else {
 		err = relay.CopyEvents(drain, unbuffered{x}, resp.Body)

@@ -27,11 +27,11 @@ type sharedHeader struct {
 	variant string // of the request that opened the stream
 }
 
-// variantOf returns a request's values of the fields that the stream varies by.
+// variantOf returns r's values of the headers that the stream varies by.
 func (h *sharedHeader) variantOf(r *message.Request) string {
 	var b []byte
 	for _, name := range h.vary {
-		if name != message.AcceptEncoding && name != lastEventID { // the edge chooses these
+		if name != message.AcceptEncoding && name != lastEventID { // edge chooses these
 			b = cachekey.AppendHeader(append(append(b, '\n'), name...), r, name)
 		}
 	}
@@ -54,7 +54,7 @@ func (x *Exchange) mayShareEvents() bool {
 type unshared struct {
 	Response
 	why    string
-	claim  func() bool // reports false if the response has been closed because nobody took it
+	claim  func() bool // reports false if the response was closed unclaimed
 	cancel context.CancelFunc
 }
 
@@ -64,7 +64,7 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 	fetchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	unlink := context.AfterFunc(ctx, cancel)
 	release := func() { unlink(); cancel() }
-	out := p.outgoing(fetchCtx, r, false)
+	out := p.newRequest(fetchCtx, r, false)
 	out.fields = message.Set(message.Drop(out.fields, lastEventID), message.AcceptEncoding, "identity")
 	if lastID != "" {
 		out.fields = append(out.fields, message.Field{lastEventID, lastID})
@@ -110,7 +110,7 @@ func (b releasingBody) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// subscription is a client's part in the shared stream that fits its request.
+// subscription connects a client to the shared stream that matches its request.
 type subscription struct {
 	*relay.Subscriber[sharedHeader]
 	x      *Exchange
@@ -194,7 +194,7 @@ func (x *Exchange) ShareEvents(key string, fwd message.Fwd) bool {
 	if err != nil {
 		return s.sendUnshared(fwd)
 	}
-	defer func() { _ = body.Close() }() // read to its end, or given up
+	defer func() { _ = body.Close() }()
 	if s.Subscriber == nil {
 		s.join(key) // at the limit of streams, the client stays on its own
 	}
@@ -231,7 +231,7 @@ func (s *subscription) sendUnshared(fwd message.Fwd) bool {
 func (s *subscription) send(fwd message.Fwd, header *sharedHeader, own io.ReadCloser) {
 	x := s.x
 	x.r.Outcome = message.Outcome{Fwd: fwd, Collapsed: own == nil, Detail: "shared-events"}
-	drain, ok := x.beginLasting(relay.Events)
+	drain, ok := x.beginLongLived(relay.Events)
 	if !ok {
 		return
 	}

@@ -24,8 +24,8 @@ type Exchange struct {
 	scratch scratch
 	onEarly func(int, []message.Field) // hint, bound once
 
-	hints sync.Mutex // guards over: a 1xx may arrive on another goroutine
-	over  bool       // the final response has arrived
+	earlyMu sync.Mutex // guards final: a 1xx may arrive on another goroutine
+	final   bool       // the final response has arrived
 }
 
 // Reset prepares x for a request. hr supplies the context and the body.
@@ -43,9 +43,8 @@ func (x *Exchange) Reusable() bool { return x.scratch.origin != nil }
 // Poison overwrites the memory that the next request will reuse; see package poison.
 func (x *Exchange) Poison() { poison.Fields(x.scratch.fields) }
 
-// Handler returns the function that serves r if r is no ordinary HTTP request, and so has no
-// effect on a cache: a loop, an Upgrade or a gRPC call. Otherwise it returns nil. why is a
-// Cache-Status token.
+// Handler returns the function that serves a loop, an Upgrade or a gRPC call, none of which involve the
+// cache. For other requests it returns nil. why is a Cache-Status token.
 func (p *Proxy) Handler(r *message.Request) (serve func(*Exchange), why string) {
 	protocol, upgrade := r.Field("upgrade")
 	switch {
@@ -62,16 +61,16 @@ func (p *Proxy) Handler(r *message.Request) (serve func(*Exchange), why string) 
 // Forward sends the client's request as it is, with its body and conditions, and tries the
 // fallbacks if the origin fails. The caller continues with Relay or FailFetch.
 func (x *Exchange) Forward() (Response, error) {
-	out := x.ownRequest()
+	out := x.passRequest()
 	if x.r.HasBody {
 		// A response may begin before the request has ended; not every engine supports that.
 		_ = http.NewResponseController(x.w).EnableFullDuplex()
 	}
 	resp, err := x.proxy.fetch(x.r, &out)
 	other := x.proxy.fallBack(x.hr.Context(), x.r, out.origin, true, out.early, resp.Response, err)
-	x.hints.Lock()
-	x.over = true
-	x.hints.Unlock()
+	x.earlyMu.Lock()
+	x.final = true
+	x.earlyMu.Unlock()
 	if other != nil {
 		x.r.Outcome.Detail = DetailFallback
 		return *other, nil
@@ -79,11 +78,11 @@ func (x *Exchange) Forward() (Response, error) {
 	return resp, err
 }
 
-// hint relays a 1xx response while the final one is waited for.
+// hint relays a 1xx response unless the final one has arrived.
 func (x *Exchange) hint(status int, fields []message.Field) {
-	x.hints.Lock()
-	defer x.hints.Unlock()
-	if !x.over {
+	x.earlyMu.Lock()
+	defer x.earlyMu.Unlock()
+	if !x.final {
 		x.Early(status, fields)
 	}
 }
@@ -113,12 +112,12 @@ func (x *Exchange) Early(status int, fields []message.Field) {
 	}
 }
 
-// Relay sends an origin's response on, streaming. It closes the body.
+// Relay streams an origin's response to the client and closes the body.
 func (x *Exchange) Relay(got *Response) {
 	resp, fields := x.proxy.WithPage(x.r, got.Response, got.Fields)
-	defer func() { _ = resp.Body.Close() }() // the body has been read or given up
-	kind := x.lastingKind(resp, fields)
-	drain, ok := x.beginLasting(kind)
+	defer func() { _ = resp.Body.Close() }()
+	kind := x.longLivedKind(resp, fields)
+	drain, ok := x.beginLongLived(kind)
 	if !ok {
 		return
 	}
@@ -127,16 +126,16 @@ func (x *Exchange) Relay(got *Response) {
 	}
 	x.setAffinityCookie(got.Response)
 	_, coded := message.Get(fields, "content-encoding")
-	coding := x.passingCoding(resp, fields)
+	coding := x.onTheFlyCoding(resp, fields)
 	if coding >= 0 && x.r.Method != http.MethodHead {
 		defer x.proxy.stats.Passing.Add(-1)
-		if x.proxy.stats.Passing.Add(1) > passingMax {
+		if x.proxy.stats.Passing.Add(1) > onTheFlyMax {
 			x.proxy.stats.PassingRefused.Add(1)
 			coding = -1
 		}
 	}
 	if coding >= 0 {
-		fields = codedFields(x.r, fields, coding)
+		fields = compressedHeaders(x.r, fields, coding)
 	} else if length := resp.ContentLength; length >= 0 && !message.HasNoBody(resp.StatusCode) && (length > 0 || got.HasLength) {
 		if len(resp.Trailer) == 0 || x.r.Proto != message.HTTP1 {
 			fields = append(fields, message.Field{"content-length", x.r.Number(length)})
@@ -144,7 +143,7 @@ func (x *Exchange) Relay(got *Response) {
 	}
 	if tag, _ := message.Get(fields, "etag"); tag != "" && resp.StatusCode == http.StatusNotModified {
 		conditions := policy.ParseConditions(x.r.Fields)
-		if known := conditions.ClientETag(tag); known != "" { // the origin has been sent its own
+		if known := conditions.ClientETag(tag); known != "" { // the origin saw the ETag without edge's suffix
 			fields = message.Set(fields, "etag", known)
 		}
 	}
@@ -163,7 +162,7 @@ func (x *Exchange) Relay(got *Response) {
 	case kind == relay.GRPC:
 		x.copyMessages(drain, resp)
 	case coding >= 0:
-		x.copyCoded(resp, coding)
+		x.copyCompressed(resp, coding)
 	case kind == relay.Stream:
 		x.copyUnbuffered(resp)
 	default:

@@ -1,9 +1,8 @@
 package proxy
 
-// fallback.go replaces an origin's failure or error response with the answer of another
-// origin or with a page. A 4xx is replaced within forward, so the result is cached like any
-// response. Failures and 5xx are replaced only if nothing stale may be sent, and the result
-// is not stored.
+// fallback.go replaces an origin's failure or error response with another origin's response. A 4xx is
+// replaced within forward, so the result is cached as usual. Failures and 5xx are replaced only if no
+// stale response may be sent, and the result is not stored.
 
 import (
 	"context"
@@ -41,11 +40,10 @@ func (q *originRequest) withoutScratch() {
 	}
 }
 
-// forwardChain is forward for a route with fallbacks. It leaves the origin that was asked
-// last in q.origin.
+// forwardChain is forward for a route with fallbacks. It sets q.origin to the last origin tried.
 func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field, error) {
 	rt := q.route
-	turnTo := func(origin string) {
+	switchTo := func(origin string) {
 		q.origin, q.target = origin, rt.TargetAt(origin, q.clientTarget)
 		q.restoreGraphQL()
 	}
@@ -55,7 +53,7 @@ func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field,
 			return (p.readOnly == nil || !p.readOnly(origin)) && rt.StatusAt(origin) == 0
 		})
 		if i >= 0 && q.origin == rt.Origin && rt.FallsBack(http.StatusNotFound) {
-			turnTo(rt.Fallbacks[i])
+			switchTo(rt.Fallbacks[i])
 		}
 		return p.forwardOnce(q)
 	}
@@ -69,7 +67,7 @@ func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field,
 		}
 		skipped.Add(fields)
 		discard(resp)
-		turnTo(next)
+		switchTo(next)
 	}
 }
 
@@ -95,22 +93,23 @@ func (p *Proxy) forwardWithStatus(q *originRequest) (*http.Response, []message.F
 	return resp, fields, nil
 }
 
-// failing says whether a fetch brought no answer, or a 5xx that the route falls back on.
-func failing(rt *route.Route, resp *http.Response, err error) bool {
+// needsFallback reports whether a fetch got no response, or a 5xx that triggers the route's fallback.
+func needsFallback(rt *route.Route, resp *http.Response, err error) bool {
 	return err != nil || resp.StatusCode >= 500 && rt.FallsBack(resp.StatusCode)
 }
 
-// tryFallbacks returns the first answer of the origins after the failed one, and who gave it.
+// tryFallbacks tries the origins after the failed one. It returns the first usable response and its
+// origin.
 func (p *Proxy) tryFallbacks(ctx context.Context, r *message.Request, failed string, asIs bool, early func(int, []message.Field)) (*http.Response, []message.Field, string) {
 	for next := r.Route.NextAfterFailure(failed); next != "" && ctx.Err() == nil; {
-		out := p.outgoingTo(ctx, r, asIs, next)
+		out := p.newRequestTo(ctx, r, asIs, next)
 		out.early = early
 		resp, fields, err := p.forward(&out)
-		if err == nil && out.errorPage || !failing(r.Route, resp, err) {
+		if err == nil && out.errorPage || !needsFallback(r.Route, resp, err) {
 			return resp, fields, out.origin
 		}
 		if err == nil {
-			_ = resp.Body.Close() // nothing in it is wanted
+			_ = resp.Body.Close()
 			err = errors.New("status " + strconv.Itoa(resp.StatusCode))
 		}
 		p.stats.FallbackErrors.Add(1)
@@ -131,7 +130,7 @@ func (p *Proxy) FallBackShared(ctx context.Context, r *message.Request, origin s
 }
 
 func (p *Proxy) fallBack(ctx context.Context, r *message.Request, origin string, asIs bool, early func(int, []message.Field), resp *http.Response, err error) *Response {
-	if !failing(r.Route, resp, err) || r.HasBody || r.Method != http.MethodGet && r.Method != http.MethodHead {
+	if !needsFallback(r.Route, resp, err) || r.HasBody || r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return nil
 	}
 	sent := time.Now()
@@ -154,8 +153,7 @@ func (p *Proxy) fallBack(ctx context.Context, r *message.Request, origin string,
 	return &got
 }
 
-// DetailFallback is what Cache-Status says of answers of another origin, detailPage
-// of the route's page.
+// Cache-Status details for a fallback's response and for an error page.
 const (
 	DetailFallback = "fallback"
 	detailPage     = "error-page"

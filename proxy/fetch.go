@@ -37,7 +37,7 @@ var ErrSuperseded = errors.New("proxy: the response came from elsewhere first")
 // responses. origin is the last origin that was tried, also after an error.
 func (p *Proxy) FetchShared(ctx context.Context, r *message.Request, conditions []message.Field, early func(int, []message.Field)) (resp *Response, origin string, err error) {
 	m := fetchScratches.Get().(*fetchScratch)
-	out := p.outgoingIn(ctx, r, false, r.Route.Origin, m)
+	out := p.newRequestIn(ctx, r, false, r.Route.Origin, m)
 	out.early, out.scratch = early, &m.origin
 	for _, f := range conditions {
 		out.fields = message.Set(out.fields, f.Name, f.Value)
@@ -72,8 +72,7 @@ func (p *Proxy) fetch(r *message.Request, q *originRequest) (Response, error) {
 	return p.Receive(r, resp, fields, sent), nil
 }
 
-// forward sends a request and returns the response, and its fields as a list that is the
-// caller's.
+// forward sends a request and returns the response. The caller owns the header list.
 func (p *Proxy) forward(q *originRequest) (*http.Response, []message.Field, error) {
 	q.restoreGraphQL()
 	if q.replacements != nil {
@@ -103,8 +102,8 @@ func (p *Proxy) forwardOnce(q *originRequest) (*http.Response, []message.Field, 
 	return resp, fields, err
 }
 
-// isMislabelledPart reports whether a 200 has only the range that was asked for, as some
-// S3 servers answer. It must not be stored as the whole body.
+// isMislabelledPart reports whether a 200 contains only the requested range, as with some S3 servers. It
+// must not be stored as the whole body.
 func isMislabelledPart(q *originRequest, resp *http.Response, fields []message.Field) bool {
 	if _, ranged := message.Get(q.fields, "range"); !ranged || resp.StatusCode != http.StatusOK {
 		return false
@@ -123,7 +122,7 @@ func (p *Proxy) Receive(r *message.Request, resp *http.Response, fields []messag
 		fields = message.Without(fields, "set-cookie")
 	}
 	if rt.HSTS != "" {
-		fields = message.Without(fields, "strict-transport-security") // the engines say ours
+		fields = message.Without(fields, "strict-transport-security") // the server adds the route's value
 	}
 	got := Response{Response: resp, Received: policy.Receive(rt, resp.StatusCode, fields, sent, now)}
 	got.HasLength, got.Local = sized, p.IsLocal(rt.Origin)
@@ -144,8 +143,8 @@ func dropEchoedID(r *message.Request, fields []message.Field) []message.Field {
 	return fields
 }
 
-// responseFields leaves in a list what goes on: end to end, without what we write
-// ourselves (Age, Content-Length, Date where missing, Via). The list is used again.
+// responseFields removes hop-by-hop and framing headers, adds Via and a missing Date, and sorts the list,
+// all in place.
 func (p *Proxy) responseFields(resp *http.Response, fields []message.Field, now time.Time) []message.Field {
 	connection, dated := message.ConnectionNames(fields), false
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool {
@@ -166,7 +165,7 @@ func (p *Proxy) responseFields(resp *http.Response, fields []message.Field, now 
 	return fields
 }
 
-// scratch is the memory that one request to an origin leaves for the next.
+// scratch is memory that consecutive origin requests reuse.
 type scratch struct {
 	fields []message.Field
 	origin any // see Origin
@@ -181,9 +180,9 @@ type fetchScratch struct {
 
 var fetchScratches = sync.Pool{New: func() any { return new(fetchScratch) }}
 
-// FetchUncached asks the origin of a routed GET, without using the store.
+// FetchUncached sends a routed GET to its origin, bypassing the cache.
 func (p *Proxy) FetchUncached(ctx context.Context, r *message.Request) (*http.Response, error) {
-	out := p.outgoing(ctx, r, true)
+	out := p.newRequest(ctx, r, true)
 	resp, fields, err := p.forward(&out)
 	if err != nil {
 		return nil, err

@@ -18,8 +18,8 @@ func (x *Exchange) grpc() {
 	if x.r.Route.Bypass {
 		x.r.Outcome.Fwd = message.FwdBypass
 	}
-	x.r.Outcome.SetGRPC(relay.Canceled) // unless it gets to an end
-	out := x.ownRequest()
+	x.r.Outcome.SetGRPC(relay.Canceled) // unless it completes
+	out := x.passRequest()
 	out.early = nil
 	value, _ := x.r.Field("grpc-timeout")
 	if timeout, ok := relay.ParseTimeout(value); ok {
@@ -33,7 +33,7 @@ func (x *Exchange) grpc() {
 		x.failGRPC(x.grpcStatus(err), ErrorType(err))
 		return
 	}
-	if x.lastingKind(got.Response, got.Fields) != relay.GRPC { // trailers-only, or not gRPC
+	if x.longLivedKind(got.Response, got.Fields) != relay.GRPC { // trailers-only, or not gRPC
 		status, _ := message.Get(got.Fields, "grpc-status")
 		x.r.Outcome.SetGRPC(relay.ParseCode(status))
 	}
@@ -79,7 +79,7 @@ func (x *Exchange) grpcStatus(err error) *relay.Status {
 	return &relay.Status{Code: relay.CodeOf(status), Message: "the call to the origin failed: " + token}
 }
 
-// failGRPC answers with a trailers-only response. token is the error type of Proxy-Status.
+// failGRPC sends a trailers-only response. token is the error type for Proxy-Status.
 func (x *Exchange) failGRPC(status *relay.Status, token string) {
 	x.r.Outcome.SetGRPC(status.Code)
 	x.WriteHeader(http.StatusOK, append(status.Trailers(),

@@ -10,9 +10,9 @@ import (
 	"edgecdn/relay"
 )
 
-// beginLasting makes the exchange a lasting one, unless kind is 0. Where the limit is
-// reached it answers 503 and reports false.
-func (x *Exchange) beginLasting(kind relay.Kind) (drain context.Context, ok bool) {
+// beginLongLived registers a long-lived connection, unless kind is 0. At the limit it sends a 503 and
+// reports false.
+func (x *Exchange) beginLongLived(kind relay.Kind) (drain context.Context, ok bool) {
 	if kind == 0 || x.r.Server == nil {
 		return context.Background(), true
 	}
@@ -27,8 +27,8 @@ func (x *Exchange) beginLasting(kind relay.Kind) (drain context.Context, ok bool
 	return drain, true
 }
 
-// lastingKind returns the kind of exchange that a response begins.
-func (x *Exchange) lastingKind(resp *http.Response, fields []message.Field) relay.Kind {
+// longLivedKind returns the kind of long-lived connection that a response starts, or 0.
+func (x *Exchange) longLivedKind(resp *http.Response, fields []message.Field) relay.Kind {
 	if x.r.Method == http.MethodHead || resp.Body == http.NoBody {
 		return 0
 	}
@@ -42,7 +42,7 @@ func (x *Exchange) lastingKind(resp *http.Response, fields []message.Field) rela
 	return relay.KindOf(resp.StatusCode, contentType, x.r.IsGRPC())
 }
 
-// unbuffered sends each write to the client at once.
+// unbuffered flushes after each write.
 type unbuffered struct{ x *Exchange }
 
 func (u unbuffered) Write(p []byte) (int, error) {
@@ -59,7 +59,7 @@ func (u unbuffered) Write(p []byte) (int, error) {
 // IsLongLived reports whether a response begins an exchange that may stay open indefinitely,
 // and whether that is a message stream.
 func (x *Exchange) IsLongLived(resp *Response) (longLived, stream bool) {
-	kind := x.lastingKind(resp.Response, resp.Fields)
+	kind := x.longLivedKind(resp.Response, resp.Fields)
 	return kind != 0, kind == relay.Stream
 }
 

@@ -41,12 +41,12 @@ type Config struct {
 // Stats counts what the proxy has done. All fields may be read at any time.
 type Stats struct {
 	FetchErrors    atomic.Uint64 // fetches without a response header
-	Fallbacks      atomic.Uint64 // answered by the route's other origin
-	FallbackErrors atomic.Uint64 // times that it failed, too
+	Fallbacks      atomic.Uint64 // responses from a fallback origin
+	FallbackErrors atomic.Uint64 // failures of a fallback origin
 	Pages          atomic.Uint64 // error pages sent
-	Loops          atomic.Uint64 // requests refused because they came through here before
+	Loops          atomic.Uint64 // requests refused as forwarding loops
 	ClientsDropped atomic.Uint64 // clients that went away before their response ended
-	Passing        atomic.Int64  // bodies being encoded while they pass
+	Passing        atomic.Int64  // bodies being compressed on the fly
 	SharedEvents   relay.HubStats
 	PassingRefused atomic.Uint64 // bodies sent uncompressed because Passing was at its limit
 }
@@ -101,21 +101,19 @@ func (p *Proxy) IsUnframed(resp *http.Response) bool { return p.unframed != nil 
 // LoopField returns the CDN-Loop header that Looped recognises.
 func (p *Proxy) LoopField() message.Field { return message.Field{"cdn-loop", p.loopID} }
 
-// Origin sends requests to the configured origins. fields are those of the request, names
-// in lower case; those of the response come back in the same form, as a list that is the
-// caller's. Of r neither header nor URL are looked at, and the response has no header.
-// keyed says that a request with an Idempotency-Key may be sent again, whatever its
-// method. early gets 1xx responses but 100 and 101, whose fields are its own during the
-// call only; it may be nil.
+// Origin sends requests to the configured origins.
 //
-// scratch, which may be nil, keeps the origin's state of a request for the next one that
-// comes with it, by when nobody looks at this one's response any more. It holds something
-// once that response is over and the origin knows nothing of the request any longer.
+// Forward uses target and fields instead of r.URL and r.Header. It returns the response headers as a list
+// that the caller owns. keyed allows retrying any method if the request has an Idempotency-Key. early, if
+// not nil, receives 1xx responses except 100 and 101; their headers are valid only during the call.
+//
+// scratch, if not nil, holds memory for reuse. *scratch is non-nil once the response has ended and the
+// Origin has released the request. Passing it again invalidates the previous response.
 type Origin interface {
 	Forward(r *http.Request, origin, target string, fields []message.Field, keyed bool, early func(status int, fields []message.Field), scratch *any) (*http.Response, []message.Field, error)
 }
 
-// Looped says whether the request came through this cache before (RFC 8586).
+// Looped reports whether the request has already passed through this node (RFC 8586).
 func (p *Proxy) Looped(r *message.Request) bool {
 	for _, f := range r.Fields {
 		if f.Name == "cdn-loop" && strings.Contains(f.Value, p.loopToken) {

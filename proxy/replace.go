@@ -1,6 +1,6 @@
 package proxy
 
-// replace.go replaces texts in a body as it comes from the origin, so hits pay nothing for it.
+// replace.go replaces text in a body as it arrives from the origin, so hits pay nothing for it.
 
 import (
 	"io"
@@ -33,21 +33,21 @@ func (p *Proxy) forwardReplacing(q *originRequest) (*http.Response, []message.Fi
 	changed := *resp
 	changed.Body, changed.ContentLength, changed.Trailer = newReplacer(resp.Body, q.replacements), -1, nil
 	if !p.IsUnframed(resp) {
-		changed.TransferEncoding = []string{"chunked"} // its end is still certain
+		changed.TransferEncoding = []string{"chunked"} // truncation is still detectable
 	}
-	// Without validators no 304 can keep a body alive whose replacements have been changed.
+	// Drop the validators, so that a 304 cannot renew a body with outdated replacements.
 	return &changed, slices.DeleteFunc(fields, func(f message.Field) bool {
 		return compress.DescribesBytes(f.Name) || f.Name == "last-modified" || f.Name == "content-length"
 	}), nil
 }
 
-// replacer streams a body. It holds back only bytes that may be the start of a text.
+// replacer streams a body. It holds back only bytes that may start a match.
 type replacer struct {
 	io.ReadCloser
 	list   []route.Replacement // longest first
 	starts [256]bool
 	buffer [8 << 10]byte
-	in     []byte // read, and not yet looked at
+	in     []byte // read but not yet scanned
 	out    string // the rest of a replacement
 	err    error
 }

@@ -9,7 +9,7 @@ import (
 	"edgecdn/route"
 )
 
-// However a body is cut into reads, the result is that of strings.Replacer, and an error stays one.
+// For any read sizes, the result equals that of strings.Replacer, and errors are preserved.
 func FuzzReplacer(f *testing.F) {
 	for _, seed := range []string{"", "aabcabxab", "xxa", strings.Repeat("abc-a", 4000)} {
 		f.Add(seed)

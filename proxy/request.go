@@ -1,7 +1,7 @@
 package proxy
 
-// request.go builds the request that an origin receives. Hop-by-hop headers end here, and only
-// edge says who the client is.
+// request.go builds the request that an origin receives. It drops hop-by-hop headers and the client's
+// claims about its identity.
 
 import (
 	"bytes"
@@ -22,8 +22,8 @@ import (
 	"edgecdn/route"
 )
 
-// untrusted request fields would let a client choose what the origin believes of
-// it without being part of the key; they never pass.
+// untrusted reports whether a header would let a client influence the origin without changing the cache
+// key. Such headers are dropped.
 func untrusted(name string) bool {
 	switch name {
 	case "forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "x-original-url", "x-original-host",
@@ -35,8 +35,7 @@ func untrusted(name string) bool {
 	return strings.HasPrefix(name, "x-forwarded-")
 }
 
-// identifiesClient: fields that say who asks, which is ours alone to say, or that no client
-// has a say in whatever the route does.
+// identifiesClient reports whether an untrusted header is dropped even if it is in the cache key.
 func identifiesClient(name string) bool {
 	switch name {
 	case "forwarded", "x-forwarded-for", "x-forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "x-cluster-client-ip",
@@ -46,19 +45,19 @@ func identifiesClient(name string) bool {
 	return false
 }
 
-// passesInKey says whether a field that is untrusted passes all the same: where the route's
-// key has it, nobody else is sent what the origin makes of it. A copied field is not the client's.
-func passesInKey(name string, r *message.Request) bool {
+// allowsUntrusted reports whether an untrusted header is forwarded anyway: either it is in the cache key, so
+// it affects no other client, or it comes from forward authentication.
+func allowsUntrusted(name string, r *message.Request) bool {
 	return slices.Contains(r.Route.Key.Headers, name) && !identifiesClient(name) || r.Route.IsCopied(name)
 }
 
 var separators = strings.NewReplacer("_", "-", ".", "-")
 
-// isAlias reports whether a client's header is another spelling (see SameName) of one that
+// isAlias reports whether a client's header is another spelling (see route.SameHeaderName) of one that
 // edge drops, sets or removes.
 func isAlias(name string, r *message.Request, asIs bool) bool {
 	rt := r.Route
-	other := func(own string) bool { return own != name && message.SameName(own, name) }
+	other := func(own string) bool { return own != name && route.SameHeaderName(own, name) }
 	alias := slices.ContainsFunc(rt.Request.Remove, other) ||
 		slices.ContainsFunc(rt.RequestEdits(), func(e route.Edit) bool { return e.Replaces && other(e.Name) })
 	if plain := separators.Replace(name); plain != name {
@@ -72,7 +71,7 @@ func isAlias(name string, r *message.Request, asIs bool) bool {
 	return alias && !rt.IsCopied(name)
 }
 
-// writtenByEdge are request fields that we write ourselves or that framing decides.
+// writtenByEdge reports whether edge or the message framing determines a request header.
 func writtenByEdge(name string) bool {
 	switch name {
 	case "host", "content-length", "expect", "trailer", "via", "cdn-loop", "max-forwards":
@@ -83,7 +82,7 @@ func writtenByEdge(name string) bool {
 
 // originRequest is a request on its way to an origin.
 type originRequest struct {
-	request        *http.Request // all but header and target
+	request        *http.Request // everything except headers and target
 	origin, target string
 	route          *route.Route
 	clientTarget   string // before the rewrite
@@ -91,25 +90,25 @@ type originRequest struct {
 	replacements   []route.Replacement
 	fields         []message.Field
 	keyed          bool                                     // Idempotency-Key is trusted
-	early          func(status int, fields []message.Field) // of 1xx but 100 and 101; may be nil
-	scratch        *any                                     // of Origin.Forward; may be nil
+	early          func(status int, fields []message.Field) // see Origin
+	scratch        *any                                     // see Origin
 	graphQL        *message.GraphQLQuery                    // may be nil
 }
 
-// outgoing makes the request for the origin: asIs for a client's own, with its
-// conditions; else for the store, whose answer must fit all with the same key.
-func (p *Proxy) outgoing(ctx context.Context, r *message.Request, asIs bool) originRequest {
-	return p.outgoingTo(ctx, r, asIs, r.Route.Origin)
+// newRequest builds the origin request. With asIs it is the client's own, including its conditions.
+// Otherwise it is a shared fetch, whose response must suit all clients with the same key.
+func (p *Proxy) newRequest(ctx context.Context, r *message.Request, asIs bool) originRequest {
+	return p.newRequestTo(ctx, r, asIs, r.Route.Origin)
 }
 
-// outgoingTo is outgoing for an origin of that name.
-func (p *Proxy) outgoingTo(ctx context.Context, r *message.Request, asIs bool, origin string) originRequest {
-	return p.outgoingIn(ctx, r, asIs, origin, new(fetchScratch))
+// newRequestTo is newRequest for the named origin.
+func (p *Proxy) newRequestTo(ctx context.Context, r *message.Request, asIs bool, origin string) originRequest {
+	return p.newRequestIn(ctx, r, asIs, origin, new(fetchScratch))
 }
 
-// outgoingIn is outgoingTo in the given memory.
-func (p *Proxy) outgoingIn(ctx context.Context, r *message.Request, asIs bool, origin string, m *fetchScratch) originRequest {
-	q := p.outgoingOf(r, asIs, origin, &m.scratch)
+// newRequestIn is newRequestTo in the given memory.
+func (p *Proxy) newRequestIn(ctx context.Context, r *message.Request, asIs bool, origin string, m *fetchScratch) originRequest {
+	q := p.newRequestHeader(r, asIs, origin, &m.scratch)
 	out := http.Request{Method: r.Method, Host: r.Host, ProtoMajor: 1, ProtoMinor: 1, Proto: "HTTP/1.1"}
 	if asIs {
 		out.Host = r.Authority
@@ -122,14 +121,14 @@ func (p *Proxy) outgoingIn(ctx context.Context, r *message.Request, asIs bool, o
 	return q
 }
 
-// outgoingOf makes all but the http.Request. The list of fields is in m.
-func (p *Proxy) outgoingOf(r *message.Request, asIs bool, origin string, m *scratch) originRequest {
+// newRequestHeader builds everything except the http.Request. The header list uses m.
+func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m *scratch) originRequest {
 	fields := m.fields[:0]
 	if cap(fields) < len(r.Fields)+8 {
 		fields = make([]message.Field, 0, len(r.Fields)+8)
 	}
 	for _, f := range r.Fields {
-		if message.IsHopByHop(f.Name) || untrusted(f.Name) && !passesInKey(f.Name, r) || writtenByEdge(f.Name) || !asIs && message.IsConditional(f.Name) ||
+		if message.IsHopByHop(f.Name) || untrusted(f.Name) && !allowsUntrusted(f.Name, r) || writtenByEdge(f.Name) || !asIs && message.IsConditional(f.Name) ||
 			strings.HasPrefix(f.Name, ":") || isAlias(f.Name, r, asIs) {
 			continue
 		}
@@ -156,7 +155,7 @@ func (p *Proxy) outgoingOf(r *message.Request, asIs bool, origin string, m *scra
 	if left, ok := forwardsLeft(r); ok {
 		fields = message.Set(fields, "max-forwards", left)
 	}
-	authority := r.Host // as in the key: another spelling must not get another answer stored
+	authority := r.Host // as in the key: another spelling must not change the stored response
 	if asIs {
 		authority = r.Authority
 	}
@@ -187,8 +186,8 @@ func forwardsLeft(r *message.Request) (string, bool) {
 	return strconv.FormatUint(n-1, 10), true
 }
 
-// appendForwarded says who asks and by whom. The client's own fields of these names
-// are in the list only where they are kept, and then ours are not. All values are cut from one piece.
+// appendForwarded adds Forwarded, X-Forwarded-*, Via and CDN-Loop, except those for which the client's own
+// header is forwarded. The values share one allocation.
 func (p *Proxy) appendForwarded(fields []message.Field, r *message.Request, authority string) []message.Field {
 	b := make([]byte, 0, 112)
 	value := func(from int) string { return message.View(b[from:]) }
@@ -217,15 +216,14 @@ func (p *Proxy) appendForwarded(fields []message.Field, r *message.Request, auth
 		loop = value(at)
 	}
 	for _, own := range [...]message.Field{{"x-forwarded-host", authority}, {"x-forwarded-proto", r.Scheme}} {
-		if _, ok := r.Field(own.Name); !ok || !passesInKey(own.Name, r) {
+		if _, ok := r.Field(own.Name); !ok || !allowsUntrusted(own.Name, r) {
 			fields = append(fields, own)
 		}
 	}
 	return append(fields, message.Field{"via", via}, message.Field{"cdn-loop", loop})
 }
 
-// quoteForwarded quotes a value that is not a token, as a host with a port
-// (RFC 7239 4).
+// quoteForwarded quotes a value that is not a token, such as a host with a port (RFC 7239 4).
 func quoteForwarded(s string) string { return string(appendQuoted(nil, s)) }
 
 func appendQuoted(b []byte, s string) []byte {
@@ -250,7 +248,7 @@ func (q *originRequest) restoreGraphQL() {
 		q.request = q.request.WithContext(q.request.Context())
 		q.request.Method, q.request.ContentLength, q.request.TransferEncoding = http.MethodPost, int64(len(g.Body)), nil
 		q.request.Body = io.NopCloser(bytes.NewReader(g.Body))
-		q.fields = message.DropConditions(q.fields) // a POST would be answered 412, not 304
+		q.fields = message.DropConditions(q.fields) // a POST would get 412, not 304
 	case strings.Contains(q.target, "?"):
 		q.target += "&" + g.Parameters
 	default:
@@ -258,14 +256,14 @@ func (q *originRequest) restoreGraphQL() {
 	}
 }
 
-// ownRequest is the client's request as it goes on, with its body.
-func (x *Exchange) ownRequest() originRequest {
-	out := x.proxy.outgoingOf(x.r, true, x.r.Route.Origin, &x.scratch)
+// passRequest builds the pass-through request, with the client's body.
+func (x *Exchange) passRequest() originRequest {
+	out := x.proxy.newRequestHeader(x.r, true, x.r.Route.Origin, &x.scratch)
 	x.hr.RemoteAddr = x.r.Addresses()
 	if contentType, _ := x.r.Field("content-type"); relay.IsGRPCType(contentType) {
 		out.fields = append(out.fields, message.Field{"te", "trailers"}) // servers check it before the method
 	}
-	out.request = x.hr // for all but its header
+	out.request = x.hr // its Header is ignored
 	if x.hr.Close || x.hr.Host != x.r.Authority {
 		out.request = x.hr.WithContext(x.hr.Context())
 		out.request.Close, out.request.Host = false, x.r.Authority

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// The Forwarded field cannot be broken out of.
+// No value can escape its quotes in Forwarded.
 func FuzzQuoteForwarded(f *testing.F) {
 	f.Add(`a.test:8443`)
 	f.Fuzz(func(t *testing.T, s string) {

@@ -15,7 +15,7 @@ import (
 // response, or an error, is written to w with Cache-Control: no-store, and ok is false.
 func (p *Proxy) Subrequest(ctx context.Context, w http.ResponseWriter, r *message.Request, path string, edit func([]message.Field) []message.Field) (fields []message.Field, ok bool) {
 	// With the origin's try list, a 403 would lead on to another page and become a 200.
-	out := p.outgoing(target.WithExact(ctx), r, true)
+	out := p.newRequest(target.WithExact(ctx), r, true)
 	out.request.Method, out.target, out.fields = http.MethodGet, path, edit(out.fields)
 	x := &Exchange{proxy: p, w: w, hr: out.request, r: r}
 	if p.Looped(r) {

@@ -1,8 +1,7 @@
 package proxy
 
-// websocket.go relays a WebSocket, or another protocol that the route allows.
-// The origin is asked over HTTP/1.1 (RFC 6455 4), whichever
-// version the client speaks.
+// websocket.go relays a WebSocket, or another Upgrade protocol that the route allows. The origin request
+// uses HTTP/1.1 (RFC 6455 4), whatever the client's version.
 
 import (
 	"context"
@@ -25,7 +24,7 @@ func (x *Exchange) upgrade() {
 	ctx, cancel := context.WithCancel(x.hr.Context())
 	defer cancel()
 	defer context.AfterFunc(x.proxy.background, cancel)()
-	out := x.proxy.outgoing(ctx, x.r, true)
+	out := x.proxy.newRequest(ctx, x.r, true)
 	out.fields = append(out.fields, message.Field{"connection", "Upgrade"}, message.Field{"upgrade", protocol})
 	key := ""
 	if x.r.Proto != message.HTTP1 { // the client has sent none (RFC 8441 5)
@@ -45,7 +44,7 @@ func (x *Exchange) upgrade() {
 	_, sized := message.Get(fields, "content-length")
 	fields = x.proxy.responseFields(resp, fields, time.Now())
 	switch {
-	case resp.StatusCode/100 == 2 && x.r.Proto != message.HTTP1: // the client would take it for an open socket
+	case resp.StatusCode/100 == 2 && x.r.Proto != message.HTTP1: // the client would mistake it for an open socket
 		x.Fail(http.StatusBadGateway, "http_upgrade_failed", "the origin did not switch protocols")
 	case resp.StatusCode != http.StatusSwitchingProtocols:
 		x.Relay(&Response{Response: resp, Received: policy.Received{Fields: fields, HasLength: sized}})
@@ -70,7 +69,7 @@ func newSocketKey() string {
 	return base64.StdEncoding.EncodeToString(nonce[:])
 }
 
-// socketAccept returns the Sec-WebSocket-Accept that answers a key (RFC 6455 4.2.2).
+// socketAccept returns the Sec-WebSocket-Accept for a key (RFC 6455 4.2.2).
 func socketAccept(key string) string {
 	sum := sha1.Sum([]byte(key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"))
 	return base64.StdEncoding.EncodeToString(sum[:])
@@ -82,7 +81,7 @@ func (x *Exchange) tunnel(ctx context.Context, origin io.ReadWriteCloser, fields
 	if protocol, _ := x.r.Field("upgrade"); isWebSocket(protocol) {
 		kind, copyBothWays = relay.WebSocket, relay.CopySocket
 	}
-	drain, ok := x.beginLasting(kind)
+	drain, ok := x.beginLongLived(kind)
 	if !ok {
 		return
 	}

@@ -12,8 +12,7 @@ import (
 	"edgecdn/message"
 )
 
-// WriteHeader writes the header of a response. What net/http would add by itself
-// is kept away: fields are sent as they stand.
+// WriteHeader writes a response header, suppressing the defaults that net/http would add.
 func (x *Exchange) WriteHeader(status int, fields []message.Field) {
 	if w, ok := x.w.(message.FieldWriter); ok && status >= 200 {
 		w.WriteFields(status, fields)
@@ -32,7 +31,7 @@ func (x *Exchange) WriteHeader(status int, fields []message.Field) {
 	x.w.WriteHeader(status)
 }
 
-// Write writes in pieces, so that a client is judged stalled by the piece.
+// Write sends body in chunks, so that the stall timeout applies to each chunk.
 func (x *Exchange) Write(body []byte) {
 	for len(body) > 0 {
 		n := min(len(body), buffers.Size)
@@ -43,16 +42,14 @@ func (x *Exchange) Write(body []byte) {
 	}
 }
 
-// Copy sends a body. When either side fails the client must see it: the
-// response is cut, never ended as if it were whole.
+// Copy sends a body. If either side fails, it aborts the response.
 func (x *Exchange) Copy(body io.Reader) {
 	if _, err := x.TryCopy(body); err != nil {
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// TryCopy sends a body as far as it can be read, and returns how much that was
-// and why it ended early.
+// TryCopy is Copy, but returns a read error and the number of bytes sent.
 func (x *Exchange) TryCopy(body io.Reader) (sent int64, err error) {
 	buffer := buffers.Get()
 	defer buffers.Put(buffer)
@@ -70,30 +67,30 @@ func (x *Exchange) TryCopy(body io.Reader) (sent int64, err error) {
 		if err != nil {
 			return sent, err
 		}
-		if n < len(buffer) { // no more for now: what is there must not wait
+		if n < len(buffer) { // the next read may block
 			x.flush()
 		}
 	}
 }
 
-// flush has the client get what was written.
 func (x *Exchange) flush() {
 	if err := http.NewResponseController(x.w).Flush(); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		x.ClientGone()
 	}
 }
 
-// ClientGone ends the handler of a client that is no longer there.
+// ClientGone counts a disconnected client and aborts the handler.
 func (x *Exchange) ClientGone() {
 	x.proxy.stats.ClientsDropped.Add(1)
 	panic(http.ErrAbortHandler)
 }
 
+// WriteTrailers sends trailers after the body.
 func (x *Exchange) WriteTrailers(trailers []message.Field) {
 	if len(trailers) == 0 {
 		return
 	}
-	// A small body must have gone out, in chunks: net/http gives it a length otherwise.
+	// Force chunked encoding: net/http would give a small buffered body a Content-Length.
 	x.flush()
 	h := x.w.Header()
 	for _, f := range trailers {

@@ -117,14 +117,9 @@ func (h *host) loadCredentials(given *Host) (problems error) {
 	return problems
 }
 
-// IsCopied reports whether only an authorising origin may set a field, named in lower
-// case. "_", "." and "-" count as the same, because CGI and PHP give them one variable.
+// IsCopied reports whether only forward authentication may set a header, in any spelling.
 func (r *Route) IsCopied(name string) bool {
-	return slices.ContainsFunc(r.Copied, func(copied string) bool {
-		return slices.EqualFunc([]byte(copied), []byte(name), func(a, b byte) bool {
-			return a == b || strings.IndexByte("-_.", a) >= 0 && strings.IndexByte("-_.", b) >= 0
-		})
-	})
+	return slices.ContainsFunc(r.Copied, func(copied string) bool { return SameHeaderName(copied, name) })
 }
 
 func validateCredentials(at string, a *Access, origin func(string) string, r reporter) {

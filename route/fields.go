@@ -265,3 +265,19 @@ func validateKey(at string, key *Key, r reporter) {
 	}
 	parameters(at+".query.deny", key.Query.Deny)
 }
+
+// SameHeaderName reports whether CGI, PHP and WSGI read two lower-case header names as one: they do
+// not distinguish "-", "_" and ".".
+func SameHeaderName(a, b string) bool {
+	if len(a) != len(b) {
+		return false
+	}
+	for i := range len(a) {
+		if a[i] != b[i] && !(isSeparator(a[i]) && isSeparator(b[i])) {
+			return false
+		}
+	}
+	return true
+}
+
+func isSeparator(c byte) bool { return c == '-' || c == '_' || c == '.' }

@@ -8,7 +8,6 @@ import (
 	"edgecdn/route"
 )
 
-// cookie is a cookie.
 type cookie struct{ name, value string }
 
 // keyedCookies appends the cookies that are in the key: the named ones, then those that match a
@@ -36,13 +35,12 @@ func keyedCookies(found []cookie, r *message.Request) []cookie {
 	return found
 }
 
-// OnlyKeyCookies says whether the origin gets no cookies on a fetch for the store but
-// those that are in the key.
+// OnlyKeyCookies reports whether a shared fetch sends only the cookies that are in the key.
 func OnlyKeyCookies(rt *route.Route) bool {
 	return rt.Key.Only != nil && *rt.Key.Only
 }
 
-// CookieHeader returns the cookies that are in the key as a field value, "" for none.
+// CookieHeader returns a Cookie value with the cookies that are in the key, or "".
 func CookieHeader(r *message.Request) string {
 	var pairs []string
 	for _, c := range keyedCookies(nil, r) {
@@ -53,8 +51,8 @@ func CookieHeader(r *message.Request) string {
 	return strings.Join(pairs, "; ")
 }
 
-// SendsUnkeyedCookies reports whether a fetch on behalf of all with r's key would carry a
-// cookie that the key does not have. Any such cookie may be a session.
+// SendsUnkeyedCookies reports whether a shared fetch for r would carry a cookie that is not in the key.
+// Any such cookie may be a session.
 func SendsUnkeyedCookies(r *message.Request) bool {
 	if OnlyKeyCookies(r.Route) || slices.Contains(r.Route.Key.Headers, "cookie") {
 		return false

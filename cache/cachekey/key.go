@@ -16,12 +16,11 @@ import (
 	"edgecdn/route"
 )
 
-// keyMax bounds the text of a key; requests over it are not cached.
-const keyMax = 16 << 10
+// targetBytesMax is the length of the longest cacheable target.
+const targetBytesMax = 16 << 10
 
-// Append appends the primary key of r: scheme, host and target as the route's
-// rules see them, then the configured fields and cookies, each on a line of its
-// own. Targets have no line breaks, so lines cannot be forged.
+// Append appends r's primary key: the URL, then one line for each other input, such as a configured header
+// or cookie. Targets have no line breaks, so lines cannot be forged.
 func Append(b []byte, r *message.Request) []byte {
 	b = AppendURL(b, r)
 	if r.Route.RulesKey != "" {
@@ -60,19 +59,18 @@ func Append(b []byte, r *message.Request) []byte {
 // AppendURL appends the part of the key that a purge by URL names.
 func AppendURL(b []byte, r *message.Request) []byte {
 	b = append(append(b, r.Scheme...), "://"...)
-	if hosted := r.Route.Key.Host; hosted == nil || *hosted {
+	if keyHasHost := r.Route.Key.Host; keyHasHost == nil || *keyHasHost {
 		b = append(b, r.Host...)
 	} else {
-		// No host of a request begins so: what one host has had for itself is not what
-		// all share when the rule changes.
+		// No request host starts with "*", so one host's responses do not become shared when key.host
+		// changes.
 		b = append(append(b, '*'), r.Route.Host...)
 	}
 	return AppendTarget(b, r)
 }
 
-// AppendTarget appends the target as the key has it, which is what the origin is asked
-// for on behalf of all with the same key: in canonical form, with the parameters that
-// count.
+// AppendTarget appends the canonical target with only the query parameters that are in the key. A shared
+// fetch requests this target.
 func AppendTarget(b []byte, r *message.Request) []byte {
 	path, query := message.SplitTarget(r.Target)
 	at := len(b)
@@ -90,24 +88,23 @@ func AppendTarget(b []byte, r *message.Request) []byte {
 
 func appendLine(b []byte, name string) []byte { return append(append(append(b, '\n'), name...), ':') }
 
-// appendValues appends all values of a field, white space trimmed, joined as a
-// list (RFC 9110 5.3): several lines and one with all of it are the same. Absent
-// and empty differ (RFC 9111 4.1).
+// appendValues appends a header's trimmed values as one list, so that several lines equal one joined line
+// (RFC 9110 5.3). Absent and empty differ (RFC 9111 4.1).
 func appendValues(b []byte, fields []message.Field, name string) []byte {
 	before := "="
 	for i := range fields {
 		if fields[i].Name == name {
 			b = append(append(b, before...), strings.Trim(fields[i].Value, " \t")...)
 			before = ", "
-		} else if message.SameName(fields[i].Name, name) { // some origins read it as this header, others do not
+		} else if route.SameHeaderName(fields[i].Name, name) { // some origins read it as this header, others do not
 			b = append(append(appendLine(b, fields[i].Name), fields[i].Value...), '\n')
 		}
 	}
 	return b
 }
 
-// OmitsInput says whether a fetch for the store leaves out parameters or cookies of r.
-// What the origin answers to r itself is not what all with the same key may get then.
+// OmitsInput reports whether a shared fetch omits some of r's query parameters or cookies. If so, the
+// response to r itself must not be stored under r's key.
 func OmitsInput(r *message.Request) bool {
 	if query := r.Query(); len(r.Route.AppendQuery(nil, query)) != len(query) {
 		return true
@@ -115,10 +112,10 @@ func OmitsInput(r *message.Request) bool {
 	return OnlyKeyCookies(r.Route) && hasUnkeyedCookies(r)
 }
 
-// Possible says whether the target can be part of a key: no control characters,
-// no line breaks, of bounded length.
+// Possible reports whether r's target can be part of a key: a path of limited length without spaces or
+// control characters.
 func Possible(r *message.Request) bool {
-	if len(r.Target) > keyMax || r.Target == "" || r.Target[0] != '/' {
+	if len(r.Target) > targetBytesMax || r.Target == "" || r.Target[0] != '/' {
 		return false
 	}
 	for i := range len(r.Target) {
@@ -129,24 +126,24 @@ func Possible(r *message.Request) bool {
 	return true
 }
 
-// Host is the host that what is stored for r belongs to: its own, or one that
-// those who share the responses of a route have in common and no request can name.
+// Host returns the host that r's stored response belongs to: r.Host or the route's SharedHost.
 func Host(r *message.Request) string {
-	if hosted := r.Route.Key.Host; hosted == nil || *hosted {
+	if keyHasHost := r.Route.Key.Host; keyHasHost == nil || *keyHasHost {
 		return r.Host
 	}
 	return SharedHost(r.Route)
 }
 
+// SharedHost stands for all host names of a route with key.host: false. No request can name it.
 func SharedHost(r *route.Route) string { return "\n" + r.Host }
 
-// SplitsURL says whether requests for one URL may have different keys.
+// SplitsURL reports whether requests for one URL may have different keys.
 func SplitsURL(rt *route.Route) bool {
 	return len(rt.Key.Headers)+len(rt.Key.Cookies) > 0 || rt.Cookies.Any() || rt.KeyCountry || rt.GraphQL || rt.RulesSplitKeys()
 }
 
-// RulesChanged says whether what began to be fetched at an order was stored under other rules
-// for keys than r's, so that a purge by URL may have missed it.
+// RulesChanged reports whether r's key rules have changed since a fetch that began at order. If so, a
+// purge by URL may have missed that response.
 func RulesChanged(r *message.Request, order uint64) bool {
 	since := &r.Route.KeysSince
 	if order >= max(since.All, since.Queries) {

@@ -7,13 +7,12 @@ import (
 	"edgecdn/message"
 )
 
-// AppendVariant appends what makes a primary key a secondary one: the marker's
-// salt and the request's values of the fields that it names.
+// AppendVariant extends a primary key with the Vary marker's salt and r's values of the named headers.
 func AppendVariant(b []byte, r *message.Request, salt string, names []string) []byte {
 	b = append(append(b, "\nvary"...), salt...)
 	for _, name := range names {
 		if name == "cookie" && OnlyKeyCookies(r.Route) {
-			continue // the origin has seen those of the key alone
+			continue // the origin saw only cookies that are already in the key
 		}
 		b = appendLine(b, name)
 		if name == message.AcceptEncoding {
@@ -25,8 +24,8 @@ func AppendVariant(b []byte, r *message.Request, salt string, names []string) []
 	return b
 }
 
-// AppendHeader appends what a field says to whoever selects by it: where the
-// route lists values, the first of them that the client asks for.
+// AppendHeader appends a request header's value for a key. If the route lists values for the header, it
+// appends the first one that the client accepts.
 func AppendHeader(b []byte, r *message.Request, name string) []byte {
 	if (name == "host" || name == "x-forwarded-host") && r.Route.Key.Host != nil && !*r.Route.Key.Host {
 		b = append(append(b, r.Host...), ' ') // edge sends it, and the key does not have it
@@ -41,9 +40,8 @@ func AppendHeader(b []byte, r *message.Request, name string) []byte {
 	return b
 }
 
-// FirstListed returns the first of the listed values that the field asks for by
-// name, "" where it asks for none. What a wildcard takes is the origin's choice. A
-// language takes its narrower and its wider forms (RFC 4647 3.3.1, 3.4).
+// FirstListed returns the first listed value that the header accepts by name, or "". Wildcards leave the
+// choice to the origin. A language matches its narrower and wider forms (RFC 4647 3.3.1, 3.4).
 func FirstListed(fields []message.Field, name string, listed []string) string {
 	for _, value := range listed {
 		for i := range fields {
@@ -55,7 +53,7 @@ func FirstListed(fields []message.Field, name string, listed []string) string {
 				item, rest, _ = strings.Cut(rest, ",")
 				item, params, _ := strings.Cut(item, ";")
 				item = strings.Trim(item, " \t")
-				if matchesListed(name, item, value) && !refused(params) {
+				if matchesListed(name, item, value) && !hasZeroWeight(params) {
 					return value
 				}
 			}
@@ -71,13 +69,13 @@ func matchesListed(name, item, value string) bool {
 	return name == "accept-language" && (narrows(item, value) || narrows(value, item))
 }
 
-// narrows says whether a is a narrower form of b, as de-CH is of de.
+// narrows reports whether a is a narrower form of b, as de-CH is of de.
 func narrows(a, b string) bool {
 	return b != "" && len(a) > len(b) && a[len(b)] == '-' && strings.EqualFold(a[:len(b)], b)
 }
 
-// refused says whether parameters hold a weight of 0 (RFC 9110 12.4.2).
-func refused(params string) bool {
+// hasZeroWeight reports whether params contains q=0 (RFC 9110 12.4.2).
+func hasZeroWeight(params string) bool {
 	for params != "" {
 		var param string
 		param, params, _ = strings.Cut(params, ";")

@@ -13,7 +13,7 @@ import (
 func TestRecentJobs(t *testing.T) {
 	var m recentJobs
 	second := func(n int64) int64 { return (1_700_000_000 + n) * int64(time.Second) }
-	a, b := uint64(0xabcdef<<40|5), uint64(0x123456<<40|5) // in one place
+	a, b := uint64(0xabcdef<<40|5), uint64(0x123456<<40|5) // same slot
 	for i, step := range []struct {
 		hash uint64
 		at   int64
@@ -56,7 +56,7 @@ func FuzzDecoder(f *testing.F) {
 			return
 		}
 		defer d.Close()
-		if n, _ := io.Copy(io.Discard, d); n > decodedSpare+decodedRatio*int64(len(body)) {
+		if n, _ := io.Copy(io.Discard, d); n > decodedSlack+decodedRatio*int64(len(body)) {
 			t.Error(len(body), "bytes became", n)
 		}
 	})

@@ -15,21 +15,20 @@ import (
 )
 
 const (
-	// A body may become decodedRatio times as large as what was read of it and
-	// decodedSpare more, at most decodedMax in all. What goes beyond was made to, and
-	// is cut.
+	// Against decompression bombs, output is limited to decodedRatio times the input so far plus
+	// decodedSlack, and to decodedMax in total.
 	decodedRatio = 256
-	decodedSpare = 1 << 20
+	decodedSlack = 1 << 20
 	decodedMax   = 512 << 20
-	// decodedWindow is what a zstd body may ask its reader to remember (RFC 9659).
+	// decodedWindow is the largest accepted zstd window (RFC 9659).
 	decodedWindow = 8 << 20
 )
 
 // ErrExpands means that a body decompresses to more than the limits allow.
 var ErrExpands = errors.New("compress: the decompressed body exceeds the limit")
 
-// HasSignature tells by a body's first bytes what an origin labelled and did not
-// encode, which is common: such a body is sent as it is. br has no mark.
+// HasSignature reports whether a body starts with the coding's magic number; br has none. Origins often
+// label uncompressed bodies as compressed.
 func HasSignature(coding int, head []byte) bool {
 	switch route.Codings[coding] {
 	case "gzip":
@@ -40,7 +39,7 @@ func HasSignature(coding int, head []byte) bool {
 	return len(head) > 0
 }
 
-// Decoder reads the plain form of a body within the bounds.
+// Decoder decompresses a body within the limits.
 type Decoder struct {
 	in        countingReader
 	out       int64
@@ -78,7 +77,7 @@ func (d *Decoder) Close() error {
 
 func (d *Decoder) Read(p []byte) (int, error) {
 	n, err := d.plain.Read(p)
-	if d.out += int64(n); d.out > min(decodedMax, decodedSpare+decodedRatio*d.in.n) {
+	if d.out += int64(n); d.out > min(decodedMax, decodedSlack+decodedRatio*d.in.n) {
 		return 0, ErrExpands
 	}
 	return n, err

@@ -15,23 +15,22 @@ import (
 )
 
 const (
-	// QueueMax bounds the queue; what does not fit is asked for again later.
+	// QueueMax limits the queue. A later request adds a dropped job again.
 	QueueMax = 256
-	// gainShare of its bytes must be saved for a coded body to be kept.
-	gainShare = 10
-	// zstdWindow keeps within what clients must be able to undo (RFC 9659) and what
-	// one encoder may hold.
+	// Compression must save 1/savingDivisor of the size for the result to be stored.
+	savingDivisor = 10
+	// zstdWindow is within what clients must support (RFC 9659), and limits encoder memory.
 	zstdWindow = 1 << 20
 
 	brotliQuality = 5
 	gzipLevel     = 6
-	// Of br while a body passes, and the window of that and of zstd, as a power of two.
+	// On the fly: the br quality, and log2 of the br and zstd window.
 	passingQuality = 4
 	passingWindow  = 18
 )
 
-// BodyMax is the size over which bodies are not encoded: it bounds what one
-// costs, to the processor and to those behind it in the queue.
+// BodyMax is the largest stored body that is compressed. It limits one job's CPU time and the delay for
+// those behind it.
 const BodyMax = 8 << 20
 
 // ErrNoGain means that compression saves too little to be worth storing.
@@ -101,7 +100,7 @@ func newCodec(coding string, mode Mode) (c codec) {
 // Body compresses a whole body into w and returns the compressed size. It stops with ErrNoGain
 // as soon as the output is too large.
 func Body(ctx context.Context, w io.Writer, body *io.SectionReader, coding int) (int64, error) {
-	out := &gainWriter{to: w, max: body.Size() - body.Size()/gainShare - 1}
+	out := &gainWriter{to: w, max: body.Size() - body.Size()/savingDivisor - 1}
 	encoder := NewEncoder(out, coding, Stored)
 	defer encoder.Release()
 	buffer := buffers.Get()

@@ -1,10 +1,8 @@
 package compress
 
-// etag.go makes entity-tags for bodies that the edge has coded or decoded: the origin's, with
-// tagMark and the coding before its closing quote, such as "1-edge-br" for "1". They are
-// strong, so that an editor can save with one (If-Match compares strongly, RFC 9110 13.1.1),
-// and no range is ever one of a body with such a tag. The origin gets its own tag back.
-// A weak tag of the origin's holds for all codings as it is.
+// etag.go derives ETags for bodies that edge compresses or decompresses: "1" becomes "1-edge-br". They are
+// strong, so that editors can use them in If-Match (RFC 9110 13.1.1), but no range is served from such a
+// body. The origin receives its own ETag. A weak ETag is valid for all codings unchanged.
 
 import (
 	"cmp"
@@ -14,21 +12,20 @@ import (
 	"edgecdn/route"
 )
 
-const tagMark = "-edge-"
+const etagInfix = "-edge-"
 
-// identityCoding names a body that the edge has decoded.
+// identityCoding names a body that edge has decoded.
 const identityCoding = "identity"
 
-// IsDerivedETag says whether tag is that of a body that an edge has made of the one with the
-// origin's tag.
-func IsDerivedETag(tag, origins string) bool {
-	n := len(origins) - 1
-	return len(tag) > n+len(tagMark) && origins[0] == '"' && tag[:n] == origins[:n] && markedCoding(tag[n:])
+// IsDerivedETag reports whether edge derived tag from the origin's ETag.
+func IsDerivedETag(tag, originTag string) bool {
+	n := len(originTag) - 1
+	return len(tag) > n+len(etagInfix) && originTag[0] == '"' && tag[:n] == originTag[:n] && isDerivedSuffix(tag[n:])
 }
 
-// markedCoding says whether s is what the edge puts in the place of a closing quote.
-func markedCoding(s string) bool {
-	coding, marked := strings.CutPrefix(s, tagMark)
+// isDerivedSuffix reports whether s is the suffix of a derived ETag, including the closing quote.
+func isDerivedSuffix(s string) bool {
+	coding, marked := strings.CutPrefix(s, etagInfix)
 	coding, closed := strings.CutSuffix(coding, `"`)
 	if !marked || !closed {
 		return false
@@ -41,22 +38,21 @@ func markedCoding(s string) bool {
 	return coding == identityCoding
 }
 
-// OriginETags returns a list of entity-tags with the origin's in the place of those that an
-// edge has made of them.
+// OriginETags replaces the derived ETags in a list with the origin's.
 func OriginETags(list string) string {
-	if !strings.Contains(list, tagMark) {
+	if !strings.Contains(list, etagInfix) {
 		return list
 	}
 	var b strings.Builder
 	for {
-		at := strings.Index(list, tagMark)
+		at := strings.Index(list, etagInfix)
 		if at < 0 {
 			b.WriteString(list)
 			return b.String()
 		}
 		to := at + 1
-		marked := list[at:min(len(list), at+len(tagMark)+len(identityCoding)+1)]
-		if end := strings.IndexByte(marked, '"'); end >= 0 && markedCoding(marked[:end+1]) {
+		marked := list[at:min(len(list), at+len(etagInfix)+len(identityCoding)+1)]
+		if end := strings.IndexByte(marked, '"'); end >= 0 && isDerivedSuffix(marked[:end+1]) {
 			b.WriteString(list[:at])
 			to = at + end
 		} else {
@@ -72,5 +68,5 @@ func ETag(r *message.Request, tag, coding string) string {
 	if tag == "" || tag[0] != '"' {
 		return tag
 	}
-	return r.Join(tag[:len(tag)-1], tagMark, cmp.Or(coding, identityCoding), `"`)
+	return r.Join(tag[:len(tag)-1], etagInfix, cmp.Or(coding, identityCoding), `"`)
 }

@@ -16,21 +16,20 @@ import (
 // Set is a set of codings, bit i for route.Codings[i].
 type Set uint8
 
-// preferredOrder numbers the codings as we like them, for clients to whom they are
-// equal: br makes the least bytes, zstd is the cheapest to undo.
+// preferredOrder breaks ties between codings: br is smallest, zstd is fastest to decompress.
 var preferredOrder = [...]int{0, 2, 1}
 
-// Weights are what a client says of the codings, in thousandths; 0 is a refusal.
+// Weights are a client's qvalues for the codings, in thousandths. 0 means not acceptable.
 type Weights struct {
 	of       [len(route.Codings)]int16
-	identity int16 // unsaid where the client does not speak of it
+	identity int16 // may be unspecified
 }
 
-// unspecified is the weight of what a client does not name.
+// unspecified is the weight of a coding that the client does not list.
 const unspecified = -1
 
-// ParseWeights reads all Accept-Encoding lines. "*" speaks for what is not named;
-// of several weights of one coding the highest counts.
+// ParseWeights parses all Accept-Encoding lines. "*" covers unlisted codings. If a coding is repeated, its
+// highest weight counts.
 func ParseWeights(fields []message.Field) Weights {
 	w := Weights{identity: unspecified}
 	for i := range w.of {
@@ -60,7 +59,7 @@ func ParseWeights(fields []message.Field) Weights {
 	return w
 }
 
-// nextCoding cuts the first member off a list: a name and what follows it.
+// nextCoding splits off the first member of a list.
 func nextCoding(list string) (coding, params, rest string) {
 	i := 0
 	for i < len(list) && (list[i] == ' ' || list[i] == '\t' || list[i] == ',') {
@@ -78,7 +77,7 @@ func nextCoding(list string) (coding, params, rest string) {
 	return coding, list[from:i], list[i:]
 }
 
-// named returns the weight that a name speaks of, nil for what we do not know.
+// named returns the weight for a coding name, or nil if the name is unknown.
 func (w *Weights) named(coding string, others *int16) *int16 {
 	for i, known := range route.Codings {
 		if len(coding) == len(known) && (coding == known || strings.EqualFold(coding, known)) {
@@ -96,9 +95,8 @@ func (w *Weights) named(coding string, others *int16) *int16 {
 	return nil
 }
 
-// quality returns the weight among what follows a name, 1000 where there is none or
-// what there is is no qvalue (RFC 9110 12.4.2). What makes no list member of it has
-// no say.
+// quality returns the qvalue in params, or 1000 if it is missing or invalid (RFC 9110 12.4.2). A malformed
+// list member is unspecified.
 func quality(params string) int16 {
 	params = strings.TrimLeft(params, " \t")
 	if params != "" && params[0] != ';' {
@@ -115,8 +113,7 @@ func quality(params string) int16 {
 	return 1000
 }
 
-// qvalue reads 0 to 1 with any number of decimals. What is more than 0 does not
-// become 0 by being rounded.
+// qvalue parses 0 to 1 with any number of decimals. It never rounds a positive value to 0.
 func qvalue(s string) int16 {
 	if s == "" || s[0] != '0' || len(s) > 1 && s[1] != '.' {
 		return 1000
@@ -146,8 +143,7 @@ func (w *Weights) Accepted() (set Set) {
 	return set
 }
 
-// Best returns the coding among some that the client likes best and at least as
-// much as none at all; -1 where there is none.
+// Best returns the client's preferred coding in a set, or -1 if none weighs as much as identity.
 func (w *Weights) Best(among Set) int {
 	best, most := -1, max(w.identity, 1)
 	for _, i := range preferredOrder {
@@ -158,14 +154,13 @@ func (w *Weights) Best(among Set) int {
 	return best
 }
 
-// Accepted returns the codings that a request takes.
+// Accepted returns the codings that a request accepts.
 func Accepted(fields []message.Field) Set {
 	w := ParseWeights(fields)
 	return w.Accepted()
 }
 
-// Of returns the coding of a response as a set of one; none for identity,
-// and for what we do not know: several at once among them.
+// Of returns a response's coding as a set. It is empty for identity and for unknown or multiple codings.
 func Of(fields []message.Field) Set {
 	values := message.Values(fields, "content-encoding")
 	if len(values) != 1 {
@@ -178,7 +173,7 @@ func Of(fields []message.Field) Set {
 	return w.Accepted()
 }
 
-// Append writes the set as a field value: "br, gzip", or "identity".
+// Append appends the set as a header value: "br, gzip", or "identity".
 func (a Set) Append(b []byte) []byte {
 	if a == 0 {
 		return append(b, "identity"...)
@@ -197,8 +192,7 @@ func (a Set) Append(b []byte) []byte {
 	return b
 }
 
-// DescribesBytes names the fields of a response that hold for its bytes as they
-// are stored and not for the same in another coding.
+// DescribesBytes reports whether a response header becomes invalid if the body's coding changes.
 func DescribesBytes(name string) bool {
 	switch name {
 	case "etag", "content-encoding", "accept-ranges", "content-md5", "digest", "content-digest", "repr-digest":

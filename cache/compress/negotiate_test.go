@@ -12,7 +12,7 @@ func TestCodingWeights(t *testing.T) {
 	const all = "br zstd gzip"
 	for _, tt := range []struct {
 		in   string
-		want string // codings from the one that is liked best on, down to identity
+		want string // codings by preference, down to identity
 	}{
 		{"", ""},
 		{"gzip, deflate, br, zstd", all},
@@ -27,7 +27,7 @@ func TestCodingWeights(t *testing.T) {
 		{"identity;q=0", ""},
 		{"identity;q=0, gzip", "gzip"},
 		{"identity;q=0, *;q=0.1", all},
-		{"gzip;q=0, gzip;q=0.5", "gzip"}, // of several the highest
+		{"gzip;q=0, gzip;q=0.5", "gzip"}, // the highest counts
 		{"gzip, gzip;q=0", "gzip"},
 		{"x-gzip", "gzip"},
 		{"X-GZIP;q=0.3,BR;Q=0.2", "gzip br"},
@@ -39,7 +39,7 @@ func TestCodingWeights(t *testing.T) {
 		{"br;q=0.0001", "br"},
 		{"br;q=0.0000", ""},
 		{"br;q=0.", ""},
-		{"br;q=00.5", "br"}, // no qvalue says nothing
+		{"br;q=00.5", "br"}, // an invalid qvalue is ignored
 		{"br;q=.0, gzip;q=0.9", "br gzip"},
 		{"br;q=-1, gzip;q=0.9", "br gzip"},
 		{"br;q=9, gzip;q=0.9", "br gzip"},

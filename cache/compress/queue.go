@@ -67,24 +67,23 @@ func (q *Queue) Close() {
 // Wait returns when the queue is idle. It must not run concurrently with Add.
 func (q *Queue) Wait() { q.worker.Wait() }
 
-// Job is a coded body to be made: of the response with this salt under key.
+// Job requests a compressed copy of the response with this key and salt.
 type Job struct {
 	Key, Salt string
 	Coding    int
 }
 
-// recentJobs remember which coded bodies have been asked for of late. Two that share
-// a slot forget each other, which costs a look at what there is and no more.
+// recentJobs suppresses duplicate jobs. A slot collision costs only a redundant store lookup.
 type recentJobs [1 << 12]atomic.Uint64
 
 const (
-	// RetrySeconds is for how many seconds a body is not asked for again.
+	// RetrySeconds is how long a duplicate job is ignored.
 	RetrySeconds = 10
-	// secondsMask is the part of a mark that holds seconds, the rest is of the hash.
+	// secondsMask selects the time in a slot. The other bits hold the hash.
 	secondsMask = 1<<24 - 1
 )
 
-// first says whether nobody has asked for this of late, and marks it.
+// first records a job, and reports false if it was added recently.
 func (m *recentJobs) first(hash uint64, now int64) bool {
 	mark := &m[hash%uint64(len(m))]
 	old, second := mark.Load(), uint64(now/1e9)&secondsMask

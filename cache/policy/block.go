@@ -17,25 +17,23 @@ func Prepare(header []byte, encoders *[message.ProtoCount]message.Encoder) (*Res
 	if err != nil {
 		return nil, 0, err
 	}
-	if p.varyBy == nil && !p.sliced && p.trailers == nil { // else there is no Hit
+	if p.varyBy == nil && !p.sliced && p.trailers == nil { // the others are never served inline
 		p.encoders = encoders
 	}
 	const fieldSize, responseSize = 32, 256
-	block := len(header) // about; few are asked for by several protocols
+	block := len(header) // an estimate: withinLimits objects are requested over several protocols
 	return p, int64(block + responseSize + fieldSize*(len(p.trailers)+len(p.varyBy))), nil
 }
 
 const (
-	// blockMax bounds the blocks that are kept: there may be three of a header, and the
-	// memory of one is accounted for.
+	// blockMax is the largest cached block. A header may have three, but only one is accounted for.
 	blockMax = 4 << 10
-	// blockLength is the room before each for its length.
+	// blockLength is the size of a block's length prefix.
 	blockLength = 4
 )
 
-// Block returns the header of a whole answer with a body of that length as a protocol
-// sends it, without what differs from answer to answer; nil where the protocol's engine
-// wants none. It is made for the first hit that wants it.
+// Block returns the wire form of the headers that all full responses from p have in common, or nil if the
+// protocol has no encoder. The first hit builds it. length is the body's.
 func (p *Response) Block(proto message.Proto, length int64) []byte {
 	kept := &p.blocks[proto-1]
 	if first := (*byte)(atomic.LoadPointer(kept)); first != nil {

@@ -11,21 +11,20 @@ import (
 	"edgecdn/message"
 )
 
-// codecVersion is the first byte of an encoded header. A higher one than ours is
-// refused, which makes the object a miss.
+// codecVersion is the first byte of an encoded header. An unknown version makes the object a miss.
 const codecVersion = 1
 
 // Kinds of stored headers.
 const (
 	kindResponse = 1 // a response
-	kindVary     = 2 // no body: names the request fields that select the response
+	kindVary     = 2 // no body: lists the request headers that select a variant
 	kindSliced   = 3 // no body: a response whose body is kept in slices
-	kindSalted   = 4 // a response that has coded bodies or may get them
+	kindSalted   = 4 // a response that may have compressed copies
 )
 
 var errEncoding = errors.New("cache: stored header is damaged or of an unknown version")
 
-// Encode writes the header record of a response or a vary marker.
+// Encode returns the stored form of a response or Vary marker.
 func (p *Response) Encode() []byte {
 	kind := byte(kindResponse)
 	switch {
@@ -72,7 +71,7 @@ func appendString(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// Decode reads what encode wrote. The response keeps b, which must not change any more.
+// Decode parses the output of Encode. The Response keeps b, which must not change afterwards.
 func Decode(b []byte) (*Response, error) {
 	d := decoder{rest: unsafe.String(unsafe.SliceData(b), len(b))}
 	version, kind := d.byte(), d.byte()
@@ -150,7 +149,7 @@ func (d *decoder) varint() int64 {
 	return int64(n>>1) ^ -int64(n&1)
 }
 
-// count reads a number of things that take at least a byte each.
+// count reads the length of a list whose items take at least one byte each.
 func (d *decoder) count() int {
 	n := d.uvarint()
 	if n > uint64(len(d.rest)) {

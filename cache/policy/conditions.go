@@ -9,7 +9,7 @@ import (
 	"edgecdn/message"
 )
 
-// Conditions are the precondition fields of a request, found in one pass.
+// Conditions are the request headers that decide how a stored response is used.
 type Conditions struct {
 	ifMatch, ifNoneMatch                  string
 	hasIfMatch, hasIfNoneMatch            bool
@@ -17,12 +17,11 @@ type Conditions struct {
 	Range, ifRange                        string
 	RepeatedRange                         bool
 	Authorization, Upgrade, hasDirectives bool
-	Connection                            bool // lists fields that end here (Request.DropConnectionFields)
-	negotiation                                // with the stored response at hand
+	Connection                            bool // Connection may list headers to drop
+	negotiation                                // set by Negotiate
 }
 
-// ParseConditions reads the fields that decide how a stored response answers.
-// Several If-None-Match lines are taken as one list.
+// ParseConditions reads the headers in one pass. Repeated lines are joined as a list.
 func ParseConditions(fields []message.Field) (c Conditions) {
 	for i := range fields {
 		name, value := fields[i].Name, fields[i].Value
@@ -33,7 +32,7 @@ func ParseConditions(fields []message.Field) (c Conditions) {
 		case "if-match":
 			c.ifMatch = joinLists(c.ifMatch, value, c.hasIfMatch)
 			c.hasIfMatch = true
-		case "if-modified-since": // a second one makes no date of both (RFC 9110 13.1.3)
+		case "if-modified-since": // joining two makes the date invalid (RFC 9110 13.1.3)
 			c.ifModifiedSince = joinLists(c.ifModifiedSince, value, c.ifModifiedSince != "")
 		case "if-unmodified-since":
 			c.ifUnmodifiedSince = joinLists(c.ifUnmodifiedSince, value, c.ifUnmodifiedSince != "")
@@ -62,13 +61,11 @@ func joinLists(a, b string, has bool) string {
 	return a + "," + b
 }
 
-// ForOrigin says whether the request carries conditions that only an origin may
-// answer in the negative (RFC 9111 4.3.2).
+// ForOrigin reports whether the request has preconditions that only an origin may fail (RFC 9111 4.3.2).
 func (c *Conditions) ForOrigin() bool { return c.hasIfMatch || c.ifUnmodifiedSince != "" }
 
-// MetBy says whether p meets the conditions for the origin. Where it does not, the
-// origin must be asked with them: what is stored can serve those that it meets, but
-// is no ground for a 412 (RFC 9111 4.3.2, RFC 9110 13.1.1).
+// MetBy reports whether p satisfies If-Match and If-Unmodified-Since. If not, the request must be
+// forwarded: a stored response never justifies a 412 (RFC 9111 4.3.2, RFC 9110 13.1.1).
 func (c *Conditions) MetBy(p *Response) bool {
 	switch {
 	case p.status != 200 || !c.ForOrigin():
@@ -80,8 +77,7 @@ func (c *Conditions) MetBy(p *Response) bool {
 	return !ok || p.lastModified == 0 || p.lastModified <= t.Unix()
 }
 
-// evaluate returns the status that a stored response answers with, its own or
-// 304, in the order of RFC 9110 13.2.2. Conditions hold for 200 only.
+// evaluate returns p's status or 304, in the order of RFC 9110 13.2.2. Conditions apply only to a 200.
 func (c *Conditions) evaluate(p *Response) int {
 	if p.status != 200 {
 		return p.status
@@ -99,7 +95,7 @@ func (c *Conditions) evaluate(p *Response) int {
 	return p.status
 }
 
-// modified is Last-Modified, or Date where there is none (RFC 9111 4.3.2).
+// modified returns Last-Modified, or else Date (RFC 9111 4.3.2).
 func (p *Response) modified() int64 {
 	if p.lastModified != 0 {
 		return p.lastModified
@@ -112,16 +108,14 @@ func (p *Response) modified() int64 {
 	return 0
 }
 
-// matchAny reports whether an entity-tag list or "*" holds tag. The strong
-// comparison wants both strong (RFC 9110 8.8.3.2). What is not an entity-tag in
-// the list matches nothing.
+// matchAny reports whether an ETag list or "*" matches tag. Strong comparison requires two strong ETags
+// (RFC 9110 8.8.3.2). Invalid members match nothing.
 func matchAny(list, tag string, strong bool) bool {
 	_, ok := matchETag(list, tag, strong)
 	return ok
 }
 
-// matchETag is matchAny that also returns what matched, where it is strong: tag, or that of a
-// body that the edge has made of the one with tag.
+// matchETag is matchAny that also returns the matching member if it is strong: tag or a derived ETag.
 func matchETag(list, tag string, strong bool) (matched string, ok bool) {
 	if strings.Trim(list, " \t") == "*" {
 		return "", true
@@ -169,8 +163,8 @@ func (c *Conditions) rangeApplies(p *Response) bool {
 	return p.strongDate()
 }
 
-// strongDate says whether Last-Modified is a strong validator: the response was
-// made well after it (RFC 9110 8.8.2.2).
+// strongDate reports whether Last-Modified is a strong validator: at least a second before Date (RFC 9110
+// 8.8.2.2).
 func (p *Response) strongDate() bool {
 	s, _ := p.field("date")
 	date, ok := message.ParseDate(s)

@@ -121,7 +121,7 @@ func FuzzParseRanges(f *testing.F) {
 	})
 }
 
-func TestCodedFiles(t *testing.T) {
+func TestCompressedFiles(t *testing.T) {
 	for _, tt := range []struct {
 		target, contentType, disposition string
 		want                             bool
@@ -145,7 +145,7 @@ func TestCodedFiles(t *testing.T) {
 	}
 }
 
-// The origin gets its own tag back for each that the edge makes of it, and no other.
+// OriginETags restores every derived ETag and changes no other.
 func FuzzOriginTags(f *testing.F) {
 	for _, tag := range []string{`"1"`, `""`, `"a-edge-b"`, `"a-edge-br"`, `W/"1"`, `"-edge-"`, `"-edge"`} {
 		f.Add(tag)

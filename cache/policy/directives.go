@@ -1,7 +1,6 @@
 package policy
 
-// directives.go reads Cache-Control (RFC 9111 5.2) into a value. It decides
-// nothing but what a directive says.
+// directives.go parses Cache-Control (RFC 9111 5.2).
 
 import (
 	"strings"
@@ -17,18 +16,16 @@ const deltaMax = 1 << 31
 // absent marks a directive that was not given.
 const absent time.Duration = -1
 
-// directives is the sum of the Cache-Control field lines of one message.
+// directives holds all Cache-Control directives of one message.
 type directives struct {
 	noStore, noCache, private, public, mustRevalidate, proxyRevalidate bool
 	onlyIfCached, noTransform, immutable, mustUnderstand               bool
-	// Absent where not given; 0 where given but invalid, which makes a response
-	// stale (RFC 9111 4.2.1).
+	// A missing value is absent. An invalid one is 0, which makes a response stale (RFC 9111 4.2.1).
 	maxAge, sMaxAge, staleWhileRevalidate, staleIfError, minFresh, maxStale time.Duration
 }
 
-// parseDirectives reads all Cache-Control lines of fields. The first of duplicated
-// directives counts (RFC 9111 4.2.1). no-cache and private with field names are
-// taken as if they had none, which is the stricter reading.
+// parseDirectives parses all lines of the named header. The first duplicate wins (RFC 9111 4.2.1). Header
+// names after no-cache and private are ignored, which is the stricter reading.
 func parseDirectives(fields []message.Field, name string) directives {
 	c := directives{maxAge: absent, sMaxAge: absent, staleWhileRevalidate: absent,
 		staleIfError: absent, minFresh: absent, maxStale: absent}
@@ -106,7 +103,7 @@ func setDelta(d *time.Duration, value string) {
 	*d = parseDelta(value)
 }
 
-// parseDelta reads delta-seconds; what is invalid is 0 and what overflows 2^31.
+// parseDelta parses delta-seconds. An invalid value is 0, and an overflow is deltaMax.
 func parseDelta(s string) time.Duration {
 	if s == "" {
 		return 0
@@ -123,8 +120,7 @@ func parseDelta(s string) time.Duration {
 	return time.Duration(min(n, deltaMax)) * time.Second
 }
 
-// nextDirective cuts the first directive off a list. A quoted value loses its
-// quotes; commas inside it do not end it.
+// nextDirective splits off the first directive and unquotes its value, which may contain commas.
 func nextDirective(s string) (directive, value, rest string) {
 	s = strings.TrimLeft(s, " \t,")
 	i := strings.IndexAny(s, "=, \t")
@@ -139,7 +135,7 @@ func nextDirective(s string) (directive, value, rest string) {
 	if strings.HasPrefix(rest, `"`) {
 		if value, after, closed := unquote(rest); closed {
 			return directive, value, skipToComma(after)
-		} // else no string: what follows the next comma must not hide in it
+		} // an unclosed quote must not hide later directives
 	}
 	if i = strings.IndexByte(rest, ','); i < 0 {
 		return directive, strings.TrimRight(rest, " \t"), ""
@@ -156,7 +152,7 @@ func skipToComma(s string) string {
 	return ""
 }
 
-// unquote takes the quoted-string at the start of s; false where it never ends.
+// unquote parses the quoted-string at the start of s.
 func unquote(s string) (value, rest string, closed bool) {
 	escaped := false
 	for i := 1; i < len(s); i++ {

@@ -11,7 +11,7 @@ import (
 
 func empty() directives { return parseDirectives(nil, "cache-control") }
 
-func TestParseControl(t *testing.T) {
+func TestParseDirectives(t *testing.T) {
 	with := func(change func(*directives)) directives {
 		c := empty()
 		change(&c)
@@ -61,7 +61,7 @@ func TestParseControl(t *testing.T) {
 	}
 }
 
-// Whatever is said, a refusal in it is never lost by what follows.
+// Later directives never cancel a restriction.
 func FuzzParseControl(f *testing.F) {
 	f.Add(`max-age=60, private="a"`)
 	f.Add(`ext="\`)

@@ -25,7 +25,7 @@ func (p *Response) Lifetime(rt *route.Route) (time.Duration, string) {
 	return max(stored, 0), source
 }
 
-// lifetimeSource names what lifetime goes by.
+// lifetimeSource describes where the TTL comes from.
 func (p *Received) lifetimeSource(rt *route.Route) string {
 	field := "Cache-Control"
 	for i, name := range rt.Targets {
@@ -34,7 +34,7 @@ func (p *Received) lifetimeSource(rt *route.Route) string {
 			break
 		}
 	}
-	_, own := p.ownLifetime()
+	_, own := p.explicitLifetime()
 	switch _, explicit := p.lifetime(rt); {
 	case p.forced(rt):
 		return "the route's freshness rule, which overrides the origin"

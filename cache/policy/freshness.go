@@ -1,7 +1,6 @@
 package policy
 
-// freshness.go says how long a response is fresh and how old it is
-// (RFC 9111 4.2). Pure: the clock is an argument.
+// freshness.go computes a response's TTL and age (RFC 9111 4.2).
 
 import (
 	"strings"
@@ -13,27 +12,26 @@ import (
 )
 
 const (
-	// heuristicShare of the time since Last-Modified is taken as lifetime where
-	// the response gives none (RFC 9111 4.2.2), up to heuristicMax.
-	heuristicShare = 10
-	heuristicMax   = 24 * time.Hour
-	// keepForValidation is how long a stale response with a validator is worth
-	// its bytes.
+	// Without an explicit TTL, a response gets 1/heuristicDivisor of the time since Last-Modified (RFC 9111
+	// 4.2.2), up to heuristicMax.
+	heuristicDivisor = 10
+	heuristicMax     = 24 * time.Hour
+	// keepForValidation is how long a stale response with a validator is kept.
 	keepForValidation = 7 * 24 * time.Hour
 )
 
-// Received is a response as it came from the origin, to be judged.
+// Received is the parsed header of an origin's response.
 type Received struct {
 	Code       int
 	Fields     []message.Field
 	HasLength  bool       // it came with a Content-Length
-	directives directives // what holds for us: a targeted field wins (effectiveDirectives)
-	// targeted: control came from a targeted field, so that Expires does not count.
+	directives directives // see effectiveDirectives
+	// targeted is set if the directives come from a targeted header, so Expires is ignored.
 	targeted bool
 	Local    bool // from an origin on this machine
 	// FreshFor, unless 0, limits the freshness to what is left on the node that sent it.
 	FreshFor time.Duration
-	// Instants at which the request was sent and the header arrived.
+	// When the request was sent and when the header arrived.
 	requestTime, responseTime time.Time
 }
 
@@ -46,12 +44,11 @@ func Receive(rt *route.Route, status int, fields []message.Field, sent, now time
 
 // ExplicitlyFresh reports whether the response states a TTL that has not ended.
 func (p *Received) ExplicitlyFresh() bool {
-	lifetime, explicit := p.ownLifetime()
+	lifetime, explicit := p.explicitLifetime()
 	return explicit && lifetime > p.initialAge()
 }
 
-// readDirectives settles the directives that hold for this cache. It takes Vary off where nobody
-// listens to it.
+// readDirectives sets the effective directives, and removes Vary if the route ignores it.
 func (p *Received) readDirectives(rt *route.Route) {
 	p.directives, p.targeted = effectiveDirectives(p.Fields, rt.Targets)
 	contentType, _ := message.Get(p.Fields, "content-type")
@@ -65,8 +62,7 @@ func (p *Received) readDirectives(rt *route.Route) {
 	}
 }
 
-// date returns the Date field, or the arrival where there is none
-// (RFC 9110 6.6.1).
+// date returns the Date header, or else the arrival time (RFC 9110 6.6.1).
 func (p *Received) date() time.Time {
 	if s, ok := message.Get(p.Fields, "date"); ok {
 		if t, ok := message.ParseDate(s); ok {
@@ -79,39 +75,39 @@ func (p *Received) date() time.Time {
 // initialAge is corrected_initial_age of RFC 9111 4.2.3.
 func (p *Received) initialAge() time.Duration {
 	apparent := min(max(0, p.responseTime.Sub(p.date())), deltaMax*time.Second)
-	var ageValue time.Duration // what is not a number is ignored (RFC 9111 5.1)
+	var ageValue time.Duration // an invalid Age is ignored (RFC 9111 5.1)
 	if s, ok := message.Get(p.Fields, "age"); ok {
 		ageValue = parseDelta(firstOfList(s))
 	}
 	return max(apparent, ageValue+p.responseTime.Sub(p.requestTime))
 }
 
-// lifetime is the freshness lifetime of RFC 9111 4.2.1 for a shared cache, after
-// the route's rules. explicit is false where it had to be guessed or there is none.
+// lifetime returns the TTL (RFC 9111 4.2.1) after the route's rules. explicit is false if it is heuristic
+// or missing.
 func (p *Received) lifetime(rt *route.Route) (d time.Duration, explicit bool) {
 	contentType, _ := message.Get(p.Fields, "content-type")
-	ruled, force, ok := rt.Lifetime(p.Code, contentType)
+	configured, force, ok := rt.Lifetime(p.Code, contentType)
 	if ok && force {
-		return ruled, true
+		return configured, true
 	}
-	if d, explicit = p.ownLifetime(); explicit {
+	if d, explicit = p.explicitLifetime(); explicit {
 		return d, true
 	}
 	if ok {
-		return ruled, true
+		return configured, true
 	}
 	return p.heuristic(), false
 }
 
-// forced says whether a rule of the route overrides what the response says of its reuse.
+// forced reports whether a route rule overrides the response's TTL.
 func (p *Received) forced(rt *route.Route) bool {
 	contentType, _ := message.Get(p.Fields, "content-type")
 	_, force, ok := rt.Lifetime(p.Code, contentType)
 	return ok && force
 }
 
-// ownLifetime is the lifetime that the response itself gives, if it does.
-func (p *Received) ownLifetime() (d time.Duration, ok bool) {
+// explicitLifetime returns the TTL that the response itself states.
+func (p *Received) explicitLifetime() (d time.Duration, ok bool) {
 	switch {
 	case p.directives.sMaxAge != absent:
 		return p.directives.sMaxAge, true
@@ -125,14 +121,13 @@ func (p *Received) ownLifetime() (d time.Duration, ok bool) {
 		return 0, false
 	}
 	t, valid := message.ParseDateAt(s, p.responseTime)
-	if !valid { // "0" above all (RFC 9111 5.3)
+	if !valid { // typically "0" (RFC 9111 5.3)
 		return 0, true
 	}
 	return min(max(0, t.Sub(p.date())), deltaMax*time.Second), true
 }
 
-// heuristic is the lifetime guessed from Last-Modified (RFC 9111 4.2.2). There
-// is no guess without it.
+// heuristic returns the TTL estimated from Last-Modified (RFC 9111 4.2.2), or 0.
 func (p *Received) heuristic() time.Duration {
 	s, ok := message.Get(p.Fields, "last-modified")
 	if !ok || p.Local || isPlaylist(p.Fields) || !heuristicallyCacheable(p.Code) && !p.directives.public {
@@ -142,7 +137,7 @@ func (p *Received) heuristic() time.Duration {
 	if !ok {
 		return 0
 	}
-	return min(heuristicMax, max(0, p.date().Sub(t)/heuristicShare))
+	return min(heuristicMax, max(0, p.date().Sub(t)/heuristicDivisor))
 }
 
 // isPlaylist reports whether a response is an HLS or DASH playlist. One that has not changed
@@ -162,8 +157,8 @@ func heuristicallyCacheable(status int) bool {
 	return false
 }
 
-// Response turns a received response into a stored one: the instants are computed
-// once, so that using it costs a comparison. It has its own copy of the fields, without Age.
+// Response returns the stored form, with a copy of the headers except Age. Expiry times are precomputed,
+// so that a freshness check is one comparison.
 func (p *Received) Response(rt *route.Route) *Response {
 	lifetime, explicit := p.lifetime(rt)
 	r := &Response{status: p.Code, fields: pack(message.Drop(append(make([]message.Field, 0, message.UsualFields), p.Fields...), "age"))}
@@ -175,8 +170,7 @@ func (p *Received) Response(rt *route.Route) *Response {
 	c := &p.directives
 	configuredWhile, configuredError := rt.StaleWhileRevalidate, rt.StaleIfError
 	if c.sMaxAge != absent {
-		// s-maxage forbids stale use (RFC 9111 5.2.2.10) unless the response
-		// itself says otherwise: publishers write both and mean it.
+		// s-maxage forbids stale use (RFC 9111 5.2.2.10), unless the response explicitly allows it too.
 		configuredWhile, configuredError = 0, 0
 	}
 	r.staleWhileRevalidate = int64(window(c.staleWhileRevalidate, configuredWhile))
@@ -196,7 +190,7 @@ func (p *Received) Response(rt *route.Route) *Response {
 	if !explicit {
 		r.flags |= flagHeuristic
 	}
-	// Of Cache-Control it holds for all who pass the response on, not for caches alone.
+	// no-transform in Cache-Control binds all intermediaries, even with a targeted header.
 	if c.noTransform || parseDirectives(p.Fields, "cache-control").noTransform {
 		r.flags |= flagNoTransform
 	}
@@ -204,14 +198,14 @@ func (p *Received) Response(rt *route.Route) *Response {
 	return r
 }
 
-func window(said, configured time.Duration) time.Duration {
-	if said != absent {
-		return said
+func window(stated, configured time.Duration) time.Duration {
+	if stated != absent {
+		return stated
 	}
 	return configured
 }
 
-// StaleAt is the instant at which p goes stale: by its lifetime, or by a soft purge.
+// StaleAt returns when p becomes stale, by its TTL or by a soft purge.
 func (p *Response) StaleAt() int64 {
 	if stale := atomic.LoadInt64(&p.stale); stale != 0 {
 		return min(stale, p.freshUntil)
@@ -219,29 +213,28 @@ func (p *Response) StaleAt() int64 {
 	return p.freshUntil
 }
 
-// SentAge is the age that an answer tells. What a soft purge made stale, before its lifetime
-// was over, is as old as any lifetime that it gives, so that caches behind this one do not
-// take it for fresh.
+// SentAge returns the value of the Age header. After a soft purge it is at least every TTL that p states,
+// so that downstream caches also treat p as stale.
 func (p *Response) SentAge(rt *route.Route, now int64) int64 {
 	age := p.Age(now)
 	if now < p.StaleAt() {
 		return age
 	}
-	said := Received{Code: p.status, Fields: p.fields.list(), responseTime: time.Unix(0, p.ageZero)}
-	said.directives, said.targeted = effectiveDirectives(said.Fields, rt.Targets)
-	lifetime, _ := said.lifetime(rt)
+	stated := Received{Code: p.status, Fields: p.fields.list(), responseTime: time.Unix(0, p.ageZero)}
+	stated.directives, stated.targeted = effectiveDirectives(stated.Fields, rt.Targets)
+	lifetime, _ := stated.lifetime(rt)
 	if p.StaleAt() >= p.ageZero+int64(lifetime) {
 		return age
 	}
 	for _, name := range []string{"cache-control", "cdn-cache-control"} {
-		said.directives, said.targeted = parseDirectives(said.Fields, name), false
-		own, _ := said.ownLifetime()
-		lifetime = max(lifetime, own, said.directives.maxAge)
+		stated.directives, stated.targeted = parseDirectives(stated.Fields, name), false
+		own, _ := stated.explicitLifetime()
+		lifetime = max(lifetime, own, stated.directives.maxAge)
 	}
 	return max(age, int64((lifetime+time.Second-1)/time.Second))
 }
 
-// MarkStale notes a soft purge.
+// MarkStale records a soft purge.
 func (p *Response) MarkStale(at int64) {
 	for {
 		was := atomic.LoadInt64(&p.stale)
@@ -251,7 +244,7 @@ func (p *Response) MarkStale(at int64) {
 	}
 }
 
-// KeepUntil is the instant from which a stored response is of no use.
+// KeepUntil returns when p can no longer be served or revalidated.
 func (p *Response) KeepUntil() int64 {
 	until := p.freshUntil + max(p.staleWhileRevalidate, p.staleIfError, 0)
 	if p.etag != "" || p.lastModified != 0 {
@@ -264,12 +257,12 @@ func (p *Response) KeepUntil() int64 {
 type Use int
 
 const (
-	UseFresh Use = iota // as it is
-	UseStale            // as it is, while it is validated in the background
+	UseFresh Use = iota // serve it
+	UseStale            // serve it, and revalidate in the background
 	UseValidate
 )
 
-// Usable judges a stored response for a plain request (RFC 9111 4.2.4, RFC 5861 3).
+// Usable returns the Use for a request without directives (RFC 9111 4.2.4, RFC 5861 3).
 func (p *Response) Usable(now int64) Use {
 	switch {
 	case p.has(flagNoCache):
@@ -282,8 +275,7 @@ func (p *Response) Usable(now int64) Use {
 	return UseValidate
 }
 
-// usableFor judges a stored response for a request whose directives are honoured
-// (RFC 9111 5.2.1). fwd is the reason where it must be validated.
+// usableFor is Usable with request directives (RFC 9111 5.2.1). fwd is the reason for revalidating.
 func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd message.Fwd) {
 	u = p.Usable(now)
 	left := time.Duration(p.StaleAt() - now)
@@ -303,28 +295,17 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 	return u, message.FwdRequest
 }
 
-// UsableOnError says whether a stale response may stand in for a failed fetch
-// (RFC 5861 4).
+// UsableOnError reports whether p may be served after a failed fetch (RFC 5861 4).
 func (p *Response) UsableOnError(now int64) bool {
 	return !p.has(flagNoCache) && !p.has(flagNeverStale) && now < p.StaleAt()+p.staleIfError
 }
 
 func firstOfList(s string) string {
-	for i := range len(s) {
-		if s[i] == ',' {
-			s = s[:i]
-			break
-		}
-	}
-	for s != "" && (s[0] == ' ' || s[0] == '\t') {
-		s = s[1:]
-	}
-	for s != "" && (s[len(s)-1] == ' ' || s[len(s)-1] == '\t') {
-		s = s[:len(s)-1]
-	}
-	return s
+	first, _, _ := strings.Cut(s, ",")
+	return strings.Trim(first, " \t")
 }
 
+// HasStrongETag reports whether the response has a valid ETag without "W/".
 func (p *Received) HasStrongETag() bool {
 	tag, _ := message.Get(p.Fields, "etag")
 	return validETag(tag) && !strings.HasPrefix(tag, "W/")

@@ -8,8 +8,7 @@ import (
 	"edgecdn/message"
 )
 
-// Whatever a targeted field holds, a lifetime out of it is within bounds, and what
-// is no dictionary leaves Cache-Control in force.
+// A targeted header yields a TTL within the limits. If it is invalid, Cache-Control applies.
 func FuzzEffectiveControl(f *testing.F) {
 	f.Add("max-age=60, no-store=?0", "max-age=30+60;edge, content=\"ESI/1.0\"")
 	f.Add("max-age=60, &", `content="a, no-store"`)
@@ -31,7 +30,7 @@ func FuzzEffectiveControl(f *testing.F) {
 	})
 }
 
-// The names in Vary are lower case, in order and each there once.
+// VaryNames returns sorted, distinct, lower-case names.
 func FuzzVaryNames(f *testing.F) {
 	f.Add("Accept, accept-encoding,, *")
 	f.Fuzz(func(t *testing.T, value string) {
@@ -47,7 +46,7 @@ func FuzzVaryNames(f *testing.F) {
 	})
 }
 
-// A date is read only where it is one, and a lifetime out of it is within bounds.
+// Only valid dates are parsed, and the resulting TTL is within the limits.
 func FuzzLifetime(f *testing.F) {
 	f.Add("Fri, 31 Dec 9999 23:59:59 GMT", "Sat, 01 Jan 2000 00:00:00 GMT", "10, 5", "Mon, 01 Jan 0001 00:00:00 GMT")
 	f.Add("0", "", "99999999999999999999", "")
@@ -55,7 +54,7 @@ func FuzzLifetime(f *testing.F) {
 		at := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 		p := Received{Code: 200, requestTime: at, responseTime: at.Add(time.Second), Fields: []message.Field{
 			{"age", age}, {"date", date}, {"expires", expires}, {"last-modified", modified}}, directives: parseDirectives(nil, "")}
-		own, _ := p.ownLifetime()
+		own, _ := p.explicitLifetime()
 		guess := p.heuristic()
 		if old := p.initialAge(); own < 0 || own > deltaMax*time.Second || guess < 0 || guess > heuristicMax || old < 0 || old > (deltaMax+1)*time.Second {
 			t.Errorf("lifetime %v, guess %v, age %v", own, guess, old)

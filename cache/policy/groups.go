@@ -1,7 +1,6 @@
 package policy
 
-// groups.go reads the labels that purges by group name (RFC 9875 Cache-Groups,
-// and the older Surrogate-Key and Cache-Tag).
+// groups.go parses groups (cache tags): Cache-Groups (RFC 9875), Surrogate-Key and Cache-Tag.
 
 import (
 	"slices"
@@ -12,16 +11,14 @@ import (
 	"edgecdn/message"
 )
 
-// Bounds of the groups of one response; over them it is not stored, since a purge
-// could miss it.
+// A response whose groups exceed these limits is not stored, since a purge could miss it.
 const (
 	GroupsMax     = 128
 	groupBytesMax = 16 << 10
 )
 
-// Groups returns the groups that a response names, without duplicates; false
-// when there are too many. A Cache-Groups that is not a list of strings is
-// ignored (RFC 9875 2). more are fields of the route's own that name groups.
+// Groups returns a response's distinct groups, and false if they exceed the limits. An invalid
+// Cache-Groups is ignored (RFC 9875 2). more lists the route's additional group headers.
 func Groups(fields []message.Field, more []string) (groups []string, ok bool) {
 	bytes := 0
 	seen := map[string]bool{}
@@ -61,7 +58,7 @@ func Groups(fields []message.Field, more []string) (groups []string, ok bool) {
 
 func isGroupSeparator(c rune) bool { return c == ' ' || c == '\t' || c == ',' }
 
-// PurgedGroups returns the groups that a PURGE names in the fields of its route.
+// PurgedGroups returns the groups that a PURGE request lists in the route's group headers.
 func PurgedGroups(r *message.Request) (groups []string) {
 	for _, f := range r.Fields {
 		if slices.Contains(r.Route.Groups, f.Name) {
@@ -71,8 +68,7 @@ func PurgedGroups(r *message.Request) (groups []string) {
 	return groups
 }
 
-// ParseGroupList returns the groups of a list of strings (RFC 9875 2); none where it is
-// another list.
+// ParseGroupList returns the strings in a structured field list (RFC 9875 2), or nil if it is invalid.
 func ParseGroupList(values []string) (groups []string) {
 	if values == nil {
 		return nil
@@ -91,10 +87,9 @@ func ParseGroupList(values []string) (groups []string) {
 	return groups
 }
 
-// inGroupsOf says whether all groups of a stored response are among the given ones.
-// A 304 that takes a response out of a group cannot renew it: a purge of the group
-// that came meanwhile would miss it.
-func inGroupsOf(p *Response, groups, more []string) bool {
+// keepsGroups reports whether groups includes all of p's groups. A 304 that removes a group cannot renew p:
+// a concurrent purge of that group would miss it.
+func keepsGroups(p *Response, groups, more []string) bool {
 	before, _ := Groups(p.fields.list(), more)
 	return containsAll(groups, before)
 }

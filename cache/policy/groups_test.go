@@ -10,7 +10,7 @@ import (
 	"edgecdn/message"
 )
 
-func TestGroupsOf(t *testing.T) {
+func TestGroups(t *testing.T) {
 	many := strings.Repeat("x ", 10)
 	for i := range GroupsMax {
 		many += fmt.Sprint("g", i, " ")

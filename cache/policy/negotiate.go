@@ -12,8 +12,7 @@ import (
 	"edgecdn/route"
 )
 
-// compressible says whether the edge may encode a response that it is about to store.
-// length is the body's, -1 where unknown.
+// compressible reports whether edge may compress p. length is the body's, or -1 if unknown.
 func (p *Response) compressible(rt *route.Route, length int64, trailers bool) bool {
 	if _, coded := p.field("content-encoding"); coded || trailers {
 		return false
@@ -23,7 +22,7 @@ func (p *Response) compressible(rt *route.Route, length int64, trailers bool) bo
 		(length < 0 || length >= rt.CompressBytesMin && length <= compress.BodyMax)
 }
 
-// indexCodings is index for what negotiation asks.
+// indexCodings precomputes the values that Negotiate reads.
 func (p *Response) indexCodings(fields []message.Field) {
 	p.coded = compress.Of(fields)
 	p.negotiable = (p.salt != "" || p.coded != 0) && p.varyBy == nil && !p.sliced && p.status == 200 && !p.has(flagNoTransform)
@@ -36,18 +35,16 @@ func (p *Response) indexCodings(fields []message.Field) {
 	}
 }
 
-// negotiation is what a request and a stored response agree on.
+// negotiation is the result of Negotiate.
 type negotiation struct {
 	weights compress.Weights
-	// encode are the codings in which the client may get a body that is stored
-	// without one.
+	// encode is the set of codings that edge may apply to an uncompressed body for this client.
 	encode compress.Set
-	// decode: the client does not take the coding that the body is stored in.
+	// Decompress is set if the client does not accept the stored coding.
 	Decompress bool
 }
 
-// Negotiate finds out in which codings r may be answered from p, whose body has
-// size bytes, -1 where that is not known. A route without codings makes none.
+// Negotiate determines the codings in which p may be sent to r. size is the body's, or -1 if unknown.
 func (c *Conditions) Negotiate(r *message.Request, p *Response, size int64) {
 	c.negotiation = negotiation{}
 	if !p.negotiable || r.PeerLevel != message.LevelClient || c.hasDirectives && parseDirectives(r.Fields, "cache-control").noTransform { // RFC 9111 5.2.1.6
@@ -63,17 +60,17 @@ func (c *Conditions) Negotiate(r *message.Request, p *Response, size int64) {
 	}
 }
 
-// mayDiffer says whether the client might get other bytes than the stored ones.
+// mayDiffer reports whether the client might get other bytes than the stored ones.
 func (n *negotiation) mayDiffer() bool { return n.Decompress || n.encode != 0 }
 
-// WantsCompressed says whether a coded body may take the place of an answer's: not where
-// the client speaks of the plain bytes.
+// WantsCompressed reports whether a compressed copy may be sent. Ranges and If-Match refer to the
+// uncompressed bytes.
 func (c *Conditions) WantsCompressed(a *Selection) bool {
 	return c.encode != 0 && a.Status == 200 && !c.hasIfMatch
 }
 
-// isCompressedFile says whether the coded bytes of p are the file that r asks for: by the name
-// that it is saved under, or by its media type.
+// isCompressedFile reports whether the file name or media type shows that the compressed bytes are the
+// download itself.
 func isCompressedFile(r *message.Request, p *Response) bool {
 	name := r.Path()
 	disposition, _ := p.field("content-disposition")
@@ -83,7 +80,7 @@ func isCompressedFile(r *message.Request, p *Response) bool {
 	switch strings.ToLower(path.Ext(name)) {
 	case ".gz", ".tgz", ".taz", ".gzip", ".svgz", ".emz", ".wmz", ".br", ".zst", ".tzst", ".zstd":
 		return true
-	case ".tar": // coded on its way
+	case ".tar": // compressed only for transfer
 		return false
 	}
 	contentType, _ := p.field("content-type")
@@ -96,7 +93,7 @@ func isCompressedFile(r *message.Request, p *Response) bool {
 	return false
 }
 
-// MustDecompress says whether r's client does not take the coding that p is stored in.
+// MustDecompress reports whether r's client cannot accept p in its stored coding.
 func MustDecompress(r *message.Request, p *Response) bool {
 	return p.coded&^compress.Accepted(r.Fields) != 0 && !isCompressedFile(r, p)
 }

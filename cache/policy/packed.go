@@ -1,7 +1,7 @@
 package policy
 
-// packed.go reads the fields of a stored response straight from their encoding. A decoded
-// list would take as much memory again, and the collector would have to scan it.
+// packed.go reads stored headers in their encoded form. A decoded list would double the memory, and the
+// garbage collector would have to scan it.
 
 import (
 	"iter"

@@ -41,11 +41,11 @@ func personal(rt *route.Route, fields []message.Field, c *directives, authorized
 func setPerClient(rt *route.Route, name string) bool {
 	perClient := slices.ContainsFunc([]string{"x-forwarded-for", "forwarded", trace.IDField}, func(own string) bool {
 		_, replaced := rt.Request.Set[own]
-		return message.SameName(own, name) && !rt.Request.Removes(own) && !replaced
+		return route.SameHeaderName(own, name) && !rt.Request.Removes(own) && !replaced
 	})
 	for _, e := range rt.RequestEdits() {
 		for _, part := range e.Value {
-			perClient = perClient || message.SameName(e.Name, name) && (part.Placeholder == "client" || part.Placeholder == "id")
+			perClient = perClient || route.SameHeaderName(e.Name, name) && (part.Placeholder == "client" || part.Placeholder == "id")
 		}
 	}
 	return perClient
@@ -79,8 +79,8 @@ func clientControl(r *message.Request, status int, contentType string, fields []
 	return private
 }
 
-// applyClientControl puts what the route has clients told of a response in the place of what it
-// says itself. They count from now: for them the edge has made it.
+// applyClientControl replaces the caching headers with the route's cache_control. It resets Date and Age,
+// so that the client's TTL starts now.
 func applyClientControl(r *message.Request, fields []message.Field, status int, contentType string, stored bool, now time.Time) []message.Field {
 	control := clientControl(r, status, contentType, fields, stored)
 	if control == "" {

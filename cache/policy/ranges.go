@@ -16,20 +16,19 @@ import (
 type rangeVerdict int
 
 const (
-	rangeNone rangeVerdict = iota // send the whole
+	rangeNone rangeVerdict = iota // send the whole body
 	rangeOne
 	rangeUnsatisfiable
 )
 
-// rangesMax bounds the parts of one answer; a request for more gets the whole,
-// and so does one for more bytes than there are (RFC 9110 14.2, 17.15).
+// rangesMax limits the ranges in one response. A request for more ranges, or for more bytes than the body
+// has, gets the whole body (RFC 9110 14.2, 17.15).
 const rangesMax = 16
 
 // Span is a part of a body.
 type Span struct{ Offset, Length int64 }
 
-// parseRanges reads a Range value with several ranges for a body of so many
-// bytes. nil: send the whole.
+// parseRanges parses a Range value with several ranges for a body of size bytes.
 func parseRanges(value string, size int64) (spans []Span, v rangeVerdict) {
 	spec, ok := cutBytesUnit(value)
 	if !ok {
@@ -46,7 +45,7 @@ func parseRanges(value string, size int64) (spans []Span, v rangeVerdict) {
 		off, n, verdict := parseSpec(one, size)
 		switch verdict {
 		case rangeNone:
-			return nil, rangeNone // one that is malformed spoils all
+			return nil, rangeNone // one malformed range invalidates the header
 		case rangeOne:
 			spans = append(spans, Span{off, n})
 			total += n
@@ -61,7 +60,7 @@ func parseRanges(value string, size int64) (spans []Span, v rangeVerdict) {
 	return spans, rangeOne
 }
 
-// parseRange reads a Range value with one range for a body of so many bytes.
+// parseRange parses a Range value with one range for a body of size bytes.
 func parseRange(value string, size int64) (off, n int64, v rangeVerdict) {
 	spec, ok := cutBytesUnit(value)
 	if !ok {
@@ -76,7 +75,7 @@ func parseSpec(spec string, size int64) (off, n int64, v rangeVerdict) {
 		return 0, 0, rangeNone
 	}
 	if first == "" { // the last n bytes
-		n, ok := position(last)
+		n, ok := parsePosition(last)
 		switch {
 		case !ok:
 			return 0, 0, rangeNone
@@ -86,13 +85,13 @@ func parseSpec(spec string, size int64) (off, n int64, v rangeVerdict) {
 		n = min(n, size)
 		return size - n, n, rangeOne
 	}
-	from, ok := position(first)
+	from, ok := parsePosition(first)
 	if !ok {
 		return 0, 0, rangeNone
 	}
 	to := size - 1
 	if last != "" {
-		if to, ok = position(last); !ok || to < from {
+		if to, ok = parsePosition(last); !ok || to < from {
 			return 0, 0, rangeNone
 		}
 	}
@@ -111,8 +110,8 @@ func cutBytesUnit(value string) (string, bool) {
 	return value[len(unit):], true
 }
 
-// position reads digits only; what overflows is as large as can be.
-func position(s string) (int64, bool) {
+// parsePosition parses digits. An overflow yields the largest int64.
+func parsePosition(s string) (int64, bool) {
 	if s == "" {
 		return 0, false
 	}
@@ -128,8 +127,8 @@ func position(s string) (int64, bool) {
 	return n, true
 }
 
-// SingleRangeStart returns where the single range of a value starts; false for a suffix,
-// several ranges, or what is no range of bytes.
+// SingleRangeStart returns the start of a single byte range. It reports false for a suffix or any other
+// value.
 func SingleRangeStart(value string) (int64, bool) {
 	spec, ok := cutBytesUnit(value)
 	if !ok || strings.IndexByte(spec, ',') >= 0 {
@@ -139,11 +138,11 @@ func SingleRangeStart(value string) (int64, bool) {
 	if !ok {
 		return 0, false
 	}
-	return position(first)
+	return parsePosition(first)
 }
 
-// FirstRangeStart returns where the first range of a value starts, as far as that can be told
-// without the size of the body: 0 for a suffix. false for what is no range of bytes.
+// FirstRangeStart returns the start of the first byte range, or 0 for a suffix. It reports false for an
+// invalid value.
 func FirstRangeStart(value string) (int64, bool) {
 	spec, ok := cutBytesUnit(value)
 	if !ok {
@@ -151,16 +150,16 @@ func FirstRangeStart(value string) (int64, bool) {
 	}
 	first, last, ok := strings.Cut(firstOfList(spec), "-")
 	if ok && first == "" {
-		_, ok = position(last)
+		_, ok = parsePosition(last)
 		return 0, ok
 	}
 	if !ok {
 		return 0, false
 	}
-	return position(first)
+	return parsePosition(first)
 }
 
-// IsWholeRange says whether a Range asks for the whole body, from its first byte on.
+// IsWholeRange reports whether value is "bytes=0-".
 func IsWholeRange(value string) bool {
 	spec, ok := cutBytesUnit(value)
 	return ok && strings.Trim(spec, " \t") == "0-"
@@ -174,24 +173,24 @@ func ParseContentRange(value string) (at Span, size int64, ok bool) {
 	}
 	spec, whole, ok := strings.Cut(value[len(unit):], "/")
 	first, last, ok2 := strings.Cut(spec, "-")
-	from, ok3 := position(first)
-	to, ok4 := position(last)
-	size, ok5 := position(whole)
+	from, ok3 := parsePosition(first)
+	to, ok4 := parsePosition(last)
+	size, ok5 := parsePosition(whole)
 	if !(ok && ok2 && ok3 && ok4 && ok5) || from > to || to >= size {
 		return Span{}, 0, false
 	}
 	return Span{from, to - from + 1}, size, true
 }
 
-// Multipart is an answer with several ranges (RFC 9110 14.6).
+// Multipart is the layout of a response with several ranges (RFC 9110 14.6).
 type Multipart struct {
 	boundary   string
 	Spans      []Span
-	Delimiters []string // of each part, and the end
+	Delimiters []string // one before each part, and one at the end
 	length     int64
 }
 
-func newByteRanges(spans []Span, contentType string, size int64) *Multipart {
+func newMultipart(spans []Span, contentType string, size int64) *Multipart {
 	random := make([]byte, 12)
 	_, _ = rand.Read(random) // never fails
 	m := &Multipart{boundary: hex.EncodeToString(random), Spans: spans}
@@ -214,7 +213,7 @@ func contentRange(off, n, size int64) string {
 	return fmt.Sprintf("bytes %d-%d/%d", off, off+n-1, size)
 }
 
-// RangeField asks for a span; for all from its offset on if its length is negative.
+// RangeField returns the Range header for a span. A negative length means an open range.
 func RangeField(at Span) message.Field {
 	value := "bytes=" + strconv.FormatInt(at.Offset, 10) + "-"
 	if at.Length >= 0 {

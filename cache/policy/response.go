@@ -13,35 +13,32 @@ import (
 	"edgecdn/route"
 )
 
-// Response is a decoded stored header. Immutable once made, but for what is known
-// of purges: freshening makes a new one. Instants and spans are in nanoseconds, instants since 1970.
+// Response is a decoded stored header. It is immutable except for soft purges and cached blocks;
+// revalidation creates a new one. Times are Unix nanoseconds, and durations are nanoseconds.
 //
-// What a hit reads comes first, in three lines of the processor's cache, and is asked of
-// memory at once.
+// The fields that a hit reads come first, in three CPU cache lines that load in parallel.
 type Response struct {
-	// varyBy and variants, of a vary marker: the request fields that select, and how many
-	// variants have been stored under its salt.
+	// For a Vary marker: the headers that select a variant, and the number of variants stored.
 	varyBy   []string
 	variants uint16
 	flags    uint8
-	// sliced: the body of total bytes is kept in slices (slices.go).
+	// sliced marks the manifest of a body of total bytes.
 	sliced bool
-	// What negotiation asks: whether the body may be sent in another coding, the one
-	// that it is stored in if we know it, and whether Vary has to name it.
+	// Whether the body may be sent in another coding, whether Vary then lacks Accept-Encoding, and the
+	// stored coding.
 	negotiable, addVary bool
 	coded               compress.Set
 	status              int
 	// ageZero is the instant at which the response's Age was 0 (RFC 9111 4.2.3).
 	ageZero int64
-	// stale is, of one that is stored, atomic, the instant from which a soft purge makes
-	// it stale; 0 if none.
+	// stale is the time of a soft purge, or 0. Access is atomic.
 	stale      int64
 	freshUntil int64
 
 	trailers []message.Field
-	// blocks are what block has made, atomic, each with its length before it.
+	// blocks caches the results of Block, each with a length prefix. Access is atomic.
 	blocks   [message.ProtoCount]unsafe.Pointer
-	encoders *[message.ProtoCount]message.Encoder // nil: none
+	encoders *[message.ProtoCount]message.Encoder // may be nil
 	fields   packedFields                         // end to end, lower-case names, sorted by name
 	// Windows after freshUntil in which a stale response may be used (RFC 5861).
 	staleWhileRevalidate, staleIfError int64
@@ -49,21 +46,20 @@ type Response struct {
 	etag         string // as sent, W/ included; "" if none
 	lastModified int64  // seconds since 1970; 0 if none
 	total        int64
-	// salt is part of the keys of a marker's variants, of a body's slices, or of a
-	// response's coded bodies (compress.go).
+	// salt is part of the keys of variants, slices or compressed copies.
 	salt string
 
-	_ [56]byte // so that the allocator begins it with a line
+	_ [56]byte // pads to a size class that is aligned to cache lines
 }
 
 // Flags of an encoded response.
 const (
 	flagNoCache     = 1 << iota // validate before each use (RFC 9111 5.2.2.4)
 	flagNeverStale              // must-revalidate, proxy-revalidate
-	flagAuthorized              // may answer requests with Authorization (RFC 9111 3.5)
+	flagAuthorized              // may serve requests with Authorization (RFC 9111 3.5)
 	flagHeuristic               // lifetime is heuristic (RFC 9111 4.2.2)
 	flagNoTransform             // RFC 9111 5.2.2.6
-	flagSMaxAge                 // no client's max-stale counts (RFC 9111 5.2.2.10)
+	flagSMaxAge                 // a request's max-stale is ignored (RFC 9111 5.2.2.10)
 )
 
 func (p *Response) has(flag uint8) bool { return p.flags&flag != 0 }
@@ -71,8 +67,8 @@ func (p *Response) has(flag uint8) bool { return p.flags&flag != 0 }
 // Age returns the current age in whole seconds (RFC 9111 4.2.3).
 func (p *Response) Age(now int64) int64 { return max(0, now-p.ageZero) / 1e9 }
 
-// TTL returns the seconds of freshness left, so that it and the age make up the
-// lifetime; negative when stale.
+// TTL returns the seconds of freshness left, negative when stale. It rounds so that TTL plus Age is the
+// original TTL.
 func (p *Response) TTL(now int64) int64 {
 	d := p.StaleAt() - now
 	if d < 0 {
@@ -81,7 +77,7 @@ func (p *Response) TTL(now int64) int64 {
 	return (d + 1e9 - 1) / 1e9
 }
 
-// index fills in what is read out of the fields once and asked often.
+// index precomputes frequently used values from the headers.
 func (p *Response) index() {
 	fields := p.fields.list()
 	p.etag, _ = message.Get(fields, "etag")
@@ -96,6 +92,7 @@ func (p *Response) index() {
 	p.indexCodings(fields)
 }
 
+// IsResponse reports false for Vary markers, slices and compressed copies.
 func (p *Response) IsResponse() bool { return p.varyBy == nil && !p.fields.empty() }
 
 // field returns the first value of a field.
@@ -114,7 +111,7 @@ func newSalt() string {
 	return string(salt)
 }
 
-// validETag reports whether s is an entity-tag (RFC 9110 8.8.3).
+// validETag reports whether s is an ETag (RFC 9110 8.8.3).
 func validETag(s string) bool {
 	s = strings.TrimPrefix(s, "W/")
 	if len(s) < 2 || s[0] != '"' || s[len(s)-1] != '"' {

@@ -94,8 +94,8 @@ func TestValidETag(t *testing.T) {
 	}
 }
 
-// Each protocol gets the header that its encoder makes, once, whoever asks at the same time;
-// large ones are made for each hit, and where there is no encoder there is none.
+// Each protocol's block is cached, also under concurrency. Large blocks are rebuilt for each hit, and a
+// protocol without an encoder has none.
 func TestHeaderBlocks(t *testing.T) {
 	encoder := func(proto byte) message.Encoder {
 		return func(b []byte, status int, fields []message.Field) []byte {
@@ -158,9 +158,8 @@ func TestPackedFieldsReadBack(t *testing.T) {
 	}
 }
 
-// TestDecodedHeaderFillsItsClass: prepare charges what the allocator gives for a decoded
-// header, and that begins with a line of the processor's cache.
-func TestDecodedHeaderFillsItsClass(t *testing.T) {
+// Prepare charges a Response's allocation size class, which is aligned to CPU cache lines.
+func TestResponseSizeClass(t *testing.T) {
 	var p Response
 	if size := unsafe.Sizeof(p); size != 256 {
 		t.Errorf("a decoded header takes %d bytes: adapt what prepare charges", size)

@@ -8,8 +8,7 @@ import (
 	"edgecdn/message"
 )
 
-// Validators returns the fields that ask the origin whether p is still current
-// (RFC 9111 4.3.1); none where p has no validator.
+// Validators returns the conditional headers that revalidate p (RFC 9111 4.3.1), or nil.
 func (p *Response) Validators() []message.Field {
 	var fields []message.Field
 	if p.etag != "" {
@@ -22,9 +21,8 @@ func (p *Response) Validators() []message.Field {
 	return fields
 }
 
-// Confirms says whether a 304 speaks of p (RFC 9111 4.3.4): a strong validator in
-// it must be p's, else a weak one. One without any answers what we asked, which was
-// about p alone.
+// Confirms reports whether a 304 refers to p (RFC 9111 4.3.4): its strong validator, or else its weak one,
+// must match. A 304 without validators does too, since the request was only about p.
 func Confirms(fields []message.Field, p *Response) bool {
 	tag, _ := message.Get(fields, "etag")
 	value, hasModified := message.Get(fields, "last-modified")
@@ -43,7 +41,7 @@ func Confirms(fields []message.Field, p *Response) bool {
 	return true
 }
 
-// SameValidators says whether fields have validators and all are p's.
+// SameValidators reports whether fields have validators and all are p's.
 func SameValidators(fields []message.Field, p *Response) bool {
 	tag, tagged := message.Get(fields, "etag")
 	if tagged && tag != p.etag {
@@ -57,18 +55,17 @@ func SameValidators(fields []message.Field, p *Response) bool {
 	return valid && t.Unix() == p.lastModified
 }
 
-// freshened returns p's fields updated by those of a 304 (RFC 9111 3.2): each
-// name in update replaces all lines of that name, but for what describes the
-// stored bytes. A weak form of our strong entity-tag does not weaken it.
-func freshened(p *Response, update []message.Field) []message.Field {
+// mergeHeaders merges a 304's headers into p's (RFC 9111 3.2). Each replaces all lines of its name, except
+// those of fixedByBody.
+func mergeHeaders(p *Response, update []message.Field) []message.Field {
 	fields := make([]message.Field, 0, message.UsualFields)
 	for f := range p.fields.all() {
-		if _, ok := message.Get(update, f.Name); !ok || keptOnFreshen(p, f.Name) {
+		if _, ok := message.Get(update, f.Name); !ok || fixedByBody(p, f.Name) {
 			fields = append(fields, f)
 		}
 	}
 	for _, f := range update {
-		if !keptOnFreshen(p, f.Name) {
+		if !fixedByBody(p, f.Name) {
 			fields = append(fields, f)
 		}
 	}
@@ -76,9 +73,9 @@ func freshened(p *Response, update []message.Field) []message.Field {
 	return fields
 }
 
-// keptOnFreshen names what a 304 cannot change: how the stored bytes are coded and
-// framed (RFC 9111 3.2).
-func keptOnFreshen(p *Response, name string) bool {
+// fixedByBody reports whether a 304 must not change a header: the coding and framing of the stored bytes
+// (RFC 9111 3.2), and the ETag, which it might weaken.
+func fixedByBody(p *Response, name string) bool {
 	switch name {
 	case "content-length", "content-encoding", "content-range", "transfer-encoding":
 		return true
@@ -93,7 +90,7 @@ func keptOnFreshen(p *Response, name string) bool {
 func (p *Response) Updated(r *message.Request, update Received, marker *Response, length int64) *Response {
 	rt := r.Route
 	// The age is that of the update, not of the stored response (RFC 9111 4.2.3).
-	update.Code, update.Fields = p.status, freshened(p, update.Fields)
+	update.Code, update.Fields = p.status, mergeHeaders(p, update.Fields)
 	update.readDirectives(rt)
 	if p.sliced {
 		length = -1
@@ -102,7 +99,7 @@ func (p *Response) Updated(r *message.Request, update Received, marker *Response
 	if ok, _ := Storable(r, &update, length); !ok || len(names) > 0 && !marker.Covers(names) {
 		return nil
 	}
-	if groups, few := Groups(update.Fields, rt.Groups); !few || !inGroupsOf(p, groups, rt.Groups) {
+	if groups, withinLimits := Groups(update.Fields, rt.Groups); !withinLimits || !keepsGroups(p, groups, rt.Groups) {
 		return nil
 	}
 	next := update.Response(rt)

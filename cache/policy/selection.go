@@ -13,17 +13,16 @@ import (
 // Selection is what is sent of a stored response: its status and which bytes.
 type Selection struct {
 	Status               int
-	Offset, Length, Size int64 // size of the whole body; -1 while it is unknown
+	Offset, Length, Size int64 // Size is that of the whole body, or -1 if unknown
 	Parts                *Multipart
-	coding               string // that the edge made for it
-	// other: its bytes are not the stored ones, or for a 304 need not be.
+	coding               string // applied by edge
+	// recoded is set if the bytes differ from the stored ones or, for a 304, may differ.
 	recoded bool
-	// known is, of a 304, the entity-tag of the body that the client has, where it says so.
+	// clientETag is, for a 304, the strong ETag that the client sent.
 	clientETag string
 }
 
-// Select applies the conditions and a single range of a request to a response
-// whose body has size bytes, -1 where that is not known yet (no range then).
+// Select applies the preconditions and a single range to p. If size is -1 (unknown), it ignores the range.
 func (c *Conditions) Select(method string, p *Response, size int64) Selection {
 	a := Selection{Status: c.evaluate(p), Length: size, Size: size}
 	if a.Status == 304 && c.mayDiffer() {
@@ -45,7 +44,7 @@ func (c *Conditions) Select(method string, p *Response, size int64) Selection {
 	return a
 }
 
-// SelectParts is answer for whoever can send several ranges.
+// SelectParts is Select with support for several ranges.
 func (c *Conditions) SelectParts(method string, p *Response, size int64) Selection {
 	a := c.Select(method, p, size)
 	if a.Status != 200 || p.status != 200 || !c.ranged(method) || !c.MultipleRanges() || !c.rangeApplies(p) {
@@ -59,7 +58,7 @@ func (c *Conditions) SelectParts(method string, p *Response, size int64) Selecti
 		a.Status, a.Offset, a.Length = 206, spans[0].Offset, spans[0].Length
 	case verdict == rangeOne:
 		contentType, _ := p.field("content-type")
-		a.Status, a.Parts = 206, newByteRanges(spans, contentType, size)
+		a.Status, a.Parts = 206, newMultipart(spans, contentType, size)
 		a.Length = a.Parts.length
 	}
 	return a
@@ -69,6 +68,7 @@ func (c *Conditions) ranged(method string) bool {
 	return c.Range != "" && !c.RepeatedRange && method == "GET" && !c.Decompress
 }
 
+// MultipleRanges reports whether Range lists several ranges.
 func (c *Conditions) MultipleRanges() bool { return strings.IndexByte(c.Range, ',') >= 0 }
 
 // AppendHeader appends the headers that go with a selection from p.
@@ -103,7 +103,7 @@ func AppendHeader(fields []message.Field, r *message.Request, p *Response, a *Se
 	return fields
 }
 
-// sentWith304 leaves out what describes a body that is not sent (RFC 9110 15.4.5).
+// sentWith304 reports false for headers that describe the omitted body (RFC 9110 15.4.5).
 func sentWith304(name string, p *Response) bool {
 	switch name {
 	case "content-type", "content-encoding", "content-language", "content-range", "accept-ranges":
@@ -114,15 +114,14 @@ func sentWith304(name string, p *Response) bool {
 	return true
 }
 
-// tag returns the entity-tag of what a sends of p, where that is not what is stored; ""
-// for none. It is valid until the request is reset.
+// etag returns the ETag of a recoded selection, or "". It is valid until r is reset.
 func (a *Selection) etag(r *message.Request, p *Response) string {
 	switch {
 	case p.etag == "" || p.etag[0] != '"':
 		return p.etag
 	case a.Status == 304 && a.clientETag != "":
 		return a.clientETag
-	case a.Status == 304: // nobody knows which body the client has
+	case a.Status == 304: // the coding of the client's copy is unknown
 		return r.Join("W/", p.etag)
 	}
 	return compress.ETag(r, p.etag, a.coding)

@@ -12,8 +12,8 @@ import (
 	"edgecdn/route"
 )
 
-// Storable says whether a shared cache may store the response; if not, why, as a
-// token for Cache-Status' detail. length is the body's, -1 where unknown.
+// Storable reports whether a shared cache may store the response, and otherwise returns the reason as a
+// Cache-Status detail. length is the body's, or -1 if unknown.
 func Storable(r *message.Request, resp *Received, length int64) (bool, string) {
 	rt, req := r.Route, ParseConditions(r.Fields)
 	c := &resp.directives
@@ -40,13 +40,13 @@ func Storable(r *message.Request, resp *Received, length int64) (bool, string) {
 		return false, why
 	}
 	if length > rt.MaxBytes && rt.MaxBytes > 0 {
-		return false, "too-large" // last: parts of it may be stored all the same
+		return false, "too-large" // checked last: it may still be stored in slices
 	}
 	return true, ""
 }
 
-// worthStoring turns away what could never be reused: neither fresh nor to be
-// validated, or selected by something that no request repeats.
+// worthStoring rejects responses that could never be reused: they are stale and have no validator or stale
+// window, or they vary by too many headers.
 func worthStoring(resp *Received, rt *route.Route) (bool, string) {
 	if names, _ := VaryNames(resp.Fields); len(names) > varyNamesMax {
 		return false, "vary-too-many"

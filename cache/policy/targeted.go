@@ -1,7 +1,6 @@
 package policy
 
-// targeted.go finds the cache directives that are meant for us: a targeted field
-// wins over Cache-Control and Expires (RFC 9213 2.2).
+// targeted.go implements targeted headers, which override Cache-Control and Expires (RFC 9213 2.2).
 
 import (
 	"strconv"
@@ -12,9 +11,7 @@ import (
 	"edgecdn/message"
 )
 
-// effectiveDirectives returns the directives that hold for this cache. targets are
-// lower-case field names, the first that is present and valid wins; targeted says
-// that one did.
+// effectiveDirectives parses the first valid header among targets, or else Cache-Control.
 func effectiveDirectives(fields []message.Field, targets []string) (c directives, targeted bool) {
 	for _, name := range targets {
 		values := message.Values(fields, name)
@@ -36,8 +33,8 @@ func effectiveDirectives(fields []message.Field, targets []string) (c directives
 	return parseDirectives(fields, "cache-control"), false
 }
 
-// fromDictionary reads directives out of a structured field. A value of another
-// type than the directive's is ignored with it (RFC 9213 2.1).
+// fromDictionary reads directives from a structured field. It ignores those whose value has the wrong type
+// (RFC 9213 2.1).
 func fromDictionary(d *httpsfv.Dictionary) directives {
 	c := parseDirectives(nil, "")
 	for _, name := range d.Names() {
@@ -72,10 +69,9 @@ func isDelta(name string) bool {
 	return false
 }
 
-// parseSurrogate reads Surrogate-Control (Edge Architecture 1.0): like
-// Cache-Control, but a lifetime may carry the time to be used stale after it, as
-// in max-age=60+30. false where it says nothing about caching, such as
-// content="ESI/1.0" alone. What forbids in Cache-Control does so here too.
+// parseSurrogate parses Surrogate-Control (Edge Architecture 1.0), in which max-age=60+30 adds a stale
+// window. The restrictive Cache-Control directives apply too. ok is false if there is no caching
+// directive, as in content="ESI/1.0".
 func parseSurrogate(fields []message.Field) (c directives, ok bool) {
 	none := parseDirectives(nil, "")
 	c = none

@@ -1,8 +1,7 @@
 package policy
 
-// vary.go selects among the responses of one target (RFC 9111 4.1). A target
-// whose responses vary has a marker under its primary key that names the fields;
-// the responses are stored under secondary keys.
+// vary.go implements Vary (RFC 9111 4.1). A marker under the primary key lists the selecting headers, and
+// the variants are stored under secondary keys.
 
 import (
 	"slices"
@@ -11,14 +10,14 @@ import (
 	"edgecdn/message"
 )
 
-// varyNamesMax bounds the fields that responses may vary by.
+// varyNamesMax limits the header names in Vary.
 const varyNamesMax = 16
 
-// VariantsMax bounds the stored variants of a target.
+// VariantsMax limits the stored variants of a target.
 const VariantsMax = 64
 
-// VaryNames returns the lower-case names in Vary, sorted and without
-// duplicates; false where it holds "*", which no request matches.
+// VaryNames returns the distinct names in Vary, sorted and in lower case. ok is false for "*", which
+// matches no request.
 func VaryNames(fields []message.Field) (names []string, ok bool) {
 	for _, f := range fields {
 		if f.Name != "vary" {
@@ -39,9 +38,8 @@ func VaryNames(fields []message.Field) (names []string, ok bool) {
 	return slices.Compact(names), true
 }
 
-// newMarker returns the marker of a target whose responses vary by names. Its
-// salt is part of the secondary keys: removing a marker forgets all variants, and
-// a later marker does not bring them back.
+// newMarker returns a Vary marker. Its salt is part of the secondary keys, so removing the marker makes
+// all its variants permanently unreachable.
 func newMarker(names []string) *Response {
 	return &Response{varyBy: names, salt: newSalt(), variants: 1}
 }
@@ -53,7 +51,7 @@ func mergeNames(a, b []string) []string {
 	return slices.Compact(names)
 }
 
-// MergeMarker returns a marker for names beside those of an older one.
+// MergeMarker returns a new marker for names and, if they fit, those of old, which may be nil.
 func MergeMarker(old *Response, names []string) *Response {
 	if old != nil {
 		if merged := mergeNames(old.varyBy, names); len(merged) <= varyNamesMax {

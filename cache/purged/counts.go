@@ -1,9 +1,8 @@
 package purged
 
-// counts.go counts what purges match. A response in memory is counted by whoever
-// first finds it purged: a request, the count of memory, the sweep, or its departure
-// when it is replaced or evicted; store.Stored.Seen says that somebody has. What several
-// purges name is counted for the newest of them. What is on disk alone the sweep counts.
+// counts.go counts the responses that purges match. A response in memory is counted once
+// (store.Stored.Seen), by the first to find it purged: a request, CountMemory, the sweep or an eviction.
+// The sweep counts those only on disk. If several purges match, the newest gets the count.
 
 import (
 	"context"
@@ -17,16 +16,15 @@ import (
 )
 
 const (
-	// countersMax bounds the orders whose counts are remembered.
+	// countersMax limits the orders whose counts are remembered.
 	countersMax = 1 << 14
-	// countRest is how many times as long as a count of memory took the next waits at
-	// least, for the processor's sake.
-	countRest = 3
+	// To limit CPU use, a memory count waits countPauseFactor times as long as the previous one took.
+	countPauseFactor = 3
 )
 
-// counters remember what purges matched, of the newest orders.
+// counters holds the match counts of the latest orders.
 type counters struct {
-	of sync.Map // order -> *tally
+	byOrder sync.Map // order -> *counter
 
 	mu     sync.Mutex
 	orders []uint64 // oldest first
@@ -34,27 +32,27 @@ type counters struct {
 
 type counter struct {
 	memory, disk           atomic.Int64
-	estimate               atomic.Int64 // of disk, until it is counted
+	estimate               atomic.Int64 // replaces disk until counted is set
 	memoryCounted, counted atomic.Bool
 }
 
-// begin remembers one more order.
+// begin adds a counter for an order.
 func (t *counters) begin(order uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, known := t.of.LoadOrStore(order, new(counter)); known {
+	if _, known := t.byOrder.LoadOrStore(order, new(counter)); known {
 		return
 	}
 	if len(t.orders) == countersMax {
-		t.of.Delete(t.orders[0])
+		t.byOrder.Delete(t.orders[0])
 		t.orders = t.orders[1:]
 	}
 	t.orders = append(t.orders, order)
 }
 
-// each calls do for the orders over one up to another.
+// each calls do for the orders in (over, upTo].
 func (t *counters) each(over, upTo uint64, do func(*counter)) {
-	t.of.Range(func(order, n any) bool {
+	t.byOrder.Range(func(order, n any) bool {
 		if order := order.(uint64); order > over && order <= upTo {
 			do(n.(*counter))
 		}
@@ -62,31 +60,28 @@ func (t *counters) each(over, upTo uint64, do func(*counter)) {
 	})
 }
 
-// reset begins the counts that a pass makes of what is on disk: a pass that was broken
-// off left some.
+// reset clears the disk counts that an interrupted sweep may have left.
 func (t *counters) reset(over, upTo uint64) { t.each(over, upTo, func(n *counter) { n.disk.Store(0) }) }
 
-// memoryDone ends a count of memory in which so many objects were met; on disk alone
-// are more, of which as large a part is taken to match.
+// memoryDone completes a count of objects in memory, and extrapolates it to more objects on disk.
 func (t *counters) memoryDone(upTo uint64, objects, more int64) {
 	t.each(0, upTo, func(n *counter) {
 		if !n.memoryCounted.Load() {
-			n.estimate.Store(share(n.memory.Load(), objects, more))
+			n.estimate.Store(extrapolate(n.memory.Load(), objects, more))
 			n.memoryCounted.Store(true)
 		}
 	})
 }
 
-// share of more, if it is as that of objects which matched.
-func share(matched, objects, more int64) int64 {
+// extrapolate returns more * matched / objects.
+func extrapolate(matched, objects, more int64) int64 {
 	if objects == 0 {
 		return 0
 	}
 	return int64(float64(more) * min(1, float64(matched)/float64(objects)))
 }
 
-// onlyOnDisk is how many objects are on disk and not in memory, where there are so
-// many in memory.
+// onlyOnDisk estimates the number of objects only on disk, given the number in memory.
 func (t *Table) onlyOnDisk(objects int64) int64 {
 	onDisk := -objects
 	for _, dir := range t.store.Stats().Disk.Directories {
@@ -99,9 +94,9 @@ func (t *counters) done(over, upTo uint64) {
 	t.each(over, upTo, func(n *counter) { n.counted.Store(true) })
 }
 
-// add counts a match, unless all of that order has been counted.
+// add counts a match, unless the order's count is final.
 func (t *counters) add(order uint64, inMemory bool) {
-	n, ok := t.of.Load(order)
+	n, ok := t.byOrder.Load(order)
 	switch of, _ := n.(*counter); {
 	case !ok || of.counted.Load():
 	case inMemory:
@@ -113,12 +108,12 @@ func (t *counters) add(order uint64, inMemory bool) {
 
 // counted returns what purges of an order have matched.
 func (g *generations) counted(order uint64) (Count, bool) {
-	n, ok := g.counters.of.Load(order)
+	n, ok := g.counters.byOrder.Load(order)
 	if !ok {
 		return Count{}, false
 	}
 	of := n.(*counter)
-	// The marks first: they are set when the counts are right.
+	// Load the flags first: they are set after the counts are final.
 	count := Count{Counted: of.counted.Load()}
 	count.MemoryCounted = of.memoryCounted.Load() || count.Counted
 	count.Memory, count.Disk = of.memory.Load(), of.disk.Load()
@@ -128,15 +123,14 @@ func (g *generations) counted(order uint64) (Count, bool) {
 	return count, true
 }
 
-// find looks what purges say of something in memory, and counts what it finds first.
+// find checks an object in memory against the table, and counts a new match.
 func (g *generations) find(s store.Stored) {
 	if p, ok := s.Value().(*policy.Response); ok {
 		g.admits(s.Meta(), p, s.Seen(), true)
 	}
 }
 
-// CountMemory has the purges up to an order counted in memory, by a walk over it, and
-// waits for that; others who want the same share it.
+// CountMemory walks memory to count the matches of purges up to order. Concurrent callers share a walk.
 func (t *Table) CountMemory(ctx context.Context, order uint64) error {
 	g := &t.purges
 	for {
@@ -161,7 +155,7 @@ func (t *Table) CountMemory(ctx context.Context, order uint64) error {
 	}
 }
 
-// countMemory is called by one at a time.
+// countMemory requires t.counting.
 func (t *Table) countMemory(ctx context.Context) error {
 	if rest := time.Until(t.countNext); rest > 0 {
 		timer := time.NewTimer(rest)
@@ -179,7 +173,7 @@ func (t *Table) countMemory(ctx context.Context) error {
 		objects++
 		g.find(s)
 	})
-	t.countNext = time.Now().Add(countRest * time.Since(began))
+	t.countNext = time.Now().Add(countPauseFactor * time.Since(began))
 	if err != nil {
 		return err
 	}
@@ -187,27 +181,25 @@ func (t *Table) countMemory(ctx context.Context) error {
 	return nil
 }
 
-// Count says how much a purge matched: stored responses, each variant of its
-// own, whatever else is kept for them (slices, coded bodies) left out.
+// Count is the number of stored responses that a purge matched. Each variant counts; slices and compressed
+// copies do not.
 type Count struct {
-	// Memory: in memory when the purge was applied; of a soft one, what it made stale.
-	// What several purges name counts for one of them. Exact when MemoryCounted.
+	// Memory counts responses in memory; for a soft purge, those it made stale. Each counts for one purge
+	// only. It is exact if MemoryCounted.
 	Memory int64 `json:"memory"`
-	// Disk: on disk and not in memory. Exact when Counted; before, an estimate from what
-	// is in memory, or what was found so far where that is more.
+	// Disk counts responses only on disk. Until Counted, it is the larger of an estimate from memory and
+	// the number found so far.
 	Disk int64 `json:"disk"`
-	// MemoryCounted, Counted: the sweep, or CountMemory, has passed memory, and the sweep
-	// all.
+	// MemoryCounted is set when memory has been walked, and Counted when the sweep is complete.
 	MemoryCounted bool `json:"memory_counted"`
 	Counted       bool `json:"counted"`
 }
 
-// Count returns what the purges of an order have matched so far; false where
-// the order is not known, or so long ago that its count is forgotten.
+// PurgeCount returns an order's matches so far. It reports false if the order is unknown or too old.
 func (t *Table) PurgeCount(order uint64) (Count, bool) { return t.purges.counted(order) }
 
-// CountPurge says what purges would match now. What is on disk alone is estimated
-// from what is in memory, but for everything, which is known.
+// CountPurge returns what purges would match now. The disk count is extrapolated from memory, except for
+// Everything.
 func (t *Table) CountPurge(ctx context.Context, all []Purge) (Count, error) {
 	marks, err := t.marks(all)
 	if err != nil {
@@ -234,7 +226,7 @@ func (t *Table) CountPurge(ctx context.Context, all []Purge) (Count, error) {
 	}
 	n := Count{Memory: matched, MemoryCounted: true, Disk: t.onlyOnDisk(objects)}
 	if !everything {
-		n.Disk = share(matched, objects, n.Disk)
+		n.Disk = extrapolate(matched, objects, n.Disk)
 	}
 	return n, nil
 }

@@ -1,19 +1,13 @@
 package purged
 
-// fence.go keeps what is stored from being used while the node cannot say what of
-// it was purged: it may have missed purges, and has not caught up yet.
+// fence.go hides stored objects while the node may have missed purges.
 //
-// The fence takes an order, as a purge does, and moves the counter with it. So a
-// hit finds out at the one comparison that it makes anyway, and costs nothing more
-// while there is no fence. What a fetch that began after it brings is stored and
-// used. What is behind the fence is neither used, nor validated, nor stale on
-// error: to a request it is as if it were not there, and what it fetches takes the
-// place. Nothing is removed, and nothing noted: when the fence is lifted, what the
-// purges that came meanwhile left is used again.
+// The fence takes an order like a purge, so hits need no extra check. Objects fetched before it count as
+// missing: they are not served, revalidated or used on errors. Later fetches are stored and used as usual.
+// Nothing is deleted or marked, so objects that were not purged return when the fence is lifted.
 
-// Fence keeps all that was stored, or whose fetch began, before now from being
-// used until Unfence, and returns its order. Where there is one already a new one
-// takes its place.
+// Fence hides all objects whose fetch began before now, until Unfence. It replaces any earlier fence and
+// returns the new order.
 func (t *Table) Fence() (order uint64) {
 	t.stats.Fenced.Store(1)
 	return t.purges.raiseFence()
@@ -25,8 +19,7 @@ func (t *Table) Unfence() {
 	t.stats.Fenced.Store(0)
 }
 
-// raiseFence leaves the order first and then moves the counter, as a purge does:
-// who reads the counter and then the fence finds it.
+// raiseFence sets the fence before the counter, so that a reader of the new counter sees the fence.
 func (g *generations) raiseFence() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()

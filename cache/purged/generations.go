@@ -1,12 +1,10 @@
 package purged
 
-// generations.go is the table of what was purged: hash of a name -> the highest
-// order of a purge of it. Readers take no lock and wait for nobody; writers
-// exclude each other.
+// generations.go maps the hash of a name to the order of its latest purge. Readers are lock-free; writers
+// hold a mutex.
 //
-// A purge first leaves its order in the table and then moves the counter. So who
-// reads the counter and then the table finds in it every purge up to that order,
-// and a hit whose record was looked up at that order need not look again.
+// A purge writes the table before it advances the counter. A reader that loads the counter first therefore
+// sees every purge up to that order, and need not check an object again until the counter changes.
 
 import (
 	"math/bits"
@@ -19,44 +17,44 @@ import (
 )
 
 const (
-	// generationsMax bounds what operators' purges name and the sweep has not passed.
+	// generationsMax limits the purged names that await the sweep.
 	generationsMax = 1 << 18
-	// slotsMin of a table; a power of two.
+	// slotsMin is the smallest table size, a power of two.
 	slotsMin = 1 << 8
-	// roomWait is how long a purge waits for the sweep to make room.
-	roomWait = 5 * time.Second
-	// forgotten marks a record that a hard purge has matched.
+	// fullTableWait is how long a purge waits for the sweep to make room.
+	fullTableWait = 5 * time.Second
+	// hardPurged is the Seen value of an object that a hard purge has matched.
 	hardPurged = 1<<64 - 1
 )
 
-// generations is the table and what belongs to it.
+// generations is the table with its counters.
 type generations struct {
-	// What hits read, in one line or two of the processor's cache.
+	// The fields that hits read fit in one or two CPU cache lines.
 	order   atomic.Uint64 // of the last purge or invalidation
-	fence   atomic.Uint64 // what was fetched before this order is not used for now; 0: all is
+	fence   atomic.Uint64 // objects fetched before this order are hidden; 0 if none
 	invalid invalidations
 
-	passed atomic.Uint64 // at which the last pass of the sweep that has ended began
-	swept  atomic.Uint64 // all up to it are; their entries have gone
+	passed atomic.Uint64 // the order at which the last complete sweep began
+	swept  atomic.Uint64 // entries up to this order have been removed
 	table  atomic.Pointer[generationTable]
-	all    generation    // of everything
-	newest atomic.Uint64 // order in table
+	all    generation    // purges of Everything
+	newest atomic.Uint64 // the highest order in table
 
-	mu       sync.Mutex // of writers
+	mu       sync.Mutex // serializes writers
 	counters counters
-	room     chan struct{} // closed and replaced when entries have gone
-	sweep    chan struct{} // there is something to sweep
+	room     chan struct{} // closed and replaced when entries are removed
+	sweep    chan struct{} // wakes the sweep
 	stats    *Stats
 }
 
-// A generation is the newest purges of one name. It is written in the order soft's
-// instant, orders, key, and read in the opposite one.
+// A generation holds the latest purges of one name. Writers store since, the orders, then key; readers
+// load them in reverse.
 type generation struct {
 	key, hard, soft atomic.Uint64
-	since           atomic.Int64 // instant of soft
+	since           atomic.Int64 // time of the soft purge
 }
 
-// raise notes a purge.
+// raise records a purge.
 func (g *generation) raise(m *mark, order uint64) {
 	if !m.soft {
 		g.hard.Store(max(g.hard.Load(), order))
@@ -70,12 +68,11 @@ func (g *generation) raise(m *mark, order uint64) {
 
 func (g *generation) newest() uint64 { return max(g.hard.Load(), g.soft.Load()) }
 
-// generationTable is open addressing with linear probing, at most half full. Its filter
-// has all names that are in it.
+// generationTable is a hash table with linear probing, at most half full. filter contains all its names.
 type generationTable struct {
 	filter nameFilter
 	slots  []generation
-	used   int // the writer's
+	used   int // guarded by generations.mu
 }
 
 func newGenerationTable(entries int) *generationTable {
@@ -83,13 +80,12 @@ func newGenerationTable(entries int) *generationTable {
 	return &generationTable{filter: make(nameFilter, slots/filterSlots), slots: make([]generation, slots)}
 }
 
-// nameFilter is a Bloom filter with all bits of a name in one word (Putze, Sanders,
-// Singler, "Cache-, Hash- and Space-Efficient Bloom Filters", 2007). Nearly all names that
-// a hit looks up were not purged, and it says so without a look at the table, which is
-// thirty times as large.
+// nameFilter is a Bloom filter with all bits of a name in one word (Putze, Sanders, Singler, "Cache-,
+// Hash- and Space-Efficient Bloom Filters", 2007). Few names are purged, so it saves most hits a read of
+// the table, which is 30 times larger.
 type nameFilter []atomic.Uint64
 
-// filterSlots of the table share a word of the filter: 16 bits for each name and more.
+// filterSlots is the number of table slots per filter word, which gives each name at least 16 bits.
 const filterSlots = 8
 
 // at returns the word of a name, and its bits there.
@@ -102,7 +98,7 @@ func (f nameFilter) add(hash uint64) {
 	word.Or(bits)
 }
 
-// mayHave is false for names that were not added, but for one in a hundred or so.
+// mayHave has about 1% false positives.
 func (f nameFilter) mayHave(hash uint64) bool {
 	word, bits := f.at(hash)
 	return word.Load()&bits == bits
@@ -124,8 +120,7 @@ func (t *generationTable) find(hash uint64) *generation {
 	}
 }
 
-// place returns the generation of a hash that is not there; the caller fills it in
-// and sets key.
+// place returns a free slot for a new hash. The caller fills it, then sets key.
 func (t *generationTable) place(hash uint64) *generation {
 	t.filter.add(hash)
 	t.used++
@@ -150,7 +145,7 @@ func (g *generations) begin(order uint64) {
 
 // apply gives marks the next order.
 func (g *generations) apply(marks []mark) (uint64, error) {
-	deadline := time.Now().Add(roomWait)
+	deadline := time.Now().Add(fullTableWait)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for !g.fits(len(marks)) {
@@ -171,7 +166,7 @@ func (g *generations) apply(marks []mark) (uint64, error) {
 	}
 	order := g.order.Load() + 1
 	g.write(order, marks)
-	g.order.Store(order) // from here on it holds
+	g.order.Store(order) // the purge takes effect here
 	signal(g.sweep)
 	return order, nil
 }
@@ -183,13 +178,13 @@ func signal(c chan struct{}) {
 	}
 }
 
-// fits says whether there is room for n more entries; called with mu held.
+// fits reports whether there is room for n more entries. The caller holds mu.
 func (g *generations) fits(n int) bool {
 	used := g.table.Load().used
 	return used+n <= generationsMax || used == 0
 }
 
-// replay notes purges of an earlier start.
+// replay records purges from an earlier run.
 func (g *generations) replay(order uint64, marks []mark) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -198,7 +193,7 @@ func (g *generations) replay(order uint64, marks []mark) {
 	signal(g.sweep)
 }
 
-// write leaves an order in the table; called with mu held.
+// write records marks under an order. The caller holds mu.
 func (g *generations) write(order uint64, marks []mark) {
 	g.counters.begin(order)
 	t := g.table.Load()
@@ -224,8 +219,7 @@ func (g *generations) write(order uint64, marks []mark) {
 	g.stats.PurgeEntries.Store(int64(t.used))
 }
 
-// rebuild makes a table of what is not swept, with room for more; called with mu
-// held.
+// rebuild copies the unswept entries to a new table with room for more. The caller holds mu.
 func (g *generations) rebuild(more int) *generationTable {
 	old, swept := g.table.Load(), g.swept.Load()
 	kept := 0
@@ -251,12 +245,11 @@ func (g *generations) rebuild(more int) *generationTable {
 	return t
 }
 
-// A match is what the table says of a record: the highest orders above the one that
-// was asked for, and the instant from which a soft purge makes it stale.
+// A match holds the latest hard and soft purge of an object, and when a soft purge made it stale.
 type match struct {
 	hard, soft uint64
 	since      int64
-	fenced     bool // and the fence keeps it from being used
+	fenced     bool // the fence hides the object
 }
 
 func (m *match) add(g *generation, above uint64) {
@@ -272,7 +265,7 @@ func (m *match) add(g *generation, above uint64) {
 	}
 }
 
-// match returns what purges above an order say of what has these hashes.
+// match returns the purges after an order that match meta.
 func (g *generations) match(meta *store.Meta, above uint64) (m match) {
 	m.fenced = meta.Order < g.fence.Load()
 	if g.all.newest() > above {
@@ -280,10 +273,10 @@ func (g *generations) match(meta *store.Meta, above uint64) (m match) {
 	}
 	if g.newest.Load() > above {
 		t := g.table.Load()
-		m.look(t, meta.URL, above)
-		m.look(t, meta.Host, above)
+		m.addName(t, meta.URL, above)
+		m.addName(t, meta.Host, above)
 		for _, hash := range meta.Groups {
-			m.look(t, hash, above)
+			m.addName(t, hash, above)
 		}
 	}
 	if g.invalid.newest.Load() > above {
@@ -292,38 +285,36 @@ func (g *generations) match(meta *store.Meta, above uint64) (m match) {
 	return m
 }
 
-func (m *match) look(t *generationTable, hash, above uint64) {
+func (m *match) addName(t *generationTable, hash, above uint64) {
 	if g := t.find(max(hash, 1)); g != nil {
 		m.add(g, above)
 	}
 }
 
-// admits says whether a stored response may still be used, stale or not. What it finds
-// is noted in seen, the order up to which purges have been looked up, or forgotten, and
-// counted where p is in memory.
+// admits reports whether a stored response, fresh or stale, may still be used. It sets seen to the order
+// checked, or to hardPurged, and counts a match if p is in memory.
 func (g *generations) admits(meta *store.Meta, p *policy.Response, seen *atomic.Uint64, inMemory bool) bool {
-	return g.note(g.lookUp(meta, seen), p, seen, inMemory)
+	return g.record(g.lookUp(meta, seen), p, seen, inMemory)
 }
 
-// Pending is what purges up to an order say of a stored response.
+// Pending is a purge check between Begin and Finish.
 type Pending struct {
 	match
 	order   uint64
-	checked uint64 // what seen was
-	newer   bool   // there are purges that it had not been looked up for
+	checked uint64 // the previous value of seen
+	newer   bool   // there have been purges since the last check
 }
 
-// lookUp and note are admits in two steps. A hit looks up as soon as it has found a response,
-// so that memory is asked for its names together with its header.
+// lookUp and record are admits in two steps; see Table.Begin.
 func (g *generations) lookUp(meta *store.Meta, seen *atomic.Uint64) Pending {
 	f := Pending{order: g.order.Load(), checked: seen.Load()}
-	if above := max(f.checked, meta.Order); above < f.order { // checked is 0 before the first look
+	if above := max(f.checked, meta.Order); above < f.order { // checked is 0 before the first check
 		f.newer, f.match = true, g.match(meta, above)
 	}
 	return f
 }
 
-func (g *generations) note(m Pending, p *policy.Response, seen *atomic.Uint64, inMemory bool) bool {
+func (g *generations) record(m Pending, p *policy.Response, seen *atomic.Uint64, inMemory bool) bool {
 	order, checked := m.order, m.checked
 	if !m.newer {
 		if checked == hardPurged {
@@ -333,7 +324,7 @@ func (g *generations) note(m Pending, p *policy.Response, seen *atomic.Uint64, i
 	}
 	if m.hard == 0 && m.fenced {
 		g.stats.FencedFound.Add(1)
-		return false // and nothing is noted: it may be used when the fence is lifted
+		return false // seen is unchanged: the fence may be lifted
 	}
 	if m.hard != 0 {
 		if seen.Swap(hardPurged) != hardPurged && inMemory && p.IsResponse() {
@@ -342,13 +333,13 @@ func (g *generations) note(m Pending, p *policy.Response, seen *atomic.Uint64, i
 		g.stats.PurgedFound.Add(1)
 		return false
 	}
-	turns := m.soft != 0 && p.StaleAt() > m.since
-	if turns {
+	becomesStale := m.soft != 0 && p.StaleAt() > m.since
+	if becomesStale {
 		p.MarkStale(m.since)
 	}
 	for checked < order {
 		if seen.CompareAndSwap(checked, order) {
-			if turns && inMemory && p.IsResponse() {
+			if becomesStale && inMemory && p.IsResponse() {
 				g.counters.add(m.soft, true)
 			}
 			return true
@@ -358,20 +349,20 @@ func (g *generations) note(m Pending, p *policy.Response, seen *atomic.Uint64, i
 	return checked != hardPurged
 }
 
-// pending says whether there is anything to sweep.
+// pending reports whether there is anything to sweep.
 func (g *generations) pending() bool {
 	newest := max(g.all.newest(), g.newest.Load(), g.invalid.newest.Load())
 	return newest > g.passed.Load()
 }
 
-// crowded says whether the table gets full.
+// crowded reports whether the table is filling up.
 func (g *generations) crowded() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return float64(g.table.Load().used) > crowded*generationsMax
 }
 
-// dropSwept drops what is swept.
+// dropSwept removes the entries up to order.
 func (g *generations) dropSwept(order uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -1,9 +1,8 @@
 package purged
 
-// invalidations.go remembers what unsafe requests have changed (RFC 9111 4.4,
-// RFC 9875 3), beside the table of purges and unable to displace one of them: a
-// fixed number of places, each with one hash. Where two meet in a place that is not
-// swept yet, all that hashes there is invalidated: too much, never too little.
+// invalidations.go records what unsafe requests have changed (RFC 9111 4.4, RFC 9875 3). Its fixed table
+// is separate, so it cannot displace purges. If two unswept hashes collide, everything in that slot is
+// invalidated: too much, never too little.
 
 import (
 	"sync/atomic"
@@ -11,30 +10,30 @@ import (
 	"edgecdn/cache/store"
 )
 
-// invalidationPlaces bounds the memory of invalidations: 16 bytes a place.
+// The table takes 16 bytes per slot.
 const (
-	invalidationBits   = 16
-	invalidationPlaces = 1 << invalidationBits
+	invalidationBits  = 16
+	invalidationSlots = 1 << invalidationBits
 )
 
 type invalidations struct {
 	newest atomic.Uint64 // order
-	places atomic.Pointer[invalidationTable]
+	slots  atomic.Pointer[invalidationTable]
 }
 
-type invalidationTable [invalidationPlaces]invalidation
+type invalidationTable [invalidationSlots]invalidation
 
 type invalidation struct {
-	hash  atomic.Uint64 // 0: of several
+	hash  atomic.Uint64 // 0 after a collision
 	order atomic.Uint64
 }
 
-// match returns the highest order above the given one of what has these hashes.
+// match returns the latest invalidation of meta after an order, or 0.
 func (v *invalidations) match(meta *store.Meta, above uint64) uint64 {
-	places := v.places.Load()
-	order := places.order(meta.URL, above)
+	slots := v.slots.Load()
+	order := slots.order(meta.URL, above)
 	for _, hash := range meta.Groups {
-		order = max(order, places.order(hash, above))
+		order = max(order, slots.order(hash, above))
 	}
 	return order
 }
@@ -51,15 +50,15 @@ func (p *invalidationTable) order(hash, above uint64) uint64 {
 	return order
 }
 
-// raise notes an invalidation; what is swept makes place. The caller has the lock of
-// writers and moves the counter afterwards.
+// raise records an invalidation, reusing a swept slot, and reports a collision. The caller holds
+// generations.mu and advances the counter afterwards.
 func (v *invalidations) raise(hash, order, swept uint64) (shared bool) {
-	places := v.places.Load()
-	if places == nil {
-		places = new(invalidationTable)
-		v.places.Store(places)
+	slots := v.slots.Load()
+	if slots == nil {
+		slots = new(invalidationTable)
+		v.slots.Store(slots)
 	}
-	at := &places[hash>>(64-invalidationBits)]
+	at := &slots[hash>>(64-invalidationBits)]
 	of := at.hash.Load()
 	switch {
 	case at.order.Load() <= swept:
@@ -73,8 +72,7 @@ func (v *invalidations) raise(hash, order, swept uint64) (shared bool) {
 	return shared
 }
 
-// invalidate gives hashes the next order. kept is the response that may stay, whose
-// fetch began at since: false where it was purged meanwhile.
+// invalidate implements Table.Invalidate.
 func (g *generations) invalidate(hashes []uint64, kept *store.Meta, since uint64) (order uint64, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -16,15 +16,14 @@ import (
 	"edgecdn/route"
 )
 
-// names are the hashers of what purges name, each kind its own.
+// names has a separate hasher for each kind of purge.
 type names struct{ url, prefix, host, group store.Hasher }
 
 func newNames(h store.Hasher) names {
 	return names{url: h.Domain(1), prefix: h.Domain(2), host: h.Domain(3), group: h.Domain(4)}
 }
 
-// appendPrefixes appends the hashes of the path prefixes that a target is under;
-// base is its scheme and host.
+// appendPrefixes appends the hashes of all prefixes of path. base is the scheme and host.
 func (n *names) appendPrefixes(hashes []uint64, base, path string) []uint64 {
 	text := base + path
 	depth := 0
@@ -40,13 +39,12 @@ func (n *names) appendPrefixes(hashes []uint64, base, path string) []uint64 {
 	return hashes
 }
 
-// prefixOf brings a path prefix into the one form that is hashed.
+// prefixOf returns the canonical form of a path prefix.
 func prefixOf(path string) string { return target.Canonical(strings.TrimSuffix(path, "/")) }
 
-// Labels hashes what a response belongs to: the path prefixes that it is under, and
-// its groups; a group belongs to its host.
+// Labels returns the hashes of a response's path prefixes and groups. Groups are scoped to the host.
 func (t *Table) Labels(r *message.Request, fields []message.Field) []uint64 {
-	groups, _ := policy.Groups(fields, r.Route.Groups) // too many were turned away before
+	groups, _ := policy.Groups(fields, r.Route.Groups) // the caller has checked the limits
 	host, path := cachekey.Host(r), target.Canonical(r.Path())
 	hashes := make([]uint64, 0, len(groups)+min(strings.Count(path, "/"), PrefixDepthMax)+2)
 	hashes = t.names.appendPrefixes(hashes, r.Scheme+"://"+host, path)
@@ -56,15 +54,15 @@ func (t *Table) Labels(r *message.Request, fields []message.Field) []uint64 {
 	return hashes
 }
 
-// A mark is a purge as the table has it: a hash, of what kind, and how.
+// A mark is one hashed name of a purge.
 type mark struct {
-	hash  uint64 // of everything: 0
+	hash  uint64 // 0 for Everything
 	kind  Kind
 	soft  bool
-	since int64 // of a soft one: stale from this instant, in nanoseconds
+	since int64 // time of a soft purge, in Unix nanoseconds
 }
 
-// marks returns what purges mean for the table.
+// marks validates and hashes purges.
 func (t *Table) marks(all []Purge) ([]mark, error) {
 	marks := make([]mark, 0, len(all))
 	now := time.Now()
@@ -72,11 +70,11 @@ func (t *Table) marks(all []Purge) ([]mark, error) {
 		if err := p.Check(); err != nil {
 			return nil, err
 		}
-		p = t.widened(p)
+		p = t.widenForUnknownHost(p)
 		m := mark{kind: p.Kind, soft: p.Soft}
 		if p.Soft {
 			m.since = now.UnixNano()
-			if !p.At.IsZero() { // by another node's clock, perhaps, which may be ahead
+			if !p.At.IsZero() { // another node's clock may be ahead
 				m.since = min(m.since, p.At.UnixNano())
 			}
 		}
@@ -88,10 +86,9 @@ func (t *Table) marks(all []Purge) ([]mark, error) {
 	return marks, nil
 }
 
-// widened has a purge of a URL with a query name all that is below its path, where no
-// host is for it: under which rules for keys its responses were stored is not known, and
-// they are used again when the host is back.
-func (t *Table) widened(p Purge) Purge {
+// widenForUnknownHost becomesStale a purge of a URL with a query into a prefix purge if its host is not configured. The key
+// rules are then unknown, and the responses would be served again if the host returned.
+func (t *Table) widenForUnknownHost(p Purge) Purge {
 	path, _, has := strings.Cut(p.Name, "?")
 	if p.Kind != URL || !has || t.match == nil {
 		return p
@@ -106,7 +103,7 @@ func (t *Table) widened(p Purge) Purge {
 	return p
 }
 
-// eachHash calls do for each hash by which a stored response may know p.
+// eachHash calls do for each hash under which p may match a stored response.
 func (t *Table) eachHash(p Purge, do func(hash uint64)) {
 	schemes := [...]string{"http", "https"}
 	switch p.Kind {
@@ -142,9 +139,8 @@ func (t *Table) eachHash(p Purge, do func(hash uint64)) {
 	}
 }
 
-// targetsOf returns the targets that a purge of one means. Under other rules for keys a
-// response may have been stored without its query; what had one in its key is not used
-// after rules change (rekeyed).
+// targetsOf returns the target with and without its query, which earlier key rules may have dropped. Keys
+// with a query do not survive a rule change (cachekey.RulesChanged).
 func targetsOf(name string) []string {
 	if path, _, has := strings.Cut(name, "?"); has {
 		return []string{name, path}
@@ -152,8 +148,7 @@ func targetsOf(name string) []string {
 	return []string{name}
 }
 
-// asRequest returns what a request for a target would be, as far as its key goes. What no
-// route is for is named as it stands.
+// asRequest returns a request from which to build a target's key. Without a route, default rules apply.
 func (t *Table) asRequest(scheme, host, name string) *message.Request {
 	r := &message.Request{Method: "GET", Scheme: scheme, Host: host, Target: name, Route: &route.Route{}}
 	if t.match != nil {
@@ -164,8 +159,8 @@ func (t *Table) asRequest(scheme, host, name string) *message.Request {
 	return r
 }
 
-// hostNames are those under which responses for a host may be stored. That is one,
-// where none of its paths shares: the table, and the filters, hold so much more.
+// hostNames returns the names under which a host's responses may be stored. To save table space, it
+// includes the shared name only if a route of the host uses it.
 func (t *Table) hostNames(host string) []string {
 	if r := t.asRequest("", host, "/"); r.Route.Shares {
 		return []string{host, cachekey.SharedHost(r.Route)}
@@ -173,7 +168,7 @@ func (t *Table) hostNames(host string) []string {
 	return []string{host}
 }
 
-// Matcher returns a function that says whether a purge names r's URL or one of groups.
+// Matcher returns a function that reports whether a purge names r's URL or one of groups.
 func (t *Table) Matcher(r *message.Request, groups []string) func(Purge) bool {
 	meta := t.Names(r)
 	return func(p Purge) (matches bool) {

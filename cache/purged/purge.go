@@ -17,17 +17,17 @@ type Kind uint8
 
 // The kinds of purges.
 const (
-	URL        Kind = iota + 1 // one target, with its query and without, and all that is stored for it: variants, values of key.headers and key.cookies
+	URL        Kind = iota + 1 // one target, with and without its query, including all variants and key values
 	Prefix                     // all targets of a host at and under a path
 	Host                       // all targets of a host
 	Group                      // all responses of a host that are in a group
-	Everything                 // all there is
+	Everything                 // all stored responses
 )
 
 // Kinds names the kinds, by Kind - 1.
 var Kinds = [...]string{"url", "prefix", "host", "group", "everything"}
 
-// String returns the kind in one word of Kinds.
+// String returns the kind's name in Kinds.
 func (k Kind) String() string {
 	if k >= URL && k <= Everything {
 		return Kinds[k-1]
@@ -35,28 +35,25 @@ func (k Kind) String() string {
 	return "unknown"
 }
 
-// Purge names what is to be forgotten.
+// Purge selects stored responses to invalidate.
 type Purge struct {
 	Kind Kind
-	// Soft: what is named goes stale and may be used as any stale response, for as
-	// long as the response allows it. Else it is never used again, for nothing.
+	// Soft makes the responses stale, so their stale windows still apply. Otherwise they are never used
+	// again.
 	Soft bool
-	// Scheme as it was named, "http", "https" or "". A URL or prefix means both: behind a
-	// balancer that ends TLS what clients know as https is stored as http.
+	// Scheme is "http", "https" or "", as given. A purge always covers both: behind a load balancer that
+	// terminates TLS, https URLs are stored as http.
 	Scheme string
-	// Host as Request.Host has it: lower case, without the scheme's default port.
-	// Of all kinds but Everything.
+	// Host is in lower case, without the default port. Everything ignores it.
 	Host string
-	// Name is of a URL the target in origin form, of a prefix the path, compared byte
-	// for byte as it is in requests ("/a" and "/a/" are the same prefix: /a, /a?x and
-	// all under /a/, not /ab), of a group its name.
+	// Name is a target in origin form, a path prefix or a group name. Prefixes are case-sensitive and
+	// match whole segments: both "/a" and "/a/" match /a, /a?x and /a/b, but not /ab.
 	Name string
-	// At is when a soft purge was made: the windows in which stale responses may be
-	// used begin there, at the latest. Zero: now.
+	// At is the time of a soft purge, when stale windows start at the latest. Zero means now.
 	At time.Time
 }
 
-// String writes what is purged as operators do.
+// String returns the name as an operator would write it.
 func (p Purge) String() string {
 	switch p.Kind {
 	case URL:
@@ -71,27 +68,24 @@ func (p Purge) String() string {
 const PrefixDepthMax = 32
 
 var (
-	// ErrFull: the table of purges is at its bound and the sweep could not make
-	// room in time. Nothing was purged; it may be tried again.
+	// ErrFull means that the sweep did not make room in the table in time. Nothing was purged; the caller
+	// may retry.
 	ErrFull = errors.New("cache: too many purges wait for the sweep")
-	// ErrInvalid: a purge that makes no sense. Nothing was purged.
+	// ErrInvalid means that a purge is malformed. Nothing was purged.
 	ErrInvalid = errors.New("cache: no valid purge")
 )
 
-// BootOf returns the boot that an order was made in.
+// BootOf returns the boot number of an order.
 func BootOf(order uint64) uint64 { return order >> bootShift }
 
-// BeginOrder numbers the orders of this start: all are above those of every start
-// with a lower boot, and below those of one with a higher. Once, before requests.
+// BeginOrder makes this run's orders higher than those of all earlier boots. Call it once, before serving.
 func (t *Table) BeginOrder(boot uint64) { t.purges.begin(boot << bootShift) }
 
-// bootShift leaves room for a million purges a second during 12 days, or a thousand
-// during 34 years, of one start.
+// bootShift allows one run a million purges per second for 12 days, or a thousand for 34 years.
 const bootShift = 40
 
-// Purge forgets what is named, at once: when it returns, no request that comes
-// finds anything of it, and no fetch that began before leaves anything behind.
-// All get one order. Where the table is full it waits some seconds for the sweep.
+// Purge applies all under one order. After it returns, no new request finds a matching response and no
+// earlier fetch stores one. If the table is full, it waits up to fullTableWait for the sweep.
 func (t *Table) Purge(all []Purge) (order uint64, err error) {
 	marks, err := t.marks(all)
 	if err == nil {
@@ -106,8 +100,8 @@ func (t *Table) Purge(all []Purge) (order uint64, err error) {
 	return order, nil
 }
 
-// Replay applies purges that were applied before under that order. At the start,
-// after BeginOrder and before requests; in any order.
+// Replay reapplies logged purges under their original order, in any sequence. Call it after BeginOrder and
+// before serving.
 func (t *Table) Replay(order uint64, all []Purge) error {
 	marks, err := t.marks(all)
 	if err != nil {
@@ -117,8 +111,8 @@ func (t *Table) Replay(order uint64, all []Purge) error {
 	return nil
 }
 
-// SweptOrder is the highest order such that nothing is left, in memory or on disk,
-// of what purges up to it named: they need not be replayed any more.
+// SweptOrder returns the order up to which all purged objects are gone from memory and disk. Those purges
+// need no replay.
 func (t *Table) SweptOrder() uint64 { return t.purges.swept.Load() }
 
 // Check returns an ErrInvalid that says what is wrong with p, or nil.
@@ -143,9 +137,8 @@ func (p Purge) Check() error {
 	return nil
 }
 
-// OrderAhead returns an order that is above all that are given out within the next
-// moments, and SkipTo has all that follow be above one.
+// OrderAhead returns an order well above any that will be assigned in the next moments.
 func (t *Table) OrderAhead() uint64 { return t.purges.order.Load() + 1<<20 }
 
-// SkipTo is described at OrderAhead.
+// SkipTo makes all later orders higher than order.
 func (t *Table) SkipTo(order uint64) { t.purges.begin(order) }

@@ -1,9 +1,7 @@
 package purged
 
-// sweep.go takes out behind everybody's back what is purged, and then what purged
-// it. A pass that began after a purge and has walked over memory and disk has
-// found all of it; when no fetch is under way any more that began before, the purge
-// is swept: table and log may forget it.
+// sweep.go deletes purged objects in the background. A purge is swept when a pass that began after it is
+// complete and no earlier fetch is in flight. The table and the log may then drop it.
 
 import (
 	"context"
@@ -14,13 +12,12 @@ import (
 )
 
 const (
-	// A pass begins so long after the end of the last one, or as long as that walked over
-	// memory and many times as long as over the disk, however many purges come: hits do not
-	// depend on it. When the table gets full it begins at once.
+	// These set the pause between passes (see pauseAfter). It ignores the purge rate, since hits do not
+	// depend on the sweep, but a crowded table skips it.
 	sweepPause       = time.Second
 	sweepPauseMax    = 10 * time.Minute
 	sweepPauseByDisk = 40
-	// crowded is the share of the table from which the sweep hurries.
+	// crowded is the table load above which the sweep stops pausing.
 	crowded = 0.5
 )
 
@@ -56,8 +53,8 @@ func (t *Table) Run(ctx context.Context) error {
 // NeedsSweep reports whether there are purges or invalidations that no sweep has passed.
 func (t *Table) NeedsSweep() bool { return t.purges.pending() }
 
-// Sweep walks over all that is stored, with rests unless there is need to hurry. The next
-// one is to begin after a pause.
+// Sweep makes one pass over the store, throttled unless hurry reports true. It returns the pause before
+// the next.
 func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Duration, err error) {
 	g := &t.purges
 	began := time.Now()
@@ -101,12 +98,12 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 	return pause, nil
 }
 
-// pauseAfter is how long the sweep rests after a pass over memory and disk.
+// pauseAfter returns the pause after a pass that spent these times on memory and disk.
 func pauseAfter(memory, disk time.Duration) time.Duration {
 	return min(max(sweepPause, memory+sweepPauseByDisk*disk), sweepPauseMax)
 }
 
-// retire lets go of what is swept.
+// retire drops the swept purges from the table.
 func (t *Table) retire() {
 	g := &t.purges
 	if passed := g.passed.Load(); passed > g.swept.Load() {
@@ -114,8 +111,7 @@ func (t *Table) retire() {
 	}
 }
 
-// Filter returns what becomes of something stored that has this meta: the same, nil
-// where it is purged, or what a soft purge makes of it.
+// Filter returns meta if no purge matches, nil after a hard purge, or a stale copy after a soft purge.
 func (t *Table) Filter(meta *store.Meta) *store.Meta {
 	kept, _ := t.purgedBy(meta)
 	return kept
@@ -142,8 +138,7 @@ func (t *Table) purgedBy(meta *store.Meta) (*store.Meta, match) {
 	return &stale, m
 }
 
-// isResponse says whether a stored header is that of a response, not of what is kept for
-// one: a vary marker, a slice, a coded body.
+// isResponse reports false for Vary markers, slices and compressed copies.
 func isResponse(meta *store.Meta) bool {
 	p, err := policy.Decode(meta.Header)
 	return err == nil && p.IsResponse()

@@ -1,4 +1,4 @@
-// Package purged is the table that says whether a stored object is purged.
+// Package purged is the table that reports whether a stored object is purged.
 //
 // A purge visits no objects. It takes the next order, a number that only grows, and records it
 // under the hash of each name. Every fetch notes the latest order at its start (store.Meta.Order),
@@ -23,13 +23,12 @@ import (
 // Store is what the table needs from the store.
 type Store interface {
 	Hasher() store.Hasher
-	// SetCheck, once, before anything else: what is stored, copied from tier to tier
-	// or freshened from then on is so only while check returns the meta it is given.
+	// SetCheck is called once, first. The store then writes, moves or freshens an object only if check
+	// returns its Meta.
 	SetCheck(check func(*store.Meta) *store.Meta)
-	// SetLeaving, likewise: leaving is called with what leaves memory and is not on
-	// disk, or no longer.
+	// SetLeaving is called once, first. leaving receives objects that leave memory and are not on disk.
 	SetLeaving(leaving func(store.Stored))
-	// Walk calls do for what is in memory; Sweep checks all there is.
+	// Walk visits the objects in memory; Sweep visits both tiers.
 	Walk(ctx context.Context, do func(s store.Stored)) error
 	Sweep(ctx context.Context, s store.Sweep) error
 	Stats() store.Stats
@@ -48,14 +47,14 @@ type Config struct {
 // Stats counts what the table has done. All fields may be read at any time.
 type Stats struct {
 	Purges        [len(Kinds)]atomic.Uint64 // by Kind - 1
-	PurgeEntries  atomic.Int64              // names in the table of purges that are not swept
-	InvalidShared atomic.Uint64             // invalidations that met another in their place, and hit more than they name
-	PurgesFull    atomic.Uint64             // purges that had to wait or failed because the table was at its bound
-	Sweeps        atomic.Uint64             // passes over all that is stored, because of purges
-	SweepsFailed  atomic.Uint64             // such passes that did not get to the end; they are made again
-	Swept         atomic.Uint64             // objects that they removed
-	PurgedFound   atomic.Uint64             // requests that found a stored response that is purged
-	Fenced        atomic.Int64              // 1 while what was stored before the fence is not used
+	PurgeEntries  atomic.Int64              // unswept names in the table
+	InvalidShared atomic.Uint64             // invalidations that collided, and so matched too much
+	PurgesFull    atomic.Uint64             // purges that waited or failed because the table was full
+	Sweeps        atomic.Uint64             // complete passes over the store
+	SweepsFailed  atomic.Uint64             // interrupted passes, which are repeated
+	Swept         atomic.Uint64             // objects removed by sweeps
+	PurgedFound   atomic.Uint64             // requests that found a purged response
+	Fenced        atomic.Int64              // 1 while the fence is up
 	FencedFound   atomic.Uint64             // requests that found a stored response behind the fence
 }
 
@@ -98,7 +97,7 @@ func (t *Table) Begin(s *store.Stored) Pending { return t.purges.lookUp(s.Meta()
 
 // Finish completes Begin.
 func (t *Table) Finish(m Pending, s *store.Stored) bool {
-	return t.purges.note(m, s.Value().(*policy.Response), s.Seen(), s.InMemory())
+	return t.purges.record(m, s.Value().(*policy.Response), s.Seen(), s.InMemory())
 }
 
 // Peek is Admits without side effects. It returns why s is unusable ("purged", "fenced" or ""),

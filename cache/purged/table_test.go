@@ -23,9 +23,8 @@ func newGenerations() *generations {
 	return g
 }
 
-// The table says what a map would, whatever is purged, and forgets what is swept and
-// no more.
-func TestGenerationsAsAMap(t *testing.T) {
+// The table agrees with a map for any purges, and drops exactly the swept entries.
+func TestGenerationsMatchAMap(t *testing.T) {
 	const seed = 1
 	rng := rand.New(rand.NewPCG(seed, 0))
 	g := newGenerations()
@@ -34,7 +33,7 @@ func TestGenerationsAsAMap(t *testing.T) {
 	hashes := make([]uint64, 3000)
 	for i := range hashes {
 		hashes[i] = rng.Uint64()>>1 | uint64(i%2)<<63
-		if i%5 == 0 { // of one place in slots and filter
+		if i%5 == 0 { // collide in the table and the filter
 			hashes[i] = uint64(i)<<40 | 77
 		}
 	}
@@ -80,8 +79,8 @@ func TestGenerationsAsAMap(t *testing.T) {
 	}
 }
 
-// Nearly all names that were not purged are told from those that were without the table.
-func TestFilterTellsMuch(t *testing.T) {
+// The filter rejects nearly all names that were not purged.
+func TestFilterFalsePositives(t *testing.T) {
 	table := newGenerationTable(10_000)
 	for range 10_000 {
 		hash := rand.Uint64()
@@ -98,9 +97,8 @@ func TestFilterTellsMuch(t *testing.T) {
 	}
 }
 
-// Two invalidations in one place hit too much rather than too little, and a place
-// that is swept is free.
-func TestInvalidationsShareAPlace(t *testing.T) {
+// Colliding invalidations match too much rather than too little, and a swept slot is reused.
+func TestInvalidationsCollide(t *testing.T) {
 	g := newGenerations()
 	a, b, other := uint64(5)<<50, uint64(5)<<50|1, uint64(5)<<50|2
 	hit := func(hash, above uint64) bool { return g.match(&store.Meta{URL: hash}, above).hard != 0 }
@@ -126,8 +124,7 @@ func TestInvalidationsShareAPlace(t *testing.T) {
 	}
 }
 
-// Over the bound a purge waits for the sweep, and fails when that does not come. No
-// invalidation takes its room.
+// At the limit a purge waits for the sweep, and fails without one. Invalidations take no room.
 func TestPurgesFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGenerations()
@@ -144,7 +141,7 @@ func TestPurgesFull(t *testing.T) {
 		}
 		one := []mark{{hash: 3, kind: URL}}
 		start := time.Now()
-		if _, err := g.apply(one); !errors.Is(err, ErrFull) || time.Since(start) != roomWait {
+		if _, err := g.apply(one); !errors.Is(err, ErrFull) || time.Since(start) != fullTableWait {
 			t.Error(err, "after", time.Since(start))
 		}
 		if g.match(&store.Meta{URL: 3}, 0).hard != 0 {
@@ -154,7 +151,7 @@ func TestPurgesFull(t *testing.T) {
 			time.Sleep(time.Second)
 			g.dropSwept(order)
 		}()
-		if _, err := g.apply(one); err != nil || time.Since(start) != roomWait+time.Second {
+		if _, err := g.apply(one); err != nil || time.Since(start) != fullTableWait+time.Second {
 			t.Error(err, "after", time.Since(start))
 		}
 		if g.match(&store.Meta{URL: 3}, 0).hard == 0 {
@@ -166,8 +163,7 @@ func TestPurgesFull(t *testing.T) {
 	})
 }
 
-// Walks over memory may come one after the other, those over a disk leave it alone most of
-// the time.
+// Passes over memory may be frequent; passes over a disk leave it mostly idle.
 func TestPauseAfterSweep(t *testing.T) {
 	for _, tt := range []struct{ memory, disk, pause time.Duration }{
 		{0, 0, time.Second}, {10 * time.Second, 0, 10 * time.Second}, {0, 10 * time.Second, 400 * time.Second},
@@ -214,8 +210,7 @@ func TestPurgeCheck(t *testing.T) {
 	}
 }
 
-// A path is under its prefixes of up to 32 segments, however deep it is, and a prefix
-// names what is under it.
+// A path of any depth matches its prefixes of up to 32 segments.
 func TestPrefixes(t *testing.T) {
 	n := newNames(store.NewHasher(1))
 	under := func(path, prefix string) bool {
@@ -240,9 +235,9 @@ func TestPrefixes(t *testing.T) {
 	}
 }
 
-// Who counts leaves the processor to others, and gives up when asked to.
+// Counting pauses between walks and can be cancelled.
 func TestCountsAreBounded(t *testing.T) {
-	table := filledTable(t, 3) // which nobody sweeps
+	table := filledTable(t, 3) // never swept
 	table.countNext = time.Now().Add(time.Hour)
 	order, err := table.Purge([]Purge{{Kind: Host, Host: "a.test"}})
 	if err != nil {
