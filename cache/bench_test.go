@@ -35,7 +35,7 @@ var browserFields = []message.Field{
 	{"priority", "u=0, i"},
 }
 
-// hitCase is a request that memory answers, by what has to be judged for it.
+// hitCase is one kind of memory hit.
 type hitCase struct {
 	name   string
 	fields []message.Field
@@ -66,7 +66,7 @@ var hitCases = []hitCase{
 		Key: route.Key{Headers: []string{"Accept-Language"}, Cookies: []string{"theme"}, Query: route.Query{Deny: []string{"utm_*"}}}}}}},
 }
 
-// hitBed is a cache with so many stored responses, and the request for each.
+// hitBed is a cache with stored responses and a request for each.
 func hitBed(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request) {
 	t.Helper()
 	memory, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 256 << 20}, Prepare: Prepare}, nil)
@@ -80,13 +80,13 @@ func hitBed(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request) {
 		t.Fatal(err)
 	}
 	body := bytes.Repeat([]byte("x"), 2000)
-	o := &scriptedOrigin{answers: map[string]answerFunc{"": func(r *http.Request) (*http.Response, error) {
+	o := &scriptedOrigin{answers: map[string]originFunc{"": func(r *http.Request) (*http.Response, error) {
 		h := []string{"Cache-Control", "public, max-age=36000", "ETag", `"1"`, "Last-Modified", "Mon, 01 Jan 2024 00:00:00 GMT",
 			"Content-Type", "image/png", "Server", "origin/1.0", "Strict-Transport-Security", "max-age=31536000"}
 		if hc.vary != "" {
 			h = append(h, "Vary", hc.vary)
 		}
-		resp, err := answering(200, bytes.NewReader(body), 2000, h...)(r)
+		resp, err := originResponse(200, bytes.NewReader(body), 2000, h...)(r)
 		for i := 0; i < len(hc.more); i += 2 {
 			resp.Header.Set(hc.more[i], hc.more[i+1])
 		}
@@ -100,7 +100,7 @@ func hitBed(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request) {
 	requests := make([]*message.Request, keys)
 	for i := range requests {
 		target := fmt.Sprintf("/assets/%d/page-%d.html?v=%d", i%97, i, i)
-		for range 2 { // fetched, and asked for in a coding
+		for range 2 { // fetch, then trigger compression
 			b.do(t.Context(), b.request("GET", target, browserFields...))
 			c.work.Wait()
 			c.compression.Wait()
@@ -116,7 +116,7 @@ func hitBed(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request) {
 	return c, requests
 }
 
-// A hit in memory allocates nothing, whatever has to be judged for it.
+// No kind of memory hit allocates.
 func TestHitAllocatesNothing(t *testing.T) {
 	for _, hc := range hitCases {
 		t.Run(hc.name, func(t *testing.T) {
@@ -136,7 +136,7 @@ func TestHitAllocatesNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkHit costs what each judgement adds to a hit, over distinct keys.
+// BenchmarkHit measures each kind of hit, over distinct keys.
 func BenchmarkHit(b *testing.B) {
 	for _, hc := range hitCases {
 		b.Run(hc.name, func(b *testing.B) {
@@ -155,9 +155,8 @@ func BenchmarkHit(b *testing.B) {
 	}
 }
 
-// BenchmarkHitFence costs a hit where there never was a fence, and where one has been
-// lifted: the two in turns, the quickest of short slices, which a busy machine disturbs
-// least.
+// BenchmarkHitFence compares hits without a fence and after a lifted one. It alternates short runs and
+// reports the fastest, to reduce noise.
 func BenchmarkHitFence(b *testing.B) {
 	const slice = 500
 	best := [2]time.Duration{time.Hour, time.Hour}
@@ -185,7 +184,7 @@ func BenchmarkHitFence(b *testing.B) {
 	b.ReportMetric(float64(best[1].Nanoseconds())/slice, "ns/hit-fence-lifted")
 }
 
-// BenchmarkFields costs the field lines of a hit.
+// BenchmarkFields measures building a hit's headers.
 func BenchmarkFields(b *testing.B) {
 	c, requests := hitBed(b, hitCase{}, 1)
 	hit, ok := c.Lookup(requests[0])
@@ -200,7 +199,7 @@ func BenchmarkFields(b *testing.B) {
 	}
 }
 
-// BenchmarkMiss costs a request that is fetched and stored, without the origin.
+// BenchmarkMiss measures a fetched and stored request, excluding the origin.
 func BenchmarkMiss(b *testing.B) {
 	c, requests := hitBed(b, hitCase{}, 1)
 	r := requests[0]

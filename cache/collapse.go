@@ -20,29 +20,30 @@ func (c *Cache) filling(key string) bool {
 // revalidate fetches in the background, once for each key.
 func (c *Cache) revalidate(r *message.Request, fd found) {
 	fd.fwd = message.FwdStale
-	f, reader, at := c.join(r, fd, fd.key, nil, true)
-	if at != roleFetcher {
+	f, reader, at := c.joinFill(r, fd, fd.key, nil, true)
+	if at != roleLeader {
 		fd.drop()
 	}
-	if at == roleFetcher {
+	if at == roleLeader {
 		c.stats.Background.Add(1)
 		r.Trace.SetBackground()
-		f.abandon() // an answer that cannot be stored is of no use to anybody
+		f.abandon() // no client would receive an unstorable response
 	}
 	if f != nil {
 		reader.leave()
 	}
 }
 
-// fetch takes part in a fill, as its first client or collapsed; true: look again.
+// fetch serves the request as the leader or a follower of a fill. It takes ownership of fd, and reports
+// whether to repeat the lookup.
 func (x *exchange) fetch(fd found, shared bool) bool {
 	var part *slice
 	if start, ok := policy.SingleRangeStart(x.conds.Range); ok && fd.resp != nil && fd.resp.Sliced() && !x.conds.RepeatedRange {
-		part = &slice{number: start / sliceBytes} // should it have changed, not all of it is wanted
+		part = &slice{number: start / sliceBytes} // if the body has changed, fetch only this slice
 	}
-	f, reader, at := x.cache.join(x.r, fd, fd.key, part, shared && !x.r.AcceptsEvents())
-	first := at == roleFetcher
-	if !first {
+	f, reader, at := x.cache.joinFill(x.r, fd, fd.key, part, shared && !x.r.AcceptsEvents())
+	leader := at == roleLeader
+	if !leader {
 		fd.drop()
 	}
 	switch at {
@@ -53,10 +54,10 @@ func (x *exchange) fetch(fd found, shared bool) bool {
 		return false
 	}
 	defer reader.leave()
-	x.r.Outcome = message.Outcome{Fwd: fd.fwd, Collapsed: !first}
-	x.await(f, first)
+	x.r.Outcome = message.Outcome{Fwd: fd.fwd, Collapsed: !leader}
+	x.await(f, leader)
 	switch f.verdict {
-	case verdictAgain:
+	case verdictLookup:
 		x.filled, x.filledStatus = fd.fwd, f.fwdStatus
 		if f.detail == "" {
 			return true
@@ -65,22 +66,21 @@ func (x *exchange) fetch(fd found, shared bool) bool {
 	case verdictFailed:
 		x.failFetch(f.err)
 		return false
-	case verdictLive:
-		x.sendUnstored(f, first)
+	case verdictUnstored:
+		x.sendUnstored(f, leader)
 		return false
 	}
-	return x.join(f, reader, first)
+	return x.sendFromFill(f, reader, leader)
 }
 
-// await waits until the fill's response has been judged; it ends the handler when
-// the client goes away first.
-func (x *exchange) await(f *fill, first bool) {
-	x.tellWaiting()
-	err := f.await(x.hr.Context(), first, x.early)
-	x.viaPeer = f.peer.answered.Load()
+// await waits for the fill's verdict. It aborts the handler if the client disconnects.
+func (x *exchange) await(f *fill, leader bool) {
+	x.signalWaiting()
+	err := f.await(x.hr.Context(), leader, x.early)
+	x.viaPeer = f.peer.responded.Load()
 	x.r.Trace.Join(f.request.Trace)
 	if err != nil {
-		if first {
+		if leader {
 			f.abandon()
 			f.cancelUnshared()
 		}
@@ -88,18 +88,18 @@ func (x *exchange) await(f *fill, first bool) {
 	}
 }
 
-// join answers from the fill's body while it grows; true: the response is not for
-// this request, look again.
-func (x *exchange) join(f *fill, reader *follower, first bool) bool {
-	if !first && x.order > f.order && x.cache.purged(f) {
+// sendFromFill serves the request from the fill's growing body. It reports true if the response does not suit the
+// request and the lookup must be repeated.
+func (x *exchange) sendFromFill(f *fill, reader *follower, leader bool) bool {
+	if !leader && x.order > f.order && x.cache.purgedInFlight(f) {
 		return true
 	}
-	if why := x.unfit(f.resp); why != "" && (!first || why == "precondition") {
+	if why := x.unfit(f.resp); why != "" && (!leader || why == "precondition") {
 		x.pass(f.found.fwd, why)
 		return false
 	}
-	if !first {
-		if f.varies != nil && string(appendVariant([]byte(f.found.primary), x.r, f.varies)) != f.variant {
+	if !leader {
+		if f.marker != nil && string(appendVariant([]byte(f.found.primary), x.r, f.marker)) != f.variant {
 			return true
 		}
 		now := time.Now().UnixNano()
@@ -126,56 +126,55 @@ func (x *exchange) join(f *fill, reader *follower, first bool) bool {
 	if f.fwdStatus != a.Status {
 		o.FwdStatus = f.fwdStatus
 	}
-	if f.kept {
-		if coded := x.encode(f.found.key, f.resp, &a, now); coded != nil {
+	if f.fromStore {
+		if coded := x.useCompressed(f.found.key, f.resp, &a, now); coded != nil {
 			defer coded.Close()
 			x.sendBody(f.resp, coded, &a, now)
 			return false
 		}
 	}
 	if x.conds.Decompress {
-		x.sendDecoded(f.resp, reader.reader(x.hr.Context()), &a, now)
+		x.sendDecompressed(f.resp, reader.reader(x.hr.Context()), &a, now)
 		return false
 	}
 	x.sendFollowed(f, reader, &a, now)
 	return false
 }
 
-// farAhead is how far beyond what has arrived a range may start and still wait
-// for the fill; further on, it is fetched for itself.
+// farAhead is how far past the received bytes a range may start and still wait for the fill. A later range
+// is passed through.
 const farAhead = 4 << 20
 
 // A role is how a request takes part in a fill.
 type role int
 
 const (
-	roleRefused  role = iota // no more fills may be under way
-	roleFetcher              // the fill was made for it
-	roleFollower             // it waits for another's
-	roleRetry                // none: another's has just ended, look again
+	roleRefused  role = iota // the limit of fills is reached
+	roleLeader               // the request started the fill
+	roleFollower             // the request joined an existing fill
+	roleRetry                // the store has changed: repeat the lookup
 )
 
-// join takes part in the fill for what was not found or is to be validated, and
-// starts it where there is none. key is what others join by, part what is wanted
-// of the body (nil: all), shared whether others may take part.
-func (c *Cache) join(r *message.Request, fd found, key string, part *slice, shared bool) (*fill, *follower, role) {
+// joinFill joins the fill under key or starts one, which then owns fd. part is the slice to fetch, or nil for
+// the whole body. Unless shared is set, the fill is for r alone.
+func (c *Cache) joinFill(r *message.Request, fd found, key string, part *slice, shared bool) (*fill, *follower, role) {
 	hop := c.nextHop(r, part)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ofKnown := part != nil && part.of != nil
-	if fd.order < c.purges.SweptOrder() && !ofKnown {
-		return nil, nil, roleRetry // what was not found out may have left the table
+	hasManifest := part != nil && part.manifest != nil
+	if fd.order < c.purges.SweptOrder() && !hasManifest {
+		return nil, nil, roleRetry // purges since the lookup may have left the table
 	}
 	if shared = shared && mayWaitFor(r, c.fills[key]); shared {
-		if f := c.fills[key]; f != nil && (ofKnown || !c.overtaken(f, r)) {
+		if f := c.fills[key]; f != nil && (hasManifest || !c.overtaken(f, r)) {
 			c.stats.Collapsed.Add(1)
 			return f, f.follow(), roleFollower
 		}
 		wanted := key
-		if part != nil && part.of == nil {
+		if part != nil && part.manifest == nil {
 			wanted = fd.key
 		}
-		// A fill is on the list until its response can be found.
+		// A fill stays listed until its response is stored, so one may have just finished.
 		if stored, ok := c.store.Lookup(c.store.Hasher().Key(wanted)); ok {
 			value, live := stored.Value(), c.purges.Admits(&stored)
 			stored.Close()
@@ -189,30 +188,30 @@ func (c *Cache) join(r *message.Request, fd found, key string, part *slice, shar
 		return nil, nil, roleRefused
 	}
 	f := c.newFill(r, fd.order)
-	f.found, f.slice, f.ofKnown, f.length = fd, part, ofKnown, -1
+	f.found, f.slice, f.hasManifest, f.length = fd, part, hasManifest, -1
 	f.ready = make(chan struct{})
 	f.peer.hop = hop
-	c.begin(f)
+	c.trackFlight(f)
 	f.ctx, f.cancel = context.WithCancel(c.background)
 	if shared {
-		f.joined, f.keys, c.fills[key] = key, []string{key}, f
+		f.joinKey, f.keys, c.fills[key] = key, []string{key}, f
 	}
 	c.stats.Fills.Add(1)
 	c.work.Add(1)
 	reader := f.follow()
 	go f.run()
-	return f, reader, roleFetcher
+	return f, reader, roleLeader
 }
 
-// forget takes a fill off the list that others join from.
-func (c *Cache) forget(f *fill) {
+// unregister removes a fill from the joinable fills and from those in flight.
+func (c *Cache) unregister(f *fill) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.unlist(f)
 	c.flights.remove(f)
 }
 
-// unlist is forget for whoever holds mu.
+// unlist stops requests from joining f. The caller holds mu.
 func (c *Cache) unlist(f *fill) {
 	for _, key := range f.keys {
 		if c.fills[key] == f {
@@ -226,7 +225,7 @@ func (c *Cache) unlist(f *fill) {
 func (c *Cache) register(f *fill, key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f.joined != "" && c.fills[key] == nil && !f.overtaken.Load() {
+	if f.joinKey != "" && c.fills[key] == nil && !f.overtaken.Load() {
 		f.keys, c.fills[key] = append(f.keys, key), f
 	}
 }

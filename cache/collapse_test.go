@@ -20,8 +20,8 @@ import (
 	"edgecdn/route"
 )
 
-// answering returns an origin's answer with this body; fields are name, value, ...
-func answering(status int, body io.Reader, length int64, fields ...string) answerFunc {
+// originResponse returns an origin response with this body; fields are name, value, ...
+func originResponse(status int, body io.Reader, length int64, fields ...string) originFunc {
 	return func(r *http.Request) (*http.Response, error) {
 		h := http.Header{}
 		for i := 0; i < len(fields); i += 2 {
@@ -57,7 +57,7 @@ func TestCollapseThousand(t *testing.T) {
 		body, in := io.Pipe()
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Second)
-			return answering(200, body, 8, "Cache-Control", "max-age=60")(r)
+			return originResponse(200, body, 8, "Cache-Control", "max-age=60")(r)
 		}
 		clients := make([]*recorder, 1000)
 		var wg sync.WaitGroup
@@ -85,9 +85,7 @@ func TestCollapseThousand(t *testing.T) {
 	})
 }
 
-// An answer that may not be shared releases the waiters before any of them has
-// seen a byte of it, and for a while nobody waits for that URL.
-// closeCounter counts that it was closed.
+// closeCounter counts calls to Close.
 type closeCounter struct {
 	io.ReadCloser
 	closed *atomic.Int64
@@ -98,6 +96,7 @@ func (c *closeCounter) Close() error {
 	return c.ReadCloser.Close()
 }
 
+// Followers see no byte of a private response, and collapsing then pauses for its URL.
 func TestCollapseReleasesOnPrivate(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		var mu sync.Mutex
@@ -109,7 +108,7 @@ func TestCollapseReleasesOnPrivate(t *testing.T) {
 			body := fmt.Sprint("for request ", n)
 			mu.Unlock()
 			time.Sleep(time.Second)
-			resp, err := answering(200, bytes.NewReader([]byte(body)), int64(len(body)), "Cache-Control", "private, max-age=60")(r)
+			resp, err := originResponse(200, bytes.NewReader([]byte(body)), int64(len(body)), "Cache-Control", "private, max-age=60")(r)
 			resp.Body = &closeCounter{resp.Body, &closed}
 			return resp, err
 		}
@@ -145,7 +144,7 @@ func TestCollapseReleasesOnPrivate(t *testing.T) {
 func TestFillOutlivesItsClient(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = answering(200, body, 8, "Cache-Control", "max-age=60")
+		b.origin.answers[""] = originResponse(200, body, 8, "Cache-Control", "max-age=60")
 		ctx, cancel := context.WithCancel(context.Background())
 		var first *recorder
 		var wg sync.WaitGroup
@@ -166,10 +165,10 @@ func TestFillOutlivesItsClient(t *testing.T) {
 	})
 }
 
-func TestSlowClientHoldsUpNobody(t *testing.T) {
+func TestSlowClientDoesNotBlockOthers(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		body := pattern(900<<10, 1)
-		b.origin.answers[""] = answering(200, bytes.NewReader(body), int64(len(body)), "Cache-Control", "max-age=60")
+		b.origin.answers[""] = originResponse(200, bytes.NewReader(body), int64(len(body)), "Cache-Control", "max-age=60")
 		release := make(chan struct{})
 		slow := &recorder{header: http.Header{}, slow: func() { <-release }}
 		var wg sync.WaitGroup
@@ -191,11 +190,11 @@ func TestSlowClientHoldsUpNobody(t *testing.T) {
 
 // When the store takes no more in the middle of a body of unknown length, every
 // reader still gets all of it, in bounded memory.
-func TestOverflowGoesOn(t *testing.T) {
+func TestOverflowDeliversWholeBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
 		body := pattern(5<<20, 2)
-		b.origin.answers[""] = answering(200, bytes.NewReader(body), -1, "Cache-Control", "max-age=60")
+		b.origin.answers[""] = originResponse(200, bytes.NewReader(body), -1, "Cache-Control", "max-age=60")
 		gate := make(chan struct{})
 		slow := &recorder{header: http.Header{}, slow: func() { <-gate }}
 		var wg sync.WaitGroup
@@ -218,7 +217,7 @@ func TestOverflowGoesOn(t *testing.T) {
 	})
 }
 
-// Nobody left to read what is not stored: the fetch ends.
+// An unstored fetch ends with its last reader.
 func TestOverflowEndsWithItsReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
@@ -231,7 +230,7 @@ func TestOverflowEndsWithItsReaders(t *testing.T) {
 			}
 			wrote <- err
 		}()
-		b.origin.answers[""] = answering(200, endless, -1, "Cache-Control", "max-age=60")
+		b.origin.answers[""] = originResponse(200, endless, -1, "Cache-Control", "max-age=60")
 		ctx, cancel := context.WithCancel(context.Background())
 		var wg sync.WaitGroup
 		w := &recorder{header: http.Header{}, gone: ctx, slow: func() { time.Sleep(time.Second) }}
@@ -252,7 +251,7 @@ func TestOverflowEndsWithItsReaders(t *testing.T) {
 func TestBrokenBodyIsSeenByAll(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = answering(200, body, -1, "Cache-Control", "max-age=60")
+		b.origin.answers[""] = originResponse(200, body, -1, "Cache-Control", "max-age=60")
 		clients := make([]*recorder, 5)
 		var wg sync.WaitGroup
 		for i := range clients {
@@ -267,20 +266,20 @@ func TestBrokenBodyIsSeenByAll(t *testing.T) {
 				t.Error("client", i, "got an end")
 			}
 		}
-		b.origin.answers[""] = answering(200, bytes.NewReader([]byte("whole")), 5, "Cache-Control", "max-age=60")
+		b.origin.answers[""] = originResponse(200, bytes.NewReader([]byte("whole")), 5, "Cache-Control", "max-age=60")
 		if w := b.do(context.Background(), b.request("GET", "/a")); w.body.String() != "whole" {
 			t.Error("half a body was kept:", w.body.String())
 		}
 	})
 }
 
-// Waiters whose Vary fields differ from the first's collapse again among themselves.
+// Followers that need another variant collapse again among themselves.
 func TestCollapseByVariant(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Second)
 			lang := r.Header.Get("Accept-Language")
-			return answering(200, bytes.NewReader([]byte(lang)), 2, "Cache-Control", "max-age=60", "Vary", "Accept-Language")(r)
+			return originResponse(200, bytes.NewReader([]byte(lang)), 2, "Cache-Control", "max-age=60", "Vary", "Accept-Language")(r)
 		}
 		var wg sync.WaitGroup
 		for i := range 90 {
@@ -326,7 +325,7 @@ func TestEarlyHintsReachOnlyTheirOwnClient(t *testing.T) {
 func TestTrailersAreRelayedAndStored(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
-			resp, err := answering(200, bytes.NewReader([]byte("ok")), -1, "Cache-Control", "max-age=60")(r)
+			resp, err := originResponse(200, bytes.NewReader([]byte("ok")), -1, "Cache-Control", "max-age=60")(r)
 			resp.Trailer = http.Header{"X-Sum": {"1"}}
 			return resp, err
 		}
@@ -339,24 +338,23 @@ func TestTrailersAreRelayedAndStored(t *testing.T) {
 	})
 }
 
-// An unsafe request that succeeds while a fetch is under way: what the fetch
-// brings is older than the change and must not stay.
+// A fetch in flight during a successful unsafe request is outdated and must not be stored.
 func TestInvalidationBeatsFill(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = answering(200, body, 3, "Cache-Control", "max-age=60")
+		b.origin.answers[""] = originResponse(200, body, 3, "Cache-Control", "max-age=60")
 		var wg sync.WaitGroup
 		wg.Go(func() { b.do(context.Background(), b.request("GET", "/a")) })
 		_, _ = in.Write([]byte("ol"))
 		synctest.Wait()
-		b.origin.answers[""] = answering(204, http.NoBody, 0)
+		b.origin.answers[""] = originResponse(204, http.NoBody, 0)
 		post := b.request("POST", "/a")
 		post.HasBody = true
 		b.do(context.Background(), post)
 		_, _ = in.Write([]byte("d"))
 		_ = in.Close()
 		wg.Wait()
-		b.origin.answers[""] = answering(200, bytes.NewReader([]byte("new")), 3, "Cache-Control", "max-age=60")
+		b.origin.answers[""] = originResponse(200, bytes.NewReader([]byte("new")), 3, "Cache-Control", "max-age=60")
 		if w := b.do(context.Background(), b.request("GET", "/a")); w.body.String() != "new" {
 			t.Error("got", w.body.String())
 		}
@@ -369,7 +367,7 @@ func TestFillsAreBounded(t *testing.T) {
 		b.cache.fillsMax = 3
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Second)
-			return answering(200, bytes.NewReader([]byte("ok")), 2, "Cache-Control", "max-age=60")(r)
+			return originResponse(200, bytes.NewReader([]byte("ok")), 2, "Cache-Control", "max-age=60")(r)
 		}
 		var wg sync.WaitGroup
 		for i := range 10 {
@@ -389,7 +387,7 @@ func TestFillsAreBounded(t *testing.T) {
 func TestLoopIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
-		b.origin.answers[""] = answering(200, http.NoBody, 0)
+		b.origin.answers[""] = originResponse(200, http.NoBody, 0)
 		b.do(context.Background(), b.request("GET", "/a"))
 		loop := b.origin.last.Header.Get("Cdn-Loop")
 		w := b.do(context.Background(), b.request("GET", "/a", message.Field{"cdn-loop", "other, " + loop}))
@@ -399,14 +397,14 @@ func TestLoopIsRefused(t *testing.T) {
 	})
 }
 
-// Who comes when a fetch is known to have failed does not get that failure, but asks.
-func TestNobodyJoinsAFailure(t *testing.T) {
+// A request after a failed fetch starts a new one.
+func TestFailedFillIsNotJoined(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		c, r := b.cache, b.request("GET", "/a")
 		f := c.newFill(r, 0)
-		f.ready, f.joined, f.keys = make(chan struct{}), "key", []string{"key"}
+		f.ready, f.joinKey, f.keys = make(chan struct{}), "key", []string{"key"}
 		c.mu.Lock()
-		c.begin(f)
+		c.trackFlight(f)
 		c.fills["key"] = f
 		c.mu.Unlock()
 		f.fail(errors.New("refused"))
@@ -423,9 +421,9 @@ func TestRangeFarAheadOfAFill(t *testing.T) {
 		body, in := io.Pipe()
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
 			if r.Header.Get("Range") != "" {
-				return answering(206, bytes.NewReader([]byte("far")), 3, "Content-Range", "bytes 900000000-900000002/1000000000")(r)
+				return originResponse(206, bytes.NewReader([]byte("far")), 3, "Content-Range", "bytes 900000000-900000002/1000000000")(r)
 			}
-			return answering(200, body, 1e9, "Cache-Control", "max-age=60")(r)
+			return originResponse(200, body, 1e9, "Cache-Control", "max-age=60")(r)
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		var wg sync.WaitGroup

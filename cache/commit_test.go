@@ -8,12 +8,11 @@ import (
 	"testing/synctest"
 )
 
-// Who has the whole body may ask again at once, and then finds it stored: the
-// last byte waits for the commit.
+// The last byte waits for the commit, so the client's next request is a hit.
 func TestWholeBodyMeansStored(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = answering(200, body, 8, "Cache-Control", "max-age=60")
+		b.origin.answers[""] = originResponse(200, body, 8, "Cache-Control", "max-age=60")
 		w := &recorder{header: http.Header{}}
 		served := make(chan struct{})
 		go func() {

@@ -1,20 +1,15 @@
 package cache
 
-// compress.go sends bodies in the content coding that suits the client best
-// (RFC 9110 8.4, 12.5.3).
+// compress.go serves compressed copies of stored bodies (RFC 9110 8.4, 12.5.3).
 //
-// A stored response of a type that shrinks, which came without Content-Encoding
-// and without no-transform, has a salt. Its coded bodies are stored under its own
-// key, the salt and the coding (encode.go makes them). They are bytes and no more:
-// fields, freshness and validators are always those of the stored response. So a
-// 304 that freshens it holds for all of them, and what removes or replaces it,
-// under whatever name, takes the salt away, and nothing leads to them any longer.
+// A compressible response has a salt. compress_store.go stores its copies under its key, the salt and the
+// coding. A copy is only bytes: headers, freshness and validators come from the response. So a 304 renews
+// all copies, and removing or replacing the response makes them unreachable.
 //
-// To a client a coded body is another representation: it has an entity-tag of its own
-// (tags.go), no ranges, and the responses that might be coded all say Vary:
-// Accept-Encoding. A range is always one of the plain bytes, so that all parts fit
-// together, whenever the coded body was made and whether it is still there; an If-Range
-// must bring the plain body's tag for that, since a date does not tell plain from coded.
+// To a client a copy is another representation, with its own ETag (compress.ETag) and no ranges, and every
+// compressible response has Vary: Accept-Encoding. Ranges always refer to the uncompressed body, so parts
+// fit together whether or not a copy exists. If-Range therefore needs that body's ETag; a date cannot
+// distinguish the two.
 
 import (
 	"edgecdn/cache/compress"
@@ -24,21 +19,20 @@ import (
 	"edgecdn/route"
 )
 
-// appendCoded makes a stored response's key the one of its body in a coding.
-func appendCoded(key []byte, p *policy.Response, coding int) []byte {
+// appendCompressedKey extends a response's key to that of its compressed copy.
+func appendCompressedKey(key []byte, p *policy.Response, coding int) []byte {
 	return append(append(append(key, "\ncoded"...), p.Salt()...), route.Codings[coding]...)
 }
 
-// coded returns the body of p in the coding that the client likes best of those
-// that there are, and asks for the one that it likes best of all. r.key holds
-// the key of p. Without deep only memory is looked into.
-func (c *Cache) coded(r *message.Request, p *policy.Response, conds *policy.Conditions, now int64, deep bool) (body store.Stored, coding int, ok bool) {
-	key, asked := len(r.KeyBuffer), false
+// findCompressed returns the client's preferred copy among those stored, and queues a job if its first choice is
+// missing. r.KeyBuffer must hold p's key. deep also searches the disk.
+func (c *Cache) findCompressed(r *message.Request, p *policy.Response, conds *policy.Conditions, now int64, deep bool) (body store.Stored, coding int, ok bool) {
+	key, queued := len(r.KeyBuffer), false
 	for tried := compress.Set(0); ; tried |= 1 << coding {
 		if coding = conds.BestCoding(tried); coding < 0 {
 			return store.Stored{}, 0, false
 		}
-		r.KeyBuffer = appendCoded(r.KeyBuffer[:key], p, coding)
+		r.KeyBuffer = appendCompressedKey(r.KeyBuffer[:key], p, coding)
 		at := c.store.Hasher().Key(message.View(r.KeyBuffer))
 		body, ok = c.store.Lookup(at)
 		if !ok && deep {
@@ -49,21 +43,21 @@ func (c *Cache) coded(r *message.Request, p *policy.Response, conds *policy.Cond
 		switch {
 		case ok && body.Meta().Length > 0:
 			return body, coding, true
-		case ok: // it gains nothing, nor does another
+		case ok: // an empty copy marks an incompressible body
 			body.Close()
 			return store.Stored{}, 0, false
-		case !asked:
+		case !queued:
 			if !c.compression.Add(compress.Job{Key: message.View(r.KeyBuffer[:key]), Salt: p.Salt(), Coding: coding}, at.Hash.Lo, now) {
 				c.stats.EncodingsDropped.Add(1)
 			}
-			asked = true
+			queued = true
 		}
 	}
 }
 
 // useCompressed replaces the hit's body with a compressed one from memory, if there is one.
 func (h *Hit) useCompressed(conds *policy.Conditions, now int64) bool {
-	body, coding, ok := h.cache.coded(h.request, h.resp, conds, now, false)
+	body, coding, ok := h.cache.findCompressed(h.request, h.resp, conds, now, false)
 	if ok {
 		h.stored.Close()
 		h.stored = body
@@ -72,14 +66,13 @@ func (h *Hit) useCompressed(conds *policy.Conditions, now int64) bool {
 	return ok
 }
 
-// encode gives an answer from p, which is stored under key, the body in the coding
-// that suits the client. nil: the answer stays as it is.
-func (x *exchange) encode(key string, p *policy.Response, a *policy.Selection, now int64) *store.Stored {
+// useCompressed switches a to a compressed copy of p, which is stored under key. It returns the copy, or nil.
+func (x *exchange) useCompressed(key string, p *policy.Response, a *policy.Selection, now int64) *store.Stored {
 	if !x.conds.WantsCompressed(a) {
 		return nil
 	}
 	x.r.KeyBuffer = append(x.r.KeyBuffer[:0], key...)
-	body, coding, ok := x.cache.coded(x.r, p, &x.conds, now, true)
+	body, coding, ok := x.cache.findCompressed(x.r, p, &x.conds, now, true)
 	if !ok {
 		return nil
 	}

@@ -19,13 +19,13 @@ import (
 	"edgecdn/route"
 )
 
-// edition is what the model's origin has under a path for a while.
+// edition is one version of a resource.
 type edition struct {
 	tag       string
 	body      []byte
 	control   string
-	coding    string // that it always comes in
-	varies    bool   // it comes in gzip to those who take that, and says so
+	coding    string // sent regardless of Accept-Encoding
+	varies    bool   // gzip if accepted, with Vary
 	unchanged bool   // no-transform
 	replaced  time.Time
 }
@@ -39,12 +39,12 @@ type codingModel struct {
 	mu       sync.Mutex
 	editions map[string][]*edition // by path; the last is current
 	floor    map[string]int        // editions before it must not be seen any more
-	seen     map[string][]string   // entity-tags
+	seen     map[string][]string   // ETags
 	last     string
 }
 
-// staleMax is how long after its end an edition may be served: fresh for 30 s and
-// stale for 20 more, and once more while that is found out.
+// staleMax is how long a replaced edition may be served: 30 s fresh, 20 s stale, and once more during
+// revalidation.
 const staleMax = 71 * time.Second
 
 func (m *codingModel) change(path string) {
@@ -64,7 +64,7 @@ func (m *codingModel) change(path string) {
 	case 2:
 		e.unchanged, e.control = true, e.control+", no-transform"
 	case 3:
-		e.body = pattern(1500, m.rnd.Uint64()) // gains nothing
+		e.body = pattern(1500, m.rnd.Uint64()) // incompressible
 	}
 	m.editions[path] = append(old, e)
 }
@@ -76,7 +76,7 @@ func (m *codingModel) answer(r *http.Request) (*http.Response, error) {
 	e := editions[len(editions)-1]
 	m.mu.Unlock()
 	if r.Method == "POST" {
-		return answering(204, http.NoBody, 0)(r)
+		return originResponse(204, http.NoBody, 0)(r)
 	}
 	fields := []string{"Cache-Control", e.control, "Content-Type", "text/plain", "Accept-Ranges", "bytes"}
 	coding, tag := e.coding, e.tag
@@ -88,13 +88,13 @@ func (m *codingModel) answer(r *http.Request) (*http.Response, error) {
 	}
 	fields = append(fields, "ETag", tag)
 	if matchAny(r.Header.Get("If-None-Match"), tag, false) {
-		return answering(304, http.NoBody, 0, fields...)(r)
+		return originResponse(304, http.NoBody, 0, fields...)(r)
 	}
 	body := e.body
 	if coding != "" {
 		body, fields = inCoding(coding, body), append(fields, "Content-Encoding", coding)
 	}
-	return answering(200, bytes.NewReader(body), int64(len(body)), fields...)(r)
+	return originResponse(200, bytes.NewReader(body), int64(len(body)), fields...)(r)
 }
 
 func (m *codingModel) step() {
@@ -114,7 +114,7 @@ func (m *codingModel) step() {
 		m.request(path)
 	}
 	if m.rnd.IntN(3) > 0 {
-		synctest.Wait() // for what goes on in the background
+		synctest.Wait() // for background work
 	}
 }
 
@@ -148,7 +148,7 @@ func (m *codingModel) request(path string) {
 	m.check(r, w)
 }
 
-// check compares a response with the edition that its entity-tag names.
+// check compares a response with the edition that its ETag names.
 func (m *codingModel) check(r *message.Request, w *recorder) {
 	m.t.Helper()
 	fail := func(args ...any) {
@@ -238,9 +238,8 @@ func (m *codingModel) checkWhole(r *message.Request, w *recorder, e *edition, ow
 	}
 }
 
-// TestCodingModel: whatever the order of requests, changes and time, each body is in
-// a coding that its client takes and decodes to what the origin had under the
-// entity-tag that it carries.
+// For any sequence of requests, changes and delays, each body has an accepted coding and decodes to the
+// edition that its ETag names.
 func TestCodingModel(t *testing.T) {
 	seed := testSeed(t)
 	bothTiers(t, func(t *testing.T, disk bool) {

@@ -15,16 +15,16 @@ import (
 var errGone = errors.New("cache: the response has been replaced or removed")
 
 func (c *Cache) runCompression(job compress.Job) {
-	if err := c.makeCoded(job); err != nil && c.background.Err() == nil {
+	if err := c.compressStored(job); err != nil && c.background.Err() == nil {
 		c.stats.EncodingsFailed.Add(1)
 		c.log.Debug("cache: compression failed", "key", job.Key, "coding", route.Codings[job.Coding], "err", err)
 	}
 }
 
-// makeCoded encodes a body and stores the result. Where there is no gain an empty
-// body is stored instead, which says so for as long as the response is there.
-func (c *Cache) makeCoded(e compress.Job) error {
-	source, _ := c.openLive(e.Key)
+// compressStored compresses a body and stores the copy. If that saves too little, it stores an empty copy to
+// prevent further attempts.
+func (c *Cache) compressStored(e compress.Job) error {
+	source, _ := c.openUnpurged(e.Key)
 	if source == nil {
 		return nil // gone
 	}
@@ -33,17 +33,17 @@ func (c *Cache) makeCoded(e compress.Job) error {
 	if p.Salt() != e.Salt || !p.Negotiable() || length > compress.BodyMax {
 		return nil // replaced
 	}
-	key := c.store.Hasher().Key(string(appendCoded([]byte(e.Key), p, e.Coding)))
+	key := c.store.Hasher().Key(string(appendCompressedKey([]byte(e.Key), p, e.Coding)))
 	if there, err := c.store.Bring(key); err == nil {
 		there.Close()
 		return nil
 	}
-	// Order, instants and what a purge can name are the response's own. It has no end
-	// of its own, as a response that is freshened lasts longer: what leads to it ends.
+	// The copy inherits the order, times and purge names. It never expires, because revalidation can
+	// extend the response's life.
 	meta := *source.Meta()
-	meta.KeepUntil = endless
+	meta.KeepUntil = neverExpires
 	meta.Header = p.Part().Encode()
-	n, err := c.storeCoded(e, key, meta, source)
+	n, err := c.storeCompressed(e, key, meta, source)
 	switch {
 	case errors.Is(err, errGone):
 		return nil
@@ -58,8 +58,8 @@ func (c *Cache) makeCoded(e compress.Job) error {
 	return nil
 }
 
-// storeCoded streams the body of source through an encoder into the store.
-func (c *Cache) storeCoded(e compress.Job, key store.Key, meta store.Meta, source *store.Stored) (int64, error) {
+// storeCompressed streams the body of source through an encoder into the store.
+func (c *Cache) storeCompressed(e compress.Job, key store.Key, meta store.Meta, source *store.Stored) (int64, error) {
 	length := meta.Length
 	meta.Length = -1
 	writer, err := c.store.Create(key, meta)
@@ -70,7 +70,7 @@ func (c *Cache) storeCoded(e compress.Job, key store.Key, meta store.Meta, sourc
 	if meta.Length, err = compress.Body(c.background, writer, io.NewSectionReader(source, 0, length), e.Coding); err != nil {
 		return 0, err
 	}
-	if !c.leadsTo(e) { // nobody would find it
+	if !c.hasJobSource(e) { // the copy would be unreachable
 		return 0, errGone
 	}
 	stored, err := writer.Commit(meta)
@@ -81,8 +81,8 @@ func (c *Cache) storeCoded(e compress.Job, key store.Key, meta store.Meta, sourc
 	return meta.Length, nil
 }
 
-// leadsTo says whether the response that a coded body belongs to is still there.
-func (c *Cache) leadsTo(e compress.Job) bool {
+// hasJobSource reports whether the job's response is still stored.
+func (c *Cache) hasJobSource(e compress.Job) bool {
 	source := c.open(e.Key)
 	if source == nil {
 		return false
@@ -91,7 +91,7 @@ func (c *Cache) leadsTo(e compress.Job) bool {
 	return source.Value().(*policy.Response).Salt() == e.Salt
 }
 
-// storeEmpty notes that there is nothing to gain.
+// storeEmpty stores an object without a body.
 func (c *Cache) storeEmpty(key store.Key, meta store.Meta) error {
 	meta.Length = 0
 	writer, err := c.store.Create(key, meta)

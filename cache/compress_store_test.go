@@ -21,7 +21,7 @@ import (
 	"edgecdn/route"
 )
 
-// prose returns n bytes that shrink, different for each seed.
+// prose returns n compressible bytes, different for each seed.
 func prose(n int, seed string) []byte {
 	var b bytes.Buffer
 	for i := 0; b.Len() < n; i++ {
@@ -30,14 +30,14 @@ func prose(n int, seed string) []byte {
 	return b.Bytes()[:n]
 }
 
-func textOrigin(body []byte, fields ...string) answerFunc {
+func textOrigin(body []byte, fields ...string) originFunc {
 	return func(r *http.Request) (*http.Response, error) {
 		fields := append([]string{"Cache-Control", "max-age=600", "Content-Type", "text/plain", "ETag", `"1"`}, fields...)
-		return answering(200, bytes.NewReader(body), int64(len(body)), fields...)(r)
+		return originResponse(200, bytes.NewReader(body), int64(len(body)), fields...)(r)
 	}
 }
 
-// get asks as a client does that accepts codings, and waits for what that starts.
+// get sends a request with Accept-Encoding and waits for background work.
 func (b *bed) get(target, accept string) *recorder {
 	w := b.do(context.Background(), b.request("GET", target, message.Field{message.AcceptEncoding, accept}))
 	synctest.Wait()
@@ -87,7 +87,7 @@ func TestEncodeOnlyWithinBounds(t *testing.T) {
 	})
 }
 
-// A length that is not announced is judged when the body is there.
+// An unknown length is checked when the body is complete.
 func TestEncodeUnknownLength(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b := newBed(t, route.Host{}, disk)
@@ -109,7 +109,7 @@ func TestEncodeUnknownLength(t *testing.T) {
 	})
 }
 
-func TestTrailersAreNotParted(t *testing.T) {
+func TestBodyWithTrailersIsNotCompressed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
 		for _, announced := range []bool{true, false} {
@@ -154,8 +154,7 @@ func (b *afterBody) Read(p []byte) (int, error) {
 
 func (b *afterBody) Close() error { return b.body.Close() }
 
-// What can be purged, and by when it was fetched, is the same for a body in all
-// codings; no gain is remembered in the same way.
+// Compressed copies, including empty ones, inherit the response's purge names and order.
 func TestCodedBodyInheritsMeta(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b := newBed(t, route.Host{}, disk)
@@ -170,7 +169,7 @@ func TestCodedBodyInheritsMeta(t *testing.T) {
 			if fd.stored == nil {
 				t.Fatal("not stored")
 			}
-			coded := b.cache.open(string(appendCoded([]byte(fd.key), fd.resp, 0)))
+			coded := b.cache.open(string(appendCompressedKey([]byte(fd.key), fd.resp, 0)))
 			if coded == nil {
 				t.Fatal("no coded body")
 			}
@@ -186,7 +185,7 @@ func TestCodedBodyInheritsMeta(t *testing.T) {
 		if made, vain := b.cache.stats.Encoded.Load(), b.cache.stats.EncodingsVain.Load(); made != 1 || vain != 1 {
 			t.Error(made, "made,", vain, "in vain")
 		}
-		time.Sleep(time.Minute) // long enough to be asked for again
+		time.Sleep(time.Minute) // long enough for a new job
 		for range 3 {
 			if w := b.get("/noise", "br"); w.sent.Get("Content-Encoding") != "" {
 				t.Error("coded without gain")
@@ -239,8 +238,8 @@ func TestEncodingsAreBounded(t *testing.T) {
 	})
 }
 
-// What is replaced or forgotten before its turn comes is not encoded.
-func TestEncodingOfWhatHasGone(t *testing.T) {
+// A response that is replaced or removed while queued is not compressed.
+func TestRemovedResponseIsNotCompressed(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b := newBed(t, route.Host{}, disk)
 		for _, target := range []string{"/gone", "/new", "/there"} {
@@ -253,7 +252,7 @@ func TestEncodingOfWhatHasGone(t *testing.T) {
 		}
 		for _, target := range []string{"/gone", "/new"} {
 			answer := b.origin.answers[target]
-			b.origin.answers[target] = answering(204, http.NoBody, 0)
+			b.origin.answers[target] = originResponse(204, http.NoBody, 0)
 			post := b.request("POST", target)
 			post.HasBody = true
 			b.do(context.Background(), post)
@@ -285,16 +284,16 @@ func (s hookStore) Create(key store.Key, meta store.Meta) (store.Writer, error) 
 	return s.Store.Create(key, meta)
 }
 
-// What is invalidated, or replaced, while it is encoded leaves no coded body behind.
+// A response invalidated or replaced during compression leaves no copy.
 func TestInvalidatedWhileItIsEncoded(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		var b *bed
 		var key string
 		before := func() {
 			fd := b.cache.find(b.request("GET", "/a"))
-			key = string(appendCoded([]byte(fd.key), fd.resp, 0))
+			key = string(appendCompressedKey([]byte(fd.key), fd.resp, 0))
 			fd.close()
-			b.origin.answers["/a"] = answering(204, http.NoBody, 0)
+			b.origin.answers["/a"] = originResponse(204, http.NoBody, 0)
 			post := b.request("POST", "/a")
 			post.HasBody = true
 			b.do(context.Background(), post)
@@ -319,14 +318,13 @@ func TestInvalidatedWhileItIsEncoded(t *testing.T) {
 	})
 }
 
-// A coded body lasts as long as the response that leads to it, also when that is
-// freshened, and so do slices.
+// Compressed copies and slices last as long as their response, also after a 304.
 func TestCodedBodyOutlastsFreshening(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b := newBed(t, route.Host{}, disk)
 		b.origin.answers["/a"] = func(r *http.Request) (*http.Response, error) {
 			if r.Header.Get("If-None-Match") != "" {
-				return answering(304, http.NoBody, 0, "Cache-Control", "max-age=600", "ETag", `"1"`)(r)
+				return originResponse(304, http.NoBody, 0, "Cache-Control", "max-age=600", "ETag", `"1"`)(r)
 			}
 			return textOrigin(prose(2000, "x"))(r)
 		}
@@ -340,14 +338,14 @@ func TestCodedBodyOutlastsFreshening(t *testing.T) {
 			}
 		}
 		fd := b.cache.find(b.request("GET", "/a"))
-		coded := b.cache.open(string(appendCoded([]byte(fd.key), fd.resp, 0)))
+		coded := b.cache.open(string(appendCompressedKey([]byte(fd.key), fd.resp, 0)))
 		if coded.Meta().KeepUntil < fd.stored.Meta().KeepUntil || b.cache.stats.Encoded.Load() != 1 {
 			t.Error("ends", fd.stored.Meta().KeepUntil-coded.Meta().KeepUntil, "too early")
 		}
 		coded.Close()
 		fd.close()
 
-		ranges := &ranging{size: 3 << 20, etag: `"v1"`}
+		ranges := &rangeOrigin{size: 3 << 20, etag: `"v1"`}
 		b.origin.answers["/video"] = ranges.answer
 		b.getRange("bytes=0-9")
 		time.Sleep(11 * time.Minute)
@@ -362,8 +360,7 @@ func TestCodedBodyOutlastsFreshening(t *testing.T) {
 	})
 }
 
-// An origin that varies by Accept-Encoding and codes nothing itself: each class of
-// clients has a response and one coded body of its own, and gets no other's.
+// If the origin varies by Accept-Encoding without compressing, each variant gets its own copy.
 func TestPlainThatVariesByCoding(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b := newBed(t, route.Host{}, disk)
@@ -378,13 +375,13 @@ func TestPlainThatVariesByCoding(t *testing.T) {
 				}
 			}
 		}
-		if made, asked := b.cache.stats.Encoded.Load(), b.origin.requests; made != 3 || asked != 4 {
-			t.Error(made, "coded bodies for 3 classes,", asked, "requests for 4")
+		if made, queued := b.cache.stats.Encoded.Load(), b.origin.requests; made != 3 || queued != 4 {
+			t.Error(made, "coded bodies for 3 classes,", queued, "requests for 4")
 		}
 	})
 }
 
-// errStore fails where a coded body is created.
+// errStore fails to create compressed copies.
 type errStore struct{ Store }
 
 func (s errStore) Create(key store.Key, meta store.Meta) (store.Writer, error) {

@@ -11,8 +11,7 @@ import (
 	"edgecdn/cache/compress"
 )
 
-// decoded returns the body that a client makes of a response, or what is wrong
-// with it.
+// decoded returns the decompressed body, or a description of the error.
 func decoded(w *recorder) string {
 	var from io.Reader = &w.body
 	var err error

@@ -81,7 +81,7 @@ func (x *exchange) decideStored(fd *found, now int64, has func(key string) bool)
 	switch why := x.unfit(fd.resp); {
 	case why != "":
 		return decision{step: stepPass, fwd: fwd, detail: why}
-	case (x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)) && (use == policy.UseValidate || !x.complete(fd, has)):
+	case (x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)) && (use == policy.UseValidate || !x.hasAllSlices(fd, has)):
 		// Neither a 304 nor a missing slice may be stored (RFC 9111 5.2.1.5).
 		return decision{step: stepPass, fwd: fwd, detail: "request-no-store"}
 	case use == policy.UseFresh:

@@ -1,11 +1,9 @@
 package cache
 
-// decompress.go undoes the content coding of stored bodies for clients that do not take
-// it, on the fly: the origin sent it without Vary, or to whoever asks. A client that
-// sends no Accept-Encoding takes any by the letter (RFC 9110 12.5.3); it gets plain
-// bytes, since it was such a one that asked for nothing and will undo nothing. But where
-// the coded bytes are the file itself, as those of an archive that the origin labels
-// Content-Encoding: x-gzip, everybody gets them.
+// decompress.go decompresses stored bodies on the fly for clients that do not accept their coding, which
+// happens if the origin ignores Accept-Encoding or omits Vary. A request without Accept-Encoding formally
+// accepts any coding (RFC 9110 12.5.3), but such clients rarely decompress, so it gets plain bytes.
+// Archives labelled with a Content-Encoding are always sent unchanged.
 
 import (
 	"bufio"
@@ -21,29 +19,29 @@ import (
 // decodingsMax limits the bodies that are decompressed concurrently. Further requests go to the origin.
 const decodingsMax = 64
 
-// sendDecoded answers from p, whose body raw is in a coding that the client does not
-// take. There are no ranges: nobody knows where they are in the coded bytes.
-func (x *exchange) sendDecoded(p *policy.Response, raw io.Reader, a *policy.Selection, now int64) {
+// sendDecompressed sends p with its body, raw, decompressed. Ranges are not supported, because their offsets in
+// raw are unknown.
+func (x *exchange) sendDecompressed(p *policy.Response, raw io.Reader, a *policy.Selection, now int64) {
 	if a.Status != http.StatusOK {
-		x.writeAnswer(p, a, now, false)
+		x.writeHeader(p, a, now, false)
 		return
 	}
 	plain := *a
 	plain.SetDecompressed()
 	if x.r.Method == http.MethodHead {
-		x.writeAnswer(p, &plain, now, false)
+		x.writeHeader(p, &plain, now, false)
 		return
 	}
 	if x.cache.stats.Decodings.Add(1) > decodingsMax {
 		x.cache.stats.Decodings.Add(-1)
 		x.cache.stats.DecodingsRefused.Add(1)
-		x.forward(message.FwdMiss, "decodings-refused")
+		x.passIfAllowed(message.FwdMiss, "decodings-refused")
 		return
 	}
 	defer x.cache.stats.Decodings.Add(-1)
 	coded, coding := bufio.NewReader(raw), p.Coding().Only()
-	if head, _ := coded.Peek(4); !compress.HasSignature(coding, head) { // an error comes again when it is read
-		x.writeAnswer(p, a, now, false)
+	if head, _ := coded.Peek(4); !compress.HasSignature(coding, head) { // mislabelled; a read error recurs in Copy
+		x.writeHeader(p, a, now, false)
 		x.client.Copy(coded)
 		return
 	}
@@ -58,7 +56,7 @@ func (x *exchange) sendDecoded(p *policy.Response, raw io.Reader, a *policy.Sele
 		x.fail(http.StatusBadGateway, "http_response_content_coding", "the origin's response is not in the content coding that it says")
 		return
 	}
-	x.writeAnswer(p, &plain, now, false)
+	x.writeHeader(p, &plain, now, false)
 	x.client.Copy(readerFunc(func(b []byte) (int, error) {
 		n, err := decoded.Read(b)
 		if err != nil && err != io.EOF {

@@ -16,14 +16,13 @@ import (
 	"edgecdn/route"
 )
 
-// A client that does not take the coding of a response that another is fetching
-// reads it decoded, as fast as it comes.
-func TestDecodeWhileItComes(t *testing.T) {
+// A follower that does not accept the coding gets the body decompressed as it arrives.
+func TestDecompressWhileFilling(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		text := prose(200_000, "x")
 		coded := inCoding("gzip", text)
 		body, in := io.Pipe()
-		b.origin.answers[""] = answering(200, body, int64(len(coded)), "Cache-Control", "max-age=60", "Content-Encoding", "gzip")
+		b.origin.answers[""] = originResponse(200, body, int64(len(coded)), "Cache-Control", "max-age=60", "Content-Encoding", "gzip")
 		var first, second *recorder
 		var wg sync.WaitGroup
 		wg.Go(func() {
@@ -49,11 +48,11 @@ func TestDecodeWhileItComes(t *testing.T) {
 	})
 }
 
-func TestDecodeBrokenOff(t *testing.T) {
+func TestDecompressTruncatedBody(t *testing.T) {
 	for _, coding := range route.Codings {
 		inBubble(t, func(t *testing.T, b *bed) {
 			coded := inCoding(coding, pattern(300_000, 3)) // several blocks
-			b.origin.answers[""] = answering(200, bytes.NewReader(coded[:len(coded)-20_000]), -1, "Cache-Control", "max-age=60", "Content-Encoding", coding)
+			b.origin.answers[""] = originResponse(200, bytes.NewReader(coded[:len(coded)-20_000]), -1, "Cache-Control", "max-age=60", "Content-Encoding", coding)
 			for range 2 {
 				w := b.do(context.Background(), b.request("GET", "/a"))
 				if w.status != 200 || !w.aborted || w.body.Len() == 0 {
@@ -67,12 +66,12 @@ func TestDecodeBrokenOff(t *testing.T) {
 	}
 }
 
-// A small body that expands to a huge one is cut, in little memory.
+// A decompression bomb is aborted, using little memory.
 func TestDecodeIsBounded(t *testing.T) {
 	for _, coding := range route.Codings {
 		inBubble(t, func(t *testing.T, b *bed) {
 			coded := inCoding(coding, make([]byte, 6<<20))
-			b.origin.answers[""] = answering(200, bytes.NewReader(coded), int64(len(coded)), "Cache-Control", "max-age=60", "Content-Encoding", coding)
+			b.origin.answers[""] = originResponse(200, bytes.NewReader(coded), int64(len(coded)), "Cache-Control", "max-age=60", "Content-Encoding", coding)
 			var sent int
 			w := &recorder{header: http.Header{}}
 			w.slow = func() { sent += w.body.Len(); w.body.Reset() }
@@ -90,7 +89,7 @@ func TestDecodeIsBounded(t *testing.T) {
 	}
 }
 
-// What no client need be able to undo is not undone here either.
+// A zstd window larger than clients must support is rejected.
 func TestDecodeLargeWindow(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		var coded bytes.Buffer
@@ -103,7 +102,7 @@ func TestDecodeLargeWindow(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = encoder.Close()
-		b.origin.answers[""] = answering(200, bytes.NewReader(coded.Bytes()), int64(coded.Len()), "Cache-Control", "max-age=60", "Content-Encoding", "zstd")
+		b.origin.answers[""] = originResponse(200, bytes.NewReader(coded.Bytes()), int64(coded.Len()), "Cache-Control", "max-age=60", "Content-Encoding", "zstd")
 		w := b.do(context.Background(), b.request("GET", "/a"))
 		if w.status != http.StatusBadGateway || b.cache.stats.DecodingsFailed.Load() != 1 {
 			t.Error(w.status, w.sent)
@@ -111,7 +110,7 @@ func TestDecodeLargeWindow(t *testing.T) {
 	})
 }
 
-// With too many at it, the origin is asked for what the client takes.
+// At the limit, requests are passed through.
 func TestDecodingsAreBounded(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		text := prose(5000, "x")
@@ -123,7 +122,7 @@ func TestDecodingsAreBounded(t *testing.T) {
 				body = inCoding(coding, text)
 				fields = append(fields, "Content-Encoding", coding)
 			}
-			return answering(200, bytes.NewReader(body), int64(len(body)), fields...)(r)
+			return originResponse(200, bytes.NewReader(body), int64(len(body)), fields...)(r)
 		}
 		b.do(context.Background(), b.request("GET", "/a", message.Field{message.AcceptEncoding, "gzip"}))
 		gate := make(chan struct{})

@@ -19,7 +19,7 @@ func TestDetailsAreDocumented(t *testing.T) {
 		files, _ := filepath.Glob(dir + "/*.go")
 		sources = append(sources, files...)
 	}
-	detail := regexp.MustCompile(`(?:[.](?:pass|passOn|passSlice|forward)\(.*, |return false, |return "|(?:[Dd]etail: |detail|why) *:?=? *(?:false, )?|ok, why = false, )"([a-z]+(?:-[a-z]+)*)"`)
+	detail := regexp.MustCompile(`(?:[.](?:pass|handToLeader|passIfAllowed)\(.*, |return false, |return "|(?:[Dd]etail: |detail|why) *:?=? *(?:false, )?|ok, why = false, )"([a-z]+(?:-[a-z]+)*)"`)
 	found := 0
 	for _, source := range sources {
 		if strings.HasSuffix(source, "_test.go") {

@@ -23,9 +23,9 @@ type Action int
 const (
 	ActionHit      Action = iota + 1
 	ActionStale           // send a stale response and revalidate in the background
-	ActionValidate        // ask the origin whether the stored response is still valid
+	ActionValidate        // revalidate the stored response first
 	ActionFetch
-	ActionRefuse // answer with an error
+	ActionRefuse // send an error
 )
 
 // Explanation is the result of Explain.
@@ -33,8 +33,8 @@ type Explanation struct {
 	Action Action
 	Why    string // a token, as in Cache-Status
 	Key    string // "" if the request is not looked up
-	Peer   string // the node that is asked before the origin, or ""
-	// Vary names the request fields that select one of Variants responses.
+	Peer   string // the node tried before the origin, or ""
+	// Vary lists the request headers that select one of Variants responses.
 	Vary     []string
 	Variants int
 	Copy     *Copy // nil if nothing is stored

@@ -11,8 +11,7 @@ import (
 	"edgecdn/route"
 )
 
-// A fetch that began before the fence is joined by nobody who comes after it and
-// leaves nothing behind; a 304 that it brings does not renew what is behind.
+// A fetch from before the fence cannot be joined and leaves nothing usable, even after a 304.
 func TestFenceDuringFetch(t *testing.T) {
 	for _, disk := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -1,8 +1,7 @@
 package cache
 
-// fetch.go forwards requests for the store: one fetch for all who want the same
-// (collapsed forwarding), judged when its header is there and before anybody is
-// answered, streamed while it fills.
+// fetch.go runs a fill: it fetches the response, decides from the header whether it may be shared, and
+// streams the body into the store.
 
 import (
 	"context"
@@ -23,8 +22,8 @@ import (
 func (f *fill) run() {
 	defer f.cache.work.Done()
 	defer f.cache.stats.Fills.Add(-1)
-	defer f.cache.forget(f)
-	if f.slice != nil && f.slice.of != nil {
+	defer f.cache.unregister(f)
+	if f.slice != nil && f.slice.manifest != nil {
 		if err := f.fetchSlice(); err != nil {
 			f.endSlice(err)
 		}
@@ -33,7 +32,7 @@ func (f *fill) run() {
 	}
 	resp, err := f.forward(f.ctx, f.slice, f.found.validators())
 	switch {
-	case failingFetch(resp, err) && f.fallBack(resp, err):
+	case fetchFailed(resp, err) && f.fallBack(resp, err):
 		err = nil
 	case err == nil:
 		err = f.decide(resp)
@@ -41,21 +40,21 @@ func (f *fill) run() {
 	if err != nil {
 		f.fail(err)
 	}
-	if f.verdict != verdictLive { // then it is the first client's to end
+	if f.verdict != verdictUnstored { // otherwise the leader cancels it
 		f.cancel()
 	}
 }
 
-// askOrigin fetches the body, or a part of it, from the origin.
-func (f *fill) askOrigin(ctx context.Context, part *slice, conditions []message.Field) (resp *proxy.Response, err error) {
+// fetchOrigin fetches the body, or a part of it, from the origin.
+func (f *fill) fetchOrigin(ctx context.Context, part *slice, conditions []message.Field) (resp *proxy.Response, err error) {
 	if part != nil {
-		conditions = append(part.ask(nil), conditions...)
+		conditions = append(part.appendRange(nil), conditions...)
 	}
 	resp, f.origin, err = f.cache.proxy.FetchShared(ctx, f.request, conditions, f.addEarly)
 	return resp, err
 }
 
-// decide says what becomes of a response, by its header alone.
+// decide sets the fill's verdict from the response header and handles the body.
 func (f *fill) decide(resp *proxy.Response) error {
 	c, rt := f.cache, f.request.Route
 	f.fwdStatus = resp.Code
@@ -69,7 +68,7 @@ func (f *fill) decide(resp *proxy.Response) error {
 			}
 			f.dropPrior()
 			prior = nil
-		} // else it speaks of something that we do not have. Ask for the whole.
+		} // The 304 cannot be used, so fetch the full response.
 		if prior == nil {
 			f.restart()
 		}
@@ -85,14 +84,14 @@ func (f *fill) decide(resp *proxy.Response) error {
 	}
 	if prior != nil && message.IsServerError(resp.Code) && prior.UsableOnError(time.Now().UnixNano()) {
 		_ = resp.Body.Close()
-		f.standIn()
+		f.serveStale()
 		return nil
 	}
 	if f.slice != nil && resp.Code == http.StatusPartialContent {
 		f.takeFirstPart(resp)
 		return nil
 	}
-	if f.slice != nil { // the origin answered with the whole
+	if f.slice != nil { // the origin did not send a range
 		f.slice = nil
 		c.register(f, f.found.key)
 	}
@@ -107,12 +106,12 @@ func (f *fill) decide(resp *proxy.Response) error {
 	if ok && c.proxy.IsUnframed(resp.Response) {
 		ok, why = false, detailUnframed
 	}
-	if _, few := policy.Groups(resp.Fields, rt.Groups); ok && !few {
+	if _, withinLimits := policy.Groups(resp.Fields, rt.Groups); ok && !withinLimits {
 		c.stats.GroupsRefused.Add(1)
 		ok, why = false, "too-many-groups"
 	}
 	if !ok {
-		f.passOn(resp, why)
+		f.handToLeader(resp, why)
 		return nil
 	}
 	if resp.ContentLength > sliceOver && sliceable(resp) {
@@ -123,37 +122,36 @@ func (f *fill) decide(resp *proxy.Response) error {
 	return nil
 }
 
-// fail ends a fill that got no response. A stale stored response may stand in
-// (RFC 5861 4).
+// fail ends a fill that got no response, serving a stale one if allowed (RFC 5861 4).
 func (f *fill) fail(err error) {
 	if p := f.prior(); p != nil && p.UsableOnError(time.Now().UnixNano()) {
-		f.standIn()
+		f.serveStale()
 		return
 	}
 	f.failWith(err)
 }
 
-// standIn serves the stale response that was to be validated.
-func (f *fill) standIn() {
+// serveStale serves the stale response whose revalidation failed.
+func (f *fill) serveStale() {
 	f.cache.stats.StaleOnError.Add(1)
 	f.detail = detailStaleIfError
 	if f.found.resp.Sliced() {
-		f.again(f.found.resp)
+		f.repeatLookup(f.found.resp)
 		return
 	}
 	f.serveStored(f.found.resp)
 }
 
-// again sends everybody back to what is stored, under header p.
-func (f *fill) again(p *policy.Response) {
+// repeatLookup sends all clients back to the store. p is the current header.
+func (f *fill) repeatLookup(p *policy.Response) {
 	f.found.close()
-	f.verdict, f.resp = verdictAgain, p
+	f.verdict, f.resp = verdictLookup, p
 	close(f.ready)
 }
 
-// serveStored lets everybody read the body that was found, under header p.
+// serveStored serves the stored body to all clients, with header p.
 func (f *fill) serveStored(p *policy.Response) {
-	f.verdict, f.resp, f.kept = verdictFollow, p, true
+	f.verdict, f.resp, f.fromStore = verdictFollow, p, true
 	f.length = f.found.stored.Meta().Length
 	f.mu.Lock()
 	f.written = f.length
@@ -164,17 +162,17 @@ func (f *fill) serveStored(p *policy.Response) {
 	close(f.ready)
 }
 
-// merged returns what the stored response becomes with a 304, or with the answer to
-// a HEAD (RFC 9111 3.2, 4.3.4, 4.3.5). nil: it may not be stored any longer.
-func (f *fill) merged(news *policy.Received) *policy.Response {
-	return f.found.resp.Updated(f.request, *news, f.found.marker, f.found.stored.Meta().Length)
+// merged returns the stored response updated by a 304 or a HEAD response (RFC 9111 3.2, 4.3.4, 4.3.5), or
+// nil if it is no longer storable.
+func (f *fill) merged(update *policy.Received) *policy.Response {
+	return f.found.resp.Updated(f.request, *update, f.found.marker, f.found.stored.Meta().Length)
 }
 
-// renew stores the found response's new header.
+// renew stores the revalidated response's new header.
 func (f *fill) renew(p *policy.Response) {
 	c := f.cache
 	c.stats.Freshened.Add(1)
-	lock := c.target(f.found.primary)
+	lock := c.targetLock(f.found.primary)
 	lock.Lock()
 	defer lock.Unlock()
 	meta := f.meta(p, -1)
@@ -201,10 +199,10 @@ func (f *fill) replaced(key store.Key) (replaced bool) {
 	return replaced
 }
 
-// dropPrior forgets what was to be validated: it may not be stored any longer.
+// dropPrior deletes a revalidated response that is no longer storable.
 func (f *fill) dropPrior() {
 	c := f.cache
-	if !f.overtaken.Load() { // else another may have taken its place
+	if !f.overtaken.Load() { // otherwise a newer fill may have replaced it
 		if err := c.store.Remove(c.store.Hasher().Key(f.found.key)); err != nil {
 			c.stats.StoreErrors.Add(1)
 		}
@@ -213,43 +211,43 @@ func (f *fill) dropPrior() {
 	f.found.resp = nil
 }
 
-// freshen answers with the stored response that a 304 has confirmed.
+// freshen serves the stored response that a 304 has confirmed.
 func (f *fill) freshen(p *policy.Response) {
 	f.renew(p)
 	if p.Sliced() {
-		f.again(p)
+		f.repeatLookup(p)
 		return
 	}
 	f.serveStored(p)
 }
 
-// passOn gives a response that may not be stored to the first client; the others
-// ask for themselves, and for a while nobody waits for this key.
-func (f *fill) passOn(resp *proxy.Response, why string) {
+// handToLeader hands an unstorable response to the leader and may set a hit-for-miss mark. Followers send their
+// own requests.
+func (f *fill) handToLeader(resp *proxy.Response, why string) {
 	c := f.cache
 	c.stats.Uncacheable.Add(1)
 	f.request.Trace.SetUncacheable(why)
 	if last := hitForMissDuration(f.request, resp.Code, why); last > 0 {
-		c.markHitForMiss(f.joined, last, why)
+		c.markHitForMiss(f.joinKey, last, why)
 	}
-	c.forget(f)
+	c.unregister(f)
 	f.found.close()
-	f.verdict, f.detail, f.fetched = verdictLive, why, resp
+	f.verdict, f.detail, f.fetched = verdictUnstored, why, resp
 	f.offer(resp.Response)
 	close(f.ready)
 }
 
-// meta makes what the store keeps of a response beside its body.
+// meta returns the store's metadata for a response.
 func (f *fill) meta(p *policy.Response, length int64) store.Meta {
 	return store.Meta{
 		Header: p.Encode(), Length: length, Stored: time.Now().UnixNano(),
 		FreshUntil: p.FreshUntil(), KeepUntil: p.KeepUntil(), Order: f.order,
-		URL: f.named.URL, Host: f.named.Host, Groups: f.cache.purges.Labels(f.request, p.Fields()),
+		URL: f.purgeNames.URL, Host: f.purgeNames.Host, Groups: f.cache.purges.Labels(f.request, p.Fields()),
 		MemoryOnly: f.borrowed(p), Wanted: f.request.Preload,
 	}
 }
 
-// fillStore streams a storable response into the store and to all who follow.
+// fillStore streams a storable response into the store, where the clients read it.
 func (f *fill) fillStore(resp *proxy.Response) {
 	c := f.cache
 	resp.Response, resp.Fields = c.proxy.WithPage(f.request, resp.Response, resp.Fields)
@@ -259,18 +257,18 @@ func (f *fill) fillStore(resp *proxy.Response) {
 	writer, err := f.createBody(c.store.Hasher().Key(key), &meta)
 	if err != nil {
 		c.stats.StoreErrors.Add(1)
-		f.passOn(resp, "store-full")
+		f.handToLeader(resp, "store-full")
 		return
 	}
 	f.found.close()
 	f.writer, f.resp, f.length, f.verdict = writer, p, resp.ContentLength, verdictFollow
-	f.announced = len(resp.Trailer) > 0
+	f.hasTrailers = len(resp.Trailer) > 0
 	f.mu.Lock()
-	f.storing, f.alone = !f.overflow, time.Now()
+	f.storing, f.idleSince = !f.overflow, time.Now()
 	f.mu.Unlock()
 	close(f.ready)
 	err = f.copyBody(resp.Body)
-	_ = resp.Body.Close() // read to its end, or broken
+	_ = resp.Body.Close()
 	trailers := message.Trailers(resp.Response)
 	if trailers == nil {
 		resp.Release()
@@ -281,7 +279,7 @@ func (f *fill) fillStore(resp *proxy.Response) {
 	f.end(err, meta, trailers)
 }
 
-// end ends the body: stored when it is complete, broken for all when it is not.
+// end commits a complete body, or aborts all readers after an error.
 func (f *fill) end(err error, meta store.Meta, trailers []message.Field) {
 	if err == nil {
 		f.commit(meta, trailers)
@@ -290,7 +288,7 @@ func (f *fill) end(err error, meta store.Meta, trailers []message.Field) {
 	if !errors.Is(err, errAbandoned) && f.ctx.Err() == nil {
 		f.cache.stats.Truncated.Add(1)
 	}
-	f.finish(nil, errBroken)
+	f.finish(nil, errTruncated)
 }
 
 func (f *fill) copyBody(body io.Reader) error {
@@ -312,11 +310,10 @@ func (f *fill) copyBody(body io.Reader) error {
 	}
 }
 
-// commit makes the complete response visible, unless it was invalidated or the
-// store gave up meanwhile.
+// commit publishes the complete response, unless it was purged or the store rejected it meanwhile.
 func (f *fill) commit(meta store.Meta, trailers []message.Field) {
 	c := f.cache
-	lock := c.target(f.found.primary)
+	lock := c.targetLock(f.found.primary)
 	lock.Lock()
 	f.mu.Lock()
 	f.trailers = trailers
@@ -327,7 +324,7 @@ func (f *fill) commit(meta store.Meta, trailers []message.Field) {
 		return
 	}
 	stored, err := f.writer.Commit(meta)
-	if err == nil { // in the same breath: a committed Writer cannot be read
+	if err == nil { // under the same lock: a committed Writer cannot be read
 		f.writer, f.stored = nil, stored
 	}
 	f.mu.Unlock()
@@ -335,33 +332,33 @@ func (f *fill) commit(meta store.Meta, trailers []message.Field) {
 	switch {
 	case err == nil:
 		c.stats.Stored.Add(1)
-	case !errors.Is(err, store.ErrNotFound): // purged; else readers go on with what was written
+	case !errors.Is(err, store.ErrNotFound): // ErrNotFound means purged; either way, readers continue
 		c.stats.StoreErrors.Add(1)
 	}
 	f.finish(stored, nil)
 }
 
-// failingFetch says whether a fill has fetched nothing, or a 5xx.
-func failingFetch(resp *proxy.Response, err error) bool { return err != nil || resp.StatusCode >= 500 }
+// fetchFailed reports whether a fetch got no response or a 5xx.
+func fetchFailed(resp *proxy.Response, err error) bool { return err != nil || resp.StatusCode >= 500 }
 
-// fallBack is that of a fill; true: it has an answer, for its first client alone.
+// fallBack tries the route's fallbacks, and reports whether one responded. Only the leader gets that
+// response.
 func (f *fill) fallBack(resp *proxy.Response, err error) bool {
 	if p := f.prior(); p != nil && p.UsableOnError(time.Now().UnixNano()) && (err != nil || message.IsServerError(resp.Code)) {
-		return false // stale comes first
+		return false // a stale response takes priority
 	}
 	other := f.cache.proxy.FallBackShared(f.limitRetries(f.ctx), f.request, f.origin, f.addEarly, resp, err)
 	if other == nil {
 		return false
 	}
 	f.fwdStatus, f.slice = other.StatusCode, nil
-	f.passOn(other, proxy.DetailFallback)
+	f.handToLeader(other, proxy.DetailFallback)
 	return true
 }
 
-// failWith ends a fill without a stored response that could stand in. Who comes once
-// that is known asks again: it is a failure of those who waited alone.
+// failWith fails the waiting clients. Later requests start a new fill.
 func (f *fill) failWith(err error) {
-	f.cache.forget(f)
+	f.cache.unregister(f)
 	f.found.close()
 	f.verdict, f.err = verdictFailed, err
 	close(f.ready)

@@ -1,17 +1,13 @@
 package cache
 
-// fill.go is one fetch for the store and those who follow it.
+// fill.go shares one fetch for the store among its clients. The client that started it is the leader.
 //
-// Life: begin (registered under its key, so that others may join) -> the header
-// is judged, ready is closed -> the body grows, followers read what is there ->
-// complete or broken. The fill's own goroutine writes; followers read at their
-// own pace from the store's Writer, then from what it committed. A fill goes on
-// when its first client leaves, and a slow one holds up nobody: only when the
-// store takes no more (overflow) does the fetch wait for its readers, within
-// tailMax bytes.
+// A fill is registered under its key, closes ready when the header has a verdict, and then grows until the
+// body is complete or truncated. Its goroutine writes. Clients read at their own pace, from the store's
+// Writer and later from the committed object. The fill outlives its leader and does not wait for slow
+// clients, except in overflow: if the store takes no more, it buffers a tail of up to tailMax bytes.
 //
-// Locks: Cache.mu before fill.mu; neither is held during I/O of others than the
-// store's ReadAt.
+// Lock order: Cache.mu, then fill.mu. Neither is held during network I/O.
 
 import (
 	"context"
@@ -32,30 +28,29 @@ import (
 type verdict int
 
 const (
-	verdictFollow verdict = iota + 1 // the body can be read from the fill
-	verdictLive                      // not storable: the first client gets it, the others ask again
-	verdictFailed                    // no response
-	verdictAgain                     // nothing to read here: what is stored now answers
+	verdictFollow   verdict = iota + 1 // the body can be read from the fill
+	verdictUnstored                    // only the leader gets the response; the others are passed through
+	verdictFailed                      // no response
+	verdictLookup                      // the response is in the store: repeat the lookup
 )
 
 const (
-	// tailMax bounds what a fill holds of a body that the store would not take.
+	// tailMax limits a fill's buffer in overflow.
 	tailMax = 1 << 20
-	// tailsMax bounds what all fills hold so. Beyond it each holds what was read last, until
-	// its readers have it.
+	// tailsMax limits all tails together. Above it, each fill buffers only one read.
 	tailsMax = 64 << 20
-	// abandonMax is the most that a fill still fetches when nobody reads it.
+	// abandonMax limits the bytes that a fill fetches without readers.
 	abandonMax = 64 << 20
-	// abandonTime is how long it still fetches a body of unknown length then, which may
-	// be a live stream.
+	// abandonTime limits the time without readers for a body of unknown length, which may be a live
+	// stream.
 	abandonTime = 30 * time.Second
-	// earlyMax bounds the 1xx responses relayed for one request.
+	// earlyMax limits the 1xx responses relayed for one request.
 	earlyMax = 8
 )
 
 var (
 	errAbandoned = errors.New("cache: nobody is left to read the response")
-	errBroken    = errors.New("cache: the response broke off")
+	errTruncated = errors.New("cache: the response broke off")
 )
 
 type earlyResponse struct {
@@ -64,56 +59,56 @@ type earlyResponse struct {
 }
 
 type fill struct {
-	cache   *Cache
-	request *message.Request // a copy that outlives the client's
-	found   found            // what was known when it began; owns found.stored
-	joined  string           // key that others join by; "" if nobody may
-	variant string           // secondary key and its marker, once the header is known and varies
-	varies  *policy.Response
-	slice   *slice   // what is fetched is a part of a body (slices.go)
-	keys    []string // in Cache.fills, guarded by Cache.mu
-	ctx     context.Context
-	cancel  context.CancelFunc
-	order   uint64     // of the last purge when the fetch began; changes before ready alone, under Cache.mu
-	named   store.Meta // hashes of what is known from the start of what a purge can name
-	// overtaken: a fetch for the same has begun since, because of a purge. What this
-	// one brings must not take the place of what that one does.
-	overtaken atomic.Bool
-	ofKnown   bool // it fetches a slice of a manifest that is known
+	cache      *Cache
+	request    *message.Request // a copy that outlives the client's
+	found      found            // the lookup that caused the fill; the fill owns found.stored
+	joinKey    string           // the key that requests join by; "" if the fill is not shared
+	variant    string           // the secondary key and its marker, if the response has Vary
+	marker     *policy.Response
+	slice      *slice   // nil if the whole body is fetched
+	keys       []string // in Cache.fills, guarded by Cache.mu
+	ctx        context.Context
+	cancel     context.CancelFunc
+	order      uint64     // latest purge when the fetch began; changes only before ready, under Cache.mu
+	purgeNames store.Meta // the purge names known from the request
+	// overtaken is set if a purge has made the fill obsolete. It must not overwrite a newer fill's
+	// response.
+	overtaken   atomic.Bool
+	hasManifest bool // it fetches a slice of an existing manifest
 
 	peer peerFill
 
-	ready chan struct{} // closed when what follows is set
+	ready chan struct{} // closed when the fields below are set
 	verdict
-	resp      *policy.Response
-	length    int64 // of the body; -1 while unknown
-	fwdStatus int
-	detail    string
-	origin    string          // that was asked last
-	announced bool            // trailers were announced
-	kept      bool            // the body was stored before, it is not fetched
-	fetched   *proxy.Response // with verdictLive
-	personal  bool            // with verdictLive: it may not be stored, whatever its size
-	sliceKey  string          // of the slice that the body is
-	storing   bool
-	err       error
+	resp        *policy.Response
+	length      int64 // of the body; -1 while unknown
+	fwdStatus   int
+	detail      string
+	origin      string          // the last one tried
+	hasTrailers bool            // trailers were announced
+	fromStore   bool            // the body comes from the store
+	fetched     *proxy.Response // with verdictUnstored
+	personal    bool            // with verdictUnstored: unstorable for a reason other than size
+	sliceKey    string          // set if the body is a slice
+	storing     bool
+	err         error
 
-	mu       sync.RWMutex
-	moved    broadcast // woken whenever something below changes
-	early    []earlyResponse
-	live     *http.Response
-	gone     bool // the first client left before ready
-	written  int64
-	done     bool
-	broken   error
-	trailers []message.Field
-	writer   store.Writer
-	stored   *store.Stored // after Commit, or from the start if nothing is fetched
-	readers  []*follower
-	alone    time.Time // when the last reader left, or the body began without one
-	tail     []byte    // bytes from tailAt on, once the store takes no more
-	tailAt   int64
-	overflow bool
+	mu         sync.RWMutex
+	changed    broadcast // woken whenever something below changes
+	early      []earlyResponse
+	unstored   *http.Response
+	leaderGone bool // the leader will not take an unstored response
+	written    int64
+	done       bool
+	broken     error
+	trailers   []message.Field
+	writer     store.Writer
+	stored     *store.Stored // after Commit, or from the start if nothing is fetched
+	readers    []*follower
+	idleSince  time.Time // when the last reader left, or the body began without one
+	tail       []byte    // in overflow, the bytes from tailAt on
+	tailAt     int64
+	overflow   bool
 }
 
 // follower is one reader of a fill.
@@ -123,16 +118,16 @@ type follower struct {
 	at   int   // index in fill.readers; -1 after leave
 }
 
-// signal wakes everybody who waits for the fill; called with mu held.
-func (f *fill) signal() { f.moved.wake() }
+// signal wakes the fill's waiters. The caller holds mu.
+func (f *fill) signal() { f.changed.wake() }
 
-// await returns when the header has been judged. Only the leader, whose request the fill sent,
-// gets the 1xx responses: they arrive before anything shows whether the response is personal.
+// await waits for the verdict. Only the leader gets 1xx responses: they arrive before anything shows
+// whether the response is personal.
 func (f *fill) await(ctx context.Context, leader bool, early func(earlyResponse)) error {
 	sent := 0
 	for {
 		f.mu.RLock()
-		hints, moved := f.early[sent:], f.moved.next()
+		hints, moved := f.early[sent:], f.changed.next()
 		f.mu.RUnlock()
 		for _, e := range hints {
 			if leader {
@@ -159,8 +154,8 @@ func (f *fill) addEarly(status int, fields []message.Field) {
 	}
 }
 
-// follow adds a reader; leave must be called. It may be called before ready, so
-// that the fill knows that somebody waits.
+// follow adds a reader, which must call leave. It may be called before ready, to register a waiting
+// client.
 func (f *fill) follow() *follower {
 	r := &follower{fill: f}
 	f.mu.Lock()
@@ -169,7 +164,7 @@ func (f *fill) follow() *follower {
 	return r
 }
 
-// leave ends a follower. The last one gives back what the fill held for them.
+// leave removes a reader. The last one releases the body.
 func (r *follower) leave() {
 	f := r.fill
 	f.mu.Lock()
@@ -177,21 +172,20 @@ func (r *follower) leave() {
 		f.readers[last].at, f.readers[r.at] = r.at, f.readers[last]
 		f.readers, r.at = f.readers[:last], -1
 	}
-	f.alone = time.Now()
+	f.idleSince = time.Now()
 	f.signal()
 	unwanted := len(f.readers) == 0 && !f.done && (f.overflow || f.storing && !f.worthFinishing())
 	if len(f.readers) == 0 && f.done {
-		f.letGo()
+		f.releaseBody()
 	}
 	f.mu.Unlock()
 	if unwanted {
-		f.giveUp()
+		f.cancelIfUnread()
 	}
 }
 
-// giveUp breaks the fetch off, unless somebody joined it meanwhile; nobody can any
-// more.
-func (f *fill) giveUp() {
+// cancelIfUnread unlists and cancels the fill, unless a reader has joined meanwhile.
+func (f *fill) cancelIfUnread() {
 	c := f.cache
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -203,17 +197,17 @@ func (f *fill) giveUp() {
 	}
 }
 
-// worthFinishing says whether the rest of a body that nobody reads is fetched all the
-// same, for those to come; called with mu held.
+// worthFinishing reports whether to keep fetching without readers, for future requests. The caller holds
+// mu.
 func (f *fill) worthFinishing() bool {
 	if f.length >= 0 {
 		return f.length-f.written <= abandonMax
 	}
-	return f.written <= abandonMax && time.Since(f.alone) < abandonTime
+	return f.written <= abandonMax && time.Since(f.idleSince) < abandonTime
 }
 
-// letGo releases the body; called with mu held when done and nobody reads.
-func (f *fill) letGo() {
+// releaseBody releases a finished body that has no readers. The caller holds mu.
+func (f *fill) releaseBody() {
 	f.holdTail(nil)
 	if f.stored != nil {
 		f.stored.Close()
@@ -225,8 +219,8 @@ func (f *fill) letGo() {
 	}
 }
 
-// read reads the body at the follower's position, waiting for bytes that have
-// not arrived. io.EOF after the last byte of a complete body.
+// read reads at the follower's position, waiting for bytes to arrive. Only a complete body ends with
+// io.EOF.
 func (r *follower) read(ctx context.Context, p []byte) (int, error) {
 	for {
 		n, moved, err := r.fill.tryRead(p, r.off)
@@ -261,22 +255,21 @@ func (r *follower) advance(n int64) {
 	}
 }
 
-// tryRead reads what is there at off; nothing and no error: wait for moved.
+// tryRead reads at off. If no bytes are available yet, it returns a channel to wait on.
 func (f *fill) tryRead(p []byte, off int64) (n int, moved <-chan struct{}, err error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	if n, err = f.readAt(p, off); n == 0 && err == nil {
-		moved = f.moved.next()
+		moved = f.changed.next()
 	}
 	return n, moved, err
 }
 
-// readAt returns what is there at off, 0 and nil where nothing is yet. Called
-// with mu held for reading.
+// readAt returns 0 and nil if no bytes are available yet. The caller holds mu for reading.
 func (f *fill) readAt(p []byte, off int64) (int, error) {
 	have := f.written - off
 	if f.storing && !f.done && f.written == f.length {
-		have-- // the last byte waits for the commit: who has the whole body finds it stored
+		have-- // hold back the last byte until the commit, so that the client's next request is a hit
 	}
 	if have <= 0 {
 		switch {
@@ -308,10 +301,10 @@ func (f *fill) readAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// add appends bytes to the body. An error means that fetching on is pointless.
+// add appends bytes to the body. After an error the fetch should stop.
 func (f *fill) add(p []byte) error {
 	if most := f.request.Route.MaxBytes; !f.overflow && f.length < 0 && most > 0 && f.written+int64(len(p)) > most {
-		f.cache.markHitForMiss(f.joined, hitForMissTime, "too-large")
+		f.cache.markHitForMiss(f.joinKey, hitForMissTime, "too-large")
 		f.spill()
 	}
 	if !f.overflow {
@@ -322,7 +315,7 @@ func (f *fill) add(p []byte) error {
 			unwanted := len(f.readers) == 0 && !f.worthFinishing()
 			f.mu.Unlock()
 			if unwanted {
-				f.giveUp()
+				f.cancelIfUnread()
 				return f.ctx.Err()
 			}
 			return nil
@@ -335,9 +328,9 @@ func (f *fill) add(p []byte) error {
 	return f.addTail(p)
 }
 
-// spill stops storing: what comes from now on is held only until it is read.
+// spill enters overflow: further bytes are buffered only until they are read.
 func (f *fill) spill() {
-	f.cache.forget(f)
+	f.cache.unregister(f)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.overflow, f.tailAt, f.storing = true, f.written, false
@@ -358,7 +351,7 @@ func (f *fill) addTail(p []byte) error {
 			f.mu.Unlock()
 			return nil
 		}
-		moved := f.moved.next()
+		moved := f.changed.next()
 		f.mu.Unlock()
 		select {
 		case <-moved:
@@ -368,8 +361,7 @@ func (f *fill) addTail(p []byte) error {
 	}
 }
 
-// trimTail drops what every follower has read, the stored beginning too; called with mu
-// held.
+// trimTail frees what all readers have read, including the part in the store. The caller holds mu.
 func (f *fill) trimTail() {
 	low := f.written
 	for _, r := range f.readers {
@@ -389,16 +381,16 @@ func (f *fill) trimTail() {
 	}
 }
 
-// holdTail accounts for the tail's memory; called with mu held.
+// holdTail accounts for the tail's memory. The caller holds mu.
 func (f *fill) holdTail(tail []byte) {
 	f.cache.tails.Add(int64(cap(tail) - cap(f.tail)))
 	f.tail = tail
 }
 
-// finish ends the body: complete when broken is nil. Whoever joins does so before,
-// and is counted, or not at all: the body is let go with its last reader.
+// finish ends the body, which is complete if broken is nil. It unlists the fill first, so that no reader
+// can join after the body is released.
 func (f *fill) finish(stored *store.Stored, broken error) {
-	f.cache.forget(f)
+	f.cache.unregister(f)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.done, f.broken = true, broken
@@ -407,11 +399,11 @@ func (f *fill) finish(stored *store.Stored, broken error) {
 	}
 	f.signal()
 	if len(f.readers) == 0 {
-		f.letGo()
+		f.releaseBody()
 	}
 }
 
-// progress says how much of the body is there and whether the store takes it.
+// progress returns the bytes received, whether the body has ended, and whether it is being stored.
 func (f *fill) progress() (written int64, done, storing bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -425,32 +417,31 @@ func (f *fill) endTrailers() []message.Field {
 	return f.trailers
 }
 
-// offer hands a response that cannot be stored to the first client, or closes it
-// when that client has gone.
+// offer leaves an unstorable response for the leader, or closes it if the leader has gone.
 func (f *fill) offer(resp *http.Response) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.gone {
-		_ = resp.Body.Close() // nobody wants the body, so nobody wants its error
+	if f.leaderGone {
+		_ = resp.Body.Close()
 		f.cancel()
 		return
 	}
-	f.live = resp
+	f.unstored = resp
 }
 
 // take returns the response that was offered, once.
 func (f *fill) take() *http.Response {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	resp := f.live
-	f.live = nil
+	resp := f.unstored
+	f.unstored = nil
 	return resp
 }
 
-// abandon is the first client leaving before the header was judged.
+// abandon records that the leader has gone, and closes a response offered to it.
 func (f *fill) abandon() {
 	f.mu.Lock()
-	f.gone = true
+	f.leaderGone = true
 	f.mu.Unlock()
 	if resp := f.take(); resp != nil {
 		_ = resp.Body.Close()
@@ -462,7 +453,7 @@ func (f *fill) abandon() {
 func (f *fill) cancelUnshared() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.joined == "" {
+	if f.joinKey == "" {
 		f.cancel()
 	}
 }
@@ -475,7 +466,7 @@ const bodyWait = time.Second
 func (f *fill) awaitBody() bool {
 	timeout := time.After(bodyWait)
 	for {
-		moved := f.moved.next()
+		moved := f.changed.next()
 		if _, done, storing := f.progress(); done || !storing {
 			return done
 		}

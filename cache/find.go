@@ -12,17 +12,15 @@ import (
 	"edgecdn/message"
 )
 
-// found is what the store has for a request.
+// found is the result of a store lookup.
 type found struct {
-	stored *store.Stored // nil: nothing
+	stored *store.Stored // nil on a miss
 	resp   *policy.Response
-	// primary is the target's key; key the one under which a response to this
-	// request is stored or would be.
+	// primary is the target's key. key is that of the request's variant, or else primary.
 	primary, key string
-	marker       *policy.Response // of a target whose responses vary
-	fwd          message.Fwd      // uri-miss or vary-miss where nothing was found
-	// order of the last purge that has been looked up; what is fetched because of
-	// this begins there.
+	marker       *policy.Response // the target's Vary marker, or nil
+	fwd          message.Fwd      // uri-miss or vary-miss
+	// order is the latest purge before the lookup. A resulting fill starts with it.
 	order uint64
 }
 
@@ -40,19 +38,17 @@ func (f *found) take() found {
 	return taken
 }
 
-// drop is close for whoever was handed a copy. Its receiver is no pointer on purpose:
-// while deferred calls of a panic (http.ErrAbortHandler) run, Go's runtime, 1.26.8 at
-// least, holds a pointer to the arguments of the frame (_panic.fp). One whose address
-// is taken counts as alive by that, even when it was of no use any more and what it
-// refers to has been freed: "found pointer to free object" then ends the process. A
-// program of a hundred lines shows it; here TestCollectorWithShutWindows does.
+// drop is close for a found that was passed by value. Keep the value receiver: while a panic
+// (http.ErrAbortHandler) runs deferred calls, the Go runtime (at least 1.26.8) points to the frame's
+// arguments (_panic.fp). That revives a dead argument whose address was taken, and the process crashes
+// with "found pointer to free object". TestCollectorWithShutWindows reproduces it.
 func (f found) drop() {
 	if f.stored != nil {
 		f.stored.Close()
 	}
 }
 
-// validators returns our conditions for the stored response, if there is one.
+// validators returns the conditional headers for the stored response, if any.
 func (f *found) validators() []message.Field {
 	if f.resp == nil {
 		return nil
@@ -84,10 +80,9 @@ func (c *Cache) find(r *message.Request) found {
 	return fd
 }
 
-// openLive is open for what a purge may have forgotten, and returns the order up to
-// which that has been looked up: the one before the store was, as a purge that comes
-// later may be swept, and out of the table, by the time that it is looked for there.
-func (c *Cache) openLive(key string) (*store.Stored, uint64) {
+// openUnpurged is open that ignores purged objects. It also returns the purge order, read before the store: a
+// later purge might be swept from the table before it is checked.
+func (c *Cache) openUnpurged(key string) (*store.Stored, uint64) {
 	order := c.purges.Order()
 	stored := c.open(key)
 	if stored != nil && !c.purges.Admits(stored) {
@@ -97,9 +92,9 @@ func (c *Cache) openLive(key string) (*store.Stored, uint64) {
 	return stored, order
 }
 
-// openFor is openLive for what r's rules for keys lead to.
+// openFor is openUnpurged that also ignores objects stored under earlier key rules.
 func (c *Cache) openFor(r *message.Request, key string) (*store.Stored, uint64) {
-	stored, order := c.openLive(key)
+	stored, order := c.openUnpurged(key)
 	if stored != nil && cachekey.RulesChanged(r, stored.Meta().Order) {
 		purged.Discard(stored)
 		stored.Close()
@@ -117,8 +112,7 @@ func (c *Cache) has(key string) bool {
 	return stored != nil
 }
 
-// open returns nil where there is nothing, or nothing that can be read: a broken
-// store is a miss.
+// open returns a stored object, or nil. A store error counts as a miss.
 func (c *Cache) open(key string) *store.Stored {
 	stored, err := c.store.Open(c.store.Hasher().Key(key))
 	if err != nil {

@@ -1,7 +1,7 @@
 package cache
 
-// graphql.go caches GraphQL queries. Inside the cache a query is a GET of the endpoint
-// with one more line in its key. The origin is asked in the form that the client chose.
+// graphql.go caches GraphQL queries. Inside the cache a query is a GET of the endpoint with one more line
+// in its key. The origin receives the form that the client sent.
 
 import (
 	"bytes"
@@ -115,7 +115,7 @@ func (c *Cache) graphQLLimited() (detail string) {
 func graphQLFormat(fields []message.Field) string {
 	accept := strings.ToLower(string(message.AppendJoined(nil, fields, "accept")))
 	switch {
-	case strings.Contains(accept, "text/html"): // servers answer browsers with an IDE
+	case strings.Contains(accept, "text/html"): // servers send browsers an IDE
 	case strings.Contains(accept, "application/graphql-response+json"):
 		return "graphql-response+json"
 	case accept == "" || strings.Contains(accept, "application/json") || strings.Contains(accept, "*/*"):
@@ -132,12 +132,12 @@ func isPlainJSON(fields []message.Field) bool {
 		(len(params) == 0 || len(params) == 1 && strings.EqualFold(params["charset"], "utf-8"))
 }
 
-// refuseGraphQL passes a result on that must not be stored, and reports whether it did.
+// refuseGraphQL hands an unstorable result to the leader, and reports whether it did.
 func (f *fill) refuseGraphQL(resp *proxy.Response) bool {
 	why := f.cache.checkGraphQL(resp, f.request.GraphQL != nil)
 	if why != "" {
 		f.personal = true // an error may be due to cookies that the fetch left out
-		f.passOn(resp, why)
+		f.handToLeader(resp, why)
 	}
 	return why != ""
 }

@@ -42,7 +42,7 @@ func testGraphQL(t *testing.T, key route.Key, test func(*graphQLBed)) {
 			b.asked = append(b.asked, r.Method+" "+r.RequestURI+" "+r.Header.Get("If-None-Match")+string(body))
 			time.Sleep(time.Second)
 			fields := append([]string{"Content-Type", "application/json", "Cache-Control", "max-age=60", "Etag", `"1"`}, b.fields...)
-			return answering(200, strings.NewReader(b.result), -1, fields...)(r)
+			return originResponse(200, strings.NewReader(b.result), -1, fields...)(r)
 		})
 		b.cache.proxy = proxy.New(proxy.Config{Origin: origin})
 		test(b)

@@ -25,7 +25,7 @@ func TestTooManyGroupsAreNotStored(t *testing.T) {
 			{"Cache-Groups", manyGroups(`"g%d"`, policy.GroupsMax+1), "detail=too-many-groups"},
 			{"Cache-Groups", manyGroups(`"g%d"`, policy.GroupsMax), "stored"},
 		} {
-			b.origin.answers[""] = answering(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", tt.name, tt.value)
+			b.origin.answers[""] = originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", tt.name, tt.value)
 			w := b.do(context.Background(), b.request("GET", fmt.Sprint("/", i)))
 			if got := w.sent.Get("Cache-Status"); !strings.HasSuffix(got, tt.want) {
 				t.Errorf("%d: %s", i, got)
@@ -45,23 +45,22 @@ func manyGroups(format string, n int) string {
 	return strings.Join(groups, ", ")
 }
 
-// An answer may invalidate as many groups as a purge may name; what is beyond is
-// counted.
+// A response may invalidate as many groups as a purge. An excess is counted.
 func TestManyGroupsInvalidated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
 		get := func(group int) string {
-			b.origin.answers[""] = answering(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Cache-Groups", fmt.Sprintf(`"g%d"`, group))
+			b.origin.answers[""] = originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Cache-Groups", fmt.Sprintf(`"g%d"`, group))
 			return b.do(context.Background(), b.request("GET", fmt.Sprint("/", group))).sent.Get("Cache-Status")
 		}
 		for _, n := range []int{invalidGroupsMax, invalidGroupsMax + 1} {
 			for _, group := range []int{0, invalidGroupsMax - 1, invalidGroupsMax} {
 				get(group)
 			}
-			b.origin.answers[""] = answering(200, strings.NewReader("ok"), 2, "Cache-Group-Invalidation", manyGroups(`"g%d"`, n))
+			b.origin.answers[""] = originResponse(200, strings.NewReader("ok"), 2, "Cache-Group-Invalidation", manyGroups(`"g%d"`, n))
 			b.do(context.Background(), b.request("POST", "/change"))
 			for group, want := range map[int]string{0: "fwd=uri-miss", invalidGroupsMax - 1: "fwd=uri-miss", invalidGroupsMax: "edge; hit"} {
-				chance := b.metInAPlace(fmt.Sprint("/", group))
+				chance := b.invalidationsCollide(fmt.Sprint("/", group))
 				if got := get(group); !strings.Contains(got, want) && !(group == invalidGroupsMax && chance) {
 					t.Errorf("%d groups, of group %d: %s", n, group, got)
 				}
@@ -73,10 +72,9 @@ func TestManyGroupsInvalidated(t *testing.T) {
 	})
 }
 
-// metInAPlace says whether two invalidations have met in a place of what is stored for
-// a target. With so many of them that is so for one seed in twenty thousand, and then
-// it goes with them.
-func (b *bed) metInAPlace(target string) bool {
+// invalidationsCollide reports whether colliding invalidations also match a target, as they do for about one seed
+// in 20,000.
+func (b *bed) invalidationsCollide(target string) bool {
 	stored := b.cache.open(string(cachekey.Append(nil, b.request("GET", target))))
 	if stored == nil {
 		return false
@@ -85,7 +83,7 @@ func (b *bed) metInAPlace(target string) bool {
 	return slices.ContainsFunc(append([]uint64{stored.Meta().URL}, stored.Meta().Groups...), func(hash uint64) bool {
 		met := 0
 		for i := range invalidGroupsMax {
-			if b.cache.purges.GroupHash(fmt.Sprint("a.test\ng", i))>>48 == hash>>48 { // the bits that choose the place
+			if b.cache.purges.GroupHash(fmt.Sprint("a.test\ng", i))>>48 == hash>>48 { // the bits that select the slot
 				met++
 			}
 		}
@@ -108,12 +106,12 @@ func TestLabelsBelongToTheirHost(t *testing.T) {
 	})
 }
 
-// A client that asks in ever new ways for one target does not fill the store.
+// A client cannot fill the store with variants of one target.
 func TestVariantsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
-			return answering(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Vary", "X-V")(r)
+			return originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Vary", "X-V")(r)
 		}
 		for i := range policy.VariantsMax + 1 {
 			b.do(context.Background(), b.request("GET", "/a", message.Field{"x-v", fmt.Sprint(i)}))

@@ -1,7 +1,6 @@
 package cache
 
-// head.go makes use of the answer to a HEAD, which tells of a stored response
-// (RFC 9111 4.3.5).
+// head.go applies HEAD responses to stored responses (RFC 9111 4.3.5).
 
 import (
 	"errors"
@@ -11,9 +10,9 @@ import (
 	"edgecdn/cache/store"
 )
 
-// learnFromHead updates or forgets the stored response that the answer to a HEAD
-// speaks of (RFC 9111 4.3.5). kept: fields of the answer are in it now.
-func (x *exchange) learnFromHead(resp *http.Response, got *policy.Received) (kept bool) {
+// updateFromHead updates the stored response if a HEAD response matches it, and otherwise deletes it. kept
+// reports whether it was updated.
+func (x *exchange) updateFromHead(resp *http.Response, got *policy.Received) (kept bool) {
 	c, r := x.cache, x.r
 	f := c.newFill(r, x.order)
 	f.found = c.find(r)
@@ -21,7 +20,7 @@ func (x *exchange) learnFromHead(resp *http.Response, got *policy.Received) (kep
 	p := f.found.resp
 	if p == nil || p.Status() != http.StatusOK || got.Code != http.StatusOK || policy.MustDecompress(r, p) ||
 		!x.conds.MayShare(p) {
-		return false // not what the HEAD could have been answered from
+		return false // the two are not comparable
 	}
 	f.order = max(f.order, f.found.stored.Meta().Order)
 	size := p.Size()
@@ -29,8 +28,8 @@ func (x *exchange) learnFromHead(resp *http.Response, got *policy.Received) (kep
 		size = f.found.stored.Meta().Length
 	}
 	if policy.SameValidators(got.Fields, p) && (resp.ContentLength < 0 || !got.HasLength || resp.ContentLength == size) {
-		if news := f.merged(got); news != nil {
-			f.renew(news)
+		if update := f.merged(got); update != nil {
+			f.renew(update)
 			return true
 		}
 	}

@@ -16,12 +16,11 @@ import (
 	"edgecdn/route"
 )
 
-// HEAD on a miss is answered by the header of a GET, before its body has come, and
-// what comes is stored.
+// A HEAD miss gets the header of a GET without waiting for the body, which is then stored.
 func TestHeadStartsAFill(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = answering(200, body, 8, "Cache-Control", "max-age=60", "ETag", `"1"`)
+		b.origin.answers[""] = originResponse(200, body, 8, "Cache-Control", "max-age=60", "ETag", `"1"`)
 		head := b.do(context.Background(), b.request("HEAD", "/a"))
 		if head.status != 200 || head.sent.Get("Content-Length") != "8" || head.body.Len() > 0 {
 			t.Error(head.status, head.sent)
@@ -33,8 +32,7 @@ func TestHeadStartsAFill(t *testing.T) {
 	})
 }
 
-// All who ask at once share one fetch, whichever of them is first; where its answer
-// may not be stored, each HEAD goes on as a HEAD.
+// Concurrent requests share one fetch. If its response is unstorable, each HEAD is passed through.
 func TestHeadsCollapse(t *testing.T) {
 	for control, want := range map[string]int{"max-age=60": 1, "private": 100} {
 		inBubble(t, func(t *testing.T, b *bed) {
@@ -46,7 +44,7 @@ func TestHeadsCollapse(t *testing.T) {
 				if r.Method == http.MethodGet {
 					gets++
 				}
-				return answering(200, bytes.NewReader([]byte("body")), 4, "Cache-Control", control, "Content-Length", "4")(r)
+				return originResponse(200, bytes.NewReader([]byte("body")), 4, "Cache-Control", control, "Content-Length", "4")(r)
 			}
 			var wg sync.WaitGroup
 			for range 100 {
@@ -65,18 +63,16 @@ func TestHeadsCollapse(t *testing.T) {
 	}
 }
 
-// newLargeBed has room on disk for what is larger than abandonMax, over an origin
-// that has such a thing and sends the whole of it only.
-func newLargeBed(t *testing.T, etag string) (*bed, *ranging) {
+// newLargeBed has an origin without range support, a body over abandonMax and disk space for it.
+func newLargeBed(t *testing.T, etag string) (*bed, *rangeOrigin) {
 	b := newBedOn(t, route.Host{}, store.DiskConfig{Path: t.TempDir(), Bytes: 4 << 30})
-	o := &ranging{size: abandonMax + 16<<20, etag: etag, noRanges: true}
+	o := &rangeOrigin{size: abandonMax + 16<<20, etag: etag, noRanges: true}
 	b.origin.answers[""] = o.answer
 	return b, o
 }
 
-// HEAD of what is large costs no more of its body than a bound: none where it may
-// not be stored, a slice where it can be had in parts, and where it is stored whole
-// the fetch ends when more is missing than would be fetched for nobody.
+// A HEAD fetches little of a large body: nothing if it is unstorable, one slice if it can be sliced, and
+// otherwise it stops if more than abandonMax remains.
 func TestHeadCostsNoBody(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -95,7 +91,7 @@ func TestHeadCostsNoBody(t *testing.T) {
 					for i := 0; i < len(tt.fields); i += 2 {
 						resp.Header.Set(tt.fields[i], tt.fields[i+1])
 					}
-					// Time passes when all others wait: the client has left, whoever is slow.
+					// Virtual time advances only when all goroutines block, so the client has left.
 					body := resp.Body
 					resp.Body = io.NopCloser(readerFunc(func(p []byte) (int, error) {
 						time.Sleep(time.Millisecond)
@@ -118,18 +114,18 @@ func TestHeadCostsNoBody(t *testing.T) {
 	}
 }
 
-// A fetch that nobody reads any more is not joined while it breaks off.
-func TestNobodyJoinsWhatIsGivenUp(t *testing.T) {
+// An abandoned fetch cannot be joined while it is being cancelled.
+func TestAbandonedFillIsNotJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBedOn(t, route.Host{}, store.DiskConfig{Path: t.TempDir(), Bytes: 4 << 30})
 		gate := make(chan struct{})
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
 			breaking := readerFunc(func([]byte) (int, error) { <-gate; return 0, io.ErrUnexpectedEOF })
-			return answering(200, breaking, abandonMax+1, "Cache-Control", "max-age=60")(r)
+			return originResponse(200, breaking, abandonMax+1, "Cache-Control", "max-age=60")(r)
 		}
 		b.do(context.Background(), b.request("HEAD", "/a"))
 		synctest.Wait()
-		b.origin.answers[""] = answering(200, bytes.NewReader([]byte("new")), 3, "Cache-Control", "max-age=60")
+		b.origin.answers[""] = originResponse(200, bytes.NewReader([]byte("new")), 3, "Cache-Control", "max-age=60")
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if w := b.do(ctx, b.request("GET", "/a")); w.aborted || w.body.String() != "new" {

@@ -9,8 +9,8 @@ import (
 	"edgecdn/message"
 )
 
-// heapOfObject is what an object of 1 kB may take of the Go heap, all told, beside its
-// body: index, key, and header. The first hit adds a header block.
+// heapOfObject is the heap budget for the index entry, key and header of a 1 kB object. The first hit adds
+// a header block.
 const heapOfObject = 1200
 
 // Memory for each object, with the fields that a page usually has.

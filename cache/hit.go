@@ -11,13 +11,12 @@ import (
 	"edgecdn/message"
 )
 
-// Hit is a stored response that can be sent at once: fresh, chosen by key and
-// Vary, from memory. Release it when the last byte has left.
+// Hit is a fresh stored response that can be sent inline. Release it after sending the last byte.
 type Hit struct {
 	// Selection has the status and the part of the body to send. Length is 0 if there is no
 	// body. A HEAD gets no body, but Length as its Content-Length.
 	policy.Selection
-	// Age in seconds, for the Age field.
+	// Age is the value of the Age header.
 	Age int64
 
 	stored  store.Stored
@@ -26,8 +25,7 @@ type Hit struct {
 	request *message.Request
 }
 
-// Body returns the part of the stored body to send; valid until Release. nil where
-// there is none, or where it is in a file: InFile.
+// Body returns the bytes to send, valid until Release. Do not call it if InFile reports true.
 func (h *Hit) Body() []byte {
 	if h.Length == 0 {
 		return nil
@@ -35,11 +33,11 @@ func (h *Hit) Body() []byte {
 	return h.stored.Bytes()[h.Offset : h.Offset+h.Length]
 }
 
-// InFile says that the body is to be sent with SendNow, SendTo and ReadAt.
+// InFile reports whether the body must be sent with SendNow, SendTo or ReadAt.
 func (h *Hit) InFile() bool { return h.Length > 0 && h.stored.Bytes() == nil }
 
-// SendNow has the kernel send what the connection takes, without waiting, of the
-// part of the body to send, from off on. errors.ErrUnsupported: ReadAt can read it.
+// SendNow sends the selected bytes from off with sendfile, without blocking. After errors.ErrUnsupported,
+// use ReadAt.
 func (h *Hit) SendNow(conn syscall.RawConn, off int64) (int64, error) {
 	return h.stored.SendNow(conn, h.Offset+off, h.Length-off)
 }
@@ -55,16 +53,15 @@ func (h *Hit) ReadAt(p []byte, off int64) (int, error) {
 	return h.stored.ReadAt(p, h.Offset+off)
 }
 
-// AppendFields appends the field lines to send with Status: Content-Length, Age,
-// Content-Range and Cache-Status included, hop-by-hop fields left out.
+// AppendFields appends all end-to-end headers, including Content-Length, Age, Content-Range and
+// Cache-Status.
 func (h *Hit) AppendFields(fields []message.Field) []message.Field {
-	return h.cache.appendAnswer(fields, h.request, h.resp, &h.Selection, h.Age)
+	return h.cache.appendHeader(fields, h.request, h.resp, &h.Selection, h.Age)
 }
 
-// Block returns the start of the header section as protocol p sends it: status and
-// all fields but those of AppendTail. nil where the protocol's engine does not want it or
-// where the answer is not just what is stored: AppendFields has all fields then.
-// Valid until Release.
+// Block returns the status and headers in wire format, except those of AppendTail. It is valid until
+// Release. If the protocol has no encoder or the response differs from the stored one, it returns nil; use
+// AppendFields then.
 func (h *Hit) Block(p message.Proto) []byte {
 	if !h.IsAsStored(h.resp) || h.request.Route.Response.Any() || h.request.Route.TellsClients {
 		return nil
@@ -72,17 +69,16 @@ func (h *Hit) Block(p message.Proto) []byte {
 	return h.resp.Block(p, h.stored.Meta().Length)
 }
 
-// AppendTail appends the fields that go with Block: Age and Cache-Status. Their
-// strings are valid until the request is reset.
+// AppendTail appends Age and Cache-Status, which follow Block. They are valid until the request is reset.
 func (h *Hit) AppendTail(fields []message.Field) []message.Field {
 	return h.cache.appendTail(fields, h.request, h.Age)
 }
 
-// Release gives the stored response back.
+// Release closes the stored response.
 func (h *Hit) Release() { h.stored.Close() }
 
-// appendAnswer appends the field lines of an answer from a stored response.
-func (c *Cache) appendAnswer(fields []message.Field, r *message.Request, p *policy.Response, a *policy.Selection, age int64) []message.Field {
+// appendHeader appends the headers to send for a stored response.
+func (c *Cache) appendHeader(fields []message.Field, r *message.Request, p *policy.Response, a *policy.Selection, age int64) []message.Field {
 	switch a.Status {
 	case 416:
 		fields = append(fields, message.Field{"content-length", "0"}, message.Field{"date", message.FormatDate(time.Now())},
@@ -97,9 +93,9 @@ func (c *Cache) appendAnswer(fields []message.Field, r *message.Request, p *poli
 	return message.ApplyResponseRules(fields, r)
 }
 
-// appendTail appends what differs from answer to answer.
+// appendTail appends the headers that differ for each request.
 func (c *Cache) appendTail(fields []message.Field, r *message.Request, age int64) []message.Field {
-	if age > 0 || r.Outcome.Hit || r.Outcome.Collapsed { // else the origin made it for this request (RFC 9111 5.1)
+	if age > 0 || r.Outcome.Hit || r.Outcome.Collapsed { // otherwise the origin generated it for this request (RFC 9111 5.1)
 		fields = append(fields, message.Field{"age", r.Number(age)})
 	}
 	return append(fields, c.proxy.CacheStatus(r))

@@ -11,18 +11,15 @@ import (
 
 const (
 	hitForMissSlots = 1 << 14
-	// hitForMissTime is how long an uncacheable answer keeps its URL's requests
-	// from waiting for each other.
+	// hitForMissTime is how long an uncacheable response disables collapsing for its key.
 	hitForMissTime = time.Minute
-	// hitForMissErrorTime is the same after a server's error, which says nothing of
-	// what comes when the origin has recovered.
+	// hitForMissErrorTime applies after a 5xx, since the origin may soon recover.
 	hitForMissErrorTime = time.Second
 )
 
-// hitForMiss remembers keys whose last answer could not be stored (hit-for-miss),
-// so that their requests do not queue up behind one another for nothing. A fixed
-// table: two keys in one slot forget each other, which costs a wait and no more.
-// The zero value is ready; the Cache's mutex guards it.
+// hitForMiss remembers keys whose last response was uncacheable, so that their requests do not wait for
+// each other. A collision in its fixed table costs only a wait. The zero value is ready to use; Cache.mu
+// guards it.
 type hitForMiss struct {
 	slots []hitForMissMark
 }
@@ -50,8 +47,7 @@ func (m *hitForMiss) reason(lo uint64, now time.Time) string {
 	return ""
 }
 
-// markHitForMiss has nobody wait for a key for a while; "" is the key of what nobody
-// waits for anyway.
+// markHitForMiss disables collapsing for a key for a while. It ignores "", the key of unshared fills.
 func (c *Cache) markHitForMiss(key string, last time.Duration, why string) {
 	if key == "" {
 		return
@@ -59,7 +55,7 @@ func (c *Cache) markHitForMiss(key string, last time.Duration, why string) {
 	lo := c.store.Hasher().Key(key).Hash.Lo
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.passed.set(lo, time.Now().Add(last), why)
+	c.hitForMiss.set(lo, time.Now().Add(last), why)
 }
 
 // noteHitForMiss counts a request that found a mark with that reason, unless it is "".
@@ -80,7 +76,7 @@ func (x *exchange) hitForMissReason(key string) string {
 	lo := c.store.Hasher().Key(key).Hash.Lo
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.passed.reason(lo, time.Now())
+	return c.hitForMiss.reason(lo, time.Now())
 }
 
 // hitForMissDuration returns how long requests skip collapsing after a response was not stored.

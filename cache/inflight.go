@@ -1,7 +1,7 @@
 package cache
 
-// inflight.go knows the fetches under way, for purges: whatever began before one
-// must leave nothing behind, and no later request may join it.
+// inflight.go applies purges to fetches in flight: a fetch that began before a matching purge must not be
+// stored or joined.
 
 import (
 	"bytes"
@@ -14,32 +14,31 @@ import (
 	"edgecdn/message"
 )
 
-// flightMax is how long a fetch may keep purges in the table, and be stored. What
-// takes longer is not stored once a purge that came meanwhile has been swept.
+// flightMax is how long a fetch may keep purges in the table. A slower fetch is not stored if a later
+// purge is swept.
 const flightMax = 10 * time.Minute
 
-// flights are the fetches whose responses may be stored. The Cache's mutex guards
-// them; their number is that of fills and of requests that pass.
+// flights tracks the fills and POST requests whose responses may be stored. Cache.mu guards it.
 type flights struct {
 	begun map[*fill]time.Time
 	urls  map[uint64]int // fetches by hash of their URL
 }
 
-// newFill returns a fill for a GET of what r asks for, whose fetch begins at order.
+// newFill returns a fill for a GET of r's target, starting at order.
 func (c *Cache) newFill(r *message.Request, order uint64) *fill {
 	f := &fill{cache: c, request: r.Clone(), order: order}
 	f.request.Method = http.MethodGet
-	f.named = c.purges.Names(r)
+	f.purgeNames = c.purges.Names(r)
 	return f
 }
 
-// begin makes f one of the fetches under way; called with Cache.mu held.
-func (c *Cache) begin(f *fill) {
+// trackFlight adds f to the fetches in flight. The caller holds mu.
+func (c *Cache) trackFlight(f *fill) {
 	if c.flights.begun == nil {
 		c.flights = flights{begun: map[*fill]time.Time{}, urls: map[uint64]int{}}
 	}
 	c.flights.begun[f] = time.Now()
-	c.flights.urls[f.named.URL]++
+	c.flights.urls[f.purgeNames.URL]++
 }
 
 func (l *flights) remove(f *fill) {
@@ -47,19 +46,19 @@ func (l *flights) remove(f *fill) {
 		return
 	}
 	delete(l.begun, f)
-	if l.urls[f.named.URL]--; l.urls[f.named.URL] == 0 {
-		delete(l.urls, f.named.URL)
+	if l.urls[f.purgeNames.URL]--; l.urls[f.purgeNames.URL] == 0 {
+		delete(l.urls, f.purgeNames.URL)
 	}
 }
 
-// settled returns up to which order no fetch is under way that began before, at
-// most the given one. Those that take too long are given up.
+// settled returns the highest order, up to the given one, that no fetch in flight precedes. It gives up
+// fetches older than flightMax.
 func (c *Cache) settled(order uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for f, begun := range c.flights.begun {
 		switch {
-		case f.order >= order || f.ofKnown: // nothing leads to a slice but its manifest
+		case f.order >= order || f.hasManifest: // a slice is reachable only through its manifest
 		case time.Since(begun) > flightMax:
 			f.overtaken.Store(true)
 			c.unlist(f)
@@ -70,12 +69,12 @@ func (c *Cache) settled(order uint64) uint64 {
 	return order
 }
 
-// purged says whether a purge of any kind has come since f's fetch began, now that
-// it is known what the response belongs to, and takes f off the list then.
-func (c *Cache) purged(f *fill) bool {
-	meta := f.named
+// purgedInFlight reports whether any purge since f began matches its response, including by group, and unlists f
+// if so.
+func (c *Cache) purgedInFlight(f *fill) bool {
+	meta := f.purgeNames
 	meta.Groups = c.purges.Labels(f.request, f.resp.Fields())
-	// f may have ended since, and with it what kept the purge in the table.
+	// If f has ended, the purge may have been swept from the table.
 	if !c.purges.ChangedSince(&meta, f.order) && f.order >= c.purges.SweptOrder() {
 		return false
 	}
@@ -86,10 +85,10 @@ func (c *Cache) purged(f *fill) bool {
 	return true
 }
 
-// overtaken says whether r, which comes now, must not join f, and takes f off
-// the list then. Called with mu held.
+// overtaken reports whether a purge or a change of key rules forbids r to join f, and unlists f if so. The
+// caller holds mu.
 func (c *Cache) overtaken(f *fill, r *message.Request) bool {
-	if c.purges.Order() == f.order || !c.purges.ChangedSince(&f.named, f.order) && !cachekey.RulesChanged(r, f.order) {
+	if c.purges.Order() == f.order || !c.purges.ChangedSince(&f.purgeNames, f.order) && !cachekey.RulesChanged(r, f.order) {
 		return false
 	}
 	f.overtaken.Store(true)
@@ -97,8 +96,8 @@ func (c *Cache) overtaken(f *fill, r *message.Request) bool {
 	return true
 }
 
-// outdated says whether what f is about to store was purged while it was fetched. A
-// soft purge makes it stale instead.
+// outdated reports whether f's response was purged during the fetch. After a soft purge it makes meta
+// stale instead.
 func (f *fill) outdated(meta *store.Meta) bool {
 	if f.overtaken.Load() || f.rekeyed() {
 		return true
@@ -110,8 +109,7 @@ func (f *fill) outdated(meta *store.Meta) bool {
 	return kept == nil
 }
 
-// prior returns what was found and is to be validated, or may stand in for what
-// cannot be fetched; nil where it was purged meanwhile.
+// prior returns the stored response being revalidated, or nil if there is none or it was purged.
 func (f *fill) prior() *policy.Response {
 	p := f.found.resp
 	if p == nil || f.found.stored != nil && !f.cache.purges.Admits(f.found.stored) {
@@ -120,8 +118,7 @@ func (f *fill) prior() *policy.Response {
 	return p
 }
 
-// restart forgets what was found: it was purged. What is fetched from here on is
-// another fetch.
+// restart discards the purged stored response, and continues as a new fetch at the current order.
 func (f *fill) restart() {
 	f.found.close()
 	f.cache.mu.Lock()
@@ -129,8 +126,7 @@ func (f *fill) restart() {
 	f.found.resp, f.order = nil, f.cache.purges.Order()
 }
 
-// rekeyed says whether rules for keys have changed while f was fetched: what is stored
-// under its key would not be found by a purge.
+// rekeyed reports whether the key rules changed during the fetch, so that a purge would miss f's key.
 func (f *fill) rekeyed() bool {
 	r := f.request
 	if f.cache.match == nil {

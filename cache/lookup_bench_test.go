@@ -12,8 +12,8 @@ import (
 	"edgecdn/route"
 )
 
-// warmBed returns a bed outside of a bubble, and a request that memory answers: for
-// a text of 20 kB in the coding that accept likes best, or for what is no text.
+// warmBed returns a bed in real time and a request that hits: 20 kB of text in accept's preferred coding,
+// or a binary body.
 func warmBed(tb testing.TB, contentType, accept string) (*bed, *message.Request) {
 	memory, err := store.Open(store.Config{Prepare: Prepare}, nil)
 	if err != nil {
@@ -21,7 +21,7 @@ func warmBed(tb testing.TB, contentType, accept string) (*bed, *message.Request)
 	}
 	tb.Cleanup(func() { _ = memory.Close() })
 	body := bytes.Repeat([]byte("body { color: red }\n"), 1000)
-	c := New(Config{Store: memory, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(answering(200, bytes.NewReader(body), int64(len(body)),
+	c := New(Config{Store: memory, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(originResponse(200, bytes.NewReader(body), int64(len(body)),
 		"Cache-Control", "max-age=60", "ETag", `"1"`, "Content-Type", contentType))})})
 	table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}}})
 	if err != nil {
@@ -31,7 +31,7 @@ func warmBed(tb testing.TB, contentType, accept string) (*bed, *message.Request)
 	request := func() *message.Request {
 		return b.request("GET", "/a", message.Field{"user-agent", "bench"}, message.Field{"accept", "*/*"}, message.Field{"accept-encoding", accept})
 	}
-	for range 3 { // fetched, asked for, coded
+	for range 3 { // fetch, trigger compression, hit
 		b.do(context.Background(), request())
 		c.work.Wait()
 		c.compression.Wait()
@@ -41,8 +41,7 @@ func warmBed(tb testing.TB, contentType, accept string) (*bed, *message.Request)
 
 const browserAccepts = "gzip, deflate, br, zstd"
 
-// BenchmarkLookup costs a hit in memory, by what the client accepts and the
-// response is.
+// BenchmarkLookup measures a memory hit by Accept-Encoding and content type.
 func BenchmarkLookup(b *testing.B) {
 	for _, bench := range []struct{ name, contentType, accept string }{
 		{"plain", "image/png", browserAccepts},

@@ -11,7 +11,7 @@ import (
 	"edgecdn/message"
 )
 
-// What is too large to be kept, or to be a key, passes: it fails nobody.
+// An oversized key or header is passed through without an error.
 func TestOversizedPasses(t *testing.T) {
 	long := strings.Repeat("x", 40<<10)
 	for _, tt := range []struct {
@@ -35,7 +35,7 @@ func TestOversizedPasses(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, b *bed) {
 				b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
-					return answering(200, bytes.NewReader([]byte("body")), 4, append([]string{"Cache-Control", "max-age=60"}, tt.header...)...)(r)
+					return originResponse(200, bytes.NewReader([]byte("body")), 4, append([]string{"Cache-Control", "max-age=60"}, tt.header...)...)(r)
 				}
 				for i, want := range tt.status {
 					w := b.do(context.Background(), b.request("GET", tt.target, tt.fields...))

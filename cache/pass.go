@@ -20,7 +20,7 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 	}
 	posted := x.beginPost()
 	if posted != nil {
-		defer c.forget(posted)
+		defer c.unregister(posted)
 	}
 	resp, err := x.client.Forward()
 	switch {
@@ -37,28 +37,27 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 		c.invalidateAfter(r, resp.Fields, posted)
 	}
 	if r.Method == http.MethodHead && !r.Route.Bypass && cachekey.Possible(r) && !cachekey.OmitsInput(r) && !hasGraphQLCookie(r) {
-		kept = x.learnFromHead(resp.Response, &resp.Received)
+		kept = x.updateFromHead(resp.Response, &resp.Received)
 	}
 	if posted != nil {
-		if keeping := posted.keepPost(resp.Response, &resp.Received); keeping != nil {
-			defer keeping.end()
+		if body := posted.storePost(resp.Response, &resp.Received); body != nil {
+			defer body.end()
 			resp.Body = struct {
 				io.Reader
 				io.Closer
-			}{keeping, resp.Body}
+			}{body, resp.Body}
 			o := &r.Outcome
-			o.Stored, o.HasTTL, o.TTL = true, true, keeping.response.TTL(time.Now().UnixNano())
+			o.Stored, o.HasTTL, o.TTL = true, true, body.response.TTL(time.Now().UnixNano())
 		} else {
-			c.forget(posted) // now: the response may last for hours
+			c.unregister(posted) // now: the response may last for hours
 		}
 	}
 	x.client.Relay(&resp)
 	r.Spent = !r.HasBody && !kept && x.client.Reusable()
 }
 
-// forward sends the request to the origin as it is, unless it wants no answer from
-// there.
-func (x *exchange) forward(fwd message.Fwd, detail string) {
+// passIfAllowed is pass that respects only-if-cached.
+func (x *exchange) passIfAllowed(fwd message.Fwd, detail string) {
 	if x.conds.OnlyIfCached(x.r) {
 		x.failUncached()
 		return
@@ -66,7 +65,7 @@ func (x *exchange) forward(fwd message.Fwd, detail string) {
 	x.pass(fwd, detail)
 }
 
-// failUncached answers only-if-cached where nothing stored can (RFC 9111 5.2.1.7).
+// failUncached sends the 504 for an only-if-cached miss (RFC 9111 5.2.1.7).
 func (x *exchange) failUncached() {
 	x.r.Outcome = message.Outcome{Detail: "only-if-cached"}
 	x.fail(http.StatusGatewayTimeout, "proxy_internal_response", "nothing is stored and the request wants no other answer (only-if-cached)")

@@ -1,10 +1,9 @@
 package cache
 
-// peer_fetch.go asks another node before the origin. peer_serve.go is the other side.
+// peer_fetch.go fetches from another node before the origin. peer_serve.go is the other side.
 //
-// Each request has a level, and a node only asks for higher ones. A request also never joins
-// a fill that waits for its own level or a lower one. So requests cannot loop or wait in a
-// cycle, even if nodes disagree about owners.
+// Each request has a level and is forwarded only to higher ones. It never joins a fill that waits for its
+// own level or a lower one. So requests cannot loop or deadlock, even if nodes disagree about owners.
 
 import (
 	"context"
@@ -38,19 +37,19 @@ type Hop struct {
 type Peers interface {
 	// Next chooses the hop for a request of a level by its OwnerHash. It does not block.
 	Next(origin string, from message.Level, hash uint64) Hop
-	// Fetch asks a node. If the node does not react in time, Fetch calls slow on another
-	// goroutine and keeps waiting. An error with a ProxyError method is the origin's.
+	// Fetch sends q to a node. If the node is late, Fetch calls slow on another goroutine and keeps
+	// waiting. An error with a ProxyError method is the origin's.
 	Fetch(ctx context.Context, node string, q *PeerRequest, early func(int, []message.Field), slow func()) (*PeerResponse, Retry, error)
 	// Observe reports how this node's own fetch from the origin ended.
 	Observe(r *message.Request, failed bool)
 	// Recheck offers a request that is safe to repeat, for checking owners that have failed. It
 	// calls request only if a check is due, and does not block.
 	Recheck(origin string, request func() *PeerRequest)
-	// Invalidate tells the nodes that this one may ask. It does not block.
+	// Invalidate notifies the nodes that this one may fetch from. It does not block.
 	Invalidate(Invalidation)
 }
 
-// Retry says whether this node goes to the origin after a fetch from another node.
+// Retry reports whether this node goes to the origin after a fetch from another node.
 type Retry int
 
 // The values of Retry.
@@ -64,9 +63,9 @@ const (
 type PeerRequest struct {
 	message.Request
 	Level message.Level
-	// Key is the asking node's ShareKey.
+	// Key is the sender's ShareKey.
 	Key string
-	// Onward says that the slices after the requested one will be wanted too.
+	// Onward is set if the following slices will be requested too.
 	Onward bool
 	// Tentative forbids fetching a URL of which nothing is stored: it may be a one-time link.
 	Tentative bool
@@ -75,7 +74,7 @@ type PeerRequest struct {
 	MissRange string
 }
 
-// PeerHeader is the header of one node's answer to another.
+// PeerHeader is the header of a response between nodes.
 type PeerHeader struct {
 	Status   int
 	Fields   []message.Field
@@ -85,9 +84,9 @@ type PeerHeader struct {
 	Stream bool
 	// AffinityCookie is for the client of this request alone; see message.AffinityHeader.
 	AffinityCookie string
-	// NoStore is a reason not to store the response that its fields do not show.
+	// NoStore is a reason not to store the response that its headers do not show.
 	NoStore string
-	// FreshFor is the freshness that is left on the answering node; 0 if it stores nothing.
+	// FreshFor is the remaining TTL on the responding node; 0 if it stores nothing.
 	FreshFor time.Duration
 }
 
@@ -98,7 +97,7 @@ func isSubstitute(noStore string) bool {
 	return noStore == detailStaleIfError || noStore == proxy.DetailFallback
 }
 
-// PeerResponse is another node's answer. Message has its body, length and trailers.
+// PeerResponse is another node's response. Message has its body, length and trailers.
 type PeerResponse struct {
 	PeerHeader
 	Message *http.Response
@@ -107,7 +106,7 @@ type PeerResponse struct {
 const (
 	// runSlices consecutive slices of a body have the same owner.
 	runSlices = sliceOver / sliceBytes
-	// hotFetches is the fetch from which on a node keeps a copy that is too large for memory.
+	// After hotFetches fetches, a node keeps a copy even if it is too large for memory.
 	hotFetches = 3
 
 	detailPeer         = "peer"
@@ -136,24 +135,24 @@ func (c *Cache) SetPeers(p Peers) {
 
 // peerFill is the part of a fill that concerns other nodes.
 type peerFill struct {
-	hop      Hop         // never changes
-	answered atomic.Bool // the response is from hop.Node
-	noStore  string      // of that response
-	retried  atomic.Bool // hop.Node has used up the retries
-	unusable bool        // hop.Node is not asked again
-	sliced   bool        // the fill writes a manifest
+	hop       Hop         // never changes
+	responded atomic.Bool // the response is from hop.Node
+	noStore   string      // of that response
+	retried   atomic.Bool // hop.Node has used up the retries
+	unusable  bool        // hop.Node is not tried again
+	sliced    bool        // the fill writes a manifest
 }
 
-// OwnerHash is what the owner of r's response is chosen by. All variants have the same.
+// OwnerHash selects the owner of r's URL, which is the same for all variants.
 func OwnerHash(r *message.Request) uint64 { return xxh3.Hash(cachekey.AppendURL(nil, r)) }
 
-// ShareKey must be equal on two nodes for one to answer the other: it is the cache key, which
-// has the hash of the rules that held, and the target that the origin is asked for.
+// ShareKey must be equal on two nodes for them to share a response. It is the cache key, which includes
+// the matching rules, and the origin target.
 func ShareKey(r *message.Request) string {
 	return string(cachekey.Append(nil, r)) + "\n" + r.Route.Target(string(cachekey.AppendTarget(nil, r)))
 }
 
-// Shareable says whether a request may go to another node, or be answered for one.
+// Shareable reports whether a request may be sent to, or served for, another node.
 func (c *Cache) Shareable(r *message.Request) bool {
 	rt := r.Route
 	if c.peers == nil || rt.NoShare || rt.Bypass || rt.Origin == "" || c.proxy.IsLocal(rt.Origin) || rt.Version() != "" {
@@ -165,7 +164,7 @@ func (c *Cache) Shareable(r *message.Request) bool {
 
 // nextHop chooses where a fill for r, or for a part of its body, goes.
 func (c *Cache) nextHop(r *message.Request, part *slice) Hop {
-	known := r.Preload || part != nil && part.of != nil
+	known := r.Preload || part != nil && part.manifest != nil
 	if !c.Shareable(r) || !known && c.peers.paths.unstorable(r) {
 		return Hop{}
 	}
@@ -176,7 +175,7 @@ func (c *Cache) nextHop(r *message.Request, part *slice) Hop {
 	return c.peers.Next(r.Route.Origin, r.PeerLevel, hash)
 }
 
-// mayWaitFor says whether r may join f, which may be nil. If f waits for a node at r's level,
+// mayWaitFor reports whether r may join f, which may be nil. If f waits for a node at r's level,
 // that may be the node that r comes from.
 func mayWaitFor(r *message.Request, f *fill) bool {
 	return f == nil || f.peer.hop.Node == "" || f.peer.hop.Level > r.PeerLevel
@@ -185,16 +184,16 @@ func mayWaitFor(r *message.Request, f *fill) bool {
 // forward fetches the body or a part of it, with the cache's own conditions if any, from the
 // fill's hop or from the origin.
 func (f *fill) forward(ctx context.Context, part *slice, validators []message.Field) (resp *proxy.Response, err error) {
-	f.peer.answered.Store(false)
+	f.peer.responded.Store(false)
 	f.peer.noStore = ""
 	switch {
 	case !f.cache.Shareable(f.request):
-		return f.askOrigin(ctx, part, validators)
-	case f.peer.hop.Node == "" || f.peer.unusable || f.cache.peers.recent.has(f.named.URL, time.Now()):
+		return f.fetchOrigin(ctx, part, validators)
+	case f.peer.hop.Node == "" || f.peer.unusable || f.cache.peers.recent.has(f.purgeNames.URL, time.Now()):
 		resp, err = f.fetchDirect(ctx, part, validators)
 	default:
 		resp, err = f.fetchViaPeer(ctx, part, validators)
-		f.peer.unusable = !f.peer.answered.Load()
+		f.peer.unusable = !f.peer.responded.Load()
 	}
 	if err == nil {
 		f.learnFrom(resp, part)
@@ -202,11 +201,11 @@ func (f *fill) forward(ctx context.Context, part *slice, validators []message.Fi
 	return resp, err
 }
 
-// fetchDirect is askOrigin for a request that could have been shared.
+// fetchDirect is fetchOrigin for a request that could have been shared.
 func (f *fill) fetchDirect(ctx context.Context, part *slice, validators []message.Field) (*proxy.Response, error) {
-	resp, err := f.askOrigin(f.limitRetries(ctx), part, validators)
+	resp, err := f.fetchOrigin(f.limitRetries(ctx), part, validators)
 	if ctx.Err() == nil {
-		f.cache.peers.Observe(f.request, failingFetch(resp, err))
+		f.cache.peers.Observe(f.request, fetchFailed(resp, err))
 	}
 	return resp, err
 }
@@ -230,7 +229,7 @@ func (f *fill) fetchViaPeer(ctx context.Context, part *slice, validators []messa
 			return nil, proxy.ErrSuperseded
 		}
 		resp, err := f.fetchDirect(originCtx, part, validators)
-		if !failingFetch(resp, err) && !decided.Swap(true) {
+		if !fetchFailed(resp, err) && !decided.Swap(true) {
 			stopPeer()
 		}
 		return resp, err
@@ -241,7 +240,7 @@ func (f *fill) fetchViaPeer(ctx context.Context, part *slice, validators []messa
 			_ = late.Body.Close()
 		}
 	}
-	resp, noStore, retry, err := f.askPeer(peerCtx, part, validators, func() { _, _ = direct() })
+	resp, noStore, retry, err := f.fetchPeer(peerCtx, part, validators, func() { _, _ = direct() })
 	if f.peer.retried.Store(retry == RetryOnce); retry != RetryNever {
 		_, _ = direct() // if it fails too, a stale or fallback response of the hop is still of use
 	}
@@ -254,15 +253,15 @@ func (f *fill) fetchViaPeer(ctx context.Context, part *slice, validators []messa
 	cancelDirect()
 	f.origin = f.request.Route.Origin
 	if err == nil {
-		f.peer.answered.Store(true)
+		f.peer.responded.Store(true)
 		f.peer.noStore = noStore
 		f.makeResumable(ctx, resp)
 	}
 	return resp, err
 }
 
-// askPeer fetches from the fill's hop and checks the response.
-func (f *fill) askPeer(ctx context.Context, part *slice, validators []message.Field, slow func()) (resp *proxy.Response, noStore string, retry Retry, err error) {
+// fetchPeer fetches from the fill's hop and checks the response.
+func (f *fill) fetchPeer(ctx context.Context, part *slice, validators []message.Field, slow func()) (resp *proxy.Response, noStore string, retry Retry, err error) {
 	c, r, node, sent := f.cache, f.request, f.peer.hop.Node, time.Now()
 	answer, retry, err := c.peers.Fetch(ctx, node, f.peerRequest(part, validators), f.addEarly, slow)
 	try := trace.Try{Endpoint: "node " + node, Took: time.Since(sent)}
@@ -281,14 +280,14 @@ func (f *fill) askPeer(ctx context.Context, part *slice, validators []message.Fi
 	// Age already includes the time that the other node waited for the origin.
 	resp = new(c.proxy.Receive(r, answer.Message, answer.Fields, time.Now()))
 	resp.FreshFor = answer.FreshFor
-	if err := f.checkPeerAnswer(resp, part, answer.NoStore, sent); err != nil {
+	if err := f.checkPeerResponse(resp, part, answer.NoStore, sent); err != nil {
 		_ = resp.Body.Close()
 		if retry == RetryNever && errors.Is(err, errPeerUnusable) {
 			retry = RetryAsUsual
 		}
 		return nil, "", retry, err
 	}
-	if part != nil && part.of != nil {
+	if part != nil && part.manifest != nil {
 		retry = RetryNever // a stale slice has the same bytes
 	}
 	return resp, answer.NoStore, retry, nil
@@ -304,21 +303,21 @@ func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest
 		one := *part
 		one.toEnd, q.Onward = false, part.onward
 		fields = append(fields, policy.RangeField(one.span()))
-		if part.of != nil {
-			fields = append(fields, message.Field{"if-match", part.of.ETag()})
+		if part.manifest != nil {
+			fields = append(fields, message.Field{"if-match", part.manifest.ETag()})
 		} else {
-			q.MissRange, _ = message.Get(one.ask(nil), "range")
+			q.MissRange, _ = message.Get(one.appendRange(nil), "range")
 		}
 	}
-	q.Fields, q.Tentative = fields, f.found.resp == nil && !q.Preload && (part == nil || part.of == nil)
+	q.Fields, q.Tentative = fields, f.found.resp == nil && !q.Preload && (part == nil || part.manifest == nil)
 	return q
 }
 
-// checkPeerAnswer says why another node's answer is not used.
-func (f *fill) checkPeerAnswer(resp *proxy.Response, part *slice, noStore string, sent time.Time) error {
+// checkPeerResponse returns an error if another node's response cannot be used.
+func (f *fill) checkPeerResponse(resp *proxy.Response, part *slice, noStore string, sent time.Time) error {
 	partial := resp.Code == http.StatusPartialContent
-	if part != nil && part.of != nil { // the entity-tag proves the bytes, stale or not
-		if tag, _ := message.Get(resp.Fields, "etag"); !partial || tag != part.of.ETag() {
+	if part != nil && part.manifest != nil { // the ETag identifies the bytes, stale or not
+		if tag, _ := message.Get(resp.Fields, "etag"); !partial || tag != part.manifest.ETag() {
 			return errPeerUnusable
 		}
 		return nil
@@ -339,26 +338,26 @@ func (f *fill) checkPeerAnswer(resp *proxy.Response, part *slice, noStore string
 func (f *fill) relayFromPeer(resp *proxy.Response) {
 	f.slice = nil
 	if f.peer.noStore != detailStaleIfError {
-		f.passOn(resp, f.peer.noStore)
+		f.handToLeader(resp, f.peer.noStore)
 		return
 	}
 	f.cache.stats.StaleOnError.Add(1)
 	f.detail = detailStaleIfError
-	f.fillStore(resp) // for all who wait; createBody stores nothing of it
+	f.fillStore(resp) // shares it with the followers; createBody does not store it
 }
 
-// borrowed says whether p is a copy of what another node of the site keeps. Manifests and their
+// borrowed reports whether p is a copy of what another node of the site keeps. Manifests and their
 // markers are not: they also lead to the slices that this node owns.
 func (f *fill) borrowed(p *policy.Response) bool {
 	leadsToSlices := p.Sliced() || f.peer.sliced && p.VaryBy() != nil
-	return f.peer.answered.Load() && f.peer.hop.Level == message.LevelSite && !leadsToSlices
+	return f.peer.responded.Load() && f.peer.hop.Level == message.LevelSite && !leadsToSlices
 }
 
-// createBody opens the store's writer for a whole body. What came from another node and is not
-// kept here has no writer and is only streamed, so that the next request asks that node again.
+// createBody opens the store's writer for a whole body. It returns nil for another node's body that is
+// only streamed, so that the next request goes to that node again.
 func (f *fill) createBody(key store.Key, meta *store.Meta) (store.Writer, error) {
 	c := f.cache
-	if !f.peer.answered.Load() {
+	if !f.peer.responded.Load() {
 		return c.store.Create(key, *meta)
 	}
 	f.mu.Lock()
@@ -382,12 +381,12 @@ func (f *fill) createBody(key store.Key, meta *store.Meta) (store.Writer, error)
 // one slice, the origin's the rest of the run that this node owns.
 func (f *fill) fetchLimit() int64 {
 	switch {
-	case f.peer.answered.Load():
+	case f.peer.responded.Load():
 		return (f.slice.number + 1) * sliceBytes
 	case f.peer.hop.Spread:
 		return (f.slice.number/runSlices + 1) * runSlices * sliceBytes
 	}
-	return f.slice.of.Size()
+	return f.slice.manifest.Size()
 }
 
 // fetchCounts counts fetches by key, up to hotFetches. Keys that share a slot reset each other.

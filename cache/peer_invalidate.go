@@ -1,7 +1,7 @@
 package cache
 
-// peer_invalidate.go keeps other nodes from bringing back what an unsafe request has changed.
-// They are told to forget it; and until that has surely arrived, they are not asked for it.
+// peer_invalidate.go stops other nodes from supplying what an unsafe request has changed. They receive an
+// invalidation, and are bypassed until it must have arrived.
 
 import (
 	"slices"
@@ -14,7 +14,7 @@ import (
 	"edgecdn/message"
 )
 
-// changedFor is how long the origin is asked directly for what was invalidated.
+// changedFor is how long fetches bypass other nodes after an invalidation.
 const changedFor = 5 * time.Second
 
 // InvalidationKind says what an Invalidation names. Its values are sent between nodes.
@@ -48,7 +48,7 @@ func (t *recentChanges) has(hash uint64, at time.Time) bool {
 	return int64(at.Sub(t.epoch)) < t.until[hash%uint64(len(t.until))].Load()
 }
 
-// inChangedGroup says whether a response is in a group that had just been invalidated when it
+// inChangedGroup reports whether a response is in a group that had just been invalidated when it
 // was requested.
 func (c *Cache) inChangedGroup(r *message.Request, fields []message.Field, requested time.Time) bool {
 	groups, _ := policy.Groups(fields, r.Route.Groups)
@@ -65,8 +65,8 @@ func (c *Cache) hashOf(v Invalidation) uint64 {
 	return c.purges.URLHash(url)
 }
 
-// tellPeers passes on what the answer to r has changed, before it is forgotten here.
-func (c *Cache) tellPeers(r *message.Request, targets []*message.Request, groups []string) {
+// invalidatePeers sends invalidations to other nodes. Call it before invalidating locally.
+func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, groups []string) {
 	if c.peers == nil {
 		return
 	}
@@ -90,7 +90,7 @@ func (c *Cache) tellPeers(r *message.Request, targets []*message.Request, groups
 	}
 }
 
-// InvalidateFromPeer forgets what an unsafe request on another node has changed.
+// InvalidateFromPeer applies another node's invalidation.
 func (c *Cache) InvalidateFromPeer(v Invalidation) {
 	hash := c.hashOf(v)
 	c.peers.recent.add(hash)

@@ -73,7 +73,7 @@ func (f *fill) learnFrom(resp *proxy.Response, part *slice) {
 	}
 	storable := f.storable(resp)
 	f.cache.peers.paths.add(f.request, storable)
-	if storable && (part == nil || part.of == nil) {
+	if storable && (part == nil || part.manifest == nil) {
 		f.cache.peers.Recheck(f.request.Route.Origin, func() *PeerRequest { return f.peerRequest(part, nil) })
 	}
 }

@@ -13,14 +13,14 @@ import (
 	"edgecdn/proxy"
 )
 
-// resumable is a body from another node that has a strong entity-tag.
+// resumable is a body from another node that has a strong ETag.
 type resumable struct {
 	io.ReadCloser
 	rest   policy.Span // what has not been read; the length is negative if it is unknown
 	resume func(rest policy.Span) io.ReadCloser
 }
 
-// makeResumable lets the body of another node's answer continue from the origin, once.
+// makeResumable lets another node's body continue from the origin, once.
 func (f *fill) makeResumable(ctx context.Context, resp *proxy.Response) {
 	at, size, ok := extent(resp)
 	if !ok || !resp.HasStrongETag() || f.peer.noStore != "" || len(resp.Trailer) > 0 {
@@ -32,7 +32,7 @@ func (f *fill) makeResumable(ctx context.Context, resp *proxy.Response) {
 		if ctx.Err() != nil {
 			return nil
 		}
-		more, err := f.askOrigin(ctx, nil, []message.Field{policy.RangeField(rest), {"if-range", tag}})
+		more, err := f.fetchOrigin(ctx, nil, []message.Field{policy.RangeField(rest), {"if-range", tag}})
 		if err != nil {
 			return nil
 		}
@@ -46,7 +46,7 @@ func (f *fill) makeResumable(ctx context.Context, resp *proxy.Response) {
 	}}
 }
 
-// extent returns which part of a body of what size a 200 or 206 has; -1 where unknown.
+// extent returns the range that a 200 or 206 contains, and the full size. Unknown lengths are -1.
 func extent(resp *proxy.Response) (at policy.Span, size int64, ok bool) {
 	if resp.Code == http.StatusPartialContent {
 		value, _ := message.Get(resp.Fields, "content-range")

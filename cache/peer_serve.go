@@ -1,9 +1,8 @@
 package cache
 
-// peer_serve.go answers another node's fetch. The request takes the same path as a client's,
-// with these differences: the response is sent as it is stored, without response rules or
-// codings; nothing stale is sent unless the origin fails; and what would be passed through is
-// refused, since the other node can ask the origin itself.
+// peer_serve.go serves another node's fetch like a client's request, with three differences. Response
+// rules and compression do not apply. Stale responses are sent only if the origin fails. Pass-through
+// requests are refused, since the other node can reach the origin itself.
 
 import (
 	"errors"
@@ -19,10 +18,10 @@ import (
 // peerLinger is how long a response of the origin stays open for another node's next slice.
 const peerLinger = 20 * time.Second
 
-// PeerWriter takes the answer to another node. The ResponseWriter takes body and trailers.
+// PeerWriter writes a response to another node. The ResponseWriter takes the body and trailers.
 type PeerWriter interface {
 	http.ResponseWriter
-	// Waiting says that the answer waits for a fetch, so that this node does not seem slow.
+	// Waiting signals that a fetch is in flight, so that this node does not seem slow.
 	Waiting()
 	// Early sends a 1xx response of the origin.
 	Early(status int, fields []message.Field)
@@ -32,8 +31,8 @@ type PeerWriter interface {
 	Refuse(reason string)
 }
 
-// ServePeer answers another node. The caller has matched the route, compared the keys and
-// waited for purges.
+// ServePeer serves another node. The caller has matched the route, compared the keys and waited for
+// purges.
 func (c *Cache) ServePeer(w PeerWriter, hr *http.Request, q *PeerRequest) {
 	r := &q.Request
 	if !c.Shareable(r) || !cachekey.Possible(r) || c.proxy.Looped(r) {
@@ -70,8 +69,8 @@ func refusalFor(err error) string {
 	return proxy.ErrorType(err)
 }
 
-// tellWaiting is called before the exchange waits for a fill.
-func (x *exchange) tellWaiting() {
+// signalWaiting is called before the exchange waits for a fill.
+func (x *exchange) signalWaiting() {
 	if x.peer != nil {
 		x.peer.Waiting()
 	}
@@ -87,8 +86,8 @@ func (x *exchange) notePeer() {
 	}
 }
 
-// answerPeer sends the header of an answer from a stored response.
-func (x *exchange) answerPeer(p *policy.Response, a *policy.Selection, now int64, trailers bool) {
+// writeHeaderToPeer sends a stored response's header to another node.
+func (x *exchange) writeHeaderToPeer(p *policy.Response, a *policy.Selection, now int64, trailers bool) {
 	r := x.r
 	if a.Status == http.StatusRequestedRangeNotSatisfiable && a.Status != p.Status() {
 		x.peer.Refuse("range")
@@ -142,8 +141,8 @@ func (x *exchange) sendPeerHeader(h PeerHeader) {
 	x.peer.Answer(h)
 }
 
-// readSlices keeps the source of a sliced body open until leave is called. Another node asks
-// for each slice with a request of its own, so for it the source stays open a little longer.
+// readSlices keeps a sliced body's source open until leave is called. Another node requests each slice
+// separately, so for it the source stays open for peerLinger more.
 func (x *exchange) readSlices(salt string) (leave func()) {
 	done := x.cache.sources.read(salt)
 	if x.peer == nil {

@@ -1,6 +1,6 @@
 package cache
 
-// post.go keeps the answer to a POST that stands for a later GET (RFC 9110 9.3.3).
+// post.go stores a POST response that may serve later GET requests (RFC 9110 9.3.3).
 
 import (
 	"io"
@@ -13,8 +13,8 @@ import (
 	"edgecdn/message"
 )
 
-// beginPost makes a POST whose answer may be kept one of the fetches under way,
-// before it is sent; nil where it may not. The caller forgets it.
+// beginPost registers a POST as in flight before it is sent, or returns nil if its response cannot be
+// stored. The caller unregisters it.
 func (x *exchange) beginPost() *fill {
 	c, r := x.cache, x.r
 	if r.Method != http.MethodPost || r.Route.Bypass || r.Route.GraphQL || !cachekey.Possible(r) || cachekey.OmitsInput(r) {
@@ -24,25 +24,25 @@ func (x *exchange) beginPost() *fill {
 	f.found.primary = string(cachekey.Append(nil, r))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.begin(f)
+	c.trackFlight(f)
 	return f
 }
 
-// keepPost begins to store the answer to a POST under the key of a GET; nil where
-// it may not be. The caller copies the body through keeping and calls end.
-func (f *fill) keepPost(resp *http.Response, got *policy.Received) *keeping {
+// storePost starts storing a POST response under the GET's key, or returns nil. The caller reads the body
+// through the result and calls end.
+func (f *fill) storePost(resp *http.Response, got *policy.Received) *storingBody {
 	c, r := f.cache, f.request
 	if !representsTarget(c, r, got) {
 		return nil
 	}
-	_, few := policy.Groups(got.Fields, r.Route.Groups)
+	_, withinLimits := policy.Groups(got.Fields, r.Route.Groups)
 	ok, _ := policy.Storable(f.request, got, resp.ContentLength)
-	if !ok || !few || resp.ContentLength < 0 || len(resp.Trailer) > 0 || c.proxy.IsUnframed(resp) {
+	if !ok || !withinLimits || resp.ContentLength < 0 || len(resp.Trailer) > 0 || c.proxy.IsUnframed(resp) {
 		return nil
 	}
 	fd := c.find(r)
 	fd.close()
-	f.found.key, f.found.resp, f.found.marker = fd.key, fd.resp, fd.marker // not primary, which others read
+	f.found.key, f.found.resp, f.found.marker = fd.key, fd.resp, fd.marker // not primary: other goroutines read it
 	p := got.Response(r.Route)
 	meta := f.meta(p, resp.ContentLength)
 	writer, err := c.store.Create(c.store.Hasher().Key(f.chooseKey(p)), meta)
@@ -50,11 +50,11 @@ func (f *fill) keepPost(resp *http.Response, got *policy.Received) *keeping {
 		c.stats.StoreErrors.Add(1)
 		return nil
 	}
-	return &keeping{fill: f, response: p, meta: meta, body: resp.Body, writer: writer}
+	return &storingBody{fill: f, response: p, meta: meta, body: resp.Body, writer: writer}
 }
 
-// representsTarget says whether the answer to a POST is what a GET of its target
-// would have: it says so itself, and for how long (RFC 9110 9.3.3).
+// representsTarget reports whether a POST response has an explicit TTL and its own target as
+// Content-Location (RFC 9110 9.3.3).
 func representsTarget(c *Cache, r *message.Request, got *policy.Received) bool {
 	if got.Code != http.StatusOK || !got.ExplicitlyFresh() {
 		return false
@@ -64,18 +64,18 @@ func representsTarget(c *Cache, r *message.Request, got *policy.Received) bool {
 	return same != nil && target.Canonical(same.Target) == target.Canonical(r.Target)
 }
 
-// keeping is a body that is stored while it passes.
-type keeping struct {
+// storingBody stores a body while it is relayed.
+type storingBody struct {
 	*fill
 	response *policy.Response
 	meta     store.Meta
 	body     io.Reader
 	writer   store.Writer
-	err      error // of the store; the body goes on
+	err      error // from the store; relaying continues
 	whole    bool
 }
 
-func (k *keeping) Read(p []byte) (int, error) {
+func (k *storingBody) Read(p []byte) (int, error) {
 	n, err := k.body.Read(p)
 	if n > 0 && k.err == nil {
 		_, k.err = k.writer.Write(p[:n])
@@ -84,11 +84,11 @@ func (k *keeping) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// end makes what was stored visible, if it is whole and still holds.
-func (k *keeping) end() {
+// end commits the body if it is complete and has not been purged.
+func (k *storingBody) end() {
 	defer k.writer.Abort()
 	c := k.cache
-	lock := c.target(k.found.primary)
+	lock := c.targetLock(k.found.primary)
 	lock.Lock()
 	defer lock.Unlock()
 	if !k.whole || k.outdated(&k.meta) {

@@ -15,8 +15,7 @@ import (
 	"edgecdn/proxy"
 )
 
-// A body is committed just after its last byte was read. A preload looks for it this often,
-// for at most so long.
+// A body is committed just after its last byte is read, so a preload polls for it.
 const commitPoll, commitWait = time.Millisecond, 10 * time.Second
 
 const preloadNotKept = "not kept: the store has no room, or the URL was purged meanwhile"
@@ -25,7 +24,7 @@ const preloadNotKept = "not kept: the store has no room, or the URL was purged m
 type Preloaded struct {
 	Cached  bool   `json:"cached,omitempty"`  // it was in the store already
 	Failure string `json:"failure,omitempty"` // why it is not in the store
-	// Retry says that the failure may be temporary; RetryAfter is the pause that the origin asks for.
+	// Retry is set if the failure may be temporary. RetryAfter is the origin's requested delay.
 	Retry      bool          `json:"retry,omitempty"`
 	RetryAfter time.Duration `json:"retry_after,omitempty"`
 }
@@ -124,7 +123,7 @@ func (w *preloadWriter) Answer(h PeerHeader) {
 	panic(http.ErrAbortHandler)
 }
 
-// requestedPause returns how long an overloaded origin wants to be left alone, else 0.
+// requestedPause returns the Retry-After of a 429 or 503, else 0.
 func requestedPause(h PeerHeader) time.Duration {
 	if h.Status != http.StatusTooManyRequests && h.Status != http.StatusServiceUnavailable {
 		return 0

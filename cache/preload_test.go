@@ -19,14 +19,14 @@ func TestPreload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
 		cacheable := []string{"Cache-Control", "max-age=60, stale-while-revalidate=600, stale-if-error=600", "Etag", `"1"`}
-		body := func(status int, fields ...string) answerFunc {
-			return answering(status, strings.NewReader("body"), 4, fields...)
+		body := func(status int, fields ...string) originFunc {
+			return originResponse(status, strings.NewReader("body"), 4, fields...)
 		}
 		down := func(*http.Request) (*http.Response, error) { return nil, errors.New("down") }
 		large := strings.Repeat("x", store.BodyMax+1) // there is no disk
 		for i, tt := range []struct {
 			after  time.Duration
-			answer answerFunc
+			answer originFunc
 			want   Preloaded
 			bytes  int
 		}{
@@ -35,13 +35,13 @@ func TestPreload(t *testing.T) {
 			{0, body(404), Preloaded{Failure: "status 404"}, 0},
 			{0, body(302, "Location", "/b"), Preloaded{Failure: "redirects to /b"}, 0},
 			{0, body(200, "Cache-Control", "private"), Preloaded{Failure: "not cacheable: private"}, 0},
-			{0, answering(200, iotest.ErrReader(io.ErrUnexpectedEOF), 4, cacheable...), Preloaded{Failure: "the response broke off", Retry: true}, 0},
-			{0, answering(200, strings.NewReader(large), int64(len(large)), cacheable...), Preloaded{Failure: preloadNotKept}, 0},
-			{0, answering(200, strings.NewReader(large), -1, cacheable...), Preloaded{Failure: preloadNotKept}, -1},
+			{0, originResponse(200, iotest.ErrReader(io.ErrUnexpectedEOF), 4, cacheable...), Preloaded{Failure: "the response broke off", Retry: true}, 0},
+			{0, originResponse(200, strings.NewReader(large), int64(len(large)), cacheable...), Preloaded{Failure: preloadNotKept}, 0},
+			{0, originResponse(200, strings.NewReader(large), -1, cacheable...), Preloaded{Failure: preloadNotKept}, -1},
 			{0, body(200, cacheable...), Preloaded{}, 4},
 			{0, down, Preloaded{Cached: true}, 0},
 			{time.Minute, down, Preloaded{Failure: "the origin failed: stale-if-error", Retry: true}, 0},
-			{0, answering(304, http.NoBody, 0, cacheable...), Preloaded{Cached: true}, 0},
+			{0, originResponse(304, http.NoBody, 0, cacheable...), Preloaded{Cached: true}, 0},
 			{time.Minute, body(200, cacheable...), Preloaded{}, 4},
 		} {
 			time.Sleep(tt.after + time.Second)

@@ -1,9 +1,7 @@
 package cache
 
-// Whatever is asked, and whatever the origin answers: no private response reaches
-// another client, none is used stale where it must not be, every byte is that of
-// the representation it is said to be, and who waited for another's fetch sees what
-// the origin would have told them.
+// For any requests and responses: private responses stay private, stale use obeys the directives, every
+// byte belongs to the stated representation, and followers get what the origin would have sent them.
 
 import (
 	"bytes"
@@ -69,14 +67,14 @@ func TestNothingLeaksOrMixes(t *testing.T) {
 			})
 		}
 	}
-	// In all runs together: one in some thousand freshens nothing.
+	// Summed over all runs, since a rare run has no 304.
 	if !t.Failed() && (stored == 0 || freshened == 0 || collapsed == 0) {
 		t.Errorf("%d were stored, %d freshened and %d collapsed: the test shows nothing", stored, freshened, collapsed)
 	}
 }
 
-// asking is a client's request and what became of it.
-type asking struct {
+// clientRequest is a client's request and its result.
+type clientRequest struct {
 	*message.Request
 	id, target int
 	lang       string
@@ -101,7 +99,7 @@ func runProperty(t *testing.T, b *bed, o *world, rng *rand.Rand) {
 			o.failing = rng.IntN(3) == 0
 			o.mu.Unlock()
 		default:
-			batch := make([]*asking, 1+rng.IntN(6)*rng.IntN(3))
+			batch := make([]*clientRequest, 1+rng.IntN(6)*rng.IntN(3))
 			target := rng.IntN(worldTargets)
 			for i := range batch {
 				if rng.IntN(8) == 0 {
@@ -110,7 +108,7 @@ func runProperty(t *testing.T, b *bed, o *world, rng *rand.Rand) {
 				id++
 				batch[i] = newAsking(b, rng, id, target)
 			}
-			askAll(b, o, batch)
+			sendAll(b, o, batch)
 			for _, a := range batch {
 				a.check(t, o)
 			}
@@ -121,9 +119,9 @@ func runProperty(t *testing.T, b *bed, o *world, rng *rand.Rand) {
 	}
 }
 
-func newAsking(b *bed, rng *rand.Rand, id, target int) *asking {
+func newAsking(b *bed, rng *rand.Rand, id, target int) *clientRequest {
 	method := []string{"GET", "GET", "GET", "GET", "GET", "GET", "HEAD", "POST"}[rng.IntN(8)]
-	a := &asking{id: id, target: target}
+	a := &clientRequest{id: id, target: target}
 	fields := []message.Field{{"x-request", fmt.Sprint(id)}}
 	if a.lang = []string{"", "de", "en"}[rng.IntN(3)]; a.lang != "" {
 		fields = append(fields, message.Field{"accept-language", a.lang})
@@ -153,8 +151,8 @@ func newAsking(b *bed, rng *rand.Rand, id, target int) *asking {
 	return a
 }
 
-// askAll sends requests at once.
-func askAll(b *bed, o *world, batch []*asking) {
+// sendAll sends requests concurrently.
+func sendAll(b *bed, o *world, batch []*clientRequest) {
 	var wg sync.WaitGroup
 	for _, a := range batch {
 		wg.Go(func() {
@@ -177,7 +175,7 @@ func askAll(b *bed, o *world, batch []*asking) {
 	wg.Wait()
 }
 
-func (a *asking) check(t *testing.T, o *world) {
+func (a *clientRequest) check(t *testing.T, o *world) {
 	t.Helper()
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -196,8 +194,8 @@ func (a *asking) check(t *testing.T, o *world) {
 	a.checkBytes(t, from)
 }
 
-// checkReuse judges the use of an answer that another request got.
-func (a *asking) checkReuse(t *testing.T, from *said, o *world) {
+// checkReuse checks a response that was fetched for another request.
+func (a *clientRequest) checkReuse(t *testing.T, from *sentResponse, o *world) {
 	t.Helper()
 	_, authorized := a.Field("authorization")
 	freshFor := a.w.at.Sub(from.at.Add(from.lifetime))
@@ -225,7 +223,7 @@ func (a *asking) checkReuse(t *testing.T, from *said, o *world) {
 }
 
 // checkBytes compares what was sent with the representation that it claims to be.
-func (a *asking) checkBytes(t *testing.T, from *said) {
+func (a *clientRequest) checkBytes(t *testing.T, from *sentResponse) {
 	t.Helper()
 	tag := a.w.sent.Get("Etag")
 	var version int
@@ -262,7 +260,7 @@ func (a *asking) checkBytes(t *testing.T, from *said) {
 type part struct{ got, want []byte }
 
 // parts pairs what was sent with what it should be.
-func (a *asking) parts(t *testing.T, body []byte) []part {
+func (a *clientRequest) parts(t *testing.T, body []byte) []part {
 	t.Helper()
 	got := a.w.body.Bytes()
 	if a.w.status != 206 {
@@ -299,6 +297,6 @@ func ranged(t *testing.T, value string, body []byte) []byte {
 	return body[at.Offset : at.Offset+at.Length]
 }
 
-func (a *asking) String() string {
+func (a *clientRequest) String() string {
 	return fmt.Sprintf("request %d (%s %s %v)", a.id, a.Method, a.Target, a.Fields)
 }

@@ -1,6 +1,6 @@
 package cache
 
-// What the tests of purges add to the bed: a log of purges that outlives restarts.
+// This file gives the bed a purge log that survives restarts.
 
 import (
 	"errors"
@@ -27,8 +27,7 @@ type purgeEntry struct {
 	all   []purged.Purge
 }
 
-// replay starts a cache as a node does: the store is claimed, what the log has is
-// replayed. cache makes the cache.
+// replay starts as a node does: it claims the store, calls cache to create the cache, and replays the log.
 func (b *bed) replay(tiered *store.Tiered, cache func()) {
 	b.t.Helper()
 	b.log.boot++
@@ -78,8 +77,7 @@ func (b *bed) sweep() error {
 	return errors.New("the sweep does not end")
 }
 
-// restart closes the node and starts it again with what is on disk. crash: with what
-// had reached the files before it was closed.
+// restart reopens the cache from disk. With crash, it uses the files as they were before closing.
 func (b *bed) restart(crash bool) error {
 	dir := b.dir
 	if dir == "" {

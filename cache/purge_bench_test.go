@@ -49,7 +49,7 @@ func purgeBed(tb testing.TB, n int) (*bed, []*message.Request) {
 	return b, requests
 }
 
-// otherPurge names something that nobody has stored.
+// otherPurge matches no stored response.
 func otherPurge(i int) purged.Purge {
 	p := purged.Purge{Kind: []purged.Kind{purged.URL, purged.Prefix, purged.Host, purged.Group}[i%4], Soft: i/4%4 == 0, Scheme: "https", Host: "a.test"}
 	switch p.Kind {

@@ -15,7 +15,7 @@ import (
 	"edgecdn/route"
 )
 
-// numbered answers after a second: the body is the number of the request.
+// numbered responds after a second, with the request's number as the body.
 func numbered(b *bed, fields string) {
 	n := 0
 	var mu sync.Mutex
@@ -28,9 +28,8 @@ func numbered(b *bed, fields string) {
 	}
 }
 
-// Who comes after a purge does not wait for a fetch that began before it, whatever
-// the purge names; who came before gets what that brings.
-func TestNobodyJoinsAcrossAPurge(t *testing.T) {
+// Requests after any kind of purge do not join an earlier fetch. Earlier requests get its response.
+func TestFillIsNotJoinedAfterPurge(t *testing.T) {
 	for _, p := range []purged.Purge{
 		{Kind: purged.URL, Host: "a.test", Name: "/a/b"}, {Kind: purged.Prefix, Host: "a.test", Name: "/a"},
 		{Kind: purged.Host, Host: "a.test"}, {Kind: purged.Group, Host: "a.test", Name: "g"}, {Kind: purged.Everything},
@@ -65,13 +64,12 @@ func TestNobodyJoinsAcrossAPurge(t *testing.T) {
 	}
 }
 
-// A revalidation that a purge overtakes renews nothing and brings nothing back: a 304
-// makes it ask again without conditions, a failure is a failure.
+// A purge during revalidation is final: a 304 causes a full fetch, and a failure serves nothing stale.
 func TestPurgeDuringRevalidation(t *testing.T) {
 	for _, tt := range []struct {
 		answer string // to the revalidation
 		soft   bool
-		want   string // body for who waits
+		want   string // body for the waiting client
 		status string // of the next request
 	}{
 		{"304\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"1\"\n\n", false, "new", "; hit;"},
@@ -107,9 +105,7 @@ func TestPurgeDuringRevalidation(t *testing.T) {
 	}
 }
 
-// A request that has joined a fetch learns that a purge came in between also when the
-// fetch has ended meanwhile and the purge is swept: the table does not know it any
-// more.
+// A follower notices a purge even if the fetch has ended and the purge has left the table.
 func TestPurgedIsKnownAfterTheSweep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
@@ -118,7 +114,7 @@ func TestPurgedIsKnownAfterTheSweep(t *testing.T) {
 			f.resp = freshResponse([]message.Field{{"cache-tag", "g"}})
 			b.cache.mu.Lock()
 			defer b.cache.mu.Unlock()
-			b.cache.begin(f)
+			b.cache.trackFlight(f)
 			return f
 		}
 		end := func(f *fill) {
@@ -127,7 +123,7 @@ func TestPurgedIsKnownAfterTheSweep(t *testing.T) {
 			b.cache.flights.remove(f)
 		}
 		f := begin()
-		if b.cache.purged(f) {
+		if b.cache.purgedInFlight(f) {
 			t.Error("purged before anything was")
 		}
 		order := b.purge(purged.Purge{Kind: purged.Group, Host: "a.test", Name: "g"})
@@ -139,13 +135,13 @@ func TestPurgedIsKnownAfterTheSweep(t *testing.T) {
 		if err := b.sweep(); err != nil {
 			t.Fatal(err)
 		}
-		if b.cache.purges.SweptOrder() < order || b.cache.purges.ChangedSince(&f.named, f.order) {
+		if b.cache.purges.SweptOrder() < order || b.cache.purges.ChangedSince(&f.purgeNames, f.order) {
 			t.Fatal("the table still knows the purge")
 		}
-		if !b.cache.purged(f) {
+		if !b.cache.purgedInFlight(f) {
 			t.Error("a request that came after the purge is given what was fetched before")
 		}
-		if later := begin(); b.cache.purged(later) {
+		if later := begin(); b.cache.purgedInFlight(later) {
 			t.Error("what was fetched after the purge is taken for purged")
 		} else {
 			end(later)

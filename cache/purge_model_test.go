@@ -1,10 +1,8 @@
 package cache
 
-// Whatever is asked, answered, purged and invalidated, in whatever order, with fetches
-// in flight, 304s, coded bodies, slices, variants, failing origins, sweeps, restarts
-// and crashes: nothing that an acknowledged hard purge named is served to a request
-// that came after, nothing that a soft one named is called fresh, and nothing that
-// none named is lost.
+// The model mixes requests, purges, invalidations, 304s, compression, slices, variants, origin failures,
+// sweeps, restarts and crashes. After an acknowledged purge, matching responses are not served (hard) or
+// not fresh (soft), and no other response is lost.
 
 import (
 	"context"
@@ -32,7 +30,7 @@ type asset struct {
 	control string
 }
 
-// fetchOf is an answer of the origin: the body's first line and a field name it.
+// fetchOf is an origin response, identified by a header and the body's first line.
 type fetchOf struct {
 	begun  int // event
 	host   string
@@ -40,14 +38,14 @@ type fetchOf struct {
 	groups []string
 }
 
-// forgetting is a purge or invalidation that was acknowledged.
-type forgetting struct {
+// ackedPurge is a purge or invalidation that was acknowledged.
+type ackedPurge struct {
 	purged.Purge
 	begun, acked int
 	order        uint64
 }
 
-func (p *forgetting) names(f *fetchOf, groups []string) bool {
+func (p *ackedPurge) names(f *fetchOf, groups []string) bool {
 	path, _ := message.SplitTarget(f.target)
 	if p.Kind == purged.Everything {
 		return true
@@ -79,12 +77,12 @@ type purgeModel struct {
 	assets  map[string]*asset
 	failing bool
 	slow    bool
-	purges  []forgetting
+	purges  []ackedPurge
 	// kept is what must be found again, by host, target and language.
 	kept    map[string]int
 	flying  sync.WaitGroup
 	flights int
-	checked int // answers that a purge might have been violated by
+	checked int // responses that could have violated a purge
 	reused  int
 }
 
@@ -119,7 +117,7 @@ func (m *purgeModel) change(a *asset) {
 	}
 }
 
-// answer is the origin's. It is fixed when the request arrives, and slow to leave.
+// answer is the origin. It chooses the response on arrival and sends it slowly.
 func (m *purgeModel) answer(r *http.Request) (*http.Response, error) {
 	target := r.RequestURI
 	m.mu.Lock()
@@ -156,7 +154,7 @@ func (m *purgeModel) answer(r *http.Request) (*http.Response, error) {
 	case matchAny(r.Header.Get("If-None-Match"), tag, false):
 		return reply(304, h, nil, r), nil
 	}
-	// The body of an edition is the same for all who ask for its parts.
+	// All ranges of an edition come from the same body.
 	h.Set("Content-Type", "text/plain")
 	size := 1500
 	if target == "/big" {
@@ -180,7 +178,7 @@ func (m *purgeModel) oneIn(n int) bool {
 	return m.odds.IntN(n) == 0
 }
 
-// get asks, and checks the answer against all purges acknowledged before.
+// get checks a response against all earlier acknowledged purges.
 func (m *purgeModel) get(host, target, lang string, quiet bool, fields ...message.Field) {
 	if lang != "" {
 		fields = append(fields, message.Field{"accept-language", lang})
@@ -219,7 +217,7 @@ func (m *purgeModel) get(host, target, lang string, quiet bool, fields ...messag
 	}
 }
 
-func (m *purgeModel) check(p *forgetting, n, valid int, groups []string, fresh bool, begun int, what string) {
+func (m *purgeModel) check(p *ackedPurge, n, valid int, groups []string, fresh bool, begun int, what string) {
 	body, last := &m.fetches[n], &m.fetches[valid]
 	if begun < p.acked {
 		return
@@ -256,7 +254,7 @@ func (m *purgeModel) forget() {
 		p.Host = ""
 	}
 	m.mu.Lock()
-	done := forgetting{Purge: p, begun: m.tick()}
+	done := ackedPurge{Purge: p, begun: m.tick()}
 	m.mu.Unlock()
 	done.order = m.b.purge(p)
 	m.mu.Lock()
@@ -267,9 +265,8 @@ func (m *purgeModel) forget() {
 	m.unkeep(&done)
 }
 
-// unkeep expects what was forgotten no more, nor anything where invalidations have met
-// in a place: they forget more than they name.
-func (m *purgeModel) unkeep(p *forgetting) {
+// unkeep stops expecting purged responses to be stored, or any response after invalidations collide.
+func (m *purgeModel) unkeep(p *ackedPurge) {
 	if m.b.cache.purges.Stats().InvalidShared.Load() > 0 {
 		clear(m.kept)
 	}
@@ -293,9 +290,9 @@ func (m *purgeModel) post() {
 	if w.status != 204 {
 		return
 	}
-	done := []forgetting{{Purge: purged.Purge{Kind: purged.URL, Host: host, Name: target}, begun: begun, acked: m.tick()}}
+	done := []ackedPurge{{Purge: purged.Purge{Kind: purged.URL, Host: host, Name: target}, begun: begun, acked: m.tick()}}
 	if w.sent.Get("Cache-Group-Invalidation") != "" {
-		done = append(done, forgetting{Purge: purged.Purge{Kind: purged.Group, Host: host, Name: "g0"}, begun: begun, acked: m.tick()})
+		done = append(done, ackedPurge{Purge: purged.Purge{Kind: purged.Group, Host: host, Name: "g0"}, begun: begun, acked: m.tick()})
 	}
 	for i := range done {
 		m.purges = append(m.purges, done[i])
@@ -304,14 +301,14 @@ func (m *purgeModel) post() {
 	}
 }
 
-// again starts the node again. Invalidations are in no log.
+// again restarts the node. Invalidations are not logged.
 func (m *purgeModel) again(crash bool) {
 	m.flying.Wait()
 	synctest.Wait()
 	if err := m.b.restart(crash); err != nil {
 		m.t.Fatal(err)
 	}
-	m.purges = slices.DeleteFunc(m.purges, func(p forgetting) bool { return p.order == 0 })
+	m.purges = slices.DeleteFunc(m.purges, func(p ackedPurge) bool { return p.order == 0 })
 	clear(m.kept)
 }
 
@@ -372,7 +369,7 @@ func TestPurgeModel(t *testing.T) {
 	runPurgeModel(t, runs)
 }
 
-// TestSoakPurgeModel does the same for as long as it takes to find what is rare.
+// TestSoakPurgeModel runs the model long enough to find rare failures.
 func TestSoakPurgeModel(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
 		t.Skip("endurance run: runs with EDGE_SOAK=10m, as in make soak")
@@ -384,8 +381,7 @@ func runPurgeModel(t *testing.T, runs uint64) {
 	t.Helper()
 	seed := testSeed(t)
 	checked, reused := 0, 0
-	// The answers that a purge named are few, in some thousand seeds none: such have more
-	// runs.
+	// A rare seed checks no purged response, and gets more runs.
 	for run := uint64(0); run < runs || (checked == 0 || reused == 0) && run < 10*runs && !t.Failed(); run++ {
 		synctest.Test(t, func(t *testing.T) {
 			m := &purgeModel{t: t, rng: rand.New(rand.NewPCG(seed, run)), odds: rand.New(rand.NewPCG(seed, ^run)),

@@ -12,13 +12,13 @@ import (
 	"edgecdn/route"
 )
 
-// pausing is a store after whose next Open something happens.
-type pausing struct {
+// pausingStore is a store that runs a hook after the next Open.
+type pausingStore struct {
 	Store
 	then func()
 }
 
-func (k *pausing) Open(key store.Key) (*store.Stored, error) {
+func (k *pausingStore) Open(key store.Key) (*store.Stored, error) {
 	stored, err := k.Store.Open(key)
 	if then := k.then; then != nil {
 		k.then = nil
@@ -27,8 +27,7 @@ func (k *pausing) Open(key store.Key) (*store.Stored, error) {
 	return stored, err
 }
 
-// Between a look into the store and the next step a purge may come, be swept and leave
-// the table. Who comes after it still gets nothing of before.
+// A purge applies to later requests even if it is swept between a lookup and the next step.
 func TestPurgeSweptWhileOpening(t *testing.T) {
 	for _, host := range []route.Host{{}, {Policy: route.Policy{Cache: route.Cache{StaleWhileRevalidate: new(time.Hour)}}}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -40,7 +39,7 @@ func TestPurgeSweptWhileOpening(t *testing.T) {
 			next := scripted([]byte("200\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"2\"\n\nnew"))
 			b.origin.answers[""] = first
 			done := make(chan struct{})
-			b.cache.store = &pausing{b.cache.store, func() {
+			b.cache.store = &pausingStore{b.cache.store, func() {
 				b.purge(purged.Purge{Kind: purged.URL, Host: "a.test", Name: "/a"})
 				if err := b.sweep(); err != nil {
 					t.Error(err)

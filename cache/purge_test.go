@@ -71,8 +71,8 @@ func TestLookupAgainstPurge(t *testing.T) {
 	group.Wait()
 }
 
-// A lookup finds out itself what a purge has made stale: no sweep has come before it.
-func TestLookupOfWhatGoesStale(t *testing.T) {
+// A lookup notices a soft purge before any sweep.
+func TestLookupSeesSoftPurge(t *testing.T) {
 	b, requests := purgeBed(t, 2)
 	for _, p := range []purged.Purge{{Kind: purged.URL, Soft: true, Host: "a.test", Name: requests[0].Target}, {Kind: purged.Group, Soft: true, Host: "a.test", Name: "a1"}} {
 		if _, err := b.cache.purges.Purge([]purged.Purge{p}); err != nil {
@@ -144,8 +144,7 @@ func TestPurgeCounts(t *testing.T) {
 	})
 }
 
-// A fetch keeps the purges that came meanwhile from being forgotten, but not for
-// ever: what takes too long is not stored.
+// A fetch keeps later purges in the table, up to flightMax. A slower fetch is not stored.
 func TestSlowFetchAndSweep(t *testing.T) {
 	for _, tt := range []struct {
 		took  time.Duration
@@ -181,10 +180,9 @@ func TestSlowFetchAndSweep(t *testing.T) {
 	}
 }
 
-// Counts of memory are exact as soon as somebody asks for them, whatever has become of
-// what was purged: still there, replaced, removed, found by several requests; and no
-// sweep has passed.
-func TestCountsAtOnce(t *testing.T) {
+// Memory counts are exact without a sweep, whether purged responses remain, are replaced, are removed or
+// are found repeatedly.
+func TestMemoryCountsNeedNoSweep(t *testing.T) {
 	for _, disk := range []bool{false, true} {
 		t.Run(fmt.Sprintf("disk=%v", disk), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { testCountsAtOnce(t, disk) })
@@ -209,7 +207,7 @@ func testCountsAtOnce(t *testing.T, disk bool) {
 	if c, err := b.cache.purges.CountPurge(t.Context(), group); err != nil || c.Memory != 2*n || !c.MemoryCounted {
 		t.Errorf("before: %+v, %v", c, err)
 	}
-	// What is found stale counts for the soft purge, whoever counts it.
+	// A response found stale counts for the soft purge.
 	for i := range 10 {
 		get(fmt.Sprintf("/b/%d", i))
 	}
@@ -240,13 +238,13 @@ func testCountsAtOnce(t *testing.T, disk bool) {
 			t.Errorf("%+v, want %d in memory", c, want)
 		}
 	}
-	if disk { // what is not in memory is taken to be as what is
+	if disk { // extrapolated from memory
 		c, _ := b.cache.purges.PurgeCount(order)
 		if more := max(0, int64(b.cache.store.Stats().Disk.Directories[0].Objects)-b.cache.store.Stats().Memory.Objects); c.Disk < 0 || c.Disk > more+2*n {
 			t.Errorf("%+v, with %d on disk alone", c, more)
 		}
 	}
-	// What is purged once is not purged again, and what came since is.
+	// A second purge counts only responses stored since the first.
 	again := b.purge(group...)
 	if err := b.cache.purges.CountMemory(t.Context(), again); err != nil {
 		t.Fatal(err)

@@ -1,6 +1,6 @@
 package cache
 
-// send.go writes responses on the general path.
+// send.go writes the responses of ServeHTTP.
 
 import (
 	"errors"
@@ -16,7 +16,8 @@ import (
 	"edgecdn/proxy"
 )
 
-// sendFound answers from a stored response; true: it is not all there, look again.
+// sendFound sends a stored response and closes fd. If a part is missing, it sends nothing and reports
+// true.
 func (x *exchange) sendFound(fd *found, now int64) (again bool) {
 	if fd.resp.Sliced() {
 		return x.sendSliced(fd, now, "")
@@ -24,31 +25,29 @@ func (x *exchange) sendFound(fd *found, now int64) (again bool) {
 	return x.sendStored(fd, now)
 }
 
-// sendStored answers from a stored response whose body is in one piece, and gives
-// it back; true: a part of it is lost, look again.
+// sendStored is sendFound for an unsliced body.
 func (x *exchange) sendStored(fd *found, now int64) (again bool) {
 	defer fd.close()
 	x.conds.Negotiate(x.r, fd.resp, fd.stored.Meta().Length)
 	a := x.conds.SelectParts(x.r.Method, fd.resp, fd.stored.Meta().Length)
-	if x.lost(fd, &a) {
+	if x.dropIfDamaged(fd, &a) {
 		return true
 	}
-	if coded := x.encode(fd.key, fd.resp, &a, now); coded != nil {
+	if coded := x.useCompressed(fd.key, fd.resp, &a, now); coded != nil {
 		fd.stored.Close()
 		fd.stored = coded
 	}
 	x.r.Outcome = message.Outcome{Hit: true, HasTTL: true, TTL: fd.resp.TTL(now), Tier: fd.stored.Tier()}
 	if x.conds.Decompress {
-		x.sendDecoded(fd.resp, io.NewSectionReader(fd.stored, 0, a.Size), &a, now)
+		x.sendDecompressed(fd.resp, io.NewSectionReader(fd.stored, 0, a.Size), &a, now)
 		return false
 	}
 	x.sendBody(fd.resp, fd.stored, &a, now)
 	return false
 }
 
-// lost says whether the disk has lost a part of the body that the answer needs,
-// before anything of it is sent. Such a response is of no use any more.
-func (x *exchange) lost(fd *found, a *policy.Selection) bool {
+// dropIfDamaged reports whether the disk has lost any of the selected bytes, and deletes the response if so.
+func (x *exchange) dropIfDamaged(fd *found, a *policy.Selection) bool {
 	off, n := a.Offset, a.Length
 	if a.Parts != nil || x.conds.Decompress {
 		off, n = 0, a.Size
@@ -64,9 +63,9 @@ func (x *exchange) lost(fd *found, a *policy.Selection) bool {
 	return true
 }
 
-// sendBody sends an answer from p whose body is stored in one piece.
+// sendBody sends the header and the selected parts of an unsliced body.
 func (x *exchange) sendBody(p *policy.Response, stored *store.Stored, a *policy.Selection, now int64) {
-	x.writeAnswer(p, a, now, len(p.Trailers()) > 0)
+	x.writeHeader(p, a, now, len(p.Trailers()) > 0)
 	whole := stored.Bytes()
 	x.sendParts(a, func(off, n int64) {
 		if whole != nil {
@@ -79,19 +78,17 @@ func (x *exchange) sendBody(p *policy.Response, stored *store.Stored, a *policy.
 	if a.Status == 200 && x.r.Method != http.MethodHead {
 		x.client.WriteTrailers(p.Trailers())
 	}
-	x.spend()
+	x.markReusable()
 }
 
-// direct is a ResponseWriter over a connection that the kernel can write to by
-// itself.
-type direct interface {
+// directWriter is a ResponseWriter that exposes its TCP connection.
+type directWriter interface {
 	Direct(send func(*net.TCPConn) (int64, error)) (int64, error)
 }
 
-// sendDirect has the kernel send a part of a body out of a file, where that can be
-// done and is worth a write of its own, and returns how much.
+// sendDirect sends a range with sendfile, if possible and large enough, and returns the bytes sent.
 func (x *exchange) sendDirect(stored *store.Stored, off, n int64) (sent int64) {
-	w, ok := x.w.(direct)
+	w, ok := x.w.(directWriter)
 	if !ok || n < buffers.Size {
 		return 0
 	}
@@ -103,14 +100,14 @@ func (x *exchange) sendDirect(stored *store.Stored, off, n int64) (sent int64) {
 	switch {
 	case err == nil, errors.Is(err, errors.ErrUnsupported):
 	case errors.Is(err, store.ErrNotFound), errors.Is(err, store.ErrBroken):
-		panic(http.ErrAbortHandler) // the header has gone out
+		panic(http.ErrAbortHandler) // the header has been sent
 	default:
 		x.client.ClientGone()
 	}
 	return sent
 }
 
-// sendParts sends the body of an answer, part by part.
+// sendParts calls send for each selected range, and writes multipart delimiters.
 func (x *exchange) sendParts(a *policy.Selection, send func(off, n int64)) {
 	if x.r.Method == http.MethodHead || a.Length == 0 {
 		return
@@ -127,9 +124,9 @@ func (x *exchange) sendParts(a *policy.Selection, send func(off, n int64)) {
 	}
 }
 
-// sendFollowed answers from a fill, as fast as it grows.
+// sendFollowed sends a fill's body as it arrives.
 func (x *exchange) sendFollowed(f *fill, reader *follower, a *policy.Selection, now int64) {
-	x.writeAnswer(f.resp, a, now, f.announced)
+	x.writeHeader(f.resp, a, now, f.hasTrailers)
 	if x.r.Method == http.MethodHead || a.Length == 0 {
 		return
 	}
@@ -142,11 +139,11 @@ func (x *exchange) sendFollowed(f *fill, reader *follower, a *policy.Selection, 
 	if a.Status == 200 {
 		x.client.WriteTrailers(f.endTrailers())
 	}
-	x.spend()
+	x.markReusable()
 }
 
-// sizedReader returns io.EOF together with the last bytes, so that they leave in one write
-// with the end of the response.
+// sizedReader reads exactly N bytes or fails. It returns io.EOF with the last bytes, so that they are sent
+// in one write with the end of the response.
 type sizedReader struct{ io.LimitedReader }
 
 func (r *sizedReader) Read(p []byte) (int, error) {
@@ -167,18 +164,17 @@ func sizedBody(body io.ReadCloser, n int64) io.ReadCloser {
 	}{&sizedReader{io.LimitedReader{R: body, N: n}}, body}
 }
 
-// spend lets the engine reuse a request that was answered from the store or from a fill.
-// No origin has seen it: fills work on a copy.
-func (x *exchange) spend() { x.r.Spent = x.hr.Body == http.NoBody }
+// markReusable lets the engine reuse the request. No origin client refers to it, since fills use a copy.
+func (x *exchange) markReusable() { x.r.Spent = x.hr.Body == http.NoBody }
 
-// writeAnswer writes status and fields of a stored response. A body that
-// trailers follow is sent without a length over HTTP/1, which needs chunks for them.
-func (x *exchange) writeAnswer(p *policy.Response, a *policy.Selection, now int64, trailers bool) {
+// writeHeader writes a stored response's header. Over HTTP/1.1, trailers need chunked encoding, so it
+// omits Content-Length.
+func (x *exchange) writeHeader(p *policy.Response, a *policy.Selection, now int64, trailers bool) {
 	if x.notePeer(); x.peer != nil {
-		x.answerPeer(p, a, now, trailers)
+		x.writeHeaderToPeer(p, a, now, trailers)
 		return
 	}
-	x.header = x.cache.appendAnswer(slices.Grow(x.header[:0], message.UsualFields), x.r, p, a, p.SentAge(x.r.Route, now))
+	x.header = x.cache.appendHeader(slices.Grow(x.header[:0], message.UsualFields), x.r, p, a, p.SentAge(x.r.Route, now))
 	fields := x.header
 	if trailers && x.r.Proto == message.HTTP1 && a.Status == p.Status() {
 		fields = message.Without(fields, "content-length")

@@ -11,8 +11,7 @@ import (
 	"edgecdn/route"
 )
 
-// When hosts begin to share what is stored, they do not share what one of them had
-// for itself: a purge of another would not find it.
+// Hosts that start sharing do not share earlier responses, which another host's purge would miss.
 func TestSharingBeginsWithNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
@@ -42,8 +41,7 @@ func TestSharingBeginsWithNothing(t *testing.T) {
 	})
 }
 
-// What a path shares is found by purges of its host, whose other paths share nothing or
-// have no origin.
+// A host purge finds a path's shared responses, even if its other paths share nothing or have no origin.
 func TestPurgeOfSharingPath(t *testing.T) {
 	shares := route.Policy{Origin: "o", Cache: route.Cache{Key: route.Key{Host: new(false)}}}
 	for name, host := range map[string]route.Host{
@@ -77,7 +75,7 @@ func TestPurgeOfSharingPath(t *testing.T) {
 	}
 }
 
-// What was stored before rules for keys changed is told without an allocation.
+// Detecting a change of key rules allocates nothing.
 func TestRekeyedAllocatesNothing(t *testing.T) {
 	rt := &route.Route{KeysSince: route.KeysSince{All: 3, Queries: 9}}
 	for target, want := range map[string]bool{"/a": false, "/a?id=1": true} {
@@ -91,9 +89,8 @@ func TestRekeyedAllocatesNothing(t *testing.T) {
 	}
 }
 
-// A purge holds for what a host has stored, also when the host is not served for a while:
-// which key a query led to is not known then.
-func TestPurgeWhileHostIsAway(t *testing.T) {
+// A purge applies while its host is not configured and the key rules are unknown.
+func TestPurgeOfUnconfiguredHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
 		serve := func(name string) {

@@ -1,8 +1,7 @@
 package cache
 
-// slice_fetch.go brings one slice of a body whose manifest is known, from an origin that may
-// be careful: that counts requests, sends less than it was asked for, or has replicas with
-// entity-tags of their own.
+// slice_fetch.go fetches one slice of an existing manifest. It tolerates origins that limit requests, send
+// short ranges, or have replicas with different ETags.
 
 import (
 	"context"
@@ -19,31 +18,30 @@ import (
 )
 
 const (
-	// partTries bounds how often a part is asked for until the right one comes.
+	// partTries limits the attempts to fetch a range.
 	partTries = 3
-	// partsMax bounds the answers that one slice is put together from.
+	// partsMax limits the responses that make up one slice.
 	partsMax = 256
-	// partWait is how long an origin that is busy is left alone where it does not say, and
-	// partWaitMax at most.
+	// The default and the longest delay before retrying a busy origin.
 	partWait    = time.Second
 	partWaitMax = 10 * time.Second
-	// skipMax is how much is thrown away of a whole body that came for a part.
+	// skipMax limits the bytes discarded if the origin ignores Range.
 	skipMax = 64 << 20
 )
 
 var (
-	errVoid = errors.New("cache: the stored parts are of another representation")
-	errBusy = errors.New("cache: the origin did not answer a request for a part of a body")
+	errManifestOutdated = errors.New("cache: the stored parts are of another representation")
+	errBusy             = errors.New("cache: the origin did not answer a request for a part of a body")
 )
 
-// fetchSlice fills from a source that is at the slice, or asks the origin for it.
+// fetchSlice reads the slice from an open source, or else requests it.
 func (f *fill) fetchSlice() error {
 	c, part := f.cache, f.slice
-	from := c.sources.take(f.ctx, part.of.Salt(), part.number)
+	from := c.sources.take(f.ctx, part.manifest.Salt(), part.number)
 	f.fwdStatus = http.StatusPartialContent
 	if from == nil {
 		var err error
-		if from, err = f.askPart(); err != nil {
+		if from, err = f.fetchPart(); err != nil {
 			return err
 		}
 	}
@@ -51,9 +49,9 @@ func (f *fill) fetchSlice() error {
 	return nil
 }
 
-// askPart asks the origin for what is missing of the slice. Where the first answer is not
-// that, all the rest of the body is asked for: one request where the origin counts them.
-func (f *fill) askPart() (*source, error) {
+// fetchPart requests the missing bytes of the slice. A retry requests the rest of the body, in case the
+// origin limits the number of requests.
+func (f *fill) fetchPart() (*source, error) {
 	part := *f.slice
 	part.have, part.toEnd, part.limit = f.written, part.onward, f.fetchLimit()
 	var failed error
@@ -66,11 +64,11 @@ func (f *fill) askPart() (*source, error) {
 		}
 		end, wait, err := f.checkPart(resp, part.span())
 		if err == nil {
-			s := &source{salt: part.of.Salt(), body: resp.Body, cancel: cancel, end: end, next: part.number}
+			s := &source{salt: part.manifest.Salt(), body: resp.Body, cancel: cancel, end: end, next: part.number}
 			f.cache.sources.offer(s)
 			return s, nil
 		}
-		_ = resp.Body.Close() // it is not what is missing
+		_ = resp.Body.Close()
 		cancel()
 		if failed = err; wait < 0 || f.peer.retried.Load() && errors.Is(err, errBusy) {
 			break
@@ -85,10 +83,10 @@ func (f *fill) askPart() (*source, error) {
 	return nil, failed
 }
 
-// checkPart says where the body of an answer for a part ends, in the whole, or why it is not
-// that, and how long to wait before it is asked for again; less than 0: never.
+// checkPart validates a range response and returns its end offset. With an error it returns the delay
+// before a retry, or a negative one for no retry.
 func (f *fill) checkPart(resp *proxy.Response, want policy.Span) (end int64, wait time.Duration, err error) {
-	manifest := f.slice.of
+	manifest := f.slice.manifest
 	value, _ := message.Get(resp.Fields, "content-range")
 	at, size, ranged := policy.ParseContentRange(value)
 	tag, _ := message.Get(resp.Fields, "etag")
@@ -97,11 +95,11 @@ func (f *fill) checkPart(resp *proxy.Response, want policy.Span) (end int64, wai
 	storing, _ := policy.Storable(f.request, &whole, -1)
 	switch {
 	case resp.Code == http.StatusTooManyRequests || message.IsServerError(resp.Code):
-		return 0, pause(resp.Fields), fmt.Errorf("%w: status %d", errBusy, resp.Code)
+		return 0, retryDelay(resp.Fields), fmt.Errorf("%w: status %d", errBusy, resp.Code)
 	case resp.Code != http.StatusOK && resp.Code != http.StatusPartialContent || !storing:
-		return 0, -1, errVoid
+		return 0, -1, errManifestOutdated
 	case tag != manifest.ETag():
-		return 0, 0, errVoid // another replica's, perhaps
+		return 0, 0, errManifestOutdated // possibly from another replica
 	case resp.Code == http.StatusPartialContent && ranged && size == manifest.Size() && at.Offset == want.Offset:
 		return at.Offset + at.Length, 0, nil
 	case resp.Code == http.StatusOK && resp.ContentLength == manifest.Size() && want.Offset <= skipMax:
@@ -110,11 +108,11 @@ func (f *fill) checkPart(resp *proxy.Response, want policy.Span) (end int64, wai
 		}
 		return manifest.Size(), 0, nil
 	}
-	return 0, -1, errVoid
+	return 0, -1, errManifestOutdated
 }
 
-// pause is how long an origin wants to be left alone, within bounds.
-func pause(fields []message.Field) time.Duration {
+// retryDelay returns Retry-After, limited to partWaitMax.
+func retryDelay(fields []message.Field) time.Duration {
 	value, ok := message.Get(fields, "retry-after")
 	seconds, err := strconv.ParseUint(value, 10, 31)
 	if !ok || err != nil {
@@ -123,18 +121,18 @@ func pause(fields []message.Field) time.Duration {
 	return min(time.Duration(seconds)*time.Second, partWaitMax)
 }
 
-// fillSlice streams a part into the store and to all who follow it. Where it is
-// the first of its body, everybody is sent to the manifest and finds it there.
+// fillSlice streams a slice into the store. For a body's first slice, clients repeat the lookup and find
+// it through the manifest.
 func (f *fill) fillSlice(from *source, first bool) {
 	c, part := f.cache, f.slice
 	at := part.span()
-	key := sliceKey(f.found.key, part.of, part.number)
-	header := part.of.Part()
+	key := sliceKey(f.found.key, part.manifest, part.number)
+	header := part.manifest.Part()
 	meta := f.meta(header, at.Length)
-	meta.KeepUntil, meta.Groups = endless, c.purges.Labels(f.request, part.of.Fields())
+	meta.KeepUntil, meta.Groups = neverExpires, c.purges.Labels(f.request, part.manifest.Fields())
 	writer, err := c.store.Create(c.store.Hasher().Key(key), meta)
 	if err != nil {
-		c.sources.drop(from) // the store will not have it
+		c.sources.drop(from)
 		c.stats.StoreErrors.Add(1)
 		f.failWith(err)
 		return
@@ -142,7 +140,7 @@ func (f *fill) fillSlice(from *source, first bool) {
 	f.writer, f.resp, f.length, f.verdict = writer, header, at.Length, verdictFollow
 	f.sliceKey = key
 	if first {
-		f.verdict = verdictAgain
+		f.verdict = verdictLookup
 	}
 	f.mu.Lock()
 	f.storing = true
@@ -151,7 +149,7 @@ func (f *fill) fillSlice(from *source, first bool) {
 	f.end(f.copySlice(from), meta, nil)
 }
 
-// copySlice reads the slice from a source, and what is missing then from others.
+// copySlice reads the slice from a source, and requests more if the source ends early.
 func (f *fill) copySlice(from *source) error {
 	at := f.slice.span()
 	for parts, failures := 1, 0; ; parts++ {
@@ -166,27 +164,26 @@ func (f *fill) copySlice(from *source) error {
 			failures++
 		}
 		if errors.Is(err, errAbandoned) || f.ctx.Err() != nil || failures > partTries || parts == partsMax {
-			return errBroken
+			return errTruncated
 		}
-		if from, err = f.askPart(); err != nil {
+		if from, err = f.fetchPart(); err != nil {
 			return err
 		}
 	}
 }
 
-// endSlice ends a fill that got no part for its slice. What is of another representation
-// makes the manifest void.
+// endSlice fails a slice fill. If the representation has changed, it deletes the manifest.
 func (f *fill) endSlice(err error) {
-	if !errors.Is(err, errVoid) {
+	if !errors.Is(err, errManifestOutdated) {
 		f.failWith(err)
 		return
 	}
 	c := f.cache
 	c.stats.SlicesVoid.Add(1)
-	c.tellPeers(f.request, []*message.Request{f.request}, nil) // or the owner would supply it again
+	c.invalidatePeers(f.request, []*message.Request{f.request}, nil) // or the owner would supply it again
 	if err := c.store.Remove(c.store.Hasher().Key(f.found.key)); err != nil {
 		c.stats.StoreErrors.Add(1)
 	}
-	c.forget(f)
-	f.again(nil)
+	c.unregister(f)
+	f.repeatLookup(nil)
 }

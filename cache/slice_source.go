@@ -1,13 +1,11 @@
 package cache
 
-// slice_source.go takes consecutive slices from one response of the origin, so that a
-// download is one request there as it is one of the client's: links expire, replicas have
-// entity-tags of their own, and some origins count requests.
+// slice_source.go reads consecutive slices from one origin response, so that one download is one origin
+// request: links expire, replicas have different ETags, and some origins limit requests.
 //
-// Life: a response brings more than the slice that was asked for -> busy while a fill reads
-// its slice from it -> idle, the origin waiting, until the fill of the next slice takes it
-// -> closed at its end, when the last client that is sent the body has gone, or after a
-// while without a taker. Then slices are asked for one by one.
+// A source is busy while a fill reads a slice from it, then idle until the next slice's fill takes it. It
+// is closed at its end, when the last client leaves, or after an idle timeout. Further slices are then
+// requested separately.
 
 import (
 	"context"
@@ -19,25 +17,24 @@ import (
 )
 
 const (
-	// sourcesMax bounds the responses that are kept open for the next slice.
+	// sourcesMax limits the responses that are kept open for the next slice.
 	sourcesMax = 256
-	// sourceAhead is how many slices further on a fill waits for a source to come there.
+	// sourceAhead is how many slices a source may be behind for a fill to wait for it.
 	sourceAhead = farAhead / sliceBytes
-	// sourceIdle is how long a source waits for the fill of the next slice while clients
-	// are sent the body; sourceUnread, while there is none, or none yet.
+	// The idle timeouts of a source with and without clients.
 	sourceIdle   = time.Minute
 	sourceUnread = 2 * time.Second
 )
 
-// source is a response with the body of a manifest from some slice on.
+// source is an open response that supplies consecutive slices.
 type source struct {
 	salt   string // of the manifest
 	body   io.ReadCloser
 	cancel context.CancelFunc // ends the request
-	end    int64              // of what body has, in the whole
+	end    int64              // the offset at which body ends
 
-	// sources.mu guards what follows.
-	next    int64 // slice that body is at the beginning of, or that a fill reads from it
+	// sources.mu guards the fields below.
+	next    int64 // the slice being read, or to be read next
 	busy    bool
 	waiting []int64       // slices that fills wait for
 	moved   chan struct{} // closed and replaced when next or busy change, closed at the end
@@ -45,12 +42,11 @@ type source struct {
 }
 
 func (s *source) close() {
-	_ = s.body.Close() // the rest is asked for again, if anybody wants it
+	_ = s.body.Close()
 	s.cancel()
 }
 
-// sources are the responses that others may take slices from, and the clients that are sent
-// such bodies, by salt.
+// sources holds the open sources and the number of clients of each body, by salt.
 type sources struct {
 	refused *atomic.Uint64 // counts those beyond sourcesMax
 
@@ -59,7 +55,7 @@ type sources struct {
 	readers map[string]int
 }
 
-// offer lets others wait for the slices after the one that s is at, if there are any.
+// offer makes s available for its further slices, if it has any.
 func (o *sources) offer(s *source) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -77,8 +73,7 @@ func (o *sources) offer(s *source) {
 	o.open[s.salt] = s
 }
 
-// take returns the source that has the slice next, nil where there is none. It waits for one
-// that will soon be there.
+// take returns the source positioned at a slice, or nil. It waits for a source that is close.
 func (o *sources) take(ctx context.Context, salt string, number int64) *source {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -98,7 +93,7 @@ func (o *sources) take(ctx context.Context, salt string, number int64) *source {
 			return s
 		}
 		if !s.busy && number == slices.Min(s.waiting) {
-			return nil // nobody brings it there: what is between is stored
+			return nil // no fill will advance it: the slices in between are stored
 		}
 		moved := s.moved
 		o.mu.Unlock()
@@ -111,8 +106,7 @@ func (o *sources) take(ctx context.Context, salt string, number int64) *source {
 	return nil
 }
 
-// release gives a source back that is at the beginning of the next slice, or closes it where
-// nobody may take it.
+// release makes s available for slice next, or closes it if it is unlisted or exhausted.
 func (o *sources) release(s *source, next int64) {
 	o.mu.Lock()
 	if o.open[s.salt] != s || next*sliceBytes >= s.end {
@@ -131,7 +125,7 @@ func (o *sources) release(s *source, next int64) {
 	s.idle = time.AfterFunc(wait, func() { o.dropIdle(s, next) })
 }
 
-// drop closes a source that the caller has.
+// drop closes a source that the caller has taken.
 func (o *sources) drop(s *source) {
 	o.mu.Lock()
 	o.remove(s)
@@ -139,7 +133,7 @@ func (o *sources) drop(s *source) {
 	s.close()
 }
 
-// remove takes a source off the list; called with mu held.
+// remove takes a source off the list. The caller holds mu.
 func (o *sources) remove(s *source) {
 	if o.open[s.salt] == s {
 		delete(o.open, s.salt)
@@ -147,7 +141,7 @@ func (o *sources) remove(s *source) {
 	}
 }
 
-// dropIdle closes a source that still waits for somebody to take that slice from it.
+// dropIdle closes s if it is still idle at slice next.
 func (o *sources) dropIdle(s *source, next int64) {
 	o.mu.Lock()
 	idle := o.open[s.salt] == s && !s.busy && s.next == next
@@ -161,7 +155,7 @@ func (o *sources) dropIdle(s *source, next int64) {
 	}
 }
 
-// read notes that a client is sent the body with a salt, until leave is called.
+// read counts a client of the body with this salt until leave is called.
 func (o *sources) read(salt string) (leave func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -187,7 +181,7 @@ func (o *sources) read(salt string) (leave func()) {
 	}
 }
 
-// close closes all sources, when no fill is under way any more.
+// close closes all sources. No fill may be in flight.
 func (o *sources) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -1,12 +1,10 @@
 package cache
 
-// slices.go keeps large bodies in slices of sliceBytes, each an object of its own
-// under a key made of the response's key, a salt and its number. A manifest under
-// the response's key holds header, size and salt. Slices are fetched by Range when
-// somebody wants their bytes, so that a seek in a large video costs a few slices,
-// and partial responses are stored, reused, combined and completed (RFC 9111 3.3,
-// 3.4). That needs a strong ETag, a known size and an origin that knows ranges; a
-// slice whose validator is another's makes the manifest void.
+// slices.go stores large bodies in slices of sliceBytes. A manifest under the response's key holds the
+// header, the size and a salt; each slice's key adds the salt and its number. Slices are fetched on demand
+// with Range, so a seek in a video costs few of them, and partial responses are combined (RFC 9111 3.3,
+// 3.4). This requires a strong ETag, a known size and range support. A slice with a different ETag
+// invalidates the manifest.
 
 import (
 	"cmp"
@@ -30,59 +28,56 @@ const (
 	sliceBytes = store.BodyMax
 	// sliceOver is the size over which a whole response is kept in slices.
 	sliceOver = 32 << 20
-	// onwardAfter is how many slices in a row are asked for one by one: who only looks into
-	// a video wants no more, a download goes on.
+	// After onwardAfter consecutive slices, the client is assumed to be downloading rather than seeking,
+	// and the rest is fetched in one request.
 	onwardAfter = 4
 )
 
 // slice is a part of a body to be fetched.
 type slice struct {
 	number int64
-	// of is the manifest that the part belongs to; nil when it is not known yet.
-	of *policy.Response
-	// have is how much of it is there already; toEnd: all that follows is wanted too, up to
-	// the offset limit.
+	// manifest is nil before the first response.
+	manifest *policy.Response
+	// have is the number of bytes already received. toEnd extends the request up to offset limit.
 	have, limit int64
 	toEnd       bool
-	// onward: whoever wants it reads on. So the origin is asked for the rest of the body
-	// with it, if it has to be asked.
+	// onward is set if the client will read on, so a request should include the rest of the body.
 	onward bool
-	// clientEnd is where the client's range ends. While the manifest is unknown, the origin is asked
-	// for that much, so that a response that may not be stored still serves the client.
+	// clientEnd is the end of the client's range. The first request covers it, so that an unstorable
+	// response can still serve the client.
 	clientEnd int64
 }
 
-// span is what is missing.
+// span returns the bytes still needed.
 func (s *slice) span() policy.Span {
 	at := policy.Span{Offset: s.number*sliceBytes + s.have, Length: sliceBytes - s.have}
 	switch {
 	case s.toEnd:
-		at.Length = min(s.of.Size(), s.limit) - at.Offset
-	case s.of != nil:
-		at.Length = min(at.Length, s.of.Size()-at.Offset)
+		at.Length = min(s.manifest.Size(), s.limit) - at.Offset
+	case s.manifest != nil:
+		at.Length = min(at.Length, s.manifest.Size()-at.Offset)
 	}
 	return at
 }
 
-// ask adds the fields that ask the origin for the part.
-func (s *slice) ask(fields []message.Field) []message.Field {
+// appendRange adds the Range and If-Range headers for the slice.
+func (s *slice) appendRange(fields []message.Field) []message.Field {
 	at := s.span()
 	switch {
-	case s.of != nil:
+	case s.manifest != nil:
 	case s.clientEnd > math.MaxInt64-sliceBytes:
 		at.Length = -1
 	case s.clientEnd > at.Offset:
 		at.Length = (s.clientEnd+sliceBytes-1)/sliceBytes*sliceBytes - at.Offset
 	}
 	fields = append(message.Drop(fields, "range"), policy.RangeField(at))
-	if s.of != nil {
-		fields = message.Set(fields, "if-range", s.of.ETag())
+	if s.manifest != nil {
+		fields = message.Set(fields, "if-range", s.manifest.ETag())
 	}
 	return fields
 }
 
-// sliceKey is the key of a slice; the part of a body whose manifest is not known
-// yet has one that nothing is stored under.
+// sliceKey returns a slice's key. Without a manifest, the key is used only for collapsing.
 func sliceKey(key string, manifest *policy.Response, number int64) string {
 	salt := ""
 	if manifest != nil {
@@ -91,25 +86,24 @@ func sliceKey(key string, manifest *policy.Response, number int64) string {
 	return key + "\nslice" + salt + ":" + strconv.FormatInt(number, 10)
 }
 
-// sliceable says whether the rest of a body can be asked for part by part.
+// sliceable reports whether a body can be fetched in ranges.
 func sliceable(resp *proxy.Response) bool {
 	ranges, _ := message.Get(resp.Fields, "accept-ranges")
 	return resp.Code == http.StatusOK && strings.EqualFold(ranges, "bytes") && resp.HasStrongETag() && len(resp.Trailer) == 0
 }
 
-// sliceWhole begins to keep a large response in slices: the manifest, and the
-// first slice from what the origin is sending already.
+// sliceWhole stores the manifest and the first slice of a large 200 response.
 func (f *fill) sliceWhole(resp *proxy.Response) {
 	manifest, err := f.writeManifest(resp, resp.ContentLength, 0)
 	if err != nil {
-		f.passOn(resp, "store-full")
+		f.handToLeader(resp, "store-full")
 		return
 	}
-	f.slice = &slice{number: 0, of: manifest}
+	f.slice = &slice{number: 0, manifest: manifest}
 	f.fillFirstSlice(resp, resp.ContentLength)
 }
 
-// takeFirstPart takes the first part of a body that nothing is known of.
+// takeFirstPart handles a 206 for a body that has no manifest yet.
 func (f *fill) takeFirstPart(resp *proxy.Response) {
 	value, _ := message.Get(resp.Fields, "content-range")
 	at, size, ok := policy.ParseContentRange(value)
@@ -120,10 +114,10 @@ func (f *fill) takeFirstPart(resp *proxy.Response) {
 	unchecked := f.request.Route.GraphQL && isJSON(resp.Fields) // a part cannot be checked for errors
 	if !ok || !storing || unchecked || !resp.HasStrongETag() || at.Offset != want.Offset {
 		f.personal = !storing
-		f.passOn(resp, cmp.Or(why, "not-sliceable"))
+		f.handToLeader(resp, cmp.Or(why, "not-sliceable"))
 		return
 	}
-	if at.Length == size && size <= sliceBytes { // it is all there is
+	if at.Length == size && size <= sliceBytes { // the range is the whole body
 		if whole.ContentLength != size { // the framing would not reveal a short body
 			whole.ContentLength, whole.Body = size, sizedBody(whole.Body, size)
 		}
@@ -133,17 +127,16 @@ func (f *fill) takeFirstPart(resp *proxy.Response) {
 	}
 	manifest, err := f.writeManifest(&whole, size, f.slice.number)
 	if err != nil {
-		f.passOn(resp, "store-full")
+		f.handToLeader(resp, "store-full")
 		return
 	}
-	f.slice.of = manifest
+	f.slice.manifest = manifest
 	f.fillFirstSlice(resp, at.Offset+at.Length)
 }
 
-// fillFirstSlice fills from the response that began a body kept in slices, whose own body
-// ends at end of that.
+// fillFirstSlice turns resp, which ends at offset end, into a source and stores its first slice.
 func (f *fill) fillFirstSlice(resp *proxy.Response, end int64) {
-	s := &source{salt: f.slice.of.Salt(), body: resp.Body, end: min(end, f.fetchLimit()), next: f.slice.number}
+	s := &source{salt: f.slice.manifest.Salt(), body: resp.Body, end: min(end, f.fetchLimit()), next: f.slice.number}
 	f.mu.Lock()
 	s.cancel = f.cancel // the request may outlast f
 	f.ctx, f.cancel = context.WithCancel(f.cache.background)
@@ -152,8 +145,8 @@ func (f *fill) fillFirstSlice(resp *proxy.Response, end int64) {
 	f.fillSlice(s, true)
 }
 
-// writeManifest stores header and size of a body kept in slices. The fill can be
-// joined by the slice that it brings before anybody can know of it.
+// writeManifest stores a manifest. It first registers the fill under the slice's key, so that requests
+// that find the manifest join this fill.
 func (f *fill) writeManifest(resp *proxy.Response, size, number int64) (*policy.Response, error) {
 	c := f.cache
 	p := resp.Manifest(f.request.Route, size)
@@ -167,7 +160,7 @@ func (f *fill) writeManifest(resp *proxy.Response, size, number int64) (*policy.
 		return nil, err
 	}
 	defer writer.Abort()
-	lock := c.target(f.found.primary)
+	lock := c.targetLock(f.found.primary)
 	lock.Lock()
 	defer lock.Unlock()
 	if f.outdated(&meta) {
@@ -184,7 +177,7 @@ func (f *fill) writeManifest(resp *proxy.Response, size, number int64) (*policy.
 	return p, nil
 }
 
-// rangeMiss fetches the slice that a range starts in; true: look again.
+// rangeMiss fetches the slice in which a range starts, and reports whether to repeat the lookup.
 func (x *exchange) rangeMiss(fd found, first int64) bool {
 	c := x.cache
 	part := &slice{number: first / sliceBytes, clientEnd: policy.SingleRangeEnd(x.conds.Range)}
@@ -194,7 +187,7 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 		x.pass(fd.fwd, "hit-for-miss")
 		return false
 	}
-	f, reader, at := c.join(x.r, fd, key, part, true)
+	f, reader, at := c.joinFill(x.r, fd, key, part, true)
 	switch at {
 	case roleRetry:
 		return true
@@ -203,15 +196,15 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 		return false
 	}
 	defer reader.leave()
-	leader := at == roleFetcher
+	leader := at == roleLeader
 	x.r.Outcome = message.Outcome{Fwd: fd.fwd, Collapsed: !leader}
 	x.await(f, leader)
 	switch f.verdict {
-	case verdictAgain:
+	case verdictLookup:
 		x.filled, x.filledStatus = fd.fwd, f.fwdStatus
 		return true
 	case verdictFollow:
-		return x.join(f, reader, leader)
+		return x.sendFromFill(f, reader, leader)
 	case verdictFailed:
 		x.failFetch(f.err)
 		return false
@@ -220,27 +213,27 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 	return false
 }
 
-// pieces sends a sliced body. The first slice is at hand before the header is
-// written, so that a manifest that proves void costs no broken response.
-type pieces struct {
-	x        *exchange
-	fd       *found
-	manifest *policy.Response
-	open     *follower     // of the slice at number, when it is being fetched
-	stored   *store.Stored // of the slice at number, when it is stored
-	number   int64
-	fetched  bool // not everything was stored
-	row      int  // how many slices ahead had to be fetched, one after the other
-	noFetch  bool // the request wants what is stored and no more
-	lost     int  // slices that were stored and could not be read
+// sliceSender sends a sliced body. It opens the first slice before the header is written, so that an outdated
+// manifest does not truncate the response.
+type sliceSender struct {
+	x          *exchange
+	fd         *found
+	manifest   *policy.Response
+	open       *follower     // the current slice, if it is being fetched
+	stored     *store.Stored // the current slice, if it is stored
+	number     int64
+	fetched    bool // a slice was missing
+	prefetched int  // consecutive slices prefetched
+	noFetch    bool // no-store or only-if-cached
+	lost       int  // slices that were stored and could not be read
 }
 
-// sendSliced answers from a body kept in slices; true: look again.
+// sendSliced sends a sliced body, or reports true if the lookup must be repeated.
 func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 	defer fd.close()
 	p := fd.resp
 	a := x.conds.SelectParts(x.r.Method, p, p.Size())
-	in := &pieces{x: x, fd: fd, manifest: p, number: -1, noFetch: x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)}
+	in := &sliceSender{x: x, fd: fd, manifest: p, number: -1, noFetch: x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)}
 	defer in.close()
 	defer x.readSlices(p.Salt())()
 	first := a.Offset
@@ -253,7 +246,7 @@ func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 			err = in.checkFirstGap()
 		}
 		if err != nil {
-			if errors.Is(err, errVoid) {
+			if errors.Is(err, errManifestOutdated) {
 				return true
 			}
 			x.failFetch(err)
@@ -273,13 +266,13 @@ func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 		o.Hit, o.Tier = true, in.tier()
 	}
 	x.r.Outcome = o
-	x.writeAnswer(p, &a, now, false)
+	x.writeHeader(p, &a, now, false)
 	x.sendParts(&a, in.send)
 	return false
 }
 
-// complete says whether all that an answer from fd needs is stored.
-func (x *exchange) complete(fd *found, has func(key string) bool) bool {
+// hasAllSlices reports whether all slices that the request needs are stored.
+func (x *exchange) hasAllSlices(fd *found, has func(key string) bool) bool {
 	for number := range x.slicesOf(fd.resp) {
 		if !has(sliceKey(fd.key, fd.resp, number)) {
 			return false
@@ -288,7 +281,7 @@ func (x *exchange) complete(fd *found, has func(key string) bool) bool {
 	return true
 }
 
-// slicesOf yields the numbers of the slices that an answer from p needs.
+// slicesOf yields the numbers of p's slices that the request needs.
 func (x *exchange) slicesOf(p *policy.Response) iter.Seq[int64] {
 	return func(yield func(int64) bool) {
 		if !p.Sliced() || x.r.Method == http.MethodHead {
@@ -311,14 +304,14 @@ func (x *exchange) slicesOf(p *policy.Response) iter.Seq[int64] {
 
 var errPurged = errors.New("cache: the response was purged while it was fetched")
 
-func (in *pieces) tier() string {
+func (in *sliceSender) tier() string {
 	if in.stored != nil {
 		return in.stored.Tier()
 	}
 	return ""
 }
 
-func (in *pieces) close() {
+func (in *sliceSender) close() {
 	if in.open != nil {
 		in.open.leave()
 		in.open = nil
@@ -329,9 +322,8 @@ func (in *pieces) close() {
 	}
 }
 
-// seek makes a slice ready to be read: from the store, or by a fetch that others
-// may share.
-func (in *pieces) seek(number int64) error {
+// seek opens a slice from the store or from a shared fill.
+func (in *sliceSender) seek(number int64) error {
 	if in.number == number {
 		return nil
 	}
@@ -346,28 +338,28 @@ func (in *pieces) seek(number int64) error {
 			return nil
 		}
 		if in.noFetch {
-			return errVoid // it was there a moment ago
+			return errManifestOutdated // evicted since the lookup
 		}
 		in.fetched = true
 		fd := found{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
-		if f, in.open, at = c.join(x.r, fd, key, &slice{number: number, of: in.manifest, onward: x.onward}, true); at != roleRetry {
+		if f, in.open, at = c.joinFill(x.r, fd, key, &slice{number: number, manifest: in.manifest, onward: x.onward}, true); at != roleRetry {
 			break
 		}
 	}
 	if f == nil {
 		return errors.New("cache: too many fetches are under way")
 	}
-	x.tellWaiting()
-	if err := f.await(x.hr.Context(), at == roleFetcher, x.early); err != nil {
+	x.signalWaiting()
+	if err := f.await(x.hr.Context(), at == roleLeader, x.early); err != nil {
 		return err
 	}
 	x.r.Trace.Join(f.request.Trace)
-	x.viaPeer = f.peer.answered.Load()
+	x.viaPeer = f.peer.responded.Load()
 	switch {
 	case f.verdict == verdictFailed:
 		return f.err
 	case f.sliceKey != key:
-		return errVoid
+		return errManifestOutdated
 	}
 	return nil
 }
@@ -377,7 +369,7 @@ const gapWait = time.Second
 
 // checkFirstGap fetches the first slice that the response needs and the store lacks. If the file
 // has moved or changed, that shows before the header is sent, and not in the middle of the body.
-func (in *pieces) checkFirstGap() error {
+func (in *sliceSender) checkFirstGap() error {
 	x, c := in.x, in.x.cache
 	for number := range x.slicesOf(in.manifest) {
 		key := sliceKey(in.fd.key, in.manifest, number)
@@ -388,16 +380,16 @@ func (in *pieces) checkFirstGap() error {
 			break
 		}
 		fd := found{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
-		f, reader, _ := c.join(x.r, fd, key, &slice{number: number, of: in.manifest}, true)
+		f, reader, _ := c.joinFill(x.r, fd, key, &slice{number: number, manifest: in.manifest}, true)
 		if f == nil {
 			break
 		}
 		reader.leave()
-		x.tellWaiting()
+		x.signalWaiting()
 		select {
 		case <-f.ready:
 			if f.verdict != verdictFailed && f.sliceKey != key {
-				return errVoid
+				return errManifestOutdated
 			}
 		case <-time.After(gapWait):
 		}
@@ -406,9 +398,8 @@ func (in *pieces) checkFirstGap() error {
 	return nil
 }
 
-// ahead starts to fetch the slice after this one, so that a reader does not wait
-// for the origin at every border.
-func (in *pieces) ahead(end int64) {
+// prefetch starts fetching the next slice, so that the client does not stall at each boundary.
+func (in *sliceSender) prefetch(end int64) {
 	next := in.number + 1
 	c := in.x.cache
 	if next*sliceBytes >= end {
@@ -419,24 +410,24 @@ func (in *pieces) ahead(end int64) {
 		return
 	}
 	if c.has(key) {
-		in.row = 0
+		in.prefetched = 0
 		return
 	}
-	in.row++
+	in.prefetched++
 	fd := found{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
-	if f, reader, _ := c.join(in.x.r, fd, key, &slice{number: next, of: in.manifest, onward: in.row > onwardAfter}, true); f != nil {
+	if f, reader, _ := c.joinFill(in.x.r, fd, key, &slice{number: next, manifest: in.manifest, onward: in.prefetched > onwardAfter}, true); f != nil {
 		reader.leave()
 	}
 }
 
 // send writes body[off:off+n], slice by slice.
-func (in *pieces) send(off, n int64) {
+func (in *sliceSender) send(off, n int64) {
 	for end := off + n; off < end; {
 		if err := in.seek(off / sliceBytes); err != nil {
-			panic(http.ErrAbortHandler) // the header has gone out: the client must see it
+			panic(http.ErrAbortHandler) // the header has been sent
 		}
 		if in.fetched {
-			in.ahead(end)
+			in.prefetch(end)
 		}
 		from := off % sliceBytes
 		m := min(sliceBytes-from, end-off)
@@ -453,9 +444,9 @@ func (in *pieces) send(off, n int64) {
 	}
 }
 
-// sendStored sends a part of a stored slice and returns how much of it: what the
-// disk has lost is forgotten, so that the next look fetches that slice alone.
-func (in *pieces) sendStored(off, n int64) int64 {
+// sendStored sends part of a stored slice and returns the bytes sent. It deletes an unreadable slice, so
+// that the next seek fetches it again.
+func (in *sliceSender) sendStored(off, n int64) int64 {
 	sent, err := in.x.client.TryCopy(io.NewSectionReader(in.stored, off, n))
 	if err == nil {
 		return n

@@ -21,20 +21,20 @@ import (
 	"edgecdn/route"
 )
 
-// ranging is an origin that knows ranges: size bytes, deterministic by offset.
-type ranging struct {
+// rangeOrigin is an origin that knows ranges: size bytes, deterministic by offset.
+type rangeOrigin struct {
 	mu       sync.Mutex
 	size     int64
 	etag     string
 	seed     byte
-	ranges   []string // that were asked for, "" for the whole
+	ranges   []string // requested ranges; "" for the whole body
 	served   int64    // body bytes that were read
 	noRanges bool
 }
 
-func (o *ranging) at(off int64) byte { return byte(off*7+off>>11) ^ o.seed }
+func (o *rangeOrigin) at(off int64) byte { return byte(off*7+off>>11) ^ o.seed }
 
-func (o *ranging) bytes(off, n int64) []byte {
+func (o *rangeOrigin) bytes(off, n int64) []byte {
 	b := make([]byte, n)
 	for i := range b {
 		b[i] = o.at(off + int64(i))
@@ -42,7 +42,7 @@ func (o *ranging) bytes(off, n int64) []byte {
 	return b
 }
 
-func (o *ranging) answer(r *http.Request) (*http.Response, error) {
+func (o *rangeOrigin) answer(r *http.Request) (*http.Response, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	value := r.Header.Get("Range")
@@ -70,7 +70,7 @@ func (o *ranging) answer(r *http.Request) (*http.Response, error) {
 
 type rangingBody struct {
 	ctx      context.Context
-	o        *ranging
+	o        *rangeOrigin
 	off, end int64
 	seed     byte
 }
@@ -93,9 +93,9 @@ func (b *rangingBody) Read(p []byte) (int, error) {
 	return int(n), nil
 }
 
-func newRangingBed(t *testing.T, size int64, disk bool) (*bed, *ranging) {
+func newRangingBed(t *testing.T, size int64, disk bool) (*bed, *rangeOrigin) {
 	b := newBed(t, route.Host{}, disk)
-	o := &ranging{size: size, etag: `"v1"`}
+	o := &rangeOrigin{size: size, etag: `"v1"`}
 	b.origin.answers[""] = o.answer
 	return b, o
 }
@@ -141,7 +141,7 @@ func TestSeekCostsSlices(t *testing.T) {
 	})
 }
 
-// A small object asked for by range is stored whole and answers everything.
+// A range request stores a small object whole.
 func TestRangeOfSmallObjectStoresTheWhole(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b, o := newRangingBed(t, 1000, disk)
@@ -171,7 +171,7 @@ func TestPartsAreCompleted(t *testing.T) {
 		if got := w.sent.Get("Cache-Status"); got != "edge; fwd=partial; ttl=60; stored" {
 			t.Error(got)
 		}
-		if asked := len(o.ranges) - before; asked != 4 {
+		if queued := len(o.ranges) - before; queued != 4 {
 			t.Error("asked for", o.ranges[before:])
 		}
 		if w = b.do(context.Background(), b.request("GET", "/video")); w.sent.Get("Cache-Status") != "edge; hit; ttl=60" || w.body.Len() != int(size) {
@@ -235,7 +235,7 @@ func TestChangedValidatorStartsOver(t *testing.T) {
 		o.mu.Lock()
 		o.etag, o.seed = `"v2"`, 0x55
 		o.mu.Unlock()
-		// Still fresh: what is stored answers.
+		// Still fresh, so it is a hit.
 		if w := b.getRange("bytes=0-10"); w.sent.Get("Etag") != `"v1"` {
 			t.Error(w.sent)
 		}
@@ -269,7 +269,7 @@ func TestChangedValidatorMidWayAborts(t *testing.T) {
 			}
 		}
 		b.serve(context.Background(), w, b.request("GET", "/video"))
-		old := ranging{}
+		old := rangeOrigin{}
 		if !w.aborted || !bytes.Equal(w.body.Bytes(), old.bytes(0, int64(w.body.Len()))) {
 			t.Error("aborted", w.aborted, "after", w.body.Len())
 		}
@@ -381,7 +381,7 @@ func TestRandomRangesNeverMix(t *testing.T) {
 				if v == 1 { // the first, before any change
 					v = 0
 				}
-				old := ranging{seed: v}
+				old := rangeOrigin{seed: v}
 				if w.status == 200 { // a range may be ignored (RFC 9110 14.2)
 					off, n = 0, size
 				} else if w.status != 206 {
@@ -395,9 +395,9 @@ func TestRandomRangesNeverMix(t *testing.T) {
 	})
 }
 
-// A suffix of what is not stored costs the first slice, which says how much there
-// is, and those that it is in; several ranges, the slices that they are in.
-func TestSuffixAndSeveralOfACold(t *testing.T) {
+// A suffix miss fetches the first slice, for the size, and the slices it covers. Several ranges fetch only
+// theirs.
+func TestSuffixAndMultipleRangesOnMiss(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b, o := newRangingBed(t, 10<<20, disk)
 		w := b.getRange("bytes=-100")
@@ -418,12 +418,12 @@ func TestSuffixAndSeveralOfACold(t *testing.T) {
 	})
 }
 
-// RFC 9111 5.2.1.7, 5.2.1.5: with only-if-cached and with no-store, stored slices
-// answer where they are all that is wanted, and nothing is fetched to be stored.
-func TestStoredSlicesAnswerAlone(t *testing.T) {
+// With only-if-cached or no-store, stored slices are served if they suffice, and none are fetched (RFC
+// 9111 5.2.1.7, 5.2.1.5).
+func TestStoredSlicesServeWithoutFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{Policy: route.Policy{Cache: route.Cache{RequestDirectives: new(true)}}}, false)
-		o := &ranging{size: 10 << 20, etag: `"v1"`}
+		o := &rangeOrigin{size: 10 << 20, etag: `"v1"`}
 		b.origin.answers[""] = o.answer
 		b.getRange("bytes=2000000-3999999")
 		b.getRange("bytes=0-9")
@@ -457,12 +457,11 @@ func TestStoredSlicesAnswerAlone(t *testing.T) {
 	})
 }
 
-// Parts are neither coded nor decoded here: a client that does not take the coding
-// that a body in slices is stored in gets what the origin has for it.
+// Slices are never recoded: a client that does not accept their coding is passed through.
 func TestSlicesInACoding(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b, o := newRangingBed(t, 3<<20, disk)
-		plain := &ranging{size: 9 << 20, etag: `"plain"`, seed: 7}
+		plain := &rangeOrigin{size: 9 << 20, etag: `"plain"`, seed: 7}
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
 			if !strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 				return plain.answer(r)

@@ -3,11 +3,11 @@ package cache
 // Stories: one file in testdata/stories for each rule or bug, run against the
 // real handler and store in a synctest bubble, so that an hour costs nothing.
 //
-// The archive's comment is the script, its files are the origin's answers
+// The archive's comment is the script, its files are the origin's responses
 // (status line, fields, blank line, body) and, as route.yaml, the route's rules.
 // Script lines:
 //
-//	origin NAME [PATH]      answers (for PATH, or for all) come from file NAME; "down": no answer
+//	origin NAME [PATH]      answers (for PATH, or for all) come from file NAME; "down": no response
 //	METHOD TARGET           a request (get, head, post, put, delete, options, purge);
 //	                        indented lines below are its fields
 //	rules FILE              the route's rules are those of a file from here on, as after a reload
@@ -75,8 +75,7 @@ func TestStories(t *testing.T) {
 	}
 }
 
-// sectionOf returns what a story's first line says that it is about, for its name:
-// ":RFC9111-4.2.3,5.1"; nothing where the rule is our own.
+// sectionOf returns the RFC sections in a story's first line, such as ":RFC9111-4.2.3,5.1", or "".
 func sectionOf(story []byte) string {
 	first, _, _ := strings.Cut(string(story), "\n")
 	found := regexp.MustCompile(`RFC (\d+)((?: [\d.]*\d)(?:, [\d.]*\d)*)?`).FindStringSubmatch(first)
@@ -98,8 +97,8 @@ type bed struct {
 	authority string
 	close     func()
 	log       purgeLog
-	rules     route.KeyRules // in force
-	// wrap makes what stands between the cache and its store.
+	rules     route.KeyRules // active
+	// wrap decorates the store.
 	wrap []func(Store) Store
 }
 
@@ -115,7 +114,7 @@ func newBed(t *testing.T, host route.Host, disk bool, wrap ...func(Store) Store)
 // newBedOn is newBed with this disk tier, none where its path is empty.
 func newBedOn(t *testing.T, host route.Host, disk store.DiskConfig, wrap ...func(Store) Store) *bed {
 	t.Helper()
-	b := &bed{dir: disk.Path, t: t, wrap: wrap, origin: &scriptedOrigin{answers: map[string]answerFunc{}}}
+	b := &bed{dir: disk.Path, t: t, wrap: wrap, origin: &scriptedOrigin{answers: map[string]originFunc{}}}
 	if err := b.apply(host); err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +123,7 @@ func newBedOn(t *testing.T, host route.Host, disk store.DiskConfig, wrap ...func
 	return b
 }
 
-// apply puts rules in force, as a reload does.
+// apply activates rules, as a reload does.
 func (b *bed) apply(host route.Host) error {
 	host.Names, host.Origin = []string{"*"}, "o"
 	hosts := []route.Host{host}
@@ -186,12 +185,12 @@ func (b *bed) open(disk store.DiskConfig) {
 	}
 }
 
-type answerFunc func(*http.Request) (*http.Response, error)
+type originFunc func(*http.Request) (*http.Response, error)
 
-// scriptedOrigin answers from a script and remembers what it was asked.
+// scriptedOrigin responds from a script and records its requests.
 type scriptedOrigin struct {
 	mu       sync.Mutex
-	answers  map[string]answerFunc // by path; "" for all
+	answers  map[string]originFunc // by path; "" for all
 	requests int
 	last     *http.Request
 	bodies   bodies
@@ -219,9 +218,9 @@ func (o *scriptedOrigin) answer(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// scripted parses an origin's answer. {date} is the time of the answer, {date-1h}
-// an hour before. X-Delay: 1s delays it, X-Cut breaks its body off.
-func scripted(data []byte) answerFunc {
+// scripted parses an origin response. {date} is the current time, {date-1h} an hour earlier. X-Delay: 1s
+// delays it, and X-Cut truncates its body.
+func scripted(data []byte) originFunc {
 	return func(r *http.Request) (*http.Response, error) {
 		text := string(data)
 		for {

@@ -1,7 +1,6 @@
 package cache
 
-// unsafe_methods.go forgets what an unsafe request that succeeded has changed
-// (RFC 9111 4.4, RFC 9875 3).
+// unsafe_methods.go invalidates what a successful unsafe request has changed (RFC 9111 4.4, RFC 9875 3).
 
 import (
 	"net/http"
@@ -15,22 +14,22 @@ import (
 	"edgecdn/message"
 )
 
-// invalidGroupsMax is how many groups an answer to an unsafe request may name, as many
-// as one request of the API; what it names beyond stays.
+// invalidGroupsMax limits the groups that one response invalidates, as in the purge API. The rest are
+// ignored.
 const invalidGroupsMax = 256
 
-// invalidateAfter forgets the target of r, what Location and Content-Location name on
-// the same origin, and the groups of Cache-Group-Invalidation; fields are those of
-// the answer. It may stay itself, as own, whose fetch it was (RFC 9110 9.3.3).
+// invalidateAfter invalidates r's target, a same-origin Location and Content-Location, and the groups in
+// Cache-Group-Invalidation. fields are the response's. own, if not nil, stores that response and is exempt
+// (RFC 9110 9.3.3).
 func (c *Cache) invalidateAfter(r *message.Request, fields []message.Field, own *fill) {
 	var kept *store.Meta
 	since := uint64(0)
 	if own != nil {
-		meta := own.named
+		meta := own.purgeNames
 		meta.Groups = c.purges.Labels(own.request, fields)
 		kept, since = &meta, own.order
 	}
-	keys, hashes := c.changed(r, fields, own)
+	keys, hashes := c.collectInvalidations(r, fields, own)
 	if len(hashes) == 0 {
 		return
 	}
@@ -47,9 +46,9 @@ func (c *Cache) invalidateAfter(r *message.Request, fields []message.Field, own 
 	}
 }
 
-// changed returns the primary keys and the hashes of what an answer to r says has
-// changed, as far as something is stored or fetched for it.
-func (c *Cache) changed(r *message.Request, fields []message.Field, own *fill) (keys []string, hashes []uint64) {
+// collectInvalidations notifies peers, and returns the primary keys and hashes to invalidate. It skips targets that are
+// neither stored nor in flight.
+func (c *Cache) collectInvalidations(r *message.Request, fields []message.Field, own *fill) (keys []string, hashes []uint64) {
 	targets := []*message.Request{r}
 	if isGraphQL(r) {
 		targets = nil // the endpoint's URL stands for all stored queries
@@ -65,10 +64,10 @@ func (c *Cache) changed(r *message.Request, fields []message.Field, own *fill) (
 		c.stats.InvalidGroupsCut.Add(1)
 		groups = groups[:invalidGroupsMax]
 	}
-	c.tellPeers(r, targets, groups)
+	c.invalidatePeers(r, targets, groups)
 	for _, target := range targets {
 		key := string(cachekey.Append(nil, target))
-		if hash := c.purges.URLHash(string(cachekey.AppendURL(nil, target))); !slices.Contains(hashes, hash) && c.known(target, key, hash, own) {
+		if hash := c.purges.URLHash(string(cachekey.AppendURL(nil, target))); !slices.Contains(hashes, hash) && c.mayHave(target, key, hash, own) {
 			keys, hashes = append(keys, key), append(hashes, hash)
 		}
 	}
@@ -78,10 +77,9 @@ func (c *Cache) changed(r *message.Request, fields []message.Field, own *fill) (
 	return keys, hashes
 }
 
-// known says whether there may be something to forget for a target: what is stored
-// or, but for own, on its way. Where fields and cookies of requests are part of the
-// key nobody can tell.
-func (c *Cache) known(r *message.Request, key string, url uint64, own *fill) bool {
+// mayHave reports whether a target may be stored or, apart from own, in flight. If a URL can have several
+// keys, it must assume so.
+func (c *Cache) mayHave(r *message.Request, key string, url uint64, own *fill) bool {
 	return cachekey.Possible(r) && (cachekey.SplitsURL(r.Route) || c.storedOrFetched(key, url, own))
 }
 
@@ -91,15 +89,14 @@ func (c *Cache) storedOrFetched(key string, url uint64, own *fill) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	flying := c.flights.urls[url]
-	if own != nil && own.named.URL == url {
-		flying--
+	inFlight := c.flights.urls[url]
+	if own != nil && own.purgeNames.URL == url {
+		inFlight--
 	}
-	return flying > 0
+	return inFlight > 0
 }
 
-// sameOrigin returns a GET for what a reference names, nil where it leads to
-// another origin or nowhere.
+// sameOrigin resolves a URL reference to a GET, or returns nil if it is invalid or cross-origin.
 func (c *Cache) sameOrigin(r *message.Request, reference string) *message.Request {
 	if reference == "" {
 		return nil
@@ -122,7 +119,7 @@ func (c *Cache) sameOrigin(r *message.Request, reference string) *message.Reques
 	return other
 }
 
-// withoutDefaultPort returns the host as Request.Host has it.
+// withoutDefaultPort returns u's host in the form of Request.Host.
 func withoutDefaultPort(u *url.URL) string {
 	if port := u.Port(); u.Scheme == "https" && port == "443" || u.Scheme == "http" && port == "80" || port == "" {
 		return strings.TrimSuffix(u.Host, ":"+port)
@@ -130,10 +127,10 @@ func withoutDefaultPort(u *url.URL) string {
 	return u.Host
 }
 
-// removeTarget removes what is stored under a primary key: what was invalidated must
-// not come back with a restart, which knows nothing of it.
+// removeTarget deletes the object under a primary key. Invalidations are not logged, so it would otherwise
+// return after a restart.
 func (c *Cache) removeTarget(key string) {
-	lock := c.target(key)
+	lock := c.targetLock(key)
 	lock.Lock()
 	defer lock.Unlock()
 	if err := c.store.Remove(c.store.Hasher().Key(key)); err != nil {

@@ -18,7 +18,7 @@ import (
 )
 
 // contentOrigin serves body with net/http's own ranges and conditions.
-func contentOrigin(body []byte, cacheControl string) answerFunc {
+func contentOrigin(body []byte, cacheControl string) originFunc {
 	return func(r *http.Request) (*http.Response, error) {
 		w := httptest.NewRecorder()
 		w.Header().Set("Cache-Control", cacheControl)
@@ -59,7 +59,7 @@ func TestPrivateRangeIsRequestedOnce(t *testing.T) {
 
 // together sends n requests at once to an origin that takes a second, and returns the statuses
 // that the origin sent.
-func (b *bed) together(n int, origin answerFunc, want string) (statuses map[int]int) {
+func (b *bed) together(n int, origin originFunc, want string) (statuses map[int]int) {
 	var mu sync.Mutex
 	statuses = map[int]int{}
 	b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {

@@ -1,6 +1,6 @@
 package cache
 
-// variants.go stores the variants of a target and counts them: vary.go says which they are.
+// variants.go stores Vary markers and counts their variants; see policy/vary.go.
 
 import (
 	"errors"
@@ -11,16 +11,16 @@ import (
 	"edgecdn/message"
 )
 
-// chooseKey returns the key to store p under. Where it varies, the target's
-// marker is written first and the fill can be joined by its variant.
+// chooseKey returns the key to store p under. If p has Vary, it writes the marker and registers the fill
+// under the variant's key.
 func (f *fill) chooseKey(p *policy.Response) string {
-	names, _ := policy.VaryNames(p.Fields()) // "*" was turned away
+	names, _ := policy.VaryNames(p.Fields()) // Storable has rejected "*"
 	marker := f.found.marker
 	if len(names) == 0 && marker == nil {
 		return f.found.key
 	}
 	if len(names) == 0 {
-		return f.found.primary // replaces the marker: any request is answered
+		return f.found.primary // p suits every request, so it replaces the marker
 	}
 	if f.found.resp == nil || !marker.Covers(names) {
 		f.countVariant(names)
@@ -30,22 +30,21 @@ func (f *fill) chooseKey(p *policy.Response) string {
 	return f.variant
 }
 
-// setVariant lets others join by the key that marker gives the response.
+// setVariant registers the fill under its variant's key.
 func (f *fill) setVariant(marker *policy.Response) {
-	f.variant, f.varies = string(appendVariant([]byte(f.found.primary), f.request, marker)), marker
+	f.variant, f.marker = string(appendVariant([]byte(f.found.primary), f.request, marker)), marker
 	f.cache.register(f, f.variant)
 }
 
-// countVariant notes in the target's marker that there is one more variant, by names. Where
-// there is no such marker, or it has too many, the target starts afresh with a new one:
-// those that are wanted come back, the rest is gone.
+// countVariant adds a variant to the target's marker. If the marker is full or does not cover names, a new
+// one replaces it, which drops the existing variants.
 func (f *fill) countVariant(names []string) {
 	c := f.cache
-	lock := c.target(f.found.primary)
+	lock := c.targetLock(f.found.primary)
 	lock.Lock()
 	defer lock.Unlock()
-	var marker *policy.Response // the one in force: others may have counted since f began
-	if current, _ := c.openLive(f.found.primary); current != nil {
+	var marker *policy.Response // reread: it may have changed since f began
+	if current, _ := c.openUnpurged(f.found.primary); current != nil {
 		if marker = current.Value().(*policy.Response); marker.VaryBy() == nil {
 			marker = nil
 		}
@@ -61,42 +60,33 @@ func (f *fill) countVariant(names []string) {
 	default:
 		marker = policy.MergeMarker(marker, names)
 	}
-	f.setVariant(marker) // before anybody can know of it
+	f.setVariant(marker) // before requests can find the marker
 	meta := f.markerMeta(marker)
 	if f.outdated(&meta) {
-		return // what is stored under it stays out of reach
+		return // the variant stays unreachable
 	}
 	if err := c.storeMarker(c.store.Hasher().Key(f.found.primary), meta, known); err != nil {
 		c.stats.StoreErrors.Add(1)
 	}
 }
 
-// storeMarker stores a marker; known: in the place of one with the same salt.
+// storeMarker stores a marker. known means that it updates one with the same salt.
 func (c *Cache) storeMarker(key store.Key, meta store.Meta, known bool) error {
 	if known {
 		if err := c.store.Freshen(key, meta); !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
 	}
-	writer, err := c.store.Create(key, meta)
-	if err != nil {
-		return err
-	}
-	defer writer.Abort()
-	stored, err := writer.Commit(meta)
-	if err == nil {
-		stored.Close()
-	}
-	return err
+	return c.storeEmpty(key, meta)
 }
 
-// endless is the KeepUntil of what others lead to and outlives none of them.
-const endless = 1 << 62
+// neverExpires is the KeepUntil of markers, slices and compressed copies, which have no TTL of their own.
+const neverExpires = 1 << 62
 
-// markerMeta is the meta of a marker: it does not age.
+// markerMeta returns metadata that never expires.
 func (f *fill) markerMeta(marker *policy.Response) store.Meta {
 	meta := f.meta(marker, 0)
-	meta.FreshUntil, meta.KeepUntil = endless, endless
+	meta.FreshUntil, meta.KeepUntil = neverExpires, neverExpires
 	return meta
 }
 

@@ -10,8 +10,7 @@ import (
 	"edgecdn/internal/buffers"
 )
 
-// However many bodies the store does not take, little is held of all together, and each
-// reaches its reader whole.
+// Fills in overflow use limited memory in total, and deliver complete bodies.
 func TestTailsAreBounded(t *testing.T) {
 	const fills, size = 400, 32 * buffers.Size
 	synctest.Test(t, func(t *testing.T) {
@@ -57,7 +56,7 @@ func TestTailsAreBounded(t *testing.T) {
 				}
 				r.fill.mu.Lock()
 				defer r.fill.mu.Unlock()
-				r.fill.letGo()
+				r.fill.releaseBody()
 			})
 		}
 		done.Wait()

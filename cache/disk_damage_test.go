@@ -20,18 +20,17 @@ import (
 	"edgecdn/route"
 )
 
-// Damage on disk breaks at most the answer in which it is found; the next one is
-// fetched again, and never a wrong byte is sent.
+// Disk corruption aborts at most one response and never sends a wrong byte. The next request refetches.
 func TestLostPartIsFetchedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, true)
 		body := pattern(20<<20, 3)
-		answer := func() answerFunc {
-			return answering(200, bytes.NewReader(body), int64(len(body)), "Cache-Control", "max-age=600", "Etag", `W/"1"`)
+		answer := func() originFunc {
+			return originResponse(200, bytes.NewReader(body), int64(len(body)), "Cache-Control", "max-age=600", "Etag", `W/"1"`)
 		}
 		b.origin.answers[""] = answer()
 		b.do(context.Background(), b.request("GET", "/a"))
-		time.Sleep(5 * time.Second) // it is written out behind the answer
+		time.Sleep(5 * time.Second) // the disk write is asynchronous
 		synctest.Wait()
 		damaged := 0
 		files, _ := filepath.Glob(filepath.Join(b.dir, "*.seg"))
@@ -62,12 +61,12 @@ func TestLostPartIsFetchedAgain(t *testing.T) {
 		if !w.aborted || !bytes.HasPrefix(body, w.body.Bytes()) {
 			t.Error("aborted", w.aborted, "after", w.body.Len())
 		}
-		// What is whole is still there ...
+		// Intact parts are still served ...
 		w = b.do(context.Background(), b.request("GET", "/a", message.Field{"range", "bytes=100-199"}))
 		if w.sent.Get("Cache-Status") != "edge; hit; ttl=595" || !bytes.Equal(w.body.Bytes(), body[100:200]) {
 			t.Error(w.sent)
 		}
-		// ... and what is not is fetched before anything is sent.
+		// ... and damaged ones are fetched before anything is sent.
 		w = b.do(context.Background(), b.request("GET", "/a"))
 		if w.aborted || !bytes.Equal(w.body.Bytes(), body) || w.sent.Get("Cache-Status") != "edge; fwd=uri-miss; ttl=600; stored" {
 			t.Error(w.sent, w.aborted, w.body.Len())
@@ -82,8 +81,7 @@ func TestLostPartIsFetchedAgain(t *testing.T) {
 	})
 }
 
-// Of a body in slices only those are fetched again that the disk has lost, also
-// when that shows in the middle of an answer: it is right to its end.
+// Only lost slices are refetched, even in the middle of a response, which stays correct.
 func TestLostSliceIsFetchedAlone(t *testing.T) {
 	const parts = 24
 	for name, damage := range map[string]func(t *testing.T, path string, at int64){
@@ -108,9 +106,9 @@ func TestLostSliceIsFetchedAlone(t *testing.T) {
 					return w
 				}
 				whole()
-				time.Sleep(5 * time.Second) // it is written out behind the answer
+				time.Sleep(5 * time.Second) // the disk write is asynchronous
 				synctest.Wait()
-				// Most of it leaves memory, which then has room again: what is fetched stays.
+				// Evict most of it from memory, so that refetched slices stay there.
 				for _, bytes := range []unit.Bytes{8 << 20, 64 << 20} {
 					memory := store.Config{Memory: store.MemoryConfig{Bytes: bytes}, Disk: []store.DiskConfig{{Path: b.dir, Bytes: 64 << 20}}}
 					if err := b.cache.store.(*store.Tiered).Apply(memory); err != nil {
@@ -121,12 +119,12 @@ func TestLostSliceIsFetchedAlone(t *testing.T) {
 				damage(t, path, at)
 				before := len(o.ranges)
 				whole()
-				asked := o.ranges[before:]
-				if !slices.Contains(asked, fmt.Sprintf("bytes=%d-%d", bad<<20, (bad+1)<<20-1)) {
-					t.Error("slice", bad, "is lost; asked for", asked)
+				queued := o.ranges[before:]
+				if !slices.Contains(queued, fmt.Sprintf("bytes=%d-%d", bad<<20, (bad+1)<<20-1)) {
+					t.Error("slice", bad, "is lost; asked for", queued)
 				}
-				if most := map[bool]int{true: 4, false: 1}[name == "cut off"]; len(asked) > most { // four are in the file
-					t.Error("slice", bad, "is lost; asked for", asked)
+				if most := map[bool]int{true: 4, false: 1}[name == "cut off"]; len(queued) > most { // four are in the file
+					t.Error("slice", bad, "is lost; asked for", queued)
 				}
 				before = len(o.ranges)
 				if whole(); len(o.ranges) != before {

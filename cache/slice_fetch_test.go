@@ -27,13 +27,13 @@ func TestDownloadIsOneRequest(t *testing.T) {
 		if w.aborted || !bytes.Equal(w.body.Bytes(), o.bytes(0, size)) || len(o.ranges) != 1 {
 			t.Error(w.body.Len(), w.aborted, o.ranges)
 		}
-		// Neither is one that goes on in the middle many.
+		// A resumed download takes few requests too.
 		o.ranges = nil
 		if w := b.do(context.Background(), b.request("GET", "/resumed", message.Field{"range", "bytes=7000000-"})); w.status != 206 ||
 			!bytes.Equal(w.body.Bytes(), o.bytes(7e6, size-7e6)) || len(o.ranges) > onwardAfter+3 { // one more if the first slice is stored before it is read
 			t.Error(w.status, w.body.Len(), o.ranges)
 		}
-		// Who leaves early does not keep the origin waiting.
+		// A client that leaves early releases the origin's response.
 		ctx, cancel := context.WithCancel(context.Background())
 		w = &recorder{header: http.Header{}, gone: ctx}
 		w.slow = func() {
@@ -49,22 +49,22 @@ func TestDownloadIsOneRequest(t *testing.T) {
 	})
 }
 
-// What begins in the middle comes whole from origins that are careful.
-func TestCarefulOriginsAreAskedAgain(t *testing.T) {
+// A resumed download completes even if the origin restricts range requests.
+func TestRangeRequestsAreRetried(t *testing.T) {
 	const size = 6 << 20
-	for name, careful := range map[string]func(o *ranging, n int, r *http.Request) *http.Response{
-		"busy": func(_ *ranging, n int, r *http.Request) *http.Response {
+	for name, careful := range map[string]func(o *rangeOrigin, n int, r *http.Request) *http.Response{
+		"busy": func(_ *rangeOrigin, n int, r *http.Request) *http.Response {
 			if n%3 != 1 {
 				return nil
 			}
-			resp, _ := answering([]int{429, 503}[n%2], http.NoBody, 0, "Retry-After", "2")(r)
+			resp, _ := originResponse([]int{429, 503}[n%2], http.NoBody, 0, "Retry-After", "2")(r)
 			return resp
 		},
-		"replicas": func(o *ranging, n int, _ *http.Request) *http.Response {
+		"replicas": func(o *rangeOrigin, n int, _ *http.Request) *http.Response {
 			o.etag = []string{`"v1"`, `"v2"`}[n%2]
 			return nil
 		},
-		"short": func(_ *ranging, _ int, r *http.Request) *http.Response {
+		"short": func(_ *rangeOrigin, _ int, r *http.Request) *http.Response {
 			first, last, _ := strings.Cut(strings.TrimPrefix(r.Header.Get("Range"), "bytes="), "-")
 			from, _ := strconv.Atoi(first)
 			if to, _ := strconv.Atoi(last); to-from > 300_000 {
@@ -72,7 +72,7 @@ func TestCarefulOriginsAreAskedAgain(t *testing.T) {
 			}
 			return nil
 		},
-		"whole": func(o *ranging, n int, _ *http.Request) *http.Response {
+		"whole": func(o *rangeOrigin, n int, _ *http.Request) *http.Response {
 			o.noRanges = n > 0
 			return nil
 		},
@@ -100,7 +100,7 @@ func TestCarefulOriginsAreAskedAgain(t *testing.T) {
 	}
 }
 
-// An origin that sends a few bytes for each range is not asked without end.
+// Requests are limited if the origin sends only a few bytes of each range.
 func TestTinyPartsAreBounded(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b, o := newRangingBed(t, 6<<20, disk)
@@ -121,7 +121,7 @@ func TestTinyPartsAreBounded(t *testing.T) {
 
 // liveStream sends a kilobyte every tenth of a second, without end.
 func liveStream(*http.Request) (*http.Response, error) {
-	return answering(200, readerFunc(func(p []byte) (int, error) {
+	return originResponse(200, readerFunc(func(p []byte) (int, error) {
 		time.Sleep(100 * time.Millisecond)
 		return min(len(p), 1<<10), nil
 	}), -1, "Cache-Control", "max-age=5")(nil)
@@ -148,7 +148,7 @@ func TestMaxBytesBoundsChunks(t *testing.T) {
 		b := newBed(t, host, disk)
 		body := pattern(3e6, 1)
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
-			return answering(200, bytes.NewReader(body), -1, "Cache-Control", "max-age=60")(r)
+			return originResponse(200, bytes.NewReader(body), -1, "Cache-Control", "max-age=60")(r)
 		}
 		for _, want := range []string{"edge; fwd=uri-miss; ttl=60", "edge; fwd=uri-miss; detail=hit-for-miss"} {
 			w := b.do(context.Background(), b.request("GET", "/a"))
@@ -159,12 +159,12 @@ func TestMaxBytesBoundsChunks(t *testing.T) {
 	})
 }
 
-// However many variants are fetched at the same time, no more than the bound are kept.
-func TestVariantsAreBoundedAtOnce(t *testing.T) {
+// The variant limit holds under concurrent fetches.
+func TestVariantLimitUnderConcurrency(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Duration(len(r.Header.Get("X-V"))) * time.Millisecond)
-			return answering(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Vary", "X-V")(r)
+			return originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Vary", "X-V")(r)
 		}
 		const all = 5*policy.VariantsMax + 7
 		ask := func(i int) *recorder {

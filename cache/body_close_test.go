@@ -35,9 +35,8 @@ func (b *watchedBody) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// TestPartOfWhatIsNotStored: a range of something that may not be stored, from an
-// origin that answers with the whole, or with an error, holds no connection.
-func TestPartOfWhatIsNotStored(t *testing.T) {
+// A range request that gets an unstorable 200 or an error leaks no connection.
+func TestUnstoredRangeClosesItsBody(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b, o := newRangingBed(t, 900<<10, disk)
 		o.noRanges = true

@@ -1,7 +1,6 @@
 package cache
 
-// The world of the property test: an origin that answers as it likes, but
-// remembers what it said of each answer. It runs in a synctest bubble only.
+// The property test's origin sends random responses and records them. It runs in a synctest bubble only.
 
 import (
 	"bytes"
@@ -22,7 +21,7 @@ import (
 
 const worldTargets = 6
 
-// rule is what an answer says of its caching, and what that means.
+// rule is a response's caching headers and their meaning.
 type rule struct {
 	control    string
 	setCookie  bool
@@ -50,11 +49,11 @@ var worldRules = []rule{
 	{control: "public, max-age=60", setCookie: true, secret: true},
 }
 
-// said is an answer of the origin.
-type said struct {
+// sentResponse is an origin response.
+type sentResponse struct {
 	rule
-	request int // whose it was an answer to
-	begun   int // event at which it was asked for
+	request int // the requesting client
+	begun   int // event number of the request
 	at      time.Time
 	shared  bool // may be sent to others
 	version int  // of the target
@@ -70,12 +69,12 @@ type world struct {
 	changes  []change
 	failing  bool
 	event    int
-	said     []said
+	said     []sentResponse
 	asked    map[int]int // answers by request
 	failed   [worldTargets]time.Time
 }
 
-// tick numbers what happens.
+// tick returns the next event number.
 func (o *world) tick() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -93,7 +92,7 @@ func worldSize(target int) int64 {
 	return int64(200 + 777*target)
 }
 
-// representation returns the entity-tag and body of a target.
+// representation returns the ETag and body of a target.
 func representation(target int, lang string, version int) (string, []byte) {
 	if !varies(target) {
 		lang = ""
@@ -102,7 +101,7 @@ func representation(target int, lang string, version int) (string, []byte) {
 	return `"` + name + `"`, bodyOf(name, worldSize(target))
 }
 
-// bodyOf returns bytes that nothing else has: whatever is mixed in shows.
+// bodyOf returns unique bytes, so that mixed bodies are detected.
 func bodyOf(name string, size int64) []byte {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(name))
@@ -119,7 +118,7 @@ func bodyOf(name string, size int64) []byte {
 	return body
 }
 
-// answer is the origin's.
+// answer is the origin.
 func (o *world) answer(r *http.Request) (*http.Response, error) {
 	path, _ := message.SplitTarget(r.RequestURI)
 	target, _ := strconv.Atoi(strings.TrimPrefix(path, "/"))
@@ -178,18 +177,18 @@ func (o *world) answer(r *http.Request) (*http.Response, error) {
 	return o.streamed(rng, reply(200, h, body, r)), nil
 }
 
-// header says how an answer may be cached and remembers it.
+// header chooses and records a response's caching headers.
 func (o *world) header(rng *rand.Rand, r *http.Request, request, begun int) http.Header {
 	given := worldRules[rng.IntN(len(worldRules))]
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	serial := len(o.said)
 	if r.Method == http.MethodHead {
-		begun = o.event // it confirms what is stored now, whenever it was asked for
+		begun = o.event // it confirms the currently stored response, however old
 	}
 	shared := !given.secret && (given.authorized || r.Header.Get("Authorization") == "") &&
 		!strings.Contains(r.Header.Get("Cache-Control"), "no-store")
-	o.said = append(o.said, said{rule: given, request: request, begun: begun, at: time.Now(), shared: shared})
+	o.said = append(o.said, sentResponse{rule: given, request: request, begun: begun, at: time.Now(), shared: shared})
 	h := http.Header{"Cache-Control": {given.control}, "X-Serial": {strconv.Itoa(serial)}, "Date": {message.FormatDate(time.Now())}}
 	if given.setCookie {
 		h.Set("Set-Cookie", fmt.Sprint("id=", request))
@@ -197,7 +196,7 @@ func (o *world) header(rng *rand.Rand, r *http.Request, request, begun int) http
 	return h
 }
 
-// streamed lets a body come in pieces, and now and then break off.
+// streamed delivers a body in chunks and sometimes truncates it.
 func (o *world) streamed(rng *rand.Rand, resp *http.Response) *http.Response {
 	cut := rng.IntN(20) == 0
 	resp.Body = io.NopCloser(&slowBody{rest: resp.Body, cut: cut, left: 1 + rng.IntN(len("pieces")), pause: time.Duration(rng.IntN(500)) * time.Millisecond})
@@ -208,7 +207,7 @@ type slowBody struct {
 	rest  io.Reader
 	pause time.Duration
 	cut   bool
-	left  int // pieces until it breaks off
+	left  int // chunks until truncation
 }
 
 func (b *slowBody) Read(p []byte) (int, error) {

@@ -15,12 +15,11 @@ import (
 	"edgecdn/message"
 )
 
-// Other requests for what a GET is fetching wait for its header and answer from it:
-// HEAD and conditions that hold at once, a range as soon as its bytes are there.
-func TestOthersWhileAGetFills(t *testing.T) {
+// Followers are served from a fill: HEAD and 304 when the header arrives, a range when its bytes do.
+func TestFollowersWithHeadConditionsAndRanges(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = answering(200, body, 8, "Cache-Control", "max-age=60", "ETag", `"1"`)
+		b.origin.answers[""] = originResponse(200, body, 8, "Cache-Control", "max-age=60", "ETag", `"1"`)
 		var wg sync.WaitGroup
 		wg.Go(func() { b.do(context.Background(), b.request("GET", "/a")) })
 		_, _ = in.Write([]byte("half"))
@@ -44,8 +43,7 @@ func TestOthersWhileAGetFills(t *testing.T) {
 	})
 }
 
-// Who waits with Authorization for a fetch begun without gets nothing of it, unless
-// it allows sharing (RFC 9111 3.5).
+// A follower with Authorization gets the response only if it allows sharing (RFC 9111 3.5).
 func TestCollapseWithAuthorization(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		control := "max-age=60"
@@ -55,7 +53,7 @@ func TestCollapseWithAuthorization(t *testing.T) {
 			if r.Header.Get("Authorization") != "" {
 				who = "for one"
 			}
-			return answering(200, bytes.NewReader([]byte(who)), 7, "Cache-Control", control, "ETag", `"`+who+`"`)(r)
+			return originResponse(200, bytes.NewReader([]byte(who)), 7, "Cache-Control", control, "ETag", `"`+who+`"`)(r)
 		}
 		for _, want := range []string{"for one", "for all"} {
 			b.do(context.Background(), b.request("GET", "/a")) // stored, and stale below
@@ -78,7 +76,7 @@ func TestCollapseWithAuthorization(t *testing.T) {
 	})
 }
 
-// A part of a sliced body that is one client's voids the rest, and is not kept.
+// A private slice invalidates the manifest and is not stored.
 func TestPrivateSliceIsNotKept(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b, o := newRangingBed(t, 3<<20, disk)
@@ -102,17 +100,17 @@ func TestPrivateSliceIsNotKept(t *testing.T) {
 	})
 }
 
-// Two POSTs at once: the answer of the one that the other outdates is not kept.
+// Of two concurrent POST responses, the outdated one is not stored.
 func TestPostOutdatedByAnother(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = answering(200, body, 3, "Cache-Control", "max-age=60", "Content-Location", "/a")
+		b.origin.answers[""] = originResponse(200, body, 3, "Cache-Control", "max-age=60", "Content-Location", "/a")
 		post := func() *message.Request { r := b.request("POST", "/a"); r.HasBody = true; return r }
 		var wg sync.WaitGroup
 		wg.Go(func() { b.do(context.Background(), post()) })
 		_, _ = in.Write([]byte("ol"))
 		synctest.Wait()
-		b.origin.answers[""] = answering(204, http.NoBody, 0)
+		b.origin.answers[""] = originResponse(204, http.NoBody, 0)
 		b.do(context.Background(), post())
 		_, _ = in.Write([]byte("d"))
 		_ = in.Close()
@@ -124,21 +122,20 @@ func TestPostOutdatedByAnother(t *testing.T) {
 	})
 }
 
-// However many are sent what is stale meanwhile, it is validated once for each key
-// (RFC 5861 3), and again when that has ended, well or badly.
+// Each key has one background revalidation at a time (RFC 5861 3), whether it succeeds or fails.
 func TestRevalidatedOnceAtATime(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bed) {
-		var status, asked atomic.Int32
+		var status, queued atomic.Int32
 		status.Store(200)
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
-			asked.Add(1)
+			queued.Add(1)
 			time.Sleep(2 * time.Second)
-			return answering(int(status.Load()), bytes.NewReader([]byte("ok")), 2, "Cache-Control", "max-age=9, stale-while-revalidate=600, stale-if-error=600", "ETag", `"1"`)(r)
+			return originResponse(int(status.Load()), bytes.NewReader([]byte("ok")), 2, "Cache-Control", "max-age=9, stale-while-revalidate=600, stale-if-error=600", "ETag", `"1"`)(r)
 		}
 		b.do(context.Background(), b.request("GET", "/a"))
 		b.do(context.Background(), b.request("GET", "/b"))
 		for round, next := range []int32{503, 304, 200} {
-			asked.Store(0)
+			queued.Store(0)
 			status.Store(next)
 			time.Sleep(15 * time.Second)
 			began := time.Now()
@@ -157,7 +154,7 @@ func TestRevalidatedOnceAtATime(t *testing.T) {
 				t.Errorf("round %d: clients waited, %v in all", round, d)
 			}
 			time.Sleep(5 * time.Second)
-			if n := asked.Load(); n != 2 {
+			if n := queued.Load(); n != 2 {
 				t.Errorf("round %d: %d requests for two targets", round, n)
 			}
 		}
