@@ -270,7 +270,7 @@ func TestRemovedResponseIsNotCompressed(t *testing.T) {
 	})
 }
 
-// hookStore calls before the first time that a coded body is created.
+// hookStore calls before the first time that a compressed copy is created.
 type hookStore struct {
 	Store
 	once   *sync.Once

@@ -22,7 +22,7 @@ import (
 
 const postResult = `{"data":{"a":{"__typename":"Post"}}}`
 
-// graphQLBed has an origin that takes a second to answer with result.
+// graphQLBed has an origin that takes a second to respond with result.
 type graphQLBed struct {
 	*bed
 	result string

@@ -106,7 +106,7 @@ func TestPurgeAllocatesNothingInLookup(t *testing.T) {
 	}
 }
 
-// Counts are those of stored responses: each variant, no marker, slice or coded body.
+// Counts are those of stored responses: each variant, no marker, slice or compressed copy.
 func TestPurgeCounts(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b := newBed(t, route.Host{}, disk)

@@ -348,7 +348,7 @@ func TestMultipleRanges(t *testing.T) {
 }
 
 // Random ranges, evictions and changes of the representation: every complete
-// answer is one representation's bytes.
+// response is one representation's bytes.
 func TestRandomRangesNeverMix(t *testing.T) {
 	seed := testSeed(t)
 	bothTiers(t, func(t *testing.T, disk bool) {

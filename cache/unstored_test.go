@@ -57,7 +57,7 @@ func TestPrivateRangeIsRequestedOnce(t *testing.T) {
 	}
 }
 
-// together sends n requests at once to an origin that takes a second, and returns the statuses
+// together sends n concurrent requests to an origin that takes a second, and returns the statuses
 // that the origin sent.
 func (b *bed) together(n int, origin originFunc, want string) (statuses map[int]int) {
 	var mu sync.Mutex
