@@ -87,7 +87,8 @@ func loadCredentials(a *Access) (own ownCredentials, err error) {
 }
 
 // loadCredentials gives the routes and rules of a host their checks. A route inherits from
-// the routes that enclose it, and the outermost from the host.
+// the routes that enclose it, and the outermost from the host. public is not inherited: a route
+// inside a public one starts again from the host's checks.
 func (h *host) loadCredentials(given *Host) (problems error) {
 	var copied []string
 	load := func(at string, a *Access) ownCredentials {
@@ -111,7 +112,11 @@ func (h *host) loadCredentials(given *Host) (problems error) {
 	for _, r := range h.routes() {
 		r.Credentials, r.Copied = ofHost.Credentials, copied
 		for _, i := range nested.chain(r.Pattern) {
-			r.Credentials = ofRoute[i].over(r.Credentials)
+			own := ofRoute[i]
+			if own.public && given.Routes[i].Path != r.Pattern {
+				own.public, r.Credentials = false, ofHost.Credentials
+			}
+			r.Credentials = own.over(r.Credentials)
 		}
 	}
 	return problems

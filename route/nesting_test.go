@@ -30,3 +30,19 @@ func TestInnerRoutesInheritCredentials(t *testing.T) {
 		}
 	}
 }
+
+func TestRouteInsidePublicRouteKeepsTheHostsCredentials(t *testing.T) {
+	host := simpleHost("files", "*")
+	host.Access = withLogin.Access
+	host.Routes = []Path{
+		{"/open/*", public}, {Path: "/open/drafts/*"}, {Path: "/open/drafts/old/*"}, {Path: "/open/a.html"}, {"/open/css/*", public},
+		{"/open/links/*", Policy{Access: Access{Signed: &Signed{Secrets: []string{"k"}}}}},
+	}
+	table := tableWithLayouts(t, host)
+	expectOutcomes(t, "inside public", table, map[string]string{
+		"checked": "/a /open/drafts/a /open/drafts/old/a /open/a.html", "open": "/open/b /open/css/a", "400": "/open/DRAFTS/a /open/a",
+	})
+	if c := apply(t, table, get("/open/links/a")).Credentials; c.Ask == nil || c.Signature == nil {
+		t.Errorf("/open/links/a requires %+v, want the host's check and its own", c)
+	}
+}
