@@ -36,7 +36,7 @@ var allowedImports = map[string][]string{
 	"cache/policy":          {"route", "message", "cache/compress"},
 	"cache/purged":          {"route", "message", "cache/cachekey", "cache/policy", "cache/store"},
 	"message":               {"route"},
-	"proxy":                 {"route", "message", "cache/cachekey", "cache/compress", "cache/policy"},
+	"proxy":                 {"route", "message", "cache/cachekey", "cache/compress", "cache/policy", "internal/discarded"},
 	"internal/buffers":      {},
 	"cache/cachetest":       {},
 	"cache/store":           {},
@@ -53,7 +53,7 @@ var allowedImports = map[string][]string{
 	"e2e/relay":             {},
 	"graphql":               {},
 	"internal/authority":    {},
-	"internal/discarded":    {},
+	"internal/discarded":    {"message", "route", "cache/policy"},
 	"internal/durable":      {},
 	"internal/listen":       {},
 	"internal/proxyproto":   {},
@@ -70,7 +70,7 @@ var allowedImports = map[string][]string{
 	"peer":                  {"cache", "message", "cluster", "route", "internal/h1"},
 	"pool":                  {},
 	"node":                  {"*"},
-	"origin":                {"message", "pool", "route", "internal/h1", "publish"},
+	"origin":                {"message", "pool", "route", "internal/discarded", "internal/h1", "publish"},
 	"preload":               {"cache", "message", "cluster", "route"},
 	"publish":               {"cluster"},
 	"purge":                 {"cache/purged"},
@@ -89,7 +89,7 @@ var allowedImports = map[string][]string{
 }
 
 // leaves may be imported by all; what else is in internal/ may not.
-var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/discarded", "internal/durable", "internal/glob", "internal/listen", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/resend", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
+var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/durable", "internal/glob", "internal/listen", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/resend", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{

@@ -33,17 +33,14 @@ func (up *upstream) try(m message) (resp *http.Response, fields []Field, err err
 	query := m.target[len(path):]
 	// Without an entry for the path itself, all candidates have passed the access checks.
 	literal := target.IsLiteral(m.Context()) && slices.Contains(up.cfg.Try, route.PathPlaceholder)
-	var earlier discarded.Headers
+	earlier := discarded.For(m.Context())
 	for _, pattern := range up.cfg.Try {
 		before, after, derived := strings.Cut(pattern, route.PathPlaceholder)
 		if literal && derived && pattern != route.PathPlaceholder {
 			continue
 		}
 		if resp != nil {
-			earlier.Add(fields)
-			if slices.ContainsFunc(fields, func(f Field) bool { return f.Name == "set-cookie" }) {
-				earlier.Add([]Field{{Name: "cache-control", Value: "private"}})
-			}
+			earlier.Add(resp.StatusCode, fields)
 			_, _ = io.CopyN(io.Discard, resp.Body, errorBytesMax) // a failure only costs the connection
 			_ = resp.Body.Close()
 		}

@@ -58,14 +58,14 @@ func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field,
 		return p.forwardOnce(q)
 	}
 	q.withoutScratch()
-	var skipped discarded.Headers
+	skipped := discarded.For(q.request.Context())
 	for {
 		resp, fields, err := p.forwardWithStatus(q)
 		next := rt.NextOrigin(q.origin)
 		if err != nil || next == "" || resp.StatusCode >= 500 || !rt.FallsBack(resp.StatusCode) {
 			return resp, skipped.ApplyTo(fields), err
 		}
-		skipped.Add(fields)
+		skipped.Add(resp.StatusCode, fields)
 		discard(resp)
 		switchTo(next)
 	}

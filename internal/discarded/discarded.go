@@ -6,62 +6,85 @@
 package discarded
 
 import (
+	"context"
 	"slices"
 	"strings"
+
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/route"
 )
 
-type field = struct{ Name, Value string }
-
-// Headers collects the restrictions of discarded responses. The zero value has none.
+// Headers collects the restrictions of the discarded responses to one request.
 type Headers struct {
+	route      *route.Route
 	directives []string // private, no-store
 	vary       []string
+	markers    []message.Field // those of cache.no_store_headers, which no ignore overrides
 }
 
-// Add records the header of a discarded response. Names must be in lower case.
-func (h *Headers) Add(fields []field) {
+// For returns empty Headers for the origin request that has the given context.
+func For(ctx context.Context) Headers {
+	if r := message.FromContext(ctx); r != nil && r.Route != nil {
+		return Headers{route: r.Route}
+	}
+	return Headers{route: new(route.Route)}
+}
+
+// Add records a discarded response, judged by the route's settings like any other.
+func (h *Headers) Add(status int, fields []message.Field) {
+	directives, vary := policy.Restrictions(h.route, status, fields)
+	h.directives, h.vary = addMissing(h.directives, directives...), addMissing(h.vary, vary...)
 	for _, f := range fields {
-		for member := range strings.SplitSeq(f.Value, ",") {
-			member, _, _ = strings.Cut(member, "=")
-			member = strings.TrimSpace(member)
-			switch {
-			case f.Name == "vary" && member != "" && !strings.EqualFold(member, "accept-encoding"):
-				h.vary = append(h.vary, member)
-			case controlsCaching(f.Name):
-				member = strings.ToLower(member)
-				if (member == "private" || member == "no-store") && !slices.Contains(h.directives, member) {
-					h.directives = append(h.directives, member)
-				}
-			}
+		if slices.Contains(h.route.NoStoreHeaders, f.Name) && f.Name != "set-cookie" {
+			h.markers = append(h.markers, f)
 		}
 	}
 }
 
 // ApplyTo returns the header of the final response with the restrictions added. It may
 // modify fields.
-func (h *Headers) ApplyTo(fields []field) []field {
-	if len(h.vary) > 0 {
-		fields = append(fields, field{"vary", strings.Join(h.vary, ", ")})
+func (h *Headers) ApplyTo(fields []message.Field) []message.Field {
+	for _, name := range h.vary {
+		if own, _ := policy.VaryNames(fields); name != message.AcceptEncoding && !slices.Contains(own, name) {
+			fields = append(fields, message.Field{Name: "vary", Value: name})
+		}
+	}
+	for _, f := range h.markers {
+		if _, ok := message.Get(fields, f.Name); !ok {
+			fields = append(fields, f)
+		}
 	}
 	if len(h.directives) == 0 {
 		return fields
 	}
-	directives := slices.Clone(h.directives)
+	// Targeted headers override Cache-Control, here or in a later cache.
+	names := []string{"cache-control"}
 	for _, f := range fields {
-		if f.Name != "cache-control" {
-			continue
-		}
-		for member := range strings.SplitSeq(f.Value, ",") {
-			if member = strings.TrimSpace(member); !strings.EqualFold(member, "public") && !slices.Contains(h.directives, member) {
-				directives = append(directives, member)
-			}
+		if strings.HasSuffix(f.Name, "-cache-control") || f.Name == message.SurrogateControl || f.Name == "edge-control" ||
+			slices.Contains(h.route.Targets, f.Name) {
+			names = addMissing(names, f.Name)
 		}
 	}
-	// A targeted header such as CDN-Cache-Control would override Cache-Control.
-	fields = slices.DeleteFunc(fields, func(f field) bool { return controlsCaching(f.Name) })
-	return append(fields, field{"cache-control", strings.Join(directives, ", ")})
+	for _, name := range names {
+		fields = message.Set(fields, name, h.restrict(message.Values(fields, name)))
+	}
+	return fields
 }
 
-func controlsCaching(name string) bool {
-	return strings.HasSuffix(name, "cache-control") || name == "surrogate-control" || name == "edge-control"
+// restrict returns the directives in values, with the collected ones in place of public.
+func (h *Headers) restrict(values []string) string {
+	directives := slices.Clone(h.directives)
+	for member := range strings.SplitSeq(strings.Join(values, ","), ",") {
+		if member = strings.TrimSpace(member); member != "" && !strings.EqualFold(member, "public") && !slices.Contains(h.directives, member) {
+			directives = append(directives, member)
+		}
+	}
+	return strings.Join(directives, ", ")
+}
+
+func addMissing(list []string, items ...string) []string {
+	list = append(list, items...)
+	slices.Sort(list)
+	return slices.Compact(list)
 }

@@ -3,7 +3,12 @@ package discarded
 import (
 	"slices"
 	"testing"
+
+	"edgecdn/message"
+	"edgecdn/route"
 )
+
+type field = message.Field
 
 func TestRestrictionsCarryOver(t *testing.T) {
 	final := []field{{"cache-control", "public, max-age=60"}, {"cdn-cache-control", "max-age=600"}}
@@ -13,12 +18,12 @@ func TestRestrictionsCarryOver(t *testing.T) {
 	}{
 		{field{"cache-control", "no-cache"}, final},
 		{field{"vary", "Accept-Encoding"}, final},
-		{field{"vary", "Accept-Encoding, Cookie"}, append(slices.Clone(final), field{"vary", "Cookie"})},
-		{field{"cache-control", `max-age=0, Private="x"`}, []field{{"cache-control", "private, max-age=60"}}},
-		{field{"surrogate-control", "no-store"}, []field{{"cache-control", "no-store, max-age=60"}}},
+		{field{"vary", "Accept-Encoding, Cookie"}, append(slices.Clone(final), field{"vary", "cookie"})},
+		{field{"cache-control", `max-age=0, Private="x"`}, []field{{"cache-control", "private, max-age=60"}, {"cdn-cache-control", "private, max-age=600"}}},
+		{field{"surrogate-control", "no-store"}, []field{{"cache-control", "no-store, max-age=60"}, {"cdn-cache-control", "no-store, max-age=600"}}},
 	} {
-		var h Headers
-		h.Add([]field{c.discarded})
+		h := Headers{route: &route.Route{Targets: []string{"surrogate-control"}}}
+		h.Add(404, []field{c.discarded})
 		if got := h.ApplyTo(slices.Clone(final)); !slices.Equal(got, c.want) {
 			t.Errorf("after %v: got %v, want %v", c.discarded, got, c.want)
 		}
