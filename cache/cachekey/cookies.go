@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"edgecdn/internal/glob"
+	"edgecdn/internal/target"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -11,8 +13,8 @@ import (
 type cookie struct{ name, value string }
 
 // keyedCookies appends the cookies that are in the key: the named ones, then those that match a
-// pattern, each sorted by name. All values of a repeated cookie count, in order, because an
-// origin may read any of them. A named cookie that is missing counts as empty.
+// pattern or are aliases, each sorted by name. All values of a repeated cookie count, in order,
+// because an origin may read any of them. A named cookie that is missing counts as empty.
 func keyedCookies(found []cookie, r *message.Request) []cookie {
 	for _, wanted := range r.Route.Key.Cookies {
 		before := len(found)
@@ -27,12 +29,52 @@ func keyedCookies(found []cookie, r *message.Request) []cookie {
 	}
 	named := len(found)
 	for name, value := range message.Cookies(r.Fields) {
-		if r.Route.Cookies.Match(name) {
+		if r.Route.Cookies.Match(name) || isKeyAlias(r.Route, name) {
 			found = append(found, cookie{name, value})
 		}
 	}
 	slices.SortStableFunc(found[named:], func(a, b cookie) int { return strings.Compare(a.name, b.name) })
 	return found
+}
+
+// isKeyAlias reports whether the origin gets a cookie that it may take for one in the key. PHP
+// reads ".", " " and "[" in a name as "_", ASP.NET ignores case, and some frameworks decode names.
+func isKeyAlias(rt *route.Route, name string) bool {
+	similar := func(key string) bool { // most cookies differ at once
+		return key == "" || key[0] == '*' || key[0] == '%' || name[0] == '%' || foldByte(key[0]) == foldByte(name[0])
+	}
+	if name == "" || !slices.ContainsFunc(rt.Key.Cookies, similar) && !slices.ContainsFunc(rt.Cookies.Take, similar) ||
+		OnlyKeyCookies(rt) || slices.Contains(rt.Key.Cookies, name) {
+		return false
+	}
+	var nameRoom, keyRoom [256]byte // hits allocate nothing
+	folded := foldName(nameRoom[:0], name)
+	matches := func(key string) bool { return glob.Match(foldName(keyRoom[:0], key), folded) }
+	excluded := func(pattern string) bool { return glob.Match(pattern, name) }
+	return slices.ContainsFunc(rt.Key.Cookies, matches) ||
+		slices.ContainsFunc(rt.Cookies.Take, matches) && !slices.ContainsFunc(rt.Cookies.Leave, excluded)
+}
+
+// foldName returns the form that all aliases of a cookie name share, in the memory of b.
+func foldName(b []byte, name string) string {
+	for i := 0; i < len(name); i++ {
+		c := name[i]
+		if decoded, ok := target.Unescape(name, i); ok {
+			c, i = decoded, i+2
+		}
+		b = append(b, foldByte(c))
+	}
+	return message.View(b)
+}
+
+func foldByte(c byte) byte {
+	switch {
+	case c == '.' || c == ' ' || c == '[' || c == '+':
+		return '_'
+	case 'A' <= c && c <= 'Z':
+		return c + 'a' - 'A'
+	}
+	return c
 }
 
 // OnlyKeyCookies reports whether a shared fetch sends only the cookies that are in the key.
