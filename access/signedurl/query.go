@@ -38,13 +38,30 @@ func AppendMasked(b []byte, url string, parameters []string) []byte {
 		if inQuery && value != "" && slices.ContainsFunc(parameters, func(p string) bool { return strings.EqualFold(p, key) || decodesTo(key, p) }) {
 			b = append(append(b, key...), "=***"...)
 		} else {
-			b = append(b, url[:end]...)
+			b = appendNested(b, url[:end], parameters)
 		}
 		if end == len(url) {
 			return b
 		}
 		b, url = append(b, url[end]), url[end+1:]
 	}
+}
+
+// appendNested masks the signature of a link that is escaped inside a parameter, as in the
+// return address of a login page. The rest of that parameter is left out.
+func appendNested(b []byte, text string, parameters []string) []byte {
+	hasPrefix := func(s, prefix string) bool { return len(s) > len(prefix) && strings.EqualFold(s[:len(prefix)], prefix) }
+	for i := range len(text) {
+		if text[i] != '%' || !hasPrefix(text[i:], "%26") && !hasPrefix(text[i:], "%3F") {
+			continue
+		}
+		for _, p := range parameters {
+			if end := i + 3 + len(p); hasPrefix(text[i+3:], p) && (text[end] == '=' || hasPrefix(text[end:], "%3D")) {
+				return append(append(b, text[:end]...), "%3D***"...)
+			}
+		}
+	}
+	return append(b, text...)
 }
 
 // parameterValue returns a parameter's value as sent, "" if it is missing. ok is false if
