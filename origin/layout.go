@@ -1,7 +1,10 @@
 package origin
 
 import (
+	"cmp"
+	"fmt"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -15,10 +18,10 @@ func Layouts(origins map[string]Config) map[string]*route.Layout {
 		compressed = append(compressed, s.suffix)
 	}
 	layouts := map[string]*route.Layout{
-		route.Published: {Try: []string{"{path}", "{path}.html"}, Index: "index.html", Compressed: compressed},
+		route.Published: {Root: route.Published, Try: []string{"{path}", "{path}.html"}, Index: "index.html", Compressed: compressed},
 	}
 	for name, cfg := range origins {
-		l := &route.Layout{Server: cfg.Directory == "" && cfg.S3 == nil, Try: cfg.Try}
+		l := &route.Layout{Root: cfg.contentRoot(), Server: cfg.Directory == "" && cfg.S3 == nil, Try: cfg.Try}
 		if cfg.Directory != "" {
 			l.Index, l.Compressed = cfg.WithDefaults().Index, compressed
 		}
@@ -28,4 +31,28 @@ func Layouts(origins map[string]Config) map[string]*route.Layout {
 		layouts[name] = l
 	}
 	return layouts
+}
+
+// contentRoot returns the value of route.Layout.Root. Another Host header or other endpoints
+// may select another site, so they are part of it.
+func (c *Config) contentRoot() string {
+	if c.Directory != "" {
+		absolute, _ := filepath.Abs(c.Directory)
+		return "file:" + strings.TrimSuffix(filepath.ToSlash(cmp.Or(absolute, c.Directory)), "/")
+	}
+	base, err := url.Parse(c.URL)
+	if err != nil {
+		return c.URL
+	}
+	host := c.Host
+	if host == "" && c.HostFrom == "url" {
+		host = base.Host
+	}
+	var endpoints []string
+	for _, e := range c.Pool.Endpoints {
+		endpoints = append(endpoints, e.Address)
+	}
+	slices.Sort(endpoints)
+	server := fmt.Sprintf("%q %q %q %q", base.Host, host, endpoints, c.Pool.Discover.Name)
+	return strings.ToLower(server) + strings.TrimSuffix(base.EscapedPath(), "/")
 }

@@ -65,3 +65,11 @@ func TestRewriteCannotAssembleDotSegments(t *testing.T) {
 	}
 	expectOutcomes(t, "dots", newTable(t, host), map[string]string{"400": "/a/.-. /a/.%2-e", "open": "/a/b.-.c /b/c"})
 }
+
+func TestStaticPageBesideItsFormHandler(t *testing.T) {
+	for origin, want := range map[string]string{"files": "open", "web": "400"} {
+		host := simpleHost(origin, "*")
+		host.Routes = []Path{{"/contact", Policy{Origin: "web", Methods: []string{"POST"}}}}
+		expectOutcomes(t, origin, tableWithLayouts(t, host), map[string]string{want: "/contact/", "checked": "/contact"})
+	}
+}

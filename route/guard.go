@@ -199,7 +199,10 @@ func (in *inspection) escapesFolded(path, folded string, audience *Route, hold r
 func (in *inspection) escapes(r *Route, hold ruleSet, s *scope) bool {
 	for rest := hold.sometimes; ; rest &= rest - 1 {
 		want := r.restrictions(hold.always | rest&-rest)
-		if s.narrow(r, &want) && (want.refuse(&in.request) || !in.settings.covers(&in.applied.Credentials, &want.credentials)) {
+		if want.methods != nil && in.servesOtherFiles(&want) {
+			want.methods = nil
+		}
+		if in.narrow(s, r, &want) && (want.refuse(&in.request) || !in.settings.covers(&in.applied.Credentials, &want.credentials)) {
 			return true
 		}
 		if rest == 0 {
@@ -208,9 +211,16 @@ func (in *inspection) escapes(r *Route, hold ruleSet, s *scope) bool {
 	}
 }
 
+// servesOtherFiles reports whether the request can only get static files, and want is for
+// another origin. A form's page /contact/ may then stand beside a POST-only /contact.
+func (in *inspection) servesOtherFiles(want *restrictions) bool {
+	l := in.layouts[in.applied.Origin]
+	return l != nil && !l.Server && len(in.applied.Fallbacks)+len(want.fallbacks) == 0 && !in.sameContent(want.origin, in.applied.Origin)
+}
+
 // scope limits the restrictions that count for a path. The zero value includes all.
 type scope struct {
-	origin    string // only those of routes that use this origin
+	origin    string // only those of routes that use this origin, under any name
 	rewritten bool   // the path comes from a rewrite
 	// unmoved leaves out routes that rewrite the path: they protect other content.
 	unmoved bool
@@ -219,7 +229,7 @@ type scope struct {
 }
 
 // narrow removes from want what is out of scope, and reports whether the route counts at all.
-func (s *scope) narrow(r *Route, want *restrictions) bool {
+func (g *guard) narrow(s *scope, r *Route, want *restrictions) bool {
 	if s.origin == "" {
 		return true
 	}
@@ -227,5 +237,17 @@ func (s *scope) narrow(r *Route, want *restrictions) bool {
 		want.methods = nil
 	}
 	want.blocked = want.blocked && !s.unblocked
-	return (want.origin == s.origin || slices.Contains(want.fallbacks, s.origin)) && (!s.unmoved || !r.rewriteAt(s.origin).moves())
+	counts := func(origin string) bool {
+		return g.sameContent(origin, s.origin) && (!s.unmoved || !r.rewriteAt(origin).moves())
+	}
+	return counts(want.origin) || slices.ContainsFunc(want.fallbacks, counts)
+}
+
+// sameContent reports whether two origin names stand for one directory or URL.
+func (g *guard) sameContent(a, b string) bool {
+	if a == b {
+		return true
+	}
+	x, y := g.layouts[a], g.layouts[b]
+	return x != nil && y != nil && x.Root != "" && x.Root == y.Root
 }

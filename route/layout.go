@@ -21,6 +21,9 @@ func TryStem(path, suffix string) string {
 
 // Layout is what access checks must know about an origin.
 type Layout struct {
+	// Root names the server or file system and the folder in it, without a final slash. Origins
+	// with the same Root have the same content.
+	Root string
 	// Server is false for directories, buckets and published sites, which refuse dot segments.
 	Server bool
 	// Folder reports that requests go to one folder of the origin.

@@ -22,9 +22,10 @@ func WarnAccess(hosts []Host, layouts map[string]*Layout, line func(path string)
 			}
 			slices.Reverse(chain)
 			w.warnNotInherited(chain[0], chain[1:])
-			w.warnInheritedPublic(chain[0], chain[1:])
+			w.warnInsidePublic(chain[0], chain[1:])
 			w.warnReplacedDeny(chain[0], append(chain[1:], w.host))
 		}
+		w.warnExposed(h, layouts)
 		isServer := func(origin string) bool { return layouts[origin] != nil && layouts[origin].Server }
 		hasServer := slices.ContainsFunc(h.origins(), isServer)
 		for k := range h.Rules {
@@ -83,8 +84,8 @@ func (w *accessWarnings) warnNotInherited(inner placedPolicy, enclosing []placed
 	}
 }
 
-// warnInheritedPublic reports a route that an enclosing route exempts from the host's credentials.
-func (w *accessWarnings) warnInheritedPublic(inner placedPolicy, enclosing []placedPolicy) {
+// warnInsidePublic reports a route that needs the host's credentials although an enclosing route does not.
+func (w *accessWarnings) warnInsidePublic(inner placedPolicy, enclosing []placedPolicy) {
 	a := &w.host.Access
 	users, signed, ask := a.hasUsers(), a.Signed != nil, a.Ask != nil
 	for i, p := range append([]placedPolicy{inner}, enclosing...) {
@@ -94,7 +95,7 @@ func (w *accessWarnings) warnInheritedPublic(inner placedPolicy, enclosing []pla
 			continue
 		}
 		if i > 0 && (users || signed || ask) {
-			w.add(inner.at+".path", "%s is inside the public %s (line %d), so the host's credentials do not apply: set them on this route, or confirm with public: true",
+			w.add(inner.at+".path", "%s is inside the public %s (line %d), but needs the host's credentials: add public: true to open it, or repeat them on this route",
 				inner.name, p.name, w.line(p.at+".access.public"))
 		}
 		return
