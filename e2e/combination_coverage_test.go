@@ -28,6 +28,9 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 		"103": func(v *comboVisit, r *comboResponse) bool {
 			return strings.Contains(fmt.Sprint(r.hints), v.visitor.marker)
 		},
+		"affinity cookie": func(_ *comboVisit, r *comboResponse) bool {
+			return strings.Contains(fmt.Sprint(r.Header["Set-Cookie"]), affinityPrefix)
+		},
 		"trailer": func(v *comboVisit, r *comboResponse) bool {
 			return strings.Contains(fmt.Sprint(r.Trailer), v.visitor.marker)
 		},
@@ -47,7 +50,7 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 }()
 
 func wantComboCoverage(t *testing.T, seen *counts) {
-	want := []string{"requests", "reload", checkOnce, "origin request over HTTP/1.1", "origin request over HTTP/2.0"}
+	want := []string{"requests", "reload", "tunnel", checkOnce, "origin request over HTTP/1.1", "origin request over HTTP/2.0"}
 	for _, change := range []string{"publish", "URL purge", "prefix purge", "tag purge", "host purge"} {
 		want = append(want, "response after "+change)
 	}

@@ -198,6 +198,9 @@ var comboFeatures = []struct {
 
 	{"graphql", onApplication, 50, addGraphQL},
 	{"shared events", onApplication, 50, addSharedEvents},
+	{"affinity", onApplication, 50, addAffinity},
+	{"upgrade", onApplication, 80, addTunnel},
+	{"message streams", onApplication, 40, addMessageStreams},
 }
 
 const comboSecret = "0123456789abcdef0123456789abcdef" // password, signing key and cluster secret

@@ -182,6 +182,9 @@ func (o *comboOracle) checkOriginRequest(s *comboSite, got *comboRequest) {
 			problem = "a changed header"
 		}
 	}
+	if strings.Contains(text, affinityPrefix) {
+		problem = "an affinity cookie"
+	}
 	if got.method == v.method && got.body != v.body {
 		problem = "a changed body"
 	}
@@ -200,6 +203,7 @@ func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
 	text := head + got.body
 	docs := o.documentsIn(text)
 	check(checkIsolation, o.foreignData(v, text))
+	check(checkIsolation, v.foreignAffinityCookie(got, head))
 	for _, doc := range docs {
 		check(checkIsolation, lostPrivacy(got, doc))
 		if !v.visitor.rights.include(doc.needs) {
@@ -223,7 +227,9 @@ func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
 	o.seen.of("requests").Add(1)
 }
 
-func (r *comboResponse) successful() bool { return r.StatusCode/100 == 2 }
+func (r *comboResponse) successful() bool {
+	return r.StatusCode/100 == 2 || r.StatusCode == http.StatusSwitchingProtocols
+}
 
 func (r *comboResponse) isStream() bool { return r.Header.Get("Content-Type") == "text/event-stream" }
 

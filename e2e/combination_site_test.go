@@ -149,6 +149,7 @@ type comboSite struct {
 	directory string              // with the files, if there is no server
 	readPath  func(string) string // how the server finds a resource
 	ask       string              // the value of access.ask
+	affinity  string              // the valid affinity cookie, as name=value
 
 	changing sync.Mutex   // held while the content is changed and purged
 	version  atomic.Int64 // of the content

@@ -112,6 +112,7 @@ func (s *comboScene) newVisit(visitor *comboVisitor) *comboVisit {
 	if s.resource.prepare != nil {
 		s.resource.prepare(d, v)
 	}
+	v.addAffinityCookie()
 	switch get := v.method == http.MethodGet; {
 	case get && d.percent(5):
 		v.method = http.MethodHead
