@@ -128,7 +128,7 @@ func (s *Server) onSite(slots chan struct{}, action publish.Action, handle siteH
 		if !ok {
 			return
 		}
-		change := publish.Change{Action: action, Actor: c.name}
+		change := publish.Change{Action: action, Actor: c.name, Host: r.PathValue("host")}
 		if err := parseChange(query, &change); err != nil {
 			refuse(http.StatusBadRequest, err.Error())
 			return

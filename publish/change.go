@@ -38,6 +38,7 @@ const attemptsMax = 32
 type Change struct {
 	Action Action
 	Actor  string
+	Host   string // the name by which the user addressed the site
 	// Files must have been uploaded. With Path they replace only that file or directory of
 	// the live version, and their paths include it.
 	Files []File
@@ -94,6 +95,7 @@ var errConflict = errors.New("too many concurrent changes of this site: try agai
 // error names.
 func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
 	s.sites.awaitCluster(ctx)
+	c.Host = canonicalHost(c.Host)
 	if err := s.checkChange(&c); err != nil {
 		return Receipt{}, err
 	}
@@ -209,6 +211,9 @@ func (s *Site) unchanged(err error) error {
 
 // build returns the snapshot that c makes of base.
 func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
+	if err := s.checkHost(base, c.Host); err != nil {
+		return nil, err
+	}
 	var version Version
 	var m *manifest
 	var err error
@@ -261,6 +266,7 @@ func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error)
 			version = base.Versions[0]
 		}
 	}
+	version.Host = c.Host
 	return version, m, err
 }
 

@@ -137,6 +137,7 @@ func (v *snapshot) chooseLive(winner, loser *snapshot, forgotten fileSet) error 
 		if err != nil {
 			return err
 		}
+		version.Host = v.Versions[0].Host
 		v.History.add(v.head.Time)
 		v.list(version, m, activation{Change: v.head.Time})
 		live = version.ID

@@ -6,6 +6,7 @@ package publish
 
 import (
 	"cmp"
+	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -203,4 +204,25 @@ func (s *Sites) Site(name string, unserved bool) (*Site, error) {
 		return h.site.Load(), nil
 	}
 	return nil, fail(ErrNotFound, "%.260q is not a published host: give it origin: published under hosts in the configuration", name)
+}
+
+// canonicalHost returns a host name in lower case, without a port or a final dot.
+func canonicalHost(name string) string {
+	if _, port, err := net.SplitHostPort(name); err == nil {
+		name = strings.TrimSuffix(name, ":"+port)
+	}
+	return strings.TrimSuffix(strings.ToLower(name), ".")
+}
+
+// checkHost refuses a change under a name that only a wildcard covers, if the live version was
+// published under another name. Such a change is usually meant for a preview.
+func (s *Site) checkHost(v *snapshot, name string) error {
+	if len(v.Versions) == 0 || slices.Contains(s.Names(), name) {
+		return nil
+	}
+	if live := v.Versions[0]; live.Host != "" && live.Host != name {
+		return fail(ErrInvalid, "%.260q matches only a wildcard, so this would change the site that was published as %q. "+
+			"For a separate site, give the name its own entry under hosts. To change the shared site, use --host %q", name, live.Host, s.displayName())
+	}
+	return nil
 }

@@ -32,6 +32,8 @@ type Version struct {
 	Bytes int64     `json:"bytes"`
 	// Previous was live when this version was published; a rollback returns to it.
 	Previous Hash `json:"previous,omitzero"`
+	// Host is the name that it was last published under. Older releases record none.
+	Host string `json:"host,omitempty"`
 }
 
 const (
