@@ -277,7 +277,7 @@ func publishFiles(r *http.Request, site *publish.Site, c publish.Change) (_ any,
 	if err := listing.CheckNotEmpty(); err != nil {
 		return nil, err
 	}
-	c.Files, c.SPA = listing.Files, c.SPA || listing.SPA && c.Path == ""
+	c.Files, c.TopFolder, c.SPA = listing.Files, listing.TopFolder, c.SPA || listing.SPA && c.Path == ""
 	receipt, err := site.Change(r.Context(), c)
 	receipt.Omitted = listing.Omitted
 	return receipt, err

@@ -43,7 +43,9 @@ type Change struct {
 	// the live version, and their paths include it.
 	Files []File
 	Path  string
-	// SPA answers unknown paths without a file extension with index.html.
+	// TopFolder is that of the Listing.
+	TopFolder string
+	// SPA serves index.html for unknown pages.
 	SPA bool
 	// To is the start of the ID to roll back to; "" for the previous version.
 	To string
@@ -185,12 +187,12 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 	now, _ := s.catchUp(ctx)
 	if now.liveID() != next.liveID() && !slices.Contains(now.Ancestors, next.head.State) { // a concurrent change won
 		if c.Action == Forget && now.History.Floor < next.head.Time { // and was merged with this one
-			return s.receipt(now, nodes), nil
+			return s.receipt(c, base, now, nodes), nil
 		}
 		c.To = next.liveID().String() // a rollback keeps its target
 		return Receipt{}, errConflict
 	}
-	return s.receipt(next, nodes), nil
+	return s.receipt(c, base, next, nodes), nil
 }
 
 // Failed adds to an error of Missing, Upload or Unpack which node failed and which version
@@ -250,7 +252,8 @@ func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
 }
 
 func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error) {
-	m, err := newManifest(c.Files, c.SPA)
+	m, err := newManifest(slices.DeleteFunc(slices.Clone(c.Files), File.isHostConfig), c.SPA)
+	err = cmp.Or(err, c.checkTopFolder(base.live()))
 	if err == nil && c.Path != "" {
 		m, err = base.live().replace(norm.NFC.String(c.Path), m)
 	}
@@ -283,7 +286,7 @@ func (m *manifest) replace(name string, part *manifest) (*manifest, error) {
 	return newManifest(append(slices.DeleteFunc(slices.Clone(m.Files), within), part.Files...), m.SPA || part.SPA)
 }
 
-func (s *Site) receipt(v *snapshot, nodes []NodeResult) Receipt {
+func (s *Site) receipt(c *Change, base, v *snapshot, nodes []NodeResult) Receipt {
 	r := Receipt{Host: s.displayName(), Retained: len(v.Retained), Nodes: nodes}
 	r.Converged = !slices.ContainsFunc(nodes, func(n NodeResult) bool { return n.State == Pending })
 	for _, f := range v.Retained {
@@ -292,10 +295,7 @@ func (s *Site) receipt(v *snapshot, nodes []NodeResult) Receipt {
 		}
 	}
 	if len(v.Versions) > 0 {
-		r.Version = new(v.Versions[0])
-		if _, ok := v.live().find(indexFile); !ok {
-			r.Note = "there is no index.html at the top, so / is a 404"
-		}
+		r.Version, r.Note = new(v.Versions[0]), c.note(base.live(), v.live())
 	}
 	return r
 }

@@ -11,8 +11,11 @@ import (
 	"io"
 )
 
-// spaComment in a global PAX header marks the archive of a single-page application. tar ignores it.
-const spaComment = "edge publish --spa"
+// Comments in a global PAX header, which tar ignores.
+const (
+	spaComment    = "edge publish --spa"    // the export of a single-page application
+	exportComment = "edge publish --export" // its top folder is intended
+)
 
 // Export is a version that is about to be written as an archive.
 type Export struct {
@@ -48,8 +51,12 @@ func (e *Export) WriteTar(ctx context.Context, w io.Writer) error {
 	defer e.site.hold(&Change{Files: e.manifest.Files})()
 	buffered, buf := bufio.NewWriterSize(w, copyBufferBytes), make([]byte, copyBufferBytes)
 	archive := tar.NewWriter(buffered)
-	if e.manifest.SPA {
-		if err := archive.WriteHeader(&tar.Header{Typeflag: tar.TypeXGlobalHeader, PAXRecords: map[string]string{"comment": spaComment}}); err != nil {
+	if e.manifest.SPA || topFolder(e.manifest.Files) != "" {
+		comment := exportComment
+		if e.manifest.SPA {
+			comment = spaComment
+		}
+		if err := archive.WriteHeader(&tar.Header{Typeflag: tar.TypeXGlobalHeader, PAXRecords: map[string]string{"comment": comment}}); err != nil {
 			return err
 		}
 	}

@@ -109,7 +109,7 @@ func (v *snapshot) resolve(name string) (Found, bool) {
 		candidates = []string{name + indexFile}
 	}
 	for _, candidate := range candidates {
-		if f, ok := v.live().find(candidate); ok {
+		if f, ok := v.live().find(candidate); ok && !f.isHostConfig() {
 			return Found{Status: http.StatusOK, File: f, Lifetime: lifetimeMax}, true
 		}
 	}
@@ -117,7 +117,7 @@ func (v *snapshot) resolve(name string) (Found, bool) {
 		return Found{Status: http.StatusMovedPermanently}, true
 	}
 	i, ok := slices.BinarySearchFunc(v.Retained, name, func(f retainedFile, name string) int { return strings.Compare(f.Path, name) })
-	if !ok {
+	if !ok || isHostConfig(name) {
 		return Found{}, false
 	}
 	left := time.Until(v.Retained[i].Until)

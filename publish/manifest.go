@@ -119,9 +119,7 @@ func skipReason(name string, mode fs.FileMode) string {
 		return "path leads out of the directory"
 	case slices.ContainsFunc(segments, func(s string) bool { return strings.HasPrefix(s, ".") && s != ".well-known" }):
 		return "name begins with a dot"
-	case mode&fs.ModeSymlink != 0:
-		return "link"
-	case !mode.IsRegular() && !mode.IsDir():
+	case mode.Type()&^(fs.ModeDir|fs.ModeSymlink) != 0:
 		return "not a regular file"
 	case slices.Contains(segments, ""):
 		return "empty name"

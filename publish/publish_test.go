@@ -250,13 +250,13 @@ func TestUnpack(t *testing.T) {
 		const out = "path leads out of the directory"
 		want := []Skipped{
 			{"../up", out}, {"/abs", out}, {"d/../../up", out}, {"d/.env", "name begins with a dot"}, {`d\e`, "name has a backslash or control character"},
-			{"\xff", "name is not UTF-8"}, {"soft", "link"}, {"env", "link"}, {"pipe", "not a regular file"},
+			{"\xff", "name is not UTF-8"}, {"env", linkUnpublished}, {"pipe", "not a regular file"},
 		}
-		if diff := cmp.Diff(want, l.Skipped); err != nil || diff != "" || len(l.Files) != 2 {
+		if diff := cmp.Diff(want, l.Skipped); err != nil || diff != "" || len(l.Files) != 3 {
 			t.Fatalf("%v, %v\n%s", l.Files, err, diff)
 		}
 		nodes[0].change(Change{Action: Publish, Files: l.Files})
-		nodes[0].want("a", "new", "hard", "new")
+		nodes[0].want("a", "new", "hard", "new", "soft", "new")
 
 		whole := archive([]string{"a", "new", ".skipped", strings.Repeat("x", 2000), strings.Repeat("long", 50), "new"})
 		for cut := 0; cut < len(whole); cut += 256 {

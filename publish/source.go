@@ -7,7 +7,6 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
@@ -21,6 +20,8 @@ import (
 type Listing struct {
 	Files []File
 	SPA   bool // the archive is the export of a single-page application
+	// TopFolder is the directory that has all files of an archive, unless that is an export.
+	TopFolder string
 	Omitted
 }
 
@@ -59,12 +60,12 @@ func (l *Listing) CheckNotEmpty() error {
 // Scan lists and hashes the files at root, which is "." or a single file.
 func Scan(dir fs.FS, root string) (Listing, error) {
 	var l Listing
-	buf := make([]byte, copyBufferBytes)
+	buf, links := make([]byte, copyBufferBytes), linkSet{}
 	err := fs.WalkDir(dir, root, func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || name == "." {
 			return err
 		}
-		if reason := skipReason(name, entry.Type()); reason != "" {
+		if reason := omitReason(name, entry.Type()); reason != "" {
 			if l.skip(name, reason); entry.IsDir() {
 				return fs.SkipDir
 			}
@@ -73,8 +74,15 @@ func Scan(dir fs.FS, root string) (Listing, error) {
 		if entry.IsDir() {
 			return nil
 		}
+		if entry.Type()&fs.ModeSymlink != 0 {
+			target, err := fs.ReadLink(dir, name)
+			return cmp.Or(err, links.add(name, target))
+		}
 		return l.add(dir, name, buf)
 	})
+	if err == nil {
+		err = l.followLinks(links)
+	}
 	return l, err
 }
 
@@ -159,24 +167,31 @@ func (s *Site) Upload(r io.Reader) error {
 func (s *Site) Unpack(r io.Reader) (Listing, error) {
 	var l Listing
 	files := map[string]File{} // of two entries with one name the later wins, as with tar
+	links, exported := linkSet{}, false
 	err := s.store(func(b *batch) error {
 		return readTar(r, s.sites.limit(), func(h *tar.Header, content io.Reader) (err error) {
 			name, mode := entryName(h.Name), h.FileInfo().Mode()
 			if h.Typeflag == tar.TypeXGlobalHeader || mode.IsDir() && (name == "" || name == ".") {
 				l.SPA = l.SPA || h.PAXRecords["comment"] == spaComment
+				exported = exported || l.SPA || h.PAXRecords["comment"] == exportComment
 				return nil
 			}
 			// tar writes the second name of a file as a hard link to the first.
 			f, linked := files[entryName(h.Linkname)]
+			reason := omitReason(name, mode)
 			if h.Typeflag == tar.TypeLink && !linked {
-				mode = fs.ModeSymlink
+				reason = cmp.Or(reason, linkUnpublished)
 			}
-			if reason := skipReason(name, mode); reason != "" {
+			if reason != "" {
 				l.skip(name, reason)
 				return nil
 			}
 			if mode.IsDir() {
 				return nil
+			}
+			if delete(links, name); mode&fs.ModeSymlink != 0 {
+				delete(files, name)
+				return links.add(name, h.Linkname)
 			}
 			if err = checkLimits(name, h.Size, len(files)); err == nil && h.Typeflag != tar.TypeLink {
 				f, err = b.add(content, h.Size)
@@ -186,7 +201,12 @@ func (s *Site) Unpack(r io.Reader) (Listing, error) {
 			return err
 		})
 	})
-	l.Files = slices.Collect(maps.Values(files))
+	if l.Files = slices.Collect(maps.Values(files)); err == nil {
+		err = l.followLinks(links)
+	}
+	if !exported {
+		l.TopFolder = topFolder(l.Files)
+	}
 	return l, err
 }
 
@@ -204,8 +224,12 @@ var errArchiveSize = failure{ErrNoSpace, "the archive is larger than publish.byt
 func readTar(r io.Reader, limit int64, each func(*tar.Header, io.Reader) error) (err error) {
 	buffered := bufio.NewReaderSize(r, copyBufferBytes)
 	in := &io.LimitedReader{R: buffered, N: limit + tarOverheadBytes}
-	if magic, _ := buffered.Peek(2); string(magic) == "\x1f\x8b" {
-		in.R, err = gzip.NewReader(buffered)
+	start, _ := buffered.Peek(tarEndBytes / 2) // an error comes again with the next read
+	if format := otherFormat(start); format != "" {
+		return fail(ErrInvalid, "the upload is in %s format: send a tar or tar.gz archive, or unpack it and publish the directory", format)
+	}
+	if bytes.HasPrefix(start, []byte("\x1f\x8b")) {
+		in.R, err = newPaddedGzip(buffered)
 	}
 	if err == nil {
 		err = readEntries(in, each)

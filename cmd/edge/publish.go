@@ -44,7 +44,7 @@ type publishCmd struct {
 
 // Help is shown below the flags.
 func (c *publishCmd) Help() string {
-	return `Uploads the files that are new, waits until every serving node has them, and switches all nodes to the new version. Files of earlier versions, except HTML, are still served for a day. Links, and names that begin with a dot except .well-known, are left out. Needs a token with the scope publish.
+	return `Uploads the files that are new, waits until every serving node has them, and switches all nodes to the new version. Files of earlier versions, except HTML, are still served for a day. Links that leave the directory, _headers, _redirects, and names that begin with a dot except .well-known, are left out. Needs a token with the scope publish.
 
 Examples:
 

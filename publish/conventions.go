@@ -1,0 +1,86 @@
+package publish
+
+// Mistakes that are easy to make with a site that was built for another host.
+
+import (
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+)
+
+// indexFiles are served for a directory, in this order.
+var indexFiles = []string{indexFile, "index.htm"}
+
+const notApplied = "edge does not apply or serve _headers and _redirects; put their headers, redirects and passwords in the configuration"
+
+// isHostConfig reports whether a file configures Netlify or Cloudflare Pages. It may contain
+// passwords, and --path or a top folder can put it in any directory.
+func isHostConfig(name string) bool {
+	base := path.Base(uncompressed(name))
+	return base == "_headers" || base == "_redirects"
+}
+
+// omitReason is skipReason for a directory or archive. Older releases put host configuration
+// in lists of files, so those stay valid.
+func omitReason(name string, mode fs.FileMode) string {
+	reason := skipReason(name, mode)
+	if reason == "" && !mode.IsDir() && isHostConfig(name) {
+		return notApplied
+	}
+	return reason
+}
+
+func (f File) isHostConfig() bool { return isHostConfig(f.Path) }
+
+// topFolder returns the directory at the top that has all files, or "".
+func topFolder(files []File) string {
+	if len(files) == 0 {
+		return ""
+	}
+	folder, _, _ := strings.Cut(files[0].Path, "/")
+	if slices.ContainsFunc(files, func(f File) bool { return !strings.HasPrefix(f.Path, folder+"/") }) {
+		return ""
+	}
+	return folder
+}
+
+func (m *manifest) has(name string) bool {
+	_, ok := m.find(name)
+	return ok
+}
+
+func (m *manifest) hasIndex(dir string) bool {
+	return slices.ContainsFunc(indexFiles, func(index string) bool { return m.has(path.Join(dir, index)) })
+}
+
+// checkTopFolder refuses an archive that would move the live site into a folder.
+func (c *Change) checkTopFolder(live *manifest) error {
+	folder := path.Join(c.Path, c.TopFolder)
+	stays := func(f File) bool { return live.has(f.Path) }
+	moves := func(f File) bool { return live.has(path.Join(c.Path, strings.TrimPrefix(f.Path, folder+"/"))) }
+	if c.TopFolder != "" && (live.hasIndex(c.Path) || slices.ContainsFunc(c.Files, moves) && !slices.ContainsFunc(c.Files, stays)) {
+		return fail(ErrInvalid, "all files of the archive are in the folder %q, so the live pages would become 404. "+
+			"Archive its content with tar c -C %[1]q . or, if the folder is intended, publish the unpacked directory", c.TopFolder)
+	}
+	return nil
+}
+
+// note returns what the user may not expect of a change from one live version to another.
+func (c *Change) note(before, after *manifest) string {
+	var notes []string
+	if folder := topFolder(after.Files); !after.hasIndex("") {
+		if notes = append(notes, "there is no index.html at the top, so / is a 404"); folder != "" {
+			notes = append(notes, "all files are in /"+folder+"/")
+		}
+	}
+	if before.SPA && !after.SPA {
+		notes = append(notes, "the previous version had --spa and this one does not, so unknown paths are now 404")
+	} else if after.SPA && !before.SPA && len(before.Files) > 0 {
+		notes = append(notes, "this version has --spa and the previous one did not, so unknown paths now get index.html")
+	}
+	if slices.ContainsFunc(c.Files, File.isHostConfig) || slices.ContainsFunc(after.Files, File.isHostConfig) {
+		notes = append(notes, notApplied)
+	}
+	return strings.Join(notes, "; ")
+}
