@@ -134,6 +134,15 @@ var comboFeatures = []struct {
 		s.scope(check.ruleOnly || d.percent(50), path, settings)
 		s.serve(comboResource{path: path, needs: check.needs})
 	}},
+	{"URLs of published pages", onPublished, 100, func(d dice, s *comboSite) {
+		s.serve(comboResource{path: "/contact.html", aliases: []string{"/contact", "/contact/"}},
+			comboResource{path: "/archive/index.htm", aliases: []string{"/archive/"}}, comboResource{path: "/_headers", needs: byNothing})
+		for _, path := range []string{"/minutes.html", "/plans/index.htm", "/drafts/404.html"} {
+			check, settings := s.chooseCheck(d, allRights|byNothing)
+			s.scope(check.ruleOnly || d.percent(50), path, settings)
+			s.serve(comboResource{path: path, needs: check.needs})
+		}
+	}},
 	{"conditional check", onApplication, 40, func(d dice, s *comboSite) {
 		check, settings := s.chooseCheck(d, allRights)
 		c := oneOf(d, [3]string{"cookies: [preview]", "Cookie", "preview=1"}, [3]string{"headers: [X-Preview]", "X-Preview", "preview=1"})

@@ -22,6 +22,8 @@ var pathSpellings = func() []func(string) string {
 		func(p string) string { return strings.TrimSuffix(p, ".html") + "/" },
 		func(p string) string { return strings.TrimSuffix(p, "index.html") },
 		func(p string) string { return strings.TrimSuffix(p, "/index.html") },
+		func(p string) string { return strings.TrimSuffix(p, "index.htm") },
+		strings.NewReplacer("/404.html", "/missing").Replace,
 		func(p string) string { return escapedPath(norm.NFD.String(decodedPath(p))) },
 		func(p string) string { return fmt.Sprintf("/%%%02x%s", p[1], p[2:]) },
 		strings.NewReplacer("@", "%40", "%2B", "+", "%20", "+").Replace,

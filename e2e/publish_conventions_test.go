@@ -3,6 +3,7 @@ package e2e
 import (
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -41,4 +42,39 @@ func TestPublishArchiveWithATopFolder(t *testing.T) {
 	n.wantPages(t, "/", "200 home", "/docs/", "200 home")
 	n.publish(t, 0, "--restore", backup)
 	n.wantPages(t, "/dist/", "200 home")
+}
+
+func TestPublishedURLConventions(t *testing.T) {
+	t.Parallel()
+	n, _ := startConfigured(t, publishedFile+`hosts:
+  - names: ["*"]
+    origin: published
+    routes:
+      - {path: /report.html, access: {allow: []}}
+      - {path: /a/index.htm, access: {allow: []}}
+      - {path: /b/, access: {allow: []}}
+      - {path: /staff/*, access: {allow: []}}
+      - {path: /staff/open/*, access: {allow: [127.0.0.0/8]}}
+      - {path: /en/*, rewrite: {strip_prefix: /en}}
+`)
+	dist := siteDir(t, "index.html", "app", "about.html", "about", "old/index.htm", "old", "404.html", "top", "de/404.html", "de", "de/a.js", "js",
+		"report.html", "secret", "a/index.htm", "secret", "b/index.htm", "secret", "staff/404.html", "secret", "staff/open/page.html", "page")
+	n.publish(t, 0, dist, "--spa")
+	c := newClient(t, n, "h1")
+	for _, target := range []string{"/users/jane.doe", "/branches/fix%2Flogin", "/gone.js"} {
+		for range 2 {
+			if a := c.get(t, target, "Accept", "text/html,*/*;q=0.8"); a.body != "app" || !slices.Contains(a.Header["Vary"], "Accept") {
+				t.Errorf("a navigation to %s: %d %v", target, a.StatusCode, a.Header)
+			}
+			if a := c.get(t, target, "Accept", "*/*"); a.StatusCode != 404 {
+				t.Errorf("%s as a script: %d", target, a.StatusCode)
+			}
+		}
+	}
+	n.wantPages(t, "/_headers", "404")
+	wantAll(t, n.publish(t, 0, dist), "had --spa")
+	n.wantPages(t, "/about/", "200 about", "/old/", "200 old", "/old", "200 old",
+		"/x", "404 top", "/de/x/y", "404 de", "/de//a.js", "404 de", "/de%2Fa.js", "404 top", "/old//", "404 top",
+		"/report/", "404", "/en/report/", "404", "/a/", "404", "/en/a/", "404", "/%61/", "404", "/b/index.htm", "400",
+		"/staff/open/page", "200 page", "/staff/open/x", "404 top")
 }

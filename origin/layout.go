@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"edgecdn/publish"
 	"edgecdn/route"
 )
 
@@ -20,6 +21,7 @@ func Layouts(origins map[string]Config) map[string]*route.Layout {
 	layouts := map[string]*route.Layout{
 		route.Published: {Root: route.Published, Try: []string{"{path}", "{path}.html"}, Index: "index.html", Compressed: compressed},
 	}
+	layouts[route.Published].SecondIndex, layouts[route.Published].NotFoundDepth = "index.htm", publish.NotFoundDepth
 	for name, cfg := range origins {
 		l := &route.Layout{Root: cfg.contentRoot(), Server: cfg.Directory == "" && cfg.S3 == nil, Try: cfg.Try}
 		if cfg.Directory != "" {

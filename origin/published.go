@@ -44,18 +44,12 @@ func (t *Transport) answerPublished(r *http.Request, target string) (*http.Respo
 		return methodNotAllowed(r), nil
 	}
 	raw, _, _ := strings.Cut(target, "?")
-	name, ok := fileName(raw, false)
-	if !ok {
-		return plainResponse(r, http.StatusNotFound, ""), nil
-	}
-	if strings.HasSuffix(raw, "/") {
-		name = strings.TrimPrefix(name+"/", "./")
-	}
-	found, err := t.sites.Find(r.Context(), r.Host, name)
+	lookup := publishedRequest(r, raw)
+	found, err := t.sites.Find(r.Context(), r.Host, lookup)
 	if err != nil {
 		return nil, err
 	}
-	if isWithheld(r, name, &found) {
+	if isWithheld(r, lookup.Path, &found) {
 		found = publish.Found{Status: http.StatusNotFound}
 	}
 	resp := plainResponse(r, found.Status, "")
@@ -67,15 +61,41 @@ func (t *Transport) answerPublished(r *http.Request, target string) (*http.Respo
 			return nil, err
 		}
 	}
+	if found.Negotiated {
+		resp.Header.Add("Vary", "Accept")
+	}
 	// Browsers revalidate. This cache need not: its keys change with the site.
 	resp.Header.Set("Cache-Control", "public, max-age=0, must-revalidate")
 	resp.Header.Set("Surrogate-Control", "must-revalidate, max-age="+strconv.Itoa(int(found.Lifetime.Seconds())))
 	return resp, nil
 }
 
-// isWithheld reports whether the file was found by adding ".html", which r does not allow.
+// publishedRequest describes r, whose escaped path is raw.
+func publishedRequest(r *http.Request, raw string) publish.Request {
+	name, ok := fileName(raw, false)
+	if !ok {
+		segments := strings.SplitAfterN(raw, "/", publish.NotFoundDepth+2)
+		for n := 2; n < len(segments); n++ {
+			if dir, valid := fileName(strings.Join(segments[:n], ""), false); valid {
+				name = dir
+			}
+		}
+	}
+	if name == "." {
+		name = ""
+	} else if name != "" && (!ok || strings.HasSuffix(raw, "/")) {
+		name += "/"
+	}
+	return publish.Request{
+		Path: name, Invalid: !ok, TopNotFound: target.IsTopNotFound(r.Context()),
+		AcceptsHTML: strings.Contains(strings.ToLower(strings.Join(r.Header["Accept"], ",")), "text/html"),
+	}
+}
+
+// isWithheld reports whether the file was found by adding ".html" or "index.htm", which r does not allow.
 func isWithheld(r *http.Request, name string, found *publish.Found) bool {
-	return target.IsLiteral(r.Context()) && found.File.Path == norm.NFC.String(strings.TrimSuffix(name, "/"))+".html"
+	name = norm.NFC.String(name)
+	return target.IsLiteral(r.Context()) && (found.File.Path == strings.TrimSuffix(name, "/")+".html" || found.File.Path == name+"index.htm")
 }
 
 func servePublished(r *http.Request, found *publish.Found) (*http.Response, error) {

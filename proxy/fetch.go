@@ -87,6 +87,9 @@ func (p *Proxy) forward(q *originRequest) (*http.Response, []message.Field, erro
 func (p *Proxy) forwardOnce(q *originRequest) (*http.Response, []message.Field, error) {
 	start, failure := time.Now(), ""
 	request := q.request
+	if q.route.TopNotFound {
+		request = request.WithContext(target.WithTopNotFound(request.Context()))
+	}
 	if q.route.Literal {
 		request = request.WithContext(target.WithLiteral(request.Context()))
 	}

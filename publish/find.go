@@ -31,13 +31,30 @@ type Found struct {
 	File File
 	// Lifetime is how long the answer may be cached under the site's cache version.
 	Lifetime time.Duration
+	// Negotiated reports that the result depends on Request.AcceptsHTML.
+	Negotiated bool
 
 	site *Site
 	live *manifest
 }
 
-// Find looks up a decoded path, without its leading slash, in the site of a host.
-func (s *Sites) Find(ctx context.Context, host, name string) (Found, error) {
+// NotFoundDepth is the number of directory levels that can have their own 404 page.
+const NotFoundDepth = 4
+
+// Request is what decides the file for a request.
+type Request struct {
+	// Path is decoded and has no leading slash.
+	Path string
+	// Invalid: no file can have the requested path, and Path has only its valid directories.
+	Invalid bool
+	// AcceptsHTML is true for a browser's navigation.
+	AcceptsHTML bool
+	// TopNotFound rules out the 404 pages of directories.
+	TopNotFound bool
+}
+
+// Find looks up a request in the site of a host.
+func (s *Sites) Find(ctx context.Context, host string, r Request) (Found, error) {
 	<-s.joined
 	site, err := s.Site(host, false)
 	if err == nil && !site.exists() {
@@ -53,7 +70,8 @@ func (s *Sites) Find(ctx context.Context, host, name string) (Found, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	return site.find(ctx, norm.NFC.String(name))
+	r.Path = norm.NFC.String(r.Path)
+	return site.find(ctx, r)
 }
 
 // catchUpUnserved loads the sites that this node has only heard of, which tells it their names.
@@ -67,8 +85,8 @@ func (s *Sites) catchUpUnserved(ctx context.Context) {
 	}
 }
 
-func (s *Site) find(ctx context.Context, name string) (Found, error) {
-	if s.onlyStaged(name) {
+func (s *Site) find(ctx context.Context, r Request) (Found, error) {
+	if s.onlyStaged(r.Path) {
 		// The page that links here may come from a node that has already switched.
 		s.sites.refresh()
 	}
@@ -76,9 +94,9 @@ func (s *Site) find(ctx context.Context, name string) (Found, error) {
 	if err != nil && v.head == (Head{}) {
 		return Found{}, err
 	}
-	found, ok := v.resolve(name)
-	if !ok {
-		found = v.fallback(name)
+	found, ok := v.resolve(r.Path)
+	if !ok || r.Invalid {
+		found = v.live().fallback(r)
 	}
 	if err != nil { // an outdated version is better than none, but must not be cached
 		found.Lifetime = 0
@@ -103,17 +121,18 @@ func (s *Site) onlyStaged(name string) bool {
 	return false
 }
 
+// resolve finds the file of a path. origin.Layouts must describe the same names, for access checks.
 func (v *snapshot) resolve(name string) (Found, bool) {
 	candidates := []string{name, name + ".html"}
 	if name == "" || strings.HasSuffix(name, "/") {
-		candidates = []string{name + indexFile}
+		candidates = []string{name + indexFiles[0], name + indexFiles[1], strings.TrimSuffix(name, "/") + ".html"}
 	}
 	for _, candidate := range candidates {
 		if f, ok := v.live().find(candidate); ok && !f.isHostConfig() {
 			return Found{Status: http.StatusOK, File: f, Lifetime: lifetimeMax}, true
 		}
 	}
-	if _, ok := v.live().find(name + "/" + indexFile); ok {
+	if v.live().hasIndex(name) {
 		return Found{Status: http.StatusMovedPermanently}, true
 	}
 	i, ok := slices.BinarySearchFunc(v.Retained, name, func(f retainedFile, name string) int { return strings.Compare(f.Path, name) })
@@ -126,12 +145,22 @@ func (v *snapshot) resolve(name string) (Found, bool) {
 
 // fallback answers for a path that does not exist. The answer is not cached, as other
 // nodes may switch to a version with that path a moment before this one.
-func (v *snapshot) fallback(name string) Found {
-	if index, ok := v.live().find(indexFile); ok && v.live().SPA && path.Ext(name) == "" {
-		return Found{Status: http.StatusOK, File: index}
+func (m *manifest) fallback(r Request) Found {
+	index, spa := m.find(indexFile)
+	spa = spa && m.SPA && !isHostConfig(r.Path)
+	found := Found{Status: http.StatusNotFound, Negotiated: spa && (r.Invalid || path.Ext(r.Path) != "")}
+	if spa && (r.AcceptsHTML || !found.Negotiated) {
+		found.Status, found.File = http.StatusOK, index
+		return found
 	}
-	page, _ := v.live().find(notFoundFile)
-	return Found{Status: http.StatusNotFound, File: page}
+	found.File, _ = m.find(notFoundFile)
+	dirs := strings.SplitAfterN(r.Path, "/", NotFoundDepth+1)
+	for depth := 1; depth < len(dirs) && !r.TopNotFound; depth++ {
+		if page, ok := m.find(strings.Join(dirs[:depth], "") + notFoundFile); ok {
+			found.File = page
+		}
+	}
+	return found
 }
 
 // Sibling returns the file of the live version whose name is that of File plus a suffix.

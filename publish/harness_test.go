@@ -258,7 +258,7 @@ func (n *testNode) publish(files ...string) Receipt {
 
 // get returns the content of a path, or its status, or "error".
 func (n *testNode) get(name string) string {
-	found, err := n.Find(n.ctx, testHost, name)
+	found, err := n.Find(n.ctx, testHost, Request{Path: name})
 	if err != nil {
 		return "error"
 	} else if found.Status != 200 {

@@ -49,7 +49,7 @@ func TestEarlierFilesAreServedForADay(t *testing.T) {
 		a.stop()
 		wait(24*time.Hour - 8*time.Minute)
 		a.start()
-		if found, _ := a.Find(a.ctx, testHost, "first.js"); found.Status != 200 || found.Lifetime != time.Minute {
+		if found, _ := a.Find(a.ctx, testHost, Request{Path: "first.js"}); found.Status != 200 || found.Lifetime != time.Minute {
 			t.Errorf("a minute before the end: %+v", found)
 		}
 		wait(time.Minute)

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"edgecdn/internal/unit"
 )
@@ -292,7 +291,7 @@ func compilePolicy(p *Policy) *Route {
 		lifetimes:            compileLifetimes(c.Freshness),
 		query:                compileQuery(&c.Key.Query),
 		allow:                defaultMethods,
-		literal:              new(atomic.Pointer[Route]),
+		limited:              new(limitedRoutes),
 	}
 	r.compileCompress(&c.Compress)
 	r.TellsClients = slices.ContainsFunc(c.Freshness, func(f Freshness) bool { return f.CacheControl != "" })

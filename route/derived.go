@@ -9,43 +9,54 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 )
 
-// finding is the result of checking derived paths, in order of severity.
+// finding is the set of results of checking derived paths.
 type finding uint8
 
 const (
-	unrestricted finding = iota
+	unrestricted finding = 0
 	// restrictedGuess: only an unlikely try candidate is restricted. With a password on
 	// "*.html", /a.css must be served, but never from a.css.html.
-	restrictedGuess
-	restricted
+	restrictedGuess finding = 1
+	// restrictedNotFound: the 404 page of one of the path's directories is restricted.
+	restrictedNotFound finding = 2
+	restricted         finding = 4
 )
 
 // inspectDerived is the part of inspect for derived paths.
 func (in *inspection) inspectDerived() (*Route, error) {
-	worst := in.checkOrigin(in.applied.Origin)
+	found := in.checkOrigin(in.applied.Origin)
 	for _, origin := range in.applied.Fallbacks {
-		worst = max(worst, in.checkOrigin(origin))
+		found |= in.checkOrigin(origin)
 	}
-	switch worst {
-	case restricted:
+	switch {
+	case found&restricted != 0:
 		return nil, ErrAmbiguous
-	case restrictedGuess:
-		return in.applied.asLiteral(), nil
+	case found != unrestricted:
+		return in.applied.limitedBy(found), nil
 	}
 	return in.applied, nil
 }
 
-// asLiteral returns r with Literal set. It has its own cache key, because other clients may
-// be allowed to get the candidate.
-func (r *Route) asLiteral() *Route {
-	if r.literal.Load() == nil {
+// limitedRoutes has the results of limitedBy.
+type limitedRoutes [restricted]atomic.Pointer[Route]
+
+// limitedBy returns r with Literal or TopNotFound set. It has its own cache key, because other
+// clients may be allowed to get the restricted file.
+func (r *Route) limitedBy(f finding) *Route {
+	if r.limited[f].Load() == nil {
 		out := *r
-		out.Literal, out.RulesKey = true, r.RulesKey+"literal"
-		r.literal.CompareAndSwap(nil, &out)
+		if out.Literal = f&restrictedGuess != 0; out.Literal {
+			out.RulesKey += "literal"
+		}
+		if out.TopNotFound = f&restrictedNotFound != 0; out.TopNotFound {
+			out.RulesKey += "top404"
+		}
+		r.limited[f].CompareAndSwap(nil, &out)
 	}
-	return r.literal.Load()
+	return r.limited[f].Load()
 }
 
 // checkOrigin checks what the request can get from one origin.
@@ -55,18 +66,18 @@ func (in *inspection) checkOrigin(origin string) finding {
 	}
 	defer in.release(in.mark())
 	s := scope{origin: origin, anyMethod: in.applied.allow != in.host.own.allow}
-	worst := in.checkFiles(in.join(in.path), &s)
+	found := in.checkFiles(in.join(in.path), &s)
 	w, hostwide := in.applied.rewriteAt(origin), in.host.own.rewriteAt(origin)
 	if w == nil && hostwide == nil {
-		return worst
+		return found
 	}
 	// A front controller such as /index.php is often blocked for direct requests.
 	s.rewritten, s.unblocked = true, w != nil && w.fixed()
 	check := func(path string) {
 		if in.evadesAs(path, &s) {
-			worst = restricted
+			found = restricted
 		} else if path != in.path {
-			worst = max(worst, in.checkFiles(path, &s))
+			found |= in.checkFiles(path, &s)
 		}
 	}
 	served := in.rewritten(cmp.Or(w, &rewriter{}), in.request.Target, in.applied.captures)
@@ -79,11 +90,11 @@ func (in *inspection) checkOrigin(origin string) finding {
 	}
 	s.unmoved = true
 	check(served)
-	return worst
+	return found
 }
 
 // checkFiles checks the files that the origin may serve for a path.
-func (in *inspection) checkFiles(path string, s *scope) (worst finding) {
+func (in *inspection) checkFiles(path string, s *scope) (found finding) {
 	l := in.layouts[s.origin]
 	if l == nil || l.Index == "" && len(l.Try) == 0 || in.request.Method != http.MethodGet && in.request.Method != http.MethodHead {
 		return unrestricted
@@ -101,9 +112,28 @@ func (in *inspection) checkFiles(path string, s *scope) (worst finding) {
 		if !guess || !slices.Contains(l.Try, PathPlaceholder) {
 			return restricted
 		}
-		worst = restrictedGuess
+		found = restrictedGuess
 	}
-	return worst
+	if l.SecondIndex != "" && strings.HasSuffix(path, "/") && in.evadesFile(in.join(path, l.SecondIndex), l, s) {
+		found = restrictedGuess
+	}
+	return found | in.checkNotFoundPages(path, l.NotFoundDepth, s)
+}
+
+// checkNotFoundPages checks the 404 pages in the first directories of a path. Unlike in evadesAs,
+// access to the path itself says nothing about them.
+func (in *inspection) checkNotFoundPages(path string, depth int, s *scope) finding {
+	defer in.release(in.mark())
+	for i := 1; i < len(path) && depth > 0; i++ {
+		if path[i] != '/' {
+			continue
+		}
+		depth--
+		if page := in.join(path[:i], "/404.html"); in.evades(page, in.host.find(page), in.active, s) {
+			return restrictedNotFound
+		}
+	}
+	return unrestricted
 }
 
 // evadesFile checks every path under which the origin serves a file.
@@ -132,6 +162,9 @@ func (in *inspection) evadesNames(file string, l *Layout, s *scope) bool {
 		}
 		if name != last {
 			directory, ok := cutSuffixFold(name, l.Index)
+			if !ok {
+				directory, ok = cutSuffixFold(name, l.SecondIndex)
+			}
 			if last = name; in.evadesAs(name, s) || ok && strings.HasSuffix(directory, "/") && in.evadesAs(directory, s) {
 				return true
 			}

@@ -32,6 +32,10 @@ type Layout struct {
 	Try []string
 	// Index is the file that is served for a directory, if edge reads the files itself.
 	Index string
+	// SecondIndex is served for a directory without Index.
+	SecondIndex string
+	// NotFoundDepth is the number of directory levels whose 404.html is served for missing files.
+	NotFoundDepth int
 	// Compressed has the suffixes of precompressed copies of a file.
 	Compressed []string
 }

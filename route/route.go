@@ -3,7 +3,6 @@ package route
 import (
 	"errors"
 	"slices"
-	"sync/atomic"
 	"time"
 )
 
@@ -96,6 +95,8 @@ type Route struct {
 	KeyCountry bool
 	// Literal: origins must not try other names for the path, because one is restricted.
 	Literal bool
+	// TopNotFound: only the 404 page at the top of a site may be used, because a nearer one is restricted.
+	TopNotFound bool
 	// Respond is what the edge answers itself, nil where it does not.
 	Respond *Answer
 
@@ -108,7 +109,7 @@ type Route struct {
 	allow     string
 
 	guarded
-	literal *atomic.Pointer[Route] // see asLiteral
+	limited *limitedRoutes // see limitedBy
 
 	compressTypes []string
 

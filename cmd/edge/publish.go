@@ -27,7 +27,7 @@ type publishCmd struct {
 	Source    string        `arg:"" optional:"" help:"Directory to publish, or a file with --path."`
 	Host      string        `placeholder:"HOST" help:"Host of the site. It needs origin: published in the configuration."`
 	Path      string        `placeholder:"PATH" help:"Replace only this file or directory of the live version."`
-	SPA       bool          `name:"spa" help:"Answer unknown paths without a file extension with index.html."`
+	SPA       bool          `name:"spa" help:"Serve index.html for unknown paths that have no file extension or that a browser navigates to."`
 	Without   []string      `placeholder:"NODE" help:"Take this node out of DNS instead of waiting for it; may be given more than once. Needs the scope drain."`
 	Timeout   time.Duration `default:"2m" help:"How long to wait for all nodes to copy the files."`
 	List      bool          `help:"List the versions that are kept."`

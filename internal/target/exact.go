@@ -23,3 +23,13 @@ func WithLiteral(ctx context.Context) context.Context {
 
 // IsLiteral reports whether ctx comes from WithLiteral.
 func IsLiteral(ctx context.Context) bool { return ctx.Value(literalKey{}) != nil }
+
+type topNotFoundKey struct{}
+
+// WithTopNotFound marks an origin request that must not get the 404 page of a directory.
+func WithTopNotFound(ctx context.Context) context.Context {
+	return context.WithValue(ctx, topNotFoundKey{}, true)
+}
+
+// IsTopNotFound reports whether ctx comes from WithTopNotFound.
+func IsTopNotFound(ctx context.Context) bool { return ctx.Value(topNotFoundKey{}) != nil }
