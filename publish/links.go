@@ -102,6 +102,8 @@ func (w *linkFollower) resolve(name string) (resolved, reason string) {
 		switch rest = rest[1:]; {
 		case next == "..":
 			return "", "link leads out of the directory"
+		case len(next) > pathBytesMax:
+			return "", linkUnpublished
 		case !isLink:
 			resolved = next
 		case target == "":
