@@ -19,9 +19,11 @@ func Layouts(origins map[string]Config) map[string]*route.Layout {
 		compressed = append(compressed, s.suffix)
 	}
 	layouts := map[string]*route.Layout{
-		route.Published: {Root: route.Published, Try: []string{"{path}", "{path}.html"}, Index: "index.html", Compressed: compressed},
+		route.Published: {
+			Root: route.Published, Try: []string{"{path}", "{path}.html"}, Index: "index.html", Compressed: compressed,
+			SecondIndex: "index.htm", NotFoundDepth: publish.NotFoundDepth,
+		},
 	}
-	layouts[route.Published].SecondIndex, layouts[route.Published].NotFoundDepth = "index.htm", publish.NotFoundDepth
 	for name, cfg := range origins {
 		l := &route.Layout{Root: cfg.contentRoot(), Server: cfg.Directory == "" && cfg.S3 == nil, Try: cfg.Try}
 		if cfg.Directory != "" {
