@@ -28,13 +28,14 @@ func TestHostConfigurationIsNeverServed(t *testing.T) {
 		m, _ := newManifest(files, false) // as release c12f149 stored them
 		version, _ := m.describe("", a.now())
 		v := site.successor(a.state(), &Change{Action: Publish}, version, m)
+		v.Retained = []retainedFile{{files[1], a.now().AddDate(0, 0, 1)}}
 		v.seal()
 		site.activate(v)
 		a.want(hidden...)
-		if r := a.change(Change{Action: Publish, Files: files}); r.Version.Files != 1 || r.Note != notApplied {
+		if r := a.change(Change{Action: Publish, Files: files}); r.Version.Files != 1 || r.Retained != 0 || r.Note != notApplied {
 			t.Errorf("a list from an older client: %+v", r)
 		}
-		a.want(hidden...) // nor as retained files
+		a.want(hidden...)
 	})
 }
 

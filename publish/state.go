@@ -189,7 +189,7 @@ func (v *snapshot) retain(m *manifest, now time.Time, span time.Duration, stats 
 	}
 	all = slices.DeleteFunc(all, func(f retainedFile) bool {
 		_, live := m.find(f.Path)
-		return live || isHTML(f.Path) || !now.Before(f.Until)
+		return live || isHTML(f.Path) || f.isHostConfig() || !now.Before(f.Until)
 	})
 	return limitRetained(all, stats)
 }
