@@ -142,7 +142,14 @@ func TestPublishWithAFullDisk(t *testing.T) {
 		out, _, _ := run(t, c.program, "status", "--data", c.data)
 		return strings.Contains(out, "is incomplete: the disk is full")
 	})
-	wantAll(t, c.statusText(t), "does not want traffic: copying the published site")
+	if status := c.statusText(t); strings.Contains(status, "does not want traffic") {
+		t.Errorf("a running node has stopped being ready:\n%s", status)
+	}
+	c.kill()
+	c.process = startWith(t, c.dir, c.files, c.program, c.args...) // start would wait for readiness
+	eventually(t, "c waits for room after a restart", func() bool {
+		return strings.Contains(c.statusText(t), "does not want traffic: copying the published site *: the disk is full")
+	})
 }
 
 // numberedSite writes a site whose files all differ and all begin with the version.
