@@ -46,11 +46,11 @@ hosts:
 		"GET /a | X-Forwarded-For: 192.0.2.7 > 200"+isHit,
 		"PURGE /a | X-Forwarded-For: 192.0.2.8 > 403", "PURGE /a > 200", "GET /a"+asAlice+" > 200"+isStored)
 
-	s.write("users=# staff\nalice:plain-password")
+	s.write("users=# staff\nplain-password")
 	if err := s.reload(t.Context()); err == nil || !strings.Contains(err.Error(), "users:2") || strings.Contains(err.Error(), "plain-password") {
 		t.Errorf("reload with a broken file: %v", err)
 	}
-	s.write("users=alice:!" + aliceHash + "\nbob:" + bobHash)
+	s.write("users=alice:!" + aliceHash + "\ncarol:plain-password\nbob:" + bobHash)
 	if err := s.reload(t.Context()); err != nil {
 		t.Fatal(err)
 	}

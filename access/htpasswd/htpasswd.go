@@ -3,6 +3,7 @@
 package htpasswd
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/sha1"
 	"crypto/sha256"
@@ -71,31 +72,50 @@ func (u *Users) Add(name, hash string) error {
 	return nil
 }
 
-// AddFile adds the users of a file with lines NAME:HASH or NAME:HASH:COMMENT. A user
-// whose entry is locked, ambiguous or of an unknown scheme is disabled, with a warning. An
-// error would keep the previous file active, and with it that user's access.
+// AddFile adds the users of a file with lines NAME:HASH or NAME:HASH:COMMENT. An unusable line
+// is only a warning: an error would keep the previous file active, and with it the access of
+// users who were just locked or removed. Text without any such line is not a password file.
 func (u *Users) AddFile(path string) error {
 	text, err := textfile.Read(path, fileBytesMax)
 	if err != nil {
 		return err
 	}
+	var firstProblem error
+	hasEntries := false
 	for n, line := range textfile.Lines(text) {
-		name, rest, ok := strings.Cut(line, ":")
-		if !ok {
-			return textfile.At(path, n, errors.New("expected NAME:HASH"))
-		}
-		if !textfile.IsUTF8([]byte(name)) {
-			return textfile.At(path, n, errors.New("the user name is not UTF-8: save the file as UTF-8"))
-		}
-		hash, _, _ := strings.Cut(rest, ":")
-		name, hash = textfile.Trim(name), textfile.Trim(hash)
-		if reason := u.reasonToDisable(name, hash); reason != "" {
-			u.disable(name, textfile.At(path, n, fmt.Errorf("user %q cannot log in: %s", name, reason)))
-		} else if err := u.Add(name, hash); err != nil {
-			return textfile.At(path, n, err)
+		hasEntries = hasEntries || strings.Contains(line, ":")
+		if err := u.addLine(line); err != nil && len(u.warnings) < warningsMax {
+			err = textfile.At(path, n, err)
+			u.warnings, firstProblem = append(u.warnings, err), cmp.Or(firstProblem, err)
 		}
 	}
+	if !hasEntries {
+		return firstProblem
+	}
 	return nil
+}
+
+// addLine adds a user, or disables the name if its entry is unusable.
+func (u *Users) addLine(line string) error {
+	name, rest, ok := strings.Cut(line, ":")
+	if !ok {
+		return errors.New("expected NAME:HASH")
+	}
+	if !textfile.IsUTF8([]byte(name)) {
+		return errors.New("the user name is not UTF-8: save the file as UTF-8")
+	}
+	hash, _, _ := strings.Cut(rest, ":")
+	name, hash = textfile.Trim(name), textfile.Trim(hash)
+	reason := u.reasonToDisable(name, hash)
+	if reason == "" || name == "" {
+		return u.Add(name, hash)
+	}
+	if u.disabled == nil {
+		u.disabled = map[string]bool{}
+	}
+	u.disabled[name] = true
+	delete(u.byName, name)
+	return fmt.Errorf("user %.80q cannot log in: %s", name, reason)
 }
 
 func (u *Users) reasonToDisable(name, hash string) string {
@@ -104,24 +124,13 @@ func (u *Users) reasonToDisable(name, hash string) string {
 		return "the entry is locked"
 	case u.disabled[name] || known != nil && known.hash != hash:
 		return "the name is listed twice: keep one entry"
-	case (hash[0] == '$' || hash[0] == '{') && !supportedHash.MatchString(hash):
+	case !supportedHash.MatchString(hash):
 		return "the hash is not supported: create one with htpasswd -nB NAME"
 	}
 	return ""
 }
 
-func (u *Users) disable(name string, warning error) {
-	if u.disabled == nil {
-		u.disabled = map[string]bool{}
-	}
-	u.disabled[name] = true
-	delete(u.byName, name)
-	if len(u.warnings) < warningsMax {
-		u.warnings = append(u.warnings, warning)
-	}
-}
-
-// Warnings names the first 20 entries that AddFile has disabled, with file and line.
+// Warnings names the first 20 lines that AddFile could not use.
 func (u *Users) Warnings() []error { return u.warnings }
 
 // Verified reports whether Verify has accepted this password before. It is fast.

@@ -29,13 +29,18 @@ func TestHashes(t *testing.T) {
 	}
 }
 
-func TestBadLines(t *testing.T) {
+func TestBadLinesDoNotPreventALock(t *testing.T) {
+	const hash = "{SHA}mv+lvY+FCRFB92XTd/NN2zycIlw="
+	password := []byte("pä:ss w")
 	for line, want := range map[string]string{
-		"hunter2": "NAME:HASH", "b:hunter2": "no supported", ":x": "empty", "zo\xeb:x": "UTF-8",
+		"hunter2": "NAME:HASH", "b:hunter2": "not supported", "b:rqXexS6ZhobKA": "not supported", ":x": "empty", "zo\xeb:x": "UTF-8",
 	} {
-		_, err := read(t, "a:{SHA}mv+lvY+FCRFB92XTd/NN2zycIlw=\n"+line)
-		if err == nil || !strings.Contains(err.Error(), "users:2") || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("%q: %v", line, err)
+		u, err := read(t, "a:"+hash+"\n"+line+"\nc:!"+hash)
+		if err != nil || !u.Verify([]byte("a"), password) || u.Verify([]byte("b"), []byte("hunter2")) || u.Verify([]byte("c"), password) {
+			t.Errorf("%q: want only a to log in; error: %v", line, err)
+		}
+		if got := fmt.Sprint(u.Warnings()); !strings.Contains(got, "users:2") || !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
+			t.Errorf("%q: %s", line, got)
 		}
 	}
 }
