@@ -11,7 +11,6 @@ import (
 
 	"edgecdn/internal/target"
 	"edgecdn/message"
-	"edgecdn/route"
 )
 
 // Subrequest sends a GET for path to the origin of r, with r's forwarded headers as changed by
@@ -33,8 +32,7 @@ func (a *Access) forwardAuth(ctx context.Context, w http.ResponseWriter, r *mess
 	}
 	r.DropConnectionFields()
 	service, sub := r.Route.Credentials.Ask, r.Clone()
-	// The route's rules are for the site: a TTL or a fallback must not apply to a refusal.
-	sub.Route = &route.Route{Origin: service.Origin, HSTS: r.Route.HSTS, Response: route.Fields{Remove: r.Route.Response.Remove}}
+	sub.Route = r.Route.ForLoginService()
 	sub.Authority = sub.Host // one spelling, the one that chose the route
 	sub.Outcome = message.Outcome{Detail: "ask"}
 	response, ok := send(ctx, w, sub, service.Path, func(fields []message.Field) []message.Field { return describeRequest(fields, sub) })

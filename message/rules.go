@@ -42,7 +42,7 @@ func ApplyRequestRules(fields []Field, r *Request, target string, asIs bool) []F
 // is reset.
 func ApplyResponseRules(fields []Field, r *Request) []Field {
 	rules := &r.Route.Response
-	if !rules.Any() {
+	if len(rules.Remove)+len(r.Route.ResponseEdits()) == 0 {
 		return fields
 	}
 	return r.applyEdits(fields, r.Route.ResponseEdits(), rules)

@@ -29,6 +29,18 @@ hosts:
 	}
 }
 
+func TestLoginRefusalsGetCORSHeadersAndAffinity(t *testing.T) {
+	startRuleSite(t, `
+origins: {web: {url: WEB}, auth: {url: `+authoriser(t)+`, affinity: {cookie: pin}}}
+hosts:
+  - names: [a.test]
+    origin: web
+    access: {ask: {origin: auth}}
+    response: {set: {Access-Control-Allow-Origin: "https://app.test", Content-Security-Policy: sandbox, Cache-Control: max-age=9, X-Member: a}}`).expect("a.test",
+		"GET /a | X-Renew: state=1 > 302 | Access-Control-Allow-Origin: https://app.test | Cache-Control: no-store | !Content-Security-Policy | !X-Member | Set-Cookie: pin=*state=1",
+		"GET /a | Cookie: user=crash > 502 | Access-Control-Allow-Origin: https://app.test | Content-Security-Policy: sandbox | !X-Member")
+}
+
 func TestSlashRedirectKeepsTheClientsPath(t *testing.T) {
 	s := startRuleSite(t, `
 origins: {web: {url: WEB}, files: {directory: DIR/d}, below: {directory: DIR, try: ["/d{path}"]}}

@@ -31,6 +31,9 @@ func (p *Proxy) Subrequest(ctx context.Context, w http.ResponseWriter, r *messag
 	case resp.StatusCode/100 != 2:
 		got := p.Receive(r, resp, fields, sent)
 		got.Fields = message.Set(got.Fields, "cache-control", "no-store")
+		if cookie := resp.Header.Get(message.AffinityHeader); cookie != "" { // the refusal may start a session
+			w.Header().Add("Set-Cookie", cookie) // not r.SetCookies: r is a copy of the client's request
+		}
 		x.Relay(&got)
 	default:
 		defer discard(resp)

@@ -63,3 +63,17 @@ func securityEdits(edits []Edit) []Edit {
 		return !strings.HasPrefix(e.Name, "access-control-") && !strings.HasPrefix(e.Name, "cross-origin-")
 	})
 }
+
+// ForLoginService returns the route of a request to access.ask. The site's TTLs and fallbacks must not
+// apply to a refusal, nor its Content-Security-Policy to a login page. Its CORS headers do, so that
+// scripts can read a 401.
+func (r *Route) ForLoginService() *Route {
+	login := &Route{Origin: r.Credentials.Ask.Origin, HSTS: r.HSTS, Response: Fields{Remove: r.Response.Remove}, securityEdits: r.securityEdits}
+	for _, e := range r.securityEdits {
+		if strings.HasPrefix(e.Name, "access-control-") {
+			e.Replaces, e.IfMissing = false, true
+			login.responseEdits = append(login.responseEdits, e)
+		}
+	}
+	return login
+}
