@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"unicode/utf8"
 )
 
 // fakeBucket serves each key as its own content, to signed requests.
@@ -32,6 +33,10 @@ func startFakeBucket(t *testing.T, keys ...string) *fakeBucket {
 			fail(403, "AccessDenied")
 		case b.revoked.Load():
 			fail(403, "InvalidAccessKeyId")
+		case !utf8.ValidString(key): // as MinIO does
+			fail(403, "SignatureDoesNotMatch")
+		case key == r.URL.Path:
+			fail(404, "NoSuchBucket")
 		case !slices.Contains(keys, key):
 			fail(404, "NoSuchKey")
 		default:
@@ -70,6 +75,18 @@ hosts:
 	b.revoked.Store(false)
 	s.expect("bypass.test", "HEAD /a > 200")
 	reported(false)
+}
+
+func TestOnlyTheOperatorCausesBucketProblems(t *testing.T) {
+	b := startFakeBucket(t)
+	at := func(path string) string { return strings.Replace(b.settings, "/bucket", path, 1) }
+	s := startRuleSite(t, `
+origins: {b: {`+b.settings+`}, root: {`+at("")+`}, typo: {`+at("/typo")+`}}
+hosts: [{names: [a.test], origin: b, routes: [{path: /any/*, origin: root}, {path: /typo, origin: typo}]}]`, "secret")
+	s.expect("a.test", "GET /m%FCller.jpg > 404", "GET /any/a > 404", "GET /typo > 502")
+	if all := fmt.Sprint(s.problems()); strings.Count(all, "rejects") != 1 || !strings.Contains(all, "NoSuchBucket") {
+		t.Errorf("problems: %s", all)
+	}
 }
 
 func TestBucketHealthChecks(t *testing.T) {

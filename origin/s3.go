@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/net/http/httpguts"
 
@@ -149,7 +150,8 @@ func objectPath(raw string) (string, bool) {
 	raw, _, _ = strings.Cut(raw, "?")
 	name, err := url.PathUnescape(raw)
 	slashed := strings.ReplaceAll(name, `\`, "/")
-	ok := err == nil && strings.HasPrefix(name, "/") && !strings.HasSuffix(strings.TrimSpace(slashed), "/") &&
+	// Keys are UTF-8. MinIO reports other bytes as a wrong signature, which would look like an outage.
+	ok := err == nil && utf8.ValidString(name) && strings.HasPrefix(name, "/") && !strings.HasSuffix(strings.TrimSpace(slashed), "/") &&
 		!strings.Contains(slashed, "//") && !strings.Contains(name, "\x00") && !target.HasDotSegment(raw)
 	return s3Escape(name), ok
 }

@@ -25,6 +25,7 @@ var rejectionCauses = map[string]string{
 	"SignatureDoesNotMatch":        "s3.secret_file",
 	"AuthorizationHeaderMalformed": "s3.region",
 	"InvalidRegion":                "s3.region",
+	"NoSuchBucket":                 "the bucket in the url",
 	"PermanentRedirect":            "the region in the url",
 	"RequestTimeTooSkewed":         "this node's clock",
 	"AccountProblem":               "the bucket's account",
@@ -57,7 +58,8 @@ func (up *upstream) bucketError(m message, resp *http.Response, fields []Field) 
 			code = errorCode(again)
 		}
 	}
-	if cause, rejected := rejectionCauses[code]; rejected {
+	// If the URL has no path, the visitor's path may have named the bucket.
+	if cause, rejected := rejectionCauses[code]; rejected && (code != "NoSuchBucket" || up.bucketPrefix() != "") {
 		next := &Rejection{code + ": check " + cause, time.Now()}
 		if last := up.rejection.Load(); (last == nil || last.Reason != next.Reason) && up.rejection.CompareAndSwap(last, next) {
 			up.log.Error("origin: the bucket rejects requests", "err", next.Reason)
