@@ -16,7 +16,7 @@ import (
 type hostFeatures struct {
 	sharedEvents, fallbackOrigins, fallbackPage, codings bool
 	endsBypass                                           bool // a route or rule has bypass: false
-	otherThanBuckets                                     bool
+	otherThanBuckets, servers                            bool
 }
 
 func (c *Config) featuresOf(h *route.Host) (f hostFeatures) {
@@ -26,8 +26,13 @@ func (c *Config) featuresOf(h *route.Host) (f hostFeatures) {
 		f.fallbackPage = f.fallbackPage || p.Fallback.Page != ""
 		f.codings = f.codings || len(p.Cache.Compress.Codings) > 0
 		f.endsBypass = f.endsBypass || p != &h.Policy && p.Cache.Bypass != nil && !*p.Cache.Bypass
+		origins := append([]string{p.Origin, p.Fallback.Origin}, p.Fallback.Origins...)
+		f.servers = f.servers || slices.ContainsFunc(origins, func(name string) bool {
+			o, ok := c.Origins[name]
+			return ok && o.Directory == "" && o.S3 == nil
+		})
 		f.otherThanBuckets = f.otherThanBuckets || p.Access.Ask != nil ||
-			slices.ContainsFunc(append([]string{p.Origin, p.Fallback.Origin}, p.Fallback.Origins...), func(name string) bool {
+			slices.ContainsFunc(origins, func(name string) bool {
 				return name != "" && c.Origins[name].S3 == nil
 			})
 	}
@@ -69,6 +74,8 @@ func (f hostFeatures) warn(s block, p *route.Policy) {
 	s.unusedIf(!f.fallbackOrigins, "without fallback.origins", "fallback.rewrite")
 	s.unusedIf(!f.fallbackOrigins && p.Fallback.Page == "", "without fallback.origins, or a fallback.page beside it", "fallback.statuses")
 	s.unusedIf(!f.fallbackPage && !p.Fallback.HasOrigins(), "without fallback.page, or fallback.origins beside it", "fallback.status")
+	s.unusedIf(!f.fallbackPage && p.Fallback.HasOrigins() && p.Fallback.Status < 400, "on fallback.origins unless it is 400 or higher", "fallback.status")
+	s.unusedIf(!f.servers, "on a directory, bucket or published site", "upgrade", "idempotency_key")
 }
 
 // droppedByBuckets returns the keys of the request headers that a bucket does not receive.

@@ -55,12 +55,15 @@ func TestIneffectiveSettings(t *testing.T) {
 		"cache: {bypass: true, freshness: [{cache_control: no-cache}]}, ":                           "",
 		"rules: [{when: {path: [/a]}, respond: {text: a}, rewrite: {to: /b}}], ":                    "rewrite: has no effect",
 		"request: {set: {X-Amz-Security-Token: a}}, ":                                               "",
-		"body_bytes: 0, ":         "body_bytes: 0 has no meaning here, so it counts as left out; write a large size",
+		"body_bytes: 0, ": "body_bytes: 0 has no meaning here, so it counts as left out; write a large size",
+		"fallback: {origins: [published], status: 200}, ": "status: has no effect",
+		"upgrade: [DERP], ":       "",
 		"body_bytes: 1TiB, ":      "",
 		"cache: {max_bytes: 0}, ": "bypass: true to store nothing",
 	})
 	bucket := strings.Replace(least, "url:", "s3: {region: a, key: b, secret_file: config.go}, url:", 1)
 	wantWarnings(t, bucket, "origin: web", map[string]string{"request: {set: {X-Amz-Security-Token: a, User-Agent: b}}, ": "Token: has no effect"})
+	wantWarnings(t, bucket, "origin: web", map[string]string{"upgrade: [DERP], ": "upgrade: has no effect"})
 	wantWarnings(t, bucket, "url:", map[string]string{"health: {type: http}, ": "names no object", "host_from: client, ": "host_from: has no effect"})
 }
 

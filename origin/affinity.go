@@ -6,6 +6,7 @@ package origin
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/zeebo/xxh3"
@@ -24,6 +25,9 @@ type Affinity struct {
 	Header string `yaml:"header"`
 }
 
+// applicationCookies are the session cookies of common frameworks. Other proxies can follow them.
+var applicationCookies = []string{"JSESSIONID", "PHPSESSID", "ASP.NET_SessionId", ".AspNetCore.Session", "connect.sid", "laravel_session", "sessionid"}
+
 func (c *Config) validateAffinity(report func(path, problem string)) {
 	switch a := c.Affinity; {
 	case a == Affinity{}:
@@ -33,6 +37,8 @@ func (c *Config) validateAffinity(report func(path, problem string)) {
 		report("affinity", "has both cookie and header: keep one of them")
 	case a.Cookie != "" && !wire.IsToken(a.Cookie):
 		report("affinity.cookie", fmt.Sprintf("%q is not a valid cookie name: write one such as edge_app", a.Cookie))
+	case slices.Contains(applicationCookies, a.Cookie):
+		report("affinity.cookie", fmt.Sprintf("%s is an application's cookie, which edge would replace and hide from all origins: write a new name such as edge_app", a.Cookie))
 	case a.Header != "" && !wire.IsToken(a.Header):
 		report("affinity.header", fmt.Sprintf("%q is not a valid header name: write one such as X-Session-Id", a.Header))
 	}
