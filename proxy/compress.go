@@ -46,11 +46,16 @@ func compressedHeaders(r *message.Request, fields []message.Field, coding int) [
 	return append(fields, message.Field{"content-encoding", route.Codings[coding]})
 }
 
-// copyCompressed compresses and sends a body. If the length is unknown, it flushes after each short read.
+// copyCompressed compresses and sends a body. If the length is unknown, it flushes after each short read,
+// and in a message stream after the header and every read.
 func (x *Exchange) copyCompressed(resp *http.Response, coding int) {
 	encoder := compress.NewEncoder(x.w, coding, compress.Passing)
 	buffer := buffers.Get()
 	defer buffers.Put(buffer)
+	stream := x.r.Outcome.Lasting == relay.Stream
+	if stream {
+		x.flush()
+	}
 	for {
 		n, err := resp.Body.Read(buffer[:])
 		if _, failed := encoder.Write(buffer[:n]); failed != nil {
@@ -62,7 +67,7 @@ func (x *Exchange) copyCompressed(resp *http.Response, coding int) {
 		if err != nil {
 			panic(http.ErrAbortHandler)
 		}
-		if n < len(buffer) && resp.ContentLength < 0 {
+		if stream || n < len(buffer) && resp.ContentLength < 0 {
 			if encoder.Flush() != nil {
 				x.ClientGone()
 			}

@@ -10,6 +10,7 @@ import (
 
 	"edgecdn/cache/compress"
 	"edgecdn/message"
+	"edgecdn/relay"
 	"edgecdn/route"
 )
 
@@ -59,6 +60,9 @@ func newReplacer(body io.ReadCloser, list []route.Replacement) *replacer {
 	}
 	return r
 }
+
+// AllowSilence passes relay.AllowSilence on to the origin's body.
+func (r *replacer) AllowSilence() { relay.AllowSilence(r.ReadCloser) }
 
 // Read implements io.Reader.
 func (r *replacer) Read(p []byte) (n int, err error) {
