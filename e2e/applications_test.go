@@ -98,7 +98,9 @@ func TestWebSocketHeaderSpelling(t *testing.T) {
 func TestUpgradeProtocols(t *testing.T) {
 	t.Parallel()
 	n := lastingConfig{host: "upgrade: [SPDY/3.1], routes: [{path: /derp, upgrade: [DERP]}, {path: /none, upgrade: []}, " +
-		"{path: /denied, access: {allow: [192.0.2.1]}}, {path: /inherited, body_bytes: 1KiB}]"}.start(t, startSwitchingOrigin(t))
+		"{path: /denied, access: {allow: [192.0.2.1]}}, {path: /inherited, body_bytes: 1KiB}], " +
+		"rules: [{when: {path: [/exec], headers: [Upgrade]}, access: {allow: [192.0.2.1]}}, " +
+		"{when: {path: [/closed], headers: [Upgrade=SPDY*]}, respond: {status: 403}}, {when: {headers: [Upgrade=tcp]}, upgrade: [tcp]}]"}.start(t, startSwitchingOrigin(t))
 	for _, c := range []struct{ request, offer, status, forwarded string }{
 		{"GET /", "h2c", "200", ""},
 		{"GET /", "DERP", "200", ""},
@@ -108,6 +110,11 @@ func TestUpgradeProtocols(t *testing.T) {
 		{"GET /derp", "DERP\r\nX-Switch: h2c", "502", ""},
 		{"GET /none", "SPDY/3.1", "200", ""},
 		{"GET /denied", "SPDY/3.1", "403", ""},
+		{"GET /exec", "SPDY/3.1", "403", ""},
+		{"GET /exec", "h2c", "200", ""},
+		{"GET /closed", "h2c, SPDY/3.1", "403", ""},
+		{"GET /closed", "spdy/3.1", "403", ""},
+		{"GET /", "h2c, tcp", "101", "tcp"},
 	} {
 		conn, r := offerUpgrade(t, n, c.request, "Upgrade: "+c.offer)
 		if header := readRawHeader(r); !strings.HasPrefix(header, "HTTP/1.1 "+c.status) {
@@ -137,10 +144,11 @@ origins:
   b: {url: "http://127.0.0.1:1", affinity: {cookie: pin}}
   c: {url: "http://127.0.0.1:1", affinity: {cookie: "a;b"}}
   d: {url: "http://127.0.0.1:1", affinity: {cookie: c, header: h}}
+  e: {url: "http://127.0.0.1:1", affinity: {cookie: JSESSIONID}}
 hosts: [{names: ["*"], origin: a, upgrade: [H2C, HTTP/2.0, "tcp, h2c", "*"]}]
 `)
 	out, errs, code := run(t, filepath.Join(bin, "edge"), "check", "--config", file)
-	for _, key := range []string{"a.health.port", "b.affinity.cookie", "c.affinity.cookie", "d.affinity", "upgrade[0]", "upgrade[1]", "upgrade[2]", "upgrade[3]"} {
+	for _, key := range []string{"a.health.port", "b.affinity.cookie", "c.affinity.cookie", "d.affinity", "e.affinity.cookie", "upgrade[0]", "upgrade[1]", "upgrade[2]", "upgrade[3]"} {
 		if code == 0 || !strings.Contains(out+errs, key) {
 			t.Fatalf("%s is accepted:\n%s%s", key, out, errs)
 		}
@@ -188,5 +196,33 @@ func TestQuietMessageStreams(t *testing.T) {
 		awaitCount(t, n, 3, "edge_lasting_opened_total", `kind="stream"`)
 		awaitCount(t, n, 2, "edge_origin_errors_total")
 		awaitCount(t, n, 0, "edge_origin_lasting")
+	}
+}
+
+func TestQuietStreamWithCompressionAndReplacements(t *testing.T) {
+	t.Parallel()
+	o, gotHeader := startLastingOrigin(t, true), make(chan struct{})
+	o.HandleFunc("/watch", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", r.URL.RawQuery)
+		w.(http.Flusher).Flush()
+		select {
+		case <-gotHeader:
+			quietStream(w, r)
+		case <-r.Context().Done():
+		}
+	})
+	c := newClient(t, lastingConfig{
+		origin: "stall_timeout: 500ms",
+		host:   "cache: {compress: {passing: true}}, replace: {texts: {late: later}, types: [application/stream+json]}",
+	}.start(t, o.URL), "h2")
+	req := c.request(t, "GET", "/watch?application/stream+json", nil)
+	req.Header.Set("Accept-Encoding", "gzip")
+	resp, err := c.Do(req)
+	noError(t, err)
+	defer resp.Body.Close()
+	close(gotHeader)
+	packed, err := io.ReadAll(resp.Body)
+	if body, _ := decodeContent("gzip", string(packed)); body != "later" || err != nil || resp.Header.Get("Content-Encoding") != "gzip" {
+		t.Errorf("%q, %v, %v", body, err, resp.Header)
 	}
 }

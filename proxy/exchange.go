@@ -50,7 +50,7 @@ func (p *Proxy) Handler(r *message.Request) (serve func(*Exchange), why string) 
 	switch {
 	case p.Looped(r):
 		return (*Exchange).failLoop, "proxy_loop_detected"
-	case !r.HasBody && upgrade && (isWebSocket(protocol) || r.Route.ChooseUpgrade(protocol) == protocol):
+	case !r.HasBody && upgrade && (isWebSocket(protocol) || r.Route.ListsUpgrade(protocol)):
 		return (*Exchange).upgrade, "upgrade"
 	case !upgrade && r.IsGRPC():
 		return (*Exchange).grpc, string(message.FwdMethod)

@@ -8,15 +8,15 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// ChooseUpgrade returns the first protocol in an Upgrade header that the route lists, or "".
-func (r *Route) ChooseUpgrade(offer string) string {
-	for protocol := range strings.SplitSeq(offer, ",") {
-		protocol = strings.Trim(protocol, " \t")
-		if slices.ContainsFunc(r.Upgrade, func(listed string) bool { return strings.EqualFold(listed, protocol) }) {
-			return protocol
-		}
-	}
-	return ""
+// ListsUpgrade reports whether the route's upgrade setting has a protocol.
+func (r *Route) ListsUpgrade(protocol string) bool {
+	return slices.ContainsFunc(r.Upgrade, func(listed string) bool { return strings.EqualFold(listed, protocol) })
+}
+
+// AllowsUpgrade is ListsUpgrade after the rules that match a request.
+func (r *Route) AllowsUpgrade(q *Request, protocol string) bool {
+	applied, err := r.refined(q)
+	return err == nil && applied.ListsUpgrade(protocol)
 }
 
 func validateUpgrade(at string, protocols []string, r reporter) {

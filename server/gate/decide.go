@@ -175,6 +175,7 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 		return v, true
 	}
 	access.DropIdentity(req)
+	x.allowUpgrade()
 	asked := x.asked()
 	if location, status, ok := matched.Redirect(&asked); ok {
 		if applied, err := matched.Apply(&asked); err == nil { // for the CORS headers of rules
@@ -192,7 +193,6 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 		return v, x.ambiguous()
 	}
 	req.Route = matched
-	x.allowUpgrade()
 	if matched.GRPCWeb != nil && x.beginGRPCWeb() {
 		return v, true
 	}

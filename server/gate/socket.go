@@ -34,14 +34,22 @@ func (x *Exchange) asUpgrade(protocol string) bool {
 	return true
 }
 
-// allowUpgrade gives the request an Upgrade header with the one offered protocol that its route allows.
+// upgradeOffersMax is how many protocols of an Upgrade header are considered.
+const upgradeOffersMax = 8
+
+// allowUpgrade gives the request an Upgrade header with the first offered protocol that is allowed.
+// It runs before redirects and rules, so that their conditions see what the origin will see.
 func (x *Exchange) allowUpgrade() {
-	r := &x.Request
-	if x.UpgradeOffer == "" || r.HasBody {
-		return
-	}
-	if protocol := r.Route.ChooseUpgrade(x.UpgradeOffer); protocol != "" {
+	r, offer := &x.Request, x.UpgradeOffer
+	for n := 0; offer != "" && !r.HasBody && n < upgradeOffersMax; n++ {
+		var protocol string
+		protocol, offer, _ = strings.Cut(offer, ",")
+		protocol = strings.Trim(protocol, " \t")
 		r.Fields = append(r.Fields, message.Field{Name: "upgrade", Value: protocol})
+		if q := x.asked(); r.Route.AllowsUpgrade(&q, protocol) {
+			return
+		}
+		r.Fields = r.Fields[:len(r.Fields)-1]
 	}
 }
 
