@@ -31,6 +31,10 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 		"affinity cookie": func(_ *comboVisit, r *comboResponse) bool {
 			return strings.Contains(fmt.Sprint(r.Header["Set-Cookie"]), affinityPrefix)
 		},
+		"renewed login on a hit": func(_ *comboVisit, r *comboResponse) bool {
+			return cached(r, "; hit") && strings.Contains(fmt.Sprint(r.Header["Set-Cookie"]), renewalPrefix)
+		},
+		"no-store header": func(_ *comboVisit, r *comboResponse) bool { return r.Header.Get("X-Logged-In") != "" },
 		"trailer": func(v *comboVisit, r *comboResponse) bool {
 			return strings.Contains(fmt.Sprint(r.Trailer), v.visitor.marker)
 		},

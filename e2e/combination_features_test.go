@@ -208,6 +208,8 @@ var comboFeatures = []struct {
 	{"graphql", onApplication, 50, addGraphQL},
 	{"shared events", onApplication, 50, addSharedEvents},
 	{"affinity", onApplication, 50, addAffinity},
+	{"affinity by header", onApplication, 50, addHeaderAffinity},
+	{"no_store_headers", onApplication, 50, addNoStoreHeaders},
 	{"upgrade", onApplication, 80, addTunnel},
 	{"message streams", onApplication, 40, addMessageStreams},
 }

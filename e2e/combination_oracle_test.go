@@ -204,6 +204,7 @@ func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
 	docs := o.documentsIn(text)
 	check(checkIsolation, o.foreignData(v, text))
 	check(checkIsolation, v.foreignAffinityCookie(got, head))
+	check(checkIsolation, v.wrongRenewal(got, head))
 	for _, doc := range docs {
 		check(checkIsolation, lostPrivacy(got, doc))
 		if !v.visitor.rights.include(doc.needs) {

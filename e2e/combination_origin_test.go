@@ -112,7 +112,9 @@ func (s *comboSite) serveFallback(w http.ResponseWriter, r *http.Request, got *c
 func serveLogin(w http.ResponseWriter, _ *http.Request, got *comboRequest) {
 	visitor := got.header.Get("X-Visitor")
 	w.Header().Set("Cache-Control", "max-age=60") // a verdict must not be reused even so
-	w.Header().Set("Set-Cookie", "renewed="+visitor)
+	if cookie := renewalFor(got); cookie != "" {
+		w.Header().Set("Set-Cookie", cookie)
+	}
 	if got.header.Get("X-Login") != comboSecret {
 		http.Error(w, "please sign in, "+visitor, http.StatusForbidden)
 		return

@@ -1,11 +1,12 @@
 package e2e
 
-// Features of the combination test: affinity cookies, tunnels and message streams.
+// Features of the combination test: affinity, renewed logins, no_store_headers, tunnels and message streams.
 
 import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/zeebo/xxh3"
@@ -37,7 +38,55 @@ func (v *comboVisit) foreignAffinityCookie(got *comboResponse, head string) stri
 	return ""
 }
 
-// addTunnel adds a personal page that HTTP/1.1 visitors receive through a tunnel.
+func addHeaderAffinity(_ dice, s *comboSite) {
+	if s.affinity == "" {
+		s.origin.add(`affinity: {header: X-Visitor}`)
+	}
+}
+
+const renewalPrefix = "renewed="
+
+// renewalFor returns the login service's cookie, which names the request. Half of them get none.
+func renewalFor(r *comboRequest) string {
+	if id := r.header.Get("User-Agent"); xxh3.HashString(id)%2 == 0 {
+		return renewalPrefix + id
+	}
+	return ""
+}
+
+// wrongRenewal finds a login service's cookie that is lost, reused or open to the next cache.
+func (v *comboVisit) wrongRenewal(got *comboResponse, head string) string {
+	switch own, n := renewalFor(&v.comboRequest), strings.Count(head, renewalPrefix); {
+	case n == 0 && own != "" && v.needs.include(byLogin) && v.exists() && got.successful():
+		return "no renewed cookie"
+	case n == 0:
+	case n > 1 || !slices.Contains(got.Header["Set-Cookie"], own):
+		return "another request's renewed cookie"
+	case !forbidsSharing.MatchString(fmt.Sprint(got.Header["Cache-Control"])):
+		return "Cache-Control allows sharing of a renewed cookie"
+	}
+	return ""
+}
+
+// addNoStoreHeaders adds pages with a TTL that only a header marks as personal.
+func addNoStoreHeaders(d dice, s *comboSite) {
+	s.host.add(`cache: {no_store_headers: [X-Logged-In]}`)
+	s.serve(comboResource{path: "/dashboard", header: []string{"X-Logged-In", "1"}, size: oneOf(d, 0, 40_000),
+		reads: readsHeader("X-Visitor"), exact: true, unstorable: true},
+		comboResource{path: "/forum", reads: readsSession, respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
+			if doc.variant != "" {
+				w.Header().Set("X-Logged-In", "")
+			}
+			sendDocument(w, r, doc)
+		}})
+	if s.has("shared events") {
+		s.serve(comboResource{path: "/events/alerts", header: []string{"X-Logged-In", "1"}, reads: readsHeader("X-Visitor"), unstorable: true,
+			respond: sendEventStream, prepare: func(_ dice, v *comboVisit) { v.header.Set("Accept", "text/event-stream") }})
+	}
+}
+
+// addTunnel adds a personal page that HTTP/1.1 visitors receive through a tunnel, and a public
+// page whose tunnel is protected.
 func addTunnel(d dice, s *comboSite) {
 	if s.origin["protocol"] == "h2" || s.has("fallback") { // that server may not speak HTTP/1.1
 		return
@@ -46,13 +95,27 @@ func addTunnel(d dice, s *comboSite) {
 	s.serve(comboResource{
 		path: "/tunnel", header: []string{"Cache-Control", "private"}, reads: readsHeader("X-Visitor"), exact: true, unstorable: true,
 		respond: sendThroughTunnel,
-		prepare: func(d dice, v *comboVisit) {
-			if strings.HasPrefix(v.client.name, "h1") {
-				v.header.Set("Connection", "Upgrade")
-				v.header.Set("Upgrade", oneOf(d, "document", "h2c, document"))
-			}
-		},
+		prepare: func(d dice, v *comboVisit) { v.offerTunnel(d) },
 	})
+	check, settings := s.chooseCheck(d, allRights)
+	s.scope(d.percent(50), "/console", `upgrade: [document]`)
+	s.host.add(`rules: [{when: {path: [/console], headers: [Upgrade]}, %s}]`, settings)
+	s.serve(comboResource{path: "/console", reads: readsHeader("Upgrade"), variantNeeds: check.needs, respond: sendThroughTunnel,
+		prepare: func(d dice, v *comboVisit) {
+			if v.offerTunnel(d) {
+				v.needs |= check.needs
+			}
+		}})
+}
+
+// offerTunnel reports false if the client's HTTP version has no Upgrade.
+func (v *comboVisit) offerTunnel(d dice) bool {
+	if !strings.HasPrefix(v.client.name, "h1") {
+		return false
+	}
+	v.header.Set("Connection", "Upgrade")
+	v.header.Set("Upgrade", oneOf(d, "document", "h2c, document"))
+	return true
 }
 
 func sendThroughTunnel(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
