@@ -153,3 +153,8 @@ const SurrogateControl = "surrogate-control"
 
 // UsualFields is how many fields a temporary list holds before it moves to the heap.
 const UsualFields = 24
+
+// LoginDirective is a Cache-Control extension that edge adds to responses from a connection on
+// which a client has logged in (NTLM, Negotiate). Such requests have no Authorization header, and
+// a route's settings can override private, but not this.
+const LoginDirective = "edge-login"

@@ -6,6 +6,8 @@ package origin
 // comes over it once he is logged in is for him alone.
 
 import (
+	httpmessage "edgecdn/message"
+
 	"strings"
 	"sync"
 	"time"
@@ -71,7 +73,7 @@ func forOne(fields []Field) []Field {
 			kept = append(kept, f)
 		}
 	}
-	return append(kept, Field{"cache-control", "private"})
+	return append(kept, Field{"cache-control", "private"}, Field{"cache-control", httpmessage.LoginDirective})
 }
 
 // homes knows at which endpoint a client is logging in, or has: his next request must go

@@ -93,7 +93,7 @@ func TestLoginsAreNotShared(t *testing.T) {
 							_, body, fields = f.as(client)
 							want(t, "on the same connection", body, client)
 						}
-						if !slices.Contains(fields, Field{"cache-control", "private"}) || firstOf(fields, "cdn-cache-control") != "" {
+						if !slices.Contains(fields, Field{"cache-control", "private"}) || !slices.Contains(fields, Field{"cache-control", "edge-login"}) || firstOf(fields, "cdn-cache-control") != "" {
 							t.Errorf("not said to be for one: %q", fields)
 						}
 						client += "0"

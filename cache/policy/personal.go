@@ -24,6 +24,8 @@ func personal(rt *route.Route, fields []message.Field, c *directives, authorized
 		return "private"
 	case authorized && !c.public && c.sMaxAge == absent && !c.mustRevalidate:
 		return "authorization" // RFC 9111 3.5
+	case slices.Contains(fields, message.Field{"cache-control", message.LoginDirective}):
+		return "authorization"
 	case cookie:
 		return "set-cookie"
 	case slices.ContainsFunc(fields, func(f message.Field) bool { return slices.Contains(rt.NoStoreHeaders, f.Name) }):
