@@ -108,7 +108,7 @@ func TestAffinityByHeader(t *testing.T) {
 	if len(seen) != 2 || !seen["0000"] || !seen["1111"] {
 		t.Errorf("endpoints of the sessions: %v", seen)
 	}
-	if a.get(t, "/").body == a.get(t, "/").body {
+	if first, second := a.get(t, "/"), a.get(t, "/"); first.body == second.body {
 		t.Error("requests without the header do not follow the policy")
 	}
 }
