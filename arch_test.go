@@ -53,6 +53,7 @@ var allowedImports = map[string][]string{
 	"e2e/relay":             {},
 	"graphql":               {},
 	"internal/authority":    {},
+	"dictionary":            {"message", "route", "publish", "cache/compress"},
 	"internal/discarded":    {"message", "route", "cache/policy"},
 	"internal/durable":      {},
 	"internal/listen":       {},

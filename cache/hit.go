@@ -63,7 +63,7 @@ func (h *Hit) AppendFields(fields []message.Field) []message.Field {
 // Release. If the protocol has no encoder or the response differs from the stored one, it returns nil; use
 // AppendFields then.
 func (h *Hit) Block(p message.Proto) []byte {
-	if !h.IsAsStored(h.resp) || h.request.Route.Response.Any() || h.request.Route.TellsClients {
+	if !h.IsAsStored(h.resp) || h.request.Route.Response.Any() || h.request.Route.TellsClients || h.request.Route.Dictionary {
 		return nil
 	}
 	return h.resp.Block(p, h.stored.Meta().Length)
@@ -90,7 +90,10 @@ func (c *Cache) appendHeader(fields []message.Field, r *message.Request, p *poli
 	if r.Route.TellsClients {
 		fields = p.ApplyClientControl(r, fields, time.Now())
 	}
-	return message.ApplyResponseRules(fields, r)
+	if fields = message.ApplyResponseRules(fields, r); r.Route.Dictionary {
+		return c.dictionaries.Announce(fields, r, a.Status)
+	}
+	return fields
 }
 
 // appendTail appends the headers that differ for each request.

@@ -65,6 +65,9 @@ func (x *exchange) dropIfDamaged(fd *found, a *policy.Selection) bool {
 
 // sendBody sends the header and the selected parts of an unsliced body.
 func (x *exchange) sendBody(p *policy.Response, stored *store.Stored, a *policy.Selection, now int64) {
+	if x.sendDelta(p, a, now) {
+		return
+	}
 	x.writeHeader(p, a, now, len(p.Trailers()) > 0)
 	whole := stored.Bytes()
 	x.sendParts(a, func(off, n int64) {
@@ -126,6 +129,9 @@ func (x *exchange) sendParts(a *policy.Selection, send func(off, n int64)) {
 
 // sendFollowed sends a fill's body as it arrives.
 func (x *exchange) sendFollowed(f *fill, reader *follower, a *policy.Selection, now int64) {
+	if x.sendDelta(f.resp, a, now) {
+		return
+	}
 	x.writeHeader(f.resp, a, now, f.hasTrailers)
 	if x.r.Method == http.MethodHead || a.Length == 0 {
 		return

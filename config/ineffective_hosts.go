@@ -16,10 +16,11 @@ import (
 type hostFeatures struct {
 	sharedEvents, fallbackOrigins, fallbackPage, codings bool
 	endsBypass                                           bool // a route or rule has bypass: false
-	otherThanBuckets, servers                            bool
+	otherThanBuckets, servers, published                 bool
 }
 
 func (c *Config) featuresOf(h *route.Host) (f hostFeatures) {
+	f.published = h.UsesPublished()
 	for p := range h.Policies {
 		f.sharedEvents = f.sharedEvents || isTrue(p.Events.Share)
 		f.fallbackOrigins = f.fallbackOrigins || p.Fallback.HasOrigins()
@@ -48,7 +49,7 @@ func (c *Config) warnIneffectiveOnHost(d *decoder, path string, h *route.Host) {
 		features.warn(s, p)
 		if !features.endsBypass && (isTrue(p.Cache.Bypass) || isTrue(h.Cache.Bypass)) {
 			const reason = "with cache.bypass"
-			s.unusedIf(true, reason, "cache.stale_while_revalidate", "cache.stale_if_error", "cache.max_bytes", "cache.request_directives")
+			s.unusedIf(true, reason, "cache.stale_while_revalidate", "cache.stale_if_error", "cache.max_bytes", "cache.request_directives", "cache.compress.dictionary")
 			s.unusedIf(!slices.ContainsFunc(p.Cache.Freshness, func(f route.Freshness) bool { return f.CacheControl != "" }), reason, "cache.freshness")
 		}
 		if !features.otherThanBuckets || p != &h.Policy && c.Origins[p.Origin].S3 != nil && !features.fallbackOrigins {
@@ -71,6 +72,7 @@ func (c *Config) warnIneffectiveOnHost(d *decoder, path string, h *route.Host) {
 func (f hostFeatures) warn(s block, p *route.Policy) {
 	s.unusedIf(!f.sharedEvents, "without events.share", "events.replay")
 	s.unusedIf(!f.codings, "without compress.codings", "cache.compress.types", "cache.compress.min_bytes", "cache.compress.passing")
+	s.unusedIf(!f.published, "without origin: published", "cache.compress.dictionary")
 	s.unusedIf(!f.fallbackOrigins, "without fallback.origins", "fallback.rewrite")
 	s.unusedIf(!f.fallbackOrigins && p.Fallback.Page == "", "without fallback.origins, or a fallback.page beside it", "fallback.statuses")
 	s.unusedIf(!f.fallbackPage && !p.Fallback.HasOrigins(), "without fallback.page, or fallback.origins beside it", "fallback.status")

@@ -86,6 +86,8 @@ type comboVisit struct {
 	unsigned  string       // the target without a signature
 	purges    []comboPurge // that had a receipt when it was sent
 
+	dictionary *comboDocument // that the request offers, or nil
+
 	arrivals atomic.Int64 // at its resource on the origin
 }
 
@@ -120,6 +122,9 @@ func (s *comboScene) newVisit(visitor *comboVisitor) *comboVisit {
 		v.header.Set("Range", oneOf(d, slices.Sorted(maps.Keys(comboRanges))...))
 	case d.percent(50):
 		v.header.Set("Accept-Encoding", oneOf(d, "gzip", "zstd", "gzip, br", "gzip, br, zstd"))
+	}
+	if v.dictionary != nil {
+		v.header.Add("Accept-Encoding", "dcz")
 	}
 	v.unsigned, v.impatient = v.target(), !s.misspelled && d.percent(3)
 	v.addCredentials(d)
@@ -179,7 +184,7 @@ func (v *comboVisit) send() *comboResponse {
 	a, err := v.client.try(req)
 	if got.aborted = err; a.Response != nil {
 		got.Response = *a.Response
-		got.body, got.undecodable = decodeContent(a.Header.Get("Content-Encoding"), a.body)
+		got.body, got.undecodable = v.decode(a.Header.Get("Content-Encoding"), a.body)
 		// A precompressed file that is requested by its own name has no Content-Encoding.
 		if v.misspelled && strings.HasPrefix(got.body, "\x1f\x8b") {
 			got.body, got.undecodable = decodeContent("gzip", got.body)

@@ -59,6 +59,7 @@ func (n *node) samples(to func(admin.Sample)) {
 	emit.cache(n.cache.Stats(), n.proxy.Stats(), n.cache.Purges().Stats())
 	emit.purges(n.purges.Stats(), n.spread)
 	emit.sites(n.sites)
+	emit.dictionary(n.dictionary.Stats())
 	emit.preloads(n.preloader.Stats())
 	kept := n.store.Stats()
 	emit.store(kept)

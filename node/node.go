@@ -22,6 +22,7 @@ import (
 	"edgecdn/certs"
 	"edgecdn/cluster"
 	"edgecdn/config"
+	"edgecdn/dictionary"
 	"edgecdn/dnsgeo"
 	"edgecdn/origin"
 	"edgecdn/peer"
@@ -98,6 +99,7 @@ type node struct {
 	preloader  *preload.Preloader
 	origin     *origin.Transport
 	cache      *cache.Cache
+	dictionary *dictionary.Compressor
 	proxy      *proxy.Proxy
 	access     *access.Access
 	server     *server.Server
@@ -158,7 +160,8 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.proxy = proxy.New(proxy.Config{
 		Name: cfg.Node, Origin: n.origin, Unframed: origin.Delimited, Local: n.origin.Local, ReadOnly: n.origin.ReadOnly, Log: n.log,
 	})
-	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.match, Log: n.log})
+	n.dictionary = dictionary.New(n.keptVersions, n.match)
+	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.match, Dictionaries: n.dictionary, Log: n.log})
 	if err := n.remember(cfg); err != nil {
 		return err
 	}

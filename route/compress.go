@@ -40,6 +40,7 @@ func (c *Compress) fillDefaults() {
 		c.MinBytes = new(compressBytesMinDefault)
 	}
 	fill(&c.Passing, false)
+	fill(&c.Dictionary, false)
 }
 
 func (c *Compress) inherit(from *Compress) {
@@ -51,6 +52,7 @@ func (c *Compress) inherit(from *Compress) {
 	}
 	inherit(&c.MinBytes, from.MinBytes)
 	inherit(&c.Passing, from.Passing)
+	inherit(&c.Dictionary, from.Dictionary)
 }
 
 // compileCompress puts what was configured into r.
@@ -62,6 +64,13 @@ func (r *Route) compileCompress(c *Compress) {
 	}
 	r.compressTypes = compileTypes(c.Types)
 	r.CompressBytesMin, r.CompressPassing = int64(*c.MinBytes), *c.Passing
+	r.Dictionary = *c.Dictionary
+}
+
+// AllowsDeltas reports whether Dictionary can take effect. Credentials rule it out, because a
+// signature or a login service may allow one URL of a route and refuse another.
+func (r *Route) AllowsDeltas() bool {
+	return r.Origin == Published && r.replace == nil && !r.Credentials.Required()
 }
 
 // Compressible says whether responses with this Content-Type are to be encoded.

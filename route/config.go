@@ -280,6 +280,9 @@ type Compress struct {
 	// it can find the secret out so (BREACH): set it for paths without such pages. Default
 	// false.
 	Passing *bool `yaml:"passing"`
+	// Dictionary sends a published script or style sheet as the difference from an earlier
+	// version that the browser has (RFC 9842). The files need a browser TTL. Default false.
+	Dictionary *bool `yaml:"dictionary"`
 }
 
 // Freshness is a rule for the lifetime of responses.

@@ -87,6 +87,7 @@ type Route struct {
 	Codings          uint8
 	CompressBytesMin int64 // bodies under it are not encoded
 	CompressPassing  bool  // what is not stored is encoded too
+	Dictionary       bool  // dictionary compression is on; see AllowsDeltas
 
 	// RulesKey stands for the rules that changed what is asked for or stored, where
 	// requests for one URL may fall under different ones; "" for none. It is part of the key,

@@ -6,6 +6,7 @@ set -euo pipefail
 # command or file that must exist, package that has it, what goes without it
 test_needs='gcc gcc the race detector
 curl curl end-to-end tests with curl
+zstd zstd decoding of dictionary compression by zstd
 chromium chromium end-to-end tests in a browser
 h2load nghttp2-client end-to-end tests and load over HTTP/2 with nghttp2
 gtlsclient ngtcp2-client end-to-end tests over HTTP/3 with ngtcp2

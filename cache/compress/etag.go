@@ -17,6 +17,17 @@ const etagInfix = "-edge-"
 // identityCoding names a body that edge has decoded.
 const identityCoding = "identity"
 
+// DeltaCoding is Zstandard with a dictionary (RFC 9842).
+const DeltaCoding = "dcz"
+
+// deltaNameBytes is the length of a delta's name in an ETag: the coding and the start of the dictionary's hash.
+const deltaNameBytes = 20
+
+// DeltaETag is ETag for a body that is compressed with the dictionary of this hexadecimal hash.
+func DeltaETag(r *message.Request, tag, dictionary string) string {
+	return ETag(r, tag, (DeltaCoding + "-" + dictionary)[:deltaNameBytes])
+}
+
 // IsDerivedETag reports whether edge derived tag from the origin's ETag.
 func IsDerivedETag(tag, originTag string) bool {
 	n := len(originTag) - 1
@@ -35,7 +46,7 @@ func isDerivedSuffix(s string) bool {
 			return true
 		}
 	}
-	return coding == identityCoding
+	return coding == identityCoding || len(coding) == deltaNameBytes && strings.HasPrefix(coding, DeltaCoding+"-")
 }
 
 // OriginETags replaces the derived ETags in a list with the origin's.
@@ -51,7 +62,7 @@ func OriginETags(list string) string {
 			return b.String()
 		}
 		to := at + 1
-		marked := list[at:min(len(list), at+len(etagInfix)+len(identityCoding)+1)]
+		marked := list[at:min(len(list), at+len(etagInfix)+deltaNameBytes+1)]
 		if end := strings.IndexByte(marked, '"'); end >= 0 && isDerivedSuffix(marked[:end+1]) {
 			b.WriteString(list[:at])
 			to = at + end

@@ -59,6 +59,19 @@ func ParseWeights(fields []message.Field) Weights {
 	return w
 }
 
+// Lists reports whether Accept-Encoding accepts a coding by its name. "*" does not count.
+func Lists(fields []message.Field, name string) bool {
+	for _, f := range fields {
+		for rest := f.Value; rest != "" && f.Name == message.AcceptEncoding; {
+			var coding, params string
+			if coding, params, rest = nextCoding(rest); strings.EqualFold(coding, name) {
+				return quality(params) > 0
+			}
+		}
+	}
+	return false
+}
+
 // nextCoding splits off the first member of a list.
 func nextCoding(list string) (coding, params, rest string) {
 	i := 0

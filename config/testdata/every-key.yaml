@@ -276,6 +276,7 @@ hosts:
         types: ["text/*", application/json]
         min_bytes: 2KiB
         passing: false
+        dictionary: false
     rewrite:
       strip_prefix: /app
       add_prefix: /v2

@@ -1,0 +1,31 @@
+package cache
+
+import (
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+)
+
+// Dictionaries implements dictionary compression (RFC 9842). Only routes with Dictionary use it.
+type Dictionaries interface {
+	// Announce completes a response header. It runs on the hit path.
+	Announce(header []message.Field, r *message.Request, status int) []message.Field
+	// Offered reports whether Delta is worth calling. It runs on the hit path.
+	Offered(r *message.Request) bool
+	// Delta returns a smaller replacement for a 200 response, or a nil body.
+	Delta(r *message.Request, header []message.Field, etag string, length int64) (newHeader []message.Field, body []byte)
+}
+
+// sendDelta sends p compressed with the client's dictionary, or reports false.
+func (x *exchange) sendDelta(p *policy.Response, a *policy.Selection, now int64) bool {
+	c, r := x.cache, x.r
+	if !r.Route.Dictionary || a.Status != 200 || x.peer != nil || !c.dictionaries.Offered(r) {
+		return false
+	}
+	x.notePeer()
+	header, body := c.dictionaries.Delta(r, c.appendHeader(nil, r, p, a, p.SentAge(r.Route, now)), p.ETag(), a.Length)
+	if body != nil {
+		x.client.WriteHeader(a.Status, header)
+		x.client.Write(body)
+	}
+	return body != nil
+}

@@ -1,0 +1,123 @@
+package dictionary
+
+import (
+	"bytes"
+	"container/list"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"edgecdn/publish"
+)
+
+const (
+	// windowBytes is what every client supports. It holds the dictionary and the file.
+	windowBytes  = 8 << 20
+	fileBytesMax = windowBytes / 2
+	// memoryMax limits the stored deltas, each counted with entryBytes for its index entry.
+	memoryMax  = 32 << 20
+	entryBytes = 256
+	// The encoder runs for 1/workShare of the time, after a first workBurst.
+	workShare = 4
+	workBurst = 5 * time.Second
+	// magic begins a skippable Zstandard frame, which holds the dictionary's hash (RFC 9842 5).
+	magic = "\x5e\x2a\x4d\x18\x20\x00\x00\x00"
+)
+
+type pair struct{ dictionary, file publish.Hash }
+
+type entry struct {
+	key  pair
+	body []byte
+}
+
+func (e entry) size() int64 { return int64(cap(e.body)) + entryBytes }
+
+type readFunc func(publish.File) ([]byte, error)
+
+// deltas makes deltas and keeps the most recently used ones.
+type deltas struct {
+	stats Stats
+
+	encoder sync.Mutex
+	repaid  time.Time // when the encoder's work so far will be within its share
+
+	mu     sync.Mutex
+	index  map[pair]*list.Element
+	recent list.List // of entry, the latest first
+}
+
+// get returns a delta, and makes it if the encoder is free. Otherwise it returns nil at once.
+func (d *deltas) get(dictionary, file publish.File, read readFunc) []byte {
+	key := pair{dictionary.Hash, file.Hash}
+	if body := d.lookup(key); body != nil {
+		return body
+	}
+	if !d.encoder.TryLock() {
+		d.stats.Busy.Add(1)
+		return nil
+	}
+	defer d.encoder.Unlock()
+	if body := d.lookup(key); body != nil {
+		return body
+	}
+	start := time.Now()
+	debt := max(d.repaid.Sub(start), 0)
+	if debt >= workBurst*(workShare-1) {
+		d.stats.Busy.Add(1)
+		return nil
+	}
+	body, err := encode(dictionary, file, read)
+	d.repaid = start.Add(debt + workShare*time.Since(start))
+	if err != nil {
+		d.stats.Failed.Add(1)
+		return nil
+	}
+	d.stats.Encoded.Add(1)
+	d.add(entry{key, body})
+	return body
+}
+
+func (d *deltas) lookup(key pair) []byte {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	e := d.index[key]
+	if e == nil {
+		return nil
+	}
+	d.recent.MoveToFront(e)
+	return e.Value.(entry).body
+}
+
+func (d *deltas) add(e entry) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.index == nil {
+		d.index = map[pair]*list.Element{}
+	}
+	d.index[e.key] = d.recent.PushFront(e)
+	for d.stats.Bytes.Add(e.size()); d.stats.Bytes.Load() > memoryMax; d.stats.Evicted.Add(1) {
+		oldest := d.recent.Remove(d.recent.Back()).(entry)
+		delete(d.index, oldest.key)
+		d.stats.Bytes.Add(-oldest.size())
+	}
+}
+
+// encode returns a file in the coding dcz.
+func encode(dictionary, file publish.File, read readFunc) ([]byte, error) {
+	old, err := read(dictionary)
+	if err != nil {
+		return nil, err
+	}
+	content, err := read(file)
+	if err != nil {
+		return nil, err
+	}
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderDictRaw(0, old), zstd.WithEncoderLevel(zstd.SpeedBetterCompression),
+		zstd.WithWindowSize(windowBytes), zstd.WithEncoderConcurrency(1))
+	if err != nil {
+		return nil, err
+	}
+	return bytes.Clone(encoder.EncodeAll(content, append([]byte(magic), dictionary.Hash[:]...))), nil
+}

@@ -1,0 +1,73 @@
+package publish
+
+// The files of earlier versions, for use as compression dictionaries.
+
+import (
+	"crypto/sha256"
+	"io"
+	"slices"
+	"strings"
+)
+
+// keptScanMax limits the files of each version that Kept.Find compares.
+const keptScanMax = 4096
+
+// Kept is a view of a site's kept versions. It never contacts another node.
+type Kept struct {
+	site  *Site
+	state *snapshot
+}
+
+// Kept returns the versions of a host's site. It reports false while this node lacks the
+// latest state, which may have removed files.
+func (s *Sites) Kept(host string) (Kept, bool) {
+	site, err := s.Site(host, false)
+	if err != nil {
+		return Kept{}, false
+	}
+	site.mu.Lock()
+	defer site.mu.Unlock()
+	v := site.current.Load()
+	return Kept{site, v}, len(site.heard) == 0 && !site.unavailable.after(v.head)
+}
+
+// Served returns the live or retained file with exactly this path.
+func (k Kept) Served(path string) (File, bool) {
+	found, ok := k.state.resolve(path)
+	return found.File, ok && found.File.Path == path
+}
+
+// Find returns a file of a kept version that has the hash, and whose path has the prefix and suffix.
+func (k Kept) Find(h Hash, prefix, suffix string) (File, bool) {
+	for _, version := range k.state.Versions {
+		m := k.state.manifests[version.ID]
+		if m == nil {
+			continue
+		}
+		first, _ := slices.BinarySearchFunc(m.Files, prefix, func(f File, name string) int { return strings.Compare(f.Path, name) })
+		for _, f := range m.Files[first:min(len(m.Files), first+keptScanMax)] {
+			rest, ok := strings.CutPrefix(f.Path, prefix)
+			if !ok {
+				break
+			}
+			if f.Hash == h && strings.HasSuffix(rest, suffix) && !f.isHostConfig() {
+				return f, true
+			}
+		}
+	}
+	return File{}, false
+}
+
+// Read returns a whole file from this node's disk, and checks its hash.
+func (k Kept) Read(f File) ([]byte, error) {
+	r, err := k.site.readLocal(f.Hash, 0, f.Size)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = r.Close() }() // read only
+	content := make([]byte, f.Size)
+	if _, err := io.ReadFull(r, content); err != nil || sha256.Sum256(content) != f.Hash {
+		return nil, fail(ErrUnavailable, "file %s is damaged", f.Hash.Short())
+	}
+	return content, nil
+}
