@@ -48,9 +48,9 @@ type Token struct {
 	// edge explain. requests: top lists and single requests, with clients and URLs. config:
 	// reload, renew certificates, list and revoke tokens. drain and dns: for what changes the node's
 	// part in traffic and in DNS. publish: upload sites and change their versions.
-	// preload: fetch URLs into the caches.
+	// publish:previews: the same for previews only. preload: fetch URLs into the caches.
 	Scopes []string `yaml:"scopes"`
-	// Hosts limits the scopes purge, preload and publish to these: exact names and wildcards
+	// Hosts limits the scopes purge, preload, publish and publish:previews to these: exact names and wildcards
 	// ("*.example.com", one or more labels), any port. None: all hosts. Other
 	// scopes cannot be limited; give them a token of their own.
 	Hosts []string `yaml:"hosts"`
@@ -123,7 +123,7 @@ func (t Token) validate(report func(path, problem string)) {
 	for i, scope := range t.Scopes {
 		if !slices.Contains(allScopes, Scope(scope)) {
 			report(fmt.Sprintf("scopes[%d]", i), fmt.Sprintf("%.80q is not a scope: choose from %s", scope, scopeNames()))
-		} else if len(t.Hosts) > 0 && !slices.Contains([]Scope{ScopePurge, ScopePublish, ScopePreload}, Scope(scope)) {
+		} else if len(t.Hosts) > 0 && !slices.Contains([]Scope{ScopePurge, ScopePublish, ScopePreviews, ScopePreload}, Scope(scope)) {
 			report(fmt.Sprintf("scopes[%d]", i), fmt.Sprintf("%s cannot be limited to hosts: leave hosts out, or give %s a token of its own", scope, scope))
 		}
 	}

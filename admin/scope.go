@@ -26,10 +26,11 @@ const (
 	ScopeDrain    Scope = "drain"
 	ScopeDNS      Scope = "dns"
 	ScopePublish  Scope = "publish"
+	ScopePreviews Scope = "publish:previews"
 	ScopePreload  Scope = "preload"
 )
 
-var allScopes = []Scope{ScopePurge, ScopePurgeAll, ScopeRead, ScopeRequests, ScopeConfig, ScopeDrain, ScopeDNS, ScopePublish, ScopePreload}
+var allScopes = []Scope{ScopePurge, ScopePurgeAll, ScopeRead, ScopeRequests, ScopeConfig, ScopeDrain, ScopeDNS, ScopePublish, ScopePreload, ScopePreviews}
 
 func scopeNames() string { return joinScopes(allScopes, ", ") }
 

@@ -43,19 +43,33 @@ type MissingList struct {
 	Missing []publish.Hash `json:"missing"`
 }
 
+// siteSlots limits concurrent requests. Previews cannot take the slots of other sites.
+type siteSlots struct{ production, previews chan struct{} }
+
+func newSiteSlots() siteSlots {
+	return siteSlots{make(chan struct{}, uploadsMax), make(chan struct{}, uploadsMax)}
+}
+
+func (s siteSlots) of(site *publish.Site) chan struct{} {
+	if site.IsPreview() {
+		return s.previews
+	}
+	return s.production
+}
+
 func (s *Server) siteEndpoints() []endpoint {
-	write := []Scope{ScopePublish}
-	uploads, changes := make(chan struct{}, uploadsMax), make(chan struct{}, uploadsMax)
+	write := []Scope{ScopePublish, ScopePreviews}
+	uploads, changes := newSiteSlots(), newSiteSlots()
 	const site = sitesPrefix + "{host}"
 	return []endpoint{
-		{method: "GET", path: "/v1/sites", scopes: []Scope{ScopeRead, ScopePublish}, handle: s.listSites},
+		{method: "GET", path: "/v1/sites", scopes: []Scope{ScopeRead, ScopePublish, ScopePreviews}, handle: s.listSites},
 		{method: "PUT", path: site, scopes: write, handle: s.onSite(uploads, publish.Publish, publishFiles, "path", "spa", "forget", "without", "timeout")},
 		{method: "DELETE", path: site, scopes: write, handle: s.onSite(changes, publish.Remove, changeSite)},
 		{method: "POST", path: site + "/missing", scopes: write, handle: s.onSite(uploads, publish.Publish, missingFiles)},
 		{method: "POST", path: site + "/files", scopes: write, handle: s.onSite(uploads, publish.Publish, uploadFiles)},
 		{method: "POST", path: site + "/rollback", scopes: write, handle: s.onSite(changes, publish.Rollback, changeSite, "to", "forget")},
 		{method: "POST", path: site + "/forget", scopes: write, handle: s.onSite(changes, publish.Forget, changeSite)},
-		{method: "GET", path: site + "/export", scopes: write, handle: s.onSite(make(chan struct{}, uploadsMax), exportAction, exportVersion, "version")},
+		{method: "GET", path: site + "/export", scopes: write, handle: s.onSite(newSiteSlots(), exportAction, exportVersion, "version")},
 	}
 }
 
@@ -90,7 +104,7 @@ func (s *Server) listSites(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	all := sites.Published()
+	all := append(sites.Published(), sites.Previews()...)
 	if host := query.Get("host"); host != "" {
 		site, err := sites.Site(host, true)
 		if err != nil {
@@ -101,6 +115,9 @@ func (s *Server) listSites(w http.ResponseWriter, r *http.Request) {
 	}
 	list := SiteList{Sites: []publish.Status{}}
 	for _, site := range all {
+		if !site.IsPreview() && !credentialOf(r).may([]Scope{ScopeRead, ScopePublish}) {
+			continue
+		}
 		if st := site.Status(); credentialOf(r).uncovered(site) == "" && (len(st.Versions) > 0 || st.Problem != "") {
 			list.Sites = append(list.Sites, st)
 		}
@@ -113,7 +130,7 @@ type siteHandler func(*http.Request, *publish.Site, publish.Change) (any, error)
 
 // onSite finds the site, checks the token and the query parameters, takes one of slots,
 // and runs handle.
-func (s *Server) onSite(slots chan struct{}, action publish.Action, handle siteHandler, parameters ...string) http.HandlerFunc {
+func (s *Server) onSite(slots siteSlots, action publish.Action, handle siteHandler, parameters ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		sites, c := s.sites(w), credentialOf(r)
 		if sites == nil {
@@ -144,15 +161,20 @@ func (s *Server) onSite(slots chan struct{}, action publish.Action, handle siteH
 			return
 		}
 		select {
-		case slots <- struct{}{}:
-			defer func() { <-slots }()
+		case slots.of(site) <- struct{}{}:
+			defer func() { <-slots.of(site) }()
 		default:
 			retryAfter(w, time.Second)
-			refuse(http.StatusTooManyRequests, fmt.Sprintf("the limit of %d concurrent requests for sites is reached: try again", cap(slots)))
+			refuse(http.StatusTooManyRequests, fmt.Sprintf("the limit of %d concurrent requests for sites is reached: try again", uploadsMax))
 			return
 		}
 		allowLongUpload(w, r)
-		answer, err := handle(r, site, change)
+		var answer any
+		acquired, release, err := site.Acquire(action)
+		if err == nil {
+			defer release()
+			answer, err = handle(r, acquired, change)
+		}
 		if err != nil {
 			_, _ = io.CopyN(io.Discard, r.Body, drainBytesMax) // best effort
 			refuse(publish.HTTPStatus(err), err.Error())
@@ -173,6 +195,9 @@ func (s *Server) onSite(slots chan struct{}, action publish.Action, handle siteH
 
 // lacksFor says why the token may not make a change; "" if it may.
 func (c *credential) lacksFor(site *publish.Site, change *publish.Change) (Scope, string) {
+	if !site.IsPreview() && !c.may([]Scope{ScopePublish}) {
+		return ScopePublish, fmt.Sprintf("%.260q is not a preview, and the token %s is limited to previews", change.Host, c.name)
+	}
 	if name := c.uncovered(site); name != "" {
 		return ScopePublish, fmt.Sprintf("the site is served as %s, which is not among the hosts of the token %s", name, c.name)
 	}

@@ -155,7 +155,7 @@ func ShareKey(r *message.Request) string {
 // Shareable reports whether a request may be sent to, or served for, another node.
 func (c *Cache) Shareable(r *message.Request) bool {
 	rt := r.Route
-	if c.peers == nil || rt.NoShare || rt.Bypass || rt.Origin == "" || c.proxy.IsLocal(rt.Origin) || rt.Version() != "" {
+	if c.peers == nil || rt.NoShare || rt.Bypass || rt.Origin == "" || c.proxy.IsLocal(rt.Origin) || rt.Version(r.Host) != "" {
 		return false
 	}
 	conds := policy.ParseConditions(r.Fields)

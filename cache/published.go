@@ -9,5 +9,5 @@ import (
 // memory. It is on this node's disk already, so the disk tier need not have it.
 func (f *fill) smallPublished(length int64) bool {
 	rt := f.request.Route
-	return rt.Origin == route.Published && len(rt.Fallbacks) == 0 && rt.Version() != "" && length >= 0 && length <= store.BodyMax
+	return rt.Origin == route.Published && len(rt.Fallbacks) == 0 && rt.Version(f.request.Host) != "" && length >= 0 && length <= store.BodyMax
 }

@@ -86,6 +86,8 @@ func (c *Config) warnIneffectiveOnNode(d *decoder) {
 
 	published := slices.ContainsFunc(c.Hosts, func(h route.Host) bool { return h.UsesPublished() })
 	block{d, "publish", c.Publish, defaults.Publish}.unusedIf(!published, "without origin: published on a host", "bytes", "keep", "previous")
+	previews := slices.ContainsFunc(c.Hosts, func(h route.Host) bool { return h.Previews })
+	block{d, "publish", c.Publish, defaults.Publish}.unusedIf(!previews, "without previews: true on a host", "previews")
 }
 
 func isUnix(address string) bool { return strings.HasPrefix(address, "unix:") }

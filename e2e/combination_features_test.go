@@ -39,6 +39,7 @@ var comboFeatures = []struct {
 	{"published", onPublished, 100, func(d dice, s *comboSite) {
 		s.directory, s.host["origin"] = s.round.t.TempDir(), "published"
 	}},
+	{"previews", onPublished, 50, comboPreviews},
 	{"static files", onAny, 100, func(d dice, s *comboSite) {
 		s.serve(comboResource{path: "/page.html", size: 3000}, comboResource{path: "/assets/small.css"}, comboResource{path: "/assets/app.js", size: 70_000})
 	}},

@@ -72,6 +72,7 @@ func (r *comboRound) startNodes() {
 	awaitCluster(r.t, r.nodes)
 	for _, s := range r.sites {
 		noError(r.t, s.update(r.nodes[0]))
+		s.publishNeighbours()
 	}
 }
 

@@ -155,7 +155,12 @@ type comboSite struct {
 	version  atomic.Int64 // of the content
 }
 
-func (s *comboSite) hostname() string { return s.name + ".test" }
+func (s *comboSite) hostname() string {
+	if s.has("previews") {
+		return "branch." + s.name + ".test"
+	}
+	return s.name + ".test"
+}
 
 func (s *comboSite) has(feature string) bool { return slices.Contains(s.features, feature) }
 

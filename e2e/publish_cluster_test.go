@@ -16,6 +16,7 @@ import (
 type siteCDN struct {
 	nodes   []*member
 	seed    string
+	file    string        // "" for publishedFile
 	delay   time.Duration // one way, between nodes
 	program string        // of the nodes that are added; "" for this build
 	hosts   string        // "" for publishedHosts
@@ -46,7 +47,7 @@ func (c *siteCDN) add(t *testing.T) *member {
 		c.seed = advertise
 	}
 	m.file = filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, m.file, m.fill(publishedFile+cmp.Or(c.hosts, publishedHosts))+fmt.Sprintf(
+	writeFile(t, m.file, m.fill(cmp.Or(c.file, publishedFile)+cmp.Or(c.hosts, publishedHosts))+fmt.Sprintf(
 		"node: %s\npublish: {keep: 20}\ncluster: {listen: %q, advertise: %q, seeds: [%q], preset: local, secrets: [the secret of all nodes]}\n",
 		m.name, listen, advertise, c.seed))
 	m.args = []string{"serve", "--config", m.file}

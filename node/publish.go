@@ -19,7 +19,7 @@ import (
 
 // openSites reads the published sites. The cluster is open but does not run yet.
 func (n *node) openSites(cfg *config.Config) (err error) {
-	self := publish.Node{Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"), Host: n.hostOf, ReadinessChanged: n.tellPhase}
+	self := publish.Node{Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"), Host: n.hostOf, IsPreview: n.isPreview, ReadinessChanged: n.tellPhase}
 	if n.cluster != nil {
 		self.Cluster = siteCluster{n.cluster}
 		n.cluster.Facts().Watch(cluster.KindPublished, func(all []cluster.Fact) {
@@ -41,12 +41,26 @@ func (n *node) applySites(cfg *config.Config, table *route.Table) {
 	var hosts [][]string
 	_, shadowed := cfg.Origins[route.Published]
 	for i := range cfg.Hosts {
-		if h := &cfg.Hosts[i]; !shadowed && h.UsesPublished() {
-			hosts = append(hosts, h.Names)
+		if h := &cfg.Hosts[i]; !shadowed && h.UsesPublished() && len(h.SiteNames()) > 0 {
+			hosts = append(hosts, h.SiteNames())
 		}
 	}
 	n.sites.Apply(cfg.Publish, hosts)
-	table.SetVersions(n.sites.CacheVersion)
+	table.SetVersions(func(r *route.Route) func(string) string {
+		if r.Preview {
+			return n.sites.PreviewVersion
+		}
+		version := n.sites.CacheVersion(strings.ToLower(cfg.Hosts[r.HostIndex].SiteNames()[0]))
+		if version == nil {
+			return nil
+		}
+		return func(string) string { return version() }
+	})
+}
+
+func (n *node) isPreview(name string) bool {
+	r, _ := n.match(name, "*")
+	return r != nil && r.Preview
 }
 
 // hostOf returns the first name of the configured host that serves a name, or "".
@@ -151,4 +165,7 @@ func (emit emitter) sites(sites *publish.Sites) {
 	emit.counter("edge_publish_no_space_total", "Uploads and copies refused because of publish.bytes or a full disk.", s.NoSpace.Load())
 	emit.counter("edge_publish_refused_total", "Requests to upload or change a site that failed or hit a limit.", s.Refused.Load())
 	emit.counter("edge_publish_retained_dropped_total", "Files of earlier versions dropped early because a site had too many.", s.RetainedDropped.Load())
+	emit.gauge("edge_publish_previews", "Previews that are neither removed nor expired.", float64(len(sites.Previews())))
+	emit.gauge("edge_publish_preview_bytes", "Disk space of previews, as counted against publish.previews.bytes.", float64(sites.PreviewStats().Bytes.Load()))
+	emit.counter("edge_publish_previews_expired_total", "Previews deleted after publish.previews.ttl.", sites.PreviewStats().Expired.Load())
 }

@@ -4,6 +4,7 @@ package origin
 // makes the response.
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"strconv"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"edgecdn/internal/target"
+	client "edgecdn/message"
 	"edgecdn/publish"
 	"edgecdn/route"
 )
@@ -48,6 +50,10 @@ func (t *Transport) answerPublished(r *http.Request, target string) (*http.Respo
 	found, err := t.sites.Find(r.Context(), r.Host, lookup)
 	if err != nil {
 		return nil, err
+	}
+	if routed := client.FromContext(r.Context()); routed != nil && routed.Route.Preview != found.IsPreview() {
+		// The response would be stored under the key of another site.
+		return nil, errors.New("a reload switched previews on or off during the request")
 	}
 	if isWithheld(r, lookup.Path, &found) {
 		found = publish.Found{Status: http.StatusNotFound}

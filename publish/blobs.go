@@ -380,6 +380,9 @@ func (s *Sites) limit() int64 { return int64(s.cfg.Load().Bytes) }
 
 // checkRoom fails if so many more bytes would exceed Config.Bytes.
 func (s *Sites) checkRoom(more int64) error {
+	if more > 0 && s.holdsPreviews() {
+		return s.previews.checkSpace(more)
+	}
 	if used := s.stats.Bytes.Load(); more > 0 && used+more > s.limit() {
 		return fail(ErrNoSpace, "publish.bytes (%v) is too small for %v more: raise it, or drop earlier versions with edge publish --forget",
 			unit.Bytes(s.limit()), unit.Bytes(more))

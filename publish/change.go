@@ -74,6 +74,8 @@ type Receipt struct {
 	Converged bool         `json:"converged"`
 	Nodes     []NodeResult `json:"nodes"`
 	Note      string       `json:"note,omitempty"`
+	// Expires is when a preview is deleted. Other sites have none.
+	Expires time.Time `json:"expires,omitzero"`
 	Omitted
 }
 
@@ -226,7 +228,7 @@ func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
 	switch {
 	case c.Action == Publish:
 		version, m, err = s.newVersion(base, c)
-	case c.Action == Remove && s.exists():
+	case c.Action == Remove && (s.exists() || s.IsPreview()): // a cleanup job may run after the expiry
 	case c.Action == Rollback && len(listed.Versions) > 0:
 		if version, err = listed.earlier(c.To); err == nil {
 			err = listed.checkNotForgotten(version.ID)
@@ -270,6 +272,9 @@ func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error)
 		}
 	}
 	version.Host = c.Host
+	if err == nil && s.IsPreview() { // a list of files takes space even if no file is new
+		err = s.sites.checkRoom(int64(len(m.encoded)))
+	}
 	return version, m, err
 }
 
@@ -287,7 +292,7 @@ func (m *manifest) replace(name string, part *manifest) (*manifest, error) {
 }
 
 func (s *Site) receipt(c *Change, base, v *snapshot, nodes []NodeResult) Receipt {
-	r := Receipt{Host: s.displayName(), Retained: len(v.Retained), Nodes: nodes}
+	r := Receipt{Host: s.displayName(), Retained: len(v.Retained), Nodes: nodes, Expires: s.expires(v)}
 	r.Converged = !slices.ContainsFunc(nodes, func(n NodeResult) bool { return n.State == Pending })
 	for _, f := range v.Retained {
 		if f.Until.After(r.RetainedUntil) {

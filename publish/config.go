@@ -30,6 +30,8 @@ type Config struct {
 	// Previous is how long files of earlier versions, except HTML, are still served after
 	// a version without them went live. Default 24h.
 	Previous *time.Duration `yaml:"previous"`
+	// Previews limits the sites of hosts with previews: true.
+	Previews PreviewConfig `yaml:"previews"`
 }
 
 // Limits; docs/limits.md lists them.
@@ -72,12 +74,13 @@ func fail(kind error, format string, args ...any) error {
 
 // WithDefaults returns the configuration with what was left out filled in.
 func (c Config) WithDefaults() Config {
-	return Config{Bytes: cmp.Or(c.Bytes, 10*unit.GiB), Keep: cmp.Or(c.Keep, 5), Previous: cmp.Or(c.Previous, new(24*time.Hour))}
+	return Config{Bytes: cmp.Or(c.Bytes, 10*unit.GiB), Keep: cmp.Or(c.Keep, 5), Previous: cmp.Or(c.Previous, new(24*time.Hour)), Previews: c.Previews.withDefaults()}
 }
 
 // Validate reports everything that is wrong, each by its path in this struct.
 func (c Config) Validate(report func(path, problem string)) {
 	c = c.WithDefaults()
+	c.Previews.validate(report)
 	if c.Bytes < unit.MiB {
 		report("bytes", fmt.Sprintf("%v is too little: choose 1MiB or more", c.Bytes))
 	}

@@ -96,7 +96,7 @@ func (s *Site) save(v *snapshot) error {
 	}
 	s.blobs.pin(v.blobs(), time.Time{})
 	switch {
-	case len(v.Versions) == 0 && len(s.saved.Versions) > 0 && v.Forgotten < s.sites.opened.UnixNano():
+	case len(v.Versions) == 0 && len(s.saved.Versions) > 0 && v.Forgotten < s.sites.opened.UnixNano() && !s.IsPreview():
 		s.blobs.pin(s.saved.blobs(), time.Now().Add(pinTime)) // this disk may be a restored backup
 		s.sites.log.Warn("publish: a site was removed while this node was down; to restore it, run edge publish --rollback --to VERSION on this node",
 			"host", s.name, "version", s.saved.liveID().Short(), "within", pinTime)

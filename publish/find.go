@@ -57,7 +57,7 @@ type Request struct {
 func (s *Sites) Find(ctx context.Context, host string, r Request) (Found, error) {
 	<-s.joined
 	site, err := s.Site(host, false)
-	if err == nil && !site.exists() {
+	if err == nil && !site.exists() && !site.IsPreview() {
 		s.refresh() // this node may be new
 		s.catchUpUnserved(ctx)
 		site, err = s.Site(host, false)
@@ -71,6 +71,9 @@ func (s *Sites) Find(ctx context.Context, host string, r Request) (Found, error)
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	r.Path = norm.NFC.String(r.Path)
+	if site.IsPreview() {
+		return s.previews.find(ctx, site.name, r)
+	}
 	return site.find(ctx, r)
 }
 

@@ -81,7 +81,7 @@ func (n *testNode) set(change func()) {
 
 func (n *testNode) start() {
 	t := n.cluster.t
-	sites, err := Open(Node{Name: n.peer.Name, Dir: n.dir, Host: func(string) string { return "" }, Cluster: n}, slog.New(slog.DiscardHandler))
+	sites, err := Open(Node{Name: n.peer.Name, Dir: n.dir, Host: func(string) string { return "" }, IsPreview: isTestPreview, Cluster: n}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,6 +27,7 @@ type hostTable struct {
 // Apply sets the limits and the hosts that serve published sites, each as its names.
 func (s *Sites) Apply(cfg Config, hosts [][]string) {
 	s.cfg.Store(new(cfg.WithDefaults()))
+	s.previews.cfg.Store(new(cfg.WithDefaults().forPreviews()))
 	table := &hostTable{byName: map[string]*host{}}
 	for _, names := range hosts {
 		h := new(host)
@@ -47,6 +48,10 @@ func (s *Sites) Apply(cfg Config, hosts [][]string) {
 
 // bind assigns a site to each host of a table and activates the table; nil is the active one.
 func (s *Sites) bind(table *hostTable) {
+	if s.holdsPreviews() { // they are found by their own names
+		s.previews.invalidateAbsent()
+		return
+	}
 	s.binding.Lock()
 	defer s.binding.Unlock()
 	table = cmp.Or(table, s.hosts.Load())
@@ -105,6 +110,9 @@ func (s *Site) yieldsTo(other *Site) bool {
 // copySplitSites gives a host that was split off another its own copy of their site. Each node
 // copies by itself; if they copy different states, those merge as usual.
 func (s *Sites) copySplitSites(table *hostTable) {
+	if len(table.all) == 0 {
+		return
+	}
 	sites, splitFrom := s.assign(table)
 	for h, from := range splitFrom {
 		if to := sites[h]; !to.exists() && !from.copying.Load() {
@@ -191,12 +199,13 @@ func (s *Sites) CacheVersion(name string) func() string {
 // site that is stored under that name and that no host serves.
 func (s *Sites) Site(name string, unserved bool) (*Site, error) {
 	hosts := s.hosts.Load().byName
-	if h := hosts[name]; h != nil {
+	if h := cmp.Or(hosts[name], hosts[canonicalHost(name)]); h != nil {
 		return h.site.Load(), nil
 	}
-	s.mu.Lock()
-	stored := s.all[name]
-	s.mu.Unlock()
+	if preview := s.preview(canonicalHost(name), unserved); preview != nil {
+		return preview, nil
+	}
+	stored := s.lookup(name)
 	if unserved && stored != nil && stored.exists() && stored.host() == nil {
 		return stored, nil
 	}
@@ -222,7 +231,7 @@ func (s *Site) checkHost(v *snapshot, name string) error {
 	}
 	if live := v.Versions[0]; live.Host != "" && live.Host != name {
 		return fail(ErrInvalid, "%.260q matches only a wildcard, so this would change the site that was published as %q. "+
-			"For a separate site, give the name its own entry under hosts. To change the shared site, use --host %q", name, live.Host, s.displayName())
+			"For a separate site, give the name its own entry under hosts, or set previews: true. To change the shared site, use --host %q", name, live.Host, s.displayName())
 	}
 	return nil
 }

@@ -173,10 +173,11 @@ func (s *Sites) answerPeer(w http.ResponseWriter, r *http.Request) error {
 	if r.URL.Path == opHeads {
 		return writeHeads(w, s.Published()...)
 	}
-	site, err := s.admit(m.Site)
+	site, release, err := s.acquire(m.Site, r.URL.Path == opStage)
 	if err != nil {
 		return err
 	}
+	defer release()
 	switch r.URL.Path {
 	case opRead:
 		return site.sendPart(w, m)

@@ -96,12 +96,16 @@ func (s *Sites) unsurveyed(within time.Duration) []string {
 // surveyPeers compares heads with each peer that becomes reachable, and now and then with a
 // random one, until ctx ends.
 func (s *Sites) surveyPeers(ctx context.Context) {
+	interval := surveyInterval
+	if s.holdsPreviews() { // they are not announced
+		interval = previewSurveyInterval
+	}
 	for last := time.Now(); pause(ctx, 5*pollInterval); {
-		if len(s.hosts.Load().all) == 0 {
+		if len(s.hosts.Load().all) == 0 && !s.holdsPreviews() {
 			continue
 		}
 		peers := s.unsurveyed(surveyTimeout)
-		if len(peers) == 0 && time.Since(last) > surveyInterval {
+		if len(peers) == 0 && time.Since(last) > interval {
 			peers, last = s.sources(""), time.Now()
 			peers = peers[:min(len(peers), 1)]
 		}

@@ -25,8 +25,10 @@ type Node struct {
 	Name string
 	Dir  string // created at the first upload
 	// Host returns the first name of the configured host that serves a name, or "".
-	Host    func(name string) string
-	Cluster Cluster // nil for a single node
+	Host func(name string) string
+	// IsPreview, if set, reports whether a name is served as a preview.
+	IsPreview func(name string) bool
+	Cluster   Cluster // nil for a single node
 	// ReadinessChanged, if set, is called when the result of Sites.NotReady may have changed.
 	ReadinessChanged func()
 }
@@ -41,6 +43,7 @@ type Stats struct {
 	NoSpace         atomic.Uint64 // uploads and copies that did not fit
 	Refused         atomic.Uint64 // API requests that failed; counted by package admin
 	RetainedDropped atomic.Uint64 // retained files dropped early, at retainedMax
+	Expired         atomic.Uint64 // previews deleted after their TTL
 }
 
 // Sites holds the published sites of a node. It is safe for concurrent use.
@@ -62,6 +65,8 @@ type Sites struct {
 	wasReady, started atomic.Bool
 	survey            survey
 
+	previews *previewSet // shared by both Sites of a node
+
 	refreshing chan struct{} // a lock
 	refreshed  time.Time     // when the last refresh began
 
@@ -72,27 +77,31 @@ type Sites struct {
 // siteName matches host names, which are also safe as names of directories.
 var siteName = regexp.MustCompile(`^[a-z0-9_*\[-][a-z0-9_.:\]-]{0,254}$`)
 
-// Open reads the sites that are on disk. Apply must be called before they are used.
-func Open(node Node, log *slog.Logger) (*Sites, error) {
-	s := &Sites{node: node, log: log, all: map[string]*Site{}, wakeUp: make(chan struct{}, 1), joined: make(chan struct{})}
+func newSites(node Node, protocol cluster.Protocol, previews *previewSet, log *slog.Logger) *Sites {
+	s := &Sites{node: node, log: log, previews: previews, all: map[string]*Site{}, wakeUp: make(chan struct{}, 1), joined: make(chan struct{})}
 	s.now, s.opened, s.refreshing, s.survey.peers = time.Now, time.Now(), make(chan struct{}, 1), map[string]surveyedPeer{}
 	s.hosts.Store(new(hostTable))
 	s.client = cluster.NewClient(node.Cluster, protocol)
 	if node.Cluster != nil {
 		s.server = cluster.NewServer(node.Cluster, protocol, log)
 	}
-	entries, err := os.ReadDir(node.Dir)
+	return s
+}
+
+// restore reads the sites that are on disk.
+func (s *Sites) restore() error {
+	entries, err := os.ReadDir(s.node.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("publish: %w", err)
+		return fmt.Errorf("publish: %w", err)
 	}
 	for _, entry := range entries {
 		if entry.IsDir() && siteName.MatchString(entry.Name()) {
 			if err := s.site(entry.Name()).restore(); err != nil {
-				return nil, fmt.Errorf("publish: %w", err)
+				return fmt.Errorf("publish: %w", err)
 			}
 		}
 	}
-	return s, nil
+	return nil
 }
 
 // Stats returns the counters.
@@ -104,6 +113,13 @@ func (s *Sites) site(name string) *Site {
 	if s.all[name] == nil {
 		s.all[name] = newSite(s, name)
 	}
+	return s.all[name]
+}
+
+// lookup returns the site that is stored under a name, or nil.
+func (s *Sites) lookup(name string) *Site {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	return s.all[name]
 }
 
@@ -125,10 +141,7 @@ func (s *Sites) admit(name string) (*Site, error) {
 	if !siteName.MatchString(name) {
 		return nil, fail(ErrInvalid, "%.260q is not a host name", name)
 	}
-	s.mu.Lock()
-	known := s.all[name]
-	s.mu.Unlock()
-	if (known == nil || !known.exists()) && len(s.Published()) >= sitesMax {
+	if known := s.lookup(name); !s.holdsPreviews() && (known == nil || !known.exists()) && len(s.Published()) >= sitesMax {
 		return nil, fail(ErrInvalid, "the limit of %d published sites is reached", sitesMax)
 	}
 	return s.site(name), nil
@@ -153,8 +166,7 @@ func (s *Sites) wake() {
 // maintainersMax limits the sites that are copied or collected at once.
 const maintainersMax = 4
 
-// Run answers other nodes, copies missing files and removes unused ones, until ctx ends.
-func (s *Sites) Run(ctx context.Context) error {
+func (s *Sites) run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer s.client.Close()
 	defer work.Wait()
@@ -186,8 +198,11 @@ func (s *Sites) Run(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return nil
+			return
 		case <-tick.C:
+			if s.holdsPreviews() {
+				s.previews.sweep()
+			}
 		case <-s.wakeUp:
 		}
 	}

@@ -76,18 +76,22 @@ func (s *Sites) fetchHeads(ctx context.Context, peers []string) {
 
 // Learn takes a head that the cluster announced.
 func (s *Sites) Learn(name string, h Head) {
-	site, err := s.admit(name)
+	if s.holdsPreviews() && s.previews.hasExpired(h.Time) {
+		return
+	}
+	site, release, err := s.acquire(name, false)
 	if err != nil {
 		s.log.Warn("publish: a site of another node is ignored", "err", err)
 		return
 	}
+	defer release()
 	site.learn(h)
 }
 
 // announce tells the cluster the current head if it knows only an earlier one.
 func (s *Site) announce() {
 	cluster, head := s.sites.node.Cluster, s.current.Load().head
-	if cluster == nil || !s.exists() || !head.after(cluster.Announced(s.name)) {
+	if cluster == nil || s.IsPreview() || !s.exists() || !head.after(cluster.Announced(s.name)) {
 		return
 	}
 	if err := cluster.Announce(s.name, head); err != nil {

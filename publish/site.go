@@ -31,6 +31,7 @@ type Site struct {
 	blobs *blobs
 	// recoverable names the versions that were on disk when the site was found damaged.
 	recoverable string
+	usage       usage // of a preview
 
 	current      atomic.Pointer[snapshot] // written under mu
 	cacheVersion atomic.Pointer[string]
@@ -101,6 +102,8 @@ type Status struct {
 	Problem      string `json:"problem,omitempty"`
 	// Conflicts are versions that were live on some nodes and lost in a merge, since the last change.
 	Conflicts []Hash `json:"conflicts,omitempty"`
+	// Expires is when a preview is deleted. Other sites have none.
+	Expires time.Time `json:"expires,omitzero"`
 }
 
 // Status describes the site.
@@ -108,7 +111,7 @@ func (s *Site) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v := s.current.Load()
-	st := Status{Host: s.displayName(), Versions: append([]Version{}, v.Versions...), MissingFiles: s.missing.Load(), Problem: s.problem}
+	st := Status{Host: s.displayName(), Versions: append([]Version{}, v.Versions...), MissingFiles: s.missing.Load(), Problem: s.problem, Expires: s.expires(v)}
 	for _, version := range v.Versions {
 		if v.History.Activations[version.ID].Conflict {
 			st.Conflicts = append(st.Conflicts, version.ID)

@@ -168,6 +168,9 @@ func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest
 	}
 	if c.forgets() {
 		next.Forgotten = by.Change
+		if c.Action == Remove && s.IsPreview() { // many removals are remembered, so they must be small
+			return next
+		}
 		next.History.setTombstones(append(slices.Clip(base.History.Tombstones), newTombstone(by, base.files())), next.live())
 		return next
 	}

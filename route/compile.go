@@ -77,7 +77,7 @@ func compileHost(given *Host, index int) *host {
 	}
 	refined := compileRules(&h)
 	compile := func(pattern string, p *Policy) *Route {
-		r := compilePolicy(p)
+		r := compileRoute(*p, h.Previews)
 		r.Host, r.Pattern, r.HostIndex, r.redirects = name, pattern, index, redirects
 		r.ClientCA, r.HSTS = h.ClientCA, h.HSTS.value()
 		if r.rewrite != nil || r.fallbackRewrite != nil || refined != nil {

@@ -16,6 +16,9 @@ type Host struct {
 	// ("*.example.com", one or more labels) or "*" for all that nobody else
 	// took. The most specific name wins.
 	Names []string `yaml:"names"`
+	// Previews gives each name that a wildcard matches its own published site, which
+	// expires. Exact names keep serving the main site. Default false.
+	Previews bool `yaml:"previews"`
 	// ClientCA is a PEM file of authorities. Clients must show a certificate of one
 	// of them when they connect to a name of this host (mutual TLS); requests in
 	// the clear are refused, but for redirects. Default: none is asked for.

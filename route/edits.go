@@ -68,7 +68,7 @@ func securityEdits(edits []Edit) []Edit {
 // apply to a refusal, nor its Content-Security-Policy to a login page. Its CORS headers do, so that
 // scripts can read a 401.
 func (r *Route) ForLoginService() *Route {
-	login := &Route{Origin: r.Credentials.Ask.Origin, HSTS: r.HSTS, Response: Fields{Remove: r.Response.Remove}, securityEdits: r.securityEdits}
+	login := &Route{Origin: r.Credentials.Ask.Origin, Preview: r.Preview, HSTS: r.HSTS, Response: Fields{Remove: r.Response.Remove}, securityEdits: r.securityEdits}
 	for _, e := range r.securityEdits {
 		if strings.HasPrefix(e.Name, "access-control-") {
 			e.Replaces, e.IfMissing = false, true

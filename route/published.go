@@ -23,20 +23,20 @@ func (p *Policy) storesPublished() bool {
 }
 
 // SetVersions tells the routes where the version of their published site comes from. of is
-// called with the first name of each host, and may return nil. Call it before the table is used.
-func (t *Table) SetVersions(of func(host string) func() string) {
+// called with each route, and may return nil. Call it before the table is used.
+func (t *Table) SetVersions(of func(*Route) func(host string) string) {
 	for h := range t.hosts {
 		for _, r := range h.routes() {
-			r.version = of(r.Host)
+			r.version = of(r)
 		}
 	}
 }
 
 // Version returns the part of the cache key that changes with the published site, or "" if
 // the route stores nothing of one. It must be read before the origin is asked.
-func (r *Route) Version() string {
+func (r *Route) Version(host string) string {
 	if !r.published || r.version == nil {
 		return ""
 	}
-	return r.version()
+	return r.version(host)
 }

@@ -25,6 +25,8 @@ type Route struct {
 	HostIndex int
 	// Shares: some path of the host has a Key without Host, this or another.
 	Shares bool
+	// Preview: the request's host names a preview, which shares nothing with other names.
+	Preview bool
 
 	// KeysSince is set by Table.SetKeysSince.
 	KeysSince KeysSince
@@ -115,7 +117,7 @@ type Route struct {
 	compressTypes []string
 
 	published                   bool // see Version
-	version                     func() string
+	version                     func(host string) string
 	requestEdits, responseEdits []Edit
 	securityEdits               []Edit
 	replace                     *Replace

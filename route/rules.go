@@ -307,7 +307,7 @@ func (r *Route) with(hold uint64) *Route {
 		}
 	}
 	policy.Access = Access{} // compiled already
-	out := compilePolicy(&policy)
+	out := compileRoute(policy, r.Preview)
 	out.Host, out.Pattern, out.HostIndex, out.redirects = r.Host, r.Pattern, r.HostIndex, r.redirects
 	out.ClientCA, out.HSTS, out.Shares, out.KeysSince = r.ClientCA, r.HSTS, r.Shares, r.KeysSince
 	out.captures, out.Credentials, out.Copied = captures, credentials, r.Copied

@@ -50,18 +50,21 @@ func NewTable(hosts []Host) (*Table, error) {
 	read := pages{}
 	t := &Table{exact: make(map[string]*host), wildcard: make(map[string]*host)}
 	for i := range hosts {
-		compiled := compileHost(&hosts[i], i)
-		if err := errors.Join(read.load(compiled, &hosts[i]), compiled.loadCredentials(&hosts[i])); err != nil {
+		compiled, err := loadHost(hosts[i], i, false, read)
+		wildcard := compiled
+		if err == nil && hosts[i].Previews {
+			wildcard, err = loadHost(hosts[i], i, true, read)
+		}
+		if err != nil {
 			return nil, err
 		}
-		compiled.compileGuard(&hosts[i])
 		t.names = append(t.names, compiled.own.Host)
 		for _, name := range hosts[i].Names {
 			name = strings.ToLower(name)
 			if name == "*" {
-				t.rest = compiled
+				t.rest = wildcard
 			} else if suffix, ok := strings.CutPrefix(name, "*"); ok {
-				t.wildcard[suffix] = compiled
+				t.wildcard[suffix] = wildcard
 			} else {
 				t.exact[name] = compiled
 			}
@@ -69,6 +72,17 @@ func NewTable(hosts []Host) (*Table, error) {
 	}
 	t.collectSecrets()
 	return t, nil
+}
+
+// loadHost compiles a host, or its previews, and reads its files.
+func loadHost(h Host, index int, previews bool, read pages) (*host, error) {
+	h.Previews = previews
+	compiled := compileHost(&h, index)
+	if err := errors.Join(read.load(compiled, &h), compiled.loadCredentials(&h)); err != nil {
+		return nil, err
+	}
+	compiled.compileGuard(&h)
+	return compiled, nil
 }
 
 // Hosts returns the first name of each host, by HostIndex.

@@ -52,6 +52,7 @@ func ValidateHosts(hosts []Host, origin func(name string) (problem string), repo
 		validatePolicy(at, &hosts[i].Policy, origin, r)
 		validateRoutes(at, &hosts[i], origin, r)
 		validateRules(at+".rules", hosts[i].Rules, origin, r)
+		hosts[i].validatePreviews(at+".previews", r)
 		hosts[i].HSTS.validate(at+".hsts", r)
 	}
 }

@@ -32,7 +32,10 @@ func Append(b []byte, r *message.Request) []byte {
 	if r.GraphQL != nil {
 		b = append(append(appendLine(b, "@graphql"), '='), r.GraphQL.Key...)
 	}
-	if version := r.Route.Version(); version != "" {
+	if r.Route.Preview { // also with key.host: false, and for other origins
+		b = append(append(appendLine(b, "@preview"), '='), r.Host...)
+	}
+	if version := r.Route.Version(r.Host); version != "" {
 		b = append(append(appendLine(b, "@version"), '='), version...)
 	}
 	key := &r.Route.Key

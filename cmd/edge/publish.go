@@ -262,6 +262,9 @@ func printSiteReceipt(stdout io.Writer, r *publish.Receipt) error {
 		fmt.Fprintf(w, "still served until %s at the latest: %s of earlier versions; --forget drops them now\n",
 			instant(&r.RetainedUntil, ""), count(int64(r.Retained), "file"))
 	}
+	if !r.Expires.IsZero() {
+		fmt.Fprintln(w, "the preview expires at", instant(&r.Expires, ""))
+	}
 	if r.Note != "" {
 		fmt.Fprintln(w, "note:", r.Note)
 	}
@@ -290,6 +293,9 @@ func (c *publishCmd) list(stdout io.Writer) error {
 		}
 	}
 	for _, site := range list.Sites {
+		if !site.Expires.IsZero() {
+			fmt.Fprintf(w, "%s is a preview and expires at %s\n", site.Host, instant(&site.Expires, ""))
+		}
 		if site.MissingFiles > 0 || site.Problem != "" {
 			fmt.Fprintf(w, "%s is incomplete on this node: %s\n", site.Host, cmp.Or(site.Problem, count(site.MissingFiles, "file")+" to copy"))
 		}

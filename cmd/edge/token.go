@@ -36,7 +36,7 @@ Examples:
 // tokenNewCmd makes a token and says how to let it in.
 type tokenNewCmd struct {
 	Name    string        `arg:"" help:"Name of the token in edge.yaml, in logs and in receipts: who holds it."`
-	Scope   []string      `required:"" placeholder:"SCOPE" help:"What it may do: purge, purge:all, preload, publish, read, requests, config, drain or dns; may be given more than once."`
+	Scope   []string      `required:"" placeholder:"SCOPE" help:"What it may do: purge, purge:all, preload, publish, publish:previews, read, requests, config, drain or dns; may be given more than once."`
 	Host    []string      `placeholder:"HOST" help:"Limit the scopes purge, preload and publish to this host, or to those under *.example.com; may be given more than once."`
 	Expires time.Duration `placeholder:"TIME" help:"Refuse it after this long, such as 720h. Default: never."`
 }

@@ -91,7 +91,7 @@ store:
     - path: /srv/edge/cache
       bytes: 200GiB
       write_rate: 100MB
-publish: {bytes: 20GiB, keep: 10, previous: 48h}
+publish: {bytes: 20GiB, keep: 10, previous: 48h, previews: {max: 20, bytes: 1GiB, ttl: 72h}}
 origins:
   web:
     url: https://origin.example.com
@@ -362,6 +362,9 @@ hosts:
         hash: md5
         signature: query.md5
         expires: query.until
+  - names: ["*.preview.example.com"]
+    origin: published
+    previews: true
   - names: [blog.example.com]
     replace: {texts: {"http://backend": "{scheme}://{host}"}, types: [text/html, application/json]}
     access: {signed: {cloudfront_keys: {K2EXAMPLE: /etc/edge/cloudfront.pub}}}

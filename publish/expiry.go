@@ -1,0 +1,175 @@
+package publish
+
+// When a preview is admitted and when it is deleted.
+//
+// A preview expires one TTL after the time of its head, so nodes agree without a message. A
+// removal is a later head without versions, which therefore outlives every copy that it removes.
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+)
+
+const (
+	// removalsMax limits the removed previews that are remembered for nodes that are away.
+	removalsMax = 1000
+	// trashDir has deleted previews until their files are removed.
+	trashDir = ".trash"
+)
+
+// usage keeps a preview from being deleted. It is guarded by previewSet.lifecycle.
+type usage struct {
+	users, publishers int
+	// A publish takes several requests. Its files are kept until uploadEnd, or until the head
+	// moves on from uploadBase.
+	uploadBase Head
+	uploadEnd  time.Time
+}
+
+func (p *previewSet) expiry(changed int64) time.Time {
+	return time.Unix(0, changed).Add(p.cfg.Load().Previews.TTL)
+}
+
+func (p *previewSet) hasExpired(changed int64) bool { return time.Now().After(p.expiry(changed)) }
+
+// expires returns when v expires; zero unless it is a preview with a version.
+func (s *Site) expires(v *snapshot) time.Time {
+	if !s.IsPreview() || len(v.Versions) == 0 {
+		return time.Time{}
+	}
+	return s.sites.previews.expiry(v.head.Time).UTC().Truncate(time.Second)
+}
+
+func (s *Site) expired() bool { return s.IsPreview() && s.sites.previews.hasExpired(s.head().Time) }
+func (s *Site) isLive() bool  { return len(s.current.Load().Versions) > 0 && !s.expired() }
+
+// Acquire returns the site on which to upload, change or export until release is called. It
+// fails if the action would create one preview too many.
+func (s *Site) Acquire(action Action) (_ *Site, release func(), _ error) {
+	if !s.IsPreview() {
+		return s, func() {}, nil
+	}
+	p := s.sites.previews
+	<-p.joined
+	p.lifecycle.Lock()
+	defer p.lifecycle.Unlock()
+	if action == Publish {
+		if err := p.checkCount(s.name); err != nil {
+			return nil, nil, err
+		}
+	} else if site := p.lookup(s.name); action != Remove && (site == nil || !site.isLive() && !site.behind.Load()) {
+		return nil, nil, fail(ErrInvalid, "nothing is published for %s", s.name)
+	}
+	return p.use(s.name, action == Publish)
+}
+
+// acquire is Site.Acquire for another node, which has checked the number of previews.
+func (s *Sites) acquire(name string, publishing bool) (_ *Site, release func(), _ error) {
+	if !s.holdsPreviews() {
+		site, err := s.admit(name)
+		return site, func() {}, err
+	}
+	s.previews.lifecycle.Lock()
+	defer s.previews.lifecycle.Unlock()
+	return s.previews.use(name, publishing)
+}
+
+func (p *previewSet) checkCount(name string) error {
+	counted := slices.DeleteFunc(p.list(), func(site *Site) bool { return !site.isLive() && site.usage.publishers == 0 })
+	if limit := p.cfg.Load().Previews.Max; len(counted) >= limit && !slices.Contains(counted, p.lookup(name)) {
+		return fail(ErrInvalid, "the limit of %d previews is reached: remove one with edge publish --remove, or raise publish.previews.max", limit)
+	}
+	return nil
+}
+
+// use registers a user of a preview. p.lifecycle is held.
+func (p *previewSet) use(name string, publishing bool) (_ *Site, release func(), _ error) {
+	if p.lookup(name) == nil && len(p.list()) >= previewNamesMax {
+		return nil, nil, fail(ErrUnavailable, "the limit of %d previews, removals and unfinished uploads is reached: try again later", previewNamesMax)
+	}
+	site, err := p.admit(name)
+	if err != nil {
+		return nil, nil, err
+	}
+	u := &site.usage
+	if u.users++; publishing {
+		u.publishers++
+		u.uploadBase = site.head()
+	}
+	return site, func() {
+		p.lifecycle.Lock()
+		defer p.lifecycle.Unlock()
+		if u.users--; publishing {
+			u.publishers--
+			u.uploadEnd = time.Now().Add(TimeoutMax)
+		}
+	}, nil
+}
+
+// idle reports whether nothing works on a preview or waits for it. previewSet.lifecycle is held.
+func (s *Site) idle() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	u, p := &s.usage, s.sites.previews
+	awaited := func(h Head) bool { return h.after(s.head()) && !p.hasExpired(h.Time) }
+	uploading := u.uploadBase == s.head() && time.Now().Before(u.uploadEnd) && len(s.blobs.hashes()) > 0
+	return u.users == 0 && !s.maintaining && !uploading && !awaited(s.unavailable) && !slices.ContainsFunc(s.heard, awaited)
+}
+
+// sweep deletes expired previews, abandoned uploads and the oldest removals. It must not run
+// concurrently with claimMaintenance.
+func (p *previewSet) sweep() {
+	var removed []*Site
+	for _, site := range p.list() {
+		if site.expired() {
+			p.drop(site)
+		} else if !site.isLive() {
+			removed = append(removed, site)
+		}
+	}
+	if len(removed) > removalsMax {
+		slices.SortFunc(removed, func(a, b *Site) int { return cmp.Compare(b.head().Time, a.head().Time) })
+		for _, site := range removed[removalsMax:] {
+			p.drop(site)
+		}
+	}
+	_ = os.RemoveAll(filepath.Join(p.node.Dir, trashDir)) // the next sweep tries again
+}
+
+// drop deletes a preview unless it is in use or was published again.
+func (p *previewSet) drop(site *Site) {
+	p.lifecycle.Lock()
+	defer p.lifecycle.Unlock()
+	if !site.idle() || site.isLive() {
+		return
+	}
+	trash := filepath.Join(p.node.Dir, trashDir)
+	_ = os.Mkdir(trash, 0o700) // it may exist; otherwise the rename fails too
+	if os.Rename(site.file(""), filepath.Join(trash, site.name)) != nil {
+		if err := os.RemoveAll(site.file("")); err != nil {
+			site.report(err)
+			return
+		}
+	}
+	site.blobs.clearIndex()
+	if len(site.current.Load().Versions) > 0 {
+		p.stats.Expired.Add(1)
+		p.log.Info("publish: a preview has expired", "host", site.name)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.all, site.name)
+}
+
+// clearIndex drops all blobs, after their directory was removed.
+func (b *blobs) clearIndex() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, known := range b.index {
+		b.sites.stats.Bytes.Add(-diskBytes(known.size))
+	}
+	clear(b.index)
+}

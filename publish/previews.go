@@ -1,0 +1,171 @@
+package publish
+
+// Previews are sites that come and go. They are in a second Sites with its own directory, limits
+// and protocol, which announces nothing to the cluster and has no say in readiness.
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"edgecdn/cluster"
+	"edgecdn/internal/authority"
+	"edgecdn/internal/unit"
+)
+
+// PreviewConfig limits the previews of all hosts together.
+type PreviewConfig struct {
+	// Max is the number of previews, at most 1000. Default 100.
+	Max int `yaml:"max"`
+	// Bytes that previews may take on this node, in addition to publish.bytes. Default 2GiB.
+	Bytes unit.Bytes `yaml:"bytes"`
+	// TTL is how long after its last change a preview is deleted. Default 168h.
+	TTL time.Duration `yaml:"ttl"`
+}
+
+const (
+	previewsMax           = 1000
+	previewNamesMax       = 4096 // including removed previews and unfinished uploads
+	previewKeep           = 2
+	previewSurveyInterval = 10 * time.Second
+	// previewDir is not a valid site name, so older releases ignore it.
+	previewDir = ".previews"
+)
+
+var previewProtocol = cluster.Protocol{Name: "edge-preview/1", WriteTimeout: TimeoutMax}
+
+func (c PreviewConfig) withDefaults() PreviewConfig {
+	return PreviewConfig{Max: cmp.Or(c.Max, 100), Bytes: cmp.Or(c.Bytes, 2*unit.GiB), TTL: cmp.Or(c.TTL, 7*24*time.Hour)}
+}
+
+func (c PreviewConfig) validate(report func(path, problem string)) {
+	if c.Max < 1 || c.Max > previewsMax {
+		report("previews.max", fmt.Sprintf("%d is out of range: choose from 1 to %d", c.Max, previewsMax))
+	}
+	if c.Bytes < unit.MiB {
+		report("previews.bytes", fmt.Sprintf("%v is too little: choose 1MiB or more", c.Bytes))
+	}
+	if c.TTL < time.Second || c.TTL > 365*24*time.Hour {
+		report("previews.ttl", fmt.Sprintf("%v is out of range: choose from 1s to 8760h", c.TTL))
+	}
+}
+
+// forPreviews returns the configuration of the Sites that has the previews.
+func (c Config) forPreviews() Config {
+	c.Bytes, c.Keep = c.Previews.Bytes, min(c.Keep, previewKeep)
+	return c
+}
+
+// previewSet is the previews of a node.
+type previewSet struct {
+	*Sites
+	production *Sites
+	// absentVersion is the cache version of names without a preview. It changes with every
+	// preview, because a request that read it may have found a preview a moment later.
+	absentVersion atomic.Pointer[string]
+	// lifecycle is held to add, acquire and delete a preview. It comes before all other locks.
+	lifecycle sync.Mutex
+}
+
+// Open reads the sites and previews that are on disk. Apply must be called before they are used.
+func Open(node Node, log *slog.Logger) (*Sites, error) {
+	p := new(previewSet)
+	p.invalidateAbsent()
+	p.production = newSites(node, protocol, p, log)
+	p.Sites = newSites(Node{Name: node.Name, Dir: filepath.Join(node.Dir, previewDir), Cluster: node.Cluster}, previewProtocol, p, log)
+	p.started.Store(true)
+	return p.production, cmp.Or(p.production.restore(), p.restore())
+}
+
+// Run serves other nodes, copies missing files and removes unused ones, until ctx ends.
+func (s *Sites) Run(ctx context.Context) error {
+	var work sync.WaitGroup
+	defer work.Wait()
+	work.Go(func() {
+		s.previews.sweep() // before an expired state can merge with a new one
+		s.previews.run(ctx)
+	})
+	s.run(ctx)
+	return nil
+}
+
+func (s *Sites) holdsPreviews() bool { return s == s.previews.Sites }
+
+// IsPreview reports whether the site is a preview.
+func (s *Site) IsPreview() bool { return s.sites.holdsPreviews() }
+
+// IsPreview reports whether the host was looked up as a preview.
+func (f *Found) IsPreview() bool { return f.site.IsPreview() }
+
+// Previews returns the previews that are neither removed nor expired, by name.
+func (s *Sites) Previews() (live []*Site) {
+	for _, site := range s.previews.Published() {
+		if site.isLive() {
+			live = append(live, site)
+		}
+	}
+	return live
+}
+
+// PreviewStats returns the counters of previews.
+func (s *Sites) PreviewStats() *Stats { return &s.previews.stats }
+
+// PreviewVersion returns the cache key part for a request's host; see CacheVersion.
+func (s *Sites) PreviewVersion(host string) string {
+	absent := s.previews.absentVersion.Load()
+	if site := s.previews.lookup(strings.TrimSuffix(authority.WithoutPort(host), ".")); site != nil && !site.expired() {
+		return *site.cacheVersion.Load()
+	}
+	return *absent
+}
+
+func (p *previewSet) invalidateAbsent() { p.absentVersion.Store(new(rand.Text()[:13])) }
+
+// preview returns the preview of a name, or nil if the name is not for previews. With unserved it
+// also finds one whose host no longer has previews. Unknown names get an empty site that is not
+// registered, so that requests for them leave nothing behind.
+func (s *Sites) preview(name string, unserved bool) *Site {
+	site := s.previews.lookup(name)
+	switch served := s.node.IsPreview != nil && s.node.IsPreview(name); {
+	case served && site == nil:
+		return newSite(s.previews.Sites, name)
+	case served || unserved && site != nil:
+		return site
+	}
+	return nil
+}
+
+func (p *previewSet) find(ctx context.Context, name string, r Request) (Found, error) {
+	<-p.joined
+	if site := p.lookup(name); site != nil {
+		if found, err := site.find(ctx, r); err != nil || !site.expired() {
+			return found, err
+		}
+	}
+	return Found{Status: http.StatusNotFound, site: newSite(p.Sites, name), live: new(manifest)}, nil
+}
+
+// checkSpace fails if more bytes would exceed the limit of previews, or take the disk space that
+// production needs to replace all its files.
+func (p *previewSet) checkSpace(more int64) error {
+	if p.stats.Bytes.Load()+more > p.limit() {
+		return fail(ErrNoSpace, "publish.previews.bytes (%v) is too small for %v more: raise it, or remove previews with edge publish --remove",
+			unit.Bytes(p.limit()), unit.Bytes(more))
+	}
+	var disk unix.Statfs_t
+	reserved := p.production.stats.Bytes.Load()
+	if unix.Statfs(p.production.node.Dir, &disk) == nil && int64(disk.Bavail)*int64(disk.Bsize)-more < reserved {
+		return fail(ErrNoSpace, "the disk is too full for previews, which leave %v free for the other sites", unit.Bytes(reserved))
+	}
+	return nil
+}
