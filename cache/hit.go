@@ -63,7 +63,7 @@ func (h *Hit) AppendFields(fields []message.Field) []message.Field {
 // Release. If the protocol has no encoder or the response differs from the stored one, it returns nil; use
 // AppendFields then.
 func (h *Hit) Block(p message.Proto) []byte {
-	if !h.IsAsStored(h.resp) || h.request.Route.Response.Any() || h.request.Route.TellsClients || h.request.Route.Dictionary {
+	if rt := h.request.Route; !h.IsAsStored(h.resp) || rt.Response.Any() || rt.TellsClients || rt.Dictionary || h.resp.HasClientTTL(rt) {
 		return nil
 	}
 	return h.resp.Block(p, h.stored.Meta().Length)
@@ -87,6 +87,9 @@ func (c *Cache) appendHeader(fields []message.Field, r *message.Request, p *poli
 		fields = policy.AppendHeader(fields, r, p, a)
 	}
 	fields = c.appendTail(fields, r, age)
+	if p.HasClientTTL(r.Route) {
+		fields = policy.RestartClientTTL(r, fields)
+	}
 	if r.Route.TellsClients {
 		fields = p.ApplyClientControl(r, fields, time.Now())
 	}

@@ -136,6 +136,7 @@ var comboFeatures = []struct {
 		s.serve(comboResource{path: path, needs: check.needs})
 	}},
 	{"compress.dictionary", onPublished, 100, addDictionaries},
+	{"_headers and _redirects", onPublished, 100, addRuleFiles},
 	{"URLs of published pages", onPublished, 100, func(d dice, s *comboSite) {
 		s.serve(comboResource{path: "/contact.html", aliases: []string{"/contact", "/contact/"}},
 			comboResource{path: "/archive/index.htm", aliases: []string{"/archive/"}}, comboResource{path: "/_headers", needs: byNothing})

@@ -225,6 +225,9 @@ func (s *comboSite) writeFiles() (err error) {
 	}
 	for _, r := range s.stored() {
 		body := []byte(s.round.oracle.document(s, r, "").body)
+		if r.path == "/_headers" {
+			body = append(body, comboHeaderRules...)
+		}
 		if replace(r.path, body); strings.HasSuffix(r.path, ".html") {
 			var packed bytes.Buffer
 			w := gzip.NewWriter(&packed)

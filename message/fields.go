@@ -151,6 +151,10 @@ const AcceptEncoding = "accept-encoding"
 // SurrogateControl is the name of that header. Clients never receive it.
 const SurrogateControl = "surrogate-control"
 
+// ClientTTLDirective ends the Surrogate-Control of a published file whose Cache-Control counts
+// from the moment that it is sent.
+const ClientTTLDirective = "edge-client-ttl"
+
 // UsualFields is how many fields a temporary list holds before it moves to the heap.
 const UsualFields = 24
 

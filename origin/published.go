@@ -16,6 +16,7 @@ import (
 	"edgecdn/internal/target"
 	client "edgecdn/message"
 	"edgecdn/publish"
+	"edgecdn/publish/rules"
 	"edgecdn/route"
 )
 
@@ -45,8 +46,11 @@ func (t *Transport) answerPublished(r *http.Request, target string) (*http.Respo
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return methodNotAllowed(r), nil
 	}
-	raw, _, _ := strings.Cut(target, "?")
-	lookup := publishedRequest(r, raw)
+	raw, query, _ := strings.Cut(target, "?")
+	lookup, visit := publishedRequest(r, raw), route.VisitFrom(r.Context())
+	if lookup.URL = (rules.URL{Path: raw, Query: query}); visit != nil {
+		lookup.URL.Scheme, lookup.URL.Host = visit.Scheme, visit.Host
+	}
 	found, err := t.sites.Find(r.Context(), r.Host, lookup)
 	if err != nil {
 		return nil, err
@@ -56,10 +60,13 @@ func (t *Transport) answerPublished(r *http.Request, target string) (*http.Respo
 		return nil, errors.New("a reload switched previews on or off during the request")
 	}
 	if isWithheld(r, lookup.Path, &found) {
-		found = publish.Found{Status: http.StatusNotFound}
+		found = publish.Found{Status: http.StatusNotFound, Header: found.Header}
 	}
+	shared := checkSiteRules(visit, raw, &found)
 	resp := plainResponse(r, found.Status, "")
-	if found.Status == http.StatusMovedPermanently {
+	if found.Location != "" {
+		resp.Header.Set("Location", found.Location)
+	} else if found.Status == http.StatusMovedPermanently {
 		// Relative, so that it also holds where a route strips a prefix.
 		resp.Header.Set("Location", "."+raw[strings.LastIndexByte(raw, '/'):]+"/"+target[len(raw):])
 	} else if found.File.Path != "" {
@@ -73,6 +80,10 @@ func (t *Transport) answerPublished(r *http.Request, target string) (*http.Respo
 	// Browsers revalidate. This cache need not: its keys change with the site.
 	resp.Header.Set("Cache-Control", "public, max-age=0, must-revalidate")
 	resp.Header.Set("Surrogate-Control", "must-revalidate, max-age="+strconv.Itoa(int(found.Lifetime.Seconds())))
+	addSiteHeaders(resp, &found, visit != nil && visit.Protected())
+	if !shared {
+		forbidSharing(resp.Header)
+	}
 	return resp, nil
 }
 

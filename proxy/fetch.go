@@ -16,6 +16,7 @@ import (
 	"edgecdn/internal/target"
 	"edgecdn/internal/trace"
 	"edgecdn/message"
+	"edgecdn/route"
 )
 
 // Response is an origin's response whose header has been parsed. The headers are in Fields.
@@ -87,6 +88,12 @@ func (p *Proxy) forward(q *originRequest) (*http.Response, []message.Field, erro
 func (p *Proxy) forwardOnce(q *originRequest) (*http.Response, []message.Field, error) {
 	start, failure := time.Now(), ""
 	request := q.request
+	if r := q.client; q.origin == route.Published {
+		request = request.WithContext(route.WithVisit(request.Context(), &route.Visit{Route: r.Route, Request: route.Request{
+			Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Fields: r.Fields,
+			Client: r.Client.Addr(), Country: r.Country, Port: r.Local.Port(),
+		}}))
+	}
 	if q.route.TopNotFound {
 		request = request.WithContext(target.WithTopNotFound(request.Context()))
 	}

@@ -85,6 +85,7 @@ type originRequest struct {
 	request        *http.Request // everything except headers and target
 	origin, target string
 	route          *route.Route
+	client         *message.Request
 	clientTarget   string // before the rewrite
 	errorPage      bool   // the response got its status from fallback.status
 	replacements   []route.Replacement
@@ -169,7 +170,7 @@ func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m
 	}
 	fields = message.ApplyRequestRules(fields, r, target, asIs)
 	m.fields = fields
-	return originRequest{origin: origin, target: r.Route.TargetAt(origin, target), route: r.Route, clientTarget: target,
+	return originRequest{origin: origin, target: r.Route.TargetAt(origin, target), route: r.Route, client: r, clientTarget: target,
 		replacements: r.Route.Replacements(r.Scheme, r.Host), fields: fields, keyed: r.Route.IdempotencyKey, graphQL: r.GraphQL}
 }
 

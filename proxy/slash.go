@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"edgecdn/message"
+	"edgecdn/route"
 )
 
 // redirectToSlash makes the trailing-slash redirect of a directory or published site from the
@@ -15,7 +16,9 @@ func (q *originRequest) redirectToSlash(resp *http.Response, fields []message.Fi
 	path, _, _ := strings.Cut(q.target, "?")
 	location, _ := message.Get(fields, "location")
 	location, _, _ = strings.Cut(location, "?")
-	addsSlash := strings.HasPrefix(location, "/") && strings.HasSuffix(location, path+"/")
+	// A published site adds the slash with a relative Location. Others come from its _redirects.
+	published := q.origin == route.Published && q.route.ServesSite()
+	addsSlash := !published && strings.HasPrefix(location, "/") && strings.HasSuffix(location, path+"/")
 	isIndex := strings.HasSuffix(path, "/") && (resp.StatusCode/100 == 2 || resp.StatusCode == http.StatusNotModified) &&
 		q.route.Credentials.Signature == nil // the signature would not fit the new path
 	if !addsSlash && !isIndex {

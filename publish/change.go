@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/text/unicode/norm"
+
+	"edgecdn/publish/rules"
 )
 
 // Action is a kind of change.
@@ -77,6 +79,7 @@ type Receipt struct {
 	// Expires is when a preview is deleted. Other sites have none.
 	Expires time.Time `json:"expires,omitzero"`
 	Omitted
+	rules.Report
 }
 
 // NodeResult says how far a node is.
@@ -170,6 +173,9 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 		return Receipt{}, fail(ErrUnavailable, "cannot read the site's versions: %v", err)
 	}
 	next, err := s.build(base, c)
+	if err == nil && c.Action == Publish {
+		_, err = s.loadRules(ctx, next.live())
+	}
 	if err != nil {
 		return Receipt{}, err
 	}
@@ -254,7 +260,7 @@ func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
 }
 
 func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error) {
-	m, err := newManifest(slices.DeleteFunc(slices.Clone(c.Files), File.isHostConfig), c.SPA)
+	m, err := newManifest(slices.DeleteFunc(slices.Clone(c.Files), File.isMisplacedConfig), c.SPA)
 	err = cmp.Or(err, c.checkTopFolder(base.live()))
 	if err == nil && c.Path != "" {
 		m, err = base.live().replace(norm.NFC.String(c.Path), m)
@@ -265,6 +271,7 @@ func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error)
 	if lacking := s.blobs.missing(c.Files); len(lacking) > 0 {
 		return Version{}, nil, fail(ErrInvalid, "%q was not uploaded, or has another size: publish again", lacking[0].Path)
 	}
+	m.Rules = slices.ContainsFunc(c.Files, File.isRuleFile) || base.live().Rules && slices.ContainsFunc(m.Files, File.isRuleFile)
 	version, err := m.describe(c.Actor, s.sites.now())
 	if len(base.Versions) > 0 {
 		if version.Previous = base.Versions[0].ID; version.Previous == version.ID {
@@ -298,6 +305,9 @@ func (s *Site) receipt(c *Change, base, v *snapshot, nodes []NodeResult) Receipt
 		if f.Until.After(r.RetainedUntil) {
 			r.RetainedUntil = f.Until
 		}
+	}
+	if set := v.live().parsed.Load(); set != nil && c.Action == Publish {
+		r.Report = set.Report
 	}
 	if len(v.Versions) > 0 {
 		r.Version, r.Note = new(v.Versions[0]), c.note(base.live(), v.live())

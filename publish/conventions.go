@@ -12,7 +12,7 @@ import (
 // indexFiles are served for a directory, in this order.
 var indexFiles = []string{indexFile, "index.htm"}
 
-const notApplied = "edge does not apply or serve _headers and _redirects; put their headers, redirects and passwords in the configuration"
+const notApplied = "edge does not apply or serve _headers and _redirects that are in a folder, compressed, or published by an older release"
 
 // isHostConfig reports whether a file configures Netlify or Cloudflare Pages. It may contain
 // passwords, and --path or a top folder can put it in any directory.
@@ -25,7 +25,7 @@ func isHostConfig(name string) bool {
 // in lists of files, so those stay valid.
 func omitReason(name string, mode fs.FileMode) string {
 	reason := skipReason(name, mode)
-	if reason == "" && !mode.IsDir() && isHostConfig(name) {
+	if reason == "" && !mode.IsDir() && (File{Path: name}).isMisplacedConfig() {
 		return notApplied
 	}
 	return reason
@@ -79,7 +79,7 @@ func (c *Change) note(before, after *manifest) string {
 	} else if after.SPA && !before.SPA && len(before.Files) > 0 {
 		notes = append(notes, "this version has --spa and the previous one did not, so unknown paths now get index.html")
 	}
-	if slices.ContainsFunc(c.Files, File.isHostConfig) || slices.ContainsFunc(after.Files, File.isHostConfig) {
+	if slices.ContainsFunc(c.Files, File.isMisplacedConfig) || slices.ContainsFunc(after.Files, after.ignores) {
 		notes = append(notes, notApplied)
 	}
 	return strings.Join(notes, "; ")

@@ -17,8 +17,8 @@ import (
 func TestHostConfigurationIsNeverServed(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a, site := nodes[0], nodes[0].served()
-		l, _ := site.Unpack(bytes.NewReader(archive([]string{"index.html", "text", "_headers", "text"})))
-		if !slices.Equal(l.Skipped, []Skipped{{"_headers", notApplied}}) {
+		l, _ := site.Unpack(bytes.NewReader(archive([]string{"index.html", "text", "docs/_headers", "text"})))
+		if !slices.Equal(l.Skipped, []Skipped{{"docs/_headers", notApplied}}) {
 			t.Errorf("left out: %v", l.Skipped)
 		}
 		files, hidden := l.Files, []string{"", "text"}
@@ -32,7 +32,7 @@ func TestHostConfigurationIsNeverServed(t *testing.T) {
 		v.seal()
 		site.activate(v)
 		a.want(hidden...)
-		if r := a.change(Change{Action: Publish, Files: files}); r.Version.Files != 1 || r.Retained != 0 || r.Note != notApplied {
+		if r := a.change(Change{Action: Publish, Files: files}); r.Version.Files != 3 || r.Retained != 0 || r.Note != notApplied {
 			t.Errorf("a list from an older client: %+v", r)
 		}
 		a.want(hidden...)
@@ -58,8 +58,8 @@ func TestLinks(t *testing.T) {
 			for _, f := range l.Files {
 				got = append(got, f.Path)
 			}
-			want := []string{"back", "deep/a", "latest/d/a", "latest/t", "v1.txt", "v1/d/a", "v1/t"}
-			if diff := cmp.Diff(want, sortedSet(got)); diff != "" || err != nil || l.SkippedTotal != 12 {
+			want := []string{"_headers", "back", "deep/a", "latest/d/a", "latest/t", "v1.txt", "v1/d/a", "v1/t"}
+			if diff := cmp.Diff(want, sortedSet(got)); diff != "" || err != nil || l.SkippedTotal != 11 {
 				t.Fatalf("%v, left out %v\n%s", err, l.Skipped, diff)
 			}
 			nodes[0].change(Change{Action: Publish, Files: l.Files})

@@ -187,6 +187,10 @@ func (s *Site) readManifest(h Hash) (m *manifest, written time.Time) {
 	if err != nil || string(start) != prefix || json.NewDecoder(io.LimitReader(f, IndexBytesMax)).Decode(&m) != nil {
 		return nil, written
 	}
-	m, _ = newManifest(m.Files, m.SPA) // nil if it is invalid
-	return m, info.ModTime()
+	checked, err := newManifest(m.Files, m.SPA)
+	if err != nil {
+		return nil, written
+	}
+	checked.Rules = m.Rules
+	return checked, info.ModTime()
 }

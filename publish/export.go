@@ -61,6 +61,9 @@ func (e *Export) WriteTar(ctx context.Context, w io.Writer) error {
 		}
 	}
 	for _, f := range e.manifest.Files {
+		if e.manifest.ignores(f) { // a restore would apply it
+			continue
+		}
 		if err := e.writeFile(ctx, archive, f, buf); err != nil {
 			return fmt.Errorf("export %q: %w", f.Path, err)
 		}

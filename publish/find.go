@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/text/unicode/norm"
+
+	"edgecdn/publish/rules"
 )
 
 const (
@@ -25,7 +27,7 @@ const (
 
 // Found is the answer for a path.
 type Found struct {
-	// Status is 200, 404, or 301 for a directory that was named without its slash.
+	// Status is 200, 404, or 301 for a directory that was named without its slash, unless a rule sets it.
 	Status int
 	// File is the body; its Path is "" if there is none.
 	File File
@@ -33,6 +35,14 @@ type Found struct {
 	Lifetime time.Duration
 	// Negotiated reports that the result depends on Request.AcceptsHTML.
 	Negotiated bool
+
+	Location string      // of a redirect in _redirects
+	Header   http.Header // from _headers
+	// Rewritten: _redirects chose File, so the caller must check access to it. With Captured, a
+	// part of its path comes from the request.
+	Rewritten, Captured bool
+	StandIn             bool // File is a catch-all page in place of a missing file of another type
+	DependsOnHost       bool // another name of the site may get another result
 
 	site *Site
 	live *manifest
@@ -51,6 +61,8 @@ type Request struct {
 	AcceptsHTML bool
 	// TopNotFound rules out the 404 pages of directories.
 	TopNotFound bool
+	// URL is matched against _headers and _redirects.
+	URL rules.URL
 }
 
 // Find looks up a request in the site of a host.
@@ -97,10 +109,11 @@ func (s *Site) find(ctx context.Context, r Request) (Found, error) {
 	if err != nil && v.head == (Head{}) {
 		return Found{}, err
 	}
-	found, ok := v.resolve(r.Path)
-	if !ok || r.Invalid {
-		found = v.live().fallback(r)
+	set, unreadable := s.loadRules(ctx, v.live())
+	if unreadable != nil {
+		return Found{}, unreadable
 	}
+	found := v.lookUp(r, set)
 	if err != nil { // an outdated version is better than none, but must not be cached
 		found.Lifetime = 0
 	}
@@ -156,11 +169,17 @@ func (m *manifest) fallback(r Request) Found {
 		found.Status, found.File = http.StatusOK, index
 		return found
 	}
-	found.File, _ = m.find(notFoundFile)
+	found.File = m.notFoundPage(r)
+	return found
+}
+
+// notFoundPage returns the nearest 404 page, or the zero File.
+func (m *manifest) notFoundPage(r Request) File {
+	found, _ := m.find(notFoundFile)
 	dirs := strings.SplitAfterN(r.Path, "/", NotFoundDepth+1)
 	for depth := 1; depth < len(dirs) && !r.TopNotFound; depth++ {
 		if page, ok := m.find(strings.Join(dirs[:depth], "") + notFoundFile); ok {
-			found.File = page
+			found = page
 		}
 	}
 	return found

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"edgecdn/cluster/clustertest"
+	"edgecdn/publish/rules"
 )
 
 const testHost = "www.example.com"
@@ -258,7 +259,7 @@ func (n *testNode) publish(files ...string) Receipt {
 
 // get returns the content of a path, or its status, or "error".
 func (n *testNode) get(name string) string {
-	found, err := n.Find(n.ctx, testHost, Request{Path: name})
+	found, err := n.Find(n.ctx, testHost, Request{Path: name, URL: rules.URL{Path: "/" + name}})
 	if err != nil {
 		return "error"
 	} else if found.Status != 200 {

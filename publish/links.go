@@ -49,7 +49,9 @@ func (l *Listing) followLinks(links linkSet) error {
 	}
 	w := linkFollower{Listing: l, links: links, files: map[string]File{}}
 	for _, f := range l.Files {
-		w.files[f.Path] = f
+		if !f.isRuleFile() { // a copy would be served
+			w.files[f.Path] = f
+		}
 	}
 	linkNames := slices.Sorted(maps.Keys(links))
 	w.names = sortedSet(linkNames, slices.Collect(maps.Keys(w.files)))

@@ -11,12 +11,14 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
 
 	"edgecdn/internal/textfile"
+	"edgecdn/publish/rules"
 )
 
 // Hash is the SHA-256 of a blob. Its text form is hexadecimal.
@@ -61,8 +63,11 @@ const copyBufferBytes = 64 << 10
 type manifest struct {
 	Files []File `json:"files"` // sorted by path
 	SPA   bool   `json:"spa,omitempty"`
+	// Rules says that _headers and _redirects apply. In versions of older releases they do not.
+	Rules bool `json:"rules,omitempty"`
 
-	encoded []byte // its blob
+	encoded []byte                    // its blob
+	parsed  atomic.Pointer[rules.Set] // see Site.loadRules
 }
 
 func (m *manifest) find(name string) (File, bool) {

@@ -156,11 +156,11 @@ func (v *snapshot) moveToFront(id Hash, conflict bool) {
 
 // without returns m with each forgotten file left out, or replaced by the one at its path in other.
 func (m *manifest) without(forgotten fileSet, other *manifest) *manifest {
-	clean := &manifest{SPA: m.SPA}
+	clean := &manifest{SPA: m.SPA, Rules: m.Rules}
 	for _, f := range m.Files {
 		if !forgotten.has(f) {
 			clean.Files = append(clean.Files, f)
-		} else if f, ok := other.find(f.Path); ok && !forgotten.has(f) {
+		} else if f, ok := other.find(f.Path); ok && !forgotten.has(f) && !other.ignores(f) {
 			clean.Files = append(clean.Files, f)
 		}
 	}

@@ -50,6 +50,7 @@ const (
 	opRead    = "/read"    // up to Length bytes at Offset of one blob
 	opBlobs   = "/blobs"   // those of Blobs that the node has, as a tar archive
 	opLacking = "/lacking" // those of Blobs that the node does not have, in JSON
+	opRules   = "/rules"   // succeeds if the node applies _headers and _redirects
 )
 
 type message struct {
@@ -197,6 +198,7 @@ func (s *Sites) answerPeer(w http.ResponseWriter, r *http.Request) error {
 		if site.head().after(m.Head) {
 			err = nil // the coordinator learns the later head and starts again
 		}
+	case opRules:
 	case opUnstage:
 		site.unstage(m.Head)
 	case opApply:

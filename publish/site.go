@@ -41,6 +41,7 @@ type Site struct {
 	copying      atomic.Bool   // files that readiness waits for may be on a peer
 	missing      atomic.Int64  // files of current that are not on disk
 	loading      chan struct{} // a lock, held while heard states are loaded
+	parsing      chan struct{} // a lock, held while rule files are read
 
 	disk   sync.Mutex // held to save and to collect
 	saved  *snapshot
@@ -72,7 +73,7 @@ type pathAndHash struct {
 func newSite(sites *Sites, name string) *Site {
 	dir := filepath.Join(sites.node.Dir, name)
 	s := &Site{
-		sites: sites, name: name, loading: make(chan struct{}, 1),
+		sites: sites, name: name, loading: make(chan struct{}, 1), parsing: make(chan struct{}, 1),
 		blobs: &blobs{dir: filepath.Join(dir, "blobs"), sites: sites, index: map[Hash]*blob{}},
 		saved: &snapshot{}, changes: map[*Change]bool{}, staged: map[Head]stagedState{}, replaced: map[pathAndHash]File{},
 	}

@@ -179,7 +179,7 @@ func (s *Site) Unpack(r io.Reader) (Listing, error) {
 			// tar writes the second name of a file as a hard link to the first.
 			f, linked := files[entryName(h.Linkname)]
 			reason := omitReason(name, mode)
-			if h.Typeflag == tar.TypeLink && !linked {
+			if h.Typeflag == tar.TypeLink && (!linked || f.isRuleFile() && !isHostConfig(name)) {
 				reason = cmp.Or(reason, linkUnpublished)
 			}
 			if reason != "" {

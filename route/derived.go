@@ -187,6 +187,9 @@ func (in *inspection) evadesAs(other string, s *scope) bool {
 	if other == in.path {
 		return false
 	}
+	if s.strict {
+		return in.evades(other, in.host.find(other), in.active, s)
+	}
 	if a := in.matched.audience; a != nil && !a.contains(other) {
 		// A public /docs/* says nothing about /docs.html, or about an inner route's rewrite.
 		if a.Credentials.Required() || a == in.matched && (s.rewritten || !a.isPrefix()) {

@@ -112,15 +112,21 @@ func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer)
 		return applied, nil // the client gets no content of an origin
 	}
 	in := inspection{guard: g, pathBuffer: buffer, request: *r, path: path, matched: matched, applied: applied}
-	for i := range g.rules {
-		if g.rules[i].otherwise.holds("", r) {
-			in.active |= g.rules[i].bit
-		}
-	}
+	in.active = g.activeRules(r)
 	if in.evades(path, matched, in.active, &scope{}) {
 		return nil, ErrAmbiguous
 	}
 	return in.inspectDerived()
+}
+
+// activeRules returns the rules whose conditions hold, paths aside.
+func (g *guard) activeRules(r *Request) (active uint64) {
+	for i := range g.rules {
+		if g.rules[i].otherwise.holds("", r) {
+			active |= g.rules[i].bit
+		}
+	}
+	return active
 }
 
 // evades reports whether some reading of a path has a restriction that the request escapes.
@@ -197,6 +203,9 @@ func (in *inspection) escapesFolded(path, folded string, audience *Route, hold r
 // escapes reports whether the request escapes a restriction of a route with rules. The last
 // rule that sets a restriction decides it, so uncertain rules can be added one at a time.
 func (in *inspection) escapes(r *Route, hold ruleSet, s *scope) bool {
+	if s.anyClient {
+		return in.someClientEscapes(r, hold)
+	}
 	for rest := hold.sometimes; ; rest &= rest - 1 {
 		want := r.restrictions(hold.always | rest&-rest)
 		if want.methods != nil && in.servesOtherFiles(&want) {
@@ -226,6 +235,10 @@ type scope struct {
 	unmoved bool
 	// anyMethod leaves out lists of methods, and unblocked rules that respond with an error.
 	anyMethod, unblocked bool
+	// strict: the configuration did not choose the path, so no exception is deliberate.
+	strict bool
+	// anyClient checks all clients of the requested path instead of this one.
+	anyClient bool
 }
 
 // narrow removes from want what is out of scope, and reports whether the route counts at all.

@@ -110,6 +110,21 @@ func (p *Response) ApplyClientControl(r *message.Request, fields []message.Field
 	return applyClientControl(r, fields, p.status, contentType, true, now)
 }
 
+// HasClientTTL reports whether p is a published file with message.ClientTTLDirective.
+func (p *Response) HasClientTTL(rt *route.Route) bool {
+	if !rt.ServesSite() {
+		return false
+	}
+	control, _ := p.field(message.SurrogateControl)
+	return strings.HasSuffix(control, message.ClientTTLDirective)
+}
+
+// RestartClientTTL resets Date and Age.
+func RestartClientTTL(r *message.Request, fields []message.Field) []message.Field {
+	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return f.Name == "age" || f.Name == "date" })
+	return append(fields, message.Field{"date", r.Date(time.Now())})
+}
+
 // IsPersonal reports whether a response is for one client only, by the origin's own headers:
 // the route's ignore does not apply.
 func IsPersonal(rt *route.Route, fields []message.Field) bool {

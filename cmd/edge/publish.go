@@ -44,7 +44,7 @@ type publishCmd struct {
 
 // Help is shown below the flags.
 func (c *publishCmd) Help() string {
-	return `Uploads the files that are new, waits until every serving node has them, and switches all nodes to the new version. Files of earlier versions, except HTML, are still served for a day. Links that leave the directory, _headers, _redirects, and names that begin with a dot except .well-known, are left out. Needs a token with the scope publish.
+	return `Uploads the files that are new, waits until every serving node has them, and switches all nodes to the new version. Files of earlier versions, except HTML, are still served for a day. Links that leave the directory, and names that begin with a dot except .well-known, are left out. _headers and _redirects are applied, not served. Needs a token with the scope publish.
 
 Examples:
 
@@ -264,6 +264,12 @@ func printSiteReceipt(stdout io.Writer, r *publish.Receipt) error {
 	}
 	if !r.Expires.IsZero() {
 		fmt.Fprintln(w, "the preview expires at", instant(&r.Expires, ""))
+	}
+	for _, line := range r.Unsupported {
+		fmt.Fprintf(w, "ignored %s:%d: %s\n", line.File, line.Number, line.Reason)
+	}
+	if more := r.UnsupportedTotal - len(r.Unsupported); more > 0 {
+		fmt.Fprintf(w, "ignored %d more\n", more)
 	}
 	if r.Note != "" {
 		fmt.Fprintln(w, "note:", r.Note)

@@ -1,0 +1,58 @@
+package publish
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"testing"
+)
+
+func TestRulesBelongToTheVersion(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		wantAll := func(pairs ...string) {
+			t.Helper()
+			for _, n := range nodes {
+				n.want(pairs...)
+			}
+		}
+		a.publish("index.html", "old", "chunk.js", "chunk", "moved.pdf", "pdf")
+		r := a.publish("index.html", "app", "a.js", "a", "b.js", "b", "d/index.html", "d",
+			"_redirects", "/moved.pdf /x 302\n/a.js /x\n/b.js /x 307!\n/raw/* /:splat 200\n/* /index.html 200\n/bad")
+		ruled := []string{"moved.pdf", "302", "chunk.js", "chunk", "a.js", "a", "b.js", "307", "x/y", "app", "raw/d", "d", "_redirects", "404", "raw/_redirects", "404"}
+		if wantAll(ruled...); r.UnsupportedTotal != 1 || r.Note != "" || !a.served().salvage().lists(r.Version.ID) {
+			t.Errorf("%+v", r)
+		}
+		if _, err := a.try(Change{}, "index.html", "secret", "_headers", "/*\n Basic-Auth: a:b"); !errors.Is(err, ErrInvalid) {
+			t.Errorf("Basic-Auth: %v", err)
+		}
+		a.change(Change{Path: "c.js"}, "c.js", "c")
+		wantAll(ruled...)
+		a.publish("index.html", "plain")
+		wantAll("x/y", "404", "_redirects", "404")
+		nodes[1].change(Change{Action: Rollback})
+		a.stop()
+		a.start()
+		wantAll(ruled...)
+	})
+}
+
+func TestRuleFilesOfOlderReleasesStayInactive(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a, site := nodes[0], nodes[0].served()
+		l, _ := site.Unpack(bytes.NewReader(archive([]string{"index.html", "home", "_redirects", "/* /x 302!"},
+			tar.Header{Name: "copy", Typeflag: tar.TypeLink, Linkname: "_redirects"})))
+		m, _ := newManifest(l.Files, false)
+		version, _ := m.describe("", a.now())
+		v := site.successor(a.state(), &Change{Action: Publish}, version, m)
+		v.seal()
+		site.activate(v)
+		a.change(Change{Path: "c.js"}, "c.js", "c")
+		a.want("", "home", "_redirects", "404", "copy", "404")
+		var backup bytes.Buffer
+		export, _ := site.Export(a.ctx, "")
+		if err := export.WriteTar(a.ctx, &backup); err != nil || bytes.Contains(backup.Bytes(), []byte("_redirects")) {
+			t.Errorf("the export has the inactive file, or failed: %v", err)
+		}
+	})
+}

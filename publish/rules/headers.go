@@ -1,0 +1,138 @@
+package rules
+
+// _headers has blocks: a line with a path, then a line for each header.
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+
+	"edgecdn/internal/textfile"
+	"edgecdn/route"
+)
+
+type headerBlock struct {
+	from  source
+	lines []headerLine
+}
+
+type headerLine struct {
+	name, value string
+	remove      bool
+}
+
+var (
+	// basicAuth also finds the header behind a path or in quotes, where it is misplaced but still meant.
+	basicAuth = regexp.MustCompile(`(?i)^basic-auth([^\w-]|$)|[\s\pZ"']basic-auth["']?\s*[:=]`)
+	// reserved are refused in addition to the headers that the configuration cannot change.
+	reserved = []string{"Accept-Ranges", "Date", "Edge-Control", "Etag", "Last-Modified", "Location", "Surrogate-Control", "X-Accel-Expires"}
+)
+
+func (s *Set) parseHeaders(text string) error {
+	var block *headerBlock
+	size := headerSize{exact: map[string]int{}}
+	for i, line := range strings.Split(text, "\n") {
+		var unsupported, fatal error
+		switch line = textfile.Trim(line); {
+		case line == "" || line[0] == '#': // a later "#" may be part of a value
+		case basicAuth.MatchString(line):
+			return protectionError(HeadersFile, i+1, "Basic-Auth")
+		case isPathLine(line):
+			if block, unsupported = newHeaderBlock(line); unsupported == nil {
+				fatal = s.headers.add(block.from, block)
+			}
+		case block == nil:
+			unsupported = errors.New("there is no supported path above this header")
+		default:
+			if unsupported = block.add(line); unsupported == nil {
+				fatal = size.add(&block.from, len(line))
+			}
+		}
+		if fatal != nil {
+			return textfile.At(HeadersFile, i+1, fatal)
+		} else if unsupported != nil {
+			s.add(HeadersFile, i+1, unsupported)
+		}
+	}
+	return nil
+}
+
+// isPathLine includes malformed paths, so that their headers do not join the block above.
+func isPathLine(line string) bool {
+	name, _, colon := strings.Cut(line, ":")
+	return line[0] != '!' && (strings.ContainsAny(name, "/*") || absoluteURL.MatchString(line) || !colon && len(strings.Fields(line)) == 1)
+}
+
+func newHeaderBlock(line string) (*headerBlock, error) {
+	words := strings.Fields(line)
+	if len(words) > 1 && words[1][0] != '#' {
+		return nil, errors.New("a path must be alone on its line: write a space as %20")
+	}
+	from, err := parseSource(words[0])
+	if err != nil {
+		return nil, err
+	}
+	return &headerBlock{from: from}, nil
+}
+
+func (b *headerBlock) add(line string) error {
+	line, remove := strings.CutPrefix(line, "!")
+	name, value, colon := strings.Cut(line, ":")
+	name, value = http.CanonicalHeaderKey(textfile.Trim(name)), textfile.Trim(value)
+	switch err := route.CheckResponseHeader(name, value); {
+	case colon == remove:
+		return errors.New(`expected "Name: value" or "! Name"`)
+	case err != nil:
+		return err
+	case slices.Contains(reserved, name) || strings.HasSuffix(name, "-Cache-Control"):
+		return fmt.Errorf("%.80s cannot be set by a site", name)
+	case b.from.usedIn(value):
+		return errors.New("placeholders in header values are not supported")
+	}
+	b.lines = append(b.lines, headerLine{name, value, remove})
+	return nil
+}
+
+// headerSize is an upper estimate of the bytes that the file adds to one response.
+type headerSize struct {
+	exact                  map[string]int
+	largestExact, patterns int
+}
+
+func (h *headerSize) add(from *source, n int) error {
+	if from.pattern != nil {
+		h.patterns += n
+	} else {
+		h.exact[from.exact] += n
+		h.largestExact = max(h.largestExact, h.exact[from.exact])
+	}
+	if h.patterns+h.largestExact > headerBytesMax {
+		return fmt.Errorf("the headers of all patterns and one exact path exceed %d KiB", headerBytesMax>>10)
+	}
+	return nil
+}
+
+// Headers returns the headers of all blocks that match u. The caller owns the result.
+func (s *Set) Headers(u URL) http.Header {
+	h := http.Header{}
+	for _, e := range s.headers.matching(u) {
+		for _, line := range e.action.lines {
+			if line.remove {
+				delete(h, line.name)
+			} else if !slices.Contains(h[line.name], line.value) {
+				h[line.name] = append(h[line.name], line.value)
+			}
+		}
+	}
+	for name, values := range h {
+		if name == "Content-Type" {
+			h[name] = values[len(values)-1:]
+		} else if name != "Set-Cookie" {
+			h[name] = []string{strings.Join(values, ", ")}
+		}
+	}
+	return h
+}

@@ -1,0 +1,141 @@
+package rules
+
+// Paths and patterns, as both files write them.
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/unicode/norm"
+)
+
+// URL is what a client requested. Host has no port, and Path and Query are escaped.
+type URL struct{ Scheme, Host, Path, Query string }
+
+// canonical gives all spellings of a path one form, whose parts are safe to put in a Location.
+func canonical(path string) string {
+	segments := strings.Split(path, "/")
+	for i, segment := range segments {
+		if decoded, err := url.PathUnescape(segment); err == nil {
+			segment = decoded
+		}
+		escaped := (&url.URL{Path: "/" + norm.NFC.String(segment)}).EscapedPath()
+		segments[i] = strings.ReplaceAll(escaped[1:], "/", "%2F")
+	}
+	return strings.Join(segments, "/")
+}
+
+// source is the URLs to which a rule applies.
+type source struct {
+	scheme, host string         // "" for all
+	exact        string         // canonical, without a final slash
+	pattern      *regexp.Regexp // nil for an exact path
+}
+
+var (
+	absoluteURL = regexp.MustCompile(`^(?i)(https?)://([^/?#]*)`)
+	hostName    = regexp.MustCompile(`^[a-z0-9_.-]+$`)
+	wildcard    = regexp.MustCompile(`\*|/:[A-Za-z]\w*`)
+	placeholder = regexp.MustCompile(`:[A-Za-z]\w*`)
+)
+
+func parseSource(text string) (s source, err error) {
+	if m := absoluteURL.FindStringSubmatch(text); m != nil {
+		s.scheme, s.host, text = strings.ToLower(m[1]), strings.ToLower(m[2]), "/"+strings.TrimPrefix(text[len(m[0]):], "/")
+		if !hostName.MatchString(s.host) {
+			return s, errors.New("the host must be an ASCII name without a port or placeholder")
+		}
+	}
+	wildcards := wildcard.FindAllStringIndex(text, placeholdersMax+1)
+	switch {
+	case !utf8.ValidString(text):
+		return s, errNotUTF8
+	case !strings.HasPrefix(text, "/") && !strings.HasPrefix(text, "*"):
+		return s, errors.New("the path must begin with /")
+	case strings.ContainsAny(text, "?#"):
+		return s, errors.New("a query or fragment cannot be matched")
+	case len(text) > urlBytesMax || len(wildcards) > placeholdersMax:
+		return s, fmt.Errorf("the path has more than %d bytes or %d placeholders", urlBytesMax, placeholdersMax)
+	case wildcards == nil:
+		s.exact = strings.TrimSuffix(canonical(text), "/")
+		return s, nil
+	}
+	s.pattern, err = compilePattern(strings.TrimSuffix(text, "/"), wildcards)
+	return s, err
+}
+
+func compilePattern(text string, wildcards [][]int) (*regexp.Regexp, error) {
+	const splat = "(?P<splat>.*)"
+	expression, end := "^", 0
+	for _, at := range wildcards {
+		expression += regexp.QuoteMeta(canonical(text[end:at[0]]))
+		if end = at[1]; text[at[0]] == '*' {
+			expression += splat
+		} else {
+			expression += "/(?P<" + text[at[0]+len("/:"):end] + ">[^/]+)"
+		}
+	}
+	expression += regexp.QuoteMeta(canonical(text[end:]))
+	if folder, ok := strings.CutSuffix(expression, "/"+splat); ok { // "/a/*" includes "/a"
+		expression = folder + "(?:/" + splat + ")?"
+	}
+	return regexp.Compile(expression + "/?$")
+}
+
+// usedIn reports whether text has one of the source's placeholders.
+func (s *source) usedIn(text string) bool {
+	return s.pattern != nil && slices.ContainsFunc(placeholder.FindAllString(text, -1), func(name string) bool {
+		return s.pattern.SubexpIndex(name[1:]) >= 0
+	})
+}
+
+// table has the rules of one file.
+type table[T any] struct {
+	rules    []entry[T]
+	exact    map[string][]int // indexes of rules
+	patterns []int
+	hasHosts bool
+}
+
+type entry[T any] struct {
+	source
+	action T
+}
+
+func (t *table[T]) add(s source, action T) error {
+	if t.exact == nil {
+		t.exact = map[string][]int{}
+	}
+	if s.pattern == nil {
+		t.exact[s.exact] = append(t.exact[s.exact], len(t.rules))
+	} else {
+		t.patterns = append(t.patterns, len(t.rules))
+	}
+	t.rules, t.hasHosts = append(t.rules, entry[T]{s, action}), t.hasHosts || s.host != ""
+	if len(t.patterns) > patternsMax || len(t.rules)-len(t.patterns) > exactMax {
+		return fmt.Errorf("too many rules: the limits are %d exact paths and %d patterns", exactMax, patternsMax)
+	}
+	return nil
+}
+
+// matching returns the rules for u, in the order of the file.
+func (t *table[T]) matching(u URL) (found []*entry[T]) {
+	if len(t.rules) == 0 {
+		return nil
+	}
+	path := canonical(u.Path)
+	candidates := slices.Concat(t.exact[strings.TrimSuffix(path, "/")], t.patterns)
+	slices.Sort(candidates)
+	for _, i := range candidates {
+		e := &t.rules[i]
+		if (e.host == "" || e.host == u.Host && e.scheme == u.Scheme) && (e.pattern == nil || e.pattern.MatchString(path)) {
+			found = append(found, e)
+		}
+	}
+	return found
+}

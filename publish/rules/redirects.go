@@ -1,0 +1,142 @@
+package rules
+
+// _redirects has one rule on each line: source, target, and an optional status.
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"edgecdn/internal/textfile"
+)
+
+type redirect struct {
+	// The parts of the target. server is "" or a scheme and host, and never has placeholders.
+	server, path, query, fragment string
+	status                        int
+	force                         bool
+}
+
+var (
+	statuses      = []int{200, 301, 302, 303, 307, 308, 403, 404, 410, 451}
+	roleCondition = regexp.MustCompile(`(?i)[\s\pZ!]roles?[\s\pZ]*=`)
+	condition     = regexp.MustCompile(`^[^/?]+=`)
+	otherScheme   = regexp.MustCompile(`^(//|[A-Za-z][A-Za-z0-9+.-]*:)`)
+	unsafeInURL   = regexp.MustCompile(`[^!-~]|["<>\\]`)
+	queryEscaper  = strings.NewReplacer("&", "%26", "=", "%3D", "+", "%2B", ";", "%3B")
+)
+
+func (s *Set) parseRedirects(text string) error {
+	for number, line := range textfile.Lines(text) {
+		if roleCondition.MatchString(" " + line) {
+			return protectionError(RedirectsFile, number, "Role=")
+		}
+		if from, to, err := parseRedirect(strings.Fields(line)); err != nil {
+			s.add(RedirectsFile, number, err)
+		} else if err := s.redirects.add(from, to); err != nil {
+			return textfile.At(RedirectsFile, number, err)
+		}
+	}
+	return nil
+}
+
+func parseRedirect(words []string) (from source, to redirect, err error) {
+	if slices.ContainsFunc(words, condition.MatchString) {
+		return from, to, errors.New("conditions such as query, country, language and cookie are not supported: use rules in the configuration")
+	} else if len(words) < 2 || len(words) > 3 {
+		return from, to, errors.New("expected a path, a target and an optional status, such as /old /new 301")
+	}
+	if to.status = http.StatusMovedPermanently; len(words) == 3 {
+		var code string
+		code, to.force = strings.CutSuffix(words[2], "!")
+		if to.status, _ = strconv.Atoi(code); !slices.Contains(statuses, to.status) {
+			return from, to, fmt.Errorf("the status must be one of %v", statuses)
+		}
+	}
+	if err = to.parseTarget(words[1]); err == nil {
+		from, err = parseSource(words[0])
+	}
+	return from, to, err
+}
+
+func (r *redirect) parseTarget(text string) error {
+	r.server = absoluteURL.FindString(text)
+	server, err := url.Parse(r.server)
+	switch {
+	case !utf8.ValidString(text):
+		return errNotUTF8
+	case len(text) > urlBytesMax || len(placeholder.FindAllString(text, -1)) > placeholdersMax:
+		return fmt.Errorf("the target has more than %d bytes or %d placeholders", urlBytesMax, placeholdersMax)
+	case r.server == "" && (otherScheme.MatchString(text) || strings.Trim(text, "0123456789!") == ""):
+		return errors.New("the target must be a path, or a URL with http or https")
+	case r.server != "" && r.status/100 != 3:
+		return errors.New("proxying to a URL is not supported: add a route with an origin to the configuration")
+	case r.server != "" && (err != nil || server.Hostname() == "" || unsafeInURL.MatchString(r.server)):
+		return errors.New("the target's host must be an ASCII name without placeholders")
+	}
+	text, r.fragment, _ = strings.Cut(escapeUnsafe(text[len(r.server):]), "#")
+	r.path, r.query, _ = strings.Cut(text, "?")
+	return nil
+}
+
+func escapeUnsafe(text string) string { return unsafeInURL.ReplaceAllStringFunc(text, url.PathEscape) }
+
+// Match is the result of a line of _redirects.
+type Match struct {
+	Status int
+	// Location is set for a redirect. Otherwise File is the decoded path to serve, without a leading slash.
+	Location, File string
+	Force          bool // the rule also applies if the requested file exists
+	Pattern        bool // the source has placeholders
+	Captured       bool // the client chose a part of the target's path
+}
+
+// Redirect returns the first rule for u, except those that would redirect u to itself.
+func (s *Set) Redirect(u URL) (Match, bool) {
+	for _, e := range s.redirects.matching(u) {
+		to := e.action.expand(&e.source, u.Path)
+		m := Match{Status: to.status, Force: to.force, Pattern: e.pattern != nil, Captured: e.usedIn(e.action.path)}
+		if to.status/100 != 3 {
+			m.File, _ = url.PathUnescape(canonical(to.path[1:])) // the canonical form is valid
+			return m, true
+		}
+		if (to.server == "" || strings.EqualFold(to.server, u.Scheme+"://"+u.Host)) && canonical(to.path) == canonical(u.Path) {
+			continue
+		}
+		m.Location = to.server + to.path
+		if query := strings.Trim(to.query+"&"+escapeUnsafe(u.Query), "&"); query != "" {
+			m.Location += "?" + query
+		}
+		if to.fragment != "" {
+			m.Location += "#" + to.fragment
+		}
+		return m, true
+	}
+	return Match{}, false
+}
+
+// expand fills in the placeholders from a path that matches from.
+func (r redirect) expand(from *source, path string) redirect {
+	if from.pattern != nil {
+		captures := from.pattern.FindStringSubmatch(canonical(path))
+		fill := func(text string, escape func(string) string) string {
+			return placeholder.ReplaceAllStringFunc(text, func(name string) string {
+				if i := from.pattern.SubexpIndex(name[1:]); i >= 0 {
+					return escape(captures[i])
+				}
+				return name
+			})
+		}
+		r.path, r.query, r.fragment = fill(r.path, escapeUnsafe), fill(r.query, queryEscaper.Replace), fill(r.fragment, escapeUnsafe)
+	}
+	if r.server == "" || r.path != "" {
+		r.path = "/" + strings.TrimLeft(r.path, "/") // "//name" would be another host
+	}
+	return r
+}

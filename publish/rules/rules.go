@@ -1,0 +1,78 @@
+// Package rules parses and matches the _headers and _redirects files of a published site, in the
+// syntax of Netlify and Cloudflare Pages. It knows neither the site's files nor its access checks.
+package rules
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"edgecdn/internal/textfile"
+)
+
+// The names of the files.
+const (
+	HeadersFile   = "_headers"
+	RedirectsFile = "_redirects"
+)
+
+// FileBytesMax is the size limit of each file.
+const FileBytesMax = 1 << 20
+
+// Limits for each file.
+const (
+	exactMax        = 10_000
+	patternsMax     = 200
+	urlBytesMax     = 2048
+	placeholdersMax = 16
+	headerBytesMax  = 32 << 10 // of all patterns and one exact path
+	reportedMax     = 100      // for both files together
+)
+
+// Set has the rules of one version. The zero value has none. After parsing it is safe for concurrent use.
+type Set struct {
+	Report
+	redirects table[redirect]
+	headers   table[*headerBlock]
+}
+
+// Report lists the lines that have no effect.
+type Report struct {
+	Unsupported      []Line `json:"unsupported,omitempty"` // the first of UnsupportedTotal
+	UnsupportedTotal int    `json:"unsupported_total,omitempty"`
+}
+
+// Line is an unsupported line. Its text is not repeated, because it may contain a secret.
+type Line struct {
+	File   string `json:"file"`
+	Number int    `json:"line"`
+	Reason string `json:"reason"`
+}
+
+func (r *Report) add(file string, number int, reason error) {
+	if r.UnsupportedTotal++; len(r.Unsupported) < reportedMax {
+		r.Unsupported = append(r.Unsupported, Line{file, number, reason.Error()})
+	}
+}
+
+// Parse adds the rules of HeadersFile or RedirectsFile. After an error the site must not be served.
+func (s *Set) Parse(file string, content io.Reader) error {
+	text, err := textfile.ReadFrom(content, file, FileBytesMax)
+	if err != nil {
+		return err
+	}
+	if file == HeadersFile {
+		return s.parseHeaders(text)
+	}
+	return s.parseRedirects(text)
+}
+
+// DependsOnHost reports whether a rule is limited to one host name.
+func (s *Set) DependsOnHost() bool { return s.redirects.hasHosts || s.headers.hasHosts }
+
+var errNotUTF8 = errors.New("the line is not UTF-8")
+
+func protectionError(file string, line int, feature string) error {
+	return textfile.At(file, line, fmt.Errorf("%s is not supported, and ignoring it would expose content: "+
+		"protect the path with access in the configuration, then remove this line", feature))
+}

@@ -1,0 +1,145 @@
+package route
+
+// siterules.go limits what the _headers and _redirects files of a published site can do. Their
+// rewrites do not follow from the configuration, so they are checked when the file is fetched.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/url"
+	"strings"
+)
+
+// CheckResponseHeader returns an error if rules cannot set a response header.
+func CheckResponseHeader(name, value string) error {
+	if !token(name) || !fieldValue(value) {
+		return fmt.Errorf("expected a header name, and a value of at most %d bytes without control characters", valueBytesMax)
+	}
+	if reason := cmp.Or(responseFieldsKept[strings.ToLower(name)], bothFieldsKept[strings.ToLower(name)]); reason != "" {
+		return fmt.Errorf("%s cannot be changed: it %s", name, reason)
+	}
+	return nil
+}
+
+// ServesSite reports whether the route's host has a published site.
+func (r *Route) ServesSite() bool { return r.version != nil }
+
+// Visit is the client's request behind a fetch from a published site.
+type Visit struct {
+	Request
+	Route *Route // with its rules applied
+}
+
+type visitKey struct{}
+
+// WithVisit adds v to the context of an origin request.
+func WithVisit(ctx context.Context, v *Visit) context.Context {
+	return context.WithValue(ctx, visitKey{}, v)
+}
+
+// VisitFrom returns the value of WithVisit, or nil.
+func VisitFrom(ctx context.Context) *Visit {
+	v, _ := ctx.Value(visitKey{}).(*Visit)
+	return v
+}
+
+// Protected reports whether some clients may need credentials or a listed address for the path.
+func (v *Visit) Protected() bool {
+	own := v.Route.restrictions(0)
+	return own.allow != nil || own.credentials.Required() || v.mayApply(func(r *rule) bool {
+		return r.access.Allow != nil || r.credentials.Required() || r.policy.Access.Public
+	})
+}
+
+// mayApply reports whether a rule of some kind can hold for a client of the requested path.
+func (v *Visit) mayApply(kind func(*rule) bool) bool {
+	if v.Route.base == nil {
+		return false
+	}
+	path, _, _ := strings.Cut(v.Target, "?")
+	for i := range v.Route.base.rules.list {
+		if r := &v.Route.base.rules.list[i]; kind(r) && (!r.all.path || r.all.hasPath(path, nil)) && !r.not.hasPath(path, nil) {
+			return true
+		}
+	}
+	return false
+}
+
+// approvesOnePath reports whether the same client may pass the checks for one path and not for another.
+func (c *Credentials) approvesOnePath() bool { return c.Ask != nil || c.Signature != nil }
+
+// CheckRewrite reports whether the client may get a file in place of the fetched path, and whether
+// that result holds for all clients that can request the same URL. file is decoded. captured
+// says that the client chose a part of it.
+func (v *Visit) CheckRewrite(fetched, file string, captured bool) (allowed, shared bool) {
+	if captured && v.Route.Credentials.approvesOnePath() {
+		return false, false
+	}
+	shared = !captured || !v.mayApply(func(r *rule) bool { return r.credentials.approvesOnePath() || r.policy.Access.Public })
+	g := v.Route.guard
+	if g == nil {
+		return true, shared
+	}
+	buffer := pathBuffers.Get().(*pathBuffer)
+	defer buffer.recycle()
+	path, _, _ := strings.Cut(v.Target, "?")
+	file = (&url.URL{Path: file}).EscapedPath()
+	in := inspection{guard: g, pathBuffer: buffer, request: v.Request, path: path, matched: g.host.find(path), applied: v.Route, active: ^uint64(0)}
+	if !in.evadesSiteFile(fetched, file, scope{anyClient: true}) {
+		return true, shared
+	}
+	in.active = g.activeRules(&v.Request)
+	return v.Client.IsValid() && !in.evadesSiteFile(fetched, file, scope{}), false
+}
+
+// evadesSiteFile checks a published file under its own path, and under the paths that the
+// configured rewrites of the host and of the request map to it.
+func (in *inspection) evadesSiteFile(fetched, file string, s scope) bool {
+	s.origin, s.strict, s.anyMethod = Published, true, true
+	layout := in.layouts[Published]
+	if layout == nil {
+		return true
+	}
+	for _, w := range []*rewriter{in.applied.rewriteAt(Published), in.host.own.rewriteAt(Published)} {
+		if w == nil {
+			continue
+		}
+		outer, inner := w.strip, w.add
+		if w.to != nil {
+			outer, inner = cutCommonSegments(foldText(in.path), foldText(fetched))
+		}
+		if rest, ok := in.cutFolder(file, inner); ok && (in.evadesFile(outer+rest, layout, &s) || in.evadesFile(rest, layout, &s)) {
+			return true
+		}
+	}
+	s.unmoved = true
+	return in.evadesFile(file, layout, &s)
+}
+
+// cutCommonSegments removes the segments with which both paths end.
+func cutCommonSegments(a, b string) (string, string) {
+	for {
+		i := strings.LastIndexByte(a, '/')
+		if i < 0 || !strings.HasSuffix(b, a[i:]) {
+			return a, b
+		}
+		a, b = a[:i], strings.TrimSuffix(b, a[i:])
+	}
+}
+
+// someClientEscapes is escapes for all clients of the requested path. It may err towards true.
+func (in *inspection) someClientEscapes(r *Route, hold ruleSet) bool {
+	if r == in.matched && hold.sometimes == 0 && hold == in.rulesFor(in.path, foldText(in.path), in.active) {
+		return false
+	}
+	for rest := hold.always | hold.sometimes; ; rest &= rest - 1 {
+		want := r.restrictions(rest & -rest)
+		if want.blocked || want.allow != nil || len(want.deny) > 0 || want.credentials.Required() {
+			return true
+		}
+		if rest == 0 {
+			return false
+		}
+	}
+}
