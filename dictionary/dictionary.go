@@ -103,7 +103,7 @@ func (c *Compressor) offeredFile(site publish.Kept, r *message.Request, header [
 		return publish.File{}, false
 	}
 	old, ok := site.Find(hash, siteDir+p.prefix[len(urlDir):], p.suffix)
-	if !ok || old.Size > fileBytesMax {
+	if !ok || old.Size > fileBytesMax || site.Hides(old, r.Scheme, r.Host) {
 		return publish.File{}, false
 	}
 	oldPath := urlDir + old.Path[len(siteDir):]

@@ -155,3 +155,21 @@ func TestDictionaryCompression(t *testing.T) {
 	n.publish(t, 0, "--forget")
 	c.wantDelta(t, false, path, old, now)
 }
+
+func TestDictionaryWithRuleFilesAndPreviews(t *testing.T) {
+	t.Parallel()
+	n, _ := startConfigured(t, publishedFile+
+		`hosts: [{names: [example.com, "*.example.com"], origin: published, previews: true, cache: {compress: {dictionary: true}}}]`)
+	old, now := bundleOf("old"), bundleOf("new")
+	n.publish(t, 0, siteDir(t, "v1/app.js", bundleOf("production")), "--host", "example.com")
+	n.publish(t, 0, siteDir(t, "v1/app.js", bundleOf("other preview")), "--host", "other.example.com")
+	n.publish(t, 0, siteDir(t, "v0/app.js", bundleOf("moved"), "v1/app.js", old))
+	n.publish(t, 0, siteDir(t, "index.html", "home", "v2/app.js", now, "v3/app.js", bundleOf("hidden"),
+		"_headers", "/v2/*\n  Use-As-Dictionary: match=\"/v*/app.js\"\n",
+		"_redirects", "/v0/app.js / 302\n/v3/* /index.html 404!\n/* /index.html 200\n"))
+	c := newClient(t, n, "h1")
+	c.wantDelta(t, true, "/v2/app.js", old, now)
+	for _, name := range []string{"production", "other preview", "moved", "hidden"} {
+		c.wantDelta(t, false, "/v2/app.js", bundleOf(name), now)
+	}
+}

@@ -5,8 +5,11 @@ package publish
 import (
 	"crypto/sha256"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
+
+	"edgecdn/publish/rules"
 )
 
 // keptScanMax limits the files of each version that Kept.Find compares.
@@ -56,6 +59,21 @@ func (k Kept) Find(h Hash, prefix, suffix string) (File, bool) {
 		}
 	}
 	return File{}, false
+}
+
+// Hides reports whether _redirects keeps clients from a file whose path needs no escaping.
+func (k Kept) Hides(f File, scheme, host string) bool {
+	set := k.state.live().parsed.Load()
+	if set == nil {
+		return k.state.live().Rules
+	}
+	r := Request{Path: f.Path, URL: rules.URL{Scheme: scheme, Host: host, Path: "/" + f.Path}}
+	if _, served := k.Served(f.Path); served {
+		found := k.state.lookUp(r, set)
+		return found.Status != http.StatusOK || found.File.Path != f.Path
+	}
+	match, matched := set.Redirect(r.URL)
+	return matched && (match.Force || !match.Pattern)
 }
 
 // Read returns a whole file from this node's disk, and checks its hash.
