@@ -43,7 +43,7 @@ func (m *Manager) dueForAdvice(s *settings) (due []*record) {
 	for k, j := range m.jobs {
 		r := m.store.get(k)
 		switch {
-		case r == nil || j.advice.about == r.revision && now.Before(j.advice.nextPoll):
+		case r == nil || !m.manages(s, k.Name) || j.advice.about == r.revision && now.Before(j.advice.nextPoll):
 		case now.Sub(r.Obtained) < min(adviceInterval, r.lifetime()/10): // bad advice must not cause a loop of orders
 		case rank(m.node.Name, peers, k.Name) == 0:
 			due = append(due, r)

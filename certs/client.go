@@ -33,20 +33,22 @@ type acmeClient struct {
 // session is one operation at the CA.
 type session struct {
 	*acme.Client
-	log        *zap.Logger
-	retryAfter time.Time // of a 429 or 503
+	log         *zap.Logger
+	retryAfter  time.Time // of a 429 or 503
+	unavailable bool      // the last response was a 429 or 5xx
 }
 
 func (c acmeClient) connect(s *settings) *session {
 	ca := new(session)
-	core := zapCore{c.log.With("from", "certmagic"), ca.noteRetryAfter}
+	core := zapCore{c.log.With("from", "certmagic"), ca.noteResponse}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: s.roots}, DisableKeepAlives: true}
 	ca.log = zap.New(core)
 	ca.Client = &acme.Client{Directory: s.CA, Logger: slog.New(zapslog.NewHandler(core)), HTTPClient: &http.Client{Transport: transport, Timeout: certmagic.HTTPTimeout}}
 	return ca
 }
 
-func (ca *session) noteRetryAfter(status int, header http.Header) {
+func (ca *session) noteResponse(status int, header http.Header) {
+	ca.unavailable = status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 	if status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable {
 		return
 	}
@@ -59,12 +61,13 @@ func (ca *session) noteRetryAfter(status int, header http.Header) {
 
 // explain reduces an error to what the CA said.
 func (ca *session) explain(err error) error {
+	_, unreachable := errors.AsType[*url.Error](err)
 	if problem, ok := errors.AsType[acme.Problem](err); ok {
 		problem.Type = strings.TrimPrefix(problem.Type, acme.ProblemTypeNamespace)
 		err = fmt.Errorf("the CA reports: %.700s", problem.Error())
 	}
-	if !ca.retryAfter.IsZero() {
-		return retryAfterError{err, ca.retryAfter}
+	if unreachable || ca.unavailable || !ca.retryAfter.IsZero() {
+		return unavailableError{err, ca.retryAfter}
 	}
 	return err
 }

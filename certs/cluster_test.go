@@ -143,7 +143,7 @@ func TestChangedMethodEndsBackoffButNotRetryAfter(t *testing.T) {
 		}
 		elapse(10 * time.Second)
 		reload("", 10*time.Second, 1)
-		w.setRefuse(func(string) error { return retryAfterError{errors.New("429"), time.Now().Add(10 * time.Minute)} })
+		w.setRefuse(func(string) error { return unavailableError{errors.New("429"), time.Now().Add(10 * time.Minute)} })
 		reload("a@example.test", 10*time.Second, 2)
 		w.setRefuse(nil)
 		reload("b@example.test", 9*time.Minute, 2)

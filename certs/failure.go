@@ -31,20 +31,23 @@ type failure struct {
 	RetryAfter time.Time `json:"retry_after,omitzero"`
 }
 
-// retryAfterError is an error of the CA that came with Retry-After.
-type retryAfterError struct {
+// unavailableError means that the CA is unreachable, failing or limiting the rate.
+type unavailableError struct {
 	error
-	until time.Time
+	until time.Time // its Retry-After, if any
 }
 
-func (e retryAfterError) Unwrap() error { return e.error }
+func (e unavailableError) Unwrap() error { return e.error }
 
 func newFailure(o *order, previous *failure, err error) *failure {
 	f := &failure{key: o.key(o.name), Replaces: revisionOf(o.current), Method: o.method, Attempts: previous.attempts() + 1, Message: err.Error()}
-	if limited, ok := errors.AsType[retryAfterError](err); ok {
+	if limited, ok := errors.AsType[unavailableError](err); ok {
 		f.RetryAfter = limited.until
 	}
 	wait := min(retryFirst<<min(f.Attempts-1, 10), retryLast)
+	if o.current != nil { // leave several attempts before the expiry
+		wait = min(wait, max(time.Until(o.current.certificate.Leaf.NotAfter)/4, retryFirst))
+	}
 	f.Next = later(time.Now().Add(wait/2+rand.N(wait/2)), f.RetryAfter)
 	if previous != nil { // the later Next wins, and an operator may have ordered before previous.Next
 		f.Next = later(f.Next, previous.Next.Add(time.Second))
@@ -66,8 +69,8 @@ func (f *failure) attempts() int {
 
 // noteFailure keeps a failure of any node, unless a later one is known.
 func (m *Manager) noteFailure(f *failure) {
-	limit := time.Now().Add(retryAfterMax)
-	f.Next, f.RetryAfter = earlier(f.Next, limit).UTC(), earlier(f.RetryAfter, limit).UTC()
+	f.RetryAfter = earlier(f.RetryAfter, time.Now().Add(retryAfterMax)).UTC()
+	f.Next = earlier(f.Next, later(time.Now().Add(retryLast), f.RetryAfter)).UTC()
 	f.Message, f.Attempts = printable(f.Message), min(max(f.Attempts, 1), attemptsMax)
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -81,6 +81,9 @@ type attemptSeen struct {
 type world struct {
 	t       *testing.T
 	network clustertest.Network
+	// These are set before a node starts.
+	invalid   string // a name that never passes validation
+	searching bool
 
 	mu       sync.Mutex
 	members  []cluster.Member
@@ -169,7 +172,7 @@ func servedSerial(m *Manager, name string) string {
 	return ""
 }
 
-func (n *simNode) Searching() bool { return false }
+func (n *simNode) Searching() bool { return n.w.searching }
 
 func (n *simNode) Members() []cluster.Member {
 	n.w.mu.Lock()
@@ -185,6 +188,9 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 	n.w.mu.Unlock()
 	if !pause(ctx, 3*time.Second) {
 		return nil, ctx.Err()
+	}
+	if o.name == n.w.invalid {
+		return nil, errors.New("validation failed")
 	}
 	if refuse != nil && refuse(n.name) != nil {
 		return nil, refuse(n.name)

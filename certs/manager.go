@@ -7,13 +7,13 @@
 //	order.go      makes one attempt (client.go, with certmagic) and publishes the outcome
 //	challenge.go  holds the challenges of all nodes
 //	sync.go       copies the records that this node has missed
+//	serve.go      chooses the certificate for a name
 //
 // A node without a cluster runs the same code with no peers.
 package certs
 
 import (
 	"context"
-	"crypto/tls"
 	"log/slog"
 	"maps"
 	"path/filepath"
@@ -77,6 +77,7 @@ type Manager struct {
 	jobs      map[key]*job
 	claims    map[key]*claim
 	peers     map[string]*peerState
+	throttle  throttle
 	unrevoked map[*record]*settings // to revoke at that CA once they are replaced
 }
 
@@ -117,8 +118,8 @@ func (m *Manager) Apply(cfg Config) error {
 			p.nextSync = time.Time{}
 		}
 	}
-	maps.DeleteFunc(m.jobs, func(k key, _ *job) bool { return k.CA != s.caID || !s.names[k.Name] })
-	for name := range s.names {
+	maps.DeleteFunc(m.jobs, func(k key, _ *job) bool { return k.CA != s.caID || !s.configured(k.Name) })
+	for _, name := range s.all {
 		if m.jobs[s.key(name)] == nil {
 			m.jobs[s.key(name)] = new(job)
 		}
@@ -163,50 +164,6 @@ func (m *Manager) sweep(ctx context.Context) {
 		}
 	}
 	m.store.flush(ctx)
-}
-
-// served returns the record that is served for exactly this name, or nil.
-func (m *Manager) served(s *settings, name string) *record {
-	if s.names[name] || s.covered[name] && !m.store.best(wildcardOf(name), s.caID).valid(time.Now()) {
-		return m.store.best(name, s.caID)
-	}
-	return nil
-}
-
-// Certificates returns the certificates for a server name in lower case, exact before wildcard.
-func (m *Manager) Certificates(name string) (all []*tls.Certificate) {
-	s := m.settings.Load()
-	if len(s.names) == 0 {
-		return nil
-	}
-	for _, r := range [...]*record{m.served(s, name), m.served(s, wildcardOf(name))} {
-		if r != nil {
-			all = append(all, r.certificate)
-		}
-	}
-	return all
-}
-
-// All returns the certificates of all managed names.
-func (m *Manager) All() (all []*tls.Certificate) {
-	s := m.settings.Load()
-	for name := range s.names {
-		if r := m.served(s, name); r != nil {
-			all = append(all, r.certificate)
-		}
-	}
-	return all
-}
-
-// Missing returns the number of managed names without a valid certificate.
-func (m *Manager) Missing() (n int) {
-	s, now := m.settings.Load(), time.Now()
-	for name := range s.names {
-		if !m.served(s, name).valid(now) {
-			n++
-		}
-	}
-	return n
 }
 
 // WriteError returns why some certificates are only in memory, or nil.

@@ -76,6 +76,7 @@ func (m *Manager) attempt(ctx context.Context, name string, why trigger) (*recor
 	if err != nil && ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
+	m.noteOutcome(err)
 	if err != nil {
 		return nil, m.fail(ctx, o, err)
 	}
@@ -110,6 +111,9 @@ func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
 
 // fail starts the backoff on all nodes and returns the error as operators see it.
 func (m *Manager) fail(ctx context.Context, o *order, err error) error {
+	if o.current == nil && o.coversHosts(o.name) {
+		o.hint("the hosts under this wildcard wait for it: list them in acme.names to order them separately")
+	}
 	if len(o.hints) > 0 {
 		err = fmt.Errorf("%w; %s", err, strings.Join(o.hints, "; "))
 	}

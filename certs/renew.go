@@ -25,7 +25,7 @@ var errStillServed = errors.New("the old certificate is not revoked: it is serve
 func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, error) {
 	s := m.settings.Load()
 	k := s.key(canonical(name))
-	if !s.names[k.Name] {
+	if !m.manages(s, k.Name) {
 		return Status{}, ErrUnknownName
 	}
 	before := m.store.get(k)
@@ -36,6 +36,10 @@ func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, 
 			if r != nil {
 				m.unrevoked[r] = s
 			}
+		}
+		if j := m.jobs[k]; j != nil && err != nil { // an interrupted order leaves no failure to retry
+			j.compromised = revisionOf(before)
+			m.wake()
 		}
 		m.mu.Unlock()
 		if err == nil && replaced != nil {

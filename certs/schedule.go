@@ -22,11 +22,13 @@ const (
 	scanIntervalMin, scanIntervalMax = 100 * time.Millisecond, time.Minute
 )
 
-// job is the state of a managed name, guarded by Manager.mu.
+// job is the state of a configured name, guarded by Manager.mu.
 type job struct {
 	startAt time.Time // this node's turn; zero unless the name is due
 	failure *failure  // the cluster's last; see lastFailure
 	advice  advice
+	// compromised is the certificate that an operator wants revoked. It is due immediately.
+	compromised revision
 }
 
 // lastFailure returns the failure that still applies, or nil.
@@ -42,7 +44,7 @@ func (j *job) dueAt(s *settings, current *record) time.Time {
 	switch f := j.lastFailure(s, current); {
 	case f != nil:
 		return f.Next
-	case current == nil:
+	case current == nil || current.revision == j.compromised:
 		return time.Time{}
 	case j.advice.about == current.revision && j.advice.info.HasWindow():
 		return earlier(j.advice.info.SelectedTime, current.renewAt())
@@ -100,9 +102,15 @@ func (m *Manager) scan() (due []dueName, next time.Time) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if now.Before(m.throttle.until) {
+		return nil, m.throttle.until
+	}
 	s := m.settings.Load()
 	rivals := m.peersLocked(func(p *peerState) bool { return p.digest != "" })
 	for k, j := range m.jobs {
+		if !m.manages(s, k.Name) {
+			continue
+		}
 		current := m.store.get(k)
 		if at := j.dueAt(s, current); at.After(now) {
 			j.startAt, next = time.Time{}, earlier(next, at)

@@ -35,8 +35,9 @@ type settings struct {
 	caID  string         // the CA's name in paths and records
 	roots *x509.CertPool // nil: the system's
 	// names are ordered and served. A covered name is a host under one of their wildcards: it is
-	// not ordered, but a certificate that it has is served until the wildcard has one.
+	// not ordered, but a certificate that it has is served and renewed until the wildcard has one.
 	names, covered map[string]bool
+	all            []string // of both sets
 	// method is a hash of how orders are made, and digest of that and the names.
 	method, digest string
 }
@@ -54,6 +55,7 @@ func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) 
 	if len(s.names) > namesMax {
 		return nil, fmt.Errorf("server.tls.acme.hosts: %d names are too many: at most %d", len(s.names), namesMax)
 	}
+	s.all = slices.AppendSeq(slices.Collect(maps.Keys(s.names)), maps.Keys(s.covered))
 	method := fmt.Appendln(nil, s.CA, s.Email, s.Challenge, s.Delegate)
 	if s.CARoot != "" {
 		roots, err := readRoots(s.CARoot)
@@ -93,6 +95,13 @@ func (s *settings) addHosts(hosts []string, hasFile func(name string) bool) {
 			s.covered[name] = true
 		}
 	}
+}
+
+func (s *settings) configured(name string) bool { return s.names[name] || s.covered[name] }
+
+// coversHosts reports whether a name is the wildcard of a covered name.
+func (s *settings) coversHosts(name string) bool {
+	return isWildcard(name) && slices.ContainsFunc(s.all, func(host string) bool { return s.covered[host] && wildcardOf(host) == name })
 }
 
 // key identifies the configured CA's record for a name.

@@ -27,6 +27,12 @@ func (m *Manager) caughtUp() bool {
 	return m.startup.synced.Load() || !m.sharing() || m.startup.alone.Load() && len(m.livePeers()) == 0
 }
 
+// isolated reports whether an empty node has not reached its seeds yet. They probably have its
+// certificates, and cannot respond to its challenges.
+func (m *Manager) isolated() bool {
+	return m.startup.alone.Load() && !m.startup.synced.Load() && m.node.Cluster.Searching()
+}
+
 // advanceStartup reports whether the startup has just ended.
 func (m *Manager) advanceStartup(started time.Time, searching bool) bool {
 	if m.startup.synced.Load() {

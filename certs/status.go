@@ -90,6 +90,9 @@ func (m *Manager) Failing() (all []Status) {
 	defer m.mu.Unlock()
 	s := m.settings.Load()
 	for k, j := range m.jobs {
+		if !m.manages(s, k.Name) {
+			continue
+		}
 		if m.served(s, k.Name) == nil || j.failure != nil && j.lastFailure(s, m.store.get(k)) != nil {
 			all = append(all, m.statusLocked(s, k.Name))
 		}
@@ -103,7 +106,7 @@ func (m *Manager) local() ([]Status, string) {
 	all := m.node.Files()
 	m.mu.Lock()
 	s := m.settings.Load()
-	for name := range s.names {
+	for _, name := range m.managed(s) {
 		all = append(all, m.statusLocked(s, name))
 	}
 	m.mu.Unlock()

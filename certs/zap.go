@@ -15,7 +15,7 @@ import (
 type zapCore struct {
 	log *slog.Logger
 	// onResponse sees each response of the CA. certmagic exposes Retry-After neither in its
-	// errors nor through its HTTP client, only in a debug message.
+	// errors nor through its HTTP client, only in a debug message. See TestErrorsOfTheCA.
 	onResponse func(status int, header http.Header)
 }
 

@@ -1,0 +1,176 @@
+package certs
+
+// Clients keep a valid certificate, and the CA is spared, while orders fail.
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+)
+
+const wildcard = "*.example.test"
+
+func configForHosts(hosts ...string) Config {
+	return Config{Share: true, ACME: ACME{CA: testCA, Hosts: true}, HostNames: hosts}
+}
+
+func TestRemovedWildcardServesAHostUntilItHasItsOwn(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		n := w.start("", configForHosts(www, wildcard))
+		elapse(time.Minute)
+		old := w.agreed(www, n)
+		n.Apply(configForHosts(www))
+		equal(t, "certificate after the reload", w.agreed(www, n), old)
+		equal(t, "certificate of another name", servedSerial(n.Manager, "other.example.test"), "")
+		elapse(time.Minute)
+		equal(t, "replaced", w.agreed(www, n) != old, true)
+	})
+}
+
+func TestNameUnderAValidWildcardIsNotMissing(t *testing.T) {
+	m := open(testNode("", t.TempDir()), configFor(www, wildcard))
+	give(m, testRecord(testCAID, wildcard, 0))
+	equal(t, "missing", m.Missing(), 0)
+}
+
+func TestTrustDecidesBetweenExactNameAndWildcard(t *testing.T) {
+	for _, cfg := range []Config{configFor(www, wildcard), configForHosts(www, wildcard)} {
+		for public, staging := range map[string]string{www: wildcard, wildcard: www} {
+			m := open(testNode("", t.TempDir()), cfg)
+			trusted := testRecord("public", public, 0)
+			m.store.roots.AddCert(trusted.certificate.Leaf)
+			give(m, trusted)
+			give(m, testRecord(testCAID, staging, 0))
+			equal(t, "with a trusted "+public, servedSerial(m, www), serial(trusted.certificate.Leaf))
+		}
+	}
+}
+
+func TestHostIsRenewedWhileItsWildcardFails(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.invalid = wildcard
+		n := w.start("", configForHosts(www))
+		elapse(time.Minute)
+		n.Apply(configForHosts(www, "new.example.test", wildcard))
+		elapse(3 * time.Hour)
+		equal(t, "valid", n.served(n.settings.Load(), www).valid(time.Now()), true)
+		equal(t, "certificates in the metrics", len(n.All()), 1)
+		equal(t, "listed names", n.List(t.Context()).Total, 2)
+		equal(t, "failing names", len(n.Failing()), 1)
+		equal(t, "the error explains the other host", strings.Contains(n.Failing()[0].LastError, "acme.names"), true)
+	})
+}
+
+func TestBackoffEndsBeforeTheCertificateExpires(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		names := numbered(20)
+		n := w.start("", configFor(names...))
+		elapse(time.Minute)
+		w.setRefuse(refuseAll)
+		elapse(56 * time.Minute)
+		w.setRefuse(nil)
+		elapse(3 * time.Minute)
+		equal(t, "expired", n.Missing(), 0)
+	})
+}
+
+func TestWrongClockOfAPeerDoesNotExtendTheBackoff(t *testing.T) {
+	m := open(testNode("", t.TempDir()), configFor(www))
+	s := m.settings.Load()
+	m.noteFailure(&failure{key: s.key(www), Method: s.method, Next: time.Now().AddDate(1, 0, 0)})
+	equal(t, "within the longest backoff", time.Until(m.Failing()[0].NextAttempt) <= retryLast, true)
+}
+
+func TestInterruptedRevocationIsFinished(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		nodes := w.startAll("ab", configFor(www))
+		elapse(30 * time.Second)
+		stolen := w.agreed(www, nodes...)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		nodes[0].Renew(ctx, www, true)
+		elapse(3 * time.Minute)
+		equal(t, "replaced", w.agreed(www, nodes...) != stolen, true)
+		equal(t, "pending", nodes[0].Unrevoked(), 0)
+		equal(t, "revoked", strings.Join(w.revoked, " "), stolen)
+		equal(t, "attempts", len(w.seen()), 3)
+	})
+}
+
+func TestOrdersSlowDown(t *testing.T) {
+	for name, c := range map[string]struct {
+		node string
+		err  error
+		slow bool
+	}{
+		"the CA is unavailable":      {"", unavailableError{error: errors.New("503")}, true},
+		"an empty node has no peers": {"a", errors.New("validation failed"), true},
+		"not for wrong CNAMEs":       {"", errors.New("validation failed"), false},
+	} {
+		simulate(t, func(t *testing.T, w *world) {
+			w.searching = true
+			w.setRefuse(func(string) error { return c.err })
+			n := w.start(c.node, configFor(numbered(60)...))
+			elapse(time.Minute)
+			equal(t, fmt.Sprint(name, ": ", len(w.seen()), " attempts are few"), len(w.seen()) <= 16, c.slow)
+			equal(t, name+": ready", n.Ready(), true)
+			w.setRefuse(nil)
+			elapse(3 * time.Minute)
+			equal(t, name+": missing afterwards", n.Missing(), 0)
+		})
+	}
+}
+
+// Retry-After comes from a debug message of the ACME library. This fails if an upgrade changes it.
+func TestErrorsOfTheCA(t *testing.T) {
+	for _, c := range []struct {
+		path, problem, retryAfter string
+		status                    int
+	}{
+		{"/order", "rateLimited", "3600", 429},
+		{"/account", "rateLimited", time.Now().Add(time.Hour).UTC().Format(http.TimeFormat), 429},
+		{"/order", "rateLimited", "", 429},
+		{"/order", "serverInternal", "3600", 503},
+		{"/order", "rejectedIdentifier", "", 400},
+	} {
+		ca := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Replay-Nonce", "nonce")
+			if r.URL.Path == c.path {
+				w.Header().Set("Content-Type", "application/problem+json")
+				w.Header().Set("Retry-After", c.retryAfter)
+				w.WriteHeader(c.status)
+				fmt.Fprintf(w, `{"type": "urn:ietf:params:acme:error:%s"}`, c.problem)
+				return
+			}
+			w.Header().Set("Content-Type", "application/json")
+			w.Header().Set("Location", "https://"+r.Host+"/account/1")
+			fmt.Fprintf(w, `{"status": "valid", "newNonce": "%s/nonce", "newAccount": "%[1]s/account", "newOrder": "%[1]s/order"}`, "https://"+r.Host)
+		}))
+		node := testNode("", t.TempDir())
+		node.Listeners = func() (_, _ []string) { return nil, nil }
+		m := open(node, Config{ACME: ACME{CA: ca.URL + "/dir", Names: []string{www}}})
+		s := m.settings.Load()
+		s.roots = x509.NewCertPool()
+		s.roots.AddCert(ca.Certificate())
+		issue := func() (unavailableError, bool) {
+			_, err := acmeClient{node, slog.New(slog.DiscardHandler)}.issue(t.Context(), &order{settings: s, name: www, account: must(m.account(s))})
+			t.Log(err)
+			return errors.AsType[unavailableError](err)
+		}
+		err, unavailable := issue()
+		equal(t, fmt.Sprint(c, " unavailable"), unavailable, c.status != 400)
+		equal(t, fmt.Sprint(c, " Retry-After"), time.Until(err.until).Round(10*time.Minute) == time.Hour, c.retryAfter != "")
+		ca.Close()
+		if !unavailable {
+			_, unavailable = issue()
+			equal(t, "a CA that is down is unavailable", unavailable, true)
+		}
+	}
+}

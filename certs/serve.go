@@ -1,0 +1,87 @@
+package certs
+
+// Which certificate a name gets: its own, or that of the wildcard above it.
+
+import (
+	"crypto/tls"
+	"time"
+)
+
+// served returns the record that is served for a configured name, or nil: valid before expired,
+// then publicly trusted before untrusted, then the one that the configuration calls for.
+func (m *Manager) served(s *settings, name string) *record {
+	if !s.configured(name) {
+		return nil
+	}
+	preferred, other := m.store.best(name, s.caID), m.store.best(wildcardOf(name), s.caID)
+	now, roots := time.Now(), m.store.roots
+	if !other.valid(now) || other == preferred {
+		return preferred
+	}
+	if !preferred.valid(now) {
+		return other
+	}
+	if s.covered[name] {
+		preferred, other = other, preferred
+	}
+	if !preferred.verifies(roots) && other.verifies(roots) {
+		return other
+	}
+	return preferred
+}
+
+// manages reports whether a name is ordered and renewed. A covered name is, for as long as its
+// clients depend on its own certificate.
+func (m *Manager) manages(s *settings, name string) bool {
+	if s.names[name] {
+		return true
+	}
+	r := m.served(s, name)
+	return r != nil && r.Name == name
+}
+
+// managed returns the names for which manages is true.
+func (m *Manager) managed(s *settings) (names []string) {
+	for _, name := range s.all {
+		if m.manages(s, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Certificates returns the certificates for a server name in lower case, the preferred one first.
+func (m *Manager) Certificates(name string) (all []*tls.Certificate) {
+	s := m.settings.Load()
+	if len(s.names) == 0 {
+		return nil
+	}
+	for _, r := range [...]*record{m.served(s, name), m.served(s, wildcardOf(name))} {
+		if r != nil {
+			all = append(all, r.certificate)
+		}
+	}
+	return all
+}
+
+// All returns the certificate of each managed name.
+func (m *Manager) All() (all []*tls.Certificate) {
+	s := m.settings.Load()
+	for _, name := range m.managed(s) {
+		if r := m.served(s, name); r != nil {
+			all = append(all, r.certificate)
+		}
+	}
+	return all
+}
+
+// Missing returns the number of ACME names without a valid certificate.
+func (m *Manager) Missing() (n int) {
+	s, now := m.settings.Load(), time.Now()
+	for name := range s.names {
+		if !m.served(s, name).valid(now) {
+			n++
+		}
+	}
+	return n
+}
