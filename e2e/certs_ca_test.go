@@ -26,7 +26,10 @@ import (
 	"github.com/miekg/dns"
 )
 
-const longLifetime = 90 * 24 * time.Hour
+const (
+	longLifetime = 90 * 24 * time.Hour
+	blockedName  = "blocked.example" // refused by the CA
+)
 
 // testCA is pebble behind a proxy through which a test can interfere.
 type testCA struct {
@@ -68,7 +71,7 @@ func startCA(t *testing.T, resolver, plain, secure string, lifetime time.Duratio
 	writeFile(t, file, string(sure(json.Marshal(map[string]any{"pebble": map[string]any{
 		"listenAddress": listen, "managementListenAddress": ca.management, "certificate": cert, "privateKey": key,
 		"httpPort": netip.MustParseAddrPort(plain).Port(), "tlsPort": netip.MustParseAddrPort(secure).Port(),
-		"keyAlgorithm": "ecdsa", "retryAfter": map[string]int{"authz": 1, "order": 1},
+		"domainBlocklist": []string{blockedName}, "keyAlgorithm": "ecdsa", "retryAfter": map[string]int{"authz": 1, "order": 1},
 		"profiles": map[string]any{"default": map[string]any{"description": "test", "validityPeriod": int(lifetime.Seconds())}},
 	}}))))
 	ca.process = start(t, "env", "PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0", program, "-config", file, "-dnsserver", resolver, "-strict")
@@ -121,6 +124,19 @@ func (ca *testCA) revoked(serial string) bool {
 	return strings.Contains(string(sure(io.ReadAll(resp.Body))), `"Revoked"`)
 }
 
+// refuseOnce responds to the next request for a path with an error.
+func (ca *testCA) refuseOnce(path string, status int, kind, retryAfter string) {
+	var done atomic.Bool
+	ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
+		if r.URL.Path != path || done.Swap(true) {
+			pebble.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Retry-After", retryAfter)
+		acmeProblem(w, status, kind)
+	})
+}
+
 func acmeProblem(w http.ResponseWriter, status int, kind string) {
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(status)
@@ -128,7 +144,8 @@ func acmeProblem(w http.ResponseWriter, status int, kind string) {
 }
 
 // startResolver follows two kinds of CNAME into edge's DNS: NAME.customer.example has moved its
-// traffic, and NAME.delegated.example has delegated only its validation.
+// traffic, and NAME.delegated.example has delegated only its validation. NAME.single.example
+// is 127.0.0.1.
 func startResolver(t *testing.T, edgeDNS string) string {
 	handler := dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
 		q, reply := query.Question[0], new(dns.Msg).SetReply(query)
@@ -141,7 +158,11 @@ func startResolver(t *testing.T, edgeDNS string) string {
 		if target != q.Name {
 			reply.Answer = []dns.RR{sure(dns.NewRR(q.Name + " CNAME " + target))}
 		}
-		if !strings.HasSuffix(target, ".cdn.example.") {
+		if strings.HasSuffix(target, ".single.example.") {
+			if q.Qtype == dns.TypeA {
+				reply.Answer = []dns.RR{sure(dns.NewRR(target + " A 127.0.0.1"))}
+			}
+		} else if !strings.HasSuffix(target, ".cdn.example.") {
 			reply.Rcode = dns.RcodeNameError
 		} else if answer, err := dns.Exchange(new(dns.Msg).SetQuestion(target, q.Qtype), edgeDNS); err == nil {
 			reply.Answer = append(reply.Answer, answer.Answer...)

@@ -25,6 +25,7 @@ type certFleet struct {
 	nodes                               []*certNode
 	http, https, dns, cluster, resolver string
 	hosts                               []string
+	origin, policy                      string // keys of the origin and of the host
 }
 
 type certNode struct {
@@ -40,6 +41,7 @@ func (n *certNode) at(address string) string { return n.ip + address[strings.Las
 func newCertFleet(t *testing.T, size int, lifetime time.Duration) *certFleet {
 	full(t)
 	f := &certFleet{t: t, http: address(t), https: address(t), dns: address(t), cluster: address(t), hosts: []string{"*"}}
+	f.origin = fmt.Sprintf("directory: %q", t.TempDir())
 	f.resolver = startResolver(t, f.dns)
 	f.ca = startCA(t, f.resolver, f.http, f.https, lifetime)
 	for range size {
@@ -66,15 +68,15 @@ server:
   https: ["{https}"]
   tls: {unknown: refuse, acme: {ca: %q, ca_root: %q, %s}, %s}
 admin: {listen: "{admin}"}
-cluster: {listen: %q, advertise: %q, seeds: [%q], public: [%s], site: %[1]s, place: {lat: 50, lon: 8}, preset: local, secrets: [the secret of all nodes]}
-origins: {o: {directory: %[10]q}}
-hosts: [{names: %s, origin: o}]
+cluster: {listen: %q, advertise: %q, seeds: [%q], public: [%s], site: %[1]s, place: {lat: 50, lon: 8}, preset: local, share_timeout: 5s, secrets: [the secret of all nodes]}
+origins: {o: {%[10]s}}
+hosts: [{names: %s, origin: o, %s}]
 dns:
   listen: [%q]
   response_limits: {off: true}
   leave: {cold: false}
   zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: first, sites: [n1]}, {name: all, answers: 8, answer_sites: 8}]}]
-`, n.name, f.ca.directory, f.ca.root, n.acme, n.tls, n.at(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.t.TempDir(), sure(json.Marshal(f.hosts)), n.at(f.dns))))
+`, n.name, f.ca.directory, f.ca.root, n.acme, n.tls, n.at(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.origin, sure(json.Marshal(f.hosts)), f.policy, n.at(f.dns))))
 	if err := os.Rename(n.args[2]+".new", n.args[2]); err != nil {
 		f.t.Fatal(err)
 	}

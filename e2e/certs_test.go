@@ -97,13 +97,18 @@ func TestCertsOrderingNodeIsKilled(t *testing.T) {
 	}
 }
 
-// The CA requests the renewal: without that, it would begin only after 40 s.
+// The CA requests the renewal: without that, it would begin only after 80 s.
 func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
-	f := newCertFleet(t, 3, time.Minute).start()
+	f := newCertFleet(t, 3, 2*time.Minute).start()
+	killed := make(chan struct{})
 	f.ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
 		if !strings.Contains(r.URL.Path, "renewalInfo") {
 			pebble.ServeHTTP(w, r)
 			return
+		}
+		select { // on a slow machine the renewal could otherwise come first
+		case <-killed:
+		case <-r.Context().Done():
 		}
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprint(w, `{"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}}`)
@@ -113,7 +118,8 @@ func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
 	f.addHosts(f.nodes[:2])
 	old := f.agree(patience, customerName, "")
 	gone.kill()
-	f.agree(35*time.Second, customerName, old)
+	close(killed)
+	f.agree(55*time.Second, customerName, old)
 	f.want("certificates", f.ca.issued(), 2)
 	f.want("replacements", f.ca.replacements(), 1)
 	f.want("accounts", f.ca.accounts(), 1)
@@ -232,18 +238,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	first := f.agree(patience, customerName, "")
 	wantAll(t, f.fails(b, "certs", "renew", "other.example"), "not configured")
 
-	refuseOnce := func(path string, status int, kind, retryAfter string) {
-		var done atomic.Bool
-		f.ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
-			if r.URL.Path != path || done.Swap(true) {
-				pebble.ServeHTTP(w, r)
-				return
-			}
-			w.Header().Set("Retry-After", retryAfter)
-			acmeProblem(w, status, kind)
-		})
-	}
-	refuseOnce("/order-plz", 400, "malformed", "") // the order that names its predecessor
+	f.ca.refuseOnce("/order-plz", 400, "malformed", "") // the order that names its predecessor
 	edge(t, "certs", "renew", customerName, "--data", b.data)
 	second := f.agree(patience, customerName, first)
 	f.want("revoked without --revoke", f.ca.revoked(first), false)
@@ -259,11 +254,11 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	f.want("certificates", f.ca.issued(), 3)
 	f.want("accounts", f.ca.accounts(), 2)
 
-	refuseOnce("/revoke-cert", 400, "malformed", "")
+	f.ca.refuseOnce("/revoke-cert", 400, "malformed", "")
 	wantAll(t, f.fails(a, "certs", "renew", customerName, "--revoke"), third+" is not revoked yet")
 	fourth := f.agree(patience, customerName, third)
 
-	refuseOnce("/order-plz", 429, "rateLimited", "7200")
+	f.ca.refuseOnce("/order-plz", 429, "rateLimited", "7200")
 	wantAll(t, f.fails(b, "certs", "renew", customerName), "rateLimited")
 	wantAll(t, f.fails(a, "certs", "renew", customerName), "allows no attempt before")
 	f.want("next attempt", time.Until(f.failure(a).NextAttempt).Round(10*time.Minute), 2*time.Hour)

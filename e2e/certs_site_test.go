@@ -1,0 +1,163 @@
+package e2e
+
+// ACME together with the other features of a site, and with other people's clients.
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+const (
+	redirectToHTTPS = `redirects: [{scheme: http, to: "https://{host}{target}", status: 301}]`
+	requirePassword = `access: {users: {ann: "{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="}}` // "password"
+)
+
+// startSingle starts a node without a cluster. reload sets its ACME names.
+func startSingle(t *testing.T, listeners, hosts string) (f *certFleet, n *certNode, reload func(names string)) {
+	f = newCertFleet(t, 1, longLifetime)
+	n = f.nodes[0]
+	write := func(tls string) {
+		writeFile(t, n.args[2], n.fill(fmt.Sprintf(`data: "{data}"
+server: {%s, tls: {unknown: refuse, %s}}
+admin: {listen: "{admin}"}
+origins: {o: {directory: %q}}
+hosts: [%s]
+`, listeners, tls, t.TempDir(), hosts)))
+	}
+	write("")
+	n.start(t)
+	return f, n, func(names string) {
+		write(fmt.Sprintf("acme: {ca: %q, ca_root: %q, email: ops@example.com, names: [%s]}", f.ca.directory, f.ca.root, names))
+		edge(t, "reload", "--data", n.data)
+	}
+}
+
+func TestCertsChallengesPrecedeRedirectsAndAccessChecks(t *testing.T) {
+	clientCA, _ := selfSigned(t, t.TempDir())
+	var names, hosts []string
+	for i, policy := range []string{redirectToHTTPS, requirePassword, "access: {ask: {origin: o, path: /missing}}", "client_ca: " + clientCA} {
+		names = append(names, fmt.Sprintf("www%d.single.example", i))
+		hosts = append(hosts, fmt.Sprintf("{names: [%s], origin: o, %s}", names[i], policy))
+	}
+	for challenge, listeners := range map[string]string{"http-01": `http: ["{http}"], https: ["{https}"]`, "tls-alpn-01": `https: ["{https}"]`} {
+		t.Run(challenge, func(t *testing.T) {
+			f, n, reload := startSingle(t, listeners, strings.Join(hosts, ","))
+			f.ca.only.Store(challenge)
+			reload(strings.Join(names, ","))
+			eventually(t, "all names have a certificate", func() bool { return metric(t, n.node, "edge_tls_acme_obtained_total") == 4 })
+			f.want("orders", f.ca.orders(), 4)
+		})
+	}
+}
+
+func TestCertsOfASingleNode(t *testing.T) {
+	const a, b, c, limited = "a.single.example", "b.single.example", "c.single.example", "limited.single.example"
+	f, n, reload := startSingle(t, `http: ["{http}"], https: ["{https}"]`, `{names: ["*"], origin: o}`)
+	value := func(name string) int { return int(metric(t, n.node, "edge_tls_"+name)) }
+
+	// A name that the CA refuses delays no other, and is reported.
+	reload(blockedName + "," + a + "," + b)
+	first := f.agree(patience, a, "")
+	f.agree(patience, b, "")
+	wantAll(t, f.failure(n).LastError, "rejectedIdentifier")
+	n.says(t, `"ERROR","msg":"cannot obtain a certificate","name":"`+blockedName)
+	f.want("certificate of the refused name", n.serial(blockedName), "")
+	f.want("missing", value("acme_missing_certificates"), 1)
+	f.want("failures", value("acme_failures_total"), 1)
+	expires := value(`certificate_expiry_timestamp_seconds{key="ecdsa",name="` + a + `"}`)
+	f.want("expiry", time.Until(time.Unix(int64(expires), 0)).Round(time.Hour), longLifetime)
+
+	edge(t, "certs", "renew", a, "--data", n.data)
+	renewed := f.agree(patience, a, first)
+	f.want("obtained, with the renewal", value("acme_obtained_total"), 3)
+
+	// Neither does a 429 for one name. The reloads leave the other names as they are.
+	f.ca.refuseOnce("/order-plz", 429, "rateLimited", "1")
+	began := time.Now()
+	reload(a + "," + limited)
+	f.want("the next attempt is a minute away", f.failure(n).NextAttempt.Sub(began) >= 59*time.Second, true)
+	reload(a + "," + limited + "," + c)
+	eventually(t, "the added name is served", func() bool {
+		f.want("certificate during the reload", n.serial(a), renewed)
+		return n.serial(c) != ""
+	})
+	f.want("certificate of the removed name", n.serial(b), "")
+	f.want("certificate of the limited name", n.serial(limited), "")
+	eventually(t, "an operator may order after Retry-After", func() bool {
+		_, _, code := run(t, n.program, "certs", "renew", limited, "--data", n.data)
+		return code == 0
+	})
+
+	n.kill()
+	f.ca.kill()
+	n.start(t)
+	f.want("certificate after a restart without the CA", n.serial(a), renewed)
+	f.want("missing after the restart", value("acme_missing_certificates"), 0)
+}
+
+func TestCertsProtectedSiteWithRealClients(t *testing.T) {
+	for _, program := range []string{"curl", "openssl", "gtlsclient"} {
+		need(t, program)
+	}
+	f := newCertFleet(t, 2, longLifetime)
+	var fetches atomic.Int64
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Cache-Control", "public, max-age=3600")
+		fmt.Fprint(w, "fetch ", fetches.Add(1))
+	}))
+	t.Cleanup(origin.Close)
+	f.origin = fmt.Sprintf("url: %q, shield: n1", origin.URL)
+	f.policy = redirectToHTTPS + ", " + requirePassword
+	f.ca.only.Store("http-01")
+	f.start().addHosts(f.nodes[1:], customerName) // n2 orders, and n1 responds to the CA
+	f.orderer(customerName)
+	f.addHosts(f.nodes[:1])
+	serial, root := f.agree(patience, customerName, ""), filepath.Join(t.TempDir(), "root.pem")
+	response := sure(f.ca.client.Get("https://" + f.ca.management + "/roots/0"))
+	defer response.Body.Close()
+	writeFile(t, root, string(sure(io.ReadAll(response.Body))))
+
+	const page = customerName + "/page"
+	client := func(program string, args ...string) string {
+		stdout, stderr, _ := run(t, program, args...)
+		return stdout + stderr
+	}
+	check := func(body string) {
+		t.Helper()
+		for _, n := range f.nodes {
+			curl := func(args ...string) string {
+				return client("curl", append(args, "-isS", "--noproxy", "*", "--cacert", root, "--connect-to", ":80:"+n.http, "--connect-to", ":443:"+n.https)...)
+			}
+			wantAll(t, curl("-L", "http://"+customerName+"/.well-known/acme-challenge/unknown"), "HTTP/1.1 301", "HTTP/2 401")
+			wantAll(t, curl("-u", "ann:password", "https://"+page), "HTTP/2 200", body)
+			wantAll(t, client("openssl", "s_client", "-tls1_2", "-connect", n.https, "-servername", customerName, "-verify_hostname", customerName, "-CAfile", root), "Verified peername: "+customerName)
+			_, port, _ := net.SplitHostPort(n.https)
+			wantAll(t, client("gtlsclient", "--sni="+customerName, "--no-quic-dump", "--exit-on-all-streams-close", n.ip, port, "https://"+page), "[:status: 401]")
+			f.want("certificate of "+n.name, n.serial(customerName), serial)
+		}
+	}
+	check("fetch 1")
+	edge(t, "certs", "renew", customerName, "--data", f.nodes[0].data)
+	serial = f.agree(patience, customerName, serial)
+	edge(t, "purge", "--data", f.nodes[1].data, "https://"+page)
+	edge(t, "reload", "--data", f.nodes[0].data)
+	check("fetch 2")
+	f.ca.kill()
+	f.nodes[1].signal(t, syscall.SIGTERM)
+	f.nodes[1].wait(t)
+	f.start()
+	check("fetch 2")
+	f.want("orders", f.ca.orders(), 2)
+	for _, n := range f.nodes {
+		f.want("a key is in the log", strings.Contains(n.output.String(), "PRIVATE KEY"), false)
+	}
+}
