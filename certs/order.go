@@ -114,7 +114,7 @@ func (m *Manager) fail(ctx context.Context, o *order, err error) error {
 	if o.current == nil && o.coversHosts(o.name) {
 		o.hint("the hosts under this wildcard wait for it: list them in acme.names to order them separately")
 	}
-	if len(o.hints) > 0 {
+	if _, unavailable := errors.AsType[unavailableError](err); !unavailable && len(o.hints) > 0 {
 		err = fmt.Errorf("%w; %s", err, strings.Join(o.hints, "; "))
 	}
 	m.mu.Lock()

@@ -101,8 +101,9 @@ func TestCertsOrderingNodeIsKilled(t *testing.T) {
 func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
 	f := newCertFleet(t, 3, 2*time.Minute).start()
 	killed := make(chan struct{})
+	var ordered atomic.Bool // the order itself also requests renewal information
 	f.ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
-		if !strings.Contains(r.URL.Path, "renewalInfo") {
+		if !strings.Contains(r.URL.Path, "renewalInfo") || !ordered.Load() {
 			pebble.ServeHTTP(w, r)
 			return
 		}
@@ -115,6 +116,7 @@ func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
 	})
 	f.addHosts(f.nodes[2:], customerName) // the node that the CA reaches does not list the name yet
 	gone := f.orderer(customerName)
+	ordered.Store(true)
 	f.addHosts(f.nodes[:2])
 	old := f.agree(patience, customerName, "")
 	gone.kill()
@@ -261,6 +263,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	f.ca.refuseOnce("/order-plz", 429, "rateLimited", "7200")
 	wantAll(t, f.fails(b, "certs", "renew", customerName), "rateLimited")
 	wantAll(t, f.fails(a, "certs", "renew", customerName), "allows no attempt before")
+	f.want("a rate limit is blamed on DNS", strings.Contains(f.failure(a).LastError, "CNAME"), false)
 	f.want("next attempt", time.Until(f.failure(a).NextAttempt).Round(10*time.Minute), 2*time.Hour)
 	f.want("certificate after a failed renewal", f.agree(patience, customerName, ""), fourth)
 
