@@ -39,9 +39,9 @@ const (
 
 // nodeFlags say which node is meant.
 type nodeFlags struct {
-	Admin string `env:"EDGE_ADMIN" placeholder:"HOST:PORT" help:"Admin listener of the node. Default: the one that a node wrote into its data directory."`
-	Token string `env:"EDGE_TOKEN" placeholder:"TOKEN" help:"Token for it; other users of this machine see a flag, but not a variable. Default: the one in the data directory or beside it."`
-	Data  string `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a node on this machine; where the default is not there, /var/lib/edge."`
+	Admin string `env:"EDGE_ADMIN" placeholder:"HOST:PORT" help:"Address of the node's admin listener. Default: read from the data directory."`
+	Token string `env:"EDGE_TOKEN" placeholder:"TOKEN" help:"Admin token. Prefer the environment variable: other local users can see flags. Default: admin.token in or beside the data directory."`
+	Data  string `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a local node. If the default does not exist, /var/lib/edge is used."`
 }
 
 // findData returns the data directory that a flag names. Where it names the default

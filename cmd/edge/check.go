@@ -17,9 +17,9 @@ type checkCmd struct {
 
 // Help is shown below the flags.
 func (c *checkCmd) Help() string {
-	return `Prints the effective configuration: what was left out filled in, what came from the environment or from files expanded, secrets masked. Everything that is wrong is told at once, by file and line; the exit code is 3 then. Warnings tell what is valid and surely not meant, on standard error; the exit code is 0.
+	return `Prints the effective configuration, with defaults filled in, variables and files expanded, and secrets masked. All errors are reported with file and line, and the exit code is 3. Warnings about likely mistakes go to standard error and do not change the exit code.
 
-A file that has nothing to serve but DNS is checked as edge dns serve reads it. The files of zones and places that are there are read; whether addresses are free and certificates fit shows at the start.
+A DNS-only file is validated for edge dns serve. Existing zone and location files are read. Listen addresses and certificates are checked only at startup.
 
 Examples:
 

@@ -12,34 +12,49 @@ import (
 
 // cli is every command, in the order that help shows them.
 type cli struct {
-	Serve       serveCmd       `cmd:"" help:"Run a node."`
-	Init        initCmd        `cmd:"" help:"Write the files that a new installation begins with."`
-	Check       checkCmd       `cmd:"" help:"Validate a configuration and print what it comes to."`
-	Status      statusCmd      `cmd:"" help:"Show how a node is doing."`
-	Top         topCmd         `cmd:"" help:"Show the traffic of all nodes live, and the URLs that cost the origins most."`
-	Logs        logsCmd        `cmd:"" help:"Show or follow the requests of all nodes."`
-	Explain     explainCmd     `cmd:"" help:"Tell whether a URL is cached on each node, and why."`
-	Origins     originsCmd     `cmd:"" help:"Show origins, their endpoints, what probes say, and breakers."`
-	Streams     streamsCmd     `cmd:"" help:"Show TCP and UDP streams, their sessions and endpoints."`
-	Certs       certsCmd       `cmd:"" help:"Show the certificates of all nodes, or renew them."`
-	Reload      reloadCmd      `cmd:"" help:"Have a node read its configuration again."`
-	Drain       drainCmd       `cmd:"" help:"Have a node send its clients elsewhere."`
-	Undrain     undrainCmd     `cmd:"" help:"Have a drained node take clients again."`
-	Nodes       nodesCmd       `cmd:"" help:"Show the nodes of the cluster, take some out of DNS, or declare them gone."`
-	Purge       purgeCmd       `cmd:"" help:"Have a node forget what is stored."`
-	Preload     preloadCmd     `cmd:"" help:"Fetch URLs, a sitemap or a playlist into the caches."`
-	Publish     publishCmd     `cmd:"" help:"Put a static site on all nodes, or roll it back."`
-	Healthcheck healthcheckCmd `cmd:"" help:"Succeed where a node is well, for whoever restarts it."`
-	DNS         dnsCmd         `cmd:"" name:"dns" help:"Answer DNS for zones, with the nodes nearest to each client."`
-	Locate      locateCmd      `cmd:"" help:"Tell which nodes a client is given by DNS, and why."`
-	Get         getCmd         `cmd:"" help:"Fetch a URL and explain what the caches on the way did."`
-	Store       storeCmd       `cmd:"" help:"Look into the disk tier of a stopped node."`
-	Token       tokenCmd       `cmd:"" help:"Make, list and revoke tokens of the admin listener."`
-	Trust       trustCmd       `cmd:"" help:"Say how to trust the development certificate of a node."`
-	Completion  completionCmd  `cmd:"" help:"Print what makes a shell complete commands and flags."`
-	Manual      manualCmd      `cmd:"" hidden:"" help:"Print the manual page, edge(1)."`
-	Complete    completeCmd    `cmd:"" hidden:"" help:"Print what may follow COMP_LINE, for shells."`
-	Version     versionCmd     `cmd:"" help:"Print the version."`
+	Serve       serveCmd       `cmd:"" group:"run" help:"Run a node."`
+	Init        initCmd        `cmd:"" group:"run" help:"Create a configuration and an admin token."`
+	Check       checkCmd       `cmd:"" group:"run" help:"Validate a configuration and print it with its defaults."`
+	Reload      reloadCmd      `cmd:"" group:"run" help:"Reload a node's configuration."`
+	Drain       drainCmd       `cmd:"" group:"run" help:"Mark a node not ready and close connections gracefully."`
+	Undrain     undrainCmd     `cmd:"" group:"run" help:"Return a drained node to service."`
+	Healthcheck healthcheckCmd `cmd:"" group:"run" help:"Exit with 0 if the node is alive (liveness probe)."`
+
+	Status  statusCmd  `cmd:"" group:"inspect" help:"Show problems and the state of a node."`
+	Top     topCmd     `cmd:"" group:"inspect" help:"Show live traffic and the URLs with most origin fetches."`
+	Logs    logsCmd    `cmd:"" group:"inspect" help:"Show or follow the requests of all nodes."`
+	Explain explainCmd `cmd:"" group:"inspect" help:"Show whether a URL is cached on each node, and why."`
+	Get     getCmd     `cmd:"" group:"inspect" help:"Fetch a URL and explain its cache headers."`
+	Origins originsCmd `cmd:"" group:"inspect" help:"Show origins, health checks and circuit breakers."`
+	Streams streamsCmd `cmd:"" group:"inspect" help:"Show TCP and UDP streams, their sessions and endpoints."`
+	Store   storeCmd   `cmd:"" group:"inspect" help:"Inspect a stopped node's disk cache."`
+
+	Purge   purgeCmd   `cmd:"" group:"content" help:"Purge cached content on all nodes."`
+	Preload preloadCmd `cmd:"" group:"content" help:"Fetch URLs, a sitemap or a playlist into the caches."`
+	Publish publishCmd `cmd:"" group:"content" help:"Put a static site on all nodes, or roll it back."`
+
+	Nodes  nodesCmd  `cmd:"" group:"cluster" help:"Show the nodes of the cluster, take some out of DNS, or declare them gone."`
+	DNS    dnsCmd    `cmd:"" group:"cluster" name:"dns" help:"Run GeoDNS and manage its keys and TXT records."`
+	Locate locateCmd `cmd:"" group:"cluster" help:"Show which nodes DNS returns for a client, and why."`
+
+	Certs certsCmd `cmd:"" group:"security" help:"Show the certificates of all nodes, or renew them."`
+	Trust trustCmd `cmd:"" group:"security" help:"Show how to trust a node's development CA."`
+	Token tokenCmd `cmd:"" group:"security" help:"Create, list and revoke admin tokens."`
+
+	Completion completionCmd `cmd:"" group:"other" help:"Print a shell completion script."`
+	Manual     manualCmd     `cmd:"" group:"other" hidden:"" help:"Print the manual page, edge(1)."`
+	Complete   completeCmd   `cmd:"" group:"other" hidden:"" help:"Print what may follow COMP_LINE, for shells."`
+	Version    versionCmd    `cmd:"" group:"other" help:"Print the version."`
+}
+
+// commandGroups holds the headings of the help. Scripts find the list by "Commands:".
+var commandGroups = kong.Groups{
+	"run":      "Commands: run a node",
+	"inspect":  "Commands: inspect",
+	"content":  "Commands: manage content",
+	"cluster":  "Commands: cluster and DNS",
+	"security": "Commands: certificates and tokens",
+	"other":    "Commands: other",
 }
 
 // Exit codes, documented in the help of edge.
@@ -49,7 +64,7 @@ const (
 	exitConfig = 3
 )
 
-const description = `Serves static assets from a cache near those who want them.
+const description = `A self-hosted CDN: HTTP cache, load balancer and GeoDNS in one program.
 
 Try it:
 
@@ -57,11 +72,11 @@ Try it:
   edge get --repeat 2 http://127.0.0.1:8080/
   edge status
 
-Exit codes: 0 done, 1 failed, 2 wrong usage, 3 the configuration is refused.`
+Exit codes: 0 success, 1 failure, 2 usage error, 3 invalid configuration.`
 
 // run parses the arguments, runs the command that they name and returns the exit code.
 func run(args []string) int {
-	parser := kong.Must(&cli{}, kong.Name("edge"), kong.Description(description),
+	parser := kong.Must(&cli{}, kong.Name("edge"), kong.Description(description), commandGroups,
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoAppDescFormat: true}))
 	if len(args) == 0 {
 		args = []string{"--help"}

@@ -12,21 +12,21 @@ import (
 
 // dnsCmd is what has to do with DNS alone.
 type dnsCmd struct {
-	Serve dnsServeCmd `cmd:"" default:"withargs" help:"Answer DNS and nothing else."`
-	Key   dnsKeyCmd   `cmd:"" help:"Make and replace the keys that a zone is signed with."`
-	TXT   dnsTXTCmd   `cmd:"" name:"txt" help:"Make temporary TXT records, and take them away."`
+	Serve dnsServeCmd `cmd:"" default:"withargs" help:"Run a standalone DNS server."`
+	Key   dnsKeyCmd   `cmd:"" help:"Create and rotate DNSSEC keys."`
+	TXT   dnsTXTCmd   `cmd:"" name:"txt" help:"Create and delete temporary TXT records."`
 }
 
 // dnsServeCmd runs a responder without a cache.
 type dnsServeCmd struct {
-	Config string `required:"" placeholder:"FILE" help:"Answer what the section dns of this file says (edge.yaml)."`
+	Config string `required:"" placeholder:"FILE" help:"Configuration file with a dns section (edge.yaml)."`
 }
 
 // Help is shown below the flags.
 func (c *dnsServeCmd) Help() string {
-	return `Of the file the sections dns, admin, log, node and data count; what else is there is not looked at. The nodes that clients are sent to are listed under dns.nodes, and probed.
+	return `Uses only the dns, admin, log, node and data sections. Clients are directed to the nodes in dns.nodes, which are health-checked.
 
-SIGHUP, and a change of the file, read configuration and zones again.
+The configuration and zones are reloaded on SIGHUP and when the file changes.
 
 Example:
 

@@ -14,17 +14,17 @@ import (
 
 // dnsKeyCmd looks after the file with a zone's keys.
 type dnsKeyCmd struct {
-	New    dnsKeyNewCmd    `cmd:"" help:"Make a key of a zone, and print the DS record for its parent."`
+	New    dnsKeyNewCmd    `cmd:"" help:"Create a DNSSEC key and print its DS record."`
 	List   dnsKeyListCmd   `cmd:"" help:"Show the keys in a file."`
-	Use    dnsKeyUseCmd    `cmd:"" help:"Have another key of the file sign."`
-	Remove dnsKeyRemoveCmd `cmd:"" help:"Take a key that does not sign out of the file."`
+	Use    dnsKeyUseCmd    `cmd:"" help:"Switch the signing key."`
+	Remove dnsKeyRemoveCmd `cmd:"" help:"Remove an inactive key from the file."`
 }
 
 // Help is shown below the flags.
 func (c *dnsKeyCmd) Help() string {
-	return `A zone under dns.zones is signed with the keys of the file that its dnssec.keys names: all of them are published, one signs. The file is the same at all responders; they read it again with their configuration (edge reload).
+	return `A zone's dnssec.keys setting names its key file. All keys in the file are published, and one signs. Copy the same file to every DNS server; edge reload rereads it.
 
-To replace a key without a moment in which answers are refused: new; wait for an hour; give the parent both DS records; wait for as long as the parent's DS is remembered; use; wait for the zone's longest TTL; remove; take the old DS from the parent.
+To rotate a key without validation failures: run new; wait an hour; publish both DS records in the parent zone; wait for the DS TTL; run use; wait for the zone's longest TTL; run remove; delete the old DS record.
 
 Examples:
 
@@ -37,7 +37,7 @@ Examples:
 // dnsKeyFile is what all of them take.
 type dnsKeyFile struct {
 	Zone string `arg:"" help:"The zone, such as cdn.example.com."`
-	File string `required:"" placeholder:"FILE" help:"The file with its keys."`
+	File string `required:"" placeholder:"FILE" help:"The zone's key file."`
 }
 
 type dnsKeyNewCmd struct {
@@ -46,7 +46,7 @@ type dnsKeyNewCmd struct {
 
 // Help is shown below the flags.
 func (c *dnsKeyNewCmd) Help() string {
-	return `The key is of ECDSA P-256 (algorithm 13). The first in a file signs; another is published beside it until "edge dns key use" says otherwise. The file is readable by its owner alone: whoever has it can sign anything in the zone.
+	return `Creates an ECDSA P-256 key (algorithm 13). The first key in a file signs; later keys are only published until "edge dns key use" selects them. Only the owner can read the file, because it can sign any record in the zone.
 
 Example:
 
@@ -99,8 +99,8 @@ func (c *dnsKeyListCmd) run(stdout io.Writer) error {
 
 type dnsKeyUseCmd struct {
 	Zone string `arg:"" help:"The zone."`
-	Tag  uint16 `arg:"" help:"Tag of the key that is to sign."`
-	File string `required:"" placeholder:"FILE" help:"The file with its keys."`
+	Tag  uint16 `arg:"" help:"Tag of the new signing key."`
+	File string `required:"" placeholder:"FILE" help:"The zone's key file."`
 }
 
 // Help is shown below the flags.
@@ -118,7 +118,7 @@ func (c *dnsKeyUseCmd) Run() error { return dnsgeo.SignWith(c.File, c.Zone, c.Ta
 type dnsKeyRemoveCmd struct {
 	Zone string `arg:"" help:"The zone."`
 	Tag  uint16 `arg:"" help:"Tag of the key to remove."`
-	File string `required:"" placeholder:"FILE" help:"The file with its keys."`
+	File string `required:"" placeholder:"FILE" help:"The zone's key file."`
 }
 
 // Help is shown below the flags.

@@ -20,20 +20,20 @@ import (
 
 // dnsTXTCmd is about the TXT records that operators make.
 type dnsTXTCmd struct {
-	List   dnsTXTListCmd   `cmd:"" default:"withargs" help:"Show the TXT records that operators made."`
-	Put    dnsTXTPutCmd    `cmd:"" help:"Make TXT records of a name, on all nodes."`
-	Delete dnsTXTDeleteCmd `cmd:"" help:"Take the TXT records of a name away, on all nodes."`
+	List   dnsTXTListCmd   `cmd:"" default:"withargs" help:"List temporary TXT records."`
+	Put    dnsTXTPutCmd    `cmd:"" help:"Set a name's TXT records on all nodes."`
+	Delete dnsTXTDeleteCmd `cmd:"" help:"Delete a name's TXT records on all nodes."`
 }
 
 // dnsTXTListCmd lists them.
 type dnsTXTListCmd struct {
 	nodeFlags `embed:""`
-	JSON      bool `name:"json" help:"Print the whole answer as JSON."`
+	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
 // Help is shown below the flags.
 func (c *dnsTXTListCmd) Help() string {
-	return `Names begin with an underscore and are in a zone that is answered for.
+	return `Names must begin with an underscore and belong to a configured zone.
 
 Examples:
 
@@ -65,15 +65,15 @@ func (c *dnsTXTListCmd) run(stdout io.Writer) error {
 // dnsTXTPutCmd replaces those of a name.
 type dnsTXTPutCmd struct {
 	nodeFlags `embed:""`
-	Add       bool          `help:"Keep the records that the name has. Always so below _acme-challenge."`
-	For       time.Duration `default:"24h" placeholder:"DURATION" help:"How long they are there, 30 days at most."`
+	Add       bool          `help:"Keep the existing records. Always on for _acme-challenge names."`
+	For       time.Duration `default:"24h" placeholder:"DURATION" help:"Delete the records after this time, at most 30 days."`
 	Name      string        `arg:"" help:"Name, such as _acme-challenge.cdn.example.com."`
 	Values    []string      `arg:"" help:"Values; each is a record."`
 }
 
 // Help is shown below the flags.
 func (c *dnsTXTPutCmd) Help() string {
-	return `Replaces the records that the name has, unless --add is given. Names that begin with _acme-challenge. keep theirs: a certificate for a name and its wildcard wants two values there, and ACME clients call their hook once for each.
+	return `Replaces the name's records unless --add is given. Names that begin with _acme-challenge. keep their records: a certificate for a name and its wildcard needs two values, and ACME clients call their hook once for each.
 
 Examples:
 

@@ -14,7 +14,7 @@ type drainCmd struct {
 
 // Help is shown below the flags.
 func (c *drainCmd) Help() string {
-	return `Readiness goes off at once. After server.limits.drain_delay connections are told to go, each in the way of its protocol; requests under way finish. The node goes on serving those who come, until edge undrain or its stop.
+	return `The node reports not ready immediately. After server.limits.drain_delay it closes connections gracefully; requests in flight finish. It still serves new clients, and stays drained until edge undrain or a restart.
 
 Examples:
 
@@ -36,7 +36,7 @@ type undrainCmd struct {
 
 // Help is shown below the flags.
 func (c *undrainCmd) Help() string {
-	return `The node is ready again. Connections that have been told to go still do.
+	return `The node reports ready again. Connections that are already closing still close.
 
 Examples:
 

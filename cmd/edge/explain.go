@@ -17,16 +17,16 @@ import (
 // explainCmd shows what each node would do with a request.
 type explainCmd struct {
 	nodeFlags `embed:""`
-	URL       string     `arg:"" help:"The URL as clients ask for it. Without a scheme: https, if the node listens for it."`
-	Header    []string   `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request field, for variants, cookies and rules; may be given more than once."`
+	URL       string     `arg:"" help:"The public URL. The scheme defaults to https if the node has an HTTPS listener."`
+	Header    []string   `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header, for variants, cookies and rules; may be given more than once."`
 	Method    string     `short:"X" default:"GET" help:"Request method."`
 	Client    netip.Addr `placeholder:"ADDRESS" help:"The client's address, for rules and access lists."`
-	JSON      bool       `name:"json" help:"Print the whole answer as JSON."`
+	JSON      bool       `name:"json" help:"Print the response as JSON."`
 }
 
 // Help is shown below the flags.
 func (c *explainCmd) Help() string {
-	return `Shows the route, the cache key, what decided the lifetime, recent purges, and what each node has stored. Nothing is fetched or changed.
+	return `Shows the route, the cache key, the source of the TTL, recent purges, and what each node has stored. Nothing is fetched or changed.
 
 Examples:
 

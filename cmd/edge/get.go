@@ -26,27 +26,27 @@ import (
 
 // getCmd is a small HTTP client that says what the caches on the way did.
 type getCmd struct {
-	URL      string        `arg:"" help:"What to fetch. Without a scheme: http."`
-	HTTP1    bool          `name:"http1" xor:"protocol" help:"Speak HTTP/1.1."`
-	HTTP2    bool          `name:"http2" xor:"protocol" help:"Speak HTTP/2 (https only)."`
-	HTTP3    bool          `name:"http3" xor:"protocol" help:"Speak HTTP/3 (https only)."`
+	URL      string        `arg:"" help:"URL to fetch. The scheme defaults to http."`
+	HTTP1    bool          `name:"http1" xor:"protocol" help:"Use HTTP/1.1."`
+	HTTP2    bool          `name:"http2" xor:"protocol" help:"Use HTTP/2 (https only)."`
+	HTTP3    bool          `name:"http3" xor:"protocol" help:"Use HTTP/3 (https only)."`
 	Repeat   int           `short:"n" default:"1" placeholder:"N" help:"Fetch N times, one after the other on the same connection."`
-	Header   []string      `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request field to send; may be given more than once."`
+	Header   []string      `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header to send; may be given more than once."`
 	Method   string        `short:"X" default:"GET" help:"Request method."`
 	Head     bool          `short:"I" help:"Same as --method=HEAD."`
-	Output   string        `short:"o" placeholder:"FILE" help:"Write the body of the last response here; - is standard output, and all else goes to standard error."`
+	Output   string        `short:"o" placeholder:"FILE" help:"Write the last response body to this file. With -, the body goes to standard output and the report to standard error."`
 	Insecure bool          `short:"k" help:"Accept any certificate."`
 	CACert   string        `name:"cacert" placeholder:"FILE" help:"Trust the certificate authorities in this PEM file."`
 	Resolve  []string      `sep:"none" placeholder:"HOST:PORT:ADDR" help:"Connect to ADDR for HOST and PORT; may be given more than once."`
-	Timeout  time.Duration `default:"30s" help:"Give up on a fetch after this long."`
-	Data     string        `default:"./data" placeholder:"DIR" help:"Data directory of an edge on this machine, whose development certificate authority is trusted for loopback addresses."`
+	Timeout  time.Duration `default:"30s" help:"Timeout for each request."`
+	Data     string        `default:"./data" placeholder:"DIR" help:"Data directory of a local node. Its development CA is trusted for loopback addresses."`
 }
 
 const getRepeatMax = 10_000
 
 // Help is shown below the flags.
 func (c *getCmd) Help() string {
-	return `Shows for each fetch the status, the protocol that was really spoken, where the time went, and what the cache fields of the response mean.
+	return `Shows the status, negotiated protocol and timing of each request, and explains the response's cache headers.
 
 Examples:
 

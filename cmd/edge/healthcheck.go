@@ -13,17 +13,17 @@ import (
 
 // healthcheckCmd asks a node how it is, for those who restart what is not well.
 type healthcheckCmd struct {
-	Admin   string        `env:"EDGE_ADMIN" placeholder:"HOST:PORT" help:"Admin listener of the node. Default: the one that a node wrote into its data directory."`
+	Admin   string        `env:"EDGE_ADMIN" placeholder:"HOST:PORT" help:"Address of the node's admin listener. Default: read from the data directory."`
 	Data    string        `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a node on this machine."`
-	Ready   bool          `help:"Also fail where the node wants no traffic, since it starts, drains or stops."`
+	Ready   bool          `help:"Also fail if the node is starting, draining or stopping (readiness probe)."`
 	Timeout time.Duration `default:"3s" placeholder:"TIME" help:"Give up after this long."`
 }
 
 // Help is shown below the flags.
 func (c *healthcheckCmd) Help() string {
-	return `Succeeds where the node answers on its admin listener. It needs no token and prints nothing where all is well, so that it serves in a container without a shell: HEALTHCHECK in a Dockerfile, exec probes in Kubernetes.
+	return `Exits with 0 if the admin listener responds. It needs no token or shell and prints nothing on success. Use it for HEALTHCHECK in a Dockerfile or an exec probe in Kubernetes.
 
-A node that drains is well: whoever restarted it would cut what it still serves. Ask with --ready whether it wants traffic.
+A draining node passes, because a restart would abort its requests. Use --ready to check readiness.
 
 Examples:
 

@@ -26,21 +26,21 @@ var shapes embed.FS
 
 // initCmd writes the files of a new installation.
 type initCmd struct {
-	Shape  string   `enum:"single,cluster,kubernetes" default:"single" help:"What it is for: ${enum}."`
+	Shape  string   `enum:"single,cluster,kubernetes" default:"single" help:"Deployment type: ${enum}."`
 	Dir    string   `default:"." placeholder:"DIR" help:"Write the files here."`
-	Origin string   `default:"http://127.0.0.1:9000" placeholder:"URL" help:"Where content comes from."`
-	Host   []string `placeholder:"NAME" help:"Names that are served; may be given more than once. Default: all."`
-	Node   string   `placeholder:"NAME" help:"Name of the node. Default: that of this machine."`
-	Site   string   `default:"home" placeholder:"NAME" help:"Where the node is, such as fra."`
-	Seed   []string `placeholder:"HOST" help:"Another node, by which this one joins; may be given more than once."`
-	Data   string   `placeholder:"DIR" help:"Data directory of the node. Default: /var/lib/edge, or for a user that is not root data beside edge.yaml."`
+	Origin string   `default:"http://127.0.0.1:9000" placeholder:"URL" help:"Origin to fetch content from."`
+	Host   []string `placeholder:"NAME" help:"Host name to serve; may be repeated. Default: all."`
+	Node   string   `placeholder:"NAME" help:"Node name. Default: the machine's host name."`
+	Site   string   `default:"home" placeholder:"NAME" help:"The node's location (PoP), such as fra."`
+	Seed   []string `placeholder:"HOST" help:"Address of another node to join; may be repeated."`
+	Data   string   `placeholder:"DIR" help:"Data directory. Default: /var/lib/edge for root, otherwise data beside edge.yaml."`
 	user   int      // who runs this
-	Base   string   `default:"../base" placeholder:"DIR" help:"For kubernetes: deploy/kubernetes/base, as seen from --dir."`
+	Base   string   `default:"../base" placeholder:"DIR" help:"For kubernetes: path of deploy/kubernetes/base, relative to --dir."`
 }
 
 // Help is shown below the flags.
 func (c *initCmd) Help() string {
-	return `Writes a commented edge.yaml and admin.token, a token that may do everything; for a cluster also cluster.secret, which every node must have, and for kubernetes a kustomization over deploy/kubernetes/base. What is there already is never overwritten: then nothing is written.
+	return `Writes a commented edge.yaml and admin.token. The token's scopes are listed in edge.yaml; add preload there to use edge preload. A cluster also gets cluster.secret, which every node needs, and kubernetes gets an overlay for deploy/kubernetes/base. If any of the files exists, nothing is written.
 
 Examples:
 

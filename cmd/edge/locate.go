@@ -20,14 +20,14 @@ import (
 type locateCmd struct {
 	nodeFlags `embed:""`
 	Address   string `arg:"" placeholder:"ADDR" help:"Address or network of a client, such as 192.0.2.1 or 192.0.2.0/24."`
-	Name      string `placeholder:"NAME" help:"Name that is asked for. Default: the first that stands for nodes."`
-	Config    string `placeholder:"FILE" help:"Ask no node, but this file: its nodes are taken to be healthy."`
-	JSON      bool   `name:"json" help:"Print the whole answer as JSON."`
+	Name      string `placeholder:"NAME" help:"DNS name to look up. Default: the first name that resolves to nodes."`
+	Config    string `placeholder:"FILE" help:"Use this configuration instead of a running node, and assume that all nodes are healthy."`
+	JSON      bool   `name:"json" help:"Print the response as JSON."`
 }
 
 // Help is shown below the flags.
 func (c *locateCmd) Help() string {
-	return `Asks a running node, which knows how nodes are doing, or a file.
+	return `Queries a running node, which knows the health of all nodes, or reads a configuration file.
 
 Examples:
 

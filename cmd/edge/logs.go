@@ -23,7 +23,7 @@ type logsCmd struct {
 	Host      string `help:"Only this host."`
 	Path      string `placeholder:"PREFIX" help:"Only paths that begin with this."`
 	Status    string `help:"Only this status, such as 404 or 5xx."`
-	Outcome   string `help:"Only hit, validated, fetched, uncacheable or local; miss is all that ask an origin."`
+	Outcome   string `help:"Only hit, validated, fetched, uncacheable or local; miss selects all that go to an origin."`
 	Slower    string `placeholder:"DURATION" help:"Only requests that took at least this long, such as 500ms."`
 	Node      string `help:"Only this node."`
 	JSON      bool   `name:"json" help:"Print a line of JSON for each request."`

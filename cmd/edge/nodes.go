@@ -15,22 +15,22 @@ import (
 
 // nodesCmd shows the cluster and what operators say of it.
 type nodesCmd struct {
-	List    nodesListCmd `cmd:"" default:"withargs" help:"Show the nodes that a node knows."`
-	Out     nodesOutCmd  `cmd:"" help:"Take a node or a site out of what clients are told, on all nodes."`
-	In      nodesInCmd   `cmd:"" help:"Have clients told of a node or a site again, on all nodes."`
-	Gone    nodesGoneCmd `cmd:"" help:"Declare a dead node gone: nobody waits for it any more."`
-	Release releaseCmd   `cmd:"" help:"Lift the fence of a node whose peers do not come back."`
+	List    nodesListCmd `cmd:"" default:"withargs" help:"List the cluster's nodes."`
+	Out     nodesOutCmd  `cmd:"" help:"Take a node or site (PoP) out of DNS."`
+	In      nodesInCmd   `cmd:"" help:"Put a node or site (PoP) back into DNS."`
+	Gone    nodesGoneCmd `cmd:"" help:"Declare a dead node gone, so purges do not wait for it."`
+	Release releaseCmd   `cmd:"" help:"Lift the fence of a node whose peers will not return."`
 }
 
 // nodesListCmd lists them.
 type nodesListCmd struct {
 	nodeFlags `embed:""`
-	JSON      bool `name:"json" help:"Print the whole answer as JSON."`
+	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
 // Help is shown below the flags.
 func (c *nodesListCmd) Help() string {
-	return `Each node has its own view; this is that of the node that is asked. A status of suspect means that gossip still believes in the node, but its stream has been silent for 2 seconds.
+	return `Shows the cluster as the queried node sees it. A suspect node is alive according to gossip, but its connection has been silent for 2 seconds.
 
 Examples:
 
@@ -102,7 +102,7 @@ type nodesOutCmd struct {
 
 // Help is shown below the flags.
 func (c *nodesOutCmd) Help() string {
-	return `DNS names it no more; it goes on serving who comes. Before work on a machine, drain it as well.
+	return `The node is removed from DNS answers but still serves clients that reach it. Before maintenance, drain it as well.
 
 Examples:
 
@@ -135,7 +135,7 @@ type nodesGoneCmd struct {
 
 // Help is shown below the flags.
 func (c *nodesGoneCmd) Help() string {
-	return `Purges are complete without it. If it comes back it starts empty, or behind its fence until it has caught up.
+	return `Purges complete without this node. If it returns, it does not use its old cache until it has caught up on purges.
 
 Example:
 

@@ -15,7 +15,7 @@ import (
 // originsCmd shows what a node knows of its origins.
 type originsCmd struct {
 	nodeFlags `embed:""`
-	JSON      bool `name:"json" help:"Print the whole answer as JSON."`
+	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
 // Help is shown below the flags.

@@ -19,18 +19,18 @@ import (
 	"edgecdn/purge"
 )
 
-// purgeCmd has a node forget what is stored.
+// purgeCmd purges cached content.
 type purgeCmd struct {
-	Targets []string      `arg:"" optional:"" name:"target" help:"URLs, or what the flags say; - reads them from standard input, one a line."`
+	Targets []string      `arg:"" optional:"" name:"target" help:"URLs, or prefixes, hosts or tags with the matching flag; - reads one per line from standard input."`
 	Prefix  bool          `xor:"kind" help:"Targets are prefixes, host and path without scheme, such as www.example.com/static."`
 	Host    bool          `xor:"kind" help:"Targets are hosts."`
-	Group   string        `xor:"kind" placeholder:"HOST" help:"Targets are groups of this host (Cache-Groups, Surrogate-Key, Cache-Tag)."`
-	All     bool          `xor:"kind" help:"Everything that is stored; no targets."`
-	Soft    bool          `help:"Leave it stale: it is validated when it is next wanted, and serves while the origin fails."`
-	Wait    bool          `help:"Return when the purge is applied on every live node."`
-	Timeout time.Duration `default:"30s" help:"With --wait: fail after this long, at most 1m. The purge goes on."`
-	DryRun  bool          `help:"Purge nothing; count what would be."`
-	Reason  string        `placeholder:"TEXT" help:"Why, for those who read receipts and the audit log."`
+	Group   string        `xor:"kind" aliases:"tag" placeholder:"HOST" help:"Targets are cache tags of this host (Cache-Groups, Surrogate-Key, Cache-Tag). Alias: --tag."`
+	All     bool          `xor:"kind" help:"Purge the entire cache. Takes no targets."`
+	Soft    bool          `help:"Mark content stale instead: the next request revalidates it, and its stale windows still apply."`
+	Wait    bool          `help:"Wait until every node has applied the purge, including unreachable nodes that are not declared gone."`
+	Timeout time.Duration `default:"30s" help:"With --wait: fail after this long, at most 1m. The purge still propagates."`
+	DryRun  bool          `help:"Count matching objects without purging them."`
+	Reason  string        `placeholder:"TEXT" help:"Reason to record in the receipt and the audit log."`
 	JSON    bool          `name:"json" help:"Print each receipt as a line of JSON."`
 
 	nodeFlags `embed:""`
@@ -45,13 +45,13 @@ const (
 
 // Help is shown below the flags.
 func (c *purgeCmd) Help() string {
-	return `Returns when the purge is in the node's log, synced, and in force there: nothing that was stored before is served again. Many targets make several purges, of up to 10,000 URLs or 256 of anything else. There are no regular expressions; use prefixes, or groups that your origin names.
+	return `Returns when the node has applied the purge and synced it to disk; the other nodes follow. A URL is purged for both http and https. Long lists are split into purges of up to 10,000 URLs or 256 other targets. Regular expressions are not supported; use prefixes or cache tags.
 
 Examples:
 
-  edge purge https://www.example.com/logo.svg http://www.example.com/logo.svg
+  edge purge https://www.example.com/logo.svg
   edge purge --prefix www.example.com/static --soft
-  edge purge --group www.example.com article-7 front-page --reason "typo in the title"
+  edge purge --tag www.example.com article-7 front-page --reason "typo in the title"
   edge purge --host www.example.com --dry-run
   edge purge --all --wait
   generate-urls | edge purge - --json`

@@ -12,7 +12,7 @@ type releaseCmd struct {
 
 // Help is shown below the flags.
 func (c *releaseCmd) Help() string {
-	return `A node that starts, comes back or finds that it has missed purges serves nothing that it stored before until it has compared with the others (edge status says why). This lifts that fence on the node that is asked. What it is known to have missed is made good: everything on it is purged. Where nothing is known to be missed what is stored is served again, and with it what was purged without this node's knowledge.
+	return `A node that starts, reconnects or misses purges is fenced: it ignores its old cache until it has caught up with its peers (edge status shows why). This command lifts the fence. If the node knows that it missed purges, it purges its entire cache. Otherwise it uses its cache again, which may include content that was purged elsewhere.
 
 Examples:
 

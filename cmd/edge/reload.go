@@ -16,7 +16,7 @@ type reloadCmd struct {
 
 // Help is shown below the flags.
 func (c *reloadCmd) Help() string {
-	return `Returns when the new configuration is in force, or says everything that is wrong with it; the old one stays in force then. Connections are not touched. The same happens by itself when the file changes, and on SIGHUP.
+	return `Returns when the new configuration is active. If it is invalid, all errors are reported and the old configuration stays active. Connections stay open. A node also reloads on SIGHUP and when the file changes.
 
 Examples:
 

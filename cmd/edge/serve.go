@@ -15,18 +15,18 @@ import (
 
 // serveCmd runs a node.
 type serveCmd struct {
-	Config     string `placeholder:"FILE" help:"Serve what this file says. Default: edge.yaml, where there is one and no --origin."`
+	Config     string `placeholder:"FILE" help:"Configuration file. Default: edge.yaml, if it exists and --origin is not given."`
 	Origin     string `placeholder:"URL" help:"Without a file: serve every host from this origin, or from a directory such as ./public."`
-	OriginHost string `placeholder:"HOST" help:"With --origin: send this Host to the origin; client for the client's own. Default that of the URL."`
-	HTTP       string `name:"http" placeholder:"HOST:PORT" help:"With --origin: listen here for HTTP/1.1 in the clear; off for nowhere. Default 127.0.0.1:8080."`
-	HTTPS      string `name:"https" placeholder:"HOST:PORT" help:"With --origin: listen here for HTTP/1.1 and HTTP/2 on TCP and HTTP/3 on UDP; off for nowhere. Default 127.0.0.1:8443."`
-	Admin      string `placeholder:"HOST:PORT" help:"With --origin: listen here for operators; off for nowhere. Default 127.0.0.1:8081."`
+	OriginHost string `placeholder:"HOST" help:"With --origin: Host header for the origin, or client to forward the client's. Default: the URL's host."`
+	HTTP       string `name:"http" placeholder:"HOST:PORT" help:"With --origin: listen address for plain HTTP/1.1, or off. Default 127.0.0.1:8080."`
+	HTTPS      string `name:"https" placeholder:"HOST:PORT" help:"With --origin: listen address for HTTPS (HTTP/1.1, 2 and 3), or off. Default 127.0.0.1:8443."`
+	Admin      string `placeholder:"HOST:PORT" help:"With --origin: listen address for the dashboard and admin API, or off. Default 127.0.0.1:8081."`
 	Data       string `placeholder:"DIR" help:"With --origin: keep the cache, the admin token and a development certificate here. Default ./data."`
 }
 
 // Help is shown below the flags.
 func (c *serveCmd) Help() string {
-	return `Logs go to standard error, a line for each request to standard output. SIGTERM and SIGINT let requests in flight finish, a second one does not; SIGHUP reads the configuration again.
+	return `Logs go to standard error and the access log to standard output. SIGTERM or SIGINT lets requests in flight finish; a second signal aborts them. SIGHUP reloads the configuration.
 
 Examples:
 

@@ -19,12 +19,12 @@ import (
 // statusCmd shows what a node says of itself.
 type statusCmd struct {
 	nodeFlags `embed:""`
-	JSON      bool `name:"json" help:"Print the whole answer as JSON."`
+	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
 // Help is shown below the flags.
 func (c *statusCmd) Help() string {
-	return `Says first what is wrong on any node, the worst first. Fails where no node answers or the node does not want traffic, so that it can serve as a health check.
+	return `Lists the problems of all nodes first, by severity. Fails if the node is unreachable or not ready, so it can be used as a health check.
 
 Examples:
 

@@ -22,9 +22,9 @@ import (
 
 // storeCmd looks into the disk tier of a node that is stopped.
 type storeCmd struct {
-	Ls     storeLsCmd     `cmd:"" help:"List the objects in the disk tier of a stopped node."`
-	Stat   storeStatCmd   `cmd:"" help:"Count what the disk tier of a stopped node holds."`
-	Verify storeVerifyCmd `cmd:"" help:"Read all of the disk tier of a stopped node and tell what is damaged."`
+	Ls     storeLsCmd     `cmd:"" help:"List the objects in a stopped node's disk cache."`
+	Stat   storeStatCmd   `cmd:"" help:"Show totals for a stopped node's disk cache."`
+	Verify storeVerifyCmd `cmd:"" help:"Check a stopped node's disk cache for corruption."`
 }
 
 // Help is shown below the flags.
@@ -59,7 +59,7 @@ type storeLsCmd struct {
 
 // Help is shown below the flags.
 func (c *storeLsCmd) Help() string {
-	return `One line for each object, the oldest record first: bytes of the body, when it was stored, how long it stays fresh (negative: stale for so long), and its cache key.
+	return `Prints one line per object, oldest first: body size, time stored, remaining TTL (negative if stale) and cache key.
 
 Examples:
 
@@ -143,7 +143,7 @@ type storeVerifyCmd struct {
 
 // Help is shown below the flags.
 func (c *storeVerifyCmd) Help() string {
-	return `Checks every record against its checksum, changes nothing, and fails with exit code 1 where something is damaged, in the end. Progress goes to standard error: a line that changes on a terminal, else a line for each tenth. A running node checks what it reads as well and forgets what is damaged: nothing has to be mended by hand.
+	return `Verifies every record's checksum without changing anything, and exits with 1 if any is corrupt. Progress goes to standard error. No manual repair is needed: a running node verifies records as it reads them and discards corrupt ones.
 
 Example:
 

@@ -17,7 +17,7 @@ import (
 // streamsCmd shows a node's layer 4 streams.
 type streamsCmd struct {
 	nodeFlags `embed:""`
-	JSON      bool `name:"json" help:"Print the whole answer as JSON."`
+	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
 // Help is shown below the flags.

@@ -17,14 +17,14 @@ import (
 
 // tokenCmd looks after the tokens of the admin listener.
 type tokenCmd struct {
-	New    tokenNewCmd    `cmd:"" help:"Make a token, and print the lines for edge.yaml that let it in."`
+	New    tokenNewCmd    `cmd:"" help:"Create a token and print its entry for edge.yaml."`
 	List   tokenListCmd   `cmd:"" help:"Show the tokens of a node."`
-	Revoke tokenRevokeCmd `cmd:"" help:"Shut a token out of all nodes of the cluster, at once and for good."`
+	Revoke tokenRevokeCmd `cmd:"" help:"Revoke a token permanently on all nodes."`
 }
 
 // Help is shown below the flags.
 func (c *tokenCmd) Help() string {
-	return `Tokens are made for edge.yaml, which knows them by their hash. A token does what its scopes name and nothing else.
+	return `edge.yaml stores each token's hash and scopes. A token has only the permissions of its scopes.
 
 Examples:
 
@@ -35,15 +35,15 @@ Examples:
 
 // tokenNewCmd makes a token and says how to let it in.
 type tokenNewCmd struct {
-	Name    string        `arg:"" help:"Name of the token in edge.yaml, in logs and in receipts: who holds it."`
-	Scope   []string      `required:"" placeholder:"SCOPE" help:"What it may do: purge, purge:all, preload, publish, read, requests, config, drain or dns; may be given more than once."`
+	Name    string        `arg:"" help:"Name that identifies the token in edge.yaml, logs and receipts."`
+	Scope   []string      `required:"" placeholder:"SCOPE" help:"Scope to grant: purge, purge:all, preload, publish, read, requests, config, drain or dns; may be repeated."`
 	Host    []string      `placeholder:"HOST" help:"Limit the scopes purge, preload and publish to this host, or to those under *.example.com; may be given more than once."`
-	Expires time.Duration `placeholder:"TIME" help:"Refuse it after this long, such as 720h. Default: never."`
+	Expires time.Duration `placeholder:"TIME" help:"Expire the token after this time, such as 720h. Default: never."`
 }
 
 // Help is shown below the flags.
 func (c *tokenNewCmd) Help() string {
-	return `Prints a new token of 256 random bits and, for edge.yaml, its hash and what it may do. The lines are the same on all nodes and are no secret; the token is shown this once and kept nowhere. A node lets it in when it has read the file again, which it does by itself.
+	return `Prints a random 256-bit token and an entry for edge.yaml with its hash and scopes. The entry is not secret; add it on every node. The token is shown only once. Nodes accept it after their automatic reload.
 
 Examples:
 
@@ -95,12 +95,12 @@ func quoted(items []string) string {
 // tokenListCmd shows the tokens of a node.
 type tokenListCmd struct {
 	nodeFlags `embed:""`
-	JSON      bool `name:"json" help:"Print the whole answer as JSON."`
+	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
 // Help is shown below the flags.
 func (c *tokenListCmd) Help() string {
-	return `Shows what each token may do, whether it is let in, and when it was last used since the node started. Wants a token with the scope config, as the one in the data directory has.
+	return `Shows each token's scopes, status and last use since the node started. Requires the scope config, which the token in the data directory has.
 
 Examples:
 
@@ -143,7 +143,7 @@ type tokenRevokeCmd struct {
 
 // Help is shown below the flags.
 func (c *tokenRevokeCmd) Help() string {
-	return `All nodes of the cluster remember the hash of the token and let it in no more, whatever edge.yaml says; one that is away hears of it when it is back. A new token may have the same name. To get back in after the last token is revoked, put another into edge.yaml; where none is configured, remove admin.token from the data directory and restart.
+	return `All nodes reject the token, even if it stays in edge.yaml. Offline nodes learn of the revocation when they return. A new token may reuse the name. If you revoke the last token, add another to edge.yaml; if none is configured, delete admin.token from the data directory and restart.
 
 Examples:
 
