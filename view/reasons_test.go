@@ -1,0 +1,27 @@
+package view
+
+import (
+	"os"
+	"regexp"
+	"testing"
+)
+
+func TestEveryReasonHasADocumentedFix(t *testing.T) {
+	page, err := os.ReadFile("../docs/not-cached.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	documented := map[string]bool{}
+	for _, row := range regexp.MustCompile("(?m)^\\| ([^|]+) \\| `([a-z-]+)` \\| [^|]+ \\|$").FindAllStringSubmatch(string(page), -1) {
+		text, token := row[1], row[2]
+		documented[token] = true
+		if reasons[token] != text {
+			t.Errorf("%s: docs/not-cached.md has %q, edge prints %q", token, text, reasons[token])
+		}
+	}
+	for token := range reasons {
+		if !documented[token] {
+			t.Errorf("docs/not-cached.md has no row for %s", token)
+		}
+	}
+}
