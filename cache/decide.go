@@ -98,6 +98,8 @@ func (x *exchange) decideMiss(fd *found) decision {
 	switch why := x.hitForMissReason(fd.key); {
 	case why != "":
 		return decision{step: stepPass, fwd: fd.fwd, detail: "hit-for-miss", uncacheable: why}
+	case r.Route.ShareEvents && r.AcceptsEvents() && cachekey.OmitsNeededInput(r):
+		return decision{step: stepPass, fwd: fd.fwd} // if the stream is not shared, a shared fetch would fail the same way
 	case x.cache.filling(fd.key):
 	case r.Method == http.MethodHead && r.Query() != "":
 		return decision{step: stepPass, fwd: fd.fwd} // a GET in its place would use up a one-time link
