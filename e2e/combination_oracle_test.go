@@ -22,19 +22,14 @@ const (
 	checkService   = "check 5 (valid requests succeed)"
 )
 
-// exactlyOnceEverywhere extends check 4 to the requests that mayRepeat lists.
-const exactlyOnceEverywhere = false
+// applicationCookie matches neither empty cookies nor the affinity cookie, which edge always removes.
+var applicationCookie = regexp.MustCompile(`(session|theme) ?=[^;]`)
 
-// mayRepeat reports whether edge is known to send this request again if the response is not storable.
-func (v *comboVisit) mayRepeat() bool {
-	if v.method != http.MethodGet && v.method != http.MethodHead {
-		return false
-	}
-	return v.site.round.sharing ||
-		v.site.has("key.only") && v.header.Get("Cookie") != "" ||
-		v.site.has("key.query") && strings.Contains(v.query, "utm_") ||
-		v.header.Get("Range") != "" ||
-		v.header.Get("Accept") == "text/event-stream"
+// lacksCookies reports whether cache.key.only has removed cookies from a request to the origin.
+// One such request may precede the visitor's own (docs/caching.md).
+func (v *comboVisit) lacksCookies(got *comboRequest) bool {
+	values := func(h http.Header) int { return len(applicationCookie.FindAllString(h.Get("Cookie"), -1)) }
+	return v.site.has("key.only") && values(got.header) < values(v.header)
 }
 
 // documentKey is all that a body depends on.
@@ -215,7 +210,7 @@ func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
 	}
 	check(checkContent, v.wrongBody(got, docs))
 	check(checkService, v.wrongStatus(got))
-	if v.resource.unstorable && got.successful() && (exactlyOnceEverywhere || !v.mayRepeat()) {
+	if v.resource.unstorable && got.successful() {
 		o.mu.Lock()
 		o.once = append(o.once, v)
 		o.mu.Unlock()
@@ -327,7 +322,7 @@ func (v *comboVisit) wrongStatus(got *comboResponse) string {
 }
 
 func (o *comboOracle) countArrival(got *comboRequest, r *comboResource) {
-	if v := o.visitOf(got); v != nil && v.resource == r {
+	if v := o.visitOf(got); v != nil && v.resource == r && (!v.lacksCookies(got) || v.probed.Swap(true)) {
 		v.arrivals.Add(1)
 	}
 }

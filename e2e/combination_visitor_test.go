@@ -87,6 +87,7 @@ type comboVisit struct {
 	purges    []comboPurge // that had a receipt when it was sent
 
 	arrivals atomic.Int64 // at its resource on the origin
+	probed   atomic.Bool  // see lacksCookies
 }
 
 // paddingHeaders fill the header tables of HTTP/2 and 3, and must reach the origin unchanged.
