@@ -89,6 +89,7 @@ type comboVisit struct {
 	dictionary *comboDocument // that the request offers, or nil
 
 	arrivals atomic.Int64 // at its resource on the origin
+	probed   atomic.Bool  // see lacksCookies
 }
 
 // paddingHeaders fill the header tables of HTTP/2 and 3, and must reach the origin unchanged.
