@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,6 +47,7 @@ func (n *node) applySites(cfg *config.Config, table *route.Table) {
 		}
 	}
 	n.sites.Apply(cfg.Publish, hosts)
+	n.sites.EnablePreviews(slices.ContainsFunc(cfg.Hosts, func(h route.Host) bool { return h.Previews }))
 	table.SetVersions(func(r *route.Route) func(string) string {
 		if r.Preview {
 			return n.sites.PreviewVersion

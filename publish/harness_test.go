@@ -88,6 +88,7 @@ func (n *testNode) start() {
 	}
 	sites.now = func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) }
 	sites.Apply(n.cfg, n.cluster.hosts)
+	sites.EnablePreviews(n.cfg.Previews != PreviewConfig{})
 	ctx, cancel := context.WithCancel(t.Context())
 	n.set(func() { n.Sites, n.ctx, n.peer.Reachable, n.peer.Dead = sites, ctx, true, false })
 	var running sync.WaitGroup

@@ -70,6 +70,7 @@ func (c Config) forPreviews() Config {
 type previewSet struct {
 	*Sites
 	production *Sites
+	enabled    atomic.Bool
 	// absentVersion is the cache version of names without a preview. It changes with every
 	// preview, because a request that read it may have found a preview a moment later.
 	absentVersion atomic.Pointer[string]
@@ -97,6 +98,15 @@ func (s *Sites) Run(ctx context.Context) error {
 	})
 	s.run(ctx)
 	return nil
+}
+
+// EnablePreviews sets whether any host has previews. If none has, the node does not look for
+// them on its peers.
+func (s *Sites) EnablePreviews(on bool) { s.previews.enabled.Store(on) }
+
+// hasHosts reports whether the configuration serves any of these sites.
+func (s *Sites) hasHosts() bool {
+	return len(s.hosts.Load().all) > 0 || s.holdsPreviews() && s.previews.enabled.Load()
 }
 
 func (s *Sites) holdsPreviews() bool { return s == s.previews.Sites }

@@ -19,6 +19,7 @@ func limitPreviews(nodes []*testNode, cfg PreviewConfig) {
 	for _, n := range nodes {
 		n.cfg = Config{Bytes: unit.MiB, Previews: cfg}
 		n.Apply(n.cfg, n.cluster.hosts)
+		n.EnablePreviews(true)
 	}
 }
 

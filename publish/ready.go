@@ -101,7 +101,7 @@ func (s *Sites) surveyPeers(ctx context.Context) {
 		interval = previewSurveyInterval
 	}
 	for last := time.Now(); pause(ctx, 5*pollInterval); {
-		if len(s.hosts.Load().all) == 0 && !s.holdsPreviews() {
+		if !s.hasHosts() {
 			continue
 		}
 		peers := s.unsurveyed(surveyTimeout)

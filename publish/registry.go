@@ -172,7 +172,9 @@ func (s *Sites) run(ctx context.Context) {
 	defer work.Wait()
 	if s.node.Cluster != nil {
 		work.Go(func() { s.servePeers(ctx) })
-		s.join(ctx)
+		if !s.holdsPreviews() || s.hasHosts() {
+			s.join(ctx)
+		}
 		work.Go(func() { s.surveyPeers(ctx) })
 	}
 	s.copySplitSites(s.hosts.Load())
