@@ -186,3 +186,31 @@ func TestDepartedNodesUseNothingUp(t *testing.T) {
 		}
 	})
 }
+
+// Members that were cut off still have clients and need purges, even if others took their places.
+// The restart is also that of a cluster which an earlier release let grow beyond the limit.
+func TestFullClusterTakesItsMembersBack(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		e := newEther()
+		start := func(cfg Config) *tester { return begin(t, e, cfg, Hooks{}, func(c *Cluster) { c.nodesMax = 3 }) }
+		a, b, c := start(settings(t, 1)), start(settings(t, 2)), start(settings(t, 3))
+		soon(t, 20*time.Second, "linked", func() bool { return linked(a, b, c) })
+		e.split(1, "10.0.0.3")
+		time.Sleep(2 * time.Minute)
+		d := start(settings(t, 4))
+		soon(t, 20*time.Second, "the free place is taken", func() bool { return linked(a, b, d) })
+		e.split(0, "10.0.0.3")
+		whole := func() bool { return linked(a, b, c, d) && c.Refused() == nil }
+		soon(t, 2*time.Minute, "the partition heals", whole)
+		for _, cfg := range []Config{c.cfg, settings(t, 3)} { // with its disk, and with an empty one
+			c.stop()
+			time.Sleep(2 * time.Minute)
+			c = start(cfg)
+			soon(t, 30*time.Second, "a member restarts", whole)
+		}
+		extra := start(settings(t, 5))
+		if time.Sleep(time.Minute); extra.Refused() == nil || len(a.Members()) != 4 {
+			t.Errorf("a new node gets %v; the seed knows %d members", extra.Refused(), len(a.Members()))
+		}
+	})
+}

@@ -32,8 +32,9 @@ func (c *Cluster) Refused() error {
 }
 
 // admit decides whether this node and its peers may merge with another group of nodes. Both
-// sides of a join run it and reach the same result. Nodes that join concurrently through
-// different members can exceed the limit; they then are full members.
+// sides of a join run it; if only one agrees, gossip completes the join. A known member is never
+// refused: it may still have clients, and would miss purges. So returning members, and nodes that
+// join concurrently through different members, can exceed the limit.
 func (c *Cluster) admit(group []*memberlist.Node) error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -42,8 +43,8 @@ func (c *Cluster) admit(group []*memberlist.Node) error {
 		if !isRunning(n) {
 			continue
 		}
-		if m := c.members[n.Name]; n.Name == c.self.Name || m != nil && m.Status == Alive {
-			return nil // already one cluster
+		if n.Name == c.self.Name || c.members[n.Name] != nil {
+			return nil
 		}
 		theirs++
 	}
