@@ -73,7 +73,9 @@ func (f *fill) learnFrom(resp *proxy.Response, part *slice) {
 	}
 	storable := f.storable(resp)
 	f.cache.peers.paths.add(f.request, storable)
-	if storable && (part == nil || part.manifest == nil) {
+	// An ETag alone makes a response storable, even that of a one-time link.
+	repeatable := resp.Code == http.StatusNotModified || storable && resp.Fresh(f.request.Route)
+	if repeatable && (part == nil || part.manifest == nil) {
 		f.cache.peers.Recheck(f.request.Route.Origin, func() *PeerRequest { return f.peerRequest(part, nil) })
 	}
 }

@@ -5,7 +5,9 @@ package cache
 // requests are refused, since the other node can reach the origin itself.
 
 import (
+	"bufio"
 	"errors"
+	"io"
 	"net/http"
 	"time"
 
@@ -56,7 +58,11 @@ func (x *exchange) refusePeer(reason string) bool {
 // RefusedTentative is the reason given for a PeerRequest that is Tentative and needs a fetch.
 const RefusedTentative = "tentative"
 
-// refuseTentative refuses such a request, and reports whether it did.
+// RefusedTruncated is the reason given if the origin failed between the header and the body of a
+// response that is not stored. The origin has handled the request, so it must not be repeated.
+const RefusedTruncated = "truncated"
+
+// refuseTentative refuses a Tentative request that needs a fetch, and reports whether it did.
 func (x *exchange) refuseTentative(fd *found, d decision) bool {
 	return x.tentative && fd.resp == nil && d.step != stepPass && x.refusePeer(RefusedTentative)
 }
@@ -113,6 +119,14 @@ func (x *exchange) relayToPeer(resp *proxy.Response) {
 		x.peer.Refuse("lasting") // it would end when this node restarts
 		return
 	}
+	trailers := len(resp.Trailer) > 0 // as announced: reading to the end adds the others
+	body := bufio.NewReader(resp.Body)
+	if !stream {
+		if _, err := body.Peek(1); err != nil && err != io.EOF {
+			x.peer.Refuse(RefusedTruncated)
+			return
+		}
+	}
 	if resp.HasLength && resp.ContentLength >= 0 && !message.HasNoBody(resp.StatusCode) {
 		fields = append(fields, message.Field{"content-length", x.r.Number(resp.ContentLength)})
 	}
@@ -120,14 +134,14 @@ func (x *exchange) relayToPeer(resp *proxy.Response) {
 		fields = append(fields, message.Field{"proxy-status", resp.ProxyStatus})
 	}
 	x.sendPeerHeader(PeerHeader{
-		Status: resp.StatusCode, Fields: fields, Trailers: len(resp.Trailer) > 0,
+		Status: resp.StatusCode, Fields: fields, Trailers: trailers,
 		Stream: stream, AffinityCookie: resp.Header.Get(message.AffinityHeader),
 	})
 	if stream {
 		x.client.CopyStream(resp)
 		return
 	}
-	x.client.Copy(resp.Body)
+	x.client.Copy(body)
 	x.client.WriteTrailers(message.Trailers(resp.Response))
 }
 

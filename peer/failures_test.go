@@ -281,3 +281,39 @@ func TestThousandClientsCauseOneFetch(t *testing.T) {
 	clients.Wait()
 	s.expectFetches(1)
 }
+
+// A node never repeats a request after the origin's header, so neither do two.
+func TestOriginFailsAfterItsHeader(t *testing.T) {
+	s, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "no-store")
+		w.Header().Set("Content-Length", "5")
+		w.(http.Flusher).Flush()
+		crash(w, r)
+	})
+	for _, target := range owner.targets("/", failuresMax) {
+		if got := asker.get(target); !strings.HasPrefix(got, "502") {
+			t.Errorf("%s: %s", target, got)
+		}
+	}
+	s.expectFetches(failuresMax)
+	if asker.peers.Suspended("o") == nil {
+		t.Error("the owner is not skipped, although the fault may be its own")
+	}
+}
+
+// Frameworks add an ETag to every page, which makes even a one-time link storable.
+func TestCheckRepeatsOnlyFreshResponses(t *testing.T) {
+	_, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", r.URL.RawQuery)
+		w.Header().Set("ETag", `W/"1"`)
+	})
+	health := asker.peers.view.Load().members[owner.name].origins.of("o")
+	health.fail(0, true)
+	health.scheduleCheck(0)
+	for _, directives := range []string{"", "max-age=0", "no-cache,max-age=600", "max-age=600"} {
+		asker.get("/confirm?" + directives)
+		if checks := asker.peers.stats.Checks.Load(); (checks > 0) != (directives == "max-age=600") {
+			t.Fatalf("%d checks after Cache-Control: %s", checks, directives)
+		}
+	}
+}

@@ -7,6 +7,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -127,9 +128,13 @@ func (e originFailure) ProxyError() (string, int) {
 
 func (e originFailure) timeout() bool { return strings.HasSuffix(string(e), "_timeout") }
 
+var errTruncated = fmt.Errorf("%w, after the header", originFailure("http_response_incomplete"))
+
 // errorOf converts the reason of a 409.
 func errorOf(reason string) error {
 	switch reason {
+	case cache.RefusedTruncated:
+		return errTruncated
 	case "http_response_timeout", "connection_read_timeout", "connection_write_timeout", "connection_terminated",
 		"http_response_incomplete", "http_response_header_section_size", "http_response_transfer_coding", "http_protocol_error":
 		return originFailure(reason)
@@ -169,7 +174,7 @@ func (p *Peers) judge(m *member, q *cache.PeerRequest, start time.Time, resp *ca
 	switch {
 	case !sent:
 		return cache.RetryAsUsual
-	case outage || origin.NoRetries || err == nil && hasRetryAfter(resp):
+	case outage || origin.NoRetries || errors.Is(err, errTruncated) || err == nil && hasRetryAfter(resp):
 		return cache.RetryNever
 	case (failure.timeout() || took >= origin.HeaderTimeout) && !(suspect && own.succeededSince(start)):
 		return cache.RetryNever // the URL may be slow, and a second attempt would double the wait

@@ -83,6 +83,9 @@ func (p *Peers) watchSpeed(t *transfer, m *member, q *cache.PeerRequest, resp *c
 	t.slow = func(complete bool) {
 		switch {
 		case resp.Hit:
+			if !m.congested.active() {
+				p.log.Warn("a node sends stored responses slowly and is skipped as an owner", "node", m.name, "for", congestedFor.String())
+			}
 			m.congested.extend(congestedFor)
 		case complete && resp.FreshFor > 0 && !m.speedChecked.active():
 			m.speedChecked.extend(recheckLater)

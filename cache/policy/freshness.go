@@ -48,6 +48,12 @@ func (p *Received) ExplicitlyFresh() bool {
 	return explicit && lifetime > p.initialAge()
 }
 
+// Fresh reports whether the response, once stored, could be used without revalidation.
+func (p *Received) Fresh(rt *route.Route) bool {
+	lifetime, _ := p.lifetime(rt)
+	return lifetime > p.initialAge() && (!p.directives.noCache || p.forced(rt))
+}
+
 // readDirectives sets the effective directives, and removes Vary if the route ignores it.
 func (p *Received) readDirectives(rt *route.Route) {
 	p.directives, p.targeted = effectiveDirectives(p.Fields, rt.Targets)
