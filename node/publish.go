@@ -40,13 +40,14 @@ func (n *node) openSites(cfg *config.Config) (err error) {
 // applySites connects a table that is not in use yet to the sites of its hosts.
 func (n *node) applySites(cfg *config.Config, table *route.Table) {
 	var hosts [][]string
+	var previewNames []string
 	_, shadowed := cfg.Origins[route.Published]
 	for i := range cfg.Hosts {
 		if h := &cfg.Hosts[i]; !shadowed && h.UsesPublished() && len(h.SiteNames()) > 0 {
-			hosts = append(hosts, h.SiteNames())
+			hosts, previewNames = append(hosts, h.Names), append(previewNames, h.PreviewNames()...)
 		}
 	}
-	n.sites.Apply(cfg.Publish, hosts)
+	n.sites.Apply(cfg.Publish, hosts, previewNames...)
 	n.sites.EnablePreviews(slices.ContainsFunc(cfg.Hosts, func(h route.Host) bool { return h.Previews }))
 	table.SetVersions(func(r *route.Route) func(string) string {
 		if r.Preview {

@@ -6,6 +6,7 @@ package publish
 
 import (
 	"cmp"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -14,8 +15,9 @@ import (
 
 // host is an entry of hosts in the configuration.
 type host struct {
-	names []string
-	site  atomic.Pointer[Site]
+	names        []string
+	previewNames []string // its wildcards, if they serve previews
+	site         atomic.Pointer[Site]
 }
 
 // hostTable is the configured hosts.
@@ -24,14 +26,19 @@ type hostTable struct {
 	byName map[string]*host
 }
 
-// Apply sets the limits and the hosts that serve published sites, each as its names.
-func (s *Sites) Apply(cfg Config, hosts [][]string) {
+// Apply sets the limits and the hosts that serve published sites, each as its names. Those in
+// previewNames serve previews instead; each host needs another one.
+func (s *Sites) Apply(cfg Config, hosts [][]string, previewNames ...string) {
 	s.cfg.Store(new(cfg.WithDefaults()))
 	s.previews.cfg.Store(new(cfg.WithDefaults().forPreviews()))
 	table := &hostTable{byName: map[string]*host{}}
 	for _, names := range hosts {
 		h := new(host)
 		for _, name := range names {
+			if slices.Contains(previewNames, name) {
+				h.previewNames = append(h.previewNames, strings.ToLower(name))
+				continue
+			}
 			name = strings.ToLower(name)
 			h.names, table.byName[name] = append(h.names, name), h
 		}
@@ -87,7 +94,20 @@ func (s *Sites) assign(table *hostTable) (sites, splitFrom map[*host]*Site) {
 			}
 		}
 	}
+	s.assignWildcardSites(sites)
 	return sites, splitFrom
+}
+
+// assignWildcardSites lets a host keep a site that was stored under its wildcard before it had previews.
+func (s *Sites) assignWildcardSites(sites map[*host]*Site) {
+	for h := range sites {
+		for _, name := range h.previewNames {
+			site := s.lookup(name)
+			if site != nil && site.exists() && !sites[h].exists() && !slices.Contains(slices.Collect(maps.Values(sites)), site) {
+				sites[h] = site
+			}
+		}
+	}
 }
 
 // yieldsTo reports whether a host that could serve both sites serves other rather than s: if

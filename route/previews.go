@@ -14,6 +14,11 @@ func (h *Host) SiteNames() []string {
 	return slices.DeleteFunc(slices.Clone(h.Names), func(name string) bool { return h.Previews && isWildcardName(name) })
 }
 
+// PreviewNames returns the names that are for previews.
+func (h *Host) PreviewNames() []string {
+	return slices.DeleteFunc(slices.Clone(h.Names), func(name string) bool { return !h.Previews || !isWildcardName(name) })
+}
+
 func (h *Host) validatePreviews(at string, r reporter) {
 	if h.Previews && !slices.ContainsFunc(h.Names, isWildcardName) {
 		r.add(at, `needs a wildcard in names, such as "*.preview.example.com"`)
