@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"golang.org/x/crypto/bcrypt"
 )
 
 func TestRuleFiles(t *testing.T) {
@@ -106,4 +108,30 @@ func TestRuleFilesBehindForwardAuth(t *testing.T) {
 hosts: [{names: ["*"], origin: published, access: {ask: {origin: auth, path: /verify}}}]`)
 	n.publish(t, 0, siteDir(t, "index.html", "app", "admin.html", "secret", "_redirects", "/en/* /:splat 200\n/* /index.html 200"))
 	n.wantPages(t, "/admin", "403", "/en/admin", "404", "/page", "200 app")
+}
+
+func TestRuleFilesSeeTheRequestAsSent(t *testing.T) {
+	t.Parallel()
+	hash, err := bcrypt.GenerateFromPassword([]byte("pw"), bcrypt.MinCost)
+	noError(t, err)
+	const ann, bob = "Basic YW5uOnB3", "Basic Ym9iOnB3"
+	n, _ := startConfigured(t, publishedFile+`hosts:
+  - names: ["*"]
+    origin: published
+    access: {users: {ann: "`+string(hash)+`", bob: "`+string(hash)+`"}}
+    rules: [{when: {path: [/admin/*], headers: ["Authorization=`+bob+`"]}, respond: {status: 403}}]
+`)
+	n.publish(t, 0, siteDir(t, "admin/a.html", "secret", "_redirects", "/raw/* /:splat 200!"))
+	c := newClient(t, n, "h1")
+	if a, b := c.get(t, "/raw/admin/a", "Authorization", ann), c.get(t, "/raw/admin/a", "Authorization", bob); a.body != "secret" || b.StatusCode != 404 {
+		t.Errorf("ann got %q, bob %q", a.body, b.body)
+	}
+}
+
+func TestRuleFilesLimitMatching(t *testing.T) {
+	t.Parallel()
+	n, _ := startConfigured(t, publishedFile+publishedHosts)
+	long := strings.Repeat("a", 2000)
+	n.publish(t, 0, siteDir(t, "index.html", "home", "_redirects", strings.Repeat("/*"+long+"b /\n", 20)))
+	n.wantPages(t, "/", "200 home", "/"+long+long, "414")
 }

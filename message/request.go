@@ -77,6 +77,8 @@ type Request struct {
 	AffinityCookies string
 	// Route is matched once, by the engine, before anything is looked up.
 	Route *route.Route
+	// ActiveRules is set with Route, for the access check of a rewrite in _redirects.
+	ActiveRules route.ActiveRules
 	// Server accepted the request. It is nil for the node's own requests.
 	Server Server
 	// Spent is set by a handler when nothing refers to the request any longer. The engine may reuse it

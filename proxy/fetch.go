@@ -90,8 +90,7 @@ func (p *Proxy) forwardOnce(q *originRequest) (*http.Response, []message.Field, 
 	request := q.request
 	if r := q.client; q.origin == route.Published {
 		request = request.WithContext(route.WithVisit(request.Context(), &route.Visit{Route: r.Route, Request: route.Request{
-			Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Fields: r.Fields,
-			Client: r.Client.Addr(), Country: r.Country, Port: r.Local.Port(),
+			Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Client: r.Client.Addr(), Active: r.ActiveRules,
 		}}))
 	}
 	if q.route.TopNotFound {

@@ -64,7 +64,7 @@ func (k Kept) Find(h Hash, prefix, suffix string) (File, bool) {
 // Hides reports whether _redirects keeps clients from a file whose path needs no escaping.
 func (k Kept) Hides(f File, scheme, host string) bool {
 	set := k.state.live().parsed.Load()
-	if set == nil {
+	if set == nil || set.TooLong(f.Path) {
 		return k.state.live().Rules
 	}
 	r := Request{Path: f.Path, URL: rules.URL{Scheme: scheme, Host: host, Path: "/" + f.Path}}

@@ -90,6 +90,9 @@ func (s *Site) parseRuleFile(ctx context.Context, f File, set *rules.Set) error 
 
 // lookUp chooses between a file, a rule of _redirects, and the fallback.
 func (v *snapshot) lookUp(r Request, set *rules.Set) Found {
+	if set.TooLong(r.URL.Path) {
+		return Found{Status: http.StatusRequestURITooLong}
+	}
 	found, exists := v.resolve(r.Path)
 	exists = exists && !r.Invalid
 	match, matched := set.Redirect(r.URL)

@@ -37,7 +37,8 @@ type guarded struct {
 	guard  *guard // nil if all paths of the host have the same restrictions
 	folded string // the pattern, without a final "/*" or slash
 	// audience is the route that says whom this one is for: itself, an enclosing route, or nil.
-	audience *Route
+	audience  *Route
+	accessKey string // see AccessKey
 }
 
 // compileGuard gives the host's routes a guard if they need one. They must have their credentials.
@@ -113,6 +114,7 @@ func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer)
 	}
 	in := inspection{guard: g, pathBuffer: buffer, request: *r, path: path, matched: matched, applied: applied}
 	in.active = g.activeRules(r)
+	r.Active = ActiveRules{in.active, true}
 	if in.evades(path, matched, in.active, &scope{}) {
 		return nil, ErrAmbiguous
 	}

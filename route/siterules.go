@@ -6,8 +6,11 @@ package route
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
+	"hash/maphash"
 	"net/url"
+	"strconv"
 	"strings"
 )
 
@@ -24,6 +27,39 @@ func CheckResponseHeader(name, value string) error {
 
 // ServesSite reports whether the route's host has a published site.
 func (r *Route) ServesSite() bool { return r.version != nil }
+
+// AccessKey is the part of a published file's cache key that changes with the host's
+// restrictions. Without it, a stored rewrite would outlive a reload that protects its target.
+func (r *Route) AccessKey() string { return r.accessKey }
+
+// accessSeed keeps secrets from being guessed from a key. Versions also change at a restart.
+var accessSeed = maphash.MakeSeed()
+
+// setAccessKey hashes the settings that Protected and CheckRewrite depend on.
+func (h *host) setAccessKey(given *Host) {
+	var sum maphash.Hash
+	sum.SetSeed(accessSeed)
+	add := func(p *Policy, more ...any) {
+		_ = json.NewEncoder(&sum).Encode(append(more, p.Access, p.Origin, p.Rewrite, p.Fallback)) // plain data
+	}
+	add(&given.Policy, given.ClientCA)
+	for _, p := range given.Routes {
+		add(&p.Policy, p.Path)
+	}
+	for _, r := range given.Rules {
+		add(&r.Policy, r.When, r.Respond)
+	}
+	for _, r := range h.routes() {
+		r.accessKey = strconv.FormatUint(sum.Sum64(), 36)
+	}
+}
+
+// ActiveRules records whose conditions, paths aside, a request met as it arrived. They cannot be
+// evaluated later, because access checks remove and add headers and parameters.
+type ActiveRules struct {
+	bits  uint64
+	known bool
+}
 
 // Visit is the client's request behind a fetch from a published site.
 type Visit struct {
@@ -44,10 +80,10 @@ func VisitFrom(ctx context.Context) *Visit {
 	return v
 }
 
-// Protected reports whether some clients may need credentials or a listed address for the path.
+// Protected reports whether some clients may need credentials, a certificate or a listed address for the path.
 func (v *Visit) Protected() bool {
 	own := v.Route.restrictions(0)
-	return own.allow != nil || own.credentials.Required() || v.mayApply(func(r *rule) bool {
+	return v.Route.ClientCA != "" || own.allow != nil || own.credentials.Required() || v.mayApply(func(r *rule) bool {
 		return r.access.Allow != nil || r.credentials.Required() || r.policy.Access.Public
 	})
 }
@@ -89,8 +125,8 @@ func (v *Visit) CheckRewrite(fetched, file string, captured bool) (allowed, shar
 	if !in.evadesSiteFile(fetched, file, scope{anyClient: true}) {
 		return true, shared
 	}
-	in.active = g.activeRules(&v.Request)
-	return v.Client.IsValid() && !in.evadesSiteFile(fetched, file, scope{}), false
+	in.active = v.Active.bits
+	return v.Active.known && v.Client.IsValid() && !in.evadesSiteFile(fetched, file, scope{}), false
 }
 
 // evadesSiteFile checks a published file under its own path, and under the paths that the

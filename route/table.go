@@ -82,6 +82,9 @@ func loadHost(h Host, index int, previews bool, read pages) (*host, error) {
 		return nil, err
 	}
 	compiled.compileGuard(&h)
+	if h.UsesPublished() {
+		compiled.setAccessKey(&h)
+	}
 	return compiled, nil
 }
 

@@ -56,8 +56,9 @@ type Request struct {
 	Target         string // as Match has it
 	Fields         []struct{ Name, Value string }
 	Client         netip.Addr
-	Country        string // "" where it is not known, or where no rule asks
-	Port           uint16 // of this machine
+	Country        string      // "" where it is not known, or where no rule asks
+	Port           uint16      // of this machine
+	Active         ActiveRules // set by Apply
 }
 
 // conditions are compiled Conditions.

@@ -37,6 +37,7 @@ func Append(b []byte, r *message.Request) []byte {
 	}
 	if version := r.Route.Version(r.Host); version != "" {
 		b = append(append(appendLine(b, "@version"), '='), version...)
+		b = append(b, r.Route.AccessKey()...)
 	}
 	key := &r.Route.Key
 	if r.Route.GraphQL && !slices.Contains(key.Headers, "origin") {

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// URL is what a client requested. Host has no port, and Path and Query are escaped.
+// URL is what a client requested. Host may have a port, and Path and Query are escaped.
 type URL struct{ Scheme, Host, Path, Query string }
 
 // canonical gives all spellings of a path one form, whose parts are safe to put in a Location.
@@ -35,6 +35,7 @@ type source struct {
 	scheme, host string         // "" for all
 	exact        string         // canonical, without a final slash
 	pattern      *regexp.Regexp // nil for an exact path
+	steps        int            // an estimate of the most that pattern takes for each byte of a path
 }
 
 var (
@@ -65,6 +66,7 @@ func parseSource(text string) (s source, err error) {
 		s.exact = strings.TrimSuffix(canonical(text), "/")
 		return s, nil
 	}
+	s.steps = len(canonical(text[wildcards[0][0]:]))
 	s.pattern, err = compilePattern(strings.TrimSuffix(text, "/"), wildcards)
 	return s, err
 }
@@ -100,6 +102,7 @@ type table[T any] struct {
 	exact    map[string][]int // indexes of rules
 	patterns []int
 	hasHosts bool
+	steps    int // of all patterns
 }
 
 type entry[T any] struct {
@@ -115,6 +118,7 @@ func (t *table[T]) add(s source, action T) error {
 		t.exact[s.exact] = append(t.exact[s.exact], len(t.rules))
 	} else {
 		t.patterns = append(t.patterns, len(t.rules))
+		t.steps += s.steps
 	}
 	t.rules, t.hasHosts = append(t.rules, entry[T]{s, action}), t.hasHosts || s.host != ""
 	if len(t.patterns) > patternsMax || len(t.rules)-len(t.patterns) > exactMax {
@@ -128,12 +132,12 @@ func (t *table[T]) matching(u URL) (found []*entry[T]) {
 	if len(t.rules) == 0 {
 		return nil
 	}
-	path := canonical(u.Path)
+	path, host := canonical(u.Path), strings.TrimSuffix((&url.URL{Host: u.Host}).Hostname(), ".")
 	candidates := slices.Concat(t.exact[strings.TrimSuffix(path, "/")], t.patterns)
 	slices.Sort(candidates)
 	for _, i := range candidates {
 		e := &t.rules[i]
-		if (e.host == "" || e.host == u.Host && e.scheme == u.Scheme) && (e.pattern == nil || e.pattern.MatchString(path)) {
+		if (e.host == "" || e.host == host && e.scheme == u.Scheme) && (e.pattern == nil || e.pattern.MatchString(path)) {
 			found = append(found, e)
 		}
 	}

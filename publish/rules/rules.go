@@ -70,6 +70,15 @@ func (s *Set) Parse(file string, content io.Reader) error {
 // DependsOnHost reports whether a rule is limited to one host name.
 func (s *Set) DependsOnHost() bool { return s.redirects.hasHosts || s.headers.hasHosts }
 
+// stepsMax limits the work of matching one path.
+const stepsMax = 4_000_000
+
+// TooLong reports whether matching an escaped path against the patterns could take too long.
+func (s *Set) TooLong(path string) bool {
+	steps := s.redirects.steps + s.headers.steps
+	return steps > 0 && len(canonical(path)) > stepsMax/steps
+}
+
 var errNotUTF8 = errors.New("the line is not UTF-8")
 
 func protectionError(file string, line int, feature string) error {

@@ -192,7 +192,7 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 	if matched, err = matched.Apply(&asked); err != nil {
 		return v, x.ambiguous()
 	}
-	req.Route = matched
+	req.Route, req.ActiveRules = matched, asked.Active
 	if matched.GRPCWeb != nil && x.beginGRPCWeb() {
 		return v, true
 	}
