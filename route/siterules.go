@@ -8,7 +8,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"hash/maphash"
+	"hash/fnv"
 	"net/url"
 	"strconv"
 	"strings"
@@ -32,22 +32,21 @@ func (r *Route) ServesSite() bool { return r.version != nil }
 // restrictions. Without it, a stored rewrite would outlive a reload that protects its target.
 func (r *Route) AccessKey() string { return r.accessKey }
 
-// accessSeed keeps secrets from being guessed from a key. Versions also change at a restart.
-var accessSeed = maphash.MakeSeed()
-
-// setAccessKey hashes the settings that Protected and CheckRewrite depend on.
+// setAccessKey hashes the settings that Protected and the shared results of CheckRewrite depend
+// on: which paths have which kinds of checks. Keys are shown to operators, so secrets stay out.
 func (h *host) setAccessKey(given *Host) {
-	var sum maphash.Hash
-	sum.SetSeed(accessSeed)
+	sum := fnv.New64a()
 	add := func(p *Policy, more ...any) {
-		_ = json.NewEncoder(&sum).Encode(append(more, p.Access, p.Origin, p.Rewrite, p.Fallback)) // plain data
+		a := &p.Access
+		more = append(more, a.Allow, a.Deny, a.Public, a.hasUsers(), a.Signed != nil, a.Ask != nil)
+		_ = json.NewEncoder(sum).Encode(append(more, p.Origin, p.Rewrite, p.Fallback)) // plain data
 	}
 	add(&given.Policy, given.ClientCA)
 	for _, p := range given.Routes {
 		add(&p.Policy, p.Path)
 	}
 	for _, r := range given.Rules {
-		add(&r.Policy, r.When, r.Respond)
+		add(&r.Policy, r.When.Path, r.When.Not.Path, r.Respond)
 	}
 	for _, r := range h.routes() {
 		r.accessKey = strconv.FormatUint(sum.Sum64(), 36)
