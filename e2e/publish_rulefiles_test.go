@@ -106,8 +106,8 @@ func TestRuleFilesBehindForwardAuth(t *testing.T) {
 	t.Cleanup(auth.Close)
 	n, _ := startConfigured(t, publishedFile+`origins: {auth: {url: "`+auth.URL+`"}}
 hosts: [{names: ["*"], origin: published, access: {ask: {origin: auth, path: /verify}}}]`)
-	n.publish(t, 0, siteDir(t, "index.html", "app", "admin.html", "secret", "_redirects", "/en/* /:splat 200\n/* /index.html 200"))
-	n.wantPages(t, "/admin", "403", "/en/admin", "404", "/page", "200 app")
+	n.publish(t, 0, siteDir(t, "index.html", "app", "admin.html", "secret", "_redirects", "/en/* /:splat 200\n/peek /admin.html 200\n/* /index.html 200"))
+	n.wantPages(t, "/admin", "403", "/en/admin", "404", "/peek", "404", "/page", "200 app")
 }
 
 func TestRuleFilesSeeTheRequestAsSent(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -39,7 +40,7 @@ func (h *host) setAccessKey(given *Host) {
 	add := func(p *Policy, more ...any) {
 		a := &p.Access
 		more = append(more, a.Allow, a.Deny, a.Public, a.hasUsers(), a.Signed != nil, a.Ask != nil)
-		_ = json.NewEncoder(sum).Encode(append(more, p.Origin, p.Rewrite, p.Fallback)) // plain data
+		_ = json.NewEncoder(sum).Encode(append(more, p.Methods, p.Origin, p.Rewrite, p.Fallback)) // plain data
 	}
 	add(&given.Policy, given.ClientCA)
 	for _, p := range given.Routes {
@@ -108,10 +109,11 @@ func (c *Credentials) approvesOnePath() bool { return c.Ask != nil || c.Signatur
 // that result holds for all clients that can request the same URL. file is decoded. captured
 // says that the client chose a part of it.
 func (v *Visit) CheckRewrite(fetched, file string, captured bool) (allowed, shared bool) {
-	if captured && v.Route.Credentials.approvesOnePath() {
+	needsApproval := captured || !isFolderPage(file, fetched)
+	if needsApproval && v.Route.Credentials.approvesOnePath() {
 		return false, false
 	}
-	shared = !captured || !v.mayApply(func(r *rule) bool { return r.credentials.approvesOnePath() || r.policy.Access.Public })
+	shared = !needsApproval || !v.mayApply(func(r *rule) bool { return r.credentials.approvesOnePath() || r.policy.Access.Public })
 	g := v.Route.guard
 	if g == nil {
 		return true, shared
@@ -128,10 +130,16 @@ func (v *Visit) CheckRewrite(fetched, file string, captured bool) (allowed, shar
 	return v.Active.known && v.Client.IsValid() && !in.evadesSiteFile(fetched, file, scope{}), false
 }
 
+// isFolderPage reports whether file is the index or 404 page of a folder that contains path.
+func isFolderPage(file, path string) bool {
+	i := strings.LastIndexByte(file, '/') + 1
+	return (file[i:] == "index.html" || file[i:] == "404.html") && strings.HasPrefix(path+"/", file[:i])
+}
+
 // evadesSiteFile checks a published file under its own path, and under the paths that the
 // configured rewrites of the host and of the request map to it.
 func (in *inspection) evadesSiteFile(fetched, file string, s scope) bool {
-	s.origin, s.strict, s.anyMethod = Published, true, true
+	s.origin, s.strict = Published, true
 	layout := in.layouts[Published]
 	if layout == nil {
 		return true
@@ -170,7 +178,8 @@ func (in *inspection) someClientEscapes(r *Route, hold ruleSet) bool {
 	}
 	for rest := hold.always | hold.sometimes; ; rest &= rest - 1 {
 		want := r.restrictions(rest & -rest)
-		if want.blocked || want.allow != nil || len(want.deny) > 0 || want.credentials.Required() {
+		unreadable := want.methods != nil && !slices.Contains(want.methods, "GET")
+		if unreadable || want.blocked || want.allow != nil || len(want.deny) > 0 || want.credentials.Required() {
 			return true
 		}
 		if rest == 0 {
