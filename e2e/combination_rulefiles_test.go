@@ -7,10 +7,10 @@ import (
 
 // addRuleFiles gives every file of a site a second path through _redirects.
 func addRuleFiles(d dice, s *comboSite) {
-	redirects := "/offer /offers/current.html 200\n/mirror/* /:splat " + oneOf(d, "200", "200!")
+	redirects := "/offers/today /offers/index.html 200\n/mirror/* /:splat " + oneOf(d, "200", "200!")
 	noError(s.round.t, os.WriteFile(filepath.Join(s.directory, "_redirects"), []byte(redirects), 0o644))
 	s.entrances = append(s.entrances, "/mirror")
-	s.serve(comboResource{path: "/offers/current.html", aliases: []string{"/offer"}})
+	s.serve(comboResource{path: "/offers/index.html", aliases: []string{"/offers/today"}})
 }
 
 // comboHeaderRules follow the document in _headers, by which the oracle would recognize the file.
