@@ -135,3 +135,10 @@ func TestRuleFilesLimitMatching(t *testing.T) {
 	n.publish(t, 0, siteDir(t, "index.html", "home", "_redirects", strings.Repeat("/*"+long+"b /\n", 20)))
 	n.wantPages(t, "/", "200 home", "/"+long+long, "414")
 }
+
+func TestRuleFilesRewriteToADirectory(t *testing.T) {
+	t.Parallel()
+	n, _ := startConfigured(t, publishedFile+publishedHosts)
+	n.publish(t, 0, siteDir(t, "index.html", "home", "docs/index.html", "docs", "_redirects", "/en/* /:splat 200"))
+	n.wantPages(t, "/en/docs", "200 docs", "/en/docs/", "200 docs", "/en/docs/%2F", "404", "/en/docs//", "404")
+}

@@ -118,6 +118,7 @@ func (v *snapshot) follow(match rules.Match, r Request) Found {
 		name, ok := norm.NFC.String(match.File), false
 		if found, ok = v.resolve(name); ok && found.File.Path == "" {
 			found, ok = v.resolve(name + "/")
+			ok = ok && found.File.Path != ""
 		}
 		if !ok && match.Status == http.StatusOK {
 			return Found{Status: http.StatusNotFound, File: v.live().notFoundPage(r)}
