@@ -73,6 +73,10 @@ func TestAllowedRequests(t *testing.T) {
 		t.Run(tt.section+" "+tt.name, func(t *testing.T) {
 			c.t = t
 			resp := c.ask(tt.request...).response()
+			// The length is unknown if QUIC happens to send the end of the stream in a later packet.
+			for try := 0; try < 10 && strings.HasSuffix(tt.want, "length=0") && strings.Contains(resp.body, "length=-1"); try++ {
+				resp = c.ask(tt.request...).response()
+			}
 			if resp.status() != tt.status || !strings.Contains(resp.body, tt.want) {
 				t.Errorf("%s %q, want %s %q", resp.status(), resp.body, tt.status, tt.want)
 			}
