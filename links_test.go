@@ -9,7 +9,7 @@ import (
 
 // Links in documents lead somewhere.
 func TestLinks(t *testing.T) {
-	files, err := filepath.Glob("docs/*.md")
+	files, err := filepath.Glob("docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}

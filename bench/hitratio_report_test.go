@@ -31,7 +31,7 @@ func writeRatioTable(root string, found []ratios) error {
 		"text": "Object / byte hit ratio after the first quarter of each trace, by size of the memory as a part of the bytes of all objects. " +
 			"adaptsize: real requests; metacdn: drawn from popularity and sizes of Meta's CDN; zipf09: synthetic, three requests in ten to objects asked for once. " +
 			"The last column is our object hit ratio as a part of the best of the others'. All count bytes; ours keeps no body over 1 MiB.\n\n" +
-			"![Object hit ratio by policy](hitratio.svg)",
+			"![Object hit ratio by policy](images/hitratio.svg)",
 		"date":     time.Now().UTC().Format(time.DateOnly),
 		"command":  "make bench-hitratio",
 		"machine":  fmt.Sprintf("%s/%s", runtime.GOOS, runtime.GOARCH),
@@ -81,5 +81,5 @@ func writeRatioPlot(root string, found []ratios) error {
 		fmt.Fprintf(&b, `<rect x="%d" y="%d" width="10" height="10" fill="%s"/><text x="%d" y="%d">%s</text>`+"\n", x, ratioHeight+45, ratioColours[i], x+15, ratioHeight+54, c.name)
 	}
 	b.WriteString("</svg>\n")
-	return os.WriteFile(filepath.Join(root, "docs/hitratio.svg"), []byte(b.String()), 0o644)
+	return os.WriteFile(filepath.Join(root, "docs/images/hitratio.svg"), []byte(b.String()), 0o644)
 }

@@ -21,7 +21,7 @@ const (
 
 var plotColours = []string{"#1f77b4", "#999999", "#d8b365", "#7fbf7b"} // as many as a topic may have sides
 
-func (r *result) plotFile() string { return "bench-" + r.Topic + ".svg" }
+func (r *result) plotFile() string { return "images/bench-" + r.Topic + ".svg" }
 
 // plot draws bars to the scale of each row, for rows differ by orders of magnitude.
 func (r *result) plot() string {

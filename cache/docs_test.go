@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// docs/caching.md names each detail that Cache-Status can have.
+// docs/guides/caching.md names each detail that Cache-Status can have.
 func TestDetailsAreDocumented(t *testing.T) {
-	doc, err := os.ReadFile("../docs/caching.md")
+	doc, err := os.ReadFile("../docs/guides/caching.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func TestDetailsAreDocumented(t *testing.T) {
 		for _, m := range detail.FindAllSubmatch(code, -1) {
 			found++
 			if !strings.Contains(string(doc), "`"+string(m[1])+"`") {
-				t.Errorf("%s: detail %s is not in docs/caching.md", source, m[1])
+				t.Errorf("%s: detail %s is not in docs/guides/caching.md", source, m[1])
 			}
 		}
 	}

@@ -6,7 +6,7 @@ package cluster
 // its own name with the authority of the first secret, and takes certificates of
 // all of them. No private key leaves the process, and none is on a disk.
 //
-// So the secret is all there is: whoever has it can be any node. docs/cluster.md
+// So the secret is all there is: whoever has it can be any node. docs/guides/cluster.md
 // says what to do when it is stolen.
 
 import (

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	referenceFile = "../docs/configuration.md"
+	referenceFile = "../docs/reference/configuration.md"
 	exampleFile   = "../deploy/edge.yaml"
 	beginKeys     = "<!-- keys: written by go test ./config -update -->\n"
 	endKeys       = "<!-- end of keys -->\n"
@@ -334,7 +334,7 @@ func TestDeployedExample(t *testing.T) {
 // Configuration that a document shows has keys that are there, and values of their
 // kinds. What it leaves out is not missed: most show a part.
 func TestDocumentsShowRealKeys(t *testing.T) {
-	files, err := filepath.Glob("../docs/*.md")
+	files, err := filepath.Glob("../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestStreamExamplesAreWholeConfigurations(t *testing.T) {
-	page, err := os.ReadFile("../docs/streams.md")
+	page, err := os.ReadFile("../docs/guides/streams.md")
 	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1)
 	if len(blocks) == 0 {
 		t.Fatal("no examples:", err)

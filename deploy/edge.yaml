@@ -6,7 +6,7 @@
 # when it changes, on SIGHUP and on `edge reload`.
 #
 # Lines that begin with "#:" are keys that may be left out. All keys, their
-# meaning and their defaults: docs/configuration.md.
+# meaning and their defaults: docs/reference/configuration.md.
 
 # This node's name in Via and Cache-Status, and where it keeps what it keeps.
 node: ${EDGE_NODE:-edge}

@@ -12,7 +12,7 @@ import (
 
 // A node that is said to be dead is in no answer half a second later. The cluster says so
 // within two and a half (cluster: TestNodesKnowEachOther): together they keep what
-// docs/dns.md says, three seconds.
+// docs/guides/dns.md says, three seconds.
 func TestDeadNodesLeaveAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := *twoNodes()

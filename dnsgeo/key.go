@@ -120,7 +120,7 @@ func ReadKeys(path, zone string) ([]*Key, error) {
 
 func parseKeys(text []byte, zone string) ([]*Key, error) {
 	if bytes.HasPrefix(text, []byte("Private-key-format:")) || !bytes.Contains(text, []byte("-----BEGIN")) && bytes.Contains(text, []byte("DNSKEY")) {
-		return nil, fmt.Errorf("is a key of BIND, which cannot be used here: make one with edge dns key new %s, and replace the old one as docs/dnssec.md says", strings.TrimSuffix(zone, "."))
+		return nil, fmt.Errorf("is a key of BIND, which cannot be used here: make one with edge dns key new %s, and replace the old one as docs/guides/dnssec.md says", strings.TrimSuffix(zone, "."))
 	}
 	// Where files were joined that lack the last line end.
 	text = bytes.ReplaceAll(text, []byte("----------BEGIN"), []byte("-----\n-----BEGIN"))

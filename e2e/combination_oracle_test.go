@@ -26,7 +26,7 @@ const (
 var applicationCookie = regexp.MustCompile(`(session|theme) ?=[^;]`)
 
 // lacksCookies reports whether cache.key.only has removed cookies from a request to the origin.
-// One such request may precede the visitor's own (docs/caching.md).
+// One such request may precede the visitor's own (docs/guides/caching.md).
 func (v *comboVisit) lacksCookies(got *comboRequest) bool {
 	values := func(h http.Header) int { return len(applicationCookie.FindAllString(h.Get("Cookie"), -1)) }
 	return v.site.has("key.only") && values(got.header) < values(v.header)

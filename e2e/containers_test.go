@@ -81,7 +81,7 @@ func (d *docker) build(t *testing.T, kit bool, name, target string, args ...stri
 }
 
 // The Dockerfile builds as it stands, with both builders and for both
-// architectures, and its images are what docs/install.md says.
+// architectures, and its images are what docs/guides/install.md says.
 func TestContainers(t *testing.T) {
 	full(t)
 	d := startDocker(t)
@@ -132,7 +132,7 @@ func (d *docker) testImages(t *testing.T) {
 	}
 }
 
-// testDockerCommands types what docs/install.md says of containers.
+// testDockerCommands types what docs/guides/install.md says of containers.
 func (d *docker) testDockerCommands(t *testing.T) {
 	m := readManual(t)
 	from := regexp.MustCompile(`(?m)^ARG GO_IMAGE=(\S+)$`).FindStringSubmatch(readText(t, "../Dockerfile"))

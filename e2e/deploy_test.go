@@ -112,10 +112,10 @@ func TestPrometheusRules(t *testing.T) {
 	ran(t, "promtool", "check", "config", "--syntax-only", dir+"prometheus.yaml")
 	ran(t, "promtool", "test", "rules", dir+"tests.yaml")
 	alerts := regexp.MustCompile(`(?m)- alert: (\w+)`)
-	guide, tests := readText(t, "../docs/troubleshooting.md"), readText(t, dir+"tests.yaml")
+	guide, tests := readText(t, "../docs/guides/troubleshooting.md"), readText(t, dir+"tests.yaml")
 	for _, m := range alerts.FindAllStringSubmatch(readText(t, dir+"alerts.yaml"), -1) {
 		if !strings.Contains(guide, m[1]) {
-			t.Errorf("docs/troubleshooting.md says nothing about %s", m[1])
+			t.Errorf("docs/guides/troubleshooting.md says nothing about %s", m[1])
 		}
 		if !strings.Contains(tests, "alertname: "+m[1]) {
 			t.Errorf("tests.yaml does not test %s", m[1])
@@ -128,11 +128,11 @@ func TestPrometheusRules(t *testing.T) {
 	}
 }
 
-// What rules and dashboards ask for is what a node exports: docs/metrics.md, which
+// What rules and dashboards ask for is what a node exports: docs/reference/metrics.md, which
 // is held to that.
 func TestMonitoringAsksForWhatThereIs(t *testing.T) {
 	exported := map[string]bool{}
-	for _, m := range regexp.MustCompile("(?m)^\\| `(edge_[a-z0-9_]+)` \\| (\\w+) ").FindAllStringSubmatch(readText(t, "../docs/metrics.md"), -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `(edge_[a-z0-9_]+)` \\| (\\w+) ").FindAllStringSubmatch(readText(t, "../docs/reference/metrics.md"), -1) {
 		exported[m[1]] = true
 		if m[2] == "histogram" {
 			exported[m[1]+"_bucket"], exported[m[1]+"_sum"], exported[m[1]+"_count"] = true, true, true

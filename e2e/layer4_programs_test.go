@@ -197,7 +197,7 @@ func TestLayer4DNS(t *testing.T) {
 		server = startCommand(t, "unbound -d -c %s/%s", dir, port)
 		awaitPort(t, port)
 	}
-	probe := regexp.MustCompile(`(send: "hex:.*")\s+(expect: .*)`).FindSubmatch(sure(os.ReadFile("../docs/streams.md")))
+	probe := regexp.MustCompile(`(send: "hex:.*")\s+(expect: .*)`).FindSubmatch(sure(os.ReadFile("../docs/guides/streams.md")))
 	b, front := balancePorts(t, fmt.Sprintf("answers: 1, limits: {session_rate_per_prefix: 1000000}, health: {type: udp, interval: 100ms, timeout: 5s, %s, %s}", probe[1], probe[2]), ports...)
 	writeFile(t, dir+"/queries", "www.example.com A\n")
 	ask := func() {

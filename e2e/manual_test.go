@@ -29,7 +29,7 @@ var shellWords = regexp.MustCompile(`^(\$ |(edge|curl|openssl|chmod|chown|dig|ta
 // readManual finds the commands in docs/: fences of sh, and what is indented.
 func readManual(t *testing.T) *manual {
 	t.Helper()
-	files, err := filepath.Glob("../docs/*.md")
+	files, err := filepath.Glob("../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ func (m *manual) file(t *testing.T, name, text string) {
 // yaml returns the block of yaml in a document that has these words.
 func yamlOf(t *testing.T, doc, words string) string {
 	t.Helper()
-	for _, part := range strings.Split(readText(t, "../docs/"+doc), "\n\n") {
+	for _, part := range strings.Split(readText(t, "../docs/guides/"+doc), "\n\n") {
 		if text, fenced := strings.CutPrefix(part, "```yaml\n"); fenced && strings.Contains(part, words) {
 			return strings.TrimSuffix(text, "```")
 		}
@@ -220,7 +220,7 @@ func (m *manual) furnish(t *testing.T, source string, origin *machine) {
 	m.says(t, "/", "chmod 755 /usr/local/bin/generate-urls")
 }
 
-// makePackages types the first command of docs/install.md in a copy of the source, and returns
+// makePackages types the first command of docs/guides/install.md in a copy of the source, and returns
 // that. It runs here, since the booted machine cannot download modules.
 func (m *manual) makePackages(t *testing.T) string {
 	first, _, _ := strings.Cut(m.take(t, "install.md", "make package"), "\n")
@@ -396,11 +396,11 @@ func (m *manual) upgrade(t *testing.T) {
 	}
 }
 
-// sockets lets systemd hold the ports, as docs/install.md says.
+// sockets lets systemd hold the ports, as docs/guides/install.md says.
 func (m *manual) sockets(t *testing.T) {
-	line := regexp.MustCompile("(?s)`server: \\{(http: .*?),\\s+(https: .*?)\\}`").FindStringSubmatch(readText(t, "../docs/install.md"))
+	line := regexp.MustCompile("(?s)`server: \\{(http: .*?),\\s+(https: .*?)\\}`").FindStringSubmatch(readText(t, "../docs/guides/install.md"))
 	if line == nil {
-		t.Fatal("docs/install.md does not say how")
+		t.Fatal("docs/guides/install.md does not say how")
 	}
 	text := readText(t, m.b.path("/etc/edge/edge.yaml"))
 	text = regexp.MustCompile(`(?m)^  http: .*\n`).ReplaceAllString(text, "  "+line[1]+"\n")

@@ -70,7 +70,7 @@ origins: {api: {url: "`+api.URL+`"}}
 		return string(out)
 	}
 	var jobs map[string]struct{ Script []string }
-	_, pipeline, _ := strings.Cut(readText(t, "../docs/previews.md"), "```yml\n")
+	_, pipeline, _ := strings.Cut(readText(t, "../docs/guides/previews.md"), "```yml\n")
 	pipeline, _, _ = strings.Cut(pipeline, "```")
 	noError(t, yaml.Unmarshal([]byte(pipeline), &jobs))
 

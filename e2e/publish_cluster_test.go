@@ -235,7 +235,7 @@ func TestPublishKilledAtEachStep(t *testing.T) {
 	}
 }
 
-// The times are logged for docs/publish.md. With one round trip a file the command would
+// The times are logged for docs/guides/publish.md. With one round trip a file the command would
 // not end within the test's patience.
 func TestSoakPublishManyFiles(t *testing.T) {
 	soak(t)

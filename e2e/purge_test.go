@@ -170,10 +170,10 @@ func TestPurgeStormSurvivesKill(t *testing.T) {
 	}
 }
 
-// The commands in docs/purge.md do what it says, as they stand.
+// The commands in docs/guides/purge.md do what it says, as they stand.
 func TestPurgeDocs(t *testing.T) {
 	need(t, "curl")
-	text, err := os.ReadFile("../docs/purge.md")
+	text, err := os.ReadFile("../docs/guides/purge.md")
 	if err != nil {
 		t.Fatal(err)
 	}

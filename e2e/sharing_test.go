@@ -1,6 +1,6 @@
 package e2e
 
-// Real nodes share their caches (docs/sharing.md).
+// Real nodes share their caches (docs/guides/sharing.md).
 
 import (
 	"crypto/rand"

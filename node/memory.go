@@ -6,7 +6,7 @@ package node
 // headers and keys, which the same budget covers, and the work in hand. Left to
 // itself the collector lets the heap grow to twice what is alive, so that a
 // store of many small objects would take far more than it was given. So the
-// runtime is told what the bodies leave of the memory that docs/operating.md
+// runtime is told what the bodies leave of the memory that docs/guides/operating.md
 // states, or of what the process's control group allows. It is a soft limit: near
 // it the collector works harder, up to half of the CPU, and never fails an
 // allocation.

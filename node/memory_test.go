@@ -35,7 +35,7 @@ func TestHeapLimit(t *testing.T) {
 	}
 }
 
-// What docs/operating.md says that a node needs is enough for the tier that was configured;
+// What docs/guides/operating.md says that a node needs is enough for the tier that was configured;
 // with less it is smaller.
 func TestFitMemory(t *testing.T) {
 	for _, tt := range []struct{ configured, group, want unit.Bytes }{

@@ -1,7 +1,7 @@
 package node
 
 // What each package counts, as metrics: named edge_PACKAGE_what, in base units, and
-// described for people in docs/metrics.md (a test compares the two). Labels take
+// described for people in docs/reference/metrics.md (a test compares the two). Labels take
 // values from bounded sets only: protocols, outcomes, tiers, configured names.
 
 import (

@@ -184,16 +184,16 @@ func TestMetricsAreDocumented(t *testing.T) {
 			t.Errorf("%s: %s", p.Metric, p.Text)
 		}
 	}
-	document, err := os.ReadFile("../docs/metrics.md")
+	document, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(documentedIn(t, document), exportedIn(text)); diff != "" {
-		t.Errorf("docs/metrics.md (-) and what a node exports (+) differ:\n%s", diff)
+		t.Errorf("docs/reference/metrics.md (-) and what a node exports (+) differ:\n%s", diff)
 	}
 	for _, name := range regexp.MustCompile(`edge_\w+`).FindAllString(string(document), -1) {
 		if family := regexp.MustCompile(`_(bucket|sum|count)$`).ReplaceAllString(name, ""); !bytes.Contains(text, []byte("# TYPE "+family+" ")) {
-			t.Errorf("docs/metrics.md names %s, which is not there", name)
+			t.Errorf("docs/reference/metrics.md names %s, which is not there", name)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// rulesPage says for each row of the tables in docs/migrating.md, by its left side, what
+// rulesPage says for each row of the tables in docs/guides/migrating.md, by its left side, what
 // requests bring. A line is "METHOD TARGET | FIELD: VALUE ... > STATUS | WANTED ...": a field
 // of the answer with "*" for any text and "?" for one character,
 // !FIELD for none, or "saw LINE" and "unseen LINE" of
@@ -145,7 +145,7 @@ func scripted(t testing.TB, name string) string {
 
 // Whoever copies a row of the page gets what it says.
 func TestRulesPage(t *testing.T) {
-	page, err := os.ReadFile("../docs/migrating.md")
+	page, err := os.ReadFile("../docs/guides/migrating.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +182,7 @@ func TestRulesPage(t *testing.T) {
 	}
 	for row := range rulesPage {
 		if !slices.Contains(rows, row) {
-			t.Errorf("docs/migrating.md has no row %s", row)
+			t.Errorf("docs/guides/migrating.md has no row %s", row)
 		}
 	}
 }

@@ -34,7 +34,7 @@ type Config struct {
 	Previews PreviewConfig `yaml:"previews"`
 }
 
-// Limits; docs/limits.md lists them.
+// Limits; docs/reference/limits.md lists them.
 const (
 	sitesMax      = 1024
 	keepMax       = 100

@@ -1,7 +1,7 @@
 package publish
 
 // Random commands and failures in a synctest bubble, checked against the guarantees of
-// docs/publish.md. A seed fixes the random choices; goroutines still interleave freely.
+// docs/guides/publish.md. A seed fixes the random choices; goroutines still interleave freely.
 
 import (
 	"fmt"

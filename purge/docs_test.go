@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// docs/purge.md has the bounds as they are.
+// docs/guides/purge.md has the bounds as they are.
 func TestDocs(t *testing.T) {
-	text, err := os.ReadFile("../docs/purge.md")
+	text, err := os.ReadFile("../docs/guides/purge.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestDocs(t *testing.T) {
 		fmt.Sprintf("up to %d names of one host", GroupsMax),
 	} {
 		if !strings.Contains(string(text), want) {
-			t.Errorf("docs/purge.md does not say %q", want)
+			t.Errorf("docs/guides/purge.md does not say %q", want)
 		}
 	}
 }

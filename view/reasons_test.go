@@ -7,7 +7,7 @@ import (
 )
 
 func TestEveryReasonHasADocumentedFix(t *testing.T) {
-	page, err := os.ReadFile("../docs/not-cached.md")
+	page, err := os.ReadFile("../docs/guides/not-cached.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -16,12 +16,12 @@ func TestEveryReasonHasADocumentedFix(t *testing.T) {
 		text, token := row[1], row[2]
 		documented[token] = true
 		if reasons[token] != text {
-			t.Errorf("%s: docs/not-cached.md has %q, edge prints %q", token, text, reasons[token])
+			t.Errorf("%s: docs/guides/not-cached.md has %q, edge prints %q", token, text, reasons[token])
 		}
 	}
 	for token := range reasons {
 		if !documented[token] {
-			t.Errorf("docs/not-cached.md has no row for %s", token)
+			t.Errorf("docs/guides/not-cached.md has no row for %s", token)
 		}
 	}
 }

@@ -26,7 +26,7 @@ import (
 )
 
 // Where a node that is installed as a service keeps what it keeps, and where edge
-// init wrote its token (docs/install.md).
+// init wrote its token (docs/guides/install.md).
 const (
 	installedData  = "/var/lib/edge"
 	installedToken = "/etc/edge/admin.token"

@@ -14,7 +14,7 @@ import (
 // Every command of edge that a document shows is one that edge takes.
 func TestDocumentsShowRealCommands(t *testing.T) {
 	var files []string
-	for _, pattern := range []string{"../../README.md", "../../docs/*.md", "../../deploy/*/*.md"} {
+	for _, pattern := range []string{"../../README.md", "../../docs/*/*.md", "../../deploy/*/*.md"} {
 		found, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

@@ -1,4 +1,4 @@
-# Each key once: the examples of docs/configuration.md.
+# Each key once: the examples of docs/reference/configuration.md.
 node: edge-fra-1
 data: /var/lib/edge
 server:

@@ -2,7 +2,7 @@
 # machine alone. README.md says what to try. Compose v1 (1.27 or later) and v2.
 #
 # The token and the secret below are for this demonstration: ports are published on
-# loopback only. docs/production.md is about the real thing.
+# loopback only. docs/guides/production.md is about the real thing.
 
 x-edge: &edge
   image: edge

@@ -1,7 +1,7 @@
 # Drupal. Visitors without a session share cached pages, whatever other cookies and tracking
 # parameters they have. Have Drupal send PURGE, with a URL or with tags in Cache-Tags.
 server:
-  http: [":80"] # https: docs/tls.md
+  http: [":80"] # https: docs/guides/tls.md
 origins:
   web: {url: "http://127.0.0.1:9000", header_timeout: 90s}
 hosts:

@@ -1,7 +1,7 @@
 # Lemmy: browsers get the interface, ActivityPub servers (by Accept) and all that is no GET
 # the back end. Who is logged in gets nothing stored.
 server:
-  http: [":80"] # https: docs/tls.md
+  http: [":80"] # https: docs/guides/tls.md
 origins:
   ui: {url: "http://127.0.0.1:9000"}
   api: {url: "http://127.0.0.1:9001"}

@@ -1,7 +1,7 @@
 # Package downloads from a private bucket, in the layout of crates.io. A second bucket
 # answers when the first fails.
 server:
-  http: [":80"] # https: docs/tls.md
+  http: [":80"] # https: docs/guides/tls.md
 origins:
   main:
     url: "http://127.0.0.1:9000/packages" # or https://BUCKET.s3.REGION.amazonaws.com

@@ -1,7 +1,7 @@
 # PeerTube. The client, images and videos come from disk, else from the application, which is
 # also asked before an upload is accepted. Unlike nginx, edge does not limit download speed.
 server:
-  http: [":80"] # https: docs/tls.md
+  http: [":80"] # https: docs/guides/tls.md
 origins:
   app: {url: "http://127.0.0.1:9000", header_timeout: 10m}
   app_client: {url: "http://127.0.0.1:9000/client"}

@@ -1,6 +1,6 @@
 # A single-page app: the API goes to a server, every other path is a file or else index.html.
 server:
-  http: [":80"] # https: docs/tls.md
+  http: [":80"] # https: docs/guides/tls.md
 origins:
   app: {directory: /var/www/app, try: ["{path}", /index.html]}
   api: {url: "http://127.0.0.1:9000"}

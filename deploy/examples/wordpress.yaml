@@ -1,7 +1,7 @@
 # WordPress. Static files come from disk; a web server with PHP makes the pages. They are cached
 # for an hour, except with a query and for visitors who are logged in or have commented.
 server:
-  http: [":80"] # https: docs/tls.md
+  http: [":80"] # https: docs/guides/tls.md
 origins:
   web: {url: "http://127.0.0.1:9000"}
   files: {directory: /var/www/wordpress}

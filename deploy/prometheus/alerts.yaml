@@ -1,4 +1,4 @@
-# What somebody should look at. docs/troubleshooting.md has a paragraph for each.
+# What somebody should look at. docs/guides/troubleshooting.md has a paragraph for each.
 groups:
   - name: edge
     rules:

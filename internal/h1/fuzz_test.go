@@ -1,7 +1,7 @@
 package h1
 
 // fuzz_test.go feeds the same bytes to net/http and to this package. Where one
-// takes what the other refuses, a table says why; docs/http.md has the cases.
+// takes what the other refuses, a table says why; docs/reference/http.md has the cases.
 
 import (
 	"bufio"
@@ -32,7 +32,7 @@ var requestSeeds = []string{
 }
 
 // stricter lists the faults that net/http does not see: what it takes there is
-// listed in docs/http.md as refused. All other faults it must see too.
+// listed in docs/reference/http.md as refused. All other faults it must see too.
 var stricter = map[Fault]string{
 	FaultStartLine:       "a space at the end of the request line, HTTP/0.9",
 	FaultTarget:          "bytes beyond ASCII and controls in the target",

@@ -4,7 +4,7 @@
 // bytes that it is given, whose field names it puts into lower case in place.
 //
 // It is strict: what two recipients could read in two ways is a Fault, so that
-// nothing ambiguous is ever forwarded or stored. docs/http.md lists the cases.
+// nothing ambiguous is ever forwarded or stored. docs/reference/http.md lists the cases.
 package h1
 
 import (

@@ -10,9 +10,9 @@ import (
 	"edgecdn/message"
 )
 
-// docs/logs.md has every field that a line can have.
+// docs/reference/logs.md has every field that a line can have.
 func TestLogFieldsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/logs.md")
+	page, err := os.ReadFile("../../docs/reference/logs.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func TestLogFieldsAreDocumented(t *testing.T) {
 	}
 	for name := range fields {
 		if !strings.Contains(string(page), "`"+name+"`") {
-			t.Errorf("docs/logs.md says nothing about %s", name)
+			t.Errorf("docs/reference/logs.md says nothing about %s", name)
 		}
 	}
 }

@@ -3,7 +3,7 @@
 #   edge check --config edge.yaml
 #
 # which also prints what is in force with all defaults. The node reads it again when it
-# changes, on SIGHUP and on edge reload. All keys: docs/configuration.md.
+# changes, on SIGHUP and on edge reload. All keys: docs/reference/configuration.md.
 
 # This node's name{{if .Cluster}}, which no other node of the cluster has{{end}}, and where it keeps what it keeps.
 node: {{printf "%q" .Node}}
@@ -44,7 +44,7 @@ store:
   disk:
     - {path: {{printf "%s/cache" .Data | printf "%q"}}, bytes: 10GiB}
 {{if .Cluster}}
-# The other nodes. Purges reach them all; docs/cluster.md says how, and what a firewall
+# The other nodes. Purges reach them all; docs/guides/cluster.md says how, and what a firewall
 # must let through.
 cluster:
   listen: "{{.ClusterListen}}"
