@@ -42,6 +42,7 @@ func topics(s *stage) []*topic {
 	fresh := []starter{s.newEdge, s.newNginx}
 	kilo, hundred := sizes[0], sizes[2]
 	return []*topic{
+		{name: "network", title: "Visitors on real networks", instead: measureNetwork},
 		{
 			name: "http1", title: "HTTP/1.1 in the clear, hits in memory", text: "wrk, 32 connections, 16 URLs of each size. " + goStdText, note: http1Note,
 			sides: []*server{s.edgeNode, s.nginx, s.nginxPush, s.goStd}, rows: bySize(32, 0), prepare: prepareClear, load: loadWrk,

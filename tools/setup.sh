@@ -42,6 +42,7 @@ bench_needs='nginx nginx-light the comparison with nginx
 haproxy haproxy the comparison with HAProxy
 /usr/lib/nginx/modules/ngx_stream_module.so libnginx-mod-stream the layer 4 comparison with nginx
 traffic_server trafficserver the comparison with Traffic Server
+ip iproute2 the emulated network
 wrk wrk load over HTTP/1.1
 h2load nghttp2-client load over HTTP/2
 dnsperf dnsperf load over DNS

@@ -1,0 +1,140 @@
+// Package link emulates a wide-area link between two network namespaces, packet by
+// packet: delay, a rate, a drop-tail queue and seeded loss. It requires root and ip(8).
+//
+// The near host has 254 addresses. Each is a lane with its own queue and loss pattern,
+// so trials can run concurrently.
+package link
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"time"
+)
+
+// The addresses of the hosts, from the benchmark range of RFC 2544. NearAddress is lane 1.
+const (
+	NearAddress = "198.18.0.1"
+	FarAddress  = "198.19.0.1"
+)
+
+// inFlightMax limits the packets in one direction of a lane: 1 Gbit/s for 390 ms.
+const inFlightMax = 1 << 15
+
+// Lane returns the near host's address for lane n.
+func Lane(n byte) net.IP { return net.IPv4(198, 18, 0, n) }
+
+// Profile describes a link, which is the same in both directions.
+type Profile struct {
+	RoundTrip time.Duration
+	Mbits     float64
+	Queue     time.Duration // a packet that would wait longer is dropped
+	Loss      float64       // the fraction of packets that are lost at random
+	BBR       bool          // TCP defaults to BBR instead of CUBIC
+}
+
+func (p Profile) transmit(size float64) time.Duration {
+	return time.Duration(size * 8 / p.Mbits * float64(time.Microsecond))
+}
+
+// Limit returns the least time for some round trips and size bytes of TCP payload.
+func (p Profile) Limit(roundTrips int, size int64) time.Duration {
+	return time.Duration(roundTrips)*p.RoundTrip + p.transmit(float64(size)*1500/1448)
+}
+
+// Link joins two hosts that reach nothing else.
+type Link struct {
+	Near, Far Host
+	profile   Profile
+	running   sync.WaitGroup
+}
+
+// New creates the hosts and starts to carry their packets.
+func New(p Profile) (*Link, error) {
+	l, route := &Link{profile: p}, " dev wan congctl cubic\n"
+	if p.BBR {
+		route = " dev wan congctl bbr\n"
+	}
+	if err := errors.Join(
+		l.Near.create("addr add "+NearAddress+" dev wan\nroute add local 198.18.0.0/24 dev lo\nroute add "+FarAddress+route),
+		l.Far.create("addr add "+FarAddress+" dev wan\nroute add 198.18.0.0/24"+route),
+	); err != nil {
+		l.Close()
+		return nil, err
+	}
+	const source, destination = 15, 19 // the last byte of each address in an IPv4 header
+	l.running.Go(func() { l.carry(&l.Near, &l.Far, source) })
+	l.running.Go(func() { l.carry(&l.Far, &l.Near, destination) })
+	return l, nil
+}
+
+// Close removes the link. A namespace ends with its last process and socket.
+func (l *Link) Close() {
+	for _, h := range []*Host{&l.Near, &l.Far} {
+		h.device.Close()
+		h.namespace.Close()
+	}
+	l.running.Wait()
+}
+
+type packet struct {
+	arrival time.Time
+	bytes   []byte
+}
+
+// lane is one direction of a lane.
+type lane struct {
+	busyUntil time.Time
+	sent      int
+	random    *rand.Rand
+	inFlight  chan packet
+}
+
+// admit returns when a packet arrives, or false if it is dropped.
+func (l *lane) admit(p Profile, now time.Time, size int) (time.Time, bool) {
+	wait := max(l.busyUntil.Sub(now), 0)
+	if wait > p.Queue {
+		return time.Time{}, false
+	}
+	l.busyUntil = now.Add(wait + p.transmit(float64(size)))
+	l.sent++
+	// The first packets are spared: a lost SYN costs a second, whatever the server does.
+	return l.busyUntil.Add(p.RoundTrip / 2), l.sent <= 2 || l.random.Float64() >= p.Loss
+}
+
+func (l *Link) carry(from, to *Host, laneAt int) {
+	lanes, buffer := map[byte]*lane{}, make([]byte, 2048)
+	for {
+		n, err := from.device.Read(buffer)
+		if err != nil {
+			break
+		}
+		if n < 20 || buffer[0]>>4 != 4 {
+			continue
+		}
+		number := buffer[laneAt]
+		path := lanes[number]
+		if path == nil {
+			path = &lane{random: rand.New(rand.NewPCG(uint64(number), uint64(laneAt))), inFlight: make(chan packet, inFlightMax)}
+			lanes[number] = path
+			l.running.Go(func() { path.deliver(to) })
+		}
+		if arrival, ok := path.admit(l.profile, time.Now(), n); ok {
+			path.inFlight <- packet{arrival, bytes.Clone(buffer[:n])}
+		}
+	}
+	for _, path := range lanes {
+		close(path.inFlight)
+	}
+}
+
+func (l *lane) deliver(to *Host) {
+	for p := range l.inFlight {
+		if wait := time.Until(p.arrival); wait > 0 {
+			<-time.After(wait)
+		}
+		to.device.Write(p.bytes) // fails only after Close
+	}
+}

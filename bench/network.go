@@ -1,0 +1,173 @@
+package main
+
+// Delivery times over links with delay and loss.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"edgecdn/bench/link"
+)
+
+// The columns of the table.
+const (
+	viaEdge  = "edge"
+	viaNginx = "nginx"
+	noCache  = "no cache"
+	physical = "limit"
+)
+
+const networkText = "Milliseconds to the last byte, over HTTP/2 (origin rows: HTTP/1.1). An emulator delays and drops packets between two network namespaces, with a 100 ms queue. " +
+	"Links: slow 100 ms, 5 Mbit/s; lossy 100 ms, 20 Mbit/s, 1.5 % loss; far 200 ms, 100 Mbit/s; origin (behind the cache) 150 ms, 200 Mbit/s. " +
+	"The limit counts only round trips and rate. nginx uses gzip, BBR towards visitors, and no shield; it ignores the Priority header. " +
+	"Lossy and urgent rows are medians of 15 and 3 trials; the others are single runs."
+
+var (
+	slowLink   = link.Profile{RoundTrip: 100 * time.Millisecond, Mbits: 5}
+	lossyLink  = link.Profile{RoundTrip: 100 * time.Millisecond, Mbits: 20, Loss: 0.015}
+	farLink    = link.Profile{RoundTrip: 200 * time.Millisecond, Mbits: 100}
+	originLink = link.Profile{RoundTrip: 150 * time.Millisecond, Mbits: 200}
+)
+
+// networkCase is a row of the table. The visitor is on the near host, the origin on the far one.
+type networkCase struct {
+	name      string
+	profile   link.Profile
+	limit     time.Duration // 0 if it depends on the server
+	reference string        // the column that the ratio refers to
+	nearCache bool          // the link is between cache and origin, not between visitor and cache
+	shield    bool          // a second edge runs beside the origin
+	origin    string        // more keys for a near edge's origin
+	http3     bool          // for edge only
+	cached    []string
+	trials    int
+	visit     func(*visitor) time.Duration
+}
+
+func networkCases() []networkCase {
+	get := func(path string, headers ...string) func(*visitor) time.Duration {
+		return func(v *visitor) time.Duration { return v.get(path, headers...) }
+	}
+	upload := func(v *visitor) time.Duration {
+		v.get("/1kB")
+		return v.send(http.MethodPost, "/upload", make([]byte, 20e6))
+	}
+	cached := []string{"/20kB", "/1MB"}
+	return []networkCase{
+		{name: "urgent 20 kB behind images, slow", profile: slowLink, limit: slowLink.Limit(1, 20e3), reference: physical, cached: cached, trials: 3,
+			visit: behind(8, "/1MB", 0, 1500*time.Millisecond, get("/20kB", "Priority: u=0"))},
+		{name: "1 MB, lossy", profile: lossyLink, limit: lossyLink.Limit(2, 1e6), reference: viaNginx, cached: cached, trials: 15, visit: get("/1MB")},
+		{name: "1 MB, lossy, edge over HTTP/3", profile: lossyLink, limit: lossyLink.Limit(2, 1e6), reference: viaNginx, http3: true, cached: cached, trials: 15, visit: get("/1MB")},
+		{name: "first visitor of 500 kB of text, slow", profile: slowLink, reference: viaNginx, visit: get("/app.js", "Accept-Encoding: gzip, br")},
+		{name: "20 MB upload, far", profile: farLink, limit: farLink.Limit(1, 20e6), reference: viaNginx, visit: upload},
+		{name: "second viewer, 20 MB uncached, origin", profile: originLink, limit: originLink.Limit(1, 20e6), reference: noCache, nearCache: true, origin: ", protocol: http/1.1",
+			visit: behind(1, "/100MB", 100*time.Millisecond, 3*time.Second, get("/100MB", "Range: bytes=70000000-89999999"))},
+		{name: "100 MB through a shield, origin", profile: originLink, limit: originLink.Limit(1, 100e6), reference: noCache, nearCache: true, shield: true,
+			visit: behind(0, "", 0, 2*time.Second, get("/100MB"))},
+	}
+}
+
+// behind makes a visit on a warm connection, a delay after starting n downloads.
+func behind(n int, path string, pause, delay time.Duration, visit func(*visitor) time.Duration) func(*visitor) time.Duration {
+	return func(v *visitor) time.Duration {
+		v.get("/1kB")
+		var downloads errgroup.Group
+		for range n {
+			downloads.Go(func() error { return v.background(path, pause, "Priority: u=4, i") })
+		}
+		<-time.After(delay)
+		took := visit(v)
+		v.err = errors.Join(v.err, downloads.Wait())
+		return took
+	}
+}
+
+func measureNetwork(ctx context.Context, s *stage, t *topic) (*result, error) {
+	if err := s.writeNetworkFiles(); err != nil {
+		return nil, err
+	}
+	r, sides := s.newResult(t), []string{viaEdge, viaNginx, noCache, physical}
+	r.Text, r.Columns = networkText, slices.Concat([]string{"case, link"}, sides, []string{"ratio", "to"})
+	for _, c := range networkCases() {
+		line, ms := []string{c.name}, map[string]float64{physical: c.limit.Seconds() * 1000}
+		for _, side := range sides {
+			if side != physical && (side != noCache || c.nearCache) {
+				var err error
+				if ms[side], err = s.deliver(ctx, &c, side); err != nil {
+					return nil, fmt.Errorf("%s: %s: %w", c.name, side, err)
+				}
+			}
+			if line = append(line, ""); ms[side] > 0 {
+				line[len(line)-1] = fmt.Sprintf("%.0f", ms[side])
+			}
+		}
+		r.Rows = append(r.Rows, append(line, fmt.Sprintf("%.2f", ms[viaEdge]/ms[c.reference]), c.reference))
+		fmt.Println(t.name, r.Rows[len(r.Rows)-1])
+	}
+	return r, nil
+}
+
+// deliver measures one side of a case on a new link with new servers, in milliseconds.
+func (s *stage) deliver(ctx context.Context, c *networkCase, side string) (float64, error) {
+	profile := c.profile
+	profile.Queue, profile.BBR = 100*time.Millisecond, side == viaNginx && !c.nearCache
+	l, err := link.New(profile)
+	if err != nil {
+		return 0, err
+	}
+	defer l.Close()
+	defer s.stopFrom(len(s.processes))
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	address, err := s.startNetworkSide(ctx, l, c, side)
+	if err != nil {
+		return 0, err
+	}
+	local := newVisitor(ctx, &l.Far, nil, address, 1)
+	for _, path := range slices.Repeat(c.cached, 2) {
+		local.get(path)
+	}
+	protocol := 2
+	if c.nearCache {
+		protocol = 1 // a connection for each viewer
+	} else if c.http3 && side == viaEdge {
+		protocol = 3
+	}
+	var trials errgroup.Group
+	ms := make([]float64, max(c.trials, 1))
+	for i := range ms {
+		trials.Go(func() error {
+			v := newVisitor(ctx, &l.Near, link.Lane(byte(i+1)), address, protocol)
+			ms[i] = c.visit(v).Seconds() * 1000
+			return v.err
+		})
+	}
+	err = errors.Join(local.err, trials.Wait())
+	return median(ms), err
+}
+
+// startNetworkSide starts the servers and returns the address to visit.
+func (s *stage) startNetworkSide(ctx context.Context, l *link.Link, c *networkCase, side string) (string, error) {
+	if err := errors.Join(l.Near.Do(tuneTCP), l.Far.Do(tuneTCP), s.startFarOrigin(ctx, &l.Far)); err != nil || side == noCache {
+		return farOrigin, err
+	}
+	host, address := &l.Far, link.FarAddress
+	if c.nearCache {
+		host, address = &l.Near, link.NearAddress
+	}
+	if side == viaNginx {
+		return address + ":443", s.startNginxOn(ctx, host, cacheServer, "443")
+	}
+	if c.shield {
+		if err := s.startEdgeOn(ctx, &l.Far, "far", link.FarAddress, c); err != nil {
+			return "", err
+		}
+	}
+	return address + ":443", s.startEdgeOn(ctx, host, "cache", address, c)
+}

@@ -1,0 +1,122 @@
+package main
+
+// The client of the network topic.
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/quic-go/quic-go"
+	"github.com/quic-go/quic-go/http3"
+
+	"edgecdn/bench/link"
+)
+
+// Chromium's flow-control windows.
+const streamWindow, connectionWindow = 6 << 20, 15 << 20
+
+// visitor requests URLs from one server. After an error it does nothing more.
+type visitor struct {
+	ctx       context.Context
+	transport http.RoundTripper
+	err       error
+}
+
+// newVisitor connects from a host to an address until ctx ends. protocol is the major version of HTTP.
+func newVisitor(ctx context.Context, host *link.Host, from net.IP, to string, protocol int) *visitor {
+	config := &tls.Config{InsecureSkipVerify: true}
+	if protocol == 3 {
+		return &visitor{ctx: ctx, transport: &http3.Transport{
+			TLSClientConfig: config, DisableCompression: true,
+			QUICConfig: &quic.Config{InitialStreamReceiveWindow: streamWindow, InitialConnectionReceiveWindow: connectionWindow},
+			Dial: func(_ context.Context, _ string, c *tls.Config, q *quic.Config) (*quic.Conn, error) {
+				server, err := net.ResolveUDPAddr("udp4", to)
+				if err != nil {
+					return nil, err
+				}
+				var socket *net.UDPConn
+				if err := host.Do(func() error { socket, err = net.ListenUDP("udp4", &net.UDPAddr{IP: from}); return err }); err != nil {
+					return nil, err
+				}
+				context.AfterFunc(ctx, func() { socket.Close() })
+				return quic.DialEarly(ctx, socket, server, c, q)
+			},
+		}}
+	}
+	t := &http.Transport{
+		TLSClientConfig: config, DisableCompression: true, ForceAttemptHTTP2: protocol == 2,
+		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connectionWindow, MaxReadFrameSize: 16 << 10},
+		DialContext: func(context.Context, string, string) (c net.Conn, err error) {
+			dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}
+			if err := host.Do(func() error { c, err = dialer.DialContext(ctx, "tcp4", to); return err }); err != nil {
+				return nil, err
+			}
+			context.AfterFunc(ctx, func() { c.Close() })
+			return c, nil
+		},
+	}
+	return &visitor{ctx: ctx, transport: t}
+}
+
+func (v *visitor) open(method, path string, upload []byte, headers []string) (io.ReadCloser, error) {
+	req, err := http.NewRequestWithContext(v.ctx, method, "https://localhost"+path, bytes.NewReader(upload))
+	if err != nil {
+		return nil, err
+	}
+	for _, header := range headers {
+		name, value, _ := strings.Cut(header, ": ")
+		req.Header.Set(name, value)
+	}
+	resp, err := v.transport.RoundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode/100 != 2 {
+		resp.Body.Close()
+		return nil, fmt.Errorf("%s: %s", path, resp.Status)
+	}
+	return resp.Body, nil
+}
+
+// send returns the time to the last byte of the response.
+func (v *visitor) send(method, path string, upload []byte, headers ...string) time.Duration {
+	if v.err != nil {
+		return 0
+	}
+	start := time.Now()
+	var body io.ReadCloser
+	if body, v.err = v.open(method, path, upload, headers); v.err == nil {
+		_, v.err = io.Copy(io.Discard, body)
+		body.Close()
+	}
+	return time.Since(start)
+}
+
+func (v *visitor) get(path string, headers ...string) time.Duration {
+	return v.send(http.MethodGet, path, nil, headers...)
+}
+
+// background starts a download that pauses after every 100 kB, and returns when the response begins.
+func (v *visitor) background(path string, pause time.Duration, headers ...string) error {
+	body, err := v.open(http.MethodGet, path, nil, headers)
+	if err != nil {
+		return err
+	}
+	go func() {
+		defer body.Close()
+		for {
+			if _, err := io.CopyN(io.Discard, body, 100_000); err != nil {
+				return
+			}
+			<-time.After(pause)
+		}
+	}()
+	return nil
+}
