@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"edgecdn/config"
+	"edgecdn/internal/machine"
 	"edgecdn/origin"
 	"edgecdn/route"
 )
@@ -59,7 +60,7 @@ func (n *node) apply(next *config.Config) error {
 	if err := n.certs.Apply(certsConfig(next)); err != nil { // after the server, which knows the certificate files
 		return err
 	}
-	if err := n.store.Apply(fitMemory(next.Store, groupLimit(os.DirFS("/")), n.log)); err != nil {
+	if err := n.store.Apply(fitMemory(next.Store, machine.GroupLimit(), n.log)); err != nil {
 		return err
 	}
 	if err := n.admin.Apply(next.Admin); err != nil {

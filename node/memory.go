@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
+	"edgecdn/internal/machine"
 	"edgecdn/internal/unit"
 )
 
@@ -73,7 +74,7 @@ func followBudget(ctx context.Context, now func() storeMemory) error {
 	defer tick.Stop()
 	var set int64
 	for {
-		if limit := now().heapLimit(groupLimit(os.DirFS("/"))); limit < set-limitStep || limit > set+limitStep {
+		if limit := now().heapLimit(machine.GroupLimit()); limit < set-limitStep || limit > set+limitStep {
 			debug.SetMemoryLimit(limit)
 			set = limit
 		}

@@ -3,12 +3,11 @@ package node
 import (
 	"context"
 	"log/slog"
-	"os"
 	"runtime/debug"
 	"testing"
-	"testing/fstest"
 
 	"edgecdn/cache/store"
+	"edgecdn/internal/machine"
 	"edgecdn/internal/unit"
 )
 
@@ -49,28 +48,6 @@ func TestFitMemory(t *testing.T) {
 	}
 }
 
-func TestGroupLimit(t *testing.T) {
-	for name, tt := range map[string]struct {
-		files map[string]string
-		want  int64
-	}{
-		"none":                     {map[string]string{}, 0},
-		"version 2":                {map[string]string{"proc/self/cgroup": "0::/a/b\n", "sys/fs/cgroup/a/b/memory.max": "max\n", "sys/fs/cgroup/a/memory.max": "5000\n"}, 5000},
-		"version 2 in a container": {map[string]string{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "7000\n", "sys/fs/cgroup/memory.high": "6000\n"}, 6000},
-		"version 1": {map[string]string{"proc/self/cgroup": "5:cpu,cpuacct:/x\n4:memory:/docker/1234\n",
-			"sys/fs/cgroup/memory/memory.limit_in_bytes": "9000\n", "sys/fs/cgroup/cpu/memory.limit_in_bytes": "1\n"}, 9000},
-		"version 1 without a limit": {map[string]string{"proc/self/cgroup": "4:memory:/\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n"}, 0},
-	} {
-		root := fstest.MapFS{}
-		for file, text := range tt.files {
-			root[file] = &fstest.MapFile{Data: []byte(text)}
-		}
-		if got := groupLimit(root); got != tt.want {
-			t.Errorf("%s: %d, want %d", name, got, tt.want)
-		}
-	}
-}
-
 func TestFollowBudget(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	t.Cleanup(func() { debug.SetMemoryLimit(before) })
@@ -83,7 +60,7 @@ func TestFollowBudget(t *testing.T) {
 		t.Errorf("the operator's limit was changed: %v", err)
 	}
 	t.Setenv("GOMEMLIMIT", "")
-	if err := followBudget(ended, now); err != nil || debug.SetMemoryLimit(-1) != now().heapLimit(groupLimit(os.DirFS("/"))) {
-		t.Errorf("limit %d, want %d: %v", debug.SetMemoryLimit(-1), now().heapLimit(groupLimit(os.DirFS("/"))), err)
+	if err := followBudget(ended, now); err != nil || debug.SetMemoryLimit(-1) != now().heapLimit(machine.GroupLimit()) {
+		t.Errorf("limit %d, want %d: %v", debug.SetMemoryLimit(-1), now().heapLimit(machine.GroupLimit()), err)
 	}
 }

@@ -23,6 +23,19 @@ var protocolNames = [...]string{"h1", "h2", "h3"}
 // samples gives all metrics of the node.
 func (n *node) samples(to func(admin.Sample)) {
 	emit := emitter(to)
+	if !n.nodeSamples(emit) {
+		return
+	}
+	for name, s := range n.origin.Stats() {
+		emit.origin(name, s)
+	}
+	for name, p := range n.origin.Pools() {
+		emit.pool(name, p.State(), p.Stats())
+	}
+}
+
+// nodeSamples gives all metrics except those of origins, and reports whether the node serves HTTP.
+func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	emit.build(n.version)
 	ready := 0.0
 	if len(n.notReady()) == 0 {
@@ -33,13 +46,13 @@ func (n *node) samples(to func(admin.Sample)) {
 	emit.admin(n.admin.Stats())
 	emit.counter("edge_log_lost_total", "Lines of the node's own log that were lost: nobody read it, or it could not be written.", n.lines.lost.Load())
 	if n.state.now() == starting {
-		return // the rest is being made
+		return false // the rest is being made
 	}
 	if n.dns != nil {
 		emit.dns(n.dns.Stats(), n.dns.Connections())
 	}
 	if n.server == nil {
-		return // DNS alone
+		return false // DNS alone
 	}
 	if n.cluster != nil {
 		emit.cluster(n.cluster.Members(), n.cluster.Stats())
@@ -64,15 +77,10 @@ func (n *node) samples(to func(admin.Sample)) {
 	kept := n.store.Stats()
 	emit.store(kept)
 	emit.disk(kept.Disk)
-	for name, s := range n.origin.Stats() {
-		emit.origin(name, s)
-	}
-	for name, p := range n.origin.Pools() {
-		emit.pool(name, p.State(), p.Stats())
-	}
 	for _, s := range n.streamStates() {
 		emit.stream(&s)
 	}
+	return true
 }
 
 // emitter names samples shortly.

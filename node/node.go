@@ -24,6 +24,7 @@ import (
 	"edgecdn/config"
 	"edgecdn/dictionary"
 	"edgecdn/dnsgeo"
+	"edgecdn/internal/machine"
 	"edgecdn/origin"
 	"edgecdn/peer"
 	"edgecdn/preload"
@@ -81,6 +82,7 @@ type node struct {
 	lines    *logWriter // writes what is logged
 	level    *slog.LevelVar
 	state    state
+	limits   limitWatch
 	reloader *config.Reloader
 	admin    *admin.Server
 
@@ -142,7 +144,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	if n.purges, err = purge.Open(purge.Config{Dir: filepath.Join(cfg.Data, "purge"), Node: cfg.Node}, n.log); err != nil {
 		return err
 	}
-	keep := fitMemory(cfg.Store, groupLimit(os.DirFS("/")), n.log)
+	keep := fitMemory(cfg.Store, machine.GroupLimit(), n.log)
 	keep.Prepare = cache.Preparer(server.Encoders())
 	if n.store, err = store.Open(keep, n.log); err != nil {
 		return err

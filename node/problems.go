@@ -43,7 +43,7 @@ func (n *node) problems() (all []view.Problem) {
 		all = append(all, nodeProblem(view.Critical, "the node is out of service", *why, time.Time{}))
 	}
 	st := n.status()
-	return slices.Concat(all, statusProblems(&st), n.siteProblems())
+	return slices.Concat(all, statusProblems(&st), n.siteProblems(), n.limitProblems())
 }
 
 func nodeProblem(level, what, detail string, since time.Time) view.Problem {

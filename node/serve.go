@@ -43,6 +43,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 	defer stop()
 	group, background := errgroup.WithContext(background)
 	group.Go(func() error { return n.admin.Run(background) })
+	group.Go(func() error { return n.watchLimits(background) })
 
 	err = n.open(cfg)
 	if err == nil {

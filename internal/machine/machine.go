@@ -1,0 +1,46 @@
+// Package machine reports the cores and memory that this process may use, within the limits of
+// its control groups. Default limits are derived from them.
+package machine
+
+import (
+	"io/fs"
+	"os"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// assumedMemory applies where the system does not report its memory.
+const assumedMemory = 4 << 30
+
+// Cores returns the number of usable cores. It follows CPU quotas, affinity and GOMAXPROCS.
+func Cores() int { return runtime.GOMAXPROCS(0) }
+
+// Memory returns the machine's memory in bytes, or the control group's limit if that is lower.
+// It is read once, so defaults do not change while the process runs.
+func Memory() int64 { return memory() }
+
+var memory = sync.OnceValue(func() int64 { return readMemory(os.DirFS("/")) })
+
+func readMemory(root fs.FS) int64 {
+	if n := lesser(readFields(root, "proc/meminfo")["MemTotal:"]<<10, groupLimit(root)); n > 0 {
+		return n
+	}
+	return assumedMemory
+}
+
+// GroupLimit returns the lowest memory limit of the process's control groups, or 0 for none.
+func GroupLimit() int64 { return groupLimit(os.DirFS("/")) }
+
+// readFields parses lines that begin with a name and a number. An unreadable file has none.
+func readFields(root fs.FS, file string) map[string]int64 {
+	text, _ := fs.ReadFile(root, file)
+	fields := map[string]int64{}
+	for line := range strings.Lines(string(text)) {
+		if words := strings.Fields(line); len(words) >= 2 {
+			fields[words[0]], _ = strconv.ParseInt(words[1], 10, 64)
+		}
+	}
+	return fields
+}

@@ -1,0 +1,202 @@
+package node
+
+// limits.go reports the limits that are being reached as problems, for edge status and the dashboard.
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"edgecdn/admin"
+	"edgecdn/view"
+)
+
+// limit describes a counter that grows when a limit is reached.
+type limit struct {
+	metric string
+	label  string // the value of one of the counter's labels; "" matches all
+	what   string // what happens, and why
+	// remedy names the key that raises the limit, if there is one. Here and in what, NAME stands
+	// for the counter's origin, stream or directory.
+	remedy string
+}
+
+const (
+	addMemory = "add memory or nodes"
+	addCores  = "add cores or nodes"
+	isFixed   = "the limit is fixed"
+)
+
+var limits = []limit{
+	// Connections.
+	{"edge_connections_refused_total", "connections", "connections are refused: too many are open", "raise server.limits.connections"},
+	{"edge_connections_refused_total", "connections_per_address", "connections are refused: too many from one address", "raise server.limits.connections_per_address"},
+	{"edge_connections_refused_total", "connections_per_prefix", "connections are refused: too many from one network", "raise server.limits.connections_per_prefix"},
+	{"edge_connections_refused_total", "handshakes", "TLS handshakes are refused: too many are in progress", "raise server.limits.handshakes"},
+	{"edge_connections_refused_total", "handshake_rate", "TLS handshakes are refused: too many per second", "raise server.limits.handshake_rate"},
+	{"edge_connections_refused_total", "handshake_rate_per_prefix", "TLS handshakes are refused: too many per second from one network", "raise server.limits.handshake_rate_per_prefix"},
+	{"edge_accept_failures_total", "", "connections cannot be accepted: no file descriptors or memory", "raise LimitNOFILE or ulimit -n"},
+
+	// Requests.
+	{"edge_requests_refused_total", "handlers", "requests are refused: too many are in progress", "raise server.limits.handlers"},
+	{"edge_requests_refused_total", "lasting", "long-lived requests are refused: too many are open", "raise server.limits.lasting"},
+	{"edge_requests_refused_total", "header_bytes", "requests are refused: the header is too large", "raise server.limits.header_bytes or server.limits.header_fields"},
+	{"edge_requests_refused_total", "body_bytes", "requests are refused: the body is too large", "raise server.limits.body_bytes or the route's body_bytes"},
+	{"edge_protocol_events_total", "refused", "requests are refused: too many on one connection", "raise server.limits.streams"},
+	{"edge_access_denied_total", "password_queue", "requests are refused: too many passwords wait to be checked", addCores},
+	{"edge_access_log_dropped_total", "", "access log lines are dropped: the log is too slow", "put server.access_log.path on a faster disk"},
+	{"edge_shared_events_limited_total", "streams", "event streams are not shared: too many are open", isFixed},
+	{"edge_shared_events_limited_total", "memory", "shared events are dropped early: their memory is full", isFixed},
+
+	// The cache.
+	{"edge_cache_fills_refused_total", "", "responses are not stored: too many fetches are in progress", addMemory},
+	{"edge_cache_sources_refused_total", "", "large responses are fetched in parts: too many are open", addMemory},
+	{"edge_cache_encodings_dropped_total", "", "responses are not compressed: too many are waiting", addCores},
+	{"edge_cache_decodings_refused_total", "", "requests bypass the cache: too many responses are being decompressed", addCores},
+	{"edge_cache_groups_refused_total", "", "responses are not stored: they have too many cache tags", isFixed},
+	{"edge_cache_graphql_limited_total", "", "GraphQL results are not stored: too large or too many at once", isFixed},
+
+	// The store.
+	{"edge_store_memory_full_total", "", "responses do not fit in memory: nothing can be evicted", "raise store.memory.bytes"},
+	{"edge_store_disk_buffers_full_total", "", "responses are not stored: the disk's write buffers are full", addMemory},
+	{"edge_store_disk_dropped_total", "backlog", "responses are not written to NAME: the disk is too slow", "add a directory to store.disk"},
+	{"edge_store_disk_dropped_total", "room", "responses are not written to NAME: nothing can be evicted", "raise store.disk.bytes"},
+	{"edge_store_disk_dropped_total", "index", "responses are not written to NAME: the index is full", "raise store.disk.bytes"},
+
+	// Origins (see originLimitSamples) and streams.
+	{"edge_origin_refused_total", "queue_full", "origin NAME: requests are refused: the queue is full", "raise origins.NAME.concurrency or origins.NAME.queue"},
+	{"edge_origin_refused_total", "queue_timeout", "origin NAME: requests time out in the queue", "raise origins.NAME.concurrency or origins.NAME.queue_timeout"},
+	{"edge_origin_lasting_refused_total", "", "origin NAME: long-lived requests are refused: too many are open", "raise origins.NAME.lasting"},
+	{"edge_stream_refused_total", "sessions", "stream NAME: sessions are refused: too many are open", "raise streams.NAME.limits.sessions"},
+	{"edge_stream_refused_total", "sessions_per_address", "stream NAME: sessions are refused: too many from one address", "raise streams.NAME.limits.sessions_per_address"},
+	{"edge_stream_refused_total", "sessions_per_prefix", "stream NAME: sessions are refused: too many from one network", "raise streams.NAME.limits.sessions_per_prefix"},
+	{"edge_stream_refused_total", "session_rate_per_prefix", "stream NAME: sessions are refused: too many per second from one network", "raise streams.NAME.limits.session_rate_per_prefix"},
+	{"edge_stream_packets_dropped_total", "answer_rate_per_prefix", "stream NAME: datagrams are dropped: too many per second to one network", "raise streams.NAME.limits.answer_rate_per_prefix"},
+
+	// Purges, sites, the cluster and DNS.
+	{"edge_purge_refused_total", "busy", "purges are refused: too many are waiting", isFixed},
+	{"edge_purge_refused_total", "full", "purges are refused: too many are not yet swept", isFixed},
+	{"edge_publish_no_space_total", "", "published files are refused: no space", "raise publish.bytes or free disk space"},
+	{"edge_peer_requests_total", "busy", "misses go to the origin: too many requests between nodes", isFixed},
+	{"edge_dns_connections_refused_total", "", "DNS connections are refused: too many are open", "raise dns.limits.connections"},
+}
+
+const (
+	limitsInterval = 15 * time.Second
+	// limitShown is how long a limit stays a problem after it was last reached.
+	limitShown = time.Minute
+)
+
+// limitWatch tracks the counters of limits. The zero value is ready.
+type limitWatch struct {
+	mu      sync.Mutex
+	reached map[limitInstance]limitHistory
+}
+
+// limitInstance is a limit, and the value of NAME if it has one.
+type limitInstance struct {
+	*limit
+	name string
+}
+
+type limitHistory struct {
+	total       float64
+	before      float64 // the total before first
+	first, last time.Time
+}
+
+// limitTotals returns the counters that are not zero.
+func limitTotals(samples func(emitter)) map[limitInstance]float64 {
+	totals := map[limitInstance]float64{}
+	samples(func(s admin.Sample) {
+		if s.Value == 0 {
+			return
+		}
+		for i := range limits {
+			if name, ok := limits[i].match(&s); ok {
+				totals[limitInstance{&limits[i], name}] += s.Value
+			}
+		}
+	})
+	return totals
+}
+
+func (l *limit) match(s *admin.Sample) (name string, ok bool) {
+	if s.Name != l.metric {
+		return "", false
+	}
+	for _, label := range s.Labels {
+		if label.Name == "origin" || label.Name == "stream" || label.Name == "directory" {
+			name = label.Value
+		} else if label.Value == l.label {
+			ok = true
+		}
+	}
+	return name, ok || l.label == ""
+}
+
+// problems reads the counters and returns the limits that were reached recently.
+func (w *limitWatch) problems(samples func(emitter), now time.Time) (all []view.Problem) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	reached := map[limitInstance]limitHistory{}
+	for l, total := range limitTotals(samples) {
+		h := w.reached[l]
+		if total < h.total { // a reload has replaced the counter
+			h = limitHistory{}
+		}
+		if total > h.total {
+			if now.Sub(h.last) > limitShown {
+				h.before, h.first = h.total, now
+			}
+			h.total, h.last = total, now
+		}
+		reached[l] = h
+		if now.Sub(h.last) <= limitShown {
+			detail := fmt.Sprintf("%s; %s", count(int(h.total-h.before), "time"), strings.ReplaceAll(l.remedy, "NAME", l.name))
+			all = append(all, nodeProblem(view.Warning, strings.ReplaceAll(l.what, "NAME", l.name), detail, h.first))
+		}
+	}
+	w.reached = reached
+	slices.SortFunc(all, func(a, b view.Problem) int { return strings.Compare(a.What, b.What) })
+	return all
+}
+
+func (n *node) limitProblems() []view.Problem {
+	return n.limits.problems(func(emit emitter) {
+		if n.nodeSamples(emit) {
+			n.originLimitSamples(emit)
+		}
+	}, time.Now())
+}
+
+// originLimitSamples skips origins that never reached a limit, because there may be thousands.
+func (n *node) originLimitSamples(emit emitter) {
+	for name, s := range n.origin.Stats() {
+		if _, refused := s.Lasting.Load(); refused > 0 {
+			emit.origin(name, s)
+		}
+	}
+	for name, p := range n.origin.Pools() {
+		if s := p.Stats(); s.QueueFull.Load()+s.QueueTimeout.Load() > 0 {
+			emit.pool(name, p.State(), s)
+		}
+	}
+}
+
+// watchLimits reads the counters regularly, so that an old refusal is not reported as a new one.
+func (n *node) watchLimits(ctx context.Context) error {
+	tick := time.NewTicker(limitsInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+			n.limitProblems()
+		}
+	}
+}

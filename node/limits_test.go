@@ -1,0 +1,80 @@
+package node
+
+import (
+	"net/http"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"edgecdn/admin"
+	"edgecdn/config"
+	"edgecdn/view"
+)
+
+// hasKey reports whether a configuration type has the key with this path.
+func hasKey(t reflect.Type, path []string) bool {
+	switch {
+	case len(path) == 0:
+		return true
+	case t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice:
+		return hasKey(t.Elem(), path)
+	case t.Kind() == reflect.Map:
+		return hasKey(t.Elem(), path[1:])
+	}
+	return t.Kind() == reflect.Struct && slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool {
+		name, option, _ := strings.Cut(f.Tag.Get("yaml"), ",")
+		return name == path[0] && hasKey(f.Type, path[1:]) || option == "inline" && hasKey(f.Type, path)
+	})
+}
+
+func TestLimitsNameRealCountersAndKeys(t *testing.T) {
+	n, _ := startNode(t, func(http.ResponseWriter, *http.Request) {})
+	var samples []admin.Sample
+	n.samples(func(s admin.Sample) { samples = append(samples, s) })
+	for _, l := range limits {
+		if !slices.ContainsFunc(samples, func(s admin.Sample) bool { _, ok := l.match(&s); return ok && s.Kind == admin.Counter }) {
+			t.Errorf("no counter %s with the label value %q", l.metric, l.label)
+		}
+		for _, key := range regexp.MustCompile(`\w+(\.\w+)+`).FindAllString(l.remedy, -1) {
+			if !hasKey(reflect.TypeFor[config.Config](), strings.Split(key, ".")) {
+				t.Errorf("%s: no key %s", l.metric, key)
+			}
+		}
+	}
+
+	addresses, _ := n.server.Addresses()
+	req, _ := http.NewRequest(http.MethodGet, "http://"+addresses[0], nil)
+	req.Header["X-Many"], req.Close = make([]string, 300), true
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
+	if all := n.problems(); !slices.ContainsFunc(all, func(p view.Problem) bool { return strings.Contains(p.Detail, "server.limits.header_fields") }) {
+		t.Errorf("problems after %s: %+v", resp.Status, all)
+	}
+}
+
+func TestLimitIsShownWhileItIsReached(t *testing.T) {
+	var w limitWatch
+	start := time.Now()
+	for _, step := range []struct {
+		second int
+		total  uint64
+		want   string
+	}{{0, 0, ""}, {10, 1, "1 time"}, {60, 5, "5 times"}, {120, 5, "5 times"}, {121, 5, ""}, {200, 7, "2 times"}, {210, 3, "3 times"}} {
+		got := ""
+		for _, p := range w.problems(func(emit emitter) {
+			emit.counter("edge_origin_lasting_refused_total", "", step.total, admin.Label{Name: "origin", Value: "web"})
+			emit.counter("edge_origin_refused_total", "", step.total, admin.Label{Name: "origin", Value: "queue_full"}, admin.Label{Name: "reason", Value: "unavailable"})
+		}, start.Add(time.Duration(step.second)*time.Second)) {
+			got += strings.TrimSuffix(p.Detail, "; raise origins.web.lasting")
+		}
+		if got != step.want {
+			t.Errorf("second %d: %q, want %q", step.second, got, step.want)
+		}
+	}
+}
