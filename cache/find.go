@@ -76,6 +76,8 @@ func (c *Cache) find(r *message.Request) found {
 	fd.key = string(appendVariant(r.KeyBuffer, r, p))
 	if stored, _ = c.openFor(r, fd.key); stored != nil {
 		fd.stored, fd.resp = stored, stored.Value().(*policy.Response)
+	} else {
+		r.Trace.SetVary(p.VaryBy())
 	}
 	return fd
 }

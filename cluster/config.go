@@ -56,6 +56,9 @@ type Config struct {
 	// ShareTimeout is how long another node may take to react, on top of the network's
 	// round trips, before the origin is asked too. Default 50ms.
 	ShareTimeout *time.Duration `yaml:"share_timeout"`
+	// Label for nodes whose hosts are meant to differ from the rest. `edge status` warns about
+	// different hosts only among nodes with the same label. Default: none.
+	HostsGroup string `yaml:"hosts_group"`
 
 	// The rest is filled in by package node.
 

@@ -64,7 +64,8 @@ type Config struct {
 	// DNS answers for zones with the nodes nearest to each client. Left out: no DNS.
 	DNS *dnsgeo.Config `yaml:"dns"`
 
-	dnsAlone bool // see LoadDNS
+	dnsAlone    bool // see LoadDNS
+	hostsDigest string
 
 	name    string          // of the file, in errors
 	hash    string          // of its content
@@ -147,6 +148,7 @@ func parse(name string, data []byte, env func(name string) (string, bool), dnsAl
 	if d.fatal {
 		return nil, d.err()
 	}
+	c.hostsDigest = digestHosts(c.Hosts)
 	c.fillDefaults()
 	c.raiseMemory(d)
 	c.validate(d.report)
@@ -214,7 +216,12 @@ func (c *Config) Hash() string { return c.hash }
 // ScopesAt returns where the scopes of an admin token are written, as file:line.
 func (c *Config) ScopesAt(token string) string {
 	i := slices.IndexFunc(c.Admin.Tokens, func(t admin.Token) bool { return t.Name == token })
-	if line := c.lines[fmt.Sprintf("admin.tokens[%d].scopes", i)]; line > 0 {
+	return c.Position(fmt.Sprintf("admin.tokens[%d].scopes", i))
+}
+
+// Position returns where a key such as hosts[0].rules[1] is written, as file:line.
+func (c *Config) Position(path string) string {
+	if line := c.lines[path]; line > 0 {
 		return fmt.Sprintf("%s:%d", c.name, line)
 	}
 	return c.name

@@ -7,7 +7,9 @@ import (
 	"strings"
 
 	"edgecdn/cache"
+	"edgecdn/config"
 	"edgecdn/message"
+	"edgecdn/route"
 	"edgecdn/server/gate"
 	"edgecdn/view"
 )
@@ -21,20 +23,35 @@ var actionTexts = map[cache.Action]string{
 }
 
 // explain says what this node would do with a request.
-func (n *node) explain(q view.ExplainQuery) (e view.NodeExplanation) {
+func (n *node) explain(q view.ExplainQuery) view.NodeExplanation {
 	parsed, err := q.Parse()
 	if err != nil {
 		return view.NodeExplanation{Action: "unknown", Why: err.Error()}
 	}
+	e := n.explainRequest(parsed, q.Client)
+	if e.Copy == nil && e.Key != nil {
+		parsed.Scheme = "https"
+		if strings.HasPrefix(e.URL, "https:") {
+			parsed.Scheme = "http"
+		}
+		if other := n.explainRequest(parsed, q.Client); other.Copy != nil {
+			e.Note = "a copy is stored for " + other.URL + "; http and https are cached separately"
+		}
+	}
+	return e
+}
+
+func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e view.NodeExplanation) {
 	scheme, local := n.listenerFor(parsed.Scheme, parsed.Authority)
 	x := n.server.Preview(&message.Request{
 		Method: parsed.Method, Scheme: scheme, Authority: parsed.Authority, Target: parsed.Target, Fields: parsed.Fields,
-		Client: netip.AddrPortFrom(q.Client.Unmap(), 0), Local: local, Proto: message.HTTP1,
+		Client: netip.AddrPortFrom(client.Unmap(), 0), Local: local, Proto: message.HTTP1,
 	})
 	r := &x.Request
 	e.URL = scheme + "://" + r.Host + r.Target
 	if r.Route != nil {
 		e.Route = r.Route.Host + " " + r.Route.Pattern
+		e.Rules = matchedRules(n.reloader.Current(), r.Route)
 	}
 	if x.Status != 0 {
 		e.Action, e.Why = fmt.Sprintf("answers %d itself", x.Status), replyReason(x)
@@ -60,6 +77,34 @@ func (n *node) explain(q view.ExplainQuery) (e view.NodeExplanation) {
 		e.Key, e.Purges = strings.Split(told.Key, "\n"), n.purgesOf(r, told.Copy)
 	}
 	return e
+}
+
+// matchedRules lists the parts of the configuration that make up a route.
+func matchedRules(cfg *config.Config, r *route.Route) (all []string) {
+	if r.HostIndex >= len(cfg.Hosts) { // a reload is in progress
+		return nil
+	}
+	host, at := &cfg.Hosts[r.HostIndex], fmt.Sprintf("hosts[%d]", r.HostIndex)
+	add := func(path string, p *route.Policy) {
+		text := path + " at " + cfg.Position(path)
+		if p.Cache.Bypass != nil && *p.Cache.Bypass {
+			text += " (sets cache.bypass)"
+		}
+		all = append(all, text)
+	}
+	add(at, &host.Policy)
+	for i := range host.Routes {
+		prefix, encloses := strings.CutSuffix(host.Routes[i].Path, "*")
+		if prefix == r.Pattern || encloses && strings.HasPrefix(r.Pattern+"/", prefix) {
+			add(fmt.Sprintf("%s.routes[%d]", at, i), &host.Routes[i].Policy)
+		}
+	}
+	for i := range host.Rules {
+		if r.Matched&(1<<i) != 0 {
+			add(fmt.Sprintf("%s.rules[%d]", at, i), &host.Rules[i].Policy)
+		}
+	}
+	return all
 }
 
 // listenerFor guesses which listener a request comes to: the one with its port, else the

@@ -116,12 +116,15 @@ func (emit emitter) seconds(name, help string, bounds []time.Duration, counts []
 
 func (emit emitter) server(s *gate.Stats) {
 	for _, host := range s.Hosts() {
+		name := admin.Label{Name: "host", Value: host.Name}
+		emit.counter("edge_host_response_body_bytes_total", "Body bytes sent to clients, by configured host.", host.Bytes.Load(), name)
+		emit.counter("edge_host_errors_total", "Responses with a 5xx status, by configured host.", host.Errors.Load(), name)
 		for p := range host.Requests {
 			for o := range host.Requests[p] {
 				// Most combinations never happen; they are left out.
 				if n := host.Requests[p][o].Load(); n > 0 {
 					emit.counter("edge_requests_total", "Requests answered, by configured host (empty: no host matched), protocol and outcome.", n,
-						admin.Label{Name: "host", Value: host.Name}, admin.Label{Name: "protocol", Value: protocolNames[p]}, admin.Label{Name: "outcome", Value: message.Tokens[o]})
+						name, admin.Label{Name: "protocol", Value: protocolNames[p]}, admin.Label{Name: "outcome", Value: message.Tokens[o]})
 				}
 			}
 		}

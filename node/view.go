@@ -26,6 +26,10 @@ func (n *node) openView() {
 	n.view = view.New(view.Config{
 		Members: n.viewMembers, Counters: n.viewCounters, LatencyBounds: gate.LatencyBounds[:],
 		State: n.viewState, Problems: n.problems, Explain: n.explain,
+		HostsVersion: func() view.HostsVersion {
+			cfg := n.reloader.Current()
+			return view.HostsVersion{Group: cfg.Cluster.HostsGroup, Digest: cfg.HostsDigest()}
+		},
 		Dial: func(ctx context.Context, node, alpn string) (net.Conn, error) {
 			return n.cluster.Dial(ctx, node, alpn)
 		},

@@ -23,6 +23,8 @@ type Route struct {
 	Pattern string // the path pattern, "/*" for the host's own policy
 	// HostIndex numbers the hosts of a Table from 0, for counters without maps.
 	HostIndex int
+	// Matched has bit i set if rule i of the host was applied.
+	Matched uint64
 	// Shares: some path of the host has a Key without Host, this or another.
 	Shares bool
 	// Preview: the request's host names a preview, which shares nothing with other names.

@@ -256,6 +256,7 @@ func (s *rules) hold(path string, asked *Request) (hold uint64) {
 func (r *Route) combine(hold uint64) *Route {
 	b := r.base
 	out := r.with(hold)
+	out.Matched = hold
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	known := b.combined.Load()

@@ -100,6 +100,10 @@ type NodeExplanation struct {
 	URL    string `json:"url,omitempty"`
 	Route  string `json:"route,omitempty"`
 	Origin string `json:"origin,omitempty"`
+	// Rules lists the matching route and rules, each with its position in the configuration.
+	Rules []string `json:"rules,omitempty"`
+	// Note points to a copy that a slightly different request would get.
+	Note string `json:"note,omitempty"`
 	// Key has the lines of the cache key.
 	Key []string `json:"key,omitempty"`
 	// Vary names the request fields that select one of Variants stored responses.
@@ -140,17 +144,22 @@ func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error
 	}
 	e := new(Explanation)
 	var purges []Purge
+	var note string
 	for _, a := range v.ask(ctx, v.cfg.Members(), &query{Explain: &q}) {
 		n := a.Explanation
 		if a.Missing != "" {
 			n.Action, n.Why = "unknown", a.Missing
 		}
 		purges = append(purges, n.Purges...)
+		note = cmp.Or(note, n.Note)
 		n.Node, n.Purges = a.Name, nil
 		e.Nodes = append(e.Nodes, n)
 		if best := e.Summary.Copy; best == nil && (a.Self || n.Copy != nil) || best != nil && n.Copy != nil && n.Copy.Age < best.Age {
 			e.Summary = n
 		}
+	}
+	if e.Summary.Copy == nil {
+		e.Summary.Note = note
 	}
 	slices.SortFunc(purges, func(a, b Purge) int { return cmp.Compare(b.ID, a.ID) }) // ids sort by time
 	e.Summary.Purges = first(slices.CompactFunc(purges, func(a, b Purge) bool { return a.ID == b.ID }), PurgesShown)
@@ -178,7 +187,8 @@ func (c *recorder) LastUncacheable(host, target string) (why string) {
 		for i := range g.slots {
 			if r := &g.slots[i]; r.Target == target && r.Host == host && r.Method == "GET" && r.Kind != Local && r.Start.After(latest) {
 				if latest, why = r.Start, ""; r.Kind == Uncacheable {
-					why = Reason(r.cause())
+					d := r.diagnose()
+					why = d.withStatus(d.reason())
 				}
 			}
 		}

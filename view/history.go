@@ -39,14 +39,14 @@ type history struct {
 	mu      sync.Mutex
 	seconds int // since the start
 	totals  [historySeconds + 1]totals
-	hosts   map[string]*[rateSeconds + 1]HostCounters // as many as the server counts
+	hosts   map[string]*hostHistory // as many as the server counts
 }
 
 func (h *history) add(read func(func(string, HostCounters)) Counters, c *recorder) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.hosts == nil {
-		h.hosts = map[string]*[rateSeconds + 1]HostCounters{}
+		h.hosts = map[string]*hostHistory{}
 	}
 	h.seconds++
 	t := h.ago(0)
@@ -56,9 +56,9 @@ func (h *history) add(read func(func(string, HostCounters)) Counters, c *recorde
 	}
 	t.Counters = read(func(name string, host HostCounters) {
 		if h.hosts[name] == nil {
-			h.hosts[name] = new([rateSeconds + 1]HostCounters)
+			h.hosts[name] = new(hostHistory)
 		}
-		h.hosts[name][h.seconds%(rateSeconds+1)] = host
+		h.hosts[name].add(h.seconds, host)
 		t.requests[Hit] += host.Hits
 		t.errors += host.Errors
 		t.bytes += host.Bytes
@@ -109,7 +109,7 @@ func (h *history) traffic() *traffic {
 		t.HitLatency[i], t.FetchLatency[i] = now.HitLatency[i]-old.HitLatency[i], now.FetchLatency[i]-old.FetchLatency[i]
 	}
 	for name, past := range h.hosts {
-		to, from := past[h.seconds%len(past)], past[(h.seconds+1)%len(past)]
+		from, to := past.recent(h.seconds)
 		if requests := to.Requests - from.Requests; name != "" {
 			t.Hosts = append(t.Hosts, Host{name, ratio(requests, span), ratio(to.Hits-from.Hits, requests), ratio(to.Errors-from.Errors, span), ratio(to.Bytes-from.Bytes, span)})
 		}

@@ -49,7 +49,7 @@ func problemsOf(answers []answer) []Problem {
 			all = append(all, p)
 		}
 	}
-	all = MergeProblems(all)
+	all = MergeProblems(append(all, driftProblems(answers)...))
 	for i := range all {
 		switch p := &all[i]; {
 		case len(p.Nodes) > 3 || len(p.Nodes) == len(answers):

@@ -34,19 +34,21 @@ type query struct {
 type answer struct {
 	Member `json:"-"` // who gave it, or why there is none
 
-	Problems    []Problem        `json:",omitempty"`
-	Traffic     *traffic         `json:",omitempty"`
-	State       *State           `json:",omitempty"`
-	Endpoints   []Endpoint       `json:",omitempty"`
-	Top         map[string][]Row `json:",omitempty"`
-	Tail        tailAnswer       `json:",omitzero"`
-	Explanation NodeExplanation  `json:",omitzero"`
+	Problems     []Problem        `json:",omitempty"`
+	HostsVersion HostsVersion     `json:",omitzero"`
+	Traffic      *traffic         `json:",omitempty"`
+	State        *State           `json:",omitempty"`
+	Endpoints    []Endpoint       `json:",omitempty"`
+	Top          map[string][]Row `json:",omitempty"`
+	Tail         tailAnswer       `json:",omitzero"`
+	Explanation  NodeExplanation  `json:",omitzero"`
 }
 
 // answer answers for this node.
 func (v *View) answer(q *query) (a answer) {
 	if q.Problems {
-		a.Problems = MergeProblems(v.cfg.Problems())
+		a.Problems = MergeProblems(slices.Concat(v.cfg.Problems(), v.history.errorProblems()))
+		a.HostsVersion = v.cfg.HostsVersion()
 	}
 	if q.Overview != nil {
 		state, endpoints := v.cfg.State()

@@ -76,6 +76,30 @@ func (r *Request) cause() string {
 	return cmp.Or(r.Fetch.Error, r.Fetch.Uncacheable, r.Detail, r.Outcome)
 }
 
+// diagnosis is a cause with the details that an operator needs to act on it.
+type diagnosis struct {
+	cause, vary string
+	status      int
+}
+
+func (r *Request) diagnose() diagnosis { return diagnosis{r.cause(), r.Fetch.Vary, r.Status} }
+
+// reason describes the cause, without the status.
+func (d diagnosis) reason() string {
+	if d.cause == "vary-miss" && d.vary != "" {
+		return fmt.Sprintf("%s (Vary: %.120s)", Reason(d.cause), d.vary)
+	}
+	return Reason(d.cause)
+}
+
+// withStatus prefixes text with the status if the origin responded with an error.
+func (d diagnosis) withStatus(text string) string {
+	if d.status/100 != 4 && d.cause != "server-error" {
+		return text
+	}
+	return strings.TrimSuffix(fmt.Sprintf("status %d, %s", d.status, text), ", ")
+}
+
 // reasons has the tokens of Cache-Status in words.
 var reasons = map[string]string{
 	"no-store": "origin says no-store", "private": "origin says private", "set-cookie": "response sets a cookie",
@@ -142,7 +166,7 @@ func (r *Request) entry() Entry {
 	e := Entry{
 		Time: r.Start.UTC(), ID: Printable(r.ID), Trace: Printable(r.TraceID), Method: Printable(r.Method), Scheme: Printable(r.Scheme),
 		Host: Printable(r.Host), Target: Printable(r.Target), Protocol: r.Protocol, Status: r.Status, Bytes: r.Bytes, MS: millis(r.Took),
-		Kind: kindNames[r.Kind], Outcome: r.Outcome, Why: Printable(Reason(r.cause())), Aborted: r.Aborted,
+		Kind: kindNames[r.Kind], Outcome: r.Outcome, Why: Printable(r.diagnose().reason()), Aborted: r.Aborted,
 		Agent: Printable(r.Agent), Referrer: Printable(r.Referrer),
 		Origin: r.Fetch.Origin, FetchMS: millis(r.Fetch.Took), SharedWith: r.Fetch.SharedWith, Tries: r.Fetch.Count,
 	}

@@ -10,6 +10,7 @@ import (
 	"hash/maphash"
 	"math"
 	"math/bits"
+	"net/http"
 	"slices"
 	"strings"
 	"unsafe"
@@ -60,7 +61,7 @@ type topSlot struct {
 	count           float64
 	hits            float64 // of count
 	fetchMS, timed  float64 // sum of fetch times, and their number
-	cause           string  // of the latest request
+	diagnosis               // of the latest request
 	lifetime        int64   // of the latest response if it was stored, else -1
 	queries         uint64  // a bit for the hash of each query
 }
@@ -78,10 +79,13 @@ func (t *topLists) add(r *Request, weight float64) {
 	path, query, _ := strings.Cut(r.Target, "?")
 	path = cmp.Or(path, "(malformed)")
 	if r.failed() && r.Kind != Hit { // rare and wanted, so never sampled
-		t.count(byErrors, r, path, 1).cause = r.cause()
+		t.count(byErrors, r, path, 1).diagnosis = r.diagnose()
 	}
 	if weight == 0 {
 		return
+	}
+	if (r.Status == http.StatusNotFound || r.Status == http.StatusGone) && r.Kind != Local && !r.failed() {
+		t.count(byErrors, r, path, weight).diagnosis = r.diagnose()
 	}
 	if s := t.count(byRequests, r, path, weight); r.Kind == Hit {
 		s.hits += weight
@@ -107,7 +111,7 @@ func (t *topLists) add(r *Request, weight float64) {
 
 func (t *topLists) addFetch(r *Request, path, query string, weight float64) {
 	s := t.count(byFetches, r, path, weight)
-	s.cause, s.lifetime = r.cause(), -1
+	s.diagnosis, s.lifetime = r.diagnose(), -1
 	s.queries |= 1 << (maphash.String(t.seed, query) % 64)
 	if r.Stored {
 		s.lifetime = max(r.TTL, 0)
@@ -210,7 +214,7 @@ func (t *topLists) row(list, i int) Row {
 	case list > byErrors:
 		return Row{Key: Printable(key[s.hostEnd:]), PerMinute: s.count}
 	}
-	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timed), Why: Printable(s.why())}
+	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timed), Why: Printable(s.withStatus(s.why()))}
 	if s.secure {
 		row.Scheme = "https"
 	}
@@ -230,10 +234,10 @@ func (s *topSlot) why() string {
 		return fmt.Sprintf("%d or more different queries: see key.query", queries)
 	case s.lifetime == 0:
 		return "validated for each request"
-	case s.lifetime > 0 && s.lifetime < shortLifetime:
+	case s.lifetime > 0 && s.lifetime < shortLifetime && s.cause != "vary-miss":
 		return fmt.Sprintf("fresh for only %d s", s.lifetime)
 	}
-	return Reason(s.cause)
+	return s.reason()
 }
 
 // mergeRows adds up rows with the same key and returns the largest.

@@ -34,6 +34,8 @@ type Config struct {
 	State func() (State, []Endpoint)
 	// Problems returns what is wrong on this node.
 	Problems func() []Problem
+	// HostsVersion identifies the active hosts configuration.
+	HostsVersion func() HostsVersion
 	// Explain says what this node would do with a request.
 	Explain func(ExplainQuery) NodeExplanation
 }

@@ -52,6 +52,7 @@ func inCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
 				},
 				LatencyBounds: []time.Duration{time.Millisecond, 3 * time.Millisecond},
 				State:         func() (State, []Endpoint) { return State{}, []Endpoint{{Origin: "web", Nodes: 1, Requests: 2}} },
+				HostsVersion:  func() HostsVersion { return HostsVersion{} },
 				Problems:      func() []Problem { return n.problems },
 			})
 			wg.Go(func() { n.Run(ctx) })

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -40,23 +41,40 @@ func (c *explainCmd) Run() error {
 	if _, err := q.Parse(); err != nil {
 		return codedError{fmt.Errorf("explain: %w", err), exitUsage}
 	}
-	body, _ := json.Marshal(q) // of strings
-	got, err := c.send(nodeRequest{method: http.MethodPost, path: "/v1/explain", body: body, timeout: answerTimeout})
-	if err == nil && got.status != http.StatusOK {
-		err = got.problem()
-	}
+	e, err := c.explain(q)
 	if err != nil {
 		return fmt.Errorf("explain: %w", err)
 	}
+	if e.Summary.Copy == nil && c.needsEncoding(e) {
+		q.Headers = append(q.Headers, browserEncodings)
+		if browser, err := c.explain(q); err == nil && browser.Summary.Copy != nil {
+			e = browser
+			e.Summary.Note = "shown for a browser (" + browserEncodings + "); no copy is stored for requests without that header"
+		}
+	}
 	if c.JSON {
-		_, err = os.Stdout.Write(got.body)
-		return err
+		out := json.NewEncoder(os.Stdout)
+		out.SetIndent("", "  ")
+		out.SetEscapeHTML(false)
+		return out.Encode(e)
 	}
-	var e view.Explanation
-	if err = got.decode(&e); err == nil {
-		printExplanation(os.Stdout, &e)
-	}
-	return err
+	printExplanation(os.Stdout, e)
+	return nil
+}
+
+const browserEncodings = "Accept-Encoding: gzip, deflate, br, zstd"
+
+func (c *explainCmd) explain(q view.ExplainQuery) (*view.Explanation, error) {
+	body, _ := json.Marshal(q) // strings cannot fail
+	e := new(view.Explanation)
+	return e, c.askFor(nodeRequest{method: http.MethodPost, path: "/v1/explain", body: body, timeout: answerTimeout}, e)
+}
+
+// needsEncoding reports whether the response varies by Accept-Encoding and -H does not set it.
+func (c *explainCmd) needsEncoding(e *view.Explanation) bool {
+	const name = "accept-encoding"
+	return !slices.ContainsFunc(c.Header, func(h string) bool { return strings.HasPrefix(strings.ToLower(h), name) }) &&
+		slices.ContainsFunc(e.Nodes, func(n view.NodeExplanation) bool { return slices.Contains(n.Vary, name) })
 }
 
 func printExplanation(stdout io.Writer, e *view.Explanation) {
@@ -64,6 +82,9 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 	defer w.Flush()
 	w.field("url", s.URL)
 	w.field("route", s.Route)
+	for _, rule := range s.Rules {
+		w.field("matches", rule)
+	}
 	w.field("origin", s.Origin)
 	w.field("key", strings.Join(s.Key, "  "))
 	if len(s.Vary) > 0 {
@@ -82,6 +103,7 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 		}
 		w.field(name, fmt.Sprintf("%s ago by %s: %s", since(p.Time), p.Actor, p.What))
 	}
+	w.field("note", s.Note)
 	w.row()
 	w.row("NODE", "STORED IN", "AGE", "FRESH FOR", "ETAG", "NOW")
 	for _, n := range e.Nodes {

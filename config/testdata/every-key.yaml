@@ -79,6 +79,7 @@ cluster:
     lon: 8.68
   public: [192.0.2.17, "2001:db8::17"]
   weight: 50
+  hosts_group: europe
   share: true
   share_timeout: 100ms
 log:

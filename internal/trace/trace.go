@@ -38,6 +38,8 @@ type Fetch struct {
 	SharedWith string
 	// Uncacheable says why the response, or a recent one for the same key, was not stored.
 	Uncacheable string
+	// Vary lists the request headers for whose values no variant was stored.
+	Vary string
 	// Background says that the request started a revalidation and did not wait for it.
 	Background bool
 
@@ -98,7 +100,7 @@ func (t *Trace) Join(other *Trace) {
 	if other.id != t.ID() {
 		fetch.SharedWith = other.id
 	}
-	t.update(func(f *Fetch) { *f = fetch })
+	t.update(func(f *Fetch) { fetch.Vary = f.Vary; *f = fetch })
 }
 
 // Fetch returns what has been recorded.
@@ -127,12 +129,17 @@ func (t *Trace) AddFetch(origin string, took time.Duration, errorType string) {
 // leaveShared drops another request's fetch when this one has to make its own.
 func (f *Fetch) leaveShared() {
 	if f.SharedWith != "" {
-		*f = Fetch{Uncacheable: f.Uncacheable}
+		*f = Fetch{Uncacheable: f.Uncacheable, Vary: f.Vary}
 	}
 }
 
 // SetUncacheable records why the response is not stored.
 func (t *Trace) SetUncacheable(why string) { t.update(func(f *Fetch) { f.Uncacheable = why }) }
+
+// SetVary records the headers that selected a variant which is not stored.
+func (t *Trace) SetVary(names []string) {
+	t.update(func(f *Fetch) { f.Vary = strings.Join(names, ", ") })
+}
 
 // SetBackground records that the request started a revalidation in the background.
 func (t *Trace) SetBackground() { t.update(func(f *Fetch) { f.Background = true }) }

@@ -1,0 +1,74 @@
+package view
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestDriftNamesTheMinority(t *testing.T) {
+	for versions, want := range map[string]string{ // digest/group of nodes a, b, ...
+		"X X X": "", "X X Y": "[c]", "Y X X X Z": "[a e]", "X Y": "[a b]", "X X Y Z": "[a b c d]",
+		"X / /": "", "X X Y/shield": "", "X Y/shield Z/shield Z/shield": "[b]",
+	} {
+		var answers []answer
+		for i, version := range strings.Fields(versions) {
+			digest, group, _ := strings.Cut(version, "/")
+			answers = append(answers, answer{Member: Member{Name: string(rune('a' + i))}, HostsVersion: HostsVersion{group, digest}})
+		}
+		got := ""
+		for _, p := range problemsOf(answers) {
+			got += fmt.Sprint(p.Nodes)
+			equal(t, "digest shown", strings.ContainsAny(fmt.Sprint(p), "XYZ"), false)
+		}
+		equal(t, versions, got, want)
+	}
+}
+
+func TestServerErrorsAreAProblem(t *testing.T) {
+	var h history
+	var total HostCounters
+	for i, step := range []struct {
+		seconds, every   int
+		requests, errors uint64
+		want             string
+	}{
+		{4, 1, 1, 1, ""},
+		{1, 1, 1, 1, Critical},
+		{10, 1, 100, 1, ""},
+		{10, 1, 100, 10, Warning},
+		{10, 1, 100, 100, Critical},
+		{60, 1, 0, 0, ""},
+		{60, 8, 1, 1, Critical}, // a quiet host
+	} {
+		for second := range step.seconds {
+			if second%step.every == 0 {
+				total.Requests, total.Errors = total.Requests+step.requests, total.Errors+step.errors
+			}
+			h.add(func(host func(string, HostCounters)) Counters {
+				host("a.test", total)
+				host("", total)
+				host("healthy.test", HostCounters{Requests: 1000 * total.Requests})
+				return Counters{}
+			}, new(recorder))
+		}
+		got := ""
+		for _, p := range h.errorProblems() {
+			got += p.Level
+		}
+		equal(t, fmt.Sprint("step ", i), got, step.want)
+	}
+}
+
+func TestReasonsNameStatusAndVary(t *testing.T) {
+	n := &testNode{View: New(Config{})}
+	missing, variant := request(Uncacheable, "/logo.png"), request(Fetched, "/article")
+	missing.Status, variant.Outcome, variant.Fetch.Vary = 404, "vary-miss", "cookie"
+	n.serve(2, missing)
+	n.serve(1, variant)
+	fetches, want := n.topRowsOf(byFetches, ""), "status 404, "+Reason("private")
+	equal(t, "fetches", fetches[0].Why, want)
+	equal(t, "errors", n.topRowsOf(byErrors, "")[0].Why, want)
+	equal(t, "explain", n.LastUncacheable(missing.Host, missing.Target), want)
+	equal(t, "variant", fetches[1].Why, Reason("vary-miss")+" (Vary: cookie)")
+}
