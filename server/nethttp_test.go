@@ -69,7 +69,7 @@ var stories = []story{
 		w.Header().Del("Content-Type")
 		w.WriteHeader(304)
 	}},
-	{name: "odd status", handler: func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(799) }},
+	{name: "odd status", handler: func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(599) }},
 	{name: "error", handler: func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", http.StatusServiceUnavailable) }},
 	{name: "redirect", handler: func(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, "/there", http.StatusTemporaryRedirect)

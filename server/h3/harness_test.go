@@ -83,9 +83,6 @@ func (n *network) open(t testing.TB) (net.PacketConn, func()) {
 	n.nodes++
 	link := simnet.Simnet{Router: &n.router}
 	c := link.NewEndpoint(&net.UDPAddr{IP: net.IPv4(192, 0, 2, n.nodes), Port: 443}, simnet.NodeBiDiLinkSettings{Latency: time.Millisecond})
-	if err := link.Start(); err != nil {
-		t.Fatal(err)
-	}
 	return c, func() {
 		_ = c.Close()
 		_ = link.Close()
