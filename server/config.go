@@ -39,6 +39,9 @@ type Config struct {
 	// ExtendedConnect offers WebSocket over HTTP/2 and HTTP/3 (RFC 8441, RFC 9220). With
 	// false, clients open their sockets over HTTP/1.1. Default true.
 	ExtendedConnect *bool `yaml:"extended_connect"`
+	// BBR selects BBR congestion control for clients' TCP connections if the kernel allows it.
+	// With false, they use the system's default. Default true.
+	BBR *bool `yaml:"bbr"`
 	// ProxyProtocol says which proxies name the client in front of a connection.
 	ProxyProtocol ProxyProtocol `yaml:"proxy_protocol"`
 	// Forwarded says which proxies name the client of each request in a field.
@@ -79,6 +82,9 @@ type (
 func (c Config) WithDefaults() Config {
 	if c.ExtendedConnect == nil {
 		c.ExtendedConnect = new(true)
+	}
+	if c.BBR == nil {
+		c.BBR = new(true)
 	}
 	if c.TLS.Share == nil {
 		c.TLS.Share = new(true)

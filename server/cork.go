@@ -1,24 +1,23 @@
 package server
 
-// cork.go gathers what crypto/tls writes record by record, so that an answer
-// leaves in few system calls.
+// cork.go gathers the records that crypto/tls writes one by one, so that a response takes few
+// system calls. It gathers only what the socket can take: the rest would wait in memory.
 
 import (
 	"sync"
 
-	"edgecdn/internal/poison"
+	"edgecdn/internal/buffers"
+	"edgecdn/server/gate"
 )
 
-// corkMax is how much is held back at most. Whoever corks writes less at a time.
-const corkMax = 256 << 10
-
-// corkBuffers is a table of room, not of state.
-var corkBuffers = sync.Pool{New: func() any { b := make([]byte, 0, 64<<10); return &b }}
-
-// cork is what a connection holds back.
+// cork is the gathered output of a connection.
 type cork struct {
-	mu   sync.Mutex
-	held *[]byte // nil: nothing is held back
+	mu       sync.Mutex
+	on       bool
+	expected int             // bytes still to come before Uncork
+	held     *buffers.Sized  // nil if empty
+	limit    int             // of held
+	queue    *gate.SendQueue // nil until the first large write
 }
 
 // Write implements net.Conn.
@@ -26,40 +25,62 @@ func (c *conn) Write(p []byte) (int, error) {
 	if c.claimed() {
 		return 0, errClaimed // the alert of the abandoned handshake
 	}
-	c.cork.mu.Lock()
-	defer c.cork.mu.Unlock()
-	held := c.cork.held
-	if held == nil {
+	k := &c.cork
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !k.on {
 		return c.Conn.Write(p)
 	}
-	if *held = append(*held, p...); len(*held) < corkMax {
-		return len(p), nil
+	if k.held != nil && len(k.held.B)+len(p) > k.limit {
+		if err := c.sendHeld(); err != nil {
+			return 0, err
+		}
 	}
-	_, err := c.Conn.Write(*held)
-	*held = (*held)[:0]
-	return len(p), err
+	expected := k.expected
+	k.expected -= len(p)
+	if k.held == nil {
+		if k.limit = c.gatherLimit(expected); k.limit < min(expected, 2*len(p)) {
+			return c.Conn.Write(p) // a second record would not fit
+		}
+		k.held = buffers.GetSized(k.limit)
+	}
+	k.held.B = append(k.held.B, p...)
+	return len(p), nil
 }
 
-// Cork holds back what is written until Uncork.
-func (c *conn) Cork() {
-	c.cork.mu.Lock()
-	defer c.cork.mu.Unlock()
-	if c.cork.held == nil {
-		c.cork.held = corkBuffers.Get().(*[]byte)
+// gatherLimit returns how many of the expected bytes to gather for the next write.
+func (c *conn) gatherLimit(expected int) int {
+	if expected <= buffers.SizedMin {
+		return buffers.SizedMin
 	}
+	if c.cork.queue == nil {
+		c.cork.queue = gate.NewSendQueue(c.Conn)
+	}
+	return max(min(expected, c.cork.queue.Free(), buffers.SizedMax), buffers.SizedMin)
 }
 
-// Uncork sends what was held back.
-func (c *conn) Uncork() error {
-	c.cork.mu.Lock()
-	defer c.cork.mu.Unlock()
+func (c *conn) sendHeld() error {
 	held := c.cork.held
 	if held == nil {
 		return nil
 	}
 	c.cork.held = nil
-	_, err := c.Conn.Write(*held)
-	*held = (*held)[:0]
-	poison.Put(&corkBuffers, held, *held)
+	_, err := c.Conn.Write(held.B)
+	held.Release()
 	return err
+}
+
+// Cork implements gate.Corker.
+func (c *conn) Cork(size int) {
+	c.cork.mu.Lock()
+	defer c.cork.mu.Unlock()
+	c.cork.on, c.cork.expected = true, size+size/32 // with the overhead of small records
+}
+
+// Uncork implements gate.Corker.
+func (c *conn) Uncork() error {
+	c.cork.mu.Lock()
+	defer c.cork.mu.Unlock()
+	c.cork.on = false
+	return c.sendHeld()
 }

@@ -35,6 +35,7 @@ type tcpEngine struct {
 	socket   net.Listener
 	live     *atomic.Pointer[live]
 	warned   atomic.Int64 // when a refusal was last in the log, in Unix seconds
+	noBBR    atomic.Bool  // the kernel lacks BBR
 	tls      *tls.Config  // nil: in the clear
 	tlsStats *TLSStats
 	streams  Streams // may be nil
@@ -132,6 +133,7 @@ func addrOf(c net.Conn) netip.Addr {
 // where there is nothing to serve.
 func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 	setStall(c.Conn, max(e.listener.Limits().StallTimeout, time.Millisecond))
+	e.useBBR(c.Conn)
 	if _, ok := c.connections.Add(0, c); !ok {
 		_ = c.Close() // the node stops
 		return nil
@@ -218,6 +220,24 @@ func setStall(nc net.Conn, stall time.Duration) {
 		// Where the kernel refuses, keep-alive probes still find dead peers.
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(stall/time.Millisecond))
 	})
+}
+
+// useBBR selects BBR, which keeps its rate under random packet loss. That needs no privilege once the
+// kernel has loaded the module. It is set on each connection, so a reload can turn it off.
+func (e *tcpEngine) useBBR(nc net.Conn) {
+	tcp, ok := nc.(*net.TCPConn)
+	if !ok || !*e.live.Load().config.BBR || e.noBBR.Load() {
+		return
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return // closed already
+	}
+	_ = raw.Control(func(fd uintptr) { err = unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, "bbr") })
+	// Each attempt with a missing module would run modprobe if the process is privileged.
+	if errors.Is(err, unix.ENOENT) && !e.noBBR.Swap(true) {
+		e.listener.Log().Info("BBR is not available: run modprobe tcp_bbr on the host and restart, or set server.bbr to false", "listener", e.listener.Address)
+	}
 }
 
 // stop accepts no more. It returns when no connection will be added.

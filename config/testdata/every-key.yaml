@@ -9,6 +9,7 @@ server:
   early_data: true
   h2c: true
   extended_connect: false
+  bbr: false
   proxy_protocol:
     trust: [10.0.0.0/24, unix]
   forwarded:

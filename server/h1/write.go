@@ -166,7 +166,7 @@ func (c *conn) sendTLS(body []byte) error {
 	size := len(c.out) + len(body)
 	corked := c.cork != nil && c.socket != nil && (c.tlsBytes.Add(size) || c.last)
 	if corked {
-		c.cork.Cork()
+		c.cork.Cork(size)
 	}
 	var err error
 	for _, b := range [2][]byte{c.out, body} {

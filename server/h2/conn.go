@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"edgecdn/internal/buffers"
 	"edgecdn/internal/poison"
 	"edgecdn/message"
 	"edgecdn/server/gate"
@@ -94,7 +95,9 @@ type conn struct {
 	fields   []message.Field
 
 	// Writing.
-	out     *output
+	out     *buffers.Sized
+	queue   *gate.SendQueue
+	batch   int             // see batchBytes; 0 after each write
 	writing bool            // somebody is
 	taken   gate.WriteMeter // by the client
 	broken  bool            // nothing can be written any more
@@ -146,6 +149,8 @@ func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
 		c.bottom = over.NetConn()
 		c.cork, _ = c.bottom.(gate.Corker)
 	}
+	c.queue = gate.NewSendQueue(nc)
+	c.queue.LimitUnsent(unsentMin)
 	c.taken.Init(e.listener, nc, func() {
 		e.stats.TooSlow.Add(1)
 		c.mu.Lock()

@@ -30,7 +30,6 @@ import (
 type Engine struct {
 	listener *gate.Listener
 	stats    *Stats
-	outputs  sync.Pool // of *output
 	inputs   sync.Pool // of *[inputBytesMax]byte
 	chunks   sync.Pool // of *chunk
 }
@@ -38,7 +37,6 @@ type Engine struct {
 // New returns an engine. listener may still change until the first connection comes.
 func New(listener *gate.Listener, stats *Stats) *Engine {
 	e := &Engine{listener: listener, stats: stats}
-	e.outputs.New = func() any { return &output{b: make([]byte, 0, outputBytes)} }
 	e.inputs.New = func() any { return new([inputBytesMax]byte) }
 	e.chunks.New = func() any { return new(chunk) }
 	return e

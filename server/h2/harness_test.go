@@ -237,6 +237,10 @@ func (e *edge) dialBare(t testing.TB) *wire {
 			t.Fatal(err)
 		}
 	}
+	return newWire(t, nc)
+}
+
+func newWire(t testing.TB, nc net.Conn) *wire {
 	t.Cleanup(func() { _ = nc.Close() })
 	_ = nc.SetDeadline(time.Now().Add(patience))
 	w := &wire{t: t, nc: nc, framer: http2.NewFramer(nc, nc)}
@@ -415,7 +419,7 @@ func (c *corkedConn) Write(b []byte) (int, error) {
 	return c.TCPConn.Write(b)
 }
 
-func (c *corkedConn) Cork() {
+func (c *corkedConn) Cork(int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.on = true

@@ -8,15 +8,20 @@ package h2
 import (
 	"errors"
 	"io"
+	"math/bits"
 	"time"
 
-	"edgecdn/internal/poison"
+	"edgecdn/internal/buffers"
 )
 
 const (
-	// outputBytes is what a fresh buffer holds. Larger ones are kept up to
-	// outputKeep.
-	outputBytes, outputKeep = 8 << 10, 256 << 10
+	// Priorities cannot reorder DATA once it is framed. So a write, and the unsent bytes in the
+	// kernel, are each limited to what the connection sends in batchTime. Fast connections need
+	// more than unsentMin, or the writer would sleep and wake for every write.
+	batchTime            = 10 * time.Millisecond
+	unsentMin, unsentMax = 16 << 10, 4 << 20
+	// spareBytes is buffer space for frame headers and a typical header block.
+	spareBytes = 1 << 10
 	// inlineBytes is the longest write of the loop or of a handler's goroutine,
 	// and the most DATA that is pending at a time.
 	inlineBytes = 128 << 10
@@ -25,31 +30,45 @@ const (
 	pendingBytesMax = 256 << 10
 )
 
-type output struct{ b []byte }
-
 // begin returns the pending bytes to append to; commit puts them back.
-func (c *conn) begin() []byte {
+func (c *conn) begin() []byte { return c.reserve(0) }
+
+// reserve is begin with room for n bytes of DATA.
+func (c *conn) reserve(n int) []byte {
 	if c.out == nil {
-		c.out = c.engine.outputs.Get().(*output)
+		c.out = buffers.GetSized(n + spareBytes)
 	}
-	return c.out.b
+	c.out.Grow(n + spareBytes)
+	return c.out.B
 }
 
-func (c *conn) commit(b []byte) { c.out.b = b }
+func (c *conn) commit(b []byte) { c.out.B = b }
 
 // pending is the number of bytes that wait to be written.
 func (c *conn) pending() int {
 	if c.out == nil {
 		return 0
 	}
-	return len(c.out.b)
+	return len(c.out.B)
 }
 
-func (e *Engine) discard(o *output) {
-	if cap(o.b) <= outputKeep {
-		o.b = o.b[:0]
-		poison.Put(&e.outputs, o, o.b)
+// batchBytes returns the size of the next write, and adjusts the kernel's limit.
+func (c *conn) batchBytes() int {
+	if c.batch == 0 {
+		n := min(max(c.queue.SendsWithin(batchTime), unsentMin), unsentMax)
+		n = 1 << (bits.Len(uint(n)) - 1) // whole frames, and few changes
+		c.queue.LimitUnsent(n)
+		c.batch = min(n, inlineBytes)
 	}
+	return c.batch
+}
+
+// room returns how many of n bytes of DATA fit into the next write. Small writes need no system call.
+func (c *conn) room(n int) int {
+	if c.pending()+n <= frameBytesMax {
+		return n
+	}
+	return max(min(n, c.batchBytes()-c.pending()), 0)
 }
 
 // flush sends what is pending and what DATA can be. It gives c.mu up while it
@@ -99,10 +118,11 @@ func (c *conn) write() {
 	c.out = nil
 	c.taken.Begin()
 	c.mu.Unlock()
-	n, err := c.send(o.b)
+	n, err := c.send(o.B)
 	c.mu.Lock()
 	c.taken.End(int64(n))
-	c.engine.discard(o)
+	c.batch = 0
+	o.Release()
 	if err != nil {
 		c.lose(errLost)
 	}
@@ -114,7 +134,7 @@ func (c *conn) send(b []byte) (int, error) {
 	if c.cork == nil || !c.tlsBytes.Add(len(b)) {
 		return c.nc.Write(b)
 	}
-	c.cork.Cork()
+	c.cork.Cork(len(b))
 	n, err := c.nc.Write(b)
 	return n, errors.Join(err, c.cork.Uncork())
 }
@@ -134,18 +154,16 @@ func (c *conn) waitWritten() bool {
 
 // fill makes frames of DATA while there are windows for it and little is pending.
 func (c *conn) fill() {
-	for c.window > 0 && c.pending() < inlineBytes {
+	for c.window > 0 && c.schedule.mask != 0 && c.room(1) > 0 {
 		s := c.schedule.next()
-		if s == nil {
-			return
-		}
 		n := int(min(int64(len(s.data)), frameBytesMax, s.window, c.window))
 		end := s.last && n == len(s.data)
 		flags := byte(0)
 		if end {
 			flags = flagEndStream
 		}
-		c.commit(append(appendHeader(c.begin(), n, kindData, flags, s.id), s.data[:n]...))
+		b := c.reserve(max(n, c.room(int(min(int64(len(s.data)), s.window, c.window)))))
+		c.commit(append(appendHeader(b, n, kindData, flags, s.id), s.data[:n]...))
 		s.data = s.data[n:]
 		s.window -= int64(n)
 		c.window -= int64(n)

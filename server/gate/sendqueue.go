@@ -1,0 +1,86 @@
+package gate
+
+import (
+	"math"
+	"net"
+	"syscall"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// SendQueue reports how much a socket can take, without allocating. It is not safe for concurrent use.
+type SendQueue struct {
+	socket    syscall.RawConn // nil if the connection has none
+	unsent    int             // the limit that is set
+	setUnsent func(fd uintptr)
+
+	// The arguments and results of query.
+	query         func(fd uintptr)
+	level, option uintptr
+	result        unix.TCPInfo
+	size          uint32
+}
+
+// NewSendQueue returns the send queue of the socket below c.
+func NewSendQueue(c net.Conn) *SendQueue {
+	if over, ok := c.(interface{ NetConn() net.Conn }); ok {
+		return NewSendQueue(over.NetConn())
+	}
+	q := new(SendQueue)
+	if socket, ok := c.(syscall.Conn); ok {
+		q.socket, _ = socket.SyscallConn() // nil after an error
+	}
+	q.setUnsent = func(fd uintptr) {
+		_ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_NOTSENT_LOWAT, q.unsent) // unix sockets lack it
+	}
+	q.query = func(fd uintptr) {
+		q.size = uint32(unsafe.Sizeof(q.result))
+		_, _, errno := unix.RawSyscall6(unix.SYS_GETSOCKOPT, fd, q.level, q.option,
+			uintptr(unsafe.Pointer(&q.result)), uintptr(unsafe.Pointer(&q.size)), 0)
+		if errno != 0 {
+			q.size = 0
+		}
+	}
+	return q
+}
+
+// get reads a socket option into q.result.
+func (q *SendQueue) get(level, option uintptr) bool {
+	q.level, q.option = level, option
+	return q.socket != nil && q.socket.Control(q.query) == nil && q.size > 0
+}
+
+// Free returns how many bytes fit into the send buffer, or 0 if that is unknown.
+func (q *SendQueue) Free() int {
+	if !q.get(unix.SOL_SOCKET, unix.SO_MEMINFO) {
+		return 0
+	}
+	info := (*[unix.SK_MEMINFO_VARS]int32)(unsafe.Pointer(&q.result))
+	used := max(info[unix.SK_MEMINFO_WMEM_QUEUED], info[unix.SK_MEMINFO_WMEM_ALLOC]) // TCP, unix sockets
+	return int(max(info[unix.SK_MEMINFO_SNDBUF]-used, 0)) / 4 * 3                    // the kernel also counts its overhead
+}
+
+// SendsWithin estimates how many bytes TCP sends in a period of up to a second, from its pacing rate
+// and the client's receive window. Other connections report no limit.
+func (q *SendQueue) SendsWithin(period time.Duration) int {
+	if !q.get(unix.SOL_TCP, unix.TCP_INFO) || q.result.Pacing_rate == 0 {
+		return math.MaxInt32
+	}
+	info := &q.result
+	n := int(min(info.Pacing_rate/uint64(time.Second/period), math.MaxInt32))
+	if uintptr(q.size) > unsafe.Offsetof(info.Snd_wnd) { // Linux 5.4
+		n = min(n, int(info.Snd_wnd))
+	}
+	return n
+}
+
+// LimitUnsent makes writes wait while the kernel holds n bytes that it has not sent yet. Bytes in flight
+// do not count. The equivalent sysctl has no effect on connections from a Multipath TCP listener.
+func (q *SendQueue) LimitUnsent(n int) {
+	if q.socket != nil && n != q.unsent {
+		q.unsent = n
+		_ = q.socket.Control(q.setUnsent) // a closed socket needs no limit
+	}
+}
