@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -51,7 +52,8 @@ func boot(t *testing.T, m *machine) *booted {
 	if _, err := os.Stat("/usr/lib/systemd/systemd"); err != nil {
 		t.Skip("SKIPPED: systemd is not installed; make setup installs it where it may")
 	}
-	p := m.start(t, "env", "container=other", "unshare", "--mount", "--uts", "--ipc", "--pid", "--cgroup", "--fork", "--kill-child",
+	p := start(t, "sh", "-ec", `echo $$ >"$0/cgroup.procs"; exec "$@"`, machineControlGroup(t, m), "ip", "netns", "exec", m.name,
+		"env", "container=other", "unshare", "--mount", "--uts", "--ipc", "--pid", "--cgroup", "--fork", "--kill-child",
 		"sh", "-c", bootScript, "boot", t.TempDir())
 	b := &booted{machine: m}
 	eventually(t, "systemd runs on the machine", func() bool {
@@ -70,6 +72,26 @@ func boot(t *testing.T, m *machine) *booted {
 		return said == "running" || said == "degraded"
 	})
 	return b
+}
+
+// machineControlGroup creates the root of a machine's control groups. Machines that share a
+// root stop each other's services.
+func machineControlGroup(t *testing.T, m *machine) string {
+	t.Helper()
+	mount := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindStringSubmatch(readText(t, "/proc/mounts"))
+	if mount == nil {
+		t.Skip("SKIPPED: no machine can be booted here: cgroup2 is not mounted")
+	}
+	dir := filepath.Join(mount[1], m.name)
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		t.Skipf("SKIPPED: no machine can be booted here: %v", err)
+	}
+	t.Cleanup(func() {
+		eventually(t, "the machine's control groups are removed", func() bool {
+			return exec.Command("find", dir, "-type", "d", "-delete").Run() == nil
+		})
+	})
+	return dir
 }
 
 // command is one that a shell runs on the machine, in a directory of it. It stops at
