@@ -83,6 +83,8 @@ type Sources struct {
 	Purges func() Purges
 	// Sites are the published sites; nil while the node starts or answers only DNS.
 	Sites func() *publish.Sites
+	// Probe fetches a URL without the cache. It is called only while the node serves.
+	Probe func(ctx context.Context, q view.ParsedQuery, client netip.Addr) Probe
 	// Preloader is nil when Sites is.
 	Preloader func() *preload.Preloader
 	// Certificates is nil when Sites is.

@@ -127,7 +127,7 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 		Reload:   n.reload, Drain: n.drain, Release: n.release,
 		Samples: n.samples,
 		Purges:  n.operatorPurges,
-		Sites:   n.operatorSites, Preloader: n.operatorPreloader,
+		Sites:   n.operatorSites, Preloader: n.operatorPreloader, Probe: n.probe,
 		Locate: n.locate, Texts: n.operatorTXTRecords,
 		Certificates: n.operatorCertificates,
 		Nodes:        n.nodes, Change: n.changeNodes, Revoked: n.tokenRevoked,

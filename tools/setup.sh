@@ -26,6 +26,7 @@ dockerd docker.io tests of the images
 docker-compose docker-compose tests of the compose file
 busybox busybox-static tests of the images
 iptables iptables tests of the images
+ansible-playbook ansible-core the test of the Ansible playbook
 debootstrap debootstrap tests of the packages
 sshd openssh-server layer 4 tests with ssh
 swaks swaks layer 4 tests with mail

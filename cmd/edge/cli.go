@@ -25,6 +25,7 @@ type cli struct {
 	Logs    logsCmd    `cmd:"" group:"inspect" help:"Show or follow the requests of all nodes."`
 	Explain explainCmd `cmd:"" group:"inspect" help:"Show whether a URL is cached on each node, and why."`
 	Get     getCmd     `cmd:"" group:"inspect" help:"Fetch a URL and explain its cache headers."`
+	Probe   probeCmd   `cmd:"" group:"inspect" help:"Fetch a URL through a node, bypassing the cache."`
 	Origins originsCmd `cmd:"" group:"inspect" help:"Show origins, health checks and circuit breakers."`
 	Streams streamsCmd `cmd:"" group:"inspect" help:"Show TCP and UDP streams, their sessions and endpoints."`
 	Store   storeCmd   `cmd:"" group:"inspect" help:"Inspect a stopped node's disk cache."`

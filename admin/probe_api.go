@@ -1,0 +1,44 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"edgecdn/view"
+)
+
+// probeTimeout limits one probe, including its body.
+const probeTimeout = 20 * time.Second
+
+// Probe is the result of a request that bypassed the cache. It never includes the body.
+type Probe struct {
+	// Status is 0 if there was no response.
+	Status int `json:"status"`
+	// Detail names the route's origin, or says why the node responded itself.
+	Detail string `json:"detail"`
+	// Error says why the response is missing or incomplete.
+	Error string `json:"error,omitempty"`
+}
+
+func (s *Server) probe(w http.ResponseWriter, r *http.Request) {
+	var q view.ExplainQuery
+	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, explainBytesMax))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&q); err != nil {
+		writeProblem(w, http.StatusBadRequest, `the body is not like {"url":"https://www.example.com/"}: `+err.Error())
+		return
+	}
+	parsed, err := q.Parse()
+	switch {
+	case err != nil:
+		writeProblem(w, http.StatusBadRequest, err.Error())
+	case parsed.Method != http.MethodGet:
+		writeProblem(w, http.StatusBadRequest, "the method of a probe must be GET")
+	case s.view(w) != nil:
+		ctx, cancel := context.WithTimeout(r.Context(), probeTimeout)
+		defer cancel()
+		writeJSON(w, http.StatusOK, s.src.Probe(ctx, parsed, q.Client))
+	}
+}

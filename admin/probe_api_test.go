@@ -1,0 +1,32 @@
+package admin
+
+import (
+	"context"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"edgecdn/view"
+)
+
+func TestProbe(t *testing.T) {
+	n := &node{purges: &purgesFake{}}
+	s, token, _ := newTestServer(t, n)
+	s.src.Probe = func(_ context.Context, q view.ParsedQuery, _ netip.Addr) Probe {
+		return Probe{Status: 404, Detail: q.Target}
+	}
+	expect := func(token, body string, status int, want string) {
+		t.Helper()
+		w := s.answer(ask{method: "POST", path: "/v1/probe", body: body, authorization: "Bearer " + token})
+		if w.Code != status || !strings.Contains(w.Body.String(), want) {
+			t.Errorf("%s: %d %s", body, w.Code, w.Body)
+		}
+	}
+	const valid = `{"url":"a.example/page"}`
+	expect(token, valid, 200, "/page")
+	expect(token, `{"url":"/page"}`, 400, "URL")
+	expect(token, `{"url":"a.example/","method":"DELETE"}`, 400, "must be GET")
+	expect(addToken(t, s, Token{Name: "reader", Scopes: []string{"read"}}), valid, 403, "config")
+	n.purges = nil
+	expect(token, valid, 503, "")
+}
