@@ -149,6 +149,7 @@ func New(cfg Config, src Sources, log *slog.Logger) (*Server, error) {
 	if err := s.Apply(cfg); err != nil {
 		return nil, err
 	}
+	s.renameUnusedToken()
 	s.http = &http.Server{
 		Handler:           s.handler(),
 		ConnContext:       withConn,

@@ -65,6 +65,9 @@ func credentials(cfg Config, data string) (all []*credential, made string, err e
 	}
 	path := filepath.Join(data, TokenFile)
 	token, err := ReadToken(path)
+	if errors.Is(err, fs.ErrNotExist) && os.Rename(path+unusedSuffix, path) == nil {
+		token, err = ReadToken(path)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		made = path
 		token, _ = NewToken()
