@@ -30,7 +30,7 @@ dist: ## write tarballs for linux/amd64 and linux/arm64 to dist/, the same bytes
 package: ## write .deb and .rpm packages for amd64 and arm64 to dist/
 	@tools/package.sh "$(GO)" "$(VERSION)"
 
-install: build ## install bin/edge with its unit, manual and completion below PREFIX (default /usr/local), and its configuration in /etc; honours DESTDIR
+install: build ## install bin/edge with its unit, manual and completion below PREFIX (default /usr/local), and its configuration in /etc, or PREFIX/etc outside /usr and /usr/local; honours DESTDIR
 	@tools/install.sh bin/edge "$(PREFIX)" "$(DESTDIR)"
 
 run: build ## start the sample origin and an edge in front of it on loopback, and show a miss and a hit

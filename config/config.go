@@ -142,7 +142,7 @@ func Parse(name string, data []byte, env func(name string) (string, bool)) (*Con
 }
 
 func parse(name string, data []byte, env func(name string) (string, bool), dnsAlone bool) (*Config, error) {
-	d := newDecoder(name, env)
+	d := newDecoder(name, withConfigDir(env, name))
 	c := &Config{name: name, lines: d.lines, secrets: d.secrets, dnsAlone: dnsAlone}
 	d.document(data, c)
 	if d.fatal {

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"edgecdn/internal/textfile"
@@ -49,6 +50,18 @@ func expand(text string, env func(string) (string, bool)) (out string, secrets [
 		if b.Len() > fileBytesMax {
 			return "", secrets, fmt.Errorf("becomes larger than %d MiB", fileBytesMax>>20)
 		}
+	}
+}
+
+// withConfigDir adds EDGE_CONFIG_DIR, the directory of the configuration file, to an environment
+// that does not set it.
+func withConfigDir(env func(string) (string, bool), file string) func(string) (string, bool) {
+	return func(name string) (string, bool) {
+		if value, set := env(name); set || name != "EDGE_CONFIG_DIR" {
+			return value, set
+		}
+		dir, err := filepath.Abs(filepath.Dir(file))
+		return dir, err == nil
 	}
 }
 

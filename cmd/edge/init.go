@@ -1,7 +1,5 @@
 package main
 
-// What a new installation begins with.
-
 import (
 	"bytes"
 	"crypto/rand"
@@ -12,8 +10,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"text/template"
 
@@ -26,21 +26,22 @@ var shapes embed.FS
 
 // initCmd writes the files of a new installation.
 type initCmd struct {
-	Shape  string   `enum:"single,cluster,kubernetes" default:"single" help:"Deployment type: ${enum}."`
-	Dir    string   `default:"." placeholder:"DIR" help:"Write the files here."`
-	Origin string   `default:"http://127.0.0.1:9000" placeholder:"URL" help:"Origin to fetch content from."`
-	Host   []string `placeholder:"NAME" help:"Host name to serve; may be repeated. Default: all."`
-	Node   string   `placeholder:"NAME" help:"Node name. Default: the machine's host name."`
-	Site   string   `default:"home" placeholder:"NAME" help:"The node's location (PoP), such as fra."`
-	Seed   []string `placeholder:"HOST" help:"Address of another node to join; may be repeated."`
-	Data   string   `placeholder:"DIR" help:"Data directory. Default: /var/lib/edge for root, otherwise data beside edge.yaml."`
-	user   int      // who runs this
-	Base   string   `default:"../base" placeholder:"DIR" help:"For kubernetes: path of deploy/kubernetes/base, relative to --dir."`
+	Shape    string   `enum:"single,cluster,kubernetes" default:"single" help:"Deployment type: ${enum}."`
+	Dir      string   `default:"." placeholder:"DIR" help:"Write the files here."`
+	Origin   string   `default:"http://127.0.0.1:9000" placeholder:"URL" help:"Origin to fetch content from."`
+	Host     []string `placeholder:"NAME" help:"Host name to serve; may be repeated. Default: all."`
+	Node     string   `placeholder:"NAME" help:"Node name. Default: the machine's host name."`
+	Site     string   `default:"home" placeholder:"NAME" help:"The node's location (PoP), such as fra."`
+	Seed     []string `placeholder:"HOST" help:"Address of another node to join; may be repeated."`
+	Data     string   `placeholder:"DIR" help:"Data directory. Default: /var/lib/edge for root, otherwise data beside edge.yaml."`
+	user     int      // the effective user ID
+	packaged string   // path of a copy of the edge.yaml that the package installs
+	Base     string   `default:"../base" placeholder:"DIR" help:"For kubernetes: path of deploy/kubernetes/base, relative to --dir."`
 }
 
 // Help is shown below the flags.
 func (c *initCmd) Help() string {
-	return `Writes a commented edge.yaml and admin.token. The token's scopes are listed in edge.yaml; add preload there to use edge preload. A cluster also gets cluster.secret, which every node needs, and kubernetes gets an overlay for deploy/kubernetes/base. If any of the files exists, nothing is written.
+	return `Writes a commented edge.yaml and admin.token, which has every scope. A cluster also gets cluster.secret, which every node needs, and kubernetes gets an overlay for deploy/kubernetes/base. If any of the files exists, nothing is written; only the unmodified edge.yaml of a package is replaced.
 
 Examples:
 
@@ -57,6 +58,7 @@ type shape struct {
 	Cluster                                bool
 	ClusterListen, Seeds, SecretFile, Site string
 	Base                                   string
+	dir                                    string // --dir as an absolute path
 }
 
 // A newFile is one that init writes.
@@ -65,9 +67,12 @@ type newFile struct {
 	mode       fs.FileMode
 }
 
-// Run writes.
+// Run writes the files.
 func (c *initCmd) Run() error {
 	c.user = os.Geteuid()
+	if program, err := os.Executable(); err == nil {
+		c.packaged = filepath.Join(filepath.Dir(program), "../share/edge/edge.yaml")
+	}
 	return c.run(os.Stdout)
 }
 
@@ -79,9 +84,15 @@ func (c *initCmd) run(stdout io.Writer) error {
 	if err := os.MkdirAll(c.Dir, 0o755); err != nil {
 		return fmt.Errorf("init: %w", err)
 	}
+	replace := sameContent(filepath.Join(c.Dir, "edge.yaml"), c.packaged)
 	for _, f := range files {
-		if _, err := os.Lstat(filepath.Join(c.Dir, f.name)); err == nil {
-			return fmt.Errorf("init: %s is there already, and nothing was written: choose another --dir, or move it away", filepath.Join(c.Dir, f.name))
+		if _, err := os.Lstat(filepath.Join(c.Dir, f.name)); err == nil && (!replace || f.name != "edge.yaml") {
+			return fmt.Errorf("init: %s already exists, and nothing was written: choose another --dir, or move it away", filepath.Join(c.Dir, f.name))
+		}
+	}
+	if replace {
+		if err := os.Remove(filepath.Join(c.Dir, "edge.yaml")); err != nil {
+			return fmt.Errorf("init: %w", err)
 		}
 	}
 	for _, f := range files {
@@ -90,11 +101,35 @@ func (c *initCmd) run(stdout io.Writer) error {
 		}
 		fmt.Fprintln(stdout, "wrote", filepath.Join(c.Dir, f.name))
 	}
+	if c.Shape == "cluster" {
+		if err := chownToService(filepath.Join(c.Dir, "cluster.secret")); err != nil {
+			return fmt.Errorf("init: %w", err)
+		}
+	}
 	_, err = fmt.Fprint(stdout, c.next(s))
 	return err
 }
 
-// files makes what is to be written, and has the configuration checked.
+func sameContent(a, b string) bool {
+	first, errFirst := os.ReadFile(a)
+	second, errSecond := os.ReadFile(b)
+	return errFirst == nil && errSecond == nil && bytes.Equal(first, second)
+}
+
+// chownToService gives a file of root to the user of edge.service, if that user exists.
+func chownToService(path string) error {
+	service, err := user.Lookup("edge")
+	if err != nil || os.Geteuid() != 0 {
+		return nil
+	}
+	id, err := strconv.Atoi(service.Uid)
+	if err != nil {
+		return err
+	}
+	return os.Chown(path, id, -1)
+}
+
+// files generates the files and validates the configuration.
 func (c *initCmd) files() ([]newFile, *shape, error) {
 	token, hash := admin.NewToken()
 	s, err := c.shape(hash)
@@ -105,13 +140,13 @@ func (c *initCmd) files() ([]newFile, *shape, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	// What only the node's environment has is looked up there, later.
+	// The node expands variables later; any value will do here.
 	env := func(name string) (string, bool) { return "node", !strings.HasSuffix(name, "_FILE") }
 	if _, err := config.Parse("edge.yaml", []byte(text), env); err != nil {
 		return nil, nil, refused(err)
 	}
 	files := []newFile{{"edge.yaml", text, 0o644}, {"admin.token", token + "\n", 0o600}}
-	if c.Shape == "kubernetes" { // a secret is handed over byte by byte, to Prometheus too
+	if c.Shape == "kubernetes" { // Kubernetes would pass a final newline on
 		files[1].text = token
 	}
 	if s.Cluster {
@@ -152,8 +187,8 @@ func (c *initCmd) shape(tokenHash string) (*shape, error) {
 	}
 	s := &shape{
 		Node: node, Data: c.Data, HTTP: ":80", HTTPS: ":443", ACMENames: quoted(named), Origin: c.Origin, Hosts: quoted(hosts),
-		TokenHash: tokenHash, TokenFile: filepath.Join(dir, "admin.token"),
-		Cluster: c.Shape != "single", ClusterListen: ":7946", Seeds: quoted(c.Seed), SecretFile: filepath.Join(dir, "cluster.secret"), Site: c.Site,
+		TokenHash: tokenHash, TokenFile: "admin.token beside this file", dir: dir,
+		Cluster: c.Shape != "single", ClusterListen: ":7946", Seeds: quoted(c.Seed), SecretFile: "${EDGE_CONFIG_DIR}/cluster.secret", Site: c.Site,
 		Base: c.Base,
 	}
 	c.place(s, dir)
@@ -168,8 +203,7 @@ func (c *initCmd) shape(tokenHash string) (*shape, error) {
 	return s, nil
 }
 
-// place chooses a data directory and ports that the user who runs the node may have: it
-// is taken to be the one who runs this.
+// place chooses a data directory and ports that the current user may use.
 func (c *initCmd) place(s *shape, dir string) {
 	root := c.user == 0 || c.Shape == "kubernetes"
 	if !root {
@@ -207,7 +241,7 @@ func writeNew(path, text string, mode fs.FileMode) error {
 	return errors.Join(err, f.Close())
 }
 
-// next says what to do with what was written, in commands that run as they are.
+// next returns the commands to run next.
 func (c *initCmd) next(s *shape) string {
 	at := func(name string) string { return shellQuoted(filepath.Join(c.Dir, name)) }
 	if c.Shape == "kubernetes" {
@@ -217,8 +251,11 @@ func (c *initCmd) next(s *shape) string {
 	if c.Shape == "cluster" {
 		first = "Copy cluster.secret to every node, give each an edge.yaml of its own (node, site, seeds), then:"
 	}
+	if s.dir == filepath.Dir(installedToken) {
+		return fmt.Sprintf("\n%s\n\n  systemctl restart edge\n  edge status --data %s\n", first, shellQuoted(s.Data))
+	}
 	token := ""
-	if filepath.Dir(s.Data) != filepath.Dir(s.TokenFile) { // commands do not find it
+	if filepath.Dir(s.Data) != s.dir { // commands do not find it
 		token = fmt.Sprintf("EDGE_TOKEN=$(cat %s) ", at("admin.token"))
 	}
 	return fmt.Sprintf(`

@@ -135,3 +135,24 @@ func TestInitExamples(t *testing.T) {
 		t.Errorf("%d examples were found", examples)
 	}
 }
+
+func TestInitFilesCanBeMoved(t *testing.T) {
+	c := &initCmd{Shape: "cluster", Dir: filepath.Join(t.TempDir(), "new"), Origin: "http://127.0.0.1:9000", Site: "fra"}
+	if err := c.run(&bytes.Buffer{}); err != nil {
+		t.Fatal(err)
+	}
+	moved := filepath.Join(t.TempDir(), "etc")
+	if err := os.Rename(c.Dir, moved); err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := config.Load(filepath.Join(moved, "edge.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if cfg.Cluster.SecretFile != filepath.Join(moved, "cluster.secret") {
+		t.Errorf("secret_file is %s", cfg.Cluster.SecretFile)
+	}
+	if scopes := cfg.Admin.Tokens[0].Scopes; !slices.Contains(scopes, string(admin.ScopePreload)) {
+		t.Errorf("the token cannot preload: %v", scopes)
+	}
+}

@@ -1,8 +1,8 @@
-# An overlay over deploy/kubernetes/base, made by edge init. Render it with
+# An overlay for deploy/kubernetes/base, created by edge init. Review it with
 #
 #   kubectl kustomize . | less
 #
-# and apply it with kubectl apply -k . when it reads right.
+# and apply it with kubectl apply -k .
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: edge
