@@ -1,5 +1,5 @@
-# What the image serves when no other file is mounted in this one's place: every
-# host, from EDGE_ORIGIN. Ports are above 1024, since the program is not root.
+# The image's default configuration: it serves every host from EDGE_ORIGIN. Ports are
+# above 1024 because the program does not run as root.
 node: ${EDGE_NODE:-edge}
 data: ${EDGE_DATA:-/data}
 server:
@@ -12,7 +12,7 @@ store:
   disk:
     - {path: /data/cache, bytes: "${EDGE_DISK:-10GiB}"}
 origins:
-  # The Host of that URL is sent; EDGE_ORIGIN_HOST=client sends the client's.
+  # The origin receives this URL's host; EDGE_ORIGIN_HOST=client forwards the client's.
   web: {url: "${EDGE_ORIGIN}", host_from: "${EDGE_ORIGIN_HOST:-url}"}
 hosts:
   - names: ["*"]

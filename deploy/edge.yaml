@@ -1,28 +1,26 @@
 # yaml-language-server: $schema=../config/edge.schema.json
 #
-# Configuration of an edge node, as packages install it: it serves a welcome page until
-# `hosts` names an origin of yours. Check it with `edge check --config edge.yaml`,
-# which also prints what is in force with all defaults. The node reads it again
+# The configuration that packages install. It serves a welcome page until `hosts` names
+# your origin. Validate it with `edge check --config edge.yaml`. The node reloads it
 # when it changes, on SIGHUP and on `edge reload`.
 #
-# Lines that begin with "#:" are keys that may be left out. All keys, their
-# meaning and their defaults: docs/reference/configuration.md.
+# Lines that begin with "#:" show optional keys. All keys and their defaults:
+# docs/reference/configuration.md.
 
-# This node's name in Via and Cache-Status, and where it keeps what it keeps.
+# The node's name in Via and Cache-Status, and its data directory.
 node: ${EDGE_NODE:-edge}
 data: ${EDGE_DATA:-/var/lib/edge}
 
 server:
-  # HTTP/1.1 in the clear; HTTP/1.1 and HTTP/2 over TLS; HTTP/3 on the same
-  # ports of UDP.
+  # http serves plain HTTP/1.1. https serves HTTP/1.1 and HTTP/2 over TLS, and HTTP/3 over UDP.
   http: [":80"]
   https: [":443"]
-  # Without certificates one for development is made, good for loopback only.
+  # By default the node generates a development certificate, valid only for loopback.
   #: tls:
   #:   certificates:
   #:     - cert: /etc/edge/www.example.com.pem
   #:       key: /etc/edge/www.example.com.key
-  # What clients can make the node do.
+  # Limits on client connections and requests.
   #: limits:
   #:   idle_timeout: 2m
   #:   handlers: 10000
@@ -32,11 +30,11 @@ server:
     format: json
     #: path: /var/log/edge/access.log
 
-# Health, metrics, status, reload. Never open this to the world.
+# Dashboard, metrics and admin API. Do not expose this listener to the internet.
 admin:
   listen: 127.0.0.1:8081
-  # Without tokens one is made under data at the first start.
-  # `edge token new` makes one and prints its hash.
+  # By default the node generates admin.token in its data directory.
+  # `edge token new` creates a token and prints its entry.
   #: tokens:
   #:   - name: prometheus
   #:     sha256: 9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
@@ -45,7 +43,7 @@ admin:
 log:
   level: info
 
-# Memory holds what is asked for most; disk what is asked for again.
+# Cache sizes. Memory holds the most requested objects; the disk cache survives restarts.
 store:
   memory:
     bytes: 256MiB
@@ -54,7 +52,7 @@ store:
       bytes: 10GiB
       #: write_rate: 100MB
 
-# Where content comes from: servers, or directories of this machine.
+# Origins: HTTP servers, buckets or local directories.
 origins:
   welcome:
     directory: /usr/share/edge/welcome
@@ -64,7 +62,7 @@ origins:
   #:   connections: 256
   #:   lasting: 10000
 
-# What is served. The most specific name wins, and of its routes the longest.
+# Websites. The most specific name matches, then its longest route.
 hosts:
   - names: ["*"]
     origin: welcome
@@ -72,15 +70,15 @@ hosts:
     #:   - scheme: http
     #:     to: https://{host}{target}
     cache:
-      # Serve stale for so long while it is fetched anew, or cannot be.
+      # How long to serve a stale response during revalidation, and while the origin fails.
       stale_while_revalidate: 30s
       stale_if_error: 24h
       key:
         query:
-          # Does not tell pages apart.
+          # Tracking parameters, left out of the cache key.
           deny: ["utm_*", fbclid, gclid]
       freshness:
-        # For responses that do not say themselves how long they are fresh.
+        # TTLs for responses that specify none.
         - types: [text/css, text/javascript, "image/*", "font/*"]
           lifetime: 1h
         - status: [404]

@@ -1,8 +1,8 @@
-# Three nodes in three pretended sites, an origin, and DNS on each node; on this
-# machine alone. README.md says what to try. Compose v1 (1.27 or later) and v2.
+# Three nodes with DNS in three simulated locations, and an origin, on one machine.
+# See README.md. Works with Compose v1 (1.27 or later) and v2.
 #
-# The token and the secret below are for this demonstration: ports are published on
-# loopback only. docs/guides/production.md is about the real thing.
+# The token and the secret are for this demonstration, whose ports are published only
+# on loopback. For production, see docs/guides/production.md.
 
 x-edge: &edge
   image: edge
@@ -20,7 +20,7 @@ x-edge: &edge
 x-environment: &environment
   EDGE_DATA: /data
   EDGE_ORIGIN: http://origin:9000
-  # Of the token "edge-demonstration-on-loopback-only".
+  # The hash of the token "edge-demonstration-on-loopback-only".
   EDGE_TOKEN_SHA256: ${EDGE_TOKEN_SHA256:-ca716b863ca0f91ba7e735e92768ad10a5ae71be04bc93eb89e0016494e482e1}
   EDGE_TOKEN: ${EDGE_TOKEN:-edge-demonstration-on-loopback-only}
   EDGE_SECRET: ${EDGE_SECRET:-a secret of this demonstration alone}

@@ -1,4 +1,4 @@
-# The configuration of all three nodes; what differs comes from the environment.
+# Shared by all three nodes. Per-node values come from the environment.
 node: ${EDGE_NODE}
 data: /data
 server:
@@ -6,7 +6,7 @@ server:
   https: [":8443"]
   limits: {drain_delay: 2s}
   access_log: {format: json}
-# Beside loopback also to whom the container's port is published.
+# Also reachable through the container's published port.
 admin:
   listen: ":8081"
   public: true
@@ -40,7 +40,7 @@ origins:
 hosts:
   - names: ["*"]
     origin: web
-  # For comparison: under this name each node asks the origin itself.
+  # For comparison: for this host, each node fetches directly from the origin.
   - names: [alone.cdn.example]
     origin: web
     cache: {share: false}

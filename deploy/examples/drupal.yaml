@@ -1,5 +1,5 @@
 # Drupal. Visitors without a session share cached pages, whatever other cookies and tracking
-# parameters they have. Have Drupal send PURGE, with a URL or with tags in Cache-Tags.
+# parameters they have. Configure Drupal to send PURGE, with a URL or with tags in Cache-Tags.
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:

@@ -1,5 +1,5 @@
-# Lemmy: browsers get the interface, ActivityPub servers (by Accept) and all that is no GET
-# the back end. Who is logged in gets nothing stored.
+# Lemmy. Browsers get the web interface; ActivityPub requests (by Accept) and methods other
+# than GET go to the back end. Logged-in users bypass the cache.
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:
@@ -9,7 +9,7 @@ hosts:
   - names: [www.example.com]
     origin: ui
     body_bytes: 20MiB
-    redirects: # a slash at the end
+    redirects: # trailing slashes
       - path: "/**/"
         when: {not: {path: [/, /api/*, /pictrs/*, /feeds/*, /nodeinfo/*, /.well-known/*, /version/*]}}
         to: "/{1}?{query}"

@@ -1,5 +1,5 @@
 # Package downloads from a private bucket, in the layout of crates.io. A second bucket
-# answers when the first fails.
+# takes over when the first fails.
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:
@@ -14,7 +14,7 @@ hosts:
     origin: main
     methods: [GET]
     cache:
-      key: {query: {allow: []}, headers: [Origin]} # the bucket's CORS fields depend on Origin
+      key: {query: {allow: []}, headers: [Origin]} # the bucket's CORS headers depend on Origin
       freshness: [{lifetime: 24h}]
     fallback: {statuses: [500, 502, 503], origins: [replica]}
     response: {remove: ["x-amz-*"]}

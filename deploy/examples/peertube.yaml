@@ -1,5 +1,5 @@
-# PeerTube. The client, images and videos come from disk, else from the application, which is
-# also asked before an upload is accepted. Unlike nginx, edge does not limit download speed.
+# PeerTube. The client, images and videos come from disk, else from the application, which
+# also authorizes uploads. Unlike nginx, edge does not limit download speed.
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:

@@ -1,4 +1,4 @@
-# WordPress. Static files come from disk; a web server with PHP makes the pages. They are cached
+# WordPress. Static files come from disk; a web server with PHP generates the pages. They are cached
 # for an hour, except with a query and for visitors who are logged in or have commented.
 server:
   http: [":80"] # https: docs/guides/tls.md

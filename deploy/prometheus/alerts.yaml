@@ -1,4 +1,4 @@
-# What somebody should look at. docs/guides/troubleshooting.md has a paragraph for each.
+# Alert rules. docs/guides/troubleshooting.md explains each alert.
 groups:
   - name: edge
     rules:
@@ -41,7 +41,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} found its log of purges damaged, and emptied its store"}
       - alert: EdgeCertificateEnds
-        # A fifth of its life is left, and no more than 7 days.
+        # At most 20 % of the validity period and at most 7 days remain.
         expr: edge_tls_certificate_expiry_timestamp_seconds - time() < clamp_max(edge_tls_certificate_lifetime_seconds / 5, 7 * 86400)
         for: 1h
         labels: {severity: warning}

@@ -1,5 +1,5 @@
-# A node of edge on each machine that is labelled edge=true, on the machine's own
-# addresses: DNS steers clients to them, and QUIC connections keep their path.
+# One node on each machine labelled edge=true. With host networking, DNS can steer clients
+# to a machine, and QUIC connections keep their path.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: edge}
@@ -23,10 +23,9 @@ spec:
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       initContainers:
-        # A node runs as a user without capabilities, which a runtime takes from users other
-        # than root even where they are added. So the machine lets every user open ports from 53
-        # on, and the directory, which kubelet makes as root's, is given to the node's user.
-        # QUIC wants buffers of 7 MiB each way.
+        # Runtimes drop the capabilities of non-root users, so this lets every user bind ports
+        # from 53 up. It also gives the data directory, which kubelet creates as root, to the
+        # node's user, and raises the UDP buffers to the 7 MiB that QUIC needs.
         - name: machine
           image: busybox:1.37
           command:
@@ -60,7 +59,7 @@ spec:
             - {name: dns-tcp, containerPort: 53, protocol: TCP}
             - {name: gossip, containerPort: 7946, protocol: TCP}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
-          # Recovery of a large disk tier takes seconds; a node that drains is well.
+          # A large disk cache takes seconds to recover. A draining node counts as alive.
           startupProbe:
             exec: {command: ["/edge", "healthcheck"]}
             periodSeconds: 2

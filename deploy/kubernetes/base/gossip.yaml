@@ -1,5 +1,5 @@
-# The name by which nodes find each other. Also those that are not ready: a node is
-# not, until it has found the others.
+# The DNS name for node discovery. It includes pods that are not ready, because a node
+# becomes ready only after it has found the others.
 apiVersion: v1
 kind: Service
 metadata: {name: edge-gossip}

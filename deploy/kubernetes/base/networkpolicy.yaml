@@ -1,6 +1,6 @@
-# Clients from anywhere, nodes from each other, and out to anywhere. Most network
-# plugins apply it to pods with their own addresses alone: with hostNetwork the
-# machine's firewall must say the same (docs/guides/production.md).
+# Allows clients from anywhere, cluster traffic between nodes, and all egress. Most network
+# plugins ignore this policy with hostNetwork, so put the same rules in the machine's
+# firewall (docs/guides/production.md).
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: edge}

@@ -1,4 +1,4 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: edge}
-automountServiceAccountToken: false # a node asks Kubernetes for nothing
+automountServiceAccountToken: false # edge does not use the Kubernetes API

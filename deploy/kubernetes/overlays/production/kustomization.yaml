@@ -1,6 +1,5 @@
-# More memory and disk, and first in line where a machine is short of either. Lay
-# your own overlay over this one in place of base: edge init --shape kubernetes
-# --base ../overlays/production.
+# More memory and disk, and a higher pod priority. To build on this overlay:
+# edge init --shape kubernetes --base ../overlays/production
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../../base]

@@ -1,5 +1,4 @@
-# To try it out: on any machine, with a pod's own address and a disk that goes with
-# the pod, without what wants privileges.
+# For evaluation: runs unprivileged on any machine, with pod networking and a temporary disk.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../../base]
