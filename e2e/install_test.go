@@ -8,12 +8,12 @@ import (
 
 func TestInstallBelowAPrefix(t *testing.T) {
 	root := t.TempDir()
-	ran(t, "../tools/install.sh", filepath.Join(bin, "edge"), "/home/me/.local", root)
-	prefix := filepath.Join(root, "home/me/.local")
+	ran(t, "../tools/install.sh", filepath.Join(bin, "edge"), "/opt/mine", root)
+	prefix := filepath.Join(root, "opt/mine")
 	if outside := ran(t, "find", root, "-type", "f", "!", "-path", prefix+"/*"); outside != "" {
 		t.Errorf("outside the prefix:\n%s", outside)
 	}
-	wantAll(t, readText(t, prefix+"/lib/systemd/system/edge.service"), "--config /home/me/.local/etc/edge/edge.yaml")
+	wantAll(t, readText(t, prefix+"/lib/systemd/system/edge.service"), "--config /opt/mine/etc/edge/edge.yaml")
 
 	// edge init replaces the installed configuration, unless it was edited.
 	file := prefix + "/etc/edge/edge.yaml"
