@@ -24,6 +24,7 @@ import (
 	"edgecdn/cache/store"
 	"edgecdn/cluster"
 	"edgecdn/dnsgeo"
+	"edgecdn/internal/machine"
 	"edgecdn/origin"
 	"edgecdn/publish"
 	"edgecdn/route"
@@ -227,11 +228,15 @@ func (c *Config) Position(path string) string {
 	return c.name
 }
 
+// machineSize is a variable so that tests and generated documents do not depend on the machine.
+var machineSize = func() (cores int, memory int64) { return machine.Cores(), machine.Memory() }
+
 func (c *Config) fillDefaults() {
 	c.unnamed = c.Node == ""
 	c.Node = cmp.Or(c.Node, nodeDefault)
 	c.Data = cmp.Or(c.Data, dataDefault)
 	c.Log.Level = cmp.Or(c.Log.Level, levelDefault)
+	c.Server.Limits = c.Server.Limits.ForMachine(machineSize())
 	c.Server = c.Server.WithDefaults()
 	c.Server.Data = c.Data
 	c.Admin = c.Admin.WithDefaults()

@@ -25,7 +25,10 @@ import (
 
 var update = flag.Bool("update", false, "rewrite golden files, the schema and the reference")
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	machineSize = func() (int, int64) { return 2, 4 << 30 }
+	goleak.VerifyTestMain(m)
+}
 
 // environment reads NAME=value lines.
 func environment(lines string) func(string) (string, bool) {

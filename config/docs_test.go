@@ -241,6 +241,8 @@ hosts: [{names: ["*"], origin: web, redirects: [{to: "https://{host}{target}"}],
 	if err != nil {
 		t.Fatal(err)
 	}
+	l := &c.Server.Limits // these follow the machine, as their comments say
+	l.Connections, l.Handlers, l.Lasting, l.Handshakes, l.HandshakeRate = 0, 0, 0, 0, 0
 	full, err := c.Effective()
 	if err != nil {
 		t.Fatal(err)

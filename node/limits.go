@@ -25,12 +25,20 @@ type limit struct {
 }
 
 const (
-	addMemory = "add memory or nodes"
-	addCores  = "add cores or nodes"
-	isFixed   = "the limit is fixed"
+	addMemory   = "add memory or nodes"
+	raiseMemory = "add memory (MemoryMax, or the container's limit) or lower store.memory.bytes"
+	addCores    = "add cores or nodes"
+	isFixed     = "the limit is fixed"
 )
 
 var limits = []limit{
+	// Memory.
+	{"edge_memory_cache_halved_total", "", "the memory cache is halved: memory is low", raiseMemory},
+	{"edge_requests_refused_total", "memory", "requests are refused: memory is low", raiseMemory},
+	{"edge_connections_refused_total", "memory", "connections are refused: memory is low", raiseMemory},
+	{"edge_connections_shed_total", "", "connections are closed: memory is exhausted", raiseMemory},
+	{"edge_stream_refused_total", "resources", "stream NAME: sessions are refused: no memory, ports or file descriptors", "add memory, or raise LimitNOFILE or ulimit -n"},
+
 	// Connections.
 	{"edge_connections_refused_total", "connections", "connections are refused: too many are open", "raise server.limits.connections"},
 	{"edge_connections_refused_total", "connections_per_address", "connections are refused: too many from one address", "raise server.limits.connections_per_address"},

@@ -1,60 +1,69 @@
 package node
 
-// The Go collector follows the store's budget.
+// memory.go divides memory among the store, the Go runtime and new work. It is pure arithmetic;
+// memoryguard.go measures and acts.
 //
-// Stored bodies lie outside of the Go heap; what the heap holds is the index,
-// headers and keys, which the same budget covers, and the work in hand. Left to
-// itself the collector lets the heap grow to twice what is alive, so that a
-// store of many small objects would take far more than it was given. So the
-// runtime is told what the bodies leave of the memory that docs/guides/operating.md
-// states, or of what the process's control group allows. It is a soft limit: near
-// it the collector works harder, up to half of the CPU, and never fails an
-// allocation.
-//
-// A GOMEMLIMIT in the environment is the operator's word and stays.
+// Stored bodies lie outside the Go heap, but their index and headers are in it. By default the
+// collector lets the heap grow to twice its live size, so a store of small objects would take far
+// more than its budget. A soft memory limit prevents that.
 
 import (
-	"context"
 	"log/slog"
-	"os"
-	"runtime/debug"
-	"time"
 
 	"edgecdn/cache/store"
-	"edgecdn/internal/machine"
 	"edgecdn/internal/unit"
 )
 
 const (
-	// workingBytes is the room for connections, requests and garbage: 10,000
-	// connections of HTTP/2 take about half of it.
+	// workingBytes is the room for requests and garbage that even an idle node has.
 	workingBytes = 512 << 20
-	// programBytes is what the runtime does not count: the program itself.
+	// programBytes is for the program's code, which the runtime does not count.
 	programBytes = 48 << 20
 	heapLeast    = 32 << 20
-	// limitStep spares the runtime, which stops the world for each change.
-	limitStep  = 16 << 20
-	limitEvery = 5 * time.Second
 )
 
-// storeMemory is what the store says of memory, in bytes.
+// storeMemory is the store's memory in bytes.
 type storeMemory struct {
-	budget  int64 // of the memory tier
-	outside int64 // of it, outside of the Go heap
-	disk    int64 // for the disk tier: index and filters
+	budget int64 // of the memory tier
+	bodies int64 // its use outside the Go heap
+	heap   int64 // its use inside
+	disk   int64 // the disk tier's index and filters
 }
 
-// heapLimit is what the Go runtime may use, where the control group allows so much; 0: any.
-func (m storeMemory) heapLimit(group int64) int64 {
-	all := m.budget + m.budget/4 + m.disk + workingBytes
-	if group > 0 {
-		all = min(all, group/16*15) // the kernel has some of it for the process
-	}
-	return max(all-min(m.outside, m.budget)-programBytes, heapLeast)
+// memoryUse is one measurement, in bytes.
+type memoryUse struct {
+	store storeMemory
+	limit int64 // of the control group or the machine
+	// outside counts against limit and is not the Go runtime's: stored bodies and, in a control
+	// group, socket buffers and other processes.
+	outside  int64
+	resident int64 // held by the Go runtime
+	needed   int64 // the part of resident that a collection would not free
 }
 
-// fitMemory makes the memory tier smaller than was configured where the control group does
-// not allow what it would take with the work in hand.
+// ceiling is the most that the node plans to use. The rest of the limit is for code, the page
+// cache, and growth between measurements.
+func (m memoryUse) ceiling() int64 { return m.limit - m.limit/16 - min(programBytes, m.limit/8) }
+
+// heapLimit is the Go runtime's soft limit. While there is memory it stays well above what is
+// needed, because a lower limit frees nothing and keeps the collector running.
+func (m memoryUse) heapLimit() int64 {
+	s := m.store
+	planned := s.budget + s.budget/4 + s.disk + workingBytes - min(s.bodies, s.budget) - programBytes
+	stored := min(s.heap+s.disk, m.needed)
+	busy := m.needed + stored/4 + (m.needed-stored)/2
+	return max(min(max(planned, busy), m.ceiling()-m.outside), heapLeast)
+}
+
+// room is what new work may take, leaving the collector space for garbage.
+func (m memoryUse) room() int64 { return m.ceiling() - m.outside - m.needed - m.needed/4 }
+
+// exhausted reports that neither refusing new work nor collecting has kept the node under its ceiling.
+func (m memoryUse) exhausted() bool {
+	return m.outside+m.needed > m.ceiling() && m.outside+m.resident > m.ceiling()+m.limit/64
+}
+
+// fitMemory reduces the memory tier if it would leave too little of a control group's limit for requests.
 func fitMemory(cfg store.Config, group int64, log *slog.Logger) store.Config {
 	cfg = cfg.WithDefaults()
 	if most := unit.Bytes((group - min(workingBytes, group/2)) / 5 * 4); group > 0 && cfg.Memory.Bytes > most {
@@ -63,25 +72,4 @@ func fitMemory(cfg store.Config, group int64, log *slog.Logger) store.Config {
 		cfg.Memory.Bytes = most
 	}
 	return cfg
-}
-
-// followBudget keeps the runtime's memory limit in step until ctx ends.
-func followBudget(ctx context.Context, now func() storeMemory) error {
-	if os.Getenv("GOMEMLIMIT") != "" {
-		return nil
-	}
-	tick := time.NewTicker(limitEvery)
-	defer tick.Stop()
-	var set int64
-	for {
-		if limit := now().heapLimit(machine.GroupLimit()); limit < set-limitStep || limit > set+limitStep {
-			debug.SetMemoryLimit(limit)
-			set = limit
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
-	}
 }

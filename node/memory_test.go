@@ -1,35 +1,39 @@
 package node
 
 import (
-	"context"
 	"log/slog"
 	"runtime/debug"
 	"testing"
+	"time"
 
 	"edgecdn/cache/store"
-	"edgecdn/internal/machine"
 	"edgecdn/internal/unit"
 )
 
-func TestHeapLimit(t *testing.T) {
-	const mib = 1 << 20
+func TestMemoryUse(t *testing.T) {
+	const mib, plenty = 1 << 20, 1 << 20
+	full := storeMemory{budget: 1024 * mib, bodies: 1024 * mib}
 	for _, tt := range []struct {
-		name string
-		storeMemory
-		group int64
-		want  int64 // with programBytes
+		name                              string
+		store                             storeMemory
+		limit, outside, needed, heapLimit int64 // MiB
+		low, exhausted                    bool
 	}{
-		{"empty store: all of the budget may become index", storeMemory{1024 * mib, 0, 0}, 0, (1024 + 256 + 512) * mib},
-		{"full of bodies: room to work is left", storeMemory{1024 * mib, 1024 * mib, 0}, 0, (256 + 512) * mib},
-		{"bodies over the budget for a moment", storeMemory{1024 * mib, 1100 * mib, 0}, 0, (256 + 512) * mib},
-		{"the index of the disk tier", storeMemory{1024 * mib, 1024 * mib, 100 * mib}, 0, (256 + 100 + 512) * mib},
-		{"a control group with room", storeMemory{1024 * mib, 1024 * mib, 0}, 4096 * mib, (256 + 512) * mib},
-		{"a tight control group", storeMemory{1024 * mib, 1024 * mib, 0}, 1600 * mib, (1500 - 1024) * mib},
-		{"one with no room", storeMemory{1024 * mib, 1024 * mib, 0}, 1024 * mib, programBytes + heapLeast},
-		{"no budget", storeMemory{}, 0, 512 * mib},
+		{"empty store: all of the budget may become index", storeMemory{budget: 1024 * mib}, plenty, 0, 10, 1280 + 464, false, false},
+		{"full of bodies", full, plenty, 1024, 10, 256 + 464, false, false},
+		{"bodies over the budget for a moment", storeMemory{budget: 1024 * mib, bodies: 1100 * mib}, plenty, 1100, 10, 256 + 464, false, false},
+		{"disk index", storeMemory{budget: 1024 * mib, bodies: 1024 * mib, disk: 100 * mib}, plenty, 1024, 110, 356 + 464, false, false},
+		{"small objects stay within the budget", storeMemory{budget: 8000 * mib, heap: 8000 * mib}, plenty, 0, 8100, 10000 + 464, false, false},
+		{"many downloads", full, plenty, 1024, 2000, 3000, false, false},
+		{"the control group wins", full, 4096, 1024, 2000, 3792 - 1024, false, false},
+		{"near its limit", full, 4096, 1024, 2300, 3792 - 1024, true, false},
+		{"socket buffers count", full, 4096, 1500, 2000, 3792 - 1500, true, false},
+		{"still growing", full, 4096, 1024, 2900, 3792 - 1024, true, true},
+		{"no room at all", full, 1024, 1000, 10, 32, true, true},
 	} {
-		if got := tt.heapLimit(tt.group) + programBytes; got != tt.want {
-			t.Errorf("%s: %d MiB, want %d", tt.name, got/mib, tt.want/mib)
+		m := memoryUse{store: tt.store, limit: tt.limit * mib, outside: tt.outside * mib, needed: tt.needed * mib, resident: tt.needed * mib}
+		if m.heapLimit() != tt.heapLimit*mib || m.room() < 0 != tt.low || m.exhausted() != tt.exhausted {
+			t.Errorf("%s: heap limit %d MiB, room %d MiB, exhausted %v", tt.name, m.heapLimit()/mib, m.room()/mib, m.exhausted())
 		}
 	}
 }
@@ -48,19 +52,33 @@ func TestFitMemory(t *testing.T) {
 	}
 }
 
-func TestFollowBudget(t *testing.T) {
+func TestSetHeapLimit(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	t.Cleanup(func() { debug.SetMemoryLimit(before) })
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	now := func() storeMemory { return storeMemory{budget: 1 << 30, outside: 1 << 29} }
-
 	t.Setenv("GOMEMLIMIT", "3GiB")
-	if err := followBudget(ended, now); err != nil || debug.SetMemoryLimit(-1) != before {
-		t.Errorf("the operator's limit was changed: %v", err)
+	if setHeapLimit(0, 5<<30); debug.SetMemoryLimit(-1) != before {
+		t.Error("the operator's limit was changed")
 	}
 	t.Setenv("GOMEMLIMIT", "")
-	if err := followBudget(ended, now); err != nil || debug.SetMemoryLimit(-1) != now().heapLimit(machine.GroupLimit()) {
-		t.Errorf("limit %d, want %d: %v", debug.SetMemoryLimit(-1), now().heapLimit(machine.GroupLimit()), err)
+	if setHeapLimit(setHeapLimit(0, 5<<30), 5<<30+1); debug.SetMemoryLimit(-1) != 5<<30 {
+		t.Errorf("limit %d, want 5 GiB", debug.SetMemoryLimit(-1))
+	}
+}
+
+func TestMemoryTierIsHalvedAndRestored(t *testing.T) {
+	var g memoryGuard
+	var size unit.Bytes
+	apply := func(cfg store.Config) error { size = cfg.Memory.Bytes / unit.MiB; return nil }
+	start := time.Now()
+	for _, step := range []struct {
+		second             time.Duration
+		reload, room, want unit.Bytes // MiB
+	}{{0, 200, 1, 200}, {1, 0, -1, 100}, {30, 0, -1, 100}, {40, 400, 1, 200}, {80, 0, 999, 200}, {100, 0, 200, 200}, {101, 0, 300, 400}} {
+		if step.reload > 0 {
+			_ = g.configureStore(apply, store.Config{Memory: store.MemoryConfig{Bytes: step.reload * unit.MiB}})
+		}
+		if err := g.resizeStore(apply, int64(step.room*unit.MiB), start.Add(step.second*time.Second)); err != nil || size != step.want {
+			t.Errorf("second %d: %d MiB, want %d: %v", step.second, size, step.want, err)
+		}
 	}
 }

@@ -60,6 +60,7 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	}
 	front := n.server.Stats()
 	emit.server(front.Gate)
+	emit.memoryGuard(&n.memory)
 	emit.access(n.access.Stats())
 	emit.rules(&n.ruleStats)
 	emit.view(n.view.Stats())
@@ -151,7 +152,7 @@ func (emit emitter) server(s *gate.Stats) {
 	for _, refused := range []struct {
 		reason string
 		count  *atomic.Uint64
-	}{{"handlers", &s.HandlersRefused}, {"lasting", &s.LastingRefused}, {"header_bytes", &s.HeadersRefused}, {"early_data", &s.Early}, {"malformed", &s.Malformed}, {"access", &s.Denied}, {"body_bytes", &s.BodiesRefused}} {
+	}{{"handlers", &s.HandlersRefused}, {"lasting", &s.LastingRefused}, {"memory", &s.MemoryRefused}, {"header_bytes", &s.HeadersRefused}, {"early_data", &s.Early}, {"malformed", &s.Malformed}, {"access", &s.Denied}, {"body_bytes", &s.BodiesRefused}} {
 		emit.counter("edge_requests_refused_total", "Requests refused before anything was looked up, by reason.", refused.count.Load(),
 			admin.Label{Name: "reason", Value: refused.reason})
 	}
@@ -164,6 +165,7 @@ func (emit emitter) server(s *gate.Stats) {
 		emit.counter("edge_connections_refused_total", "Connections closed at once because a limit was met, by limit.", s.ConnectionsRefused[i].Load(),
 			admin.Label{Name: "limit", Value: name})
 	}
+	emit.counter("edge_connections_shed_total", "Open connections closed because memory was exhausted.", s.ConnectionsShed.Load())
 	const proxy, proxyHelp = "edge_proxy_protocol_refused_total", "Connections refused because of their PROXY header: missing or malformed, or from a source that is not trusted."
 	emit.counter(proxy, proxyHelp, s.ProxyRefused.Load(), admin.Label{Name: "reason", Value: "malformed"})
 	emit.counter(proxy, proxyHelp, s.ProxyUntrusted.Load(), admin.Label{Name: "reason", Value: "untrusted"})

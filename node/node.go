@@ -83,6 +83,7 @@ type node struct {
 	level    *slog.LevelVar
 	state    state
 	limits   limitWatch
+	memory   memoryGuard
 	reloader *config.Reloader
 	admin    *admin.Server
 
@@ -144,7 +145,8 @@ func (n *node) open(cfg *config.Config) (err error) {
 	if n.purges, err = purge.Open(purge.Config{Dir: filepath.Join(cfg.Data, "purge"), Node: cfg.Node}, n.log); err != nil {
 		return err
 	}
-	keep := fitMemory(cfg.Store, machine.GroupLimit(), n.log)
+	keep := fitMemory(cfg.Store, machine.FindGroup().Limit, n.log)
+	n.memory.config = keep
 	keep.Prepare = cache.Preparer(server.Encoders())
 	if n.store, err = store.Open(keep, n.log); err != nil {
 		return err

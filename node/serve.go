@@ -65,7 +65,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 		group.Go(func() error { return n.runPeers(background) })
 		group.Go(func() error { return n.runDNS(background) })
 		group.Go(func() error { return n.probeSelf(background) })
-		group.Go(func() error { return followBudget(background, n.storeMemory) })
+		group.Go(func() error { return n.guardMemory(background) })
 		group.Go(func() error { return releaseMemory(background) })
 		group.Go(func() error { return n.followConfig(background) })
 		group.Go(func() error { return n.followHangups(background, hangups) })

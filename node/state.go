@@ -151,7 +151,7 @@ func (n *node) tiers() []admin.Tier {
 
 func (n *node) storeMemory() storeMemory {
 	s := n.store.Stats()
-	m := storeMemory{budget: s.Memory.Budget, outside: s.Memory.Bodies, disk: s.Disk.FilterBytes}
+	m := storeMemory{budget: s.Memory.Budget, bodies: s.Memory.Bodies, heap: max(s.Memory.Used-s.Memory.Bodies, 0), disk: s.Disk.FilterBytes}
 	for _, d := range s.Disk.Directories {
 		m.disk += d.IndexBytes
 	}

@@ -105,6 +105,8 @@ type Stats struct {
 
 // Peers is this node's side of sharing. It implements cache.Peers.
 type Peers struct {
+	lowMemory atomic.Bool
+
 	hooks   Hooks
 	log     *slog.Logger
 	server  *cluster.Server

@@ -18,9 +18,12 @@ import (
 // purgeWait is how long a request waits for purges that its sender has and this node lacks.
 const purgeWait = 200 * time.Millisecond
 
+// SetLowMemory refuses new requests of other nodes while low is true. They use the origin instead.
+func (p *Peers) SetLowMemory(low bool) { p.lowMemory.Store(low) }
+
 func (p *Peers) serve(rw http.ResponseWriter, hr *http.Request) {
 	w := &writer{ResponseWriter: rw, stats: &p.stats}
-	if !p.serving.TryAcquire(1) {
+	if p.lowMemory.Load() || !p.serving.TryAcquire(1) {
 		w.Refuse(refusedBusy)
 		return
 	}

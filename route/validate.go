@@ -13,10 +13,12 @@ import (
 	"edgecdn/internal/unit"
 )
 
+// HostsMax is the largest number of hosts in a configuration.
+const HostsMax = 10_000
+
 // Bounds of a configuration. They are far above what people write and keep
 // matching, key building and reload cheap.
 const (
-	hostsMax      = 10_000
 	namesMax      = 1_000
 	routesMax     = 10_000
 	redirectsMax  = 1_000
@@ -40,8 +42,8 @@ func (report reporter) add(path, format string, args ...any) {
 // is wrong with the name of an origin, "" being nothing; nil leaves that unchecked.
 func ValidateHosts(hosts []Host, origin func(name string) (problem string), report func(path, problem string)) {
 	r := reporter(report)
-	if len(hosts) > hostsMax {
-		r.add("", "%d hosts are too many: at most %d", len(hosts), hostsMax)
+	if len(hosts) > HostsMax {
+		r.add("", "%d hosts are too many: at most %d", len(hosts), HostsMax)
 		return
 	}
 	taken := make(map[string]string)

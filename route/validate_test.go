@@ -185,7 +185,7 @@ func TestValidateBounds(t *testing.T) {
 	if len(got) != 12 {
 		t.Errorf("%d problems:\n%s", len(got), strings.Join(got, "\n"))
 	}
-	if got := problemsOf(make([]Host, hostsMax+1)); len(got) != 1 {
+	if got := problemsOf(make([]Host, HostsMax+1)); len(got) != 1 {
 		t.Errorf("too many hosts: %d problems", len(got))
 	}
 }

@@ -38,6 +38,7 @@ const (
 	// shutdownSweepInterval is shorter, so that a node stops soon after its last session.
 	shutdownSweepInterval = 50 * time.Millisecond
 	udpWorkersMax         = 8
+	lowMemorySessions     = 8
 )
 
 // Proxy runs all streams of a node. Its methods may be called from any goroutine.
@@ -48,6 +49,7 @@ type Proxy struct {
 	pipes      pipePool
 	udpWorkers int // for each listener
 	names      atomic.Pointer[nameTable]
+	lowMemory  atomic.Bool
 	stopping   atomic.Bool     // no new sessions; set with mu held
 	ctx        context.Context // ends when the remaining sessions are to be cut
 	cut        context.CancelFunc
@@ -87,6 +89,9 @@ func New(tlsConfig func() *tls.Config, log *slog.Logger) *Proxy {
 	p.ctx, p.cut = context.WithCancel(context.Background())
 	return p
 }
+
+// SetLowMemory refuses new sessions while low is true, except for a few in each stream.
+func (p *Proxy) SetLowMemory(low bool) { p.lowMemory.Store(low) }
 
 // Apply puts streams in force and serves them until Shutdown. hostNames are those of the
 // sites on the HTTPS port. Open sessions go on. After an error nothing has changed.

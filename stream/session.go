@@ -43,6 +43,8 @@ func (n *session) admit() bool {
 		return s.refuse(refusedDraining)
 	case s.open >= cfg.Limits.Sessions:
 		return s.refuse(refusedSessions)
+	case s.open >= lowMemorySessions && s.proxy.lowMemory.Load():
+		return s.refuse(refusedResources)
 	}
 	s.open++
 	return true

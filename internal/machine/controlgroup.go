@@ -2,55 +2,85 @@ package machine
 
 import (
 	"io/fs"
+	"os"
 	"path"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
-// groupLimit returns the least memory that a control group of the process allows, 0 where
-// none does. root is that of the file system.
-func groupLimit(root fs.FS) int64 {
-	text, err := fs.ReadFile(root, "proc/self/cgroup")
-	if err != nil {
-		return 0
+// Group is the control group with the lowest memory limit among those that contain this process.
+type Group struct {
+	// Limit is in bytes. It is 0 if no group has a limit.
+	Limit int64
+
+	physical int64 // the machine's memory
+	root     fs.FS
+	dir      string
+	version1 bool
+}
+
+// FindGroup reads the current limits.
+func FindGroup() Group {
+	g := findGroup(os.DirFS("/"))
+	var info unix.Sysinfo_t
+	if g.physical == 0 && unix.Sysinfo(&info) == nil { // systemd's ProcSubset hides meminfo
+		g.physical = int64(info.Totalram) * int64(info.Unit)
 	}
-	least := int64(0)
+	return g
+}
+
+func findGroup(root fs.FS) Group {
+	g := Group{root: root, physical: readFields(root, "proc/meminfo")["MemTotal:"] << 10}
+	text, _ := fs.ReadFile(root, "proc/self/cgroup") // without it there is no group
 	for line := range strings.Lines(string(text)) {
 		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
 		controllers, group, ok := strings.Cut(rest, ":")
 		switch {
 		case !ok:
-		case controllers == "": // version 2
-			least = lesser(least, limitsAbove(root, "sys/fs/cgroup", group, "memory.max", "memory.high"))
-		case strings.Contains(","+controllers+",", ",memory,"):
-			least = lesser(least, limitsAbove(root, "sys/fs/cgroup/memory", group, "memory.limit_in_bytes"))
+		case controllers == "":
+			g.lower("sys/fs/cgroup", group, "memory.max", "memory.high")
+		case strings.Contains(","+controllers+",", ",memory,"): // then version 2 does not control memory
+			g.version1 = true
+			g.lower("sys/fs/cgroup/memory", group, "memory.limit_in_bytes")
 		}
 	}
-	return least
+	return g
 }
 
-// limitsAbove returns the least number in files of a group and those that it is in. In a
-// container the group's path may be that of the host, of which there is only the end.
-func limitsAbove(root fs.FS, top, group string, files ...string) (least int64) {
-	for at := path.Join(top, group); strings.HasPrefix(at, top); at = path.Dir(at) {
+// lower takes the lowest limit of a group and its ancestors. In a container the path may be the
+// host's, so that only top exists.
+func (g *Group) lower(top, group string, files ...string) {
+	for dir := path.Join(top, group); strings.HasPrefix(dir, top); dir = path.Dir(dir) {
 		for _, file := range files {
-			text, err := fs.ReadFile(root, path.Join(at, file))
-			if err != nil {
-				continue
-			}
-			// "max" is no number, and none is the largest that version 1 has.
-			if n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil && n < 1<<60 {
-				least = lesser(least, n)
+			// For no limit, version 2 has "max" and version 1 a huge number.
+			if n := readNumber(g.root, path.Join(dir, file)); n > 0 && n < 1<<60 && (g.Limit == 0 || n <= g.Limit) {
+				g.Limit, g.dir = n, dir
 			}
 		}
 	}
-	return least
 }
 
-// lesser returns the smaller of two limits, of which 0 is none.
-func lesser(a, b int64) int64 {
-	if a == 0 || b != 0 && b < a {
-		return b
+// Used returns the bytes that count against Limit and that the kernel cannot reclaim, or 0 if
+// that is unknown. It covers all processes of the group and tmpfs files, but not the page cache.
+// Socket buffers count in version 2 only.
+func (g Group) Used() int64 {
+	if g.Limit == 0 {
+		return 0
 	}
-	return a
+	stat := readFields(g.root, path.Join(g.dir, "memory.stat"))
+	if g.version1 {
+		// This figure includes reclaimable caches, which can grow to fill the group.
+		kernel := readNumber(g.root, path.Join(g.dir, "memory.kmem.usage_in_bytes"))
+		return stat["total_rss"] + stat["total_shmem"] + min(kernel, g.Limit/16)
+	}
+	return stat["anon"] + stat["shmem"] + stat["sock"] + stat["slab_unreclaimable"] + stat["kernel_stack"] + stat["pagetables"]
+}
+
+// readNumber returns 0 if the file is unreadable or holds no number.
+func readNumber(root fs.FS, file string) int64 {
+	text, _ := fs.ReadFile(root, file)
+	n, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	return n
 }

@@ -3,8 +3,8 @@
 package machine
 
 import (
+	"cmp"
 	"io/fs"
-	"os"
 	"runtime"
 	"strconv"
 	"strings"
@@ -21,17 +21,15 @@ func Cores() int { return runtime.GOMAXPROCS(0) }
 // It is read once, so defaults do not change while the process runs.
 func Memory() int64 { return memory() }
 
-var memory = sync.OnceValue(func() int64 { return readMemory(os.DirFS("/")) })
+var memory = sync.OnceValue(func() int64 { return FindGroup().Memory() })
 
-func readMemory(root fs.FS) int64 {
-	if n := lesser(readFields(root, "proc/meminfo")["MemTotal:"]<<10, groupLimit(root)); n > 0 {
-		return n
+// Memory returns the machine's memory in bytes, or Limit if that is lower.
+func (g Group) Memory() int64 {
+	if g.Limit > 0 && (g.physical == 0 || g.Limit < g.physical) {
+		return g.Limit
 	}
-	return assumedMemory
+	return cmp.Or(g.physical, assumedMemory)
 }
-
-// GroupLimit returns the lowest memory limit of the process's control groups, or 0 for none.
-func GroupLimit() int64 { return groupLimit(os.DirFS("/")) }
 
 // readFields parses lines that begin with a name and a number. An unreadable file has none.
 func readFields(root fs.FS, file string) map[string]int64 {

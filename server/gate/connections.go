@@ -148,13 +148,16 @@ type Admission struct {
 func (r *Connections) Admit() (*Admission, bool) {
 	limits := r.gate.Limits()
 	r.mu.Lock()
-	full := r.open >= limits.Connections
-	if !full {
+	full, lowMemory := r.open >= limits.Connections, int64(r.open) >= r.gate.memory.connections.Load()
+	if !full && !lowMemory {
 		r.open++
 	}
 	r.mu.Unlock()
-	if full {
+	switch {
+	case full:
 		return nil, r.refuse(TooManyConnections)
+	case lowMemory:
+		return nil, r.refuse(LowMemory)
 	}
 	return &Admission{connections: r}, true
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"edgecdn/access"
+	"edgecdn/cache"
 	"edgecdn/internal/authority"
 	"edgecdn/internal/unit"
 	"edgecdn/message"
@@ -54,6 +55,11 @@ func (x *Exchange) Decide() Decision {
 	if verdict.Action == access.Allow && !req.HasBody && (req.Method == http.MethodGet || req.Method == http.MethodHead) {
 		var ok bool
 		if x.Hit, ok = g.hooks.Lookup(req); ok {
+			if x.Hit.Length > smallHitBytes && req.Method == http.MethodGet && g.lacksMemory() {
+				x.Hit.Release()
+				x.Hit, req.Outcome = cache.Hit{}, message.Outcome{}
+				return x.refuseForMemory()
+			}
 			x.Status = x.Hit.Status
 			return SendHit
 		}
@@ -76,6 +82,9 @@ func (x *Exchange) handOver(limits *Limits) Decision {
 		// Replayed bytes may cost a hit, but never reach an origin (RFC 8470 5.1).
 		g.stats.Early.Add(1)
 		return x.Refuse(http.StatusTooEarly, "not in early data: ask again when the handshake is done")
+	}
+	if g.lacksMemory() && req.Method != "PURGE" {
+		return x.refuseForMemory()
 	}
 	if g.stats.HandlersBusy.Add(1) > int64(limits.Handlers) {
 		g.stats.HandlersBusy.Add(-1)

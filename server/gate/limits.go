@@ -43,17 +43,17 @@ type Limits struct {
 	// Streams open at once on one HTTP/2 or HTTP/3 connection. Default 128.
 	Streams int `yaml:"streams"`
 	// Handlers at work at once on requests that memory cannot answer; more are
-	// answered 503. Default 10000.
+	// answered 503. Default 2500 per GiB of memory.
 	Handlers int `yaml:"handlers"`
 	// Lasting is how many WebSockets, event streams and gRPC calls may be open at once; more
 	// are answered 503. They do not count in handlers, unless handlers is written and this key
-	// is not. Default 50000.
+	// is not. Default 12500 per GiB of memory.
 	Lasting int `yaml:"lasting"`
 	// BodyBytes of a request; longer ones are answered 413. A route can say
 	// otherwise. Default 128MiB.
 	BodyBytes unit.Bytes `yaml:"body_bytes"`
 	// Connections open at once in all, over TCP and QUIC. What is beyond these
-	// bounds of connections and handshakes is closed at once. Default 50000.
+	// bounds of connections and handshakes is closed at once. Default 12500 per GiB of memory.
 	Connections int `yaml:"connections"`
 	// ConnectionsPerAddress open at once. Default 1000.
 	ConnectionsPerAddress int `yaml:"connections_per_address"`
@@ -65,9 +65,9 @@ type Limits struct {
 	// PrefixIPv6 is how many bits of an IPv6 address tell networks apart. Default 64.
 	PrefixIPv6 int `yaml:"prefix_ipv6"`
 	// Handshakes of TLS under way at once, a quarter of them from one network.
-	// Default 20000.
+	// Default 5000 per GiB of memory.
 	Handshakes int `yaml:"handshakes"`
-	// HandshakeRate is how many new handshakes a second there may be. Default 2000.
+	// HandshakeRate is how many new handshakes a second there may be. Default 1000 per core, at least 2000.
 	HandshakeRate int `yaml:"handshake_rate"`
 	// HandshakeRatePerPrefix is how many of them may come from one network.
 	// Default 500.
@@ -89,20 +89,30 @@ func (l Limits) WithDefaults() Limits {
 	l.IdleTimeout = cmp.Or(l.IdleTimeout, 2*time.Minute)
 	l.StallTimeout = cmp.Or(l.StallTimeout, time.Minute)
 	l.Streams = cmp.Or(l.Streams, 128)
-	if l.Handlers == 0 {
-		l.Lasting = cmp.Or(l.Lasting, 50000)
-	}
-	l.Handlers = cmp.Or(l.Handlers, 10000)
 	l.BodyBytes = cmp.Or(l.BodyBytes, 128*unit.MiB)
-	l.Connections = cmp.Or(l.Connections, 50000)
 	l.ConnectionsPerAddress = cmp.Or(l.ConnectionsPerAddress, 1000)
 	l.ConnectionsPerPrefix = cmp.Or(l.ConnectionsPerPrefix, 5000)
 	l.PrefixIPv4 = cmp.Or(l.PrefixIPv4, 24)
 	l.PrefixIPv6 = cmp.Or(l.PrefixIPv6, 64)
-	l.Handshakes = cmp.Or(l.Handshakes, 20000)
-	l.HandshakeRate = cmp.Or(l.HandshakeRate, 2000)
 	l.HandshakeRatePerPrefix = cmp.Or(l.HandshakeRatePerPrefix, 500)
 	l.DrainTimeout = cmp.Or(l.DrainTimeout, 30*time.Second)
+	return l.ForMachine(2, 4<<30)
+}
+
+// ForMachine fills in the unset limits that follow cores and memory. Call it before WithDefaults,
+// which assumes 2 cores and 4 GiB.
+func (l Limits) ForMachine(cores int, memory int64) Limits {
+	// Rounded up, because the kernel keeps some. Above 64 GiB, file descriptors run out first.
+	const halfGiB = 512 << 20
+	halves := int(min((memory+halfGiB-1)/halfGiB, 2*64))
+	perGiB := func(n int) int { return n * halves / 2 }
+	if l.Handlers == 0 {
+		l.Lasting = cmp.Or(l.Lasting, perGiB(12500))
+	}
+	l.Handlers = cmp.Or(l.Handlers, perGiB(2500))
+	l.Connections = cmp.Or(l.Connections, perGiB(12500))
+	l.Handshakes = cmp.Or(l.Handshakes, perGiB(5000))
+	l.HandshakeRate = cmp.Or(l.HandshakeRate, 1000*min(max(cores, 2), 1000))
 	return l
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"edgecdn/message"
 	"edgecdn/relay"
+	"edgecdn/route"
 )
 
 // protocols is the number of protocols in arrays indexed by message.Proto - 1.
@@ -18,8 +19,8 @@ const protocols = 3
 const tokens = 10
 
 // hostsMax bounds the labels counted; requests of further hosts are counted
-// under "other".
-const hostsMax = 1000
+// under "other". It leaves room for hosts that reloads have removed.
+const hostsMax = 2 * route.HostsMax
 
 // Refusal is why a connection was closed before it was served.
 type Refusal int
@@ -27,6 +28,7 @@ type Refusal int
 // The refusals, by the limit that was met.
 const (
 	TooManyConnections Refusal = iota
+	LowMemory
 	TooManyOfAddress
 	TooManyOfPrefix
 	TooManyHandshakes
@@ -37,7 +39,7 @@ const (
 
 // RefusalNames are the limits' names, by Refusal.
 var RefusalNames = [refusals]string{
-	"connections", "connections_per_address", "connections_per_prefix",
+	"connections", "memory", "connections_per_address", "connections_per_prefix",
 	"handshakes", "handshake_rate", "handshake_rate_per_prefix",
 }
 
@@ -99,6 +101,9 @@ type Stats struct {
 	HandlersBusy atomic.Int64
 	// HandlersRefused counts requests answered 503 because limits.handlers was reached.
 	HandlersRefused atomic.Uint64
+	// MemoryRefused counts requests refused because memory was low, ConnectionsShed the open
+	// connections closed because it was exhausted.
+	MemoryRefused, ConnectionsShed atomic.Uint64
 	// LastingOpen and LastingBegun count lasting exchanges by relay.Kind - 1.
 	LastingOpen  [relay.Kinds - 1]atomic.Int64
 	LastingBegun [relay.Kinds - 1]atomic.Uint64
@@ -148,7 +153,7 @@ type HostStats struct {
 // hostTable finds the counters of a host. The index of a route is only a hint:
 // after a reload the same index may be another host's, and the name decides.
 type hostTable struct {
-	slots   [256]atomic.Pointer[HostStats]
+	slots   [route.HostsMax]atomic.Pointer[HostStats]
 	none    HostStats
 	mu      sync.Mutex
 	byName  map[string]*HostStats // at most hostsMax and "other"; guarded by mu

@@ -1,0 +1,180 @@
+package node
+
+// memoryguard.go keeps the node within the memory of its control group or machine. As memory runs
+// out it halves the memory tier and refuses new work. If that is not enough, it closes connections.
+
+import (
+	"context"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"edgecdn/cache/store"
+	"edgecdn/internal/machine"
+)
+
+const (
+	// Memory is measured before growth at growthMax could use up the room.
+	growthMax          = 2 << 20 // bytes per millisecond
+	measureIntervalMin = 20 * time.Millisecond
+	measureIntervalMax = time.Second
+	// halvedTime is how long the memory tier stays halved after memory was last low.
+	halvedTime = time.Minute
+)
+
+// memoryGuard is the state of guardMemory. The zero value is ready.
+type memoryGuard struct {
+	slow atomic.Pointer[slowMeasures]
+	room atomic.Int64
+
+	mu      sync.Mutex   // guards what follows, and resizing the store
+	config  store.Config // before halving
+	lastLow time.Time    // zero unless the memory tier is halved
+
+	halvings atomic.Uint64
+}
+
+// slowMeasures are read once a second, away from the loop that must not wait for the store's locks.
+type slowMeasures struct {
+	store storeMemory
+	group machine.Group
+}
+
+// measure also returns the number of finished collections.
+func (g *memoryGuard) measure() (m memoryUse, collections int64) {
+	samples := []metrics.Sample{
+		{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/cycles/total:gc-cycles"},
+	}
+	metrics.Read(samples)
+	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
+	total, released, free, objects, live, collections := value(0), value(1), value(2), value(3), value(4), value(5)
+	slow := g.slow.Load()
+	m = memoryUse{store: slow.store, limit: slow.group.Memory(), resident: total - released}
+	m.needed = m.resident - free - max(objects-live, 0)
+	m.outside = max(slow.group.Used()-m.resident, slow.store.bodies)
+	return m, collections
+}
+
+func (n *node) measureSlowly() {
+	n.memory.slow.Store(&slowMeasures{n.storeMemory(), machine.FindGroup()})
+}
+
+// guardMemory runs until ctx ends.
+func (n *node) guardMemory(ctx context.Context) error {
+	n.measureSlowly()
+	low := make(chan struct{}, 1)
+	var reclaiming sync.WaitGroup
+	defer reclaiming.Wait()
+	reclaiming.Go(func() { n.reclaimMemory(ctx, low) })
+	var heapLimit, shedAt int64
+	for {
+		m, collections := n.memory.measure()
+		heapLimit = setHeapLimit(heapLimit, m.heapLimit())
+		n.setMemoryRoom(m.room())
+		if m.room() < 0 {
+			select {
+			case low <- struct{}{}:
+			default:
+			}
+		}
+		if m.exhausted() && collections >= shedAt {
+			n.server.Shed()
+			shedAt = collections + 2 // by then pools have released the buffers
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(min(max(time.Duration(m.room()/growthMax)*time.Millisecond, measureIntervalMin), measureIntervalMax)):
+		}
+	}
+}
+
+// setHeapLimit returns the limit in force. It skips small changes, because each stops the world.
+func setHeapLimit(current, next int64) int64 {
+	if os.Getenv("GOMEMLIMIT") != "" || max(next-current, current-next) < current/64 {
+		return current
+	}
+	debug.SetMemoryLimit(next)
+	return next
+}
+
+func (n *node) setMemoryRoom(room int64) {
+	n.memory.room.Store(room)
+	n.server.SetMemoryRoom(room)
+	n.streams.SetLowMemory(room < 0)
+	if n.peers != nil {
+		n.peers.SetLowMemory(room < 0)
+	}
+}
+
+// reclaimMemory resizes the memory tier, and collects garbage while memory is low: a node that
+// refuses work allocates too little to find out otherwise that its clients have left.
+func (n *node) reclaimMemory(ctx context.Context, low <-chan struct{}) {
+	tick := time.NewTicker(measureIntervalMax)
+	defer tick.Stop()
+	var nextCollection time.Time
+	for wake := low; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-wake:
+			wake = nil // until the next tick
+		case <-tick.C:
+			wake = low
+		}
+		room, now := n.memory.room.Load(), time.Now()
+		if err := n.memory.resizeStore(n.store.Apply, room, now); err != nil {
+			n.log.Warn("cannot resize the memory cache", "err", err)
+		}
+		n.measureSlowly()
+		if room < 0 && now.After(nextCollection) {
+			runtime.GC()
+			nextCollection = now.Add(max(measureIntervalMax/2, 5*time.Since(now)))
+		}
+	}
+}
+
+// resizeStore halves the memory tier when there is no room, and restores it once that fits again.
+func (g *memoryGuard) resizeStore(apply func(store.Config) error, room int64, now time.Time) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	halved := !g.lastLow.IsZero()
+	switch {
+	case room < 0:
+		if g.lastLow = now; halved {
+			return nil
+		}
+		g.halvings.Add(1)
+	case halved && now.Sub(g.lastLow) > halvedTime && room > int64(g.config.Memory.Bytes)/8*5:
+		g.lastLow = time.Time{}
+	default:
+		return nil
+	}
+	return apply(g.storeConfig())
+}
+
+// configureStore passes a new configuration to apply, halved if the memory tier is.
+func (g *memoryGuard) configureStore(apply func(store.Config) error, cfg store.Config) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.config = cfg
+	return apply(g.storeConfig())
+}
+
+func (g *memoryGuard) storeConfig() store.Config {
+	cfg := g.config
+	if !g.lastLow.IsZero() {
+		cfg.Memory.Bytes = max(cfg.Memory.Bytes/2, store.MemoryBytesMin)
+	}
+	return cfg
+}
+
+func (emit emitter) memoryGuard(g *memoryGuard) {
+	emit.gauge("edge_memory_available_bytes", "Memory left for new connections and requests.", float64(max(g.room.Load(), 0)))
+	emit.counter("edge_memory_cache_halved_total", "Times that the memory cache was halved because memory was low.", g.halvings.Load())
+}

@@ -1,0 +1,25 @@
+package gate
+
+import "testing"
+
+func TestDefaultsFollowTheMachine(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		limits Limits
+		cores  int
+		memory int64
+		want   [5]int
+	}{
+		{"tiny container", Limits{}, 1, 100 << 20, [5]int{6250, 1250, 6250, 2500, 2000}},
+		{"4 GiB less the kernel", Limits{}, 2, 3900 << 20, [5]int{50000, 10000, 50000, 20000, 2000}},
+		{"huge", Limits{}, 64, 1 << 40, [5]int{800000, 160000, 800000, 320000, 64000}},
+		{"configured", Limits{Connections: 1, Handlers: 2, Lasting: 3, Handshakes: 4, HandshakeRate: 5}, 64, 1 << 40, [5]int{1, 2, 3, 4, 5}},
+		{"configured handlers include long-lived requests", Limits{Handlers: 2}, 2, 4 << 30, [5]int{50000, 2, 0, 20000, 2000}},
+	} {
+		l := tt.limits.ForMachine(tt.cores, tt.memory).WithDefaults()
+		if got := [5]int{l.Connections, l.Handlers, l.Lasting, l.Handshakes, l.HandshakeRate}; got != tt.want {
+			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
+		}
+		l.Validate(func(path, problem string) { t.Errorf("%s: %s: %s", tt.name, path, problem) })
+	}
+}

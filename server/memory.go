@@ -1,0 +1,7 @@
+package server
+
+// SetMemoryRoom sets the bytes left for new connections and requests; they may be negative.
+func (s *Server) SetMemoryRoom(room int64) { s.gate.SetMemoryRoom(room) }
+
+// Shed closes some connections to free memory.
+func (s *Server) Shed() { s.gate.Connections.Shed() }

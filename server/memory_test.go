@@ -1,0 +1,76 @@
+package server
+
+import (
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	"edgecdn/server/gate"
+)
+
+func TestLowMemory(t *testing.T) {
+	const held = 40 // more than are always admitted
+	release := make(chan struct{})
+	defer close(release)
+	kept := realCache(t, func(r *http.Request) (*http.Response, error) {
+		return made(200, strings.Repeat("x", 40<<10), "Cache-Control", "max-age=600"), nil
+	})
+	e := start(t, setup{lookup: kept.Lookup, handler: func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/held" {
+			<-release
+			return
+		}
+		kept.ServeHTTP(w, r)
+	}})
+	stats, clients := e.Stats().Gate, e.clients()
+	expect := func(path, byteRange string, status int) {
+		t.Helper()
+		for _, c := range clients {
+			req := c.request(t, http.MethodGet, path, nil)
+			if byteRange != "" {
+				req.Header.Set("Range", byteRange)
+			}
+			if resp, _ := c.do(t, req); resp.StatusCode != status || (status == 503) != (resp.Header.Get("Retry-After") == "1") {
+				t.Errorf("%s %s %s: %s %v, want %d", resp.Proto, path, byteRange, resp.Status, resp.Header, status)
+			}
+		}
+	}
+	e.SetMemoryRoom(-1 << 30)
+	expect("/stored", "", 200) // an idle node serves whatever its memory
+
+	eventually(t, "the node is idle", func() bool { return e.gate.Inflight() == 0 })
+	e.SetMemoryRoom(held * 256 << 10)
+	for i := range int64(held + 10) {
+		c, err := net.Dial("tcp", e.http)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		_, _ = c.Write([]byte("GET /held HTTP/1.1\r\nHost: localhost\r\n\r\n"))
+		eventually(t, "the request is decided", func() bool { return stats.HandlersBusy.Load()+int64(stats.MemoryRefused.Load()) == i+1 })
+	}
+	if n := stats.HandlersBusy.Load(); n != held {
+		t.Errorf("%d requests of a burst were admitted, want %d", n, held)
+	}
+
+	e.SetMemoryRoom(-1 << 30)
+	expect("/stored", "bytes=0-99", 206)
+	expect("/stored", "", 503)
+	expect("/new", "", 503)
+	for _, c := range e.clients() {
+		if _, err := c.ask(c.request(t, http.MethodGet, "/stored", nil)); err == nil {
+			t.Error("a new connection was served")
+		}
+	}
+	if n := stats.ConnectionsRefused[gate.LowMemory].Load(); n < 4 {
+		t.Errorf("%d connections refused, want 4", n)
+	}
+
+	e.SetMemoryRoom(1 << 30)
+	expect("/stored", "", 200)
+	expect("/new", "", 200)
+	if e.Shed(); stats.ConnectionsShed.Load() != 3 {
+		t.Errorf("%d of 54 connections were closed, want 3", stats.ConnectionsShed.Load())
+	}
+}

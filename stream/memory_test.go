@@ -1,0 +1,14 @@
+package stream
+
+import "testing"
+
+func TestLowMemory(t *testing.T) {
+	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(greeter(t, "a"))})
+	f.SetLowMemory(true)
+	for range lowMemorySessions {
+		f.dialTCP().expect("a")
+	}
+	f.refusesTCP("127.0.0.1", refusedResources)
+	f.SetLowMemory(false)
+	f.dialTCP().expect("a")
+}
