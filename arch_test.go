@@ -57,6 +57,7 @@ var allowedImports = map[string][]string{
 	"dictionary":            {"message", "route", "publish", "cache/compress"},
 	"internal/discarded":    {"message", "route", "cache/policy"},
 	"internal/durable":      {},
+	"internal/inplace":      {},
 	"internal/listen":       {},
 	"internal/proxyproto":   {},
 	"stream":                {"access", "pool", "route"},
@@ -93,7 +94,7 @@ var allowedImports = map[string][]string{
 }
 
 // leaves may be imported by all; what else is in internal/ may not.
-var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/durable", "internal/glob", "internal/listen", "internal/machine", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/resend", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
+var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/durable", "internal/glob", "internal/inplace", "internal/listen", "internal/machine", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/resend", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"edgecdn/internal/inplace"
 	"edgecdn/internal/textfile"
 )
 
@@ -236,7 +237,7 @@ func readSecrets(path string) (secrets []string, err error) {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	text, err := textfile.ReadFrom(f, path, secretsMax*2*secretBytesMax)
+	text, err := textfile.ReadFrom(inplace.Reader(f), path, secretsMax*2*secretBytesMax)
 	if err != nil {
 		return nil, err
 	}

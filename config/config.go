@@ -24,6 +24,7 @@ import (
 	"edgecdn/cache/store"
 	"edgecdn/cluster"
 	"edgecdn/dnsgeo"
+	"edgecdn/internal/inplace"
 	"edgecdn/internal/machine"
 	"edgecdn/origin"
 	"edgecdn/publish"
@@ -129,7 +130,7 @@ func read(path string) ([]byte, error) {
 		return nil, fmt.Errorf("config: %w", err)
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, fileBytesMax+1))
+	data, err := io.ReadAll(io.LimitReader(inplace.Reader(f), fileBytesMax+1))
 	if err != nil {
 		return nil, fmt.Errorf("config: %w", err)
 	}

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/internal/inplace"
 )
 
 // restart lists the keys that are read once, at the start. A reload that changes
@@ -29,6 +31,7 @@ type Reloader struct {
 	check, apply func(next *Config) error
 	current      atomic.Pointer[Config]
 	status       atomic.Pointer[Status]
+	postponed    bool       // the last reload met a file that was being written
 	busy         sync.Mutex // held by the one Reload at work
 }
 
@@ -70,8 +73,40 @@ func (r *Reloader) Status() Status { return *r.status.Load() }
 func (r *Reloader) Reload() error {
 	r.busy.Lock()
 	defer r.busy.Unlock()
-	status := r.Status()
 	next, err := r.take()
+	for began := time.Now(); incomplete(err) && time.Since(began) < writerWait; {
+		<-time.After(settle)
+		next, err = r.take()
+	}
+	return r.record(next, err)
+}
+
+// writerWait is how long Reload waits for a file that is being written. Then it fails, and Run retries.
+const writerWait = 2 * time.Second
+
+// incomplete reports whether a file was being written. Validation keeps only the text of errors.
+func incomplete(err error) bool {
+	return err != nil && strings.Contains(err.Error(), inplace.ErrWriting.Error())
+}
+
+// resume retries a postponed reload and reports whether it has ended.
+func (r *Reloader) resume() (ended bool, err error) {
+	r.busy.Lock()
+	defer r.busy.Unlock()
+	if !r.postponed {
+		return false, nil
+	}
+	next, err := r.take()
+	if incomplete(err) {
+		return false, nil
+	}
+	return true, r.record(next, err)
+}
+
+// record publishes the result of a reload. The caller holds busy.
+func (r *Reloader) record(next *Config, err error) error {
+	r.postponed = incomplete(err)
+	status := r.Status()
 	if err != nil {
 		status.Failures++
 		status.LastError, status.LastErrorAt = err.Error(), time.Now()
@@ -119,12 +154,25 @@ func (r *Reloader) Run(ctx context.Context, log *slog.Logger) error {
 		<-ctx.Done()
 		return nil
 	}
-	return watch(ctx, r.path, r.Current().hash, func() {
-		if err := r.Reload(); err != nil {
+	if err := inplace.Start(); err != nil {
+		log.Warn("cannot detect half-written files: replace files by renaming, or raise fs.inotify.max_user_instances", "err", err)
+	}
+	report := func(err error) {
+		if err != nil {
 			log.Error("configuration refused: the one before stays in force", "file", r.path, "err", err)
 			return
 		}
 		log.Info("configuration reloaded", "file", r.path, "hash", r.Current().hash)
+	}
+	waiting := false
+	return watch(ctx, r.path, r.Current().hash, func() { report(r.Reload()) }, func() {
+		was := waiting
+		if waiting = inplace.Check(r.path) != nil; waiting && !was {
+			log.Info("waiting for the writer to close the configuration file", "file", r.path)
+		}
+		if ended, err := r.resume(); ended {
+			report(err)
+		}
 	})
 }
 

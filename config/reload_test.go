@@ -346,7 +346,7 @@ func TestWatch(t *testing.T) {
 	ready := make(chan struct{})
 	go func() {
 		close(ready)
-		done <- Watch(ctx, path, func() { changed <- digest(path) })
+		done <- watch(ctx, path, digest(path), func() { changed <- digest(path) }, func() {})
 	}()
 	<-ready
 	// The watch may begin only after the first of these: the last is seen.
@@ -370,7 +370,7 @@ func TestWatch(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if err := Watch(t.Context(), filepath.Join(t.TempDir(), "none", "edge.yaml"), func() {}); err == nil {
+	if err := watch(t.Context(), filepath.Join(t.TempDir(), "none", "edge.yaml"), "", func() {}, func() {}); err == nil {
 		t.Error("a directory that is not there is watched")
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+
+	"edgecdn/internal/inplace"
 )
 
 const (
@@ -27,16 +29,10 @@ const (
 	glance = 2 * time.Second
 )
 
-// Watch calls onChange after the content of the file at path has changed, until
-// ctx ends. It watches directories and not the file, because editors replace it
-// by a rename and container platforms by a symlink. While the file is missing
-// nothing is called. An error means that nothing is watched.
-func Watch(ctx context.Context, path string, onChange func()) error {
-	return watch(ctx, path, digest(path), onChange)
-}
-
-// watch does the same for a content that is known to have the hash last.
-func watch(ctx context.Context, path, last string, onChange func()) error {
+// watch calls onChange when the complete content of the file at path no longer has the hash
+// last, and onGlance periodically, until ctx ends. It watches directories, because editors
+// replace the file by a rename and container platforms by a symlink. A missing file is ignored.
+func watch(ctx context.Context, path, last string, onChange, onGlance func()) error {
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
 		return fmt.Errorf("config: watch %s: %w", path, err)
@@ -71,6 +67,7 @@ func watch(ctx context.Context, path, last string, onChange func()) error {
 			}
 			timer.Reset(settle)
 		case <-glances.C:
+			onGlance()
 			if now, err := os.Stat(path); err == nil && !unchanged(seen, now) {
 				seen = now
 				timer.Reset(settle)
@@ -80,7 +77,9 @@ func watch(ctx context.Context, path, last string, onChange func()) error {
 			if follow(watcher, path) != nil {
 				timer.Reset(lostRetry)
 			}
-			if now := digest(path); now != "" && now != last {
+			if now := digest(path); now == unfinished {
+				timer.Reset(settle) // fsnotify does not report the close
+			} else if now != "" && now != last {
 				last = now
 				onChange()
 			}
@@ -105,12 +104,18 @@ func follow(watcher *fsnotify.Watcher, path string) error {
 	return watcher.Add(filepath.Dir(real))
 }
 
+// unfinished is the digest of a file that is being written.
+const unfinished = "unfinished"
+
 // digest returns the hash of the file's content, "" while it is missing, and
 // another text when it cannot be read, so that the reload says why.
 func digest(path string) string {
 	data, err := read(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return ""
+	}
+	if errors.Is(err, inplace.ErrWriting) {
+		return unfinished
 	}
 	if err != nil {
 		return err.Error()

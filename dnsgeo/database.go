@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 
 	"github.com/oschwald/maxminddb-golang/v2"
+
+	"edgecdn/internal/inplace"
 )
 
 const databaseBytesMax = 1 << 30
@@ -86,6 +88,9 @@ func openDatabase(path string) (*database, error) {
 		return nil, fmt.Errorf("is larger than %d MiB", databaseBytesMax>>20)
 	}
 	data, err := os.ReadFile(path)
+	if err == nil {
+		err = inplace.Check(path)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/miekg/dns"
 
 	"edgecdn/internal/durable"
+	"edgecdn/internal/inplace"
 	"edgecdn/internal/textfile"
 )
 
@@ -107,7 +108,7 @@ func ReadKeys(path, zone string) ([]*Key, error) {
 	if info.Mode().Perm()&0o077 != 0 {
 		return nil, fmt.Errorf("dns: keys of %s: others than its owner may read or write %s: chmod 600 it", zone, path)
 	}
-	text, err := textfile.ReadFrom(file, path, keyFileBytesMax)
+	text, err := textfile.ReadFrom(inplace.Reader(file), path, keyFileBytesMax)
 	if err != nil {
 		return nil, fmt.Errorf("dns: keys of %s: %w", zone, err)
 	}

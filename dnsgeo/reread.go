@@ -11,6 +11,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"edgecdn/internal/inplace"
 )
 
 // rereadInterval is how often it is looked whether files changed.
@@ -55,7 +57,7 @@ func (f *files) due() bool {
 	now := stamps(paths)
 	settled := slices.Equal(now, f.seen)
 	f.seen = now
-	return settled && !slices.Equal(now, f.read) && !slices.Equal(now, f.failed)
+	return settled && !slices.Equal(now, f.read) && !slices.Equal(now, f.failed) && inplace.Check(paths...) == nil
 }
 
 // followFiles reads changed files again. It has a goroutine of its own: a large database

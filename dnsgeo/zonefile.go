@@ -20,6 +20,7 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/net/idna"
 
+	"edgecdn/internal/inplace"
 	"edgecdn/internal/textfile"
 )
 
@@ -54,7 +55,7 @@ func readZoneFile(cfg *Zone, warn func(format string, args ...any)) ([]dns.RR, e
 		// Other servers and tools do not read it either.
 		return nil, textfile.At(cfg.File, 0, errors.New("is in UTF-16: save it as UTF-8"))
 	}
-	text, err := textfile.ReadFrom(f, cfg.File, fileMax)
+	text, err := textfile.ReadFrom(inplace.Reader(f), cfg.File, fileMax)
 	if err != nil {
 		return nil, err
 	}

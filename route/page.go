@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"edgecdn/internal/inplace"
 	"edgecdn/internal/textfile"
 )
 
@@ -132,7 +133,7 @@ func readPage(name string) ([]byte, error) {
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
 		return nil, errors.Join(err, fmt.Errorf("%s is not a file", name))
 	}
-	content, err := io.ReadAll(io.LimitReader(f, pageBytesMax+1))
+	content, err := io.ReadAll(io.LimitReader(inplace.Reader(f), pageBytesMax+1))
 	if err == nil && len(content) > pageBytesMax {
 		err = fmt.Errorf("%s is longer than 1 MiB: a page is kept in memory", name)
 	}

@@ -6,6 +6,8 @@ package server
 import (
 	"context"
 	"time"
+
+	"edgecdn/internal/inplace"
 )
 
 // lookEvery is how often the files of certificates are looked at.
@@ -85,7 +87,7 @@ func (s *Server) lookAtCertificates(seen map[Certificate]string) {
 			delete(seen, files)
 			continue
 		}
-		if seen[files] != stamp {
+		if seen[files] != stamp || inplace.Check(files.Cert, files.Key) != nil {
 			seen[files] = stamp
 			continue
 		}

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 
+	"edgecdn/internal/inplace"
 	"edgecdn/internal/textfile"
 	"edgecdn/internal/unit"
 )
@@ -42,7 +43,7 @@ func Read(name string) (File, error) {
 		return File{}, err
 	}
 	defer f.Close()
-	raw, err := io.ReadAll(io.LimitReader(f, int64(fileMax)+1))
+	raw, err := io.ReadAll(io.LimitReader(inplace.Reader(f), int64(fileMax)+1))
 	if err != nil {
 		return File{}, err
 	}

@@ -22,6 +22,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
+	"edgecdn/internal/inplace"
 	"edgecdn/internal/unit"
 )
 
@@ -61,7 +62,7 @@ func Read(path string, limit unit.Bytes) (string, error) {
 		return "", err
 	}
 	defer f.Close()
-	return ReadFrom(f, path, limit)
+	return ReadFrom(inplace.Reader(f), path, limit)
 }
 
 // ReadFrom is Read for what is open already; name stands for it in errors.
@@ -86,7 +87,7 @@ func ReadFrom(r io.Reader, name string, limit unit.Bytes) (string, error) {
 
 func readAll(r io.Reader, name string, limit unit.Bytes) (string, error) {
 	var b strings.Builder
-	if f, ok := r.(*os.File); ok {
+	if f, ok := r.(interface{ Stat() (os.FileInfo, error) }); ok {
 		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
 			b.Grow(int(min(info.Size(), int64(limit)) + 1))
 		}
@@ -205,7 +206,7 @@ func ReadSecret(path string) (string, error) {
 		return "", err
 	}
 	defer f.Close()
-	raw, err := readAll(f, path, secretMax)
+	raw, err := readAll(inplace.Reader(f), path, secretMax)
 	if err != nil {
 		return "", err
 	}

@@ -1,0 +1,41 @@
+package config
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"edgecdn/route"
+)
+
+func TestIncompleteFileIsNotLoaded(t *testing.T) {
+	t.Parallel()
+	for _, which := range []string{"configuration", "referenced file"} {
+		t.Run(which, func(t *testing.T) {
+			t.Parallel()
+			r := &takers{taken: make(chan string, 100)}
+			reloader, path := newReloader(t, r)
+			page := filepath.Join(filepath.Dir(path), "page.html")
+			write(t, page, "old")
+			text := "server: {http: [':80']}\nhosts: [{names: ['*'], rules: [{respond: {file: '" + page + "'}}]}]\nlog: {level: warn}\n"
+			reloader.check = func(c *Config) error { _, err := route.NewTable(c.Hosts); return err }
+			start(t, reloader, io.Discard)
+			write(t, path, text)
+			wait(t, r.taken, "warn")
+			if which == "referenced file" {
+				path = page
+			}
+			f, err := os.Create(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			f.WriteString(text + "# valid so far\n")
+			if err := reloader.Reload(); !incomplete(err) || len(r.taken) > 0 {
+				t.Fatalf("loaded %d times, error %v", len(r.taken), err)
+			}
+			f.Close()
+			wait(t, r.taken, "warn")
+		})
+	}
+}
