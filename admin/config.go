@@ -24,10 +24,13 @@ type Config struct {
 	// Listen address. Default 127.0.0.1:8081; "off" closes it. An address that is
 	// not loopback is refused unless Public is set. A change wants a restart.
 	Listen string `yaml:"listen"`
-	// Public allows an address that others can reach. The listener speaks
-	// plain HTTP: keep it within a private network or behind a tunnel. A change
+	// Public allows an address that others can reach. Set admin.tls too,
+	// unless the network is private. A change
 	// wants a restart.
 	Public bool `yaml:"public"`
+	// TLS enables HTTPS on the admin listener. Plain HTTP then works only from this machine and
+	// for /healthz and /readyz.
+	TLS TLS `yaml:"tls"`
 	// Hosts are the names that requests may carry in Host, beside the address
 	// that a connection came in on, localhost, 127.0.0.1 and [::1]. Any port.
 	Hosts []string `yaml:"hosts"`
@@ -80,6 +83,7 @@ func (c Config) WithDefaults() Config {
 func (c Config) Validate(report func(path, problem string)) {
 	c = c.WithDefaults()
 	c.validateListen(report)
+	c.TLS.validate(report)
 	if len(c.Hosts) > hostsMax {
 		report("hosts", fmt.Sprintf("%d names; at most %d are allowed", len(c.Hosts), hostsMax))
 	}

@@ -37,7 +37,7 @@ func (s *Server) hostAllowed(r *http.Request) bool {
 	case "localhost", "127.0.0.1", "::1":
 		return true
 	}
-	if s.live.Load().hosts[name] {
+	if s.live.Load().hosts[name] || s.certifiedName(r, name) {
 		return true
 	}
 	// The address that the connection came in on: it is what a wildcard listener

@@ -97,6 +97,9 @@ type connKey struct{}
 
 // withConn is http.Server.ConnContext.
 func withConn(ctx context.Context, c net.Conn) context.Context {
+	if outer, ok := c.(*optionalTLSConn); ok {
+		ctx, c = context.WithValue(ctx, tlsConnKey{}, outer), outer.Conn
+	}
 	return context.WithValue(ctx, connKey{}, c)
 }
 

@@ -114,6 +114,7 @@ type Stats struct {
 type live struct {
 	hosts       map[string]bool
 	credentials []*credential
+	keyPair     *keyPair // nil without TLS
 }
 
 // Server is the operators' side of a node.
@@ -151,7 +152,7 @@ func New(cfg Config, src Sources, log *slog.Logger) (*Server, error) {
 	}
 	s.renameUnusedToken()
 	s.http = &http.Server{
-		Handler:           s.handler(),
+		Handler:           s.requireTLS(s.handler()),
 		ConnContext:       withConn,
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       messageTimeout,
@@ -173,7 +174,8 @@ func (s *Server) Check(cfg Config) error {
 	if cfg.Listen != s.cfg.Listen || cfg.Public != s.cfg.Public {
 		problems = append(problems, fmt.Errorf("admin.listen: changes from %s to %s only with a restart", s.cfg.Listen, cfg.Listen))
 	}
-	return errors.Join(problems...)
+	_, err := cfg.TLS.load(s.log)
+	return errors.Join(append(problems, err)...)
 }
 
 // Apply replaces the hosts and tokens that are let in. On an error the old ones stay.
@@ -196,6 +198,9 @@ func (s *Server) Apply(cfg Config) error {
 	}
 	var made string
 	var err error
+	if next.keyPair, err = cfg.TLS.load(s.log); err != nil {
+		return err
+	}
 	if next.credentials, made, err = credentials(cfg.WithDefaults(), s.src.Data); err != nil {
 		return err
 	}
@@ -258,7 +263,7 @@ func (s *Server) Run(ctx context.Context) error {
 	// Requests end with the server: a profile under way is cut to what it has.
 	s.http.BaseContext = func(net.Listener) context.Context { return ctx }
 	served := make(chan error, 1)
-	go func() { served <- s.http.Serve(s.listener) }()
+	go func() { served <- s.http.Serve(tlsListener{s.listener, &s.live}) }()
 	select {
 	case err := <-served:
 		return fmt.Errorf("admin: serve: %w", err)

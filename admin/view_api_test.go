@@ -16,6 +16,7 @@ import (
 // testView is a node alone that has seen one request.
 func testView() *view.View {
 	v := view.New(view.Config{
+		HostsVersion:  func() view.HostsVersion { return view.HostsVersion{} },
 		Members:       func() []view.Member { return []view.Member{{Name: "a", Self: true}} },
 		LatencyBounds: []time.Duration{time.Millisecond},
 		State:         func() (view.State, []view.Endpoint) { return view.State{}, []view.Endpoint{{Origin: "web"}} },

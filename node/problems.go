@@ -43,7 +43,18 @@ func (n *node) problems() (all []view.Problem) {
 		all = append(all, nodeProblem(view.Critical, "the node is out of service", *why, time.Time{}))
 	}
 	st := n.status()
-	return slices.Concat(all, statusProblems(&st), n.siteProblems(), n.limitProblems())
+	return slices.Concat(all, statusProblems(&st), n.adminTLSProblems(), n.siteProblems(), n.limitProblems())
+}
+
+func (n *node) adminTLSProblems() (all []view.Problem) {
+	leaf, err := n.admin.Certificate()
+	if leaf != nil {
+		all = certificateProblems([]server.CertificateStatus{{Name: "the admin listener", NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}}, time.Now())
+	}
+	if err != nil {
+		all = append(all, nodeProblem(view.Warning, "cannot reload admin.tls", err.Error(), time.Time{}))
+	}
+	return all
 }
 
 func nodeProblem(level, what, detail string, since time.Time) view.Problem {

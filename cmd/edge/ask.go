@@ -28,8 +28,9 @@ import (
 // Where a node that is installed as a service keeps what it keeps, and where edge
 // init wrote its token (docs/guides/install.md).
 const (
-	installedData  = "/var/lib/edge"
-	installedToken = "/etc/edge/admin.token"
+	installedData   = "/var/lib/edge"
+	installedConfig = "/etc/edge/edge.yaml"
+	installedToken  = "/etc/edge/admin.token"
 )
 
 const (
@@ -39,9 +40,10 @@ const (
 
 // nodeFlags say which node is meant.
 type nodeFlags struct {
-	Admin string `env:"EDGE_ADMIN" placeholder:"HOST:PORT" help:"Address of the node's admin listener. Default: read from the data directory."`
-	Token string `env:"EDGE_TOKEN" placeholder:"TOKEN" help:"Admin token. Prefer the environment variable: other local users can see flags. Default: admin.token in or beside the data directory."`
-	Data  string `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a local node. If the default does not exist, /var/lib/edge is used."`
+	Admin  string `env:"EDGE_ADMIN" placeholder:"HOST:PORT" help:"Address or https:// URL of the node's admin listener. Default: read from the data directory."`
+	Token  string `env:"EDGE_TOKEN" placeholder:"TOKEN" help:"Admin token. Prefer the environment variable: other local users can see flags. Default: admin.token in or beside the data directory."`
+	CACert string `name:"cacert" env:"EDGE_CACERT" placeholder:"FILE" help:"PEM file with the CA that verifies the admin listener. Makes --admin use HTTPS. Default: the system's CAs."`
+	Data   string `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a local node. If the default does not exist, /var/lib/edge is used."`
 }
 
 // findData returns the data directory that a flag names. Where it names the default
@@ -50,13 +52,18 @@ func findData(flag string) string {
 	if flag != "./data" {
 		return flag
 	}
-	if _, err := os.Stat(flag); err == nil {
-		return flag
+	return localOrInstalled(flag, installedData)
+}
+
+// localOrInstalled returns local, unless only installed exists.
+func localOrInstalled(local, installed string) string {
+	if _, err := os.Stat(local); err == nil {
+		return local
 	}
-	if _, err := os.Stat(installedData); err == nil {
-		return installedData
+	if _, err := os.Stat(installed); err == nil {
+		return installed
 	}
-	return flag
+	return local
 }
 
 // tokens returns those that may let the command in, the likeliest first: the one that was
@@ -153,8 +160,12 @@ func (f nodeFlags) send(q nodeRequest) (*nodeAnswer, error) {
 	if err != nil {
 		return nil, err
 	}
+	client, err := f.client()
+	if err != nil {
+		return nil, err
+	}
 	for i, token := range tokens {
-		got, err := q.send(base, token)
+		got, err := q.send(client, base, token)
 		if err != nil || got.status != http.StatusUnauthorized || i == len(tokens)-1 {
 			return got, err
 		}
@@ -162,7 +173,7 @@ func (f nodeFlags) send(q nodeRequest) (*nodeAnswer, error) {
 	return nil, nil // not reached: there is a token
 }
 
-func (q *nodeRequest) send(base, token string) (*nodeAnswer, error) {
+func (q *nodeRequest) send(client *http.Client, base, token string) (*nodeAnswer, error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	timer := time.AfterFunc(q.timeout, func() { cancel(context.DeadlineExceeded) })
@@ -181,14 +192,9 @@ func (q *nodeRequest) send(base, token string) (*nodeAnswer, error) {
 	if q.key != "" {
 		req.Header.Set("Idempotency-Key", q.key)
 	}
-	// No proxy and no redirect: the token goes to the node and to nobody else.
-	client := http.Client{
-		Transport:     &http.Transport{DisableKeepAlives: true},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("no node answers at %s: %w", base, errors.Unwrap(err))
+		return nil, connectionError(base, err)
 	}
 	defer resp.Body.Close()
 	if q.read != nil && resp.StatusCode == http.StatusOK {
@@ -220,6 +226,10 @@ func (a *nodeAnswer) problem() error {
 // base returns the URL of the admin listener.
 func (f nodeFlags) base() (string, error) {
 	addr := textfile.Trim(f.Admin)
+	scheme := "http"
+	if addr != "" && f.CACert != "" {
+		scheme = "https"
+	}
 	if addr == "" {
 		dir := findData(f.Data)
 		b, err := os.ReadFile(filepath.Join(dir, node.AddrFile))
@@ -238,11 +248,14 @@ func (f nodeFlags) base() (string, error) {
 		addr = "127.0.0.1" + addr
 	}
 	if !strings.Contains(addr, "://") {
-		addr = "http://" + addr
+		addr = scheme + "://" + addr
 	}
 	u, err := url.Parse(addr)
 	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return "", fmt.Errorf("--admin %s: write HOST:PORT, such as 127.0.0.1:8081", addr)
+	}
+	if scheme == "https" && u.Scheme != scheme {
+		return "", fmt.Errorf("--admin %s is plain HTTP, but --cacert is set: use https://%s", addr, u.Host)
 	}
 	return strings.TrimSuffix(addr, "/"), nil
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -11,19 +12,21 @@ import (
 
 // checkCmd validates a configuration.
 type checkCmd struct {
-	Config string `default:"edge.yaml" placeholder:"FILE" help:"Configuration to validate. Default edge.yaml."`
+	File   string `arg:"" optional:"" help:"Configuration file. Default: edge.yaml, or else /etc/edge/edge.yaml."`
+	Config string `placeholder:"FILE" help:"Same as the argument."`
+	Print  bool   `help:"Print the effective configuration in a terminal too."`
 	Schema bool   `help:"Print the JSON schema of edge.yaml instead, for editors."`
 }
 
 // Help is shown below the flags.
 func (c *checkCmd) Help() string {
-	return `Prints the effective configuration, with defaults filled in, variables and files expanded, and secrets masked. All errors are reported with file and line, and the exit code is 3. Warnings about likely mistakes go to standard error and do not change the exit code.
+	return `In a terminal, prints one line on success. With --print or redirected output, prints the effective configuration, with defaults filled in, variables and files expanded, and secrets masked. All errors are reported with file and line, and the exit code is 3. Warnings about likely mistakes go to standard error and do not change the exit code.
 
 A DNS-only file is validated for edge dns serve. Existing zone and location files are read. Listen addresses and certificates are checked only at startup.
 
 Examples:
 
-  edge check --config edge.yaml
+  edge check edge.yaml
   edge check --schema > edge.schema.json`
 }
 
@@ -35,7 +38,11 @@ func (c *checkCmd) run(stdout, stderr io.Writer) error {
 		_, err := stdout.Write(config.Schema())
 		return err
 	}
-	cfg, err := config.LoadAny(c.Config)
+	if c.File != "" && c.Config != "" {
+		return codedError{fmt.Errorf("check: both %s and --config %s are given: pass one file", c.File, c.Config), exitUsage}
+	}
+	file := cmp.Or(c.File, c.Config, localOrInstalled("edge.yaml", installedConfig))
+	cfg, err := config.LoadAny(file)
 	if err != nil {
 		return refused(err)
 	}
@@ -48,6 +55,10 @@ func (c *checkCmd) run(stdout, stderr io.Writer) error {
 	}
 	if err != nil {
 		return codedError{err, exitConfig}
+	}
+	if out, ok := stdout.(*os.File); ok && !c.Print && node.IsTerminal(out) {
+		_, err := fmt.Fprintf(stdout, "%s is valid; --print shows it with its defaults\n", file)
+		return err
 	}
 	effective, err := cfg.Effective()
 	if err != nil {

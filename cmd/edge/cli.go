@@ -79,8 +79,13 @@ Exit codes: 0 success, 1 failure, 2 usage error, 3 invalid configuration.`
 func run(args []string) int {
 	parser := kong.Must(&cli{}, kong.Name("edge"), kong.Description(description), commandGroups,
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoAppDescFormat: true}))
-	if len(args) == 0 {
+	switch {
+	case len(args) == 0:
 		args = []string{"--help"}
+	case args[0] == "help":
+		args = append(slices.Clone(args[1:]), "--help")
+	case args[0] == "--version":
+		args = []string{"version"}
 	}
 	ctx, err := parser.Parse(protectTXTValues(joinToken(args)))
 	if err != nil {

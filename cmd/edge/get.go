@@ -20,7 +20,6 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
 
-	"edgecdn/internal/pemfile"
 	"edgecdn/server"
 )
 
@@ -208,19 +207,12 @@ func (c *getCmd) tlsConfig(target *url.URL, dialAddress func(string) string) (*t
 		}
 		file, trust = dev, "\ntrusting the development certificate authority "+dev+" (loopback only)"
 	}
-	pem, err := pemfile.Read(file)
-	if err != nil {
-		return nil, "", fmt.Errorf("get: certificate authorities: %w", err)
-	}
-	authorities, err := pem.Certificates()
-	if err != nil {
-		return nil, "", fmt.Errorf("get: certificate authorities: %w", err)
-	}
+	var err error
 	if conf.RootCAs, err = x509.SystemCertPool(); err != nil {
 		conf.RootCAs = x509.NewCertPool()
 	}
-	for _, authority := range authorities {
-		conf.RootCAs.AddCert(authority)
+	if err := addCAs(conf.RootCAs, file); err != nil {
+		return nil, "", fmt.Errorf("get: CA file: %w", err)
 	}
 	return conf, trust, nil
 }

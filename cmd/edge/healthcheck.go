@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,8 +12,9 @@ import (
 
 // healthcheckCmd asks a node how it is, for those who restart what is not well.
 type healthcheckCmd struct {
-	Admin   string        `env:"EDGE_ADMIN" placeholder:"HOST:PORT" help:"Address of the node's admin listener. Default: read from the data directory."`
+	Admin   string        `env:"EDGE_ADMIN" placeholder:"HOST:PORT" help:"Address or https:// URL of the node's admin listener. Default: read from the data directory."`
 	Data    string        `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a node on this machine."`
+	CACert  string        `name:"cacert" env:"EDGE_CACERT" placeholder:"FILE" help:"PEM file with the CA that verifies the admin listener. Makes --admin use HTTPS. Default: the system's CAs."`
 	Ready   bool          `help:"Also fail if the node is starting, draining or stopping (readiness probe)."`
 	Timeout time.Duration `default:"3s" placeholder:"TIME" help:"Give up after this long."`
 }
@@ -35,7 +35,8 @@ Examples:
 func (c *healthcheckCmd) Run() error { return c.run() }
 
 func (c *healthcheckCmd) run() error {
-	base, err := nodeFlags{Admin: c.Admin, Data: c.Data}.base()
+	flags := nodeFlags{Admin: c.Admin, Data: c.Data, CACert: c.CACert}
+	base, err := flags.base()
 	if err != nil {
 		return fmt.Errorf("healthcheck: %w", err)
 	}
@@ -49,10 +50,13 @@ func (c *healthcheckCmd) run() error {
 	if err != nil {
 		return fmt.Errorf("healthcheck: %w", err)
 	}
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client, err := flags.client()
+	if err != nil {
+		return fmt.Errorf("healthcheck: %w", err)
+	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("healthcheck: no node answers at %s: %w", base, errors.Unwrap(err))
+		return fmt.Errorf("healthcheck: %w", connectionError(base, err))
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusOK {

@@ -1,8 +1,13 @@
 package main
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
+	"net"
 	"net/http/httptest"
 	"os"
 	"os/exec"
@@ -52,7 +57,7 @@ func TestScripts(t *testing.T) {
 			return os.Mkdir(filepath.Join(env.WorkDir, "data"), 0o755)
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			"until": until, "exitcode": exitCode, "signal": signalAll, "listeners": listeners, "damage": damage,
+			"until": until, "exitcode": exitCode, "signal": signalAll, "listeners": listeners, "damage": damage, "selfsigned": selfSigned,
 		},
 		RequireUniqueNames: true,
 	})
@@ -144,4 +149,20 @@ func damage(ts *testscript.TestScript, neg bool, args []string) {
 	if found == 0 {
 		ts.Fatalf("no %q in %v", args[1], files)
 	}
+}
+
+// selfsigned FILE writes a key and a certificate for admin.test and 127.0.0.1 that expires soon.
+func selfSigned(ts *testscript.TestScript, _ bool, args []string) {
+	public, private, err := ed25519.GenerateKey(nil)
+	ts.Check(err)
+	template := &x509.Certificate{
+		DNSNames: []string{"admin.test"}, IPAddresses: []net.IP{{127, 0, 0, 1}},
+		NotBefore: time.Now().Add(-24 * time.Hour), NotAfter: time.Now().Add(time.Hour),
+	}
+	cert, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	ts.Check(err)
+	key, err := x509.MarshalPKCS8PrivateKey(private)
+	ts.Check(err)
+	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+	ts.Check(os.WriteFile(ts.MkAbs(args[0]), text, 0o600))
 }

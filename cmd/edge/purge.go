@@ -22,7 +22,7 @@ import (
 // purgeCmd purges cached content.
 type purgeCmd struct {
 	Targets []string      `arg:"" optional:"" name:"target" help:"URLs, or prefixes, hosts or tags with the matching flag; - reads one per line from standard input."`
-	Prefix  bool          `xor:"kind" help:"Targets are prefixes, host and path without scheme, such as www.example.com/static."`
+	Prefix  bool          `xor:"kind" help:"Targets are URL prefixes, such as www.example.com/static."`
 	Host    bool          `xor:"kind" help:"Targets are hosts."`
 	Group   string        `xor:"kind" aliases:"tag" placeholder:"HOST" help:"Targets are cache tags of this host (Cache-Groups, Surrogate-Key, Cache-Tag). Alias: --tag."`
 	All     bool          `xor:"kind" help:"Purge the entire cache. Takes no targets."`
@@ -45,7 +45,7 @@ const (
 
 // Help is shown below the flags.
 func (c *purgeCmd) Help() string {
-	return `Returns when the node has applied the purge and synced it to disk; the other nodes follow. A URL is purged for both http and https. Long lists are split into purges of up to 10,000 URLs or 256 other targets. Regular expressions are not supported; use prefixes or cache tags.
+	return `Returns when the node has applied the purge and synced it to disk; the other nodes follow. A URL is purged for both http and https, so the scheme is optional. Long lists are split into purges of up to 10,000 URLs or 256 other targets. Regular expressions are not supported; use prefixes or cache tags.
 
 Examples:
 

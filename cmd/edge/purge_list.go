@@ -47,7 +47,31 @@ func (c *purgeCmd) list(stdin io.Reader) (targets []string, err error) {
 			}
 		}
 	}
+	for i := range targets {
+		targets[i] = c.fitScheme(targets[i])
+	}
 	return targets, nil
+}
+
+var (
+	httpScheme = regexp.MustCompile(`(?i)^https?://`)
+	// hostAndPath does not match file names such as logo.svg or static/app.js.
+	hostAndPath = regexp.MustCompile(`^(localhost|[\w-]+(\.[\w-]+)+|\[[\da-fA-F:.]+\])(:\d+)?/`)
+)
+
+// fitScheme adds or removes the scheme as the API requires. A purge always covers both schemes.
+func (c *purgeCmd) fitScheme(target string) string {
+	switch host := hostAndPath.FindString(target); {
+	case c.Prefix:
+		return httpScheme.ReplaceAllString(target, "")
+	case c.Host:
+		return strings.TrimSuffix(httpScheme.ReplaceAllString(target, ""), "/")
+	case c.kind() != purge.URL || host == "":
+		return target
+	case strings.HasSuffix(host, ":80/"):
+		return "http://" + target
+	}
+	return "https://" + target
 }
 
 // firstColumn returns the URL in a line of a table, where it may be one.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"edgecdn/admin"
+	"edgecdn/node"
 	"edgecdn/view"
 )
 
@@ -28,7 +29,7 @@ type topCmd struct {
 
 // Help is shown below the flags.
 func (c *topCmd) Help() string {
-	return `Shows problems, rates, nodes, hosts, and the URLs that cost the origins most. In a terminal it updates each second; Ctrl-C ends it. The top list needs a token with the scope requests.
+	return `Shows problems, rates, nodes, hosts, and the URLs that cost the origins most. In a terminal it updates each second; press q to quit. The top list needs a token with the scope requests.
 
 Examples:
 
@@ -38,6 +39,13 @@ Examples:
 
 // Run prints the overview.
 func (c *topCmd) Run() error {
+	if c.Once || c.JSON || !node.IsTerminal(os.Stdout) {
+		return c.run()
+	}
+	return untilQuit(c.run)
+}
+
+func (c *topCmd) run() error {
 	var me admin.Me
 	if err := c.ask(http.MethodGet, "/v1/me", &me); err != nil {
 		return fmt.Errorf("top: %w", err)

@@ -59,6 +59,7 @@ server:
 admin:
   listen: 10.0.0.5:8081
   public: true
+  tls: {cert: /etc/edge/admin.crt, key: /etc/edge/admin.key}
   hosts: [edge-fra-1.example.net]
   tokens:
     - name: cms

@@ -1,0 +1,191 @@
+package admin
+
+// With a certificate, the listener accepts TLS and plain HTTP on one port. Plain HTTP is
+// limited to health checks and to clients on this machine, so local commands need no CA
+// and keep working when the certificate expires.
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"edgecdn/internal/inplace"
+	"edgecdn/internal/pemfile"
+)
+
+// TLS names the certificate of the admin listener.
+type TLS struct {
+	// Cert is the PEM file with the certificate and its chain. A renewed certificate is loaded automatically.
+	Cert string `yaml:"cert"`
+	// Key is the PEM file with the private key.
+	Key string `yaml:"key"`
+}
+
+const (
+	rereadInterval  = time.Second
+	handshakeRecord = 22 // the first byte of a TLS connection
+)
+
+func (c TLS) validate(report func(path, problem string)) {
+	if (c.Cert == "") != (c.Key == "") {
+		report("tls", "requires both cert and key: set each to a PEM file")
+	}
+}
+
+// keyPair is a certificate that follows its files.
+type keyPair struct {
+	files TLS
+	log   *slog.Logger
+
+	mu      sync.Mutex
+	current *tls.Certificate
+	read    time.Time
+	failure error // of the latest read
+}
+
+// load returns nil if no certificate is configured.
+func (c TLS) load(log *slog.Logger) (*keyPair, error) {
+	if c.Cert == "" || c.Key == "" {
+		return nil, nil
+	}
+	pair, err := pemfile.Load(c.Cert, c.Key)
+	if err != nil {
+		return nil, fmt.Errorf("admin.tls: %w", err)
+	}
+	return &keyPair{files: c, log: log, current: &pair, read: time.Now()}, nil
+}
+
+// get returns the last usable certificate, and an error if the files have become unusable.
+func (k *keyPair) get() (*tls.Certificate, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if time.Since(k.read) < rereadInterval {
+		return k.current, k.failure
+	}
+	k.read = time.Now()
+	switch pair, err := pemfile.Load(k.files.Cert, k.files.Key); {
+	case err == nil:
+		k.current, k.failure = &pair, nil
+	case !errors.Is(err, inplace.ErrWriting):
+		if k.failure == nil {
+			k.log.Error("cannot reload admin.tls: the previous certificate stays active", "err", err)
+		}
+		k.failure = err
+	}
+	return k.current, k.failure
+}
+
+// Certificate returns the listener's certificate, nil without TLS. The error is set if the
+// files have since become unusable.
+func (s *Server) Certificate() (*x509.Certificate, error) {
+	k := s.live.Load().keyPair
+	if k == nil {
+		return nil, nil
+	}
+	pair, err := k.get()
+	return pair.Leaf, err
+}
+
+// tlsListener adds optional TLS to connections while a certificate is configured.
+type tlsListener struct {
+	net.Listener
+	live *atomic.Pointer[live]
+}
+
+func (l tlsListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if k := l.live.Load().keyPair; err == nil && k != nil {
+		return &optionalTLSConn{Conn: conn, keyPair: k}, nil
+	}
+	return conn, err
+}
+
+// optionalTLSConn chooses its protocol in the first Read, so that the header timeout
+// also limits the handshake.
+type optionalTLSConn struct {
+	net.Conn
+	keyPair *keyPair
+	reader  io.Reader // nil before the first byte
+	secure  atomic.Pointer[tls.Conn]
+}
+
+func (c *optionalTLSConn) Read(p []byte) (int, error) {
+	if c.reader == nil {
+		first := make([]byte, 1)
+		if _, err := io.ReadFull(c.Conn, first); err != nil {
+			return 0, err
+		}
+		c.reader = io.MultiReader(bytes.NewReader(first), c.Conn)
+		if first[0] == handshakeRecord {
+			pair, _ := c.keyPair.get() // logged there
+			c.secure.Store(tls.Server(replayConn{c.Conn, c.reader}, &tls.Config{
+				Certificates: []tls.Certificate{*pair}, NextProtos: []string{"http/1.1"}, SessionTicketsDisabled: true,
+			}))
+			c.reader = c.secure.Load()
+		}
+	}
+	return c.reader.Read(p)
+}
+
+func (c *optionalTLSConn) active() net.Conn {
+	if secure := c.secure.Load(); secure != nil {
+		return secure
+	}
+	return c.Conn
+}
+
+func (c *optionalTLSConn) Write(p []byte) (int, error) { return c.active().Write(p) }
+
+func (c *optionalTLSConn) Close() error { return c.active().Close() }
+
+// replayConn reads from a reader that starts with the byte already consumed.
+type replayConn struct {
+	net.Conn
+	reader io.Reader
+}
+
+func (c replayConn) Read(p []byte) (int, error) { return c.reader.Read(p) }
+
+type tlsConnKey struct{}
+
+func encrypted(r *http.Request) bool {
+	c, ok := r.Context().Value(tlsConnKey{}).(*optionalTLSConn)
+	return ok && c.secure.Load() != nil
+}
+
+func fromThisMachine(r *http.Request) bool {
+	client := clientAddr(r).Unmap()
+	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	return client.IsLoopback() || ok && local.AddrPort().Addr().Unmap() == client
+}
+
+// requireTLS rejects plain HTTP from other machines if a certificate is configured.
+func (s *Server) requireTLS(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		health := !changes(r.Method) && (r.URL.Path == "/healthz" || r.URL.Path == "/readyz")
+		if s.live.Load().keyPair != nil && !health && !encrypted(r) && !fromThisMachine(r) {
+			s.stats.Requests.Add(1)
+			writeProblem(w, http.StatusBadRequest, "this admin listener requires TLS: use an https:// address")
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// certifiedName reports whether r came over TLS for a name in the certificate.
+func (s *Server) certifiedName(r *http.Request, name string) bool {
+	if !encrypted(r) {
+		return false
+	}
+	leaf, _ := s.Certificate() // the previous one is still in use
+	return leaf != nil && leaf.VerifyHostname(name) == nil
+}
