@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"edgecdn/internal/listen"
 	"edgecdn/preload"
 	"edgecdn/publish"
 	"edgecdn/view"
@@ -36,6 +37,8 @@ const (
 // Sources are what the listener shows, filled in by package node. All must be set and
 // may be called from many goroutines at once.
 type Sources struct {
+	// Sockets carries the listeners across a restart. It may be nil.
+	Sockets *listen.Sockets
 	// DNSOnly says that the node has neither origins nor a cache.
 	DNSOnly bool
 	// Data is the directory where the token is made if none is configured.
@@ -131,6 +134,7 @@ type Server struct {
 	stats    Stats
 	http     *http.Server
 	listener net.Listener
+	bound    *boundListener // below TLS, if there is any
 }
 
 // New makes a server. It makes the token under the data directory if none is
@@ -232,14 +236,15 @@ func (s *Server) Listen() error {
 	if s.cfg.Listen == off {
 		return nil
 	}
-	ln, err := net.Listen("tcp", s.cfg.Listen)
+	ln, err := s.src.Sockets.Listen(listen.TCP(socketOwner, s.cfg.Listen), func() (net.Listener, error) { return net.Listen("tcp", s.cfg.Listen) })
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("admin: something already listens on %s: stop it, or choose another address with admin.listen or --admin: %w", s.cfg.Listen, err)
 	}
 	if err != nil {
 		return fmt.Errorf("admin: %w", err)
 	}
-	s.listener = &boundListener{Listener: ln, refused: &s.stats.ConnectionsRefused}
+	s.bound = &boundListener{Listener: ln, refused: &s.stats.ConnectionsRefused}
+	s.listener = s.bound
 	return nil
 }
 
@@ -266,7 +271,11 @@ func (s *Server) Run(ctx context.Context) error {
 	go func() { served <- s.http.Serve(tlsListener{s.listener, &s.live}) }()
 	select {
 	case err := <-served:
-		return fmt.Errorf("admin: serve: %w", err)
+		if !errors.Is(err, net.ErrClosed) { // by HandOver
+			return fmt.Errorf("admin: serve: %w", err)
+		}
+		close(served)
+		<-ctx.Done()
 	case <-ctx.Done():
 	}
 	stop, cancel := context.WithTimeout(context.Background(), stopTimeout)
@@ -276,7 +285,7 @@ func (s *Server) Run(ctx context.Context) error {
 		err = s.http.Close()
 	}
 	<-served
-	if err != nil {
+	if err != nil && !errors.Is(err, net.ErrClosed) {
 		return fmt.Errorf("admin: stop: %w", err)
 	}
 	return nil

@@ -129,7 +129,7 @@ type note struct {
 
 // New opens the node's port. It takes part in nothing before Run; Close undoes it.
 func New(cfg Config, hooks Hooks, log *slog.Logger) (*Cluster, error) {
-	return open(cfg, hooks, log, sockets{})
+	return open(cfg, hooks, log, sockets{cfg.Sockets})
 }
 
 func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"edgecdn/internal/inplace"
+	"edgecdn/internal/listen"
 	"edgecdn/internal/textfile"
 )
 
@@ -71,6 +72,8 @@ type Config struct {
 	Dir string `yaml:"-"`
 	// Speaks are the listeners for clients. An unspecified IP stands for all public ones.
 	Speaks []Address `yaml:"-"`
+	// Sockets carries the listeners across a restart. It may be nil.
+	Sockets *listen.Sockets `yaml:"-"`
 }
 
 const (

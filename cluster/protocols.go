@@ -127,6 +127,9 @@ func (p *protocols) offered() []string {
 // track registers a connection until it is closed; then it calls closed.
 func (p *protocols) track(conn *tls.Conn, node string, signer *authority, closed func()) *Conn {
 	c := &Conn{Conn: conn, Node: node, raw: conn.NetConn(), signer: signer}
+	if raw, ok := c.raw.(*transportConn); ok {
+		raw.forCalls.Store(true)
+	}
 	c.release = sync.OnceFunc(func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()

@@ -48,7 +48,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	var namesake error
 	if cause := context.Cause(ctx); errors.Is(cause, ErrNamesake) {
 		namesake = cause
-	} else {
+	} else if !c.transport.handedOver.Load() {
 		c.leave()
 	}
 	stop()

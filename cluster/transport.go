@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"edgecdn/internal/listen"
 )
 
 const (
@@ -38,14 +40,16 @@ type network interface {
 }
 
 // sockets is the machine's network.
-type sockets struct{}
+type sockets struct{ kept *listen.Sockets }
 
-func (sockets) listen(address string) (l net.Listener, p net.PacketConn, err error) {
+func (s sockets) listen(address string) (l net.Listener, p net.PacketConn, err error) {
+	bindTCP := func() (net.Listener, error) { return net.Listen("tcp", address) }
+	bindUDP := func() (net.PacketConn, error) { return net.ListenPacket("udp", listenAgain(address, l.Addr())) }
 	for range 10 { // port 0: one that is free for TCP need not be for UDP
-		if l, err = net.Listen("tcp", address); err != nil {
+		if l, err = s.kept.Listen(listen.TCP(socketOwner, address), bindTCP); err != nil {
 			return nil, nil, err
 		}
-		if p, err = net.ListenPacket("udp", listenAgain(address, l.Addr())); err == nil {
+		if p, err = s.kept.ListenPacket(listen.UDP(socketOwner, address), bindUDP); err == nil {
 			return l, p, nil
 		}
 		l.Close()
@@ -103,12 +107,13 @@ type transport struct {
 	packets      chan *memberlist.Packet
 	streams      chan net.Conn
 	unidentified atomic.Int64
+	handedOver   atomic.Bool
 	ctx          context.Context // ended by Shutdown
 	end          context.CancelFunc
 
 	mu     sync.Mutex
 	closed bool
-	conns  map[net.Conn]struct{}
+	conns  map[*transportConn]struct{}
 }
 
 func newTransport(n network, listen string, stats *Stats) (*transport, error) {
@@ -121,7 +126,7 @@ func newTransport(n network, listen string, stats *Stats) (*transport, error) {
 		ctx: ctx, end: end, network: n, listener: l, packet: p, local: addressOf(l.Addr()).Addr(), stats: stats,
 		packets: make(chan *memberlist.Packet, packetsQueued),
 		streams: make(chan net.Conn),
-		conns:   make(map[net.Conn]struct{}),
+		conns:   make(map[*transportConn]struct{}),
 	}, nil
 }
 
@@ -185,7 +190,9 @@ func (d *transport) Shutdown() error {
 	d.end()
 	err := errors.Join(d.listener.Close(), d.packet.Close())
 	for _, c := range open { // without the lock, which their Close takes
-		c.Close()
+		if !d.handedOver.Load() || !c.forCalls.Load() {
+			c.Close()
+		}
 	}
 	return err
 }
@@ -302,7 +309,8 @@ type transportConn struct {
 	first     []byte
 	limit     int64 // bytes that may be read; 0: any number
 	read      int64
-	gone      func() // when it has shown who it is, or closed
+	forCalls  atomic.Bool // it belongs to a Conn
+	gone      func()      // when it has shown who it is, or closed
 }
 
 // Read gives the first byte back.

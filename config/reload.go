@@ -183,7 +183,7 @@ func (c *Config) unchangeable(next *Config) error {
 		before, after := c.value(path), next.value(path)
 		if !reflect.DeepEqual(before.Interface(), after.Interface()) {
 			problems = append(problems, Problem{next.name, next.lines[path], path,
-				"changes only with a restart: put the old value back, or restart the node"})
+				"changes only with a restart: put the old value back, or run edge restart"})
 		}
 	}
 	if problems == nil {

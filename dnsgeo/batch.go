@@ -16,6 +16,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/listen"
 )
 
 const (
@@ -59,7 +61,7 @@ type datagram struct {
 }
 
 // listenDatagrams opens a socket that shares its port with others of ours.
-func listenDatagrams(ctx context.Context, address string) (*datagrams, error) {
+func listenDatagrams(kept *listen.Sockets, key listen.Key, address string) (*datagrams, error) {
 	config := net.ListenConfig{Control: func(network, bound string, c syscall.RawConn) error {
 		at, err := netip.ParseAddrPort(bound)
 		everywhere := err != nil || at.Addr().IsUnspecified()
@@ -67,7 +69,7 @@ func listenDatagrams(ctx context.Context, address string) (*datagrams, error) {
 		err = c.Control(func(fd uintptr) { failed = prepareSocket(int(fd), network, everywhere) })
 		return errors.Join(err, failed)
 	}}
-	conn, err := config.ListenPacket(ctx, "udp", address)
+	conn, err := kept.ListenPacket(key, func() (net.PacketConn, error) { return config.ListenPacket(context.Background(), "udp", address) })
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"edgecdn/internal/listen"
 )
 
 // Config is the responder: zones, where clients are, and when nodes are in the answers.
@@ -39,6 +41,8 @@ type Config struct {
 	// Secrets that all responders share, the one in force first: cookies are derived
 	// from them. Main's too; without any, one is drawn.
 	Secrets [][]byte `yaml:"-"`
+	// Sockets carries the listeners across a restart. It may be nil.
+	Sockets *listen.Sockets `yaml:"-"`
 }
 
 // Zone is one zone.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"runtime"
 	"slices"
@@ -13,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"edgecdn/internal/listen"
 )
 
 // sockets are the open ones.
@@ -24,6 +27,20 @@ type sockets struct {
 // refreshInterval is how often the nodes are looked at. A killed node is to be
 // out of the answers within 3 s, of which its peers need most to notice.
 const refreshInterval = 200 * time.Millisecond
+
+const socketOwner = "dns"
+
+// stopGrace lets a TCP query in flight finish when the responder stops.
+const stopGrace = 500 * time.Millisecond
+
+// Preflight reports why New or Listen would fail, without disturbing a running responder.
+func Preflight(cfg Config, kept *listen.Sockets) error {
+	_, err := New(cfg, slog.New(slog.DiscardHandler))
+	for _, address := range cfg.Listen {
+		err = errors.Join(err, kept.Check(listen.TCP(socketOwner, address), listen.UDP(socketOwner, address)))
+	}
+	return err
+}
 
 // Listen opens the sockets.
 func (r *Responder) Listen() error {
@@ -47,7 +64,7 @@ func (r *Responder) listen(address string) error {
 		n = min(runtime.GOMAXPROCS(0), 4)
 	}
 	for try := 1; ; try++ {
-		opened, err := openSockets(address, n)
+		opened, err := openSockets(r.cfg.Sockets, address, n)
 		if err == nil {
 			r.sockets.tcp, r.sockets.udp = append(r.sockets.tcp, opened.tcp...), append(r.sockets.udp, opened.udp...)
 			return nil
@@ -61,8 +78,9 @@ func (r *Responder) listen(address string) error {
 
 // openSockets opens one socket of TCP and n of UDP, over which the system spreads
 // clients. With an error it returns what it has opened until then.
-func openSockets(address string, n int) (s sockets, err error) {
-	t, err := net.Listen("tcp", address)
+func openSockets(kept *listen.Sockets, address string, n int) (s sockets, err error) {
+	udpKey := listen.UDP(socketOwner, address)
+	t, err := kept.Listen(listen.TCP(socketOwner, address), func() (net.Listener, error) { return net.Listen("tcp", address) })
 	if err != nil {
 		return s, err
 	}
@@ -72,7 +90,7 @@ func openSockets(address string, n int) (s sockets, err error) {
 		address = net.JoinHostPort(host, port)
 	}
 	for range n {
-		u, err := listenDatagrams(context.Background(), address)
+		u, err := listenDatagrams(kept, udpKey, address)
 		if err != nil {
 			return s, err
 		}

@@ -111,7 +111,7 @@ func (r *Responder) serveTCP(ctx context.Context, t *net.TCPListener) error {
 // queries that came together leave together.
 func (r *Responder) serveConn(ctx context.Context, c net.Conn, from netip.AddrPort) {
 	defer c.Close()
-	defer context.AfterFunc(ctx, func() { c.Close() })()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGrace, func() { c.Close() }) })()
 	limits := r.snap.Load().zones.limits
 	in, out := bufio.NewReaderSize(c, 2048), bufio.NewWriterSize(c, 4096)
 	defer out.Flush()

@@ -60,7 +60,8 @@ func (b *backlog) next() *heldQuery {
 // serveUDP answers what a socket receives, one after the other: nothing in an
 // answer blocks.
 func (r *Responder) serveUDP(ctx context.Context, d *datagrams) error {
-	defer context.AfterFunc(ctx, func() { d.conn.Close() })()
+	defer d.conn.Close()
+	defer context.AfterFunc(ctx, func() { d.conn.SetReadDeadline(time.Now()) })()
 	f, waiting := newFast(r), &backlog{all: make([]heldQuery, backlogMax)}
 	for {
 		read := d.read
@@ -70,6 +71,9 @@ func (r *Responder) serveUDP(ctx context.Context, d *datagrams) error {
 		n, err := read()
 		if err != nil {
 			if ctx.Err() != nil || closed(err) {
+				for waiting.n > 0 { // no other process can respond to queries that have been read
+					r.serveBatch(d, 0, f, waiting, time.Now())
+				}
 				return nil
 			}
 			continue // such as a refusal of an earlier answer

@@ -41,7 +41,7 @@ func (n *node) openCluster(cfg *config.Config) (err error) {
 // clusterConfig fills in what the cluster is to know of the rest.
 func (n *node) clusterConfig(cfg *config.Config) cluster.Config {
 	c := cfg.Cluster
-	c.Version = n.version
+	c.Version, c.Sockets = n.version, &n.restarts.sockets
 	add := func(addrs []string, take func(*cluster.Address, uint16)) {
 		for _, addr := range addrs {
 			host, text, err := net.SplitHostPort(addr)

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"edgecdn/internal/durable"
+	"edgecdn/internal/listen"
 )
 
 // lockFile is held for as long as a node runs on its data directory. The kernel
@@ -25,9 +26,13 @@ const lockFile = "edge.lock"
 const AddrFile = "admin.addr"
 
 type dataDir struct {
-	dir  string
-	lock *os.File
+	dir        string
+	lock       *os.File
+	handedOver bool
 }
+
+// lockKey passes the lock to the next process, so that no third one can take it during a restart.
+var lockKey = listen.Key{Owner: "lock"}
 
 // claim makes the directory if need be and takes it.
 func claim(dir string) (*dataDir, error) {
@@ -45,9 +50,21 @@ func claim(dir string) (*dataDir, error) {
 		}
 		return nil, fmt.Errorf("data directory %s: lock: %w", dir, err)
 	}
-	d := &dataDir{dir, lock}
+	d := &dataDir{dir: dir, lock: lock}
 	d.withdraw() // of one that was killed
 	return d, nil
+}
+
+// inheritData takes the predecessor's lock, which must be that of dir.
+func inheritData(dir string, sockets *listen.Sockets) (*dataDir, error) {
+	if fd, ok := sockets.Take(lockKey); ok {
+		lock := os.NewFile(uintptr(fd), lockFile)
+		held, _ := lock.Stat()
+		if wanted, _ := os.Stat(filepath.Join(dir, lockFile)); os.SameFile(held, wanted) {
+			return &dataDir{dir: dir, lock: lock}, nil
+		}
+	}
+	return nil, fmt.Errorf("data: %s is not the directory of the running node: stop and start it to make this change", dir)
 }
 
 func unusable(err error) error {
@@ -60,6 +77,7 @@ func unusable(err error) error {
 // publish writes where operators are answered, for the commands that ask a node.
 func (d *dataDir) publish(admin string) error {
 	if admin == "" {
+		_ = os.Remove(filepath.Join(d.dir, AddrFile)) // the predecessor's, if any
 		return nil
 	}
 	if err := durable.WriteFile(filepath.Join(d.dir, AddrFile), []byte(reachable(admin)+"\n"), 0o644); err != nil {
@@ -68,10 +86,23 @@ func (d *dataDir) publish(admin string) error {
 	return nil
 }
 
-func (d *dataDir) withdraw() { _ = os.Remove(filepath.Join(d.dir, AddrFile)) } // not there is as good
+// withdraw removes the files by which commands find the node, if they exist.
+func (d *dataDir) withdraw() {
+	_ = os.Remove(filepath.Join(d.dir, AddrFile))
+	_ = os.Remove(filepath.Join(d.dir, restartSocketFile))
+}
+
+// handOver leaves the directory to the new process, which shares the lock.
+func (d *dataDir) handOver() {
+	d.handedOver = true
+	_ = d.lock.Close() // nothing was written
+}
 
 // release gives the directory back.
 func (d *dataDir) release() {
+	if d.handedOver {
+		return
+	}
 	d.withdraw()
 	_ = d.lock.Close() // which unlocks it
 }

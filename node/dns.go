@@ -11,45 +11,16 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
 )
 
-// serveDNS runs the responder and the operators' side until ctx ends.
-func (n *node) serveDNS(ctx context.Context, cfg *config.Config, file string, hangups <-chan os.Signal) error {
-	if err := setLevel(n.level, cfg.Log.Level); err != nil {
-		return err
-	}
-	n.warn(cfg)
-	data, err := claim(cfg.Data)
-	if err != nil {
-		return err
-	}
-	defer data.release()
-	n.state.started = time.Now()
-	n.reloader = config.NewReloader(file, cfg, n.check, n.apply)
-	if err := n.openAdmin(cfg); err != nil {
-		return err
-	}
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return n.admin.Run(ctx) })
-	if err = n.openDNS(cfg); err == nil {
-		if err := data.publish(n.admin.Addr()); err != nil {
-			n.log.Warn("commands do not find this node by its data directory: give them --admin", "err", err)
-		}
-		group.Go(func() error { return n.dns.Run(ctx) })
-		group.Go(func() error { return n.followConfig(ctx) })
-		group.Go(func() error { return n.followHangups(ctx, hangups) })
-		n.state.enter(serving)
-		n.log.Info("answering", "version", n.version, "dns", n.dns.Addresses(), "admin", n.admin.Addr())
-	} else {
-		group.Go(func() error { return err }) // ends the rest
-	}
-	return group.Wait()
+// runDNSOnly serves DNS until ctx ends or a new process takes over.
+func (n *node) runDNSOnly(ctx context.Context, _ *config.Config, hangups <-chan os.Signal) error {
+	commands := n.beginServing(hangups)
+	n.log.Info("answering", "version", n.version, "dns", n.dns.Addresses(), "admin", n.admin.Addr())
+	return n.followRestarts(ctx, commands)
 }
 
 // dnsConfig is the section dns, with the cluster's secrets for cookies that all its
@@ -89,7 +60,7 @@ func (n *node) openDNS(cfg *config.Config) error {
 		return nil
 	}
 	dns := dnsConfig(cfg)
-	dns.Nodes, dns.Check = n.members, checkNode
+	dns.Nodes, dns.Check, dns.Sockets = n.members, checkNode, &n.restarts.sockets
 	responder, err := dnsgeo.New(dns, n.log)
 	if err != nil {
 		return err

@@ -55,7 +55,7 @@ func waitForPeers(ctx context.Context, members func() []cluster.Member) bool {
 
 // waitForPeers waits where there may be other nodes: seeds, or nodes known from before.
 func (n *node) waitForPeers(ctx context.Context) {
-	if n.cluster == nil || len(n.reloader.Current().Cluster.Seeds) == 0 && len(n.cluster.Members()) < 2 {
+	if n.cluster == nil || n.restarts.inherited.Alone || len(n.reloader.Current().Cluster.Seeds) == 0 && len(n.cluster.Members()) < 2 {
 		return
 	}
 	if began := time.Now(); !waitForPeers(ctx, n.cluster.Members) && ctx.Err() == nil {

@@ -42,6 +42,7 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 		ready = 1
 	}
 	emit.gauge("edge_ready", "1 while the node wants traffic, as /readyz says.", ready)
+	emit.restarts(&n.restarts)
 	emit.config(n.configStatus())
 	emit.admin(n.admin.Stats())
 	emit.counter("edge_log_lost_total", "Lines of the node's own log that were lost: nobody read it, or it could not be written.", n.lines.lost.Load())

@@ -24,6 +24,7 @@ import (
 	"edgecdn/config"
 	"edgecdn/dictionary"
 	"edgecdn/dnsgeo"
+	"edgecdn/internal/handover"
 	"edgecdn/internal/machine"
 	"edgecdn/origin"
 	"edgecdn/peer"
@@ -47,6 +48,8 @@ type Config struct {
 	Hangups <-chan os.Signal
 	Version string // of the program, for operators and other nodes
 	DNSOnly bool   // answer DNS and operators, and nothing else
+	// Predecessor is the process that this one replaces, or nil.
+	Predecessor *handover.Predecessor
 }
 
 // Run runs a node until ctx ends and everything is gone. It logs to standard error, as
@@ -59,9 +62,10 @@ func Run(ctx context.Context, cfg Config) error {
 	defer n.state.stepAside()
 	n.openLog(os.Stderr, cfg.Log.Format == "text" || cfg.Log.Format == "" && IsTerminal(os.Stderr))
 	defer n.lines.close()
-	if cfg.DNSOnly {
-		return n.serveDNS(ctx, cfg.Config, cfg.File, cfg.Hangups)
-	}
+	restarts := make(chan os.Signal, 1)
+	signal.Notify(restarts, syscall.SIGUSR2)
+	defer signal.Stop(restarts)
+	n.restarts.program, n.restarts.signals, n.restarts.predecessor = handover.Program(), restarts, cfg.Predecessor
 	return n.serve(ctx, cfg.Config, cfg.File, cfg.Hangups)
 }
 
@@ -84,6 +88,9 @@ type node struct {
 	state    state
 	limits   limitWatch
 	memory   memoryGuard
+	data     *dataDir
+	tasks    *tasks
+	restarts restarts
 	reloader *config.Reloader
 	admin    *admin.Server
 
@@ -118,6 +125,7 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 	n.admin, err = admin.New(cfg.Admin, admin.Sources{
 		DNSOnly:  n.dnsOnly,
 		Data:     cfg.Data,
+		Sockets:  &n.restarts.sockets,
 		NotReady: n.notReady,
 		Status:   n.status,
 		Problems: n.clusterProblems, View: n.operatorView,
@@ -176,11 +184,12 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.openView()
 	n.openPreloader(cfg)
 	n.access = access.New()
-	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, n.log)
+	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, &n.restarts.sockets, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
 		Hooks:    gate.Hooks{Match: n.match, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.keepPurges(n.cache), Bare: bare, Country: n.country, Observe: n.observe},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
 		Draining: func() { n.state.enter(draining); n.tellPhase() },
+		Sockets:  &n.restarts.sockets,
 		ACME:     n.certs,
 		Streams:  n.streams,
 	}, n.log)

@@ -27,61 +27,76 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 		return err
 	}
 	n.warn(cfg)
-	data, err := claim(cfg.Data)
-	if err != nil {
+	if n.data, err = n.acquireData(ctx, cfg); err != nil {
 		return err
 	}
-	defer data.release()
+	defer n.data.release()
+	n.restarts.sockets.Track(lockKey, n.data.lock)
 	n.state.started = time.Now()
-	n.reloader = config.NewReloader(file, cfg, n.check, n.apply)
+	n.reloader = config.NewReloader(file, cfg, n.check, n.applyUnlessReplaced)
 	if err := n.openAdmin(cfg); err != nil {
 		return err
 	}
-
-	// What others need during a drain runs until it is over; what fails ends the rest.
-	background, stop := context.WithCancel(context.WithoutCancel(ctx))
-	defer stop()
-	group, background := errgroup.WithContext(background)
-	group.Go(func() error { return n.admin.Run(background) })
-	group.Go(func() error { return n.watchLimits(background) })
-
-	err = n.open(cfg)
-	if err == nil {
-		if err := data.publish(n.admin.Addr()); err != nil { // a full disk: no reason not to serve
-			n.log.Warn("commands do not find this node by its data directory: give them --admin", "err", err)
-		}
-		group.Go(func() error { return n.store.Run(background) })
-		group.Go(func() error { return n.cache.Purges().Run(background) })
-		group.Go(func() error { return n.view.Run(background) })
-		group.Go(func() error { return n.serveView(background) })
-		group.Go(func() error { return n.origin.Run(background) })
-		group.Go(func() error { return n.streams.Run(background) })
-		group.Go(func() error { return n.sites.Run(background) })
-		group.Go(func() error { return n.certs.Run(background) })
-		group.Go(func() error { return n.preloader.Run(background) })
-		group.Go(func() error { return n.purges.Run(background) })
-		group.Go(func() error { return n.spread.Run(background) })
-		group.Go(func() error { return n.runCluster(background) })
-		group.Go(func() error { return n.runPeers(background) })
-		group.Go(func() error { return n.runDNS(background) })
-		group.Go(func() error { return n.probeSelf(background) })
-		group.Go(func() error { return n.guardMemory(background) })
-		group.Go(func() error { return releaseMemory(background) })
-		group.Go(func() error { return n.followConfig(background) })
-		group.Go(func() error { return n.followHangups(background, hangups) })
-		n.state.enter(serving)
-		n.tellPhase()
-		n.announce(cfg)
-		serving, cancel := context.WithCancel(ctx)
-		defer context.AfterFunc(background, cancel)()
-		err = n.server.Run(serving)
-		n.drainPeers(background)
-		n.proxy.Close()
-		n.cache.Close() // fills that nobody waits for any more
-		n.warnOfLastCopies(background)
+	n.tasks = newTasks()
+	if n.restarts.predecessor == nil {
+		n.tasks.admin.start(n.admin.Run)
 	}
-	stop()
-	return errors.Join(err, group.Wait(), n.close())
+	open, run := n.open, n.run
+	if n.dnsOnly {
+		open, run = n.openDNS, n.runDNSOnly
+	}
+	if err = open(cfg); err == nil {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(n.tasks.ctx, cancel)()
+		err = run(ctx, cfg, hangups)
+	}
+	return errors.Join(err, n.tasks.stop(), n.close())
+}
+
+// run serves until ctx ends or a new process takes over, and then drains.
+func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Signal) error {
+	n.restoreState()
+	t := n.tasks
+	t.requests.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory, releaseMemory)
+	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.spread.Run, n.runCluster, n.serveView, n.probeSelf)
+	t.writers.start(n.sites.Run, n.certs.Run, n.preloader.Run)
+	commands := n.beginServing(hangups)
+	n.announce(cfg)
+
+	// The drain begins only after followRestarts, so that it never overlaps a handover.
+	accepting, drain := context.WithCancel(context.Background())
+	defer drain()
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return n.server.Run(accepting) })
+	err := n.followRestarts(ctx, commands)
+	drain()
+	err = errors.Join(err, group.Wait())
+	n.drainPeers(t.ctx)
+	n.proxy.Close()
+	n.cache.Close() // fills that have no client left
+	if !n.data.handedOver {
+		n.warnOfLastCopies(t.ctx)
+	}
+	return err
+}
+
+// beginServing ends the start of a node, with or without a cache.
+func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
+	commands := n.listenForRestarts()
+	n.restarts.sockets.CloseUnused()
+	if err := n.data.publish(n.admin.Addr()); err != nil { // a full disk is no reason not to serve
+		n.log.Warn("commands cannot find this node by its data directory: use --admin", "err", err)
+	}
+	n.state.enter(serving)
+	n.tellPhase()
+	n.tasks.dns.start(n.runDNS)
+	n.tasks.writers.start(n.followConfig, func(ctx context.Context) error { return n.followHangups(ctx, hangups) })
+	if n.restarts.predecessor != nil { // health checks have waited, rather than see a node that is starting
+		n.tasks.admin.start(n.admin.Run)
+	}
+	n.restarts.predecessor.Serving()
+	return commands
 }
 
 // close gives back what open took, all of it or, where it failed, what it got.

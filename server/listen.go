@@ -11,6 +11,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"edgecdn/internal/listen"
 	"edgecdn/server/gate"
@@ -126,13 +127,13 @@ func (s *Server) openHTTPS(key string, found *sockets, opened *closers) error {
 // listen opens what an address stands for, and notes it in opened.
 func (s *Server) listen(key, address string, wantUDP bool, handed inherited, opened *closers) (found sockets, err error) {
 	if path, ok := strings.CutPrefix(address, unixScheme); ok {
-		ln, err := listenUnix(key, path, s.config.unixMode())
+		ln, err := s.openUnix(key, path)
 		if err != nil {
 			return found, err
 		}
 		found.streams = []net.Listener{ln}
 	} else if name, ok := strings.CutPrefix(address, fdScheme); ok {
-		if found, err = handed.take(key, name); err != nil {
+		if found, err = s.openActivated(key, name, handed); err != nil {
 			return found, err
 		}
 		if len(found.datagrams) > 0 && !wantUDP {
@@ -142,7 +143,7 @@ func (s *Server) listen(key, address string, wantUDP bool, handed inherited, ope
 			return found, errors.Join(fmt.Errorf("server: %s: %s has no TCP or unix socket beside that for HTTP/3", key, address), found.close())
 		}
 	} else {
-		tcp, udp, err := listenBoth(key, address, wantUDP)
+		tcp, udp, err := s.listenBoth(key, address, wantUDP)
 		if err != nil {
 			return found, err
 		}
@@ -158,6 +159,41 @@ func (s *Server) listen(key, address string, wantUDP bool, handed inherited, ope
 		*opened = append(*opened, udp)
 	}
 	return found, nil
+}
+
+func (s *Server) openUnix(key, path string) (net.Listener, error) {
+	mode := s.config.unixMode()
+	ln, err := s.sockets.Listen(unixKey(path), func() (net.Listener, error) { return listenUnix(key, path, mode) })
+	if err != nil {
+		return nil, err
+	}
+	// An inherited socket needs both.
+	ln.(*net.UnixListener).SetUnlinkOnClose(true)
+	if err := os.Chmod(path, mode); err != nil {
+		s.log.Warn("cannot set the mode of a unix socket", "err", err)
+	}
+	return ln, nil
+}
+
+// openActivated takes the sockets that systemd passed to this process or to an earlier one.
+func (s *Server) openActivated(key, name string, handed inherited) (sockets, error) {
+	var fds []int
+	for _, k := range []listen.Key{activationKey(name), activationUDPKey(name)} {
+		for fd, ok := s.sockets.Take(k); ok; fd, ok = s.sockets.Take(k) {
+			fds = append(fds, fd)
+		}
+	}
+	if fds != nil {
+		handed = inherited{name: fds}
+	}
+	found, err := handed.take(key, name)
+	for _, ln := range found.streams {
+		s.sockets.Track(activationKey(name), ln.(syscall.Conn))
+	}
+	for _, udp := range found.datagrams {
+		s.sockets.Track(activationUDPKey(name), udp)
+	}
+	return found, err
 }
 
 // listenerName is how a listener is called in the log and by operators.
@@ -177,16 +213,19 @@ func listenTCP(key, address string) (*net.TCPListener, error) {
 }
 
 // listenBoth opens TCP and, if wanted, UDP on the same port.
-func listenBoth(key, address string, wantUDP bool) (*net.TCPListener, *net.UDPConn, error) {
+func (s *Server) listenBoth(key, address string, wantUDP bool) (net.Listener, *net.UDPConn, error) {
+	owner := addressOwner(key, address)
 	for try := 1; ; try++ {
-		tcp, err := listenTCP(key, address)
+		tcp, err := s.sockets.Listen(listen.TCP(owner, address), func() (net.Listener, error) { return listenTCP(key, address) })
 		if err != nil || !wantUDP {
 			return tcp, nil, err
 		}
 		bound := tcp.Addr().(*net.TCPAddr)
-		udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: bound.IP, Port: bound.Port, Zone: bound.Zone})
+		udp, err := s.sockets.ListenPacket(listen.UDP(owner, address), func() (net.PacketConn, error) {
+			return net.ListenUDP("udp", &net.UDPAddr{IP: bound.IP, Port: bound.Port, Zone: bound.Zone})
+		})
 		if err == nil {
-			return tcp, udp, nil
+			return tcp, udp.(*net.UDPConn), nil
 		}
 		_ = tcp.Close() // never accepted anything
 		_, port, _ := net.SplitHostPort(address)

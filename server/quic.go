@@ -37,7 +37,7 @@ const (
 type quicEngine struct {
 	listener  *gate.Listener
 	key       string // of the configuration, for errors
-	udp       *net.UDPConn
+	socket    *quicSocket
 	transport *quic.Transport
 	accepts   *quic.EarlyListener
 	h3        *h3.Engine
@@ -50,10 +50,15 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 	if err != nil {
 		return nil, err
 	}
-	e := &quicEngine{listener: d, key: key, udp: udp, h3: h3.New(d, s.stats.H3), served: make(chan struct{})}
+	socket, err := newQUICSocket(udp, s.sockets)
+	if err != nil {
+		return nil, err
+	}
+	e := &quicEngine{listener: d, key: key, socket: socket, h3: h3.New(d, s.stats.H3), served: make(chan struct{})}
 	e.transport = &quic.Transport{
-		Conn:              udp, // never wrapped: only a bare UDPConn gets batches, GSO and ECN
-		StatelessResetKey: reset,
+		Conn:                  socket, // has the methods that quic-go needs for batches, GSO and ECN
+		ConnectionIDGenerator: socket,
+		StatelessResetKey:     reset,
 		VerifySourceAddress: func(client net.Addr) bool {
 			if !d.Connections.WantsProof(udpAddr(client)) {
 				return false
@@ -135,7 +140,9 @@ func (e *quicEngine) stop() error {
 
 func (e *quicEngine) wait() { e.serving.Wait() }
 
-func (e *quicEngine) close() error { return e.closed(errors.Join(e.transport.Close(), e.udp.Close())) }
+func (e *quicEngine) close() error {
+	return e.closed(errors.Join(e.transport.Close(), e.socket.Close()))
+}
 
 func (e *quicEngine) closed(err error) error {
 	if err != nil && !errors.Is(err, net.ErrClosed) {

@@ -18,7 +18,8 @@ const lookEvery = 2 * time.Second
 // ends soon, and rotates the keys of session tickets.
 func (s *Server) keepTLS(ctx context.Context) {
 	look, hour, day := time.NewTicker(lookEvery), time.NewTicker(time.Hour), time.NewTicker(24*time.Hour)
-	rotate := time.NewTicker(ticketRotation)
+	_, rotated := s.Tickets()
+	rotate := time.NewTimer(ticketRotation - time.Since(rotated))
 	defer look.Stop()
 	defer hour.Stop()
 	defer day.Stop()
@@ -37,6 +38,7 @@ func (s *Server) keepTLS(ctx context.Context) {
 			s.warnOfExpiry()
 		case <-rotate.C:
 			s.rotateTickets()
+			rotate.Reset(ticketRotation)
 		}
 	}
 }

@@ -28,6 +28,7 @@ func newTicketKey() (key [32]byte) {
 func (s *Server) rotateTickets() {
 	s.changing.Lock()
 	defer s.changing.Unlock()
+	s.ticketsRotated = time.Now()
 	if s.ticketsShared {
 		return
 	}
@@ -44,6 +45,21 @@ func (s *Server) SetTicketKeys(keys [][32]byte) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	s.tickets, s.ticketsShared = slices.Clone(keys), true
+	s.live.Load().ways.setTicketKeys(s.tickets)
+}
+
+// Tickets returns the session ticket keys and the time of their last rotation.
+func (s *Server) Tickets() (keys [][32]byte, rotated time.Time) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	return slices.Clone(s.tickets), s.ticketsRotated
+}
+
+// InheritTickets continues with the Tickets of the previous process. Call it before Run.
+func (s *Server) InheritTickets(keys [][32]byte, rotated time.Time) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	s.tickets, s.ticketsRotated = slices.Clone(keys), rotated
 	s.live.Load().ways.setTicketKeys(s.tickets)
 }
 

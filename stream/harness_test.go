@@ -57,7 +57,7 @@ type fixture struct {
 
 func start(t *testing.T, cfg Config) *fixture {
 	t.Helper()
-	f := &fixture{Proxy: New(nil, slog.New(slog.DiscardHandler)), t: t}
+	f := &fixture{Proxy: New(nil, nil, slog.New(slog.DiscardHandler)), t: t}
 	f.udpWorkers = 3
 	f.reload(cfg)
 	f.State = f.States()[0]

@@ -45,6 +45,7 @@ const (
 type Proxy struct {
 	log        *slog.Logger
 	tlsConfig  func() *tls.Config
+	sockets    *listen.Sockets
 	rates      func() *access.Buckets // allocated at first use
 	pipes      pipePool
 	udpWorkers int // for each listener
@@ -75,14 +76,15 @@ type listener interface {
 	// sweep ends the expired sessions that depend on the listener, and reports whether
 	// any are left.
 	sweep(now time.Time) (busy bool)
+	handOver()
 	close()
 }
 
 // New returns a proxy without streams. tlsConfig returns a new configuration with the
 // node's certificates; it is called for each connection that is decrypted.
-func New(tlsConfig func() *tls.Config, log *slog.Logger) *Proxy {
+func New(tlsConfig func() *tls.Config, sockets *listen.Sockets, log *slog.Logger) *Proxy {
 	p := &Proxy{
-		log: log, tlsConfig: tlsConfig, rates: sync.OnceValue(access.NewBuckets),
+		log: log, sockets: sockets, tlsConfig: tlsConfig, rates: sync.OnceValue(access.NewBuckets),
 		udpWorkers: min(max(runtime.GOMAXPROCS(0)/2, 1), udpWorkersMax),
 		streams:    map[string]*stream{}, listeners: map[frontend]listener{},
 	}
@@ -172,7 +174,7 @@ func (p *Proxy) bind(configs map[string]Config) error {
 func (p *Proxy) explain(key frontend, err error) error {
 	for other := range p.listeners {
 		if other.transport == key.transport && listen.Overlap(other.address.String(), key.address.String()) {
-			return fmt.Errorf("%w: this node still listens on %s: remove that address in a reload of its own, or restart", err, other.address)
+			return fmt.Errorf("%w: this node still listens on %s: remove that address in a reload of its own, or stop and start the node", err, other.address)
 		}
 	}
 	return listen.Explain(err)

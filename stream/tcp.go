@@ -34,7 +34,7 @@ type tcpListener struct {
 func (p *Proxy) listenTCP(key frontend) (listener, error) {
 	config := net.ListenConfig{KeepAlive: -1} // see tcpSession.sweep
 	config.SetMultipathTCP(false)             // splice would copy
-	socket, err := config.Listen(p.ctx, "tcp", key.address.String())
+	socket, err := p.sockets.Listen(key.socketKey(), func() (net.Listener, error) { return config.Listen(p.ctx, "tcp", key.address.String()) })
 	if err != nil {
 		return nil, err
 	}

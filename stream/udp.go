@@ -29,7 +29,7 @@ type udpListener struct {
 
 func (p *Proxy) listenUDP(key frontend) (listener, error) {
 	l := &udpListener{key: key, bound: key.address}
-	for range p.udpWorkers {
+	for range max(p.udpWorkers, p.sockets.Inherited(key.socketKey())) {
 		if err := l.addWorker(p); err != nil {
 			l.close()
 			return nil, err
@@ -43,7 +43,7 @@ func (l *udpListener) addWorker(p *Proxy) error {
 		failed := c.Control(func(fd uintptr) { err = l.setOptions(int(fd), network) })
 		return errors.Join(failed, os.NewSyscallError("setsockopt", err))
 	}}
-	conn, err := config.ListenPacket(p.ctx, "udp", l.bound.String())
+	conn, err := p.sockets.ListenPacket(l.key.socketKey(), func() (net.PacketConn, error) { return config.ListenPacket(p.ctx, "udp", l.bound.String()) })
 	if err != nil {
 		return err
 	}
@@ -51,6 +51,7 @@ func (l *udpListener) addWorker(p *Proxy) error {
 	l.bound = unmap(conn.LocalAddr().(*net.UDPAddr).AddrPort())
 	var socket int
 	failed := rawConn(conn.(net.Conn)).Control(func(fd uintptr) {
+		l.offload = tuneForBulk(int(fd), listenerBufferBytes)
 		if err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err == nil {
 			socket, err = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
 		}
@@ -62,6 +63,7 @@ func (l *udpListener) addWorker(p *Proxy) error {
 	if err != nil {
 		return errors.Join(err, unix.Close(socket))
 	}
+	p.sockets.TrackControl(l.key.socketKey(), w.control)
 	l.workers = append(l.workers, w)
 	return nil
 }
@@ -69,7 +71,6 @@ func (l *udpListener) addWorker(p *Proxy) error {
 // setOptions runs before the bind. The first socket binds without SO_REUSEPORT, so that
 // an address in use is an error.
 func (l *udpListener) setOptions(fd int, network string) error {
-	l.offload = tuneForBulk(fd, listenerBufferBytes)
 	err := errors.Join(
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BROADCAST, 0),
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, min(len(l.workers), 1)))

@@ -137,7 +137,7 @@ func (t *Tiered) outdate(key Key) {
 	if t.disk == nil {
 		return
 	}
-	if err := t.disk.Remove(key); err != nil {
+	if err := t.disk.Remove(key); err != nil && !errors.Is(err, ErrClosed) {
 		t.stats.outdatedKept.Add(1)
 		t.log.Warn("store: an older object stays on disk", "error", err)
 	}

@@ -16,6 +16,7 @@ type cli struct {
 	Init        initCmd        `cmd:"" group:"run" help:"Create a configuration and an admin token."`
 	Check       checkCmd       `cmd:"" group:"run" help:"Validate a configuration and print it with its defaults."`
 	Reload      reloadCmd      `cmd:"" group:"run" help:"Reload a node's configuration."`
+	Restart     restartCmd     `cmd:"" group:"run" help:"Restart a node without failing requests."`
 	Drain       drainCmd       `cmd:"" group:"run" help:"Mark a node not ready and close connections gracefully."`
 	Undrain     undrainCmd     `cmd:"" group:"run" help:"Return a drained node to service."`
 	Healthcheck healthcheckCmd `cmd:"" group:"run" help:"Exit with 0 if the node is alive (liveness probe)."`

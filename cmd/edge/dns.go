@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"edgecdn/config"
+	"edgecdn/internal/handover"
 	"edgecdn/node"
 )
 
@@ -34,7 +35,9 @@ Example:
 }
 
 // Run answers until a signal says otherwise.
-func (c *dnsServeCmd) Run() error {
+func (c *dnsServeCmd) Run() (err error) {
+	predecessor := handover.Inherit()
+	defer func() { predecessor.Fail(err) }()
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
@@ -44,5 +47,5 @@ func (c *dnsServeCmd) Run() error {
 	if err != nil {
 		return refused(err)
 	}
-	return node.Run(ctx, node.Config{Config: cfg, File: c.Config, Version: version, DNSOnly: true, Hangups: hangups})
+	return node.Run(ctx, node.Config{Config: cfg, File: c.Config, Version: version, DNSOnly: true, Hangups: hangups, Predecessor: predecessor})
 }

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"edgecdn/config"
+	"edgecdn/internal/handover"
 	"edgecdn/node"
 )
 
@@ -26,7 +27,7 @@ type serveCmd struct {
 
 // Help is shown below the flags.
 func (c *serveCmd) Help() string {
-	return `Logs go to standard error and the access log to standard output. SIGTERM or SIGINT lets requests in flight finish; a second signal aborts them. SIGHUP reloads the configuration.
+	return `Logs go to standard error and the access log to standard output. SIGTERM or SIGINT lets requests in flight finish; a second signal aborts them. SIGHUP reloads the configuration. SIGUSR2 is edge restart.
 
 Examples:
 
@@ -37,7 +38,9 @@ Examples:
 }
 
 // Run serves until a signal says otherwise.
-func (c *serveCmd) Run() error {
+func (c *serveCmd) Run() (err error) {
+	predecessor := handover.Inherit()
+	defer func() { predecessor.Fail(err) }()
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
@@ -53,7 +56,7 @@ func (c *serveCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	return node.Run(ctx, node.Config{Config: cfg, File: c.Config, Version: version, Hangups: hangups})
+	return node.Run(ctx, node.Config{Config: cfg, File: c.Config, Version: version, Hangups: hangups, Predecessor: predecessor})
 }
 
 // load returns the configuration that the flags name.

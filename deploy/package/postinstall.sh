@@ -12,6 +12,26 @@ if ! getent passwd edge >/dev/null; then
 fi
 install -d -o edge -g edge -m 750 /var/lib/edge /var/log/edge
 
+# Replaces the running process. A broken binary or configuration leaves it running.
+restart() {
+	pid=$(systemctl show --property MainPID --value edge.service)
+	[ "${pid:-0}" != 0 ] || return 0
+	# The node's lock file shows its data directory, whatever the configuration says now.
+	data=$(readlink /proc/"$pid"/fd/* 2>/dev/null | sed -n 's,/edge\.lock$,,p' | head -n 1)
+	status=0
+	output=$(/usr/bin/edge restart --data "${data:-/var/lib/edge}" 2>&1) || status=$?
+	if [ "$status" != 4 ]; then
+		echo "$output"
+		return "$status"
+	fi
+	# The running release has no edge restart. The configuration may use the service's variables.
+	# shellcheck disable=SC2016
+	tr '\0' '\n' </proc/"$pid"/environ | runuser -u "$(stat -c %U /proc/"$pid")" -- sh -c '
+		while IFS= read -r variable; do command export "$variable" 2>/dev/null; done
+		cd / && exec /usr/bin/edge check --config /etc/edge/edge.yaml >/dev/null' &&
+		systemctl try-restart edge.service
+}
+
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 sysctl -q -p /usr/lib/sysctl.d/90-edge.conf || true
@@ -19,5 +39,5 @@ case "$1:$2" in
 configure: | 1:*)
 	systemctl enable --now edge.service || echo "edge does not start: see journalctl -u edge" >&2
 	;;
-*) systemctl try-restart edge.service || true ;;
+*) [ -n "${EDGE_NO_RESTART:-}" ] || restart || echo "edge: the new version is installed but NOT running: correct the error above, then restart edge" >&2 ;;
 esac

@@ -34,6 +34,7 @@ type Connections struct {
 
 	draining atomic.Bool // set with mu held
 	stopping atomic.Bool // likewise
+	retired  atomic.Bool // likewise
 
 	mu        sync.Mutex // guards what follows
 	served    map[Served]message.Proto

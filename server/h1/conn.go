@@ -165,7 +165,7 @@ func (c *conn) await() error {
 	if c.requests > 0 {
 		c.state.Store(idle)
 	}
-	if c.engine.draining() && c.requests > 0 {
+	if c.engine.listener.Connections.ClosesIdle() && c.requests > 0 {
 		return errIdle
 	}
 	limits := c.engine.listener.Limits()

@@ -1,0 +1,51 @@
+package admin
+
+// handover.go is the admin listener's part in a restart.
+
+import (
+	"log/slog"
+	"time"
+
+	"edgecdn/internal/listen"
+)
+
+const (
+	socketOwner = "admin"
+	// handoverGrace is short, because health checks wait meanwhile and event streams never end.
+	handoverGrace = 500 * time.Millisecond
+	handoverPoll  = 5 * time.Millisecond
+)
+
+// Preflight reports why New or Listen would fail. Like New it updates the token file, so it
+// must be the last check before a handover.
+func Preflight(cfg Config, data string, sockets *listen.Sockets) error {
+	if address := cfg.WithDefaults().Listen; address != off {
+		if err := sockets.Check(listen.TCP(socketOwner, address)); err != nil {
+			return err
+		}
+	}
+	_, err := New(cfg, Sources{Data: data}, slog.New(slog.DiscardHandler))
+	return err
+}
+
+// HandOver leaves new connections to another process that has the same socket, and gives
+// requests in flight a moment to finish before Run cancels them.
+func (s *Server) HandOver() {
+	if s.bound == nil {
+		return
+	}
+	_ = s.bound.Close() // it stays open in the other process
+	s.http.SetKeepAlivesEnabled(false)
+	for end := time.Now().Add(handoverGrace); time.Now().Before(end); {
+		<-time.After(handoverPoll)
+		if s.bound.idle() {
+			return
+		}
+	}
+}
+
+func (l *boundListener) idle() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.open) == 0
+}

@@ -1,0 +1,54 @@
+package store
+
+// handover.go is the store's part in a restart.
+
+import (
+	"errors"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/unit"
+)
+
+// handedOverBytesMin leaves an old process room for the slices of its last downloads.
+const handedOverBytesMin = 64 * unit.MiB
+
+// Preflight reports why Open would refuse the directories. Another process may be using them.
+func Preflight(cfg Config) error {
+	var fsys osFS
+	var first string
+	var seed uint64
+	for _, c := range cfg.WithDefaults().Disk {
+		err := fsys.mkdir(c.Path)
+		if err == nil {
+			err = unix.Access(c.Path, unix.R_OK|unix.W_OK|unix.X_OK)
+		}
+		var f format
+		var have bool
+		if err == nil {
+			f, have, err = readFormat(fsys, c.Path)
+		}
+		switch {
+		case err != nil && !isDeviceError(err):
+			return fmt.Errorf("store.disk: %s: %w", c.Path, err)
+		case have && first == "":
+			first, seed = c.Path, f.seed
+		case have && f.seed != seed:
+			return fmt.Errorf("store.disk: %s and %s belong to different stores: empty one of them", first, c.Path)
+		}
+	}
+	return nil
+}
+
+// HandOver closes the disk tier, so that another process can open it, and shrinks the memory
+// tier to a quarter. Open objects stay readable.
+func (t *Tiered) HandOver() error {
+	budget := unit.Bytes(t.memory.budget.Load())
+	smaller := MemoryConfig{Bytes: min(budget, max(budget/4, handedOverBytesMin))}
+	var err error
+	if t.disk != nil {
+		err = t.disk.Close()
+	}
+	return errors.Join(err, t.memory.Apply(smaller))
+}

@@ -1,0 +1,7 @@
+package certs
+
+// Preflight is Manager.Check for a process that has no Manager yet. hasFile is Node.HasFile.
+func Preflight(cfg Config, hasFile func(name string) bool) error {
+	_, err := newSettings(cfg, hasFile)
+	return err
+}

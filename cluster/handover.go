@@ -1,0 +1,23 @@
+package cluster
+
+// handover.go is the cluster's part in a restart.
+
+import (
+	"errors"
+	"path/filepath"
+
+	"edgecdn/internal/listen"
+)
+
+const socketOwner = "cluster"
+
+// Preflight reports why New would fail, without disturbing a running node.
+func Preflight(cfg Config) error {
+	_, err := cfg.secrets()
+	return errors.Join(err, newFacts(cfg.Name, filepath.Join(cfg.Dir, factsFile), new(Stats)).load(),
+		cfg.Sockets.Check(listen.TCP(socketOwner, cfg.Listen), listen.UDP(socketOwner, cfg.Listen)))
+}
+
+// HandOver prepares for another process to continue as this node. When Run ends, it does not
+// announce a departure and leaves each Conn open, so that calls in flight can finish.
+func (c *Cluster) HandOver() { c.transport.handedOver.Store(true) }

@@ -1,0 +1,79 @@
+// Package handover starts the process that replaces this one, and passes it the listening sockets.
+//
+// The two exchange JSON messages over a socket pair. Later releases may only add fields.
+//
+//	old process                 new process
+//	Start           <- pid      Inherit
+//	                keys ->
+//	                <- ready    Ready, once its checks have passed
+//	Release         state ->
+//	                <- serving  Serving
+//
+// The new process may send an error at any step. It is started through a short-lived launcher, so
+// that the service manager becomes its parent and notices at once if it crashes.
+package handover
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"time"
+
+	"edgecdn/internal/listen"
+)
+
+const (
+	roleVariable  = "EDGE_HANDOVER"
+	roleLauncher  = "launcher"
+	roleSuccessor = "successor"
+	channelFD     = 3 // the sockets follow
+)
+
+// State is what the new process cannot read from the data directory.
+type State struct {
+	TicketKeys     [][32]byte `json:"ticket_keys"`
+	TicketsRotated time.Time  `json:"tickets_rotated"`
+	Drained        bool       `json:"drained"`
+	Alone          bool       `json:"alone"` // no other node was reachable
+}
+
+type message struct {
+	PID     int          `json:"pid,omitzero"`
+	Keys    []listen.Key `json:"keys,omitzero"`
+	State   State        `json:"state,omitzero"`
+	Version string       `json:"version,omitzero"`
+	Error   string       `json:"error,omitzero"`
+}
+
+var errExited = errors.New("it exited unexpectedly: see the node's log")
+
+type channel struct {
+	socket  *os.File
+	decoder *json.Decoder
+}
+
+func newChannel(socket *os.File) channel { return channel{socket, json.NewDecoder(socket)} }
+
+// send fails only if the other process has exited, which the next receive reports.
+func (c channel) send(m message) { _ = json.NewEncoder(c.socket).Encode(m) }
+
+// call sends a message and returns the reply.
+func (c channel) call(ctx context.Context, m message) (message, error) {
+	defer context.AfterFunc(ctx, func() { _ = c.socket.SetWriteDeadline(time.Now()) })()
+	c.send(m)
+	return c.receive(ctx)
+}
+
+func (c channel) receive(ctx context.Context) (m message, err error) {
+	defer context.AfterFunc(ctx, func() { _ = c.socket.SetReadDeadline(time.Now()) })()
+	switch err := c.decoder.Decode(&m); {
+	case ctx.Err() != nil:
+		return m, context.Cause(ctx)
+	case err != nil:
+		return m, errExited
+	case m.Error != "":
+		return m, errors.New(m.Error)
+	}
+	return m, nil
+}

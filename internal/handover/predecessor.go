@@ -1,0 +1,87 @@
+package handover
+
+// predecessor.go is the new process's side.
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"syscall"
+
+	"edgecdn/internal/listen"
+)
+
+// Predecessor is the process that this one replaces. It is nil after an ordinary start.
+type Predecessor struct {
+	channel channel
+	earlier []*os.File // a channel to each earlier process, connected until it exits
+}
+
+// Inherit returns the predecessor, if there is one. In a launcher it starts the new process and exits.
+func Inherit() *Predecessor {
+	role := os.Getenv(roleVariable)
+	if role != roleLauncher && role != roleSuccessor {
+		return nil
+	}
+	p := &Predecessor{channel: newChannel(os.NewFile(channelFD, "handover"))}
+	if role == roleLauncher {
+		cmd := command(context.Background(), Program(), roleSuccessor) // inherits the descriptors
+		if err := cmd.Start(); err != nil {
+			p.Fail(err)
+		} else {
+			p.channel.send(message{PID: cmd.Process.Pid})
+		}
+		syscall.Exit(0)
+	}
+	syscall.CloseOnExec(channelFD)
+	return p
+}
+
+// Receive puts the predecessor's sockets into sockets.
+func (p *Predecessor) Receive(ctx context.Context, sockets *listen.Sockets) error {
+	m, err := p.channel.receive(ctx)
+	if err != nil {
+		return fmt.Errorf("wait for the old process: %w", err)
+	}
+	sockets.Inherit(m.Keys, channelFD+1)
+	key := listen.Key{Owner: "predecessor"}
+	p.earlier = append(sockets.TakeConnected(key), p.channel.socket)
+	sockets.Track(key, p.channel.socket)
+	return nil
+}
+
+// Ready waits until the predecessor has stopped using the data directory.
+func (p *Predecessor) Ready(ctx context.Context, version string) (State, error) {
+	m, err := p.channel.call(ctx, message{Version: version})
+	if err != nil {
+		return State{}, fmt.Errorf("wait for the old process: %w", err)
+	}
+	return m.State, nil
+}
+
+// Serving reports that the restart has succeeded.
+func (p *Predecessor) Serving() {
+	if p != nil {
+		p.channel.send(message{})
+	}
+}
+
+// Fail reports why this process cannot take over, unless err is nil.
+func (p *Predecessor) Fail(err error) {
+	if p != nil && err != nil {
+		p.channel.send(message{Error: err.Error()})
+	}
+}
+
+// Draining returns the number of earlier processes that are still running.
+func (p *Predecessor) Draining() (n int) {
+	if p == nil {
+		return 0
+	}
+	for _, channel := range p.earlier {
+		if listen.Connected(channel) {
+			n++
+		}
+	}
+	return n
+}

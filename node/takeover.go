@@ -1,0 +1,81 @@
+package node
+
+// The new process's side of a restart; restart.go is the other.
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"path/filepath"
+
+	"edgecdn/admin"
+	"edgecdn/cache/store"
+	"edgecdn/cluster"
+	"edgecdn/config"
+	"edgecdn/dnsgeo"
+	"edgecdn/origin"
+	"edgecdn/purge"
+	"edgecdn/route"
+	"edgecdn/server"
+	"edgecdn/stream"
+)
+
+// acquireData locks the data directory, or waits until the predecessor hands it over.
+func (n *node) acquireData(ctx context.Context, cfg *config.Config) (*dataDir, error) {
+	r := &n.restarts
+	if r.predecessor == nil {
+		return claim(cfg.Data)
+	}
+	if err := r.predecessor.Receive(ctx, &r.sockets); err != nil {
+		return nil, err
+	}
+	data, err := inheritData(cfg.Data, &r.sockets)
+	if err != nil {
+		return nil, err
+	}
+	if err := n.preflight(cfg); err != nil {
+		return nil, err
+	}
+	if err := admin.Preflight(cfg.Admin, cfg.Data, &r.sockets); err != nil {
+		return nil, err
+	}
+	r.inherited, err = r.predecessor.Ready(ctx, n.version)
+	return data, err
+}
+
+// preflight finds what would make the start fail, while the predecessor can still carry on.
+// Whatever open can refuse belongs here too.
+func (n *node) preflight(cfg *config.Config) error {
+	sockets, quiet := &n.restarts.sockets, slog.New(slog.DiscardHandler)
+	var errs []error
+	if cfg.DNS != nil && len(cfg.DNS.Listen) > 0 {
+		errs = append(errs, dnsgeo.Preflight(dnsConfig(cfg), sockets))
+	}
+	if n.dnsOnly {
+		return errors.Join(errs...)
+	}
+	if cfg.Cluster.On() {
+		errs = append(errs, cluster.Preflight(n.clusterConfig(cfg)))
+	}
+	_, routesErr := route.NewTable(cfg.Hosts)
+	origins, originsErr := origin.New(cfg.Origins, quiet)
+	if originsErr == nil {
+		origins.Close()
+	}
+	return errors.Join(append(errs, routesErr, originsErr,
+		server.Preflight(cfg.Server, certsConfig(cfg), sockets), stream.Preflight(cfg.Streams, sockets),
+		store.Preflight(cfg.Store), purge.Preflight(filepath.Join(cfg.Data, "purge")))...)
+}
+
+// restoreState continues where the predecessor, if any, left off.
+func (n *node) restoreState() {
+	state := &n.restarts.inherited
+	if len(state.TicketKeys) > 0 {
+		n.server.InheritTickets(state.TicketKeys, state.TicketsRotated)
+		clear(state.TicketKeys)
+	}
+	if state.Drained {
+		n.state.drained.Store(true)
+		n.server.Leave()
+	}
+}

@@ -1,0 +1,119 @@
+package server
+
+// handover.go is the server's part in a restart.
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"time"
+
+	"edgecdn/certs"
+	"edgecdn/internal/listen"
+)
+
+const (
+	socketOwner = "server"
+	// handoverGrace is the time for handshakes to finish, and for busy HTTP/1.1 connections to
+	// get a response with Connection: close. Closing them at once would race with their next request.
+	handoverGrace = 2 * time.Second
+	handoverPoll  = 50 * time.Millisecond
+)
+
+func unixKey(path string) listen.Key {
+	return listen.Key{Owner: socketOwner, Network: "unix", Address: path}
+}
+
+func activationKey(name string) listen.Key {
+	return listen.Key{Owner: socketOwner, Network: "fd", Address: name}
+}
+
+// Preflight reports why New or Listen would fail, without disturbing a running server.
+func Preflight(config Config, acme certs.Config, sockets *listen.Sockets) error {
+	s := &Server{config: config.WithDefaults(), sockets: sockets, log: slog.New(slog.DiscardHandler)}
+	next, err := s.prepare(config)
+	if err == nil {
+		s.live.Store(next)
+		err = certs.Preflight(acme, s.HasCertificateFile)
+	}
+	for _, address := range s.config.HTTP {
+		err = errors.Join(err, s.checkAddress("http", address, false))
+	}
+	for _, address := range s.config.HTTPS {
+		err = errors.Join(err, s.checkAddress("https", address, *s.config.HTTP3))
+	}
+	if log := s.config.AccessLog; err == nil && log.Path != "" && log.Format != "off" {
+		file, err := os.OpenFile(log.Path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o640)
+		if err != nil {
+			return fmt.Errorf("server: access_log.path: %w", err)
+		}
+		return file.Close()
+	}
+	return err
+}
+
+func (s *Server) checkAddress(key, address string, wantUDP bool) error {
+	if path, ok := strings.CutPrefix(address, unixScheme); ok {
+		if s.sockets.Inherited(unixKey(path)) > 0 {
+			return nil
+		}
+		ln, err := listenUnix(key, path, s.config.unixMode())
+		if err != nil {
+			return err
+		}
+		return ln.Close()
+	}
+	if name, ok := strings.CutPrefix(address, fdScheme); ok {
+		if s.sockets.Inherited(activationKey(name)) == 0 || !wantUDP && s.sockets.Inherited(activationUDPKey(name)) > 0 {
+			return fmt.Errorf("server: %s: the running node has no suitable socket %s: change the socket unit and use systemctl restart", key, address)
+		}
+		return nil
+	}
+	if wantUDP {
+		return s.sockets.Check(listen.TCP(addressOwner(key, address), address), listen.UDP(addressOwner(key, address), address))
+	}
+	return s.sockets.Check(listen.TCP(addressOwner(key, address), address))
+}
+
+func activationUDPKey(name string) listen.Key {
+	return listen.Key{Owner: socketOwner, Network: "fd-udp", Address: name}
+}
+
+// addressOwner tells addresses with port 0 apart by their configuration key.
+func addressOwner(key, address string) string {
+	if listen.Parse(address).Port() == 0 {
+		return socketOwner + "." + key
+	}
+	return socketOwner
+}
+
+// HandOver leaves new connections to another process that has the same sockets, and tells clients
+// to reconnect. Call it while Run runs. Run will drain without drain_delay and Hooks.Draining.
+func (s *Server) HandOver() {
+	s.handedOver.Store(true)
+	for _, e := range s.engines {
+		e.handOver()
+	}
+	s.gate.Connections.Retire()
+}
+
+// awaitReconnects waits until no connection is left, for at most handoverGrace.
+func (s *Server) awaitReconnects() {
+	for end := time.Now().Add(handoverGrace); time.Now().Before(end); {
+		<-time.After(handoverPoll)
+		if s.gate.Connections.Open() == 0 {
+			return
+		}
+	}
+}
+
+func (e *tcpEngine) handOver() {
+	if ln, ok := e.socket.(interface{ SetUnlinkOnClose(bool) }); ok {
+		ln.SetUnlinkOnClose(false)
+	}
+	_ = e.socket.Close() // it stays open in the other process
+}
+
+func (e *quicEngine) handOver() { e.socket.handOver() }

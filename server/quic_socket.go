@@ -1,0 +1,191 @@
+package server
+
+// quic_socket.go shares a UDP socket between the processes of a restart. All of them send on it,
+// but only the newest reads it. The first byte of a connection ID is the tag of the process that
+// issued it, and the reader forwards packets with another tag to that process's inbox.
+// Later releases must keep the layout of IDs and of forwarded packets.
+
+import (
+	"crypto/rand"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quic-go/quic-go"
+	"golang.org/x/net/ipv4"
+	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/listen"
+)
+
+const (
+	connectionIDBytes = 6  // the IDs that clients choose have at least 8 (RFC 9000 7.2)
+	processTags       = 16 // more than the processes that a node can have
+	inboxBytes        = 4 << 20
+	forwardedBytesMax = 2048
+)
+
+// quicSocket is a UDP socket and the quic.ConnectionIDGenerator for it.
+type quicSocket struct {
+	*net.UDPConn
+	batches    *ipv4.PacketConn
+	tag        byte
+	inbox      *os.File
+	outboxes   [processTags]*os.File // the sending ends of all inboxes, including this one
+	handedOver atomic.Bool
+
+	// Used only by ReadBatch.
+	predecessors uint16 // a bit for the tag of each older process that still runs
+	readsInbox   bool
+	buffer       [forwardedBytesMax]byte
+
+	mu       sync.Mutex
+	deadline time.Time // set by quic-go
+}
+
+func newQUICSocket(udp *net.UDPConn, sockets *listen.Sockets) (*quicSocket, error) {
+	key := func(tag int) listen.Key {
+		return listen.Key{Owner: "quic-inbox-" + strconv.Itoa(tag), Address: udp.LocalAddr().String()}
+	}
+	s := &quicSocket{UDPConn: udp, batches: ipv4.NewPacketConn(udp)}
+	for tag := range processTags {
+		for _, outbox := range sockets.TakeConnected(key(tag)) {
+			s.outboxes[tag] = outbox
+			s.predecessors |= 1 << tag
+		}
+	}
+	inbox, outbox, err := listen.Pair(unix.SOCK_SEQPACKET)
+	if err != nil {
+		return nil, err
+	}
+	_ = unix.SetsockoptInt(int(outbox.Fd()), unix.SOL_SOCKET, unix.SO_SNDBUF, inboxBytes) // the default works too
+	tag := slices.Index(s.outboxes[:], nil)
+	s.tag, s.inbox, s.outboxes[tag] = byte(tag), inbox, outbox
+	sockets.Track(key(tag), outbox)
+	return s, nil
+}
+
+// ConnectionIDLen implements quic.ConnectionIDGenerator.
+func (s *quicSocket) ConnectionIDLen() int { return connectionIDBytes }
+
+// GenerateConnectionID implements quic.ConnectionIDGenerator.
+func (s *quicSocket) GenerateConnectionID() (quic.ConnectionID, error) {
+	id := [connectionIDBytes]byte{s.tag}
+	_, err := rand.Read(id[1:])
+	return quic.ConnectionIDFromBytes(id[:]), err
+}
+
+// tagOf returns the tag in a packet's destination connection ID (RFC 8999 5), or processTags.
+func tagOf(packet []byte) byte {
+	switch {
+	case len(packet) <= 6:
+	case packet[0]&0x80 == 0:
+		return min(packet[1], processTags)
+	case packet[5] == connectionIDBytes:
+		return min(packet[6], processTags)
+	}
+	return processTags
+}
+
+// ReadBatch is what quic-go reads with, from one goroutine.
+func (s *quicSocket) ReadBatch(messages []ipv4.Message, flags int) (int, error) {
+	for {
+		if s.readsInbox {
+			n, err := s.inbox.Read(s.buffer[:])
+			if errors.Is(err, os.ErrDeadlineExceeded) {
+				return 0, os.ErrDeadlineExceeded
+			}
+			if err == nil && decodeForwarded(s.buffer[:n], &messages[0]) {
+				return 1, nil
+			}
+			s.readsInbox = err == nil // at EOF no newer process reads the socket
+			continue
+		}
+		n, err := s.batches.ReadBatch(messages, flags)
+		if err != nil && s.handedOver.CompareAndSwap(true, false) {
+			s.mu.Lock()
+			_ = s.UDPConn.SetReadDeadline(s.deadline) // the next read reports a closed socket
+			s.mu.Unlock()
+			s.closeOutboxes()
+			s.readsInbox, s.predecessors = true, 0
+			continue
+		}
+		for i := 0; i < n && s.predecessors != 0; i++ {
+			s.forward(&messages[i])
+		}
+		return n, err
+	}
+}
+
+// forward sends a packet to the older process that it belongs to, if any, and leaves an empty one,
+// which quic-go ignores. A full inbox drops the packet, as a full socket buffer would.
+func (s *quicSocket) forward(m *ipv4.Message) {
+	tag := tagOf(m.Buffers[0][:m.N])
+	if s.predecessors&(1<<tag) == 0 {
+		return
+	}
+	err := unix.Send(int(s.outboxes[tag].Fd()), encodeForwarded(s.buffer[:0], m), unix.MSG_NOSIGNAL)
+	if errors.Is(err, unix.EPIPE) {
+		s.predecessors &^= 1 << tag // it has exited, so the client gets a stateless reset
+		return
+	}
+	m.N = 0
+}
+
+// encodeForwarded writes the lengths of the sender's address and of the control messages, one byte
+// each, then both of them, then the packet.
+func encodeForwarded(b []byte, m *ipv4.Message) []byte {
+	from, _ := m.Addr.(*net.UDPAddr)
+	b, _ = from.AddrPort().AppendBinary(append(b, 0, byte(m.NN))) // never fails
+	b[0] = byte(len(b) - 2)
+	return append(append(b, m.OOB[:m.NN]...), m.Buffers[0][:m.N]...)
+}
+
+func decodeForwarded(b []byte, m *ipv4.Message) bool {
+	if len(b) < 2 {
+		return false
+	}
+	control := 2 + int(b[0])
+	packet := control + int(b[1])
+	var from netip.AddrPort
+	if packet > len(b) || from.UnmarshalBinary(b[2:control]) != nil {
+		return false
+	}
+	m.Addr, m.NN, m.N = net.UDPAddrFromAddrPort(from), copy(m.OOB, b[control:packet]), copy(m.Buffers[0], b[packet:])
+	return true
+}
+
+// handOver switches ReadBatch from the socket to the inbox.
+func (s *quicSocket) handOver() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.handedOver.Store(true)
+	_ = s.UDPConn.SetReadDeadline(time.Unix(1, 0)) // interrupts the read
+}
+
+// SetReadDeadline implements net.PacketConn.
+func (s *quicSocket) SetReadDeadline(t time.Time) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.deadline = t
+	return errors.Join(s.inbox.SetReadDeadline(t), s.UDPConn.SetReadDeadline(t))
+}
+
+func (s *quicSocket) closeOutboxes() {
+	for _, outbox := range s.outboxes {
+		_ = outbox.Close() // it may be nil or closed
+	}
+}
+
+// Close implements net.PacketConn. Close the transport first.
+func (s *quicSocket) Close() error {
+	s.closeOutboxes()
+	_ = s.inbox.Close() // nothing was written
+	return s.UDPConn.Close()
+}

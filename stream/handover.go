@@ -1,0 +1,57 @@
+package stream
+
+// handover.go is the streams' part in a restart.
+
+import (
+	"errors"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/listen"
+)
+
+func (f frontend) socketKey() listen.Key {
+	owner := strings.TrimSpace("streams " + f.name)
+	if f.transport == udp {
+		return listen.UDP(owner, f.address.String())
+	}
+	return listen.TCP(owner, f.address.String())
+}
+
+// Preflight reports the addresses that Apply could not bind.
+func Preflight(configs map[string]Config, sockets *listen.Sockets) (err error) {
+	for name, cfg := range configs {
+		for _, key := range listenerKeys(name, &cfg) {
+			err = errors.Join(err, sockets.Check(key.socketKey()))
+		}
+	}
+	return err
+}
+
+// HandOver leaves new connections and all datagrams from clients to another process that has the
+// same sockets. TCP sessions and replies from UDP endpoints continue until Shutdown.
+func (p *Proxy) HandOver() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, l := range p.listeners {
+		l.handOver()
+	}
+}
+
+func (l *tcpListener) handOver() { l.close() }
+
+func (l *udpListener) handOver() {
+	for _, w := range l.workers {
+		_ = unix.EpollCtl(w.epoll, unix.EPOLL_CTL_DEL, w.socket, nil) // both are open while l is listed
+	}
+}
+
+// control is the listen.Control of the worker's socket, which is closed after epollFile.
+func (w *udpWorker) control(f func(fd uintptr)) error {
+	epoll, err := w.epollFile.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return epoll.Control(func(uintptr) { f(uintptr(w.socket)) })
+}
