@@ -176,5 +176,5 @@ func (g *memoryGuard) storeConfig() store.Config {
 
 func (emit emitter) memoryGuard(g *memoryGuard) {
 	emit.gauge("edge_memory_available_bytes", "Memory left for new connections and requests.", float64(max(g.room.Load(), 0)))
-	emit.counter("edge_memory_cache_halved_total", "Times that the memory cache was halved because memory was low.", g.halvings.Load())
+	emit.counter("edge_memory_cache_halved_total", "Times low memory halved the memory cache.", g.halvings.Load())
 }

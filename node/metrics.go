@@ -41,11 +41,11 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	if len(n.notReady()) == 0 {
 		ready = 1
 	}
-	emit.gauge("edge_ready", "1 while the node wants traffic, as /readyz says.", ready)
+	emit.gauge("edge_ready", "1 if /readyz reports ready.", ready)
 	emit.restarts(&n.restarts)
 	emit.config(n.configStatus())
 	emit.admin(n.admin.Stats())
-	emit.counter("edge_log_lost_total", "Lines of the node's own log that were lost: nobody read it, or it could not be written.", n.lines.lost.Load())
+	emit.counter("edge_log_lost_total", "Log lines dropped or not written.", n.lines.lost.Load())
 	if n.state.now() == starting {
 		return false // the rest is being made
 	}
@@ -119,13 +119,13 @@ func (emit emitter) seconds(name, help string, bounds []time.Duration, counts []
 func (emit emitter) server(s *gate.Stats) {
 	for _, host := range s.Hosts() {
 		name := admin.Label{Name: "host", Value: host.Name}
-		emit.counter("edge_host_response_body_bytes_total", "Body bytes sent to clients, by configured host.", host.Bytes.Load(), name)
-		emit.counter("edge_host_errors_total", "Responses with a 5xx status, by configured host.", host.Errors.Load(), name)
+		emit.counter("edge_host_response_body_bytes_total", "Response body bytes sent.", host.Bytes.Load(), name)
+		emit.counter("edge_host_errors_total", "5xx responses.", host.Errors.Load(), name)
 		for p := range host.Requests {
 			for o := range host.Requests[p] {
 				// Most combinations never happen; they are left out.
 				if n := host.Requests[p][o].Load(); n > 0 {
-					emit.counter("edge_requests_total", "Requests answered, by configured host (empty: no host matched), protocol and outcome.", n,
+					emit.counter("edge_requests_total", "Client requests served.", n,
 						name, admin.Label{Name: "protocol", Value: protocolNames[p]}, admin.Label{Name: "outcome", Value: message.Tokens[o]})
 				}
 			}
@@ -133,57 +133,57 @@ func (emit emitter) server(s *gate.Stats) {
 	}
 	for p := range s.Status {
 		for class := range s.Status[p] {
-			emit.counter("edge_responses_total", "Responses sent, by protocol and class of status.", s.Status[p][class].Load(),
+			emit.counter("edge_responses_total", "Responses by status class.", s.Status[p][class].Load(),
 				admin.Label{Name: "protocol", Value: protocolNames[p]}, admin.Label{Name: "status", Value: strconv.Itoa(class+1) + "xx"})
 		}
 	}
 	for o := range s.Latency {
 		h := &s.Latency[o]
-		emit.seconds("edge_request_duration_seconds", "Time from the request's header read to the last byte written, by outcome.",
+		emit.seconds("edge_request_duration_seconds", "Time from request header to last response byte.",
 			gate.LatencyBounds[:], h.Buckets[:], h.Sum.Load(), admin.Label{Name: "outcome", Value: message.Tokens[o]})
 	}
-	emit.byProtocol("edge_response_body_bytes_total", "Body bytes sent to clients.", &s.BytesSent)
-	emit.byProtocol("edge_request_body_bytes_total", "Body bytes received from clients.", &s.BytesReceived)
+	emit.byProtocol("edge_response_body_bytes_total", "Response body bytes sent.", &s.BytesSent)
+	emit.byProtocol("edge_request_body_bytes_total", "Request body bytes received.", &s.BytesReceived)
 	emit.byProtocol("edge_connections_accepted_total", "Client connections accepted.", &s.ConnectionsAccepted)
 	for p := range s.ConnectionsOpen {
-		emit.gauge("edge_connections", "Client connections open.", float64(s.ConnectionsOpen[p].Load()), admin.Label{Name: "protocol", Value: protocolNames[p]})
+		emit.gauge("edge_connections", "Open client connections.", float64(s.ConnectionsOpen[p].Load()), admin.Label{Name: "protocol", Value: protocolNames[p]})
 	}
 	emit.lasting(s)
-	emit.gauge("edge_handlers", "Handlers at work on requests that memory could not answer.", float64(s.HandlersBusy.Load()))
+	emit.gauge("edge_handlers", "In-flight requests, except memory hits.", float64(s.HandlersBusy.Load()))
 	for _, refused := range []struct {
 		reason string
 		count  *atomic.Uint64
 	}{{"handlers", &s.HandlersRefused}, {"lasting", &s.LastingRefused}, {"memory", &s.MemoryRefused}, {"header_bytes", &s.HeadersRefused}, {"early_data", &s.Early}, {"malformed", &s.Malformed}, {"access", &s.Denied}, {"body_bytes", &s.BodiesRefused}} {
-		emit.counter("edge_requests_refused_total", "Requests refused before anything was looked up, by reason.", refused.count.Load(),
+		emit.counter("edge_requests_refused_total", "Requests refused before the cache lookup.", refused.count.Load(),
 			admin.Label{Name: "reason", Value: refused.reason})
 	}
-	emit.counter("edge_responses_aborted_total", "Responses that broke off in the middle.", s.Aborted.Load())
-	emit.counter("edge_messages_stalled_total", "Messages cut because the client took or sent nothing for limits.stall_timeout.", s.Stalled.Load())
-	emit.counter("edge_panics_total", "Panics while answering a request; each is a defect of edge and is in the log.", s.Panics.Load())
-	emit.counter("edge_accept_failures_total", "Connections that the system could not give us, for want of file descriptors or memory.", s.AcceptFailures.Load())
-	emit.counter("edge_tls_handshake_failures_total", "TLS handshakes over TCP that came to nothing.", s.HandshakesFailed.Load())
+	emit.counter("edge_responses_aborted_total", "Responses aborted midway.", s.Aborted.Load())
+	emit.counter("edge_messages_stalled_total", "Transfers aborted by limits.stall_timeout.", s.Stalled.Load())
+	emit.counter("edge_panics_total", "Request handler panics; see the log.", s.Panics.Load())
+	emit.counter("edge_accept_failures_total", "Failed accepts: out of file descriptors or memory.", s.AcceptFailures.Load())
+	emit.counter("edge_tls_handshake_failures_total", "Failed TLS handshakes over TCP.", s.HandshakesFailed.Load())
 	for i, name := range gate.RefusalNames {
-		emit.counter("edge_connections_refused_total", "Connections closed at once because a limit was met, by limit.", s.ConnectionsRefused[i].Load(),
+		emit.counter("edge_connections_refused_total", "Connections refused by a limit.", s.ConnectionsRefused[i].Load(),
 			admin.Label{Name: "limit", Value: name})
 	}
-	emit.counter("edge_connections_shed_total", "Open connections closed because memory was exhausted.", s.ConnectionsShed.Load())
-	const proxy, proxyHelp = "edge_proxy_protocol_refused_total", "Connections refused because of their PROXY header: missing or malformed, or from a source that is not trusted."
+	emit.counter("edge_connections_shed_total", "Connections closed to free memory.", s.ConnectionsShed.Load())
+	const proxy, proxyHelp = "edge_proxy_protocol_refused_total", "Connections with a missing, malformed or untrusted PROXY header."
 	emit.counter(proxy, proxyHelp, s.ProxyRefused.Load(), admin.Label{Name: "reason", Value: "malformed"})
 	emit.counter(proxy, proxyHelp, s.ProxyUntrusted.Load(), admin.Label{Name: "reason", Value: "untrusted"})
-	emit.gauge("edge_tls_handshakes", "TLS handshakes under way, over TCP and QUIC.", float64(s.HandshakesBusy.Load()))
-	emit.counter("edge_quic_retries_total", "QUIC clients asked to prove their address.", s.Retries.Load())
-	emit.counter("edge_access_log_dropped_total", "Access log lines dropped because the writer was behind.", s.LogDropped.Load())
-	emit.counter("edge_access_log_errors_total", "Access log lines that could not be written.", s.LogErrors.Load())
+	emit.gauge("edge_tls_handshakes", "TLS and QUIC handshakes in progress.", float64(s.HandshakesBusy.Load()))
+	emit.counter("edge_quic_retries_total", "QUIC Retry packets sent.", s.Retries.Load())
+	emit.counter("edge_access_log_dropped_total", "Access log lines dropped (queue full).", s.LogDropped.Load())
+	emit.counter("edge_access_log_errors_total", "Access log lines lost to write errors.", s.LogErrors.Load())
 }
 
 func (emit emitter) rules(s *route.RuleStats) {
-	const name, help = "edge_rules_combined_total", "Combinations of rules that a route was made for: kept, or for one request because a host had its bound."
+	const name, help = "edge_rules_combined_total", "Rule combinations merged; not kept if the host's limit is reached."
 	emit.counter(name, help, s.Combined.Load(), admin.Label{Name: "kept", Value: "yes"})
 	emit.counter(name, help, s.Passing.Load(), admin.Label{Name: "kept", Value: "no"})
 }
 
 func (emit emitter) access(s *access.Stats) {
-	const name, help = "edge_access_denied_total", "Requests refused because of who asks: by address, rate, password, signature or authorising origin (ask), or for a full password_queue."
+	const name, help = "edge_access_denied_total", "Requests denied by access control."
 	emit.counter(name, help, s.Addresses.Load(), admin.Label{Name: "reason", Value: "address"})
 	emit.counter(name, help, s.Rates.Load(), admin.Label{Name: "reason", Value: "rate"})
 	emit.counter(name, help, s.Passwords.Load(), admin.Label{Name: "reason", Value: "password"})
@@ -193,36 +193,36 @@ func (emit emitter) access(s *access.Stats) {
 }
 
 func (emit emitter) admin(s *admin.Stats) {
-	emit.counter("edge_admin_requests_total", "Requests on the admin listener.", s.Requests.Load())
+	emit.counter("edge_admin_requests_total", "Admin requests.", s.Requests.Load())
 	for _, refused := range []struct {
 		reason string
 		count  *atomic.Uint64
 	}{{"host", &s.HostRefused}, {"token", &s.AuthFailures}, {"scope", &s.Forbidden}, {"token_rate", &s.TokenLimited}} {
-		emit.counter("edge_admin_refused_total", "Requests refused on the admin listener, by reason.", refused.count.Load(),
+		emit.counter("edge_admin_refused_total", "Admin requests refused.", refused.count.Load(),
 			admin.Label{Name: "reason", Value: refused.reason})
 	}
-	emit.counter("edge_admin_purges_total", "Purges made by the API and by the method PURGE.", s.PurgesAccepted.Load())
-	emit.counter("edge_admin_purges_refused_total", "Purges refused, by the API and by the method PURGE, after a token was shown.", s.PurgesRefused.Load())
-	emit.gauge("edge_admin_watchers", "Streams of purge events that are open.", float64(s.Watchers.Load()))
-	emit.counter("edge_admin_watchers_refused_total", "Streams of purge events refused because too many were open.", s.WatchersRefused.Load())
-	emit.gauge("edge_admin_viewers", "Open streams to the live page, edge top and edge logs.", float64(s.Viewers.Load()))
-	emit.counter("edge_admin_viewers_refused_total", "Such streams refused because too many were open.", s.ViewersRefused.Load())
-	emit.counter("edge_admin_audit_errors_total", "Lines that could not be written to the audit log.", s.AuditErrors.Load())
-	emit.counter("edge_admin_connections_refused_total", "Connections closed on the admin listener because too many were open: unused ones first.", s.ConnectionsRefused.Load())
+	emit.counter("edge_admin_purges_total", "API and PURGE requests accepted.", s.PurgesAccepted.Load())
+	emit.counter("edge_admin_purges_refused_total", "Authenticated purge requests refused.", s.PurgesRefused.Load())
+	emit.gauge("edge_admin_watchers", "Open purge event streams.", float64(s.Watchers.Load()))
+	emit.counter("edge_admin_watchers_refused_total", "Purge event streams refused (limit reached).", s.WatchersRefused.Load())
+	emit.gauge("edge_admin_viewers", "Open dashboard, edge top and edge logs streams.", float64(s.Viewers.Load()))
+	emit.counter("edge_admin_viewers_refused_total", "Viewer streams refused (limit reached).", s.ViewersRefused.Load())
+	emit.counter("edge_admin_audit_errors_total", "Audit log write errors.", s.AuditErrors.Load())
+	emit.counter("edge_admin_connections_refused_total", "Admin connections closed (limit reached), idle first.", s.ConnectionsRefused.Load())
 }
 
 func (emit emitter) build(version string) {
-	emit.gauge("edge_build_info", "Always 1; the labels say what runs.", 1,
+	emit.gauge("edge_build_info", "Always 1.", 1,
 		admin.Label{Name: "version", Value: version}, admin.Label{Name: "go", Value: runtime.Version()})
 }
 
 func (emit emitter) config(st admin.ConfigStatus) {
-	emit.gauge("edge_config_loaded_timestamp_seconds", "When the configuration in force was put in force.", float64(st.Loaded.UnixMilli())/1000)
-	emit.counter("edge_config_reloads_total", "Reloads of the configuration that went well.", st.Reloads)
-	emit.counter("edge_config_reload_failures_total", "Reloads that were refused; the configuration before them stays in force.", st.Failures)
+	emit.gauge("edge_config_loaded_timestamp_seconds", "When the active configuration was loaded.", float64(st.Loaded.UnixMilli())/1000)
+	emit.counter("edge_config_reloads_total", "Successful reloads.", st.Reloads)
+	emit.counter("edge_config_reload_failures_total", "Failed reloads; the previous configuration stays active.", st.Failures)
 	failed := 0.0
 	if st.LastError != "" {
 		failed = 1
 	}
-	emit.gauge("edge_config_last_reload_failed", "1 when the last reload was refused.", failed)
+	emit.gauge("edge_config_last_reload_failed", "1 if the last reload failed.", failed)
 }

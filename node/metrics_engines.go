@@ -20,14 +20,14 @@ type eventCount struct {
 
 func (emit emitter) events(protocol string, counts []eventCount) {
 	for _, c := range counts {
-		emit.counter("edge_protocol_events_total", "What an engine had to do beside answering requests, by protocol and event.", c.count.Load(),
+		emit.counter("edge_protocol_events_total", "HTTP protocol events, such as timeouts and floods.", c.count.Load(),
 			admin.Label{Name: "protocol", Value: protocol}, admin.Label{Name: "event", Value: c.event})
 	}
 }
 
 func (emit emitter) h1(s *h1.Stats) {
-	emit.gauge("edge_http1_idle_connections", "HTTP/1.1 connections that wait for a request.", float64(s.Idle.Load()))
-	emit.gauge("edge_http1_hijacked_connections", "HTTP/1.1 connections that were upgraded to another protocol.", float64(s.Hijacked.Load()))
+	emit.gauge("edge_http1_idle_connections", "Idle HTTP/1.1 connections.", float64(s.Idle.Load()))
+	emit.gauge("edge_http1_hijacked_connections", "Upgraded HTTP/1.1 connections.", float64(s.Hijacked.Load()))
 	emit.events("h1", []eventCount{
 		{"pipelined", &s.Pipelined}, {"line_too_long", &s.LinesTooLong}, {"header_timeout", &s.HeaderTimeouts},
 		{"idle_timeout", &s.IdleTimeouts}, {"connection_requests", &s.Spent}, {"min_rate", &s.TooSlow},

@@ -73,16 +73,16 @@ func healthName(e *pool.EndpointState) string {
 func (emit emitter) pool(name string, state pool.State, stats *pool.Stats) {
 	label := admin.Label{Name: "origin", Value: name}
 	emit.endpoints("edge_origin", label, state, stats)
-	emit.gauge("edge_origin_queue", "Requests that wait until fewer are under way.", float64(state.Waiting), label)
-	emit.counter("edge_origin_queued_total", "Requests that had to wait for that.", stats.Queued.Load(), label)
+	emit.gauge("edge_origin_queue", "Requests queued at the concurrency limit.", float64(state.Waiting), label)
+	emit.counter("edge_origin_queued_total", "Requests that were queued.", stats.Queued.Load(), label)
 	for _, refused := range []struct {
 		reason string
 		count  uint64
 	}{{"unavailable", stats.Unavailable.Load()}, {"queue_full", stats.QueueFull.Load()}, {"queue_timeout", stats.QueueTimeout.Load()}} {
-		emit.counter("edge_origin_refused_total", "Requests and tries that no endpoint was asked for, by reason.", refused.count, label, admin.Label{Name: "reason", Value: refused.reason})
+		emit.counter("edge_origin_refused_total", "Attempts refused before reaching an endpoint.", refused.count, label, admin.Label{Name: "reason", Value: refused.reason})
 	}
-	emit.counter("edge_origin_all_tried_total", "Choices among all endpoints, because more were unusable than breaker.open_share.", stats.AllTried.Load(), label)
-	emit.counter("edge_origin_tries_total", "Requests sent to an endpoint: first tries, retries and hedges.", stats.Picks.Load(), label)
+	emit.counter("edge_origin_all_tried_total", "Attempts that ignored endpoint health (breaker.open_share exceeded).", stats.AllTried.Load(), label)
+	emit.counter("edge_origin_tries_total", "Attempts, including retries and hedged requests.", stats.Picks.Load(), label)
 }
 
 // endpoints gives the metrics that the pools of origins and streams share.
@@ -93,32 +93,32 @@ func (emit emitter) endpoints(prefix string, label admin.Label, state pool.State
 		byBreaker[state.Endpoints[i].Breaker]++
 	}
 	for _, health := range []string{"up", "down", "unprobed"} {
-		emit.gauge(prefix+"_endpoints", "Endpoints, by what probes say of them.", float64(byHealth[health]), label, admin.Label{Name: "health", Value: health})
+		emit.gauge(prefix+"_endpoints", "Endpoints by health.", float64(byHealth[health]), label, admin.Label{Name: "health", Value: health})
 	}
 	for _, breaker := range []string{"closed", "open", "half-open"} {
-		emit.gauge(prefix+"_breakers", "Endpoints, by the state of their breaker.", float64(byBreaker[breaker]), label, admin.Label{Name: "state", Value: breaker})
+		emit.gauge(prefix+"_breakers", "Endpoints by circuit breaker state.", float64(byBreaker[breaker]), label, admin.Label{Name: "state", Value: breaker})
 	}
-	emit.counter(prefix+"_breaker_opened_total", "Breakers that opened.", stats.BreakerOpened.Load(), label)
-	emit.counter(prefix+"_breaker_closed_total", "Breakers that closed again.", stats.BreakerClosed.Load(), label)
-	emit.counter(prefix+"_endpoints_down_total", "Endpoints that probes took down.", stats.WentDown.Load(), label)
-	emit.counter(prefix+"_endpoints_up_total", "Endpoints that probes brought up again.", stats.WentUp.Load(), label)
-	emit.counter(prefix+"_probes_total", "Probes of endpoints.", stats.Probes.Load(), label)
-	emit.counter(prefix+"_probes_failed_total", "Probes that failed.", stats.ProbesFailed.Load(), label)
-	emit.counter(prefix+"_resolutions_total", "Answers of DNS with endpoints.", stats.Resolutions.Load(), label)
-	emit.counter(prefix+"_resolutions_failed_total", "Look-ups in DNS that brought no endpoint; those known stay.", stats.ResolutionsFailed.Load(), label)
-	emit.counter(prefix+"_endpoints_dropped_total", "Endpoints in answers of DNS beyond what a pool may have.", stats.EndpointsDropped.Load(), label)
+	emit.counter(prefix+"_breaker_opened_total", "Circuit breakers opened.", stats.BreakerOpened.Load(), label)
+	emit.counter(prefix+"_breaker_closed_total", "Circuit breakers closed.", stats.BreakerClosed.Load(), label)
+	emit.counter(prefix+"_endpoints_down_total", "Endpoints marked unhealthy.", stats.WentDown.Load(), label)
+	emit.counter(prefix+"_endpoints_up_total", "Endpoints marked healthy again.", stats.WentUp.Load(), label)
+	emit.counter(prefix+"_probes_total", "Health checks.", stats.Probes.Load(), label)
+	emit.counter(prefix+"_probes_failed_total", "Failed health checks.", stats.ProbesFailed.Load(), label)
+	emit.counter(prefix+"_resolutions_total", "Successful DNS lookups.", stats.Resolutions.Load(), label)
+	emit.counter(prefix+"_resolutions_failed_total", "Failed DNS lookups; known endpoints are kept.", stats.ResolutionsFailed.Load(), label)
+	emit.counter(prefix+"_endpoints_dropped_total", "Resolved endpoints ignored (limit reached).", stats.EndpointsDropped.Load(), label)
 }
 
 // retries gives what was sent again, and beside.
 func (emit emitter) retries(name string, s *origin.Stats) {
 	label := admin.Label{Name: "origin", Value: name}
 	for i, reason := range origin.RetryNames {
-		emit.counter("edge_origin_retries_total", "Requests sent again, by reason.", s.Retries[i].Load(), label, admin.Label{Name: "reason", Value: reason})
+		emit.counter("edge_origin_retries_total", "Retries.", s.Retries[i].Load(), label, admin.Label{Name: "reason", Value: reason})
 	}
 	for i, reason := range origin.RefusedNames {
-		emit.counter("edge_origin_retries_refused_total", "Failures after which a request was not sent again, by what kept it.", s.RetriesRefused[i].Load(), label, admin.Label{Name: "reason", Value: reason})
+		emit.counter("edge_origin_retries_refused_total", "Failures not retried.", s.RetriesRefused[i].Load(), label, admin.Label{Name: "reason", Value: reason})
 	}
 	emit.originLasting(label, s)
-	emit.counter("edge_origin_hedges_total", "Requests sent to a second endpoint beside a slow one.", s.Hedges.Load(), label)
-	emit.counter("edge_origin_hedges_won_total", "Of them, those that were answered first.", s.HedgesWon.Load(), label)
+	emit.counter("edge_origin_hedges_total", "Hedged requests sent.", s.Hedges.Load(), label)
+	emit.counter("edge_origin_hedges_won_total", "Hedged requests that responded first.", s.HedgesWon.Load(), label)
 }

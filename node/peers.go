@@ -62,14 +62,14 @@ func (n *node) sharingProblems() (all []view.Problem) {
 
 func (emit emitter) peers(s *peer.Stats) {
 	for i, result := range peer.Results {
-		emit.counter("edge_peer_requests_total", "Fetches meant for another node, by result.", s.Requests[i].Load(), admin.Label{Name: "result", Value: result})
+		emit.counter("edge_peer_requests_total", "Fetches routed to a peer.", s.Requests[i].Load(), admin.Label{Name: "result", Value: result})
 	}
-	const bytesHelp = "Bytes of bodies received from and sent to other nodes."
+	const bytesHelp = "Body bytes exchanged with peers."
 	emit.counter("edge_peer_bytes_total", bytesHelp, s.Received.Load(), admin.Label{Name: "direction", Value: "received"})
 	emit.counter("edge_peer_bytes_total", bytesHelp, s.Sent.Load(), admin.Label{Name: "direction", Value: "sent"})
-	emit.seconds("edge_peer_wait_seconds", "Time until another node's answer began.", peer.WaitBounds[:], s.Wait.Counts[:], s.Wait.Sum.Load())
-	emit.gauge("edge_peer_owners", "Nodes of this site that own URLs, this one included.", float64(s.Owners.Load()))
-	emit.counter("edge_peer_checks_total", "Background requests to owners that had failed or were slow.", s.Checks.Load())
-	emit.counter("edge_peer_served_total", "Requests of other nodes that this one answered.", s.Served.Load())
-	emit.counter("edge_peer_invalidations_dropped_total", "Invalidations that a node was not told of because its queue was full.", s.InvalidationsDropped.Load())
+	emit.seconds("edge_peer_wait_seconds", "Time to a peer's response header.", peer.WaitBounds[:], s.Wait.Counts[:], s.Wait.Sum.Load())
+	emit.gauge("edge_peer_owners", "URL owners in this PoP, including this node.", float64(s.Owners.Load()))
+	emit.counter("edge_peer_checks_total", "Health checks of failed or slow owners.", s.Checks.Load())
+	emit.counter("edge_peer_served_total", "Requests served for peers.", s.Served.Load())
+	emit.counter("edge_peer_invalidations_dropped_total", "Invalidations not sent (queue full).", s.InvalidationsDropped.Load())
 }

@@ -87,17 +87,17 @@ func (emit emitter) stream(state *stream.State) {
 		}
 	}
 	for i, transport := range stream.TransportNames {
-		emit.gauge("edge_stream_sessions", "Sessions that are open.", float64(s.Open[i].Load()), label, admin.Label{Name: "transport", Value: transport})
+		emit.gauge("edge_stream_sessions", "Open sessions.", float64(s.Open[i].Load()), label, admin.Label{Name: "transport", Value: transport})
 	}
-	by("edge_stream_sessions_opened_total", "Sessions that were given an endpoint.", "transport", stream.TransportNames[:], s.Sessions[:])
-	by("edge_stream_sessions_ended_total", "Sessions that ended, by reason.", "reason", stream.EndingNames[:], s.Ended[:])
-	by("edge_stream_refused_total", "Connections and datagrams that got no session, by reason.", "reason", stream.RefusalNames[:], s.Refused[:])
+	by("edge_stream_sessions_opened_total", "Sessions opened.", "transport", stream.TransportNames[:], s.Sessions[:])
+	by("edge_stream_sessions_ended_total", "Sessions ended.", "reason", stream.EndingNames[:], s.Ended[:])
+	by("edge_stream_refused_total", "Connections and datagrams refused.", "reason", stream.RefusalNames[:], s.Refused[:])
 	by("edge_stream_bytes_total", "Payload bytes forwarded.", "direction", stream.DirectionNames[:], s.Bytes[:])
 	by("edge_stream_packets_total", "Datagrams forwarded.", "direction", stream.DirectionNames[:], s.Packets[:])
-	by("edge_stream_packets_dropped_total", "Datagrams of a session that were not forwarded, by reason.", "reason", stream.DropNames[:], s.Dropped[:])
-	emit.counter("edge_stream_spliced_bytes_total", "TCP bytes forwarded inside the kernel.", s.Spliced.Load(), label)
-	emit.counter("edge_stream_pipes_exhausted_total", "Reads that were copied because no pipe was free for splicing.", s.NoPipe.Load(), label)
-	emit.counter("edge_stream_quic_rebindings_total", "QUIC connections recognised at a new client address.", s.Rebindings.Load(), label)
-	emit.counter("edge_stream_endpoint_failures_total", "Failed dials, ICMP refusals and missing answers.", s.EndpointFailures.Load(), label)
+	by("edge_stream_packets_dropped_total", "Datagrams dropped within a session.", "reason", stream.DropNames[:], s.Dropped[:])
+	emit.counter("edge_stream_spliced_bytes_total", "TCP bytes forwarded with splice.", s.Spliced.Load(), label)
+	emit.counter("edge_stream_pipes_exhausted_total", "Reads not spliced (no free pipe).", s.NoPipe.Load(), label)
+	emit.counter("edge_stream_quic_rebindings_total", "QUIC client address changes.", s.Rebindings.Load(), label)
+	emit.counter("edge_stream_endpoint_failures_total", "Failed connects, ICMP refusals and missing replies.", s.EndpointFailures.Load(), label)
 	emit.endpoints("edge_stream", label, state.Pool, state.PoolStats)
 }

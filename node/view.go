@@ -188,7 +188,7 @@ func (n *node) viewEndpoints() (all []view.Endpoint) {
 }
 
 func (emit emitter) view(s *view.Stats) {
-	emit.counter("edge_view_unanswered_total", "Queries for the admin page and commands that another node did not answer in time.", s.Unanswered.Load())
-	emit.counter("edge_view_refused_total", "Such queries that this node refused at a concurrency limit.", s.Refused.Load())
-	emit.counter("edge_view_skipped_total", "Requests that matched the filter of a viewer and were too many to show.", s.Skipped.Load())
+	emit.counter("edge_view_unanswered_total", "Dashboard and CLI queries to peers that timed out.", s.Unanswered.Load())
+	emit.counter("edge_view_refused_total", "Dashboard and CLI queries refused (concurrency limit).", s.Refused.Load())
+	emit.counter("edge_view_skipped_total", "Matching requests omitted from live logs (rate limit).", s.Skipped.Load())
 }
