@@ -1,28 +1,91 @@
 package edgecdn
 
 import (
+	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 )
 
-// Links in documents lead somewhere.
+var (
+	markdownLink    = regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
+	markdownHeading = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	fencedCode      = regexp.MustCompile("(?ms)^```.*?^```$")
+	notInAnchors    = regexp.MustCompile(`[^\pL\pN_ -]`)
+)
+
+// Every link leads to a file and a heading. The documents are checked as tools/documents.sh
+// copies them into the .deb, the .rpm and the tarball, which is a subset of the source.
 func TestLinks(t *testing.T) {
-	files, err := filepath.Glob("docs/*/*.md")
-	if err != nil {
-		t.Fatal(err)
+	root := t.TempDir()
+	if out, err := exec.Command("tools/documents.sh", root).CombinedOutput(); err != nil {
+		t.Fatalf("tools/documents.sh: %v\n%s", err, out)
 	}
-	link := regexp.MustCompile(`\]\(([^)#:]+)(#[^)]*)?\)`)
-	for _, file := range append(files, "README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md") {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range link.FindAllStringSubmatch(string(text), -1) {
-			if _, err := os.Stat(filepath.Join(filepath.Dir(file), m[1])); err != nil {
-				t.Errorf("%s: %v", file, err)
+	for _, page := range pagesIn(t, root) {
+		for _, link := range markdownLink.FindAllStringSubmatch(prose(t, page), -1) {
+			target, anchor := page, link[2]
+			if link[1] != "" {
+				target = filepath.Join(filepath.Dir(page), link[1])
+			}
+			name := strings.TrimPrefix(page, root+"/")
+			if _, err := os.Stat(target); err != nil {
+				t.Errorf("%s: %s does not exist, or tools/documents.sh does not copy it", name, link[1])
+			} else if anchor != "" && !anchors(t, target)[anchor] {
+				t.Errorf("%s: there is no heading for %s#%s", name, link[1], anchor)
 			}
 		}
 	}
+}
+
+// Readers search for standard terms, so each must be in a heading or name a glossary entry.
+func TestStandardTermsCanBeFound(t *testing.T) {
+	titles := regexp.MustCompile(`(?m)^\| [^|]+`).FindAllString(prose(t, "docs/reference/glossary.md"), -1)
+	for _, page := range pagesIn(t, "docs") {
+		titles = append(titles, markdownHeading.FindAllString(prose(t, page), -1)...)
+	}
+	for _, term := range []string{"CA", "PoP", "Brotli", "cache tag", "circuit breaker", "origin shield",
+		"self-signed", "hotlink", "CORS", "rate limit", "health check"} {
+		if !regexp.MustCompile(`(?i)\b` + term + `s?\b`).MatchString(strings.Join(titles, "\n")) {
+			t.Errorf("no heading or glossary entry has %q", term)
+		}
+	}
+}
+
+// pagesIn returns the Markdown files below a directory.
+func pagesIn(t *testing.T, dir string) []string {
+	t.Helper()
+	var pages []string
+	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(path, ".md") {
+			pages = append(pages, path)
+		}
+		return err
+	})
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("%d pages in %s: %v", len(pages), dir, err)
+	}
+	return pages
+}
+
+// prose returns a page without its fenced code.
+func prose(t *testing.T, page string) string {
+	t.Helper()
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fencedCode.ReplaceAllString(string(text), "")
+}
+
+// anchors returns the fragments that GitHub derives from a page's headings.
+func anchors(t *testing.T, page string) map[string]bool {
+	t.Helper()
+	found := map[string]bool{}
+	for _, heading := range markdownHeading.FindAllStringSubmatch(prose(t, page), -1) {
+		found[strings.ReplaceAll(notInAnchors.ReplaceAllString(strings.ToLower(heading[1]), ""), " ", "-")] = true
+	}
+	return found
 }

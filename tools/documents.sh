@@ -3,8 +3,8 @@
 set -euo pipefail
 to=$1
 cd "$(dirname "$0")/.."
-mkdir -p "$to/config"
+mkdir -p "$to"
 cp -r README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md LICENSE NOTICE docs deploy "$to/"
-cp config/edge.schema.json "$to/config/"
+cp -r --parents config/edge.schema.json server/h1/strict.md node/testdata/recorded "$to/"
 rm -rf "$to/deploy/test" "$to/deploy/package"
 chmod -R u=rwX,go=rX "$to"
