@@ -8,11 +8,15 @@ import (
 	"testing"
 )
 
-// docs/guides/caching.md names each detail that Cache-Status can have.
+// The manual names each detail that Cache-Status can have.
 func TestDetailsAreDocumented(t *testing.T) {
-	doc, err := os.ReadFile("../docs/guides/caching.md")
-	if err != nil {
-		t.Fatal(err)
+	var doc []byte
+	for _, page := range []string{"caching.md", "not-cached.md"} {
+		text, err := os.ReadFile("../docs/guides/" + page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		doc = append(doc, text...)
 	}
 	var sources []string
 	for _, dir := range []string{".", "policy", "../proxy"} {
@@ -32,7 +36,7 @@ func TestDetailsAreDocumented(t *testing.T) {
 		for _, m := range detail.FindAllSubmatch(code, -1) {
 			found++
 			if !strings.Contains(string(doc), "`"+string(m[1])+"`") {
-				t.Errorf("%s: detail %s is not in docs/guides/caching.md", source, m[1])
+				t.Errorf("%s: detail %s is in neither caching.md nor not-cached.md", source, m[1])
 			}
 		}
 	}

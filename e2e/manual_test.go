@@ -304,10 +304,9 @@ func (m *manual) purge(t *testing.T) {
 	wantAll(t, m.typed(t, "purge.md", `"dry_run"`, home), `"kind": "prefix"`)
 	wantAll(t, m.typed(t, "purge.md", "limit=10", home), "new logo")
 	export := "export EDGE_TOKEN=$(cat /etc/edge/admin.token)\n"
-	wantAll(t, m.says(t, "/", export+m.take(t, "admin-api.md", "7d1f")), `"id"`)
 	wantAll(t, m.says(t, "/", export+m.take(t, "admin-api.md", "--request-target")), `(?s)"id".*"id"`)
 	wantAll(t, m.says(t, "/", export+m.take(t, "admin-api.md", "PURGE -H \"Authorization: Bearer $EDGE_TOKEN\" https")), `"id"`)
-	m.typed(t, "admin-api.md", "generate-urls", "/")
+	m.typed(t, "purge.md", "generate-urls", "/")
 }
 
 func (m *manual) tokens(t *testing.T) {
@@ -360,7 +359,7 @@ hosts: [{names: ["*"], origin: web}]
 	if out, err := m.b.command("/", "edge status").CombinedOutput(); !strings.Contains(string(out), "fenced") {
 		t.Errorf("alone after a restart: %v\n%s", err, out)
 	}
-	m.typed(t, "cluster.md", "edge nodes release", "/")
+	m.typed(t, "purge.md", "edge nodes release", "/")
 	eventually(t, "the node serves when it is released", func() bool { return strings.Contains(m.says(t, "/", "edge status"), "serving") })
 }
 

@@ -107,7 +107,7 @@ func theirs(method string, answer []byte) (v verdict, left int) {
 
 // FuzzAnswer holds the client to net/http's reading of the same bytes: what we take
 // for a whole response is one to net/http too, and the same. What net/http takes and
-// we refuse stands in docs/guides/origins.md; see TestStricterThanNetHTTP.
+// we refuse is listed in docs/reference/http.md; see TestStricterThanNetHTTP.
 func FuzzAnswer(f *testing.F) {
 	for _, text := range answerSeeds {
 		f.Add("GET", []byte(text), 7)
@@ -160,8 +160,8 @@ var answerSeeds = []string{
 	"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3  \r\nabc\r\n0 \r\n\r\n",
 }
 
-// TestStricterThanNetHTTP lists what net/http takes and we refuse. The table in
-// docs/guides/origins.md has a line for each.
+// TestStricterThanNetHTTP lists what net/http takes and we refuse.
+// docs/reference/http.md names each case.
 func TestStricterThanNetHTTP(t *testing.T) {
 	const head = "HTTP/1.1 200 OK\r\n"
 	for name, text := range map[string]string{

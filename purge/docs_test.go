@@ -7,28 +7,32 @@ import (
 	"testing"
 )
 
-// docs/guides/purge.md has the bounds as they are.
+// The manual states the actual limits.
 func TestDocs(t *testing.T) {
-	text, err := os.ReadFile("../docs/guides/purge.md")
-	if err != nil {
-		t.Fatal(err)
+	var text []byte
+	for _, page := range []string{"guides/purge.md", "internals/purge-protocol.md"} {
+		part, err := os.ReadFile("../docs/" + page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = append(text, part...)
 	}
 	d := defaultTuning
 	for _, want := range []string{
 		fmt.Sprintf("| purges not swept | %s |", grouped(d.unswept)),
-		fmt.Sprintf("| purges on their way to the log | %s, %d MiB |", grouped(d.pending), d.pendingBytes>>20),
+		fmt.Sprintf("| purges waiting for the log | %s, %d MiB |", grouped(d.pending), d.pendingBytes>>20),
 		fmt.Sprintf("| one purge, encoded | %d MiB |", EntryBytesMax>>20),
 		fmt.Sprintf("| the log | %d MiB |", d.logBytes>>20),
-		fmt.Sprintf("| %s, or all of the last %d days, whichever is less; by whole files of %d MiB |", grouped(d.receipts), int(d.receiptAge.Hours()/24), d.segmentBytes>>20),
+		fmt.Sprintf("| %s or %d days, in files of %d MiB |", grouped(d.receipts), int(d.receiptAge.Hours()/24), d.segmentBytes>>20),
 		fmt.Sprintf("| idempotency keys | %s, %d hours;", grouped(d.keys), int(d.keyAge.Hours())),
-		fmt.Sprintf("| watchers | %d, each up to %d events behind; told of %d ", d.watchers, d.events, d.events/2),
+		fmt.Sprintf("| watchers | %d, each up to %d events behind; %d events per sweep", d.watchers, d.events, d.events/2),
 		fmt.Sprintf("up to %s absolute URLs", grouped(URLsMax)),
-		fmt.Sprintf("up to %d of host and path", PrefixesMax),
-		fmt.Sprintf("| hosts | up to %d |", HostsMax),
-		fmt.Sprintf("up to %d names of one host", GroupsMax),
+		fmt.Sprintf("| `prefixes` | up to %d,", PrefixesMax),
+		fmt.Sprintf("| `hosts` | up to %d |", HostsMax),
+		fmt.Sprintf("up to %d cache tags of one host", GroupsMax),
 	} {
 		if !strings.Contains(string(text), want) {
-			t.Errorf("docs/guides/purge.md does not say %q", want)
+			t.Errorf("the purge pages do not say %q", want)
 		}
 	}
 }
