@@ -21,44 +21,41 @@ import (
 
 // Config of the operators' side.
 type Config struct {
-	// Listen address. Default 127.0.0.1:8081; "off" closes it. An address that is
-	// not loopback is refused unless Public is set. A change wants a restart.
+	// Address of the admin listener, or `off`. An address other than loopback requires `public`. Default:
+	// 127.0.0.1:8081.
 	Listen string `yaml:"listen"`
-	// Public allows an address that others can reach. Set admin.tls too,
-	// unless the network is private. A change
-	// wants a restart.
+	// Allows the admin listener on an address that other machines can reach. Also set `admin.tls` unless
+	// the network is private.
 	Public bool `yaml:"public"`
-	// TLS enables HTTPS on the admin listener. Plain HTTP then works only from this machine and
-	// for /healthz and /readyz.
+	// Enables HTTPS on the admin listener. Plain HTTP then works only from this machine, and for
+	// `/healthz` and `/readyz`.
 	TLS TLS `yaml:"tls"`
-	// Hosts are the names that requests may carry in Host, beside the address
-	// that a connection came in on, localhost, 127.0.0.1 and [::1]. Any port.
+	// Extra names accepted in the Host header, with any port. The listener's own address, `localhost`,
+	// `127.0.0.1` and `[::1]` are always accepted.
 	Hosts []string `yaml:"hosts"`
-	// Tokens that are let in, at most 256. None: one is made under the data
-	// directory at the first start.
+	// Up to 256 API tokens. If there are none, the node generates a token in the data directory at first
+	// start.
 	Tokens []Token `yaml:"tokens"`
 }
 
 // Token is a credential, known by its hash only, and what it may do.
 type Token struct {
-	// Name shown in logs, in receipts of purges and by `edge token list`.
+	// Name of the token in logs, purge receipts and `edge token list`.
 	Name string `yaml:"name"`
-	// SHA256 of the token, in hexadecimal; `edge token new` prints a token and this.
+	// SHA-256 of the token in hexadecimal, as printed by `edge token new`.
 	SHA256 string `yaml:"sha256"`
-	// Scopes say what the token may do; there is no default. purge: URLs,
-	// prefixes, hosts and groups. purge:all: everything at once. read: metrics,
-	// status, profiles, receipts, the configuration with secrets masked, the live page,
-	// edge explain. requests: top lists and single requests, with clients and URLs. config:
-	// reload, renew certificates, list and revoke tokens. drain and dns: for what changes the node's
-	// part in traffic and in DNS. publish: upload sites and change their versions.
-	// publish:previews: the same for previews only. preload: fetch URLs into the caches.
+	// Permissions of the token. `purge`: URLs, prefixes, hosts and cache tags. `purge:all`: the entire
+	// cache. `read`: metrics, status, profiles, receipts, the masked configuration, the dashboard, `edge
+	// explain`. `requests`: top lists and single requests, with client addresses and URLs. `config`:
+	// reload, renew certificates, list and revoke tokens. `drain`, `dns`: change a node's part in traffic
+	// and DNS. `publish`: upload sites and switch versions. `publish:previews`: previews only. `preload`:
+	// warm the cache.
 	Scopes []string `yaml:"scopes"`
-	// Hosts limits the scopes purge, preload, publish and publish:previews to these: exact names and wildcards
-	// ("*.example.com", one or more labels), any port. None: all hosts. Other
-	// scopes cannot be limited; give them a token of their own.
+	// Restricts the `purge`, `preload`, `publish` and `publish:previews` scopes to these names or
+	// wildcards (`*.example.com`), on any port. Other scopes cannot be restricted and need a separate
+	// token. Default: all hosts.
 	Hosts []string `yaml:"hosts"`
-	// Expires is the instant from which the token is refused, such as
-	// 2027-01-31T00:00:00Z. Default: never.
+	// Expiry time of the token, such as `2027-01-31T00:00:00Z`. Default: never.
 	Expires string `yaml:"expires"`
 }
 

@@ -24,9 +24,9 @@ import (
 
 // TLS names the certificate of the admin listener.
 type TLS struct {
-	// Cert is the PEM file with the certificate and its chain. A renewed certificate is loaded automatically.
+	// PEM file with the certificate and its chain. A renewed certificate is loaded automatically.
 	Cert string `yaml:"cert"`
-	// Key is the PEM file with the private key.
+	// PEM file with the private key.
 	Key string `yaml:"key"`
 }
 

@@ -13,29 +13,27 @@ import (
 
 // ACME says which certificates are ordered from a certificate authority (CA).
 type ACME struct {
-	// Names that get a certificate each. A name must resolve to a node of the cluster, on
-	// port 80 (HTTP-01) or 443 (TLS-ALPN-01). Wildcards, such as "*.example.com", are
-	// validated with a TXT record (DNS-01) in a zone under dns. Default: none.
+	// Names to obtain one certificate each for. A name must resolve to a cluster node on port 80 (HTTP-01)
+	// or 443 (TLS-ALPN-01). Wildcards use DNS-01 and need a zone under `dns`.
 	Names []string `yaml:"names"`
-	// Hosts adds the names under hosts, except "*", addresses, names without a dot, and
-	// names that a certificate file or an ACME wildcard covers. Default false.
+	// Also obtains certificates for the names under `hosts`, except `*`, IP addresses, names without a
+	// dot, and names covered by a certificate file or ACME wildcard.
 	Hosts bool `yaml:"hosts"`
-	// Challenge dns validates all names with DNS-01, so that they need not resolve to a
-	// node. Default: DNS-01 only for wildcards and delegated names.
+	// Set to `dns` to validate all names with DNS-01, so that they need not resolve to a node. Default:
+	// DNS-01 only for wildcards and delegated names.
 	Challenge string `yaml:"challenge"`
-	// Delegate is one of the cluster's DNS zones. A name is validated with DNS-01 if
-	// _acme-challenge.NAME is a CNAME for _acme-challenge.NAME.ZONE. Default: none.
+	// One of the cluster's DNS zones, for delegated validation. A name uses DNS-01 if
+	// `_acme-challenge.NAME` is a CNAME to `_acme-challenge.NAME.ZONE`.
 	Delegate string `yaml:"delegate"`
-	// Resolvers that look up this CNAME, as address and port. Default: those of
-	// /etc/resolv.conf.
+	// DNS resolvers (address and port) for looking up the delegation CNAME. Default: from
+	// `/etc/resolv.conf`.
 	Resolvers []string `yaml:"resolvers"`
-	// Email is the contact of the account. Ordering a certificate accepts the CA's terms.
+	// Contact address of the ACME account. Ordering a certificate accepts the CA's terms.
 	Email string `yaml:"email"`
-	// CA is the URL of the CA's directory.
-	// Default https://acme-v02.api.letsencrypt.org/directory.
+	// Directory URL of the ACME CA. Default: https://acme-v02.api.letsencrypt.org/directory.
 	CA string `yaml:"ca"`
-	// CARoot is a PEM file with the roots that verify the CA's own HTTPS certificate.
-	// Default: the system's roots.
+	// PEM file with the roots that verify the ACME server's HTTPS certificate. Default: the system's
+	// roots.
 	CARoot string `yaml:"ca_root"`
 }
 

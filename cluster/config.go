@@ -20,46 +20,39 @@ import (
 
 // Config says which cluster this node is part of, and how.
 type Config struct {
-	// Listen is the address, UDP and TCP, on which other nodes reach this one, such
-	// as ":7946". Without it the node is alone. A change wants a restart.
+	// UDP and TCP address for traffic between nodes, such as `:7946`. Without it the node runs standalone.
 	Listen string `yaml:"listen"`
-	// Advertise is the address, IP or IP:port, that others are told. Default: that
-	// of listen, or where that is unspecified the one from which the first seed is
-	// reached. A change wants a restart.
+	// IP or IP:port at which other nodes reach this node. Default: the IP in `listen`, or else the local
+	// IP that reaches the first seed.
 	Advertise string `yaml:"advertise"`
-	// Seeds are nodes through which this one joins: an IP or a name, with or without
-	// a port (7946). All addresses of a name are tried, and looked up again each
-	// time, so that it may be a headless service of Kubernetes.
+	// Nodes to join through: IPs or DNS names, with an optional port (7946). Names are resolved on each
+	// attempt and all addresses are tried, so a Kubernetes headless service works.
 	Seeds []string `yaml:"seeds"`
-	// Secrets of the cluster, each at least 16 bytes. The first encrypts, all decrypt.
+	// Shared cluster secrets of at least 16 bytes each. The first encrypts; all can decrypt.
 	Secrets []string `yaml:"secrets"`
-	// SecretFile is a file of secrets, one a line, which come after those of secrets.
-	// Each reload reads it again.
+	// File with cluster secrets, one per line, appended to `secrets`. It is read again on reload.
 	SecretFile string `yaml:"secret_file"`
-	// Label is the cluster's name: nodes with another are not let in. Default edge. A
-	// change wants a restart.
+	// Name of the cluster. Nodes with a different label cannot join. Default: edge.
 	Label string `yaml:"label"`
-	// Preset is how patient membership is: lan, wan where nodes are far apart, or
-	// local for trials on one machine. Default lan. A change wants a restart.
+	// Timing of failure detection: `lan`, `wan` for distant nodes, or `local` for tests on one machine.
+	// Default: lan.
 	Preset string `yaml:"preset"`
-	// Site is where the node is, such as fra: a point of presence.
+	// Name of the node's PoP (point of presence), such as `fra`.
 	Site string `yaml:"site"`
-	// Place of the node on the globe, in degrees.
+	// Geographic coordinates of the node.
 	Place *Place `yaml:"place"`
-	// Public are the IP addresses on which clients reach the node. Default: those
-	// that its listeners name, or the advertised one where they name none.
+	// IP addresses at which clients reach the node. Default: the listeners' IPs, or else the advertised
+	// IP.
 	Public []string `yaml:"public"`
-	// Weight is the node's share of clients among those of its site, 0 to 1000.
-	// Default 100.
+	// The node's relative share of clients within its PoP, from 0 to 1000. Default: 100.
 	Weight *int `yaml:"weight"`
-	// Share lets this node ask the other nodes of its site, and those of an origin's shield,
-	// before the origin, and answer them. Default true.
+	// Lets the node fetch from, and serve, other nodes in its PoP and the origin shield. Default: true.
 	Share *bool `yaml:"share"`
-	// ShareTimeout is how long another node may take to react, on top of the network's
-	// round trips, before the origin is asked too. Default 50ms.
+	// How long to wait for another node, in addition to network round trips, before also contacting the
+	// origin. Default: 50ms.
 	ShareTimeout *time.Duration `yaml:"share_timeout"`
-	// Label for nodes whose hosts are meant to differ from the rest. `edge status` warns about
-	// different hosts only among nodes with the same label. Default: none.
+	// Label for nodes whose hosts are meant to differ from the rest. `edge status` warns about different
+	// hosts only among nodes with the same label.
 	HostsGroup string `yaml:"hosts_group"`
 
 	// The rest is filled in by package node.

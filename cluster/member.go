@@ -50,9 +50,9 @@ type Member struct {
 
 // Place on the globe, in degrees.
 type Place struct {
-	// Lat is the latitude, -90 to 90, north of the equator above 0.
+	// Latitude in degrees, from -90 (south) to 90 (north).
 	Lat float64 `yaml:"lat"`
-	// Lon is the longitude, -180 to 180, east of Greenwich above 0.
+	// Longitude in degrees, from -180 (west) to 180 (east).
 	Lon float64 `yaml:"lon"`
 	// Known is false where nobody has said.
 	Known bool `yaml:"-"`

@@ -25,60 +25,72 @@ const (
 	endKeys       = "<!-- end of keys -->\n"
 )
 
-// key is one key of the configuration. In its path "[]" stands for any index
-// and "NAME" for any key of a map.
+// key is one key of the configuration. In its paths, "[]" stands for any index and "NAME" for any map key.
 type key struct {
-	path, comment string
-	typ           reflect.Type
-	seen          string // the path at which the keys below have been listed before
+	block, name string
+	field       string // the Go field, as named in the reflector's comment map
+	comment     string
+	typ         reflect.Type
+	required    bool
+	inherited   bool   // a key of routes, already described under hosts
+	table       string // for a block: the path whose table lists its keys
 }
 
-// keys lists all keys in the order of the types.
-func keys(t *testing.T) []key {
-	comments := reflector(t).CommentMap
+func (k key) path() string { return join(k.block, k.name) }
+
+// element returns the path and type of the items in a list or map, or else its arguments.
+func element(at string, typ reflect.Type) (string, reflect.Type) {
+	for {
+		switch typ.Kind() {
+		case reflect.Pointer:
+			typ = typ.Elem()
+		case reflect.Slice:
+			at, typ = at+"[]", typ.Elem()
+		case reflect.Map:
+			at, typ = at+".NAME", typ.Elem()
+		default:
+			return at, typ
+		}
+	}
+}
+
+// sections is the order of the top-level keys in the reference. Unlisted keys come first.
+var sections = []string{"hosts", "origins", "server", "store", "publish", "cluster", "dns", "streams", "admin", "log"}
+
+// keys lists all keys. A block type that is used twice is expanded only the first time.
+func keys(comments map[string]string) []key {
 	listed := make(map[reflect.Type]string)
 	var all []key
 	var walk func(at string, typ reflect.Type)
-	below := func(at string, typ reflect.Type) (string, reflect.Type) {
-		for {
-			switch typ.Kind() {
-			case reflect.Pointer:
-				typ = typ.Elem()
-			case reflect.Slice:
-				at, typ = at+"[]", typ.Elem()
-			case reflect.Map:
-				at, typ = at+".NAME", typ.Elem()
-			default:
-				return at, typ
-			}
-		}
-	}
 	walk = func(at string, typ reflect.Type) {
-		for i := range typ.NumField() {
-			f := typ.Field(i)
+		fields := slices.Collect(typ.Fields())
+		if at == "" {
+			slices.SortStableFunc(fields, func(a, b reflect.StructField) int {
+				return slices.Index(sections, a.Tag.Get("yaml")) - slices.Index(sections, b.Tag.Get("yaml"))
+			})
+		}
+		policy := typ == reflect.TypeFor[route.Policy]()
+		for _, f := range fields {
 			name, inline := yamlKey(f)
-			if inline && !(f.Type == reflect.TypeFor[route.Policy]() && at == "hosts[].rules[]") { // which say so
+			if inline && !(f.Type == reflect.TypeFor[route.Policy]() && at == "hosts[].rules[]") {
 				listed[f.Type] = at
 				walk(at, f.Type)
 			}
 			if name == "" {
 				continue
 			}
-			k := key{path: join(at, name), typ: f.Type, comment: comments[typ.PkgPath()+"."+typ.Name()+"."+f.Name]}
-			if k.comment == "" {
-				t.Errorf("%s has no doc comment", k.path)
+			k := key{block: at, name: name, typ: f.Type, field: typ.PkgPath() + "." + typ.Name() + "." + f.Name}
+			k.comment, k.inherited = comments[k.field], policy && at != "hosts[]"
+			k.required = slices.Contains(required[filepath.Base(typ.PkgPath())+"."+typ.Name()], name)
+			inner, item := element(k.path(), f.Type)
+			first := item.Kind() == reflect.Struct && listed[item] == ""
+			if first {
+				listed[item] = inner
 			}
-			if rest, ok := strings.CutPrefix(k.comment, f.Name); ok && (rest == "" || strings.IndexByte(" ,:", rest[0]) >= 0) {
-				k.comment = "`" + name + "`" + rest
-			}
-			inner, element := below(k.path, f.Type)
-			if element.Kind() == reflect.Struct {
-				k.seen = listed[element]
-			}
+			k.table = listed[item]
 			all = append(all, k)
-			if element.Kind() == reflect.Struct && k.seen == "" {
-				listed[element] = k.path
-				walk(inner, element)
+			if first {
+				walk(inner, item)
 			}
 		}
 	}
@@ -86,13 +98,13 @@ func keys(t *testing.T) []key {
 	return all
 }
 
-// kind says in words what is written for a type.
+// kind returns the name of a type, as explained under "Types" in the reference.
 func kind(typ reflect.Type) string {
 	switch {
 	case typ == reflect.TypeFor[time.Duration]():
-		return "duration, such as `500ms`, `10s`, `1h30m`"
+		return "duration"
 	case typ == reflect.TypeFor[unit.Bytes]():
-		return "size, such as `4096`, `64MiB`, `10GB`"
+		return "size"
 	}
 	switch typ.Kind() {
 	case reflect.Pointer:
@@ -100,24 +112,17 @@ func kind(typ reflect.Type) string {
 	case reflect.Struct:
 		return "block"
 	case reflect.Slice:
-		switch typ.Elem().Kind() {
-		case reflect.Struct:
-			return "list of blocks"
-		case reflect.Int:
-			return "list of whole numbers"
-		}
-		return "list of texts"
+		return kind(typ.Elem()) + " list"
 	case reflect.Map:
-		if typ.Elem().Kind() == reflect.Struct {
-			return "blocks by name"
-		}
-		return "texts by name"
+		return kind(typ.Elem()) + " map"
 	case reflect.Bool:
-		return "`true` or `false`"
+		return "boolean"
 	case reflect.Int:
-		return "whole number"
+		return "integer"
+	case reflect.Float64:
+		return "number"
 	}
-	return "text"
+	return typ.Kind().String()
 }
 
 // find returns the value at a path of keys, in the first item of each list and
@@ -171,67 +176,115 @@ func short(t *testing.T, n *yaml.Node) string {
 	return strings.TrimSpace(string(out))
 }
 
-var sentence = regexp.MustCompile(`\bDefault:? (.+?)(\. |\.$)`)
-
+// reference returns one table and one example for each block.
 func reference(t *testing.T) []byte {
-	examples, err := os.ReadFile("testdata/every-key.yaml")
+	text, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Parse("every-key.yaml", examples, environment("")); err != nil {
+	if _, err := Parse("every-key.yaml", text, environment("")); err != nil {
 		t.Error(err)
 	}
-	example := parsed(t, examples)
-	defaults := parsed(t, defaultsOf(t))
+	examples, defaults := parsed(t, text), parsed(t, defaultsOf(t))
+	var blocks []string
+	rows := make(map[string]string)
+	for _, k := range keys(reflector(t).CommentMap) {
+		if lookUp(examples, k.path()) == nil {
+			t.Errorf("testdata/every-key.yaml has no %s", k.path())
+		}
+		if k.inherited {
+			continue
+		}
+		if rows[k.block] == "" {
+			blocks = append(blocks, k.block)
+		}
+		rows[k.block] += row(t, k, short(t, lookUp(defaults, k.path())))
+	}
 	var out bytes.Buffer
-	for _, k := range keys(t) {
-		leaf := k.path[strings.LastIndexByte(k.path, '.')+1:]
-		value := short(t, lookUp(defaults, k.path))
-		match := sentence.FindStringSubmatch(k.comment)
-		fmt.Fprintf(&out, "%s `%s`\n\n%s\n\n- Type: %s.", heading(k.path), k.path, prose(k, match, value), kind(k.typ))
-		if k.seen != "" {
-			fmt.Fprintf(&out, " Its keys are those of `%s`.", k.seen)
+	for _, block := range blocks {
+		if block != "" {
+			level := "###"
+			if strings.Contains(title(block), ".") {
+				level = "####"
+			}
+			fmt.Fprintf(&out, "%s `%s`\n\n", level, title(block))
 		}
-		out.WriteString("\n")
-		switch {
-		case strings.HasPrefix(k.path, "hosts[].routes[].") && leaf != "path":
-			out.WriteString("- Default: what the host says.\n")
-		case value != "" && match != nil && !strings.Contains(match[1], value) && !strings.Contains(value, match[1]) && !sameDuration(match[1], value):
-			t.Errorf("%s: its comment says default %s, but it is %s", k.path, match[1], value)
-		case value != "":
-			fmt.Fprintf(&out, "- Default: `%s`.\n", value)
-		case match != nil:
-			fmt.Fprintf(&out, "- Default: %s.\n", match[1])
+		fmt.Fprintf(&out, "|Key|Type|Default|Reloadable|Description|\n|---|---|---|---|---|\n%s\n", rows[block])
+		if text := example(t, examples, block); text != "" {
+			fmt.Fprintf(&out, "Example: `%s`\n\n", text)
 		}
-		if needsRestart(k.path) {
-			out.WriteString("- A change wants a restart; a reload with it is refused.\n")
-		} else if strings.Contains(k.comment, "wants a restart") && !partlyRestart(k.path) {
-			t.Errorf("%s: its comment says that a change wants a restart, but the table in reload.go does not", k.path)
-		}
-		n := lookUp(example, k.path)
-		if n == nil {
-			t.Errorf("testdata/every-key.yaml has no %s", k.path)
-		} else if text := short(t, n); text != "" {
-			fmt.Fprintf(&out, "- Example: `%s: %s`\n", leaf, text)
-		}
-		out.WriteString("\n")
 	}
 	return out.Bytes()
 }
 
-// prose returns the comment without what the list below it says again.
-func prose(k key, match []string, value string) string {
-	text := k.comment
-	if match != nil && (value == "" || value == match[1] || sameDuration(match[1], value)) {
-		text = strings.Replace(text, match[0], "", 1)
+var (
+	// A description ends with its default, if it states one.
+	defaultSentence = regexp.MustCompile(` Default:? (.+)\.$`)
+	// A default is code if it is one word, a list or a quoted string, and not one of these words.
+	literal = regexp.MustCompile(`^([^ ]+|\[.*\]|".*")$`)
+	words   = []string{"all", "none", "never", "unlimited", "disabled"}
+)
+
+// row returns the table row of a key. actual is its value in a minimal configuration, if it has one.
+func row(t *testing.T, k key, actual string) string {
+	if k.comment == "" {
+		t.Errorf("%s needs a comment for operators, without Go names: editors show it as a tooltip", k.path())
 	}
-	if needsRestart(k.path) {
-		text = strings.Replace(text, "A change wants a restart.", "", 1)
+	text, value := k.comment, actual
+	if match := defaultSentence.FindStringSubmatch(text); match != nil {
+		text, value = strings.TrimSuffix(text, match[0]), match[1]
+		if actual != "" && !strings.Contains(value, actual) && !strings.Contains(actual, value) && !sameDuration(value, actual) {
+			t.Errorf("%s: its comment says that the default is %s, but it is %s", k.path(), value, actual)
+		}
 	}
-	return strings.TrimSpace(text)
+	typ := kind(k.typ)
+	switch {
+	case k.required:
+		value = "required"
+	case value == "" && typ == "boolean":
+		value = "`false`"
+	case literal.MatchString(value) && (!slices.Contains(words, value) || strings.Contains(text, "`"+value+"`")):
+		value = "`" + value + "`"
+	}
+	if k.table != "" {
+		typ = fmt.Sprintf("[%s](#%s)", typ, strings.NewReplacer(".", "", "[]", "").Replace(strings.ToLower(title(k.table))))
+	}
+	reloadable := "yes"
+	switch {
+	case needsRestart(k.path()):
+		reloadable = "no"
+	case partlyRestart(k.path()):
+		reloadable = "partly"
+	}
+	return fmt.Sprintf("|`%s`|%s|%s|%s|%s|\n", k.name, typ, value, reloadable, text)
 }
 
-// defaultsOf returns what is in force where as little as possible is said.
+// title returns the heading of a block's table.
+func title(block string) string {
+	return strings.TrimSuffix(strings.TrimSuffix(block, "[]"), ".NAME")
+}
+
+// example returns the first few one-line keys that examples has for a block.
+func example(t *testing.T, examples *yaml.Node, block string) string {
+	n := lookUp(examples, block)
+	if n == nil {
+		return ""
+	}
+	var pairs []string
+	for pair := range slices.Chunk(n.Content, 2) {
+		flow := yaml.Node{Kind: yaml.MappingNode, Style: yaml.FlowStyle, Content: pair}
+		if len(pairs) < 5 && short(t, pair[1]) != "" {
+			text := short(t, &flow)
+			pairs = append(pairs, text[1:len(text)-1])
+		}
+	}
+	if pairs == nil {
+		return ""
+	}
+	return "{" + strings.Join(pairs, ", ") + "}"
+}
+
+// defaultsOf returns the effective values of a minimal configuration.
 func defaultsOf(t *testing.T) []byte {
 	text := `server: {http: [":80"]}
 origins: {web: {url: "http://127.0.0.1:9000"}}
@@ -266,23 +319,23 @@ func sameDuration(comment, value string) bool {
 	return errA == nil && errB == nil && a == b
 }
 
-// heading is deeper for deeper keys, up to what Markdown has.
-func heading(path string) string {
-	return strings.Repeat("#", min(3+strings.Count(path, "."), 6))
-}
+// restartOnly adds the keys whose changes another package refuses to those in reload.go.
+var restartOnly = append([]string{"store.disk[].path"}, restart...)
 
 func needsRestart(path string) bool {
-	return slices.ContainsFunc(restart, func(r string) bool {
-		return path == r || strings.HasPrefix(path, r+".") || strings.HasPrefix(path, r+"[")
-	})
+	return slices.ContainsFunc(restartOnly, func(r string) bool { return path == r || isBelow(path, r) })
 }
 
-// partlyRestart reports whether all or some of the keys below path need one.
+// partlyRestart reports whether a key below path needs a restart.
 func partlyRestart(path string) bool {
-	return slices.ContainsFunc(restart, func(r string) bool { return strings.HasPrefix(r, path+".") })
+	return slices.ContainsFunc(restartOnly, func(r string) bool { return isBelow(r, path) })
 }
 
-// The reference has a section for each key and for no other.
+func isBelow(path, block string) bool {
+	return strings.HasPrefix(path, block+".") || strings.HasPrefix(path, block+"[")
+}
+
+// The reference has a row for each key.
 func TestReferenceIsFresh(t *testing.T) {
 	text, err := os.ReadFile(referenceFile)
 	if err != nil {
@@ -296,8 +349,7 @@ func TestReferenceIsFresh(t *testing.T) {
 	fresh(t, referenceFile, []byte(before+beginKeys+"\n"+string(reference(t))+endKeys+after))
 }
 
-// Whole configurations in the reference are valid, and what it shows of
-// messages is what is said.
+// Whole configurations in the reference are valid, or produce the errors shown.
 func TestReferenceExamples(t *testing.T) {
 	text, err := os.ReadFile(referenceFile)
 	if err != nil {

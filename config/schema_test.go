@@ -95,7 +95,13 @@ var required = map[string][]string{
 
 func generateSchema(t *testing.T) []byte {
 	t.Helper()
-	s := reflector(t).ReflectFromType(reflect.TypeFor[Config]())
+	r := reflector(t)
+	for _, k := range keys(r.CommentMap) {
+		if needsRestart(k.path()) {
+			r.CommentMap[k.field] += " Changing it requires a restart."
+		}
+	}
+	s := r.ReflectFromType(reflect.TypeFor[Config]())
 	s.Title = "edge.yaml"
 	s.Description = "Configuration of an edge node."
 	s.AnyOf = []*jsonschema.Schema{{Required: required[""]}, {Required: []string{"streams"}}}

@@ -11,26 +11,26 @@ import (
 
 // Config is the responder: zones, where clients are, and when nodes are in the answers.
 type Config struct {
-	// Listen lists addresses for DNS on UDP and TCP: host:port, such as ":53". A
-	// change wants a restart.
+	// UDP and TCP addresses for DNS, such as `:53`.
 	Listen []string `yaml:"listen"`
-	// Zones that are answered for.
+	// Zones to serve authoritatively.
 	Zones []Zone `yaml:"zones"`
-	// Places says where clients are.
+	// Sources of client locations, and preferred PoPs.
 	Places Places `yaml:"places"`
-	// Leave says when a node leaves the answers although it serves.
+	// Conditions that remove a running node from DNS answers.
 	Leave Leave `yaml:"leave"`
-	// Static are nodes that are probed, where there is no cluster to know of them.
+	// Static list of nodes, for a DNS server that is not in a cluster.
 	Static []StaticNode `yaml:"nodes"`
-	// Probe says how those are probed.
+	// Health checks of the static nodes in `dns.nodes`.
 	Probe Probe `yaml:"probe"`
-	// Limits of connections and answers.
+	// Limits on DNS connections and response sizes.
 	Limits Limits `yaml:"limits"`
-	// ResponseLimits bound what is sent to addresses that may be forged.
+	// Response rate limiting (RRL) over UDP, for clients without a valid DNS cookie. A network is an IPv4
+	// /24 or IPv6 /56.
 	ResponseLimits ResponseLimits `yaml:"response_limits"`
-	// Cookies prove addresses (RFC 7873).
+	// DNS cookies, which protect against spoofed source addresses (RFC 7873).
 	Cookies Cookies `yaml:"cookies"`
-	// QueryLog says which queries are logged.
+	// Sampled logging of DNS queries.
 	QueryLog QueryLog `yaml:"query_log"`
 
 	// Nodes returns the nodes as they are now. Not part of the file: main's.
@@ -47,81 +47,78 @@ type Config struct {
 
 // Zone is one zone.
 type Zone struct {
-	// Name of the zone, such as cdn.example.com.
+	// Name of the zone, such as `cdn.example.com`.
 	Name string `yaml:"name"`
-	// File is a standard zone file (RFC 1035 5) with records of the zone. It may not
-	// include others ($INCLUDE).
+	// Zone file in the standard format (RFC 1035). `$INCLUDE` is not supported.
 	File string `yaml:"file"`
-	// Records are more of them, each a line as in a zone file: "www 300 IN A 192.0.2.1".
+	// Additional records in zone file syntax, such as `www 300 IN A 192.0.2.1`.
 	Records []string `yaml:"records"`
-	// NameServers are the names of the zone's servers, where no NS record names them.
+	// The zone's name servers, used if it has no NS records.
 	NameServers []string `yaml:"name_servers"`
-	// Contact in the SOA record. Default hostmaster at the zone.
+	// Contact in the SOA record. Default: `hostmaster` at the zone.
 	Contact string `yaml:"contact"`
-	// TTL of records that state none. Default 1h.
+	// TTL of records that do not specify one. Default: 1h.
 	TTL *time.Duration `yaml:"ttl"`
-	// NegativeTTL bounds how long it is remembered that something is not there
-	// (RFC 2308). Default 1m.
+	// How long resolvers may cache negative answers (RFC 2308). Default: 1m.
 	NegativeTTL *time.Duration `yaml:"negative_ttl"`
-	// ClientSubnet false ignores what resolvers tell of their clients' networks
-	// (EDNS client subnet): answers are by the resolver's address. Default true.
+	// Locates clients by EDNS Client Subnet. With `false`, only the resolver's address is used. Default:
+	// true.
 	ClientSubnet *bool `yaml:"client_subnet"`
-	// DNSSEC says how the zone is signed.
+	// DNSSEC signing of the zone.
 	DNSSEC DNSSEC `yaml:"dnssec"`
-	// Dynamic names whose A, AAAA, HTTPS and SVCB are those of nodes.
+	// Names whose A, AAAA, HTTPS and SVCB records point to the nearest nodes.
 	Dynamic []Dynamic `yaml:"dynamic"`
 }
 
 // Dynamic is a name that stands for nodes.
 type Dynamic struct {
-	// Name below the zone: www, "@" for the zone itself, "*" for all that is not there.
+	// Name within the zone, such as `www`. `@` is the apex; `*` matches all undefined names.
 	Name string `yaml:"name"`
-	// TTL of its answers. Default 20s.
+	// TTL of the dynamic records. Default: 20s.
 	TTL *time.Duration `yaml:"ttl"`
-	// Answers is how many nodes an answer names at most. Default 2.
+	// Maximum nodes in one answer. Default: 2.
 	Answers int `yaml:"answers"`
-	// AnswerSites is from how many sites they may be: the nearest, and the next
-	// where it has too few. Clients use all of them alike. Default 1.
+	// Maximum PoPs in one answer. The next nearest PoP is added if the nearest has too few nodes; clients
+	// use all addresses equally. Default: 1.
 	AnswerSites int `yaml:"answer_sites"`
-	// Sites whose nodes the name stands for. Default: all.
+	// PoPs that serve this name. Default: all.
 	Sites []string `yaml:"sites"`
-	// WhenDown says what is answered while no node can be: all (nodes but those
-	// that operators took out), last (those that were good last), nodata, or
-	// fallback. Default all.
+	// Answer when no node is healthy: `all` (every node not removed by an operator), `last` (the last
+	// healthy nodes), `nodata` or `fallback`. Default: all.
 	WhenDown string `yaml:"when_down"`
-	// Fallback are the addresses of when_down: fallback.
+	// Addresses to return with `when_down: fallback`.
 	Fallback []string `yaml:"fallback"`
-	// HTTPS false leaves out records of type HTTPS and SVCB. Default true.
+	// Serves HTTPS and SVCB records for this name. Default: true.
 	HTTPS *bool `yaml:"https"`
 }
 
 // Places says where clients are. What comes first in this struct wins.
 type Places struct {
-	// Map is a file of lines "CIDR site" or "CIDR latitude,longitude".
+	// File that locates networks, with lines of `CIDR site` or `CIDR latitude,longitude`.
 	Map string `yaml:"map"`
-	// Databases are files in MaxMind's format: city, country, ASN. They are read
-	// again when they change.
+	// City, country or ASN databases in MaxMind format. They are reloaded when they change.
 	Databases []string `yaml:"databases"`
-	// Builtin false leaves out the table of countries that edge brings. Default true.
+	// Uses the built-in table of IP addresses by country. Default: true.
 	Builtin *bool `yaml:"builtin"`
-	// Countries, by code (ISO 3166-1), whose clients go to these sites first.
+	// Preferred PoPs by the client's country code (ISO 3166-1).
 	Countries map[string][]string `yaml:"countries"`
-	// Continents likewise, by code: AF, AN, AS, EU, NA, OC, SA.
+	// Preferred PoPs by the client's continent: AF, AN, AS, EU, NA, OC or SA.
 	Continents map[string][]string `yaml:"continents"`
-	// ASNs likewise, by number.
+	// Preferred PoPs by the client's autonomous system number.
 	ASNs map[string][]string `yaml:"asns"`
 }
 
 // Leave says when a node leaves the answers although it serves.
 type Leave struct {
-	// Lag behind with purges. Default 10s.
+	// Removes a node from DNS answers if it is further behind on purges than this. Default: 10s.
 	Lag time.Duration `yaml:"lag"`
-	// Cold false keeps nodes that lost what they had stored. Default true.
+	// Removes a node with a cold cache from DNS answers for up to five minutes, unless all nodes are cold.
+	// Default: true.
 	Cold *bool `yaml:"cold"`
-	// Load in percent of capacity at which a node sheds clients, gradually, first to
-	// the others of its site and then to the next site. Default 85.
+	// Load, in percent of capacity, above which a node gradually sheds clients: first within its PoP, then
+	// to the next PoP. Default: 85.
 	Load int `yaml:"load"`
-	// Return is the load in percent below which they come back. Default 65.
+	// Load, in percent of capacity, below which a node takes clients back. Default: 65.
 	Return int `yaml:"return"`
 }
 
@@ -129,64 +126,63 @@ type Leave struct {
 type StaticNode struct {
 	// Name of the node.
 	Name string `yaml:"name"`
-	// Site that it is at.
+	// Name of the node's PoP.
 	Site string `yaml:"site"`
-	// Place of the site: "latitude,longitude" in degrees, such as "50.1,8.7".
+	// Coordinates of the PoP as latitude and longitude in degrees, such as `"50.1,8.7"`.
 	Place string `yaml:"place"`
-	// Addresses that clients reach it at.
+	// IP addresses at which clients reach the node.
 	Addresses []string `yaml:"addresses"`
-	// Port of HTTPS. Default 443.
+	// HTTPS port of the node. Default: 443.
 	Port int `yaml:"port"`
-	// Speaks lists h2 and h3 as far as it does; [] is for a node that serves plain HTTP,
-	// and has no HTTPS records. Default h2 and h3, or [] where its port is probed by http.
+	// Protocols to advertise in HTTPS records: `h2` and `h3`. Use `[]` for a node that serves plain HTTP.
+	// Default: both, or `[]` if its port is checked with `http`.
 	Speaks []string `yaml:"speaks"`
-	// Weight against the others of its site; 0 takes it out of the answers. Default 100.
+	// The node's relative share of clients within its PoP. `0` removes it from DNS answers. Default: 100.
 	Weight *int `yaml:"weight"`
-	// Out takes it out of the answers.
+	// Removes the node from DNS answers.
 	Out bool `yaml:"out"`
 }
 
 // Probe says how static nodes are probed.
 type Probe struct {
-	// Kind is tcp, http, https, or off. Default tcp.
+	// Type of health check: `tcp`, `http`, `https` or `off`. Default: tcp.
 	Kind string `yaml:"kind"`
-	// Port that is probed. Default: the node's.
+	// Port to check. Default: the node's port.
 	Port int `yaml:"port"`
-	// Path that is asked for with http and https. Default /.
+	// Path of HTTP and HTTPS health checks. Default: /.
 	Path string `yaml:"path"`
-	// Host that is asked for, in the TLS handshake too. Default: the address.
+	// Host header and TLS server name of health checks. Default: the node's address.
 	Host string `yaml:"host"`
-	// Interval of probes. Default 1s.
+	// Time between health checks. Default: 1s.
 	Interval time.Duration `yaml:"interval"`
-	// Timeout of one. Default 1s.
+	// Maximum duration of one health check. Default: 1s.
 	Timeout time.Duration `yaml:"timeout"`
-	// Fail is after how many failures in a row a node leaves. Default 2.
+	// Consecutive failed checks that remove a node from DNS answers. Default: 2.
 	Fail int `yaml:"fail"`
-	// Pass is after how many successes in a row it returns. Default 2.
+	// Consecutive successful checks that restore a node. Default: 2.
 	Pass int `yaml:"pass"`
 }
 
 // Limits of connections and answers.
 type Limits struct {
-	// UDPBytes is the largest answer over UDP; what is larger is fetched by TCP.
-	// Default 1232.
+	// Largest UDP response in bytes. Larger responses are truncated, so resolvers retry over TCP. Default:
+	// 1232.
 	UDPBytes int `yaml:"udp_bytes"`
-	// Connections of TCP at once. Default 1024.
+	// Maximum open TCP connections for DNS. Default: 1024.
 	Connections int `yaml:"connections"`
-	// ConnectionsPerAddress of TCP at once. Default 32.
+	// Maximum open TCP connections for DNS from one address. Default: 32.
 	ConnectionsPerAddress int `yaml:"connections_per_address"`
-	// Queries on one connection. Default 1000.
+	// Maximum queries on one TCP connection. Default: 1000.
 	Queries int `yaml:"queries"`
-	// IdleTimeout of a connection. Default 10s.
+	// How long an idle TCP connection stays open. Default: 10s.
 	IdleTimeout time.Duration `yaml:"idle_timeout"`
-	// Sockets that share the port of UDP. Default: one for each processor, at most
-	// 4. A change wants a restart.
+	// Number of sockets that share the UDP port. Default: one per core, at most 4.
 	Sockets int `yaml:"sockets"`
 }
 
 // QueryLog says which queries are logged.
 type QueryLog struct {
-	// Every so many a query is logged; 0 is none. Default 0.
+	// Logs one in this many DNS queries. `0` disables the query log. Default: 0.
 	Every int `yaml:"every"`
 }
 

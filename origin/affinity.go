@@ -17,11 +17,10 @@ import (
 
 // Affinity keeps the requests of a session at one endpoint.
 type Affinity struct {
-	// Cookie is the name of a cookie that edge sets to remember the endpoint. Choose one that
-	// the application does not use: origins never receive it. Default: none.
+	// Name of a cookie that edge sets to remember the endpoint. Origins never receive it, so choose a name
+	// that the application does not use.
 	Cookie string `yaml:"cookie"`
-	// Header is the name of a request header whose value is hashed to choose the endpoint.
-	// Default: none.
+	// Request header whose value is hashed to choose the endpoint.
 	Header string `yaml:"header"`
 }
 

@@ -18,87 +18,81 @@ import (
 
 // Config is one origin.
 type Config struct {
-	// URL of the origin: scheme, host and port, such as http://127.0.0.1:9000.
-	// A path in it is put before every request's path.
+	// Scheme, host and port of the origin, such as `http://127.0.0.1:9000`. A path in the URL is prepended
+	// to every request path.
 	URL string `yaml:"url"`
-	// Directory on this machine whose files are served, in the place of a URL.
+	// Local directory to serve files from, instead of `url`.
 	Directory string `yaml:"directory"`
-	// Index is the file that stands for a directory in it. Default index.html.
+	// File to serve when a request names a folder of `directory`. Default: index.html.
 	Index string `yaml:"index"`
-	// Dotfiles serves files of the directory whose path has a name that begins with
-	// a dot; .well-known is served always. Default false.
+	// Serves files and folders in `directory` whose names start with a dot. `.well-known` is always
+	// served.
 	Dotfiles bool `yaml:"dotfiles"`
-	// CacheControl is the Cache-Control field of the directory's files. Default: none
-	// is sent.
+	// Cache-Control header for the files in `directory`.
 	CacheControl string `yaml:"cache_control"`
-	// Try lists up to 8 paths that a GET or HEAD asks for in turn, until one is not answered
-	// 404 or 403. {path} is the request's path. Default: that path alone.
+	// Up to 8 paths to try in order for GET and HEAD, until one returns neither 404 nor 403. `{path}` is
+	// the request path. Default: only the request path.
 	Try []string `yaml:"try"`
-	// S3 signs requests for a private bucket, which the URL names in its host or its path. Only
-	// GET and HEAD of objects are sent, without the client's query and credentials.
+	// Signs requests to the private S3 bucket in `url`. Only GET and HEAD of objects are sent, without the
+	// client's query or credentials.
 	S3 *S3 `yaml:"s3"`
-	// Host sent to the origin instead of the client's; "" keeps the client's.
+	// Fixed Host header to send to the origin. Default: see `host_from`.
 	Host string `yaml:"host"`
-	// HostFrom says whose host is sent where host names none: client, or url for that of
-	// the origin's URL. Default client.
+	// Source of the Host header if `host` is not set: `client` (the request) or `url` (the origin's URL).
+	// Default: client.
 	HostFrom string `yaml:"host_from"`
-	// Locations turns the origin's own address in Location into the client's. Default
-	// false; true with host_from: url.
+	// Replaces the origin's own address in Location headers with the address that the client used.
+	// Default: `true` with `host_from: url`, otherwise `false`.
 	Locations bool `yaml:"locations"`
-	// ServerName is the name in the origin's certificate. Default: the URL's host.
+	// TLS server name (SNI) to send, and to verify in the origin's certificate. Default: the host in
+	// `url`.
 	ServerName string `yaml:"server_name"`
-	// CA is a file of PEM certificates to trust instead of the system's.
+	// PEM file of CA certificates that verify the origin. Default: the system's roots.
 	CA string `yaml:"ca"`
-	// Insecure accepts any certificate. For trials only.
+	// Disables verification of the origin's certificate. Use it only for testing.
 	Insecure bool `yaml:"insecure"`
-	// Certificate is a file with the PEM certificate, and what leads to its
-	// authority, that is shown to the origin where it asks for one.
+	// PEM file with the client certificate and chain for mutual TLS to the origin.
 	Certificate string `yaml:"certificate"`
-	// Key is the file of the certificate's PEM private key.
+	// PEM file with the private key of the client certificate.
 	Key string `yaml:"key"`
-	// Protocol is http/1.1 or h2. Default: what the TLS handshake settles, HTTP/1.1
-	// in the clear except for gRPC; h2 in the clear is by prior knowledge.
+	// HTTP version for the origin: `http/1.1` or `h2`. Without TLS, `h2` uses prior knowledge (h2c).
+	// Default: negotiated by TLS; without TLS, HTTP/1.1 except for gRPC.
 	Protocol string `yaml:"protocol"`
-	// ProxyProtocol tells the origin each client's address before the first request
-	// on a connection: v1 or v2. Such a connection serves one client address and
-	// HTTP/1.1 only. Default: none.
+	// Sends the client's address in a PROXY protocol header: `v1` or `v2`. Each connection then serves one
+	// client address, over HTTP/1.1.
 	ProxyProtocol string `yaml:"proxy_protocol"`
 	// Pool says where the origin is, if not at its URL, and which endpoint is asked.
 	Pool pool.Config `yaml:",inline"`
-	// Hash is what policy maglev spreads by: url or client. Default url.
+	// Hash key for `policy: maglev`: `url` or `client`. Default: url.
 	Hash string `yaml:"hash"`
-	// Affinity keeps the requests of a session at one endpoint, by a cookie or a header.
+	// Sticky sessions: keeps a session on one endpoint, by cookie or header.
 	Affinity Affinity `yaml:"affinity"`
-	// Shield is the site whose nodes ask this origin for the whole cluster: nodes of other
-	// sites ask them first. Default: none.
+	// Origin shield: the PoP (`cluster.site`) that fetches from this origin for all other PoPs.
 	Shield string `yaml:"shield"`
-	// Retries says what is sent again when an endpoint fails.
+	// Retries of failed origin requests.
 	Retries Retries `yaml:"retries"`
-	// Hedging says what is sent twice because an endpoint is slow.
+	// Hedged requests: a second attempt when the first is slow.
 	Hedging Hedging `yaml:"hedging"`
-	// Connections open at once to each endpoint; further requests wait. Default 2048.
+	// Maximum open connections to each endpoint. Further requests wait. Default: 2048.
 	Connections int `yaml:"connections"`
-	// Lasting is how many WebSockets, event streams and gRPC calls may be open to the origin at
-	// once; more are answered 503. They count neither in connections nor in concurrency,
-	// unless one of those is written and this key is not. Default 10000.
+	// Maximum open WebSockets, event streams and gRPC calls to the origin; more get 503. They count toward
+	// `connections` and `concurrency` only if one of those is set and this key is not. Default: 10000.
 	Lasting int `yaml:"lasting"`
-	// DialTimeout for a connection, TLS included. Default 5s.
+	// Maximum time to connect to an endpoint, including the TLS handshake. Default: 5s.
 	DialTimeout time.Duration `yaml:"dial_timeout"`
-	// TLSTimeout for the handshake alone, within DialTimeout; 0s sets no limit of its
-	// own. Default 0s.
+	// Maximum time for the TLS handshake, within `dial_timeout`. `0s` sets no separate limit. Default: 0s.
 	TLSTimeout time.Duration `yaml:"tls_timeout"`
-	// Timeout for the whole, from the request to the last byte of the response; 0s
-	// sets none. Default 0s.
+	// Maximum time from sending a request to the last byte of its response. `0s` means unlimited. Default:
+	// 0s.
 	Timeout time.Duration `yaml:"timeout"`
-	// HeaderTimeout from the request sent to the response's header. Default 1m.
+	// Maximum wait for the response headers after the request is sent. Default: 1m.
 	HeaderTimeout time.Duration `yaml:"header_timeout"`
-	// EventsHeaderTimeout replaces header_timeout for requests that accept text/event-stream,
-	// whose header may come with the first event. Where only header_timeout is written, that
-	// holds for them too. Default 2m.
+	// Replaces `header_timeout` for requests that accept `text/event-stream`. If only `header_timeout` is
+	// set, it applies to them too. Default: 2m.
 	EventsHeaderTimeout time.Duration `yaml:"events_header_timeout"`
-	// StallTimeout between two reads of a body. Default 30s.
+	// Maximum wait between two reads of a response body. Default: 30s.
 	StallTimeout time.Duration `yaml:"stall_timeout"`
-	// IdleTimeout of a connection that is kept for the next request. Default 90s.
+	// How long an idle origin connection is kept for reuse. Default: 90s.
 	IdleTimeout time.Duration `yaml:"idle_timeout"`
 }
 

@@ -18,31 +18,33 @@ import (
 
 // Retries says what is sent again when an endpoint fails.
 type Retries struct {
-	// Off sends nothing again.
+	// Disables retries.
 	Off bool `yaml:"off"`
-	// Max is how often a request is sent again; 0 is never. Default 2.
+	// Maximum retries per request. `0` disables retries. Default: 2.
 	Max *int `yaml:"max"`
-	// Statuses that mean that the endpoint failed: such a response is asked for at another endpoint. Default 502, 503, 504.
+	// Status codes that count as an endpoint failure and are retried on another endpoint. Default: [502,
+	// 503, 504].
 	Statuses []int `yaml:"statuses"`
-	// Backoff is the longest wait before the first retry; it doubles each time, and the wait is any time up to it; 0s waits not at all. Default 25ms.
+	// Maximum random delay before the first retry. It doubles with each retry; `0s` retries immediately.
+	// Default: 25ms.
 	Backoff *time.Duration `yaml:"backoff"`
-	// BackoffMax bounds that. Default 1s.
+	// Upper limit of the delay between retries. Default: 1s.
 	BackoffMax time.Duration `yaml:"backoff_max"`
-	// RetryAfterMax is the longest Retry-After that is waited for. Default 1s.
+	// Longest Retry-After delay that edge waits for before a retry. Default: 1s.
 	RetryAfterMax time.Duration `yaml:"retry_after_max"`
-	// Budget is what retries and hedges together may add to the load, in percent. Default 20.
+	// Maximum extra load from retries and hedged requests together, in percent. Default: 20.
 	Budget int `yaml:"budget"`
-	// BudgetMin is how many there may be in ten seconds whatever the load. Default 10.
+	// Retries and hedged requests allowed per 10 seconds regardless of `budget`. Default: 10.
 	BudgetMin int `yaml:"budget_min"`
-	// BodyMax is the longest request body that is kept to be sent again; 0 keeps none. Default 64KiB.
+	// Largest request body that is buffered for retries. `0` buffers none. Default: 64KiB.
 	BodyMax *unit.Bytes `yaml:"body_max"`
 }
 
 // Hedging says when a GET or HEAD goes to a second endpoint because the first is slow.
 type Hedging struct {
-	// Enabled sends a second request when the first takes longer than 95 % do.
+	// Sends a second request when the first exceeds the origin's 95th percentile latency.
 	Enabled bool `yaml:"enabled"`
-	// DelayMin is the shortest time after which that is done. Default 10ms.
+	// Minimum wait before a hedged request. Default: 10ms.
 	DelayMin time.Duration `yaml:"delay_min"`
 }
 

@@ -24,13 +24,13 @@ import (
 
 // S3 is the access to a private bucket.
 type S3 struct {
-	// Region of the bucket, such as eu-west-1.
+	// Region of the bucket, such as `eu-west-1`.
 	Region string `yaml:"region"`
-	// Key is the access key ID.
+	// Access key ID.
 	Key string `yaml:"key"`
-	// SecretFile has the secret access key. It is read with the configuration.
+	// File with the secret access key. It is read again on reload.
 	SecretFile string `yaml:"secret_file"`
-	// RequesterPays accepts the charges of a Requester Pays bucket. Default false.
+	// Accepts the charges of a Requester Pays bucket.
 	RequesterPays bool `yaml:"requester_pays"`
 }
 

@@ -42,25 +42,27 @@ const (
 
 // Endpoint is one place where the service is.
 type Endpoint struct {
-	// Address is host and port; without a port, that of the service.
+	// Host and port of the endpoint. The port defaults to that of the origin or stream.
 	Address string `yaml:"address"`
-	// Weight among the endpoints of its priority; 0 takes it out. Default 1.
+	// Relative share of traffic among endpoints of the same priority. `0` disables the endpoint. Default:
+	// 1.
 	Weight *int `yaml:"weight"`
-	// Priority: 0 is asked first, others only when no endpoint of a lower number is usable.
+	// Failover order. An endpoint is used only if no endpoint with a lower number is available. Default:
+	// 0.
 	Priority int `yaml:"priority"`
 }
 
 // Discover says how endpoints are found in DNS.
 type Discover struct {
-	// Name to look up; "" is none. Default: none.
+	// DNS name to resolve into endpoints.
 	Name string `yaml:"name"`
-	// Type of record: a (A and AAAA) or srv. Default a.
+	// Record type to look up: `a` (A and AAAA) or `srv`. Default: a.
 	Type string `yaml:"type"`
-	// Resolvers to ask, host and port. Default: those of /etc/resolv.conf.
+	// DNS resolvers to query, as host and port. Default: from `/etc/resolv.conf`.
 	Resolvers []string `yaml:"resolvers"`
-	// TTLMin bounds how often is asked again. Default 1s.
+	// Minimum time between DNS lookups. Default: 1s.
 	TTLMin time.Duration `yaml:"ttl_min"`
-	// TTLMax bounds how long an answer is believed. Default 5m.
+	// Maximum time between DNS lookups, regardless of the record's TTL. Default: 5m.
 	TTLMax time.Duration `yaml:"ttl_max"`
 }
 
@@ -70,31 +72,32 @@ func (d Discover) key() string {
 
 // Health says how endpoints are probed.
 type Health struct {
-	// Type is http, tcp, udp (streams only) or off. Default off: only requests tell.
+	// Type of active health check: `http`, `tcp`, `udp` (streams only) or `off`. With `off`, only real
+	// traffic detects failures. Default: off.
 	Type string `yaml:"type"`
-	// Port to check instead of the endpoint's own. It gets no PROXY header. Default: the endpoint's.
+	// Separate port for health checks. It receives no PROXY header. Default: the endpoint's port.
 	Port int `yaml:"port"`
-	// Path to ask for by http. Default /.
+	// Path of HTTP health checks. Default: /.
 	Path string `yaml:"path"`
-	// Host to ask for by http. Default: that of the service.
+	// Host header of HTTP health checks. Default: the origin's host.
 	Host string `yaml:"host"`
-	// Statuses that are good. Default: 200 to 299.
+	// Status codes that count as healthy. Default: 200 to 299.
 	Statuses []int `yaml:"statuses"`
-	// Body is a text that must be in the first 64 KiB of the answer. Default: none.
+	// Text that must appear in the first 64 KiB of the health check response.
 	Body string `yaml:"body"`
-	// Send is what a tcp or udp probe sends: text, or "hex:" and hexadecimal digits.
-	// Default: nothing, which for udp is an empty datagram.
+	// Payload of a TCP or UDP health check: text, or `hex:` followed by hexadecimal digits. Without it,
+	// UDP sends an empty datagram.
 	Send string `yaml:"send"`
-	// Expect must be in the first 64 KiB of the answer to a tcp or udp probe, and is
-	// written like send. Default: no answer is needed.
+	// Text or `hex:` bytes that must appear in the first 64 KiB of the reply to a TCP or UDP health check.
+	// Without it, no reply is required.
 	Expect string `yaml:"expect"`
-	// Interval between probes, give or take a fifth. Default 5s.
+	// Time between health checks, with 20 % jitter. Default: 5s.
 	Interval time.Duration `yaml:"interval"`
-	// Timeout of a probe. Default 2s.
+	// Maximum duration of one health check. Default: 2s.
 	Timeout time.Duration `yaml:"timeout"`
-	// Rise is how many probes in a row bring an endpoint up. Default 2.
+	// Consecutive successful checks that mark an endpoint up. Default: 2.
 	Rise int `yaml:"rise"`
-	// Fall is how many in a row take it down. Default 3.
+	// Consecutive failed checks that mark an endpoint down. Default: 3.
 	Fall int `yaml:"fall"`
 }
 
@@ -102,45 +105,49 @@ func (h Health) key() string { return fmt.Sprintf("%+v", h) }
 
 // Breaker says when an endpoint is left alone for a while because requests to it fail.
 type Breaker struct {
-	// Off leaves endpoints never alone.
+	// Disables the circuit breaker.
 	Off bool `yaml:"off"`
-	// Consecutive failures open it. Default 5.
+	// Consecutive failures that open the circuit breaker. Default: 5.
 	Consecutive int `yaml:"consecutive"`
-	// Ratio of failures that opens it, in percent. Default 50.
+	// Percentage of failed requests within `window` that opens the circuit breaker. Default: 50.
 	Ratio int `yaml:"ratio"`
-	// Requests that there must be in the window for the ratio to count. Default 20.
+	// Minimum requests within `window` before `ratio` applies. Default: 20.
 	Requests int `yaml:"requests"`
-	// Window in which failures are counted. Default 10s.
+	// Period over which the failure ratio is measured. Default: 10s.
 	Window time.Duration `yaml:"window"`
-	// Open is how long it stays open; twice as long each time it opens again. Default 1s.
+	// How long the circuit breaker stays open. The time doubles whenever it reopens. Default: 1s.
 	Open time.Duration `yaml:"open"`
-	// OpenMax bounds that. Default 30s.
+	// Maximum time that the circuit breaker stays open. Default: 30s.
 	OpenMax time.Duration `yaml:"open_max"`
-	// Trials are let through at once when that time is over, and close it when so many went well. Default 3.
+	// Concurrent test requests allowed while the circuit breaker is half-open. This many successes close
+	// it. Default: 3.
 	Trials int `yaml:"trials"`
-	// OpenShare of the endpoints may be unusable, in percent; when more are, all are tried. Default 100.
+	// Panic threshold: if more than this percentage of endpoints is unavailable, all endpoints get
+	// traffic. Default: 100.
 	OpenShare int `yaml:"open_share"`
 }
 
 // Config of a pool.
 type Config struct {
-	// Endpoints that are known.
+	// Servers to balance requests across.
 	Endpoints []Endpoint `yaml:"endpoints"`
-	// Discover finds more.
+	// Finds endpoints through DNS.
 	Discover Discover `yaml:"discover"`
-	// Policy by which one is chosen: ewma, round-robin, least-connections or maglev. Default ewma.
+	// Load balancing policy: `ewma` (by latency), `round-robin`, `least-connections` or `maglev`
+	// (consistent hashing). Default: ewma.
 	Policy string `yaml:"policy"`
-	// SlowStart is the time in which an endpoint that is new or has recovered gets its full share; 0s gives it at once. Default 10s.
+	// Time for a new or recovered endpoint to ramp up to its full share of traffic. `0s` disables the
+	// ramp. Default: 10s.
 	SlowStart *time.Duration `yaml:"slow_start"`
-	// Health says how endpoints are probed.
+	// Active health checks of the endpoints.
 	Health Health `yaml:"health"`
-	// Breaker says when an endpoint is left alone.
+	// Circuit breaker that stops traffic to a failing endpoint.
 	Breaker Breaker `yaml:"breaker"`
-	// Concurrency is how many requests may be under way at once; further ones queue. Default 2048.
+	// Maximum requests in flight to the origin. Further requests are queued. Default: 2048.
 	Concurrency int `yaml:"concurrency"`
-	// Queue is how many may wait; 0 refuses them at once. Default 1024.
+	// Maximum requests waiting in the origin's queue; more get 503. `0` disables queueing. Default: 1024.
 	Queue *int `yaml:"queue"`
-	// QueueTimeout is how long. Default 5s.
+	// Maximum time that a request waits in the origin's queue before it gets 503. Default: 5s.
 	QueueTimeout time.Duration `yaml:"queue_timeout"`
 
 	// Port of endpoints that have none.

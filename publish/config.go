@@ -22,15 +22,13 @@ import (
 
 // Config limits what is kept of published sites.
 type Config struct {
-	// Bytes that all published files may take on this node, beside the cache. Default 10GiB.
+	// Maximum total size of published files on this node, separate from the cache. Default: 10GiB.
 	Bytes unit.Bytes `yaml:"bytes"`
-	// Keep is the number of versions of a site that are kept for rollbacks, including the
-	// live one. Default 5.
+	// Versions of each site to keep for rollbacks, including the live version. Default: 5.
 	Keep int `yaml:"keep"`
-	// Previous is how long files of earlier versions, except HTML, are still served after
-	// a version without them went live. Default 24h.
+	// How long files other than HTML are still served after a new version removes them. Default: 24h.
 	Previous *time.Duration `yaml:"previous"`
-	// Previews limits the sites of hosts with previews: true.
+	// Limits for the sites of hosts with `previews: true`.
 	Previews PreviewConfig `yaml:"previews"`
 }
 

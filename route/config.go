@@ -12,111 +12,99 @@ import (
 
 // Host is one web property: the names it answers to and what holds for it.
 type Host struct {
-	// Names it answers to: exact ("www.example.com"), wildcard
-	// ("*.example.com", one or more labels) or "*" for all that nobody else
-	// took. The most specific name wins.
+	// Host names to serve: exact (`www.example.com`), wildcard (`*.example.com`, one or more labels) or
+	// `*` for all others. The most specific name wins.
 	Names []string `yaml:"names"`
-	// Previews gives each name that a wildcard matches its own published site, which
-	// expires. Exact names keep serving the main site. Default false.
+	// Gives each name that matches a wildcard its own published site, which expires. Exact names keep
+	// serving the main site.
 	Previews bool `yaml:"previews"`
-	// ClientCA is a PEM file of authorities. Clients must show a certificate of one
-	// of them when they connect to a name of this host (mutual TLS); requests in
-	// the clear are refused, but for redirects. Default: none is asked for.
+	// PEM file of CA certificates for mutual TLS. Clients must present a certificate from one of these
+	// CAs. Plain HTTP requests are refused unless they are redirected.
 	ClientCA string `yaml:"client_ca"`
-	// HSTS has browsers come over TLS alone (RFC 6797).
+	// The Strict-Transport-Security header, which makes browsers use only HTTPS (RFC 6797).
 	HSTS HSTS `yaml:"hsts"`
 	// Policy holds for the whole host.
 	Policy `yaml:",inline"`
-	// Redirects are tried first, in order. One that would lead to the very URL
-	// that was asked for is passed over.
+	// Redirects, tried in order before routes. A redirect to the requested URL itself is skipped.
 	Redirects []Redirect `yaml:"redirects"`
-	// Routes refine the policy for paths. The longest match wins.
+	// Settings for specific paths; the longest match wins. A route accepts `path` and all host keys except
+	// `names`, `previews`, `client_ca`, `hsts`, `redirects`, `routes` and `rules`.
 	Routes []Path `yaml:"routes"`
-	// Rules refine it further, for requests that are like this or that, at most 64. All that
-	// hold apply, in their order. A rule has the keys of a route but path, and these.
+	// Up to 64 conditional settings, applied after the route. All matching rules apply, in order. A rule
+	// accepts `when`, `respond` and all route keys except `path`.
 	Rules []Rule `yaml:"rules"`
 }
 
 // HSTS says what Strict-Transport-Security tells browsers, in every response over
 // TLS. What an origin says there is left out then.
 type HSTS struct {
-	// MaxAge is for how long. 0s: the field is not sent, and the origin's is.
+	// How long browsers must use only HTTPS. With `0s`, the origin's header is passed through. Default:
+	// 0s.
 	MaxAge time.Duration `yaml:"max_age"`
-	// Subdomains includes all names below the host's. Default false.
+	// Applies HSTS to all subdomains.
 	Subdomains bool `yaml:"subdomains"`
-	// Preload asks to be put into lists that browsers come with; it wants a year
-	// and subdomains. Default false.
+	// Allows browsers to add the host to their HSTS preload lists. Requires `subdomains` and a `max_age`
+	// of at least one year.
 	Preload bool `yaml:"preload"`
 }
 
 // Path refines its host's policy for some paths: what it leaves out is inherited.
 type Path struct {
-	// Path is exact ("/robots.txt") or a prefix ending in "/*" ("/static/*",
-	// which also matches "/static").
+	// An exact path (`/robots.txt`) or a prefix (`/static/*`, which also matches `/static`).
 	Path   string `yaml:"path"`
 	Policy `yaml:",inline"`
 }
 
 // Policy is what can be said of a host and refined for a path of it.
 type Policy struct {
-	// Origin is the name of the origin that answers misses, or published for the files
-	// that `edge publish` uploads.
+	// Name of the origin for cache misses, or `published` for files uploaded with `edge publish`.
 	Origin string `yaml:"origin"`
-	// PurgeFrom lists networks and addresses from which PURGE is taken without a token. What
-	// counts is the client's own address; a request that came through a proxy which
-	// server.forwarded does not trust is refused. Name single addresses: whoever has one of
-	// them can purge.
+	// Client addresses and networks that may send PURGE without a token; keep the list narrow. A PURGE
+	// through a proxy that `server.forwarded` does not trust is refused.
 	PurgeFrom []string `yaml:"purge_from"`
-	// Methods that are let in; others are answered 405. GET lets HEAD in too.
-	// Default: all but CONNECT and TRACE.
+	// Allowed request methods; others get 405. GET includes HEAD. Default: all except CONNECT and TRACE.
 	Methods []string `yaml:"methods"`
-	// Purge lets the method PURGE in, from clients that show a token with the
-	// scope purge (admin.tokens): it forgets the URL that it asks for, and is
-	// answered by the edge. It is never passed on to an origin. Default false.
+	// Accepts the PURGE method from clients whose token has the `purge` scope. edge purges the requested
+	// URL and never forwards the request.
 	Purge *bool `yaml:"purge"`
-	// Access says which clients are let in, and how often.
+	// Access control and rate limits.
 	Access Access `yaml:"access"`
-	// IdempotencyKey says that the origin does requests with the same Idempotency-Key
-	// once, so that one with that field may be sent to it again whatever its method.
-	// Default false: POST and PATCH are sent once.
+	// Allows retries of any request with an Idempotency-Key header, including POST and PATCH. The origin
+	// must deduplicate such requests.
 	IdempotencyKey *bool `yaml:"idempotency_key"`
-	// BodyBytes that a request may have; longer ones are answered 413. Default:
-	// server.limits.body_bytes.
+	// Maximum request body size; larger requests get 413. Default: server.limits.body_bytes.
 	BodyBytes unit.Bytes `yaml:"body_bytes"`
-	// GraphQL caches GraphQL queries, sent by GET or POST, under one normalised key.
-	// Results with errors are not stored. Set it for the endpoint's path. Default false.
+	// Caches GraphQL queries, sent by GET or POST, under a normalised key. Results with errors are not
+	// cached. Set it on the GraphQL path.
 	GraphQL *bool `yaml:"graphql"`
-	// Upgrade lists the protocols besides WebSocket that HTTP/1.1 clients may switch to, such as
-	// SPDY/3.1. h2c is never allowed. Default: none.
+	// Protocols besides WebSocket that HTTP/1.1 clients may upgrade to, such as `SPDY/3.1`. `h2c` is never
+	// allowed.
 	Upgrade []string `yaml:"upgrade"`
-	// GRPCWeb translates gRPC-Web calls of browsers for an origin that speaks gRPC; {} turns
-	// it on. Default: such calls are passed on unchanged.
+	// Translates gRPC-Web calls from browsers into gRPC for the origin; `{}` enables it. Otherwise such
+	// calls are forwarded unchanged.
 	GRPCWeb *GRPCWeb `yaml:"grpc_web"`
-	// Events says whether clients share the origin's server-sent events.
+	// Sharing of server-sent event streams between clients.
 	Events Events `yaml:"events"`
-	// Cache rules.
+	// What is cached, under which key and for how long.
 	Cache Cache `yaml:"cache"`
-	// Rewrite changes the target that the origin sees. The cache key keeps the
-	// client's own.
+	// Changes the path and query sent to the origin. The cache key keeps the client's URL.
 	Rewrite *Rewrite `yaml:"rewrite"`
-	// Replace changes text in response bodies before they are stored; {} turns that off.
+	// Replaces text in response bodies before they are cached. `{}` disables inherited replacements.
 	Replace *Replace `yaml:"replace"`
-	// Request fields changed on the way to the origin.
+	// Changes to request headers sent to the origin.
 	Request Fields `yaml:"request"`
-	// Response fields changed on the way to the client, after the cache.
+	// Changes to response headers sent to the client, applied after the cache.
 	Response Fields `yaml:"response"`
-	// Fallback says what clients get when the origin fails and nothing stale may be
-	// sent.
+	// Backup origins and error pages, used when the origin fails and no stale response may be served.
 	Fallback Fallback `yaml:"fallback"`
 }
 
 // Events says whether clients share the origin's server-sent events. A path has its host's,
 // key by key.
 type Events struct {
-	// Share sends one stream of the origin to all clients with the same cache key. Default false.
+	// Serves all clients with the same cache key from one origin event stream.
 	Share *bool `yaml:"share"`
-	// Replay is how much of a shared stream is kept for clients that reconnect with
-	// Last-Event-ID. Default 256KiB.
+	// Amount of a shared event stream kept for clients that reconnect with Last-Event-ID. Default: 256KiB.
 	Replay unit.Bytes `yaml:"replay"`
 }
 
@@ -124,40 +112,38 @@ type Events struct {
 // itself has that instead of its host's, list by list. Redirects are answered
 // before.
 type Access struct {
-	// Allow lists the networks and addresses that are let in; others are answered
-	// 403. An empty list that is present lets nobody in. Default: all.
+	// Allowed client addresses and networks; others get 403. `[]` denies everyone. Default: all.
 	Allow []string `yaml:"allow"`
-	// Deny lists networks and addresses that are answered 403, whatever allow says.
+	// Client addresses and networks that get 403, even if `allow` lists them.
 	Deny []string `yaml:"deny"`
-	// Rates that each client is held to; requests beyond any of them are answered
-	// 429 with Retry-After.
+	// Rate limits per client. A request over any limit gets 429 with Retry-After.
 	Rates []Rate `yaml:"rates"`
-	// Users asks for a password (Basic authentication): user names with hashes as htpasswd
-	// makes them. The Authorization field is removed once it is checked.
+	// Requires Basic authentication. Maps user names to htpasswd hashes. The Authorization header is
+	// removed after the check.
 	Users map[string]string `yaml:"users"`
-	// UsersFile is an htpasswd file with more users. It is read with the configuration.
+	// An htpasswd file with more users. It is read again on reload.
 	UsersFile string `yaml:"users_file"`
-	// Realm names this set of users to browsers. Default Restricted.
+	// Realm name for Basic authentication. Default: Restricted.
 	Realm string `yaml:"realm"`
-	// Signed lets in only signed URLs; others are answered 403, expired ones 410. Signature
-	// and expiry are removed once they are checked.
+	// Requires signed URLs. Invalid URLs get 403 and expired URLs 410. The signature and expiry parameters
+	// are removed after the check.
 	Signed *Signed `yaml:"signed"`
-	// Ask has another origin authorise each request, hits included.
+	// Forward authentication: another origin authorises every request, including cache hits.
 	Ask *Ask `yaml:"ask"`
-	// Public drops the users, signed and ask that a route or rule would inherit. Default false.
+	// Removes the `users`, `signed` and `ask` requirements that a route or rule would inherit.
 	Public bool `yaml:"public"`
 }
 
 // Rate is how often each client may ask: a token bucket.
 type Rate struct {
-	// Key says what a client is: address (an IPv4 address, an IPv6 /64, which one
-	// customer has) or prefix (an IPv4 /24, an IPv6 /48). Default address.
+	// What counts as one client: `address` (an IPv4 address or IPv6 /64) or `prefix` (an IPv4 /24 or IPv6
+	// /48). Default: address.
 	Key string `yaml:"key"`
-	// Requests in each period.
+	// Requests allowed per period.
 	Requests int `yaml:"requests"`
-	// Per is the period. Default 1s.
+	// Length of the rate limit's period. Default: 1s.
 	Per time.Duration `yaml:"per"`
-	// Burst that may come at once. Default: requests.
+	// Requests allowed in a single burst. Default: same as `requests`.
 	Burst int `yaml:"burst"`
 }
 
@@ -168,98 +154,85 @@ type Rate struct {
 // access log, and {response.NAME} a field of the origin's. Other braces are text. A field
 // without a value then is left out.
 type Fields struct {
-	// Set gives fields one value each, whatever they had before.
+	// Headers to set, replacing existing values.
 	Set map[string]string `yaml:"set"`
-	// Add gives fields one more value each, on a line of its own, beside what they
-	// have.
+	// Headers to add as separate lines, keeping existing values.
 	Add map[string]string `yaml:"add"`
-	// Default gives fields a value where there is none of that name.
+	// Headers to set only if they are missing.
 	Default map[string]string `yaml:"default"`
-	// Remove takes fields out, before others are set. In a name "*" is any text, as
-	// in "x-amz-*". Of the fields that the edge writes itself, Via and Cache-Status can
-	// be taken out of responses, by their full names.
+	// Headers to remove before others are set. `*` matches any text, as in `x-amz-*`. To remove edge's own
+	// Via or Cache-Status from responses, give the full name.
 	Remove []string `yaml:"remove"`
 }
 
 // Rewrite changes the path of the target.
 type Rewrite struct {
-	// StripPrefix is removed from the start of the path, if it is there.
+	// Prefix to remove from the path, if present.
 	StripPrefix string `yaml:"strip_prefix"`
-	// AddPrefix is put before the path.
+	// Prefix to add to the path.
 	AddPrefix string `yaml:"add_prefix"`
-	// To is the whole target instead, written as in redirects: {1} is what the first wildcard
-	// of the path stands for, that of the rule or of the route. The query is kept where To has
-	// none.
+	// Replaces the whole path, with the placeholders of redirects: `{1}` is the first wildcard in the
+	// rule's or route's path. The query is kept unless this value has one.
 	To string `yaml:"to"`
 }
 
 // Redirect answers matching requests with a Location instead of a response.
 type Redirect struct {
-	// Scheme limits the redirect to requests that came over it: http or https.
+	// Redirects only requests with this scheme: `http` or `https`.
 	Scheme string `yaml:"scheme"`
-	// Path limits the redirect to one path, to those under a prefix ending in "/*", or to
-	// those of a pattern as in when.path.
+	// Redirects only this path, a prefix ending in `/*`, or a pattern as in `when.path`.
 	Path string `yaml:"path"`
-	// When limits it further.
+	// Further conditions for the redirect.
 	When When `yaml:"when"`
-	// To is the new location: "https://{host}{target}" redirects to https; {host},
-	// {path}, {query}, {target} (path and query), {1} to {8} (what the wildcards of the
-	// path stand for) and {rest} (the last of those) are filled in, everything else is
-	// literal.
+	// Redirect location, such as `https://{host}{target}`. Placeholders include `{host}`, `{path}`,
+	// `{query}`, `{target}` (path and query), `{1}` to `{8}` (the path's wildcards) and `{rest}` (the last
+	// wildcard).
 	To string `yaml:"to"`
-	// Status is 301, 302, 303, 307 or 308. Default 308.
+	// Redirect status: 301, 302, 303, 307 or 308. Default: 308.
 	Status int `yaml:"status"`
 }
 
 // Cache says what is stored, under which key and for how long.
 type Cache struct {
-	// Bypass sends every request to the origin and stores nothing. Default false.
+	// Sends every request to the origin and caches nothing.
 	Bypass *bool `yaml:"bypass"`
-	// Share asks other nodes of the site, and the origin's shield, before the origin.
-	// Default true.
+	// On a miss, tries other nodes in the PoP and the origin shield before the origin. Default: true.
 	Share *bool `yaml:"share"`
-	// Key says what tells stored responses apart.
+	// The parts of a request that form the cache key.
 	Key Key `yaml:"key"`
-	// Freshness gives lifetimes; the first rule that matches a response wins.
+	// TTL rules. The first rule that matches a response applies.
 	Freshness []Freshness `yaml:"freshness"`
-	// StaleWhileRevalidate serves a stale response for so long, while it is
-	// validated in the background, where it does not say itself (RFC 5861 3).
-	// Default 0s.
+	// How long a stale response is served during background revalidation, unless the response sets this
+	// directive itself (RFC 5861). Default: 0s.
 	StaleWhileRevalidate *time.Duration `yaml:"stale_while_revalidate"`
-	// StaleIfError serves a stale response for so long where the origin fails
-	// and the response does not say itself (RFC 5861 4). Default 0s.
+	// How long a stale response is served while the origin fails, unless the response sets this directive
+	// itself (RFC 5861). Default: 0s.
 	StaleIfError *time.Duration `yaml:"stale_if_error"`
-	// MaxBytes bounds the body of a stored response; larger ones pass through.
-	// Default 1GiB.
+	// Largest response body to cache. Larger responses are proxied uncached. Default: 1GiB.
 	MaxBytes unit.Bytes `yaml:"max_bytes"`
-	// RequestDirectives honours no-cache, max-age and the like in requests,
-	// which lets any client go to the origin. Default false, as CDNs do.
+	// Honours Cache-Control directives in requests, such as `no-cache`. Any client can then force a
+	// request to the origin.
 	RequestDirectives *bool `yaml:"request_directives"`
-	// StripSetCookie takes Set-Cookie off the answers to GET and HEAD, so that they
-	// are stored; nobody gets a cookie by them. For origins that set one on what is
-	// the same for all. Default false: what has Set-Cookie is not stored.
+	// Removes Set-Cookie from GET and HEAD responses, so that they can be cached. No client receives those
+	// cookies. Otherwise a response with Set-Cookie is not cached.
 	StripSetCookie *bool `yaml:"strip_set_cookie"`
-	// NoStoreHeaders lists response headers, such as X-Logged-In. A response that has one of
-	// them is neither stored nor shared, whatever its Cache-Control says. Default: none.
+	// Response headers, such as X-Logged-In, that prevent a response from being cached or shared,
+	// regardless of Cache-Control.
 	NoStoreHeaders []string `yaml:"no_store_headers"`
-	// Targets are the response fields with directives for this cache, the first
-	// that is there and valid wins over Cache-Control and Expires (RFC 9213). An
-	// empty list that is present leaves Cache-Control alone.
-	// Default [Surrogate-Control, CDN-Cache-Control].
+	// Response headers with CDN cache directives (RFC 9213). The first valid header overrides
+	// Cache-Control and Expires. `[]` disables this. Default: [Surrogate-Control, CDN-Cache-Control].
 	Targets []string `yaml:"targets"`
-	// Vary bounds what a request field can say, so that responses that vary by it
-	// have few variants: the field becomes the first listed value that the client
-	// asks for by name, or goes where it asks for none of them. The origin is asked
-	// with that. Accept-Encoding needs no such list.
+	// Normalises request headers to reduce Vary variants. Each header becomes the first listed value that
+	// the client names, or is removed if there is none. The origin receives the result. Accept-Encoding
+	// needs no list.
 	Vary map[string][]string `yaml:"vary"`
-	// Groups are response fields that name groups to purge by, separated by spaces or commas,
-	// beside Cache-Groups, Surrogate-Key and Cache-Tag: such as xkey or X-Magento-Tags. A PURGE
-	// with such a field purges those groups instead of its URL.
+	// Extra response headers with cache tags separated by spaces or commas, such as `xkey`. Cache-Groups,
+	// Surrogate-Key and Cache-Tag are always read. A PURGE with such a header purges those tags instead of
+	// its URL.
 	Groups []string `yaml:"groups"`
-	// StatusKey adds the cache key's URL to Cache-Status, for whoever looks for the
-	// reason of a miss. Default false.
+	// Adds the cache key's URL to Cache-Status, to help debug misses.
 	StatusKey *bool `yaml:"status_key"`
-	// Compress says what is encoded at the edge for clients that accept it.
+	// Compression of responses at the edge.
 	Compress Compress `yaml:"compress"`
 }
 
@@ -268,67 +241,56 @@ type Cache struct {
 // no-transform. It is done once for each of them, in the background; until it is
 // done they are sent as they are.
 type Compress struct {
-	// Codings to make: br, zstd and gzip. A client gets the one that it likes
-	// best, of equals the first of br, zstd, gzip. An empty list that is present
-	// makes none. Default [br, zstd, gzip].
+	// Compression formats: `br` (Brotli), `zstd` and `gzip`. The client's preference decides, then this
+	// order. `[]` disables compression. Default: [br, zstd, gzip].
 	Codings []string `yaml:"codings"`
-	// Types are the media types ("text/*", "application/*+json", "font/ttf") that are encoded. What
-	// the default leaves out gains little or comes encoded.
+	// Media types to compress, such as `text/*` or `application/*+json`.
 	Types []string `yaml:"types"`
-	// MinBytes that a body must have to be encoded; those over 8MiB are not.
-	// Default 1KiB.
+	// Smallest body to compress. Bodies over 8 MiB are not compressed. Default: 1KiB.
 	MinBytes *unit.Bytes `yaml:"min_bytes"`
-	// Passing encodes responses that are not stored too, while they pass, but for event
-	// streams. Whoever can read the size of a page that has a secret and text of his own in
-	// it can find the secret out so (BREACH): set it for paths without such pages. Default
-	// false.
+	// Also compresses uncached responses, except event streams. Avoid it for pages that contain both a
+	// secret and user input: their size can reveal the secret (BREACH).
 	Passing *bool `yaml:"passing"`
-	// Dictionary sends a published script or style sheet as the difference from an earlier
-	// version that the browser has (RFC 9842). The files need a browser TTL. Default false.
+	// Sends a published script or style sheet as a delta from an earlier version in the browser's cache
+	// (RFC 9842). The files need a browser TTL.
 	Dictionary *bool `yaml:"dictionary"`
 }
 
 // Freshness is a rule for the lifetime of responses.
 type Freshness struct {
-	// Status codes it holds for, such as 404, or classes, such as 5xx. Default: 200.
+	// Status codes (`404`) or classes (`5xx`) that the rule matches. Default: 200.
 	Status []string `yaml:"status"`
-	// Types are media types ("image/*", "text/css") it holds for. Default: all.
+	// Media types that the rule matches, such as `image/*`. Default: all.
 	Types []string `yaml:"types"`
-	// Lifetime that such responses get. 0s: not stored, unless ignore or cache_control is
-	// there without force: then the rule says nothing of it.
+	// TTL of matching responses. `0s` prevents caching, except in a rule with `ignore` or `cache_control`
+	// and without `force`, where it leaves the TTL unchanged.
 	Lifetime time.Duration `yaml:"lifetime"`
-	// Force overrides what the response says itself, but never no-store,
-	// private, Set-Cookie or Authorization rules. Without it the lifetime is a
-	// default for responses that say nothing.
+	// Makes `lifetime` override the origin's TTL; otherwise it applies only to responses without one. It
+	// never overrides `no-store`, `private`, Set-Cookie or Authorization.
 	Force bool `yaml:"force"`
-	// Ignore lists what is passed over that the response says against being stored:
-	// no-cache, no-store, private, vary (whose field is taken off). What is for one client
-	// goes to all then: name only responses that are the same for everybody.
+	// Origin restrictions to ignore: `no-cache`, `no-store`, `private` or `vary` (which removes the Vary
+	// header). Use it only for responses that are identical for all users.
 	Ignore []string `yaml:"ignore"`
-	// CacheControl is what clients are told instead of what the response says, such as
-	// "max-age=60". They count from when it is sent to them.
+	// Cache-Control header to send to clients instead of the origin's, such as `max-age=60`. The browser
+	// TTL starts when the response is sent.
 	CacheControl string `yaml:"cache_control"`
 }
 
 // Key says what a cache key is made of, beside scheme, host, path and query.
 type Key struct {
-	// Query says which of its parameters count.
+	// The query parameters in the cache key.
 	Query Query `yaml:"query"`
-	// Headers whose values become part of the key, at most 32. Fields that clients may
-	// not send on to the origin otherwise, such as X-Forwarded-Host and X-Original-URL,
-	// go on where they are named here, but for those that say who the client is.
+	// Up to 32 request headers to add to the cache key. Listing a normally stripped header, such as
+	// X-Forwarded-Host, also forwards it to the origin, unless it identifies the client.
 	Headers []string `yaml:"headers"`
-	// Cookies whose values become part of the key, at most 32 names. In a name "*" is
-	// any text, as in "SESS*"; "!" in front takes out, as in "!_ga*", and where all
-	// names do that, all other cookies count.
+	// Up to 32 cookies to add to the cache key. `*` matches any text (`SESS*`) and a leading `!` excludes
+	// (`!_ga*`). A list of only exclusions includes all other cookies.
 	Cookies []string `yaml:"cookies"`
-	// Only keeps cookies that are not in the key from the origin where a response is
-	// fetched to be stored, so that pages are shared by visitors with cookies. Where the
-	// answer may not be stored, the origin is asked again with all of them, for that
-	// client alone. Default false: responses must say themselves whom they are for.
+	// Removes cookies that are not in the key from cache fetches, so that visitors with cookies share
+	// pages. If the response is uncacheable, edge repeats the request with all cookies for that client.
 	Only *bool `yaml:"only"`
-	// Host false leaves the host out, so that all names of this host share
-	// stored responses. Default true.
+	// Includes the host name in the cache key. With `false`, all names of the host share cached responses.
+	// Default: true.
 	Host *bool `yaml:"host"`
 }
 
@@ -336,12 +298,11 @@ type Key struct {
 // stored, the origin gets no others. Where the answer may not be stored, it is asked again
 // with all of them, for that client alone.
 type Query struct {
-	// Allow lists the only parameters that count; a name may end in "*". An
-	// empty list that is present drops the whole query.
+	// The only query parameters to keep in the cache key. A name may end in `*`. `[]` ignores the whole
+	// query. Default: all.
 	Allow *[]string `yaml:"allow"`
-	// Deny lists parameters that do not count; a name may end in "*".
+	// Query parameters to exclude from the cache key. A name may end in `*`.
 	Deny []string `yaml:"deny"`
-	// Sort orders parameters by name, keeping the order of equal names. Default
-	// false.
+	// Sorts query parameters by name in the cache key. Repeated names keep their order.
 	Sort *bool `yaml:"sort"`
 }

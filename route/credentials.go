@@ -20,14 +20,14 @@ type Signed = signedurl.Config
 
 // Ask names an origin that authorises each request.
 type Ask struct {
-	// Origin that decides. It gets a GET with the client's header fields, X-Forwarded-Method
-	// and X-Forwarded-Uri. A 2xx lets the request in; any other answer goes to the client.
+	// Origin that authorises requests. It receives a GET with the client's headers, X-Forwarded-Method and
+	// X-Forwarded-Uri. A 2xx allows the request; any other response goes to the client.
 	Origin string `yaml:"origin"`
-	// Path that it is asked for, with a query if needed. Default /.
+	// Path and optional query of the authorisation request. Default: /.
 	Path string `yaml:"path"`
-	// Copy lists up to 32 fields of a 2xx answer that are added to the request, such as
-	// Remote-User. They are removed from every client request to this host. A request that
-	// gets one bypasses the cache, unless cache.key.headers names the field.
+	// Up to 32 headers to copy from a 2xx response into the request, such as Remote-User. They are
+	// stripped from all client requests to this host. A request that gains one bypasses the cache, unless
+	// `cache.key.headers` lists it.
 	Copy []string `yaml:"copy"`
 }
 

@@ -13,28 +13,26 @@ import (
 // Fallback says what replaces an origin's failure or error response. A path inherits its
 // host's, key by key.
 type Fallback struct {
-	// Origin is origins with a single name.
+	// A single fallback origin; shorthand for `origins`.
 	Origin string `yaml:"origin"`
-	// Origins are asked in turn, for GET and HEAD, while there is no answer or one with a
-	// listed status; at most 8. What replaces a 4xx is cached like any response; what replaces
-	// a 5xx or a failure is not stored. If 404 is listed, other methods go straight to the
-	// first of these origins that is neither a directory nor a bucket.
+	// Up to 8 origins to try in order for GET and HEAD, after a failure or a status in `statuses`. A
+	// response that replaces a 4xx can be cached; other replacements cannot. If 404 is listed, other
+	// methods go directly to the first of these origins that is not a directory or bucket.
 	Origins []string `yaml:"origins"`
-	// Statuses that lead to the next origin, from 400 to 599. Default [502, 503, 504].
+	// Status codes from 400 to 599 that trigger the fallback. Default: [502, 503, 504].
 	Statuses []int `yaml:"statuses"`
-	// Rewrite replaces the route's rewrite for these origins; {} sends them the client's
-	// target. Default: the route's.
+	// Rewrite for the fallback origins. `{}` sends the client's path and query unchanged. Default: the
+	// route's rewrite.
 	Rewrite *Rewrite `yaml:"rewrite"`
-	// Page is a file that is sent where no origin gives an answer, of at most 1 MiB. If
-	// statuses is written beside it, it is the page for those statuses. It is read with the
-	// configuration.
+	// Error page file, at most 1 MiB, sent when no origin responds. If `statuses` is set, it is the page
+	// for those statuses. It is read again on reload.
 	Page string `yaml:"page"`
-	// Status of that page. Written beside origins and without page, it replaces a 200 of the
-	// last origin, which then serves error pages. Default: a page gets the status that it replaces,
-	// and an origin keeps its own.
+	// Status code for `page`. With `origins` and no `page`, it replaces a 200 from the last origin, which
+	// then serves as a source of error pages. Default: a page keeps the status that it replaces; an origin
+	// keeps its own.
 	Status int `yaml:"status"`
-	// Pages are files by status (404) or class (5xx). They replace the body of such responses,
-	// whether an origin or the edge made them.
+	// Error page files by status (`404`) or class (`5xx`). They replace the body of such responses from an
+	// origin or from edge.
 	Pages map[string]string `yaml:"pages"`
 
 	// Resolved is Page and Pages by status, once the route is compiled.

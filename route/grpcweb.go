@@ -10,11 +10,10 @@ import (
 
 // GRPCWeb says which web pages may make gRPC-Web calls.
 type GRPCWeb struct {
-	// Allow lists the origins of other pages that may call (CORS), each exactly, such as
-	// "https://app.example.com", or "*" for all. Default: only pages of the same origin.
+	// Web origins allowed to make cross-origin calls (CORS): exact values such as
+	// `https://app.example.com`, or `*`. Default: same origin only.
 	Allow []string `yaml:"allow"`
-	// Credentials lets those pages send cookies. It cannot be combined with "*".
-	// Default false.
+	// Allows cross-origin calls to send cookies. Cannot be combined with `*`.
 	Credentials bool `yaml:"credentials"`
 }
 

@@ -9,10 +9,10 @@ import (
 
 // Replace changes literal text in the bodies of an origin's responses.
 type Replace struct {
-	// Texts maps up to 32 texts to their replacements, in which {scheme} and {host} are the
-	// request's. Case counts. Of several that match at one place the longest wins.
+	// Up to 32 case-sensitive strings and their replacements, which may contain `{scheme}` and `{host}`.
+	// The longest match wins.
 	Texts map[string]string `yaml:"texts"`
-	// Types are the media types that it applies to. Default [text/html].
+	// Media types in which text is replaced. Default: [text/html].
 	Types []string `yaml:"types"`
 }
 

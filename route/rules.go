@@ -18,9 +18,9 @@ import (
 // Rule refines what holds for some requests, on top of host and path. All rules that hold
 // apply, in their order: a later one wins where two say the same.
 type Rule struct {
-	// When says for which requests. Left out: for all.
+	// Conditions that a request must meet. Default: all requests.
 	When When `yaml:"when"`
-	// Respond answers them at the edge. Later rules do not count then.
+	// Sends a fixed response without contacting the origin. Later rules are skipped.
 	Respond *Respond `yaml:"respond"`
 	Policy  `yaml:",inline"`
 }
@@ -28,14 +28,14 @@ type Rule struct {
 // Respond is an answer of the edge itself, with the response fields that the host, path
 // and rules give it. Access rules come first.
 type Respond struct {
-	// Status of the answer. Default 200.
+	// Status code of the fixed response. Default: 200.
 	Status int `yaml:"status"`
-	// Text is the body, with placeholders as in response fields; in HTML, XML and JSON
-	// their values are escaped. Default: none.
+	// Response body, with the placeholders of response headers. Their values are escaped in HTML, XML and
+	// JSON.
 	Text string `yaml:"text"`
-	// File has the body instead, of at most 64 KiB. It is read with the configuration.
+	// File with the response body, at most 64 KiB, instead of `text`. It is read again on reload.
 	File string `yaml:"file"`
-	// Type is the media type of text. Default text/plain; charset=utf-8.
+	// Content-Type for `text`. Default: "text/plain; charset=utf-8".
 	Type string `yaml:"type"`
 }
 

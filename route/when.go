@@ -15,36 +15,33 @@ import (
 // given holds, and nothing under not. Of a list one item is enough.
 type When struct {
 	Conditions `yaml:",inline"`
-	// Not has conditions of which none may hold.
+	// Excludes requests that meet any of these conditions. Accepts the other keys of `when`.
 	Not Conditions `yaml:"not"`
 }
 
 // Conditions are what can be asked of a request. Lists have at most 256 items.
 type Conditions struct {
-	// Path has patterns. "/robots.txt" is one path and "/static/*" all at and below
-	// /static. Elsewhere "*" is any text without a slash, "**" any text, "/**/" also a
-	// single slash, and "#" a number. What does not begin with a slash is a name anywhere in
-	// the path, in any case: "*.jpg", ".git", "wp-*.php".
+	// Path patterns. `/robots.txt` is exact; `/static/*` matches `/static` and everything below. Elsewhere
+	// `*` matches text without a slash, `**` any text, `/**/` also a single slash, and `#` a number. A
+	// pattern without a leading slash (`*.jpg`) matches any path segment, ignoring case.
 	Path []string `yaml:"path"`
-	// Methods of requests. GET and HEAD are the same here.
+	// Request methods to match. GET and HEAD are equivalent.
 	Methods []string `yaml:"methods"`
-	// Scheme is http or https.
+	// Request scheme to match: `http` or `https`.
 	Scheme string `yaml:"scheme"`
-	// Query has parameters by their names, or with values: "preview", "format=json".
-	// In names "*" is any text, in values "#" is a number, too, and their letters count in any
-	// case.
+	// Query parameters to match, as `name` or `name=value`. `*` matches any text. In values, `#` matches a
+	// number and case is ignored.
 	Query []string `yaml:"query"`
-	// Headers has request fields, written as in query: "Authorization",
-	// "User-Agent=*iPhone*".
+	// Request headers to match, as `name` or `name=value`, such as `User-Agent=*iPhone*`.
 	Headers []string `yaml:"headers"`
-	// Cookies has cookies, written as in query: "wordpress_logged_in_*", "optin=beta".
+	// Cookies to match, as `name` or `name=value`, such as `wordpress_logged_in_*`.
 	Cookies []string `yaml:"cookies"`
-	// Clients lists networks and addresses, as access.allow.
+	// Client addresses and networks to match.
 	Clients []string `yaml:"clients"`
-	// Countries has ISO codes, such as DE, of where clients are: by the databases of
-	// dns.places, else by the table that edge brings.
+	// Client countries to match, as ISO codes such as `DE`. Uses the databases in `dns.places`, or else
+	// the built-in table.
 	Countries []string `yaml:"countries"`
-	// Ports of this machine that requests come in by.
+	// Local ports to match against the port that received the request.
 	Ports []int `yaml:"ports"`
 }
 

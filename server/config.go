@@ -18,39 +18,36 @@ import (
 
 // Config says where to listen and what to bear.
 type Config struct {
-	// HTTP lists addresses for HTTP/1.1 in the clear: host:port, such as ":80",
-	// which is IPv4 and IPv6; unix:PATH for a unix socket; fd:NAME for the sockets
-	// that systemd hands over by that name (FileDescriptorName).
+	// Addresses for plain HTTP: `host:port` (`:80` covers IPv4 and IPv6), `unix:PATH`, or `fd:NAME` for
+	// systemd sockets with that FileDescriptorName.
 	HTTP []string `yaml:"http"`
-	// UnixMode is the mode of unix sockets: who may connect. Default "0660".
+	// File permissions of Unix sockets. Default: "0660".
 	UnixMode string `yaml:"unix_mode"`
-	// HTTPS lists addresses for TLS, as http does: HTTP/1.1 and HTTP/2 on TCP, HTTP/3 on UDP.
+	// Addresses for HTTPS, written as in `http`. They serve HTTP/1.1 and HTTP/2 over TCP, and HTTP/3 over
+	// UDP.
 	HTTPS []string `yaml:"https"`
-	// HTTP3 false leaves UDP closed. Default true.
+	// Enables HTTP/3. With `false`, no UDP port is opened for HTTPS. Default: true.
 	HTTP3 *bool `yaml:"http3"`
-	// EarlyData lets HTTP/3 clients that come back send their first requests with
-	// the handshake (0-RTT, RFC 8470). Whoever recorded such bytes can send them
-	// again, so only what is in memory is answered then, the rest with 425 (Too
-	// Early). Default false.
+	// Accepts 0-RTT requests over HTTP/3 (RFC 8470). Because they can be replayed, only hits in memory are
+	// served; other requests get 425.
 	EarlyData bool `yaml:"early_data"`
-	// H2C takes HTTP/2 in the clear on the listeners of http, from clients that
-	// begin with it (prior knowledge, RFC 9113 3.3). Default false.
+	// Accepts HTTP/2 with prior knowledge on the plain HTTP listeners.
 	H2C bool `yaml:"h2c"`
-	// ExtendedConnect offers WebSocket over HTTP/2 and HTTP/3 (RFC 8441, RFC 9220). With
-	// false, clients open their sockets over HTTP/1.1. Default true.
+	// Offers WebSocket over HTTP/2 and HTTP/3 (RFC 8441, RFC 9220). With `false`, clients use HTTP/1.1 for
+	// WebSocket. Default: true.
 	ExtendedConnect *bool `yaml:"extended_connect"`
-	// BBR selects BBR congestion control for clients' TCP connections if the kernel allows it.
-	// With false, they use the system's default. Default true.
+	// Uses BBR congestion control for client TCP connections if the kernel allows it. With `false`, the
+	// system default is used. Default: true.
 	BBR *bool `yaml:"bbr"`
-	// ProxyProtocol says which proxies name the client in front of a connection.
+	// Reads client addresses from the PROXY protocol headers of trusted proxies.
 	ProxyProtocol ProxyProtocol `yaml:"proxy_protocol"`
-	// Forwarded says which proxies name the client of each request in a field.
+	// Reads client addresses from a request header set by trusted proxies.
 	Forwarded Forwarded `yaml:"forwarded"`
-	// TLS certificates.
+	// Certificates for HTTPS.
 	TLS TLS `yaml:"tls"`
-	// Limits of connections and requests.
+	// Limits on client connections and requests.
 	Limits Limits `yaml:"limits"`
-	// AccessLog says where one line for each request goes.
+	// The access log, with one line per request.
 	AccessLog AccessLog `yaml:"access_log"`
 	// Data is the folder under which the development certificate and the key
 	// of stateless resets are kept. Not part of the file: the node's own.
@@ -65,8 +62,8 @@ type Config struct {
 	HostNames []string `yaml:"-"`
 	// StreamsDecrypt says that streams need the certificates. Not part of the file.
 	StreamsDecrypt bool `yaml:"-"`
-	// AltSvcPort is the UDP port that clients are told to find HTTP/3 at, where it
-	// is published at another than the listener's. Default: the listener's.
+	// UDP port to advertise for HTTP/3 in Alt-Svc, if the public port differs. Default: the listener's
+	// port.
 	AltSvcPort int `yaml:"alt_svc_port"`
 }
 

@@ -16,10 +16,8 @@ import (
 
 // ProxyProtocol says from whom a PROXY header is taken.
 type ProxyProtocol struct {
-	// Trust lists the networks and addresses of proxies; unix stands for all that
-	// comes in by unix sockets. Their connections must begin with a PROXY header
-	// (version 1 or 2), and count as the client's that it names. TCP only: QUIC
-	// has no such header.
+	// Addresses and networks of trusted proxies; `unix` covers Unix sockets. Their TCP connections must
+	// start with a PROXY header (version 1 or 2). QUIC is not supported.
 	Trust []string `yaml:"trust"`
 }
 

@@ -13,28 +13,27 @@ import (
 
 // TLS says which certificates to show, and to whom.
 type TLS struct {
-	// Certificates by name in them. Files that change are read again within
-	// seconds. Several for one name are tried in order: the first whose key the
-	// client can use is shown. None: a development certificate is made under the
-	// data directory, for loopback and the names under hosts, unless acme is used.
+	// Certificate files, selected by SNI and reloaded within seconds of a change. If several match, the
+	// first that the client supports is used. Without files or `acme`, the node generates a development
+	// certificate for loopback and the names under `hosts`.
 	Certificates []Certificate `yaml:"certificates"`
-	// Unknown says what clients get that ask for a name in no certificate, or for
-	// none: first shows the first of certificates, refuse ends the handshake with
-	// the alert unrecognized_name, and a name shows the certificate for it.
-	// Default first.
+	// Behaviour when SNI is missing or matches no certificate: `first` serves the first certificate,
+	// `refuse` aborts with `unrecognized_name`, and a host name serves that name's certificate. Default:
+	// first.
 	Unknown string `yaml:"unknown"`
-	// ACME orders and renews certificates. If a file covers a name too, the file is preferred.
+	// Obtains and renews certificates from an ACME CA such as Let's Encrypt. Certificate files take
+	// precedence.
 	ACME certs.ACME `yaml:"acme"`
-	// Share exchanges ACME certificates, their keys, the account and challenges with the other
-	// nodes of the cluster. Keys from certificate files are never shared. Default true.
+	// Shares ACME certificates, their keys, the account and challenges across the cluster. Keys from
+	// certificate files are never shared. Default: true.
 	Share *bool `yaml:"share"`
 }
 
 // Certificate is a chain and its key, both in PEM files.
 type Certificate struct {
-	// Cert is the file of the chain, the leaf first.
+	// PEM file with the certificate chain, leaf first.
 	Cert string `yaml:"cert"`
-	// Key is the file of the leaf's private key.
+	// PEM file with the certificate's private key.
 	Key string `yaml:"key"`
 }
 

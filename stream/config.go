@@ -17,91 +17,87 @@ import (
 
 // Config is one stream: where its clients arrive, and the endpoints they are sent to.
 type Config struct {
-	// Listen lists TCP addresses, such as ":25", which is IPv4 and IPv6.
+	// TCP addresses to listen on. `:25` covers IPv4 and IPv6.
 	Listen []string `yaml:"listen"`
-	// UDP lists UDP addresses, written like those of listen.
+	// UDP addresses to listen on, such as `:53`.
 	UDP []string `yaml:"udp"`
-	// Names takes the TLS connections on server.https that ask for one of these names
-	// (SNI): db.example.com, *.example.com, or * for all names that no host has.
+	// Takes over TLS connections on `server.https` by SNI: `db.example.com`, `*.example.com`, or `*` for
+	// all names that no host serves.
 	Names []string `yaml:"names"`
-	// TLS decrypts TCP connections with the certificates of server.tls. Endpoints get
-	// plain TCP. Default false.
+	// Terminates TLS with the certificates in `server.tls`. Endpoints receive plain TCP.
 	TLS bool `yaml:"tls"`
-	// ALPN lists the application protocols that are offered with tls. Default: none.
+	// Application protocols (ALPN) to offer when `tls` is enabled.
 	ALPN []string `yaml:"alpn"`
-	// Endpoints that sessions are sent to. One without a port gets that of the stream's
-	// listeners, or 443 if the stream has only names.
+	// Servers to balance sessions across. The port defaults to the listener's, or to 443 if the stream has
+	// only `names`.
 	Endpoints []pool.Endpoint `yaml:"endpoints"`
-	// Discover finds more endpoints in DNS.
+	// Finds endpoints through DNS.
 	Discover pool.Discover `yaml:"discover"`
-	// Policy chooses the endpoint: least-connections, round-robin, maglev (by the client's
-	// address) or ewma. Default least-connections; round-robin with spread: packet.
+	// Load balancing policy: `least-connections`, `round-robin`, `maglev` (by client address) or `ewma`.
+	// Default: `least-connections`, or `round-robin` with `spread: packet`.
 	Policy string `yaml:"policy"`
-	// SlowStart is the time until a new or recovered endpoint gets its full share.
-	// Default 10s; 0s with maglev.
+	// Time for a new or recovered endpoint to ramp up to its full share of sessions. Default: `10s`, or
+	// `0s` with `maglev`.
 	SlowStart *time.Duration `yaml:"slow_start"`
-	// Health says how endpoints are probed.
+	// Active health checks of the endpoints.
 	Health pool.Health `yaml:"health"`
-	// Breaker says when a failing endpoint gets no new sessions.
+	// Circuit breaker that stops new sessions to a failing endpoint.
 	Breaker pool.Breaker `yaml:"breaker"`
-	// OnDown says what happens to the TCP sessions of an endpoint that probes take down:
-	// keep or close. Default keep.
+	// What happens to open TCP sessions when health checks mark their endpoint down: `keep` or `close`.
+	// Default: keep.
 	OnDown string `yaml:"on_down"`
-	// ProxyProtocol tells endpoints the client's address: v1 or v2. UDP needs v2 and has
-	// the header in every datagram. Default: none.
+	// Sends the client's address in a PROXY protocol header: `v1` or `v2`. UDP requires `v2` and adds the
+	// header to every datagram.
 	ProxyProtocol string `yaml:"proxy_protocol"`
-	// ProxyTrust lists the networks of proxies in front of listen. Their connections must
-	// begin with a PROXY header.
+	// Networks of trusted proxies in front of `listen`. Their connections must start with a PROXY header.
 	ProxyTrust []string `yaml:"proxy_trust"`
-	// Access says which clients may open a session.
+	// Restricts which clients may open a session.
 	Access Access `yaml:"access"`
-	// Answers is how many datagrams an endpoint may send for each one from the client. The
-	// session ends when all have come. Write 1 for DNS, 0 for syslog. Default: any number.
+	// Reply datagrams expected per client datagram; the session ends when all have arrived. Use 1 for DNS
+	// and 0 for syslog. Default: unlimited.
 	Answers *int `yaml:"answers"`
-	// Spread is what an endpoint is chosen for over UDP: each session or each packet.
-	// Default session.
+	// Whether a UDP endpoint is chosen per `session` or per `packet`. Default: session.
 	Spread string `yaml:"spread"`
-	// QUIC keeps a QUIC connection at its endpoint when a NAT changes the client's address.
-	// Default false.
+	// Keeps a QUIC connection on its endpoint when NAT changes the client's address.
 	QUIC bool `yaml:"quic"`
-	// DialTimeout is how long an endpoint may take to accept a TCP connection. Default 5s.
+	// Maximum time to connect to a TCP endpoint. Default: 5s.
 	DialTimeout time.Duration `yaml:"dial_timeout"`
-	// AnswerTimeout is how long an endpoint may take to answer if answers is 1 or more,
-	// or after the endpoint was removed. Default 5s.
+	// Maximum wait for a UDP reply if `answers` is 1 or more, or after the endpoint was removed. Default:
+	// 5s.
 	AnswerTimeout time.Duration `yaml:"answer_timeout"`
-	// Idle ends a session without traffic in either direction. Default 10m for TCP, 1m for UDP.
+	// Closes a session after this long without traffic in either direction. Default: `10m` for TCP, `1m`
+	// for UDP.
 	Idle time.Duration `yaml:"idle"`
-	// Lifetime ends a session of this age; 0s sets no limit. Default 0s.
+	// Maximum age of a session. `0s` means unlimited. Default: 0s.
 	Lifetime time.Duration `yaml:"lifetime"`
-	// Drain is how long a session may go on after its endpoint, listener, name or stream
-	// was removed. Default 1h.
+	// How long a session may continue after its endpoint, listener, name or stream is removed. Default:
+	// 1h.
 	Drain *time.Duration `yaml:"drain"`
-	// Limits of this stream, for TCP and UDP together.
+	// Limits of this stream, for TCP and UDP combined.
 	Limits Limits `yaml:"limits"`
-	// Log writes a line to the node's log for each session that ends. Default false.
+	// Logs a line in the event log when each session ends.
 	Log bool `yaml:"log"`
 }
 
 // Access says which clients may open a session.
 type Access struct {
-	// Allow lists the only networks and addresses that may. Default: all.
+	// The only client addresses and networks that may open a session. Default: all.
 	Allow []string `yaml:"allow"`
-	// Deny lists those that may not, even if allow has them.
+	// Client addresses and networks to refuse, even if `allow` lists them.
 	Deny []string `yaml:"deny"`
 }
 
 // Limits bound what clients can use. A network is an IPv4 /24 or an IPv6 /64.
 type Limits struct {
-	// Sessions open at once. Default 10000.
+	// Maximum open sessions. Default: 10000.
 	Sessions int `yaml:"sessions"`
-	// SessionsPerAddress open at once from one address. Default 1000.
+	// Maximum open sessions from one address. Default: 1000.
 	SessionsPerAddress int `yaml:"sessions_per_address"`
-	// SessionsPerPrefix open at once from one network: an IPv4 /24 or an IPv6 /64. Default 5000.
+	// Maximum open sessions from one network (IPv4 /24 or IPv6 /64). Default: 5000.
 	SessionsPerPrefix int `yaml:"sessions_per_prefix"`
-	// SessionRatePerPrefix is how many sessions one network may open in a second. Default 20000.
+	// Maximum new sessions per second from one network. Default: 20000.
 	SessionRatePerPrefix int `yaml:"session_rate_per_prefix"`
-	// AnswerRatePerPrefix is how many datagrams are sent to one network in a second.
-	// Default 100000.
+	// Maximum datagrams sent per second to one network. Default: 100000.
 	AnswerRatePerPrefix int `yaml:"answer_rate_per_prefix"`
 }
 

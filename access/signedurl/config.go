@@ -8,24 +8,24 @@ import (
 
 // Config describes how URLs are signed.
 type Config struct {
-	// Secrets that are accepted, at most 8. List the new and the old one while rotating.
+	// Accepted signing secrets, at most 8. List both the new and the old secret during a rotation.
 	Secrets []string `yaml:"secrets"`
-	// SecretFile has more secrets, one a line. It is read with the configuration.
+	// File with more signing secrets, one per line. It is read again on reload.
 	SecretFile string `yaml:"secret_file"`
-	// Text that is hashed. {target} is path and query as sent, without the parameters for
-	// signature and expiry; {path} is the decoded path (nginx's $uri). Also known: {expires},
-	// {secret}, {host}, {client}, {method}, {query.NAME}. Default "{expires} {host}{target}".
+	// Template of the signed text. `{target}` is the path and query as sent, without the signature and
+	// expiry parameters; `{path}` is the decoded path (nginx's `$uri`). Also available: `{expires}`,
+	// `{secret}`, `{host}`, `{client}`, `{method}`, `{query.NAME}`. Default: "{expires} {host}{target}".
 	Text string `yaml:"text"`
-	// Hash is md5, sha1 or sha256, with {secret} in the text, or hmac-md5, hmac-sha1 or
-	// hmac-sha256. Default hmac-sha256.
+	// Signature algorithm: `hmac-md5`, `hmac-sha1` or `hmac-sha256`; or `md5`, `sha1` or `sha256` with
+	// `{secret}` in `text`. Default: hmac-sha256.
 	Hash string `yaml:"hash"`
-	// Signature names the parameter with the hash in hex, base64 or base64url. Default query.sig.
+	// Parameter that holds the signature, in hex, base64 or base64url. Default: query.sig.
 	Signature string `yaml:"signature"`
-	// Expires names the parameter with the expiry in Unix seconds. Links never expire if the
-	// text has no {expires}. Default query.expires.
+	// Parameter that holds the expiry time, in Unix seconds. URLs never expire if `text` has no
+	// `{expires}`. Default: query.expires.
 	Expires string `yaml:"expires"`
-	// CloudFrontKeys accepts links in Amazon CloudFront's format instead: PEM files with RSA
-	// public keys, by Key-Pair-Id.
+	// Accepts Amazon CloudFront signed URLs instead. Maps each Key-Pair-Id to a PEM file with its RSA
+	// public key.
 	CloudFrontKeys map[string]string `yaml:"cloudfront_keys"`
 }
 

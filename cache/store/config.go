@@ -12,9 +12,10 @@ import (
 
 // Config says how much the tiers may hold and where.
 type Config struct {
-	// Memory tier.
+	// The memory cache.
 	Memory MemoryConfig `yaml:"memory"`
-	// Disk tier: one entry for each directory, best one a device. Empty: no disk tier.
+	// Disk cache directories, ideally one per device. `[]` disables the disk cache. Adding or removing a
+	// directory requires a restart. Default: `cache` in the data directory.
 	Disk []DiskConfig `yaml:"disk"`
 
 	// Prepare makes of a Meta what lookups want ready (the decoded response) and
@@ -25,24 +26,21 @@ type Config struct {
 
 // MemoryConfig bounds the memory tier.
 type MemoryConfig struct {
-	// Bytes the memory tier may use in all: bodies, headers, keys, index, and
-	// fills in flight. Default 256MiB. What a smaller one has no room for leaves
-	// at once.
+	// Size of the memory cache, including headers, keys, the index and fetches in flight. Reducing it
+	// evicts immediately. Default: 256MiB.
 	Bytes unit.Bytes `yaml:"bytes"`
 }
 
 // DiskConfig is one directory of the disk tier.
 type DiskConfig struct {
-	// Path of the directory; made if missing. One process owns it at a time. A
-	// directory that cannot be opened because its device fails is left out, with
-	// an error in the log, and tried again; it begins empty then.
+	// Cache directory, created if missing and used by one process at a time. If its device fails, the node
+	// logs an error, runs without it and retries; the directory then starts empty.
 	Path string `yaml:"path"`
-	// Bytes the directory may hold, or fewer where its file system has less room.
-	// Default 10GiB. What a smaller one has no room for is evicted, oldest first,
-	// within moments.
+	// Maximum size of the cache directory; less is used if the file system lacks space. Reducing it evicts
+	// the oldest objects. Default: 10GiB.
 	Bytes unit.Bytes `yaml:"bytes"`
-	// WriteRate bounds the bytes written a second, to spare the device; 0 is
-	// without bound. Over it new objects stay out of the disk tier.
+	// Maximum bytes written per second, to reduce device wear. Above this rate, new objects are not
+	// written to disk. Default: unlimited.
 	WriteRate unit.Bytes `yaml:"write_rate"`
 }
 

@@ -15,13 +15,12 @@ import (
 
 // Forwarded says which proxies name the client, and how.
 type Forwarded struct {
-	// Trust lists the networks and addresses of proxies in front of this node; unix stands
-	// for all that comes in by unix sockets. Of requests that they bring, the client is the
-	// last address in the field that is not one of them, and the scheme what they say in
-	// X-Forwarded-Proto or Forwarded. They must write those fields themselves.
+	// Addresses and networks of trusted proxies; `unix` covers Unix sockets. The client is the last
+	// untrusted address in the header, and the scheme comes from X-Forwarded-Proto or Forwarded. The
+	// proxies must set these headers themselves.
 	Trust []string `yaml:"trust"`
-	// Field is X-Forwarded-For, Forwarded (RFC 7239), or another one with addresses, such as
-	// CF-Connecting-IP. Default X-Forwarded-For.
+	// Header with the client address: X-Forwarded-For, Forwarded (RFC 7239) or another, such as
+	// CF-Connecting-IP. Default: X-Forwarded-For.
 	Field string `yaml:"field"`
 }
 

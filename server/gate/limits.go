@@ -14,68 +14,65 @@ import (
 // AccessLog says where one line for each request goes. It never slows a request
 // down: when the writer cannot keep up, lines are dropped and counted.
 type AccessLog struct {
-	// Format is json, combined (as Apache writes it, with the outcome at the end)
-	// or off. Default json.
+	// Access log format: `json`, `combined` (Apache's format plus the cache outcome) or `off`. Default:
+	// json.
 	Format string `yaml:"format"`
-	// Path of the file, made if it is missing and appended to. Default: standard output.
+	// File to append the access log to, created if missing. Default: standard output.
 	Path string `yaml:"path"`
 }
 
 // Limits bound what clients can make the node do.
 type Limits struct {
-	// HeaderBytes of a request, line and fields. Default 32KiB.
+	// Maximum size of the request line and headers. Default: 32KiB.
 	HeaderBytes unit.Bytes `yaml:"header_bytes"`
-	// HeaderFields in a request. Default 256.
+	// Maximum number of headers in a request. Default: 256.
 	HeaderFields int `yaml:"header_fields"`
-	// HeaderTimeout for a whole request header to arrive. Default 10s.
+	// Maximum time to receive a request's headers. Default: 10s.
 	HeaderTimeout time.Duration `yaml:"header_timeout"`
-	// IdleTimeout of a kept-alive connection. Default 2m.
+	// How long an idle keep-alive connection stays open. Default: 2m.
 	IdleTimeout time.Duration `yaml:"idle_timeout"`
-	// StallTimeout: a client that takes or sends no byte for so long in the
-	// middle of a message is cut. Silence of the origin does not count. Default 1m.
+	// Disconnects a client that sends or reads nothing for this long during a request or response. Waiting
+	// for the origin does not count. Default: 1m.
 	StallTimeout time.Duration `yaml:"stall_timeout"`
-	// MinRate in bytes a second that a client must send or take of a message,
-	// averaged over stall_timeout at a time. Slower ones are cut. Default 256B.
+	// Minimum transfer rate in bytes per second, averaged over `stall_timeout`. Slower clients are
+	// disconnected. Default: 256B.
 	MinRate unit.Bytes `yaml:"min_rate"`
-	// ConnectionRequests on one connection, which then is closed in the way of
-	// its protocol. Default 100000.
+	// Requests after which a connection is closed gracefully. Default: 100000.
 	ConnectionRequests int `yaml:"connection_requests"`
-	// Streams open at once on one HTTP/2 or HTTP/3 connection. Default 128.
+	// Maximum concurrent streams on one HTTP/2 or HTTP/3 connection. Default: 128.
 	Streams int `yaml:"streams"`
-	// Handlers at work at once on requests that memory cannot answer; more are
-	// answered 503. Default 2500 per GiB of memory.
+	// Maximum concurrent requests that are not hits in memory; more get 503. Default: 2500 per GiB of
+	// memory.
 	Handlers int `yaml:"handlers"`
-	// Lasting is how many WebSockets, event streams and gRPC calls may be open at once; more
-	// are answered 503. They do not count in handlers, unless handlers is written and this key
-	// is not. Default 12500 per GiB of memory.
+	// Maximum open WebSockets, event streams and gRPC calls; more get 503. They count toward `handlers`
+	// only if that key is set and this key is not. Default: 12500 per GiB of memory.
 	Lasting int `yaml:"lasting"`
-	// BodyBytes of a request; longer ones are answered 413. A route can say
-	// otherwise. Default 128MiB.
+	// Maximum request body size; larger requests get 413. Hosts and routes can override it. Default:
+	// 128MiB.
 	BodyBytes unit.Bytes `yaml:"body_bytes"`
-	// Connections open at once in all, over TCP and QUIC. What is beyond these
-	// bounds of connections and handshakes is closed at once. Default 12500 per GiB of memory.
+	// Maximum open TCP and QUIC connections in total. A connection over any connection or handshake limit
+	// is closed immediately. Default: 12500 per GiB of memory.
 	Connections int `yaml:"connections"`
-	// ConnectionsPerAddress open at once. Default 1000.
+	// Maximum open connections from one IP address. Default: 1000.
 	ConnectionsPerAddress int `yaml:"connections_per_address"`
-	// ConnectionsPerPrefix open at once from one network: an IPv4 address with
-	// its neighbours, or all addresses that one IPv6 customer has. Default 5000.
+	// Maximum open connections from one network, as defined by `prefix_ipv4` and `prefix_ipv6`. Default:
+	// 5000.
 	ConnectionsPerPrefix int `yaml:"connections_per_prefix"`
-	// PrefixIPv4 is how many bits of an IPv4 address tell networks apart. Default 24.
+	// Prefix length of an IPv4 network for the per-network limits. Default: 24.
 	PrefixIPv4 int `yaml:"prefix_ipv4"`
-	// PrefixIPv6 is how many bits of an IPv6 address tell networks apart. Default 64.
+	// Prefix length of an IPv6 network for the per-network limits. Default: 64.
 	PrefixIPv6 int `yaml:"prefix_ipv6"`
-	// Handshakes of TLS under way at once, a quarter of them from one network.
-	// Default 5000 per GiB of memory.
+	// Maximum concurrent TLS handshakes. One network may use 25 % of them. Default: 5000 per GiB of
+	// memory.
 	Handshakes int `yaml:"handshakes"`
-	// HandshakeRate is how many new handshakes a second there may be. Default 1000 per core, at least 2000.
+	// Maximum new TLS handshakes per second. Default: 1000 per core, at least 2000.
 	HandshakeRate int `yaml:"handshake_rate"`
-	// HandshakeRatePerPrefix is how many of them may come from one network.
-	// Default 500.
+	// Maximum new TLS handshakes per second from one network. Default: 500.
 	HandshakeRatePerPrefix int `yaml:"handshake_rate_per_prefix"`
-	// DrainDelay between the end of readiness and telling clients to go: as long
-	// as whoever sends them here needs to notice. Default 0s.
+	// On shutdown, the time between failing readiness checks and closing connections. Allow enough for
+	// load balancers to notice. Default: 0s.
 	DrainDelay time.Duration `yaml:"drain_delay"`
-	// DrainTimeout that requests in flight get when the node stops. Default 30s.
+	// On shutdown, the maximum wait for requests in flight. Default: 30s.
 	DrainTimeout time.Duration `yaml:"drain_timeout"`
 }
 
