@@ -4,6 +4,7 @@ package admin
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -55,15 +56,29 @@ type collector struct{ samples func(emit func(Sample)) }
 func (c collector) Describe(chan<- *prometheus.Desc) {}
 
 func (c collector) Collect(metrics chan<- prometheus.Metric) {
-	c.samples(func(s Sample) { metrics <- s.metric() })
+	// A description is expensive, and thousands of origins share the same ones.
+	type family struct {
+		desc   *prometheus.Desc
+		labels []string
+	}
+	families := map[string]family{}
+	var names, values []string
+	c.samples(func(s Sample) {
+		names, values = names[:0], values[:0]
+		for _, l := range s.Labels {
+			names, values = append(names, l.Name), append(values, l.Value)
+		}
+		f, ok := families[s.Name]
+		if !ok || !slices.Equal(f.labels, names) {
+			f.labels = slices.Clone(names)
+			f.desc = prometheus.NewDesc(s.Name, s.Help, f.labels, nil)
+			families[s.Name] = f
+		}
+		metrics <- s.metric(f.desc, values)
+	})
 }
 
-func (s Sample) metric() prometheus.Metric {
-	names, values := make([]string, len(s.Labels)), make([]string, len(s.Labels))
-	for i, l := range s.Labels {
-		names[i], values[i] = l.Name, l.Value
-	}
-	desc := prometheus.NewDesc(s.Name, s.Help, names, nil)
+func (s Sample) metric(desc *prometheus.Desc, values []string) prometheus.Metric {
 	var m prometheus.Metric
 	var err error
 	switch s.Kind {

@@ -92,9 +92,9 @@ const (
 	nodeDefault   = "edge"
 	dataDefault   = "./data"
 	levelDefault  = "info"
-	originsMax    = 1000
+	originsMax    = 2 * route.HostsMax // an origin and a fallback for each host
 	nameBytesMax  = 64
-	fileBytesMax  = 4 << 20
+	fileBytesMax  = 32 << 20
 	tryOutOrigin  = "default"
 	listenerNone  = "off"
 	httpDefault   = "127.0.0.1:8080"
@@ -297,17 +297,24 @@ func (c *Config) validate(report func(path, problem string)) {
 	if c.DNS != nil {
 		c.DNS.Validate(under("dns"))
 	}
-	route.ValidateHosts(c.Hosts, c.originProblem, under("hosts"))
+	route.ValidateHosts(c.Hosts, c.originChecker(), under("hosts"))
 }
 
-func (c *Config) originProblem(name string) string {
-	if _, ok := c.Origins[name]; ok || name == route.Published {
-		return ""
+// originChecker returns a function that says what is wrong with the name of an origin. Looking for
+// a similar name reads all origins, so it does that only for as many errors as are shown.
+func (c *Config) originChecker() func(name string) (problem string) {
+	unknown := 0
+	return func(name string) string {
+		if _, ok := c.Origins[name]; ok || name == route.Published {
+			return ""
+		}
+		if unknown++; unknown <= problemsMax {
+			if near := nearest(name, slices.Collect(maps.Keys(c.Origins))); near != "" {
+				return fmt.Sprintf("there is no origin %q: did you mean %q?", name, near)
+			}
+		}
+		return fmt.Sprintf("there is no origin %q: add it under origins", name)
 	}
-	if near := nearest(name, slices.Collect(maps.Keys(c.Origins))); near != "" {
-		return fmt.Sprintf("there is no origin %q: did you mean %q?", name, near)
-	}
-	return fmt.Sprintf("there is no origin %q: add it under origins", name)
 }
 
 func (c *Config) validateNames(report func(path, problem string)) {

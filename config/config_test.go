@@ -202,7 +202,7 @@ func TestLoad(t *testing.T) {
 	if err := os.WriteFile(large, []byte(strings.Repeat("#\n", fileBytesMax/2+1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Load(large); err == nil || !strings.HasSuffix(err.Error(), "large.yaml: is larger than 4MiB") {
+	if _, err := Load(large); err == nil || !strings.HasSuffix(err.Error(), "large.yaml: is larger than 32MiB") {
 		t.Errorf("large file: %v", err)
 	}
 	secret := filepath.Join(t.TempDir(), "secret")

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"go.yaml.in/yaml/v4"
 	"go.yaml.in/yaml/v4/plugin/loaderlimits"
@@ -15,11 +16,11 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// Bounds of a file beside its bytes.
+// Limits of a file besides its size.
 const (
 	depthMax  = 32
-	valuesMax = 200_000 // after aliases are expanded
-	foundMax  = 10_000  // problems that are kept, to tell the first of them
+	valuesMax = 2_000_000 // after aliases are expanded; 10,000 WordPress sites have 1.5 million
+	foundMax  = 10_000    // problems that are kept, so that the first by line can be shown
 )
 
 // decoder turns YAML nodes into structs and collects problems. It is our own
@@ -203,7 +204,7 @@ func (d *decoder) decode(n *yaml.Node, path string, out reflect.Value) {
 // aliases make millions of a few lines.
 func (d *decoder) charge(n *yaml.Node, path string) bool {
 	if d.values++; d.values > valuesMax && !d.fatal {
-		d.problem(n.Line, path, "is more than %d values, aliases expanded: write less", valuesMax)
+		d.problem(n.Line, path, "the file has more than %d values after expanding aliases: use fewer hosts or rules", valuesMax)
 		d.fatal = true
 	}
 	return !d.fatal
@@ -231,15 +232,16 @@ func (d *decoder) wants(n *yaml.Node, line int, path string, kind yaml.Kind) boo
 // structure decodes the pairs of n into the fields of out. Those of merge keys
 // ("<<") come first, so that the block's own replace them.
 func (d *decoder) structure(n *yaml.Node, path string, out reflect.Value, seen map[string]int) {
-	fields := fieldsOf(out)
+	fields := fieldsOf(out.Type())
 	for key, value := range d.pairs(n, path, seen) {
 		at := join(path, key.Value)
 		d.lines[at] = key.Line
-		field, known := fields[key.Value]
+		index, known := fields[key.Value]
 		if !known {
 			d.unknown(key, at, fields)
 			continue
 		}
+		field := out.FieldByIndex(index)
 		field.SetZero()
 		d.decode(value, at, field)
 	}
@@ -340,7 +342,7 @@ func (d *decoder) merged(n *yaml.Node, path string, depth int, yield func(key, v
 	return true
 }
 
-func (d *decoder) unknown(key *yaml.Node, path string, fields map[string]reflect.Value) {
+func (d *decoder) unknown(key *yaml.Node, path string, fields map[string][]int) {
 	var names []string
 	for name := range fields {
 		names = append(names, name)
@@ -354,20 +356,27 @@ func (d *decoder) unknown(key *yaml.Node, path string, fields map[string]reflect
 	d.problem(key.Line, path, "there is no such key: here are %s", strings.Join(names, ", "))
 }
 
-// fieldsOf returns the fields of a struct by yaml key, those of inlined structs
-// among them.
-func fieldsOf(v reflect.Value) map[string]reflect.Value {
-	fields := make(map[string]reflect.Value)
-	for i := range v.NumField() {
-		key, inline := yamlKey(v.Type().Field(i))
+// structFields caches fieldsOf by type: a large file has the same blocks thousands of times.
+var structFields sync.Map
+
+// fieldsOf returns the index of each field of a struct type by its YAML key, including the
+// fields of inlined structs. The map must not be changed.
+func fieldsOf(t reflect.Type) map[string][]int {
+	if fields, ok := structFields.Load(t); ok {
+		return fields.(map[string][]int)
+	}
+	fields := make(map[string][]int)
+	for i := range t.NumField() {
+		key, inline := yamlKey(t.Field(i))
 		if inline {
-			for name, field := range fieldsOf(v.Field(i)) {
-				fields[name] = field
+			for name, index := range fieldsOf(t.Field(i).Type) {
+				fields[name] = append([]int{i}, index...)
 			}
 		} else if key != "" {
-			fields[key] = v.Field(i)
+			fields[key] = []int{i}
 		}
 	}
+	structFields.Store(t, fields)
 	return fields
 }
 

@@ -175,7 +175,7 @@ func TestZeros(t *testing.T) {
 	}
 	lines := strings.Split(string(text), "\n")
 	tried, kept := 0, map[string]bool{}
-	for path, v := range whole.values {
+	for path, v := range whole.values(true) {
 		key, _, found := strings.Cut(lines[max(whole.lines[path], 1)-1], ": ")
 		if !found || !isNumber(v.Kind()) || !strings.HasSuffix(path, strings.TrimLeft(key, " -")) {
 			continue
@@ -191,7 +191,7 @@ func TestZeros(t *testing.T) {
 			continue
 		}
 		told := slices.ContainsFunc(c.Warnings(), func(w Problem) bool { return w.Path == path })
-		for at, v := range c.values {
+		for at, v := range c.values(true) {
 			if at == path && v.IsZero() == told && !elsewhere.MatchString(path) {
 				t.Errorf("%s: 0 became %v, told: %v", path, v, told)
 			}

@@ -41,7 +41,7 @@ func (s block) unusedIf(condition bool, reason string, keys ...string) {
 // valuesUnder returns the values at and below a key that are not zero, by path.
 func valuesUnder(block any, key string) map[string]any {
 	values := map[string]any{}
-	walk("", reflect.ValueOf(block), func(path string, v reflect.Value) bool {
+	walk("", reflect.ValueOf(block), false, func(path string, v reflect.Value) bool {
 		if rest, ok := strings.CutPrefix(path, key); ok && !v.IsZero() && (rest == "" || rest[0] == '.' || rest[0] == '[') {
 			values[path] = v.Interface()
 		}

@@ -202,7 +202,7 @@ func (c *Config) value(path string) reflect.Value {
 			}
 			v = v.Elem()
 		}
-		v = fieldsOf(v)[key]
+		v = v.FieldByIndex(fieldsOf(v.Type())[key])
 	}
 	return v
 }

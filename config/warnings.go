@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"maps"
 	"net"
 	"net/netip"
@@ -50,31 +51,35 @@ func (c *Config) warn(d *decoder) {
 	c.warnings = d.warnings
 }
 
-// values yields every single value of the configuration with its path.
-func (c *Config) values(yield func(path string, v reflect.Value) bool) {
-	walk("", reflect.ValueOf(c).Elem(), yield)
+// values yields every single value of the configuration with its path. Most struct fields of a
+// large configuration are zero; they are included only if zeros is true.
+func (c *Config) values(zeros bool) iter.Seq2[string, reflect.Value] {
+	return func(yield func(string, reflect.Value) bool) { walk("", reflect.ValueOf(c).Elem(), zeros, yield) }
 }
 
-func walk(path string, v reflect.Value, yield func(path string, v reflect.Value) bool) bool {
+func walk(path string, v reflect.Value, zeros bool, yield func(path string, v reflect.Value) bool) bool {
 	switch v.Kind() {
 	case reflect.Pointer:
-		return v.IsNil() || walk(path, v.Elem(), yield)
+		return v.IsNil() || walk(path, v.Elem(), zeros, yield)
 	case reflect.Struct:
 		for i := range v.NumField() {
+			if !zeros && v.Field(i).IsZero() {
+				continue
+			}
 			key, inline := yamlKey(v.Type().Field(i))
-			if (inline || key != "") && !walk(join(path, key), v.Field(i), yield) {
+			if (inline || key != "") && !walk(join(path, key), v.Field(i), zeros, yield) {
 				return false
 			}
 		}
 	case reflect.Map:
 		for _, key := range v.MapKeys() {
-			if !walk(join(path, key.String()), v.MapIndex(key), yield) {
+			if !walk(join(path, key.String()), v.MapIndex(key), zeros, yield) {
 				return false
 			}
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			if !walk(join(path, "["+strconv.Itoa(i)+"]"), v.Index(i), yield) {
+			if !walk(join(path, "["+strconv.Itoa(i)+"]"), v.Index(i), zeros, yield) {
 				return false
 			}
 		}
@@ -98,7 +103,7 @@ func (c *Config) warnZeros(d *decoder) {
 	for _, path := range d.zeros {
 		zeros[path] = true
 	}
-	for path, v := range c.values {
+	for path, v := range c.values(true) {
 		switch {
 		case !zeros[path]:
 		case !v.IsZero():
@@ -131,7 +136,7 @@ var (
 )
 
 func (c *Config) warnFiles(d *decoder) {
-	for path, v := range c.values {
+	for path, v := range c.values(false) {
 		if v.Kind() != reflect.String || v.String() == "" || !files.MatchString(path) {
 			continue
 		}

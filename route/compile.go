@@ -41,10 +41,12 @@ func (h Host) WithDefaults() Host {
 		rules := &h.Routes[i].Cache.Freshness
 		*rules = withStatus(*rules)
 	}
-	h.Rules = slices.Clone(h.Rules)
-	for i := range h.Rules {
-		if rules := &h.Rules[i].Cache.Freshness; *rules != nil {
-			*rules = withStatus(*rules)
+	// Rules are large and a table keeps them, so they are copied only if they change.
+	lacksStatus := func(f Freshness) bool { return len(f.Status) == 0 }
+	if slices.ContainsFunc(h.Rules, func(r Rule) bool { return slices.ContainsFunc(r.Cache.Freshness, lacksStatus) }) {
+		h.Rules = slices.Clone(h.Rules)
+		for i := range h.Rules {
+			h.Rules[i].Cache.Freshness = withStatus(h.Rules[i].Cache.Freshness)
 		}
 	}
 	return h

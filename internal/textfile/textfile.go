@@ -92,7 +92,8 @@ func readAll(r io.Reader, name string, limit unit.Bytes) (string, error) {
 			b.Grow(int(min(info.Size(), int64(limit)) + 1))
 		}
 	}
-	n, err := io.Copy(&b, io.LimitReader(r, int64(limit)+1))
+	// Most files are small, and a reload may read tens of thousands.
+	n, err := io.CopyBuffer(&b, io.LimitReader(r, int64(limit)+1), make([]byte, min(max(b.Cap(), 2<<10), 32<<10)))
 	if err != nil {
 		return "", err
 	}

@@ -1,0 +1,62 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"edgecdn/route"
+)
+
+// manySites is a file in which each host has three rules and an origin, named by a prefix and its number.
+func manySites(hosts int, originPrefix string) []byte {
+	var file strings.Builder
+	file.WriteString("server: {http: [\":80\"]}\norigins:\n")
+	for i := range hosts {
+		fmt.Fprintf(&file, "  web%d:\n    url: https://origin%[1]d.example.net\n", i)
+	}
+	file.WriteString("hosts:\n")
+	for i := range hosts {
+		fmt.Fprintf(&file, `  - names: [site%d.example.com, www.site%[1]d.example.com]
+    origin: %s%[1]d
+    rules:
+      # Visitors who are logged in get their own pages.
+      - when: {cookies: ["session*"]}
+        cache: {bypass: true}
+      - when: {path: [".*"]}
+        respond: {status: 403}
+      - when: {path: [/**.css, /**.js, /**.png, /**.jpg, /**.svg]}
+        response: {set: {Access-Control-Allow-Origin: "*"}}
+`, i, originPrefix)
+	}
+	return []byte(file.String())
+}
+
+func TestEveryHostMayHaveAnOriginAndRules(t *testing.T) {
+	c, err := Parse("edge.yaml", manySites(route.HostsMax, "web"), environment(""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(c.Hosts) != route.HostsMax || len(c.Origins) != route.HostsMax || len(c.Warnings()) > 0 {
+		t.Errorf("%d hosts, %d origins, warnings %v", len(c.Hosts), len(c.Origins), c.Warnings())
+	}
+}
+
+// Allocations stand for the work, because they do not depend on the machine's load.
+func TestParsingIsLinearInHosts(t *testing.T) {
+	for _, prefix := range []string{"web", "misspelt"} {
+		work := func(hosts int) float64 {
+			file := manySites(hosts, prefix)
+			return testing.AllocsPerRun(1, func() {
+				_, err := Parse("edge.yaml", file, environment(""))
+				if _, refused := errors.AsType[*Error](err); refused != (prefix == "misspelt") {
+					t.Fatalf("%s: %v", prefix, err)
+				}
+			})
+		}
+		if small, large := work(100), work(300); large > 3.5*small {
+			t.Errorf("origins named %s: %.0f allocations for 100 hosts, %.0f for 300", prefix, small, large)
+		}
+	}
+}
