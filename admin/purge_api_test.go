@@ -117,7 +117,7 @@ func TestPurgeIsRefused(t *testing.T) {
 		{"prefix that is a host", `{"prefixes":["a/"]}`, 422, `"field": "prefixes[0]"|hosts`},
 		{"prefix that ends in slashes", `{"prefixes":["a//","a/b//"]}`, 422, `"field": "prefixes[0]"|"field": "prefixes[1]"|two slashes`},
 		{"prefix with query", `{"prefixes":["a/b?c"]}`, 422, `"field": "prefixes[0]"|query`},
-		{"prefix with wildcard", `{"prefixes":["a/b/*"]}`, 422, `"field": "prefixes[0]"|* out`},
+		{"prefix with wildcard", `{"prefixes":["a/b/*"]}`, 422, `"field": "prefixes[0]"|cannot contain a query or *`},
 		{"prefix without host", `{"prefixes":["/b"]}`, 422, `"field": "prefixes[0]"|empty`},
 		{"host with scheme", `{"hosts":["https://a"]}`, 422, `"field": "hosts[0]"|scheme`},
 		{"host with path", `{"hosts":["a/b"]}`, 422, `"field": "hosts[0]"|not a host`},

@@ -15,8 +15,8 @@ const claimTimeout = 2 * time.Second
 var (
 	// ErrUnknownName means that the node does not order certificates for a name.
 	ErrUnknownName = errors.New("the name is not configured for ACME on this node")
-	errBusy        = errors.New("the certificate is being ordered already")
-	errNotDue      = errors.New("the certificate is not due")
+	errBusy        = errors.New("the certificate is already being ordered")
+	errNotDue      = errors.New("the certificate is not due for renewal")
 )
 
 // trigger is the reason for an attempt.

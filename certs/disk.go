@@ -53,7 +53,7 @@ func (s *store) loadFile(path string) error {
 		return err
 	}
 	if s.path(r.key) != path {
-		return errors.New("the record belongs at " + s.path(r.key))
+		return errors.New("the record should be in the file " + s.path(r.key))
 	}
 	_, err = s.put(r)
 	return err

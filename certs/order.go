@@ -112,7 +112,7 @@ func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
 // fail starts the backoff on all nodes and returns the error as operators see it.
 func (m *Manager) fail(ctx context.Context, o *order, err error) error {
 	if o.current == nil && o.coversHosts(o.name) {
-		o.hint("the hosts under this wildcard wait for it: list them in acme.names to order them separately")
+		o.hint("hosts under this wildcard have no certificate until it is issued: list them in acme.names to order them separately")
 	}
 	if _, unavailable := errors.AsType[unavailableError](err); !unavailable && len(o.hints) > 0 {
 		err = fmt.Errorf("%w; %s", err, strings.Join(o.hints, "; "))

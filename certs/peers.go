@@ -95,7 +95,7 @@ func declined(err error) bool {
 
 func reason(err error) string {
 	if errors.Is(err, cluster.ErrUnsupported) {
-		return "it runs an older edge, upgrade it"
+		return "it runs an older version of edge: upgrade it"
 	}
 	return printable(err.Error())
 }

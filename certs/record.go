@@ -78,7 +78,7 @@ func newRecord(h header, blocks []byte) (*record, error) {
 	h.Format, h.Sum = recordFormat, checksum(blocks)
 	r := &record{header: h, pem: blocks}
 	if len(h.CA) > nameBytesMax || !caPattern.MatchString(h.CA) {
-		return nil, fmt.Errorf("%.80q is not a valid name of a CA", h.CA)
+		return nil, fmt.Errorf("%.80q is not a valid CA name", h.CA)
 	}
 	if accountPattern.MatchString(h.Name) {
 		if block, _ := pem.Decode(blocks); block == nil {

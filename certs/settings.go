@@ -53,7 +53,7 @@ func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) 
 		s.addHosts(cfg.HostNames, hasFile)
 	}
 	if len(s.names) > namesMax {
-		return nil, fmt.Errorf("server.tls.acme.hosts: %d names are too many: at most %d", len(s.names), namesMax)
+		return nil, fmt.Errorf("server.tls.acme.hosts: too many names (%d): the limit is %d", len(s.names), namesMax)
 	}
 	s.all = slices.AppendSeq(slices.Collect(maps.Keys(s.names)), maps.Keys(s.covered))
 	method := fmt.Appendln(nil, s.CA, s.Email, s.Challenge, s.Delegate)

@@ -54,11 +54,11 @@ const (
 
 // Errors of Send and Broadcast.
 var (
-	ErrNoStream = errors.New("cluster: no stream to that node")
-	ErrFull     = errors.New("cluster: the queue to that node is full")
+	ErrNoStream = errors.New("cluster: not connected to the node")
+	ErrFull     = errors.New("cluster: the node's send queue is full")
 	ErrTooLong  = errors.New("cluster: the message is longer than 256 KiB")
-	errName     = errors.New("cluster: that is no name of a node")
-	errMany     = errors.New("cluster: too many nodes are known")
+	errName     = errors.New("cluster: invalid node name")
+	errMany     = errors.New("cluster: the limit of known nodes is reached")
 )
 
 // Hooks are what the cluster asks of the rest of the node. All may be nil.
@@ -161,7 +161,7 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 	}
 	known, err := readPeers(cfg.Dir)
 	if err != nil {
-		log.Warn("the nodes that were known before are forgotten: seeds know them", "err", err)
+		log.Warn("cannot read the saved list of nodes: joining through the seeds only", "err", err)
 	}
 	for _, m := range known {
 		if m.Name != cfg.Name {
@@ -250,7 +250,7 @@ func wakeUp(bit chan struct{}) {
 // Handle has f called with messages of a kind. It is called before Run, once a kind.
 func (c *Cluster) Handle(kind uint8, f Handler) {
 	if kind < KindMin || c.handlers[kind] != nil {
-		panic(fmt.Sprintf("cluster: kind %d is taken", kind))
+		panic(fmt.Sprintf("cluster: kind %d is already registered", kind))
 	}
 	c.handlers[kind] = f
 }

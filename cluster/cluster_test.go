@@ -293,8 +293,8 @@ func TestStrangersStayOut(t *testing.T) {
 		name, says string
 		change     func(*Config)
 	}{
-		{"secret", "another secret tried to join", func(c *Config) { c.Secrets = []string{secretB} }},
-		{"label", "another cluster tried to join", func(c *Config) { c.Label = "staging" }},
+		{"secret", "refused a node with another secret", func(c *Config) { c.Secrets = []string{secretB} }},
+		{"label", "refused a node of another cluster", func(c *Config) { c.Label = "staging" }},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -310,7 +310,7 @@ func TestStrangersStayOut(t *testing.T) {
 				if n := strings.Count(a.logs.String(), test.says); n != 1 {
 					t.Errorf("a says it %d times:\n%s", n, a.logs)
 				}
-				if n := strings.Count(c.logs.String(), "no other node lets this one"); n != 1 {
+				if n := strings.Count(c.logs.String(), "cannot join the cluster"); n != 1 {
 					t.Errorf("c says it %d times:\n%s", n, c.logs)
 				}
 				for _, n := range []*tester{a, b, c} {
@@ -346,7 +346,7 @@ func TestTwoNodesOfOneName(t *testing.T) {
 					return false
 				}
 			})
-			if text := fmt.Sprint(x.err); !strings.Contains(text, "b answers at 10.0.0.2:7946, and was there first") {
+			if text := fmt.Sprint(x.err); !strings.Contains(text, "b is running at 10.0.0.2:7946 and started first") {
 				t.Errorf("%s: it ends with %q", name, text)
 			}
 			time.Sleep(time.Minute)

@@ -100,7 +100,7 @@ func TestLaterVersions(t *testing.T) {
 		t.Errorf("a later version that is readable: %v", err)
 	}
 	b[1] = 2
-	if _, err := decodeMeta(b); err == nil || !strings.Contains(err.Error(), "update this node") {
+	if _, err := decodeMeta(b); err == nil || !strings.Contains(err.Error(), "upgrade this node") {
 		t.Errorf("a later version that is not: %v", err)
 	}
 	g := encodeGossip(20, "a", nil)

@@ -89,7 +89,7 @@ func (c *Cluster) addAbsent(m *Member) {
 	}
 	c.members[m.Name], c.changed = m, true
 	if !c.departed(m) {
-		c.noteAt("others know a node that is away, or has just come", m.Name, m)
+		c.noteAt("a peer reported a node that is offline or has just joined", m.Name, m)
 	}
 }
 

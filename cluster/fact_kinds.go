@@ -45,7 +45,7 @@ const (
 )
 
 // ErrFacts says that no fact can be added.
-var ErrFacts = errors.New("cluster: there are too many facts: take some back")
+var ErrFacts = errors.New("cluster: the cluster state has too many entries: delete some")
 
 // OutNode is the key of KindOut for a node.
 func OutNode(name string) string { return "node/" + name }

@@ -98,7 +98,7 @@ func (f *Facts) Delete(kind FactKind, key string) error {
 
 func (f *Facts) write(fact *Fact) error {
 	if fact.Key == "" || len(fact.Key) > FactKeyBytesMax || len(fact.Value) > FactValueBytesMax {
-		return fmt.Errorf("cluster: a fact has a key of 1 to %d bytes and a value of at most %d", FactKeyBytesMax, FactValueBytesMax)
+		return fmt.Errorf("cluster: a state entry must have a key of 1 to %d bytes and a value of at most %d bytes", FactKeyBytesMax, FactValueBytesMax)
 	}
 	f.mu.Lock()
 	fact.Node, fact.Time = f.node, time.Now().Round(0)
@@ -326,7 +326,7 @@ func (f *Facts) save() error {
 		f.mu.Lock()
 		f.dirty = true
 		f.mu.Unlock()
-		return fmt.Errorf("cluster: facts are in force but not on the disk: %w", err)
+		return fmt.Errorf("cluster: the state change is active but could not be saved: %w", err)
 	}
 	return nil
 }
@@ -339,7 +339,7 @@ func (f *Facts) load() error {
 		return nil
 	}
 	if err == nil && info.Size() > factsFileMax {
-		err = fmt.Errorf("%d bytes are too many", info.Size())
+		err = fmt.Errorf("the file is too large (%d bytes)", info.Size())
 	}
 	var b []byte
 	if err == nil {
@@ -351,16 +351,16 @@ func (f *Facts) load() error {
 		if n < 0 {
 			err = errShort
 		} else if sum := sha256.Sum256(b[:n]); !bytes.Equal(sum[:], b[n:]) {
-			err = errors.New("its checksum is wrong")
+			err = errors.New("checksum mismatch")
 		} else if b, ok = bytes.CutPrefix(b[:n], []byte(factsMagic)); !ok {
-			err = errors.New("it is of another version")
+			err = errors.New("unsupported format version")
 		}
 	}
 	if err == nil {
 		_, err = f.merge(b)
 	}
 	if err != nil {
-		return fmt.Errorf("cluster: %s: %w: remove it, and the node asks the others for it", filepath.Clean(f.path), err)
+		return fmt.Errorf("cluster: %s: %w: remove the file, and the node will fetch the state from its peers", filepath.Clean(f.path), err)
 	}
 	f.dirty = false
 	return nil
@@ -407,7 +407,7 @@ func decodeFact(r *reader) *Fact {
 	fact.Key, fact.Node = r.text(FactKeyBytesMax), r.text(nameBytesMax)
 	n := int(r.uint16())
 	if n > FactValueBytesMax {
-		r.b, r.err = nil, fmt.Errorf("cluster: a fact of %d bytes", n)
+		r.b, r.err = nil, fmt.Errorf("cluster: state entry is too large (%d bytes)", n)
 		return fact
 	}
 	fact.Value = append([]byte(nil), r.take(n)...)

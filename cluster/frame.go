@@ -53,7 +53,7 @@ func readFrame(r io.Reader) (frame, error) {
 	}
 	n := binary.BigEndian.Uint32(header[:])
 	if n < 2 || n > MessageBytesMax+2 {
-		return frame{}, fmt.Errorf("cluster: a frame of %d bytes: 2 to %d are allowed", n, MessageBytesMax+2)
+		return frame{}, fmt.Errorf("cluster: invalid frame size %d: must be 2 to %d bytes", n, MessageBytesMax+2)
 	}
 	f := frame{flags: header[4], kind: header[5], payload: make([]byte, n-2)}
 	_, err := io.ReadFull(r, f.payload)
@@ -71,11 +71,11 @@ func encodeGossip(kind byte, origin string, payload []byte) []byte {
 func decodeGossip(b []byte) (kind byte, origin string, payload []byte, err error) {
 	r := reader{b: b}
 	if v := r.byte(); v != gossipVersion {
-		return 0, "", nil, fmt.Errorf("cluster: gossip of version %d, this node reads %d", v, gossipVersion)
+		return 0, "", nil, fmt.Errorf("cluster: unsupported gossip version %d: this node reads version %d", v, gossipVersion)
 	}
 	kind, origin = r.byte(), r.text(nameBytesMax)
 	if r.err == nil && !isName(origin, nameBytesMax) {
-		return 0, "", nil, fmt.Errorf("cluster: gossip of %q, which is no name", origin)
+		return 0, "", nil, fmt.Errorf("cluster: gossip from invalid node name %q", origin)
 	}
 	return kind, origin, r.b, r.err
 }
@@ -125,7 +125,7 @@ func stampHeartbeat(b []byte, now time.Time) {
 func decodeHeartbeat(b []byte) (h heartbeat, err error) {
 	r := reader{b: b}
 	if v := r.byte(); v == 0 {
-		return h, fmt.Errorf("cluster: a heartbeat of version %d", v)
+		return h, fmt.Errorf("cluster: invalid heartbeat version %d", v)
 	}
 	h.sent = time.Unix(0, int64(r.uint64()))
 	h.boot, h.phase, h.facts = r.uint64(), Phase(r.byte()), r.uint64()
@@ -133,14 +133,14 @@ func decodeHeartbeat(b []byte) (h heartbeat, err error) {
 	h.report.Cold = r.byte() != 0
 	n := int(r.byte())
 	if n > probesMax {
-		return h, fmt.Errorf("cluster: %d probes in a heartbeat", n)
+		return h, fmt.Errorf("cluster: too many health check results in a heartbeat (%d)", n)
 	}
 	for range n {
 		h.report.Probes = append(h.report.Probes, Probe{r.text(probeBytesMax), r.byte() != 0})
 	}
 	length := int(r.uint16())
 	if length > positionBytesMax {
-		return h, fmt.Errorf("cluster: a position of %d bytes", length)
+		return h, fmt.Errorf("cluster: purge position is too large (%d bytes)", length)
 	}
 	h.report.Position = append([]byte(nil), r.take(length)...)
 	if r.err == nil && len(r.b) > 0 {

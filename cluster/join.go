@@ -44,7 +44,7 @@ func (c *Cluster) keepJoined(ctx context.Context) {
 			return
 		case alone && (tried > 0 || err != nil) && !complained:
 			complained = true
-			c.log.Warn("no other node lets this one into the cluster: it is tried again and again; see whether seeds are up and reachable by TCP and UDP, and whether secret and label are theirs", "label", c.cfg.Label, "tried", tried, "err", err)
+			c.log.Warn("cannot join the cluster, still retrying: check that the seeds are reachable over TCP and UDP and use the same secret and label", "label", c.cfg.Label, "tried", tried, "err", err)
 		case !alone && complained:
 			complained = false
 			c.log.Info("joined the cluster", "members", c.gossiper.alive.Load())
@@ -204,12 +204,12 @@ func (c *Cluster) advertised() (netip.AddrPort, error) {
 	}
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("cluster: this machine's addresses: %w", err)
+		return netip.AddrPort{}, fmt.Errorf("cluster: list this machine's addresses: %w", err)
 	}
 	for _, a := range addresses {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil && prefix.Addr().Unmap().IsGlobalUnicast() {
 			return netip.AddrPortFrom(prefix.Addr().Unmap(), local.Port()), nil
 		}
 	}
-	return netip.AddrPort{}, errors.New("cluster: this machine has no address that others could use: write cluster.advertise")
+	return netip.AddrPort{}, errors.New("cluster: this machine has no address that other nodes can reach: set cluster.advertise")
 }

@@ -11,8 +11,8 @@ import (
 const (
 	repeatAfter = 10 * time.Minute // the same of the same address
 	repeatsMax  = 64
-	refusedText = "a node with another secret tried to join and was refused: if it is yours, give it the secret of this cluster; if not, close the port to it"
-	labelText   = "a node of another cluster tried to join and was refused: if it is yours, give it the label of this cluster"
+	refusedText = "refused a node with another secret: if the node is yours, give it this cluster's secret; otherwise block it with a firewall"
+	labelText   = "refused a node of another cluster: if the node is yours, give it this cluster's label"
 	queueText   = "gossip queue full: messages dropped"
 )
 

@@ -27,7 +27,7 @@ const (
 	versionBytesMax = 32
 )
 
-var errShort = errors.New("cluster: it ends too early")
+var errShort = errors.New("cluster: truncated message")
 
 // meta is the part of a Member that is gossiped.
 type meta struct {
@@ -72,12 +72,12 @@ func (m meta) encode() []byte {
 
 func decodeMeta(b []byte) (m meta, err error) {
 	if len(b) > metaBytesMax {
-		return m, fmt.Errorf("cluster: %d bytes of node facts", len(b))
+		return m, fmt.Errorf("cluster: node metadata is too large (%d bytes)", len(b))
 	}
 	r := reader{b: b}
 	version, least := r.byte(), r.byte()
 	if version == 0 || least > metaVersion {
-		return m, fmt.Errorf("cluster: node facts of version %d, which wants a reader of version %d; this one is of %d: update this node", version, least, metaVersion)
+		return m, fmt.Errorf("cluster: node metadata has version %d and requires version %d, but this node reads version %d: upgrade this node", version, least, metaVersion)
 	}
 	m.phase, m.boot, m.weight, m.streamPort = Phase(r.byte()), r.uint64(), r.uint16(), r.uint16()
 	m.place.Known = r.byte() != 0
@@ -85,7 +85,7 @@ func decodeMeta(b []byte) (m meta, err error) {
 	m.site, m.version = r.text(siteBytesMax), r.text(versionBytesMax)
 	n := int(r.byte())
 	if n > addressesMax {
-		return m, fmt.Errorf("cluster: %d public addresses", n)
+		return m, fmt.Errorf("cluster: too many public addresses (%d)", n)
 	}
 	for range n {
 		length := int(r.byte())
@@ -108,7 +108,7 @@ func decodeMeta(b []byte) (m meta, err error) {
 		m.place = Place{}
 	}
 	if m.site != "" && !isName(m.site, siteBytesMax) {
-		return m, fmt.Errorf("cluster: site %q", m.site)
+		return m, fmt.Errorf("cluster: invalid site name %q", m.site)
 	}
 	return m, r.err
 }
@@ -175,7 +175,7 @@ func (r *reader) uint64() uint64 {
 func (r *reader) text(bytesMax int) string {
 	n := int(r.byte())
 	if n > bytesMax {
-		r.b, r.err = nil, fmt.Errorf("cluster: a text of %d bytes, more than %d", n, bytesMax)
+		r.b, r.err = nil, fmt.Errorf("cluster: a string of %d bytes exceeds the limit of %d", n, bytesMax)
 		return ""
 	}
 	return string(r.take(n))

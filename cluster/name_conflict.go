@@ -33,7 +33,7 @@ const (
 )
 
 // ErrNamesake ends Run of a node whose name another has.
-var ErrNamesake = errors.New("cluster: another node has this name: give each its own under node")
+var ErrNamesake = errors.New("cluster: another node has this name: set a unique name with the node key")
 
 // meetNamesake decides who of two nodes keeps the name. It returns an error where this
 // one has to end.
@@ -43,17 +43,17 @@ func (c *Cluster) meetNamesake(ctx context.Context, other netip.AddrPort) error 
 	case ctx.Err() != nil:
 		return nil
 	case err != nil:
-		c.log.Info("taking over the name from a node that does not answer", "address", other, "err", err)
+		c.log.Info("taking over the name from a node that does not respond", "address", other, "err", err)
 		if err := c.takeOver(ctx, other); err != nil {
-			c.log.Warn("the name of a node that does not answer cannot be taken over yet", "address", other, "err", err)
+			c.log.Warn("cannot yet take over the name from a node that does not respond", "address", other, "err", err)
 		}
 		return nil
 	case theirs.up == 0 && c.hasGivenUp(ctx, other):
 		return nil
 	case c.startedAfter(theirs, other):
-		return fmt.Errorf("%w: %s answers at %s, and was there first", ErrNamesake, c.cfg.Name, other)
+		return fmt.Errorf("%w: %s is running at %s and started first", ErrNamesake, c.cfg.Name, other)
 	}
-	c.log.Error("two nodes have one name: the later one has to end; give each its own under node", "node", c.cfg.Name, "address", c.Address(), "other", other)
+	c.log.Error("two nodes have the same name, so the newer node must stop: set a unique name with the node key", "node", c.cfg.Name, "address", c.Address(), "other", other)
 	return nil
 }
 
@@ -116,7 +116,7 @@ func (c *Cluster) answerNamesake(conn net.Conn) {
 	if err == nil { // until it has read it
 		_, err = io.Copy(io.Discard, io.LimitReader(conn, 1<<10))
 	}
-	c.log.Debug("asked by a node of the same name", "err", err)
+	c.log.Debug("cannot respond to a node with the same name", "err", err)
 }
 
 // takeOver has the others take this node's earlier self at an address for one that has
@@ -151,7 +151,7 @@ func (c *Cluster) takeOver(ctx context.Context, at netip.AddrPort) error {
 		return errors.New(plain(err))
 	}
 	if err := list.Leave(farewell); err != nil {
-		c.log.Debug("the earlier self left without a word", "err", err)
+		c.log.Debug("cannot announce that this node's previous instance has left", "err", err)
 	}
 	if ctx.Err() != nil {
 		return nil

@@ -144,7 +144,7 @@ func (c *Cluster) dial(ctx context.Context, name string, to netip.AddrPort) {
 	c.peers.mu.Unlock()
 	if err != nil {
 		if ctx.Err() == nil {
-			c.log.Debug("no stream", "peer", name, "address", to, "err", err)
+			c.log.Debug("cannot connect to a peer", "peer", name, "address", to, "err", err)
 		}
 		return
 	}
@@ -172,7 +172,7 @@ func (c *Cluster) connect(ctx context.Context, name string, to netip.AddrPort) (
 func expect(name string) func(string) error {
 	return func(got string) error {
 		if got != name {
-			return fmt.Errorf("cluster: the node there is %s, not %s", got, name)
+			return fmt.Errorf("cluster: the node at this address is %s, not %s", got, name)
 		}
 		return nil
 	}
@@ -210,7 +210,7 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 		c.mu.RLock()
 		defer c.mu.RUnlock()
 		if c.members[got] == nil { // it dials again when gossip has told us
-			return fmt.Errorf("cluster: %s is no member", got)
+			return fmt.Errorf("cluster: %s is not a member", got)
 		}
 		return nil
 	})

@@ -68,7 +68,7 @@ func (c *Cluster) Listen(alpn string) net.Listener {
 	c.protocols.mu.Lock()
 	defer c.protocols.mu.Unlock()
 	if alpn == protocol || c.protocols.listeners[alpn] != nil {
-		panic(fmt.Sprintf("cluster: protocol %s is taken", alpn))
+		panic(fmt.Sprintf("cluster: protocol %s is already registered", alpn))
 	}
 	l := &listener{addr: c.transport.listener.Addr(), conns: make(chan *Conn), slots: make(chan struct{}, acceptedMax)}
 	l.ctx, l.cancel = context.WithCancel(c.transport.ctx)

@@ -36,7 +36,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	running.Go(func() {
-		c.facts.run(inner, func(err error) { c.log.Error("facts of the cluster are not kept", "err", err) })
+		c.facts.run(inner, func(err error) { c.log.Error("cannot save the cluster state", "err", err) })
 	})
 	running.Go(func() { c.readGossip(inner) })
 	running.Go(func() { c.beatOn(inner) })
@@ -56,7 +56,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	running.Wait()
 	c.peers.running.Wait()
 	if failed := c.writePeers(); failed != nil {
-		c.log.Warn("the nodes of the cluster are not kept: the next start depends on its seeds", "err", failed)
+		c.log.Warn("cannot save the list of nodes: the next start depends on the seeds", "err", failed)
 	}
 	return err
 }
@@ -65,10 +65,10 @@ func (c *Cluster) Run(ctx context.Context) error {
 func (c *Cluster) leave() {
 	c.SetPhase(leaving) // memberlist does not tell who has left from who is dead
 	if err := c.gossiper.list.Load().UpdateNode(leaveTimeout / 2); err != nil {
-		c.log.Debug("left without a word", "err", err)
+		c.log.Debug("cannot announce that this node is leaving", "err", err)
 	}
 	if err := c.gossiper.list.Load().Leave(leaveTimeout); err != nil {
-		c.log.Debug("left without a word", "err", err)
+		c.log.Debug("cannot announce that this node is leaving", "err", err)
 	}
 }
 
@@ -133,7 +133,7 @@ func (c *Cluster) announceOn(ctx context.Context) {
 			return
 		case <-c.announces:
 			if err := c.gossiper.list.Load().UpdateNode(announceWait); err != nil {
-				c.log.Debug("announced to nobody", "err", err)
+				c.log.Debug("cannot announce this node's metadata", "err", err)
 			}
 		}
 	}
@@ -159,7 +159,7 @@ func (c *Cluster) maintain(ctx context.Context) {
 		if due {
 			saved = now
 			if err := c.writePeers(); err != nil {
-				c.log.Warn("the nodes of the cluster are not kept: the next start depends on its seeds", "err", err)
+				c.log.Warn("cannot save the list of nodes: the next start depends on the seeds", "err", err)
 			}
 		}
 		select {
@@ -171,7 +171,7 @@ func (c *Cluster) maintain(ctx context.Context) {
 			c.log.Info(n.text, "node", n.node, "address", n.address)
 		case x := <-c.gossiper.conflicts:
 			if x.name != c.cfg.Name {
-				c.log.Warn("two nodes have one name, or one has moved: they settle it", "node", x.name, "address", x.ours, "other", x.other)
+				c.log.Warn("two nodes have the same name, or a node has moved: resolving the conflict", "node", x.name, "address", x.ours, "other", x.other)
 			} else if meeting.CompareAndSwap(false, true) {
 				c.peers.running.Go(func() {
 					defer meeting.Store(false)
@@ -198,11 +198,11 @@ func (c *Cluster) noteStreams(suspected map[string]bool) {
 		switch suspect := m.Status == Suspect; {
 		case suspect && !suspected[m.Name]:
 			suspected[m.Name] = true
-			c.log.Warn("a node is silent", "node", m.Name, "address", m.Address, "heard", m.Heard)
+			c.log.Warn("a node has stopped sending heartbeats", "node", m.Name, "address", m.Address, "heard", m.Heard)
 		case !suspect && suspected[m.Name]:
 			delete(suspected, m.Name)
 			if m.Status == Alive {
-				c.log.Info("a node is heard again", "node", m.Name, "address", m.Address)
+				c.log.Info("a node is sending heartbeats again", "node", m.Name, "address", m.Address)
 			}
 		}
 	}
@@ -236,12 +236,12 @@ func (c *Cluster) seen(n *memberlist.Node) {
 	}
 	if m.Status != Alive {
 		m.Status, m.Since = Alive, time.Now()
-		c.note("a node is there", n)
+		c.note("a node has joined", n)
 	}
 	c.changed = true
 	m.Address = nodeAddress(n)
 	if err != nil {
-		c.note("a node's facts cannot be read: "+err.Error(), n)
+		c.note("cannot read a node's metadata: "+err.Error(), n)
 		m.Phase, m.Weight, m.Public = 0, 0, nil
 		return
 	}

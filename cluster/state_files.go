@@ -68,7 +68,7 @@ func readPeers(dir string) ([]*Member, error) {
 		return nil, nil
 	}
 	if err == nil && info.Size() > peersBytesMax {
-		err = fmt.Errorf("%d bytes are too many", info.Size())
+		err = fmt.Errorf("the file is too large (%d bytes)", info.Size())
 	}
 	var text []byte
 	if err == nil {

@@ -321,7 +321,7 @@ func (c *transportConn) Read(b []byte) (int, error) {
 		return n, nil
 	}
 	if c.limit > 0 && c.read > c.limit {
-		return 0, fmt.Errorf("cluster: more than %d bytes on a connection of gossip", c.limit)
+		return 0, fmt.Errorf("cluster: a gossip connection exceeded %d bytes", c.limit)
 	}
 	n, err := c.Conn.Read(b)
 	c.read += int64(n)

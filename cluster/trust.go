@@ -172,7 +172,7 @@ func (t *trust) config(protocols ...string) *tls.Config {
 // verify returns the name of the node at the other end, and the authority that says so.
 func (t *trust) verify(s tls.ConnectionState) (name string, by *authority, err error) {
 	if s.NegotiatedProtocol == "" { // TLS agrees only on one that this side has offered
-		return "", nil, errors.New("cluster: the peer names no ALPN protocol")
+		return "", nil, errors.New("cluster: the peer negotiated no ALPN protocol")
 	}
 	if len(s.PeerCertificates) == 0 {
 		return "", nil, errors.New("cluster: the peer has no certificate")
@@ -190,14 +190,14 @@ func (t *trust) verify(s tls.ConnectionState) (name string, by *authority, err e
 		}
 	}
 	if by == nil {
-		return "", nil, fmt.Errorf("cluster: the peer's certificate is of another secret, or out of its time: %w", err)
+		return "", nil, fmt.Errorf("cluster: the peer's certificate is from another secret, or outside its validity period: %w", err)
 	}
 	if len(leaf.URIs) != 1 {
-		return "", nil, errors.New("cluster: the peer's certificate names no node")
+		return "", nil, errors.New("cluster: the peer's certificate has no node name")
 	}
 	name = strings.TrimPrefix(leaf.URIs[0].Path, "/")
 	if !isName(name, nameBytesMax) || leaf.URIs[0].String() != identity(t.label, name).String() {
-		return "", nil, fmt.Errorf("cluster: the peer is %s, not of the cluster %s", leaf.URIs[0], t.label)
+		return "", nil, fmt.Errorf("cluster: the peer %s is not in the cluster %s", leaf.URIs[0], t.label)
 	}
 	return name, by, nil
 }

@@ -71,13 +71,13 @@ func parseNetwork(text string) (netip.Prefix, error) {
 	if err != nil {
 		a, err := netip.ParseAddr(text)
 		if err != nil || a.Zone() != "" {
-			return netip.Prefix{}, fmt.Errorf("%q is no network", text)
+			return netip.Prefix{}, fmt.Errorf("%q is not a valid network", text)
 		}
 		p = netip.PrefixFrom(a, a.BitLen())
 	}
 	if a := p.Addr(); a.Is4In6() {
 		if p.Bits() < 96 {
-			return netip.Prefix{}, fmt.Errorf("%q is no network", text)
+			return netip.Prefix{}, fmt.Errorf("%q is not a valid network", text)
 		}
 		p = netip.PrefixFrom(a.Unmap(), p.Bits()-96)
 	}
@@ -89,7 +89,7 @@ func (m *cidrMap) value(index map[string]uint32, text string) (uint32, error) {
 		return v, nil
 	}
 	if len(m.values) > mapValuesMax {
-		return 0, fmt.Errorf("more than %d different sites and places", mapValuesMax)
+		return 0, fmt.Errorf("more than %d distinct PoPs and coordinates", mapValuesMax)
 	}
 	place := Place{Source: "map"}
 	if strings.Contains(text, ",") {

@@ -96,12 +96,12 @@ func openDatabase(path string) (*database, error) {
 	}
 	for _, magic := range []string{"\x1f\x8b", "PK\x03\x04", "\xfd7zXZ", "\x28\xb5\x2f\xfd", "BZh"} {
 		if strings.HasPrefix(string(data[:min(len(data), 8)]), magic) {
-			return nil, errors.New("is packed: unpack it first, and name the file that ends in .mmdb")
+			return nil, errors.New("is compressed: unpack it and use the .mmdb file")
 		}
 	}
 	reader, err := maxminddb.OpenBytes(data)
 	if err != nil {
-		return nil, fmt.Errorf("is no database in MaxMind's format, or not whole: %w", err)
+		return nil, fmt.Errorf("is not a MaxMind database, or is truncated: %w", err)
 	}
 	d := &database{reader: reader}
 	return d, d.findLayout()
@@ -127,7 +127,7 @@ func (d *database) findLayout() error {
 			fields = slices.Sorted(maps.Keys(all))
 		}
 	}
-	return fmt.Errorf("says of nobody where they are: it is of the type %.60q, with the fields %.200q", d.reader.Metadata.DatabaseType, fields)
+	return fmt.Errorf("has no location data: its type is %.60q, with the fields %.200q", d.reader.Metadata.DatabaseType, fields)
 }
 
 func (p *Place) known() bool {

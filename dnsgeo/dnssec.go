@@ -44,10 +44,10 @@ const (
 
 func (d DNSSEC) validate(report func(path, problem string)) {
 	if d.Validity != 0 && (d.Validity < validityMin || d.Validity > validityMax) {
-		report("validity", fmt.Sprintf("%v is out of bounds: choose from %v to %v", d.Validity, validityMin, validityMax))
+		report("validity", fmt.Sprintf("%v is out of range: choose from %v to %v", d.Validity, validityMin, validityMax))
 	}
 	if d.Keys == "" && d.Validity != 0 {
-		report("keys", "is missing: make the file with edge dns key new, or leave validity out")
+		report("keys", "is missing: create the file with edge dns key new, or remove validity")
 	}
 }
 

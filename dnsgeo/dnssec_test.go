@@ -68,7 +68,7 @@ func TestKeyFile(t *testing.T) {
 	if got := signing(); !slices.Equal(got, []uint16{first.Tag()}) {
 		t.Errorf("%v sign, want the first, %d", got, first.Tag())
 	}
-	if err := RemoveKey(path, "example.com", first.Tag()); err == nil || !strings.Contains(err.Error(), "signs") {
+	if err := RemoveKey(path, "example.com", first.Tag()); err == nil || !strings.Contains(err.Error(), "is the signing key") {
 		t.Errorf("the signing key was removed: %v", err)
 	}
 	if err := SignWith(path, "example.com", second.Tag()); err != nil {
@@ -103,16 +103,16 @@ func TestKeyFileRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct{ name, text, want string }{
-		{"of another zone", strings.Replace(string(good), "example.com.", "example.org.", 1), "is of the zone example.org."},
-		{"none signs", strings.Replace(string(good), "Signs: yes", "Signs: no", 1), "0 of 1 keys sign"},
-		{"unclear", strings.Replace(string(good), "Signs: yes", "Signs: maybe", 1), `says "maybe"`},
+		{"of another zone", strings.Replace(string(good), "example.com.", "example.org.", 1), "belongs to the zone example.org."},
+		{"none signs", strings.Replace(string(good), "Signs: yes", "Signs: no", 1), "0 of 1 keys are signing keys"},
+		{"unclear", strings.Replace(string(good), "Signs: yes", "Signs: maybe", 1), `is "maybe"`},
 		{"twice", string(good) + string(good), "two keys have the tag"},
 		{"no date", strings.Replace(string(good), "Created: 2026", "Created: yesterday", 1), "Created"},
-		{"empty", "", "0 of 0 keys sign"},
-		{"garbage", "hello", "no PEM block"},
-		{"garbage behind", string(good) + "hello", "no PEM block"},
-		{"cut", string(good[:len(good)/2]), "no PEM block"},
-		{"too large", strings.Repeat(" ", keyFileBytesMax+1), "is no file of keys"},
+		{"empty", "", "0 of 0 keys are signing keys"},
+		{"garbage", "hello", "not a PEM block"},
+		{"garbage behind", string(good) + "hello", "not a PEM block"},
+		{"cut", string(good[:len(good)/2]), "not a PEM block"},
+		{"too large", strings.Repeat(" ", keyFileBytesMax+1), "is not a regular file"},
 	} {
 		if err := os.WriteFile(path, []byte(tt.text), 0o600); err != nil {
 			t.Fatal(err)

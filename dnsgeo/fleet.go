@@ -193,9 +193,9 @@ func (f *fleet) checkSites(z *zones) (found warnings) {
 			}
 			seen[name] = true
 			if i := f.siteNamed(name); i < 0 {
-				found.add("%s names the site %s, where no node is", where, name)
+				found.add("%s refers to the PoP %s, which has no nodes", where, name)
 			} else if f.sites[i].name != name {
-				found.add("%s names the site %s: taken for %s", where, name, f.sites[i].name)
+				found.add("%s refers to the PoP %s, which is read as %s", where, name, f.sites[i].name)
 			}
 		}
 	}

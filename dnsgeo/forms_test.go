@@ -109,10 +109,10 @@ func TestZoneFileRefusals(t *testing.T) {
 		"generated without data": {"$GENERATE 1-3 h$ A\n", "z.zone:1: the A record has no data"},
 		"UTF-16":                 {utf16Of("www 300 A 192.0.2.1\n"), "z.zone: is in UTF-16: save it as UTF-8"},
 		"Latin-1":                {"b\xfccher 300 A 192.0.2.1\n", "z.zone:1: \"b\\xfccher\" is not in UTF-8"},
-		"a remark with #":        {"# our hosts\nwww 300 A 192.0.2.1\n", "z.zone:1: \"# our hosts\" is no record: a remark in a zone file begins with a semicolon"},
+		"a remark with #":        {"# our hosts\nwww 300 A 192.0.2.1\n", "z.zone:1: \"# our hosts\" is not a valid record: zone file comments begin with a semicolon"},
 		"a non-breaking space":   {"www\u00a0300 IN A 192.0.2.1\n", "z.zone:1: \"www\\u00a0300\" has a non-breaking space"},
 		"one behind the name":    {"www 300\u00a0IN A 192.0.2.1\n", "has a non-breaking space"},
-		"no type":                {"www 300 IN\n", "z.zone:1: \"www 300 IN\" is no record"},
+		"no type":                {"www 300 IN\n", "z.zone:1: \"www 300 IN\" is not a valid record"},
 		"a record that is wrong": {"a 300 A 192.0.2.1\n\nb 300 TXT ( a\n b )\nc 300 A 192.0.2.256\n", "z.zone:5: bad A A: \"192.0.2.256\""},
 		"packed":                 {"\x1f\x8b\x08\x00\x00", "z.zone:1: is compressed by gzip: unpack it first"},
 		"another SOA record":     {"@ SOA a b 1 2 3 4 5\n@ SOA c d 1 2 3 4 5\n", "one SOA record is allowed"},
@@ -131,19 +131,19 @@ func TestZoneWarnings(t *testing.T) {
 		want string
 	}{
 		"an @ in the SOA record":        {text: "@ SOA ns1.example.net. hostmaster@example.com 1 2 3 4 5\n", want: "hostmaster@example.com"},
-		"a target without its last dot": {text: "www CNAME web.example.com\n", want: "if web.example.com is meant, end it with a dot"},
-		"an alias of nothing":           {text: "www CNAME web\n", want: "which is not there"},
-		"aliases in a loop":             {text: "a CNAME b\nb CNAME a\n", want: "in a loop"},
-		"an alias of itself":            {text: "*.w CNAME www.w\n", want: "in a loop"},
-		"a mail server of nothing":      {text: "@ MX 10 mail\n", want: "gets the mail of z.example."},
-		"a name server of nothing":      {edit: func(z *Zone) { z.NameServers = []string{"ns1.z.example"} }, want: "ns1.z.example. is a name server and has no address"},
-		"a name server that is one":     {text: "ns1 CNAME www\nwww A 192.0.2.1\n", edit: func(z *Zone) { z.NameServers = []string{"ns1.z.example"} }, want: "is an alias"},
-		"a delegation without glue":     {text: "sub NS ns.sub\n", want: "ns.sub.z.example. is a name server and has no address"},
-		"an address as a name server":   {edit: func(z *Zone) { z.NameServers = []string{"192.0.2.5"} }, want: "192.0.2.5 under name_servers is an address"},
+		"a target without its last dot": {text: "www CNAME web.example.com\n", want: "if you meant web.example.com, end it with a dot"},
+		"an alias of nothing":           {text: "www CNAME web\n", want: "which does not exist"},
+		"aliases in a loop":             {text: "a CNAME b\nb CNAME a\n", want: "CNAME loop"},
+		"an alias of itself":            {text: "*.w CNAME www.w\n", want: "CNAME loop"},
+		"a mail server of nothing":      {text: "@ MX 10 mail\n", want: "is the mail server of z.example."},
+		"a name server of nothing":      {edit: func(z *Zone) { z.NameServers = []string{"ns1.z.example"} }, want: "name server ns1.z.example. has no address"},
+		"a name server that is one":     {text: "ns1 CNAME www\nwww A 192.0.2.1\n", edit: func(z *Zone) { z.NameServers = []string{"ns1.z.example"} }, want: "is a CNAME"},
+		"a delegation without glue":     {text: "sub NS ns.sub\n", want: "name server ns.sub.z.example. has no address"},
+		"an address as a name server":   {edit: func(z *Zone) { z.NameServers = []string{"192.0.2.5"} }, want: "192.0.2.5 under name_servers is an IP address"},
 		"typographic quotes":            {text: "www TXT “v=spf1 -all”\n", want: "typographic quotes"},
-		"a URL for a zone":              {edit: func(z *Zone) { z.Name = "https://z.example/" }, want: "taken for z.example."},
-		"a zone with an umlaut":         {edit: func(z *Zone) { z.Name = "bücher.example" }, want: "taken for xn--bcher-kva.example."},
-		"a whole name under dynamic":    {edit: func(z *Zone) { z.Dynamic = []Dynamic{{Name: "geo.z.example"}} }, want: "taken for the whole name"},
+		"a URL for a zone":              {edit: func(z *Zone) { z.Name = "https://z.example/" }, want: "read as z.example."},
+		"a zone with an umlaut":         {edit: func(z *Zone) { z.Name = "bücher.example" }, want: "read as xn--bcher-kva.example."},
+		"a whole name under dynamic":    {edit: func(z *Zone) { z.Dynamic = []Dynamic{{Name: "geo.z.example"}} }, want: "read as a fully qualified name"},
 		"an empty file":                 {want: "has no records"},
 		"none": {text: "@ NS ns1\nns1 A 192.0.2.1\nsub NS ns.sub\nns.sub A 192.0.2.2\nsub2 NS ns.sub\n@ MX 10 ns1\n@ MX 20 x.wild\n*.wild A 192.0.2.3\n" +
 			"a CNAME b\nb CNAME ns1\nc CNAME geo\nd CNAME www.example.net.\n_acme-challenge CNAME _acme\n", edit: func(z *Zone) {
@@ -381,10 +381,10 @@ func TestDatabaseForms(t *testing.T) {
 	}
 	path := filepath.Join(t.TempDir(), "places.mmdb")
 	writeDatabase(t, path, "Domains", map[string]mmdbtype.Map{"192.0.2.0/24": {"domain": text("example.com")}})
-	if _, err := openDatabase(path); err == nil || !strings.Contains(err.Error(), "says of nobody where they are") || !strings.Contains(err.Error(), "domain") {
+	if _, err := openDatabase(path); err == nil || !strings.Contains(err.Error(), "has no location data") || !strings.Contains(err.Error(), "domain") {
 		t.Errorf("nothing of places: %v", err)
 	}
-	if _, err := openDatabase(writeMap(t, "\x1f\x8b\x08\x00")); err == nil || !strings.Contains(err.Error(), "unpack it first") {
+	if _, err := openDatabase(writeMap(t, "\x1f\x8b\x08\x00")); err == nil || !strings.Contains(err.Error(), "unpack it and use") {
 		t.Errorf("packed: %v", err)
 	}
 }
@@ -404,7 +404,7 @@ func TestValuesThatMatchNothing(t *testing.T) {
 		t.Errorf("%v %v %v", p.country, p.asn, p.continent)
 	}
 	all := strings.Join(r.Warnings(), "\n")
-	for _, want := range []string{"site FRA: taken for fra", "site ams, where no node is", "uk under countries is taken for GB", "XX under countries", "site tokyo, where no node is"} {
+	for _, want := range []string{"PoP FRA, which is read as fra", "PoP ams, which has no nodes", "uk under countries is read as its ISO 3166-1 code, GB", "XX under countries", "PoP tokyo, which has no nodes"} {
 		if !strings.Contains(all, want) {
 			t.Errorf("%q is not told: %s", want, all)
 		}

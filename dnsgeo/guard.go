@@ -51,17 +51,17 @@ func readSecrets(path string) ([][]byte, error) {
 	}
 	short := slices.ContainsFunc(secrets, func(s []byte) bool { return len(s) < secretBytesMin })
 	if len(secrets) == 0 || len(secrets) > secretsMax || short {
-		return nil, fmt.Errorf("cookies: %s is to have 1 to %d lines of at least %d bytes: make one with openssl rand -hex 32", path, secretsMax, secretBytesMin)
+		return nil, fmt.Errorf("cookies: %s must have 1 to %d lines of at least %d bytes: generate a secret with openssl rand -hex 32", path, secretsMax, secretBytesMin)
 	}
 	return secrets, nil
 }
 
 func (c Cookies) validate(report func(path, problem string)) {
 	if c.Off && c.Required {
-		report("required", "cannot be while cookies are off: leave one of them out")
+		report("required", "conflicts with off: remove one of the two settings")
 	}
 	if c.Off && c.SecretFile != "" {
-		report("secret_file", "has no effect while cookies are off: leave one of them out")
+		report("secret_file", "has no effect while cookies are off: remove one of the two settings")
 	}
 }
 

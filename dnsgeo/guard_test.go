@@ -281,10 +281,10 @@ func TestGuardConfig(t *testing.T) {
 	}{
 		{"rate", Config{ResponseLimits: ResponseLimits{Answers: -1}}, "response_limits.answers -1 is not between"},
 		{"slip", Config{ResponseLimits: ResponseLimits{Slip: 101}}, "response_limits.slip 101 is not between"},
-		{"prefix", Config{ResponseLimits: ResponseLimits{Exempt: []string{"10.0.0.1/33"}}}, `response_limits.exempt[0] "10.0.0.1/33" is no network`},
-		{"cookies", Config{Cookies: Cookies{Off: true, Required: true}}, "cookies.required cannot be while cookies are off"},
+		{"prefix", Config{ResponseLimits: ResponseLimits{Exempt: []string{"10.0.0.1/33"}}}, `response_limits.exempt[0] "10.0.0.1/33" is not a valid network`},
+		{"cookies", Config{Cookies: Cookies{Off: true, Required: true}}, "cookies.required conflicts with off"},
 		{"secret", Config{Cookies: Cookies{Off: true, SecretFile: "x"}}, "cookies.secret_file has no effect"},
-		{"validity", Config{Zones: []Zone{{Name: "a.b", DNSSEC: DNSSEC{Keys: "k", Validity: time.Minute}}}}, "zones[0].dnssec.validity 1m0s is out of bounds"},
+		{"validity", Config{Zones: []Zone{{Name: "a.b", DNSSEC: DNSSEC{Keys: "k", Validity: time.Minute}}}}, "zones[0].dnssec.validity 1m0s is out of range"},
 		{"keys", Config{Zones: []Zone{{Name: "a.b", DNSSEC: DNSSEC{Validity: time.Hour}}}}, "zones[0].dnssec.keys is missing"},
 	} {
 		var problems []string

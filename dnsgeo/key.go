@@ -50,11 +50,11 @@ type Key struct {
 // NewKey makes a key.
 func NewKey(zone string, now time.Time) (*Key, error) {
 	if _, ok := dns.IsDomainName(zone); !ok || zone == "" {
-		return nil, fmt.Errorf("dns: %q is no name of a zone", zone)
+		return nil, fmt.Errorf("dns: %q is not a valid zone name", zone)
 	}
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("dns: make a key: %w", err)
+		return nil, fmt.Errorf("dns: generate a key: %w", err)
 	}
 	return keyOf(zone, private, now)
 }
@@ -62,7 +62,7 @@ func NewKey(zone string, now time.Time) (*Key, error) {
 func keyOf(zone string, private *ecdsa.PrivateKey, created time.Time) (*Key, error) {
 	point, err := private.PublicKey.Bytes()
 	if err != nil || len(point) != 65 {
-		return nil, errors.New("dns: a zone's key must be of ECDSA P-256")
+		return nil, errors.New("dns: a zone key must use ECDSA P-256")
 	}
 	zone = dns.CanonicalName(zone)
 	k := &Key{Zone: zone, Created: created, private: private, public: &dns.DNSKEY{
@@ -103,10 +103,10 @@ func ReadKeys(path, zone string) ([]*Key, error) {
 		return nil, fmt.Errorf("dns: keys of %s: %w", zone, err)
 	}
 	if !info.Mode().IsRegular() || info.Size() > keyFileBytesMax {
-		return nil, fmt.Errorf("dns: keys of %s: %s is no file of keys", zone, path)
+		return nil, fmt.Errorf("dns: keys of %s: %s is not a regular file, or is too large", zone, path)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("dns: keys of %s: others than its owner may read or write %s: chmod 600 it", zone, path)
+		return nil, fmt.Errorf("dns: keys of %s: other users can read or write %s: restrict it with chmod 600", zone, path)
 	}
 	text, err := textfile.ReadFrom(inplace.Reader(file), path, keyFileBytesMax)
 	if err != nil {
@@ -121,7 +121,7 @@ func ReadKeys(path, zone string) ([]*Key, error) {
 
 func parseKeys(text []byte, zone string) ([]*Key, error) {
 	if bytes.HasPrefix(text, []byte("Private-key-format:")) || !bytes.Contains(text, []byte("-----BEGIN")) && bytes.Contains(text, []byte("DNSKEY")) {
-		return nil, fmt.Errorf("is a key of BIND, which cannot be used here: make one with edge dns key new %s, and replace the old one as docs/guides/dnssec.md says", strings.TrimSuffix(zone, "."))
+		return nil, fmt.Errorf("is a BIND key, which is not supported: create a key with edge dns key new %s, and replace the old key as described in docs/guides/dnssec.md", strings.TrimSuffix(zone, "."))
 	}
 	// Where files were joined that lack the last line end.
 	text = bytes.ReplaceAll(text, []byte("----------BEGIN"), []byte("-----\n-----BEGIN"))
@@ -137,18 +137,18 @@ func parseKeys(text []byte, zone string) ([]*Key, error) {
 			return nil, fmt.Errorf("key %d: %w", len(keys)+1, err)
 		}
 		if key.Zone != dns.CanonicalName(zone) {
-			return nil, fmt.Errorf("key %d is of the zone %s", len(keys)+1, key.Zone)
+			return nil, fmt.Errorf("key %d belongs to the zone %s", len(keys)+1, key.Zone)
 		}
 		if len(keys) == keysMax {
 			return nil, fmt.Errorf("more than %d keys", keysMax)
 		}
 		if slices.ContainsFunc(keys, func(k *Key) bool { return k.tag == key.tag }) {
-			return nil, fmt.Errorf("two keys have the tag %d: take one out", key.tag)
+			return nil, fmt.Errorf("two keys have the tag %d: remove one", key.tag)
 		}
 		keys = append(keys, key)
 	}
 	if len(bytes.TrimSpace(text)) > 0 {
-		return nil, errors.New("there is something in it that is no PEM block")
+		return nil, errors.New("the file contains text that is not a PEM block")
 	}
 	signing := 0
 	for _, k := range keys {
@@ -157,14 +157,14 @@ func parseKeys(text []byte, zone string) ([]*Key, error) {
 		}
 	}
 	if signing != 1 {
-		return nil, fmt.Errorf("%d of %d keys sign: exactly one must say %s: yes", signing, len(keys), headerSigns)
+		return nil, fmt.Errorf("%d of %d keys are signing keys: exactly one must have %s: yes", signing, len(keys), headerSigns)
 	}
 	return keys, nil
 }
 
 func parseKey(block *pem.Block) (*Key, error) {
 	if block.Type != keyBlock {
-		return nil, fmt.Errorf("a block %q is no private key", block.Type)
+		return nil, fmt.Errorf("the PEM block %q is not a private key", block.Type)
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
@@ -172,14 +172,14 @@ func parseKey(block *pem.Block) (*Key, error) {
 	}
 	private, ok := parsed.(*ecdsa.PrivateKey)
 	if !ok || private.Curve != elliptic.P256() {
-		return nil, errors.New("it is not of ECDSA P-256 (algorithm 13)")
+		return nil, errors.New("the key does not use ECDSA P-256 (algorithm 13)")
 	}
 	if _, ok := dns.IsDomainName(block.Headers[headerZone]); !ok || block.Headers[headerZone] == "" {
-		return nil, fmt.Errorf("its line %s names no zone", headerZone)
+		return nil, fmt.Errorf("the %s header is not a valid zone name", headerZone)
 	}
 	created, err := time.Parse(time.RFC3339, block.Headers[headerCreated])
 	if err != nil {
-		return nil, fmt.Errorf("its line %s: %w", headerCreated, err)
+		return nil, fmt.Errorf("the %s header: %w", headerCreated, err)
 	}
 	key, err := keyOf(block.Headers[headerZone], private, created)
 	if err != nil {
@@ -190,7 +190,7 @@ func parseKey(block *pem.Block) (*Key, error) {
 		key.Signs = true
 	case "no":
 	default:
-		return nil, fmt.Errorf("its line %s says %q: write yes or no", headerSigns, block.Headers[headerSigns])
+		return nil, fmt.Errorf("the %s header is %q: use yes or no", headerSigns, block.Headers[headerSigns])
 	}
 	return key, nil
 }
@@ -264,7 +264,7 @@ func RemoveKey(path, zone string, tag uint16) error {
 		return fmt.Errorf("dns: %s has no key with the tag %d", path, tag)
 	}
 	if keys[at].Signs {
-		return fmt.Errorf("dns: the key %d signs: have another sign first", tag)
+		return fmt.Errorf("dns: key %d is the signing key: switch signing to another key first", tag)
 	}
 	return WriteKeys(path, slices.Delete(keys, at, at+1))
 }

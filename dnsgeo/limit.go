@@ -78,11 +78,11 @@ func (l ResponseLimits) validate(report func(path, problem string)) {
 		}
 	}
 	if len(l.Exempt) > limitExemptMax {
-		report("exempt", fmt.Sprintf("%d networks are too many: at most %d", len(l.Exempt), limitExemptMax))
+		report("exempt", fmt.Sprintf("too many networks (%d): the limit is %d", len(l.Exempt), limitExemptMax))
 	}
 	for i, p := range l.Exempt {
 		if _, err := parseNetwork(p); err != nil {
-			report(fmt.Sprintf("exempt[%d]", i), fmt.Sprintf("%q is no network: write one such as 192.0.2.0/24", p))
+			report(fmt.Sprintf("exempt[%d]", i), fmt.Sprintf("%q is not a valid network: use CIDR notation, such as 192.0.2.0/24", p))
 		}
 	}
 }

@@ -28,7 +28,7 @@ type Location struct {
 func (r *Responder) Locate(client, name string) (*Location, error) {
 	network, err := parseNetwork(client)
 	if err != nil {
-		return nil, fmt.Errorf("%q is neither an address nor a network: write one such as 192.0.2.1 or 192.0.2.0/24", client)
+		return nil, fmt.Errorf("%q is not an address or a network, such as 192.0.2.1 or 192.0.2.0/24", client)
 	}
 	s := r.snap.Load()
 	d, err := s.zones.dynamic(name)
@@ -75,7 +75,7 @@ func CountryOf(addr netip.Addr) string {
 // dynamic finds a name that stands for nodes, wildcards included.
 func (z *zones) dynamic(name string) (*dynamic, error) {
 	if len(z.names) == 0 {
-		return nil, fmt.Errorf("no name stands for nodes: list one under dynamic of a zone")
+		return nil, fmt.Errorf("no dynamic name is configured: add one under dns.zones[].dynamic")
 	}
 	if name == "" {
 		return z.names[0], nil
@@ -86,5 +86,5 @@ func (z *zones) dynamic(name string) (*dynamic, error) {
 			return o.dynamic, nil
 		}
 	}
-	return nil, fmt.Errorf("%s does not stand for nodes: those that do are listed under dynamic of a zone", name)
+	return nil, fmt.Errorf("%s is not a dynamic name: choose one from dns.zones[].dynamic", name)
 }

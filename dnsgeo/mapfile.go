@@ -61,7 +61,7 @@ func parseMap(text, path string) (*cidrMap, error) {
 		}
 		where := placeFields(rest)
 		if networks == nil || where == "" {
-			return nil, textfile.At(path, number, fmt.Errorf(`%q is not a network and where it is: write "192.0.2.0/24 fra" or "192.0.2.0/24 50.1,8.7"`, line))
+			return nil, textfile.At(path, number, fmt.Errorf(`%q is not a network followed by a location, such as "192.0.2.0/24 fra" or "192.0.2.0/24 50.1,8.7"`, line))
 		}
 		value, err := m.value(index, where)
 		if err != nil {

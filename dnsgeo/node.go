@@ -45,6 +45,6 @@ const (
 	AwayOut       = "taken out"
 	AwayUnhealthy = "unhealthy"
 	awayCold      = "cold"
-	awayLag       = "behind with purges"
+	awayLag       = "behind on purges"
 	awayLoad      = "over capacity"
 )

@@ -166,7 +166,7 @@ func (c *choice) pick(family family, f *fleet, d *dynamic, order []ranked, key u
 			if sheds != (round == 1) {
 				if round == 0 {
 					passed = true
-					why.add("site "+name, "sheds %d%% of its clients, this network among them", s.shed)
+					why.add("site "+name, "sheds %d%% of its clients, including this network", s.shed)
 				}
 				continue
 			}
@@ -226,7 +226,7 @@ func rank(order []ranked, place *Place, key uint64, f *fleet, d *dynamic, why *r
 	if why != nil {
 		for i, r := range order {
 			s := &f.sites[r.site]
-			text := "how far away is not known: by the client's network"
+			text := "distance unknown, ranked by a hash of the client's network"
 			if r.known {
 				text = fmt.Sprintf("%d km away", at.kilometres(s.at))
 			}
@@ -264,11 +264,11 @@ func (c *choice) take(family family, f *fleet, nodes []int, key uint64, bits uin
 	for _, s := range found {
 		m := &f.nodes[s.node]
 		if len(c.nodes[family]) >= answers {
-			why.add("node "+m.Name, "could be in the answer, which is full")
+			why.add("node "+m.Name, "eligible, but the answer is full")
 			continue
 		}
 		c.nodes[family] = append(c.nodes[family], s.node)
-		why.add("node "+m.Name, "number %d of the answer", len(c.nodes[family]))
+		why.add("node "+m.Name, "number %d in the answer", len(c.nodes[family]))
 	}
 }
 
@@ -280,7 +280,7 @@ func (c *choice) whenDown(family family, f *fleet, d *dynamic, order []ranked, w
 			why.add("node "+f.nodes[i].Name, "not in answers: %s", f.nodes[i].away)
 		}
 	}
-	why.add("policy", "no node is left: %s", d.whenDown)
+	why.add("policy", "no node is available: %s", d.whenDown)
 	switch d.whenDown {
 	case "fallback":
 		for _, a := range d.fallback {

@@ -57,11 +57,11 @@ func newPlaces(cfg *Places, before *places) (*places, error) {
 	for _, written := range slices.Sorted(maps.Keys(cfg.Countries)) {
 		code := strings.ToUpper(written)
 		if other, ok := otherCodes[code]; ok {
-			p.warnings.add("%s under countries is taken for %s, its code in ISO 3166-1", written, other)
+			p.warnings.add("%s under countries is read as its ISO 3166-1 code, %s", written, other)
 			code = other
 		}
 		if _, ok := countries[code]; !ok {
-			p.warnings.add("%s under countries is the code of no country that is known: nobody is there", written)
+			p.warnings.add("%s under countries is not a known country code and matches no client", written)
 		}
 		if p.country[code] == nil {
 			p.country[code] = cfg.Countries[written]
@@ -70,7 +70,7 @@ func newPlaces(cfg *Places, before *places) (*places, error) {
 	for number, sites := range cfg.ASNs {
 		n, err := parseASN(number)
 		if err != nil {
-			return nil, fmt.Errorf("places: %q is no number of an autonomous system", number)
+			return nil, fmt.Errorf("places: %q is not a valid AS number", number)
 		}
 		p.asn[n] = sites
 	}
@@ -81,7 +81,7 @@ func newPlaces(cfg *Places, before *places) (*places, error) {
 		}
 		if len(p.table.values) == 1 {
 			if before != nil && before.cfg.Map == cfg.Map && len(before.table.values) > 1 {
-				return nil, fmt.Errorf("places: map: %s has no networks, and had some: to do without, take map out of the configuration", cfg.Map)
+				return nil, fmt.Errorf("places: map: %s has no networks, but had some: if this is intended, remove map from the configuration", cfg.Map)
 			}
 			p.warnings.add("%s has no networks", cfg.Map)
 		}

@@ -16,7 +16,7 @@ func ParsePoint(text string) (Point, error) {
 	lat, err1 := strconv.ParseFloat(strings.TrimSpace(a), 64)
 	lon, err2 := strconv.ParseFloat(strings.TrimSpace(b), 64)
 	if !ok || err1 != nil || err2 != nil || !(math.Abs(lat) <= 90) || !(math.Abs(lon) <= 180) {
-		return Point{}, fmt.Errorf(`%q is no place: write latitude and longitude in degrees, such as "50.1,8.7"`, text)
+		return Point{}, fmt.Errorf(`%q is not a valid location: use latitude and longitude in degrees, such as "50.1,8.7"`, text)
 	}
 	return Point{lat, lon}, nil
 }

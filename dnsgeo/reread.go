@@ -87,7 +87,7 @@ func (r *Responder) rereadPlaces() {
 	if err != nil {
 		old.files.failed = old.files.seen
 		r.stats.RereadFailures.Add(1)
-		r.log.Error("places are kept as they were: a file of them changed and cannot be used", "err", err)
+		r.log.Error("cannot reload location data: the previous data stays active", "err", err)
 		return
 	}
 	r.mu.Lock()
@@ -100,7 +100,7 @@ func (r *Responder) rereadPlaces() {
 	z.places, s.zones = next, &z
 	r.snap.Store(&s)
 	r.stats.Rereads.Add(1)
-	r.log.Info("places were read again")
+	r.log.Info("location data reloaded")
 	r.warn(next.warnings.in("places"))
 }
 
@@ -114,7 +114,7 @@ func (r *Responder) rereadZones() {
 		if err != nil {
 			old.files.failed = old.files.seen
 			r.stats.RereadFailures.Add(1)
-			r.log.Error("a zone is kept as it was: its file or its keys changed and cannot be used", "zone", apex, "err", err)
+			r.log.Error("cannot reload a zone's file or keys: the previous zone stays active", "zone", apex, "err", err)
 			continue
 		}
 		next.number, next.stats = old.number, old.stats
@@ -123,7 +123,7 @@ func (r *Responder) rereadZones() {
 		}
 		if r.replaceZone(old, next) {
 			r.stats.Rereads.Add(1)
-			r.log.Info("a zone was read again", "zone", apex, "records", next.records)
+			r.log.Info("zone reloaded", "zone", apex, "records", next.records)
 			r.warn(next.warnings.in(apex))
 		}
 	}
@@ -157,7 +157,7 @@ func (w *warnings) add(format string, args ...any) {
 	case len(*w) < warningsMax:
 		*w = append(*w, fmt.Sprintf(format, args...))
 	case len(*w) == warningsMax:
-		*w = append(*w, "there is more of this kind")
+		*w = append(*w, "further warnings are omitted")
 	}
 }
 

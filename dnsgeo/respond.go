@@ -67,7 +67,7 @@ func (r *Responder) respondAt(out, raw []byte, from netip.AddrPort, via transpor
 	defer func() {
 		if bug := recover(); bug != nil {
 			r.stats.Panics.Add(1)
-			r.log.Error("dns: a query met a bug and is not answered", "panic", bug, "query", hex.EncodeToString(raw), "stack", string(debug.Stack()))
+			r.log.Error("dns: query handler panicked", "panic", bug, "query", hex.EncodeToString(raw), "stack", string(debug.Stack()))
 			answer = out
 		}
 	}()
@@ -166,9 +166,9 @@ func firstQuestion(raw []byte) []dns.Question {
 }
 
 var (
-	errShort  = errors.New("message breaks off")
-	errCookie = errors.New("a cookie of a length that there is not")
-	errTwice  = errors.New("two OPT records, or two of an option")
+	errShort  = errors.New("truncated message")
+	errCookie = errors.New("invalid cookie length")
+	errTwice  = errors.New("duplicate OPT record or EDNS option")
 )
 
 // readEDNS finds the OPT record and reads what we use of it. It reads no names,

@@ -19,7 +19,7 @@ func (z *zone) addKeys(cfg *DNSSEC) error {
 	}
 	for _, qtype := range keyTypes {
 		if len(z.owners[z.apex].sets[qtype]) > 0 {
-			return fmt.Errorf("has %s records of its own beside the keys of %s: leave them out", dns.TypeToString[qtype], cfg.Keys)
+			return fmt.Errorf("has %s records that conflict with the keys in %s: remove the records", dns.TypeToString[qtype], cfg.Keys)
 		}
 	}
 	keys, err := ReadKeys(cfg.Keys, z.apex)

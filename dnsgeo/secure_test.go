@@ -178,7 +178,7 @@ func TestSecuredAnswers(t *testing.T) {
 func TestKeysRefused(t *testing.T) {
 	cfg, _ := signedZone(t)
 	cfg.Zones[0].Records = append(cfg.Zones[0].Records, "@ 300 CDS 0 0 0 00")
-	if _, err := New(cfg, nil); err == nil || !strings.Contains(err.Error(), "CDS records of its own") {
+	if _, err := New(cfg, nil); err == nil || !strings.Contains(err.Error(), "CDS records that conflict") {
 		t.Errorf("%v", err)
 	}
 	cfg, _ = signedZone(t)

@@ -37,16 +37,16 @@ const (
 // form that is compared.
 func CheckTXT(t *TXTRecord, now time.Time) error {
 	if !isDomain(t.Name) || !strings.HasPrefix(t.Name, "_") {
-		return fmt.Errorf("%q is no name for temporary TXT records: it is to begin with an underscore, such as _acme-challenge.www.example.com", t.Name)
+		return fmt.Errorf("%q is not a valid name for temporary TXT records: it must begin with an underscore, such as _acme-challenge.www.example.com", t.Name)
 	}
 	if t.Name = canonical(t.Name); len(t.Name) > txtNameMax {
-		return fmt.Errorf("%s is longer than the %d characters of a name for temporary TXT records", t.Name, txtNameMax)
+		return fmt.Errorf("%s is too long: the limit for temporary TXT names is %d characters", t.Name, txtNameMax)
 	}
 	if t.Value == "" || len(t.Value) > txtBytesMax || strings.ContainsFunc(t.Value, func(c rune) bool { return c < ' ' || c > '~' }) {
-		return fmt.Errorf("%q is no value: 1 to %d printable ASCII characters", t.Value, txtBytesMax)
+		return fmt.Errorf("%q is not a valid TXT value: use 1 to %d printable ASCII characters", t.Value, txtBytesMax)
 	}
 	if life := t.Expires.Sub(now); life <= 0 || life > txtLifeMax {
-		return errors.New("dns: temporary TXT records last from a moment to 30 days")
+		return errors.New("dns: the lifetime of a temporary TXT record must be positive and at most 30 days")
 	}
 	return nil
 }
@@ -58,10 +58,10 @@ func (r *Responder) CheckTXT(t *TXTRecord, now time.Time) error {
 	}
 	zone := r.snap.Load().zones.find(t.Name)
 	if zone == nil {
-		return fmt.Errorf("%s is in none of the zones that are answered for", t.Name)
+		return fmt.Errorf("%s is not in any configured zone", t.Name)
 	}
 	if o, wildcard := zone.lookup(t.Name, dns.TypeTXT); o != nil && (o.cut || !wildcard && len(o.sets[dns.TypeCNAME]) > 0) {
-		return fmt.Errorf("%s is an alias or delegated: make the TXT records where it leads to", t.Name)
+		return fmt.Errorf("%s is a CNAME or is delegated: create the TXT records at its target", t.Name)
 	}
 	return nil
 }

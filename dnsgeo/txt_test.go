@@ -120,14 +120,14 @@ func TestTXTRecordsRefused(t *testing.T) {
 		want   string
 	}{
 		{"no underscore", func(x *TXTRecord) { x.Name = "www.example.com" }, "begin with an underscore"},
-		{"no name", func(x *TXTRecord) { x.Name = "_" + strings.Repeat("a", 64) + ".example.com" }, "no name for temporary TXT"},
-		{"another zone", func(x *TXTRecord) { x.Name = "_x.example.org" }, "in none of the zones"},
-		{"an alias", func(x *TXTRecord) { x.Name = "_alias.example.com" }, "an alias or delegated"},
-		{"delegated", func(x *TXTRecord) { x.Name = "_x.sub.example.com" }, "an alias or delegated"},
-		{"a long name", func(x *TXTRecord) { x.Name = "_" + strings.Repeat("a.", 110) + "example.com" }, "is longer"},
-		{"no value", func(x *TXTRecord) { x.Value = "" }, "is no value"},
-		{"a long value", func(x *TXTRecord) { x.Value = strings.Repeat("x", 256) }, "is no value"},
-		{"a line break", func(x *TXTRecord) { x.Value = "a\nb" }, "is no value"},
+		{"no name", func(x *TXTRecord) { x.Name = "_" + strings.Repeat("a", 64) + ".example.com" }, "not a valid name for temporary TXT"},
+		{"another zone", func(x *TXTRecord) { x.Name = "_x.example.org" }, "not in any configured zone"},
+		{"an alias", func(x *TXTRecord) { x.Name = "_alias.example.com" }, "a CNAME or is delegated"},
+		{"delegated", func(x *TXTRecord) { x.Name = "_x.sub.example.com" }, "a CNAME or is delegated"},
+		{"a long name", func(x *TXTRecord) { x.Name = "_" + strings.Repeat("a.", 110) + "example.com" }, "is too long"},
+		{"no value", func(x *TXTRecord) { x.Value = "" }, "is not a valid TXT value"},
+		{"a long value", func(x *TXTRecord) { x.Value = strings.Repeat("x", 256) }, "is not a valid TXT value"},
+		{"a line break", func(x *TXTRecord) { x.Value = "a\nb" }, "is not a valid TXT value"},
 		{"in the past", func(x *TXTRecord) { x.Expires = time.Now() }, "30 days"},
 		{"for ever", func(x *TXTRecord) { x.Expires = time.Now().Add(31 * 24 * time.Hour) }, "30 days"},
 	} {

@@ -23,17 +23,17 @@ func (c *Config) Validate(report func(path, problem string)) {
 		}
 	}
 	if len(c.Listen) > 0 && len(c.Zones) == 0 {
-		report("zones", "is missing: name at least one zone to answer for")
+		report("zones", "is missing: add at least one zone")
 	}
 	if len(c.Zones) > zonesMax {
-		report("zones", fmt.Sprintf("%d zones are too many: at most %d", len(c.Zones), zonesMax))
+		report("zones", fmt.Sprintf("too many zones (%d): the limit is %d", len(c.Zones), zonesMax))
 	}
 	seen := map[string]bool{}
 	for i := range c.Zones {
 		path := fmt.Sprintf("zones[%d]", i)
 		z := &c.Zones[i]
 		if apex := domainName(z.Name); seen[apex] {
-			report(path+".name", fmt.Sprintf("%q is there twice: keep one of them", z.Name))
+			report(path+".name", fmt.Sprintf("%q is listed twice: remove one", z.Name))
 		} else {
 			seen[apex] = true
 		}
@@ -45,7 +45,7 @@ func (c *Config) Validate(report func(path, problem string)) {
 	between(report, "leave.load", c.Leave.Load, 1, 100)
 	between(report, "leave.return", c.Leave.Return, 1, 100)
 	if c.Leave.Return >= c.Leave.Load && c.Leave.Load != 0 {
-		report("leave.return", fmt.Sprintf("%d is not below leave.load, %d: clients would come and go in turns", c.Leave.Return, c.Leave.Load))
+		report("leave.return", fmt.Sprintf("%d must be below leave.load (%d), or the node would flap in and out of DNS", c.Leave.Return, c.Leave.Load))
 	}
 	spell(report, "leave.lag", c.Leave.Lag, time.Hour)
 	l := c.Limits
@@ -62,27 +62,27 @@ func (c *Config) Validate(report func(path, problem string)) {
 
 func between(report func(path, problem string), path string, n, low, high int) {
 	if n != 0 && (n < low || n > high) || n == 0 && low < 0 {
-		report(path, fmt.Sprintf("%d is out of bounds: choose from %d to %d", n, low, high))
+		report(path, fmt.Sprintf("%d is out of range: choose from %d to %d", n, low, high))
 	}
 }
 
 func spell(report func(path, problem string), path string, d, high time.Duration) {
 	if d != 0 && (d < 10*time.Millisecond || d > high) {
-		report(path, fmt.Sprintf("%v is out of bounds: choose from 10ms to %v", d, high))
+		report(path, fmt.Sprintf("%v is out of range: choose from 10ms to %v", d, high))
 	}
 }
 
 func listenProblem(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return fmt.Sprintf("%q is no address: write host:port, such as :53 or 127.0.0.1:5300", address)
+		return fmt.Sprintf("%q is not a valid address: write host:port, such as :53 or 127.0.0.1:5300", address)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || strconv.FormatUint(n, 10) != port {
-		return fmt.Sprintf("%q is no port: write a number from 0 to 65535", port)
+		return fmt.Sprintf("%q is not a valid port: write a number from 0 to 65535", port)
 	}
 	if host != "" && host != "localhost" {
 		if _, err := netip.ParseAddr(host); err != nil {
-			return fmt.Sprintf("%q is no address of this machine: write an IP address, localhost, or nothing for all", host)
+			return fmt.Sprintf("%q is not a valid listen host: write an IP address or localhost, or omit it for all interfaces", host)
 		}
 	}
 	return ""
@@ -90,23 +90,23 @@ func listenProblem(address string) string {
 
 func (z *Zone) validate(report func(path, problem string)) {
 	if z.Name == "" {
-		report("name", "is missing: write the zone, such as cdn.example.com")
+		report("name", "is missing: write the zone's name, such as cdn.example.com")
 	} else if !isDomain(z.Name) {
-		report("name", fmt.Sprintf("%q is no domain name", z.Name))
+		report("name", fmt.Sprintf("%q is not a valid domain name", z.Name))
 	}
 	for i, name := range z.NameServers {
 		if !isDomain(name) {
-			report(fmt.Sprintf("name_servers[%d]", i), fmt.Sprintf("%q is no domain name", name))
+			report(fmt.Sprintf("name_servers[%d]", i), fmt.Sprintf("%q is not a valid domain name", name))
 		}
 	}
 	if z.Contact != "" && !isDomain(strings.Replace(z.Contact, "@", ".", 1)) {
-		report("contact", fmt.Sprintf(`%q is no mailbox of an SOA record: write hostmaster.example.com for hostmaster@example.com`, z.Contact))
+		report("contact", fmt.Sprintf("%q is not a valid SOA mailbox: write hostmaster.example.com for hostmaster@example.com", z.Contact))
 	}
 	z.DNSSEC.validate(func(at, problem string) { report("dnssec."+at, problem) })
 	ttl(report, "ttl", z.TTL)
 	ttl(report, "negative_ttl", z.NegativeTTL)
 	if len(z.Records) > recordsMax {
-		report("records", fmt.Sprintf("%d are too many: at most %d", len(z.Records), recordsMax))
+		report("records", fmt.Sprintf("too many entries (%d): the limit is %d", len(z.Records), recordsMax))
 	}
 	if isDomain(z.Name) && len(z.Records) <= recordsMax {
 		for i, line := range z.Records {
@@ -119,7 +119,7 @@ func (z *Zone) validate(report func(path, problem string)) {
 	for i := range z.Dynamic {
 		d, path := &z.Dynamic[i], fmt.Sprintf("dynamic[%d]", i)
 		if seen[strings.ToLower(d.Name)] {
-			report(path+".name", fmt.Sprintf("%q is there twice: keep one of them", d.Name))
+			report(path+".name", fmt.Sprintf("%q is listed twice: remove one", d.Name))
 		}
 		seen[strings.ToLower(d.Name)] = true
 		d.validate(func(at, problem string) { report(path+"."+at, problem) })
@@ -131,7 +131,7 @@ func (d *Dynamic) validate(report func(path, problem string)) {
 	case d.Name == "":
 		report("name", `is missing: write a name below the zone, or "@" for the zone itself`)
 	case d.Name != "@" && !isDomain(d.Name):
-		report("name", fmt.Sprintf("%q is no domain name", d.Name))
+		report("name", fmt.Sprintf("%q is not a valid domain name", d.Name))
 	}
 	ttl(report, "ttl", d.TTL)
 	between(report, "answers", d.Answers, 1, 16)
@@ -139,54 +139,54 @@ func (d *Dynamic) validate(report func(path, problem string)) {
 	switch d.WhenDown {
 	case "", "all", "last", "nodata":
 		if len(d.Fallback) > 0 {
-			report("fallback", "has no effect: write when_down: fallback")
+			report("fallback", "has no effect without when_down: fallback")
 		}
 	case "fallback":
 		if len(d.Fallback) == 0 {
-			report("fallback", "is missing: name the addresses that are answered when no node is left")
+			report("fallback", "is missing: list the addresses to return when no node is available")
 		}
 	default:
-		report("when_down", fmt.Sprintf("%q is no policy: write all, last, nodata or fallback", d.WhenDown))
+		report("when_down", fmt.Sprintf("%q is not a valid policy: write all, last, nodata or fallback", d.WhenDown))
 	}
 	if len(d.Fallback) > 16 {
-		report("fallback", "is more than 16 addresses")
+		report("fallback", "has more than 16 addresses")
 	}
 	for i, text := range d.Fallback {
 		if _, err := netip.ParseAddr(text); err != nil {
-			report(fmt.Sprintf("fallback[%d]", i), fmt.Sprintf("%q is no IP address", text))
+			report(fmt.Sprintf("fallback[%d]", i), fmt.Sprintf("%q is not a valid IP address", text))
 		}
 	}
 }
 
 func ttl(report func(path, problem string), path string, given *time.Duration) {
 	if d := *cmp.Or(given, new(time.Duration(0))); d < 0 || d > 7*24*time.Hour || d%time.Second != 0 {
-		report(path, fmt.Sprintf("%v is no TTL: choose whole seconds from 0s to 168h", d))
+		report(path, fmt.Sprintf("%v is not a valid TTL: choose whole seconds from 0s to 168h", d))
 	}
 }
 
 func (c *Config) validateNodes(report func(path, problem string)) {
 	if len(c.Static) > nodesMax {
-		report("nodes", fmt.Sprintf("%d are too many: at most %d", len(c.Static), nodesMax))
+		report("nodes", fmt.Sprintf("too many entries (%d): the limit is %d", len(c.Static), nodesMax))
 	}
 	seen := map[string]bool{}
 	for i := range c.Static {
 		n, path := &c.Static[i], fmt.Sprintf("nodes[%d].", i)
 		if n.Name == "" || n.Site == "" {
-			report(path+"name", "name and site are both needed")
+			report(path+"name", "name and site are both required")
 		}
 		if seen[n.Name] {
-			report(path+"name", fmt.Sprintf("%q is there twice: names tell nodes apart", n.Name))
+			report(path+"name", fmt.Sprintf("%q is listed twice: node names must be unique", n.Name))
 		}
 		seen[n.Name] = true
 		if _, err := ParsePoint(n.Place); err != nil {
 			report(path+"place", err.Error())
 		}
 		if len(n.Addresses) == 0 {
-			report(path+"addresses", "is missing: name the addresses that clients reach it at")
+			report(path+"addresses", "is missing: list the node's public addresses")
 		}
 		for j, text := range n.Addresses {
 			if a, err := netip.ParseAddr(text); err != nil || a.Zone() != "" {
-				report(fmt.Sprintf("%saddresses[%d]", path, j), fmt.Sprintf("%q is no IP address", text))
+				report(fmt.Sprintf("%saddresses[%d]", path, j), fmt.Sprintf("%q is not a valid IP address", text))
 			}
 		}
 		between(report, path+"port", n.Port, 1, 65535)
@@ -206,9 +206,9 @@ func (p *Places) validate(report func(path, problem string)) {
 		ok  func(string) bool
 		say string
 	}{
-		{"countries", p.Countries, func(s string) bool { return isCode(strings.ToUpper(s)) }, "is no code of a country: write two letters, such as DE"},
-		{"continents", p.Continents, func(s string) bool { return slices.Contains(continentCodes, strings.ToUpper(s)) }, "is no continent: write AF, AN, AS, EU, NA, OC or SA"},
-		{"asns", p.ASNs, func(s string) bool { n, err := parseASN(s); return err == nil && n > 0 }, "is no number of an autonomous system: write one such as 64500"},
+		{"countries", p.Countries, func(s string) bool { return isCode(strings.ToUpper(s)) }, "is not a country code: write two letters, such as DE"},
+		{"continents", p.Continents, func(s string) bool { return slices.Contains(continentCodes, strings.ToUpper(s)) }, "is not a continent code: write AF, AN, AS, EU, NA, OC or SA"},
+		{"asns", p.ASNs, func(s string) bool { n, err := parseASN(s); return err == nil && n > 0 }, "is not a valid AS number, such as 64500"},
 	} {
 		for _, key := range slices.Sorted(maps.Keys(table.of)) {
 			if !table.ok(key) {
@@ -217,17 +217,17 @@ func (p *Places) validate(report func(path, problem string)) {
 		}
 	}
 	if len(p.Databases) > 8 {
-		report("databases", "are more than 8")
+		report("databases", "has more than 8 entries")
 	}
 }
 
 func (p *Probe) validate(report func(path, problem string)) {
 	if !slices.Contains([]string{"", "tcp", "http", "https", "off"}, p.Kind) {
-		report("kind", fmt.Sprintf("%q is no kind of probe: write tcp, http, https or off", p.Kind))
+		report("kind", fmt.Sprintf("%q is not a valid health check type: write tcp, http, https or off", p.Kind))
 	}
 	between(report, "port", p.Port, 0, 65535)
 	if p.Path != "" && (p.Path[0] != '/' || strings.ContainsAny(p.Path, " \r\n")) {
-		report("path", fmt.Sprintf("%q is no path: begin with /", p.Path))
+		report("path", fmt.Sprintf("%q is not a valid path: it must begin with / and have no spaces", p.Path))
 	}
 	spell(report, "interval", p.Interval, time.Hour)
 	spell(report, "timeout", p.Timeout, time.Minute)

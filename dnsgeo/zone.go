@@ -143,7 +143,7 @@ func (z *zones) listNames() {
 func compileZone(cfg *Zone, before *zone) (*zone, error) {
 	z := &zone{apex: domainName(cfg.Name), subnet: *cfg.ClientSubnet, owners: make(map[string]*owner), cfg: cfg}
 	if canonical(cfg.Name) != z.apex {
-		z.warnings.add("its name is taken for %s", z.apex)
+		z.warnings.add("the zone name is read as %s", z.apex)
 	}
 	z.files = newFiles(cfg.File, cfg.DNSSEC.Keys)
 	records, err := z.readRecords(cfg)
@@ -152,7 +152,7 @@ func compileZone(cfg *Zone, before *zone) (*zone, error) {
 	}
 	if cfg.File != "" && z.records == 0 {
 		if before != nil && before.cfg.File == cfg.File && before.records > 0 {
-			return nil, fmt.Errorf("%s has no records, and had %d: to empty the zone, take file out of its configuration", cfg.File, before.records)
+			return nil, fmt.Errorf("%s has no records, but had %d: to empty the zone, remove file from its configuration", cfg.File, before.records)
 		}
 		z.warnings.add("%s has no records", cfg.File)
 	}
@@ -202,14 +202,14 @@ func (z *zone) readRecords(cfg *Zone) ([]dns.RR, error) {
 func parseLine(cfg *Zone, line string, warn func(format string, args ...any)) (dns.RR, error) {
 	line = textfile.Trim(line)
 	if strings.ContainsAny(line, "\r\n") || strings.HasPrefix(line, "$") {
-		return nil, fmt.Errorf("%q is not one record", line)
+		return nil, fmt.Errorf("%q must be a single record", line)
 	}
 	records, err := parseRecords(line+"\n", "", cfg, warn)
 	if err != nil {
-		return nil, fmt.Errorf("%q is no record: %w", line, err)
+		return nil, fmt.Errorf("%q is not a valid record: %w", line, err)
 	}
 	if len(records) != 1 {
-		return nil, fmt.Errorf(`%q is no record: write one as in a zone file, such as "www 300 IN A 192.0.2.1"`, line)
+		return nil, fmt.Errorf(`%q is not a valid record: use zone file syntax, such as "www 300 IN A 192.0.2.1"`, line)
 	}
 	return records[0], nil
 }
@@ -223,18 +223,18 @@ func (z *zone) add(rr dns.RR) error {
 	case !dns.IsSubDomain(z.apex, name):
 		return fmt.Errorf("%s is not in the zone", name)
 	case h.Class != dns.ClassINET:
-		return fmt.Errorf("%s is of class %s: only IN is served", name, dns.ClassToString[h.Class])
+		return fmt.Errorf("%s has class %s: only IN is supported", name, dns.ClassToString[h.Class])
 	}
 	switch h.Rrtype {
 	case dns.TypeDNAME:
-		return fmt.Errorf("%s: DNAME is not served", name)
+		return fmt.Errorf("%s: DNAME is not supported", name)
 	case dns.TypeRRSIG, dns.TypeNSEC, dns.TypeNSEC3, dns.TypeNSEC3PARAM, dns.TypeNXNAME:
-		return fmt.Errorf("%s: records of type %s are made while answering: leave them out of the zone", name, dns.TypeToString[h.Rrtype])
+		return fmt.Errorf("%s: %s records are generated automatically: remove them from the zone", name, dns.TypeToString[h.Rrtype])
 	case dns.TypeOPT, dns.TypeANY, dns.TypeAXFR, dns.TypeIXFR, dns.TypeTSIG, dns.TypeTKEY:
-		return fmt.Errorf("%s: type %s is no data", name, dns.TypeToString[h.Rrtype])
+		return fmt.Errorf("%s: type %s cannot appear in a zone", name, dns.TypeToString[h.Rrtype])
 	case dns.TypeSOA: // a transfer ends with the record that it began with
 		if have := z.at(name).sets[dns.TypeSOA]; name != z.apex || len(have) > 0 && !dns.IsDuplicate(have[0], rr) {
-			return fmt.Errorf("%s: one SOA record is allowed, at the zone itself", name)
+			return fmt.Errorf("%s: only one SOA record is allowed, at the zone apex", name)
 		}
 	}
 	o := z.at(name)
@@ -289,7 +289,7 @@ func (z *zone) completeApex(cfg *Zone) error {
 	}
 	for _, name := range cfg.NameServers {
 		if _, err := netip.ParseAddr(name); err == nil {
-			z.warnings.add("%s under name_servers is an address, where resolvers look for a name: write one such as ns1.%s, and its address under records", name, z.apex)
+			z.warnings.add("%s under name_servers is an IP address, but must be a host name: write a name such as ns1.%s, and add its address under records", name, z.apex)
 		}
 		if err := z.add(&dns.NS{Hdr: head(dns.TypeNS), Ns: domainName(name)}); err != nil {
 			return err
@@ -297,7 +297,7 @@ func (z *zone) completeApex(cfg *Zone) error {
 	}
 	servers := apex.sets[dns.TypeNS]
 	if len(servers) == 0 {
-		return errors.New(`has no NS record: name its servers under name_servers, such as ["ns1.example.com"]`)
+		return errors.New(`has no NS record: list its name servers under name_servers, such as ["ns1.example.com"]`)
 	}
 	if len(apex.sets[dns.TypeSOA]) == 0 {
 		contact := "hostmaster." + z.apex
@@ -329,14 +329,14 @@ func (z *zone) addDynamic(cfg *Dynamic) error {
 	case cfg.Name == "@":
 		name = z.apex
 	case dns.IsSubDomain(z.apex, name) && z.apex != ".":
-		z.warnings.add("%s under dynamic is taken for the whole name: names there are written below the zone", cfg.Name)
+		z.warnings.add("%s under dynamic is read as a fully qualified name: dynamic names are normally relative to the zone", cfg.Name)
 	case strings.HasSuffix(cfg.Name, "."):
 		return fmt.Errorf("%s under dynamic is not in the zone", cfg.Name)
 	default:
 		name += z.apex
 	}
 	if _, ok := dns.IsDomainName(name); !ok {
-		return fmt.Errorf("%s is no domain name", name)
+		return fmt.Errorf("%s is not a valid domain name", name)
 	}
 	d := &dynamic{
 		name: name, zone: z, ttl: seconds(cfg.TTL),
@@ -357,12 +357,12 @@ func (z *zone) addDynamic(cfg *Dynamic) error {
 	}
 	o := z.at(name)
 	if o.dynamic != nil {
-		z.warnings.add("%s is there twice under dynamic: the first counts", name)
+		z.warnings.add("%s is listed twice under dynamic: the first entry is used", name)
 		return nil
 	}
 	for _, t := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeHTTPS, dns.TypeSVCB} {
 		if len(o.sets[t]) > 0 && d.gives(t) {
-			return fmt.Errorf("%s has %s records of its own and those of nodes: keep one of them", name, dns.TypeToString[t])
+			return fmt.Errorf("%s has static %s records and is also a dynamic name: remove one of the two", name, dns.TypeToString[t])
 		}
 	}
 	o.dynamic = d
@@ -373,10 +373,10 @@ func (z *zone) addDynamic(cfg *Dynamic) error {
 func (z *zone) check() error {
 	for name, o := range z.owners {
 		if cnames := len(o.sets[dns.TypeCNAME]); cnames > 1 || cnames == 1 && (len(o.sets) > 1 || o.dynamic != nil) {
-			return fmt.Errorf("%s is an alias (CNAME) and more than that: an alias has no other records (RFC 1034 3.6.2)", name)
+			return fmt.Errorf("%s has a CNAME and other records: a CNAME must be the only record of its name (RFC 1034 3.6.2)", name)
 		}
 		if o.cut && o.dynamic != nil {
-			return fmt.Errorf("%s is delegated by NS records and stands for nodes: keep one of them", name)
+			return fmt.Errorf("%s is delegated by NS records and is also a dynamic name: remove one of the two", name)
 		}
 		if len(o.sets[dns.TypeDS]) > 0 && !o.cut {
 			return fmt.Errorf("%s has DS records, but no NS records that delegate it", name)
@@ -393,7 +393,7 @@ func (z *zone) checkTargets() {
 		o := z.owners[name]
 		for _, rr := range o.sets[dns.TypeNS] {
 			if server := canonical(rr.(*dns.NS).Ns); dns.IsSubDomain(z.apex, server) && !z.hasAddress(server, name) {
-				z.warnings.add("%s is a name server and has no address here, or is an alias: resolvers cannot ask it; %s", server, hintAt(server, z.apex))
+				z.warnings.add("name server %s has no address in this zone, or is a CNAME, so resolvers cannot reach it; %s", server, hintAt(server, z.apex))
 			}
 		}
 		for _, rr := range o.sets[dns.TypeCNAME] {
@@ -401,7 +401,7 @@ func (z *zone) checkTargets() {
 		}
 		for _, rr := range o.sets[dns.TypeMX] {
 			if host := canonical(rr.(*dns.MX).Mx); host != "." && dns.IsSubDomain(z.apex, host) && !z.hasAddress(host, "") {
-				z.warnings.add("%s gets the mail of %s and has no address here; %s", host, name, hintAt(host, z.apex))
+				z.warnings.add("%s is the mail server of %s but has no address in this zone; %s", host, name, hintAt(host, z.apex))
 			}
 		}
 	}
@@ -425,16 +425,16 @@ func (z *zone) checkAlias(name, target string) {
 	seen := []string{name}
 	for dns.IsSubDomain(z.apex, target) {
 		if slices.Contains(seen, target) {
-			z.warnings.add("%s is an alias in a loop, and has no address: %s", name, strings.Join(append(seen, target), ", "))
+			z.warnings.add("%s is part of a CNAME loop: %s", name, strings.Join(append(seen, target), ", "))
 			return
 		}
 		if seen = append(seen, target); len(seen) > aliasesMax+1 {
-			z.warnings.add("%s is an alias of more than %d others in a row: resolvers give up", name, aliasesMax)
+			z.warnings.add("%s starts a chain of more than %d CNAMEs, which resolvers do not follow", name, aliasesMax)
 			return
 		}
 		o, _ := z.lookup(target, dns.TypeA)
 		if o == nil {
-			z.warnings.add("%s is an alias of %s, which is not there; %s", name, target, hintAt(target, z.apex))
+			z.warnings.add("%s is a CNAME for %s, which does not exist; %s", name, target, hintAt(target, z.apex))
 			return
 		}
 		if len(o.sets[dns.TypeCNAME]) == 0 || o.cut {
@@ -450,7 +450,7 @@ func hintAt(name, apex string) string {
 	if dns.CountLabel(outer) < 2 {
 		return "add its records, or correct the name"
 	}
-	return fmt.Sprintf("if %s is meant, end it with a dot", outer)
+	return fmt.Sprintf("if you meant %s, end it with a dot", outer)
 }
 
 // find returns the zone that a name is in: the longest of them.

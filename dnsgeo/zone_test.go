@@ -162,16 +162,16 @@ func TestZonesThatAreRefused(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "zone")
 	for _, c := range []struct{ records, file, want string }{
-		{records: "www A 192.0.2.1|www CNAME other", want: "alias (CNAME) and more"},
-		{records: "www CNAME a|www CNAME b", want: "alias (CNAME) and more"},
+		{records: "www A 192.0.2.1|www CNAME other", want: "has a CNAME and other records"},
+		{records: "www CNAME a|www CNAME b", want: "has a CNAME and other records"},
 		{records: "www.example.net. A 192.0.2.1", want: "not in the zone"},
 		{records: "www CH A 192.0.2.1", want: "class CH"},
 		{records: "d DNAME example.net.", want: "DNAME"},
-		{records: "@ NSEC a A", want: "made while answering"},
+		{records: "@ NSEC a A", want: "generated automatically"},
 		{records: "d DS 1 13 2 49FD46E6C4B45C55D4AC69CBD3CD34AC1AFE51DE7F7A6A8A0F9FA9B2B5C4D6E1", want: "no NS records that delegate"},
 		{records: "@ SOA a b 1 2 3 4 5|@ SOA c d 1 2 3 4 5", want: "one SOA record"},
-		{records: "geo A 192.0.2.1", want: "those of nodes"},
-		{records: "geo NS ns1", want: "stands for nodes"},
+		{records: "geo A 192.0.2.1", want: "static A records and is also a dynamic name"},
+		{records: "geo NS ns1", want: "NS records and is also a dynamic name"},
 		{file: "$INCLUDE /etc/passwd\n", want: "INCLUDE"},
 		{file: "$GENERATE 1-65535 a$ A 192.0.2.1\n$GENERATE 1-65535 b$ A 192.0.2.1\n", want: "more than 100000 records"},
 		{file: "www IN A nowhere\n", want: "zone:1: "},

@@ -228,7 +228,7 @@ func (z *zoneText) mendRecord(words []string, first int, generated bool) ([]stri
 	}
 	qtype := strings.ToUpper(words[kind])
 	if kind+1 == len(words) && qtype != "APL" { // RFC 3123 4: a list may be empty
-		return nil, fmt.Errorf("the %s record has no data: write its value, or take it out", qtype)
+		return nil, fmt.Errorf("the %s record has no data: add its value, or remove the record", qtype)
 	}
 	data, err := z.mendData(qtype, words[kind+1:])
 	if err != nil {
@@ -249,9 +249,9 @@ func isType(word string) bool {
 
 func notARecord(words []string, at int) error {
 	if strings.HasPrefix(words[0], "#") || strings.HasPrefix(words[0], "//") {
-		return fmt.Errorf("%q is no record: a remark in a zone file begins with a semicolon (;)", strings.Join(words, " "))
+		return fmt.Errorf("%q is not a valid record: zone file comments begin with a semicolon (;)", strings.Join(words, " "))
 	}
-	return fmt.Errorf(`%q is no record: %q is neither a TTL, a class nor a type; write one such as "www 300 IN A 192.0.2.1"`, strings.Join(words, " "), words[at])
+	return fmt.Errorf(`%q is not a valid record: %q is not a TTL, class or type; write a record such as "www 300 IN A 192.0.2.1"`, strings.Join(words, " "), words[at])
 }
 
 // ofText lists types whose data is text and no names.
@@ -271,14 +271,14 @@ func (z *zoneText) mendData(qtype string, data []string) ([]string, error) {
 			return nil, err
 		}
 	} else if slices.ContainsFunc(data, func(word string) bool { return strings.HasPrefix(word, "“") || strings.HasPrefix(word, "„") }) {
-		z.warn("the %s record has typographic quotes, which are part of its text: write \"", qtype)
+		z.warn(`the %s record has typographic quotes, which become part of its text: write "`, qtype)
 	}
 	switch {
 	case data[0] == `\#`:
 	case len(data) < dataFieldsMin[qtype]:
 		return nil, fmt.Errorf("the %s record %q is incomplete: it needs %d fields", qtype, strings.Join(data, " "), dataFieldsMin[qtype])
 	case qtype == "SOA" && len(data) > 1 && strings.Contains(strings.ReplaceAll(data[1], `\@`, ""), "@") && data[1] != "@":
-		z.warn("the SOA record names the mailbox %s as it is, with the @: write it with a dot instead, such as hostmaster.example.com.", data[1])
+		z.warn("the SOA mailbox %s contains an @: replace it with a dot, as in hostmaster.example.com.", data[1])
 	case qtype == "LOC":
 		data = withSeconds(withSeconds(data, "N", "S"), "E", "W")
 	case slices.Contains([]string{"DNSKEY", "CDNSKEY", "KEY"}, qtype) && len(data) > 2:
@@ -304,7 +304,7 @@ func withSeconds(data []string, directions ...string) []string {
 // wellKnownServices writes a WKS record (RFC 1035 3.4.2), which the library does not
 // know, in the form for any type (RFC 3597 5).
 func wellKnownServices(data []string) ([]string, error) {
-	wrong := fmt.Errorf(`%q is no data of a WKS record: write one such as "192.0.2.1 tcp smtp"`, strings.Join(data, " "))
+	wrong := fmt.Errorf(`%q is not valid WKS data, such as "192.0.2.1 tcp smtp"`, strings.Join(data, " "))
 	address, err := netip.ParseAddr(data[0])
 	if err != nil || !address.Is4() || len(data) < 2 {
 		return nil, wrong
@@ -317,7 +317,7 @@ func wellKnownServices(data []string) ([]string, error) {
 	for _, service := range data[2:] {
 		port, err := net.LookupPort(map[byte]string{6: "tcp", 17: "udp"}[protocol], strings.ToLower(service))
 		if err != nil {
-			return nil, fmt.Errorf("%q is no service that this machine knows: write its port", service)
+			return nil, fmt.Errorf("unknown service %q: write its port number", service)
 		}
 		if need := port/8 + 1 - len(ports); need > 0 {
 			ports = append(ports, make([]byte, need)...)
@@ -348,7 +348,7 @@ func asciiName(name string) (string, error) {
 		return "", fmt.Errorf("%+q is not in UTF-8: save the file as UTF-8", name)
 	}
 	if strings.ContainsFunc(name, func(r rune) bool { return unicode.IsSpace(r) || r == '\u200b' || r == '\ufeff' }) {
-		return "", fmt.Errorf("%+q has a non-breaking space, or another that cannot be seen: type an ordinary one", name)
+		return "", fmt.Errorf("%+q has a non-breaking space or another invisible character: replace it with an ordinary space", name)
 	}
 	profile := idna.New(idna.MapForLookup(), idna.Transitional(false), idna.BidiRule(), idna.StrictDomainName(false))
 	labels := strings.Split(name, ".")
@@ -358,7 +358,7 @@ func asciiName(name string) (string, error) {
 		}
 		converted, err := profile.ToASCII(label)
 		if err != nil || strings.ContainsAny(label, `\$`) {
-			return "", fmt.Errorf("%+q is no name: write it in ASCII", name)
+			return "", fmt.Errorf("%+q is not a valid name: write it in ASCII", name)
 		}
 		labels[i] = converted
 	}

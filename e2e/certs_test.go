@@ -140,7 +140,7 @@ func TestCertsOlderNodeAndImport(t *testing.T) {
 	imported, wildcard := old.serial(customerName), old.serial("*.cdn.example")
 
 	f.addHosts(f.nodes[1:], customerName)
-	wantAll(t, f.failure(current).LastError, "the CA reports", "node n1 cannot answer challenges: it runs an older edge")
+	wantAll(t, f.failure(current).LastError, "the CA reports", "node n1 cannot answer challenges: it runs an older version of edge")
 	wantAll(t, edge(t, "certs", "--data", current.data), "Node n1 is not included")
 
 	orders := f.ca.orders()

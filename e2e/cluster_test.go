@@ -178,7 +178,7 @@ func TestClusterOfRealNodes(t *testing.T) {
 	})
 	eventually(t, "the log names who stays out", func() bool {
 		text := a.output.String()
-		return strings.Contains(text, "another secret tried to join") && strings.Contains(text, "another cluster tried to join")
+		return strings.Contains(text, "refused a node with another secret") && strings.Contains(text, "refused a node of another cluster")
 	})
 	if status, _ := a.sees(t, "stranger"); status != "" {
 		t.Errorf("a stranger is %s", status)
@@ -221,7 +221,7 @@ func TestRemovedSecretShutsOut(t *testing.T) {
 		return there == "dead" && here == "dead"
 	})
 	within(t, 2*patience, "the log names who tried to join", func() bool {
-		return strings.Contains(a.output.String(), "another secret tried to join") || strings.Contains(b.output.String(), "another secret tried to join")
+		return strings.Contains(a.output.String(), "refused a node with another secret") || strings.Contains(b.output.String(), "refused a node with another secret")
 	})
 	// What it says reaches nobody, and it hears nothing.
 	edge(t, "nodes", "out", "b", "--data", left.data)
@@ -235,7 +235,7 @@ func TestRemovedSecretShutsOut(t *testing.T) {
 	left.wait(t)
 	left.start(t)
 	eventually(t, "it is told that nobody lets it in", func() bool {
-		return strings.Contains(left.output.String(), "no other node lets this one into the cluster")
+		return strings.Contains(left.output.String(), "cannot join the cluster")
 	})
 	if status, stream := a.sees(t, left.name); status != "dead" && status != "left" || stream {
 		t.Errorf("it is %s, stream %v", status, stream)

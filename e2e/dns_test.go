@@ -111,7 +111,7 @@ func TestDNSWithDigAndKdig(t *testing.T) {
 			}
 		}
 	}
-	if out := edge(t, "locate", "--data", n.data, "198.51.100.9"); !strings.Contains(out, "203.0.113.1") || !strings.Contains(out, "node nrt-1: number 1 of the answer") {
+	if out := edge(t, "locate", "--data", n.data, "198.51.100.9"); !strings.Contains(out, "203.0.113.1") || !strings.Contains(out, "node nrt-1: number 1 in the answer") {
 		t.Errorf("edge locate says\n%s", out)
 	}
 	if metrics := n.metrics(t); !strings.Contains(metrics, `edge_dns_site_answers_total{site="nrt"}`) {

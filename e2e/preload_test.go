@@ -210,5 +210,5 @@ hosts: [{names: [www.example.com], origin: o, routes: [{path: /unshared, cache: 
 
 	fra[0].kill()
 	fra[1].kill()
-	wantAll(t, ams.shell(t, 1, sitemap), `ams +30 of 30`, "stopped in fra: no node of this site is available")
+	wantAll(t, ams.shell(t, 1, sitemap), `ams +30 of 30`, "stopped in fra: no node of this PoP is available")
 }

@@ -70,7 +70,7 @@ func TestTextsAlone(t *testing.T) {
 	}{
 		{put("_a.cdn.example"), "no values"},
 		{put("_a.cdn.example", make([]string, dnsgeo.TXTValuesMax+1)...), "no value"},
-		{put("_a.example.org", "1"), "none of the zones"},
+		{put("_a.example.org", "1"), "not in any configured zone"},
 		{n.txtRecords.Present(t.Context(), "www.cdn.example", "1"), "underscore"},
 	} {
 		if c.err == nil || !strings.Contains(c.err.Error(), c.want) {

@@ -75,7 +75,7 @@ func (p *Pool) resolve(found []Endpoint, pause time.Duration, err error) {
 		p.mu.Unlock()
 		p.stats.ResolutionsFailed.Add(1)
 		if before == nil || before.Error() != err.Error() {
-			p.log.Warn("pool: endpoints cannot be looked up: those known stay", "name", name, "err", err)
+			p.log.Warn("pool: DNS lookup failed: keeping the known endpoints", "name", name, "err", err)
 		}
 		return
 	}
@@ -90,7 +90,7 @@ func (p *Pool) resolve(found []Endpoint, pause time.Duration, err error) {
 	if !same {
 		p.drop(gone)
 		p.wake()
-		p.log.Info("pool: endpoints looked up", "name", name, "endpoints", len(found), "gone", len(gone))
+		p.log.Info("pool: endpoints resolved", "name", name, "endpoints", len(found), "gone", len(gone))
 	}
 }
 
@@ -131,13 +131,13 @@ func lookUpFirst(ctx context.Context, d Discover, names []string) (found []Endpo
 func bySystem(file, name string) (resolvers, names []string, err error) {
 	conf, err := dns.ClientConfigFromFile(file)
 	if err != nil {
-		return nil, nil, fmt.Errorf("no resolvers: write them under discover.resolvers: %w", err)
+		return nil, nil, fmt.Errorf("no resolvers: set discover.resolvers: %w", err)
 	}
 	for _, server := range conf.Servers[:min(len(conf.Servers), resolversMax)] {
 		resolvers = append(resolvers, net.JoinHostPort(server, conf.Port))
 	}
 	if len(resolvers) == 0 {
-		return nil, nil, fmt.Errorf("%s names no resolver: write them under discover.resolvers", file)
+		return nil, nil, fmt.Errorf("%s lists no resolver: set discover.resolvers", file)
 	}
 	return resolvers, conf.NameList(name), nil
 }
@@ -260,7 +260,7 @@ func (q *question) follow(msg *dns.Msg, name string) (string, error) {
 		q.use(msg.Answer[i].Header().Ttl)
 		name = dns.CanonicalName(msg.Answer[i].(*dns.CNAME).Target)
 	}
-	return "", errors.New("too many aliases")
+	return "", errors.New("too many CNAMEs")
 }
 
 // exchange asks one resolver, over TCP if the answer is too long for UDP.
@@ -274,13 +274,13 @@ func exchange(ctx context.Context, resolver, name string, qtype uint16) (*dns.Ms
 		case err != nil:
 			return nil, err
 		case len(msg.Question) != 1 || dns.CanonicalName(msg.Question[0].Name) != name || msg.Question[0].Qtype != qtype || !msg.Response:
-			return nil, errors.New("the answer is to another question")
+			return nil, errors.New("the DNS answer does not match the question")
 		case msg.Truncated && network == "udp":
 			continue
 		case msg.Rcode == dns.RcodeSuccess, msg.Rcode == dns.RcodeNameError:
 			return msg, nil
 		default:
-			return nil, fmt.Errorf("the resolver says %s", dns.RcodeToString[msg.Rcode])
+			return nil, fmt.Errorf("the resolver returned %s", dns.RcodeToString[msg.Rcode])
 		}
 	}
 	return nil, errors.New("the answer is truncated")
@@ -298,7 +298,7 @@ func exchangeBy(ctx context.Context, network, resolver string, m *dns.Msg) (*dns
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	msg, _, err := client.ExchangeWithConnContext(ctx, m, conn)
 	if err != nil && errors.Is(err, os.ErrDeadlineExceeded) {
-		err = fmt.Errorf("no answer within %v", lookupTimeout)
+		err = fmt.Errorf("no response within %v", lookupTimeout)
 	}
 	return msg, err
 }

@@ -119,7 +119,7 @@ func TestLookUp(t *testing.T) {
 		{"WWW.Test", "a", "10.0.0.1 10.0.0.2 2001:db8::1", "", 10 * time.Second},
 		{"many.test", "a", "", "", 60 * time.Second}, // too many for UDP
 		{"_http._tcp.test", "srv", "10.0.0.9:80 10.0.0.1:81 10.0.0.2:81 [2001:db8::1]:81", "", 10 * time.Second},
-		{"loop.test", "a", "", "too many aliases", 0},
+		{"loop.test", "a", "", "too many CNAMEs", 0},
 		{"nobody.test", "a", "", "no address", 0},
 		{"text.test", "a", "", "no address", 0},
 		{"zero.test", "a", "", "no address", 0},
@@ -163,7 +163,7 @@ func TestLookUpFromHostileResolvers(t *testing.T) {
 			m.Question[0].Name = "evil.test."
 			m.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: "shop.test.", Rrtype: dns.TypeA, Class: 1, Ttl: 1}, A: net.IPv4(6, 6, 6, 6)}}
 			return w.WriteMsg(m) == nil
-		}, "another question"},
+		}, "does not match the question"},
 		"another owner": {func(w dns.ResponseWriter, r *dns.Msg) bool {
 			m := new(dns.Msg)
 			m.SetReply(r)

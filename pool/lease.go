@@ -157,9 +157,9 @@ func (p *Pool) turned(e *endpoint, before, after breakerState) {
 	switch {
 	case after == breakerOpen && before == breakerClosed:
 		p.stats.BreakerOpened.Add(1)
-		p.log.Warn("pool: an endpoint fails: its breaker is open", "endpoint", e.address)
+		p.log.Warn("pool: an endpoint is failing: circuit breaker opened", "endpoint", e.address)
 	case after == breakerClosed:
 		p.stats.BreakerClosed.Add(1)
-		p.log.Info("pool: an endpoint answers again: its breaker is closed", "endpoint", e.address)
+		p.log.Info("pool: an endpoint has recovered: circuit breaker closed", "endpoint", e.address)
 	}
 }

@@ -276,10 +276,10 @@ func (e *UnavailableError) Error() string {
 }
 
 // ErrQueueFull says that all slots are taken and too many wait for one.
-var ErrQueueFull = errors.New("all requests that may be under way are, and the queue is full")
+var ErrQueueFull = errors.New("the concurrency limit is reached and the queue is full")
 
 // ErrQueueTimeout says that no slot came free in time.
-var ErrQueueTimeout = errors.New("all requests that may be under way were, for as long as one may wait")
+var ErrQueueTimeout = errors.New("timed out in the queue: the concurrency limit is reached")
 
 // Pick chooses an endpoint, and waits for a slot where as many requests are under
 // way as may be. Errors are *UnavailableError, ErrQueueFull, ErrQueueTimeout or

@@ -62,7 +62,7 @@ func (p Probe) by(h Health) Probe {
 func (p Probe) Check(ctx context.Context, address string) error {
 	if p.Timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, p.Timeout, fmt.Errorf("no answer within %v", p.Timeout))
+		ctx, cancel = context.WithTimeoutCause(ctx, p.Timeout, fmt.Errorf("no response within %v", p.Timeout))
 		defer cancel()
 	}
 	var err error
@@ -131,7 +131,7 @@ func (p *Probe) exchange(ctx context.Context, address string) error {
 			break
 		}
 	}
-	return errors.New("the answer does not contain health.expect")
+	return errors.New("the response does not contain health.expect")
 }
 
 func (p *Probe) ask(ctx context.Context, address string) error {
@@ -185,5 +185,5 @@ func (p *Probe) ask(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
-	return errors.New("the body does not hold what it should")
+	return errors.New("the body does not contain the expected text")
 }

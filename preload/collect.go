@@ -29,7 +29,7 @@ const (
 )
 
 var (
-	errTooManyURLs  = fmt.Errorf("more than %d URLs or %s of them: split the preload", urlsMax, allURLBytesMax)
+	errTooManyURLs  = fmt.Errorf("more than %d URLs, or %s of URL text: split the preload", urlsMax, allURLBytesMax)
 	errEmptyList    = errors.New("it lists no URLs")
 	errTooManyLists = fmt.Errorf("more than %d sitemaps and playlists: split the preload", listsMax)
 )

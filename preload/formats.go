@@ -29,7 +29,7 @@ var errLongToken = fmt.Errorf("a tag is longer than %v, or a text or comment is 
 
 var errNoLoc = errors.New("no entry of the sitemap has a URL in <loc>")
 
-var errNoSitemap = errors.New("not a sitemap: expected <urlset>, <sitemapindex> or one URL a line")
+var errNoSitemap = errors.New("not a sitemap: expected <urlset>, <sitemapindex> or one URL per line")
 
 // parseSitemap reads a sitemap, an index of sitemaps, or a text with one URL a line.
 func parseSitemap(text string, found func(entry)) error {

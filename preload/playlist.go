@@ -126,7 +126,7 @@ func (p *playlistParser) define(attributes map[string]string) error {
 		return fmt.Errorf("the variable %.80q needs %s", name, source)
 	}
 	if p.variableBytes += unit.Bytes(len(name) + len(value)); p.variableBytes > variableBytesMax || len(p.variables) == variablesMax {
-		return fmt.Errorf("more than %d variables or %v of them", variablesMax, variableBytesMax)
+		return fmt.Errorf("more than %d variables, or %v of variable text", variablesMax, variableBytesMax)
 	}
 	p.variables[strings.Clone(name)] = strings.Clone(value) // they outlive the playlist's text
 	return nil

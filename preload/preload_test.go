@@ -236,7 +236,7 @@ func TestRefusedRequests(t *testing.T) {
 	inBed(t, func(b *bed) {
 		one := numbered(1)
 		for want, q := range map[string]Request{
-			"name URLs":             {},
+			"specify URLs":          {},
 			"not an absolute":       {URLs: []string{"a.test/x"}},
 			"http or https":         {Sitemaps: []string{"file:///sitemap.xml"}},
 			"not served here":       {Playlists: []string{"https://other.test/"}},

@@ -47,7 +47,7 @@ func (j *Job) validate() (err error) {
 	all := slices.Concat(q.URLs, q.Sitemaps, q.Playlists)
 	switch {
 	case len(all) == 0:
-		return errors.New("name URLs, sitemaps or playlists")
+		return errors.New("specify URLs, sitemaps or playlists")
 	case len(all) > urlsMax:
 		return j.p.limited(errTooManyURLs)
 	case q.Rate != 0 && q.Rate < rateMin:
@@ -102,7 +102,7 @@ func chooseSites(nodes []Node, wanted []string) (sites []Site, err error) {
 	known = slices.Compact(known)
 	for _, name := range wanted {
 		if !slices.Contains(known, name) {
-			return nil, fmt.Errorf("unknown site %.80q: the nodes have cluster.site %q", name, known)
+			return nil, fmt.Errorf("unknown PoP %.80q: the nodes have cluster.site %q", name, known)
 		}
 	}
 	for _, name := range known {

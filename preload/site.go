@@ -22,7 +22,7 @@ const (
 	pauseMax    = time.Minute // whatever Retry-After says
 )
 
-var errNoNode = errors.New("no node of this site is available")
+var errNoNode = errors.New("no node of this PoP is available")
 
 // siteRun is the part of a job that concerns one site.
 type siteRun struct {

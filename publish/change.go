@@ -115,10 +115,10 @@ func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
 		receipt, err = s.attempt(ctx, &c)
 	}
 	if err != nil && c.committed {
-		err = fmt.Errorf("%w\nThe %s was applied, but a concurrent change then replaced the live version: edge publish --list shows what is kept", err, c.Action)
+		err = fmt.Errorf("%w\nThe %s was applied, but a concurrent change then replaced the live version: edge publish --list shows the stored versions", err, c.Action)
 	}
 	if err != nil && len(c.takenOut) > 0 {
-		err = fmt.Errorf("%w\nTaken out of DNS until edge nodes in: %s", err, strings.Join(c.takenOut, ", "))
+		err = fmt.Errorf("%w\nRemoved from DNS until you run edge nodes in: %s", err, strings.Join(c.takenOut, ", "))
 	}
 	return receipt, err
 }
@@ -146,14 +146,14 @@ func (s *Site) checkChange(c *Change) error {
 	peers := s.sites.peers()
 	for _, name := range c.Without {
 		if name == s.sites.node.Name {
-			return fail(ErrInvalid, "%s is the node that was asked: to go on without it, ask another node", name)
+			return fail(ErrInvalid, "%s is the node that received this request: to continue without it, use another node", name)
 		}
 		if !slices.ContainsFunc(peers, func(p Peer) bool { return p.Name == name }) {
-			return fail(ErrInvalid, "no node is named %.80q: edge nodes shows all", name)
+			return fail(ErrInvalid, "no node is named %.80q: edge nodes lists all nodes", name)
 		}
 	}
 	if s.sites.isolated() {
-		return fail(ErrUnavailable, "this node has not joined its cluster yet: ask another node")
+		return fail(ErrUnavailable, "this node has not joined its cluster yet: use another node")
 	}
 	_, err := s.sites.admit(s.name)
 	return err
@@ -269,7 +269,7 @@ func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error)
 		return Version{}, nil, err
 	}
 	if lacking := s.blobs.missing(c.Files); len(lacking) > 0 {
-		return Version{}, nil, fail(ErrInvalid, "%q was not uploaded, or has another size: publish again", lacking[0].Path)
+		return Version{}, nil, fail(ErrInvalid, "%q was not uploaded, or has a different size: publish again", lacking[0].Path)
 	}
 	m.Rules = slices.ContainsFunc(c.Files, File.isRuleFile) || base.live().Rules && slices.ContainsFunc(m.Files, File.isRuleFile)
 	version, err := m.describe(c.Actor, s.sites.now())

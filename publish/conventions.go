@@ -70,7 +70,7 @@ func (c *Change) checkTopFolder(live *manifest) error {
 func (c *Change) note(before, after *manifest) string {
 	var notes []string
 	if folder := topFolder(after.Files); !after.hasIndex("") {
-		if notes = append(notes, "there is no index.html at the top, so / is a 404"); folder != "" {
+		if notes = append(notes, "there is no top-level index.html, so / returns 404"); folder != "" {
 			notes = append(notes, "all files are in /"+folder+"/")
 		}
 	}

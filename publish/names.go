@@ -232,7 +232,7 @@ func (s *Sites) Site(name string, unserved bool) (*Site, error) {
 	if h := hosts[s.node.Host(name)]; h != nil {
 		return h.site.Load(), nil
 	}
-	return nil, fail(ErrNotFound, "%.260q is not a published host: give it origin: published under hosts in the configuration", name)
+	return nil, fail(ErrNotFound, "%.260q is not a published host: set origin: published for it under hosts in the configuration", name)
 }
 
 // canonicalHost returns a host name in lower case, without a port or a final dot.

@@ -105,7 +105,7 @@ func peerRequest(op string, m message) cluster.Request {
 	return r
 }
 
-var errCannotPublish = errors.New("it runs an edge that cannot publish: upgrade it")
+var errCannotPublish = errors.New("it runs a version of edge that cannot publish: upgrade it")
 
 // peerError converts the error of a call to an error of this package.
 func peerError(err error) error {

@@ -53,7 +53,7 @@ func (c PreviewConfig) validate(report func(path, problem string)) {
 		report("previews.max", fmt.Sprintf("%d is out of range: choose from 1 to %d", c.Max, previewsMax))
 	}
 	if c.Bytes < unit.MiB {
-		report("previews.bytes", fmt.Sprintf("%v is too little: choose 1MiB or more", c.Bytes))
+		report("previews.bytes", fmt.Sprintf("%v is too small: choose 1MiB or more", c.Bytes))
 	}
 	if c.TTL < time.Second || c.TTL > 365*24*time.Hour {
 		report("previews.ttl", fmt.Sprintf("%v is out of range: choose from 1s to 8760h", c.TTL))

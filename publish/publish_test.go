@@ -267,7 +267,7 @@ func TestUnpack(t *testing.T) {
 		wantError(t, err, ErrInvalid, "not a complete tar")
 		_, err = site.Unpack(bytes.NewReader(archive(nil, tar.Header{Name: "huge", Size: 2 << 30})))
 		wantError(t, err, ErrInvalid, "limit for a file")
-		wantError(t, site.Upload(bytes.NewReader(archive([]string{Hash{}.String(), "x"}))), ErrInvalid, "another hash")
+		wantError(t, site.Upload(bytes.NewReader(archive([]string{Hash{}.String(), "x"}))), ErrInvalid, "a different hash")
 	})
 }
 

@@ -202,7 +202,7 @@ func TestFailedChangeNamesTheNodesItTookOut(t *testing.T) {
 		a.publish("index.html", "one")
 		os.Mkdir(a.served().file(headFile+".new"), 0o700) // the head cannot be written
 		_, err := a.try(Change{Without: []string{"b"}}, "index.html", "two")
-		wantError(t, err, ErrUnavailable, "Taken out of DNS until edge nodes in: b")
+		wantError(t, err, ErrUnavailable, "Removed from DNS until you run edge nodes in: b")
 		a.want("", "one")
 	})
 }

@@ -81,7 +81,7 @@ func (s *Sites) Learn(name string, h Head) {
 	}
 	site, release, err := s.acquire(name, false)
 	if err != nil {
-		s.log.Warn("publish: a site of another node is ignored", "err", err)
+		s.log.Warn("publish: ignoring a site from another node", "err", err)
 		return
 	}
 	defer release()

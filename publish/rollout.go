@@ -120,7 +120,7 @@ func (r *rollout) stageAll(ctx context.Context) error {
 	if slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, errUnreachable) }) {
 		lines = append(lines, "If a node will not return, run edge nodes gone NODE, so that publishes and purges stop waiting for it.")
 	}
-	return fail(kind, "%s\nTo take such nodes out of DNS and go on, add --without %s", strings.Join(lines, "\n"), strings.Join(names, ","))
+	return fail(kind, "%s\nTo remove these nodes from DNS and continue, add --without %s", strings.Join(lines, "\n"), strings.Join(names, ","))
 }
 
 // blame adds this node's name to an error.

@@ -25,7 +25,7 @@ func (f File) isMisplacedConfig() bool { return f.isHostConfig() && !f.isRuleFil
 // ignores reports whether a file of m is neither served nor applied.
 func (m *manifest) ignores(f File) bool { return f.isHostConfig() && !(m.Rules && f.isRuleFile()) }
 
-var errCannotApplyRules = failure{ErrUnavailable, "it runs an edge that would serve _headers and _redirects instead of applying them: upgrade it"}
+var errCannotApplyRules = failure{ErrUnavailable, "it runs a version of edge that would serve _headers and _redirects instead of applying them: upgrade it"}
 
 // checkRuleSupport fails if the next version has rules and a peer does not know of them.
 func (r *rollout) checkRuleSupport(ctx context.Context, p Peer) error {

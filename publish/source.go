@@ -52,7 +52,7 @@ func (l *Listing) CheckNotEmpty() error {
 	case len(l.Files) > 0:
 		return nil
 	case l.SkippedTotal > 0:
-		return fail(ErrInvalid, "%v: all were left out, such as %q: %s", errEmpty, l.Skipped[0].Path, l.Skipped[0].Reason)
+		return fail(ErrInvalid, "%v: all were skipped, such as %q: %s", errEmpty, l.Skipped[0].Path, l.Skipped[0].Reason)
 	}
 	return errEmpty
 }
@@ -155,7 +155,7 @@ func (s *Site) Upload(r io.Reader) error {
 			}
 			f, err := b.add(content, h.Size)
 			if err == nil && f.Hash != want {
-				return fail(ErrInvalid, "the content sent as %s has another hash: did the file change during the upload?", want)
+				return fail(ErrInvalid, "the content sent as %s has a different hash: did the file change during the upload?", want)
 			}
 			return err
 		})

@@ -219,9 +219,9 @@ func (v *snapshot) earlier(prefix string) (Version, error) {
 	case len(found) == 1:
 		return found[0], nil
 	case prefix == "":
-		return Version{}, fail(ErrInvalid, "no version before %s is kept: edge publish --list shows all", v.Versions[0].ID.Short())
+		return Version{}, fail(ErrInvalid, "no version before %s is kept: edge publish --list shows all versions", v.Versions[0].ID.Short())
 	}
-	return Version{}, fail(ErrInvalid, "%d versions begin with %.80q: edge publish --list shows all", len(found), prefix)
+	return Version{}, fail(ErrInvalid, "%d versions begin with %.80q: edge publish --list shows all versions", len(found), prefix)
 }
 
 // describe encodes m and returns its version.

@@ -32,11 +32,11 @@ func (m *machine) begin() {
 		}
 		if !m.fresh && (!m.alone || !m.deserted()) || m.wasAway() {
 			m.starting = true
-			m.fence("it has not compared with the other nodes since its start")
+			m.fence("this node has not synced with its peers since it started")
 		}
 	}
 	if m.goneSelf && !m.fenced {
-		m.fence("an operator has declared it gone")
+		m.fence("an operator has declared this node gone")
 	}
 }
 
@@ -82,16 +82,16 @@ func (m *machine) setGoals() {
 // compare takes the first comparison with a peer since it became reachable.
 func (m *machine) compare(p *peer, behind bool) {
 	if m.wasAway() {
-		m.startOver("it was alone for longer than others remember purges")
+		m.startOver("this node was isolated for longer than peers keep purges")
 	}
 	if behind {
-		m.fence(fmt.Sprintf("%s knows of purges that it has missed", p.Name))
+		m.fence(fmt.Sprintf("%s has purges that this node missed", p.Name))
 	}
 	if behind || m.away != "" {
 		m.setGoals() // also of a fence that is up already
 	}
 	if behind && m.fresh {
-		m.adopt("it is new", func(log Incarnation, t *logState) bool {
+		m.adopt("this node is new", func(log Incarnation, t *logState) bool {
 			at := p.at[log]
 			return at != nil && at.has > t.number
 		})
@@ -127,7 +127,7 @@ func (m *machine) deserted() bool {
 // those who have forgotten it, so that all is forgotten here, however little they say.
 func (m *machine) keepContact() {
 	if m.contact != 0 && m.ticked != 0 && m.wall-m.ticked > m.cfg.awayMax.Milliseconds() {
-		m.startOver("its clock has gone on by more than others remember purges")
+		m.startOver("this node's clock advanced by more than peers keep purges")
 	}
 	m.ticked = m.wall
 	if m.away != "" {
@@ -152,7 +152,7 @@ func (m *machine) requestMissing() {
 		t := m.logs[log]
 		late := m.now.Sub(t.missingSince)
 		if t.missing > t.number && late >= m.cfg.fenceAfter && t.goal < t.missing {
-			m.fence("it has missed purges")
+			m.fence("this node has missed purges")
 			m.setGoals()
 		}
 		if m.fenced || late >= m.cfg.requestAfter {
@@ -196,10 +196,10 @@ func (m *machine) request(log Incarnation, t *logState) {
 		m.send(from.Name, encodeRequest(EntryID{log, t.number}, offset))
 	case ahead:
 		t.aloneAt = time.Time{}
-		m.giveUp(log, t, &t.lostAt, m.cfg.unavailableAfter, "it is behind the start of the others' logs")
+		m.giveUp(log, t, &t.lostAt, m.cfg.unavailableAfter, "peers have already dropped the missed purges from their logs")
 	default:
 		t.lostAt = time.Time{}
-		m.giveUp(log, t, &t.aloneAt, m.cfg.aloneAfter, "nobody who can be reached has what it has missed")
+		m.giveUp(log, t, &t.aloneAt, m.cfg.aloneAfter, "no reachable peer has the missed purges")
 	}
 }
 
@@ -213,7 +213,7 @@ func (m *machine) giveUp(_ Incarnation, t *logState, since *time.Time, after tim
 	}
 	if !m.fenced { // what is not due yet may come
 		if t.missing > t.number {
-			m.fence("it has missed purges that cannot be had")
+			m.fence("this node has missed purges that are no longer available")
 		}
 		return
 	}
@@ -295,7 +295,7 @@ func (m *machine) unfence() {
 // made good by forgetting all that is stored.
 func (m *machine) release() {
 	m.starting = false
-	m.adopt("an operator has released it before it had caught up", func(_ Incarnation, t *logState) bool { return t.number < t.goal })
+	m.adopt("an operator released this node before it had caught up", func(_ Incarnation, t *logState) bool { return t.number < t.goal })
 }
 
 // assembly is one large entry that is got in parts.

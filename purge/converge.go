@@ -11,7 +11,7 @@ import (
 )
 
 // ErrUnknownPurge says that there is no such purge, or it has left the log.
-var ErrUnknownPurge = errors.New("purge: no such purge is known")
+var ErrUnknownPurge = errors.New("purge: unknown purge")
 
 // countWait bounds how long a receipt waits for the count of what was in memory: a walk
 // over ten million responses takes some seconds.
@@ -129,7 +129,7 @@ func (s *Spread) complete(r *Receipt) {
 		r.ConvergedAt = r.Time
 	}
 	if r.Note = r.note(); incomplete {
-		r.Note = "there may be nodes that this one has not heard of yet: no seed has told it"
+		r.Note = "the list of nodes may be incomplete: this node has not heard from a seed yet"
 	}
 }
 
@@ -139,9 +139,9 @@ func (r *Receipt) note() string {
 	case r.Local || n.Memory+n.Disk > 0 || !n.MemoryCounted:
 		return ""
 	case n.Counted:
-		return "nothing that this node had stored matched"
+		return "nothing in this node's cache matched"
 	}
-	return "nothing that this node had in memory matched; its disk is being searched"
+	return "nothing in this node's memory matched; its disk is still being searched"
 }
 
 // Wait returns the receipt when the purge is in force on all nodes that it concerns,

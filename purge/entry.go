@@ -51,7 +51,7 @@ func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 func (id *ID) UnmarshalText(text []byte) error {
 	parsed, ok := ParseID(string(text))
 	if !ok {
-		return fmt.Errorf("purge: %.40q is no id of a purge", text)
+		return fmt.Errorf("purge: %.40q is not a valid purge ID", text)
 	}
 	*id = parsed
 	return nil
@@ -69,7 +69,7 @@ func (i Incarnation) MarshalText() ([]byte, error) { return []byte(i.String()), 
 // UnmarshalText is of encoding.TextUnmarshaler.
 func (i *Incarnation) UnmarshalText(text []byte) error {
 	if len(text) != hex.EncodedLen(len(i)) {
-		return fmt.Errorf("purge: %.40q is no incarnation of a log", text)
+		return fmt.Errorf("purge: %.40q is not a valid log ID", text)
 	}
 	_, err := hex.Decode(i[:], text)
 	return err
@@ -114,7 +114,7 @@ const (
 
 // Errors of decoding.
 var (
-	errNewer   = errors.New("was written by a newer edge: start that one again, or remove the directory, upon which all that is stored is purged")
+	errNewer   = errors.New("was written by a newer edge: run that version, or remove the directory, which purges the entire cache")
 	errDamaged = errors.New("is damaged")
 )
 

@@ -85,17 +85,17 @@ const frameKeptMax = 1 << 20
 // What Purge may answer; test with errors.Is.
 var (
 	// ErrNotDurable: applied in memory, but a restart may undo it.
-	ErrNotDurable = errors.New("purge: applied, but not written to the log: a restart may undo it; ask again when the disk takes writes")
+	ErrNotDurable = errors.New("purge: applied but not logged, so a restart may undo it: purge again when the disk is writable")
 	// ErrUnknown: whoever asked went away before the log was written. Applied, and
 	// durable or not.
-	ErrUnknown = errors.New("purge: applied, but not known to be in the log yet")
+	ErrUnknown = errors.New("purge: applied, but the log write is not confirmed yet")
 	// ErrBusy: too many purges are on their way to the log. Nothing was done.
-	ErrBusy = errors.New("purge: too many purges wait for the disk: try again in a second")
+	ErrBusy = errors.New("purge: too many purges are waiting for the disk: try again in a second")
 	// ErrFull: the log is full of purges that the sweep has not passed. Nothing
 	// was done.
-	ErrFull = errors.New("purge: the log is full until the sweep has passed its oldest entries: try again in a few seconds")
+	ErrFull = errors.New("purge: the log is full until earlier purges are swept: try again in a few seconds")
 	// ErrKeyReused: the idempotency key came with another purge. Nothing was done.
-	ErrKeyReused = errors.New("purge: the idempotency key was used for another purge: take a new one")
+	ErrKeyReused = errors.New("purge: the idempotency key was used for another purge: use a new key")
 	// ErrClosed: the node is going down. Nothing was done.
 	ErrClosed = errors.New("purge: the log is closed")
 )
@@ -327,7 +327,7 @@ func (l *Log) commit() {
 func (l *Log) tell(err error) {
 	switch {
 	case err != nil && !l.failing.Load():
-		l.log.Error("purges are applied but not durable: the log of purges cannot be written", "err", err)
+		l.log.Error("cannot write the purge log: purges are applied but not durable", "err", err)
 	case err == nil && l.failing.Load():
 		l.log.Info("purges are durable again", "not_durable", l.stats.NotDurable.Load())
 	}
@@ -492,7 +492,7 @@ func (l *Log) rotate() error {
 		err = l.t.fs.syncDir(l.cfg.Dir)
 	}
 	if err != nil {
-		err = fmt.Errorf("begin %s: %w", segmentName(next.last), err)
+		err = fmt.Errorf("initialize %s: %w", segmentName(next.last), err)
 	} else {
 		err = l.head.write(next)
 	}
@@ -502,7 +502,7 @@ func (l *Log) rotate() error {
 	}
 	if l.tail != nil {
 		if err := l.tail.Close(); err != nil {
-			l.log.Warn("purge: close segment", "err", err) // all in it is synced
+			l.log.Warn("purge: cannot close a log segment", "err", err) // all in it is synced
 		}
 	}
 	l.tail, l.torn = f, false

@@ -182,7 +182,7 @@ func TestLostLog(t *testing.T) {
 		if again.Incarnation() == n.Incarnation() || again.Stats().Lost.Load() != 1 || len(again.cache.disk.all) != 0 {
 			t.Errorf("%s: not noticed", what)
 		}
-		if !strings.Contains(again.said.String(), "level=ERROR msg=\"the log of purges is lost") {
+		if !strings.Contains(again.said.String(), "level=ERROR msg=\"the purge log is lost") {
 			t.Errorf("%s: not said: %s", what, again.said)
 		}
 		if again.Boot() <= n.Boot() && what != "head" {

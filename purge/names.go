@@ -89,18 +89,18 @@ func parseURL(text string) (Target, string) {
 	}
 	scheme, rest, ok := strings.Cut(text, "://")
 	if scheme = strings.ToLower(scheme); !ok || scheme != "http" && scheme != "https" {
-		return Target{}, fmt.Sprintf("%.80q is not an absolute http or https URL: write it such as https://www.example.com/logo.svg", text)
+		return Target{}, fmt.Sprintf("%.80q is not an absolute http or https URL, such as https://www.example.com/logo.svg", text)
 	}
 	named, path := cutAuthority(rest)
 	host, ok := authority.Parse(named, scheme)
 	if !ok {
-		return Target{}, fmt.Sprintf("%.80q has no valid host: a name or address and perhaps a port, no user", text)
+		return Target{}, fmt.Sprintf("%.80q has no valid host: use a name or address with an optional port and no user name", text)
 	}
 	if prefix, star := strings.CutSuffix(path, "*"); star && !strings.Contains(path, "?") {
 		if prefix = strings.TrimRight(prefix[:strings.LastIndexByte(prefix, '/')+1], "/"); prefix == "" {
-			return Target{}, fmt.Sprintf("ends in a star, and there are no patterns: purge the host %s", host)
+			return Target{}, fmt.Sprintf("ends in *, but wildcards are not supported: purge the host %s", host)
 		}
-		return Target{}, fmt.Sprintf("ends in a star, and there are no patterns: purge the prefix %.80s", host+prefix)
+		return Target{}, fmt.Sprintf("ends in *, but wildcards are not supported: purge the prefix %.80s", host+prefix)
 	}
 	if !strings.HasPrefix(path, "/") {
 		path = "/" + path // nothing, or a query alone
@@ -113,7 +113,7 @@ func parsePrefix(text string) (Target, string) {
 		return Target{}, problem
 	}
 	if strings.Contains(text, "://") {
-		return Target{}, "leave the scheme out: a prefix holds for http and https; write it such as www.example.com/static"
+		return Target{}, "remove the scheme: a prefix such as www.example.com/static covers both http and https"
 	}
 	named, path := cutAuthority(text)
 	host, problem := ParseHost(named)
@@ -121,11 +121,11 @@ func parsePrefix(text string) (Target, string) {
 	case problem != "":
 		return Target{}, problem
 	case path == "" || path == "/":
-		return Target{}, "this is the whole host: name it under hosts"
+		return Target{}, "this prefix is the whole host: list it under hosts instead"
 	case strings.HasSuffix(path, "//"):
 		return Target{}, "ends in two slashes: write one or none"
 	case strings.ContainsAny(path, "?*"):
-		return Target{}, "a prefix is a path: leave query and * out; it holds for all that goes on with a /"
+		return Target{}, "a prefix cannot contain a query or *: it already covers everything below its path"
 	}
 	return Target{Kind: purged.Prefix, Host: host, Name: target.Canonical(strings.TrimSuffix(path, "/"))}, ""
 }
@@ -138,14 +138,14 @@ func ParseHost(text string) (host, problem string) {
 	host, ok := authority.Parse(text, "")
 	switch {
 	case !ok && strings.Contains(text, "://"):
-		return "", "leave the scheme out: a host is for http and https; write it such as www.example.com"
+		return "", "remove the scheme: a host such as www.example.com covers both http and https"
 	case !ok && strings.HasPrefix(text, "*."):
-		return "", "wildcards are for tokens and routes: name each host"
+		return "", "wildcards are not supported in purges: list each host"
 	case !ok:
-		return "", fmt.Sprintf("%.80q is not a host: write it such as www.example.com", text)
+		return "", fmt.Sprintf("%.80q is not a host name, such as www.example.com", text)
 	case strings.HasSuffix(host, ":80"), strings.HasSuffix(host, ":443"):
 		if !strings.HasSuffix(host, "]") {
-			return "", "leave the port out: 80 and 443 are those of http and https"
+			return "", "remove the port: 80 and 443 are the defaults for http and https"
 		}
 	}
 	return host, ""
@@ -161,7 +161,7 @@ func groupProblem(name string) string {
 	}
 	for i := range len(name) {
 		if name[i] < ' ' || name[i] >= 0x7f {
-			return "has bytes that no header field can have: use printable ASCII"
+			return "has characters that are invalid in a header: use printable ASCII"
 		}
 	}
 	if name[0] == ' ' || name[len(name)-1] == ' ' {
@@ -179,11 +179,11 @@ func plainProblem(text string) string {
 	case len(text) > TargetBytesMax:
 		return fmt.Sprintf("is longer than %d bytes", TargetBytesMax)
 	case strings.Contains(text, "#"):
-		return "leave the fragment out: clients do not send it"
+		return "remove the fragment (#...): clients do not send it"
 	}
 	for i := range len(text) {
 		if text[i] <= ' ' || text[i] >= 0x7f {
-			return "has a space or a byte beyond ASCII: percent-encode it as clients do"
+			return "has a space or a non-ASCII character: percent-encode it as clients do"
 		}
 	}
 	return ""
@@ -198,7 +198,7 @@ func cutAuthority(text string) (named, rest string) {
 }
 
 // ErrInvalid is wrapped by what is wrong with a Request. Nothing was done.
-var ErrInvalid = errors.New("purge: not valid")
+var ErrInvalid = errors.New("purge: invalid request")
 
 // purges returns what the cache is to forget.
 func (r *Request) purges() ([]purged.Purge, error) {
@@ -210,7 +210,7 @@ func (r *Request) purges() ([]purged.Purge, error) {
 	case r.Kind == All && len(r.Targets) == 0:
 		return []purged.Purge{{Kind: purged.Everything, Soft: r.Soft}}, nil
 	case len(r.Targets) == 0 || len(r.Targets) > r.Kind.Max():
-		return nil, fmt.Errorf("%w: %d targets of kind %q: name 1 to %d", ErrInvalid, len(r.Targets), r.Kind, r.Kind.Max())
+		return nil, fmt.Errorf("%w: %d targets of kind %q: specify 1 to %d", ErrInvalid, len(r.Targets), r.Kind, r.Kind.Max())
 	}
 	all := make([]purged.Purge, len(r.Targets))
 	for i, t := range r.Targets {
@@ -235,7 +235,7 @@ func (r *Request) fingerprint() (sum [16]byte) {
 	}
 	b, err := json.Marshal([]any{r.Kind, host, names, r.Soft, r.Reason})
 	if err != nil {
-		panic("purge: texts that cannot be JSON: " + err.Error())
+		panic("purge: cannot encode targets as JSON: " + err.Error())
 	}
 	whole := sha256.Sum256(b)
 	copy(sum[:], whole[:])

@@ -179,7 +179,7 @@ func (m *machine) receivePosition(p *peer, msg *positionMessage) {
 		}
 	}
 	if missed > missedLogsMax && !m.fresh && !m.adopting {
-		m.startOver("too many nodes were replaced while it was away")
+		m.startOver("too many nodes were replaced while this node was offline")
 		m.keepContact()
 	}
 	if msg.full {

@@ -41,7 +41,7 @@ func (l *Log) Purge(ctx context.Context, r Request) (Receipt, error) {
 	p.code = appendEntry(nil, &p.entry)
 	if len(p.code) > EntryBytesMax {
 		l.stats.Invalid.Add(1)
-		return Receipt{}, fmt.Errorf("%w: what is named takes %d bytes: at most %d, purge it in parts", ErrInvalid, len(p.code), EntryBytesMax)
+		return Receipt{}, fmt.Errorf("%w: the targets take %d bytes and the limit is %d: split the purge", ErrInvalid, len(p.code), EntryBytesMax)
 	}
 	earlier, err := l.take(ctx, p)
 	if err != nil {

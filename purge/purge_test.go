@@ -60,7 +60,7 @@ func TestWrongTargets(t *testing.T) {
 		{URL, "https://a.example/img/logo*", "purge the prefix a.example/img"},
 		{Prefix, "https://a.example/x", "scheme"},
 		{Prefix, "a.example", "under hosts"},
-		{Prefix, "a.example/img/*", "* out"},
+		{Prefix, "a.example/img/*", "cannot contain a query or *"},
 		{Prefix, "a.example/img?x", "query"},
 		{Prefix, "a.example" + strings.Repeat("/x", purged.PrefixDepthMax+1), "segments"},
 		{Host, "*.b.example", "wildcards"},

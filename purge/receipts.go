@@ -183,7 +183,7 @@ func (l *Log) read(records []record) []Receipt {
 		if err != nil {
 			if !errors.Is(err, fs.ErrNotExist) {
 				l.stats.Errors.Add(1)
-				l.log.Error("purge: read receipt", "err", err)
+				l.log.Error("purge: cannot read a receipt", "err", err)
 			}
 			continue
 		}

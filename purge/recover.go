@@ -41,7 +41,7 @@ func open(cfg Config, log *slog.Logger, t tuning) (*Log, error) {
 	l := &Log{cfg: cfg, t: t, log: log, wake: make(chan struct{}, 1), applying: make(chan struct{}, 1), jobs: make(chan func())}
 	l.forget()
 	if err := t.fs.mkdir(cfg.Dir); err != nil {
-		return nil, fmt.Errorf("purge: make directory: %w", err)
+		return nil, fmt.Errorf("purge: create directory: %w", err)
 	}
 	if err := t.fs.syncDir(filepath.Dir(cfg.Dir)); err != nil {
 		return nil, fmt.Errorf("purge: sync directory: %w", err)
@@ -92,7 +92,7 @@ func (l *Log) recover(found bool) error {
 		next.last = next.first - 1
 		if found || len(present) > 0 {
 			l.stats.Lost.Add(1)
-			l.log.Error("the log of purges is lost: everything that is stored is purged", "why", why.why, "new_log", next.incarnation)
+			l.log.Error("the purge log is lost: purging the entire cache", "why", why.why, "new_log", next.incarnation)
 		}
 	}
 	l.head.head = next
@@ -104,7 +104,7 @@ func (l *Log) recover(found bool) error {
 	for _, sequence := range present {
 		if sequence < next.first || sequence > next.last {
 			if err := l.t.fs.remove(segmentPath(l.cfg.Dir, sequence)); err != nil {
-				l.log.Warn("purge: remove left over segment", "err", err) // the next start tries again
+				l.log.Warn("purge: cannot remove a leftover log segment", "err", err) // the next start tries again
 			}
 		}
 	}
@@ -195,7 +195,7 @@ func (l *Log) loadHeader(text []byte, sequence uint64) (*segment, error) {
 	case err != nil:
 		return nil, lost("purge: %s: %w", name, err)
 	case h.sequence != sequence || h.incarnation != l.Incarnation():
-		return nil, lost("purge: %s is of another log", name)
+		return nil, lost("purge: %s belongs to another log", name)
 	}
 	return &segment{h, int64(len(text))}, nil
 }
@@ -220,7 +220,7 @@ func (l *Log) loadFrames(text []byte, end uint64) error {
 		return lost("purge: %s %w at %d", segmentName(s.sequence), errDamaged, at)
 	case end == 0 && torn > 0:
 		l.stats.TornBytes.Add(uint64(torn))
-		l.log.Warn("what was being written to the log of purges, and was not acknowledged, is cut off", "bytes", torn)
+		l.log.Warn("discarded an incomplete, unacknowledged write at the end of the purge log", "bytes", torn)
 	case end != 0 && l.number != end:
 		return lost("purge: %s %w at %d", segmentName(s.sequence), errDamaged, at)
 	}

@@ -183,7 +183,7 @@ func decodeNote(b []byte) (note, error) {
 		n.counts = append(n.counts, c)
 	}
 	if d.bad || len(d.rest) > 0 {
-		return note{}, fmt.Errorf("note of the sweep %w", errDamaged)
+		return note{}, fmt.Errorf("sweep record %w", errDamaged)
 	}
 	return n, nil
 }

@@ -180,7 +180,7 @@ func (s *Spread) refuse(from string, err error) {
 	s.warned[from] = true
 	s.mu.Unlock()
 	if !told {
-		s.logger.Warn("a node says of purges what cannot be read here: nothing of it is taken, and this node stays behind", "node", from, "err", err)
+		s.logger.Warn("cannot read a peer's purge message: it is ignored, and this node stays behind on purges", "node", from, "err", err)
 	}
 }
 
@@ -274,12 +274,12 @@ func (s *Spread) act(a action) {
 			break // it is raised again, for what was stored since
 		}
 		s.told = true
-		s.logger.Warn("fenced: nothing that was stored before is served until this node has caught up", "why", a.reason)
+		s.logger.Warn("fenced: older cached responses are not served until this node has caught up on purges", "why", a.reason)
 	case doUnfence:
 		s.fencer.Unfence()
 		s.mesh.SetFenced(false)
 		s.told = false
-		s.logger.Info("caught up: what is stored is served again")
+		s.logger.Info("caught up on purges: the cache is in use again")
 	case doKeep:
 		if !queue(s.keeps, a) { // goals are set again with the next position
 			s.put(event{kind: evKept, keep: a.keep}, 0)
@@ -377,9 +377,9 @@ func (s *Spread) keepAll(ctx context.Context) {
 			}
 			err := s.log.adopt(ctx, a.keep, a.reason)
 			if err != nil {
-				s.logger.Error("what was missed cannot be had, and forgetting all instead has failed: tried again", "err", err)
+				s.logger.Error("missed purges are unavailable, and purging the entire cache failed: retrying", "err", err)
 			} else {
-				s.logger.Warn("everything that is stored here is purged: what was missed cannot be had", "why", a.reason)
+				s.logger.Warn("purging the entire cache: missed purges are no longer available from any peer", "why", a.reason)
 			}
 			s.put(event{kind: evAdopted, keep: a.keep, ok: err == nil}, 0)
 		}

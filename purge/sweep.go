@@ -33,13 +33,13 @@ func (l *Log) followSweep() {
 		}
 		at := time.Now().UnixMilli()
 		if err := l.note(passed[len(passed)-1].order, at, all); err != nil {
-			l.log.Error("purge: note the sweep", "err", err) // it is noted later
+			l.log.Error("purge: cannot record sweep progress", "err", err) // it is noted later
 			break
 		}
 		l.markSwept(from, at, passed)
 	}
 	if err := l.shorten(); err != nil {
-		l.log.Error("purge: shorten the log", "err", err)
+		l.log.Error("purge: cannot trim the log", "err", err)
 	}
 }
 
@@ -117,7 +117,7 @@ func (l *Log) shorten() error {
 			return err
 		}
 		if err := l.t.fs.remove(segmentPath(l.cfg.Dir, s.sequence)); err != nil {
-			l.log.Warn("purge: remove segment", "err", err) // the next start tries again
+			l.log.Warn("purge: cannot remove a log segment", "err", err) // the next start tries again
 		}
 		l.mu.Lock()
 		l.segments = l.segments[1:]

@@ -174,7 +174,7 @@ func (p *Proxy) bind(configs map[string]Config) error {
 func (p *Proxy) explain(key frontend, err error) error {
 	for other := range p.listeners {
 		if other.transport == key.transport && listen.Overlap(other.address.String(), key.address.String()) {
-			return fmt.Errorf("%w: this node still listens on %s: remove that address in a reload of its own, or stop and start the node", err, other.address)
+			return fmt.Errorf("%w: this node still listens on %s: remove that address in a separate reload, or stop and start the node", err, other.address)
 		}
 	}
 	return listen.Explain(err)

@@ -101,7 +101,7 @@ func Read(r io.Reader) (Header, error) {
 
 // parseV1 takes a line without its end.
 func parseV1(line string) (Header, error) {
-	wrong := fmt.Errorf("PROXY header: %q is none", line)
+	wrong := fmt.Errorf("PROXY header: %q is malformed", line)
 	parts := strings.Split(line, " ")
 	if parts[0] != "PROXY" || len(parts) < 2 || strings.ContainsAny(line, "\r\n") {
 		return Header{}, wrong
@@ -131,7 +131,7 @@ func readV2(r io.Reader, head []byte) (named Header, err error) {
 	size, least := 0, 0 // of an IP address, and of both ends
 	switch command, family := head[0], head[1]; {
 	case command != 0x20 && command != 0x21:
-		return Header{}, fmt.Errorf("PROXY header: version and command %#x are not known", command)
+		return Header{}, fmt.Errorf("PROXY header: unknown version or command %#x", command)
 	case command == 0x20, family == 0x00: // LOCAL: the proxy looks whether we live; UNSPEC
 	case family == 0x11, family == 0x12: // IPv4, over TCP or UDP: the client may have spoken QUIC
 		size, least = 4, 12
@@ -140,10 +140,10 @@ func readV2(r io.Reader, head []byte) (named Header, err error) {
 	case family == 0x31, family == 0x32: // a unix socket: its paths name nobody
 		least = 216
 	default:
-		return Header{}, fmt.Errorf("PROXY header: family and transport %#x are not known", family)
+		return Header{}, fmt.Errorf("PROXY header: unknown address family or transport %#x", family)
 	}
 	if length < least {
-		return Header{}, errors.New("PROXY header: the addresses are cut short")
+		return Header{}, errors.New("PROXY header: the addresses are truncated")
 	}
 	body := make([]byte, min(length, least))
 	if _, err = io.ReadFull(r, body); err == nil {
