@@ -1,11 +1,11 @@
-# One image for a node, one for the sample origin; both hold a static program and
-# what it needs from the system, and nothing else.
+# Builds an image for a node and one for the sample origin. Each contains only a static
+# binary and the system files that it needs.
 #
 #   docker build -t edge .
 #   docker build -t edge-origin --target origin .
 #   docker build -t edge --build-arg TARGETARCH=arm64 .
 #
-# BuildKit sets TARGETARCH by --platform; the classic builder takes it as given.
+# BuildKit sets TARGETARCH from --platform; the classic builder needs --build-arg.
 
 ARG GO_IMAGE=golang:1.26
 FROM ${GO_IMAGE} AS source
@@ -41,7 +41,7 @@ COPY deploy/container.yaml /etc/edge/edge.yaml
 USER 65532:65532
 ENV EDGE_DATA=/data
 VOLUME ["/data"]
-# HTTP; HTTPS over TCP and QUIC; DNS; what nodes tell each other. The admin
+# HTTP; HTTPS over TCP and QUIC; DNS; cluster traffic. The admin
 # listener stays on loopback.
 EXPOSE 8080 8443/tcp 8443/udp 5353/tcp 5353/udp 7946/tcp 7946/udp
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["/edge", "healthcheck"]

@@ -1,4 +1,4 @@
-# Targets with a "##" comment are what `make` alone prints.
+# `make` without arguments lists the targets that have a "##" comment.
 GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 GOBUILD  = $(GO) build -ldflags "-s -w -X main.version=$(VERSION)"
@@ -7,9 +7,9 @@ TOOL     = $(GO) tool -modfile=tools/go.mod
 # and once more for the race detector.
 export CGO_ENABLED = 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
-# Where install puts things.
+# Installation prefix.
 PREFIX  ?= /usr/local
-# Seconds that each fuzz target runs, and minutes that soak may take.
+# How long each fuzz target and each soak test runs.
 FUZZTIME ?= 10s
 SOAKTIME ?= 10m
 
@@ -24,7 +24,7 @@ build: ## build bin/edge and bin/origin
 	$(GOBUILD) -o bin/edge ./cmd/edge
 	$(GOBUILD) -o bin/origin ./cmd/origin
 
-dist: ## write tarballs for linux/amd64 and linux/arm64 to dist/, the same bytes from the same source
+dist: ## write reproducible tarballs for linux/amd64 and linux/arm64 to dist/
 	@tools/dist.sh "$(GO)" "$(VERSION)"
 
 package: ## write .deb and .rpm packages for amd64 and arm64 to dist/
@@ -39,7 +39,7 @@ run: build ## start the sample origin and an edge in front of it on loopback, an
 test: setup check unit e2e ## set up, check the style, run unit and end-to-end tests (under 15 minutes)
 
 test-full: export EDGE_FULL = 1
-test-full: setup setup-full check check-modules race deploy-test e2e ## as test, with the race detector and the slow tests
+test-full: setup setup-full check check-modules race deploy-test e2e ## like test, plus the race detector and the slow tests
 
 soak: export EDGE_SOAK = $(SOAKTIME)
 soak: setup build ## long kill, flood and endurance runs, SOAKTIME each (default 10m)
@@ -49,11 +49,11 @@ bench: build ## measure CPU per request beside nginx and write docs/performance.
 	@tools/setup.sh bench
 	$(GO) run ./bench -edge bin/edge -origin bin/origin $(BENCH)
 
-bench-short: build ## a quick look at the same, nothing written
+bench-short: build ## run a short benchmark without writing results
 	@tools/setup.sh bench
 	$(GO) run ./bench -short -edge bin/edge -origin bin/origin
 
-bench-hitratio: ## replay traces through the tiers' policies and their peers, and write table and plot (15 minutes)
+bench-hitratio: ## replay traces through edge's eviction policies and others, and write the table and plot (15 minutes)
 	EDGE_HITRATIO=all EDGE_HITRATIO_OUT="$(CURDIR)" $(GO) test -count=1 -timeout 90m -run '^TestHitRatio' -v ./bench
 	$(GO) run ./bench -assemble
 
@@ -64,10 +64,10 @@ bench-store: ## run the store's Go benchmarks and write their table (5 minutes)
 fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 	@tools/fuzz.sh "$(GO)" "$(FUZZTIME)"
 
-clean: ## remove what was built, not what was cached in ./data
+clean: ## remove build output, but keep the cache in ./data
 	rm -rf bin bench/out
 
-# The parts of test, to run one alone.
+# The individual steps of make test.
 setup:
 	@tools/setup.sh test
 
@@ -80,7 +80,7 @@ check:
 	$(GO) mod tidy -diff
 	$(GO) vet ./...
 	$(TOOL) staticcheck ./...
-	@dead=$$($(TOOL) deadcode -test ./...) || exit 1; if [ -n "$$dead" ]; then echo "nothing calls:"; echo "$$dead"; exit 1; fi
+	@dead=$$($(TOOL) deadcode -test ./...) || exit 1; if [ -n "$$dead" ]; then echo "unused functions:"; echo "$$dead"; exit 1; fi
 
 unit:
 	@packages=$$($(GO) list ./... | grep -v '/e2e$$') && $(GO) test -timeout 20m $$packages

@@ -10,4 +10,4 @@ for package in $("$go" list ./...); do
 		ran=$((ran + 1))
 	done
 done
-echo "fuzz: $ran targets ran $time each"
+echo "fuzz: $ran targets ran for $time each"

@@ -16,7 +16,7 @@ stop() {
 }
 fail() { # message, log file
 	echo "run: $1" >&2
-	[ -z "${2:-}" ] || { echo "run: the end of $2:" >&2; tail -n 20 "$2" >&2; }
+	[ -z "${2:-}" ] || { echo "run: last lines of $2:" >&2; tail -n 20 "$2" >&2; }
 	stop 1
 }
 trap 'echo; echo "Stopping."; stop 0' INT TERM HUP
@@ -28,7 +28,7 @@ for entry in "ORIGIN $ORIGIN" "HTTP $HTTP" "HTTPS $HTTPS" "ADMIN $ADMIN"; do
 	fi
 done
 
-mkdir -p "$DATA/log" || fail "cannot make $DATA/log"
+mkdir -p "$DATA/log" || fail "cannot create $DATA/log"
 bin/origin --listen "$ORIGIN" >"$DATA/log/origin.log" 2>&1 &
 origin_pid=$!
 bin/edge serve --origin "http://$ORIGIN" --http "$HTTP" --https "$HTTPS" --admin "$ADMIN" --data "$DATA" >"$DATA/log/edge.log" 2>&1 &
@@ -37,17 +37,17 @@ pids=("$origin_pid" "$edge_pid")
 
 await() { # pid, URL, log file
 	for ((i = 0; i < 150; i++)); do
-		kill -0 "$1" 2>/dev/null || fail "a program ended before it answered" "$3"
+		kill -0 "$1" 2>/dev/null || fail "a process exited before it was ready" "$3"
 		[ "$(curl -s -o "$DATA/log/ready.out" -w '%{http_code}' --max-time 2 "$2")" = 200 ] && return
 		sleep 0.1
 	done
-	fail "no answer from $2 after 15 seconds" "$3"
+	fail "no response from $2 after 15 seconds" "$3"
 }
 await "$origin_pid" "http://$ORIGIN/_origin/stats" "$DATA/log/origin.log"
 await "$edge_pid" "http://$ADMIN/readyz" "$DATA/log/edge.log"
 rm -f "$DATA/log/ready.out"
 
-# Queries that nobody asked for before, because the data directory remembers.
+# Use new query strings, because the cache persists between runs.
 stamp=$(date +%s)
 echo "The same page twice, through the edge:"
 echo
@@ -64,11 +64,11 @@ Running:
   https://$HTTPS/
       the same over TLS: HTTP/1.1, HTTP/2 and HTTP/3
   http://$ORIGIN/
-      the origin itself; http://$ORIGIN/_origin/ says what it can do
+      the origin itself; http://$ORIGIN/_origin/ lists its test endpoints
   http://$ADMIN/
-      the operators' side; the token is in $DATA/admin.token
+      the dashboard and admin API; the token is in $DATA/admin.token
 
-Try in another terminal, in brackets what Cache-Status will show:
+Try these in another terminal. The expected Cache-Status is in brackets:
 
   curl -i 'http://$HTTP/?run=$stamp'
       [edge; hit; ttl=...]
@@ -83,4 +83,4 @@ Logs: $DATA/log/edge.log and $DATA/log/origin.log. Ctrl-C stops everything.
 END
 
 wait -n "$origin_pid" "$edge_pid"
-fail "a program ended by itself" "$DATA/log/edge.log"
+fail "a process exited unexpectedly" "$DATA/log/edge.log"

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # setup.sh test|full|bench: installs the Debian packages that tests or benchmarks
-# use and that are missing, where it may; else says what will be skipped for it.
+# need, if permitted. Otherwise it lists the tests that will be skipped.
 set -euo pipefail
 
-# command or file that must exist, package that has it, what goes without it
+# Columns: required command or file, its package, what is skipped without it.
 test_needs='gcc gcc the race detector
 curl curl end-to-end tests with curl
 zstd zstd decoding of dictionary compression by zstd

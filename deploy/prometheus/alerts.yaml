@@ -6,12 +6,12 @@ groups:
         expr: up{job="edge"} == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} does not answer on its admin listener"}
+        annotations: {summary: "{{ $labels.instance }} does not respond on its admin listener"}
       - alert: EdgeNotReady
         expr: edge_ready == 0
         for: 15m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} has wanted no traffic for 15 minutes: drained and forgotten?"}
+        annotations: {summary: "{{ $labels.instance }} has not been ready for 15 minutes: check whether it was left drained"}
       - alert: EdgeErrors
         expr: edge:errors:ratio_rate5m > 0.05
         for: 5m
@@ -26,7 +26,7 @@ groups:
         expr: edge_config_last_reload_failed == 1
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} runs with an older configuration: the last one was refused"}
+        annotations: {summary: "{{ $labels.instance }} runs an older configuration: the last reload failed"}
       - alert: EdgeDiskFailing
         expr: edge_store_disk_state{state!="serving"} == 1
         for: 5m
@@ -35,22 +35,22 @@ groups:
       - alert: EdgePurgeNotDurable
         expr: increase(edge_purge_not_durable_total[10m]) > 0
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} could not write purges down: a restart may undo them"}
+        annotations: {summary: "{{ $labels.instance }} could not write purges to its log: a restart may undo them"}
       - alert: EdgePurgeLogLost
         expr: increase(edge_purge_log_lost_total[1h]) > 0
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} found its log of purges damaged, and emptied its store"}
+        annotations: {summary: "{{ $labels.instance }} found its purge log corrupt and emptied its cache"}
       - alert: EdgeCertificateEnds
         # At most 20 % of the validity period and at most 7 days remain.
         expr: edge_tls_certificate_expiry_timestamp_seconds - time() < clamp_max(edge_tls_certificate_lifetime_seconds / 5, 7 * 86400)
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "the certificate for {{ $labels.name }} on {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"}
+        annotations: {summary: "the certificate for {{ $labels.name }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"}
       - alert: EdgeCertificateMissing
         expr: edge_tls_acme_missing_certificates > 0
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} has no certificate for {{ $value }} of its names: its log says why"}
+        annotations: {summary: "{{ $labels.instance }} has no certificate for {{ $value }} of its names: see its log"}
       - alert: EdgeConnectionsRefused
         expr: rate(edge_connections_refused_total[5m]) > 10
         for: 5m
@@ -59,24 +59,24 @@ groups:
       - alert: EdgePanics
         expr: increase(edge_panics_total[1h]) > 0
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} met a defect of edge; its log has the stack"}
+        annotations: {summary: "{{ $labels.instance }} recovered from a panic: its log has the stack trace"}
       - alert: EdgeFenced
         expr: edge_purge_fenced == 1
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} has served nothing of before for 5 minutes: it cannot tell whether it missed purges"}
+        annotations: {summary: "{{ $labels.instance }} has ignored its older cache for 5 minutes: it may have missed purges"}
       - alert: EdgePurgesNotConverging
         expr: edge_purge_converging > 0
         for: 5m
         labels: {severity: critical}
-        annotations: {summary: "{{ $value }} purges made on {{ $labels.instance }} are not known to be in force on all nodes"}
+        annotations: {summary: "{{ $value }} purges created on {{ $labels.instance }} are not confirmed on all nodes"}
       - alert: EdgeNodesDead
         expr: edge_cluster_members{status="dead"} > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} knows of {{ $value }} nodes that are dead"}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $value }} dead nodes"}
       - alert: EdgeDNSDown
         expr: rate(edge_dns_down_total[5m]) > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "the DNS of {{ $labels.instance }} has names that no node is left for"}
+        annotations: {summary: "the DNS server on {{ $labels.instance }} has names with no available node"}

@@ -1,4 +1,4 @@
-# The part of prometheus.yml that concerns edge. The token has the scope read:
+# The edge section of prometheus.yml. The token needs the read scope:
 #   edge token new prometheus --scope read
 rule_files: [rules.yaml, alerts.yaml]
 scrape_configs:

@@ -1,4 +1,4 @@
-# Recording rules; loaded beside alerts.yaml, which uses them.
+# Recording rules. alerts.yaml depends on them.
 groups:
   - name: edge
     interval: 30s

@@ -50,7 +50,7 @@ tests:
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, job: edge}
-            exp_annotations: {summary: "a does not answer on its admin listener"}
+            exp_annotations: {summary: "a does not respond on its admin listener"}
       - alertname: EdgeNotReady
         eval_time: 10m
         exp_alerts: []
@@ -58,7 +58,7 @@ tests:
         eval_time: 16m
         exp_alerts:
           - exp_labels: {severity: warning, instance: b}
-            exp_annotations: {summary: "b has wanted no traffic for 15 minutes: drained and forgotten?"}
+            exp_annotations: {summary: "b has not been ready for 15 minutes: check whether it was left drained"}
   - name: an origin that fails, one that does not
     interval: 30s
     input_series:
@@ -78,7 +78,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, origin: web}
             exp_annotations: {summary: "50% of the requests of a to origin web fail"}
-  - name: what a node says of itself
+  - name: problems that a node reports
     interval: 1m
     input_series:
       - {series: 'edge_config_last_reload_failed{instance="a"}', values: "1x20"}
@@ -98,7 +98,7 @@ tests:
         eval_time: 6m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a runs with an older configuration: the last one was refused"}
+            exp_annotations: {summary: "a runs an older configuration: the last reload failed"}
       - alertname: EdgeDiskFailing
         eval_time: 6m
         exp_alerts:
@@ -108,12 +108,12 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: "a could not write purges down: a restart may undo them"}
+            exp_annotations: {summary: "a could not write purges to its log: a restart may undo them"}
       - alertname: EdgePurgeLogLost
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a found its log of purges damaged, and emptied its store"}
+            exp_annotations: {summary: "a found its purge log corrupt and emptied its cache"}
       - alertname: EdgePanics
         eval_time: 10m
         exp_alerts: []
@@ -121,18 +121,18 @@ tests:
         eval_time: 90m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, name: www.example.com, key: ecdsa}
-            exp_annotations: {summary: "the certificate for www.example.com on a ends in 23h 30m 0s"}
+            exp_annotations: {summary: "the certificate for www.example.com on a expires in 23h 30m 0s"}
       - alertname: EdgeCertificateMissing
         eval_time: 90m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a has no certificate for 2 of its names: its log says why"}
+            exp_annotations: {summary: "a has no certificate for 2 of its names: see its log"}
       - alertname: EdgeConnectionsRefused
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, limit: connections}
             exp_annotations: {summary: "a refuses connections: connections"}
-  - name: a cluster that is parted
+  - name: a partitioned cluster
     interval: 1m
     input_series:
       - {series: 'edge_purge_fenced{instance="a"}', values: "1x20"}
@@ -147,19 +147,19 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a has served nothing of before for 5 minutes: it cannot tell whether it missed purges"}
+            exp_annotations: {summary: "a has ignored its older cache for 5 minutes: it may have missed purges"}
       - alertname: EdgePurgesNotConverging
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: "2 purges made on a are not known to be in force on all nodes"}
+            exp_annotations: {summary: "2 purges created on a are not confirmed on all nodes"}
       - alertname: EdgeNodesDead
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, status: dead}
-            exp_annotations: {summary: "a knows of 1 nodes that are dead"}
+            exp_annotations: {summary: "a reports 1 dead nodes"}
       - alertname: EdgeDNSDown
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: "the DNS of a has names that no node is left for"}
+            exp_annotations: {summary: "the DNS server on a has names with no available node"}
