@@ -167,11 +167,11 @@ func (s *Server) config(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	out := &begun{Writer: w}
 	if err := s.src.Config(out); err != nil {
-		s.log.Error("admin: show configuration", "err", err)
+		s.log.Error("admin: cannot render the configuration", "err", err)
 		if out.begun {
 			panic(http.ErrAbortHandler) // so that half an answer is not taken for a whole one
 		}
-		writeProblem(w, http.StatusInternalServerError, "the configuration cannot be shown; the log says why")
+		writeProblem(w, http.StatusInternalServerError, "cannot render the configuration: see the node's log")
 	}
 }
 

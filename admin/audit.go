@@ -60,7 +60,7 @@ func (a *audit) note(c *credential, r *http.Request, what string, status int, re
 		"what", line.What, "status", line.Status, "result", line.Result)
 	if err := a.write(line); err != nil {
 		a.errors.Add(1)
-		a.log.Error("admin: audit log", "err", err)
+		a.log.Error("admin: cannot write the audit log", "err", err)
 	}
 }
 

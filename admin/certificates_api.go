@@ -63,7 +63,7 @@ func (s *Server) renewCertificate(w http.ResponseWriter, r *http.Request, all Ce
 	name, query := r.PathValue("name"), r.URL.Query()
 	revoke, err := strconv.ParseBool(cmp.Or(query.Get("revoke"), "false"))
 	if err != nil || query.Has("revoke") && query.Get("revoke") == "" || r.ContentLength != 0 {
-		writeProblem(w, http.StatusBadRequest, "send no body, and to revoke the old certificate add ?revoke=true")
+		writeProblem(w, http.StatusBadRequest, "the request must have no body; to revoke the old certificate, add ?revoke=true")
 		return
 	}
 	action := fmt.Sprintf("renew certificate %.253s", name)

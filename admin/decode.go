@@ -19,7 +19,7 @@ import (
 const fieldErrorsMax = 20
 
 // errSyntax is for what is not JSON at all.
-var errSyntax = errors.New("the body is not one JSON object")
+var errSyntax = errors.New("the body is not a single JSON object")
 
 // purgeBody is what POST /v1/purges takes.
 type purgeBody struct {
@@ -40,9 +40,9 @@ func decodePurge(raw []byte) (*purgeBody, error) {
 	}
 	switch {
 	case len(p.fields) == 0 && len(p.errs) == 0:
-		p.fail("", "names nothing to purge: give one of urls, prefixes, hosts, groups and all")
+		p.fail("", "nothing to purge: specify one of urls, prefixes, hosts, groups or all")
 	case len(p.fields) > 1:
-		p.fail(p.fields[1], "is a second kind beside "+p.fields[0]+": one purge has one kind")
+		p.fail(p.fields[1], "cannot be combined with "+p.fields[0]+": send a separate purge for each kind")
 	}
 	if p.more > 0 {
 		p.errs = append(p.errs, FieldError{"", fmt.Sprintf("and %d more", p.more)})
@@ -64,7 +64,7 @@ func (p *purgeBody) fail(field, detail string) {
 // field reads one field of the body.
 func (p *purgeBody) field(name string, raw json.RawMessage, twice bool) {
 	if twice {
-		p.fail(name, "is there twice")
+		p.fail(name, "is specified twice")
 		return
 	}
 	switch name {
@@ -79,26 +79,26 @@ func (p *purgeBody) field(name string, raw json.RawMessage, twice bool) {
 	case "all":
 		p.fields, p.Kind = append(p.fields, name), purge.All
 		if string(raw) != "true" {
-			p.fail(name, "is true or left out")
+			p.fail(name, "must be true or omitted")
 		}
 	case "mode":
 		mode, ok := stringOf(raw)
 		if p.Soft = mode == "soft"; !ok || mode != "soft" && mode != "hard" {
-			p.fail(name, "is hard (the default) or soft")
+			p.fail(name, "must be hard (the default) or soft")
 		}
 	case "dry_run":
 		if p.dryRun = string(raw) == "true"; !p.dryRun && string(raw) != "false" {
-			p.fail(name, "is true or false")
+			p.fail(name, "must be true or false")
 		}
 	case "reason":
 		var ok bool
 		if p.Reason, ok = stringOf(raw); !ok || len(p.Reason) > purge.ReasonBytesMax {
-			p.fail(name, fmt.Sprintf("is a text of up to %d bytes", purge.ReasonBytesMax))
+			p.fail(name, fmt.Sprintf("must be a string of up to %d bytes", purge.ReasonBytesMax))
 		}
 	case "regex", "regexp", "regexes", "pattern", "patterns", "expression":
-		p.fail(name, "regular expressions are refused: what they cost has no bound; use prefixes, or groups that your origin names")
+		p.fail(name, "regular expressions are not supported because their cost has no limit: use prefixes, or groups (cache tags)")
 	default:
-		p.fail(fmt.Sprintf("%.40s", name), "is not known: there are urls, prefixes, hosts, groups, all, mode, dry_run and reason")
+		p.fail(fmt.Sprintf("%.40s", name), "is not a known field: use urls, prefixes, hosts, groups, all, mode, dry_run or reason")
 	}
 }
 
@@ -106,16 +106,16 @@ func (p *purgeBody) field(name string, raw json.RawMessage, twice bool) {
 func (p *purgeBody) targets(field string, kind purge.Kind, raw json.RawMessage) {
 	p.fields = append(p.fields, strings.SplitN(field, ".", 2)[0])
 	if n := countItems([]byte(raw), 1); n > kind.Max() {
-		p.fail(field, fmt.Sprintf("has %d entries; at most %d are taken at once", n, kind.Max()))
+		p.fail(field, fmt.Sprintf("has %d entries; a purge takes at most %d", n, kind.Max()))
 		return
 	}
 	var list []json.RawMessage
 	switch err := json.Unmarshal(raw, &list); {
 	case err != nil || list == nil:
-		p.fail(field, "is a list of texts")
+		p.fail(field, "must be a list of strings")
 		return
 	case len(list) == 0:
-		p.fail(field, "is empty: name at least one, or leave the field out")
+		p.fail(field, "is empty: add at least one entry, or omit the field")
 		return
 	}
 	p.Kind = kind
@@ -125,7 +125,7 @@ func (p *purgeBody) targets(field string, kind purge.Kind, raw json.RawMessage) 
 		at := fmt.Sprintf("%s[%d]", field, i)
 		text, ok := stringOf(element)
 		if !ok {
-			p.fail(at, "is not a text")
+			p.fail(at, "is not a string")
 			continue
 		}
 		target, problem := kind.Parse(text)
@@ -142,16 +142,16 @@ func (p *purgeBody) targets(field string, kind purge.Kind, raw json.RawMessage) 
 
 func (p *purgeBody) groups(raw json.RawMessage) {
 	var host string
-	missing := map[string]string{"groups.host": "is missing: a group belongs to its host", "groups.names": "is missing"}
+	missing := map[string]string{"groups.host": "is missing: cache tags are scoped to a host", "groups.names": "is missing"}
 	err := eachField(raw, func(name string, raw json.RawMessage, twice bool) {
 		at := fmt.Sprintf("groups.%.40s", name)
 		delete(missing, at)
 		switch {
 		case twice:
-			p.fail(at, "is there twice")
+			p.fail(at, "is specified twice")
 		case name == "host":
 			text, ok := stringOf(raw)
-			problem := "is not a text"
+			problem := "is not a string"
 			if ok {
 				host, problem = purge.ParseHost(text)
 			}
@@ -161,14 +161,14 @@ func (p *purgeBody) groups(raw json.RawMessage) {
 		case name == "names":
 			p.targets(at, purge.Group, raw)
 		default:
-			p.fail(at, "is not known: there are host and names")
+			p.fail(at, "is not a known field: use host and names")
 		}
 	})
 	if !slices.Contains(p.fields, "groups") {
 		p.fields = append(p.fields, "groups")
 	}
 	if err != nil {
-		p.fail("groups", `is an object such as {"host": "www.example.com", "names": ["article-7"]}`)
+		p.fail("groups", `must be an object such as {"host": "www.example.com", "names": ["article-7"]}`)
 		return
 	}
 	for _, at := range []string{"groups.host", "groups.names"} {
@@ -217,7 +217,7 @@ func eachField(raw []byte, field func(name string, raw json.RawMessage, twice bo
 		return fmt.Errorf("%w: %w", errSyntax, err)
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return fmt.Errorf("%w: something follows it", errSyntax)
+		return fmt.Errorf("%w: unexpected data after the object", errSyntax)
 	}
 	return nil
 }

@@ -97,7 +97,7 @@ func (s *Server) handler() http.Handler {
 	}
 	open.Handle("/", s.checkToken(closed))
 	closed.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		writeProblem(w, http.StatusNotFound, fmt.Sprintf("nothing is at %.80q", r.URL.Path))
+		writeProblem(w, http.StatusNotFound, fmt.Sprintf("unknown API path %.80q", r.URL.Path))
 	})
 	guarded := s.checkHost(open)
 	purge := s.checkToken(http.HandlerFunc(s.purgeMethod))
@@ -137,7 +137,7 @@ func (s *Server) choose(methods []endpoint) http.Handler {
 		i := slices.IndexFunc(methods, func(e endpoint) bool { return e.method == method })
 		if i < 0 {
 			w.Header().Set("Allow", allow)
-			writeProblem(w, http.StatusMethodNotAllowed, "use "+allow+" here")
+			writeProblem(w, http.StatusMethodNotAllowed, "method not allowed: use "+allow+" for this path")
 			return
 		}
 		if e := methods[i]; e.open || s.authorize(w, r, credentialOf(r), e.scopes...) {

@@ -47,7 +47,7 @@ func (l *streamLimit) serve(w http.ResponseWriter, r *http.Request, send func(*e
 	default:
 		l.refused.Add(1)
 		retryAfter(w, heartbeat)
-		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d streams of events are open already", watchersMax))
+		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("the limit of %d event streams is reached", watchersMax))
 		return
 	}
 	l.open.Add(1)
@@ -64,7 +64,7 @@ func (l *streamLimit) serve(w http.ResponseWriter, r *http.Request, send func(*e
 
 func (s *Server) sendPurges(out *eventStream, r *http.Request, purges Purges) {
 	events := purges.Watch(r.Context())
-	if !out.write(": purges as they are made and swept\nretry: 2000\n\n") || !out.missed(r.Context(), purges, r.Header.Get("Last-Event-ID")) {
+	if !out.write(": purge events\nretry: 2000\n\n") || !out.missed(r.Context(), purges, r.Header.Get("Last-Event-ID")) {
 		return
 	}
 	tick := time.NewTicker(heartbeat)

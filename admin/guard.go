@@ -22,7 +22,7 @@ func (s *Server) checkHost(next http.Handler) http.Handler {
 		s.stats.Requests.Add(1)
 		if !s.hostAllowed(r) {
 			s.stats.HostRefused.Add(1)
-			writeProblem(w, http.StatusMisdirectedRequest, fmt.Sprintf("Host %.80q is not one of this listener's: add it to admin.hosts if it is meant", r.Host))
+			writeProblem(w, http.StatusMisdirectedRequest, fmt.Sprintf("Host %.80q is not allowed on the admin listener: to allow it, add it to admin.hosts", r.Host))
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -78,7 +78,7 @@ func (s *Server) checkToken(next http.Handler) http.Handler {
 // limit would shut out those who share an address with somebody whose token is old.
 func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credential {
 	token, sent := bearer(r)
-	refusal := "send the token in Authorization: Bearer TOKEN"
+	refusal := "a token is required: send it as Authorization: Bearer TOKEN"
 	if sent {
 		c := identify(s.live.Load().credentials, token)
 		if refusal = s.invalid(c, time.Now()); refusal == "" {
@@ -99,7 +99,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credentia
 // invalid says why a credential is not let in; "" when it is.
 func (s *Server) invalid(c *credential, now time.Time) string {
 	if c == nil {
-		return "this token is not known here"
+		return "this token is unknown"
 	}
 	if _, is := s.revoked.at(c.hash); is {
 		return "this token is revoked"
@@ -125,12 +125,12 @@ func (s *Server) authorize(w http.ResponseWriter, r *http.Request, c *credential
 
 // missingScope says that a token has none of the scopes, and where to add the first.
 func (s *Server) missingScope(c *credential, anyOf ...Scope) string {
-	text := fmt.Sprintf("the token %s has no scope %s", c.name, joinScopes(anyOf, " or "))
+	text := fmt.Sprintf("the token %s lacks the scope %s", c.name, joinScopes(anyOf, " or "))
 	switch {
 	case len(anyOf) == 0:
 		return text
 	case len(c.hosts) > 0:
-		return fmt.Sprintf("%s, and is limited to hosts: make another with edge token new NAME --scope %s", text, anyOf[0])
+		return fmt.Sprintf("%s, and is limited to hosts: create another with edge token new NAME --scope %s", text, anyOf[0])
 	case s.src.ScopesAt != nil:
 		return fmt.Sprintf("%s: add %q to its scopes at %s", text, anyOf[0], s.src.ScopesAt(c.name))
 	}
@@ -150,7 +150,7 @@ func (s *Server) spend(w http.ResponseWriter, c *credential, cost int) bool {
 	if wait > 0 {
 		s.stats.TokenLimited.Add(1)
 		retryAfter(w, wait)
-		writeProblem(w, http.StatusTooManyRequests, fmt.Sprintf("the token %s is used too often: wait, and name more targets in one request", c.name))
+		writeProblem(w, http.StatusTooManyRequests, fmt.Sprintf("the token %s exceeded its rate limit: wait, and batch more targets into each request", c.name))
 	}
 	return wait == 0
 }

@@ -104,10 +104,10 @@ func (s *Server) changeNodes(w http.ResponseWriter, r *http.Request) {
 	decoder.DisallowUnknownFields()
 	err := decoder.Decode(&change)
 	if err == nil && decoder.Decode(new(any)) != io.EOF {
-		err = errors.New("something follows it")
+		err = errors.New("unexpected data after the object")
 	}
 	if err != nil {
-		writeProblem(w, http.StatusBadRequest, `the body is not like {"action":"out","target":"edge-fra-1"}: `+err.Error())
+		writeProblem(w, http.StatusBadRequest, `the body must be JSON such as {"action":"out","target":"edge-fra-1"}: `+err.Error())
 		return
 	}
 	change.By = c.name

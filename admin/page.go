@@ -22,7 +22,7 @@ func (s *Server) page(w http.ResponseWriter, r *http.Request) {
 	name := cmp.Or(r.PathValue("file"), "index.html")
 	content, err := pageFiles.ReadFile("page/" + name)
 	if err != nil {
-		writeProblem(w, http.StatusNotFound, fmt.Sprintf("the page has no file %.80q", name))
+		writeProblem(w, http.StatusNotFound, fmt.Sprintf("the dashboard has no file %.80q", name))
 		return
 	}
 	h := w.Header()

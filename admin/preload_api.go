@@ -73,7 +73,7 @@ func (s *Server) startPreload(r *http.Request, c *credential, bodies chan struct
 		defer func() { <-bodies }()
 	default:
 		preloader.Stats().Limited.Add(1)
-		return nil, http.StatusServiceUnavailable, errors.New("too many preload requests are being read: try again")
+		return nil, http.StatusServiceUnavailable, errors.New("too many concurrent preload requests: try again")
 	}
 	var q preload.Request
 	err = decodePreload(r.Body, &q)
@@ -84,7 +84,7 @@ func (s *Server) startPreload(r *http.Request, c *credential, bodies chan struct
 		preloader.Stats().Limited.Add(1)
 		return nil, http.StatusUnprocessableEntity, fmt.Errorf("%w: split the preload", err)
 	} else if err != nil {
-		return nil, http.StatusBadRequest, fmt.Errorf(`the body is not JSON such as {"urls": ["..."]}: %.200s`, strings.TrimPrefix(err.Error(), "json: "))
+		return nil, http.StatusBadRequest, fmt.Errorf(`the body must be JSON such as {"urls": ["..."]}: %.200s`, strings.TrimPrefix(err.Error(), "json: "))
 	}
 	switch job, err = preloader.Start(q, c.name, c.coversHost); {
 	case errors.Is(err, preload.ErrForbidden):
@@ -108,7 +108,7 @@ func decodePreload(body io.Reader, q *preload.Request) error {
 	decoder := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(raw, []byte("\ufeff"))))
 	decoder.DisallowUnknownFields()
 	if err = decoder.Decode(q); err == nil && decoder.More() {
-		return errors.New("more follows the object")
+		return errors.New("unexpected data after the object")
 	}
 	return err
 }
@@ -149,7 +149,7 @@ func (s *Server) onPreload(handle func(http.ResponseWriter, *http.Request, *prel
 				return
 			}
 		}
-		writeProblem(w, http.StatusNotFound, "unknown preload: only the node that ran it knows it, until it restarts")
+		writeProblem(w, http.StatusNotFound, "unknown preload: receipts are kept only on the node that ran the preload, until it restarts")
 	}
 }
 

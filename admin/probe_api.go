@@ -27,7 +27,7 @@ func (s *Server) probe(w http.ResponseWriter, r *http.Request) {
 	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, explainBytesMax))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&q); err != nil {
-		writeProblem(w, http.StatusBadRequest, `the body is not like {"url":"https://www.example.com/"}: `+err.Error())
+		writeProblem(w, http.StatusBadRequest, `the body must be JSON such as {"url":"https://www.example.com/"}: `+err.Error())
 		return
 	}
 	parsed, err := q.Parse()

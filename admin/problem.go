@@ -40,7 +40,7 @@ func writeBody(w http.ResponseWriter, status int, mediaType string, v any) {
 	if err := enc.Encode(v); err != nil {
 		status, mediaType = http.StatusInternalServerError, "application/problem+json"
 		b.Reset()
-		b.WriteString(`{"title":"Internal Server Error","status":500,"detail":"the answer cannot be written as JSON"}`)
+		b.WriteString(`{"title":"Internal Server Error","status":500,"detail":"cannot encode the response as JSON"}`)
 	}
 	h := w.Header()
 	h.Set("Content-Type", mediaType)

@@ -31,7 +31,7 @@ func (s *Server) purgeMethod(w http.ResponseWriter, r *http.Request) {
 	if strings.HasPrefix(target, "/") {
 		scheme := r.Header.Get(schemeField)
 		if scheme != "http" && scheme != "https" {
-			s.refusePurge(w, r, "purge url "+target, http.StatusBadRequest, "say which URL is meant: PURGE https://www.example.com/path, or the path with "+schemeField+": https and the Host", nil)
+			s.refusePurge(w, r, "purge url "+target, http.StatusBadRequest, "the URL needs a scheme: send PURGE https://www.example.com/path, or the path with "+schemeField+": https and a Host header", nil)
 			return
 		}
 		target = scheme + "://" + r.Host + target
@@ -96,10 +96,10 @@ func (s *Server) purgeNamed(w http.ResponseWriter, r *http.Request, kind purge.K
 		p.Targets, problem = append(p.Targets, target), cmp.Or(problem, wrong)
 	}
 	if len(names) > kind.Max() {
-		problem = fmt.Sprintf("%d groups are too many for one purge: at most %d", len(names), kind.Max())
+		problem = fmt.Sprintf("too many cache tags (%d): a purge takes at most %d", len(names), kind.Max())
 	}
 	if problem == "" && soft != "" && soft != "0" && !p.Soft {
-		problem = softField + " is 1 for a soft purge, 0 or left out for a hard one"
+		problem = softField + " must be 1 for a soft purge, and 0 or omitted for a hard purge"
 	}
 	if problem != "" {
 		s.refusePurge(w, r, fmt.Sprintf("purge %s %s", field, strings.Join(names, " ")), http.StatusBadRequest, problem, nil)

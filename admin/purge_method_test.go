@@ -34,7 +34,7 @@ func TestPurgeMethod(t *testing.T) {
 		{"limited, within", ask{path: "https://www.example.com/"}, limited, 200, "https://www.example.com/"},
 		{"limited, by Host, beyond", ask{path: "/", host: "example.com", header: []string{"Purge-Scheme", "https"}}, limited, 403, "may not purge"},
 		{"limited, beyond", ask{path: "https://example.com/", host: "www.example.com"}, limited, 403, "may not purge"},
-		{"without the scope", ask{path: "https://www.example.com/"}, reader, 403, "no scope purge"},
+		{"without the scope", ask{path: "https://www.example.com/"}, reader, 403, "lacks the scope purge"},
 		{"without a token", ask{path: "https://www.example.com/"}, "", 401, "Bearer"},
 		{"soft that is none", ask{path: "https://www.example.com/", header: []string{"Soft-Purge", "yes"}}, token, 400, "Soft-Purge"},
 		{"key that is none", ask{path: "https://www.example.com/", header: []string{"Idempotency-Key", ""}}, token, 400, "Idempotency-Key"},

@@ -50,7 +50,7 @@ func openRevoked(data string) (*revoked, error) {
 		return r, nil
 	}
 	if err == nil && info.Size() > revokedBytesMax {
-		err = fmt.Errorf("%d bytes, more than %d", info.Size(), revokedBytesMax)
+		err = fmt.Errorf("the file has %d bytes, and the limit is %d", info.Size(), revokedBytesMax)
 	}
 	var b []byte
 	if err == nil {
@@ -68,7 +68,7 @@ func openRevoked(data string) (*revoked, error) {
 		r.hash[sum] = r.list[i].Time
 	}
 	if err != nil {
-		return nil, fmt.Errorf("admin: list of revoked tokens %s: %w: mend it, or take the revoked tokens out of the configuration and remove it", r.path, err)
+		return nil, fmt.Errorf("admin: list of revoked tokens %s: %w: fix the file, or remove the revoked tokens from the configuration and delete the file", r.path, err)
 	}
 	return r, nil
 }
@@ -91,14 +91,14 @@ func (r *revoked) add(hash [32]byte, name, by string, now time.Time) error {
 	r.hash[hash] = now
 	r.list = append(r.list, revocation{Name: name, SHA256: hex.EncodeToString(hash[:]), Time: now.UTC(), By: by})
 	if len(r.list) > revokedMax {
-		return fmt.Errorf("admin: more than %d tokens are revoked: this one is until the next start; take revoked ones out of the configuration, stop the node and remove their lines from %s", revokedMax, r.path)
+		return fmt.Errorf("admin: more than %d tokens are revoked, so this revocation lasts only until the next start: remove revoked tokens from the configuration, stop the node and delete their lines from %s", revokedMax, r.path)
 	}
 	b, err := json.MarshalIndent(r.list, "", "  ")
 	if err != nil {
 		return fmt.Errorf("admin: list of revoked tokens: %w", err)
 	}
 	if err := durable.WriteFile(r.path, append(b, '\n'), 0o600); err != nil {
-		return fmt.Errorf("admin: the token is revoked until the next start, but the list could not be written: %w", err)
+		return fmt.Errorf("admin: the token is revoked only until the next start, because the list could not be written: %w", err)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (r *revoked) add(hash [32]byte, name, by string, now time.Time) error {
 func (s *Server) Revoke(hash, name, node string) error {
 	var sum [32]byte
 	if n, err := hex.Decode(sum[:], []byte(hash[:min(len(hash), 64)])); err != nil || n != len(sum) || len(hash) != 64 {
-		return fmt.Errorf("admin: %.80q is no hash of a token", hash)
+		return fmt.Errorf("admin: %.80q is not a valid token hash", hash)
 	}
 	return s.revoked.add(sum, name, "node "+node, time.Now())
 }

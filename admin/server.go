@@ -94,7 +94,7 @@ type Sources struct {
 	Certificates func() Certificates
 }
 
-const dnsOnlyProblem = "this node answers DNS alone and has neither origins nor a cache: ask one that runs edge serve"
+const dnsOnlyProblem = "this node serves only DNS and has no origins or cache: use a node that runs edge serve"
 
 // Stats counts what happened on the listener since the start.
 type Stats struct {
@@ -176,7 +176,7 @@ func (s *Server) Check(cfg Config) error {
 		problems = append(problems, fmt.Errorf("admin.%s: %s", path, problem))
 	})
 	if cfg.Listen != s.cfg.Listen || cfg.Public != s.cfg.Public {
-		problems = append(problems, fmt.Errorf("admin.listen: changes from %s to %s only with a restart", s.cfg.Listen, cfg.Listen))
+		problems = append(problems, fmt.Errorf("admin.listen: changing from %s to %s requires a restart", s.cfg.Listen, cfg.Listen))
 	}
 	_, err := cfg.TLS.load(s.log)
 	return errors.Join(append(problems, err)...)
@@ -209,7 +209,7 @@ func (s *Server) Apply(cfg Config) error {
 		return err
 	}
 	if made != "" {
-		s.log.Info("admin: token made, as none is configured", "file", made)
+		s.log.Info("admin: generated a token because none is configured", "file", made)
 	}
 	s.keepUse(next)
 	s.live.Store(next)
@@ -238,7 +238,7 @@ func (s *Server) Listen() error {
 	}
 	ln, err := s.src.Sockets.Listen(listen.TCP(socketOwner, s.cfg.Listen), func() (net.Listener, error) { return net.Listen("tcp", s.cfg.Listen) })
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return fmt.Errorf("admin: something already listens on %s: stop it, or choose another address with admin.listen or --admin: %w", s.cfg.Listen, err)
+		return fmt.Errorf("admin: %s is already in use: stop the other program, or choose another address with admin.listen or --admin: %w", s.cfg.Listen, err)
 	}
 	if err != nil {
 		return fmt.Errorf("admin: %w", err)

@@ -165,7 +165,7 @@ func (s *Server) onSite(slots siteSlots, action publish.Action, handle siteHandl
 			defer func() { <-slots.of(site) }()
 		default:
 			retryAfter(w, time.Second)
-			refuse(http.StatusTooManyRequests, fmt.Sprintf("the limit of %d concurrent requests for sites is reached: try again", uploadsMax))
+			refuse(http.StatusTooManyRequests, fmt.Sprintf("the limit of %d concurrent publish requests is reached: try again", uploadsMax))
 			return
 		}
 		allowLongUpload(w, r)
@@ -202,7 +202,7 @@ func (c *credential) lacksFor(site *publish.Site, change *publish.Change) (Scope
 		return ScopePublish, fmt.Sprintf("the site is served as %s, which is not among the hosts of the token %s", name, c.name)
 	}
 	if len(change.Without) > 0 && !c.may([]Scope{ScopeDrain}) {
-		return ScopeDrain, fmt.Sprintf("taking a node out of DNS affects all hosts and needs the scope drain, which the token %s lacks", c.name)
+		return ScopeDrain, fmt.Sprintf("removing a node from DNS affects all hosts and requires the scope drain, which the token %s lacks", c.name)
 	}
 	return "", ""
 }
@@ -267,7 +267,7 @@ func readFileList(r *http.Request) ([]publish.File, error) {
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&list); err != nil {
-		return nil, fmt.Errorf(`%w: the body is not like {"files":[{"path":"index.html","sha256":"...","size":512}]}: %v`, publish.ErrInvalid, err)
+		return nil, fmt.Errorf(`%w: the body must be JSON such as {"files":[{"path":"index.html","sha256":"...","size":512}]}: %v`, publish.ErrInvalid, err)
 	}
 	return list.Files, nil
 }

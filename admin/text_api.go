@@ -41,7 +41,7 @@ type TextList struct {
 const (
 	textBodyMax    = 16 << 10
 	textLifeUsual  = 24 * time.Hour
-	noTextsProblem = "this node does not answer DNS and is in no cluster that does: set dns.listen and dns.zones, or ask one that does"
+	noTextsProblem = "neither this node nor its cluster serves DNS: set dns.listen and dns.zones, or use a node that serves DNS"
 )
 
 // textBody is what PUT takes.
@@ -92,18 +92,18 @@ func readText(w http.ResponseWriter, r *http.Request) (record TextRecord, add bo
 	record = TextRecord{Name: r.PathValue("name")}
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, textBodyMax))
 	if err != nil {
-		return record, false, fmt.Errorf("the body cannot be read: %w", err)
+		return record, false, fmt.Errorf("cannot read the body: %w", err)
 	}
 	var body textBody
 	decoder := json.NewDecoder(bytes.NewReader(raw))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&body); err != nil || len(bytes.TrimSpace(raw[decoder.InputOffset():])) > 0 {
-		return record, false, fmt.Errorf(`the body is not {"values": ["..."], "lifetime": "1h"}: %s`, strings.TrimPrefix(fmt.Sprint(err), "json: "))
+		return record, false, fmt.Errorf(`the body must be JSON such as {"values": ["..."], "lifetime": "1h"}: %s`, strings.TrimPrefix(fmt.Sprint(err), "json: "))
 	}
 	life := textLifeUsual
 	if body.Lifetime != "" {
 		if life, err = time.ParseDuration(body.Lifetime); err != nil {
-			return record, false, fmt.Errorf("lifetime: %q is no duration such as 1h", body.Lifetime)
+			return record, false, fmt.Errorf("lifetime: %q is not a valid duration, such as 1h", body.Lifetime)
 		}
 	}
 	record.Values, record.Expires = body.Values, time.Now().Add(life).UTC().Truncate(time.Second)
@@ -122,7 +122,7 @@ func (s *Server) deleteText(w http.ResponseWriter, r *http.Request) {
 		s.audit.note(credentialOf(r), r, "delete the TXT of "+name, http.StatusUnprocessableEntity, err.Error())
 		writeProblem(w, http.StatusUnprocessableEntity, err.Error())
 	case !there:
-		writeProblem(w, http.StatusNotFound, fmt.Sprintf("%q has no TXT records that were made here", name))
+		writeProblem(w, http.StatusNotFound, fmt.Sprintf("%q has no temporary TXT records", name))
 	default:
 		s.audit.note(credentialOf(r), r, "delete the TXT of "+name, http.StatusOK, "deleted")
 		s.listTexts(w, r)

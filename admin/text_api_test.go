@@ -51,13 +51,13 @@ func TestTexts(t *testing.T) {
 		{"PUT", path, `{"values": ["three"], "add": true, "lifetime": "1h"}`, 200, `"three"`},
 		{"GET", "/v1/dns/txt", "", 200, `"two"`},
 		{"PUT", "/v1/dns/txt/www.example.com", `{"values": ["one"]}`, 422, "no underscore"},
-		{"PUT", path, `{"values": ["one"], "lifetime": "soon"}`, 422, "no duration"},
+		{"PUT", path, `{"values": ["one"], "lifetime": "soon"}`, 422, "not a valid duration"},
 		{"PUT", path, `{"value": "one"}`, 422, "unknown field"},
-		{"PUT", path, `{"values": ["one"]} {}`, 422, "the body is not"},
-		{"PUT", path, `{"values": ["` + strings.Repeat("x", textBodyMax) + `"]}`, 422, "the body cannot be read"},
-		{"PUT", path, "", 422, "the body is not"},
+		{"PUT", path, `{"values": ["one"]} {}`, 422, "the body must be JSON"},
+		{"PUT", path, `{"values": ["` + strings.Repeat("x", textBodyMax) + `"]}`, 422, "cannot read the body"},
+		{"PUT", path, "", 422, "the body must be JSON"},
 		{"DELETE", path, "", 200, `"records": []`},
-		{"DELETE", path, "", 404, "no TXT records"},
+		{"DELETE", path, "", 404, "no temporary TXT records"},
 		{"DELETE", "/v1/dns/txt/_broken.example.com", "", 422, "broken"},
 	} {
 		w := s.answer(ask{method: tt.method, path: tt.path, body: tt.body, authorization: auth})
@@ -72,7 +72,7 @@ func TestTexts(t *testing.T) {
 	}
 	without, token, _ := newTestServer(t, &node{})
 	for _, tt := range []struct{ method, path string }{{"GET", "/v1/dns/txt"}, {"PUT", path}, {"DELETE", path}} {
-		if w := without.answer(ask{method: tt.method, path: tt.path, authorization: "Bearer " + token}); w.Code != 422 || !strings.Contains(w.Body.String(), "does not answer DNS") {
+		if w := without.answer(ask{method: tt.method, path: tt.path, authorization: "Bearer " + token}); w.Code != 422 || !strings.Contains(w.Body.String(), "nor its cluster serves DNS") {
 			t.Errorf("%s without DNS: %d %s", tt.method, w.Code, w.Body)
 		}
 	}

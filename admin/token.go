@@ -75,7 +75,7 @@ func credentials(cfg Config, data string) (all []*credential, made string, err e
 			err = durable.WriteFile(path, []byte(token+"\n"), 0o600)
 		}
 		if err != nil {
-			err = fmt.Errorf("admin: make token file: %w", err)
+			err = fmt.Errorf("admin: create token file: %w", err)
 		}
 	}
 	if err != nil {
@@ -92,14 +92,14 @@ func ReadToken(path string) (string, error) {
 		return "", fmt.Errorf("admin: token file: %w", err)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return "", fmt.Errorf("admin: token file %s can be read by others (mode %04o): remove it, and a new token is made at the next start", path, info.Mode().Perm())
+		return "", fmt.Errorf("admin: token file %s can be read by other users (mode %04o): remove it to get a new token at the next start", path, info.Mode().Perm())
 	}
 	token, err := textfile.ReadSecret(path)
 	if err != nil {
 		return "", fmt.Errorf("admin: token file: %w", err)
 	}
 	if len(token) < 32 {
-		return "", fmt.Errorf("admin: token file %s holds no token of 32 characters or more: remove it, and a new one is made at the next start", path)
+		return "", fmt.Errorf("admin: token file %s must contain a token of at least 32 characters: remove it to get a new token at the next start", path)
 	}
 	return token, nil
 }

@@ -73,9 +73,9 @@ func TestTokenFileThatIsNoSecretIsRefused(t *testing.T) {
 		content string
 		mode    os.FileMode
 	}{
-		"read by others": {good, 0o644},
-		"empty":          {"", 0o600},
-		"short":          {"secret\n", 0o600},
+		"read by other users": {good, 0o644},
+		"empty":               {"", 0o600},
+		"short":               {"secret\n", 0o600},
 	} {
 		t.Run(name, func(t *testing.T) {
 			data := t.TempDir()

@@ -70,22 +70,22 @@ func (s *Server) revokeToken(w http.ResponseWriter, r *http.Request) {
 			continue
 		}
 		if err := s.revoked.add(c.hash, c.name, by.name, time.Now()); err != nil {
-			s.log.Error("admin: revoke a token", "token", name, "err", err)
+			s.log.Error("admin: cannot save a token revocation", "token", name, "err", err)
 			s.audit.note(by, r, "revoke the token "+name, http.StatusInternalServerError, err.Error())
 			writeProblem(w, http.StatusInternalServerError, err.Error())
 			return
 		}
 		if err := s.src.Revoked(hex.EncodeToString(c.hash[:]), c.name); err != nil {
-			s.log.Error("admin: tell other nodes of a revoked token", "token", name, "err", err)
+			s.log.Error("admin: cannot send a token revocation to other nodes", "token", name, "err", err)
 			s.audit.note(by, r, "revoke the token "+name, http.StatusInternalServerError, err.Error())
-			writeProblem(w, http.StatusInternalServerError, "the token is revoked here, but other nodes may not know: "+err.Error())
+			writeProblem(w, http.StatusInternalServerError, "the token is revoked on this node, but other nodes may still accept it: "+err.Error())
 			return
 		}
 		s.audit.note(by, r, "revoke the token "+name, http.StatusOK, "revoked, sha256 "+hex.EncodeToString(c.hash[:8]))
 		writeJSON(w, http.StatusOK, s.tokenStatus(c))
 		return
 	}
-	detail := fmt.Sprintf("no token is named %.80q: `edge token list` shows all", name)
+	detail := fmt.Sprintf("no token is named %.80q: `edge token list` lists all tokens", name)
 	s.audit.note(by, r, fmt.Sprintf("revoke the token %.80q", name), http.StatusNotFound, "no such token")
 	writeProblem(w, http.StatusNotFound, detail)
 }

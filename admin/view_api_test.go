@@ -56,7 +56,7 @@ func TestViewAPI(t *testing.T) {
 		{"/v1/tail?recent=1001", "", token, 400, "0 to 1000", ""},
 		{"/v1/tail?node=b", "", token, 400, "no node", ""},
 		{"/v1/explain", `{"url":"a.example/x"}`, reader, 200, "a.example/x", ""},
-		{"/v1/explain", `{"url":"/x"}`, reader, 400, "not a URL", ""},
+		{"/v1/explain", `{"url":"/x"}`, reader, 400, "not a valid URL", ""},
 	} {
 		a := ask{path: tt.path, body: tt.body, authorization: "Bearer " + tt.token, gone: true}
 		if tt.body != "" {

@@ -1,27 +1,25 @@
-// Package cluster lets nodes know each other: who is there, how each is doing, and
-// one way to tell something to one of them or to all. It knows nothing of what it
-// carries.
+// Package cluster tracks the members of a cluster and their health, and sends messages to one
+// node or to all. It does not interpret the messages.
 //
-// Three things run beside each other, and none is needed for the other two:
+// It has three independent parts:
 //
-//	membership  gossip.go, join.go: memberlist (SWIM over UDP, TCP where that fails)
-//	            says who is alive; small broadcasts ride on it
-//	streams     peers.go, stream.go: one TLS 1.3 connection for each pair of nodes,
+//	membership  gossip.go, join.go: memberlist (SWIM over UDP, with TCP as a fallback)
+//	            detects failures and carries small broadcasts
+//	streams     peers.go, stream.go: one TLS 1.3 connection per pair of nodes,
 //	            with a heartbeat every 500 ms that carries the node's report
-//	facts       fact_replication.go: what operators have said, the same on all nodes
+//	facts       fact_replication.go: state set by operators, replicated to all nodes
 //
-// One port carries all of it: UDP for gossip, TCP for gossip's larger exchanges and
-// for streams, told apart by the first byte. All of it is encrypted with keys that
-// are derived from the cluster's secrets (trust.go), each purpose with its own label.
+// All parts share one port: UDP for gossip, and TCP for larger gossip exchanges and for
+// streams, distinguished by the first byte. All traffic is encrypted with keys derived from
+// the cluster's secrets (trust.go), with a separate label for each purpose.
 // Other packages call nodes over HTTP on that port (client.go, server.go, protocols.go).
 //
-// What arrives is hostile until it is decrypted, and bounded even then: a member
-// may be broken, or of another version.
+// Input is untrusted until it is decrypted. Size limits apply even then, because a member
+// may be faulty or run another version.
 //
-// Locks: Cluster.mu (members), peers.mu (streams) and Facts.mu are never held
-// together, and none is held when code outside this package, or memberlist, is called.
-// memberlist calls us with its own lock held, which is why the callbacks in
-// gossip.go do nothing but copy.
+// Locks: Cluster.mu (members), peers.mu (streams) and Facts.mu are never held together, or
+// during calls to memberlist or other packages. memberlist holds its own lock during
+// callbacks, so the callbacks in gossip.go only copy data.
 package cluster
 
 import (

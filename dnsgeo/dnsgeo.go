@@ -1,18 +1,17 @@
-// Package dnsgeo is an authoritative DNS responder that answers for a CDN's
-// zones with the nearest healthy nodes. It knows nothing of the rest of the
-// program: main hands it nodes, and zones come from its configuration.
+// Package dnsgeo is an authoritative DNS server that answers queries for a CDN's zones with
+// the nearest healthy nodes (GeoDNS). It is independent of the rest of the program: the caller
+// supplies the nodes, and the zones come from its configuration.
 //
-// The walk of a query:
+// The path of a query:
 //
-//	respond.go  bytes in, bytes out: header, EDNS, limits of size
-//	answer.go   which name of which zone, what kind of answer (RFC 1034 4.3.2)
-//	subnet.go   EDNS client subnet, validated raw (RFC 7871)
-//	place.go    address to place
-//	pick.go     place and nodes to addresses, with reasons: a pure function
+//	respond.go  wire format: header, EDNS, size limits
+//	answer.go   finds the zone and name, and the kind of answer (RFC 1034 4.3.2)
+//	subnet.go   validates the raw EDNS Client Subnet option (RFC 7871)
+//	place.go    maps an address to a location
+//	pick.go     chooses addresses for a location, with reasons; a pure function
 //
-// All of it reads one snapshot: zones, places and nodes as they were compiled,
-// never changed afterwards and swapped whole. A query takes the snapshot once
-// and stays with it, so that no answer mixes two of them.
+// Zones, locations and nodes are compiled into an immutable snapshot, which is replaced
+// atomically. Each query uses a single snapshot, so an answer never mixes two of them.
 package dnsgeo
 
 import (

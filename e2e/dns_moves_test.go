@@ -232,7 +232,7 @@ func TestDNSWarm(t *testing.T) {
 		return err == nil
 	})
 	// On a machine that stands still for seconds it answers all the same, and says so.
-	if (len(first) == 0 || first[0] != "10.3.0.10") && !strings.Contains(p.edges[0].output.String(), "not all other nodes have reported") {
+	if (len(first) == 0 || first[0] != "10.3.0.10") && !strings.Contains(p.edges[0].output.String(), "some nodes have not reported") {
 		t.Errorf("the first answer to a client of nrt is %v", first)
 	}
 }

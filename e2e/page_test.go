@@ -158,7 +158,7 @@ func TestSoakPage(t *testing.T) {
 func (p *pageTab) wrongToken() {
 	p.until("performance.getEntriesByType('navigation')[0].responseStatus === 200 && !/example|127/.test(text('body'))")
 	p.signIn("wrong")
-	p.shows("#login-error", "not known here")
+	p.shows("#login-error", "this token is unknown")
 	p.eval("new Promise((done) => setTimeout(done, 1500))") // longer than the pause before a retry
 	if n := strings.Count(p.requests.String(), "/v1/"); n != 1 {
 		p.t.Errorf("%d requests to the API:\n%s", n, &p.requests)
@@ -211,7 +211,7 @@ func (p *pageTab) endpointDown() {
 	p.until("document.title.includes('" + address + " is down')")
 	p.prints(p.t, "^DEGRADED +origin web: "+address+" is down", "status")
 	p.spare = p.listen(p.owner, address)
-	p.until("text('#problems') === 'Nothing is wrong.' && document.title === 'edge'")
+	p.until("text('#problems') === 'No problems.' && document.title === 'edge'")
 }
 
 func (p *pageTab) hostileText() {
@@ -326,7 +326,7 @@ func (p *pageTab) purges() {
 	p.visit("now")
 	p.nodes[2].kill()
 	p.t.Log("silent after", p.shows("#node-traffic", `a\sserving[^]*b\sserving[^]*c\ssilent`))
-	p.shows("#problems", "Node c is silent")
+	p.shows("#problems", "Node c is unreachable")
 	purge("www.example.com/b", `[^]*a\sapplied[^]*b\sapplied[^]*c\sunreachable`)
 }
 

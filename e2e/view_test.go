@@ -200,10 +200,10 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	v.prints(t, `no node remembers`, "logs", "unknown")
 	v.prints(t, `www.example.com/cart +origin says private`, "top")
 	v.prints(t, `\nb .*origin says private`, "explain", "http://www.example.com/cart")
-	v.prints(t, `answers 403 itself: address not allowed`, "explain", "www.example.com/closed")
+	v.prints(t, `responds with 403 itself: address not allowed`, "explain", "www.example.com/closed")
 	v.prints(t, `(?s)key +https://www.example.com/closed.*not stored yet`, "explain", "www.example.com/closed", "--client", "192.0.2.1")
 	v.prints(t, `method is not cached`, "explain", "www.example.com/call", "-XPOST", "-H", "Content-Type: application/grpc")
-	v.prints(t, `answers 421 itself`, "explain", "other.example.com")
+	v.prints(t, `responds with 421 itself`, "explain", "other.example.com")
 
 	follow := start(t, filepath.Join(bin, "edge"), "logs", "-f", "-n0", "--outcome", "hit", "--admin", v.nodes[0].admin, "--token", v.ops)
 	v.edge(t, 1, "purge", "--wait", "--prefix", "www.example.com/a")
@@ -211,7 +211,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 		v.get(t, 1, "/a/page")
 		return strings.Contains(follow.output.String(), " b 200 hit ")
 	})
-	v.prints(t, `(?s)60 minutes, by max-age.*ago by ops: prefix www.example.com/a\n.*\nb +memory[^\n]*answers at once`, "explain", "http://www.example.com/a/page")
+	v.prints(t, `(?s)60 minutes, by max-age.*ago by ops: prefix www.example.com/a\n.*\nb +memory[^\n]*serves from cache`, "explain", "http://www.example.com/a/page")
 
 	for range 3 {
 		v.get(t, 1, "/dead")
@@ -232,7 +232,7 @@ func TestHitsOfOtherNodesCostTheOriginNothing(t *testing.T) {
 	eventually(t, "a URL that b owns comes to a from there", func() bool {
 		tried++
 		path = fmt.Sprint("/shared/", tried)
-		return strings.Contains(v.edge(t, 0, "explain", "http://www.example.com"+path), "asks node b") &&
+		return strings.Contains(v.edge(t, 0, "explain", "http://www.example.com"+path), "fetches from node b") &&
 			!strings.Contains(v.get(t, 1, path).Get("Cache-Status"), "a;") && strings.Contains(v.get(t, 0, path).Get("Cache-Status"), "b; hit")
 	})
 	v.prints(t, `\(stored on another node\)`, "logs", "--node", "a", "--path", path)
@@ -256,7 +256,7 @@ func TestExplainAgreesWithGet(t *testing.T) {
 		explained := v.edge(t, 0, append([]string{"explain"}, request...)...)
 		got, _, _ := run(t, filepath.Join(bin, "edge"), append([]string{"get"}, request...)...)
 		hit := strings.Contains(got, "a; hit")
-		if hit != strings.Contains(explained, "answers at once") {
+		if hit != strings.Contains(explained, "serves from cache") {
 			t.Fatalf("step %d: %q\n%s\n%s", step, request, explained, got)
 		}
 		if hit {

@@ -16,7 +16,7 @@ import (
 // check tells whether every package would take the configuration.
 func (n *node) check(next *config.Config) error {
 	if n.state.now() == starting {
-		return errors.New("the node is still starting: try again when it serves")
+		return errors.New("the node is still starting: try again when it is ready")
 	}
 	if n.server == nil { // DNS alone
 		return n.admin.Check(next.Admin)
@@ -95,7 +95,7 @@ func (n *node) reload(context.Context) error {
 	err := n.reloader.Reload()
 	status := n.reloader.Status()
 	if err != nil {
-		n.log.Error("configuration refused: the one before stays in force", "file", status.File, "err", err)
+		n.log.Error("configuration refused: the previous configuration stays active", "file", status.File, "err", err)
 		return err
 	}
 	n.log.Info("configuration reloaded", "file", status.File, "hash", status.Hash)
@@ -105,7 +105,7 @@ func (n *node) reload(context.Context) error {
 // followConfig reloads when the file changes.
 func (n *node) followConfig(ctx context.Context) error {
 	if err := n.reloader.Run(ctx, n.log); err != nil {
-		n.log.Warn("changes of the configuration file are not seen; reload with SIGHUP or edge reload", "err", err)
+		n.log.Warn("cannot watch the configuration file: reload with SIGHUP or edge reload", "err", err)
 	}
 	<-ctx.Done()
 	return nil
@@ -123,7 +123,7 @@ func (n *node) followHangups(ctx context.Context, hangups <-chan os.Signal) erro
 				n.server.Reopen()
 			}
 			if n.reloader.Status().File == "" {
-				n.log.Info("nothing to reload: the node runs on flags alone")
+				n.log.Info("nothing to reload: the node was started without a configuration file")
 				continue
 			}
 			_ = n.reload(ctx) // logged

@@ -31,7 +31,7 @@ func (n *node) openCluster(cfg *config.Config) (err error) {
 	n.cluster.Facts().Watch(cluster.KindRevoked, func(all []cluster.Fact) {
 		for _, f := range all {
 			if err := n.admin.Revoke(f.Key, string(f.Value), f.Node); err != nil {
-				n.log.Error("a token that was revoked in the cluster", "token", string(f.Value), "node", f.Node, "err", err)
+				n.log.Error("cannot apply a token revocation from another node", "token", string(f.Value), "node", f.Node, "err", err)
 			}
 		}
 	})
@@ -111,7 +111,7 @@ func (n *node) standAside(ctx context.Context, why error) {
 	reason := why.Error()
 	n.state.aside.Store(&reason)
 	n.state.stepAside()
-	n.log.Error("this node is not ready, answers no DNS and uses nothing that is stored: change its name and start it again", "err", why)
+	n.log.Error("this node is out of service (not ready, no DNS answers, cache unused): give it a unique name and restart it", "err", why)
 	ticker := time.NewTicker(asideEvery)
 	defer ticker.Stop()
 	for {

@@ -46,7 +46,7 @@ func claim(dir string) (*dataDir, error) {
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = lock.Close() // nothing was written
 		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, fmt.Errorf("data directory %s: another edge runs on it: stop that one, or give this one a directory of its own (data in the file, or --data)", dir)
+			return nil, fmt.Errorf("data directory %s: another edge process is using it: stop that process, or choose another directory with the data key or --data", dir)
 		}
 		return nil, fmt.Errorf("data directory %s: lock: %w", dir, err)
 	}
@@ -69,7 +69,7 @@ func inheritData(dir string, sockets *listen.Sockets) (*dataDir, error) {
 
 func unusable(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("data directory: %w: name one that this user may write to, with data in the file or else --data, or give the user this one", err)
+		return fmt.Errorf("data directory: %w: give this user write access, or choose another directory with the data key or --data", err)
 	}
 	return fmt.Errorf("data directory: %w", err)
 }

@@ -59,7 +59,7 @@ func (n *node) waitForPeers(ctx context.Context) {
 		return
 	}
 	if began := time.Now(); !waitForPeers(ctx, n.cluster.Members) && ctx.Err() == nil {
-		n.log.Warn("dns: not all other nodes have reported since the start: answers name those that have",
+		n.log.Warn("dns: some nodes have not reported since startup: answers include only the nodes that have",
 			"waited", time.Since(began).Round(time.Millisecond))
 	}
 }

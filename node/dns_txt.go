@@ -137,10 +137,10 @@ func (t *txtRecords) room(name string, records int, beside bool) error {
 		records += ofName
 	}
 	if records > dnsgeo.TXTValuesMax {
-		return fmt.Errorf("%d TXT records of one name are too many: at most %d", records, dnsgeo.TXTValuesMax)
+		return fmt.Errorf("too many TXT records for one name (%d): the limit is %d", records, dnsgeo.TXTValuesMax)
 	}
 	if all+records > dnsgeo.TXTRecordsMax {
-		return fmt.Errorf("there would be more than %d temporary TXT records: delete some", dnsgeo.TXTRecordsMax)
+		return fmt.Errorf("the limit of %d temporary TXT records is reached: delete some", dnsgeo.TXTRecordsMax)
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func (t *txtRecords) Add(r admin.TextRecord) error { return t.put(r, true) }
 
 func (t *txtRecords) put(r admin.TextRecord, add bool) error {
 	if len(r.Values) == 0 {
-		return errors.New("no values: give one at least")
+		return errors.New("no values: specify at least one")
 	}
 	var set []dnsgeo.TXTRecord
 	for _, v := range r.Values {
@@ -244,7 +244,7 @@ func (t *txtRecords) waitForNodes(ctx context.Context, made time.Time) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("after %v these nodes do not have the TXT record: %s", time.Since(made).Round(time.Second), strings.Join(without, ", "))
+			return fmt.Errorf("after %v, these nodes still lack the TXT record: %s", time.Since(made).Round(time.Second), strings.Join(without, ", "))
 		case <-tick.C:
 		}
 	}
@@ -254,7 +254,7 @@ func (t *txtRecords) waitForNodes(ctx context.Context, made time.Time) error {
 // instant.
 func (t *txtRecords) without(made time.Time) []string {
 	if phase := t.n.cluster.Self().Phase; (phase == cluster.Joining || phase == cluster.Fenced) && time.Since(made) < txtUnknown {
-		return []string{"the others, whom this node does not know yet"}
+		return []string{"all other nodes (this node has not synced with the cluster yet)"}
 	}
 	return behind(t.n.cluster.Members(), made)
 }

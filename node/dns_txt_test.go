@@ -69,7 +69,7 @@ func TestTextsAlone(t *testing.T) {
 		want string
 	}{
 		{put("_a.cdn.example"), "no values"},
-		{put("_a.cdn.example", make([]string, dnsgeo.TXTValuesMax+1)...), "no value"},
+		{put("_a.cdn.example", make([]string, dnsgeo.TXTValuesMax+1)...), "not a valid TXT value"},
 		{put("_a.example.org", "1"), "not in any configured zone"},
 		{n.txtRecords.Present(t.Context(), "www.cdn.example", "1"), "underscore"},
 	} {

@@ -15,11 +15,11 @@ import (
 )
 
 var actionTexts = map[cache.Action]string{
-	cache.ActionHit:      "answers at once",
-	cache.ActionStale:    "answers at once, then revalidates",
-	cache.ActionValidate: "validates with the origin",
-	cache.ActionFetch:    "asks the origin",
-	cache.ActionRefuse:   "answers 504 itself",
+	cache.ActionHit:      "serves from cache",
+	cache.ActionStale:    "serves stale, then revalidates",
+	cache.ActionValidate: "revalidates with the origin",
+	cache.ActionFetch:    "fetches from the origin",
+	cache.ActionRefuse:   "responds with 504 itself",
 }
 
 // explain says what this node would do with a request.
@@ -54,7 +54,7 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 		e.Rules = matchedRules(n.reloader.Current(), r.Route)
 	}
 	if x.Status != 0 {
-		e.Action, e.Why = fmt.Sprintf("answers %d itself", x.Status), replyReason(x)
+		e.Action, e.Why = fmt.Sprintf("responds with %d itself", x.Status), replyReason(x)
 		return e
 	}
 	told := n.cache.Explain(r)
@@ -68,9 +68,9 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 		}
 	}
 	if want := r.Route.Credentials; want.Ask != nil {
-		e.Action += " if origin " + want.Ask.Origin + " lets the client in"
+		e.Action += " if origin " + want.Ask.Origin + " allows the request"
 	} else if want.Passwords != nil {
-		e.Action += " if the password is right"
+		e.Action += " if the password is correct"
 	}
 	e.Origin, e.Vary, e.Variants, e.Copy = r.Route.Origin, told.Vary, told.Variants, (*view.Copy)(told.Copy)
 	if told.Key != "" {
@@ -129,7 +129,7 @@ func replyReason(x *gate.Exchange) string {
 			return "redirect to " + f.Value
 		}
 	}
-	return cmp.Or(x.Refused, "a rule answers")
+	return cmp.Or(x.Refused, "response from a rule")
 }
 
 func (n *node) purgesOf(r *message.Request, stored *cache.Copy) (all []view.Purge) {

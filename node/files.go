@@ -21,7 +21,7 @@ func warnOfFiles(cfg *config.Config, log *slog.Logger) {
 		wanted += 2 * cfg.Streams[name].Limits.Sessions // to the client and to the endpoint
 	}
 	if limit.Cur < uint64(wanted) {
-		log.Warn("fewer files may be open than server.limits.connections and the sessions of streams need: raise the limit (LimitNOFILE=, ulimit -n), or lower those keys",
+		log.Warn("open file limit is too low for server.limits.connections and stream sessions: raise it (LimitNOFILE=, ulimit -n), or lower those settings",
 			"limit", limit.Cur, "wanted", wanted)
 	}
 }

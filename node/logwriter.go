@@ -73,7 +73,7 @@ func (w *logWriter) run(log *slog.Logger) {
 			return
 		}
 		if lost := w.lost.Load(); err == nil && lost > told {
-			log.Warn("lines of this log were lost: nobody read it, or it could not be written", "lines", lost-told)
+			log.Warn("log lines were lost: the log's reader is too slow, or writing failed", "lines", lost-told)
 			told = lost
 		}
 	}

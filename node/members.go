@@ -67,7 +67,7 @@ func describeNode(m *cluster.Member) admin.Node {
 // changeNodes does what an operator says of a node or a site.
 func (n *node) changeNodes(change admin.NodeChange) error {
 	if n.state.now() == starting || n.cluster == nil {
-		return errors.New("this node is in no cluster: see cluster in its configuration")
+		return errors.New("this node is not in a cluster: see the cluster section of the configuration")
 	}
 	facts := n.cluster.Facts()
 	switch change.Action {
@@ -86,15 +86,15 @@ func (n *node) changeNodes(change admin.NodeChange) error {
 	case "gone":
 		for _, m := range n.cluster.Members() {
 			if m.Name == change.Target && (m.Self || m.Status == cluster.Alive) {
-				return fmt.Errorf("%s lives: stop it before it is declared gone", m.Name)
+				return fmt.Errorf("%s is still alive: stop it before declaring it gone", m.Name)
 			}
 			if m.Name == change.Target {
 				return facts.Set(cluster.KindGone, m.Name, []byte(change.By), time.Time{})
 			}
 		}
-		return fmt.Errorf("no node is named %q: edge nodes shows all", change.Target)
+		return fmt.Errorf("no node is named %q: edge nodes lists all nodes", change.Target)
 	}
-	return fmt.Errorf("%q is no action: write out, in or gone", change.Action)
+	return fmt.Errorf("%q is not a valid action: use out, in or gone", change.Action)
 }
 
 func (n *node) isRunning(name string) bool {
@@ -123,7 +123,7 @@ func (n *node) outKey(target string) (string, error) {
 		site = site || m.Site == target
 	}
 	if !site {
-		return "", fmt.Errorf("no node and no site is named %q: edge nodes shows all", target)
+		return "", fmt.Errorf("no node or PoP is named %q: edge nodes lists all nodes", target)
 	}
 	return cluster.OutSite(target), nil
 }

@@ -68,7 +68,7 @@ func fitMemory(cfg store.Config, group int64, log *slog.Logger) store.Config {
 	cfg = cfg.WithDefaults()
 	if most := unit.Bytes((group - min(workingBytes, group/2)) / 5 * 4); group > 0 && cfg.Memory.Bytes > most {
 		most = max(most, store.MemoryBytesMin)
-		log.Warn("the memory tier is made smaller than store.memory.bytes: the control group allows the process too little", "limit", unit.Bytes(group).String(), "bytes", most.String())
+		log.Warn("the memory cache is smaller than store.memory.bytes because of the cgroup memory limit", "limit", unit.Bytes(group).String(), "bytes", most.String())
 		cfg.Memory.Bytes = most
 	}
 	return cfg

@@ -54,7 +54,7 @@ func (n *node) sharingProblems() (all []view.Problem) {
 			all = append(all, view.Problem{Level: view.Warning, Area: "origins", What: "node " + owner + " failed to fetch from origin " + name, Detail: "it is skipped as an owner until a check succeeds"})
 		}
 		if o.Shield != "" && !n.peers.HasOwners(o.Shield) {
-			all = append(all, view.Problem{Level: view.Warning, Area: "origins", What: "origin " + name + " has no shield", Detail: "no node of site " + o.Shield + " serves and shares"})
+			all = append(all, view.Problem{Level: view.Warning, Area: "origins", What: "origin " + name + " has no shield", Detail: "no node in PoP " + o.Shield + " is serving with cache sharing enabled"})
 		}
 	}
 	return all

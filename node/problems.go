@@ -64,7 +64,7 @@ func nodeProblem(level, what, detail string, since time.Time) view.Problem {
 func statusProblems(st *admin.Status) (all []view.Problem) {
 	if st.Cluster != nil {
 		for _, name := range st.Cluster.Silent {
-			all = append(all, nodeProblem(view.Degraded, "node "+name+" is silent", "purges do not reach it", time.Time{}))
+			all = append(all, nodeProblem(view.Degraded, "node "+name+" is unreachable", "purges do not reach it", time.Time{}))
 		}
 	}
 	for _, t := range st.Store {
@@ -73,7 +73,7 @@ func statusProblems(st *admin.Status) (all []view.Problem) {
 		}
 	}
 	if st.Fence != nil {
-		all = append(all, nodeProblem(view.Degraded, "older stored responses are not served", st.Fence.Why, st.Fence.Since))
+		all = append(all, nodeProblem(view.Degraded, "older cached responses are not served", st.Fence.Why, st.Fence.Since))
 	}
 	if st.Config.LastErrorAt != nil {
 		first, _, _ := strings.Cut(st.Config.LastError, "\n")
@@ -86,7 +86,7 @@ func certificateProblems(certificates []server.CertificateStatus, now time.Time)
 	for _, c := range certificates {
 		what := "the certificate for " + c.Name
 		if !now.Before(c.NotAfter) {
-			all = append(all, nodeProblem(view.Critical, what+" has expired", "clients refuse it", c.NotAfter))
+			all = append(all, nodeProblem(view.Critical, what+" has expired", "clients reject it", c.NotAfter))
 		} else if c.EndsSoon(now) {
 			all = append(all, nodeProblem(view.Warning, what+" expires soon", "replace it before "+c.NotAfter.UTC().Format("2006-01-02 15:04 MST"), time.Time{}))
 		}
@@ -113,7 +113,7 @@ func poolProblems(name string, s pool.State) (all []view.Problem) {
 	}
 	for _, e := range s.Endpoints {
 		if why, _ := endpointFailure(&e); why == "" && e.ProbeError != "" { // it takes several to be down
-			all = append(all, view.Problem{Level: view.Degraded, Area: "origins", What: name + ": " + e.Address + " failed its last probe", Detail: e.ProbeError})
+			all = append(all, view.Problem{Level: view.Degraded, Area: "origins", What: name + ": " + e.Address + " failed its last health check", Detail: e.ProbeError})
 		}
 	}
 	if s.ResolutionError != "" {
@@ -129,9 +129,9 @@ const failuresMax = 3
 func endpointFailure(e *pool.EndpointState) (why string, since time.Time) {
 	switch {
 	case e.Probed && !e.Up && e.ProbeError == "":
-		return "recovering, the last probe succeeded", e.Since
+		return "recovering, the last health check succeeded", e.Since
 	case e.Probed && !e.Up:
-		return "probe fails: " + e.ProbeError, e.Since
+		return "health check fails: " + e.ProbeError, e.Since
 	case e.InRow >= failuresMax:
 		return fmt.Sprintf("the last %d requests failed", e.InRow), since
 	case e.Breaker != "closed":

@@ -37,10 +37,10 @@ func TestProblems(t *testing.T) {
 		Fence:   &admin.Fence{Why: "it has not heard of the others", Since: now},
 		Cluster: &admin.ClusterStatus{Silent: []string{"fra2"}},
 	}), certificateProblems([]server.CertificateStatus{certificate("a.example", -80, 10), certificate("b.example", -90, -1)}, now)...),
-		"critical | the certificate for b.example has expired | clients refuse it",
-		"degraded | node fra2 is silent | purges do not reach it",
+		"critical | the certificate for b.example has expired | clients reject it",
+		"degraded | node fra2 is unreachable | purges do not reach it",
 		"degraded | disk /srv/a is broken | input/output error",
-		"degraded | older stored responses are not served | it has not heard of the others",
+		"degraded | older cached responses are not served | it has not heard of the others",
 		"warning | the last reload was refused | edge.yaml:3: no such key",
 		"warning | the certificate for a.example expires soon | replace it before 2026-03-11 00:00 UTC")
 }
@@ -60,9 +60,9 @@ func TestOriginProblems(t *testing.T) {
 	wantProblems(t, of("", open, well), "degraded | origin web: 10.0.0.3:80 is down | circuit breaker is open; 1 of 2 endpoints left")
 	failing := well
 	failing.ProbeError = "timeout"
-	wantProblems(t, of("", failing), "degraded | origin web: 10.0.0.1:80 failed its last probe | timeout")
+	wantProblems(t, of("", failing), "degraded | origin web: 10.0.0.1:80 failed its last health check | timeout")
 	wantProblems(t, of("", last), "critical | origin web is down | 10.0.0.2:80: the last 9 requests failed")
-	wantProblems(t, of("", open, down), "critical | origin web is down | 10.0.0.4:80: probe fails: answered 500")
+	wantProblems(t, of("", open, down), "critical | origin web is down | 10.0.0.4:80: health check fails: answered 500")
 }
 
 func TestACMEProblems(t *testing.T) {

@@ -26,7 +26,7 @@ func (n *node) keepPurges(next http.Handler) http.Handler {
 		req := message.FromContext(r.Context())
 		if req.EarlyData {
 			// Whoever recorded it could send it again (RFC 8470 5.2).
-			http.Error(w, "425 Too Early: send it again after the handshake", http.StatusTooEarly)
+			http.Error(w, "425 Too Early: resend the request after the TLS handshake", http.StatusTooEarly)
 			return
 		}
 		p := admin.PublicPurge{URL: req.Scheme + "://" + req.Host + req.Target, Groups: policy.PurgedGroups(req), Host: req.Host}
@@ -36,10 +36,10 @@ func (n *node) keepPurges(next http.Handler) http.Handler {
 			p.Trusted = client.String()
 		case req.Route.Purge: // with a token
 		case trusted:
-			http.Error(w, "403 Forbidden: this came through a proxy that server.forwarded does not trust", http.StatusForbidden)
+			http.Error(w, "403 Forbidden: the request came through a proxy that server.forwarded does not trust", http.StatusForbidden)
 			return
 		default:
-			http.Error(w, "403 Forbidden: this address may not purge here", http.StatusForbidden)
+			http.Error(w, "403 Forbidden: this address may not purge", http.StatusForbidden)
 			return
 		}
 		n.admin.PurgeOnPublicListener(w, r, p)

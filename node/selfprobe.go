@@ -79,7 +79,7 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 		if i >= len(http) && network == "tcp" && *cfg.Server.HTTP3 {
 			err := probeH3(ctx, reachable(address), nameToAsk(cfg.Hosts), n.server.SelfProbeAgent())
 			if err != nil && n.state.now() == serving && n.probes.answered("h3 "+address) {
-				n.log.Warn("this node does not reach itself over HTTP/3: DNS tells clients of HTTP/2 alone", "listener", address, "err", err)
+				n.log.Warn("HTTP/3 self-check failed: DNS advertises only HTTP/2 for this node", "listener", address, "err", err)
 			}
 			probes = append(probes, cluster.Probe{Name: "h3 " + address, OK: err == nil})
 		}
@@ -120,7 +120,7 @@ func askH3(ctx context.Context, address, name, agent string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("no handshake: %w", err)
+		return fmt.Errorf("handshake failed: %w", err)
 	}
 	transport := &http3.Transport{}
 	defer conn.CloseWithError(quic.ApplicationErrorCode(http3.ErrCodeNoError), "")
@@ -132,7 +132,7 @@ func askH3(ctx context.Context, address, name, agent string) error {
 	req.Header.Set("User-Agent", agent)
 	resp, err := transport.NewClientConn(conn).RoundTrip(req)
 	if err != nil {
-		return fmt.Errorf("no answer: %w", err)
+		return fmt.Errorf("no response: %w", err)
 	}
 	return resp.Body.Close()
 }

@@ -70,7 +70,7 @@ func TestProbeH3(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer socket.Close()
-		if err := probeH3(t.Context(), socket.LocalAddr().String(), "x", "test"); err == nil || !strings.Contains(err.Error(), "no handshake") {
+		if err := probeH3(t.Context(), socket.LocalAddr().String(), "x", "test"); err == nil || !strings.Contains(err.Error(), "handshake failed") {
 			t.Errorf("nobody answers: %v", err)
 		}
 	})

@@ -30,7 +30,7 @@ func (n *node) openSpread(cfg *config.Config) error {
 // release lifts the fence because an operator says so.
 func (n *node) release() error {
 	if n.state.now() == starting || n.spread == nil {
-		return errors.New("the node is starting, or answers DNS alone")
+		return errors.New("the node is starting, or serves only DNS")
 	}
 	return n.spread.Release()
 }

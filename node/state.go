@@ -60,7 +60,7 @@ func (n *node) notReady() []string {
 		return []string{*why}
 	}
 	if n.state.drained.Load() {
-		return []string{"drained: edge undrain takes it back"}
+		return []string{"drained: run edge undrain to resume"}
 	}
 	if why := n.sitesNotReady(); why != "" {
 		return []string{why}
@@ -77,7 +77,7 @@ func (n *node) drain(on bool) error {
 		return fmt.Errorf("the node is %s", p)
 	}
 	if n.server == nil {
-		return errors.New("this node answers DNS alone: it has no clients to send elsewhere")
+		return errors.New("this node serves only DNS: there is nothing to drain")
 	}
 	n.state.asks.Lock()
 	defer n.state.asks.Unlock()
@@ -88,7 +88,7 @@ func (n *node) drain(on bool) error {
 	} else {
 		n.server.Return()
 	}
-	n.log.Info("drain asked for by an operator", "drained", on)
+	n.log.Info("an operator changed the drain state", "drained", on)
 	return nil
 }
 

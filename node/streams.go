@@ -49,7 +49,7 @@ func streamProblems(s *stream.State) []view.Problem {
 	all := poolProblems("stream "+s.Name, s.Pool)
 	advice := "new sessions were refused in the last minute: raise the limit"
 	if len(s.UDP) > 0 {
-		advice += ", or end sessions sooner with answers (1 for DNS) or idle"
+		advice += ", or end sessions sooner with the answers (1 for DNS) or idle settings"
 	}
 	for _, key := range s.LimitsReached {
 		all = append(all, view.Problem{Level: view.Warning, Area: "origins", What: "stream " + s.Name + " reached limits." + key, Detail: advice})

@@ -1,29 +1,27 @@
-// Package pool keeps the endpoints of a service and chooses one for each request.
-// It knows nothing of HTTP but how to probe it, and nothing of its users: origin and
-// stream ask it where to go.
+// Package pool tracks the endpoints of a service and chooses one for each request. Packages
+// origin and stream use it. It uses HTTP only for health checks.
 //
-//	static list --+                     +--> probes (health.go) --> up or down
+//	static list --+                     +--> health checks (health.go) --> up or down
 //	              +--> endpoints -------+
 //	DNS ----------+   (discover.go)     +--> breaker (breaker.go) <--+
 //	                       |                                         | outcomes
-//	Pick: a slot of a bounded number (limit.go)                      |
-//	   -> the best tier with somebody usable -> policy (choose.go) -> Lease
+//	Pick: take a concurrency slot (limit.go)                         |
+//	   -> best tier with a usable endpoint -> policy (choose.go) -> Lease
 //
-// An endpoint is usable while its probes say that it is up (or nobody probes) and
-// its breaker is closed, or lets a trial through. What fails at one URL wherever it is
-// asked for is no endpoint's fault (blame.go), and no client gets all slots (share.go). Lower priorities are asked only
-// when no higher one is usable. Where more than a configured share of the pool would
-// be unusable the signs are not believed, and all are tried: the rest could not carry
-// the load, or it is we who are cut off.
+// An endpoint is usable if it passes its health checks (or has none) and its circuit breaker
+// is closed or allows a test request. A URL that fails on every endpoint counts against none
+// of them (blame.go), and no client can take all slots (share.go). A lower priority is used
+// only if no endpoint of a higher priority is usable. If more than a configured share of the
+// pool is unusable, all endpoints are tried: the rest could not carry the load, or this node
+// may be the one that is disconnected.
 //
-// A Lease counts as a request under way until Done, whatever happens to it. What
-// became of it is told by Observe, as soon as it is known, since a response's body
-// may take hours. State belongs to the address: it outlives reloads and new answers
-// of DNS that name the address again, and ends with the address.
+// A Lease counts as a request in flight until Done. Observe reports its outcome as soon as it
+// is known, because a response body may take hours. An endpoint's state belongs to its
+// address, and survives reloads and DNS updates that keep the address.
 //
-// One lock guards endpoints, breakers and policies: a choice is some hundred
-// nanoseconds and happens on misses only. The limit has a lock of its own. They are
-// never held together, nor across I/O or callbacks.
+// One lock guards endpoints, breakers and policies; a choice is brief and happens only on
+// misses. The concurrency limit has its own lock. The locks are never held together, or
+// across I/O or callbacks.
 package pool
 
 import (

@@ -1,53 +1,47 @@
-// Package purge remembers what must be forgotten. The cache forgets (its
-// generation tables, its sweep); this package sees to it that what was
-// acknowledged stays forgotten, through kill -9, power cuts and full disks, and
-// tells what became of it.
+// Package purge is the durable, replicated log of purges. The cache applies a purge (with its
+// generation tables and its sweep). This package ensures that an acknowledged purge survives
+// kill -9, power loss and full disks, and reports its progress in receipts.
 //
-// The life of a purge:
+// The stages of a purge:
 //
-//	asked     Purge checks what is named, and whether the idempotency key was used
-//	applied   the cache forgets, at once, and says with which local order; from
-//	          here on nothing stored before is served
-//	queued    behind others that are on their way to the log, bounded
-//	durable   Run writes all that are queued as one frame and syncs the file
-//	answered  only now
-//	swept     the cache's sweep has passed the order: no object on this node needs
-//	          the entry any more, and a restart need not apply it again
-//	receipt   it stays in the log for those who ask, for a while
-//	gone      its segment file is removed
+//	requested     Purge validates the targets and checks the idempotency key
+//	applied       the cache stops serving matching responses and returns a local order
+//	queued        it waits in a limited queue for the next write to the log
+//	durable       Run writes all queued purges as one frame and syncs the file
+//	acknowledged  the caller gets its response
+//	swept         the cache's sweep has passed the order: no object on this node needs
+//	              the entry any more, and a restart need not replay it
+//	receipt       the entry stays in the log for a while, for receipt queries
+//	deleted       its segment file is removed
 //
-// Applying comes before writing: a purge that could not be written has purged too
-// much, not too little, and whoever asked is told. A restart applies entries
-// again with the order they had, so that what was stored after them stays: clocks
-// play no part.
+// A purge is applied before it is written. If the write fails, the node has purged too much
+// rather than too little, and the caller gets an error. A restart replays entries with their
+// original orders, so responses cached after a purge are kept. Clocks are not used.
 //
-// The log is a directory: "head" (head.go) says which log this is, how often it
-// was opened and which segment files belong to it; segment files (segment.go)
-// are appended to, a frame for each sync, and removed whole. What was being
-// written when the node died is cut off. Where anything else is damaged or
-// missing, the log cannot say what must be forgotten: it begins anew with another
-// incarnation, and the store, which knows whose orders it holds, forgets all.
+// The log is a directory. The file "head" (head.go) holds the log's identity, its number of
+// starts and its list of segments. Segment files (segment.go) grow by one frame per sync and
+// are removed whole. A write that a crash interrupted is truncated. After any other damage,
+// the log starts again with a new identity (an incarnation). The store records which
+// incarnation its orders belong to, so it then discards everything.
 //
-// An entry (entry.go) carries its EntryID: the incarnation of the log that took it
-// first, and its number there. One node only needs the local order; nodes that
-// compare what they know need EntryIDs.
+// Each entry (entry.go) has an EntryID: the incarnation of the log that first recorded it,
+// and its number in that log. A single node needs only the local order; nodes use EntryIDs
+// to compare their logs.
 //
-// How purges spread (spread.go). A node's own entries have numbers from 1 without gaps
-// below its log's incarnation. Every node takes the entries of all others into its own
-// log too, with the local order at which it applied them and the log where they were
-// made, and keeps how far it has each log (vector.go): that is its position. What is
-// applied and durable here counts as known; what is known is dropped when it comes
-// again. A purge is sent to all on the streams, many in one message under load, and by
-// gossip where it is small. Positions go to all peers every second and soon after they
-// moved; who sees that it misses something asks whoever has it (machine.go). Who is
-// behind for long, comes back, or starts is fenced until it has caught up, and who
-// cannot get what it missed, because all have shortened their logs, forgets all that
-// it has stored instead (catchup.go). Receipts are made of positions, on any node
-// (peers.go, converge.go). All that decides is a state machine; the simulation
-// (sim_test.go) runs it with the real log against everything that can go wrong.
+// Replication (spread.go): a node numbers its own entries from 1, without gaps. It also logs
+// the entries of all other nodes, each with its local order and its source log. A node's
+// position (vector.go) says how far it has applied and synced each log; duplicates are dropped.
+// A new purge is sent to all nodes on the cluster streams, in batches under load, and also by
+// gossip if it is small. Positions are sent every second and soon after they change. A node
+// that lacks entries requests them from a peer that has them (machine.go).
 //
-// Locks, in this order: Log.applying (held while the cache applies a purge, and
-// may wait for its sweep), Log.mu (queue, index, keys, watchers), never held
-// during I/O. Files are touched by Open, by Run alone after that, and read by
-// Receipt, List and Replay, which open them anew.
+// A node that starts, reconnects or lags for too long is fenced: it ignores its older cache
+// until it has caught up. If all peers have already trimmed the missed entries from their
+// logs, it purges its entire cache instead (catchup.go). Any node can compute a receipt from
+// the positions (peers.go, converge.go). These decisions are a state machine, which the
+// simulation (sim_test.go) runs with the real log and injected faults.
+//
+// Lock order: Log.applying (held while the cache applies a purge, which may wait for the
+// sweep), then Log.mu (queue, index, keys, watchers), which is never held during I/O. After
+// Open, only Run writes files. Receipt, List and Replay open the files separately to read them.
 package purge

@@ -50,17 +50,17 @@ func (q *ExplainQuery) Parse() (p ParsedQuery, err error) {
 	p.Target = "/" + escapeTarget(strings.TrimPrefix(rest[end:], "/"))
 	p.Authority, _ = idna.ToASCII(strings.ToLower(rest[:end])) // checked next
 	if _, ok := authority.Parse(p.Authority, p.Scheme); !ok || !slices.Contains([]string{"", "http", "https"}, p.Scheme) {
-		return p, fmt.Errorf("%.80q is not a URL like https://www.example.com/page", q.URL)
+		return p, fmt.Errorf("%.80q is not a valid URL, such as https://www.example.com/page", q.URL)
 	}
 	if p.Method = cmp.Or(q.Method, "GET"); !httpguts.ValidHeaderFieldName(p.Method) {
-		return p, fmt.Errorf("%.80q is not a method", q.Method)
+		return p, fmt.Errorf("%.80q is not a valid HTTP method", q.Method)
 	}
 	for _, line := range q.Headers {
 		name, value, ok := strings.Cut(line, ":")
 		name, value = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(value)
 		switch {
 		case !ok || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value):
-			return p, fmt.Errorf("%.80q is not a header like \"Accept-Language: de\"", line)
+			return p, fmt.Errorf(`%.80q is not a valid header, such as "Accept-Language: de"`, line)
 		case name == "host":
 			p.Authority = value
 		default:

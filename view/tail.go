@@ -47,7 +47,7 @@ func ParseFilter(get func(name string) string) (f Filter, err error) {
 	}
 	if status := strings.ToLower(get("status")); status != "" {
 		if !statusPattern.MatchString(status) {
-			return f, fmt.Errorf("status %.80q is not like 404 or 5xx", status)
+			return f, fmt.Errorf("status %.80q is not a code or class, such as 404 or 5xx", status)
 		}
 		f.StatusFrom, _ = strconv.Atoi(strings.ReplaceAll(status, "x", "0")) // digits
 		f.StatusTo, _ = strconv.Atoi(strings.ReplaceAll(status, "x", "9"))
@@ -179,7 +179,7 @@ type Batch struct {
 func (v *View) Tail(f Filter, node string, recent, follow int) (*Tail, error) {
 	t := &Tail{view: v, node: node, query: tailQuery{Filter: f, Recent: recent, Follow: follow, Watch: rand.Uint64()}, matched: map[string]uint64{}}
 	if len(t.members()) == 0 {
-		return nil, fmt.Errorf("no node is named %.80q: edge nodes shows all", node)
+		return nil, fmt.Errorf("no node is named %.80q: edge nodes lists all nodes", node)
 	}
 	return t, nil
 }

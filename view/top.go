@@ -231,9 +231,9 @@ func (s *topSlot) why() string {
 	const manyQueries, shortLifetime = 16, 120
 	switch queries := bits.OnesCount64(s.queries); {
 	case s.lifetime > 0 && s.cause == "uri-miss" && queries >= manyQueries:
-		return fmt.Sprintf("%d or more different queries: see key.query", queries)
+		return fmt.Sprintf("%d or more different query strings: see key.query", queries)
 	case s.lifetime == 0:
-		return "validated for each request"
+		return "revalidated for each request"
 	case s.lifetime > 0 && s.lifetime < shortLifetime && s.cause != "vary-miss":
 		return fmt.Sprintf("fresh for only %d s", s.lifetime)
 	}

@@ -1,14 +1,14 @@
-// Package view is what operators see of the traffic of a whole cluster: rates, problems,
-// top lists, single requests, and why a URL is cached or not. The admin page and the
-// commands only print what it computes.
+// Package view computes what operators see of a cluster's traffic: rates, problems, top lists,
+// single requests, and why a URL is cached or not. The dashboard and the commands only display
+// the results.
 //
-// Each node records its own traffic in fixed memory. Nothing is sent between nodes until
-// somebody looks: then the viewer's node queries all others and merges their answers.
+// Each node records its own traffic in a fixed amount of memory. Nodes exchange nothing until
+// an operator opens a view. The operator's node then queries all others and merges their responses.
 //
-//	record.go request.go   what is kept of each request
-//	history.go top.go      counters of the last five minutes; the most frequent keys
+//	record.go request.go   the data recorded for each request
+//	history.go top.go      counters for the last five minutes; the most frequent keys
 //	query.go               queries between nodes
-//	overview.go problem.go tail.go explain.go   the merged answers
+//	overview.go problem.go tail.go explain.go   the merged results
 package view
 
 import (

@@ -134,7 +134,7 @@ func TestNodeIsFound(t *testing.T) {
 		{"flag before data directory", nodeFlags{Admin: at, Token: token, Data: stale}, ""},
 		{"nothing there", nodeFlags{Data: empty}, "--admin or EDGE_ADMIN"},
 		{"no token", nodeFlags{Admin: at, Data: empty}, "--token or EDGE_TOKEN"},
-		{"wrong token", nodeFlags{Data: n.data, Token: "wrong"}, "token is not known"},
+		{"wrong token", nodeFlags{Data: n.data, Token: "wrong"}, "token is unknown"},
 		{"no node", nodeFlags{Data: stale, Token: token}, "no node answers at http://127.0.0.1:1"},
 		{"a token with the line end of its file", nodeFlags{Admin: at, Token: "\ufeff" + token + "\r\n", Data: empty}, ""},
 		{"an old token in the data directory, the right one beside it", nodeFlags{Admin: at, Data: filepath.Join(beside, "data")}, ""},

@@ -16,7 +16,7 @@ import (
 	"edgecdn/node"
 )
 
-// A node that answers DNS alone: it reads its zones again on SIGHUP, says why it has no
+// A node that serves only DNS: it reads its zones again on SIGHUP, says why it has no
 // origins and no cache, and its file passes edge check.
 func TestDNSAlone(t *testing.T) {
 	dir := t.TempDir()
@@ -80,7 +80,7 @@ dns:
 	}
 
 	for _, c := range []interface{ Run() error }{&originsCmd{nodeFlags: n.nodeFlags}, &purgeCmd{nodeFlags: n.nodeFlags, All: true, Timeout: time.Minute}} {
-		if err := c.Run(); err == nil || !strings.Contains(err.Error(), "answers DNS alone") {
+		if err := c.Run(); err == nil || !strings.Contains(err.Error(), "serves only DNS") {
 			t.Errorf("%T: %v", c, err)
 		}
 	}
