@@ -88,6 +88,7 @@ func topics(s *stage) []*topic {
 			},
 		},
 		{name: "burst", title: "Many new connections at once", start: fresh, instead: measureBurst},
+		overloadTopic(s),
 		{name: "latency", title: "Latency of hits", start: fresh, instead: measureLatency},
 		{name: "heap", title: "Memory for each object", start: fresh[:1], instead: measureHeap},
 		{name: "idle", title: "Idle connections", instead: measureIdle},

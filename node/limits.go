@@ -46,6 +46,7 @@ var limits = []limit{
 	{"edge_connections_refused_total", "handshakes", "TLS handshakes are refused: too many are in progress", "raise server.limits.handshakes"},
 	{"edge_connections_refused_total", "handshake_rate", "TLS handshakes are refused: too many per second", "raise server.limits.handshake_rate"},
 	{"edge_connections_refused_total", "handshake_rate_per_prefix", "TLS handshakes are refused: too many per second from one network", "raise server.limits.handshake_rate_per_prefix"},
+	{"edge_connections_refused_total", "overload", "TLS handshakes are refused: the processors cannot keep up", addCores},
 	{"edge_accept_failures_total", "", "connections cannot be accepted: no file descriptors or memory", "raise LimitNOFILE or ulimit -n"},
 
 	// Requests.

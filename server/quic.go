@@ -93,7 +93,11 @@ var errRefused = errors.New("server: a limit of connections or handshakes was me
 // admitQUIC counts a connection until its context ends. An error refuses it
 // (CONNECTION_REFUSED).
 func admitQUIC(connections *gate.Connections) func(context.Context, *quic.ClientInfo) (context.Context, error) {
+	var queue runQueue
 	return func(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
+		if !connections.AdmitHandshake(queue.wait()) {
+			return nil, errRefused
+		}
 		admission, ok := connections.Admit()
 		if !ok {
 			return nil, errRefused

@@ -97,8 +97,14 @@ func (e *tcpEngine) admit(nc net.Conn) {
 		c.reset()
 		return
 	}
+	accepted := time.Now()
 	e.serving.Go(func() {
 		if e.tls != nil {
+			if !c.connections.AdmitHandshake(waitedSince(nc, accepted)) {
+				admission.Leave()
+				c.reset()
+				return
+			}
 			stack.Grow16K()
 		}
 		serve := e.negotiate(c, admission)

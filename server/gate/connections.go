@@ -32,6 +32,8 @@ type Connections struct {
 	gate  *Gate
 	rates *access.Buckets // new handshakes, by network
 
+	backlog backlog
+
 	draining atomic.Bool // set with mu held
 	stopping atomic.Bool // likewise
 	retired  atomic.Bool // likewise

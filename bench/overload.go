@@ -1,0 +1,156 @@
+package main
+
+// More new TLS connections than a server can handle.
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quic-go/quic-go"
+	"github.com/quic-go/quic-go/http3"
+)
+
+const (
+	overloadPatience = 2 * time.Second
+	// Clients that arrive during overloadCounted count; they follow overloadLead of the same load.
+	overloadLead, overloadCounted = 5 * time.Second, 4 * time.Second
+	overHTTP3                     = "edge, HTTP/3"
+)
+
+func overloadTopic(s *stage) *topic {
+	edgeH3 := func(ctx context.Context) (*server, error) {
+		side, err := s.newEdge(ctx)
+		if err == nil {
+			side.name = overHTTP3
+		}
+		return side, err
+	}
+	return &topic{name: "overload", title: "New TLS connections at twice the capacity", start: []starter{s.newEdge, s.newNginx, edgeH3}, instead: measureOverload}
+}
+
+func measureOverload(ctx context.Context, s *stage, t *topic) (*result, error) {
+	r := s.newResult(t)
+	r.Text = fmt.Sprintf("Each server is limited to a tenth of a core. Every client opens a connection, requests 1 kB and waits at most %v. Counting starts after %v.", overloadPatience, overloadLead)
+	names := []string{"capacity, connections/s", "served in time, % of capacity"}
+	err := s.compare(t, r, names, func(like *server) ([]float64, error) {
+		first := len(s.processes)
+		side, err := t.start[slices.Index(t.sides, like)](ctx)
+		if err != nil {
+			return nil, err
+		}
+		group, err := side.limitCPU()
+		defer func() {
+			s.stopFrom(first)
+			os.Remove(group)
+		}()
+		if err != nil {
+			return nil, err
+		}
+		capacity, err := connectionCapacity(ctx, side)
+		if err != nil {
+			return nil, err
+		}
+		return []float64{capacity, 100 * servedInTime(ctx, side, 2*capacity) / capacity}, nil
+	})
+	// The ratios would say nothing: the second row is one already.
+	for i := range r.Rows {
+		r.Columns, r.Rows[i] = r.Columns[:1+len(t.sides)], r.Rows[i][:1+len(t.sides)]
+	}
+	return r, err
+}
+
+// limitCPU moves a server into a new control group with a tenth of a core.
+func (p *process) limitCPU() (group string, err error) {
+	parent, file, quota := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", "10000"
+	if _, err := os.Stat(parent); err != nil {
+		parent, file, quota = "/sys/fs/cgroup", "cpu.max", "10000 100000"
+	}
+	if group, err = os.MkdirTemp(parent, "edge-bench-"); err != nil {
+		return "", fmt.Errorf("a CPU limit needs root: %w", err)
+	}
+	pids, err := p.pids()
+	err = errors.Join(err, os.WriteFile(filepath.Join(group, file), []byte(quota), 0o644))
+	for _, pid := range pids {
+		err = errors.Join(err, os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0o644))
+	}
+	return group, err
+}
+
+// connectionCapacity returns the connections per second that 32 clients get, one after the other.
+func connectionCapacity(ctx context.Context, side *server) (float64, error) {
+	if err := visitOnce(ctx, side); err != nil {
+		return 0, err
+	}
+	cost, err := side.costOf(func() (int64, error) {
+		var clients loops
+		stop := time.Now().Add(3 * time.Second)
+		for range 32 {
+			clients.run(func() (n int64, err error) {
+				for ; err == nil && time.Now().Before(stop); n++ {
+					err = visitOnce(ctx, side)
+				}
+				return n, err
+			})
+		}
+		return clients.wait()
+	})
+	return cost.Rate, err
+}
+
+// servedInTime starts clients at a rate, and returns how many per second were served.
+func servedInTime(ctx context.Context, side *server, rate float64) float64 {
+	var clients sync.WaitGroup
+	var served atomic.Int64
+	began := time.Now()
+	for at := time.Duration(0); at < overloadLead+overloadCounted && ctx.Err() == nil; at += time.Duration(float64(time.Second) / rate) {
+		<-time.After(at - time.Since(began))
+		counted := at >= overloadLead
+		clients.Go(func() {
+			if visitOnce(ctx, side) == nil && counted {
+				served.Add(1)
+			}
+		})
+	}
+	clients.Wait()
+	return float64(served.Load()) / overloadCounted.Seconds()
+}
+
+// visitOnce requests 1 kB over a new connection.
+func visitOnce(ctx context.Context, side *server) error {
+	ctx, cancel := context.WithTimeout(ctx, overloadPatience)
+	defer cancel()
+	secure := &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}}
+	var transport http.RoundTripper = &http.Transport{DisableKeepAlives: true, DialTLSContext: func(_ context.Context, network, address string) (net.Conn, error) {
+		return (&tls.Dialer{Config: secure}).DialContext(ctx, network, address) // ends with the request
+	}}
+	if side.name == overHTTP3 {
+		h3 := &http3.Transport{TLSClientConfig: secure, Dial: quic.DialAddrEarly}
+		defer h3.Close()
+		transport = h3
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+side.tls+"/video/1kB.bin", nil)
+	if err != nil {
+		return err
+	}
+	resp, err := transport.RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n != 1000 || resp.StatusCode != http.StatusOK {
+		return errors.Join(err, fmt.Errorf("%s: %s with %d bytes", side.name, resp.Status, n))
+	}
+	return nil
+}

@@ -1,0 +1,62 @@
+package gate
+
+// overload.go refuses some new TLS connections while they arrive faster than the processors can
+// complete handshakes. Otherwise the backlog grows until every client has given up before its turn.
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// A backlog is a series of handshakes that waited backlogWait for a processor, with less than
+	// backlogGap between them.
+	backlogWait = 500 * time.Millisecond
+	backlogGap  = 500 * time.Millisecond
+	// overloadAfter is how long a backlog must last, and keep growing, to count as overload.
+	overloadAfter = time.Second
+	// overloadWait is the longest wait that is served during overload. It exceeds the 100 ms period
+	// of a CPU quota, in which even a small load may have to wait.
+	overloadWait = 200 * time.Millisecond
+)
+
+// backlog tells overload from a burst, whose connections arrive together, and from a paused
+// machine, after which the wait shrinks. The zero value is ready.
+type backlog struct {
+	mu         sync.Mutex
+	overloaded bool
+	// Of the first handshake in the backlog: when it arrived and when its turn came.
+	firstArrival, firstTurn time.Time
+	lastTurn                time.Time
+	longestWait             time.Duration
+}
+
+// refuses records a handshake whose turn has come after a wait, and reports whether to refuse it.
+func (b *backlog) refuses(now time.Time, wait time.Duration) bool {
+	if wait <= overloadWait {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	ended := now.Sub(b.lastTurn) > backlogGap
+	b.overloaded = b.overloaded && !ended
+	if !b.overloaded && wait < backlogWait {
+		return false
+	}
+	arrival := now.Add(-wait)
+	if ended {
+		b.firstArrival, b.firstTurn, b.longestWait = arrival, now, 0
+	}
+	b.lastTurn, b.longestWait = now, max(b.longestWait, wait)
+	shrinks := wait < b.longestWait-b.longestWait/10
+	if !shrinks && now.Sub(b.firstTurn) >= overloadAfter && arrival.Sub(b.firstArrival) >= overloadAfter {
+		b.overloaded = true
+	}
+	return b.overloaded
+}
+
+// AdmitHandshake is called when a handshake's turn has come, with the time that it has waited for a
+// processor. If it returns false, the connection must be refused; it has been counted.
+func (r *Connections) AdmitHandshake(waited time.Duration) bool {
+	return !r.backlog.refuses(time.Now(), waited) || r.refuse(Overloaded)
+}

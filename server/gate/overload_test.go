@@ -1,0 +1,80 @@
+package gate
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// arrivals returns the times at which connections arrive at a rate per second.
+func arrivals(from, to time.Duration, rate int) (times []time.Duration) {
+	for at := from; at < to; at += time.Second / time.Duration(rate) {
+		times = append(times, at)
+	}
+	return times
+}
+
+// The simulated node completes 1,000 handshakes a second, in order of arrival.
+func TestOverload(t *testing.T) {
+	const s, handshake, refusal, patience = time.Second, time.Millisecond, 30 * time.Microsecond, 2 * time.Second
+	for _, c := range []struct {
+		name     string
+		arrivals []time.Duration
+		pause    time.Duration // of the machine, from the first second on
+		// Nobody who arrives from calm on is refused, and at least inTime are served within patience.
+		calm   time.Duration
+		inTime int
+	}{
+		{name: "below capacity", arrivals: arrivals(0, 10*s, 950), inTime: 9500},
+		{name: "a burst of five seconds' work", arrivals: arrivals(0, s/10, 50000), inTime: 2000},
+		{name: "a burst beside steady traffic", arrivals: append(arrivals(0, s/10, 30000), arrivals(0, 10*s, 300)...), inTime: 4000},
+		{name: "a short pause", arrivals: arrivals(0, 10*s, 600), pause: 2 * s, inTime: 5900},
+		{name: "a long pause", arrivals: arrivals(0, 60*s, 200), pause: 30 * s, inTime: 4500},
+		{name: "twice the capacity", arrivals: arrivals(0, 20*s, 2000), calm: 20 * s, inTime: 18000},
+		{name: "five times the capacity", arrivals: arrivals(0, 30*s, 5000), calm: 30 * s, inTime: 20000},
+		{name: "a burst after overload", arrivals: append(arrivals(0, 10*s, 2000), arrivals(11*s, 11*s+s/10, 15000)...), calm: 11 * s, inTime: 10500},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var b backlog
+			start := time.Now()
+			slices.Sort(c.arrivals)
+			now, inTime := time.Duration(0), 0
+			for _, arrival := range c.arrivals {
+				if now = max(now, arrival); now >= s && now < s+c.pause {
+					now = s + c.pause
+				}
+				if b.refuses(start.Add(now), now-arrival) {
+					if now += refusal; arrival >= c.calm {
+						t.Fatalf("a connection that arrived at %v is refused at %v", arrival, now)
+					}
+				} else if now += handshake; now-arrival <= patience {
+					inTime++
+				}
+			}
+			if inTime < c.inTime {
+				t.Errorf("%d of %d are served in time, want %d", inTime, len(c.arrivals), c.inTime)
+			}
+		})
+	}
+}
+
+func TestOverloadIsCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := testListener(t, http.NotFound).Gate
+		refused := uint64(0)
+		for range 30 {
+			if !g.Connections.AdmitHandshake(time.Second) {
+				refused++
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		if counted := g.stats.ConnectionsRefused[Overloaded].Load(); refused != 20 || counted != refused {
+			t.Errorf("%d refused and %d counted, want 20", refused, counted)
+		}
+		if !g.Connections.AdmitHandshake(overloadWait) {
+			t.Error("a short wait is refused")
+		}
+	})
+}
