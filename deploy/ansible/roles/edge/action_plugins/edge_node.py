@@ -1,0 +1,176 @@
+"""The control machine's side of the role: turns variables and files into calls of library/edge_node.py.
+
+Files are read as bytes, so Jinja never sees edge's placeholders and task arguments hold no secrets.
+"""
+
+import base64
+import codecs
+import hashlib
+import io
+import ipaddress
+import json
+import os
+import re
+
+import yaml
+from ansible.errors import AnsibleActionFail
+from ansible.module_utils.common.json import AnsibleJSONEncoder
+from ansible.plugins.action import ActionBase
+
+SEEDS_MAX = 64
+
+
+def address(variables):
+    return str(variables.get("edge_address") or variables.get("ansible_host") or variables["inventory_hostname"])
+
+
+def node_config(shared, path, node, cluster):
+    """Appends the node's own keys, so that errors have the line numbers of the shared file."""
+    if shared.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        shared = shared.decode("utf-16").encode()
+    if shared.startswith(codecs.BOM_UTF8):
+        shared = shared[len(codecs.BOM_UTF8):]
+    lines = shared.splitlines()
+    for i, line in enumerate(lines):
+        if re.match(rb"cluster\s*:", line):
+            raise AnsibleActionFail(f"{path}:{i + 1}: the role writes cluster: move its keys to edge_cluster in the inventory")
+        if re.match(rb"node\s*:|\.\.\.\s*$", line):
+            lines[i] = b"# " + line
+    lines.append(b"# Added by Ansible, which overwrites this file.")
+    for key, value in (("node", node), ("cluster", cluster)):
+        lines.append(f"{key}: {json.dumps(value, cls=AnsibleJSONEncoder, sort_keys=True)}".encode())
+    return b"\n".join(lines) + b"\n"
+
+
+def strings(value):
+    """Yields all strings in a tree of YAML values."""
+    if isinstance(value, str):
+        yield value
+    else:
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from strings(item)
+
+
+def hosts_by_name(effective):
+    """Maps each host name to its settings and those of the origins that it mentions."""
+    config = yaml.load(io.StringIO(effective), Loader=getattr(yaml, "CBaseLoader", yaml.BaseLoader)) or {}
+    origins, hosts = config.get("origins", {}), {}
+    for host in config.get("hosts", []):
+        names = host.pop("names", [])
+        used = {name: origins[name] for name in strings(host) if name in origins}
+        hosts.update((name, (host, used)) for name in names)
+    return hosts
+
+
+class ActionModule(ActionBase):
+    _VALID_ARGS = frozenset(["step"])
+
+    def run(self, tmp=None, task_vars=None):
+        super().run(tmp, task_vars)
+        self.variables = task_vars
+        step = self._task.args["step"]
+        try:
+            if step in ("plan", "schedule", "apply"):
+                return getattr(self, step)()
+            return self.call(step)
+        finally:
+            self._remove_tmp_path(self._connection._shell.tmpdir)
+
+    def plan(self):
+        result = self.call_with_package("plan", files=self.files())
+        if result.get("failed"):
+            return result
+        before, after = result.pop("before"), result.pop("after")
+        if result["changed"] and self._task.diff:
+            result["diff"] = [{"before": before, "after": after, "before_header": "edge.yaml", "after_header": "edge.yaml"},
+                              {"prepared": "\n".join(result["changes"])}]
+        old, new = hosts_by_name(before), hosts_by_name(after)
+        # A new node has no configuration to compare with, and must not empty the cluster's cache.
+        result["changed_hosts"] = sorted(name for name in new if old.get(name) != new[name]) if result["running"] else []
+        result["node"] = self.variables["inventory_hostname"]
+        return result
+
+    def schedule(self):
+        plans = self.var("edge_plans")
+        reads = self.variables["edge_secrets"].get("results", [])
+        unread = [read["item"] for read in reads if read.get("unreachable") or read.get("failed")]
+        if unread and not any(read.get("secret") for read in reads):
+            raise AnsibleActionFail(f"Nothing was changed: the cluster secret may be on {', '.join(unread)}, but cannot be read. "
+                                    "Make a node of the cluster reachable, or list cluster.secret in edge_files.")
+        # Running nodes go first: only they have traffic to test a change with.
+        nodes = [plan["node"] for plan in sorted(plans, key=lambda plan: not plan["running"]) if plan["changed"]]
+        size = str(self.var("edge_batch"))
+        if not re.fullmatch(r"[1-9][0-9]*", size):
+            raise AnsibleActionFail(f"edge_batch is {size}: set it to a number of nodes, 1 or more")
+        batches = [nodes[:1]] + [nodes[i:i + int(size)] for i in range(1, len(nodes), int(size))]
+        return {"batches": batches, "clustered": [plan["node"] for plan in plans if plan["clustered"]],
+                "outside": any(read.get("secret") and read["item"] not in self.var("ansible_play_hosts") for read in reads)}
+
+    def apply(self):
+        node, plan, schedule = (self.variables[name] for name in ("inventory_hostname", "edge_plan", "edge_schedule"))
+        files = self.files()
+        if not plan["has_secret"]:
+            files["cluster.secret"] = self.variables["edge_secret"]
+        canary = schedule["batches"][0] == [node]
+        result = self.call_with_package(
+            "apply", files=files, changed_hosts=plan["changed_hosts"],
+            expect_peer=not canary or schedule["outside"] or any(other != node for other in schedule["clustered"]),
+            watch_seconds=self.var("edge_canary_seconds") if canary else 0)
+        if not result.get("failed"):
+            result["passed"] = node
+        return result
+
+    def call(self, step, **args):
+        args.update(step=step, urls=self.var("edge_urls"), timeout_seconds=self.var("edge_timeout_seconds"))
+        return self._execute_module(module_name="edge_node", module_args=args, task_vars=self.variables)
+
+    def call_with_package(self, step, **args):
+        """Uploads the package only if the node asks for it."""
+        path = self.path(self.var("edge_package"))
+        kind = os.path.splitext(path)[1][1:]
+        if kind not in ("deb", "rpm"):
+            raise AnsibleActionFail(f"edge_package is '{self.var('edge_package')}': set it to a .deb or .rpm file from make package")
+        args.update(package_name=hashlib.sha256(self.read(path)).hexdigest() + "." + kind)
+        result = self.call(step, **args)
+        if not result.get("needs_package"):
+            return result
+        directory = self._connection._shell.tmpdir or self._make_tmp_path()
+        upload = self._transfer_file(path, self._connection._shell.join_path(directory, "edge." + kind))
+        self._fixup_perms2((directory, upload), execute=False)
+        return self.call(step, upload=upload, **args)
+
+    def files(self):
+        """Returns the node's files for /etc/edge, in base64."""
+        path = self.path(self.var("edge_config"))
+        files = {"edge.yaml": node_config(self.read(path), path, self.variables["inventory_hostname"], self.cluster())}
+        extra = self.var("edge_files")
+        for path in map(self.path, [extra] if isinstance(extra, str) else extra):
+            name = os.path.basename(path)
+            if name in files:
+                raise AnsibleActionFail(f"edge_files: {path} would overwrite another file named {name}: rename or remove it")
+            files[name] = self.read(path)
+        return {name: base64.b64encode(content).decode() for name, content in files.items()}
+
+    def cluster(self):
+        hostvars = self.variables["hostvars"]
+        seeds = sorted(address(hostvars[node]) for node in self.variables["groups"][self.var("edge_group")])
+        cluster = {"listen": ":7946", "seeds": seeds[:SEEDS_MAX], "site": self.var("edge_site"), "place": self.var("edge_place")}
+        try:
+            cluster["advertise"] = str(ipaddress.ip_address(address(hostvars[self.variables["inventory_hostname"]])))
+        except ValueError:
+            pass  # a DNS name: edge finds its own address
+        cluster = {key: value for key, value in cluster.items() if value}
+        return {**cluster, **self.var("edge_cluster"), "secret_file": "/etc/edge/cluster.secret"}
+
+    def var(self, name):
+        return self._templar.template(self.variables[name])
+
+    def path(self, name):
+        return os.path.join(self.variables["inventory_dir"] or ".", os.path.expanduser(name))
+
+    def read(self, path):
+        """Returns a file's content, decrypted if Ansible Vault encrypted it."""
+        if not os.path.isfile(path):
+            raise AnsibleActionFail(f"{path} is not a file; relative paths start at the inventory's directory")
+        with open(self._loader.get_real_file(path), "rb") as file:
+            return file.read()

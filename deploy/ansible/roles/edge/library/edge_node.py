@@ -1,0 +1,385 @@
+#!/usr/bin/python
+"""The node's side of the role. action_plugins/edge_node.py supplies the arguments.
+
+plan     validates and reports what would change; it writes only temporary files
+secret   returns the cluster secret
+apply    records the previous state in the journal, makes the change and checks the node
+undo     restores the journal's state and purges
+commit   deletes the journal
+
+The journal outlives an interrupted run, so the next run checks the node again and can still restore it.
+"""
+
+import base64
+import fcntl
+import glob
+import hashlib
+import io
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import tarfile
+import time
+from urllib.parse import urlsplit
+
+from ansible.module_utils.basic import AnsibleModule
+
+EDGE = "/usr/bin/edge"
+ETC = "/etc/edge/"
+DATA = "/var/lib/edge"
+STATE = "/var/lib/edge-ansible/"
+JOURNAL = STATE + "journal.json"
+INSTALLED = STATE + "installed.json"  # the name of the installed package's copy, and the digest of its binary
+OLD_BINARY = STATE + "edge.previous"  # for a node whose package the role did not install
+EXIT_UNSUPPORTED = 4
+
+
+class Failure(Exception):
+    pass
+
+
+def run(*command, check=True, env=None, stdin=b""):
+    env = {**os.environ, "LC_ALL": "C", "PATH": os.environ["PATH"] + ":/usr/sbin:/sbin", **(env or {})}
+    done = subprocess.run(command, input=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=env, cwd="/")
+    done.error = (done.stderr or done.stdout).decode(errors="replace").strip() if done.returncode else ""
+    if check and done.returncode:
+        raise Failure(f"{' '.join(command)}: {done.error}")
+    return done
+
+
+def read(path):
+    try:
+        with open(path, "rb") as file:
+            return file.read()
+    except FileNotFoundError:
+        return None
+
+
+def write(path, content, mode=0o600, owner=(0, 0)):
+    with open(os.open(path + ".new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        shutil.chown(path + ".new", *owner)
+        os.fchmod(file.fileno(), mode)
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())
+    os.rename(path + ".new", path)
+
+
+def load(path):
+    return json.loads(read(path) or "{}")
+
+
+def save(path, value):
+    write(path, json.dumps(value).encode())
+
+
+def digest(path):
+    return hashlib.sha256(read(path) or b"").hexdigest()
+
+
+def service(name):
+    return run("systemctl", "show", "--value", "--property", name, "edge.service").stdout.decode().strip()
+
+
+def process():
+    """Returns the /proc directory of the running node, or None."""
+    pid = service("MainPID")
+    return None if pid in ("", "0") else "/proc/" + pid
+
+
+def edge(*args, check=True):
+    """Runs a command against the running node, whose lock file shows its data directory."""
+    files = map(os.path.realpath, glob.glob(f"{process()}/fd/*"))
+    data = next((os.path.dirname(file) for file in files if file.endswith("/edge.lock")), DATA)
+    token = read(ETC + "admin.token") if not os.path.exists(data + "/admin.token") else None
+    return run(EDGE, *args, check=check, env={"EDGE_DATA": data, "EDGE_TOKEN": (token or b"").decode("utf-8-sig").strip()})
+
+
+def status():
+    """Returns the node's status, or an empty one and the reason."""
+    done = edge("status", "--json", check=False)
+    return json.loads(done.stdout or "{}"), done.error
+
+
+def supports(binary, command):
+    return re.search(rf"(?m)^\s+{command}\s", run(binary, "--help").stdout.decode()) is not None
+
+
+def unpack(package, directory):
+    """Extracts the package's binary and returns its path."""
+    command = ("dpkg-deb", "--fsys-tarfile", package) if package.endswith(".deb") else ("rpm2archive", "-")
+    with tarfile.open(fileobj=io.BytesIO(run(*command, stdin=read(package)).stdout)) as archive:
+        for member in archive:
+            if member.name.lstrip("./") == EDGE[1:]:
+                write(directory + "/edge", archive.extractfile(member).read(), 0o700)
+                return directory + "/edge"
+    raise Failure(f"edge_package does not contain {EDGE}")
+
+
+def install(name):
+    deb = name.endswith(".deb")
+    command = ("dpkg", "--force-confold", "--install") if deb else ("rpm", "--upgrade", "--oldpackage", "--replacepkgs")
+    save(INSTALLED, {})
+    deadline = time.monotonic() + 120  # unattended upgrades may hold the lock
+    while True:
+        done = run(*command, STATE + name, check=False, env={"EDGE_NO_RESTART": "1"})
+        if not done.returncode:
+            return save(INSTALLED, {"package": name, "binary": digest(EDGE)})
+        if not re.search(r"\block", done.error) or time.monotonic() > deadline:
+            raise Failure(f"cannot install the package: {done.error}")
+        time.sleep(2)
+
+
+def installed_package():
+    installed = load(INSTALLED)
+    return installed["package"] if installed.get("binary") == digest(EDGE) else None
+
+
+def activate():
+    """Makes the node run the installed binary and configuration, as gently as it can."""
+    running = process()
+    if running:
+        if digest(running + "/exe") == digest(EDGE):
+            reload = edge("reload", check=False)
+            if not reload.returncode:
+                return "reloaded"
+            if not supports(EDGE, "restart") and "restart" not in reload.error:
+                raise Failure(reload.error)
+        if supports(EDGE, "restart"):
+            restart = edge("restart", check=False)
+            if not restart.returncode:
+                return "restarted"
+            if restart.returncode != EXIT_UNSUPPORTED:
+                raise Failure(restart.error)
+    if run("systemctl", "restart", "edge.service", check=False).returncode:
+        log = run("journalctl", "--unit=edge", "--lines=10", "--output=cat", check=False).stdout.decode(errors="replace")
+        raise Failure("edge does not start:\n" + log)
+    return "stopped and started" if running else "started"
+
+
+def purge(hosts):
+    if hosts:
+        targets = ["--all"] if any("*" in host for host in hosts) else ["--host", *sorted(set(hosts))]
+        edge("purge", "--reason", "Ansible undid a change", *targets)
+
+
+def critical(state):
+    """Returns the critical problems that no other node has."""
+    return {problem["what"] for problem in state.get("problems") or []
+            if problem["level"] == "critical" and len(problem.get("nodes", [])) <= 1}
+
+
+class Node:
+    def __init__(self, module):
+        self.module, self.args = module, module.params
+        self.files = {name: base64.b64decode(text) for name, text in self.args["files"].items()}
+        self.changed_files = sorted(name for name in self.files if read(ETC + name) != self.files[name])
+        self.new_package = self.args["package_name"] and self.args["package_name"] != installed_package()
+        self.journal = load(JOURNAL)
+
+    def secret(self):
+        return {"secret": base64.b64encode(read(ETC + "cluster.secret") or b"").decode()}
+
+    def plan(self):
+        running = process()
+        state = status()[0] if running else {}
+        has_secret = "cluster.secret" in self.files or bool(read(ETC + "cluster.secret"))
+        if service("ExecStart") and f"argv[]={EDGE} serve --config {ETC}edge.yaml " not in service("ExecStart"):
+            raise Failure(f"edge.service does not run {EDGE} with {ETC}edge.yaml: remove the other installation or the override")
+        if state.get("cluster") and not has_secret:
+            raise Failure(f"the node is in a cluster, but its secret is not in {ETC}cluster.secret: put it there")
+        binary = unpack(self.args["upload"], self.module.tmpdir) if self.new_package else EDGE
+        if self.args["urls"] and not supports(binary, "probe"):
+            raise Failure("this release has no edge probe to check edge_urls with: upgrade it, or leave edge_urls empty")
+        after = self.check_config(binary, self.files if has_secret else {**self.files, "cluster.secret": b"not generated yet"})
+        if after.returncode:
+            raise Failure("the configuration is invalid:\n" + after.error)
+        if re.search(r"(?m)^  tokens:$", after.text) and "admin.token" not in self.files and not read(ETC + "admin.token"):
+            raise Failure("admin.tokens is set, so the node generates no token for the role: list an admin.token in edge_files")
+
+        changes = ["write " + ETC + name for name in self.changed_files + ["cluster.secret"] * (not has_secret)]
+        if self.new_package:
+            changes.append("install " + run(binary, "version").stdout.decode().strip())
+        if not running or service("UnitFileState") != "enabled":
+            changes.append("enable and start edge.service")
+        elif digest(running + "/exe") != digest(EDGE) or state.get("config", {}).get("hash") != digest(ETC + "edge.yaml"):
+            changes.append("activate the installed binary and configuration")
+        if self.journal:
+            changes.append("finish an interrupted run")
+        before = self.check_config(binary, {}) if self.changed_files else after
+        return {"changed": bool(changes), "changes": changes, "before": before.text, "after": after.text,
+                "warnings": after.warnings, "running": bool(running), "clustered": bool(state.get("cluster")), "has_secret": has_secret}
+
+    def check_config(self, binary, files):
+        """Runs edge check on a view of /etc/edge with these files replaced. Its output masks secrets."""
+        view = f"{self.module.tmpdir}/etc{len(files)}/"
+        os.mkdir(view, 0o700)
+        config = files.get("edge.yaml", read(ETC + "edge.yaml") or b"")
+        for name, content in {**files, "edge.yaml": config.replace(ETC.encode(), view.encode())}.items():
+            write(view + name, content)
+        for name in set(os.listdir(ETC) if os.path.isdir(ETC) else []) - set(os.listdir(view)):
+            os.symlink(ETC + name, view + name)
+        running = process()
+        variables = os.fsdecode(read(running + "/environ")).split("\0") if running else shlex.split(service("Environment"))
+        env = {"EDGE_DATA": DATA, **dict(v.replace(ETC, view).split("=", 1) for v in variables if "=" in v)}
+        done = run(binary, "check", "--config", view + "edge.yaml", check=False, env=env)
+        done.text, done.error = (text.replace(view, ETC) for text in (done.stdout.decode(), done.error))
+        done.warnings = re.findall(r"(?m)^warning: (.*)", done.stderr.decode(errors="replace").replace(view, ETC))
+        return done
+
+    def apply(self):
+        before = status()[0] if process() else {}
+        # If this change replaces one that was interrupted, that one may have been wrong.
+        abandoned = list(self.journal.get("purge", [])) if self.changed_files else []
+        self.record()
+        run("systemd-sysusers", "--inline", f'u edge - "edge, a node of a CDN" {DATA}')
+        # Files come first, so that a new node never serves and stores the package's welcome page.
+        os.makedirs(ETC, 0o755, exist_ok=True)
+        for name in sorted(self.changed_files, key=lambda name: name == "edge.yaml"):
+            mode, user = (0o640, "root") if name == "edge.yaml" else (0o600, "edge")
+            write(ETC + name, self.files[name], mode, (user, "edge"))
+        if self.new_package:
+            write(STATE + self.args["package_name"], read(self.args["upload"]))
+            install(self.args["package_name"])
+        if service("UnitFileState") != "enabled":
+            run("systemctl", "enable", "edge.service")
+        action = activate()
+        started = process()
+        self.verify(before)
+        if self.args["watch_seconds"]:
+            time.sleep(self.args["watch_seconds"])
+            self.verify(before)
+        if process() != started:
+            raise Failure("edge crashed after the change: see journalctl -u edge")
+        purge(abandoned)
+        return {"changed": True, "msg": action}
+
+    def record(self):
+        """Adds what is about to change to the journal. Entries of an interrupted run are older, and stay."""
+        journal = self.journal = self.journal or {
+            "files": {}, "purge": [], "running": bool(process()), "enabled": service("UnitFileState") == "enabled",
+            "had_binary": os.path.exists(EDGE), "had_data": os.path.exists(DATA)}
+        for name in set(self.changed_files) - set(journal["files"]):
+            old = os.stat(ETC + name) if os.path.exists(ETC + name) else None
+            journal["files"][name] = old and [base64.b64encode(read(ETC + name)).decode(), old.st_mode & 0o777, old.st_uid, old.st_gid]
+        if self.new_package and "package" not in journal:
+            journal["package"], journal["deb"] = installed_package(), self.args["package_name"].endswith(".deb")
+            if journal["had_binary"] and not journal["package"]:
+                write(OLD_BINARY, read(EDGE))
+        journal["purge"] += self.args["changed_hosts"]
+        save(JOURNAL, journal)
+
+    def verify(self, before):
+        self.wait_until_ready(before, self.args["expect_peer"])
+        errors = []
+        for url in self.args["urls"]:
+            error = edge("probe", url, check=False).error
+            if error:
+                errors.append(error)
+                # If the origin is down, the stored responses are all that the host has left.
+                if re.search(re.escape(url) + r": [34]\d\d ", error):
+                    self.journal["purge"].append(urlsplit(url if "://" in url else "//" + url).hostname)
+        if errors:
+            save(JOURNAL, self.journal)
+            raise Failure("\n".join(errors))
+        problems = critical(status()[0]) - critical(before)
+        if problems:
+            raise Failure("edge status reports: " + "; ".join(sorted(problems)))
+
+    def wait_until_ready(self, before, expect_peer):
+        deadline = time.monotonic() + self.args["timeout_seconds"]
+        while True:
+            state, error = status()
+            if state and all(why.startswith("drained") and why in (before.get("not_ready") or []) for why in state["not_ready"] or []):
+                error = ""
+            if not error and expect_peer and state["cluster"]["alive"] < 2:
+                error = "the node reaches no other node: check the cluster port (UDP and TCP) and that all have the same secret"
+            if not error and expect_peer and state.get("fence"):
+                error = "the node has not caught up on purges: " + state["fence"]["why"]
+            if not error:
+                return
+            if time.monotonic() > deadline:
+                raise Failure(error)
+            time.sleep(0.5)
+
+    def undo(self):
+        journal = self.journal
+        if not journal:
+            return {}
+        if not journal["running"]:
+            self.retire()
+        for name, old in sorted(journal["files"].items(), key=lambda item: (not item[1], item[0] == "edge.yaml")):
+            if old:
+                write(ETC + name, base64.b64decode(old[0]), old[1], old[2:])
+            elif os.path.exists(ETC + name):
+                os.remove(ETC + name)
+        if "package" in journal:
+            self.restore_package()
+        if not journal["enabled"]:
+            run("systemctl", "disable", "edge.service", check=False)
+        if journal["running"]:
+            try:
+                activate()
+            except Failure:  # the new process may be unable to hand over
+                run("systemctl", "restart", "edge.service")
+            purge(journal["purge"])
+        elif not journal["had_data"]:
+            shutil.rmtree(DATA, ignore_errors=True)
+        self.commit()
+        return {"changed": True, "purged": sorted(set(journal["purge"]))}
+
+    def retire(self):
+        """Stops a node that was not running before. Its peers may have copied what it stored."""
+        if process() and self.journal["purge"]:
+            edge("drain", check=False)
+            purge(self.journal["purge"])
+        run("systemctl", "stop", "edge.service", check=False)
+
+    def restore_package(self):
+        if self.journal["package"]:
+            install(self.journal["package"])
+        elif self.journal["had_binary"]:
+            write(EDGE, read(OLD_BINARY), 0o755)
+            self.module.warn(f"restored only {EDGE}, because the role did not install the previous package: reinstall it to restore the rest")
+        else:
+            run(*(("dpkg", "--remove") if self.journal["deb"] else ("rpm", "--erase")), "edge", check=os.path.exists(EDGE))
+
+    def commit(self):
+        keep = (INSTALLED, STATE + (installed_package() or ""))
+        for path in sorted(glob.glob(STATE + "*"), key=lambda path: path != JOURNAL):
+            if path not in keep:
+                os.remove(path)
+        return {}
+
+
+def main():
+    module = AnsibleModule(supports_check_mode=True, argument_spec={
+        "step": {"required": True, "choices": ["plan", "secret", "apply", "undo", "commit"]},
+        "files": {"type": "dict", "default": {}, "no_log": True},
+        "package_name": {},
+        "upload": {"type": "path"},
+        "urls": {"type": "list", "elements": "str"},
+        "changed_hosts": {"type": "list", "elements": "str"},
+        "expect_peer": {"type": "bool"},
+        "watch_seconds": {"type": "float"},
+        "timeout_seconds": {"type": "float"},
+    })
+    step = module.params["step"]
+    os.umask(0o022)
+    try:
+        if step not in ("plan", "secret"):
+            os.makedirs(STATE, 0o700, exist_ok=True)
+            fcntl.flock(os.open(STATE, os.O_RDONLY), fcntl.LOCK_EX)  # a step of an interrupted run may still be working
+        node = Node(module)
+        if node.new_package and not module.params["upload"]:
+            module.exit_json(needs_package=True)
+        module.exit_json(**getattr(node, step)())
+    except (Failure, OSError) as error:
+        module.fail_json(msg=str(error))
+
+
+if __name__ == "__main__":
+    main()

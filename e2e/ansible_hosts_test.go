@@ -1,0 +1,205 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// ansibleFleet is a control machine, an origin and the three nodes of docs/guides/ansible.md.
+type ansibleFleet struct {
+	control *machine
+	dir     string // holds the inventory
+	command string
+	nodes   []*ansibleNode
+	client  *http.Client
+
+	mu          sync.Mutex
+	misdirected map[string]bool // the addresses that have reached the wrong origin
+	poisoned    string          // a wrong response, as a client got it
+}
+
+type ansibleNode struct {
+	*booted
+	name, address string
+}
+
+const ansibleOrigin = "10.0.0.9"
+
+func newAnsibleFleet(t *testing.T) *ansibleFleet {
+	t.Helper()
+	for _, program := range []string{"ansible-playbook", "ssh", "sshd", "rpm"} {
+		need(t, program)
+	}
+	lan := newLAN(t)
+	f := &ansibleFleet{control: lan.machine(t, ansibleOrigin+"/8"), dir: t.TempDir(), misdirected: map[string]bool{}}
+	f.command = strings.TrimSpace(readManual(t).take(t, "ansible.md", "ansible-playbook"))
+	f.client = &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: f.control.dial, DisableKeepAlives: true}}
+	ran(t, "sh", "-ec", `ln -s "$(realpath ..)" "$0/edge"; ssh-keygen -q -t ed25519 -N "" -f "$0/key"`, f.dir)
+	// SSH control sockets need a short path. The connections end with the nodes.
+	sockets, err := os.MkdirTemp("", "ssh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(sockets) })
+	f.write(t, "ansible.cfg", fmt.Sprintf(`[defaults]
+home = %[1]s/home
+remote_user = root
+private_key_file = %[1]s/key
+interpreter_python = /usr/bin/python3
+timeout = 60
+internal_poll_interval = 0.02
+[ssh_connection]
+control_path_dir = %[2]s
+ssh_args = -F /dev/null -o ControlMaster=auto -o ControlPersist=60s -o UserKnownHostsFile=%[1]s/known_hosts
+`, f.dir, sockets))
+	f.write(t, "known_hosts", "10.* "+readText(t, filepath.Join(f.dir, "key.pub")))
+	for _, n := range []*ansibleNode{{name: "fra-1", address: "10.0.0.5"}, {name: "fra-2", address: "10.0.0.6"}, {name: "iad-1", address: "10.0.1.6"}} {
+		n.booted = boot(t, lan.machine(t, n.address+"/8"))
+		for _, name := range []string{"key", "key.pub"} {
+			writeFile(t, n.path("/run/"+name), readText(t, filepath.Join(f.dir, name)))
+		}
+		n.sh(t, `echo "`+ansibleOrigin+` origin.example.com" >>/etc/hosts; chmod 600 /run/key; mkdir -p /run/sshd; rm -f /run/nologin
+usermod -p '*' root
+/usr/sbin/sshd -f /dev/null -h /run/key -o AuthorizedKeysFile=/run/key.pub -o StrictModes=no -o 'Subsystem sftp internal-sftp'`)
+		f.nodes = append(f.nodes, n)
+	}
+	f.startOrigins(t)
+	return f
+}
+
+// startOrigins starts the right origin on port 80, and a wrong one without a home page on port 81.
+func (f *ansibleFleet) startOrigins(t *testing.T) {
+	t.Helper()
+	for port, handler := range map[string]http.HandlerFunc{
+		":80": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Cache-Control", "max-age=3600")
+			io.WriteString(w, "right")
+		},
+		":81": func(w http.ResponseWriter, r *http.Request) {
+			from, _, _ := net.SplitHostPort(r.RemoteAddr)
+			f.mu.Lock()
+			f.misdirected[from] = true
+			f.mu.Unlock()
+			w.Header().Set("Cache-Control", "max-age=3600")
+			if r.URL.Path == "/" {
+				// The failing check waits until the node has stored a wrong response.
+				got := f.get(from, "shop.example.com", "/poisoned")
+				f.mu.Lock()
+				f.poisoned = got
+				f.mu.Unlock()
+				w.WriteHeader(http.StatusNotFound)
+			}
+			io.WriteString(w, "wrong")
+		},
+	} {
+		var listener net.Listener
+		var err error
+		f.control.in(t, func() { listener, err = net.Listen("tcp", ansibleOrigin+port) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := &http.Server{Handler: handler}
+		go server.Serve(listener)
+		t.Cleanup(func() { server.Close() })
+	}
+}
+
+func (n *ansibleNode) sh(t *testing.T, script string) string {
+	t.Helper()
+	out, err := n.command("/", script).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %s: %v\n%s", n.name, script, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// onAll returns the output of a script on each node.
+func (f *ansibleFleet) onAll(t *testing.T, script string) (outputs []string) {
+	t.Helper()
+	for _, n := range f.nodes {
+		outputs = append(outputs, n.sh(t, script))
+	}
+	return outputs
+}
+
+func (f *ansibleFleet) write(t *testing.T, name, text string) {
+	t.Helper()
+	writeFile(t, filepath.Join(f.dir, name), text)
+}
+
+// edit replaces text in one of the operator's files.
+func (f *ansibleFleet) edit(t *testing.T, name, old, replacement string) {
+	t.Helper()
+	text := readText(t, filepath.Join(f.dir, name))
+	if !strings.Contains(text, old) {
+		t.Fatalf("%s does not contain %q", name, old)
+	}
+	f.write(t, name, strings.ReplaceAll(text, old, replacement))
+}
+
+// play runs the guide's command with more flags, and returns its output.
+func (f *ansibleFleet) play(t *testing.T, wantSuccess bool, flags string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", f.control.name, "sh", "-c", "exec "+f.command+" -e edge_canary_seconds=0.5 "+flags)
+	cmd.Dir, cmd.Env, cmd.WaitDelay = f.dir, append(os.Environ(), "LC_ALL=C.UTF-8", "PYTHONDONTWRITEBYTECODE=1"), time.Second
+	out, err := cmd.CombinedOutput()
+	if (err == nil) != wantSuccess {
+		t.Fatalf("ansible-playbook %s: error %v, want success %v\n%s", flags, err, wantSuccess, tail(string(out), 150))
+	}
+	return string(out)
+}
+
+// get returns the status, body and Cache-Status of a response, or the error.
+func (f *ansibleFleet) get(address, host, path string) string {
+	req, err := http.NewRequest(http.MethodGet, "http://"+address+path, nil)
+	if err != nil {
+		return err.Error()
+	}
+	req.Host = host
+	resp, err := f.client.Do(req)
+	if err != nil {
+		return err.Error()
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprintf("%d %s %s", resp.StatusCode, body, resp.Header.Get("Cache-Status"))
+}
+
+// load requests hits and misses from the nodes until the test ends. Every response must be right.
+func (f *ansibleFleet) load(t *testing.T, nodes ...*ansibleNode) {
+	var clients sync.WaitGroup
+	var requests atomic.Int64
+	for _, n := range nodes {
+		clients.Go(func() {
+			tick := time.NewTicker(50 * time.Millisecond)
+			defer tick.Stop()
+			for ; t.Context().Err() == nil; <-tick.C {
+				i := requests.Add(1)
+				if got := f.get(n.address, "www.example.com", fmt.Sprintf("/%d", i%2*i)); !strings.HasPrefix(got, "200 right") {
+					t.Errorf("%s under load: %s", n.name, got)
+					return
+				}
+			}
+		})
+	}
+	t.Cleanup(func() {
+		clients.Wait()
+		t.Logf("%d requests", requests.Load())
+	})
+}

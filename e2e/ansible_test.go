@@ -1,0 +1,172 @@
+package e2e
+
+import (
+	"encoding/base64"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// nodeState prints what a run without changes must leave alone.
+const nodeState = `systemctl show -P MainPID edge; edge version; stat -c '%n %i %y' /etc/edge/* /var/lib/edge-ansible/*`
+
+const ansibleAPIKey = "key-that-must-not-be-printed"
+
+// TestAnsible follows docs/guides/ansible.md over SSH, on machines with systemd. The third node uses the .rpm.
+func TestAnsible(t *testing.T) {
+	full(t)
+	f := newAnsibleFleet(t)
+	for _, version := range []string{"v1.2.3", "v1.2.4"} {
+		cmd := exec.Command("../tools/package.sh", "go", version, f.dir)
+		cmd.Env = append(os.Environ(), "ARCHES=amd64")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
+		}
+	}
+	f.write(t, "inventory.yaml", yamlOf(t, "ansible.md", "edge_package"))
+	f.write(t, "edge.yaml", yamlOf(t, "ansible.md", "origins:"))
+	f.edit(t, "inventory.yaml", "edge_site: iad", "edge_package: edge-1.2.3-1.x86_64.rpm, edge_site: iad")
+	// Debian's rpm database does not know the package's dependency.
+	f.nodes[2].sh(t, `printf '#!/bin/sh\nexec /usr/bin/rpm --nodeps "$@"\n' >/usr/local/bin/rpm; chmod +x /usr/local/bin/rpm`)
+
+	for _, step := range []struct {
+		name string
+		run  func(*testing.T)
+	}{
+		{"check fresh hosts", f.checkFresh}, {"install", f.install}, {"add a node", f.addNode}, {"second run", f.secondRun},
+		{"add a host name", f.addHostName}, {"invalid", f.invalid}, {"wrong origin", f.wrongOrigin},
+		{"failed upgrade", f.failedUpgrade}, {"upgrade", f.upgrade},
+	} {
+		if !t.Run(step.name, step.run) {
+			t.Log(strings.Join(f.onAll(t, "journalctl --no-pager -n 30 -u edge -g '^[^{]|level' || true"), "\n\n"))
+			return
+		}
+	}
+}
+
+// wantUnchanged fails the test if any node has changed when it ends.
+func (f *ansibleFleet) wantUnchanged(t *testing.T, script string) {
+	t.Helper()
+	before := f.onAll(t, script)
+	t.Cleanup(func() {
+		if after := f.onAll(t, script); !slices.Equal(before, after) {
+			t.Errorf("the nodes changed from\n%s\nto\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
+		}
+	})
+}
+
+func (f *ansibleFleet) wantNoSecrets(t *testing.T, output string) {
+	t.Helper()
+	files := f.nodes[0].path("/etc/edge")
+	secret, config := readText(t, filepath.Join(files, "cluster.secret")), readText(t, filepath.Join(files, "edge.yaml"))
+	encode := base64.StdEncoding.EncodeToString
+	for _, text := range []string{secret[:30], encode([]byte(secret[:30])), encode([]byte(config[:30])), ansibleAPIKey} {
+		if i := strings.Index(output, text); i >= 0 {
+			t.Errorf("a secret is printed: %s", output[max(0, i-300):i+len(text)])
+		}
+	}
+}
+
+func (f *ansibleFleet) checkFresh(t *testing.T) {
+	wantAll(t, f.play(t, true, "--check --diff"), `\+node: fra-1`, `\+  site: iad`, `install edge v1\.2\.3`, `(?s)(changed=1 .*){3}`)
+	f.onAll(t, "test ! -e /usr/bin/edge; test ! -e /etc/edge; test ! -e /var/lib/edge-ansible")
+}
+
+func (f *ansibleFleet) install(t *testing.T) {
+	f.wantNoSecrets(t, f.play(t, true, "-vvvv --diff --limit '!iad-1'"))
+	for _, n := range f.nodes[:2] {
+		wantAll(t, n.sh(t, "edge status; systemctl is-enabled edge; stat -c '%U %a' /etc/edge/cluster.secret"), "2 of 2 nodes alive", "enabled\nedge 600")
+	}
+}
+
+// The control machine has no secret, and the nodes that have it are outside the limit.
+func (f *ansibleFleet) addNode(t *testing.T) {
+	f.load(t, f.nodes[:2]...)
+	f.wantNoSecrets(t, f.play(t, true, "-vvvv --diff --limit iad-1"))
+	eventually(t, "all nodes see each other", func() bool {
+		return strings.Count(strings.Join(f.onAll(t, "edge status"), ""), "3 of 3 nodes alive") == 3
+	})
+}
+
+// Saving the configuration on Windows is not a change.
+func (f *ansibleFleet) secondRun(t *testing.T) {
+	f.wantUnchanged(t, nodeState)
+	f.write(t, "edge.yaml", "\ufeff"+strings.ReplaceAll(readText(t, filepath.Join(f.dir, "edge.yaml")), "\n", "\r\n"))
+	wantAll(t, f.play(t, true, ""), `(?s)(changed=0 .*){3}`)
+}
+
+func (f *ansibleFleet) addHostName(t *testing.T) {
+	f.load(t, f.nodes...)
+	f.wantUnchanged(t, "systemctl show -P MainPID edge")
+	f.edit(t, "edge.yaml", "origins:", "origins:\r\n  shop: {url: \"http://origin.example.com:80\"}")
+	f.edit(t, "edge.yaml", "hosts:", `hosts: # {{ not_jinja }} {% raw
+  - {names: [shop.example.com], origin: shop, request: {set: {X-Api-Key: `+ansibleAPIKey+`, X-Host: "{host}"}}}`)
+	f.edit(t, "inventory.yaml", "edge_urls: [", "edge_urls: [http://shop.example.com/, ")
+	t.Run("check mode", func(t *testing.T) {
+		f.wantUnchanged(t, nodeState)
+		output := f.play(t, true, "--check --diff -vvvv")
+		wantAll(t, output, `(?m)^\+.*names: \[shop\.example\.com\]`, `(?m)^\+.*X-Host: .\{host\}`)
+		f.wantNoSecrets(t, output)
+	})
+	f.wantNoSecrets(t, f.play(t, true, "--diff -vvvv -e edge_batch=2"))
+	for _, n := range f.nodes {
+		wantAll(t, f.get(n.address, "shop.example.com", "/"), "^200 right")
+	}
+}
+
+// One node that fails validation stops the change for all.
+func (f *ansibleFleet) invalid(t *testing.T) {
+	f.wantUnchanged(t, nodeState)
+	f.edit(t, "inventory.yaml", "lat: 38.95", "lat: 138.95")
+	defer f.edit(t, "inventory.yaml", "lat: 138.95", "lat: 38.95")
+	wantAll(t, f.play(t, false, "-e '{edge_cluster: {weight: 50}}'"), "cluster.place", "Nothing was changed, because iad-1")
+}
+
+func (f *ansibleFleet) wrongOrigin(t *testing.T) {
+	canary := f.nodes[0]
+	f.load(t, f.nodes...)
+	f.wantUnchanged(t, "cat /etc/edge/edge.yaml; ls /var/lib/edge-ansible; systemctl show -P MainPID edge")
+	f.get(canary.address, "www.example.com", "/kept")
+	// Without sharing, the canary itself fetches every URL.
+	f.edit(t, "edge.yaml", `:80"}`+"\r\n  web", `:81"}`+"\r\n  web")
+	defer f.edit(t, "edge.yaml", `:81"}`, `:80"}`)
+	wantAll(t, f.play(t, false, "-e '{edge_cluster: {share: false}}'"), "shop.example.com/: 404", `failed on fra-1 and was undone\.`)
+
+	f.mu.Lock()
+	reached := slices.Collect(maps.Keys(f.misdirected))
+	wantAll(t, f.poisoned, "^200 wrong .*stored")
+	f.mu.Unlock()
+	if !slices.Equal(reached, []string{canary.address}) {
+		t.Errorf("%v reached the wrong origin, want only the canary", reached)
+	}
+	for _, n := range f.nodes {
+		wantAll(t, f.get(n.address, "shop.example.com", "/poisoned"), "^200 right")
+	}
+	wantAll(t, f.get(canary.address, "www.example.com", "/kept"), "; hit")
+}
+
+// The last node fails, so all three return to the previous package.
+func (f *ansibleFleet) failedUpgrade(t *testing.T) {
+	f.load(t, f.nodes...)
+	f.wantUnchanged(t, `edge status | grep ^version; edge version; dpkg-query -W edge || /usr/bin/rpm -q edge; ls /var/lib/edge-ansible`)
+	f.edit(t, "inventory.yaml", "1.2.3", "1.2.4")
+	const unknownURL = "edge_urls: [http://unknown.example.com/], "
+	f.edit(t, "inventory.yaml", "iad-1: {", "iad-1: {"+unknownURL)
+	defer f.edit(t, "inventory.yaml", unknownURL, "")
+	wantAll(t, f.play(t, false, "-e edge_batch=2"), "unknown.example.com/: 421", `failed on iad-1 and was undone\.`)
+}
+
+// The upgrade also changes a restart-only key.
+func (f *ansibleFleet) upgrade(t *testing.T) {
+	f.load(t, f.nodes...)
+	f.edit(t, "edge.yaml", `[":80"]`, `[":80", ":8080"]`)
+	f.play(t, true, "")
+	for _, n := range f.nodes {
+		wantAll(t, n.sh(t, "edge status; dpkg-query -W edge || /usr/bin/rpm -q edge"), `version +v1\.2\.4`, `edge\W1\.2\.4`)
+		wantAll(t, f.get(n.address+":8080", "www.example.com", "/"), "^200 right")
+	}
+}
