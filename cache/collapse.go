@@ -126,19 +126,27 @@ func (x *exchange) sendFromFill(f *fill, reader *follower, leader bool) bool {
 	if f.fwdStatus != a.Status {
 		o.FwdStatus = f.fwdStatus
 	}
-	if f.fromStore {
-		if coded := x.useCompressed(f.found.key, f.resp, &a, now); coded != nil {
-			defer coded.Close()
-			x.sendBody(f.resp, coded, &a, now)
-			return false
-		}
-	}
-	if x.conds.Decompress {
-		x.sendDecompressed(f.resp, reader.reader(x.hr.Context()), &a, now)
-		return false
-	}
-	x.sendFollowed(f, reader, &a, now)
+	x.sendFillBody(f, reader, &a, now)
 	return false
+}
+
+// sendFillBody sends a fill's response in the best coding that is available for the client.
+func (x *exchange) sendFillBody(f *fill, reader *follower, a *policy.Selection, now int64) {
+	compressed, state := x.useFillCopy(f, a, now)
+	if state == copyFound {
+		defer compressed.Close()
+		reader.leave()
+	}
+	switch {
+	case x.conds.Decompress:
+		x.sendDecompressed(f.resp, reader.reader(x.hr.Context()), a, now)
+	case x.sendDelta(f.resp, a, now):
+	case state == copyFound:
+		x.sendBody(f.resp, compressed, a, now)
+	case state == copyMissing && x.sendFillStreamed(f, reader, *a, now):
+	default:
+		x.sendFollowed(f, reader, a, now)
+	}
 }
 
 // farAhead is how far past the received bytes a range may start and still wait for the fill. A later range

@@ -4,7 +4,8 @@ package cache
 //
 // A compressible response has a salt. compress_store.go stores its copies under its key, the salt and the
 // coding. A copy is only bytes: headers, freshness and validators come from the response. So a 304 renews
-// all copies, and removing or replacing the response makes them unreachable.
+// all copies, and removing or replacing the response makes them unreachable. The copy of a published file is
+// stored under the host and the content's hash instead, so it outlasts a publish.
 //
 // To a client a copy is another representation, with its own ETag (compress.ETag) and no ranges, and every
 // compressible response has Vary: Accept-Encoding. Ranges always refer to the uncompressed body, so parts
@@ -24,58 +25,113 @@ func appendCompressedKey(key []byte, p *policy.Response, coding int) []byte {
 	return append(append(append(key, "\ncoded"...), p.Salt()...), route.Codings[coding]...)
 }
 
-// findCompressed returns the client's preferred copy among those stored, and queues a job if its first choice is
-// missing. r.KeyBuffer must hold p's key. deep also searches the disk.
-func (c *Cache) findCompressed(r *message.Request, p *policy.Response, conds *policy.Conditions, now int64, deep bool) (body store.Stored, coding int, ok bool) {
-	key, queued := len(r.KeyBuffer), false
+// appendCopyKey takes a buffer with p's key, and returns the extended buffer and the key of p's copy within it.
+func appendCopyKey(buffer []byte, r *message.Request, p *policy.Response, coding int) (extended, key []byte) {
+	if !hasContentETag(r, p) {
+		buffer = appendCompressedKey(buffer, p, coding)
+		return buffer, buffer
+	}
+	start := len(buffer)
+	buffer = append(append(append(buffer, "@file:"...), r.Host...), p.ETag()...)
+	buffer = append(append(buffer, "\ncoded"...), route.Codings[coding]...)
+	return buffer, buffer[start:]
+}
+
+// compressionJob returns the job that makes a copy of p, which is stored under key.
+func compressionJob(r *message.Request, key string, p *policy.Response, coding int) compress.Job {
+	_, copyKey := appendCopyKey([]byte(key), r, p, coding)
+	return compress.Job{Key: key, Salt: p.Salt(), CopyKey: string(copyKey), Coding: coding}
+}
+
+func (c *Cache) queueCompression(job compress.Job, now int64) {
+	if !c.compression.Add(job, c.store.Hasher().Key(job.CopyKey).Hash.Lo, now) {
+		c.stats.EncodingsDropped.Add(1)
+	}
+}
+
+// copyState is the result of a search for a compressed copy.
+type copyState int
+
+const (
+	copyUnwanted copyState = iota // the client prefers the uncompressed body, or it is incompressible
+	copyMissing
+	copyFound
+)
+
+// copySearch are the options of findCompressed.
+type copySearch struct {
+	disk  bool // also search the disk
+	queue bool // queue a job if the client's first choice is missing; the response must be in the store
+	now   int64
+}
+
+// findCompressed returns the client's preferred copy among those stored. r.KeyBuffer must hold p's key, and
+// holds it again afterwards.
+func (c *Cache) findCompressed(r *message.Request, p *policy.Response, conds *policy.Conditions, search copySearch) (body store.Stored, coding int, state copyState) {
+	end := len(r.KeyBuffer)
 	for tried := compress.Set(0); ; tried |= 1 << coding {
 		if coding = conds.BestCoding(tried); coding < 0 {
-			return store.Stored{}, 0, false
+			return store.Stored{}, 0, state
 		}
-		r.KeyBuffer = appendCompressedKey(r.KeyBuffer[:key], p, coding)
-		at := c.store.Hasher().Key(message.View(r.KeyBuffer))
-		body, ok = c.store.Lookup(at)
-		if !ok && deep {
+		buffer, key := appendCopyKey(r.KeyBuffer, r, p, coding)
+		r.KeyBuffer = buffer[:end]
+		at := c.store.Hasher().Key(message.View(key))
+		var ok bool
+		if body, ok = c.store.Lookup(at); !ok && search.disk {
 			if found, err := c.store.Open(at); err == nil {
 				body, ok = *found, true
 			}
 		}
 		switch {
 		case ok && body.Meta().Length > 0:
-			return body, coding, true
+			return body, coding, copyFound
 		case ok: // an empty copy marks an incompressible body
 			body.Close()
-			return store.Stored{}, 0, false
-		case !queued:
-			if !c.compression.Add(compress.Job{Key: message.View(r.KeyBuffer[:key]), Salt: p.Salt(), Coding: coding}, at.Hash.Lo, now) {
-				c.stats.EncodingsDropped.Add(1)
-			}
-			queued = true
+			return store.Stored{}, 0, copyUnwanted
+		case tried == 0 && search.queue:
+			c.queueCompression(compress.Job{Key: message.View(r.KeyBuffer), Salt: p.Salt(), CopyKey: at.Text, Coding: coding}, search.now)
 		}
+		state = copyMissing
 	}
 }
 
-// useCompressed replaces the hit's body with a compressed one from memory, if there is one.
-func (h *Hit) useCompressed(conds *policy.Conditions, now int64) bool {
-	body, coding, ok := h.cache.findCompressed(h.request, h.resp, conds, now, false)
-	if ok {
+// useCompressed replaces the hit's body with a compressed copy from memory, if there is one. It reports false if
+// ServeHTTP would do better: it can search the disk, and compress while it sends.
+func (h *Hit) useCompressed(conds *policy.Conditions, now int64) (inline bool) {
+	c, r := h.cache, h.request
+	body, coding, state := c.findCompressed(r, h.resp, conds, copySearch{queue: true, now: now})
+	switch state {
+	case copyFound:
 		h.stored.Close()
 		h.stored = body
 		h.SetCompressed(coding, body.Meta().Length)
+	case copyMissing:
+		return h.stored.Bytes() != nil && (!mayStream(r, conds, message.View(r.KeyBuffer)) || c.proxy.RefusesStream())
 	}
-	return ok
+	return true
 }
 
-// useCompressed switches a to a compressed copy of p, which is stored under key. It returns the copy, or nil.
-func (x *exchange) useCompressed(key string, p *policy.Response, a *policy.Selection, now int64) *store.Stored {
+// useCompressed switches a to a compressed copy of p, which is stored under key. With copyFound it returns the copy.
+func (x *exchange) useCompressed(key string, p *policy.Response, a *policy.Selection, search copySearch) (*store.Stored, copyState) {
 	if !x.conds.WantsCompressed(a) {
-		return nil
+		return nil, copyUnwanted
 	}
 	x.r.KeyBuffer = append(x.r.KeyBuffer[:0], key...)
-	body, coding, ok := x.cache.findCompressed(x.r, p, &x.conds, now, true)
-	if !ok {
-		return nil
+	body, coding, state := x.cache.findCompressed(x.r, p, &x.conds, search)
+	if state != copyFound {
+		return nil, state
 	}
 	a.SetCompressed(coding, body.Meta().Length)
-	return &body
+	return &body, state
+}
+
+// useFillCopy is useCompressed for a fill's response. A new body has no copy, unless it is a published file.
+func (x *exchange) useFillCopy(f *fill, a *policy.Selection, now int64) (*store.Stored, copyState) {
+	switch {
+	case !x.conds.WantsCompressed(a) || x.conds.BestCoding(0) < 0:
+		return nil, copyUnwanted
+	case !f.fromStore && !hasContentETag(x.r, f.resp):
+		return nil, copyMissing
+	}
+	return x.useCompressed(f.storeKey(), f.resp, a, copySearch{disk: true, queue: f.fromStore, now: now})
 }

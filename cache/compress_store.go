@@ -3,12 +3,14 @@ package cache
 // compress_store.go runs the jobs of the compression queue, streaming from the store into the store.
 
 import (
+	"context"
 	"errors"
 	"io"
 
 	"edgecdn/cache/compress"
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -18,6 +20,22 @@ func (c *Cache) runCompression(job compress.Job) {
 	if err := c.compressStored(job); err != nil && c.background.Err() == nil {
 		c.stats.EncodingsFailed.Add(1)
 		c.log.Debug("cache: compression failed", "key", job.Key, "coding", route.Codings[job.Coding], "err", err)
+	}
+}
+
+// compressPreloaded stores the copy that r prefers of its stored response, and waits for that.
+func (c *Cache) compressPreloaded(ctx context.Context, r *message.Request) {
+	fd := c.find(r)
+	if fd.stored == nil {
+		return
+	}
+	var conds policy.Conditions
+	conds.Negotiate(r, fd.resp, fd.stored.Meta().Length)
+	fd.close()
+	if coding := conds.BestCoding(0); coding >= 0 {
+		job := compressionJob(r, fd.key, fd.resp, coding)
+		job.Preload = true
+		c.compression.Run(ctx, job)
 	}
 }
 
@@ -33,7 +51,7 @@ func (c *Cache) compressStored(e compress.Job) error {
 	if p.Salt() != e.Salt || !p.Negotiable() || length > compress.BodyMax {
 		return nil // replaced
 	}
-	key := c.store.Hasher().Key(string(appendCompressedKey([]byte(e.Key), p, e.Coding)))
+	key := c.store.Hasher().Key(e.CopyKey)
 	if there, err := c.store.Bring(key); err == nil {
 		there.Close()
 		return nil
@@ -43,6 +61,7 @@ func (c *Cache) compressStored(e compress.Job) error {
 	meta := *source.Meta()
 	meta.KeepUntil = neverExpires
 	meta.Header = p.Part().Encode()
+	meta.Wanted = e.Preload || !source.InMemory() // the disk has admitted the larger original
 	n, err := c.storeCompressed(e, key, meta, source)
 	switch {
 	case errors.Is(err, errGone):

@@ -17,6 +17,7 @@ import (
 
 	"edgecdn/cache/compress"
 	"edgecdn/cache/store"
+	"edgecdn/internal/machine"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -56,7 +57,7 @@ func TestEncodeLargeFromDisk(t *testing.T) {
 			if decoded(w) != string(text) {
 				t.Fatal("another body, coded in", coding)
 			}
-			if coding == "gzip" {
+			if w.sent.Get("Etag") == `"1-edge-gzip"` {
 				break
 			}
 			if i == 20 {
@@ -73,15 +74,13 @@ func TestEncodeLargeFromDisk(t *testing.T) {
 func TestEncodeOnlyWithinBounds(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b := newBed(t, route.Host{}, disk)
-		for size, want := range map[int]string{1023: "", 1024: "br", compress.BodyMax + 1: ""} {
+		for size, want := range map[int]string{1023: "", 1024: "zstd", compress.BodyMax: "zstd", compress.BodyMax + 1: ""} {
 			target := fmt.Sprint("/", size)
-			b.origin.answers[target] = textOrigin(prose(size, "x"))
-			var w *recorder
-			for range 3 {
-				w = b.get(target, "br")
-			}
-			if got := w.sent.Get("Content-Encoding"); got != want {
-				t.Error(size, "bytes: coded in", got)
+			b.origin.answers[target] = textOrigin(make([]byte, size))
+			for i := range 2 {
+				if got := b.get(target, "zstd").sent.Get("Content-Encoding"); got != want {
+					t.Errorf("request %d for %d bytes: Content-Encoding %q", i, size, got)
+				}
 			}
 		}
 	})
@@ -204,7 +203,9 @@ func (b *bed) holdEncodings() (release func()) {
 		<-held
 		b.cache.runCompression(job)
 	})
-	b.cache.compression.Add(compress.Job{Key: "occupies the worker"}, 1<<63, 0)
+	for i := range uint64(compress.Workers(machine.Cores(), machine.Memory())) {
+		b.cache.compression.Add(compress.Job{Key: "occupies a worker"}, 1<<63+i, 0)
+	}
 	synctest.Wait()
 	return func() {
 		close(held)
@@ -219,7 +220,7 @@ func TestEncodingsAreBounded(t *testing.T) {
 		release := b.holdEncodings()
 		for i := range compress.QueueMax + 10 {
 			for range 3 { // once for each
-				b.get(fmt.Sprint("/", i), "br")
+				b.get(fmt.Sprint("/", i), "gzip")
 			}
 		}
 		if dropped := b.cache.stats.EncodingsDropped.Load(); dropped != 10 {
@@ -231,9 +232,9 @@ func TestEncodingsAreBounded(t *testing.T) {
 		}
 		time.Sleep(compress.RetrySeconds * time.Second)
 		last := fmt.Sprint("/", compress.QueueMax+9)
-		b.get(last, "br")
-		if w := b.get(last, "br"); w.sent.Get("Content-Encoding") != "br" {
-			t.Error("what was dropped is not asked for again")
+		b.get(last, "gzip")
+		if w := b.get(last, "gzip"); w.sent.Get("Etag") != `"1-edge-gzip"` {
+			t.Error("the dropped job was not queued again")
 		}
 	})
 }
@@ -244,7 +245,7 @@ func TestRemovedResponseIsNotCompressed(t *testing.T) {
 		b := newBed(t, route.Host{}, disk)
 		for _, target := range []string{"/gone", "/new", "/there"} {
 			b.origin.answers[target] = textOrigin(prose(2000, "old"))
-			b.get(target, "br")
+			b.get(target, "")
 		}
 		release := b.holdEncodings()
 		for _, target := range []string{"/gone", "/new", "/there", "/there"} {
@@ -301,7 +302,6 @@ func TestInvalidatedWhileItIsEncoded(t *testing.T) {
 		}
 		b = newBed(t, route.Host{}, disk, func(k Store) Store { return hookStore{k, new(sync.Once), before} })
 		b.origin.answers["/a"] = textOrigin(prose(2000, "old"))
-		b.get("/a", "br")
 		b.get("/a", "br")
 		if made := b.cache.stats.Encoded.Load(); key == "" || made != 0 || b.cache.open(key) != nil {
 			t.Error("made", made, "for", key)

@@ -52,7 +52,7 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 			c.unregister(posted) // now: the response may last for hours
 		}
 	}
-	x.client.Relay(&resp)
+	x.relay(&resp)
 	r.Spent = !r.HasBody && !kept && x.client.Reusable()
 }
 

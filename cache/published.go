@@ -1,13 +1,25 @@
 package cache
 
 import (
+	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
 // smallPublished reports whether a body of this length is a published file that fits in
 // memory. It is on this node's disk already, so the disk tier need not have it.
 func (f *fill) smallPublished(length int64) bool {
-	rt := f.request.Route
-	return rt.Origin == route.Published && len(rt.Fallbacks) == 0 && rt.Version(f.request.Host) != "" && length >= 0 && length <= store.BodyMax
+	return isPublished(f.request) && length >= 0 && length <= store.BodyMax
+}
+
+// isPublished reports whether r's response can only come from a published site.
+func isPublished(r *message.Request) bool {
+	return r.Route.Origin == route.Published && len(r.Route.Fallbacks) == 0 && r.Route.Version(r.Host) != ""
+}
+
+// hasContentETag reports whether p's ETag is the hash of its body. That holds for published files; a body
+// with replaced text has no ETag.
+func hasContentETag(r *message.Request, p *policy.Response) bool {
+	return isPublished(r) && p.ETag() != ""
 }

@@ -33,16 +33,21 @@ func (x *exchange) sendStored(fd *found, now int64) (again bool) {
 	if x.dropIfDamaged(fd, &a) {
 		return true
 	}
-	if coded := x.useCompressed(fd.key, fd.resp, &a, now); coded != nil {
+	compressed, state := x.useCompressed(fd.key, fd.resp, &a, copySearch{disk: true, queue: true, now: now})
+	if state == copyFound {
 		fd.stored.Close()
-		fd.stored = coded
+		fd.stored = compressed
 	}
 	x.r.Outcome = message.Outcome{Hit: true, HasTTL: true, TTL: fd.resp.TTL(now), Tier: fd.stored.Tier()}
-	if x.conds.Decompress {
+	switch {
+	case x.conds.Decompress:
 		x.sendDecompressed(fd.resp, io.NewSectionReader(fd.stored, 0, a.Size), &a, now)
-		return false
+	case x.sendDelta(fd.resp, &a, now):
+	case state == copyMissing && x.sendStreamed(fd.key, fd.resp, a, now, readStored(fd.stored, a.Size)):
+		x.markReusable()
+	default:
+		x.sendBody(fd.resp, fd.stored, &a, now)
 	}
-	x.sendBody(fd.resp, fd.stored, &a, now)
 	return false
 }
 
@@ -65,9 +70,6 @@ func (x *exchange) dropIfDamaged(fd *found, a *policy.Selection) bool {
 
 // sendBody sends the header and the selected parts of an unsliced body.
 func (x *exchange) sendBody(p *policy.Response, stored *store.Stored, a *policy.Selection, now int64) {
-	if x.sendDelta(p, a, now) {
-		return
-	}
 	x.writeHeader(p, a, now, len(p.Trailers()) > 0)
 	whole := stored.Bytes()
 	x.sendParts(a, func(off, n int64) {
@@ -129,9 +131,6 @@ func (x *exchange) sendParts(a *policy.Selection, send func(off, n int64)) {
 
 // sendFollowed sends a fill's body as it arrives.
 func (x *exchange) sendFollowed(f *fill, reader *follower, a *policy.Selection, now int64) {
-	if x.sendDelta(f.resp, a, now) {
-		return
-	}
 	x.writeHeader(f.resp, a, now, f.hasTrailers)
 	if x.r.Method == http.MethodHead || a.Length == 0 {
 		return
@@ -201,9 +200,12 @@ func (x *exchange) early(e earlyResponse) {
 func (x *exchange) relay(resp *proxy.Response) {
 	if x.notePeer(); x.peer != nil {
 		x.relayToPeer(resp)
-	} else {
-		x.client.Relay(resp)
+		return
 	}
+	if x.lacksOnlyRoom(resp) {
+		x.client.AllowCompression()
+	}
+	x.client.Relay(resp)
 }
 
 // failFetch serves a request whose fetch got no response.

@@ -144,7 +144,7 @@ var cachingScenarios = []struct {
 		{cache: "edge; fwd=uri-miss; detail=no-store", body: "x", trailer: "42"},
 	}},
 	{"coded here", respond("body", plain, "etag", tagged, "header", "Cache-Control:max-age=60", "header", cssType), []step{
-		{fields: []string{"Accept-Encoding", "gzip, br, zstd"}, cache: miss, body: "CSS", header: []string{"Content-Encoding", "", "Vary", "^Accept-Encoding$", "ETag", `^"v1"$`}},
+		{fields: []string{"Accept-Encoding", "gzip, br, zstd"}, cache: miss, body: "CSS", header: []string{"Content-Encoding", "^br$", "Vary", "^Accept-Encoding$", "ETag", `^"v1-edge-br-stream"$`}},
 		{until: true, fields: []string{"Accept-Encoding", "gzip, br, zstd"}, cache: hit, body: "CSS", header: []string{"Content-Encoding", "^br$", "ETag", `^"v1-edge-br"$`, "Vary", "^Accept-Encoding$"}},
 		{until: true, fields: []string{"Accept-Encoding", "gzip, br;q=0.5, zstd;q=0.1"}, cache: hit, body: "CSS", header: []string{"Content-Encoding", "^gzip$"}},
 		{until: true, fields: []string{"Accept-Encoding", "zstd, *;q=0.1"}, cache: hit, body: "CSS", header: []string{"Content-Encoding", "^zstd$"}},

@@ -34,6 +34,9 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 		"renewed login on a hit": func(_ *comboVisit, r *comboResponse) bool {
 			return cached(r, "; hit") && strings.Contains(fmt.Sprint(r.Header["Set-Cookie"]), renewalPrefix)
 		},
+		"compressed miss": func(v *comboVisit, r *comboResponse) bool {
+			return cached(r, "; stored") && r.Header.Get("Content-Encoding") != "" && r.ContentLength < 0 && r.body != ""
+		},
 		"no-store header": func(_ *comboVisit, r *comboResponse) bool { return r.Header.Get("X-Logged-In") != "" },
 		"trailer": func(v *comboVisit, r *comboResponse) bool {
 			return strings.Contains(fmt.Sprint(r.Trailer), v.visitor.marker)

@@ -76,7 +76,7 @@ func (emit emitter) cache(s *cache.Stats, proxied *proxy.Stats, purges *purged.S
 	} {
 		emit.counter(c.name, c.help, c.count.Load())
 	}
-	emit.counter("edge_cache_encodings_dropped_total", "Compressions skipped (limit reached).", s.EncodingsDropped.Load()+proxied.PassingRefused.Load())
+	emit.counter("edge_cache_encodings_dropped_total", "Compressions skipped (limit reached).", s.EncodingsDropped.Load()+proxied.StreamsRefused.Load())
 }
 
 func (emit emitter) store(s store.Stats) {

@@ -15,15 +15,35 @@ import (
 	"edgecdn/route"
 )
 
-// onTheFlyMax limits concurrent on-the-fly compression. Further bodies are sent uncompressed.
-const onTheFlyMax = 128
+// OpenStream is compress.Limiter.Open, within the limits that cached and uncached responses share.
+func (p *Proxy) OpenStream(coding int, body string, length int64) *compress.Stream {
+	stream := p.streams.Open(coding, body, length)
+	if stream == nil {
+		p.stats.StreamsRefused.Add(1)
+	} else {
+		p.stats.Streams.Add(1)
+	}
+	return stream
+}
+
+// RefusesStream reports whether OpenStream would refuse any body, and counts that as a refusal. It never blocks.
+func (p *Proxy) RefusesStream() bool {
+	full := p.streams.Full()
+	if full {
+		p.stats.StreamsRefused.Add(1)
+	}
+	return full
+}
+
+// AllowCompression lets Relay compress a cacheable response, even if the route does not compress uncached ones.
+func (x *Exchange) AllowCompression() { x.cacheable = true }
 
 // onTheFlyCoding returns the coding to apply on the fly, or -1.
 func (x *Exchange) onTheFlyCoding(resp *http.Response, fields []message.Field) int {
 	rt := x.r.Route
 	contentType, _ := message.Get(fields, "content-type")
 	_, coded := message.Get(fields, "content-encoding")
-	if !rt.CompressPassing || coded || resp.StatusCode != http.StatusOK || len(resp.Trailer) > 0 ||
+	if !rt.CompressPassing && !x.cacheable || coded || resp.StatusCode != http.StatusOK || len(resp.Trailer) > 0 ||
 		!rt.Compressible(contentType) || x.r.Outcome.Lasting == relay.GRPC || message.IsEventStream(fields) ||
 		resp.ContentLength >= 0 && resp.ContentLength < rt.CompressBytesMin ||
 		policy.NoTransform(fields) || policy.NoTransform(x.r.Fields) {
@@ -34,11 +54,15 @@ func (x *Exchange) onTheFlyCoding(resp *http.Response, fields []message.Field) i
 }
 
 // compressedHeaders adjusts response headers for a compressed body.
-func compressedHeaders(r *message.Request, fields []message.Field, coding int) []message.Field {
+func (x *Exchange) compressedHeaders(fields []message.Field, coding int) []message.Field {
 	tag, _ := message.Get(fields, "etag")
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return compress.DescribesBytes(f.Name) })
+	derive := compress.ETag
+	if x.cacheable { // another response may come from a stored copy
+		derive = compress.StreamedETag
+	}
 	if tag != "" {
-		fields = append(fields, message.Field{"etag", compress.ETag(r, tag, route.Codings[coding])})
+		fields = append(fields, message.Field{"etag", derive(x.r, tag, route.Codings[coding])})
 	}
 	if names, ok := policy.VaryNames(fields); ok && !slices.Contains(names, message.AcceptEncoding) {
 		fields = append(fields, message.Field{"vary", "Accept-Encoding"})
@@ -48,34 +72,27 @@ func compressedHeaders(r *message.Request, fields []message.Field, coding int) [
 
 // copyCompressed compresses and sends a body. If the length is unknown, it flushes after each short read,
 // and in a message stream after the header and every read.
-func (x *Exchange) copyCompressed(resp *http.Response, coding int) {
-	encoder := compress.NewEncoder(x.w, coding, compress.Passing)
+func (x *Exchange) copyCompressed(resp *http.Response, stream *compress.Stream) {
+	x.proxy.stats.Passing.Add(1)
+	defer x.proxy.stats.Passing.Add(-1)
 	buffer := buffers.Get()
 	defer buffers.Put(buffer)
-	stream := x.r.Outcome.Lasting == relay.Stream
-	if stream {
-		x.flush()
+	messages := x.r.Outcome.Lasting == relay.Stream
+	if messages {
+		x.Flush()
 	}
 	for {
-		n, err := resp.Body.Read(buffer[:])
-		if _, failed := encoder.Write(buffer[:n]); failed != nil {
-			x.ClientGone()
-		}
-		if err == io.EOF {
-			break
-		}
-		if err != nil {
+		switch n, err := resp.Body.Read(buffer[:]); {
+		case err == io.EOF:
+			x.Write(stream.Finish(buffer[:n]))
+			return
+		case err != nil:
 			panic(http.ErrAbortHandler)
-		}
-		if stream || n < len(buffer) && resp.ContentLength < 0 {
-			if encoder.Flush() != nil {
-				x.ClientGone()
-			}
-			x.flush()
+		case messages || n < len(buffer) && resp.ContentLength < 0:
+			x.Write(stream.Flush(buffer[:n]))
+			x.Flush()
+		default:
+			x.Write(stream.Add(buffer[:n]))
 		}
 	}
-	if encoder.Close() != nil {
-		x.ClientGone()
-	}
-	encoder.Release()
 }

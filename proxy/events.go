@@ -13,7 +13,7 @@ import (
 // copyEvents sends an event stream whose header has been written. coded says that the origin
 // has compressed it.
 func (x *Exchange) copyEvents(drain context.Context, resp *http.Response, coded bool) {
-	x.flush()
+	x.Flush()
 	var err error
 	if coded || x.r.Method != http.MethodGet || resp.ContentLength >= 0 {
 		// Event boundaries are invisible, or the client would mistake an early close for the end. A drain

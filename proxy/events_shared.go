@@ -237,7 +237,7 @@ func (s *subscription) send(fwd message.Fwd, header *sharedHeader, own io.ReadCl
 	}
 	fields := append(message.Without(header.fields, "date"), message.Field{"date", message.FormatDate(time.Now())}, x.proxy.CacheStatus(x.r))
 	x.WriteHeader(http.StatusOK, message.ApplyResponseRules(fields, x.r))
-	x.flush()
+	x.Flush()
 	err := relay.ErrCaughtUp
 	if own != nil {
 		err = relay.CopyEvents(drain, relay.CatchUp(unbuffered{x}, s.resume), own)

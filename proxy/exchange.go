@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"edgecdn/cache/compress"
 	"edgecdn/cache/policy"
 	"edgecdn/internal/poison"
 	"edgecdn/message"
@@ -15,11 +16,12 @@ import (
 
 // Exchange serves one client request. It can be reused with Reset.
 type Exchange struct {
-	proxy    *Proxy
-	w        http.ResponseWriter
-	hr       *http.Request
-	r        *message.Request
-	deadline time.Time // of a gRPC call, zero for none
+	proxy     *Proxy
+	w         http.ResponseWriter
+	hr        *http.Request
+	r         *message.Request
+	deadline  time.Time // of a gRPC call, zero for none
+	cacheable bool      // see AllowCompression
 
 	scratch scratch
 	onEarly func(int, []message.Field) // hint, bound once
@@ -127,15 +129,16 @@ func (x *Exchange) Relay(got *Response) {
 	x.setAffinityCookie(got.Response)
 	_, coded := message.Get(fields, "content-encoding")
 	coding := x.onTheFlyCoding(resp, fields)
+	var stream *compress.Stream
 	if coding >= 0 && x.r.Method != http.MethodHead {
-		defer x.proxy.stats.Passing.Add(-1)
-		if x.proxy.stats.Passing.Add(1) > onTheFlyMax {
-			x.proxy.stats.PassingRefused.Add(1)
+		if stream = x.proxy.OpenStream(coding, "", resp.ContentLength); stream == nil {
 			coding = -1
+		} else {
+			defer stream.Release()
 		}
 	}
 	if coding >= 0 {
-		fields = compressedHeaders(x.r, fields, coding)
+		fields = x.compressedHeaders(fields, coding)
 	} else if length := resp.ContentLength; length >= 0 && !message.HasNoBody(resp.StatusCode) && (length > 0 || got.HasLength) {
 		if len(resp.Trailer) == 0 || x.r.Proto != message.HTTP1 {
 			fields = append(fields, message.Field{"content-length", x.r.Number(length)})
@@ -162,7 +165,7 @@ func (x *Exchange) Relay(got *Response) {
 	case kind == relay.GRPC:
 		x.copyMessages(drain, resp)
 	case coding >= 0:
-		x.copyCompressed(resp, coding)
+		x.copyCompressed(resp, stream)
 	case kind == relay.Stream:
 		x.copyUnbuffered(resp)
 	default:

@@ -42,7 +42,7 @@ func (x *Exchange) grpc() {
 
 // copyMessages sends the messages and the status of a call whose header has been written.
 func (x *Exchange) copyMessages(drain context.Context, resp *http.Response) {
-	x.flush()
+	x.Flush()
 	whole, err := relay.CopyMessages(drain, unbuffered{x}, resp.Body)
 	if err == nil {
 		x.r.Outcome.SetGRPC(relay.ParseCode(resp.Trailer.Get("Grpc-Status")))

@@ -71,7 +71,7 @@ func (x *Exchange) CopyStream(resp *Response) {
 
 // copyUnbuffered sends the header that has been written, then each part of the body as it arrives.
 func (x *Exchange) copyUnbuffered(resp *http.Response) {
-	x.flush()
+	x.Flush()
 	if relay.Copy(unbuffered{x}, resp.Body) != nil {
 		panic(http.ErrAbortHandler)
 	}

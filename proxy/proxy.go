@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 
 	"edgecdn/cache/cachekey"
+	"edgecdn/cache/compress"
 	"edgecdn/message"
 	"edgecdn/relay"
 )
@@ -35,7 +36,9 @@ type Config struct {
 	Local func(origin string) bool
 	// ReadOnly reports whether an origin accepts only GET and HEAD.
 	ReadOnly func(origin string) bool
-	Log      *slog.Logger
+	// Streams limits compression on the fly. The default suits this machine.
+	Streams *compress.Limiter
+	Log     *slog.Logger
 }
 
 // Stats counts what the proxy has done. All fields may be read at any time.
@@ -46,9 +49,10 @@ type Stats struct {
 	Pages          atomic.Uint64 // error pages sent
 	Loops          atomic.Uint64 // requests refused as forwarding loops
 	ClientsDropped atomic.Uint64 // clients that went away before their response ended
-	Passing        atomic.Int64  // bodies being compressed on the fly
+	Passing        atomic.Int64  // uncached bodies being compressed on the fly
 	SharedEvents   relay.HubStats
-	PassingRefused atomic.Uint64 // bodies sent uncompressed because Passing was at its limit
+	Streams        atomic.Uint64 // bodies compressed on the fly, cached or not
+	StreamsRefused atomic.Uint64 // bodies sent uncompressed because of the limits on that
 }
 
 // Proxy is safe for concurrent use.
@@ -62,6 +66,7 @@ type Proxy struct {
 	local, readOnly func(origin string) bool
 	log             *slog.Logger
 	stats           Stats
+	streams         *compress.Limiter
 	hubs            *relay.Hubs[sharedHeader]
 
 	background context.Context // ends with Close
@@ -76,7 +81,7 @@ func New(cfg Config) *Proxy {
 	p := &Proxy{
 		name: name, via: "1.1 " + name, loopID: name + ";id=" + id, loopToken: id,
 		origin: cfg.Origin, unframed: cfg.Unframed, local: cfg.Local, readOnly: cfg.ReadOnly,
-		log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
+		streams: cmp.Or(cfg.Streams, compress.NewMachineLimiter()), log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
 	p.background, p.stop = context.WithCancel(context.Background())
 	p.hubs = relay.NewHubs[sharedHeader](p.background, &p.stats.SharedEvents)

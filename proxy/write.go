@@ -68,12 +68,13 @@ func (x *Exchange) TryCopy(body io.Reader) (sent int64, err error) {
 			return sent, err
 		}
 		if n < len(buffer) { // the next read may block
-			x.flush()
+			x.Flush()
 		}
 	}
 }
 
-func (x *Exchange) flush() {
+// Flush sends what has been written.
+func (x *Exchange) Flush() {
 	if err := http.NewResponseController(x.w).Flush(); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		x.ClientGone()
 	}
@@ -91,7 +92,7 @@ func (x *Exchange) WriteTrailers(trailers []message.Field) {
 		return
 	}
 	// Force chunked encoding: net/http would give a small buffered body a Content-Length.
-	x.flush()
+	x.Flush()
 	h := x.w.Header()
 	for _, f := range trailers {
 		h.Add(http.TrailerPrefix+textproto.CanonicalMIMEHeaderKey(f.Name), f.Value)

@@ -29,9 +29,8 @@ const (
 	passingWindow  = 18
 )
 
-// BodyMax is the largest stored body that is compressed. It limits one job's CPU time and the delay for
-// those behind it.
-const BodyMax = 8 << 20
+// BodyMax is the largest stored body that is compressed. Larger ones are stored in slices.
+const BodyMax = 32 << 20
 
 // ErrNoGain means that compression saves too little to be worth storing.
 var ErrNoGain = errors.New("compress: the compressed body is hardly smaller")

@@ -17,6 +17,15 @@ const etagInfix = "-edge-"
 // identityCoding names a body that edge has decoded.
 const identityCoding = "identity"
 
+// streamedSuffix follows the coding of a cacheable body that is compressed while it is sent. Its bytes differ
+// from those of the stored copy.
+const streamedSuffix = "-stream"
+
+// StreamedETag is ETag for such a body.
+func StreamedETag(r *message.Request, tag, coding string) string {
+	return ETag(r, tag, r.Join(coding, streamedSuffix))
+}
+
 // DeltaCoding is Zstandard with a dictionary (RFC 9842).
 const DeltaCoding = "dcz"
 
@@ -42,7 +51,7 @@ func isDerivedSuffix(s string) bool {
 		return false
 	}
 	for _, known := range route.Codings {
-		if coding == known {
+		if strings.TrimSuffix(coding, streamedSuffix) == known {
 			return true
 		}
 	}

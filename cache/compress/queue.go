@@ -1,28 +1,59 @@
 package compress
 
 import (
+	"context"
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"edgecdn/internal/machine"
 )
 
-// Queue runs jobs one at a time, so that compression takes at most one core and a few MiB. Its
-// goroutine exists only while there is work.
+// A Queue has one worker for this many cores and bytes of memory, whichever gives fewer.
+const coresPerWorker, memoryPerWorker = 4, 512 << 20
+
+// Queue runs a limited number of jobs at a time. Its goroutines exist only while there is work.
 type Queue struct {
 	run    func(Job)
 	recent recentJobs
+	slots  chan struct{} // one for each running job
 	worker sync.WaitGroup
 
-	mu              sync.Mutex
-	jobs            []Job
-	running, closed bool
+	mu      sync.Mutex
+	jobs    []Job
+	workers int
+	closed  bool
 }
 
-// NewQueue returns a Queue that calls run for each job.
-func NewQueue(run func(Job)) *Queue { return &Queue{run: run} }
+// NewQueue returns a Queue that calls run for each job, with workers to suit this machine.
+func NewQueue(run func(Job)) *Queue {
+	return &Queue{run: run, slots: make(chan struct{}, Workers(machine.Cores(), machine.Memory()))}
+}
+
+// Workers returns the number of workers for a machine with these cores and bytes of memory.
+func Workers(cores int, memory int64) int {
+	return max(1, min(cores/coresPerWorker, int(memory/memoryPerWorker)))
+}
+
+// Run runs a job in the caller's goroutine, in a worker's place. It gives up waiting for one when ctx ends.
+func (q *Queue) Run(ctx context.Context, job Job) {
+	select {
+	case q.slots <- struct{}{}:
+		defer func() { <-q.slots }()
+		q.run(job)
+	case <-ctx.Done():
+	}
+}
+
+// Crowded reports whether the queue is at least half full.
+func (q *Queue) Crowded() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.jobs) >= QueueMax/2
+}
 
 // Add queues a job, unless one with the same hash was added in the last RetrySeconds. It copies
-// job.Key, never waits for the worker, and reports false if the queue is full.
+// the job's keys, never waits for a worker, and reports false if the queue is full.
 func (q *Queue) Add(job Job, hash uint64, now int64) bool {
 	if !q.recent.first(hash, now) {
 		return true
@@ -32,13 +63,13 @@ func (q *Queue) Add(job Job, hash uint64, now int64) bool {
 	if q.closed || len(q.jobs) >= QueueMax {
 		return q.closed
 	}
-	job.Key = strings.Clone(job.Key)
+	job.Key, job.CopyKey = strings.Clone(job.Key), strings.Clone(job.CopyKey)
 	q.jobs = append(q.jobs, job)
-	if !q.running {
-		q.running = true
+	if q.workers < cap(q.slots) {
+		q.workers++
 		q.worker.Go(func() {
 			for job, ok := q.next(); ok; job, ok = q.next() {
-				q.run(job)
+				q.Run(context.Background(), job)
 			}
 		})
 	}
@@ -49,14 +80,15 @@ func (q *Queue) next() (job Job, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.jobs) == 0 || q.closed {
-		q.jobs, q.running = nil, false
+		q.jobs = nil
+		q.workers--
 		return job, false
 	}
 	job, q.jobs = q.jobs[0], q.jobs[1:]
 	return job, true
 }
 
-// Close drops the waiting jobs and waits for the running one.
+// Close drops the waiting jobs and waits for the workers.
 func (q *Queue) Close() {
 	q.mu.Lock()
 	q.closed = true
@@ -70,7 +102,9 @@ func (q *Queue) Wait() { q.worker.Wait() }
 // Job requests a compressed copy of the response with this key and salt.
 type Job struct {
 	Key, Salt string
+	CopyKey   string // where to store the copy
 	Coding    int
+	Preload   bool
 }
 
 // recentJobs suppresses duplicate jobs. A slot collision costs only a redundant store lookup.

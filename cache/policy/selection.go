@@ -16,6 +16,7 @@ type Selection struct {
 	Offset, Length, Size int64 // Size is that of the whole body, or -1 if unknown
 	Parts                *Multipart
 	coding               string // applied by edge
+	streamed             bool   // the coding is applied while the body is sent
 	// recoded is set if the bytes differ from the stored ones or, for a 304, may differ.
 	recoded bool
 	// clientETag is, for a 304, the strong ETag that the client sent.
@@ -123,6 +124,8 @@ func (a *Selection) etag(r *message.Request, p *Response) string {
 		return a.clientETag
 	case a.Status == 304: // the coding of the client's copy is unknown
 		return r.Join("W/", p.etag)
+	case a.streamed:
+		return compress.StreamedETag(r, p.etag, a.coding)
 	}
 	return compress.ETag(r, p.etag, a.coding)
 }
@@ -135,6 +138,12 @@ func (a *Selection) ContentRange(r *message.Request) string {
 // SetCompressed replaces the selected body with a compressed copy of that length.
 func (a *Selection) SetCompressed(coding int, length int64) {
 	a.coding, a.Length, a.Size, a.recoded = route.Codings[coding], length, length, true
+}
+
+// SetStreamed replaces the selected body with its form compressed on the fly, of unknown length.
+func (a *Selection) SetStreamed(coding int) {
+	a.SetCompressed(coding, -1)
+	a.streamed = true
 }
 
 // SetDecompressed replaces the selected body with its decompressed form, of unknown length.

@@ -1,0 +1,98 @@
+package compress
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"runtime"
+	"testing"
+	"testing/synctest"
+
+	"edgecdn/route"
+)
+
+func TestLimitsFollowTheMachine(t *testing.T) {
+	for _, tt := range []struct {
+		cores                         int
+		memory                        int64
+		workers, streamCores, streams int
+	}{
+		{1, 256 << 20, 1, 1, 8}, {2, 4 << 30, 1, 1, 128}, {16, 1 << 30, 2, 8, 32}, {64, 64 << 30, 16, 32, 2048},
+	} {
+		l, streams := NewLimiter(tt.cores, tt.memory), 0
+		for l.Open(0, "", -1) != nil {
+			streams++
+		}
+		if workers := Workers(tt.cores, tt.memory); workers != tt.workers || cap(l.cores) != tt.streamCores || streams != tt.streams {
+			t.Errorf("%+v: got %d workers, %d cores, %d streams", tt, workers, cap(l.cores), streams)
+		}
+	}
+}
+
+func TestStreamsOfOneBodyAreLimited(t *testing.T) {
+	l := NewLimiter(2, 64<<30)
+	for length, want := range map[int64]int{100 << 10: 163, 1 << 20: 16, BodyMax: repeatsMin, -1: 64} {
+		var open []*Stream
+		for s := l.Open(0, "a", length); s != nil; s = l.Open(0, "a", length) {
+			open = append(open, s)
+		}
+		other := l.Open(0, "b", length)
+		if len(open) != want || other == nil {
+			t.Fatalf("length %d: %d streams, other body %v", length, len(open), other)
+		}
+		for _, s := range append(open, other, other) {
+			s.Release()
+		}
+	}
+	if l.open.Load() != 0 || len(l.bodies) != 0 {
+		t.Error("left open:", l.open.Load(), l.bodies)
+	}
+}
+
+func TestBusyCoresRefuseStreams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := NewLimiter(2, 64<<30)
+		l.cores <- struct{}{}
+		for range waitingPerCore {
+			go l.Open(1, "", -1).Finish([]byte("text"))
+			synctest.Wait()
+		}
+		if l.Open(1, "", -1) != nil {
+			t.Error("admitted behind", waitingPerCore, "others")
+		}
+		<-l.cores
+		if synctest.Wait(); l.Full() || l.open.Load() != 0 {
+			t.Error("still full;", l.open.Load(), "open")
+		}
+	})
+}
+
+// An open stream needs about the memory that the Limiter assumes, whatever it compresses.
+func TestStreamMemory(t *testing.T) {
+	var body bytes.Buffer
+	for i := 0; body.Len() < 1<<20; i++ {
+		fmt.Fprintln(&body, "line", i*i)
+	}
+	_, _ = io.CopyN(&body, rand.NewChaCha8([32]byte{}), 1<<20)
+	heap := func() int64 {
+		runtime.GC()
+		runtime.GC() // empties the pools
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	for coding, name := range route.Codings {
+		before := heap()
+		s := NewLimiter(1, 1<<30).Open(coding, "", -1)
+		for rest := body.Bytes(); len(rest) >= 64<<10; rest = rest[64<<10:] {
+			s.Add(rest[:64<<10])
+		}
+		used := heap() - before
+		if t.Log(name, used); used > streamBytes+streamBytes/10 {
+			t.Errorf("%s: %d bytes", name, used)
+		}
+		s.Release()
+	}
+	runtime.KeepAlive(&body)
+}

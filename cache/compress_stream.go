@@ -1,0 +1,174 @@
+package cache
+
+// compress_stream.go compresses a cacheable body while it is sent, if it has no compressed copy yet. The result
+// differs from the copy, and so has its own ETag.
+
+import (
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/compress"
+	"edgecdn/cache/policy"
+	"edgecdn/internal/buffers"
+	"edgecdn/message"
+	"edgecdn/proxy"
+	"edgecdn/route"
+)
+
+// flushDelay is how long bytes stay in the encoder while the origin sends no more. Flushing after every
+// packet would compress poorly.
+const flushDelay = 10 * time.Millisecond
+
+// pieceReader reads a body without waiting. If nothing has arrived, it returns a channel to wait on.
+type pieceReader func(p []byte) (n int, more <-chan struct{}, err error)
+
+// mayStream reports whether the response to r, which is stored under key, may be compressed while it is sent.
+func mayStream(r *message.Request, conds *policy.Conditions, key string) bool {
+	return conds.Range == "" && (r.Route.CompressPassing || !isPersonalKey(r.Route, key))
+}
+
+// isPersonalKey reports whether a key depends on credentials that browsers send by themselves. Such a response
+// may hold a secret beside text from the URL, and its compressed size would reveal the secret (BREACH).
+func isPersonalKey(rt *route.Route, key string) bool {
+	_, inputs, _ := strings.Cut(key, "\n")
+	for inputs != "" {
+		var line string
+		line, inputs, _ = strings.Cut(inputs, "\n")
+		name, value, _ := strings.Cut(line, ":")
+		absentCookie := len(value) > 1 && strings.IndexByte(value, '=') == len(value)-1 // cookie:NAME=
+		if isCredential(rt, name) && !absentCookie {
+			return true
+		}
+	}
+	return false
+}
+
+func isCredential(rt *route.Route, header string) bool {
+	return header == "cookie" || header == "authorization" || rt.IsCopied(header)
+}
+
+// canStream reports whether the recipient is a client that would notice a truncated body of unknown length.
+func (x *exchange) canStream() bool { return x.peer == nil && x.hr.ProtoAtLeast(1, 1) }
+
+// sendStreamed sends p, which is stored under key, and compresses its body on the way. If that is not allowed
+// or a limit is reached, it sends nothing and reports false.
+func (x *exchange) sendStreamed(key string, p *policy.Response, a policy.Selection, now int64, read pieceReader) bool {
+	if !x.canStream() || !mayStream(x.r, &x.conds, key) {
+		return false
+	}
+	coding, length := x.conds.BestCoding(0), a.Length
+	if a.SetStreamed(coding); x.r.Method == http.MethodHead {
+		x.writeHeader(p, &a, now, false)
+		return true
+	}
+	stream := x.cache.proxy.OpenStream(coding, p.Salt(), length)
+	if stream == nil {
+		return false
+	}
+	defer stream.Release()
+	x.writeHeader(p, &a, now, false)
+	x.copyStreamed(stream, read)
+	return true
+}
+
+// copyStreamed sends a body through stream. After a read error it aborts the response and leaves the
+// compressed data unterminated.
+func (x *exchange) copyStreamed(stream *compress.Stream, read pieceReader) {
+	buffer := buffers.Get()
+	defer buffers.Put(buffer)
+	var flush <-chan time.Time
+	for unflushed := true; ; { // at first, the header
+		n, more, err := read(buffer[:])
+		switch {
+		case err == io.EOF:
+			x.client.Write(stream.Finish(buffer[:n]))
+			return
+		case err != nil:
+			panic(http.ErrAbortHandler)
+		case n > 0:
+			x.client.Write(stream.Add(buffer[:n]))
+			unflushed = true
+			continue
+		case unflushed && flush == nil:
+			flush = time.After(flushDelay)
+		}
+		select {
+		case <-more:
+		case <-flush:
+			x.client.Write(stream.Flush(nil))
+			x.client.Flush()
+			unflushed, flush = false, nil
+		case <-x.hr.Context().Done():
+			panic(http.ErrAbortHandler)
+		}
+	}
+}
+
+// readStored returns a pieceReader for a complete body.
+func readStored(body io.ReaderAt, length int64) pieceReader {
+	from := &sizedReader{io.LimitedReader{R: io.NewSectionReader(body, 0, length), N: length}}
+	return func(p []byte) (int, <-chan struct{}, error) {
+		n, err := from.Read(p)
+		return n, nil, err
+	}
+}
+
+// readPiece is the pieceReader of a fill.
+func (r *follower) readPiece(p []byte) (int, <-chan struct{}, error) {
+	n, more, err := r.fill.tryRead(p, r.off)
+	r.advance(int64(n))
+	return n, more, err
+}
+
+// sendFillStreamed is sendStreamed for a fill's body.
+func (x *exchange) sendFillStreamed(f *fill, reader *follower, a policy.Selection, now int64) bool {
+	key := f.storeKey()
+	if !x.sendStreamed(key, f.resp, a, now, reader.readPiece) {
+		return false
+	}
+	if x.r.Method != http.MethodHead {
+		x.queueFilled(f, key)
+		// Trailers that were not announced may describe the uncompressed bytes.
+		x.client.WriteTrailers(slices.DeleteFunc(slices.Clone(f.endTrailers()), func(t message.Field) bool { return compress.DescribesBytes(t.Name) }))
+	}
+	x.markReusable()
+	return true
+}
+
+// queueFilled queues the copy of a body that has just been stored. Most misses are never requested
+// again, so they leave room in the queue for hits.
+func (x *exchange) queueFilled(f *fill, key string) {
+	c := x.cache
+	written, _, storing := f.progress()
+	if storing && written >= x.r.Route.CompressBytesMin && written <= compress.BodyMax && !c.compression.Crowded() {
+		c.queueCompression(compressionJob(x.r, key, f.resp, x.conds.BestCoding(0)), time.Now().UnixNano())
+	}
+}
+
+// storeKey returns the key of the fill's response. The verdict must be verdictFollow.
+func (f *fill) storeKey() string {
+	switch {
+	case f.fromStore:
+		return f.found.key
+	case f.variant != "":
+		return f.variant
+	}
+	return f.found.primary
+}
+
+// lacksOnlyRoom reports whether a relayed response would be cached and compressed if the store had room for it.
+func (x *exchange) lacksOnlyRoom(resp *proxy.Response) bool {
+	r := x.r
+	if r.Outcome.Detail != "store-full" && x.mark.why != "store-full" || !x.canStream() || x.conds.ForOrigin() ||
+		resp.ContentLength > compress.BodyMax || cachekey.OmitsNeededInput(r) {
+		return false
+	}
+	storable, _ := policy.Storable(r, &resp.Received, resp.ContentLength)
+	names, _ := policy.VaryNames(resp.Fields)
+	return storable && mayStream(r, &x.conds, string(cachekey.Append(nil, r))) &&
+		!slices.ContainsFunc(names, func(name string) bool { return isCredential(r.Route, name) })
+}

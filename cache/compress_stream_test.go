@@ -1,0 +1,296 @@
+package cache
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"edgecdn/cache/cachetest"
+	"edgecdn/cache/compress"
+	"edgecdn/message"
+	"edgecdn/proxy"
+	"edgecdn/route"
+)
+
+func accepting(coding string) message.Field { return message.Field{message.AcceptEncoding, coding} }
+
+// limitStreams gives the bed the limits of a machine with two cores and room for that many streams.
+func (b *bed) limitStreams(streams int64) {
+	b.cache.proxy.Close()
+	b.cache.proxy = proxy.New(proxy.Config{Origin: cachetest.Origin(b.origin.answer), Streams: compress.NewLimiter(2, streams*32<<20)})
+}
+
+// pipeText makes the origin send a cacheable text of that length as the test writes it.
+func (b *bed) pipeText(length int64) *io.PipeWriter {
+	from, to := io.Pipe()
+	b.origin.answers[""] = originResponse(200, from, length, "Cache-Control", "max-age=600", "Content-Type", "text/plain", "ETag", `"1"`)
+	return to
+}
+
+// begin sends a GET in the background, and returns when it is blocked.
+func (b *bed) begin(clients *sync.WaitGroup, w *recorder, target string, fields ...message.Field) *recorder {
+	w.header = http.Header{}
+	r := b.request("GET", target, fields...)
+	clients.Go(func() { b.serve(b.t.Context(), w, r) })
+	synctest.Wait()
+	return w
+}
+
+// received decompresses as much as possible of an incomplete body.
+func received(w *recorder, coding int) string {
+	d, err := compress.NewDecoder(bytes.NewReader(w.body.Bytes()), coding)
+	if err != nil {
+		return ""
+	}
+	defer d.Close()
+	plain, _ := io.ReadAll(d)
+	return string(plain)
+}
+
+// The leader and a follower get each piece soon after the origin sends it. If the origin aborts, so do their
+// responses, and the compressed data stay unterminated.
+func TestStreamedFill(t *testing.T) {
+	text := prose(9000, "x")
+	for coding, name := range route.Codings {
+		for _, length := range []int64{int64(len(text)), -1} {
+			for _, abort := range []bool{false, true} {
+				t.Run(fmt.Sprint(name, " ", length, " ", abort), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) { testStreamedFill(t, text, coding, length, abort) })
+				})
+			}
+		}
+	}
+}
+
+func testStreamedFill(t *testing.T, text []byte, coding int, length int64, abort bool) {
+	b, name := newBed(t, route.Host{}, false), route.Codings[coding]
+	origin := b.pipeText(length)
+	var clients sync.WaitGroup
+	var all []*recorder
+	for sent := 0; sent < 6000; sent += 3000 {
+		all = append(all, b.begin(&clients, new(recorder), "/a", accepting(name)))
+		_, _ = origin.Write(text[sent : sent+3000])
+		time.Sleep(flushDelay)
+		synctest.Wait()
+		for _, w := range all {
+			if got := received(w, coding); got != string(text[:sent+3000]) {
+				t.Errorf("%d of %d bytes have arrived", len(got), sent+3000)
+			}
+		}
+	}
+	if abort {
+		origin.CloseWithError(errors.New("reset"))
+	} else {
+		_, _ = origin.Write(text[6000:])
+		origin.Close()
+	}
+	clients.Wait()
+	for _, w := range all {
+		if w.sent.Get("Etag") != `"1-edge-`+name+`-stream"` || w.sent.Get("Content-Length") != "" || w.aborted != abort {
+			t.Error(w.sent, "aborted:", w.aborted)
+		}
+		if got := decoded(w); !abort && got != string(text) || abort && got != io.ErrUnexpectedEOF.Error() {
+			t.Errorf("decoded %.40q", got)
+		}
+	}
+	synctest.Wait()
+	if copies := b.cache.stats.Encoded.Load(); (copies == 0) != abort || b.origin.requests != 1 {
+		t.Error(copies, "copies,", b.origin.requests, "fetches")
+	}
+}
+
+func TestBurstForOneNewFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, text := newBed(t, route.Host{}, false), prose(1<<20, "x")
+		b.limitStreams(128)
+		origin := b.pipeText(int64(len(text)))
+		var clients sync.WaitGroup
+		var all []*recorder
+		// Uncompressed bodies are compared as they arrive, to save the test 500 MB.
+		for range 500 {
+			w, at := new(recorder), 0
+			w.slow = func() {
+				if w.sent.Get("Content-Encoding") == "" && bytes.HasPrefix(text[at:], w.body.Bytes()) {
+					at += w.body.Len()
+					w.body.Reset()
+				}
+			}
+			defer func() {
+				if got := decoded(w); w.aborted || got != string(text[at:]) {
+					t.Errorf("wrong body after byte %d: %.40q", at, got)
+				}
+			}()
+			all = append(all, b.begin(&clients, w, "/a", accepting("zstd")))
+		}
+		_, _ = origin.Write(text)
+		origin.Close()
+		clients.Wait()
+		stats := b.cache.proxy.Stats()
+		if b.origin.requests != 1 || stats.Streams.Load() != 16 || stats.StreamsRefused.Load() != 484 || all[0].sent.Get("Content-Encoding") != "zstd" {
+			t.Error(b.origin.requests, "fetches,", stats.Streams.Load(), "compressed,", stats.StreamsRefused.Load(), "refused")
+		}
+	})
+}
+
+// Stalled readers hold no core. They hold encoders up to the limit, and only while there is more to compress.
+func TestStalledReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 20 // more than may wait for the one core
+		b := newBed(t, route.Host{}, false)
+		b.limitStreams(limit)
+		release := b.holdEncodings()
+		small, large := prose(2000, "x"), prose(300_000, "x")
+		b.origin.answers[""], b.origin.answers["/small"] = func(r *http.Request) (*http.Response, error) { return textOrigin(large)(r) }, textOrigin(small)
+		var clients sync.WaitGroup
+		stalled := make(chan struct{})
+		stall := func(target string) *recorder {
+			return b.begin(&clients, &recorder{slow: func() { <-stalled }}, target, accepting("zstd"))
+		}
+		b.get("/small", "")
+		var all []*recorder
+		for i := range limit {
+			stall("/small")
+			if w := b.get("/small", "zstd"); w.sent.Get("Content-Encoding") != "zstd" {
+				t.Fatal("uncompressed behind", i, "stalled readers")
+			}
+			all = append(all, stall(fmt.Sprint("/", i)))
+		}
+		hit, inline := b.cache.Lookup(b.request("GET", "/small", accepting("zstd")))
+		if inline {
+			hit.Release()
+		}
+		if w := b.get("/new", "zstd"); !inline || w.body.String() != string(large) || b.cache.proxy.Stats().StreamsRefused.Load() != 2 {
+			t.Error("at the limit:", w.sent, "inline:", inline)
+		}
+		close(stalled)
+		clients.Wait()
+		for _, w := range all {
+			if w.sent.Get("Content-Encoding") != "zstd" || decoded(w) != string(large) {
+				t.Error("wrong body:", w.sent)
+			}
+		}
+		if w := b.get("/new", "zstd"); w.sent.Get("Content-Encoding") != "zstd" {
+			t.Error("the encoders were not released")
+		}
+		release()
+	})
+}
+
+// Each request is sent as a miss and as a hit without a compressed copy.
+func TestRequestsWithoutCopy(t *testing.T) {
+	const streamed, date = `"1-edge-br-stream"`, "Fri, 01 Jan 1999 00:00:00 GMT"
+	text := prose(2000, "x")
+	bothTiers(t, func(t *testing.T, disk bool) {
+		b := newBed(t, route.Host{}, disk)
+		defer b.holdEncodings()()
+		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) { return textOrigin(text, "Last-Modified", date)(r) }
+		for i, tt := range []struct {
+			method string
+			fields []message.Field
+			status int
+			etag   string
+			body   []byte
+		}{
+			{"GET", nil, 200, streamed, text},
+			{"HEAD", nil, 200, streamed, nil},
+			{"GET", []message.Field{{"if-none-match", streamed}}, 304, streamed, nil},
+			{"GET", []message.Field{{"if-none-match", `"1-edge-br"`}}, 304, `"1-edge-br"`, nil},
+			{"GET", []message.Field{{"if-none-match", `"2-edge-br-stream"`}}, 200, streamed, text},
+			{"GET", []message.Field{{"if-match", streamed}}, 200, `"1"`, text},
+			{"GET", []message.Field{{"cache-control", "no-transform"}}, 200, `"1"`, text},
+			{"GET", []message.Field{{"range", "bytes=0-"}}, 206, `"1"`, text},
+			{"GET", []message.Field{{"range", "bytes=100-"}, {"if-range", `"1"`}}, 206, `"1"`, text[100:]},
+			{"GET", []message.Field{{"range", "bytes=100-"}, {"if-range", streamed}}, 200, `"1"`, text},
+			{"GET", []message.Field{{"range", "bytes=100-"}, {"if-range", date}}, 200, `"1"`, text},
+		} {
+			for _, round := range []string{"miss", "hit"} {
+				w := b.do(t.Context(), b.request(tt.method, fmt.Sprint("/", i), append(tt.fields, accepting("br"))...))
+				synctest.Wait()
+				compressed := w.sent.Get("Content-Encoding") == "br"
+				if w.status != tt.status || w.sent.Get("Etag") != tt.etag || compressed != (tt.status == 200 && tt.etag == streamed) ||
+					tt.body == nil && w.body.Len() > 0 || tt.body != nil && decoded(w) != string(tt.body) || w.sent.Get("Vary") != "Accept-Encoding" {
+					t.Error(round, tt.method, tt.fields, "->", w.status, w.sent)
+				}
+			}
+		}
+		b.do(t.Context(), b.request("PUT", "/0", message.Field{"if-match", streamed}))
+		if got := b.origin.last.Header.Get("If-Match"); got != `"1"` {
+			t.Error("the origin got If-Match", got)
+		}
+	})
+}
+
+// BREACH: a response that may be personal is not compressed for the request that caused it.
+func TestPersonalResponsesAreNotStreamed(t *testing.T) {
+	for _, tt := range []struct {
+		rules  string
+		fields []string
+		want   bool
+	}{
+		{"{}", nil, true}, // the cookie makes no difference
+		{"{}", []string{"Vary", "Accept-Language"}, true},
+		{"{}", []string{"Vary", "Cookie"}, false},
+		{"{}", []string{"Vary", "Authorization"}, false},
+		{"{}", []string{"Cache-Control", "private"}, false},
+		{"{}", []string{"Set-Cookie", "a=b"}, false},
+		{"{}", []string{"Cache-Control", "no-transform"}, false},
+		{"cache: {key: {cookies: [session]}}", nil, false},
+		{"cache: {key: {cookies: [other]}}", nil, true},
+		{"cache: {compress: {passing: true}}", []string{"Vary", "Cookie"}, true},
+	} {
+		for _, size := range []int{2000, 1<<20 + 1} { // the store has no room for the larger one
+			synctest.Test(t, func(t *testing.T) {
+				b, text := newBed(t, route.Host{}, false), make([]byte, size)
+				if err := b.step("rules", "r", nil, map[string][]byte{"r": []byte(tt.rules)}); err != nil {
+					t.Fatal(err)
+				}
+				defer b.holdEncodings()()
+				b.origin.answers[""] = func(r *http.Request) (*http.Response, error) { return textOrigin(text, tt.fields...)(r) }
+				for i := range 2 {
+					w := b.do(t.Context(), b.request("GET", "/a", accepting("gzip"), message.Field{"cookie", "session=secret"}))
+					if synctest.Wait(); (w.sent.Get("Etag") == `"1-edge-gzip-stream"`) != tt.want || (w.sent.Get("Content-Encoding") != "") != tt.want || decoded(w) != string(text) {
+						t.Error(tt, size, "bytes, request", i, w.sent)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestFirstHitFromDiskIsCompressed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, text := newBed(t, route.Host{}, true), prose(2<<20, "x")
+		b.origin.answers[""] = textOrigin(text)
+		b.get("/a", "")
+		w := b.get("/a", "zstd")
+		if w.sent.Get("Etag") != `"1-edge-zstd-stream"` || !strings.Contains(w.sent.Get("Cache-Status"), "hit") || decoded(w) != string(text) {
+			t.Error(w.sent)
+		}
+	})
+}
+
+// On a cold cache, visitors get about as few bytes as on a warm one.
+func TestColdCacheSendsFewBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, route.Host{}, false)
+		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) { return textOrigin(prose(10_000, r.RequestURI))(r) }
+		visit := func() (sent int) {
+			pages := rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.01, 1, 164)
+			for range 1000 {
+				sent += b.get(fmt.Sprint("/", pages.Uint64()), "br").body.Len()
+			}
+			return sent
+		}
+		if cold, warm := visit(), visit(); cold > warm+warm/10 {
+			t.Error(cold, "bytes cold,", warm, "warm")
+		}
+	})
+}
