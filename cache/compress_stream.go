@@ -40,15 +40,11 @@ func isPersonalKey(rt *route.Route, key string) bool {
 		line, inputs, _ = strings.Cut(inputs, "\n")
 		name, value, _ := strings.Cut(line, ":")
 		absentCookie := len(value) > 1 && strings.IndexByte(value, '=') == len(value)-1 // cookie:NAME=
-		if isCredential(rt, name) && !absentCookie {
+		if !absentCookie && (name == "cookie" || name == "authorization" || rt.IsCopied(name)) {
 			return true
 		}
 	}
 	return false
-}
-
-func isCredential(rt *route.Route, header string) bool {
-	return header == "cookie" || header == "authorization" || rt.IsCopied(header)
 }
 
 // canStream reports whether the recipient is a client that would notice a truncated body of unknown length.
@@ -169,6 +165,5 @@ func (x *exchange) lacksOnlyRoom(resp *proxy.Response) bool {
 	}
 	storable, _ := policy.Storable(r, &resp.Received, resp.ContentLength)
 	names, _ := policy.VaryNames(resp.Fields)
-	return storable && mayStream(r, &x.conds, string(cachekey.Append(nil, r))) &&
-		!slices.ContainsFunc(names, func(name string) bool { return isCredential(r.Route, name) })
+	return storable && mayStream(r, &x.conds, string(cachekey.AppendVariant(cachekey.Append(nil, r), r, "", names)))
 }
