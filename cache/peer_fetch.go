@@ -33,6 +33,14 @@ type Hop struct {
 	Spread bool
 }
 
+// level returns the level of a request to the hop.
+func (h Hop) level() message.Level {
+	if h.Node == "" {
+		return fromOrigin
+	}
+	return h.Level
+}
+
 // Peers connects a cache to those of other nodes.
 type Peers interface {
 	// Next chooses the hop for a request of a level by its OwnerHash. It does not block.
@@ -106,6 +114,8 @@ type PeerResponse struct {
 const (
 	// runSlices consecutive slices of a body have the same owner.
 	runSlices = sliceOver / sliceBytes
+	// runsMax limits the runs in one request to another node.
+	runsMax = 1024
 	// After hotFetches fetches, a node keeps a copy even if it is too large for memory.
 	hotFetches = 3
 
@@ -115,7 +125,7 @@ const (
 )
 
 var (
-	errPeerUnusable = errors.New("cache: the other node's answer cannot be used")
+	errPeerUnusable = errors.New("cache: the other node's response cannot be used")
 	errPeerOrigin   = errors.New("cache: the origin failed for the node that was asked")
 )
 
@@ -294,20 +304,20 @@ func (f *fill) fetchPeer(ctx context.Context, part *slice, validators []message.
 }
 
 // peerRequest is the client's request with the fill's conditions instead of the client's.
-// Slices are requested one at a time.
+// A range ends where another node owns the slices.
 func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest {
 	q := &PeerRequest{Request: *f.request, Level: f.peer.hop.Level, Key: ShareKey(f.request)}
 	fields := slices.DeleteFunc(slices.Clone(q.Fields), func(f message.Field) bool { return message.IsHopByHop(f.Name) || message.IsConditional(f.Name) })
 	fields = append(append(fields, validators...), f.cache.proxy.LoopField())
 	if part != nil {
-		one := *part
-		one.toEnd, q.Onward = false, part.onward
-		fields = append(fields, policy.RangeField(one.span()))
+		asked := *part
 		if part.manifest != nil {
-			fields = append(fields, message.Field{"if-match", part.manifest.ETag()})
+			q.Onward, fields = part.onward, append(fields, message.Field{"if-match", part.manifest.ETag()})
 		} else {
-			q.MissRange, _ = message.Get(one.appendRange(nil), "range")
+			q.MissRange, _ = message.Get(part.appendRange(nil), "range")
+			asked.end = min(roundUp(part.clientEnd), runEnd(part.number))
 		}
+		fields = append(fields, policy.RangeField(asked.span()))
 	}
 	q.Fields, q.Tentative = fields, f.found.resp == nil && !q.Preload && (part == nil || part.manifest == nil)
 	return q
@@ -377,16 +387,24 @@ func (f *fill) createBody(key store.Key, meta *store.Meta) (store.Writer, error)
 	return nil, nil
 }
 
-// fetchLimit is the offset up to which one response may supply slices: another node's supplies
-// one slice, the origin's the rest of the run that this node owns.
+// runEnd returns the offset at which the run of a slice ends.
+func runEnd(number int64) int64 { return (number/runSlices + 1) * runSlices * sliceBytes }
+
+// fetchLimit is the offset up to which one response may supply slices: to where the hop changes, or
+// another node of the site may be the owner.
 func (f *fill) fetchLimit() int64 {
-	switch {
-	case f.peer.responded.Load():
-		return (f.slice.number + 1) * sliceBytes
-	case f.peer.hop.Spread:
-		return (f.slice.number/runSlices + 1) * runSlices * sliceBytes
+	hop, size, end := f.peer.hop, f.slice.manifest.Size(), runEnd(f.slice.number)
+	if hop.Node == "" && !hop.Spread {
+		return size
 	}
-	return f.slice.manifest.Size()
+	for runs := 1; !hop.Spread && end < size && runs < runsMax; runs++ {
+		next := &slice{number: end / sliceBytes, manifest: f.slice.manifest}
+		if f.cache.nextHop(f.request, next) != hop {
+			break
+		}
+		end = runEnd(next.number)
+	}
+	return min(end, size)
 }
 
 // fetchCounts counts fetches by key, up to hotFetches. Keys that share a slot reset each other.

@@ -46,6 +46,14 @@ func (f *fill) makeResumable(ctx context.Context, resp *proxy.Response) {
 	}}
 }
 
+// withoutResume undoes makeResumable.
+func withoutResume(body io.ReadCloser) io.ReadCloser {
+	if b, ok := body.(*resumable); ok {
+		return b.ReadCloser
+	}
+	return body
+}
+
 // extent returns the range that a 200 or 206 contains, and the full size. Unknown lengths are -1.
 func extent(resp *proxy.Response) (at policy.Span, size int64, ok bool) {
 	if resp.Code == http.StatusPartialContent {

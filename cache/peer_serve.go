@@ -155,10 +155,10 @@ func (x *exchange) sendPeerHeader(h PeerHeader) {
 	x.peer.Answer(h)
 }
 
-// readSlices keeps a sliced body's source open until leave is called. Another node requests each slice
-// separately, so for it the source stays open for peerLinger more.
-func (x *exchange) readSlices(salt string) (leave func()) {
-	done := x.cache.sources.read(salt)
+// readSlices keeps the source ahead of a position open until leave is called. Another node may continue
+// with a new request, so for it the source stays open for peerLinger more.
+func (x *exchange) readSlices(salt string, at *position) (leave func()) {
+	done := x.cache.sources.read(salt, at)
 	if x.peer == nil {
 		return done
 	}

@@ -27,6 +27,8 @@ const (
 	partWaitMax = 10 * time.Second
 	// skipMax limits the bytes discarded if the origin ignores Range.
 	skipMax = 64 << 20
+	// gapScanMax limits the slices that are looked up to find the end of a gap.
+	gapScanMax = 256
 )
 
 var (
@@ -37,9 +39,12 @@ var (
 // fetchSlice reads the slice from an open source, or else requests it.
 func (f *fill) fetchSlice() error {
 	c, part := f.cache, f.slice
-	from := c.sources.take(f.ctx, part.manifest.Salt(), part.number)
+	from := c.sources.take(f.ctx, part.manifest.Salt(), part.number, f.peer.hop.level())
 	f.fwdStatus = http.StatusPartialContent
-	if from == nil {
+	if from != nil {
+		f.peer.responded.Store(from.level != fromOrigin)
+		from.body = withoutResume(from.body) // if it ended while it was idle, the same node can continue
+	} else {
 		var err error
 		if from, err = f.fetchPart(); err != nil {
 			return err
@@ -49,11 +54,36 @@ func (f *fill) fetchSlice() error {
 	return nil
 }
 
-// fetchPart requests the missing bytes of the slice. A retry requests the rest of the body, in case the
-// origin limits the number of requests.
+// gapEnd returns the offset up to which the client needs slices that are not stored.
+func (f *fill) gapEnd() int64 {
+	part, store := f.slice, f.cache.store
+	end := min(roundUp(part.clientEnd), part.manifest.Size())
+	for number := part.number + 1; number*sliceBytes < end && number <= part.number+gapScanMax; number++ {
+		if store.Has(store.Hasher().Key(sliceKey(f.found.key, part.manifest, number))) {
+			return number * sliceBytes
+		}
+	}
+	return end
+}
+
+// newSource returns the response, which begins in the fill's slice, as a source up to offset end.
+func (f *fill) newSource(resp *proxy.Response, end int64) *source {
+	s := &source{salt: f.slice.manifest.Salt(), body: resp.Body, first: f.slice.number, end: end, level: fromOrigin}
+	if f.peer.responded.Load() {
+		s.level = f.peer.hop.level()
+	}
+	return s
+}
+
+// fetchPart requests the missing bytes of the slice, and the following slices that the client needs.
+// A retry requests the rest of the body, in case the origin limits the number of requests.
 func (f *fill) fetchPart() (*source, error) {
-	part := *f.slice
-	part.have, part.toEnd, part.limit = f.written, part.onward, f.fetchLimit()
+	part, wanted, limit := *f.slice, f.gapEnd(), f.fetchLimit()
+	part.have, part.end = f.written, min(wanted, limit)
+	if one := (part.number + 1) * sliceBytes; part.end > one && !f.cache.sources.hasRoom() {
+		part.end = one
+	}
+	part.onward = wanted > part.end
 	var failed error
 	for range partTries {
 		ctx, cancel := context.WithCancel(f.cache.background)
@@ -64,7 +94,8 @@ func (f *fill) fetchPart() (*source, error) {
 		}
 		end, wait, err := f.checkPart(resp, part.span())
 		if err == nil {
-			s := &source{salt: part.manifest.Salt(), body: resp.Body, cancel: cancel, end: end, next: part.number}
+			s := f.newSource(resp, end)
+			s.cancel = cancel
 			f.cache.sources.offer(s)
 			return s, nil
 		}
@@ -78,7 +109,7 @@ func (f *fill) fetchPart() (*source, error) {
 		case <-f.ctx.Done():
 			return nil, f.ctx.Err()
 		}
-		part.toEnd = true
+		part.end = limit
 	}
 	return nil, failed
 }
@@ -146,7 +177,22 @@ func (f *fill) fillSlice(from *source, first bool) {
 	f.storing = true
 	f.mu.Unlock()
 	close(f.ready)
-	f.end(f.copySlice(from), meta, nil)
+	if err = f.copySlice(from); errors.Is(err, errManifestOutdated) {
+		f.dropManifest()
+	}
+	f.end(err, meta, nil)
+}
+
+// sliceFailed reports whether it is known that the fill will not supply its slice.
+func (f *fill) sliceFailed() bool {
+	select {
+	case <-f.ready:
+	default:
+		return false
+	}
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return f.verdict == verdictFailed || f.sliceKey == "" || f.broken != nil
 }
 
 // copySlice reads the slice from a source, and requests more if the source ends early.
@@ -178,12 +224,17 @@ func (f *fill) endSlice(err error) {
 		f.failWith(err)
 		return
 	}
+	f.dropManifest()
+	f.cache.unregister(f)
+	f.repeatLookup(nil)
+}
+
+// dropManifest deletes the manifest of a representation that has changed.
+func (f *fill) dropManifest() {
 	c := f.cache
 	c.stats.SlicesVoid.Add(1)
 	c.invalidatePeers(f.request, []*message.Request{f.request}, nil) // or the owner would supply it again
 	if err := c.store.Remove(c.store.Hasher().Key(f.found.key)); err != nil {
 		c.stats.StoreErrors.Add(1)
 	}
-	c.unregister(f)
-	f.repeatLookup(nil)
 }

@@ -27,10 +27,10 @@ func TestDownloadIsOneRequest(t *testing.T) {
 		if w.aborted || !bytes.Equal(w.body.Bytes(), o.bytes(0, size)) || len(o.ranges) != 1 {
 			t.Error(w.body.Len(), w.aborted, o.ranges)
 		}
-		// A resumed download takes few requests too.
+		// A resumed download is one request too.
 		o.ranges = nil
 		if w := b.do(context.Background(), b.request("GET", "/resumed", message.Field{"range", "bytes=7000000-"})); w.status != 206 ||
-			!bytes.Equal(w.body.Bytes(), o.bytes(7e6, size-7e6)) || len(o.ranges) > onwardAfter+3 { // one more if the first slice is stored before it is read
+			!bytes.Equal(w.body.Bytes(), o.bytes(7e6, size-7e6)) || len(o.ranges) != 1 {
 			t.Error(w.status, w.body.Len(), o.ranges)
 		}
 		// A client that leaves early releases the origin's response.

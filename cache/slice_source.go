@@ -1,11 +1,11 @@
 package cache
 
-// slice_source.go reads consecutive slices from one origin response, so that one download is one origin
-// request: links expire, replicas have different ETags, and some origins limit requests.
+// slice_source.go reads consecutive slices from one response, so that one download is one request:
+// each request costs a round trip, links expire, and some origins limit requests. A body has a source
+// for each position at which clients read it.
 //
 // A source is busy while a fill reads a slice from it, then idle until the next slice's fill takes it. It
-// is closed at its end, when the last client leaves, or after an idle timeout. Further slices are then
-// requested separately.
+// is closed at its end, when no client is approaching it, or after sourceIdle.
 
 import (
 	"context"
@@ -14,11 +14,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/message"
 )
 
 const (
-	// sourcesMax limits the responses that are kept open for the next slice.
-	sourcesMax = 256
+	// sourceMemory is the machine's memory per open source. A source buffers up to a receive window.
+	sourceMemory = 16 << 20
 	// sourceAhead is how many slices a source may be behind for a fill to wait for it.
 	sourceAhead = farAhead / sliceBytes
 	// The idle timeouts of a source with and without clients.
@@ -26,59 +28,106 @@ const (
 	sourceUnread = 2 * time.Second
 )
 
+// sourcesFor returns the limit of open sources on a machine with that much memory.
+func sourcesFor(memory int64) int { return int(min(max(memory/sourceMemory, 32), 4096)) }
+
 // source is an open response that supplies consecutive slices.
 type source struct {
 	salt   string // of the manifest
 	body   io.ReadCloser
 	cancel context.CancelFunc // ends the request
+	first  int64              // the first slice
 	end    int64              // the offset at which body ends
+	level  message.Level      // of the request to the node that sends body; fromOrigin otherwise
 
 	// sources.mu guards the fields below.
-	next    int64 // the slice being read, or to be read next
-	busy    bool
-	waiting []int64       // slices that fills wait for
-	moved   chan struct{} // closed and replaced when next or busy change, closed at the end
-	idle    *time.Timer
+	listed    bool
+	next      int64 // the slice being read, or to be read next
+	busy      bool
+	waiting   []int64       // slices that fills wait for
+	moved     chan struct{} // closed and replaced when next or busy change, closed at the end
+	idle      *time.Timer
+	idleSince time.Time
 }
+
+// fromOrigin is the level of a source that does not depend on another node.
+const fromOrigin = message.LevelClient
 
 func (s *source) close() {
 	_ = s.body.Close()
 	s.cancel()
 }
 
-// sources holds the open sources and the number of clients of each body, by salt.
-type sources struct {
-	refused *atomic.Uint64 // counts those beyond sourcesMax
+// position is the slice that a client is reading.
+type position struct{ atomic.Int64 }
 
-	mu      sync.Mutex
-	open    map[string]*source
-	readers map[string]int
+// approaches reports whether the client will reach the source's next slice by reading what the source
+// has supplied. The caller holds sources.mu.
+func (p *position) approaches(s *source) bool {
+	at := p.Load()
+	return s.first-sourceAhead <= at && at <= s.next
 }
 
-// offer makes s available for its further slices, if it has any.
+// sources holds the open sources and the clients of each body, by salt.
+type sources struct {
+	limit   int
+	refused *atomic.Uint64 // counts those beyond the limit
+
+	mu      sync.Mutex
+	count   int
+	open    map[string][]*source
+	readers map[string]map[*position]bool
+}
+
+// hasRoom reports whether another source may stay open, and counts a refusal if not.
+func (o *sources) hasRoom() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.hasRoomLocked()
+}
+
+func (o *sources) hasRoomLocked() bool {
+	if o.count >= o.limit {
+		o.refused.Add(1)
+	}
+	return o.count < o.limit
+}
+
+// offer makes s, which the caller is reading, available for its further slices if it has any.
 func (o *sources) offer(s *source) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if s.end <= (s.first+1)*sliceBytes || !o.hasRoomLocked() {
+		return
+	}
 	if o.open == nil {
-		o.open = map[string]*source{}
+		o.open = map[string][]*source{}
 	}
-	if s.end <= (s.next+1)*sliceBytes || o.open[s.salt] != nil {
-		return
-	}
-	if len(o.open) >= sourcesMax {
-		o.refused.Add(1)
-		return
-	}
-	s.busy, s.moved = true, make(chan struct{})
-	o.open[s.salt] = s
+	s.listed, s.busy, s.next, s.moved = true, true, s.first, make(chan struct{})
+	o.open[s.salt] = append(o.open[s.salt], s)
+	o.count++
 }
 
-// take returns the source positioned at a slice, or nil. It waits for a source that is close.
-func (o *sources) take(ctx context.Context, salt string, number int64) *source {
+// nearest returns the source that is closest before a slice, or nil. The caller holds mu.
+//
+// A fill uses another node's source only if it would fetch at that level itself. Otherwise two nodes
+// that disagree about the owner could wait for each other.
+func (o *sources) nearest(salt string, number int64, level message.Level) (best *source) {
+	for _, s := range o.open[salt] {
+		reaches := s.next <= number && number <= s.next+sourceAhead && number*sliceBytes < s.end
+		if reaches && (s.level == fromOrigin || s.level == level) && (best == nil || s.next > best.next) {
+			best = s
+		}
+	}
+	return best
+}
+
+// take returns a source positioned at a slice, or nil. It waits for a source that is close.
+func (o *sources) take(ctx context.Context, salt string, number int64, level message.Level) *source {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s := o.open[salt]
-	if s == nil || number < s.next || number > s.next+sourceAhead || number*sliceBytes >= s.end {
+	s := o.nearest(salt, number, level)
+	if s == nil {
 		return nil
 	}
 	s.waiting = append(s.waiting, number)
@@ -86,7 +135,7 @@ func (o *sources) take(ctx context.Context, salt string, number int64) *source {
 		i := slices.Index(s.waiting, number)
 		s.waiting = slices.Delete(s.waiting, i, i+1)
 	}()
-	for ctx.Err() == nil && o.open[salt] == s && number >= s.next {
+	for ctx.Err() == nil && s.listed && number >= s.next {
 		if !s.busy && number == s.next {
 			s.busy = true
 			s.idle.Stop()
@@ -109,20 +158,16 @@ func (o *sources) take(ctx context.Context, salt string, number int64) *source {
 // release makes s available for slice next, or closes it if it is unlisted or exhausted.
 func (o *sources) release(s *source, next int64) {
 	o.mu.Lock()
-	if o.open[s.salt] != s || next*sliceBytes >= s.end {
+	if !s.listed || next*sliceBytes >= s.end {
 		o.mu.Unlock()
 		o.drop(s)
 		return
 	}
 	defer o.mu.Unlock()
-	s.busy, s.next = false, next
+	s.busy, s.next, s.idleSince = false, next, time.Now()
 	close(s.moved)
 	s.moved = make(chan struct{})
-	wait := sourceUnread
-	if o.readers[s.salt] > 0 {
-		wait = sourceIdle
-	}
-	s.idle = time.AfterFunc(wait, func() { o.dropIdle(s, next) })
+	s.idle = time.AfterFunc(sourceUnread, func() { o.checkIdle(s, next) })
 }
 
 // drop closes a source that the caller has taken.
@@ -135,48 +180,68 @@ func (o *sources) drop(s *source) {
 
 // remove takes a source off the list. The caller holds mu.
 func (o *sources) remove(s *source) {
-	if o.open[s.salt] == s {
+	if !s.listed {
+		return
+	}
+	if s.idle != nil {
+		s.idle.Stop()
+	}
+	s.listed = false
+	close(s.moved)
+	o.count--
+	o.open[s.salt] = slices.DeleteFunc(o.open[s.salt], func(other *source) bool { return other == s })
+	if len(o.open[s.salt]) == 0 {
 		delete(o.open, s.salt)
-		close(s.moved)
 	}
 }
 
-// dropIdle closes s if it is still idle at slice next.
-func (o *sources) dropIdle(s *source, next int64) {
+// wanted reports whether a client approaches s. The caller holds mu.
+func (o *sources) wanted(s *source) bool {
+	for p := range o.readers[s.salt] {
+		if p.approaches(s) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkIdle closes s if it is still idle at slice next, unless it should wait longer for a client.
+func (o *sources) checkIdle(s *source, next int64) {
 	o.mu.Lock()
-	idle := o.open[s.salt] == s && !s.busy && s.next == next
-	if idle {
-		s.idle.Stop()
+	switch {
+	case !s.listed || s.busy || s.next != next:
+	case time.Since(s.idleSince) < sourceIdle && o.wanted(s):
+		s.idle.Reset(sourceUnread)
+	default:
 		o.remove(s)
+		defer s.close()
 	}
 	o.mu.Unlock()
-	if idle {
-		s.close()
-	}
 }
 
-// read counts a client of the body with this salt until leave is called.
-func (o *sources) read(salt string) (leave func()) {
+// read registers a client of the body with this salt. leave closes the idle sources that only it approached.
+func (o *sources) read(salt string, p *position) (leave func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.readers == nil {
-		o.readers = map[string]int{}
+		o.readers = map[string]map[*position]bool{}
 	}
-	o.readers[salt]++
+	if o.readers[salt] == nil {
+		o.readers[salt] = map[*position]bool{}
+	}
+	o.readers[salt][p] = true
 	return func() {
 		o.mu.Lock()
-		o.readers[salt]--
-		s, last := o.open[salt], o.readers[salt] == 0
-		if last {
+		if delete(o.readers[salt], p); len(o.readers[salt]) == 0 {
 			delete(o.readers, salt)
 		}
-		next := int64(0)
-		if s != nil {
-			next = s.next
+		unwanted := slices.DeleteFunc(slices.Clone(o.open[salt]), func(s *source) bool { return s.busy || !p.approaches(s) || o.wanted(s) })
+		for _, s := range unwanted {
+			o.remove(s)
 		}
 		o.mu.Unlock()
-		if last && s != nil {
-			o.dropIdle(s, next)
+		for _, s := range unwanted {
+			s.close()
 		}
 	}
 }
@@ -185,11 +250,10 @@ func (o *sources) read(salt string) (leave func()) {
 func (o *sources) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, s := range o.open {
-		if s.idle != nil {
-			s.idle.Stop()
+	for _, all := range o.open {
+		for _, s := range slices.Clone(all) {
+			o.remove(s)
+			s.close()
 		}
-		o.remove(s)
-		s.close()
 	}
 }

@@ -28,9 +28,6 @@ const (
 	sliceBytes = store.BodyMax
 	// sliceOver is the size over which a whole response is kept in slices.
 	sliceOver = 32 << 20
-	// After onwardAfter consecutive slices, the client is assumed to be downloading rather than seeking,
-	// and the rest is fetched in one request.
-	onwardAfter = 4
 )
 
 // slice is a part of a body to be fetched.
@@ -38,23 +35,26 @@ type slice struct {
 	number int64
 	// manifest is nil before the first response.
 	manifest *policy.Response
-	// have is the number of bytes already received. toEnd extends the request up to offset limit.
-	have, limit int64
-	toEnd       bool
-	// onward is set if the client will read on, so a request should include the rest of the body.
-	onward bool
-	// clientEnd is the end of the client's range. The first request covers it, so that an unstorable
-	// response can still serve the client.
+	// clientEnd is the end of the client's range, or 0 to fetch only this slice. A request without a
+	// manifest covers it, so that an unstorable response can still serve the client.
 	clientEnd int64
+
+	// The fields below describe one request for a slice of a manifest.
+	have   int64 // bytes of the slice already received
+	end    int64 // where the request ends, if it includes further slices
+	onward bool  // the client will need the slices after the request too
 }
 
-// span returns the bytes still needed.
+// roundUp returns the first slice boundary at or after an offset.
+func roundUp(offset int64) int64 {
+	return (min(offset, math.MaxInt64-sliceBytes) + sliceBytes - 1) / sliceBytes * sliceBytes
+}
+
+// span returns the bytes to request.
 func (s *slice) span() policy.Span {
 	at := policy.Span{Offset: s.number*sliceBytes + s.have, Length: sliceBytes - s.have}
-	switch {
-	case s.toEnd:
-		at.Length = min(s.manifest.Size(), s.limit) - at.Offset
-	case s.manifest != nil:
+	at.Length = max(at.Length, s.end-at.Offset)
+	if s.manifest != nil {
 		at.Length = min(at.Length, s.manifest.Size()-at.Offset)
 	}
 	return at
@@ -68,7 +68,7 @@ func (s *slice) appendRange(fields []message.Field) []message.Field {
 	case s.clientEnd > math.MaxInt64-sliceBytes:
 		at.Length = -1
 	case s.clientEnd > at.Offset:
-		at.Length = (s.clientEnd+sliceBytes-1)/sliceBytes*sliceBytes - at.Offset
+		at.Length = roundUp(s.clientEnd) - at.Offset
 	}
 	fields = append(message.Drop(fields, "range"), policy.RangeField(at))
 	if s.manifest != nil {
@@ -136,7 +136,12 @@ func (f *fill) takeFirstPart(resp *proxy.Response) {
 
 // fillFirstSlice turns resp, which ends at offset end, into a source and stores its first slice.
 func (f *fill) fillFirstSlice(resp *proxy.Response, end int64) {
-	s := &source{salt: f.slice.manifest.Salt(), body: resp.Body, end: min(end, f.fetchLimit()), next: f.slice.number}
+	limit := f.fetchLimit()
+	if end > limit && f.peer.responded.Load() {
+		// Close it early. Near the limit, the other node would fetch ahead into a run that it does not own.
+		limit = (f.slice.number + 1) * sliceBytes
+	}
+	s := f.newSource(resp, min(end, limit))
 	f.mu.Lock()
 	s.cancel = f.cancel // the request may outlast f
 	f.ctx, f.cancel = context.WithCancel(f.cache.background)
@@ -216,16 +221,18 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 // sliceSender sends a sliced body. It opens the first slice before the header is written, so that an outdated
 // manifest does not truncate the response.
 type sliceSender struct {
-	x          *exchange
-	fd         *found
-	manifest   *policy.Response
-	open       *follower     // the current slice, if it is being fetched
-	stored     *store.Stored // the current slice, if it is stored
-	number     int64
-	fetched    bool // a slice was missing
-	prefetched int  // consecutive slices prefetched
-	noFetch    bool // no-store or only-if-cached
-	lost       int  // slices that were stored and could not be read
+	x        *exchange
+	fd       *found
+	manifest *policy.Response
+	open     *follower     // the current slice, if it is being fetched
+	stored   *store.Stored // the current slice, if it is stored
+	next     *follower     // the following slice, if it was prefetched; the store may not keep it
+	number   int64
+	position *position // number, for other goroutines
+	end      int64     // of the range being sent
+	fetched  bool      // a slice was missing
+	noFetch  bool      // no-store or only-if-cached
+	lost     int       // slices that were stored and could not be read
 }
 
 // sendSliced sends a sliced body, or reports true if the lookup must be repeated.
@@ -233,15 +240,17 @@ func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 	defer fd.close()
 	p := fd.resp
 	a := x.conds.SelectParts(x.r.Method, p, p.Size())
-	in := &sliceSender{x: x, fd: fd, manifest: p, number: -1, noFetch: x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)}
+	in := &sliceSender{x: x, fd: fd, manifest: p, number: -1, position: new(position), noFetch: x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)}
 	defer in.close()
-	defer x.readSlices(p.Salt())()
-	first := a.Offset
+	first := policy.Span{Offset: a.Offset, Length: a.Length}
 	if a.Parts != nil {
-		first = a.Parts.Spans[0].Offset
+		first = a.Parts.Spans[0]
 	}
+	in.end = first.Offset + first.Length
+	in.position.Store(first.Offset / sliceBytes)
+	defer x.readSlices(p.Salt(), in.position)()
 	if a.Length > 0 && x.r.Method != http.MethodHead {
-		err := in.seek(first / sliceBytes)
+		err := in.seek(first.Offset / sliceBytes)
 		if err == nil && !in.fetched && x.filled == message.FwdNone {
 			err = in.checkFirstGap()
 		}
@@ -320,6 +329,20 @@ func (in *sliceSender) close() {
 		in.stored.Close()
 		in.stored = nil
 	}
+	if in.next != nil {
+		in.next.leave()
+		in.next = nil
+	}
+}
+
+// join joins or starts the fill of a slice. A new request includes the missing slices up to offset end.
+func (in *sliceSender) join(number, end int64) (*fill, *follower, role) {
+	fd := found{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
+	part := &slice{number: number, manifest: in.manifest, clientEnd: end}
+	if in.x.onward && end > 0 {
+		part.clientEnd = in.manifest.Size()
+	}
+	return in.x.cache.joinFill(in.x.r, fd, sliceKey(in.fd.key, in.manifest, number), part, true)
 }
 
 // seek opens a slice from the store or from a shared fill.
@@ -327,28 +350,32 @@ func (in *sliceSender) seek(number int64) error {
 	if in.number == number {
 		return nil
 	}
+	ahead := in.next
+	if ahead != nil && number == in.number+1 && !ahead.fill.sliceFailed() {
+		in.next = nil
+	} else {
+		ahead = nil
+	}
 	in.close()
-	in.number = number
-	x, c := in.x, in.x.cache
+	in.number, in.open = number, ahead
+	in.position.Store(number)
+	x := in.x
 	key := sliceKey(in.fd.key, in.manifest, number)
-	var f *fill
 	at := roleRetry
-	for range attemptsMax {
-		if in.stored = c.open(key); in.stored != nil {
+	for try := 0; in.open == nil && at == roleRetry && try < attemptsMax; try++ {
+		if in.stored = x.cache.open(key); in.stored != nil {
 			return nil
 		}
 		if in.noFetch {
 			return errManifestOutdated // evicted since the lookup
 		}
 		in.fetched = true
-		fd := found{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
-		if f, in.open, at = c.joinFill(x.r, fd, key, &slice{number: number, manifest: in.manifest, onward: x.onward}, true); at != roleRetry {
-			break
-		}
+		_, in.open, at = in.join(number, in.end)
 	}
-	if f == nil {
-		return errors.New("cache: too many fetches are under way")
+	if in.open == nil {
+		return errors.New("cache: too many fetches are in flight")
 	}
+	f := in.open.fill
 	x.signalWaiting()
 	if err := f.await(x.hr.Context(), at == roleLeader, x.early); err != nil {
 		return err
@@ -376,11 +403,17 @@ func (in *sliceSender) checkFirstGap() error {
 		if c.store.Has(c.store.Hasher().Key(key)) {
 			continue
 		}
+		if x.peer != nil {
+			in.fetched = true // not a hit: the other node would blame this one for a slow origin
+		}
 		if in.noFetch || x.peer != nil && number/runSlices != in.number/runSlices { // that run has its own owner
 			break
 		}
-		fd := found{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
-		f, reader, _ := c.joinFill(x.r, fd, key, &slice{number: number, manifest: in.manifest}, true)
+		end := in.end
+		if number < in.number || number > in.number+sourceAhead {
+			end = 0 // the response would be idle until the client gets there
+		}
+		f, reader, _ := in.join(number, end)
 		if f == nil {
 			break
 		}
@@ -399,38 +432,24 @@ func (in *sliceSender) checkFirstGap() error {
 }
 
 // prefetch starts fetching the next slice, so that the client does not stall at each boundary.
-func (in *sliceSender) prefetch(end int64) {
+func (in *sliceSender) prefetch() {
 	next := in.number + 1
-	c := in.x.cache
-	if next*sliceBytes >= end {
-		return
-	}
-	key := sliceKey(in.fd.key, in.manifest, next)
-	if c.filling(key) {
-		return
-	}
-	if c.has(key) {
-		in.prefetched = 0
-		return
-	}
-	in.prefetched++
-	fd := found{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
-	if f, reader, _ := c.joinFill(in.x.r, fd, key, &slice{number: next, manifest: in.manifest, onward: in.prefetched > onwardAfter}, true); f != nil {
-		reader.leave()
+	if in.next == nil && next*sliceBytes < in.end && !in.x.cache.has(sliceKey(in.fd.key, in.manifest, next)) {
+		_, in.next, _ = in.join(next, in.end)
 	}
 }
 
 // send writes body[off:off+n], slice by slice.
 func (in *sliceSender) send(off, n int64) {
-	for end := off + n; off < end; {
+	for in.end = off + n; off < in.end; {
 		if err := in.seek(off / sliceBytes); err != nil {
 			panic(http.ErrAbortHandler) // the header has been sent
 		}
 		if in.fetched {
-			in.prefetch(end)
+			in.prefetch()
 		}
 		from := off % sliceBytes
-		m := min(sliceBytes-from, end-off)
+		m := min(sliceBytes-from, in.end-off)
 		switch {
 		case in.stored == nil:
 			in.open.advance(from - in.open.off)

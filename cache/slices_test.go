@@ -171,7 +171,7 @@ func TestPartsAreCompleted(t *testing.T) {
 		if got := w.sent.Get("Cache-Status"); got != "edge; fwd=partial; ttl=60; stored" {
 			t.Error(got)
 		}
-		if queued := len(o.ranges) - before; queued != 4 {
+		if got := strings.Join(o.ranges[before:], " "); got != "bytes=0-2097151 bytes=3145728-5242879" {
 			t.Error("asked for", o.ranges[before:])
 		}
 		if w = b.do(context.Background(), b.request("GET", "/video")); w.sent.Get("Cache-Status") != "edge; hit; ttl=60" || w.body.Len() != int(size) {
@@ -258,6 +258,7 @@ func TestChangedValidatorMidWayAborts(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b, o := newRangingBed(t, 8<<20, disk)
 		b.getRange("bytes=0-10")
+		b.getRange("bytes=4194304-4194305") // the second gap needs another request
 		w := &recorder{header: http.Header{}}
 		changed := false
 		w.slow = func() {

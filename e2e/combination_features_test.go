@@ -45,7 +45,7 @@ var comboFeatures = []struct {
 	}},
 	{"large file", onAny, 15, func(d dice, s *comboSite) {
 		// A body that is fetched in slices is aborted if it changes meanwhile.
-		s.serve(comboResource{path: "/video.mp4", size: 1_200_000, header: []string{"Content-Type", "video/mp4"}, mayAbort: true})
+		s.serve(comboResource{path: "/video.mp4", size: 2_200_000, header: []string{"Content-Type", "video/mp4"}, mayAbort: true, prepare: seek})
 	}},
 	{"personal pages", onApplication, 100, addPersonalPages},
 	{"revalidation", onApplication, 40, func(d dice, s *comboSite) {

@@ -5,6 +5,7 @@ package e2e
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
@@ -293,8 +294,10 @@ func (v *comboVisit) wrongBody(got *comboResponse, docs []*comboDocument) string
 		return ""
 	}
 	want := docs[0].body
-	if part := comboRanges[v.header.Get("Range")]; part != nil && got.StatusCode == http.StatusPartialContent {
-		want = part(want)
+	for _, ranges := range []map[string]func(string) string{comboRanges, comboSeeks} {
+		if part := ranges[v.header.Get("Range")]; part != nil && got.StatusCode == http.StatusPartialContent {
+			want = part(want)
+		}
 	}
 	if got.body != want {
 		return "the body differs from " + docs[0].String()
@@ -306,6 +309,19 @@ var comboRanges = map[string]func(string) string{
 	"bytes=0-299": func(body string) string { return body[:300] },
 	"bytes=100-":  func(body string) string { return body[100:] },
 	"bytes=-300":  func(body string) string { return body[len(body)-300:] },
+}
+
+// comboSeeks are ranges across the boundaries of a large file's three slices.
+var comboSeeks = map[string]func(string) string{
+	"bytes=1048000-1048999": func(body string) string { return body[1048000:1049000] },
+	"bytes=1048000-2097999": func(body string) string { return body[1048000:2098000] },
+	"bytes=2097000-":        func(body string) string { return body[2097000:] },
+}
+
+func seek(d dice, v *comboVisit) {
+	if d.percent(70) {
+		v.header.Set("Range", oneOf(d, slices.Sorted(maps.Keys(comboSeeks))...))
+	}
 }
 
 // wrongStatus keeps edge from passing the other checks by refusing or failing.

@@ -354,6 +354,9 @@ func TestSlices(t *testing.T) {
 	}
 	s.nodes[1].expect(body)
 	s.expectFetches(len(first))
+	if n := s.nodes[1].requests(); n > 4 { // the first range, the first slice and two runs
+		t.Errorf("%d requests to other nodes", n)
+	}
 }
 
 func TestBodyBreaksOff(t *testing.T) {

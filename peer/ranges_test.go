@@ -1,6 +1,9 @@
 package peer
 
 import (
+	"io"
+	"maps"
+	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -36,4 +39,49 @@ func TestOwnerNoticesAReplacedFileBeforeTheHeader(t *testing.T) {
 	if got := asker.get(target); got != "200 "+strings.Repeat("b", 2<<20) {
 		t.Errorf("got %d bytes, %.8q", len(got), got)
 	}
+}
+
+// requests returns how many requests a node has sent to others.
+func (n *testNode) requests() (count uint64) {
+	for i := range n.peers.stats.Requests {
+		count += n.peers.stats.Requests[i].Load()
+	}
+	return count
+}
+
+func TestShieldSendsALargeFileInOneResponse(t *testing.T) {
+	body := strings.Repeat(noise(1<<20+1), 34)
+	s := newSite(t, "", file(`"1"`, body), "fra", "shield")
+	s.nodes[0].expect(body)
+	s.expectFetches(1)
+	s.nodes[0].expectResults("miss=1")
+}
+
+func TestOwnerSendsARangeInOneResponse(t *testing.T) {
+	body := strings.Repeat(noise(1<<20+1), 12)
+	s, asker, owner := pair(t, "", file(`"1"`, body))
+	owner.expect(body[:4<<20], "Range: bytes=0-4194303")
+	asker.expect(body[1:3<<20], "Range: bytes=1-3145727") // without a manifest
+	asker.expect(body[3<<20:], "Range: bytes=3145728-")   // the owner has only the first slice
+	asker.expectResults("hit=1 miss=1")
+	s.expectFetches(2)
+}
+
+// A connection may end while a slow client keeps it idle. That is no reason to bypass the owner.
+func TestBrokenRunContinuesAtTheOwner(t *testing.T) {
+	body := strings.Repeat(noise(1<<20+1), 24)
+	s, asker, owner := pair(t, "", file(`"1"`, body))
+	owner.expect(body[1:], "Range: bytes=1-")
+	resp := asker.open("GET", path, "Range: bytes=1-")
+	defer resp.Body.Close()
+	if _, err := io.CopyN(io.Discard, resp.Body, 1<<20); err != nil { // the first slice would resume from the origin
+		t.Fatal(err)
+	}
+	for conn := range maps.Collect(asker.conns.Range) { // not the next connection too
+		conn.(net.Conn).Close()
+	}
+	if rest, err := io.ReadAll(resp.Body); err != nil || string(rest) != body[1+1<<20:] {
+		t.Errorf("%d bytes, %v", len(rest), err)
+	}
+	s.expectFetches(1)
 }

@@ -1,0 +1,166 @@
+package cache
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"edgecdn/cache/purged"
+	"edgecdn/message"
+)
+
+// viewer is a client that pauses after the first bytes of a range.
+type viewer struct {
+	*recorder
+	first, end int64
+	resume     chan struct{}
+	cancel     context.CancelFunc
+}
+
+// view starts a viewer of the slices from first to before end.
+func (b *bed) view(first, end int64) *viewer {
+	ctx, cancel := context.WithCancel(context.Background())
+	v := &viewer{&recorder{header: http.Header{}, gone: ctx}, first * sliceBytes, end * sliceBytes, make(chan struct{}), cancel}
+	v.slow = func() { <-v.resume }
+	go b.serve(ctx, v.recorder, b.request("GET", "/video", message.Field{"range", fmt.Sprintf("bytes=%d-%d", v.first, v.end-1)}))
+	synctest.Wait()
+	return v
+}
+
+func (v *viewer) finish(t *testing.T, want *rangeOrigin) {
+	t.Helper()
+	close(v.resume)
+	synctest.Wait()
+	if v.aborted || !bytes.Equal(v.body.Bytes(), want.bytes(v.first, v.end-v.first)) {
+		t.Errorf("viewer at %d: %d bytes, aborted %v", v.first, v.body.Len(), v.aborted)
+	}
+}
+
+func (v *viewer) quit() {
+	v.cancel()
+	close(v.resume)
+	synctest.Wait()
+}
+
+// expectSlices checks the requests at the origin, written as "first-last" slice numbers.
+func (o *rangeOrigin) expectSlices(t *testing.T, want string) {
+	t.Helper()
+	var got []string
+	for _, value := range o.ranges {
+		off, n, _ := parseRange(value, o.size)
+		got = append(got, fmt.Sprintf("%d-%d", off/sliceBytes, (off+n-1)/sliceBytes))
+	}
+	if strings.Join(got, " ") != want {
+		t.Errorf("requested slices %v, want %s", got, want)
+	}
+}
+
+func TestEachViewerHasASource(t *testing.T) {
+	bothTiers(t, func(t *testing.T, disk bool) {
+		b, o := newRangingBed(t, 100<<20, disk)
+		staying, second, leaving := b.view(0, 100), b.view(60, 66), b.view(80, 100)
+		time.Sleep(sourceIdle / 2)
+		second.finish(t, o)
+		leaving.quit()
+		if n := b.origin.bodies.open.Load(); n != 1 {
+			t.Errorf("%d responses are open for one viewer", n)
+		}
+		time.Sleep(sourceIdle/2 + sourceUnread)
+		if n := b.origin.bodies.open.Load(); n != 0 {
+			t.Errorf("%d responses are open after the idle timeout", n)
+		}
+		staying.quit()
+		o.expectSlices(t, "0-99 60-65 80-99")
+	})
+}
+
+func TestSourceWaitsForTheSlowerViewer(t *testing.T) {
+	bothTiers(t, func(t *testing.T, disk bool) {
+		b, o := newRangingBed(t, 10<<20, disk)
+		slow := b.view(0, 10)
+		b.view(0, 8).finish(t, o)
+		time.Sleep(sourceIdle / 2)
+		slow.finish(t, o)
+		o.expectSlices(t, "0-9")
+	})
+}
+
+func TestSlicesAreFetchedSinglyAtTheLimitOfSources(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bed) {
+		o := &rangeOrigin{size: 100 << 20, etag: `"v1"`}
+		b.origin.answers[""], b.cache.sources.limit = o.answer, 1
+		first := b.view(0, 100)
+		b.view(60, 63).finish(t, o)
+		first.quit()
+		b.view(70, 73).finish(t, o)
+		o.expectSlices(t, "0-99 60-60 61-61 62-62 70-72")
+		if n := b.cache.stats.SourcesRefused.Load(); n != 2 {
+			t.Errorf("%d refusals are counted", n)
+		}
+	})
+	for memory, want := range map[int64]int{128 << 20: 32, 4 << 30: 256, 1 << 40: 4096} {
+		if got := sourcesFor(memory); got != want {
+			t.Errorf("%d sources for %d bytes, want %d", got, memory, want)
+		}
+	}
+}
+
+// A download continues through a purge without fetching anything twice. Later clients get none of it.
+func TestPurgeDuringADownload(t *testing.T) {
+	bothTiers(t, func(t *testing.T, disk bool) {
+		b, o := newRangingBed(t, 8<<20, disk)
+		before := b.view(1, 8)
+		if _, err := b.cache.Purges().Purge([]purged.Purge{{Kind: purged.Everything, At: time.Now()}}); err != nil {
+			t.Fatal(err)
+		}
+		o.etag, o.seed = `"v2"`, 0x55
+		after := b.view(3, 8)
+		before.slow = func() { <-before.resume; time.Sleep(time.Millisecond) } // the prefetch ends first
+		close(before.resume)
+		time.Sleep(time.Minute / 2)
+		if old := new(rangeOrigin); before.aborted || !bytes.Equal(before.body.Bytes(), old.bytes(1<<20, 7<<20)) {
+			t.Errorf("%d bytes, aborted %v", before.body.Len(), before.aborted)
+		}
+		after.finish(t, o)
+		o.expectSlices(t, "1-7 3-7")
+	})
+}
+
+func TestChangeBehindABrokenSourceDropsTheManifest(t *testing.T) {
+	bothTiers(t, func(t *testing.T, disk bool) {
+		b, o := newRangingBed(t, 8<<20, disk)
+		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+			resp, err := o.answer(r)
+			if len(o.ranges) == 1 {
+				broken := readerFunc(func([]byte) (int, error) { return 0, errors.New("reset") })
+				resp.Body = io.NopCloser(io.MultiReader(io.LimitReader(resp.Body, 3<<20), broken))
+			}
+			return resp, err
+		}
+		v := b.view(1, 8)
+		o.etag, o.seed = `"v2"`, 0x55
+		close(v.resume)
+		time.Sleep(time.Second)
+		if old := new(rangeOrigin); !v.aborted || !bytes.Equal(v.body.Bytes(), old.bytes(1<<20, 3<<20)) {
+			t.Errorf("%d bytes, aborted %v", v.body.Len(), v.aborted)
+		}
+		b.view(1, 2).finish(t, o)
+	})
+}
+
+func TestSourcesOfOtherLevelsAreNotTaken(t *testing.T) {
+	o := sources{limit: 1}
+	defer o.close()
+	s := &source{salt: "a", body: http.NoBody, cancel: func() {}, end: 9 << 20, level: message.LevelSite}
+	o.offer(s)
+	if o.nearest("a", 1, fromOrigin) != nil || o.nearest("a", 1, message.LevelShield) != nil || o.nearest("a", 1, message.LevelSite) != s {
+		t.Error("only a fill that fetches from the site's owner may wait for it")
+	}
+}
