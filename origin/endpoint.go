@@ -32,6 +32,8 @@ type endpoint struct {
 	learning           chan struct{} // of one: somebody finds out
 	refusedH2C         time.Time     // guarded by learning
 	learners           atomic.Int64
+	alsoH1             atomic.Bool   // it speaks HTTP/1.1 as well as HTTP/2
+	refusedH1          time.Time     // guarded by learning
 	spare              chan net.Conn // of one: found to speak h2, not used yet
 }
 
@@ -84,6 +86,9 @@ func (e *endpoint) roundTrip(m message) (*http.Response, []Field, error) {
 	}
 	if e.speaksH1.Load() {
 		return e.h1.roundTrip(m)
+	}
+	if e.fixed == "" && isLargeUpload(&m) && e.offersH1(r.Context()) {
+		return e.uploadH1(m)
 	}
 	h2 := e.h2
 	if m.grpc {

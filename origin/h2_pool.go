@@ -1,8 +1,11 @@
 package origin
 
-// h2_pool.go keeps the connections over HTTP/2 to one endpoint: one for as many requests
-// at once as the endpoint takes on it, then another, up to the bound. Further requests wait
-// in line. One connection is dialed at a time, since it may do for all who wait.
+// h2_pool.go keeps the HTTP/2 connections to one endpoint. A connection takes as many requests as the
+// endpoint allows, then another is dialed, up to the limit. Further requests wait in a queue. One
+// connection is dialed at a time, since it may serve all that wait.
+//
+// A large body fills the socket buffers of its connection, and everything else on it waits behind that.
+// So requests avoid such connections, and a spare one is dialed in the background when none is left.
 
 import (
 	"context"
@@ -13,42 +16,52 @@ import (
 	"time"
 )
 
-// h2Conn is a connection. How many requests at once it takes is known a moment after it
-// stands, when the endpoint's first words have come; until then it has one.
+// h2Conn is a connection. It takes one request until the endpoint's settings have arrived.
 type h2Conn struct {
 	*http.ClientConn
 	since   time.Time
-	settled atomic.Bool // it has answered
+	settled atomic.Bool  // a response has arrived
+	bulk    atomic.Int32 // exchanges with a large body
 }
 
-// settleTime is how long a connection without an answer is taken for a new one.
-const settleTime = 100 * time.Millisecond
+const (
+	// settleTime is how long a connection without a response counts as new.
+	settleTime = 100 * time.Millisecond
+	// bulkBytes is the size from which a body is large.
+	bulkBytes = 1 << 20
+	// sparePause is the least time between two attempts to dial a spare connection, after a failure.
+	sparePause = 5 * time.Second
+)
 
 type h2Pool struct {
-	most int
-	dial func(ctx context.Context) (*http.ClientConn, error)
+	most        int
+	dial        func(ctx context.Context) (*http.ClientConn, error)
+	dialTimeout time.Duration
 
 	mu      sync.Mutex
 	conns   []*h2Conn
 	dialing bool
 	retired bool
 
-	// Of its own, since connections call changed while mu is held.
+	stopSpare   context.CancelFunc // of the latest spare connection's dial
+	spareFailed time.Time
+
+	// A separate lock, since connections call changed while mu is held.
 	lineMu sync.Mutex
-	line   []chan struct{} // of one each: it is worth another look
+	line   []chan struct{} // each signals a waiting request to look again
 	again  *time.Timer     // nil while nobody waits
 }
 
-// lookAgain is how often the first in line looks without being told: of changes that come
-// close together net/http may tell the first alone.
+// lookAgain is how often the first waiting request polls: net/http may report only the first of
+// several changes in quick succession.
 const lookAgain = 5 * time.Millisecond
 
-// get returns a connection on which there is a place for one request, reserved.
+// get returns a connection with a stream reserved for one request.
 func (p *h2Pool) get(ctx context.Context) (*h2Conn, error) {
 	if c, dial := p.look(); c != nil {
 		return c, nil
 	} else if dial {
-		return p.add(ctx)
+		return p.add(ctx, false)
 	}
 	look := make(chan struct{}, 1)
 	look <- struct{}{} // something may have changed just now
@@ -73,7 +86,7 @@ func (p *h2Pool) get(ctx context.Context) (*h2Conn, error) {
 		if c, dial := p.look(); c != nil {
 			return c, nil
 		} else if dial {
-			return p.add(ctx)
+			return p.add(ctx, false)
 		}
 	}
 }
@@ -102,17 +115,24 @@ func (p *h2Pool) changed() {
 	}
 }
 
-// look reserves a place on a connection, or says that the caller is to dial one.
+// look reserves a stream on a connection, or reports that the caller must dial one.
 func (p *h2Pool) look() (c *h2Conn, dial bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.conns = slices.DeleteFunc(p.conns, func(c *h2Conn) bool { return c.Err() != nil && c.InFlight() == 0 })
 	fresh := false
-	for _, c := range p.conns {
-		if !c.settled.Load() && time.Since(c.since) < settleTime && c.InFlight() > 0 {
-			fresh = true
-		} else if c.Reserve() == nil {
-			return c, false
+	for _, bulk := range []bool{false, true} {
+		for _, c := range p.conns {
+			switch {
+			case !bulk && c.bulk.Load() > 0:
+			case !c.settled.Load() && time.Since(c.since) < settleTime && c.InFlight() > 0:
+				fresh = true
+			case c.Reserve() == nil:
+				if bulk {
+					p.ensureSpareLocked()
+				}
+				return c, false
+			}
 		}
 	}
 	dial = !p.dialing && !fresh && len(p.conns) < p.most
@@ -120,16 +140,41 @@ func (p *h2Pool) look() (c *h2Conn, dial bool) {
 	return nil, dial
 }
 
-// add dials a connection and reserves a place on it.
-func (p *h2Pool) add(ctx context.Context) (*h2Conn, error) {
+// ensureSpare dials in the background if all connections carry large bodies.
+func (p *h2Pool) ensureSpare() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.ensureSpareLocked()
+}
+
+func (p *h2Pool) ensureSpareLocked() {
+	free := func(c *h2Conn) bool { return c.bulk.Load() == 0 && c.Err() == nil }
+	if p.dialing || p.retired || len(p.conns) >= p.most || time.Since(p.spareFailed) < sparePause || slices.ContainsFunc(p.conns, free) {
+		return
+	}
+	ctx, stop := context.WithTimeout(context.Background(), p.dialTimeout)
+	p.dialing, p.stopSpare = true, stop
+	go func() {
+		defer stop()
+		_, _ = p.add(ctx, true) // requests share the other connections meanwhile
+		p.closeUnused()
+	}()
+}
+
+// add dials a connection, and reserves a stream on it unless it is a spare.
+func (p *h2Pool) add(ctx context.Context, spare bool) (*h2Conn, error) {
 	made, err := p.dial(ctx)
 	var c *h2Conn
 	p.mu.Lock()
 	p.dialing = false
 	if err == nil {
 		c = &h2Conn{ClientConn: made, since: time.Now()}
-		err = c.Reserve()
 		p.conns = append(p.conns, c)
+		if !spare {
+			err = c.Reserve()
+		}
+	} else if spare {
+		p.spareFailed = time.Now()
 	}
 	p.mu.Unlock()
 	if made != nil {
@@ -169,6 +214,9 @@ func (p *h2Pool) closeUnused() {
 func (p *h2Pool) retire() {
 	p.mu.Lock()
 	p.retired = true
+	if p.stopSpare != nil {
+		p.stopSpare()
+	}
 	p.mu.Unlock()
 	p.closeUnused()
 }

@@ -1,0 +1,98 @@
+package origin
+
+import (
+	"crypto/tls"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// alpnOrigin starts a TLS origin that offers these protocols. Responses name the connection and protocol.
+// /sized and /chunked are large, and never end.
+func alpnOrigin(t *testing.T, protocols ...string) Config {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		n, _ := io.Copy(io.Discard, r.Body)
+		w.Header().Set("Connection-From", r.RemoteAddr)
+		switch r.URL.Path {
+		case "/sized":
+			w.Header().Set("Content-Length", strconv.Itoa(9*bulkBytes))
+			fallthrough
+		case "/chunked":
+			w.Write(make([]byte, bulkBytes))
+			w.(http.Flusher).Flush()
+			<-r.Context().Done()
+		default:
+			io.WriteString(w, r.Proto+" "+strconv.FormatInt(n, 10))
+		}
+	}))
+	server.EnableHTTP2, server.TLS = true, &tls.Config{NextProtos: protocols}
+	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	return Config{URL: server.URL, CA: authorityFile(t, server), DialTimeout: time.Minute}
+}
+
+func TestSmallRequestsAvoidDownloads(t *testing.T) {
+	for _, tt := range []struct {
+		path        string
+		connections int
+	}{{"/sized", 2}, {"/chunked", 2}, {"/sized", 1}} {
+		cfg := alpnOrigin(t, protocolH2)
+		cfg.Protocol, cfg.Connections = protocolH2, tt.connections
+		f := open(t, cfg)
+		download, err := f.do("GET", tt.path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.CopyN(io.Discard, download.Body, bulkBytes); err != nil {
+			t.Fatal(err)
+		}
+		shares := func() bool {
+			resp, _ := f.get("/")
+			return resp.Header.Get("Connection-From") == download.Header.Get("Connection-From")
+		}
+		eventually(t, "a spare is dialed ahead of need", func() bool { return f.stats().ConnectionsDialed.Load() == uint64(tt.connections) })
+		eventually(t, "it is used", func() bool { return shares() == (tt.connections == 1) })
+		download.Body.Close()
+		want(t, "the first connection is used again", shares(), true)
+		want(t, "dialed", f.stats().ConnectionsDialed.Load(), uint64(tt.connections))
+	}
+}
+
+func TestLargeUploadsUseHTTP1IfOffered(t *testing.T) {
+	both := []string{protocolH2, protocolH1}
+	for _, tt := range []struct {
+		offered    []string
+		configured string
+		size       int
+		want       string
+		dialed     uint64
+	}{
+		{both, "", uploadH1Bytes, "HTTP/1.1", 2},
+		{both, "", uploadH1Bytes - 1, "HTTP/2.0", 1},
+		{both, protocolH2, uploadH1Bytes, "HTTP/2.0", 1},
+		{both[:1], "", uploadH1Bytes, "HTTP/2.0", 2},
+	} {
+		cfg := alpnOrigin(t, tt.offered...)
+		cfg.Protocol = tt.configured
+		f := open(t, cfg)
+		resp, err := f.do("POST", "/", strings.NewReader(strings.Repeat("a", tt.size)))
+		if err != nil {
+			t.Fatal(tt, err)
+		}
+		text, _ := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		want(t, "upload", string(text), tt.want+" "+strconv.Itoa(tt.size))
+		_, after := f.get("/")
+		want(t, "the next request", after, "HTTP/2.0 0")
+		want(t, "dialed", f.stats().ConnectionsDialed.Load(), tt.dialed)
+	}
+	if isLargeUpload(&message{Request: &http.Request{ContentLength: 1 << 30}, grpc: true}) || isLargeUpload(&message{Request: &http.Request{ContentLength: -1}}) {
+		t.Error("gRPC and other streams need HTTP/2")
+	}
+}

@@ -1,0 +1,63 @@
+package origin
+
+// upload_h1.go sends large uploads over HTTP/1.1 if the endpoint offers both versions. Over HTTP/2
+// the endpoint's window limits them, often to 64 KiB per round trip.
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+const (
+	// From uploadH1Bytes, a new connection costs fewer round trips than a window of 64 KiB.
+	uploadH1Bytes = 256 << 10
+	// h1Retry is how long we remember that an endpoint speaks only HTTP/2.
+	h1Retry = time.Minute
+)
+
+// isLargeUpload reports whether a request is better sent over HTTP/1.1. An HTTP/2 or HTTP/3 body of
+// unknown length is not: it may be half of a bidirectional stream.
+func isLargeUpload(m *message) bool {
+	return !m.grpc && (m.ContentLength >= uploadH1Bytes || len(m.TransferEncoding) > 0)
+}
+
+// offersH1 reports whether an HTTP/2 endpoint also selects HTTP/1.1 in a TLS handshake. One request
+// finds out, and the others wait for it.
+func (e *endpoint) offersH1(caller context.Context) bool {
+	if e.alsoH1.Load() {
+		return true
+	}
+	ctx, stop := context.WithTimeout(caller, e.dialer.up.cfg.DialTimeout)
+	defer stop()
+	select {
+	case e.learning <- struct{}{}:
+		defer func() { <-e.learning }()
+	case <-ctx.Done():
+		return false
+	}
+	if e.alsoH1.Load() || time.Since(e.refusedH1) < h1Retry {
+		return e.alsoH1.Load()
+	}
+	c, err := e.dialer.secure(ctx, "", protocolH1)
+	if err == nil && c.ConnectionState().NegotiatedProtocol == protocolH1 {
+		e.h1.pool.add(newH1Conn(c, e.dialer.up.stats))
+		e.alsoH1.Store(true)
+		return true
+	}
+	if err == nil {
+		_ = c.Close() // never used
+	}
+	if caller.Err() == nil {
+		e.refusedH1 = time.Now()
+	}
+	return false
+}
+
+func (e *endpoint) uploadH1(m message) (*http.Response, []Field, error) {
+	resp, fields, err := e.h1.roundTrip(m)
+	if blames(err) {
+		e.alsoH1.Store(false) // another server may have taken the address
+	}
+	return resp, fields, err
+}
