@@ -28,8 +28,9 @@ const (
 	// quicIdle closes connections whose peer has vanished; living peers answer
 	// the probes that keep a silent stream alive.
 	quicIdle, quicProbe = 30 * time.Second, 15 * time.Second
-	// Bytes of request bodies that a client may send ahead of their reader.
-	quicStreamWindow, quicConnWindow = 1 << 20, 4 << 20
+	// Bytes of request bodies that a client may send ahead of their reader. quic-go starts lower,
+	// and grows the windows only while the reader keeps up.
+	quicStreamWindow, quicConnWindow = 3 << 20, 4 << 20
 	// uniStreams: control, QPACK encoder and decoder, and some that nobody knows.
 	uniStreams = 16
 )

@@ -1,7 +1,7 @@
 package h2
 
-// body.go keeps what has come of a request's body until the handler reads it: at
-// most the stream's window. What is read is given back to both windows.
+// body.go buffers a request's body, up to the stream's window, until the handler reads it.
+// The bytes read are returned to both windows.
 
 import (
 	"io"
@@ -18,7 +18,7 @@ type chunk struct {
 	b        [16 << 10]byte
 }
 
-// takeBody keeps what has come.
+// takeBody buffers received bytes.
 func (s *stream) takeBody(b []byte) {
 	if s.parked { // nobody reads it
 		s.c.giveBack(len(b))
@@ -43,7 +43,7 @@ func (s *stream) takeBody(b []byte) {
 	s.cond.Broadcast()
 }
 
-// endBody notes that all of the body has come.
+// endBody notes that the body is complete.
 func (s *stream) endBody() {
 	s.received = true
 	if !s.parked {
@@ -54,10 +54,18 @@ func (s *stream) endBody() {
 // giveBack lets the client send n bytes more on the stream.
 func (s *stream) giveBack(n int) {
 	s.credit += int64(n)
-	if s.credit >= streamWindow/4 && !s.received {
+	if s.credit >= updateBytes && !s.received {
 		s.c.commit(appendWindowUpdate(s.c.begin(), s.id, uint32(s.credit)))
 		s.quota += s.credit
 		s.credit = 0
+	}
+}
+
+// widen raises the window to uploadWindow if the announced rest of the body needs more.
+func (s *stream) widen() {
+	if !s.widened && s.length > s.quota {
+		s.widened = true
+		s.credit += uploadWindow - streamWindow
 	}
 }
 
@@ -109,6 +117,7 @@ func (s *stream) Read(p []byte) (int, error) {
 		case s.bodyHead != nil:
 			n := s.takeOut(p)
 			c.giveBack(n)
+			s.widen()
 			s.giveBack(n)
 			c.flush()
 			return n, nil
@@ -123,7 +132,7 @@ func (s *stream) Read(p []byte) (int, error) {
 	}
 }
 
-// takeOut moves what is there to p.
+// takeOut moves buffered bytes to p.
 func (s *stream) takeOut(p []byte) (n int) {
 	for n < len(p) && s.bodyHead != nil {
 		k := s.bodyHead

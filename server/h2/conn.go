@@ -29,6 +29,11 @@ const (
 	inputBytesMax = headerSize + frameBytesMax
 	// Bytes of request bodies that a client may send ahead of their readers.
 	streamWindow, connWindow = 1 << 20, 4 << 20
+	// uploadWindow replaces streamWindow once a long body of known length is being read. It allows
+	// 100 Mbit/s at 200 ms, and leaves room for other streams if the upload stalls.
+	uploadWindow = 3 << 20
+	// updateBytes is the least increment of a window. What is not returned yet reduces the rate.
+	updateBytes = 128 << 10
 	// closedMax is how many closed streams are remembered: enough to tell late
 	// frames from wrong ones (RFC 9113 5.1).
 	closedMax = 128

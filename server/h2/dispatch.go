@@ -312,7 +312,7 @@ func (c *conn) endData() {
 // giveBack lets the client send n bytes more on the connection, not always at once.
 func (c *conn) giveBack(n int) {
 	c.credit += int64(n)
-	if c.credit >= connWindow/4 {
+	if c.credit >= updateBytes {
 		c.commit(appendWindowUpdate(c.begin(), 0, uint32(c.credit)))
 		c.received += c.credit
 		c.credit = 0
