@@ -53,7 +53,7 @@ func (x *exchange) sendDecompressed(p *policy.Response, raw io.Reader, a *policy
 	}
 	if err != nil && err != io.EOF {
 		x.cache.stats.DecodingsFailed.Add(1)
-		x.fail(http.StatusBadGateway, "http_response_content_coding", "the origin's response is not in the content coding that it says")
+		x.fail(http.StatusBadGateway, "http_response_content_coding", "the origin's response does not match its Content-Encoding")
 		return
 	}
 	x.writeHeader(p, &plain, now, false)

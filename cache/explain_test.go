@@ -98,8 +98,8 @@ func TestExplainNamesLifetimeAndPurges(t *testing.T) {
 		{"{}", "Cache-Control", "max-age=1, s-maxage=60", "s-maxage in Cache-Control"},
 		{"{}", "Cdn-Cache-Control", "max-age=60", "max-age in cdn-cache-control"},
 		{"{}", "Expires", date, "Expires"},
-		{"{}", "Last-Modified", "Fri, 31 Dec 1999 23:50:00 GMT", "a tenth of the time since Last-Modified"},
-		{"cache: {freshness: [{lifetime: 60s}]}", "X", "y", "the route's freshness rule, since the origin gives none"},
+		{"{}", "Last-Modified", "Fri, 31 Dec 1999 23:50:00 GMT", "10% of the time since Last-Modified"},
+		{"cache: {freshness: [{lifetime: 60s}]}", "X", "y", "the route's freshness rule, since the origin sets no TTL"},
 		{"cache: {freshness: [{lifetime: 60s, force: true}]}", "Cache-Control", "max-age=5", "the route's freshness rule, which overrides the origin"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -63,7 +63,7 @@ func TestTwoNodesOfOneName(t *testing.T) {
 	nodes[0].start(t)
 	later := nodes[1]
 	later.process = start(t, later.program, later.args...)
-	later.says(t, "another node has this name", "edge-1 answers at "+nodes[0].listen)
+	later.says(t, "another node has this name", "edge-1 is running at "+nodes[0].listen)
 	eventually(t, "the later one is not ready", func() bool { return later.ready() == 503 })
 	if nodes[0].ready() != 200 {
 		t.Error("the earlier one is not ready either")

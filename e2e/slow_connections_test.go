@@ -175,7 +175,7 @@ func TestSocketNobodyNames(t *testing.T) {
 	n.args = []string{"-c", `LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=spare exec "$@"`, "sh", filepath.Join(bin, "edge"),
 		"serve", "--origin", o.url, "--http", n.http, "--https", "off", "--admin", n.admin, "--data", n.data}
 	n.start(t)
-	n.says(t, "WARN", "no address names", "fd:spare", address)
+	n.says(t, "WARN", "an inherited socket is unused", "fd:spare", address)
 }
 
 func TestHandshakeFlood(t *testing.T) { handshakeFlood(t, 2*time.Second) }

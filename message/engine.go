@@ -20,7 +20,7 @@ type Server interface {
 }
 
 // LastingLimitReached is the reason given to a client that server.limits.lasting refuses.
-const LastingLimitReached = "too many open sockets, event streams and gRPC calls"
+const LastingLimitReached = "too many open WebSockets, event streams and gRPC calls"
 
 // FieldWriter is a ResponseWriter that accepts the final headers as a list, instead of WriteHeader.
 // Entries already in Header are sent too. It may reorder the list, and keeps it until the response ends.

@@ -175,7 +175,7 @@ func (c *call) hold() error {
 	case c.Context().Err() != nil:
 		return contextError(c.Context())
 	}
-	return errorf(KindRequest, "read the request's body: %w", err)
+	return errorf(KindRequest, "read the request body: %w", err)
 }
 
 // streamsBody reports whether the request body is forwarded as it arrives.

@@ -154,7 +154,7 @@ func (x *h1Exchange) prepare(length int64) error {
 		at := len(out)
 		out = append(out, make([]byte, length)...)
 		if _, err := io.ReadFull(x.request.Body, out[at:]); err != nil {
-			return x.ofCaller(errorf(KindRequest, "read the request's body: %w", err))
+			return x.ofCaller(errorf(KindRequest, "read the request body: %w", err))
 		}
 		closeBody(x.request.Request)
 	}
@@ -171,7 +171,7 @@ func (x *h1Exchange) ofCaller(err error) error {
 	case ctx.Err() != nil:
 		return &Error{Kind: KindResponseTimeout, Err: ctx.Err()}
 	case !x.last.IsZero() && !time.Now().Before(x.last):
-		return errorf(KindResponseTimeout, "not done within %v: %w", x.client.cfg.Timeout, err)
+		return errorf(KindResponseTimeout, "the request did not finish within %v: %w", x.client.cfg.Timeout, err)
 	}
 	return err
 }
@@ -391,9 +391,9 @@ func (x *h1Exchange) explain(err error) error {
 	}
 	switch {
 	case answered:
-		return errorf(KindReadTimeout, "the response stood still for %v", cfg.StallTimeout)
+		return errorf(KindReadTimeout, "the origin sent no response data for %v", cfg.StallTimeout)
 	case errors.Is(err, errWrite):
-		return errorf(KindWriteTimeout, "nothing of the request was taken for %v", cfg.StallTimeout)
+		return errorf(KindWriteTimeout, "the origin accepted no request data for %v", cfg.StallTimeout)
 	}
 	return errorf(KindResponseTimeout, "no response within %v", x.request.headerTimeout(cfg))
 }

@@ -16,7 +16,7 @@ import (
 func appendHead(b []byte, m *message, base string, length int64) ([]byte, *Error) {
 	r, target := m.Request, m.target
 	if !wire.IsToken(r.Method) {
-		return b, errorf(KindRequest, "%q is no method", r.Method)
+		return b, errorf(KindRequest, "%q is not a valid method", r.Method)
 	}
 	b = append(append(b, r.Method...), ' ')
 	if target != "*" {
@@ -30,7 +30,7 @@ func appendHead(b []byte, m *message, base string, length int64) ([]byte, *Error
 			continue
 		}
 		if !wire.Sendable(name, value) {
-			return b, errorf(KindRequest, "the field %.80q or its value cannot be sent", name)
+			return b, errorf(KindRequest, "the header %.80q has an invalid name or value", name)
 		}
 		b = wire.AppendField(b, name, value)
 	}

@@ -133,14 +133,14 @@ func (u *h1Upload) run(c *h1Conn, head []byte) {
 		return
 	}
 	if broken {
-		x.uploadErr = errorf(KindWriteTimeout, "nothing of the request was taken for %v", x.client.cfg.StallTimeout)
+		x.uploadErr = errorf(KindWriteTimeout, "the origin accepted no request data for %v", x.client.cfg.StallTimeout)
 	}
 	x.uploadCut = true
 	c.cut() // the origin must not take a part for the whole
 }
 
 // errUnwanted ends an upload that the origin answered without wanting it.
-var errUnwanted = errors.New("the origin answered without asking for the body")
+var errUnwanted = errors.New("the origin responded without requesting the body")
 
 func (u *h1Upload) send(c *h1Conn, head []byte) error {
 	if err := u.write(c, head); err != nil {
@@ -174,7 +174,7 @@ func (u *h1Upload) send(c *h1Conn, head []byte) error {
 			err = io.ErrUnexpectedEOF
 		}
 		if err != nil && err != io.EOF {
-			return errorf(KindRequest, "read the request's body: %w", err)
+			return errorf(KindRequest, "read the request body: %w", err)
 		}
 	}
 	return nil
@@ -197,7 +197,7 @@ func (u *h1Upload) sendChunks(c *h1Conn, buf []byte) error {
 		case err == io.EOF:
 			return u.write(c, appendTrailers(nil, u.x.request.Request))
 		case err != nil:
-			return errorf(KindRequest, "read the request's body: %w", err)
+			return errorf(KindRequest, "read the request body: %w", err)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (l *LastingCount) take(client uint64, most int) error {
 	user := pool.User{Client: client}
 	if most > 0 && !l.shares.May(user, most) {
 		l.refused++
-		err := errorf(KindConnectionLimit, "the limit of %d lasting exchanges, or one client's share of it, is reached", most)
+		err := errorf(KindConnectionLimit, "the limit of %d long-lived connections, or one client's share of it, is reached", most)
 		err.after = time.Second
 		return err
 	}

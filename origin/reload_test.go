@@ -111,7 +111,7 @@ func TestBusyConnectionsAreWaitedForInBounds(t *testing.T) {
 	})
 	_, err = f.do("GET", "/", nil)
 	wantKind(t, "one too many", err, KindConnectionLimit)
-	if err == nil || !strings.Contains(err.Error(), "wait for a connection already") {
+	if err == nil || !strings.Contains(err.Error(), "already waiting for a connection") {
 		t.Errorf("it was not refused at once: %v", err)
 	}
 	cancel()
@@ -249,7 +249,7 @@ func TestInsecureIsSaidAloud(t *testing.T) {
 		t.Fatal(err)
 	}
 	apply(t, &fixture{transport, t}, cfg)
-	if text := out.String(); strings.Count(text, "any certificate is accepted") != 1 || !strings.Contains(text, "origin=o") {
+	if text := out.String(); strings.Count(text, "certificate verification is disabled") != 1 || !strings.Contains(text, "origin=o") {
 		t.Errorf("logged %q", text)
 	}
 }

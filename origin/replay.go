@@ -43,7 +43,7 @@ type replayBody struct {
 
 var (
 	errReplay   = errors.New("the body cannot be read twice")
-	errOtherTry = errors.New("the body belongs to another try")
+	errOtherTry = errors.New("the body is in use by another attempt")
 )
 
 // reader returns the body from its beginning.

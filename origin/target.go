@@ -11,11 +11,11 @@ import (
 // checkTarget wants the origin form, or "*", and nothing that ends a request line.
 func checkTarget(target string) error {
 	if target != "*" && !strings.HasPrefix(target, "/") {
-		return errorf(KindRequest, "target %q does not begin with a slash", target)
+		return errorf(KindRequest, "target %q must begin with a slash", target)
 	}
 	for i := range len(target) {
 		if target[i] <= ' ' || target[i] == 0x7f {
-			return errorf(KindRequest, "target %q has a space or control character in it", target)
+			return errorf(KindRequest, "target %q contains a space or control character", target)
 		}
 	}
 	return nil

@@ -69,7 +69,7 @@ func (t *Transport) Apply(origins map[string]Config) error {
 		}
 		next[name] = up
 		if up != old[name] && up.cfg.Insecure {
-			t.log.Warn("origin: any certificate is accepted, so that others on the way can read and change what is sent", "origin", name)
+			t.log.Warn("origin: certificate verification is disabled, so traffic can be intercepted", "origin", name)
 		}
 	}
 	if len(problems) > 0 {
@@ -327,7 +327,7 @@ func (t *Transport) upstream(r *http.Request, name string) (*upstream, error) {
 	up := (*t.upstreams.Load())[name]
 	if up == nil {
 		closeBody(r)
-		return nil, errorf(KindNotFound, "no origin is configured under the name %q", name)
+		return nil, errorf(KindNotFound, "no origin is named %q", name)
 	}
 	return up, nil
 }

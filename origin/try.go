@@ -65,12 +65,12 @@ func (m *message) readsOnly() bool {
 
 func (c *Config) validateTry(report func(path, problem string)) {
 	if len(c.Try) > tryMax {
-		report("try", fmt.Sprintf("%d paths are too many: at most %d", len(c.Try), tryMax))
+		report("try", fmt.Sprintf("too many paths (%d): the limit is %d", len(c.Try), tryMax))
 	}
 	for i, pattern := range c.Try {
 		sample := strings.Replace(pattern, route.PathPlaceholder, "/a", 1)
 		if checkTarget(sample) != nil || strings.ContainsAny(sample, "{}?#*$") || strings.Contains(sample, "//") {
-			report(fmt.Sprintf("try[%d]", i), fmt.Sprintf(`%q is not a path: write one such as "{path}", "{path}.html" or /index.html`, pattern))
+			report(fmt.Sprintf("try[%d]", i), fmt.Sprintf(`%q is not a valid path, such as "{path}", "{path}.html" or /index.html`, pattern))
 		}
 	}
 }

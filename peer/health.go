@@ -116,7 +116,9 @@ func (r *reachability) scheduleCheck(after time.Duration) {
 // originFailure is an RFC 9209 error type that an owner got after it had sent the request.
 type originFailure string
 
-func (e originFailure) Error() string { return "peer: the origin failed for the owner: " + string(e) }
+func (e originFailure) Error() string {
+	return "peer: the owner could not fetch from the origin: " + string(e)
+}
 
 // ProxyError returns the error type and the status for the client.
 func (e originFailure) ProxyError() (string, int) {

@@ -84,7 +84,7 @@ func (p *Peers) watchSpeed(t *transfer, m *member, q *cache.PeerRequest, resp *c
 		switch {
 		case resp.Hit:
 			if !m.congested.active() {
-				p.log.Warn("a node sends stored responses slowly and is skipped as an owner", "node", m.name, "for", congestedFor.String())
+				p.log.Warn("a node is slow to send cached responses and is skipped as an owner", "node", m.name, "for", congestedFor.String())
 			}
 			m.congested.extend(congestedFor)
 		case complete && resp.FreshFor > 0 && !m.speedChecked.active():

@@ -48,7 +48,7 @@ func (x *Exchange) FailFetch(err error) {
 	if x.sendPage(status, token, later...) {
 		return
 	}
-	x.Fail(status, token, "the origin could not be asked or gave no usable answer", later...)
+	x.Fail(status, token, "the origin is unreachable or sent an invalid response", later...)
 }
 
 // retryAfter returns a Retry-After header if err provides a delay.
@@ -83,7 +83,7 @@ func (x *Exchange) Fail(status int, token, why string, more ...message.Field) {
 
 func (x *Exchange) failLoop() {
 	x.proxy.stats.Loops.Add(1)
-	x.Fail(http.StatusLoopDetected, "proxy_loop_detected", "this request came through here before (CDN-Loop)")
+	x.Fail(http.StatusLoopDetected, "proxy_loop_detected", "forwarding loop detected (CDN-Loop)")
 }
 
 // proxyStatus returns the Proxy-Status header for an error type, which may be "".

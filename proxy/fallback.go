@@ -113,7 +113,7 @@ func (p *Proxy) tryFallbacks(ctx context.Context, r *message.Request, failed str
 			err = errors.New("status " + strconv.Itoa(resp.StatusCode))
 		}
 		p.stats.FallbackErrors.Add(1)
-		p.log.Warn("cache: the fallback fails, too", "host", r.Host, "origin", out.origin, "err", err)
+		p.log.Warn("cache: the fallback origin also failed", "host", r.Host, "origin", out.origin, "err", err)
 		next = r.Route.NextAfterFailure(out.origin)
 	}
 	return nil, nil, ""
@@ -147,7 +147,7 @@ func (p *Proxy) fallBack(ctx context.Context, r *message.Request, origin string,
 		status += "; error=" + token
 	}
 	p.stats.Fallbacks.Add(1)
-	p.log.Warn("cache: fetch failed, answered by the fallback", "host", r.Host, "origin", origin, "fallback", fallback, "err", err)
+	p.log.Warn("cache: fetch failed, served from the fallback origin", "host", r.Host, "origin", origin, "fallback", fallback, "err", err)
 	got := p.Receive(r, other, fields, sent)
 	got.ProxyStatus = status + "; next-hop=" + quoteForwarded(fallback) // a token, or quoted (RFC 9209 2.1.2)
 	return &got

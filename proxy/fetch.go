@@ -31,7 +31,7 @@ type Response struct {
 
 // ErrSuperseded is the cause with which to cancel a fetch that is no longer needed, so that it
 // does not count as an error.
-var ErrSuperseded = errors.New("proxy: the response came from elsewhere first")
+var ErrSuperseded = errors.New("proxy: another source responded first")
 
 // FetchShared fetches a response for all clients with r's cache key: the request has the key's
 // form of the target, and the given conditions in place of the client's. early receives 1xx

@@ -49,7 +49,7 @@ func (x *Exchange) upgrade() {
 	case resp.StatusCode != http.StatusSwitchingProtocols:
 		x.Relay(&Response{Response: resp, Received: policy.Received{Fields: fields, HasLength: sized}})
 	case !open || !strings.EqualFold(switched, protocol):
-		x.Fail(http.StatusBadGateway, "http_upgrade_failed", "the origin switched to a protocol that was not asked for")
+		x.Fail(http.StatusBadGateway, "http_upgrade_failed", "the origin switched to a protocol that was not requested")
 	case x.r.Proto == message.HTTP1:
 		x.setAffinityCookie(resp)
 		x.tunnel(ctx, origin, append(fields, message.Field{"connection", "Upgrade"}, message.Field{"upgrade", protocol}))

@@ -1,6 +1,6 @@
-// Package relay copies lasting exchanges: WebSockets, server-sent events and gRPC calls.
-// It knows where their frames, events and messages end, so that a stream can be bounded,
-// shared, or ended between two of them. It knows neither caching nor the HTTP versions.
+// Package relay copies long-lived streams: WebSockets, server-sent events and gRPC calls.
+// It finds the boundaries of their frames, events and messages, so that a stream can be limited,
+// shared, or closed at a boundary. It is independent of caching and of the HTTP version.
 package relay
 
 import (

@@ -69,14 +69,14 @@ func loadCertificates(config Config, log *slog.Logger) (*certificates, error) {
 
 func developmentSet(config Config, log *slog.Logger) (*certificates, error) {
 	if config.Data == "" {
-		return nil, errors.New("server: tls.certificates is empty and there is no data directory to keep a development certificate in: configure one of them")
+		return nil, errors.New("server: tls.certificates is empty and there is no data directory for a development certificate: configure one of them")
 	}
 	made, isNew, err := developmentCertificate(filepath.Join(config.Data, "tls"), config.HostNames, time.Now())
 	if err != nil {
 		return nil, fmt.Errorf("server: development certificate: %w", err)
 	}
 	if isNew {
-		log.Info("made a development certificate: clients must trust its authority",
+		log.Info("generated a development certificate: clients must trust its CA",
 			"ca", DevelopmentCA(config.Data), "names", made.Leaf.DNSNames, "until", made.Leaf.NotAfter)
 	}
 	set, err := newCertificates([]pair{{certificate: made}}, config.TLS.Unknown)
@@ -133,7 +133,7 @@ func newCertificates(pairs []pair, unknown string) (*certificates, error) {
 	default:
 		named := s.named(strings.ToLower(unknown))
 		if len(named) == 0 {
-			return nil, fmt.Errorf("server: tls.unknown: no certificate is good for %q: add one under tls.certificates, or write first or refuse", unknown)
+			return nil, fmt.Errorf("server: tls.unknown: no certificate covers %q: add one under tls.certificates, or use first or refuse", unknown)
 		}
 		s.unknown = named[0]
 	}
@@ -263,9 +263,9 @@ func (s *certificates) warnOfExpiry(now time.Time, log *slog.Logger) {
 		leaf := p.certificate.Leaf
 		switch left := leaf.NotAfter.Sub(now); {
 		case left <= 0:
-			log.Error("a certificate has expired: clients refuse it; replace it", "file", p.files.Cert, "names", leaf.DNSNames, "until", leaf.NotAfter)
+			log.Error("a certificate has expired and clients reject it: replace it", "file", p.files.Cert, "names", leaf.DNSNames, "until", leaf.NotAfter)
 		case statusOf(p.certificate).EndsSoon(now):
-			log.Warn("a certificate ends soon: replace it", "file", p.files.Cert, "names", leaf.DNSNames, "until", leaf.NotAfter, "days", int(left.Hours()/24))
+			log.Warn("a certificate expires soon: replace it", "file", p.files.Cert, "names", leaf.DNSNames, "until", leaf.NotAfter, "days", int(left.Hours()/24))
 		}
 	}
 }

@@ -165,8 +165,8 @@ func TestExpiryWarnings(t *testing.T) {
 		life, left time.Duration
 		want       string
 	}{
-		{6 * day, 6 * day, ""}, {6 * day, 3 * day, ""}, {6 * day, day, "ends soon"}, {90 * day, 20 * day, ""}, {90 * day, 13 * day, "ends soon"},
-		{365 * day, 15 * day, ""}, {365 * day, 13 * day, "ends soon"}, {6 * day, -time.Second, "has expired"},
+		{6 * day, 6 * day, ""}, {6 * day, 3 * day, ""}, {6 * day, day, "expires soon"}, {90 * day, 20 * day, ""}, {90 * day, 13 * day, "expires soon"},
+		{365 * day, 15 * day, ""}, {365 * day, 13 * day, "expires soon"}, {6 * day, -time.Second, "has expired"},
 	} {
 		var log wiretest.LogBuffer
 		now := time.Now()

@@ -136,7 +136,7 @@ func TestDrainCutsWhatDoesNotFinish(t *testing.T) {
 		}
 		<-g.cut
 	}
-	if !strings.Contains(e.log.String(), "requests are cut") {
+	if !strings.Contains(e.log.String(), "aborting the remaining requests") {
 		t.Error("the log does not say that requests were cut")
 	}
 }
@@ -157,7 +157,7 @@ func TestDrainReportsHandlersThatDoNotEnd(t *testing.T) {
 		}
 	}()
 	<-entered
-	if err := e.shutdown(); err == nil || !strings.Contains(err.Error(), "1 handlers did not end") {
+	if err := e.shutdown(); err == nil || !strings.Contains(err.Error(), "1 handlers did not stop") {
 		t.Errorf("Run returned %v", err)
 	}
 	close(release)

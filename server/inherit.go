@@ -40,7 +40,7 @@ func inherit(env func(string) string) (inherited, error) {
 	}
 	n, err := strconv.Atoi(env("LISTEN_FDS"))
 	if err != nil || n < 0 || n > fdsMax {
-		return nil, fmt.Errorf("server: LISTEN_FDS=%q is no number of sockets", env("LISTEN_FDS"))
+		return nil, fmt.Errorf("server: LISTEN_FDS=%q is not a valid number of sockets", env("LISTEN_FDS"))
 	}
 	var names []string
 	if text := env("LISTEN_FDNAMES"); text != "" {
@@ -63,7 +63,7 @@ func inherit(env func(string) string) (inherited, error) {
 func (all inherited) take(key, name string) (s sockets, err error) {
 	fds := all[name]
 	if len(fds) == 0 {
-		return s, fmt.Errorf("server: %s: no socket called %q was handed over: set FileDescriptorName=%s in the socket unit, and start the node by it", key, name, name)
+		return s, fmt.Errorf("server: %s: no socket named %q was inherited: set FileDescriptorName=%s in the socket unit, and start the node through that unit", key, name, name)
 	}
 	delete(all, name)
 	for _, fd := range fds {
@@ -79,8 +79,8 @@ func (all inherited) take(key, name string) (s sockets, err error) {
 func (all inherited) warn(log *slog.Logger) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		for _, fd := range all[name] {
-			log.Warn("a socket was handed over that no address names, nobody serves its clients: write fd:"+name+
-				" into server.http or server.https, or give it in its unit the FileDescriptorName of an address, or take it out there",
+			log.Warn("an inherited socket is unused, so its clients get no response: add fd:"+name+
+				" to server.http or server.https, or change its FileDescriptorName, or remove it from the socket unit",
 				"name", name, "fd", fd, "address", addressOfFD(fd))
 			_ = unix.Close(fd) // nothing can be done about it
 		}
@@ -119,7 +119,7 @@ func (s *sockets) add(fd int, name string) error {
 		}
 		udp, ok := packets.(*net.UDPConn)
 		if !ok {
-			return errors.Join(errors.New("datagrams, but not UDP"), packets.Close())
+			return errors.Join(errors.New("the datagram socket is not UDP"), packets.Close())
 		}
 		s.datagrams = append(s.datagrams, udp)
 		return nil
@@ -138,7 +138,7 @@ func listenUnix(key, path string, mode os.FileMode) (net.Listener, error) {
 	ln, err := net.Listen("unix", path)
 	if errors.Is(err, syscall.EADDRINUSE) && abandoned(path) {
 		if err := os.Remove(path); err != nil {
-			return nil, fmt.Errorf("server: %s: remove a socket that nobody listens on: %w", key, err)
+			return nil, fmt.Errorf("server: %s: remove a stale socket: %w", key, err)
 		}
 		ln, err = net.Listen("unix", path)
 	}

@@ -101,7 +101,7 @@ func TestInherit(t *testing.T) {
 		{"names", me, "3", "web:web:clear", inherited{"web": {3, 4}, "clear": {5}}, false},
 		{"no names", me, "2", "", inherited{"unknown": {3, 4}}, false},
 		{"too few names", me, "3", "a:b", nil, true},
-		{"no number", me, "x", "", nil, true},
+		{"not a valid number", me, "x", "", nil, true},
 		{"too many", me, "100000", "", nil, true},
 	} {
 		got, err := inherit(func(key string) string {

@@ -137,10 +137,10 @@ func (s *Server) listen(key, address string, wantUDP bool, handed inherited, ope
 			return found, err
 		}
 		if len(found.datagrams) > 0 && !wantUDP {
-			return found, errors.Join(fmt.Errorf("server: %s: %s is a UDP socket, which is for HTTP/3 alone: hand it to https, with http3 on", key, address), found.close())
+			return found, errors.Join(fmt.Errorf("server: %s: %s is a UDP socket, which only HTTP/3 can use: list it under https, with http3 enabled", key, address), found.close())
 		}
 		if len(found.streams) == 0 {
-			return found, errors.Join(fmt.Errorf("server: %s: %s has no TCP or unix socket beside that for HTTP/3", key, address), found.close())
+			return found, errors.Join(fmt.Errorf("server: %s: %s has only a UDP socket: add a TCP or unix socket", key, address), found.close())
 		}
 	} else {
 		tcp, udp, err := s.listenBoth(key, address, wantUDP)
@@ -230,7 +230,7 @@ func (s *Server) listenBoth(key, address string, wantUDP bool) (net.Listener, *n
 		_ = tcp.Close() // never accepted anything
 		_, port, _ := net.SplitHostPort(address)
 		if port != "0" || try == portTries {
-			return nil, nil, bindError(key, address, "UDP (for HTTP/3; http3: false leaves it closed)", err)
+			return nil, nil, bindError(key, address, "UDP (for HTTP/3; set http3: false to disable it)", err)
 		}
 	}
 }

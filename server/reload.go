@@ -97,11 +97,11 @@ func (s *Server) lookAtCertificates(seen map[Certificate]string) {
 		loaded, err := loadFiles(files)
 		if err != nil {
 			s.stats.TLS.ReloadsFailed.Add(1)
-			s.log.Error("a certificate changed and cannot be read: the one before stays in force", "file", files.Cert, "error", err)
+			s.log.Error("cannot reload a certificate: the previous certificate stays active", "file", files.Cert, "error", err)
 			pairs[i].stamp = stamp // not again before it changes again
 		} else {
 			s.stats.TLS.Reloaded.Add(1)
-			s.log.Info("certificate read again", "file", files.Cert, "names", loaded.certificate.Leaf.DNSNames, "until", loaded.certificate.Leaf.NotAfter)
+			s.log.Info("certificate reloaded", "file", files.Cert, "names", loaded.certificate.Leaf.DNSNames, "until", loaded.certificate.Leaf.NotAfter)
 			pairs[i] = loaded
 		}
 		changed = true
@@ -120,7 +120,7 @@ func (s *Server) replacePairs(now *live, pairs []pair) {
 	set, err := newCertificates(pairs, now.config.TLS.Unknown)
 	if err != nil {
 		// The new one lacks the name that the unknown are shown: theirs stays.
-		s.log.Error("certificates changed", "error", err)
+		s.log.Error("cannot apply the changed certificates", "error", err)
 		set, _ = newCertificates(pairs, unknownRefuse)
 		set.unknown = now.certificates.unknown
 	}

@@ -1,4 +1,4 @@
-// Package cachetest has an origin for tests of the cache and of what serves from it.
+// Package cachetest provides an origin for tests of the cache and its users.
 package cachetest
 
 import (

@@ -16,7 +16,7 @@ func (p *Response) Lifetime(rt *route.Route) (time.Duration, string) {
 	stored, source := time.Duration(p.freshUntil-p.ageZero), received.lifetimeSource(rt)
 	switch {
 	case stored == 0 && p.has(flagHeuristic):
-		source = "default: neither the origin nor the route gives one"
+		source = "default: neither the origin nor the route sets a TTL"
 	case stored < lifetime-time.Second:
 		source = "a soft purge, or the configuration when it was stored"
 	case stored > lifetime+time.Second:
@@ -45,7 +45,7 @@ func (p *Received) lifetimeSource(rt *route.Route) string {
 	case own:
 		return "Expires"
 	case explicit:
-		return "the route's freshness rule, since the origin gives none"
+		return "the route's freshness rule, since the origin sets no TTL"
 	}
-	return "a tenth of the time since Last-Modified"
+	return "10% of the time since Last-Modified"
 }

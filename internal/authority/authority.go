@@ -1,6 +1,5 @@
-// Package authority reads hosts with an optional port, strictly, into the one
-// form in which everybody here compares and stores them: the engines, and those
-// who let operators name hosts.
+// Package authority strictly parses a host with an optional port into the canonical form
+// that all packages use to compare and store hosts.
 package authority
 
 import (

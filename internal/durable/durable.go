@@ -1,5 +1,5 @@
-// Package durable replaces files so that a crash, of the program or of the
-// machine, leaves the old content or the new one, whole.
+// Package durable replaces files atomically: after a crash of the program or the machine,
+// a file has either its complete old content or its complete new content.
 package durable
 
 import (

@@ -1,10 +1,9 @@
-// Package h1 is the wire form of HTTP/1.1 messages (RFC 9112): start lines, field
-// lines, framing and chunks, of requests and of responses. It does no I/O and, but
-// for faults that it names, allocates nothing: what it returns points into the
-// bytes that it is given, whose field names it puts into lower case in place.
+// Package h1 parses HTTP/1.1 requests and responses (RFC 9112): start lines, headers, framing
+// and chunks. It does no I/O and allocates only for errors. Results point into the input, and
+// header names are lower-cased in place.
 //
-// It is strict: what two recipients could read in two ways is a Fault, so that
-// nothing ambiguous is ever forwarded or stored. docs/reference/http.md lists the cases.
+// It is strict: input that two recipients could interpret differently is a Fault, so nothing
+// ambiguous is forwarded or cached. docs/reference/http.md lists the cases.
 package h1
 
 import (

@@ -1,6 +1,5 @@
-// Package huffman is the Huffman code of HPACK and QPACK (RFC 7541 5.2 and
-// Appendix B, RFC 9204 4.1.2). It allocates nothing but what its callers' buffers
-// need to grow.
+// Package huffman implements the Huffman code of HPACK and QPACK (RFC 7541 5.2 and
+// Appendix B, RFC 9204 4.1.2). It allocates only to grow the caller's buffer.
 package huffman
 
 import (

@@ -1,5 +1,5 @@
-// Package proxyproto reads and writes headers of the PROXY protocol, versions 1 and 2,
-// with which a proxy tells a server the address of its client.
+// Package proxyproto reads and writes PROXY protocol headers, versions 1 and 2, which a proxy
+// uses to pass the client's address to a server.
 package proxyproto
 
 import (

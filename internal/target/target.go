@@ -1,7 +1,6 @@
-// Package target writes request targets in canonical form, so that equivalent spellings
-// of a URL are one: escapes in upper case, and none of unreserved characters (RFC 3986
-// 6.2.2.1, 6.2.2.2). Nothing else is changed: dot segments, empty ones and the order of
-// parameters stay.
+// Package target normalizes request targets, so that equivalent spellings of a URL compare
+// equal: escapes are upper-cased, and unreserved characters are unescaped (RFC 3986 6.2.2.1,
+// 6.2.2.2). Dot segments, empty segments and the order of parameters are left unchanged.
 package target
 
 import (

@@ -1,6 +1,6 @@
-// Package trace records what was done for one request: its id, the origin that was asked
-// and each try. The server starts a Trace, the cache and the origin client add to it, and
-// the access log reads it. All methods but Start accept a nil Trace.
+// Package trace records a request's ID, its origin and each fetch attempt. The server starts
+// a Trace, the cache and the origin client add to it, and the access log reads it. All methods
+// except Start accept a nil Trace.
 package trace
 
 import (

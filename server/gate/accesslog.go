@@ -111,7 +111,7 @@ func (l *accessLog) run(ctx context.Context) {
 	case <-done:
 	case <-time.After(logStopGrace):
 		// Nothing can interrupt a write to a stuck pipe but the end of the process.
-		l.log.Error("access log is stuck, its last lines are lost", "path", l.path)
+		l.log.Error("the access log is blocked: its last lines are lost", "path", l.path)
 	}
 }
 
@@ -165,7 +165,7 @@ func (l *accessLog) swapFile() {
 	}
 	old := l.file
 	if err := l.open(); err != nil {
-		l.log.Error("cannot reopen the access log, going on with the old file", "path", l.path, "error", err)
+		l.log.Error("cannot reopen the access log: still writing to the old file", "path", l.path, "error", err)
 		return
 	}
 	_ = old.Close() // every write was checked

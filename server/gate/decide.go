@@ -29,7 +29,7 @@ func (x *Exchange) Decide() Decision {
 		return x.Refuse(http.StatusRequestHeaderFieldsTooLarge, "the header is longer than "+limits.HeaderBytes.String())
 	case len(req.Fields) > limits.HeaderFields:
 		g.stats.HeadersRefused.Add(1)
-		return x.Refuse(http.StatusRequestHeaderFieldsTooLarge, "more than "+strconv.Itoa(limits.HeaderFields)+" header fields")
+		return x.Refuse(http.StatusRequestHeaderFieldsTooLarge, "more than "+strconv.Itoa(limits.HeaderFields)+" headers")
 	case req.Method == http.MethodConnect:
 		return x.deny(g.hooks.Access(nil, req.Method, req.Client.Addr()))
 	}
@@ -76,12 +76,12 @@ func (x *Exchange) handOver(limits *Limits) Decision {
 		}
 	} else if most := x.bodyBytesMax(); x.ContentLength > most && req.HasBody {
 		g.stats.BodiesRefused.Add(1)
-		return x.Refuse(http.StatusRequestEntityTooLarge, "the content is longer than "+unit.Bytes(most).String())
+		return x.Refuse(http.StatusRequestEntityTooLarge, "the request body is longer than "+unit.Bytes(most).String())
 	}
 	if x.early() {
 		// Replayed bytes may cost a hit, but never reach an origin (RFC 8470 5.1).
 		g.stats.Early.Add(1)
-		return x.Refuse(http.StatusTooEarly, "not in early data: ask again when the handshake is done")
+		return x.Refuse(http.StatusTooEarly, "not allowed in TLS early data: retry after the handshake")
 	}
 	if g.lacksMemory() && req.Method != "PURGE" {
 		return x.refuseForMemory()
@@ -180,7 +180,7 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 	if matched.ClientCA != "" && x.TLS != nil && !g.hooks.Proven(matched.ClientCA, x.TLS) {
 		g.stats.Denied.Add(1)
 		// The client comes again with a connection of its own to this host (RFC 9110 15.5.20).
-		x.Refuse(http.StatusMisdirectedRequest, "this host wants a client certificate, which this connection was not asked for: connect to it by its name")
+		x.Refuse(http.StatusMisdirectedRequest, "this host requires a client certificate: open a new connection with its name as SNI")
 		return v, true
 	}
 	access.DropIdentity(req)
@@ -195,7 +195,7 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 	}
 	if matched.ClientCA != "" && x.TLS == nil {
 		g.stats.Denied.Add(1)
-		x.Refuse(http.StatusForbidden, "this host wants a client certificate: ask over https")
+		x.Refuse(http.StatusForbidden, "this host requires a client certificate: use https")
 		return v, true
 	}
 	if matched, err = matched.Apply(&asked); err != nil {
@@ -221,7 +221,7 @@ func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
 	}
 	if req.Method == http.MethodOptions && x.lastHop() {
 		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "allow", Value: matched.AllowField()})
-		x.Refuse(http.StatusOK, "answered by the edge, as Max-Forwards asks")
+		x.Refuse(http.StatusOK, "Max-Forwards is 0, so the request was not forwarded")
 		return v, true
 	}
 	if x.realms = g.secrets(req.Host).Realms; matched.Credentials.Required() || x.realms != nil {
@@ -268,7 +268,7 @@ func (x *Exchange) respond(a *route.Answer) {
 		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "content-length", Value: strconv.Itoa(len(body))})
 	}
 	if a.Status >= http.StatusBadRequest {
-		x.Refused = "a rule answers"
+		x.Refused = "response from a rule"
 	}
 	x.Reply.Fields = message.ApplyResponseRules(x.Reply.Fields, &x.Request)
 	if x.Request.Method != http.MethodHead {

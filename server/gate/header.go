@@ -100,11 +100,11 @@ func (h *Header) Add(name, value string, valid bool) bool {
 	}
 	switch {
 	case name == "":
-		h.malformed("a field without a name")
+		h.malformed("empty header name")
 	case name[0] == ':':
 		return h.addPseudo(name, value, valid)
 	case !valid && !(ValidName(name) && ValidValue(value)):
-		h.malformed("a field with invalid characters")
+		h.malformed("invalid characters in a header")
 	default:
 		h.regular = true
 		h.addField(name, value)
@@ -129,18 +129,18 @@ func (h *Header) addPseudo(name, value string, valid bool) bool {
 	case ":protocol":
 		bit, to = pseudoProtocol, &h.Protocol // RFC 8441 4, RFC 9220 3
 	default:
-		h.malformed("an unknown pseudo-header field")
+		h.malformed("unknown pseudo-header")
 		return false
 	}
 	switch {
 	case h.trailer:
-		h.malformed("a pseudo-header field in a trailer section")
+		h.malformed("pseudo-header in trailers")
 	case h.regular:
-		h.malformed("a pseudo-header field after others")
+		h.malformed("pseudo-header after a regular header")
 	case h.seen&bit != 0:
-		h.malformed("a pseudo-header field twice")
+		h.malformed("duplicate pseudo-header")
 	case !valid && !ValidValue(value):
-		h.malformed("a pseudo-header field with invalid characters")
+		h.malformed("invalid characters in a pseudo-header")
 	}
 	h.seen |= bit
 	*to = value
@@ -152,7 +152,7 @@ func (h *Header) addField(name, value string) {
 	switch name {
 	case "host":
 		if h.hosts || h.trailer || value == "" {
-			h.malformed("an empty or second host field, or one in a trailer section")
+			h.malformed("Host is empty, duplicated or in trailers")
 		}
 		h.hosts, h.Host = true, value
 		return
@@ -160,12 +160,12 @@ func (h *Header) addField(name, value string) {
 		h.malformed("a connection-specific field")
 	case "te":
 		if h.trailer || !strings.EqualFold(value, "trailers") {
-			h.malformed("a te field that says more than trailers, or one in a trailer section")
+			h.malformed("TE has a value other than trailers, or is sent as a trailer")
 		}
 	case "content-length":
 		n, ok := h1.ParseLength(value)
 		if !ok || h.Length >= 0 || h.trailer {
-			h.malformed("an invalid or second content-length field, or one in a trailer section")
+			h.malformed("Content-Length is invalid, duplicated or in trailers")
 			return
 		}
 		h.Length = n
@@ -192,7 +192,7 @@ func (h *Header) Complete(ended bool) {
 	connect := h.Method == http.MethodConnect
 	switch {
 	case !h1.IsToken(h.Method):
-		h.malformed("no valid :method")
+		h.malformed("missing or invalid :method")
 	case connect && h.seen&pseudoProtocol == 0:
 		if h.seen&(pseudoScheme|pseudoPath) != 0 || h.Authority == "" { // RFC 9113 8.5, RFC 9114 4.4
 			h.malformed("CONNECT with :scheme or :path, or without :authority")
@@ -200,11 +200,11 @@ func (h *Header) Complete(ended bool) {
 	case h.seen&pseudoProtocol != 0 && (!connect || h.Authority == ""): // RFC 8441 4
 		h.malformed(":protocol without CONNECT or :authority")
 	case h.Scheme == "":
-		h.malformed("no :scheme")
+		h.malformed("missing :scheme")
 	case h.Path == "":
-		h.malformed("no :path")
+		h.malformed("missing :path")
 	case ended && h.Length > 0:
-		h.malformed("a content-length without content")
+		h.malformed("nonzero Content-Length without a body")
 	}
 }
 
@@ -271,7 +271,7 @@ func (x *Exchange) DecideHeader(h *Header, extendedConnect bool) Decision {
 	case h.Protocol != "" && !(extendedConnect && x.asUpgrade(h.Protocol)):
 		return x.Refuse(http.StatusNotImplemented, "extended CONNECT is not supported for this protocol")
 	case h.expects: // RFC 9110 10.1.1
-		return x.Refuse(http.StatusExpectationFailed, "only 100-continue can be expected")
+		return x.Refuse(http.StatusExpectationFailed, "unsupported Expect value: only 100-continue is allowed")
 	case x.Request.Method != http.MethodConnect && !strings.EqualFold(h.Scheme, x.Request.Scheme):
 		x.Request.Host = x.Request.Authority // for the log
 		return x.Refuse(http.StatusMisdirectedRequest, string(problemScheme))

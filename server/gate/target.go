@@ -11,8 +11,8 @@ type problem string
 const (
 	problemHost      problem = "missing or invalid host"
 	problemTarget    problem = "invalid request target"
-	problemHostTwice problem = "two different hosts"
-	problemScheme    problem = "the target's scheme is not the connection's"
+	problemHostTwice problem = "the request has two different hosts"
+	problemScheme    problem = "the target's scheme does not match the connection"
 )
 
 // parseTarget splits a request target as sent into the authority that it names,

@@ -1,14 +1,13 @@
-// Package h1 is the engine for HTTP/1.1 and 1.0: connections, framing and their
-// limits, on one goroutine a connection. What is the same on every wire is
-// server/gate's.
+// Package h1 is the engine for HTTP/1.1 and 1.0: connections, framing and their limits, with
+// one goroutine per connection. Handling common to all protocols is in server/gate.
 //
-//	ServeConn: wait -> head -> answered inline ------------> wait ... close
+//	ServeConn: wait -> head -> served inline --------------> wait ... close
 //	                        -> handler over a stream --------^
 //
-// An idle connection holds no buffer. A head is parsed where it was read; strings
-// of a request point there until it is answered or owned. A hit is answered in the
-// connection's goroutine with one write and without an allocation; answers to
-// pipelined requests leave together, in order.
+// An idle connection holds no buffer. A request header is parsed in place, and the request's
+// strings point into the read buffer until it is served or detached. A hit is served in the
+// connection's goroutine with one write and no allocation. Responses to pipelined requests
+// are written together, in order.
 package h1
 
 import (

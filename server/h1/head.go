@@ -119,7 +119,7 @@ func (c *conn) head(limits *gate.Limits) (head []byte, f refusal, err error) {
 func earlyFault(in []byte) refusal {
 	switch c := in[0]; {
 	case c == 0x16:
-		return refusal{http.StatusBadRequest, "this port speaks HTTP without TLS; use https with the port for it"}
+		return refusal{http.StatusBadRequest, "this port serves plain HTTP: use http://, or connect to the HTTPS port"}
 	case c == '\r' || c == '\n':
 		return faultRefusal(wire.FaultStartLine)
 	}
@@ -194,7 +194,7 @@ func (c *conn) check(req *message.Request) refusal {
 	switch {
 	case r.Expects:
 		if r.Minor > 0 {
-			return refusal{http.StatusExpectationFailed, "only 100-continue can be expected"} // RFC 9110 10.1.1
+			return refusal{http.StatusExpectationFailed, "unsupported Expect value: only 100-continue is allowed"} // RFC 9110 10.1.1
 		}
 	case r.Hosts == 1 && r.Target[0] != '/' && r.Method != http.MethodConnect:
 		// The target's host is used, but no other may be malformed (RFC 9112 3.2).

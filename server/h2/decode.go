@@ -25,8 +25,8 @@ const (
 // no later block can be read.
 var (
 	errCompression = errors.New("h2: invalid header block")
-	errUpdate      = errors.New("h2: table size update that is not at the start of a block, too large, or one too many")
-	errExpands     = errors.New("h2: a header block many times as long as the fields that it may hold")
+	errUpdate      = errors.New("h2: table size update is misplaced, too large or repeated too often")
+	errExpands     = errors.New("h2: header block is far larger than the header size limit")
 )
 
 // expansionMax is how many times the size of an acceptable header the lines of a

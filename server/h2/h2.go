@@ -1,19 +1,18 @@
-// Package h2 is the engine for HTTP/2 (RFC 9113): one loop a connection that
-// reads frames and answers hits inline, from header blocks made beforehand.
+// Package h2 is the engine for HTTP/2 (RFC 9113). One loop per connection reads frames and
+// serves hits inline, from pre-encoded header blocks.
 //
-//	frame.go static.go decode.go encode.go   bytes: frames and HPACK, nothing allocated
-//	priority.go flood.go                     who goes first, and what is too much
-//	conn.go                                  the loop, its timers and its end
-//	dispatch.go control.go                   what each frame does
-//	request.go                               from a header block to a decision of the gate
-//	output.go                                what waits to be written, and who writes it
+//	frame.go static.go decode.go encode.go   frames and HPACK, without allocation
+//	priority.go flood.go                     stream priorities; flood limits
+//	conn.go                                  the loop, its timers and shutdown
+//	dispatch.go control.go                   handlers for each frame type
+//	request.go                               builds a request and passes it to the gate
+//	output.go                                the output queue and its writer
 //	stream.go body.go                        gate.Stream: responses and request bodies of handlers
 //
-// Who runs: the loop of a connection; one goroutine for each request that goes to
-// the handler; and, while more is pending than one write should take, a writer.
-// conn.mu guards all of a connection's state. The loop holds it except where it
-// reads from or writes to the network; whoever writes has taken the pending bytes
-// out first. No lock of others is taken under it but those of the gate's log.
+// Goroutines: the connection's loop, one for each request that goes to the handler, and a
+// writer while more output is pending than one write should take. conn.mu guards all
+// connection state. The loop holds it except during network I/O; a goroutine takes the pending
+// bytes out before it writes them. The only other locks taken under it belong to the gate's log.
 package h2
 
 import (

@@ -117,7 +117,7 @@ func (c *conn) serve(newcomer bool) {
 func (c *conn) openControl() error {
 	s, err := c.quic.OpenUniStream()
 	if err != nil {
-		return violation(codeStreamCreationError, "no control stream can be opened")
+		return violation(codeStreamCreationError, "cannot open the control stream")
 	}
 	c.control = s
 	var settings []byte
@@ -268,7 +268,7 @@ func (c *conn) last(r *request, f func()) {
 // ignored is called for each frame, stream or instruction that means nothing.
 func (c *conn) ignored() error {
 	c.engine.stats.Ignored.Add(1)
-	return c.bound(&c.noise, "too much that means nothing")
+	return c.bound(&c.noise, "flood of useless frames or streams")
 }
 
 // bound counts what costs us and brings a peer no further.

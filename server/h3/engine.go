@@ -1,15 +1,14 @@
-// Package h3 is the engine for HTTP/3 (RFC 9114) on the connections and streams
-// of quic-go. One goroutine a connection accepts requests, reads them and answers
-// hits; whatever could wait for the client or for a handler gets a goroutine of
-// its own. The parts:
+// Package h3 is the engine for HTTP/3 (RFC 9114), built on quic-go. One goroutine per
+// connection accepts and reads requests and serves hits. A request that could block on the
+// client or on a handler gets its own goroutine.
 //
-//	conn.go      a connection: requests, GOAWAY, idle, what it may cost
+//	conn.go      a connection: requests, GOAWAY, idle timeout, abuse limits
 //	unistream.go the peer's control and QPACK streams
-//	request.go   a request from its stream to what becomes of it
-//	header.go    its field section, for gate.Header
+//	request.go   reads a request and dispatches it
+//	header.go    decodes the request header for gate.Header
 //	answer.go    hits and short replies
 //	stream.go    gate.Stream: bodies, trailers, deadlines
-//	qpack.go     field sections on the wire
+//	qpack.go     QPACK encoding and decoding
 package h3
 
 import (

@@ -19,7 +19,7 @@ const (
 )
 
 // errUnsayable is said where the client takes no header at all.
-var errUnsayable = errors.New("h3: the client takes no header that says anything")
+var errUnsayable = errors.New("h3: the client's header size limit is too small for any response")
 
 // allowSections notes what the client has said of the length of field sections.
 func (c *conn) allowSections(most uint64) { c.sectionMax.Store(most + 1) }

@@ -13,12 +13,12 @@ import (
 func readSection(block, text []byte, h *gate.Header) ([]byte, error) {
 	s := section{rest: block, text: text[:0]}
 	if err := s.prefix(); err != nil {
-		return s.text, violation(codeDecompressionFailed, "a field section with an invalid prefix")
+		return s.text, violation(codeDecompressionFailed, "invalid QPACK field section prefix")
 	}
 	for len(s.rest) > 0 && !h.TooLong {
 		name, value, err := s.next()
 		if err != nil {
-			return s.text, violation(codeDecompressionFailed, "a field section that cannot be decoded")
+			return s.text, violation(codeDecompressionFailed, "cannot decode the QPACK field section")
 		}
 		h.Add(name, value, false)
 	}

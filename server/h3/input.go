@@ -122,7 +122,7 @@ func (c *conn) unexpected(kind, length uint64) error {
 		return violation(codeFrameUnexpected, "unexpected frame on a request stream")
 	}
 	if reservedFrame(kind) {
-		return violation(codeFrameUnexpected, "a frame type of HTTP/2")
+		return violation(codeFrameUnexpected, "reserved HTTP/2 frame type")
 	}
 	if length > ignoredBytesMax {
 		return violation(codeExcessiveLoad, "an unknown frame is too long")

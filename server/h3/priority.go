@@ -22,7 +22,7 @@ func (c *conn) reprioritise(id quic.StreamID, value string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if id%4 != 0 || int64(id/4) >= c.requests+int64(limits.Streams)+streamsAhead {
-		return violation(codeIDError, "PRIORITY_UPDATE for a stream that cannot be") // RFC 9218 7.2
+		return violation(codeIDError, "PRIORITY_UPDATE for an invalid stream") // RFC 9218 7.2
 	}
 	if stream, ok := c.lasting[id]; ok {
 		setPriority(stream, p)

@@ -45,7 +45,7 @@ func (c *conn) readUni(s *quic.ReceiveStream) error {
 	switch kind {
 	case streamControl, streamEncoder, streamDecoder:
 		if c.seen.Or(1<<kind)&(1<<kind) != 0 {
-			return violation(codeStreamCreationError, "a second control, encoder or decoder stream")
+			return violation(codeStreamCreationError, "duplicate control, encoder or decoder stream")
 		}
 	case streamPush:
 		return violation(codeStreamCreationError, "a push stream from a client")
@@ -158,19 +158,19 @@ func (s *controlState) skip(b *bufio.Reader, length uint64) error {
 func (s *controlState) identifier(kind uint64) error {
 	id, n, err := quicvarint.Parse(s.payload)
 	if err != nil || n != len(s.payload) {
-		return violation(codeFrameError, "a frame on the control stream has an odd length")
+		return violation(codeFrameError, "a frame on the control stream has an invalid length")
 	}
 	switch kind {
 	case frameCancelPush:
 		return violation(codeIDError, "CANCEL_PUSH of a push that was never promised") // RFC 9114 7.2.3
 	case frameMaxPushID:
 		if s.pushesAllowed && id < s.pushes {
-			return violation(codeIDError, "MAX_PUSH_ID went down") // RFC 9114 7.2.7
+			return violation(codeIDError, "MAX_PUSH_ID decreased") // RFC 9114 7.2.7
 		}
 		s.pushes, s.pushesAllowed = id, true
 	case frameGoaway:
 		if id > s.goaway {
-			return violation(codeIDError, "the identifier of GOAWAY went up") // RFC 9114 5.2
+			return violation(codeIDError, "the GOAWAY identifier increased") // RFC 9114 5.2
 		}
 		s.goaway = id
 	}
@@ -206,9 +206,9 @@ func (c *conn) readSettings(b []byte) error {
 		b = b[n:]
 		switch {
 		case seen[id]:
-			return violation(codeSettingsError, "a setting came twice") // RFC 9114 7.2.4
+			return violation(codeSettingsError, "duplicate setting") // RFC 9114 7.2.4
 		case id == 0x0 || id >= 0x2 && id <= 0x5:
-			return violation(codeSettingsError, "a setting of HTTP/2") // RFC 9114 7.2.4.1
+			return violation(codeSettingsError, "reserved HTTP/2 setting") // RFC 9114 7.2.4.1
 		case id == settingExtendedConnect && value > 1:
 			return violation(codeSettingsError, "SETTINGS_ENABLE_CONNECT_PROTOCOL is neither 0 nor 1") // RFC 8441 3
 		}
@@ -231,12 +231,12 @@ func (c *conn) readEncoder(b *bufio.Reader) error {
 			return err
 		}
 		if first&0xe0 != 0x20 {
-			return violation(codeEncoderStreamError, "an entry for a dynamic table of capacity 0")
+			return violation(codeEncoderStreamError, "insertion into a dynamic table of capacity 0")
 		}
 		capacity, err := readIntegerFrom(b, first, 5)
 		switch {
 		case err == errQPACK || err == nil && capacity != 0:
-			return violation(codeEncoderStreamError, "a dynamic table larger than was allowed")
+			return violation(codeEncoderStreamError, "dynamic table capacity exceeds the limit")
 		case err != nil:
 			return err
 		}
@@ -255,7 +255,7 @@ func (c *conn) readDecoder(b *bufio.Reader) error {
 			return err
 		}
 		if first&0xc0 != 0x40 {
-			return violation(codeDecoderStreamError, "an acknowledgement of what was never sent")
+			return violation(codeDecoderStreamError, "acknowledgement of something that was never sent")
 		}
 		switch _, err := readIntegerFrom(b, first, 6); {
 		case err == errQPACK:

@@ -1,6 +1,5 @@
-// Package wiretest is for tests of the engines that are about time: connections in
-// memory, for bubbles of testing/synctest, where no machine is slow; and Unhurried for
-// what only a kernel's sockets show.
+// Package wiretest supports engine tests that depend on timing. It has in-memory connections
+// for testing/synctest, and Unhurried for tests that need real sockets.
 package wiretest
 
 // pair.go is a connection in memory.
