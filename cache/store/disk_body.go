@@ -107,7 +107,7 @@ func (b *diskBody) gap(off, n int64) (int64, int64) {
 
 // readPiece fills want with verified bytes of a piece.
 func (v *volume) readPiece(pc *piece, length int64, want []byte, off int64) (int, error) {
-	sums, err := v.sumsOf(pc)
+	sums, err := v.sumsOf(pc, length)
 	if err != nil {
 		return 0, err
 	}
@@ -117,7 +117,7 @@ func (v *volume) readPiece(pc *piece, length int64, want []byte, off int64) (int
 		begin := block * blockBytes
 		size := min(blockBytes, length-begin)
 		if off == begin && int64(len(want)-done) >= size {
-			if err := v.readBlock(pc, want[done:done+int(size)], begin, sums[block]); err != nil {
+			if err := v.readBlock(pc, length, want[done:done+int(size)], begin, sums[block]); err != nil {
 				return done, err
 			}
 			done += int(size)
@@ -125,7 +125,7 @@ func (v *volume) readPiece(pc *piece, length int64, want []byte, off int64) (int
 			continue
 		}
 		buf := blocks.Get().(*[]byte)
-		if err := v.readBlock(pc, (*buf)[:size], begin, sums[block]); err != nil {
+		if err := v.readBlock(pc, length, (*buf)[:size], begin, sums[block]); err != nil {
 			poison.Put(&blocks, buf, *buf)
 			return done, err
 		}
@@ -137,8 +137,8 @@ func (v *volume) readPiece(pc *piece, length int64, want []byte, off int64) (int
 	return done, nil
 }
 
-func (v *volume) readBlock(pc *piece, p []byte, off int64, sum uint32) error {
-	if err := v.readSegment(pc.seg, p, pc.off+off); err != nil {
+func (v *volume) readBlock(pc *piece, length int64, p []byte, off int64, sum uint32) error {
+	if err := v.read(pc.extent(length, off, int64(len(p))), p); err != nil {
 		if errors.Is(err, errLost) {
 			v.damaged(pc.print, pc.word)
 		}
@@ -158,27 +158,8 @@ func (v *volume) damaged(print uint64, word slotWord) {
 	v.removeAt(print, word)
 }
 
-// readSegment reads, and keeps the directory's account of failed reads.
-func (v *volume) readSegment(seg *segment, p []byte, off int64) error {
-	if !v.health.readable() {
-		return fmt.Errorf("disk: directory is out of use: %w", ErrBroken)
-	}
-	_, err := seg.ReadAt(p, off)
-	v.limitFiles()
-	if err == nil {
-		v.health.readWell()
-		return nil
-	}
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return errLost // the file is shorter than it was
-	}
-	v.stats.readErrors.Add(1)
-	v.health.readFailed(err)
-	return fmt.Errorf("%w: %w", ErrBroken, err)
-}
-
 // sumsOf returns the checksums of a piece, reading a slice's head once.
-func (v *volume) sumsOf(pc *piece) ([]uint32, error) {
+func (v *volume) sumsOf(pc *piece, length int64) ([]uint32, error) {
 	if pc.seg == nil {
 		return nil, errLost
 	}
@@ -187,7 +168,9 @@ func (v *volume) sumsOf(pc *piece) ([]uint32, error) {
 	if pc.sums != nil {
 		return pc.sums, nil
 	}
-	p, rest, err := v.readHead(pc.seg, pc.word)
+	head := headExtent(pc.seg, pc.word)
+	head.large = length == sliceMax
+	p, rest, err := v.readHead(head)
 	if err != nil {
 		if errors.Is(err, errNoRecord) || errors.Is(err, errLost) {
 			v.damaged(pc.print, pc.word)
@@ -203,16 +186,6 @@ func (v *volume) sumsOf(pc *piece) ([]uint32, error) {
 	v.index.touch(pc.print)
 	pc.sums = h.sums
 	return pc.sums, nil
-}
-
-// readHead reads and verifies the head that an index word names.
-func (v *volume) readHead(seg *segment, word slotWord) (prefix, []byte, error) {
-	buf := make([]byte, word.headUnits()*unitBytes)
-	unit := unitOf(word.pos())
-	if err := v.readSegment(seg, buf, int64(unit)*unitBytes); err != nil {
-		return prefix{}, nil, err
-	}
-	return decodeHead(buf, positionOf(seg.id, unit))
 }
 
 // sendTo sends by sendfile what lies in files, after each piece was verified
@@ -245,7 +218,7 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64,
 	if err := v.verifyOnce(pc, length); err != nil {
 		return 0, err
 	}
-	f, err := pc.seg.opened()
+	f, err := v.openToSend(pc.seg)
 	if err != nil {
 		return 0, err
 	}
@@ -259,7 +232,7 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64,
 	// Control keeps the segment's descriptor from being closed meanwhile; the
 	// offset is ours, so that the file's position plays no part.
 	err = in.Control(func(src uintptr) {
-		sent, sendErr = sendFile(out, int(src), pc.off+off, n, wait)
+		sent, sendErr = v.sendFile(out, int(src), pc.extent(length, off, n), wait)
 	})
 	if err == nil {
 		err = sendErr
@@ -281,19 +254,39 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64,
 	return sent, fmt.Errorf("disk: send: %w", err)
 }
 
-// sendFile sends n bytes of src from off. Where the socket takes no more, it ends
-// or has Write wait for it, up to the connection's deadline.
-func sendFile(out syscall.RawConn, src int, off, n int64, wait bool) (int64, error) {
-	const callMax = 1 << 30
+// openToSend returns the segment's file. Opening it takes a slot.
+func (v *volume) openToSend(seg *segment) (file, error) {
+	if f := seg.openFile(); f != nil {
+		return f, nil
+	}
+	if !v.slots.take(slotWait) {
+		return nil, v.timedOut()
+	}
+	defer v.slots.release()
+	return seg.opened()
+}
+
+// sendOnce makes one call of sendfile. It holds a slot only for that call, never while waiting for the client.
+func (v *volume) sendOnce(dst, src int, e extent) (int, error) {
+	slot, err := v.beginRead(e)
+	if err != nil {
+		return 0, err
+	}
+	if !slot {
+		return sendCached(dst, src, &e.off, int(e.n))
+	}
+	defer v.slots.release()
+	return unix.Sendfile(dst, src, &e.off, int(e.n))
+}
+
+// sendFile sends e, which is a part of src. If the socket is full, it returns or, with wait, waits up to
+// the connection's deadline.
+func (v *volume) sendFile(out syscall.RawConn, src int, e extent, wait bool) (int64, error) {
 	var sent int64
 	var sendErr error
-	send := unix.Sendfile
-	if n <= BodyMax && cached(src, off, n) {
-		send = sendCached
-	}
 	err := out.Write(func(dst uintptr) bool {
-		for sent < n {
-			k, err := send(int(dst), src, &off, int(min(n-sent, callMax)))
+		for sent < e.n {
+			k, err := v.sendOnce(int(dst), src, extent{seg: e.seg, off: e.off + sent, n: e.n - sent, large: e.large})
 			switch {
 			case k > 0:
 				sent += int64(k)

@@ -134,6 +134,9 @@ func (h *health) readable() bool {
 	return true
 }
 
+// failing reports whether reads are paused, or are tried only to see if the disk has recovered.
+func (h *health) failing() bool { return h.readErrors.Load() >= blindAfter }
+
 func (h *health) blindLocked() bool {
 	return h.readErrors.Load() >= blindAfter && time.Now().Before(h.blindUntil)
 }

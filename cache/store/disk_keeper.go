@@ -186,6 +186,7 @@ func (v *volume) drop(seg *segment) {
 		}
 		v.doomed -= seg.charge
 		v.charged -= seg.charge
+		v.room.wake()
 		signal(v.keepNow)
 	})
 }

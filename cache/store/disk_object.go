@@ -48,7 +48,11 @@ func (v *volume) lookup(key Key, touch bool) (*segment, slotWord, *objectHead, e
 }
 
 func (v *volume) readObject(seg *segment, word slotWord, key Key) (*objectHead, error) {
-	p, rest, err := v.readHead(seg, word)
+	head := headExtent(seg, word)
+	if err := v.await(head); err != nil {
+		return nil, fmt.Errorf("disk: read header: %w: %w", ErrNotFound, err)
+	}
+	p, rest, err := v.readHead(head)
 	if err == nil {
 		var h *objectHead
 		if h, err = decodeObject(p, rest); err == nil {

@@ -121,6 +121,7 @@ func (v *volume) reclaimEntry(ctx context.Context, seg *segment, e tableEntry, b
 // awaitBacklog waits until the writer has caught up enough for size more bytes.
 func (v *volume) awaitBacklog(ctx context.Context, size int64) error {
 	for {
+		changed := v.room.next()
 		v.mu.Lock()
 		room := v.backlog == 0 || v.backlog+size <= v.tuning.backlogMax/2
 		err := v.accepts()
@@ -132,7 +133,7 @@ func (v *volume) awaitBacklog(ctx context.Context, size int64) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-v.drained:
+		case <-changed:
 		case <-time.After(v.tuning.flushEvery):
 		}
 	}
@@ -152,7 +153,7 @@ func (v *volume) takeBack(seg *segment, e tableEntry, word slotWord) (w *write, 
 		return nil, true, nil
 	}
 	defer headSeg.release()
-	p, rest, err := v.readHead(headSeg, word)
+	p, rest, err := v.readHead(headExtent(headSeg, word))
 	if err != nil {
 		return nil, true, err
 	}
@@ -221,7 +222,7 @@ func (v *volume) hasFill(print, fill uint64) bool {
 		return false
 	}
 	defer seg.release()
-	p, rest, err := v.readHead(seg, word)
+	p, rest, err := v.readHead(headExtent(seg, word))
 	if err != nil {
 		return false
 	}
@@ -231,7 +232,7 @@ func (v *volume) hasFill(print, fill uint64) bool {
 
 func (v *volume) readWhole(seg *segment, off int64, length int, sums []uint32) ([]byte, error) {
 	b := make([]byte, length)
-	if err := v.readSegment(seg, b, off); err != nil {
+	if err := v.read(extent{seg: seg, off: off, n: int64(length)}, b); err != nil {
 		return nil, err
 	}
 	if !slices.Equal(checksums(nil, b), sums) {

@@ -27,7 +27,8 @@ func newVolume(c DiskConfig, t tuning, log *slog.Logger) *volume {
 		log:      log.With("directory", dir),
 		segments: make(map[uint64]*segment),
 		flushNow: make(chan struct{}, 1), keepNow: make(chan struct{}, 1),
-		syncNow: make(chan struct{}, 1), drained: make(chan struct{}, 1),
+		syncNow: make(chan struct{}, 1),
+		slots:   readSlots{taken: make(chan struct{}, readThreadsMax)},
 	}
 	v.wanted.Store(int64(c.Bytes))
 	v.resize(int64(c.Bytes))

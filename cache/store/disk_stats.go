@@ -18,6 +18,7 @@ type volumeStats struct {
 	writeErrors    atomic.Int64
 	syncErrors     atomic.Int64
 	readErrors     atomic.Int64
+	readTimeouts   atomic.Int64
 	checksumErrors atomic.Int64
 	collisions     atomic.Int64
 	unprepared     atomic.Int64
@@ -69,6 +70,7 @@ type DirectoryStats struct {
 	WriteErrors    int64 // failed writes and creations of segments
 	SyncErrors     int64 // failed syncs
 	ReadErrors     int64 // failed reads
+	ReadTimeouts   int64 // reads given up because the device was too slow
 	ChecksumErrors int64 // records that were not what was written; they are forgotten
 	Collisions     int64 // lookups that found another key's record
 	Unprepared     int64 // objects forgotten because their header could not be prepared
@@ -107,7 +109,7 @@ func (v *volume) snapshot() DirectoryStats {
 		ChecksumErrors: c.checksumErrors.Load(), Collisions: c.collisions.Load(), Unprepared: c.unprepared.Load(),
 		RemovalsLost: c.removalsLost.Load(), SegmentsLost: c.segmentsLost.Load(), Reclaimed: c.reclaimed.Load(),
 		TakenBack: c.takenBack.Load(), TakenBackBytes: c.takenBackBytes.Load(), Evicted: c.evicted.Load(),
-		Torn: c.torn.Load(),
+		Torn: c.torn.Load(), ReadTimeouts: c.readTimeouts.Load(),
 	}
 	if condition != serving && err != nil {
 		s.Error = err.Error()

@@ -51,7 +51,8 @@ type volume struct {
 	flushNow chan struct{} // a whole batch, or a removal, is there to write
 	keepNow  chan struct{} // there is work for the keeper
 	syncNow  chan struct{} // a segment is complete
-	drained  chan struct{} // the backlog has become shorter
+	room     roomSignal    // the backlog has become shorter, or a segment was deleted
+	slots    readSlots
 
 	// The keeper's: what it has seen of these counts.
 	indexFullSeen, firstTimersSeen int64
@@ -72,6 +73,7 @@ type tuning struct {
 	entryBytes   int64         // the index has room for an entry every so many bytes
 }
 
+// defaultTuning has the lowest limits for buffers and backlog; see forMemory.
 var defaultTuning = tuning{
 	fs:         osFS{},
 	backlogMax: 32 << 20,
@@ -101,6 +103,11 @@ type write struct {
 	only slotWord
 	// background writes may wait, so that the backlog's bound is not theirs.
 	background bool
+	// last completes an object whose other slices are in the log. It may exceed the backlog's limit,
+	// because Commit cannot wait and the memory only moves there from a write buffer.
+	last bool
+	// patient writes get errWait instead of ErrFull if room is likely to come.
+	patient bool
 }
 
 // put appends a record and returns its segment, pinned, and its place. It does
@@ -136,17 +143,16 @@ func (v *volume) appendRecord(w *write) (*segment, error) {
 	if size+unitBytes+int64(tableBytes(1)) > v.capacity.Load() {
 		return nil, ErrTooLarge
 	}
-	if v.backlog+size > v.tuning.backlogMax && !w.background {
-		v.stats.backlogFull.Add(1)
-		return nil, ErrFull
+	if v.backlog+size > v.tuning.backlogMax && !w.background && !w.last {
+		return nil, w.refuse(&v.stats.backlogFull)
 	}
 	if v.open == nil || v.open.size+size+int64(tableBytes(len(v.open.entries)+1)) > v.open.charge {
 		spare := int64(roomSpare)
 		if w.background {
 			spare = 0
 		}
-		if err := v.roll(spare); err != nil {
-			return nil, err
+		if v.roll(spare) != nil {
+			return nil, w.refuse(&v.stats.noRoom)
 		}
 	}
 	seg := v.open
@@ -176,7 +182,6 @@ func (v *volume) accepts() error {
 // spare is for how many more there must be room; v.mu is held.
 func (v *volume) roll(spare int64) error {
 	if !v.hasRoom(1 + spare) {
-		v.stats.noRoom.Add(1)
 		signal(v.keepNow)
 		return ErrFull
 	}
@@ -305,8 +310,11 @@ func (v *volume) writeOut(seg *segment, b []byte, off int64) error {
 	v.health.wroteWell()
 	v.mu.Lock()
 	v.backlog -= int64(len(b))
+	if v.backlog <= v.tuning.backlogMax/2 {
+		v.room.overloaded.Store(false)
+	}
 	v.mu.Unlock()
-	signal(v.drained)
+	v.room.wake()
 	return nil
 }
 

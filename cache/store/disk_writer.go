@@ -7,27 +7,31 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // diskWriter fills one object. Up to a slice is kept in a buffer; what is
 // longer goes to the log slice by slice, and the manifest that names them
 // follows at Commit.
 type diskWriter struct {
-	d      *Disk
-	v      *volume
-	key    Key
-	length int64 // declared, or -1
-	fill   uint64
+	d        *Disk
+	v        *volume
+	key      Key
+	length   int64 // declared, or -1
+	fill     uint64
+	patience time.Duration // what is left of fillWait
 
-	mu   sync.RWMutex // followers read while the filler writes
-	buf  []byte
-	body diskBody // slices in the log; length and pieces grow
-	err  error
-	done bool
+	mu      sync.RWMutex // followers read while the filler writes
+	buf     []byte
+	planned int64    // the size to which buf may grow
+	sums    []uint32 // of buf, while it waits for room
+	body    diskBody // slices in the log; length and pieces grow
+	err     error
+	done    bool
 }
 
 func (d *Disk) newWriter(v *volume, key Key, length int64) *diskWriter {
-	w := &diskWriter{d: d, v: v, length: length, fill: rand.Uint64() | 1}
+	w := &diskWriter{d: d, v: v, length: length, fill: rand.Uint64() | 1, patience: fillWait}
 	w.key = Key{key.Hash, strings.Clone(key.Text)}
 	w.body = diskBody{v: v, pieceBytes: int64(v.sliceBytes())}
 	// A dropped Writer is an Abort: its pins and its share of the buffers must
@@ -36,8 +40,21 @@ func (d *Disk) newWriter(v *volume, key Key, length int64) *diskWriter {
 	return w
 }
 
-// Write takes p or fails; after a failure nothing will be stored.
-func (w *diskWriter) Write(p []byte) (int, error) {
+// smallSlice is the slice size of fills that begin while half of the write buffers are spoken for.
+const smallSlice = 2 * blockBytes
+
+// Write takes p or fails; after a failure nothing will be stored. It may wait for the disk, up to
+// fillWait for the whole body.
+func (w *diskWriter) Write(p []byte) (taken int, err error) {
+	err = w.v.patiently(&w.patience, func(patient bool) error {
+		n, err := w.writeNow(p[taken:], patient)
+		taken += n
+		return err
+	})
+	return taken, err
+}
+
+func (w *diskWriter) writeNow(p []byte, patient bool) (taken int, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.done {
@@ -46,20 +63,34 @@ func (w *diskWriter) Write(p []byte) (int, error) {
 	if w.err != nil {
 		return 0, w.err
 	}
-	taken := 0
-	for taken < len(p) {
-		n, err := w.write(p[taken:])
-		taken += n
-		if err != nil {
-			w.err = err
-			return taken, err
-		}
+	if w.planned == 0 {
+		w.chooseSlice()
 	}
-	return taken, nil
+	for taken < len(p) && err == nil {
+		var n int
+		n, err = w.write(p[taken:], patient)
+		taken += n
+	}
+	if err == nil && w.size() == w.length && len(w.body.pieces) > 0 && len(w.buf) > 0 {
+		err = w.flushSlice(write{patient: patient}) // here, because Commit cannot wait
+	}
+	if err != errWait {
+		w.err = err
+	}
+	return taken, err
+}
+
+// chooseSlice sets the slice size before the first byte, so that more fills fit in the write buffers.
+func (w *diskWriter) chooseSlice() {
+	if w.d.planned.Load() >= w.d.tuning.buffersMax/2 {
+		w.body.pieceBytes = min(w.body.pieceBytes, smallSlice)
+	}
+	w.planned = w.body.pieceBytes
+	w.d.planned.Add(w.planned)
 }
 
 // write takes as much of p as the current slice holds.
-func (w *diskWriter) write(p []byte) (int, error) {
+func (w *diskWriter) write(p []byte, patient bool) (int, error) {
 	size := w.size()
 	if w.length >= 0 && size+int64(len(p)) > w.length {
 		return 0, ErrLength
@@ -69,7 +100,7 @@ func (w *diskWriter) write(p []byte) (int, error) {
 	}
 	slice := int(w.body.pieceBytes)
 	if len(w.buf) == slice {
-		if err := w.flushSlice(); err != nil {
+		if err := w.flushSlice(write{patient: patient}); err != nil {
 			return 0, err
 		}
 	}
@@ -106,13 +137,17 @@ func (w *diskWriter) reserve(n int) error {
 	return nil
 }
 
-// flushSlice appends the buffer to the log as the next slice.
-func (w *diskWriter) flushSlice() error {
-	h := &sliceHead{fill: w.fill, owner: printOf(w.key.Hash), number: len(w.body.pieces), sums: checksums(nil, w.buf)}
+// flushSlice appends the buffer to the log as the next slice. record has the options.
+func (w *diskWriter) flushSlice(record write) error {
+	if w.sums == nil {
+		w.sums = checksums(nil, w.buf)
+	}
+	h := &sliceHead{fill: w.fill, owner: printOf(w.key.Hash), number: len(w.body.pieces), sums: w.sums}
 	h.bodyBytes = len(w.buf)
 	head := encodeSlice(h)
 	print := slicePrint(w.fill, h.number)
-	seg, position, err := w.v.put(&write{head: head, body: w.buf, prefix: &h.prefix, print: print})
+	record.head, record.body, record.prefix, record.print = head, w.buf, &h.prefix, print
+	seg, position, err := w.v.put(&record)
 	if err != nil {
 		return err
 	}
@@ -121,7 +156,7 @@ func (w *diskWriter) flushSlice() error {
 		word: makeSlot(position, unitsOf(len(head)), slotSlice), fill: w.fill, number: h.number, sums: h.sums,
 	})
 	w.body.length += int64(len(w.buf))
-	w.buf = w.buf[:0]
+	w.buf, w.sums = w.buf[:0], nil
 	return nil
 }
 
@@ -184,7 +219,7 @@ func (w *diskWriter) Commit(meta Meta) (*Stored, error) {
 func (w *diskWriter) commit(h *objectHead) (*diskBody, error) {
 	if len(w.body.pieces) > 0 {
 		if len(w.buf) > 0 {
-			if err := w.flushSlice(); err != nil {
+			if err := w.flushSlice(write{last: true}); err != nil {
 				return nil, err
 			}
 		}
@@ -197,6 +232,7 @@ func (w *diskWriter) commit(h *objectHead) (*diskBody, error) {
 	if err != nil {
 		return nil, err
 	}
+	record.last = h.fill != 0
 	seg, position, err := w.v.put(record)
 	if err != nil {
 		return nil, err
@@ -227,27 +263,16 @@ func (h *objectHead) record(body []byte) (*write, error) {
 	return &write{head: head, body: body, prefix: &h.prefix, print: printOf(h.hash)}, nil
 }
 
-// copyOf makes ready all that it takes to store an object whose body is at hand and fits one
-// record, and returns what stores it.
-func (d *Disk) copyOf(key Key, meta Meta, body []byte) (store func() error, err error) {
-	v, err := d.volumeFor(key, meta)
+// store appends a whole object in one record.
+func (d *Disk) store(v *volume, key Key, record *write) error {
+	seg, _, err := v.put(record)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	record, err := headOf(key, meta).record(body)
-	if err != nil {
-		return nil, err
-	}
-	return func() error {
-		seg, _, err := v.put(record)
-		if err != nil {
-			return err
-		}
-		seg.release()
-		d.removeElsewhere(v, key)
-		v.stats.stored.Add(1)
-		return nil
-	}, nil
+	seg.release()
+	d.removeElsewhere(v, key)
+	v.stats.stored.Add(1)
+	return nil
 }
 
 // slicesLive reports whether the log still has all slices: a slow fill on a
@@ -279,6 +304,7 @@ func (w *diskWriter) Abort() {
 func (w *diskWriter) freeBuffer() {
 	runtime.SetFinalizer(w, nil)
 	w.d.buffered.Add(-int64(cap(w.buf)))
+	w.d.planned.Add(-w.planned)
 	w.buf = nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -49,6 +50,10 @@ type file interface {
 	// allocate reserves room for the file's first size bytes without making it
 	// longer. Where the file system cannot, it does nothing.
 	allocate(size int64) error
+	// cached reports, without I/O, whether the page cache holds n bytes at off.
+	cached(off, n int64) bool
+	// prefetch starts to read n bytes at off into the page cache, and nothing beyond them.
+	prefetch(off, n int64)
 	SyscallConn() (syscall.RawConn, error)
 }
 
@@ -92,7 +97,7 @@ func (osFS) create(path string) (file, error) {
 	if err != nil {
 		return nil, err
 	}
-	return osFile{f}, nil
+	return newOSFile(f), nil
 }
 
 func (osFS) open(path string) (file, error) {
@@ -103,7 +108,7 @@ func (osFS) open(path string) (file, error) {
 	if err != nil {
 		return nil, err
 	}
-	return osFile{f}, nil
+	return newOSFile(f), nil
 }
 
 func (osFS) remove(path string) error { return os.Remove(path) }
@@ -175,9 +180,12 @@ func (osFS) identify(path string) (fileID, error) {
 	return fileID{st.Dev, st.Ino}, nil
 }
 
-type osFile struct{ *os.File }
+type osFile struct {
+	*os.File
+	mapped atomic.Uintptr // see newOSFile
+}
 
-func (f osFile) size() (int64, error) {
+func (f *osFile) size() (int64, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return 0, err
@@ -185,7 +193,7 @@ func (f osFile) size() (int64, error) {
 	return info.Size(), nil
 }
 
-func (f osFile) allocate(size int64) error {
+func (f *osFile) allocate(size int64) error {
 	conn, err := f.SyscallConn()
 	if err != nil {
 		return err

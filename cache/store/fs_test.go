@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -19,6 +20,7 @@ type faultFS struct {
 	rng    *rand.Rand
 	dead   bool
 	fault  func(op, path string) error // nil: none
+	cold   atomic.Bool                 // the page cache holds nothing
 	tear   bool                        // the next write is cut short and is the last
 	locks  []io.Closer
 	files  map[*faultFile]bool
@@ -223,6 +225,8 @@ func (f *faultFile) ReadAt(p []byte, off int64) (int, error) {
 	}
 	return f.file.ReadAt(p, off)
 }
+
+func (f *faultFile) cached(off, n int64) bool { return !f.fs.cold.Load() && f.file.cached(off, n) }
 
 func (f *faultFile) WriteAt(p []byte, off int64) (int, error) {
 	if err := f.fs.check("write", f.path); err != nil {

@@ -40,6 +40,9 @@ type segment struct {
 	written atomic.Int64  // bytes in the file
 	lowest  atomic.Uint64 // no object in it has a lower Order
 	synced  atomic.Bool   // it is complete and known to be durable
+	// readAhead is set once the kernel has read ahead in the file. Even a read of cached pages may then
+	// start further reads, and wait if the device's queue is full.
+	readAhead atomic.Bool
 
 	mu      sync.Mutex
 	path    string
@@ -352,20 +355,40 @@ func (s *segment) acquire() error {
 	return nil
 }
 
-// opened returns the open file; the caller is a reader of what is written.
+// retain adds a reader for a caller that is one already.
+func (s *segment) retain() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refs++
+}
+
+// openFile returns the file, or nil if it is closed.
+func (s *segment) openFile() file {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.file
+}
+
+// opened returns the file, and opens it if necessary. It holds no lock while it waits for the disk.
 func (s *segment) opened() (file, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.file != nil {
-		return s.file, nil
+	for s.file == nil {
+		path := s.path
+		s.mu.Unlock()
+		f, err := s.fs.open(path)
+		s.mu.Lock()
+		switch {
+		case err == nil && s.file == nil:
+			s.file = f
+			s.files.open.Add(1)
+		case err == nil:
+			_ = f.Close() // another reader was faster
+		case path == s.path: // otherwise doom has renamed it
+			return nil, fmt.Errorf("disk: open segment: %w", err)
+		}
 	}
-	f, err := s.fs.open(s.path)
-	if err != nil {
-		return nil, fmt.Errorf("disk: open segment: %w", err)
-	}
-	s.file = f
-	s.files.open.Add(1)
-	return f, nil
+	return s.file, nil
 }
 
 // release takes a reader away; the last one of a doomed segment unlinks it.

@@ -10,8 +10,13 @@ import (
 	"time"
 )
 
-// persistMax is how long a sweep waits for its removals to be on disk.
-const persistMax = time.Minute
+const (
+	// persistMax is how long a sweep waits for its removals to be on disk.
+	persistMax = time.Minute
+	// If a segment's records are smaller than denseRecordBytes on average, the sweep reads
+	// denseReadBytes at a time instead of each head.
+	denseRecordBytes, denseReadBytes = 16 << 10, 512 << 10
+)
 
 // noteOrder keeps the lowest Order of the objects in the segment; v.mu is held.
 func (s *segment) noteOrder(w *write) {
@@ -61,12 +66,17 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 	v.mu.Unlock()
 	if len(entries) == 0 && !open {
 		var err error
+		began := time.Now()
 		if entries, err = v.tableOf(seg); errors.Is(err, errDoomed) {
 			return nil // reclaimed: what was taken back is met at the end of the log
 		} else if err != nil {
 			return err
 		}
+		if err := p.restAfterRead(began); err != nil {
+			return err
+		}
 	}
+	dense := seg.written.Load() < int64(len(entries))*denseRecordBytes
 	lowest := uint64(math.MaxUint64)
 	for _, e := range entries {
 		if e.kind() != kindObject {
@@ -75,6 +85,9 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 		word := v.index.get(e.print)
 		if word == 0 || word.pos() != positionOf(seg.id, e.unit())&positionMax {
 			continue
+		}
+		if err := v.sweepLoad(p, headExtent(seg, word), dense); err != nil {
+			return err
 		}
 		h, err := v.sweepHead(seg, e.print, word)
 		if err != nil {
@@ -94,10 +107,27 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 	return nil
 }
 
+// sweepLoad brings a head into the page cache, and pauses for the time that took.
+func (v *volume) sweepLoad(p *throttle, head extent, dense bool) error {
+	if head.cached() {
+		return nil
+	}
+	if !v.slots.take(slotWait) {
+		return v.timedOut()
+	}
+	if dense {
+		head.n = max(head.n, denseReadBytes)
+	}
+	began := time.Now()
+	head.load()
+	v.slots.release()
+	return p.restAfterRead(began)
+}
+
 // sweepHead reads an object's head; nil where it is not what was written, and
 // forgotten.
 func (v *volume) sweepHead(seg *segment, print uint64, word slotWord) (*objectHead, error) {
-	p, rest, err := v.readHead(seg, word)
+	p, rest, err := v.readHead(headExtent(seg, word))
 	var h *objectHead
 	if err == nil {
 		h, err = decodeObject(p, rest)

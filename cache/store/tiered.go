@@ -88,7 +88,7 @@ func (t *Tiered) Lookup(key Key) (Stored, bool) { return t.memory.Lookup(key) }
 
 // LookupFile is Lookup for callers that can send a body out of a file (SendNow,
 // SendTo): it also finds objects on disk of which memory has the head, and whose body is
-// in one piece. It reads nothing from the disk. Where it finds nothing for an object that
+// in one piece and in the page cache. It reads nothing from the disk. Where it finds nothing for an object that
 // should come to memory, Open brings it.
 func (t *Tiered) LookupFile(key Key) (Stored, bool) {
 	if s, ok := t.memory.Lookup(key); ok || t.disk == nil {
@@ -100,6 +100,10 @@ func (t *Tiered) LookupFile(key Key) (Stored, bool) {
 	}
 	s, ok := t.disk.openHead(head)
 	if !ok {
+		return Stored{}, false
+	}
+	if !s.src.(*diskBody).ready() {
+		s.Close()
 		return Stored{}, false
 	}
 	at := t.memory.index.shard(key.Hash)
@@ -259,25 +263,30 @@ func (d *Disk) touch(h Hash) (found bool) {
 // copyOut writes o to disk, unless its stripe has changed since version.
 func (t *Tiered) copyOut(o *object, version uint64) (done bool, err error) {
 	meta := o.record.Load().meta
-	store, err := t.disk.copyOf(o.key(), meta, o.bytes())
+	v, err := t.disk.volumeFor(o.key(), meta)
+	if err != nil {
+		return false, err
+	}
+	record, err := headOf(o.key(), meta).record(o.bytes())
 	if err != nil {
 		return false, err
 	}
 	stripe := t.stripe(o.hash)
-	stripe.mu.Lock()
-	defer stripe.mu.Unlock()
-	if stripe.version != version {
-		return false, nil
-	}
-	if t.refuses(&meta) {
-		return true, nil
-	}
-	if err := store(); err != nil {
-		return false, err
-	}
-	o.onDisk.Store(true)
-	t.stats.copiesMade.Add(1)
-	return true, nil
+	err = v.patiently(new(fillWait), func(patient bool) error {
+		stripe.mu.Lock()
+		defer stripe.mu.Unlock()
+		if done = stripe.version == version; !done || t.refuses(&meta) {
+			return nil
+		}
+		record.patient = patient
+		if err := t.disk.store(v, o.key(), record); err != nil {
+			return err
+		}
+		o.onDisk.Store(true)
+		t.stats.copiesMade.Add(1)
+		return nil
+	})
+	return done, err
 }
 
 // Freshen implements Store.
@@ -303,7 +312,7 @@ func (t *Tiered) freshen(key Key, meta Meta) error {
 	if inMemory != nil && onDisk == nil {
 		return t.memory.Remove(key)
 	}
-	if inMemory == nil && onDisk != nil && !errors.Is(onDisk, ErrNotFound) {
+	if inMemory == nil && onDisk != nil && onDisk != ErrNotFound { // a failed read wraps ErrNotFound
 		return t.disk.Remove(key)
 	}
 	return inMemory

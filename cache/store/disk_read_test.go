@@ -1,0 +1,223 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// openFaulty returns a running store with n objects of that size on disk only, named by their number.
+func openFaulty(t *testing.T, n, size int) (*tieredBed, *faultFS) {
+	t.Helper()
+	b, fs := openTiered(t, t.TempDir()), newFaultFS(rand.New(rand.NewPCG(1, 1)))
+	b.disk.volumes[0].tuning.fs = fs
+	b.start(t)
+	for i := range n {
+		mustPut(t, b.disk, b.Hasher().Key(fmt.Sprint(i)), uint64(i+1)<<32, size)
+	}
+	waitUntil(t, "all is written", b.disk.idle)
+	return b, fs
+}
+
+// stall empties the page cache and blocks all reads until resume is called.
+func (f *faultFS) stall() (blocked *atomic.Int64, resume func()) {
+	blocked, resumed := new(atomic.Int64), make(chan struct{})
+	f.cold.Store(true)
+	f.inject(func(op, _ string) error {
+		if op == "read" {
+			blocked.Add(1)
+			<-resumed
+		}
+		return nil
+	})
+	return blocked, sync.OnceFunc(func() { f.cold.Store(false); close(resumed); synctest.Wait() })
+}
+
+// A stalled disk takes a limited number of threads. Every lookup is a miss within the time limit,
+// whether or not its header is in memory.
+func TestStalledDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const objects = 300
+		b, fs := openFaulty(t, objects, 1000)
+		key := func(i int) Key { return b.Hasher().Key(fmt.Sprint(i)) }
+		for i := 0; i < objects; i += 2 {
+			s, err := b.disk.Open(key(i))
+			if err != nil {
+				t.Fatal(err)
+			}
+			b.disk.remember(s)
+			s.Close()
+		}
+		b.disk.heads.cache.Wait()
+		s, ok := b.LookupFile(key(0))
+		if s.Close(); !ok {
+			t.Fatal("no inline hit from the page cache")
+		}
+		blocked, resume := fs.stall()
+		defer resume()
+		if s, ok := b.LookupFile(key(0)); ok {
+			s.Close()
+			t.Error("an inline hit that would wait for the disk")
+		}
+		began := time.Now()
+		for range 2 { // the second round does not wait
+			var all sync.WaitGroup
+			for i := range objects {
+				all.Go(func() {
+					if _, err := b.Open(key(i)); !errors.Is(err, ErrNotFound) || time.Since(began) != lookupWait {
+						t.Errorf("object %d: %v after %v", i, err, time.Since(began))
+					}
+				})
+			}
+			all.Wait()
+		}
+		if timeouts := b.Stats().Disk.Directories[0].ReadTimeouts; blocked.Load() != readThreadsMax || timeouts != 2*objects {
+			t.Errorf("%d threads, %d timeouts", blocked.Load(), timeouts)
+		}
+		resume()
+		for i := range objects {
+			wantTag(t, b.disk, key(i), uint64(i+1)<<32)
+		}
+	})
+}
+
+// writableConn is a socket that is always ready, and whose descriptor is invalid.
+type writableConn struct{ syscall.RawConn }
+
+func (writableConn) Write(f func(uintptr) bool) error { f(^uintptr(0)); return nil }
+
+// Reads within a response, sendfile and the sweep share the limit with lookups.
+func TestStalledDiskLimitsAllReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, fs := openFaulty(t, 1, 1000)
+		s, err := b.disk.Open(b.Hasher().Key("0"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		s.src.(*diskBody).pieces[0].verified.Store(true)
+		blocked, resume := fs.stall()
+		defer resume()
+		read := func() error { _, err := s.ReadAt(make([]byte, 1000), 0); return err }
+		for range readThreadsMax {
+			go read()
+		}
+		synctest.Wait()
+		keep := func(m *Meta) *Meta { return m }
+		for name, do := range map[string]func() error{
+			"read":     read,
+			"sendfile": func() error { _, err := s.SendNow(writableConn{}, 0, 1000); return err },
+			"sweep":    func() error { return b.Sweep(t.Context(), Sweep{Memory: unprepared(keep), Disk: keep, Order: 1 << 60}) },
+		} {
+			began := time.Now()
+			if err := do(); !errors.Is(err, errSlow) || time.Since(began) != slotWait || blocked.Load() != readThreadsMax {
+				t.Errorf("%s: %v after %v, with %d threads", name, err, time.Since(began), blocked.Load())
+			}
+		}
+	})
+}
+
+// If the disk is too slow to replace a header, the old one must not stay: it may be soft-purged.
+func TestFreshenOnStalledDiskDeletesTheCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, fs := openFaulty(t, 1, 1000)
+		key := b.Hasher().Key("0")
+		s, err := b.Bring(key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Close()
+		_, resume := fs.stall()
+		defer resume()
+		if err := b.Freshen(key, testMeta(1<<32|1, 1000)); err != nil {
+			t.Error(err)
+		}
+		resume()
+		wantNone(t, b.disk, key)
+	})
+}
+
+// A sweep spends under 2 % of its time waiting for the disk, unless it must hurry.
+func TestSweepIsPacedByDiskTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const objects, each = 50, 8 * time.Millisecond
+		b, fs := openFaulty(t, objects, 2*denseRecordBytes)
+		var reads atomic.Int64
+		fs.cold.Store(true)
+		fs.inject(func(op, _ string) error {
+			if op == "read" && reads.Add(1)%2 == 1 { // the second read of a head finds it cached
+				time.Sleep(each)
+			}
+			return nil
+		})
+		keep := func(m *Meta) *Meta { return m }
+		for _, hurry := range []bool{false, true} {
+			began := time.Now()
+			if err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keep), Disk: keep, Order: 1 << 60, Hurry: func() bool { return hurry }}); err != nil {
+				t.Fatal(err)
+			}
+			share := float64(objects*each) / float64(time.Since(began))
+			if hurry && share < 0.9 || !hurry && (share >= 0.02 || share < 0.015) {
+				t.Errorf("hurry %v: %.1f %% of the disk's time", hurry, 100*share)
+			}
+		}
+	})
+}
+
+// cachedBytes returns how much of the files the page cache holds, after trying to evict them if evict is set.
+func cachedBytes(t *testing.T, paths []string, evict bool) (total int64) {
+	t.Helper()
+	for _, path := range paths {
+		plain, err := os.Open(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		f := newOSFile(plain)
+		if evict {
+			err = errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+		}
+		for off := int64(0); off < segmentMax; off += systemPage {
+			if f.cached(off, 1) {
+				total += systemPage
+			}
+		}
+		if err := errors.Join(err, f.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return total
+}
+
+// A cold hit reads little more than its own record.
+func TestColdHitReadsItsOwnSize(t *testing.T) {
+	for _, size := range []int{100_000, 700_000} {
+		synctest.Test(t, func(t *testing.T) { // so that a busy disk causes no timeout
+			const objects, every = 20, 5
+			dir := t.TempDir()
+			r := startDisk(t, configsOf(8<<30, dir), defaultTuning)
+			defer r.stop(t)
+			fillDisk(t, r.Disk, 0, objects, size)
+			waitUntil(t, "all is written", r.idle)
+			files := segmentFiles(t, dir)
+			if cachedBytes(t, files, false) == 0 || cachedBytes(t, files, true) > 0 {
+				t.Skip("this file system's page cache cannot be inspected or emptied")
+			}
+			for i := 0; i < objects; i += every {
+				wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32)
+			}
+			sent := int64(size * objects / every)
+			if read := cachedBytes(t, files, false); read > sent*12/10+objects/every*2*(systemPage-pageBytes) {
+				t.Errorf("objects of %d bytes: read %d bytes to send %d", size, read, sent)
+			}
+		})
+	}
+}
