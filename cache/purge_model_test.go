@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"edgecdn/cache/purged"
+	"edgecdn/cache/store"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -377,6 +378,15 @@ func TestSoakPurgeModel(t *testing.T) {
 	runPurgeModel(t, 1000)
 }
 
+// largeDisk reports so many objects that most purges stay unswept on disk, also across restarts.
+type largeDisk struct{ Store }
+
+func (d largeDisk) Stats() store.Stats {
+	s := d.Store.Stats()
+	s.Disk.Directories[0].Objects += 1_000_000
+	return s
+}
+
 func runPurgeModel(t *testing.T, runs uint64) {
 	t.Helper()
 	seed := testSeed(t)
@@ -387,7 +397,12 @@ func runPurgeModel(t *testing.T, runs uint64) {
 			m := &purgeModel{t: t, rng: rand.New(rand.NewPCG(seed, run)), odds: rand.New(rand.NewPCG(seed, ^run)),
 				assets: map[string]*asset{}, kept: map[string]int{}}
 			t.Log("run", run)
-			m.b = newBed(t, route.Host{}, run%2 == 0)
+			m.b = newBed(t, route.Host{}, run%3 != 1, func(s Store) Store {
+				if run%3 == 2 {
+					return largeDisk{s}
+				}
+				return s
+			})
 			m.b.origin.answers[""] = m.answer
 			for range 400 {
 				if m.step(); t.Failed() {

@@ -141,7 +141,7 @@ func (r *Receipt) note() string {
 	case n.Counted:
 		return "nothing in this node's cache matched"
 	}
-	return "nothing in this node's memory matched; its disk is still being searched"
+	return "nothing in this node's memory matched; its disk has not been searched yet"
 }
 
 // Wait returns the receipt when the purge is in force on all nodes that it concerns,

@@ -42,6 +42,7 @@ type generations struct {
 
 	mu       sync.Mutex // serializes writers
 	counters counters
+	backlog  backlog
 	room     chan struct{} // closed and replaced when entries are removed
 	sweep    chan struct{} // wakes the sweep
 	stats    *Stats
@@ -349,17 +350,9 @@ func (g *generations) record(m Pending, p *policy.Response, seen *atomic.Uint64,
 	return checked != hardPurged
 }
 
-// pending reports whether there is anything to sweep.
-func (g *generations) pending() bool {
-	newest := max(g.all.newest(), g.newest.Load(), g.invalid.newest.Load())
-	return newest > g.passed.Load()
-}
-
-// crowded reports whether the table is filling up.
-func (g *generations) crowded() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return float64(g.table.Load().used) > crowded*generationsMax
+// newestEntry returns the order of the latest purge or invalidation.
+func (g *generations) newestEntry() uint64 {
+	return max(g.all.newest(), g.newest.Load(), g.invalid.newest.Load())
 }
 
 // dropSwept removes the entries up to order.

@@ -79,6 +79,9 @@ func (g *generations) invalidate(hashes []uint64, kept *store.Meta, since uint64
 	ok = kept == nil || g.match(kept, since) == match{}
 	order = g.order.Load() + 1
 	for _, hash := range hashes {
+		if slots := g.invalid.slots.Load(); slots == nil || slots.order(hash, g.passed.Load()) == 0 {
+			g.backlog.invalidSlots.Add(1)
+		}
 		if g.invalid.raise(hash, order, g.swept.Load()) {
 			g.stats.InvalidShared.Add(1)
 		}

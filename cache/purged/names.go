@@ -86,7 +86,7 @@ func (t *Table) marks(all []Purge) ([]mark, error) {
 	return marks, nil
 }
 
-// widenForUnknownHost becomesStale a purge of a URL with a query into a prefix purge if its host is not configured. The key
+// widenForUnknownHost turns a purge of a URL with a query into a prefix purge if its host is not configured. The key
 // rules are then unknown, and the responses would be served again if the host returned.
 func (t *Table) widenForUnknownHost(p Purge) Purge {
 	path, _, has := strings.Cut(p.Name, "?")

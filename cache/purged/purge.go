@@ -94,6 +94,7 @@ func (t *Table) Purge(all []Purge) (order uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
+	t.purges.backlog.add(order, all)
 	for i := range all {
 		t.stats.Purges[all[i].Kind-1].Add(1)
 	}
@@ -107,6 +108,7 @@ func (t *Table) Replay(order uint64, all []Purge) error {
 	if err != nil {
 		return err
 	}
+	t.purges.backlog.add(order, all)
 	t.purges.replay(order, marks)
 	return nil
 }

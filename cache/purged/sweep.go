@@ -16,60 +16,25 @@ const (
 	// depend on the sweep, but a crowded table skips it.
 	sweepPause       = time.Second
 	sweepPauseMax    = 10 * time.Minute
-	sweepPauseByDisk = 40
-	// crowded is the table load above which the sweep stops pausing.
-	crowded = 0.5
+	sweepPauseByDisk = 50
 )
 
-// Run sweeps until ctx ends.
-func (t *Table) Run(ctx context.Context) error {
-	tick := time.NewTicker(sweepPause)
-	defer tick.Stop()
-	var next time.Time
-	var failed error
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-t.purges.sweep:
-		case <-tick.C:
-		}
-		t.retire()
-		if !t.NeedsSweep() || time.Now().Before(next) && !t.purges.crowded() {
-			continue
-		}
-		pause, err := t.Sweep(ctx, t.purges.crowded)
-		if err != nil && ctx.Err() == nil {
-			t.stats.SweepsFailed.Add(1)
-			if failed == nil {
-				t.log.Warn("cache: sweep not ended, will be tried again", "err", err)
-			}
-		}
-		failed = err
-		next = time.Now().Add(pause)
-	}
-}
-
 // NeedsSweep reports whether there are purges or invalidations that no sweep has passed.
-func (t *Table) NeedsSweep() bool { return t.purges.pending() }
+func (t *Table) NeedsSweep() bool { return t.purges.newestEntry() > t.purges.passed.Load() }
 
 // Sweep makes one pass over the store, throttled unless hurry reports true. It returns the pause before
-// the next.
+// the next. Calls must not overlap.
 func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Duration, err error) {
 	g := &t.purges
 	began := time.Now()
 	var memory time.Duration
+	logBytes, invalidSlots := g.backlog.logBytes.Load(), g.backlog.invalidSlots.Load()
 	order := g.order.Load()
 	g.counters.reset(g.passed.Load(), order)
 	objects := int64(0)
 	inMemory := func(s store.Stored) *store.Meta {
 		objects++
-		g.find(s)
-		kept := t.Filter(s.Meta())
-		if kept == nil {
-			t.stats.Swept.Add(1)
-		}
-		return kept
+		return t.checkInMemory(s)
 	}
 	onDisk := func(meta *store.Meta) *store.Meta {
 		kept, m := t.purgedBy(meta)
@@ -93,9 +58,33 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 	}
 	t.stats.Sweeps.Add(1)
 	g.counters.done(passed, order)
+	g.backlog.logBytes.Add(-logBytes)
+	g.backlog.invalidSlots.Add(-invalidSlots)
 	g.passed.Store(order)
 	t.retire()
 	return pause, nil
+}
+
+// sweepMemory deletes the purged objects in memory, and their copies on disk. It retires no purge.
+func (t *Table) sweepMemory(ctx context.Context) {
+	order, objects := t.Order(), int64(0)
+	inMemory := func(s store.Stored) *store.Meta {
+		objects++
+		return t.checkInMemory(s)
+	}
+	if t.store.Sweep(ctx, store.Sweep{Memory: inMemory}) == nil { // it fails only if ctx ends
+		t.purges.counters.memoryDone(order, objects, t.onlyOnDisk(objects))
+	}
+}
+
+// checkInMemory counts an object if it is purged, and returns what the sweep keeps of it.
+func (t *Table) checkInMemory(s store.Stored) *store.Meta {
+	t.purges.find(s)
+	kept := t.Filter(s.Meta())
+	if kept == nil {
+		t.stats.Swept.Add(1)
+	}
+	return kept
 }
 
 // pauseAfter returns the pause after a pass that spent these times on memory and disk.

@@ -166,8 +166,8 @@ func TestPurgesFull(t *testing.T) {
 // Passes over memory may be frequent; passes over a disk leave it mostly idle.
 func TestPauseAfterSweep(t *testing.T) {
 	for _, tt := range []struct{ memory, disk, pause time.Duration }{
-		{0, 0, time.Second}, {10 * time.Second, 0, 10 * time.Second}, {0, 10 * time.Second, 400 * time.Second},
-		{10 * time.Second, 5 * time.Second, 210 * time.Second}, {0, time.Hour, 10 * time.Minute},
+		{0, 0, time.Second}, {10 * time.Second, 0, 10 * time.Second}, {0, 10 * time.Second, 500 * time.Second},
+		{10 * time.Second, 5 * time.Second, 260 * time.Second}, {0, time.Hour, 10 * time.Minute},
 	} {
 		if pause := pauseAfter(tt.memory, tt.disk); pause != tt.pause {
 			t.Errorf("memory %v, disk %v: %v", tt.memory, tt.disk, pause)

@@ -1,0 +1,136 @@
+package purged
+
+// schedule.go decides when to sweep. No schedule affects what is served: a purge stays in the table and in
+// the log until it is swept.
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// smallDisk is the number of objects up to which the disk is swept after every purge.
+	smallDisk = 10_000
+	// On a larger disk, purges of URLs, prefixes and groups wait until the load reaches dueLoad, or for deferMax.
+	dueLoad  = 1.0 / 16
+	deferMax = 24 * time.Hour
+	// crowded is the load above which the sweep stops pausing.
+	crowded = 0.5
+	// logBytesMax is half the size limit of the purge log. logEntryBytes is charged for each entry
+	// beside its names, and also keeps the number of unswept entries under the log's limit.
+	logBytesMax, logEntryBytes = 128 << 20, 1 << 10
+)
+
+// backlog measures what awaits the sweep, apart from the names in the table.
+type backlog struct {
+	logBytes     atomic.Int64  // estimated size of the purges in the log
+	invalidSlots atomic.Int64  // slots of the table of invalidations
+	broad        atomic.Uint64 // order of the latest purge of a host or of everything
+}
+
+// add records purges that were applied or replayed.
+func (b *backlog) add(order uint64, all []Purge) {
+	bytes, broad := logEntryBytes, false
+	for i := range all {
+		bytes += len(all[i].Host) + len(all[i].Name) + 16
+		broad = broad || all[i].Kind == Host || all[i].Kind == Everything
+	}
+	b.logBytes.Add(int64(bytes))
+	for was := b.broad.Load(); broad && was < order && !b.broad.CompareAndSwap(was, order); {
+		was = b.broad.Load()
+	}
+}
+
+// load returns how full the fullest of the two tables and the log is, from 0 to about 1.
+func (g *generations) load() float64 {
+	return max(float64(g.stats.PurgeEntries.Load())/generationsMax, float64(g.backlog.logBytes.Load())/logBytesMax,
+		float64(g.backlog.invalidSlots.Load())/invalidationSlots)
+}
+
+func (g *generations) crowded() bool { return g.load() > crowded }
+
+// diskDue reports whether the pending purges justify reading every header on disk. Invalidations do,
+// because they are not logged.
+func (t *Table) diskDue(waited time.Duration) bool {
+	g := &t.purges
+	return max(g.backlog.broad.Load(), g.invalid.newest.Load()) > g.passed.Load() ||
+		g.load() >= dueLoad || waited >= deferMax || t.onlyOnDisk(0) <= smallDisk
+}
+
+// schedule is the state of Run.
+type schedule struct {
+	pendingSince time.Time // zero if nothing awaits a full pass
+	nextFull     time.Time
+	running      bool // a full pass; on a large disk it takes hours
+	failed       bool // the last full pass
+
+	nextMemory   time.Time
+	memoryPassed uint64 // the order at which memory was last swept
+}
+
+type sweepResult struct {
+	pause time.Duration
+	err   error
+}
+
+// Run sweeps until ctx ends. While a full pass is deferred or in progress, it sweeps memory separately.
+func (t *Table) Run(ctx context.Context) error {
+	tick := time.NewTicker(sweepPause)
+	defer tick.Stop()
+	var s schedule
+	ended := make(chan sweepResult)
+	for {
+		select {
+		case <-ctx.Done():
+			if s.running {
+				<-ended
+			}
+			return nil
+		case r := <-ended:
+			if r.err != nil && ctx.Err() == nil {
+				t.stats.SweepsFailed.Add(1)
+				if !s.failed {
+					t.log.Warn("purge: the sweep failed and will be retried", "err", r.err)
+				}
+			} else {
+				s.pendingSince = time.Time{}
+			}
+			s.running, s.failed, s.nextFull = false, r.err != nil, time.Now().Add(r.pause)
+			continue
+		case <-t.purges.sweep:
+		case <-tick.C:
+		}
+		t.retire()
+		switch {
+		case !t.NeedsSweep():
+		case t.startsFullPass(&s):
+			go func() {
+				pause, err := t.Sweep(ctx, t.purges.crowded)
+				ended <- sweepResult{pause, err}
+			}()
+		case t.purges.newestEntry() > s.memoryPassed && !time.Now().Before(s.nextMemory):
+			began := time.Now()
+			s.memoryPassed = t.Order()
+			t.sweepMemory(ctx)
+			s.nextMemory = time.Now().Add(pauseAfter(time.Since(began), 0))
+		}
+	}
+}
+
+// startsFullPass reports whether to sweep both tiers now, and updates s.
+func (t *Table) startsFullPass(s *schedule) bool {
+	now := time.Now()
+	if s.pendingSince.IsZero() {
+		s.pendingSince = now
+	}
+	if s.running || now.Before(s.nextFull) && !t.purges.crowded() {
+		return false
+	}
+	if !t.diskDue(now.Sub(s.pendingSince)) {
+		s.nextFull = now.Add(sweepPause)
+		return false
+	}
+	s.running, s.memoryPassed, s.nextMemory = true, t.Order(), now.Add(sweepPause)
+	return true
+}
