@@ -275,7 +275,7 @@ func TestReadOnlyAtStart(t *testing.T) {
 	if !diskState(t, n, "broken") || metric(t, n, `edge_store_disk_errors_total\{[^}]*operation="open"\}`) == 0 {
 		t.Error("no metric says that the directory cannot be opened")
 	}
-	n.says(t, "directory is out of use until it can be opened")
+	n.says(t, "cannot open the directory")
 	remount("rw")
 	usedAgain(t, n, ask)
 }

@@ -70,9 +70,9 @@ const PrefixDepthMax = 32
 var (
 	// ErrFull means that the sweep did not make room in the table in time. Nothing was purged; the caller
 	// may retry.
-	ErrFull = errors.New("cache: too many purges wait for the sweep")
+	ErrFull = errors.New("cache: too many purges are waiting for the sweep")
 	// ErrInvalid means that a purge is malformed. Nothing was purged.
-	ErrInvalid = errors.New("cache: no valid purge")
+	ErrInvalid = errors.New("cache: invalid purge")
 )
 
 // BootOf returns the boot number of an order.
@@ -124,15 +124,15 @@ func (p Purge) Check() error {
 	case p.Kind < URL || p.Kind > Everything:
 		return wrong("unknown kind")
 	case p.Scheme != "" && p.Scheme != "http" && p.Scheme != "https":
-		return wrong("the scheme is http, https or empty for both")
+		return wrong("the scheme must be http, https or empty")
 	case p.Kind != Everything && (p.Host == "" || p.Host != strings.ToLower(p.Host) || strings.ContainsAny(p.Host, "/\n")):
-		return wrong("the host must be named in lower case")
+		return wrong("the host must be a lower-case host name")
 	case p.Kind == Group && p.Name == "":
-		return wrong("the group must be named")
+		return wrong("the cache tag is empty")
 	case (p.Kind == URL || p.Kind == Prefix) && !cachekey.Possible(&message.Request{Target: p.Name}):
-		return wrong("the target must be in origin form: a path that begins with a slash, without spaces")
+		return wrong("the path must begin with a slash and contain no spaces")
 	case p.Kind == Prefix && strings.IndexByte(p.Name, '?') >= 0:
-		return wrong("a prefix is a path without a query")
+		return wrong("a prefix must not have a query")
 	case p.Kind == Prefix && strings.Count(prefixOf(p.Name), "/") > PrefixDepthMax:
 		return wrong(fmt.Sprintf("the prefix has more than %d segments", PrefixDepthMax))
 	}

@@ -1,12 +1,12 @@
-// Package purged is the table that reports whether a stored object is purged.
+// Package purged tracks which stored objects are purged.
 //
-// A purge visits no objects. It takes the next order, a number that only grows, and records it
-// under the hash of each name. Every fetch notes the latest order at its start (store.Meta.Order),
-// and an object is purged if its URL, a prefix, its host or a group has a higher one. Clocks play
-// no part. Once Purge returns, no later check admits a matching object. Checks take no lock and
-// allocate nothing. A background sweep deletes purged objects, and then the table's entries.
+// A purge does not visit objects. It takes the next sequence number, called an order, and records it
+// under the hash of each target. Each fetch records the latest order when it starts (store.Meta.Order).
+// An object is purged if its URL, a path prefix, its host or a cache tag (group) has a higher order;
+// no clocks are compared. After Purge returns, no check admits a matching object. Checks take no lock
+// and allocate nothing. A background sweep deletes purged objects, and then the table's entries.
 //
-// The table is in memory only; package purge makes purges durable and spreads them.
+// The table is in memory only. Package purge makes purges durable and replicates them.
 package purged
 
 import (

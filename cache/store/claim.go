@@ -64,7 +64,7 @@ func (t *Tiered) Claim(incarnation [16]byte, boot, dropped uint64) (emptied bool
 				continue
 			}
 			if had {
-				v.log.Warn("disk: directory emptied: it was filled under another purge log, or was away while purges were forgotten",
+				v.log.Warn("disk: directory emptied, because it may have missed purges: it belongs to another purge log, or was unavailable while the log was truncated",
 					"marked", was.set, "same_log", was.incarnation == incarnation, "boot", was.boot, "dropped", dropped)
 			}
 			emptied = emptied || had
@@ -72,7 +72,7 @@ func (t *Tiered) Claim(incarnation [16]byte, boot, dropped uint64) (emptied bool
 		err := v.mark(t.disk.claim)
 		if err != nil && valid && isDeviceError(err) {
 			// What it holds may be served; a later start will think that it missed this one.
-			v.log.Warn("disk: directory cannot be marked", "err", err)
+			v.log.Warn("disk: cannot update the directory's format file; a later start may empty the directory", "err", err)
 			continue
 		}
 		if err := v.keepOut(err); err != nil {
@@ -87,7 +87,7 @@ func (v *volume) mark(c claim) error {
 	f := v.format
 	f.claim = c
 	if err := v.writeFormat(f); err != nil {
-		return fmt.Errorf("disk: mark %s: %w", v.dir, err)
+		return fmt.Errorf("disk: update the format file in %s: %w", v.dir, err)
 	}
 	v.format = f
 	return nil

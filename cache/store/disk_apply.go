@@ -14,15 +14,15 @@ import (
 func (d *Disk) Check(configs []DiskConfig) error {
 	for _, v := range d.volumes {
 		if d.configOf(v, configs) == nil {
-			return fmt.Errorf("disk: directory %s is removed, which takes a restart: put it back, or restart the node", v.dir)
+			return fmt.Errorf("disk: removing directory %s requires a restart: restore the entry or restart the node", v.dir)
 		}
 	}
 	for _, c := range configs {
 		if !slices.ContainsFunc(d.volumes, func(v *volume) bool { return v.dir == filepath.Clean(c.Path) }) {
-			return fmt.Errorf("disk: directory %s is new, which takes a restart: take it out, or restart the node", c.Path)
+			return fmt.Errorf("disk: adding directory %s requires a restart: remove the entry or restart the node", c.Path)
 		}
 		if c.Bytes != 0 && c.Bytes < diskBytesMin && d.tuning.segmentBytes == 0 {
-			return fmt.Errorf("disk: directory %s of %s: give at least %s", c.Path, c.Bytes, unit.Bytes(diskBytesMin))
+			return fmt.Errorf("disk: directory %s: %s is too small: set bytes to at least %s", c.Path, c.Bytes, unit.Bytes(diskBytesMin))
 		}
 	}
 	return nil
@@ -65,6 +65,6 @@ func (v *volume) apply(c DiskConfig) {
 	if int64(c.Bytes) == was {
 		return
 	}
-	v.log.Info("disk: budget of directory changes", "from", unit.Bytes(was).String(), "to", c.Bytes.String())
+	v.log.Info("disk: directory size limit changed", "from", unit.Bytes(was).String(), "to", c.Bytes.String())
 	v.setBudget(int64(c.Bytes)) // the keeper sees whether there is room for it
 }

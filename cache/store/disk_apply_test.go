@@ -100,11 +100,11 @@ func TestTieredApplyRefuses(t *testing.T) {
 		disk  []DiskConfig
 		want  string
 	}{
-		"more":      {one, configsOf(128<<20, a, b), "store.disk: directory " + b + " is new"},
-		"another":   {one, configsOf(128<<20, b), "store.disk: directory " + a + " is removed"},
-		"less":      {one, nil, "store.disk: directory " + a + " is removed"},
-		"a first":   {none, configsOf(128<<20, b), "store.disk: the first directory"},
-		"too small": {one, configsOf(1<<20, a), "give at least 64MiB"},
+		"more":      {one, configsOf(128<<20, a, b), "store.disk: adding directory " + b + " requires a restart"},
+		"another":   {one, configsOf(128<<20, b), "store.disk: removing directory " + a + " requires a restart"},
+		"less":      {one, nil, "store.disk: removing directory " + a + " requires a restart"},
+		"a first":   {none, configsOf(128<<20, b), "store.disk: adding the first directory"},
+		"too small": {one, configsOf(1<<20, a), "at least 64MiB"},
 	} {
 		cfg := Config{Memory: MemoryConfig{32 * unit.MiB}, Disk: c.disk}
 		for _, err := range []error{c.store.Check(cfg), c.store.Apply(cfg)} {

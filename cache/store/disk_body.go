@@ -45,8 +45,8 @@ type piece struct {
 }
 
 var (
-	errLost     = fmt.Errorf("disk: a part of the body has gone: %w", ErrNotFound)
-	errChecksum = fmt.Errorf("disk: body checksum: %w", ErrNotFound)
+	errLost     = fmt.Errorf("disk: part of the body is missing: %w", ErrNotFound)
+	errChecksum = fmt.Errorf("disk: body checksum mismatch: %w", ErrNotFound)
 	blocks      = sync.Pool{New: func() any { b := make([]byte, blockBytes); return &b }}
 )
 
@@ -192,7 +192,7 @@ func (v *volume) sumsOf(pc *piece, length int64) ([]uint32, error) {
 // once since the start.
 func (b *diskBody) sendTo(out syscall.RawConn, off, n int64, wait bool) (int64, error) {
 	if off < 0 || n < 0 || off+n > b.length {
-		return 0, fmt.Errorf("disk: send %d bytes at %d of %d: %w", n, off, b.length, io.ErrUnexpectedEOF)
+		return 0, fmt.Errorf("disk: cannot send %d bytes at offset %d of a body of %d bytes: %w", n, off, b.length, io.ErrUnexpectedEOF)
 	}
 	first := int(off / b.pieceBytes)
 	for i := first; int64(i)*b.pieceBytes < off+n; i++ {

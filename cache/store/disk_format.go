@@ -32,18 +32,18 @@ func decodeFormat(b []byte) (format, error) {
 	var version int
 	head, rest, _ := strings.Cut(string(b), "\n")
 	if head != "edge store" {
-		return f, errors.New("is not the format file of an edge store")
+		return f, errors.New("is not the format file of an edge store: use an empty directory")
 	}
 	if _, err := fmt.Sscanf(rest, "version %d\n", &version); err != nil {
-		return f, errors.New("is damaged: it names no format version")
+		return f, errors.New("is corrupt: the format version is missing; empty the directory")
 	}
 	if version > formatVersion {
-		return f, fmt.Errorf("names format version %d and this edge reads up to %d: "+
-			"start the newer edge again, or give this one an empty directory", version, formatVersion)
+		return f, fmt.Errorf("has format version %d, but this release supports up to %d: "+
+			"run the newer release or use an empty directory", version, formatVersion)
 	}
 	_, rest, _ = strings.Cut(rest, "\n")
 	if _, err := fmt.Sscanf(rest, "seed %x\ndirectory %x\n", &f.seed, &f.id); err != nil {
-		return f, errors.New("is damaged: it names no seed")
+		return f, errors.New("is corrupt: the hash seed is missing; empty the directory")
 	}
 	f.claim = decodeClaim(rest)
 	return f, nil
@@ -53,7 +53,7 @@ func decodeFormat(b []byte) (format, error) {
 func lockDirectory(fsys filesystem, dir string) (io.Closer, error) {
 	lock, err := fsys.lock(filepath.Join(dir, lockName))
 	if held := (*heldError)(nil); errors.As(err, &held) {
-		return nil, fmt.Errorf("disk: %s is in use by %s: stop it, or give each process a directory of its own", dir, held.holder)
+		return nil, fmt.Errorf("disk: %s is in use by %s: stop that process or use another directory", dir, held.holder)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("disk: lock %s: %w", dir, err)
@@ -74,13 +74,13 @@ func readFormat(fsys filesystem, dir string) (format, bool, error) {
 		}
 		for _, name := range names {
 			if name != lockName && name != formatName+".new" && name != "lost+found" {
-				return format{}, false, fmt.Errorf("disk: %s holds %q but no %s file: give an empty directory", dir, name, formatName)
+				return format{}, false, fmt.Errorf("disk: %s contains %q but no %s file: use an empty directory", dir, name, formatName)
 			}
 		}
 		return format{}, false, nil
 	}
 	if err != nil {
-		return format{}, false, fmt.Errorf("disk: read format: %w", err)
+		return format{}, false, fmt.Errorf("disk: read the format file: %w", err)
 	}
 	f, err := decodeFormat(b)
 	if err != nil {
@@ -103,7 +103,7 @@ func (v *volume) openDirectory() (have bool, err error) {
 func (v *volume) openLocked() (err error) {
 	fsys := v.tuning.fs
 	if err := fsys.mkdir(v.dir); err != nil {
-		return fmt.Errorf("disk: make directory: %w", err)
+		return fmt.Errorf("disk: create directory: %w", err)
 	}
 	if v.lock, err = lockDirectory(fsys, v.dir); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (v *volume) openLocked() (err error) {
 // writeFormat writes the format file, durably, or leaves it as it was.
 func (v *volume) writeFormat(f format) error {
 	if err := v.tuning.fs.replaceFile(filepath.Join(v.dir, formatName), f.encode()); err != nil {
-		return fmt.Errorf("disk: write format: %w", err)
+		return fmt.Errorf("disk: write the format file: %w", err)
 	}
 	return nil
 }

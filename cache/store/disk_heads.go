@@ -68,7 +68,7 @@ func (x *heads) resize(budget int64) error {
 		IgnoreInternalCost: true, OnExit: x.gone, TtlTickerDurationInSec: 1 << 20, // nothing has a TTL
 	})
 	if err != nil {
-		return fmt.Errorf("disk: ristretto: %w", err)
+		return fmt.Errorf("disk: create the header cache: %w", err)
 	}
 	// Up to 4 bytes a counter, and its queue.
 	fixed := int64(4)<<bits.Len64(uint64(counters)) + 32<<10*8

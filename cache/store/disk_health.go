@@ -76,7 +76,7 @@ func (h *health) wroteWell() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.condition != serving {
-		h.log.Info("disk: directory takes writes again", "after", h.lastWriteErr)
+		h.log.Info("disk: directory is writable again", "after", h.lastWriteErr)
 	}
 	h.condition, h.writeErrors, h.lastWriteErr = serving, 0, nil
 }
@@ -96,7 +96,7 @@ func (h *health) writeFailed(err error) (wait time.Duration, abandon bool) {
 		h.condition = broken
 	}
 	if h.condition != was {
-		h.log.Warn("disk: directory is "+h.condition.String()+": new objects stay out of it until it recovers", "err", err)
+		h.log.Warn("disk: directory is "+h.condition.String()+": no new objects are stored in it until it recovers", "err", err)
 	}
 	wait = h.retryEvery
 	if h.condition != full {
@@ -148,7 +148,7 @@ func (h *health) readWell() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.readErrors.Load() >= blindAfter {
-		h.log.Info("disk: directory can be read again")
+		h.log.Info("disk: directory is readable again")
 	}
 	h.readErrors.Store(0)
 	h.blindFor = 0
@@ -162,7 +162,7 @@ func (h *health) readFailed(err error) {
 		return
 	}
 	if h.readErrors.Load() == blindAfter {
-		h.log.Warn("disk: directory cannot be read and is out of use until it recovers", "err", err)
+		h.log.Warn("disk: reads keep failing; the directory is not used until it recovers", "err", err)
 	}
 	h.blindFor = min(max(2*h.blindFor, blindMin), blindMax)
 	h.blindUntil = time.Now().Add(h.blindFor)

@@ -134,7 +134,7 @@ func openStopped(fsys filesystem, dir string) (*stopped, error) {
 		return nil, err
 	}
 	if !ok {
-		return nil, fmt.Errorf("disk: %s is not a directory of an edge store: it has no %s file", dir, formatName)
+		return nil, fmt.Errorf("disk: %s is not an edge cache directory: it has no %s file", dir, formatName)
 	}
 	lock, err := lockDirectory(fsys, dir)
 	if err != nil {
@@ -238,7 +238,7 @@ func (s *stopped) verify(n int, e tableEntry) (key string, err error) {
 			return int(int64(l.seg.id) - int64(id))
 		})
 		if !ok {
-			return h.key, fmt.Errorf("disk: the segment of the body has gone: %w", ErrNotFound)
+			return h.key, fmt.Errorf("disk: the body's segment is missing: %w", ErrNotFound)
 		}
 		seg, off = s.segments[i].seg, int64(h.address&(1<<addressBits-1))
 	}

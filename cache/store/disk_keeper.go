@@ -138,7 +138,7 @@ func (v *volume) syncSealed() {
 		if err != nil {
 			// Its checksums tell what did not reach the device.
 			v.stats.syncErrors.Add(1)
-			v.log.Warn("disk: sync of segment failed", "segment", segmentName(seg.id), "err", err)
+			v.log.Warn("disk: cannot sync segment", "segment", segmentName(seg.id), "err", err)
 		} else {
 			seg.synced.Store(true)
 		}
@@ -262,7 +262,7 @@ func (v *volume) close() error {
 		err = lockErr
 	}
 	if err != nil && isDeviceError(err) {
-		v.log.Warn("disk: the last objects could not be written and are lost", "err", err)
+		v.log.Warn("disk: cannot write the newest objects at shutdown; they will be fetched again", "err", err)
 		return nil
 	}
 	if err != nil {

@@ -65,7 +65,7 @@ func (v *volume) readObject(seg *segment, word slotWord, key Key) (*objectHead, 
 	}
 	if errors.Is(err, errNoRecord) || errors.Is(err, errLost) {
 		v.damaged(printOf(key.Hash), word)
-		return nil, fmt.Errorf("disk: header checksum: %w", ErrNotFound)
+		return nil, fmt.Errorf("disk: header checksum mismatch: %w", ErrNotFound)
 	}
 	return nil, fmt.Errorf("disk: read header: %w: %w", ErrNotFound, err)
 }

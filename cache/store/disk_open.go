@@ -30,7 +30,7 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 			c.Bytes = diskBytesDefault
 		}
 		if c.Path == "" || c.Bytes < diskBytesMin && d.tuning.segmentBytes == 0 {
-			return fmt.Errorf("disk: directory %q of %s: give a path and at least %s", c.Path, c.Bytes, diskBytesMin)
+			return fmt.Errorf("disk: invalid directory %q with size %s: set a path and at least %s", c.Path, c.Bytes, diskBytesMin)
 		}
 		v := newVolume(c, d.tuning, log)
 		v.files.max = max(d.tuning.filesMax/int64(len(configs)), 4)
@@ -49,7 +49,7 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 	d.seed, d.known = rand.Uint64(), len(have) > 0
 	for i, v := range have {
 		if i > 0 && v.format.seed != d.seed {
-			return fmt.Errorf("disk: %s and %s belong to different stores: empty one of them, or configure only one", have[0].dir, v.dir)
+			return fmt.Errorf("disk: %s and %s belong to different stores: empty or remove one of them", have[0].dir, v.dir)
 		}
 		d.seed = v.format.seed
 	}
@@ -79,7 +79,7 @@ func (v *volume) noteAway(err error) {
 	v.stats.openErrors.Add(1)
 	err = errors.Join(err, v.unlock())
 	if v.health.keepOut(err) {
-		v.log.Error("disk: directory is out of use until it can be opened; it is tried again and again, and begins empty then", "err", err)
+		v.log.Error("disk: cannot open the directory; edge keeps retrying, and empties it when it recovers", "err", err)
 	}
 }
 
@@ -129,7 +129,7 @@ func (d *Disk) takeIn(v *volume) error {
 		return err
 	}
 	if have && d.known && v.format.seed != d.seed {
-		return fmt.Errorf("disk: %s belongs to another store: empty it, or configure only one of them", v.dir)
+		return fmt.Errorf("disk: %s belongs to another store: empty it or remove it from store.disk", v.dir)
 	}
 	if err := v.clear(); err != nil {
 		return err
@@ -175,7 +175,7 @@ func (v *volume) clear() error {
 	}
 	for _, path := range paths {
 		if err := fsys.remove(path); err != nil {
-			return fmt.Errorf("disk: unlink segment: %w", err)
+			return fmt.Errorf("disk: delete segment: %w", err)
 		}
 	}
 	return nil

@@ -116,7 +116,7 @@ func TestDiskStartsWithoutAny(t *testing.T) {
 	for i := range 10 {
 		wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32)
 	}
-	if text := said.String(); strings.Count(text, "level=ERROR") != 1 || !strings.Contains(text, "takes writes again") {
+	if text := said.String(); strings.Count(text, "level=ERROR") != 1 || !strings.Contains(text, "is writable again") {
 		t.Errorf("the log says:\n%s", text)
 	}
 }
@@ -133,7 +133,7 @@ func TestDiskComesBackWithAnothers(t *testing.T) {
 	restampHeader(newer)
 	for name, c := range map[string]struct{ file, text, want string }{
 		"newer format":  {formatName, "edge store\nversion 2\nsomething new\n", "format version 2"},
-		"newer segment": {segmentName(5), string(newer), "written by a newer edge"},
+		"newer segment": {segmentName(5), string(newer), "written by a newer release"},
 		"other files":   {"notes.txt", "mine", "notes.txt"},
 		"another store": {formatName, "edge store\nversion 1\nseed 1\ndirectory 2\n", "belongs to another store"},
 	} {

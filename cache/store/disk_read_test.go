@@ -185,9 +185,9 @@ func cachedBytes(t *testing.T, paths []string, evict bool) (total int64) {
 		if evict {
 			err = errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 		}
-		for off := int64(0); off < segmentMax; off += systemPage {
+		for off := int64(0); off < segmentMax; off += int64(os.Getpagesize()) {
 			if f.cached(off, 1) {
-				total += systemPage
+				total += int64(os.Getpagesize())
 			}
 		}
 		if err := errors.Join(err, f.Close()); err != nil {
@@ -215,7 +215,7 @@ func TestColdHitReadsItsOwnSize(t *testing.T) {
 				wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32)
 			}
 			sent := int64(size * objects / every)
-			if read := cachedBytes(t, files, false); read > sent*12/10+objects/every*2*(systemPage-pageBytes) {
+			if read := cachedBytes(t, files, false); read > sent*12/10+objects/every*2*(int64(os.Getpagesize())-pageBytes) {
 				t.Errorf("objects of %d bytes: read %d bytes to send %d", size, read, sent)
 			}
 		})

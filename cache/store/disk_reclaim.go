@@ -29,7 +29,7 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 	entries, err := v.tableOf(seg)
 	if err != nil {
 		// Without its table the records are forgotten as they are asked for.
-		v.log.Warn("disk: table of segment lost", "segment", segmentName(seg.id), "err", err)
+		v.log.Warn("disk: cannot read the segment's table; evicting all its objects", "segment", segmentName(seg.id), "err", err)
 	}
 	for _, e := range entries {
 		if e.kind() == kindRemoval {

@@ -127,7 +127,7 @@ func (v *volume) recover() error {
 }
 
 func newerSegment(path string) error {
-	return fmt.Errorf("disk: %s was written by a newer edge: start that one again, or give this one an empty directory", path)
+	return fmt.Errorf("disk: %s was written by a newer release: run that release or use an empty directory", path)
 }
 
 // listSegments returns the ids of the segments of a directory, oldest first.
@@ -157,7 +157,7 @@ func (v *volume) unlinkDoomed() error {
 			continue
 		}
 		if err := v.tuning.fs.remove(filepath.Join(v.dir, name)); err != nil {
-			v.log.Warn("disk: segment cannot be unlinked", "segment", name, "err", err)
+			v.log.Warn("disk: cannot delete segment", "segment", name, "err", err)
 		}
 	}
 	return nil
@@ -175,7 +175,7 @@ func loadSegment(fs filesystem, files *openFiles, dir string, id uint64) (l load
 	defer seg.closeIdle()
 	size, err := f.size()
 	if err != nil {
-		l.err = fmt.Errorf("disk: size of segment: %w", err)
+		l.err = fmt.Errorf("disk: stat segment: %w", err)
 		return l
 	}
 	if size > segmentMax {
@@ -314,7 +314,7 @@ func bodyIsSound(r io.ReaderAt, off int64, length int, sums []uint32) bool {
 func (v *volume) usable(l loaded) bool {
 	if l.err != nil {
 		v.stats.segmentsLost.Add(1)
-		v.log.Warn("disk: segment left out", "segment", segmentName(l.seg.id), "err", l.err)
+		v.log.Warn("disk: skipping an unreadable segment", "segment", segmentName(l.seg.id), "err", l.err)
 		if !errors.Is(l.err, errTorn) {
 			return false // it may be read again another day, and is not counted till then
 		}
@@ -323,7 +323,7 @@ func (v *volume) usable(l loaded) bool {
 	}
 	_ = l.seg.close()
 	if err := v.tuning.fs.remove(l.seg.path); err != nil {
-		v.log.Warn("disk: segment cannot be unlinked", "segment", segmentName(l.seg.id), "err", err)
+		v.log.Warn("disk: cannot delete segment", "segment", segmentName(l.seg.id), "err", err)
 	}
 	return false
 }
@@ -334,7 +334,7 @@ func (v *volume) admit(l loaded, last bool) {
 	seg := l.seg
 	if l.torn {
 		v.stats.torn.Add(1)
-		v.log.Info("disk: torn end of segment cut off", "segment", segmentName(seg.id), "bytes", seg.size-l.end)
+		v.log.Info("disk: truncated an incomplete write at the end of a segment", "segment", segmentName(seg.id), "bytes", seg.size-l.end)
 	}
 	seg.charge = seg.size
 	switch {

@@ -141,12 +141,12 @@ func TestDiskRefusals(t *testing.T) {
 			return []string{dir}
 		}},
 		"another store's": {"different stores", func(t *testing.T) []string { return []string{made(t), made(t)} }},
-		"newer format": {"format version 2 and this edge reads up to 1", func(t *testing.T) []string {
+		"newer format": {"format version 2, but this release supports up to 1", func(t *testing.T) []string {
 			dir := made(t)
 			write(t, dir, formatName, "edge store\nversion 2\nsomething new\n")
 			return []string{dir}
 		}},
-		"newer segment": {"written by a newer edge", func(t *testing.T) []string {
+		"newer segment": {"written by a newer release", func(t *testing.T) []string {
 			dir := made(t)
 			b := encodeSegmentHeader(5)
 			b[8] = segmentVersion + 1
@@ -154,12 +154,12 @@ func TestDiskRefusals(t *testing.T) {
 			write(t, dir, segmentName(5), string(b))
 			return []string{dir}
 		}},
-		"damaged format": {"names no seed", func(t *testing.T) []string {
+		"damaged format": {"seed is missing", func(t *testing.T) []string {
 			dir := made(t)
 			write(t, dir, formatName, "edge store\nversion 1\nseed x\n")
 			return []string{dir}
 		}},
-		"other files": {`holds "notes.txt"`, func(t *testing.T) []string {
+		"other files": {`contains "notes.txt"`, func(t *testing.T) []string {
 			dir := t.TempDir()
 			write(t, dir, "notes.txt", "mine")
 			return []string{dir}
@@ -334,7 +334,7 @@ func TestDiskInspect(t *testing.T) {
 	if err := Verify(ctx, dir, func(int64, int64) {}, func(Damage) {}); !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled: %v", err)
 	}
-	if _, err := Inspect(t.TempDir()); err == nil || !strings.Contains(err.Error(), "not a directory of an edge store") {
+	if _, err := Inspect(t.TempDir()); err == nil || !strings.Contains(err.Error(), "not an edge cache directory") {
 		t.Errorf("inspecting an empty directory: %v", err)
 	}
 }

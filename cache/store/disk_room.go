@@ -38,7 +38,7 @@ func (v *volume) fit() {
 		return
 	}
 	if was == wanted {
-		v.log.Warn("disk: the file system has less room than was configured: the cache keeps to what there is",
+		v.log.Warn("disk: the file system has less space than store.disk.bytes; the cache is limited to the available space",
 			"configured", unit.Bytes(wanted).String(), "room", unit.Bytes(bytes).String())
 	}
 	v.setBudget(bytes)
@@ -113,7 +113,7 @@ func (v *volume) sameDirectory() error {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return err
 	case have || !v.removed():
-		return fmt.Errorf("disk: %s is not the directory that was opened at the start: mount that one again, or restart the node", v.dir)
+		return fmt.Errorf("disk: %s is not the directory that was opened at startup: remount the original or restart the node", v.dir)
 	}
 	return v.makeAgain()
 }
@@ -142,7 +142,7 @@ func (v *volume) makeAgain() error {
 	if err := v.writeFormat(v.format); err != nil {
 		return err
 	}
-	v.log.Warn("disk: directory was removed or emptied: it is made again, and begins empty")
+	v.log.Warn("disk: directory was deleted or emptied; recreating it empty")
 	for _, seg := range v.loseWritten() {
 		v.drop(seg)
 	}

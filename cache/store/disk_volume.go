@@ -87,7 +87,7 @@ var defaultTuning = tuning{
 // notedMax bounds the removals that wait for a log that takes nothing.
 const notedMax = 256 << 10
 
-var errChanged = errors.New("the index has moved on")
+var errChanged = errors.New("the index entry has changed")
 
 // padding fills the last unit of a record.
 var padding = [unitBytes]byte{}

@@ -9,8 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var systemPage = int64(os.Getpagesize())
-
 // newOSFile maps f without access rights, only to have addresses for mincore(2). cachestat(2) needs no
 // mapping, but counts pages that still wait for the disk.
 func newOSFile(f *os.File) *osFile {
@@ -34,6 +32,7 @@ func (f *osFile) cached(off, n int64) bool {
 	if at == 0 || off+n > segmentMax {
 		return false
 	}
+	systemPage := int64(os.Getpagesize())
 	var pages [sliceMax/pageBytes + 1]byte
 	for first, end := off/systemPage, (off+n+systemPage-1)/systemPage; first < end; first += int64(len(pages)) {
 		count := min(end-first, int64(len(pages)))
@@ -58,6 +57,7 @@ func (f *osFile) prefetch(off, n int64) {
 	// The kernel limits one call to the device's read-ahead, by default 128 KiB. After an error, the
 	// read that follows reads ahead as usual.
 	const step = 128 << 10
+	systemPage := int64(os.Getpagesize())
 	_ = conn.Control(func(fd uintptr) {
 		for at := off / systemPage * systemPage; at < off+n; at += step {
 			_ = unix.Fadvise(int(fd), at, min(step, off+n-at), unix.FADV_WILLNEED)

@@ -56,7 +56,7 @@ const (
 const flagElsewhere = 1
 
 var (
-	errNoRecord = errors.New("no record here")
+	errNoRecord = errors.New("invalid record")
 	castagnoli  = crc32.MakeTable(crc32.Castagnoli)
 )
 

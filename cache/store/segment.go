@@ -87,9 +87,9 @@ const (
 )
 
 var (
-	errDoomed  = errors.New("segment is gone")
-	errVersion = errors.New("written by a newer edge")
-	errTorn    = errors.New("no valid table")
+	errDoomed  = errors.New("the segment was evicted")
+	errVersion = errors.New("written by a newer release")
+	errTorn    = errors.New("invalid segment header or table")
 	batches    = sync.Pool{New: func() any { return new([batchBytes]byte) }}
 )
 

@@ -147,7 +147,7 @@ func (v *volume) persist(ctx context.Context) error {
 	left := len(v.removals)
 	v.mu.Unlock()
 	if left > 0 {
-		return errors.New("the log takes no removals now")
+		return errors.New("cannot record deletions: the directory is full or not writable")
 	}
 	v.listMu.RLock()
 	segs := slices.Clone(v.order)
@@ -163,7 +163,7 @@ func (v *volume) persist(ctx context.Context) error {
 		}
 	}
 	if v.stats.removalsLost.Load() != lost {
-		return errors.New("the log lost removals")
+		return errors.New("some deletions were not recorded")
 	}
 	return v.tuning.fs.syncDir(v.dir)
 }
@@ -179,13 +179,13 @@ func (v *volume) persistSegment(ctx context.Context, seg *segment) error {
 	seg.mu.Unlock()
 	for seg.written.Load() < size {
 		if !waitFor(ctx, v.tuning.flushEvery/2) {
-			return fmt.Errorf("not written in time: %w", ctx.Err())
+			return fmt.Errorf("timed out waiting for writes: %w", ctx.Err())
 		}
 		seg.mu.Lock()
 		lost := seg.lost
 		seg.mu.Unlock()
 		if lost {
-			return errors.New("the device refused a segment")
+			return errors.New("a segment could not be written")
 		}
 	}
 	f, err := seg.opened()

@@ -340,10 +340,10 @@ func (t *Tiered) remove(key Key) error {
 func (t *Tiered) Check(cfg Config) error {
 	cfg = cfg.WithDefaults()
 	if cfg.Memory.Bytes < MemoryBytesMin {
-		return fmt.Errorf("store.memory.bytes: %v is too little: give at least %v", cfg.Memory.Bytes, MemoryBytesMin)
+		return fmt.Errorf("store.memory.bytes: %v is too small: set at least %v", cfg.Memory.Bytes, MemoryBytesMin)
 	}
 	if t.disk == nil && len(cfg.Disk) > 0 {
-		return errors.New("store.disk: the first directory takes a restart: take it out, or restart the node")
+		return errors.New("store.disk: adding the first directory requires a restart: remove the entry or restart the node")
 	}
 	if t.disk != nil {
 		if err := t.disk.Check(cfg.Disk); err != nil {
@@ -393,7 +393,7 @@ func (t *Tiered) writeCopies(ctx context.Context) error {
 		case o := <-t.copies:
 			if err := t.copyToDisk(o); err != nil {
 				t.stats.copiesFailed.Add(1)
-				t.log.Debug("store: copy to disk", "error", err)
+				t.log.Debug("store: cannot copy an object to disk", "error", err)
 			}
 			t.stats.copiesPending.Add(-1)
 		}

@@ -139,7 +139,7 @@ func (t *Tiered) outdate(key Key) {
 	}
 	if err := t.disk.Remove(key); err != nil && !errors.Is(err, ErrClosed) {
 		t.stats.outdatedKept.Add(1)
-		t.log.Warn("store: an older object stays on disk", "error", err)
+		t.log.Warn("store: cannot delete a replaced object from disk", "error", err)
 	}
 }
 

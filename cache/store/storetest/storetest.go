@@ -1,6 +1,5 @@
-// Package storetest is the conformance suite of store.Store: what every tier,
-// and tiers put together, must do. A test of a store hands Run a function that
-// opens a fresh one.
+// Package storetest is the conformance suite for implementations of store.Store. Call Run with a
+// function that opens an empty store.
 package storetest
 
 import (
