@@ -66,14 +66,17 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 	v.mu.Unlock()
 	if len(entries) == 0 && !open {
 		var err error
-		began := time.Now()
+		footer := extent{seg: seg, off: max(seg.written.Load()-unitBytes, 0), n: unitBytes}
+		began, cold := time.Now(), !footer.cached()
 		if entries, err = v.tableOf(seg); errors.Is(err, errDoomed) {
 			return nil // reclaimed: what was taken back is met at the end of the log
 		} else if err != nil {
 			return err
 		}
-		if err := p.restAfterRead(began); err != nil {
-			return err
+		if cold {
+			if err := p.restAfterRead(began); err != nil {
+				return err
+			}
 		}
 	}
 	dense := seg.written.Load() < int64(len(entries))*denseRecordBytes
