@@ -115,7 +115,11 @@ func missTopic(s *stage) *topic {
 		name: "miss", title: "Misses that are stored", text: "wrk, 32 connections over HTTP/1.1 in the clear; each URL is new. All start with an empty cache and write to disk; the edge keeps the answers in memory too.",
 		note:  "nginx creates a file for each answer, so its cost depends on the file system.",
 		start: []starter{s.newEdge, s.newNginx, s.startTrafficServer}, prepare: prepareMiss, load: loadWrk,
-		rows: []row{{name: "1kB", paths: []string{"/_origin/respond?size=1000&header=Cache-Control:max-age%3D3600"}, connections: 32, fresh: true}},
+		rows: []row{
+			{name: "1kB", paths: []string{"/_origin/respond?size=1000&header=Cache-Control:max-age%3D3600"}, connections: 32, fresh: true},
+			// The default 256 MiB hold fewer than 2,700 of these, so the first warm-up fills them.
+			{name: "100kB, memory full", paths: []string{"/_origin/respond?size=100000&header=Cache-Control:max-age%3D3600"}, connections: 32, fresh: true},
+		},
 	}
 }
 
