@@ -68,5 +68,5 @@ func (x *exchange) passIfAllowed(fwd message.Fwd, detail string) {
 // failUncached sends the 504 for an only-if-cached miss (RFC 9111 5.2.1.7).
 func (x *exchange) failUncached() {
 	x.r.Outcome = message.Outcome{Detail: "only-if-cached"}
-	x.fail(http.StatusGatewayTimeout, "proxy_internal_response", "nothing is stored and the request wants no other answer (only-if-cached)")
+	x.fail(http.StatusGatewayTimeout, "proxy_internal_response", "the response is not cached, and the request has only-if-cached")
 }

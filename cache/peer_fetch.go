@@ -126,7 +126,7 @@ const (
 
 var (
 	errPeerUnusable = errors.New("cache: the other node's response cannot be used")
-	errPeerOrigin   = errors.New("cache: the origin failed for the node that was asked")
+	errPeerOrigin   = errors.New("cache: the peer could not fetch from the origin")
 )
 
 // sharing is the state of a cache that has peers.

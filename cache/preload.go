@@ -18,7 +18,7 @@ import (
 // A body is committed just after its last byte is read, so a preload polls for it.
 const commitPoll, commitWait = time.Millisecond, 10 * time.Second
 
-const preloadNotKept = "not kept: the store has no room, or the URL was purged meanwhile"
+const preloadNotKept = "not cached: the cache is full, or the URL was purged during the fetch"
 
 // Preloaded is the result of Preload. Nodes send it to each other.
 type Preloaded struct {
@@ -92,7 +92,7 @@ type preloadWriter struct {
 func (w *preloadWriter) serve(x *exchange) {
 	defer func() {
 		if p := recover(); p == http.ErrAbortHandler {
-			w.result = cmp.Or(w.result, Preloaded{Failure: "the response broke off", Retry: true})
+			w.result = cmp.Or(w.result, Preloaded{Failure: "the response was truncated", Retry: true})
 		} else if p != nil {
 			panic(p)
 		}

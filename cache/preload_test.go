@@ -35,7 +35,7 @@ func TestPreload(t *testing.T) {
 			{0, body(404), Preloaded{Failure: "status 404"}, 0},
 			{0, body(302, "Location", "/b"), Preloaded{Failure: "redirects to /b"}, 0},
 			{0, body(200, "Cache-Control", "private"), Preloaded{Failure: "not cacheable: private"}, 0},
-			{0, originResponse(200, iotest.ErrReader(io.ErrUnexpectedEOF), 4, cacheable...), Preloaded{Failure: "the response broke off", Retry: true}, 0},
+			{0, originResponse(200, iotest.ErrReader(io.ErrUnexpectedEOF), 4, cacheable...), Preloaded{Failure: "the response was truncated", Retry: true}, 0},
 			{0, originResponse(200, strings.NewReader(large), int64(len(large)), cacheable...), Preloaded{Failure: preloadNotKept}, 0},
 			{0, originResponse(200, strings.NewReader(large), -1, cacheable...), Preloaded{Failure: preloadNotKept}, -1},
 			{0, body(200, cacheable...), Preloaded{}, 4},

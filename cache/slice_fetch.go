@@ -32,8 +32,8 @@ const (
 )
 
 var (
-	errManifestOutdated = errors.New("cache: the stored parts are of another representation")
-	errBusy             = errors.New("cache: the origin did not answer a request for a part of a body")
+	errManifestOutdated = errors.New("cache: the cached slices belong to another version of the response")
+	errBusy             = errors.New("cache: the origin did not respond to a range request")
 )
 
 // fetchSlice reads the slice from an open source, or else requests it.

@@ -60,7 +60,7 @@ func (n *node) notReady() []string {
 		return []string{*why}
 	}
 	if n.state.drained.Load() {
-		return []string{"drained: run edge undrain to resume"}
+		return []string{"drained: edge undrain takes it back"} // compared across upgrades by deploy/ansible
 	}
 	if why := n.sitesNotReady(); why != "" {
 		return []string{why}

@@ -107,7 +107,7 @@ func (e *endpoint) learn(caller context.Context, probe func(context.Context) err
 	cfg := &up.cfg
 	defer e.learners.Add(-1)
 	if most := int64(cfg.Connections) * waitingPerConnection; e.learners.Add(1) > most {
-		return errorf(KindConnectionLimit, "%d requests wait for a connection already", most)
+		return errorf(KindConnectionLimit, "%d requests are already waiting for a connection", most)
 	}
 	up.stats.Waiting.Add(1)
 	defer up.stats.Waiting.Add(-1)
@@ -173,7 +173,7 @@ func (e *endpoint) dialH1(ctx context.Context, client string) (*h1Conn, error) {
 }
 
 // errNotH2 says that the endpoint has gone over to HTTP/1.1.
-var errNotH2 = errors.New("the origin speaks HTTP/1.1")
+var errNotH2 = errors.New("the origin supports only HTTP/1.1")
 
 // dialH2 opens a connection for net/http.
 func (e *endpoint) dialH2(ctx context.Context) (net.Conn, error) {
@@ -193,7 +193,7 @@ func (e *endpoint) dialH2(ctx context.Context) (net.Conn, error) {
 	if protocol := c.ConnectionState().NegotiatedProtocol; protocol != protocolH2 {
 		if e.fixed != "" {
 			_ = c.Close() // the error says why
-			return nil, errorf(KindTLS, "the origin does not speak HTTP/2, which protocol: h2 wants")
+			return nil, errorf(KindTLS, "the origin does not support HTTP/2, which protocol: h2 requires")
 		}
 		e.sort(c, protocol)
 		return nil, errNotH2

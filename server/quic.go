@@ -89,7 +89,7 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 // admissionKey is the admission in a connection's context.
 type admissionKey struct{}
 
-var errRefused = errors.New("server: a limit of connections or handshakes was met")
+var errRefused = errors.New("server: a connection or handshake limit is reached")
 
 // admitQUIC counts a connection until its context ends. An error refuses it
 // (CONNECTION_REFUSED).
@@ -171,7 +171,7 @@ func resetKey(data, listener string) (*quic.StatelessResetKey, error) {
 			secret = kept
 		default:
 			if err := keep(path, secret, 0o600); err != nil {
-				return nil, fmt.Errorf("server: keep the QUIC reset key: %w", err)
+				return nil, fmt.Errorf("server: save the QUIC reset key: %w", err)
 			}
 		}
 	}

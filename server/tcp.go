@@ -71,7 +71,7 @@ func (e *tcpEngine) serve() error {
 		}
 		e.listener.Stats().AcceptFailures.Add(1)
 		if pause = min(max(2*pause, 5*time.Millisecond), acceptPauseMax); pause == acceptPauseMax {
-			e.listener.Log().Warn("cannot accept connections: raise the limit of open files", "listener", e.listener.Address, "error", err)
+			e.listener.Log().Warn("cannot accept connections: raise the open file limit", "listener", e.listener.Address, "error", err)
 		}
 		select {
 		case <-time.After(pause):

@@ -87,13 +87,13 @@ func (c *conn) trailers(s *stream) {
 	case s.received:
 		c.reset(s.id, codeStreamClosed, "HEADERS after the end of the request")
 	case !c.blockEnd:
-		c.reset(s.id, codeProtocol, "a second header without END_STREAM")
+		c.reset(s.id, codeProtocol, "trailers without END_STREAM")
 	case h.TooLong:
-		c.reset(s.id, codeCalm, "a trailer section that is too long")
+		c.reset(s.id, codeCalm, "trailers are too long")
 	case h.Problem != "":
 		c.reset(s.id, codeProtocol, h.Problem)
 	case s.length > 0:
-		c.reset(s.id, codeProtocol, "content of another length than announced")
+		c.reset(s.id, codeProtocol, "body length does not match Content-Length")
 	default:
 		s.trailer = h.Trailers()
 		s.endBody()

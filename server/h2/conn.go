@@ -192,7 +192,7 @@ func (c *conn) readPreface() bool {
 	for have := 0; !c.failed; {
 		for ; have < len(preface) && have < c.to; have++ {
 			if c.in[have] != preface[have] {
-				c.fail(codeProtocol, "no preface")
+				c.fail(codeProtocol, "missing connection preface")
 				return false
 			}
 		}
@@ -363,7 +363,7 @@ func (c *conn) tick() bool {
 	switch {
 	case reached(c.partialBy):
 		c.engine.stats.HeaderTimeouts.Add(1)
-		c.end(codeCalm, "a header or frame did not become whole in time")
+		c.end(codeCalm, "a header or frame was not completed in time")
 		return false
 	case c.idle() && reached(c.idleSince.Add(limits.IdleTimeout)):
 		c.engine.stats.Idle.Add(1)

@@ -63,7 +63,7 @@ func unpad(h *frameHeader, payload []byte) ([]byte, bool) {
 
 func (c *conn) headersFrame(h *frameHeader, payload []byte) {
 	if h.stream%2 == 0 { // 0, or one that only a server may open
-		c.fail(codeProtocol, "HEADERS on a stream that is not the client's")
+		c.fail(codeProtocol, "HEADERS on a non-client stream")
 		return
 	}
 	payload, ok := unpad(h, payload)
@@ -103,7 +103,7 @@ func (c *conn) continuationFrame(h *frameHeader, payload []byte) {
 	// without reading on: it would be answered 431 at best.
 	if c.extra > continuationsMax || len(c.block)+len(payload) > 2*int(c.listener.Limits().HeaderBytes)+frameBytesMax {
 		c.engine.stats.HeaderFloods.Add(1)
-		c.end(codeCalm, "an endless header block")
+		c.end(codeCalm, "header block is too long or has too many CONTINUATION frames")
 		return
 	}
 	if len(payload) == 0 && c.flooded(floodEmpty) {
@@ -162,14 +162,14 @@ func (c *conn) headersAfterEnd(id uint32) {
 	case known:
 		c.fail(codeStreamClosed, "HEADERS on a closed stream") // RFC 9113 5.1
 	default:
-		c.fail(codeProtocol, "a stream identifier that goes backwards") // RFC 9113 5.1.1
+		c.fail(codeProtocol, "stream identifier decreased") // RFC 9113 5.1.1
 	}
 }
 
 func (c *conn) rstFrame(h *frameHeader, payload []byte) {
 	switch {
 	case len(payload) != 4:
-		c.fail(codeFrameSize, "RST_STREAM of a wrong size")
+		c.fail(codeFrameSize, "invalid RST_STREAM size")
 		return
 	case h.stream == 0 || c.untouched(h.stream):
 		c.fail(codeProtocol, "RST_STREAM on an idle stream")
@@ -240,7 +240,7 @@ func (c *conn) beginData(h *frameHeader, payload []byte) {
 		c.fail(codeProtocol, "DATA on an idle stream")
 		return
 	case int64(h.length) > c.received:
-		c.fail(codeFlowControl, "DATA beyond the connection's window")
+		c.fail(codeFlowControl, "DATA exceeds the connection window")
 		return
 	case length == 0 && !h.has(flagEndStream) && c.flooded(floodEmpty):
 		return
@@ -267,13 +267,13 @@ func (c *conn) dataStream(h *frameHeader, length int) *stream {
 		c.reset(h.stream, codeStreamClosed, "DATA after the end of the request")
 		return nil
 	case int64(h.length) > s.quota:
-		c.reset(h.stream, codeFlowControl, "DATA beyond the stream's window")
+		c.reset(h.stream, codeFlowControl, "DATA exceeds the stream window")
 		return nil
 	}
 	s.quota -= int64(h.length)
 	s.giveBack(h.length - length)
 	if s.length >= 0 && (int64(length) > s.length || c.dataEnd && int64(length) < s.length) {
-		c.reset(h.stream, codeProtocol, "content of another length than announced")
+		c.reset(h.stream, codeProtocol, "body length does not match Content-Length")
 		return nil
 	}
 	if s.length >= 0 {
