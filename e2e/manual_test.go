@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -49,7 +50,8 @@ func readManual(t *testing.T) *manual {
 			case fence == "" && strings.HasPrefix(line, "```"):
 				fence = strings.TrimSpace(line)
 			case strings.HasPrefix(line, "```"):
-				if fence != "```sh" && shellWords.MatchString(text.String()) {
+				transcript := fence == "```console" && slices.Contains(transcripts, file) // TestReadme runs it
+				if fence != "```sh" && !transcript && shellWords.MatchString(text.String()) {
 					t.Errorf("%s: commands in a block that is not of sh: %s", file, text.String())
 				}
 				end(fence == "```sh")

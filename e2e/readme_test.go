@@ -1,84 +1,191 @@
 package e2e
 
 import (
+	"bufio"
+	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 )
 
-// The commands and configurations in README.md do what it says, typed as they
-// stand; only addresses and the data directory are this test's own.
+// transcripts are the pages whose console blocks TestReadme runs, in the order of reading.
+var transcripts = []string{
+	"../README.md", "../docs/tutorials/1-cache.md", "../docs/tutorials/2-publish.md", "../docs/tutorials/3-cluster.md",
+	"../docs/guides/cors.md", "../docs/guides/images.md",
+}
+
+var (
+	fencedBlock = regexp.MustCompile("(?ms)^```(\\w+)\n(.*?)^```$")
+	// fileComment begins a block that the reader saves.
+	fileComment = regexp.MustCompile(`^# (append to )?([\w.]+)\n`)
+	// observation matches the commands that a reader can repeat until the cluster has settled.
+	observation = regexp.MustCompile(`^(dig|edge nodes) |^curl .*\$RANDOM`)
+	// startsEdge matches a node in the background, and the PoP that names its data directory.
+	startsEdge = regexp.MustCompile(`^(?:POP=(\w+) .* )?edge serve .*&$`)
+)
+
+// The README, the tutorials and the short guides work as written. One shell runs their commands
+// unchanged, in a network namespace where nothing else listens, and each prints what the page shows.
 func TestReadme(t *testing.T) {
-	need(t, "curl")
-	text, err := os.ReadFile("../README.md")
+	for _, program := range []string{"curl", "dig", "openssl", "ip", "unshare"} {
+		need(t, program)
+	}
+	source := t.TempDir()
+	if err := os.Symlink(bin, filepath.Join(source, "bin")); err != nil { // the result of make build
+		t.Fatal(err)
+	}
+	sh := startShell(t)
+	for i, page := range transcripts {
+		dir := source
+		if i > 0 {
+			dir = t.TempDir()
+		}
+		if !t.Run(filepath.Base(page), func(t *testing.T) { sh.follow(t, page, dir) }) {
+			return
+		}
+	}
+}
+
+// readerShell is the terminal of somebody who follows the manual.
+type readerShell struct {
+	in   io.Writer
+	out  *os.File
+	scan *bufio.Scanner
+}
+
+func startShell(t *testing.T) *readerShell {
+	t.Helper()
+	isolated := []string{"--map-root-user", "--net", "--pid", "--kill-child"}
+	if out, err := exec.Command("unshare", append(isolated, "true")...).CombinedOutput(); err != nil {
+		t.Skipf("SKIPPED: cannot create namespaces: %s", out)
+	}
+	out, written, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := startOrigin(t)
-	n := newNode(t)
-	dir := t.TempDir()
-	if err := os.Symlink(bin, filepath.Join(dir, "bin")); err != nil {
+	defer written.Close()
+	cmd := exec.Command("unshare", append(isolated, "bash")...)
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
+	cmd.Stdout, cmd.Stderr = written, written
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	in, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
-	n.data = filepath.Join(dir, "data")
-	own := strings.NewReplacer("127.0.0.1:9000", o.address, "127.0.0.1:8080", n.http, "127.0.0.1:8443", n.https, "127.0.0.1:8081", n.admin)
+	t.Cleanup(func() {
+		cmd.Process.Kill()
+		cmd.Wait()
+		out.Close()
+	})
+	sh := &readerShell{in: in, out: out, scan: bufio.NewScanner(out)}
+	sh.expect(t, "ip link set lo up", "")
+	return sh
+}
 
-	outputs := map[string][]string{} // by command as written
-	serves, configs := 0, 0
-	for _, block := range regexp.MustCompile("(?ms)^```(sh|yaml)\n(.*?)^```$").FindAllStringSubmatch(string(text), -1) {
-		if block[1] == "yaml" && !strings.Contains(block[2], "hosts:") {
-			continue // a part of one: config holds it to what there is
+// follow saves the files of a page and runs its commands.
+func (sh *readerShell) follow(t *testing.T, page, dir string) {
+	sh.expect(t, "cd '"+dir+"'", "")
+	defer func() {
+		if t.Failed() {
+			logs, _ := sh.run(t, "kill -KILL $(jobs -p); wait; tail -n 15 *.log")
+			t.Log(logs)
 		}
-		if block[1] == "yaml" {
-			configs++
-			writeFile(t, filepath.Join(dir, "edge.yaml"), own.Replace(block[2])+"admin: {listen: \""+n.admin+"\"}\n")
+	}()
+	commands := 0
+	for _, block := range fencedBlock.FindAllStringSubmatch(readText(t, page), -1) {
+		text := block[2]
+		if m := fileComment.FindStringSubmatch(text); m != nil {
+			file := filepath.Join(dir, m[2])
+			if m[1] != "" {
+				text = readText(t, file) + text
+			}
+			writeFile(t, file, text)
+		}
+		if block[1] != "console" {
 			continue
 		}
-		for line := range strings.Lines(block[2]) {
-			line, _, _ := strings.Cut(strings.TrimSpace(line), " #")
-			switch {
-			case line == "" || strings.HasPrefix(line, "make "): // TestNewcomer runs make
-			case strings.HasPrefix(line, "bin/edge serve "):
-				serves++
-				if n.process != nil {
-					n.kill()
-				}
-				n.args = strings.Fields(own.Replace(strings.TrimPrefix(line, "bin/edge ")))
-				if !strings.Contains(line, "--config") {
-					n.args = append(n.args, "--admin", n.admin)
-				}
-				n.dir = dir
-				n.start(t)
-			default:
-				cmd := exec.Command("sh", "-c", own.Replace(line))
-				cmd.Dir = dir
-				out, err := cmd.CombinedOutput()
-				if err != nil {
-					t.Errorf("%s: %v\n%s", line, err, out)
-				}
-				outputs[line] = append(outputs[line], string(out))
+		for _, step := range strings.Split("\n"+text, "\n$ ")[1:] {
+			command, shown, _ := strings.Cut(step, "\n")
+			if command != "make build" { // TestNewcomer runs make
+				commands++
+				sh.expect(t, command, shown)
+				sh.awaitStart(t, command)
 			}
 		}
 	}
-	if serves < 2 || configs < 1 {
-		t.Errorf("README.md shows %d ways to serve and %d configurations", serves, configs)
+	if commands == 0 {
+		t.Error("the page has no commands")
 	}
-	missThenHit := false
-	for line, outs := range outputs {
-		if strings.HasPrefix(line, "curl ") && len(outs) == 2 {
-			missThenHit = regexp.MustCompile("(?i)cache-status: "+miss).MatchString(outs[0]) && regexp.MustCompile("(?i)cache-status: "+hit).MatchString(outs[1])
-			if !missThenHit {
-				t.Errorf("%s, twice, shows no miss and hit: %q", line, outs)
-			}
+	if left, _ := sh.run(t, "jobs -pr"); strings.TrimSpace(left) != "" {
+		t.Errorf("the page leaves processes running: %s", left)
+	}
+}
+
+// expect runs a command, which must succeed and print the lines shown, in their order.
+// In these lines, "..." stands for any text, and spaces for any number of spaces.
+func (sh *readerShell) expect(t *testing.T, command, shown string) {
+	t.Helper()
+	var lines []string
+	for line := range strings.Lines(shown) {
+		words := regexp.QuoteMeta(strings.Join(strings.Fields(line), " "))
+		lines = append(lines, `^ *`+strings.NewReplacer(` \.\.\. `, ` (.* )?`, `\.\.\.`, `.*`, " ", " +").Replace(words)+`\s*$`)
+	}
+	want := regexp.MustCompile(`(?m)` + strings.Join(lines, `(?s:.*)`))
+	var out string
+	var ok bool
+	defer func() { t.Logf("$ %s\n%s", command, out) }()
+	eventually(t, command+" prints\n"+shown, func() bool {
+		out, ok = sh.run(t, command)
+		ok = ok && want.MatchString(out)
+		return ok || !observation.MatchString(command)
+	})
+	if !ok {
+		t.Fatalf("%s failed, or did not print\n%s", command, shown)
+	}
+}
+
+// awaitStart stands for the moment that a reader needs to type the next command.
+func (sh *readerShell) awaitStart(t *testing.T, command string) {
+	t.Helper()
+	var check string
+	switch m := startsEdge.FindStringSubmatch(command); {
+	case m != nil && m[1] != "":
+		check = "edge healthcheck --data " + m[1]
+	case m != nil:
+		check = "edge healthcheck --ready"
+	case strings.HasPrefix(command, "origin "):
+		check = "curl -sf http://127.0.0.1:9000/_origin/stats"
+	default:
+		return
+	}
+	eventually(t, check, func() bool {
+		_, ok := sh.run(t, check)
+		return ok
+	})
+}
+
+// run returns the output of a command, and whether it succeeded.
+func (sh *readerShell) run(t *testing.T, command string) (string, bool) {
+	t.Helper()
+	const marker = "exit status of the command: "
+	fmt.Fprintf(sh.in, "%s\nprintf '\\n%s%%d\\n' $?\n", command, marker)
+	sh.out.SetReadDeadline(time.Now().Add(2 * patience))
+	var out strings.Builder
+	for sh.scan.Scan() {
+		if status, done := strings.CutPrefix(sh.scan.Text(), marker); done {
+			return out.String(), status == "0"
 		}
-		if strings.Contains(line, "--http3") && !strings.Contains(outs[0], "HTTP/3.0") {
-			t.Errorf("%s shows no HTTP/3:\n%s", line, outs[0])
-		}
+		out.WriteString(sh.scan.Text() + "\n")
 	}
-	if !missThenHit {
-		t.Error("README.md shows no miss followed by a hit")
-	}
+	t.Fatalf("%s did not finish: %v\n%s", command, sh.scan.Err(), out.String())
+	return "", false
 }
