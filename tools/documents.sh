@@ -5,6 +5,6 @@ to=$1
 cd "$(dirname "$0")/.."
 mkdir -p "$to"
 cp -r README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md LICENSE NOTICE docs deploy "$to/"
-cp -r --parents config/edge.schema.json server/h1/strict.md node/testdata/recorded "$to/"
+cp -r --parents config/edge.schema.json config/testdata/every-key.yaml server/h1/strict.md node/testdata/recorded "$to/"
 rm -rf "$to/deploy/test" "$to/deploy/package"
 chmod -R u=rwX,go=rX "$to"
