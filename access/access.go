@@ -93,11 +93,11 @@ func (a *Access) Check(r *route.Route, method string, client netip.Addr) Verdict
 	}
 	switch {
 	case method == "CONNECT":
-		return Verdict{Action: Deny, Status: 501, Reason: "tunnels are not offered"}
+		return Verdict{Action: Deny, Status: 501, Reason: "tunnels are not supported"}
 	case method == "TRACE":
 		// Not even where it is configured: an echo of the request shows fields to
 		// scripts that may not see them (RFC 9110 9.3.8).
-		return Verdict{Action: Deny, Status: 405, Allow: r.AllowField(), Reason: "TRACE is not offered"}
+		return Verdict{Action: Deny, Status: 405, Allow: r.AllowField(), Reason: "TRACE is not supported"}
 	case !r.Allows(method):
 		return Verdict{Action: Deny, Status: 405, Allow: r.AllowField(), Reason: "method not allowed"}
 	}

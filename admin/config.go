@@ -82,25 +82,25 @@ func (c Config) Validate(report func(path, problem string)) {
 	c.validateListen(report)
 	c.TLS.validate(report)
 	if len(c.Hosts) > hostsMax {
-		report("hosts", fmt.Sprintf("%d names; at most %d are allowed", len(c.Hosts), hostsMax))
+		report("hosts", fmt.Sprintf("too many names (%d): the limit is %d", len(c.Hosts), hostsMax))
 	}
 	for i, host := range c.Hosts {
 		if host == "" || hostname(host) != strings.ToLower(host) {
-			report(fmt.Sprintf("hosts[%d]", i), fmt.Sprintf("%q is not a bare name: write it without scheme and port, such as edge1.example.net", host))
+			report(fmt.Sprintf("hosts[%d]", i), fmt.Sprintf("%q is not a valid host name: omit the scheme and port, as in edge1.example.net", host))
 		}
 	}
 	if len(c.Tokens) > tokensMax {
-		report("tokens", fmt.Sprintf("%d tokens; at most %d are allowed", len(c.Tokens), tokensMax))
+		report("tokens", fmt.Sprintf("too many tokens (%d): the limit is %d", len(c.Tokens), tokensMax))
 	}
 	seen, hashes := make(map[string]bool, len(c.Tokens)), make(map[string]bool, len(c.Tokens))
 	for i, t := range c.Tokens {
 		at := fmt.Sprintf("tokens[%d].", i)
 		t.validate(func(path, problem string) { report(at+path, problem) })
 		if t.Name != "" && seen[t.Name] {
-			report(at+"name", fmt.Sprintf("%q is used twice: give each token a name of its own", t.Name))
+			report(at+"name", fmt.Sprintf("%q is used twice: give each token a unique name", t.Name))
 		}
 		if hash := strings.ToLower(t.SHA256); hash != "" && hashes[hash] {
-			report(at+"sha256", "is that of another token in this list: make one for each with `edge token new`")
+			report(at+"sha256", "is the same as another token's hash: create each token with `edge token new`")
 		}
 		seen[t.Name], hashes[strings.ToLower(t.SHA256)] = true, true
 	}
@@ -109,37 +109,37 @@ func (c Config) Validate(report func(path, problem string)) {
 func (t Token) validate(report func(path, problem string)) {
 	switch {
 	case t.Name == "":
-		report("name", "is missing: name the token after who holds it, such as ci or prometheus")
+		report("name", "is missing: name the token after its user, such as ci or prometheus")
 	case t.Name == TokenFile:
-		report("name", fmt.Sprintf("%q is the name of the token that is made where none is configured: choose another", t.Name))
+		report("name", fmt.Sprintf("%q is reserved for the automatically generated token: choose another name", t.Name))
 	case !plainTokenName(t.Name):
-		report("name", fmt.Sprintf("%.80q is not a name: use up to %d letters, digits, dots, dashes and underscores", t.Name, nameBytesMax))
+		report("name", fmt.Sprintf("%.80q is not a valid token name: use up to %d letters, digits, dots, dashes and underscores", t.Name, nameBytesMax))
 	}
 	if raw, err := hex.DecodeString(t.SHA256); err != nil || len(raw) != 32 {
 		report("sha256", "is not a SHA-256 in hexadecimal (64 digits): `edge token new` prints a new token and its hash")
 	}
 	if len(t.Scopes) == 0 {
-		report("scopes", "is missing: a token without scopes could only ask for health; name what it may do: "+scopeNames())
+		report("scopes", "is missing: list the token's permissions, from: "+scopeNames())
 	}
 	for i, scope := range t.Scopes {
 		if !slices.Contains(allScopes, Scope(scope)) {
-			report(fmt.Sprintf("scopes[%d]", i), fmt.Sprintf("%.80q is not a scope: choose from %s", scope, scopeNames()))
+			report(fmt.Sprintf("scopes[%d]", i), fmt.Sprintf("%.80q is not a valid scope: choose from %s", scope, scopeNames()))
 		} else if len(t.Hosts) > 0 && !slices.Contains([]Scope{ScopePurge, ScopePublish, ScopePreviews, ScopePreload}, Scope(scope)) {
-			report(fmt.Sprintf("scopes[%d]", i), fmt.Sprintf("%s cannot be limited to hosts: leave hosts out, or give %s a token of its own", scope, scope))
+			report(fmt.Sprintf("scopes[%d]", i), fmt.Sprintf("%s cannot be limited to hosts: remove hosts, or use a separate token for %s", scope, scope))
 		}
 	}
 	if len(t.Hosts) > tokenHostsMax {
-		report("hosts", fmt.Sprintf("%d hosts; at most %d are allowed", len(t.Hosts), tokenHostsMax))
+		report("hosts", fmt.Sprintf("too many hosts (%d): the limit is %d", len(t.Hosts), tokenHostsMax))
 	}
 	for i, host := range t.Hosts {
 		name := strings.TrimPrefix(host, "*.")
 		if got, ok := authority.Parse(name, ""); !ok || got != name || strings.Contains(name, ":") && name[0] != '[' {
-			report(fmt.Sprintf("hosts[%d]", i), fmt.Sprintf("%.80q is not a bare name in lower case: write it without scheme and port, such as www.example.com or *.example.com", host))
+			report(fmt.Sprintf("hosts[%d]", i), fmt.Sprintf("%.80q is not a valid host name: use lower case without scheme or port, such as www.example.com or *.example.com", host))
 		}
 	}
 	if t.Expires != "" {
 		if _, err := time.Parse(time.RFC3339, t.Expires); err != nil {
-			report("expires", fmt.Sprintf("%.80q is not an instant: write it such as 2027-01-31T00:00:00Z", t.Expires))
+			report("expires", fmt.Sprintf("%.80q is not a valid time: use a form such as 2027-01-31T00:00:00Z", t.Expires))
 		}
 	}
 }
@@ -163,11 +163,11 @@ func (c Config) validateListen(report func(path, problem string)) {
 		_, err = net.LookupPort("tcp", port)
 	}
 	if err != nil {
-		report("listen", fmt.Sprintf("%q is not an address: write host:port, such as %s, or off", c.Listen, defaultListen))
+		report("listen", fmt.Sprintf("%q is not a valid address: use host:port, such as %s, or off", c.Listen, defaultListen))
 		return
 	}
 	if !c.Public && !isLoopback(host) {
-		report("listen", fmt.Sprintf("%s can be reached from other machines: listen on 127.0.0.1:%s, or set admin.public: true if that is meant", c.Listen, port))
+		report("listen", fmt.Sprintf("%s can be reached from other machines: listen on 127.0.0.1:%s, or set admin.public: true to allow this", c.Listen, port))
 	}
 }
 

@@ -52,7 +52,7 @@ func (a *ACME) RequiresDNS(name string) bool { return a.Challenge == challengeDN
 // Validate reports each problem with the path of its key. It opens no file.
 func (a *ACME) Validate(report func(path, problem string)) {
 	if len(a.Names) > namesMax {
-		report("names", fmt.Sprintf("%d names are too many: at most %d", len(a.Names), namesMax))
+		report("names", fmt.Sprintf("too many names (%d): the limit is %d", len(a.Names), namesMax))
 		return
 	}
 	seen := make(map[string]bool, len(a.Names))
@@ -62,7 +62,7 @@ func (a *ACME) Validate(report func(path, problem string)) {
 		below := strings.TrimPrefix(name, "*.")
 		switch {
 		case strings.Contains(below, "*"):
-			report(path, fmt.Sprintf("%q is not a valid wildcard: write a star for the first label, such as *.example.com", name))
+			report(path, fmt.Sprintf("%q is not a valid wildcard: use * as the first label, such as *.example.com", name))
 		case addressErr == nil || !certmagic.SubjectQualifiesForCert(below) || name != strings.ToLower(name) || !strings.Contains(below, "."):
 			report(path, fmt.Sprintf("%q is not a valid certificate name: write it in lower case, such as www.example.com", name))
 		case seen[name]:
@@ -71,13 +71,13 @@ func (a *ACME) Validate(report func(path, problem string)) {
 		seen[name] = true
 	}
 	if a.Challenge != "" && a.Challenge != challengeDNS {
-		report("challenge", fmt.Sprintf("%q is not a valid challenge: write dns, or leave it out", a.Challenge))
+		report("challenge", fmt.Sprintf("%q is not a valid challenge: write dns, or remove it", a.Challenge))
 	}
 	if a.Email != "" && !strings.Contains(a.Email, "@") {
 		report("email", fmt.Sprintf("%q is not an email address", a.Email))
 	}
 	if at, err := url.Parse(a.CA); a.CA != "" && (err != nil || at.Scheme != "https" || at.Host == "") {
-		report("ca", fmt.Sprintf("%q is not a valid directory URL: write one with https, such as %s", a.CA, defaultCA))
+		report("ca", fmt.Sprintf("%q is not a valid directory URL: use an https URL, such as %s", a.CA, defaultCA))
 	}
 	if a.Delegate != "" && (!validName(canonical(a.Delegate)) || isWildcard(a.Delegate)) {
 		report("delegate", fmt.Sprintf("%q is not a valid zone: name one under dns.zones, such as cdn.example.com", a.Delegate))

@@ -29,7 +29,7 @@ func TestACMEValidation(t *testing.T) {
 		{ACME{Names: []string{"a.test"}, Email: "a"}, "email: \"a\" is not an email address"},
 		{ACME{Names: []string{"a.test"}, CA: "http://ca.test"}, "ca: \"http://ca.test\" is not a valid directory URL"},
 		{ACME{Email: "a@b.test"}, "names: is missing"},
-		{ACME{Names: make([]string, namesMax+1)}, "names: 20001 names are too many"},
+		{ACME{Names: make([]string, namesMax+1)}, "names: too many names (20001)"},
 	} {
 		var got []string
 		test.in.Validate(func(path, problem string) { got = append(got, path+": "+problem) })

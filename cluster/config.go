@@ -111,51 +111,51 @@ func (c Config) WithDefaults() Config {
 func (c Config) Validate(report func(path, problem string)) {
 	if !c.On() {
 		if len(c.Seeds)+len(c.Secrets) > 0 || c.SecretFile+c.Advertise+c.Site+c.Label != "" || c.Place != nil {
-			report("listen", `is missing: say where other nodes reach this one, such as listen: ":7946", or leave cluster out`)
+			report("listen", `is missing: set the address for traffic between nodes, such as listen: ":7946", or remove cluster`)
 		}
 		return
 	}
 	if _, _, err := splitAddress(c.Listen); err != nil {
-		report("listen", fmt.Sprintf(`%q is no address: write host:port with an IP or nothing as host, such as ":7946"`, c.Listen))
+		report("listen", fmt.Sprintf(`%q is not a valid address: use IP:port or :port, such as ":7946"`, c.Listen))
 	}
 	if d := c.ShareTimeout; d != nil && (*d < time.Millisecond || *d > time.Minute) {
-		report("share_timeout", fmt.Sprintf("%v is out of bounds: choose from 1ms to 1m", *d))
+		report("share_timeout", fmt.Sprintf("%v is out of range: use 1ms to 1m", *d))
 	}
 	if c.Advertise != "" {
 		if a, err := parseEndpoint(c.Advertise, portDefault); err != nil || a.Addr().IsUnspecified() {
-			report("advertise", fmt.Sprintf("%q is no address that others could use: write an IP, with a port where it is not that of listen", c.Advertise))
+			report("advertise", fmt.Sprintf("%q is not an address that other nodes can reach: use an IP, with a port if it differs from listen", c.Advertise))
 		}
 	}
 	c.validateSecrets(report)
 	if len(c.Seeds) > seedsMax {
-		report("seeds", fmt.Sprintf("%d seeds are too many: at most %d; a DNS name may have many addresses", len(c.Seeds), seedsMax))
+		report("seeds", fmt.Sprintf("too many seeds (%d): the limit is %d; a DNS name may have many addresses", len(c.Seeds), seedsMax))
 	}
 	for i, seed := range c.Seeds {
 		if _, _, err := splitSeed(seed); err != nil {
-			report(fmt.Sprintf("seeds[%d]", i), fmt.Sprintf("%q is no seed: write an IP or a name, with a port where it is not %d", seed, portDefault))
+			report(fmt.Sprintf("seeds[%d]", i), fmt.Sprintf("%q is not a valid seed: use an IP or DNS name, with a port if it is not %d", seed, portDefault))
 		}
 	}
 	if !isName(c.Label, nameBytesMax) {
-		report("label", fmt.Sprintf(`%q is no label: use up to %d letters, digits, ".", "-" and "_", a letter first`, c.Label, nameBytesMax))
+		report("label", fmt.Sprintf(`%q is not a valid label: use up to %d letters, digits, ".", "-" and "_", starting with a letter`, c.Label, nameBytesMax))
 	}
 	if !slices.Contains([]string{"lan", "wan", "local"}, c.Preset) {
-		report("preset", fmt.Sprintf("%q is no preset: write lan, wan or local", c.Preset))
+		report("preset", fmt.Sprintf("%q is not a valid preset: use lan, wan or local", c.Preset))
 	}
 	if c.Site != "" && !isName(c.Site, siteBytesMax) {
-		report("site", fmt.Sprintf(`%q is no site: use up to %d letters, digits, ".", "-" and "_", a letter first`, c.Site, siteBytesMax))
+		report("site", fmt.Sprintf(`%q is not a valid PoP name: use up to %d letters, digits, ".", "-" and "_", starting with a letter`, c.Site, siteBytesMax))
 	}
 	if p := c.Place; p != nil && !(p.Lat >= -90 && p.Lat <= 90 && p.Lon >= -180 && p.Lon <= 180) {
-		report("place", fmt.Sprintf("%v, %v is not on the globe: lat is -90 to 90, lon -180 to 180", p.Lat, p.Lon))
+		report("place", fmt.Sprintf("%v, %v is out of range: lat must be -90 to 90, and lon -180 to 180", p.Lat, p.Lon))
 	}
 	if w := *c.Weight; w < 0 || w > weightMax {
-		report("weight", fmt.Sprintf("%d is out of bounds: choose from 0 to %d", w, weightMax))
+		report("weight", fmt.Sprintf("%d is out of range: use 0 to %d", w, weightMax))
 	}
 	if len(c.Public) > addressesMax {
-		report("public", fmt.Sprintf("%d addresses are too many: at most %d", len(c.Public), addressesMax))
+		report("public", fmt.Sprintf("too many addresses (%d): the limit is %d", len(c.Public), addressesMax))
 	}
 	for i, p := range c.Public {
 		if a, err := netip.ParseAddr(p); err != nil || a.IsUnspecified() || a.Zone() != "" {
-			report(fmt.Sprintf("public[%d]", i), fmt.Sprintf("%q is no IP address that clients could use", p))
+			report(fmt.Sprintf("public[%d]", i), fmt.Sprintf("%q is not an IP address that clients can reach", p))
 		}
 	}
 }
@@ -163,23 +163,23 @@ func (c Config) Validate(report func(path, problem string)) {
 func (c Config) validateSecrets(report func(path, problem string)) {
 	switch {
 	case len(c.Secrets) == 0 && c.SecretFile == "":
-		report("secrets", "is missing: without a secret anybody could join; make one with openssl rand -base64 32 and give it to all nodes, by secret_file or as ${EDGE_CLUSTER_SECRET}")
+		report("secrets", "is missing: without a secret anyone could join; generate one with openssl rand -base64 32 and give it to all nodes, in secret_file or as ${EDGE_CLUSTER_SECRET}")
 	case len(c.Secrets) > secretsMax:
-		report("secrets", fmt.Sprintf("%d secrets are too many: at most %d; old ones go once all nodes have the new one", len(c.Secrets), secretsMax))
+		report("secrets", fmt.Sprintf("too many secrets (%d): the limit is %d; remove old secrets once all nodes have the new one", len(c.Secrets), secretsMax))
 	}
 	for i, s := range c.Secrets {
 		if problem := secretProblem(s); problem != "" {
 			report(fmt.Sprintf("secrets[%d]", i), problem)
 		}
 		if slices.Index(c.Secrets, s) < i {
-			report(fmt.Sprintf("secrets[%d]", i), "is there twice")
+			report(fmt.Sprintf("secrets[%d]", i), "is listed twice: remove one")
 		}
 	}
 }
 
 func secretProblem(s string) string {
 	if len(s) < secretBytesMin || len(s) > secretBytesMax {
-		return fmt.Sprintf("has %d bytes: use %d to %d, such as openssl rand -base64 32 makes", len(s), secretBytesMin, secretBytesMax)
+		return fmt.Sprintf("has %d bytes, but needs %d to %d: generate one with openssl rand -base64 32", len(s), secretBytesMin, secretBytesMax)
 	}
 	return ""
 }
@@ -204,7 +204,7 @@ func (c Config) secrets() ([]string, error) {
 			}
 		}
 		if len(secrets) == 0 || len(secrets) > secretsMax {
-			return nil, fmt.Errorf("cluster.secret_file: %s makes %d secrets: write 1 to %d, one a line, the one that encrypts first", c.SecretFile, len(secrets), secretsMax)
+			return nil, fmt.Errorf("cluster.secret_file: %s brings the total to %d secrets: use 1 to %d, one per line, with the encryption secret first", c.SecretFile, len(secrets), secretsMax)
 		}
 	}
 	for _, s := range slices.Clone(secrets) {
@@ -250,7 +250,7 @@ func readSecrets(path string) (secrets []string, err error) {
 			}
 			continue
 		case remark != 0:
-			return nil, textfile.At(path, remark, errors.New("is a remark above the secret: the first release takes it for the secret that encrypts. Move it below the secret on all nodes, reload them, and then take it out"))
+			return nil, textfile.At(path, remark, errors.New("a comment above the secret is not allowed, because the first release reads it as the encryption secret: move it below the secret on all nodes, reload them, and then remove it"))
 		}
 		if problem := secretProblem(secret); problem != "" {
 			return nil, textfile.At(path, number, fmt.Errorf("the secret %s", problem))
@@ -261,7 +261,7 @@ func readSecrets(path string) (secrets []string, err error) {
 		secrets = append(secrets, secret)
 	}
 	if len(secrets) == 0 && remark != 0 {
-		return nil, textfile.At(path, remark, errors.New(`is a remark, and no secret follows: make one with openssl rand -base64 32; one that begins with "#" belongs under cluster.secrets`))
+		return nil, textfile.At(path, remark, errors.New(`the file has a comment but no secret: generate one with openssl rand -base64 32; a secret that starts with "#" must go under cluster.secrets`))
 	}
 	return secrets, nil
 }
@@ -340,12 +340,12 @@ func splitSeed(s string) (host string, port uint16, err error) {
 	if h, p, ok := strings.Cut(s, ":"); ok {
 		n, err := strconv.ParseUint(p, 10, 16)
 		if err != nil || n == 0 {
-			return "", 0, fmt.Errorf("cluster: port %q", p)
+			return "", 0, fmt.Errorf("cluster: invalid port %q", p)
 		}
 		host, port = h, uint16(n)
 	}
 	if host == "" || len(host) > 253 || strings.ContainsAny(host, "/@ \\?#\t\r\n[]") {
-		return "", 0, fmt.Errorf("cluster: host %q", host)
+		return "", 0, fmt.Errorf("cluster: invalid host %q", host)
 	}
 	return host, port, nil
 }

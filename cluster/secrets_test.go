@@ -21,12 +21,12 @@ func TestSecretFiles(t *testing.T) {
 		{"from Windows", byteOrderMark + one + "\r\n\r\n" + two + "\r\n", byteOrderMark + one, ""},
 		{"spaces and blank lines", "\n  " + one + "\t\n\n" + two, one, ""},
 		{"a remark below", one + "\n# of 2024\n" + two + "\n", one, ""},
-		{"a remark above", "\n# cluster secret, 2024\n" + one + "\n", "", ":2: is a remark above the secret"},
-		{"a remark above, with a mark", byteOrderMark + "# cluster secret, 2024\n" + one + "\n", "", ":1: is a remark above the secret"},
-		{"a remark alone", "# cluster secret, 2024\n", "", ":1: is a remark, and no secret follows"},
-		{"nothing", "\n", "", "makes 0 secrets"},
+		{"a remark above", "\n# cluster secret, 2024\n" + one + "\n", "", ":2: a comment above the secret"},
+		{"a remark above, with a mark", byteOrderMark + "# cluster secret, 2024\n" + one + "\n", "", ":1: a comment above the secret"},
+		{"a remark alone", "# cluster secret, 2024\n", "", ":1: the file has a comment but no secret"},
+		{"nothing", "\n", "", "total to 0 secrets"},
 		{"too short", one + "\nshort\n", "", ":2: the secret has 5 bytes"},
-		{"too many", strings.Join([]string{one + "1", one + "2", one + "3", one + "4", one + "5"}, "\n"), "", "makes 5 secrets"},
+		{"too many", strings.Join([]string{one + "1", one + "2", one + "3", one + "4", one + "5"}, "\n"), "", "total to 5 secrets"},
 	} {
 		path := filepath.Join(t.TempDir(), "secrets")
 		if err := os.WriteFile(path, []byte(tt.text), 0o600); err != nil {

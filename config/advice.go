@@ -1,6 +1,6 @@
 package config
 
-// advice.go says what to do where a file is no YAML, or other YAML than is meant.
+// advice.go suggests fixes for common mistakes in YAML syntax and in the names of keys.
 
 import (
 	"errors"
@@ -13,28 +13,27 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// slips are what people write in a line that YAML reads in another way, with the
-// advice for it. The first group is what wants quotes.
+// slips are common YAML mistakes with their fixes. The first group is the text that needs quotes.
 var slips = []struct {
 	line   *regexp.Regexp
 	advice string
 }{
 	{regexp.MustCompile(`^ *\t`), "indent with spaces, not with tabs"},
-	{regexp.MustCompile("^ *```"), "leave out this line, which is of the page that the text was copied from"},
-	{regexp.MustCompile("\u00a0"), "there is a no-break space, as web pages have them: write an ordinary one"},
-	{regexp.MustCompile(`(?:: |[\[,] *|- )(\*[^\s,\]}"]*)`), "a value that begins with * wants quotes around it"},
-	{regexp.MustCompile(`(?:: |[\[,] *|- )(\[[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*\](?::\d+)?)`), "an IPv6 address in brackets wants quotes around it"},
-	{regexp.MustCompile("(?:: |[\\[,] *|- )([@`%][^\\s,\\]}\"]*)"), "a value that begins with @, % or ` wants quotes around it"},
-	{regexp.MustCompile(`: [^"'{\[#]*: `), "a value with a colon and a space in it wants quotes around it"},
+	{regexp.MustCompile("^ *```"), "remove this Markdown code fence"},
+	{regexp.MustCompile("\u00a0"), "replace the no-break space (U+00A0) with an ordinary space"},
+	{regexp.MustCompile(`(?:: |[\[,] *|- )(\*[^\s,\]}"]*)`), "a value that starts with * needs quotes around it"},
+	{regexp.MustCompile(`(?:: |[\[,] *|- )(\[[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*\](?::\d+)?)`), "an IPv6 address in brackets needs quotes around it"},
+	{regexp.MustCompile("(?:: |[\\[,] *|- )([@`%][^\\s,\\]}\"]*)"), "a value that starts with @, % or ` needs quotes around it"},
+	{regexp.MustCompile(`: [^"'{\[#]*: `), "a value that contains a colon and a space needs quotes around it"},
 }
 
-// syntax reports that the text is no YAML.
+// syntax reports that the text is not valid YAML.
 func (d *decoder) syntax(err error, text string) {
 	line, message := 0, err.Error()
 	if at, ok := errors.AsType[*yaml.LoadError](err); ok {
 		line, message = at.Mark.Line, at.Message
 	}
-	advice := "look at indentation and quotes, here and in the line before"
+	advice := "check the indentation and quotes on this line and the previous line"
 	lines := strings.Split(text, "\n")
 	for _, slip := range slips {
 		if line < 1 || line > len(lines) {
@@ -50,7 +49,7 @@ func (d *decoder) syntax(err error, text string) {
 		}
 		break
 	}
-	d.problem(line, "", "cannot be read as YAML: %s: %s", strings.TrimPrefix(message, "yaml: "), advice)
+	d.problem(line, "", "invalid YAML: %s: %s", strings.TrimPrefix(message, "yaml: "), advice)
 }
 
 // addresses are the lists in which a number alone is meant as a port.
@@ -65,4 +64,22 @@ func asItem(path string, n *yaml.Node) string {
 		return n.Value
 	}
 	return strconv.Quote(n.Value)
+}
+
+// foreignKeys maps keys that users know from other servers to the equivalent in edge.
+var foreignKeys = map[string]string{
+	"ttl":     "set the TTL with cache.freshness[].lifetime on a host, route or rule, such as cache: {freshness: [{lifetime: 1h}]}",
+	"headers": "set headers with response.set or request.set on a host, route or rule, such as response: {set: {X-Frame-Options: DENY}}",
+	"cors":    `set CORS headers with response.set on a host, route or rule, such as response: {set: {Access-Control-Allow-Origin: "*"}}`,
+}
+
+// foreignKeyAdvice returns what to use instead of the unknown key at path, or "". It is silent in
+// sections that are not about HTTP responses, where ttl means something else.
+func foreignKeyAdvice(key, path string) string {
+	block := parent(path)
+	if block == "" || block == "server" || strings.HasPrefix(block, "hosts[") ||
+		strings.HasPrefix(block, "origins.") && !strings.HasSuffix(block, ".discover") {
+		return foreignKeys[strings.ToLower(key)]
+	}
+	return ""
 }

@@ -1,11 +1,10 @@
-// Package config reads edge.yaml: strictly, with every problem told at once by
-// file, line and key, and what to do about it. What the keys mean is up to the package
-// whose Config struct is a section here.
+// Package config parses edge.yaml strictly. It reports all problems together, each with its file,
+// line, key and fix. Each section is the Config struct of the package that gives it meaning, and the
+// comments on those fields become the schema's tooltips and the configuration reference.
 //
-// The walk of a file: decode.go (YAML nodes to structs, expanding the
-// environment, noting the line of each key) -> the defaults of each package ->
-// Validate -> a Config. reload.go does the same while the node runs, and
-// watch.go says when.
+// decode.go turns YAML nodes into structs, expands variables and records the line of each key. Then
+// each package fills in its defaults and validates its section. reload.go repeats this while the node
+// runs, and watch.go triggers it when the file changes.
 package config
 
 import (
@@ -36,34 +35,30 @@ import (
 // Config is a whole configuration. Load, Parse and TryOut return it valid and
 // with its defaults filled in. It must not be changed afterwards.
 type Config struct {
-	// Node is this node's name in Via and Cache-Status. Default edge. A change
-	// wants a restart.
+	// Name of this node, shown in Via and Cache-Status. Default: edge.
 	Node string `yaml:"node"`
-	// Data is the directory for what the node keeps: the disk tier where
-	// store.disk is left out, a development certificate, the admin token.
-	// Default ./data. A change wants a restart.
+	// Directory for the node's state, including the default disk cache, the development certificate and
+	// the admin token. Default: ./data.
 	Data string `yaml:"data"`
-	// Server says where clients are served, and the limits they are held to.
+	// Listeners, TLS and limits for client traffic.
 	Server server.Config `yaml:"server"`
-	// Admin is the operators' side: health, metrics, reload.
+	// The admin listener: health checks, metrics, the API and the dashboard.
 	Admin admin.Config `yaml:"admin"`
-	// Cluster says with which other nodes this one works together, and where it is.
-	// Without cluster.listen it is alone.
+	// Cluster membership and the location of this node.
 	Cluster cluster.Config `yaml:"cluster"`
-	// Log is the log of events. Requests have their own: server.access_log.
+	// The event log. For requests, see `server.access_log`.
 	Log Log `yaml:"log"`
-	// Store sizes the tiers of the cache. Sizes may change with a reload;
-	// directories come and go with a restart only.
+	// Sizes of the memory and disk caches.
 	Store store.Config `yaml:"store"`
-	// Origins by the name that hosts and routes use for them.
+	// Backends, under the names that hosts and routes refer to.
 	Origins map[string]origin.Config `yaml:"origins"`
-	// Publish limits what is kept of sites with origin: published.
+	// Storage limits for sites with `origin: published`.
 	Publish publish.Config `yaml:"publish"`
-	// Hosts are the web properties that are served. At least one, unless there are streams.
+	// The websites to serve. At least one is required, unless `streams` is set.
 	Hosts []route.Host `yaml:"hosts"`
-	// Streams balance TCP connections and UDP datagrams over endpoints, by name.
+	// Layer 4 load balancers for TCP and UDP, by name.
 	Streams map[string]stream.Config `yaml:"streams"`
-	// DNS answers for zones with the nodes nearest to each client. Left out: no DNS.
+	// Authoritative GeoDNS server that sends each client to the nearest nodes. Default: disabled.
 	DNS *dnsgeo.Config `yaml:"dns"`
 
 	dnsAlone    bool // see LoadDNS
@@ -80,11 +75,9 @@ type Config struct {
 
 // Log says what the node tells about itself, on standard error.
 type Log struct {
-	// Level is debug, info, warn or error: what is less severe is left out.
-	// Default info.
+	// Lowest severity to log: `debug`, `info`, `warn` or `error`. Default: info.
 	Level string `yaml:"level"`
-	// Format is text or json. Default: text at a terminal, else json. A change
-	// wants a restart.
+	// Log format: `text` or `json`. Default: `text` on a terminal, otherwise `json`.
 	Format string `yaml:"format"`
 }
 
@@ -274,7 +267,7 @@ func (c *Config) validate(report func(path, problem string)) {
 	c.validateNames(report)
 	if c.dnsAlone {
 		if c.DNS == nil || len(c.DNS.Listen) == 0 {
-			report("dns.listen", `is missing: give addresses for DNS, such as [":53"]`)
+			report("dns.listen", `is missing: list the addresses to serve DNS on, such as [":53"]`)
 		}
 		if c.DNS != nil {
 			c.DNS.Validate(under("dns"))
@@ -310,47 +303,47 @@ func (c *Config) originChecker() func(name string) (problem string) {
 		}
 		if unknown++; unknown <= problemsMax {
 			if near := nearest(name, slices.Collect(maps.Keys(c.Origins))); near != "" {
-				return fmt.Sprintf("there is no origin %q: did you mean %q?", name, near)
+				return fmt.Sprintf("unknown origin %q: did you mean %q?", name, near)
 			}
 		}
-		return fmt.Sprintf("there is no origin %q: add it under origins", name)
+		return fmt.Sprintf("unknown origin %q: define it under origins", name)
 	}
 }
 
 func (c *Config) validateNames(report func(path, problem string)) {
 	if !isName(c.Node) {
-		report("node", fmt.Sprintf(`%q cannot be written in Via and Cache-Status: use up to %d letters, digits, ".", "-" and "_", a letter first`, c.Node, nameBytesMax))
+		report("node", fmt.Sprintf(`%q is not a valid node name: use up to %d letters, digits, ".", "-" and "_", starting with a letter`, c.Node, nameBytesMax))
 	}
 	if c.Cluster.On() && c.unnamed {
-		report("cluster", "wants a name: in a cluster each node has a name of its own, such as node: edge-fra-1")
+		report("cluster", "requires a unique node name: set one, such as node: edge-fra-1")
 	}
 	if !slices.Contains([]string{"debug", "info", "warn", "error"}, c.Log.Level) {
-		report("log.level", fmt.Sprintf("%q is no level: write debug, info, warn or error", c.Log.Level))
+		report("log.level", fmt.Sprintf("%q is not a valid log level: use debug, info, warn or error", c.Log.Level))
 	}
 	if !slices.Contains([]string{"", "text", "json"}, c.Log.Format) {
-		report("log.format", fmt.Sprintf("%q is no format: write text or json", c.Log.Format))
+		report("log.format", fmt.Sprintf("%q is not a valid log format: use text or json", c.Log.Format))
 	}
 }
 
 func (c *Config) validateOwn(report func(path, problem string)) {
 	if len(c.Server.HTTP)+len(c.Server.HTTPS) == 0 && (len(c.Hosts) > 0 || len(c.Streams) == 0) {
-		report("server", `listens nowhere: give addresses under http or https, such as http: [":80"]`)
+		report("server", `has no listeners: add addresses under http or https, such as http: [":80"]`)
 	}
 	for i := range c.Hosts {
 		if c.Hosts[i].ClientCA != "" && len(c.Server.HTTPS) == 0 {
-			report(fmt.Sprintf("hosts[%d].client_ca", i), "asks for certificates where nothing listens for TLS: give addresses under server.https")
+			report(fmt.Sprintf("hosts[%d].client_ca", i), "requires a TLS listener: add an address under server.https")
 		}
 	}
 	c.validateACME(report)
 	if len(c.Hosts)+len(c.Streams) == 0 {
-		report("hosts", `is missing: name at least one host, such as {names: ["*"], origin: web}`)
+		report("hosts", `is missing: add at least one host, such as {names: ["*"], origin: web}`)
 	}
 	if len(c.Origins) > originsMax {
-		report("origins", fmt.Sprintf("%d origins are too many: at most %d", len(c.Origins), originsMax))
+		report("origins", fmt.Sprintf("too many origins (%d): the limit is %d", len(c.Origins), originsMax))
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Origins)) {
 		if !isName(name) {
-			report(join("origins", name), fmt.Sprintf(`%q is no name of an origin: use up to %d letters, digits, ".", "-" and "_", a letter first`, name, nameBytesMax))
+			report(join("origins", name), fmt.Sprintf(`%q is not a valid origin name: use up to %d letters, digits, ".", "-" and "_", starting with a letter`, name, nameBytesMax))
 		}
 	}
 }

@@ -142,11 +142,11 @@ func (d *decoder) document(data []byte, out any) {
 		return
 	}
 	if len(documents) > 1 {
-		d.problem(documents[1].Line, "", "a second document begins here: a configuration is one")
+		d.problem(documents[1].Line, "", "a second YAML document starts here: the file must contain only one")
 		return
 	}
 	if len(documents) == 0 || len(documents[0].Content) == 0 || isNull(documents[0].Content[0]) {
-		d.problem(0, "", "is empty: name at least an origin, a host and where to listen")
+		d.problem(0, "", "is empty: configure at least a listener, an origin and a host")
 		return
 	}
 	root := documents[0].Content[0]
@@ -170,7 +170,7 @@ func (d *decoder) decode(n *yaml.Node, path string, out reflect.Value) {
 	}
 	if tag := n.ShortTag(); n.Style&yaml.TaggedStyle != 0 &&
 		!slices.Contains([]string{"!!str", "!!int", "!!bool", "!!float", "!!null", "!!map", "!!seq"}, tag) {
-		d.problem(line, path, "has the tag %s: leave it out", tag)
+		d.problem(line, path, "the YAML tag %s is not supported: remove it", tag)
 		return
 	}
 	if isNull(n) {
@@ -223,7 +223,7 @@ func (d *decoder) wants(n *yaml.Node, line int, path string, kind yaml.Kind) boo
 	case kind == yaml.SequenceNode && n.Kind == yaml.ScalarNode:
 		text += fmt.Sprintf(": write [%s]", asItem(path, n))
 	case kind == yaml.ScalarNode && n.Style&yaml.FlowStyle != 0:
-		text += ": put quotes around a value that begins with [ or {"
+		text += ": put quotes around a value that starts with [ or {"
 	}
 	d.problem(line, path, "%s", text)
 	return false
@@ -287,11 +287,11 @@ func (d *decoder) pairs(n *yaml.Node, path string, seen map[string]int) func(yie
 				continue
 			}
 			if key.Kind != yaml.ScalarNode {
-				d.add(Problem{d.name, key.Line, path, "has a key that is not a single word"})
+				d.add(Problem{d.name, key.Line, path, "has a list or block as a key: use a plain name"})
 				continue
 			}
 			if first, ok := seen[key.Value]; ok {
-				d.problem(key.Line, join(path, key.Value), "is given twice, first in line %d: keep one of them", first)
+				d.problem(key.Line, join(path, key.Value), "duplicate key, first set on line %d: remove one", first)
 				continue
 			}
 			seen[key.Value] = key.Line
@@ -313,7 +313,7 @@ func (d *decoder) merged(n *yaml.Node, path string, depth int, yield func(key, v
 	}
 	switch {
 	case depth > depthMax:
-		d.problem(line, path, "merges too deeply, or itself")
+		d.problem(line, path, "merge keys (<<) are circular or nested too deeply")
 		d.fatal = true
 		return false
 	case !d.charge(n, path):
@@ -337,7 +337,7 @@ func (d *decoder) merged(n *yaml.Node, path string, depth int, yield func(key, v
 			}
 		}
 	default:
-		d.problem(line, path, "merges (<<) what is not a block of keys")
+		d.problem(line, path, "a merge key (<<) must refer to a block of keys")
 	}
 	return true
 }
@@ -347,13 +347,17 @@ func (d *decoder) unknown(key *yaml.Node, path string, fields map[string][]int) 
 	for name := range fields {
 		names = append(names, name)
 	}
+	if advice := foreignKeyAdvice(key.Value, path); advice != "" {
+		d.problem(key.Line, path, "unknown key: %s", advice)
+		return
+	}
 	if near := nearest(key.Value, names); near != "" {
-		d.problem(key.Line, path, "there is no such key: did you mean %s?", near)
+		d.problem(key.Line, path, "unknown key: did you mean %s?", near)
 		d.spoil(join(parent(path), near))
 		return
 	}
 	slices.Sort(names)
-	d.problem(key.Line, path, "there is no such key: here are %s", strings.Join(names, ", "))
+	d.problem(key.Line, path, "unknown key: valid keys are %s", strings.Join(names, ", "))
 }
 
 // structFields caches fieldsOf by type: a large file has the same blocks thousands of times.

@@ -223,11 +223,12 @@ var (
 	// A default is code if it is one word, a list or a quoted string, and not one of these words.
 	literal = regexp.MustCompile(`^([^ ]+|\[.*\]|".*")$`)
 	words   = []string{"all", "none", "never", "unlimited", "disabled"}
+	goName  = regexp.MustCompile(`^[A-Z][a-z]{2,}[A-Z]`)
 )
 
 // row returns the table row of a key. actual is its value in a minimal configuration, if it has one.
 func row(t *testing.T, k key, actual string) string {
-	if k.comment == "" {
+	if k.comment == "" || goName.MatchString(k.comment) {
 		t.Errorf("%s needs a comment for operators, without Go names: editors show it as a tooltip", k.path())
 	}
 	text, value := k.comment, actual
@@ -399,8 +400,9 @@ func TestDocumentsShowRealKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, block := range regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$").FindAllSubmatch(text, -1) {
-			if bytes.HasPrefix(block[1], []byte("scrape_configs:")) || bytes.Contains(block[1], []byte("htp:")) {
-				continue // Prometheus's; and the one that shows what mistakes look like
+			if bytes.HasPrefix(block[1], []byte("scrape_configs:")) || bytes.Contains(block[1], []byte("ansible_host:")) ||
+				bytes.Contains(block[1], []byte("htp:")) {
+				continue // files of Prometheus and Ansible, and the example of errors
 			}
 			n++
 			d := newDecoder(file, func(name string) (string, bool) { return "1", !strings.HasSuffix(name, "_FILE") })

@@ -32,7 +32,7 @@ func expand(text string, env func(string) (string, bool)) (out string, secrets [
 		case strings.HasPrefix(text, "${"):
 			inner, rest, closed := strings.Cut(text[2:], "}")
 			if !closed {
-				return "", secrets, fmt.Errorf("%q has no closing brace: write ${NAME}, or $${ for the text ${", text)
+				return "", secrets, fmt.Errorf("%q has no closing brace: write ${NAME}, or $${ for a literal ${", text)
 			}
 			value, isSecret, err := variable(inner, env)
 			if err != nil {
@@ -48,7 +48,7 @@ func expand(text string, env func(string) (string, bool)) (out string, secrets [
 			text = text[1:]
 		}
 		if b.Len() > fileBytesMax {
-			return "", secrets, fmt.Errorf("becomes larger than %d MiB", fileBytesMax>>20)
+			return "", secrets, fmt.Errorf("is larger than %d MiB after expanding variables", fileBytesMax>>20)
 		}
 	}
 }
@@ -69,14 +69,14 @@ func withConfigDir(env func(string) (string, bool), file string) func(string) (s
 func variable(inner string, env func(string) (string, bool)) (value string, secret bool, err error) {
 	name, otherwise, hasDefault := strings.Cut(inner, ":-")
 	if !isVariable(name) {
-		return "", false, fmt.Errorf("${%s} names no variable: write ${NAME} or ${NAME:-default}, or $${ for the text ${", inner)
+		return "", false, fmt.Errorf("${%s} is not a valid variable: write ${NAME} or ${NAME:-default}, or $${ for a literal ${", inner)
 	}
 	value, set := env(name)
 	value = strings.TrimRight(value, "\r\n") // of a file with variables from Windows
 	file, fileSet := env(name + "_FILE")
 	switch {
 	case set && fileSet:
-		return "", false, fmt.Errorf("%s and %s_FILE are both set in the environment: set one of them", name, name)
+		return "", false, fmt.Errorf("both %s and %s_FILE are set in the environment: unset one", name, name)
 	case fileSet:
 		value, err = textfile.ReadSecret(file)
 		if err != nil {

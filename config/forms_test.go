@@ -89,15 +89,15 @@ func TestPlainSpellings(t *testing.T) {
 // What YAML reads in another way than is meant has the cure in its message.
 func TestAdvice(t *testing.T) {
 	for _, test := range []struct{ old, slip, want string }{
-		{`"*"`, "*.example.com", `edge.yaml:3: cannot be read as YAML: unknown anchor '.example.com' referenced: a value that begins with * wants quotes around it: write "*.example.com"`},
-		{`"127.0.0.1:80"`, "*:80", `edge.yaml:1: cannot be read as YAML: unknown anchor ':80' referenced: a value that begins with * wants quotes around it: write "*:80"`},
-		{`"127.0.0.1:80"`, "[::1]:80", `edge.yaml:1: server.http[0]: must be a single value, not a block of keys: put quotes around a value that begins with [ or {`},
+		{`"*"`, "*.example.com", `edge.yaml:3: invalid YAML: unknown anchor '.example.com' referenced: a value that starts with * needs quotes around it: write "*.example.com"`},
+		{`"127.0.0.1:80"`, "*:80", `edge.yaml:1: invalid YAML: unknown anchor ':80' referenced: a value that starts with * needs quotes around it: write "*:80"`},
+		{`"127.0.0.1:80"`, "[::1]:80", `edge.yaml:1: server.http[0]: must be a single value, not a block of keys: put quotes around a value that starts with [ or {`},
 		{`["127.0.0.1:80"]`, "80", `edge.yaml:1: server.http: must be a list, not a single value: write [":80"]`},
-		{`["127.0.0.1:80"]`, "\n\t- a", `edge.yaml:2: cannot be read as YAML: did not find expected node content: indent with spaces, not with tabs`},
-		{"server:", "```yaml\nserver:", "edge.yaml:1: cannot be read as YAML: found character that cannot start any token: leave out this line, which is of the page that the text was copied from"},
-		{"hosts: ", "hosts:\u00a0", "edge.yaml:3: cannot be read as YAML: did not find expected key: there is a no-break space, as web pages have them: write an ordinary one"},
+		{`["127.0.0.1:80"]`, "\n\t- a", `edge.yaml:2: invalid YAML: did not find expected node content: indent with spaces, not with tabs`},
+		{"server:", "```yaml\nserver:", "edge.yaml:1: invalid YAML: found character that cannot start any token: remove this Markdown code fence"},
+		{"hosts: ", "hosts:\u00a0", "edge.yaml:3: invalid YAML: did not find expected key: replace the no-break space (U+00A0) with an ordinary space"},
 		{"hosts:", "# Gr\xf6\xdfe\nhosts:", `edge.yaml:3: the byte 0xF6 is not UTF-8: the file is in another encoding, such as Latin-1 or Windows-1252; save it as UTF-8`},
-		{"origin: web", `origin: web, routes: [{path: "*.jpg"}]`, `edge.yaml:3: hosts[0].routes[0].path: "*.jpg" is no path: a route is for one path, such as /robots.txt, or for all below a prefix, such as /images/*`},
+		{"origin: web", `origin: web, routes: [{path: "*.jpg"}]`, `edge.yaml:3: hosts[0].routes[0].path: "*.jpg" is not a valid route path: use an exact path such as /robots.txt, or a prefix such as /images/*`},
 	} {
 		_, err := Parse("edge.yaml", []byte(strings.Replace(least, test.old, test.slip, 1)), environment(""))
 		if err == nil || err.Error() != test.want {
@@ -139,15 +139,15 @@ func TestPathsAsShellsHaveThem(t *testing.T) {
 func TestWarnings(t *testing.T) {
 	for _, test := range []struct{ old, slip, want string }{
 		{"", "", ""},
-		{`url: "http://127.0.0.1:81"`, `url: "http://127.0.0.1:80"`, "edge.yaml:2: origins.web.url: 127.0.0.1:80 is this node itself, which listens on 127.0.0.1:80: requests would go round in a circle"},
-		{`url: "http://127.0.0.1:81"`, `url: "http://bücher.example"`, `edge.yaml:2: origins.web.url: "bücher.example" is not looked up as it is written: write "xn--bcher-kva.example"`},
-		{`url: "http://127.0.0.1:81"`, `directory: testdata/none`, "edge.yaml:2: origins.web.directory: testdata/none: there is no such file"},
-		{`{url:`, `{header_timeout: 0s, url:`, "edge.yaml:2: origins.web.header_timeout: 0 has no meaning here, so the default is in force: 1m"},
-		{`origin: web`, `origin: web, body_bytes: 0`, "edge.yaml:3: hosts[0].body_bytes: 0 has no meaning here, so it counts as left out"},
-		{`origin: web`, `origin: “web”`, "edge.yaml:3: hosts[0].origin: has typographic quotes around it, which were left out: write straight ones"},
-		{`server:`, "store: {memory: {bytes: 64k}}\nserver:", "edge.yaml:1: store.memory.bytes: 64kB is too small, so the minimum is in force: 8MiB"},
-		{`server:`, "store: {memory: {bytes: 900TB}}\nserver:", "edge.yaml:1: store.memory.bytes: 900TB is more than this machine has: "},
-		{`origin: web`, `origin: web, routes: [{path: /api/}]`, `edge.yaml:3: hosts[0].routes[0].path: "/api/" is that path alone: write "/api/*" if what is below it is meant, too`},
+		{`url: "http://127.0.0.1:81"`, `url: "http://127.0.0.1:80"`, "edge.yaml:2: origins.web.url: 127.0.0.1:80 is this node's own listener 127.0.0.1:80: requests would loop"},
+		{`url: "http://127.0.0.1:81"`, `url: "http://bücher.example"`, `edge.yaml:2: origins.web.url: "bücher.example" must be in punycode for DNS lookups: write "xn--bcher-kva.example"`},
+		{`url: "http://127.0.0.1:81"`, `directory: testdata/none`, "edge.yaml:2: origins.web.directory: testdata/none: file not found"},
+		{`{url:`, `{header_timeout: 0s, url:`, "edge.yaml:2: origins.web.header_timeout: 0 is not supported here, so the default applies: 1m"},
+		{`origin: web`, `origin: web, body_bytes: 0`, "edge.yaml:3: hosts[0].body_bytes: 0 is not supported here and is ignored"},
+		{`origin: web`, `origin: “web”`, "edge.yaml:3: hosts[0].origin: the typographic quotes around this value were removed: use straight quotes"},
+		{`server:`, "store: {memory: {bytes: 64k}}\nserver:", "edge.yaml:1: store.memory.bytes: 64kB is too small, so the minimum applies: 8MiB"},
+		{`server:`, "store: {memory: {bytes: 900TB}}\nserver:", "edge.yaml:1: store.memory.bytes: 900TB exceeds this machine's memory: "},
+		{`origin: web`, `origin: web, routes: [{path: /api/}]`, `edge.yaml:3: hosts[0].routes[0].path: "/api/" matches only this exact path: write "/api/*" to include the paths below it`},
 	} {
 		c, err := Parse("edge.yaml", []byte(strings.Replace(least, test.old, test.slip, 1)), environment(""))
 		if err != nil {

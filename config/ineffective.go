@@ -101,14 +101,14 @@ func warnIneffectiveOnOrigin(d *decoder, path string, o origin.Config) {
 		return
 	}
 	s.unusedIf(true, `without directory: use try: ["{path}", "{path}/`+o.Index+`"]`, "index")
-	s.unusedIf(o.S3 != nil && o.HostFrom == "client", "with s3: the bucket gets the host of the url", "host_from")
+	s.unusedIf(o.S3 != nil && o.HostFrom == "client", "with s3: the bucket always receives the host in url", "host_from")
 	s.unusedIf(o.Retries.Off, "with retries.off", "retries.max")
 	s.unusedIf(o.Retries.Off || *o.Retries.Max == 0, "without retries", "retries.backoff", "retries.backoff_max", "retries.retry_after_max")
 	s.unusedIf(!o.Hedging.Enabled, "without hedging.enabled", "hedging.delay_min")
 	s.unusedIf(*o.Pool.Queue == 0, "with queue: 0", "queue_timeout")
 	warnIneffectiveOnPool(s, o.Pool.Health, o.Pool.Discover)
 	if h := o.Pool.Health; o.S3 != nil && h.Type == pool.HealthHTTP && len(h.Statuses) == 0 && (h.Path == "" || strings.HasSuffix(h.Path, "/")) {
-		d.warn(path+".health.path", "names no object, so a working bucket may fail the check: write a path such as /ok.txt")
+		d.warn(path+".health.path", "does not name an object, so a working bucket may fail the health check: use a path such as /ok.txt")
 	}
 }
 

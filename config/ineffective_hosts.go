@@ -53,7 +53,7 @@ func (c *Config) warnIneffectiveOnHost(d *decoder, path string, h *route.Host) {
 			s.unusedIf(!slices.ContainsFunc(p.Cache.Freshness, func(f route.Freshness) bool { return f.CacheControl != "" }), reason, "cache.freshness")
 		}
 		if !features.otherThanBuckets || p != &h.Policy && c.Origins[p.Origin].S3 != nil && !features.fallbackOrigins {
-			s.unusedIf(true, "on a bucket, which receives only ranges, conditions, Accept-Encoding, Origin and User-Agent", droppedByBuckets(p.Request)...)
+			s.unusedIf(true, "on a bucket, which receives only range and conditional headers, Accept-Encoding, Origin and User-Agent", droppedByBuckets(p.Request)...)
 		}
 	}
 	check(path, &h.Policy)
@@ -74,8 +74,8 @@ func (f hostFeatures) warn(s block, p *route.Policy) {
 	s.unusedIf(!f.codings, "without compress.codings", "cache.compress.types", "cache.compress.min_bytes", "cache.compress.passing")
 	s.unusedIf(!f.published, "without origin: published", "cache.compress.dictionary")
 	s.unusedIf(!f.fallbackOrigins, "without fallback.origins", "fallback.rewrite")
-	s.unusedIf(!f.fallbackOrigins && p.Fallback.Page == "", "without fallback.origins, or a fallback.page beside it", "fallback.statuses")
-	s.unusedIf(!f.fallbackPage && !p.Fallback.HasOrigins(), "without fallback.page, or fallback.origins beside it", "fallback.status")
+	s.unusedIf(!f.fallbackOrigins && p.Fallback.Page == "", "without fallback.origins, or fallback.page in the same block", "fallback.statuses")
+	s.unusedIf(!f.fallbackPage && !p.Fallback.HasOrigins(), "without fallback.page, or fallback.origins in the same block", "fallback.status")
 	s.unusedIf(!f.fallbackPage && p.Fallback.HasOrigins() && p.Fallback.Status < 400, "on fallback.origins unless it is 400 or higher", "fallback.status")
 	s.unusedIf(!f.servers, "on a directory, bucket or published site", "upgrade", "idempotency_key")
 }

@@ -55,16 +55,16 @@ func TestIneffectiveSettings(t *testing.T) {
 		"cache: {bypass: true, freshness: [{cache_control: no-cache}]}, ":                           "",
 		"rules: [{when: {path: [/a]}, respond: {text: a}, rewrite: {to: /b}}], ":                    "rewrite: has no effect",
 		"request: {set: {X-Amz-Security-Token: a}}, ":                                               "",
-		"body_bytes: 0, ": "body_bytes: 0 has no meaning here, so it counts as left out; write a large size",
+		"body_bytes: 0, ": "body_bytes: 0 is not supported here and is ignored; use a large size",
 		"fallback: {origins: [published], status: 200}, ": "status: has no effect",
 		"upgrade: [DERP], ":       "",
 		"body_bytes: 1TiB, ":      "",
-		"cache: {max_bytes: 0}, ": "bypass: true to store nothing",
+		"cache: {max_bytes: 0}, ": "bypass: true to cache nothing",
 	})
 	bucket := strings.Replace(least, "url:", "s3: {region: a, key: b, secret_file: config.go}, url:", 1)
 	wantWarnings(t, bucket, "origin: web", map[string]string{"request: {set: {X-Amz-Security-Token: a, User-Agent: b}}, ": "Token: has no effect"})
 	wantWarnings(t, bucket, "origin: web", map[string]string{"upgrade: [DERP], ": "upgrade: has no effect"})
-	wantWarnings(t, bucket, "url:", map[string]string{"health: {type: http}, ": "names no object", "host_from: client, ": "host_from: has no effect"})
+	wantWarnings(t, bucket, "url:", map[string]string{"health: {type: http}, ": "does not name an object", "host_from: client, ": "host_from: has no effect"})
 }
 
 func TestRedirectWarnings(t *testing.T) {
@@ -76,7 +76,7 @@ func TestRedirectWarnings(t *testing.T) {
 		"redirects: [{path: /a, to: /b}, {path: /b, to: 'https://{host}/a'}], ":                 "loop: /a to /b to /a",
 		"redirects: [{path: /a/*, to: '/a/b/{1}'}], ":                                           "loop: /a/1 to /a/b/1",
 		"redirects: [{to: 'https://{host}{target}'}, {path: /a, to: /b}, {path: /b, to: /c}], ": "",
-		"redirects: [{path: /, when: {headers: [Accept-Language=de*]}, to: /de/}], ":            "write status: 302",
+		"redirects: [{path: /, when: {headers: [Accept-Language=de*]}, to: /de/}], ":            "use status: 302",
 		"redirects: [{path: /, when: {countries: [DE]}, to: /de/, status: 302}], ":              "",
 	})
 }

@@ -123,7 +123,7 @@ func (r *Reloader) record(next *Config, err error) error {
 
 func (r *Reloader) take() (*Config, error) {
 	if r.path == "" {
-		return nil, errors.New("config: the node runs on flags alone: there is no file to read again; start it with --config")
+		return nil, errors.New("config: no file to reload, because the node was configured with flags: start it with --config")
 	}
 	current := r.Current()
 	load := Load
@@ -138,7 +138,7 @@ func (r *Reloader) take() (*Config, error) {
 		return nil, err
 	}
 	if err := r.check(next); err != nil {
-		return nil, fmt.Errorf("config: %s is refused: %w", r.path, err)
+		return nil, fmt.Errorf("config: %s was refused: %w", r.path, err)
 	}
 	if err := r.apply(next); err != nil {
 		// Some packages may have taken it: all go back.
@@ -159,7 +159,7 @@ func (r *Reloader) Run(ctx context.Context, log *slog.Logger) error {
 	}
 	report := func(err error) {
 		if err != nil {
-			log.Error("configuration refused: the one before stays in force", "file", r.path, "err", err)
+			log.Error("configuration refused: the previous configuration stays active", "file", r.path, "err", err)
 			return
 		}
 		log.Info("configuration reloaded", "file", r.path, "hash", r.Current().hash)
@@ -183,7 +183,7 @@ func (c *Config) unchangeable(next *Config) error {
 		before, after := c.value(path), next.value(path)
 		if !reflect.DeepEqual(before.Interface(), after.Interface()) {
 			problems = append(problems, Problem{next.name, next.lines[path], path,
-				"changes only with a restart: put the old value back, or run edge restart"})
+				"cannot be changed by a reload: restore the old value, or run edge restart"})
 		}
 	}
 	if problems == nil {

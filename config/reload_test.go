@@ -100,14 +100,14 @@ func TestReload(t *testing.T) {
 	}
 
 	write(t, path, base("log: {level: loud}\nnode: \"\\0\""))
-	refused("bad file", path+":4: log.level: \"loud\" is no level")
+	refused("bad file", path+":4: log.level: \"loud\" is not a valid log level")
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
 	refused("no file", "no such file")
 	write(t, path, base("log: {level: warn}"))
 	r.checkErr = errors.New("admin: no")
-	refused("a package that refuses", "is refused: admin: no")
+	refused("a package that refuses", "was refused: admin: no")
 	r.checkErr = nil
 	r.failAt = errors.New("server: no")
 	write(t, path, base("log: {level: error}"))
@@ -141,7 +141,7 @@ func TestReloadWithoutFile(t *testing.T) {
 	}
 	r := &takers{}
 	reloader := NewReloader("", c, r.check, r.apply)
-	if err := reloader.Reload(); err == nil || !strings.Contains(err.Error(), "flags alone") {
+	if err := reloader.Reload(); err == nil || !strings.Contains(err.Error(), "configured with flags") {
 		t.Errorf("%v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -153,10 +153,10 @@ func TestReloadWithoutFile(t *testing.T) {
 
 func TestReloadRefusesWhatNeedsARestart(t *testing.T) {
 	tests := []struct{ difference, want string }{
-		{"node: other", "%s:4: node: changes only with a restart: put the old value back, or run edge restart"},
-		{"data: other", "%s:4: data: changes only with a restart: put the old value back, or run edge restart"},
-		{"admin:\n  public: true\n  listen: :8081", "%s:5: admin.public: changes only with a restart: put the old value back, or run edge restart\n" +
-			"%[1]s:6: admin.listen: changes only with a restart: put the old value back, or run edge restart"},
+		{"node: other", "%s:4: node: cannot be changed by a reload: restore the old value, or run edge restart"},
+		{"data: other", "%s:4: data: cannot be changed by a reload: restore the old value, or run edge restart"},
+		{"admin:\n  public: true\n  listen: :8081", "%s:5: admin.public: cannot be changed by a reload: restore the old value, or run edge restart\n" +
+			"%[1]s:6: admin.listen: cannot be changed by a reload: restore the old value, or run edge restart"},
 	}
 	r := &takers{}
 	reloader, path := newReloader(t, r)
@@ -180,7 +180,7 @@ func TestReloadRefusesWhatNeedsARestart(t *testing.T) {
 			continue
 		}
 		differ(v)
-		if err := a.unchangeable(&b); err == nil || !strings.Contains(err.Error(), key+": changes only") {
+		if err := a.unchangeable(&b); err == nil || !strings.Contains(err.Error(), key+": cannot be changed by a reload") {
 			t.Errorf("%s: %v", key, err)
 		}
 	}
@@ -274,7 +274,7 @@ func TestRunFollowsTheFile(t *testing.T) {
 	log.next(t, "configuration reloaded")
 
 	write(t, path, base("log: {level: loud}"))
-	log.next(t, "configuration refused", "is no level")
+	log.next(t, "configuration refused", "is not a valid log level")
 	if s := reloader.Status(); s.Failures != 1 || s.LastError == "" || reloader.Current().Log.Level != "error" {
 		t.Errorf("status %+v", s)
 	}

@@ -25,7 +25,7 @@ var switches = map[string]bool{"true": true, "yes": true, "on": true, "false": f
 func (d *decoder) scalar(n *yaml.Node, line int, path string, out reflect.Value) {
 	text := n.Value
 	if inner, ok := withoutTypographicQuotes(text); ok && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle) == 0 {
-		d.warn(path, "has typographic quotes around it, which were left out: write straight ones")
+		d.warn(path, "the typographic quotes around this value were removed: use straight quotes")
 		text = inner
 	}
 	text, secrets, err := expand(text, d.env)
@@ -67,7 +67,7 @@ func (d *decoder) file(path string) (string, error) {
 	}
 	home, _ := d.env("HOME")
 	if home == "" {
-		return "", fmt.Errorf("%q is in the home directory, and HOME is not set: write the whole path", path)
+		return "", fmt.Errorf("cannot expand %q because HOME is not set: use an absolute path", path)
 	}
 	return home + path[1:], nil
 }
@@ -110,13 +110,13 @@ func setScalar(out reflect.Value, text string) (problem string) {
 	case reflect.Bool:
 		value, ok := switches[strings.ToLower(text)]
 		if !ok {
-			return fmt.Sprintf("%q is neither true nor false", text)
+			return fmt.Sprintf("%q is not a boolean: use true or false", text)
 		}
 		out.SetBool(value)
 	case reflect.Int:
 		value, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
-			return fmt.Sprintf("%q is not a whole number", text)
+			return fmt.Sprintf("%q is not an integer", text)
 		}
 		out.SetInt(value)
 	case reflect.Float64:
@@ -126,7 +126,7 @@ func setScalar(out reflect.Value, text string) (problem string) {
 		}
 		out.SetFloat(value)
 	default:
-		return "cannot be read from a file" // the test of the types keeps this from happening
+		return "cannot be set in a configuration file" // the test of the types keeps this from happening
 	}
 	return ""
 }

@@ -12,10 +12,10 @@ func (c *Config) validateShield(o origin.Config, report func(path, problem strin
 	switch {
 	case o.Shield == "":
 	case !cluster.IsSite(o.Shield):
-		report("shield", fmt.Sprintf("%q is not the name of a site: write what its nodes have as cluster.site, such as fra", o.Shield))
+		report("shield", fmt.Sprintf("%q is not a valid PoP name: use the cluster.site of the shield's nodes, such as fra", o.Shield))
 	case !c.Cluster.On():
-		report("shield", "needs a cluster: set cluster.listen, or leave shield out")
+		report("shield", "requires a cluster: set cluster.listen, or remove shield")
 	case o.Directory != "":
-		report("shield", "has no effect on a directory, which each node reads itself: leave it out")
+		report("shield", "has no effect on a directory, which each node reads locally: remove it")
 	}
 }

@@ -37,7 +37,7 @@ func (c claimedAddresses) claim(path string, addresses []string, report func(pat
 	for i, address := range addresses {
 		port := listen.Parse(address).Port()
 		if at := slices.IndexFunc(c[port], func(other claimedAddress) bool { return listen.Overlap(address, other.address) }); at >= 0 {
-			report(fmt.Sprintf("%s[%d]", path, i), fmt.Sprintf("%q is taken by %s: choose another address or port", address, c[port][at].path))
+			report(fmt.Sprintf("%s[%d]", path, i), fmt.Sprintf("%q is already used by %s: choose another address or port", address, c[port][at].path))
 		} else if port != 0 {
 			c[port] = append(c[port], claimedAddress{address, path})
 		}
@@ -65,7 +65,7 @@ func (c *Config) otherListeners() (tcp, udp claimedAddresses) {
 
 func (c *Config) validateStreams(report func(path, problem string)) {
 	if len(c.Streams) > streamsMax {
-		report("streams", fmt.Sprintf("%d streams are too many: at most %d", len(c.Streams), streamsMax))
+		report("streams", fmt.Sprintf("too many streams (%d): the limit is %d", len(c.Streams), streamsMax))
 		return
 	}
 	tcp, udp := c.otherListeners()
@@ -73,17 +73,17 @@ func (c *Config) validateStreams(report func(path, problem string)) {
 	for _, name := range slices.Sorted(maps.Keys(c.Streams)) {
 		at, s := join("streams", name), c.Streams[name]
 		if !isName(name) {
-			report(at, fmt.Sprintf(`%q cannot name a stream: use up to %d letters, digits, ".", "-" and "_", a letter first`, name, nameBytesMax))
+			report(at, fmt.Sprintf(`%q is not a valid stream name: use up to %d letters, digits, ".", "-" and "_", starting with a letter`, name, nameBytesMax))
 		}
 		s.Validate(func(path, problem string) { report(join(at, path), problem) })
 		tcp.claim(at+".listen", s.Listen, report)
 		udp.claim(at+".udp", s.UDP, report)
 		if len(s.Names) > 0 && len(c.Server.HTTPS) == 0 {
-			report(at+".names", `needs a TLS listener: give addresses under server.https, such as [":443"]`)
+			report(at+".names", `requires a TLS listener: add an address under server.https, such as [":443"]`)
 		}
 		for i, server := range s.Names {
 			if owner, taken := owners[stream.CanonicalName(server)]; taken {
-				report(fmt.Sprintf("%s.names[%d]", at, i), fmt.Sprintf("%q is already a name of %s", server, owner))
+				report(fmt.Sprintf("%s.names[%d]", at, i), fmt.Sprintf("%q is already used by %s", server, owner))
 			}
 			owners[stream.CanonicalName(server)] = at
 		}

@@ -107,9 +107,9 @@ func (c *Config) warnZeros(d *decoder) {
 		switch {
 		case !zeros[path]:
 		case !v.IsZero():
-			d.warn(path, fmt.Sprintf("0 has no meaning here, so the default is in force: %v%s", v.Interface(), zeroAdvice(path)))
+			d.warn(path, fmt.Sprintf("0 is not supported here, so the default applies: %v%s", v.Interface(), zeroAdvice(path)))
 		case elsewhere.MatchString(path):
-			d.warn(path, "0 has no meaning here, so it counts as left out"+zeroAdvice(path))
+			d.warn(path, "0 is not supported here and is ignored"+zeroAdvice(path))
 		}
 	}
 }
@@ -118,9 +118,9 @@ func (c *Config) warnZeros(d *decoder) {
 func zeroAdvice(path string) string {
 	switch {
 	case strings.HasSuffix(path, ".body_bytes"):
-		return "; write a large size such as 1TiB to lift the limit, or methods: [GET] to refuse uploads"
+		return "; use a large size such as 1TiB to lift the limit, or methods: [GET] to refuse uploads"
 	case strings.HasSuffix(path, ".cache.max_bytes"):
-		return "; write a larger size to raise the limit, or bypass: true to store nothing"
+		return "; use a larger size to raise the limit, or bypass: true to cache nothing"
 	}
 	return ""
 }
@@ -141,7 +141,7 @@ func (c *Config) warnFiles(d *decoder) {
 			continue
 		}
 		if _, err := os.Stat(v.String()); errors.Is(err, fs.ErrNotExist) {
-			d.warn(path, fmt.Sprintf("%s: there is no such file", v))
+			d.warn(path, fmt.Sprintf("%s: file not found", v))
 			continue
 		}
 		if !inPEM.MatchString(path) {
@@ -151,7 +151,7 @@ func (c *Config) warnFiles(d *decoder) {
 		if _, wrong := errors.AsType[*textfile.Error](err); wrong {
 			d.warn(path, err.Error())
 		} else if n := f.Damaged(); n > 0 {
-			d.warn(path, fmt.Sprintf("%s: %d certificates or keys cannot be read and are passed over", v, n))
+			d.warn(path, fmt.Sprintf("%s: skipping %d unreadable certificates or keys", v, n))
 		}
 	}
 }
@@ -159,7 +159,7 @@ func (c *Config) warnFiles(d *decoder) {
 // raiseMemory gives the memory tier the least that it can work with.
 func (c *Config) raiseMemory(d *decoder) {
 	if bytes := c.Store.Memory.Bytes; bytes < store.MemoryBytesMin {
-		d.warn("store.memory.bytes", fmt.Sprintf("%v is too small, so the minimum is in force: %v", bytes, store.MemoryBytesMin))
+		d.warn("store.memory.bytes", fmt.Sprintf("%v is too small, so the minimum applies: %v", bytes, store.MemoryBytesMin))
 		c.Store.Memory.Bytes = store.MemoryBytesMin
 	}
 }
@@ -170,19 +170,19 @@ func (c *Config) warnMachine(d *decoder) {
 	if err := unix.Sysinfo(&info); err == nil {
 		has := unit.Bytes(info.Totalram) * unit.Bytes(info.Unit)
 		if bytes := c.Store.Memory.Bytes; bytes > has {
-			d.warn("store.memory.bytes", fmt.Sprintf("%v is more than this machine has: %v", bytes, (has/unit.MiB)*unit.MiB))
+			d.warn("store.memory.bytes", fmt.Sprintf("%v exceeds this machine's memory: %v", bytes, (has/unit.MiB)*unit.MiB))
 		}
 	}
 	for i, disk := range c.Store.Disk {
 		path := fmt.Sprintf("store.disk[%d].bytes", i)
 		if has := deviceBytes(disk.Path); d.lines[path] != 0 && has > 0 && disk.Bytes > has {
-			d.warn(path, fmt.Sprintf("%v is more than the device of %s has: %v", disk.Bytes, disk.Path, (has/unit.MiB)*unit.MiB))
+			d.warn(path, fmt.Sprintf("%v exceeds the size of the device that holds %s: %v", disk.Bytes, disk.Path, (has/unit.MiB)*unit.MiB))
 		}
 	}
 	var open unix.Rlimit
 	const connections = "server.limits.connections"
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &open); err == nil && d.lines[connections] != 0 && uint64(c.Server.Limits.Connections) > open.Max {
-		d.warn(connections, fmt.Sprintf("%d is more than the files that a process may have open here (ulimit -Hn): %d", c.Server.Limits.Connections, open.Max))
+		d.warn(connections, fmt.Sprintf("%d exceeds the open file limit (ulimit -Hn): %d", c.Server.Limits.Connections, open.Max))
 	}
 }
 
@@ -214,7 +214,7 @@ func (c *Config) warnOrigins(d *decoder) {
 				port = map[string]string{"http": "80", "https": "443"}[u.Scheme]
 			}
 			if ascii, err := idna.Lookup.ToASCII(host); err == nil && ascii != host && !isASCII(host) {
-				d.warn(at+".url", fmt.Sprintf("%q is not looked up as it is written: write %q", host, ascii))
+				d.warn(at+".url", fmt.Sprintf("%q must be in punycode for DNS lookups: write %q", host, ascii))
 			}
 			warnSelf(d, at+".url", net.JoinHostPort(host, port), listens)
 		}
@@ -237,7 +237,7 @@ func warnSelf(d *decoder, path, address string, listens []string) {
 	for _, listen := range listens {
 		own, ownPort, err := net.SplitHostPort(listen)
 		if err == nil && port == ownPort && port != "0" && reaches(host, own) {
-			d.warn(path, fmt.Sprintf("%s is this node itself, which listens on %s: requests would go round in a circle", address, listen))
+			d.warn(path, fmt.Sprintf("%s is this node's own listener %s: requests would loop", address, listen))
 			return
 		}
 	}

@@ -53,7 +53,7 @@ func watch(ctx context.Context, path, last string, onChange, onGlance func()) er
 			return nil
 		case _, open := <-watcher.Events:
 			if !open {
-				return errors.New("config: the watch of the file was closed")
+				return errors.New("config: the file watcher closed unexpectedly")
 			}
 			if first.IsZero() {
 				first = time.Now()

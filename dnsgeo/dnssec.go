@@ -20,11 +20,11 @@ import (
 
 // DNSSEC says how a zone is signed.
 type DNSSEC struct {
-	// Keys is the file with the zone's keys, as made by edge dns key new, the same
-	// at every responder. It is read again when it changes. Default: not signed.
+	// File with the zone's keys, from `edge dns key new`. Use the same file on every DNS server. It is
+	// reloaded when it changes. Default: no signing.
 	Keys string `yaml:"keys"`
-	// Validity of signatures. They are renewed at half of it, so that it should be
-	// more than twice the longest TTL. Default 72h.
+	// Validity period of signatures. They are renewed halfway, so use more than twice the longest TTL.
+	// Default: 72h.
 	Validity time.Duration `yaml:"validity"`
 }
 

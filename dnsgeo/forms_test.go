@@ -114,7 +114,7 @@ func TestZoneFileRefusals(t *testing.T) {
 		"one behind the name":    {"www 300\u00a0IN A 192.0.2.1\n", "has a non-breaking space"},
 		"no type":                {"www 300 IN\n", "z.zone:1: \"www 300 IN\" is not a valid record"},
 		"a record that is wrong": {"a 300 A 192.0.2.1\n\nb 300 TXT ( a\n b )\nc 300 A 192.0.2.256\n", "z.zone:5: bad A A: \"192.0.2.256\""},
-		"packed":                 {"\x1f\x8b\x08\x00\x00", "z.zone:1: is compressed by gzip: unpack it first"},
+		"packed":                 {"\x1f\x8b\x08\x00\x00", "z.zone:1: is compressed with gzip: decompress it first"},
 		"another SOA record":     {"@ SOA a b 1 2 3 4 5\n@ SOA c d 1 2 3 4 5\n", "one SOA record is allowed"},
 	} {
 		if _, err := zoneFrom(t, c.text, nil); err == nil || !strings.Contains(err.Error(), c.want) {

@@ -18,15 +18,14 @@ import (
 // Cookies prove clients' addresses (RFC 7873): who sends a valid one is spared the
 // response limits.
 type Cookies struct {
-	// Off gives none out and looks at none. Default false.
+	// Disables DNS cookies.
 	Off bool `yaml:"off"`
-	// Required answers nobody over UDP without a valid one: clients that know
-	// cookies are given one (BADCOOKIE), others are sent to TCP. Default false.
+	// Requires a valid DNS cookie over UDP. Clients that support cookies get BADCOOKIE with a new cookie;
+	// others must retry over TCP.
 	Required bool `yaml:"required"`
-	// SecretFile holds the secret that all responders of a zone share, at least 16
-	// bytes of text in its first line; those before it may follow, a line each, until
-	// cookies of theirs are an hour old. Default: the cluster's secret, else one that
-	// is drawn at the start.
+	// File whose first line is the cookie secret (at least 16 bytes), shared by all DNS servers of a zone.
+	// After a rotation, keep old secrets on further lines for one hour. Default: the cluster secret, or
+	// else random at startup.
 	SecretFile string `yaml:"secret_file"`
 }
 

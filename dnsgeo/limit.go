@@ -20,29 +20,26 @@ import (
 // ResponseLimits is response rate limiting over UDP, for clients without a valid cookie.
 // Rates are per second to one network (IPv4 /24, IPv6 /56).
 type ResponseLimits struct {
-	// Off answers everybody at any rate. Default false.
+	// Disables response rate limiting.
 	Off bool `yaml:"off"`
-	// Answers is how many answers with records. Default 1000.
+	// Maximum positive answers per second to one network. Default: 1000.
 	Answers int `yaml:"answers"`
-	// Empty is how many answers that a name has no such records, or that it does
-	// not exist. All names of a zone that do not exist count as one. Default 100.
+	// Maximum NODATA and NXDOMAIN responses per second to one network. All nonexistent names in a zone
+	// count as one name. Default: 100.
 	Empty int `yaml:"empty"`
-	// Errors is how many refusals and errors. Default 20.
+	// Maximum error and refusal responses per second to one network. Default: 20.
 	Errors int `yaml:"errors"`
-	// Proofs is how many signatures are made for names that exist by being asked for
-	// only, for all networks together: a flood of such names, from however many
-	// addresses, costs no more. What is over it is fetched by TCP. Default 2000.
+	// Maximum DNSSEC signatures per second for names that are not listed in the zone, across all networks.
+	// Further queries must retry over TCP. Default: 2000.
 	Proofs int `yaml:"proofs"`
-	// Amplification is how many times as large as the query an answer may be; what is
-	// larger is fetched by TCP. Default 12.
+	// Maximum ratio of UDP response size to query size. Larger responses require TCP. Default: 12.
 	Amplification int `yaml:"amplification"`
-	// Slip is which of the responses over the limit goes out truncated: 1 each, 2
-	// each second one, and so on. Default 2.
+	// Sends one in this many rate-limited responses truncated instead of dropping it, so real resolvers
+	// can retry over TCP. Default: 2.
 	Slip int `yaml:"slip"`
-	// Exempt networks are not limited, such as those of monitoring. Default none.
+	// Networks exempt from rate limiting, such as monitoring systems.
 	Exempt []string `yaml:"exempt"`
-	// Networks is how many pairs of a network and a kind of response are
-	// remembered, 16 bytes each. Default 65536.
+	// Entries in the rate limit table: one per network and response type, 16 bytes each. Default: 65536.
 	Networks int `yaml:"networks"`
 }
 

@@ -95,7 +95,7 @@ func TestClocksAnHourOff(t *testing.T) {
 	})
 	eventually(t, "edge nodes says whose clock is off", func() bool { // what was held up says another second
 		text := edge(t, "nodes", "--data", right.data)
-		return (strings.Contains(text, "its clock is off by 3600 s") || strings.Contains(text, "its clock is off by 3599 s")) && strings.Contains(text, "its clock is off by -3")
+		return (strings.Contains(text, "clock is off by 3600 s") || strings.Contains(text, "clock is off by 3599 s")) && strings.Contains(text, "clock is off by -3")
 	})
 
 	for _, n := range nodes {

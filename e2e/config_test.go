@@ -181,7 +181,7 @@ func TestReload(t *testing.T) {
 	reloads := n.status(t).Config.Reloads
 	n.signal(t, syscall.SIGHUP)
 	eventually(t, "SIGHUP reloads", func() bool { return n.status(t).Config.Reloads > reloads })
-	if out := edge(t, "reload", "--data", n.data); !strings.Contains(out, "in force") {
+	if out := edge(t, "reload", "--data", n.data); !strings.Contains(out, "is active") {
 		t.Errorf("edge reload says %q", out)
 	}
 	for i, body := range bodies {

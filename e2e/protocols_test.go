@@ -46,8 +46,8 @@ func TestFlagsAlone(t *testing.T) {
 	}
 	report := edge(t, "get", "--http3", "--repeat", "2", "--data", n.data, "https://"+n.https+"/?h3")
 	for _, want := range []string{
-		`1\. 200 OK, HTTP/3\.0, [^\n]*\n[^\n]*\n   Cache-Status: ` + miss + `\n     edge had nothing under this URL and asked the origin`,
-		`2\. 200 OK, HTTP/3\.0, [^\n]*\n[^\n]*\n   Cache-Status: ` + hit + `\n     edge answered from what it had stored`,
+		`1\. 200 OK, HTTP/3\.0, [^\n]*\n[^\n]*\n   Cache-Status: ` + miss + `\n     edge had no cached response for this URL and contacted the origin`,
+		`2\. 200 OK, HTTP/3\.0, [^\n]*\n[^\n]*\n   Cache-Status: ` + hit + `\n     edge served it from the cache`,
 	} {
 		if !regexp.MustCompile(want).MatchString(report) {
 			t.Errorf("edge get --http3 does not say %q:\n%s", want, report)

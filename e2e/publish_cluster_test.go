@@ -144,13 +144,13 @@ func TestPublishWithAFullDisk(t *testing.T) {
 		out, _, _ := run(t, c.program, "status", "--data", c.data)
 		return strings.Contains(out, "is incomplete: the disk is full")
 	})
-	if status := c.statusText(t); strings.Contains(status, "does not want traffic") {
+	if status := c.statusText(t); strings.Contains(status, "the node is not ready") {
 		t.Errorf("a running node has stopped being ready:\n%s", status)
 	}
 	c.kill()
 	c.process = startWith(t, c.dir, c.files, c.program, c.args...) // start would wait for readiness
 	eventually(t, "c waits for room after a restart", func() bool {
-		return strings.Contains(c.statusText(t), "does not want traffic: copying the published site *: the disk is full")
+		return strings.Contains(c.statusText(t), "the node is not ready: copying the published site *: the disk is full")
 	})
 }
 

@@ -89,7 +89,7 @@ func TestPublishAsDocumented(t *testing.T) {
 	if err := os.Symlink("../outside", filepath.Join(first, "link")); err != nil {
 		t.Fatal(err)
 	}
-	wantAll(t, typed(first, readManual(t).take(t, "publish.md", "edge publish ./dist")), `left out ".env": name begins with a dot`, `left out "link": link`, "is live, 4 files")
+	wantAll(t, typed(first, readManual(t).take(t, "publish.md", "edge publish ./dist")), `skipped ".env": name begins with a dot`, `skipped "link": link`, "is live, 4 files")
 	n.wantPages(t, "/", "200 one", "/old", "200 old", "/.env", "404", "/link", "404", "/.well-known/x", "200 known")
 
 	second := siteDir(t, "index.html", "two", "2.js", "js", ".git/HEAD", "secret")
@@ -105,7 +105,7 @@ func TestPublishAsDocumented(t *testing.T) {
 	n.wantPages(t, "/", "200 one", "/files/2.js", "200 js")
 	wantAll(t, n.publish(t, 1, t.TempDir()), "no files to publish")
 	wantAll(t, n.publish(t, 2, filepath.Join(second, "2.js")), "--path /2.js")
-	wantAll(t, n.publish(t, 2, first, "--rollback"), "give one of")
+	wantAll(t, n.publish(t, 2, first, "--rollback"), "pass exactly one of")
 	wantAll(t, n.publish(t, 1, first, "--host", "other.example"), "origin: published")
 
 	live := regexp.MustCompile(`version \w+ is live`).FindString(n.publish(t, 0, first, "--spa"))

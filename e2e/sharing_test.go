@@ -159,7 +159,7 @@ func purgeOfPath(path string) string { return `{"urls": ["http://a.test` + path 
 func TestSharingHops(t *testing.T) {
 	t.Parallel()
 	c := startSharing(t, "ams", "ams", "fra")
-	hops := regexp.MustCompile(`n2 had nothing.* asked the origin.*\n +n1 had nothing.* asked the owner n2.*\n +n0 had nothing.* asked the owner n1`)
+	hops := regexp.MustCompile(`n2 had no cached response.* contacted the origin.*\n +n1 had no cached response.* contacted the owner n2.*\n +n0 had no cached response.* contacted the owner n1`)
 	eventually(t, "edge get explains three hops", func() bool {
 		return hops.MatchString(edge(t, "get", "http://"+c.nodes[0].http+"/"+rand.Text()))
 	})

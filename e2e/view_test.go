@@ -170,7 +170,7 @@ func TestRequestIDsAndLogFields(t *testing.T) {
 	v.nodes[0].says(t, `"refused":"address not allowed","id":"`+v.get(t, 0, "/closed").Get("X-Request-Id")+`"`)
 
 	v.failNext.Store(true)
-	v.prints(t, `fetch +origin web.*\ntry 1 +127\S+ 503 after.*\ntry 2 +127\S+ 200 after`, "logs", v.get(t, 0, "/flaky").Get("X-Request-Id"))
+	v.prints(t, `fetch +origin web.*\nattempt 1 +127\S+ 503 after.*\nattempt 2 +127\S+ 200 after`, "logs", v.get(t, 0, "/flaky").Get("X-Request-Id"))
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -197,7 +197,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 			t.Errorf("%s prints nothing", line)
 		}
 	}
-	v.prints(t, `no node remembers`, "logs", "unknown")
+	v.prints(t, `is not in any node's recent requests`, "logs", "unknown")
 	v.prints(t, `www.example.com/cart +origin says private`, "top")
 	v.prints(t, `\nb .*origin says private`, "explain", "http://www.example.com/cart")
 	v.prints(t, `responds with 403 itself: address not allowed`, "explain", "www.example.com/closed")

@@ -33,13 +33,13 @@ func (c *Config) validateAffinity(report func(path, problem string)) {
 	case c.Directory != "" || c.S3 != nil:
 		report("affinity", "has no effect on a directory or a bucket: remove it")
 	case a.Cookie != "" && a.Header != "":
-		report("affinity", "has both cookie and header: keep one of them")
+		report("affinity", "has both cookie and header: remove one")
 	case a.Cookie != "" && !wire.IsToken(a.Cookie):
-		report("affinity.cookie", fmt.Sprintf("%q is not a valid cookie name: write one such as edge_app", a.Cookie))
+		report("affinity.cookie", fmt.Sprintf("%q is not a valid cookie name: use a name such as edge_app", a.Cookie))
 	case slices.Contains(applicationCookies, a.Cookie):
-		report("affinity.cookie", fmt.Sprintf("%s is an application's cookie, which edge would replace and hide from all origins: write a new name such as edge_app", a.Cookie))
+		report("affinity.cookie", fmt.Sprintf("%s is an application's cookie, which edge would replace and hide from all origins: use a new name such as edge_app", a.Cookie))
 	case a.Header != "" && !wire.IsToken(a.Header):
-		report("affinity.header", fmt.Sprintf("%q is not a valid header name: write one such as X-Session-Id", a.Header))
+		report("affinity.header", fmt.Sprintf("%q is not a valid header name: use a name such as X-Session-Id", a.Header))
 	}
 }
 

@@ -135,36 +135,36 @@ func (c Config) Validate(report func(path, problem string)) {
 			{"certificate", c.Certificate != ""}, {"key", c.Key != ""}, {"tls_timeout", c.TLSTimeout != 0},
 		} {
 			if key.set {
-				report(key.path, "is for TLS only, but the url begins with http: leave it out or write https")
+				report(key.path, "requires TLS, but url starts with http: remove this key, or use https")
 			}
 		}
 	}
 	if strings.ContainsAny(c.Host, "/@ \\?#\t\r\n") {
-		report("host", fmt.Sprintf("%q is not a host: write a name, with a port if it is not the usual one", c.Host))
+		report("host", fmt.Sprintf("%q is not a valid host: use a name with an optional port", c.Host))
 	}
 	if strings.ContainsAny(c.ServerName, "/@ \\?#:\t\r\n") {
-		report("server_name", fmt.Sprintf("%q is not a name in a certificate: write it without scheme and port", c.ServerName))
+		report("server_name", fmt.Sprintf("%q is not a valid TLS server name: omit the scheme and port", c.ServerName))
 	}
 	if c.Insecure && c.CA != "" {
-		report("insecure", "accepts any certificate, so that ca has no effect: keep one of them")
+		report("insecure", "disables certificate verification, so ca has no effect: remove one")
 	}
 	switch c.HostFrom {
 	case "":
 	case hostFromClient, hostFromURL:
 		if c.Host != "" {
-			report("host_from", fmt.Sprintf("has no effect beside host: %s: keep one of them", c.Host))
+			report("host_from", fmt.Sprintf("has no effect with host: %s: remove one", c.Host))
 		}
 	default:
-		report("host_from", fmt.Sprintf("%q is neither client nor url: write a name under host", c.HostFrom))
+		report("host_from", fmt.Sprintf("%q is not valid: use client or url, or set a fixed name with host", c.HostFrom))
 	}
 	c.validateConnection(report)
 	c.validatePool(report)
 	c.validateAffinity(report)
 	if c.Connections < 0 || c.Connections > connectionsMax {
-		report("connections", fmt.Sprintf("%d is out of bounds: choose from 1 to %d", c.Connections, connectionsMax))
+		report("connections", fmt.Sprintf("%d is out of range: use 1 to %d", c.Connections, connectionsMax))
 	}
 	if c.Lasting < 0 || c.Lasting > lastingMax {
-		report("lasting", fmt.Sprintf("%d is out of bounds: choose from 1 to %d", c.Lasting, lastingMax))
+		report("lasting", fmt.Sprintf("%d is out of range: use 1 to %d", c.Lasting, lastingMax))
 	}
 	for _, timeout := range []struct {
 		path  string
@@ -175,7 +175,7 @@ func (c Config) Validate(report func(path, problem string)) {
 		{"events_header_timeout", c.EventsHeaderTimeout},
 	} {
 		if timeout.value != 0 && (timeout.value < time.Millisecond || timeout.value > 24*time.Hour) {
-			report(timeout.path, fmt.Sprintf("%v is out of bounds: choose from 1ms to 24h", timeout.value))
+			report(timeout.path, fmt.Sprintf("%v is out of range: use 1ms to 24h", timeout.value))
 		}
 	}
 }
@@ -183,20 +183,20 @@ func (c Config) Validate(report func(path, problem string)) {
 // validateDirectory judges what is said of files.
 func (c *Config) validateDirectory(report func(path, problem string)) {
 	if c.Index != "" && (strings.ContainsAny(c.Index, "/\\\x00") || c.Index == "." || c.Index == "..") {
-		report("index", fmt.Sprintf("%q is not a file's name: write one such as index.html", c.Index))
+		report("index", fmt.Sprintf("%q is not a valid file name: use a name such as index.html", c.Index))
 	}
 	for i := range len(c.CacheControl) {
 		if b := c.CacheControl[i]; b < ' ' || b == 0x7f {
-			report("cache_control", fmt.Sprintf("%q is not a field value: write one such as public, max-age=60", c.CacheControl))
+			report("cache_control", fmt.Sprintf("%q is not a valid header value: use a value such as public, max-age=60", c.CacheControl))
 			break
 		}
 	}
 	if c.Directory == "" {
 		if c.Dotfiles {
-			report("dotfiles", "is for directories: leave it out, or write directory in the place of url")
+			report("dotfiles", "applies only to directories: remove it, or use directory instead of url")
 		}
 		if c.CacheControl != "" {
-			report("cache_control", "is for directories: set it under response of the host instead")
+			report("cache_control", "applies only to directories: use the host's response.set instead")
 		}
 		return
 	}
@@ -209,7 +209,7 @@ func (c *Config) validateDirectory(report func(path, problem string)) {
 		{"s3", c.S3 != nil}, {"endpoints", len(c.Pool.Endpoints) > 0}, {"discover.name", c.Pool.Discover.Name != ""},
 	} {
 		if key.set {
-			report(key.path, "is for origins that are asked over a network, but directory names one on this machine: keep one of them")
+			report(key.path, "cannot be combined with directory: remove one")
 		}
 	}
 }
@@ -218,23 +218,23 @@ func (c *Config) validateDirectory(report func(path, problem string)) {
 func (c *Config) validateConnection(report func(path, problem string)) {
 	switch {
 	case c.Certificate != "" && c.Key == "":
-		report("key", "is missing: the certificate is shown with its private key")
+		report("key", "is missing: certificate requires its private key")
 	case c.Certificate == "" && c.Key != "":
-		report("certificate", "is missing: a key alone proves nothing")
+		report("certificate", "is missing: key requires a certificate")
 	}
 	switch c.Protocol {
 	case "", protocolH1, protocolH2:
 	default:
-		report("protocol", fmt.Sprintf("%q is not known: write %s or %s, or leave it out", c.Protocol, protocolH1, protocolH2))
+		report("protocol", fmt.Sprintf("%q is not a valid protocol: use %s or %s, or remove the key", c.Protocol, protocolH1, protocolH2))
 	}
 	switch c.ProxyProtocol {
 	case "":
 	case proxyproto.V1, proxyproto.V2:
 		if c.Protocol == protocolH2 {
-			report("proxy_protocol", "tells of one client, but with protocol: h2 a connection serves many: keep one of them")
+			report("proxy_protocol", "cannot be combined with protocol: h2, which shares connections between clients: remove one")
 		}
 	default:
-		report("proxy_protocol", fmt.Sprintf("%q is not known: write v1 or v2", c.ProxyProtocol))
+		report("proxy_protocol", fmt.Sprintf("%q is not a valid PROXY protocol version: use v1 or v2", c.ProxyProtocol))
 	}
 }
 
@@ -255,24 +255,24 @@ func (c *Config) host(base *url.URL) string {
 // urlProblem says what keeps text from being an origin's URL; "" is nothing.
 func urlProblem(text string) string {
 	if text == "" {
-		return "is missing: write scheme, host and port, such as http://127.0.0.1:9000"
+		return "is missing: set the scheme, host and port, such as http://127.0.0.1:9000"
 	}
 	u, err := url.Parse(text)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("%q is not a URL: write one such as http://127.0.0.1:9000", text)
+		return fmt.Sprintf("%q is not a valid URL: use a form such as http://127.0.0.1:9000", text)
 	case u.Scheme != "http" && u.Scheme != "https" || u.Opaque != "":
-		return fmt.Sprintf("%q does not begin with http:// or https://", text)
+		return fmt.Sprintf("%q must start with http:// or https://", text)
 	case u.Hostname() == "":
-		return fmt.Sprintf("%q names no host", text)
+		return fmt.Sprintf("%q has no host", text)
 	case u.User != nil:
-		return "holds a user name or password: set the Authorization field under request of the host instead"
+		return "contains a user name or password: set the Authorization header in the host's request.set instead"
 	case u.RawQuery != "" || u.ForceQuery || u.Fragment != "" || strings.HasSuffix(text, "#"):
-		return fmt.Sprintf("%q has a query or fragment: leave it out", text)
+		return fmt.Sprintf("%q has a query or fragment: remove it", text)
 	}
 	if port := u.Port(); port != "" || strings.HasSuffix(u.Host, ":") {
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return fmt.Sprintf("%q is no port: write a number from 1 to 65535", port)
+			return fmt.Sprintf("%q is not a valid port: use 1 to 65535", port)
 		}
 	}
 	return ""

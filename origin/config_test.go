@@ -8,7 +8,7 @@ import (
 )
 
 func TestConfigValidate(t *testing.T) {
-	const missing = "url: is missing: write scheme, host and port, such as http://127.0.0.1:9000"
+	const missing = "url: is missing: set the scheme, host and port, such as http://127.0.0.1:9000"
 	tests := []struct {
 		name string
 		cfg  Config
@@ -17,25 +17,25 @@ func TestConfigValidate(t *testing.T) {
 		{"least", Config{URL: "http://127.0.0.1:9000"}, nil},
 		{"all", Config{URL: "https://[::1]/base", Host: "www.example.com:81", ServerName: "a.example", CA: "ca.pem", Connections: 1, DialTimeout: time.Second}, nil},
 		{"nothing", Config{}, []string{missing}},
-		{"scheme", Config{URL: "ftp://x"}, []string{`url: "ftp://x" does not begin with http:// or https://`}},
-		{"no scheme", Config{URL: "localhost:9000"}, []string{`url: "localhost:9000" does not begin with http:// or https://`}},
-		{"no host", Config{URL: "http:///x"}, []string{`url: "http:///x" names no host`}},
-		{"port", Config{URL: "http://x:0"}, []string{`url: "0" is no port: write a number from 1 to 65535`}},
-		{"secret", Config{URL: "http://u:p@x"}, []string{"url: holds a user name or password: set the Authorization field under request of the host instead"}},
-		{"query", Config{URL: "http://x?y"}, []string{`url: "http://x?y" has a query or fragment: leave it out`}},
+		{"scheme", Config{URL: "ftp://x"}, []string{`url: "ftp://x" must start with http:// or https://`}},
+		{"no scheme", Config{URL: "localhost:9000"}, []string{`url: "localhost:9000" must start with http:// or https://`}},
+		{"no host", Config{URL: "http:///x"}, []string{`url: "http:///x" has no host`}},
+		{"port", Config{URL: "http://x:0"}, []string{`url: "0" is not a valid port: use 1 to 65535`}},
+		{"secret", Config{URL: "http://u:p@x"}, []string{"url: contains a user name or password: set the Authorization header in the host's request.set instead"}},
+		{"query", Config{URL: "http://x?y"}, []string{`url: "http://x?y" has a query or fragment: remove it`}},
 		{"TLS without TLS", Config{URL: "http://x", ServerName: "x", Insecure: true}, []string{
-			"server_name: is for TLS only, but the url begins with http: leave it out or write https",
-			"insecure: is for TLS only, but the url begins with http: leave it out or write https",
+			"server_name: requires TLS, but url starts with http: remove this key, or use https",
+			"insecure: requires TLS, but url starts with http: remove this key, or use https",
 		}},
-		{"insecure", Config{URL: "https://x", CA: "x", Insecure: true}, []string{"insecure: accepts any certificate, so that ca has no effect: keep one of them"}},
+		{"insecure", Config{URL: "https://x", CA: "x", Insecure: true}, []string{"insecure: disables certificate verification, so ca has no effect: remove one"}},
 		{"names", Config{URL: "https://x", Host: "http://x", ServerName: "x:1"}, []string{
-			`host: "http://x" is not a host: write a name, with a port if it is not the usual one`,
-			`server_name: "x:1" is not a name in a certificate: write it without scheme and port`,
+			`host: "http://x" is not a valid host: use a name with an optional port`,
+			`server_name: "x:1" is not a valid TLS server name: omit the scheme and port`,
 		}},
 		{"bounds", Config{URL: "http://x", Connections: -1, DialTimeout: time.Nanosecond, IdleTimeout: 25 * time.Hour}, []string{
-			"connections: -1 is out of bounds: choose from 1 to 65536",
-			"dial_timeout: 1ns is out of bounds: choose from 1ms to 24h",
-			"idle_timeout: 25h0m0s is out of bounds: choose from 1ms to 24h",
+			"connections: -1 is out of range: use 1 to 65536",
+			"dial_timeout: 1ns is out of range: use 1ms to 24h",
+			"idle_timeout: 25h0m0s is out of range: use 1ms to 24h",
 		}},
 	}
 	for _, test := range tests {

@@ -80,7 +80,7 @@ func (c *Config) validatePool(report func(path, problem string)) {
 	settings.Port = c.port()
 	settings.Validate(report)
 	if settings.Health.Type == pool.HealthUDP {
-		report("health.type", "udp is for streams: write http or tcp")
+		report("health.type", "udp is supported only for streams: use http or tcp")
 	}
 	switch c.Hash {
 	case "":
@@ -89,12 +89,12 @@ func (c *Config) validatePool(report func(path, problem string)) {
 			report("hash", "has no effect without policy: maglev")
 		}
 	default:
-		report("hash", fmt.Sprintf("%q is neither url nor client", c.Hash))
+		report("hash", fmt.Sprintf("%q is not a valid hash key: use url or client", c.Hash))
 	}
 	r := &c.Retries
 	for i, status := range r.Statuses {
 		if status < 400 || status > 599 {
-			report(fmt.Sprintf("retries.statuses[%d]", i), fmt.Sprintf("%d does not say that something failed: choose from 400 to 599", status))
+			report(fmt.Sprintf("retries.statuses[%d]", i), fmt.Sprintf("%d is not an error status: use 400 to 599", status))
 		}
 	}
 	for _, n := range []struct {
@@ -104,7 +104,7 @@ func (c *Config) validatePool(report func(path, problem string)) {
 		{"max", *cmp.Or(r.Max, new(0)), 1, 10}, {"budget", r.Budget, 1, 100}, {"budget_min", r.BudgetMin, 1, 10000}, {"body_max", int(*cmp.Or(r.BodyMax, new(unit.Bytes(0)))), 1, 16 << 20},
 	} {
 		if n.n != 0 && (n.n < n.low || n.n > n.high) {
-			report("retries."+n.path, fmt.Sprintf("%d is out of bounds: choose from %d to %d", n.n, n.low, n.high))
+			report("retries."+n.path, fmt.Sprintf("%d is out of range: use %d to %d", n.n, n.low, n.high))
 		}
 	}
 	backoff := *cmp.Or(r.Backoff, new(time.Duration(0)))
@@ -116,11 +116,11 @@ func (c *Config) validatePool(report func(path, problem string)) {
 		{"hedging.delay_min", c.Hedging.DelayMin},
 	} {
 		if d.value != 0 && (d.value < time.Millisecond || d.value > time.Minute) {
-			report(d.path, fmt.Sprintf("%v is out of bounds: choose from 1ms to 1m", d.value))
+			report(d.path, fmt.Sprintf("%v is out of range: use 1ms to 1m", d.value))
 		}
 	}
 	if r.BackoffMax != 0 && backoff > r.BackoffMax {
-		report("retries.backoff", fmt.Sprintf("%v is more than backoff_max, %v", backoff, r.BackoffMax))
+		report("retries.backoff", fmt.Sprintf("%v exceeds backoff_max (%v)", backoff, r.BackoffMax))
 	}
 }
 

@@ -40,7 +40,7 @@ var s3Name = regexp.MustCompile(`^[\w.:@+-]+$`)
 
 func (s *S3) validate(report func(path, problem string)) {
 	if !s3Name.MatchString(s.Region) {
-		report("s3.region", "is missing or not a region: write one such as eu-west-1")
+		report("s3.region", "is missing or invalid: use a region such as eu-west-1")
 	}
 	if !s3Name.MatchString(s.Key) {
 		report("s3.key", "is missing or not an access key ID")
@@ -53,7 +53,7 @@ func (s *S3) validate(report func(path, problem string)) {
 func (s *S3) readSecret() (string, error) {
 	secret, err := textfile.ReadSecret(s.SecretFile)
 	if err == nil && (secret == "" || strings.ContainsAny(secret, "\r\n")) {
-		err = fmt.Errorf("%s must have one line, the secret access key", s.SecretFile)
+		err = fmt.Errorf("%s must contain only the secret access key, on one line", s.SecretFile)
 	}
 	if err != nil {
 		return "", fmt.Errorf("s3.secret_file: %w", err)

@@ -199,7 +199,7 @@ func (c Config) WithDefaults() Config {
 // Validate reports everything that cannot work, each by its path in this struct.
 func (c Config) Validate(report func(path, problem string)) {
 	if len(c.Endpoints) > endpointsMax {
-		report("endpoints", fmt.Sprintf("%d endpoints are too many: at most %d", len(c.Endpoints), endpointsMax))
+		report("endpoints", fmt.Sprintf("too many endpoints (%d): the limit is %d", len(c.Endpoints), endpointsMax))
 	}
 	seen := map[string]int{}
 	for i, e := range c.Endpoints {
@@ -207,7 +207,7 @@ func (c Config) Validate(report func(path, problem string)) {
 		if problem := addressProblem(e.Address); problem != "" {
 			report(path("address"), problem)
 		} else if first, ok := seen[e.withPort(c.Port).Address]; ok {
-			report(path("address"), fmt.Sprintf("%q is endpoint %d already: give that one more weight instead", e.Address, first+1))
+			report(path("address"), fmt.Sprintf("%q duplicates endpoint %d: increase that endpoint's weight instead", e.Address, first+1))
 		} else {
 			seen[e.withPort(c.Port).Address] = i
 		}
@@ -215,7 +215,7 @@ func (c Config) Validate(report func(path, problem string)) {
 		bounds(report, path("priority"), e.Priority, 0, priorityMax)
 	}
 	if !slices.Contains([]string{"", PolicyEWMA, PolicyRoundRobin, PolicyLeastConnections, PolicyMaglev}, c.Policy) {
-		report("policy", fmt.Sprintf("%q is no policy: write ewma, round-robin, least-connections or maglev", c.Policy))
+		report("policy", fmt.Sprintf("%q is not a valid policy: use ewma, round-robin, least-connections or maglev", c.Policy))
 	}
 	within(report, "slow_start", given(c.SlowStart), time.Millisecond, time.Hour)
 	bounds(report, "concurrency", c.Concurrency, 1, 1<<20)
@@ -229,30 +229,30 @@ func (c Config) Validate(report func(path, problem string)) {
 func (d Discover) validate(report func(path, problem string)) {
 	if d.Name == "" {
 		if d.Type != "" || len(d.Resolvers) > 0 {
-			report("name", "is missing: write the name to look up")
+			report("name", "is missing: set the DNS name to look up")
 		}
 		return
 	}
 	if strings.ContainsAny(d.Name, ":/@ \\?#\t\r\n") || len(d.Name) > 253 {
-		report("name", fmt.Sprintf("%q is no name: write it without scheme and port", d.Name))
+		report("name", fmt.Sprintf("%q is not a valid DNS name: omit the scheme and port", d.Name))
 	} else if _, err := netip.ParseAddr(d.Name); err == nil {
-		report("name", fmt.Sprintf("%q is an address: write it under endpoints", d.Name))
+		report("name", fmt.Sprintf("%q is an IP address: list it under endpoints", d.Name))
 	}
 	if d.Type != "" && d.Type != DiscoverA && d.Type != DiscoverSRV {
-		report("type", fmt.Sprintf("%q is neither a nor srv", d.Type))
+		report("type", fmt.Sprintf("%q is not a valid record type: use a or srv", d.Type))
 	}
 	if len(d.Resolvers) > resolversMax {
-		report("resolvers", fmt.Sprintf("%d resolvers are too many: at most %d", len(d.Resolvers), resolversMax))
+		report("resolvers", fmt.Sprintf("too many resolvers (%d): the limit is %d", len(d.Resolvers), resolversMax))
 	}
 	for i, r := range d.Resolvers {
 		if _, err := netip.ParseAddrPort(r); err != nil {
-			report(fmt.Sprintf("resolvers[%d]", i), fmt.Sprintf("%q is no address with a port: write one such as 127.0.0.1:53", r))
+			report(fmt.Sprintf("resolvers[%d]", i), fmt.Sprintf("%q is not a valid resolver: use an address and port, such as 127.0.0.1:53", r))
 		}
 	}
 	within(report, "ttl_min", d.TTLMin, 100*time.Millisecond, time.Hour)
 	within(report, "ttl_max", d.TTLMax, 100*time.Millisecond, 24*time.Hour)
 	if d.TTLMax != 0 && d.TTLMin > d.TTLMax {
-		report("ttl_min", fmt.Sprintf("%v is more than ttl_max, %v", d.TTLMin, d.TTLMax))
+		report("ttl_min", fmt.Sprintf("%v exceeds ttl_max (%v)", d.TTLMin, d.TTLMax))
 	}
 }
 
@@ -266,26 +266,26 @@ func (h Health) validate(report func(path, problem string)) {
 			report("port", "has no effect without a type: add one, such as type: http")
 		}
 		if web {
-			report("type", "is off, so that path, host, statuses and body have no effect: write http")
+			report("type", "is off, so path, host, statuses and body have no effect: use type: http")
 		}
 		return
 	case HealthTCP, HealthUDP:
 		if web {
-			report("type", "is "+h.Type+", so that path, host, statuses and body have no effect: write http or leave them out")
+			report("type", "is "+h.Type+", so path, host, statuses and body have no effect: use type: http, or remove them")
 		}
 	case HealthHTTP:
 	default:
-		report("type", fmt.Sprintf("%q is none of http, tcp, udp and off", h.Type))
+		report("type", fmt.Sprintf("%q is not a valid health check type: use http, tcp, udp or off", h.Type))
 	}
 	if h.Path != "" && (!strings.HasPrefix(h.Path, "/") || strings.ContainsAny(h.Path, " #\t\r\n")) {
-		report("path", fmt.Sprintf("%q does not begin with a slash, or has a space or # in it", h.Path))
+		report("path", fmt.Sprintf("%q is not a valid path: it must start with a slash and contain no space or #", h.Path))
 	}
 	if strings.ContainsAny(h.Host, "/@ \\?#\t\r\n") {
-		report("host", fmt.Sprintf("%q is not a host", h.Host))
+		report("host", fmt.Sprintf("%q is not a valid host", h.Host))
 	}
 	for i, status := range h.Statuses {
 		if status < 200 || status > 599 {
-			report(fmt.Sprintf("statuses[%d]", i), fmt.Sprintf("%d is no status of an answer: choose from 200 to 599", status))
+			report(fmt.Sprintf("statuses[%d]", i), fmt.Sprintf("%d is not a valid status: use 200 to 599", status))
 		}
 	}
 	if len(h.Body) > 1024 {
@@ -303,7 +303,7 @@ func (h Health) validatePayload(report func(path, problem string), key, text str
 	case text != "" && h.Type != HealthTCP && h.Type != HealthUDP:
 		report(key, "has no effect unless type is tcp or udp")
 	case err != nil:
-		report(key, `is not hexadecimal after "hex:": write pairs of digits, such as "hex:00 ff"`)
+		report(key, `has invalid digits after "hex:": use pairs of hexadecimal digits, such as "hex:00 ff"`)
 	case len(b) > payloadMax:
 		report(key, fmt.Sprintf("is longer than %d bytes", payloadMax))
 	}
@@ -319,7 +319,7 @@ func payload(text string) ([]byte, error) {
 
 func (b Breaker) validate(report func(path, problem string)) {
 	if b.Off && (b.Consecutive != 0 || b.Ratio != 0 || b.Requests != 0 || b.Window != 0 || b.Open != 0 || b.OpenMax != 0 || b.Trials != 0) {
-		report("off", "is true, so that the rest has no effect: leave it out")
+		report("off", "is true, so the other breaker keys have no effect: remove them, or remove off")
 	}
 	bounds(report, "consecutive", b.Consecutive, 1, 10000)
 	bounds(report, "ratio", b.Ratio, 1, 100)
@@ -328,7 +328,7 @@ func (b Breaker) validate(report func(path, problem string)) {
 	within(report, "open", b.Open, 10*time.Millisecond, time.Hour)
 	within(report, "open_max", b.OpenMax, 10*time.Millisecond, 24*time.Hour)
 	if b.OpenMax != 0 && b.Open > b.OpenMax {
-		report("open", fmt.Sprintf("%v is more than open_max, %v", b.Open, b.OpenMax))
+		report("open", fmt.Sprintf("%v exceeds open_max (%v)", b.Open, b.OpenMax))
 	}
 	bounds(report, "trials", b.Trials, 1, 1000)
 	bounds(report, "open_share", b.OpenShare, 1, 100)
@@ -345,28 +345,28 @@ func given[T any](value *T) (v T) {
 // bounds lets 0 pass: it is the default, or allowed.
 func bounds(report func(path, problem string), path string, n, low, high int) {
 	if n != 0 && (n < low || n > high) {
-		report(path, fmt.Sprintf("%d is out of bounds: choose from %d to %d", n, low, high))
+		report(path, fmt.Sprintf("%d is out of range: use %d to %d", n, low, high))
 	}
 }
 
 func within(report func(path, problem string), path string, d, low, high time.Duration) {
 	if d != 0 && (d < low || d > high) {
-		report(path, fmt.Sprintf("%v is out of bounds: choose from %v to %v", d, low, high))
+		report(path, fmt.Sprintf("%v is out of range: use %v to %v", d, low, high))
 	}
 }
 
 // addressProblem says what keeps text from being an address; "" is nothing.
 func addressProblem(text string) string {
 	if text == "" {
-		return "is missing: write host and port, such as 10.0.0.1:8080"
+		return "is missing: set the host and port, such as 10.0.0.1:8080"
 	}
 	host, port := split(text)
 	if strings.Contains(text, "/") || host == "" || strings.ContainsAny(host, ":/@ \\?#[]\t\r\n") && !isIP(host) {
-		return fmt.Sprintf("%q is no address: write host and port, such as 10.0.0.1:8080 or [2001:db8::1]:8080", text)
+		return fmt.Sprintf("%q is not a valid address: use a host and port, such as 10.0.0.1:8080 or [2001:db8::1]:8080", text)
 	}
 	if port != "" || strings.HasSuffix(text, ":") {
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return fmt.Sprintf("%q is no port: write a number from 1 to 65535", port)
+			return fmt.Sprintf("%q is not a valid port: use 1 to 65535", port)
 		}
 	}
 	return ""

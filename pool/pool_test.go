@@ -341,7 +341,7 @@ func TestApplyKeepsState(t *testing.T) {
 	next.Endpoints[0].Weight = new(-1)
 	next.Policy = "fair"
 	err := p.Apply(next)
-	if err == nil || !strings.Contains(err.Error(), "endpoints[0].weight: -1 is out of bounds") || !strings.Contains(err.Error(), `"fair" is no policy`) {
+	if err == nil || !strings.Contains(err.Error(), "endpoints[0].weight: -1 is out of range") || !strings.Contains(err.Error(), `"fair" is not a valid policy`) {
 		t.Errorf("applied: %v", err)
 	}
 	want(t, "after a refusal", state(t, p, "a:1").Weight, 7)

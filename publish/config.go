@@ -80,12 +80,12 @@ func (c Config) Validate(report func(path, problem string)) {
 	c = c.WithDefaults()
 	c.Previews.validate(report)
 	if c.Bytes < unit.MiB {
-		report("bytes", fmt.Sprintf("%v is too little: choose 1MiB or more", c.Bytes))
+		report("bytes", fmt.Sprintf("%v is too small: use at least 1MiB", c.Bytes))
 	}
 	if c.Keep < 1 || c.Keep > keepMax {
-		report("keep", fmt.Sprintf("%d is out of bounds: choose from 1 to %d", c.Keep, keepMax))
+		report("keep", fmt.Sprintf("%d is out of range: use 1 to %d", c.Keep, keepMax))
 	}
 	if *c.Previous < 0 || *c.Previous > 365*24*time.Hour {
-		report("previous", fmt.Sprintf("%v is out of bounds: choose from 0s to 8760h", *c.Previous))
+		report("previous", fmt.Sprintf("%v is out of range: use 0s to 8760h", *c.Previous))
 	}
 }

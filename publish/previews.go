@@ -25,11 +25,11 @@ import (
 
 // PreviewConfig limits the previews of all hosts together.
 type PreviewConfig struct {
-	// Max is the number of previews, at most 1000. Default 100.
+	// Maximum number of previews, up to 1000. Default: 100.
 	Max int `yaml:"max"`
-	// Bytes that previews may take on this node, in addition to publish.bytes. Default 2GiB.
+	// Maximum total size of previews on this node, in addition to `publish.bytes`. Default: 2GiB.
 	Bytes unit.Bytes `yaml:"bytes"`
-	// TTL is how long after its last change a preview is deleted. Default 168h.
+	// Time after its last change at which a preview is deleted. Default: 168h.
 	TTL time.Duration `yaml:"ttl"`
 }
 

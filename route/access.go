@@ -145,7 +145,7 @@ func parseNetwork(text string) (netip.Prefix, error) {
 		return netip.Prefix{}, err
 	}
 	if a.Zone() != "" {
-		return netip.Prefix{}, errors.New("route: addresses with a zone mean nothing to other machines")
+		return netip.Prefix{}, errors.New("route: addresses with an IPv6 zone are not supported")
 	}
 	return a.Prefix(a.BitLen())
 }
@@ -168,7 +168,7 @@ func validateAccess(at string, a *Access, r reporter) {
 		validateNetworks(at+list.key, list.texts, r)
 	}
 	if len(a.Rates) > ratesMax {
-		r.add(at+".rates", "%d rates are too many: at most %d", len(a.Rates), ratesMax)
+		r.add(at+".rates", "too many rates (%d): the limit is %d", len(a.Rates), ratesMax)
 	}
 	for k := range a.Rates {
 		validateRate(at+".rates["+strconv.Itoa(k)+"]", &a.Rates[k], r)
@@ -177,7 +177,7 @@ func validateAccess(at string, a *Access, r reporter) {
 
 func validateNetworks(at string, texts []string, r reporter) {
 	if len(texts) > accessListMax {
-		r.add(at, "%d networks are too many: at most %d", len(texts), accessListMax)
+		r.add(at, "too many networks (%d): the limit is %d", len(texts), accessListMax)
 		return
 	}
 	for k, text := range texts {
@@ -192,26 +192,26 @@ func validateNetworks(at string, texts []string, r reporter) {
 func NetworkProblem(text string) string {
 	switch p, err := parseNetwork(text); {
 	case err != nil:
-		return fmt.Sprintf("%q is no network: write one such as 192.0.2.0/24 or 2001:db8::/32, or an address", text)
+		return fmt.Sprintf("%q is not a valid address or network: use a form such as 192.0.2.7, 192.0.2.0/24 or 2001:db8::/32", text)
 	case p.Addr().Is4In6():
-		return fmt.Sprintf("%q is an IPv4 address in IPv6: write it as IPv4", text)
+		return fmt.Sprintf("%q is an IPv4-mapped IPv6 address: write it as IPv4", text)
 	case p.Masked() != p:
-		return fmt.Sprintf("%q has bits set behind the prefix: write %s", text, p.Masked())
+		return fmt.Sprintf("%q has host bits set: write %s", text, p.Masked())
 	}
 	return ""
 }
 
 func validateRate(at string, rate *Rate, r reporter) {
 	if rate.Key != "" && rate.Key != "address" && rate.Key != "prefix" {
-		r.add(at+".key", "%q is not address or prefix", rate.Key)
+		r.add(at+".key", "%q is not a valid rate limit key: use address or prefix", rate.Key)
 	}
 	if rate.Requests < 1 || rate.Requests > rateMax {
-		r.add(at+".requests", "%d is out of bounds: choose from 1 to %d", rate.Requests, rateMax)
+		r.add(at+".requests", "%d is out of range: use 1 to %d", rate.Requests, rateMax)
 	}
 	if rate.Burst < 0 || rate.Burst > rateMax {
-		r.add(at+".burst", "%d is out of bounds: choose from 1 to %d", rate.Burst, rateMax)
+		r.add(at+".burst", "%d is out of range: use 1 to %d", rate.Burst, rateMax)
 	}
 	if rate.Per < 0 || rate.Per > ratePeriodMax || rate.Per > 0 && rate.Per < time.Millisecond {
-		r.add(at+".per", "%s is out of bounds: choose from 1ms to %s", rate.Per, ratePeriodMax)
+		r.add(at+".per", "%s is out of range: use 1ms to %s", rate.Per, ratePeriodMax)
 	}
 }

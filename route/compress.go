@@ -82,16 +82,16 @@ func (r *Route) Compressible(contentType string) bool {
 func validateCompress(at string, c *Compress, r reporter) {
 	for k, name := range c.Codings {
 		if !slices.Contains(Codings[:], name) {
-			r.add(fmt.Sprintf("%s.codings[%d]", at, k), "%q is no coding that can be made here: write br, zstd or gzip", name)
+			r.add(fmt.Sprintf("%s.codings[%d]", at, k), "%q is not a supported compression format: use br, zstd or gzip", name)
 		}
 	}
 	if len(c.Types) > compressTypesMax {
-		r.add(at+".types", "%d types are too many: at most %d", len(c.Types), compressTypesMax)
+		r.add(at+".types", "too many types (%d): the limit is %d", len(c.Types), compressTypesMax)
 		return
 	}
 	validateTypes(at, c.Types, r)
 	if c.MinBytes != nil && *c.MinBytes < 0 {
-		r.add(at+".min_bytes", "%v is impossible: write a size such as 1KiB", *c.MinBytes)
+		r.add(at+".min_bytes", "%v is out of range: use a size such as 1KiB", *c.MinBytes)
 	}
 }
 
@@ -111,7 +111,7 @@ func validateTypes(at string, types []string, r reporter) {
 	for k, mediaType := range types {
 		major, minor, _ := strings.Cut(mediaType, "/")
 		if !token(major) || strings.Contains(major, "*") || minor != "*" && !token(minor) {
-			r.add(fmt.Sprintf("%s.types[%d]", at, k), "%q is not a media type: write one such as text/css or image/*, without parameters", mediaType)
+			r.add(fmt.Sprintf("%s.types[%d]", at, k), "%q is not a valid media type: use a form such as text/css or image/*, without parameters", mediaType)
 		}
 	}
 }

@@ -1,7 +1,6 @@
-// Package route says which of the operator's rules a request falls under: Host
-// and path select one Route, which carries everything that was configured for
-// them, merged and compiled. A request is matched once, on its normalised path;
-// the raw path is what the cache key and the origin see.
+// Package route matches a request to its configuration. Host and path select one Route, which holds
+// all settings that apply to them, merged and compiled. A request is matched once, on its normalised
+// path. That form is used only for matching, not for the cache key or the origin request.
 package route
 
 import (

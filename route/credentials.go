@@ -129,7 +129,7 @@ func (r *Route) IsCopied(name string) bool {
 
 func validateCredentials(at string, a *Access, origin func(string) string, r reporter) {
 	if a.Users != nil && len(a.Users) == 0 {
-		r.add(at+".users", "is empty: name a user, or write public: true to ask for no password")
+		r.add(at+".users", "is empty: add a user, or set public: true to require no password")
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.Users)) {
 		if err := new(htpasswd.Users).Add(name, a.Users[name]); err != nil {
@@ -138,9 +138,9 @@ func validateCredentials(at string, a *Access, origin func(string) string, r rep
 	}
 	switch {
 	case a.Realm != "" && a.Users == nil && a.UsersFile == "":
-		r.add(at+".realm", "protects nothing: write users or users_file beside it")
+		r.add(at+".realm", "has no effect without users or users_file")
 	case !fieldValue(a.Realm) || strings.ContainsAny(a.Realm, `"\`):
-		r.add(at+".realm", "must be one line without quotes and backslashes")
+		r.add(at+".realm", "must be one line without quotes or backslashes")
 	}
 	if a.Signed != nil {
 		a.Signed.Validate(func(path, format string, args ...any) { r.add(at+".signed"+path, format, args...) })
@@ -159,14 +159,14 @@ func (a *Ask) validate(at string, origin func(string) string, r reporter) {
 	}
 	validateOrigin(at+".origin", a.Origin, origin, r)
 	if a.Path != "" && (a.Path[0] != '/' || string(appendVisible(nil, a.Path)) != a.Path) {
-		r.add(at+".path", "%q is not a path: write one such as /verify", a.Path)
+		r.add(at+".path", "%q is not a valid path: use a form such as /verify", a.Path)
 	}
 	if len(a.Copy) > keyPartsMax {
-		r.add(at+".copy", "%d fields are too many: at most %d", len(a.Copy), keyPartsMax)
+		r.add(at+".copy", "too many headers (%d): the limit is %d", len(a.Copy), keyPartsMax)
 	}
 	for k, name := range a.Copy {
 		if low := strings.ToLower(name); !token(name) || strings.Contains(name, "*") || fixed(low) || slices.Contains(notCopied, low) {
-			r.add(fmt.Sprintf("%s.copy[%d]", at, k), "%q cannot be copied: name a field such as Remote-User", name)
+			r.add(fmt.Sprintf("%s.copy[%d]", at, k), "%q cannot be copied: use a header such as Remote-User", name)
 		}
 	}
 }

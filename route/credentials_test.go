@@ -11,7 +11,7 @@ func TestUnsafePoliciesAreRefused(t *testing.T) {
 		"users: is empty":         {Access: Access{Users: map[string]string{}}},
 		"htpasswd -nB":            {Access: Access{Users: map[string]string{"a": "plain"}}},
 		"no such file":            {Access: Access{UsersFile: "missing"}},
-		"protects nothing":        {Access: Access{Realm: "Staff"}},
+		"no effect without users": {Access: Access{Realm: "Staff"}},
 		"ask.origin: is missing":  {Access: Access{Ask: &Ask{}}},
 		"cannot be copied":        {Access: Access{Ask: &Ask{Origin: "a", Copy: []string{"Content-Length"}}}},
 		"secret_file: is missing": {Access: Access{Signed: &Signed{}}},
@@ -20,7 +20,7 @@ func TestUnsafePoliciesAreRefused(t *testing.T) {
 		"has no {expires}":        {Access: Access{Signed: &Signed{Secrets: secrets, Text: "{path}", Expires: "query.e"}}},
 		"unknown placeholder":     {Access: Access{Signed: &Signed{Secrets: secrets, Text: "{uri}"}}},
 		"signs no part":           {Access: Access{Signed: &Signed{Secrets: secrets, Text: "$secure_link_expires$uri {secret}"}}},
-		"each once":               {Fallback: Fallback{Origins: []string{"a", "b", "a"}}},
+		"without duplicates":      {Fallback: Fallback{Origins: []string{"a", "b", "a"}}},
 		"200 is not an error":     {Fallback: Fallback{Statuses: []int{200}}},
 		`"3xx" is not an error`:   {Fallback: Fallback{Pages: map[string]string{"3xx": "a"}}},
 	} {

@@ -175,32 +175,32 @@ func validateFallback(at string, p *Policy, origin func(string) string, r report
 	check := func(at, name string) {
 		validateOrigin(at, name, origin, r)
 		if name != "" && name == p.Origin {
-			r.add(at, "%q is the origin that it would stand in for: name another", name)
+			r.add(at, "%q cannot be its own fallback: choose another origin", name)
 		}
 	}
 	check(at+".origin", f.Origin)
 	if f.Origin != "" && f.Origins != nil {
-		r.add(at+".origins", "is given beside origin: keep one of them")
+		r.add(at+".origins", "cannot be combined with origin: remove one")
 	}
 	for k, name := range f.Origins {
 		if k >= fallbacksMax || name == "" || slices.Index(f.Origins, name) < k {
-			r.add(at+".origins", "must name at most %d origins, each once", fallbacksMax)
+			r.add(at+".origins", "must list at most %d origins, without duplicates", fallbacksMax)
 			break
 		}
 		check(fmt.Sprintf("%s.origins[%d]", at, k), name)
 	}
 	for k, status := range f.Statuses {
 		if status < 400 || status > 599 {
-			r.add(fmt.Sprintf("%s.statuses[%d]", at, k), "%d is not an error status: choose from 400 to 599", status)
+			r.add(fmt.Sprintf("%s.statuses[%d]", at, k), "%d is not an error status: use 400 to 599", status)
 		}
 	}
 	for _, status := range slices.Sorted(maps.Keys(f.Pages)) {
 		if _, _, ok := parseStatus(status); !ok || status[0] < '4' {
-			r.add(at+".pages."+status, "%q is not an error status: write one from 400 to 599, 4xx or 5xx", status)
+			r.add(at+".pages."+status, "%q is not an error status: use 400 to 599, 4xx or 5xx", status)
 		}
 	}
 	f.Rewrite.validate(at+".rewrite", r)
 	if f.Status != 0 && (f.Status < 200 || f.Status > 599 || f.Status == 204 || f.Status == 205 || f.Status == 206 || f.Status/100 == 3) {
-		r.add(at+".status", "%d does not fit a page of its own: choose 503 or another of 4xx and 5xx, or 200", f.Status)
+		r.add(at+".status", "%d is not a valid status for an error page: use 200, or 400 to 599", f.Status)
 	}
 }

@@ -11,9 +11,9 @@ import (
 type kept map[string]string
 
 const (
-	framing  = "frames the message"
-	hop      = "belongs to one connection"
-	ours     = "is written by this node"
+	framing  = "controls message framing"
+	hop      = "is a hop-by-hop header"
+	ours     = "is set by edge"
 	ofCaches = "is used by the cache itself"
 )
 
@@ -60,7 +60,7 @@ var hidden = []string{"cache-status", "via"}
 // those of removable.
 func validateFields(at string, f Fields, own kept, removable []string, r reporter) {
 	if n := len(f.Set) + len(f.Add) + len(f.Default) + len(f.Remove); n > rulesMax {
-		r.add(at, "%d field rules are too many: at most %d", n, rulesMax)
+		r.add(at, "too many header rules (%d): the limit is %d", n, rulesMax)
 		return
 	}
 	check := func(path, name string) {
@@ -70,7 +70,7 @@ func validateFields(at string, f Fields, own kept, removable []string, r reporte
 		}
 		switch {
 		case !token(name):
-			r.add(path, "%q is not a field name: use letters, digits and hyphens", name)
+			r.add(path, "%q is not a valid header name: use letters, digits and hyphens", name)
 		case fixed:
 			r.add(path, "%s cannot be changed: it %s", name, reason)
 		}
@@ -93,11 +93,11 @@ func validateValues(at, done string, values map[string]string, check func(path, 
 		path := at + name
 		check(path, name)
 		if seen[strings.ToLower(name)] {
-			r.add(path, "is %s twice, in another case: keep one", done)
+			r.add(path, "is %s twice (header names ignore case): remove one", done)
 		}
 		seen[strings.ToLower(name)] = true
 		if value := values[name]; !fieldValue(value) {
-			r.add(path, "%q is not a field value: one line of text, without spaces at its ends, of at most %d bytes", value, valueBytesMax)
+			r.add(path, "%q is not a valid header value: use one line of at most %d bytes, without leading or trailing spaces", value, valueBytesMax)
 		}
 	}
 }
@@ -125,30 +125,30 @@ func fieldValue(s string) bool {
 
 func validateCache(at string, c *Cache, r reporter) {
 	if len(c.Freshness) > rulesMax {
-		r.add(at+".freshness", "%d rules are too many: at most %d", len(c.Freshness), rulesMax)
+		r.add(at+".freshness", "too many rules (%d): the limit is %d", len(c.Freshness), rulesMax)
 		return
 	}
 	for k := range c.Freshness {
 		validateFreshness(fmt.Sprintf("%s.freshness[%d]", at, k), &c.Freshness[k], r)
 	}
 	if d := c.StaleWhileRevalidate; d != nil && (*d < 0 || *d > lifetimeMax) {
-		r.add(at+".stale_while_revalidate", "%v is impossible: write a duration from 0s to 87600h", *d)
+		r.add(at+".stale_while_revalidate", "%v is out of range: use 0s to 87600h", *d)
 	}
 	if d := c.StaleIfError; d != nil && (*d < 0 || *d > lifetimeMax) {
-		r.add(at+".stale_if_error", "%v is impossible: write a duration from 0s to 87600h", *d)
+		r.add(at+".stale_if_error", "%v is out of range: use 0s to 87600h", *d)
 	}
 	validateTargets(at+".targets", c.Targets, r)
 	if len(c.Groups) > keyPartsMax {
-		r.add(at+".groups", "%d fields are too many: at most %d", len(c.Groups), keyPartsMax)
+		r.add(at+".groups", "too many headers (%d): the limit is %d", len(c.Groups), keyPartsMax)
 	}
 	for k, name := range c.Groups {
 		if !token(name) || bothFieldsKept[strings.ToLower(name)] != "" {
-			r.add(fmt.Sprintf("%s.groups[%d]", at, k), "%q is no field that can name groups: write one such as xkey", name)
+			r.add(fmt.Sprintf("%s.groups[%d]", at, k), "%q cannot carry cache tags: use a header such as xkey", name)
 		}
 	}
 	for k, name := range c.NoStoreHeaders {
 		if !token(name) || strings.Contains(name, "*") || bothFieldsKept[strings.ToLower(name)] != "" {
-			r.add(fmt.Sprintf("%s.no_store_headers[%d]", at, k), "%q is not the name of an end-to-end header: write one such as X-Logged-In", name)
+			r.add(fmt.Sprintf("%s.no_store_headers[%d]", at, k), "%q is not a valid end-to-end header name: use a header such as X-Logged-In", name)
 		}
 	}
 	validateVary(at+".vary", c.Vary, r)
@@ -158,23 +158,23 @@ func validateCache(at string, c *Cache, r reporter) {
 
 func validateTargets(at string, targets []string, r reporter) {
 	if len(targets) > keyPartsMax {
-		r.add(at, "%d fields are too many: at most %d", len(targets), keyPartsMax)
+		r.add(at, "too many headers (%d): the limit is %d", len(targets), keyPartsMax)
 		return
 	}
 	for k, name := range targets {
 		path := fmt.Sprintf("%s[%d]", at, k)
 		switch {
 		case !token(name):
-			r.add(path, "%q is not a field name", name)
+			r.add(path, "%q is not a valid header name", name)
 		case strings.EqualFold(name, "cache-control"):
-			r.add(path, "Cache-Control holds where none of the targets does: leave it out")
+			r.add(path, "Cache-Control already applies when no listed header is present: remove it")
 		}
 	}
 }
 
 func validateVary(at string, vary map[string][]string, r reporter) {
 	if len(vary) > keyPartsMax {
-		r.add(at, "%d fields are too many: at most %d", len(vary), keyPartsMax)
+		r.add(at, "too many headers (%d): the limit is %d", len(vary), keyPartsMax)
 		return
 	}
 	seen := make(map[string]bool)
@@ -186,20 +186,20 @@ func validateVary(at string, vary map[string][]string, r reporter) {
 		}
 		switch {
 		case !token(name):
-			r.add(path, "%q is not a field name", name)
+			r.add(path, "%q is not a valid header name", name)
 		case fixed:
 			r.add(path, "%s cannot be changed: it %s", name, reason)
 		case low == "accept-encoding":
-			r.add(path, "Accept-Encoding is reduced to the codings that are known: leave it out")
+			r.add(path, "Accept-Encoding is normalised automatically: remove it")
 		case seen[low]:
-			r.add(path, "is listed twice, in another case: keep one")
+			r.add(path, "is listed twice (header names ignore case): remove one")
 		case len(vary[name]) == 0 || len(vary[name]) > parameterMax:
-			r.add(path, "lists %d values: write 1 to %d", len(vary[name]), parameterMax)
+			r.add(path, "has %d values: list 1 to %d", len(vary[name]), parameterMax)
 		}
 		seen[low] = true
 		for k, value := range vary[name] {
 			if value == "" || !fieldValue(value) || strings.ContainsAny(value, ",;") {
-				r.add(fmt.Sprintf("%s[%d]", path, k), "%q is not one value: write one without comma and semicolon, such as en", value)
+				r.add(fmt.Sprintf("%s[%d]", path, k), "%q is not a single value: use a value without commas or semicolons, such as en", value)
 			}
 		}
 	}
@@ -208,27 +208,27 @@ func validateVary(at string, vary map[string][]string, r reporter) {
 func validateFreshness(at string, f *Freshness, r reporter) {
 	for k, status := range f.Status {
 		if _, _, ok := parseStatus(status); !ok {
-			r.add(fmt.Sprintf("%s.status[%d]", at, k), "%q is not a status from 200 to 599 or a class such as 4xx", status)
+			r.add(fmt.Sprintf("%s.status[%d]", at, k), "%q is not a valid status: use 200 to 599, or a class such as 4xx", status)
 		}
 	}
 	validateTypes(at, f.Types, r)
 	for k, name := range f.Ignore {
 		if ignorable[strings.ToLower(name)] == 0 {
-			r.add(fmt.Sprintf("%s.ignore[%d]", at, k), "%q is not no-cache, no-store, private or vary", name)
+			r.add(fmt.Sprintf("%s.ignore[%d]", at, k), "%q cannot be ignored: use no-cache, no-store, private or vary", name)
 		}
 	}
 	if !fieldValue(f.CacheControl) {
-		r.add(at+".cache_control", "%q is not a field value: write one such as max-age=60", f.CacheControl)
+		r.add(at+".cache_control", "%q is not a valid header value: use a value such as max-age=60", f.CacheControl)
 	}
 	if f.Lifetime < 0 || f.Lifetime > lifetimeMax {
-		r.add(at+".lifetime", "%v is impossible: write a duration from 0s (not stored) to 87600h", f.Lifetime)
+		r.add(at+".lifetime", "%v is out of range: use 0s (not cached) to 87600h", f.Lifetime)
 	}
 }
 
 func validateKey(at string, key *Key, r reporter) {
 	count := func(path string, n, most int) bool {
 		if n > most {
-			r.add(path, "%d names are too many: at most %d", n, most)
+			r.add(path, "too many names (%d): the limit is %d", n, most)
 		}
 		return n <= most
 	}
@@ -237,16 +237,16 @@ func validateKey(at string, key *Key, r reporter) {
 			path := fmt.Sprintf("%s.headers[%d]", at, k)
 			switch {
 			case !token(name):
-				r.add(path, "%q is not a field name", name)
+				r.add(path, "%q is not a valid header name", name)
 			case strings.EqualFold(name, "cookie"):
-				r.add(path, "the whole Cookie field differs for each client: name single cookies under cookies")
+				r.add(path, "the whole Cookie header differs for each client: list individual cookies under cookies")
 			}
 		}
 	}
 	if count(at+".cookies", len(key.Cookies), keyPartsMax) {
 		for k, name := range key.Cookies {
 			if !token(name) {
-				r.add(fmt.Sprintf("%s.cookies[%d]", at, k), "%q is not a cookie name", name)
+				r.add(fmt.Sprintf("%s.cookies[%d]", at, k), "%q is not a valid cookie name", name)
 			}
 		}
 	}
@@ -256,7 +256,7 @@ func validateKey(at string, key *Key, r reporter) {
 		}
 		for k, name := range names {
 			if base := strings.TrimSuffix(name, "*"); name == "" || strings.ContainsAny(base, "*&=;?#") {
-				r.add(fmt.Sprintf("%s[%d]", path, k), `%q is not a parameter name: write it decoded, such as utm_source, or with a final "*"`, name)
+				r.add(fmt.Sprintf("%s[%d]", path, k), `%q is not a valid parameter name: use the decoded name, such as utm_source, optionally ending in "*"`, name)
 			}
 		}
 	}

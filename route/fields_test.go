@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// What frames a message or belongs to one connection is nobody's to change.
+// What frames a message or is a hop-by-hop header is nobody's to change.
 func TestFieldsThatNoRuleTouches(t *testing.T) {
 	for name := range bothFieldsKept {
 		for what, f := range map[string]Fields{

@@ -38,7 +38,7 @@ func (g *GRPCWeb) validate(at string, r reporter) {
 			r.add(at, `"*" with credentials would let any page call as the user: list the origins, or remove credentials`)
 		case origin == "*":
 		case !ok || !token(scheme) || strings.Contains(origin, "*"):
-			r.add(at, "%q is not an origin: write scheme and host without wildcards, such as https://app.example.com", origin)
+			r.add(at, "%q is not a valid web origin: use a scheme and host without wildcards, such as https://app.example.com", origin)
 		case origin != scheme+"://"+host:
 			r.add(at, "%q would never match: write %s://%s, as browsers send it", origin, scheme, host)
 		}

@@ -9,7 +9,7 @@ import (
 func TestGRPCWebOrigins(t *testing.T) {
 	for origin, want := range map[string]string{
 		"https://app.test": "<nil>", "http://localhost:5173": "<nil>", "capacitor://localhost": "<nil>",
-		"*": "with credentials", "null": "not an origin", "": "not an origin", "app.test": "not an origin", "https://*.test": "not an origin",
+		"*": "with credentials", "null": "not a valid web origin", "": "not a valid web origin", "app.test": "not a valid web origin", "https://*.test": "not a valid web origin",
 		"https://app.test/": "write https://app.test,", "https://App.test:443": "write https://app.test,",
 	} {
 		web := &GRPCWeb{Allow: []string{origin}, Credentials: true}

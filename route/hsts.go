@@ -29,10 +29,10 @@ func (h HSTS) value() string {
 func (h HSTS) validate(at string, r reporter) {
 	switch {
 	case h.MaxAge < 0 || h.MaxAge > hstsMax || h.MaxAge > 0 && h.MaxAge < time.Second:
-		r.add(at+".max_age", "%v is out of range: write 0s to leave it out, or 1s to 10 years (87600h)", h.MaxAge)
+		r.add(at+".max_age", "%v is out of range: use 1s to 87600h (10 years), or 0s to disable HSTS", h.MaxAge)
 	case h.MaxAge == 0 && (h.Subdomains || h.Preload):
-		r.add(at+".max_age", "is missing: without it nothing is sent")
+		r.add(at+".max_age", "is missing: the HSTS header is not sent without it")
 	case h.Preload && (!h.Subdomains || h.MaxAge < hstsPreloadMin):
-		r.add(at+".preload", "wants subdomains: true and a max_age of a year (8760h) or more")
+		r.add(at+".preload", "requires subdomains: true and a max_age of at least one year (8760h)")
 	}
 }

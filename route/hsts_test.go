@@ -19,8 +19,8 @@ func TestHSTS(t *testing.T) {
 		{HSTS{Subdomains: true}, "", ".hsts.max_age: is missing"},
 		{HSTS{MaxAge: -1}, "", ".hsts.max_age: -1ns is out of range"},
 		{HSTS{MaxAge: time.Millisecond}, "", ".hsts.max_age: 1ms is out of range"},
-		{HSTS{MaxAge: time.Hour, Subdomains: true, Preload: true}, "", ".hsts.preload: wants"},
-		{HSTS{MaxAge: year, Preload: true}, "", ".hsts.preload: wants"},
+		{HSTS{MaxAge: time.Hour, Subdomains: true, Preload: true}, "", ".hsts.preload: requires"},
+		{HSTS{MaxAge: year, Preload: true}, "", ".hsts.preload: requires"},
 	} {
 		table, err := NewTable([]Host{{Names: []string{"*"}, HSTS: test.in, Policy: Policy{Origin: "o"}}})
 		if test.problem != "" {

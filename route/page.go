@@ -47,7 +47,7 @@ func (p pages) load(h *host, given *Host) error {
 		if rule.Respond != nil {
 			page, err := p.read(rule.Respond.File)
 			if err == nil && len(page.Body) > answerBytesMax {
-				err = fmt.Errorf("%s is longer than 64 KiB: serve it from a directory", rule.Respond.File)
+				err = fmt.Errorf("%s is larger than 64 KiB: serve it from a directory origin", rule.Respond.File)
 			}
 			if err != nil {
 				problems = errors.Join(problems, fmt.Errorf("%s.respond.file: %w", at, err))
@@ -135,7 +135,7 @@ func readPage(name string) ([]byte, error) {
 	}
 	content, err := io.ReadAll(io.LimitReader(inplace.Reader(f), pageBytesMax+1))
 	if err == nil && len(content) > pageBytesMax {
-		err = fmt.Errorf("%s is longer than 1 MiB: a page is kept in memory", name)
+		err = fmt.Errorf("%s is larger than 1 MiB, the limit for error pages", name)
 	}
 	return content, err
 }

@@ -60,13 +60,13 @@ func TestWarnHosts(t *testing.T) {
 	var got []string
 	WarnHosts(hosts, func(path, warning string) { got = append(got, path+": "+warning) })
 	want := []string{
-		`[0].redirects[0].path: "/old/" is that path alone: write "/old/*" if what is below it is meant, too`,
-		`[0].access.deny[0]: "0.0.0.0" is one address, which no client has: write 0.0.0.0/0 for all`,
-		`[0].access.deny[2]: "::" is one address, which no client has: write ::/0 for all`,
-		`[0].request.set.X-Host: {rest} has no meaning here: it is sent as this text`,
-		`[0].response.add.X-Who: $remote_addr has no meaning here: it is sent as this text`,
-		`[0].cache.key.headers: "X-*" matches no field: patterns have no meaning here, name each field`,
-		`[0].routes[0].path: "/api/" is that path alone: write "/api/*" if what is below it is meant, too`,
+		`[0].redirects[0].path: "/old/" matches only this exact path: write "/old/*" to include the paths below it`,
+		`[0].access.deny[0]: "0.0.0.0" is a single address that no client has: write 0.0.0.0/0 to match all clients`,
+		`[0].access.deny[2]: "::" is a single address that no client has: write ::/0 to match all clients`,
+		`[0].request.set.X-Host: {rest} is not a known placeholder and is sent literally`,
+		`[0].response.add.X-Who: $remote_addr is not a known placeholder and is sent literally`,
+		`[0].cache.key.headers: "X-*" matches no header: wildcards are not supported here, so list each header`,
+		`[0].routes[0].path: "/api/" matches only this exact path: write "/api/*" to include the paths below it`,
 	}
 	if !slices.Equal(got, want) {
 		t.Error(fmt.Sprint(strings.Join(got, "\n")))

@@ -65,7 +65,7 @@ next:
 				continue next
 			}
 		}
-		return nil, fmt.Errorf("%q is no placeholder: {host}, {path}, {query}, {target}, {rest} and {1} to {8} are", to[:min(len(to), 12)])
+		return nil, fmt.Errorf("unknown placeholder %q: use {host}, {path}, {query}, {target}, {rest} or {1} to {8}", to[:min(len(to), 12)])
 	}
 	return pieces, nil
 }

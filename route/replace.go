@@ -55,11 +55,11 @@ func (c *Replace) validate(at string, r reporter) {
 	}
 	validateTypes(at, c.Types, r)
 	if len(c.Texts) > keyPartsMax {
-		r.add(at+".texts", "%d texts are too many: at most %d", len(c.Texts), keyPartsMax)
+		r.add(at+".texts", "too many replacements (%d): the limit is %d", len(c.Texts), keyPartsMax)
 	}
 	for _, old := range slices.Sorted(maps.Keys(c.Texts)) {
 		if old == "" || len(old) > patternBytesMax || len(c.Texts[old]) > valueBytesMax {
-			r.add(at+".texts", "%.40q: a text must have 1 to %d bytes, and its replacement at most %d", old, patternBytesMax, valueBytesMax)
+			r.add(at+".texts", "%.40q: the search text must have 1 to %d bytes, and its replacement at most %d", old, patternBytesMax, valueBytesMax)
 		}
 	}
 }

@@ -347,7 +347,7 @@ func (r *rule) refine(c Clients, host string) Clients {
 
 func validateRules(at string, given []Rule, origin func(string) string, r reporter) {
 	if len(given) > rulesOfHostMax {
-		r.add(at, "%d rules are too many: at most %d", len(given), rulesOfHostMax)
+		r.add(at, "too many rules (%d): the limit is %d", len(given), rulesOfHostMax)
 		return
 	}
 	for k := range given {
@@ -358,17 +358,17 @@ func validateRules(at string, given []Rule, origin func(string) string, r report
 			rule.Respond.validate(at+".respond", r)
 		}
 		if reflect.ValueOf(rule.Policy).IsZero() && rule.Respond == nil {
-			r.add(at, "changes nothing: say beside when what holds for these requests, such as cache: {bypass: true}")
+			r.add(at, "has no settings: add the settings for matching requests, such as cache: {bypass: true}")
 		}
 		if q := &rule.Cache.Key.Query; q.Allow != nil || q.Deny != nil || q.Sort != nil {
-			r.add(at+".cache.key.query", "decides under which URL something is stored, which holds for a host or a path: write it there")
+			r.add(at+".cache.key.query", "cannot be set in a rule, because it changes the cached URL: set it on the host or a route")
 		}
 		if rule.Cache.Key.Host != nil {
-			r.add(at+".cache.key.host", "decides under which URL something is stored, which holds for a host or a path: write it there")
+			r.add(at+".cache.key.host", "cannot be set in a rule, because it changes the cached URL: set it on the host or a route")
 		}
 		if w := rule.Rewrite; w != nil && rule.When.Path != nil {
 			if known := wildcardsOf(rule.When.Path); highest(w.To) > known {
-				r.add(at+".rewrite.to", "{%d} stands for nothing: a pattern of when.path has %d wildcards", highest(w.To), known)
+				r.add(at+".rewrite.to", "{%d} has no matching wildcard: a pattern in when.path has only %d", highest(w.To), known)
 			}
 		}
 	}
@@ -378,26 +378,26 @@ func (a *Respond) validate(at string, r reporter) {
 	switch {
 	case a.Status == 0:
 	case a.Status/100 == 3 && a.Status != 304:
-		r.add(at+".status", "%d leads elsewhere: write a redirect", a.Status)
+		r.add(at+".status", "%d is a redirect status: use redirects instead", a.Status)
 	case a.Status < 200 || a.Status > 599 || a.Status == 206 || a.Status == 304:
-		r.add(at+".status", "%d is no answer of its own: choose one such as 200, 204, 403, 404 or 503", a.Status)
+		r.add(at+".status", "%d is not a valid status for respond: use a status such as 200, 204, 403, 404 or 503", a.Status)
 	case (a.Status == 204 || a.Status == 205) && a.Text+a.File != "":
-		r.add(at+".status", "%d has no body: leave text and file out", a.Status)
+		r.add(at+".status", "a %d response cannot have a body: remove text and file", a.Status)
 	}
 	if a.Text != "" && a.File != "" {
-		r.add(at+".file", "stands beside text: leave one of them out")
+		r.add(at+".file", "cannot be combined with text: remove one")
 	}
 	if len(a.Text) > valueBytesMax {
-		r.add(at+".text", "is longer than %d bytes: put it into a file", valueBytesMax)
+		r.add(at+".text", "is longer than %d bytes: use file instead", valueBytesMax)
 	}
 	if a.Type != "" {
 		mediaType, _, _ := strings.Cut(a.Type, ";")
 		if major, minor, _ := strings.Cut(mediaType, "/"); !token(major) || !token(minor) || !fieldValue(a.Type) {
-			r.add(at+".type", "%q is no media type: write one such as text/html", a.Type)
+			r.add(at+".type", "%q is not a valid media type: use a type such as text/html", a.Type)
 		}
 	}
 	if _, name, _, ok := cutPlaceholder(a.Text, true); ok && markupOf(a.Type) == unsafeText {
-		r.add(at+".text", "has {%s}, whose value cannot be kept from being more than text in %s: use text/plain, HTML, XML or JSON", name, a.Type)
+		r.add(at+".text", "{%s} cannot be escaped safely in %s: use text/plain, HTML, XML or JSON", name, a.Type)
 	}
 }
 

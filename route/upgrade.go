@@ -24,7 +24,7 @@ func validateUpgrade(at string, protocols []string, r reporter) {
 		at := fmt.Sprintf("%s[%d]", at, i)
 		switch name, version, hasVersion := strings.Cut(strings.ToLower(protocol), "/"); {
 		case !httpguts.ValidHeaderFieldName(name) || hasVersion && !httpguts.ValidHeaderFieldName(version) || strings.Contains(protocol, "*"):
-			r.add(at, "%q is not a valid protocol: write its exact name, such as DERP or SPDY/3.1", protocol)
+			r.add(at, "%q is not a valid protocol: use its exact name, such as DERP or SPDY/3.1", protocol)
 		case strings.HasPrefix(name, "h2c") || name == "h2" || name == "http" || name == "tls":
 			r.add(at, "%q would let clients send requests that bypass all routes and access rules: remove it", protocol)
 		}

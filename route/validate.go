@@ -43,7 +43,7 @@ func (report reporter) add(path, format string, args ...any) {
 func ValidateHosts(hosts []Host, origin func(name string) (problem string), report func(path, problem string)) {
 	r := reporter(report)
 	if len(hosts) > HostsMax {
-		r.add("", "%d hosts are too many: at most %d", len(hosts), HostsMax)
+		r.add("", "too many hosts (%d): the limit is %d", len(hosts), HostsMax)
 		return
 	}
 	taken := make(map[string]string)
@@ -61,10 +61,10 @@ func ValidateHosts(hosts []Host, origin func(name string) (problem string), repo
 
 func validateNames(at string, names []string, taken map[string]string, r reporter) {
 	if len(names) == 0 {
-		r.add(at+".names", `is empty: list the names that this host answers to, such as www.example.com, or "*" for all`)
+		r.add(at+".names", `is empty: list the host's names, such as www.example.com, or "*" for all`)
 	}
 	if len(names) > namesMax {
-		r.add(at+".names", "%d names are too many: at most %d", len(names), namesMax)
+		r.add(at+".names", "too many names (%d): the limit is %d", len(names), namesMax)
 		return
 	}
 	for k, name := range names {
@@ -74,7 +74,7 @@ func validateNames(at string, names []string, taken map[string]string, r reporte
 			continue
 		}
 		if other, ok := taken[strings.ToLower(name)]; ok {
-			r.add(path, "%q is already named by %s: keep one of them", name, other)
+			r.add(path, "%q is already used by %s: remove one", name, other)
 			continue
 		}
 		taken[strings.ToLower(name)] = "hosts" + path
@@ -89,7 +89,7 @@ func hostProblem(name string) string {
 	base := strings.TrimPrefix(name, "*.")
 	for i := range len(base) {
 		if base[i] >= 0x80 {
-			return "is not ASCII: write it as it is sent, in punycode (xn--...)"
+			return "is not ASCII: write it in punycode (xn--...)"
 		}
 	}
 	if base == name && strings.HasPrefix(base, "[") && strings.HasSuffix(base, "]") {
@@ -99,15 +99,15 @@ func hostProblem(name string) string {
 	}
 	switch {
 	case strings.Contains(base, "://"):
-		return "is a URL: write the host's name only"
+		return "is a URL: use only the host name"
 	case strings.Contains(base, "*"):
-		return `has a "*" that is not its whole first label: write "*.example.com" or "*"`
+		return `has a misplaced wildcard: write "*.example.com" or "*"`
 	case authority.WithoutPort(base) != base:
-		return "has a port: names hold for all ports, leave it out"
+		return "has a port: remove it, because names match on all ports"
 	case strings.HasSuffix(base, "."):
-		return "ends in a dot: leave it out, it is matched with and without"
+		return "ends with a dot: remove it, because names match with and without the dot"
 	case len(base) > 253:
-		return "is longer than 253 bytes, which no DNS name is"
+		return "is longer than 253 bytes, the limit for DNS names"
 	}
 	for label := range strings.SplitSeq(base, ".") {
 		if label == "" || len(label) > 63 {
@@ -115,7 +115,7 @@ func hostProblem(name string) string {
 		}
 		for i := range len(label) {
 			if c := label[i]; !target.Unreserved(c) || c == '~' {
-				return fmt.Sprintf("holds %q, which no host name does", c)
+				return fmt.Sprintf("contains %q, which is not allowed in a host name", c)
 			}
 		}
 	}
@@ -124,13 +124,13 @@ func hostProblem(name string) string {
 
 func validateRedirects(at string, redirects []Redirect, r reporter) {
 	if len(redirects) > redirectsMax {
-		r.add(at+".redirects", "%d redirects are too many: at most %d", len(redirects), redirectsMax)
+		r.add(at+".redirects", "too many redirects (%d): the limit is %d", len(redirects), redirectsMax)
 		return
 	}
 	for k := range redirects {
 		rule, at := &redirects[k], fmt.Sprintf("%s.redirects[%d]", at, k)
 		if rule.Scheme != "" && rule.Scheme != "http" && rule.Scheme != "https" {
-			r.add(at+".scheme", "%q is not http or https", rule.Scheme)
+			r.add(at+".scheme", "%q is not a valid scheme: use http or https", rule.Scheme)
 		}
 		if strings.HasPrefix(rule.Path, "/") && strings.ContainsAny(strings.TrimSuffix(rule.Path, "/*"), "*#") {
 			if problem := pathProblem(rule.Path); problem != "" {
@@ -141,12 +141,12 @@ func validateRedirects(at string, redirects []Redirect, r reporter) {
 		}
 		rule.When.validate(at+".when", r)
 		if rule.Status != 0 && !slices.Contains([]int{301, 302, 303, 307, 308}, rule.Status) {
-			r.add(at+".status", "%d is not a redirect: use 301, 302, 303, 307 or 308", rule.Status)
+			r.add(at+".status", "%d is not a redirect status: use 301, 302, 303, 307 or 308", rule.Status)
 		}
 		if problem := toProblem(rule.To); problem != "" {
 			r.add(at+".to", "%s", problem)
 		} else if known := rule.wildcards(); highest(rule.To) > known {
-			r.add(at+".to", "{%d} stands for nothing: the path has %d wildcards", highest(rule.To), known)
+			r.add(at+".to", "{%d} has no matching wildcard: the path has only %d", highest(rule.To), known)
 		}
 	}
 }
@@ -156,7 +156,7 @@ func toProblem(to string) string {
 	pieces, err := parseTo(to)
 	switch {
 	case to == "":
-		return `is missing: say where to, such as "https://{host}{target}"`
+		return `is missing: set the location, such as "https://{host}{target}"`
 	case err != nil:
 		return err.Error()
 	case len(to) > patternMax:
@@ -164,7 +164,7 @@ func toProblem(to string) string {
 	}
 	for i := range len(to) {
 		if to[i] <= ' ' || to[i] >= 0x7f {
-			return "holds a byte that is not visible ASCII: percent-encode it"
+			return "contains a space, control or non-ASCII character: percent-encode it"
 		}
 	}
 	if first := pieces[0]; first.placeholder == 'p' || first.placeholder == 't' || strings.HasPrefix(first.text, "/") {
@@ -175,24 +175,24 @@ func toProblem(to string) string {
 		rest, ok = strings.CutPrefix(to, "http://")
 	}
 	if !ok {
-		return `must begin with "https://", "http://", "/", {path} or {target}`
+		return `must start with "https://", "http://", "/", {path} or {target}`
 	}
 	authority := rest
 	for _, end := range []string{"/", "{path}", "{target}"} {
 		authority, _, _ = strings.Cut(authority, end)
 	}
 	if authority == "" {
-		return "names no host after the scheme"
+		return "has no host after the scheme"
 	}
 	if strings.ContainsAny(strings.ReplaceAll(authority, "{host}", ""), `{}@\?#`) {
-		return `lets the client choose the host: put "/" before {rest} and "?"`
+		return `would let the client choose the host (an open redirect): put "/" before {rest} and "?"`
 	}
 	return ""
 }
 
 func validateRoutes(at string, host *Host, origin func(string) string, r reporter) {
 	if len(host.Routes) > routesMax {
-		r.add(at+".routes", "%d routes are too many: at most %d", len(host.Routes), routesMax)
+		r.add(at+".routes", "too many routes (%d): the limit is %d", len(host.Routes), routesMax)
 		return
 	}
 	paths := make(map[string]int)
@@ -210,7 +210,7 @@ func validateRoutes(at string, host *Host, origin func(string) string, r reporte
 		validatePolicy(at, &route.Policy, origin, r)
 	}
 	if !hasOrigin {
-		r.add(at+".origin", "is missing: name the origin that answers misses, or give redirects")
+		r.add(at+".origin", "is missing: name an origin, or add redirects")
 	}
 }
 
@@ -218,26 +218,26 @@ func validateRoutes(at string, host *Host, origin func(string) string, r reporte
 func validatePattern(at, pattern string, r reporter) {
 	switch base := strings.TrimSuffix(pattern, "/*"); {
 	case pattern == "":
-		r.add(at, `is missing: write a path such as /robots.txt or a prefix such as /static/*`)
+		r.add(at, "is missing: use a path such as /robots.txt or a prefix such as /static/*")
 	case pattern[0] == '*', pattern[0] != '/' && strings.Contains(base, "*"):
-		r.add(at, "%q is no path: a route is for one path, such as /robots.txt, or for all below a prefix, such as /images/*", pattern)
+		r.add(at, "%q is not a valid route path: use an exact path such as /robots.txt, or a prefix such as /images/*", pattern)
 	case pattern[0] != '/':
-		r.add(at, "%q does not begin with a slash: write %q", pattern, "/"+pattern)
+		r.add(at, "%q must start with a slash: write %q", pattern, "/"+pattern)
 	case len(pattern) > patternMax:
 		r.add(at, "is longer than %d bytes", patternMax)
 	case strings.ContainsAny(pattern, "?#"):
-		r.add(at, "%q holds a query or fragment: paths are matched without", pattern)
+		r.add(at, "%q contains a query or fragment: remove it, because routes match only the path", pattern)
 	case strings.Contains(base, "*"):
-		r.add(at, `%q has a "*" that is not its last segment: write /prefix/* or an exact path`, pattern)
+		r.add(at, "%q has a misplaced wildcard: use /prefix/* or an exact path", pattern)
 	case base != "" && !normal(base):
 		suffix := pattern[len(base):]
 		clean := string(appendNormal(nil, base))
 		if suffix != "" {
 			clean = strings.TrimSuffix(clean, "/")
 		}
-		r.add(at, "%q is not in normal form (RFC 3986 6.2.2): write %q", pattern, clean+suffix)
+		r.add(at, "%q is not normalised (RFC 3986 6.2.2): write %q", pattern, clean+suffix)
 	case strings.HasSuffix(base, "/") && base != pattern:
-		r.add(at, "%q is not in normal form: write %q", pattern, strings.TrimRight(base, "/")+"/*")
+		r.add(at, "%q is not normalised: write %q", pattern, strings.TrimRight(base, "/")+"/*")
 	}
 }
 
@@ -246,7 +246,7 @@ func validatePolicy(at string, p *Policy, origin func(string) string, r reporter
 	validateCredentials(at+".access", &p.Access, origin, r)
 	validateFallback(at+".fallback", p, origin, r)
 	if p.Methods != nil && len(p.Methods) == 0 {
-		r.add(at+".methods", "is an empty list, which lets nothing in: leave it out or name methods")
+		r.add(at+".methods", "is empty, which would refuse every request: list methods, or remove the key")
 	}
 	for k, method := range p.Methods {
 		if problem := methodProblem(method); problem != "" {
@@ -256,10 +256,10 @@ func validatePolicy(at string, p *Policy, origin func(string) string, r reporter
 	validateAccess(at+".access", &p.Access, r)
 	validateNetworks(at+".purge_from", p.PurgeFrom, r)
 	if p.Events.Replay < 0 || p.Events.Replay > 16*unit.MiB {
-		r.add(at+".events.replay", "%s is out of bounds: choose from 1B to 16MiB", p.Events.Replay)
+		r.add(at+".events.replay", "%s is out of range: use 1B to 16MiB", p.Events.Replay)
 	}
 	if p.BodyBytes < 0 || p.BodyBytes > unit.TiB {
-		r.add(at+".body_bytes", "%s is out of bounds: choose from 1B to 1TiB", p.BodyBytes)
+		r.add(at+".body_bytes", "%s is out of range: use 1B to 1TiB", p.BodyBytes)
 	}
 	p.Replace.validate(at+".replace", r)
 	p.Rewrite.validate(at+".rewrite", r)
@@ -273,11 +273,11 @@ func validatePolicy(at string, p *Policy, origin func(string) string, r reporter
 func methodProblem(method string) string {
 	switch {
 	case !token(method):
-		return fmt.Sprintf("%q is not a method: write one such as GET", method)
+		return fmt.Sprintf("%q is not a valid method: use a method such as GET", method)
 	case method == "CONNECT":
-		return "CONNECT asks for a tunnel, which a host cannot give: leave it out"
+		return "CONNECT tunnels are not supported: remove it"
 	case method == "PURGE":
-		return "PURGE is for the edge and is never passed on: leave it out, and set purge: true where it is let in"
+		return "PURGE is handled by edge and never forwarded: remove it, and set purge: true to allow it"
 	case strings.ToUpper(method) != method && slices.Contains(knownMethods, strings.ToUpper(method)):
 		return fmt.Sprintf("methods are case-sensitive: write %q instead of %q", strings.ToUpper(method), method)
 	}
@@ -296,11 +296,11 @@ func validateRewriteTo(at string, w *Rewrite, r reporter) {
 	switch {
 	case w.To == "":
 	case w.StripPrefix+w.AddPrefix != "":
-		r.add(at, "is the whole target: leave strip_prefix and add_prefix out")
+		r.add(at, "replaces the whole path: remove strip_prefix and add_prefix")
 	case toProblem(w.To) != "":
 		r.add(at, "%s", toProblem(w.To))
 	case strings.Contains(w.To, "{host}"), strings.HasPrefix(w.To, "http"):
-		r.add(at, "is a path for the origin, such as /pages/{1}.html: it names no host")
+		r.add(at, "must be a path without a host, such as /pages/{1}.html")
 	}
 }
 
@@ -314,18 +314,18 @@ func validateRewrite(at, prefix string, r reporter) {
 		return
 	}
 	if prefix[0] != '/' {
-		r.add(at, "%q does not begin with a slash: write %q", prefix, "/"+prefix)
+		r.add(at, "%q must start with a slash: write %q", prefix, "/"+prefix)
 		return
 	}
 	if len(prefix) > patternMax {
 		r.add(at, "is longer than %d bytes", patternMax)
 	}
 	if strings.HasPrefix(prefix, "//") {
-		r.add(at, `%q begins with "//", which would name a host: write one slash`, prefix)
+		r.add(at, `%q starts with "//", which would be read as a host: use one slash`, prefix)
 	}
 	for i := range len(prefix) {
 		if c := prefix[i]; c <= ' ' || c >= 0x7f || c == '?' || c == '#' || c == '\\' {
-			r.add(at, "%q holds %q, which no path does: percent-encode it", prefix, c)
+			r.add(at, "%q contains %q, which is not allowed in a path: percent-encode it", prefix, c)
 			return
 		}
 	}

@@ -54,78 +54,78 @@ func TestValidateReportsEverything(t *testing.T) {
 		{},
 	}
 	want := strings.Split(strings.TrimSpace(`
-[0].names[1]: "A.example" is already named by hosts[0].names[0]: keep one of them
-[0].names[2]: "https://x" is a URL: write the host's name only
-[0].names[3]: "x.example:80" has a port: names hold for all ports, leave it out
-[0].names[4]: "x.example." ends in a dot: leave it out, it is matched with and without
-[0].names[5]: "a.*.example" has a "*" that is not its whole first label: write "*.example.com" or "*"
-[0].names[6]: "café.example" is not ASCII: write it as it is sent, in punycode (xn--...)
+[0].names[1]: "A.example" is already used by hosts[0].names[0]: remove one
+[0].names[2]: "https://x" is a URL: use only the host name
+[0].names[3]: "x.example:80" has a port: remove it, because names match on all ports
+[0].names[4]: "x.example." ends with a dot: remove it, because names match with and without the dot
+[0].names[5]: "a.*.example" has a misplaced wildcard: write "*.example.com" or "*"
+[0].names[6]: "café.example" is not ASCII: write it in punycode (xn--...)
 [0].names[7]: "a..b" has a label that is empty or longer than 63 bytes
-[0].names[8]: "a b" holds ' ', which no host name does
-[0].redirects[0].to: is missing: say where to, such as "https://{host}{target}"
-[0].redirects[1].scheme: "ftp" is not http or https
-[0].redirects[1].path: "x" does not begin with a slash: write "/x"
-[0].redirects[1].status: 200 is not a redirect: use 301, 302, 303, 307 or 308
-[0].redirects[1].to: "{nope}" is no placeholder: {host}, {path}, {query}, {target}, {rest} and {1} to {8} are
-[0].redirects[2].to: lets the client choose the host: put "/" before {rest} and "?"
-[0].redirects[3].to: must begin with "https://", "http://", "/", {path} or {target}
-[0].redirects[4].to: names no host after the scheme
-[0].redirects[5].to: holds a byte that is not visible ASCII: percent-encode it
-[0].redirects[6].to: lets the client choose the host: put "/" before {rest} and "?"
-[0].redirects[7].to: lets the client choose the host: put "/" before {rest} and "?"
+[0].names[8]: "a b" contains ' ', which is not allowed in a host name
+[0].redirects[0].to: is missing: set the location, such as "https://{host}{target}"
+[0].redirects[1].scheme: "ftp" is not a valid scheme: use http or https
+[0].redirects[1].path: "x" must start with a slash: write "/x"
+[0].redirects[1].status: 200 is not a redirect status: use 301, 302, 303, 307 or 308
+[0].redirects[1].to: unknown placeholder "{nope}": use {host}, {path}, {query}, {target}, {rest} or {1} to {8}
+[0].redirects[2].to: would let the client choose the host (an open redirect): put "/" before {rest} and "?"
+[0].redirects[3].to: must start with "https://", "http://", "/", {path} or {target}
+[0].redirects[4].to: has no host after the scheme
+[0].redirects[5].to: contains a space, control or non-ASCII character: percent-encode it
+[0].redirects[6].to: would let the client choose the host (an open redirect): put "/" before {rest} and "?"
+[0].redirects[7].to: would let the client choose the host (an open redirect): put "/" before {rest} and "?"
 [0].origin: wbe is not there
 [0].methods[0]: methods are case-sensitive: write "GET" instead of "get"
-[0].methods[1]: CONNECT asks for a tunnel, which a host cannot give: leave it out
-[0].methods[2]: "a b" is not a method: write one such as GET
-[0].methods[3]: PURGE is for the edge and is never passed on: leave it out, and set purge: true where it is let in
-[0].rewrite.strip_prefix: "app" does not begin with a slash: write "/app"
-[0].rewrite.add_prefix: "//evil" begins with "//", which would name a host: write one slash
+[0].methods[1]: CONNECT tunnels are not supported: remove it
+[0].methods[2]: "a b" is not a valid method: use a method such as GET
+[0].methods[3]: PURGE is handled by edge and never forwarded: remove it, and set purge: true to allow it
+[0].rewrite.strip_prefix: "app" must start with a slash: write "/app"
+[0].rewrite.add_prefix: "//evil" starts with "//", which would be read as a host: use one slash
 [0].request.set.Host: Host cannot be changed: it selects the host: set origins.NAME.host instead
-[0].request.set.X-Line: "a\r\nb" is not a field value: one line of text, without spaces at its ends, of at most 4096 bytes
-[0].request.set.a b: "a b" is not a field name: use letters, digits and hyphens
-[0].request.set.x-line: is set twice, in another case: keep one
-[0].request.remove[0]: Transfer-Encoding cannot be changed: it frames the message
+[0].request.set.X-Line: "a\r\nb" is not a valid header value: use one line of at most 4096 bytes, without leading or trailing spaces
+[0].request.set.a b: "a b" is not a valid header name: use letters, digits and hyphens
+[0].request.set.x-line: is set twice (header names ignore case): remove one
+[0].request.remove[0]: Transfer-Encoding cannot be changed: it controls message framing
 [0].request.remove[1]: Range cannot be changed: it is used by the cache itself
-[0].cache.freshness[0].status[0]: "20x" is not a status from 200 to 599 or a class such as 4xx
-[0].cache.freshness[0].status[1]: "199" is not a status from 200 to 599 or a class such as 4xx
-[0].cache.freshness[0].types[0]: "image" is not a media type: write one such as text/css or image/*, without parameters
-[0].cache.freshness[0].types[1]: "*/*" is not a media type: write one such as text/css or image/*, without parameters
-[0].cache.freshness[0].types[2]: "a/b;c" is not a media type: write one such as text/css or image/*, without parameters
-[0].cache.freshness[0].lifetime: -1ns is impossible: write a duration from 0s (not stored) to 87600h
-[0].cache.stale_while_revalidate: -1s is impossible: write a duration from 0s to 87600h
-[0].cache.stale_if_error: 1281023h53m38.427387904s is impossible: write a duration from 0s to 87600h
-[0].cache.targets[0]: "a b" is not a field name
-[0].cache.targets[1]: Cache-Control holds where none of the targets does: leave it out
-[0].cache.vary.Accept: lists 0 values: write 1 to 128
-[0].cache.vary.Accept-Encoding: Accept-Encoding is reduced to the codings that are known: leave it out
-[0].cache.vary.Accept-Language[1]: "de;q=1" is not one value: write one without comma and semicolon, such as en
-[0].cache.vary.Accept-Language[2]: "" is not one value: write one without comma and semicolon, such as en
+[0].cache.freshness[0].status[0]: "20x" is not a valid status: use 200 to 599, or a class such as 4xx
+[0].cache.freshness[0].status[1]: "199" is not a valid status: use 200 to 599, or a class such as 4xx
+[0].cache.freshness[0].types[0]: "image" is not a valid media type: use a form such as text/css or image/*, without parameters
+[0].cache.freshness[0].types[1]: "*/*" is not a valid media type: use a form such as text/css or image/*, without parameters
+[0].cache.freshness[0].types[2]: "a/b;c" is not a valid media type: use a form such as text/css or image/*, without parameters
+[0].cache.freshness[0].lifetime: -1ns is out of range: use 0s (not cached) to 87600h
+[0].cache.stale_while_revalidate: -1s is out of range: use 0s to 87600h
+[0].cache.stale_if_error: 1281023h53m38.427387904s is out of range: use 0s to 87600h
+[0].cache.targets[0]: "a b" is not a valid header name
+[0].cache.targets[1]: Cache-Control already applies when no listed header is present: remove it
+[0].cache.vary.Accept: has 0 values: list 1 to 128
+[0].cache.vary.Accept-Encoding: Accept-Encoding is normalised automatically: remove it
+[0].cache.vary.Accept-Language[1]: "de;q=1" is not a single value: use a value without commas or semicolons, such as en
+[0].cache.vary.Accept-Language[2]: "" is not a single value: use a value without commas or semicolons, such as en
 [0].cache.vary.Range: Range cannot be changed: it is used by the cache itself
-[0].cache.key.headers[0]: the whole Cookie field differs for each client: name single cookies under cookies
-[0].cache.key.headers[1]: "a:b" is not a field name
-[0].cache.key.cookies[0]: "a=b" is not a cookie name
-[0].cache.key.query.allow[0]: "" is not a parameter name: write it decoded, such as utm_source, or with a final "*"
-[0].cache.key.query.allow[1]: "a*b" is not a parameter name: write it decoded, such as utm_source, or with a final "*"
-[0].cache.key.query.deny[0]: "a&b" is not a parameter name: write it decoded, such as utm_source, or with a final "*"
-[0].cache.compress.codings[1]: "deflate" is no coding that can be made here: write br, zstd or gzip
-[0].cache.compress.types[0]: "text" is not a media type: write one such as text/css or image/*, without parameters
-[0].cache.compress.min_bytes: -1B is impossible: write a size such as 1KiB
-[0].routes[0].path: is missing: write a path such as /robots.txt or a prefix such as /static/*
-[0].routes[1].path: "x" does not begin with a slash: write "/x"
-[0].routes[2].path: "/a?b" holds a query or fragment: paths are matched without
-[0].routes[3].path: "/a*" has a "*" that is not its last segment: write /prefix/* or an exact path
-[0].routes[4].path: "/a//../b/*" is not in normal form (RFC 3986 6.2.2): write "/b/*"
-[0].routes[5].path: "/%7ea" is not in normal form (RFC 3986 6.2.2): write "/~a"
-[0].routes[6].path: "/a//*" is not in normal form: write "/a/*"
-[0].routes[7].methods: is an empty list, which lets nothing in: leave it out or name methods
-[0].routes[7].response.remove[0]: Content-Length cannot be changed: it frames the message
-[0].routes[7].response.remove[1]: Age cannot be changed: it is written by this node
+[0].cache.key.headers[0]: the whole Cookie header differs for each client: list individual cookies under cookies
+[0].cache.key.headers[1]: "a:b" is not a valid header name
+[0].cache.key.cookies[0]: "a=b" is not a valid cookie name
+[0].cache.key.query.allow[0]: "" is not a valid parameter name: use the decoded name, such as utm_source, optionally ending in "*"
+[0].cache.key.query.allow[1]: "a*b" is not a valid parameter name: use the decoded name, such as utm_source, optionally ending in "*"
+[0].cache.key.query.deny[0]: "a&b" is not a valid parameter name: use the decoded name, such as utm_source, optionally ending in "*"
+[0].cache.compress.codings[1]: "deflate" is not a supported compression format: use br, zstd or gzip
+[0].cache.compress.types[0]: "text" is not a valid media type: use a form such as text/css or image/*, without parameters
+[0].cache.compress.min_bytes: -1B is out of range: use a size such as 1KiB
+[0].routes[0].path: is missing: use a path such as /robots.txt or a prefix such as /static/*
+[0].routes[1].path: "x" must start with a slash: write "/x"
+[0].routes[2].path: "/a?b" contains a query or fragment: remove it, because routes match only the path
+[0].routes[3].path: "/a*" has a misplaced wildcard: use /prefix/* or an exact path
+[0].routes[4].path: "/a//../b/*" is not normalised (RFC 3986 6.2.2): write "/b/*"
+[0].routes[5].path: "/%7ea" is not normalised (RFC 3986 6.2.2): write "/~a"
+[0].routes[6].path: "/a//*" is not normalised: write "/a/*"
+[0].routes[7].methods: is empty, which would refuse every request: list methods, or remove the key
+[0].routes[7].response.remove[0]: Content-Length cannot be changed: it controls message framing
+[0].routes[7].response.remove[1]: Age cannot be changed: it is set by edge
 [0].routes[8].path: "/ok" is already the path of routes[7]: merge them
-[0].routes[9].path: "/a/.*" has a "*" that is not its last segment: write /prefix/* or an exact path
-[1].names[0]: "a.example" is already named by hosts[0].names[0]: keep one of them
-[1].origin: is missing: name the origin that answers misses, or give redirects
-[2].names: is empty: list the names that this host answers to, such as www.example.com, or "*" for all
-[2].origin: is missing: name the origin that answers misses, or give redirects
+[0].routes[9].path: "/a/.*" has a misplaced wildcard: use /prefix/* or an exact path
+[1].names[0]: "a.example" is already used by hosts[0].names[0]: remove one
+[1].origin: is missing: name an origin, or add redirects
+[2].names: is empty: list the host's names, such as www.example.com, or "*" for all
+[2].origin: is missing: name an origin, or add redirects
 `), "\n")
 	if diff := cmp.Diff(want, problemsOf(hosts)); diff != "" {
 		t.Error(diff)

@@ -36,7 +36,7 @@ func WarnHosts(hosts []Host, report func(path, warning string)) {
 
 func warnPath(at, pattern string, r reporter) {
 	if len(pattern) > 1 && strings.HasSuffix(pattern, "/") && !strings.Contains(pattern, "*") {
-		r.add(at, "%q is that path alone: write %q if what is below it is meant, too", pattern, pattern+"*")
+		r.add(at, "%q matches only this exact path: write %q to include the paths below it", pattern, pattern+"*")
 	}
 }
 
@@ -47,7 +47,7 @@ func warnPolicy(at string, p *Policy, r reporter) {
 	}{{".access.allow", p.Access.Allow}, {".access.deny", p.Access.Deny}} {
 		for k, text := range list.texts {
 			if a, err := netip.ParseAddr(text); err == nil && a.IsUnspecified() {
-				r.add(fmt.Sprintf("%s%s[%d]", at, list.key, k), "%q is one address, which no client has: write %s/0 for all", text, text)
+				r.add(fmt.Sprintf("%s%s[%d]", at, list.key, k), "%q is a single address that no client has: write %s/0 to match all clients", text, text)
 			}
 		}
 	}
@@ -59,7 +59,7 @@ func warnPolicy(at string, p *Policy, r reporter) {
 		}
 	}
 	if share, bypass := p.Events.Share, p.Cache.Bypass; share != nil && *share && bypass != nil && *bypass {
-		r.add(at+".events.share", "has no effect with cache.bypass: remove the bypass, event streams are never stored")
+		r.add(at+".events.share", "has no effect with cache.bypass: remove the bypass; event streams are never cached")
 	}
 	p.Rewrite.warn(at+".rewrite", r)
 	p.Fallback.Rewrite.warn(at+".fallback.rewrite", r)
@@ -74,7 +74,7 @@ func warnPolicy(at string, p *Policy, r reporter) {
 	} {
 		for _, name := range list.names {
 			if strings.Contains(name, "*") {
-				r.add(at+list.key, "%q matches no field: patterns have no meaning here, name each field", name)
+				r.add(at+list.key, "%q matches no header: wildcards are not supported here, so list each header", name)
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func warnPlaceholders(at string, f Fields, response bool, r reporter) {
 		for _, name := range slices.Sorted(maps.Keys(rules.values)) {
 			for _, found := range slices.Compact(placeholder.FindAllString(rules.values[name], -1)) {
 				if _, _, _, known := cutPlaceholder(found, response); !known {
-					r.add(at+rules.key+name, "%s has no meaning here: it is sent as this text", found)
+					r.add(at+rules.key+name, "%s is not a known placeholder and is sent literally", found)
 				}
 			}
 		}

@@ -38,7 +38,7 @@ func (w *accessWarnings) warnExposed(h *Host, layouts map[string]*Layout) {
 	check := func(at, pattern string) {
 		sample := "/" + strings.TrimPrefix(wildcardRun.ReplaceAllString(pattern, "example"), "/")
 		if open := e.openPath(sample, strings.Contains(pattern, "*")); open != "" {
-			w.add(at, "%s is restricted, but %s serves the same content to everybody: restrict that path too, or confirm with public: true on its route", sample, open)
+			w.add(at, "%s is restricted, but %s serves the same content publicly: restrict that path too, or confirm with public: true on its route", sample, open)
 		}
 		if _, err := e.route(sample); errors.Is(err, ErrAmbiguous) && normal(sample) && !refused[sample] {
 			refused[sample] = true

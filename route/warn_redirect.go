@@ -24,7 +24,7 @@ var (
 
 func warnForeignPlaceholder(at, to string, r reporter) {
 	if found := foreignPlaceholder.FindString(to); found != "" {
-		r.add(at, "%s is not a placeholder and is sent as this text: write {1} for the first wildcard, or {path} or {query}", strings.TrimPrefix(found, "/"))
+		r.add(at, "%s is not a placeholder and is sent literally: use {1} for the first wildcard, or {path} or {query}", strings.TrimPrefix(found, "/"))
 	}
 }
 
@@ -46,7 +46,7 @@ func warnRedirects(at string, h *Host, r reporter) {
 		warnForeignPlaceholder(at+".to", d.To, r)
 		status := cmp.Or(d.Status, redirectStatusDefault)
 		if (status == http.StatusMovedPermanently || status == http.StatusPermanentRedirect) && (d.When.isPersonal() || d.When.Not.isPersonal()) {
-			r.add(at+".status", "browsers and shared caches keep a %d, but this redirect depends on the visitor: write status: 302", status)
+			r.add(at+".status", "browsers and shared caches store a %d, but this redirect depends on the visitor: use status: 302", status)
 		}
 		start := Request{
 			Method: http.MethodGet, Scheme: cmp.Or(d.Scheme, "https"), Host: samplePath.Replace(h.Names[0]), Target: samplePath.Replace(cmp.Or(d.Path, "/")),

@@ -324,7 +324,7 @@ func (c *Conditions) validate(at string, r reporter) {
 		{".clients", c.Clients, NetworkProblem}, {".countries", c.Countries, countryProblem},
 	} {
 		if list.items != nil && (len(list.items) == 0 || len(list.items) > conditionsMax) {
-			r.add(at+list.key, "lists %d items: write 1 to %d, or leave it out", len(list.items), conditionsMax)
+			r.add(at+list.key, "has %d items: list 1 to %d, or remove the key", len(list.items), conditionsMax)
 			continue
 		}
 		for k, item := range list.items {
@@ -334,37 +334,40 @@ func (c *Conditions) validate(at string, r reporter) {
 		}
 	}
 	if c.Scheme != "" && c.Scheme != "http" && c.Scheme != "https" {
-		r.add(at+".scheme", "%q is not http or https", c.Scheme)
+		r.add(at+".scheme", "%q is not a valid scheme: use http or https", c.Scheme)
 	}
 	if c.Ports != nil && (len(c.Ports) == 0 || len(c.Ports) > conditionsMax) {
-		r.add(at+".ports", "lists %d items: write 1 to %d, or leave it out", len(c.Ports), conditionsMax)
+		r.add(at+".ports", "has %d items: list 1 to %d, or remove the key", len(c.Ports), conditionsMax)
 		return
 	}
 	for k, port := range c.Ports {
 		if port < 1 || port > 65535 {
-			r.add(at+".ports["+strconv.Itoa(k)+"]", "%d is no port: write a number from 1 to 65535", port)
+			r.add(at+".ports["+strconv.Itoa(k)+"]", "%d is not a valid port: use 1 to 65535", port)
 		}
 	}
 }
 
+// wildcardFiller replaces the wildcards of a pattern with text that they match.
+var wildcardFiller = strings.NewReplacer("/**/", "/a/", "**", "a", "*", "a", "#", "1")
+
 func pathProblem(pattern string) string {
 	if pattern == "" {
-		return "is empty: write a path, or a name such as *.jpg"
+		return "is empty: use a path, or a name such as *.jpg"
 	}
 	w := compilePath(pattern)
-	plain := strings.NewReplacer("/**/", "/a/", "**", "a", "*", "a", "#", "1").Replace(strings.TrimSuffix(pattern, "/*"))
+	plain := wildcardFiller.Replace(strings.TrimSuffix(pattern, "/*"))
 	switch {
 	case patternProblem(pattern, w) != "":
 		return patternProblem(pattern, w)
 	case strings.Contains(pattern, "?"):
-		return fmt.Sprintf("%q holds a query: paths are matched without, write it under query", pattern)
+		return fmt.Sprintf("%q contains a query: move that part to when.query", pattern)
 	case pattern[0] != '/' && strings.Contains(pattern, "/"):
-		return fmt.Sprintf("%q is neither a path nor one name in it: write %q", pattern, "/"+pattern)
+		return fmt.Sprintf("%q is neither an absolute path nor a single segment: write %q", pattern, "/"+pattern)
 	case pattern[0] != '/':
 		plain = "/" + plain
 	}
 	if plain != "" && !normal(plain) {
-		return fmt.Sprintf("%q is not in normal form (RFC 3986 6.2.2), in which paths are compared: percent-encode what is no visible ASCII, with capitals, and nothing else", pattern)
+		return fmt.Sprintf("%q is not normalised (RFC 3986 6.2.2): percent-encode only spaces, control and non-ASCII characters, with upper-case hex digits", pattern)
 	}
 	return ""
 }
@@ -384,18 +387,18 @@ func headerProblem(text string) string {
 	name, _, _ := strings.Cut(text, "=")
 	switch {
 	case !token(name):
-		return fmt.Sprintf("%q is not a field name, alone or with =VALUE", text)
+		return fmt.Sprintf("%q is not a valid header condition: write NAME or NAME=VALUE", text)
 	case strings.EqualFold(name, "cookie"):
-		return "the whole Cookie field differs for each client: name single cookies under cookies"
+		return "the whole Cookie header differs for each client: list individual cookies under cookies"
 	case strings.EqualFold(name, "host"):
-		return "the host is chosen by hosts[].names"
+		return "Host cannot be a condition: use hosts[].names"
 	}
 	return memberProblem(text)
 }
 
 func countryProblem(code string) string {
 	if len(code) != 2 || !token(code) || strings.Trim(strings.ToUpper(code), "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
-		return fmt.Sprintf("%q is no country: write the two letters of ISO 3166, such as DE", code)
+		return fmt.Sprintf("%q is not a valid country: use a two-letter ISO 3166 code, such as DE", code)
 	}
 	return ""
 }

@@ -94,7 +94,7 @@ func TestRefusalsAreExplained(t *testing.T) {
 		c.do(t, probe)
 		c.do(t, c.request(t, "TRACE", "/", nil))
 		n++
-		if line := logged(t, path, n)[n-1]; line["method"] != "TRACE" || line["status"] != 405.0 || line["refused"] != "TRACE is not offered" {
+		if line := logged(t, path, n)[n-1]; line["method"] != "TRACE" || line["status"] != 405.0 || line["refused"] != "TRACE is not supported" {
 			t.Errorf("%s: %v", c.name, line)
 		}
 	}

@@ -110,30 +110,30 @@ func (c *Config) Validate(report func(path, problem string)) {
 			if problem := addressProblem(address); problem != "" {
 				report(path, problem)
 			} else if other, taken := seen[address]; taken && !strings.HasSuffix(address, ":0") {
-				report(path, fmt.Sprintf("%q is taken by %s: give each listener an address of its own", address, other))
+				report(path, fmt.Sprintf("%q is already used by %s: give each listener its own address", address, other))
 			}
 			seen[address] = path
 		}
 	}
 	if c.AltSvcPort < 0 || c.AltSvcPort > 65535 {
-		report("alt_svc_port", fmt.Sprintf("%d is no port: write a number from 1 to 65535", c.AltSvcPort))
+		report("alt_svc_port", fmt.Sprintf("%d is not a valid port: use 1 to 65535", c.AltSvcPort))
 	}
 	if len(c.TLS.ACME.Names) > 0 && len(c.HTTPS) == 0 && !c.StreamsDecrypt {
-		report("tls.acme.names", "asks for certificates where nothing listens for TLS: give addresses under https")
+		report("tls.acme.names", "requires a TLS listener: add an address under https")
 	}
 	if c.TLS.ACME.Hosts && len(c.HTTPS) == 0 {
-		report("tls.acme.hosts", "requires a TLS listener: give addresses under https")
+		report("tls.acme.hosts", "requires a TLS listener: add an address under https")
 	}
 	c.TLS.validate(func(path, problem string) { report("tls."+path, problem) })
 	switch c.AccessLog.Format {
 	case "", "json", "combined", "off":
 	default:
-		report("access_log.format", fmt.Sprintf("%q is no format: write json, combined or off", c.AccessLog.Format))
+		report("access_log.format", fmt.Sprintf("%q is not a valid access log format: use json, combined or off", c.AccessLog.Format))
 	}
 	c.ProxyProtocol.validate(report)
 	c.Forwarded.Validate(func(path, problem string) { report("forwarded."+path, problem) })
 	if _, err := strconv.ParseUint(c.UnixMode, 8, 9); c.UnixMode != "" && err != nil {
-		report("unix_mode", fmt.Sprintf(`%q is no mode of a file: write one such as "0660"`, c.UnixMode))
+		report("unix_mode", fmt.Sprintf(`%q is not a valid file mode: use a mode such as "0660"`, c.UnixMode))
 	}
 	c.Limits.Validate(func(path, problem string) { report("limits."+path, problem) })
 }
@@ -155,13 +155,13 @@ const unixPathMax = 107
 func addressProblem(address string) string {
 	if path, ok := strings.CutPrefix(address, unixScheme); ok {
 		if !strings.HasPrefix(path, "/") || len(path) > unixPathMax {
-			return fmt.Sprintf("%q is no path of a unix socket: write unix: and an absolute path of at most %d bytes", address, unixPathMax)
+			return fmt.Sprintf("%q is not a valid Unix socket: use unix: and an absolute path of at most %d bytes", address, unixPathMax)
 		}
 		return ""
 	}
 	if name, ok := strings.CutPrefix(address, fdScheme); ok {
 		if name == "" || len(name) > 255 || strings.ContainsAny(name, ": /") {
-			return fmt.Sprintf("%q names no socket: write fd: and the FileDescriptorName of the socket unit", address)
+			return fmt.Sprintf("%q has no socket name: use fd: and the FileDescriptorName of the socket unit", address)
 		}
 		return ""
 	}

@@ -173,7 +173,7 @@ func (c *Config) DefaultPort() int {
 func (c Config) Validate(report func(path, problem string)) {
 	c = c.WithDefaults()
 	if !c.hasTCP() && len(c.UDP) == 0 {
-		report("listen", `is missing: give TCP addresses such as [":5432"], or udp, or names`)
+		report("listen", `is missing: list TCP addresses such as [":5432"], or set udp or names`)
 	}
 	c.validateLists(report)
 	c.validateEndpoints(report)
@@ -195,14 +195,14 @@ func (c Config) Validate(report func(path, problem string)) {
 
 func inRange[T cmp.Ordered](report func(path, problem string), path string, value, low, high T) {
 	if value < low || value > high {
-		report(path, fmt.Sprintf("%v is out of bounds: choose from %v to %v", value, low, high))
+		report(path, fmt.Sprintf("%v is out of range: use %v to %v", value, low, high))
 	}
 }
 
 func (c *Config) validateLists(report func(path, problem string)) {
 	check := func(key string, items []string, most int, problemOf func(string) string) {
 		if len(items) > most {
-			report(key, fmt.Sprintf("%d entries are too many: at most %d", len(items), most))
+			report(key, fmt.Sprintf("too many entries (%d): the limit is %d", len(items), most))
 			return
 		}
 		for i, item := range items {
@@ -227,10 +227,10 @@ func (c *Config) validateLists(report func(path, problem string)) {
 
 func nameProblem(name string) string {
 	if _, err := netip.ParseAddr(name); err == nil {
-		return fmt.Sprintf("%q is an address, and TLS clients send only names: use listen instead", name)
+		return fmt.Sprintf("%q is an IP address, but SNI carries only names: use listen instead", name)
 	}
 	if _, ok := authority.Parse(strings.TrimPrefix(name, "*."), ""); name != "*" && (!ok || strings.Contains(name, ":")) {
-		return fmt.Sprintf("%q is not a server name: write one such as db.example.com or *.example.com, in ASCII and without a port", name)
+		return fmt.Sprintf("%q is not a valid server name: use ASCII without a port, such as db.example.com or *.example.com", name)
 	}
 	return ""
 }
@@ -249,11 +249,11 @@ func (c *Config) validateEndpoints(report func(path, problem string)) {
 	}
 	for i, e := range c.Endpoints {
 		if !e.HasPort() {
-			report(fmt.Sprintf("endpoints[%d].address", i), "needs a port, because the listeners have no common one")
+			report(fmt.Sprintf("endpoints[%d].address", i), "needs a port, because the listeners do not share one port")
 		}
 	}
 	if c.Discover.Type == pool.DiscoverA {
-		report("discover.type", "a finds no port, and the listeners have no common one: write srv")
+		report("discover.type", "type a provides no port, and the listeners do not share one port: use srv")
 	}
 }
 
@@ -261,7 +261,7 @@ func (c *Config) validateEndpoints(report func(path, problem string)) {
 func (c *Config) validateModes(report func(path, problem string)) {
 	oneOf := func(key, value, a, b string) {
 		if value != "" && value != a && value != b {
-			report(key, fmt.Sprintf("%q is not known: write %s or %s", value, a, b))
+			report(key, fmt.Sprintf("%q is not valid: use %s or %s", value, a, b))
 		}
 	}
 	oneOf("on_down", c.OnDown, onDownKeep, onDownClose)
@@ -275,12 +275,12 @@ func (c *Config) validateModes(report func(path, problem string)) {
 		{c.TLS && !c.hasTCP(), "tls", "has no effect without listen or names"},
 		{len(c.ALPN) > 0 && !c.TLS, "alpn", "has no effect without tls: true"},
 		{len(c.ProxyTrust) > 0 && len(c.Listen) == 0, "proxy_trust", "has no effect without listen: names use server.proxy_protocol.trust"},
-		{c.OnDown == onDownClose && c.Health.Type == pool.HealthOff, "on_down", "needs probes: add health, such as {type: tcp}"},
-		{udp && c.ProxyProtocol == proxyproto.V1, "proxy_protocol", "v1 cannot describe UDP: write v2"},
+		{c.OnDown == onDownClose && c.Health.Type == pool.HealthOff, "on_down", "requires health checks: add health, such as {type: tcp}"},
+		{udp && c.ProxyProtocol == proxyproto.V1, "proxy_protocol", "v1 does not support UDP: use v2"},
 		{!udp && c.Answers != nil, "answers", "has no effect without udp"},
 		{!udp && perPacket, "spread", "has no effect without udp"},
 		{!udp && c.QUIC, "quic", "has no effect without udp"},
-		{c.QUIC && (perPacket || c.Answers != nil), "quic", "needs whole sessions: leave out answers and spread"},
+		{c.QUIC && (perPacket || c.Answers != nil), "quic", "cannot be combined with answers or spread: packet: remove them"},
 		{perPacket && c.Policy != pool.PolicyRoundRobin, "policy", "must be round-robin with spread: packet"},
 	} {
 		if rule.broken {

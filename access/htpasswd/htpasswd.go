@@ -61,7 +61,7 @@ func (u *Users) Add(name, hash string) error {
 	case name == "" || strings.Contains(name, ":"):
 		return errors.New("a user name must not be empty or contain a colon")
 	case !supportedHash.MatchString(hash):
-		return fmt.Errorf("user %q has no supported password hash: make one with htpasswd -nB NAME", name)
+		return fmt.Errorf("user %q has no supported password hash: create one with htpasswd -nB NAME", name)
 	case u.byName[name] != nil && u.byName[name].hash != hash:
 		return fmt.Errorf("user %q is listed twice: keep one entry", name)
 	}

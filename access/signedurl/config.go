@@ -34,30 +34,30 @@ func (c *Config) Validate(report func(path, format string, args ...any)) {
 	switch {
 	case len(c.CloudFrontKeys) > 0:
 		if c.Secrets != nil || c.SecretFile+c.Text+c.Hash+c.Signature+c.Expires != "" {
-			report(".cloudfront_keys", "decides the whole format: leave the other keys of signed out")
+			report(".cloudfront_keys", "cannot be combined with the other keys of signed: remove them")
 		}
 		return
 	case len(c.Secrets) == 0 && c.SecretFile == "":
-		report(".secret_file", "is missing: name a file with the secret that links are signed with")
+		report(".secret_file", "is missing: name the file that contains the signing secret")
 	case len(c.Secrets) > secretsMax || slices.Contains(c.Secrets, ""):
 		report(".secrets", "must list at most %d secrets, none of them empty", secretsMax)
 	}
 	text := cmp.Or(c.Text, textDefault)
 	switch name, keyed := strings.CutPrefix(cmp.Or(c.Hash, hashDefault), "hmac-"); {
 	case hashes[name] == nil:
-		report(".hash", "%q is unknown: write md5, sha1 or sha256, or one of them after hmac-", c.Hash)
+		report(".hash", "%q is not a supported hash: use md5, sha1, sha256, hmac-md5, hmac-sha1 or hmac-sha256", c.Hash)
 	case !keyed && !strings.Contains(text, "{secret}"):
-		report(".text", "has no {secret}, so anybody could sign: add it, or write hash: hmac-%s", name)
+		report(".text", "has no {secret}, so anyone could sign URLs: add it, or use hash: hmac-%s", name)
 	case strings.Contains(placeholder.ReplaceAllString(text, ""), "{"):
 		report(".text", "has an unknown placeholder: use {target}, {path}, {expires}, {secret}, {host}, {client}, {method} or {query.NAME}")
 	case !strings.Contains(strings.ReplaceAll(text, "{secret}", ""), "{"):
-		report(".text", "signs no part of the request: write placeholders, such as {expires}{path} for nginx's $secure_link_expires$uri")
+		report(".text", "signs no part of the request: use placeholders, such as {expires}{path} for nginx's $secure_link_expires$uri")
 	case c.Expires != "" && !strings.Contains(text, "{expires}"):
-		report(".text", "has no {expires}, so anybody could change the expiry: add it")
+		report(".text", "has no {expires}, so anyone could change the expiry: add it")
 	}
 	for _, key := range [][2]string{{".signature", c.Signature}, {".expires", c.Expires}} {
 		if key[1] != "" && !parameterName.MatchString(key[1]) {
-			report(key[0], "%q names no parameter: write query.NAME", key[1])
+			report(key[0], "%q is not a valid parameter: write query.NAME", key[1])
 		}
 	}
 }

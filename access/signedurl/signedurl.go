@@ -99,7 +99,7 @@ func Load(c *Config) (*Verifier, error) {
 			s.secrets = append(s.secrets, secret)
 		}
 		if n := len(s.secrets); n == 0 || n > secretsMax {
-			return nil, fmt.Errorf("%s: found %d secrets: give 1 to %d, one a line", c.SecretFile, n, secretsMax)
+			return nil, fmt.Errorf("%s: found %d secrets: expected 1 to %d, one per line", c.SecretFile, n, secretsMax)
 		}
 	}
 	name, keyed := strings.CutPrefix(cmp.Or(c.Hash, hashDefault), "hmac-")

@@ -68,12 +68,12 @@ func (c Config) WithDefaults() Config {
 func (c Config) Validate(report func(path, problem string)) {
 	within := func(path string, value, least unit.Bytes) {
 		if value != 0 && (value < least || value > tierBytesMax) {
-			report(path, fmt.Sprintf("%v is out of bounds: choose from %v to %v", value, least, tierBytesMax))
+			report(path, fmt.Sprintf("%v is out of range: use %v to %v", value, least, tierBytesMax))
 		}
 	}
 	within("memory.bytes", c.Memory.Bytes, MemoryBytesMin)
 	if len(c.Disk) > disksMax {
-		report("disk", fmt.Sprintf("%d directories are too many: at most %d", len(c.Disk), disksMax))
+		report("disk", fmt.Sprintf("too many directories (%d): the limit is %d", len(c.Disk), disksMax))
 		return
 	}
 	for i, disk := range c.Disk {
@@ -85,7 +85,7 @@ func (c Config) Validate(report func(path, problem string)) {
 		}
 		for k, other := range c.Disk[:i] {
 			if other.Path != "" && nested(disk.Path, other.Path) {
-				report(at+".path", fmt.Sprintf("%q and disk[%d].path %q are one directory or one is inside of the other: give each its own", disk.Path, k, other.Path))
+				report(at+".path", fmt.Sprintf("%q and disk[%d].path %q are the same or nested: use separate directories", disk.Path, k, other.Path))
 			}
 		}
 	}

@@ -18,14 +18,14 @@ func TestConfigValidate(t *testing.T) {
 	var got []string
 	cfg.Validate(func(path, problem string) { got = append(got, path+": "+problem) })
 	want := []string{
-		"memory.bytes: 1KiB is out of bounds: choose from 8MiB to 1024TiB",
-		"disk[0].bytes: 1MiB is out of bounds: choose from 64MiB to 1024TiB",
+		"memory.bytes: 1KiB is out of range: use 8MiB to 1024TiB",
+		"disk[0].bytes: 1MiB is out of range: use 64MiB to 1024TiB",
 		"disk[1].path: is missing: name a directory, such as ./data/cache",
-		`disk[2].path: "a/b/" and disk[0].path "a/b" are one directory or one is inside of the other: give each its own`,
-		`disk[3].path: "a" and disk[0].path "a/b" are one directory or one is inside of the other: give each its own`,
-		`disk[3].path: "a" and disk[2].path "a/b/" are one directory or one is inside of the other: give each its own`,
-		"disk[4].bytes: 2048TiB is out of bounds: choose from 64MiB to 1024TiB",
-		`disk[4].path: "a/bc" and disk[3].path "a" are one directory or one is inside of the other: give each its own`,
+		`disk[2].path: "a/b/" and disk[0].path "a/b" are the same or nested: use separate directories`,
+		`disk[3].path: "a" and disk[0].path "a/b" are the same or nested: use separate directories`,
+		`disk[3].path: "a" and disk[2].path "a/b/" are the same or nested: use separate directories`,
+		"disk[4].bytes: 2048TiB is out of range: use 64MiB to 1024TiB",
+		`disk[4].path: "a/bc" and disk[3].path "a" are the same or nested: use separate directories`,
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)

@@ -85,7 +85,7 @@ func (f nodeFlags) tokens() ([]string, error) {
 		case err == nil && !slices.Contains(tokens, token):
 			tokens = append(tokens, token)
 		case errors.Is(err, fs.ErrPermission):
-			wrong = cmp.Or(wrong, fmt.Errorf("%w: ask as root or as the user that the node runs as, or give --token or EDGE_TOKEN", err))
+			wrong = cmp.Or(wrong, fmt.Errorf("%w: run the command as root or as the node's user, or set --token or EDGE_TOKEN", err))
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			wrong = cmp.Or(wrong, err)
 		}
@@ -96,7 +96,7 @@ func (f nodeFlags) tokens() ([]string, error) {
 	if wrong != nil {
 		return nil, wrong
 	}
-	return nil, fmt.Errorf("no token: give --token or EDGE_TOKEN, or with --data the data directory of the node (none in %s, nor beside it)", dir)
+	return nil, fmt.Errorf("no admin token found in or next to %s: set --token or EDGE_TOKEN, or pass the node's data directory with --data", dir)
 }
 
 // askOrPrint is ask, or where raw is set prints the answer as it came.
@@ -209,7 +209,7 @@ func (q *nodeRequest) send(client *http.Client, base, token string) (*nodeAnswer
 
 func (a *nodeAnswer) decode(answer any) error {
 	if err := json.NewDecoder(bytes.NewReader(a.body)).Decode(answer); err != nil {
-		return fmt.Errorf("%s does not answer as a node does: %w", a.at, err)
+		return fmt.Errorf("unexpected response from %s, which may not be an admin listener: %w", a.at, err)
 	}
 	return nil
 }
@@ -220,7 +220,7 @@ func (a *nodeAnswer) problem() error {
 	if json.Unmarshal(a.body, &problem) == nil && problem.Detail != "" {
 		return errors.New(problem.Detail)
 	}
-	return fmt.Errorf("%s answers %d %s", a.at, a.status, http.StatusText(a.status))
+	return fmt.Errorf("%s returned %d %s", a.at, a.status, http.StatusText(a.status))
 }
 
 // base returns the URL of the admin listener.
@@ -234,10 +234,10 @@ func (f nodeFlags) base() (string, error) {
 		dir := findData(f.Data)
 		b, err := os.ReadFile(filepath.Join(dir, node.AddrFile))
 		if errors.Is(err, fs.ErrNotExist) {
-			return "", fmt.Errorf("no node runs on %s: give its admin listener with --admin or EDGE_ADMIN, or its data directory with --data", dir)
+			return "", fmt.Errorf("no running node found in %s: pass its admin address with --admin or EDGE_ADMIN, or its data directory with --data", dir)
 		}
 		if err != nil {
-			return "", fmt.Errorf("find the node: %w", err)
+			return "", fmt.Errorf("cannot find the node: %w", err)
 		}
 		addr = strings.TrimSpace(string(b))
 	}

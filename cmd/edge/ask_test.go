@@ -92,7 +92,7 @@ func TestReload(t *testing.T) {
 	n := startAdmin(t)
 	var out strings.Builder
 	c := reloadCmd{nodeFlags{Data: n.data}}
-	if err := c.run(&out); err != nil || out.String() != "edge.yaml is in force\n" {
+	if err := c.run(&out); err != nil || out.String() != "edge.yaml is active\n" {
 		t.Errorf("%v, %q", err, &out)
 	}
 	n.reload = errors.New("edge.yaml:3: no such origin")
@@ -135,7 +135,7 @@ func TestNodeIsFound(t *testing.T) {
 		{"nothing there", nodeFlags{Data: empty}, "--admin or EDGE_ADMIN"},
 		{"no token", nodeFlags{Admin: at, Data: empty}, "--token or EDGE_TOKEN"},
 		{"wrong token", nodeFlags{Data: n.data, Token: "wrong"}, "token is unknown"},
-		{"no node", nodeFlags{Data: stale, Token: token}, "no node answers at http://127.0.0.1:1"},
+		{"no node", nodeFlags{Data: stale, Token: token}, "cannot reach a node at http://127.0.0.1:1"},
 		{"a token with the line end of its file", nodeFlags{Admin: at, Token: "\ufeff" + token + "\r\n", Data: empty}, ""},
 		{"an old token in the data directory, the right one beside it", nodeFlags{Admin: at, Data: filepath.Join(beside, "data")}, ""},
 		{"a port alone", nodeFlags{Admin: "8081", Token: token}, "write HOST:PORT, such as 127.0.0.1:8081"},

@@ -39,7 +39,7 @@ func (c *checkCmd) run(stdout, stderr io.Writer) error {
 		return err
 	}
 	if c.File != "" && c.Config != "" {
-		return codedError{fmt.Errorf("check: both %s and --config %s are given: pass one file", c.File, c.Config), exitUsage}
+		return codedError{fmt.Errorf("check: both %s and --config %s were given: pass one file", c.File, c.Config), exitUsage}
 	}
 	file := cmp.Or(c.File, c.Config, localOrInstalled("edge.yaml", installedConfig))
 	cfg, err := config.LoadAny(file)

@@ -22,7 +22,7 @@ type cli struct {
 	Healthcheck healthcheckCmd `cmd:"" group:"run" help:"Exit with 0 if the node is alive (liveness probe)."`
 
 	Status  statusCmd  `cmd:"" group:"inspect" help:"Show problems and the state of a node."`
-	Top     topCmd     `cmd:"" group:"inspect" help:"Show live traffic and the URLs with most origin fetches."`
+	Top     topCmd     `cmd:"" group:"inspect" help:"Show live traffic and the URLs with the most origin fetches."`
 	Logs    logsCmd    `cmd:"" group:"inspect" help:"Show or follow the requests of all nodes."`
 	Explain explainCmd `cmd:"" group:"inspect" help:"Show whether a URL is cached on each node, and why."`
 	Get     getCmd     `cmd:"" group:"inspect" help:"Fetch a URL and explain its cache headers."`
@@ -33,7 +33,7 @@ type cli struct {
 
 	Purge   purgeCmd   `cmd:"" group:"content" help:"Purge cached content on all nodes."`
 	Preload preloadCmd `cmd:"" group:"content" help:"Fetch URLs, a sitemap or a playlist into the caches."`
-	Publish publishCmd `cmd:"" group:"content" help:"Put a static site on all nodes, or roll it back."`
+	Publish publishCmd `cmd:"" group:"content" help:"Publish a static site to all nodes, or roll it back."`
 
 	Nodes  nodesCmd  `cmd:"" group:"cluster" help:"Show the nodes of the cluster, take some out of DNS, or declare them gone."`
 	DNS    dnsCmd    `cmd:"" group:"cluster" name:"dns" help:"Run GeoDNS and manage its keys and TXT records."`
@@ -45,7 +45,7 @@ type cli struct {
 
 	Completion completionCmd `cmd:"" group:"other" help:"Print a shell completion script."`
 	Manual     manualCmd     `cmd:"" group:"other" hidden:"" help:"Print the manual page, edge(1)."`
-	Complete   completeCmd   `cmd:"" group:"other" hidden:"" help:"Print what may follow COMP_LINE, for shells."`
+	Complete   completeCmd   `cmd:"" group:"other" hidden:"" help:"Print completions for COMP_LINE, for shells."`
 	Version    versionCmd    `cmd:"" group:"other" help:"Print the version."`
 }
 

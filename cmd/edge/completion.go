@@ -36,7 +36,7 @@ type completionCmd struct {
 
 // Help is shown below the flags.
 func (*completionCmd) Help() string {
-	return `Packages install these scripts. By hand:
+	return `Packages install these scripts. To install them manually:
 
   edge completion bash >/usr/share/bash-completion/completions/edge
   edge completion zsh >/usr/share/zsh/vendor-completions/_edge

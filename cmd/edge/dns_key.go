@@ -80,7 +80,7 @@ func (c *dnsKeyListCmd) Run() error { return c.run(os.Stdout) }
 func (c *dnsKeyListCmd) run(stdout io.Writer) error {
 	keys, err := dnsgeo.ReadKeys(c.File, c.Zone)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: make it with edge dns key new", err)
+		return fmt.Errorf("%w: create it with edge dns key new", err)
 	}
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ type dnsKeyUseCmd struct {
 
 // Help is shown below the flags.
 func (c *dnsKeyUseCmd) Help() string {
-	return `The tag is in "edge dns key list".
+	return `"edge dns key list" shows the tags.
 
 Example:
 

@@ -26,7 +26,7 @@ Examples:
 func (c *drainCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *drainCmd) run(stdout io.Writer) error {
-	return c.steer(stdout, "drain", "draining: clients are told to go elsewhere")
+	return c.steer(stdout, "drain", "draining: the node reports not ready and closes connections gracefully")
 }
 
 // undrainCmd takes a drain back.
@@ -48,7 +48,7 @@ Examples:
 func (c *undrainCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *undrainCmd) run(stdout io.Writer) error {
-	return c.steer(stdout, "undrain", "the node takes clients again")
+	return c.steer(stdout, "undrain", "the node accepts traffic again")
 }
 
 // steer asks for a change of the node's part in traffic.

@@ -29,7 +29,7 @@ func watch[T any](f nodeFlags, path string, each func(*T) bool) error {
 				}
 			}
 		}
-		return errors.New("the stream has ended: the node has stopped or does not answer, or the token is no longer valid")
+		return errors.New("the event stream ended: the node stopped or is unreachable, or the token is no longer valid")
 	}})
 	if err == nil && got.status != http.StatusOK {
 		return got.problem()

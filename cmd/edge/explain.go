@@ -19,7 +19,7 @@ import (
 type explainCmd struct {
 	nodeFlags `embed:""`
 	URL       string     `arg:"" help:"The public URL. The scheme defaults to https if the node has an HTTPS listener."`
-	Header    []string   `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header, for variants, cookies and rules; may be given more than once."`
+	Header    []string   `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header, for variants, cookies and rules; may be repeated."`
 	Method    string     `short:"X" default:"GET" help:"Request method."`
 	Client    netip.Addr `placeholder:"ADDRESS" help:"The client's address, for rules and access lists."`
 	JSON      bool       `name:"json" help:"Print the response as JSON."`
@@ -99,7 +99,7 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 	for _, p := range s.Purges {
 		name := "purged"
 		if p.Soft {
-			name = "made stale"
+			name = "soft-purged"
 		}
 		w.field(name, fmt.Sprintf("%s ago by %s: %s", since(p.Time), p.Actor, p.What))
 	}

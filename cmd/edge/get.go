@@ -29,14 +29,14 @@ type getCmd struct {
 	HTTP1    bool          `name:"http1" xor:"protocol" help:"Use HTTP/1.1."`
 	HTTP2    bool          `name:"http2" xor:"protocol" help:"Use HTTP/2 (https only)."`
 	HTTP3    bool          `name:"http3" xor:"protocol" help:"Use HTTP/3 (https only)."`
-	Repeat   int           `short:"n" default:"1" placeholder:"N" help:"Fetch N times, one after the other on the same connection."`
-	Header   []string      `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header to send; may be given more than once."`
+	Repeat   int           `short:"n" default:"1" placeholder:"N" help:"Fetch N times, sequentially on the same connection."`
+	Header   []string      `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header to send; may be repeated."`
 	Method   string        `short:"X" default:"GET" help:"Request method."`
 	Head     bool          `short:"I" help:"Same as --method=HEAD."`
 	Output   string        `short:"o" placeholder:"FILE" help:"Write the last response body to this file. With -, the body goes to standard output and the report to standard error."`
 	Insecure bool          `short:"k" help:"Accept any certificate."`
 	CACert   string        `name:"cacert" placeholder:"FILE" help:"Trust the certificate authorities in this PEM file."`
-	Resolve  []string      `sep:"none" placeholder:"HOST:PORT:ADDR" help:"Connect to ADDR for HOST and PORT; may be given more than once."`
+	Resolve  []string      `sep:"none" placeholder:"HOST:PORT:ADDR" help:"Connect to ADDR for HOST and PORT; may be repeated."`
 	Timeout  time.Duration `default:"30s" help:"Timeout for each request."`
 	Data     string        `default:"./data" placeholder:"DIR" help:"Data directory of a local node. Its development CA is trusted for loopback addresses."`
 }
@@ -55,7 +55,7 @@ Examples:
   edge get --http3 --resolve www.example.com:443:192.0.2.7 https://www.example.com/
   edge get -o page.html http://127.0.0.1:8080/
 
-The exit code is 0 when every fetch got a whole response, whatever its status.`
+The exit code is 0 if every response was complete, regardless of its status.`
 }
 
 // Run fetches and reports.
@@ -105,7 +105,7 @@ func (c *getCmd) target() (*url.URL, error) {
 		c.Method = http.MethodHead
 	}
 	if c.Repeat < 1 || c.Repeat > getRepeatMax {
-		return nil, fmt.Errorf("get: --repeat %d: choose 1 to %d", c.Repeat, getRepeatMax)
+		return nil, fmt.Errorf("get: --repeat %d is out of range: use 1 to %d", c.Repeat, getRepeatMax)
 	}
 	text := c.URL
 	if !strings.Contains(text, "://") {
@@ -117,9 +117,9 @@ func (c *getCmd) target() (*url.URL, error) {
 	}
 	switch {
 	case target.Scheme != "http" && target.Scheme != "https":
-		return nil, fmt.Errorf("get: %s: only http and https can be fetched", target)
+		return nil, fmt.Errorf("get: %s: only http and https URLs are supported", target)
 	case target.Host == "":
-		return nil, fmt.Errorf("get: %s: no host in this URL", target)
+		return nil, fmt.Errorf("get: %s: the URL has no host", target)
 	case target.Scheme == "http" && (c.HTTP2 || c.HTTP3):
 		return nil, fmt.Errorf("get: %s: HTTP/2 and HTTP/3 need https", target)
 	}
@@ -205,7 +205,7 @@ func (c *getCmd) tlsConfig(target *url.URL, dialAddress func(string) string) (*t
 		if _, err := os.Stat(dev); err != nil || !isLoopback(dialAddress(hostPort(target))) {
 			return conf, "", nil
 		}
-		file, trust = dev, "\ntrusting the development certificate authority "+dev+" (loopback only)"
+		file, trust = dev, "\ntrusting the development CA "+dev+" (loopback only)"
 	}
 	var err error
 	if conf.RootCAs, err = x509.SystemCertPool(); err != nil {

@@ -144,14 +144,14 @@ func bytesInWords(n int64) string {
 
 // forwards says in words why a cache forwarded a request (RFC 9211 2.2).
 var forwards = map[string]string{
-	"bypass":    "is told not to handle such requests and asked the origin",
-	"method":    "cannot answer this method itself and asked the origin",
-	"uri-miss":  "had nothing under this URL and asked the origin",
-	"vary-miss": "had responses under this URL, but none for these request fields (Vary), and asked the origin",
-	"miss":      "had nothing stored that fits this request and asked the origin",
-	"request":   "had a fresh response, but the request wanted one from the origin",
-	"stale":     "had a stale response and asked the origin",
-	"partial":   "had only a part of the response and asked the origin for the rest",
+	"bypass":    "is configured to bypass this request and contacted the origin",
+	"method":    "does not cache this method and contacted the origin",
+	"uri-miss":  "had no cached response for this URL and contacted the origin",
+	"vary-miss": "had no cached variant for these request headers (Vary) and contacted the origin",
+	"miss":      "had no matching cached response and contacted the origin",
+	"request":   "had a fresh response, but the request required one from the origin",
+	"stale":     "had a stale response and contacted the origin",
+	"partial":   "had only part of the response and contacted the origin for the rest",
 }
 
 // explainMisdirected says how to ask a server for a name that it serves.
@@ -161,14 +161,14 @@ func explainMisdirected(r *http.Request) string {
 		host = r.URL.Host
 	}
 	at, port, _ := net.SplitHostPort(hostPort(r.URL)) // made with a port
-	return fmt.Sprintf("   %s is not served there. Ask for a name that is, and say where it is:\n     edge get --resolve NAME:%s:%s %s://NAME:%s/\n", host, port, at, r.URL.Scheme, port)
+	return fmt.Sprintf("   This server does not serve %s. Request a configured host name at this address:\n     edge get --resolve NAME:%s:%s %s://NAME:%s/\n", host, port, at, r.URL.Scheme, port)
 }
 
 // explainProxyStatus says what went wrong on the way to the origin (RFC 9209).
 func explainProxyStatus(values []string) []string {
 	list, err := httpsfv.UnmarshalList(values)
 	if err != nil {
-		return []string{"not readable as RFC 9209 wants it: " + err.Error()}
+		return []string{"invalid Proxy-Status (RFC 9209): " + err.Error()}
 	}
 	var lines []string
 	for _, member := range list {
@@ -176,12 +176,12 @@ func explainProxyStatus(values []string) []string {
 		if !ok {
 			continue
 		}
-		said := fmt.Sprintf("%v made this answer", item.Value)
+		said := fmt.Sprintf("%v generated this response", item.Value)
 		if kind, ok := item.Params.Get("error"); ok {
 			said += ": " + strings.ReplaceAll(fmt.Sprint(kind), "_", " ")
 		}
 		if status, ok := item.Params.Get("received-status"); ok {
-			said += fmt.Sprintf("; the next server answered %v", status)
+			said += fmt.Sprintf("; the upstream server returned %v", status)
 		}
 		if details, ok := item.Params.Get("details"); ok {
 			said += fmt.Sprintf(" (%v)", details)
@@ -196,14 +196,14 @@ func explainProxyStatus(values []string) []string {
 func explainCacheStatus(values []string) []string {
 	list, err := httpsfv.UnmarshalList(values)
 	if err != nil {
-		return []string{"not readable as RFC 9211 wants it: " + err.Error()}
+		return []string{"invalid Cache-Status (RFC 9211): " + err.Error()}
 	}
 	var lines []string
 	previous, past := "another node", 0
 	for i, member := range list {
 		item, ok := member.(httpsfv.Item)
 		if !ok {
-			lines = append(lines, "a list where the name of a cache should be")
+			lines = append(lines, "invalid entry: expected a cache name, found a list")
 			continue
 		}
 		lines = append(lines, fmt.Sprintf("%v %s", item.Value, explainCache(item.Params, previous)))
@@ -229,34 +229,34 @@ func explainCache(params *httpsfv.Params, previous string) string {
 	}
 
 	if get("hit") == true {
-		say("answered from what it had stored")
+		say("served it from the cache")
 	}
 	if reason := get("fwd"); reason != nil {
 		words, known := forwards[fmt.Sprint(reason)]
 		if !known {
-			words = fmt.Sprintf("asked the origin (%v)", reason)
+			words = fmt.Sprintf("contacted the origin (%v)", reason)
 		}
 		say(strings.Replace(words, "the origin", asked, 1))
 	}
 	if status, ok := get("fwd-status").(int64); ok {
 		if status == http.StatusNotModified {
-			say(asked + " said that the stored one is still good (304)")
+			say(asked + " revalidated the cached response (304)")
 		} else {
-			say(fmt.Sprintf("%s answered %d", asked, status))
+			say(fmt.Sprintf("%s returned %d", asked, status))
 		}
 	}
 	if get("collapsed") == true {
-		say("shared the answer to another's request that was already under way")
+		say("shared a fetch that was already in flight")
 	}
 	if get("stored") == true {
-		say("stored the response for the next")
+		say("cached the response")
 	}
 	if ttl, ok := get("ttl").(int64); ok {
 		switch {
 		case ttl > 0:
 			say("fresh for another " + secondsInWords(ttl))
 		case ttl == 0:
-			say("at the end of its freshness")
+			say("expires now")
 		default:
 			say("stale for " + secondsInWords(-ttl))
 		}
@@ -265,10 +265,10 @@ func explainCache(params *httpsfv.Params, previous string) string {
 		say(fmt.Sprintf("cache key %q", key))
 	}
 	if detail := get("detail"); detail != nil && !fromPeer {
-		say(fmt.Sprintf("adds: %v", detail))
+		say(fmt.Sprintf("detail: %v", detail))
 	}
 	if len(said) == 0 {
-		return "did not say what it did"
+		return "gave no details"
 	}
 	return strings.Join(said, "; ")
 }
@@ -278,22 +278,22 @@ func explainAge(values []string) []string {
 	if err != nil || seconds < 0 || len(values) > 1 {
 		return []string{"not a number of seconds"}
 	}
-	return []string{"left the origin, or was last confirmed by it, " + secondsInWords(seconds) + " ago"}
+	return []string{"fetched from or revalidated with the origin " + secondsInWords(seconds) + " ago"}
 }
 
 func explainETag(values []string) []string {
 	if strings.HasPrefix(values[0], "W/") {
-		return []string{"weak validator: send it in If-None-Match to get 304 while nothing of substance changed"}
+		return []string{"weak validator: send it in If-None-Match to get 304 if the content is equivalent"}
 	}
-	return []string{"validator: send it in If-None-Match to get 304 while nothing changed"}
+	return []string{"validator: send it in If-None-Match to get 304 if the content is unchanged"}
 }
 
 func explainVary(values []string) []string {
 	text := strings.Join(values, ", ")
 	if strings.Contains(text, "*") {
-		return []string{"depends on more than the request says: caches cannot reuse it"}
+		return []string{"varies by more than request headers, so caches cannot reuse it"}
 	}
-	return []string{"one stored response for each value of these request fields: " + text}
+	return []string{"cached separately for each value of these request headers: " + text}
 }
 
 // explainAltSvc reads Alt-Svc (RFC 7838 3) well enough to say where HTTP/3 is.
@@ -309,14 +309,14 @@ func explainAltSvc(values []string) []string {
 		if port, same := strings.CutPrefix(where, ":"); same {
 			where = "this host, port " + port
 		}
-		line := protocol + " is served too, at " + where
+		line := protocol + " is also available at " + where
 		if protocol == "h3" {
-			line = "HTTP/3 is served too, at " + where
+			line = "HTTP/3 is also available at " + where
 		}
 		for param := range strings.SplitSeq(params, ";") {
 			if age, ok := strings.CutPrefix(strings.TrimSpace(param), "ma="); ok {
 				if seconds, err := strconv.ParseInt(age, 10, 64); err == nil {
-					line += "; good to know for " + secondsInWords(seconds)
+					line += "; valid for " + secondsInWords(seconds)
 				}
 			}
 		}

@@ -109,11 +109,11 @@ func TestGetProtocols(t *testing.T) {
 				t.Errorf("body %q, want %q: that of the last fetch alone", body, want)
 			}
 			for _, want := range []string{
-				`^GET https://127\.0\.0\.1:\d+\ntrusting the development certificate authority .*tls/development-ca\.pem \(loopback only\)\n`,
+				`^GET https://127\.0\.0\.1:\d+\ntrusting the development CA .*tls/development-ca\.pem \(loopback only\)\n`,
 				`\n1\. 103 Early Hints\n     Link: </a\.css>; rel=preload\n`,
 				`\n   200 OK, ` + tt.proto + `, 19 bytes\n`,
 				`\n   time: .*TLS [0-9.]+ ms, first byte [0-9.]+ ms, total [0-9.]+ ms\n`,
-				`\n   Cache-Status: edge; fwd=uri-miss; stored\n     edge had nothing under this URL and asked the origin; stored the response for the next\n`,
+				`\n   Cache-Status: edge; fwd=uri-miss; stored\n     edge had no cached response for this URL and contacted the origin; cached the response\n`,
 				`\n   trailers:\n     Digest: 42\n`,
 				`\n2\. 103 [^2]*\n[^2]*200 OK[^\n]*\n   time: connection reused, first byte`,
 			} {
@@ -219,7 +219,7 @@ func TestGetRefusals(t *testing.T) {
 		{[]string{"--http2", "127.0.0.1/"}, "need https"},
 		{[]string{"ftp://127.0.0.1/"}, "only http and https"},
 		{[]string{"http:///a"}, "no host"},
-		{[]string{"--repeat", "0", "127.0.0.1"}, "choose 1 to"},
+		{[]string{"--repeat", "0", "127.0.0.1"}, "use 1 to"},
 		{[]string{"--resolve", "a:1", "127.0.0.1"}, "HOST:PORT:ADDR"},
 		{[]string{"--cacert", "missing.pem", "https://127.0.0.1"}, "missing.pem"},
 		{[]string{"--cacert", "get_test.go", "https://127.0.0.1"}, "no certificate"},

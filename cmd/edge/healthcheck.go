@@ -64,5 +64,5 @@ func (c *healthcheckCmd) run() error {
 	}
 	var why struct{ Reasons []string }
 	_ = json.NewDecoder(io.LimitReader(resp.Body, answerBytesMax)).Decode(&why) // the status says enough
-	return fmt.Errorf("healthcheck: %s%s answers %d: %s", base, path, resp.StatusCode, strings.Join(why.Reasons, ", "))
+	return fmt.Errorf("healthcheck: %s%s returned %d: %s", base, path, resp.StatusCode, strings.Join(why.Reasons, ", "))
 }

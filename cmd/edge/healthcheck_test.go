@@ -27,10 +27,10 @@ func TestHealthcheck(t *testing.T) {
 	if err := check(true); err == nil || !strings.Contains(err.Error(), "503") || !strings.Contains(err.Error(), "edge undrain") {
 		t.Errorf("a node that drains wants no traffic: %v", err)
 	}
-	if err := (&healthcheckCmd{Data: t.TempDir(), Timeout: time.Second}).run(); err == nil || !strings.Contains(err.Error(), "no node runs") {
+	if err := (&healthcheckCmd{Data: t.TempDir(), Timeout: time.Second}).run(); err == nil || !strings.Contains(err.Error(), "no running node") {
 		t.Errorf("no node: %v", err)
 	}
-	if err := (&healthcheckCmd{Admin: "127.0.0.1:1", Timeout: time.Second}).run(); err == nil || !strings.Contains(err.Error(), "no node answers") {
+	if err := (&healthcheckCmd{Admin: "127.0.0.1:1", Timeout: time.Second}).run(); err == nil || !strings.Contains(err.Error(), "cannot reach a node") {
 		t.Errorf("nobody listens: %v", err)
 	}
 }

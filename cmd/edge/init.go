@@ -87,7 +87,7 @@ func (c *initCmd) run(stdout io.Writer) error {
 	replace := sameContent(filepath.Join(c.Dir, "edge.yaml"), c.packaged)
 	for _, f := range files {
 		if _, err := os.Lstat(filepath.Join(c.Dir, f.name)); err == nil && (!replace || f.name != "edge.yaml") {
-			return fmt.Errorf("init: %s already exists, and nothing was written: choose another --dir, or move it away", filepath.Join(c.Dir, f.name))
+			return fmt.Errorf("init: %s already exists, so nothing was written: move it, or choose another --dir", filepath.Join(c.Dir, f.name))
 		}
 	}
 	if replace {
@@ -173,7 +173,7 @@ func (c *initCmd) shape(tokenHash string) (*shape, error) {
 	if node == "" {
 		name, err := os.Hostname()
 		if err != nil {
-			return nil, fmt.Errorf("this machine has no name: give the node one with --node: %w", err)
+			return nil, fmt.Errorf("cannot read this machine's host name: name the node with --node: %w", err)
 		}
 		node, _, _ = strings.Cut(name, ".")
 	}
@@ -187,7 +187,7 @@ func (c *initCmd) shape(tokenHash string) (*shape, error) {
 	}
 	s := &shape{
 		Node: node, Data: c.Data, HTTP: ":80", HTTPS: ":443", ACMENames: quoted(named), Origin: c.Origin, Hosts: quoted(hosts),
-		TokenHash: tokenHash, TokenFile: "admin.token beside this file", dir: dir,
+		TokenHash: tokenHash, TokenFile: "admin.token next to this file", dir: dir,
 		Cluster: c.Shape != "single", ClusterListen: ":7946", Seeds: quoted(c.Seed), SecretFile: "${EDGE_CONFIG_DIR}/cluster.secret", Site: c.Site,
 		Base: c.Base,
 	}
@@ -195,7 +195,7 @@ func (c *initCmd) shape(tokenHash string) (*shape, error) {
 	if c.Shape == "kubernetes" {
 		// What the manifests in deploy/kubernetes mount and set.
 		s.Node, s.Data, s.Site = "${EDGE_NODE}", "/data", "${EDGE_SITE:-"+c.Site+"}"
-		s.TokenFile, s.SecretFile = "the secret edge, key admin.token", "/etc/edge-secret/cluster.secret"
+		s.TokenFile, s.SecretFile = "the Kubernetes secret edge, under the key admin.token", "/etc/edge-secret/cluster.secret"
 		if len(c.Seed) == 0 {
 			s.Seeds = quoted([]string{"edge-gossip"})
 		}
@@ -249,7 +249,7 @@ func (c *initCmd) next(s *shape) string {
 	}
 	first := "Next:"
 	if c.Shape == "cluster" {
-		first = "Copy cluster.secret to every node, give each an edge.yaml of its own (node, site, seeds), then:"
+		first = "Copy cluster.secret to every node, give each node its own edge.yaml (node, site, seeds), then run:"
 	}
 	if s.dir == filepath.Dir(installedToken) {
 		return fmt.Sprintf("\n%s\n\n  systemctl restart edge\n  edge status --data %s\n", first, shellQuoted(s.Data))

@@ -73,7 +73,7 @@ func locateInFile(file, address, name string) (json.RawMessage, error) {
 		return nil, refused(err)
 	}
 	if cfg.DNS == nil {
-		return nil, errors.New(file + " has no section dns")
+		return nil, errors.New(file + " has no dns section")
 	}
 	r, err := dnsgeo.New(*cfg.DNS, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -94,7 +94,7 @@ func printLocation(stdout io.Writer, l *dnsgeo.Location) {
 	defer w.Flush()
 	row := func(name, value string) { fmt.Fprintf(w, "%s\t%s\n", name, value) }
 	row("client", l.Address)
-	row("place", placeText(&l.Place)+", which holds for "+l.Network)
+	row("place", placeText(&l.Place)+", for network "+l.Network)
 	row("name", l.Name)
 	row("scope", fmt.Sprintf("/%d", l.Scope))
 	for i, r := range l.Records {
@@ -105,7 +105,7 @@ func printLocation(stdout io.Writer, l *dnsgeo.Location) {
 		row(what, strings.ReplaceAll(r, "\t", " "))
 	}
 	if len(l.Records) == 0 {
-		row("answer", "nothing: NODATA")
+		row("answer", "no records (NODATA)")
 	}
 	for i, r := range l.Reasons {
 		what := ""
@@ -134,7 +134,7 @@ func placeText(p *dnsgeo.Place) string {
 		parts = append(parts, fmt.Sprintf("%.2f,%.2f", p.Point.Latitude, p.Point.Longitude))
 	}
 	if len(parts) == 0 {
-		return "not known"
+		return "unknown"
 	}
 	return strings.Join(parts, " ") + " (" + p.Source + ")"
 }

@@ -19,11 +19,11 @@ type logsCmd struct {
 	nodeFlags `embed:""`
 	ID        string `arg:"" optional:"" help:"Show the request with this X-Request-Id in full."`
 	Follow    bool   `short:"f" help:"Keep printing new requests."`
-	Recent    int    `short:"n" default:"20" placeholder:"N" help:"Begin with the last N requests, at most 1000."`
+	Recent    int    `short:"n" default:"20" placeholder:"N" help:"Start with the last N requests, at most 1000."`
 	Host      string `help:"Only this host."`
-	Path      string `placeholder:"PREFIX" help:"Only paths that begin with this."`
+	Path      string `placeholder:"PREFIX" help:"Only paths with this prefix."`
 	Status    string `help:"Only this status, such as 404 or 5xx."`
-	Outcome   string `help:"Only hit, validated, fetched, uncacheable or local; miss selects all that go to an origin."`
+	Outcome   string `help:"Only hit, validated, fetched, uncacheable or local; miss selects all requests that went to an origin."`
 	Slower    string `placeholder:"DURATION" help:"Only requests that took at least this long, such as 500ms."`
 	Node      string `help:"Only this node."`
 	JSON      bool   `name:"json" help:"Print a line of JSON for each request."`
@@ -31,7 +31,7 @@ type logsCmd struct {
 
 // Help is shown below the flags.
 func (c *logsCmd) Help() string {
-	return `Works without an access log: each node keeps its latest requests in memory, and a sample of its hits. Needs a token with the scope requests.
+	return `Works without an access log: each node keeps its latest requests in memory, and a sample of its hits. Needs a token with the requests scope.
 
 Examples:
 
@@ -57,7 +57,7 @@ func (c *logsCmd) Run() error {
 	err := watch(c.nodeFlags, "/v1/tail?"+q.Encode(), func(b *view.Batch) bool {
 		for _, name := range slices.Sorted(maps.Keys(b.Missing)) {
 			if last.Missing[name] == "" {
-				complain(fmt.Sprintf("no requests from %s: %s", name, b.Missing[name]))
+				complain(fmt.Sprintf("cannot show requests from %s: %s", name, b.Missing[name]))
 			}
 		}
 		for i := range b.Requests {
@@ -73,7 +73,7 @@ func (c *logsCmd) Run() error {
 		return fmt.Errorf("logs: %w", err)
 	}
 	if c.ID != "" && len(last.Requests) == 0 {
-		return fmt.Errorf("logs: no node remembers a request %.130q: look for it in the access log", c.ID)
+		return fmt.Errorf("logs: request %.130q is not in any node's recent requests: search the access log", c.ID)
 	}
 	return nil
 }
@@ -103,7 +103,7 @@ func printRequest(stdout io.Writer, e *view.Entry) {
 	w.field("trace", e.Trace)
 	w.field("response", fmt.Sprintf("%d, %s in %.1f ms", e.Status, rounded(e.Bytes), e.MS))
 	if e.Aborted {
-		w.field("aborted", "the response was not sent to its end")
+		w.field("aborted", "the response was not sent completely")
 	}
 	w.field("cache", joinSome(": ", e.Kind, e.Why))
 	if e.Origin != "" {
@@ -114,6 +114,6 @@ func printRequest(stdout io.Writer, e *view.Entry) {
 		if i == len(e.TryList)-1 { // some before the last may be left out
 			i = e.Tries - 1
 		}
-		w.field(fmt.Sprint("try ", i+1), fmt.Sprintf("%s: %s after %.1f ms", try.Endpoint, cmp.Or(try.Error, strconv.Itoa(try.Status)), try.MS))
+		w.field(fmt.Sprint("attempt ", i+1), fmt.Sprintf("%s: %s after %.1f ms", try.Endpoint, cmp.Or(try.Error, strconv.Itoa(try.Status)), try.MS))
 	}
 }

@@ -1,6 +1,5 @@
-// Command edge is one node of a content delivery network, and the tools to look
-// after it. cli.go lists the commands; each is a file of its own. What a node does is in
-// package node.
+// Command edge runs a CDN node and provides the tools to operate it. cli.go lists the commands, and
+// each command has its own file. Package node implements the node itself.
 package main
 
 import (

@@ -20,7 +20,7 @@ func (manualCmd) Run(app *kong.Kong) error { return writeManual(os.Stdout, app.M
 
 func writeManual(to io.Writer, root *kong.Node) error {
 	w := bufio.NewWriter(to)
-	fmt.Fprintf(w, ".TH EDGE 1 \"\" \"edge %s\"\n.SH NAME\nedge \\- caching node of a CDN, and the tools to look after it\n", roff(version))
+	fmt.Fprintf(w, ".TH EDGE 1 \"\" \"edge %s\"\n.SH NAME\nedge \\- self-hosted CDN: HTTP cache, load balancer and GeoDNS\n", roff(version))
 	fmt.Fprintf(w, ".SH SYNOPSIS\n.B edge\n.I command\n.RI [ flags ]\n.SH DESCRIPTION\n%s.SH COMMANDS\n", verbatim(description))
 	for _, command := range root.Leaves(true) {
 		writeCommand(w, command)

@@ -19,7 +19,7 @@ type nodesCmd struct {
 	Out     nodesOutCmd  `cmd:"" help:"Take a node or site (PoP) out of DNS."`
 	In      nodesInCmd   `cmd:"" help:"Put a node or site (PoP) back into DNS."`
 	Gone    nodesGoneCmd `cmd:"" help:"Declare a dead node gone, so purges do not wait for it."`
-	Release releaseCmd   `cmd:"" help:"Lift the fence of a node whose peers will not return."`
+	Release releaseCmd   `cmd:"" help:"Stop a node waiting for missed purges from peers that will not return."`
 }
 
 // nodesListCmd lists them.
@@ -59,7 +59,7 @@ func (c *nodesListCmd) run(stdout io.Writer) error {
 		return fmt.Errorf("nodes: %w", err)
 	}
 	if !list.Clustered {
-		_, err := fmt.Fprintln(stdout, "the node is alone: see cluster in its configuration")
+		_, err := fmt.Fprintln(stdout, "this node is not in a cluster: set cluster.listen to join one")
 		return err
 	}
 	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
@@ -77,9 +77,9 @@ func nodeNotes(n *admin.Node) (notes []string) {
 		text string
 	}{
 		{n.Self, "this node"}, {n.Out, "out"}, {n.Gone, "gone"}, {n.Cold, "cold"},
-		{n.Status == "alive" && !n.Stream, "no stream"},
-		{n.SkewSeconds > 5 || n.SkewSeconds < -5, fmt.Sprintf("its clock is off by %.0f s", n.SkewSeconds)},
-		{len(n.FailedProbes) > 0, "does not reach its own " + strings.Join(n.FailedProbes, " and ")},
+		{n.Status == "alive" && !n.Stream, "not connected"},
+		{n.SkewSeconds > 5 || n.SkewSeconds < -5, fmt.Sprintf("clock is off by %.0f s", n.SkewSeconds)},
+		{len(n.FailedProbes) > 0, "cannot reach its own " + strings.Join(n.FailedProbes, " and ")},
 	} {
 		if x.is {
 			notes = append(notes, x.text)
@@ -155,7 +155,7 @@ func (c *nodesChange) run(action string, stdout io.Writer) error {
 	if err := c.change(action, c.Target); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(stdout, "%s is %s, on all nodes\n", c.Target, action)
+	_, err := fmt.Fprintf(stdout, "%s is marked %s on all nodes\n", c.Target, action)
 	return err
 }
 

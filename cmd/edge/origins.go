@@ -51,7 +51,7 @@ func printOrigins(stdout io.Writer, origins []admin.Origin, now time.Time) {
 		if i > 0 {
 			fmt.Fprintln(stdout)
 		}
-		fmt.Fprintf(stdout, "%s: %s, %d of %d under way, %d wait, %d retries, %d hedges\n", o.Name, o.Policy, o.Active, o.Concurrency, o.Waiting, o.Retries, o.Hedges)
+		fmt.Fprintf(stdout, "%s: %s, %d of %d in flight, %d queued, %d retries, %d hedges\n", o.Name, o.Policy, o.Active, o.Concurrency, o.Waiting, o.Retries, o.Hedges)
 		if o.DNSError != "" {
 			fmt.Fprintf(stdout, "DNS: %s\n", o.DNSError)
 		}
@@ -66,7 +66,7 @@ func printEndpoints(stdout io.Writer, endpoints []admin.Endpoint, picks string, 
 	for _, e := range endpoints {
 		breaker := e.Breaker
 		if e.OpenUntil != nil {
-			breaker += fmt.Sprintf(" (trial in %v)", max(0, e.OpenUntil.Sub(now)).Round(100*time.Millisecond))
+			breaker += fmt.Sprintf(" (half-open in %v)", max(0, e.OpenUntil.Sub(now)).Round(100*time.Millisecond))
 		}
 		health := e.Health
 		if e.ProbeError != "" {

@@ -21,7 +21,7 @@ func TestOriginsAreShown(t *testing.T) {
 		{Name: "other", Policy: "maglev"},
 	}, now)
 	for _, want := range []string{
-		"shop: ewma, 3 of 10 under way, 1 wait, 2 retries, 0 hedges", "DNS: no answer", "open (trial in 1.5s)",
+		"shop: ewma, 3 of 10 in flight, 1 queued, 2 retries, 0 hedges", "DNS: no answer", "open (half-open in 1.5s)",
 		"down (refused)", "25%", "1.5ms", "other: maglev",
 	} {
 		if !strings.Contains(out.String(), want) {

@@ -24,12 +24,12 @@ import (
 
 // preloadCmd fetches URLs into the caches.
 type preloadCmd struct {
-	URLs     []string   `arg:"" optional:"" name:"url" sep:"none" help:"URLs; - reads them from standard input, one a line."`
-	Sitemap  []string   `sep:"none" placeholder:"URL" help:"Preload what this sitemap or sitemap index lists. May be repeated."`
+	URLs     []string   `arg:"" optional:"" name:"url" sep:"none" help:"URLs; - reads them from standard input, one per line."`
+	Sitemap  []string   `sep:"none" placeholder:"URL" help:"Preload the URLs in this sitemap or sitemap index. May be repeated."`
 	Playlist []string   `sep:"none" placeholder:"URL" help:"Preload this HLS playlist with its variants and segments. May be repeated."`
-	Site     []string   `placeholder:"SITE" help:"Sites to preload into. Default: all."`
-	Rate     float64    `default:"100" help:"URLs a second for each site."`
-	MaxBytes unit.Bytes `placeholder:"SIZE" help:"Stop a site when it has fetched more than this, such as 10GiB. Default: half of its store."`
+	Site     []string   `placeholder:"SITE" help:"Sites (PoPs) to preload. Default: all."`
+	Rate     float64    `default:"100" help:"URLs per second for each PoP."`
+	MaxBytes unit.Bytes `placeholder:"SIZE" help:"Stop after a PoP has fetched this much, such as 10GiB. Default: half of its cache size."`
 	Header   []string   `short:"H" sep:"none" placeholder:"'NAME: VALUE'" help:"Request header that selects a variant. May be repeated."`
 	JSON     bool       `name:"json" help:"Print the receipt as JSON."`
 
@@ -44,7 +44,7 @@ const (
 
 // Help is shown below the flags.
 func (c *preloadCmd) Help() string {
-	return `Returns when every URL is stored in every site, and fails if one is not. What is cached already is not fetched again. Ctrl-C cancels the preload.
+	return `Waits until every URL is cached in every PoP, and fails if any is not. URLs that are already cached are not fetched again. Ctrl-C cancels the preload.
 
 Examples:
 
@@ -93,7 +93,7 @@ func (c *preloadCmd) run() error {
 	case receipt.Error != "":
 		return errors.New(receipt.Error)
 	case receipt.State != preload.Done || receipt.Failed > 0:
-		return errors.New("not everything was stored")
+		return errors.New("some URLs were not cached")
 	}
 	return err
 }
@@ -104,7 +104,7 @@ func (c *preloadCmd) body(stdin io.Reader) ([]byte, error) {
 	for _, header := range c.Header {
 		name, value, ok := strings.Cut(header, ":")
 		if name = strings.ToLower(name); !ok || q.Headers[name] != "" {
-			return nil, fmt.Errorf("--header %q: write NAME: VALUE, each name once", header)
+			return nil, fmt.Errorf("invalid --header %q: write NAME: VALUE, and use each name only once", header)
 		}
 		q.Headers[name] = value
 	}
@@ -127,7 +127,7 @@ func (c *preloadCmd) body(stdin io.Reader) ([]byte, error) {
 	case len(q.URLs)+len(q.Sitemaps)+len(q.Playlists) == 0:
 		return nil, errors.New("nothing to preload: give URLs as arguments or on standard input (-), --sitemap or --playlist")
 	case !(c.Rate > 0):
-		return nil, errors.New("--rate must be more than 0")
+		return nil, errors.New("--rate must be greater than 0")
 	}
 	return json.Marshal(q)
 }

@@ -15,13 +15,13 @@ import (
 type probeCmd struct {
 	nodeFlags `embed:""`
 	URL       string     `arg:"" help:"The public URL. The scheme defaults to https if the node has an HTTPS listener."`
-	Header    []string   `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header; may be given more than once."`
+	Header    []string   `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header; may be repeated."`
 	Client    netip.Addr `placeholder:"ADDRESS" help:"The client's address, for rules and access lists. Default: 127.0.0.1."`
 }
 
 // Help is shown below the flags.
 func (c *probeCmd) Help() string {
-	return `Fails unless the status is 2xx. The node applies its routes, rules and fallbacks, but skips passwords, its cache and the other nodes. It reads up to 1 MiB within 20 seconds and stores nothing. The token needs the scope config.
+	return `Fails unless the status is 2xx. The node applies its routes, rules and fallbacks, but skips passwords, its cache and the other nodes. It reads up to 1 MiB within 20 seconds and stores nothing. The token needs the config scope.
 
 Examples:
 

@@ -28,13 +28,13 @@ type publishCmd struct {
 	Host      string        `placeholder:"HOST" help:"Host of the site. It needs origin: published in the configuration."`
 	Path      string        `placeholder:"PATH" help:"Replace only this file or directory of the live version."`
 	SPA       bool          `name:"spa" help:"Serve index.html for unknown paths that have no file extension or that a browser navigates to."`
-	Without   []string      `placeholder:"NODE" help:"Take this node out of DNS instead of waiting for it; may be given more than once. Needs the scope drain."`
+	Without   []string      `placeholder:"NODE" help:"Take this node out of DNS instead of waiting for it; may be repeated. Needs the drain scope."`
 	Timeout   time.Duration `default:"2m" help:"How long to wait for all nodes to copy the files."`
 	List      bool          `help:"List the versions that are kept."`
 	Rollback  bool          `help:"Make the previous version live again."`
 	To        string        `placeholder:"VERSION" help:"With --rollback: make this version live."`
-	Forget    bool          `help:"Drop all earlier versions and stop serving their files. Alone, or with a publish or rollback."`
-	Remove    bool          `help:"Drop the whole site, including the live version."`
+	Forget    bool          `help:"Delete all earlier versions and stop serving their files. Use it alone, or with a publish or rollback."`
+	Remove    bool          `help:"Delete the whole site, including the live version."`
 	Export    string        `placeholder:"FILE" help:"Write the live version to this tar archive; - for standard output."`
 	From      string        `placeholder:"VERSION" help:"With --export: write this version."`
 	Restore   string        `placeholder:"FILE" help:"Publish this tar or tar.gz archive, such as one from --export."`
@@ -44,7 +44,7 @@ type publishCmd struct {
 
 // Help is shown below the flags.
 func (c *publishCmd) Help() string {
-	return `Uploads the files that are new, waits until every serving node has them, and switches all nodes to the new version. Files of earlier versions, except HTML, are still served for a day. Links that leave the directory, and names that begin with a dot except .well-known, are left out. _headers and _redirects are applied, not served. Needs a token with the scope publish.
+	return `Uploads new files, waits until every serving node has them, and switches all nodes to the new version. Files of earlier versions, except HTML, are still served for a day. Links that point outside the directory, and dotfiles except .well-known, are skipped. _headers and _redirects are applied, not served. Needs a token with the publish scope.
 
 Examples:
 
@@ -77,17 +77,17 @@ func (c *publishCmd) usageProblem() string {
 	}
 	switch {
 	case actions != 1:
-		return "give one of a directory, --list, --rollback, --forget, --remove, --export and --restore, as in: edge publish ./dist --host www.example.com"
+		return "pass exactly one of a directory, --list, --rollback, --forget, --remove, --export or --restore, as in: edge publish ./dist --host www.example.com"
 	case c.Host == "" && !c.List:
 		return "name the site with --host, such as --host www.example.com"
 	case strings.Contains(c.Host, "/"):
-		return "--host takes a name without scheme and path, such as www.example.com"
+		return "--host takes a name without a scheme or path, such as www.example.com"
 	case c.To != "" && !c.Rollback:
 		return "--to needs --rollback"
 	case c.From != "" && c.Export == "":
 		return "--from needs --export"
 	case c.JSON && c.Export != "":
-		return "--export writes a tar archive and has no --json"
+		return "--export writes a tar archive and cannot be combined with --json"
 	case !uploads && (c.Path != "" || c.SPA || len(c.Without) > 0):
 		return "--path, --spa and --without need a directory or file to publish"
 	}
@@ -164,10 +164,10 @@ func (c *publishCmd) publishQuery(at string) string {
 
 func printOmitted(stderr io.Writer, omitted publish.Omitted) {
 	for _, s := range omitted.Skipped {
-		fmt.Fprintf(stderr, "left out %q: %s\n", s.Path, s.Reason)
+		fmt.Fprintf(stderr, "skipped %q: %s\n", s.Path, s.Reason)
 	}
 	if more := omitted.SkippedTotal - len(omitted.Skipped); more > 0 {
-		fmt.Fprintf(stderr, "left out %d more\n", more)
+		fmt.Fprintf(stderr, "skipped %d more\n", more)
 	}
 }
 
@@ -259,7 +259,7 @@ func printSiteReceipt(stdout io.Writer, r *publish.Receipt) error {
 		fmt.Fprintf(w, "  %s\t%s\n", n.Name, strings.TrimSuffix(n.State+": "+n.Detail, ": "))
 	}
 	if r.Retained > 0 {
-		fmt.Fprintf(w, "still served until %s at the latest: %s of earlier versions; --forget drops them now\n",
+		fmt.Fprintf(w, "still served until %s at the latest: %s of earlier versions; --forget deletes them now\n",
 			instant(&r.RetainedUntil, ""), count(int64(r.Retained), "file"))
 	}
 	if !r.Expires.IsZero() {

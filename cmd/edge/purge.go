@@ -79,7 +79,7 @@ func (c *purgeCmd) run(stdin io.Reader, stdout, progress io.Writer) error {
 		if c.JSON {
 			to = progress
 		}
-		_, err := fmt.Fprintln(to, "nothing is purged: standard input names nothing")
+		_, err := fmt.Fprintln(to, "nothing was purged: standard input is empty")
 		return err
 	}
 	out := &receipts{json: c.JSON, wait: c.Wait, stdout: stdout, progress: progress}
@@ -88,7 +88,7 @@ func (c *purgeCmd) run(stdin io.Reader, stdout, progress io.Writer) error {
 		err = printed
 	}
 	if err != nil && out.targets > 0 {
-		return fmt.Errorf("purge: after %d that were purged: %w", out.targets, err)
+		return fmt.Errorf("purge: failed after purging %d targets: %w", out.targets, err)
 	}
 	if err != nil {
 		return fmt.Errorf("purge: %w", err)
@@ -101,9 +101,9 @@ func (c *purgeCmd) check() error {
 	case c.All && len(c.Targets) > 0:
 		return errors.New("--all takes no targets")
 	case !c.All && len(c.Targets) == 0:
-		return errors.New("name what to purge: URLs, - for those on standard input, or --all")
+		return errors.New("nothing to purge: pass URLs, - to read them from standard input, or --all")
 	case c.Timeout <= 0 || c.Timeout > purgeWaitMax:
-		return fmt.Errorf("--timeout %v: choose more than 0 and at most %v", c.Timeout, purgeWaitMax)
+		return fmt.Errorf("--timeout %v is out of range: use more than 0 and at most %v", c.Timeout, purgeWaitMax)
 	}
 	return nil
 }
@@ -193,7 +193,7 @@ func (c *purgeCmd) purge(batch []string, out *receipts) error {
 		return err
 	}
 	if c.Wait && got.status == http.StatusAccepted {
-		return fmt.Errorf("not applied on every node within %v%s: it goes on, the receipt says how far it is", c.Timeout, lagging(receipt))
+		return fmt.Errorf("not applied on every node within %v%s: the purge continues to propagate, and the receipt shows its progress", c.Timeout, lagging(receipt))
 	}
 	return nil
 }
@@ -236,7 +236,7 @@ func (c *purgeCmd) receipt(got *nodeAnswer, batch []string) (receipt json.RawMes
 		return nil, err
 	}
 	if err := c.ask(http.MethodGet, "/v1/purges/"+made.ID.String(), &receipt); err != nil {
-		return nil, fmt.Errorf("the purge %s is made, but its receipt cannot be had: %w", made.ID, err)
+		return nil, fmt.Errorf("purge %s was accepted, but its receipt is unavailable: %w", made.ID, err)
 	}
 	return receipt, nil
 }
@@ -293,7 +293,7 @@ type receipts struct {
 func (o *receipts) add(raw json.RawMessage, targets int) error {
 	var r purge.Receipt
 	if err := json.Unmarshal(raw, &r); err != nil {
-		return fmt.Errorf("the node's receipt cannot be read: %w", err)
+		return fmt.Errorf("cannot read the node's receipt: %w", err)
 	}
 	o.purges++
 	o.targets += targets

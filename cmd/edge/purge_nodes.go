@@ -37,7 +37,7 @@ func (all *purgeNodes) add(nodes []purge.Node) {
 
 func (all purgeNodes) print(w io.Writer) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "\nNODE\tSTATE\tSINCE, BY ITS CLOCK")
+	fmt.Fprintln(table, "\nNODE\tSTATE\tSINCE (NODE'S CLOCK)")
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		n, at := all[name], "-"
 		if !n.At.IsZero() && n.State != purge.Pending && n.State != purge.Unreachable {

@@ -19,7 +19,7 @@ func TestPurgeNodesTable(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = `
-NODE  STATE        SINCE, BY ITS CLOCK
+NODE  STATE        SINCE (NODE'S CLOCK)
 ams   pending      -
 fra   applied      2026-11-01 12:00:00.100 UTC
 gru   fenced       2026-11-01 12:00:00.050 UTC
@@ -46,7 +46,7 @@ func TestPurgeWaitShowsNodes(t *testing.T) {
 		if err := cmd.run(strings.NewReader(""), &out, &progress); (err != nil) != test.never {
 			t.Errorf("%+v: %v", test, err)
 		}
-		if shown := strings.Contains(out.String(), "\nNODE  STATE  SINCE, BY ITS CLOCK\nedge  swept  -\n"); shown != test.shown {
+		if shown := strings.Contains(out.String(), "\nNODE  STATE  SINCE (NODE'S CLOCK)\nedge  swept  -\n"); shown != test.shown {
 			t.Errorf("%+v: %s", test, &out)
 		}
 	}

@@ -101,7 +101,7 @@ func TestPurgeCommand(t *testing.T) {
 		{"from standard input, with one more", purgeCmd{Targets: []string{"-", "https://b/"}}, lines(purge.URLsMax+5, "https://a/%d\n"), []purge.Kind{purge.URL, purge.URL}, []int{purge.URLsMax, 6}, "00000000-0000-0000-0000-000000000002 "},
 		{"as many bytes as fit", purgeCmd{Targets: []string{"-"}}, lines(600, "https://a/%d"+strings.Repeat("x", 7<<10)), []purge.Kind{purge.URL, purge.URL, purge.URL}, []int{292, 292, 16}, "00000000-0000-0000-0000-000000000003 "},
 		{"hosts in parts", purgeCmd{Targets: []string{"-"}, Host: true}, lines(300, "h%d"), []purge.Kind{purge.Host, purge.Host}, []int{256, 44}, "00000000-0000-0000-0000-000000000002 "},
-		{"nothing on standard input", purgeCmd{Targets: []string{"-"}}, " \n# none today\n", nil, nil, "nothing is purged: standard input names nothing"},
+		{"nothing on standard input", purgeCmd{Targets: []string{"-"}}, " \n# none today\n", nil, nil, "nothing was purged: standard input is empty"},
 		{"nothing matched", purgeCmd{Targets: []string{"https://a/"}, Reason: "typo"}, "", []purge.Kind{purge.URL}, []int{1}, "1 of 1\n\n00000000-0000-0000-0000-000000000001: nothing matched\n"},
 		{"dry run", purgeCmd{Targets: []string{"https://a/"}, DryRun: true}, "", nil, nil, "-      url   hard  1        dry run  0       about 7  0 of 0"},
 		{"JSON", purgeCmd{Targets: []string{"https://a/"}, JSON: true}, "", []purge.Kind{purge.URL}, []int{1}, `{"id":"00000000-0000-0000-0000-000000000001",`},
@@ -187,18 +187,18 @@ func TestPurgeCommandFails(t *testing.T) {
 		code  int
 		want  string // parts of the error, by |
 	}{
-		{"nothing named", purgeCmd{}, "", nil, exitUsage, "URLs, - for those on standard input, or --all"},
+		{"nothing named", purgeCmd{}, "", nil, exitUsage, "URLs, - to read them from standard input, or --all"},
 		{"targets beside all", purgeCmd{All: true, Targets: []string{"https://a/"}}, "", nil, exitUsage, "--all takes no targets"},
 		{"a timeout too long", purgeCmd{All: true, Timeout: time.Hour}, "", nil, exitUsage, "--timeout"},
 		{"a URL that is none", purgeCmd{Targets: []string{"https://a/", "https://a/#b"}}, "", nil, exitUsage, "https://a/#b: remove the fragment"},
 		{"a host of groups that is none", purgeCmd{Targets: []string{"x"}, Group: "https://a"}, "", nil, exitUsage, "groups.host: remove the scheme"},
-		{"after some that were purged", purgeCmd{Targets: []string{"-"}, Host: true}, lines(256, "h%d") + "a/b", nil, exitUsage, "after 256 that were purged|a/b: "},
+		{"after some that were purged", purgeCmd{Targets: []string{"-"}, Host: true}, lines(256, "h%d") + "a/b", nil, exitUsage, "failed after purging 256 targets|a/b: "},
 		{"a line too long", purgeCmd{Targets: []string{"-"}}, strings.Repeat("x", 1<<17), nil, exitUsage, "longer than"},
 		{"an encoding that is none of URLs", purgeCmd{Targets: []string{"-"}}, "http://a/1\nhttp://a/\xfc\n", nil, exitFailed, "standard input:2: "},
 		{"a pattern", purgeCmd{Targets: []string{"http://a/img/*"}}, "", nil, exitUsage, "purge the prefix a/img"},
 		{"not applied everywhere", purgeCmd{All: true, Wait: true, Timeout: 10 * time.Millisecond}, "", func(n *adminNode) { n.purges.never = true }, exitFailed, "not applied on every node within 10ms"},
 		{"a node that fails", purgeCmd{All: true}, "", func(n *adminNode) { n.purges.err = errors.New("broken") }, exitFailed, "log says why"},
-		{"no node", purgeCmd{All: true}, "", func(n *adminNode) { _ = os.Remove(filepath.Join(n.data, node.AddrFile)) }, exitFailed, "no node runs"},
+		{"no node", purgeCmd{All: true}, "", func(n *adminNode) { _ = os.Remove(filepath.Join(n.data, node.AddrFile)) }, exitFailed, "no running node"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			n := startAdmin(t)

@@ -32,6 +32,6 @@ func (c *reloadCmd) run(stdout io.Writer) error {
 	if err := c.ask(http.MethodPost, "/v1/reload", &st); err != nil {
 		return fmt.Errorf("reload: %w", err)
 	}
-	_, err := fmt.Fprintf(stdout, "%s is in force\n", st.File)
+	_, err := fmt.Fprintf(stdout, "%s is active\n", st.File)
 	return err
 }

@@ -27,7 +27,7 @@ type serveCmd struct {
 
 // Help is shown below the flags.
 func (c *serveCmd) Help() string {
-	return `Logs go to standard error and the access log to standard output. SIGTERM or SIGINT lets requests in flight finish; a second signal aborts them. SIGHUP reloads the configuration. SIGUSR2 is edge restart.
+	return `Logs go to standard error and the access log to standard output. SIGTERM or SIGINT lets requests in flight finish; a second signal aborts them. SIGHUP reloads the configuration. SIGUSR2 restarts the node, like edge restart.
 
 Examples:
 
@@ -67,7 +67,7 @@ func (c *serveCmd) load() (*config.Config, error) {
 	}
 	switch {
 	case c.Config == "" && c.Origin == "":
-		return nil, usage(`nothing to serve: name an origin to try it out, or a configuration:
+		return nil, usage(`nothing to serve: pass an origin or a configuration file:
 
   edge serve --origin http://127.0.0.1:9000
   edge serve --config edge.yaml
@@ -76,18 +76,18 @@ func (c *serveCmd) load() (*config.Config, error) {
 		cfg, err := config.TryOut(c.Origin, c.OriginHost, c.HTTP, c.HTTPS, c.Admin, c.Data)
 		return cfg, refused(err)
 	case c.Origin != "":
-		return nil, usage("--origin and --config exclude each other: origins are in the file, under origins")
+		return nil, usage("--origin cannot be combined with --config: define origins in the file")
 	case c.OriginHost != "":
-		return nil, usage("--origin-host is for --origin: in the file it is origins.NAME.host")
+		return nil, usage("--origin-host requires --origin: in a configuration file, set origins.NAME.host")
 	case c.HTTP != "" || c.HTTPS != "" || c.Admin != "":
-		return nil, usage("with --config the addresses are in the file: server.http, server.https, admin.listen")
+		return nil, usage("listen addresses cannot be combined with --config: set server.http, server.https and admin.listen in the file")
 	}
 	cfg, err := config.Load(c.Config)
 	if err != nil {
 		return nil, refused(err)
 	}
 	if c.Data != "" && filepath.Clean(c.Data) != filepath.Clean(cfg.Data) {
-		return nil, usage(fmt.Sprintf("the data directory is set in the file: %s says data: %s and --data %s", c.Config, cfg.Data, c.Data))
+		return nil, usage(fmt.Sprintf("the data directory must be set in the file: %s has data: %s, but --data is %s", c.Config, cfg.Data, c.Data))
 	}
 	return cfg, nil
 }
@@ -98,7 +98,7 @@ func refused(err error) error {
 		return nil
 	}
 	if problems, ok := errors.AsType[*config.Error](err); ok {
-		err = fmt.Errorf("the configuration is refused:\n%w", problems)
+		err = fmt.Errorf("invalid configuration:\n%w", problems)
 	}
 	return codedError{err, exitConfig}
 }

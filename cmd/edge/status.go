@@ -51,7 +51,7 @@ func (c *statusCmd) run(stdout io.Writer) error {
 		printStatus(stdout, &st)
 	}
 	if len(st.NotReady) > 0 {
-		return errors.New("the node does not want traffic: " + strings.Join(st.NotReady, "; "))
+		return errors.New("the node is not ready: " + strings.Join(st.NotReady, "; "))
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func printStatus(stdout io.Writer, st *admin.Status) {
 	}
 	file := st.Config.File
 	if file == "" {
-		file = "flags alone"
+		file = "command-line flags"
 	}
 	row("config", fmt.Sprintf("%s, loaded %s, %s, %d refused", file, st.Config.Loaded.Local().Format(time.DateTime), count(int64(st.Config.Reloads), "reload"), st.Config.Failures))
 	if st.Config.LastError != "" {

@@ -40,7 +40,7 @@ Examples:
 
 // storeFlags say which directories are meant.
 type storeFlags struct {
-	Directory []string `arg:"" optional:"" placeholder:"DIRECTORY" help:"Directories of the disk tier, the paths under store.disk in edge.yaml. Default: cache in the data directory."`
+	Directory []string `arg:"" optional:"" placeholder:"DIRECTORY" help:"Disk cache directories, as listed under store.disk in edge.yaml. Default: cache in the data directory."`
 	Data      string   `default:"./data" placeholder:"DIR" help:"Data directory of the node."`
 }
 
@@ -54,7 +54,7 @@ func (f storeFlags) directories() []string {
 // storeLsCmd lists objects.
 type storeLsCmd struct {
 	storeFlags `embed:""`
-	JSON       bool `name:"json" help:"Print a JSON object for each line."`
+	JSON       bool `name:"json" help:"Print one JSON object per line."`
 }
 
 // Help is shown below the flags.
@@ -128,9 +128,9 @@ func (c *storeStatCmd) run(stdout io.Writer) error {
 			return err
 		}
 		fmt.Fprintf(w, "directory\t%s (format %d)\n", i.Path, i.FormatVersion)
-		fmt.Fprintf(w, "objects\t%d, and %d slices of large ones\n", i.Objects, i.Slices)
+		fmt.Fprintf(w, "objects\t%d, plus %d slices of large objects\n", i.Objects, i.Slices)
 		fmt.Fprintf(w, "bytes\t%s in %d segment files, %s of them in use\n", rounded(i.Bytes), i.Segments, rounded(i.LiveBytes))
-		fmt.Fprintf(w, "unsealed\t%d segments, %s torn at their ends\n", i.Unsealed, unit.Bytes(i.TornBytes))
+		fmt.Fprintf(w, "unsealed\t%d segments, %s of incomplete writes\n", i.Unsealed, unit.Bytes(i.TornBytes))
 		fmt.Fprintf(w, "damaged\t%d segments\n", i.BadSegments)
 	}
 	return w.Flush()

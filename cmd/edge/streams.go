@@ -54,7 +54,7 @@ func printStream(stdout io.Writer, s *admin.Stream, now time.Time) {
 	if s.Draining {
 		mode = "removed and draining"
 	}
-	fmt.Fprintf(stdout, "%s: %s, %d of %d sessions open, %d in all, %d bytes to endpoints, %d to clients\n",
+	fmt.Fprintf(stdout, "%s: %s, %d of %d sessions open, %d in total, %d bytes to endpoints, %d to clients\n",
 		s.Name, mode, s.Active, s.Limit, s.Sessions, s.BytesToEndpoint, s.BytesToClient)
 	line := func(title string, items ...string) {
 		if text := strings.Join(items, ", "); text != "" {

@@ -37,7 +37,7 @@ Examples:
 type tokenNewCmd struct {
 	Name    string        `arg:"" help:"Name that identifies the token in edge.yaml, logs and receipts."`
 	Scope   []string      `required:"" placeholder:"SCOPE" help:"Scope to grant: purge, purge:all, preload, publish, publish:previews, read, requests, config, drain or dns; may be repeated."`
-	Host    []string      `placeholder:"HOST" help:"Limit the scopes purge, preload and publish to this host, or to those under *.example.com; may be given more than once."`
+	Host    []string      `placeholder:"HOST" help:"Limit the purge, preload and publish scopes to this host or wildcard, such as *.example.com; may be repeated."`
 	Expires time.Duration `placeholder:"TIME" help:"Expire the token after this time, such as 720h. Default: never."`
 }
 
@@ -100,7 +100,7 @@ type tokenListCmd struct {
 
 // Help is shown below the flags.
 func (c *tokenListCmd) Help() string {
-	return `Shows each token's scopes, status and last use since the node started. Requires the scope config, which the token in the data directory has.
+	return `Shows each token's scopes, status and last use since the node started. Requires the config scope, which the token in the data directory has.
 
 Examples:
 

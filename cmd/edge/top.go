@@ -21,15 +21,15 @@ import (
 // topCmd shows the cluster's traffic.
 type topCmd struct {
 	nodeFlags `embed:""`
-	By        string `default:"fetches" enum:"fetches,requests,bytes,errors,reasons,clients,agents,referrers" help:"The top list: paths by fetches, requests, bytes or errors; or reasons, clients, agents, referrers."`
+	By        string `default:"fetches" enum:"fetches,requests,bytes,errors,reasons,clients,agents,referrers" help:"What to rank: paths by fetches, requests, bytes or errors; or reasons, clients, agents or referrers."`
 	Host      string `help:"Restrict the top list to this host."`
-	Once      bool   `help:"Print once, as without a terminal."`
+	Once      bool   `help:"Print once and exit. This is the default without a terminal."`
 	JSON      bool   `name:"json" help:"Print once, as JSON."`
 }
 
 // Help is shown below the flags.
 func (c *topCmd) Help() string {
-	return `Shows problems, rates, nodes, hosts, and the URLs that cost the origins most. In a terminal it updates each second; press q to quit. The top list needs a token with the scope requests.
+	return `Shows problems, rates, nodes, hosts, and the URLs that cause the most origin fetches. In a terminal it updates each second; press q to quit. The top list needs a token with the requests scope.
 
 Examples:
 
@@ -91,7 +91,7 @@ func (c *topCmd) print(stdout io.Writer, o *view.Overview, noList string, rows i
 	printProblems(stdout, o.Problems)
 	w := newColumns(stdout)
 	defer w.Flush()
-	w.row(fmt.Sprintf("%s  %.1f requests/s, %s/s, %s, %s a minute", o.Time.Local().Format(time.TimeOnly),
+	w.row(fmt.Sprintf("%s  %.1f requests/s, %s/s, %s, %s per minute", o.Time.Local().Format(time.TimeOnly),
 		o.Rate, rounded(int64(o.ByteRate)), count(o.Connections, "connection"), count(int64(o.Errors), "error")))
 	w.row(fmt.Sprintf("from cache %s of requests, %s of bytes; p99 hit %.1f ms, fetch %.1f ms", percent(o.HitRatio), percent(o.ByteHitRatio), o.HitLatency.P99, o.FetchLatency.P99))
 	w.row()
@@ -117,7 +117,7 @@ func (c *topCmd) print(stdout io.Writer, o *view.Overview, noList string, rows i
 }
 
 func (c *topCmd) printList(w columns, rows []view.Row) {
-	w.row("A MINUTE", "TOP "+strings.ToUpper(c.By))
+	w.row("PER MINUTE", "TOP "+strings.ToUpper(c.By))
 	for _, r := range rows {
 		amount, note := tenths(r.PerMinute), r.Why
 		if c.By == "bytes" {

@@ -41,24 +41,24 @@ func (c *trustCmd) run(stdout io.Writer, now time.Time) error {
 	}
 	content, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("trust: there is no development authority at %s: a node makes it on its first start, unless it has certificates or no https listener; name its data directory with --data", file)
+		return fmt.Errorf("trust: no development CA at %s: pass the node's data directory with --data; a node creates the CA at first start if it has an https listener and no certificates", file)
 	}
 	if err != nil {
 		return fmt.Errorf("trust: %w", err)
 	}
 	block, _ := pem.Decode(content)
 	if block == nil {
-		return fmt.Errorf("trust: %s holds no certificate: remove it, and the node makes a new one when it starts", file)
+		return fmt.Errorf("trust: %s contains no certificate: remove it, and the node creates a new CA at its next start", file)
 	}
 	authority, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
-		return fmt.Errorf("trust: %s: %w: remove it, and the node makes a new one when it starts", file, err)
+		return fmt.Errorf("trust: %s: %w: remove it, and the node creates a new CA at its next start", file, err)
 	}
 	state := ""
 	if now.After(authority.NotAfter) {
-		state = " (past: start the node to have a new one made)"
+		state = " (expired: start the node to create a new CA)"
 	}
-	_, err = fmt.Fprintf(stdout, "The development authority is %s\n\n  good for  %s\n  until     %s%s\n  SHA-256   %X\n\n%s", file,
+	_, err = fmt.Fprintf(stdout, "The development CA is %s\n\n  valid for %s\n  until     %s%s\n  SHA-256   %X\n\n%s", file,
 		strings.Join(append(authority.PermittedDNSDomains, "loopback addresses"), ", "),
 		authority.NotAfter.UTC().Format(time.RFC3339), state, sha256.Sum256(authority.Raw), howToTrust(shellQuoted(file)))
 	return err
@@ -67,7 +67,7 @@ func (c *trustCmd) run(stdout io.Writer, now time.Time) error {
 // howToTrust says what to type on each system.
 func howToTrust(file string) string {
 	const name = "edge-development-ca"
-	return strings.NewReplacer("FILE", file, "NAME", name).Replace(`Have it trusted, and no longer:
+	return strings.NewReplacer("FILE", file, "NAME", name).Replace(`The first command trusts the CA, and the second removes it again:
 
 Debian, Ubuntu, Alpine
   sudo cp FILE /usr/local/share/ca-certificates/NAME.crt && sudo update-ca-certificates
@@ -92,7 +92,7 @@ Chromium and Chrome on Linux (certutil is in libnss3-tools or nss-tools)
 Firefox
   Settings, Privacy & Security, Certificates, View Certificates, Authorities, Import
 
-Once, without trusting it
+For a single request
   curl --cacert FILE https://localhost:8443/
 `)
 }

@@ -21,7 +21,7 @@ func TestTrust(t *testing.T) {
 		t.Fatal(err)
 	}
 	first, _, _ := strings.Cut(out.String(), "\n")
-	file, ok := strings.CutPrefix(first, "The development authority is ")
+	file, ok := strings.CutPrefix(first, "The development CA is ")
 	if !ok || file != server.DevelopmentCA(n.Data) {
 		t.Fatalf("the first line is %q", first)
 	}
@@ -37,16 +37,16 @@ func TestTrust(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = c.Close()
-	for _, want := range []string{"good for  edge.test, localhost, loopback addresses", "sudo trust anchor --store " + file, "curl --cacert " + file} {
+	for _, want := range []string{"valid for edge.test, localhost, loopback addresses", "sudo trust anchor --store " + file, "curl --cacert " + file} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("it does not say %q:\n%s", want, &out)
 		}
 	}
-	if strings.Contains(out.String(), "past") {
+	if strings.Contains(out.String(), "expired") {
 		t.Error("it is not past")
 	}
 	out.Reset()
-	if err := cmd.run(&out, time.Now().AddDate(2, 0, 0)); err != nil || !strings.Contains(out.String(), "past") {
+	if err := cmd.run(&out, time.Now().AddDate(2, 0, 0)); err != nil || !strings.Contains(out.String(), "expired") {
 		t.Errorf("in two years: %v\n%s", err, &out)
 	}
 

@@ -1,5 +1,5 @@
-// Command origin runs the scripted origin of package script: a sample site, and
-// faults by URL.
+// Command origin runs the test origin of package script, which serves a sample site and simulates
+// faults selected by URL.
 package main
 
 import (
@@ -27,12 +27,12 @@ import (
 
 type flags struct {
 	Listen string `default:"127.0.0.1:9000" help:"Address to listen on; port 0 picks a free one."`
-	TLS    bool   `name:"tls" help:"Speak TLS (HTTP/1.1 and HTTP/2) with a certificate made for localhost."`
-	Cert   string `type:"existingfile" and:"pair" help:"Speak TLS with this certificate chain (PEM)."`
+	TLS    bool   `name:"tls" help:"Serve HTTPS (HTTP/1.1 and HTTP/2) with a self-signed certificate for localhost."`
+	Cert   string `type:"existingfile" and:"pair" help:"Serve HTTPS with this certificate chain (PEM)."`
 	Key    string `type:"existingfile" and:"pair" help:"Private key of --cert (PEM)."`
 }
 
-const description = `A scripted origin: a sample site, and faults by URL.
+const description = `A test origin that serves a sample site and simulates faults selected by URL.
 
 Examples:
 
@@ -41,10 +41,10 @@ Examples:
   origin --listen 127.0.0.1:9443 --tls    HTTP/1.1 and HTTP/2 over TLS
 
   curl -i http://127.0.0.1:9000/                             the sample site
-  curl -i http://127.0.0.1:9000/_origin/                     all endpoints, described
-  curl -i 'http://127.0.0.1:9000/_origin/respond?status=503' one of them
+  curl -i http://127.0.0.1:9000/_origin/                     a list of all test endpoints
+  curl -i 'http://127.0.0.1:9000/_origin/respond?status=503' a chosen status code
   curl -r 0-9 http://127.0.0.1:9000/video/10GB.bin | xxd     a large body in ranges
-  curl http://127.0.0.1:9000/_origin/stats                   requests seen by path`
+  curl http://127.0.0.1:9000/_origin/stats                   request counts by path`
 
 func main() {
 	var f flags

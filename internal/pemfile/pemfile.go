@@ -1,6 +1,5 @@
-// Package pemfile reads certificates and private keys as tools write them and people
-// put them together: in PEM, in any order, with anything around them. For other
-// forms its errors name the command that converts them.
+// Package pemfile reads certificates and private keys from PEM files, in any order and with any text
+// around them. For other formats, its errors name the command that converts the file to PEM.
 package pemfile
 
 import (
@@ -136,7 +135,7 @@ func (f File) RSAPublicKey() (*rsa.PublicKey, error) {
 			return key, nil
 		}
 	}
-	return nil, textfile.At(f.Name, 0, errors.New("has no RSA public key: make one from the private key with openssl rsa -pubout"))
+	return nil, textfile.At(f.Name, 0, errors.New("contains no RSA public key: extract it from the private key with openssl rsa -pubout"))
 }
 
 // without is the error for a file that lacks what it should hold.
@@ -151,9 +150,9 @@ func (f File) without(what string) error {
 	case slices.Contains(types, "PKCS7"):
 		return textfile.At(f.Name, 0, fmt.Errorf("is in PKCS #7: convert it with: openssl pkcs7 -in %s -print_certs -out %s", quoted(f.Name), quoted(f.Name+".pem")))
 	case len(types) > 0:
-		return textfile.At(f.Name, 0, fmt.Errorf("holds no %s in PEM that can be read, but %s", what, strings.Join(slices.Compact(types), ", ")))
+		return textfile.At(f.Name, 0, fmt.Errorf("contains no readable %s in PEM format, only %s", what, strings.Join(slices.Compact(types), ", ")))
 	}
-	return textfile.At(f.Name, 0, fmt.Errorf("holds no %s in PEM", what))
+	return textfile.At(f.Name, 0, fmt.Errorf("contains no %s in PEM format", what))
 }
 
 // Load returns KeyPair of two files, which may be one.
@@ -201,11 +200,11 @@ func KeyPair(certificates, keys File) (tls.Certificate, error) {
 	}
 	switch {
 	case encrypted && !found:
-		return tls.Certificate{}, textfile.At(keys.Name, 0, fmt.Errorf("the private key is encrypted with a passphrase: take that off with: openssl pkey -in %s -out %s", quoted(keys.Name), quoted(keys.Name+".pem")))
+		return tls.Certificate{}, textfile.At(keys.Name, 0, fmt.Errorf("the private key is encrypted with a passphrase: decrypt it with: openssl pkey -in %s -out %s", quoted(keys.Name), quoted(keys.Name+".pem")))
 	case !found:
 		return tls.Certificate{}, keys.without("private key")
 	}
-	return tls.Certificate{}, textfile.At(keys.Name, 0, fmt.Errorf("the private key belongs to no certificate in %s", certificates.Name))
+	return tls.Certificate{}, textfile.At(keys.Name, 0, fmt.Errorf("the private key does not match any certificate in %s", certificates.Name))
 }
 
 // ordered returns the chain with the certificate at first in front, each followed by

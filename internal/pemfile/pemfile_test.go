@@ -144,12 +144,12 @@ func TestMessages(t *testing.T) {
 		{leaf.pem, string(keyDER.Bytes), "KEY: is in DER: convert it to PEM with: openssl pkey -inform der -in KEY -out KEY.pem"},
 		{"0\x82\x04\x1c\x02\x01\x03more of it", leaf.key, "CERT: is in PKCS #12: convert it to PEM with: openssl pkcs12 -in CERT -nodes -out CERT.pem"},
 		{block("PKCS7"), leaf.key, "CERT: is in PKCS #7: convert it with: openssl pkcs7 -in CERT -print_certs -out CERT.pem"},
-		{leaf.pem, block("ENCRYPTED PRIVATE KEY"), "KEY: the private key is encrypted with a passphrase: take that off with: openssl pkey -in KEY -out KEY.pem"},
-		{leaf.pem, other.key, "KEY: the private key belongs to no certificate in CERT"},
-		{leaf.key, leaf.pem, "CERT: holds no certificate in PEM that can be read, but PRIVATE KEY"},
-		{leaf.pem, leaf.pem, "KEY: holds no private key in PEM that can be read, but CERTIFICATE"},
+		{leaf.pem, block("ENCRYPTED PRIVATE KEY"), "KEY: the private key is encrypted with a passphrase: decrypt it with: openssl pkey -in KEY -out KEY.pem"},
+		{leaf.pem, other.key, "KEY: the private key does not match any certificate in CERT"},
+		{leaf.key, leaf.pem, "CERT: contains no readable certificate in PEM format, only PRIVATE KEY"},
+		{leaf.pem, leaf.pem, "KEY: contains no readable private key in PEM format, only CERTIFICATE"},
 		{" \n", leaf.key, "CERT: is empty"},
-		{"hello", leaf.key, "CERT: holds no certificate in PEM"},
+		{"hello", leaf.key, "CERT: contains no certificate in PEM format"},
 	} {
 		certificate, key := write(t, test.certificate), write(t, test.key)
 		_, err := Load(certificate, key)

@@ -1,6 +1,6 @@
-// Package textfile reads the text files of users as editors, spreadsheets and
+// Package textfile reads user-supplied text files as editors, spreadsheets and
 // shells save them: with or without a byte order mark, in UTF-8 or UTF-16, with
-// the line ends of any system. Every reader of such a file goes through it.
+// any line endings. All code that reads such files uses this package.
 //
 //	text, err := textfile.Read(path, 16<<20)
 //	for number, line := range textfile.Lines(text) {
@@ -142,11 +142,11 @@ func alternates(raw string, zero int) bool {
 func notText(text string) error {
 	switch {
 	case strings.HasPrefix(text, "\x1f\x8b"):
-		return errors.New("is compressed by gzip: unpack it first")
+		return errors.New("is compressed with gzip: decompress it first")
 	case strings.HasPrefix(text, "PK\x03\x04"):
 		return errors.New("is a ZIP archive or a spreadsheet: unpack it, or save it as text")
 	}
-	return errors.New("is not text: there is a NUL byte")
+	return errors.New("is not a text file: it contains a NUL byte")
 }
 
 // CheckUTF8 returns an error with the first line of text that is not in UTF-8.

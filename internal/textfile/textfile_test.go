@@ -62,8 +62,8 @@ func TestRead(t *testing.T) {
 func TestReadRefuses(t *testing.T) {
 	for content, want := range map[string]string{
 		strings.Repeat("a", 101):           ": is larger than 100B",
-		"first\nsecond\nthird\x00":         ":3: is not text: there is a NUL byte",
-		"\x1f\x8b\x08\x00\x00\x00":         ":1: is compressed by gzip: unpack it first",
+		"first\nsecond\nthird\x00":         ":3: is not a text file: it contains a NUL byte",
+		"\x1f\x8b\x08\x00\x00\x00":         ":1: is compressed with gzip: decompress it first",
 		"PK\x03\x04\x14\x00":               ":1: is a ZIP archive or a spreadsheet: unpack it, or save it as text",
 		"\xff\xfea\x00b":                   ": is in UTF-16 and ends in the middle of a character: save it as UTF-8",
 		"\xff\xfe\x00\x00a\x00\x00\x00":    ": is in UTF-32: save it as UTF-8",

@@ -1,5 +1,4 @@
-// Package unit holds the units that configuration files are written in and
-// that more than one package reads. It knows nothing else.
+// Package unit parses and formats the sizes and durations used in configuration files.
 package unit
 
 import (

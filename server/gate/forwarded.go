@@ -35,10 +35,10 @@ func (f *Forwarded) Validate(report func(path, problem string)) {
 		}
 	}
 	if f.Field != "" && (strings.Trim(strings.ToLower(f.Field), "abcdefghijklmnopqrstuvwxyz0123456789-_") != "" || strings.EqualFold(f.Field, "cookie")) {
-		report("field", `"`+f.Field+`" is no field with an address: write one such as X-Forwarded-For`)
+		report("field", `"`+f.Field+`" is not a valid client address header: use a header such as X-Forwarded-For`)
 	}
 	if f.Field != "" && len(f.Trust) == 0 {
-		report("trust", "is missing: list the addresses of the proxies that write "+f.Field)
+		report("trust", "is missing: list the addresses of the proxies that set "+f.Field)
 	}
 }
 

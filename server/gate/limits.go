@@ -117,7 +117,7 @@ func (l Limits) ForMachine(cores int, memory int64) Limits {
 func (l *Limits) Validate(report func(path, problem string)) {
 	within := func(path string, value, least, most int64, say func(int64) string) {
 		if value != 0 && (value < least || value > most) {
-			report(path, fmt.Sprintf("%s is out of bounds: choose from %s to %s", say(value), say(least), say(most)))
+			report(path, fmt.Sprintf("%s is out of range: use %s to %s", say(value), say(least), say(most)))
 		}
 	}
 	bytes := func(n int64) string { return unit.Bytes(n).String() }

@@ -57,7 +57,7 @@ func (p *params) flag(name string) bool {
 		return true
 	case "0", "false":
 	default:
-		p.fail(name, "write 1 or 0")
+		p.fail(name, "use 1 or 0")
 	}
 	return false
 }
@@ -100,7 +100,7 @@ func (p *params) delay(name string, otherwise time.Duration) time.Duration {
 func (p *params) fields(name string) []field {
 	lines := p.values[name]
 	if len(lines) > fieldsMax {
-		p.fail(name, fmt.Sprintf("at most %d", fieldsMax))
+		p.fail(name, fmt.Sprintf("the limit is %d", fieldsMax))
 		return nil
 	}
 	var fields []field
@@ -108,7 +108,7 @@ func (p *params) fields(name string) []field {
 		key, value, ok := strings.Cut(line, ":")
 		value = strings.Trim(value, " \t")
 		if !ok || !httpguts.ValidHeaderFieldName(key) || !httpguts.ValidHeaderFieldValue(value) {
-			p.fail(name, fmt.Sprintf("%q is no field: write Name:value", line))
+			p.fail(name, fmt.Sprintf("%q is not a valid header: write Name:value", line))
 			return nil
 		}
 		fields = append(fields, field{key, value})
@@ -135,7 +135,7 @@ func (p *params) numbers(name string) func(n int64) bool {
 			last, err = strconv.ParseInt(high, 10, 64)
 		}
 		if err != nil || len(spans) == fieldsMax {
-			p.fail(name, "write numbers and ranges such as 2 or 1-3,7 or 4-")
+			p.fail(name, "use numbers and ranges such as 2 or 1-3,7 or 4-")
 			break
 		}
 		spans = append(spans, span{first, last})

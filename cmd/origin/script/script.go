@@ -1,6 +1,6 @@
-// Package script is an origin that does what its URLs say: a small sample site,
-// bodies of any size, and faults of every kind that an edge must survive. The
-// demo, the load generator and tests run it, in a process of its own (cmd/origin)
+// Package script is a test origin controlled by its request URLs. It serves a sample
+// site and bodies of any size, and simulates the faults that a CDN must survive. The
+// demo, the load generator and tests run it as a separate process (cmd/origin)
 // or within a test:
 //
 //	origin := script.New()
@@ -8,9 +8,9 @@
 //	... requests ...
 //	n := origin.Requests("/index.html")
 //
-// Every endpoint is described on the page that it serves under /_origin/. Request
+// The page at /_origin/ describes every endpoint. Request
 // targets are neither cleaned nor redirected: "//", ".." and "%2F" reach the
-// endpoints as they were sent. What a URL can ask for is bounded, see params.go.
+// endpoints as they were sent. params.go limits the parameter values.
 package script
 
 import (
