@@ -166,17 +166,20 @@ const (
 // joinFill joins the fill under key or starts one, which then owns fd. part is the slice to fetch, or nil for
 // the whole body. Unless shared is set, the fill is for r alone.
 func (c *Cache) joinFill(r *message.Request, fd found, key string, part *slice, shared bool) (*fill, *follower, role) {
-	hop := c.nextHop(r, part)
+	hasManifest := part != nil && part.manifest != nil
+	f := c.newFill(r, fd.order) // outside the lock, although only a leader needs it
+	f.found, f.slice, f.hasManifest, f.length = fd, part, hasManifest, -1
+	f.ready = make(chan struct{})
+	f.peer.hop = c.nextHop(r, part)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	hasManifest := part != nil && part.manifest != nil
 	if fd.order < c.purges.SweptOrder() && !hasManifest {
 		return nil, nil, roleRetry // purges since the lookup may have left the table
 	}
 	if shared = shared && mayWaitFor(r, c.fills[key]); shared {
-		if f := c.fills[key]; f != nil && (hasManifest || !c.overtaken(f, r)) {
+		if other := c.fills[key]; other != nil && (hasManifest || !c.overtaken(other, r)) {
 			c.stats.Collapsed.Add(1)
-			return f, f.follow(), roleFollower
+			return other, other.follow(), roleFollower
 		}
 		wanted := key
 		if part != nil && part.manifest == nil {
@@ -195,10 +198,6 @@ func (c *Cache) joinFill(r *message.Request, fd found, key string, part *slice, 
 		c.stats.FillsRefused.Add(1)
 		return nil, nil, roleRefused
 	}
-	f := c.newFill(r, fd.order)
-	f.found, f.slice, f.hasManifest, f.length = fd, part, hasManifest, -1
-	f.ready = make(chan struct{})
-	f.peer.hop = hop
 	c.trackFlight(f)
 	f.ctx, f.cancel = context.WithCancel(c.background)
 	if shared {
