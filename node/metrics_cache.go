@@ -163,6 +163,7 @@ func (emit emitter) directory(d *store.DirectoryStats) {
 		{"edge_store_disk_written_bytes_total", "Bytes written to disk.", d.BytesWritten},
 		{"edge_store_disk_read_bytes_total", "Body bytes read, verified or sent.", d.BytesRead},
 		{"edge_store_disk_sent_bytes_total", "Body bytes sent with sendfile.", d.BytesSent},
+		{"edge_store_disk_read_timeouts_total", "Reads given up because the disk was too slow.", d.ReadTimeouts},
 		{"edge_store_disk_over_rate_total", "Objects rejected by write_rate.", d.OverRate},
 		{"edge_store_disk_first_requests_total", "Objects not admitted on their first request.", d.FirstTimers},
 		{"edge_store_disk_collisions_total", "Key hash collisions.", d.Collisions},
