@@ -14,8 +14,8 @@ const burstConnections = 9500
 
 func measureBurst(ctx context.Context, s *stage, t *topic) (*result, error) {
 	r := s.newResult(t)
-	r.Text = fmt.Sprintf("%d clients connect in the clear as fast as one Go program can, each asks for a hit of 1kB and stays connected. Each round starts a new server and sends it two such bursts.", burstConnections)
-	names := []string{"first: until all are answered, ms", "first: server CPU a connection, µs", "second: until all are answered, ms", "second: server CPU a connection, µs"}
+	r.Text = fmt.Sprintf("%d clients connect without TLS as fast as possible, request a 1 kB hit and stay connected. Each round sends two such bursts to a new server.", burstConnections)
+	names := []string{"first: until all are served, ms", "first: server CPU per connection, µs", "second: until all are served, ms", "second: server CPU per connection, µs"}
 	return r, s.compare(t, r, names, func(like *server) ([]float64, error) {
 		defer s.stopFrom(len(s.processes))
 		side, err := t.start[slices.Index(t.sides, like)](ctx)

@@ -30,7 +30,7 @@ const (
 	dnsName     = "www.bench.test."
 	dnsNetworks = 1_000_000 // of the large map
 	dnsPlaces   = 300_000   // of the city database
-	dnsLoadText = "dnsperf, 100 queries outstanding, each with EDNS and the client's /24. Answers are one address of six in three sites, by the network."
+	dnsLoadText = "dnsperf, 100 queries outstanding, each with EDNS and the client's /24. The answer is one of six addresses in three locations."
 )
 
 // dnsRows are by how many networks ask in turn.

@@ -17,7 +17,7 @@ var heapAlloc = regexp.MustCompile(`# HeapAlloc = (\d+)`)
 
 func measureHeap(ctx context.Context, s *stage, t *topic) (*result, error) {
 	r, edge := s.newResult(t), t.sides[0]
-	r.Text = fmt.Sprintf("Growth of the live Go heap by %d stored responses of 1kB: key, header and the indexes of both tiers. Bodies are outside the heap. The first hit over each protocol adds the header as that protocol sends it.", heapObjects)
+	r.Text = fmt.Sprintf("Growth of the live Go heap for %d cached responses of 1 kB: key, header and both indexes. Bodies are outside the heap. The first hit over each protocol adds an encoded header.", heapObjects)
 	r.Columns = []string{"", "bytes an object"}
 	before, err := edge.liveHeap(ctx)
 	if err != nil {

@@ -28,9 +28,9 @@ func writeRatioTable(root string, found []ratios) error {
 	text, err := json.MarshalIndent(map[string]any{
 		"topic": "hitratio",
 		"title": "Hit ratios of the memory tier",
-		"text": "Object / byte hit ratio after the first quarter of each trace, by size of the memory as a part of the bytes of all objects. " +
-			"adaptsize: real requests; metacdn: drawn from popularity and sizes of Meta's CDN; zipf09: synthetic, three requests in ten to objects asked for once. " +
-			"The last column is our object hit ratio as a part of the best of the others'. All count bytes; ours keeps no body over 1 MiB.\n\n" +
+		"text": "Object / byte hit ratio after the first quarter of each trace. Size is the cache's share of the bytes of all objects. " +
+			"adaptsize has real requests, metacdn follows the popularity and sizes of Meta's CDN, and zipf09 is synthetic, with 30 % of its requests for objects that are requested once. " +
+			"The last column divides edge's object hit ratio by the best of the others. edge keeps no body over 1 MiB in memory.\n\n" +
 			"![Object hit ratio by policy](images/hitratio.svg)",
 		"date":     time.Now().UTC().Format(time.DateOnly),
 		"command":  "make bench-hitratio",

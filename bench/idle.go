@@ -25,8 +25,8 @@ const idleConnections = 9000
 // the server has grown.
 func measureIdle(ctx context.Context, s *stage, t *topic) (*result, error) {
 	r := s.newResult(t)
-	r.Text = fmt.Sprintf("Growth of the server's resident memory by %d kept-alive connections after a request of 1kB on each, in MB, a second after the last. The edge returns free memory to the system only after a quiet minute.", idleConnections)
-	for i, name := range []string{"in the clear", "TLS 1.3"} {
+	r.Text = fmt.Sprintf("Growth of resident memory in MB for %d keep-alive connections, one second after a 1 kB request on each. edge returns free memory to the system only after an idle minute.", idleConnections)
+	for i, name := range []string{"without TLS", "TLS 1.3"} {
 		var grown []float64
 		t.sides = nil
 		for _, start := range []starter{s.newEdge, s.newNginx} { // a used one has memory to spare

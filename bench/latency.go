@@ -25,8 +25,8 @@ const (
 
 func measureLatency(ctx context.Context, s *stage, t *topic) (*result, error) {
 	r := s.newResult(t)
-	r.Text = fmt.Sprintf("%d hits of 1kB a second on %d connections in the clear, timed from when each was due; µs, median of %d rounds of %v in turns. "+
-		"Busy: also %d misses of 100kB a second, which both servers write to disk, and for the edge alone %d purges a second.",
+	r.Text = fmt.Sprintf("%d hits of 1 kB per second on %d connections without TLS, in µs from the time that each was due; %d rounds of %v. "+
+		"The busy rows add %d stored misses of 100 kB per second and, for edge only, %d purges.",
 		hitRate, latencyConnections, s.rounds, 2*s.duration, missRate, purgeRate)
 	for _, state := range []string{"hits alone", "busy"} {
 		err := s.compare(t, r, []string{state + ", p50", state + ", p99", state + ", p99.9"}, func(side *server) ([]float64, error) {

@@ -27,8 +27,7 @@ type layer4Proxy struct{ name, program, flags, config string }
 
 func (s *stage) layer4TCP() *topic {
 	return &topic{
-		name: "layer4-tcp", title: "TCP streams", text: "A request is what its row names. Here nginx and HAProxy use all cores, and no side logs sessions.",
-		note: "The aims: for bulk data at most 0.45 of nginx and of HAProxy without splice, for a new connection 1.6 of nginx, for small messages 1.5.",
+		name: "layer4-tcp", title: "TCP streams", text: "Each row names what counts as a request. All proxies use all cores and log no sessions.",
 		instead: measureLayer4("tcp", append(s.layer4Proxies(),
 			layer4Proxy{"HAProxy", "haproxy", "-db -f", layer4HAProxy},
 			layer4Proxy{"HAProxy with splice", "haproxy", "-db -f", layer4HAProxy + "  option splice-request\n  option splice-response\n"}),
@@ -41,9 +40,9 @@ func (s *stage) layer4TCP() *topic {
 
 func (s *stage) layer4UDP() *topic {
 	return &topic{
-		name: "layer4-udp", title: "UDP streams", text: "A request is a datagram and its echo. nginx uses all cores, and no side logs sessions. HAProxy does not forward UDP.",
-		note: "Datagrams have 100 bytes, and 1200 in bursts. With a new port for each, as in DNS, a session ends with its answer. The aims: at most 0.5 of nginx, and 1.0 with new ports. " +
-			"One datagram at a time gains least: there is nothing to join by GSO, and most of the cost is in the kernel.",
+		name: "layer4-udp", title: "UDP streams", text: "A request is a datagram and its echo. Both proxies use all cores and log no sessions. HAProxy does not forward UDP.",
+		note: "Datagrams have 100 bytes, or 1200 in bursts. With a new port for each, as in DNS, the reply ends the session. " +
+			"Single datagrams gain least, because GSO has nothing to combine.",
 		instead: measureLayer4("udp", s.layer4Proxies(),
 			layer4Case{"64 clients, 1 at a time", 64, false, exchangeUDP(100, 1)},
 			layer4Case{"64 clients, 8 at a time", 64, false, exchangeUDP(100, 8)},

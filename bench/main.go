@@ -79,7 +79,7 @@ func run(ctx context.Context, s settings) error {
 		if err != nil {
 			return err
 		}
-		fmt.Println(result.markdown())
+		fmt.Println(result.markdown(nil))
 		return result.write(filepath.Join(s.results, "store.json"))
 	case s.referenceDNS != "":
 		return servePlainDNS(ctx, s.referenceDNS)
@@ -143,11 +143,8 @@ func (s *stage) report(ctx context.Context, t *topic) error {
 	if err != nil {
 		return err
 	}
-	var system syscall.Sysinfo_t
-	if syscall.Sysinfo(&system) == nil {
-		r.Machine += fmt.Sprintf("; load average %.1f", float64(system.Loads[0])/(1<<16))
-	}
-	fmt.Printf("%s(%s took %.0fs)\n\n", r.markdown(), t.name, time.Since(began).Seconds())
+	r.Load = loadAverage()
+	fmt.Printf("%s(%s took %.0fs)\n\n", r.markdown(nil), t.name, time.Since(began).Seconds())
 	if s.short {
 		return nil
 	}
@@ -155,4 +152,11 @@ func (s *stage) report(ctx context.Context, t *topic) error {
 		return err
 	}
 	return assemble(s.results, s.docs)
+}
+
+// loadAverage returns that of the last minute, or 0.
+func loadAverage() float64 {
+	var system syscall.Sysinfo_t
+	_ = syscall.Sysinfo(&system) // leaves it zero
+	return float64(system.Loads[0]*10>>16) / 10
 }

@@ -65,7 +65,7 @@ func (s *stage) measure(ctx context.Context, t *topic) (*result, error) {
 		return t.instead(ctx, s, t)
 	}
 	r := s.newResult(t)
-	r.Text = fmt.Sprintf("%s Server CPU in µs a request.", t.text)
+	r.Text = fmt.Sprintf("%s CPU in µs per request.", t.text)
 	r.Columns = append(t.columns(), "edge, requests/s")
 	for i := range t.rows {
 		if err := s.measureRow(ctx, t, &t.rows[i], r); err != nil {

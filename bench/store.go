@@ -38,26 +38,14 @@ func measureStore(ctx context.Context, rounds int) (*result, error) {
 
 func storeResult(rounds int) *result {
 	return &result{
-		Topic: "store", Title: "The store, by its Go benchmarks",
-		Text: fmt.Sprintf("Median of %d runs. CPU is user and system time of the whole process, which is what counts where others use the machine too; "+
-			"time is what passed, with so many goroutines, divided by all operations. Lookups hash the key, find the object, compare the whole key and give it back: "+
-			"100,000 objects, as popular as web objects are (zipf) or each as likely as any other (even: most lookups wait for memory). "+
-			"`DiskIndexGet` looks into an index of 10 million entries, half of the lookups in vain. B/object is memory for each object or slice on disk: "+
-			"16 bytes in tables that are about three quarters to 95 %% full (index-B/object); "+
-			"and the admission filters, 2.5 bytes for each 64 KiB of the directories' budget, so that all of it is below 30 bytes where objects are smaller than 160 KiB on average. "+
-			"`DiskStart` opens a store of a million objects and reads one; `DiskRead` and `DiskSend` are hits of 100 kB by way of the page cache, verified, the latter by sendfile to a client on the same machine.", rounds),
-		Date: time.Now().UTC().Format(time.DateOnly), Command: "make bench-store", Machine: machine() + loadNow(),
+		Topic: "store", Title: "Go benchmarks of the store",
+		Text: fmt.Sprintf("Median of %d runs, per operation. Lookups choose among 100,000 objects, with a Zipf or an even distribution. "+
+			"`DiskIndexGet` searches 10 million entries and misses half the time. The index takes 16 bytes per object or slice in tables that are 75 to 95 %% full; "+
+			"B/object adds the admission filters, 2.5 bytes per 64 KiB of disk budget. `DiskStart` opens a million objects. "+
+			"`DiskRead` and `DiskSend` (sendfile) are verified 100 kB hits from the page cache.", rounds),
+		Date: time.Now().UTC().Format(time.DateOnly), Command: "make bench-store", Machine: machine(), Load: loadAverage(),
 		Columns: []string{"benchmark", "time", "CPU", "allocated", "allocations", "more"},
 	}
-}
-
-// loadNow says how busy the machine is.
-func loadNow() string {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return ""
-	}
-	return "; load average " + strings.Join(strings.Fields(string(text))[:3], ", ") + " at the end"
 }
 
 // benchmarkRows makes rows of what go test -bench prints.

@@ -44,24 +44,24 @@ func topics(s *stage) []*topic {
 	return []*topic{
 		{name: "network", title: "Visitors on real networks", instead: measureNetwork},
 		{
-			name: "http1", title: "HTTP/1.1 in the clear, hits in memory", text: "wrk, 32 connections, 16 URLs of each size. " + goStdText, note: http1Note,
+			name: "http1", title: "Memory hits over plain HTTP/1.1", text: "wrk, 32 connections, 16 URLs of each size. " + goStdText, note: http1Note,
 			sides: []*server{s.edgeNode, s.nginx, s.nginxPush, s.goStd}, rows: bySize(32, 0), prepare: prepareClear, load: loadWrk,
 		},
 		{
-			name: "http1-tls", title: "HTTP/1.1 over TLS 1.3, hits in memory", text: "wrk, 32 connections, 16 URLs of each size. " + goStdText,
+			name: "http1-tls", title: "Memory hits over HTTP/1.1 with TLS 1.3", text: "As above.",
 			sides: all, rows: bySize(32, 0), prepare: prepareTLS, load: loadWrkTLS,
 		},
 		{
-			name: "http2", title: "HTTP/2 over TLS 1.3, hits in memory", text: "h2load, 16 connections of 20 streams, 16 URLs of each size. " + goStdText,
+			name: "http2", title: "Memory hits over HTTP/2", text: "h2load, 16 connections of 20 streams.",
 			sides: all, rows: bySize(16, 20), prepare: prepareHTTP2, load: loadHTTP2,
 		},
 		{
-			name: "http3", title: "HTTP/3, hits in memory", note: http3Note,
-			text:  "A closed loop over quic-go, 8 connections of 10 streams, 16 URLs of each size. Debian's nginx has no HTTP/3; the other side is quic-go's own http3.Server with the bodies in memory.",
+			name: "http3", title: "Memory hits over HTTP/3", note: http3Note,
+			text:  "A quic-go client, 8 connections of 10 streams. Debian's nginx has no HTTP/3, so the comparison is with quic-go's http3.Server.",
 			sides: []*server{s.edgeNode, s.goStd}, rows: bySize(8, 10), prepare: prepareHTTP3, load: loadHTTP3,
 		},
 		{
-			name: "other", title: "Other requests over HTTP/1.1 in the clear", text: "wrk, 32 connections unless said.",
+			name: "other", title: "Other requests over plain HTTP/1.1", text: "wrk, 32 connections unless noted.",
 			sides: []*server{s.edgeNode, s.nginx}, prepare: prepareClear, load: loadWrk,
 			rows: []row{
 				{name: "304 by If-None-Match, 1kB", paths: kilo.paths(distinctURLs), fields: []string{`If-None-Match: *`}, connections: 32},
@@ -72,14 +72,14 @@ func topics(s *stage) []*topic {
 		},
 		viewerTopic(s), missTopic(s), passTopic(s), passH2Topic(s),
 		{
-			name: "disk", title: "Hits on disk, page cache warm", note: diskNote, text: fmt.Sprintf("wrk, 32 connections, %d URLs in turn; the edge has 16 MiB of memory for them.", diskURLs),
+			name: "disk", title: "Disk hits from the page cache", note: diskNote, text: fmt.Sprintf("wrk, 32 connections, %d URLs in turn; edge has a 16 MiB memory cache.", diskURLs),
 			sides: []*server{s.edgeDisk, s.nginx, s.nginxPush}, prepare: prepareDisk, load: loadWrk,
 			rows: []row{
 				{name: "100kB", paths: hundred.paths(diskURLs), bytes: hundred.bytes, connections: 32},
 			},
 		},
 		{
-			name: "handshakes", title: "New connections with TLS 1.3, one request of 1kB each", text: "A Go client, 8 at a time, certificates of ECDSA P-256.", note: handshakeNote,
+			name: "handshakes", title: "New TLS 1.3 connections", text: "Eight Go clients, ECDSA P-256, one 1 kB request per connection.", note: handshakeNote,
 			sides: all, prepare: prepareTLS, load: loadHandshakes,
 			rows: []row{
 				{name: "full, X25519", paths: kilo.paths(1), bytes: 1000, connections: 8},
@@ -93,27 +93,27 @@ func topics(s *stage) []*topic {
 		{name: "heap", title: "Memory for each object", start: fresh[:1], instead: measureHeap},
 		{name: "idle", title: "Idle connections", instead: measureIdle},
 		s.layer4TCP(), s.layer4UDP(),
-		{name: "dns", title: "DNS over UDP, addresses by the client's network", text: dnsLoadText, instead: measureDNS},
+		{name: "dns", title: "GeoDNS over UDP", text: dnsLoadText, instead: measureDNS},
 		{
-			name: "dns-map", title: "DNS with a map of 1,000,000 networks and a city database of 300,000",
-			text: dnsLoadText + " Both sides are the edge.", instead: measureDNSMap,
+			name: "dns-map", title: "GeoDNS with large location data",
+			text: "As above, for edge with and without a map of 1,000,000 networks and a city database of 300,000.", instead: measureDNSMap,
 		},
 	}
 }
 
 // Notes explain a table. They have no figures, so they hold for the next run too.
 const (
-	http1Note = "nginx sends bodies from the page cache by sendfile, without copying them. The edge copies a body from its memory into the socket. " +
+	http1Note = "nginx uses sendfile, while edge copies the body from memory into the socket. " +
 		"tcp_nopush is off by default in nginx and on in Debian's configuration."
-	diskNote      = "Both servers write the header and then send the body by sendfile."
-	handshakeNote = "Where the client offers ML-KEM, as browsers do, the servers do not do the same work: Go's agree on the post-quantum X25519MLKEM768, an nginx with OpenSSL before 3.5 on X25519 alone."
+	diskNote      = "Both servers use sendfile."
+	handshakeNote = "If the client offers ML-KEM, as browsers do, edge uses the post-quantum X25519MLKEM768. nginx with OpenSSL before 3.5 uses the cheaper X25519."
 	http3Note     = "For large bodies nearly all of the cost is in quic-go and the kernel, which both sides share."
 )
 
 func missTopic(s *stage) *topic {
 	return &topic{
-		name: "miss", title: "Misses that are stored", text: "wrk, 32 connections over HTTP/1.1 in the clear; each URL is new. All start with an empty cache and write to disk; the edge keeps the answers in memory too.",
-		note:  "nginx creates a file for each answer, so its cost depends on the file system.",
+		name: "miss", title: "Stored misses", text: "wrk, 32 connections, no TLS; every URL is new. All servers write to disk, and edge also keeps the responses in memory.",
+		note:  "nginx creates a file for each response, so its cost depends on the file system.",
 		start: []starter{s.newEdge, s.newNginx, s.startTrafficServer}, prepare: prepareMiss, load: loadWrk,
 		rows: []row{
 			{name: "1kB", paths: []string{"/_origin/respond?size=1000&header=Cache-Control:max-age%3D3600"}, connections: 32, fresh: true},
@@ -132,21 +132,21 @@ func passRows() []row {
 
 func passTopic(s *stage) *topic {
 	return &topic{
-		name: "pass", title: "Pass-through over HTTP/1.1 in the clear", text: "wrk, 32 connections; the answers say no-store, so each request goes to the origin. Go's own is httputil.ReverseProxy with 64 idle connections.",
-		note:  "HAProxy writes each log line by itself; the edge and nginx buffer theirs.",
+		name: "pass", title: "Pass-through over plain HTTP/1.1", text: "wrk, 32 connections; every response has no-store. Go's own is httputil.ReverseProxy with 64 idle connections.",
+		note:  "edge and nginx buffer their logs; HAProxy does not.",
 		sides: []*server{s.edgeNode, s.nginx, s.goStd}, start: []starter{s.startHTTPHAProxy}, prepare: prepareNothing, load: loadWrk, rows: passRows(),
 	}
 }
 
 func passH2Topic(s *stage) *topic {
 	return &topic{
-		name: "pass-h2", title: "Pass-through to an origin that speaks HTTP/2 over TLS", text: "wrk, 32 connections over HTTP/1.1 in the clear to the proxies. The other side is httputil.ReverseProxy; both speak HTTP/2 to the origin by net/http.",
+		name: "pass-h2", title: "Pass-through to an HTTP/2 origin", text: "As above, but with HTTP/2 over TLS to the origin.",
 		sides: []*server{s.edgeH2, s.goH2}, prepare: prepareNothing, load: loadWrk, rows: passRows(),
 	}
 }
 
 const (
-	goStdText = "Go's own server has the bodies in memory."
+	goStdText = "Go's own is net/http with the bodies in memory."
 	// diskURLs of 100 kB are many times the memory that the edge has then.
 	diskURLs = 1500
 	// Of the mix: objects, and requests drawn from them.

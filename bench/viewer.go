@@ -32,8 +32,8 @@ func viewerTopic(s *stage) *topic {
 		return edge, nil
 	}
 	return &topic{
-		name: "viewer", title: "Hits while the live page is open",
-		text:  "wrk, 32 connections over HTTP/1.1 in the clear. The viewer reads the two event streams of the screen Requests.",
+		name: "viewer", title: "Hits while the dashboard is open",
+		text:  "wrk, 32 connections, no TLS. The viewer reads both event streams of the Requests screen.",
 		start: []starter{watched, s.newEdge}, rows: bySize(32, 0)[:1], prepare: prepareClear,
 		load: func(ctx context.Context, s *stage, to *server, r *row, d time.Duration) (int64, error) {
 			n, err := loadWrk(ctx, s, to, r, d)

@@ -154,11 +154,11 @@ func TestSoakPurgeStorm(t *testing.T) {
 	}
 	if dir := os.Getenv("EDGE_BENCH"); dir != "" {
 		writeStorm(t, dir, took, [][]string{
-			{"purges a second", fmt.Sprintf("%.0f", float64(len(ids))/took.Seconds())},
+			{"purges per second", fmt.Sprintf("%.0f", float64(len(ids))/took.Seconds())},
 			{"purges, refused", fmt.Sprintf("%d, %d", len(ids), refused)},
 			{"receipts complete", fmt.Sprintf("%d", len(ids))},
-			{"in force on all five, median and 99 of 100, by the slowest node", fmt.Sprintf("%v, %v", half, most)},
-			{"CPU of a purge, all five nodes", fmt.Sprintf("%.2f ms", counted*1000/float64(len(ids)))},
+			{"until applied on all five, p50 and p99", fmt.Sprintf("%v, %v", half, most)},
+			{"CPU per purge, all five nodes", fmt.Sprintf("%.2f ms", counted*1000/float64(len(ids)))},
 			{"CPU of a node, cores", fmt.Sprintf("%.2f", counted/5/took.Seconds())},
 			{"largest node, resident", fmt.Sprintf("%d MiB", resident>>20)},
 		})
@@ -191,8 +191,8 @@ func writeStorm(t *testing.T, dir string, took time.Duration, rows [][]string) {
 		t.Fatal(err)
 	}
 	text, err := json.MarshalIndent(map[string]any{
-		"topic": "purge-storm", "title": "A storm of purges through five nodes",
-		"text": fmt.Sprintf("Five nodes in network namespaces of one machine, 1,000 purges of a URL a second wanted through all in turn, each acknowledged when it is on a disk, for %v; then every receipt is asked for until it is complete. The load average at the end was %s, of which this is a part.", took.Round(time.Second), strings.Fields(string(load))[0]),
+		"topic": "purge-storm", "title": "Purges in a five-node cluster",
+		"text": fmt.Sprintf("Five nodes in network namespaces of one machine receive 1,000 URL purges per second in turn, for %v. Each is acknowledged once it is on disk. The final load average was %s.", took.Round(time.Second), strings.Fields(string(load))[0]),
 		"date": time.Now().UTC().Format(time.DateOnly), "command": "EDGE_SOAK=1 EDGE_FULL=1 EDGE_BENCH=bench/results go test ./e2e -run TestSoakPurgeStorm",
 		"machine":  fmt.Sprintf("%d cores, %s", runtime.NumCPU(), runtime.Version()),
 		"versions": map[string]string{"edge": strings.TrimSpace(edge(t, "version"))},

@@ -1,0 +1,73 @@
+package main
+
+// The table at the top of the page.
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// headline selects a row of a result, and the column that edge is compared with.
+type headline struct{ label, topic, row, other string }
+
+// headlines follow the rows of the network topic. They include the cases in which edge loses.
+var headlines = []headline{
+	{"1 kB hit, HTTP/2, CPU µs", "http2", "1kB", "nginx"},
+	{"100 kB hit, HTTP/2, CPU µs", "http2", "100kB", "nginx"},
+	{"1 MB hit, HTTP/2, CPU µs", "http2", "1MB", "nginx"},
+	{"1 kB hit, no TLS, CPU µs", "http1", "1kB", "nginx"},
+	{"1 MB hit, no TLS, CPU µs", "http1", "1MB", "nginx"},
+	{"100 kB disk hit, CPU µs", "disk", "100kB", "nginx"},
+	{"1 kB stored miss, CPU µs", "miss", "1kB", "nginx"},
+	{"1 kB stored miss, CPU µs", "miss", "1kB", "Traffic Server"},
+	{"100 kB stored miss, CPU µs", "miss", "100kB", "nginx"},
+	{"1 kB pass-through, CPU µs", "pass", "1kB", "nginx"},
+	{"new TLS connection, CPU µs", "handshakes", "full", "nginx"},
+	{"p99 of hits on a busy node, µs", "latency", "busy, p99", "nginx"},
+	{"idle TLS connections, MB", "idle", "TLS", "nginx"},
+	{"idle plain connections, MB", "idle", "without TLS", "nginx"},
+	{"DNS query, CPU µs", "dns", "1,000 networks", "gdnsd"},
+}
+
+// summary returns one table of the main results. It skips those that were not measured.
+func summary(all []*result) string {
+	var rows [][]string
+	add := func(label string, r *result, row []string, other string) {
+		ours, theirs := r.cell(row, "edge"), r.cell(row, other)
+		a, errA := strconv.ParseFloat(ours, 64)
+		b, errB := strconv.ParseFloat(theirs, 64)
+		if errA != nil || errB != nil {
+			return
+		}
+		ratio := fmt.Sprintf("%.2f", a/b)
+		if a/b > 1.1 {
+			label, ratio = "**"+label+"**", "**"+ratio+"**"
+		}
+		rows = append(rows, []string{label, ours, other + " " + theirs, ratio})
+	}
+	for _, r := range all {
+		if r.Topic == "network" {
+			for _, row := range r.Rows {
+				add(row[0]+", ms", r, row, r.cell(row, "to"))
+			}
+		}
+	}
+	for _, h := range headlines {
+		for _, r := range all {
+			if i := slices.IndexFunc(r.Rows, func(row []string) bool { return strings.HasPrefix(row[0], h.row) }); r.Topic == h.topic && i >= 0 {
+				add(h.label, r, r.Rows[i], h.other)
+			}
+		}
+	}
+	return table([]string{"case", "edge", "compared with", "ratio"}, rows)
+}
+
+// cell returns the value of a row in the named column, or "".
+func (r *result) cell(row []string, column string) string {
+	if i := slices.Index(r.Columns, column); i >= 0 && i < len(row) {
+		return row[i]
+	}
+	return ""
+}
