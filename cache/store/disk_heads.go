@@ -134,6 +134,17 @@ func (x *heads) forget(hash Hash) {
 	x.cache.Del(printOf(hash))
 }
 
+// headOf returns the head of the object under key, or nil. It looks in the index first, because a
+// lookup in ristretto costs more and would count misses and pass-through as demand.
+func (d *Disk) headOf(key Key) *diskHead {
+	for _, v := range d.volumes {
+		if v.index.get(printOf(key.Hash)) != 0 {
+			return d.heads.get(key)
+		}
+	}
+	return nil
+}
+
 // openHead returns a Stored of what a head is of, if that is still what the index has.
 // It reads nothing from the disk and waits for none.
 func (d *Disk) openHead(head *diskHead) (Stored, bool) {

@@ -94,7 +94,7 @@ func (t *Tiered) LookupFile(key Key) (Stored, bool) {
 	if s, ok := t.memory.Lookup(key); ok || t.disk == nil {
 		return s, ok
 	}
-	head := t.disk.heads.get(key)
+	head := t.disk.headOf(key)
 	if head == nil || head.h.fill != 0 || head.hits.Add(1)%weighEvery == 0 && t.wants(key.Hash, head.h) {
 		return Stored{}, false
 	}
