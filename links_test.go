@@ -40,6 +40,15 @@ func TestLinks(t *testing.T) {
 	}
 }
 
+func TestReadmeLinksEveryPage(t *testing.T) {
+	readme := prose(t, "README.md")
+	for _, page := range pagesIn(t, "docs") {
+		if !strings.Contains(readme, "("+page+")") {
+			t.Errorf("README.md does not link to %s", page)
+		}
+	}
+}
+
 // Readers search for standard terms, so each must be in a heading or name a glossary entry.
 func TestStandardTermsCanBeFound(t *testing.T) {
 	titles := regexp.MustCompile(`(?m)^\| [^|]+`).FindAllString(prose(t, "docs/reference/glossary.md"), -1)
