@@ -245,7 +245,7 @@ type Compress struct {
 	Codings []string `yaml:"codings"`
 	// Media types to compress, such as `text/*` or `application/*+json`.
 	Types []string `yaml:"types"`
-	// Smallest body to compress. Bodies over 8 MiB are not compressed. Default: 1KiB.
+	// Smallest body to compress. Cached bodies over 32 MiB are not compressed. Default: 1KiB.
 	MinBytes *unit.Bytes `yaml:"min_bytes"`
 	// Also compresses uncached responses, except event streams. Avoid it for pages that contain both a
 	// secret and user input: their size can reveal the secret (BREACH).

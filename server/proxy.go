@@ -57,8 +57,8 @@ func (l *live) trusts(c net.Conn) bool {
 }
 
 var (
-	errProxyMissing   = errors.New("a trusted proxy sends no PROXY header: have it send one, or take it off server.proxy_protocol.trust")
-	errProxyUntrusted = errors.New("a PROXY header from a source that is not trusted: add it to server.proxy_protocol.trust if it is yours")
+	errProxyMissing   = errors.New("a trusted proxy sent no PROXY header: enable the PROXY protocol there, or remove it from server.proxy_protocol.trust")
+	errProxyUntrusted = errors.New("received a PROXY header from an untrusted address: if it is your proxy, add it to server.proxy_protocol.trust")
 )
 
 // unwrap takes the PROXY header off a trusted connection and counts that as the

@@ -48,16 +48,16 @@ const certificatesMax = 10_000
 
 func (t *TLS) validate(report func(path, problem string)) {
 	if len(t.Certificates) > certificatesMax {
-		report("certificates", fmt.Sprintf("%d certificates are too many: at most %d", len(t.Certificates), certificatesMax))
+		report("certificates", fmt.Sprintf("too many certificates (%d): the limit is %d", len(t.Certificates), certificatesMax))
 		return
 	}
 	t.ACME.Validate(func(path, problem string) { report("acme."+path, problem) })
 	for i, certificate := range t.Certificates {
 		if certificate.Cert == "" {
-			report(fmt.Sprintf("certificates[%d].cert", i), "is missing: name the PEM file of the chain")
+			report(fmt.Sprintf("certificates[%d].cert", i), "is missing: name the PEM file with the certificate chain")
 		}
 		if certificate.Key == "" {
-			report(fmt.Sprintf("certificates[%d].key", i), "is missing: name the PEM file of the private key")
+			report(fmt.Sprintf("certificates[%d].key", i), "is missing: name the PEM file with the private key")
 		}
 	}
 }
