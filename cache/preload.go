@@ -29,8 +29,8 @@ type Preloaded struct {
 	RetryAfter time.Duration `json:"retry_after,omitempty"`
 }
 
-// Preload returns when the response to a routed GET is in the store. It calls progress with
-// the size of each piece of the body that it reads.
+// Preload returns when the response to a routed GET and its compressed copy are in the store. It calls
+// progress with the size of each piece of the body that it reads.
 func (c *Cache) Preload(ctx context.Context, r *message.Request, progress func(bytes int64)) Preloaded {
 	switch {
 	case r.Route.Bypass:
@@ -45,6 +45,9 @@ func (c *Cache) Preload(ctx context.Context, r *message.Request, progress func(b
 	w.serve(c.newExchange(w, new(http.Request).WithContext(ctx), r))
 	if w.result == (Preloaded{}) && !c.awaitStored(ctx, r) {
 		return Preloaded{Failure: preloadNotKept}
+	}
+	if w.result.Failure == "" {
+		c.compressPreloaded(ctx, r)
 	}
 	return w.result
 }
@@ -80,7 +83,7 @@ func (c *Cache) awaitStored(ctx context.Context, r *message.Request) bool {
 }
 
 // preloadWriter is a PeerWriter that discards the body, and ends the exchange as soon as the
-// header shows that there is no use in reading it.
+// header shows that the body is not needed.
 type preloadWriter struct {
 	ctx      context.Context
 	r        *message.Request

@@ -72,6 +72,9 @@ func TestFirstRequestIsCompressed(t *testing.T) {
 		resp.Body.Close()
 	}
 	c := newClient(t, n, "h1")
+	n.shell(t, 0, "edge preload "+c.base+"/preloaded")
+	c.wantCompressed(t, "/preloaded", "-br", "hit", script)
+
 	need(t, "curl")
 	documented := readManual(t).take(t, "compression.md", "curl -sI")
 	wantAll(t, n.shell(t, 0, strings.ReplaceAll(documented, "https://www.example.com", c.base)), "(?i)content-encoding: br")
