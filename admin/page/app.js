@@ -419,7 +419,7 @@ async function enterPurge({ id, url }, resumed) {
 
 function drawReceipt(r) {
   show("receipt", heading("Purge of " + purgeTargets(r), some("; ", r.converged ? "applied on all nodes" : "not yet applied on all nodes", r.reason)),
-    table("State on each node", ["Node", "State|l", "At|wide", "In memory", "On disk"],
+    table("State on each node", ["Node", "State|l", "At|wide", "In memory", "On disk only"],
       r.nodes.with(0, { ...r.nodes[0], counts: r.counts }).map((n) => [n.node, purgeState(n.state), n.at && clock(n.at), n.counts?.memory, n.counts?.disk])));
 }
 
