@@ -42,6 +42,19 @@ func (s *Server) HandOver() {
 			return
 		}
 	}
+	s.bound.closeUnused()
+}
+
+// closeUnused closes the connections without an authenticated request. Shutdown would wait
+// five seconds for one that has sent nothing, such as a browser's spare connection.
+func (l *boundListener) closeUnused() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.open {
+		if c.requests == 0 {
+			_ = c.Conn.Close() // the server removes it from l.open
+		}
+	}
 }
 
 func (l *boundListener) idle() bool {

@@ -52,7 +52,7 @@ func (s *Server) purges(w http.ResponseWriter) Purges {
 	purges := s.src.Purges()
 	if purges == nil {
 		retryAfter(w, startingRetry)
-		writeProblem(w, http.StatusServiceUnavailable, "the node is still starting, or another node has its name: see edge status")
+		writeProblem(w, http.StatusServiceUnavailable, "the node is starting or restarting, or another node has its name: see edge status")
 	}
 	return purges
 }

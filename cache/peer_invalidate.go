@@ -65,18 +65,18 @@ func (c *Cache) hashOf(v Invalidation) uint64 {
 	return c.purges.URLHash(url)
 }
 
-// invalidatePeers sends invalidations to other nodes. Call it before invalidating locally.
+// invalidatePeers sends invalidations to other nodes, or after a handover to the new process.
+// Call it before invalidating locally.
 func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, groups []string) {
-	if c.peers == nil {
+	tell, retired := c.tellPeers, c.retired.Load()
+	if retired {
+		tell = c.successor
+	} else if c.peers == nil {
 		return
-	}
-	tell := func(v Invalidation) {
-		c.peers.recent.add(c.hashOf(v))
-		c.peers.Invalidate(v)
 	}
 	for _, target := range targets {
 		rt := target.Route
-		if !cachekey.Possible(target) || (rt.Bypass || rt.NoShare) && !rt.Conditional() {
+		if !cachekey.Possible(target) || (rt.Bypass || rt.NoShare && !retired) && !rt.Conditional() {
 			continue // no request for this URL goes to another node
 		}
 		v := Invalidation{InvalidateURL, string(cachekey.Append(nil, target))}
@@ -90,10 +90,19 @@ func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, 
 	}
 }
 
+func (c *Cache) tellPeers(v Invalidation) {
+	c.peers.recent.add(c.hashOf(v))
+	c.peers.Invalidate(v)
+}
+
 // InvalidateFromPeer applies another node's invalidation.
 func (c *Cache) InvalidateFromPeer(v Invalidation) {
+	c.peers.recent.add(c.hashOf(v))
+	c.applyInvalidation(v)
+}
+
+func (c *Cache) applyInvalidation(v Invalidation) {
 	hash := c.hashOf(v)
-	c.peers.recent.add(hash)
 	if v.Kind == InvalidateURL && !c.storedOrFetched(v.Name, hash, nil) {
 		return
 	}

@@ -97,6 +97,7 @@ func (n *node) runDNS(ctx context.Context) error {
 		}
 	})()
 	n.waitForPeers(ctx)
+	n.dismissPredecessor()
 	return n.dns.Run(ctx)
 }
 

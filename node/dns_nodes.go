@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,6 +33,9 @@ func checkNode(ctx context.Context, p dnsgeo.Probe, address string) error {
 func (n *node) members() []dnsgeo.Node {
 	if n.cluster == nil {
 		return nil
+	}
+	if last := n.restarts.lastMembers.Load(); last != nil {
+		return slices.Clone(*last)
 	}
 	return dnsNodes(n.cluster.Members(), n.spread.Lags())
 }

@@ -64,13 +64,28 @@ func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64)
 	}
 	switch err := json.Unmarshal(k.text, &read); {
 	case err == nil && read.Version > keyRulesVersion:
-		return nil, fmt.Errorf("%s is of a newer version of edge: start that one, or move the file away, which purges everything", k.path)
+		return nil, newerKeyRules(k.path)
 	case err == nil && read.Log != k.log: // the store has been emptied
 		k.rules = route.KeyRulesOf(hosts)
 	case err == nil:
 		k.rules = read.Hosts
 	}
 	return k, nil
+}
+
+func newerKeyRules(path string) error {
+	return fmt.Errorf("%s is from a newer version of edge: run that version, or remove the file, which purges everything", path)
+}
+
+// preflightKeyRules reports a format that openKeyRules would refuse.
+func preflightKeyRules(data string) error {
+	path := filepath.Join(data, keyRulesFile)
+	text, _ := os.ReadFile(path) // the running process has written it
+	var read keyRulesOnDisk
+	if json.Unmarshal(text, &read) == nil && read.Version > keyRulesVersion {
+		return newerKeyRules(path)
+	}
+	return nil
 }
 
 // readFormer reads the file of the first release, where there is one: what may be stored

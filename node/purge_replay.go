@@ -31,10 +31,10 @@ func (n *node) remember(cfg *config.Config) (err error) {
 	return n.openSpread(cfg)
 }
 
-// operatorPurges is what operators purge by; nil while the node starts, and where another node
-// has its name: its purges would reach nobody.
+// operatorPurges is nil while the node starts, and if purges would reach nobody: after a handover,
+// or because another node has its name.
 func (n *node) operatorPurges() admin.Purges {
-	if n.state.now() == starting || n.state.aside.Load() != nil {
+	if n.state.now() == starting || n.state.aside.Load() != nil || n.restarts.handedOver.Load() {
 		return nil
 	}
 	return n.spread

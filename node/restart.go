@@ -4,6 +4,7 @@ package node
 // but only one uses the data directory.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,9 +13,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
+	"edgecdn/cache"
 	"edgecdn/config"
+	"edgecdn/dnsgeo"
 	"edgecdn/internal/handover"
+	"edgecdn/internal/inplace"
 	"edgecdn/internal/listen"
 )
 
@@ -27,7 +32,12 @@ type restarts struct {
 	sockets     listen.Sockets
 	predecessor *handover.Predecessor
 	inherited   handover.State
+	mailbox     *handover.Mailbox // for invalidations
 	failures    atomic.Uint64
+
+	tookOver    atomic.Pointer[time.Time]     // when the predecessor was told to drain
+	handedOver  atomic.Bool                   // purges no longer reach this process
+	lastMembers atomic.Pointer[[]dnsgeo.Node] // for DNS, after this process has stopped hearing from them
 
 	// mu keeps a reload from binding an address that the successor has not been given.
 	mu        sync.Mutex
@@ -54,7 +64,7 @@ func (n *node) followRestarts(ctx context.Context, commands *restartSocket) erro
 		}
 		commands.close() // further commands wait for the new process
 		n.log.Info("restart: handing over", "pid", next.Process.Pid, "version", next.Version)
-		if err = next.Release(ctx, n.handOver()); err != nil {
+		if err = next.Release(ctx, n.handOver(next.Identity)); err != nil {
 			_ = next.Process.Signal(syscall.SIGTERM) // if it still runs, the node was told to stop
 			err = fmt.Errorf("the new process failed after the handover, so the node stops: %w", err)
 		}
@@ -67,8 +77,8 @@ func (n *node) followRestarts(ctx context.Context, commands *restartSocket) erro
 // startSuccessor does the part of a restart that can be undone.
 func (n *node) startSuccessor(ctx context.Context) (*handover.Successor, error) {
 	r := &n.restarts
-	if os.Getpid() == 1 {
-		return nil, errors.New("edge is process 1, so its container would stop: use a rolling update")
+	if err := handover.CheckSupervisor(); err != nil {
+		return nil, err
 	}
 	if r.predecessor.Draining() >= drainingProcessesMax {
 		return nil, fmt.Errorf("%d old processes are still finishing requests: try again after server.limits.drain_timeout", drainingProcessesMax)
@@ -76,8 +86,13 @@ func (n *node) startSuccessor(ctx context.Context) (*handover.Successor, error) 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next, err := handover.Start(ctx, r.program, &r.sockets)
+	writing := inplace.CheckAll() // the new process cannot see writes that began before it
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(writing, err)
+	}
+	if writing != nil {
+		next.Abort()
+		return nil, writing
 	}
 	if err := notify("MAINPID=" + strconv.Itoa(next.Process.Pid)); err != nil {
 		next.Abort()
@@ -98,7 +113,7 @@ func (n *node) applyUnlessReplaced(next *config.Config) error {
 
 // handOver stops accepting connections, writing to the data directory and taking part in the
 // cluster. Steps that may be slow come first, while clients are still accepted.
-func (n *node) handOver() (state handover.State) {
+func (n *node) handOver(next handover.Identity) (state handover.State) {
 	defer n.data.handOver()
 	n.admin.HandOver()
 	n.tasks.admin.stop()
@@ -112,14 +127,33 @@ func (n *node) handOver() (state handover.State) {
 	n.server.HandOver()
 	if n.cluster != nil {
 		state.Alone = !heardFromPeers(n.cluster.Members())
-		n.cluster.HandOver()
+		n.restarts.lastMembers.Store(new(n.members()))
+		if next.Member == memberOf(n.reloader.Current()) { // otherwise this member does leave
+			n.cluster.HandOver()
+		}
 	}
-	n.cache.Retire()
+	n.restarts.handedOver.Store(true)
+	n.cache.Retire(n.postInvalidation)
 	n.tasks.cluster.stop()
 	if err := errors.Join(n.store.HandOver(), n.purges.Close()); err != nil {
 		n.log.Error("restart: cannot close the store cleanly; the new process will recover it", "err", err)
 	}
 	return state
+}
+
+// memberOf identifies a node in its cluster.
+func memberOf(cfg *config.Config) string {
+	if !cfg.Cluster.On() {
+		return ""
+	}
+	return cfg.Cluster.Label + "/" + cfg.Node
+}
+
+// postInvalidation tells the new process what an unsafe request has changed: the kind, then the name.
+func (n *node) postInvalidation(v cache.Invalidation) {
+	if err := n.restarts.mailbox.Post(append([]byte{byte(v.Kind)}, v.Name...)); err != nil {
+		n.log.Warn("restart: cannot pass an invalidation to the new process, which may serve an outdated response", "err", err)
+	}
 }
 
 func (emit emitter) restarts(r *restarts) {

@@ -19,6 +19,7 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/config"
+	"edgecdn/internal/handover"
 )
 
 // serve runs the node until ctx ends and everything is gone.
@@ -32,6 +33,10 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 	}
 	defer n.data.release()
 	n.restarts.sockets.Track(lockKey, n.data.lock)
+	if n.restarts.mailbox, err = handover.OpenMailbox(&n.restarts.sockets); err != nil {
+		return err
+	}
+	defer n.restarts.mailbox.Close()
 	n.state.started = time.Now()
 	n.reloader = config.NewReloader(file, cfg, n.check, n.applyUnlessReplaced)
 	if err := n.openAdmin(cfg); err != nil {
@@ -60,7 +65,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	t := n.tasks
 	t.requests.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory, releaseMemory)
 	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.spread.Run, n.runCluster, n.serveView, n.probeSelf)
-	t.writers.start(n.sites.Run, n.certs.Run, n.preloader.Run)
+	t.writers.start(n.sites.Run, n.certs.Run, n.preloader.Run, n.receiveInvalidations)
 	commands := n.beginServing(hangups)
 	n.announce(cfg)
 
@@ -95,7 +100,9 @@ func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 	if n.restarts.predecessor != nil { // health checks have waited, rather than see a node that is starting
 		n.tasks.admin.start(n.admin.Run)
 	}
-	n.restarts.predecessor.Serving()
+	if n.dns == nil { // otherwise runDNS does, once it can answer
+		n.dismissPredecessor()
+	}
 	return commands
 }
 

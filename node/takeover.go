@@ -7,18 +7,23 @@ import (
 	"errors"
 	"log/slog"
 	"path/filepath"
+	"time"
 
 	"edgecdn/admin"
+	"edgecdn/cache"
 	"edgecdn/cache/store"
 	"edgecdn/cluster"
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
+	"edgecdn/internal/handover"
 	"edgecdn/origin"
 	"edgecdn/purge"
 	"edgecdn/route"
 	"edgecdn/server"
 	"edgecdn/stream"
 )
+
+const predecessorPoll = 20 * time.Millisecond
 
 // acquireData locks the data directory, or waits until the predecessor hands it over.
 func (n *node) acquireData(ctx context.Context, cfg *config.Config) (*dataDir, error) {
@@ -39,7 +44,7 @@ func (n *node) acquireData(ctx context.Context, cfg *config.Config) (*dataDir, e
 	if err := admin.Preflight(cfg.Admin, cfg.Data, &r.sockets); err != nil {
 		return nil, err
 	}
-	r.inherited, err = r.predecessor.Ready(ctx, n.version)
+	r.inherited, err = r.predecessor.Ready(ctx, handover.Identity{Version: n.version, Member: memberOf(cfg)})
 	return data, err
 }
 
@@ -64,7 +69,7 @@ func (n *node) preflight(cfg *config.Config) error {
 	}
 	return errors.Join(append(errs, routesErr, originsErr,
 		server.Preflight(cfg.Server, certsConfig(cfg), sockets), stream.Preflight(cfg.Streams, sockets),
-		store.Preflight(cfg.Store), purge.Preflight(filepath.Join(cfg.Data, "purge")))...)
+		store.Preflight(cfg.Store), purge.Preflight(filepath.Join(cfg.Data, "purge")), preflightKeyRules(cfg.Data))...)
 }
 
 // restoreState continues where the predecessor, if any, left off.
@@ -78,4 +83,33 @@ func (n *node) restoreState() {
 		n.state.drained.Store(true)
 		n.server.Leave()
 	}
+}
+
+// dismissPredecessor lets the predecessor, if any, stop answering DNS queries and begin to drain.
+func (n *node) dismissPredecessor() {
+	n.restarts.tookOver.Store(new(time.Now()))
+	n.restarts.predecessor.Serving()
+}
+
+// receiveInvalidations applies what postInvalidation sends.
+func (n *node) receiveInvalidations(ctx context.Context) error {
+	return n.restarts.mailbox.Deliver(ctx, func(letter []byte) {
+		n.cache.InvalidateFromPredecessor(cache.Invalidation{Kind: cache.InvalidationKind(letter[0]), Name: string(letter[1:])})
+	})
+}
+
+// awaitPredecessors returns when no old process accepts requests any more. Until then they could
+// serve a replaced version of a published site.
+func (n *node) awaitPredecessors(ctx context.Context) error {
+	for r := &n.restarts; r.predecessor.Draining() > 0; {
+		if since := r.tookOver.Load(); since != nil && time.Since(*since) > server.LastRequestWindow {
+			break
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(predecessorPoll):
+		}
+	}
+	return nil
 }

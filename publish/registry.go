@@ -31,6 +31,16 @@ type Node struct {
 	Cluster   Cluster // nil for a single node
 	// ReadinessChanged, if set, is called when the result of Sites.NotReady may have changed.
 	ReadinessChanged func()
+	// AwaitPredecessors, if set, returns when no earlier process of this node accepts requests.
+	// A change counts as applied only then.
+	AwaitPredecessors func(context.Context) error
+}
+
+func (s *Sites) awaitPredecessors(ctx context.Context) error {
+	if await := s.previews.production.node.AwaitPredecessors; await != nil {
+		return await(ctx)
+	}
+	return nil
 }
 
 // Stats counts since the start.

@@ -188,6 +188,7 @@ func (r *rollout) abort(ctx context.Context) {
 func (r *rollout) applyAll(ctx context.Context) []NodeResult {
 	nodes := []NodeResult{{Name: r.sites.node.Name, State: Applied}}
 	peers, errs := r.broadcast(ctx, opApply, applyTimeout)
+	_ = r.sites.awaitPredecessors(ctx) // ctx does not end
 	for i, p := range peers {
 		result := NodeResult{Name: p.Name, State: Applied}
 		if errs[i] != nil {

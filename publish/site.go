@@ -282,6 +282,9 @@ func (s *Site) apply(ctx context.Context, h Head, from string) error {
 			}
 		}
 	}
+	if err := s.sites.awaitPredecessors(ctx); err != nil {
+		return err
+	}
 	s.disk.Lock() // also waits for a commit in progress, which the coordinator then learns of
 	defer s.disk.Unlock()
 	v := s.current.Load()

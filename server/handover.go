@@ -20,6 +20,9 @@ const (
 	// get a response with Connection: close. Closing them at once would race with their next request.
 	handoverGrace = 2 * time.Second
 	handoverPoll  = 50 * time.Millisecond
+	// LastRequestWindow is how long requests can still arrive once the drain after a handover has begun:
+	// handoverGrace, the engines' wait for a connection's first request, and the round trip of a GOAWAY.
+	LastRequestWindow = handoverGrace + 6*time.Second
 )
 
 func unixKey(path string) listen.Key {

@@ -17,7 +17,7 @@ restart() {
 	pid=$(systemctl show --property MainPID --value edge.service)
 	[ "${pid:-0}" != 0 ] || return 0
 	# The node's lock file shows its data directory, whatever the configuration says now.
-	data=$(readlink /proc/"$pid"/fd/* 2>/dev/null | sed -n 's,/edge\.lock$,,p' | head -n 1)
+	data=$(find /proc/"$pid"/fd -lname '*/edge.lock' -printf '%l\n' -quit 2>/dev/null | sed 's,/edge\.lock$,,')
 	status=0
 	output=$(/usr/bin/edge restart --data "${data:-/var/lib/edge}" 2>&1) || status=$?
 	if [ "$status" != 4 ]; then

@@ -38,12 +38,18 @@ type State struct {
 	Alone          bool       `json:"alone"` // no other node was reachable
 }
 
+// Identity describes the new process.
+type Identity struct {
+	Version string `json:"version,omitzero"`
+	Member  string `json:"member,omitzero"` // who it will be in a cluster; empty without one
+}
+
 type message struct {
-	PID     int          `json:"pid,omitzero"`
-	Keys    []listen.Key `json:"keys,omitzero"`
-	State   State        `json:"state,omitzero"`
-	Version string       `json:"version,omitzero"`
-	Error   string       `json:"error,omitzero"`
+	Identity
+	PID   int          `json:"pid,omitzero"`
+	Keys  []listen.Key `json:"keys,omitzero"`
+	State State        `json:"state,omitzero"`
+	Error string       `json:"error,omitzero"`
 }
 
 var errExited = errors.New("it exited unexpectedly: see the node's log")

@@ -51,8 +51,8 @@ func (p *Predecessor) Receive(ctx context.Context, sockets *listen.Sockets) erro
 }
 
 // Ready waits until the predecessor has stopped using the data directory.
-func (p *Predecessor) Ready(ctx context.Context, version string) (State, error) {
-	m, err := p.channel.call(ctx, message{Version: version})
+func (p *Predecessor) Ready(ctx context.Context, self Identity) (State, error) {
+	m, err := p.channel.call(ctx, message{Identity: self})
 	if err != nil {
 		return State{}, fmt.Errorf("wait for the old process: %w", err)
 	}

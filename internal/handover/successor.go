@@ -19,8 +19,8 @@ const readyTimeout = 30 * time.Second
 // Successor is a new process that is ready to take over. Keep it until this process exits: its
 // open channel tells later processes that this one is still draining.
 type Successor struct {
+	Identity
 	Process *os.Process
-	Version string
 	channel channel
 }
 
@@ -93,7 +93,7 @@ func (s *Successor) awaitReady(ctx context.Context, keys []listen.Key) error {
 		return err
 	}
 	ready, err := s.channel.call(ctx, message{Keys: keys})
-	s.Version = ready.Version
+	s.Identity = ready.Identity
 	return err
 }
 

@@ -15,6 +15,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -85,6 +86,14 @@ func Check(paths ...string) error {
 		}
 	}
 	return nil
+}
+
+// CheckAll is Check for all files that were read so far.
+func CheckAll() error {
+	process.mu.Lock()
+	paths := slices.Collect(maps.Keys(process.paths))
+	process.mu.Unlock()
+	return Check(paths...)
 }
 
 // writing watches the directory, for new files, and the file itself, for writes through a

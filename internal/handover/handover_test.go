@@ -1,0 +1,154 @@
+package handover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"edgecdn/internal/listen"
+)
+
+const behaviourVariable = "TEST_SUCCESSOR"
+
+var testKey = listen.TCP("test", "127.0.0.1:0")
+
+// The test binary is also the new process.
+func TestMain(m *testing.M) {
+	if p := Inherit(); p != nil {
+		p.Fail(succeed(p, os.Getenv(behaviourVariable)))
+		return
+	}
+	m.Run()
+}
+
+// succeed takes over, and tells the first client its state and the first message in the mailbox.
+func succeed(p *Predecessor, behaviour string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	var sockets listen.Sockets
+	if err := p.Receive(ctx, &sockets); err != nil {
+		return err
+	}
+	switch behaviour {
+	case "refuse":
+		return errors.New("line 7 is wrong")
+	case "crash":
+		os.Exit(2)
+	}
+	state, err := p.Ready(ctx, Identity{Version: "v2", Member: "edge/a"})
+	if err != nil || behaviour == "crash late" {
+		return err
+	}
+	ln, err := sockets.Listen(testKey, func() (net.Listener, error) { return nil, errors.New("not inherited") })
+	if err != nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, func() { ln.Close() })()
+	mailbox, err := OpenMailbox(&sockets)
+	if err != nil {
+		return err
+	}
+	p.Serving()
+	conn, err := ln.Accept()
+	if err != nil {
+		return err
+	}
+	return mailbox.Deliver(ctx, func(letter []byte) {
+		fmt.Fprintf(conn, "drained %t, key %d, %d draining, %s", state.Drained, state.TicketKeys[0][0], p.Draining(), letter)
+		cancel()
+	})
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func TestHandover(t *testing.T) {
+	var sockets listen.Sockets
+	ln := must(sockets.Listen(testKey, func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") }))
+	mailbox := must(OpenMailbox(&sockets))
+	defer mailbox.Close()
+	next := must(Start(t.Context(), Program(), &sockets))
+	defer next.Abort()
+	if next.Identity != (Identity{"v2", "edge/a"}) {
+		t.Errorf("identity %+v", next.Identity)
+	}
+	ln.Close()
+	conn := must(net.Dial("tcp", ln.Addr().String())) // while neither process accepts
+	defer conn.Close()
+	if err := errors.Join(mailbox.Post([]byte("hello")), next.Release(t.Context(), State{Drained: true, TicketKeys: [][32]byte{{7}}})); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := string(must(io.ReadAll(conn))), "drained true, key 7, 1 draining, hello"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestFailures(t *testing.T) {
+	for _, c := range []struct{ program, behaviour, want string }{
+		{Program(), "refuse", "line 7 is wrong"},
+		{Program(), "crash", "exited unexpectedly"},
+		{Program(), "crash late", "exited unexpectedly"},
+		{"/bin/false", "", "is broken"},
+		{"/no/such/program", "", "no such file"},
+	} {
+		t.Setenv(behaviourVariable, c.behaviour)
+		next, err := Start(t.Context(), c.program, new(listen.Sockets))
+		if err == nil {
+			err = next.Release(t.Context(), State{})
+			next.Abort()
+		}
+		if err == nil || !strings.Contains(err.Error(), c.want) || (next != nil) != (c.behaviour == "crash late") {
+			t.Errorf("%s %s: got %v, want %q", c.program, c.behaviour, err, c.want)
+		}
+	}
+}
+
+func TestWaitEndsWithItsContext(t *testing.T) {
+	ours, silent, err := listen.Pair(syscall.SOCK_STREAM)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ours.Close()
+	defer silent.Close()
+	late := errors.New("too late")
+	ctx, cancel := context.WithTimeoutCause(t.Context(), time.Millisecond, late)
+	defer cancel()
+	if _, err := newChannel(ours).call(ctx, message{}); !errors.Is(err, late) {
+		t.Errorf("got %v, want %v", err, late)
+	}
+}
+
+func TestCheckSupervisor(t *testing.T) {
+	const tini, systemd = "/sbin/tini\x00--\x00edge\x00serve\x00", "/sbin/init\x00"
+	for _, c := range []struct {
+		name        string
+		pid, parent int
+		init        string
+		env         map[string]string
+		refused     bool
+	}{
+		{"process 1", 1, 0, "edge\x00serve\x00", nil, true},
+		{"docker run --init", 7, 1, tini, nil, true},
+		{"a shell in that container", 7, 5, tini, nil, false},
+		{"a daemon", 7, 1, systemd, nil, false},
+		{"Type=simple", 7, 1, systemd, map[string]string{"SYSTEMD_EXEC_PID": "7"}, true},
+		{"Type=notify", 7, 1, "", map[string]string{"SYSTEMD_EXEC_PID": "7", "NOTIFY_SOCKET": "/run/notify"}, false},
+		{"a shell in another service", 7, 5, systemd, map[string]string{"SYSTEMD_EXEC_PID": "4"}, false},
+	} {
+		err := checkSupervisor(c.pid, c.parent, []string{"edge", "serve"}, c.init, func(name string) string { return c.env[name] })
+		if (err != nil) != c.refused {
+			t.Errorf("%s: %v", c.name, err)
+		}
+	}
+}
