@@ -1,0 +1,74 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+// In a cluster, both processes respect a purge, DNS keeps answering and the node keeps its identity.
+func TestRestartInCluster(t *testing.T) {
+	o, names := countingOrigin(t), address(t)
+	var nodes []*clusterNode
+	var files []string
+	for i := range 2 {
+		m := &clusterNode{name: fmt.Sprint("n", i), listen: address(t), client: http.DefaultClient}
+		nodes = append(nodes, m)
+		text := restartConfigFor(o) + fmt.Sprintf("node: %s\ncluster: {listen: %q, seeds: [%q], secrets: [0123456789abcdef], preset: wan, public: [192.0.2.%d]}\n",
+			m.name, m.listen, nodes[0].listen, i+1)
+		if i == 0 {
+			text += fmt.Sprintf("dns: {listen: [%q], zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: www}]}]}\n", names)
+		}
+		n, file := startRestartable(t, text)
+		m.node, files = n, append(files, file)
+	}
+	n, other := nodes[0], nodes[1]
+	awaitCluster(t, nodes)
+	clients := map[string]func() error{"DNS over UDP": dnsClient("udp", names, 1), "DNS over TCP": dnsClient("tcp", names, 1)}
+	eventually(t, "DNS has addresses", func() bool { return clients["DNS over UDP"]() == nil })
+	for _, m := range nodes {
+		misses := 0
+		clients["misses on "+m.name] = func() error { // half of them through the other node
+			misses++
+			return wantOK(http.Get(fmt.Sprintf("http://%s/%s/%d", m.http, m.name, misses)))
+		}
+	}
+	stop := steadyClients(t, 25*time.Millisecond, clients)
+
+	visitor := newClient(t, n.node, "h1")
+	for round := range 2 {
+		path := fmt.Sprint("/page", round)
+		eventually(t, "the page is stored", func() bool {
+			return strings.HasPrefix(visitor.get(t, path).Header.Get("Cache-Status"), "n0; hit")
+		})
+		before, _ := n.fetch(t, path)
+		late := beginRequest(t, n.node, "GET", path)
+		n.restart(t)
+		if receipt, complete := other.purgeWait(t, fmt.Sprintf(`{"urls": ["http://%s%s"]}`, n.http, path), "30s"); !complete || len(receipt.Nodes) != 2 {
+			t.Fatalf("the purge during the overlap: %+v", receipt)
+		}
+		if a := late(); a.StatusCode != 200 || a.body == fmt.Sprint(before) {
+			t.Errorf("the old process after the purge: %s, response %s", a.Status, a.body)
+		}
+		if got, _ := n.fetch(t, path); got == before {
+			t.Error("the new process serves the purged response")
+		}
+		eventually(t, "the fence is lifted", func() bool { return n.phase(t) == "serving" })
+	}
+	stop()
+	for _, unwanted := range []string{"has left", "one name", "taking over the name"} {
+		if strings.Contains(n.output.String()+other.output.String(), unwanted) {
+			t.Errorf("%q is in a log", unwanted)
+		}
+	}
+
+	// Otherwise purges would wait for the former name.
+	writeFile(t, files[1], strings.Replace(readText(t, files[1]), "node: n1", "node: renamed", 1))
+	other.restart(t)
+	eventually(t, "the former name has left and the new one has joined", func() bool {
+		receipt, complete := n.purgeWait(t, `{"all": true}`, "1s")
+		return complete && receipt.of("renamed") != "" && strings.Contains(n.output.String(), "a node has left")
+	})
+}

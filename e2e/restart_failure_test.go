@@ -1,0 +1,161 @@
+package e2e
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// A restart that cannot succeed says why and fails no request.
+func TestFailedRestartChangesNothing(t *testing.T) {
+	o, dir := startOrigin(t), t.TempDir()
+	n, file := startRestartable(t, restartConfigFor(o))
+	steadyClients(t, 200*time.Millisecond, httpClients(t, n))
+	taken := sure(net.Listen("tcp", address(t)))
+	defer taken.Close()
+	inUse, garbage, failures := taken.Addr().String(), filepath.Join(dir, "garbage"), 0.0
+	noError(t, os.WriteFile(garbage, []byte("\x7fELF and no more"), 0o755))
+	wantRefusal := func(reason string) {
+		t.Helper()
+		_, said, code := run(t, filepath.Join(bin, "edge"), "restart", "--data", n.data)
+		if wantAll(t, said, "(?s)unchanged.*"+reason); code != 1 {
+			t.Fatalf("exit code %d, want 1 and %s", code, reason)
+		}
+		failures++
+		awaitCount(t, n, failures, "edge_restart_failures_total")
+		eventually(t, "only the old process runs", func() bool { return slices.Equal(n.processes(), []int{n.cmd.Process.Pid}) })
+	}
+	for program, reason := range map[string]string{garbage: "exec format", garbage + "-missing": "no such file", "/bin/false": "broken", "/bin/true": "exited"} {
+		n.install(t, program)
+		wantRefusal(reason)
+	}
+	n.install(t, filepath.Join(bin, "edge"))
+	for _, c := range []struct{ old, new, reason string }{
+		{"hosts:", "no_such_key: 1\nhosts:", `edge\.yaml:10: .*no_such_key`},
+		{`"{http}"`, `"{http}", "` + inUse + `"`, inUse + ".*in use"},
+		{"{admin}", inUse, inUse + ".*in use"},
+		{"hosts:", "node: a\ncluster: {listen: '" + inUse + "', secrets: [0123456789abcdef]}\nhosts:", inUse + ".*in use"},
+		{"hosts:", "streams: {s: {listen: ['" + inUse + "'], endpoints: [{address: '127.0.0.1:9'}]}}\nhosts:", inUse + ".*in use"},
+		{"hosts:", "dns: {listen: ['" + inUse + "'], zones: [{name: a.example, name_servers: [ns.example]}]}\nhosts:", inUse + ".*in use"},
+		{`"{http}"`, `"fd:http"`, "no suitable socket"},
+		{`format: "off"`, "path: " + garbage + "/log", "not a directory"},
+		{"{data}/cache", garbage + "/cache", "not a directory"},
+		{"  limits:", "  tls: {certificates: [{cert: " + garbage + ", key: " + garbage + "}]}\n  limits:", "garbage"},
+		{`data: "{data}"`, "data: " + dir, "stop and start"},
+	} {
+		writeFile(t, file, n.fill(restartConfigFor(o, c.old, c.new)))
+		wantRefusal(c.reason)
+	}
+
+	halfWritten := sure(os.Create(file))
+	sure(halfWritten.WriteString(n.fill(restartConfigFor(o))))
+	wantRefusal("still being written")
+	noError(t, halfWritten.Close())
+	n.restart(t)
+
+	if _, said, code := run(t, n.program, "restart", "--data", dir); code != 4 {
+		t.Errorf("without a node: exit code %d, want 4: %s", code, said)
+	}
+}
+
+func TestRestartAsProcessOne(t *testing.T) {
+	if out, err := exec.Command("unshare", "--pid", "--fork", "true").CombinedOutput(); err != nil {
+		t.Skipf("SKIPPED: no process namespaces here: %v: %s", err, out)
+	}
+	n := newNode(t)
+	n.args = []string{"--pid", "--fork", "--kill-child", n.program, "serve", "--origin", "http://" + address(t), "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
+	n.program = "unshare"
+	n.start(t)
+	_, said, code := run(t, filepath.Join(bin, "edge"), "restart", "--data", n.data)
+	if wantAll(t, said, "rolling update"); code != 1 || n.ready() != 200 {
+		t.Errorf("exit code %d, /readyz %d", code, n.ready())
+	}
+}
+
+// Whichever process is killed at whichever step, the node starts again with its cache and purges.
+func TestKillDuringRestart(t *testing.T) {
+	for _, step := range []string{"checking", "handing over", "released", "draining"} {
+		for _, victim := range []string{"old", "new"} {
+			t.Run(step+"/"+victim, func(t *testing.T) {
+				n, _ := startRestartable(t, restartConfigFor(countingOrigin(t)))
+				var kept, purged int
+				eventually(t, "two responses are on disk", func() bool {
+					kept, _ = n.fetch(t, "/kept")
+					purged, _ = n.fetch(t, "/purged")
+					return count(t, n, "edge_store_objects", `tier="disk"`) == 2
+				})
+				edge(t, "purge", "--data", n.data, "http://"+n.http+"/purged")
+				pids := map[string]int{"old": n.cmd.Process.Pid, "new": restartUntil(t, n, step)}
+				syscall.Kill(pids[victim], syscall.SIGKILL)
+				for _, pid := range pids {
+					syscall.Kill(pid, syscall.SIGCONT)
+				}
+				if step == "checking" && victim == "new" || step == "draining" && victim == "old" {
+					n.fetch(t, "/kept") // the other one serves
+					n.restart(t)
+				}
+				n.killAll()
+				edge(t, "store", "verify", "--data", n.data)
+				n.start(t)
+				t.Cleanup(n.killAll)
+				if got, hit := n.fetch(t, "/kept"); got != kept || !hit {
+					t.Errorf("got response %d, want %d from the cache", got, kept)
+				}
+				if got, _ := n.fetch(t, "/purged"); got == purged {
+					t.Error("the purged response is back")
+				}
+			})
+		}
+	}
+}
+
+// restartUntil takes a restart to a step by stopping either process, and returns the new one.
+func restartUntil(t *testing.T, n *node, step string) (next int) {
+	old := n.cmd.Process.Pid
+	if step == "draining" {
+		beginRequest(t, n, "GET", "/slow")
+		return n.restart(t)
+	}
+	// This wrapper acts as the launcher, and stops the new process before it runs any of edge's code.
+	wrapper := filepath.Join(t.TempDir(), "wrapper")
+	ran(t, "sh", "-c", `printf '%s' "$1" >"$0" && chmod +x "$0"`, wrapper, fmt.Sprintf(`#!/bin/bash
+if [ "$EDGE_HANDOVER" = launcher ]; then EDGE_HANDOVER=successor "$0" "$@" & echo "{\"pid\": $!}" >&3; exit; fi
+kill -STOP $$
+exec %s "$@"`, filepath.Join(bin, "edge")))
+	n.install(t, wrapper)
+	defer n.install(t, filepath.Join(bin, "edge"))
+	n.signal(t, syscall.SIGUSR2)
+	eventually(t, "the new process has stopped", func() bool {
+		for _, next = range n.processes() {
+			if status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", next)); strings.Contains(string(status), "(stopped)") {
+				return true
+			}
+		}
+		return false
+	})
+	if step == "checking" {
+		return next
+	}
+	idle := sure(net.Dial("tcp", n.admin)) // prolongs the handover by half a second
+	defer idle.Close()
+	noError(t, syscall.Kill(next, syscall.SIGCONT))
+	n.says(t, "restart: handing over")
+	noError(t, syscall.Kill(next, syscall.SIGSTOP))
+	if step == "released" {
+		eventually(t, "the old process has released the data directory", func() bool {
+			files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", old))
+			return !slices.ContainsFunc(files, func(file string) bool {
+				target, _ := os.Readlink(file)
+				return strings.HasSuffix(target, "/edge.lock")
+			})
+		})
+	}
+	return next
+}

@@ -1,0 +1,95 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// repackScript derives packages from /tmp/edge.deb: 1 has the binary and unit of an earlier release
+// and only starts it, 2 to 4 are this release, and 5 has a broken binary.
+const repackScript = `dpkg-deb -R edge.deb root
+pack() { sed -i "s/^Version:.*/Version: $1/" root/DEBIAN/control; rm -f root/DEBIAN/md5sums; dpkg-deb -Znone -b root "$1.deb"; }
+pack 2; pack 3; pack 4
+cp /bin/false root/usr/bin/edge; pack 5
+cp released root/usr/bin/edge; cp released.service root/usr/lib/systemd/system/edge.service; pack 1`
+
+// Package upgrades under systemd: from a release without edge restart, under load, and broken ones.
+func TestPackageUpgradeUnderLoad(t *testing.T) {
+	released := releasedEdge(t, secondRelease)
+	need(t, "dpkg-deb")
+	lan := newLAN(t)
+	m := &manual{b: boot(t, lan.machine(t, "10.0.0.5/8"))}
+	lan.machine(t, "10.0.0.9/8").start(t, filepath.Join(bin, "origin"), "--listen", "10.0.0.9:9000")
+	dir := t.TempDir()
+	cmd := exec.Command("../tools/package.sh", "go", "v1.2.3", dir)
+	cmd.Env = append(os.Environ(), "ARCHES=amd64", "FORMATS=deb")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	ran(t, "cp", filepath.Join(dir, "edge_1.2.3_amd64.deb"), m.b.path("/tmp/edge.deb"))
+	ran(t, "cp", released, m.b.path("/tmp/released"))
+	m.file(t, "/tmp/released.service", strings.ReplaceAll(ran(t, "git", "show", secondRelease+":deploy/systemd/edge.service"), "/usr/local/", "/usr/"))
+	m.says(t, "/tmp", repackScript)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(m.says(t, "/", "journalctl --no-pager -n 40 -u edge || true"))
+		}
+	})
+
+	// The data directory is not the default one, so the package has to find it.
+	config := restartConfigFor(&sampleOrigin{url: "http://10.0.0.9:9000"}, "{data}", "/var/lib/edge/other", "{admin}", "127.0.0.1:8081", "{http}", ":80", "{https}", ":443")
+	m.file(t, "/etc/edge/edge.yaml", config)
+	m.file(t, "/etc/systemd/system/edge.service.d/data.conf", "[Service]\nEnvironment=EDGE_DATA=/var/lib/edge/other\n")
+	install := func(version int) (said, pid string) {
+		t.Helper()
+		said = m.says(t, "/tmp", fmt.Sprintf("dpkg --force-confold -i %d.deb", version))
+		wantAll(t, m.says(t, "/", "systemctl show -p ActiveState,NRestarts edge"), "ActiveState=active", "NRestarts=0")
+		return said, strings.TrimSpace(m.says(t, "/", "systemctl show -P MainPID edge"))
+	}
+	install(1)
+	_, pid := install(2)
+	m.says(t, "/", "cmp /usr/bin/edge /proc/"+pid+"/exe")
+
+	visitor := func(keepAlive bool) *client {
+		transport := &http.Transport{DialContext: lan.machine(t, fmt.Sprintf("10.0.1.%d/8", nextNamespace.Load()%250+1)).dial, DisableKeepAlives: !keepAlive}
+		return &client{Client: &http.Client{Transport: transport, Timeout: 10 * patience}, name: "h1", base: "http://10.0.0.5"}
+	}
+	fresh, reused := visitor(false), visitor(true)
+	stop := steadyClients(t, 10*time.Millisecond, map[string]func() error{
+		"new connections": func() error { return wantOK(fresh.Get(fresh.base + "/video/1kB.bin")) },
+		"POST": func() error {
+			return wantOK(reused.Post(reused.base+"/_origin/upload", "text/plain", strings.NewReader("body")))
+		},
+	})
+	finish := beginDownload(t, fresh, "/video/24MB.bin", 24_000_000)
+	said, next := install(3)
+	wantAll(t, said, "restarted: process "+next+" ")
+	m.says(t, "/", "test -e /proc/"+pid+"; test /usr/bin/edge -ef /proc/"+next+"/exe")
+	finish()
+	eventually(t, "the old process exits", func() bool { return m.b.command("/", "test -e /proc/"+pid).Run() != nil })
+	m.says(t, "/", "systemctl reload edge")
+
+	for version, text := range map[int]string{4: config + "no_such_key: 1\n", 5: config} {
+		m.file(t, "/etc/edge/edge.yaml", text)
+		said, pid := install(version)
+		if wantAll(t, said, "NOT running"); pid != next {
+			t.Errorf("package %d replaced process %s by %s", version, next, pid)
+		}
+	}
+	m.file(t, "/etc/edge/edge.yaml", config)
+	_, pid = install(4)
+	stop()
+
+	// systemd supervises the new process.
+	m.says(t, "/", "kill -KILL "+pid)
+	eventually(t, "systemd starts the node again", func() bool {
+		return m.b.command("/", `test "$(systemctl show -P NRestarts edge)" = 1; systemctl is-active edge`).Run() == nil
+	})
+	m.says(t, "/", `edge restart --data /var/lib/edge/other; systemctl stop edge; test "$(systemctl show -P Result edge)" = success`)
+}

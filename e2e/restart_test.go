@@ -1,0 +1,247 @@
+package e2e
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/coder/websocket"
+)
+
+// restartConfig has timeouts that a busy machine does not reach.
+const restartConfig = `data: "{data}"
+admin: {listen: "{admin}"}
+server:
+  http: ["{http}"]
+  https: ["{https}"]
+  access_log: {format: "off"}
+  limits: {drain_timeout: 5m, stall_timeout: 5m, header_timeout: 5m}
+store: {disk: [{path: "{data}/cache", bytes: 1GiB}]}
+origins: {web: {url: "ORIGIN", header_timeout: 5m, stall_timeout: 5m}}
+hosts: [{names: ["*"], origin: web, purge_from: [127.0.0.1]}]
+`
+
+func restartConfigFor(o *sampleOrigin, replace ...string) string {
+	return strings.NewReplacer(append(replace, "ORIGIN", o.url)...).Replace(restartConfig)
+}
+
+// Two restarts under load, or ten with EDGE_FULL, fail no request on any kind of listener.
+func TestRestartsUnderLoad(t *testing.T) {
+	if os.Getenv("EDGE_FULL") == "" {
+		restartUnderLoad(t, 2, 50*time.Millisecond)
+	} else {
+		restartUnderLoad(t, 10, 25*time.Millisecond)
+	}
+}
+
+// It needs an otherwise idle machine.
+func TestSoakRestarts(t *testing.T) {
+	soak(t)
+	if longest := restartUnderLoad(t, 10, 10*time.Millisecond); longest > time.Second {
+		t.Errorf("a request waited for %v", longest)
+	}
+}
+
+// restartUnderLoad returns the longest wait. Each long transfer spans up to two restarts.
+func restartUnderLoad(t *testing.T, restarts int, interval time.Duration) time.Duration {
+	n, clients := startWithAllListeners(t)
+	const stored, sliced = 12_000_000, 40_000_000
+	warm := newClient(t, n, "h1")
+	for range 3 {
+		noError(t, wantOK(warm.Get(warm.base+"/video/12MB.bin")))
+		noError(t, wantOK(warm.Get(warm.base+"/video/40MB.bin")))
+	}
+	stop := steadyClients(t, interval, clients)
+	var earlier []func()
+	var pid int
+	for round := range restarts {
+		over := func(i int) *client { return newClient(t, n, everyProtocol[(round+i)%len(everyProtocol)]) }
+		transfers := []func(){
+			beginDownload(t, over(0), "/video/40MB.bin", sliced),
+			beginDownload(t, over(1), respond("size", "1MB", "chunks", "10", "chunk_delay", "200ms", "header", "Cache-Control:max-age=60", "round", fmt.Sprint(round)), 1_000_000),
+			beginDownload(t, over(2), "/video/12MB.bin", stored),
+			beginDownload(t, over(3), respond("size", "12MB", "header", "Cache-Control:no-store"), stored),
+			beginUpload(t, over(0)), beginUpload(t, over(2)),
+		}
+		pid = n.restart(t)
+		if got := metric(t, n, "edge_restart_draining_processes"); got < float64(min(round+1, 2)) {
+			t.Errorf("%v old processes after restart %d: the transfers did not span it", got, round+1)
+		}
+		for _, finish := range earlier {
+			finish()
+		}
+		earlier = transfers
+	}
+	for _, finish := range earlier {
+		finish()
+	}
+	awaitCount(t, n, 0, "edge_restart_draining_processes")
+	longest := stop()
+	noError(t, syscall.Kill(pid, syscall.SIGTERM))
+	n.wait(t)
+	wantAll(t, edge(t, "store", "verify", "--data", n.data), `[1-9][\d.]* MiB read`)
+	for line := range strings.Lines(n.output.String()) {
+		if strings.Contains(line, `"ERROR"`) || !strings.HasPrefix(line, "{") {
+			t.Errorf("in the log: %s", line)
+		}
+	}
+	return longest
+}
+
+// startWithAllListeners returns a node and a client for each of its listeners.
+func startWithAllListeners(t *testing.T) (*node, map[string]func() error) {
+	socket, names, stream := filepath.Join(t.TempDir(), "s"), address(t), address(t)
+	endpoint := serveLines(t, sure(net.Listen("tcp", address(t))), func(c net.Conn) (net.Conn, string) { return c, "echo" })
+	datagrams := sure(net.ListenPacket("udp", endpoint))
+	t.Cleanup(func() { datagrams.Close() })
+	go func() {
+		b := make([]byte, 100)
+		for n, from, err := datagrams.ReadFrom(b); err == nil; n, from, err = datagrams.ReadFrom(b) {
+			datagrams.WriteTo(append([]byte("echo "), b[:n]...), from)
+		}
+	}()
+	t.Setenv("GOMAXPROCS", "4") // for groups of SO_REUSEPORT sockets
+	n, _ := startRestartable(t, restartConfigFor(startOrigin(t), `["{http}"]`, `["{http}", "unix:`+socket+`"]`)+fmt.Sprintf(`
+streams: {echo: {listen: [%[1]q], udp: [%[1]q], answers: 1, endpoints: [{address: %q}]}}
+dns:
+  listen: [%q]
+  zones: [{name: cdn.example, name_servers: [ns1.example.net], records: ["www A 192.0.2.1"]}]
+`, stream, endpoint, names))
+	clients := httpClients(t, n)
+	once := &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+	clients["readiness"] = func() error { return wantOK(once.Get("http://" + n.admin + "/readyz")) }
+	local := &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true,
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}}
+	clients["unix socket"] = func() error { return wantOK(local.Get("http://localhost/video/1kB.bin")) }
+	for _, network := range []string{"tcp", "udp"} {
+		clients["DNS over "+network] = dnsClient(network, names, 1)
+		clients["stream over "+network] = func() error {
+			conn, err := net.Dial(network, stream)
+			if err != nil {
+				return err
+			}
+			defer conn.Close()
+			if got := askLine(conn, patience); got != "echo" {
+				return fmt.Errorf("got %q", got)
+			}
+			return nil
+		}
+	}
+	return n, clients
+}
+
+// Keys that a reload refuses take effect. The disk cache, session tickets and the drained state remain.
+func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
+	o, dir, added := startOrigin(t), t.TempDir(), address(t)
+	socket, log := filepath.Join(dir, "s"), filepath.Join(dir, "access.log")
+	n, file := startRestartable(t, restartConfigFor(o, `["{http}"]`, `["{http}", "unix:`+socket+`"]`))
+	c := newClient(t, n, "h1s")
+	c.Transport.(*http.Transport).TLSClientConfig.ClientSessionCache = tls.NewLRUClientSessionCache(1)
+	eventually(t, "a response is on disk", func() bool {
+		c.get(t, "/video/1kB.bin")
+		return count(t, n, "edge_store_objects", `tier="disk"`) > 0
+	})
+	c.CloseIdleConnections()
+	ws, _, err := websocket.Dial(t.Context(), "ws://"+n.http+"/_origin/ws", nil)
+	noError(t, err)
+	defer ws.CloseNow()
+	edge(t, "drain", "--data", n.data)
+
+	writeFile(t, file, n.fill(restartConfigFor(o, `["{http}"]`, `["{http}", "`+added+`"]`, `format: "off"`, "path: "+log)))
+	_, said, _ := run(t, n.program, "reload", "--data", n.data)
+	wantAll(t, said, `server\.http.*edge restart`, `server\.access_log.*edge restart`)
+	n.signal(t, syscall.SIGUSR2)
+	eventually(t, "the added listener serves", func() bool { return wantOK(http.Get("http://"+added+"/video/2kB.bin")) == nil })
+	eventually(t, "the access log is written", func() bool { return strings.Contains(readText(t, log), "2kB.bin") })
+	if _, err := os.Stat(socket); err == nil {
+		t.Error("the file of the removed unix socket is left")
+	}
+	a := c.get(t, "/video/1kB.bin")
+	if a.want(t, 200, hit); !a.TLS.DidResume {
+		t.Error("the TLS session was not resumed")
+	}
+	if status := n.ready(); status != http.StatusServiceUnavailable {
+		t.Errorf("/readyz of a drained node: %d", status)
+	}
+	if _, _, err := ws.Read(t.Context()); websocket.CloseStatus(err) < 0 {
+		t.Errorf("the WebSocket ended without a close frame: %v", err)
+	}
+	eventually(t, "the old process exits", func() bool { return len(n.processes()) == 1 })
+	edge(t, "undrain", "--data", n.data) // the old process has left admin.addr
+	n.restart(t)                         // and restart.sock
+}
+
+// What changes during the overlap is respected by both processes.
+func TestRestartOverlap(t *testing.T) {
+	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t), `hosts: [`, `hosts: [{names: [site.example], origin: published}, `))
+	publish := func(text string) {
+		edge(t, "publish", siteDir(t, "index.html", text), "--data", n.data, "--host", "site.example")
+	}
+	publish("first")
+	visitor := newClient(t, n, "h1")
+	visitor.get(t, "/") // leaves an idle connection to the old process
+	post, purge := beginRequest(t, n, "POST", "/a"), beginRequest(t, n, "PURGE", "/b")
+	n.restart(t)
+
+	publish("second")
+	req := visitor.request(t, "GET", "/", nil)
+	req.Host = "site.example"
+	if got := visitor.do(t, req).body; got != "second" {
+		t.Errorf("%q was served after the second version was reported live", got)
+	}
+
+	before, _ := n.fetch(t, "/a")
+	if _, hit := n.fetch(t, "/a"); !hit {
+		t.Fatal("the new process has not stored the response")
+	}
+	post()
+	eventually(t, "a POST to the old process invalidates the new one's response", func() bool {
+		now, _ := n.fetch(t, "/a")
+		return now > before
+	})
+	if a := purge(); a.StatusCode != http.StatusServiceUnavailable || a.Header.Get("Retry-After") == "" {
+		t.Errorf("the old process cannot purge, but responded with %s: %s", a.Status, a.body)
+	}
+}
+
+func TestRestartWithSocketActivation(t *testing.T) {
+	n := newNode(t)
+	tcp, secure, udp := sure(net.Listen("tcp", n.http)), sure(net.Listen("tcp", n.https)), sure(net.ListenPacket("udp", n.https))
+	for _, socket := range []any{tcp, secure, udp} {
+		file := sure(socket.(interface{ File() (*os.File, error) }).File())
+		defer file.Close()
+		socket.(io.Closer).Close()
+		n.files = append(n.files, file)
+	}
+	file := filepath.Join(t.TempDir(), "edge.yaml")
+	writeFile(t, file, n.fill(restartConfigFor(startOrigin(t), "{http}", "fd:http", "{https}", "fd:https")))
+	own := []string{"serve", "--config", file}
+	n.program, n.args = "sh", slices.Concat([]string{"-c", `LISTEN_PID=$$ LISTEN_FDS=3 LISTEN_FDNAMES=http:https:https exec "$0" "$@"`, n.program}, own)
+	n.start(t)
+	n.args = own
+	t.Cleanup(n.killAll)
+	steadyClients(t, 50*time.Millisecond, httpClients(t, n))
+	n.restart(t)
+	n.restart(t)
+	awaitCount(t, n, 0, "edge_restart_draining_processes")
+}
+
+func TestRestartOfDNSOnlyNode(t *testing.T) {
+	n := startDNS(t)
+	t.Cleanup(n.killAll)
+	steadyClients(t, 10*time.Millisecond, map[string]func() error{"UDP": dnsClient("udp", n.http, 1), "TCP": dnsClient("tcp", n.https, 1)})
+	for range 2 {
+		pid := n.restart(t)
+		eventually(t, "the old process exits", func() bool { return slices.Equal(n.processes(), []int{pid}) })
+	}
+}
