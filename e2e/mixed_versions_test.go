@@ -3,8 +3,10 @@ package e2e
 // Nodes of earlier releases in one cluster with this one.
 
 import (
+	"bytes"
 	"crypto/rand"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -13,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 )
 
 // The commits of earlier releases.
@@ -47,7 +50,12 @@ func releasedEdge(t *testing.T, commit string) string {
 func TestClusterWithTheSecondRelease(t *testing.T) {
 	program := releasedEdge(t, secondRelease)
 	c := &sharedCluster{client: http.DefaultClient}
-	origin := httptest.NewServer(c)
+	video := &largeFile{body: make([]byte, 34<<20)} // two runs of slices
+	rand.Read(video.body)
+	paths := http.NewServeMux()
+	paths.Handle("/", c)
+	paths.Handle("/video/", video)
+	origin := httptest.NewServer(paths)
 	t.Cleanup(origin.Close)
 	for _, name := range []string{"old", "new"} {
 		c.nodes = append(c.nodes, &clusterNode{node: newNode(t), name: name, listen: address(t), client: c.client})
@@ -61,7 +69,61 @@ func TestClusterWithTheSecondRelease(t *testing.T) {
 	c.settle(t, 1)
 	for i, from := range c.nodes {
 		t.Run("from the "+from.name+" node", func(t *testing.T) { c.testCalls(t, from, c.nodes[1-i]) })
+		t.Run("slices from the "+from.name+" node", func(t *testing.T) { video.testSharing(t, from, c.nodes[1-i]) })
 	}
+}
+
+// largeFile is an origin with the same large body under every path.
+type largeFile struct {
+	body    []byte
+	fetches counts // of ranges in the first run, by path and the node that connected
+}
+
+func (f *largeFile) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var first int
+	if fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &first); first < 32<<20 {
+		hops := strings.Split(strings.Join(r.Header.Values("Cdn-Loop"), ", "), ", ")
+		node, _, _ := strings.Cut(hops[len(hops)-1], ";")
+		f.fetches.of(r.URL.Path + " " + node).Add(1)
+	}
+	w.Header().Set("Cache-Control", "max-age=600")
+	w.Header().Set("ETag", `"1"`)
+	w.Header().Set("Content-Type", "video/mp4")
+	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(f.body))
+}
+
+// get checks the bytes from first to before end, and returns Cache-Status.
+func (f *largeFile) get(t *testing.T, n *clusterNode, path string, first, end int) string {
+	t.Helper()
+	req, _ := http.NewRequest(http.MethodGet, "http://"+n.http+path, nil)
+	if req.Host = "a.test"; end-first < len(f.body) {
+		req.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", first, end-1))
+	}
+	resp, err := n.client.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if got, err := io.ReadAll(resp.Body); err != nil || !bytes.Equal(got, f.body[first:end]) {
+		t.Fatalf("%s, bytes %d to %d: %s, %d bytes, %v", n.name, first, end, resp.Status, len(got), err)
+	}
+	return strings.Join(resp.Header.Values("Cache-Status"), ", ")
+}
+
+// testSharing reads a file whose first run the other node owns. Every body must be right. Just after
+// the start a node may briefly bypass the owner, so one file without that is enough.
+func (f *largeFile) testSharing(t *testing.T, from, owner *clusterNode) {
+	within(t, 4*patience, "only the owner fetches the first run, once", func() bool {
+		path := "/video/" + rand.Text()
+		if !strings.HasPrefix(f.get(t, from, path, 3<<20, 5<<20+1), owner.name+";") {
+			return false
+		}
+		f.get(t, from, path, 0, len(f.body))
+		direct, shared := f.fetches.of(path+" "+from.name), f.fetches.of(path+" "+owner.name)
+		before := shared.Load()
+		f.get(t, owner, path, 0, len(f.body))
+		return direct.Load() == 0 && before > 0 && shared.Load() == before
+	})
 }
 
 // testCalls uses each protocol between nodes in one direction.
