@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -23,10 +25,10 @@ const (
 	physical = "limit"
 )
 
-const networkText = "Milliseconds to the last byte, over HTTP/2 (origin rows: HTTP/1.1). An emulator delays and drops packets between two network namespaces, with a 100 ms queue. " +
+const networkText = "Milliseconds to the last byte. Visitors use HTTP/2, or HTTP/1.1 in the origin rows. An emulator delays and drops packets between two network namespaces, with a 100 ms queue. " +
 	"Links: slow 100 ms, 5 Mbit/s; lossy 100 ms, 20 Mbit/s, 1.5 % loss; far 200 ms, 100 Mbit/s; origin (behind the cache) 150 ms, 200 Mbit/s. " +
-	"The limit counts only round trips and rate. nginx uses gzip, BBR towards visitors, and no shield; it ignores the Priority header. " +
-	"Lossy and urgent rows are medians of 15 and 3 trials; the others are single runs."
+	"The limit counts only round trips and rate, and text as compressed by gzip -9. nginx uses gzip, BBR towards visitors, HTTP/1.1 towards the origin, and no shield; it ignores the Priority header. " +
+	"Lossy rows are medians of 15 trials, the urgent row of 3 and the small miss of 5; the others are single runs."
 
 var (
 	slowLink   = link.Profile{RoundTrip: 100 * time.Millisecond, Mbits: 5}
@@ -39,7 +41,7 @@ var (
 type networkCase struct {
 	name      string
 	profile   link.Profile
-	limit     time.Duration // 0 if it depends on the server
+	limit     time.Duration // for round trips and rate alone
 	reference string        // the column that the ratio refers to
 	nearCache bool          // the link is between cache and origin, not between visitor and cache
 	shield    bool          // a second edge runs beside the origin
@@ -50,13 +52,13 @@ type networkCase struct {
 	visit     func(*visitor) time.Duration
 }
 
-func networkCases() []networkCase {
+// networkCases returns the rows. textBytes is the compressed size of app.js.
+func networkCases(textBytes int64) []networkCase {
 	get := func(path string, headers ...string) func(*visitor) time.Duration {
 		return func(v *visitor) time.Duration { return v.get(path, headers...) }
 	}
-	upload := func(v *visitor) time.Duration {
-		v.get("/1kB")
-		return v.send(http.MethodPost, "/upload", make([]byte, 20e6))
+	upload := func(size int) func(*visitor) time.Duration {
+		return behind(0, "", 0, 0, func(v *visitor) time.Duration { return v.send(http.MethodPost, "/upload", make([]byte, size)) })
 	}
 	cached := []string{"/20kB", "/1MB"}
 	return []networkCase{
@@ -64,22 +66,38 @@ func networkCases() []networkCase {
 			visit: behind(8, "/1MB", 0, 1500*time.Millisecond, get("/20kB", "Priority: u=0"))},
 		{name: "1 MB, lossy", profile: lossyLink, limit: lossyLink.Limit(2, 1e6), reference: viaNginx, cached: cached, trials: 15, visit: get("/1MB")},
 		{name: "1 MB, lossy, edge over HTTP/3", profile: lossyLink, limit: lossyLink.Limit(2, 1e6), reference: viaNginx, http3: true, cached: cached, trials: 15, visit: get("/1MB")},
-		{name: "first visitor of 500 kB of text, slow", profile: slowLink, reference: viaNginx, visit: get("/app.js", "Accept-Encoding: gzip, br")},
-		{name: "20 MB upload, far", profile: farLink, limit: farLink.Limit(1, 20e6), reference: viaNginx, visit: upload},
+		{name: "first visitor of 500 kB of text, slow", profile: slowLink, limit: slowLink.Limit(2, textBytes), reference: viaNginx, visit: get("/app.js", "Accept-Encoding: gzip, br")},
+		{name: "20 MB upload, far", profile: farLink, limit: farLink.Limit(1, 20e6), reference: viaNginx, visit: upload(20e6)},
+		{name: "20 MB upload, far, edge over HTTP/3", profile: farLink, limit: farLink.Limit(1, 20e6), reference: viaNginx, http3: true, visit: upload(20e6)},
 		{name: "second viewer, 20 MB uncached, origin", profile: originLink, limit: originLink.Limit(1, 20e6), reference: noCache, nearCache: true, origin: ", protocol: http/1.1",
 			visit: behind(1, "/100MB", 100*time.Millisecond, 3*time.Second, get("/100MB", "Range: bytes=70000000-89999999"))},
 		{name: "100 MB through a shield, origin", profile: originLink, limit: originLink.Limit(1, 100e6), reference: noCache, nearCache: true, shield: true,
 			visit: behind(0, "", 0, 2*time.Second, get("/100MB"))},
+		{name: "1 kB miss during 4 downloads, HTTP/2 origin", profile: originLink, limit: originLink.Limit(1, 1e3), reference: viaNginx, nearCache: true,
+			visit: behind(4, "/100MB?{n}", 0, 2*time.Second, smallMisses)},
+		{name: "5 MB upload, HTTP/2 origin", profile: originLink, limit: originLink.Limit(1, 5e6), reference: viaNginx, nearCache: true, visit: upload(5e6)},
 	}
 }
 
-// behind makes a visit on a warm connection, a delay after starting n downloads.
+// smallMisses returns the median time of five small misses in a row.
+func smallMisses(v *visitor) time.Duration {
+	times := make([]time.Duration, 5)
+	for i := range times {
+		times[i] = v.get(fmt.Sprint("/1kB?", i))
+	}
+	slices.Sort(times)
+	return times[len(times)/2]
+}
+
+// behind makes a visit on a warm connection, a delay after starting n downloads. {n} in path is replaced
+// by the number of the download.
 func behind(n int, path string, pause, delay time.Duration, visit func(*visitor) time.Duration) func(*visitor) time.Duration {
 	return func(v *visitor) time.Duration {
 		v.get("/1kB")
 		var downloads errgroup.Group
-		for range n {
-			downloads.Go(func() error { return v.background(path, pause, "Priority: u=4, i") })
+		for i := range n {
+			url := strings.ReplaceAll(path, "{n}", strconv.Itoa(i))
+			downloads.Go(func() error { return v.background(url, pause, "Priority: u=4, i") })
 		}
 		<-time.After(delay)
 		took := visit(v)
@@ -89,16 +107,16 @@ func behind(n int, path string, pause, delay time.Duration, visit func(*visitor)
 }
 
 func measureNetwork(ctx context.Context, s *stage, t *topic) (*result, error) {
-	if err := s.writeNetworkFiles(); err != nil {
+	textBytes, err := s.writeNetworkFiles()
+	if err != nil {
 		return nil, err
 	}
 	r, sides := s.newResult(t), []string{viaEdge, viaNginx, noCache, physical}
 	r.Text, r.Columns = networkText, slices.Concat([]string{"case, link"}, sides, []string{"ratio", "to"})
-	for _, c := range networkCases() {
+	for _, c := range networkCases(textBytes) {
 		line, ms := []string{c.name}, map[string]float64{physical: c.limit.Seconds() * 1000}
 		for _, side := range sides {
 			if side != physical && (side != noCache || c.nearCache) {
-				var err error
 				if ms[side], err = s.deliver(ctx, &c, side); err != nil {
 					return nil, fmt.Errorf("%s: %s: %w", c.name, side, err)
 				}

@@ -3,6 +3,8 @@ package main
 // The servers of the network topic. Each measurement has its own link, so ports are fixed.
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -42,11 +44,12 @@ hosts: [{names: ["*"], origin: web}]
 	networkCluster = `cluster: {listen: "{address}:7946", seeds: ["` + link.FarAddress + `:7946"], secret_file: {dir}/../secret, site: {site}, preset: wan}`
 )
 
-// writeNetworkFiles writes the origin's files. app.js is 500 kB of Go's source code.
-func (s *stage) writeNetworkFiles() error {
+// writeNetworkFiles writes the origin's files. app.js is 500 kB of Go's source code;
+// textBytes is its size with gzip -9.
+func (s *stage) writeNetworkFiles() (textBytes int64, err error) {
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	sources, _ := filepath.Glob(strings.TrimSpace(string(root)) + "/src/net/http/*.go")
 	var text []byte
@@ -55,7 +58,7 @@ func (s *stage) writeNetworkFiles() error {
 		text, err = append(text, part...), errors.Join(err, failed)
 	}
 	if len(text) < 500_000 {
-		return errors.Join(errors.New("the source of net/http is missing"), err)
+		return 0, errors.Join(errors.New("the source of net/http is missing"), err)
 	}
 	noise := make([]byte, 100e6)
 	rand.Read(noise)
@@ -66,7 +69,11 @@ func (s *stage) writeNetworkFiles() error {
 	} {
 		err = errors.Join(err, os.WriteFile(filepath.Join(s.dir, name), content, 0o600))
 	}
-	return err
+	var packed bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&packed, gzip.BestCompression) // the level is valid
+	w.Write(text[:500_000])
+	w.Close()
+	return int64(packed.Len()), err
 }
 
 // tuneTCP applies the shipped TCP settings to the calling thread's namespace, except for
