@@ -68,6 +68,7 @@ func (emit emitter) cache(s *cache.Stats, proxied *proxy.Stats, purges *purged.S
 		{"edge_cache_swept_total", "Purged objects deleted.", &purges.Swept},
 		{"edge_cache_encoded_total", "Compressed copies cached.", &s.Encoded},
 		{"edge_cache_encoded_saved_bytes_total", "Bytes saved by compression, counted once per copy.", &s.EncodedSaved},
+		{"edge_cache_encodings_streamed_total", "Bodies compressed while they were sent.", &proxied.Streams},
 		{"edge_cache_encodings_vain_total", "Bodies left uncompressed (saving too small).", &s.EncodingsVain},
 		{"edge_cache_encodings_failed_total", "Compressed copies that could not be stored.", &s.EncodingsFailed},
 		{"edge_cache_decodings_refused_total", "Requests proxied uncached (decompression limit reached).", &s.DecodingsRefused},

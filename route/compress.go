@@ -8,7 +8,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// Codings lists the content codings that the edge can make and undo
+// Codings lists the content codings that edge can compress and decompress
 // (RFC 9110 8.4.1), in the order of the bits of Route.Codings.
 var Codings = [...]string{"br", "gzip", "zstd"}
 
@@ -17,13 +17,15 @@ const (
 	compressTypesMax        = 100
 )
 
-// compressTypesDefault are the media types that shrink by much and that nobody
-// sends encoded already: text, code, data, vector images and plain fonts.
+// compressTypesDefault are the media types that compress well: text, code, data, vector
+// images, models and uncompressed fonts.
 var compressTypesDefault = []string{
 	"text/*", "application/javascript", "application/x-javascript", "application/json", "application/*+json",
 	"application/xml", "application/*+xml", "application/yaml", "application/toml", "application/wasm",
 	"application/vnd.apple.mpegurl", "application/x-mpegurl", "audio/mpegurl", "audio/x-mpegurl", "model/*+json", "model/*+xml",
 	"image/svg+xml", "image/bmp", "image/x-icon", "image/vnd.microsoft.icon", "application/vnd.ms-fontobject", "font/ttf", "font/otf",
+	"font/collection", "application/x-ndjson", "application/sql", "application/rtf", "application/postscript", "application/x-pem-file",
+	"application/x-apple-aspen-config", "model/gltf-binary", "model/obj", "model/stl",
 }
 
 // framedTypes end in "+json" but are RPC streams, which compress each message themselves.
@@ -55,7 +57,7 @@ func (c *Compress) inherit(from *Compress) {
 	inherit(&c.Dictionary, from.Dictionary)
 }
 
-// compileCompress puts what was configured into r.
+// compileCompress copies the settings into r.
 func (r *Route) compileCompress(c *Compress) {
 	for i, name := range Codings {
 		if slices.Contains(c.Codings, name) {
@@ -73,8 +75,8 @@ func (r *Route) AllowsDeltas() bool {
 	return r.Origin == Published && r.replace == nil && !r.Credentials.Required()
 }
 
-// Compressible says whether responses with this Content-Type are to be encoded.
-// It holds for none where there is no coding to do it with.
+// Compressible reports whether responses with this Content-Type are compressed.
+// It is always false if the route has no codings.
 func (r *Route) Compressible(contentType string) bool {
 	return r.Codings != 0 && len(r.compressTypes) > 0 && hasType(r.compressTypes, contentType) && !hasType(framedTypes, contentType)
 }
