@@ -11,6 +11,9 @@ import (
 	"edgecdn/message"
 )
 
+// fillsFor returns the default limit of concurrent fills: 1,024 per GiB of memory.
+func fillsFor(memory int64) int { return int(min(max(memory>>20, 4096), 65536)) }
+
 func (c *Cache) filling(key string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -361,6 +361,14 @@ func TestInvalidationBeatsFill(t *testing.T) {
 	})
 }
 
+func TestFillLimitFollowsMemory(t *testing.T) {
+	for memory, want := range map[int64]int{512 << 20: 4096, 16 << 30: 16384, 1 << 40: 65536} {
+		if got := fillsFor(memory); got != want {
+			t.Errorf("%d bytes: %d fills, want %d", memory, got, want)
+		}
+	}
+}
+
 func TestFillsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
