@@ -57,7 +57,7 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 }()
 
 func wantComboCoverage(t *testing.T, seen *counts) {
-	want := []string{"requests", "reload", "tunnel", "dcz", checkOnce, "origin request over HTTP/1.1", "origin request over HTTP/2.0"}
+	want := []string{"requests", "reload", "restart", "tunnel", "dcz", checkOnce, "origin request over HTTP/1.1", "origin request over HTTP/2.0"}
 	for _, change := range []string{"publish", "URL purge", "prefix purge", "tag purge", "host purge"} {
 		want = append(want, "response after "+change)
 	}

@@ -1,6 +1,6 @@
 package e2e
 
-// The operator of the combination test: starts the nodes, then purges, publishes and reloads.
+// The operator of the combination test: starts the nodes, then purges, publishes, reloads and restarts.
 
 import (
 	"errors"
@@ -68,6 +68,7 @@ func (r *comboRound) startNodes() {
 	for i, n := range r.nodes {
 		noError(r.t, r.writeConfiguration(i))
 		n.start(r.t)
+		r.t.Cleanup(n.killAll)
 	}
 	awaitCluster(r.t, r.nodes)
 	for _, s := range r.sites {
@@ -115,6 +116,8 @@ func (s *comboSite) update(through *clusterNode) error {
 // purge updates the site, and removes at least the scene's URL from the caches.
 func (s *comboScene) purge(d dice) error {
 	site, round, host := s.site, s.site.round, s.site.hostname()
+	round.restarting.RLock()
+	defer round.restarting.RUnlock()
 	site.changing.Lock()
 	defer site.changing.Unlock()
 	n := oneOf(d, round.nodes...)
@@ -152,6 +155,8 @@ func (s *comboScene) purge(d dice) error {
 // reload changes a setting of the site that affects no check, on one node after the other.
 func (s *comboScene) reload(d dice) error {
 	round := s.site.round
+	round.restarting.RLock()
+	defer round.restarting.RUnlock()
 	round.reloading.Lock()
 	defer round.reloading.Unlock()
 	s.site.host.add(oneOf(d, `response: {set: {X-Revision: r%d}}`, `request: {set: {X-Revision: r%d}}`, `cache: {stale_if_error: 1h%ds}`), s.number)
@@ -164,5 +169,27 @@ func (s *comboScene) reload(d dice) error {
 		}
 	}
 	round.seen.of("reload").Add(1)
+	return nil
+}
+
+// restart replaces the process of a node. Later changes overlap the drain of the old one.
+func (r *comboRound) restart(d dice) error {
+	r.restarting.Lock()
+	defer r.restarting.Unlock()
+	n := oneOf(d, r.nodes...)
+	if countIn(r.t, n.text(r.t, "/metrics"), "edge_panics_total") > 0 {
+		return fmt.Errorf("%s panicked", n.name)
+	}
+	if out, err := exec.Command(n.program, "restart", "--data", n.data).CombinedOutput(); err != nil {
+		return fmt.Errorf("edge restart: %w: %s", err, out)
+	}
+	for _, v := range r.oracle.visitors {
+		for _, c := range v.clients {
+			if strings.HasPrefix(c.name, "h1") { // before edge does, which would race with a POST
+				c.CloseIdleConnections()
+			}
+		}
+	}
+	r.seen.of("restart").Add(1)
 	return nil
 }

@@ -90,9 +90,10 @@ type comboRound struct {
 	nodes   []*clusterNode
 	sharing bool
 
-	settings  []yamlBlock  // of each node, without the sites
-	reloading sync.Mutex   // guards the settings of the sites
-	adminPace *time.Ticker // stays below the rate limit of a token
+	settings   []yamlBlock  // of each node, without the sites
+	reloading  sync.Mutex   // guards the settings of the sites
+	restarting sync.RWMutex // a restart would cancel long admin requests
+	adminPace  *time.Ticker // stays below the rate limit of a token
 }
 
 // runCombination runs a round, and starts at most one scene in each interval.
@@ -109,11 +110,14 @@ func runCombination(t *testing.T, program string, seed uint64, seen *counts, int
 		var playing errgroup.Group
 		playing.SetLimit(comboWorkers)
 		pace := time.Tick(interval)
-		for _, scene := range r.scenes() {
+		scenes := r.scenes()
+		for i, scene := range scenes {
 			if <-pace; slices.ContainsFunc(r.nodes, func(n *clusterNode) bool { return !n.running() }) {
 				break
 			}
-			playing.Go(scene.play)
+			if playing.Go(scene.play); i == len(scenes)/2 {
+				playing.Go(func() error { return r.restart(newDice(seed, "restart")) })
+			}
 		}
 		noError(t, playing.Wait())
 		for _, n := range r.nodes {
