@@ -391,7 +391,7 @@ func (m *manual) upgrade(t *testing.T) {
 	m.says(t, "/", "systemctl start edge")
 	eventually(t, "the node serves", func() bool { return m.b.command("/", "edge status").Run() == nil })
 	before := m.says(t, "/", "systemctl show -P MainPID edge")
-	m.typed(t, "upgrade.md", "systemctl restart edge", "/")
+	m.typed(t, "upgrade.md", "edge restart", "/")
 	if after := m.says(t, "/", "systemctl show -P MainPID edge"); after == before {
 		t.Error("it is the same process")
 	}
