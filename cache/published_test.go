@@ -1,0 +1,41 @@
+package cache
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"edgecdn/route"
+)
+
+// A published file's copy serves later versions of its own site only, inline and without allocating.
+func TestPublishedCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, version := newBed(t, route.Host{}, false), "1"
+		table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: route.Published}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		table.SetVersions(func(*route.Route) func(string) string { return func(string) string { return version } })
+		b.table = table
+		for _, tt := range []struct{ host, version, etag string }{
+			{"a.test", "1", `"1-edge-br-stream"`}, {"b.test", "1", `"1-edge-br-stream"`}, {"a.test", "2", `"1-edge-br"`},
+		} {
+			text := prose(2000, tt.host)
+			b.authority, version, b.origin.answers[""] = tt.host, tt.version, textOrigin(text)
+			if w := b.get("/a", "br"); w.sent.Get("Etag") != tt.etag || decoded(w) != string(text) {
+				t.Error(tt, w.sent)
+			}
+		}
+		r := b.request("GET", "/a", accepting("br"))
+		allocations := testing.AllocsPerRun(100, func() {
+			hit, ok := b.cache.Lookup(r)
+			if !ok {
+				t.Fatal("no inline hit")
+			}
+			hit.Release()
+		})
+		if allocations != 0 || hitCoding(b.cache, r) != "br" {
+			t.Error(allocations, "allocations, coding", hitCoding(b.cache, r))
+		}
+	})
+}
