@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// repackScript derives packages from /tmp/edge.deb: 1 has the binary and unit of an earlier release
+// repackScript derives packages from edge.deb: 1 has the binary and unit of an earlier release
 // and only starts it, 2 to 4 are this release, and 5 has a broken binary.
 const repackScript = `dpkg-deb -R edge.deb root
 pack() { sed -i "s/^Version:.*/Version: $1/" root/DEBIAN/control; rm -f root/DEBIAN/md5sums; dpkg-deb -Znone -b root "$1.deb"; }
@@ -32,10 +32,10 @@ func TestPackageUpgradeUnderLoad(t *testing.T) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	ran(t, "cp", filepath.Join(dir, "edge_1.2.3_amd64.deb"), m.b.path("/tmp/edge.deb"))
-	ran(t, "cp", released, m.b.path("/tmp/released"))
-	m.file(t, "/tmp/released.service", strings.ReplaceAll(ran(t, "git", "show", secondRelease+":deploy/systemd/edge.service"), "/usr/local/", "/usr/"))
-	m.says(t, "/tmp", repackScript)
+	ran(t, "cp", filepath.Join(dir, "edge_1.2.3_amd64.deb"), m.b.path("/srv/edge.deb"))
+	ran(t, "cp", released, m.b.path("/srv/released"))
+	m.file(t, "/srv/released.service", strings.ReplaceAll(ran(t, "git", "show", secondRelease+":deploy/systemd/edge.service"), "/usr/local/", "/usr/"))
+	m.says(t, "/srv", repackScript)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(m.says(t, "/", "journalctl --no-pager -n 40 -u edge || true"))
@@ -48,7 +48,7 @@ func TestPackageUpgradeUnderLoad(t *testing.T) {
 	m.file(t, "/etc/systemd/system/edge.service.d/data.conf", "[Service]\nEnvironment=EDGE_DATA=/var/lib/edge/other\n")
 	install := func(version int) (said, pid string) {
 		t.Helper()
-		said = m.says(t, "/tmp", fmt.Sprintf("dpkg --force-confold -i %d.deb", version))
+		said = m.says(t, "/srv", fmt.Sprintf("dpkg --force-confold -i %d.deb", version))
 		wantAll(t, m.says(t, "/", "systemctl show -p ActiveState,NRestarts edge"), "ActiveState=active", "NRestarts=0")
 		return said, strings.TrimSpace(m.says(t, "/", "systemctl show -P MainPID edge"))
 	}
