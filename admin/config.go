@@ -1,10 +1,9 @@
-// Package admin is the operators' side of a node: health, metrics, profiles and
-// the REST API, on a listener of its own that wants a token for all but health.
-// It knows no other package: what it shows comes through small interfaces and plain
-// structs, filled in by package node.
+// Package admin serves a node's admin listener: health checks, metrics, profiles, the REST
+// API and the dashboard. Everything except the health checks and the dashboard's static files
+// requires a token. Package node supplies the data through small interfaces and plain structs.
 //
-// A request's walk: guard.go (Host, then token, both denying by default) ->
-// the table of paths in server.go -> health.go, api.go, metrics.go or pprof.
+// A request passes guard.go, which checks Host and then the token and denies by default.
+// The route table in endpoints.go then selects its handler.
 package admin
 
 import (

@@ -115,14 +115,14 @@ func waitOf(w http.ResponseWriter, r *http.Request) (time.Duration, bool) {
 		if !ok && q["timeout"] == nil {
 			return 0, true
 		}
-		writeFieldProblem(w, http.StatusBadRequest, "the query cannot be understood", FieldError{"wait", "is all, or left out together with timeout"})
+		writeFieldProblem(w, http.StatusBadRequest, "invalid query parameter", FieldError{"wait", "must be all, or omitted together with timeout"})
 		return 0, false
 	}
 	timeout := waitDefault
 	if text, ok := q["timeout"]; ok {
 		var err error
 		if timeout, err = time.ParseDuration(text[0]); err != nil || timeout <= 0 || timeout > waitMax {
-			writeFieldProblem(w, http.StatusBadRequest, "the query cannot be understood", FieldError{"timeout", fmt.Sprintf("is a time such as 5s, at most %v", waitMax)})
+			writeFieldProblem(w, http.StatusBadRequest, "invalid query parameter", FieldError{"timeout", fmt.Sprintf("must be a duration such as 5s, at most %v", waitMax)})
 			return 0, false
 		}
 	}
@@ -134,19 +134,19 @@ func waitOf(w http.ResponseWriter, r *http.Request) (time.Duration, bool) {
 func queryOf(w http.ResponseWriter, r *http.Request, known ...string) (url.Values, bool) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		writeProblem(w, http.StatusBadRequest, "the query cannot be understood")
+		writeProblem(w, http.StatusBadRequest, "invalid query parameter")
 		return nil, false
 	}
 	for name, values := range q {
 		detail := ""
 		if len(values) > 1 {
-			detail = "is there twice"
+			detail = "is specified twice"
 		}
 		if !slices.Contains(known, name) {
-			detail = "is not known here"
+			detail = "is not a known parameter"
 		}
 		if detail != "" {
-			writeFieldProblem(w, http.StatusBadRequest, "the query cannot be understood", FieldError{fmt.Sprintf("%.40s", name), detail})
+			writeFieldProblem(w, http.StatusBadRequest, "invalid query parameter", FieldError{fmt.Sprintf("%.40s", name), detail})
 			return nil, false
 		}
 	}
@@ -170,7 +170,7 @@ func (s *Server) readPurge(w http.ResponseWriter, r *http.Request) (*purgeBody, 
 	case s.bodies <- struct{}{}:
 	default:
 		retryAfter(w, startingRetry)
-		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d purges are being read: try again", bodiesMax))
+		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("the limit of %d concurrent purge requests is reached: try again", bodiesMax))
 		return nil, false
 	}
 	raw, err := io.ReadAll(r.Body)
@@ -192,13 +192,13 @@ func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error) {
 	var fields FieldErrors
 	switch large := (*http.MaxBytesError)(nil); {
 	case errors.As(err, &large):
-		writeProblem(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("the body is larger than %d bytes: make several purges of it", large.Limit))
+		writeProblem(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("the body is larger than %d bytes: split the purge", large.Limit))
 	case errors.As(err, &fields):
-		s.refusePurge(w, r, "a purge that is malformed", http.StatusUnprocessableEntity, "fields of the purge are wrong", fields)
+		s.refusePurge(w, r, "a purge that is malformed", http.StatusUnprocessableEntity, "the purge has invalid fields", fields)
 	case errors.Is(err, errSyntax):
 		writeProblem(w, http.StatusBadRequest, err.Error())
 	default: // the client left, or broke the protocol
-		writeProblem(w, http.StatusBadRequest, "the body did not arrive")
+		writeProblem(w, http.StatusBadRequest, "cannot read the request body")
 	}
 }
 
@@ -234,7 +234,7 @@ func (s *Server) allowed(w http.ResponseWriter, r *http.Request, c *credential, 
 		if p.Kind == purge.Group {
 			field = "groups.host"
 		}
-		denied = append(denied, FieldError{field, fmt.Sprintf("the token %s may not purge of %s", c.name, host)})
+		denied = append(denied, FieldError{field, fmt.Sprintf("the token %s may not purge the host %s", c.name, host)})
 		if p.Kind == purge.Group {
 			break // all are of one host
 		}
@@ -244,7 +244,7 @@ func (s *Server) allowed(w http.ResponseWriter, r *http.Request, c *credential, 
 	}
 	s.stats.Forbidden.Add(1)
 	w.Header().Set("WWW-Authenticate", `Bearer realm="edge", error="insufficient_scope", scope="purge"`)
-	s.refusePurge(w, r, p.what(), http.StatusForbidden, fmt.Sprintf("the token %s may not purge this; nothing was purged", c.name), denied)
+	s.refusePurge(w, r, p.what(), http.StatusForbidden, fmt.Sprintf("the token %s may not purge these targets; nothing was purged", c.name), denied)
 	return false
 }
 
@@ -254,16 +254,16 @@ func (s *Server) failPurge(w http.ResponseWriter, r *http.Request, p *purgeBody,
 	case errors.Is(err, purge.ErrInvalid):
 		s.refusePurge(w, r, p.what(), http.StatusUnprocessableEntity, strings.TrimPrefix(err.Error(), purge.ErrInvalid.Error()+": "), nil)
 	case errors.Is(err, purge.ErrKeyReused):
-		s.refusePurge(w, r, p.what(), http.StatusUnprocessableEntity, "this Idempotency-Key was used for another purge: send a new one", nil)
+		s.refusePurge(w, r, p.what(), http.StatusUnprocessableEntity, "this Idempotency-Key was used for another purge: use a new key", nil)
 	case errors.Is(err, purge.ErrBusy), errors.Is(err, purge.ErrFull):
 		retryAfter(w, fullRetry)
 		s.refusePurge(w, r, p.what(), http.StatusServiceUnavailable, "too many purges are waiting for the sweep: try again in a few seconds", nil)
 	case errors.Is(err, purge.ErrNotDurable), errors.Is(err, purge.ErrUnknown), errors.Is(err, purge.ErrClosed):
-		s.log.Error("admin: purge", "err", err)
-		s.refusePurge(w, r, p.what(), http.StatusServiceUnavailable, "the purge could not be written to the log: it may be in force until the next start; the node's log says why", nil)
+		s.log.Error("admin: purge failed", "err", err)
+		s.refusePurge(w, r, p.what(), http.StatusServiceUnavailable, "the purge could not be written to the log, so a restart may undo it; see the node's log", nil)
 	default:
-		s.log.Error("admin: purge", "err", err)
-		s.refusePurge(w, r, p.what(), http.StatusInternalServerError, "the purge failed; the node's log says why", nil)
+		s.log.Error("admin: purge failed", "err", err)
+		s.refusePurge(w, r, p.what(), http.StatusInternalServerError, "the purge failed; see the node's log", nil)
 	}
 }
 
@@ -300,7 +300,7 @@ func idempotencyKey(w http.ResponseWriter, r *http.Request) (string, bool) {
 		plain = plain && c > ' ' && c < 0x7f && c != '"' && c != '\\'
 	}
 	if len(fields) > 1 || !plain {
-		writeProblem(w, http.StatusBadRequest, fmt.Sprintf("Idempotency-Key is one text of 1 to %d visible characters, such as a UUID", keyBytesMax))
+		writeProblem(w, http.StatusBadRequest, fmt.Sprintf("Idempotency-Key must be a single value of 1 to %d visible characters, such as a UUID", keyBytesMax))
 		return "", false
 	}
 	return key, true
@@ -322,7 +322,7 @@ func (s *Server) getPurge(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if q.Has("counts") && q.Get("counts") != "all" {
-		writeFieldProblem(w, http.StatusBadRequest, "the query cannot be understood", FieldError{"counts", "is all, or left out"})
+		writeFieldProblem(w, http.StatusBadRequest, "invalid query parameter", FieldError{"counts", "must be all, or omitted"})
 		return
 	}
 	var receipt purge.Receipt
@@ -334,7 +334,7 @@ func (s *Server) getPurge(w http.ResponseWriter, r *http.Request) {
 		receipt, ok = purges.Counts(r.Context(), id)
 	}
 	if !ok || !visible(credentialOf(r), &receipt) {
-		writeProblem(w, http.StatusNotFound, "no purge with this id is known: receipts leave when the sweep has long passed")
+		writeProblem(w, http.StatusNotFound, "unknown purge ID: the receipt may have expired")
 		return
 	}
 	writeJSON(w, http.StatusOK, receipt)
@@ -360,7 +360,7 @@ func (s *Server) listPurges(w http.ResponseWriter, r *http.Request) {
 	if text := q.Get("limit"); q.Has("limit") {
 		var err error
 		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > pageMax {
-			writeFieldProblem(w, http.StatusBadRequest, "the query cannot be understood", FieldError{"limit", fmt.Sprintf("is a number from 1 to %d", pageMax)})
+			writeFieldProblem(w, http.StatusBadRequest, "invalid query parameter", FieldError{"limit", fmt.Sprintf("must be a number from 1 to %d", pageMax)})
 			return
 		}
 	}

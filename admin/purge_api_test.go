@@ -171,7 +171,7 @@ func TestPurgeWantsJSON(t *testing.T) {
 	r := postPurge(token, "x").request()
 	r.Body = io.NopCloser(iotest.ErrReader(errFake))
 	w := s.serve(r)
-	if w.Code != 400 || !strings.Contains(w.Body.String(), "did not arrive") {
+	if w.Code != 400 || !strings.Contains(w.Body.String(), "cannot read the request body") {
 		t.Errorf("a body that breaks off: %d %s", w.Code, w.Body)
 	}
 }
@@ -315,7 +315,7 @@ func TestPurgesThatFail(t *testing.T) {
 		{fmt.Errorf("%w: it is too large", purge.ErrInvalid), 422, `"detail": "it is too large"`},
 		{fmt.Errorf("log: %w", purge.ErrFull), 503, "sweep"},
 		{fmt.Errorf("disk: %w", purge.ErrNotDurable), 503, "could not be written"},
-		{errFake, 500, "log says why"},
+		{errFake, 500, "see the node's log"},
 	} {
 		fake.err = tt.err
 		for _, a := range []ask{postPurge(token, `{"hosts":["a"]}`), {method: "PURGE", path: "http://a/", authorization: "Bearer " + token}} {

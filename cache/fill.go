@@ -49,8 +49,8 @@ const (
 )
 
 var (
-	errAbandoned = errors.New("cache: nobody is left to read the response")
-	errTruncated = errors.New("cache: the response broke off")
+	errAbandoned = errors.New("cache: all clients have left")
+	errTruncated = errors.New("cache: the response was truncated")
 )
 
 type earlyResponse struct {

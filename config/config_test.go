@@ -187,7 +187,7 @@ func TestTryOut(t *testing.T) {
 		}
 	}
 	_, err = TryOut("127.0.0.1:9000", "", "8080", "", "", "")
-	want := `flags: server.http[0]: "8080" is no address: write host:port, such as 127.0.0.1:8080, [::1]:8080 or :8080
+	want := `flags: server.http[0]: "8080" is not a valid address: write host:port, such as 127.0.0.1:8080, [::1]:8080 or :8080
 flags: origins.default.url: "127.0.0.1:9000" is not a valid URL: use a form such as http://127.0.0.1:9000`
 	if err == nil || err.Error() != want {
 		t.Errorf("%v", err)

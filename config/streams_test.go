@@ -28,7 +28,7 @@ streams:
 `
 	for keys, want := range map[string]string{
 		`idle: 1s`:                                      "listen: is missing",
-		`listen: ["25"]`:                                "listen[0]: \"25\" is no address",
+		`listen: ["25"]`:                                "listen[0]: \"25\" is not a valid address",
 		`listen: ["localhost:25"]`:                      `listen[0]: "localhost:25" is already used by streams.a.listen`,
 		`listen: [":443"]`:                              `listen[0]: ":443" is already used by server.https (use names`,
 		`udp: ["0.0.0.0:443"]`:                          `udp[0]: "0.0.0.0:443" is already used by server.https for HTTP/3`,

@@ -264,7 +264,7 @@ hosts: [{names: ["*"], origin: site}]
 		t.Fatal("the disk is not full")
 	}
 	n.start(t)
-	n.says(t, "give them --admin") // else it found room, and the test shows nothing
+	n.says(t, "pass --admin to commands") // else it found room, and the test shows nothing
 	// What was fetched since may be there still: its purge was refused.
 	if number, hit := n.fetch(t, "/0"); acknowledged > 0 && number == before[0] {
 		t.Errorf("fetch %d is served (hit %v) on a full disk, and was purged", number, hit)

@@ -67,7 +67,7 @@ func (n *node) openDNS(cfg *config.Config) error {
 	}
 	if err := responder.Listen(); err != nil {
 		if errors.Is(err, syscall.EADDRINUSE) {
-			return errors.Join(err, errors.New("dns: another server has the address, often a resolver of this machine on port 53: stop it, or name single addresses under dns.listen"))
+			return errors.Join(err, errors.New("dns: the address is in use, often by a local resolver on port 53: stop that program, or list specific addresses under dns.listen"))
 		}
 		return err
 	}
@@ -104,7 +104,7 @@ func (n *node) runDNS(ctx context.Context) error {
 // locate asks the responder of this node.
 func (n *node) locate(client, name string) (any, error) {
 	if n.state.now() == starting || n.dns == nil {
-		return nil, errors.New("this node answers no DNS: configure zones and addresses under dns")
+		return nil, errors.New("this node does not serve DNS: configure dns.listen and dns.zones")
 	}
 	return n.dns.Locate(client, name)
 }

@@ -73,7 +73,7 @@ func dnsNode(m *cluster.Member) dnsgeo.Node {
 		h3 = h3 && a.H3 != 0 && a.H3 == a.HTTPS
 	}
 	if len(n.Addresses) == 0 && n.Away == "" {
-		n.Away = "has no address for clients: name one in its cluster.public"
+		n.Away = "has no public address: set its cluster.public"
 	}
 	n.H2 = n.HTTPS
 	n.H3 = n.HTTPS && h3
@@ -115,7 +115,7 @@ func awayOf(m *cluster.Member) string {
 		}
 	}
 	if failed > 0 && failed == looked {
-		return dnsgeo.AwayUnhealthy + ": its listeners fail its own probes"
+		return dnsgeo.AwayUnhealthy + ": its listeners fail the node's own health checks"
 	}
 	return ""
 }

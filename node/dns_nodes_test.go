@@ -60,12 +60,12 @@ func TestNodesOfTheCluster(t *testing.T) {
 		"nowhere":   {func(m *cluster.Member) { m.Place = cluster.Place{} }, func(n *dnsgeo.Node) { n.Place = nil }},
 		"no address": {func(m *cluster.Member) { m.Public = nil }, func(n *dnsgeo.Node) {
 			n.Addresses, n.Port, n.HTTPS, n.H2, n.H3 = nil, 0, false, false, false
-			n.Away = "has no address for clients: name one in its cluster.public"
+			n.Away = "has no public address: set its cluster.public"
 		}},
 		"nothing listens, nor over UDP": {func(m *cluster.Member) { m.Report.Probes[0].OK, m.Report.Probes[1].OK = false, false }, func(n *dnsgeo.Node) {
-			n.Away, n.H3 = "unhealthy: its listeners fail its own probes", false
+			n.Away, n.H3 = "unhealthy: its listeners fail the node's own health checks", false
 		}},
-		"nothing listens": {func(m *cluster.Member) { m.Report.Probes[0].OK, m.Report.Probes = false, m.Report.Probes[:1] }, away("unhealthy: its listeners fail its own probes")},
+		"nothing listens": {func(m *cluster.Member) { m.Report.Probes[0].OK, m.Report.Probes = false, m.Report.Probes[:1] }, away("unhealthy: its listeners fail the node's own health checks")},
 	} {
 		if diff := cmp.Diff([]dnsgeo.Node{node(c.node)}, dnsNodes([]cluster.Member{member(c.member)}, nil), cmpopts.EquateComparable(netip.Addr{})); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)

@@ -60,7 +60,7 @@ func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64)
 	case errors.Is(err, fs.ErrNotExist):
 		return k, nil
 	case err != nil:
-		return nil, fmt.Errorf("rules for keys: %w", err)
+		return nil, fmt.Errorf("cache key rules: %w", err)
 	}
 	switch err := json.Unmarshal(k.text, &read); {
 	case err == nil && read.Version > keyRulesVersion:
@@ -136,7 +136,7 @@ func (k *keyRules) follow(hosts []route.Host, table *route.Table, order uint64) 
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("the rules for keys cannot be noted, without which purges might miss something later: %w", err)
+		return fmt.Errorf("cannot save the cache key rules, which later purges depend on: %w", err)
 	}
 	k.text, k.rules = text, rules
 	table.SetKeysSince(rules)

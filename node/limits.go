@@ -55,7 +55,7 @@ var limits = []limit{
 	{"edge_requests_refused_total", "header_bytes", "requests are refused: the header is too large", "raise server.limits.header_bytes or server.limits.header_fields"},
 	{"edge_requests_refused_total", "body_bytes", "requests are refused: the body is too large", "raise server.limits.body_bytes or the route's body_bytes"},
 	{"edge_protocol_events_total", "refused", "requests are refused: too many on one connection", "raise server.limits.streams"},
-	{"edge_access_denied_total", "password_queue", "requests are refused: too many passwords wait to be checked", addCores},
+	{"edge_access_denied_total", "password_queue", "requests are refused: too many password checks are queued", addCores},
 	{"edge_access_log_dropped_total", "", "access log lines are dropped: the log is too slow", "put server.access_log.path on a faster disk"},
 	{"edge_shared_events_limited_total", "streams", "event streams are not shared: too many are open", isFixed},
 	{"edge_shared_events_limited_total", "memory", "shared events are dropped early: their memory is full", isFixed},
@@ -66,7 +66,7 @@ var limits = []limit{
 	{"edge_cache_encodings_dropped_total", "", "responses are not compressed: too many are waiting", addCores},
 	{"edge_cache_decodings_refused_total", "", "requests bypass the cache: too many responses are being decompressed", addCores},
 	{"edge_cache_groups_refused_total", "", "responses are not stored: they have too many cache tags", isFixed},
-	{"edge_cache_graphql_limited_total", "", "GraphQL results are not stored: too large or too many at once", isFixed},
+	{"edge_cache_graphql_limited_total", "", "GraphQL results are not stored: too large or too many concurrently", isFixed},
 
 	// The store.
 	{"edge_store_memory_full_total", "", "responses do not fit in memory: nothing can be evicted", "raise store.memory.bytes"},

@@ -1,6 +1,5 @@
-// Package node is one node of a content delivery network. This file is the picture of
-// it: which packages it is made of and who knows whom. serve.go runs it, apply.go
-// changes it, metrics.go counts it.
+// Package node assembles a CDN node from the other packages. This file creates and connects
+// them. serve.go runs the node, apply.go reloads it, and metrics.go exports its metrics.
 package node
 
 import (

@@ -14,7 +14,7 @@ import (
 func (n *node) remember(cfg *config.Config) (err error) {
 	log := n.purges
 	if _, err := n.store.Claim(log.Incarnation(), log.Boot(), log.Dropped()); err != nil {
-		return fmt.Errorf("the store cannot be used: %w", err)
+		return fmt.Errorf("cannot use the cache store: %w", err)
 	}
 	n.cache.Purges().BeginOrder(log.Boot())
 	order := n.cache.Purges().OrderAhead()

@@ -91,7 +91,7 @@ func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 	commands := n.listenForRestarts()
 	n.restarts.sockets.CloseUnused()
 	if err := n.data.publish(n.admin.Addr()); err != nil { // a full disk is no reason not to serve
-		n.log.Warn("commands cannot find this node by its data directory: use --admin", "err", err)
+		n.log.Warn("cannot write the admin address to the data directory: pass --admin to commands", "err", err)
 	}
 	n.state.enter(serving)
 	n.tellPhase()
@@ -145,7 +145,7 @@ func (n *node) announce(cfg *config.Config) {
 	n.log.Info("serving", attrs...)
 	warnOfFiles(cfg, n.log)
 	if err := notify("READY=1"); err != nil {
-		n.log.Warn("the service manager was not told that the node serves", "err", err)
+		n.log.Warn("cannot notify the service manager that the node is ready", "err", err)
 	}
 	if IsTerminal(os.Stderr) {
 		_, _ = n.lines.Write([]byte(hints(cfg.Data, http, https, n.admin.Addr()))) // never fails
@@ -170,8 +170,8 @@ func hints(data string, http, https []string, admin string) string {
 	}
 	if admin != "" {
 		fmt.Fprintf(&b, "  edge status --data %s\n", data)
-		fmt.Fprintf(&b, "\nThe live page is at http://%s/ and asks for the token in admin.token.\n", reachable(admin))
+		fmt.Fprintf(&b, "\nThe dashboard is at http://%s/. Sign in with the token in admin.token.\n", reachable(admin))
 	}
-	b.WriteString("\nCtrl-C stops.\n\n")
+	b.WriteString("\nPress Ctrl-C to stop.\n\n")
 	return b.String()
 }

@@ -27,9 +27,9 @@ Try:
   edge get --repeat 2 --http3 --data d https://127.0.0.1:8443/
   edge status --data d
 
-The live page is at http://127.0.0.1:8081/ and asks for the token in admin.token.
+The dashboard is at http://127.0.0.1:8081/. Sign in with the token in admin.token.
 
-Ctrl-C stops.
+Press Ctrl-C to stop.
 
 `
 	if got != want {

@@ -1,7 +1,6 @@
-// Package origin is the way back to where content comes from: it sends a request
-// to the origin that its route names.
-// What may be retried, how long each phase may take and what an origin's answer
-// must look like is decided here; whether to ask at all is the cache's affair.
+// Package origin is the client for origins: it sends a request to the origin that its route
+// names. It handles retries and timeouts, and validates the origin's response. The cache
+// decides whether a request is sent at all.
 package origin
 
 import (

@@ -1,8 +1,7 @@
-// Package server is where bytes come in and responses go out: listeners, TLS,
-// the protocol engines for HTTP/1.1, HTTP/2 and HTTP/3, limits and drain. It
-// knows no caching rule: it asks Match which route a request falls under, Access
-// whether it may be asked, Lookup for a response that can be sent at once, and
-// gives everything else to an ordinary http.Handler.
+// Package server handles client connections: listeners, TLS, the protocol engines for HTTP/1.1,
+// HTTP/2 and HTTP/3, limits and draining. It has no caching rules. It calls Match to find a
+// request's route, Access to allow or deny it, and Lookup for an immediate cache hit. All
+// other requests go to an ordinary http.Handler.
 package server
 
 import (

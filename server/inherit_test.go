@@ -62,7 +62,7 @@ func TestUnixSockets(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Listen(); err == nil || !strings.Contains(err.Error(), "another program has it") {
+		if err := s.Listen(); err == nil || !strings.Contains(err.Error(), "another program is using it") {
 			t.Errorf("a socket that is in use: %v", err)
 		}
 	}

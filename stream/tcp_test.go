@@ -259,7 +259,7 @@ func TestRefusedReloadChangesNothing(t *testing.T) {
 	for _, taken := range []Config{{Listen: other.TCP}, {Listen: anyPort, UDP: other.UDP}} {
 		taken.Endpoints = endpoints(b)
 		err := f.Apply(map[string]Config{"s": {Listen: anyPort, Endpoints: endpoints(b)}, "t": taken}, nil)
-		if err == nil || !strings.Contains(err.Error(), "another program has it") || len(f.listeners) != 2 {
+		if err == nil || !strings.Contains(err.Error(), "another program is using it") || len(f.listeners) != 2 {
 			t.Fatalf("got %v and %d listeners", err, len(f.listeners))
 		}
 		f.dialTCP().expect("a")

@@ -197,7 +197,7 @@ func TestPurgeCommandFails(t *testing.T) {
 		{"an encoding that is none of URLs", purgeCmd{Targets: []string{"-"}}, "http://a/1\nhttp://a/\xfc\n", nil, exitFailed, "standard input:2: "},
 		{"a pattern", purgeCmd{Targets: []string{"http://a/img/*"}}, "", nil, exitUsage, "purge the prefix a/img"},
 		{"not applied everywhere", purgeCmd{All: true, Wait: true, Timeout: 10 * time.Millisecond}, "", func(n *adminNode) { n.purges.never = true }, exitFailed, "not applied on every node within 10ms"},
-		{"a node that fails", purgeCmd{All: true}, "", func(n *adminNode) { n.purges.err = errors.New("broken") }, exitFailed, "log says why"},
+		{"a node that fails", purgeCmd{All: true}, "", func(n *adminNode) { n.purges.err = errors.New("broken") }, exitFailed, "see the node's log"},
 		{"no node", purgeCmd{All: true}, "", func(n *adminNode) { _ = os.Remove(filepath.Join(n.data, node.AddrFile)) }, exitFailed, "no running node"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

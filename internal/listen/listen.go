@@ -15,16 +15,16 @@ import (
 func AddressProblem(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return fmt.Sprintf("%q is no address: write host:port, such as 127.0.0.1:8080, [::1]:8080 or :8080", address)
+		return fmt.Sprintf("%q is not a valid address: write host:port, such as 127.0.0.1:8080, [::1]:8080 or :8080", address)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil {
-		return fmt.Sprintf("%q is no port: write a number from 0 to 65535", port)
+		return fmt.Sprintf("%q is not a valid port: write a number from 0 to 65535", port)
 	} else if strconv.FormatUint(n, 10) != port {
-		return fmt.Sprintf("%q is no port: write it without leading zeros", port)
+		return fmt.Sprintf("%q is not a valid port: remove the leading zeros", port)
 	}
 	if host != "" && !strings.EqualFold(host, "localhost") {
 		if _, err := netip.ParseAddr(host); err != nil {
-			return fmt.Sprintf("%q is no address of this machine: write an IP address, localhost, or nothing for all", host)
+			return fmt.Sprintf("%q is not a valid listen host: write an IP address or localhost, or omit it for all interfaces", host)
 		}
 	}
 	return ""
@@ -54,11 +54,11 @@ func Explain(err error) error {
 	hint := ""
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		hint = ": another program has it: stop that one, or choose another address"
+		hint = ": another program is using it: stop that program, or choose another address"
 	case errors.Is(err, syscall.EACCES):
-		hint = ": ports below 1024 need root or the capability CAP_NET_BIND_SERVICE: choose a higher one, or grant it"
+		hint = ": ports below 1024 require root or CAP_NET_BIND_SERVICE: choose a higher port, or grant the capability"
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		hint = ": this machine has no such address: choose one that it has, or leave it out to listen on all"
+		hint = ": this machine has no such address: choose a local address, or omit it to listen on all interfaces"
 	}
 	return fmt.Errorf("%w%s", err, hint)
 }
