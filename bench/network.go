@@ -72,7 +72,7 @@ func networkCases(textBytes int64) []networkCase {
 		{name: "second viewer, 20 MB uncached, origin", profile: originLink, limit: originLink.Limit(1, 20e6), reference: noCache, nearCache: true, origin: ", protocol: http/1.1",
 			visit: behind(1, "/100MB", 100*time.Millisecond, 3*time.Second, get("/100MB", "Range: bytes=70000000-89999999"))},
 		{name: "100 MB through a shield, origin", profile: originLink, limit: originLink.Limit(1, 100e6), reference: noCache, nearCache: true, shield: true,
-			visit: behind(0, "", 0, 2*time.Second, get("/100MB"))},
+			visit: behind(0, "", 0, 0, get("/100MB"))},
 		{name: "1 kB miss during 4 downloads, HTTP/2 origin", profile: originLink, limit: originLink.Limit(1, 1e3), reference: viaNginx, nearCache: true,
 			visit: behind(4, "/100MB?{n}", 0, 2*time.Second, smallMisses)},
 		{name: "5 MB upload, HTTP/2 origin", profile: originLink, limit: originLink.Limit(1, 5e6), reference: viaNginx, nearCache: true, visit: upload(5e6)},
@@ -187,5 +187,21 @@ func (s *stage) startNetworkSide(ctx context.Context, l *link.Link, c *networkCa
 			return "", err
 		}
 	}
-	return address + ":443", s.startEdgeOn(ctx, host, "cache", address, c)
+	if err := s.startEdgeOn(ctx, host, "cache", address, c); err != nil || !c.shield {
+		return address + ":443", err
+	}
+	return address + ":443", awaitShield(newVisitor(ctx, host, nil, address+":443", 1))
+}
+
+// awaitShield returns once misses go through the shield. Until then they would go to the origin unnoticed.
+func awaitShield(v *visitor) error {
+	for i, inRow := 0, 0; inRow < 10; i++ {
+		if v.get(fmt.Sprint("/1kB?shield=", i)); v.err != nil {
+			return fmt.Errorf("wait for the shield: %w", v.err)
+		}
+		if inRow++; !strings.Contains(v.cacheStatus, "detail=peer") {
+			inRow = 0
+		}
+	}
+	return nil
 }

@@ -27,6 +27,8 @@ type visitor struct {
 	ctx       context.Context
 	transport http.RoundTripper
 	err       error
+
+	cacheStatus string // of the last response to send
 }
 
 // newVisitor connects from a host to an address until ctx ends. protocol is the major version of HTTP.
@@ -65,7 +67,7 @@ func newVisitor(ctx context.Context, host *link.Host, from net.IP, to string, pr
 	return &visitor{ctx: ctx, transport: t}
 }
 
-func (v *visitor) open(method, path string, upload []byte, headers []string) (io.ReadCloser, error) {
+func (v *visitor) open(method, path string, upload []byte, headers []string) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(v.ctx, method, "https://localhost"+path, bytes.NewReader(upload))
 	if err != nil {
 		return nil, err
@@ -82,7 +84,7 @@ func (v *visitor) open(method, path string, upload []byte, headers []string) (io
 		resp.Body.Close()
 		return nil, fmt.Errorf("%s: %s", path, resp.Status)
 	}
-	return resp.Body, nil
+	return resp, nil
 }
 
 // send returns the time to the last byte of the response.
@@ -91,10 +93,11 @@ func (v *visitor) send(method, path string, upload []byte, headers ...string) ti
 		return 0
 	}
 	start := time.Now()
-	var body io.ReadCloser
-	if body, v.err = v.open(method, path, upload, headers); v.err == nil {
-		_, v.err = io.Copy(io.Discard, body)
-		body.Close()
+	var resp *http.Response
+	if resp, v.err = v.open(method, path, upload, headers); v.err == nil {
+		_, v.err = io.Copy(io.Discard, resp.Body)
+		resp.Body.Close()
+		v.cacheStatus = strings.Join(resp.Header.Values("Cache-Status"), ", ")
 	}
 	return time.Since(start)
 }
@@ -105,14 +108,14 @@ func (v *visitor) get(path string, headers ...string) time.Duration {
 
 // background starts a download that pauses after every 100 kB, and returns when the response begins.
 func (v *visitor) background(path string, pause time.Duration, headers ...string) error {
-	body, err := v.open(http.MethodGet, path, nil, headers)
+	resp, err := v.open(http.MethodGet, path, nil, headers)
 	if err != nil {
 		return err
 	}
 	go func() {
-		defer body.Close()
+		defer resp.Body.Close()
 		for {
-			if _, err := io.CopyN(io.Discard, body, 100_000); err != nil {
+			if _, err := io.CopyN(io.Discard, resp.Body, 100_000); err != nil {
 				return
 			}
 			<-time.After(pause)
