@@ -103,7 +103,7 @@ func Load(path string) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Parse(path, data, os.LookupEnv)
+	return parse(path, data, os.LookupEnv, thisMachine(), false)
 }
 
 // LoadDNS reads the file at path for a node that answers DNS and nothing else:
@@ -113,7 +113,7 @@ func LoadDNS(path string) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parse(path, data, os.LookupEnv, true)
+	return parse(path, data, os.LookupEnv, thisMachine(), true)
 }
 
 // read returns the file's content, bounded.
@@ -132,11 +132,12 @@ func read(path string) ([]byte, error) {
 
 // Parse reads the configuration in data; name stands for it in errors, which are
 // of type *Error. env looks variables up, as os.LookupEnv does.
+// Unlike Load, it does not look at the machine: default limits are those for 2 cores and 4 GiB.
 func Parse(name string, data []byte, env func(name string) (string, bool)) (*Config, error) {
-	return parse(name, data, env, false)
+	return parse(name, data, env, referenceMachine, false)
 }
 
-func parse(name string, data []byte, env func(name string) (string, bool), dnsAlone bool) (*Config, error) {
+func parse(name string, data []byte, env func(name string) (string, bool), size machineSize, dnsAlone bool) (*Config, error) {
 	d := newDecoder(name, withConfigDir(env, name))
 	c := &Config{name: name, lines: d.lines, secrets: d.secrets, dnsAlone: dnsAlone}
 	d.document(data, c)
@@ -144,7 +145,7 @@ func parse(name string, data []byte, env func(name string) (string, bool), dnsAl
 		return nil, d.err()
 	}
 	c.hostsDigest = digestHosts(c.Hosts)
-	c.fillDefaults()
+	c.fillDefaults(size)
 	c.raiseMemory(d)
 	c.validate(d.report)
 	if err := d.err(); err != nil {
@@ -174,7 +175,7 @@ func TryOut(originURL, originHost, http, https, adminListen, data string) (*Conf
 		Hosts:   []route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: tryOutOrigin}}},
 	}
 	d := newDecoder("flags", nil)
-	c.fillDefaults()
+	c.fillDefaults(thisMachine())
 	c.validate(d.report)
 	if err := d.err(); err != nil {
 		return nil, err
@@ -222,15 +223,23 @@ func (c *Config) Position(path string) string {
 	return c.name
 }
 
-// machineSize is a variable so that tests and generated documents do not depend on the machine.
-var machineSize = func() (cores int, memory int64) { return machine.Cores(), machine.Memory() }
+// machineSize is what the default limits follow.
+type machineSize struct {
+	cores  int
+	memory int64
+}
 
-func (c *Config) fillDefaults() {
+// referenceMachine is assumed where the result must not depend on the machine.
+var referenceMachine = machineSize{2, 4 << 30}
+
+func thisMachine() machineSize { return machineSize{machine.Cores(), machine.Memory()} }
+
+func (c *Config) fillDefaults(size machineSize) {
 	c.unnamed = c.Node == ""
 	c.Node = cmp.Or(c.Node, nodeDefault)
 	c.Data = cmp.Or(c.Data, dataDefault)
 	c.Log.Level = cmp.Or(c.Log.Level, levelDefault)
-	c.Server.Limits = c.Server.Limits.ForMachine(machineSize())
+	c.Server.Limits = c.Server.Limits.ForMachine(size.cores, size.memory)
 	c.Server = c.Server.WithDefaults()
 	c.Server.Data = c.Data
 	c.Admin = c.Admin.WithDefaults()

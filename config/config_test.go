@@ -26,7 +26,6 @@ import (
 var update = flag.Bool("update", false, "rewrite golden files, the schema and the reference")
 
 func TestMain(m *testing.M) {
-	machineSize = func() (int, int64) { return 2, 4 << 30 }
 	goleak.VerifyTestMain(m)
 }
 

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"go.yaml.in/yaml/v4"
 	"go.yaml.in/yaml/v4/plugin/loaderlimits"
@@ -43,14 +42,16 @@ type decoder struct {
 	warnings    []Problem
 	more        int // problems that were counted only
 	values      int
-	fatal       bool // nothing sensible can be said of the rest
+	// fields caches fieldsOf: a large file has the same blocks thousands of times.
+	fields map[reflect.Type]map[string][]int
+	fatal  bool // nothing sensible can be said of the rest
 }
 
 func newDecoder(name string, env func(string) (string, bool)) *decoder {
 	return &decoder{
 		name: name, env: env,
 		lines: make(map[string]int), bad: make(map[string]bool), around: make(map[string]bool),
-		secrets: make(map[string]bool),
+		secrets: make(map[string]bool), fields: make(map[reflect.Type]map[string][]int),
 	}
 }
 
@@ -232,7 +233,11 @@ func (d *decoder) wants(n *yaml.Node, line int, path string, kind yaml.Kind) boo
 // structure decodes the pairs of n into the fields of out. Those of merge keys
 // ("<<") come first, so that the block's own replace them.
 func (d *decoder) structure(n *yaml.Node, path string, out reflect.Value, seen map[string]int) {
-	fields := fieldsOf(out.Type())
+	fields, ok := d.fields[out.Type()]
+	if !ok {
+		fields = fieldsOf(out.Type())
+		d.fields[out.Type()] = fields
+	}
 	for key, value := range d.pairs(n, path, seen) {
 		at := join(path, key.Value)
 		d.lines[at] = key.Line
@@ -360,15 +365,9 @@ func (d *decoder) unknown(key *yaml.Node, path string, fields map[string][]int) 
 	d.problem(key.Line, path, "unknown key: valid keys are %s", strings.Join(names, ", "))
 }
 
-// structFields caches fieldsOf by type: a large file has the same blocks thousands of times.
-var structFields sync.Map
-
 // fieldsOf returns the index of each field of a struct type by its YAML key, including the
-// fields of inlined structs. The map must not be changed.
+// fields of inlined structs.
 func fieldsOf(t reflect.Type) map[string][]int {
-	if fields, ok := structFields.Load(t); ok {
-		return fields.(map[string][]int)
-	}
 	fields := make(map[string][]int)
 	for i := range t.NumField() {
 		key, inline := yamlKey(t.Field(i))
@@ -380,7 +379,6 @@ func fieldsOf(t reflect.Type) map[string][]int {
 			fields[key] = []int{i}
 		}
 	}
-	structFields.Store(t, fields)
 	return fields
 }
 

@@ -73,7 +73,7 @@ func (c *Config) warnIneffective(d *decoder) {
 
 func (c *Config) warnIneffectiveOnNode(d *decoder) {
 	var defaults Config
-	defaults.fillDefaults()
+	defaults.fillDefaults(referenceMachine)
 	s, noTLS := block{d, "server", c.Server, defaults.Server}, len(c.Server.HTTPS) == 0
 	s.unusedIf(noTLS && !c.Server.StreamsDecrypt, "without server.https", "tls.certificates", "tls.unknown")
 	s.unusedIf(noTLS || !*c.Server.HTTP3, "without server.https and HTTP/3", "early_data", "alt_svc_port")

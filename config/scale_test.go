@@ -43,6 +43,16 @@ func TestEveryHostMayHaveAnOriginAndRules(t *testing.T) {
 	}
 }
 
+func TestDefaultLimitsFollowTheMachine(t *testing.T) {
+	c, err := parse("edge.yaml", manySites(1, "web"), environment(""), machineSize{16, 32 << 30}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if l := c.Server.Limits; l.Connections != 400_000 || l.HandshakeRate != 16_000 {
+		t.Errorf("%d connections and %d handshakes per second", l.Connections, l.HandshakeRate)
+	}
+}
+
 // Allocations stand for the work, because they do not depend on the machine's load.
 func TestParsingIsLinearInHosts(t *testing.T) {
 	for _, prefix := range []string{"web", "misspelt"} {

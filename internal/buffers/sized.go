@@ -14,7 +14,7 @@ const (
 	classes  = 5
 )
 
-var sized [classes]sync.Pool
+var sized = [classes]sync.Pool{}
 
 // Sized is an output buffer. Buffers are pooled by size, so that a slow client does not
 // hold on to the large buffer that a fast client has released.

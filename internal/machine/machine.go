@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"sync"
 )
 
 // assumedMemory applies where the system does not report its memory.
@@ -18,10 +17,8 @@ const assumedMemory = 4 << 30
 func Cores() int { return runtime.GOMAXPROCS(0) }
 
 // Memory returns the machine's memory in bytes, or the control group's limit if that is lower.
-// It is read once, so defaults do not change while the process runs.
-func Memory() int64 { return memory() }
-
-var memory = sync.OnceValue(func() int64 { return FindGroup().Memory() })
+// It reads several files.
+func Memory() int64 { return FindGroup().Memory() }
 
 // Memory returns the machine's memory in bytes, or Limit if that is lower.
 func (g Group) Memory() int64 {
