@@ -34,3 +34,20 @@ func TestWholeBodyMeansStored(t *testing.T) {
 		}
 	})
 }
+
+func TestEmptyResponseMeansStored(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bed) {
+		body, in := io.Pipe()
+		b.origin.answers[""] = originResponse(200, body, 0, "Cache-Control", "max-age=60")
+		served := make(chan *recorder, 1)
+		go func() { served <- b.do(context.Background(), b.request("GET", "/a")) }()
+		if synctest.Wait(); len(served) > 0 {
+			t.Error("the response is complete before it is stored")
+		}
+		_ = in.Close()
+		<-served
+		if again := b.do(context.Background(), b.request("GET", "/a")); again.sent.Get("Cache-Status") != "edge; hit; ttl=60" {
+			t.Errorf("the next one: %s", again.sent.Get("Cache-Status"))
+		}
+	})
+}
