@@ -96,7 +96,10 @@ const (
 	Away    = "away"    // it is down or out of DNS, and has not confirmed the change
 )
 
-var errConflict = errors.New("too many concurrent changes of this site: try again")
+var (
+	errConflict    = errors.New("too many concurrent changes of this site: try again")
+	errInterrupted = failure{ErrUnavailable, "it is stopping or restarting, or the client has disconnected: run the command again"}
+)
 
 // Change makes a change on all nodes. After an error nothing has changed, except for what the
 // error names.
@@ -182,6 +185,9 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 	r := rollout{Site: s, change: c, next: next}
 	if err = r.stageAll(ctx); err == nil {
 		err = r.commit(base.head)
+	}
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) { // no other node is at fault
+		err = s.blame(errInterrupted)
 	}
 	ctx = context.WithoutCancel(ctx) // the other nodes are told even if the client has left
 	if err != nil {

@@ -48,6 +48,7 @@ type testNode struct {
 	cfg       Config
 	ctx       context.Context
 	stop      func()
+	draining  atomic.Bool  // what the node itself knows, unlike peer.Draining
 	skew      atomic.Int64 // of its clock
 	part      atomic.Int32 // of a partition
 	alone     bool         // it knows no node outside its part; under cluster.mu
@@ -82,7 +83,7 @@ func (n *testNode) set(change func()) {
 
 func (n *testNode) start() {
 	t := n.cluster.t
-	sites, err := Open(Node{Name: n.peer.Name, Dir: n.dir, Host: func(string) string { return "" }, IsPreview: isTestPreview, Cluster: n}, slog.New(slog.DiscardHandler))
+	sites, err := Open(Node{Name: n.peer.Name, Dir: n.dir, Host: func(string) string { return "" }, IsPreview: isTestPreview, Cluster: n, Draining: n.draining.Load}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

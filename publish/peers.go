@@ -49,7 +49,7 @@ const (
 	opApply   = "/apply"   // Head
 	opRead    = "/read"    // up to Length bytes at Offset of one blob
 	opBlobs   = "/blobs"   // those of Blobs that the node has, as a tar archive
-	opLacking = "/lacking" // those of Blobs that the node does not have, in JSON
+	opLacking = "/lacking" // those of Blobs that the node does not have, or all if it is draining; in JSON
 	opRules   = "/rules"   // succeeds if the node applies _headers and _redirects
 )
 
@@ -161,6 +161,7 @@ func (s *Sites) call(ctx context.Context, peer, op string, m message) error {
 func (s *Sites) servePeers(ctx context.Context) {
 	s.server.Serve(ctx, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := s.answerPeer(w, r); err != nil {
+			abortIf(ctx.Err()) // this node is stopping: the caller retries, but would not after a refusal
 			http.Error(w, err.Error(), HTTPStatus(err))
 		}
 	}))
@@ -186,9 +187,10 @@ func (s *Sites) answerPeer(w http.ResponseWriter, r *http.Request) error {
 		abortIf(site.sendBlobs(w, m.Blobs))
 		return nil
 	case opLacking:
+		draining := s.node.Draining != nil && s.node.Draining() // the caller may not have heard of it yet
 		return json.NewEncoder(w).Encode(slices.DeleteFunc(m.Blobs, func(h Hash) bool {
 			_, stored := site.blobs.get(h)
-			return stored
+			return stored && !draining
 		}))
 	case opStage:
 		var v *snapshot
@@ -220,7 +222,7 @@ func writeHeads(w io.Writer, sites ...*Site) error {
 	return json.NewEncoder(w).Encode(heads)
 }
 
-// abortIf cuts the connection after an error, so that a partial answer is not taken as whole.
+// abortIf closes the connection after an error, so that a partial response does not look complete.
 func abortIf(err error) {
 	if err != nil {
 		panic(http.ErrAbortHandler)

@@ -2,6 +2,7 @@ package publish
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -271,5 +272,57 @@ func TestExportRestoresTheSameVersion(t *testing.T) {
 		if got := a.change(Change{Action: Publish, Files: l.Files, SPA: l.SPA}).Version.ID; got != id {
 			t.Errorf("restored %s, exported %s", got, id)
 		}
+	})
+}
+
+// Two nodes that are drained together have not heard of each other's drain yet.
+func TestLastCopyWithSimultaneousDrains(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a, b := nodes[0], nodes[1]
+		a.publish("index.html", "one")
+		if warnings := a.LastCopies(a.ctx); warnings != nil {
+			t.Errorf("both nodes have the site: %q", warnings)
+		}
+		if b.draining.Store(true); a.LastCopies(a.ctx) == nil {
+			t.Error("the copy on a draining node counts")
+		}
+	})
+}
+
+// stopDuringCopy publishes a second version on the first node, and stops a node while files are copied.
+func stopDuringCopy(nodes []*testNode, victim int) error {
+	a := nodes[0]
+	a.publish("index.html", "one")
+	a.set(func() { a.cluster.slow = true })
+	for _, n := range nodes {
+		n.client.Close() // only new connections are slow
+	}
+	done := make(chan error, 1)
+	go func() {
+		_, err := a.try(Change{}, "index.html", "two", "1.js", "1", "2.js", "2", "3.js", "3")
+		done <- err
+	}()
+	wait(600 * time.Millisecond)
+	nodes[victim].stop()
+	return <-done
+}
+
+func TestInterruptedPublishBlamesNoOtherNode(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		if err := stopDuringCopy(nodes, 0); !errors.Is(err, errInterrupted) || !strings.Contains(err.Error(), "stays live: node a:") {
+			t.Errorf("got %v", err)
+		}
+		nodes[0].start()
+		nodes[0].want("", "one")
+		nodes[1].want("", "one")
+	})
+}
+
+func TestPublishOutlastsAStoppingPeer(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		if err := stopDuringCopy(nodes, 1); err != nil {
+			t.Error(err)
+		}
+		nodes[0].want("", "two")
 	})
 }

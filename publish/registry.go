@@ -29,6 +29,8 @@ type Node struct {
 	// IsPreview, if set, reports whether a name is served as a preview.
 	IsPreview func(name string) bool
 	Cluster   Cluster // nil for a single node
+	// Draining, if set, reports whether the node may be about to leave.
+	Draining func() bool
 	// ReadinessChanged, if set, is called when the result of Sites.NotReady may have changed.
 	ReadinessChanged func()
 	// AwaitPredecessors, if set, returns when no earlier process of this node accepts requests.
