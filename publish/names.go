@@ -89,7 +89,7 @@ func (s *Sites) assign(table *hostTable) (sites, splitFrom map[*host]*Site) {
 			if h := table.byName[name]; h != nil && sites[owner] != site {
 				owner = h
 				offer(h, site)
-			} else if h != nil && h != owner && len(v.Versions) > 0 {
+			} else if h != nil && h != owner && (len(v.Versions) > 0 || sites[h].isOutdatedCopyOf(site)) {
 				splitFrom[h] = site
 			}
 		}
@@ -111,20 +111,31 @@ func (s *Sites) assignWildcardSites(sites map[*host]*Site) {
 }
 
 // yieldsTo reports whether a host that could serve both sites serves other rather than s: if
-// s was never published, or was removed and that removal was not meant for other's names.
+// s was never published, is an outdated copy, or was removed and that removal was not meant for
+// other's names.
 func (s *Site) yieldsTo(other *Site) bool {
 	if !s.exists() {
 		return other.exists()
 	}
 	ours, theirs := s.current.Load(), other.current.Load()
 	if len(ours.Versions) > 0 || len(ours.Names) == 0 {
-		return false
+		return s.isOutdatedCopyOf(other)
 	}
 	if theirs.head.after(ours.head) && slices.Contains(theirs.Names, s.name) {
 		return true // other was changed under this name since
 	}
 	shared := func(name string) bool { return name == other.name || slices.Contains(theirs.Names, name) }
 	return len(theirs.Versions) > 0 && !slices.ContainsFunc(ours.Names, shared)
+}
+
+// isOutdatedCopyOf reports whether s was split off other, has no live version of its own, and
+// other was changed under s's name since. s may then have files that the change forgot.
+func (s *Site) isOutdatedCopyOf(other *Site) bool {
+	ours, theirs := s.current.Load(), other.current.Load()
+	if len(ours.Versions) == 0 || !theirs.head.after(ours.head) || !slices.Contains(theirs.Names, s.name) {
+		return false
+	}
+	return slices.Contains(theirs.History.Changes, ours.History.Activations[ours.liveID()].Change)
 }
 
 // copySplitSites gives a host that was split off another its own copy of their site. Each node
@@ -135,7 +146,7 @@ func (s *Sites) copySplitSites(table *hostTable) {
 	}
 	sites, splitFrom := s.assign(table)
 	for h, from := range splitFrom {
-		if to := sites[h]; !to.exists() && !from.copying.Load() {
+		if to := sites[h]; (!to.exists() || to.isOutdatedCopyOf(from)) && !from.copying.Load() {
 			to.report(to.copyFrom(from, h.names))
 		}
 	}

@@ -249,6 +249,54 @@ func TestSiteFollowsItsNames(t *testing.T) {
 	})
 }
 
+// The copy that a split leaves behind must not undo what was done after the names were joined again.
+func TestUnusedCopyDoesNotBringForgottenFilesBack(t *testing.T) {
+	const apex = "example.com"
+	for name, hosts := range map[string][][]string{"removed": {{testHost}}, "reordered": {{testHost, apex}}, "split": {{apex}, {testHost}}} {
+		for _, action := range []Action{Publish, Remove} {
+			t.Run(name+"/"+string(action), func(t *testing.T) {
+				inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+					a, c, home := nodes[0], nodes[0].cluster, "404"
+					c.configure([]string{apex, testHost})
+					a.publish("index.html", "one", "secret.pdf", "secret")
+					c.configure([]string{apex}, []string{testHost})
+					c.configure([]string{apex, testHost})
+					if action == Remove {
+						a.change(Change{Action: Remove})
+					} else {
+						home = "two"
+						a.change(Change{Forget: true}, "index.html", home)
+					}
+					c.configure(hosts...)
+					for _, n := range nodes {
+						n.want("", home, "secret.pdf", "404")
+						n.stop()
+						n.start()
+						n.want("", home, "secret.pdf", "404")
+					}
+					a.publish("index.html", "three")
+					wait(5 * time.Second)
+					nodes[1].want("", "three")
+				})
+			})
+		}
+	}
+}
+
+func TestCopyWithItsOwnVersionStaysSeparate(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a, c := nodes[0], nodes[0].cluster
+		c.configure([]string{"example.com", testHost})
+		a.publish("index.html", "one")
+		c.configure([]string{"example.com"}, []string{testHost})
+		a.publish("index.html", "own")
+		c.configure([]string{"example.com", testHost})
+		a.publish("index.html", "two")
+		c.configure([]string{"example.com"}, []string{testHost})
+		a.want("", "own")
+	})
+}
+
 func TestExportRestoresTheSameVersion(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a := nodes[0]
