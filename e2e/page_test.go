@@ -158,7 +158,7 @@ func TestSoakPage(t *testing.T) {
 func (p *pageTab) wrongToken() {
 	p.until("performance.getEntriesByType('navigation')[0].responseStatus === 200 && !/example|127/.test(text('body'))")
 	p.signIn("wrong")
-	p.shows("#login-error", "this token is unknown")
+	p.shows("#login-error", "token is unknown")
 	p.eval("new Promise((done) => setTimeout(done, 1500))") // longer than the pause before a retry
 	if n := strings.Count(p.requests.String(), "/v1/"); n != 1 {
 		p.t.Errorf("%d requests to the API:\n%s", n, &p.requests)
