@@ -13,11 +13,14 @@ import os
 import re
 
 import yaml
-from ansible.errors import AnsibleActionFail
 from ansible.module_utils.common.json import AnsibleJSONEncoder
 from ansible.plugins.action import ActionBase
 
 SEEDS_MAX = 64
+
+
+class Failure(Exception):
+    pass
 
 
 def address(variables):
@@ -27,13 +30,16 @@ def address(variables):
 def node_config(shared, path, node, cluster):
     """Appends the node's own keys, so that errors have the line numbers of the shared file."""
     if shared.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        shared = shared.decode("utf-16").encode()
+        try:
+            shared = shared.decode("utf-16").encode()
+        except UnicodeError as error:
+            raise Failure(f"{path}: {error}: save it as UTF-8") from error
     if shared.startswith(codecs.BOM_UTF8):
         shared = shared[len(codecs.BOM_UTF8):]
     lines = shared.splitlines()
     for i, line in enumerate(lines):
         if re.match(rb"cluster\s*:", line):
-            raise AnsibleActionFail(f"{path}:{i + 1}: the role writes cluster: move its keys to edge_cluster in the inventory")
+            raise Failure(f"{path}:{i + 1}: the role writes cluster: move its keys to edge_cluster in the inventory")
         if re.match(rb"node\s*:|\.\.\.\s*$", line):
             lines[i] = b"# " + line
     lines.append(b"# Added by Ansible, which overwrites this file.")
@@ -73,6 +79,8 @@ class ActionModule(ActionBase):
             if step in ("plan", "schedule", "apply"):
                 return getattr(self, step)()
             return self.call(step)
+        except Failure as error:
+            return {"failed": True, "msg": str(error)}
         finally:
             self._remove_tmp_path(self._connection._shell.tmpdir)
 
@@ -81,6 +89,8 @@ class ActionModule(ActionBase):
         if result.get("failed"):
             return result
         before, after = result.pop("before"), result.pop("after")
+        # Ansible shows a diff only for a task that reports a change.
+        result["changed"] = bool(result["changes"] and (self._task.check_mode or self._task.diff))
         if result["changed"] and self._task.diff:
             result["diff"] = [{"before": before, "after": after, "before_header": "edge.yaml", "after_header": "edge.yaml"},
                               {"prepared": "\n".join(result["changes"])}]
@@ -95,13 +105,13 @@ class ActionModule(ActionBase):
         reads = self.variables["edge_secrets"].get("results", [])
         unread = [read["item"] for read in reads if read.get("unreachable") or read.get("failed")]
         if unread and not any(read.get("secret") for read in reads):
-            raise AnsibleActionFail(f"Nothing was changed: the cluster secret may be on {', '.join(unread)}, but cannot be read. "
-                                    "Make a node of the cluster reachable, or list cluster.secret in edge_files.")
+            raise Failure(f"Nothing was changed: the cluster secret may be on {', '.join(unread)}, but cannot be read. "
+                          "Make a node of the cluster reachable, or list cluster.secret in edge_files.")
         # Running nodes go first: only they have traffic to test a change with.
-        nodes = [plan["node"] for plan in sorted(plans, key=lambda plan: not plan["running"]) if plan["changed"]]
+        nodes = [plan["node"] for plan in sorted(plans, key=lambda plan: not plan["running"]) if plan["changes"]]
         size = str(self.var("edge_batch"))
         if not re.fullmatch(r"[1-9][0-9]*", size):
-            raise AnsibleActionFail(f"edge_batch is {size}: set it to a number of nodes, 1 or more")
+            raise Failure(f"edge_batch is {size}: set it to a number of nodes, 1 or more")
         batches = [nodes[:1]] + [nodes[i:i + int(size)] for i in range(1, len(nodes), int(size))]
         return {"batches": batches, "clustered": [plan["node"] for plan in plans if plan["clustered"]],
                 "outside": any(read.get("secret") and read["item"] not in self.var("ansible_play_hosts") for read in reads)}
@@ -129,7 +139,7 @@ class ActionModule(ActionBase):
         path = self.path(self.var("edge_package"))
         kind = os.path.splitext(path)[1][1:]
         if kind not in ("deb", "rpm"):
-            raise AnsibleActionFail(f"edge_package is '{self.var('edge_package')}': set it to a .deb or .rpm file from make package")
+            raise Failure(f"edge_package is '{self.var('edge_package')}': set it to a .deb or .rpm file from make package")
         args.update(package_name=hashlib.sha256(self.read(path)).hexdigest() + "." + kind)
         result = self.call(step, **args)
         if not result.get("needs_package"):
@@ -147,7 +157,7 @@ class ActionModule(ActionBase):
         for path in map(self.path, [extra] if isinstance(extra, str) else extra):
             name = os.path.basename(path)
             if name in files:
-                raise AnsibleActionFail(f"edge_files: {path} would overwrite another file named {name}: rename or remove it")
+                raise Failure(f"edge_files: {path} would overwrite another file named {name}: rename or remove it")
             files[name] = self.read(path)
         return {name: base64.b64encode(content).decode() for name, content in files.items()}
 
@@ -171,6 +181,6 @@ class ActionModule(ActionBase):
     def read(self, path):
         """Returns a file's content, decrypted if Ansible Vault encrypted it."""
         if not os.path.isfile(path):
-            raise AnsibleActionFail(f"{path} is not a file; relative paths start at the inventory's directory")
+            raise Failure(f"{path} is not a file; relative paths start at the inventory's directory")
         with open(self._loader.get_real_file(path), "rb") as file:
             return file.read()

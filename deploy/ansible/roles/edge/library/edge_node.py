@@ -11,6 +11,7 @@ The journal outlives an interrupted run, so the next run checks the node again a
 """
 
 import base64
+import contextlib
 import fcntl
 import glob
 import hashlib
@@ -22,6 +23,7 @@ import shlex
 import shutil
 import subprocess
 import tarfile
+import tempfile
 import time
 from urllib.parse import urlsplit
 
@@ -90,10 +92,19 @@ def process():
     return None if pid in ("", "0") else "/proc/" + pid
 
 
+def data_directory():
+    """Finds the running node's lock file, whatever the configuration says now."""
+    running = process()
+    for descriptor in glob.glob(running + "/fd/*") if running else []:
+        with contextlib.suppress(OSError):  # connections close meanwhile
+            directory, name = os.path.split(os.readlink(descriptor))
+            if name == "edge.lock":
+                return directory
+    return DATA
+
+
 def edge(*args, check=True):
-    """Runs a command against the running node, whose lock file shows its data directory."""
-    files = map(os.path.realpath, glob.glob(f"{process()}/fd/*"))
-    data = next((os.path.dirname(file) for file in files if file.endswith("/edge.lock")), DATA)
+    data = data_directory()
     token = read(ETC + "admin.token") if not os.path.exists(data + "/admin.token") else None
     return run(EDGE, *args, check=check, env={"EDGE_DATA": data, "EDGE_TOKEN": (token or b"").decode("utf-8-sig").strip()})
 
@@ -119,6 +130,23 @@ def unpack(package, directory):
     raise Failure(f"edge_package does not contain {EDGE}")
 
 
+def check_config(binary, view, files):
+    """Runs edge check on a view of /etc/edge with these files replaced. Its output masks secrets."""
+    os.mkdir(view, 0o700)
+    config = files.get("edge.yaml", read(ETC + "edge.yaml") or b"")
+    for name, content in {**files, "edge.yaml": config.replace(ETC.encode(), view.encode())}.items():
+        write(view + name, content)
+    for name in set(os.listdir(ETC) if os.path.isdir(ETC) else []) - set(os.listdir(view)):
+        os.symlink(ETC + name, view + name)
+    running = process()
+    variables = os.fsdecode(read(running + "/environ")).split("\0") if running else shlex.split(service("Environment"))
+    env = {"EDGE_DATA": DATA, **dict(v.replace(ETC, view).split("=", 1) for v in variables if "=" in v)}
+    done = run(binary, "check", "--config", view + "edge.yaml", check=False, env=env)
+    done.text, done.error = (text.replace(view, ETC) for text in (done.stdout.decode(), done.error))
+    done.warnings = re.findall(r"(?m)^warning: (.*)", done.stderr.decode(errors="replace").replace(view, ETC))
+    return done
+
+
 def install(name):
     deb = name.endswith(".deb")
     command = ("dpkg", "--force-confold", "--install") if deb else ("rpm", "--upgrade", "--oldpackage", "--replacepkgs")
@@ -135,7 +163,8 @@ def install(name):
 
 def installed_package():
     installed = load(INSTALLED)
-    return installed["package"] if installed.get("binary") == digest(EDGE) else None
+    intact = installed.get("binary") == digest(EDGE) and os.path.exists(STATE + installed["package"])
+    return installed["package"] if intact else None
 
 
 def activate():
@@ -184,6 +213,11 @@ class Node:
         return {"secret": base64.b64encode(read(ETC + "cluster.secret") or b"").decode()}
 
     def plan(self):
+        # Not in /tmp, which is often mounted noexec.
+        with tempfile.TemporaryDirectory(prefix="edge-ansible-", dir="/var/lib") as scratch:
+            return self.plan_in(scratch)
+
+    def plan_in(self, scratch):
         running = process()
         state = status()[0] if running else {}
         has_secret = "cluster.secret" in self.files or bool(read(ETC + "cluster.secret"))
@@ -191,10 +225,10 @@ class Node:
             raise Failure(f"edge.service does not run {EDGE} with {ETC}edge.yaml: remove the other installation or the override")
         if state.get("cluster") and not has_secret:
             raise Failure(f"the node is in a cluster, but its secret is not in {ETC}cluster.secret: put it there")
-        binary = unpack(self.args["upload"], self.module.tmpdir) if self.new_package else EDGE
+        binary = unpack(self.args["upload"], scratch) if self.new_package else EDGE
         if self.args["urls"] and not supports(binary, "probe"):
             raise Failure("this release has no edge probe to check edge_urls with: upgrade it, or leave edge_urls empty")
-        after = self.check_config(binary, self.files if has_secret else {**self.files, "cluster.secret": b"not generated yet"})
+        after = check_config(binary, scratch + "/new/", self.files if has_secret else {**self.files, "cluster.secret": b"not generated yet"})
         if after.returncode:
             raise Failure("the configuration is invalid:\n" + after.error)
         if re.search(r"(?m)^  tokens:$", after.text) and "admin.token" not in self.files and not read(ETC + "admin.token"):
@@ -209,26 +243,9 @@ class Node:
             changes.append("activate the installed binary and configuration")
         if self.journal:
             changes.append("finish an interrupted run")
-        before = self.check_config(binary, {}) if self.changed_files else after
-        return {"changed": bool(changes), "changes": changes, "before": before.text, "after": after.text,
+        before = check_config(binary, scratch + "/old/", {}) if self.changed_files else after
+        return {"changes": changes, "before": before.text, "after": after.text,
                 "warnings": after.warnings, "running": bool(running), "clustered": bool(state.get("cluster")), "has_secret": has_secret}
-
-    def check_config(self, binary, files):
-        """Runs edge check on a view of /etc/edge with these files replaced. Its output masks secrets."""
-        view = f"{self.module.tmpdir}/etc{len(files)}/"
-        os.mkdir(view, 0o700)
-        config = files.get("edge.yaml", read(ETC + "edge.yaml") or b"")
-        for name, content in {**files, "edge.yaml": config.replace(ETC.encode(), view.encode())}.items():
-            write(view + name, content)
-        for name in set(os.listdir(ETC) if os.path.isdir(ETC) else []) - set(os.listdir(view)):
-            os.symlink(ETC + name, view + name)
-        running = process()
-        variables = os.fsdecode(read(running + "/environ")).split("\0") if running else shlex.split(service("Environment"))
-        env = {"EDGE_DATA": DATA, **dict(v.replace(ETC, view).split("=", 1) for v in variables if "=" in v)}
-        done = run(binary, "check", "--config", view + "edge.yaml", check=False, env=env)
-        done.text, done.error = (text.replace(view, ETC) for text in (done.stdout.decode(), done.error))
-        done.warnings = re.findall(r"(?m)^warning: (.*)", done.stderr.decode(errors="replace").replace(view, ETC))
-        return done
 
     def apply(self):
         before = status()[0] if process() else {}

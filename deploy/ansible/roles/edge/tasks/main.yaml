@@ -15,4 +15,4 @@
   ansible.builtin.include_tasks: rollout.yaml
   vars:
     edge_plans: "{{ ansible_play_hosts | map('extract', hostvars, 'edge_plan') | list }}"
-  when: not ansible_check_mode and edge_plans | select('changed') | list | length > 0
+  when: not ansible_check_mode and edge_plans | selectattr('changes') | list | length > 0

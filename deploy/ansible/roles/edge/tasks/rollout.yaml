@@ -31,11 +31,11 @@
 
 - name: Keep the change
   edge_node: {step: commit}
-  when: edge_plan is changed and not edge_failed
+  when: edge_plan.changes | length > 0 and not edge_failed
 
 - name: Restore the nodes and purge what they stored
   edge_node: {step: undo}
-  when: edge_plan is changed and edge_failed | length > 0
+  when: edge_plan.changes | length > 0 and edge_failed | length > 0
   throttle: 1
 
 - name: Report the failure
