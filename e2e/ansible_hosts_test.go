@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -27,6 +28,7 @@ type ansibleFleet struct {
 	mu          sync.Mutex
 	misdirected map[string]bool // the addresses that have reached the wrong origin
 	poisoned    string          // a wrong response, as a client got it
+	interrupt   func()          // if set, called once the canary has stored that response
 }
 
 type ansibleNode struct {
@@ -34,7 +36,10 @@ type ansibleNode struct {
 	name, address string
 }
 
-const ansibleOrigin = "10.0.0.9"
+const (
+	ansibleOrigin   = "10.0.0.9"
+	playbookTimeout = 20 * patience
+)
 
 func newAnsibleFleet(t *testing.T) *ansibleFleet {
 	t.Helper()
@@ -97,6 +102,9 @@ func (f *ansibleFleet) startOrigins(t *testing.T) {
 				got := f.get(from, "shop.example.com", "/poisoned")
 				f.mu.Lock()
 				f.poisoned = got
+				if f.interrupt != nil {
+					f.interrupt()
+				}
 				f.mu.Unlock()
 				w.WriteHeader(http.StatusNotFound)
 			}
@@ -148,14 +156,22 @@ func (f *ansibleFleet) edit(t *testing.T, name, old, replacement string) {
 	f.write(t, name, strings.ReplaceAll(text, old, replacement))
 }
 
-// play runs the guide's command with more flags, and returns its output.
+// playbook returns the guide's command with more flags.
+func (f *ansibleFleet) playbook(ctx context.Context, flags string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", f.control.name, "sh", "-c", "exec "+f.command+" -e edge_canary_seconds=0.5 "+flags)
+	cmd.Dir, cmd.Env = f.dir, append(os.Environ(), "LC_ALL=C.UTF-8", "PYTHONDONTWRITEBYTECODE=1")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = patience
+	return cmd
+}
+
+// play runs the playbook and returns its output.
 func (f *ansibleFleet) play(t *testing.T, wantSuccess bool, flags string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), playbookTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", f.control.name, "sh", "-c", "exec "+f.command+" -e edge_canary_seconds=0.5 "+flags)
-	cmd.Dir, cmd.Env, cmd.WaitDelay = f.dir, append(os.Environ(), "LC_ALL=C.UTF-8", "PYTHONDONTWRITEBYTECODE=1"), time.Second
-	out, err := cmd.CombinedOutput()
+	out, err := f.playbook(ctx, flags).CombinedOutput()
 	if (err == nil) != wantSuccess {
 		t.Fatalf("ansible-playbook %s: error %v, want success %v\n%s", flags, err, wantSuccess, tail(string(out), 150))
 	}

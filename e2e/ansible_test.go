@@ -1,10 +1,9 @@
 package e2e
 
 import (
+	"context"
 	"encoding/base64"
 	"maps"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +13,9 @@ import (
 // nodeState prints what a run without changes must leave alone.
 const nodeState = `systemctl show -P MainPID edge; edge version; stat -c '%n %i %y' /etc/edge/* /var/lib/edge-ansible/*`
 
+// withoutSharing makes the canary fetch every URL itself.
+const withoutSharing = "-e '{edge_cluster: {share: false}}'"
+
 const ansibleAPIKey = "key-that-must-not-be-printed"
 
 // TestAnsible follows docs/guides/ansible.md over SSH, on machines with systemd. The third node uses the .rpm.
@@ -21,11 +23,7 @@ func TestAnsible(t *testing.T) {
 	full(t)
 	f := newAnsibleFleet(t)
 	for _, version := range []string{"v1.2.3", "v1.2.4"} {
-		cmd := exec.Command("../tools/package.sh", "go", version, f.dir)
-		cmd.Env = append(os.Environ(), "ARCHES=amd64")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
-		}
+		ran(t, "sh", "-ec", `cp "$0"/* "$1"`, builtPackages(t, version), f.dir)
 	}
 	f.write(t, "inventory.yaml", yamlOf(t, "ansible.md", "edge_package"))
 	f.write(t, "edge.yaml", yamlOf(t, "ansible.md", "origins:"))
@@ -39,7 +37,7 @@ func TestAnsible(t *testing.T) {
 	}{
 		{"check fresh hosts", f.checkFresh}, {"install", f.install}, {"add a node", f.addNode}, {"second run", f.secondRun},
 		{"add a host name", f.addHostName}, {"invalid", f.invalid}, {"wrong origin", f.wrongOrigin},
-		{"failed upgrade", f.failedUpgrade}, {"upgrade", f.upgrade},
+		{"interrupted", f.interrupted}, {"restart-only key", f.restartOnlyKey}, {"failed upgrade", f.failedUpgrade}, {"upgrade", f.upgrade},
 	} {
 		if !t.Run(step.name, step.run) {
 			t.Log(strings.Join(f.onAll(t, "journalctl --no-pager -n 30 -u edge -g '^[^{]|level' || true"), "\n\n"))
@@ -131,10 +129,9 @@ func (f *ansibleFleet) wrongOrigin(t *testing.T) {
 	f.load(t, f.nodes...)
 	f.wantUnchanged(t, "cat /etc/edge/edge.yaml; ls /var/lib/edge-ansible; systemctl show -P MainPID edge")
 	f.get(canary.address, "www.example.com", "/kept")
-	// Without sharing, the canary itself fetches every URL.
-	f.edit(t, "edge.yaml", `:80"}`+"\r\n  web", `:81"}`+"\r\n  web")
+	f.edit(t, "edge.yaml", `:80"}`, `:81"}`)
 	defer f.edit(t, "edge.yaml", `:81"}`, `:80"}`)
-	wantAll(t, f.play(t, false, "-e '{edge_cluster: {share: false}}'"), "shop.example.com/: 404", `failed on fra-1 and was undone\.`)
+	wantAll(t, f.play(t, false, withoutSharing), "shop.example.com/: 404", `failed on fra-1 and was undone\.`)
 
 	f.mu.Lock()
 	reached := slices.Collect(maps.Keys(f.misdirected))
@@ -149,10 +146,39 @@ func (f *ansibleFleet) wrongOrigin(t *testing.T) {
 	wantAll(t, f.get(canary.address, "www.example.com", "/kept"), "; hit")
 }
 
+// A run is killed while the canary has a wrong origin. The next one, with the right origin, cleans up.
+func (f *ansibleFleet) interrupted(t *testing.T) {
+	canary := f.nodes[0]
+	f.wantUnchanged(t, "cat /etc/edge/edge.yaml; ls /var/lib/edge-ansible")
+	canary.sh(t, "edge purge --host shop.example.com")
+	ctx, cancel := context.WithTimeout(t.Context(), playbookTimeout)
+	defer cancel()
+	f.mu.Lock()
+	f.interrupt = cancel
+	f.mu.Unlock()
+	f.edit(t, "edge.yaml", `:80"}`, `:81"}`)
+	out, err := f.playbook(ctx, withoutSharing).CombinedOutput()
+	f.edit(t, "edge.yaml", `:81"}`, `:80"}`)
+	if got := f.get(canary.address, "shop.example.com", "/poisoned"); err == nil || !strings.HasPrefix(got, "200 wrong") {
+		t.Fatalf("the run was not interrupted: error %v, response %s\n%s", err, got, out)
+	}
+	f.play(t, true, "")
+	wantAll(t, f.get(canary.address, "shop.example.com", "/poisoned"), "^200 right")
+}
+
+// The other nodes get the new listener with the upgrade.
+func (f *ansibleFleet) restartOnlyKey(t *testing.T) {
+	f.load(t, f.nodes...)
+	f.edit(t, "edge.yaml", `[":80"]`, `[":80", ":8080"]`)
+	f.play(t, true, "--limit fra-1")
+	wantAll(t, f.get(f.nodes[0].address+":8080", "www.example.com", "/"), "^200 right")
+}
+
 // The last node fails, so all three return to the previous package.
 func (f *ansibleFleet) failedUpgrade(t *testing.T) {
 	f.load(t, f.nodes...)
-	f.wantUnchanged(t, `edge status | grep ^version; edge version; dpkg-query -W edge || /usr/bin/rpm -q edge; ls /var/lib/edge-ansible`)
+	f.wantUnchanged(t, `edge status | grep ^version; edge version; dpkg-query -W edge || /usr/bin/rpm -q edge
+cat /etc/edge/edge.yaml; ls /var/lib/edge-ansible`)
 	f.edit(t, "inventory.yaml", "1.2.3", "1.2.4")
 	const unknownURL = "edge_urls: [http://unknown.example.com/], "
 	f.edit(t, "inventory.yaml", "iad-1: {", "iad-1: {"+unknownURL)
@@ -160,10 +186,8 @@ func (f *ansibleFleet) failedUpgrade(t *testing.T) {
 	wantAll(t, f.play(t, false, "-e edge_batch=2"), "unknown.example.com/: 421", `failed on iad-1 and was undone\.`)
 }
 
-// The upgrade also changes a restart-only key.
 func (f *ansibleFleet) upgrade(t *testing.T) {
 	f.load(t, f.nodes...)
-	f.edit(t, "edge.yaml", `[":80"]`, `[":80", ":8080"]`)
 	f.play(t, true, "")
 	for _, n := range f.nodes {
 		wantAll(t, n.sh(t, "edge status; dpkg-query -W edge || /usr/bin/rpm -q edge"), `version +v1\.2\.4`, `edge\W1\.2\.4`)

@@ -6,8 +6,29 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 )
+
+var packageBuilds sync.Mutex
+
+// builtPackages returns a directory with the .deb and the .rpm of a version. Tests share it.
+func builtPackages(t *testing.T, version string) string {
+	t.Helper()
+	packageBuilds.Lock()
+	defer packageBuilds.Unlock()
+	dir := filepath.Join(bin, "packages-"+version)
+	if _, err := os.Stat(dir); err == nil {
+		return dir
+	}
+	cmd := exec.Command("../tools/package.sh", "go", version, dir)
+	cmd.Env = append(os.Environ(), "ARCHES=amd64")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		os.RemoveAll(dir)
+		t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
+	}
+	return dir
+}
 
 // asUnit starts the node in an installed system as edge.service does: its command line as its
 // user, with its capabilities and no new privileges, in a network of its own. Then it asks for
@@ -41,15 +62,10 @@ func TestPackages(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: only root can install packages")
 	}
-	packages, root := t.TempDir(), t.TempDir()
-	t.Setenv("ARCHES", "amd64")
-	for _, cmd := range []*exec.Cmd{
-		exec.Command("../tools/package.sh", "go", "v1.2.3", packages),
-		exec.Command("sh", "-ec", `. /etc/os-release; exec debootstrap --variant=minbase "$VERSION_CODENAME" "$1"`, "sh", root),
-	} {
-		if out, err := cmd.CombinedOutput(); err != nil { // takes minutes
-			t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
-		}
+	packages, root := builtPackages(t, "v1.2.3"), t.TempDir()
+	cmd := exec.Command("sh", "-ec", `. /etc/os-release; exec debootstrap --variant=minbase "$VERSION_CODENAME" "$1"`, "sh", root)
+	if out, err := cmd.CombinedOutput(); err != nil { // takes minutes
+		t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
 	}
 
 	t.Run("deb", func(t *testing.T) {

@@ -3,8 +3,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -26,13 +24,7 @@ func TestPackageUpgradeUnderLoad(t *testing.T) {
 	lan := newLAN(t)
 	m := &manual{b: boot(t, lan.machine(t, "10.0.0.5/8"))}
 	lan.machine(t, "10.0.0.9/8").start(t, filepath.Join(bin, "origin"), "--listen", "10.0.0.9:9000")
-	dir := t.TempDir()
-	cmd := exec.Command("../tools/package.sh", "go", "v1.2.3", dir)
-	cmd.Env = append(os.Environ(), "ARCHES=amd64", "FORMATS=deb")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	ran(t, "cp", filepath.Join(dir, "edge_1.2.3_amd64.deb"), m.b.path("/srv/edge.deb"))
+	ran(t, "cp", filepath.Join(builtPackages(t, "v1.2.3"), "edge_1.2.3_amd64.deb"), m.b.path("/srv/edge.deb"))
 	ran(t, "cp", released, m.b.path("/srv/released"))
 	m.file(t, "/srv/released.service", strings.ReplaceAll(ran(t, "git", "show", secondRelease+":deploy/systemd/edge.service"), "/usr/local/", "/usr/"))
 	m.says(t, "/srv", repackScript)
