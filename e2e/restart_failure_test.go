@@ -91,6 +91,10 @@ func TestKillDuringRestart(t *testing.T) {
 					purged, _ = n.fetch(t, "/purged")
 					return count(t, n, "edge_store_objects", `tier="disk"`) == 2
 				})
+				n.signal(t, syscall.SIGTERM) // syncs them; a kill may lose recent writes
+				n.wait(t)
+				n.start(t)
+				t.Cleanup(n.killAll)
 				edge(t, "purge", "--data", n.data, "http://"+n.http+"/purged")
 				pids := map[string]int{"old": n.cmd.Process.Pid, "new": restartUntil(t, n, step)}
 				syscall.Kill(pids[victim], syscall.SIGKILL)
