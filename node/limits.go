@@ -92,6 +92,7 @@ var limits = []limit{
 	{"edge_publish_no_space_total", "", "published files are refused: no space", "raise publish.bytes or free disk space"},
 	{"edge_peer_requests_total", "busy", "misses go to the origin: too many requests between nodes", isFixed},
 	{"edge_dns_connections_refused_total", "", "DNS connections are refused: too many are open", "raise dns.limits.connections"},
+	{"edge_restart_failures_total", "", "a restart failed: the old process keeps serving", "see the log, or run edge restart again"},
 }
 
 const (
