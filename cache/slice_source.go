@@ -45,7 +45,7 @@ type source struct {
 	next      int64 // the slice being read, or to be read next
 	busy      bool
 	waiting   []int64       // slices that fills wait for
-	moved     chan struct{} // closed and replaced when next or busy change, closed at the end
+	moved     chan struct{} // see wake; closed for good when s is removed
 	idle      *time.Timer
 	idleSince time.Time
 }
@@ -56,6 +56,12 @@ const fromOrigin = message.LevelClient
 func (s *source) close() {
 	_ = s.body.Close()
 	s.cancel()
+}
+
+// wake makes the waiting fills look at s again. The caller holds sources.mu.
+func (s *source) wake() {
+	close(s.moved)
+	s.moved = make(chan struct{})
 }
 
 // position is the slice that a client is reading.
@@ -133,7 +139,9 @@ func (o *sources) take(ctx context.Context, salt string, number int64, level mes
 	s.waiting = append(s.waiting, number)
 	defer func() {
 		i := slices.Index(s.waiting, number)
-		s.waiting = slices.Delete(s.waiting, i, i+1)
+		if s.waiting = slices.Delete(s.waiting, i, i+1); s.listed && !s.busy {
+			s.wake() // fills for later slices may have counted on this one
+		}
 	}()
 	for ctx.Err() == nil && s.listed && number >= s.next {
 		if !s.busy && number == s.next {
@@ -165,8 +173,7 @@ func (o *sources) release(s *source, next int64) {
 	}
 	defer o.mu.Unlock()
 	s.busy, s.next, s.idleSince = false, next, time.Now()
-	close(s.moved)
-	s.moved = make(chan struct{})
+	s.wake()
 	s.idle = time.AfterFunc(sourceUnread, func() { o.checkIdle(s, next) })
 }
 

@@ -164,3 +164,27 @@ func TestSourcesOfOtherLevelsAreNotTaken(t *testing.T) {
 		t.Error("only a fill that fetches from the site's owner may wait for it")
 	}
 }
+
+// When a source stops before the slices that fills wait for, none of them waits for its idle timeout.
+func TestFillsLeaveAnIdleSource(t *testing.T) {
+	for _, numbers := range [][]int64{{2, 3, 4}, {4, 3, 2}, {3, 2, 4}} {
+		synctest.Test(t, func(t *testing.T) {
+			o := sources{limit: 1}
+			defer o.close()
+			s := &source{salt: "a", body: http.NoBody, cancel: func() {}, end: 9 << 20}
+			o.offer(s)
+			taken := make(chan *source, len(numbers))
+			for _, number := range numbers {
+				go func() { taken <- o.take(t.Context(), "a", number, fromOrigin) }()
+				synctest.Wait()
+			}
+			if len(taken) > 0 {
+				t.Error(numbers, "must wait for the busy source")
+			}
+			o.release(s, 1)
+			if synctest.Wait(); len(taken) < len(numbers) {
+				t.Error(numbers, len(numbers)-len(taken), "still wait")
+			}
+		})
+	}
+}
