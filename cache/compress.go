@@ -106,7 +106,7 @@ func (h *Hit) useCompressed(conds *policy.Conditions, now int64) (inline bool) {
 		h.stored = body
 		h.SetCompressed(coding, body.Meta().Length)
 	case copyMissing:
-		return h.stored.Bytes() != nil && (!mayStream(r, conds, message.View(r.KeyBuffer)) || c.proxy.RefusesStream())
+		return h.stored.Bytes() != nil && (!mayStream(r, conds, message.View(r.KeyBuffer)) || c.proxy.RefusesStream(h.Length))
 	}
 	return true
 }

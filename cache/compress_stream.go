@@ -31,7 +31,7 @@ func mayStream(r *message.Request, conds *policy.Conditions, key string) bool {
 	return conds.Range == "" && (r.Route.CompressPassing || !isPersonalKey(r.Route, key))
 }
 
-// isPersonalKey reports whether a key depends on credentials that browsers send by themselves. Such a response
+// isPersonalKey reports whether a key holds credentials that browsers send by themselves. Such a response
 // may hold a secret beside text from the URL, and its compressed size would reveal the secret (BREACH).
 func isPersonalKey(rt *route.Route, key string) bool {
 	_, inputs, _ := strings.Cut(key, "\n")
@@ -39,8 +39,8 @@ func isPersonalKey(rt *route.Route, key string) bool {
 		var line string
 		line, inputs, _ = strings.Cut(inputs, "\n")
 		name, value, _ := strings.Cut(line, ":")
-		absentCookie := len(value) > 1 && strings.IndexByte(value, '=') == len(value)-1 // cookie:NAME=
-		if !absentCookie && (name == "cookie" || name == "authorization" || rt.IsCopied(name)) {
+		absent := value == "" || len(value) > 1 && strings.IndexByte(value, '=') == len(value)-1 // HEADER: or cookie:NAME=
+		if !absent && (name == "cookie" || name == "authorization" || rt.IsCopied(name)) {
 			return true
 		}
 	}

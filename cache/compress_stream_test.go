@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -140,6 +141,32 @@ func TestBurstForOneNewFile(t *testing.T) {
 	})
 }
 
+// A page's files are all compressed, although a small machine has only a few encoders.
+func TestColdPageIsCompressed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, text := newBed(t, route.Host{}, false), prose(40_000, "x")
+		b.limitStreams(8) // 256 MiB
+		defer b.holdEncodings()()
+		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+			resp, err := textOrigin(text)(r)
+			pause := readerFunc(func([]byte) (int, error) { time.Sleep(time.Second); return 0, io.EOF })
+			resp.Body = io.NopCloser(io.MultiReader(bytes.NewReader(text[:14_000]), pause, bytes.NewReader(text[14_000:])))
+			return resp, err
+		}
+		var clients sync.WaitGroup
+		var all []*recorder
+		for i := range 100 {
+			all = append(all, b.begin(&clients, new(recorder), fmt.Sprint("/", i), accepting("gzip")))
+		}
+		clients.Wait()
+		for i, w := range all {
+			if w.sent.Get("Content-Encoding") != "gzip" || decoded(w) != string(text) {
+				t.Fatal("file", i, w.sent)
+			}
+		}
+	})
+}
+
 // Stalled readers hold no core. They hold encoders up to the limit, and only while there is more to compress.
 func TestStalledReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -163,11 +190,16 @@ func TestStalledReaders(t *testing.T) {
 			}
 			all = append(all, stall(fmt.Sprint("/", i)))
 		}
+		if w := b.get("/buffered", "zstd"); w.sent.Get("Content-Encoding") != "zstd" || decoded(w) != string(large) {
+			t.Error("without room for an encoder:", w.sent)
+		}
+		for b.cache.proxy.OpenStream(0, "", int64(len(small))) != nil { // uses up the buffers, with one refusal
+		}
 		hit, inline := b.cache.Lookup(b.request("GET", "/small", accepting("zstd")))
 		if inline {
 			hit.Release()
 		}
-		if w := b.get("/new", "zstd"); !inline || w.body.String() != string(large) || b.cache.proxy.Stats().StreamsRefused.Load() != 2 {
+		if w := b.get("/new", "zstd"); !inline || w.body.String() != string(large) || b.cache.proxy.Stats().StreamsRefused.Load() != 3 {
 			t.Error("at the limit:", w.sent, "inline:", inline)
 		}
 		close(stalled)
@@ -238,7 +270,7 @@ func TestPersonalResponsesAreNotStreamed(t *testing.T) {
 		{"{}", nil, true}, // the cookie makes no difference
 		{"{}", []string{"Vary", "Accept-Language"}, true},
 		{"{}", []string{"Vary", "Cookie"}, false},
-		{"{}", []string{"Vary", "Authorization"}, false},
+		{"{}", []string{"Vary", "Authorization", "Cache-Control", "public"}, false},
 		{"{}", []string{"Cache-Control", "private"}, false},
 		{"{}", []string{"Set-Cookie", "a=b"}, false},
 		{"{}", []string{"Cache-Control", "no-transform"}, false},
@@ -254,14 +286,30 @@ func TestPersonalResponsesAreNotStreamed(t *testing.T) {
 				}
 				defer b.holdEncodings()()
 				b.origin.answers[""] = func(r *http.Request) (*http.Response, error) { return textOrigin(text, tt.fields...)(r) }
+				credential := message.Field{"cookie", "session=secret"}
+				if slices.Contains(tt.fields, "Authorization") {
+					credential = message.Field{"authorization", "Basic c2VjcmV0"}
+				}
 				for i := range 2 {
-					w := b.do(t.Context(), b.request("GET", "/a", accepting("gzip"), message.Field{"cookie", "session=secret"}))
+					w := b.do(t.Context(), b.request("GET", "/a", accepting("gzip"), credential))
 					if synctest.Wait(); (w.sent.Get("Etag") == `"1-edge-gzip-stream"`) != tt.want || (w.sent.Get("Content-Encoding") != "") != tt.want || decoded(w) != string(text) {
 						t.Error(tt, size, "bytes, request", i, w.sent)
 					}
 				}
 			})
 		}
+	}
+}
+
+// Many frameworks send Vary: Cookie with every page. Without a cookie, the page holds no secret.
+func TestAnonymousVariantIsStreamed(t *testing.T) {
+	for _, vary := range []string{"Cookie", "Authorization", "Cookie, Accept-Language"} {
+		inBubble(t, func(t *testing.T, b *bed) {
+			b.origin.answers[""] = textOrigin(prose(2000, "x"), "Vary", vary)
+			if w := b.get("/a", "gzip"); w.sent.Get("Etag") != `"1-edge-gzip-stream"` {
+				t.Error(vary, w.sent)
+			}
+		})
 	}
 }
 

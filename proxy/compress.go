@@ -26,9 +26,10 @@ func (p *Proxy) OpenStream(coding int, body string, length int64) *compress.Stre
 	return stream
 }
 
-// RefusesStream reports whether OpenStream would refuse any body, and counts that as a refusal. It never blocks.
-func (p *Proxy) RefusesStream() bool {
-	full := p.streams.Full()
+// RefusesStream reports whether OpenStream would refuse any body of this length, and counts that as a
+// refusal. It never blocks.
+func (p *Proxy) RefusesStream(length int64) bool {
+	full := p.streams.Refuses(length)
 	if full {
 		p.stats.StreamsRefused.Add(1)
 	}

@@ -6,16 +6,23 @@ import (
 	"bytes"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"edgecdn/internal/machine"
 )
 
 const (
-	// streamBytes is about the most memory that one Stream needs. All together get 1/streamMemoryShare of the machine's.
+	// streamBytes is about the most memory that one encoder needs. All together get 1/streamMemoryShare of the machine's.
 	streamBytes       = 4 << 20
 	streamMemoryShare = 8
-	// waitingPerCore limits the streams that queue for one core. Each takes a few milliseconds.
+	// Without room for an encoder, a body of a known length up to bufferedMax is collected and compressed at
+	// its end. Such bodies and their results get 1/bufferMemoryShare of the machine's memory.
+	bufferedMax       = 1 << 20
+	bufferMemoryShare = 32
+	// waitingPerCore limits the streams that queue for one core, once the cores have been busy for burstTime.
+	// Until then any number may queue: one page requests a hundred files at once.
 	waitingPerCore = 16
+	burstTime      = time.Second
 	// A burst of clients for one new body gets repeatBytes of work per core, but at least repeatsMin streams.
 	// A body of unknown length counts as assumedLength.
 	repeatBytes   = 16 << 20
@@ -26,72 +33,120 @@ const (
 // Limiter admits Streams. A Stream occupies memory while it is open, but a core only while it compresses: not
 // while it waits for the origin or the client.
 type Limiter struct {
-	cores   chan struct{}
-	openMax int64
-	open    atomic.Int64
-	working atomic.Int64 // streams that hold a core or wait for one
+	cores     chan struct{}
+	working   atomic.Int64 // streams that hold a core or wait for one
+	start     time.Time
+	busySince atomic.Int64 // the time after start at which the last free core was taken
+
+	encoders, buffers budget
 
 	mu     sync.Mutex
 	bodies map[string]int64 // open streams by body
 }
 
+// budget is an amount of memory in bytes. It is taken under Limiter.mu.
+type budget struct {
+	limit int64
+	used  atomic.Int64
+}
+
+func (b *budget) fits(n int64) bool { return b.used.Load()+n <= b.limit }
+
 // NewLimiter returns a Limiter for a machine with these cores and bytes of memory. Streams use half the cores.
 func NewLimiter(cores int, memory int64) *Limiter {
 	return &Limiter{
-		cores: make(chan struct{}, max(1, cores/2)), openMax: max(1, memory/streamMemoryShare/streamBytes),
-		bodies: map[string]int64{},
+		cores: make(chan struct{}, max(1, cores/2)), start: time.Now(), bodies: map[string]int64{},
+		encoders: budget{limit: max(streamBytes, memory/streamMemoryShare)},
+		buffers:  budget{limit: memory / bufferMemoryShare},
 	}
 }
 
 // NewMachineLimiter returns a Limiter for this machine.
 func NewMachineLimiter() *Limiter { return NewLimiter(machine.Cores(), machine.Memory()) }
 
-// Full reports whether Open would refuse any body. It never blocks.
-func (l *Limiter) Full() bool {
-	return l.open.Load() >= l.openMax || l.working.Load() >= int64(cap(l.cores))*waitingPerCore
+// Refuses reports whether Open would refuse any body of this length. It never blocks.
+func (l *Limiter) Refuses(length int64) bool {
+	from, _ := l.budgetFor(length)
+	return from == nil
+}
+
+// budgetFor returns the budget that a new stream would use and its cost, or nil if a limit is reached.
+func (l *Limiter) budgetFor(length int64) (from *budget, cost int64) {
+	switch {
+	case l.working.Load() >= int64(cap(l.cores))*waitingPerCore && time.Since(l.start)-time.Duration(l.busySince.Load()) >= burstTime:
+	case l.encoders.fits(streamBytes):
+		return &l.encoders, streamBytes
+	case length > 0 && length <= bufferedMax && l.buffers.fits(2*length):
+		return &l.buffers, 2 * length
+	}
+	return nil, 0
 }
 
 // Open returns a Stream, which must be released, or nil if a limit is reached. body identifies a body that
 // several clients may request, and is "" for any other. length is -1 if unknown.
 func (l *Limiter) Open(coding int, body string, length int64) *Stream {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	from, cost := l.budgetFor(length)
 	if length <= 0 {
 		length = assumedLength
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.Full() || body != "" && l.bodies[body] >= max(repeatsMin, int64(cap(l.cores))*repeatBytes/length) {
+	if from == nil || body != "" && l.bodies[body] >= max(repeatsMin, int64(cap(l.cores))*repeatBytes/length) {
 		return nil
 	}
-	l.open.Add(1)
+	from.used.Add(cost)
 	l.bodies[body]++
-	return &Stream{limiter: l, coding: coding, body: body}
+	s := &Stream{limiter: l, budget: from, cost: cost, coding: coding, body: body}
+	if from == &l.buffers {
+		s.collected = make([]byte, 0, length)
+	}
+	return s
 }
 
 // Stream compresses one body in pieces. Its methods return the bytes to send, which may be none and are
 // valid until the next call.
 type Stream struct {
-	limiter *Limiter // nil after Release
-	coding  int
-	body    string
-	encoder Encoder // taken with the first piece
-	out     bytes.Buffer
+	limiter   *Limiter // nil after Release
+	budget    *budget
+	cost      int64
+	coding    int
+	body      string
+	collected []byte  // the input so far; nil unless the body is buffered
+	encoder   Encoder // taken with the first piece that is compressed
+	out       bytes.Buffer
 }
 
 // Add compresses a piece. The result may lag behind the input.
-func (s *Stream) Add(piece []byte) []byte { return s.encode(piece, nil) }
+func (s *Stream) Add(piece []byte) []byte { return s.take(piece, nil) }
 
-// Flush compresses a piece, so that the client can decompress all input so far.
-func (s *Stream) Flush(piece []byte) []byte { return s.encode(piece, codec.Flush) }
+// Flush compresses a piece, so that the client can decompress all input so far, unless the body is buffered.
+func (s *Stream) Flush(piece []byte) []byte { return s.take(piece, codec.Flush) }
 
-// Finish compresses the last piece, ends the body and releases the Stream.
+func (s *Stream) take(piece []byte, then func(codec) error) []byte {
+	if s.collected != nil {
+		s.collected = append(s.collected, piece...)
+		return nil
+	}
+	return s.encode(piece, then)
+}
+
+// Finish compresses the last piece, ends the body and frees the encoder. The result of a buffered body may be
+// large, so it counts until Release.
 func (s *Stream) Finish(piece []byte) []byte {
-	defer s.Release()
+	if s.collected == nil {
+		defer s.Release()
+	} else {
+		piece, s.collected = append(s.collected, piece...), nil
+		defer s.releaseEncoder()
+	}
 	return s.encode(piece, codec.Close)
 }
 
 func (s *Stream) encode(piece []byte, then func(codec) error) []byte {
 	l := s.limiter
-	l.working.Add(1)
+	if l.working.Add(1) == int64(cap(l.cores)) {
+		l.busySince.Store(int64(time.Since(l.start)))
+	}
 	defer l.working.Add(-1)
 	l.cores <- struct{}{}
 	defer func() { <-l.cores }()
@@ -109,19 +164,24 @@ func (s *Stream) encode(piece []byte, then func(codec) error) []byte {
 	return s.out.Bytes()
 }
 
+func (s *Stream) releaseEncoder() {
+	if s.encoder.codec != nil {
+		s.encoder.Release()
+		s.encoder = Encoder{}
+	}
+}
+
 // Release frees the Stream without ending the body. Further calls do nothing.
 func (s *Stream) Release() {
 	l := s.limiter
 	if l == nil {
 		return
 	}
-	if s.limiter = nil; s.encoder.codec != nil {
-		s.encoder.Release()
-		s.encoder = Encoder{}
-	}
+	s.limiter = nil
+	s.releaseEncoder()
+	s.budget.used.Add(-s.cost)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.open.Add(-1)
 	if l.bodies[s.body]--; l.bodies[s.body] == 0 {
 		delete(l.bodies, s.body)
 	}

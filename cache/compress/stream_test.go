@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"edgecdn/route"
 )
@@ -45,8 +46,8 @@ func TestStreamsOfOneBodyAreLimited(t *testing.T) {
 			s.Release()
 		}
 	}
-	if l.open.Load() != 0 || len(l.bodies) != 0 {
-		t.Error("left open:", l.open.Load(), l.bodies)
+	if l.encoders.used.Load() != 0 || len(l.bodies) != 0 {
+		t.Error("left open:", l.encoders.used.Load(), l.bodies)
 	}
 }
 
@@ -54,18 +55,61 @@ func TestBusyCoresRefuseStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewLimiter(2, 64<<30)
 		l.cores <- struct{}{}
-		for range waitingPerCore {
-			go l.Open(1, "", -1).Finish([]byte("text"))
-			synctest.Wait()
+		queue := func(n int) {
+			for i := range n {
+				s := l.Open(1, "", -1)
+				if s == nil {
+					t.Error("refused behind", i, "others")
+					return
+				}
+				go s.Finish([]byte("text"))
+				synctest.Wait()
+			}
 		}
-		if l.Open(1, "", -1) != nil {
-			t.Error("admitted behind", waitingPerCore, "others")
-		}
-		<-l.cores
-		if synctest.Wait(); l.Full() || l.open.Load() != 0 {
-			t.Error("still full;", l.open.Load(), "open")
+		// A burst may be of any size. When it has lasted too long, only waitingPerCore may queue.
+		for _, burst := range []int{1, 100, 100} {
+			queue(burst)
+			time.Sleep(burstTime)
+			if queue(max(0, waitingPerCore-burst)); l.Open(1, "", -1) != nil {
+				t.Error("admitted behind", l.working.Load(), "others")
+			}
+			<-l.cores
+			if synctest.Wait(); l.Refuses(-1) || l.encoders.used.Load() != 0 {
+				t.Error("still full;", l.encoders.used.Load(), "bytes are used")
+			}
+			l.cores <- struct{}{}
 		}
 	})
+}
+
+func TestBodiesAreBufferedWithoutRoomForAnEncoder(t *testing.T) {
+	l, text := NewLimiter(1, 32<<20), bytes.Repeat([]byte("text "), 100_000)
+	length := int64(len(text))
+	defer l.Open(0, "", -1).Release()
+	if l.Open(0, "", -1) != nil || !l.Refuses(-1) {
+		t.Fatal("want room for exactly one encoder")
+	}
+	for coding, name := range route.Codings {
+		s := l.Open(coding, "", length)
+		if len(s.Add(text[:1000]))+len(s.Flush(text[1000:400_000])) > 0 || s.encoder.codec != nil {
+			t.Error(name, "took an encoder early")
+		}
+		d, err := NewDecoder(bytes.NewReader(s.Finish(text[400_000:])), coding)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := io.ReadAll(d); err != nil || !bytes.Equal(got, text) {
+			t.Error(name, len(got), err)
+		}
+		d.Close()
+		if s.encoder.codec != nil || l.Open(coding, "", length) != nil {
+			t.Error(name, "must free the encoder, and count the result")
+		}
+		s.Release()
+	}
+	if l.buffers.limit = 1 << 30; l.buffers.used.Load() != 0 || l.Refuses(bufferedMax) || !l.Refuses(bufferedMax+1) {
+		t.Error("wrong limit;", l.buffers.used.Load(), "bytes are used")
+	}
 }
 
 // An open stream needs about the memory that the Limiter assumes, whatever it compresses.
