@@ -44,12 +44,12 @@ func (c *Cache) compressPreloaded(ctx context.Context, r *message.Request) {
 func (c *Cache) compressStored(e compress.Job) error {
 	source, _ := c.openUnpurged(e.Key)
 	if source == nil {
-		return nil // gone
+		return nil // the response is no longer stored
 	}
 	defer source.Close()
 	p, length := source.Value().(*policy.Response), source.Meta().Length
 	if p.Salt() != e.Salt || !p.Negotiable() || length > compress.BodyMax {
-		return nil // replaced
+		return nil // the response was replaced
 	}
 	key := c.store.Hasher().Key(e.CopyKey)
 	if there, err := c.store.Bring(key); err == nil {

@@ -102,9 +102,9 @@ func (x *exchange) decideMiss(fd *found) decision {
 		return decision{step: stepPass, fwd: fd.fwd} // if the stream is not shared, a shared fetch would fail the same way
 	case x.cache.filling(fd.key):
 	case r.Method == http.MethodHead && r.Query() != "":
-		return decision{step: stepPass, fwd: fd.fwd} // a GET in its place would use up a one-time link
+		return decision{step: stepPass, fwd: fd.fwd} // fetching with GET instead would use up a one-time link
 	case private && (r.Method == http.MethodHead || cachekey.OmitsInput(r)):
-		return decision{step: stepPass, fwd: fd.fwd} // a shared fetch would hardly get this client's response
+		return decision{step: stepPass, fwd: fd.fwd} // a shared fetch is unlikely to get this client's response
 	case r.Method == http.MethodGet && x.conds.Range != "" && !policy.IsWholeRange(x.conds.Range):
 		offset, ok := policy.FirstRangeStart(x.conds.Range)
 		if !ok || x.conds.RepeatedRange || private {

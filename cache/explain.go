@@ -1,6 +1,6 @@
 package cache
 
-// explain.go says what is stored for a request and what would happen to it. It uses the
+// explain.go reports what is stored for a request and what would happen to it. It uses the
 // decisions of decide.go, but fetches nothing and counts no request.
 
 import (
@@ -50,7 +50,7 @@ type Copy struct {
 	Groups                    []string
 }
 
-// Explain says what would happen to r now. r must have its route.
+// Explain reports what would happen to r now. r must have its route.
 func (c *Cache) Explain(r *message.Request) Explanation {
 	x := c.newExchange(nil, nil, r)
 	d := x.classify()

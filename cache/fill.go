@@ -417,7 +417,7 @@ func (f *fill) endTrailers() []message.Field {
 	return f.trailers
 }
 
-// offer leaves an unstorable response for the leader, or closes it if the leader has gone.
+// offer leaves an unstorable response for the leader, or closes it if the leader has disconnected.
 func (f *fill) offer(resp *http.Response) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -438,7 +438,7 @@ func (f *fill) take() *http.Response {
 	return resp
 }
 
-// abandon records that the leader has gone, and closes a response offered to it.
+// abandon records that the leader has disconnected, and closes a response offered to it.
 func (f *fill) abandon() {
 	f.mu.Lock()
 	f.leaderGone = true

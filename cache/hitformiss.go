@@ -67,7 +67,7 @@ func (x *exchange) noteHitForMiss(key, why string) {
 	}
 }
 
-// hitForMissReason says why a recent response for key was not stored; "" if none is known.
+// hitForMissReason returns why a recent response for key was not stored; "" if none is known.
 func (x *exchange) hitForMissReason(key string) string {
 	if x.r.Preload {
 		return ""
@@ -93,7 +93,7 @@ func hitForMissDuration(r *message.Request, status int, why string) time.Duratio
 }
 
 // clearHitForMiss removes the mark that made a request pass, if the response shows that its
-// reason is gone.
+// reason no longer applies.
 func (x *exchange) clearHitForMiss(resp *proxy.Response) {
 	switch x.mark.why {
 	case "", "too-large", "too-many-groups", "store-full", "graphql-limit", detailUnframed:

@@ -29,7 +29,7 @@ import (
 type Hop struct {
 	Node  string // "" for the origin
 	Level message.Level
-	// Spread says that the site has other owners, so that large bodies are spread over them.
+	// Spread is set if this PoP has other owners, so that large bodies are spread over them.
 	Spread bool
 }
 
@@ -57,7 +57,7 @@ type Peers interface {
 	Invalidate(Invalidation)
 }
 
-// Retry reports whether this node goes to the origin after a fetch from another node.
+// Retry decides whether this node goes to the origin after a fetch from another node.
 type Retry int
 
 // The values of Retry.
@@ -88,7 +88,7 @@ type PeerHeader struct {
 	Fields   []message.Field
 	Hit      bool
 	Trailers bool // trailers follow the body
-	// Stream says that the body is a message stream, which may be silent.
+	// Stream is set if the body is a message stream, which may be silent.
 	Stream bool
 	// AffinityCookie is for the client of this request alone; see message.AffinityHeader.
 	AffinityCookie string
@@ -356,7 +356,7 @@ func (f *fill) relayFromPeer(resp *proxy.Response) {
 	f.fillStore(resp) // shares it with the followers; createBody does not store it
 }
 
-// borrowed reports whether p is a copy of what another node of the site keeps. Manifests and their
+// borrowed reports whether p is a copy of an object that another node of the PoP owns. Manifests and their
 // markers are not: they also lead to the slices that this node owns.
 func (f *fill) borrowed(p *policy.Response) bool {
 	leadsToSlices := p.Sliced() || f.peer.sliced && p.VaryBy() != nil
@@ -391,7 +391,7 @@ func (f *fill) createBody(key store.Key, meta *store.Meta) (store.Writer, error)
 func runEnd(number int64) int64 { return (number/runSlices + 1) * runSlices * sliceBytes }
 
 // fetchLimit is the offset up to which one response may supply slices: to where the hop changes, or
-// another node of the site may be the owner.
+// another node of the PoP may be the owner.
 func (f *fill) fetchLimit() int64 {
 	hop, size, end := f.peer.hop, f.slice.manifest.Size(), runEnd(f.slice.number)
 	if hop.Node == "" && !hop.Spread {

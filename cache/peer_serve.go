@@ -27,8 +27,8 @@ type PeerWriter interface {
 	Waiting()
 	// Early sends a 1xx response of the origin.
 	Early(status int, fields []message.Field)
-	// Answer sends the header.
-	Answer(PeerHeader)
+	// Respond sends the final header.
+	Respond(PeerHeader)
 	// Refuse sends no response but a reason: an error type of RFC 9209 2.3 if a fetch failed.
 	Refuse(reason string)
 }
@@ -152,7 +152,7 @@ func (x *exchange) sendPeerHeader(h PeerHeader) {
 	case detailStaleIfError, proxy.DetailFallback, detailUnframed:
 		h.NoStore = o.Detail
 	}
-	x.peer.Answer(h)
+	x.peer.Respond(h)
 }
 
 // readSlices keeps the source ahead of a position open until leave is called. Another node may continue

@@ -53,7 +53,7 @@ func (c *Cache) Preload(ctx context.Context, r *message.Request, progress func(b
 }
 
 // holds reports whether all of r's response is in the store. With ownOnly, slices that other
-// nodes of the site own may be missing.
+// nodes of the PoP own may be missing.
 func (c *Cache) holds(r *message.Request, ownOnly bool) bool {
 	fd := c.find(r)
 	defer fd.close()
@@ -104,7 +104,7 @@ func (w *preloadWriter) serve(x *exchange) {
 	x.run(decision{step: stepLookup})
 }
 
-func (w *preloadWriter) Answer(h PeerHeader) {
+func (w *preloadWriter) Respond(h PeerHeader) {
 	o := &w.r.Outcome
 	switch location, _ := message.Get(h.Fields, "location"); {
 	case h.NoStore == detailStaleIfError || h.NoStore == proxy.DetailFallback:
@@ -140,7 +140,7 @@ func requestedPause(h PeerHeader) time.Duration {
 }
 
 func (w *preloadWriter) Refuse(reason string) {
-	if reason == "pass" || reason == "lasting" { // after "pass" a fetch of our own may succeed
+	if reason == "pass" || reason == "lasting" { // after "pass" a direct fetch may succeed
 		w.result = Preloaded{Failure: "not cacheable: " + cmp.Or(w.r.Outcome.Detail, reason), Retry: reason == "pass"}
 		return
 	}

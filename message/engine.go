@@ -1,6 +1,6 @@
 package message
 
-// engine.go is what handlers need from the protocol engine that received a request.
+// engine.go declares the interfaces that protocol engines implement for handlers.
 
 import (
 	"context"

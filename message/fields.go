@@ -145,17 +145,17 @@ func IsUnsafe(method string) bool {
 	return true
 }
 
-// AcceptEncoding is the name of that header.
+// AcceptEncoding is the lower-case name of Accept-Encoding.
 const AcceptEncoding = "accept-encoding"
 
-// SurrogateControl is the name of that header. Clients never receive it.
+// SurrogateControl is the lower-case name of Surrogate-Control. Clients never receive it.
 const SurrogateControl = "surrogate-control"
 
 // ClientTTLDirective ends the Surrogate-Control of a published file whose Cache-Control counts
 // from the moment that it is sent.
 const ClientTTLDirective = "edge-client-ttl"
 
-// UsualFields is how many fields a temporary list holds before it moves to the heap.
+// UsualFields is how many headers a temporary list holds before it moves to the heap.
 const UsualFields = 24
 
 // LoginDirective is a Cache-Control extension that edge adds to responses from a connection on

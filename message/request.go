@@ -97,7 +97,7 @@ type Request struct {
 	// PeerLevel is above LevelClient if the request comes from another node.
 	PeerLevel Level
 
-	// KeyBuffer is room for building cache keys, so that a hit allocates nothing.
+	// KeyBuffer is reused for building cache keys, so that a hit allocates nothing.
 	KeyBuffer []byte
 	// Scratch is the handler's own state. It survives Reset, for the next request to reuse.
 	Scratch interface{ Poison() }
@@ -259,14 +259,14 @@ func (r *Request) IsGRPC() bool {
 	return relay.IsGRPC(r.Method, contentType)
 }
 
-// AcceptsEvents reports whether the response may well be an event stream. Its header may
+// AcceptsEvents reports whether the response is likely to be an event stream. Its header may
 // then be late, so the request neither waits for another's fetch nor makes others wait.
 func (r *Request) AcceptsEvents() bool {
 	accept, _ := r.Field("accept")
-	return r.GraphQL == nil && relay.AcceptsEvents(accept) // urql offers it with every query
+	return r.GraphQL == nil && relay.AcceptsEvents(accept) // the GraphQL client urql lists it in Accept with every query
 }
 
-// GraphQLQuery is what was taken out of a request to make it a plain GET.
+// GraphQLQuery holds the parts that were removed from a request to turn it into a plain GET.
 type GraphQLQuery struct {
 	Key        string
 	Parameters string // of a GET
@@ -279,8 +279,8 @@ type Level uint8
 // The levels, in the order in which a request passes them.
 const (
 	LevelClient Level = iota // from a client
-	LevelSite                // to the owner in the same site
-	LevelShield              // to the owner in the origin's shield site
+	LevelSite                // to the owner in the same PoP
+	LevelShield              // to the owner in the origin's shield PoP
 )
 
 // View returns b as a string without copying. b must not change while the string is in use.

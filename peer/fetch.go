@@ -1,6 +1,6 @@
 package peer
 
-// The asking side.
+// fetch.go fetches from other nodes.
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 	"edgecdn/message"
 )
 
-// refusal is the reason why a node gave no response, or was not asked.
+// refusal is the reason why a node gave no response, or got no request.
 type refusal string
 
 func (r refusal) Error() string { return "peer: refused: " + string(r) }
@@ -105,7 +105,7 @@ func (h *hedge) stop() (fired bool) {
 	return h.fired
 }
 
-// reserve takes a place for a request to a node, and returns the request's barrier.
+// reserve takes a slot for a request to a node, and returns the request's barrier.
 func (p *Peers) reserve(node string) (*member, []byte, error) {
 	m := p.view.Load().members[node]
 	barrier, ok := p.hooks.Purges.Barrier()

@@ -1,7 +1,7 @@
 package peer
 
-// Who owns a URL: of the nodes of a site, the one whose name hashes highest with it
-// (rendezvous hashing). When a node comes or goes, only its own URLs move.
+// The owner of a URL in a PoP is the node whose name has the highest hash with it
+// (rendezvous hashing). When a node joins or leaves, only its own URLs move.
 
 import (
 	"context"
@@ -111,7 +111,7 @@ func (p *Peers) Owner(site string, r *message.Request) string {
 	return p.view.Load().owner(site, r.Route.Origin, cache.OwnerHash(r))
 }
 
-// HasOwners says whether a site has a node that shares and serves.
+// HasOwners reports whether a site has a node that shares and serves.
 func (p *Peers) HasOwners(site string) bool { return len(p.view.Load().owners[site]) > 0 }
 
 // Next implements cache.Peers.
@@ -134,7 +134,7 @@ func (m *member) skipped() bool {
 	return m.congested.active() || m.failures.Load() >= failuresMax && time.Since(*m.failedAt.Load()) < skipFor
 }
 
-// fail notes that a request has waited in vain. Concurrent requests count once, so that a
+// fail notes that a request got no timely response. Concurrent requests count once, so that a
 // single pause of a busy node does not move its URLs.
 func (m *member) fail(sent time.Time) {
 	if last := m.failedAt.Load(); (last == nil || !sent.Before(*last)) && m.failedAt.CompareAndSwap(last, new(time.Now())) {

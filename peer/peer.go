@@ -1,6 +1,6 @@
 // Package peer lets nodes share their caches. It chooses the node that owns a URL (owners.go),
 // fetches from it (fetch.go), skips it if it fails (health.go), serves other nodes (serve.go) and
-// reports changes to them (invalidate.go). The cache decides what is asked for and what is stored.
+// reports changes to them (invalidate.go). The cache decides what is requested and what is stored.
 package peer
 
 import (
@@ -35,7 +35,7 @@ type Config struct {
 type Origin struct {
 	// Identity is equal on nodes that mean the same origin.
 	Identity string
-	// Shield is the site that asks it for all others; "" for none.
+	// Shield is the PoP that fetches from it for all others; "" for none.
 	Shield string
 	// Timeout is the longest that a node waits for its header or for more of a body.
 	Timeout       time.Duration
@@ -73,7 +73,7 @@ const (
 	resultHit      result = iota // it had the response
 	resultMiss                   // it fetched the response
 	resultBehind                 // it, or this node, is not up to date with purges
-	resultSlow                   // the origin was asked too
+	resultSlow                   // the origin got the request too
 	resultMismatch               // it has another key or origin for the request
 	resultRefused                // it would have passed the request through, or its fetch failed
 	resultBusy                   // concurrency limit reached
@@ -130,13 +130,13 @@ func New(cfg Config, hooks Hooks, log *slog.Logger) *Peers {
 	return p
 }
 
-// Apply puts another configuration in force.
+// Apply activates a new configuration.
 func (p *Peers) Apply(cfg Config) { p.cfg.Store(&cfg) }
 
 // Stats returns the counters.
 func (p *Peers) Stats() *Stats { return &p.stats }
 
-// Run answers other nodes and follows the members until ctx ends.
+// Run serves other nodes and follows the members until ctx ends.
 func (p *Peers) Run(ctx context.Context) {
 	p.refresh(ctx)
 	var running sync.WaitGroup
@@ -156,7 +156,7 @@ func (p *Peers) Run(ctx context.Context) {
 	_ = p.checks.Acquire(context.WithoutCancel(ctx), checksMax) // waits for the checks, and prevents more
 }
 
-// Drain refuses further requests of other nodes while it waits for those under way.
+// Drain refuses further requests of other nodes while it waits for those in flight.
 func (p *Peers) Drain(ctx context.Context) {
 	if p.serving.Acquire(ctx, servingMax) == nil {
 		p.serving.Release(servingMax)

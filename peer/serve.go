@@ -1,7 +1,7 @@
 package peer
 
-// The answering side. The node that the client reached has checked access and writes the
-// access log, so neither happens here.
+// serve.go serves the fetches of other nodes. The node that the client reached has checked
+// access and writes the access log, so neither happens here.
 
 import (
 	"context"
@@ -42,7 +42,7 @@ func (p *Peers) serve(rw http.ResponseWriter, hr *http.Request) {
 }
 
 // match gives q its route by this node's rules, and reports whether they lead to the same key
-// and origin as the asking node's.
+// and origin as the requesting node's.
 func (p *Peers) match(q *cache.PeerRequest) bool {
 	rt, err := p.hooks.Match(q.Host, q.Target)
 	if err != nil {
@@ -97,8 +97,8 @@ func (w *writer) Early(status int, fields []message.Field) {
 	}
 }
 
-// Answer sends the 200.
-func (w *writer) Answer(head cache.PeerHeader) {
+// Respond sends the 200.
+func (w *writer) Respond(head cache.PeerHeader) {
 	w.started = true
 	w.stats.Served.Add(1)
 	h := w.Header()

@@ -118,7 +118,7 @@ func (x *Exchange) sendPage(status int, token string, more ...message.Field) boo
 }
 
 // WithPage replaces the body of an error response if the route has a page for its status.
-// Fields that do not describe the body stay: Retry-After, WWW-Authenticate, Cache-Control.
+// Headers that do not describe the body are kept: Retry-After, WWW-Authenticate, Cache-Control.
 func (p *Proxy) WithPage(r *message.Request, resp *http.Response, fields []message.Field) (*http.Response, []message.Field) {
 	page, ok := r.Route.PageFor(resp.StatusCode)
 	if !ok {

@@ -10,7 +10,7 @@ import (
 	"edgecdn/relay"
 )
 
-// copyEvents sends an event stream whose header has been written. coded says that the origin
+// copyEvents sends an event stream whose header has been written. coded is true if the origin
 // has compressed it.
 func (x *Exchange) copyEvents(drain context.Context, resp *http.Response, coded bool) {
 	x.Flush()

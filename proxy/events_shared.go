@@ -50,7 +50,7 @@ func (x *Exchange) mayShareEvents() bool {
 	return !cachekey.SendsUnkeyedCookies(r)
 }
 
-// unshared is a response that turned out to be for the client whose request fetched it.
+// unshared is a response that may be sent only to the client whose request fetched it.
 type unshared struct {
 	Response
 	why    string
@@ -128,7 +128,7 @@ func (s *subscription) join(key string) bool {
 		own = nil // the shared stream does not begin where this client resumes
 	}
 	next := p.hubs.Subscribe(key, r.Route.EventsReplay, func(ctx context.Context, lastID string) (*sharedHeader, io.ReadCloser, error) {
-		h, body, err := p.openEvents(ctx, r.Clone(), lastID, own) // a trace of its own for each reconnect
+		h, body, err := p.openEvents(ctx, r.Clone(), lastID, own) // a new trace for each reconnect
 		own = nil
 		if first = cmp.Or(first, h); err == nil && h.variant != first.variant {
 			_ = body.Close() // Vary has changed, so the stream may no longer fit its subscribers

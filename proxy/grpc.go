@@ -71,7 +71,7 @@ func (x *Exchange) grpcStatus(err error) *relay.Status {
 		return status
 	}
 	failed, ok := errors.AsType[originError](err)
-	if !ok || x.hr.Context().Err() != nil { // the client is gone
+	if !ok || x.hr.Context().Err() != nil { // the client has disconnected
 		panic(http.ErrAbortHandler)
 	}
 	x.proxy.log.Warn("cache: gRPC call failed", "host", x.r.Host, "origin", x.r.Route.Origin, "err", err)

@@ -1,6 +1,6 @@
 package proxy
 
-// longlived.go is what WebSockets, event streams and gRPC calls have in common.
+// longlived.go has the code shared by WebSockets, event streams and gRPC calls.
 
 import (
 	"context"

@@ -40,7 +40,7 @@ func keyedCookies(found []cookie, r *message.Request) []cookie {
 // isKeyAlias reports whether the origin gets a cookie that it may take for one in the key. PHP
 // reads ".", " " and "[" in a name as "_", ASP.NET ignores case, and some frameworks decode names.
 func isKeyAlias(rt *route.Route, name string) bool {
-	similar := func(key string) bool { // most cookies differ at once
+	similar := func(key string) bool { // a quick check that rules out most cookies
 		return key == "" || key[0] == '*' || key[0] == '%' || name[0] == '%' || foldByte(key[0]) == foldByte(name[0])
 	}
 	if name == "" || !slices.ContainsFunc(rt.Key.Cookies, similar) && !slices.ContainsFunc(rt.Cookies.Take, similar) ||

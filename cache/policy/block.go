@@ -21,7 +21,7 @@ func Prepare(header []byte, encoders *[message.ProtoCount]message.Encoder) (*Res
 		p.encoders = encoders
 	}
 	const fieldSize, responseSize = 32, 256
-	block := len(header) // an estimate: withinLimits objects are requested over several protocols
+	block := len(header) // an estimate: few objects are requested over several protocols
 	return p, int64(block + responseSize + fieldSize*(len(p.trailers)+len(p.varyBy))), nil
 }
 

@@ -10,7 +10,7 @@ import (
 	"edgecdn/route"
 )
 
-// deltaMax is what an overflowing delta-seconds means (RFC 9111 1.2.2).
+// deltaMax replaces a delta-seconds value that overflows (RFC 9111 1.2.2).
 const deltaMax = 1 << 31
 
 // absent marks a directive that was not given.
@@ -82,7 +82,7 @@ func (c *directives) set(directive, value string) {
 	case "min-fresh":
 		setDelta(&c.minFresh, value)
 	case "max-stale":
-		if value == "" { // any staleness will do (RFC 9111 5.2.1.2)
+		if value == "" { // any staleness is acceptable (RFC 9111 5.2.1.2)
 			value = "2147483648"
 		}
 		setDelta(&c.maxStale, value)

@@ -9,7 +9,7 @@ import (
 // NoCache reports whether p must be revalidated before each use.
 func (p *Response) NoCache() bool { return p.has(flagNoCache) }
 
-// Lifetime returns the TTL that p was stored with, and says in words where it came from.
+// Lifetime returns the TTL that p was stored with, and a description of its source.
 func (p *Response) Lifetime(rt *route.Route) (time.Duration, string) {
 	received := Receive(rt, p.status, p.Fields(), time.Time{}, time.Unix(0, p.ageZero))
 	lifetime, _ := received.lifetime(rt)

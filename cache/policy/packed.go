@@ -10,11 +10,11 @@ import (
 	"edgecdn/message"
 )
 
-// packedFields is what appendFields writes; the zero value has no fields. It comes from pack
+// packedFields is a header list as appendFields writes it; the zero value is empty. It comes from pack
 // or from a decoder, so it is well formed.
 type packedFields struct{ encoded string }
 
-// pack copies fields.
+// pack returns an encoded copy of a header list.
 func pack(fields []message.Field) packedFields {
 	if len(fields) == 0 {
 		return packedFields{}
@@ -26,7 +26,7 @@ func pack(fields []message.Field) packedFields {
 	return packedFields{message.View(appendFields(make([]byte, 0, size), fields))}
 }
 
-// packedFields checks a list of fields and returns it undecoded.
+// packedFields validates a header list and returns it undecoded.
 func (d *decoder) packedFields() packedFields {
 	from := d.rest
 	n := d.count()
@@ -49,7 +49,7 @@ func (p packedFields) appendEncoded(b []byte) []byte {
 	return append(b, p.encoded...)
 }
 
-// all yields the fields in order, without allocating.
+// all yields the headers in order, without allocating.
 func (p packedFields) all() iter.Seq[message.Field] {
 	return func(yield func(message.Field) bool) {
 		for _, rest := cutLength(p.encoded); rest != ""; {
@@ -63,7 +63,7 @@ func (p packedFields) all() iter.Seq[message.Field] {
 	}
 }
 
-// cutLength takes a varint off s. Unlike a decoder it checks nothing: hits call it.
+// cutLength reads a varint from the start of s. It runs on the hit path, so it does no validation.
 func cutLength(s string) (n int, rest string) {
 	for i := range len(s) {
 		if n |= int(s[i]&0x7f) << (7 * uint(i)); s[i] < 0x80 {
@@ -73,7 +73,7 @@ func cutLength(s string) (n int, rest string) {
 	return 0, ""
 }
 
-// list returns the fields in a new list, on the caller's stack if the caller does not keep it.
+// list returns the headers in a new list, on the caller's stack if the caller does not keep it.
 func (p packedFields) list() []message.Field {
 	return p.appendTo(make([]message.Field, 0, message.UsualFields))
 }

@@ -95,7 +95,7 @@ func (p *Response) index() {
 // IsResponse reports false for Vary markers, slices and compressed copies.
 func (p *Response) IsResponse() bool { return p.varyBy == nil && !p.fields.empty() }
 
-// field returns the first value of a field.
+// field returns the first value of a header.
 func (p *Response) field(name string) (string, bool) {
 	for f := range p.fields.all() {
 		if f.Name == name {

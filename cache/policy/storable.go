@@ -80,7 +80,7 @@ func (p *Received) hasValidator() bool {
 	return ok
 }
 
-// understood lists the status codes whose caching requirements we know
+// understood lists the status codes whose caching requirements edge implements
 // (RFC 9111 5.2.2.3).
 func understood(status int) bool {
 	switch status {
