@@ -125,6 +125,7 @@ func TestPurgeDuringADownload(t *testing.T) {
 		before.slow = func() { <-before.resume; time.Sleep(time.Millisecond) } // the prefetch ends first
 		close(before.resume)
 		time.Sleep(time.Minute / 2)
+		synctest.Wait()
 		if old := new(rangeOrigin); before.aborted || !bytes.Equal(before.body.Bytes(), old.bytes(1<<20, 7<<20)) {
 			t.Errorf("%d bytes, aborted %v", before.body.Len(), before.aborted)
 		}
@@ -148,6 +149,7 @@ func TestChangeBehindABrokenSourceDropsTheManifest(t *testing.T) {
 		o.etag, o.seed = `"v2"`, 0x55
 		close(v.resume)
 		time.Sleep(time.Second)
+		synctest.Wait()
 		if old := new(rangeOrigin); !v.aborted || !bytes.Equal(v.body.Bytes(), old.bytes(1<<20, 3<<20)) {
 			t.Errorf("%d bytes, aborted %v", v.body.Len(), v.aborted)
 		}
