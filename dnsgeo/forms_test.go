@@ -136,9 +136,9 @@ func TestZoneWarnings(t *testing.T) {
 		"aliases in a loop":             {text: "a CNAME b\nb CNAME a\n", want: "CNAME loop"},
 		"an alias of itself":            {text: "*.w CNAME www.w\n", want: "CNAME loop"},
 		"a mail server of nothing":      {text: "@ MX 10 mail\n", want: "is the mail server of z.example."},
-		"a name server of nothing":      {edit: func(z *Zone) { z.NameServers = []string{"ns1.z.example"} }, want: "name server ns1.z.example. has no address"},
-		"a name server that is one":     {text: "ns1 CNAME www\nwww A 192.0.2.1\n", edit: func(z *Zone) { z.NameServers = []string{"ns1.z.example"} }, want: "is a CNAME"},
-		"a delegation without glue":     {text: "sub NS ns.sub\n", want: "name server ns.sub.z.example. has no address"},
+		"a name server of nothing":      {edit: func(z *Zone) { z.NameServers = []string{"ns1.z.example"} }, want: "name server ns1.z.example. needs an A or AAAA record"},
+		"a name server that is one":     {text: "ns1 CNAME www\nwww A 192.0.2.1\n", edit: func(z *Zone) { z.NameServers = []string{"ns1.z.example"} }, want: "must not be a CNAME"},
+		"a delegation without glue":     {text: "sub NS ns.sub\n", want: "name server ns.sub.z.example. needs an A or AAAA record"},
 		"an address as a name server":   {edit: func(z *Zone) { z.NameServers = []string{"192.0.2.5"} }, want: "192.0.2.5 under name_servers is an IP address"},
 		"typographic quotes":            {text: "www TXT “v=spf1 -all”\n", want: "typographic quotes"},
 		"a URL for a zone":              {edit: func(z *Zone) { z.Name = "https://z.example/" }, want: "read as z.example."},
@@ -299,7 +299,7 @@ func TestEmptiedFiles(t *testing.T) {
 			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if err := r.Apply(cfg); err == nil || !strings.Contains(err.Error(), path+" has no ") {
+			if err := r.Apply(cfg); err == nil || !strings.Contains(err.Error(), path+" is now empty") {
 				t.Errorf("%q: %v", text, err)
 			}
 			for range 3 {

@@ -81,7 +81,7 @@ func newPlaces(cfg *Places, before *places) (*places, error) {
 		}
 		if len(p.table.values) == 1 {
 			if before != nil && before.cfg.Map == cfg.Map && len(before.table.values) > 1 {
-				return nil, fmt.Errorf("places: map: %s has no networks, but had some: if this is intended, remove map from the configuration", cfg.Map)
+				return nil, fmt.Errorf("places: map: %s is now empty: if this is intended, remove the map key from the configuration", cfg.Map)
 			}
 			p.warnings.add("%s has no networks", cfg.Map)
 		}

@@ -152,7 +152,7 @@ func compileZone(cfg *Zone, before *zone) (*zone, error) {
 	}
 	if cfg.File != "" && z.records == 0 {
 		if before != nil && before.cfg.File == cfg.File && before.records > 0 {
-			return nil, fmt.Errorf("%s has no records, but had %d: to empty the zone, remove file from its configuration", cfg.File, before.records)
+			return nil, fmt.Errorf("%s is now empty (it had %d records): to empty the zone, remove the file key from its configuration", cfg.File, before.records)
 		}
 		z.warnings.add("%s has no records", cfg.File)
 	}
@@ -205,8 +205,11 @@ func parseLine(cfg *Zone, line string, warn func(format string, args ...any)) (d
 		return nil, fmt.Errorf("%q must be a single record", line)
 	}
 	records, err := parseRecords(line+"\n", "", cfg, warn)
+	if errors.Is(err, errNotARecord) { // it quotes the line already
+		return nil, err
+	}
 	if err != nil {
-		return nil, fmt.Errorf("%q is not a valid record: %w", line, err)
+		return nil, fmt.Errorf("%q %w: %w", line, errNotARecord, err)
 	}
 	if len(records) != 1 {
 		return nil, fmt.Errorf(`%q is not a valid record: use zone file syntax, such as "www 300 IN A 192.0.2.1"`, line)
@@ -393,7 +396,7 @@ func (z *zone) checkTargets() {
 		o := z.owners[name]
 		for _, rr := range o.sets[dns.TypeNS] {
 			if server := canonical(rr.(*dns.NS).Ns); dns.IsSubDomain(z.apex, server) && !z.hasAddress(server, name) {
-				z.warnings.add("name server %s has no address in this zone, or is a CNAME, so resolvers cannot reach it; %s", server, hintAt(server, z.apex))
+				z.warnings.add("name server %s needs an A or AAAA record in this zone, and must not be a CNAME; %s", server, hintAt(server, z.apex))
 			}
 		}
 		for _, rr := range o.sets[dns.TypeCNAME] {

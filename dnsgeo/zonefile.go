@@ -247,11 +247,13 @@ func isType(word string) bool {
 	return ok || upper == "WKS" || strings.HasPrefix(upper, "TYPE")
 }
 
+var errNotARecord = errors.New("is not a valid record")
+
 func notARecord(words []string, at int) error {
 	if strings.HasPrefix(words[0], "#") || strings.HasPrefix(words[0], "//") {
-		return fmt.Errorf("%q is not a valid record: zone file comments begin with a semicolon (;)", strings.Join(words, " "))
+		return fmt.Errorf("%q %w: zone file comments begin with a semicolon (;)", strings.Join(words, " "), errNotARecord)
 	}
-	return fmt.Errorf(`%q is not a valid record: %q is not a TTL, class or type; write a record such as "www 300 IN A 192.0.2.1"`, strings.Join(words, " "), words[at])
+	return fmt.Errorf(`%q %w: %q is not a TTL, class or type; write a record such as "www 300 IN A 192.0.2.1"`, strings.Join(words, " "), errNotARecord, words[at])
 }
 
 // ofText lists types whose data is text and no names.
