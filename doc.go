@@ -1,3 +1,4 @@
-// Package edgecdn has no code: it is the root of edge, a program that turns a few machines
-// into a CDN. ARCHITECTURE.md says which package does what; arch_test.go holds them to it.
+// Package edgecdn is the module root of edge, a program that turns a few machines into a CDN.
+// It has no code. ARCHITECTURE.md describes the packages, and arch_test.go enforces their
+// boundaries.
 package edgecdn

@@ -46,8 +46,9 @@ type Token struct {
 	// Permissions of the token. `purge`: URLs, prefixes, hosts and cache tags. `purge:all`: the entire
 	// cache. `read`: metrics, status, profiles, receipts, the masked configuration, the dashboard, `edge
 	// explain`. `requests`: top lists and single requests, with client addresses and URLs. `config`:
-	// reload, renew certificates, list and revoke tokens. `drain`, `dns`: change a node's part in traffic
-	// and DNS. `publish`: upload sites and switch versions. `publish:previews`: previews only. `preload`:
+	// reload, renew certificates, list and revoke tokens. `drain`: drain nodes, take them out of
+	// DNS, lift a fence. `dns`: temporary TXT records. `publish`: upload sites and switch
+	// versions. `publish:previews`: previews only. `preload`:
 	// warm the cache.
 	Scopes []string `yaml:"scopes"`
 	// Restricts the `purge`, `preload`, `publish` and `publish:previews` scopes to these names or

@@ -194,7 +194,7 @@ func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error) {
 	case errors.As(err, &large):
 		writeProblem(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("the body is larger than %d bytes: split the purge", large.Limit))
 	case errors.As(err, &fields):
-		s.refusePurge(w, r, "a purge that is malformed", http.StatusUnprocessableEntity, "the purge has invalid fields", fields)
+		s.refusePurge(w, r, "a malformed purge", http.StatusUnprocessableEntity, "the purge has invalid fields", fields)
 	case errors.Is(err, errSyntax):
 		writeProblem(w, http.StatusBadRequest, err.Error())
 	default: // the client left, or broke the protocol
@@ -257,7 +257,7 @@ func (s *Server) failPurge(w http.ResponseWriter, r *http.Request, p *purgeBody,
 		s.refusePurge(w, r, p.what(), http.StatusUnprocessableEntity, "this Idempotency-Key was used for another purge: use a new key", nil)
 	case errors.Is(err, purge.ErrBusy), errors.Is(err, purge.ErrFull):
 		retryAfter(w, fullRetry)
-		s.refusePurge(w, r, p.what(), http.StatusServiceUnavailable, "too many purges are waiting for the sweep: try again in a few seconds", nil)
+		s.refusePurge(w, r, p.what(), http.StatusServiceUnavailable, "too many purges are waiting for background deletion: try again in a few seconds", nil)
 	case errors.Is(err, purge.ErrNotDurable), errors.Is(err, purge.ErrUnknown), errors.Is(err, purge.ErrClosed):
 		s.log.Error("admin: purge failed", "err", err)
 		s.refusePurge(w, r, p.what(), http.StatusServiceUnavailable, "the purge could not be written to the log, so a restart may undo it; see the node's log", nil)

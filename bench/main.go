@@ -1,7 +1,6 @@
-// Command bench measures what it costs to serve: CPU of the server per request,
-// side by side with others on the same machine in the same
-// run. Rates on a shared machine vary from run to run; CPU per request and its
-// ratio hold. The two sides take turns, and the median of several rounds counts.
+// Command bench measures the server's CPU time per request, for edge and other servers on the
+// same machine. On a shared machine this is more stable than throughput. The servers alternate,
+// and the result is the median of several rounds.
 //
 // Each topic writes one file under bench/results, and docs/performance.md is
 // assembled from all of them.

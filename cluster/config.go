@@ -250,7 +250,7 @@ func readSecrets(path string) (secrets []string, err error) {
 			}
 			continue
 		case remark != 0:
-			return nil, textfile.At(path, remark, errors.New("a comment above the secret is not allowed, because the first release reads it as the encryption secret: move it below the secret on all nodes, reload them, and then remove it"))
+			return nil, textfile.At(path, remark, errors.New("a comment above the secret is not allowed, because release e4b49e4 reads it as the encryption secret: move it below the secret on all nodes, reload them, and then remove it"))
 		}
 		if problem := secretProblem(secret); problem != "" {
 			return nil, textfile.At(path, number, fmt.Errorf("the secret %s", problem))

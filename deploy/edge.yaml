@@ -15,7 +15,7 @@ server:
   # http serves plain HTTP/1.1. https serves HTTP/1.1 and HTTP/2 over TLS, and HTTP/3 over UDP.
   http: [":80"]
   https: [":443"]
-  # By default the node generates a development certificate, valid only for loopback.
+  # By default the node generates a development certificate, which browsers do not trust.
   #: tls:
   #:   certificates:
   #:     - cert: /etc/edge/www.example.com.pem

@@ -29,7 +29,7 @@ type ResponseLimits struct {
 	Empty int `yaml:"empty"`
 	// Maximum error and refusal responses per second to one network. Default: 20.
 	Errors int `yaml:"errors"`
-	// Maximum DNSSEC signatures per second for names that are not listed in the zone, across all networks.
+	// Maximum DNSSEC signatures per second for nonexistent names and wildcard matches, across all networks.
 	// Further queries must retry over TCP. Default: 2000.
 	Proofs int `yaml:"proofs"`
 	// Maximum ratio of UDP response size to query size. Larger responses require TCP. Default: 12.

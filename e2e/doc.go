@@ -1,7 +1,6 @@
-// Package e2e starts the real programs, built as users build them, and uses
-// them as people do: with curl, a browser, a client for HTTP/3, kills and
-// restarts. There is no code here but tests. Each starts its own origin and
-// edge on loopback, on ports and with a data directory of its own.
+// Package e2e contains the end-to-end tests. They build the real binaries and exercise them
+// with curl, a browser, an HTTP/3 client, kills and restarts. Each test starts an origin and
+// edge on loopback, with its own ports and data directory.
 //
-// EDGE_FULL=1 adds the slow ones, EDGE_SOAK=DURATION the endurance runs.
+// EDGE_FULL=1 adds the slow tests, and EDGE_SOAK=DURATION the soak tests.
 package e2e

@@ -88,7 +88,7 @@ var limits = []limit{
 
 	// Purges, sites, the cluster and DNS.
 	{"edge_purge_refused_total", "busy", "purges are refused: too many are waiting", isFixed},
-	{"edge_purge_refused_total", "full", "purges are refused: too many are not yet swept", isFixed},
+	{"edge_purge_refused_total", "full", "purges are refused: too many are waiting for background deletion", isFixed},
 	{"edge_publish_no_space_total", "", "published files are refused: no space", "raise publish.bytes or free disk space"},
 	{"edge_peer_requests_total", "busy", "misses go to the origin: too many requests between nodes", isFixed},
 	{"edge_dns_connections_refused_total", "", "DNS connections are refused: too many are open", "raise dns.limits.connections"},

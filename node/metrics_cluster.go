@@ -39,7 +39,7 @@ func (emit emitter) cluster(members []cluster.Member, s *cluster.Stats) {
 		{"edge_cluster_joins_failed_total", "Failed attempts to join an address.", &s.JoinsFailed},
 		{"edge_cluster_facts_exchanged_total", "Full cluster state transfers to peers.", &s.FactsExchanged},
 		{"edge_cluster_facts_refused_total", "Cluster state entries refused: too many or future-dated.", &s.FactsRefused},
-		{"edge_cluster_reports_cut_total", "Heartbeats whose purge position was too long.", &s.ReportsCut},
+		{"edge_cluster_reports_cut_total", "Heartbeats sent without the purge log position (too large).", &s.ReportsCut},
 		{"edge_cluster_members_forgotten_total", "Nodes dropped or refused (member limit reached).", &s.MembersForgotten},
 	} {
 		emit.counter(x.name, x.help, x.value.Load())

@@ -15,7 +15,7 @@ func (emit emitter) purges(s *purge.Stats, spread *purge.Spread) {
 	}{
 		{"edge_purge_pending", "Purges waiting to be logged.", &s.Pending},
 		{"edge_purge_entries", "Purges in the log.", &s.Entries},
-		{"edge_purge_entries_unswept", "Logged purges awaiting the sweep.", &s.EntriesUnswept},
+		{"edge_purge_entries_unswept", "Purges whose objects are not yet deleted.", &s.EntriesUnswept},
 		{"edge_purge_log_bytes", "Purge log size.", &s.Bytes},
 		{"edge_purge_watchers", "Purge event subscribers.", &s.Watchers},
 	} {

@@ -86,8 +86,8 @@ type Config struct {
 	Timeout time.Duration `yaml:"timeout"`
 	// Maximum wait for the response headers after the request is sent. Default: 1m.
 	HeaderTimeout time.Duration `yaml:"header_timeout"`
-	// Replaces `header_timeout` for requests that accept `text/event-stream`. If only `header_timeout` is
-	// set, it applies to them too. Default: 2m.
+	// Replaces `header_timeout` for requests that accept `text/event-stream`. If you set
+	// `header_timeout` but not this key, `header_timeout` applies. Default: 2m.
 	EventsHeaderTimeout time.Duration `yaml:"events_header_timeout"`
 	// Maximum wait between two reads of a response body. Default: 30s.
 	StallTimeout time.Duration `yaml:"stall_timeout"`

@@ -1,7 +1,7 @@
 // Package preload fetches URLs into the caches of a cluster before clients ask for them.
 //
 // The node that gets the request runs the job: it reads sitemaps and playlists, and tells
-// the owner of each URL in each site to fetch it. Bodies do not pass through that node.
+// the owner of each URL in each PoP to fetch it. Bodies do not pass through that node.
 // Jobs are kept in memory only; running one again skips what is cached.
 package preload
 

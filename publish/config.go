@@ -1,13 +1,13 @@
 // Package publish keeps sites that have no origin: their files are on every node, and a
 // new version goes live on all nodes together.
 //
-// Everything of a site is a blob, named by its SHA-256: each file, the manifest of each
+// A site is stored as blobs, each named by its SHA-256: each file, the manifest of each
 // version (manifest.go), and the state, which lists the versions and the retained files of
 // earlier ones (state.go). Only the head changes: it names the current state. Nodes follow
 // the latest head, and merge its state with their own if it lacks changes (merge.go).
 //
-// The node that is asked for a change coordinates it (change.go): it builds the next state,
-// has all nodes stage it, and then moves the head. A node that missed the change learns the
+// The node that receives a change coordinates it (change.go): it builds the next state, stages
+// it on all nodes, and then moves the head. A node that missed the change learns the
 // head from the cluster and reads from its peers until it has all files (replicate.go).
 package publish
 

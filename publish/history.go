@@ -125,7 +125,7 @@ func (v *snapshot) forgotSince(old *snapshot) bool {
 func (v *snapshot) checkNotForgotten(id Hash) error {
 	files := v.manifests[id].Files
 	if i := slices.IndexFunc(files, confirmedFiles(v.History.Tombstones).has); i >= 0 {
-		return fail(ErrInvalid, "version %s has files that --forget or --remove took down, such as %q. "+
+		return fail(ErrInvalid, "version %s has files that --forget or --remove deleted, such as %q. "+
 			"Get its files with --export FILE --from %[1]s, and publish those that you want", id.Short(), files[i].Path)
 	}
 	return nil

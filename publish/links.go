@@ -15,7 +15,7 @@ const (
 	linkDepthMax = 8         // links on the way to one file
 	linkStepsMax = 1_000_000 // path segments and copies for all links of a listing
 
-	linkUnpublished = "link to something that is not published"
+	linkUnpublished = "link target is missing or skipped"
 )
 
 var errLinks = failure{ErrInvalid, "there are too many symbolic links, or they are nested too deeply"}

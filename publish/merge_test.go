@@ -106,7 +106,7 @@ func TestForgottenFilesDoNotReturnInAMerge(t *testing.T) {
 				}
 				if name != "without the file" {
 					_, err := b.try(Change{Action: Rollback, To: fromB.Version.ID.Short()})
-					wantError(t, err, ErrInvalid, `took down, such as "a.pdf"`)
+					wantError(t, err, ErrInvalid, `deleted, such as "a.pdf"`)
 				}
 				a.publish("a.pdf", "a") // on purpose
 				apart(nodes, func() {

@@ -150,7 +150,7 @@ func (s *Site) dropHeard(done Head) {
 }
 
 var (
-	errStateUnavailable = failure{ErrNotFound, "no reachable node has the site's latest state: start the node that has it, or publish or roll back"}
+	errStateUnavailable = failure{ErrNotFound, "no reachable node has the site's latest state: start the node that has it; otherwise publish again, or use --rollback"}
 	errStateDamaged     = failure{ErrNotFound, headFile + " or a file that it names is damaged: publish again, or use --rollback --to with a version on this disk"}
 )
 

@@ -127,7 +127,7 @@ func (m *machine) deserted() bool {
 // those who have forgotten it, so that all is forgotten here, however little they say.
 func (m *machine) keepContact() {
 	if m.contact != 0 && m.ticked != 0 && m.wall-m.ticked > m.cfg.awayMax.Milliseconds() {
-		m.startOver("this node's clock advanced by more than peers keep purges")
+		m.startOver("this node's clock jumped past the retention period of purges")
 	}
 	m.ticked = m.wall
 	if m.away != "" {

@@ -93,7 +93,7 @@ var (
 	ErrBusy = errors.New("purge: too many purges are waiting for the disk: try again in a second")
 	// ErrFull: the log is full of purges that the sweep has not passed. Nothing
 	// was done.
-	ErrFull = errors.New("purge: the log is full until earlier purges are swept: try again in a few seconds")
+	ErrFull = errors.New("purge: the log is full until the objects of earlier purges are deleted: try again in a few seconds")
 	// ErrKeyReused: the idempotency key came with another purge. Nothing was done.
 	ErrKeyReused = errors.New("purge: the idempotency key was used for another purge: use a new key")
 	// ErrClosed: the node is going down. Nothing was done.

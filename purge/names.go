@@ -215,7 +215,7 @@ func (r *Request) purges() ([]purged.Purge, error) {
 	all := make([]purged.Purge, len(r.Targets))
 	for i, t := range r.Targets {
 		if kinds[t.Kind] != r.Kind {
-			return nil, fmt.Errorf("%w: a target of kind %q in a purge of kind %q", ErrInvalid, kinds[t.Kind], r.Kind)
+			return nil, fmt.Errorf("%w: cannot mix %q targets into a purge of %q", ErrInvalid, kinds[t.Kind], r.Kind)
 		}
 		t.Soft = r.Soft
 		all[i] = t

@@ -30,7 +30,7 @@ type Host struct {
 	// `names`, `previews`, `client_ca`, `hsts`, `redirects`, `routes` and `rules`.
 	Routes []Path `yaml:"routes"`
 	// Up to 64 conditional settings, applied after the route. All matching rules apply, in order. A rule
-	// accepts `when`, `respond` and all route keys except `path`.
+	// accepts `when`, `respond` and all route keys except `path`, `cache.key.query` and `cache.key.host`.
 	Rules []Rule `yaml:"rules"`
 }
 
@@ -58,8 +58,8 @@ type Path struct {
 type Policy struct {
 	// Name of the origin for cache misses, or `published` for files uploaded with `edge publish`.
 	Origin string `yaml:"origin"`
-	// Client addresses and networks that may send PURGE without a token; keep the list narrow. A PURGE
-	// through a proxy that `server.forwarded` does not trust is refused.
+	// Client addresses and networks that may send PURGE without a token; keep the list narrow.
+	// Proxied PURGE requests are refused unless the proxy is in `server.forwarded.trust`.
 	PurgeFrom []string `yaml:"purge_from"`
 	// Allowed request methods; others get 405. GET includes HEAD. Default: all except CONNECT and TRACE.
 	Methods []string `yaml:"methods"`
@@ -170,8 +170,9 @@ type Rewrite struct {
 	StripPrefix string `yaml:"strip_prefix"`
 	// Prefix to add to the path.
 	AddPrefix string `yaml:"add_prefix"`
-	// Replaces the whole path, with the placeholders of redirects: `{1}` is the first wildcard in the
-	// rule's or route's path. The query is kept unless this value has one.
+	// New path for the origin request. It accepts the placeholders of `redirects[].to`, such as
+	// `{1}` for the first wildcard in the rule's or route's path. The query is kept unless this
+	// value has one.
 	To string `yaml:"to"`
 }
 
@@ -207,7 +208,8 @@ type Cache struct {
 	// How long a stale response is served while the origin fails, unless the response sets this directive
 	// itself (RFC 5861). Default: 0s.
 	StaleIfError *time.Duration `yaml:"stale_if_error"`
-	// Largest response body to cache. Larger responses are proxied uncached. Default: 1GiB.
+	// Largest response body to cache whole. Larger bodies are cached in slices if the origin sends
+	// `Accept-Ranges: bytes` and a strong ETag, and otherwise proxied uncached. Default: 1GiB.
 	MaxBytes unit.Bytes `yaml:"max_bytes"`
 	// Honours Cache-Control directives in requests, such as `no-cache`. Any client can then force a
 	// request to the origin.

@@ -17,7 +17,7 @@ type Fallback struct {
 	Origin string `yaml:"origin"`
 	// Up to 8 origins to try in order for GET and HEAD, after a failure or a status in `statuses`. A
 	// response that replaces a 4xx can be cached; other replacements cannot. If 404 is listed, other
-	// methods go directly to the first of these origins that is not a directory or bucket.
+	// methods go directly to the first of these origins that is an ordinary HTTP server.
 	Origins []string `yaml:"origins"`
 	// Status codes from 400 to 599 that trigger the fallback. Default: [502, 503, 504].
 	Statuses []int `yaml:"statuses"`

@@ -30,8 +30,7 @@ type Rule struct {
 type Respond struct {
 	// Status code of the fixed response. Default: 200.
 	Status int `yaml:"status"`
-	// Response body, with the placeholders of response headers. Their values are escaped in HTML, XML and
-	// JSON.
+	// Response body. Placeholders such as `{path}` are substituted, and escaped for the Content-Type.
 	Text string `yaml:"text"`
 	// File with the response body, at most 64 KiB, instead of `text`. It is read again on reload.
 	File string `yaml:"file"`

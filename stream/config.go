@@ -253,7 +253,7 @@ func (c *Config) validateEndpoints(report func(path, problem string)) {
 		}
 	}
 	if c.Discover.Type == pool.DiscoverA {
-		report("discover.type", "type a provides no port, and the listeners do not share one port: use srv")
+		report("discover.type", "A records provide no port, and the listeners do not share one port: use srv")
 	}
 }
 
@@ -274,7 +274,7 @@ func (c *Config) validateModes(report func(path, problem string)) {
 	}{
 		{c.TLS && !c.hasTCP(), "tls", "has no effect without listen or names"},
 		{len(c.ALPN) > 0 && !c.TLS, "alpn", "has no effect without tls: true"},
-		{len(c.ProxyTrust) > 0 && len(c.Listen) == 0, "proxy_trust", "has no effect without listen: names use server.proxy_protocol.trust"},
+		{len(c.ProxyTrust) > 0 && len(c.Listen) == 0, "proxy_trust", "has no effect without listen: for connections routed by SNI, set server.proxy_protocol.trust"},
 		{c.OnDown == onDownClose && c.Health.Type == pool.HealthOff, "on_down", "requires health checks: add health, such as {type: tcp}"},
 		{udp && c.ProxyProtocol == proxyproto.V1, "proxy_protocol", "v1 does not support UDP: use v2"},
 		{!udp && c.Answers != nil, "answers", "has no effect without udp"},

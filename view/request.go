@@ -107,7 +107,7 @@ var reasons = map[string]string{
 	"no-store-header": "response has a header in cache.no_store_headers",
 	"too-large":       "larger than the route's size limit", "unframed": "response has no length", "status": "status cannot be stored",
 	"server-error": "origin returned an error", "store-full": "cache is full", "too-many-groups": "too many cache tags",
-	"authorization": "request has Authorization", "request-no-store": "request says no-store", "request": "request rules out the stored copy",
+	"authorization": "request has Authorization", "request-no-store": "request says no-store", "request": "request does not allow the stored copy",
 	"precondition": "only the origin can check the condition", "method": "method is not cached", "bypass": "route says bypass",
 	"uri-miss": "not stored yet", "miss": "not stored yet", "vary-miss": "this variant is not stored yet",
 	"partial": "this part is not stored yet", "stale": "stored copy is stale", "no-cache": "origin says no-cache",
@@ -118,7 +118,7 @@ var reasons = map[string]string{
 	"graphql-cookie": "GraphQL request has a cookie that is not in the key", "graphql-post": "unless the body is a stored GraphQL query",
 	"graphql-limit": "GraphQL request or result is over a limit", "graphql-unsupported": "form of GraphQL request is not cached",
 	"coding": "client does not accept the stored encoding", "not-sliceable": "range cannot be stored", "shared-events": "shared event stream",
-	"purged": "stored copy is purged", "fenced": "node may have missed purges", "rekeyed": "key rules have changed",
+	"purged": "stored copy is purged", "fenced": "node may have missed purges", "rekeyed": "cache key settings have changed",
 }
 
 // Reason puts a token of Cache-Status or Proxy-Status into words.

@@ -22,7 +22,7 @@ type restartCmd struct {
 func (c *restartCmd) Help() string {
 	return `Use it after replacing the binary or changing a key that a reload refuses. A new process takes over the listening sockets while the old one finishes its requests. If the binary or the configuration is broken, nothing changes. SIGUSR2 does the same.
 
-Run it as root or as the node's user; it needs no token. Exit codes: 0 the new process serves, 1 the restart failed, 4 no node is running that supports it.
+Run it as root or as the node's user; it needs no token. Exit codes: 0 success, 1 the restart failed, 4 no node is running, or its release is too old.
 
 Examples:
 

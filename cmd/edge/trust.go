@@ -23,7 +23,7 @@ type trustCmd struct {
 
 // Help is shown below the flags.
 func (c *trustCmd) Help() string {
-	return `A node without certificates creates a development CA on its first start, valid only for loopback, localhost and edge.test. This command prints its path and how to trust it in browsers and tools. It changes nothing.
+	return `A node without certificates creates a development CA on its first start, valid only for loopback, localhost, edge.test and the names under hosts. This command prints its path and how to trust it in browsers and tools. It changes nothing.
 
 Examples:
 

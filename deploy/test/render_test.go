@@ -1,5 +1,5 @@
-// Package test holds what is in deploy/ to the types of Kubernetes and to Compose.
-// It is a module of its own, so that edge does not depend on either.
+// Package test validates the files in deploy/ against the Kubernetes types and Compose. It is a
+// separate module, so that edge does not depend on either.
 package test
 
 import (

@@ -1,14 +1,13 @@
-// Package relay stands between programs under test and makes the network worse:
-// delay, jitter, loss, and cuts that nobody is told of. One relay listens on one
-// address, for TCP, UDP or both, and passes on to one target.
+// Package relay simulates a faulty network between programs under test: delay, jitter, loss and
+// silent partitions. A relay listens on one address, for TCP, UDP or both, and forwards to one
+// target.
 //
 //	r, err := relay.Listen("127.0.0.1:0", target, relay.Weather{Seed: 1, Delay: 20 * time.Millisecond, Loss: 0.01})
 //	go r.Run(ctx)
 //	r.Cut(); r.Heal(); r.Reset()
 //
-// What it does by chance it does by its seed. A TCP connection loses nothing; where
-// a packet of it would have been lost it is held up by one more round trip, as a
-// retransmission would. All that it keeps is bounded.
+// The seed determines all random choices. TCP loses no data: a lost packet adds one round trip
+// of delay, like a retransmission. All buffers are limited.
 package relay
 
 import (

@@ -1,4 +1,5 @@
-// Package listen checks addresses to listen on, and explains why one cannot be bound.
+// Package listen validates listen addresses, explains bind errors, and tracks listening sockets
+// so that a restart can hand them over.
 package listen
 
 import (

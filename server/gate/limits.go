@@ -69,8 +69,8 @@ type Limits struct {
 	HandshakeRate int `yaml:"handshake_rate"`
 	// Maximum new TLS handshakes per second from one network. Default: 500.
 	HandshakeRatePerPrefix int `yaml:"handshake_rate_per_prefix"`
-	// On shutdown, the time between failing readiness checks and closing connections. Allow enough for
-	// load balancers to notice. Default: 0s.
+	// In a drain or shutdown, the time between failing readiness checks and closing connections.
+	// Allow time for load balancers to notice. Default: 0s.
 	DrainDelay time.Duration `yaml:"drain_delay"`
 	// On shutdown, the maximum wait for requests in flight. Default: 30s.
 	DrainTimeout time.Duration `yaml:"drain_timeout"`
