@@ -54,6 +54,8 @@ func TestFailedRestartChangesNothing(t *testing.T) {
 		wantRefusal(c.reason)
 	}
 
+	wantAll(t, edge(t, "status", "--data", n.data), "a restart failed")
+
 	halfWritten := sure(os.Create(file))
 	sure(halfWritten.WriteString(n.fill(restartConfigFor(o))))
 	wantRefusal("still being written")

@@ -245,3 +245,17 @@ func TestRestartOfDNSOnlyNode(t *testing.T) {
 		eventually(t, "the old process exits", func() bool { return slices.Equal(n.processes(), []int{pid}) })
 	}
 }
+
+// When a reload returns, the old process no longer admits clients by the previous rules.
+func TestReloadDuringOverlap(t *testing.T) {
+	o := countingOrigin(t)
+	n, file := startRestartable(t, restartConfigFor(o))
+	visitor := newClient(t, n, "h1")
+	visitor.get(t, "/") // leaves an idle connection to the old process
+	n.restart(t)
+	writeFile(t, file, n.fill(restartConfigFor(o, "origin: web,", "origin: web, access: {allow: [192.0.2.1]},")))
+	edge(t, "reload", "--data", n.data)
+	if a := visitor.get(t, "/"); a.StatusCode != http.StatusForbidden {
+		t.Errorf("%s after the reload denied the client", a.Status)
+	}
+}

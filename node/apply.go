@@ -90,8 +90,8 @@ func (n *node) warn(cfg *config.Config) {
 	}
 }
 
-// reload reads the configuration again because somebody asked for it.
-func (n *node) reload(context.Context) error {
+// reload reads the configuration again on request, and returns when new requests follow it.
+func (n *node) reload(ctx context.Context) error {
 	err := n.reloader.Reload()
 	status := n.reloader.Status()
 	if err != nil {
@@ -99,7 +99,7 @@ func (n *node) reload(context.Context) error {
 		return err
 	}
 	n.log.Info("configuration reloaded", "file", status.File, "hash", status.Hash)
-	return nil
+	return n.awaitPredecessors(ctx)
 }
 
 // followConfig reloads when the file changes.

@@ -99,7 +99,7 @@ func (n *node) receiveInvalidations(ctx context.Context) error {
 }
 
 // awaitPredecessors returns when no old process accepts requests any more. Until then they could
-// serve a replaced version of a published site.
+// serve a replaced version of a published site, or accept a password that a reload has revoked.
 func (n *node) awaitPredecessors(ctx context.Context) error {
 	for r := &n.restarts; r.predecessor.Draining() > 0; {
 		if since := r.tookOver.Load(); since != nil && time.Since(*since) > server.LastRequestWindow {
