@@ -46,6 +46,12 @@ func TestAnsible(t *testing.T) {
 	}
 }
 
+// The decisions of the role's Python code, without machines.
+func TestAnsibleDecisions(t *testing.T) {
+	needPython(t, "ansible")
+	ran(t, debianPython, "-B", "-W", "error::SyntaxWarning", "testdata/ansible_test.py")
+}
+
 // wantUnchanged fails the test if any node has changed when it ends.
 func (f *ansibleFleet) wantUnchanged(t *testing.T, script string) {
 	t.Helper()

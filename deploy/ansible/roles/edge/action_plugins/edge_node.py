@@ -5,6 +5,7 @@ Files are read as bytes, so Jinja never sees edge's placeholders and task argume
 
 import base64
 import codecs
+import fnmatch
 import hashlib
 import io
 import ipaddress
@@ -68,6 +69,28 @@ def hosts_by_name(effective):
     return hosts
 
 
+def changed_hosts(before, after):
+    """Returns the names under which the new configuration can store other responses than the old one."""
+    old, new = hosts_by_name(before), hosts_by_name(after)
+    left_to_wildcard = {name for name in old.keys() - new.keys() if any(fnmatch.fnmatch(name, other) for other in new)}
+    return sorted(left_to_wildcard | {name for name in new if old.get(name) != new[name]})
+
+
+def rollout_order(plans):
+    """Returns the nodes to change. The best canary is running, so that it has traffic, and can be restored."""
+    return [plan["node"] for plan in sorted(plans, key=lambda plan: (not plan["running"], not plan["restorable"])) if plan["changes"]]
+
+
+def check_secret(reads):
+    """Refuses to generate a secret if the cluster may have one."""
+    if any(read.get("secret") for read in reads):
+        return
+    holders = [read["item"] for read in reads if read.get("unreachable") or read.get("failed") or read.get("clustered")]
+    if holders:
+        raise Failure(f"Nothing was changed: the cluster secret may be on {', '.join(holders)}, but /etc/edge/cluster.secret "
+                      "cannot be read there. Make a node with that file reachable, or list cluster.secret in edge_files.")
+
+
 class ActionModule(ActionBase):
     _VALID_ARGS = frozenset(["step"])
 
@@ -78,7 +101,7 @@ class ActionModule(ActionBase):
         try:
             if step in ("plan", "schedule", "apply"):
                 return getattr(self, step)()
-            return self.call(step)
+            return self.call(step, run=task_vars["edge_plan"]["run"])
         except Failure as error:
             return {"failed": True, "msg": str(error)}
         finally:
@@ -94,27 +117,24 @@ class ActionModule(ActionBase):
         if result["changed"] and self._task.diff:
             result["diff"] = [{"before": before, "after": after, "before_header": "edge.yaml", "after_header": "edge.yaml"},
                               {"prepared": "\n".join(result["changes"])}]
-        old, new = hosts_by_name(before), hosts_by_name(after)
         # A new node has no configuration to compare with, and must not empty the cluster's cache.
-        result["changed_hosts"] = sorted(name for name in new if old.get(name) != new[name]) if result["running"] else []
+        result["changed_hosts"] = changed_hosts(before, after) if result["running"] else []
+        result["restorable"] = bool(before)  # not if the node's present file is invalid
         result["node"] = self.variables["inventory_hostname"]
         return result
 
     def schedule(self):
         plans = self.var("edge_plans")
         reads = self.variables["edge_secrets"].get("results", [])
-        unread = [read["item"] for read in reads if read.get("unreachable") or read.get("failed")]
-        if unread and not any(read.get("secret") for read in reads):
-            raise Failure(f"Nothing was changed: the cluster secret may be on {', '.join(unread)}, but cannot be read. "
-                          "Make a node of the cluster reachable, or list cluster.secret in edge_files.")
-        # Running nodes go first: only they have traffic to test a change with.
-        nodes = [plan["node"] for plan in sorted(plans, key=lambda plan: not plan["running"]) if plan["changes"]]
+        if not all(plan["has_secret"] for plan in plans):
+            check_secret(reads)
+        nodes = rollout_order(plans)
         size = str(self.var("edge_batch"))
         if not re.fullmatch(r"[1-9][0-9]*", size):
             raise Failure(f"edge_batch is {size}: set it to a number of nodes, 1 or more")
         batches = [nodes[:1]] + [nodes[i:i + int(size)] for i in range(1, len(nodes), int(size))]
-        return {"batches": batches, "clustered": [plan["node"] for plan in plans if plan["clustered"]],
-                "outside": any(read.get("secret") and read["item"] not in self.var("ansible_play_hosts") for read in reads)}
+        clustered = [plan["node"] for plan in plans if plan["clustered"]] + [read["item"] for read in reads if read.get("clustered")]
+        return {"batches": batches, "clustered": clustered, "changed_hosts": sorted({name for plan in plans for name in plan["changed_hosts"]})}
 
     def apply(self):
         node, plan, schedule = (self.variables[name] for name in ("inventory_hostname", "edge_plan", "edge_schedule"))
@@ -123,8 +143,10 @@ class ActionModule(ActionBase):
             files["cluster.secret"] = self.variables["edge_secret"]
         canary = schedule["batches"][0] == [node]
         result = self.call_with_package(
-            "apply", files=files, changed_hosts=plan["changed_hosts"],
-            expect_peer=not canary or schedule["outside"] or any(other != node for other in schedule["clustered"]),
+            "apply", run=plan["run"], files=files,
+            # A new node may be the last to be undone, and peers copy from it until then.
+            changed_hosts=(plan if plan["running"] else schedule)["changed_hosts"],
+            expect_peer=not canary or plan["has_peer"] or any(other != node for other in schedule["clustered"]),
             watch_seconds=self.var("edge_canary_seconds") if canary else 0)
         if not result.get("failed"):
             result["passed"] = node

@@ -8,6 +8,7 @@ undo     restores the journal's state and purges
 commit   deletes the journal
 
 The journal outlives an interrupted run, so the next run checks the node again and can still restore it.
+Each plan claims the node. An earlier run that is still going then fails, and counts as interrupted.
 """
 
 import base64
@@ -25,6 +26,7 @@ import subprocess
 import tarfile
 import tempfile
 import time
+import uuid
 from urllib.parse import urlsplit
 
 from ansible.module_utils.basic import AnsibleModule
@@ -36,6 +38,7 @@ STATE = "/var/lib/edge-ansible/"
 JOURNAL = STATE + "journal.json"
 INSTALLED = STATE + "installed.json"  # the name of the installed package's copy, and the digest of its binary
 OLD_BINARY = STATE + "edge.previous"  # for a node whose package the role did not install
+CLAIM = "/run/edge-ansible.run"  # the ID of the latest run; locked during each step
 EXIT_UNSUPPORTED = 4
 
 
@@ -189,12 +192,6 @@ def activate():
     return "stopped and started" if running else "started"
 
 
-def purge(hosts):
-    if hosts:
-        targets = ["--all"] if any("*" in host for host in hosts) else ["--host", *sorted(set(hosts))]
-        edge("purge", "--reason", "Ansible undid a change", *targets)
-
-
 def critical(state):
     """Returns the critical problems that no other node has."""
     return {problem["what"] for problem in state.get("problems") or []
@@ -210,12 +207,18 @@ class Node:
         self.journal = load(JOURNAL)
 
     def secret(self):
-        return {"secret": base64.b64encode(read(ETC + "cluster.secret") or b"").decode()}
+        secret = read(ETC + "cluster.secret") or b""
+        return {"secret": base64.b64encode(secret).decode(), "clustered": bool(process() and status()[0].get("cluster"))}
 
     def plan(self):
         # Not in /tmp, which is often mounted noexec.
         with tempfile.TemporaryDirectory(prefix="edge-ansible-", dir="/var/lib") as scratch:
-            return self.plan_in(scratch)
+            plan = self.plan_in(scratch)
+        plan["run"] = uuid.uuid4().hex
+        if not self.module.check_mode:
+            with open(CLAIM, "w") as file:  # in place, because it is locked
+                file.write(plan["run"])
+        return plan
 
     def plan_in(self, scratch):
         running = process()
@@ -245,12 +248,11 @@ class Node:
             changes.append("finish an interrupted run")
         before = check_config(binary, scratch + "/old/", {}) if self.changed_files else after
         return {"changes": changes, "before": before.text, "after": after.text,
-                "warnings": after.warnings, "running": bool(running), "clustered": bool(state.get("cluster")), "has_secret": has_secret}
+                "warnings": after.warnings, "running": bool(running), "has_secret": has_secret,
+                "clustered": bool(state.get("cluster")), "has_peer": (state.get("cluster") or {}).get("alive", 0) > 1}
 
     def apply(self):
         before = status()[0] if process() else {}
-        # If this change replaces one that was interrupted, that one may have been wrong.
-        abandoned = list(self.journal.get("purge", [])) if self.changed_files else []
         self.record()
         run("systemd-sysusers", "--inline", f'u edge - "edge, a node of a CDN" {DATA}')
         # Files come first, so that a new node never serves and stores the package's welcome page.
@@ -271,13 +273,13 @@ class Node:
             self.verify(before)
         if process() != started:
             raise Failure("edge crashed after the change: see journalctl -u edge")
-        purge(abandoned)
+        self.purge(self.journal["abandoned"])
         return {"changed": True, "msg": action}
 
     def record(self):
         """Adds what is about to change to the journal. Entries of an interrupted run are older, and stay."""
         journal = self.journal = self.journal or {
-            "files": {}, "purge": [], "running": bool(process()), "enabled": service("UnitFileState") == "enabled",
+            "files": {}, "purge": [], "abandoned": [], "running": bool(process()), "enabled": service("UnitFileState") == "enabled",
             "had_binary": os.path.exists(EDGE), "had_data": os.path.exists(DATA)}
         for name in set(self.changed_files) - set(journal["files"]):
             old = os.stat(ETC + name) if os.path.exists(ETC + name) else None
@@ -286,6 +288,8 @@ class Node:
             journal["package"], journal["deb"] = installed_package(), self.args["package_name"].endswith(".deb")
             if journal["had_binary"] and not journal["package"]:
                 write(OLD_BINARY, read(EDGE))
+        if self.changed_files:  # if this change replaces one that was interrupted, that one may have been wrong
+            journal["abandoned"] = list(journal["purge"])
         journal["purge"] += self.args["changed_hosts"]
         save(JOURNAL, journal)
 
@@ -293,7 +297,7 @@ class Node:
         self.wait_until_ready(before, self.args["expect_peer"])
         errors = []
         for url in self.args["urls"]:
-            error = edge("probe", url, check=False).error
+            error = edge("probe", "--", url, check=False).error
             if error:
                 errors.append(error)
                 # If the origin is down, the stored responses are all that the host has left.
@@ -326,6 +330,8 @@ class Node:
         journal = self.journal
         if not journal:
             return {}
+        journal["abandoned"] = journal["purge"]  # for the next run, if this step does not finish
+        save(JOURNAL, journal)
         if not journal["running"]:
             self.retire()
         for name, old in sorted(journal["files"].items(), key=lambda item: (not item[1], item[0] == "edge.yaml")):
@@ -338,21 +344,35 @@ class Node:
         if not journal["enabled"]:
             run("systemctl", "disable", "edge.service", check=False)
         if journal["running"]:
-            try:
-                activate()
-            except Failure:  # the new process may be unable to hand over
-                run("systemctl", "restart", "edge.service")
-            purge(journal["purge"])
+            self.reactivate()
+            self.purge(journal["purge"])
         elif not journal["had_data"]:
             shutil.rmtree(DATA, ignore_errors=True)
         self.commit()
         return {"changed": True, "purged": sorted(set(journal["purge"]))}
 
+    def reactivate(self):
+        try:
+            activate()
+        except Failure:  # the new process may be unable to hand over
+            with tempfile.TemporaryDirectory(prefix="edge-ansible-") as scratch:
+                error = check_config(EDGE, scratch + "/old/", {}).error
+            if error:  # the node was serving an earlier version of the file, and would not start again
+                raise Failure("the previous configuration is invalid, so the node keeps the new one:\n" + error) from None
+            run("systemctl", "restart", "edge.service")
+
+    def purge(self, hosts):
+        wildcards = sorted({host for host in hosts if "*" in host})
+        if hosts:
+            edge("purge", "--reason", "Ansible undid a change", *(["--all"] if wildcards else ["--host", *sorted(set(hosts))]))
+        if wildcards:
+            self.module.warn(f"purged the whole cache, because a purge cannot select {', '.join(wildcards)}")
+
     def retire(self):
         """Stops a node that was not running before. Its peers may have copied what it stored."""
         if process() and self.journal["purge"]:
             edge("drain", check=False)
-            purge(self.journal["purge"])
+            self.purge(self.journal["purge"])
         run("systemctl", "stop", "edge.service", check=False)
 
     def restore_package(self):
@@ -372,10 +392,18 @@ class Node:
         return {}
 
 
+def lock(run_id):
+    """Waits for any other step on this node. Without an ID, the run has yet to claim the node."""
+    fcntl.flock(os.open(CLAIM, os.O_RDONLY | os.O_CREAT, 0o600), fcntl.LOCK_EX)
+    if run_id and read(CLAIM).decode() not in ("", run_id):  # a reboot empties it
+        raise Failure("a later run of the playbook has taken over this node: wait for it to end, then run it again")
+
+
 def main():
     module = AnsibleModule(supports_check_mode=True, argument_spec={
         "step": {"required": True, "choices": ["plan", "secret", "apply", "undo", "commit"]},
         "files": {"type": "dict", "default": {}, "no_log": True},
+        "run": {},
         "package_name": {},
         "upload": {"type": "path"},
         "urls": {"type": "list", "elements": "str"},
@@ -387,9 +415,10 @@ def main():
     step = module.params["step"]
     os.umask(0o022)
     try:
-        if step not in ("plan", "secret"):
+        if step != "secret" and not module.check_mode:
+            lock(module.params["run"])
+        if step == "apply":
             os.makedirs(STATE, 0o700, exist_ok=True)
-            fcntl.flock(os.open(STATE, os.O_RDONLY), fcntl.LOCK_EX)  # a step of an interrupted run may still be working
         node = Node(module)
         if node.new_package and not module.params["upload"]:
             module.exit_json(needs_package=True)

@@ -1,10 +1,11 @@
-# The secret is stored only on the nodes. With --limit, it may come from a node outside the play.
+# The secret is stored only on the nodes. With --limit, the cluster may be outside the play.
 - name: Read the cluster secret
   edge_node: {step: secret}
   delegate_to: "{{ item }}"
-  loop: "{{ (edge_plans | selectattr('has_secret') | map(attribute='node') | list)[:1]
-            or groups[edge_group] | difference(ansible_play_hosts) }}"
-  when: edge_plans | rejectattr('has_secret') | list | length > 0
+  loop: "{{ (edge_plans | selectattr('clustered') | map(attribute='node') | list)[:1]
+            or groups[edge_group] | difference(ansible_play_hosts)
+               + (edge_plans | selectattr('has_secret') | map(attribute='node') | list)[:1] }}"
+  when: edge_plans | rejectattr('clustered') | list | length > 0
   register: edge_secrets
   run_once: true
   no_log: true
