@@ -29,6 +29,7 @@ func (c *Cache) invalidateAfter(r *message.Request, fields []message.Field, own 
 		meta.Groups = c.purges.Labels(own.request, fields)
 		kept, since = &meta, own.order
 	}
+	retired := c.retired.Load()
 	keys, hashes := c.collectInvalidations(r, fields, own)
 	if len(hashes) == 0 {
 		return
@@ -43,6 +44,9 @@ func (c *Cache) invalidateAfter(r *message.Request, fields []message.Field, own 
 	}
 	for _, key := range keys {
 		c.removeTarget(key)
+	}
+	if !retired && c.retired.Load() { // a handover began meanwhile, so this may be neither saved nor passed on
+		c.collectInvalidations(r, fields, own)
 	}
 }
 
@@ -127,8 +131,8 @@ func withoutDefaultPort(u *url.URL) string {
 	return u.Host
 }
 
-// removeTarget deletes the object under a primary key. Invalidations are not logged, so it would otherwise
-// return after a restart.
+// removeTarget deletes the object under a primary key. It frees the space without a
+// sweep, and tells mayHave that further writes have nothing to invalidate.
 func (c *Cache) removeTarget(key string) {
 	lock := c.targetLock(key)
 	lock.Lock()

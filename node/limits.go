@@ -66,6 +66,8 @@ var limits = []limit{
 	{"edge_cache_encodings_dropped_total", "", "responses are not compressed: too many are waiting", addCores},
 	{"edge_cache_decodings_refused_total", "", "requests bypass the cache: too many responses are being decompressed", addCores},
 	{"edge_cache_groups_refused_total", "", "responses are not stored: they have too many cache tags", isFixed},
+	{"edge_cache_invalidations_shared_total", "", "writes invalidate unrelated responses: too many invalidations are not yet swept", "add a directory to store.disk"},
+	{"edge_cache_invalidations_unsaved_total", "", "a restart may undo invalidations: they cannot be saved", "check the data directory's disk"},
 	{"edge_cache_graphql_limited_total", "", "GraphQL results are not stored: too large or too many concurrently", isFixed},
 
 	// The store.

@@ -60,6 +60,7 @@ func (emit emitter) cache(s *cache.Stats, proxied *proxy.Stats, purges *purged.S
 		{"edge_cache_invalidated_total", "URLs and tags invalidated by unsafe methods.", &s.Invalidated},
 		{"edge_cache_invalidation_groups_cut_total", "Tag invalidations truncated to 256 tags.", &s.InvalidGroupsCut},
 		{"edge_cache_invalidations_shared_total", "Invalidations widened by a hash collision.", &purges.InvalidShared},
+		{"edge_cache_invalidations_unsaved_total", "Failed attempts to save invalidations.", &purges.InvalidUnsaved},
 		{"edge_cache_fenced_found_total", "Lookups that found a fenced response.", &purges.FencedFound},
 		{"edge_cache_purged_found_total", "Lookups that found a purged response.", &purges.PurgedFound},
 		{"edge_cache_purges_full_total", "Purges delayed by a full purge table.", &purges.PurgesFull},

@@ -17,6 +17,7 @@ import (
 	"edgecdn/access"
 	"edgecdn/admin"
 	"edgecdn/cache"
+	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
 	"edgecdn/certs"
 	"edgecdn/cluster"
@@ -94,29 +95,30 @@ type node struct {
 	admin    *admin.Server
 
 	// Set while the node starts, not to be used before it serves.
-	purges     *purge.Log
-	spread     *purge.Spread
-	cluster    *cluster.Cluster // nil without
-	peers      *peer.Peers      // nil without a cluster
-	probes     selfProbes
-	coldStart  coldStart
-	keyRules   *keyRules
-	store      *store.Tiered
-	table      atomic.Pointer[route.Table] // replaced whole by a reload
-	ruleStats  route.RuleStats
-	sites      *publish.Sites
-	preloader  *preload.Preloader
-	origin     *origin.Transport
-	cache      *cache.Cache
-	dictionary *dictionary.Compressor
-	proxy      *proxy.Proxy
-	access     *access.Access
-	server     *server.Server
-	certs      *certs.Manager
-	streams    *stream.Proxy
-	view       *view.View
-	dns        *dnsgeo.Responder // nil without
-	txtRecords txtRecords
+	purges        *purge.Log
+	invalidations *purged.Journal
+	spread        *purge.Spread
+	cluster       *cluster.Cluster // nil without
+	peers         *peer.Peers      // nil without a cluster
+	probes        selfProbes
+	coldStart     coldStart
+	keyRules      *keyRules
+	store         *store.Tiered
+	table         atomic.Pointer[route.Table] // replaced whole by a reload
+	ruleStats     route.RuleStats
+	sites         *publish.Sites
+	preloader     *preload.Preloader
+	origin        *origin.Transport
+	cache         *cache.Cache
+	dictionary    *dictionary.Compressor
+	proxy         *proxy.Proxy
+	access        *access.Access
+	server        *server.Server
+	certs         *certs.Manager
+	streams       *stream.Proxy
+	view          *view.View
+	dns           *dnsgeo.Responder // nil without
+	txtRecords    txtRecords
 }
 
 // openAdmin makes the operators' side, which answers before all else.

@@ -4,6 +4,7 @@ package node
 
 import (
 	"fmt"
+	"path/filepath"
 
 	"edgecdn/admin"
 	"edgecdn/config"
@@ -25,6 +26,7 @@ func (n *node) remember(cfg *config.Config) (err error) {
 		return err
 	}
 	n.cache.Purges().SkipTo(order)
+	n.invalidations = n.cache.Purges().OpenJournal(filepath.Join(cfg.Data, "invalidations"))
 	if err := log.Replay(n.cache.Purges()); err != nil {
 		return err
 	}

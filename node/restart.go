@@ -135,6 +135,7 @@ func (n *node) handOver(next handover.Identity) (state handover.State) {
 	n.restarts.handedOver.Store(true)
 	n.cache.Retire(n.postInvalidation)
 	n.tasks.cluster.stop()
+	n.invalidations.Close()
 	if err := errors.Join(n.store.HandOver(), n.purges.Close()); err != nil {
 		n.log.Error("restart: cannot close the store cleanly; the new process will recover it", "err", err)
 	}

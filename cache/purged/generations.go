@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// generationsMax limits the purged names that await the sweep.
+	// generationsMax limits the purged names that await the sweep, and separately the invalidated ones.
 	generationsMax = 1 << 18
 	// slotsMin is the smallest table size, a power of two.
 	slotsMin = 1 << 8
@@ -135,6 +135,7 @@ func (t *generationTable) place(hash uint64) *generation {
 func (g *generations) init(stats *Stats) {
 	g.stats = stats
 	g.table.Store(newGenerationTable(0))
+	g.invalid.names.Store(newGenerationTable(0))
 	g.room, g.sweep = make(chan struct{}), make(chan struct{}, 1)
 }
 
@@ -222,28 +223,33 @@ func (g *generations) write(order uint64, marks []mark) {
 
 // rebuild copies the unswept entries to a new table with room for more. The caller holds mu.
 func (g *generations) rebuild(more int) *generationTable {
-	old, swept := g.table.Load(), g.swept.Load()
+	t := g.table.Load().unswept(g.swept.Load(), more)
+	g.table.Store(t)
+	g.stats.PurgeEntries.Store(int64(t.used))
+	return t
+}
+
+// unswept returns a copy of the entries after an order, with room for more.
+func (t *generationTable) unswept(swept uint64, more int) *generationTable {
 	kept := 0
-	for i := range old.slots {
-		if old.slots[i].newest() > swept {
+	for i := range t.slots {
+		if t.slots[i].newest() > swept {
 			kept++
 		}
 	}
-	t := newGenerationTable(max(kept+more, kept*3/2))
-	for i := range old.slots {
-		from := &old.slots[i]
+	next := newGenerationTable(max(kept+more, kept*3/2))
+	for i := range t.slots {
+		from := &t.slots[i]
 		if from.newest() <= swept {
 			continue
 		}
-		to := t.place(from.key.Load())
+		to := next.place(from.key.Load())
 		to.hard.Store(from.hard.Load())
 		to.since.Store(from.since.Load())
 		to.soft.Store(from.soft.Load())
 		to.key.Store(from.key.Load())
 	}
-	g.table.Store(t)
-	g.stats.PurgeEntries.Store(int64(t.used))
-	return t
+	return next
 }
 
 // A match holds the latest hard and soft purge of an object, and when a soft purge made it stale.
@@ -364,6 +370,7 @@ func (g *generations) dropSwept(order uint64) {
 	}
 	g.swept.Store(order)
 	g.rebuild(0)
+	g.invalid.rebuild(order, 0)
 	close(g.room)
 	g.room = make(chan struct{})
 }

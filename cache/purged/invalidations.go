@@ -1,7 +1,8 @@
 package purged
 
-// invalidations.go records what unsafe requests have changed (RFC 9111 4.4, RFC 9875 3). Its fixed table
-// is separate, so it cannot displace purges. If two unswept hashes collide, everything in that slot is
+// invalidations.go records what unsafe requests have changed (RFC 9111 4.4, RFC 9875 3). Its table is
+// separate, so it cannot displace purges. An invalidation cannot wait or fail, so those that do not fit
+// go to a fixed overflow table. If two unswept hashes collide there, everything in that slot is
 // invalidated: too much, never too little.
 
 import (
@@ -10,36 +11,53 @@ import (
 	"edgecdn/cache/store"
 )
 
-// The table takes 16 bytes per slot.
+// The overflow table takes 16 bytes per slot.
 const (
-	invalidationBits  = 16
-	invalidationSlots = 1 << invalidationBits
+	overflowBits  = 16
+	overflowSlots = 1 << overflowBits
 )
 
+// invalidations has lock-free readers. Writers hold generations.mu.
 type invalidations struct {
-	newest atomic.Uint64 // order
-	slots  atomic.Pointer[invalidationTable]
+	newest   atomic.Uint64 // order
+	names    atomic.Pointer[generationTable]
+	overflow atomic.Pointer[overflowTable] // nil until it is needed
+	entries  atomic.Int64                  // in names
+
+	journal *Journal    // may be nil
+	saving  atomic.Bool // there is a journal, and its last write succeeded
 }
 
-type invalidationTable [invalidationSlots]invalidation
-
+// An invalidation is of one hash or, if wide, of all hashes in its overflow slot.
 type invalidation struct {
+	hash, order uint64
+	wide        bool
+}
+
+type overflowTable [overflowSlots]struct {
 	hash  atomic.Uint64 // 0 after a collision
 	order atomic.Uint64
 }
 
 // match returns the latest invalidation of meta after an order, or 0.
 func (v *invalidations) match(meta *store.Meta, above uint64) uint64 {
-	slots := v.slots.Load()
-	order := slots.order(meta.URL, above)
+	var m match
+	names := v.names.Load()
+	m.addName(names, meta.URL, above)
 	for _, hash := range meta.Groups {
-		order = max(order, slots.order(hash, above))
+		m.addName(names, hash, above)
 	}
-	return order
+	if overflow := v.overflow.Load(); overflow != nil {
+		m.hard = max(m.hard, overflow.order(meta.URL, above))
+		for _, hash := range meta.Groups {
+			m.hard = max(m.hard, overflow.order(hash, above))
+		}
+	}
+	return m.hard
 }
 
-func (p *invalidationTable) order(hash, above uint64) uint64 {
-	at := &p[hash>>(64-invalidationBits)]
+func (p *overflowTable) order(hash, above uint64) uint64 {
+	at := &p[hash>>(64-overflowBits)]
 	order := at.order.Load()
 	if order <= above {
 		return 0
@@ -50,26 +68,76 @@ func (p *invalidationTable) order(hash, above uint64) uint64 {
 	return order
 }
 
-// raise records an invalidation, reusing a swept slot, and reports a collision. The caller holds
-// generations.mu and advances the counter afterwards.
-func (v *invalidations) raise(hash, order, swept uint64) (shared bool) {
-	slots := v.slots.Load()
-	if slots == nil {
-		slots = new(invalidationTable)
-		v.slots.Store(slots)
+// raise records an invalidation and reports a collision. The caller advances the counter afterwards.
+func (v *invalidations) raise(e invalidation, swept uint64) (shared bool) {
+	if e.wide || !v.raiseName(e, swept) {
+		shared = v.raiseOverflow(e, swept)
 	}
-	at := &slots[hash>>(64-invalidationBits)]
-	of := at.hash.Load()
-	switch {
+	v.newest.Store(max(v.newest.Load(), e.order))
+	return shared
+}
+
+// raiseName reports false if the table is full.
+func (v *invalidations) raiseName(e invalidation, swept uint64) bool {
+	t, hash := v.names.Load(), max(e.hash, 1)
+	if at := t.find(hash); at != nil {
+		at.hard.Store(max(at.hard.Load(), e.order))
+		return true
+	}
+	if t.used >= generationsMax {
+		return false
+	}
+	if 2*(t.used+1) > len(t.slots) {
+		t = v.rebuild(swept, 1)
+	}
+	at := t.place(hash)
+	at.hard.Store(e.order)
+	at.key.Store(hash)
+	v.entries.Store(int64(t.used))
+	return true
+}
+
+// raiseOverflow reuses a swept slot.
+func (v *invalidations) raiseOverflow(e invalidation, swept uint64) (shared bool) {
+	if v.overflow.Load() == nil {
+		v.overflow.Store(new(overflowTable))
+	}
+	at := &v.overflow.Load()[e.hash>>(64-overflowBits)]
+	switch of := at.hash.Load(); {
+	case e.wide:
+		at.hash.Store(0)
 	case at.order.Load() <= swept:
-		at.hash.Store(hash)
-	case of != 0 && of != hash:
+		at.hash.Store(e.hash)
+	case of != 0 && of != e.hash:
 		at.hash.Store(0)
 		shared = true
 	}
-	at.order.Store(order)
-	v.newest.Store(order)
+	at.order.Store(max(at.order.Load(), e.order))
 	return shared
+}
+
+// rebuild drops the swept names, and makes room for more.
+func (v *invalidations) rebuild(swept uint64, more int) *generationTable {
+	t := v.names.Load().unswept(swept, more)
+	v.names.Store(t)
+	v.entries.Store(int64(t.used))
+	return t
+}
+
+// unswept lists the invalidations after an order.
+func (v *invalidations) unswept(swept uint64) (all []invalidation) {
+	names := v.names.Load()
+	for i := range names.slots {
+		if at := &names.slots[i]; at.hard.Load() > swept {
+			all = append(all, invalidation{hash: at.key.Load(), order: at.hard.Load()})
+		}
+	}
+	for i, overflow := uint64(0), v.overflow.Load(); overflow != nil && i < overflowSlots; i++ {
+		if hash, order := overflow[i].hash.Load(), overflow[i].order.Load(); order > swept {
+			all = append(all, invalidation{hash | i<<(64-overflowBits), order, hash == 0})
+		}
+	}
+	return all
 }
 
 // invalidate implements Table.Invalidate.
@@ -79,11 +147,12 @@ func (g *generations) invalidate(hashes []uint64, kept *store.Meta, since uint64
 	ok = kept == nil || g.match(kept, since) == match{}
 	order = g.order.Load() + 1
 	for _, hash := range hashes {
-		if slots := g.invalid.slots.Load(); slots == nil || slots.order(hash, g.passed.Load()) == 0 {
-			g.backlog.invalidSlots.Add(1)
-		}
-		if g.invalid.raise(hash, order, g.swept.Load()) {
+		e := invalidation{hash: hash, order: order}
+		if g.invalid.raise(e, g.swept.Load()) {
 			g.stats.InvalidShared.Add(1)
+		}
+		if j := g.invalid.journal; j != nil {
+			j.add(e)
 		}
 	}
 	g.order.Store(order)

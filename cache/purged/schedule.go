@@ -12,7 +12,7 @@ import (
 const (
 	// smallDisk is the number of objects up to which the disk is swept after every purge.
 	smallDisk = 10_000
-	// On a larger disk, purges of URLs, prefixes and groups wait until the load reaches dueLoad, or for deferMax.
+	// On a larger disk, invalidations and narrow purges wait until the load reaches dueLoad, or for deferMax.
 	dueLoad  = 1.0 / 16
 	deferMax = 24 * time.Hour
 	// crowded is the load above which the sweep stops pausing.
@@ -24,9 +24,8 @@ const (
 
 // backlog measures what awaits the sweep, apart from the names in the table.
 type backlog struct {
-	logBytes     atomic.Int64  // estimated size of the purges in the log
-	invalidSlots atomic.Int64  // slots of the table of invalidations
-	broad        atomic.Uint64 // order of the latest purge of a host or of everything
+	logBytes atomic.Int64  // estimated size of the purges in the log
+	broad    atomic.Uint64 // order of the latest purge of a host or of everything
 }
 
 // add records purges that were applied or replayed.
@@ -45,16 +44,17 @@ func (b *backlog) add(order uint64, all []Purge) {
 // load returns how full the fullest of the two tables and the log is, from 0 to about 1.
 func (g *generations) load() float64 {
 	return max(float64(g.stats.PurgeEntries.Load())/generationsMax, float64(g.backlog.logBytes.Load())/logBytesMax,
-		float64(g.backlog.invalidSlots.Load())/invalidationSlots)
+		float64(g.invalid.entries.Load())/generationsMax)
 }
 
 func (g *generations) crowded() bool { return g.load() > crowded }
 
-// diskDue reports whether the pending purges justify reading every header on disk. Invalidations do,
-// because they are not logged.
+// diskDue reports whether the pending purges justify reading every header on disk. Invalidations do if
+// they cannot be saved.
 func (t *Table) diskDue(waited time.Duration) bool {
 	g := &t.purges
-	return max(g.backlog.broad.Load(), g.invalid.newest.Load()) > g.passed.Load() ||
+	passed := g.passed.Load()
+	return g.backlog.broad.Load() > passed || g.invalid.newest.Load() > passed && !g.invalid.saving.Load() ||
 		g.load() >= dueLoad || waited >= deferMax || t.onlyOnDisk(0) <= smallDisk
 }
 
@@ -64,14 +64,18 @@ type schedule struct {
 	nextFull     time.Time
 	running      bool // a full pass; on a large disk it takes hours
 	failed       bool // the last full pass
+	// abandon ends the running pass, which began at startLoad.
+	abandon   context.CancelFunc
+	startLoad float64
 
 	nextMemory   time.Time
 	memoryPassed uint64 // the order at which memory was last swept
 }
 
 type sweepResult struct {
-	pause time.Duration
-	err   error
+	pause     time.Duration
+	err       error
+	abandoned bool
 }
 
 // Run sweeps until ctx ends. While a full pass is deferred or in progress, it sweeps memory separately.
@@ -88,15 +92,8 @@ func (t *Table) Run(ctx context.Context) error {
 			}
 			return nil
 		case r := <-ended:
-			if r.err != nil && ctx.Err() == nil {
-				t.stats.SweepsFailed.Add(1)
-				if !s.failed {
-					t.log.Warn("purge: the sweep failed and will be retried", "err", r.err)
-				}
-			} else {
-				s.pendingSince = time.Time{}
-			}
-			s.running, s.failed, s.nextFull = false, r.err != nil, time.Now().Add(r.pause)
+			s.abandon()
+			t.endFullPass(&s, r)
 			continue
 		case <-t.purges.sweep:
 		case <-tick.C:
@@ -104,10 +101,14 @@ func (t *Table) Run(ctx context.Context) error {
 		t.retire()
 		switch {
 		case !t.NeedsSweep():
+		case s.running && s.startLoad < crowded/2 && t.purges.crowded():
+			s.abandon() // it would free too little: a pass retires only what preceded it
 		case t.startsFullPass(&s):
+			pass, cancel := context.WithCancel(ctx)
+			s.abandon, s.startLoad = cancel, t.purges.load()
 			go func() {
-				pause, err := t.Sweep(ctx, t.purges.crowded)
-				ended <- sweepResult{pause, err}
+				pause, err := t.Sweep(pass, t.purges.crowded)
+				ended <- sweepResult{pause, err, err != nil && pass.Err() != nil}
 			}()
 		case t.purges.newestEntry() > s.memoryPassed && !time.Now().Before(s.nextMemory):
 			began := time.Now()
@@ -116,6 +117,24 @@ func (t *Table) Run(ctx context.Context) error {
 			s.nextMemory = time.Now().Add(pauseAfter(time.Since(began), 0))
 		}
 	}
+}
+
+// endFullPass updates s with the result of a pass.
+func (t *Table) endFullPass(s *schedule, r sweepResult) {
+	s.running = false
+	switch {
+	case r.abandoned:
+		signal(t.purges.sweep)
+		return
+	case r.err == nil:
+		s.pendingSince = time.Time{}
+	default:
+		t.stats.SweepsFailed.Add(1)
+		if !s.failed {
+			t.log.Warn("purge: the sweep failed and will be retried", "err", r.err)
+		}
+	}
+	s.failed, s.nextFull = r.err != nil, time.Now().Add(r.pause)
 }
 
 // startsFullPass reports whether to sweep both tiers now, and updates s.

@@ -92,10 +92,11 @@ func TestWhatSweepsALargeDisk(t *testing.T) {
 			}
 		}
 	}
-	invalidate := func(n uint64) func(*testing.T, *Table) {
+	invalidate := func(n int, saved bool) func(*testing.T, *Table) {
 		return func(_ *testing.T, table *Table) {
+			table.purges.invalid.saving.Store(saved)
 			for i := range n {
-				table.Invalidate([]uint64{i<<(64-invalidationBits) | 1}, nil, 0)
+				table.Invalidate([]uint64{table.URLHash(fmt.Sprint(i))}, nil, 0)
 			}
 		}
 	}
@@ -109,9 +110,11 @@ func TestWhatSweepsALargeDisk(t *testing.T) {
 		{"10,000 URLs", func(t *testing.T, table *Table) { mustPurge(t, table, urls(10_000)...) }, true, false},
 		{"a host", func(t *testing.T, table *Table) { mustPurge(t, table, Purge{Kind: Host, Host: "a.test"}) }, true, false},
 		{"everything, replayed", func(_ *testing.T, table *Table) { _ = table.Replay(1, []Purge{{Kind: Everything}}) }, true, false},
-		{"an invalidation", invalidate(1), true, false},
+		{"10,000 invalidations", invalidate(10_000, true), false, false},
+		{"20,000 invalidations", invalidate(20_000, true), true, false},
+		{"an invalidation that cannot be saved", invalidate(1, false), true, false},
 		{"a crowded table", func(t *testing.T, table *Table) { mustPurge(t, table, urls(70_000)...) }, true, true},
-		{"crowded invalidations", invalidate(40_000), true, true},
+		{"crowded invalidations", invalidate(140_000, true), true, true},
 		{"many log entries for one name", repeat(70_000, "g"), true, true},
 		{"large log entries for one name", repeat(70, strings.Repeat("g", 1<<20)), true, true},
 	} {
@@ -124,4 +127,18 @@ func TestWhatSweepsALargeDisk(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The first pass to end in a flood of purges retires them, not only the few that preceded the slow pass.
+func TestCrowdingRestartsASlowPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table, disk := runOnLargeDisk(t)
+		mustPurge(t, table, Purge{Kind: Host, Host: "a.test"})
+		time.Sleep(time.Minute + time.Second/2)
+		order := mustPurge(t, table, Purge{Kind: Group, Host: "a.test", Name: strings.Repeat("g", 65<<20)})
+		time.Sleep(3 * time.Second)
+		if s := table.Stats(); table.SweptOrder() != order || disk.passes.Load() != 2 || s.Sweeps.Load() != 1 || s.SweepsFailed.Load() != 0 {
+			t.Errorf("swept up to %d of %d in %d passes, %d failed", table.SweptOrder(), order, s.Sweeps.Load(), s.SweepsFailed.Load())
+		}
+	})
 }

@@ -28,7 +28,7 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 	g := &t.purges
 	began := time.Now()
 	var memory time.Duration
-	logBytes, invalidSlots := g.backlog.logBytes.Load(), g.backlog.invalidSlots.Load()
+	logBytes := g.backlog.logBytes.Load()
 	order := g.order.Load()
 	g.counters.reset(g.passed.Load(), order)
 	objects := int64(0)
@@ -59,7 +59,6 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 	t.stats.Sweeps.Add(1)
 	g.counters.done(passed, order)
 	g.backlog.logBytes.Add(-logBytes)
-	g.backlog.invalidSlots.Add(-invalidSlots)
 	g.passed.Store(order)
 	t.retire()
 	return pause, nil

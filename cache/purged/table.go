@@ -6,7 +6,7 @@
 // no clocks are compared. After Purge returns, no check admits a matching object. Checks take no lock
 // and allocate nothing. A background sweep deletes purged objects, and then the table's entries.
 //
-// The table is in memory only. Package purge makes purges durable and replicates them.
+// The table is in memory. Package purge makes purges durable and replicates them; a Journal saves invalidations.
 package purged
 
 import (
@@ -46,16 +46,17 @@ type Config struct {
 
 // Stats counts what the table has done. All fields may be read at any time.
 type Stats struct {
-	Purges        [len(Kinds)]atomic.Uint64 // by Kind - 1
-	PurgeEntries  atomic.Int64              // unswept names in the table
-	InvalidShared atomic.Uint64             // invalidations that collided, and so matched too much
-	PurgesFull    atomic.Uint64             // purges that waited or failed because the table was full
-	Sweeps        atomic.Uint64             // complete passes over the store
-	SweepsFailed  atomic.Uint64             // interrupted passes, which are repeated
-	Swept         atomic.Uint64             // objects removed by sweeps
-	PurgedFound   atomic.Uint64             // requests that found a purged response
-	Fenced        atomic.Int64              // 1 while the fence is up
-	FencedFound   atomic.Uint64             // requests that found a stored response behind the fence
+	Purges         [len(Kinds)]atomic.Uint64 // by Kind - 1
+	PurgeEntries   atomic.Int64              // unswept names in the table
+	InvalidShared  atomic.Uint64             // invalidations that collided, and so matched too much
+	InvalidUnsaved atomic.Uint64             // failed writes of the journal
+	PurgesFull     atomic.Uint64             // purges that waited or failed because the table was full
+	Sweeps         atomic.Uint64             // complete passes over the store
+	SweepsFailed   atomic.Uint64             // interrupted passes, which are repeated
+	Swept          atomic.Uint64             // objects removed by sweeps
+	PurgedFound    atomic.Uint64             // requests that found a purged response
+	Fenced         atomic.Int64              // 1 while the fence is up
+	FencedFound    atomic.Uint64             // requests that found a stored response behind the fence
 }
 
 // Table holds the purges that have not been swept. It is safe for concurrent use.

@@ -97,9 +97,31 @@ func TestFilterFalsePositives(t *testing.T) {
 	}
 }
 
+// fillInvalidations leaves no room outside the overflow table.
+func fillInvalidations(g *generations) {
+	hashes, rng := make([]uint64, generationsMax), rand.New(rand.NewPCG(1, 2))
+	for i := range hashes {
+		hashes[i] = rng.Uint64()
+	}
+	g.invalidate(hashes, nil, 0)
+}
+
+// Until their table is full, invalidations match nothing else.
+func TestInvalidationsAreExact(t *testing.T) {
+	g := newGenerations()
+	fillInvalidations(g)
+	named, others := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
+	for range generationsMax {
+		if g.match(&store.Meta{Groups: []uint64{named.Uint64()}}, 0).hard != 1 || g.match(&store.Meta{URL: others.Uint64()}, 0).hard != 0 {
+			t.Fatal("an invalidation matches too little or too much")
+		}
+	}
+}
+
 // Colliding invalidations match too much rather than too little, and a swept slot is reused.
 func TestInvalidationsCollide(t *testing.T) {
 	g := newGenerations()
+	fillInvalidations(g)
 	a, b, other := uint64(5)<<50, uint64(5)<<50|1, uint64(5)<<50|2
 	hit := func(hash, above uint64) bool { return g.match(&store.Meta{URL: hash}, above).hard != 0 }
 	first, _ := g.invalidate([]uint64{a}, nil, 0)
@@ -111,6 +133,7 @@ func TestInvalidationsCollide(t *testing.T) {
 		t.Error("two in a place")
 	}
 	g.dropSwept(second)
+	fillInvalidations(g)
 	third, _ := g.invalidate([]uint64{other}, nil, 0)
 	if !hit(other, second) || hit(a, second) || g.stats.InvalidShared.Load() != 1 {
 		t.Error("after the sweep")

@@ -1,0 +1,185 @@
+package purged
+
+// journal.go keeps unswept invalidations across restarts. No request waits for it.
+//
+// The file is journalMagic and then records of 16 bytes, little-endian: a hash, and an order whose top
+// bit marks a wide invalidation. Records need no checksum: one that a crash has garbled at the end of the
+// file matches nothing, or causes misses.
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"time"
+
+	"edgecdn/internal/durable"
+)
+
+const (
+	journalMagic = "edge invalid v1\n"
+	recordBytes  = 16
+	wideBit      = 1 << 63
+	// journalPause is the least time between writes, and journalRetry between attempts that fail.
+	journalPause, journalRetry = 100 * time.Millisecond, 5 * time.Second
+	// journalSlack limits the records that wait for a write, and those in the file beyond twice the
+	// unswept ones. Beyond either, the file is rewritten from the table.
+	journalSlack = 1 << 16
+)
+
+// A Journal saves a Table's invalidations in a file.
+type Journal struct {
+	path string
+	g    *generations
+	log  *slog.Logger
+	wake chan struct{}
+
+	// Guarded by generations.mu.
+	pending []invalidation
+	dropped bool // pending is incomplete
+
+	records    int64 // in the file
+	appendable bool  // this process has written the file completely
+	closed     bool
+}
+
+// OpenJournal reapplies the invalidations in a file, which need not exist. If it is unreadable, everything
+// stored is invalidated. Call it after BeginOrder and before serving.
+func (t *Table) OpenJournal(path string) *Journal {
+	g := &t.purges
+	j := &Journal{path: path, g: g, log: t.log, wake: make(chan struct{}, 1)}
+	saved, err := readJournal(path)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := g.order.Load()
+	if err != nil {
+		t.log.Error("cache: cannot read the saved invalidations, so everything stored is invalidated", "file", path, "err", err)
+		for i := range uint64(overflowSlots) {
+			saved = append(saved, invalidation{i << (64 - overflowBits), now, true})
+		}
+		g.backlog.broad.Store(now)
+		j.dropped = true
+		signal(j.wake)
+	}
+	for _, e := range saved {
+		if e.order != 0 && e.order <= now { // a later one is garbled, or from a lost purge log and an emptied store
+			g.invalid.raise(e, 0)
+		}
+	}
+	j.records = int64(len(saved))
+	g.invalid.journal = j
+	g.invalid.saving.Store(true)
+	return j
+}
+
+func readJournal(path string) (all []invalidation, err error) {
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	b, ok := bytes.CutPrefix(b, []byte(journalMagic))
+	if !ok {
+		return nil, errors.New("the file is corrupt or from a newer release")
+	}
+	for ; len(b) >= recordBytes; b = b[recordBytes:] {
+		order := binary.LittleEndian.Uint64(b[8:])
+		all = append(all, invalidation{binary.LittleEndian.Uint64(b), order &^ wideBit, order&wideBit != 0})
+	}
+	return all, nil
+}
+
+func appendRecords(b []byte, all []invalidation) []byte {
+	for _, e := range all {
+		if e.wide {
+			e.order |= wideBit
+		}
+		b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, e.hash), e.order)
+	}
+	return b
+}
+
+// add queues an invalidation. The caller holds generations.mu.
+func (j *Journal) add(e invalidation) {
+	if len(j.pending) < journalSlack {
+		j.pending = append(j.pending, e)
+	} else {
+		j.dropped = true
+	}
+	signal(j.wake)
+}
+
+// Run saves invalidations until ctx ends.
+func (j *Journal) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-j.wake:
+		}
+		pause := journalPause
+		if !j.save(journalSlack) {
+			pause = journalRetry
+			signal(j.wake)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pause):
+		}
+	}
+}
+
+// Close saves what is left. Call it after Run has returned. Further calls do nothing, since the file may
+// then belong to another process.
+func (j *Journal) Close() {
+	if !j.closed {
+		j.closed = true
+		j.save(0)
+	}
+}
+
+// save makes the invalidations so far durable, and reports whether it could. It rewrites a file that has
+// more than slack records beyond twice the unswept ones.
+func (j *Journal) save(slack int64) bool {
+	g := j.g
+	g.mu.Lock()
+	all := j.pending
+	rewrite := j.dropped || len(all) > 0 && !j.appendable || j.records > 2*g.invalid.entries.Load()+slack
+	if rewrite {
+		all = g.invalid.unswept(g.swept.Load())
+	}
+	j.pending, j.dropped = nil, false
+	g.mu.Unlock()
+
+	var err error
+	if rewrite {
+		err = durable.WriteFile(j.path, appendRecords([]byte(journalMagic), all), 0o600)
+		j.records, j.appendable = 0, true
+	} else if len(all) > 0 {
+		err = appendSynced(j.path, appendRecords(nil, all))
+	}
+	j.records += int64(len(all))
+	if worked := g.invalid.saving.Swap(err == nil); err != nil {
+		g.mu.Lock()
+		j.dropped = true
+		g.mu.Unlock()
+		if g.stats.InvalidUnsaved.Add(1); worked || j.closed {
+			j.log.Error("cache: cannot save invalidations, so a restart may undo them", "file", j.path, "err", err)
+		}
+	}
+	return err == nil
+}
+
+func appendSynced(path string, b []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(b)
+	return errors.Join(err, f.Sync(), f.Close())
+}

@@ -1,0 +1,111 @@
+package purged
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"edgecdn/cache/store"
+)
+
+// boot opens the journal at path as a start with that number does.
+func boot(t *testing.T, path string, number uint64) (*Table, *Journal) {
+	table := filledTable(t, 0)
+	table.log = slog.New(slog.DiscardHandler)
+	table.BeginOrder(number)
+	return table, table.OpenJournal(path)
+}
+
+func wantInvalid(t *testing.T, table *Table, hash, fetchedAt uint64, want bool) {
+	t.Helper()
+	if got := table.Filter(&store.Meta{URL: hash, Order: fetchedAt}) == nil; got != want {
+		t.Errorf("hash %x fetched at %x: invalid is %v, want %v", hash, fetchedAt, got, want)
+	}
+}
+
+func TestJournalSurvivesACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "j")
+		table, journal := boot(t, path, 1)
+		go func() { _ = journal.Run(t.Context()) }()
+		first, _ := table.Invalidate([]uint64{7}, nil, 0)
+		synctest.Wait()
+		second, _ := table.Invalidate([]uint64{8}, nil, 0)
+		time.Sleep(journalPause)
+		synctest.Wait()
+		if err := appendSynced(path, append(make([]byte, recordBytes), "torn"...)); err != nil {
+			t.Fatal(err)
+		}
+		table, next := boot(t, path, 2)
+		third, _ := table.Invalidate([]uint64{9}, nil, 0)
+		next.Close()
+		table, _ = boot(t, path, 3)
+		for hash, order := range map[uint64]uint64{7: first, 8: second, 9: third} {
+			wantInvalid(t, table, hash, order-1, true)
+			wantInvalid(t, table, hash, order, false)
+		}
+		wantInvalid(t, table, 10, 0, false)
+
+		table, _ = boot(t, path, 1) // with a new purge log
+		table.Fence()
+		table.Unfence()
+		wantInvalid(t, table, 9, 1<<bootShift, false)
+	})
+}
+
+func TestJournalKeepsOverflowAndDropsSwept(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "j")
+	table, journal := boot(t, path, 1)
+	fillInvalidations(&table.purges)
+	const alone, shared = 3<<50 | 1, 5<<50 | 1
+	order, _ := table.Invalidate([]uint64{alone, shared, shared + 1}, nil, 0)
+	journal.Close()
+	table, journal = boot(t, path, 2)
+	for hash, want := range map[uint64]bool{alone: true, alone + 1: false, shared: true, shared + 1: true} {
+		wantInvalid(t, table, hash, order-1, want)
+	}
+	if _, err := table.Sweep(t.Context(), nil); err != nil {
+		t.Fatal(err)
+	}
+	journal.Close()
+	table.Invalidate([]uint64{1}, nil, 0)
+	journal.Close() // the file is no longer its own
+	if left, err := readJournal(path); len(left) != 0 || err != nil {
+		t.Errorf("%d records after the sweep: %v", len(left), err)
+	}
+}
+
+func TestCorruptJournalInvalidatesEverything(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "j")
+	if err := os.WriteFile(path, []byte("corrupt"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for number := uint64(2); number <= 3; number++ {
+		table, journal := boot(t, path, number)
+		wantInvalid(t, table, 0xabcdef<<40, 2<<bootShift-1, true)
+		wantInvalid(t, table, 0xabcdef<<40, 2<<bootShift, false)
+		journal.Close()
+	}
+}
+
+func TestJournalRetriesAFailedWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := filepath.Join(t.TempDir(), "missing")
+		table, journal := boot(t, filepath.Join(dir, "j"), 1)
+		go func() { _ = journal.Run(t.Context()) }()
+		order, _ := table.Invalidate([]uint64{7}, nil, 0)
+		synctest.Wait()
+		if table.Stats().InvalidUnsaved.Load() != 1 || table.purges.invalid.saving.Load() {
+			t.Error("the failure was not noticed")
+		}
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * journalRetry)
+		table, _ = boot(t, filepath.Join(dir, "j"), 2)
+		wantInvalid(t, table, 7, order-1, true)
+	})
+}
