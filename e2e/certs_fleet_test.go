@@ -191,6 +191,19 @@ func (f *certFleet) fails(n *certNode, args ...string) string {
 	return stdout + stderr
 }
 
+// renew runs edge certs renew. A certificate is served a moment before its order has ended, and until
+// then the command is refused.
+func (f *certFleet) renew(n *certNode, name string) {
+	f.t.Helper()
+	eventually(f.t, "the previous order has ended", func() bool {
+		stdout, stderr, code := run(f.t, n.program, "certs", "renew", name, "--data", n.data)
+		if code != 0 && !strings.Contains(stderr, "already being ordered") {
+			f.t.Fatalf("edge certs renew %s: exit code %d\n%s%s", name, code, stdout, stderr)
+		}
+		return code == 0
+	})
+}
+
 func (f *certFleet) want(what string, got, want any) {
 	f.t.Helper()
 	if got != want {

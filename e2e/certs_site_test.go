@@ -76,7 +76,7 @@ func TestCertsOfASingleNode(t *testing.T) {
 	expires := value(`certificate_expiry_timestamp_seconds{key="ecdsa",name="` + a + `"}`)
 	f.want("expiry", time.Until(time.Unix(int64(expires), 0)).Round(time.Hour), longLifetime)
 
-	edge(t, "certs", "renew", a, "--data", n.data)
+	f.renew(n, a)
 	renewed := f.agree(patience, a, first)
 	f.want("obtained, with the renewal", value("acme_obtained_total"), 3)
 
@@ -146,7 +146,7 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 		}
 	}
 	check("fetch 1")
-	edge(t, "certs", "renew", customerName, "--data", f.nodes[0].data)
+	f.renew(f.nodes[0], customerName)
 	serial = f.agree(patience, customerName, serial)
 	edge(t, "purge", "--data", f.nodes[1].data, "https://"+page)
 	edge(t, "reload", "--data", f.nodes[0].data)

@@ -159,7 +159,7 @@ func TestCertsOlderNodeAndImport(t *testing.T) {
 	old.data = t.TempDir()
 	f.start()
 	eventually(t, "both nodes are connected", func() bool { return len(f.list(current).Certificates[0].Nodes) == 2 })
-	edge(t, "certs", "renew", customerName, "--data", current.data)
+	f.renew(current, customerName)
 	f.agree(patience, customerName, imported)
 	f.want("replacements", f.ca.replacements(), 1)
 }
@@ -185,9 +185,9 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 		}
 		pebble.ServeHTTP(w, r)
 	})
-	edge(t, "certs", "renew", customerName, "--data", f.nodes[3].data)
+	f.renew(f.nodes[3], customerName)
 	f.want("certificate on the other side", f.nodes[0].serial(customerName), old)
-	edge(t, "certs", "renew", customerName, "--data", f.nodes[1].data)
+	f.renew(f.nodes[1], customerName)
 	newer, older := f.nodes[0].serial(customerName), f.nodes[2].serial(customerName)
 	if newer == older || slices.Contains([]string{"", old}, newer) || slices.Contains([]string{"", old}, older) {
 		t.Fatalf("the sides serve %q and %q, and before %q", newer, older, old)
@@ -241,7 +241,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	wantAll(t, f.fails(b, "certs", "renew", "other.example"), "not configured")
 
 	f.ca.refuseOnce("/order-plz", 400, "malformed", "") // the order that names its predecessor
-	edge(t, "certs", "renew", customerName, "--data", b.data)
+	f.renew(b, customerName)
 	second := f.agree(patience, customerName, first)
 	f.want("revoked without --revoke", f.ca.revoked(first), false)
 
@@ -288,7 +288,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	}
 	a.start(t)
 	eventually(t, "its DNS server responds", func() bool { return len(f.inDNS(a)) > 0 })
-	edge(t, "certs", "renew", customerName, "--data", a.data)
+	f.renew(a, customerName)
 	a.says(t, "replacing the ACME account")
 }
 
