@@ -78,8 +78,8 @@ func (t *Table) sweepMemory(ctx context.Context) {
 
 // checkInMemory counts an object if it is purged, and returns what the sweep keeps of it.
 func (t *Table) checkInMemory(s store.Stored) *store.Meta {
-	t.purges.find(s)
 	kept := t.Filter(s.Meta())
+	t.purges.find(s) // afterwards, or a purge between the two would remove the object uncounted
 	if kept == nil {
 		t.stats.Swept.Add(1)
 	}
