@@ -313,7 +313,7 @@ func TestPurgesThatFail(t *testing.T) {
 		want   string
 	}{
 		{fmt.Errorf("%w: it is too large", purge.ErrInvalid), 422, `"detail": "it is too large"`},
-		{fmt.Errorf("log: %w", purge.ErrFull), 503, "sweep"},
+		{fmt.Errorf("log: %w", purge.ErrFull), 503, "waiting to be logged or swept"},
 		{fmt.Errorf("disk: %w", purge.ErrNotDurable), 503, "could not be written"},
 		{errFake, 500, "see the node's log"},
 	} {
