@@ -271,7 +271,7 @@ func TestNearest(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	for _, dir := range []string{"errors", "effective"} {
 		err := fs.WalkDir(os.DirFS(filepath.Join("testdata", dir)), ".", func(name string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() || name == "bomb.txt" {
+			if err != nil || d.IsDir() {
 				return err
 			}
 			archive, err := txtar.ParseFile(filepath.Join("testdata", dir, name))

@@ -1,3 +1,7 @@
+//go:build !race
+
+// These tests have one goroutine, and take minutes under the race detector.
+
 package config
 
 import (
@@ -40,6 +44,15 @@ func TestEveryHostMayHaveAnOriginAndRules(t *testing.T) {
 	}
 	if len(c.Hosts) != route.HostsMax || len(c.Origins) != route.HostsMax || len(c.Warnings()) > 0 {
 		t.Errorf("%d hosts, %d origins, warnings %v", len(c.Hosts), len(c.Origins), c.Warnings())
+	}
+}
+
+func TestAliasesOfAliasesAreLimited(t *testing.T) {
+	file := "hosts:\n  - &h\n    routes:\n      - &p {path: /a, methods: [" + strings.Repeat("A,", 500) + "]}\n" +
+		strings.Repeat("      - *p\n", 15) + strings.Repeat("  - *h\n", 700)
+	_, err := Parse("edge.yaml", []byte(file), environment(""))
+	if e, ok := errors.AsType[*Error](err); !ok || len(e.Problems) != 1 || e.Problems[0].Line != 4 || !strings.Contains(e.Problems[0].Text, "more than 2000000 values") {
+		t.Errorf("got %v", err)
 	}
 }
 
