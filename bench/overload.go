@@ -17,27 +17,16 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/quic-go/quic-go"
-	"github.com/quic-go/quic-go/http3"
 )
 
 const (
 	overloadPatience = 2 * time.Second
 	// Clients that arrive during overloadCounted count; they follow overloadLead of the same load.
 	overloadLead, overloadCounted = 5 * time.Second, 4 * time.Second
-	overHTTP3                     = "edge, HTTP/3"
 )
 
 func overloadTopic(s *stage) *topic {
-	edgeH3 := func(ctx context.Context) (*server, error) {
-		side, err := s.newEdge(ctx)
-		if err == nil {
-			side.name = overHTTP3
-		}
-		return side, err
-	}
-	return &topic{name: "overload", title: "New TLS connections at twice the capacity", start: []starter{s.newEdge, s.newNginx, edgeH3}, instead: measureOverload}
+	return &topic{name: "overload", title: "New TLS connections at twice the capacity", start: []starter{s.newEdge, s.newNginx}, instead: measureOverload}
 }
 
 func measureOverload(ctx context.Context, s *stage, t *topic) (*result, error) {
@@ -132,14 +121,9 @@ func visitOnce(ctx context.Context, side *server) error {
 	ctx, cancel := context.WithTimeout(ctx, overloadPatience)
 	defer cancel()
 	secure := &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}}
-	var transport http.RoundTripper = &http.Transport{DisableKeepAlives: true, DialTLSContext: func(_ context.Context, network, address string) (net.Conn, error) {
+	transport := &http.Transport{DisableKeepAlives: true, DialTLSContext: func(_ context.Context, network, address string) (net.Conn, error) {
 		return (&tls.Dialer{Config: secure}).DialContext(ctx, network, address) // ends with the request
 	}}
-	if side.name == overHTTP3 {
-		h3 := &http3.Transport{TLSClientConfig: secure, Dial: quic.DialAddrEarly}
-		defer h3.Close()
-		transport = h3
-	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+side.tls+"/video/1kB.bin", nil)
 	if err != nil {
 		return err

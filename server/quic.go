@@ -94,9 +94,8 @@ var errRefused = errors.New("server: a connection or handshake limit is reached"
 // admitQUIC counts a connection until its context ends. An error refuses it
 // (CONNECTION_REFUSED).
 func admitQUIC(connections *gate.Connections) func(context.Context, *quic.ClientInfo) (context.Context, error) {
-	var queue runQueue
 	return func(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
-		if !connections.AdmitHandshake(queue.wait()) {
+		if !connections.AdmitQUICHandshake() {
 			return nil, errRefused
 		}
 		admission, ok := connections.Admit()

@@ -9,11 +9,12 @@ import (
 )
 
 const (
-	// A backlog is a series of handshakes that waited backlogWait for a processor, with less than
-	// backlogGap between them.
+	// A backlog is a series of handshakes that waited backlogWait for a processor, each of which
+	// arrived at most backlogGap after the turn of the one before.
 	backlogWait = 500 * time.Millisecond
 	backlogGap  = 500 * time.Millisecond
 	// overloadAfter is how long a backlog must last, and keep growing, to count as overload.
+	// Overload ends after the same time without a refusal.
 	overloadAfter = time.Second
 	// overloadWait is the longest wait that is served during overload. It exceeds the 100 ms period
 	// of a CPU quota, in which even a small load may have to wait.
@@ -23,12 +24,12 @@ const (
 // backlog tells overload from a burst, whose connections arrive together, and from a paused
 // machine, after which the wait shrinks. The zero value is ready.
 type backlog struct {
-	mu         sync.Mutex
-	overloaded bool
+	mu sync.Mutex
 	// Of the first handshake in the backlog: when it arrived and when its turn came.
 	firstArrival, firstTurn time.Time
 	lastTurn                time.Time
 	longestWait             time.Duration
+	overloadEnds            time.Time
 }
 
 // refuses records a handshake whose turn has come after a wait, and reports whether to refuse it.
@@ -38,25 +39,34 @@ func (b *backlog) refuses(now time.Time, wait time.Duration) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	ended := now.Sub(b.lastTurn) > backlogGap
-	b.overloaded = b.overloaded && !ended
-	if !b.overloaded && wait < backlogWait {
-		return false
+	overloaded := now.Before(b.overloadEnds) || wait >= backlogWait && b.keepsGrowing(now, wait)
+	if overloaded {
+		b.overloadEnds = now.Add(overloadAfter)
 	}
+	return overloaded
+}
+
+// keepsGrowing adds a handshake to the backlog, or begins a new one.
+func (b *backlog) keepsGrowing(now time.Time, wait time.Duration) bool {
 	arrival := now.Add(-wait)
-	if ended {
+	if arrival.Sub(b.lastTurn) > backlogGap {
 		b.firstArrival, b.firstTurn, b.longestWait = arrival, now, 0
 	}
 	b.lastTurn, b.longestWait = now, max(b.longestWait, wait)
 	shrinks := wait < b.longestWait-b.longestWait/10
-	if !shrinks && now.Sub(b.firstTurn) >= overloadAfter && arrival.Sub(b.firstArrival) >= overloadAfter {
-		b.overloaded = true
-	}
-	return b.overloaded
+	return !shrinks && now.Sub(b.firstTurn) >= overloadAfter && arrival.Sub(b.firstArrival) >= overloadAfter
 }
 
-// AdmitHandshake is called when a handshake's turn has come, with the time that it has waited for a
-// processor. If it returns false, the connection must be refused; it has been counted.
+// AdmitHandshake is called when the turn of a handshake over TCP has come, with the time that it has
+// waited for a processor. If it returns false, the connection must be refused; it has been counted.
 func (r *Connections) AdmitHandshake(waited time.Duration) bool {
 	return !r.backlog.refuses(time.Now(), waited) || r.refuse(Overloaded)
+}
+
+// AdmitQUICHandshake refuses all of QUIC during overload, so that browsers use TCP. quic-go does not
+// show how long a packet has waited, so QUIC neither begins overload nor prolongs it.
+func (r *Connections) AdmitQUICHandshake() bool {
+	r.backlog.mu.Lock()
+	defer r.backlog.mu.Unlock()
+	return !time.Now().Before(r.backlog.overloadEnds) || r.refuse(Overloaded)
 }

@@ -34,7 +34,7 @@ func TestOverload(t *testing.T) {
 		{name: "a long pause", arrivals: arrivals(0, 60*s, 200), pause: 30 * s, inTime: 4500},
 		{name: "twice the capacity", arrivals: arrivals(0, 20*s, 2000), calm: 20 * s, inTime: 18000},
 		{name: "five times the capacity", arrivals: arrivals(0, 30*s, 5000), calm: 30 * s, inTime: 20000},
-		{name: "a burst after overload", arrivals: append(arrivals(0, 10*s, 2000), arrivals(11*s, 11*s+s/10, 15000)...), calm: 11 * s, inTime: 10500},
+		{name: "a burst after overload", arrivals: append(arrivals(0, 10*s, 2000), arrivals(12*s, 12*s+s/10, 15000)...), calm: 12 * s, inTime: 10500},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var b backlog
@@ -75,6 +75,12 @@ func TestOverloadIsCounted(t *testing.T) {
 		}
 		if !g.Connections.AdmitHandshake(overloadWait) {
 			t.Error("a short wait is refused")
+		}
+		for i, want := range []bool{false, false, true} { // its refusals do not prolong the overload
+			if got := g.Connections.AdmitQUICHandshake(); got != want {
+				t.Errorf("QUIC attempt %d is admitted: %v", i, got)
+			}
+			time.Sleep(overloadAfter / 2)
 		}
 	})
 }
