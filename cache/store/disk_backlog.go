@@ -66,8 +66,10 @@ func (w *write) refuse(dropped *atomic.Int64) error {
 	return ErrFull
 }
 
-// forMemory scales the write buffers and the backlogs to the memory of the machine.
-func (t tuning) forMemory(memory int64, directories int) tuning {
+// forMemory scales the write buffers and the backlogs to the memory of the machine. A small memory
+// tier lowers them: its operator expects a small process, however large the machine is.
+func (t tuning) forMemory(memory, memoryTier int64, directories int) tuning {
+	memory = min(memory, 32*memoryTier)
 	t.buffersMax = max(t.buffersMax, min(memory/32, 1<<30))
 	t.backlogMax = max(t.backlogMax, min(memory/64/int64(max(directories, 1)), 256<<20))
 	return t

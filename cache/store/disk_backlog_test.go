@@ -125,11 +125,14 @@ func TestFillGivesUpOnStalledWriter(t *testing.T) {
 
 func TestWriteLimitsFollowMemory(t *testing.T) {
 	for _, tt := range []struct {
-		memory           int64
+		memory, tier     int64
 		directories      int
 		buffers, backlog int64
-	}{{512 << 20, 1, 32 << 20, 32 << 20}, {8 << 30, 1, 256 << 20, 128 << 20}, {8 << 30, 2, 256 << 20, 64 << 20}, {1 << 40, 4, 1 << 30, 256 << 20}} {
-		if got := defaultTuning.forMemory(tt.memory, tt.directories); got.buffersMax != tt.buffers || got.backlogMax != tt.backlog {
+	}{
+		{512 << 20, 256 << 20, 1, 32 << 20, 32 << 20}, {8 << 30, 1 << 30, 1, 256 << 20, 128 << 20}, {8 << 30, 1 << 30, 2, 256 << 20, 64 << 20},
+		{1 << 40, 64 << 30, 4, 1 << 30, 256 << 20}, {1 << 40, 64 << 20, 1, 64 << 20, 32 << 20},
+	} {
+		if got := defaultTuning.forMemory(tt.memory, tt.tier, tt.directories); got.buffersMax != tt.buffers || got.backlogMax != tt.backlog {
 			t.Errorf("%+v: buffers %d, backlog %d", tt, got.buffersMax, got.backlogMax)
 		}
 	}

@@ -109,7 +109,7 @@ func restampHeader(b []byte) {
 
 func TestDiskRefusals(t *testing.T) {
 	open := func(dirs ...string) error {
-		d, err := OpenDisk(configsOf(64<<20, dirs...), nil, slog.New(slog.DiscardHandler))
+		d, err := OpenDisk(configsOf(64<<20, dirs...), 256<<20, nil, slog.New(slog.DiscardHandler))
 		if err == nil {
 			err = d.Close()
 		}
@@ -133,7 +133,7 @@ func TestDiskRefusals(t *testing.T) {
 	}{
 		"in use": {fmt.Sprintf("in use by process %d", os.Getpid()), func(t *testing.T) []string {
 			dir := made(t)
-			d, err := OpenDisk(configsOf(64<<20, dir), nil, slog.New(slog.DiscardHandler))
+			d, err := OpenDisk(configsOf(64<<20, dir), 256<<20, nil, slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Fatal(err)
 			}

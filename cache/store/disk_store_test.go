@@ -30,7 +30,7 @@ func TestDiskConformance(t *testing.T) {
 // openRunning opens a disk tier and runs it until the function it returns.
 func openRunning(t *testing.T, config []store.DiskConfig) (*store.Disk, func()) {
 	t.Helper()
-	d, err := store.OpenDisk(config, nil, slog.New(slog.DiscardHandler))
+	d, err := store.OpenDisk(config, 256<<20, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

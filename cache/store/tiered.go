@@ -63,7 +63,7 @@ func Open(cfg Config, log *slog.Logger) (*Tiered, error) {
 		copies: make(chan *object, copiesMax),
 	}
 	if len(cfg.Disk) > 0 {
-		disk, err := OpenDisk(cfg.Disk, cfg.Prepare, log)
+		disk, err := OpenDisk(cfg.Disk, int64(cfg.Memory.Bytes), cfg.Prepare, log)
 		if err != nil {
 			return nil, err
 		}
