@@ -23,6 +23,7 @@ var headlines = []headline{
 	{"1 kB stored miss, CPU µs", "miss", "1kB", "nginx"},
 	{"1 kB stored miss, CPU µs", "miss", "1kB", "Traffic Server"},
 	{"100 kB stored miss, CPU µs", "miss", "100kB", "nginx"},
+	{"100 kB stored miss, CPU µs", "miss", "100kB", "Traffic Server"},
 	{"1 kB pass-through, CPU µs", "pass", "1kB", "nginx"},
 	{"new TLS connection, CPU µs", "handshakes", "full", "nginx"},
 	{"p99 of hits on a busy node, µs", "latency", "busy, p99", "nginx"},

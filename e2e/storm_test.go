@@ -153,6 +153,9 @@ func TestSoakPurgeStorm(t *testing.T) {
 		t.Errorf("%.0f purges a second", rate)
 	}
 	if dir := os.Getenv("EDGE_BENCH"); dir != "" {
+		if !filepath.IsAbs(dir) {
+			dir = filepath.Join("..", dir) // relative to the project, not to this package
+		}
 		writeStorm(t, dir, took, [][]string{
 			{"purges per second", fmt.Sprintf("%.0f", float64(len(ids))/took.Seconds())},
 			{"purges, refused", fmt.Sprintf("%d, %d", len(ids), refused)},
