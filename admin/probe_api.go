@@ -2,11 +2,8 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"time"
-
-	"edgecdn/view"
 )
 
 // probeTimeout limits one probe, including its body.
@@ -23,11 +20,8 @@ type Probe struct {
 }
 
 func (s *Server) probe(w http.ResponseWriter, r *http.Request) {
-	var q view.ExplainQuery
-	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, explainBytesMax))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&q); err != nil {
-		writeProblem(w, http.StatusBadRequest, `the body must be JSON such as {"url":"https://www.example.com/"}: `+err.Error())
+	q, ok := readExplainQuery(w, r)
+	if !ok {
 		return
 	}
 	parsed, err := q.Parse()

@@ -103,13 +103,21 @@ func (s *Server) poll(w http.ResponseWriter, r *http.Request, scopes []Scope, re
 	})
 }
 
-// explain takes its question as a body, since headers in it may hold cookies.
-func (s *Server) explain(w http.ResponseWriter, r *http.Request) {
-	var q view.ExplainQuery
+// readExplainQuery decodes the body of explain and probe, or responds with 400.
+func readExplainQuery(w http.ResponseWriter, r *http.Request) (q view.ExplainQuery, ok bool) {
 	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, explainBytesMax))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&q); err != nil {
 		writeProblem(w, http.StatusBadRequest, `the body must be JSON such as {"url":"https://www.example.com/"}: `+err.Error())
+		return q, false
+	}
+	return q, true
+}
+
+// explain takes its query as a body, since its headers may hold cookies.
+func (s *Server) explain(w http.ResponseWriter, r *http.Request) {
+	q, ok := readExplainQuery(w, r)
+	if !ok {
 		return
 	}
 	v := s.view(w)
