@@ -85,7 +85,7 @@ var allowedImports = map[string][]string{
 	"internal/glob":         {},
 	"internal/h1":           {},
 	"internal/huffman":      {},
-	"server":                {"certs", "route", "access", "cache", "message", "server/gate", "server/h1", "server/h2", "server/h3"},
+	"server":                {"certs", "route", "access", "cache", "message", "server/gate", "server/h1", "server/h2", "server/h3", "internal/h1"},
 	"server/gate":           {"route", "access", "access/signedurl", "cache", "message", "pool", "internal/h1"},
 	"server/h1":             {"cache", "message", "server/gate", "internal/h1"},
 	"server/h2":             {"cache", "message", "server/gate", "internal/h1", "internal/huffman"},

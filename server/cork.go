@@ -4,6 +4,7 @@ package server
 // system calls. It gathers only what the socket can take: the rest would wait in memory.
 
 import (
+	"io"
 	"sync"
 
 	"edgecdn/internal/buffers"
@@ -13,6 +14,7 @@ import (
 // cork is the gathered output of a connection.
 type cork struct {
 	mu       sync.Mutex
+	socket   io.Writer // nil until the first write
 	on       bool
 	expected int             // bytes still to come before Uncork
 	held     *buffers.Sized  // nil if empty
@@ -28,8 +30,11 @@ func (c *conn) Write(p []byte) (int, error) {
 	k := &c.cork
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if k.socket == nil {
+		k.socket = newRawWriter(c.Conn)
+	}
 	if !k.on {
-		return c.Conn.Write(p)
+		return k.socket.Write(p)
 	}
 	if k.held != nil && len(k.held.B)+len(p) > k.limit {
 		if err := c.sendHeld(); err != nil {
@@ -40,7 +45,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	k.expected -= len(p)
 	if k.held == nil {
 		if k.limit = c.gatherLimit(expected); k.limit < min(expected, 2*len(p)) {
-			return c.Conn.Write(p) // a second record would not fit
+			return k.socket.Write(p) // a second record would not fit
 		}
 		k.held = buffers.GetSized(k.limit)
 	}
@@ -65,7 +70,7 @@ func (c *conn) sendHeld() error {
 		return nil
 	}
 	c.cork.held = nil
-	_, err := c.Conn.Write(held.B)
+	_, err := c.cork.socket.Write(held.B)
 	held.Release()
 	return err
 }

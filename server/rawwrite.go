@@ -1,0 +1,64 @@
+package server
+
+// rawwrite.go writes to a socket without entering the scheduler's system call state. A large write
+// takes long enough for the runtime to hand the processor to another thread, although it never blocks.
+
+import (
+	"cmp"
+	"io"
+	"net"
+	"os"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	wire "edgecdn/internal/h1"
+)
+
+// rawWriter writes like net.Conn, with the same deadlines. It is not safe for concurrent use.
+type rawWriter struct {
+	socket syscall.RawConn
+	try    func(fd uintptr) bool // created once, so that a write does not allocate
+	rest   []byte
+	err    error
+}
+
+// newRawWriter returns c itself unless it is a TCP connection.
+func newRawWriter(c net.Conn) io.Writer {
+	tcp, ok := c.(*net.TCPConn)
+	if !ok {
+		return c
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return c
+	}
+	w := &rawWriter{socket: raw}
+	w.try = w.sendRest
+	return w
+}
+
+func (w *rawWriter) Write(p []byte) (int, error) {
+	w.rest = p
+	err := cmp.Or(w.socket.Write(w.try), w.err)
+	n := len(p) - len(w.rest)
+	w.rest, w.err = nil, nil
+	return n, err
+}
+
+// sendRest returns false if it must be called again when the socket has room.
+func (w *rawWriter) sendRest(fd uintptr) bool {
+	for len(w.rest) > 0 {
+		switch n, err := wire.SendNow(int(fd), w.rest); err {
+		case nil:
+			w.rest = w.rest[n:]
+		case unix.EINTR:
+		case unix.EAGAIN:
+			return false
+		default:
+			w.err = os.NewSyscallError("write", err)
+			return true
+		}
+	}
+	return true
+}
