@@ -15,6 +15,7 @@ type SendQueue struct {
 	socket    syscall.RawConn // nil if the connection has none
 	unsent    int             // the limit that is set
 	setUnsent func(fd uintptr)
+	acked     recentRate
 
 	// The arguments and results of query.
 	query         func(fd uintptr)
@@ -62,18 +63,35 @@ func (q *SendQueue) Free() int {
 	return int(max(info[unix.SK_MEMINFO_SNDBUF]-used, 0)) / 4 * 3                    // the kernel also counts its overhead
 }
 
-// SendsWithin estimates how many bytes TCP sends in a period of up to a second, from its pacing rate
-// and the client's receive window. Other connections report no limit.
+// SendsWithin estimates how many bytes TCP sends in a period of up to a second. The pacing rate limits
+// that on a slow link, and the receive window for a client that reads slowly. A fast reader's window
+// also closes now and then, so what it has recently taken counts too. Other connections report no limit.
 func (q *SendQueue) SendsWithin(period time.Duration) int {
 	if !q.get(unix.SOL_TCP, unix.TCP_INFO) || q.result.Pacing_rate == 0 {
 		return math.MaxInt32
 	}
 	info := &q.result
-	n := int(min(info.Pacing_rate/uint64(time.Second/period), math.MaxInt32))
+	n := min(info.Pacing_rate/uint64(time.Second/period), math.MaxInt32)
 	if uintptr(q.size) > unsafe.Offsetof(info.Snd_wnd) { // Linux 5.4
-		n = min(n, int(info.Snd_wnd))
+		n = min(n, max(uint64(info.Snd_wnd), q.acked.perPeriod(time.Now(), info.Bytes_acked, period)))
 	}
-	return n
+	return int(n)
+}
+
+// recentRate follows a growing total. The zero value is ready.
+type recentRate struct {
+	since       time.Time
+	total, rate uint64
+}
+
+// perPeriod returns the growth per period over the last interval that lasted at least one period.
+// So a short burst is never extrapolated.
+func (r *recentRate) perPeriod(now time.Time, total uint64, period time.Duration) uint64 {
+	if elapsed := now.Sub(r.since); elapsed >= period {
+		r.rate = uint64(float64(total-r.total) * float64(period) / float64(elapsed))
+		r.since, r.total = now, total
+	}
+	return r.rate
 }
 
 // LimitUnsent makes writes wait while the kernel holds n bytes that it has not sent yet. Bytes in flight

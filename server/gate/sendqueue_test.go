@@ -1,0 +1,29 @@
+package gate
+
+import (
+	"testing"
+	"time"
+)
+
+func TestRecentRate(t *testing.T) {
+	const period = 10 * time.Millisecond
+	var r recentRate
+	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	for _, step := range []struct {
+		what        string
+		ms          time.Duration
+		total, want uint64
+	}{
+		{"the first sample has no rate", 0, 5000, 0},
+		{"a burst is not extrapolated", 1, 105_000, 0},
+		{"a whole period", 10, 105_000, 100_000},
+		{"within the next period", 15, 1_000_000, 100_000},
+		{"two periods", 30, 2_105_000, 1_000_000},
+		{"the reader has slowed down", 1030, 2_205_000, 1000},
+		{"the reader has stopped", 1040, 2_205_000, 0},
+	} {
+		if got := r.perPeriod(start.Add(step.ms*time.Millisecond), step.total, period); got != step.want {
+			t.Errorf("%s: got %d, want %d", step.what, got, step.want)
+		}
+	}
+}
