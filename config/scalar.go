@@ -42,7 +42,7 @@ func (d *decoder) scalar(n *yaml.Node, line int, path string, out reflect.Value)
 	} else if _, secret, ok := cutSecretCondition(path, text); ok {
 		d.hide(secret)
 	}
-	if files.MatchString(path) || written.MatchString(path) {
+	if namesFile(path) || written.MatchString(path) {
 		if text, err = d.file(text); err != nil {
 			d.problem(line, path, "%s", err)
 			return

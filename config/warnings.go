@@ -135,9 +135,14 @@ var (
 	written = regexp.MustCompile(`^(data|server\.access_log\.path|store\.disk\[\d+\]\.path)$`)
 )
 
+// namesFile spares the expression most values of a large configuration: no list in hosts holds files.
+func namesFile(path string) bool {
+	return !(strings.HasPrefix(path, "hosts[") && strings.HasSuffix(path, "]")) && files.MatchString(path)
+}
+
 func (c *Config) warnFiles(d *decoder) {
 	for path, v := range c.values(false) {
-		if v.Kind() != reflect.String || v.String() == "" || !files.MatchString(path) {
+		if v.Kind() != reflect.String || v.String() == "" || !namesFile(path) {
 			continue
 		}
 		if _, err := os.Stat(v.String()); errors.Is(err, fs.ErrNotExist) {
