@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"crypto/ecdsa"
 	"crypto/rsa"
+	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -32,7 +33,8 @@ const (
 // pair is a certificate and where it came from.
 type pair struct {
 	files       Certificate
-	stamp       string // of the files when they were read
+	stamp       string               // of the files when they were read
+	digests     [2][sha256.Size]byte // of the text of Cert and Key
 	certificate *tls.Certificate
 }
 
@@ -46,15 +48,21 @@ type certificates struct {
 	development bool
 }
 
-// loadCertificates reads the configured pairs, or makes one for development.
-func loadCertificates(config Config, log *slog.Logger) (*certificates, error) {
+// loadCertificates reads the configured pairs, or makes one for development. before may be nil.
+func loadCertificates(config Config, before *certificates, log *slog.Logger) (*certificates, error) {
 	if len(config.TLS.Certificates) == 0 && !config.TLS.ACME.Enabled() {
 		return developmentSet(config, log)
+	}
+	known := map[Certificate]pair{}
+	if before != nil {
+		for _, p := range before.pairs {
+			known[p.files] = p
+		}
 	}
 	var pairs []pair
 	var problems []error
 	for i, files := range config.TLS.Certificates {
-		p, err := loadFiles(files)
+		p, err := loadFiles(files, known[files])
 		if err != nil {
 			problems = append(problems, fmt.Errorf("server: tls.certificates[%d]: %w", i, err))
 			continue
@@ -86,9 +94,23 @@ func developmentSet(config Config, log *slog.Logger) (*certificates, error) {
 	return set, err
 }
 
-func loadFiles(files Certificate) (pair, error) {
+// loadFiles reads a pair. Parsing and matching a key is expensive, so it keeps the certificate of
+// before if the text of both files is the same.
+func loadFiles(files Certificate, before pair) (pair, error) {
 	p := pair{files: files, stamp: files.stamp()} // before the content: what changes meanwhile is seen later
-	loaded, err := pemfile.Load(files.Cert, files.Key)
+	chain, err := pemfile.Read(files.Cert)
+	if err != nil {
+		return pair{}, err
+	}
+	key, err := pemfile.Read(files.Key)
+	if err != nil {
+		return pair{}, err
+	}
+	if p.digests = [2][sha256.Size]byte{sha256.Sum256(chain.Text), sha256.Sum256(key.Text)}; p.digests == before.digests {
+		p.certificate = before.certificate
+		return p, nil
+	}
+	loaded, err := pemfile.KeyPair(chain, key)
 	p.certificate = &loaded
 	return p, err
 }

@@ -103,6 +103,32 @@ func TestLookRestsOnce(t *testing.T) {
 	}
 }
 
+func TestApplyParsesOnlyChangedCertificates(t *testing.T) {
+	same, renewed := writeCertificate(t, "same", false, "a.test"), writeCertificate(t, "old", false, "b.test")
+	config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: []Certificate{same, renewed}}}
+	o := setup{config: config}
+	s, err := New(config, o.fill(t), slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := s.live.Load().certificates.pairs
+	replace(t, renewed, writeCertificate(t, "new", false, "b.test"))
+	config.TLS.Certificates = []Certificate{renewed, same}
+	if err := s.Apply(config); err != nil {
+		t.Fatal(err)
+	}
+	after := s.live.Load().certificates.pairs
+	if name := after[0].certificate.Leaf.Subject.CommonName; name != "new" || after[1].certificate != before[0].certificate {
+		t.Errorf("the renewed certificate is %q; the other was kept: %v", name, after[1].certificate == before[0].certificate)
+	}
+	if err := os.Rename(writeCertificate(t, "other", false, "a.test").Key, same.Key); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Check(config); err == nil || !strings.Contains(err.Error(), "does not match") {
+		t.Errorf("with another key beside the same certificate: %v", err)
+	}
+}
+
 func TestUnknownNames(t *testing.T) {
 	first, second := writeCertificate(t, "first", false, "a.test"), writeCertificate(t, "second", false, "*.b.test")
 	local := writeCertificate(t, "local", false, "127.0.0.1")

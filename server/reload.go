@@ -56,7 +56,7 @@ func (s *Server) renewDevelopment() {
 	if now.certificates == nil || !now.certificates.development {
 		return
 	}
-	renewed, err := loadCertificates(now.config, s.log)
+	renewed, err := loadCertificates(now.config, nil, s.log)
 	if err != nil {
 		s.log.Error("cannot renew the development certificate", "error", err)
 		return
@@ -94,7 +94,7 @@ func (s *Server) lookAtCertificates(seen map[Certificate]string) {
 			continue
 		}
 		delete(seen, files)
-		loaded, err := loadFiles(files)
+		loaded, err := loadFiles(files, pairs[i])
 		if err != nil {
 			s.stats.TLS.ReloadsFailed.Add(1)
 			s.log.Error("cannot reload a certificate: the previous certificate stays active", "file", files.Cert, "error", err)
