@@ -21,11 +21,28 @@ func (n *node) check(next *config.Config) error {
 	if n.server == nil { // DNS alone
 		return n.admin.Check(next.Admin)
 	}
-	_, err := route.NewTable(next.Hosts)
+	table, err := route.NewTable(next.Hosts)
 	if n.cluster != nil {
 		err = errors.Join(err, n.cluster.Check(n.clusterConfig(next)))
 	}
-	return errors.Join(err, n.store.Check(next.Store), n.server.Check(next.Server), n.certs.Check(certsConfig(next)), n.admin.Check(next.Admin))
+	err = errors.Join(err, n.store.Check(next.Store), n.server.Check(next.Server), n.certs.Check(certsConfig(next)), n.admin.Check(next.Admin))
+	if err == nil {
+		n.checked.Store(&checkedRoutes{next, table})
+	}
+	return err
+}
+
+// checkedRoutes carries the table from check to apply: compiling thousands of hosts takes a second.
+type checkedRoutes struct {
+	of    *config.Config
+	table *route.Table
+}
+
+func (n *node) routesOf(next *config.Config) (*route.Table, error) {
+	if checked := n.checked.Swap(nil); checked != nil && checked.of == next {
+		return checked.table, nil
+	}
+	return route.NewTable(next.Hosts)
 }
 
 // apply has every package take it. Connections and requests under way are not
@@ -40,7 +57,7 @@ func (n *node) apply(next *config.Config) error {
 	if n.server == nil { // DNS alone
 		return errors.Join(n.admin.Apply(next.Admin), setLevel(n.level, next.Log.Level))
 	}
-	table, err := route.NewTable(next.Hosts)
+	table, err := n.routesOf(next)
 	if err != nil {
 		return err
 	}

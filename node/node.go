@@ -104,7 +104,8 @@ type node struct {
 	coldStart     coldStart
 	keyRules      *keyRules
 	store         *store.Tiered
-	table         atomic.Pointer[route.Table] // replaced whole by a reload
+	table         atomic.Pointer[route.Table]   // replaced whole by a reload
+	checked       atomic.Pointer[checkedRoutes] // nil outside a reload
 	ruleStats     route.RuleStats
 	sites         *publish.Sites
 	preloader     *preload.Preloader
