@@ -96,3 +96,51 @@ func TestLargeUploadsUseHTTP1IfOffered(t *testing.T) {
 		t.Error("gRPC and other streams need HTTP/2")
 	}
 }
+
+func TestUploadsOfUnknownLengthUseHTTP1UnlessTheyMayBeStreams(t *testing.T) {
+	f := open(t, alpnOrigin(t, protocolH2, protocolH1))
+	for _, tt := range []struct{ name, value, want string }{
+		{"Sec-Fetch-Dest", "empty", "HTTP/1.1"},
+		{"Content-Type", "Multipart/Form-Data ; boundary=a", "HTTP/1.1"},
+		{"Content-Type", "application/x-git-receive-pack-request", "HTTP/1.1"},
+		{"Content-Type", "application/connect+proto", "HTTP/2.0"},
+		{"Content-Type", "application/octet-stream", "HTTP/2.0"},
+		{"Sec-Fetch-Mode", "cors", "HTTP/2.0"}, // Node.js sends only this, and is full duplex
+	} {
+		r := f.request(t.Context(), "POST", "/", io.MultiReader(strings.NewReader("abc")))
+		r.Proto, r.ProtoMajor, r.ProtoMinor, r.ContentLength = "HTTP/2.0", 2, 0, -1
+		r.Header.Set(tt.name, tt.value)
+		resp, err := f.RoundTrip(r)
+		if err != nil {
+			t.Fatal(tt, err)
+		}
+		text, _ := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		want(t, tt.name+": "+tt.value, string(text), tt.want+" 3")
+	}
+}
+
+func TestSmallRequestsAvoidAnUploadOfUnknownLength(t *testing.T) {
+	cfg := alpnOrigin(t, protocolH2)
+	cfg.Protocol = protocolH2
+	f := open(t, cfg)
+	first, _ := f.get("/")
+	body, client := io.Pipe()
+	r := f.request(t.Context(), "POST", "/", body)
+	r.Proto, r.ProtoMajor, r.ProtoMinor, r.ContentLength = "HTTP/2.0", 2, 0, -1
+	uploaded := make(chan string, 1)
+	go func() {
+		defer close(uploaded)
+		if resp, err := f.RoundTrip(r); err == nil {
+			resp.Body.Close()
+			uploaded <- resp.Header.Get("Connection-From")
+		}
+	}()
+	client.Write(make([]byte, bulkBytes))
+	eventually(t, "another connection is used", func() bool {
+		resp, _ := f.get("/")
+		return resp.Header.Get("Connection-From") != first.Header.Get("Connection-From")
+	})
+	client.Close()
+	want(t, "the upload's connection", <-uploaded, first.Header.Get("Connection-From"))
+}

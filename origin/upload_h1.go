@@ -6,6 +6,7 @@ package origin
 import (
 	"context"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -16,10 +17,24 @@ const (
 	h1Retry = time.Minute
 )
 
-// isLargeUpload reports whether a request is better sent over HTTP/1.1. An HTTP/2 or HTTP/3 body of
-// unknown length is not: it may be half of a bidirectional stream.
+// isLargeUpload reports whether a request is better sent over HTTP/1.1.
 func isLargeUpload(m *message) bool {
-	return !m.grpc && (m.ContentLength >= uploadH1Bytes || len(m.TransferEncoding) > 0)
+	return !m.grpc && (m.ContentLength >= uploadH1Bytes || len(m.TransferEncoding) > 0 || m.ContentLength < 0 && isOneWay(m))
+}
+
+// isOneWay reports whether an HTTP/2 or HTTP/3 body of unknown length is a plain upload. Any other
+// may be half of a bidirectional stream, which many servers support only over HTTP/2.
+func isOneWay(m *message) bool {
+	if m.has("sec-fetch-dest") {
+		return true // browsers finish a request before they read its response
+	}
+	kind, _, _ := strings.Cut(firstOf(m.fields, "content-type"), ";")
+	switch strings.ToLower(strings.TrimSpace(kind)) {
+	case "multipart/form-data", "application/zip", "application/gzip", "application/x-tar",
+		"application/x-git-receive-pack-request", "application/offset+octet-stream": // the last is tus
+		return true
+	}
+	return false
 }
 
 // offersH1 reports whether an HTTP/2 endpoint also selects HTTP/1.1 in a TLS handshake. One request
