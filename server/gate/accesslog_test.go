@@ -108,3 +108,17 @@ func BenchmarkAccessLog(b *testing.B) {
 	}
 	_ = l.file.Close()
 }
+
+func TestLogTimesMatchTheirLayouts(t *testing.T) {
+	at := time.Date(2023, 12, 31, 23, 59, 59, 999_999_999, time.FixedZone("", -3*60*60))
+	for range 500 {
+		r := record{time: at, outcome: new(message.Outcome)}
+		if line, want := string(appendJSON(nil, &r)), at.UTC().Format(`{"time":"2006-01-02T15:04:05.000Z",`); !strings.HasPrefix(line, want) {
+			t.Fatalf("got %s, want %s", line, want)
+		}
+		if line, want := string(appendCombined(nil, &r)), at.UTC().Format("- - - [02/Jan/2006:15:04:05 -0700] "); !strings.HasPrefix(line, want) {
+			t.Fatalf("got %s, want %s", line, want)
+		}
+		at = at.Add(19*time.Hour + 7*time.Minute + 11007*time.Millisecond)
+	}
+}

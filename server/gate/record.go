@@ -73,7 +73,9 @@ func (x *Exchange) Version() string {
 // appendJSON writes a line of JSON. Absent values are left out.
 func appendJSON(b []byte, r *record) []byte {
 	b = append(b, `{"time":"`...)
-	b = r.time.UTC().AppendFormat(b, "2006-01-02T15:04:05.000Z")
+	b = r.time.UTC().AppendFormat(b, time.RFC3339) // the only layout that is fast
+	ms := r.time.Nanosecond() / 1e6
+	b = append(b[:len(b)-1], '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10), 'Z')
 	b = append(b, `","client":"`...)
 	b = appendAddr(b, r.client.Addr())
 	b = append(b, '"')
@@ -143,7 +145,7 @@ func appendOutcome(b []byte, o *message.Outcome) []byte {
 func appendCombined(b []byte, r *record) []byte {
 	b = appendAddr(b, r.client.Addr())
 	b = append(b, " - - ["...)
-	b = r.time.UTC().AppendFormat(b, "02/Jan/2006:15:04:05 -0700")
+	b = appendCombinedTime(b, r.time.UTC())
 	b = append(b, `] "`...)
 	b = quoted(b, r.method)
 	b = append(b, ' ')
@@ -161,6 +163,15 @@ func appendCombined(b []byte, r *record) []byte {
 	b = quotedOrDash(b, r.agent)
 	b = append(b, `" `...)
 	return append(append(b, r.outcome.Token()...), '\n')
+}
+
+// appendCombinedTime appends t as 02/Jan/2006:15:04:05 +0000, from the only layout that is fast.
+func appendCombinedTime(b []byte, t time.Time) []byte {
+	iso := t.AppendFormat(make([]byte, 0, len(time.RFC3339)), time.RFC3339)
+	b = append(append(b, iso[8:10]...), '/')
+	b = append(append(b, t.Month().String()[:3]...), '/')
+	b = append(append(b, iso[:4]...), ':')
+	return append(append(b, iso[11:19]...), " +0000"...)
 }
 
 func appendAddr(b []byte, a netip.Addr) []byte {
