@@ -308,6 +308,9 @@ func (c *Cluster) Members() []Member {
 		if !m.Self {
 			m.Stream = up[m.Name] && now.Sub(m.Heard) < silenceMax
 			m.Status = m.judge(now)
+			if m.Stream && m.beatPhase != 0 && m.Phase != leaving {
+				m.Phase = m.beatPhase // gossip may bring an earlier phase seconds later
+			}
 		}
 		_, m.Gone = c.facts.Get(KindGone, m.Name)
 		_, m.Out = c.facts.Get(KindOut, OutNode(m.Name))

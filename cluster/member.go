@@ -46,6 +46,8 @@ type Member struct {
 
 	process uint64    // random for each start; 0 for earlier releases
 	arrived time.Time // when that process was first seen
+
+	beatPhase Phase // in the last heartbeat of this Boot; 0 before the first
 }
 
 // Place on the globe, in degrees.

@@ -339,7 +339,7 @@ func (c *Cluster) receiveHeartbeat(s *stream, h heartbeat) {
 	}
 	m.Heard, m.ReportAt, m.Report, m.Skew = now, now, h.report, h.sent.Sub(now)
 	if h.boot >= m.Boot {
-		m.Boot, m.Phase = h.boot, h.phase
+		m.Boot, m.Phase, m.beatPhase = h.boot, h.phase, h.phase
 	}
 }
 

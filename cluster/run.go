@@ -246,7 +246,7 @@ func (c *Cluster) seen(n *memberlist.Node) {
 		return
 	}
 	if m.Boot != facts.boot { // it is another process
-		m.Report, m.ReportAt, m.Heard = Report{}, time.Time{}, time.Time{}
+		m.Report, m.ReportAt, m.Heard, m.beatPhase = Report{}, time.Time{}, time.Time{}, 0
 	}
 	m.Boot, m.Phase, m.Site, m.Place = facts.boot, facts.phase, facts.site, facts.place
 	m.Public, m.Weight, m.Version, m.Release = facts.public, int(facts.weight), facts.version, facts.release

@@ -110,8 +110,9 @@ func (f *largeFile) get(t *testing.T, n *clusterNode, path string, first, end in
 	return strings.Join(resp.Header.Values("Cache-Status"), ", ")
 }
 
-// testSharing reads a file whose first run the other node owns. Every body must be right. Just after
-// the start a node may briefly bypass the owner, so one file without that is enough.
+// testSharing reads a file whose first run the other node owns. Every body must be right. When late
+// gossip says that the owner is still joining, the second release bypasses it until the next heartbeat.
+// So one file without that is enough.
 func (f *largeFile) testSharing(t *testing.T, from, owner *clusterNode) {
 	within(t, 4*patience, "only the owner fetches the first run, once", func() bool {
 		path := "/video/" + rand.Text()

@@ -1,0 +1,36 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+func TestLateGossipDoesNotUndoAPhase(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		a, b, _ := trio(t, newEther(), nil)
+		gossip := func(p Phase) Phase {
+			told := b.Self()
+			told.Phase = p
+			at := a.member("b").Address
+			a.seen(&memberlist.Node{Name: "b", Addr: at.Addr().AsSlice(), Port: at.Port(), Meta: metaOf(&told).encode()})
+			return a.member("b").Phase
+		}
+		for _, step := range []struct{ now, late Phase }{{Serving, Joining}, {Fenced, Serving}, {Draining, Serving}} {
+			b.SetPhase(step.now)
+			soon(t, time.Second, "the heartbeat arrives", func() bool { return a.member("b").Phase == step.now })
+			if got := gossip(step.late); got != step.now {
+				t.Errorf("%v after late gossip, want %v", got, step.now)
+			}
+		}
+		if got := gossip(leaving); got != leaving {
+			t.Errorf("%v after it announced that it leaves", got)
+		}
+		b.kill()
+		soon(t, 5*time.Second, "the heartbeats end", func() bool { return !a.member("b").Stream })
+		if got := gossip(Serving); got != Serving {
+			t.Errorf("%v without heartbeats, although gossip says serving", got)
+		}
+	})
+}
