@@ -142,3 +142,22 @@ func TestCrowdingRestartsASlowPass(t *testing.T) {
 		}
 	})
 }
+
+// The sweep can see a purge in the table before its order is published.
+func TestSweepCountsAPurgeThatIsBeingWritten(t *testing.T) {
+	table := filledTable(t, 3)
+	g := &table.purges
+	order := mustPurge(t, table, Purge{Kind: URL, Host: "a.test", Name: "/0"}) + 1
+	table.sweepMemory(t.Context())
+	marks, err := table.marks([]Purge{{Kind: URL, Host: "a.test", Name: "/1"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.write(order, marks)
+	table.sweepMemory(t.Context())
+	g.order.Store(order)
+	table.sweepMemory(t.Context())
+	if n, _ := table.PurgeCount(order); n.Memory != 1 || !n.MemoryCounted {
+		t.Errorf("counted %+v, want one response in memory", n)
+	}
+}

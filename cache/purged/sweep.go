@@ -78,12 +78,17 @@ func (t *Table) sweepMemory(ctx context.Context) {
 
 // checkInMemory counts an object if it is purged, and returns what the sweep keeps of it.
 func (t *Table) checkInMemory(s store.Stored) *store.Meta {
-	kept := t.Filter(s.Meta())
-	t.purges.find(s) // afterwards, or a purge between the two would remove the object uncounted
-	if kept == nil {
-		t.stats.Swept.Add(1)
+	kept, m := t.purgedBy(s.Meta())
+	if kept != nil {
+		t.purges.find(s)
+		return kept
 	}
-	return kept
+	// Count by the same match: a second lookup could miss a purge that is still being written.
+	if p, ok := s.Value().(*policy.Response); ok {
+		t.purges.record(Pending{match: m, newer: m.hard != 0}, p, s.Seen(), true)
+	}
+	t.stats.Swept.Add(1)
+	return nil
 }
 
 // pauseAfter returns the pause after a pass that spent these times on memory and disk.
