@@ -448,6 +448,7 @@ func (c *conn) lose(why error) {
 func (c *conn) finish() {
 	if c.finished() {
 		c.settle()
+		c.awaitDelivery()
 	}
 	c.cancel()
 	for _, s := range c.streams {

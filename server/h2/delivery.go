@@ -1,0 +1,52 @@
+package h2
+
+// delivery.go keeps a drained connection open until its last response has arrived. Clients send
+// WINDOW_UPDATE while they read, and a closed socket would answer with a reset and drop the rest.
+
+import (
+	"errors"
+	"io"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"edgecdn/server/gate"
+)
+
+const (
+	deliveryPoll = 50 * time.Millisecond
+	// goodbyeBytes covers two GOAWAY frames and a PING in TLS records. If no more is outstanding, the
+	// client is idle, and may have vanished: it must not delay the drain.
+	goodbyeBytes = 256
+)
+
+// awaitDelivery discards the client's frames until it has acknowledged every byte or has closed the
+// connection, for at most limits.stall_timeout.
+func (c *conn) awaitDelivery() {
+	if c.broken || c.unacknowledged() <= goodbyeBytes {
+		return
+	}
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	end := time.Now().Add(c.listener.Limits().StallTimeout)
+	frames := io.LimitReader(c.nc, lingerBytes)
+	for c.unacknowledged() > 0 && time.Now().Before(end) {
+		_ = c.nc.SetReadDeadline(time.Now().Add(deliveryPoll)) // where it fails, so does the read
+		if _, err := io.Copy(io.Discard, frames); !errors.Is(err, os.ErrDeadlineExceeded) {
+			return
+		}
+	}
+}
+
+// unacknowledged returns how many bytes TCP still holds for the client.
+func (c *conn) unacknowledged() int {
+	tcp, bytes := gate.TCPBelow(c.nc), 0
+	if tcp == nil {
+		return 0
+	}
+	if socket, err := tcp.SyscallConn(); err == nil {
+		_ = socket.Control(func(fd uintptr) { bytes, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) }) // 0 after an error
+	}
+	return bytes
+}

@@ -1,0 +1,41 @@
+package h2
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/net/http2"
+)
+
+// A response that has left the engine, but not yet the kernel, survives a drain.
+func TestDrainDeliversToASlowClient(t *testing.T) {
+	t.Parallel()
+	const size = 8 << 10
+	e := start(t, setup{handler: func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, strings.Repeat("x", size)) }})
+	smallWindow := net.Dialer{Control: func(_, _ string, socket syscall.RawConn) error {
+		return socket.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 1) })
+	}}
+	nc, err := smallWindow.Dial("tcp", e.http)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := newWire(t, nc)
+	w.send(func() error { _, err := io.WriteString(nc, http2.ClientPreface); return err })
+	w.send(func() error { return w.framer.WriteSettings() })
+	w.get(1, "/")
+	until(w, func(*http2.HeadersFrame) bool { return true })
+	e.gate.Connections.Drain(false)
+	drained := time.Now()
+	eventually(t, "the engine has had time to close", func() bool { return time.Since(drained) > drainGrace+lingerTime*3/2 })
+	w.send(func() error { return w.framer.WriteWindowUpdate(0, size) })
+	got := 0
+	until(w, func(f *http2.DataFrame) bool { got += len(f.Data()); return f.StreamEnded() })
+	if reason, said := w.goneWith(); got != size || !said || reason != http2.ErrCodeNo {
+		t.Errorf("%d of %d bytes, GOAWAY %v with %v", got, size, said, reason)
+	}
+}
