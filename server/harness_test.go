@@ -56,6 +56,8 @@ type setup struct {
 	handler http.HandlerFunc
 	lookup  func(*message.Request) (cache.Hit, bool)
 	drained func()
+	// listening is called when the sockets are open, before any connection is accepted.
+	listening func(*edge)
 }
 
 func (o *setup) fill(t testing.TB) Hooks {
@@ -97,6 +99,9 @@ func startWith(t testing.TB, o setup, hooks Hooks) *edge {
 		}
 		e.roots = x509.NewCertPool()
 		e.roots.AppendCertsFromPEM(pem)
+	}
+	if o.listening != nil {
+		o.listening(e)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	e.stop = cancel

@@ -12,17 +12,16 @@ import (
 // waitedSince returns how long a connection that has not been read yet has waited. Over TCP that
 // includes the kernel's accept queue. A slow client cannot lengthen it.
 func waitedSince(nc net.Conn, accepted time.Time) time.Duration {
-	waited := time.Since(accepted)
-	tcp, ok := nc.(*net.TCPConn)
-	if !ok {
-		return waited
+	arrived, now := accepted, time.Now()
+	if tcp, ok := nc.(*net.TCPConn); ok {
+		if raw, err := tcp.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { // fails if it is closed already
+				if info, err := unix.GetsockoptTCPInfo(int(fd), unix.SOL_TCP, unix.TCP_INFO); err == nil {
+					arrived = now.Add(-time.Duration(info.Last_data_recv) * time.Millisecond)
+				}
+			})
+		}
 	}
-	if raw, err := tcp.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // fails if it is closed already
-			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.SOL_TCP, unix.TCP_INFO); err == nil {
-				waited = max(waited, time.Duration(info.Last_data_recv)*time.Millisecond)
-			}
-		})
-	}
-	return waited
+	// Read the clock again: after a system call, the goroutine may have waited for a processor once more.
+	return max(time.Since(accepted), time.Since(arrived))
 }

@@ -16,6 +16,14 @@ func arrivals(from, to time.Duration, rate int) (times []time.Duration) {
 	return times
 }
 
+// bursts returns the arrivals of count bursts of a size, one in each period.
+func bursts(from, period time.Duration, count, size int) (times []time.Duration) {
+	for i := range time.Duration(count) {
+		times = append(times, slices.Repeat([]time.Duration{from + i*period}, size)...)
+	}
+	return times
+}
+
 // The simulated node completes 1,000 handshakes a second, in order of arrival.
 func TestOverload(t *testing.T) {
 	const s, handshake, refusal, patience = time.Second, time.Millisecond, 30 * time.Microsecond, 2 * time.Second
@@ -30,11 +38,13 @@ func TestOverload(t *testing.T) {
 		{name: "below capacity", arrivals: arrivals(0, 10*s, 950), inTime: 9500},
 		{name: "a burst of five seconds' work", arrivals: arrivals(0, s/10, 50000), inTime: 2000},
 		{name: "a burst beside steady traffic", arrivals: append(arrivals(0, s/10, 30000), arrivals(0, 10*s, 300)...), inTime: 4000},
+		{name: "repeated bursts", arrivals: bursts(0, 1200*time.Millisecond, 10, 800), inTime: 8000},
 		{name: "a short pause", arrivals: arrivals(0, 10*s, 600), pause: 2 * s, inTime: 5900},
 		{name: "a long pause", arrivals: arrivals(0, 60*s, 200), pause: 30 * s, inTime: 4500},
 		{name: "twice the capacity", arrivals: arrivals(0, 20*s, 2000), calm: 20 * s, inTime: 18000},
 		{name: "five times the capacity", arrivals: arrivals(0, 30*s, 5000), calm: 30 * s, inTime: 20000},
 		{name: "a burst after overload", arrivals: append(arrivals(0, 10*s, 2000), arrivals(12*s, 12*s+s/10, 15000)...), calm: 12 * s, inTime: 10500},
+		{name: "small bursts after overload", arrivals: append(arrivals(0, 10*s, 2000), bursts(10*s+s/2, 900*time.Millisecond, 10, 300)...), calm: 11 * s, inTime: 12000},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var b backlog
@@ -60,11 +70,56 @@ func TestOverload(t *testing.T) {
 	}
 }
 
+// firstRefusal gives a turn every millisecond for 20 seconds, and returns the time of the first refusal, or -1.
+func firstRefusal(waitAt func(now time.Duration) time.Duration) time.Duration {
+	var b backlog
+	start := time.Now()
+	for _, now := range arrivals(0, 20*time.Second, 1000) {
+		if b.refuses(start.Add(now), waitAt(now)) {
+			return now
+		}
+	}
+	return -1
+}
+
+func TestOverloadWithIrregularWaits(t *testing.T) {
+	const s = time.Second
+	repeatedPauses := func(now time.Duration) time.Duration { // each is caught up at once
+		if now%(1200*time.Millisecond) < 20*time.Millisecond {
+			return 800 * time.Millisecond
+		}
+		return 0
+	}
+	// Every hundredth handshake from the third second on has waited since the beginning.
+	withStragglers := func(waitAt func(time.Duration) time.Duration) func(time.Duration) time.Duration {
+		return func(now time.Duration) time.Duration {
+			if wait := waitAt(now); wait <= 0 || now < 2*s || now%(s/10) != 0 {
+				return wait
+			}
+			return now
+		}
+	}
+	for _, c := range []struct {
+		name     string
+		waitAt   func(time.Duration) time.Duration
+		overload bool
+	}{
+		{"repeated pauses", repeatedPauses, false},
+		{"a burst with stragglers", withStragglers(func(now time.Duration) time.Duration { return min(now, 6*s-now) }), false},
+		{"twice the capacity with stragglers", withStragglers(func(now time.Duration) time.Duration { return now / 2 }), true},
+		{"a full queue after a long pause", func(now time.Duration) time.Duration { return max(30*s-10*now, 3*s) }, true},
+	} {
+		if at := firstRefusal(c.waitAt); (at >= 0) != c.overload || at > 5*s {
+			t.Errorf("%s: the first refusal is at %v", c.name, at)
+		}
+	}
+}
+
 func TestOverloadIsCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := testListener(t, http.NotFound).Gate
 		refused := uint64(0)
-		for range 30 {
+		for range 45 {
 			if !g.Connections.AdmitHandshake(time.Second) {
 				refused++
 			}
@@ -80,7 +135,7 @@ func TestOverloadIsCounted(t *testing.T) {
 			if got := g.Connections.AdmitQUICHandshake(); got != want {
 				t.Errorf("QUIC attempt %d is admitted: %v", i, got)
 			}
-			time.Sleep(overloadAfter / 2)
+			time.Sleep(backlogGap)
 		}
 	})
 }

@@ -1,0 +1,79 @@
+package server
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quic-go/quic-go"
+
+	"edgecdn/server/gate"
+)
+
+// queue connects clients to a server that does not accept yet, and lets them wait in the kernel.
+func (e *edge) queue(count int, wait time.Duration) (clients []net.Conn) {
+	for range count {
+		c, err := net.Dial("tcp", e.https)
+		if err != nil {
+			e.t.Fatal(err)
+		}
+		e.t.Cleanup(func() { _ = c.Close() })
+		_ = c.SetDeadline(time.Now().Add(patience))
+		clients = append(clients, c)
+	}
+	queued := time.Now()
+	eventually(e.t, "the clients have waited", func() bool { return time.Since(queued) > wait })
+	return clients
+}
+
+// overload leaves a server overloaded until its next refusal over TCP, however slowly the test runs:
+// the bubble dates the backlog an hour ahead.
+func (e *edge) overload(t *testing.T) {
+	ahead := time.Now().Add(time.Hour)
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(ahead))
+		for range 100 {
+			if !e.gate.Connections.AdmitHandshake(time.Second) {
+				return
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		t.Fatal("ten seconds of backlog are not overload")
+	})
+}
+
+func TestQueuedBurstIsServed(t *testing.T) {
+	var clients []net.Conn
+	e := start(t, setup{listening: func(e *edge) { clients = e.queue(50, 600*time.Millisecond) }})
+	for i, c := range clients {
+		if err := tls.Client(c, &tls.Config{RootCAs: e.roots, ServerName: "localhost"}).Handshake(); err != nil {
+			t.Fatalf("client %d: %v", i, err)
+		}
+	}
+}
+
+func TestOverloadRefusesQueuedAndQUICClients(t *testing.T) {
+	var queued net.Conn
+	e := start(t, setup{listening: func(e *edge) {
+		e.overload(t)
+		c, err := quic.DialAddr(t.Context(), e.https, e.tls("h3"), &quic.Config{HandshakeIdleTimeout: patience})
+		if err == nil {
+			_ = c.CloseWithError(0, "")
+		}
+		if refusal, ok := errors.AsType[*quic.TransportError](err); !ok || refusal.ErrorCode != quic.ConnectionRefused {
+			t.Errorf("QUIC: %v, want CONNECTION_REFUSED", err)
+		}
+		queued = e.queue(1, 300*time.Millisecond)[0]
+	}})
+	if _, err := queued.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("TCP: %v, want a reset", err)
+	}
+	if n := e.gate.Stats().ConnectionsRefused[gate.Overloaded].Load(); n < 3 {
+		t.Errorf("%d refusals are counted, want the first one, QUIC's and TCP's", n)
+	}
+	e.alone()
+}
