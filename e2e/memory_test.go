@@ -35,17 +35,15 @@ func serveInControlGroup(t *testing.T, limit int, duration time.Duration) {
 	s := newWorkingSet(t, 10*limit)
 	origin := httptest.NewServer(s)
 	t.Cleanup(origin.Close)
-	n, file := s.node, filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(fmt.Sprintf(`
+	n := s.node
+	n.startIn(t, group, fmt.Sprintf(`
 data: "{data}"
 server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
 store: {disk: [{path: "{data}/cache", bytes: %d}]}
 origins: {web: {url: %q}}
 hosts: [{names: ["*"], origin: web}]
-`, 4*limit, origin.URL)))
-	n.program, n.args = "sh", []string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group, n.program, "serve", "--config", file}
-	n.start(t)
+`, 4*limit, origin.URL))
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var steady sync.WaitGroup
@@ -71,6 +69,16 @@ hosts: [{names: ["*"], origin: web}]
 		waves, s.checked.Load()>>20, s.purges.Load(), count(t, n, "edge_requests_refused_total", `reason="memory"`),
 		count(t, n, "edge_connections_refused_total", `limit="memory"`), count(t, n, "edge_connections_shed_total"), s.truncated.Load())
 	t.Logf("peak %s", regexp.MustCompile(`VmHWM.*`).Find(sure(os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid)))))
+}
+
+// startIn starts the node with a configuration, in a control group unless that is "".
+func (n *node) startIn(t *testing.T, group, config string) {
+	file := filepath.Join(t.TempDir(), "edge.yaml")
+	writeFile(t, file, n.fill(config))
+	if n.args = []string{"serve", "--config", file}; group != "" {
+		n.program, n.args = "sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group, n.program}, n.args...)
+	}
+	n.start(t)
 }
 
 // newMemoryGroup creates a control group below the test's own. With version 2 it goes below the
@@ -215,19 +223,23 @@ func (s *workingSet) purgeOften(ctx context.Context) {
 	}
 }
 
-// slowClient has the small socket buffers of a slow path.
 func (s *workingSet) slowClient(i int) *client {
 	protocol := []string{"h1s", "h2", "h1s", "h1", "h1s", "h2", "h1s"}[i%7]
 	c := newClient(s.t, s.node, protocol)
 	transport := c.Transport.(*http.Transport)
 	transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
-	transport.DialContext = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, byte(i), 1)}, Control: func(_, _ string, raw syscall.RawConn) error {
+	transport.DialContext = slowDialer(net.IPv4(127, 0, byte(i), 1)).DialContext
+	return c
+}
+
+// slowDialer has the small socket buffers of a slow path.
+func slowDialer(from net.IP) *net.Dialer {
+	return &net.Dialer{LocalAddr: &net.TCPAddr{IP: from}, Control: func(_, _ string, raw syscall.RawConn) error {
 		return raw.Control(func(fd uintptr) {
 			syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 16<<10)
 			syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 1400)
 		})
-	}}).DialContext
-	return c
+	}}
 }
 
 // slowWave starts at least so many slow downloads, and more until some are refused. Then one in
