@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -169,6 +170,70 @@ func TestSweepIsPacedByDiskTime(t *testing.T) {
 			if hurry && share < 0.9 || !hurry && (share >= 0.02 || share < 0.015) {
 				t.Errorf("hurry %v: %.1f %% of the disk's time", hurry, 100*share)
 			}
+		}
+	})
+}
+
+// New headers, as after a soft purge, are paced too: for objects in memory, and with a warm page cache.
+// Each change is reported once, even if the object leaves memory between the two sweeps.
+func TestSweepPacesNewHeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const objects, inMemory, syncTime = 3 * rewrittenMax, 100, 50 * time.Millisecond
+		b, fs := openFaulty(t, objects, 10)
+		var purged atomic.Bool
+		filter := func(m *Meta) *Meta {
+			if !purged.Load() || m.FreshUntil == 1 {
+				return m
+			}
+			stale := *m
+			stale.FreshUntil = 1
+			return &stale
+		}
+		b.SetCheck(filter)
+		key := func(i int) Key { return b.Hasher().Key(fmt.Sprint(i)) }
+		for i := range inMemory {
+			s, err := b.Bring(key(i))
+			if err != nil {
+				t.Fatal(err)
+			}
+			s.Close()
+		}
+		var reads, syncs atomic.Int64
+		fs.inject(func(op, path string) error {
+			if op == "read" {
+				reads.Add(1)
+			} else if op == "sync" && strings.HasSuffix(path, ".seg") {
+				syncs.Add(1)
+				time.Sleep(syncTime)
+			}
+			return nil
+		})
+		changes := 0
+		count := func(m *Meta) *Meta {
+			now := filter(m)
+			if now != m {
+				changes++
+			}
+			return now
+		}
+		purged.Store(true)
+		if err := b.Sweep(t.Context(), Sweep{Memory: unprepared(count)}); err != nil || changes != inMemory || reads.Load() > 0 {
+			t.Fatalf("the sweep of memory made %d changes and %d reads: %v", changes, reads.Load(), err)
+		}
+		_ = b.memory.Remove(key(0))
+		began := time.Now()
+		if err := b.Sweep(t.Context(), Sweep{Memory: unprepared(count), Disk: count, Order: 1 << 60}); err != nil || changes != objects {
+			t.Fatalf("%d changes: %v", changes, err)
+		}
+		if took := time.Since(began); took < objects/rewrittenMax*50*syncTime {
+			t.Errorf("%d syncs in %v", syncs.Load(), took)
+		}
+		for i := range objects {
+			s, err := b.disk.Open(key(i))
+			if err != nil || s.Meta().FreshUntil != 1 {
+				t.Fatalf("object %d has its old header on disk: %v", i, err)
+			}
+			s.Close()
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 //	word 0: 64 bits of the key's hash
 //	word 1: 40 bits position of the record in units, 9 bits units of its head,
 //	        2 bits hits, then one bit each: body verified since start, body in
-//	        another record, slice of a large object
+//	        another record, slice of a large object, header outdated
 //
 // A bucket is four slots, one cache line. A key may live in one of two buckets;
 // an insert that finds both full moves others to their second bucket (cuckoo),
@@ -54,6 +54,8 @@ const (
 	slotVerified  slotWord = 1 << 51
 	slotElsewhere slotWord = 1 << 52
 	slotSlice     slotWord = 1 << 53
+	// slotOutdated: a sweep has replaced the object's header in memory only.
+	slotOutdated slotWord = 1 << 54
 )
 
 func makeSlot(pos uint64, headUnits int, flags slotWord) slotWord {

@@ -11,8 +11,10 @@ import (
 )
 
 const (
-	// persistMax is how long a sweep waits for its removals to be on disk.
+	// persistMax is how long a sweep waits for a segment to be written.
 	persistMax = time.Minute
+	// rewrittenMax is how many headers a sweep replaces before it syncs them, to pause for that time.
+	rewrittenMax = 4096
 	// If a segment's records are smaller than denseRecordBytes on average, the sweep reads
 	// denseReadBytes at a time instead of each head.
 	denseRecordBytes, denseReadBytes = 16 << 10, 512 << 10
@@ -66,18 +68,16 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 	v.mu.Unlock()
 	if len(entries) == 0 && !open {
 		var err error
-		footer := extent{seg: seg, off: max(seg.written.Load()-unitBytes, 0), n: unitBytes}
-		began, cold := time.Now(), !footer.cached()
+		if err = p.rest(); err != nil {
+			return err
+		}
+		began := time.Now()
 		if entries, err = v.tableOf(seg); errors.Is(err, errDoomed) {
 			return nil // reclaimed: what was taken back is met at the end of the log
 		} else if err != nil {
 			return err
 		}
-		if cold {
-			if err := p.restAfterRead(began); err != nil {
-				return err
-			}
-		}
+		p.charge(began)
 	}
 	dense := seg.written.Load() < int64(len(entries))*denseRecordBytes
 	lowest := uint64(math.MaxUint64)
@@ -100,7 +100,7 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 			check(h, word)
 			lowest = min(lowest, h.meta.Order)
 		}
-		if err := p.step(); err != nil {
+		if err := v.sweepStep(p); err != nil {
 			return err
 		}
 	}
@@ -110,10 +110,27 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 	return nil
 }
 
-// sweepLoad brings a head into the page cache, and pauses for the time that took.
+// sweepStep is called for each object on disk. Only a sync shows how long the disk takes for writes.
+func (v *volume) sweepStep(p *throttle) error {
+	if p.rewritten >= rewrittenMax && !p.hurried() {
+		p.rewritten = 0
+		if err := v.persist(p); err != nil {
+			return err
+		}
+		if err := p.rest(); err != nil {
+			return err
+		}
+	}
+	return p.step()
+}
+
+// sweepLoad brings a head into the page cache.
 func (v *volume) sweepLoad(p *throttle, head extent, dense bool) error {
 	if head.cached() {
 		return nil
+	}
+	if err := p.rest(); err != nil {
+		return err
 	}
 	if !v.slots.take(slotWait) {
 		return v.timedOut()
@@ -124,7 +141,8 @@ func (v *volume) sweepLoad(p *throttle, head extent, dense bool) error {
 	began := time.Now()
 	head.load()
 	v.slots.release()
-	return p.restAfterRead(began)
+	p.charge(began)
+	return nil
 }
 
 // sweepHead reads an object's head; nil where it is not what was written, and
@@ -143,7 +161,7 @@ func (v *volume) sweepHead(seg *segment, print uint64, word slotWord) (*objectHe
 }
 
 // persist makes durable what has been appended and removed up to now.
-func (v *volume) persist(ctx context.Context) error {
+func (v *volume) persist(p *throttle) error {
 	lost := v.stats.removalsLost.Load()
 	v.mu.Lock()
 	v.appendRemovals()
@@ -158,25 +176,29 @@ func (v *volume) persist(ctx context.Context) error {
 	if len(segs) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, persistMax)
-	defer cancel()
 	for _, seg := range segs {
-		if err := v.persistSegment(ctx, seg); err != nil {
+		if err := v.persistSegment(p, seg); err != nil {
 			return err
 		}
 	}
 	if v.stats.removalsLost.Load() != lost {
 		return errors.New("some deletions were not recorded")
 	}
+	defer p.charge(time.Now())
 	return v.tuning.fs.syncDir(v.dir)
 }
 
 // persistSegment waits until what the segment has is written, and syncs it.
-func (v *volume) persistSegment(ctx context.Context, seg *segment) error {
-	if seg.synced.Load() || seg.acquire() != nil {
+func (v *volume) persistSegment(p *throttle, seg *segment) error {
+	if seg.synced.Load() {
 		return nil
 	}
+	if err := p.rest(); err != nil || seg.acquire() != nil {
+		return err
+	}
 	defer seg.release()
+	ctx, cancel := context.WithTimeout(p.ctx, persistMax)
+	defer cancel()
 	seg.mu.Lock()
 	size, sealed := seg.size, seg.sealed
 	seg.mu.Unlock()
@@ -191,6 +213,7 @@ func (v *volume) persistSegment(ctx context.Context, seg *segment) error {
 			return errors.New("a segment could not be written")
 		}
 	}
+	defer p.charge(time.Now())
 	f, err := seg.opened()
 	if err == nil {
 		err = f.Sync()

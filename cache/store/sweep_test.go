@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -100,8 +101,23 @@ func (b *tieredBed) crashed(t *testing.T) *tieredBed {
 // What a sweep has removed or changed is so in both tiers, and after a crash; the
 // rest stays.
 func TestSweep(t *testing.T) {
-	b := openTiered(t, t.TempDir()).start(t)
 	keys := []string{"gone", "small", "stale", "gone large", "large", "gone memory"}
+	var purged atomic.Bool
+	filter := func(m *Meta) *Meta {
+		switch key := keys[m.Order]; {
+		case !purged.Load():
+		case strings.HasPrefix(key, "gone"):
+			return nil
+		case key == "stale" && m.FreshUntil == 100:
+			changed := *m
+			changed.FreshUntil, changed.Header = 50, []byte("stale")
+			return &changed
+		}
+		return m
+	}
+	b := openTiered(t, t.TempDir())
+	b.SetCheck(filter)
+	b.start(t)
 	for i, key := range keys {
 		n := 1000
 		if i == 3 || i == 4 {
@@ -118,19 +134,11 @@ func TestSweep(t *testing.T) {
 	var inMemory, onDisk []string
 	check := func(seen *[]string) func(*Meta) *Meta {
 		return func(m *Meta) *Meta {
-			key := keys[m.Order]
-			*seen = append(*seen, key)
-			switch {
-			case len(key) >= 4 && key[:4] == "gone":
-				return nil
-			case key == "stale" && m.FreshUntil == 100:
-				changed := *m
-				changed.FreshUntil, changed.Header = 50, []byte("stale")
-				return &changed
-			}
-			return m
+			*seen = append(*seen, keys[m.Order])
+			return filter(m)
 		}
 	}
+	purged.Store(true)
 	memoryDone := false
 	err := b.Sweep(context.Background(), Sweep{Memory: unprepared(check(&inMemory)), Disk: check(&onDisk), Order: 1 << 40,
 		MemoryDone: func() { memoryDone = len(onDisk) == 0 }})

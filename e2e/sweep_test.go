@@ -1,0 +1,219 @@
+package e2e
+
+// sweep_test.go measures the share of a disk's time that sweeps take. The cache has a loop device to
+// itself, and the kernel counts how long that is busy.
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	sweepShareMax = 0.02
+	// sweptInMemory is how many of the objects are in memory too.
+	sweptInMemory = 5000
+)
+
+// A pass over 100,000 objects, from the purge until its deletions are durable.
+func TestSoakSweepOfLargeDisk(t *testing.T) {
+	soak(t)
+	filled := fillDisk(t, 100_000, 1000)
+	const startsPass = `{"hosts": ["sweep.invalid"]}`
+	for _, tt := range []struct {
+		name   string
+		purges []string
+		warm   bool
+		left   int
+	}{
+		{"prefix", []string{`{"prefixes": ["a.test/3"]}`, startsPass}, false, 90_000},
+		{"tag, soft", []string{`{"groups": {"host": "a.test", "names": ["tag-1"]}, "mode": "soft"}`, startsPass}, false, 100_000},
+		{"everything", []string{`{"all": true}`}, false, 0},
+		{"everything, soft, warm page cache", []string{`{"all": true, "mode": "soft"}`}, true, 100_000},
+	} {
+		onBothDisks(t, tt.name, filled, func(t *testing.T, d *sweptDisk) {
+			if tt.warm {
+				for name := range d.segments {
+					sure(os.ReadFile(name))
+				}
+			}
+			d.measure(t, func(second int) bool {
+				for _, purge := range tt.purges {
+					if second == 0 && !d.purge(t, purge) {
+						t.Fatal("a purge failed")
+					}
+				}
+				return count(t, d.node, "edge_cache_sweeps_total") == 0
+			})
+			if left := diskObjects(t, d.node); left != tt.left {
+				t.Errorf("%d objects are left, want %d", left, tt.left)
+			}
+		})
+	}
+}
+
+// A small disk is swept after every purge. Here one comes each second, and the page cache keeps nothing.
+func TestSoakSweepOfSmallDisk(t *testing.T) {
+	soak(t)
+	for _, objects := range []int{10, 500, 9000} {
+		onBothDisks(t, strconv.Itoa(objects), fillDisk(t, objects, 20_000), func(t *testing.T, d *sweptDisk) {
+			d.measure(t, func(second int) bool {
+				d.emptyPageCache()
+				if !d.purge(t, fmt.Sprintf(`{"urls": ["http://a.test%s"]}`, sweptPath(10*second))) {
+					t.Fatal("a purge failed")
+				}
+				return second < 60
+			})
+		})
+	}
+}
+
+// sweptDisk is a node whose disk cache holds so many objects.
+type sweptDisk struct {
+	*node
+	objects       int
+	origin, cache string
+	stat          string           // the device's counters
+	segments      map[string]int64 // their sizes at the start
+}
+
+func sweptPath(i int) string { return fmt.Sprintf("/%d/%d", i%10, i) }
+
+// fillDisk returns a stopped node.
+func fillDisk(t *testing.T, objects, size int) sweptDisk {
+	body := make([]byte, size)
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=36000, stale-if-error=36000")
+		w.Header().Set("Cache-Tag", fmt.Sprint("tag-", r.URL.Path[1]%2))
+		w.Header().Set("Content-Length", strconv.Itoa(size))
+		w.Write(body)
+	}))
+	t.Cleanup(origin.Close)
+	d := sweptDisk{node: newNode(t), objects: objects, origin: origin.URL, cache: t.TempDir()}
+	d.serve(t)
+	for tries := 0; diskObjects(t, d.node) < objects && tries < 5; tries++ { // a busy node skips some copies
+		d.request(t, objects)
+		eventually(t, "the copies are made", func() bool { return count(t, d.node, "edge_store_copies_pending") == 0 })
+	}
+	d.written(t, objects)
+	d.signal(t, syscall.SIGTERM)
+	d.wait(t)
+	return d
+}
+
+func (d *sweptDisk) serve(t *testing.T) {
+	d.startIn(t, "", fmt.Sprintf(`
+data: "{data}"
+server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}}
+admin: {listen: "{admin}"}
+store: {disk: [{path: %q, bytes: 1GiB}]}
+origins: {web: {url: %q}}
+hosts: [{names: ["*"], origin: web}]
+`, d.cache, d.origin))
+}
+
+// request requests the first n objects.
+func (d *sweptDisk) request(t *testing.T, n int) {
+	const workers = 8
+	c := newClient(t, d.node, "h1")
+	var all sync.WaitGroup
+	for worker := range workers {
+		all.Go(func() {
+			for i := worker; i < n && !t.Failed(); i += workers {
+				req := c.request(t, "GET", sweptPath(i), nil)
+				req.Host = "a.test"
+				if a, err := c.try(req); err != nil || a.StatusCode != 200 {
+					t.Errorf("object %d: %v, %v", i, a.Response, err)
+				}
+			}
+		})
+	}
+	all.Wait()
+}
+
+// onBothDisks runs test on copies of a node: with this machine's disk, and with an emulated hard disk.
+func onBothDisks(t *testing.T, name string, filled sweptDisk, test func(*testing.T, *sweptDisk)) {
+	need(t, "mkfs.ext4")
+	for _, kind := range []string{"fast", "slow"} {
+		t.Run(name+", "+kind, func(t *testing.T) {
+			t.Parallel()
+			d, image, slow := filled, filepath.Join(t.TempDir(), "image"), new(slowFile)
+			d.node, d.cache = newNode(t), t.TempDir()
+			command := func(program string, args ...string) string {
+				out, err := exec.Command(program, args...).CombinedOutput()
+				if err != nil {
+					t.Skipf("SKIPPED: %s (loop devices take root): %s", program, out)
+				}
+				return strings.TrimSpace(string(out))
+			}
+			command("cp", "-a", filled.data+"/.", d.data)
+			command("mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0", "-N", "1000", "-d", filled.cache, image, "1500M")
+			direct := "--direct-io=on"
+			if kind == "slow" {
+				slow = newSlowFile(t, image)
+				image, direct = slow.path, "--direct-io=off"
+			}
+			loop := command("losetup", "-f", "--show", direct, image)
+			t.Cleanup(func() { _ = exec.Command("losetup", "-d", loop).Run() })
+			command("mount", "-o", "noatime", loop, d.cache)
+			t.Cleanup(func() { _ = exec.Command("umount", d.cache).Run() })
+			d.stat = "/sys/block/" + filepath.Base(loop) + "/stat"
+			d.segments = map[string]int64{}
+			for _, name := range sure(filepath.Glob(filepath.Join(d.cache, "*.seg"))) {
+				d.segments[name] = sure(os.Stat(name)).Size()
+			}
+			d.serve(t)
+			for range 2 {
+				d.request(t, min(d.objects/10, sweptInMemory))
+			}
+			command("sync", "-f", d.cache)
+			d.emptyPageCache()
+			slow.slow.Store(true)
+			test(t, &d)
+		})
+	}
+}
+
+// emptyPageCache spares what was appended since the start: the kernel would write it early.
+func (d *sweptDisk) emptyPageCache() {
+	for name, size := range d.segments {
+		f := sure(os.Open(name))
+		_ = unix.Fadvise(int(f.Fd()), 0, size&^4095, unix.FADV_DONTNEED) // measure shows what was read
+		f.Close()
+	}
+}
+
+// measure calls step each second until it returns false, and checks the device's busy time meanwhile.
+func (d *sweptDisk) measure(t *testing.T, step func(second int) bool) {
+	const sectorsRead, sectorsWritten, ioTicks = 2, 6, 9
+	counter := func(i int) float64 {
+		return sure(strconv.ParseFloat(strings.Fields(readText(t, d.stat))[i], 64))
+	}
+	began, read, written := time.Now(), counter(sectorsRead), counter(sectorsWritten)
+	busy, worst := []float64{counter(ioTicks)}, 0.0
+	for more := true; more; {
+		if more = step(len(busy) - 1); more {
+			<-time.After(time.Second)
+		}
+		busy = append(busy, counter(ioTicks))
+		worst = max(worst, (busy[len(busy)-1]-busy[max(len(busy)-11, 0)])/10_000)
+	}
+	share := (busy[len(busy)-1] - busy[0]) / float64(time.Since(began).Milliseconds())
+	read, written = counter(sectorsRead)-read, counter(sectorsWritten)-written
+	t.Logf("busy %.2f %% of %.0f s, %.1f %% of the worst 10 s; %v passes read %.1f MB and wrote %.1f MB", 100*share,
+		time.Since(began).Seconds(), 100*worst, count(t, d.node, "edge_cache_sweeps_total"), read*512/1e6, written*512/1e6)
+	if share >= sweepShareMax || read+written == 0 {
+		t.Errorf("want a share above 0 and under %v %%", 100*sweepShareMax)
+	}
+}
