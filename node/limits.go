@@ -47,6 +47,7 @@ var limits = []limit{
 	{"edge_connections_refused_total", "handshake_rate", "TLS handshakes are refused: too many per second", "raise server.limits.handshake_rate"},
 	{"edge_connections_refused_total", "handshake_rate_per_prefix", "TLS handshakes are refused: too many per second from one network", "raise server.limits.handshake_rate_per_prefix"},
 	{"edge_connections_refused_total", "overload", "TLS handshakes are refused: the processors cannot keep up", addCores},
+	{"edge_connections_refused_total", "open_files", "connections are refused: too many files are open", "raise LimitNOFILE or ulimit -n"},
 	{"edge_accept_failures_total", "", "connections cannot be accepted: no file descriptors or memory", "raise LimitNOFILE or ulimit -n"},
 
 	// Requests.

@@ -86,6 +86,10 @@ func (e *tcpEngine) serve() error {
 // somebody else's, who is known later.
 func (e *tcpEngine) admit(nc net.Conn) {
 	c := &conn{Conn: nc, connections: e.listener.Connections}
+	if !c.connections.AdmitSocket(nc) {
+		c.reset()
+		return
+	}
 	admission, ok := c.connections.Admit()
 	if !ok {
 		c.reset()

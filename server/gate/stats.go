@@ -35,13 +35,14 @@ const (
 	TooManyHandshakesPerSecond
 	TooManyHandshakesPerSecondOfPrefix
 	Overloaded
+	TooManyFiles
 	refusals
 )
 
 // RefusalNames are the limits' names, by Refusal.
 var RefusalNames = [refusals]string{
 	"connections", "memory", "connections_per_address", "connections_per_prefix",
-	"handshakes", "handshake_rate", "handshake_rate_per_prefix", "overload",
+	"handshakes", "handshake_rate", "handshake_rate_per_prefix", "overload", "open_files",
 }
 
 // LatencyBounds are the upper bounds of a Histogram's buckets, in order; what is
