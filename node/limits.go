@@ -73,7 +73,7 @@ var limits = []limit{
 
 	// The store.
 	{"edge_store_memory_full_total", "", "responses do not fit in memory: nothing can be evicted", "raise store.memory.bytes"},
-	{"edge_store_disk_buffers_full_total", "", "responses are not stored: the disk's write buffers are full", addMemory},
+	{"edge_store_disk_buffers_full_total", "", "responses are not stored: the disk's write buffers are full", "raise store.memory.bytes and restart, or add memory"},
 	{"edge_store_disk_dropped_total", "backlog", "responses are not written to NAME: the disk is too slow", "add a directory to store.disk"},
 	{"edge_store_disk_read_timeouts_total", "", "requests go to the origin: reads from NAME time out", "check the disk, or add a directory to store.disk"},
 	{"edge_store_disk_dropped_total", "room", "responses are not written to NAME: nothing can be evicted", "raise store.disk.bytes"},
