@@ -102,6 +102,7 @@ type conn struct {
 	// Writing.
 	out     *buffers.Sized
 	queue   *gate.SendQueue
+	stopped []uint32        // streams to reset after out is written; see stopUpload
 	batch   int             // see batchBytes; 0 after each write
 	writing bool            // somebody is
 	taken   gate.WriteMeter // by the client

@@ -114,8 +114,8 @@ func (c *conn) endWriting() {
 
 // write writes what is pending; c.writing is the caller's.
 func (c *conn) write() {
-	o := c.out
-	c.out = nil
+	o, stopped := c.out, c.stopped
+	c.out, c.stopped = nil, nil
 	c.taken.Begin()
 	c.mu.Unlock()
 	n, err := c.send(o.B)
@@ -123,6 +123,9 @@ func (c *conn) write() {
 	c.taken.End(int64(n))
 	c.batch = 0
 	o.Release()
+	for _, id := range stopped {
+		c.commit(appendRST(c.begin(), id, codeNo))
+	}
 	if err != nil {
 		c.lose(errLost)
 	}
