@@ -78,17 +78,21 @@ func (q *SendQueue) SendsWithin(period time.Duration) int {
 	return int(n)
 }
 
+// recentMax limits what a client's recent rate adds to the estimate. It is enough for full-sized writes.
+// A reader that slows down finds this much in the kernel, ahead of any urgent response.
+const recentMax = 256 << 10
+
 // recentRate follows a growing total. The zero value is ready.
 type recentRate struct {
 	since       time.Time
 	total, rate uint64
 }
 
-// perPeriod returns the growth per period over the last interval that lasted at least one period.
-// So a short burst is never extrapolated.
+// perPeriod returns the growth per period over the last interval that lasted at least one period,
+// up to recentMax. So a short burst is never extrapolated.
 func (r *recentRate) perPeriod(now time.Time, total uint64, period time.Duration) uint64 {
 	if elapsed := now.Sub(r.since); elapsed >= period {
-		r.rate = uint64(float64(total-r.total) * float64(period) / float64(elapsed))
+		r.rate = uint64(min(float64(total-r.total)*float64(period)/float64(elapsed), recentMax))
 		r.since, r.total = now, total
 	}
 	return r.rate

@@ -17,10 +17,11 @@ func TestRecentRate(t *testing.T) {
 		{"the first sample has no rate", 0, 5000, 0},
 		{"a burst is not extrapolated", 1, 105_000, 0},
 		{"a whole period", 10, 105_000, 100_000},
-		{"within the next period", 15, 1_000_000, 100_000},
-		{"two periods", 30, 2_105_000, 1_000_000},
-		{"the reader has slowed down", 1030, 2_205_000, 1000},
-		{"the reader has stopped", 1040, 2_205_000, 0},
+		{"within the next period", 15, 400_000, 100_000},
+		{"two periods", 30, 505_000, 200_000},
+		{"a very fast reader may be about to slow down", 40, 9_000_000, recentMax},
+		{"the reader has slowed down", 1040, 9_100_000, 1000},
+		{"the reader has stopped", 1050, 9_100_000, 0},
 	} {
 		if got := r.perPeriod(start.Add(step.ms*time.Millisecond), step.total, period); got != step.want {
 			t.Errorf("%s: got %d, want %d", step.what, got, step.want)
