@@ -92,6 +92,7 @@ type Cluster struct {
 
 	report    atomic.Pointer[Report] // the last of hooks.Report
 	beat      atomic.Pointer[[]byte] // the last heartbeat
+	beating   sync.Mutex             // held from reading the phase to sending it, so that heartbeats keep their order
 	started   time.Time
 	end       context.CancelCauseFunc // ends Run
 	announces chan struct{}           // one bit: our facts have changed

@@ -245,7 +245,9 @@ func (c *Cluster) serve(ctx context.Context, s *stream, guard *guarded) {
 	c.stats.StreamsOpened.Add(1)
 	_ = s.send(appendFrame(nil, 0, kindHistory, c.encodeHistory(time.Now(), true)))
 	_ = s.send(appendFrame(nil, 0, kindMembers, c.knownMembers(time.Now()))) // the queue is empty
+	c.beating.Lock()
 	s.sendHeartbeat(c.heartbeat())
+	c.beating.Unlock()
 	var writer sync.WaitGroup
 	writer.Go(s.write)
 	err := s.read(guard, func(f frame) error { return c.take(s, f) })

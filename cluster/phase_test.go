@@ -1,11 +1,33 @@
 package cluster
 
 import (
+	"runtime"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 )
+
+// A periodic heartbeat that began before a change of phase must not replace the one that reports it.
+func TestTheLastHeartbeatHasTheCurrentPhase(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		_, b, _ := trio(t, newEther(), nil)
+		for i := range 5000 {
+			phase := []Phase{Serving, Draining}[i%2]
+			var periodic sync.WaitGroup
+			for range 4 {
+				periodic.Go(b.sendHeartbeat)
+			}
+			runtime.Gosched()
+			b.SetPhase(phase)
+			periodic.Wait()
+			if h, err := decodeHeartbeat(b.heartbeat()); err != nil || h.phase != phase {
+				t.Fatalf("change %d: the heartbeat says %v, want %v (%v)", i, h.phase, phase, err)
+			}
+		}
+	})
+}
 
 func TestLateGossipDoesNotUndoAPhase(t *testing.T) {
 	bubble(t, func(t *testing.T) {

@@ -107,6 +107,8 @@ func (c *Cluster) beatOn(ctx context.Context) {
 
 // sendHeartbeat makes a heartbeat of how things are and has all streams send it.
 func (c *Cluster) sendHeartbeat() {
+	c.beating.Lock()
+	defer c.beating.Unlock()
 	self := c.Self()
 	now := time.Now()
 	h := heartbeat{boot: self.Boot, phase: self.Phase, facts: c.facts.sum(), sent: now, up: max(now.Sub(c.started), time.Millisecond)}
