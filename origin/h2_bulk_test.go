@@ -120,6 +120,16 @@ func TestUploadsOfUnknownLengthUseHTTP1UnlessTheyMayBeStreams(t *testing.T) {
 	}
 }
 
+func TestMessageStreamsFromBrowsersStayOnHTTP2(t *testing.T) {
+	for contentType, large := range map[string]bool{
+		"application/connect+json": false, "application/grpc-web+proto": false, "application/x-ndjson; charset=utf-8": false, "video/webm": true,
+	} {
+		m := &message{Request: &http.Request{ContentLength: -1}}
+		m.fields = []Field{{Name: "sec-fetch-dest", Value: "empty"}, {Name: "content-type", Value: contentType}}
+		want(t, contentType, isLargeUpload(m), large)
+	}
+}
+
 func TestSmallRequestsAvoidAnUploadOfUnknownLength(t *testing.T) {
 	cfg := alpnOrigin(t, protocolH2)
 	cfg.Protocol = protocolH2

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"edgecdn/relay"
 )
 
 const (
@@ -25,10 +27,12 @@ func isLargeUpload(m *message) bool {
 // isOneWay reports whether an HTTP/2 or HTTP/3 body of unknown length is a plain upload. Any other
 // may be half of a bidirectional stream, which many servers support only over HTTP/2.
 func isOneWay(m *message) bool {
-	if m.has("sec-fetch-dest") {
-		return true // browsers finish a request before they read its response
-	}
 	kind, _, _ := strings.Cut(firstOf(m.fields, "content-type"), ";")
+	if m.has("sec-fetch-dest") {
+		// Browsers finish a request before they read its response. But servers of message streams,
+		// such as Connect, refuse HTTP/1.1 for a bidirectional method even then.
+		return !relay.IsStreamType(kind)
+	}
 	switch strings.ToLower(strings.TrimSpace(kind)) {
 	case "multipart/form-data", "application/zip", "application/gzip", "application/x-tar",
 		"application/x-git-receive-pack-request", "application/offset+octet-stream": // the last is tus
