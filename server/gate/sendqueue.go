@@ -78,9 +78,9 @@ func (q *SendQueue) SendsWithin(period time.Duration) int {
 	return int(n)
 }
 
-// recentMax limits what a client's recent rate adds to the estimate. It is enough for full-sized writes.
-// A reader that slows down finds this much in the kernel, ahead of any urgent response.
-const recentMax = 256 << 10
+// recentMax limits what a client's recent rate adds to the estimate. A reader that slows down finds this
+// much in the kernel, ahead of any urgent response. With less, the writer of a fast reader sleeps too often.
+const recentMax = 512 << 10
 
 // recentRate follows a growing total. The zero value is ready.
 type recentRate struct {
