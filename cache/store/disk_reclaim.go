@@ -25,6 +25,7 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 	if seg == nil {
 		return false
 	}
+	v.reclaiming.Store(seg)
 	taken := int64(0)
 	entries, err := v.tableOf(seg)
 	if err != nil {
@@ -43,6 +44,7 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 	}
 	v.stats.reclaimed.Add(1)
 	v.drop(seg)
+	v.reclaiming.Store(nil)
 	return true
 }
 
@@ -187,7 +189,7 @@ func (v *volume) takeBack(seg *segment, e tableEntry, word slotWord) (w *write, 
 	if err != nil {
 		return nil, true, err
 	}
-	return &write{head: head, body: body, prefix: &h.prefix, print: e.print, only: word, background: true}, true, nil
+	return &write{head: head, body: body, prefix: &h.prefix, print: e.print, flags: word & slotOutdated, only: word, background: true}, true, nil
 }
 
 // takeBackSlice keeps a slice whose object is still there.

@@ -59,6 +59,8 @@ type volume struct {
 	// oldestUnwanted: nearly nothing in the oldest segment was asked for.
 	oldestUnwanted atomic.Bool
 	noSpace        atomic.Bool // there was no space for a segment within the budget
+	// reclaiming is the segment whose objects are being evicted. It stays set if that is interrupted.
+	reclaiming atomic.Pointer[segment]
 }
 
 // tuning is what tests make smaller.

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// persistMax is how long a sweep waits for a segment to be written.
+	// persistMax is how long a sweep waits for a segment to be written or reclaimed.
 	persistMax = time.Minute
 	// rewrittenMax is how many headers a sweep replaces before it syncs them, to pause for that time.
 	rewrittenMax = 4096
@@ -34,7 +34,7 @@ func (v *volume) sweep(p *throttle, order uint64, check func(*objectHead, slotWo
 	for last := uint64(0); ; {
 		seg := v.segmentAfter(last)
 		if seg == nil {
-			return p.ctx.Err()
+			return errors.Join(v.awaitReclaim(p.ctx), p.ctx.Err())
 		}
 		last = seg.id
 		var err error
@@ -62,23 +62,47 @@ func (v *volume) segmentAfter(id uint64) *segment {
 }
 
 func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead, slotWord)) error {
-	v.mu.Lock()
-	entries := slices.Clone(seg.entries)
-	open := seg == v.open
-	v.mu.Unlock()
-	if len(entries) == 0 && !open {
-		var err error
-		if err = p.rest(); err != nil {
-			return err
-		}
-		began := time.Now()
-		if entries, err = v.tableOf(seg); errors.Is(err, errDoomed) {
-			return nil // reclaimed: what was taken back is met at the end of the log
-		} else if err != nil {
-			return err
-		}
-		p.charge(began)
+	entries, open, err := v.sweepTable(p, seg)
+	if err != nil {
+		return err
 	}
+	lowest, err := v.sweepEntries(p, seg, entries, check)
+	if err != nil {
+		return err
+	}
+	if !open {
+		seg.lowest.Store(lowest)
+		return nil
+	}
+	// A reclaim may have moved an object to the end of this segment before its turn. It moves only once,
+	// because its body is then here too.
+	all, _, err := v.sweepTable(p, seg)
+	if err == nil && len(all) > len(entries) {
+		_, err = v.sweepEntries(p, seg, all[len(entries):], check)
+	}
+	return err
+}
+
+// sweepTable returns a segment's entries, and whether more may be appended.
+func (v *volume) sweepTable(p *throttle, seg *segment) (entries []tableEntry, open bool, err error) {
+	v.mu.Lock()
+	entries, open = slices.Clone(seg.entries), seg == v.open
+	v.mu.Unlock()
+	if len(entries) > 0 || open {
+		return entries, open, nil
+	}
+	if err = p.rest(); err != nil {
+		return nil, false, err
+	}
+	defer p.charge(time.Now())
+	if entries, err = v.tableOf(seg); errors.Is(err, errDoomed) {
+		return nil, false, nil // reclaimed: what was taken back is met at the end of the log
+	}
+	return entries, false, err
+}
+
+// sweepEntries checks the live objects among entries, and returns their lowest Order.
+func (v *volume) sweepEntries(p *throttle, seg *segment, entries []tableEntry, check func(*objectHead, slotWord)) (uint64, error) {
 	dense := seg.written.Load() < int64(len(entries))*denseRecordBytes
 	lowest := uint64(math.MaxUint64)
 	for _, e := range entries {
@@ -90,24 +114,21 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 			continue
 		}
 		if err := v.sweepLoad(p, headExtent(seg, word), dense); err != nil {
-			return err
+			return 0, err
 		}
 		h, err := v.sweepHead(seg, e.print, word)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		if h != nil {
 			check(h, word)
 			lowest = min(lowest, h.meta.Order)
 		}
 		if err := v.sweepStep(p); err != nil {
-			return err
+			return 0, err
 		}
 	}
-	if !open {
-		seg.lowest.Store(lowest)
-	}
-	return nil
+	return lowest, nil
 }
 
 // sweepStep is called for each object on disk. Only a sync shows how long the disk takes for writes.
@@ -158,6 +179,19 @@ func (v *volume) sweepHead(seg *segment, print uint64, word slotWord) (*objectHe
 		return nil, nil
 	}
 	return h, err
+}
+
+// awaitReclaim waits for the reclaim that is under way. The sweep has not seen the objects that it has
+// evicted, and a restart would find them until their segment is gone.
+func (v *volume) awaitReclaim(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, persistMax)
+	defer cancel()
+	for seg := v.reclaiming.Load(); seg != nil && v.reclaiming.Load() == seg; {
+		if !waitFor(ctx, v.tuning.flushEvery/2) {
+			return fmt.Errorf("wait for the eviction of %s: %w", segmentName(seg.id), ctx.Err())
+		}
+	}
+	return nil
 }
 
 // persist makes durable what has been appended and removed up to now.

@@ -1,0 +1,113 @@
+package store
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const coldBytes, hotBytes = 100, 200
+
+// openBeforeReclaim returns a store whose oldest segment is complete. Reclaiming it evicts cold, then keeps hot.
+func openBeforeReclaim(t *testing.T) (b *tieredBed, fs *faultFS, cold, hot Key) {
+	b, fs = openFaulty(t, 0, 0)
+	cold, hot = b.Hasher().Key("cold"), b.Hasher().Key("hot")
+	mustPut(t, b.disk, cold, 1<<32, coldBytes)
+	mustPut(t, b.disk, hot, 2<<32, hotBytes)
+	b.disk.touch(hot.Hash)
+	b.disk.touch(hot.Hash)
+	b.disk.sealOpen(t)
+	waitUntil(t, "all is written", b.disk.idle)
+	return b, fs, cold, hot
+}
+
+func keepAll(m *Meta) *Meta { return m }
+
+// A revalidated object has its header in the open segment and its body in an old one. A reclaim can
+// move it to the end of the open segment while the sweep is in that segment.
+func TestSweepFollowsAnObjectWithinTheOpenSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const firstBytes = 300
+		b, _, _, hot := openBeforeReclaim(t)
+		v := b.disk.volumes[0]
+		mustPut(t, b.disk, b.Hasher().Key("first"), 3<<32, firstBytes)
+		if err := b.disk.Freshen(hot, Meta{}); err != nil {
+			t.Fatal(err)
+		}
+		err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Order: 1 << 60, Disk: func(m *Meta) *Meta {
+			if m.Length == firstBytes {
+				v.reclaimOldest(t.Context())
+			}
+			return nil
+		}})
+		if moved := v.stats.takenBack.Load(); err != nil || moved != 1 || b.Has(hot) {
+			t.Errorf("%d objects moved; the purged object is left: %v; error: %v", moved, b.Has(hot), err)
+		}
+	})
+}
+
+// An evicted object is hidden from the sweep, but a restart finds it until its segment is gone.
+func TestSweepWaitsForAReclaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, fs, cold, _ := openBeforeReclaim(t)
+		v := b.disk.volumes[0]
+		var delayed atomic.Bool
+		fs.inject(func(op, _ string) error {
+			if op == "read" && !b.Has(cold) && delayed.CompareAndSwap(false, true) {
+				time.Sleep(persistMax / 2)
+			}
+			return nil
+		})
+		reclaimed := make(chan bool)
+		go func() { reclaimed <- v.reclaimOldest(t.Context()) }()
+		synctest.Wait()
+		err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Order: 1 << 60, Disk: func(*Meta) *Meta { return nil }})
+		if back := b.crashed(t).has("cold"); err != nil || back {
+			t.Errorf("the purged object is back after a crash: %v; error: %v", back, err)
+		}
+		if !<-reclaimed || !delayed.Load() {
+			t.Error("no reclaim was under way")
+		}
+	})
+}
+
+// A change that the sweep of memory has reported is not reported again after a reclaim has moved the object.
+func TestSweepReportsAMovedObjectOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _, _, hot := openBeforeReclaim(t)
+		if err := b.disk.Freshen(hot, Meta{}); err != nil {
+			t.Fatal(err)
+		}
+		s, err := b.Bring(hot)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Close()
+		filter := func(m *Meta) *Meta {
+			if m.FreshUntil == 1 {
+				return m
+			}
+			stale := *m
+			stale.FreshUntil = 1
+			return &stale
+		}
+		b.SetCheck(filter)
+		changes := 0
+		count := func(m *Meta) *Meta {
+			now := filter(m)
+			if now != m {
+				changes++
+			}
+			return now
+		}
+		if err := b.Sweep(t.Context(), Sweep{Memory: unprepared(count)}); err != nil {
+			t.Fatal(err)
+		}
+		b.disk.volumes[0].reclaimOldest(t.Context())
+		err = b.Sweep(t.Context(), Sweep{Memory: unprepared(count), Disk: count, Order: 1 << 60})
+		if moved := b.disk.volumes[0].stats.takenBack.Load(); err != nil || moved != 1 || changes != 1 {
+			t.Errorf("%d objects moved, %d changes: %v", moved, changes, err)
+		}
+	})
+}
