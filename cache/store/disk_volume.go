@@ -61,6 +61,8 @@ type volume struct {
 	noSpace        atomic.Bool // there was no space for a segment within the budget
 	// reclaiming is the segment whose objects are being evicted. It stays set if that is interrupted.
 	reclaiming atomic.Pointer[segment]
+	// lostRepeated is the value of stats.removalsLost up to which a sweep has recorded them after all.
+	lostRepeated atomic.Int64
 }
 
 // tuning is what tests make smaller.
@@ -221,7 +223,7 @@ func (v *volume) removeAt(print uint64, word slotWord) bool {
 
 func (v *volume) noteRemoval(print uint64, word slotWord) {
 	if len(v.removals) >= notedMax {
-		// The log takes none now; the purge log still keeps what was purged away.
+		// The log takes none now. The purge log hides purged objects until a sweep has repeated this removal.
 		v.stats.removalsLost.Add(1)
 		return
 	}

@@ -194,9 +194,38 @@ func (v *volume) awaitReclaim(ctx context.Context) error {
 	return nil
 }
 
-// persist makes durable what has been appended and removed up to now.
+// repeatRemovals records the removal of every object that is in a segment but not in the index.
+// It returns early if the log drops one of them too.
+func (v *volume) repeatRemovals(p *throttle, lost int64) error {
+	for seg := v.segmentAfter(0); seg != nil; seg = v.segmentAfter(seg.id) {
+		entries, _, err := v.sweepTable(p, seg)
+		seg.release()
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			v.mu.Lock()
+			if e.kind() == kindObject && v.index.get(e.print) == 0 {
+				v.noteRemoval(e.print, e.slot(seg.id))
+			}
+			v.mu.Unlock()
+			if err := p.step(); err != nil || v.stats.removalsLost.Load() != lost {
+				return err
+			}
+		}
+	}
+	return v.awaitReclaim(p.ctx)
+}
+
+// persist makes durable what has been appended and removed up to now. That includes removals that
+// the log dropped while it was not writable: their objects would return at the next start.
 func (v *volume) persist(p *throttle) error {
 	lost := v.stats.removalsLost.Load()
+	if lost != v.lostRepeated.Load() {
+		if err := v.repeatRemovals(p, lost); err != nil {
+			return err
+		}
+	}
 	v.mu.Lock()
 	v.appendRemovals()
 	left := len(v.removals)
@@ -218,6 +247,7 @@ func (v *volume) persist(p *throttle) error {
 	if v.stats.removalsLost.Load() != lost {
 		return errors.New("some deletions were not recorded")
 	}
+	v.lostRepeated.Store(lost)
 	defer p.charge(time.Now())
 	return v.tuning.fs.syncDir(v.dir)
 }

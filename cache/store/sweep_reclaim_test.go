@@ -111,3 +111,28 @@ func TestSweepReportsAMovedObjectOnce(t *testing.T) {
 		}
 	})
 }
+
+// While a directory is not writable, removals beyond notedMax are dropped. The sweep that ends the
+// purge no longer finds their objects in the index.
+func TestSweepRepeatsDroppedRemovals(t *testing.T) {
+	for _, name := range []string{"cold", "in the open segment"} {
+		synctest.Test(t, func(t *testing.T) {
+			b, _, _, _ := openBeforeReclaim(t)
+			v := b.disk.volumes[0]
+			mustPut(t, b.disk, b.Hasher().Key("in the open segment"), 3<<32, coldBytes)
+			v.mu.Lock()
+			v.removals = make([]removal, notedMax)
+			print := printOf(b.Hasher().Key(name).Hash)
+			v.noteRemoval(print, v.index.remove(print))
+			v.removals = nil
+			v.mu.Unlock()
+			err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Disk: keepAll, Order: 1 << 60})
+			if lost := v.stats.removalsLost.Load(); err != nil || lost != 1 || v.lostRepeated.Load() != 1 {
+				t.Fatalf("%s: %d removals dropped, %d repeated: %v", name, lost, v.lostRepeated.Load(), err)
+			}
+			if after := b.crashed(t); after.has(name) || !after.has("hot") {
+				t.Errorf("%s is back after a crash: %v; another object is kept: %v", name, after.has(name), after.has("hot"))
+			}
+		})
+	}
+}
