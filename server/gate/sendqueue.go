@@ -15,7 +15,7 @@ type SendQueue struct {
 	socket    syscall.RawConn // nil if the connection has none
 	unsent    int             // the limit that is set
 	setUnsent func(fd uintptr)
-	acked     recentRate
+	reader    fastReader
 
 	// The arguments and results of query.
 	query         func(fd uintptr)
@@ -65,7 +65,7 @@ func (q *SendQueue) Free() int {
 
 // SendsWithin estimates how many bytes TCP sends in a period of up to a second. The pacing rate limits
 // that on a slow link, and the receive window for a client that reads slowly. A fast reader's window
-// also closes now and then, so what it has recently taken counts too. Other connections report no limit.
+// also closes now and then, so it counts as at least fastBytes. Other connections report no limit.
 func (q *SendQueue) SendsWithin(period time.Duration) int {
 	if !q.get(unix.SOL_TCP, unix.TCP_INFO) || q.result.Pacing_rate == 0 {
 		return math.MaxInt32
@@ -73,29 +73,34 @@ func (q *SendQueue) SendsWithin(period time.Duration) int {
 	info := &q.result
 	n := min(info.Pacing_rate/uint64(time.Second/period), math.MaxInt32)
 	if uintptr(q.size) > unsafe.Offsetof(info.Snd_wnd) { // Linux 5.4
-		n = min(n, max(uint64(info.Snd_wnd), q.acked.perPeriod(time.Now(), info.Bytes_acked, period)))
+		window := uint64(info.Snd_wnd)
+		if q.reader.update(time.Now(), info.Bytes_acked, period) {
+			window = max(window, fastBytes)
+		}
+		n = min(n, window)
 	}
 	return int(n)
 }
 
-// recentMax limits what a client's recent rate adds to the estimate. A reader that slows down finds this
-// much in the kernel, ahead of any urgent response. With less, the writer of a fast reader sleeps too often.
-const recentMax = 512 << 10
+// A fast reader takes fastBytes per period. One that slows down finds this much in the kernel, ahead of
+// any urgent response. With less, its writer sleeps too often.
+const fastBytes = 512 << 10
 
-// recentRate follows a growing total. The zero value is ready.
-type recentRate struct {
-	since       time.Time
-	total, rate uint64
+// fastReader follows the bytes that a client has acknowledged. The zero value is ready.
+type fastReader struct {
+	since time.Time
+	total uint64
+	fast  bool
 }
 
-// perPeriod returns the growth per period over the last interval that lasted at least one period,
-// up to recentMax. So a short burst is never extrapolated.
-func (r *recentRate) perPeriod(now time.Time, total uint64, period time.Duration) uint64 {
+// update reports whether the client was fast over the last interval that lasted at least one period.
+// So a short burst is never extrapolated.
+func (r *fastReader) update(now time.Time, total uint64, period time.Duration) bool {
 	if elapsed := now.Sub(r.since); elapsed >= period {
-		r.rate = uint64(min(float64(total-r.total)*float64(period)/float64(elapsed), recentMax))
+		r.fast = float64(total-r.total)*float64(period)/float64(elapsed) >= fastBytes
 		r.since, r.total = now, total
 	}
-	return r.rate
+	return r.fast
 }
 
 // LimitUnsent makes writes wait while the kernel holds n bytes that it has not sent yet. Bytes in flight
