@@ -135,7 +135,8 @@ var (
 	written = regexp.MustCompile(`^(data|server\.access_log\.path|store\.disk\[\d+\]\.path)$`)
 )
 
-// namesFile spares the expression most values of a large configuration: no list in hosts holds files.
+// namesFile reports whether a key's value is the path of a file. List items under hosts never are, and
+// skipping the regular expression for them speeds up large configurations.
 func namesFile(path string) bool {
 	return !(strings.HasPrefix(path, "hosts[") && strings.HasSuffix(path, "]")) && files.MatchString(path)
 }

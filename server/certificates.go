@@ -48,7 +48,8 @@ type certificates struct {
 	development bool
 }
 
-// loadCertificates reads the configured pairs, or makes one for development. before may be nil.
+// loadCertificates reads the configured pairs, or makes one for development. It reuses the unchanged
+// certificates of before, which may be nil.
 func loadCertificates(config Config, before *certificates, log *slog.Logger) (*certificates, error) {
 	if len(config.TLS.Certificates) == 0 && !config.TLS.ACME.Enabled() {
 		return developmentSet(config, log)

@@ -61,7 +61,7 @@ type volume struct {
 	noSpace        atomic.Bool // there was no space for a segment within the budget
 	// reclaiming is the segment whose objects are being evicted. It stays set if that is interrupted.
 	reclaiming atomic.Pointer[segment]
-	// lostRepeated is the value of stats.removalsLost up to which a sweep has recorded them after all.
+	// lostRepeated is how many of stats.removalsLost a sweep has since written to the log.
 	lostRepeated atomic.Int64
 }
 

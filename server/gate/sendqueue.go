@@ -65,7 +65,7 @@ func (q *SendQueue) Free() int {
 
 // SendsWithin estimates how many bytes TCP sends in a period of up to a second. The pacing rate limits
 // that on a slow link, and the receive window for a client that reads slowly. A fast reader's window
-// also closes now and then, so it counts as at least fastBytes. Other connections report no limit.
+// also closes now and then, so its window counts as at least fastBytes. Other connections report no limit.
 func (q *SendQueue) SendsWithin(period time.Duration) int {
 	if !q.get(unix.SOL_TCP, unix.TCP_INFO) || q.result.Pacing_rate == 0 {
 		return math.MaxInt32
@@ -82,8 +82,8 @@ func (q *SendQueue) SendsWithin(period time.Duration) int {
 	return int(n)
 }
 
-// A fast reader takes fastBytes per period. One that slows down finds this much in the kernel, ahead of
-// any urgent response. With less, its writer sleeps too often.
+// fastBytes is what a client must acknowledge per period to count as fast. If it then slows down, this
+// much may wait in the kernel ahead of an urgent response. A lower value makes the writer sleep more often.
 const fastBytes = 512 << 10
 
 // fastReader follows the bytes that a client has acknowledged. The zero value is ready.
