@@ -200,6 +200,11 @@ var comboFeatures = []struct {
 	}},
 	{"compression", onAny, 50, func(d dice, s *comboSite) {
 		s.host.add(`cache: {compress: {min_bytes: 100, passing: %t, codings: [%s]}}`, d.percent(70), oneOf(d, "gzip", "br", "zstd", "br, zstd, gzip"))
+		// Only the first request for a file can be a compressed miss, so all requests for these accept compression.
+		accept := func(_ dice, v *comboVisit) { v.header.Set("Accept-Encoding", "gzip, br, zstd") }
+		for i := range 3 {
+			s.serve(comboResource{path: fmt.Sprintf("/assets/chunk-%d.js", i), size: 3000, prepare: accept, respond: sendSlowly})
+		}
 	}},
 	{"max_bytes", onAny, 15, func(d dice, s *comboSite) { s.host.add(`cache: {max_bytes: 16KiB}`) }},
 	{"shield", onServer, 50, func(d dice, s *comboSite) {

@@ -24,7 +24,7 @@ var (
 	fallbackPage = &comboResource{path: "/fallback", public: true}
 )
 
-// originDelay lets concurrent requests meet in one fetch. No check depends on it.
+// originDelay lets concurrent requests meet in one fetch. Only coverage depends on it.
 const originDelay = 4 * time.Millisecond
 
 // startServer starts an origin that shows every request to the oracle, and returns its settings.
@@ -168,6 +168,13 @@ func sendWithTrailer(w http.ResponseWriter, _ *http.Request, doc *comboDocument)
 	sendPart(w, doc.body[:len(doc.body)/2])
 	io.WriteString(w, doc.body[len(doc.body)/2:])
 	w.Header().Set("X-Summary", doc.stamp+doc.variant)
+}
+
+// sendSlowly sends ten parts, so that edge must begin its response before the body is complete.
+func sendSlowly(w http.ResponseWriter, _ *http.Request, doc *comboDocument) {
+	for part := range slices.Chunk([]byte(doc.body), len(doc.body)/10+1) {
+		sendPart(w, string(part))
+	}
 }
 
 func sendHalf(w http.ResponseWriter, _ *http.Request, doc *comboDocument) {
