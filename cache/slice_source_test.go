@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -137,9 +138,10 @@ func TestPurgeDuringADownload(t *testing.T) {
 func TestChangeBehindABrokenSourceDropsTheManifest(t *testing.T) {
 	bothTiers(t, func(t *testing.T, disk bool) {
 		b, o := newRangingBed(t, 8<<20, disk)
+		var requests atomic.Int64
 		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
 			resp, err := o.answer(r)
-			if len(o.ranges) == 1 {
+			if requests.Add(1) == 1 {
 				broken := readerFunc(func([]byte) (int, error) { return 0, errors.New("reset") })
 				resp.Body = io.NopCloser(io.MultiReader(io.LimitReader(resp.Body, 3<<20), broken))
 			}
