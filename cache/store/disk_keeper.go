@@ -189,6 +189,21 @@ func (v *volume) drop(seg *segment) {
 		v.room.wake()
 		signal(v.keepNow)
 	})
+	if !seg.hidden.Load() && seg.written.Load() > 0 {
+		v.listMu.Lock()
+		v.notHidden = append(v.notHidden, seg)
+		v.listMu.Unlock()
+	}
+}
+
+// checkDropped fails if a restart would find a dropped segment. No sweep sees its objects.
+func (v *volume) checkDropped() error {
+	v.listMu.Lock()
+	defer v.listMu.Unlock()
+	if v.notHidden = slices.DeleteFunc(v.notHidden, func(s *segment) bool { return s.hidden.Load() }); len(v.notHidden) > 0 {
+		return fmt.Errorf("cannot delete %s: the directory is not writable", segmentName(v.notHidden[0].id))
+	}
+	return nil
 }
 
 // unlinkAgain unlinks what could not be unlinked before. Until then it counts.

@@ -47,6 +47,7 @@ type volume struct {
 	charged     int64 // bytes of all files
 	doomed      int64 // of which wait for readers to let go, or to be unlinked
 	notUnlinked []*segment
+	notHidden   []*segment // dropped, but neither renamed nor unlinked at that time
 
 	flushNow chan struct{} // a whole batch, or a removal, is there to write
 	keepNow  chan struct{} // there is work for the keeper

@@ -40,6 +40,7 @@ type segment struct {
 	written atomic.Int64  // bytes in the file
 	lowest  atomic.Uint64 // no object in it has a lower Order
 	synced  atomic.Bool   // it is complete and known to be durable
+	hidden  atomic.Bool   // it is renamed or unlinked, so no restart finds it
 	// readAhead is set once the kernel has read ahead in the file. Even a read of cached pages may then
 	// start further reads, and wait if the device's queue is full.
 	readAhead atomic.Bool
@@ -434,6 +435,7 @@ func (s *segment) doom(gone func(error)) {
 	unlink := s.refs == 0
 	if !unlink && s.fs.rename(s.path, s.path+doomedSuffix) == nil {
 		s.path += doomedSuffix
+		s.hidden.Store(true)
 	}
 	s.mu.Unlock()
 	if unlink {
@@ -446,6 +448,9 @@ func (s *segment) unlink() {
 	err := s.fs.remove(s.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil // it was never made
+	}
+	if err == nil {
+		s.hidden.Store(true)
 	}
 	s.gone(err)
 }

@@ -233,6 +233,9 @@ func (v *volume) persist(p *throttle) error {
 	if left > 0 {
 		return errors.New("cannot record deletions: the directory is full or not writable")
 	}
+	if err := v.checkDropped(); err != nil {
+		return err
+	}
 	v.listMu.RLock()
 	segs := slices.Clone(v.order)
 	v.listMu.RUnlock()

@@ -2,6 +2,7 @@ package store
 
 import (
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -132,6 +133,34 @@ func TestSweepRepeatsDroppedRemovals(t *testing.T) {
 			}
 			if after := b.crashed(t); after.has(name) || !after.has("hot") {
 				t.Errorf("%s is back after a crash: %v; another object is kept: %v", name, after.has(name), after.has("hot"))
+			}
+		})
+	}
+}
+
+// A restart finds an evicted segment that could be neither deleted nor renamed for its reader.
+func TestSweepFailsUntilAnEvictedSegmentIsDeleted(t *testing.T) {
+	for _, hasReader := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			b, fs, _, _ := openBeforeReclaim(t)
+			v := b.disk.volumes[0]
+			sweep := func() error {
+				return b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Order: 1 << 60, Disk: func(*Meta) *Meta { return nil }})
+			}
+			release := func() {}
+			if hasReader {
+				release = v.segmentAfter(0).release
+			}
+			fs.inject(failing(syscall.EACCES, "", "remove", "rename"))
+			v.reclaimOldest(t.Context())
+			if err := sweep(); err == nil {
+				t.Errorf("reader %v: the sweep succeeded; the purged object is back after a crash: %v", hasReader, b.crashed(t).has("cold"))
+			}
+			fs.inject(nil)
+			release()
+			v.unlinkAgain()
+			if err := sweep(); err != nil || b.crashed(t).has("cold") {
+				t.Errorf("reader %v: the purged object is back after a crash, or the sweep failed: %v", hasReader, err)
 			}
 		})
 	}
