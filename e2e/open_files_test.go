@@ -1,7 +1,10 @@
 package e2e
 
 import (
+	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -30,5 +33,43 @@ func TestClientsLeaveSomeOpenFiles(t *testing.T) {
 	}
 	if open, failures := count(t, n, "edge_connections"), count(t, n, "edge_accept_failures_total"); open < files*2/3 || failures > 0 {
 		t.Errorf("%v connections are open, and accepting failed %v times", open, failures)
+	}
+}
+
+func TestStreamsLeaveSomeOpenFiles(t *testing.T) {
+	const files = 256
+	for network, key := range map[string]string{"tcp": "listen", "udp": "udp"} {
+		t.Run(network, func(t *testing.T) {
+			// The endpoint is silent, so sessions stay open.
+			n, front, back := newNode(t), address(t), address(t)
+			defer sure(net.Listen("tcp", back)).Close()
+			defer sure(net.ListenPacket("udp", back)).Close()
+			config := filepath.Join(t.TempDir(), "edge.yaml")
+			writeFile(t, config, n.fill(fmt.Sprintf(`
+data: "{data}"
+server: {http: ["{http}"], https: ["{https}"]}
+admin: {listen: "{admin}"}
+streams: {s: {%s: [%q], endpoints: [{address: %q}]}}`, key, front, back)))
+			n.program, n.args = "sh", []string{"-c", `ulimit -n 256 && exec "$0" "$@"`, n.program, "serve", "--config", config}
+			n.start(t)
+			eventually(t, "sessions are refused", func() bool {
+				for range files / 8 {
+					if c, err := net.Dial(network, front); err == nil { // a refusal can be that fast
+						t.Cleanup(func() { c.Close() })
+						c.Write([]byte("hello"))
+					}
+				}
+				return count(t, n, "edge_stream_refused_total", `reason="resources"`) > files/8
+			})
+			eventually(t, "half of the reserve is free", func() bool {
+				return len(sure(os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.cmd.Process.Pid)))) <= files-files/32
+			})
+			if !n.purge(t, `{"all": true}`) {
+				t.Error("a purge failed")
+			}
+			if open := count(t, n, "edge_stream_sessions"); open == 0 {
+				t.Error("no session is open")
+			}
+		})
 	}
 }

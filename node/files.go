@@ -5,7 +5,7 @@ import (
 	"syscall"
 
 	"edgecdn/config"
-	"edgecdn/server/gate"
+	"edgecdn/internal/machine"
 )
 
 // filesBeside is for what is open beside connections: segments of the store, logs, listeners.
@@ -21,7 +21,7 @@ func warnOfFiles(cfg *config.Config, log *slog.Logger) {
 	for name := range cfg.Streams {
 		wanted += 2 * cfg.Streams[name].Limits.Sessions // to the client and to the endpoint
 	}
-	wanted += wanted / (gate.FilesReserveShare - 1)
+	wanted += wanted / (machine.FilesReserveShare - 1)
 	if limit.Cur < uint64(wanted) {
 		log.Warn("open file limit is too low for server.limits.connections and stream sessions: raise it (LimitNOFILE=, ulimit -n), or lower those settings",
 			"limit", limit.Cur, "wanted", wanted)

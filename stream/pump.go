@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"edgecdn/internal/machine"
 	"edgecdn/internal/poison"
 )
 
@@ -189,6 +190,10 @@ func openPipe() *pipe {
 		return nil
 	}
 	p := &pipe{fds[0], fds[1]}
+	if machine.FileIsReserved(uintptr(p.w)) {
+		p.close()
+		return nil
+	}
 	if _, err := unix.FcntlInt(uintptr(p.r), unix.F_SETPIPE_SZ, pipeBytes); err != nil {
 		p.close() // a small pipe is slower than copying
 		return nil

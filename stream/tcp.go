@@ -11,8 +11,10 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
+	"edgecdn/internal/machine"
 	"edgecdn/internal/proxyproto"
 	"edgecdn/pool"
 )
@@ -61,6 +63,9 @@ func (l *tcpListener) serve() {
 			s.refuse(refusedResources)
 			s.warn("stream: cannot accept connections", "err", err)
 			<-time.After(acceptPause)
+		case machine.SocketIsReserved(socket):
+			s.refuse(refusedResources)
+			reset(socket)
 		default:
 			if t := s.acceptTCP(socket, l.key, addressesOf(socket)); t != nil {
 				s.proxy.running.Go(func() { t.serve(nil) })
@@ -165,7 +170,7 @@ func (c replayConn) Read(p []byte) (int, error) { return c.all.Read(p) }
 
 // dial connects to an endpoint, and sends the PROXY header and what was read from the client.
 func (t *tcpSession) dial(cfg *settings, endpoint string, read []byte) error {
-	dialer := net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: -1}
+	dialer := net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: -1, Control: leaveReserve}
 	conn, err := dialer.DialContext(t.stream.proxy.ctx, "tcp", endpoint)
 	if err != nil {
 		return err
@@ -182,6 +187,16 @@ func (t *tcpSession) dial(cfg *settings, endpoint string, read []byte) error {
 	t.endpoint = conn
 	t.lease.Observe(pool.Outcome{Latency: time.Since(t.began)})
 	return nil
+}
+
+// leaveReserve fails a dial whose socket has taken a reserved file descriptor.
+func leaveReserve(_, _ string, raw syscall.RawConn) (err error) {
+	_ = raw.Control(func(fd uintptr) { // the socket is open
+		if machine.FileIsReserved(fd) {
+			err = syscall.EMFILE
+		}
+	})
+	return err
 }
 
 // forward runs one direction and passes on how it ended: FIN as FIN, a failure as RST.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/machine"
 )
 
 // Socket buffers that are asked for; net.core.rmem_max and wmem_max cap them.
@@ -119,6 +121,10 @@ func dialUDP(to netip.AddrPort) (int, error) {
 	fd, err := unix.Socket(address.family(), unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return 0, os.NewSyscallError("socket", err)
+	}
+	if machine.FileIsReserved(uintptr(fd)) {
+		closeFD(fd)
+		return 0, os.NewSyscallError("socket", unix.EMFILE)
 	}
 	if err := connectUDP(fd, &address); err != nil {
 		if err == unix.EAGAIN { // no free port; pool.Lacks knows it by TCP's error
