@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -26,6 +27,8 @@ const (
 	selfProbeInterval = 5 * time.Second
 	selfProbeTimeout  = time.Second
 	selfProbeTries    = 2 // of HTTP/3, whose packets may be lost on a busy machine
+	// selfDialTimeout outlasts the backlog that builds up before an overloaded node refuses handshakes.
+	selfDialTimeout = 5 * time.Second
 )
 
 // selfProbes is what this node's own look at its listeners showed last.
@@ -71,11 +74,7 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 		if path, ok := strings.CutPrefix(address, "unix:"); ok {
 			network, address = "unix", path
 		}
-		c, err := (&net.Dialer{Timeout: selfProbeTimeout}).DialContext(ctx, network, reachable(address))
-		if err == nil {
-			c.Close()
-		}
-		probes = append(probes, cluster.Probe{Name: name, OK: err == nil})
+		probes = append(probes, cluster.Probe{Name: name, OK: accepts(ctx, network, reachable(address))})
 		if i >= len(http) && network == "tcp" && *cfg.Server.HTTP3 {
 			err := probeH3(ctx, reachable(address), nameToAsk(cfg.Hosts), n.server.SelfProbeAgent())
 			if err != nil && n.state.now() == serving && n.probes.answered("h3 "+address) {
@@ -85,6 +84,16 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 		}
 	}
 	return probes
+}
+
+// accepts reports whether a listener takes a connection. One that resets it is at a limit and still
+// serves other clients, so the node must stay in DNS.
+func accepts(ctx context.Context, network, address string) bool {
+	c, err := (&net.Dialer{Timeout: selfDialTimeout}).DialContext(ctx, network, address)
+	if err == nil {
+		c.Close()
+	}
+	return err == nil || errors.Is(err, syscall.ECONNRESET)
 }
 
 // nameToAsk is one that there is a certificate for, if there is any.

@@ -83,6 +83,29 @@ func TestProbeH3(t *testing.T) {
 	})
 }
 
+// A reset may arrive before the dial returns.
+func TestListenerAtALimitPassesTheSelfProbe(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	go func() {
+		for c, err := ln.Accept(); err == nil; c, err = ln.Accept() {
+			c.(*net.TCPConn).SetLinger(0)
+			c.Close()
+		}
+	}()
+	for i := range 500 {
+		if !accepts(t.Context(), "tcp", ln.Addr().String()) {
+			t.Fatalf("probe %d failed", i)
+		}
+	}
+	if accepts(t.Context(), "unix", t.TempDir()+"/missing") {
+		t.Error("a missing listener passed")
+	}
+}
+
 func TestNameToAsk(t *testing.T) {
 	for want, names := range map[string][]string{"localhost": {"*"}, "probe.example.com": {"*", "*.example.com"}, "www.example.com": {"www.example.com"}} {
 		if got := nameToAsk([]route.Host{{Names: names}}); got != want {
