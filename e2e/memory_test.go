@@ -168,7 +168,7 @@ func (s *workingSet) alive() bool {
 // fetch checks one response and calls pause before each read. It returns an error for a refusal or
 // a broken connection, and fails the test for anything wrong.
 func (s *workingSet) fetch(ctx context.Context, c *client, object int, pause func()) error {
-	oldest := s.objects[object].purged.Load()
+	oldest, began := s.objects[object].purged.Load(), time.Now()
 	req := c.request(s.t, "GET", "/"+strconv.Itoa(object), nil).WithContext(ctx)
 	req.Host = "localhost"
 	resp, err := c.Do(req)
@@ -195,7 +195,10 @@ func (s *workingSet) fetch(ctx context.Context, c *client, object int, pause fun
 			return nil
 		} else if err != nil {
 			if ctx.Err() == nil {
-				s.truncated.Add(1)
+				if s.truncated.Add(1) <= 20 {
+					s.t.Logf("%s: object %d is cut %d bytes before its end, after %v: %v; %v",
+						c.name, object, len(want), time.Since(began).Round(time.Millisecond), err, resp.Header["Cache-Status"])
+				}
 			}
 			return err
 		}
