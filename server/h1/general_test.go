@@ -4,7 +4,6 @@ package h1
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -62,37 +61,56 @@ func TestContinue(t *testing.T) {
 	})
 }
 
-// TestUnreadBodies: what a handler leaves is read away up to a bound, and never
-// read as a request.
+// A response without "Connection: close" leaves the connection usable, however much of the request body
+// was unread. That rest is never taken for a request.
 func TestUnreadBodies(t *testing.T) {
-	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == "POST" {
-			_, _ = r.Body.Read(make([]byte, 3))
+	both(t, func(t *testing.T, secure bool) {
+		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == "POST" {
+				_, _ = r.Body.Read(make([]byte, 3))
+			}
+			_, _ = io.WriteString(w, r.URL.Path)
+		}})
+		c := e.dial()
+		for _, requests := range []int{100, 20_000} {
+			inner := strings.Repeat("GET /smuggled HTTP/1.1\r\nHost: a.test\r\n\r\n", requests)
+			sized := fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(inner), inner)
+			chunked := fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", len(inner), inner)
+			for _, tc := range []struct {
+				method, body string
+				status       int
+			}{{"POST", sized, 200}, {"POST", chunked, 200}, {"TRACE", chunked, 405}} {
+				c.send(tc.method + " /a HTTP/1.1\r\nHost: a.test\r\n" + tc.body)
+				if a := c.read(tc.method); a.StatusCode != tc.status || a.Close {
+					t.Errorf("%s %.30q: %v, close %v", tc.method, tc.body, a.Status, a.Close)
+				}
+				if a := c.get("/b"); a.body != "/b" {
+					t.Errorf("%q after %s %.30q", a.body, tc.method, tc.body)
+				}
+			}
 		}
-		_, _ = io.WriteString(w, r.URL.Path)
-	}})
-	inner := strings.Repeat("GET /smuggled HTTP/1.1\r\nHost: a.test\r\n\r\n", 100)
+		if n := e.stats.BodiesUnread.Load(); n != 0 {
+			t.Errorf("%d bodies counted as unread", n)
+		}
+	})
+}
+
+func TestEndlessUnreadBodyClosesTheConnection(t *testing.T) {
+	e := start(t, setup{limits: gate.Limits{HeaderTimeout: time.Second}, handler: func(http.ResponseWriter, *http.Request) {}})
 	c := e.dial()
-	for _, request := range []string{
-		fmt.Sprintf("POST /a HTTP/1.1\r\nHost: a.test\r\nContent-Length: %d\r\n\r\n%s", len(inner), inner),
-		fmt.Sprintf("POST /a HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", len(inner), inner),
-	} {
-		c.send(request)
-		if a := c.read("POST"); a.body != "/a" || a.Close {
-			t.Errorf("%q", a.body)
+	c.send("POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n")
+	defer c.Close()
+	go func() {
+		inner := strings.Repeat("GET /smuggled HTTP/1.1\r\nHost: a.test\r\n\r\n", 100)
+		for err := error(nil); err == nil; {
+			_, err = fmt.Fprintf(c, "%x\r\n%s\r\n", len(inner), inner)
 		}
-		if a := c.get("/b"); a.body != "/b" {
-			t.Errorf("%q after a body that was not read", a.body)
-		}
+	}()
+	if a := c.read("POST"); a.StatusCode != 200 {
+		t.Error(a.Status)
 	}
-	big := bytes.Repeat([]byte("GET /smuggled HTTP/1.1\r\nHost: a.test\r\n\r\n"), 20_000)
-	c.send(fmt.Sprintf("POST /big HTTP/1.1\r\nHost: a.test\r\nContent-Length: %d\r\n\r\n", len(big)))
-	go c.Write(big)
-	if a := c.read("POST"); a.body != "/big" {
-		t.Errorf("%q", a.body)
-	}
-	if rest, _ := io.ReadAll(c.r); len(rest) > 0 {
-		t.Errorf("%.100q after a body that is too long to be read away", rest)
+	if rest, err := io.ReadAll(c.r); len(rest) > 0 || err != nil {
+		t.Errorf("%.100q, %v after the response", rest, err)
 	}
 	if n := e.stats.BodiesUnread.Load(); n != 1 {
 		t.Errorf("%d bodies counted as unread", n)

@@ -225,19 +225,18 @@ func dropUpgrade(req *message.Request, offered bool) (offer string) {
 	return offer
 }
 
-// reply sends a short answer and reads away the body of the request, if it is
-// worth it.
+// reply sends one of edge's own responses, and discards the request body unless that is known to be large.
 func (c *conn) reply(x *gate.Exchange, length int64) bool {
 	if length == 0 {
 		c.sendReply(x)
 		return !c.closing
 	}
 	b := newBody(c, length)
-	if c.request.Continue || b.left > leftoverMax {
+	if c.request.Continue || b.left > discardBytesMax {
 		x.Reply.Close = true // the client need not send it (RFC 9110 10.1.1)
 	}
 	c.sendReply(x)
-	return !c.closing && c.flush() == nil && c.leftover(&b)
+	return !c.closing && c.flush() == nil && c.discard(&b)
 }
 
 // handle has the handler answer.
@@ -268,7 +267,7 @@ func (c *conn) handle(x *gate.Exchange, length int64) bool {
 	if c.hijacked {
 		c.engine.stats.Hijacked.Add(-1)
 	}
-	open = open && !c.closing && c.leftover(&s.body)
+	open = open && !c.closing && c.discard(&s.body)
 	if length == 0 && open { // else it may have been taken, or worse
 		*s = stream{}
 		c.engine.streams.Put(s)
@@ -276,20 +275,19 @@ func (c *conn) handle(x *gate.Exchange, length int64) bool {
 	return open
 }
 
-// leftover reads away what is left of a body that nobody wants, so that the
-// connection can be used again.
-func (c *conn) leftover(b *body) bool {
+// discard reads the rest of a request body, and reports whether the connection can be reused. It limits
+// time, not bytes: the response has promised keep-alive, so a client that has sent the whole body may
+// already be sending its next request.
+func (c *conn) discard(b *body) bool {
 	if b.ended {
 		return true
 	}
 	buffer := make([]byte, 8<<10)
 	b.over, b.by = nil, time.Now().Add(c.engine.listener.Limits().HeaderTimeout)
-	for total := 0; ; {
-		n, err := b.read(buffer)
-		if total += n; err == io.EOF {
+	for {
+		if _, err := b.read(buffer); err == io.EOF {
 			return true
-		}
-		if err != nil || total > leftoverMax {
+		} else if err != nil {
 			c.engine.stats.BodiesUnread.Add(1)
 			c.lingers = true
 			return false
@@ -297,5 +295,5 @@ func (c *conn) leftover(b *body) bool {
 	}
 }
 
-// leftoverMax is how much of a body that nobody wants is read.
-const leftoverMax = 256 << 10
+// discardBytesMax is the largest Content-Length for which edge's own responses keep the connection open.
+const discardBytesMax = 256 << 10

@@ -24,8 +24,7 @@ type Stats struct {
 	Spent atomic.Uint64
 	// TooSlow counts connections cut because of limits.min_rate.
 	TooSlow atomic.Uint64
-	// BodiesUnread counts connections closed because more of a request's body was
-	// left than is worth reading, or it did not come.
+	// BodiesUnread counts connections closed because the unread rest of a request body did not arrive in time.
 	BodiesUnread atomic.Uint64
 	// BodiesMalformed counts request bodies whose chunks or trailers were
 	// malformed.
