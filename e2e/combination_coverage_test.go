@@ -37,6 +37,7 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 		"compressed miss": func(v *comboVisit, r *comboResponse) bool {
 			return cached(r, "; stored") && r.Header.Get("Content-Encoding") != "" && r.ContentLength < 0 && r.body != ""
 		},
+		"streamed upload": func(v *comboVisit, r *comboResponse) bool { return v.streamed && r.successful() },
 		"no-store header": func(_ *comboVisit, r *comboResponse) bool { return r.Header.Get("X-Logged-In") != "" },
 		"trailer": func(v *comboVisit, r *comboResponse) bool {
 			return strings.Contains(fmt.Sprint(r.Trailer), v.visitor.marker)
@@ -57,7 +58,10 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 }()
 
 func wantComboCoverage(t *testing.T, seen *counts) {
-	want := []string{"requests", "reload", "restart", "tunnel", "dcz", checkOnce, "origin request over HTTP/1.1", "origin request over HTTP/2.0"}
+	want := []string{"requests", "reload", "restart", "tunnel", "dcz", checkOnce}
+	for _, request := range []string{"origin request", "upload to an origin with both versions"} {
+		want = append(want, request+" over HTTP/1.1", request+" over HTTP/2.0")
+	}
 	for _, change := range []string{"publish", "URL purge", "prefix purge", "tag purge", "host purge"} {
 		want = append(want, "response after "+change)
 	}

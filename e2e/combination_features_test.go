@@ -220,6 +220,7 @@ var comboFeatures = []struct {
 	{"no_store_headers", onApplication, 50, addNoStoreHeaders},
 	{"upgrade", onApplication, 80, addTunnel},
 	{"message streams", onApplication, 40, addMessageStreams},
+	{"uploads", onApplication, 100, addUploads},
 }
 
 const comboSecret = "0123456789abcdef0123456789abcdef" // password, signing key and cluster secret
@@ -361,6 +362,24 @@ func addGraphQL(d dice, s *comboSite) {
 				v.needs |= check.needs
 			}
 		}})
+}
+
+// addUploads adds bodies that are large or have no length. Most of them go over HTTP/1.1 to an origin
+// with both versions.
+func addUploads(d dice, s *comboSite) {
+	upload := comboResource{path: "/upload", reads: readsHeader("X-Visitor"), exact: true, unstorable: true, prepare: func(d dice, v *comboVisit) {
+		v.method, v.body = oneOf(d, "POST", "PUT"), strings.Repeat(v.id+" ", oneOf(d, 1, 100, 4000, 15_000))
+		v.streamed = d.percent(70)
+		v.header.Set("Content-Type", oneOf(d, "multipart/form-data; boundary=x", "application/zip", "application/octet-stream"))
+		if d.percent(30) {
+			v.header.Set("Sec-Fetch-Dest", "empty")
+		}
+	}}
+	s.serve(upload)
+	check, settings := s.chooseCheck(d, allRights)
+	upload.path, upload.needs = "/import", check.needs
+	s.scope(d.percent(50), upload.path, settings)
+	s.serve(upload)
 }
 
 func addSharedEvents(d dice, s *comboSite) {

@@ -5,6 +5,7 @@ package e2e
 import (
 	"bytes"
 	"compress/gzip"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -27,8 +28,12 @@ var (
 // originDelay lets concurrent requests meet in one fetch. Only coverage depends on it.
 const originDelay = 4 * time.Millisecond
 
+// bothVersions marks an origin without the setting protocol, where the TLS handshake chooses.
+const bothVersions = "both"
+
 // startServer starts an origin that shows every request to the oracle, and returns its settings.
 func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Request, *comboRequest)) yamlBlock {
+	versions := oneOf(d, "http/1.1", "http/1.1", "http/1.1", "h2", "h2", bothVersions, bothVersions)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
@@ -37,20 +42,26 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 		got := &comboRequest{method: r.Method, header: r.Header, body: string(body)}
 		got.path, got.query, _ = strings.Cut(r.RequestURI, "?")
 		s.round.seen.of("origin request over " + r.Proto).Add(1)
+		if versions == bothVersions && got.body != "" {
+			s.round.seen.of("upload to an origin with both versions over " + r.Proto).Add(1)
+		}
 		s.round.oracle.checkOriginRequest(s, got)
 		serve(w, r, got)
 	}))
 	s.round.t.Cleanup(server.Close)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // handshakes of nodes that are being killed
-	server.EnableHTTP2 = d.percent(50)
-	settings := yamlBlock{"protocol": "http/1.1", "dial_timeout": patience.String()}
-	if server.EnableHTTP2 {
-		settings["protocol"] = "h2"
+	settings := yamlBlock{"protocol": versions, "dial_timeout": patience.String()}
+	switch versions {
+	case "h2":
+		server.EnableHTTP2 = true
 		server.Config.Protocols = new(http.Protocols)
 		server.Config.Protocols.SetHTTP2(true)
 		server.Config.Protocols.SetUnencryptedHTTP2(true)
+	case bothVersions:
+		delete(settings, "protocol")
+		server.TLS = &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
 	}
-	if d.percent(25) {
+	if d.percent(25) || versions == bothVersions {
 		server.StartTLS()
 		settings["insecure"] = true
 	} else {

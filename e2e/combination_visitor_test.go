@@ -83,6 +83,7 @@ type comboVisit struct {
 	client    *client
 	needs     rights
 	impatient bool         // cancels the request while the origin works on it
+	streamed  bool         // sends the body without a length
 	unsigned  string       // the target without a signature
 	purges    []comboPurge // that had a receipt when it was sent
 
@@ -179,6 +180,9 @@ func (v *comboVisit) send() *comboResponse {
 	ctx = httptrace.WithClientTrace(ctx, trace)
 	req := sure(http.NewRequestWithContext(ctx, v.method, v.client.base, strings.NewReader(v.body)))
 	req.Host, req.Header, req.URL.Opaque = v.site.hostname(), v.header.Clone(), v.target()
+	if v.streamed {
+		req.ContentLength = -1
+	}
 	if strings.HasPrefix(v.path, "//") { // otherwise taken for an authority
 		req.URL.Opaque = "//" + req.Host + v.target()
 	}
