@@ -15,7 +15,7 @@ type SendQueue struct {
 	socket    syscall.RawConn // nil if the connection has none
 	unsent    int             // the limit that is set
 	setUnsent func(fd uintptr)
-	reader    fastReader
+	rate      readRate
 
 	// The arguments and results of query.
 	query         func(fd uintptr)
@@ -65,7 +65,7 @@ func (q *SendQueue) Free() int {
 
 // SendsWithin estimates how many bytes TCP sends in a period of up to a second. The pacing rate limits
 // that on a slow link, and the receive window for a client that reads slowly. A fast reader's window
-// also closes now and then, so its window counts as at least fastBytes. Other connections report no limit.
+// also closes now and then, so its recent rate may replace the window. Other connections report no limit.
 func (q *SendQueue) SendsWithin(period time.Duration) int {
 	if !q.get(unix.SOL_TCP, unix.TCP_INFO) || q.result.Pacing_rate == 0 {
 		return math.MaxInt32
@@ -73,34 +73,33 @@ func (q *SendQueue) SendsWithin(period time.Duration) int {
 	info := &q.result
 	n := min(info.Pacing_rate/uint64(time.Second/period), math.MaxInt32)
 	if uintptr(q.size) > unsafe.Offsetof(info.Snd_wnd) { // Linux 5.4
-		window := uint64(info.Snd_wnd)
-		if q.reader.update(time.Now(), info.Bytes_acked, period) {
-			window = max(window, fastBytes)
-		}
-		n = min(n, window)
+		recent := uint64(q.rate.update(time.Now(), info.Bytes_acked) * period.Seconds())
+		n = min(n, max(uint64(info.Snd_wnd), min(recent, recentBytesMax)))
 	}
 	return int(n)
 }
 
-// fastBytes is what a client must acknowledge per period to count as fast. If it then slows down, this
-// much may wait in the kernel ahead of an urgent response. A lower value makes the writer sleep more often.
-const fastBytes = 512 << 10
+const (
+	// recentBytesMax limits what the recent rate allows. If a fast reader slows down, this much may
+	// wait in the kernel ahead of an urgent response. A lower value makes the writer sleep more often.
+	recentBytesMax = 1 << 20
+	// rateMemory is the time over which a rate is averaged, so that a short burst is not extrapolated.
+	rateMemory = 100 * time.Millisecond
+)
 
-// fastReader follows the bytes that a client has acknowledged. The zero value is ready.
-type fastReader struct {
-	since time.Time
-	total uint64
-	fast  bool
+// readRate is a moving average of the rate at which a client acknowledges bytes. The zero value is ready.
+type readRate struct {
+	at        time.Time
+	total     uint64
+	perSecond float64
 }
 
-// update reports whether the client was fast over the last interval that lasted at least one period.
-// So a short burst is never extrapolated.
-func (r *fastReader) update(now time.Time, total uint64, period time.Duration) bool {
-	if elapsed := now.Sub(r.since); elapsed >= period {
-		r.fast = float64(total-r.total)*float64(period)/float64(elapsed) >= fastBytes
-		r.since, r.total = now, total
-	}
-	return r.fast
+// update takes the total of acknowledged bytes and returns the rate in bytes per second.
+func (r *readRate) update(now time.Time, total uint64) float64 {
+	memory := rateMemory.Seconds()
+	r.perSecond = (r.perSecond*memory + float64(total-r.total)) / (memory + now.Sub(r.at).Seconds())
+	r.at, r.total = now, total
+	return r.perSecond
 }
 
 // LimitUnsent makes writes wait while the kernel holds n bytes that it has not sent yet. Bytes in flight
