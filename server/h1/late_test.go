@@ -6,8 +6,10 @@ import (
 	"net"
 	"net/http"
 	"testing"
+	"time"
 
 	"edgecdn/message"
+	"edgecdn/server/wiretest"
 )
 
 // TestLateRead: a transport that begins to read a body when its handler has gone says
@@ -33,5 +35,37 @@ func TestLateRead(t *testing.T) {
 	_ = server.Close()
 	if b := <-heard; len(b) > 0 || c.outBuffer != nil {
 		t.Errorf("said %q", b)
+	}
+}
+
+// The handler returns while a transport reads the last bytes of the body. The deadline that interrupts
+// that read must not end the wait for the next request.
+func TestInterruptedReadLeavesTheConnectionUsable(t *testing.T) {
+	e := start(t, setup{})
+	client, server := wiretest.Pair()
+	defer server.Close()
+	c := newConn(e.Engine, server, nil)
+	c.requests = 1
+	_, _ = io.WriteString(client, "x")
+	if err := c.await(); err != nil {
+		t.Fatal(err)
+	}
+	x := e.listener.Begin(message.HTTP1)
+	defer x.End()
+	s := new(stream)
+	s.begin(c, x, 1, func() {})
+	s.reading.Lock() // as in Read
+	if n, err := s.body.read(make([]byte, 1)); n != 1 || err != io.EOF {
+		t.Fatalf("%d bytes, %v", n, err)
+	}
+	c.reads.Set = func(deadline time.Time) error {
+		c.reads.Set = server.SetReadDeadline
+		s.reading.Unlock() // Read returns just after it was interrupted
+		return server.SetReadDeadline(deadline)
+	}
+	s.finish()
+	_, _ = io.WriteString(client, "POST")
+	if err := c.await(); err != nil {
+		t.Errorf("waiting for the next request: %v", err)
 	}
 }

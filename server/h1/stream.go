@@ -64,7 +64,8 @@ func (s *stream) finish() bool {
 	s.writing.Lock() // a transport that begins to read has said 100 by now, or never will
 	s.over.Store(true)
 	s.writing.Unlock()
-	if !s.reading.TryLock() {
+	interrupts := !s.reading.TryLock()
+	if interrupts {
 		c.reads.SetOurs(time.Unix(1, 0)) // wakes a transport that reads on
 		s.reading.Lock()
 	}
@@ -72,6 +73,9 @@ func (s *stream) finish() bool {
 	s.watch.stop()
 	if c.hijacked {
 		return false
+	}
+	if interrupts {
+		c.readBy(time.Time{}) // idleUntil trusts c.until, and would leave the past deadline in place
 	}
 	c.reads.Clear()
 	c.writes.Clear()
