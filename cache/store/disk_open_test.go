@@ -2,12 +2,14 @@ package store
 
 import (
 	"bytes"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -200,4 +202,56 @@ func TestDiskPathOfAnother(t *testing.T) {
 	wantTag(t, r.Disk, keyOf(r.Disk, 30), 31<<32)
 	r.stop(t)
 	startDisk(t, configsOf(64<<20, dir), smallTuning(osFS{})).stop(t)
+}
+
+// A segment that cannot be read at the start may hold the removal of a purged object, or an object
+// that is purged later. Neither may return, at this start or at the next.
+func TestUnreadableSegmentRestoresNothing(t *testing.T) {
+	for _, tc := range []struct {
+		op    string
+		after int64 // successful calls: the header, the footer, the table
+		err   error
+	}{{"open", 0, syscall.EACCES}, {"read", 0, syscall.EIO}, {"read", 1, syscall.EIO}, {"read", 3, syscall.EIO}} {
+		t.Run(fmt.Sprint(tc.op, tc.after), func(t *testing.T) {
+			dir, fs := t.TempDir(), newFaultFS(rand.New(rand.NewPCG(1, 1)))
+			start := func() *running { return startDisk(t, configsOf(64<<20, dir), smallTuning(fs)) }
+			remove := func(r *running, i int) {
+				if err := r.Remove(keyOf(r.Disk, i)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			r := start()
+			for i := range 4 {
+				if i == 2 {
+					remove(r, 0)
+					waitUntil(t, "the removal is written", r.idle)
+				}
+				fillDisk(t, r.Disk, i, i+1, 100)
+				r.sealOpen(t)
+			}
+			r.stop(t)
+
+			var calls atomic.Int64
+			fault := failing(tc.err, segmentFiles(t, dir)[2], tc.op)
+			fs.inject(func(op, path string) error {
+				if err := fault(op, path); err != nil && calls.Add(1) > tc.after {
+					return err
+				}
+				return nil
+			})
+			r = start()
+			wantNone(t, r.Disk, keyOf(r.Disk, 0))
+			remove(r, 2)
+			fs.inject(nil)
+			mustComeBack(t, r)
+			fillDisk(t, r.Disk, 10, 11, 100)
+			r.stop(t)
+
+			r = start()
+			defer r.stop(t)
+			wantNone(t, r.Disk, keyOf(r.Disk, 0))
+			wantNone(t, r.Disk, keyOf(r.Disk, 2))
+			wantTag(t, r.Disk, keyOf(r.Disk, 10), 11<<32)
+		})
+	}
 }

@@ -80,7 +80,8 @@ type loaded struct {
 	err      error
 }
 
-// recover makes the index from the segments of the directory.
+// recover makes the index from the segments of the directory. It uses none if one cannot be read: the
+// removals in that one would be missed, and no sweep would see its objects.
 func (v *volume) recover() error {
 	if err := v.unlinkDoomed(); err != nil {
 		return err
@@ -106,8 +107,10 @@ func (v *volume) recover() error {
 		l := <-results[i]
 		load(i + loadersMax)
 		v.lastID = id
-		if errors.Is(l.err, errVersion) && err == nil {
+		if errors.Is(l.err, errVersion) {
 			err = newerSegment(l.seg.path)
+		} else if err == nil && !errors.Is(l.err, errTorn) {
+			err = l.err
 		}
 		if err != nil || !v.usable(l) {
 			continue
@@ -118,12 +121,24 @@ func (v *volume) recover() error {
 		held = &l
 	}
 	if err != nil {
+		v.forgetAdmitted()
 		return err
 	}
 	if held != nil {
 		v.admit(*held, true)
 	}
 	return nil
+}
+
+// forgetAdmitted undoes an incomplete recovery.
+func (v *volume) forgetAdmitted() {
+	v.listMu.Lock()
+	defer v.listMu.Unlock()
+	for _, seg := range v.order {
+		_ = seg.close() // its content is not used
+	}
+	clear(v.segments)
+	v.order, v.charged, v.index = nil, 0, newDiskIndex(v.entries())
 }
 
 func newerSegment(path string) error {
@@ -192,18 +207,34 @@ func loadSegment(fs filesystem, files *openFiles, dir string, id uint64) (l load
 	if l.err = checkSegmentHeader(header, id); l.err != nil {
 		return l
 	}
-	l.entries, err = readTable(f, id, size)
+	r := &checkedReader{file: f}
+	l.entries, err = readTable(r, id, size)
 	l.sealed = err == nil
 	if !l.sealed {
-		l.entries, l.unsound, l.end = walkSegment(f, id, size)
+		l.entries, l.unsound, l.end = walkSegment(r, id, size)
 		l.torn = l.end < size
 	}
-	l.removals = readRemovals(f, id, l.entries)
+	l.removals = readRemovals(r, id, l.entries)
+	l.err = r.err
 	return l
 }
 
+// checkedReader keeps the first I/O error, so that it is not mistaken for an incomplete write.
+type checkedReader struct {
+	file io.ReaderAt
+	err  error
+}
+
+func (r *checkedReader) ReadAt(p []byte, off int64) (int, error) {
+	n, err := r.file.ReadAt(p, off)
+	if err != nil && err != io.EOF && r.err == nil {
+		r.err = fmt.Errorf("disk: read segment: %w", err)
+	}
+	return n, err
+}
+
 // readRemovals reads the removal records among the entries.
-func readRemovals(f file, id uint64, entries []tableEntry) map[int][]removal {
+func readRemovals(f io.ReaderAt, id uint64, entries []tableEntry) map[int][]removal {
 	var all map[int][]removal
 	for i, e := range entries {
 		if e.kind() != kindRemoval {
@@ -211,7 +242,7 @@ func readRemovals(f file, id uint64, entries []tableEntry) map[int][]removal {
 		}
 		b := make([]byte, e.units()*unitBytes)
 		if _, err := f.ReadAt(b, int64(e.unit())*unitBytes); err != nil {
-			continue // what it removed comes back, as when the record had been lost
+			continue
 		}
 		p, rest, err := decodeHead(b, positionOf(id, e.unit()))
 		if err != nil {
@@ -314,10 +345,7 @@ func bodyIsSound(r io.ReaderAt, off int64, length int, sums []uint32) bool {
 func (v *volume) usable(l loaded) bool {
 	if l.err != nil {
 		v.stats.segmentsLost.Add(1)
-		v.log.Warn("disk: skipping an unreadable segment", "segment", segmentName(l.seg.id), "err", l.err)
-		if !errors.Is(l.err, errTorn) {
-			return false // it may be read again another day, and is not counted till then
-		}
+		v.log.Warn("disk: deleting a corrupt segment", "segment", segmentName(l.seg.id), "err", l.err)
 	} else if len(l.entries) > 0 {
 		return true
 	}
