@@ -222,7 +222,7 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 	raw.gone() // it has shown who it is
 	if conn.ConnectionState().NegotiatedProtocol != protocol {
 		guard.stats = new(Stats) // its bytes are not those of streams
-		c.deliver(limited, conn, name, signer)
+		c.deliver(limited, conn, raw, name, signer)
 		return
 	}
 	defer raw.Close()

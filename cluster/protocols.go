@@ -86,9 +86,10 @@ func (c *Cluster) Dial(ctx context.Context, node, alpn string) (net.Conn, error)
 	}
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	raw, err := c.transport.network.dial(ctx, c.transport.local, to)
+	var raw *transportConn
+	socket, err := c.transport.network.dial(ctx, c.transport.local, to)
 	if err == nil {
-		raw, err = c.transport.keep(raw, nil, func() {})
+		raw, err = c.transport.keep(socket, nil, func() {})
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cluster: connect to %s: %w", node, err)
@@ -102,7 +103,7 @@ func (c *Cluster) Dial(ctx context.Context, node, alpn string) (net.Conn, error)
 		}
 		return nil, fmt.Errorf("cluster: connect to %s with %s: %w", node, alpn, err)
 	}
-	return c.protocols.track(conn, node, signer, func() {}), nil
+	return c.protocols.track(conn, raw, node, signer, func() {}), nil
 }
 
 // liveAddress returns the address of another member and whether it is live.
@@ -125,11 +126,9 @@ func (p *protocols) offered() []string {
 }
 
 // track registers a connection until it is closed; then it calls closed.
-func (p *protocols) track(conn *tls.Conn, node string, signer *authority, closed func()) *Conn {
-	c := &Conn{Conn: conn, Node: node, raw: conn.NetConn(), signer: signer}
-	if raw, ok := c.raw.(*transportConn); ok {
-		raw.forCalls.Store(true)
-	}
+func (p *protocols) track(conn *tls.Conn, raw *transportConn, node string, signer *authority, closed func()) *Conn {
+	c := &Conn{Conn: conn, Node: node, raw: raw, signer: signer}
+	raw.forCalls.Store(true)
 	c.release = sync.OnceFunc(func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -143,16 +142,16 @@ func (p *protocols) track(conn *tls.Conn, node string, signer *authority, closed
 }
 
 // deliver hands an authenticated connection to the listener of its protocol, or closes it.
-func (c *Cluster) deliver(ctx context.Context, conn *tls.Conn, node string, signer *authority) {
+func (c *Cluster) deliver(ctx context.Context, conn *tls.Conn, raw *transportConn, node string, signer *authority) {
 	c.protocols.mu.Lock()
 	l := c.protocols.listeners[conn.ConnectionState().NegotiatedProtocol]
 	c.protocols.mu.Unlock()
 	if _, live := c.liveAddress(node); !live || !l.reserve() {
 		c.stats.ConnectionsRefused.Add(1)
-		conn.NetConn().Close()
+		raw.Close()
 		return
 	}
-	accepted := c.protocols.track(conn, node, signer, func() { <-l.slots })
+	accepted := c.protocols.track(conn, raw, node, signer, func() { <-l.slots })
 	select {
 	case l.conns <- accepted:
 	case <-l.ctx.Done():

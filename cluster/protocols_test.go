@@ -5,7 +5,9 @@ package cluster
 import (
 	"errors"
 	"io"
+	"log/slog"
 	"net"
+	"net/http"
 	"testing"
 	"time"
 )
@@ -59,4 +61,37 @@ func TestDialByProtocol(t *testing.T) {
 			t.Error("a node that was declared gone was answered")
 		}
 	})
+}
+
+// A call that was cut would be repeated, and its request could reach the origin twice.
+func TestCallsSurviveAHandOverOnEitherSide(t *testing.T) {
+	for _, restarts := range []string{"caller", "server"} {
+		bubble(t, func(t *testing.T) {
+			e, proceed := newEther(), make(chan struct{})
+			p := Protocol{Name: "slow/1"}
+			var server *Server
+			a := begin(t, e, settings(t, 1), Hooks{}, nil)
+			b := begin(t, e, settings(t, 2), Hooks{}, func(c *Cluster) { server = NewServer(c, p, slog.New(slog.DiscardHandler)) })
+			defer stopAll(a, b)
+			go server.Serve(t.Context(), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				<-proceed
+				io.WriteString(w, `"done"`)
+			}))
+			soon(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
+
+			go func() {
+				defer close(proceed)
+				time.Sleep(time.Second)
+				old := map[string]*tester{"caller": a, "server": b}[restarts]
+				old.HandOver()
+				old.stop()
+			}()
+			client, got := NewClient(a, p), ""
+			defer client.Close()
+			if err := client.Call(t.Context(), "b", Request{}, &got); err != nil || got != "done" {
+				t.Errorf("the %s restarts: %q, %v", restarts, got, err)
+			}
+			<-proceed
+		})
+	}
 }
