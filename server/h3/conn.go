@@ -221,7 +221,7 @@ func (c *conn) tick() {
 			c.work.Go(func() { c.close(codeNoError, "") })
 		}
 	case c.phase == phaseDraining:
-		c.finalLocked(quiet)
+		c.finalLocked(min(quiet, goawayGrace)) // a late request must be rejected, not lost
 	case c.newcomer:
 		c.drainLocked()
 	case c.active > 0:

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/quic-go/quic-go/http3"
 )
@@ -199,5 +201,23 @@ func TestDrain(t *testing.T) {
 		if n := e.stats.Rejected.Load(); n != 1 {
 			t.Errorf("%d rejected", n)
 		}
+	})
+}
+
+// A request from a distant client can cross the GOAWAY. It must be rejected, which lets the client repeat
+// it, and not be lost with the connection.
+func TestDrainOfAnIdleConnectionRejectsALateRequest(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *network) {
+		e := start(t, setup{network: n, handler: func(http.ResponseWriter, *http.Request) {}})
+		c := newTalk(t, e.dial())
+		time.Sleep(2 * linger)
+		synctest.Wait()
+		e.gate.Connections.Drain(false)
+		time.Sleep(linger / 2)
+		late := c.open()
+		late.write(headersFrame(getFields("/h/")...))
+		late.close()
+		late.wantReset(codeRequestRejected)
+		c.wantClosed(codeNoError)
 	})
 }
