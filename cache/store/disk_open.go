@@ -64,9 +64,9 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 }
 
 // keepOut makes a directory that cannot be opened one that is away, if its
-// device is to blame; other errors it returns.
+// device or a segment is to blame; other errors it returns.
 func (v *volume) keepOut(err error) error {
-	if err == nil || !isDeviceError(err) {
+	if _, unreadable := errors.AsType[unreadableError](err); !unreadable && !isDeviceError(err) {
 		return err
 	}
 	v.away = true

@@ -211,8 +211,11 @@ func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 		op    string
 		after int64 // successful calls: the header, the footer, the table
 		err   error
-	}{{"open", 0, syscall.EACCES}, {"read", 0, syscall.EIO}, {"read", 1, syscall.EIO}, {"read", 3, syscall.EIO}} {
-		t.Run(fmt.Sprint(tc.op, tc.after), func(t *testing.T) {
+	}{
+		{"open", 0, syscall.EACCES}, {"open", 0, syscall.ENOENT}, {"open", 0, syscall.EISDIR},
+		{"read", 0, syscall.EIO}, {"read", 1, syscall.EIO}, {"read", 3, syscall.EIO},
+	} {
+		t.Run(fmt.Sprint(tc.op, tc.after, tc.err), func(t *testing.T) {
 			dir, fs := t.TempDir(), newFaultFS(rand.New(rand.NewPCG(1, 1)))
 			start := func() *running { return startDisk(t, configsOf(64<<20, dir), smallTuning(fs)) }
 			remove := func(r *running, i int) {

@@ -109,8 +109,8 @@ func (v *volume) recover() error {
 		v.lastID = id
 		if errors.Is(l.err, errVersion) {
 			err = newerSegment(l.seg.path)
-		} else if err == nil && !errors.Is(l.err, errTorn) {
-			err = l.err
+		} else if err == nil && l.err != nil && !errors.Is(l.err, errTorn) {
+			err = unreadableError{l.err}
 		}
 		if err != nil || !v.usable(l) {
 			continue
@@ -129,6 +129,12 @@ func (v *volume) recover() error {
 	}
 	return nil
 }
+
+// unreadableError is the failure to read a segment. Whatever its cause, it must not prevent the start:
+// Preflight does not look for it, so a restart would stop the node.
+type unreadableError struct{ error }
+
+func (e unreadableError) Unwrap() error { return e.error }
 
 // forgetAdmitted undoes an incomplete recovery.
 func (v *volume) forgetAdmitted() {
