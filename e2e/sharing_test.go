@@ -187,6 +187,26 @@ func TestSharingHops(t *testing.T) {
 	})
 }
 
+// Clients and other nodes share one drain_timeout.
+func TestSharingOwnerStopsWithinDrainTimeout(t *testing.T) {
+	t.Parallel()
+	const timeout = 5 * time.Second
+	c := startSharing(t, "ams", "fra")
+	owner := c.nodes[1]
+	owner.edit(t, "https: []", fmt.Sprintf("https: [], limits: {drain_timeout: %v}", timeout))
+	owner.says(t, "configuration reloaded")
+	for _, n := range c.nodes { // responses that never end
+		resp, err := c.open(n, "/weak/"+n.name)
+		noError(t, err)
+		defer resp.Body.Close()
+	}
+	begun := time.Now()
+	owner.signal(t, syscall.SIGTERM)
+	if code, took := owner.wait(t), time.Since(begun); code != 0 || took < timeout || took >= 2*timeout {
+		t.Errorf("exit code %d after %v, with a drain_timeout of %v", code, took, timeout)
+	}
+}
+
 func TestSharingInOneSite(t *testing.T) {
 	full(t)
 	c := startSharing(t, slices.Repeat([]string{"fra"}, 10)...)

@@ -35,10 +35,10 @@ func (n *node) runPeers(ctx context.Context) error {
 	return nil
 }
 
-// drainPeers lets answers to other nodes finish.
+// drainPeers lets responses to other nodes finish, in the time that the clients have left over.
 func (n *node) drainPeers(ctx context.Context) {
 	if n.peers != nil {
-		ctx, cancel := context.WithTimeout(ctx, n.reloader.Current().Server.Limits.DrainTimeout)
+		ctx, cancel := context.WithDeadline(ctx, n.server.DrainDeadline())
 		defer cancel()
 		n.peers.Drain(ctx)
 	}
