@@ -331,6 +331,9 @@ func (m *Member) judge(now time.Time) Status {
 	if m.Heard.Before(m.Since) && now.Sub(m.Since) < suspectNever { // it has just come
 		return Alive
 	}
+	if m.Heard.IsZero() && now.Sub(m.arrived) < suspectNever { // it has just restarted
+		return Alive
+	}
 	if now.Sub(m.Heard) < silenceMax {
 		return Alive
 	}

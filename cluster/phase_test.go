@@ -56,3 +56,24 @@ func TestLateGossipDoesNotUndoAPhase(t *testing.T) {
 		}
 	})
 }
+
+// Gossip of a restart can arrive before the new process's first heartbeat. Calls to a suspect node are cut.
+func TestRestartedNodeHasTimeForItsFirstHeartbeat(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		a, b, _ := trio(t, newEther(), nil)
+		time.Sleep(2 * suspectNever)
+		next, at := b.Self(), a.member("b").Address
+		next.Boot++
+		next.process++
+		b.kill()
+		a.seen(&memberlist.Node{Name: "b", Addr: at.Addr().AsSlice(), Port: at.Port(), Meta: metaOf(&next).encode()})
+		m := a.member("b")
+		m.Status, m.Stream = Alive, false
+		if got := m.judge(time.Now().Add(time.Second)); got != Alive {
+			t.Errorf("%v a second after the restart", got)
+		}
+		if got := m.judge(time.Now().Add(suspectNever)); got != Suspect {
+			t.Errorf("%v without any heartbeat", got)
+		}
+	})
+}
