@@ -1,5 +1,7 @@
 package cluster
 
+// Time in these tests is that of a synctest bubble.
+
 import (
 	"runtime"
 	"sync"
