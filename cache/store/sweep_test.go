@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -360,4 +361,33 @@ func TestSweepMissesNothing(t *testing.T) {
 // unprepared is a check that does not look at what Prepare made.
 func unprepared(check func(*Meta) *Meta) func(Stored) *Meta {
 	return func(s Stored) *Meta { return check(s.Meta()) }
+}
+
+// Clients that follow a fill still get the whole body if it is purged just before the commit.
+func TestRefusedCommitStaysReadable(t *testing.T) {
+	for _, size := range []int{100, 30_000, BodyMax + 1} {
+		for _, length := range []int64{int64(size), -1} {
+			b := openTiered(t, t.TempDir())
+			b.check = func(*Meta) *Meta { return nil }
+			b.start(t)
+			body := bytes.Repeat([]byte("x"), size)
+			w, err := b.Create(b.Hasher().Key("a"), Meta{Length: length})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := w.Write(body); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := w.Commit(Meta{Length: int64(size)}); err != ErrNotFound {
+				t.Errorf("%d bytes, length %d: the commit returned %v", size, length, err)
+			}
+			got := make([]byte, size)
+			if n, err := w.ReadAt(got, 0); !bytes.Equal(got[:n], body) {
+				t.Errorf("%d bytes, length %d: read %d: %v", size, length, n, err)
+			}
+			if w.Abort(); b.memory.fills.Load() != 0 {
+				t.Errorf("%d bytes, length %d: the fill is open after Abort", size, length)
+			}
+		}
+	}
 }

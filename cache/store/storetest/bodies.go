@@ -23,6 +23,11 @@ func testLength(t *testing.T, s *Subject) {
 	if _, err := w.Commit(s.meta("short", 998)); err == nil {
 		t.Fatal("a body one byte longer than its meta was committed")
 	}
+	got := make([]byte, 999)
+	if n, err := w.ReadAt(got, 0); !bytes.Equal(got[:n], Body("short", 999)) {
+		t.Errorf("a follower reads %d bytes after a failed commit: %v", n, err)
+	}
+	w.Abort()
 	s.want(t, "a", "old", 100, old)
 
 	w, err := s.Store.Create(s.key("a"), s.meta("long", 1000))
