@@ -25,7 +25,7 @@ const (
 	yieldDelay       = time.Second // of the node with the larger name
 	dialBackoffMin   = 250 * time.Millisecond
 	dialBackoffMax   = 5 * time.Second
-	suspectNever     = 5 * time.Second // without any stream since it joined
+	suspectNever     = 5 * time.Second // without any stream since it joined or restarted
 	unheardDelay     = 2 * time.Second // without any stream, before it may be that the peer has not heard of us
 )
 

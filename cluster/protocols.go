@@ -35,7 +35,7 @@ func (NodeAddr) Network() string { return "cluster" }
 func (a NodeAddr) String() string { return string(a) }
 
 // Conn is an encrypted connection to another member. The cluster closes it when that
-// member is no longer live, when its secret is removed, and when Run returns.
+// member is no longer live, when its secret is removed, and when Run returns without a handover.
 type Conn struct {
 	net.Conn
 	// Node is the member at the other end, as its certificate names it.

@@ -35,7 +35,7 @@ func (n *node) runPeers(ctx context.Context) error {
 	return nil
 }
 
-// drainPeers lets responses to other nodes finish, in the time that the clients have left over.
+// drainPeers lets responses to other nodes finish, within what remains of drain_timeout.
 func (n *node) drainPeers(ctx context.Context) {
 	if n.peers != nil {
 		ctx, cancel := context.WithDeadline(ctx, n.server.DrainDeadline())

@@ -63,8 +63,8 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 	return d.recover()
 }
 
-// keepOut makes a directory that cannot be opened one that is away, if its
-// device or a segment is to blame; other errors it returns.
+// keepOut marks the directory as away after a device error or an unreadable segment. It returns any
+// other error.
 func (v *volume) keepOut(err error) error {
 	if _, unreadable := errors.AsType[unreadableError](err); !unreadable && !isDeviceError(err) {
 		return err
