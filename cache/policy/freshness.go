@@ -174,13 +174,8 @@ func (p *Received) Response(rt *route.Route) *Response {
 		r.freshUntil = min(r.freshUntil, p.responseTime.Add(p.FreshFor).UnixNano())
 	}
 	c := &p.directives
-	configuredWhile, configuredError := rt.StaleWhileRevalidate, rt.StaleIfError
-	if c.sMaxAge != absent {
-		// s-maxage forbids stale use (RFC 9111 5.2.2.10), unless the response explicitly allows it too.
-		configuredWhile, configuredError = 0, 0
-	}
-	r.staleWhileRevalidate = int64(window(c.staleWhileRevalidate, configuredWhile))
-	r.staleIfError = int64(window(c.staleIfError, configuredError))
+	whileRevalidating, ifError := p.staleWindows(rt, lifetime)
+	r.staleWhileRevalidate, r.staleIfError = int64(whileRevalidating), int64(ifError)
 	if c.noCache && !p.forced(rt) {
 		r.flags |= flagNoCache
 	}
@@ -203,6 +198,20 @@ func (p *Received) Response(rt *route.Route) *Response {
 	r.index()
 	return r
 }
+
+// staleWindows returns how long after its TTL the response may be served during revalidation, and while the
+// origin fails.
+func (p *Received) staleWindows(rt *route.Route, ttl time.Duration) (whileRevalidating, ifError time.Duration) {
+	// The route's windows only extend a TTL: nothing shows that a response without one suits another
+	// request. s-maxage forbids stale use (RFC 9111 5.2.2.10), unless the response explicitly allows it too.
+	if ttl > 0 && p.directives.sMaxAge == absent {
+		whileRevalidating, ifError = rt.StaleWhileRevalidate, rt.StaleIfError
+	}
+	return window(p.directives.staleWhileRevalidate, whileRevalidating), window(p.directives.staleIfError, ifError)
+}
+
+// hasTTL reports whether p had a TTL above zero when it was stored.
+func (p *Response) hasTTL() bool { return p.freshUntil > p.ageZero }
 
 func window(stated, configured time.Duration) time.Duration {
 	if stated != absent {
@@ -291,7 +300,7 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 	case c.maxAge != absent && time.Duration(p.Age(now))*time.Second > c.maxAge,
 		c.minFresh != absent && left < c.minFresh:
 		return UseValidate, message.FwdRequest
-	case u == UseValidate && -left <= c.maxStale && !p.has(flagNeverStale|flagNoCache|flagSMaxAge):
+	case u == UseValidate && -left <= c.maxStale && p.hasTTL() && !p.has(flagNeverStale|flagNoCache|flagSMaxAge):
 		return UseFresh, message.FwdRequest
 	case u == UseStale && c.maxAge != absent && -left > c.maxStale:
 		return UseValidate, message.FwdRequest // nothing stale unless max-stale says so (RFC 9111 5.2.1.1)

@@ -61,9 +61,7 @@ func worthStoring(resp *Received, rt *route.Route) (bool, string) {
 	if resp.Code == 200 && resp.hasValidator() {
 		return true, ""
 	}
-	window := max(window(resp.directives.staleWhileRevalidate, rt.StaleWhileRevalidate),
-		window(resp.directives.staleIfError, rt.StaleIfError))
-	if explicit && window > 0 {
+	if explicit && max(resp.staleWindows(rt, d)) > 0 {
 		return true, ""
 	}
 	return false, "no-freshness"
