@@ -20,21 +20,33 @@ func (c *Cache) filling(key string) bool {
 	return c.fills[key] != nil
 }
 
-// revalidate fetches in the background, once for each key.
+// revalidate fetches in the background, once for each key. It takes ownership of fd.
 func (c *Cache) revalidate(r *message.Request, fd found) {
-	fd.fwd = message.FwdStale
-	f, reader, at := c.joinFill(r, fd, fd.key, nil, true)
-	if at != roleLeader {
+	if p := fd.resp; p != nil && c.needsGuest(r, p) {
 		fd.drop()
+		c.fetchAsGuest(guestRequestFor(r, p), nil, 0)
+		return
 	}
-	if at == roleLeader {
+	fd.fwd = message.FwdStale
+	if c.startBackground(c.prepareFill(r, fd, nil)) {
 		c.stats.Background.Add(1)
 		r.Trace.SetBackground()
-		f.abandon() // no client would receive an unstorable response
 	}
-	if f != nil {
+}
+
+// startBackground starts a fill without a leader, and reports false if its key has a fill already.
+func (c *Cache) startBackground(f *fill) bool {
+	fd := f.found
+	joined, reader, at := c.joinOrStart(f, fd.key, true)
+	if at == roleLeader {
+		f.abandon() // no client would receive an unstorable response
+	} else {
+		fd.drop()
+	}
+	if joined != nil {
 		reader.leave()
 	}
+	return at == roleLeader
 }
 
 // fetch serves the request as the leader or a follower of a fill. It takes ownership of fd, and reports
@@ -62,7 +74,7 @@ func (x *exchange) fetch(fd found, shared bool) bool {
 	switch f.verdict {
 	case verdictLookup:
 		x.filled, x.filledStatus = fd.fwd, f.fwdStatus
-		if f.detail == "" {
+		if f.detail == "" || !leader && f.resp.MayBePersonal() {
 			return true
 		}
 		return x.sendSliced(&found{primary: fd.primary, key: fd.key, resp: f.resp, order: fd.order}, time.Now().UnixNano(), f.detail)
@@ -106,7 +118,7 @@ func (x *exchange) sendFromFill(f *fill, reader *follower, leader bool) bool {
 			return true
 		}
 		now := time.Now().UnixNano()
-		if f.detail == "" && f.resp.Usable(now) == policy.UseValidate {
+		if f.detail != detailStaleIfError && f.resp.Usable(now) == policy.UseValidate {
 			if len(f.resp.Validators()) > 0 && f.awaitBody() {
 				x.alone = true
 				return true
@@ -169,11 +181,25 @@ const (
 // joinFill joins the fill under key or starts one, which then owns fd. part is the slice to fetch, or nil for
 // the whole body. Unless shared is set, the fill is for r alone.
 func (c *Cache) joinFill(r *message.Request, fd found, key string, part *slice, shared bool) (*fill, *follower, role) {
+	return c.joinOrStart(c.prepareFill(r, fd, part), key, shared)
+}
+
+// prepareFill returns a fill that has not started. It runs outside the lock, although only a leader needs it.
+func (c *Cache) prepareFill(r *message.Request, fd found, part *slice) *fill {
 	hasManifest := part != nil && part.manifest != nil
-	f := c.newFill(r, fd.order) // outside the lock, although only a leader needs it
+	if hasManifest && c.needsGuest(r, part.manifest) {
+		r = guestRequestFor(r, part.manifest) // the slice is shared like its manifest
+	}
+	f := c.newFill(r, fd.order)
 	f.found, f.slice, f.hasManifest, f.length = fd, part, hasManifest, -1
 	f.ready = make(chan struct{})
 	f.peer.hop = c.nextHop(r, part)
+	return f
+}
+
+// joinOrStart joins the fill under key, or else starts f.
+func (c *Cache) joinOrStart(f *fill, key string, shared bool) (*fill, *follower, role) {
+	r, fd, part, hasManifest := f.request, &f.found, f.slice, f.hasManifest
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if fd.order < c.purges.SweptOrder() && !hasManifest {

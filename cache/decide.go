@@ -89,7 +89,7 @@ func (x *exchange) decideStored(fd *found, now int64, has func(key string) bool)
 	case use == policy.UseStale:
 		return decision{step: stepStale, fwd: message.FwdStale}
 	}
-	return decision{step: stepFetch, fwd: fwd, collapse: !x.alone}
+	return decision{step: stepFetch, fwd: fwd, collapse: !x.alone && !x.cache.needsGuest(x.r, fd.resp)}
 }
 
 func (x *exchange) decideMiss(fd *found) decision {

@@ -93,6 +93,8 @@ func (x *exchange) explainLookup() Explanation {
 	case d.step == stepFetch:
 		if fd.resp.NoCache() {
 			e.Why = "no-cache"
+		} else if fd.resp.MayBePersonal() {
+			e.Why = "unverified"
 		}
 		if len(fd.validators()) > 0 {
 			e.Action = ActionValidate

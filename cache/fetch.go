@@ -30,6 +30,10 @@ func (f *fill) run() {
 		f.cancel()
 		return
 	}
+	if f.guest != nil {
+		f.runAsGuest()
+		return
+	}
 	resp, err := f.forward(f.ctx, f.slice, f.found.validators())
 	switch {
 	case fetchFailed(resp, err) && f.fallBack(resp, err):
@@ -168,8 +172,11 @@ func (f *fill) merged(update *policy.Received) *policy.Response {
 	return f.found.resp.Updated(f.request, *update, f.found.marker, f.found.stored.Meta().Length)
 }
 
-// renew stores the revalidated response's new header.
+// renew stores the revalidated response's new header, unless that is for one visitor.
 func (f *fill) renew(p *policy.Response) {
+	if p.MayBePersonal() {
+		return
+	}
 	c := f.cache
 	c.stats.Freshened.Add(1)
 	lock := c.targetLock(f.found.primary)
@@ -214,6 +221,13 @@ func (f *fill) dropPrior() {
 // freshen serves the stored response that a 304 has confirmed.
 func (f *fill) freshen(p *policy.Response) {
 	f.renew(p)
+	if p.MayBePersonal() {
+		f.detail = policy.DetailCookie
+		f.cache.unregister(f)
+		if p.Guessed() && f.request.PeerLevel == message.LevelClient {
+			f.cache.fetchAsGuest(guestRequestFor(f.request, p), nil, 0)
+		}
+	}
 	if p.Sliced() {
 		f.repeatLookup(p)
 		return
@@ -232,6 +246,9 @@ func (f *fill) handToLeader(resp *proxy.Response, why string) {
 	}
 	c.unregister(f)
 	f.found.close()
+	if why == policy.DetailCookie && f.guest == nil {
+		c.noteStaticFile(f.request, resp)
+	}
 	f.verdict, f.detail, f.fetched = verdictUnstored, why, resp
 	f.offer(resp.Response)
 	close(f.ready)

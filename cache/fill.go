@@ -76,7 +76,8 @@ type fill struct {
 	overtaken   atomic.Bool
 	hasManifest bool // it fetches a slice of an existing manifest
 
-	peer peerFill
+	peer  peerFill
+	guest *guestFetch // nil unless it is a guest fetch
 
 	ready chan struct{} // closed when the fields below are set
 	verdict

@@ -76,7 +76,11 @@ func (x *exchange) hitForMissReason(key string) string {
 	lo := c.store.Hasher().Key(key).Hash.Lo
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.hitForMiss.reason(lo, time.Now())
+	why := c.hitForMiss.reason(lo, time.Now())
+	if why == policy.DetailCookie && (c.fills[key] != nil || !cachekey.SendsUnkeyedCookies(x.r)) {
+		return "" // a guest's response may be storable
+	}
+	return why
 }
 
 // hitForMissDuration returns how long requests skip collapsing after a response was not stored.

@@ -61,6 +61,7 @@ func contentRange(off, n, size int64) string {
 func freshResponse(fields []message.Field) *policy.Response {
 	rt := new(route.Route)
 	received := policy.Receive(rt, 200, fields, time.Now(), time.Now())
+	received.Anonymous = true
 	return received.Response(rt).ExpiredAt(1 << 62)
 }
 

@@ -32,6 +32,9 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 		return
 	}
 	x.clearHitForMiss(&resp)
+	if r.Method == http.MethodGet && !r.Route.Bypass {
+		c.noteStaticFile(r, &resp)
+	}
 	kept := message.IsUnsafe(r.Method)
 	if kept && resp.StatusCode >= 200 && resp.StatusCode < 400 {
 		c.invalidateAfter(r, resp.Fields, posted)

@@ -94,6 +94,9 @@ type PeerHeader struct {
 	AffinityCookie string
 	// NoStore is a reason not to store the response that its headers do not show.
 	NoStore string
+	// Anonymous is set if the response cannot depend on cookies outside the key and Vary. Earlier releases never
+	// set it.
+	Anonymous bool
 	// FreshFor is the remaining TTL on the responding node; 0 if it stores nothing.
 	FreshFor time.Duration
 }
@@ -290,7 +293,8 @@ func (f *fill) fetchPeer(ctx context.Context, part *slice, validators []message.
 	// Age already includes the time that the other node waited for the origin.
 	resp = new(c.proxy.Receive(r, answer.Message, answer.Fields, time.Now()))
 	resp.FreshFor = answer.FreshFor
-	if err := f.checkPeerResponse(resp, part, answer.NoStore, sent); err != nil {
+	resp.Anonymous = answer.Anonymous || part != nil && part.manifest != nil && c.proxy.IsAnonymous(r, r.Route.Origin)
+	if err := f.checkPeerResponse(resp, part, &answer.PeerHeader, sent); err != nil {
 		_ = resp.Body.Close()
 		if retry == RetryNever && errors.Is(err, errPeerUnusable) {
 			retry = RetryAsUsual
@@ -324,8 +328,8 @@ func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest
 }
 
 // checkPeerResponse returns an error if another node's response cannot be used.
-func (f *fill) checkPeerResponse(resp *proxy.Response, part *slice, noStore string, sent time.Time) error {
-	partial := resp.Code == http.StatusPartialContent
+func (f *fill) checkPeerResponse(resp *proxy.Response, part *slice, h *PeerHeader, sent time.Time) error {
+	partial, noStore := resp.Code == http.StatusPartialContent, h.NoStore
 	if part != nil && part.manifest != nil { // the ETag identifies the bytes, stale or not
 		if tag, _ := message.Get(resp.Fields, "etag"); !partial || tag != part.manifest.ETag() {
 			return errPeerUnusable
@@ -336,6 +340,13 @@ func (f *fill) checkPeerResponse(resp *proxy.Response, part *slice, noStore stri
 		if p := f.prior(); p != nil && p.UsableOnError(time.Now().UnixNano()) {
 			return errPeerOrigin
 		}
+	}
+	whole := resp.Received
+	if partial || resp.Code == http.StatusNotModified {
+		whole.Code = http.StatusOK
+	}
+	if (h.Hit || noStore == detailStaleIfError) && whole.MayBePersonal(f.request.Route) {
+		return errPeerUnusable // an earlier release may have stored another visitor's response
 	}
 	if noStore != "" && (partial || resp.Code == http.StatusNotModified) || partial && !resp.HasStrongETag() ||
 		f.cache.inChangedGroup(f.request, resp.Fields, sent) && (resp.FreshFor != 0 || f.storable(resp)) {

@@ -107,7 +107,10 @@ func (x *exchange) writeHeaderToPeer(p *policy.Response, a *policy.Selection, no
 		fields = append(fields, message.Field{"content-range", a.ContentRange(r)})
 	}
 	fields = append(fields, message.Field{"age", r.Number(p.SentAge(r.Route, now))})
-	x.sendPeerHeader(PeerHeader{Status: a.Status, Fields: fields, Trailers: trailers && a.Status == p.Status(), FreshFor: time.Duration(p.StaleAt() - now)})
+	x.sendPeerHeader(PeerHeader{
+		Status: a.Status, Fields: fields, Trailers: trailers && a.Status == p.Status(),
+		Anonymous: p.Anonymous(), FreshFor: time.Duration(p.StaleAt() - now),
+	})
 }
 
 // relayToPeer sends a response that is not stored here.
@@ -134,7 +137,7 @@ func (x *exchange) relayToPeer(resp *proxy.Response) {
 		fields = append(fields, message.Field{"proxy-status", resp.ProxyStatus})
 	}
 	x.sendPeerHeader(PeerHeader{
-		Status: resp.StatusCode, Fields: fields, Trailers: trailers,
+		Status: resp.StatusCode, Fields: fields, Trailers: trailers, Anonymous: resp.Anonymous,
 		Stream: stream, AffinityCookie: resp.Header.Get(message.AffinityHeader),
 	})
 	if stream {

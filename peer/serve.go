@@ -106,6 +106,7 @@ func (w *writer) Respond(head cache.PeerHeader) {
 	h.Set(fieldHit, strconv.FormatBool(head.Hit))
 	h.Set(fieldNoStore, head.NoStore)
 	h.Set(fieldAffinity, head.AffinityCookie)
+	h.Set(fieldAnonymous, strconv.FormatBool(head.Anonymous))
 	h.Set(fieldStream, strconv.FormatBool(head.Stream))
 	h.Set(fieldFresh, strconv.FormatInt(int64(head.FreshFor), 10))
 	for _, f := range head.Fields {

@@ -13,6 +13,9 @@ package peer
 // With Edge-Tentative, a node that has nothing stored refuses instead of fetching. The sender then
 // repeats the request without it, unless it has turned to the origin meanwhile. So only one of the
 // two sends the request there. Earlier releases ignore the header.
+//
+// Edge-Anonymous says that the response cannot depend on the cookies of the request that fetched it. Earlier
+// releases do not send it, so their responses are stored only with a stated TTL.
 
 import (
 	"crypto/sha256"
@@ -52,6 +55,7 @@ const (
 	fieldStatus    = "Edge-Status"
 	fieldHit       = "Edge-Hit"
 	fieldNoStore   = "Edge-No-Store"
+	fieldAnonymous = "Edge-Anonymous"
 	fieldFresh     = "Edge-Fresh-For"       // nanoseconds
 	fieldStream    = "Edge-Stream"          // the body may be silent, also at its start
 	fieldAffinity  = message.AffinityHeader // Cookie in a request, Set-Cookie in a response
@@ -137,6 +141,9 @@ func decodeHeader(h http.Header) (cache.PeerHeader, bool) {
 	fields, ok := decodeFields(h)
 	fresh, _ := strconv.ParseInt(h.Get(fieldFresh), 10, 64)
 	noStore := h.Get(fieldNoStore)
-	return cache.PeerHeader{Status: status, Fields: fields, Hit: h.Get(fieldHit) == "true", NoStore: noStore, FreshFor: time.Duration(fresh)},
-		ok && err == nil && status > http.StatusSwitchingProtocols && status <= 999 && (noStore == "" || h1.IsToken(noStore))
+	head := cache.PeerHeader{
+		Status: status, Fields: fields, Hit: h.Get(fieldHit) == "true", Anonymous: h.Get(fieldAnonymous) == "true",
+		NoStore: noStore, FreshFor: time.Duration(fresh),
+	}
+	return head, ok && err == nil && status > http.StatusSwitchingProtocols && status <= 999 && (noStore == "" || h1.IsToken(noStore))
 }

@@ -50,7 +50,7 @@ func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field,
 	if !q.repeatable() {
 		// This can be sent only once, so it skips the files and goes to the application.
 		i := slices.IndexFunc(rt.Fallbacks, func(origin string) bool {
-			return (p.readOnly == nil || !p.readOnly(origin)) && rt.StatusAt(origin) == 0
+			return !p.isReadOnly(origin) && rt.StatusAt(origin) == 0
 		})
 		if i >= 0 && q.origin == rt.Origin && rt.FallsBack(http.StatusNotFound) {
 			switchTo(rt.Fallbacks[i])

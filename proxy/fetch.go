@@ -70,7 +70,9 @@ func (p *Proxy) fetch(r *message.Request, q *originRequest) (Response, error) {
 		}
 		return Response{}, err
 	}
-	return p.Receive(r, resp, fields, sent), nil
+	got := p.Receive(r, resp, fields, sent)
+	got.Anonymous = p.IsAnonymous(r, q.origin)
+	return got, nil
 }
 
 // forward sends a request and returns the response. The caller owns the header list.

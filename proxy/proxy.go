@@ -100,6 +100,14 @@ func (p *Proxy) Stats() *Stats { return &p.stats }
 // IsLocal reports whether an origin is on this machine.
 func (p *Proxy) IsLocal(origin string) bool { return p.local != nil && p.local(origin) }
 
+// IsAnonymous reports whether a shared fetch for r shows the origin no cookie outside the cache key.
+func (p *Proxy) IsAnonymous(r *message.Request, origin string) bool {
+	return !cachekey.SendsUnkeyedCookies(r) || p.isReadOnly(origin)
+}
+
+// isReadOnly reports whether an origin is a directory, a bucket or a published site. These see no credentials.
+func (p *Proxy) isReadOnly(origin string) bool { return p.readOnly != nil && p.readOnly(origin) }
+
 // IsUnframed reports whether the end of a body looks the same as a broken connection.
 func (p *Proxy) IsUnframed(resp *http.Response) bool { return p.unframed != nil && p.unframed(resp) }
 

@@ -96,7 +96,7 @@ func CookieHeader(r *message.Request) string {
 // SendsUnkeyedCookies reports whether a shared fetch for r would carry a cookie that is not in the key.
 // Any such cookie may be a session.
 func SendsUnkeyedCookies(r *message.Request) bool {
-	if OnlyKeyCookies(r.Route) || slices.Contains(r.Route.Key.Headers, "cookie") {
+	if OnlyKeyCookies(r.Route) || slices.Contains(r.Route.Key.Headers, "cookie") || r.Route.Request.Removes("cookie") {
 		return false
 	}
 	for _, f := range r.Fields {

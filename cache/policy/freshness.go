@@ -29,6 +29,8 @@ type Received struct {
 	// targeted is set if the directives come from a targeted header, so Expires is ignored.
 	targeted bool
 	Local    bool // from an origin on this machine
+	// Anonymous is set if the origin saw no cookie outside the cache key.
+	Anonymous bool
 	// FreshFor, unless 0, limits the freshness to what is left on the node that sent it.
 	FreshFor time.Duration
 	// When the request was sent and when the header arrived.
@@ -191,6 +193,9 @@ func (p *Received) Response(rt *route.Route) *Response {
 	if !explicit {
 		r.flags |= flagHeuristic
 	}
+	if p.coversCookies() {
+		r.flags |= flagAnonymous
+	}
 	// no-transform in Cache-Control binds all intermediaries, even with a targeted header.
 	if c.noTransform || parseDirectives(p.Fields, "cache-control").noTransform {
 		r.flags |= flagNoTransform
@@ -280,7 +285,7 @@ const (
 // Usable returns the Use for a request without directives (RFC 9111 4.2.4, RFC 5861 3).
 func (p *Response) Usable(now int64) Use {
 	switch {
-	case p.has(flagNoCache):
+	case p.has(flagNoCache) || p.MayBePersonal():
 		return UseValidate
 	case now < p.StaleAt():
 		return UseFresh
@@ -300,7 +305,7 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 	case c.maxAge != absent && time.Duration(p.Age(now))*time.Second > c.maxAge,
 		c.minFresh != absent && left < c.minFresh:
 		return UseValidate, message.FwdRequest
-	case u == UseValidate && -left <= c.maxStale && p.hasTTL() && !p.has(flagNeverStale|flagNoCache|flagSMaxAge):
+	case u == UseValidate && -left <= c.maxStale && p.allowsStale() && p.hasTTL() && !p.has(flagSMaxAge):
 		return UseFresh, message.FwdRequest
 	case u == UseStale && c.maxAge != absent && -left > c.maxStale:
 		return UseValidate, message.FwdRequest // nothing stale unless max-stale says so (RFC 9111 5.2.1.1)
@@ -312,7 +317,11 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 
 // UsableOnError reports whether p may be served after a failed fetch (RFC 5861 4).
 func (p *Response) UsableOnError(now int64) bool {
-	return !p.has(flagNoCache) && !p.has(flagNeverStale) && now < p.StaleAt()+p.staleIfError
+	return p.allowsStale() && now < p.StaleAt()+p.staleIfError
+}
+
+func (p *Response) allowsStale() bool {
+	return !p.has(flagNoCache|flagNeverStale) && !p.MayBePersonal()
 }
 
 func firstOfList(s string) string {

@@ -60,6 +60,7 @@ const (
 	flagHeuristic               // lifetime is heuristic (RFC 9111 4.2.2)
 	flagNoTransform             // RFC 9111 5.2.2.6
 	flagSMaxAge                 // a request's max-stale is ignored (RFC 9111 5.2.2.10)
+	flagAnonymous               // see Anonymous; earlier releases neither set nor read it
 )
 
 func (p *Response) has(flag uint8) bool { return p.flags&flag != 0 }

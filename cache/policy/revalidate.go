@@ -14,7 +14,7 @@ func (p *Response) Validators() []message.Field {
 	if p.etag != "" {
 		fields = append(fields, message.Field{"if-none-match", p.etag})
 	}
-	if p.lastModified != 0 {
+	if p.lastModified != 0 && !p.MayBePersonal() { // a date does not show whose response it is
 		s, _ := p.field("last-modified")
 		fields = append(fields, message.Field{"if-modified-since", s})
 	}
@@ -86,7 +86,8 @@ func fixedByBody(p *Response, name string) bool {
 }
 
 // Updated returns p updated by a 304 or by the response to a HEAD (RFC 9111 3.2, 4.3.4, 4.3.5),
-// or nil if the result may not be stored. marker is the one that p is stored under, if any.
+// or nil if the result may not be stored. marker is the one that p is stored under, if any. A result that
+// MayBePersonal is for r alone.
 func (p *Response) Updated(r *message.Request, update Received, marker *Response, length int64) *Response {
 	rt := r.Route
 	// The age is that of the update, not of the stored response (RFC 9111 4.2.3).
@@ -96,7 +97,7 @@ func (p *Response) Updated(r *message.Request, update Received, marker *Response
 		length = -1
 	}
 	names, _ := VaryNames(update.Fields)
-	if ok, _ := Storable(r, &update, length); !ok || len(names) > 0 && !marker.Covers(names) {
+	if ok, why := Storable(r, &update, length); !ok && why != DetailCookie || len(names) > 0 && !marker.Covers(names) {
 		return nil
 	}
 	if groups, withinLimits := Groups(update.Fields, rt.Groups); !withinLimits || !keepsGroups(p, groups, rt.Groups) {

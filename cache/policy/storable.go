@@ -39,6 +39,9 @@ func Storable(r *message.Request, resp *Received, length int64) (bool, string) {
 	if ok, why := worthStoring(resp, rt); !ok {
 		return false, why
 	}
+	if resp.MayBePersonal(rt) {
+		return false, DetailCookie
+	}
 	if length > rt.MaxBytes && rt.MaxBytes > 0 {
 		return false, "too-large" // checked last: it may still be stored in slices
 	}

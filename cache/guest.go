@@ -1,0 +1,189 @@
+package cache
+
+// guest.go keeps static files cached although their visitors send cookies. Web servers send such files
+// without a TTL, so the response to a request with cookies is not stored (policy/cookies.go). Instead edge
+// fetches the file in the background as a guest, without cookies, and stores that response.
+//
+// A URL is fetched only after it has given clients the same kind of response twice, so a one-time link is
+// never repeated.
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/proxy"
+	"edgecdn/route"
+)
+
+const (
+	// guestInterval is the shortest time between two guest fetches of a URL.
+	guestInterval = time.Minute
+	// guestEntriesMax limits the new entries of a guestHistory in one guestInterval. A file needs two.
+	guestEntriesMax = 1 << 16
+)
+
+// guestFetch describes a fill that fetches as a guest.
+type guestFetch struct {
+	// shape is that of the response that clients with cookies got, or 0 for a revalidation. A guest's response
+	// of another shape, such as a login page, is not stored: it would replace theirs.
+	shape uint64
+}
+
+// shapeOf hashes the type and size of a 200 or 206, and is otherwise 0. Validators are left out, because they
+// differ between replicas.
+func shapeOf(resp *proxy.Response) uint64 {
+	_, size, ok := extent(resp)
+	if !ok {
+		return 0
+	}
+	contentType, _ := message.Get(resp.Fields, "content-type")
+	return xxh3.HashStringSeed(contentType, uint64(size)) | 1
+}
+
+// noteStaticFile starts a guest fetch if resp, which answers the GET r, is the second of its shape for the
+// URL, and only r's cookies keep it from being stored with a TTL.
+func (c *Cache) noteStaticFile(r *message.Request, resp *proxy.Response) {
+	if resp.Anonymous || resp.Code != http.StatusOK && resp.Code != http.StatusPartialContent ||
+		r.PeerLevel != message.LevelClient || r.HasBody || r.Route.GraphQL || !cachekey.Possible(r) {
+		return
+	}
+	whole := resp.Received
+	if whole.Code = http.StatusOK; !whole.Fresh(r.Route) {
+		return
+	}
+	shape := shapeOf(resp)
+	if _, why := policy.Storable(r, &whole, -1); why != policy.DetailCookie || shape == 0 {
+		return
+	}
+	if _, seen := c.noteGuestEntry(c.purges.Names(r).URL^shape, 0); !seen {
+		return
+	}
+	var part *slice
+	if resp.Code == http.StatusPartialContent {
+		part = new(slice) // the first slice shows that the file is public
+	}
+	vary, _ := policy.VaryNames(resp.Fields)
+	c.fetchAsGuest(guestRequest(r, vary), part, shape)
+}
+
+// needsGuest reports whether the response to r could not renew or extend p because of r's cookies.
+func (c *Cache) needsGuest(r *message.Request, p *policy.Response) bool {
+	if p.HasStatedTTL() || c.proxy.IsAnonymous(r, r.Route.Origin) {
+		return false
+	}
+	vary, _ := policy.VaryNames(p.Fields())
+	return !slices.Contains(vary, "cookie")
+}
+
+// guestRequestFor is guestRequest for the stored response p.
+func guestRequestFor(r *message.Request, p *policy.Response) *message.Request {
+	vary, _ := policy.VaryNames(p.Fields())
+	return guestRequest(r, vary)
+}
+
+// guestHeaders are the headers that a guest's request keeps beside those that select the response. Any other
+// might identify the visitor.
+var guestHeaders = []string{"accept", "accept-encoding", "accept-language", "cdn-loop", "origin", "referer", "user-agent", "via"}
+
+// guestRequest returns a GET with r's key, and without the cookies and headers that are outside it.
+func guestRequest(r *message.Request, vary []string) *message.Request {
+	guest, rt := r.Clone(), r.Route
+	guest.Method, guest.AffinityCookies = http.MethodGet, ""
+	guest.Fields = slices.DeleteFunc(guest.Fields, func(f message.Field) bool {
+		same := func(name string) bool { return route.SameHeaderName(name, f.Name) }
+		selects := slices.ContainsFunc(rt.Key.Headers, same) || slices.ContainsFunc(vary, same)
+		return f.Name == "cookie" || !selects && !slices.Contains(guestHeaders, f.Name)
+	})
+	if keyed := cachekey.CookieHeader(r); keyed != "" {
+		guest.Fields = append(guest.Fields, message.Field{"cookie", keyed})
+	}
+	return guest
+}
+
+// fetchAsGuest starts a fill for a guest's request, unless its URL has had one within guestInterval.
+func (c *Cache) fetchAsGuest(guest *message.Request, part *slice, shape uint64) {
+	if due, _ := c.noteGuestEntry(c.purges.Names(guest).URL, guestInterval); !due || c.retired.Load() {
+		return
+	}
+	fd := c.find(guest)
+	if fd.resp != nil && fd.resp.Usable(time.Now().UnixNano()) == policy.UseFresh {
+		fd.drop()
+		return
+	}
+	f := c.prepareFill(guest, fd, part)
+	// An owner would store whatever the guest gets, so the request goes to the origin.
+	f.guest, f.peer.hop = &guestFetch{shape: shape}, Hop{}
+	if c.startBackground(f) {
+		c.stats.GuestFetches.Add(1)
+	}
+}
+
+// runAsGuest is run for a guest fetch. Clients may have joined it. Whatever goes wrong for the guest says
+// nothing about them, so they then send their own requests.
+func (f *fill) runAsGuest() {
+	resp, err := f.forward(f.ctx, f.slice, f.found.validators())
+	if err == nil && f.guest.accepts(resp) {
+		err = f.decide(resp)
+	} else if err == nil {
+		f.handToLeader(resp, policy.DetailCookie)
+	}
+	if err != nil {
+		f.cache.unregister(f)
+		f.found.close()
+		f.verdict = verdictUnstored
+		close(f.ready)
+	}
+	f.cancel()
+}
+
+func (g *guestFetch) accepts(resp *proxy.Response) bool {
+	return g.shape == 0 || shapeOf(resp) == g.shape
+}
+
+// noteGuestEntry records a hash, unless that was done within interval. It reports whether it has recorded the
+// hash, and whether it knew it before.
+func (c *Cache) noteGuestEntry(hash uint64, interval time.Duration) (recorded, known bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now().UnixNano()
+	last, known := c.guests.get(hash)
+	if known && now-last < int64(interval) {
+		return false, true
+	}
+	if recorded = c.guests.set(hash, now); !recorded {
+		c.stats.GuestsRefused.Add(1)
+	}
+	return recorded, known
+}
+
+// guestHistory maps hashes to times in Unix nanoseconds. It keeps each entry for at least guestInterval, and
+// longer while it has room. The zero value is ready to use; Cache.mu guards it.
+type guestHistory struct {
+	current, previous map[uint64]int64
+	since             int64 // when current was started
+}
+
+func (h *guestHistory) get(hash uint64) (at int64, ok bool) {
+	if at, ok = h.current[hash]; !ok {
+		at, ok = h.previous[hash]
+	}
+	return at, ok
+}
+
+// set reports false if the history is full.
+func (h *guestHistory) set(hash uint64, now int64) bool {
+	if _, known := h.current[hash]; h.current == nil || !known && len(h.current) == guestEntriesMax {
+		if h.current != nil && now-h.since < int64(guestInterval) {
+			return false
+		}
+		h.current, h.previous, h.since = map[uint64]int64{}, h.current, now
+	}
+	h.current[hash] = now
+	return true
+}

@@ -1,0 +1,207 @@
+package cache
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+var annsCookie = message.Field{"cookie", "session=ann"}
+
+// staticFile responds as a web server without cache settings does.
+func staticFile(body string) originFunc {
+	return func(r *http.Request) (*http.Response, error) {
+		w := httptest.NewRecorder()
+		w.Header().Set("Etag", `"1"`)
+		http.ServeContent(w, r, "a.pdf", time.Unix(1e8, 0), strings.NewReader(body))
+		return w.Result(), nil
+	}
+}
+
+// split sends requests with a cookie to members and the others to guests, and counts those.
+func (b *bed) split(members, guests originFunc) (guestRequests *atomic.Int64) {
+	guestRequests = new(atomic.Int64)
+	b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		if r.Header.Get("Cookie") != "" {
+			return members(r)
+		}
+		guestRequests.Add(1)
+		return guests(r)
+	}
+	return guestRequests
+}
+
+func (b *bed) getFile(fields ...message.Field) *recorder {
+	w := b.do(context.Background(), b.request("GET", "/file", fields...))
+	synctest.Wait()
+	return w
+}
+
+func TestGuestFetchNeverReplacesAMembersFile(t *testing.T) {
+	for name, guests := range map[string]originFunc{
+		"401":                 scripted([]byte("401\n\nlog in")),
+		"cacheable 404":       scripted([]byte("404\nCache-Control: max-age=600\n\nmissing")),
+		"cacheable redirect":  scripted([]byte("301\nCache-Control: max-age=600\nLocation: /login\n\n")),
+		"login page":          staticFile("please log in"),
+		"connection is reset": func(*http.Request) (*http.Response, error) { return nil, errors.New("reset") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBed(t, route.Host{}, false)
+				fetches := b.split(staticFile("invoice"), func(r *http.Request) (*http.Response, error) {
+					time.Sleep(1500 * time.Millisecond) // so that the next request joins the fetch
+					return guests(r)
+				})
+				for start := time.Now(); time.Since(start) < 150*time.Second; time.Sleep(time.Second) {
+					if w := b.getFile(annsCookie); w.body.String() != "invoice" {
+						t.Fatalf("ann got %d %q", w.status, &w.body)
+					}
+				}
+				if fetches.Load() != 3 {
+					t.Errorf("%d guest fetches in two and a half minutes, want 3", fetches.Load())
+				}
+				if w := b.getFile(); w.body.String() == "invoice" {
+					t.Error("a guest got the invoice")
+				}
+			})
+		})
+	}
+}
+
+func TestGuestFetchRepeatsNoOneTimeLink(t *testing.T) {
+	for name, used := range map[string]originFunc{"410": scripted([]byte("410\n\nused")), "page": staticFile("this link was used")} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, next := newBed(t, route.Host{}, false), staticFile("ticket")
+				fetches := b.split(func(r *http.Request) (*http.Response, error) {
+					defer func() { next = used }()
+					return next(r)
+				}, used)
+				first, second := b.getFile(annsCookie), b.getFile(annsCookie)
+				if first.body.String() != "ticket" || !strings.Contains(second.body.String(), "used") || fetches.Load() != 0 {
+					t.Errorf("got %q and %q, with %d guest fetches", &first.body, &second.body, fetches.Load())
+				}
+			})
+		})
+	}
+}
+
+func TestLargeStaticFileIsFetchedAsGuest(t *testing.T) {
+	public := strings.Repeat("0123456789abcdef", 3*sliceBytes/16)
+	bothTiers(t, func(t *testing.T, disk bool) {
+		b := newBed(t, route.Host{}, disk)
+		// The same ETag for other bytes, so that a slice from a member's request would show.
+		b.split(staticFile(strings.ToUpper(public)), staticFile(public))
+		for range 2 {
+			b.getFile(annsCookie, message.Field{"range", "bytes=0-99"})
+		}
+		if w := b.getFile(annsCookie, message.Field{"range", "bytes=0-99"}); !strings.Contains(w.sent.Get("Cache-Status"), "hit;") {
+			t.Errorf("the third range: %s", w.sent.Get("Cache-Status"))
+		}
+		for _, fields := range [][]message.Field{{annsCookie}, nil} {
+			if w := b.getFile(fields...); !bytes.Equal(w.body.Bytes(), []byte(public)) {
+				t.Errorf("with %v: %d bytes that are not the public file (%s)", fields, w.body.Len(), w.sent.Get("Cache-Status"))
+			}
+			time.Sleep(25 * time.Hour)
+		}
+		time.Sleep(25 * time.Hour)
+		if w := b.getFile(annsCookie); w.body.Len() != len(public) || !strings.Contains(w.sent.Get("Cache-Status"), "fwd-status=304") {
+			t.Errorf("ann's revalidation: %d bytes, %s", w.body.Len(), w.sent.Get("Cache-Status"))
+		}
+	})
+}
+
+func TestMembers304RenewsNothing(t *testing.T) {
+	bothTiers(t, func(t *testing.T, disk bool) {
+		b := newBed(t, route.Host{}, disk)
+		b.split(nil, staticFile("report"))
+		b.getFile()
+		time.Sleep(25 * time.Hour)
+		b.split(scripted([]byte("304\nX-User: ann\n\n")), scripted([]byte("401\n\nlog in")))
+		if w := b.getFile(annsCookie); w.body.String() != "report" || w.sent.Get("X-User") != "ann" {
+			t.Errorf("ann got %q, %v", &w.body, w.sent)
+		}
+		if w := b.getFile(); w.status != http.StatusUnauthorized {
+			t.Errorf("a guest got %d, %v", w.status, w.sent)
+		}
+	})
+}
+
+// storeAsReleased stores a response as releases up to e3fe6ce did, without a record of the request's cookies.
+func (b *bed) storeAsReleased(fields ...message.Field) {
+	r := b.request("GET", "/file")
+	received := policy.Receive(r.Route, http.StatusOK, fields, time.Now(), time.Now())
+	meta := b.cache.newFill(r, 0).meta(received.Response(r.Route), 0)
+	if err := b.cache.storeEmpty(b.cache.store.Hasher().Key(string(cachekey.Append(nil, r))), meta); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+func TestEntriesOfEarlierReleases(t *testing.T) {
+	etag, modified := message.Field{"etag", `"1"`}, message.Field{"last-modified", message.FormatDate(time.Unix(1e8, 0))}
+	windows := message.Field{"cache-control", "max-age=0, stale-while-revalidate=30, stale-if-error=600"}
+	for _, c := range []struct {
+		name   string
+		stored []message.Field
+		origin originFunc
+		want   string // in Cache-Status
+		status int
+	}{
+		{"stated TTL", []message.Field{{"cache-control", "max-age=60"}}, nil, "hit;", 200},
+		{"private download", []message.Field{etag, modified}, scripted([]byte("401\n\n")), "fwd=stale", 401},
+		{"public file", []message.Field{etag, modified}, staticFile(""), "fwd-status=304; ttl=86400; stored", 200},
+		{"a date confirms nothing", []message.Field{modified}, staticFile("for guests"), "fwd=stale; ttl=86400; stored", 200},
+		{"stale window", []message.Field{windows, etag}, scripted([]byte("401\n\n")), "fwd=stale", 401},
+		{"outage", []message.Field{windows, etag}, scripted([]byte("503\n\n")), "fwd=stale", 503},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBed(t, route.Host{}, false)
+				b.storeAsReleased(c.stored...)
+				b.split(nil, c.origin)
+				if why := b.cache.Explain(b.request("GET", "/file")).Why; (why == "unverified") != (c.origin != nil) {
+					t.Errorf("Explain gives the reason %q", why)
+				}
+				if w := b.getFile(); w.status != c.status || !strings.Contains(w.sent.Get("Cache-Status"), c.want) {
+					t.Errorf("got %d, %s", w.status, w.sent.Get("Cache-Status"))
+				}
+			})
+		})
+	}
+}
+
+func TestGuestHistoryIsLimited(t *testing.T) {
+	var h guestHistory
+	for hash := range uint64(guestEntriesMax) {
+		if !h.set(hash, 1) {
+			t.Fatalf("entry %d was refused", hash)
+		}
+	}
+	if h.set(guestEntriesMax, int64(time.Second)) || !h.set(0, int64(time.Second)) {
+		t.Error("a full history must refuse new entries, and still update known ones")
+	}
+	later := int64(guestInterval) + 1
+	for hash := range uint64(guestEntriesMax) {
+		if !h.set(guestEntriesMax+hash, later) {
+			t.Fatalf("entry %d was refused after the interval", hash)
+		}
+	}
+	if at, ok := h.get(0); !ok || at != int64(time.Second) {
+		t.Errorf("an entry younger than the interval is %d, %t", at, ok)
+	}
+	if !h.set(2*guestEntriesMax, 2*later) || len(h.current)+len(h.previous) != guestEntriesMax+1 {
+		t.Errorf("the history has %d and %d entries", len(h.current), len(h.previous))
+	}
+}

@@ -1,0 +1,46 @@
+package policy
+
+// cookies.go has one invariant: a response goes to another request without revalidation only if it has a
+// stated TTL, or if the origin saw no cookie outside the key and Vary. Any cookie may be a session, and many
+// applications do not mark their personal pages.
+
+import (
+	"slices"
+
+	"edgecdn/route"
+)
+
+// DetailCookie is the reason for not storing a response that may depend on the request's cookies.
+const DetailCookie = "cookie"
+
+// MayBePersonal reports whether the response may depend on cookies, and neither the origin nor a freshness
+// rule gives it a TTL above zero.
+func (p *Received) MayBePersonal(rt *route.Route) bool {
+	if p.coversCookies() {
+		return false
+	}
+	ttl, explicit := p.lifetime(rt)
+	return !explicit || ttl <= 0
+}
+
+// coversCookies reports whether the key and Vary cover all cookies that the origin saw.
+func (p *Received) coversCookies() bool {
+	if p.Anonymous {
+		return true
+	}
+	names, _ := VaryNames(p.Fields)
+	return slices.Contains(names, "cookie")
+}
+
+// HasStatedTTL reports whether the origin or a freshness rule gave p a TTL above zero.
+func (p *Response) HasStatedTTL() bool { return !p.has(flagHeuristic) && p.hasTTL() }
+
+// Guessed reports whether p has a TTL above zero that was guessed from Last-Modified, and no no-cache.
+func (p *Response) Guessed() bool { return p.has(flagHeuristic) && p.hasTTL() && !p.has(flagNoCache) }
+
+// Anonymous reports whether the key and Vary are known to cover all cookies that the origin saw.
+func (p *Response) Anonymous() bool { return p.has(flagAnonymous) }
+
+// MayBePersonal reports whether each request must revalidate p, because it may belong to one visitor. Such a
+// response was stored by a release without flagAnonymous, or is the result of one visitor's revalidation.
+func (p *Response) MayBePersonal() bool { return !p.Anonymous() && !p.HasStatedTTL() }

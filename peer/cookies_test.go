@@ -1,0 +1,54 @@
+package peer
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/message"
+)
+
+// fileByCookie sends a file without a TTL, whose content is the request's cookie.
+func fileByCookie(w http.ResponseWriter, r *http.Request) {
+	w.Header().Del("Cache-Control")
+	http.ServeContent(w, r, "", time.Unix(1e8, 0), strings.NewReader("file "+r.Header.Get("Cookie")))
+}
+
+func TestMembersFileIsStoredOnNoNode(t *testing.T) {
+	_, asker, owner := pair(t, "", fileByCookie)
+	asker.expect("file session=ann", "Cookie: session=ann")
+	owner.expect("file ")
+	asker.expect("file ")
+}
+
+func TestGuestsFileIsCopiedForAVisitorWithCookies(t *testing.T) {
+	s, asker, owner := pair(t, "", fileByCookie)
+	owner.expect("file ")
+	asker.expect("file ", "Cookie: _ga=1")
+	if got := hops(asker.expect("file ", "Cookie: _ga=2")); !strings.Contains(got, asker.name+"; hit") {
+		t.Errorf("the second request: %s", got)
+	}
+	s.expectFetches(1)
+}
+
+// earlierRelease makes other nodes' responses look like those of a release without Edge-Anonymous.
+type earlierRelease struct{ cache.Peers }
+
+func (p earlierRelease) Fetch(ctx context.Context, node string, q *cache.PeerRequest, early func(int, []message.Field), slow func()) (*cache.PeerResponse, cache.Retry, error) {
+	resp, retry, err := p.Peers.Fetch(ctx, node, q, early, slow)
+	if resp != nil {
+		resp.Anonymous = false
+	}
+	return resp, retry, err
+}
+
+func TestHitOfAnEarlierReleaseNeedsAStatedTTL(t *testing.T) {
+	s, asker, owner := pair(t, "", fileByCookie)
+	asker.cache.SetPeers(earlierRelease{asker.peers})
+	owner.expect("file ")
+	asker.expect("file session=bob", "Cookie: session=bob")
+	s.expectFetches(2)
+}
