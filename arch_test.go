@@ -55,7 +55,7 @@ var allowedImports = map[string][]string{
 	"graphql":               {},
 	"internal/authority":    {},
 	"dictionary":            {"message", "route", "publish", "cache/compress"},
-	"internal/discarded":    {"message", "route", "cache/policy"},
+	"internal/discarded":    {"message", "route", "cache/cachekey", "cache/policy"},
 	"internal/durable":      {},
 	"internal/inplace":      {},
 	"internal/handover":     {},

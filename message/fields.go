@@ -162,3 +162,7 @@ const UsualFields = 24
 // which a client has logged in (NTLM, Negotiate). Such requests have no Authorization header, and
 // a route's settings can override private, but not this.
 const LoginDirective = "edge-login"
+
+// ReplacementDirective is a Cache-Control extension that edge adds to the result of try or a fallback if the
+// response that it replaces could not be shared. No setting overrides it.
+const ReplacementDirective = "edge-replacement"

@@ -236,8 +236,10 @@ func (t *Transport) Local(origin string) bool {
 // ReadOnly reports whether an origin is a directory, a bucket or a published site.
 func (t *Transport) ReadOnly(origin string) bool {
 	up := (*t.upstreams.Load())[origin]
-	return up != nil && (up.files != nil || up.cfg.S3 != nil) || t.isPublished(origin)
+	return up != nil && up.readOnly() || t.isPublished(origin)
 }
+
+func (up *upstream) readOnly() bool { return up.files != nil || up.cfg.S3 != nil }
 
 // Stats yields the statistics of each configured origin, by name.
 func (t *Transport) Stats() iter.Seq2[string, *Stats] {

@@ -40,7 +40,7 @@ func (up *upstream) try(m message) (resp *http.Response, fields []Field, err err
 			continue
 		}
 		if resp != nil {
-			earlier.Add(resp.StatusCode, fields)
+			earlier.Add(resp.StatusCode, fields, up.readOnly())
 			_, _ = io.CopyN(io.Discard, resp.Body, errorBytesMax) // a failure only costs the connection
 			_ = resp.Body.Close()
 		}

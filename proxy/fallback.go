@@ -1,7 +1,7 @@
 package proxy
 
 // fallback.go replaces an origin's failure or error response with another origin's response. A 4xx is
-// replaced within forward, so the result is cached as usual. Failures and 5xx are replaced only if no
+// replaced within forward, and the result is cached if the 4xx could be. Failures and 5xx are replaced only if no
 // stale response may be sent, and the result is not stored.
 
 import (
@@ -65,7 +65,7 @@ func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field,
 		if err != nil || next == "" || resp.StatusCode >= 500 || !rt.FallsBack(resp.StatusCode) {
 			return resp, skipped.ApplyTo(fields), err
 		}
-		skipped.Add(resp.StatusCode, fields)
+		skipped.Add(resp.StatusCode, fields, p.isReadOnly(q.origin))
 		discard(resp)
 		switchTo(next)
 	}

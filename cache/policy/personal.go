@@ -20,6 +20,8 @@ func personal(rt *route.Route, fields []message.Field, c *directives, authorized
 	_, cookie := message.Get(fields, "set-cookie")
 	names, known := VaryNames(fields)
 	switch {
+	case slices.Contains(fields, message.Field{"cache-control", message.ReplacementDirective}):
+		return "replacement"
 	case c.private:
 		return "private"
 	case authorized && !c.public && c.sMaxAge == absent && !c.mustRevalidate:

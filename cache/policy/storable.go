@@ -16,7 +16,6 @@ import (
 // Cache-Status detail. length is the body's, or -1 if unknown.
 func Storable(r *message.Request, resp *Received, length int64) (bool, string) {
 	rt, req := r.Route, ParseConditions(r.Fields)
-	c := &resp.directives
 	switch {
 	case r.Method != "GET":
 		return false, "method"
@@ -26,6 +25,20 @@ func Storable(r *message.Request, resp *Received, length int64) (bool, string) {
 		return false, "events"
 	case req.NoStore(r):
 		return false, "request-no-store"
+	}
+	if ok, why := shareable(rt, resp, req.Authorization); !ok {
+		return false, why
+	}
+	if length > rt.MaxBytes && rt.MaxBytes > 0 {
+		return false, "too-large" // checked last: it may still be stored in slices
+	}
+	return true, ""
+}
+
+// shareable is the part of Storable that judges the response's header. authorized is as for personal.
+func shareable(rt *route.Route, resp *Received, authorized bool) (bool, string) {
+	c := &resp.directives
+	switch {
 	case resp.Code < 200 || resp.Code == 206 || resp.Code == 304:
 		return false, "status"
 	case c.noStore && !(c.mustUnderstand && understood(resp.Code)):
@@ -33,7 +46,7 @@ func Storable(r *message.Request, resp *Received, length int64) (bool, string) {
 	case c.mustUnderstand && !understood(resp.Code):
 		return false, "must-understand"
 	}
-	if why := personal(rt, resp.Fields, c, req.Authorization); why != "" {
+	if why := personal(rt, resp.Fields, c, authorized); why != "" {
 		return false, why
 	}
 	if ok, why := worthStoring(resp, rt); !ok {
@@ -41,9 +54,6 @@ func Storable(r *message.Request, resp *Received, length int64) (bool, string) {
 	}
 	if resp.MayBePersonal(rt) {
 		return false, DetailCookie
-	}
-	if length > rt.MaxBytes && rt.MaxBytes > 0 {
-		return false, "too-large" // checked last: it may still be stored in slices
 	}
 	return true, ""
 }

@@ -23,7 +23,7 @@ func TestRestrictionsCarryOver(t *testing.T) {
 		{field{"surrogate-control", "no-store"}, []field{{"cache-control", "no-store, max-age=60"}, {"cdn-cache-control", "no-store, max-age=600"}}},
 	} {
 		h := Headers{route: &route.Route{Targets: []string{"surrogate-control"}}}
-		h.Add(404, []field{c.discarded})
+		h.Add(404, []field{c.discarded}, true)
 		if got := h.ApplyTo(slices.Clone(final)); !slices.Equal(got, c.want) {
 			t.Errorf("after %v: got %v, want %v", c.discarded, got, c.want)
 		}
