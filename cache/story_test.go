@@ -125,7 +125,7 @@ func newBedOn(t *testing.T, host route.Host, disk store.DiskConfig, wrap ...func
 
 // apply activates rules, as a reload does.
 func (b *bed) apply(host route.Host) error {
-	host.Names, host.Origin = []string{"*"}, "o"
+	host.Names, host.Origin = append(host.Names, "*"), "o"
 	hosts := []route.Host{host}
 	table, err := route.NewTable(hosts)
 	if err != nil {
@@ -479,6 +479,8 @@ func (o *scriptedOrigin) check(verb, arg, value string) error {
 		switch arg {
 		case ":method":
 			got = o.last.Method
+		case ":authority":
+			got = o.last.Host
 		case ":target":
 			got = o.last.RequestURI
 		}

@@ -94,6 +94,7 @@ func (p *Proxy) forwardOnce(q *originRequest) (*http.Response, []message.Field, 
 		request = request.WithContext(route.WithVisit(request.Context(), &route.Visit{Route: r.Route, Request: route.Request{
 			Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Client: r.Client.Addr(), Active: r.ActiveRules,
 		}}))
+		request.Host = r.Host // it selects the site, whose version is in the key
 	}
 	if q.route.TopNotFound {
 		request = request.WithContext(target.WithTopNotFound(request.Context()))

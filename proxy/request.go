@@ -110,10 +110,7 @@ func (p *Proxy) newRequestTo(ctx context.Context, r *message.Request, asIs bool,
 // newRequestIn is newRequestTo in the given memory.
 func (p *Proxy) newRequestIn(ctx context.Context, r *message.Request, asIs bool, origin string, m *fetchScratch) originRequest {
 	q := p.newRequestHeader(r, asIs, origin, &m.scratch)
-	out := http.Request{Method: r.Method, Host: r.Host, ProtoMajor: 1, ProtoMinor: 1, Proto: "HTTP/1.1"}
-	if asIs {
-		out.Host = r.Authority
-	}
+	out := http.Request{Method: r.Method, Host: originHost(r, asIs), ProtoMajor: 1, ProtoMinor: 1, Proto: "HTTP/1.1"}
 	if r.Client.IsValid() { // for origins that take the PROXY protocol
 		out.RemoteAddr = string(r.AppendAddresses(make([]byte, 0, 128)))
 	}
@@ -156,11 +153,7 @@ func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m
 	if left, ok := forwardsLeft(r); ok {
 		fields = message.Set(fields, "max-forwards", left)
 	}
-	authority := r.Host // as in the key: another spelling must not change the stored response
-	if asIs {
-		authority = r.Authority
-	}
-	fields = p.appendForwarded(fields, r, authority)
+	fields = p.appendForwarded(fields, r, originHost(r, asIs))
 	target := r.Target
 	if !asIs {
 		target = message.View(cachekey.AppendTarget(make([]byte, 0, len(target)), r))
@@ -172,6 +165,15 @@ func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m
 	m.fields = fields
 	return originRequest{origin: origin, target: r.Route.TargetAt(origin, target), route: r.Route, client: r, clientTarget: target,
 		replacements: r.Route.Replacements(r.Scheme, r.Host), fields: fields, keyed: r.Route.IdempotencyKey, graphQL: r.GraphQL}
+}
+
+// originHost returns the host for the origin request, or "" for the origin's own. A shared fetch has the key's:
+// another name, port or spelling must not change the stored response.
+func originHost(r *message.Request, asIs bool) string {
+	if asIs {
+		return r.Authority
+	}
+	return cachekey.OriginHost(r)
 }
 
 // forwardsLeft returns the Max-Forwards to send on with OPTIONS (RFC 9110 7.6.2).
@@ -203,7 +205,10 @@ func (p *Proxy) appendForwarded(fields []message.Field, r *message.Request, auth
 		} else {
 			b = append(b, address...)
 		}
-		b = append(append(appendQuoted(append(b, ";host="...), authority), ";proto="...), r.Scheme...)
+		if authority != "" {
+			b = appendQuoted(append(b, ";host="...), authority)
+		}
+		b = append(append(b, ";proto="...), r.Scheme...)
 		fields = append(fields, message.Field{"x-forwarded-for", address}, message.Field{"forwarded", value(at)})
 	}
 	at := len(b)
@@ -217,7 +222,7 @@ func (p *Proxy) appendForwarded(fields []message.Field, r *message.Request, auth
 		loop = value(at)
 	}
 	for _, own := range [...]message.Field{{"x-forwarded-host", authority}, {"x-forwarded-proto", r.Scheme}} {
-		if _, ok := r.Field(own.Name); !ok || !allowsUntrusted(own.Name, r) {
+		if _, ok := r.Field(own.Name); own.Value != "" && (!ok || !allowsUntrusted(own.Name, r)) {
 			fields = append(fields, own)
 		}
 	}

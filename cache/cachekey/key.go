@@ -107,10 +107,24 @@ func appendValues(b []byte, fields []message.Field, name string) []byte {
 	return b
 }
 
-// OmitsInput reports whether a shared fetch omits some of r's query parameters or cookies. If so, the
-// response to r itself must not be stored under r's key.
+// OriginHost returns the host that a shared fetch shows the origin. If the key lacks r's host, no client may
+// choose it: it is then the first configured name, or "" for the origin's own if that name is a wildcard.
+func OriginHost(r *message.Request) string {
+	rt := r.Route
+	switch {
+	case rt.Key.Host == nil || *rt.Key.Host || rt.Preview,
+		slices.Contains(rt.Key.Headers, "host"), slices.Contains(rt.Key.Headers, "x-forwarded-host"):
+		return r.Host
+	case strings.Contains(rt.Host, "*"):
+		return ""
+	}
+	return rt.Host
+}
+
+// OmitsInput reports whether a shared fetch omits r's host or some of its query parameters or cookies. If so,
+// the response to r itself must not be stored under r's key.
 func OmitsInput(r *message.Request) bool {
-	if query := r.Query(); len(r.Route.AppendQuery(nil, query)) != len(query) {
+	if query := r.Query(); OriginHost(r) != r.Host || len(r.Route.AppendQuery(nil, query)) != len(query) {
 		return true
 	}
 	return OnlyKeyCookies(r.Route) && hasUnkeyedCookies(r)
@@ -157,7 +171,7 @@ func RulesChanged(r *message.Request, order uint64) bool {
 	return order < since.All || strings.IndexByte(r.Target, '?') >= 0 && bytes.IndexByte(AppendURL(room[:0], r), '?') >= 0
 }
 
-// OmitsNeededInput is OmitsInput without the query parameters that are known to make no
+// OmitsNeededInput is OmitsInput without the host and the query parameters that are known to make no
 // difference: those that the route denies by name, and those of campaign tracking. An allow list
 // also drops parameters that the operator did not think of, such as a token.
 func OmitsNeededInput(r *message.Request) bool {
