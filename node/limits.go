@@ -63,7 +63,7 @@ var limits = []limit{
 
 	// The cache.
 	{"edge_cache_fills_refused_total", "", "responses are not stored: too many fetches are in progress", addMemory},
-	{"edge_cache_guest_fetches_refused_total", "", "static files are not stored: too many without a TTL are requested with cookies", "send Cache-Control: max-age, or set cache.freshness"},
+	{"edge_cache_guest_fetches_refused_total", "", "static files are not stored: too many without a TTL are requested with cookies", "send Cache-Control: max-age from the origin"},
 	{"edge_cache_sources_refused_total", "", "large responses are fetched in parts: too many are open", addMemory},
 	{"edge_cache_encodings_dropped_total", "", "responses are not compressed: too many are waiting", addCores},
 	{"edge_cache_decodings_refused_total", "", "requests bypass the cache: too many responses are being decompressed", addCores},
