@@ -70,20 +70,20 @@ hosts:
     #:   - scheme: http
     #:     to: https://{host}{target}
     cache:
-      # How long to serve a stale response during revalidation, and while the origin fails.
+      # How long to serve a response after its TTL: during revalidation, and while the origin fails.
       stale_while_revalidate: 30s
       stale_if_error: 24h
       key:
         query:
           # Tracking parameters, left out of the cache key.
           deny: ["utm_*", fbclid, gclid]
-      freshness:
-        # TTLs for responses that specify none.
-        - types: [text/css, text/javascript, "image/*", "font/*"]
-          lifetime: 1h
-        - status: [404]
-          lifetime: 10s
     routes:
       - path: /api/*
         cache:
           bypass: true
+      # A TTL for responses that specify none. It declares them public, even for requests with
+      # cookies, so use it only for paths that are the same for every visitor.
+      #: - path: /assets/*
+      #:   cache:
+      #:     freshness:
+      #:       - lifetime: 1h

@@ -33,7 +33,7 @@ var rulesPage = map[string][]string{
 	"`proxy_cache_bypass $cookie_session; proxy_no_cache $cookie_session;`": {
 		"GET /a > 200", "GET /a > 200 | Cache-Status: *hit*", "GET /a | Cookie: session=1 > 200 | Cache-Status: *fwd=bypass*"},
 	"`proxy_cache_key $host$uri$cookie_lang;`":     {"GET /a?x | Cookie: lang=de > 200 | saw GET /a", "GET /a | Cookie: lang=de; b=1 > 200 | Cache-Status: *hit*", "GET /a > 200 | Cache-Status: *uri-miss*"},
-	"`proxy_cache_use_stale error http_503;`":      {"GET /a | X-Say: Cache-Control: max-age=0 > 200", "GET /a | X-Say: :status: 503 > 200 | Cache-Status: *fwd=stale*"},
+	"`proxy_cache_use_stale error http_503;`":      {"GET /a | X-Say: Cache-Control: max-age=1; Age: 5 > 200", "GET /a | X-Say: :status: 503 > 200 | Cache-Status: *fwd=stale*"},
 	"`add_header X-Cache $upstream_cache_status;`": {"GET /a > 200 | X-Cache: uri-miss", "GET /a > 200 | X-Cache: hit"},
 	"`proxy_hide_header X-Powered-By;`":            {"GET /a | X-Say: X-Powered-By: PHP > 200 | !X-Powered-By"},
 	"`proxy_set_header X-Real-IP $remote_addr;`":   {"GET /a | X-Real-IP: 192.0.2.1 > 200 | saw x-real-ip: 127.0.0.1 | saw x-forwarded-for: 127.0.0.1"},

@@ -200,13 +200,14 @@ type Cache struct {
 	Share *bool `yaml:"share"`
 	// The parts of a request that form the cache key.
 	Key Key `yaml:"key"`
-	// TTL rules. The first rule that matches a response applies.
+	// TTL rules. The first rule that matches a response applies. A TTL above zero declares the response
+	// public, even if the request has cookies.
 	Freshness []Freshness `yaml:"freshness"`
 	// How long a stale response is served during background revalidation, unless the response sets this
-	// directive itself (RFC 5861). Default: 0s.
+	// directive itself (RFC 5861). It extends only a TTL above zero. Default: 0s.
 	StaleWhileRevalidate *time.Duration `yaml:"stale_while_revalidate"`
 	// How long a stale response is served while the origin fails, unless the response sets this directive
-	// itself (RFC 5861). Default: 0s.
+	// itself (RFC 5861). It extends only a TTL above zero. Default: 0s.
 	StaleIfError *time.Duration `yaml:"stale_if_error"`
 	// Largest response body to cache whole. Larger bodies are cached in slices if the origin sends
 	// `Accept-Ranges: bytes` and a strong ETag, and otherwise proxied uncached. Default: 1GiB.
@@ -290,8 +291,8 @@ type Key struct {
 	// Removes cookies that are not in the key from cache fetches, so that visitors with cookies share
 	// pages. If the response is uncacheable, edge repeats the request with all cookies for that client.
 	Only *bool `yaml:"only"`
-	// Includes the host name in the cache key. With `false`, all names of the host share cached responses.
-	// Default: true.
+	// Includes the host name in the cache key. With `false`, all names of the host share cached responses,
+	// which are fetched for the first name. Default: true.
 	Host *bool `yaml:"host"`
 }
 

@@ -13,7 +13,7 @@ hosts:
       key: {query: {deny: [gclid, "utm_*"]}, only: true}
       groups: [Cache-Tags]
       freshness:
-        - &errors {status: [403, 404], lifetime: 10s, force: true, ignore: [no-store, private, no-cache]}
+        - {status: [403, 404], lifetime: 10s, force: true}
         - {lifetime: 2m}
       stale_while_revalidate: 30s
       stale_if_error: 6h
@@ -26,14 +26,12 @@ hosts:
       - when: {cookies: ["SESS*", "SSESS*", NO_CACHE]}
         cache: {bypass: true}
       - when: # static files are the same for everybody
-          path: [/**.css, /**.js, /**.jpg, /**.jpeg, /**.gif, /**.ico, /**.png, /**.svg, /**.html, /**.mp4, /**.ttf, /**.woff, /**.woff2]
+          path: [/**.css, /**.js, /**.jpg, /**.jpeg, /**.gif, /**.ico, /**.png, /**.svg, /**.mp4, /**.ttf, /**.woff, /**.woff2]
           not: {path: &private [/status.php, /update.php, /admin/*, /info/*, /flag/*, /**/system/files/*, /cgi**]}
         cache:
           bypass: false
-          strip_set_cookie: true
           freshness:
-            - *errors
-            - {lifetime: 730h, force: true, ignore: [no-store, private, no-cache], cache_control: "public, max-age=2628001"}
+            - {lifetime: 730h, force: true, cache_control: "public, max-age=2628001"}
       - when: {path: *private}
         cache: {bypass: true}
       - when: {path: [/**.zip, /**.gz, /**.tgz, /**.exe, /**.dmg, /**.msi, /**.pkg]}

@@ -1,5 +1,6 @@
 # WordPress. Static files come from disk; a web server with PHP generates the pages. They are cached
-# for an hour, except with a query and for visitors who are logged in or have commented.
+# for an hour, except with a query and for visitors who are logged in or have commented. If a
+# plugin has a session cookie of its own, add it to the rule with `cookies`.
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:
@@ -10,9 +11,9 @@ hosts:
   - names: [www.example.com]
     origin: web
     cache:
-      strip_set_cookie: true
+      key: {only: true} # pages for the cache are fetched without cookies
       freshness:
-        - {status: [200, 301], lifetime: 1h, force: true, ignore: [no-cache, no-store, private]}
+        - {status: [200, 301], lifetime: 1h, force: true}
       stale_if_error: 24h
     response:
       set:
@@ -27,7 +28,7 @@ hosts:
         cache: {bypass: true}
       - when: {query: ["*"]}
         cache: {bypass: true}
-      - when: {cookies: ["comment_author*", "wordpress_logged_in*", wordpress_no_cache, "wp-postpass*", "*_items_in_cart"]}
+      - when: {cookies: ["comment_author*", "wordpress_logged_in*", wordpress_no_cache, "wp-postpass*", "*_items_in_cart", "wp_woocommerce_session*", PHPSESSID]}
         cache: {bypass: true}
       # Name the extensions that are read from disk: the directory also has the PHP sources.
       - when: {path: [/**.css, /**.js, /**.jpg, /**.jpeg, /**.png, /**.gif, /**.svg, /**.webp, /**.ico, /**.mp4, /**.webm, /**.ttf, /**.woff, /**.woff2]}

@@ -64,7 +64,7 @@ hosts:
   - names: [{{.Hosts}}]
     origin: web
     cache:
-      # How long to serve a stale response during revalidation, and while the origin fails.
+      # How long to serve a response after its TTL: during revalidation, and while the origin fails.
       stale_while_revalidate: 30s
       stale_if_error: 24h
       key:
