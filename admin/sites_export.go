@@ -3,6 +3,7 @@ package admin
 // The download of a published version as a tar archive.
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"time"
@@ -13,8 +14,9 @@ import (
 // exportAction names an export in the audit log.
 const exportAction publish.Action = "export"
 
-func exportVersion(r *http.Request, site *publish.Site, _ publish.Change) (any, error) {
-	return site.Export(r.Context(), r.URL.Query().Get("version"))
+func exportVersion(r *http.Request, site *publish.Site, c publish.Change) (any, error) {
+	export, err := site.Export(r.Context(), r.URL.Query().Get("version"))
+	return export, cmp.Or(site.CheckName(c.Host), err)
 }
 
 // sendExport aborts the connection after an error, so that no client takes a part for the whole.

@@ -35,6 +35,8 @@ type keyRules struct {
 	log   string // incarnation of the log of purges: with another one the store is empty
 	text  []byte // of the file
 	rules route.KeyRules
+	// previousHosts has the names of each host when the node last ran.
+	previousHosts [][]string
 }
 
 // keyRulesOnDisk is the file.
@@ -69,6 +71,9 @@ func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64)
 		k.rules = route.KeyRulesOf(hosts)
 	case err == nil:
 		k.rules = read.Hosts
+	}
+	for _, h := range read.Hosts {
+		k.previousHosts = append(k.previousHosts, h.Names)
 	}
 	return k, nil
 }

@@ -86,7 +86,13 @@ func (s *Sites) Find(ctx context.Context, host string, r Request) (Found, error)
 	if site.IsPreview() {
 		return s.previews.find(ctx, site.name, r)
 	}
-	return site.find(ctx, r)
+	found, err := site.find(ctx, r)
+	if now, _ := s.Site(host, false); now != site && ctx.Err() == nil { // its latest state has other names
+		return s.Find(ctx, host, r)
+	} else if now != site {
+		return Found{}, ctx.Err()
+	}
+	return found, err
 }
 
 // catchUpUnserved loads the sites that this node has only heard of, which tells it their names.
@@ -94,7 +100,7 @@ func (s *Sites) catchUpUnserved(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	for _, site := range s.Published() {
-		if site.head() == (Head{}) && site.host() == nil {
+		if site.head() == (Head{}) {
 			_, _ = site.catchUp(ctx) // maintain reports the error
 		}
 	}

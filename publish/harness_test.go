@@ -83,7 +83,11 @@ func (n *testNode) set(change func()) {
 
 func (n *testNode) start() {
 	t := n.cluster.t
-	sites, err := Open(Node{Name: n.peer.Name, Dir: n.dir, Host: func(string) string { return "" }, IsPreview: isTestPreview, Cluster: n, Draining: n.draining.Load}, slog.New(slog.DiscardHandler))
+	var previous [][]string
+	if n.Sites != nil {
+		previous = n.previousHosts
+	}
+	sites, err := Open(Node{Name: n.peer.Name, Dir: n.dir, PreviousHosts: previous, Host: func(string) string { return "" }, IsPreview: isTestPreview, Cluster: n, Draining: n.draining.Load}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

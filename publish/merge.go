@@ -31,6 +31,7 @@ func merge(a, b *snapshot, stats *Stats) (*snapshot, error) {
 	}
 	next := newSnapshot(derivedChangeID(a.head, b.head.State[:]), a)
 	next.Forgotten, next.Names = max(a.Forgotten, b.Forgotten), sortedSet(a.Names, b.Names)
+	next.Vacated = a.Vacated && b.Vacated
 	next.History.Floor, next.History.Partial = max(a.History.Floor, b.History.Floor), a.History.Partial && b.History.Partial
 	next.History.add(b.History.Changes...)
 	next.mergeVersions(a, b)

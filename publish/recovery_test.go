@@ -237,6 +237,7 @@ func TestSiteFollowsItsNames(t *testing.T) {
 		b.start()
 		b.want("", "home", "news", "news")
 
+		c.configure([]string{"example.com", testHost})
 		c.configure([]string{"example.com"}, []string{testHost}) // two sites from here on
 		if _, err := first.Change(a.ctx, Change{Action: Remove}); err != nil {
 			t.Fatal(err)

@@ -24,6 +24,8 @@ import (
 type Node struct {
 	Name string
 	Dir  string // created at the first upload
+	// PreviousHosts has the names of each entry of hosts when the node last ran, if known.
+	PreviousHosts [][]string
 	// Host returns the first name of the configured host that serves a name, or "".
 	Host func(name string) string
 	// IsPreview, if set, reports whether a name is served as a preview.
@@ -77,6 +79,8 @@ type Sites struct {
 	wasReady, started atomic.Bool
 	survey            survey
 
+	previousHosts [][]string // of the last Apply
+
 	previews *previewSet // shared by both Sites of a node
 
 	refreshing chan struct{} // a lock
@@ -93,6 +97,7 @@ func newSites(node Node, protocol cluster.Protocol, previews *previewSet, log *s
 	s := &Sites{node: node, log: log, previews: previews, all: map[string]*Site{}, wakeUp: make(chan struct{}, 1), joined: make(chan struct{})}
 	s.now, s.opened, s.refreshing, s.survey.peers = time.Now, time.Now(), make(chan struct{}, 1), map[string]surveyedPeer{}
 	s.hosts.Store(new(hostTable))
+	s.previousHosts = node.PreviousHosts
 	s.client = cluster.NewClient(node.Cluster, protocol)
 	if node.Cluster != nil {
 		s.server = cluster.NewServer(node.Cluster, protocol, log)

@@ -52,7 +52,10 @@ type state struct {
 	// merge they are those of the side whose version is live.
 	Ancestors []Hash   `json:"ancestors"`
 	Names     []string `json:"names,omitempty"` // of the host that serves the site, sorted
-	History   history  `json:"history"`
+	// Vacated says that the name which the site is stored under is no longer one of its names.
+	// Older releases do not record that.
+	Vacated bool    `json:"vacated,omitempty"`
+	History history `json:"history"`
 }
 
 // retainedFile is a file of an earlier version that the live version lacks.
@@ -158,7 +161,7 @@ func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest
 		by.Change = newChangeID(after, time.Unix(0, 0))
 	}
 	next := newSnapshot(by.Change, base)
-	next.Names = sortedSet(s.Names())
+	s.setNames(next, s.Names())
 	next.History.add(by.Change)
 	next.History.Partial = base.History.Partial && c.Action != Publish || c.Path != "" && (base.History.Partial || base.head == Head{})
 	if c.Action == Forget { // makes nothing live, so it does not compete with a concurrent publish

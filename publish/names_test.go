@@ -1,0 +1,221 @@
+package publish
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+const intranet = "intranet.example.com"
+
+// inBothOrders runs a test with a site for intranet and testHost, stored under either name.
+func inBothOrders(t *testing.T, size int, test func(t *testing.T, c *testCluster)) {
+	t.Parallel()
+	for _, names := range [][]string{{intranet, testHost}, {testHost, intranet}} {
+		t.Run("under "+names[0], func(t *testing.T) {
+			inCluster(t, size, func(t *testing.T, nodes []*testNode) {
+				nodes[0].cluster.configure(names)
+				nodes[0].publish("index.html", "private")
+				test(t, nodes[0].cluster)
+			})
+		})
+	}
+}
+
+// wantSites checks the home pages of intranet and testHost, now and after a restart.
+func (c *testCluster) wantSites(private, public string) {
+	c.t.Helper()
+	for range 2 {
+		wantPreview(c.t, c.nodes, testHost, public)
+		wantPreview(c.t, c.nodes, intranet, private)
+		wait(2 * surveyInterval)
+		for _, n := range c.nodes {
+			if _, err := n.served().Export(n.ctx, ""); (err != nil) != (public == "404") {
+				c.t.Errorf("node %s, export: %v", n.node.Name, err)
+			}
+			n.stop()
+			n.start()
+		}
+	}
+}
+
+func TestReusedNameStartsEmpty(t *testing.T) {
+	inBothOrders(t, 2, func(t *testing.T, c *testCluster) {
+		c.configure([]string{intranet})
+		c.configure([]string{intranet}, []string{testHost})
+		c.wantSites("private", "404")
+		c.nodes[0].publish("index.html", "public")
+		c.add(Config{})
+		c.wantSites("private", "public")
+		c.nodes[0].wantVersions(1)
+
+		c.configure([]string{intranet, testHost})
+		c.nodes[1].publish("index.html", "private 2")
+		c.configure([]string{intranet}, []string{testHost})
+		c.wantSites("private 2", "public")
+	})
+}
+
+func TestReusedNameDoesNotAdoptAnUnservedSite(t *testing.T) {
+	inBothOrders(t, 1, func(t *testing.T, c *testCluster) {
+		a := c.nodes[0]
+		c.configure([]string{intranet})
+		c.configure([]string{testHost})
+		a.want("", "404")
+		site, err := a.Site(intranet, true)
+		if err != nil || !slices.Equal(site.Names(), []string{intranet}) || len(site.Status().Versions) != 1 {
+			t.Fatalf("the unserved site: %v", err)
+		}
+		c.configure([]string{intranet}, []string{testHost})
+		c.wantSites("private", "404")
+	})
+}
+
+func TestNameThatMovesToAnotherEntryTakesNothingAlong(t *testing.T) {
+	inBothOrders(t, 2, func(t *testing.T, c *testCluster) {
+		c.configure(c.hosts[0], []string{"other.example.com"})
+		c.configure([]string{intranet}, []string{testHost, "other.example.com"})
+		c.wantSites("private", "404")
+	})
+}
+
+func TestSplitCopiesTheSite(t *testing.T) {
+	inBothOrders(t, 2, func(t *testing.T, c *testCluster) {
+		for _, n := range c.nodes {
+			n.stop()
+		}
+		c.hosts = [][]string{{intranet}, {testHost}}
+		for _, n := range c.nodes {
+			n.start()
+		}
+		c.wantSites("private", "private")
+		c.nodes[0].publish("index.html", "public")
+		c.wantSites("private", "public")
+	})
+}
+
+// Older releases leave a removed name in the state.
+func TestReusedNameInTheStateOfAnOlderRelease(t *testing.T) {
+	for _, withUpgrade := range []bool{false, true} {
+		t.Run(fmt.Sprint("reused with the upgrade: ", withUpgrade), func(t *testing.T) {
+			inBothOrders(t, 1, func(t *testing.T, c *testCluster) {
+				a := c.nodes[0]
+				a.stop()
+				a.previousHosts, c.hosts = [][]string{{intranet}}, [][]string{{intranet}}
+				if withUpgrade {
+					c.hosts = append(c.hosts, []string{testHost})
+				}
+				a.start()
+				wait(time.Second)
+				c.configure([]string{intranet}, []string{testHost})
+				c.add(Config{})
+				c.wantSites("private", "404")
+			})
+		})
+	}
+}
+
+// To a node that missed the removal, the reuse looks like a split.
+func TestReusedNameOnANodeThatWasAway(t *testing.T) {
+	for _, cutOff := range []bool{false, true} {
+		t.Run(fmt.Sprint("cut off: ", cutOff), func(t *testing.T) {
+			inBothOrders(t, 3, func(t *testing.T, c *testCluster) {
+				all, away := c.nodes, c.nodes[2]
+				away.stop()
+				for _, c.hosts = range [][][]string{{{intranet}}, {{intranet}, {testHost}}} {
+					for _, n := range all[:2] {
+						n.Apply(n.cfg, c.hosts)
+					}
+					wait(time.Second)
+				}
+				if cutOff {
+					c.split(away)
+				}
+				away.set(func() { c.slow = true })
+				if away.start(); cutOff {
+					wait(time.Minute)
+					c.split()
+					wait(time.Second)
+				}
+				away.want("", "404")
+				c.wantSites("private", "404")
+			})
+		})
+	}
+}
+
+func TestCommandsCheckTheNameAgain(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a, c := nodes[0], nodes[0].cluster
+		c.configure([]string{testHost, intranet})
+		a.publish("index.html", "private")
+		site := a.served()
+		c.configure([]string{intranet})
+		c.configure([]string{intranet}, []string{testHost})
+		_, err := site.Change(a.ctx, Change{Action: Remove, Host: testHost})
+		wantError(t, err, ErrUnavailable, "changed during the request")
+		c.wantSites("private", "404")
+	})
+}
+
+func TestNodesWithDifferentNamesSettle(t *testing.T) {
+	inBothOrders(t, 2, func(t *testing.T, c *testCluster) {
+		a, b := c.nodes[0], c.nodes[1]
+		a.Apply(a.cfg, [][]string{{intranet}})
+		wait(2 * surveyInterval)
+		head := b.state().head
+		if wait(2 * maintainInterval); b.state().head != head {
+			t.Error("the nodes keep changing the state")
+		}
+		b.want("", "private")
+		b.Apply(b.cfg, [][]string{{testHost}}) // a name that it has served all along
+		b.want("", "private")
+	})
+}
+
+func TestReusedNameDoesNotGetAnUnusedCopy(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
+		a, c := nodes[0], nodes[0].cluster
+		c.configure([]string{intranet, testHost})
+		a.publish("index.html", "forgotten")
+		c.configure([]string{intranet}, []string{testHost})
+		c.configure([]string{intranet, testHost})
+		a.change(Change{Forget: true}, "index.html", "private")
+		c.configure([]string{intranet})
+		c.configure([]string{intranet}, []string{testHost})
+		c.wantSites("private", "404")
+		c.configure([]string{intranet, testHost})
+		c.configure([]string{intranet}, []string{testHost})
+		c.wantSites("private", "private")
+	})
+}
+
+func TestRemovedNameThatAPreviewWildcardMatches(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		const name = "branch-main"
+		a := nodes[0]
+		limitPreviews(nodes, PreviewConfig{Max: 1})
+		a.cluster.configure([]string{name})
+		stored, _ := a.Site(name, false)
+		l, _ := stored.Unpack(bytes.NewReader(archive([]string{"index.html", "production"})))
+		stored.Change(a.ctx, Change{Action: Publish, Host: name, Files: l.Files})
+		a.cluster.configure()
+		wantPreview(t, nodes, name, "404")
+
+		a.changePreview(name, Publish, "preview", nil)
+		for _, wantsPreview := range []bool{true, false} {
+			site, _ := a.Site(name, true)
+			_, exportErr := site.Export(a.ctx, "")
+			_, err := site.Change(a.ctx, Change{Action: Remove, Host: name})
+			if err = cmp.Or(exportErr, err); err != nil || site.IsPreview() != wantsPreview {
+				t.Errorf("preview: %v, error: %v", site.IsPreview(), err)
+			}
+		}
+		if site, _ := a.Site(name, true); !stored.isRemoved() || !site.IsPreview() {
+			t.Errorf("after the removal: %+v", stored.Status())
+		}
+	})
+}

@@ -1,0 +1,149 @@
+package publish
+
+// How the names in a site's state follow the configuration.
+//
+// A node records a host's names once for each configuration that it applies, and not whenever
+// they differ. Nodes with different configurations therefore do not keep undoing each other's
+// changes: the last to reload decides.
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// pendingCopies returns, for each site that a split has yet to fill, the site to copy.
+func (s *Sites) pendingCopies(table *hostTable) (sites, from map[*host]*Site) {
+	sites, from = s.assign(table)
+	maps.DeleteFunc(from, func(h *host, from *Site) bool { return sites[h].exists() && !sites[h].isOutdatedCopyOf(from) })
+	return sites, from
+}
+
+// copySplitSites gives a host that was split off another its own copy of their site. Each node
+// copies by itself; if they copy different states, those merge as usual. A node that may lack the
+// latest state waits, because it cannot tell a split from a name that was removed and reused.
+func (s *Sites) copySplitSites(table *hostTable) {
+	if len(table.all) == 0 {
+		return
+	}
+	if _, minority := s.peersWithout(nil); minority || s.isolated() {
+		return
+	}
+	sites, pending := s.pendingCopies(table)
+	for h, from := range pending {
+		if !from.copying.Load() && !from.behind.Load() {
+			sites[h].report(sites[h].copyFrom(from, h.names))
+		}
+	}
+}
+
+func (s *Site) copyFrom(from *Site, names []string) error {
+	if _, err := s.sites.admit(s.name); err != nil {
+		return err
+	}
+	from.disk.Lock() // against a collection
+	v := from.current.Load()
+	err := s.blobs.link(from.blobs, v.files())
+	from.disk.Unlock()
+	if err != nil {
+		return err
+	}
+	defer from.maintainSoon() // to drop the names
+	return s.rename(v, names)
+}
+
+// keepServedSites records again the names under which this node serves a site, if the site would
+// have no host in the next table. A node with an older configuration may have dropped them.
+func (s *Sites) keepServedSites(next *hostTable) {
+	sites, _ := s.assign(next)
+	served := map[*Site]bool{}
+	for _, site := range sites {
+		served[site] = true
+	}
+	for _, h := range s.hosts.Load().all {
+		site := h.site.Load()
+		stays := func(name string) bool { return next.byName[name] != nil && !sites[next.byName[name]].exists() }
+		if v := site.current.Load(); !served[site] && len(v.Versions) > 0 && slices.ContainsFunc(h.names, stays) {
+			site.report(site.rename(v, sortedSet(v.Names, h.names)))
+		}
+	}
+}
+
+// recordNames makes the state list the names of the site's host, except new ones that have a site
+// of their own. Other names stay until a split has copied the site for them.
+func (s *Site) recordNames() error {
+	table, h, v := s.sites.hosts.Load(), s.host(), s.current.Load()
+	if h == nil || len(v.Versions) == 0 || s.behind.Load() || h.recorded.Load() == s && len(v.Names) > 0 {
+		return nil
+	}
+	stored := s.storedNames(v)
+	added := slices.DeleteFunc(slices.Clone(h.names), func(name string) bool {
+		return slices.Contains(stored, name) || s.sites.storedUnder(table, name).exists()
+	})
+	dropped := slices.DeleteFunc(slices.Clone(stored), func(name string) bool {
+		return slices.Contains(h.names, name) || slices.Contains(h.previewNames, name)
+	})
+	waits := false
+	if len(dropped) > 0 {
+		_, pending := s.sites.pendingCopies(table)
+		if waits = slices.Contains(slices.Collect(maps.Values(pending)), s); waits {
+			dropped = nil
+		}
+	}
+	if err := s.discardCopies(dropped); err != nil {
+		return err
+	}
+	if len(added)+len(dropped) > 0 {
+		kept := slices.DeleteFunc(stored, func(name string) bool { return slices.Contains(dropped, name) })
+		if err := s.rename(v, append(kept, added...)); err != nil {
+			return err
+		}
+	}
+	if !waits {
+		h.recorded.Store(s)
+	}
+	return nil
+}
+
+// discardCopies empties the unused, outdated copies of the site that are stored under names it is
+// about to lose. They would get no further changes, and keep files that the site has forgotten.
+func (s *Site) discardCopies(names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	for _, site := range s.sites.Published() {
+		if site == s || !slices.Contains(names, site.firstName()) || site.host() != nil || !site.isOutdatedCopyOf(s) {
+			continue
+		}
+		v := site.current.Load()
+		empty := newSnapshot(derivedChangeID(v.head, nil), v)
+		empty.Forgotten = empty.head.Time
+		if err := site.activateAs(empty, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rename activates v with other names.
+func (s *Site) rename(v *snapshot, names []string) error {
+	next := *v
+	next.head.Time = derivedChangeID(v.head, []byte(strings.Join(sortedSet(names), " ")))
+	next.Ancestors = v.lineage()
+	return s.activateAs(&next, names)
+}
+
+// activateAs completes and activates a state that no command has asked for.
+func (s *Site) activateAs(next *snapshot, names []string) error {
+	s.setNames(next, names)
+	next.History.add(next.head.Time)
+	if err := next.seal(); err != nil {
+		return err
+	}
+	return s.activate(next)
+}
+
+// setNames sets the names of a state that is not sealed yet.
+func (s *Site) setNames(v *snapshot, names []string) {
+	v.Names, v.Vacated = sortedSet(names), !slices.Contains(names, s.firstName())
+}
