@@ -22,7 +22,9 @@ const (
 	restrictedGuess finding = 1
 	// restrictedNotFound: the 404 page of one of the path's directories is restricted.
 	restrictedNotFound finding = 2
-	restricted         finding = 4
+	// twoReadings: origins disagree on which route or rules the path has.
+	twoReadings finding = 4
+	restricted  finding = 8
 )
 
 // inspectDerived is the part of inspect for derived paths.
@@ -43,8 +45,8 @@ func (in *inspection) inspectDerived() (*Route, error) {
 // limitedRoutes has the results of limitedBy.
 type limitedRoutes [restricted]atomic.Pointer[Route]
 
-// limitedBy returns r with Literal or TopNotFound set. It has its own cache key, because other
-// clients may be allowed to get the restricted file.
+// limitedBy returns r with Literal, TopNotFound or Bypass set. It has its own cache key, because
+// other clients may be allowed to get the restricted file.
 func (r *Route) limitedBy(f finding) *Route {
 	if r.limited[f].Load() == nil {
 		out := *r
@@ -54,9 +56,21 @@ func (r *Route) limitedBy(f finding) *Route {
 		if out.TopNotFound = f&restrictedNotFound != 0; out.TopNotFound {
 			out.RulesKey += "top404"
 		}
+		out.Bypass = out.Bypass || f&twoReadings != 0
 		r.limited[f].CompareAndSwap(nil, &out)
 	}
 	return r.limited[f].Load()
+}
+
+// findings returns the argument of the limitedBy that made r.
+func (r *Route) findings() (f finding) {
+	if r.Literal {
+		f |= restrictedGuess
+	}
+	if r.TopNotFound {
+		f |= restrictedNotFound
+	}
+	return f
 }
 
 // checkOrigin checks what the request can get from one origin.

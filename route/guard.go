@@ -2,8 +2,8 @@ package route
 
 // guard.go is the one path comparison behind all restrictions: credentials, address lists,
 // methods and rules that respond with an error. Routes and rules are chosen by the path as
-// sent. The guard refuses a request if an origin could read that path as one with a
-// restriction that the request would escape.
+// sent, or by readings.go. The guard refuses a request if an origin could read that path as
+// one with a restriction that the request would escape.
 
 import (
 	"slices"
@@ -34,6 +34,7 @@ type guardedRule struct {
 
 // guarded is the part of a Route that the guard uses.
 type guarded struct {
+	owner  *host
 	guard  *guard // nil if all paths of the host have the same restrictions
 	folded string // the pattern, without a final "/*" or slash
 	// audience is the route that says whom this one is for: itself, an enclosing route, or nil.
@@ -106,7 +107,8 @@ func (b *pathBuffer) recycle() {
 	}
 }
 
-// inspect returns the route that serves a request, or ErrAmbiguous.
+// inspect returns the route that serves a request, or ErrAmbiguous. matched is the route of the
+// path as sent, and applied has the checks that the request must pass.
 func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer) (*Route, error) {
 	path, _, _ := strings.Cut(r.Target, "?")
 	if own := applied.restrictions(0); applied.Respond != nil || r.Method == "PURGE" || !strings.HasPrefix(path, "/") || own.refuse(r) {

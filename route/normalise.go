@@ -18,7 +18,7 @@ import (
 //
 // Decoding happens once: %252F stays as it is. Where an origin reads a path
 // otherwise, raw and normalised match different routes and Match refuses, which
-// is why the rule takes the widest reading.
+// is why the rule takes the widest reading. readings.go makes an exception for "%2F".
 
 const upperHex = "0123456789ABCDEF"
 

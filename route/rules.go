@@ -196,12 +196,22 @@ func (h *Host) asksCountry() bool {
 }
 
 // Apply returns the route with the rules that hold for a request. It fails with ErrAmbiguous
-// if the path as sent falls under other rules than its normalised form, or if the request
-// would escape a restriction (guard.go). If the same rules held before, nothing is allocated.
+// if the path as sent falls under other rules than its normalised form (but see readings.go), or
+// if the request would escape a restriction (guard.go). If the same rules held before, nothing is
+// allocated.
 func (r *Route) Apply(asked *Request) (*Route, error) {
-	applied, err := r.refined(asked)
-	if err != nil || r.guard == nil && applied.rewrite == nil && applied.fallbackRewrite == nil {
-		return applied, err
+	path, _, _ := strings.Cut(asked.Target, "?")
+	sent := reading{r, r.hold(path, asked)}
+	if (r.base != nil || strings.IndexByte(path, '%') >= 0) && !normal(path) && strings.HasPrefix(path, "/") {
+		return r.applyReadings(sent, path, asked)
+	}
+	return r.admit(sent.applied(), asked)
+}
+
+// admit checks that a request, whose path as sent has the route r, may be served by applied.
+func (r *Route) admit(applied *Route, asked *Request) (*Route, error) {
+	if r.guard == nil && applied.rewrite == nil && applied.fallbackRewrite == nil {
+		return applied, nil
 	}
 	buffer := pathBuffers.Get().(*pathBuffer)
 	defer buffer.recycle()
@@ -214,32 +224,12 @@ func (r *Route) Apply(asked *Request) (*Route, error) {
 	return r.guard.inspect(r, applied, asked, buffer)
 }
 
-func (r *Route) refined(asked *Request) (*Route, error) {
-	b := r.base
-	if b == nil || len(b.rules.list) == 0 {
-		return r, nil
-	}
-	path, _, _ := strings.Cut(asked.Target, "?")
-	hold := b.rules.hold(path, asked)
-	if !normal(path) && path != "*" && path != "" {
-		var buffer [1024]byte
-		if b.rules.hold(view(appendNormal(buffer[:0], path)), asked) != hold {
-			return nil, ErrAmbiguous
-		}
-	}
-	if hold == 0 {
-		return r, nil
-	}
-	if known := b.combined.Load(); known != nil {
-		if route := (*known)[hold]; route != nil {
-			return route, nil
-		}
-	}
-	return r.combine(hold), nil
-}
-
 // hold returns which rules do, up to the first that answers.
-func (s *rules) hold(path string, asked *Request) (hold uint64) {
+func (r *Route) hold(path string, asked *Request) (hold uint64) {
+	if r.base == nil {
+		return 0
+	}
+	s := r.base.rules
 	for i := range s.list {
 		if rule := &s.list[i]; rule.holds(path, asked) {
 			hold |= 1 << i

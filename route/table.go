@@ -81,6 +81,9 @@ func loadHost(h Host, index int, previews bool, read pages) (*host, error) {
 	if err := errors.Join(read.load(compiled, &h), compiled.loadCredentials(&h)); err != nil {
 		return nil, err
 	}
+	for _, r := range compiled.routes() {
+		r.owner = compiled
+	}
 	compiled.compileGuard(&h)
 	if h.UsesPublished() {
 		compiled.setAccessKey(&h)
@@ -166,10 +169,11 @@ func (h *host) match(sent string) (*Route, error) {
 		return raw, nil
 	}
 	var buffer [1024]byte
-	if h.find(view(appendNormal(buffer[:0], path))) != raw {
+	decoded := h.find(view(appendNormal(buffer[:0], path)))
+	if decoded != raw && decoded != h.find(view(appendSlashes(buffer[:0], path))) {
 		return nil, ErrAmbiguous
 	}
-	return raw, nil
+	return decoded, nil // Apply chooses, if they differ
 }
 
 // view reads b as a string without a copy. The string must not outlive the call

@@ -126,7 +126,10 @@ func TestMatchPath(t *testing.T) {
 		{"/static/..%5cadmin", "", ErrAmbiguous},
 		{`/static/..\admin`, "", ErrAmbiguous},
 		{"/static/..;/admin", "", ErrAmbiguous},
-		{"/static%2Fx", "", ErrAmbiguous},
+		{"/static%2Fx", "/static/*", nil}, // Apply chooses
+		{"/%2Fstatic/x", "", ErrAmbiguous},
+		{"/st%61tic%2Fx", "", ErrAmbiguous},
+		{"/static%5Cx", "", ErrAmbiguous},
 		{"//static/x", "", ErrAmbiguous},
 		{"/st%61tic/x", "", ErrAmbiguous},
 		{"/x/../static/a", "", ErrAmbiguous},

@@ -15,7 +15,7 @@ func (r *Route) ListsUpgrade(protocol string) bool {
 
 // AllowsUpgrade is ListsUpgrade after the rules that match a request.
 func (r *Route) AllowsUpgrade(q *Request, protocol string) bool {
-	applied, err := r.refined(q)
+	applied, err := r.Apply(q)
 	return err == nil && applied.ListsUpgrade(protocol)
 }
 
