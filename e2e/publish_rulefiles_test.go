@@ -132,7 +132,7 @@ func TestRuleFilesLimitMatching(t *testing.T) {
 	t.Parallel()
 	n, _ := startConfigured(t, publishedFile+publishedHosts)
 	long := strings.Repeat("a", 2000)
-	n.publish(t, 0, siteDir(t, "index.html", "home", "_redirects", strings.Repeat("/*"+long+"b /\n", 20)))
+	n.publish(t, 0, siteDir(t, "index.html", "home", "_redirects", strings.Repeat("/*"+long+"b* /\n", 20)))
 	n.wantPages(t, "/", "200 home", "/"+long+long, "414")
 }
 

@@ -170,6 +170,7 @@ func (emit emitter) sites(sites *publish.Sites) {
 	emit.counter("edge_publish_no_space_total", "Uploads and copies refused (publish.bytes or disk full).", s.NoSpace.Load())
 	emit.counter("edge_publish_refused_total", "Failed or refused publish requests.", s.Refused.Load())
 	emit.counter("edge_publish_retained_dropped_total", "Old versions' files dropped early (limit reached).", s.RetainedDropped.Load())
+	emit.counter("edge_publish_rules_evicted_total", "Parsed _headers and _redirects dropped from memory (limit reached).", s.RulesEvicted.Load()+sites.PreviewStats().RulesEvicted.Load())
 	emit.gauge("edge_publish_previews", "Active previews.", float64(len(sites.Previews())))
 	emit.gauge("edge_publish_preview_bytes", "Disk space counted against publish.previews.bytes.", float64(sites.PreviewStats().Bytes.Load()))
 	emit.counter("edge_publish_previews_expired_total", "Previews deleted after publish.previews.ttl.", sites.PreviewStats().Expired.Load())

@@ -60,6 +60,8 @@ type Change struct {
 	// What earlier attempts have done, for the message if the last one fails.
 	committed bool
 	takenOut  []string
+
+	rules *rules.Set // of the version that a publish creates
 }
 
 func (c *Change) forgets() bool { return c.Forget || c.Action == Forget || c.Action == Remove }
@@ -177,7 +179,7 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 	}
 	next, err := s.build(base, c)
 	if err == nil && c.Action == Publish {
-		_, err = s.loadRules(ctx, next.live())
+		c.rules, err = s.loadRules(ctx, next.live())
 	}
 	if err != nil {
 		return Receipt{}, err
@@ -312,8 +314,8 @@ func (s *Site) receipt(c *Change, base, v *snapshot, nodes []NodeResult) Receipt
 			r.RetainedUntil = f.Until
 		}
 	}
-	if set := v.live().parsed.Load(); set != nil && c.Action == Publish {
-		r.Report = set.Report
+	if c.rules != nil {
+		r.Report = c.rules.Report
 	}
 	if len(v.Versions) > 0 {
 		r.Version, r.Note = new(v.Versions[0]), c.note(base.live(), v.live())

@@ -51,6 +51,8 @@ const (
 	opBlobs   = "/blobs"   // those of Blobs that the node has, as a tar archive
 	opLacking = "/lacking" // those of Blobs that the node does not have, or all if it is draining; in JSON
 	opRules   = "/rules"   // succeeds if the node applies _headers and _redirects
+
+	opManyPatterns = "/many-patterns" // succeeds if the node applies more than 200 patterns
 )
 
 type message struct {
@@ -200,7 +202,7 @@ func (s *Sites) answerPeer(w http.ResponseWriter, r *http.Request) error {
 		if site.head().after(m.Head) {
 			err = nil // the coordinator learns the later head and starts again
 		}
-	case opRules:
+	case opRules, opManyPatterns:
 	case opUnstage:
 		site.unstage(m.Head)
 	case opApply:

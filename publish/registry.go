@@ -57,6 +57,7 @@ type Stats struct {
 	NoSpace         atomic.Uint64 // uploads and copies that did not fit
 	Refused         atomic.Uint64 // API requests that failed; counted by package admin
 	RetainedDropped atomic.Uint64 // retained files dropped early, at retainedMax
+	RulesEvicted    atomic.Uint64 // versions whose parsed rules were dropped, at ruleBytesMax
 	Expired         atomic.Uint64 // previews deleted after their TTL
 }
 
@@ -78,6 +79,7 @@ type Sites struct {
 	// wasReady is set once NotReady has returned "", and started once it always will.
 	wasReady, started atomic.Bool
 	survey            survey
+	rules             ruleCache
 
 	previousHosts [][]string // of the last Apply
 
@@ -97,7 +99,7 @@ func newSites(node Node, protocol cluster.Protocol, previews *previewSet, log *s
 	s := &Sites{node: node, log: log, previews: previews, all: map[string]*Site{}, wakeUp: make(chan struct{}, 1), joined: make(chan struct{})}
 	s.now, s.opened, s.refreshing, s.survey.peers = time.Now, time.Now(), make(chan struct{}, 1), map[string]surveyedPeer{}
 	s.hosts.Store(new(hostTable))
-	s.previousHosts = node.PreviousHosts
+	s.previousHosts, s.rules.parsers = node.PreviousHosts, make(chan struct{}, parsersMax)
 	s.client = cluster.NewClient(node.Cluster, protocol)
 	if node.Cluster != nil {
 		s.server = cluster.NewServer(node.Cluster, protocol, log)

@@ -25,16 +25,23 @@ func (f File) isMisplacedConfig() bool { return f.isHostConfig() && !f.isRuleFil
 // ignores reports whether a file of m is neither served nor applied.
 func (m *manifest) ignores(f File) bool { return f.isHostConfig() && !(m.Rules && f.isRuleFile()) }
 
-var errCannotApplyRules = failure{ErrUnavailable, "it runs a version of edge that would serve _headers and _redirects instead of applying them: upgrade it"}
+var (
+	errCannotApplyRules = failure{ErrUnavailable, "it runs a version of edge that would serve _headers and _redirects instead of applying them: upgrade it"}
+	errManyPatterns     = failure{ErrUnavailable, "it runs a version of edge that allows only 200 patterns in _headers or _redirects: upgrade it"}
+)
 
-// checkRuleSupport fails if the next version has rules and a peer does not know of them.
+// checkRuleSupport fails if the next version has rules that a peer cannot apply.
 func (r *rollout) checkRuleSupport(ctx context.Context, p Peer) error {
 	if !r.next.live().Rules {
 		return nil
 	}
-	err := r.call(ctx, p, opRules)
+	op, unsupported := opRules, errCannotApplyRules
+	if set := r.change.rules; set != nil && set.HasManyPatterns() {
+		op, unsupported = opManyPatterns, errManyPatterns
+	}
+	err := r.call(ctx, p, op)
 	if errors.Is(err, ErrInvalid) && strings.Contains(err.Error(), "unknown operation") {
-		return errCannotApplyRules
+		return unsupported
 	}
 	return err
 }
@@ -49,14 +56,16 @@ func (s *Site) loadRules(ctx context.Context, m *manifest) (*rules.Set, error) {
 		m.parsed.Store(set)
 		return set, nil
 	}
-	select {
-	case s.parsing <- struct{}{}:
-		defer func() { <-s.parsing }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	if set := m.parsed.Load(); set != nil {
-		return set, nil
+	for _, slots := range []chan struct{}{s.parsing, s.sites.rules.parsers} {
+		select {
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		if set := m.parsed.Load(); set != nil {
+			return set, nil
+		}
 	}
 	for _, name := range ruleFiles {
 		if f, ok := m.find(name); ok {
@@ -65,7 +74,7 @@ func (s *Site) loadRules(ctx context.Context, m *manifest) (*rules.Set, error) {
 			}
 		}
 	}
-	m.parsed.Store(set)
+	s.sites.keepRules(m, set)
 	return set, nil
 }
 

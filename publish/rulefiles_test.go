@@ -4,7 +4,11 @@ import (
 	"archive/tar"
 	"bytes"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
+
+	"edgecdn/publish/rules"
 )
 
 func TestRulesBelongToTheVersion(t *testing.T) {
@@ -53,6 +57,38 @@ func TestRuleFilesOfOlderReleasesStayInactive(t *testing.T) {
 		export, _ := site.Export(a.ctx, "")
 		if err := export.WriteTar(a.ctx, &backup); err != nil || bytes.Contains(backup.Bytes(), []byte("_redirects")) {
 			t.Errorf("the export has the inactive file, or failed: %v", err)
+		}
+	})
+}
+
+func TestParsedRulesAreLimited(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		limitPreviews(nodes, PreviewConfig{Max: 100})
+		a.publish("index.html", "home", "_redirects", "/old /new")
+		redirects := "/old /new\n" + strings.Repeat("/a /b\n", 9000)
+		var sites []*Site
+		for i := range 9 {
+			site, _ := a.Site(fmt.Sprint("branch-", i), false)
+			site, release, _ := site.Acquire(Publish)
+			l, _ := site.Unpack(bytes.NewReader(archive([]string{"_redirects", redirects})))
+			if _, err := site.Change(a.ctx, Change{Action: Publish, Files: l.Files}); err != nil {
+				t.Fatal(err)
+			}
+			release()
+			sites = append(sites, site)
+		}
+		if found, _ := a.Find(a.ctx, "branch-0", Request{Path: "old", URL: rules.URL{Path: "/old"}}); found.Location != "/new" {
+			t.Errorf("after an eviction: %+v", found)
+		}
+		held := 0
+		for _, site := range sites {
+			if set := site.current.Load().live().parsed.Load(); set != nil {
+				held += set.Bytes()
+			}
+		}
+		if evicted := a.PreviewStats().RulesEvicted.Load(); held > previewRuleBytesMax || evicted == 0 || a.state().live().parsed.Load() == nil {
+			t.Errorf("%d bytes are held after %d evictions, or production has lost its rules", held, evicted)
 		}
 	})
 }

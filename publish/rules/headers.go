@@ -49,6 +49,7 @@ func (s *Set) parseHeaders(text string) error {
 		default:
 			if unsupported = block.add(line); unsupported == nil {
 				fatal = size.add(&block.from, len(line))
+				s.headers.bytes += itemBytes + len(line)
 			}
 		}
 		if fatal != nil {

@@ -32,10 +32,9 @@ func canonical(path string) string {
 
 // source is the URLs to which a rule applies.
 type source struct {
-	scheme, host string         // "" for all
-	exact        string         // canonical, without a final slash
-	pattern      *regexp.Regexp // nil for an exact path
-	steps        int            // an estimate of the most that pattern takes for each byte of a path
+	scheme, host string   // "" for all
+	exact        string   // canonical, without a final slash
+	pattern      *pattern // nil for an exact path
 }
 
 var (
@@ -66,33 +65,26 @@ func parseSource(text string) (s source, err error) {
 		s.exact = strings.TrimSuffix(canonical(text), "/")
 		return s, nil
 	}
-	s.steps = len(canonical(text[wildcards[0][0]:]))
-	s.pattern, err = compilePattern(strings.TrimSuffix(text, "/"), wildcards)
-	return s, err
+	s.pattern = compilePattern(strings.TrimSuffix(text, "/"), wildcards)
+	return s, nil
 }
 
-func compilePattern(text string, wildcards [][]int) (*regexp.Regexp, error) {
-	const splat = "(?P<splat>.*)"
-	expression, end := "^", 0
-	for _, at := range wildcards {
-		expression += regexp.QuoteMeta(canonical(text[end:at[0]]))
-		if end = at[1]; text[at[0]] == '*' {
-			expression += splat
-		} else {
-			expression += "/(?P<" + text[at[0]+len("/:"):end] + ">[^/]+)"
+// bytes estimates the memory that s refers to.
+func (s *source) bytes() int {
+	n := len(s.host) + len(s.exact)
+	if s.pattern != nil {
+		n += len(s.pattern.prefix)
+		for _, w := range s.pattern.parts {
+			n += itemBytes + len(w.literal)
 		}
 	}
-	expression += regexp.QuoteMeta(canonical(text[end:]))
-	if folder, ok := strings.CutSuffix(expression, "/"+splat); ok { // "/a/*" includes "/a"
-		expression = folder + "(?:/" + splat + ")?"
-	}
-	return regexp.Compile(expression + "/?$")
+	return n
 }
 
 // usedIn reports whether text has one of the source's placeholders.
 func (s *source) usedIn(text string) bool {
 	return s.pattern != nil && slices.ContainsFunc(placeholder.FindAllString(text, -1), func(name string) bool {
-		return s.pattern.SubexpIndex(name[1:]) >= 0
+		return s.pattern.index(name[1:]) >= 0
 	})
 }
 
@@ -103,6 +95,7 @@ type table[T any] struct {
 	patterns []int
 	hasHosts bool
 	steps    int // of all patterns
+	bytes    int // see Set.Bytes
 }
 
 type entry[T any] struct {
@@ -114,11 +107,11 @@ func (t *table[T]) add(s source, action T) error {
 	if t.exact == nil {
 		t.exact = map[string][]int{}
 	}
-	if s.pattern == nil {
+	if t.bytes += ruleBytes + s.bytes(); s.pattern == nil {
 		t.exact[s.exact] = append(t.exact[s.exact], len(t.rules))
 	} else {
 		t.patterns = append(t.patterns, len(t.rules))
-		t.steps += s.steps
+		t.steps += s.pattern.steps()
 	}
 	t.rules, t.hasHosts = append(t.rules, entry[T]{s, action}), t.hasHosts || s.host != ""
 	if len(t.patterns) > patternsMax || len(t.rules)-len(t.patterns) > exactMax {
@@ -137,7 +130,7 @@ func (t *table[T]) matching(u URL) (found []*entry[T]) {
 	slices.Sort(candidates)
 	for _, i := range candidates {
 		e := &t.rules[i]
-		if (e.host == "" || e.host == host && e.scheme == u.Scheme) && (e.pattern == nil || e.pattern.MatchString(path)) {
+		if (e.host == "" || e.host == host && e.scheme == u.Scheme) && (e.pattern == nil || e.pattern.match(path, nil)) {
 			found = append(found, e)
 		}
 	}

@@ -41,6 +41,8 @@ func (s *Set) parseRedirects(text string) error {
 			s.add(RedirectsFile, number, err)
 		} else if err := s.redirects.add(from, to); err != nil {
 			return textfile.At(RedirectsFile, number, err)
+		} else {
+			s.redirects.bytes += len(to.path) + len(to.query) + len(to.fragment)
 		}
 	}
 	return nil
@@ -124,10 +126,11 @@ func (s *Set) Redirect(u URL) (Match, bool) {
 // expand fills in the placeholders from a path that matches from.
 func (r redirect) expand(from *source, path string) redirect {
 	if from.pattern != nil {
-		captures := from.pattern.FindStringSubmatch(canonical(path))
+		var captures captures
+		from.pattern.match(canonical(path), &captures)
 		fill := func(text string, escape func(string) string) string {
 			return placeholder.ReplaceAllStringFunc(text, func(name string) string {
-				if i := from.pattern.SubexpIndex(name[1:]); i >= 0 {
+				if i := from.pattern.index(name[1:]); i >= 0 {
 					return escape(captures[i])
 				}
 				return name

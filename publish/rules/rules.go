@@ -22,7 +22,7 @@ const FileBytesMax = 1 << 20
 // Limits for each file.
 const (
 	exactMax        = 10_000
-	patternsMax     = 200
+	patternsMax     = 2000
 	urlBytesMax     = 2048
 	placeholdersMax = 16
 	headerBytesMax  = 32 << 10 // of all patterns and one exact path
@@ -34,6 +34,7 @@ type Set struct {
 	Report
 	redirects table[redirect]
 	headers   table[*headerBlock]
+	textBytes int // rules refer to parts of the text
 }
 
 // Report lists the lines that have no effect.
@@ -61,10 +62,29 @@ func (s *Set) Parse(file string, content io.Reader) error {
 	if err != nil {
 		return err
 	}
-	if file == HeadersFile {
+	if s.textBytes += len(text); file == HeadersFile {
 		return s.parseHeaders(text)
 	}
 	return s.parseRedirects(text)
+}
+
+// Upper estimates of the memory for a rule, and for a wildcard or header line, without their text.
+const (
+	ruleBytes = 400
+	itemBytes = 96
+)
+
+// Bytes returns an upper estimate of the memory that the rules take.
+func (s *Set) Bytes() int {
+	return (s.textBytes + s.redirects.bytes + s.headers.bytes + len(s.Unsupported)*ruleBytes) * 5 / 4 // allocations are rounded up
+}
+
+// formerPatternsMax is the limit of release e3fe6ce.
+const formerPatternsMax = 200
+
+// HasManyPatterns reports whether an older release would refuse the files.
+func (s *Set) HasManyPatterns() bool {
+	return max(len(s.redirects.patterns), len(s.headers.patterns)) > formerPatternsMax
 }
 
 // DependsOnHost reports whether a rule is limited to one host name.

@@ -116,7 +116,7 @@ func TestRefusedFiles(t *testing.T) {
 		{HeadersFile, "/a Basic-Auth: a:secret", "_headers:1: Basic-Auth"},
 		{RedirectsFile, "\n/a/* 200! Role=secret", "_redirects:2: Role="},
 		{RedirectsFile, strings.Repeat("/a /b\n", exactMax+1), ":10001: too many"},
-		{HeadersFile, strings.Repeat("/*\n", patternsMax+1), ":201: too many"},
+		{HeadersFile, strings.Repeat("/*\n", patternsMax+1), ":2001: too many"},
 		{HeadersFile, "/*\n" + strings.Repeat("A: b\n", headerBytesMax), "32 KiB"},
 		{HeadersFile, strings.Repeat("#", FileBytesMax+1), "_headers"},
 	} {
