@@ -73,7 +73,8 @@ func (k Kept) Hides(f File, scheme, host string) bool {
 		return found.Status != http.StatusOK || found.File.Path != f.Path
 	}
 	match, matched := set.Redirect(r.URL)
-	return matched && (match.Force || !match.Pattern)
+	_, hidden := k.state.hidingRule(f, rules.Match{}, r.URL, set)
+	return hidden || matched && (match.Force || !match.Pattern)
 }
 
 // Read returns a whole file from this node's disk, and checks its hash.

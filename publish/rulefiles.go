@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -105,19 +106,83 @@ func (v *snapshot) lookUp(r Request, set *rules.Set) Found {
 	found, exists := v.resolve(r.Path)
 	exists = exists && !r.Invalid
 	match, matched := set.Redirect(r.URL)
-	// A catch-all page must not replace the retained chunks that open tabs still load.
-	catchAll := match.Pattern && !match.Captured && !match.Force && (match.Status == http.StatusOK || match.Status == http.StatusNotFound)
-	shadowed := exists && !match.Force && (catchAll || found.File.Path == "" || v.live().has(found.File.Path))
-	if matched && !shadowed && !isHostConfig(r.Path) {
-		found = v.follow(match, r)
-	} else if catchAll = !exists; catchAll {
-		found = v.live().fallback(r)
+	catchAll := match.IsCatchAll()
+	switch {
+	case matched && !isHostConfig(r.Path) && (!exists || v.overrides(match, found.File)):
+		found = v.unlessHidden(v.follow(match, r), match, r, set)
+	case exists:
+		if !matched || match.Status != http.StatusOK || v.follow(match, r).File != found.File {
+			match = rules.Match{} // the rule has no part in the result
+		}
+		found, catchAll = v.unlessHidden(found, match, r, set), false
+	default:
+		found, catchAll = v.live().fallback(r), true
 	}
 	found.Header, found.DependsOnHost = set.Headers(r.URL), set.DependsOnHost()
 	if ext := path.Ext(r.Path); catchAll && ext != "" && ext != path.Ext(found.File.Path) {
 		found.StandIn = true
 	}
 	return found
+}
+
+// overrides reports whether a rule applies although its path has a file or directory. A catch-all
+// page must not replace the retained chunks that open tabs still load.
+func (v *snapshot) overrides(match rules.Match, f File) bool {
+	return match.Force || !match.IsCatchAll() && f.Path != "" && !v.live().has(f.Path)
+}
+
+// unlessHidden returns found, or the error that a rule gives for another path of its file. via is
+// the rule that chose the file, if any.
+func (v *snapshot) unlessHidden(found Found, via rules.Match, r Request, set *rules.Set) Found {
+	hiding, hidden := v.hidingRule(found.File, via, r.URL, set)
+	if !hidden {
+		return found
+	} else if hiding.Status == http.StatusRequestURITooLong {
+		return Found{Status: hiding.Status}
+	}
+	page := v.follow(hiding, r)
+	if _, hidden := v.hidingRule(page.File, hiding, r.URL, set); hidden {
+		return Found{Status: hiding.Status}
+	}
+	return page
+}
+
+// hidingRule returns a rule that responds with an error to a path of a file, unless via leads
+// there on purpose. u gives the scheme and host.
+func (v *snapshot) hidingRule(f File, via rules.Match, u rules.URL, set *rules.Set) (rules.Match, bool) {
+	if f.Path == "" || !set.HasErrors() {
+		return rules.Match{}, false
+	}
+	for _, name := range v.pathsOf(f.Path) {
+		if u.Path = (&url.URL{Path: "/" + name}).EscapedPath(); set.TooLong(u.Path) {
+			return rules.Match{Status: http.StatusRequestURITooLong}, true
+		}
+		if match, _ := set.Redirect(u); match.Status >= http.StatusBadRequest && v.overrides(match, f) && !via.LeadsInto(match) {
+			return match, true
+		}
+	}
+	return rules.Match{}, false
+}
+
+// pathsOf undoes resolve: it returns the paths of a file, and of the file that it is a
+// precompressed copy of. Rules ignore a final slash, so each path is given in one form.
+func (v *snapshot) pathsOf(name string) []string {
+	plain := uncompressed(name)
+	paths := slices.Compact([]string{name, plain})
+	var others []string
+	if dir, base := path.Split(plain); slices.Contains(indexFiles, base) {
+		others = append(others, dir)
+	}
+	if stem, ok := strings.CutSuffix(plain, ".html"); ok {
+		others = append(others, stem, stem+"/")
+	}
+	for _, other := range others {
+		found, ok := v.resolve(other)
+		if (!ok || found.File.Path == plain) && !slices.Contains(paths, strings.TrimSuffix(other, "/")) {
+			paths = append(paths, other)
+		}
+	}
+	return paths
 }
 
 // follow applies a rule. Its target is not matched against the rules again.

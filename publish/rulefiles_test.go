@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"net/url"
 	"strings"
 	"testing"
 
@@ -89,6 +90,51 @@ func TestParsedRulesAreLimited(t *testing.T) {
 		}
 		if evicted := a.PreviewStats().RulesEvicted.Load(); held > previewRuleBytesMax || evicted == 0 || a.state().live().parsed.Load() == nil {
 			t.Errorf("%d bytes are held after %d evictions, or production has lost its rules", held, evicted)
+		}
+	})
+}
+
+func TestErrorRuleCoversAllPathsOfAFile(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		a.publish("old.pdf", "ok", "old.pdf.gz", "ok")
+		var files []string
+		for name := range strings.FieldsSeq("index.html 404.html draft.html draft.html.gz draft.html.br d/index.html d/index.html.zst e/index.htm " +
+			"d/page.html both both.html é.html in/a.html in/b.html in.html.txt open.html") {
+			files = append(files, name, "ok")
+		}
+		for redirects, results := range map[string]map[string]string{
+			"/draft.html /404.html 404!":                                 {"404": "draft.html draft draft/ draft.html.gz draft.html.br", "ok": "open d/"},
+			"/draft /none 451!":                                          {"451": "draft.html draft draft/ draft.html.gz"},
+			"/*.html /404.html 403!":                                     {"403": "draft d/ open", "ok": "e/ both"},
+			"/d/ /404.html 410!\n/e /404.html 410!":                      {"410": "d/index.html d/index d/index.html.zst e/index.htm", "ok": "d/page"},
+			"/d/index.html /404.html 410!":                               {"410": "d/ d/index d/index/"},
+			"/both.html /404.html 404!":                                  {"404": "both/", "ok": "both"},
+			"/%C3%A9.html /404.html 404!":                                {"404": "é e%CC%81"},
+			"/draft /open 301\n/draft.html /404.html 404!":               {"404": "draft"},
+			"/draft.html /404.html 404!\n/* /index.html 200":             {"404": "draft", "ok": "missing open"},
+			"/en/* /:splat 200\n/draft.html /404.html 404!":              {"404": "en/draft en/draft.html.gz", "ok": "en/open"},
+			"/old.pdf /404.html 410":                                     {"410": "old.pdf old.pdf.gz"},
+			"/draft.html /404.html 404\n/* /404.html 404":                {"ok": "draft draft.html old.pdf.gz"},
+			"/draft.html /open 302!":                                     {"302": "draft.html", "ok": "draft"},
+			"https://other.test/draft.html /404.html 404!":               {"ok": "draft"},
+			"/in/* /404.html 404!\n/a /in/a 200\n/docs/* /in/:splat 200": {"404": "in/a", "ok": "a docs/b in.html.txt"},
+			"/open /open 200\n/d/* /d/:splat 200\n/* /404.html 404!":     {"404": "open.html draft", "ok": "open d/page d/"},
+		} {
+			a.publish(append(files, "_redirects", redirects)...)
+			for want, paths := range results {
+				for name := range strings.FieldsSeq(paths) {
+					name, _ = url.PathUnescape(name)
+					if got := a.get(name); got != want {
+						t.Errorf("%q, /%s: %s, want %s", redirects, name, got, want)
+					}
+				}
+			}
+		}
+
+		a.publish("secret.html", "secret", "_redirects", "/secret.html /none 404!\n/x/* /:splat 403")
+		if found, _ := a.Find(a.ctx, testHost, Request{Path: "x/secret", URL: rules.URL{Path: "/x/secret"}}); found.File.Path != "" {
+			t.Errorf("%s is the body of an error", found.File.Path)
 		}
 	})
 }

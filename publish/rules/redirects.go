@@ -43,6 +43,7 @@ func (s *Set) parseRedirects(text string) error {
 			return textfile.At(RedirectsFile, number, err)
 		} else {
 			s.redirects.bytes += len(to.path) + len(to.query) + len(to.fragment)
+			s.hasErrors = s.hasErrors || to.status >= http.StatusBadRequest
 		}
 	}
 	return nil
@@ -97,13 +98,32 @@ type Match struct {
 	Force          bool // the rule also applies if the requested file exists
 	Pattern        bool // the source has placeholders
 	Captured       bool // the client chose a part of the target's path
+
+	rule *entry[redirect]
 }
+
+// IsCatchAll reports whether the rule stands in for all missing files under a pattern.
+func (m Match) IsCatchAll() bool {
+	return m.Pattern && !m.Captured && !m.Force && (m.Status == http.StatusOK || m.Status == http.StatusNotFound)
+}
+
+// LeadsInto reports whether m's target was written to reach a file that other matches: it is
+// fixed, or other matches it whatever its placeholders stand for.
+func (m Match) LeadsInto(other Match) bool {
+	if m.rule == nil || !m.Captured {
+		return m.rule != nil
+	}
+	return other.Pattern && other.rule.pattern.match(canonical("/"+strings.TrimLeft(m.rule.action.path, "/")), nil)
+}
+
+// HasErrors reports whether a line of _redirects has a status of 400 or more.
+func (s *Set) HasErrors() bool { return s.hasErrors }
 
 // Redirect returns the first rule for u, except those that would redirect u to itself.
 func (s *Set) Redirect(u URL) (Match, bool) {
 	for _, e := range s.redirects.matching(u) {
 		to := e.action.expand(&e.source, u.Path)
-		m := Match{Status: to.status, Force: to.force, Pattern: e.pattern != nil, Captured: e.usedIn(e.action.path)}
+		m := Match{Status: to.status, Force: to.force, Pattern: e.pattern != nil, Captured: e.usedIn(e.action.path), rule: e}
 		if to.status/100 != 3 {
 			m.File, _ = url.PathUnescape(canonical(to.path[1:])) // the canonical form is valid
 			return m, true

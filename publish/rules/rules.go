@@ -34,6 +34,7 @@ type Set struct {
 	Report
 	redirects table[redirect]
 	headers   table[*headerBlock]
+	hasErrors bool
 	textBytes int // rules refer to parts of the text
 }
 
