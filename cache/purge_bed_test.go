@@ -31,7 +31,7 @@ type purgeEntry struct {
 func (b *bed) replay(tiered *store.Tiered, cache func()) {
 	b.t.Helper()
 	b.log.boot++
-	if _, err := tiered.Claim([16]byte{1}, b.log.boot, purged.BootOf(b.log.dropped)); err != nil {
+	if _, err := tiered.Claim([16]byte{1}, b.log.boot, purged.BootOf(b.log.dropped), b.log.dropped); err != nil {
 		b.t.Fatal(err)
 	}
 	cache()

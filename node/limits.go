@@ -29,6 +29,8 @@ const (
 	raiseMemory = "add memory (MemoryMax, or the container's limit) or lower store.memory.bytes"
 	addCores    = "add cores or nodes"
 	isFixed     = "the limit is fixed"
+	// checkDisk marks damage, which is shown for damageShown.
+	checkDisk = "see the log and check the disk; lost objects are fetched again"
 )
 
 var limits = []limit{
@@ -79,6 +81,10 @@ var limits = []limit{
 	{"edge_store_disk_read_timeouts_total", "", "requests go to the origin: reads from NAME time out", "check the disk, or add a directory to store.disk"},
 	{"edge_store_disk_dropped_total", "room", "responses are not written to NAME: nothing can be evicted", "raise store.disk.bytes"},
 	{"edge_store_disk_dropped_total", "index", "responses are not written to NAME: the index is full", "raise store.disk.bytes"},
+	{"edge_store_disk_segments_lost_total", "", "cache files in NAME are damaged or lost", checkDisk},
+	{"edge_store_disk_errors_total", "checksum", "cached objects in NAME have wrong checksums", checkDisk},
+	{"edge_store_disk_errors_total", "read", "reads from NAME fail", checkDisk},
+	{"edge_store_disk_emptied_total", "", "the cache in NAME was emptied: it was damaged, restored or behind on purges", checkDisk},
 
 	// Origins (see originLimitSamples) and streams.
 	{"edge_origin_refused_total", "queue_full", "origin NAME: requests are refused: the queue is full", "raise origins.NAME.concurrency or origins.NAME.queue"},
@@ -103,7 +109,16 @@ const (
 	limitsInterval = 15 * time.Second
 	// limitShown is how long a limit stays a problem after it was last reached.
 	limitShown = time.Minute
+	// damageShown is longer, because damage is often found only once, at a start.
+	damageShown = time.Hour
 )
+
+func (l *limit) shown() time.Duration {
+	if l.remedy == checkDisk {
+		return damageShown
+	}
+	return limitShown
+}
 
 // limitWatch tracks the counters of limits. The zero value is ready.
 type limitWatch struct {
@@ -164,13 +179,13 @@ func (w *limitWatch) problems(samples func(emitter), now time.Time) (all []view.
 			h = limitHistory{}
 		}
 		if total > h.total {
-			if now.Sub(h.last) > limitShown {
+			if now.Sub(h.last) > l.shown() {
 				h.before, h.first = h.total, now
 			}
 			h.total, h.last = total, now
 		}
 		reached[l] = h
-		if now.Sub(h.last) <= limitShown {
+		if now.Sub(h.last) <= l.shown() {
 			detail := fmt.Sprintf("%s; %s", count(int(h.total-h.before), "time"), strings.ReplaceAll(l.remedy, "NAME", l.name))
 			all = append(all, nodeProblem(view.Warning, strings.ReplaceAll(l.what, "NAME", l.name), detail, h.first))
 		}

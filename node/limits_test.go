@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"edgecdn/admin"
+	"edgecdn/cache/store"
 	"edgecdn/config"
 	"edgecdn/view"
 )
@@ -75,6 +76,19 @@ func TestLimitIsShownWhileItIsReached(t *testing.T) {
 		}
 		if got != step.want {
 			t.Errorf("second %d: %q, want %q", step.second, got, step.want)
+		}
+	}
+}
+
+func TestDamageIsShownForAnHour(t *testing.T) {
+	var w limitWatch
+	start := time.Now()
+	for _, step := range []struct{ minute, want int }{{0, 3}, {60, 3}, {61, 0}} {
+		all := w.problems(func(emit emitter) {
+			emit.directory(&store.DirectoryStats{Path: "/d", SegmentsLost: 1, ChecksumErrors: 2, Emptied: 1})
+		}, start.Add(time.Duration(step.minute)*time.Minute))
+		if len(all) != step.want || slices.ContainsFunc(all, func(p view.Problem) bool { return !strings.Contains(p.What, " /d ") }) {
+			t.Errorf("minute %d: %+v", step.minute, all)
 		}
 	}
 }

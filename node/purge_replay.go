@@ -14,9 +14,6 @@ import (
 // cache forget again what the log says. Before anything is served.
 func (n *node) remember(cfg *config.Config) (err error) {
 	log := n.purges
-	if _, err := n.store.Claim(log.Incarnation(), log.Boot(), log.Dropped()); err != nil {
-		return fmt.Errorf("cannot use the cache store: %w", err)
-	}
 	n.cache.Purges().BeginOrder(log.Boot())
 	order := n.cache.Purges().OrderAhead()
 	if n.keyRules, err = openKeyRules(cfg.Data, log, cfg.Hosts, order); err != nil {
@@ -27,6 +24,10 @@ func (n *node) remember(cfg *config.Config) (err error) {
 	}
 	n.cache.Purges().SkipTo(order)
 	n.invalidations = n.cache.Purges().OpenJournal(filepath.Join(cfg.Data, "invalidations"))
+	swept := max(log.Swept(), n.invalidations.Swept())
+	if _, err := n.store.Claim(log.Incarnation(), log.Boot(), log.Dropped(), swept); err != nil {
+		return fmt.Errorf("cannot use the cache store: %w", err)
+	}
 	if err := log.Replay(n.cache.Purges()); err != nil {
 		return err
 	}

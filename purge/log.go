@@ -209,6 +209,9 @@ func (l *Log) Fresh() bool { return l.fresh }
 // To be asked before Run.
 func (l *Log) Dropped() uint64 { return l.dropped }
 
+// Swept is the order up to which purges are not replayed, or 0 if its note has left the log. Call it before Run.
+func (l *Log) Swept() uint64 { return l.swept }
+
 // Stats returns the counters.
 func (l *Log) Stats() *Stats { return &l.stats }
 

@@ -94,7 +94,7 @@ func startRealNode(t *testing.T, dir string, o *realOrigin) *realNode {
 	n.cache = cache.New(cache.Config{
 		Store: n.store, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(o.answer)}), Match: n.table.Match,
 	})
-	_, err = n.store.Claim(n.log.Incarnation(), n.log.Boot(), n.log.Dropped())
+	_, err = n.store.Claim(n.log.Incarnation(), n.log.Boot(), n.log.Dropped(), n.log.Swept())
 	must(err)
 	n.cache.Purges().BeginOrder(n.log.Boot())
 	must(n.log.Replay(n.cache.Purges()))

@@ -371,6 +371,9 @@ func (g *generations) dropSwept(order uint64) {
 	g.swept.Store(order)
 	g.rebuild(0)
 	g.invalid.rebuild(order, 0)
+	if j := g.invalid.journal; j != nil {
+		signal(j.wake)
+	}
 	close(g.room)
 	g.room = make(chan struct{})
 }

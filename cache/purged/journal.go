@@ -4,7 +4,8 @@ package purged
 //
 // The file is journalMagic and then records of 16 bytes, little-endian: a hash, and an order whose top
 // bit marks a wide invalidation. Records need no checksum: one that a crash has garbled at the end of the
-// file matches nothing, or causes misses.
+// file matches nothing, or causes misses. A first record with order 0, which older releases skip, holds the
+// swept order in place of a hash.
 
 import (
 	"bytes"
@@ -41,8 +42,9 @@ type Journal struct {
 	pending []invalidation
 	dropped bool // pending is incomplete
 
-	records    int64 // in the file
-	appendable bool  // this process has written the file completely
+	swept      uint64 // the order up to which the file omits invalidations
+	records    int64  // in the file
+	appendable bool   // this process has written the file completely
 	closed     bool
 }
 
@@ -64,6 +66,12 @@ func (t *Table) OpenJournal(path string) *Journal {
 		j.dropped = true
 		signal(j.wake)
 	}
+	if len(saved) > 0 && saved[0].order == 0 {
+		if j.swept, saved = saved[0].hash, saved[1:]; j.swept > now { // from a lost or restored purge log
+			j.swept, j.dropped = 0, true
+			signal(j.wake)
+		}
+	}
 	for _, e := range saved {
 		if e.order != 0 && e.order <= now { // a later one is garbled, or from a lost purge log and an emptied store
 			g.invalid.raise(e, 0)
@@ -74,6 +82,10 @@ func (t *Table) OpenJournal(path string) *Journal {
 	g.invalid.saving.Store(true)
 	return j
 }
+
+// Swept returns the order up to which earlier runs have swept purges and invalidations. A cache directory
+// that was not swept that far must be emptied. Call it before Run.
+func (j *Journal) Swept() uint64 { return j.swept }
 
 func readJournal(path string) (all []invalidation, err error) {
 	b, err := os.ReadFile(path)
@@ -143,14 +155,15 @@ func (j *Journal) Close() {
 	}
 }
 
-// save makes the invalidations so far durable, and reports whether it could. It rewrites a file that has
-// more than slack records beyond twice the unswept ones.
+// save makes the invalidations so far durable, and reports whether it could. It rewrites the file after a
+// sweep, and if it has more than slack records beyond twice the unswept ones.
 func (j *Journal) save(slack int64) bool {
 	g := j.g
 	g.mu.Lock()
 	all := j.pending
-	rewrite := j.dropped || len(all) > 0 && !j.appendable || j.records > 2*g.invalid.entries.Load()+slack
+	rewrite := j.dropped || g.swept.Load() > j.swept || len(all) > 0 && !j.appendable || j.records > 2*g.invalid.entries.Load()+slack
 	if rewrite {
+		j.swept = max(j.swept, g.swept.Load())
 		all = g.invalid.unswept(g.swept.Load())
 	}
 	j.pending, j.dropped = nil, false
@@ -158,7 +171,8 @@ func (j *Journal) save(slack int64) bool {
 
 	var err error
 	if rewrite {
-		err = durable.WriteFile(j.path, appendRecords([]byte(journalMagic), all), 0o600)
+		head := appendRecords([]byte(journalMagic), []invalidation{{hash: j.swept}})
+		err = durable.WriteFile(j.path, appendRecords(head, all), 0o600)
 		j.records, j.appendable = 0, true
 	} else if len(all) > 0 {
 		err = appendSynced(j.path, appendRecords(nil, all))

@@ -73,9 +73,32 @@ func TestJournalKeepsOverflowAndDropsSwept(t *testing.T) {
 	journal.Close()
 	table.Invalidate([]uint64{1}, nil, 0)
 	journal.Close() // the file is no longer its own
-	if left, err := readJournal(path); len(left) != 0 || err != nil {
-		t.Errorf("%d records after the sweep: %v", len(left), err)
+	if left, err := readJournal(path); len(left) != 1 || err != nil {
+		t.Errorf("%d records after the sweep, want only the swept order: %v", len(left), err)
 	}
+}
+
+// A cache directory from before a sweep still has the objects whose invalidations the journal has dropped.
+func TestJournalRemembersTheSweptOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "j")
+		table, journal := boot(t, path, 5)
+		go func() { _ = journal.Run(t.Context()) }()
+		order, _ := table.Invalidate([]uint64{7}, nil, 0)
+		time.Sleep(2 * journalPause)
+		if _, err := table.Sweep(t.Context(), nil); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		for _, start := range []struct{ boot, want uint64 }{{6, order}, {7, order}, {1, 0}, {8, 0}} { // 1: a new purge log
+			table, journal := boot(t, path, start.boot)
+			if got := journal.Swept(); got != start.want {
+				t.Errorf("start %d: swept order %x, want %x", start.boot, got, start.want)
+			}
+			table.Invalidate([]uint64{8}, nil, 0)
+			journal.Close()
+		}
+	})
 }
 
 func TestCorruptJournalInvalidatesEverything(t *testing.T) {

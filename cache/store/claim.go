@@ -1,15 +1,13 @@
 package store
 
 import (
+	"errors"
 	"fmt"
-	"slices"
-	"strings"
 )
 
-// Claiming: what a directory holds may only be served while every purge that could
-// concern it is known. So each directory is marked with the purge log that it was
-// filled under, and with the last start at which it took part. One that another log
-// or none was known to, or that was away while purges left the log, is emptied.
+// Claiming: a directory's objects may be served only if every purge that could concern them is either in
+// its list of survivors or still replayed by the log. Each directory is marked with the purge log that it was
+// filled under, and with the last start at which it took part.
 
 // claim is the mark of a directory, in its format file.
 type claim struct {
@@ -25,67 +23,71 @@ func (c claim) encode(b []byte) []byte {
 	return fmt.Appendf(b, "purges %x\nboot %d\n", c.incarnation, c.boot)
 }
 
-// decodeClaim reads a mark; whatever is not whole is none.
-func decodeClaim(text string) (c claim) {
-	_, text, _ = strings.Cut(text, "\npurges ")
-	var incarnation []byte
-	if n, err := fmt.Sscanf(text, "%x\nboot %d\n", &incarnation, &c.boot); err != nil || n != 2 || len(incarnation) != 16 || !strings.HasSuffix(text, "\n") {
-		return claim{}
-	}
-	c.set = true
-	copy(c.incarnation[:], incarnation)
-	return c
-}
-
-// Claim makes the store one that is filled under a purge log of that incarnation, at
-// its start number boot, and empties what may have missed purges: directories of
-// another incarnation or none, and those that no start since number dropped has had,
-// the start to which the last purge belongs that has left the log. After Open and
-// before anything else, Run included; emptied says whether something was lost. On an
-// error nothing may be served from the store.
-func (t *Tiered) Claim(incarnation [16]byte, boot, dropped uint64) (emptied bool, err error) {
+// Claim ties the store to a purge log at its start number boot, and empties the directories that may hold
+// purged objects. Purges up to the order swept are not replayed; dropped is the last start at which that
+// order rose. Call it after Open and before Run or any use. emptied reports whether objects were lost. After
+// an error nothing may be served from the store.
+func (t *Tiered) Claim(incarnation [16]byte, boot, dropped, swept uint64) (emptied bool, err error) {
 	if t.disk == nil {
 		return false, nil
 	}
-	t.disk.claim = claim{true, incarnation, boot}
+	c := claim{true, incarnation, boot}
+	t.disk.claim = c
 	for _, v := range t.disk.volumes {
-		was := v.format.claim
+		v.sweptOrder = swept
 		if v.away { // it begins empty, if it comes back
 			continue
 		}
-		valid := was.set && was.incarnation == incarnation && was.boot >= dropped
-		if !valid {
-			had := v.segmentCount() > 0
-			if err := v.empty(); err != nil {
-				if err := v.keepOut(err); err != nil {
-					return emptied, err
-				}
-				emptied = emptied || had
-				continue
-			}
-			if had {
-				v.log.Warn("disk: directory emptied, because it may have missed purges: it belongs to another purge log, or was unavailable while the log was truncated",
-					"marked", was.set, "same_log", was.incarnation == incarnation, "boot", was.boot, "dropped", dropped)
-			}
-			emptied = emptied || had
+		why := v.distrust(c, dropped, swept)
+		if why != nil {
+			emptied = emptied || v.segmentCount() > 0
+			err = v.empty(why)
+		} else {
+			v.sweptOrder = max(swept, v.found.order)
 		}
-		err := v.mark(t.disk.claim)
-		if err != nil && valid && isDeviceError(err) {
-			// What it holds may be served; a later start will think that it missed this one.
+		if err == nil {
+			err = v.mark(c, why != nil || v.format.legacy)
+		}
+		if why == nil && isDeviceError(err) {
+			// Its objects may be served; a later start will think that it missed this one.
 			v.log.Warn("disk: cannot update the directory's format file; a later start may empty the directory", "err", err)
-			continue
+			err = nil
 		}
-		if err := v.keepOut(err); err != nil {
+		if err = v.keepOut(err); err != nil {
 			return emptied, err
 		}
 	}
 	return emptied, nil
 }
 
-// mark notes durably, or not at all, under which log the directory is filled.
-func (v *volume) mark(c claim) error {
-	f := v.format
-	f.claim = c
+// distrust returns why the directory may hold purged objects, or nil.
+func (v *volume) distrust(c claim, dropped, swept uint64) error {
+	switch was := v.format; {
+	case !was.set:
+		return errFormat
+	case was.incarnation != c.incarnation:
+		return errors.New("it belongs to another purge log")
+	case was.boot >= c.boot:
+		return errors.New("it is newer than the purge log, which was restored from an older copy")
+	case was.boot < dropped, v.found.valid && v.found.order < swept:
+		return errors.New("it has missed purges: it was unavailable, or restored from an older copy")
+	case was.legacy && v.stats.segmentsLost.Load() > 0:
+		return errors.New("it has a damaged segment and no list of survivors yet")
+	case !was.legacy && !v.found.valid:
+		return errSurvivors
+	}
+	return nil
+}
+
+// mark durably notes under which log the directory is filled. With list, it first writes a list of survivors.
+func (v *volume) mark(c claim, list bool) error {
+	f := format{seed: v.format.seed, id: v.format.id, claim: c}
+	v.listAs(f)
+	if list {
+		if err := v.saveSurvivors(0, false); err != nil {
+			return err
+		}
+	}
 	if err := v.writeFormat(f); err != nil {
 		return fmt.Errorf("disk: update the format file in %s: %w", v.dir, err)
 	}
@@ -93,24 +95,22 @@ func (v *volume) mark(c claim) error {
 	return nil
 }
 
-// empty unlinks all segments of a volume that is not in use yet, those included that
-// could not be read.
-func (v *volume) empty() error {
-	v.listMu.RLock()
-	segs := slices.Clone(v.order)
-	v.listMu.RUnlock()
+// empty deletes all segments of a volume that is not in use. It needs no sync: the next list omits them.
+func (v *volume) empty(why error) error {
+	v.index.filter(func(slotWord) bool { return false })
+	for _, seg := range v.allSegments() {
+		_ = seg.close() // its content is not used
+	}
 	v.mu.Lock()
-	v.open, v.queue, v.unsynced, v.removals, v.backlog = nil, nil, nil, nil, 0
+	v.listMu.Lock()
+	clear(v.segments)
+	v.open, v.queue, v.order, v.charged = nil, nil, nil, 0
+	v.listMu.Unlock()
 	v.mu.Unlock()
-	v.index = newDiskIndex(v.entries())
-	for _, seg := range segs {
-		v.drop(seg)
+	deleted, err := v.deleteFiles(segmentSuffix)
+	if deleted > 0 {
+		v.stats.emptied.Add(1)
+		v.log.Warn("disk: directory emptied, because it may hold purged objects", "why", why)
 	}
-	if err := v.clear(); err != nil {
-		return err
-	}
-	if err := v.tuning.fs.syncDir(v.dir); err != nil {
-		return fmt.Errorf("disk: empty %s: %w", v.dir, err)
-	}
-	return nil
+	return err
 }

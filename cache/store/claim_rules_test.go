@@ -3,7 +3,7 @@ package store
 import (
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"testing"
 )
 
@@ -12,24 +12,26 @@ import (
 func TestClaim(t *testing.T) {
 	one, other := [16]byte{1, 2}, [16]byte{3}
 	for _, tt := range []struct {
-		name          string
-		first         bool // claimed before it was filled, at start 5
-		incarnation   [16]byte
-		boot, dropped uint64
-		kept          bool
+		name                 string
+		first                bool // claimed before it was filled, at start 5
+		incarnation          [16]byte
+		boot, dropped, swept uint64
+		kept                 bool
 	}{
-		{"the next start", true, one, 6, 5, true},
-		{"many starts later, nothing forgotten since", true, one, 60, 5, true},
-		{"the same start again", true, one, 5, 0, true},
-		{"away while purges were forgotten", true, one, 7, 6, false},
-		{"another log", true, other, 6, 0, false},
-		{"filled under no log", false, one, 1, 0, false},
+		{"the next start", true, one, 6, 5, 40, true},
+		{"many starts later, nothing forgotten since", true, one, 60, 5, 40, true},
+		{"the log is older by one start", true, one, 5, 0, 0, false},
+		{"the log is much older", true, one, 2, 0, 0, false},
+		{"away while purges were forgotten", true, one, 7, 6, 40, false},
+		{"a copy from before a sweep of the same start", true, one, 6, 5, 41, false},
+		{"another log", true, other, 6, 0, 0, false},
+		{"filled under no log", false, one, 1, 0, 0, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
 			b := openTiered(t, dir)
 			if tt.first {
-				if emptied, err := b.Claim(one, 5, 4); err != nil || emptied {
+				if emptied, err := b.Claim(one, 5, 4, 40); err != nil || emptied {
 					t.Fatal("first:", emptied, err)
 				}
 			}
@@ -39,8 +41,8 @@ func TestClaim(t *testing.T) {
 			}
 			b.stop()
 			again := openTiered(t, dir)
-			emptied, err := again.Claim(tt.incarnation, tt.boot, tt.dropped)
-			if err != nil || emptied == tt.kept {
+			emptied, err := again.Claim(tt.incarnation, tt.boot, tt.dropped, tt.swept)
+			if counted := again.Stats().Disk.Directories[0].Emptied > 0; err != nil || emptied == tt.kept || counted != emptied {
 				t.Error("emptied:", emptied, err)
 			}
 			again.start(t)
@@ -52,7 +54,7 @@ func TestClaim(t *testing.T) {
 			}
 			again.stop()
 			third := openTiered(t, dir)
-			if emptied, err := third.Claim(tt.incarnation, tt.boot+1, tt.boot); err != nil || emptied {
+			if emptied, err := third.Claim(tt.incarnation, tt.boot+1, tt.boot, tt.swept); err != nil || emptied {
 				t.Error("the next start:", emptied, err)
 			}
 			third.start(t)
@@ -63,20 +65,21 @@ func TestClaim(t *testing.T) {
 	}
 }
 
-// A mark that is damaged is none, and an older edge reads a format file with one.
-func TestDecodeClaim(t *testing.T) {
+// No damage to a format file looks like another store, a newer release or an older release's claim.
+func TestDamagedFormatIsRecognised(t *testing.T) {
 	f := format{seed: 7, id: 9, claim: claim{true, [16]byte{15: 255}, 12}}
-	text := string(f.encode())
-	if got, err := decodeFormat([]byte(text)); err != nil || got != f {
+	text := f.encode()
+	if got, err := decodeFormat(text); err != nil || got != f {
 		t.Errorf("%+v, %v", got, err)
 	}
-	bare := format{seed: 7, id: 9}
-	for _, damaged := range []string{
-		string(bare.encode()), text[:len(text)-1], text[:len(text)-8], strings.Replace(text, "purges 00", "purges ", 1),
-		strings.Replace(text, "purges 0", "purges x", 1), strings.Replace(text, "boot", "boat", 1),
-	} {
-		if got, err := decodeFormat([]byte(damaged)); err != nil || got != bare {
-			t.Errorf("%q: %+v, %v", damaged, got, err)
+	for bit := range 8 * len(text) {
+		flipped := slices.Clone(text)
+		flipped[bit/8] ^= 1 << (bit % 8)
+		if got, err := decodeFormat(flipped); err != errFormat {
+			t.Errorf("%q: %+v, %v", flipped, got, err)
+		}
+		if got, err := decodeFormat(text[:bit/8]); err != errFormat && got != (format{seed: 7, id: 9, legacy: true}) {
+			t.Errorf("%q: %+v, %v", text[:bit/8], got, err)
 		}
 	}
 }
@@ -92,11 +95,34 @@ func TestClaimOldStore(t *testing.T) {
 		t.Fatal(found.Objects, "objects", err)
 	}
 	b := openTiered(t, dir)
-	if emptied, err := b.Claim([16]byte{1}, 1, 0); err != nil || !emptied {
+	if emptied, err := b.Claim([16]byte{1}, 1, 0, 0); err != nil || !emptied {
 		t.Error(emptied, err)
 	}
 	b.start(t).stop()
 	if found, err = Inspect(dir); err != nil || found.Objects != 0 || found.Segments != 0 {
 		t.Errorf("%+v, %v", found, err)
+	}
+}
+
+// These releases kept no list of survivors. Each stored six objects, and swept a purge of the first two.
+func TestClaimReleasedStores(t *testing.T) {
+	for _, release := range []string{"c12f149", "e3fe6ce"} {
+		dir := writeFiles(t, readFiles(t, filepath.Join("testdata", "golden-"+release)))
+		var keys []string
+		if err := List(dir, func(l Listed) bool { keys = append(keys, l.Key); return true }); err != nil || len(keys) != 4 {
+			t.Fatal(release, keys, err)
+		}
+		for boot := uint64(2); boot <= 3; boot++ {
+			b := openTiered(t, dir)
+			v := b.disk.volumes[0]
+			if emptied, err := b.Claim(v.format.incarnation, boot, 1, 1<<40+1); err != nil || emptied || v.found.valid != (boot == 3) {
+				t.Fatalf("%s, start %d: emptied %v, list %v: %v", release, boot, emptied, v.found.valid, err)
+			}
+			b.start(t)
+			if found := slices.DeleteFunc(slices.Clone(keys), b.has); len(found) > 0 || b.Stats().Disk.Directories[0].Objects != 4 {
+				t.Errorf("%s, start %d: missing %q of %d", release, boot, found, b.Stats().Disk.Directories[0].Objects)
+			}
+			b.stop()
+		}
 	}
 }

@@ -19,7 +19,7 @@ func TestClaimOnFailingDevice(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := (&Tiered{disk: d}).Claim([16]byte{log}, boot, 0); err != nil {
+		if _, err := (&Tiered{disk: d}).Claim([16]byte{log}, boot, 0, 0); err != nil {
 			t.Fatalf("log %d, start %d: %v", log, boot, err)
 		}
 		return runDisk(d)

@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"io"
 	"sync"
-	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -30,11 +29,10 @@ type diskBody struct {
 // piece is a contiguous part of a body in a segment. A piece without segment
 // is lost.
 type piece struct {
-	seg      *segment
-	off      int64 // of the body in the segment
-	print    uint64
-	word     slotWord // of the record by which the index names the piece
-	verified atomic.Bool
+	seg   *segment
+	off   int64 // of the body in the segment
+	print uint64
+	word  slotWord // of the record by which the index names the piece
 
 	// Of a slice: what its record must say.
 	fill   uint64
@@ -46,7 +44,7 @@ type piece struct {
 
 var (
 	errLost     = fmt.Errorf("disk: part of the body is missing: %w", ErrNotFound)
-	errChecksum = fmt.Errorf("disk: body checksum mismatch: %w", ErrNotFound)
+	errChecksum = fmt.Errorf("disk: checksum mismatch: %w", ErrNotFound)
 	blocks      = sync.Pool{New: func() any { b := make([]byte, blockBytes); return &b }}
 )
 
@@ -154,7 +152,9 @@ func (v *volume) readBlock(pc *piece, length int64, p []byte, off int64, sum uin
 
 // damaged forgets a record that is not what was written.
 func (v *volume) damaged(print uint64, word slotWord) {
-	v.stats.checksumErrors.Add(1)
+	if n := v.stats.checksumErrors.Add(1); n&(n-1) == 0 { // a failing disk must not flood the log
+		v.log.Warn("disk: a record is damaged and will be fetched again", "records", n)
+	}
 	v.removeAt(print, word)
 }
 
@@ -188,8 +188,7 @@ func (v *volume) sumsOf(pc *piece, length int64) ([]uint32, error) {
 	return pc.sums, nil
 }
 
-// sendTo sends by sendfile what lies in files, after each piece was verified
-// once since the start.
+// sendTo sends verified bytes with sendfile.
 func (b *diskBody) sendTo(out syscall.RawConn, off, n int64, wait bool) (int64, error) {
 	if off < 0 || n < 0 || off+n > b.length {
 		return 0, fmt.Errorf("disk: cannot send %d bytes at offset %d of a body of %d bytes: %w", n, off, b.length, io.ErrUnexpectedEOF)
@@ -215,9 +214,6 @@ func (b *diskBody) sendTo(out syscall.RawConn, off, n int64, wait bool) (int64, 
 }
 
 func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64, wait bool) (int64, error) {
-	if err := v.verifyOnce(pc, length); err != nil {
-		return 0, err
-	}
 	f, err := v.openToSend(pc.seg)
 	if err != nil {
 		return 0, err
@@ -232,7 +228,7 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64,
 	// Control keeps the segment's descriptor from being closed meanwhile; the
 	// offset is ours, so that the file's position plays no part.
 	err = in.Control(func(src uintptr) {
-		sent, sendErr = v.sendFile(out, int(src), pc.extent(length, off, n), wait)
+		sent, sendErr = v.sendFile(out, int(src), pc, length, off, n, wait)
 	})
 	if err == nil {
 		err = sendErr
@@ -240,8 +236,8 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64,
 	v.stats.bytesRead.Add(sent)
 	v.stats.bytesSent.Add(sent)
 	switch {
-	case err == nil:
-		return sent, nil
+	case err == nil, err == errors.ErrUnsupported, errors.Is(err, ErrNotFound), errors.Is(err, ErrBroken):
+		return sent, err
 	case errors.Is(err, io.ErrUnexpectedEOF): // the file is shorter than it was
 		v.damaged(pc.print, pc.word)
 		return sent, errLost
@@ -266,9 +262,19 @@ func (v *volume) openToSend(seg *segment) (file, error) {
 	return seg.opened()
 }
 
-// sendOnce makes one call of sendfile. It holds a slot only for that call, never while waiting for the client.
-func (v *volume) sendOnce(dst, src int, e extent) (int, error) {
-	slot, err := v.beginRead(e)
+// sendOnce makes one call of sendfile, for verified bytes in the page cache. It holds a slot only for that call,
+// never while waiting for the client.
+func (v *volume) sendOnce(dst, src int, pc *piece, length, off, n int64) (int, error) {
+	e := pc.extent(length, off, n)
+	if !e.cached() || !e.seg.verified.has(e.off, e.off+n) {
+		if err := v.verify(pc, length, off, n); err != nil {
+			return 0, err
+		}
+		if !e.cached() {
+			return 0, errors.ErrUnsupported
+		}
+	}
+	slot, err := v.beginRead(e, true)
 	if err != nil {
 		return 0, err
 	}
@@ -279,14 +285,14 @@ func (v *volume) sendOnce(dst, src int, e extent) (int, error) {
 	return unix.Sendfile(dst, src, &e.off, int(e.n))
 }
 
-// sendFile sends e, which is a part of src. If the socket is full, it returns or, with wait, waits up to
+// sendFile sends n bytes at off of a piece in src. If the socket is full, it returns or, with wait, waits up to
 // the connection's deadline.
-func (v *volume) sendFile(out syscall.RawConn, src int, e extent, wait bool) (int64, error) {
+func (v *volume) sendFile(out syscall.RawConn, src int, pc *piece, length, off, n int64, wait bool) (int64, error) {
 	var sent int64
 	var sendErr error
 	err := out.Write(func(dst uintptr) bool {
-		for sent < e.n {
-			k, err := v.sendOnce(int(dst), src, extent{seg: e.seg, off: e.off + sent, n: e.n - sent, large: e.large})
+		for sent < n {
+			k, err := v.sendOnce(int(dst), src, pc, length, off+sent, n-sent)
 			switch {
 			case k > 0:
 				sent += int64(k)
@@ -309,23 +315,16 @@ func (v *volume) sendFile(out syscall.RawConn, src int, e extent, wait bool) (in
 	return sent, err
 }
 
-// verifyOnce verifies a whole piece unless that was done since the start.
-func (v *volume) verifyOnce(pc *piece, length int64) error {
-	if pc.verified.Load() {
-		return nil
-	}
-	if now := v.index.get(pc.print); now&slotVerified != 0 && now.pos() == pc.word.pos() {
-		pc.verified.Store(true)
-		return nil
-	}
+// verify checks the blocks that hold n bytes at off of a piece.
+func (v *volume) verify(pc *piece, length, off, n int64) error {
 	buf := blocks.Get().(*[]byte)
 	defer poison.Put(&blocks, buf, *buf)
-	for off := int64(0); off < length; off += blockBytes {
-		if _, err := v.readPiece(pc, length, (*buf)[:min(blockBytes, length-off)], off); err != nil {
+	from, to := off/blockBytes*blockBytes, min(int64(blocksOf(off+n))*blockBytes, length)
+	for at := from; at < to; at += blockBytes {
+		if _, err := v.readPiece(pc, length, (*buf)[:min(blockBytes, to-at)], at); err != nil {
 			return err
 		}
 	}
-	pc.verified.Store(true)
-	v.index.mark(pc.print, pc.word.pos(), slotVerified)
+	pc.seg.verified.add(pc.off+from, pc.off+to)
 	return nil
 }

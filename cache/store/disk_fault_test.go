@@ -14,7 +14,7 @@ import (
 func TestDiskGivenUp(t *testing.T) {
 	dir := t.TempDir()
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
-	r := startDisk(t, configsOf(64<<20, dir), smallTuning(fs))
+	r := startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), 1, 0)
 	defer func() { r.stop(t) }()
 	mustPut(t, r.Disk, keyOf(r.Disk, 1), 1<<32, 1000)
 	mustPut(t, r.Disk, keyOf(r.Disk, 2), 2<<32, 1000)
@@ -55,7 +55,7 @@ func TestDiskGivenUp(t *testing.T) {
 
 	// The one that was replaced must not come back with the restart, nor the
 	// one that was removed.
-	r = startDisk(t, configsOf(64<<20, dir), smallTuning(osFS{}))
+	r = startClaimed(t, configsOf(64<<20, dir), smallTuning(osFS{}), 2, 0)
 	wantNone(t, r.Disk, keyOf(r.Disk, 1))
 	wantNone(t, r.Disk, keyOf(r.Disk, 2))
 	wantTag(t, r.Disk, keyOf(r.Disk, 3), 3<<32)

@@ -3,13 +3,15 @@ package store
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// A directory of the disk tier holds a lock file, a format file, and segments.
+// A directory of the disk tier holds a lock file, a format file, a list of survivors, and segments.
 const (
 	lockName      = "lock"
 	formatName    = "format"
@@ -21,32 +23,47 @@ type format struct {
 	seed uint64 // of the Hasher, shared by all directories of a store
 	id   uint64 // of this directory; objects are spread by it
 	claim
+	legacy bool // written by a release that keeps no list of survivors
 }
 
+var (
+	errFormat = errors.New("the format file is missing or damaged")
+	// errUnusable keeps a directory out of use, but does not prevent the start.
+	errUnusable = errors.New("the directory cannot be used")
+)
+
+// encode puts the checksum before the claim, so that no truncation looks like a legacy file with a claim.
+// Older releases ignore that line, and drop it when they rewrite the file.
 func (f format) encode() []byte {
-	return f.claim.encode(fmt.Appendf(nil, "edge store\nversion %d\nseed %016x\ndirectory %016x\n", formatVersion, f.seed, f.id))
+	b := fmt.Appendf(nil, "edge store\nversion %d\nseed %016x\ndirectory %016x\n", formatVersion, f.seed, f.id)
+	if !f.legacy {
+		b = fmt.Appendf(b, "checksum %08x\n", crc32.Checksum(f.claim.encode(b), castagnoli))
+	}
+	return f.claim.encode(b)
 }
 
+// decodeFormat returns errFormat for a damaged file, and another error for a newer version.
 func decodeFormat(b []byte) (format, error) {
 	var f format
 	var version int
-	head, rest, _ := strings.Cut(string(b), "\n")
-	if head != "edge store" {
-		return f, errors.New("is not the format file of an edge store: use an empty directory")
+	text := string(b)
+	n, _ := fmt.Sscanf(text, "edge store\nversion %d\nseed %x\ndirectory %x\n", &version, &f.seed, &f.id)
+	var log []byte
+	_, mark, marked := strings.Cut(text, "\npurges ")
+	_, _ = fmt.Sscanf(mark, "%x\nboot %d\n", &log, &f.boot) // the comparison below finds any error
+	copy(f.incarnation[:], log)
+	f.set, f.legacy = marked, !strings.Contains(text, "\nchecksum ")
+	intact := string(f.encode())
+	if text == intact {
+		return f, nil
 	}
-	if _, err := fmt.Sscanf(rest, "version %d\n", &version); err != nil {
-		return f, errors.New("is corrupt: the format version is missing; empty the directory")
-	}
-	if version > formatVersion {
-		return f, fmt.Errorf("has format version %d, but this release supports up to %d: "+
+	// If the rest has the checksum of this version, only the version number is damaged.
+	_, rest, _ := strings.Cut(intact, "\nseed ")
+	if n > 0 && version > formatVersion && (f.legacy || !strings.HasSuffix(text, rest)) {
+		return format{}, fmt.Errorf("has format version %d, but this release supports up to %d: "+
 			"run the newer release or use an empty directory", version, formatVersion)
 	}
-	_, rest, _ = strings.Cut(rest, "\n")
-	if _, err := fmt.Sscanf(rest, "seed %x\ndirectory %x\n", &f.seed, &f.id); err != nil {
-		return f, errors.New("is corrupt: the hash seed is missing; empty the directory")
-	}
-	f.claim = decodeClaim(rest)
-	return f, nil
+	return format{}, errFormat
 }
 
 // lockDirectory makes sure that no other process uses the directory.
@@ -61,32 +78,40 @@ func lockDirectory(fsys filesystem, dir string) (io.Closer, error) {
 	return lock, nil
 }
 
-// readFormat returns what the format file of a directory says, and whether
-// there is one. A directory with other things in it is refused: its files are
-// not ours to count or delete.
+// readFormat returns the format of a directory, and whether it has an intact format file. Without one, a
+// directory with foreign files is refused: they are not ours to count or delete.
 func readFormat(fsys filesystem, dir string) (format, bool, error) {
 	path := filepath.Join(dir, formatName)
 	b, err := fsys.readFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		names, err := fsys.list(dir)
-		if err != nil {
-			return format{}, false, fmt.Errorf("disk: list %s: %w", dir, err)
-		}
-		for _, name := range names {
-			if name != lockName && name != formatName+".new" && name != "lost+found" {
-				return format{}, false, fmt.Errorf("disk: %s contains %q but no %s file: use an empty directory", dir, name, formatName)
-			}
-		}
-		return format{}, false, nil
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return format{}, false, fmt.Errorf("disk: read the format file: %w", err)
 	}
-	f, err := decodeFormat(b)
-	if err != nil {
+	if f, err := decodeFormat(b); err == nil {
+		return f, true, nil
+	} else if err != errFormat {
 		return f, false, fmt.Errorf("disk: %s %w", path, err)
 	}
-	return f, true, nil
+	names, err := fsys.list(dir)
+	if err != nil {
+		return format{}, false, fmt.Errorf("disk: list %s: %w", dir, err)
+	}
+	for _, name := range names {
+		if isCacheFile(name) || slices.Contains([]string{lockName, formatName, formatName + ".new", "lost+found"}, name) {
+			continue
+		}
+		err := fmt.Errorf("disk: %s contains %q but no intact %s file: use an empty directory", dir, name, formatName)
+		if slices.ContainsFunc(names, isCacheFile) { // damage, rather than a wrong path
+			err = fmt.Errorf("%w: %w", errUnusable, err)
+		}
+		return format{}, false, err
+	}
+	return format{}, false, nil
+}
+
+// isCacheFile reports whether name is that of a segment or of the list of survivors.
+func isCacheFile(name string) bool {
+	_, segment := parseSegmentName(strings.TrimSuffix(name, doomedSuffix))
+	return segment || strings.TrimSuffix(name, ".new") == survivorsName
 }
 
 // openDirectory makes and locks the directory of a volume and reads its format;

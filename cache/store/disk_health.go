@@ -175,7 +175,7 @@ func isDeviceError(err error) bool {
 	for _, e := range [...]error{
 		syscall.EIO, syscall.EROFS, syscall.ENXIO, syscall.ENODEV, syscall.ESTALE, syscall.ENOTCONN, syscall.ETIMEDOUT,
 		syscall.EUCLEAN, syscall.EBADMSG, syscall.EREMOTEIO, syscall.ENODATA, syscall.ENOMEDIUM,
-		syscall.EACCES, syscall.EPERM,
+		syscall.EACCES, syscall.EPERM, errUnusable,
 	} {
 		if errors.Is(err, e) {
 			return true

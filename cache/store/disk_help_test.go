@@ -52,6 +52,19 @@ func startDisk(t testing.TB, configs []DiskConfig, tune tuning) *running {
 	return runDisk(d)
 }
 
+// startClaimed is startDisk under the tests' purge log, so that the directories keep lists of survivors.
+func startClaimed(t testing.TB, configs []DiskConfig, tune tuning, boot, swept uint64) *running {
+	t.Helper()
+	d, err := openDiskWith(configs, nil, slog.New(slog.DiscardHandler), tune)
+	if err == nil {
+		_, err = (&Tiered{disk: d}).Claim([16]byte{1}, boot, 0, swept)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return runDisk(d)
+}
+
 func runDisk(d *Disk) *running {
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &running{d, make(chan error, 1), cancel}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,13 +22,13 @@ type Inspection struct {
 	LiveBytes     int64 // of records that a start would find
 	Unsealed      int   // segments without a table: the last one, or after a crash
 	TornBytes     int64 // at the ends of those, not whole
-	BadSegments   int   // files whose header is damaged or that cannot be read
+	BadSegments   int   // files that are damaged, missing or unreadable
 	FormatVersion int
 }
 
 // Damage is a record that is not what was written.
 type Damage struct {
-	Segment string // file name
+	Segment string // file name; also of the format file and the list of survivors
 	Offset  int64  // of the record in it
 	Key     string // of the object; empty when its head is damaged, or for a slice
 	Err     error
@@ -45,6 +46,8 @@ type stopped struct {
 	lock     io.Closer
 	index    *diskIndex
 	segments []loaded
+	list     survivors
+	damage   []Damage // of the format file and the list
 }
 
 // Inspect counts what the directory of a stopped store holds. A directory in
@@ -58,7 +61,7 @@ func Inspect(dir string) (Inspection, error) {
 	for _, l := range s.segments {
 		i.Bytes += l.seg.size
 		switch {
-		case l.err != nil:
+		case l.err != nil, s.list.damage(l) != nil:
 			i.BadSegments++
 		case !l.sealed:
 			i.Unsealed++
@@ -78,18 +81,9 @@ func List(dir string, yield func(Listed) bool) error {
 		return err
 	}
 	err = s.each(func(n int, e tableEntry) (bool, error) {
-		if e.kind() != kindObject {
-			return true, nil
-		}
-		p, rest, err := s.head(n, e)
-		if err != nil {
-			return true, nil // Verify tells of it
-		}
-		h, err := decodeObject(p, rest)
-		if err != nil {
-			return true, nil
-		}
-		return yield(Listed{h.key, h.meta}), nil
+		p, rest, _ := e.readHead(s.segments[n].seg, s.segments[n].seg.id)
+		h, err := decodeObject(p, rest) // fails for slices, and for damage, which Verify reports
+		return err != nil || yield(Listed{h.key, h.meta}), nil
 	})
 	return errors.Join(err, s.close())
 }
@@ -105,9 +99,12 @@ func Verify(ctx context.Context, dir string, progress func(done, total int64), d
 	}
 	var done, told int64
 	total := s.liveBytes()
+	for _, d := range s.damage {
+		damaged(d)
+	}
 	for _, l := range s.segments {
-		if l.err != nil {
-			damaged(Damage{Segment: filepath.Base(l.seg.path), Err: l.err})
+		if err := cmp.Or(l.err, s.list.damage(l)); err != nil {
+			damaged(Damage{Segment: filepath.Base(l.seg.path), Offset: l.end, Err: err})
 		}
 		for _, e := range l.unsound {
 			damaged(Damage{Segment: filepath.Base(l.seg.path), Offset: int64(e.unit()) * unitBytes, Err: errChecksum})
@@ -129,22 +126,28 @@ func Verify(ctx context.Context, dir string, progress func(done, total int64), d
 }
 
 func openStopped(fsys filesystem, dir string) (*stopped, error) {
-	_, ok, err := readFormat(fsys, dir)
+	f, ok, err := readFormat(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
-	if !ok {
+	names, _ := fsys.list(dir) // listSegments reports an error
+	if !ok && !slices.ContainsFunc(names, isCacheFile) {
 		return nil, fmt.Errorf("disk: %s is not an edge cache directory: it has no %s file", dir, formatName)
 	}
 	lock, err := lockDirectory(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
-	ids, err := listSegments(fsys, dir)
+	ids, list, err := listSegments(fsys, dir, f)
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	s := &stopped{lock: lock}
+	s := &stopped{lock: lock, list: list}
+	if !ok || !f.set && slices.Contains(names, survivorsName) {
+		s.damage = []Damage{{Segment: formatName, Err: errFormat}}
+	} else if f.set && !f.legacy && !list.valid {
+		s.damage = []Damage{{Segment: survivorsName, Err: errSurvivors}}
+	}
 	entries := 0
 	for _, id := range ids {
 		l := loadSegment(fsys, new(openFiles), dir, id)
@@ -153,7 +156,9 @@ func openStopped(fsys filesystem, dir string) (*stopped, error) {
 	}
 	s.index = newDiskIndex(int64(2*entries) + 1024)
 	for _, l := range s.segments {
-		replayLog(s.index, ids[len(ids)-1], l)
+		if s.damage == nil { // otherwise a start empties the directory
+			replayLog(s.index, ids[len(ids)-1], l, list)
+		}
 	}
 	return s, nil
 }
@@ -202,52 +207,26 @@ func (s *stopped) each(f func(segment int, e tableEntry) (bool, error)) error {
 	return nil
 }
 
-func (s *stopped) head(n int, e tableEntry) (prefix, []byte, error) {
-	seg := s.segments[n].seg
-	b := make([]byte, e.headUnits()*unitBytes)
-	if _, err := seg.ReadAt(b, int64(e.unit())*unitBytes); err != nil {
-		return prefix{}, nil, err
-	}
-	return decodeHead(b, positionOf(seg.id, e.unit()))
-}
-
 // verify reads one record, and the body it names in another.
 func (s *stopped) verify(n int, e tableEntry) (key string, err error) {
-	p, rest, err := s.head(n, e)
-	if err != nil {
-		return "", err
-	}
 	seg := s.segments[n].seg
-	off := int64(e.unit())*unitBytes + int64(p.headBytes)
-	if p.kind == kindSlice {
-		h, err := decodeSlice(p, rest)
-		if err != nil {
-			return "", err
-		}
-		return "", soundness(seg, off, p.bodyBytes, h.sums)
-	}
-	h, err := decodeObject(p, rest)
+	p, rest, err := e.readHead(seg, seg.id)
 	if err != nil {
 		return "", err
 	}
-	if h.fill != 0 {
-		return h.key, nil // its slices are verified where they are
-	}
-	if h.flags&flagElsewhere != 0 {
-		i, ok := slices.BinarySearchFunc(s.segments, h.address>>addressBits, func(l loaded, id uint64) int {
-			return int(int64(l.seg.id) - int64(id))
-		})
-		if !ok {
-			return h.key, fmt.Errorf("disk: the body's segment is missing: %w", ErrNotFound)
+	_, sums, err := describe(p, rest)
+	off, length := int64(e.unit())*unitBytes+int64(p.headBytes), p.bodyBytes
+	if h, err := decodeObject(p, rest); err == nil {
+		if key = h.key; h.flags&flagElsewhere != 0 {
+			i, ok := slices.BinarySearchFunc(s.segments, h.address>>addressBits, func(l loaded, id uint64) int { return cmp.Compare(l.seg.id, id) })
+			if !ok {
+				return key, fmt.Errorf("disk: the body's segment is missing: %w", ErrNotFound)
+			}
+			seg, off, length, sums = s.segments[i].seg, int64(h.address&(1<<addressBits-1)), int(h.meta.Length), h.sums
 		}
-		seg, off = s.segments[i].seg, int64(h.address&(1<<addressBits-1))
 	}
-	return h.key, soundness(seg, off, int(h.meta.Length), h.sums)
-}
-
-func soundness(r io.ReaderAt, off int64, length int, sums []uint32) error {
-	if !bodyIsSound(r, off, length, sums) {
-		return errChecksum
+	if err == nil && !bodyIsSound(seg, off, length, sums) {
+		err = errChecksum
 	}
-	return nil
+	return key, err
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -69,11 +70,15 @@ func waitFor(ctx context.Context, d time.Duration) bool {
 func (v *volume) keepLoop(ctx context.Context) {
 	tick := time.NewTicker(min(keepEvery, v.tuning.retryEvery*4))
 	defer tick.Stop()
+	expire := time.NewTicker(verifiedFor)
+	defer expire.Stop()
 	for {
 		v.keep(ctx)
 		select {
 		case <-ctx.Done():
 			return
+		case <-expire.C:
+			v.expireVerified()
 		case <-v.keepNow:
 		case <-tick.C:
 		}
@@ -139,8 +144,6 @@ func (v *volume) syncSealed() {
 			// Its checksums tell what did not reach the device.
 			v.stats.syncErrors.Add(1)
 			v.log.Warn("disk: cannot sync segment", "segment", segmentName(seg.id), "err", err)
-		} else {
-			seg.synced.Store(true)
 		}
 	}
 	if len(segs) > 0 && v.tuning.fs.syncDir(v.dir) != nil {
@@ -189,21 +192,6 @@ func (v *volume) drop(seg *segment) {
 		v.room.wake()
 		signal(v.keepNow)
 	})
-	if !seg.hidden.Load() && seg.written.Load() > 0 {
-		v.listMu.Lock()
-		v.notHidden = append(v.notHidden, seg)
-		v.listMu.Unlock()
-	}
-}
-
-// checkDropped fails if a restart would find a dropped segment. No sweep sees its objects.
-func (v *volume) checkDropped() error {
-	v.listMu.Lock()
-	defer v.listMu.Unlock()
-	if v.notHidden = slices.DeleteFunc(v.notHidden, func(s *segment) bool { return s.hidden.Load() }); len(v.notHidden) > 0 {
-		return fmt.Errorf("cannot delete %s: the directory is not writable", segmentName(v.notHidden[0].id))
-	}
-	return nil
 }
 
 // unlinkAgain unlinks what could not be unlinked before. Until then it counts.
@@ -219,10 +207,7 @@ func (v *volume) unlinkAgain() {
 
 // closeIdle closes files until few enough are open.
 func (v *volume) closeIdle() {
-	v.listMu.RLock()
-	order := slices.Clone(v.order)
-	v.listMu.RUnlock()
-	for _, seg := range order {
+	for _, seg := range v.allSegments() {
 		if v.files.open.Load() <= v.files.max/2 {
 			return
 		}
@@ -237,26 +222,9 @@ func (v *volume) limitFiles() {
 	}
 }
 
-func (v *volume) hasRemovals() bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return len(v.removals) > 0
-}
-
-// close writes out and syncs what is appended, and gives the directory free.
+// close writes and syncs what is appended, lists the survivors, and unlocks the directory.
 func (v *volume) close() error {
 	err := v.flush(true)
-	for seg := v.oldest(); isNoSpace(err) && seg != nil; seg = v.oldest() {
-		v.drop(seg)
-		err = v.flush(true)
-	}
-	if err == nil && v.hasRemovals() {
-		// The log was full to the last segment; what was removed must stay so.
-		if seg := v.oldest(); seg != nil {
-			v.drop(seg)
-		}
-		err = v.flush(true)
-	}
 	v.mu.Lock()
 	v.closed = true
 	open := v.open
@@ -268,9 +236,9 @@ func (v *volume) close() error {
 			err = f.Sync()
 		}
 	}
-	v.listMu.RLock()
-	defer v.listMu.RUnlock()
-	for _, seg := range v.order {
+	err = errors.Join(err, v.saveSurvivors(0, err == nil))
+	v.listAs(format{})
+	for _, seg := range v.allSegments() {
 		seg.closeUnread()
 	}
 	if lockErr := v.unlock(); err == nil {

@@ -28,6 +28,7 @@ type diskModel struct {
 	d       *running
 	keys    []modelKey
 	next    uint64
+	boot    uint64
 	faulty  bool // calls may fail now
 	missing bool // objects may be missing: evicted, or damaged
 	damaged bool // removals and headers may be damaged: any version may come back
@@ -68,7 +69,8 @@ func (m *diskModel) reopen() {
 		configs = append(configs, DiskConfig{Path: dir})
 		configs[len(configs)-1].Bytes.UnmarshalText(strconv.AppendInt(nil, m.budget, 10))
 	}
-	m.d = startDisk(m.t, configs, smallTuning(m.fs))
+	m.boot++
+	m.d = startClaimed(m.t, configs, smallTuning(m.fs), m.boot, 0)
 	waitUntil(m.t, "the store is ready", m.d.ready)
 }
 

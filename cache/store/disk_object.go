@@ -48,26 +48,31 @@ func (v *volume) lookup(key Key, touch bool) (*segment, slotWord, *objectHead, e
 }
 
 func (v *volume) readObject(seg *segment, word slotWord, key Key) (*objectHead, error) {
-	head := headExtent(seg, word)
-	if err := v.await(head); err != nil {
+	if err := v.await(headExtent(seg, word)); err != nil {
 		return nil, fmt.Errorf("disk: read header: %w: %w", ErrNotFound, err)
 	}
-	p, rest, err := v.readHead(head)
+	h, err := v.loadObject(seg, printOf(key.Hash), word)
+	if err != nil {
+		return nil, fmt.Errorf("disk: read header: %w: %w", ErrNotFound, err)
+	}
+	if h.hash != key.Hash || h.key != key.Text {
+		v.stats.collisions.Add(1)
+		return nil, ErrNotFound
+	}
+	return h, nil
+}
+
+// loadObject reads an object's head. If that is damaged, it removes the object and returns errChecksum.
+func (v *volume) loadObject(seg *segment, print uint64, word slotWord) (h *objectHead, err error) {
+	p, rest, err := v.readHead(headExtent(seg, word))
 	if err == nil {
-		var h *objectHead
-		if h, err = decodeObject(p, rest); err == nil {
-			if p.hash != key.Hash || h.key != key.Text {
-				v.stats.collisions.Add(1)
-				return nil, ErrNotFound
-			}
-			return h, nil
-		}
+		h, err = decodeObject(p, rest)
 	}
 	if errors.Is(err, errNoRecord) || errors.Is(err, errLost) {
-		v.damaged(printOf(key.Hash), word)
-		return nil, fmt.Errorf("disk: header checksum mismatch: %w", ErrNotFound)
+		v.damaged(print, word)
+		return nil, errChecksum
 	}
-	return nil, fmt.Errorf("disk: read header: %w: %w", ErrNotFound, err)
+	return h, err
 }
 
 // body returns the body of an object whose head was read from seg. It takes
@@ -163,7 +168,7 @@ func (v *volume) freshenFrom(seg *segment, word slotWord, old *objectHead, meta 
 	if err != nil {
 		return err
 	}
-	kept := word & (slotVerified | hitMask<<hitShift)
+	kept := word & (hitMask << hitShift)
 	now, _, err := v.put(&write{head: head, prefix: &h.prefix, print: printOf(h.hash), only: word, flags: kept})
 	if err != nil {
 		return err

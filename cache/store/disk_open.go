@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -63,10 +64,9 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 	return d.recover()
 }
 
-// keepOut marks the directory as away after a device error or an unreadable segment. It returns any
-// other error.
+// keepOut marks the directory as away after a device error. It returns any other error.
 func (v *volume) keepOut(err error) error {
-	if _, unreadable := errors.AsType[unreadableError](err); !unreadable && !isDeviceError(err) {
+	if !isDeviceError(err) {
 		return err
 	}
 	v.away = true
@@ -77,6 +77,7 @@ func (v *volume) keepOut(err error) error {
 // noteAway counts a try to open the directory that failed, and logs news.
 func (v *volume) noteAway(err error) {
 	v.stats.openErrors.Add(1)
+	v.listAs(format{})
 	err = errors.Join(err, v.unlock())
 	if v.health.keepOut(err) {
 		v.log.Error("disk: cannot open the directory; edge keeps retrying, and empties it when it recovers", "err", err)
@@ -131,14 +132,23 @@ func (d *Disk) takeIn(v *volume) error {
 	if have && d.known && v.format.seed != d.seed {
 		return fmt.Errorf("disk: %s belongs to another store: empty it or remove it from store.disk", v.dir)
 	}
-	if err := v.clear(); err != nil {
+	if ids, _, _ := listSegments(v.tuning.fs, v.dir, format{}); len(ids) > 0 {
+		v.lastID = max(v.lastID, slices.Max(ids))
+		if l := loadSegment(v.tuning.fs, &v.files, v.dir, slices.Max(ids)); errors.Is(l.err, errVersion) {
+			return newerSegment(l.seg.path)
+		}
+	}
+	if err := v.empty(errors.New("it was unavailable at the start")); err != nil {
 		return err
 	}
 	if !have || v.format.seed != d.seed {
 		v.format = format{seed: d.seed, id: rand.Uint64()}
+		if err := v.writeFormat(v.format); err != nil {
+			return err
+		}
 	}
 	v.fit()
-	return v.mark(d.claim)
+	return v.mark(d.claim, true)
 }
 
 // openAgain makes sure that a directory that failed is still the one that was
@@ -153,47 +163,17 @@ func (v *volume) openAgain() error {
 	return v.openLocked()
 }
 
-// clear unlinks all segments, unless one is of a newer edge.
-func (v *volume) clear() error {
-	fsys := v.tuning.fs
-	names, err := fsys.list(v.dir)
-	if err != nil {
-		return fmt.Errorf("disk: list %s: %w", v.dir, err)
-	}
-	var paths []string
+// deleteFiles deletes the directory's own files whose names end in suffix.
+func (v *volume) deleteFiles(suffix string) (deleted int, err error) {
+	names, err := v.tuning.fs.list(v.dir)
 	for _, name := range names {
-		path := filepath.Join(v.dir, name)
-		id, ok := parseSegmentName(name)
-		if !ok && !strings.HasSuffix(name, doomedSuffix) {
-			continue
+		if err == nil && isCacheFile(name) && strings.HasSuffix(name, suffix) {
+			err = v.tuning.fs.remove(filepath.Join(v.dir, name))
+			deleted++
 		}
-		if ok && errors.Is(loadHeader(fsys, path, id), errVersion) {
-			return newerSegment(path)
-		}
-		paths = append(paths, path)
-		v.lastID = max(v.lastID, id)
-	}
-	for _, path := range paths {
-		if err := fsys.remove(path); err != nil {
-			return fmt.Errorf("disk: delete segment: %w", err)
-		}
-	}
-	return nil
-}
-
-// loadHeader says what is wrong with the header of segment id.
-func loadHeader(fsys filesystem, path string, id uint64) error {
-	f, err := fsys.open(path)
-	if err != nil {
-		return err
-	}
-	header := make([]byte, unitBytes)
-	_, err = f.ReadAt(header, 0)
-	if closeErr := f.Close(); err == nil {
-		err = closeErr
 	}
 	if err != nil {
-		return err
+		return 0, fmt.Errorf("disk: delete segments: %w", err)
 	}
-	return checkSegmentHeader(header, id)
+	return deleted, nil
 }

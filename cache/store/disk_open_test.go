@@ -137,7 +137,7 @@ func TestDiskComesBackWithAnothers(t *testing.T) {
 		"newer format":  {formatName, "edge store\nversion 2\nsomething new\n", "format version 2"},
 		"newer segment": {segmentName(5), string(newer), "written by a newer release"},
 		"other files":   {"notes.txt", "mine", "notes.txt"},
-		"another store": {formatName, "edge store\nversion 1\nseed 1\ndirectory 2\n", "belongs to another store"},
+		"another store": {formatName, string(format{seed: 1, id: 2}.encode()), "belongs to another store"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			good, bad := t.TempDir(), t.TempDir()
@@ -205,7 +205,8 @@ func TestDiskPathOfAnother(t *testing.T) {
 }
 
 // A segment that cannot be read at the start may hold the removal of a purged object, or an object
-// that is purged later. Neither may return, at this start or at the next.
+// that is purged later. Neither may return, at this start or at the next. The file is not deleted, and the
+// other segments are used.
 func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 	for _, tc := range []struct {
 		op    string
@@ -217,7 +218,11 @@ func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(tc.op, tc.after, tc.err), func(t *testing.T) {
 			dir, fs := t.TempDir(), newFaultFS(rand.New(rand.NewPCG(1, 1)))
-			start := func() *running { return startDisk(t, configsOf(64<<20, dir), smallTuning(fs)) }
+			boot := uint64(0)
+			start := func() *running {
+				boot++
+				return startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), boot, 0)
+			}
 			remove := func(r *running, i int) {
 				if err := r.Remove(keyOf(r.Disk, i)); err != nil {
 					t.Fatal(err)
@@ -235,7 +240,8 @@ func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 			r.stop(t)
 
 			var calls atomic.Int64
-			fault := failing(tc.err, segmentFiles(t, dir)[2], tc.op)
+			unreadable := segmentFiles(t, dir)[2]
+			fault := failing(tc.err, unreadable, tc.op)
 			fs.inject(func(op, path string) error {
 				if err := fault(op, path); err != nil && calls.Add(1) > tc.after {
 					return err
@@ -244,6 +250,11 @@ func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 			})
 			r = start()
 			wantNone(t, r.Disk, keyOf(r.Disk, 0))
+			wantTag(t, r.Disk, keyOf(r.Disk, 1), 2<<32)
+			wantTag(t, r.Disk, keyOf(r.Disk, 3), 4<<32)
+			if _, err := os.Stat(unreadable); err != nil || r.Stats().Directories[0].SegmentsLost != 1 {
+				t.Errorf("%d segments are reported as lost; the file: %v", r.Stats().Directories[0].SegmentsLost, err)
+			}
 			remove(r, 2)
 			fs.inject(nil)
 			mustComeBack(t, r)

@@ -61,14 +61,20 @@ func (e extent) cached() bool {
 	return f != nil && f.cached(e.off, n)
 }
 
-// prefetch starts to read an extent that is not cached. The caller holds a slot.
+// prefetch precedes every read of an extent that is not cached, and may start it. The caller holds a slot.
 func (e extent) prefetch() {
-	if e.large {
+	if !e.seg.isMade() {
+		return
+	}
+	f, err := e.seg.opened()
+	switch {
+	case err != nil: // the read reports it
+	case e.large:
 		e.seg.readAhead.Store(true)
-	} else if e.seg.isMade() {
-		if f, err := e.seg.opened(); err == nil { // otherwise the read reports the error
-			f.prefetch(e.off, e.n+e.ahead)
-		}
+		e.seg.verified.dropEvicted(f, e.off, segmentMax)
+	default:
+		e.seg.verified.dropEvicted(f, e.off, e.off+e.n+e.ahead)
+		f.prefetch(e.off, e.n+e.ahead)
 	}
 }
 
@@ -127,8 +133,7 @@ func (v *volume) timedOut() error {
 }
 
 // beginRead prepares a read of e. If it reports true, the caller releases a slot after the read.
-func (v *volume) beginRead(e extent) (slot bool, err error) {
-	cached := e.cached()
+func (v *volume) beginRead(e extent, cached bool) (slot bool, err error) {
 	if cached && !e.seg.readAhead.Load() {
 		return false, nil
 	}
@@ -202,7 +207,7 @@ func (v *volume) read(e extent, p []byte) error {
 	if !v.health.readable() {
 		return fmt.Errorf("%w: reads are paused after repeated errors", ErrBroken)
 	}
-	slot, err := v.beginRead(e)
+	slot, err := v.beginRead(e, e.cached())
 	if err != nil {
 		return err
 	}

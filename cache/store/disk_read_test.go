@@ -19,7 +19,7 @@ import (
 // openFaulty returns a running store with n objects of that size on disk only, named by their number.
 func openFaulty(t *testing.T, n, size int) (*tieredBed, *faultFS) {
 	t.Helper()
-	b, fs := openTiered(t, t.TempDir()), newFaultFS(rand.New(rand.NewPCG(1, 1)))
+	b, fs := openTiered(t, t.TempDir()).claim(t, 1, 0), newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	b.disk.volumes[0].tuning.fs = fs
 	b.start(t)
 	for i := range n {
@@ -105,7 +105,8 @@ func TestStalledDiskLimitsAllReaders(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		s.src.(*diskBody).pieces[0].verified.Store(true)
+		pc := s.src.(*diskBody).pieces[0]
+		pc.seg.verified.add(pc.off, pc.off+1000)
 		blocked, resume := fs.stall()
 		defer resume()
 		read := func() error { _, err := s.ReadAt(make([]byte, 1000), 0); return err }

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"io"
 	"slices"
 	"time"
 )
@@ -25,12 +24,10 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 	if seg == nil {
 		return false
 	}
-	v.reclaiming.Store(seg)
 	taken := int64(0)
 	entries, err := v.tableOf(seg)
 	if err != nil {
-		// Without its table the records are forgotten as they are asked for.
-		v.log.Warn("disk: cannot read the segment's table; evicting all its objects", "segment", segmentName(seg.id), "err", err)
+		v.forgetObjects(seg, err)
 	}
 	for _, e := range entries {
 		if e.kind() == kindRemoval {
@@ -44,7 +41,6 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 	}
 	v.stats.reclaimed.Add(1)
 	v.drop(seg)
-	v.reclaiming.Store(nil)
 	return true
 }
 
@@ -73,13 +69,14 @@ func (v *volume) tableOf(seg *segment) ([]tableEntry, error) {
 	if err != nil {
 		return nil, err
 	}
-	size := seg.written.Load()
-	entries, err := readTable(f, seg.id, size)
-	if errors.Is(err, errTorn) {
-		entries, _, _ = walkSegment(io.NewSectionReader(f, 0, size), seg.id, size)
-		err = nil
+	return readTable(f, seg.id, seg.written.Load())
+}
+
+// forgetObjects takes all records of a damaged segment out of the index.
+func (v *volume) forgetObjects(seg *segment, why error) {
+	if v.index.filter(func(w slotWord) bool { return w.pos()>>unitBits != seg.id&idMask }) > 0 {
+		v.lostSegment(seg, why)
 	}
-	return entries, err
 }
 
 // reclaimEntry decides about one record of a segment that goes. It returns the
@@ -224,11 +221,7 @@ func (v *volume) hasFill(print, fill uint64) bool {
 		return false
 	}
 	defer seg.release()
-	p, rest, err := v.readHead(headExtent(seg, word))
-	if err != nil {
-		return false
-	}
-	h, err := decodeObject(p, rest)
+	h, err := v.loadObject(seg, print, word)
 	return err == nil && h.fill == fill
 }
 

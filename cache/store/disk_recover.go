@@ -1,14 +1,16 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"log/slog"
+	"math"
+	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"edgecdn/internal/poison"
 )
@@ -80,13 +82,11 @@ type loaded struct {
 	err      error
 }
 
-// recover makes the index from the segments of the directory. It uses none if one cannot be read: the
-// removals in that one would be missed, and no sweep would see its objects.
+// recover makes the index from the records that the list of survivors allows. A damaged or unreadable
+// segment loses only its own objects.
 func (v *volume) recover() error {
-	if err := v.unlinkDoomed(); err != nil {
-		return err
-	}
-	ids, err := listSegments(v.tuning.fs, v.dir)
+	_, _ = v.deleteFiles(doomedSuffix) // what is left is ignored
+	ids, list, err := listSegments(v.tuning.fs, v.dir, v.format)
 	if err != nil {
 		return err
 	}
@@ -102,86 +102,46 @@ func (v *volume) recover() error {
 	for i := range loadersMax {
 		load(i)
 	}
-	var held *loaded // until it is known whether it is the last
 	for i, id := range ids {
 		l := <-results[i]
 		load(i + loadersMax)
 		v.lastID = id
 		if errors.Is(l.err, errVersion) {
 			err = newerSegment(l.seg.path)
-		} else if err == nil && l.err != nil && !errors.Is(l.err, errTorn) {
-			err = unreadableError{l.err}
 		}
-		if err != nil || !v.usable(l) {
-			continue
+		if err == nil && v.usable(l, list) {
+			// No position is used twice: the list would vouch for the wrong record.
+			v.admit(l, list, i == len(ids)-1 && positionOf(id, 0)+uint64(l.end/unitBytes) >= list.end)
 		}
-		if held != nil {
-			v.admit(*held, false)
-		}
-		held = &l
 	}
-	if err != nil {
-		v.forgetAdmitted()
-		return err
-	}
-	if held != nil {
-		v.admit(*held, true)
-	}
-	return nil
-}
-
-// unreadableError is the failure to read a segment. Whatever its cause, it must not prevent the start:
-// Preflight does not look for it, so a restart would stop the node.
-type unreadableError struct{ error }
-
-func (e unreadableError) Unwrap() error { return e.error }
-
-// forgetAdmitted undoes an incomplete recovery.
-func (v *volume) forgetAdmitted() {
-	v.listMu.Lock()
-	defer v.listMu.Unlock()
-	for _, seg := range v.order {
-		_ = seg.close() // its content is not used
-	}
-	clear(v.segments)
-	v.order, v.charged, v.index = nil, 0, newDiskIndex(v.entries())
+	v.lastID = max(v.lastID, (max(list.end, 1)-1)>>unitBits)
+	v.found, v.found.positions = list, nil
+	return err
 }
 
 func newerSegment(path string) error {
 	return fmt.Errorf("disk: %s was written by a newer release: run that release or use an empty directory", path)
 }
 
-// listSegments returns the ids of the segments of a directory, oldest first.
-func listSegments(fs filesystem, dir string) ([]uint64, error) {
+// listSegments returns a directory's list of survivors and the ids of its segments, oldest first. They include
+// segments that have disappeared since a clean stop.
+func listSegments(fs filesystem, dir string, f format) (ids []uint64, list survivors, err error) {
 	names, err := fs.list(dir)
 	if err != nil {
-		return nil, fmt.Errorf("disk: list %s: %w", dir, err)
+		return nil, list, fmt.Errorf("disk: list %s: %w", dir, err)
 	}
-	var ids []uint64
+	list, err = readSurvivors(fs, dir, f)
+	for rest := list; rest.complete && len(rest.positions) > 0; {
+		id := rest.positions[0] >> unitBits
+		ids, rest.positions = append(ids, id), rest.positions[len(rest.in(id).positions):]
+	}
 	for _, name := range names {
 		if id, ok := parseSegmentName(name); ok {
 			ids = append(ids, id)
 		}
 	}
 	slices.Sort(ids)
-	return ids, nil
-}
-
-// unlinkDoomed removes the segments whose readers ended with their process.
-func (v *volume) unlinkDoomed() error {
-	names, err := v.tuning.fs.list(v.dir)
-	if err != nil {
-		return fmt.Errorf("disk: list %s: %w", v.dir, err)
-	}
-	for _, name := range names {
-		if !strings.HasSuffix(name, doomedSuffix) {
-			continue
-		}
-		if err := v.tuning.fs.remove(filepath.Join(v.dir, name)); err != nil {
-			v.log.Warn("disk: cannot delete segment", "segment", name, "err", err)
-		}
-	}
-	return nil
+	return slices.Compact(ids), list, err
 }
 
 // loadSegment reads the table of a segment, or finds its records by walking it.
@@ -239,29 +199,25 @@ func (r *checkedReader) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// readRemovals reads the removal records among the entries.
+// readRemovals reads the intact removal records among the entries.
 func readRemovals(f io.ReaderAt, id uint64, entries []tableEntry) map[int][]removal {
-	var all map[int][]removal
+	all := map[int][]removal{}
 	for i, e := range entries {
-		if e.kind() != kindRemoval {
-			continue
-		}
-		b := make([]byte, e.units()*unitBytes)
-		if _, err := f.ReadAt(b, int64(e.unit())*unitBytes); err != nil {
-			continue
-		}
-		p, rest, err := decodeHead(b, positionOf(id, e.unit()))
-		if err != nil {
-			continue
-		}
-		if gone, err := decodeRemovals(p, rest); err == nil {
-			if all == nil {
-				all = make(map[int][]removal)
-			}
-			all[i] = gone
+		if e.kind() == kindRemoval {
+			p, rest, _ := e.readHead(f, id)
+			all[i], _ = decodeRemovals(p, rest)
 		}
 	}
 	return all
+}
+
+// readHead reads and verifies the head of the entry's record in segment id.
+func (e tableEntry) readHead(f io.ReaderAt, id uint64) (prefix, []byte, error) {
+	b := make([]byte, e.headUnits()*unitBytes)
+	if _, err := f.ReadAt(b, int64(e.unit())*unitBytes); err != nil {
+		return prefix{}, nil, err
+	}
+	return decodeHead(b, positionOf(id, e.unit()))
 }
 
 // walkSegment returns the records of a segment without a table, up to the
@@ -294,12 +250,8 @@ func walkRecord(r io.ReaderAt, id uint64, off, size int64) (e tableEntry, ok, wh
 	if err != nil || off+int64(p.units())*unitBytes > size {
 		return e, false, false
 	}
-	head := make([]byte, p.headBytes)
-	if _, err := r.ReadAt(head, off); err != nil {
-		return e, false, false
-	}
 	unit := int(off / unitBytes)
-	p, rest, err := decodeHead(head, positionOf(id, unit))
+	p, rest, err := makeEntry(0, unit, &p).readHead(r, id)
 	if err != nil {
 		return e, false, false
 	}
@@ -346,90 +298,77 @@ func bodyIsSound(r io.ReaderAt, off int64, length int, sums []uint32) bool {
 	return length == 0
 }
 
-// usable reports whether a segment has anything in it that can be trusted, and
-// unlinks it otherwise.
-func (v *volume) usable(l loaded) bool {
-	if l.err != nil {
-		v.stats.segmentsLost.Add(1)
-		v.log.Warn("disk: deleting a corrupt segment", "segment", segmentName(l.seg.id), "err", l.err)
-	} else if len(l.entries) > 0 {
-		return true
+// usable reports whether a segment has records that can be used, and counts damage. It deletes a segment
+// without any, but keeps an unreadable one until it is reclaimed.
+func (v *volume) usable(l loaded, list survivors) bool {
+	// After a restart, the old process may just have deleted an evicted segment.
+	evicted := errors.Is(l.err, os.ErrNotExist) && list.complete && list.damage(l) == nil
+	if err := cmp.Or(l.err, list.damage(l)); err != nil && !evicted {
+		v.lostSegment(l.seg, err)
 	}
-	_ = l.seg.close()
-	if err := v.tuning.fs.remove(l.seg.path); err != nil {
-		v.log.Warn("disk: cannot delete segment", "segment", segmentName(l.seg.id), "err", err)
+	switch {
+	case l.err == nil && len(l.entries) > 0:
+		return true
+	case errors.Is(l.err, os.ErrNotExist):
+	case l.err != nil && !errors.Is(l.err, errTorn):
+		l.seg.charge = cmp.Or(l.seg.size, v.capacity.Load())
+		l.seg.lowest.Store(math.MaxUint64) // the index has none of its objects
+		v.enlist(l.seg)
+	default:
+		if err := v.tuning.fs.remove(l.seg.path); err != nil {
+			v.log.Warn("disk: cannot delete segment", "segment", segmentName(l.seg.id), "err", err)
+		}
 	}
 	return false
 }
 
-// admit adds a loaded segment to the volume. The last one, if it is not
-// sealed, is appended to again; earlier ones get the table they lack.
-func (v *volume) admit(l loaded, last bool) {
+func (v *volume) lostSegment(seg *segment, err error) {
+	v.stats.segmentsLost.Add(1)
+	v.log.Warn("disk: a segment is damaged or unreadable; its lost objects will be fetched again", "segment", segmentName(seg.id), "err", err)
+}
+
+// admit adds a loaded segment to the volume.
+func (v *volume) admit(l loaded, list survivors, reopen bool) {
 	seg := l.seg
-	if l.torn {
+	if l.torn && !list.complete {
 		v.stats.torn.Add(1)
 		v.log.Info("disk: truncated an incomplete write at the end of a segment", "segment", segmentName(seg.id), "bytes", seg.size-l.end)
 	}
 	seg.charge = seg.size
-	switch {
-	case l.sealed:
-	case last && v.reopen(seg, l) == nil:
-	default:
-		v.mend(seg, l)
+	if !l.sealed {
+		v.repair(l, reopen)
 	}
 	v.enlist(seg)
-	v.stats.indexFull.Add(replayLog(v.index, v.lastID, l))
+	v.stats.indexFull.Add(replayLog(v.index, v.lastID, l, list))
 }
 
-// reopen makes the last segment the open one again.
-func (v *volume) reopen(seg *segment, l loaded) error {
+// repair cuts a segment without a table after its last whole record. With reopen it becomes the open segment;
+// otherwise it gets its table. If that fails, its objects last until the next sweep.
+func (v *volume) repair(l loaded, reopen bool) {
+	seg, table := l.seg, encodeTable(l.seg.id, l.end, l.entries)
+	defer seg.closeIdle()
 	f, err := seg.opened()
-	if err != nil {
-		return err
-	}
-	if err := f.Truncate(l.end); err != nil {
-		return fmt.Errorf("disk: truncate segment: %w", err)
-	}
-	seg.size = l.end
-	seg.written.Store(l.end)
-	seg.sealed = false
-	seg.entries = l.entries
-	seg.charge = max(v.capacity.Load(), l.end)
-	v.open = seg
-	v.queue = []*segment{seg}
-	return nil
-}
-
-// mend gives a segment the table that a crash or a failed device kept from it.
-// Where that fails, the next start walks the segment again.
-func (v *volume) mend(seg *segment, l loaded) {
-	table := encodeTable(seg.id, l.end, l.entries)
-	if l.end+int64(len(table)) > segmentMax {
+	if err != nil || f.Truncate(l.end) != nil {
 		return
 	}
-	f, err := seg.opened()
-	if err == nil {
-		err = f.Truncate(l.end)
+	seg.size, seg.charge = l.end, l.end+int64(len(table))
+	if reopen {
+		seg.sealed, seg.entries, seg.charge = false, l.entries, max(v.capacity.Load(), seg.charge)
+		v.open, v.queue = seg, []*segment{seg}
+	} else if _, err := f.WriteAt(table, l.end); err == nil {
+		seg.size = seg.charge
 	}
-	if err == nil {
-		_, err = f.WriteAt(table, l.end)
-	}
-	if err != nil {
-		return
-	}
-	seg.size = l.end + int64(len(table))
 	seg.written.Store(seg.size)
-	seg.charge = seg.size
-	seg.closeIdle()
 }
 
 // replayLog applies the records of a segment to an index, in order, and returns
 // how many found no room. last is the newest segment's id.
-func replayLog(x *diskIndex, last uint64, l loaded) (refused int64) {
+func replayLog(x *diskIndex, last uint64, l loaded, list survivors) (refused int64) {
+	list = list.in(l.seg.id)
 	for i, e := range l.entries {
 		switch e.kind() {
 		case kindObject, kindSlice:
-			if !x.put(e.print, e.slot(l.seg.id)) {
+			if list.allows(positionOf(l.seg.id, e.unit())) && !x.put(e.print, e.slot(l.seg.id)) {
 				refused++
 			}
 		case kindRemoval:

@@ -154,11 +154,6 @@ func TestDiskRefusals(t *testing.T) {
 			write(t, dir, segmentName(5), string(b))
 			return []string{dir}
 		}},
-		"damaged format": {"seed is missing", func(t *testing.T) []string {
-			dir := made(t)
-			write(t, dir, formatName, "edge store\nversion 1\nseed x\n")
-			return []string{dir}
-		}},
 		"other files": {`contains "notes.txt"`, func(t *testing.T) []string {
 			dir := t.TempDir()
 			write(t, dir, "notes.txt", "mine")

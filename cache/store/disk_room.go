@@ -142,11 +142,12 @@ func (v *volume) makeAgain() error {
 	if err := v.writeFormat(v.format); err != nil {
 		return err
 	}
-	v.log.Warn("disk: directory was deleted or emptied; recreating it empty")
+	v.stats.emptied.Add(1)
+	v.log.Warn("disk: directory was deleted or emptied, or its format file damaged; recreating it empty")
 	for _, seg := range v.loseWritten() {
 		v.drop(seg)
 	}
-	return nil
+	return v.saveSurvivors(0, false)
 }
 
 // loseWritten forgets all that is in segments which have a file, and returns these.
@@ -163,6 +164,6 @@ func (v *volume) loseWritten() (lost []*segment) {
 		}
 	}
 	v.listMu.RUnlock()
-	v.index.removeAll(func(word slotWord) bool { return ids[word.pos()>>unitBits] })
+	v.index.filter(func(word slotWord) bool { return !ids[word.pos()>>unitBits] })
 	return lost
 }

@@ -255,8 +255,64 @@ func TestDiskSendErrors(t *testing.T) {
 	if err := os.Truncate(path, off+5000); err != nil {
 		t.Fatal(err)
 	}
-	if sent, err := first.SendTo(server, 0, n); sent != 5000 || !errors.Is(err, ErrNotFound) {
-		t.Errorf("sent %d of the 5000 bytes that are left: %v", sent, err)
+	if sent, err := first.SendTo(server, 0, n); sent != 0 || !errors.Is(err, ErrNotFound) {
+		t.Errorf("sent %d bytes of a truncated block: %v", sent, err)
 	}
 	wantNone(t, r.Disk, keyOf(r.Disk, 0))
+}
+
+// Bytes that leave the page cache are checked again before sendfile, whoever brings them back.
+func TestSendChecksReloadedBytes(t *testing.T) {
+	const size = 3 * sliceMax
+	for name, tc := range map[string]struct {
+		size, damaged int64
+		reload        func(s *Stored, v *volume, path string)
+	}{
+		"by the lookup": {size: 100_000, damaged: 70_000},
+		"by the send":   {size: size, damaged: size / 2},
+		"by read-ahead": {size: size, damaged: sliceMax + 100, reload: func(s *Stored, _ *volume, _ string) {
+			_, _ = s.ReadAt(make([]byte, sliceMax), 0)
+		}},
+		"by another program": {size: size, damaged: size / 2, reload: func(_ *Stored, v *volume, path string) {
+			_, _ = os.ReadFile(path)
+			v.expireVerified()
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			r := startDisk(t, configsOf(8<<30, dir), defaultTuning)
+			defer r.stop(t)
+			mustPut(t, r.Disk, keyOf(r.Disk, 1), 1<<32, int(tc.size))
+			waitUntil(t, "all is written", r.idle)
+			client, server := tcpPair(t)
+			go func() { _, _ = io.Copy(io.Discard, client) }()
+			open := func() *Stored {
+				s, err := r.Open(keyOf(r.Disk, 1))
+				if err != nil {
+					t.Skip("the disk is too slow: ", err)
+				}
+				return s
+			}
+			s := open()
+			if _, err := s.SendTo(server, 0, tc.size); err != nil {
+				t.Fatal(err)
+			}
+			pc, files := s.src.(*diskBody).pieces[tc.damaged/sliceMax], segmentFiles(t, dir)
+			s.Close()
+			flipBit(t, files[0], pc.off+tc.damaged%sliceMax)
+			for tries := 0; cachedBytes(t, files, true) > 0; tries++ { // the socket may still hold pages
+				if tries == 100 {
+					t.Skip("this file system's page cache cannot be emptied")
+				}
+			}
+			s = open()
+			defer s.Close()
+			if tc.reload != nil {
+				tc.reload(s, r.volumes[0], files[0])
+			}
+			if sent, err := s.SendTo(server, 0, tc.size); sent > tc.damaged || !errors.Is(err, errChecksum) {
+				t.Errorf("sent %d bytes, with damage at %d: %v", sent, tc.damaged, err)
+			}
+		})
+	}
 }

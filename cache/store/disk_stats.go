@@ -29,6 +29,7 @@ type volumeStats struct {
 	takenBackBytes atomic.Int64
 	evicted        atomic.Int64
 	torn           atomic.Int64
+	emptied        atomic.Int64
 }
 
 // DiskStats is what the disk tier holds and has done since it was opened.
@@ -75,12 +76,13 @@ type DirectoryStats struct {
 	Collisions     int64 // lookups that found another key's record
 	Unprepared     int64 // objects forgotten because their header could not be prepared
 	RemovalsLost   int64 // removals not noted in the log, because it took none for long
-	SegmentsLost   int64 // segments given up because they could not be written or read
+	SegmentsLost   int64 // segments that were damaged, missing, unreadable or unwritable
 	Reclaimed      int64 // segments reclaimed
 	TakenBack      int64 // records that were hit twice and written again
 	TakenBackBytes int64 // their bytes
 	Evicted        int64 // records dropped by reclaim
 	Torn           int64 // segments whose torn end was cut off at the start
+	Emptied        int64 // times that all objects were discarded
 }
 
 // Stats returns a snapshot.
@@ -109,7 +111,7 @@ func (v *volume) snapshot() DirectoryStats {
 		ChecksumErrors: c.checksumErrors.Load(), Collisions: c.collisions.Load(), Unprepared: c.unprepared.Load(),
 		RemovalsLost: c.removalsLost.Load(), SegmentsLost: c.segmentsLost.Load(), Reclaimed: c.reclaimed.Load(),
 		TakenBack: c.takenBack.Load(), TakenBackBytes: c.takenBackBytes.Load(), Evicted: c.evicted.Load(),
-		Torn: c.torn.Load(), ReadTimeouts: c.readTimeouts.Load(),
+		Torn: c.torn.Load(), ReadTimeouts: c.readTimeouts.Load(), Emptied: c.emptied.Load(),
 	}
 	if condition != serving && err != nil {
 		s.Error = err.Error()

@@ -69,15 +69,12 @@ func TestDiskReclaim(t *testing.T) {
 		}
 	}
 	wantNone(t, r.Disk, keyOf(r.Disk, 20))
-	if _, err := os.Stat(first); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a segment that is reclaimed has its name still: %v", err)
-	}
 	if tag, err := readStored(held); err != nil || tag != 21<<32 {
 		t.Errorf("what a reader holds: object %d, %v", tag, err)
 	}
 	held.Close()
 	waitUntil(t, "the segment is unlinked", func() bool { return r.Stats().Directories[0].BytesPinned == 0 })
-	if _, err := os.Stat(first + doomedSuffix); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(first); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a segment that nobody reads is there still: %v", err)
 	}
 }

@@ -47,7 +47,13 @@ type volume struct {
 	charged     int64 // bytes of all files
 	doomed      int64 // of which wait for readers to let go, or to be unlinked
 	notUnlinked []*segment
-	notHidden   []*segment // dropped, but neither renamed nor unlinked at that time
+
+	found        survivors  // the list at the start, without its positions
+	saveMu       sync.Mutex // held while the list is written; taken before mu
+	listing      format     // see listAs
+	sweptOrder   uint64     // no purge up to it matches an object in the index
+	relist       bool       // the writer's: removals or replacements were abandoned, so a new list is due
+	sweepFailing time.Time  // the sweep's: since when it fails, or zero
 
 	flushNow chan struct{} // a whole batch, or a removal, is there to write
 	keepNow  chan struct{} // there is work for the keeper
@@ -60,10 +66,6 @@ type volume struct {
 	// oldestUnwanted: nearly nothing in the oldest segment was asked for.
 	oldestUnwanted atomic.Bool
 	noSpace        atomic.Bool // there was no space for a segment within the budget
-	// reclaiming is the segment whose objects are being evicted. It stays set if that is interrupted.
-	reclaiming atomic.Pointer[segment]
-	// lostRepeated is how many of stats.removalsLost a sweep has since written to the log.
-	lostRepeated atomic.Int64
 }
 
 // tuning is what tests make smaller.
@@ -224,14 +226,11 @@ func (v *volume) removeAt(print uint64, word slotWord) bool {
 
 func (v *volume) noteRemoval(print uint64, word slotWord) {
 	if len(v.removals) >= notedMax {
-		// The log takes none now. The purge log hides purged objects until a sweep has repeated this removal.
+		// The log takes none now. The next list of survivors omits the object.
 		v.stats.removalsLost.Add(1)
 		return
 	}
-	v.listMu.RLock()
-	last := v.lastID
-	v.listMu.RUnlock()
-	v.removals = append(v.removals, removal{print, fullPosition(last, word.pos())})
+	v.removals = append(v.removals, removal{print, fullPosition(v.newestID(), word.pos())})
 	if len(v.removals) >= removalsMax {
 		v.appendRemovals()
 	}
@@ -310,6 +309,7 @@ func (v *volume) writeOut(seg *segment, b []byte, off int64) error {
 		return err
 	}
 	seg.wrote(len(b))
+	v.relist = v.relist && v.saveSurvivors(0, false) != nil
 	v.bucket.take(int64(len(b)))
 	v.stats.bytesWritten.Add(int64(len(b)))
 	v.health.wroteWell()
@@ -358,10 +358,10 @@ func (v *volume) abandon() {
 	written := seg.written.Load()
 	for _, e := range seg.entries {
 		if int64(e.unit()+e.units())*unitBytes > written {
-			v.forgetLost(seg, e)
+			v.index.removeAt(e.print, e.slot(seg.id).pos())
 		}
 	}
-	seg.entries = nil
+	seg.entries, v.relist = nil, true
 	if seg == v.open {
 		v.open = nil
 	}
@@ -373,38 +373,25 @@ func (v *volume) abandon() {
 	}
 }
 
-// forgetLost removes a record that will not be written. The log must remember
-// that: an older record of the same key may be whole.
-func (v *volume) forgetLost(seg *segment, e tableEntry) {
-	if e.kind() != kindRemoval {
-		position := positionOf(seg.id, e.unit())
-		if v.index.removeAt(e.print, position&positionMax) {
-			v.noteRemoval(e.print, slotWord(position&positionMax))
-		}
-		return
-	}
-	b := make([]byte, e.units()*unitBytes)
-	if _, err := seg.ReadAt(b, int64(e.unit())*unitBytes); err != nil {
-		v.stats.removalsLost.Add(1)
-		return
-	}
-	p, rest, err := decodeHead(b, positionOf(seg.id, e.unit()))
-	if err == nil {
-		var gone []removal
-		if gone, err = decodeRemovals(p, rest); err == nil {
-			v.removals = append(v.removals, gone...)
-			return
-		}
-	}
-	v.stats.removalsLost.Add(1)
-}
-
 // recharge corrects what a segment counts for.
 func (v *volume) recharge(seg *segment, bytes int64) {
 	v.listMu.Lock()
 	v.charged += bytes - seg.charge
 	seg.charge = bytes
 	v.listMu.Unlock()
+}
+
+func (v *volume) newestID() uint64 {
+	v.listMu.RLock()
+	defer v.listMu.RUnlock()
+	return v.lastID
+}
+
+// allSegments returns the segments that exist, oldest first.
+func (v *volume) allSegments() []*segment {
+	v.listMu.RLock()
+	defer v.listMu.RUnlock()
+	return slices.Clone(v.order)
 }
 
 // enlist adds a segment to those that exist.

@@ -174,13 +174,6 @@ func (f *faultFS) remove(path string) error {
 	return f.osFS.remove(path)
 }
 
-func (f *faultFS) rename(from, to string) error {
-	if err := f.check("rename", from); err != nil {
-		return err
-	}
-	return f.osFS.rename(from, to)
-}
-
 func (f *faultFS) readFile(path string) ([]byte, error) {
 	if err := f.check("read", path); err != nil {
 		return nil, err

@@ -10,8 +10,8 @@ import (
 //
 //	word 0: 64 bits of the key's hash
 //	word 1: 40 bits position of the record in units, 9 bits units of its head,
-//	        2 bits hits, then one bit each: body verified since start, body in
-//	        another record, slice of a large object, header outdated
+//	        2 bits hits, then one bit each: body in another record, slice of a
+//	        large object, header outdated
 //
 // A bucket is four slots, one cache line. A key may live in one of two buckets;
 // an insert that finds both full moves others to their second bucket (cuckoo),
@@ -51,7 +51,6 @@ const (
 	hitShift  = 49
 	hitMask   = 3
 
-	slotVerified  slotWord = 1 << 51
 	slotElsewhere slotWord = 1 << 52
 	slotSlice     slotWord = 1 << 53
 	// slotOutdated: a sweep has replaced the object's header in memory only.
@@ -290,14 +289,15 @@ func (x *diskIndex) removeAt(print, pos uint64) bool {
 	return true
 }
 
-// removeAll forgets the fingerprints whose word is one of those that go.
-func (x *diskIndex) removeAll(goes func(slotWord) bool) {
+// filter calls keep for every entry, and removes those for which it returns false.
+func (x *diskIndex) filter(keep func(slotWord) bool) (removed int) {
 	for i := range x.shards {
 		s := &x.shards[i]
 		s.mu.Lock()
 		for b := range s.buckets {
 			for k, at := range s.buckets[b] {
-				if at.word != 0 && goes(at.word) {
+				if at.word != 0 && !keep(at.word) {
+					removed++
 					s.count(at.word, -1)
 					s.buckets[b][k] = slot{}
 				}
@@ -305,6 +305,7 @@ func (x *diskIndex) removeAll(goes func(slotWord) bool) {
 		}
 		s.mu.Unlock()
 	}
+	return removed
 }
 
 // sizes returns the number of objects and slices and the bytes of the index.

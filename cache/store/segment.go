@@ -23,8 +23,7 @@ import (
 //	open      records are appended to batches in memory, which one goroutine
 //	          writes out in order, and makes the file for; readers see both as one
 //	sealed    its table and footer are appended; then synced; never written again
-//	doomed    out of the volume's list and renamed, so that no restart finds it;
-//	          unlinked when the last reader lets go
+//	doomed    out of the volume's list; unlinked when the last reader lets go
 //
 // Bytes that a reader can see never change: what is appended goes behind them,
 // and space comes back only by unlinking the file.
@@ -33,20 +32,19 @@ import (
 // a record) and the footer, one unit at the very end of the file.
 type segment struct {
 	id       uint64
+	path     string
 	fs       filesystem
 	files    *openFiles
 	capacity int64 // bytes that the file is made with room for
 
-	written atomic.Int64  // bytes in the file
-	lowest  atomic.Uint64 // no object in it has a lower Order
-	synced  atomic.Bool   // it is complete and known to be durable
-	hidden  atomic.Bool   // it is renamed or unlinked, so no restart finds it
+	written  atomic.Int64  // bytes in the file
+	lowest   atomic.Uint64 // no object in it has a lower Order
+	verified verifiedSpans
 	// readAhead is set once the kernel has read ahead in the file. Even a read of cached pages may then
 	// start further reads, and wait if the device's queue is full.
 	readAhead atomic.Bool
 
 	mu      sync.Mutex
-	path    string
 	made    bool // there is a file
 	file    file // nil while closed
 	refs    int
@@ -83,7 +81,8 @@ const (
 	footerMagic    = "EDGETBL\x00"
 	segmentVersion = 1
 	tableEntrySize = 16
-	doomedSuffix   = ".gone"
+	segmentSuffix  = ".seg"
+	doomedSuffix   = ".gone" // of the evicted segments of older releases
 	idMask         = 1<<(40-unitBits) - 1
 )
 
@@ -128,10 +127,10 @@ func positionOf(id uint64, unit int) uint64 { return id<<unitBits | uint64(unit)
 
 func unitOf(position uint64) int { return int(position & (1<<unitBits - 1)) }
 
-func segmentName(id uint64) string { return fmt.Sprintf("%016x.seg", id) }
+func segmentName(id uint64) string { return fmt.Sprintf("%016x%s", id, segmentSuffix) }
 
 func parseSegmentName(name string) (uint64, bool) {
-	hex, ok := strings.CutSuffix(name, ".seg")
+	hex, ok := strings.CutSuffix(name, segmentSuffix)
 	if !ok || len(hex) != 16 {
 		return 0, false
 	}
@@ -372,24 +371,22 @@ func (s *segment) openFile() file {
 
 // opened returns the file, and opens it if necessary. It holds no lock while it waits for the disk.
 func (s *segment) opened() (file, error) {
+	if f := s.openFile(); f != nil {
+		return f, nil
+	}
+	f, err := s.fs.open(s.path)
+	if err != nil {
+		return nil, fmt.Errorf("disk: open segment: %w", err)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.file == nil {
-		path := s.path
-		s.mu.Unlock()
-		f, err := s.fs.open(path)
-		s.mu.Lock()
-		switch {
-		case err == nil && s.file == nil:
-			s.file = f
-			s.files.open.Add(1)
-		case err == nil:
-			_ = f.Close() // another reader was faster
-		case path == s.path: // otherwise doom has renamed it
-			return nil, fmt.Errorf("disk: open segment: %w", err)
-		}
+	if s.file != nil {
+		_ = f.Close() // another reader was faster
+		return s.file, nil
 	}
-	return s.file, nil
+	s.file = f
+	s.files.open.Add(1)
+	return f, nil
 }
 
 // release takes a reader away; the last one of a doomed segment unlinks it.
@@ -426,17 +423,11 @@ func (s *segment) forgetLost() {
 	s.size, s.pending = s.written.Load(), nil
 }
 
-// doom unlinks the segment now or when its last reader lets go. Until then it
-// has another name: a crash must not bring back what was removed from it, once
-// the segment that has the removals is gone too.
+// doom unlinks the segment now or when its last reader lets go.
 func (s *segment) doom(gone func(error)) {
 	s.mu.Lock()
 	s.doomed, s.gone = true, gone
 	unlink := s.refs == 0
-	if !unlink && s.fs.rename(s.path, s.path+doomedSuffix) == nil {
-		s.path += doomedSuffix
-		s.hidden.Store(true)
-	}
 	s.mu.Unlock()
 	if unlink {
 		s.unlink()
@@ -448,9 +439,6 @@ func (s *segment) unlink() {
 	err := s.fs.remove(s.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil // it was never made
-	}
-	if err == nil {
-		s.hidden.Store(true)
 	}
 	s.gone(err)
 }

@@ -1,18 +1,19 @@
 package store
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
+	"io"
 	"math"
+	"os"
 	"slices"
 	"time"
 )
 
 const (
-	// persistMax is how long a sweep waits for a segment to be written or reclaimed.
-	persistMax = time.Minute
+	// sweepPatience is how long I/O errors may fail sweeps. Then objects that cannot be checked or listed are
+	// given up, because purges are refused once too many are unswept.
+	sweepPatience = 10 * time.Minute
 	// rewrittenMax is how many headers a sweep replaces before it syncs them, to pause for that time.
 	rewrittenMax = 4096
 	// If a segment's records are smaller than denseRecordBytes on average, the sweep reads
@@ -34,7 +35,7 @@ func (v *volume) sweep(p *throttle, order uint64, check func(*objectHead, slotWo
 	for last := uint64(0); ; {
 		seg := v.segmentAfter(last)
 		if seg == nil {
-			return errors.Join(v.awaitReclaim(p.ctx), p.ctx.Err())
+			return p.ctx.Err()
 		}
 		last = seg.id
 		var err error
@@ -42,10 +43,25 @@ func (v *volume) sweep(p *throttle, order uint64, check func(*objectHead, slotWo
 			err = v.sweepSegment(p, seg, check)
 		}
 		seg.release()
-		if err != nil {
+		if err == nil {
+			continue
+		}
+		if p.ctx.Err() != nil || !v.givesUp(err) {
 			return err
 		}
+		v.forgetObjects(seg, err)
 	}
+}
+
+// givesUp reports whether a sweep should continue after err, at the cost of objects, rather than fail and be retried.
+func (v *volume) givesUp(err error) bool {
+	if errors.Is(err, errTorn) || errors.Is(err, io.EOF) || errors.Is(err, os.ErrNotExist) {
+		return true
+	}
+	if v.sweepFailing.IsZero() {
+		v.sweepFailing = time.Now()
+	}
+	return time.Since(v.sweepFailing) >= sweepPatience
 }
 
 // segmentAfter returns the oldest segment that is newer than the one of that id,
@@ -116,13 +132,12 @@ func (v *volume) sweepEntries(p *throttle, seg *segment, entries []tableEntry, c
 		if err := v.sweepLoad(p, headExtent(seg, word), dense); err != nil {
 			return 0, err
 		}
-		h, err := v.sweepHead(seg, e.print, word)
-		if err != nil {
-			return 0, err
-		}
-		if h != nil {
+		h, err := v.loadObject(seg, e.print, word)
+		if err == nil {
 			check(h, word)
 			lowest = min(lowest, h.meta.Order)
+		} else if err != errChecksum {
+			return 0, err
 		}
 		if err := v.sweepStep(p); err != nil {
 			return 0, err
@@ -135,8 +150,13 @@ func (v *volume) sweepEntries(p *throttle, seg *segment, entries []tableEntry, c
 func (v *volume) sweepStep(p *throttle) error {
 	if p.rewritten >= rewrittenMax && !p.hurried() {
 		p.rewritten = 0
-		if err := v.persist(p); err != nil {
-			return err
+		if seg := v.segmentAfter(v.newestID() - 1); seg != nil {
+			began := time.Now()
+			if f := seg.openFile(); f != nil && f.Sync() != nil {
+				v.stats.syncErrors.Add(1)
+			}
+			seg.release()
+			p.charge(began)
 		}
 		if err := p.rest(); err != nil {
 			return err
@@ -163,133 +183,5 @@ func (v *volume) sweepLoad(p *throttle, head extent, dense bool) error {
 	head.load()
 	v.slots.release()
 	p.charge(began)
-	return nil
-}
-
-// sweepHead reads an object's head; nil where it is not what was written, and
-// forgotten.
-func (v *volume) sweepHead(seg *segment, print uint64, word slotWord) (*objectHead, error) {
-	p, rest, err := v.readHead(headExtent(seg, word))
-	var h *objectHead
-	if err == nil {
-		h, err = decodeObject(p, rest)
-	}
-	if errors.Is(err, errNoRecord) || errors.Is(err, errLost) {
-		v.damaged(print, word)
-		return nil, nil
-	}
-	return h, err
-}
-
-// awaitReclaim waits for the reclaim that is under way. The sweep has not seen the objects that it has
-// evicted, and a restart would find them until their segment is gone.
-func (v *volume) awaitReclaim(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, persistMax)
-	defer cancel()
-	for seg := v.reclaiming.Load(); seg != nil && v.reclaiming.Load() == seg; {
-		if !waitFor(ctx, v.tuning.flushEvery/2) {
-			return fmt.Errorf("wait for the eviction of %s: %w", segmentName(seg.id), ctx.Err())
-		}
-	}
-	return nil
-}
-
-// repeatRemovals records the removal of every object that is in a segment but not in the index.
-// It returns early if the log drops one of them too.
-func (v *volume) repeatRemovals(p *throttle, lost int64) error {
-	for seg := v.segmentAfter(0); seg != nil; seg = v.segmentAfter(seg.id) {
-		entries, _, err := v.sweepTable(p, seg)
-		seg.release()
-		if err != nil {
-			return err
-		}
-		for _, e := range entries {
-			v.mu.Lock()
-			if e.kind() == kindObject && v.index.get(e.print) == 0 {
-				v.noteRemoval(e.print, e.slot(seg.id))
-			}
-			v.mu.Unlock()
-			if err := p.step(); err != nil || v.stats.removalsLost.Load() != lost {
-				return err
-			}
-		}
-	}
-	return v.awaitReclaim(p.ctx)
-}
-
-// persist makes durable what has been appended and removed up to now. That includes removals that
-// the log dropped while it was not writable: their objects would return at the next start.
-func (v *volume) persist(p *throttle) error {
-	lost := v.stats.removalsLost.Load()
-	if lost != v.lostRepeated.Load() {
-		if err := v.repeatRemovals(p, lost); err != nil {
-			return err
-		}
-	}
-	v.mu.Lock()
-	v.appendRemovals()
-	left := len(v.removals)
-	v.mu.Unlock()
-	if left > 0 {
-		return errors.New("cannot record deletions: the directory is full or not writable")
-	}
-	if err := v.checkDropped(); err != nil {
-		return err
-	}
-	v.listMu.RLock()
-	segs := slices.Clone(v.order)
-	v.listMu.RUnlock()
-	if len(segs) == 0 {
-		return nil
-	}
-	for _, seg := range segs {
-		if err := v.persistSegment(p, seg); err != nil {
-			return err
-		}
-	}
-	if v.stats.removalsLost.Load() != lost {
-		return errors.New("some deletions were not recorded")
-	}
-	v.lostRepeated.Store(lost)
-	defer p.charge(time.Now())
-	return v.tuning.fs.syncDir(v.dir)
-}
-
-// persistSegment waits until what the segment has is written, and syncs it.
-func (v *volume) persistSegment(p *throttle, seg *segment) error {
-	if seg.synced.Load() {
-		return nil
-	}
-	if err := p.rest(); err != nil || seg.acquire() != nil {
-		return err
-	}
-	defer seg.release()
-	ctx, cancel := context.WithTimeout(p.ctx, persistMax)
-	defer cancel()
-	seg.mu.Lock()
-	size, sealed := seg.size, seg.sealed
-	seg.mu.Unlock()
-	for seg.written.Load() < size {
-		if !waitFor(ctx, v.tuning.flushEvery/2) {
-			return fmt.Errorf("timed out waiting for writes: %w", ctx.Err())
-		}
-		seg.mu.Lock()
-		lost := seg.lost
-		seg.mu.Unlock()
-		if lost {
-			return errors.New("a segment could not be written")
-		}
-	}
-	defer p.charge(time.Now())
-	f, err := seg.opened()
-	if err == nil {
-		err = f.Sync()
-	}
-	if err != nil {
-		v.stats.syncErrors.Add(1)
-		return fmt.Errorf("sync segment: %w", err)
-	}
-	v.limitFiles()
-	seg.synced.Store(sealed)
 	return nil
 }

@@ -48,15 +48,15 @@ func TestSweepFollowsAnObjectWithinTheOpenSegment(t *testing.T) {
 	})
 }
 
-// An evicted object is hidden from the sweep, but a restart finds it until its segment is gone.
-func TestSweepWaitsForAReclaim(t *testing.T) {
+// An evicted object is hidden from the sweep, but its segment is still there after a crash.
+func TestSweepDuringAReclaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, fs, cold, _ := openBeforeReclaim(t)
 		v := b.disk.volumes[0]
 		var delayed atomic.Bool
 		fs.inject(func(op, _ string) error {
 			if op == "read" && !b.Has(cold) && delayed.CompareAndSwap(false, true) {
-				time.Sleep(persistMax / 2)
+				time.Sleep(time.Minute)
 			}
 			return nil
 		})
@@ -115,7 +115,7 @@ func TestSweepReportsAMovedObjectOnce(t *testing.T) {
 
 // While a directory is not writable, removals beyond notedMax are dropped. The sweep that ends the
 // purge no longer finds their objects in the index.
-func TestSweepRepeatsDroppedRemovals(t *testing.T) {
+func TestSweepNeedsNoRemovalRecord(t *testing.T) {
 	for _, name := range []string{"cold", "in the open segment"} {
 		synctest.Test(t, func(t *testing.T) {
 			b, _, _, _ := openBeforeReclaim(t)
@@ -128,8 +128,8 @@ func TestSweepRepeatsDroppedRemovals(t *testing.T) {
 			v.removals = nil
 			v.mu.Unlock()
 			err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Disk: keepAll, Order: 1 << 60})
-			if lost := v.stats.removalsLost.Load(); err != nil || lost != 1 || v.lostRepeated.Load() != 1 {
-				t.Fatalf("%s: %d removals dropped, %d repeated: %v", name, lost, v.lostRepeated.Load(), err)
+			if lost := v.stats.removalsLost.Load(); err != nil || lost != 1 {
+				t.Fatalf("%s: %d removals dropped: %v", name, lost, err)
 			}
 			if after := b.crashed(t); after.has(name) || !after.has("hot") {
 				t.Errorf("%s is back after a crash: %v; another object is kept: %v", name, after.has(name), after.has("hot"))
@@ -138,28 +138,19 @@ func TestSweepRepeatsDroppedRemovals(t *testing.T) {
 	}
 }
 
-// A restart finds an evicted segment that could be neither deleted nor renamed for its reader.
-func TestSweepFailsUntilAnEvictedSegmentIsDeleted(t *testing.T) {
+// An evicted segment that has a reader, or cannot be deleted, is still there after a crash.
+func TestEvictedSegmentRestoresNothing(t *testing.T) {
 	for _, hasReader := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			b, fs, _, _ := openBeforeReclaim(t)
 			v := b.disk.volumes[0]
-			sweep := func() error {
-				return b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Order: 1 << 60, Disk: func(*Meta) *Meta { return nil }})
-			}
-			release := func() {}
 			if hasReader {
-				release = v.segmentAfter(0).release
+				defer v.segmentAfter(0).release()
 			}
-			fs.inject(failing(syscall.EACCES, "", "remove", "rename"))
+			fs.inject(failing(syscall.EACCES, "", "remove"))
 			v.reclaimOldest(t.Context())
-			if err := sweep(); err == nil {
-				t.Errorf("reader %v: the sweep succeeded; the purged object is back after a crash: %v", hasReader, b.crashed(t).has("cold"))
-			}
-			fs.inject(nil)
-			release()
-			v.unlinkAgain()
-			if err := sweep(); err != nil || b.crashed(t).has("cold") {
+			err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Order: 1 << 60, Disk: func(*Meta) *Meta { return nil }})
+			if err != nil || b.crashed(t).has("cold") {
 				t.Errorf("reader %v: the purged object is back after a crash, or the sweep failed: %v", hasReader, err)
 			}
 		})

@@ -19,8 +19,9 @@ import (
 // tieredBed is a store whose Run runs, small in memory.
 type tieredBed struct {
 	*Tiered
-	dir  string
-	stop func()
+	dir   string
+	stop  func()
+	swept uint64
 }
 
 func openTiered(t *testing.T, dir string) *tieredBed {
@@ -96,7 +97,26 @@ func (b *tieredBed) crashed(t *testing.T) *tieredBed {
 	if err := os.CopyFS(dir, os.DirFS(b.dir)); err != nil {
 		t.Fatal(err)
 	}
-	return openTiered(t, dir).start(t)
+	return openTiered(t, dir).claim(t, b.disk.claim.boot+1, b.swept).start(t)
+}
+
+// claim ties the store to the tests' purge log.
+func (b *tieredBed) claim(t testing.TB, boot, swept uint64) *tieredBed {
+	t.Helper()
+	if _, err := b.Claim([16]byte{1}, boot, 0, swept); err != nil {
+		t.Fatal(err)
+	}
+	b.swept = swept
+	return b
+}
+
+// Sweep also notes the order, as the purge log does.
+func (b *tieredBed) Sweep(ctx context.Context, s Sweep) error {
+	err := b.Tiered.Sweep(ctx, s)
+	if err == nil && s.Disk != nil {
+		b.swept = max(b.swept, s.Order)
+	}
+	return err
 }
 
 // What a sweep has removed or changed is so in both tiers, and after a crash; the
@@ -116,7 +136,7 @@ func TestSweep(t *testing.T) {
 		}
 		return m
 	}
-	b := openTiered(t, t.TempDir())
+	b := openTiered(t, t.TempDir()).claim(t, 1, 0)
 	b.SetCheck(filter)
 	b.start(t)
 	for i, key := range keys {
@@ -149,6 +169,7 @@ func TestSweep(t *testing.T) {
 	if len(inMemory) != 3 || len(onDisk) != 3 { // gone, stale, gone memory; small, gone large, large
 		t.Errorf("in memory %q, on disk %q", inMemory, onDisk)
 	}
+	waitUntil(t, "the new header is written", b.disk.idle)
 	for when, at := range map[string]*tieredBed{"now": b, "after a crash": b.crashed(t)} {
 		for key, want := range map[string]bool{"gone": false, "small": true, "stale": true, "gone large": false, "large": true, "gone memory": false} {
 			if at.has(key) != want || at.Has(at.Hasher().Key(key)) != want {

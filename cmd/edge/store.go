@@ -143,7 +143,7 @@ type storeVerifyCmd struct {
 
 // Help is shown below the flags.
 func (c *storeVerifyCmd) Help() string {
-	return `Verifies every record's checksum without changing anything, and exits with 1 if any is corrupt. Progress goes to standard error. No manual repair is needed: a running node verifies records as it reads them and discards corrupt ones.
+	return `Verifies every record's checksum without changing anything, and exits with 1 if a record or file is corrupt or missing. Progress goes to standard error. No manual repair is needed: a running node verifies records as it reads them and discards corrupt ones.
 
 Example:
 

@@ -32,6 +32,18 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.directory }} of {{ $labels.instance }} is {{ $labels.state }}"}
+      - alert: EdgeDiskDamaged
+        # Damage found at a start is in the first sample already, where increase() misses it.
+        expr: |
+          sum without (operation) (
+            increase(edge_store_disk_segments_lost_total[1h]) > 0
+            or increase(edge_store_disk_emptied_total[1h]) > 0
+            or increase(edge_store_disk_errors_total{operation="checksum"}[1h]) > 0
+            or edge_store_disk_segments_lost_total > 0 unless edge_store_disk_segments_lost_total offset 1h
+            or edge_store_disk_emptied_total > 0 unless edge_store_disk_emptied_total offset 1h
+          )
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.directory }} of {{ $labels.instance }} has lost cached objects: see its log"}
       - alert: EdgePurgeNotDurable
         expr: increase(edge_purge_not_durable_total[10m]) > 0
         labels: {severity: critical}

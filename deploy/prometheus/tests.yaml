@@ -132,6 +132,28 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, limit: connections}
             exp_annotations: {summary: "a refuses connections: connections"}
+  - name: damaged cache directories
+    interval: 1m
+    input_series:
+      - {series: 'edge_store_disk_segments_lost_total{instance="a",directory="/lost"}', values: "1x90"}
+      - {series: 'edge_store_disk_emptied_total{instance="a",directory="/lost"}', values: "0x90"}
+      - {series: 'edge_store_disk_emptied_total{instance="a",directory="/emptied"}', values: "1x90"}
+      - {series: 'edge_store_disk_errors_total{instance="a",directory="/bit",operation="checksum"}', values: "0x5 1x85"}
+      - {series: 'edge_store_disk_segments_lost_total{instance="a",directory="/good"}', values: "0x90"}
+      - {series: 'edge_store_disk_errors_total{instance="a",directory="/good",operation="checksum"}', values: "0x90"}
+    alert_rule_test:
+      - alertname: EdgeDiskDamaged
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, directory: /lost}
+            exp_annotations: {summary: "/lost of a has lost cached objects: see its log"}
+          - exp_labels: {severity: warning, instance: a, directory: /emptied}
+            exp_annotations: {summary: "/emptied of a has lost cached objects: see its log"}
+          - exp_labels: {severity: warning, instance: a, directory: /bit}
+            exp_annotations: {summary: "/bit of a has lost cached objects: see its log"}
+      - alertname: EdgeDiskDamaged
+        eval_time: 80m
+        exp_alerts: []
   - name: a partitioned cluster
     interval: 1m
     input_series:

@@ -1,0 +1,148 @@
+package store
+
+// survivors.go keeps each directory's list of the records that a start may use.
+//
+// A record is used only if the list names it, or if it was appended after the list was made. Such a record
+// was checked against the purges when it was written. So a lost, damaged or outdated segment costs its own
+// objects and never restores a purged one. Claim empties a directory whose list is missing or too old.
+//
+// The file is the log's incarnation (16 bytes); as uvarints the directory's ID, the order, the boot of a
+// clean stop, the end, and the differences between the sorted positions; and a CRC-32C of all that.
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"path/filepath"
+	"slices"
+)
+
+const survivorsName = "survivors"
+
+var errSurvivors = errors.New("the list of survivors is missing or damaged")
+
+// survivors is a decoded list. The zero value allows every record.
+type survivors struct {
+	valid bool
+	order uint64 // no purge up to this order matches a listed object
+	// complete: it was written by the last stop, after a sync. A listed record that is absent shows damage.
+	complete  bool
+	end       uint64   // the position of the next record
+	positions []uint64 // of the live records before end, sorted
+}
+
+// readSurvivors returns the list of a directory, or the zero value if it has no intact one.
+func readSurvivors(fsys filesystem, dir string, f format) (survivors, error) {
+	b, err := fsys.readFile(filepath.Join(dir, survivorsName))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return survivors{}, fmt.Errorf("disk: read the list of survivors: %w: %w", errUnusable, err)
+	}
+	n := len(b) - crc32.Size
+	if f.legacy || n < len(f.incarnation) || [16]byte(b) != f.incarnation ||
+		crc32.Checksum(b[:n], castagnoli) != binary.LittleEndian.Uint32(b[n:]) {
+		return survivors{}, nil
+	}
+	all := make([]uint64, 0, n)
+	for b = b[len(f.incarnation):n]; len(b) > 0; {
+		value, size := binary.Uvarint(b)
+		if size <= 0 {
+			return survivors{}, nil
+		}
+		all, b = append(all, value), b[size:]
+	}
+	if len(all) < 4 || all[0] != f.id {
+		return survivors{}, nil
+	}
+	s := survivors{valid: true, order: all[1], complete: all[2] != 0 && all[2] == f.boot, end: all[3], positions: all[4:]}
+	for i := 1; i < len(s.positions); i++ {
+		s.positions[i] += s.positions[i-1]
+	}
+	return s, nil
+}
+
+// in returns the part of the list that concerns a segment.
+func (s survivors) in(id uint64) survivors {
+	from, _ := slices.BinarySearch(s.positions, positionOf(id, 0))
+	to, _ := slices.BinarySearch(s.positions, positionOf(id+1, 0))
+	s.positions = s.positions[from:to]
+	return s
+}
+
+func (s survivors) allows(position uint64) bool {
+	_, listed := slices.BinarySearch(s.positions, position)
+	return listed || position >= s.end
+}
+
+// damage reports what a segment has lost since a clean stop. After a crash, such a loss is normal.
+func (s survivors) damage(l loaded) error {
+	if !s.complete {
+		return nil
+	}
+	s = s.in(l.seg.id)
+	missing := len(s.positions)
+	for _, e := range l.entries {
+		if at := positionOf(l.seg.id, e.unit()); at < s.end && s.allows(at) {
+			missing--
+		}
+	}
+	if missing > 0 || l.torn {
+		return fmt.Errorf("changed after a clean stop: %d of %d live records are lost", missing, len(s.positions))
+	}
+	return nil
+}
+
+// saveSurvivors notes that no purge up to order matches an object in the index, and lists the index.
+// stopped says that all is synced and nothing will be appended.
+func (v *volume) saveSurvivors(order uint64, stopped bool) error {
+	v.saveMu.Lock()
+	defer v.saveMu.Unlock()
+	v.sweptOrder = max(v.sweptOrder, order)
+	if !v.listing.set {
+		return nil
+	}
+	// If the path leads elsewhere, the old list stays, and Claim empties the directory if it is too old.
+	if f, _, err := readFormat(v.tuning.fs, v.dir); err != nil || f.id != v.listing.id {
+		return err
+	}
+	v.mu.Lock()
+	last, end := v.lastID, positionOf(v.lastID+1, 0)
+	if v.open != nil {
+		end = positionOf(last, 0) + uint64(v.open.size/unitBytes)
+	}
+	v.mu.Unlock()
+	objects, pieces, _ := v.index.sizes()
+	live := make([]uint64, 0, objects+pieces)
+	v.index.filter(func(w slotWord) bool {
+		// The index may by now name segments after last.
+		if at := fullPosition(last+idMask/2, w.pos()); at < end && w&slotOutdated == 0 {
+			live = append(live, at)
+		}
+		return true
+	})
+	slices.Sort(live)
+	b, previous, boot := slices.Clone(v.listing.incarnation[:]), uint64(0), uint64(0)
+	if stopped {
+		boot = v.listing.boot
+	}
+	for _, field := range [...]uint64{v.listing.id, v.sweptOrder, boot, end} {
+		b = binary.AppendUvarint(b, field)
+	}
+	for _, at := range live {
+		b, previous = binary.AppendUvarint(b, at-previous), at
+	}
+	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	if err := v.tuning.fs.replaceFile(filepath.Join(v.dir, survivorsName), b); err != nil {
+		v.stats.writeErrors.Add(1)
+		return fmt.Errorf("disk: write the list of survivors: %w", err)
+	}
+	return nil
+}
+
+// listAs sets the identity under which lists are written. The zero format stops the writing.
+func (v *volume) listAs(f format) {
+	v.saveMu.Lock()
+	defer v.saveMu.Unlock()
+	v.listing = f
+}

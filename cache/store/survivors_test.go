@@ -1,0 +1,424 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// startTiered runs a store with small segments under the tests' purge log.
+func startTiered(t *testing.T, fs filesystem, boot, swept uint64, dirs ...string) *tieredBed {
+	t.Helper()
+	log, tune := slog.New(slog.DiscardHandler), smallTuning(fs)
+	tune.segmentBytes = 256 << 10
+	d, err := openDiskWith(configsOf(64<<20, dirs...), nil, log, tune)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &Tiered{disk: d, hasher: d.Hasher(), log: log, memory: NewMemory(MemoryConfig{Bytes: 16 << 20}, nil, log)}
+	return (&tieredBed{Tiered: s, dir: dirs[0]}).claim(t, boot, swept).start(t)
+}
+
+// The objects of the damage tests are purged by their number.
+const (
+	hardPurged = iota
+	softPurged
+	notPurged
+	fates
+)
+
+func fateOf(m *Meta) int { return int(m.Order>>32-1) % fates }
+
+func purgeByFate(m *Meta) *Meta {
+	switch {
+	case fateOf(m) == hardPurged:
+		return nil
+	case fateOf(m) == softPurged && m.FreshUntil != 1:
+		stale := *m
+		stale.FreshUntil = 1
+		return &stale
+	}
+	return m
+}
+
+func (b *tieredBed) sweepByFate(t *testing.T) error {
+	return b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Disk: purgeByFate, Order: 1 << 60})
+}
+
+// served returns which of the first n objects are hits, and fails if one is purged or has wrong bytes.
+func (b *tieredBed) served(t *testing.T, n int) map[int]bool {
+	t.Helper()
+	hits := map[int]bool{}
+	for i := range n {
+		s, err := b.disk.Open(keyOf(b.disk, i))
+		if err != nil {
+			continue
+		}
+		if purgeByFate(s.Meta()) != s.Meta() {
+			t.Errorf("the purged object %d is back", i)
+		}
+		if _, err := readStored(s); err == nil {
+			hits[i] = true
+		} else if !errors.Is(err, ErrNotFound) {
+			t.Errorf("object %d: %v", i, err)
+		}
+		s.Close()
+	}
+	return hits
+}
+
+// holders returns, for each segment file, the objects with a header or a part of their body in it.
+func (b *tieredBed) holders(n int) map[string][]int {
+	all := map[string][]int{}
+	for i := range n {
+		s, err := b.disk.Open(keyOf(b.disk, i))
+		if err != nil {
+			continue
+		}
+		body := s.src.(*diskBody)
+		names := []string{segmentName(body.head.word.pos() >> unitBits)}
+		for _, pc := range body.pieces {
+			names = append(names, segmentName(pc.seg.id))
+		}
+		for _, name := range names {
+			all[name] = append(all[name], i)
+		}
+		s.Close()
+	}
+	return all
+}
+
+func readFiles(t *testing.T, dir string) map[string][]byte {
+	t.Helper()
+	names, err := osFS{}.list(dir)
+	files := map[string][]byte{}
+	for _, name := range names {
+		if err == nil {
+			files[name], err = os.ReadFile(filepath.Join(dir, name))
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+// writeFiles makes a directory of the files that are not nil.
+func writeFiles(t *testing.T, files map[string][]byte) string {
+	t.Helper()
+	dir := t.TempDir()
+	for name, b := range files {
+		if b == nil {
+			continue
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), b, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+// fileFaults change the content of a file; older is its content before the purges, and nil a missing file.
+var fileFaults = []struct {
+	name  string
+	apply func(rng *rand.Rand, b, older []byte) []byte
+}{
+	{"bit", func(rng *rand.Rand, b, _ []byte) []byte { b[rng.IntN(len(b))] ^= 1 << rng.IntN(8); return b }},
+	{"zeroed block", func(rng *rand.Rand, b, _ []byte) []byte {
+		at := rng.IntN(len(b)) &^ 4095
+		clear(b[at:min(at+4096, len(b))])
+		return b
+	}},
+	{"truncated", func(rng *rand.Rand, b, _ []byte) []byte { return b[:rng.IntN(len(b))] }},
+	{"emptied", func(*rand.Rand, []byte, []byte) []byte { return []byte{} }},
+	{"missing", func(*rand.Rand, []byte, []byte) []byte { return nil }},
+	{"older copy", func(_ *rand.Rand, _, older []byte) []byte { return older }},
+}
+
+// No fault in any one file restores a purged object, at that start or the next. A segment costs at most its
+// own objects. After a clean stop, both Verify and the counters report every loss.
+func TestDamageCausesOnlyMisses(t *testing.T) { damageEveryFile(t, 1) }
+
+func TestSoakDamageCausesOnlyMisses(t *testing.T) {
+	if os.Getenv("EDGE_SOAK") == "" {
+		t.Skip("EDGE_SOAK is not set")
+	}
+	for seed := range uint64(30) {
+		t.Run(fmt.Sprint("seed ", seed+2), func(t *testing.T) { damageEveryFile(t, seed+2) })
+	}
+}
+
+func damageEveryFile(t *testing.T, seed uint64) {
+	const objects = 90
+	rng := rand.New(rand.NewPCG(seed, 0))
+	b := startTiered(t, osFS{}, 1, 0, t.TempDir())
+	fill := func(from, to int) {
+		for i := from; i < to; i++ {
+			size := 16 + rng.IntN(16_000)
+			if i%31 == 1 {
+				size = 150_000 // in slices
+			}
+			mustPut(t, b.disk, keyOf(b.disk, i), uint64(i+1)<<32, size)
+		}
+		waitUntil(t, "all is written", b.disk.idle)
+	}
+	fill(0, objects)
+	older := readFiles(t, b.dir)
+	if err := b.sweepByFate(t); err != nil {
+		t.Fatal(err)
+	}
+	for i := objects + notPurged; i < 2*objects; i += fates { // after the list
+		fill(i, i+1)
+	}
+	all, holders := b.served(t, 2*objects), b.holders(2*objects)
+	if len(all) != objects || len(holders) < 4 {
+		t.Fatalf("%d objects in %d segments", len(all), len(holders))
+	}
+	killed := readFiles(t, b.dir)
+	b.stop()
+	for i, state := range []map[string][]byte{killed, readFiles(t, b.dir)} {
+		clean := i == 1
+		for _, name := range slices.Sorted(maps.Keys(state)) {
+			for _, fault := range fileFaults {
+				damaged := maps.Clone(state)
+				damaged[name] = fault.apply(rng, slices.Clone(state[name]), older[name])
+				t.Run(fmt.Sprintf("clean stop %v, %s, %s", clean, name, fault.name), func(t *testing.T) {
+					mayLose := holders[name]
+					if name == formatName || name == survivorsName {
+						mayLose = slices.Collect(maps.Keys(all))
+					}
+					// Only the purge log shows that an intact list is too old.
+					verifiable := name != survivorsName || fault.name != "older copy"
+					checkDamaged(t, writeFiles(t, damaged), all, mayLose, clean, verifiable)
+				})
+			}
+		}
+	}
+	if hits := startTiered(t, osFS{}, 2, b.swept, writeFiles(t, older)).served(t, objects); len(hits) > 0 {
+		t.Errorf("%d hits from an older copy of the whole directory", len(hits))
+	}
+}
+
+func checkDamaged(t *testing.T, dir string, all map[int]bool, mayLose []int, clean, verifiable bool) {
+	found := 0
+	if err := Verify(t.Context(), dir, func(int64, int64) {}, func(Damage) { found++ }); err != nil {
+		t.Fatal(err)
+	}
+	for boot := uint64(2); boot <= 3; boot++ {
+		b := startTiered(t, osFS{}, boot, 1<<60, dir)
+		hits := b.served(t, 2*len(all))
+		for i := range all {
+			if !hits[i] && !slices.Contains(mayLose, i) {
+				t.Errorf("start %d: object %d is lost, although it is in another file", boot, i)
+			}
+		}
+		s := b.Stats().Disk.Directories[0]
+		counted := s.SegmentsLost + s.ChecksumErrors + s.Emptied
+		if boot == 2 && clean && len(hits) < len(all) && (counted == 0 || found == 0 && verifiable) {
+			t.Errorf("%d objects are lost, but the counters report %d and Verify %d", len(all)-len(hits), counted, found)
+		}
+		if mayLose == nil && counted+int64(found) > 0 {
+			t.Errorf("start %d: the counters report %d and Verify %d without damage", boot, counted, found)
+		}
+		mustPut(t, b.disk, keyOf(b.disk, 1000), 1001<<32, 20_000)
+		b.stop()
+	}
+}
+
+// A kill costs no object that has been written, whether it is in the list or after it.
+func TestKillKeepsAllObjects(t *testing.T) {
+	const objects = 300
+	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
+	dir := t.TempDir()
+	r := startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), 1, 0)
+	fillDisk(t, r.Disk, 0, objects/2, 3000)
+	if err := r.volumes[0].saveSurvivors(7, false); err != nil {
+		t.Fatal(err)
+	}
+	fillDisk(t, r.Disk, objects/2, objects, 3000)
+	waitUntil(t, "all is written", r.idle)
+	for boot := uint64(2); boot <= 3; boot++ {
+		fs.kill()
+		r.abandonRun()
+		fs = newFaultFS(rand.New(rand.NewPCG(1, 1)))
+		r = startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), boot, 7)
+		for i := range objects {
+			wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32)
+		}
+		if s := r.Stats().Directories[0]; s.SegmentsLost+s.ChecksumErrors+s.Emptied > 0 {
+			t.Errorf("a kill is reported as damage: %+v", s)
+		}
+	}
+	r.stop(t)
+}
+
+// The list names records that a crash kept from the disk. New records must not take their positions.
+func TestLostPositionsAreNotReused(t *testing.T) {
+	for _, fault := range []func(string) error{os.Remove, func(path string) error { return os.Truncate(path, 2000) }} {
+		b := startTiered(t, osFS{}, 1, 0, t.TempDir())
+		fillDisk(t, b.disk, 0, 30, 100)
+		b.stop()
+		path := segmentFiles(t, b.dir)[0]
+		if err := fault(path); err != nil {
+			t.Fatal(err)
+		}
+		b = startTiered(t, osFS{}, 2, 0, b.dir)
+		fillDisk(t, b.disk, 100, 110, 700)
+		waitUntil(t, "all is written", b.disk.idle)
+		b = b.crashed(t)
+		for i := 100; i < 110; i++ {
+			wantTag(t, b.disk, keyOf(b.disk, i), uint64(i+1)<<32)
+		}
+	}
+}
+
+// A sweep neither overlooks the objects of a segment whose table is damaged, nor fails for ever.
+func TestSweepOfDamagedSegment(t *testing.T) {
+	for name, fault := range map[string]func(path string, size int64) error{
+		"missing":   func(path string, _ int64) error { return os.Remove(path) },
+		"truncated": func(path string, size int64) error { return os.Truncate(path, size/2) },
+		"first record and footer": func(path string, size int64) error {
+			flipBit(t, path, unitBytes)
+			flipBit(t, path, size-unitBytes)
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := startTiered(t, osFS{}, 1, 0, t.TempDir())
+			fillDisk(t, b.disk, 0, 60, 10_000)
+			b.stop()
+			b = startTiered(t, osFS{}, 2, 0, b.dir)
+			first := b.disk.volumes[0].allSegments()[0]
+			if err := fault(first.path, first.size); err != nil {
+				t.Fatal(err)
+			}
+			if err := b.sweepByFate(t); err != nil {
+				t.Fatal(err)
+			}
+			if hits := b.served(t, 60); !hits[59] || b.Stats().Disk.Directories[0].SegmentsLost != 1 {
+				t.Errorf("hits %v; %+v", hits, b.Stats().Disk.Directories[0])
+			}
+		})
+	}
+}
+
+// Read errors fail a sweep and delete nothing. If they last, purges matter more than the unreadable objects.
+func TestSweepWithReadErrors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
+		b := startTiered(t, fs, 1, 0, t.TempDir())
+		fillDisk(t, b.disk, 0, 60, 10_000)
+		waitUntil(t, "all is written", b.disk.idle)
+		fs.inject(failing(syscall.EIO, segmentName(1), "read"))
+		if err := b.sweepByFate(t); !errors.Is(err, syscall.EIO) || b.Stats().Disk.Directories[0].Objects != 60 {
+			t.Errorf("%d objects are left: %v", b.Stats().Disk.Directories[0].Objects, err)
+		}
+		b.disk.volumes[0].sweepFailing = time.Now().Add(-sweepPatience)
+		if err := b.sweepByFate(t); err != nil {
+			t.Fatal(err)
+		}
+		fs.inject(nil)
+		if hits := b.served(t, 60); hits[notPurged] || !hits[59] {
+			t.Errorf("hits %v", hits)
+		}
+	})
+}
+
+// A directory in use must have its list before a purge counts as swept. A broken one is emptied instead.
+func TestSweepWithoutAList(t *testing.T) {
+	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
+	b := startTiered(t, fs, 1, 0, t.TempDir())
+	fillDisk(t, b.disk, 0, 9, 100)
+	waitUntil(t, "all is written", b.disk.idle)
+	fs.inject(failing(syscall.ENOSPC, survivorsName, "write"))
+	sweep := func() error {
+		return b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Disk: keepAll, Order: 1 << 60})
+	}
+	if err := sweep(); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("the sweep returned %v", err)
+	}
+	fs.inject(failing(syscall.EROFS, "", "write", "create"))
+	fillDisk(t, b.disk, 9, 10, 100)
+	waitUntil(t, "the directory is broken", func() bool { return b.Stats().Disk.Directories[0].State == "broken" })
+	if err := sweep(); err != nil {
+		t.Fatal(err)
+	}
+	if s := b.crashed(t).Stats().Disk.Directories[0]; s.Objects != 0 || s.Emptied != 1 {
+		t.Errorf("after a crash: %+v", s)
+	}
+}
+
+// One of two directories loses its format file's content. The node starts, and the other keeps its objects.
+func TestDamagedFormatBesideAnotherDirectory(t *testing.T) {
+	for _, tc := range []struct{ name, foreign, state string }{{"only cache files", "", "serving"}, {"a foreign file", "notes.txt", "broken"}} {
+		t.Run(tc.name, func(t *testing.T) {
+			dirs := []string{t.TempDir(), t.TempDir()}
+			b := startTiered(t, osFS{}, 1, 0, dirs...)
+			fillDisk(t, b.disk, 0, 60, 100)
+			kept := b.Stats().Disk.Directories[1].Objects
+			b.stop()
+			flipBit(t, filepath.Join(dirs[0], formatName), int64(len("edge store\nversion 1\nseed 0")))
+			if tc.foreign != "" {
+				if err := os.WriteFile(filepath.Join(dirs[0], tc.foreign), nil, 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := Preflight(Config{Disk: configsOf(64<<20, dirs...)}); err != nil {
+				t.Error(err)
+			}
+			s := startTiered(t, osFS{}, 2, 0, dirs...).Stats().Disk.Directories
+			if s[0].State != tc.state || s[0].Objects != 0 || s[1].Objects != kept {
+				t.Errorf("%+v", s)
+			}
+		})
+	}
+}
+
+// With a million objects, the list is under 3 MB and adds under 0.5 s of CPU to a sweep or a start.
+func TestSoakListOfAMillion(t *testing.T) {
+	if os.Getenv("EDGE_SOAK") == "" {
+		t.Skip("EDGE_SOAK is not set")
+	}
+	for _, units := range []int{8, 200} { // objects of 4 and 100 KiB
+		b := openTiered(t, t.TempDir()).claim(t, 1, 0)
+		v, rng := b.disk.volumes[0], rand.New(rand.NewPCG(1, 1))
+		v.index = newDiskIndex(2_000_000)
+		var positions []uint64
+		for at := positionOf(1, 1); len(positions) < 1_000_000; at += uint64(units) {
+			positions, v.lastID = append(positions, at), at>>unitBits
+			v.index.put(rng.Uint64(), makeSlot(at, 1, 0))
+		}
+		began := time.Duration(cpuTime(t))
+		err := v.saveSurvivors(1, true)
+		sweep := time.Duration(cpuTime(t)) - began
+		_, list, readErr := listSegments(osFS{}, b.dir, v.format)
+		allowed := 0
+		for part := (survivors{}); allowed < len(positions); allowed++ {
+			at := positions[allowed]
+			if allowed == 0 || at>>unitBits != positions[allowed-1]>>unitBits {
+				part = list.in(at >> unitBits)
+			}
+			if !part.allows(at) || part.allows(at+1) { // a start makes two searches too
+				t.Fatalf("position %d is missing, or the next one is listed", at)
+			}
+		}
+		start := time.Duration(cpuTime(t)) - began - sweep
+		size := len(readFiles(t, b.dir)[survivorsName])
+		t.Logf("%d units: %d bytes; CPU: %v in a sweep, %v in a start", units, size, sweep, start)
+		if err := errors.Join(err, readErr, b.Close()); err != nil || size >= 3e6 {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+		if max(sweep, start) >= time.Second/2 {
+			t.Error("too slow")
+		}
+	}
+}
