@@ -140,9 +140,11 @@ func (d *datagrams) setUp() error {
 	return nil
 }
 
+// call never blocks (MSG_DONTWAIT), so it bypasses the scheduler, which would otherwise wake
+// another thread for it.
 func (d *datagrams) call(number, fd uintptr, hdrs *mmsghdr, n int) {
 	for {
-		did, _, errno := unix.Syscall6(number, fd, uintptr(unsafe.Pointer(hdrs)), uintptr(n), unix.MSG_DONTWAIT, 0, 0)
+		did, _, errno := unix.RawSyscall6(number, fd, uintptr(unsafe.Pointer(hdrs)), uintptr(n), unix.MSG_DONTWAIT, 0, 0)
 		if d.n, d.err = int(did), nil; errno == 0 {
 			return
 		}
