@@ -33,7 +33,7 @@ type finding struct {
 	wildcard bool   // some of the answer came from a wildcard
 	choice   choice // for names that stand for nodes
 	steered  bool   // it did choose
-	network  uint8  // how many bits of the client's address the place is for
+	extent   extent // of the place
 	cut      bool   // something that is additional was left out for size
 	scope    uint8  // that the answer holds for
 	place    Place

@@ -1,7 +1,6 @@
 package dnsgeo
 
-// The table of countries that edge brings: by address from iploc, centres from
-// Natural Earth.
+// The built-in table of countries: addresses from iploc, centres of population from GeoNames.
 
 import (
 	_ "embed"
@@ -18,7 +17,9 @@ var centroids string
 // country is what is known of one.
 type country struct {
 	at        Point
+	vector    vector // the same point
 	continent string
+	name      string
 }
 
 // countries by code.
@@ -53,9 +54,51 @@ func countryTable() map[string]country {
 		if err1 != nil || err2 != nil { // the heading
 			continue
 		}
-		table[fields[0]] = country{Point{lat, lon}, table[fields[0]].continent}
+		at := Point{lat, lon}
+		table[fields[0]] = country{at, at.vector(), table[fields[0]].continent, strings.Trim(fields[3], "\"\r\n")}
 	}
 	return table
+}
+
+// outlyingCities are hosting cities that are nearer to another country's centre, or to
+// another entry here, than to the centre of their own country.
+var outlyingCities = map[string][]Point{
+	"AU": {{-32.0, 115.9}, {-12.5, 130.8}},               // Perth, Darwin
+	"BR": {{-3.1, -60.0}, {-3.7, -38.5}},                 // Manaus, Fortaleza
+	"CA": {{43.7, -79.4}, {45.5, -73.6}, {49.3, -123.1}}, // Toronto, Montreal, Vancouver
+	"IN": {{28.6, 77.2}, {13.0, 77.6}, {22.6, 88.4}},     // Delhi, Bengaluru, Kolkata
+	"NG": {{6.5, 3.4}},                                   // Lagos
+	"PK": {{33.7, 73.1}},                                 // Islamabad
+	"SA": {{26.4, 50.1}},                                 // Dammam
+	"ZA": {{-29.9, 31.0}},                                // Durban
+	"RU": {
+		{55.8, 37.6}, {59.9, 30.3}, {55.0, 82.9}, // Moscow, Saint Petersburg, Novosibirsk
+		{56.0, 92.9}, {48.5, 135.1}, {43.1, 131.9}, // Krasnoyarsk, Khabarovsk, Vladivostok
+	},
+	"US": {
+		{39.0, -77.5}, {40.7, -74.0}, {42.4, -71.1}, {25.8, -80.2}, // Ashburn, New York, Boston, Miami
+		{45.0, -93.3}, {34.1, -118.2}, {47.6, -122.3}, // Minneapolis, Los Angeles, Seattle
+	},
+}
+
+// countryAt estimates the country of a PoP, which is configured with coordinates only. Near
+// a border, the result may be the neighbouring country.
+func countryAt(at vector) string {
+	best, nearness := "", -2.0
+	consider := func(code string, v vector) {
+		if n := at.dot(v); n > nearness || n == nearness && code < best {
+			best, nearness = code, n
+		}
+	}
+	for code, c := range countries {
+		consider(code, c.vector)
+	}
+	for code, cities := range outlyingCities {
+		for _, city := range cities {
+			consider(code, city.vector())
+		}
+	}
+	return best
 }
 
 // builtin locates by iploc, which knows the country alone, and not how large the

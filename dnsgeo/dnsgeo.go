@@ -8,6 +8,7 @@
 //	answer.go   finds the zone and name, and the kind of answer (RFC 1034 4.3.2)
 //	subnet.go   validates the raw EDNS Client Subnet option (RFC 7871)
 //	place.go    maps an address to a location
+//	distance.go estimates the network distance to a PoP, with the data in gateways.go
 //	pick.go     chooses addresses for a location, with reasons; a pure function
 //
 // Zones, locations and nodes are compiled into an immutable snapshot, which is replaced

@@ -146,6 +146,7 @@ type template struct {
 type fastSlot struct {
 	hash     uint64
 	network  uint64 // 0 for all
+	resolver uint64 // the only resolver network that it is valid for; 0 for all
 	made     uint64 // fast.made when it was filled
 	template *template
 	steers   *dynamic // the answer depends on the client
@@ -214,17 +215,16 @@ func (f *fast) fromCache(out, raw []byte, from netip.AddrPort, now time.Time) ([
 	}
 	client, hash := from.Addr(), f.hash(p)
 	slot := f.find(f.slots, hash, 0, p)
-	var key uint64
-	var asked netip.Prefix
 	if slot != nil && slot.steers != nil {
-		asked = netip.PrefixFrom(client, client.BitLen())
+		source := netip.PrefixFrom(client, client.BitLen())
+		asked := source
 		if told, ok := p.subnet.prefix(); ok && slot.bySubnet {
 			asked = told
 		}
-		key = network(asked)
 		steered := slot
-		if slot = f.find(f.slots, hash, key, p); slot == nil {
-			slot = f.choose(steered, hash, key, asked, p)
+		slot = f.find(f.slots, hash, network(asked), p)
+		if slot == nil || slot.resolver != 0 && slot.resolver != network(source) {
+			slot = f.choose(steered, hash, asked, client, p)
 		}
 	}
 	if slot != nil && (slot.template.until == 0 || now.UnixNano() < slot.template.until) {
@@ -283,23 +283,23 @@ func (t *template) answers(name []byte, p *plain) bool {
 }
 
 // choose picks nodes for a network that is new, and finds the template with them.
-func (f *fast) choose(steered *fastSlot, hash, key uint64, asked netip.Prefix, p *plain) *fastSlot {
-	where, of := f.snap.zones.places.locate(asked.Addr(), f.snap.fleet)
+func (f *fast) choose(steered *fastSlot, hash uint64, asked netip.Prefix, resolver netip.Addr, p *plain) *fastSlot {
+	where, e := f.snap.locateClient(asked, resolver)
 	c := pick(&where, asked, f.snap.fleet, steered.steers, familiesOf(p.qtype), nil)
 	slot := f.find(f.chosen, hash, f.nodes(&c), p)
 	if slot == nil {
 		return nil
 	}
 	filled := *slot
-	filled.scope = max(uint8(of.Bits()), c.spread)
-	filled.network = key
+	filled.scope = max(e.bits, c.spread)
+	filled.network, filled.resolver = network(asked), e.resolver
 	filled.tally = f.tally(slot.tally.at(&where))
-	if !wide(asked, uint8(of.Bits())) {
+	if !e.cacheable {
 		*slot = filled // for this time
 		slot.network = f.nodes(&c)
 		return slot
 	}
-	kept := f.put(f.slots, hash, key)
+	kept := f.put(f.slots, hash, filled.network)
 	*kept = filled
 	return kept
 }
@@ -421,12 +421,12 @@ func (f *fast) learn(hash uint64, base int) func(*snapshot, *query, *dns.Msg, *f
 		slot = f.put(f.chosen, hash, f.nodes(&found.choice))
 		slot.template, slot.bySubnet, slot.tally = t, found.zone.subnet, counted
 		asked, _ := q.client(found.zone)
-		if !wide(asked, found.network) {
+		if !found.extent.cacheable {
 			return
 		}
 		slot = f.put(f.slots, hash, network(asked))
 		slot.template, slot.bySubnet, slot.tally = t, found.zone.subnet, counted
-		slot.scope = max(found.network, found.choice.spread)
+		slot.scope, slot.resolver = max(found.extent.bits, found.choice.spread), found.extent.resolver
 	}
 }
 

@@ -47,12 +47,12 @@ type member struct {
 
 // site is where nodes are.
 type site struct {
-	name   string
-	at     vector
-	placed bool
-	hash   uint64
-	stats  *SiteStats
-	of     [families]siteNodes
+	name        string
+	destination // valid if placed
+	placed      bool
+	hash        uint64
+	stats       *SiteStats
+	of          [families]siteNodes
 }
 
 // siteNodes are the nodes of a site that have an address of a family.
@@ -125,16 +125,16 @@ func (f *fleet) siteOf(n *Node) int {
 	for i := range f.sites {
 		if f.sites[i].name == name {
 			if s := &f.sites[i]; !s.placed && n.Place != nil {
-				s.at, s.placed = n.Place.vector(), true
+				s.destination, s.placed = newDestination(*n.Place), true
 			}
 			return i
 		}
 	}
-	var at vector
-	if n.Place != nil {
-		at = n.Place.vector()
+	s := site{name: name, placed: n.Place != nil, hash: xxh3.HashString("site " + name)}
+	if s.placed {
+		s.destination = newDestination(*n.Place)
 	}
-	f.sites = append(f.sites, site{name: name, at: at, placed: n.Place != nil, hash: xxh3.HashString("site " + name)})
+	f.sites = append(f.sites, s)
 	return len(f.sites) - 1
 }
 

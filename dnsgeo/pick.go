@@ -4,7 +4,7 @@ package dnsgeo
 // same at every responder that sees the same nodes. What has a memory (probes,
 // shedding) is decided before.
 //
-//	sites      nearest first; those that operators prefer for the place before
+//	sites      nearest first (distance.go); those that operators prefer for the place before
 //	each site  passes part of its clients on while it sheds
 //	its nodes  in the order of a weighted rendezvous with the client's network
 //	no node    what the name's policy says
@@ -84,9 +84,9 @@ func draw(key, hash uint64) float64 {
 // ranked is a site with its place in the order for a client.
 type ranked struct {
 	site     int
-	override int     // 0 for the first that operators prefer
-	near     float64 // more is nearer
-	known    bool    // it is a distance
+	override int  // 0 for the first that operators prefer
+	path     path // if the distance is unknown, longer than any real path
+	known    bool // it is a distance
 }
 
 // byFamily adds what was said for each family, once where it is the same.
@@ -197,12 +197,12 @@ func servedOtherwise(family family, f *fleet, order []ranked) bool {
 
 // rank puts the sites of a name in the order of a client.
 func rank(order []ranked, place *Place, key uint64, f *fleet, d *dynamic, why *reasons) []ranked {
-	var at vector
+	var from departure
 	placed := place.HasPoint
 	if placed {
-		at = place.Point.vector() // which takes a while
+		from = newDeparture(place.Point.vector(), place.Country)
 	} else if i := f.siteNamed(place.Site); i >= 0 {
-		at, placed = f.sites[i].at, f.sites[i].placed
+		from, placed = newDeparture(f.sites[i].at, ""), f.sites[i].placed
 	}
 	for i := range f.sites {
 		s := &f.sites[i]
@@ -214,21 +214,21 @@ func rank(order []ranked, place *Place, key uint64, f *fleet, d *dynamic, why *r
 			r.override = n
 		}
 		if placed && s.placed {
-			r.near, r.known = at.dot(s.at), true
+			r.path, r.known = from.pathTo(&s.destination), true
 		} else { // every site of which this is not known is as good, behind the others
-			r.near = draw(key, s.hash) - 2
+			r.path.km = beyondAnyPath * (2 - draw(key, s.hash))
 		}
 		order = append(order, r)
 	}
 	slices.SortStableFunc(order, func(a, b ranked) int {
-		return cmp.Or(cmp.Compare(a.override, b.override), cmp.Compare(b.near, a.near), cmp.Compare(a.site, b.site))
+		return cmp.Or(cmp.Compare(a.override, b.override), cmp.Compare(a.path.km, b.path.km), cmp.Compare(a.site, b.site))
 	})
 	if why != nil {
 		for i, r := range order {
 			s := &f.sites[r.site]
 			text := "distance unknown, ranked by a hash of the client's network"
 			if r.known {
-				text = fmt.Sprintf("%d km away", at.kilometres(s.at))
+				text = r.path.String()
 			}
 			if r.override < len(place.Prefer) {
 				text += ", preferred for " + place.PreferBy

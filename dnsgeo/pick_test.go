@@ -152,9 +152,9 @@ func TestKilometres(t *testing.T) {
 		{Point{60, -20}, Point{60, 160}, 6672},   // over the pole, and not along the circle of latitude
 		{Point{-89.5, 0}, Point{-89.5, 180}, 111},
 	} {
-		for _, got := range []int{c.from.vector().kilometres(c.to.vector()), c.to.vector().kilometres(c.from.vector())} {
-			if got != c.want {
-				t.Errorf("%v to %v: %d km, want %d", c.from, c.to, got, c.want)
+		for _, got := range []float64{c.from.vector().kilometres(c.to.vector()), c.to.vector().kilometres(c.from.vector())} {
+			if int(math.Round(got)) != c.want {
+				t.Errorf("%v to %v: %.1f km, want %d", c.from, c.to, got, c.want)
 			}
 		}
 	}

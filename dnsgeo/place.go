@@ -27,6 +27,9 @@ type Place struct {
 	PreferBy string   `json:"prefer_by,omitempty"`
 }
 
+// steers reports whether the place is enough to rank PoPs.
+func (p *Place) steers() bool { return p.HasPoint || len(p.Prefer) > 0 }
+
 // Locator is a source of places: an address in, the place and the network that
 // it is so for out. A place without Source is not known there.
 type Locator interface {

@@ -35,8 +35,8 @@ func (v vector) dot(w vector) float64 { return v[0]*w[0] + v[1]*w[1] + v[2]*w[2]
 const earthRadius = 6371 // kilometres
 
 // kilometres along the great circle.
-func (v vector) kilometres(w vector) int {
+func (v vector) kilometres(w vector) float64 {
 	// By the chord, which stays exact where points are near each other.
 	x, y, z := v[0]-w[0], v[1]-w[1], v[2]-w[2]
-	return int(math.Round(2 * earthRadius * math.Asin(min(1, math.Sqrt(x*x+y*y+z*z)/2))))
+	return 2 * earthRadius * math.Asin(min(1, math.Sqrt(x*x+y*y+z*z)/2))
 }

@@ -13,14 +13,42 @@ import (
 // steer answers for a name that stands for nodes.
 func (s *snapshot) steer(q *query, m *dns.Msg, f *finding) {
 	client, told := q.client(f.zone)
-	place, prefix := s.zones.places.locate(client.Addr(), s.fleet)
-	f.place = place
-	f.choice = pick(&place, client, s.fleet, f.owner.dynamic, familiesOf(q.qtype), nil)
-	f.steered, f.network = true, uint8(prefix.Bits())
+	f.place, f.extent = s.locateClient(client, q.from)
+	f.choice = pick(&f.place, client, s.fleet, f.owner.dynamic, familiesOf(q.qtype), nil)
+	f.steered = true
 	if told {
-		f.scope = max(f.network, f.choice.spread)
+		f.scope = max(f.extent.bits, f.choice.spread)
 	}
 	m.Answer = s.fleet.records(m.Answer, f.owner.dynamic, &f.choice, f.name, q.qtype)
+}
+
+// extent describes the queries to which a location applies.
+type extent struct {
+	bits uint8 // length of the client's prefix
+	// resolver is the network key of the resolver, if the location depends on it; else 0.
+	resolver uint64
+	// cacheable reports whether all queries with the same network keys have this location.
+	cacheable bool
+}
+
+// locateClient returns the location of a client. If the client is a subnet that no source can
+// locate, such as a private one, the resolver's location is used (RFC 7871 11.3).
+func (s *snapshot) locateClient(client netip.Prefix, resolver netip.Addr) (Place, extent) {
+	place, prefix := s.zones.places.locate(client.Addr(), s.fleet)
+	e := extent{bits: uint8(prefix.Bits()), cacheable: wide(client, uint8(prefix.Bits()))}
+	if place.steers() {
+		return place, e
+	}
+	source := netip.PrefixFrom(resolver, resolver.BitLen())
+	fallback, prefix := s.zones.places.locate(resolver, s.fleet)
+	e.resolver, e.cacheable = network(source), e.cacheable && wide(source, uint8(prefix.Bits()))
+	if !fallback.steers() {
+		return place, e
+	}
+	// With scope 0, the resolver would give this answer to clients that can be located, too.
+	_, spread := spreadKey(client)
+	e.bits = max(e.bits, spread)
+	return fallback, e
 }
 
 // client is whom the answer is for: the network that the resolver tells, or the

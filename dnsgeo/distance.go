@@ -1,0 +1,158 @@
+package dnsgeo
+
+// The network distance from a client to a PoP. It is the great circle if the PoP is nearby, in
+// the client's country or in its meshed region. Otherwise it is the shortest path
+//
+//	client -> a gateway of the client's region -> a gateway of the PoP's region -> PoP
+//
+// A side without a region has no gateway. The PoP's gateway is also left out if the client's is
+// near the PoP.
+
+import (
+	"fmt"
+	"math"
+	"strings"
+)
+
+const (
+	// nearbyKilometres is the distance up to which a PoP is reached directly.
+	nearbyKilometres = 1000
+	// beyondAnyPath is more kilometres than three great circles can add up to.
+	beyondAnyPath = 100_000
+	// gatewaysMax is the most that a region may have.
+	gatewaysMax = 4
+)
+
+// gateway is a city through which a region reaches the rest of the world.
+type gateway struct {
+	name string
+	at   vector
+}
+
+func newGateway(name string, latitude, longitude float64) *gateway {
+	return &gateway{name, Point{latitude, longitude}.vector()}
+}
+
+// region is a group of countries with the same gateways.
+type region struct {
+	countries string // ISO codes, separated by spaces
+	gateways  []*gateway
+	meshed    bool // its countries reach each other directly
+}
+
+// regionOf maps a country's code to its region.
+var regionOf = func() map[string]*region {
+	all := make(map[string]*region)
+	for i := range regions {
+		for code := range strings.FieldsSeq(regions[i].countries) {
+			all[code] = &regions[i]
+		}
+	}
+	return all
+}()
+
+// path is the estimated route to a PoP.
+type path struct {
+	km          float64
+	exit, entry *gateway // of the client's region and the PoP's; nil if there is none on the path
+}
+
+// via returns the names of the gateways on the path.
+func (p path) via() (names []string) {
+	if p.exit != nil {
+		names = append(names, p.exit.name)
+	}
+	if p.entry != nil && p.entry != p.exit {
+		names = append(names, p.entry.name)
+	}
+	return names
+}
+
+func (p path) String() string {
+	if via := p.via(); via != nil {
+		return fmt.Sprintf("%.0f km via %s", p.km, strings.Join(via, " and "))
+	}
+	return fmt.Sprintf("%.0f km away", p.km)
+}
+
+// destination is the location of a PoP.
+type destination struct {
+	at      vector
+	country string
+	region  *region // nil if its country has none
+	// fromEntry has the kilometres from each gateway of the region.
+	fromEntry [gatewaysMax]float64
+	// fromExit has the rest of the path from every gateway in the world.
+	fromExit map[*gateway]path
+}
+
+func newDestination(p Point) destination {
+	d := destination{at: p.vector(), fromExit: make(map[*gateway]path)}
+	d.country = countryAt(d.at)
+	if d.region = regionOf[d.country]; d.region != nil {
+		for i, g := range d.region.gateways {
+			d.fromEntry[i] = g.at.kilometres(d.at)
+		}
+	}
+	for i := range regions {
+		for _, g := range regions[i].gateways {
+			d.fromExit[g] = d.pathFrom(g.at, g.at.kilometres(d.at))
+		}
+	}
+	return d
+}
+
+// pathFrom returns the path from a well-connected point, whose great circle to the PoP is direct.
+func (d *destination) pathFrom(at vector, direct float64) path {
+	if d.region == nil || direct <= nearbyKilometres {
+		return path{km: direct}
+	}
+	best := path{km: math.Inf(1)}
+	for i, g := range d.region.gateways {
+		if km := at.kilometres(g.at) + d.fromEntry[i]; km < best.km {
+			best = path{km: km, entry: g}
+		}
+	}
+	return best
+}
+
+// departure is the location of a client.
+type departure struct {
+	at      vector
+	country string
+	region  *region // nil if its country has none
+	// toExit has the kilometres to each gateway of the region.
+	toExit [gatewaysMax]float64
+}
+
+// newDeparture locates a client. Without a country, as in the operator's map, all its paths
+// are great circles.
+func newDeparture(at vector, country string) departure {
+	c := departure{at: at, country: country, region: regionOf[country]}
+	if c.region != nil {
+		for i, g := range c.region.gateways {
+			c.toExit[i] = at.kilometres(g.at)
+		}
+	}
+	return c
+}
+
+// pathTo returns the shortest path to a PoP.
+func (c *departure) pathTo(d *destination) path {
+	direct := c.at.kilometres(d.at)
+	switch {
+	case direct <= nearbyKilometres, c.country == "", c.country == d.country:
+		return path{km: direct}
+	case c.region == nil:
+		return d.pathFrom(c.at, direct)
+	case c.region == d.region && c.region.meshed:
+		return path{km: direct}
+	}
+	best := path{km: math.Inf(1)}
+	for i, g := range c.region.gateways {
+		if rest := d.fromExit[g]; c.toExit[i]+rest.km < best.km {
+			best = path{km: c.toExit[i] + rest.km, exit: g, entry: rest.entry}
+		}
+	}
+	return best
+}

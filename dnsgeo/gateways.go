@@ -1,0 +1,90 @@
+package dnsgeo
+
+// Cables do not follow great circles. This file lists the regions whose international traffic
+// takes a detour, and the cities that it passes through. distance.go applies it. Each entry needs
+// a reason in the layout of the networks, not only a better score in a measurement.
+
+var (
+	frankfurt    = newGateway("Frankfurt", 50.1, 8.7)
+	fujairah     = newGateway("Fujairah", 25.1, 56.3)
+	hongKong     = newGateway("Hong Kong", 22.3, 114.2)
+	johannesburg = newGateway("Johannesburg", -26.2, 28.0)
+	marseille    = newGateway("Marseille", 43.3, 5.4)
+	miami        = newGateway("Miami", 25.8, -80.2)
+	moscow       = newGateway("Moscow", 55.8, 37.6)
+	mumbai       = newGateway("Mumbai", 19.1, 72.9)
+	sanJose      = newGateway("San Jose", 37.3, -121.9)
+	singapore    = newGateway("Singapore", 1.3, 103.9)
+)
+
+// A country that is in no region connects directly.
+var regions = []region{
+	{
+		// The cables along Africa's coasts end in Europe, and neighbours often exchange traffic there.
+		countries: "AO BF BI BJ CD CF CG CI CM CV DJ DZ EG EH ER ET GA GH GM GN GQ GW LR LY MA ML MR NE NG SC SD SH SL SN SO SS ST TD TG TN",
+		gateways:  []*gateway{marseille},
+	},
+	{
+		// Southern and eastern Africa also reach each other, over land and along the east coast.
+		countries: "BW KE KM LS MG MW MZ NA RW SZ TZ UG YT ZA ZM ZW",
+		gateways:  []*gateway{marseille},
+		meshed:    true,
+	},
+	{
+		// Mauritius and Réunion lie on the cable from South Africa to Malaysia.
+		countries: "MU RE",
+		gateways:  []*gateway{marseille, johannesburg, singapore},
+	},
+	{
+		// The Levant and the Red Sea coast buy transit in Europe, across the Mediterranean.
+		countries: "IL JO LB PS SA SY YE",
+		gateways:  []*gateway{marseille},
+	},
+	{
+		// The Gulf states share regional cables, and lie on those between Europe and India.
+		countries: "AE BH KW OM QA",
+		gateways:  []*gateway{marseille, mumbai},
+		meshed:    true,
+	},
+	{
+		// Land routes from Turkey, Iran, Iraq, the Caucasus and Central Asia lead to central Europe.
+		countries: "AF AM AZ GE IQ IR KG KZ TJ TM TR UZ",
+		gateways:  []*gateway{frankfurt},
+	},
+	{
+		// Russia's networks meet, and leave the country, in its west.
+		countries: "RU",
+		gateways:  []*gateway{moscow},
+	},
+	{
+		// Little traffic crosses the Himalayas. South Asia's cables run west through Suez and east
+		// to Singapore and Hong Kong.
+		countries: "BD BT IN LK MV NP",
+		gateways:  []*gateway{marseille, singapore, hongKong},
+		meshed:    true,
+	},
+	{
+		// Pakistan is on the same cables and has others to the Gulf, but no land route to India.
+		countries: "PK",
+		gateways:  []*gateway{marseille, singapore, hongKong, fujairah},
+	},
+	{
+		// East and Southeast Asia are densely connected. They reach other continents through the
+		// Strait of Malacca or across the Pacific, and rarely across Siberia.
+		countries: "BN CN GU HK ID JP KH KP KR LA MM MN MO MP MY PH PW SG TH TL TW VN",
+		gateways:  []*gateway{singapore, sanJose},
+		meshed:    true,
+	},
+	{
+		// Few routes cross the Amazon, so the north of South America connects through Florida.
+		countries: "CO EC GF GY SR VE",
+		gateways:  []*gateway{miami},
+	},
+	{
+		// The rest of South America is connected over land, and most of its cables lead to the
+		// United States, not to Africa or Europe.
+		countries: "AR BO BR CL FK PE PY UY",
+		gateways:  []*gateway{miami},
+		meshed:    true,
+	},
+}
