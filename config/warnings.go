@@ -43,12 +43,27 @@ func (c *Config) warn(d *decoder) {
 	if !c.dnsAlone {
 		c.warnOrigins(d)
 		c.warnStreams(d)
+		if key := c.MissingCoordinate(); key != "" {
+			d.warn("cluster.place", "has no "+key+", which is read as 0: set both lat and lon")
+		}
 		report := func(path, text string) { d.warn(join("hosts", path), text) }
 		route.WarnAccess(c.Hosts, origin.Layouts(c.Origins), func(path string) int { return d.nearestLine(join("hosts", path)) }, report)
 		route.WarnHosts(c.Hosts, report)
 	}
 	slices.SortStableFunc(d.warnings, func(a, b Problem) int { return a.Line - b.Line })
 	c.warnings = d.warnings
+}
+
+// MissingCoordinate returns "lat" or "lon" if cluster.place is set without that key, and else "".
+func (c *Config) MissingCoordinate() string {
+	switch p := c.Cluster.Place; {
+	case p == nil:
+	case p.Lat == 0 && c.lines["cluster.place.lat"] == 0:
+		return "lat"
+	case p.Lon == 0 && c.lines["cluster.place.lon"] == 0:
+		return "lon"
+	}
+	return ""
 }
 
 // values yields every single value of the configuration with its path. Most struct fields of a

@@ -25,8 +25,9 @@ const databaseBytesMax = 1 << 30
 // database is one file, read whole: a mapped file that somebody cuts short
 // would end the program.
 type database struct {
-	reader *maxminddb.Reader
-	flat   bool // its records are a flatRecord each
+	reader    *maxminddb.Reader
+	flat      bool // its records are a flatRecord each
+	hasPoints bool // some of its first records have coordinates
 	// recent are records that were decoded, by their offset. Two lookups that race
 	// for an entry write the same.
 	recent [1 << 13]atomic.Pointer[decoded]
@@ -104,7 +105,25 @@ func openDatabase(path string) (*database, error) {
 		return nil, fmt.Errorf("is not a MaxMind database, or is truncated: %w", err)
 	}
 	d := &database{reader: reader}
-	return d, d.findLayout()
+	if err := d.findLayout(); err != nil {
+		return nil, err
+	}
+	d.hasPoints = d.findPoint()
+	return d, nil
+}
+
+// findPoint reports whether one of the first records has coordinates.
+func (d *database) findPoint() bool {
+	looked := 0
+	for found := range d.reader.Networks() {
+		if looked++; found.Err() != nil || looked > sampleMax {
+			break
+		}
+		if decode(found, d.flat).HasPoint {
+			return true
+		}
+	}
+	return false
 }
 
 // findLayout looks at records until one says where somebody is, and how.

@@ -84,7 +84,7 @@ func (s *snapshot) warnings(sites bool) warnings {
 	if sites {
 		all = append(all, s.fleet.checkSites(s.zones)...)
 	}
-	return all
+	return append(all, s.steeringWarnings()...)
 }
 
 // Warnings lists what is taken as the configuration and its files have it, and is hardly
@@ -123,7 +123,7 @@ func (r *Responder) refresh(now time.Time) {
 	if !s.fleet.differs(s.zones, nodes) {
 		return
 	}
-	r.snap.Store(&snapshot{zones: s.zones, fleet: r.fleet(s.zones, nodes, s.fleet), txtRecords: s.txtRecords})
+	r.replace(&snapshot{zones: s.zones, fleet: r.fleet(s.zones, nodes, s.fleet), txtRecords: s.txtRecords})
 }
 
 // fleet makes one, and gives its sites what counts them.

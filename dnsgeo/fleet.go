@@ -226,7 +226,8 @@ func (f *fleet) differs(z *zones, nodes []Node) bool {
 	return !slices.EqualFunc(f.input, nodes, func(a, b Node) bool {
 		// Loads and lags move all the time; what they lead to counts.
 		same := a.Name == b.Name && a.Site == b.Site && samePlace(a.Place, b.Place) && slices.Equal(a.Addresses, b.Addresses) &&
-			a.Port == b.Port && a.HTTPS == b.HTTPS && a.H2 == b.H2 && a.H3 == b.H3 && a.Weight == b.Weight && a.Shed == b.Shed
+			a.Port == b.Port && a.HTTPS == b.HTTPS && a.H2 == b.H2 && a.H3 == b.H3 && a.Weight == b.Weight && a.Shed == b.Shed &&
+			a.Warning == b.Warning
 		return same && awayOf(&a, &z.leave) == awayOf(&b, &z.leave)
 	})
 }

@@ -21,6 +21,8 @@ type Node struct {
 	HTTPS, H2, H3 bool
 	// Weight against the others of its site; 0 is 100.
 	Weight int
+	// Warning is about the node's settings. It is reported unless the node is taken out.
+	Warning string
 
 	// Away says why it may not be in answers: dead, draining, fenced, joining,
 	// out (by an operator), unhealthy. "" is a node that serves.

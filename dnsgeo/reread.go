@@ -98,7 +98,7 @@ func (r *Responder) rereadPlaces() {
 	}
 	z := *s.zones
 	z.places, s.zones = next, &z
-	r.snap.Store(&s)
+	r.replace(&s)
 	r.stats.Rereads.Add(1)
 	r.log.Info("location data reloaded")
 	r.warn(next.warnings.in("places"))

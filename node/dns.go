@@ -50,7 +50,12 @@ func CheckDNS(cfg *config.Config) (warnings []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return responder.Warnings(), nil
+	warnings = responder.Warnings()
+	steers := slices.ContainsFunc(cfg.DNS.Zones, func(z dnsgeo.Zone) bool { return len(z.Dynamic) > 0 })
+	if private := privateAddressWarning(&cfg.Cluster, cfg.Node, configuredAddresses(cfg)); steers && private != "" {
+		warnings = append(warnings, private)
+	}
+	return warnings, nil
 }
 
 // openDNS makes the responder and opens its sockets, where there is one.

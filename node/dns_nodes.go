@@ -37,7 +37,11 @@ func (n *node) members() []dnsgeo.Node {
 	if last := n.restarts.lastMembers.Load(); last != nil {
 		return slices.Clone(*last)
 	}
-	return dnsNodes(n.cluster.Members(), n.spread.Lags())
+	nodes := dnsNodes(n.cluster.Members(), n.spread.Lags())
+	for i := range nodes {
+		nodes[i].Warning = privateAddressWarning(&n.reloader.Current().Cluster, nodes[i].Name, nodes[i].Addresses)
+	}
+	return nodes
 }
 
 // dnsNodes turns the members into what answers are made of; lags is for how long some

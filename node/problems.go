@@ -43,7 +43,7 @@ func (n *node) problems() (all []view.Problem) {
 		all = append(all, nodeProblem(view.Critical, "the node is out of service", *why, time.Time{}))
 	}
 	st := n.status()
-	return slices.Concat(all, statusProblems(&st), n.adminTLSProblems(), n.siteProblems(), n.limitProblems())
+	return slices.Concat(all, statusProblems(&st), n.adminTLSProblems(), n.siteProblems(), n.dnsProblems(), n.limitProblems())
 }
 
 func (n *node) adminTLSProblems() (all []view.Problem) {

@@ -1,0 +1,101 @@
+package dnsgeo
+
+// Warnings about set-ups that work, but do not send clients to the nearest PoP.
+
+import (
+	"slices"
+	"strings"
+)
+
+// wideCountries often have several PoPs, thousands of kilometres apart.
+var wideCountries = []string{"US", "AU"}
+
+// sitesNamedMax is how many PoPs one warning lists.
+const sitesNamedMax = 8
+
+// SteeringWarnings lists the reasons why clients may not reach their nearest PoP. They are
+// also part of Warnings.
+func (r *Responder) SteeringWarnings() []string { return r.snap.Load().steeringWarnings() }
+
+// steeringWarnings ignores the nodes' health, so that a failure does not change the result.
+func (s *snapshot) steeringWarnings() (found warnings) {
+	if len(s.zones.names) == 0 {
+		return nil
+	}
+	serving := make([][families]bool, len(s.fleet.sites))
+	for i := range s.fleet.nodes {
+		if m := &s.fleet.nodes[i]; !strings.HasPrefix(m.Away, AwayOut) {
+			for family := range families {
+				serving[m.site][family] = serving[m.site][family] || len(m.addresses[family]) > 0
+			}
+			if m.Warning != "" {
+				found.addOnce(m.Warning)
+			}
+		}
+	}
+	checkedAll := false
+	for _, d := range s.zones.names {
+		if d.sites == nil && checkedAll {
+			continue
+		}
+		checkedAll = checkedAll || d.sites == nil
+		var sites, withIPv6 []*site
+		for i, has := range serving {
+			if site := &s.fleet.sites[i]; d.has(site.name) && (has[ipv4] || has[ipv6]) {
+				if sites = append(sites, site); has[ipv6] {
+					withIPv6 = append(withIPv6, site)
+				}
+			}
+		}
+		if len(sites) > 1 {
+			found.checkSteering(sites, withIPv6, s.zones.places)
+		}
+	}
+	return found
+}
+
+// checkSteering checks the PoPs of one name.
+func (w *warnings) checkSteering(sites, withIPv6 []*site, p *places) {
+	if _, names := listSites(sites, func(s *site) bool { return !s.placed }); names != "" {
+		w.addOnce("PoPs without coordinates are ranked last for every client: set cluster.place in " + names)
+	}
+	if _, names := listSites(sites, func(s *site) bool { return !slices.Contains(withIPv6, s) }); names != "" && len(withIPv6) > 0 {
+		w.addOnce("PoPs without an IPv6 address lose their IPv6 clients to more distant ones: add an address in " + names)
+	}
+	if p.table != nil || slices.ContainsFunc(p.databases, func(d *database) bool { return d.hasPoints }) {
+		return
+	}
+	for _, code := range wideCountries {
+		n, names := listSites(sites, func(s *site) bool { return s.placed && s.country == code })
+		if n > 1 && p.country[code] == nil {
+			w.addOnce("all clients in " + code + " get the same PoP among " + names + ": add a city database to dns.places.databases")
+		}
+	}
+}
+
+// listSites returns the number and the names of the sites that match.
+func listSites(sites []*site, matches func(*site) bool) (int, string) {
+	var names []string
+	for _, s := range sites {
+		if matches(s) {
+			names = append(names, s.name)
+		}
+	}
+	n := len(names)
+	if n > sitesNamedMax {
+		names = append(names[:sitesNamedMax], "...")
+	}
+	return n, strings.Join(names, ", ")
+}
+
+func (w *warnings) addOnce(text string) {
+	if !slices.Contains(*w, text) {
+		w.add("%s", text)
+	}
+}
+
+// replace activates a snapshot, and logs the steering warnings that are new in it.
+func (r *Responder) replace(s *snapshot) {
+	known := r.snap.Swap(s).steeringWarnings()
+	r.warn(slices.DeleteFunc(s.steeringWarnings(), func(text string) bool { return slices.Contains(known, text) }))
+}
