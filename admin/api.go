@@ -197,6 +197,16 @@ func (s *Server) locate(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, found)
 }
 
+// locateCountries responds with the PoP of every country.
+func (s *Server) locateCountries(w http.ResponseWriter, r *http.Request) {
+	world, err := s.src.World(r.Context(), r.URL.Query().Get("name"))
+	if err != nil {
+		writeProblem(w, http.StatusUnprocessableEntity, err.Error())
+		return
+	}
+	writeJSON(w, http.StatusOK, world)
+}
+
 // reload answers when the new configuration is in force, or 422 with every
 // problem in it while the old one stays.
 func (s *Server) reload(w http.ResponseWriter, r *http.Request) {

@@ -54,6 +54,7 @@ func (s *Server) endpoints() []endpoint {
 		{method: "GET", path: "/v1/openapi.json", scopes: read, handle: s.openapi},
 		{method: "GET", path: "/v1/status", scopes: read, handle: s.status},
 		{method: "GET", path: "/v1/locate", scopes: read, handle: s.locate},
+		{method: "GET", path: "/v1/locate/countries", scopes: read, handle: s.locateCountries},
 		{method: "GET", path: "/v1/origins", scopes: read, handle: s.origins},
 		{method: "GET", path: "/v1/streams", scopes: read, handle: s.listStreams},
 		{method: "GET", path: "/v1/nodes", scopes: read, handle: s.listNodes},

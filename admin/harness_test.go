@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"edgecdn/cache/purged"
+	"edgecdn/dnsgeo"
 	"edgecdn/preload"
 	"edgecdn/publish"
 	"edgecdn/purge"
@@ -74,6 +75,17 @@ func (n *node) sources(data string) Sources {
 				"network": "192.0.2.0/24", "name": "www.example.", "scope": 24, "ttl": 20, "addresses": []string{}, "records": []string{},
 				"down": false, "reasons": []any{map[string]any{"subject": "policy", "text": "none"}},
 			}, nil
+		},
+		World: func(_ context.Context, name string) (any, error) {
+			r, err := dnsgeo.New(dnsgeo.Config{
+				Zones:  []dnsgeo.Zone{{Name: "cdn.example", NameServers: []string{"ns.example.net"}, Dynamic: []dnsgeo.Dynamic{{Name: "www"}}}},
+				Static: []dnsgeo.StaticNode{{Name: "fra-1", Site: "fra", Place: "50.1,8.7", Addresses: []string{"192.0.2.1"}}},
+				Places: dnsgeo.Places{Builtin: new(false), Countries: map[string][]string{"UK": {"fra"}}},
+			}, slog.New(slog.DiscardHandler))
+			if err != nil {
+				return nil, err
+			}
+			return r.World(name)
 		},
 		Texts: func() Texts {
 			if n.texts == nil {

@@ -40,11 +40,13 @@ type Me struct {
 	Scopes []Scope `json:"scopes"`
 	// Missing says for each other scope how to add it.
 	Missing map[Scope]string `json:"missing"`
+	// DNSOnly is set on a node without a cache, which has no traffic to show.
+	DNSOnly bool `json:"dns_only,omitempty"`
 }
 
 func (s *Server) me(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
-	me := Me{Name: c.name, Scopes: c.scopes, Missing: map[Scope]string{}}
+	me := Me{Name: c.name, Scopes: c.scopes, Missing: map[Scope]string{}, DNSOnly: s.src.DNSOnly}
 	for _, scope := range allScopes {
 		if !c.may([]Scope{scope}) {
 			me.Missing[scope] = s.missingScope(c, scope)

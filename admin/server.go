@@ -73,6 +73,8 @@ type Sources struct {
 	// Locate tells which nodes DNS gives to a client at an address or network for a
 	// name, "" for any, and why. An error says what is wrong with the question.
 	Locate func(client, name string) (any, error)
+	// World returns the PoP that DNS gives to each country for a name, "" for the first.
+	World func(ctx context.Context, name string) (any, error)
 	// Nodes are those of the cluster.
 	Nodes func() NodeList
 	// Change does what an operator says of a node or a site; an error says why it

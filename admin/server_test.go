@@ -414,6 +414,12 @@ func TestLocate(t *testing.T) {
 	if w := s.answer(ask{path: "/v1/locate", authorization: auth}); w.Code != 422 || !strings.Contains(w.Body.String(), "no address") {
 		t.Errorf("locate nobody: %d %s", w.Code, w.Body)
 	}
+	if w := s.answer(ask{path: "/v1/locate/countries", authorization: auth}); w.Code != 200 || !strings.Contains(w.Body.String(), `"Nigeria"`) {
+		t.Errorf("countries: %d %s", w.Code, w.Body)
+	}
+	if w := s.answer(ask{path: "/v1/locate/countries?name=x.example", authorization: auth}); w.Code != 422 || !strings.Contains(w.Body.String(), "not a dynamic name") {
+		t.Errorf("countries of another name: %d %s", w.Code, w.Body)
+	}
 	for _, method := range []string{"", "PUT"} {
 		if w := s.answer(ask{method: method, path: "/v1/locate"}); w.Code == 200 {
 			t.Errorf("%s without a token: %d", method, w.Code)

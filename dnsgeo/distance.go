@@ -57,26 +57,23 @@ type path struct {
 	exit, entry *gateway // of the client's region and the PoP's; nil if there is none on the path
 }
 
-// via returns the names of the gateways on the path.
-func (p path) via() (names []string) {
+func (p path) String() string {
+	var names []string
 	if p.exit != nil {
 		names = append(names, p.exit.name)
 	}
 	if p.entry != nil && p.entry != p.exit {
 		names = append(names, p.entry.name)
 	}
-	return names
-}
-
-func (p path) String() string {
-	if via := p.via(); via != nil {
-		return fmt.Sprintf("%.0f km via %s", p.km, strings.Join(via, " and "))
+	if names != nil {
+		return fmt.Sprintf("%.0f km via %s", p.km, strings.Join(names, " and "))
 	}
 	return fmt.Sprintf("%.0f km away", p.km)
 }
 
 // destination is the location of a PoP.
 type destination struct {
+	point   Point
 	at      vector
 	country string
 	region  *region // nil if its country has none
@@ -87,7 +84,7 @@ type destination struct {
 }
 
 func newDestination(p Point) destination {
-	d := destination{at: p.vector(), fromExit: make(map[*gateway]path)}
+	d := destination{point: p, at: p.vector(), fromExit: make(map[*gateway]path)}
 	d.country = countryAt(d.at)
 	if d.region = regionOf[d.country]; d.region != nil {
 		for i, g := range d.region.gateways {

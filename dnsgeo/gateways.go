@@ -71,7 +71,7 @@ var regions = []region{
 	{
 		// East and Southeast Asia are densely connected. They reach other continents through the
 		// Strait of Malacca or across the Pacific, and rarely across Siberia.
-		countries: "BN CN GU HK ID JP KH KP KR LA MM MN MO MP MY PH PW SG TH TL TW VN",
+		countries: "BN CN FM GU HK ID JP KH KP KR LA MH MM MN MO MP MY PH PW SG TH TL TW VN",
 		gateways:  []*gateway{singapore, sanJose},
 		meshed:    true,
 	},

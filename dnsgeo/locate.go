@@ -37,6 +37,9 @@ func (r *Responder) Locate(client, name string) (*Location, error) {
 	}
 	place, where := s.zones.places.locate(network.Addr(), s.fleet)
 	why := new(reasons)
+	if !place.steers() {
+		why.add("client", "location unknown: if a resolver sends it as the client subnet, the resolver's location is used")
+	}
 	c := pick(&place, network, s.fleet, d, bothFamilies, why)
 	out := &Location{
 		Address: client, Place: place, Network: where.Masked().String(), Name: d.name, TTL: int(d.ttl),

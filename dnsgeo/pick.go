@@ -89,6 +89,18 @@ type ranked struct {
 	known    bool // it is a distance
 }
 
+// reason explains the site's rank for a client.
+func (r *ranked) reason(place *Place) string {
+	text := "distance unknown, ranked by a hash of the client's network"
+	if r.known {
+		text = r.path.String()
+	}
+	if r.override < len(place.Prefer) {
+		text += ", preferred for " + place.PreferBy
+	}
+	return text
+}
+
 // byFamily adds what was said for each family, once where it is the same.
 func (r *reasons) byFamily(said *[families]reasons) {
 	if r == nil {
@@ -225,15 +237,7 @@ func rank(order []ranked, place *Place, key uint64, f *fleet, d *dynamic, why *r
 	})
 	if why != nil {
 		for i, r := range order {
-			s := &f.sites[r.site]
-			text := "distance unknown, ranked by a hash of the client's network"
-			if r.known {
-				text = r.path.String()
-			}
-			if r.override < len(place.Prefer) {
-				text += ", preferred for " + place.PreferBy
-			}
-			why.add("site "+s.name, "number %d: %s", i+1, text)
+			why.add("site "+f.sites[r.site].name, "number %d: %s", i+1, r.reason(place))
 		}
 	}
 	return order

@@ -126,7 +126,7 @@ func TestPage(t *testing.T) {
 		{"wrong token", p.wrongToken}, {"history and sums on each node", p.sums}, {"second tab, hidden tab", p.tabs},
 		{"endpoint down and back", p.endpointDown}, {"hostile text", p.hostileText}, {"sizes and schemes", p.layouts},
 		{"keyboard", p.keyboard}, {"heap", func() { p.heap(100) }}, {"node controls", p.nodeControls},
-		{"purge, silent node", p.purges}, {"read alone, revoked", p.readOnly}, {"not live", p.notLive}, {"policy and token", p.policy},
+		{"no DNS", p.noDNS}, {"purge, silent node", p.purges}, {"read alone, revoked", p.readOnly}, {"not live", p.notLive}, {"policy and token", p.policy},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { p.t = t; step.run() }) {
 			p.t = t
@@ -308,6 +308,12 @@ func (p *pageTab) nodeControls() {
 	p.press("[data-action=putIn]")
 	p.press("[data-action=undrain]")
 	p.until("!/draining|out of DNS/.test(text('#node-list'))")
+}
+
+func (p *pageTab) noDNS() {
+	p.visit("dns")
+	p.shows("#notice", "does not serve DNS")
+	p.until("!visible('#locate, #world').length")
 }
 
 func (p *pageTab) purges() {

@@ -106,12 +106,43 @@ func (n *node) runDNS(ctx context.Context) error {
 	return n.dns.Run(ctx)
 }
 
+var errNoDNS = errors.New("this node does not serve DNS: configure dns.listen and dns.zones")
+
 // locate asks the responder of this node.
 func (n *node) locate(client, name string) (any, error) {
 	if n.state.now() == starting || n.dns == nil {
-		return nil, errors.New("this node does not serve DNS: configure dns.listen and dns.zones")
+		return nil, errNoDNS
 	}
 	return n.dns.Locate(client, name)
+}
+
+// world returns each country's PoP, with the answers of all name servers in the cluster.
+func (n *node) world(ctx context.Context, name string) (any, error) {
+	if n.state.now() == starting || n.dns == nil {
+		return nil, errNoDNS
+	}
+	w, err := n.dns.World(name)
+	if err != nil {
+		return nil, err
+	}
+	if v := n.operatorView(); v != nil {
+		answers := v.DNSAnswers(ctx)
+		for i := range w.Sites {
+			w.Sites[i].Answers = answers[w.Sites[i].Name]
+		}
+	}
+	return w, nil
+}
+
+// dnsAnswers returns how many of this node's answers began with each PoP.
+func (n *node) dnsAnswers() map[string]uint64 {
+	answers := make(map[string]uint64)
+	if n.state.now() != starting && n.dns != nil {
+		for _, site := range n.dns.Stats().Sites() {
+			answers[site.Name] = site.Answers.Load()
+		}
+	}
+	return answers
 }
 
 // dnsAddresses lists what the responder listens on.

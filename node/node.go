@@ -139,7 +139,7 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 		Samples: n.samples,
 		Purges:  n.operatorPurges,
 		Sites:   n.operatorSites, Preloader: n.operatorPreloader, Probe: n.probe,
-		Locate: n.locate, Texts: n.operatorTXTRecords,
+		Locate: n.locate, World: n.world, Texts: n.operatorTXTRecords,
 		Certificates: n.operatorCertificates,
 		Nodes:        n.nodes, Change: n.changeNodes, Revoked: n.tokenRevoked,
 	}, n.log)

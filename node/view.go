@@ -25,7 +25,7 @@ const certificatesShown = 10
 func (n *node) openView() {
 	n.view = view.New(view.Config{
 		Members: n.viewMembers, Counters: n.viewCounters, LatencyBounds: gate.LatencyBounds[:],
-		State: n.viewState, Problems: n.problems, Explain: n.explain,
+		State: n.viewState, Problems: n.problems, Explain: n.explain, DNSAnswers: n.dnsAnswers,
 		HostsVersion: func() view.HostsVersion {
 			cfg := n.reloader.Current()
 			return view.HostsVersion{Group: cfg.Cluster.HostsGroup, Digest: cfg.HostsDigest()}

@@ -29,19 +29,21 @@ type query struct {
 	Overview *OverviewQuery `json:",omitempty"`
 	Tail     *tailQuery     `json:",omitempty"`
 	Explain  *ExplainQuery  `json:",omitempty"`
+	DNS      bool           `json:",omitempty"`
 }
 
 type answer struct {
 	Member `json:"-"` // who gave it, or why there is none
 
-	Problems     []Problem        `json:",omitempty"`
-	HostsVersion HostsVersion     `json:",omitzero"`
-	Traffic      *traffic         `json:",omitempty"`
-	State        *State           `json:",omitempty"`
-	Endpoints    []Endpoint       `json:",omitempty"`
-	Top          map[string][]Row `json:",omitempty"`
-	Tail         tailAnswer       `json:",omitzero"`
-	Explanation  NodeExplanation  `json:",omitzero"`
+	Problems     []Problem         `json:",omitempty"`
+	HostsVersion HostsVersion      `json:",omitzero"`
+	Traffic      *traffic          `json:",omitempty"`
+	State        *State            `json:",omitempty"`
+	Endpoints    []Endpoint        `json:",omitempty"`
+	Top          map[string][]Row  `json:",omitempty"`
+	Tail         tailAnswer        `json:",omitzero"`
+	Explanation  NodeExplanation   `json:",omitzero"`
+	DNSAnswers   map[string]uint64 `json:",omitempty"`
 }
 
 // answer answers for this node.
@@ -67,6 +69,9 @@ func (v *View) answer(q *query) (a answer) {
 	}
 	if q.Explain != nil {
 		a.Explanation = v.explainHere(*q.Explain)
+	}
+	if q.DNS {
+		a.DNSAnswers = v.cfg.DNSAnswers()
 	}
 	return a
 }

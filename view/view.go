@@ -8,7 +8,7 @@
 //	record.go request.go   the data recorded for each request
 //	history.go top.go      counters for the last five minutes; the most frequent keys
 //	query.go               queries between nodes
-//	overview.go problem.go tail.go explain.go   the merged results
+//	overview.go problem.go tail.go explain.go dns.go   the merged results
 package view
 
 import (
@@ -36,6 +36,8 @@ type Config struct {
 	Problems func() []Problem
 	// HostsVersion identifies the active hosts configuration.
 	HostsVersion func() HostsVersion
+	// DNSAnswers returns how many of this node's DNS answers began with each PoP.
+	DNSAnswers func() map[string]uint64
 	// Explain says what this node would do with a request.
 	Explain func(ExplainQuery) NodeExplanation
 }

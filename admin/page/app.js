@@ -7,7 +7,7 @@ const at = (id) => document.getElementById(id);
 const all = (selector) => [...document.querySelectorAll(selector)];
 
 function make(name, attributes = {}, ...children) {
-  const svg = /^(svg|path|line|rect|circle|text)$/.test(name);
+  const svg = /^(svg|path|line|rect|circle|text|title)$/.test(name);
   const e = svg ? document.createElementNS("http://www.w3.org/2000/svg", name) : document.createElement(name);
   for (const [key, value] of Object.entries(attributes)) if (value !== undefined) e.setAttribute(key, value);
   e.append(...children.flat(Infinity).filter((c) => c || c === 0));
@@ -231,6 +231,20 @@ function gauge(tier) {
 
 // The land outline is in half degrees. The map runs from 170° W to 190° E and 78° N to 56° S.
 let land = "";
+function worldMap(width, description) {
+  const k = width / 720, labelled = [];
+  const chart = make("svg", { height: Math.round(268 * k), role: "img", "aria-label": description }, make("path", { class: "land", d: land, transform: `scale(${k}) translate(340 156)` }));
+  const project = (lat, lon) => [((lon * 2 + 1060) % 720) * k, (156 - lat * 2) * k];
+  // annotate labels a mark of radius r, unless another label is in the way.
+  function annotate(x, y, r, name, note) {
+    if (labelled.some(([lx, ly]) => Math.abs(lx - x) < (note ? 50 : 32) && Math.abs(ly - y) < (note ? 24 : 12))) return;
+    labelled.push([x, y]);
+    const [from, anchor] = x < width - 70 ? [x + r + 4, "start"] : [x - r - 4, "end"];
+    chart.append(...note ? [label(from, y, anchor, name), label(from, y + 12, anchor, note, "sub")] : [label(from, y + 4, anchor, name)]);
+  }
+  return { chart, project, annotate };
+}
+
 function drawMap(o) {
   const sites = new Map();
   for (const n of o.nodes.filter((n) => n.place)) {
@@ -238,17 +252,12 @@ function drawMap(o) {
     sites.set(name, { ...site, rate: site.rate + n.requests_per_second, missing: site.missing || n.missing });
   }
   if (!sites.size) return show("map");
-  const list = [...sites.values()], most = Math.max(...list.map((s) => s.rate), 1), width = Math.min(at("map").parentElement.clientWidth, 720), k = width / 720;
-  const chart = make("svg", { height: Math.round(268 * k), role: "img", "aria-label": "Requests per second by PoP: " + list.map((s) => `${s.name} ${short(s.rate)}`).join(", ") },
-    make("path", { class: "land", d: land, transform: `scale(${k}) translate(340 156)` }));
-  const labelled = [];
+  const list = [...sites.values()], most = Math.max(...list.map((s) => s.rate), 1), width = Math.min(at("map").parentElement.clientWidth, 720);
+  const { chart, project, annotate } = worldMap(width, "Requests per second by PoP: " + list.map((s) => `${s.name} ${short(s.rate)}`).join(", "));
   for (const s of list) {
-    const x = ((s.lon * 2 + 1060) % 720) * k, y = (156 - s.lat * 2) * k, r = 4 + 10 * Math.sqrt(s.rate / most);
+    const [x, y] = project(s.lat, s.lon), r = 4 + 10 * Math.sqrt(s.rate / most);
     chart.append(make("circle", { class: s.missing ? "site warn" : "site", cx: x, cy: y, r }));
-    if (labelled.some(([lx, ly]) => Math.abs(lx - x) < 50 && Math.abs(ly - y) < 24)) continue;
-    labelled.push([x, y]);
-    const [from, anchor] = x < width - 70 ? [x + r + 4, "start"] : [x - r - 4, "end"];
-    chart.append(label(from, y, anchor, s.name), label(from, y + 12, anchor, short(s.rate) + "/s", "sub"));
+    annotate(x, y, r, s.name, short(s.rate) + "/s");
   }
   show("map", make("figcaption", {}, "PoPs", make("small", {}, "requests per second")), chart);
 }
@@ -470,6 +479,69 @@ function drawNodes(o) {
     !may("drain") && quiet(`Nodes cannot be drained or removed from DNS here, because ${me.missing.drain}.`));
 }
 
+// ---- DNS
+
+let world; // the latest assignment of countries to PoPs
+
+async function enterDNS({ name, address = "" }, resumed) {
+  const form = at("locate");
+  if (!resumed) form.elements.address.value = address;
+  if (!resumed) show("location");
+  let first = !resumed;
+  repeat(async (signal) => {
+    try {
+      world = await api("locate/countries?" + query({ name }), undefined, signal);
+    } catch (error) {
+      if (error.status === 422) [world, form.hidden] = [undefined, true];
+      if (!error.status) report(error, true);
+      drawWorld();
+      throw error;
+    }
+    at("notice").querySelector(".retried")?.remove();
+    form.hidden = false;
+    show("dns-names", [...new Set([...world.names, world.name])].map((n) => make("option", {}, n)));
+    if (first) form.elements.name.value = world.name;
+    first = false;
+    drawWorld();
+  });
+  if (address && !resumed) drawLocation(await api("locate?" + query({ address, name }), undefined, visit.signal));
+}
+at("dns-names").onchange = () => at("locate").requestSubmit();
+
+function drawWorld() {
+  if (!world) return ["world", "dns-sites", "countries"].forEach((id) => show(id));
+  // Colours go from west to east, so that PoPs with the same one are far apart.
+  const sites = world.sites.toSorted((a, b) => (a.point?.Longitude ?? 181) - (b.point?.Longitude ?? 181));
+  const colours = new Map(sites.map((s, i) => [s.name, `pop p${i % 12}`])), width = at("world").parentElement.clientWidth;
+  const { chart, project, annotate } = worldMap(width, "Countries by PoP: " + sites.map((s) => `${s.name} ${s.countries}`).join(", "));
+  const placed = sites.filter((s) => s.point).map((s) => [s, ...project(s.point.Latitude, s.point.Longitude)]), r = Math.max(1.5, width / 280);
+  for (const c of world.countries) {
+    const [cx, cy] = project(c.point.Latitude, c.point.Longitude);
+    chart.append(make("circle", { class: colours.get(c.site) ?? "pop", cx, cy, r }, make("title", {}, `${c.name}: ${some(", ", c.site, c.reason)}`)));
+  }
+  for (const [s, x, y] of placed) chart.append(make("rect", { class: s.available ? colours.get(s.name) : "pop", x: x - r - 2, y: y - r - 2, width: 2 * r + 4, height: 2 * r + 4 }, make("title", {}, s.name)));
+  for (const [s, x, y] of placed) annotate(x, y, r + 2, s.name);
+  show("world", make("figcaption", {}, "Answers for " + world.name.slice(0, -1), make("small", {}, "dots are centres of population, squares are PoPs")), chart);
+
+  const total = sum(sites.map((s) => s.answers)), swatch = (name) => [key(colours.get(name)), name];
+  const state = (s) => !s.available ? span("bad", "unavailable") : s.point ? "available" : span("warn", "no coordinates");
+  show("dns-sites", titled("PoPs", me.dns_only ? "answers of this name server since its start, for all names" : "answers of all name servers since their start, for all names",
+    ["PoP", "State|l wrap", "Countries", "Answers", "Share"], sites.map((s) => [swatch(s.name), state(s), s.countries, whole(s.answers), total ? percent(s.answers / total) : undefined]), "No nodes."),
+    (world.warnings ?? []).filter((text) => !overview?.problems.some((p) => p.what.endsWith(text))).map((text) => make("p", { class: "warn" }, "Warning: " + text)));
+  const groups = Map.groupBy(world.countries, (c) => c.site), names = (site) => groups.get(site)?.map((c) => c.name).sort(Intl.Collator("en").compare).join(", ");
+  show("countries", heading("Countries", "the map file, AS numbers and a city database can send single networks elsewhere"),
+    facts([...sites.map((s) => [swatch(s.name), names(s.name)]), ["None", groups.has(undefined) && capital(groups.get(undefined)[0].reason)]]));
+}
+
+function drawLocation(l) {
+  const p = l.place, rows = (list) => list.map((text) => make("div", {}, text));
+  const where = some(" ", p.site && "PoP " + p.site, p.country, p.continent, p.asn && "AS" + p.asn, p.has_point && `${p.point.Latitude.toFixed(2)},${p.point.Longitude.toFixed(2)}`);
+  show("location", heading(l.address, l.name), facts([
+    ["Location", where ? `${where} (${p.source})` : "unknown"], ["Network", l.network], ["Scope", "/" + l.scope],
+    ["Answer", l.records.length ? rows(l.records.map((record) => record.split("\t").slice(3).join(" "))) : "no records (NODATA)"], ["TTL", l.ttl + " s"],
+    ["Because", rows((l.reasons ?? []).map((r) => `${r.subject}: ${r.text}`))]]));
+}
+
 // ---- Screens, sign-in and events
 
 // A screen needs a scope, wants parts of the overview, draws it, and may start requests on entry.
@@ -480,6 +552,7 @@ const screens = {
   purge: { enter: enterPurge },
   origins: { scope: "read", wants: () => ({ by_node: true }), draw: drawOrigins },
   nodes: { scope: "read", draw: drawNodes, enter: followCertificates },
+  dns: { scope: "read", enter: enterDNS },
 };
 let current; // the name of the screen that is shown
 let entered; // its address
@@ -491,7 +564,7 @@ async function enter() {
   if (document.hidden) document.title = "edge";
   if (!me || document.hidden) return;
   const [, wanted, search] = location.hash.match(/^#?(\w*)\??(.*)/), params = Object.fromEntries(new URLSearchParams(search));
-  const name = Object.hasOwn(screens, wanted) ? wanted : may("read") ? "now" : may("requests") ? "requests" : "purge";
+  const name = me.dns_only ? "dns" : Object.hasOwn(screens, wanted) ? wanted : may("read") ? "now" : may("requests") ? "requests" : "purge";
   const missing = me.missing[screens[name].scope];
   const resumed = entered === location.href; // the tab was hidden: keep what was typed
   entered = location.href;
@@ -499,7 +572,7 @@ async function enter() {
   for (const a of all("nav a")) a.ariaCurrent = a.hash === "#" + name ? "page" : null;
   show("notice", missing && capital(missing) + ".");
   if (!document.body.classList.contains("stale")) heard = Date.now();
-  if (may("read")) stream("live?" + query(screens[current]?.wants?.(params) ?? {}), (o) => { overview = o; heard = Date.now(); draw(); });
+  if (may("read") && !me.dns_only) stream("live?" + query(screens[current]?.wants?.(params) ?? {}), (o) => { overview = o; heard = Date.now(); draw(); });
   try { await screens[current]?.enter?.(params, resumed); } catch (error) { report(error); }
 }
 
@@ -524,7 +597,7 @@ function draw() {
 
 function drawClock() {
   if (!me || document.hidden) return;
-  if (!overview) return show("live", may("read") && "connecting");
+  if (!overview) return show("live", may("read") && !me.dns_only && "connecting");
   const stale = Date.now() - heard > 3000, [worst] = overview.problems;
   document.body.classList.toggle("stale", stale);
   document.title = some(" – ", stale ? "Not live" : worst && `(${overview.problems.length}) ${capital(worst.what)}`, "edge");
@@ -537,13 +610,14 @@ async function signIn(token) {
   try { me = await api("me"); } catch (error) { return signOut(error.message); }
   at("login").reset();
   [at("login").hidden, at("header").hidden] = [true, false];
+  for (const e of all("nav a:not([href='#dns']), #search")) e.hidden = me.dns_only;
   enter();
 }
 
 function signOut(why) {
   visit.abort();
   sessionStorage.clear();
-  me = overview = certificates = entered = undefined;
+  me = overview = certificates = world = entered = undefined;
   Object.assign(tail, { latest: [], shown: [], paused: false });
   reveal();
   for (const e of all("[data-output]")) e.replaceChildren();
@@ -558,6 +632,7 @@ const actions = {
   login: ({ token }) => signIn(token.trim()),
   search: ({ url }) => { at("search").reset(); go("url", { url }); },
   explain: ({ url }) => go("url", { url }),
+  locate: ({ name, address }) => go("dns", { name, address: address.trim() }),
   filter: (params) => go("requests", params),
   "purge-form": previewPurge,
   purge: async (body) => { show("preview"); go("purge", { id: (await api("purges", JSON.parse(body))).id }); },
@@ -584,6 +659,7 @@ addEventListener("keydown", (e) => {
 });
 addEventListener("hashchange", () => { tail.paused = false; scrollTo(0, 0); enter(); });
 addEventListener("resize", draw);
+addEventListener("resize", () => current === "dns" && drawWorld());
 document.addEventListener("visibilitychange", enter);
 setInterval(drawClock, 1000);
 setInterval(() => { if (overview && Date.now() - heard > 10000) enter(); }, 10000); // a connection may die without closing

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,7 +20,8 @@ import (
 // locateCmd tells which nodes a client is given, and why.
 type locateCmd struct {
 	nodeFlags `embed:""`
-	Address   string `arg:"" placeholder:"ADDR" help:"Address or network of a client, such as 192.0.2.1 or 192.0.2.0/24."`
+	Address   string `arg:"" optional:"" placeholder:"ADDR" help:"Address or network of a client, such as 192.0.2.1 or 192.0.2.0/24."`
+	Countries bool   `help:"Show the PoP of every country instead of one client."`
 	Name      string `placeholder:"NAME" help:"DNS name to look up. Default: the first name that resolves to nodes."`
 	Config    string `placeholder:"FILE" help:"Use this configuration instead of a running node, and assume that all nodes are healthy."`
 	JSON      bool   `name:"json" help:"Print the response as JSON."`
@@ -33,29 +35,38 @@ Examples:
 
   edge locate 192.0.2.1
   edge locate 2001:db8::/48 --name www.cdn.example.com
-  edge locate 192.0.2.1 --config edge.yaml`
+  edge locate 192.0.2.1 --config edge.yaml
+  edge locate --countries --config edge.yaml`
 }
 
 // Run prints the location.
 func (c *locateCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *locateCmd) run(stdout io.Writer) error {
-	var raw json.RawMessage
-	var err error
-	if c.Config != "" {
-		raw, err = locateInFile(c.Config, c.Address, c.Name)
-	} else {
-		query := url.Values{"address": {c.Address}}
-		if c.Name != "" {
-			query.Set("name", c.Name)
-		}
-		err = c.ask(http.MethodGet, "/v1/locate?"+query.Encode(), &raw)
+	if c.Countries == (c.Address != "") {
+		return codedError{errors.New("locate: pass either an address or --countries"), exitUsage}
 	}
+	find := c.fromNode
+	if c.Config != "" {
+		find = c.fromFile
+	}
+	raw, err := find()
 	if err != nil {
 		return fmt.Errorf("locate: %w", err)
 	}
 	if c.JSON {
 		fmt.Fprintf(stdout, "%s\n", raw)
+		return nil
+	}
+	if c.Countries {
+		var w dnsgeo.World
+		if err := json.Unmarshal(raw, &w); err != nil {
+			return fmt.Errorf("locate: %w", err)
+		}
+		if c.Config == "" { // fromFile has printed them
+			printDNSWarnings(w.Warnings)
+		}
+		printWorld(stdout, &w)
 		return nil
 	}
 	var l dnsgeo.Location
@@ -66,27 +77,61 @@ func (c *locateCmd) run(stdout io.Writer) error {
 	return nil
 }
 
-// locateInFile answers from a configuration alone.
-func locateInFile(file, address, name string) (json.RawMessage, error) {
-	cfg, err := config.LoadDNS(file)
+// fromNode queries a running node.
+func (c *locateCmd) fromNode() (raw json.RawMessage, err error) {
+	path, query := "/v1/locate", url.Values{"address": {c.Address}}
+	if c.Countries {
+		path, query = "/v1/locate/countries", url.Values{}
+	}
+	if c.Name != "" {
+		query.Set("name", c.Name)
+	}
+	err = c.ask(http.MethodGet, path+"?"+query.Encode(), &raw)
+	return raw, err
+}
+
+// fromFile answers from a configuration alone.
+func (c *locateCmd) fromFile() (json.RawMessage, error) {
+	cfg, err := config.LoadDNS(c.Config)
 	if err != nil {
 		return nil, refused(err)
 	}
 	if cfg.DNS == nil {
-		return nil, errors.New(file + " has no dns section")
+		return nil, errors.New(c.Config + " has no dns section")
+	}
+	if c.Countries && len(cfg.DNS.Static) == 0 {
+		return nil, errors.New(c.Config + " has no dns.nodes: list the PoPs there, or omit --config to query a node of the cluster")
 	}
 	r, err := dnsgeo.New(*cfg.DNS, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
-	for _, warning := range r.Warnings() {
-		fmt.Fprintln(os.Stderr, "warning: dns:", warning)
+	printDNSWarnings(r.Warnings())
+	var found any
+	if c.Countries {
+		found, err = r.World(c.Name)
+	} else {
+		found, err = r.Locate(c.Address, c.Name)
 	}
-	l, err := r.Locate(address, name)
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(l)
+	return json.Marshal(found)
+}
+
+func printDNSWarnings(warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(os.Stderr, "warning: dns:", warning)
+	}
+}
+
+func printWorld(stdout io.Writer, world *dnsgeo.World) {
+	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	defer w.Flush()
+	fmt.Fprintf(w, "Answers for %s\n\nCODE\tCOUNTRY\tPOP\tWHY\n", world.Name)
+	for _, c := range world.Countries {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", c.Code, c.Name, cmp.Or(c.Site, "-"), c.Reason)
+	}
 }
 
 func printLocation(stdout io.Writer, l *dnsgeo.Location) {

@@ -1,0 +1,95 @@
+package dnsgeo
+
+// The PoP of every country, so that operators can check steering before they go live.
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// World is the assignment of countries to PoPs for one name.
+type World struct {
+	Name      string         `json:"name"`
+	Names     []string       `json:"names"` // dynamic names, at most worldNamesMax
+	Sites     []WorldSite    `json:"sites"`
+	Countries []WorldCountry `json:"countries"`
+	Warnings  []string       `json:"warnings,omitempty"`
+}
+
+// WorldSite is a PoP of the name.
+type WorldSite struct {
+	Name      string `json:"name"`
+	Point     *Point `json:"point,omitempty"`
+	Available bool   `json:"available"` // one of its nodes may be in answers
+	Countries int    `json:"countries"`
+	// Answers counts the answers that began with the PoP, for all names.
+	Answers uint64 `json:"answers"`
+}
+
+// WorldCountry is a country and the PoP of a client at its centre of population.
+type WorldCountry struct {
+	Code      string `json:"code"`
+	Name      string `json:"name"`
+	Continent string `json:"continent"`
+	Point     Point  `json:"point"`
+	// Site is empty if no node is available, or if a hash of the client's network decides.
+	Site   string `json:"site,omitempty"`
+	Reason string `json:"reason"`
+}
+
+const worldNamesMax = 100
+
+// World returns the PoP that each country gets for a dynamic name; "" is the first name.
+// It shows A records, or AAAA if no node has IPv4. Overrides for countries and continents apply.
+// The map, AS numbers, cities and load shedding depend on a client's address, so they do not.
+func (r *Responder) World(name string) (*World, error) {
+	s := r.snap.Load()
+	d, err := s.zones.dynamic(name)
+	if err != nil {
+		return nil, err
+	}
+	w := &World{Name: d.name, Sites: []WorldSite{}, Warnings: s.warnings(true)}
+	for _, other := range s.zones.names[:min(len(s.zones.names), worldNamesMax)] {
+		w.Names = append(w.Names, other.name)
+	}
+	family := ipv6
+	if slices.ContainsFunc(s.fleet.sites, func(at site) bool { return d.has(at.name) && len(at.of[ipv4].nodes) > 0 }) {
+		family = ipv4
+	}
+	assigned := make(map[string]int)
+	for _, code := range slices.Sorted(maps.Keys(countries)) {
+		c := s.assign(code, d, family)
+		w.Countries = append(w.Countries, c)
+		assigned[c.Site]++
+	}
+	for i := range s.fleet.sites {
+		if at := &s.fleet.sites[i]; d.has(at.name) {
+			one := WorldSite{Name: at.name, Available: at.of[ipv4].usable || at.of[ipv6].usable, Countries: assigned[at.name], Answers: at.stats.Answers.Load()}
+			if at.placed {
+				one.Point = new(at.point)
+			}
+			w.Sites = append(w.Sites, one)
+		}
+	}
+	slices.SortFunc(w.Sites, func(a, b WorldSite) int { return cmp.Compare(a.Name, b.Name) })
+	return w, nil
+}
+
+// assign finds the first available PoP in a country's ranking.
+func (s *snapshot) assign(code string, d *dynamic, family family) WorldCountry {
+	c := countries[code]
+	out := WorldCountry{Code: code, Name: c.name, Continent: c.continent, Point: c.at}
+	place := Place{Country: code, Continent: c.continent, Point: c.at, HasPoint: true}
+	s.zones.places.prefer(&place)
+	order := slices.DeleteFunc(rank(nil, &place, 0, s.fleet, d, nil), func(r ranked) bool { return !s.fleet.sites[r.site].of[family].usable })
+	switch {
+	case len(order) == 0:
+		out.Reason = "no node is available: " + d.whenDown
+	case len(order) > 1 && !order[0].known && order[0].override == len(place.Prefer):
+		out.Reason = order[0].reason(&place)
+	default:
+		out.Site, out.Reason = s.fleet.sites[order[0].site].name, order[0].reason(&place)
+	}
+	return out
+}

@@ -1,0 +1,75 @@
+package dnsgeo
+
+import (
+	"fmt"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/maxmind/mmdbwriter/mmdbtype"
+	"github.com/miekg/dns"
+)
+
+// Every country's PoP is the one that a query from that country gets.
+func TestWorldMatchesAnswers(t *testing.T) {
+	records, subnets := map[string]mmdbtype.Map{}, map[string]string{}
+	for code := range countries {
+		subnets[code] = fmt.Sprintf("45.%d.%d.0/24", code[0], code[1])
+		records[subnets[code]] = mmdbtype.Map{"country": mmdbtype.Map{"iso_code": mmdbtype.String(code)}}
+	}
+	path := filepath.Join(t.TempDir(), "country.mmdb")
+	writeDatabase(t, path, "Country", records)
+	nodes := nodesAt("bom fra gru iad jnb sin syd")
+	r := responder(t, Config{
+		Zones:  steeredZone(Dynamic{Name: "www"}, Dynamic{Name: "few", Sites: []string{"fra", "sin"}}),
+		Places: Places{Databases: []string{path}, Countries: map[string][]string{"PK": {"bom"}}, Continents: map[string][]string{"SA": {"iad"}}},
+	}, &nodes)
+	answers := map[string]uint64{}
+	for _, c := range []struct {
+		name   string
+		change func()
+	}{
+		{"few", func() {}}, {"www", func() {}},
+		{"www", func() { nodes[0].Away, nodes[1].Away = AwayDead, AwayOut }},
+		{"www", func() { nodes[3].Addresses = []netip.Addr{netip.MustParseAddr("2001:db8::1")} }},
+	} {
+		c.change()
+		r.refresh(time.Now())
+		w, err := r.World(c.name + ".cdn.example")
+		if err != nil || len(w.Countries) != len(countries) {
+			t.Fatalf("%v, %v", w, err)
+		}
+		before, given := fmt.Sprint(answers), map[string]int{}
+		for _, country := range w.Countries {
+			m := ask(t, r, withSubnet(question(w.Name, dns.TypeA), subnets[country.Code]), "192.0.2.53", tcp)
+			site := nodes[m.Answer[0].(*dns.A).A.To4()[3]-1].Site
+			if given[site]++; site != country.Site {
+				t.Errorf("%s gets %s for %s, but is shown with %s", country.Code, site, w.Name, country.Site)
+			}
+		}
+		for _, s := range w.Sites {
+			if s.Countries != given[s.Name] || s.Answers != answers[s.Name] {
+				t.Errorf("%+v, want %d countries and the answers %s", s, given[s.Name], before)
+			}
+			answers[s.Name] += uint64(given[s.Name])
+		}
+	}
+}
+
+func TestWorldWithoutADefinitePoP(t *testing.T) {
+	for want, change := range map[string]func(*Node){
+		"no node is available: all": func(n *Node) { n.Away = AwayDead },
+		"ranked by a hash":          func(n *Node) { n.Place = nil },
+	} {
+		nodes := nodesAt("fra nrt")
+		change(&nodes[0])
+		change(&nodes[1])
+		w, err := responder(t, Config{Zones: steeredZone(Dynamic{Name: "www"})}, &nodes).World("")
+		if err != nil || slices.ContainsFunc(w.Countries, func(c WorldCountry) bool { return c.Site != "" || !strings.Contains(c.Reason, want) }) {
+			t.Errorf("%v, want %q in %+v", err, want, w)
+		}
+	}
+}
