@@ -100,6 +100,8 @@ var limits = []limit{
 	{"edge_purge_refused_total", "busy", "purges are refused: too many are waiting", isFixed},
 	{"edge_purge_refused_total", "full", "purges are refused: too many are waiting for background deletion", isFixed},
 	{"edge_publish_no_space_total", "", "published files are refused: no space", "raise publish.bytes or free disk space"},
+	{"edge_publish_damaged_files_total", "", "published files were damaged or lost", "check the data directory's disk; publish again if a site is incomplete"},
+	{"edge_publish_read_errors_total", "", "published files cannot be read", "check the data directory's disk"},
 	{"edge_peer_requests_total", "busy", "misses go to the origin: too many requests between nodes", isFixed},
 	{"edge_dns_connections_refused_total", "", "DNS connections are refused: too many are open", "raise dns.limits.connections"},
 	{"edge_restart_failures_total", "", "a restart failed: the old process keeps serving", "see the log, or run edge restart again"},

@@ -38,16 +38,19 @@ const (
 type blobs struct {
 	dir     string
 	sites   *Sites
-	damaged atomic.Bool // a blob was lost since the last maintenance
+	damaged atomic.Bool // a blob was lost or became unreadable since the last maintenance
 
 	mu    sync.Mutex
 	index map[Hash]*blob
 }
 
 type blob struct {
-	size     int64
-	pinned   time.Time // not collected before
-	verified time.Time // the file's modification time when its hash was last checked
+	size   int64
+	pinned time.Time // not collected before; guarded by blobs.mu
+
+	hashing  sync.Mutex
+	sums     atomic.Pointer[[]uint32] // of its pieces; nil until its hash is checked
+	failedAt atomic.Pointer[int64]    // the offset of a read error; nil if it is readable
 }
 
 // diskBytes is what a blob counts against Config.Bytes.
@@ -73,20 +76,25 @@ func (b *blobs) load() error {
 	return err
 }
 
-func (b *blobs) get(h Hash) (blob, bool) {
+func (b *blobs) lookup(h Hash) *blob {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if known := b.index[h]; known != nil {
-		return *known, true
-	}
-	return blob{}, false
+	return b.index[h]
 }
 
-// missing returns one file for each blob of files that is not stored.
+// readable returns the size of a blob, unless it is missing or had a read error.
+func (b *blobs) readable(h Hash) (size int64, ok bool) {
+	if known := b.lookup(h); known != nil && known.failedAt.Load() == nil {
+		return known.size, true
+	}
+	return 0, false
+}
+
+// missing returns one file for each blob of files that is not stored, or not readable.
 func (b *blobs) missing(files []File) (lacking []File) {
 	seen := map[Hash]bool{}
 	for _, f := range files {
-		if known, ok := b.get(f.Hash); (!ok || known.size != f.Size) && !seen[f.Hash] {
+		if size, ok := b.readable(f.Hash); (!ok || size != f.Size) && !seen[f.Hash] {
 			seen[f.Hash] = true
 			lacking = append(lacking, f)
 		}
@@ -98,15 +106,6 @@ func (b *blobs) hashes() []Hash {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Collect(maps.Keys(b.index))
-}
-
-// dropDamaged checks the stored blobs of files, so that damaged ones count as missing.
-func (b *blobs) dropDamaged(files []File) {
-	for _, file := range files {
-		if f, _, err := b.open(file.Hash); err == nil {
-			_ = f.Close() // read only
-		}
-	}
 }
 
 // link adds the blobs of files that another site has, as hard links.
@@ -146,48 +145,6 @@ func (b *blobs) unpinAll() {
 	for _, known := range b.index {
 		known.pinned = time.Time{}
 	}
-}
-
-// open opens a blob. Its hash is checked at the first use after a start and whenever the
-// file was modified. A damaged blob is removed and reported as ErrNotFound.
-func (b *blobs) open(h Hash) (*os.File, int64, error) {
-	known, ok := b.get(h)
-	if !ok {
-		return nil, 0, ErrNotFound
-	}
-	f, err := os.Open(b.path(h))
-	if err == nil {
-		if err = b.verify(f, h, known); err == nil {
-			return f, known.size, nil
-		}
-		_ = f.Close() // read only
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return nil, 0, err
-	}
-	if b.dropIf(h, func(*blob) bool { return true }) {
-		b.erase(h)
-		b.damaged.Store(true)
-		b.sites.stats.Damaged.Add(1)
-		b.sites.log.Error("publish: a stored file is damaged and was removed", "file", b.path(h), "err", err)
-	}
-	return nil, 0, ErrNotFound
-}
-
-func (b *blobs) verify(f *os.File, h Hash, known blob) error {
-	info, err := f.Stat()
-	if err != nil || info.ModTime().Equal(known.verified) && info.Size() == known.size {
-		return err
-	}
-	got, err := digest(io.Discard, io.NewSectionReader(f, 0, info.Size()), nil)
-	if err != nil || got.Hash != h {
-		return cmp.Or(err, errors.New("wrong hash"))
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if current := b.index[h]; current != nil {
-		current.verified = info.ModTime()
-	}
-	return nil
 }
 
 // dropIf takes a blob out of the index and renames its file. The caller must erase it.
@@ -241,8 +198,8 @@ func (b *blobs) sweep(keep map[Hash]bool) (dropped []Hash) {
 // put stores a manifest or state. It may exceed Config.Bytes, so that a full node can
 // still roll back and forget.
 func (b *blobs) put(h Hash, content []byte) error {
-	if f, _, err := b.open(h); err == nil {
-		return f.Close()
+	if b.verify(h) == nil {
+		return nil
 	}
 	one := batch{blobs: b}
 	_, err := one.write(bytes.NewReader(content), func() error { return nil })
@@ -258,7 +215,7 @@ type batch struct {
 }
 
 type pendingBlob struct {
-	blob
+	*blob
 	temporary string
 }
 
@@ -283,12 +240,14 @@ func (b *batch) write(content io.Reader, admit func() error) (File, error) {
 	if err != nil {
 		return File{}, diskError(err)
 	}
-	f, err := digest(out, content, b.buf)
-	info, statErr := out.Stat()
-	err = cmp.Or(err, statErr, out.Close())
+	pieces := new(pieceSums)
+	f, err := digest(io.MultiWriter(out, pieces), content, b.buf)
+	err = cmp.Or(err, out.Close())
 	if err == nil && !b.has(f) {
 		if err = admit(); err == nil {
-			b.pending[f.Hash] = pendingBlob{blob{f.Size, time.Now().Add(pinTime), info.ModTime()}, out.Name()}
+			written := &blob{size: f.Size, pinned: time.Now().Add(pinTime)}
+			written.sums.Store(new(pieces.sums))
+			b.pending[f.Hash] = pendingBlob{written, out.Name()}
 			b.bytes += f.Size
 			b.sites.stats.Bytes.Add(diskBytes(f.Size))
 			return f, nil
@@ -300,11 +259,8 @@ func (b *batch) write(content io.Reader, admit func() error) (File, error) {
 // has reports whether the content of f is pending, or stored and intact. It pins it.
 func (b *batch) has(f File) bool {
 	b.pin([]File{f}, time.Now().Add(pinTime))
-	if stored, _, err := b.open(f.Hash); err == nil {
-		return stored.Close() == nil
-	}
 	_, pending := b.pending[f.Hash]
-	return pending
+	return pending || b.verify(f.Hash) == nil
 }
 
 // commit makes the pending blobs durable and visible, or removes them.
@@ -333,10 +289,10 @@ func (b *blobs) install(h Hash, p pendingBlob) error {
 	if err := os.Rename(p.temporary, b.path(h)); err != nil {
 		return err
 	}
-	if old := b.index[h]; old != nil { // from a concurrent batch
+	if old := b.index[h]; old != nil { // unreadable, or from a concurrent batch
 		b.sites.stats.Bytes.Add(-diskBytes(old.size))
 	}
-	b.index[h] = new(p.blob)
+	b.index[h] = p.blob
 	return nil
 }
 

@@ -34,7 +34,10 @@ const (
 	TimeoutMax     = time.Hour
 )
 
-const attemptsMax = 32
+const (
+	attemptsMax   = 32
+	verifyTimeout = 15 * time.Second
+)
 
 // Change is a request to change a site.
 type Change struct {
@@ -57,6 +60,7 @@ type Change struct {
 	Without []string
 	Timeout time.Duration
 
+	hashes []Hash // of Files
 	// What earlier attempts have done, for the message if the last one fails.
 	committed bool
 	takenOut  []string
@@ -111,10 +115,11 @@ func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
 	if err := s.checkChange(&c); err != nil {
 		return Receipt{}, err
 	}
+	c.hashes = hashesOf(c.Files)
+	defer s.hold(&c)()
+	s.verifyReused(ctx, c.hashes)
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.Timeout, TimeoutDefault))
 	defer cancel()
-	defer s.hold(&c)()
-	s.blobs.dropDamaged(c.Files)
 	receipt, err := s.attempt(ctx, &c)
 	for n := 1; err == errConflict && n < attemptsMax; n++ {
 		receipt, err = s.attempt(ctx, &c)
@@ -126,6 +131,14 @@ func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
 		err = fmt.Errorf("%w\nRemoved from DNS until you run edge nodes in: %s", err, strings.Join(c.takenOut, ", "))
 	}
 	return receipt, err
+}
+
+// verifyReused finds damage in the stored files of a publish, so that the publish replaces
+// them. Files that it does not reach within verifyTimeout are still checked when they are read.
+func (s *Site) verifyReused(ctx context.Context, hashes []Hash) {
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	s.blobs.verifyAll(ctx, hashes)
 }
 
 // awaitCluster gives a node that has just started a moment to find its cluster.

@@ -46,7 +46,8 @@ func (s *Site) readJSON(name string, value any) error {
 // restore reads the site from disk. Damage does not stop the node.
 func (s *Site) restore() error {
 	if err := s.blobs.load(); err != nil {
-		return err
+		s.sites.stats.ReadErrors.Add(1)
+		s.sites.log.Error("publish: cannot list a site's files; they count as missing", "err", err)
 	}
 	var head Head
 	var second spare
@@ -77,6 +78,14 @@ func (s *Site) restore() error {
 	s.saved, s.resave = v, spareErr != nil || v.head != head || v.head != second.Head
 	s.blobs.pin(v.blobs(), time.Time{})
 	return s.activate(v)
+}
+
+// rereadHead recovers a site whose head could not be read at the start, if the error has passed.
+func (s *Site) rereadHead() {
+	var head Head
+	if s.readJSON(headFile, &head) == nil {
+		s.learn(head)
+	}
 }
 
 // save makes v the state that a restart begins with. v includes the saved state. s.disk is held.

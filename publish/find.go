@@ -209,9 +209,35 @@ func (f *Found) Open(ctx context.Context, file File, off, n int64) (io.ReadClose
 }
 
 func (s *Site) open(ctx context.Context, file File, off, n int64) (io.ReadCloser, error) {
-	if content, err := s.readLocal(file.Hash, off, n); err == nil {
-		return content, nil
+	remote := func(done int64) (io.ReadCloser, error) {
+		s.sites.stats.RemoteReads.Add(1)
+		return s.readRemote(ctx, file.Hash, off+done, n-done, "")
 	}
-	s.sites.stats.RemoteReads.Add(1)
-	return s.readRemote(ctx, file.Hash, off, n, "")
+	local, err := s.readLocal(file.Hash, off, n)
+	if err != nil {
+		return remote(0)
+	}
+	return &resumingReader{ReadCloser: local, resume: remote}, nil
+}
+
+// resumingReader continues from a second source if the first fails.
+type resumingReader struct {
+	io.ReadCloser
+	resume func(done int64) (io.ReadCloser, error) // nil once it was called
+	done   int64
+}
+
+func (r *resumingReader) Read(p []byte) (int, error) {
+	n, err := r.ReadCloser.Read(p)
+	r.done += int64(n)
+	if err == nil || err == io.EOF || r.resume == nil {
+		return n, err
+	}
+	rest, resumeErr := r.resume(r.done)
+	if r.resume = nil; resumeErr != nil {
+		return n, err
+	}
+	_ = r.ReadCloser.Close() // read only
+	r.ReadCloser = rest
+	return n, nil
 }

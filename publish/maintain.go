@@ -32,6 +32,10 @@ func (s *Site) claimMaintenance() bool {
 
 // maintain brings the disk in line with the latest state.
 func (s *Site) maintain(ctx context.Context) {
+	s.blobs.retryUnreadable(ctx)
+	if s.damaged.Load() {
+		s.rereadHead()
+	}
 	s.mu.Lock()
 	retry := s.unavailable
 	s.mu.Unlock()

@@ -44,7 +44,7 @@ type Peer struct {
 // Operations. The first four return heads by site, in JSON.
 const (
 	opHeads   = "/heads"   // of all sites
-	opStage   = "/stage"   // Head, with blobs from node From
+	opStage   = "/stage"   // Head, with blobs from node From; stored Blobs are verified first
 	opUnstage = "/unstage" // Head
 	opApply   = "/apply"   // Head
 	opRead    = "/read"    // up to Length bytes at Offset of one blob
@@ -191,10 +191,11 @@ func (s *Sites) answerPeer(w http.ResponseWriter, r *http.Request) error {
 	case opLacking:
 		draining := s.node.Draining != nil && s.node.Draining() // the caller may not have heard of it yet
 		return json.NewEncoder(w).Encode(slices.DeleteFunc(m.Blobs, func(h Hash) bool {
-			_, stored := site.blobs.get(h)
+			_, stored := site.blobs.readable(h)
 			return stored && !draining
 		}))
 	case opStage:
+		site.verifyReused(r.Context(), m.Blobs)
 		var v *snapshot
 		if v, err = site.load(r.Context(), m.Head, m.From); err == nil {
 			err = site.stage(r.Context(), v, m.From)
@@ -248,11 +249,15 @@ func (s *Site) sendPart(w io.Writer, m message) error {
 func (s *Site) sendBlobs(w io.Writer, hashes []Hash) error {
 	out := newBlobWriter(w)
 	for _, h := range hashes {
-		f, size, err := s.blobs.open(h)
-		if err != nil {
+		size, ok := s.blobs.readable(h)
+		if !ok {
 			continue // the peer asks another node
 		}
-		if err := out.add(h, size, f); err != nil {
+		content, err := s.blobs.open(h, 0, size)
+		if err != nil {
+			continue
+		}
+		if err := out.add(h, size, content); err != nil {
 			return err
 		}
 	}

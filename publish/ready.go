@@ -148,7 +148,7 @@ func (s *Sites) LastCopies(ctx context.Context) (warnings []string) {
 func (s *Site) countLastCopies(ctx context.Context) int {
 	v, stored := s.current.Load(), map[Hash]bool{}
 	for _, f := range v.files() {
-		if _, ok := s.blobs.get(f.Hash); ok {
+		if _, ok := s.blobs.readable(f.Hash); ok {
 			stored[f.Hash] = true
 		}
 	}

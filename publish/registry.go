@@ -54,6 +54,7 @@ type Stats struct {
 	FetchedBytes    atomic.Uint64 // copied from other nodes
 	RemoteReads     atomic.Uint64 // requests answered with a file of another node
 	Damaged         atomic.Uint64 // blobs that were lost or had the wrong hash
+	ReadErrors      atomic.Uint64 // failed reads of blobs, which were kept
 	NoSpace         atomic.Uint64 // uploads and copies that did not fit
 	Refused         atomic.Uint64 // API requests that failed; counted by package admin
 	RetainedDropped atomic.Uint64 // retained files dropped early, at retainedMax

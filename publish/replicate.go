@@ -161,18 +161,12 @@ func (s *Site) readIndex(ctx context.Context, h Hash, from string, index any) ([
 	return content, json.Unmarshal(content, index)
 }
 
-// section is a part of an open blob.
-type section struct {
-	*io.SectionReader
-	io.Closer
-}
-
 // readLocal returns up to n bytes of a stored blob, or of an index of the current state,
 // which may not be saved yet.
 func (s *Site) readLocal(h Hash, off, n int64) (io.ReadCloser, error) {
-	f, _, err := s.blobs.open(h)
+	stored, err := s.blobs.open(h, off, n)
 	if err == nil {
-		return section{io.NewSectionReader(f, off, n), f}, nil
+		return stored, nil
 	}
 	v := s.current.Load()
 	index := v.encoded

@@ -80,7 +80,11 @@ func (r *rollout) call(ctx context.Context, p Peer, op string) error {
 			}
 		}
 	}()
-	err := r.sites.call(ctx, p.Name, op, message{Site: r.name, Head: r.next.head, From: r.sites.node.Name})
+	m := message{Site: r.name, Head: r.next.head, From: r.sites.node.Name}
+	if op == opStage {
+		m.Blobs = r.change.hashes
+	}
+	err := r.sites.call(ctx, p.Name, op, m)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return errors.New("not finished within the timeout")
 	}

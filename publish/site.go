@@ -9,7 +9,7 @@ package publish
 //
 // Each current state includes all changes of the one before it.
 //
-// Lock order: loading, disk, mu, blobs.mu.
+// Lock order: loading, disk, mu, blob.hashing, blobs.mu.
 
 import (
 	"cmp"
@@ -347,7 +347,7 @@ func (s *Site) Missing(files []File) ([]Hash, error) {
 		return nil, err
 	}
 	s.blobs.pin(files, time.Now().Add(pinTime))
-	s.blobs.dropDamaged(files)
+	s.blobs.verifyAll(context.Background(), hashesOf(files))
 	return s.makeRoom(files)
 }
 

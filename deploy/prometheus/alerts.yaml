@@ -52,6 +52,10 @@ groups:
         expr: increase(edge_purge_log_lost_total[1h]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} found its purge log corrupt and emptied its cache"}
+      - alert: EdgePublishedFilesDamaged
+        expr: increase(edge_publish_damaged_files_total[1h]) > 0 or increase(edge_publish_read_errors_total[1h]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} found damaged or unreadable published files: check its disk"}
       - alert: EdgeCertificateEnds
         # At most 20 % of the validity period and at most 7 days remain.
         expr: edge_tls_certificate_expiry_timestamp_seconds - time() < clamp_max(edge_tls_certificate_lifetime_seconds / 5, 7 * 86400)

@@ -154,6 +154,20 @@ tests:
       - alertname: EdgeDiskDamaged
         eval_time: 80m
         exp_alerts: []
+  - name: published files on a failing disk
+    interval: 1m
+    input_series:
+      - {series: 'edge_publish_damaged_files_total{instance="a"}', values: "0x5 1x15"}
+      - {series: 'edge_publish_read_errors_total{instance="b"}', values: "0x5 3x15"}
+      - {series: 'edge_publish_read_errors_total{instance="c"}', values: "3x20"}
+    alert_rule_test:
+      - alertname: EdgePublishedFilesDamaged
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "a found damaged or unreadable published files: check its disk"}
+          - exp_labels: {severity: warning, instance: b}
+            exp_annotations: {summary: "b found damaged or unreadable published files: check its disk"}
   - name: a partitioned cluster
     interval: 1m
     input_series:

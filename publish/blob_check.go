@@ -1,0 +1,233 @@
+package publish
+
+// Reading blobs. No byte leaves this file unchecked: a blob is hashed when it is written, or at
+// its first read after a start. That yields a checksum for each piece, which every read compares.
+// Only a wrong hash removes a file. After a read error it stays, and counts as missing until it
+// can be read again or a new copy replaces it.
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+
+	"golang.org/x/sys/unix"
+)
+
+// pieceBytes is the unit in which blobs are read and checked.
+const pieceBytes = 64 << 10
+
+var (
+	castagnoli   = crc32.MakeTable(crc32.Castagnoli)
+	errWrongHash = errors.New("wrong hash")
+)
+
+// pieceSums computes the checksum of each piece of what is written to it.
+type pieceSums struct {
+	sums []uint32
+	size int64
+}
+
+func (s *pieceSums) Write(p []byte) (int, error) {
+	for rest := p; len(rest) > 0; {
+		used := int(s.size % pieceBytes)
+		if used == 0 {
+			s.sums = append(s.sums, 0)
+		}
+		n, last := min(len(rest), pieceBytes-used), &s.sums[len(s.sums)-1]
+		*last = crc32.Update(*last, castagnoli, rest[:n])
+		rest, s.size = rest[n:], s.size+int64(n)
+	}
+	return len(p), nil
+}
+
+// blobReader reads a range of a blob.
+type blobReader struct {
+	blobs *blobs
+	hash  Hash
+	blob  *blob
+	sums  []uint32
+	file  *os.File
+
+	off, end int64  // the part of the range that is not in piece yet
+	piece    []byte // checked, and not yet returned
+	buf      []byte
+}
+
+// open returns up to n bytes at off of a blob. It reads the first piece, so that the caller
+// learns of most failures before it begins a response.
+func (b *blobs) open(h Hash, off, n int64) (*blobReader, error) {
+	known := b.lookup(h)
+	if known == nil {
+		return nil, ErrNotFound
+	}
+	sums, err := b.checksums(h, known)
+	if err != nil {
+		return nil, err
+	}
+	f, err := os.Open(b.path(h))
+	if err != nil {
+		return nil, b.failed(h, known, 0, err)
+	}
+	off = min(off, known.size)
+	r := &blobReader{blobs: b, hash: h, blob: known, sums: sums, file: f, off: off, end: off + min(n, known.size-off)}
+	r.buf = make([]byte, min(known.size, pieceBytes))
+	if err := r.nextPiece(); err != nil && err != io.EOF {
+		_ = f.Close() // read only
+		return nil, err
+	}
+	return r, nil
+}
+
+func (r *blobReader) Read(p []byte) (int, error) {
+	if len(r.piece) == 0 {
+		if err := r.nextPiece(); err != nil {
+			return 0, err
+		}
+	}
+	n := copy(p, r.piece)
+	r.piece = r.piece[n:]
+	return n, nil
+}
+
+func (r *blobReader) Close() error { return r.file.Close() }
+
+func (r *blobReader) nextPiece() error {
+	if r.off == r.end {
+		return io.EOF
+	}
+	start := r.off - r.off%pieceBytes
+	piece := r.buf[:min(pieceBytes, r.blob.size-start)]
+	n, err := r.file.ReadAt(piece, start)
+	if err != nil && err != io.EOF {
+		return r.blobs.failed(r.hash, r.blob, start, err)
+	}
+	if n < len(piece) || crc32.Checksum(piece, castagnoli) != r.sums[start/pieceBytes] {
+		if err := r.blobs.verify(r.hash); err != nil {
+			return err
+		}
+		return r.blobs.failed(r.hash, r.blob, start, errors.New("one read returned wrong bytes"))
+	}
+	r.piece = piece[r.off-start : min(r.end-start, int64(n))]
+	r.off += int64(len(r.piece))
+	return nil
+}
+
+// checksums returns the checksums of a blob's pieces. Concurrent first reads hash it once.
+func (b *blobs) checksums(h Hash, known *blob) ([]uint32, error) {
+	if sums := known.sums.Load(); sums != nil {
+		return *sums, nil
+	}
+	known.hashing.Lock()
+	defer known.hashing.Unlock()
+	if known.sums.Load() == nil {
+		if err := b.hash(h, known); err != nil {
+			return nil, err
+		}
+	}
+	return *known.sums.Load(), nil
+}
+
+// verify reads a whole blob and checks its hash. After a failure the blob counts as missing.
+func (b *blobs) verify(h Hash) error {
+	known := b.lookup(h)
+	if known == nil {
+		return ErrNotFound
+	}
+	known.hashing.Lock()
+	defer known.hashing.Unlock()
+	return b.hash(h, known)
+}
+
+// verifyAll verifies blobs until ctx ends.
+func (b *blobs) verifyAll(ctx context.Context, hashes []Hash) {
+	for _, h := range hashes {
+		if ctx.Err() == nil {
+			_ = b.verify(h) // counted and logged
+		}
+	}
+}
+
+// hash is verify with known.hashing held.
+func (b *blobs) hash(h Hash, known *blob) error {
+	f, err := os.Open(b.path(h))
+	if err != nil {
+		return b.failed(h, known, 0, err)
+	}
+	defer f.Close()
+	sum, pieces := sha256.New(), new(pieceSums)
+	n, err := io.Copy(io.MultiWriter(sum, pieces), io.LimitReader(f, known.size))
+	if err == nil && (n != known.size || Hash(sum.Sum(nil)) != h) {
+		err = errWrongHash
+	}
+	if err != nil {
+		return b.failed(h, known, n, err)
+	}
+	known.sums.Store(new(pieces.sums))
+	known.failedAt.Store(nil)
+	return nil
+}
+
+// failed records an error at an offset of a blob, and returns the error for the caller.
+func (b *blobs) failed(h Hash, known *blob, off int64, err error) error {
+	switch {
+	case err == errWrongHash || errors.Is(err, fs.ErrNotExist):
+		if b.dropIf(h, func(current *blob) bool { return current == known }) {
+			b.erase(h)
+			b.damaged.Store(true)
+			b.sites.stats.Damaged.Add(1)
+			b.sites.log.Error("publish: a stored file is damaged and was removed", "file", b.path(h), "err", err)
+		}
+		return ErrNotFound
+	case errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE): // not a fault of this file
+	default:
+		b.sites.stats.ReadErrors.Add(1)
+		if known.failedAt.Swap(&off) == nil {
+			b.damaged.Store(true)
+			b.sites.log.Error("publish: cannot read a stored file; it is kept", "file", b.path(h), "err", err)
+		}
+	}
+	return fail(ErrUnavailable, "cannot read file %s: %v", h.Short(), err)
+}
+
+// retryUnreadable verifies the blobs that had read errors. It starts with the piece that
+// failed, so that a lasting error costs one read.
+func (b *blobs) retryUnreadable(ctx context.Context) {
+	for _, h := range b.hashes() {
+		known := b.lookup(h)
+		if known == nil {
+			continue
+		}
+		if off := known.failedAt.Load(); off != nil && ctx.Err() == nil {
+			if err := readPiece(b.path(h), *off); err != nil {
+				_ = b.failed(h, known, *off, err) // counted
+			} else {
+				_ = b.verify(h) // counted and logged
+			}
+		}
+	}
+}
+
+func readPiece(path string, off int64) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = io.Copy(io.Discard, io.NewSectionReader(f, off, pieceBytes))
+	return err
+}
+
+// hashesOf returns the distinct hashes of files.
+func hashesOf(files []File) []Hash {
+	distinct := map[Hash]bool{}
+	for _, f := range files {
+		distinct[f.Hash] = true
+	}
+	return slices.Collect(maps.Keys(distinct))
+}
