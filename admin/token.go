@@ -13,6 +13,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
+	"unicode/utf8"
 
 	"edgecdn/internal/durable"
 	"edgecdn/internal/textfile"
@@ -50,7 +52,7 @@ func identify(credentials []*credential, token string) *credential {
 }
 
 // credentials returns those that cfg names, or, where it names none, the one in
-// the data directory, made now if it is not there yet; it may do everything. made
+// the data directory, made now if it is missing or damaged; it may do everything. made
 // is its path then.
 func credentials(cfg Config, data string) (all []*credential, made string, err error) {
 	for _, t := range cfg.Tokens {
@@ -68,7 +70,7 @@ func credentials(cfg Config, data string) (all []*credential, made string, err e
 	if errors.Is(err, fs.ErrNotExist) && os.Rename(path+unusedSuffix, path) == nil {
 		token, err = ReadToken(path)
 	}
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errTokenDamaged) {
 		made = path
 		token, _ = NewToken()
 		if err = os.MkdirAll(data, 0o755); err == nil {
@@ -84,6 +86,8 @@ func credentials(cfg Config, data string) (all []*credential, made string, err e
 	return []*credential{{name: TokenFile, hash: sha256.Sum256([]byte(token)), scopes: allScopes, made: true, use: new(use)}}, made, nil
 }
 
+var errTokenDamaged = errors.New("is empty or damaged: the node replaces it at its next start or reload")
+
 // ReadToken reads a token file. It refuses one that others may read, as a secret
 // that was open to others is none.
 func ReadToken(path string) (string, error) {
@@ -95,6 +99,9 @@ func ReadToken(path string) (string, error) {
 		return "", fmt.Errorf("admin: token file %s can be read by other users (mode %04o): remove it to get a new token at the next start", path, info.Mode().Perm())
 	}
 	token, err := textfile.ReadSecret(path)
+	if err == nil && (token == "" || !utf8.ValidString(token) || strings.ContainsRune(token, 0)) {
+		return "", fmt.Errorf("admin: token file %s %w", path, errTokenDamaged)
+	}
 	if err != nil {
 		return "", fmt.Errorf("admin: token file: %w", err)
 	}

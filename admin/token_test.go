@@ -74,7 +74,6 @@ func TestTokenFileThatIsNoSecretIsRefused(t *testing.T) {
 		mode    os.FileMode
 	}{
 		"read by other users": {good, 0o644},
-		"empty":               {"", 0o600},
 		"short":               {"secret\n", 0o600},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -88,6 +87,21 @@ func TestTokenFileThatIsNoSecretIsRefused(t *testing.T) {
 				t.Errorf("error %v", err)
 			}
 		})
+	}
+}
+
+func TestDamagedTokenFileIsReplaced(t *testing.T) {
+	good, _ := NewToken()
+	for _, content := range []string{"", strings.Repeat("\x00", len(good)+1), "\xf3" + good} {
+		data := t.TempDir()
+		path := filepath.Join(data, TokenFile)
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, err := New(Config{}, (&node{}).sources(data), slog.New(slog.DiscardHandler))
+		if token, readErr := ReadToken(path); err != nil || readErr != nil || len(token) != len(good) {
+			t.Errorf("%q: %v; the file has %q, %v", content, err, token, readErr)
+		}
 	}
 }
 

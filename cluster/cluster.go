@@ -149,8 +149,10 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 	}
 	c.facts = newFacts(cfg.Name, filepath.Join(cfg.Dir, factsFile), &c.stats)
 	c.facts.spread = func(entry []byte) { _ = c.broadcast(kindFacts, entry) }
-	if err := c.facts.load(); err != nil {
+	if err := c.facts.load(); errors.Is(err, errNewerFacts) {
 		return nil, err
+	} else if err != nil {
+		log.Error("cannot read the saved cluster state: fetching it from the other nodes", "err", err)
 	}
 	if c.trust, err = newTrust(cfg.Label, cfg.Name, secrets); err != nil {
 		return nil, fmt.Errorf("cluster: keys: %w", err)
@@ -168,10 +170,7 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 		}
 	}
 	c.gossiper = c.newGossiper(preset(cfg.Preset).RetransmitMult)
-	boot, err := countBoot(cfg.Dir)
-	if err != nil {
-		return nil, err
-	}
+	boot := countBoot(cfg.Dir, log)
 	if c.transport, err = newTransport(n, cfg.Listen, &c.stats); err != nil {
 		return nil, err
 	}

@@ -331,8 +331,10 @@ func (f *Facts) save() error {
 	return nil
 }
 
-// load reads the file. A damaged one is an error: a revoked token must not come
-// back because a disk is bad; where the others are, it may be removed.
+var errNewerFacts = errors.New("unsupported format version: remove the file, and the node will fetch the state from its peers")
+
+// load reads the file. A node can do without it: its peers have the facts, and package admin
+// keeps its own list of revoked tokens.
 func (f *Facts) load() error {
 	info, err := os.Stat(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -353,14 +355,14 @@ func (f *Facts) load() error {
 		} else if sum := sha256.Sum256(b[:n]); !bytes.Equal(sum[:], b[n:]) {
 			err = errors.New("checksum mismatch")
 		} else if b, ok = bytes.CutPrefix(b[:n], []byte(factsMagic)); !ok {
-			err = errors.New("unsupported format version")
+			err = errNewerFacts
 		}
 	}
 	if err == nil {
 		_, err = f.merge(b)
 	}
 	if err != nil {
-		return fmt.Errorf("cluster: %s: %w: remove the file, and the node will fetch the state from its peers", filepath.Clean(f.path), err)
+		return fmt.Errorf("cluster: %s: %w", filepath.Clean(f.path), err)
 	}
 	f.dirty = false
 	return nil

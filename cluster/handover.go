@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 
 	"edgecdn/internal/listen"
@@ -14,7 +15,10 @@ const socketOwner = "cluster"
 // Preflight reports why New would fail, without disturbing a running node.
 func Preflight(cfg Config) error {
 	_, err := cfg.secrets()
-	return errors.Join(err, newFacts(cfg.Name, filepath.Join(cfg.Dir, factsFile), new(Stats)).load(),
+	if factsErr := newFacts(cfg.Name, filepath.Join(cfg.Dir, factsFile), new(Stats)).load(); errors.Is(factsErr, errNewerFacts) {
+		err = errors.Join(err, factsErr)
+	}
+	return errors.Join(err, os.MkdirAll(cfg.Dir, 0o700),
 		cfg.Sockets.Check(listen.TCP(socketOwner, cfg.Listen), listen.UDP(socketOwner, cfg.Listen)))
 }
 

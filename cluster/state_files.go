@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -37,26 +38,20 @@ type knownPeer struct {
 	Arrived time.Time `json:"arrived,omitzero"`
 }
 
-// countBoot returns the number of this start, which is higher than all before. One
-// that cannot be read goes on from the clock, which is higher, too.
-func countBoot(dir string) (uint64, error) {
-	name := filepath.Join(dir, bootFile)
+// countBoot returns the number of this start. If the count cannot be read or saved, the number
+// comes from the clock, so it still differs from those of earlier starts.
+func countBoot(dir string, log *slog.Logger) uint64 {
+	name, clock := filepath.Join(dir, bootFile), uint64(time.Now().UnixMilli())
 	text, err := os.ReadFile(name)
-	var boot uint64
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-	case err == nil:
-		if boot, err = strconv.ParseUint(strings.TrimSpace(string(text)), 10, 63); err != nil {
-			boot = uint64(time.Now().Unix())
-		}
-	default:
-		return 0, fmt.Errorf("cluster: %w", err)
+	last, parseErr := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 63)
+	if parseErr != nil && !errors.Is(err, fs.ErrNotExist) {
+		last = clock
 	}
-	boot++
-	if err := durable.WriteFile(name, []byte(strconv.FormatUint(boot, 10)+"\n"), 0o600); err != nil {
-		return 0, fmt.Errorf("cluster: %w", err)
+	if err := durable.WriteFile(name, []byte(strconv.FormatUint(last+1, 10)+"\n"), 0o600); err != nil {
+		log.Warn("cluster: cannot save the number of starts", "err", err)
+		return max(last+1, clock)
 	}
-	return boot, nil
+	return last + 1
 }
 
 // readPeers returns those that were known, all of them dead until they are seen. A

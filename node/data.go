@@ -51,9 +51,43 @@ func claim(dir string) (*dataDir, error) {
 		return nil, fmt.Errorf("data directory %s: lock: %w", dir, err)
 	}
 	d := &dataDir{dir: dir, lock: lock}
-	d.withdraw() // of one that was killed
+	d.withdraw()           // of one that was killed
+	_ = d.checkOverwrite() // allocates the byte
 	return d, nil
 }
+
+// checkOverwrite fails if the disk refuses to overwrite a byte of the lock file, as a start must
+// do with the head of the purge log. A full disk allows that, unless it is copy-on-write.
+func (d *dataDir) checkOverwrite() error {
+	info, err := d.lock.Stat()
+	if err != nil {
+		return unusable(err)
+	}
+	if _, err = d.lock.WriteAt([]byte{'\n'}, 0); err == nil {
+		err = d.lock.Sync()
+	}
+	if err == nil || isFull(err) && info.Size() == 0 { // an older release left the file empty, so this was no overwrite
+		return nil
+	}
+	return unusable(err)
+}
+
+// allocatePurgeHead fills the hole in the head of a new purge log, which the next start overwrites.
+func (d *dataDir) allocatePurgeHead() error {
+	head, err := os.OpenFile(filepath.Join(d.dir, "purge", "head"), os.O_WRONLY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return unusable(err)
+	}
+	defer head.Close()
+	if info, err := head.Stat(); err == nil && isFull(unix.Fallocate(int(head.Fd()), 0, 0, info.Size())) {
+		return unusable(fmt.Errorf("the disk is full, and %s needs one more block", head.Name()))
+	}
+	return nil
+}
+
+func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
 // inheritData takes the predecessor's lock, which must be that of dir.
 func inheritData(dir string, sockets *listen.Sockets) (*dataDir, error) {

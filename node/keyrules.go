@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 
@@ -50,20 +51,18 @@ type keyRulesOnDisk struct {
 // Where they are not known nothing that is stored is used.
 func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64) (*keyRules, error) {
 	k := &keyRules{path: filepath.Join(data, keyRulesFile), log: log.Incarnation().String()}
-	former, err := k.readFormer(filepath.Join(data, formerKeyRulesFile), order)
-	if former || err != nil {
-		return k, err
+	if k.readFormer(filepath.Join(data, formerKeyRulesFile), order) {
+		return k, nil
 	}
-	var read keyRulesOnDisk
-	switch k.text, err = os.ReadFile(k.path); {
-	case errors.Is(err, fs.ErrNotExist) && log.Boot() == 1:
+	text, err := os.ReadFile(k.path)
+	if errors.Is(err, fs.ErrNotExist) && log.Boot() == 1 {
 		k.rules = route.KeyRulesOf(hosts)
-		return k, nil
-	case errors.Is(err, fs.ErrNotExist):
-		return k, nil
-	case err != nil:
-		return nil, fmt.Errorf("cache key rules: %w", err)
 	}
+	if err != nil {
+		return k, nil
+	}
+	k.text = text
+	var read keyRulesOnDisk
 	switch err := json.Unmarshal(k.text, &read); {
 	case err == nil && read.Version > keyRulesVersion:
 		return nil, newerKeyRules(k.path)
@@ -95,17 +94,17 @@ func preflightKeyRules(data string) error {
 
 // readFormer reads the file of the first release, where there is one: what may be stored
 // under each of its sets of rules, the newest last.
-func (k *keyRules) readFormer(path string, order uint64) (found bool, err error) {
+func (k *keyRules) readFormer(path string, order uint64) (found bool) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+		return false
 	}
 	var read struct {
 		Log   string
 		Rules []route.KeyRules
 	}
 	if err != nil || json.Unmarshal(text, &read) != nil {
-		return true, err
+		return true
 	}
 	for i, rules := range read.Rules {
 		if rules == nil { // all hosts had the default
@@ -114,36 +113,74 @@ func (k *keyRules) readFormer(path string, order uint64) (found bool, err error)
 		if i > 0 {
 			if err := rules.Follow(k.rules, order); err != nil {
 				k.rules = nil // nothing is known
-				return true, nil
+				return true
 			}
 		}
 		k.rules = rules
 	}
-	return true, nil
+	return true
 }
 
 // follow notes durably that the rules of hosts come into force at an order, before they
 // do, and has their table know.
 func (k *keyRules) follow(hosts []route.Host, table *route.Table, order uint64) error {
+	return k.change(hosts, table, order, k.save)
+}
+
+// start is follow for a node that is starting, which a full disk must not stop. If the rules cannot
+// be saved it removes the outdated file, so the next start uses nothing that is stored.
+func (k *keyRules) start(hosts []route.Host, table *route.Table, order uint64, log *slog.Logger) error {
+	return k.change(hosts, table, order, func(text []byte) error {
+		err := k.save(text)
+		if err == nil {
+			return nil
+		}
+		k.text = nil
+		if removeErr := errors.Join(k.remove(keyRulesFile), k.remove(formerKeyRulesFile)); removeErr != nil {
+			return errors.Join(err, removeErr)
+		}
+		if err := k.save(text); err != nil { // the removal may have freed enough
+			log.Warn("cannot save the cache key rules: the next start will not use the cache, and reloads fail until they are saved", "err", err)
+		}
+		return nil
+	})
+}
+
+func (k *keyRules) change(hosts []route.Host, table *route.Table, order uint64, save func([]byte) error) error {
 	rules := route.KeyRulesOf(hosts)
 	err := rules.Follow(k.rules, order)
 	var text []byte
 	if err == nil {
 		text, err = json.Marshal(keyRulesOnDisk{keyRulesVersion, k.log, rules})
 	}
-	if err == nil && !bytes.Equal(text, k.text) {
-		err = durable.WriteFile(k.path, text, 0o600)
-	}
 	if err == nil {
-		err = os.Remove(filepath.Join(filepath.Dir(k.path), formerKeyRulesFile))
-		if errors.Is(err, fs.ErrNotExist) {
-			err = nil
-		}
+		err = save(text)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot save the cache key rules, which later purges depend on: %w", err)
 	}
-	k.text, k.rules = text, rules
+	k.rules = rules
 	table.SetKeysSince(rules)
 	return nil
+}
+
+func (k *keyRules) save(text []byte) error {
+	if !bytes.Equal(text, k.text) {
+		if err := durable.WriteFile(k.path, text, 0o600); err != nil {
+			return err
+		}
+		k.text = text
+	}
+	return k.remove(formerKeyRulesFile)
+}
+
+// remove durably removes a file of the data directory, if it exists.
+func (k *keyRules) remove(name string) error {
+	dir := filepath.Dir(k.path)
+	if err := os.Remove(filepath.Join(dir, name)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return durable.SyncDir(dir)
 }

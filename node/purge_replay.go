@@ -19,7 +19,7 @@ func (n *node) remember(cfg *config.Config) (err error) {
 	if n.keyRules, err = openKeyRules(cfg.Data, log, cfg.Hosts, order); err != nil {
 		return err
 	}
-	if err := n.keyRules.follow(cfg.Hosts, n.table.Load(), order); err != nil {
+	if err := n.keyRules.start(cfg.Hosts, n.table.Load(), order, n.log); err != nil {
 		return err
 	}
 	n.cache.Purges().SkipTo(order)

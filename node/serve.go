@@ -93,6 +93,7 @@ func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 	if err := n.data.publish(n.admin.Addr()); err != nil { // a full disk is no reason not to serve
 		n.log.Warn("cannot write the admin address to the data directory: pass --admin to commands", "err", err)
 	}
+	_ = n.data.allocatePurgeHead() // a restart checks again
 	n.state.enter(serving)
 	n.tellPhase()
 	n.tasks.dns.start(n.runDNS)

@@ -17,6 +17,7 @@ import (
 	"edgecdn/dnsgeo"
 	"edgecdn/internal/handover"
 	"edgecdn/origin"
+	"edgecdn/publish"
 	"edgecdn/purge"
 	"edgecdn/route"
 	"edgecdn/server"
@@ -38,7 +39,7 @@ func (n *node) acquireData(ctx context.Context, cfg *config.Config) (*dataDir, e
 	if err != nil {
 		return nil, err
 	}
-	if err := n.preflight(cfg); err != nil {
+	if err := errors.Join(n.preflight(cfg), data.checkOverwrite(), data.allocatePurgeHead()); err != nil {
 		return nil, err
 	}
 	if err := admin.Preflight(cfg.Admin, cfg.Data, &r.sockets); err != nil {
@@ -69,7 +70,8 @@ func (n *node) preflight(cfg *config.Config) error {
 	}
 	return errors.Join(append(errs, routesErr, originsErr,
 		server.Preflight(cfg.Server, certsConfig(cfg), sockets), stream.Preflight(cfg.Streams, sockets),
-		store.Preflight(cfg.Store), purge.Preflight(filepath.Join(cfg.Data, "purge")), preflightKeyRules(cfg.Data))...)
+		store.Preflight(cfg.Store), purge.Preflight(filepath.Join(cfg.Data, "purge")), preflightKeyRules(cfg.Data),
+		publish.Preflight(filepath.Join(cfg.Data, "publish")))...)
 }
 
 // restoreState continues where the predecessor, if any, left off.

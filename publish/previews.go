@@ -85,7 +85,11 @@ func Open(node Node, log *slog.Logger) (*Sites, error) {
 	p.production = newSites(node, protocol, p, log)
 	p.Sites = newSites(Node{Name: node.Name, Dir: filepath.Join(node.Dir, previewDir), Cluster: node.Cluster}, previewProtocol, p, log)
 	p.started.Store(true)
-	return p.production, cmp.Or(p.production.restore(), p.restore())
+	if err := p.restore(); err != nil {
+		p.stats.ReadErrors.Add(1)
+		log.Error("publish: cannot read the previews", "err", err)
+	}
+	return p.production, p.production.restore()
 }
 
 // Run serves other nodes, copies missing files and removes unused ones, until ctx ends.

@@ -108,11 +108,25 @@ func newSites(node Node, protocol cluster.Protocol, previews *previewSet, log *s
 	return s
 }
 
+// Preflight reports why Open would fail for a directory.
+func Preflight(dir string) error {
+	_, err := listSites(dir)
+	return err
+}
+
+func listSites(dir string) ([]fs.DirEntry, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("publish: %w", err)
+	}
+	return entries, nil
+}
+
 // restore reads the sites that are on disk.
 func (s *Sites) restore() error {
-	entries, err := os.ReadDir(s.node.Dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("publish: %w", err)
+	entries, err := listSites(s.node.Dir)
+	if err != nil {
+		return err
 	}
 	for _, entry := range entries {
 		if entry.IsDir() && siteName.MatchString(entry.Name()) {

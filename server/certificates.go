@@ -81,10 +81,12 @@ func developmentSet(config Config, log *slog.Logger) (*certificates, error) {
 		return nil, errors.New("server: tls.certificates is empty and there is no data directory for a development certificate: configure one of them")
 	}
 	made, isNew, err := developmentCertificate(filepath.Join(config.Data, "tls"), config.HostNames, time.Now())
-	if err != nil {
+	if made == nil {
 		return nil, fmt.Errorf("server: development certificate: %w", err)
 	}
-	if isNew {
+	if err != nil {
+		log.Warn("cannot read or save the development certificate: clients may not trust the one in use", "err", err)
+	} else if isNew {
 		log.Info("generated a development certificate: clients must trust its CA",
 			"ca", DevelopmentCA(config.Data), "names", made.Leaf.DNSNames, "until", made.Leaf.NotAfter)
 	}

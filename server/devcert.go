@@ -100,31 +100,28 @@ func (n *developmentNames) permits(ca *x509.Certificate) bool {
 
 // developmentCertificate returns the certificate for hosts that is kept in dir, making it
 // and its authority when they are missing, near their end or not good for all names.
+// If only the files fail, it returns a certificate together with the error.
 func developmentCertificate(dir string, hosts []string, now time.Time) (pair *tls.Certificate, made bool, err error) {
 	names := namesOf(hosts)
 	caCert, caKey := filepath.Join(dir, "development-ca.pem"), filepath.Join(dir, "development-ca.key")
 	cert, key := filepath.Join(dir, "development.pem"), filepath.Join(dir, "development.key")
-	ca, err := loadPair(caCert, caKey, now)
-	if err != nil {
-		return nil, false, err
-	}
-	if ca == nil || !names.permits(ca.Leaf) {
-		if ca, err = makePair(caCert, caKey, authorityTemplate(now, names), nil); err != nil {
-			return nil, false, err
+	ca, caErr := loadPair(caCert, caKey, now)
+	switch {
+	case caErr != nil: // clients may trust this authority, so it is not replaced
+		pair, err = makePair(cert, key, developmentTemplate(now, names), nil)
+		return pair, true, errors.Join(caErr, err)
+	case ca == nil || !names.permits(ca.Leaf):
+		if ca, caErr = makePair(caCert, caKey, authorityTemplate(now, names), nil); ca == nil {
+			return nil, false, caErr
 		}
-		made = true
-	}
-	if !made {
-		pair, err = loadPair(cert, key, now)
-		if err != nil {
-			return nil, false, err
-		}
+	default:
+		pair, _ = loadPair(cert, key, now) // an unreadable one is replaced
 		if pair != nil && names.covers(pair.Leaf) && pair.Leaf.CheckSignatureFrom(ca.Leaf) == nil {
 			return pair, false, nil
 		}
 	}
 	pair, err = makePair(cert, key, developmentTemplate(now, names), ca)
-	return pair, true, err
+	return pair, true, errors.Join(caErr, err)
 }
 
 // loadPair returns nil without an error where a pair must be made: it is
@@ -191,7 +188,7 @@ func developmentTemplate(now time.Time, names developmentNames) *x509.Certificat
 
 // makePair signs template with ca, or with its own key where ca is nil, and
 // keeps both in files. The chain holds the leaf alone: who trusts the authority
-// has it.
+// has it. If only the files fail, it returns the pair together with the error.
 func makePair(cert, key string, template *x509.Certificate, ca *tls.Certificate) (*tls.Certificate, error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -214,14 +211,14 @@ func makePair(cert, key string, template *x509.Certificate, ca *tls.Certificate)
 	}
 	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})
-	if err := keep(key, keyPEM, 0o600); err != nil {
-		return nil, err
-	}
-	if err := keep(cert, certPEM, 0o644); err != nil {
-		return nil, err
-	}
 	pair, err := tls.X509KeyPair(certPEM, keyPEM)
-	return &pair, err
+	if err != nil {
+		return nil, err
+	}
+	if err := keep(key, keyPEM, 0o600); err != nil {
+		return &pair, err
+	}
+	return &pair, keep(cert, certPEM, 0o644)
 }
 
 // keep writes a file and, where it is missing, the directory around it.

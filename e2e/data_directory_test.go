@@ -1,0 +1,149 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// loneMemberConfig is that of the only node of a cluster.
+func loneMemberConfig(t *testing.T, replace ...string) string {
+	return restartConfigFor(countingOrigin(t), replace...) +
+		fmt.Sprintf("node: a\ncluster: {listen: %q, secrets: [0123456789abcdef], preset: local}\n", address(t))
+}
+
+// Each fault is applied to all dispensable files at once. The cache, the purge log and the
+// published sites have their own tests.
+func TestDispensableFilesNeverStopANode(t *testing.T) {
+	t.Parallel()
+	rewrite := func(change func([]byte) []byte) func(string) error {
+		return func(file string) error { return os.WriteFile(file, change(sure(os.ReadFile(file))), 0o600) }
+	}
+	faults := map[string]func(file string) error{
+		"missing": os.Remove,
+		"empty":   rewrite(func([]byte) []byte { return nil }),
+		"zeroed":  rewrite(func(b []byte) []byte { return make([]byte, len(b)) }),
+		"garbled": rewrite(func(b []byte) []byte { return append(b[:len(b)/2], bytes.Repeat([]byte{0xf3}, 9)...) }),
+		"unreadable": func(file string) error {
+			if strings.HasSuffix(file, "/admin.token") || strings.HasSuffix(file, "/edge.lock") {
+				return nil // replacing them could lock out operators, or admit a second node
+			}
+			os.Remove(file)
+			return os.Symlink(filepath.Base(file), file) // a loop
+		},
+	}
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n, _ := startRestartable(t, loneMemberConfig(t))
+			edge(t, "nodes", "out", "a", "--data", n.data)
+			n.fetch(t, "/page")
+			n.signal(t, syscall.SIGTERM)
+			n.wait(t)
+			for _, file := range []string{"warm", "invalidations", "admin.addr", "cluster/peers.json", "certs/ca/a.example.pem"} {
+				if path := filepath.Join(n.data, file); !exists(path) {
+					noError(t, os.MkdirAll(filepath.Dir(path), 0o700))
+					writeFile(t, path, "")
+				}
+			}
+			var hit []string
+			noError(t, fs.WalkDir(os.DirFS(n.data), ".", func(file string, entry fs.DirEntry, err error) error {
+				if slices.Contains([]string{"cache", "purge", "publish"}, file) {
+					return fs.SkipDir
+				}
+				if err != nil || entry.IsDir() {
+					return err
+				}
+				hit = append(hit, file)
+				return fault(filepath.Join(n.data, file))
+			}))
+			wantAll(t, strings.Join(hit, " "), "admin.token", "audit.log", "cluster/boot", "cluster/facts", "hostkeys.json", "tls/development-ca.key")
+			n.start(t)
+			t.Cleanup(n.killAll)
+			n.restart(t)
+			n.fetch(t, "/page")
+			if !n.purge(t, `{"all": true}`) {
+				t.Error("a purge failed")
+			}
+		})
+	}
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// takeFreeSpace takes all free space of a directory's file system, and returns the file that has it.
+func takeFreeSpace(t *testing.T, dir string) string {
+	ballast := sure(os.OpenFile(filepath.Join(dir, "ballast"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600))
+	defer ballast.Close()
+	for block := make([]byte, 4096); ; {
+		if _, err := ballast.Write(block); err != nil {
+			return ballast.Name()
+		}
+	}
+}
+
+func TestRestartOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	disk := smallDisk(t, 4)
+	n, dir := newNode(t), t.TempDir()
+	n.data = filepath.Join(disk, "data")
+	file, config := filepath.Join(dir, "edge.yaml"), n.fill(loneMemberConfig(t, "{data}/cache", filepath.Join(dir, "cache"),
+		"hosts: [", "hosts: [{names: [www.example.com], origin: published}, "))
+	writeFile(t, file, config)
+	n.args = []string{"serve", "--config", file}
+	n.start(t)
+	t.Cleanup(n.killAll)
+	n.publish(t, 0, siteDir(t, "index.html", "home"))
+	restartWith := func(config string) {
+		t.Helper()
+		writeFile(t, file, config)
+		n.restart(t)
+		n.wantPages(t, "/", "200 home")
+		awaitCount(t, n, 0, "edge_purge_fenced")
+	}
+	var stored int
+	eventually(t, "a response is on disk", func() bool {
+		stored, _ = n.fetch(t, "/page?a=1")
+		return count(t, n, "edge_store_objects", `tier="disk"`) > 0
+	})
+	ballast := takeFreeSpace(t, disk)
+	restartWith(config)
+	if got, _ := n.fetch(t, "/page?a=1"); got != stored {
+		t.Error("the restart lost the cache")
+	}
+
+	// New key rules and a new development certificate cannot be saved. The link keeps the old
+	// rules' space in use.
+	noError(t, os.Link(filepath.Join(n.data, "hostkeys.json"), filepath.Join(disk, "link")))
+	takeFreeSpace(t, disk)
+	changed := strings.NewReplacer("origin: web,", "origin: web, cache: {key: {query: {deny: [a]}}},", "[www.example.com]", "[www.example.com, new.example]")
+	restartWith(changed.Replace(config))
+	n.says(t, "cannot save the cache key rules", "cannot read or save the development certificate")
+	noError(t, os.Remove(ballast))
+	edge(t, "purge", "--data", n.data, "http://"+n.http+"/page?a=1") // which now names /page
+	restartWith(config)
+	if got, _ := n.fetch(t, "/page?a=1"); got == stored {
+		t.Error("a response that was purged under unsaved key rules is back")
+	}
+}
+
+// A full copy-on-write disk, or one that has become read-only, refuses even to overwrite.
+func TestRestartOnADiskThatTakesNoWrites(t *testing.T) {
+	t.Parallel()
+	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t)))
+	noError(t, unix.Prlimit(n.cmd.Process.Pid, unix.RLIMIT_FSIZE, &unix.Rlimit{}, nil))
+	_, said, _ := run(t, n.program, "restart", "--data", n.data)
+	wantAll(t, said, "(?s)unchanged.*data directory")
+	n.fetch(t, "/page")
+}
