@@ -24,6 +24,10 @@ var restart = []string{
 	"dns.listen", "dns.limits.sockets",
 }
 
+// ErrRestarting is returned by apply once a new process has taken over. That process reads the
+// file itself, so this is no failure of the configuration.
+var ErrRestarting = errors.New("the node is restarting: try again")
+
 // Reloader puts changed configurations in force: whole or not at all, one at a
 // time. All methods may be called from many goroutines at once.
 type Reloader struct {
@@ -106,6 +110,9 @@ func (r *Reloader) resume() (ended bool, err error) {
 // record publishes the result of a reload. The caller holds busy.
 func (r *Reloader) record(next *Config, err error) error {
 	r.postponed = incomplete(err)
+	if errors.Is(err, ErrRestarting) {
+		return err
+	}
 	status := r.Status()
 	if err != nil {
 		status.Failures++
@@ -140,7 +147,9 @@ func (r *Reloader) take() (*Config, error) {
 	if err := r.check(next); err != nil {
 		return nil, fmt.Errorf("config: %s was refused: %w", r.path, err)
 	}
-	if err := r.apply(next); err != nil {
+	if err := r.apply(next); errors.Is(err, ErrRestarting) {
+		return nil, err
+	} else if err != nil {
 		// Some packages may have taken it: all go back.
 		return nil, errors.Join(fmt.Errorf("config: apply %s: %w", r.path, err), r.apply(current))
 	}
@@ -157,23 +166,28 @@ func (r *Reloader) Run(ctx context.Context, log *slog.Logger) error {
 	if err := inplace.Start(); err != nil {
 		log.Warn("cannot detect half-written files: replace files by renaming, or raise fs.inotify.max_user_instances", "err", err)
 	}
-	report := func(err error) {
-		if err != nil {
-			log.Error("configuration refused: the previous configuration stays active", "file", r.path, "err", err)
-			return
-		}
-		log.Info("configuration reloaded", "file", r.path, "hash", r.Current().hash)
-	}
 	waiting := false
-	return watch(ctx, r.path, r.Current().hash, func() { report(r.Reload()) }, func() {
+	return watch(ctx, r.path, r.Current().hash, func() { r.Report(log, r.Reload()) }, func() {
 		was := waiting
 		if waiting = inplace.Check(r.path) != nil; waiting && !was {
 			log.Info("waiting for the writer to close the configuration file", "file", r.path)
 		}
 		if ended, err := r.resume(); ended {
-			report(err)
+			r.Report(log, err)
 		}
 	})
+}
+
+// Report logs the result of a reload.
+func (r *Reloader) Report(log *slog.Logger, err error) {
+	switch {
+	case errors.Is(err, ErrRestarting):
+		log.Info("reload skipped: the new process reads the configuration", "file", r.path)
+	case err != nil:
+		log.Error("configuration refused: the previous configuration stays active", "file", r.path, "err", err)
+	default:
+		log.Info("configuration reloaded", "file", r.path, "hash", r.Current().hash)
+	}
 }
 
 // unchangeable reports the keys that differ in next but need a restart.

@@ -375,11 +375,17 @@ func (n *node) ca() string { return filepath.Join(n.data, "tls", "development-ca
 // metrics returns the metrics page.
 func (n *node) metrics(t *testing.T) string {
 	t.Helper()
+	return n.adminPage(t, "/metrics")
+}
+
+// adminPage returns a page of the admin listener.
+func (n *node) adminPage(t *testing.T, path string) string {
+	t.Helper()
 	token, err := os.ReadFile(filepath.Join(n.data, "admin.token"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	req, err := http.NewRequest("GET", "http://"+n.admin+"/metrics", nil)
+	req, err := http.NewRequest("GET", "http://"+n.admin+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -391,7 +397,7 @@ func (n *node) metrics(t *testing.T) string {
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != 200 {
-		t.Fatalf("metrics: %s, %v", resp.Status, err)
+		t.Fatalf("%s: %s, %v", path, resp.Status, err)
 	}
 	return string(text)
 }

@@ -110,12 +110,9 @@ func (n *node) warn(cfg *config.Config) {
 // reload reads the configuration again on request, and returns when new requests follow it.
 func (n *node) reload(ctx context.Context) error {
 	err := n.reloader.Reload()
-	status := n.reloader.Status()
-	if err != nil {
-		n.log.Error("configuration refused: the previous configuration stays active", "file", status.File, "err", err)
+	if n.reloader.Report(n.log, err); err != nil {
 		return err
 	}
-	n.log.Info("configuration reloaded", "file", status.File, "hash", status.Hash)
 	return n.awaitPredecessors(ctx)
 }
 

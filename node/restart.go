@@ -106,7 +106,7 @@ func (n *node) applyUnlessReplaced(next *config.Config) error {
 	n.restarts.mu.Lock()
 	defer n.restarts.mu.Unlock()
 	if n.restarts.successor != nil {
-		return errors.New("the node is restarting: try again")
+		return config.ErrRestarting
 	}
 	return n.apply(next)
 }
