@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bufio"
 	"fmt"
 	"net"
 	"os"
@@ -33,6 +34,46 @@ func TestClientsLeaveSomeOpenFiles(t *testing.T) {
 	}
 	if open, failures := count(t, n, "edge_connections"), count(t, n, "edge_accept_failures_total"); open < files*2/3 || failures > 0 {
 		t.Errorf("%v connections are open, and accepting failed %v times", open, failures)
+	}
+}
+
+// Clients that are already connected can ask for more origin connections than there are files.
+func TestOriginsLeaveSomeOpenFiles(t *testing.T) {
+	t.Parallel()
+	const files = 256
+	silent := sure(net.Listen("tcp", address(t)))
+	defer silent.Close()
+	n := newNode(t)
+	n.program, n.args = "sh", []string{"-c", `ulimit -n 256 && exec "$0" "$@"`, n.program,
+		"serve", "--origin", "http://" + silent.Addr().String(), "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
+	n.start(t)
+	var clients []net.Conn
+	for range files * 2 / 3 {
+		c := sure(net.Dial("tcp", n.http))
+		defer c.Close()
+		clients = append(clients, c)
+	}
+	awaitCount(t, n, float64(len(clients)), "edge_connections")
+	statuses := make(chan string, len(clients))
+	for i, c := range clients {
+		fmt.Fprintf(c, "GET /%d HTTP/1.1\r\nHost: example.com\r\n\r\n", i)
+		go func() {
+			line, _ := bufio.NewReader(c).ReadString('\n')
+			statuses <- line
+		}()
+	}
+	for range files / 4 {
+		wantAll(t, <-statuses, "^HTTP/1.1 503")
+	}
+	eventually(t, "some files are free", func() bool {
+		return len(sure(os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.cmd.Process.Pid)))) <= files-files/64
+	})
+	if !n.purge(t, `{"all": true}`) {
+		t.Error("a purge failed")
+	}
+	status := edge(t, "status", "--data", n.data)
+	if wantAll(t, status, "origin .*: requests are refused: too many files are open"); strings.Contains(status, "is down") {
+		t.Errorf("the origin is blamed:\n%s", status)
 	}
 }
 

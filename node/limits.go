@@ -90,6 +90,7 @@ var limits = []limit{
 	{"edge_origin_refused_total", "queue_full", "origin NAME: requests are refused: the queue is full", "raise origins.NAME.concurrency or origins.NAME.queue"},
 	{"edge_origin_refused_total", "queue_timeout", "origin NAME: requests time out in the queue", "raise origins.NAME.concurrency or origins.NAME.queue_timeout"},
 	{"edge_origin_lasting_refused_total", "", "origin NAME: long-lived requests are refused: too many are open", "raise origins.NAME.lasting"},
+	{"edge_origin_files_refused_total", "", "origin NAME: requests are refused: too many files are open", "raise LimitNOFILE or ulimit -n"},
 	{"edge_stream_refused_total", "sessions", "stream NAME: sessions are refused: too many are open", "raise streams.NAME.limits.sessions"},
 	{"edge_stream_refused_total", "sessions_per_address", "stream NAME: sessions are refused: too many from one address", "raise streams.NAME.limits.sessions_per_address"},
 	{"edge_stream_refused_total", "sessions_per_prefix", "stream NAME: sessions are refused: too many from one network", "raise streams.NAME.limits.sessions_per_prefix"},
@@ -100,6 +101,7 @@ var limits = []limit{
 	{"edge_purge_refused_total", "busy", "purges are refused: too many are waiting", isFixed},
 	{"edge_purge_refused_total", "full", "purges are refused: too many are waiting for background deletion", isFixed},
 	{"edge_publish_no_space_total", "", "published files are refused: no space", "raise publish.bytes or free disk space"},
+	{"edge_publish_files_refused_total", "", "published files are not served: too many files are open", "raise LimitNOFILE or ulimit -n"},
 	{"edge_publish_damaged_files_total", "", "published files were damaged or lost", "check the data directory's disk; publish again if a site is incomplete"},
 	{"edge_publish_read_errors_total", "", "published files cannot be read", "check the data directory's disk"},
 	{"edge_peer_requests_total", "busy", "misses go to the origin: too many requests between nodes", isFixed},
@@ -208,7 +210,7 @@ func (n *node) limitProblems() []view.Problem {
 // originLimitSamples skips origins that never reached a limit, because there may be thousands.
 func (n *node) originLimitSamples(emit emitter) {
 	for name, s := range n.origin.Stats() {
-		if _, refused := s.Lasting.Load(); refused > 0 {
+		if _, refused := s.Lasting.Load(); refused+s.FilesRefused.Load() > 0 {
 			emit.origin(name, s)
 		}
 	}

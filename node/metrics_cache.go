@@ -217,6 +217,7 @@ func (emit emitter) origin(name string, s *origin.Stats) {
 	emit.gauge("edge_origin_waiting", "Requests waiting for a connection.", float64(s.Waiting.Load()), label)
 	emit.gauge("edge_origin_connections", "Open connections, including idle.", float64(s.ConnectionsOpen.Load()), label)
 	emit.counter("edge_origin_connections_dialed_total", "Connections opened.", s.ConnectionsDialed.Load(), label)
+	emit.counter("edge_origin_files_refused_total", "Connections and files not opened, near the open file limit.", s.FilesRefused.Load(), label)
 	emit.counter("edge_origin_received_bytes_total", "Bytes received, including headers and TLS.", s.BytesReceived.Load(), label)
 	emit.counter("edge_origin_sent_bytes_total", "Bytes sent, including headers and TLS.", s.BytesSent.Load(), label)
 	emit.retries(name, s)

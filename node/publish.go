@@ -168,6 +168,7 @@ func (emit emitter) sites(sites *publish.Sites) {
 	emit.counter("edge_publish_remote_reads_total", "Files read from a peer to serve a request.", s.RemoteReads.Load())
 	emit.counter("edge_publish_damaged_files_total", "Missing or corrupt files.", s.Damaged.Load()+sites.PreviewStats().Damaged.Load())
 	emit.counter("edge_publish_read_errors_total", "Failed reads of stored files, which are kept.", s.ReadErrors.Load()+sites.PreviewStats().ReadErrors.Load())
+	emit.counter("edge_publish_files_refused_total", "Files not opened, near the open file limit.", s.FilesRefused.Load()+sites.PreviewStats().FilesRefused.Load())
 	emit.counter("edge_publish_no_space_total", "Uploads and copies refused (publish.bytes or disk full).", s.NoSpace.Load())
 	emit.counter("edge_publish_refused_total", "Failed or refused publish requests.", s.Refused.Load())
 	emit.counter("edge_publish_retained_dropped_total", "Old versions' files dropped early (limit reached).", s.RetainedDropped.Load())

@@ -14,8 +14,10 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
+	"edgecdn/internal/machine"
 	"edgecdn/internal/proxyproto"
 )
 
@@ -28,7 +30,9 @@ type dialer struct {
 // tcp opens a TCP connection that counts, for the client of that address.
 func (d *dialer) tcp(ctx context.Context, client string) (net.Conn, error) {
 	cfg := &d.up.cfg
-	by := net.Dialer{Timeout: cfg.DialTimeout}
+	by := net.Dialer{Timeout: cfg.DialTimeout, Control: func(_, _ string, raw syscall.RawConn) error {
+		return machine.AdmitOriginSocket(raw, &d.up.stats.FilesRefused)
+	}}
 	tcp, err := by.DialContext(ctx, "tcp", d.address)
 	if err != nil {
 		return nil, err

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"edgecdn/internal/machine"
 )
 
 type directory struct {
@@ -133,6 +135,9 @@ func (d visit) open(name string) (*os.File, fs.FileInfo, error) {
 		return nil, nil, err
 	}
 	info, err := f.Stat()
+	if err == nil {
+		err = machine.AdmitOriginFile(f, &d.stats.FilesRefused)
+	}
 	if err != nil {
 		_ = f.Close() // the error that is returned says more
 		return nil, nil, err

@@ -90,6 +90,8 @@ type Stats struct {
 	ConnectionsOpen atomic.Int64
 	// ConnectionsDialed counts connections that were ever open.
 	ConnectionsDialed atomic.Uint64
+	// FilesRefused counts connections and files that were not opened, near the open file limit.
+	FilesRefused atomic.Uint64
 	// BytesReceived and BytesSent count bytes on connections: headers and, with
 	// TLS, its records included.
 	BytesReceived, BytesSent atomic.Uint64

@@ -17,6 +17,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/machine"
 )
 
 // pieceBytes is the unit in which blobs are read and checked.
@@ -77,7 +79,10 @@ func (b *blobs) open(h Hash, off, n int64) (*blobReader, error) {
 	off = min(off, known.size)
 	r := &blobReader{blobs: b, hash: h, blob: known, sums: sums, file: f, off: off, end: off + min(n, known.size-off)}
 	r.buf = make([]byte, min(known.size, pieceBytes))
-	if err := r.nextPiece(); err != nil && err != io.EOF {
+	if err = machine.AdmitOriginFile(f, &b.sites.stats.FilesRefused); err == nil {
+		err = r.nextPiece()
+	}
+	if err != nil && err != io.EOF {
 		_ = f.Close() // read only
 		return nil, err
 	}

@@ -4,11 +4,13 @@ package publish
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/text/unicode/norm"
@@ -214,7 +216,9 @@ func (s *Site) open(ctx context.Context, file File, off, n int64) (io.ReadCloser
 		return s.readRemote(ctx, file.Hash, off+done, n-done, "")
 	}
 	local, err := s.readLocal(file.Hash, off, n)
-	if err != nil {
+	if errors.Is(err, syscall.EMFILE) { // a connection to a peer needs a file too
+		return nil, err
+	} else if err != nil {
 		return remote(0)
 	}
 	return &resumingReader{ReadCloser: local, resume: remote}, nil

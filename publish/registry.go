@@ -55,6 +55,7 @@ type Stats struct {
 	RemoteReads     atomic.Uint64 // requests answered with a file of another node
 	Damaged         atomic.Uint64 // blobs that were lost or had the wrong hash
 	ReadErrors      atomic.Uint64 // failed reads of blobs, which were kept
+	FilesRefused    atomic.Uint64 // reads refused near the open file limit
 	NoSpace         atomic.Uint64 // uploads and copies that did not fit
 	Refused         atomic.Uint64 // API requests that failed; counted by package admin
 	RetainedDropped atomic.Uint64 // retained files dropped early, at retainedMax

@@ -2,18 +2,44 @@ package machine
 
 import (
 	"net"
+	"os"
+	"sync/atomic"
 	"syscall"
 )
 
-// FilesReserveShare is the fraction of the open file limit that clients cannot take. It is left for
-// origin connections, the cache's files, the cluster and the admin API.
+// FilesReserveShare is the fraction of the open file limit that clients cannot take. Origins may
+// use half of it. The rest is left for the data directory, the cluster and the admin API.
 const FilesReserveShare = 16
 
-// FileIsReserved reports whether a new file descriptor is in the reserve. The kernel assigns the lowest
-// free number, so all below it are in use.
-func FileIsReserved(fd uintptr) bool {
+// FileIsReserved reports whether a new file descriptor is in the reserve.
+func FileIsReserved(fd uintptr) bool { return isInLast(FilesReserveShare, fd) }
+
+// AdmitOriginFile fails with EMFILE if a new file, opened to serve a response, is in the
+// part of the reserve that origins may not use. It counts that in refused.
+func AdmitOriginFile(file *os.File, refused *atomic.Uint64) error {
+	raw, err := file.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return AdmitOriginSocket(raw, refused)
+}
+
+// AdmitOriginSocket is AdmitOriginFile for a socket that is about to connect.
+func AdmitOriginSocket(raw syscall.RawConn, refused *atomic.Uint64) (err error) {
+	_ = raw.Control(func(fd uintptr) { // a closed file fails later
+		if isInLast(2*FilesReserveShare, fd) {
+			refused.Add(1)
+			err = syscall.EMFILE
+		}
+	})
+	return err
+}
+
+// isInLast reports whether a new file descriptor is in the last 1/share of the limit. The kernel
+// assigns the lowest free number, so all below it are in use.
+func isInLast(share uint64, fd uintptr) bool {
 	var limit syscall.Rlimit
-	return syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil && uint64(fd) >= limit.Cur-limit.Cur/FilesReserveShare
+	return syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil && uint64(fd) >= limit.Cur-limit.Cur/share
 }
 
 // SocketIsReserved is FileIsReserved for a new connection.
