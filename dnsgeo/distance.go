@@ -29,10 +29,6 @@ type gateway struct {
 	at   vector
 }
 
-func newGateway(name string, latitude, longitude float64) *gateway {
-	return &gateway{name, Point{latitude, longitude}.vector()}
-}
-
 // region is a group of countries with the same gateways.
 type region struct {
 	countries string // ISO codes, separated by spaces

@@ -5,16 +5,16 @@ package dnsgeo
 // a reason in the layout of the networks, not only a better score in a measurement.
 
 var (
-	frankfurt    = newGateway("Frankfurt", 50.1, 8.7)
-	fujairah     = newGateway("Fujairah", 25.1, 56.3)
-	hongKong     = newGateway("Hong Kong", 22.3, 114.2)
-	johannesburg = newGateway("Johannesburg", -26.2, 28.0)
-	marseille    = newGateway("Marseille", 43.3, 5.4)
-	miami        = newGateway("Miami", 25.8, -80.2)
-	moscow       = newGateway("Moscow", 55.8, 37.6)
-	mumbai       = newGateway("Mumbai", 19.1, 72.9)
-	sanJose      = newGateway("San Jose", 37.3, -121.9)
-	singapore    = newGateway("Singapore", 1.3, 103.9)
+	frankfurt    = &gateway{"Frankfurt", Point{50.1, 8.7}.vector()}
+	fujairah     = &gateway{"Fujairah", Point{25.1, 56.3}.vector()}
+	hongKong     = &gateway{"Hong Kong", Point{22.3, 114.2}.vector()}
+	johannesburg = &gateway{"Johannesburg", Point{-26.2, 28.0}.vector()}
+	marseille    = &gateway{"Marseille", Point{43.3, 5.4}.vector()}
+	miami        = &gateway{"Miami", Point{25.8, -80.2}.vector()}
+	moscow       = &gateway{"Moscow", Point{55.8, 37.6}.vector()}
+	mumbai       = &gateway{"Mumbai", Point{19.1, 72.9}.vector()}
+	sanJose      = &gateway{"San Jose", Point{37.3, -121.9}.vector()}
+	singapore    = &gateway{"Singapore", Point{1.3, 103.9}.vector()}
 )
 
 // A country that is in no region connects directly.
