@@ -38,6 +38,9 @@ func manySites(hosts int, originPrefix string) []byte {
 }
 
 func TestEveryHostMayHaveAnOriginAndRules(t *testing.T) {
+	if testing.Short() {
+		t.Skip("parses the largest configuration")
+	}
 	c, err := Parse("edge.yaml", manySites(route.HostsMax, "web"), environment(""))
 	if err != nil {
 		t.Fatal(err)
@@ -48,6 +51,9 @@ func TestEveryHostMayHaveAnOriginAndRules(t *testing.T) {
 }
 
 func TestAliasesOfAliasesAreLimited(t *testing.T) {
+	if testing.Short() {
+		t.Skip("expands two million values")
+	}
 	file := "hosts:\n  - &h\n    routes:\n      - &p {path: /a, methods: [" + strings.Repeat("A,", 500) + "]}\n" +
 		strings.Repeat("      - *p\n", 15) + strings.Repeat("  - *h\n", 700)
 	_, err := Parse("edge.yaml", []byte(file), environment(""))

@@ -103,6 +103,9 @@ func finish(t *testing.T, resp *http.Response, err error) (int, string) {
 // Whatever is wrong with the first endpoint, what may be sent again is answered by
 // the second, and what may not is not sent twice.
 func TestEndpointsThatFail(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	wire := func(serve func(conn net.Conn, r *bufio.Reader)) string {
 		cfg := raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 			if _, err := http.ReadRequest(r); err == nil {

@@ -13,7 +13,13 @@ import (
 	"time"
 )
 
-func TestRandomOperations(t *testing.T) { runSeeds(t, 50) }
+func TestRandomOperations(t *testing.T) {
+	seeds := 50
+	if testing.Short() {
+		seeds = 5
+	}
+	runSeeds(t, seeds)
+}
 
 func TestSoakRandomOperations(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {

@@ -36,6 +36,9 @@ func logged(t *testing.T, path string, n int) (lines []map[string]any) {
 }
 
 func TestRequestsAreLogged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	path := filepath.Join(t.TempDir(), "access.log")
 	c := realCache(t, pageOrigin)
 	e := start(t, setup{config: Config{AccessLog: AccessLog{Path: path}}, lookup: c.Lookup, handler: func(w http.ResponseWriter, r *http.Request) {
@@ -139,6 +142,9 @@ func TestAccessLogIsReopened(t *testing.T) {
 // TestAccessLogNeverBlocks: with nobody reading the pipe, requests are served,
 // what does not fit is dropped and counted, and the server still stops.
 func TestAccessLogNeverBlocks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	path := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Skip("no named pipes here:", err)

@@ -37,6 +37,9 @@ func replace(t *testing.T, at, by Certificate) {
 }
 
 func TestChangedCertificateIsReadAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	config := Config{HTTPS: []string{"127.0.0.1:0"}}
 	old, other := writeCertificate(t, "old", false, "a.test"), writeCertificate(t, "other", false, "b.test")
 	config.TLS.Certificates = []Certificate{old, other}

@@ -142,6 +142,9 @@ func TestDrainCutsWhatDoesNotFinish(t *testing.T) {
 }
 
 func TestDrainReportsHandlersThatDoNotEnd(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	t.Parallel()
 	entered, release := make(chan struct{}), make(chan struct{})
 	e := start(t, setup{config: Config{Limits: Limits{DrainTimeout: 100 * time.Millisecond}}, handler: func(http.ResponseWriter, *http.Request) {

@@ -91,6 +91,9 @@ func TestLeaveTellsAfterTheDelay(t *testing.T) {
 // TestStopServesThroughTheDelay: whoever has not noticed yet that the node goes is
 // served.
 func TestStopServesThroughTheDelay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	wiretest.Unhurried(t, 3*time.Second, func(delay time.Duration) error {
 		e := start(t, setup{config: Config{Limits: Limits{DrainDelay: delay}}})
 		begun := time.Now()

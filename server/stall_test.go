@@ -65,6 +65,9 @@ func TestClientsThatTakeNothingAreCut(t *testing.T) {
 // TestSlowClientsAreServed: progress, however slow, keeps a response alive for
 // much longer than the stall timeout.
 func TestSlowClientsAreServed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	const size = 16 << 20
 	wiretest.Unhurried(t, 700*time.Millisecond, func(stall time.Duration) error {
 		e := start(t, setup{config: stalling(stall), handler: func(w http.ResponseWriter, r *http.Request) {
@@ -138,6 +141,9 @@ func TestSilenceOfTheOriginIsNoStall(t *testing.T) {
 // TestIdleQUICConnectionsWithAStreamStay: probes keep a silent response alive
 // beyond the idle time that the client asks for.
 func TestIdleQUICConnectionsWithAStreamStay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	t.Parallel()
 	const idle = 5 * time.Second // http3 believes no client that says less
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {

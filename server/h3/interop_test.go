@@ -10,6 +10,9 @@ import (
 
 // TestGTLSClient is another people's QUIC and HTTP/3: ngtcp2 and nghttp3.
 func TestGTLSClient(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	program, err := exec.LookPath("gtlsclient")
 	if err != nil {
 		t.Skip("gtlsclient is not installed: apt-get install ngtcp2-client")
