@@ -71,16 +71,14 @@ func TestFullDisk(t *testing.T) {
 // startOnDisk starts a node with little memory and a disk tier in dir.
 func startOnDisk(t *testing.T, o *sampleOrigin, dir string) *node {
 	t.Helper()
-	t.Setenv("E2E_ORIGIN", o.url)
-	t.Setenv("E2E_DISK", dir)
 	n, _ := startConfigured(t, `
 server: {http: ["{http}"], https: ["{https}"]}
 admin: {listen: "{admin}"}
 data: "{data}"
 store:
   memory: {bytes: 16MiB}
-  disk: [{path: "${E2E_DISK}", bytes: 64MiB}]
-origins: {o: {url: "${E2E_ORIGIN}"}}
+  disk: [{path: "`+dir+`", bytes: 64MiB}]
+origins: {o: {url: "`+o.url+`"}}
 hosts: [{names: ["*"], origin: o}]
 `)
 	return n
@@ -202,6 +200,7 @@ func (d device) protect(t *testing.T) {
 // While a disk fails, for real, every answer is right; the failure is told of,
 // and the disk is used again when it works again.
 func TestFailingDisk(t *testing.T) {
+	t.Parallel()
 	for name, fail := range map[string]func(device, *testing.T){"EIO": device.fail, "EROFS": device.protect} {
 		t.Run(name, func(t *testing.T) {
 			d := newDevice(t)

@@ -2,5 +2,8 @@
 // with curl, a browser, an HTTP/3 client, kills and restarts. Each test starts an origin and
 // edge on loopback, with its own ports and data directory.
 //
+// A test calls t.Parallel if it mostly waits, changes no global state and tolerates a busy
+// machine. Tests that measure time or generate load run one at a time.
+//
 // EDGE_FULL=1 adds the slow tests, and EDGE_SOAK=DURATION the soak tests.
 package e2e

@@ -70,14 +70,6 @@ func need(t *testing.T, program string) {
 	}
 }
 
-// full skips the test outside make test-full.
-func full(t *testing.T) {
-	t.Helper()
-	if os.Getenv("EDGE_FULL") == "" {
-		t.Skip("slow: runs with EDGE_FULL=1, as in make test-full")
-	}
-}
-
 const patience = 30 * time.Second // for what should take moments
 
 // eventually waits until ok says true.
@@ -108,6 +100,9 @@ var nextPort atomic.Int64
 // address returns a loopback address with a port that is free for TCP and UDP.
 func address(t *testing.T) string {
 	t.Helper()
+	// A process that another test forks meanwhile would hold the sockets open until its exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	for range 2000 {
 		port := 12000 + (int64(os.Getpid())*50+nextPort.Add(1))%20000
 		address := "127.0.0.1:" + strconv.FormatInt(port, 10)

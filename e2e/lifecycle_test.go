@@ -16,6 +16,7 @@ import (
 // A graceful stop lets downloads in flight finish, over each protocol, while
 // the node says that it wants no more.
 func TestGracefulStop(t *testing.T) {
+	t.Parallel()
 	n := startEdge(t, startOrigin(t))
 	want := make([]byte, 1_000_000)
 	script.Pattern(want, 0)

@@ -13,6 +13,7 @@ import (
 // A node that has lost its disk is asked for a receipt while another is cut off and goes on
 // serving: it has learnt from the third that there is one more.
 func TestReceiptOfAWipedNode(t *testing.T) {
+	t.Parallel()
 	nodes := startMachines(t, "http://192.0.2.1", 3)
 	const everything = `{"all": true}`
 	eventually(t, "all know each other", func() bool {

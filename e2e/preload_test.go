@@ -95,6 +95,7 @@ func (n *node) shell(t *testing.T, code int, script string) string {
 }
 
 func TestPreloadOnOneNode(t *testing.T) {
+	t.Parallel()
 	o := startPreloadOrigin(t)
 	n, _ := startConfigured(t, `
 data: "{data}"

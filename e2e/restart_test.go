@@ -37,7 +37,7 @@ func restartConfigFor(o *sampleOrigin, replace ...string) string {
 
 // Two restarts under load, or ten with EDGE_FULL, fail no request on any kind of listener.
 func TestRestartsUnderLoad(t *testing.T) {
-	if os.Getenv("EDGE_FULL") == "" {
+	if !isFull(t) {
 		restartUnderLoad(t, 2, 50*time.Millisecond)
 	} else {
 		restartUnderLoad(t, 10, 25*time.Millisecond)
@@ -183,6 +183,7 @@ func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 
 // What changes during the overlap is respected by both processes.
 func TestRestartOverlap(t *testing.T) {
+	t.Parallel()
 	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t), `hosts: [`, `hosts: [{names: [site.example], origin: published}, `))
 	publish := func(text string) {
 		edge(t, "publish", siteDir(t, "index.html", text), "--data", n.data, "--host", "site.example")
@@ -248,6 +249,7 @@ func TestRestartOfDNSOnlyNode(t *testing.T) {
 
 // When a reload returns, the old process no longer admits clients by the previous rules.
 func TestReloadDuringOverlap(t *testing.T) {
+	t.Parallel()
 	o := countingOrigin(t)
 	n, file := startRestartable(t, restartConfigFor(o))
 	visitor := newClient(t, n, "h1")

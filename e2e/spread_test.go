@@ -193,6 +193,7 @@ func (n *clusterNode) purgeWait(t *testing.T, body, timeout string) (r purgeRece
 // A purge through one node is forgotten by all; every node answers for it; who is
 // killed, wiped or left behind catches up behind a fence before it serves again.
 func TestPurgesSpread(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, countingOrigin(t).url, 3)
 	purge := func(n *clusterNode, path string) string {
 		return fmt.Sprintf(`{"prefixes": ["%s%s"]}`, n.http, path)
@@ -281,6 +282,7 @@ func TestPurgesSpread(t *testing.T) {
 
 // An operator lifts the fence of a node whose peers do not come back.
 func TestReleaseFence(t *testing.T) {
+	t.Parallel()
 	nodes := startCluster(t, countingOrigin(t).url, 2)
 	eventually(t, "they know each other", func() bool {
 		r, complete := nodes[0].purgeWait(t, `{"all": true}`, "1s")

@@ -38,7 +38,7 @@ func TestReloadsUnderLoad(t *testing.T) {
 	}
 	defer conn.CloseNow()
 	reloads, pause := 20, "100ms"
-	if os.Getenv("EDGE_FULL") != "" {
+	if isFull(t) {
 		reloads, pause = 100, "400ms"
 	}
 	const size = 2_000_000

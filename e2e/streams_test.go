@@ -68,6 +68,7 @@ func TestNoConnect(t *testing.T) {
 // Events arrive one by one while the response goes on, and the origin hears of
 // it when the client leaves.
 func TestServerSentEvents(t *testing.T) {
+	t.Parallel()
 	o := startOrigin(t)
 	n := startEdge(t, o)
 	for _, protocol := range protocols {

@@ -187,6 +187,7 @@ func TestRequestIDsAndLogFields(t *testing.T) {
 }
 
 func TestCommandsSeeAllNodes(t *testing.T) {
+	t.Parallel()
 	v := startViewed(t, "xy")
 	if h := v.get(t, 1, "/cart", "X-Request-Id: from-the-proxy"); h.Get("Saw-Id") != "from-the-proxy" {
 		t.Errorf("the id of a trusted proxy: %v", h)
