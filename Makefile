@@ -7,6 +7,10 @@ TOOL     = $(GO) tool -modfile=tools/go.mod
 # and once more for the race detector.
 export CGO_ENABLED = 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+# go test need not run vet, because the checks do.
+GOTEST   = $(GO) test -vet=off
+# Tests that mostly wait run two to a core.
+WAITING  = $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
 # Installation prefix.
 PREFIX  ?= /usr/local
 # How long each fuzz target and each soak test runs.
@@ -14,7 +18,7 @@ FUZZTIME ?= 10s
 SOAKTIME ?= 10m
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package install run test test-full soak check check-modules unit race e2e bench bench-short bench-hitratio bench-store fuzz setup setup-full deploy-test clean
+.PHONY: help build dist package install run quick test test-full soak check check-basic check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz setup setup-full deploy-test clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -36,10 +40,21 @@ install: build ## install bin/edge with its unit, manual and completion below PR
 run: build ## start the sample origin and an edge in front of it on loopback, and show a miss and a hit
 	@tools/run.sh
 
-test: setup check unit e2e ## set up, check the style, run unit and end-to-end tests (under 15 minutes)
+quick: check-basic ## gofmt, vet, the short unit tests and one seed of the combination test; installs nothing
+	packages=$$($(GO) list ./... | grep -v '/e2e$$') && $(GOTEST) -short -p $(WAITING) $$packages
+	EDGE_SEED=1 $(GOTEST) -count=1 -run '^TestCombinations$$' ./e2e
 
+# The checks use the CPU time that the unit tests leave. Building first keeps the two from
+# compiling the same packages.
+test: setup ## set up, check the style, run unit and end-to-end tests (under 15 minutes)
+	$(GO) build ./...
+	@$(MAKE) --no-print-directory -j2 check-idle unit
+	@$(MAKE) --no-print-directory e2e
+
+# .ci/run sets EDGE_FULL_LIST to a file, in which make test lists the end-to-end tests that
+# EDGE_FULL changes. make test-full then omits everything that make test has done.
 test-full: export EDGE_FULL = 1
-test-full: setup setup-full check check-modules race deploy-test e2e ## like test, plus the race detector and the slow tests
+test-full: setup setup-full $(if $(EDGE_FULL_LIST),,check) check-modules race deploy-test $(if $(EDGE_FULL_LIST),e2e-listed,e2e) ## like test, plus the race detector and the slow tests
 
 soak: export EDGE_SOAK = $(SOAKTIME)
 soak: setup build ## long kill, flood and endurance runs, SOAKTIME each (default 10m)
@@ -74,22 +89,27 @@ setup:
 setup-full:
 	@tools/setup.sh full
 
-check: export GOGC = 200
-check:
+check-basic:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted (run gofmt -w):"; echo "$$unformatted"; exit 1; fi
-	$(GO) mod tidy -diff
 	$(GO) vet ./...
+
+check: export GOGC = 200
+check: check-basic
+	$(GO) mod tidy -diff
 	$(TOOL) staticcheck ./...
 	@dead=$$($(TOOL) deadcode -test ./...) || exit 1; if [ -n "$$dead" ]; then echo "unused functions:"; echo "$$dead"; exit 1; fi
 
+check-idle:
+	@nice -n 19 $(MAKE) --no-print-directory check
+
 unit:
-	@packages=$$($(GO) list ./... | grep -v '/e2e$$') && $(GO) test -timeout 20m $$packages
+	@packages=$$($(GO) list ./... | grep -v '/e2e$$') && $(GOTEST) -timeout 20m $$packages
 
 # Without the tests that only read source or replay traces. It needs a C compiler.
 race:
 	@command -v gcc >/dev/null 2>&1 || { echo "SKIPPED: race detector (no gcc)"; exit 0; }; \
 	packages=$$($(GO) list ./... | grep -vxE 'edgecdn(/e2e|/bench)?') && \
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -timeout 20m $$packages
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GOTEST) -race -timeout 20m $$packages
 
 # Tests with large dependencies are modules of their own.
 check-modules:
@@ -99,5 +119,10 @@ check-modules:
 deploy-test:
 	cd deploy/test && $(GO) test ./...
 
+# The slow tests are busier, so they keep the default of one to a core.
 e2e:
-	$(GO) test -count=1 -timeout 60m ./e2e
+	$(GOTEST) -count=1 -timeout 60m $(if $(EDGE_FULL),,-parallel $(WAITING)) ./e2e
+
+e2e-listed:
+	@test -s "$(EDGE_FULL_LIST)" || { echo "EDGE_FULL_LIST names no tests: run make test with it first"; exit 1; }
+	$(GOTEST) -count=1 -timeout 60m -run "^($$(sort -u "$(EDGE_FULL_LIST)" | paste -sd '|'))$$" ./e2e
