@@ -12,6 +12,9 @@ import (
 
 // Fills in overflow use limited memory in total, and deliver complete bodies.
 func TestTailsAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("moves 400 large bodies")
+	}
 	const fills, size = 400, 32 * buffers.Size
 	synctest.Test(t, func(t *testing.T) {
 		c := &Cache{}

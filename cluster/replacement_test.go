@@ -30,6 +30,9 @@ func trio(t *testing.T, e *ether, change func(*Config)) (a, b, c *tester) {
 }
 
 func TestReinstalledSeedKnowsItsCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	for name, end := range map[string]func(*ether, *tester){
 		"stopped":     func(_ *ether, n *tester) { n.stop() },
 		"killed":      func(_ *ether, n *tester) { n.kill() },
@@ -80,6 +83,9 @@ func TestFirstNodeEndsItsSearch(t *testing.T) {
 }
 
 func TestKilledNodeReturnsAtAnotherAddress(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	for _, preset := range []string{"local", "lan", "wan"} {
 		for _, down := range []time.Duration{0, 2 * time.Second, 5 * time.Second, 12 * time.Second} {
 			t.Run(fmt.Sprint(preset, " after ", down), func(t *testing.T) {
@@ -164,6 +170,9 @@ func TestFullClusterRefusesANode(t *testing.T) {
 }
 
 func TestDepartedNodesUseNothingUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	bubble(t, func(t *testing.T) {
 		a := begin(t, newEther(), settings(t, 1), Hooks{}, func(c *Cluster) { c.facts.path = "" })
 		add := func(name string) {
@@ -190,6 +199,9 @@ func TestDepartedNodesUseNothingUp(t *testing.T) {
 // Members that were cut off still have clients and need purges, even if others took their places.
 // The restart is also that of a cluster which an earlier release let grow beyond the limit.
 func TestFullClusterTakesItsMembersBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	bubble(t, func(t *testing.T) {
 		e := newEther()
 		start := func(cfg Config) *tester { return begin(t, e, cfg, Hooks{}, func(c *Cluster) { c.nodesMax = 3 }) }

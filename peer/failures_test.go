@@ -273,6 +273,9 @@ func TestReplacedLargeFile(t *testing.T) {
 }
 
 func TestThousandClientsCauseOneFetch(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs an idle machine")
+	}
 	s := newSite(t, "", hello, slices.Repeat([]string{"fra"}, 10)...)
 	var clients sync.WaitGroup
 	for i := range 1000 {
