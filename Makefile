@@ -40,9 +40,11 @@ install: build ## install bin/edge with its unit, manual and completion below PR
 run: build ## start the sample origin and an edge in front of it on loopback, and show a miss and a hit
 	@tools/run.sh
 
+# EDGE_BIN spares the combination test a second compilation with -tags poison.
 quick: check-basic ## gofmt, vet, the short unit tests and one seed of the combination test; installs nothing
 	packages=$$($(GO) list ./... | grep -v '/e2e$$') && $(GOTEST) -short -p $(WAITING) $$packages
-	EDGE_SEED=1 $(GOTEST) -count=1 -run '^TestCombinations$$' ./e2e
+	$(GOBUILD) -o bin/edge ./cmd/edge
+	EDGE_SEED=1 EDGE_BIN="$(CURDIR)/bin/edge" $(GOTEST) -count=1 -run '^TestCombinations$$' ./e2e
 
 # The checks use the CPU time that the unit tests leave. Building first keeps the two from
 # compiling the same packages.
@@ -93,7 +95,7 @@ check-basic:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted (run gofmt -w):"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet ./...
 
-check: export GOGC = 200
+check check-basic: export GOGC = 200
 check: check-basic
 	$(GO) mod tidy -diff
 	$(TOOL) staticcheck ./...
