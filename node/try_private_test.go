@@ -7,13 +7,14 @@ import (
 	"testing"
 )
 
-// Guests get a 404 with the headers in the query, and then /index.html. Members get the page.
+// Guests get a 404 with a TTL and the headers in the query, and then /index.html. Members get the page.
 func TestTryAndFallbackKeepRestrictionsOfDiscardedResponses(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/index.html" {
 			w.Header().Set("Cache-Control", "public, max-age=60")
 			w.Header().Set("X-Edge", "max-age=60")
 		} else if r.Header.Get("Cookie") == "" {
+			w.Header().Set("Expires", "Fri, 01 Jan 2100 00:00:00 GMT")
 			for name, values := range r.URL.Query() {
 				w.Header().Set(name, values[0])
 			}
@@ -32,7 +33,7 @@ hosts:
   - {names: [fallback.test], origin: app, fallback: {origins: [shell], statuses: [404], rewrite: {to: /index.html}}, `+routes+`}`)
 	for _, host := range []string{"try.test", "fallback.test"} {
 		for _, c := range [][2]string{
-			{"/a", "Cache-Control=private"}, {"/a", "Cache-Control=no-store"}, {"/a", "Set-Cookie=a"}, {"/a", "Vary=Cookie"}, {"/a", "Vary=*"},
+			{"/a", "Cache-Control=private"}, {"/a", "Cache-Control=no-store"}, {"/a", "Set-Cookie=a"}, {"/a", "Vary=Cookie"}, {"/a", "Vary=*"}, {"/a", "Expires=0"},
 			{"/strip", "Cache-Control=private"}, {"/target", "Cache-Control=private"}, {"/target", "X-Edge=no-store"}, {"/marker", "X-User=guest"},
 		} {
 			get := "GET " + c[0] + "?" + c[1]
