@@ -93,8 +93,6 @@ func (x *exchange) explainLookup() Explanation {
 	case d.step == stepFetch:
 		if fd.resp.NoCache() {
 			e.Why = "no-cache"
-		} else if fd.resp.MayBePersonal() {
-			e.Why = "unverified"
 		}
 		if len(fd.validators()) > 0 {
 			e.Action = ActionValidate
@@ -125,7 +123,7 @@ type peeked struct {
 	resp     *policy.Response // nil if nothing is stored
 	tiers    []string
 	length   int64
-	unusable string // purged, fenced or rekeyed
+	unusable string // purged, fenced, rekeyed or unverified
 }
 
 func (c *Cache) peek(r *message.Request, key string) (s peeked) {
@@ -144,9 +142,7 @@ func (c *Cache) peek(r *message.Request, key string) (s peeked) {
 		return s
 	}
 	unusable, staleAt := c.purges.Peek(found[0])
-	if cachekey.RulesChanged(r, meta.Order) {
-		unusable = "rekeyed"
-	}
+	unusable = cmp.Or(obsolete(r, found[0]), unusable)
 	if p.MarkStale(shared.StaleAt()); staleAt != 0 {
 		p.MarkStale(staleAt)
 	}

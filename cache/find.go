@@ -94,15 +94,27 @@ func (c *Cache) openUnpurged(key string) (*store.Stored, uint64) {
 	return stored, order
 }
 
-// openFor is openUnpurged that also ignores objects stored under earlier key rules.
+// openFor is openUnpurged that also deletes objects that may never be used.
 func (c *Cache) openFor(r *message.Request, key string) (*store.Stored, uint64) {
 	stored, order := c.openUnpurged(key)
-	if stored != nil && cachekey.RulesChanged(r, stored.Meta().Order) {
+	if stored != nil && obsolete(r, stored) != "" {
 		purged.Discard(stored)
 		stored.Close()
 		stored = nil
 	}
 	return stored, order
+}
+
+// obsolete returns why an object may never be used, or "". An earlier release may have stored one visitor's
+// response. Revalidation would not show that: web servers derive ETags from a file's size and time.
+func obsolete(r *message.Request, stored *store.Stored) (why string) {
+	switch p := stored.Value().(*policy.Response); {
+	case cachekey.RulesChanged(r, stored.Meta().Order):
+		return "rekeyed"
+	case p.IsResponse() && p.MayBePersonal():
+		return "unverified"
+	}
+	return ""
 }
 
 // has reports whether a readable object is stored under key.

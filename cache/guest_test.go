@@ -160,11 +160,10 @@ func TestEntriesOfEarlierReleases(t *testing.T) {
 		status int
 	}{
 		{"stated TTL", []message.Field{{"cache-control", "max-age=60"}}, nil, "hit;", 200},
-		{"private download", []message.Field{etag, modified}, scripted([]byte("401\n\n")), "fwd=stale", 401},
-		{"public file", []message.Field{etag, modified}, staticFile(""), "fwd-status=304; ttl=86400; stored", 200},
-		{"a date confirms nothing", []message.Field{modified}, staticFile("for guests"), "fwd=stale; ttl=86400; stored", 200},
-		{"stale window", []message.Field{windows, etag}, scripted([]byte("401\n\n")), "fwd=stale", 401},
-		{"outage", []message.Field{windows, etag}, scripted([]byte("503\n\n")), "fwd=stale", 503},
+		{"private download", []message.Field{etag, modified}, scripted([]byte("401\n\n")), "fwd=uri-miss", 401},
+		{"another file with that ETag", []message.Field{etag, modified}, staticFile("for guests"), "fwd=uri-miss; ttl=86400; stored", 200},
+		{"stale window", []message.Field{windows, etag}, scripted([]byte("401\n\n")), "fwd=uri-miss", 401},
+		{"outage", []message.Field{windows, etag}, scripted([]byte("503\n\n")), "fwd=uri-miss", 503},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -41,6 +41,6 @@ func (p *Response) Guessed() bool { return p.has(flagHeuristic) && p.hasTTL() &&
 // Anonymous reports whether the key and Vary are known to cover all cookies that the origin saw.
 func (p *Response) Anonymous() bool { return p.has(flagAnonymous) }
 
-// MayBePersonal reports whether each request must revalidate p, because it may belong to one visitor. Such a
+// MayBePersonal reports whether p may belong to one visitor, so that no other request may use it. Such a
 // response was stored by a release without flagAnonymous, or is the result of one visitor's revalidation.
 func (p *Response) MayBePersonal() bool { return !p.Anonymous() && !p.HasStatedTTL() }

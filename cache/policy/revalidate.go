@@ -14,7 +14,7 @@ func (p *Response) Validators() []message.Field {
 	if p.etag != "" {
 		fields = append(fields, message.Field{"if-none-match", p.etag})
 	}
-	if p.lastModified != 0 && !p.MayBePersonal() { // a date does not show whose response it is
+	if p.lastModified != 0 {
 		s, _ := p.field("last-modified")
 		fields = append(fields, message.Field{"if-modified-since", s})
 	}
