@@ -86,8 +86,10 @@ func (x *exchange) decideStored(fd *found, now int64, has func(key string) bool)
 		return decision{step: stepPass, fwd: fwd, detail: "request-no-store"}
 	case use == policy.UseFresh:
 		return decision{step: stepHit}
-	case use == policy.UseStale:
+	case use == policy.UseStale && x.cache.mayRevalidateInBackground(x.r, fd):
 		return decision{step: stepStale, fwd: message.FwdStale}
+	case use == policy.UseStale:
+		fwd = message.FwdStale
 	}
 	return decision{step: stepFetch, fwd: fwd, collapse: !x.alone && !x.cache.needsGuest(x.r, fd.resp)}
 }

@@ -224,7 +224,7 @@ func (f *fill) freshen(p *policy.Response) {
 	if p.MayBePersonal() {
 		f.detail = policy.DetailCookie
 		f.cache.unregister(f)
-		if p.Guessed() && f.request.PeerLevel == message.LevelClient {
+		if p.Guessed() && !f.peer.responded.Load() {
 			f.cache.fetchAsGuest(guestRequestFor(f.request, p), nil, 0)
 		}
 	}
@@ -241,12 +241,14 @@ func (f *fill) handToLeader(resp *proxy.Response, why string) {
 	c := f.cache
 	c.stats.Uncacheable.Add(1)
 	f.request.Trace.SetUncacheable(why)
-	if last := hitForMissDuration(f.request, resp.Code, why); last > 0 {
+	// The next request for a static file must reach the other node too, which then fetches it as a guest.
+	static, viaPeer := f.guest == nil && looksStatic(f.request, resp), f.peer.responded.Load()
+	if last := hitForMissDuration(f.request, resp.Code, why); last > 0 && !(static && viaPeer) {
 		c.markHitForMiss(f.joinKey, last, why)
 	}
 	c.unregister(f)
 	f.found.close()
-	if why == policy.DetailCookie && f.guest == nil {
+	if static && !viaPeer {
 		c.noteStaticFile(f.request, resp)
 	}
 	f.verdict, f.detail, f.fetched = verdictUnstored, why, resp

@@ -5,7 +5,7 @@ package cache
 // fetches the file in the background as a guest, without cookies, and stores that response.
 //
 // A URL is fetched only after it has given clients the same kind of response twice, so a one-time link is
-// never repeated.
+// never repeated. In a cluster the node that fetches from the origin does this, which is normally the owner.
 
 import (
 	"net/http"
@@ -35,32 +35,40 @@ type guestFetch struct {
 	shape uint64
 }
 
-// shapeOf hashes the type and size of a 200 or 206, and is otherwise 0. Validators are left out, because they
-// differ between replicas.
+// shapeOf hashes the type and size of a 200 or 206, and is otherwise 0. Validators count only if the size is
+// unknown, because they differ between replicas.
 func shapeOf(resp *proxy.Response) uint64 {
 	_, size, ok := extent(resp)
 	if !ok {
 		return 0
 	}
-	contentType, _ := message.Get(resp.Fields, "content-type")
-	return xxh3.HashStringSeed(contentType, uint64(size)) | 1
+	text, _ := message.Get(resp.Fields, "content-type")
+	if size < 0 {
+		tag, _ := message.Get(resp.Fields, "etag")
+		modified, _ := message.Get(resp.Fields, "last-modified")
+		text += tag + modified
+	}
+	return xxh3.HashStringSeed(text, uint64(size)) | 1
 }
 
-// noteStaticFile starts a guest fetch if resp, which answers the GET r, is the second of its shape for the
-// URL, and only r's cookies keep it from being stored with a TTL.
-func (c *Cache) noteStaticFile(r *message.Request, resp *proxy.Response) {
+// looksStatic reports whether only the cookies of the GET r keep resp from being stored with a guessed TTL.
+func looksStatic(r *message.Request, resp *proxy.Response) bool {
 	if resp.Anonymous || resp.Code != http.StatusOK && resp.Code != http.StatusPartialContent ||
-		r.PeerLevel != message.LevelClient || r.HasBody || r.Route.GraphQL || !cachekey.Possible(r) {
-		return
+		r.HasBody || r.Route.GraphQL || !cachekey.Possible(r) {
+		return false
 	}
 	whole := resp.Received
 	if whole.Code = http.StatusOK; !whole.Fresh(r.Route) {
-		return
+		return false
 	}
+	_, why := policy.Storable(r, &whole, -1)
+	return why == policy.DetailCookie && shapeOf(resp) != 0
+}
+
+// noteStaticFile takes a response of the origin that looksStatic, and starts a guest fetch if it is the second
+// of its shape for the URL.
+func (c *Cache) noteStaticFile(r *message.Request, resp *proxy.Response) {
 	shape := shapeOf(resp)
-	if _, why := policy.Storable(r, &whole, -1); why != policy.DetailCookie || shape == 0 {
-		return
-	}
 	if _, seen := c.noteGuestEntry(c.purges.Names(r).URL^shape, 0); !seen {
 		return
 	}
@@ -117,11 +125,24 @@ func (c *Cache) fetchAsGuest(guest *message.Request, part *slice, shape uint64) 
 		return
 	}
 	f := c.prepareFill(guest, fd, part)
-	// An owner would store whatever the guest gets, so the request goes to the origin.
-	f.guest, f.peer.hop = &guestFetch{shape: shape}, Hop{}
+	if f.guest = (&guestFetch{shape: shape}); shape != 0 {
+		f.peer.hop = Hop{} // another node would store a response of any shape
+	}
 	if c.startBackground(f) {
 		c.stats.GuestFetches.Add(1)
 	}
+}
+
+// mayRevalidateInBackground reports whether r could start or rely on a background fill that renews fd.
+func (c *Cache) mayRevalidateInBackground(r *message.Request, fd *found) bool {
+	if !c.needsGuest(r, fd.resp) {
+		return true
+	}
+	url := c.purges.Names(r).URL
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last, known := c.guests.get(url)
+	return c.fills[fd.key] != nil || !known || time.Now().UnixNano()-last >= int64(guestInterval)
 }
 
 // runAsGuest is run for a guest fetch. Clients may have joined it. Whatever goes wrong for the guest says

@@ -80,6 +80,29 @@ func TestGuestFetchNeverReplacesAMembersFile(t *testing.T) {
 	}
 }
 
+func TestGuestFetchComparesValidatorsIfTheSizeIsUnknown(t *testing.T) {
+	chunked := func(tag, body string) originFunc {
+		return func(r *http.Request) (*http.Response, error) {
+			resp, err := staticFile(body)(r)
+			resp.Header.Set("Etag", tag)
+			resp.Header.Del("Content-Length")
+			resp.ContentLength = -1
+			return resp, err
+		}
+	}
+	for guestsTag, want := range map[string]string{`"1"`: "hit;", `"2"`: "fwd=uri-miss"} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBed(t, route.Host{}, false)
+			b.split(chunked(`"1"`, "page"), chunked(guestsTag, "page"))
+			b.getFile(annsCookie)
+			b.getFile(annsCookie)
+			if got := b.getFile(annsCookie).sent.Get("Cache-Status"); !strings.Contains(got, want) {
+				t.Errorf("after a guest got the ETag %s: %s", guestsTag, got)
+			}
+		})
+	}
+}
+
 func TestGuestFetchRepeatsNoOneTimeLink(t *testing.T) {
 	for name, used := range map[string]originFunc{"410": scripted([]byte("410\n\nused")), "page": staticFile("this link was used")} {
 		t.Run(name, func(t *testing.T) {

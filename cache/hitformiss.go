@@ -77,8 +77,8 @@ func (x *exchange) hitForMissReason(key string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	why := c.hitForMiss.reason(lo, time.Now())
-	if why == policy.DetailCookie && (c.fills[key] != nil || !cachekey.SendsUnkeyedCookies(x.r)) {
-		return "" // a guest's response may be storable
+	if why == policy.DetailCookie && (c.fills[key] != nil || x.peer != nil || !cachekey.SendsUnkeyedCookies(x.r)) {
+		return "" // see guest.go
 	}
 	return why
 }

@@ -32,7 +32,7 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 		return
 	}
 	x.clearHitForMiss(&resp)
-	if r.Method == http.MethodGet && !r.Route.Bypass {
+	if r.Method == http.MethodGet && !r.Route.Bypass && looksStatic(r, &resp) {
 		c.noteStaticFile(r, &resp)
 	}
 	kept := message.IsUnsafe(r.Method)

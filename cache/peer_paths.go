@@ -72,7 +72,7 @@ func (f *fill) learnFrom(resp *proxy.Response, part *slice) {
 		return
 	}
 	storable := f.storable(resp)
-	f.cache.peers.paths.add(f.request, storable)
+	f.cache.peers.paths.add(f.request, storable || looksStatic(f.request, resp))
 	// An ETag alone makes a response storable, even that of a one-time link.
 	repeatable := resp.Code == http.StatusNotModified || storable && resp.Fresh(f.request.Route)
 	if repeatable && (part == nil || part.manifest == nil) {

@@ -34,6 +34,19 @@ func TestGuestsFileIsCopiedForAVisitorWithCookies(t *testing.T) {
 	s.expectFetches(1)
 }
 
+func TestOwnerFetchesAStaticFileAsGuest(t *testing.T) {
+	s := newSite(t, "", func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Del("Cookie")
+		fileByCookie(w, r)
+	}, "fra", "fra", "ams", "shield")
+	for range 3 {
+		for _, n := range s.nodes {
+			n.expect("file ", "Cookie: _ga=1")
+		}
+	}
+	s.expectFetches(3) // two for visitors, and one as a guest
+}
+
 // earlierRelease makes other nodes' responses look like those of a release without Edge-Anonymous.
 type earlierRelease struct{ cache.Peers }
 

@@ -104,7 +104,7 @@ func (d diagnosis) withStatus(text string) string {
 var reasons = map[string]string{
 	"no-store": "origin says no-store", "private": "origin says private", "set-cookie": "response sets a cookie",
 	"no-freshness": "origin sets no TTL", "vary-client": "origin varies by client address or request id", "vary-star": "origin says Vary: *", "vary-too-many": "too many headers in Vary",
-	"cookie":          "request has cookies and response has no TTL; if public, set max-age or cache.freshness",
+	"cookie":          "request has cookies and response has no TTL; right if it is personal, else set max-age or cache.freshness",
 	"replacement":     "replaces a 4xx that is not cacheable; if that is the same for all, give it a TTL with cache.freshness",
 	"unverified":      "stored by an earlier release, possibly for a request with cookies",
 	"no-store-header": "response has a header in cache.no_store_headers",
