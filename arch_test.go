@@ -34,7 +34,7 @@ var allowedImports = map[string][]string{
 	"cache":                 {"route", "graphql", "message", "proxy", "cache/cachekey", "cache/compress", "cache/policy", "cache/purged", "cache/store"},
 	"cache/cachekey":        {"route", "message", "cache/compress"},
 	"cache/compress":        {"route", "message"},
-	"cache/policy":          {"route", "message", "cache/compress"},
+	"cache/policy":          {"route", "message", "cache/cachekey", "cache/compress"},
 	"cache/purged":          {"route", "message", "cache/cachekey", "cache/policy", "cache/store"},
 	"message":               {"route"},
 	"proxy":                 {"route", "message", "cache/cachekey", "cache/compress", "cache/policy", "internal/discarded"},

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
 	"edgecdn/message"
 )
@@ -191,6 +192,10 @@ func (c *Cache) prepareFill(r *message.Request, fd found, part *slice) *fill {
 		r = guestRequestFor(r, part.manifest) // the slice is shared like its manifest
 	}
 	f := c.newFill(r, fd.order)
+	if cachekey.PrimaryHost(r) != r.Host {
+		f.request.VariesByHost = hasManifest && policy.VariesByHost(part.manifest.Fields()) ||
+			fd.marker.Covers([]string{"host"}) || fd.marker.Covers([]string{"x-forwarded-host"})
+	}
 	f.found, f.slice, f.hasManifest, f.length = fd, part, hasManifest, -1
 	f.ready = make(chan struct{})
 	f.peer.hop = c.nextHop(r, part)

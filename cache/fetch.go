@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
 	"edgecdn/internal/buffers"
@@ -34,7 +35,7 @@ func (f *fill) run() {
 		f.runAsGuest()
 		return
 	}
-	resp, err := f.forward(f.ctx, f.slice, f.found.validators())
+	resp, err := f.fetchResponse()
 	switch {
 	case fetchFailed(resp, err) && f.fallBack(resp, err):
 		err = nil
@@ -47,6 +48,33 @@ func (f *fill) run() {
 	if f.verdict != verdictUnstored { // otherwise the leader cancels it
 		f.cancel()
 	}
+}
+
+// fetchResponse fetches or revalidates the fill's response. If the key lacks the host, only the response shows
+// which host to send: the client's if it varies by host, and otherwise the key's. A wrong guess costs a request.
+func (f *fill) fetchResponse() (*proxy.Response, error) {
+	r := f.request
+	resp, err := f.forward(f.ctx, f.slice, f.found.validators())
+	if err != nil || cachekey.PrimaryHost(r) == r.Host {
+		return resp, err
+	}
+	if _, why := policy.Storable(r, new(wholeOf(resp)), -1); why != policy.DetailVaryHost || resp.Code == http.StatusNotModified {
+		return resp, nil
+	}
+	if r.VariesByHost = !r.VariesByHost; f.peer.responded.Load() { // that node has sent the right host
+		return resp, nil
+	}
+	_ = resp.Body.Close()
+	return f.forward(f.ctx, f.slice, nil)
+}
+
+// wholeOf returns the header of the whole response, of which resp may be a part or a confirmation.
+func wholeOf(resp *proxy.Response) policy.Received {
+	whole := resp.Received
+	if whole.Code == http.StatusPartialContent || whole.Code == http.StatusNotModified {
+		whole.Code = http.StatusOK
+	}
+	return whole
 }
 
 // fetchOrigin fetches the body, or a part of it, from the origin.

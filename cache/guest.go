@@ -57,8 +57,8 @@ func looksStatic(r *message.Request, resp *proxy.Response) bool {
 		r.HasBody || r.Route.GraphQL || !cachekey.Possible(r) {
 		return false
 	}
-	whole := resp.Received
-	if whole.Code = http.StatusOK; !whole.Fresh(r.Route) {
+	whole := wholeOf(resp)
+	if !whole.Fresh(r.Route) {
 		return false
 	}
 	_, why := policy.Storable(r, &whole, -1)
@@ -148,7 +148,7 @@ func (c *Cache) mayRevalidateInBackground(r *message.Request, fd *found) bool {
 // runAsGuest is run for a guest fetch. Clients may have joined it. Whatever goes wrong for the guest says
 // nothing about them, so they then send their own requests.
 func (f *fill) runAsGuest() {
-	resp, err := f.forward(f.ctx, f.slice, f.found.validators())
+	resp, err := f.fetchResponse()
 	if err == nil && f.guest.accepts(resp) {
 		err = f.decide(resp)
 	} else if err == nil {

@@ -341,11 +341,7 @@ func (f *fill) checkPeerResponse(resp *proxy.Response, part *slice, h *PeerHeade
 			return errPeerOrigin
 		}
 	}
-	whole := resp.Received
-	if partial || resp.Code == http.StatusNotModified {
-		whole.Code = http.StatusOK
-	}
-	if (h.Hit || noStore == detailStaleIfError) && whole.MayBePersonal(f.request.Route) {
+	if whole := wholeOf(resp); (h.Hit || noStore == detailStaleIfError) && whole.MayBePersonal(f.request.Route) {
 		return errPeerUnusable // an earlier release may have stored another visitor's response
 	}
 	if noStore != "" && (partial || resp.Code == http.StatusNotModified) || partial && !resp.HasStrongETag() ||

@@ -82,10 +82,6 @@ func (f *fill) learnFrom(resp *proxy.Response, part *slice) {
 
 // storable reports whether resp is, confirms or is part of a storable response of any size.
 func (f *fill) storable(resp *proxy.Response) bool {
-	whole := resp.Received
-	if whole.Code == http.StatusPartialContent {
-		whole.Code = http.StatusOK
-	}
-	ok, _ := policy.Storable(f.request, &whole, -1)
+	ok, _ := policy.Storable(f.request, new(wholeOf(resp)), -1)
 	return ok || resp.Code == http.StatusNotModified
 }

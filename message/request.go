@@ -71,6 +71,8 @@ type Request struct {
 	FromFile bool
 	// Preload requests that the response be stored however rarely it is used.
 	Preload bool
+	// VariesByHost is set on a fetch whose response is expected to have the host in Vary, and so in its key.
+	VariesByHost bool
 	// Country is the client's ISO country code, or "" if it is unknown or not needed.
 	Country string
 	// AffinityCookies were taken out of the Cookie header, and have its format.

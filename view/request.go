@@ -106,6 +106,7 @@ var reasons = map[string]string{
 	"no-freshness": "origin sets no TTL", "vary-client": "origin varies by client address or request id", "vary-star": "origin says Vary: *", "vary-too-many": "too many headers in Vary",
 	"cookie":          "request has cookies and response has no TTL; right if it is personal, else set max-age or cache.freshness",
 	"replacement":     "replaces a 4xx that is not cacheable; if that is the same for all, give it a TTL with cache.freshness",
+	"vary-host":       "origin varies by host only sometimes, and cache.key.host is false",
 	"unverified":      "stored by an earlier release, possibly for a request with cookies",
 	"no-store-header": "response has a header in cache.no_store_headers",
 	"too-large":       "larger than the route's size limit", "unframed": "response has no length", "status": "status cannot be stored",

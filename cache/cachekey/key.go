@@ -110,6 +110,14 @@ func appendValues(b []byte, fields []message.Field, name string) []byte {
 // OriginHost returns the host that a shared fetch shows the origin. If the key lacks r's host, no client may
 // choose it: it is then the first configured name, or "" for the origin's own if that name is a wildcard.
 func OriginHost(r *message.Request) string {
+	if r.VariesByHost {
+		return r.Host
+	}
+	return PrimaryHost(r)
+}
+
+// PrimaryHost is OriginHost for a response that does not vary by host.
+func PrimaryHost(r *message.Request) string {
 	rt := r.Route
 	switch {
 	case rt.Key.Host == nil || *rt.Key.Host || rt.Preview,
@@ -171,7 +179,7 @@ func RulesChanged(r *message.Request, order uint64) bool {
 	return order < since.All || strings.IndexByte(r.Target, '?') >= 0 && bytes.IndexByte(AppendURL(room[:0], r), '?') >= 0
 }
 
-// OmitsNeededInput is OmitsInput without the host and the query parameters that are known to make no
+// OmitsNeededInput is OmitsInput without the query parameters that are known to make no
 // difference: those that the route denies by name, and those of campaign tracking. An allow list
 // also drops parameters that the operator did not think of, such as a token.
 func OmitsNeededInput(r *message.Request) bool {
@@ -184,5 +192,5 @@ func OmitsNeededInput(r *message.Request) bool {
 			}
 		}
 	}
-	return OnlyKeyCookies(r.Route) && hasUnkeyedCookies(r)
+	return OriginHost(r) != r.Host || OnlyKeyCookies(r.Route) && hasUnkeyedCookies(r)
 }

@@ -8,6 +8,9 @@
 package policy
 
 import (
+	"slices"
+
+	"edgecdn/cache/cachekey"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -29,10 +32,22 @@ func Storable(r *message.Request, resp *Received, length int64) (bool, string) {
 	if ok, why := shareable(rt, resp, req.Authorization); !ok {
 		return false, why
 	}
+	if cachekey.PrimaryHost(r) != r.Host && r.VariesByHost != VariesByHost(resp.Fields) {
+		return false, DetailVaryHost
+	}
 	if length > rt.MaxBytes && rt.MaxBytes > 0 {
 		return false, "too-large" // checked last: it may still be stored in slices
 	}
 	return true, ""
+}
+
+// DetailVaryHost is the reason for not storing a response that was fetched with another host than its key has.
+const DetailVaryHost = "vary-host"
+
+// VariesByHost reports whether Vary lists the request's host.
+func VariesByHost(fields []message.Field) bool {
+	names, _ := VaryNames(fields)
+	return slices.Contains(names, "host") || slices.Contains(names, "x-forwarded-host")
 }
 
 // shareable is the part of Storable that judges the response's header. authorized is as for personal.
