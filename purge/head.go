@@ -6,6 +6,7 @@ package purge
 // starting and a torn write leaves the other slot.
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -47,12 +48,16 @@ type head struct {
 	marks []mark
 	// archive has the marks that do not fit; see archive.go.
 	archive []mark
+	// swept is the order that the sweep has passed. It outlasts the segments that noted it.
+	// 0: none, or an earlier release wrote the slot.
+	swept uint64
 }
 
 // encode: magic 8, version u16, zero u16, writes u64, incarnation 16, boot u64,
 // first u64, last u64, number u64, dropped u64, CRC32C of all before it u32; and
 // in version 2: contact u64, count of marks u16, each of log 16, number u64, goal
-// u64, moved u32; CRC32C of all before it u32.
+// u64, moved u32; CRC32C of all before it u32. Optional, and ignored by earlier
+// releases: writes u64, swept u64, CRC32C of these two u32.
 func (h *head) encode() []byte {
 	b := make([]byte, 0, headBytes+10+len(h.marks)*markBytes+4)
 	b = append(b, headMagic...)
@@ -66,6 +71,16 @@ func (h *head) encode() []byte {
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.contact))
 	b = appendMarks(b, h.marks)
+	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	if h.swept != 0 {
+		b = append(b, sweptTrailer(h.writes, h.swept)...)
+	}
+	return b
+}
+
+// sweptTrailer includes the count of writes, so that one left over from an earlier write is invalid.
+func sweptTrailer(writes, swept uint64) []byte {
+	b := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, writes), swept)
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
@@ -107,6 +122,11 @@ func decodeHead(b []byte) (h head, err error) {
 		return head{}, err
 	}
 	h.contact = int64(binary.LittleEndian.Uint64(b[headBytes:]))
+	if rest := b[headBytes+10+len(h.marks)*markBytes+4:]; len(rest) >= 16 {
+		if swept := binary.LittleEndian.Uint64(rest[8:]); bytes.HasPrefix(rest, sweptTrailer(h.writes, swept)) {
+			h.swept = swept
+		}
+	}
 	return h, nil
 }
 

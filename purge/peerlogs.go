@@ -41,7 +41,7 @@ func (l *Log) nextHead() head {
 	next.number, next.dropped = l.number, l.dropped
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	next.contact = l.contact
+	next.contact, next.swept = l.contact, l.swept
 	next.marks, next.archive = l.splitMarks()
 	return next
 }

@@ -4,6 +4,7 @@ package purge
 // node died is cut off, and where it cannot tell what is missing it begins anew.
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -65,7 +66,7 @@ func (l *Log) recover(found bool) error {
 		return err
 	}
 	next := l.head.head
-	l.number, l.dropped = 1, next.dropped
+	l.number, l.dropped, l.swept = 1, next.dropped, next.swept
 	l.recall(&next)
 	var why *lostError
 	switch {
@@ -158,6 +159,7 @@ func (l *Log) load(h *head, present []uint64) error {
 			return err
 		}
 		l.segments = append(l.segments, s)
+		l.stats.Bytes.Add(s.size)
 		text = next
 	}
 	if len(l.segments) > 0 {
@@ -169,6 +171,10 @@ func (l *Log) load(h *head, present []uint64) error {
 		}
 	}
 	l.number = max(l.number, h.number)
+	for i := range l.index[:len(l.index)-l.unswept()] { // the note with an entry's counts may be gone
+		r := &l.index[i]
+		r.swept = cmp.Or(r.swept, r.applied, r.time, 1)
+	}
 	return nil
 }
 
@@ -182,7 +188,6 @@ func (l *Log) readSegment(sequence uint64) ([]byte, error) {
 	if err := errors.Join(err, f.Close()); err != nil {
 		return nil, fmt.Errorf("purge: read segment: %w", err)
 	}
-	l.stats.Bytes.Add(int64(len(text)))
 	return text, nil
 }
 
@@ -205,9 +210,10 @@ func (l *Log) loadHeader(text []byte, sequence uint64) (*segment, error) {
 func (l *Log) loadFrames(text []byte, end uint64) error {
 	s := l.segments[len(l.segments)-1]
 	at := int64(segmentHeader)
-	for end == 0 || l.number < end {
+	for {
 		payload, ok := frameAt(text, s.incarnation, at)
-		if !ok {
+		// After the last entry, notes of the sweep still count, but entries are from a failed write.
+		if !ok || end != 0 && l.number >= end && payload[0] != frameSwept {
 			break
 		}
 		if err := l.loadFrame(s, payload, at+frameHeader); err != nil {
