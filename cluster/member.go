@@ -18,7 +18,8 @@ type Member struct {
 	Version string    // of the program
 	Boot    uint64    // counts the starts of a node; 0: not known
 	// Release counts what nodes may say to it: 0 is the first release, which may also be
-	// that nothing is known. Since 1 purges are of all spellings of a URL.
+	// that nothing is known. Since 1 purges are of all spellings of a URL. Since 2 nodes
+	// compare any number of purge logs.
 	Release uint8
 	// Shares says that it answers other nodes from its cache. Older versions do not.
 	Shares bool

@@ -22,7 +22,7 @@ import (
 
 const (
 	metaVersion     = 1
-	release         = 1 // see Member.Release
+	release         = 2 // see Member.Release
 	metaBytesMax    = 512
 	versionBytesMax = 32
 )

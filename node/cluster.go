@@ -155,7 +155,7 @@ func (m mesh) Peers() []purge.Peer {
 	for i, is := range members {
 		all[i] = purge.Peer{
 			Name: is.Name, Self: is.Self, Reachable: is.Stream, Left: is.Status == cluster.Left, Gone: is.Gone,
-			Alive: is.Status == cluster.Alive || is.Status == cluster.Suspect, FirstRelease: is.Release == 0,
+			Alive: is.Status == cluster.Alive || is.Status == cluster.Suspect, FirstRelease: is.Release == 0, Compares: is.Release >= 2,
 		}
 	}
 	return all

@@ -1,17 +1,17 @@
 package purge
 
-// archive.go lets nodes be replaced indefinitely. Every data directory that takes a purge adds
-// a log, but a position and a head slot have room for only activeLogsMax. So the logs with the
-// oldest purges are archived: a node remembers how far it has them, and therefore never takes
-// them for missed, but no longer lists them. A new purge makes a log active again.
+// archive.go deals with the formats that have room for only activeLogsMax logs: a head slot, and
+// the positions of earlier releases. The logs with the oldest purges are archived: the head keeps
+// them outside its slots, and those positions leave them out. A new purge makes a log active again.
 //
-// A node that was away does not hear of a log that was archived meanwhile. But then all active
-// logs have later purges, so it is behind on more logs than a cluster has nodes, and it purges
-// its whole cache.
+// So a node that was away does not hear of an archived log from such a position. But then all
+// active logs have later purges, so it is behind on more logs than a cluster has nodes, and it
+// purges its whole cache.
 
 import (
 	"cmp"
 	"encoding/binary"
+	"fmt"
 	"hash/crc32"
 	"slices"
 )
@@ -28,71 +28,49 @@ const (
 	archiveSlot = 40 << 10 // room for logsMax marks
 )
 
-// notePurge records that the purge with this number was made no later than at.
-func (t *logState) notePurge(number uint64, at int64) {
-	if number > t.highest {
-		t.lastPurge, t.archived = at, false
-	} else if number == t.highest {
-		t.lastPurge = min(t.lastPurge, at)
-	}
-}
-
 // archiveOldest leaves at most activeLogsMax logs active, including this node's own.
 func (m *machine) archiveOldest() {
-	for _, t := range m.logs {
-		t.lastPurge = min(t.lastPurge, m.wall) // the clock may have been set back
-	}
-	others := m.sortedLogs(func(log Incarnation, t *logState) bool { return !t.archived && log != m.own })
+	others := sortedLogs(m.logs, func(log Incarnation, t *logState) bool { return !t.archived && log != m.own })
 	if len(others) < activeLogsMax {
 		return
 	}
 	slices.SortStableFunc(others, func(a, b Incarnation) int { return cmp.Compare(m.logs[b].lastPurge, m.logs[a].lastPurge) })
 	for _, log := range others[activeLogsMax-1:] {
 		m.logs[log].archived = true
-	}
-	m.archiveChanged = true
-}
-
-// confirmArchived reports to a peer on the logs that it lists and this node does not.
-// Otherwise the peer would conclude that this node lags.
-func (m *machine) confirmArchived(p *peer, listed []logPosition) {
-	reply := positionMessage{own: m.own, fenced: m.fenced, time: m.wall}
-	for _, l := range listed {
-		if t := m.logs[l.log]; t != nil && t.archived {
-			reply.logs = append(reply.logs, m.logPosition(l.log, t))
+		for _, p := range m.peers { // receipts now give the time of the log's last purge
+			if at := p.at[log]; at != nil && len(at.steps) > 1 {
+				at.steps = []moment{at.steps[len(at.steps)-1]}
+			}
 		}
 	}
-	if len(reply.logs) > 0 {
-		m.send(p.Name, reply.encode())
-	}
+	m.marksChanged = true
+}
+
+// activePosition is the full position for peers of earlier releases.
+func (m *machine) activePosition() []byte {
+	m.archiveOldest()
+	msg := m.position(sortedLogs(m.logs, func(log Incarnation, t *logState) bool { return !t.archived && m.worthListing(log, t) }))
+	msg.full = true
+	return msg.encode()
 }
 
 // splitMarks divides the known logs between the head slot and its archive. Log.mu is held.
 func (l *Log) splitMarks() (active, archive []mark) {
-	var all []mark
+	var missed, recent, archived []mark
 	for log, r := range l.reached {
-		all = append(all, mark{log, r.number, l.goals[log], l.moved[log]})
-	}
-	if sortMarks(all); len(all) < activeLogsMax {
-		return all, nil
-	}
-	const own, missed, recent, archived = 0, 1, 2, 3
-	priority := func(m mark) int {
-		switch {
-		case m.log == l.Incarnation():
-			return own
+		switch m := (mark{log, r.number, l.goals[log], l.moved[log]}); {
 		case m.goal > m.number:
-			return missed
-		case l.isArchived(m.log):
-			return archived
+			missed = append(missed, m)
+		case len(l.reached) >= activeLogsMax && l.isArchived(log):
+			archived = append(archived, m)
+		default:
+			recent = append(recent, m)
 		}
-		return recent
 	}
-	slices.SortStableFunc(all, func(a, b mark) int { return cmp.Or(priority(a)-priority(b), cmp.Compare(b.moved, a.moved)) })
-	n := activeLogsMax
-	for n > 0 && priority(all[n-1]) == archived {
-		n--
+	for _, marks := range [][]mark{missed, recent, archived} {
+		slices.SortFunc(marks, func(a, b mark) int { return cmp.Or(cmp.Compare(b.moved, a.moved), compareLogs(a.log, b.log)) })
 	}
+	all, n := slices.Concat(missed, recent, archived), min(len(missed)+len(recent), activeLogsMax)
 	return all[:n], all[n:min(len(all), logsMax)]
 }
 
@@ -112,16 +90,21 @@ func (h *head) archivePrefix() []byte {
 	return binary.LittleEndian.AppendUint64(slices.Clone(h.incarnation[:]), h.writes)
 }
 
-// writeArchive ignores errors, so that a node starts on a full disk. Without its archive, a
-// node at worst applies old purges again or purges its cache.
-func (h *headFile) writeArchive(next *head) {
+// writeArchive ignores errors, so that the log can be trimmed on a full disk. Without its archive,
+// a node at worst applies old purges again or purges its cache. But peers rely on goals.
+func (h *headFile) writeArchive(next *head) error {
 	if len(next.archive) == 0 {
-		return
+		return nil
 	}
 	b := appendMarks(next.archivePrefix(), next.archive)
-	if _, err := h.file.WriteAt(binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), next.archiveOffset()); err == nil {
-		_ = h.file.Sync()
+	_, err := h.file.WriteAt(binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), next.archiveOffset())
+	if err == nil {
+		err = h.file.Sync()
 	}
+	if err != nil && slices.ContainsFunc(next.archive, func(m mark) bool { return m.goal > m.number }) {
+		return fmt.Errorf("purge: write head: %w", err)
+	}
+	return nil
 }
 
 // readArchive reads the archive of the current slot, if it has an intact one.

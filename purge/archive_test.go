@@ -1,6 +1,7 @@
 package purge
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -63,8 +64,12 @@ func TestReplacingNodesGoesOn(t *testing.T) {
 }
 
 func TestAbsentNodeMissesNoArchivedPurge(t *testing.T) {
-	for _, down := range []bool{true, false} {
-		s := calm(t, 3)
+	for i := range 4 {
+		s, down, limit := calm(t, 3), i%2 == 0, missedLogsMax
+		if s.nodes[2].earlier = i < 2; !s.nodes[2].earlier {
+			s.limitLogs(200)
+			limit = s.cfg.missedLogs()
+		}
 		for _, replaced := range []int{activeLogsMax + 10, 20, activeLogsMax} {
 			served := s.store(2)
 			if down {
@@ -84,7 +89,7 @@ func TestAbsentNodeMissesNoArchivedPurge(t *testing.T) {
 			adopted := s.nodes[2].log.stats.Adopted.Load()
 			s.wantHealthy()
 			s.want("the purged page is gone", !served())
-			s.want("only a long absence costs the cache", (s.nodes[2].log.stats.Adopted.Load() > adopted) == (replaced > missedLogsMax))
+			s.want(fmt.Sprint("only a long absence costs the cache ", i, s.nodes[2].emptied), (s.nodes[2].log.stats.Adopted.Load() > adopted) == (replaced > limit))
 			s.want("the lasting node keeps its cache", kept())
 		}
 	}

@@ -10,6 +10,7 @@ package purge
 import (
 	"context"
 	"encoding/binary"
+	"maps"
 )
 
 // Barrier returns what another node must have applied before it answers a fetch that has
@@ -68,12 +69,29 @@ func (m *machine) mayAnswer(from string) bool {
 	return p != nil && p.compared && m.mayShare()
 }
 
-// barrier encodes pairs of an incarnation and a number. Like positions, it leaves out logs
-// that have long been quiet, and archived ones unless this node has just caught up with them:
-// new nodes never learn of those.
+// settle takes the logs that every peer has confirmed out of barriers. A peer that loses one
+// does so by restarting, and then answers nothing until it has compared with this node.
+func (m *machine) settle() {
+	maps.DeleteFunc(m.unsettled, func(log Incarnation, t *logState) bool {
+		if log == m.own || t.highest > t.number || t.told != t.number || len(t.ahead) > 0 {
+			return false
+		}
+		for _, p := range m.peers {
+			at, mayServe := p.at[log], p.Reachable || !p.Left
+			if at != nil && at.safe > t.number || mayServe && (at == nil || at.has < t.number) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// barrier encodes pairs of an incarnation and a number. It leaves out logs that are settled or
+// have long been quiet, and archived ones unless this node has just caught up with them: new
+// nodes may never learn of those.
 func (m *machine) barrier(own uint64) []byte {
 	var b []byte
-	for log, t := range m.logs {
+	for log, t := range m.unsettled {
 		if t.archived && t.highest <= t.number && m.wall-t.moved > m.cfg.mentionedWithin.Milliseconds() {
 			continue
 		}
@@ -96,7 +114,7 @@ func (m *machine) reached(from string, barrier []byte) bool {
 	if !m.mayAnswer(from) {
 		return false
 	}
-	for log, t := range m.logs { // what the peer once said still holds if it has lost its log since
+	for log, t := range m.unsettled { // what the peer once said still holds if it has lost its log since
 		if at := m.peers[from].at[log]; at != nil && at.safe > max(at.has, t.number) {
 			return false
 		}

@@ -56,7 +56,7 @@ func (s *sim) begin(which ...int) {
 
 // state is what one node says of another.
 func (s *sim) state(by, of int, p *simPurge) State {
-	for _, is := range s.nodes[by].machine.states(p.source) {
+	for _, is := range s.nodes[by].machine.states(p.source, p.time) {
 		if is.name == s.nodes[of].name {
 			return is.state
 		}

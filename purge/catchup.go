@@ -26,10 +26,12 @@ func (m *machine) begin() {
 	if !m.began {
 		m.began = true
 		for _, t := range m.logs {
-			if t.moved == 0 {
-				t.moved = m.wall
+			// The time is unknown, or it is that of an entry from a node whose clock was ahead.
+			if t.moved == 0 || t.moved > max(m.wall, m.contact) {
+				t.moved, t.lastPurge = m.wall, m.wall
 			}
 		}
+		m.setHorizon()
 		if !m.fresh && (!m.alone || !m.deserted()) || m.wasAway() {
 			m.starting = true
 			m.fence("this node has not synced with its peers since it started")
@@ -59,7 +61,7 @@ func (m *machine) setGoals() {
 	raised := false
 	keep := headUpdate{goals: map[Incarnation]uint64{}, archived: map[Incarnation]uint64{}, moved: map[Incarnation]uint32{}, contact: m.contact}
 	for log, t := range m.logs {
-		keep.moved[log] = uint32(t.moved / 60_000)
+		keep.moved[log] = uint32(t.lastPurge / 60_000)
 		if t.archived {
 			keep.archived[log] = t.highest
 		}
@@ -73,8 +75,8 @@ func (m *machine) setGoals() {
 	if raised && !m.since.Equal(m.now) {
 		m.do(action{kind: doFence, reason: m.why})
 	}
-	if len(keep.goals) > 0 || m.archiveChanged || m.contact-m.keptContact > time.Hour.Milliseconds() || m.now.Sub(m.keptAt) > time.Hour && len(m.peers) > 0 {
-		m.keptAt, m.keptContact, m.archiveChanged = m.now, m.contact, false
+	if len(keep.goals) > 0 || m.marksChanged || m.contact-m.keptContact > time.Hour.Milliseconds() || m.now.Sub(m.keptAt) > time.Hour && len(m.peers) > 0 {
+		m.keptAt, m.keptContact, m.marksChanged = m.now, m.contact, false
 		m.do(action{kind: doKeep, keep: keep})
 	}
 }
@@ -148,7 +150,7 @@ func (m *machine) requestMissing() {
 	if m.part.of.Number != 0 && m.now.Sub(m.part.at) > m.cfg.retryAfter {
 		m.part = assembly{}
 	}
-	for _, log := range m.sortedLogs(func(_ Incarnation, t *logState) bool { return t.highest > t.number }) {
+	for _, log := range sortedLogs(m.unsettled, func(_ Incarnation, t *logState) bool { return t.highest > t.number }) {
 		t := m.logs[log]
 		late := m.now.Sub(t.missingSince)
 		if t.missing > t.number && late >= m.cfg.fenceAfter && t.goal < t.missing {
@@ -194,6 +196,7 @@ func (m *machine) request(log Incarnation, t *logState) {
 			offset = uint64(len(m.part.got))
 		}
 		m.send(from.Name, encodeRequest(EntryID{log, t.number}, offset))
+	case m.awaitsPeers(): // one of them may have it
 	case ahead:
 		t.aloneAt = time.Time{}
 		m.giveUp(log, t, &t.lostAt, m.cfg.unavailableAfter, "peers have already dropped the missed purges from their logs")
@@ -201,6 +204,19 @@ func (m *machine) request(log Incarnation, t *logState) {
 		t.lostAt = time.Time{}
 		m.giveUp(log, t, &t.aloneAt, m.cfg.aloneAfter, "no reachable peer has the missed purges")
 	}
+}
+
+// awaitsPeers reports whether the fence has just been raised, and peers may still connect.
+func (m *machine) awaitsPeers() bool {
+	if !m.fenced || m.now.Sub(m.since) >= m.cfg.connectWait {
+		return false
+	}
+	for _, p := range m.peers {
+		if p.concerns() && !p.compared {
+			return true
+		}
+	}
+	return false
 }
 
 // giveUp forgets all instead of what cannot be had, when that has been so for long.
@@ -231,7 +247,7 @@ func (m *machine) adopt(why string, which func(Incarnation, *logState) bool) {
 	keep := headUpdate{known: map[Incarnation]uint64{}, moved: map[Incarnation]uint32{}, contact: m.contact}
 	for log, t := range m.logs {
 		if t.number < t.highest && which(log, t) {
-			keep.known[log], keep.moved[log] = t.highest, uint32(t.moved/60_000)
+			keep.known[log], keep.moved[log] = t.highest, uint32(t.lastPurge/60_000)
 		}
 	}
 	if len(keep.known) == 0 && m.away == "" {
@@ -281,7 +297,7 @@ func (m *machine) unfence() {
 	if m.goneSelf || m.adopting || m.away != "" || m.starting && !m.compared() {
 		return
 	}
-	for _, t := range m.logs {
+	for _, t := range m.unsettled {
 		if t.number < t.goal {
 			return
 		}
@@ -356,72 +372,7 @@ func (m *machine) kept(k *headUpdate, ok bool) {
 			t.raise(number)
 			m.progress(t)
 			t.moved = int64(k.moved[log]) * 60_000
+			t.lastPurge = t.moved
 		}
 	}
-}
-
-// recall takes a log for known that is not, and has not moved for so long that this
-// node, which was not away, must have known and forgotten it; not one that has never
-// compared with another. Of a peer whose clock is far from this one's it is not believed.
-func (m *machine) recall(l *logPosition, peerLog int64) bool {
-	if day := (24 * time.Hour).Milliseconds(); m.contact == 0 || peerLog < m.wall-day || peerLog > m.wall+day {
-		return false
-	}
-	if t := m.logs[l.log]; t != nil && t.highest > 0 || m.held[l.log] || l.number == 0 || l.log == m.own || l.age < uint64(m.cfg.quietAfter/time.Millisecond) {
-		return false
-	}
-	moved := m.wall - int64(min(l.age, uint64(2*m.cfg.forgetAfter/time.Millisecond)))
-	m.held[l.log] = true
-	m.do(action{kind: doKeep, keep: headUpdate{known: map[Incarnation]uint64{l.log: l.number}, moved: map[Incarnation]uint32{l.log: uint32(moved / 60_000)}}})
-	return true
-}
-
-// isOld tells whether a log is nobody's any more and has not moved for so long.
-func (m *machine) isOld(log Incarnation, t *logState, age time.Duration) bool {
-	if log == m.own || t.highest > t.number || m.wall-t.moved < age.Milliseconds() {
-		return false
-	}
-	for _, p := range m.peers {
-		if p.concerns() && p.own == log {
-			return false
-		}
-	}
-	return true
-}
-
-// forgetOld forgets the logs that nobody needs.
-func (m *machine) forgetOld() {
-	if len(m.logs) > m.cfg.logsMax && len(m.held) == 0 && m.compared() { // a start finds forgotten logs in the segments
-		m.forgetOldest(m.wall)
-	}
-	for log, t := range m.logs {
-		if m.isOld(log, t, m.cfg.forgetAfter) && m.now.Sub(t.spoken) > m.cfg.mentionedWithin {
-			m.forgetLog(log)
-		}
-	}
-}
-
-// forgetOldest makes room for one more log, where one is older.
-func (m *machine) forgetOldest(than int64) bool {
-	var oldest Incarnation
-	for log, t := range m.logs {
-		if (oldest == (Incarnation{}) || t.moved < m.logs[oldest].moved) && m.isOld(log, t, 0) {
-			oldest = log
-		}
-	}
-	if oldest == (Incarnation{}) || m.logs[oldest].moved >= than {
-		return false
-	}
-	m.stats.LogsRefused.Add(1)
-	m.forgetLog(oldest)
-	return true
-}
-
-func (m *machine) forgetLog(log Incarnation) {
-	delete(m.logs, log)
-	m.held[log] = true
-	for _, p := range m.peers {
-		delete(p.at, log)
-	}
-	m.do(action{kind: doKeep, keep: headUpdate{forgotten: []Incarnation{log}}})
 }

@@ -154,8 +154,8 @@ func TestGoldenLogV1(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := startNode(t, smallTuning(readGolden(t, string(text))), &objects{})
-	if n.Boot() != 5 || n.Stats().Lost.Load() != 0 || n.Stats().Replayed.Load() != 2 || n.own != 4 {
-		t.Errorf("boot %d, %d replayed, %d own\n%s", n.Boot(), n.Stats().Replayed.Load(), n.own, n.said)
+	if n.Boot() != 5 || n.Stats().Lost.Load() != 0 || n.Stats().Replayed.Load() != 2 || n.far(n.Incarnation()) != 4 {
+		t.Errorf("boot %d, %d replayed, %d own\n%s", n.Boot(), n.Stats().Replayed.Load(), n.far(n.Incarnation()), n.said)
 	}
 }
 

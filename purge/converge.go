@@ -101,7 +101,7 @@ func (s *Spread) complete(r *Receipt) {
 		r.Local = true
 	} else if s.mesh != nil {
 		s.mu.Lock()
-		states := s.machine.states(source)
+		states := s.machine.states(source, r.Time)
 		incomplete = s.machine.incomplete()
 		s.mu.Unlock()
 		for _, is := range states {

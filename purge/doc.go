@@ -24,11 +24,11 @@
 // the log starts again with a new identity (an incarnation). The store records which
 // incarnation its orders belong to, so it then discards everything.
 //
-// Each entry (entry.go) has an EntryID: the incarnation of the log that first recorded it,
-// and its number in that log. A single node needs only the local order; nodes use EntryIDs
-// to compare their logs.
+// Each entry (entry.go) has an EntryID: the source ID of the process that first recorded it
+// (source.go), and its number there. A single node needs only the local order; nodes use
+// EntryIDs to compare their logs.
 //
-// Replication (spread.go): a node numbers its own entries from 1, without gaps. It also logs
+// Replication (spread.go): a process numbers its own entries from 1, without gaps. It also logs
 // the entries of all other nodes, each with its local order and its source log. A node's
 // position (vector.go) says how far it has applied and synced each log; duplicates are dropped.
 // A new purge is sent to all nodes on the cluster streams, in batches under load, and also by

@@ -89,9 +89,10 @@ func TestNumbersWithoutSegments(t *testing.T) {
 	}
 	n.stop()
 	tune.fs = fsys.restart(true)
+	retired := n.source
 	n = startNode(t, tune, disk)
-	if r := made(t, n, 1, 1)[0]; r.Entry.EntryID.Number != 2 || n.Stats().Lost.Load() != 0 {
-		t.Errorf("number %d; %s", r.Entry.EntryID.Number, n.said)
+	if r := made(t, n, 1, 1)[0]; r.Entry.Log == retired || n.far(retired) != 1 || n.base != 2 || n.Stats().Lost.Load() != 0 {
+		t.Errorf("%v is entry %d; %s", r.Entry.EntryID, n.base, n.said)
 	}
 }
 

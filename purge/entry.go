@@ -57,7 +57,8 @@ func (id *ID) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Incarnation names a log. A log that was lost, and begins anew, has another.
+// Incarnation names a log: either the files of a data directory, which get a new one when they
+// are lost, or the purges that one process has numbered (see source.go).
 type Incarnation [16]byte
 
 // String returns it in hexadecimal.

@@ -50,7 +50,9 @@ func TestLogsAreForgotten(t *testing.T) {
 	}
 	s.run(s.now + 4*time.Second)
 	for i := range 3 {
-		s.want("nor does it come back with a start, though its entries are in the log", s.nodes[i].machine.logs[old.source.Log] == nil && s.knows(i, quiet))
+		s.want("nor does it come back with a start, though its entries are in the log", s.nodes[i].machine.logs[old.source.Log] == nil)
+		s.want("the restart has retired the quiet log", !s.knows(i, quiet))
+		s.want("its receipt stays converged", s.state(i, (i+1)%3, quiet) == Applied && s.nodes[i].log.stats.Adopted.Load() == 0)
 	}
 	fences := s.nodes[2].log.stats.Fences.Load()
 	p := s.purged(1)
@@ -100,7 +102,7 @@ func TestJumpedClockIsNotBelieved(t *testing.T) {
 	m, log := s.nodes[1].machine, Incarnation{7}
 	logger := func(skew time.Duration) {
 		s.step(s.nodes[1], event{kind: evMessage, from: s.nodes[0].name, message: message{kind: kindPosition, position: positionMessage{
-			own: log, time: s.wall(s.nodes[1]).Add(skew).UnixMilli(), logs: []logPosition{{log: log, number: 5, age: uint64((26 * day).Milliseconds())}},
+			own: log, time: s.wall(s.nodes[1]).Add(skew).UnixMilli(), logs: []logPosition{{log: log, number: 5, quiet: uint64((26 * day).Milliseconds())}},
 		}}})
 	}
 	logger(40 * day)
@@ -118,7 +120,7 @@ func TestYoungPurgeOfQuietLog(t *testing.T) {
 	m, log := s.nodes[1].machine, Incarnation{7}
 	logger := func(number uint64, age time.Duration) {
 		s.step(s.nodes[1], event{kind: evMessage, from: s.nodes[0].name, message: message{kind: kindPosition, position: positionMessage{
-			own: log, time: s.wall(s.nodes[1]).UnixMilli(), logs: []logPosition{{log: log, number: number, age: uint64(age.Milliseconds())}},
+			own: log, time: s.wall(s.nodes[1]).UnixMilli(), logs: []logPosition{{log: log, number: number, quiet: uint64(age.Milliseconds())}},
 		}}})
 	}
 	contact := m.contact
@@ -131,7 +133,7 @@ func TestYoungPurgeOfQuietLog(t *testing.T) {
 	s.run(s.now + 100*time.Millisecond)
 	s.want("it is taken for known", m.logs[log] != nil && m.logs[log].number == 5)
 	logger(6, time.Second)
-	s.want("it is told of as young", m.logs[log].highest == 6 && m.wall-m.logs[log].moved < time.Hour.Milliseconds())
+	s.want("it is told of as young", m.logs[log].highest == 6 && m.wall-m.logs[log].lastPurge < time.Hour.Milliseconds())
 }
 
 // Who was down, or cut off, for so long that others may have forgotten what it has

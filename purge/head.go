@@ -203,7 +203,9 @@ func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) 
 // force still.
 func (h *headFile) write(next head) error {
 	next.writes = h.head.writes + 1
-	h.writeArchive(&next)
+	if err := h.writeArchive(&next); err != nil {
+		return err
+	}
 	// A slot is written over only by the write after the next: the one in force
 	// stays until this one is synced.
 	if _, err := h.file.WriteAt(next.encode(), int64(next.writes%headSlots)*headSlot); err != nil {

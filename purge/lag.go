@@ -25,13 +25,13 @@ func (l *lag) note(number, ours uint64, now time.Time) {
 
 // lags notes how far each peer is behind.
 func (m *machine) lags() {
+	// Of a log that has long stood still some nodes have forgotten how far it went.
+	recent := sortedLogs(m.logs, func(_ Incarnation, t *logState) bool {
+		return t.number > 0 && !t.archived && m.wall-t.moved <= m.cfg.awayMax.Milliseconds()
+	})
 	for _, p := range m.peers {
 		next := map[Incarnation]lag{}
-		for log, t := range m.logs {
-			// Of a log that has long stood still some nodes have forgotten how far it went.
-			if t.number == 0 || t.archived || m.wall-t.moved > m.cfg.awayMax.Milliseconds() {
-				continue
-			}
+		for _, log := range recent {
 			var number uint64 // of a log that it has not heard of
 			if at := p.at[log]; at != nil {
 				number = at.number
@@ -39,7 +39,7 @@ func (m *machine) lags() {
 				continue
 			}
 			l := p.behind[log]
-			if l.note(number, t.number, m.now); l.number != 0 {
+			if l.note(number, m.logs[log].number, m.now); l.number != 0 {
 				next[log] = l
 			}
 		}

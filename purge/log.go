@@ -107,6 +107,8 @@ type Log struct {
 	t     tuning
 	log   *slog.Logger
 	stats Stats
+	// source is the ID under which this process numbers its purges; see source.go.
+	source Incarnation
 
 	// For Open and then Run alone.
 	head  *headFile
@@ -140,7 +142,7 @@ type Log struct {
 	archived map[Incarnation]uint64  // archived logs, with their last numbers
 	reached  vector                  // how far each log is known, durably
 	series   map[Incarnation]*series // where the entries of each log are
-	moved    map[Incarnation]uint32  // when each was last heard of, in minutes
+	moved    map[Incarnation]uint32  // when each had its last purge, in minutes
 	goals    map[Incarnation]uint64
 	contact  int64
 	swept    uint64 // the order that the sweep has passed, as the log has it
@@ -389,7 +391,7 @@ func (l *Log) write(batch []*pending) error {
 		switch p.from {
 		case fromHere:
 			own++
-			p.entry.Source = EntryID{l.Incarnation(), own}
+			p.entry.Source = EntryID{l.source, own}
 		case fromNobody:
 			p.entry.Source = EntryID{}
 		}
@@ -417,7 +419,7 @@ func (l *Log) write(batch []*pending) error {
 	for _, r := range records {
 		l.enter(r)
 	}
-	l.own = max(l.own, own)
+	l.own = own
 	return nil
 }
 
@@ -433,9 +435,7 @@ func (l *Log) enter(r record) {
 			l.series[r.source.Log] = s
 		}
 		s.add(r.source.Number, l.number)
-		if r.source.Log == l.Incarnation() {
-			l.own = max(l.own, r.source.Number)
-		}
+		l.moved[r.source.Log] = max(l.moved[r.source.Log], uint32(r.time/60_000))
 	}
 	l.index = append(l.index, r)
 	l.number++

@@ -50,11 +50,12 @@ func paths(all []Receipt) (names []string) {
 	return names
 }
 
-func TestPlacesGoOnAfterRestart(t *testing.T) {
+func TestReceiptsGoOnAfterRestart(t *testing.T) {
 	fsys, disk := newMemFS(1), &objects{}
 	n := startNode(t, smallTuning(fsys), disk)
 	made(t, n, 0, 30)
 	n.stop()
+	retired := n.source
 	n = startNode(t, smallTuning(fsys.restart(true)), disk)
 	made(t, n, 30, 3)
 	if n.Stats().Replayed.Load() != 30 {
@@ -65,7 +66,10 @@ func TestPlacesGoOnAfterRestart(t *testing.T) {
 		t.Fatalf("%d receipts", len(all))
 	}
 	for i, r := range all {
-		want := EntryID{n.Incarnation(), uint64(33 - i)}
+		want := EntryID{retired, uint64(33 - i)}
+		if i < 3 {
+			want = EntryID{n.source, uint64(3 - i)}
+		}
 		if r.Entry.EntryID != want || r.Targets[0] != urlOf(32-i) {
 			t.Errorf("receipt %d is of %v %v, want place %v", i, r.Entry.EntryID, r.Targets, want)
 		}

@@ -4,13 +4,15 @@ package purge
 // happened and when, and says what is to be done; it has no goroutine, no clock and
 // no network, so that the same code runs in Spread and in the simulation.
 //
-// What it goes by: every node says how far it is with each log it knows (a position),
-// to each peer, every second and soon after it moved. Who sees that a peer is ahead
+// What it goes by: every node says how far it is with the logs it knows (a position; see
+// compare.go), to each peer, every second and soon after it moved. Who sees that a peer is ahead
 // waits a moment, as entries are on their way to everybody, and then asks for what
 // is missing, from anybody who has it. The fence is in catchup.go, what is known of
 // peers in peers.go.
 
 import (
+	"maps"
+	"slices"
 	"time"
 )
 
@@ -114,8 +116,8 @@ type logState struct {
 	promised     uint64    // of goal, what is durable
 	moved        int64     // when number moved last, in milliseconds since 1970
 	lastPurge    int64     // when the highest entry was made, at the latest; same unit
-	archived     bool      // left out of full positions; see archive.go
-	spoken       time.Time // when a peer last had it among all its logs
+	archived     bool      // see archive.go
+	spoken       time.Time // when a peer last listed it in a full position
 	told         uint64    // number when it was last told
 	inFlight     map[uint64]int
 	asked        time.Time
@@ -136,7 +138,9 @@ type machine struct {
 	out  []action
 
 	logs        map[Incarnation]*logState
-	held        map[Incarnation]bool // logs that the disk is to forget or to know: nothing is taken of them
+	unsettled   map[Incarnation]*logState // logs in which this node or a peer may be behind; see settle
+	horizon     int64                     // unknown logs without a later purge are ignored; see beyondHorizon
+	held        map[Incarnation]bool      // logs that the disk is to forget or to know: nothing is taken of them
 	peers       map[string]*peer
 	inFlight    int // entries on their way into our log, and their bytes
 	bytes       int
@@ -164,14 +168,14 @@ type machine struct {
 	adopting  bool
 	informed  bool // see mayAsk
 
-	archiveChanged bool // since the head was last written
+	marksChanged bool // since the head was last written
 }
 
 // newMachine begins with what the log says. alone: no other node is configured;
 // fresh: the log is new, and with it the store empty.
 func newMachine(l *Log, p spreadConfig, alone, fresh bool, stats *Stats) *machine {
 	m := &machine{
-		cfg: p, own: l.Incarnation(), floor: l.floor, stats: stats, alone: alone, fresh: fresh,
+		cfg: p, own: l.source, floor: l.floor, stats: stats, alone: alone, fresh: fresh,
 		logs: map[Incarnation]*logState{}, held: map[Incarnation]bool{}, peers: map[string]*peer{}, contact: l.contact,
 	}
 	for log, r := range l.reached {
@@ -181,12 +185,11 @@ func newMachine(l *Log, p spreadConfig, alone, fresh bool, stats *Stats) *machin
 		}
 		t.goal, t.promised = l.goals[log], l.goals[log]
 		t.highest = max(t.highest, t.goal)
-		t.lastPurge, t.archived = t.moved+time.Minute.Milliseconds(), l.isArchived(log) // moved is rounded down
+		t.lastPurge, t.archived = t.moved, l.isArchived(log)
 		m.logs[log] = t
 	}
-	if m.logs[m.own] == nil {
-		m.logs[m.own] = &logState{}
-	}
+	m.logs[m.own] = &logState{}
+	m.unsettled = maps.Clone(m.logs)
 	return m
 }
 
@@ -230,17 +233,24 @@ func (m *machine) send(to string, message []byte) {
 	m.do(action{kind: doSend, to: to, message: message})
 }
 
-// logState returns that of a log; nil where there are too many to know one more, and
-// while the disk is to forget it.
-func (m *machine) logState(log Incarnation) *logState { return m.logStateOf(log, m.wall) }
+// logState returns the state of a log that is about to change, like learn.
+func (m *machine) logState(log Incarnation) *logState {
+	t := m.learn(log, m.wall)
+	if t != nil {
+		m.unsettled[log] = t
+	}
+	return t
+}
 
-func (m *machine) logStateOf(log Incarnation, moved int64) *logState {
-	t := m.logs[log]
+// learn returns the state of a log, and adds it if it is new. It returns nil if there is no
+// room, and while the head is being updated for that log.
+func (m *machine) learn(log Incarnation, moved int64) *logState {
 	if m.held[log] {
 		return nil
 	}
+	t := m.logs[log]
 	if t == nil {
-		if len(m.logs) >= m.cfg.logsMax && !m.forgetOldest(moved) {
+		if len(m.logs) >= 2*m.cfg.logsMax && !m.forgetExcess() {
 			m.stats.LogsRefused.Add(1)
 			return nil
 		}
@@ -273,7 +283,7 @@ func (m *machine) addOwn(sources []EntryID, codes [][]byte) {
 			small = append(small, codes[i])
 		} // others see that they miss it, and ask for its parts
 	}
-	t.highest, t.moved = max(t.highest, t.number), m.wall
+	t.highest, t.moved, t.lastPurge = max(t.highest, t.number), m.wall, m.wall
 	if len(small) > 0 {
 		m.do(action{kind: doBroadcast, codes: small})
 	}
@@ -286,13 +296,13 @@ func (m *machine) receive(from string, msg *message) {
 		return
 	}
 	switch msg.kind {
-	case kindPosition:
+	case kindPosition, kindComparison:
 		m.receivePosition(p, &msg.position)
 	case kindEntries:
 		m.receiveEntries(from, msg.entries, msg.codes)
 	case kindRequest:
 		log, after := msg.source.Log, msg.source.Number
-		if t := m.logs[log]; t == nil || t.number <= after || m.isOld(log, t, m.cfg.quietAfter) && m.floor(log) > after {
+		if t := m.logs[log]; t == nil || t.number <= after || m.floor(log) > after {
 			m.replyBehind(from, log)
 			return
 		}
@@ -327,7 +337,7 @@ func (m *machine) receiveEntries(from string, entries []Entry, codes [][]byte) {
 		if t.askedOf == from {
 			t.asked = time.Time{}
 		}
-		t.notePurge(p.Number, m.wall)
+		m.notePurge(t, p.Number, m.wall)
 		t.announced(p.Number, m.now)
 		switch {
 		case m.has(p):
@@ -404,62 +414,61 @@ func (m *machine) tick() {
 	m.requestMissing()
 	m.keepContact()
 	m.converge()
-	m.forgetOld()
 	if m.now.Sub(m.lastFull) >= m.cfg.fullEvery {
-		m.lastFull, m.lastTold = m.now, m.now
+		m.lastFull = m.now
+		m.forgetOld()
+		m.setHorizon()
+		m.archiveOldest()
+		m.settle()
 		m.setGoals()
 		m.lags()
-		msg := m.position(true)
-		for _, p := range m.sortedPeers() {
-			if p.Reachable {
-				m.send(p.Name, msg)
-			}
-		}
-		return
+		m.sendFull(m.sortedPeers()...)
 	}
 	every := max(m.cfg.deltaEvery, time.Duration(len(m.peers))*5*time.Millisecond)
 	if m.now.Sub(m.lastTold) < every {
 		return
 	}
 	m.lastTold = m.now
-	if msg := m.position(false); msg != nil {
-		for _, p := range m.sortedPeers() {
-			if p.Reachable {
-				m.send(p.Name, msg)
-			}
-		}
-	}
+	m.sendDelta()
 }
 
 // logPosition says how far this node is with one log.
 func (m *machine) logPosition(log Incarnation, t *logState) logPosition {
 	l := logPosition{log: log, number: t.number, floor: min(m.floor(log), t.number), age: uint64(max(0, m.wall-t.moved))}
+	l.quiet = uint64(max(0, m.wall-t.lastPurge))
 	if m.fenced {
 		l.goal = t.promised
 	}
 	return l
 }
 
-// position says how far this node is: with all active logs, or those that have moved since
-// it last said so; nil where none has.
-func (m *machine) position(full bool) []byte {
-	msg := positionMessage{own: m.own, full: full, fenced: m.fenced, time: m.wall}
-	if full {
-		m.archiveOldest()
+// sendDelta tells all peers of the logs that have moved since the last delta.
+func (m *machine) sendDelta() {
+	logs := sortedLogs(m.unsettled, func(_ Incarnation, t *logState) bool { return t.number != t.told })
+	if len(logs) == 0 {
+		return
 	}
-	logs := m.sortedLogs(func(log Incarnation, t *logState) bool {
-		if full {
-			return !t.archived && !m.isOld(log, t, m.cfg.quietAfter)
+	logs = logs[:min(len(logs), activeLogsMax)]
+	for _, log := range logs {
+		m.logs[log].told = m.logs[log].number
+	}
+	msg, encoded := m.position(logs), map[bool][]byte{}
+	for _, p := range m.sortedPeers() {
+		if msg.comparison = p.Compares; encoded[p.Compares] == nil {
+			encoded[p.Compares] = msg.encode()
 		}
-		return t.number != t.told
-	})
-	for _, log := range logs[:min(len(logs), activeLogsMax)] {
-		t := m.logs[log]
-		t.told = t.number
-		msg.logs = append(msg.logs, m.logPosition(log, t))
+		if p.Reachable {
+			m.send(p.Name, encoded[p.Compares])
+		}
 	}
-	if !full && len(msg.logs) == 0 {
-		return nil
+}
+
+// position says how far this node is with some logs.
+func (m *machine) position(logs []Incarnation) *positionMessage {
+	msg := &positionMessage{own: m.own, fenced: m.fenced, time: m.wall}
+	msg.logs = slices.Grow(msg.logs, len(logs))
+	for _, log := range logs {
+		msg.logs = append(msg.logs, m.logPosition(log, m.logs[log]))
 	}
-	return msg.encode()
+	return msg
 }

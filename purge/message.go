@@ -6,6 +6,7 @@ package purge
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 const (
@@ -28,6 +29,7 @@ const (
 	kindPart                          // a part of one large entry
 	kindCountRequest                  // asks what a purge has met
 	kindCount                         // answers that
+	kindComparison                    // a position for one process; earlier releases cannot read it
 )
 
 // message is any of them; which fields count depends on kind.
@@ -45,11 +47,15 @@ type message struct {
 
 // positionMessage says how far its sender is.
 type positionMessage struct {
-	own    Incarnation // the sender's log
-	full   bool        // logs that are not there are not known to it
+	own    Incarnation // the sender's source ID
+	full   bool        // it lists all logs in which the receiver may be behind
 	fenced bool
 	time   int64 // the sender's clock, in milliseconds since 1970
 	logs   []logPosition
+	// comparison marks kindComparison. If full, it lists the logs that the process with the
+	// source ID to has not confirmed; if to is zero, it is complete for any process.
+	comparison bool
+	to         Incarnation
 }
 
 // logPosition is how far the sender is with one log: it has applied all up to
@@ -59,6 +65,8 @@ type logPosition struct {
 	log                 Incarnation
 	number, floor, goal uint64
 	age                 uint64 // milliseconds
+	// quiet is how long ago the log's last purge was made. Only kindComparison has it; otherwise it is age.
+	quiet uint64
 }
 
 func openMessage(kind uint8) []byte { return []byte{messageVersion, kind} }
@@ -70,6 +78,9 @@ const (
 
 func (p *positionMessage) encode() []byte {
 	b := openMessage(kindPosition)
+	if p.comparison {
+		b = append(openMessage(kindComparison), p.to[:]...)
+	}
 	b = append(b, p.own[:]...)
 	var flags byte
 	if p.full {
@@ -80,11 +91,14 @@ func (p *positionMessage) encode() []byte {
 	}
 	b = append(b, flags)
 	b = binary.LittleEndian.AppendUint64(b, uint64(p.time))
-	b = binary.AppendUvarint(b, uint64(len(p.logs)))
+	b = binary.AppendUvarint(slices.Grow(b, 32*len(p.logs)), uint64(len(p.logs)))
 	for _, l := range p.logs {
 		b = append(b, l.log[:]...)
 		for _, v := range [...]uint64{l.number, l.floor, l.goal, l.age} {
 			b = binary.AppendUvarint(b, v)
+		}
+		if p.comparison {
+			b = binary.AppendUvarint(b, l.quiet)
 		}
 	}
 	return b
@@ -149,7 +163,11 @@ func decodeMessage(b []byte) (message, error) {
 	m.kind = d.byte()
 	switch m.kind {
 	case kindPosition:
-		d.position(&m.position)
+		d.position(&m.position, activeLogsMax)
+	case kindComparison:
+		m.position.comparison = true
+		d.copy(m.position.to[:])
+		d.position(&m.position, 2*logsMax)
 	case kindEntries:
 		if err := d.entries(&m); err != nil {
 			return message{}, err
@@ -184,16 +202,20 @@ func (d *decoder) source() (p EntryID) {
 	return p
 }
 
-func (d *decoder) position(p *positionMessage) {
+func (d *decoder) position(p *positionMessage, limit uint64) {
 	d.copy(p.own[:])
 	flags := d.byte()
 	d.bad = d.bad || flags > flagFull|flagFenced
 	p.full, p.fenced = flags&flagFull != 0, flags&flagFenced != 0
 	p.time = int64(d.uint64())
-	for n := d.uvarint(activeLogsMax); n > 0 && !d.bad; n-- {
+	n := d.uvarint(limit)
+	for p.logs = slices.Grow(p.logs, int(n)); n > 0 && !d.bad; n-- {
 		var l logPosition
 		d.copy(l.log[:])
 		l.number, l.floor, l.goal, l.age = d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax)
+		if l.quiet = l.age; p.comparison {
+			l.quiet = d.uvarint(numberMax)
+		}
 		d.bad = d.bad || l.floor > l.number || l.log == Incarnation{}
 		p.logs = append(p.logs, l)
 	}

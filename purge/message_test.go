@@ -16,14 +16,16 @@ import (
 // sampleMessages are messages of every kind.
 func sampleMessages() map[string][]byte {
 	log, other := Incarnation{0xfe, 1, 2}, Incarnation{0xab, 1}
-	position := positionMessage{own: log, full: true, fenced: true, time: 1763800001000, logs: []logPosition{{other, 300, 17, 301, 1500}, {log, 5, 0, 0, 0}}}
-	moved := positionMessage{own: log, time: 1763800001050, logs: []logPosition{{log, 6, 0, 0, 3}}}
+	position := positionMessage{own: log, full: true, fenced: true, time: 1763800001000, logs: []logPosition{{other, 300, 17, 301, 1500, 9000}, {log, 5, 0, 0, 0, 0}}}
+	moved := positionMessage{own: log, time: 1763800001050, logs: []logPosition{{log, 6, 0, 0, 3, 3}}}
+	comparison := position
+	comparison.comparison, comparison.to = true, other
 	var codes [][]byte
 	for _, e := range samples()[:4] {
 		codes = append(codes, appendEntry(nil, &e))
 	}
 	return map[string][]byte{
-		"position": position.encode(), "moved": moved.encode(), "entries": encodeEntries(codes, messageBytesMax)[0],
+		"comparison": comparison.encode(), "position": position.encode(), "moved": moved.encode(), "entries": encodeEntries(codes, messageBytesMax)[0],
 		"want": encodeRequest(EntryID{other, 299}, 0), "want-part": encodeRequest(EntryID{other, 299}, 1<<20),
 		"part": encodePart(EntryID{other, 300}, 1<<21, 1<<20, []byte("some bytes")),
 		"ask":  encodeCountRequest(EntryID{other, 7}), "count": encodeCount(EntryID{other, 7}, counts{memory: 3, disk: 1000, counted: true}),
@@ -36,7 +38,7 @@ const goldenMessages = "testdata/messages.v1.txt"
 func TestGoldenMessages(t *testing.T) {
 	var out bytes.Buffer
 	all := sampleMessages()
-	for _, name := range []string{"position", "moved", "entries", "want", "want-part", "part", "ask", "count"} {
+	for _, name := range []string{"position", "moved", "entries", "want", "want-part", "part", "ask", "count", "comparison"} {
 		fmt.Fprintf(&out, "%s\n%s", name, hex.Dump(all[name]))
 		if _, err := decodeMessage(all[name]); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -105,7 +107,7 @@ func FuzzDecodeMessage(f *testing.F) {
 		}
 		var again []byte
 		switch m.kind {
-		case kindPosition:
+		case kindPosition, kindComparison:
 			again = m.position.encode()
 		case kindEntries:
 			if len(m.codes) == 0 {

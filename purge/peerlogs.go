@@ -17,7 +17,7 @@ import (
 func (l *Log) forget() {
 	l.slots, l.reached, l.series = map[ID]uint64{}, vector{}, map[Incarnation]*series{}
 	l.archived = map[Incarnation]uint64{}
-	l.moved, l.goals, l.own, l.contact = map[Incarnation]uint32{}, map[Incarnation]uint64{}, 0, 0
+	l.moved, l.goals, l.contact = map[Incarnation]uint32{}, map[Incarnation]uint64{}, 0
 }
 
 // recall takes what the head says; the segments may know more.
@@ -29,9 +29,6 @@ func (l *Log) recall(h *head) {
 	for _, m := range slices.Concat(h.marks, h.archive) {
 		l.reached.of(m.log).raise(m.number)
 		l.moved[m.log], l.goals[m.log] = m.moved, m.goal
-	}
-	if r := l.reached[h.incarnation]; r != nil {
-		l.own = r.number
 	}
 }
 
@@ -75,9 +72,6 @@ func (l *Log) keep(k headUpdate) error {
 	}
 	for log, number := range k.known {
 		l.reached.of(log).raise(number)
-		if log == l.Incarnation() {
-			l.own = max(l.own, number)
-		}
 	}
 	for _, log := range k.forgotten {
 		delete(l.reached, log)

@@ -22,6 +22,8 @@ type Peer struct {
 	// FirstRelease: it takes the URLs of a purge for no more than what they say, byte by
 	// byte.
 	FirstRelease bool
+	// Compares: it reads and sends kindComparison. Earlier releases list only 96 logs.
+	Compares bool
 }
 
 const (
@@ -98,7 +100,8 @@ func (m *machine) peer(name string) *peer {
 
 // updatePeers takes what membership says.
 func (m *machine) updatePeers(all []Peer) {
-	known := map[string]bool{}
+	known := make(map[string]bool, len(all))
+	var arrived []*peer
 	for _, is := range all {
 		if is.Self {
 			m.goneSelf = is.Gone
@@ -117,79 +120,16 @@ func (m *machine) updatePeers(all []Peer) {
 		}
 		if came {
 			p.compared = false
-			m.send(p.Name, m.position(true))
+			arrived = append(arrived, p)
 		}
 	}
+	m.sendFull(arrived...)
 	maps.DeleteFunc(m.peers, func(name string, _ *peer) bool { return !known[name] })
 	m.begin()
 }
 
 // concerns tells whether what is purged must be forgotten there.
 func (p *peer) concerns() bool { return !p.Left && !p.Gone }
-
-// receivePosition takes what a peer says of itself.
-func (m *machine) receivePosition(p *peer, msg *positionMessage) {
-	if p.own != msg.own { // it was wiped: it can give nothing of before
-		for _, at := range p.at {
-			at.has, at.floor = 0, 0
-		}
-	}
-	p.own, p.fenced = msg.own, msg.fenced
-	first := msg.full && p.Reachable && !p.compared
-	missed := 0 // logs
-	for _, l := range msg.logs {
-		if empty := l.number == 0 && l.goal == 0; empty && m.logs[l.log] == nil || m.recall(&l, msg.time) {
-			continue
-		}
-		moved := m.wall - int64(min(l.age, uint64(m.cfg.forgetAfter/time.Millisecond)))
-		t := m.logStateOf(l.log, moved)
-		if t == nil && l.log == msg.own { // the log of a running node gets room at any age
-			t = m.logState(l.log)
-		}
-		if t == nil {
-			continue
-		}
-		if t.number == 0 && t.highest == 0 || l.number > t.number && moved > t.moved {
-			t.moved = moved // what is adopted of it is as young as that
-		}
-		at := p.at[l.log]
-		if at == nil {
-			if len(p.at) >= 2*logsMax {
-				clear(p.at)
-			}
-			at = &peerLog{}
-			p.at[l.log] = at
-		}
-		at.step(l.number, msg.time-int64(min(l.age, 1<<50)))
-		at.has, at.floor = l.number, l.floor
-		safe := l.number
-		if msg.fenced {
-			safe = max(safe, l.goal)
-		}
-		if safe > at.safe {
-			at.safe, at.safeAt = safe, msg.time
-		}
-		t.notePurge(l.number, moved)
-		t.announced(l.number, m.now)
-		if msg.full {
-			t.spoken = m.now
-		}
-		if t.number < l.number {
-			missed++
-		}
-	}
-	if missed > missedLogsMax && !m.fresh && !m.adopting {
-		m.startOver("too many nodes were replaced while this node was offline")
-		m.keepContact()
-	}
-	if msg.full {
-		m.confirmArchived(p, msg.logs)
-	}
-	if first {
-		p.compared = true
-		m.compare(p, missed > 0)
-	}
-}
 
 // incomplete says whether there may be nodes that this one has not heard of: nobody has
 // told it of others yet, or a peer that has just come may know some.
@@ -209,9 +149,13 @@ type nodeState struct {
 	at    int64 // milliseconds since 1970; 0: not known, or not yet
 }
 
-// states tells how far a purge is on all peers that it concerns.
-func (m *machine) states(source EntryID) []nodeState {
+// states tells how far a purge, made at that time, is on all peers that it concerns.
+func (m *machine) states(source EntryID, made time.Time) []nodeState {
 	var all []nodeState
+	// Nodes no longer report on a retired log of that age. One that missed the purge was away
+	// for so long that it has purged its whole cache.
+	t := m.logs[source.Log]
+	expired := m.wall-made.UnixMilli() >= m.cfg.quietAfter.Milliseconds() && (t == nil || m.isOld(source.Log, t, m.cfg.quietAfter))
 	for _, p := range m.sortedPeers() {
 		s := nodeState{name: p.Name, state: Pending}
 		at := p.at[source.Log]
@@ -226,6 +170,8 @@ func (m *machine) states(source EntryID) []nodeState {
 			s.state, s.at = Fenced, at.safeAt
 		case !p.Reachable:
 			s.state = Unreachable
+		case expired && p.compared && !p.fenced:
+			s.state = Applied
 		}
 		all = append(all, s)
 	}
@@ -243,15 +189,17 @@ func (m *machine) sortedPeers() []*peer {
 }
 
 // sortedLogs returns the logs that match, in a fixed order.
-func (m *machine) sortedLogs(match func(Incarnation, *logState) bool) (all []Incarnation) {
-	for log, t := range m.logs {
+func sortedLogs(logs map[Incarnation]*logState, match func(Incarnation, *logState) bool) (all []Incarnation) {
+	for log, t := range logs {
 		if match(log, t) {
 			all = append(all, log)
 		}
 	}
-	slices.SortFunc(all, func(a, b Incarnation) int { return bytes.Compare(a[:], b[:]) })
+	slices.SortFunc(all, compareLogs)
 	return all
 }
+
+func compareLogs(a, b Incarnation) int { return bytes.Compare(a[:], b[:]) }
 
 // offered is a purge of ours that is not everywhere yet.
 type offered struct {

@@ -96,7 +96,7 @@ func (l *Log) recover(found bool) error {
 			l.log.Error("the purge log is lost: purging the entire cache", "why", why.why, "new_log", next.incarnation)
 		}
 	}
-	l.head.head = next
+	l.head.head, l.source = next, newSource(next.incarnation, l.t.random)
 	next = l.nextHead()
 	next.boot++
 	if err := l.head.write(next); err != nil {
@@ -274,10 +274,7 @@ func (l *Log) loadEntry(s *segment, e *Entry, offset int64, length int) {
 	l.enter(record{
 		id: e.ID, source: e.Source, order: e.Order, time: e.Time.UnixMilli(), segment: s, offset: offset, length: length,
 	})
-	if minute := uint32(e.Time.Unix() / 60); e.Source.Log != (Incarnation{}) { // where the head says nothing of it
-		l.moved[e.Source.Log] = max(l.moved[e.Source.Log], minute)
-	}
-	if e.Source.Log == s.incarnation || e.Source.Log == (Incarnation{}) {
+	if isSourceOf(s.incarnation, e.Source.Log) || e.Source.Log == (Incarnation{}) {
 		l.last = e.ID
 	}
 	if e.Key != [16]byte{} && time.Since(e.Time) < l.t.keyAge {

@@ -2,14 +2,17 @@ package purge
 
 // Who knows whom in the simulation.
 
-import "maps"
+import (
+	"maps"
+	"slices"
+)
 
 // members tells a node what membership says.
 func (s *sim) members(n *simNode) {
 	all := []Peer{{Name: n.name, Self: true, Gone: n.name == s.gone}}
 	for _, other := range s.nodes {
 		if other != n && n.known[other.name] {
-			all = append(all, Peer{Name: other.name, Gone: other.name == s.gone, Alive: n.reachable[other.name], Reachable: n.reachable[other.name]})
+			all = append(all, Peer{Name: other.name, Gone: other.name == s.gone, Alive: n.reachable[other.name], Reachable: n.reachable[other.name], Compares: !n.earlier && !other.earlier})
 		}
 	}
 	s.step(n, event{kind: evPeers, peers: all, ok: n.searching})
@@ -25,6 +28,11 @@ func (s *sim) declareGone(name string) {
 // meet has two nodes that reach each other again know whom the other knows, and all whom
 // they reach as well.
 func (s *sim) meet(a, b *simNode) {
+	if a.searching, b.searching = false, false; !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return len(n.known) < len(s.nodes) }) {
+		s.members(a) // there is nothing to tell the others
+		s.members(b)
+		return
+	}
 	known, within := map[string]bool{}, map[string]*simNode{a.name: a, b.name: b}
 	for grown := true; grown; {
 		grown = false
@@ -42,7 +50,6 @@ func (s *sim) meet(a, b *simNode) {
 			maps.Copy(known, n.known)
 		}
 	}
-	a.searching, b.searching = false, false
 	for _, n := range s.nodes {
 		if within[n.name] != nil && n.up {
 			maps.Copy(n.known, known)

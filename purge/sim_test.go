@@ -85,7 +85,8 @@ func (c *simCache) sweep() {
 type simNode struct {
 	name      string
 	up        bool
-	life      int // counts the starts: what was queued for an earlier one is void
+	earlier   bool // it compares positions as earlier releases do
+	life      int  // counts the starts: what was queued for an earlier one is void
 	fsys      *memFS
 	disk      *simDisk
 	log       *Log
@@ -100,6 +101,7 @@ type simNode struct {
 	swore     map[Incarnation]uint64 // that it serves nothing older than this
 	forgot    map[Incarnation]uint64 // logs, and how far they were known
 	lost      map[Incarnation]uint64 // see loseLog
+	emptied   []string               // when and why it purged its whole cache
 	lastSaid  *byte
 	busy      time.Duration // until when its head is being written
 }
@@ -129,7 +131,8 @@ func (q *simQueue) Pop() any {
 type simPurge struct {
 	source EntryID
 	url    int
-	made   int // when in the world
+	made   int       // when in the world
+	time   time.Time // by the clock of its node
 	at     time.Duration
 	there  map[string]time.Duration // when it was applied where
 	// stranded is for how long only nodes that were down or cut off had it.
@@ -161,6 +164,7 @@ type sim struct {
 	long, passing      bool          // days pass in this story; they do now
 	cfg                spreadConfig
 	alone              bool
+	receipts           int    // that logs keep; 0: very few
 	gone               string // a node that an operator has declared gone
 	untold             bool   // who is new is not told who is away
 	failed             string
@@ -214,6 +218,9 @@ func (s *sim) later(n *simNode, d time.Duration, do func()) {
 
 func (s *sim) start(n *simNode) {
 	tune := smallTuning(n.fsys)
+	if s.receipts > 0 {
+		tune.receipts, tune.segmentBytes = s.receipts, 16<<10
+	}
 	tune.random = func(b []byte) {
 		for i := range b {
 			b[i] = byte(s.rng.Uint32())
@@ -360,6 +367,7 @@ func (s *sim) act(n *simNode, a action) {
 // adopt does what Log.adopt does, with time between its steps.
 func (s *sim) adopt(n *simNode, a action) {
 	p := n.log.everything(a.reason)
+	n.emptied = append(n.emptied, fmt.Sprintf("%v: %s", s.now, a.reason))
 	took := n.log.takeIn(context.Background(), p) == nil
 	s.later(n, s.inTurn(n), func() {
 		s.commit(n)
@@ -532,7 +540,7 @@ func (s *sim) commitOwn(n *simNode, p *pending, url, made int, began time.Durati
 	if p.err != nil {
 		return
 	}
-	known := &simPurge{source: p.entry.Source, url: url, made: made, at: began, there: map[string]time.Duration{n.name: s.now}}
+	known := &simPurge{source: p.entry.Source, url: url, made: made, time: p.entry.Time, at: began, there: map[string]time.Duration{n.name: s.now}}
 	s.purges = append(s.purges, known)
 	s.placed[known.source] = known
 	n.said[known.source.Log] = max(n.said[known.source.Log], known.source.Number)
@@ -562,7 +570,7 @@ func (s *sim) look(n *simNode) {
 				continue
 			}
 			whole := true
-			for _, is := range n.machine.states(p.source) {
+			for _, is := range n.machine.states(p.source, p.time) {
 				if is.state == Applied || is.state == Fenced {
 					s.claim(is.name, p)
 					s.listed++

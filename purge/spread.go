@@ -53,7 +53,8 @@ const (
 	inboxBytes = 32 << 20
 	inboxMax   = 1 << 16
 	broadcasts = 64 << 10 // bytes of one under load
-	servesMax  = 64
+	servesMax  = 512      // a node that was away asks for each missed log at once
+	keepsMax   = 64
 	countsWait = time.Second
 )
 
@@ -91,7 +92,7 @@ func NewSpread(l *Log, fencer Fencer, mesh Mesh, alone bool, log *slog.Logger) *
 	}
 	s := &Spread{
 		log: l, fencer: fencer, mesh: mesh, logger: log, stats: &l.stats,
-		bell: make(chan struct{}, 1), applies: make(chan action, defaultSpreadConfig.inFlightMax), serves: make(chan action, servesMax), keeps: make(chan action, servesMax),
+		bell: make(chan struct{}, 1), applies: make(chan action, defaultSpreadConfig.inFlightMax), serves: make(chan action, servesMax), keeps: make(chan action, keepsMax),
 		changed: make(chan struct{}), asks: map[EntryID][]chan Node{}, warned: map[string]bool{},
 	}
 	s.machine = newMachine(l, defaultSpreadConfig, alone || mesh == nil, l.Fresh(), s.stats)
@@ -438,7 +439,7 @@ func (s *Spread) Position() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := fnv.New64a()
-	for _, log := range s.machine.sortedLogs(func(_ Incarnation, t *logState) bool { return t.number > 0 && !t.archived }) {
+	for _, log := range sortedLogs(s.machine.logs, func(_ Incarnation, t *logState) bool { return t.number > 0 && !t.archived }) {
 		_, _ = fmt.Fprintf(h, "%x %d\n", log[:], s.machine.logs[log].number)
 	}
 	return h.Sum(nil)

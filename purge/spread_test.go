@@ -41,7 +41,7 @@ func (n *hubNode) Peers() []Peer {
 	for name := range n.hub.nodes {
 		if name != n.name {
 			up := !n.hub.cut[name] && !n.hub.cut[n.name]
-			all = append(all, Peer{Name: name, Alive: up, Reachable: up, FirstRelease: name == n.hub.first})
+			all = append(all, Peer{Name: name, Alive: up, Reachable: up, FirstRelease: name == n.hub.first, Compares: name != n.hub.first && n.name != n.hub.first})
 		}
 	}
 	return all

@@ -114,7 +114,7 @@ func (s *sim) strand(by time.Duration) {
 	for _, p := range s.purges {
 		log := p.source.Log
 		if !slices.ContainsFunc(s.nodes, func(n *simNode) bool {
-			return n.log.Incarnation() == log || n.up && s.side[n.name] == 0 && max(n.log.far(log), n.forgot[log]) >= p.source.Number
+			return n.up && n.log.source == log || n.up && s.side[n.name] == 0 && max(n.log.far(log), n.forgot[log]) >= p.source.Number
 		}) {
 			p.stranded += by
 		}

@@ -3,7 +3,6 @@ package purge
 // vector.go says how far each log of the cluster is known here.
 
 import (
-	"bytes"
 	"maps"
 	"slices"
 	"sort"
@@ -56,15 +55,11 @@ func (r *reach) raise(number uint64) {
 }
 
 // mark is what the head keeps of a log: how far it is known, how far it is known
-// to go and must be known before the fence is lifted, and when it last moved.
+// to go and must be known before the fence is lifted, and when its last purge was made.
 type mark struct {
 	log          Incarnation
 	number, goal uint64
 	moved        uint32 // minutes since 1970
-}
-
-func sortMarks(all []mark) {
-	slices.SortFunc(all, func(a, b mark) int { return bytes.Compare(a.log[:], b.log[:]) })
 }
 
 // vector is how far all logs are known.
