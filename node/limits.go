@@ -100,6 +100,7 @@ var limits = []limit{
 	// Purges, sites, the cluster and DNS.
 	{"edge_purge_refused_total", "busy", "purges are refused: too many are waiting", isFixed},
 	{"edge_purge_refused_total", "full", "purges are refused: too many are waiting for background deletion", isFixed},
+	{"edge_purge_not_durable_total", "", "a restart may undo purges: they cannot be logged", "check the data directory's disk, then repeat them"},
 	{"edge_publish_no_space_total", "", "published files are refused: no space", "raise publish.bytes or free disk space"},
 	{"edge_publish_files_refused_total", "", "published files are not served: too many files are open", "raise LimitNOFILE or ulimit -n"},
 	{"edge_publish_damaged_files_total", "", "published files were damaged or lost", "check the data directory's disk; publish again if a site is incomplete"},

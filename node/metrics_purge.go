@@ -17,6 +17,7 @@ func (emit emitter) purges(s *purge.Stats, spread *purge.Spread) {
 		{"edge_purge_entries", "Purges in the log.", &s.Entries},
 		{"edge_purge_entries_unswept", "Purges whose objects are not yet deleted.", &s.EntriesUnswept},
 		{"edge_purge_log_bytes", "Purge log size.", &s.Bytes},
+		{"edge_purge_log_damaged_entries", "Purges in the log that were found damaged or unreadable.", &s.EntriesDamaged},
 		{"edge_purge_watchers", "Purge event subscribers.", &s.Watchers},
 	} {
 		emit.gauge(g.name, g.help, float64(g.value.Load()))
@@ -30,7 +31,7 @@ func (emit emitter) purges(s *purge.Stats, spread *purge.Spread) {
 		{"edge_purge_repeated_total", "Purges deduplicated by idempotency key.", &s.Repeated},
 		{"edge_purge_replayed_total", "Purges replayed at startup.", &s.Replayed},
 		{"edge_purge_syncs_total", "Purge log fsyncs.", &s.Syncs},
-		{"edge_purge_errors_total", "Failed log writes and receipt reads.", &s.Errors},
+		{"edge_purge_errors_total", "Failed log writes and reads.", &s.Errors},
 		{"edge_purge_log_lost_total", "Full purges caused by a lost or corrupt log.", &s.Lost},
 		{"edge_purge_log_torn_bytes_total", "Unacknowledged log bytes truncated at startup.", &s.TornBytes},
 		{"edge_purge_receipts_early_total", "Receipts dropped early (log too long).", &s.ReceiptsEarly},

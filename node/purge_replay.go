@@ -5,9 +5,12 @@ package node
 import (
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"edgecdn/admin"
 	"edgecdn/config"
+	"edgecdn/purge"
+	"edgecdn/view"
 )
 
 // remember empties the parts of the store that may have missed purges, and has the
@@ -41,4 +44,18 @@ func (n *node) operatorPurges() admin.Purges {
 		return nil
 	}
 	return n.spread
+}
+
+// lostLogShown is how long a lost purge log stays a problem, as in the alert EdgePurgeLogLost.
+const lostLogShown = time.Hour
+
+func purgeLogProblems(s *purge.Stats, now time.Time) (all []view.Problem) {
+	if lost := time.UnixMilli(s.LostAt.Load()); s.Lost.Load() > 0 && now.Sub(lost) < lostLogShown {
+		all = append(all, nodeProblem(view.Warning, "the purge log was damaged, so the cache was emptied", "check the data directory's disk", lost))
+	}
+	if n := s.EntriesDamaged.Load(); n > 0 {
+		detail := count(int(n), "purge") + " cannot be read; check the data directory's disk: the next start may empty the cache"
+		all = append(all, nodeProblem(view.Warning, "the purge log is damaged", detail, time.Time{}))
+	}
+	return all
 }

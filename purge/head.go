@@ -153,8 +153,11 @@ func decodeMarks(b []byte, start, limit int) (marks []mark, err error) {
 
 // headFile is the file that the head is in.
 type headFile struct {
-	file file
-	head head
+	file    file
+	head    head
+	damaged uint64 // slots that could not be read at the start
+	// syncName makes the file's name and its directory's durable; nil once it has.
+	syncName func() error
 }
 
 // openHead reads the head of the directory. found is false where there is none
@@ -165,15 +168,11 @@ func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) 
 	f, err := fsys.open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		f, err = fsys.create(path)
-		if err == nil {
-			err = fsys.syncDir(dir)
-		}
 	}
 	if err != nil {
 		return nil, false, fmt.Errorf("purge: open head: %w", err)
 	}
-	h = &headFile{file: f}
-	lost := 0
+	h = &headFile{file: f, syncName: func() error { return errors.Join(fsys.syncDir(filepath.Dir(dir)), fsys.syncDir(dir)) }}
 	for slot := range int64(headSlots) {
 		b := make([]byte, headSlot)
 		n, err := f.ReadAt(b, slot*headSlot)
@@ -187,14 +186,14 @@ func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) 
 		case errors.Is(err, errNewer):
 			return nil, false, errors.Join(fmt.Errorf("purge: %s %w", path, err), f.Close())
 		case err != nil:
-			lost++
+			h.damaged++
 		case !found || read.writes > h.head.writes:
 			h.head, found = read, true
 		}
 	}
 	// A slot that cannot be read was torn, or has rotted and was the newer one:
 	// it may have promised one boot more.
-	h.head.boot += uint64(lost)
+	h.head.boot += h.damaged
 	h.readArchive()
 	return h, found, nil
 }
@@ -202,6 +201,12 @@ func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) 
 // write makes next the head, durably; after an error the one before may be in
 // force still.
 func (h *headFile) write(next head) error {
+	if h.syncName != nil {
+		if err := h.syncName(); err != nil {
+			return fmt.Errorf("purge: sync directory: %w", err)
+		}
+		h.syncName = nil
+	}
 	next.writes = h.head.writes + 1
 	if err := h.writeArchive(&next); err != nil {
 		return err

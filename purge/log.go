@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -118,6 +119,8 @@ type Log struct {
 	fresh bool // it began anew with this start
 	// failing is whether the last purges could not be written; it has been told.
 	failing atomic.Bool
+	// headDue asks Run to write the head, and to keep trying.
+	headDue atomic.Bool
 	number  uint64 // of the next entry here, whoever took it first
 	own     uint64 // of the last entry that was taken here first
 	// dropped is the last boot in which a sweep was noted.
@@ -168,7 +171,9 @@ type record struct {
 	segment *segment
 	offset  int64
 	length  int
-	applied int64 // when it was applied here, in milliseconds since 1970; 0: an older edge did not say
+	sum     uint32 // CRC32C of the encoded entry
+	damaged bool   // it could not be read back
+	applied int64  // when it was applied here, in milliseconds since 1970; 0: an older edge did not say
 	// Once the sweep has passed:
 	swept        int64 // when, in milliseconds since 1970; 0: it has not
 	memory, disk uint64
@@ -211,7 +216,7 @@ func (l *Log) Fresh() bool { return l.fresh }
 // To be asked before Run.
 func (l *Log) Dropped() uint64 { return l.dropped }
 
-// Swept is the order up to which purges are not replayed, or 0 if its note has left the log. Call it before Run.
+// Swept is the order up to which purges are not replayed. Call it before Run.
 func (l *Log) Swept() uint64 { return l.swept }
 
 // Stats returns the counters.
@@ -267,6 +272,9 @@ func (l *Log) run(ctx context.Context, tick <-chan time.Time) error {
 			l.commit()
 		case <-tick:
 			l.followSweep()
+			if l.headDue.Swap(false) && l.head.write(l.nextHead()) != nil {
+				l.headDue.Store(true)
+			}
 		case job := <-l.jobs:
 			job()
 		case <-ctx.Done():
@@ -298,6 +306,10 @@ func (l *Log) close() error {
 		l.drop(events)
 	}
 	l.mu.Unlock()
+	// With the final count of entries in the head, a shorter log is lost and not merely torn.
+	if err := l.head.write(l.nextHead()); err != nil {
+		l.log.Warn("cannot write the purge log's head: the next start treats this stop like a crash", "err", err)
+	}
 	err := l.head.file.Close()
 	if l.tail != nil {
 		err = errors.Join(err, l.tail.Close())
@@ -400,7 +412,7 @@ func (l *Log) write(batch []*pending) error {
 		b = binary.AppendUvarint(b, uint64(len(p.code)))
 		records[i] = record{
 			id: p.entry.ID, source: p.entry.Source, order: p.entry.Order, time: p.entry.Time.UnixMilli(),
-			segment: at, offset: at.size + int64(len(b)), length: len(p.code), applied: p.applied,
+			segment: at, offset: at.size + int64(len(b)), length: len(p.code), sum: crc32.Checksum(p.code, castagnoli), applied: p.applied,
 		}
 		b = append(b, p.code...)
 	}

@@ -142,13 +142,12 @@ func TestFailedWrites(t *testing.T) {
 func TestTornTail(t *testing.T) {
 	tune := smallTuning(nil)
 	tune.segmentBytes = 1 << 20
-	whole := newMemFS(1)
-	tune.fs = whole
+	tune.fs = newMemFS(1)
 	n := startNode(t, tune, &objects{})
 	made(t, n, 0, 5)
 	before := n.segments[0].size
 	made(t, n, 5, 1)
-	n.stop()
+	whole := n.kill()
 	name := segmentPath(testDir, n.segments[0].sequence)
 	for cut := before; cut < int64(len(whole.files[name].data)); cut++ {
 		fsys := whole.restart(false)
@@ -167,7 +166,7 @@ func TestTornTail(t *testing.T) {
 	}
 }
 
-// Damage anywhere but at the end of the log, and a missing file, is noticed: the
+// After a clean stop, damage anywhere in the log, and a missing file, is noticed: the
 // log begins anew, and the store forgets all.
 func TestLostLog(t *testing.T) {
 	whole := newMemFS(1)
@@ -178,7 +177,6 @@ func TestLostLog(t *testing.T) {
 	if len(n.segments) < 3 {
 		t.Fatalf("%d segments", len(n.segments))
 	}
-	last := segmentPath(testDir, n.segments[len(n.segments)-1].sequence)
 	check := func(what string, fsys *memFS) {
 		t.Helper()
 		again := startNode(t, smallTuning(fsys), &objects{owner: n.Incarnation(), all: map[string][]object{"x": nil}})
@@ -209,9 +207,6 @@ func TestLostLog(t *testing.T) {
 		delete(fsys.files, name)
 		check("missing "+name, fsys)
 		for at := 0; at < len(f.data); at += 7 {
-			if name == last && at > segmentHeader {
-				break // what is last may be torn
-			}
 			if at > 42 && at < 60 {
 				continue // no bits there
 			}

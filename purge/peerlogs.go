@@ -5,8 +5,6 @@ package purge
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -156,7 +154,7 @@ func (l *Log) floor(log Incarnation) uint64 {
 
 // entriesAfter returns entries of a log behind a number, without gaps, as many as
 // fit and at least one.
-func (l *Log) entriesAfter(log Incarnation, number uint64, bytesMax int) ([][]byte, error) {
+func (l *Log) entriesAfter(log Incarnation, number uint64, bytesMax int) [][]byte {
 	l.mu.Lock()
 	var wanted []record
 	if s := l.series[log]; s != nil {
@@ -171,31 +169,6 @@ func (l *Log) entriesAfter(log Incarnation, number uint64, bytesMax int) ([][]by
 		}
 	}
 	l.mu.Unlock()
-	var codes [][]byte
-	var of *segment
-	var open file
-	var err error
-	for i := range wanted {
-		r := &wanted[i]
-		if r.segment != of {
-			if open != nil {
-				if err := open.Close(); err != nil {
-					return codes, fmt.Errorf("purge: read entries: %w", err)
-				}
-			}
-			if open, err = l.t.fs.open(segmentPath(l.cfg.Dir, r.segment.sequence)); err != nil {
-				return codes, fmt.Errorf("purge: read entries: %w", err)
-			}
-			of = r.segment
-		}
-		code := make([]byte, r.length)
-		if _, err := open.ReadAt(code, r.offset); err != nil {
-			return codes, errors.Join(fmt.Errorf("purge: read entries: %w", err), open.Close())
-		}
-		codes = append(codes, code)
-	}
-	if open != nil {
-		err = errors.Join(err, open.Close())
-	}
-	return codes, err
+	codes, _ := l.readCodes(wanted) // those before a damaged one are still good
+	return codes
 }

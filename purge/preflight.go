@@ -3,18 +3,21 @@ package purge
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 )
 
-// Preflight reports an error if the log in dir is unreadable or has a newer format. Another
-// process may be writing it.
+// Preflight reports an error if Open could not open the log in dir, or if that has a newer
+// format. Another process may be writing it. A missing head is created empty, as Open would,
+// because that can fail on a full disk.
 func Preflight(dir string) error {
 	path := filepath.Join(dir, headName)
-	slots, err := os.ReadFile(path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	slots, err := readWritable(dir)
+	if err != nil {
 		return fmt.Errorf("purge: %w", err)
 	}
 	for slot := range slices.Chunk(slots[:min(len(slots), headSlots*headSlot)], headSlot) {
@@ -26,4 +29,32 @@ func Preflight(dir string) error {
 		}
 	}
 	return nil
+}
+
+// readWritable returns the contents of the head, if it and all segments can be opened for writing.
+func readWritable(dir string) ([]byte, error) {
+	var fsys osFS
+	if err := fsys.mkdir(dir); err != nil {
+		return nil, err
+	}
+	names, err := fsys.list(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if _, ok := parseSegmentName(name); !ok {
+			continue
+		}
+		if f, err := fsys.open(filepath.Join(dir, name)); err == nil {
+			_ = f.Close() // nothing was written
+		} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EIO) { // trimmed, or a lost log
+			return nil, err
+		}
+	}
+	f, err := os.OpenFile(filepath.Join(dir, headName), os.O_RDWR|os.O_CREATE, 0o640)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(f)
 }

@@ -4,9 +4,6 @@ package purge
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
 	"slices"
 	"time"
 
@@ -175,16 +172,12 @@ func (l *Log) List(before ID, limit int) []Receipt {
 }
 
 // read makes receipts of records, from their files. It leaves out what has left
-// the log meanwhile.
+// the log meanwhile, or cannot be read.
 func (l *Log) read(records []record) []Receipt {
 	var all []Receipt
 	for _, r := range records {
 		e, err := l.readEntry(&r)
 		if err != nil {
-			if !errors.Is(err, fs.ErrNotExist) {
-				l.stats.Errors.Add(1)
-				l.log.Error("purge: cannot read a receipt", "err", err)
-			}
 			continue
 		}
 		l.mu.Lock()
@@ -192,23 +185,6 @@ func (l *Log) read(records []record) []Receipt {
 		l.mu.Unlock()
 	}
 	return all
-}
-
-func (l *Log) readEntry(r *record) (Entry, error) {
-	f, err := l.t.fs.open(segmentPath(l.cfg.Dir, r.segment.sequence))
-	if err != nil {
-		return Entry{}, err
-	}
-	code := make([]byte, r.length)
-	_, err = f.ReadAt(code, r.offset)
-	if err := errors.Join(err, f.Close()); err != nil {
-		return Entry{}, err
-	}
-	e, err := decodeEntry(code)
-	if err == nil && e.ID != r.id {
-		err = fmt.Errorf("purge: entry of %s %w", r.id, errDamaged)
-	}
-	return e, err
 }
 
 // Watch returns a channel with the receipt of each purge when it is made, and

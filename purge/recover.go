@@ -7,10 +7,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"log/slog"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -43,9 +43,6 @@ func open(cfg Config, log *slog.Logger, t tuning) (*Log, error) {
 	l.forget()
 	if err := t.fs.mkdir(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("purge: create directory: %w", err)
-	}
-	if err := t.fs.syncDir(filepath.Dir(cfg.Dir)); err != nil {
-		return nil, fmt.Errorf("purge: sync directory: %w", err)
 	}
 	var found bool
 	var err error
@@ -93,14 +90,21 @@ func (l *Log) recover(found bool) error {
 		next.last = next.first - 1
 		if found || len(present) > 0 {
 			l.stats.Lost.Add(1)
+			l.stats.LostAt.Store(time.Now().UnixMilli())
 			l.log.Error("the purge log is lost: purging the entire cache", "why", why.why, "new_log", next.incarnation)
 		}
 	}
-	l.head.head, l.source = next, newSource(next.incarnation, l.t.random)
-	next = l.nextHead()
 	next.boot++
-	if err := l.head.write(next); err != nil {
-		return err
+	l.head.head, l.source = next, newSource(next.incarnation, l.t.random)
+	l.base = l.number - uint64(len(l.index))
+	l.gauge()
+	if err := l.head.write(l.nextHead()); err != nil {
+		// The node can serve: no entry is logged before a new segment has written the head. If
+		// the next start has the same boot number, the store notices that and empties itself.
+		l.stats.Errors.Add(1)
+		l.headDue.Store(true)
+		l.log.Error("cannot write the purge log: purges are not durable until its disk is writable", "err", err)
+		return nil
 	}
 	for _, sequence := range present {
 		if sequence < next.first || sequence > next.last {
@@ -109,8 +113,6 @@ func (l *Log) recover(found bool) error {
 			}
 		}
 	}
-	l.base = l.number - uint64(len(l.index))
-	l.gauge()
 	return nil
 }
 
@@ -133,6 +135,9 @@ func (l *Log) sequences() ([]uint64, error) {
 // load reads the segments that the head names, and one more where a rotation got
 // no further than its file. It corrects h.last.
 func (l *Log) load(h *head, present []uint64) error {
+	if err := l.checkHeadIsCurrent(present); err != nil {
+		return err
+	}
 	if slices.Contains(present, h.last+1) {
 		h.last++
 	}
@@ -146,6 +151,9 @@ func (l *Log) load(h *head, present []uint64) error {
 			return err
 		}
 		if sequence == h.last && len(next) <= segmentHeader {
+			if s, err := decodeHeader(next); len(l.segments) == 0 && h.number > 1 && sequence == l.head.head.last && (err != nil || s.first < h.number) {
+				return lost("purge: the entries of %s are missing", segmentName(sequence))
+			}
 			h.last-- // it was being made: nothing had got into it
 			break
 		}
@@ -174,6 +182,21 @@ func (l *Log) load(h *head, present []uint64) error {
 	for i := range l.index[:len(l.index)-l.unswept()] { // the note with an entry's counts may be gone
 		r := &l.index[i]
 		r.swept = cmp.Or(r.swept, r.applied, r.time, 1)
+	}
+	return nil
+}
+
+// checkHeadIsCurrent notices a head that was restored without its segments. The head names a
+// segment before that gets a frame, although the newer slot may have been damaged since.
+func (l *Log) checkHeadIsCurrent(present []uint64) error {
+	for _, sequence := range present {
+		if sequence <= l.head.head.last+l.head.damaged {
+			continue
+		}
+		text, _ := l.readSegment(sequence) // an unreadable leftover proves nothing
+		if h, err := decodeHeader(text); err == nil && h.incarnation == l.Incarnation() && len(text) > segmentHeader {
+			return lost("purge: the head is older than %s", segmentName(sequence))
+		}
 	}
 	return nil
 }
@@ -259,7 +282,7 @@ func (l *Log) loadFrame(s *segment, payload []byte, at int64) error {
 		if err != nil {
 			return lost("purge: %s: entry %d %w", segmentName(s.sequence), l.number, errDamaged)
 		}
-		l.loadEntry(s, &e, at+int64(len(payload)-len(d.rest)-len(code)), len(code))
+		l.loadEntry(s, &e, at+int64(len(payload)-len(d.rest)-len(code)), code)
 	}
 	if len(d.rest) > 0 {
 		loaded := l.index[len(l.index)-int(l.number-first):]
@@ -270,9 +293,10 @@ func (l *Log) loadFrame(s *segment, payload []byte, at int64) error {
 	return nil
 }
 
-func (l *Log) loadEntry(s *segment, e *Entry, offset int64, length int) {
+func (l *Log) loadEntry(s *segment, e *Entry, offset int64, code []byte) {
 	l.enter(record{
-		id: e.ID, source: e.Source, order: e.Order, time: e.Time.UnixMilli(), segment: s, offset: offset, length: length,
+		id: e.ID, source: e.Source, order: e.Order, time: e.Time.UnixMilli(), segment: s, offset: offset,
+		length: len(code), sum: crc32.Checksum(code, castagnoli),
 	})
 	if isSourceOf(s.incarnation, e.Source.Log) || e.Source.Log == (Incarnation{}) {
 		l.last = e.ID

@@ -3,8 +3,13 @@ package purge
 // What the log keeps, and notices, from one start to the next.
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 )
 
 // segmentBytes is the size of all segment files.
@@ -92,5 +97,103 @@ func TestSweptOrderOutlastsItsNote(t *testing.T) {
 	n = startNode(t, smallTuning(n.kill()), n.cache.disk)
 	if n.index[0].order <= swept || n.swept != swept {
 		t.Errorf("the log begins at order %d, and is swept up to %d, want %d", n.index[0].order, n.swept, swept)
+	}
+}
+
+// After a clean stop no write is incomplete, so a log that is shorter by any amount is lost.
+func TestShorterLogAfterCleanStop(t *testing.T) {
+	for _, purges := range []int{2, 10} { // one segment, and several
+		whole := newMemFS(1)
+		n := startNode(t, smallTuning(whole), &objects{})
+		made(t, n, 0, purges)
+		n.stop()
+		last := n.segments[len(n.segments)-1]
+		for size := range last.size {
+			fsys := whole.restart(false)
+			f := fsys.files[segmentPath(testDir, last.sequence)]
+			f.data = f.data[:size]
+			again := startNode(t, smallTuning(fsys), &objects{})
+			if again.stop(); again.Stats().Lost.Load() != 1 || again.Incarnation() == n.Incarnation() {
+				t.Fatalf("%d purges: %d of %d bytes are not noticed: %s", purges, size, last.size, again.said)
+			}
+		}
+	}
+}
+
+// With an older head, the log would drop its latest segments and repeat boot numbers.
+func TestOlderHeadIsNoticed(t *testing.T) {
+	for starts := 1; starts <= 3; starts++ {
+		n := startNode(t, smallTuning(newMemFS(1)), &objects{})
+		made(t, n, 0, 1)
+		fsys := n.kill()
+		older := fsys.copy().files[testDir+"/"+headName]
+		for range starts {
+			n = startNode(t, smallTuning(fsys), n.cache.disk)
+			made(t, n, 0, 1)
+			fsys = n.kill()
+		}
+		fsys.files[testDir+"/"+headName] = older
+		if n = startNode(t, smallTuning(fsys), n.cache.disk); n.Stats().Lost.Load() != 1 {
+			t.Errorf("a head that is %d starts old is not noticed", starts)
+		}
+	}
+}
+
+// A restart must not end the node because a write fails.
+func TestStartOnUnwritableDisk(t *testing.T) {
+	for _, op := range []string{"write", "sync", "syncdir"} {
+		n := startNode(t, smallTuning(newMemFS(1)), &objects{})
+		made(t, n, 0, 3)
+		boot, fsys := n.Boot(), n.kill()
+		fsys.inject(failing(syscall.ENOSPC, "", op))
+		n = startNode(t, smallTuning(fsys), n.cache.disk)
+		if _, err := n.purgeURL(urlOf(3)); !errors.Is(err, ErrNotDurable) || n.Stats().Replayed.Load() != 3 || n.Boot() <= boot {
+			t.Fatalf("%s: %v, %d replayed in boot %d", op, err, n.Stats().Replayed.Load(), n.Boot())
+		}
+		fsys.inject(nil)
+		n.followSweep() // the head is written without waiting for a purge
+		boot, fsys = n.Boot(), n.kill()
+		n = startNode(t, smallTuning(fsys), n.cache.disk)
+		if n.Boot() <= boot || n.Stats().Lost.Load() != 0 || len(n.List(ID{}, 10)) != 3 {
+			t.Errorf("%s: boot %d after %d: %s", op, n.Boot(), boot, n.said)
+		}
+		fsys.inject(failing(syscall.ENOSPC, "", op))
+		n.stop()
+		err := <-n.ran
+		if n.ran <- err; err != nil {
+			t.Errorf("%s: the stop fails: %v", op, err)
+		}
+	}
+}
+
+// What would keep Open from opening the files must refuse a restart before the handover.
+func TestPreflight(t *testing.T) {
+	for _, name := range []string{headName, segmentName(1)} {
+		dir := filepath.Join(t.TempDir(), "purge")
+		if err := Preflight(dir); err != nil {
+			t.Fatal(err)
+		}
+		l, err := Open(Config{Dir: dir}, nil)
+		if err != nil || l.Stats().Lost.Load() != 0 || l.Boot() != 1 {
+			t.Fatalf("a new log after Preflight: %v", err)
+		}
+		path := filepath.Join(dir, name)
+		if err := errors.Join(l.Close(), Preflight(dir), os.RemoveAll(path), os.Mkdir(path, 0o750)); err != nil {
+			t.Fatal(err)
+		}
+		if err := Preflight(dir); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("%s cannot be opened: %v", name, err)
+		}
+	}
+}
+
+// A node's purge IDs ascend across a restart, even if its clock is set back.
+func TestIDsAscendAcrossRestarts(t *testing.T) {
+	n := startNode(t, smallTuning(newMemFS(1)), &objects{})
+	n.identify(time.Now().Add(time.Hour))
+	before := made(t, n, 0, 1)[0].ID
+	n = startNode(t, smallTuning(n.kill()), n.cache.disk)
+	if after := made(t, n, 1, 1)[0].ID; after.String() <= before.String() {
+		t.Errorf("%v after %v", after, before)
 	}
 }

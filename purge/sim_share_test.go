@@ -133,7 +133,7 @@ func TestSimulationNeedsBarrier(t *testing.T) {
 	for name, rule := range map[string]simRule{"no barrier": noBarrier, "numbered purges only": numberedOnly} {
 		found := 0
 		for seed := range uint64(seeds) {
-			if strings.Contains(simStoryUnder(t, seed, rule).failed, "purged at") {
+			if strings.Contains(simStoryUnder(t, seed, rule, false).failed, "purged at") {
 				found++
 			}
 		}

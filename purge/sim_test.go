@@ -17,70 +17,6 @@ import (
 	"edgecdn/cache/purged"
 )
 
-const simURLs = 6
-
-// simCache forgets as the cache does, with a fence. What is stored is on disk.
-type simCache struct {
-	order, all, fence, swept uint64
-	of                       [simURLs]uint64
-	disk                     *simDisk
-}
-
-type simDisk struct {
-	owner   Incarnation
-	objects []simObject
-}
-
-// simObject is a stored response: its order here, and when in the world its fetch began.
-type simObject struct {
-	url   int
-	order uint64
-	began int
-	lost  int // see lostPurge
-}
-
-func (c *simCache) raise(order uint64, all []purged.Purge) {
-	for _, p := range all {
-		if p.Kind == purged.Everything {
-			c.all = max(c.all, order)
-			continue
-		}
-		c.of[simURL(p)] = max(c.of[simURL(p)], order)
-	}
-}
-
-func simURL(p purged.Purge) (url int) { _, _ = fmt.Sscanf(p.Name, "/%d", &url); return url }
-
-func (c *simCache) Purge(all []purged.Purge) (uint64, error) {
-	c.order++
-	c.raise(c.order, all)
-	return c.order, nil
-}
-
-func (c *simCache) Replay(order uint64, all []purged.Purge) error {
-	c.raise(order, all)
-	return nil
-}
-
-func (c *simCache) CountPurge(context.Context, []purged.Purge) (n purged.Count, err error) {
-	return n, nil
-}
-func (c *simCache) PurgeCount(uint64) (n purged.Count, ok bool) { return n, false }
-func (c *simCache) CountMemory(context.Context, uint64) error   { return nil }
-func (c *simCache) SweptOrder() uint64                          { return c.swept }
-
-func (c *simCache) live(o simObject) bool { return o.order >= max(c.all, c.of[o.url]) }
-
-func (c *simCache) sweep() {
-	kept := c.disk.objects[:0]
-	for _, o := range c.disk.objects {
-		if c.live(o) {
-			kept = append(kept, o)
-		}
-	}
-	c.disk.objects, c.swept = kept, c.order
-}
-
 // simNode is one node.
 type simNode struct {
 	name      string
@@ -102,6 +38,7 @@ type simNode struct {
 	forgot    map[Incarnation]uint64 // logs, and how far they were known
 	lost      map[Incarnation]uint64 // see loseLog
 	emptied   []string               // when and why it purged its whole cache
+	restored  bool                   // from an image, so that it has lost purges that it had confirmed
 	lastSaid  *byte
 	busy      time.Duration // until when its head is being written
 }
@@ -171,6 +108,7 @@ type sim struct {
 	fences, adopted    uint64
 	forgotten          int
 	listed, everywhere int
+	images             []*simImage
 	sharing            simSharing
 }
 
@@ -585,7 +523,9 @@ func (s *sim) look(n *simNode) {
 		}
 	}
 	for _, n := range s.nodes {
-		s.hold(n, s.claims[n.name], "it was listed as applied or fenced")
+		if !n.restored { // it is held to all purges at the end
+			s.hold(n, s.claims[n.name], "it was listed as applied or fenced")
+		}
 	}
 }
 

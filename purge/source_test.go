@@ -1,48 +1,18 @@
+//go:build !race
+
 package purge
 
-// Restarts, restored disks and cloned disks in the simulation.
+// Restarts, restored disks and cloned disks in the simulation. These runs are long and use one
+// goroutine, so the race detector would only slow them down.
 
 import (
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
 	"testing"
 	"time"
 )
-
-// simImage is a snapshot of a node's disk.
-type simImage struct {
-	fsys  *memFS
-	disk  simDisk
-	known map[string]bool
-	// What the node had said and forgotten by then.
-	said, swore, forgot map[Incarnation]uint64
-}
-
-// copy returns the files as they are now.
-func (m *memFS) copy() *memFS {
-	dead := m.dead
-	defer func() { m.dead = dead }()
-	return m.restart(false)
-}
-
-func (n *simNode) snapshot() *simImage {
-	disk := simDisk{n.disk.owner, slices.Clone(n.disk.objects)}
-	return &simImage{n.fsys.copy(), disk, maps.Clone(n.known), maps.Clone(n.said), maps.Clone(n.swore), maps.Clone(n.forgot)}
-}
-
-// restore starts a node from an image: its own, or as a clone of another node.
-func (s *sim) restore(n *simNode, image *simImage) {
-	if n.up {
-		s.crash(n, false)
-	}
-	n.loseLog()
-	n.fsys, n.disk = image.fsys.copy(), &simDisk{image.disk.owner, slices.Clone(image.disk.objects)}
-	n.known, n.said, n.swore, n.forgot = maps.Clone(image.known), maps.Clone(image.said), maps.Clone(image.swore), maps.Clone(image.forgot)
-	s.start(n)
-}
 
 // shutDown stops a node cleanly.
 func (s *sim) shutDown(n *simNode) {
@@ -154,7 +124,10 @@ func rollingRestarts(t *testing.T, seed uint64, batch, purgers int) {
 	t.Logf("seed %d: %d purges in %d logs within %v", seed, len(s.purges), len(s.nodes[0].machine.logs), s.now)
 }
 
-func TestRollingRestartsOf64Nodes(t *testing.T) { rollingRestarts(t, 1, 16, 4) }
+func TestRollingRestartsOf64Nodes(t *testing.T) {
+	t.Parallel()
+	rollingRestarts(t, 1, 32, 4)
+}
 
 func TestSoakRollingRestartsOf64Nodes(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
@@ -167,10 +140,9 @@ func TestSoakRollingRestartsOf64Nodes(t *testing.T) {
 
 // restartsAndImages restarts each of five nodes many times between purges. Now and then a node is
 // restored from a snapshot or replaced by a clone, and takes a purge before it meets its peers.
-func restartsAndImages(t *testing.T, seed uint64, restarts, logs int) {
+func restartsAndImages(t *testing.T, seed uint64, restarts int) {
 	s := newSim(t, seed, 5)
 	s.keepReceipts()
-	s.limitLogs(logs)
 	s.run(3 * time.Second)
 	var images []*simImage
 	for i := range restarts * len(s.nodes) {
@@ -215,7 +187,10 @@ func (s *sim) awaitSpread(n *simNode) {
 	s.t.Fatalf("%v: the purges of %s do not spread. %s", s.now, n.name, s.failed)
 }
 
-func TestRestartsRestoresAndClones(t *testing.T) { restartsAndImages(t, 1, 100, logsMax) }
+func TestRestartsRestoresAndClones(t *testing.T) {
+	t.Parallel()
+	restartsAndImages(t, 1, 100)
+}
 
 func TestSoakRestartsRestoresAndClones(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
@@ -223,9 +198,9 @@ func TestSoakRestartsRestoresAndClones(t *testing.T) {
 	}
 	rng := rand.New(rand.NewPCG(seedOf(t), 0))
 	for range 5 {
-		restartsAndImages(t, rng.Uint64(), 100, logsMax)
+		restartsAndImages(t, rng.Uint64(), 100)
 	}
-	restartsAndImages(t, rng.Uint64(), 400, logsMax)
+	restartsAndImages(t, rng.Uint64(), 400)
 }
 
 // restartOften restarts a node several times. Each time it takes a purge, but never of /0.
@@ -292,16 +267,5 @@ func TestLateNodeForgetsWithTheOthers(t *testing.T) {
 	s.pass(18)
 	for i := range s.nodes {
 		s.want("it is forgotten", !s.knows(i, p))
-	}
-}
-
-// A node's purge IDs ascend across a restart, even if its clock is set back.
-func TestIDsAscendAcrossRestarts(t *testing.T) {
-	n := startNode(t, smallTuning(newMemFS(1)), &objects{})
-	n.identify(time.Now().Add(time.Hour))
-	before := made(t, n, 0, 1)[0].ID
-	n = startNode(t, smallTuning(n.kill()), n.cache.disk)
-	if after := made(t, n, 1, 1)[0].ID; after.String() <= before.String() {
-		t.Errorf("%v after %v", after, before)
 	}
 }

@@ -350,8 +350,8 @@ func (s *Spread) answer(a *action) [][]byte {
 // serve returns the messages that answer who has a log up to an entry, and of the next
 // entry, where it is large, the first bytes.
 func serve(l *Log, after EntryID, offset uint64) [][]byte {
-	codes, err := l.entriesAfter(after.Log, after.Number, messageBytesMax/2)
-	if err != nil || len(codes) == 0 {
+	codes := l.entriesAfter(after.Log, after.Number, messageBytesMax/2)
+	if len(codes) == 0 {
 		return nil
 	}
 	if code := codes[0]; !whole(code) {

@@ -34,10 +34,12 @@ type Stats struct {
 	Fences         atomic.Uint64 // times that the fence was raised
 	Adopted        atomic.Uint64 // times that all was purged because what was missed could not be had
 	Converged      atomic.Uint64 // purges of this node that are in force on all nodes
+	LostAt         atomic.Int64  // when the log was found lost, in milliseconds since 1970; 0: it was not
 	Fenced         atomic.Int64  // 1 while this node is fenced
 	Pending        atomic.Int64  // on their way to the log now
 	Entries        atomic.Int64  // in the log now
 	EntriesUnswept atomic.Int64  // of them, not passed by the sweep
+	EntriesDamaged atomic.Int64  // of them, found damaged or unreadable
 	Bytes          atomic.Int64  // of the log now
 	Watchers       atomic.Int64  // now
 }

@@ -132,15 +132,18 @@ func (s *sim) rewireAll() {
 }
 
 // story is one seed.
-func simStory(t testing.TB, seed uint64) *sim { return simStoryUnder(t, seed, wholeBarrier) }
+func simStory(t testing.TB, seed uint64) *sim { return simStoryUnder(t, seed, wholeBarrier, false) }
 
-func simStoryUnder(t testing.TB, seed uint64, rule simRule) *sim {
+func simStoryUnder(t testing.TB, seed uint64, rule simRule, images bool) *sim {
 	rng := rand.New(rand.NewPCG(seed, 3))
 	s := newSim(t, seed, 2+rng.IntN(4))
 	s.sharing = simSharing{rng: rand.New(rand.NewPCG(seed, 5)), rule: rule}
 	end := 30 * time.Second
 	if s.long = rng.IntN(4) == 0; s.long {
 		end = time.Minute
+	}
+	if images {
+		s.long, s.nodes[0].earlier = false, rng.IntN(3) == 0
 	}
 	s.run(5 * time.Second)
 	if s.long {
@@ -157,6 +160,8 @@ func simStoryUnder(t testing.TB, seed uint64, rule simRule) *sim {
 			s.purge(n)
 		case k == 13:
 			s.trouble()
+		case k == 14 && images:
+			s.troubleImages(n)
 		default:
 			s.look(n)
 		}

@@ -116,9 +116,6 @@ func (l *Log) shorten() error {
 		if err := l.head.write(next); err != nil {
 			return err
 		}
-		if err := l.t.fs.remove(segmentPath(l.cfg.Dir, s.sequence)); err != nil {
-			l.log.Warn("purge: cannot remove a log segment", "err", err) // the next start tries again
-		}
 		l.mu.Lock()
 		l.segments = l.segments[1:]
 		for i, r := range l.index[:entries] {
@@ -129,6 +126,10 @@ func (l *Log) shorten() error {
 		l.stats.Bytes.Add(-s.size)
 		l.gauge()
 		l.mu.Unlock()
+		// Last, because a reader takes a missing file for damage while the index has its entries.
+		if err := l.t.fs.remove(segmentPath(l.cfg.Dir, s.sequence)); err != nil {
+			l.log.Warn("purge: cannot remove a log segment", "err", err) // the next start tries again
+		}
 	}
 }
 
@@ -137,6 +138,14 @@ func (l *Log) leave(r *record, slot uint64) {
 	if l.slots[r.id] == slot {
 		delete(l.slots, r.id)
 	}
+	if r.damaged {
+		l.stats.EntriesDamaged.Add(-1)
+	}
+	l.withdraw(r, slot)
+}
+
+// withdraw stops offering an entry to peers. Log.mu is held.
+func (l *Log) withdraw(r *record, slot uint64) {
 	if s := l.series[r.source.Log]; s != nil {
 		if s.drop(r.source.Number, slot); len(s.all) == 0 {
 			delete(l.series, r.source.Log)

@@ -49,9 +49,14 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} could not write purges to its log: a restart may undo them"}
       - alert: EdgePurgeLogLost
-        expr: increase(edge_purge_log_lost_total[1h]) > 0
+        # The counter is set at the start, so its series may begin at 1.
+        expr: increase(edge_purge_log_lost_total[1h]) > 0 or (edge_purge_log_lost_total > 0 unless edge_purge_log_lost_total offset 1h)
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} found its purge log corrupt and emptied its cache"}
+      - alert: EdgePurgeLogDamaged
+        expr: edge_purge_log_damaged_entries > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot read {{ $value }} of the purges in its log"}
       - alert: EdgePublishedFilesDamaged
         expr: increase(edge_publish_damaged_files_total[1h]) > 0 or increase(edge_publish_read_errors_total[1h]) > 0
         labels: {severity: warning}

@@ -86,6 +86,8 @@ tests:
       - {series: 'edge_store_disk_state{instance="a",directory="/d",state="full"}', values: "1x20"}
       - {series: 'edge_purge_not_durable_total{instance="a"}', values: "0x5 1x15"}
       - {series: 'edge_purge_log_lost_total{instance="a"}', values: "0x5 1x15"}
+      - {series: 'edge_purge_log_lost_total{instance="b"}', values: "1x100"}
+      - {series: 'edge_purge_log_damaged_entries{instance="a"}', values: "0x5 2x15"}
       - {series: 'edge_panics_total{instance="a"}', values: "0x20"}
       - {series: 'edge_tls_certificate_expiry_timestamp_seconds{instance="a",name="www.example.com",key="ecdsa"}', values: "90000x100"}
       - {series: 'edge_tls_certificate_lifetime_seconds{instance="a",name="www.example.com",key="ecdsa"}', values: "7776000x100"}
@@ -114,6 +116,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "a found its purge log corrupt and emptied its cache"}
+          - exp_labels: {severity: warning, instance: b}
+            exp_annotations: {summary: "b found its purge log corrupt and emptied its cache"}
+      - alertname: EdgePurgeLogLost
+        eval_time: 90m
+        exp_alerts: []
+      - alertname: EdgePurgeLogDamaged
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "a cannot read 2 of the purges in its log"}
       - alertname: EdgePanics
         eval_time: 10m
         exp_alerts: []

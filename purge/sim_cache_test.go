@@ -1,0 +1,74 @@
+package purge
+
+// The cache of a node in the simulation.
+
+import (
+	"context"
+	"fmt"
+
+	"edgecdn/cache/purged"
+)
+
+const simURLs = 6
+
+// simCache forgets as the cache does, with a fence. What is stored is on disk.
+type simCache struct {
+	order, all, fence, swept uint64
+	of                       [simURLs]uint64
+	disk                     *simDisk
+}
+
+type simDisk struct {
+	owner   Incarnation
+	objects []simObject
+}
+
+// simObject is a stored response: its order here, and when in the world its fetch began.
+type simObject struct {
+	url   int
+	order uint64
+	began int
+	lost  int // see lostPurge
+}
+
+func (c *simCache) raise(order uint64, all []purged.Purge) {
+	for _, p := range all {
+		if p.Kind == purged.Everything {
+			c.all = max(c.all, order)
+			continue
+		}
+		c.of[simURL(p)] = max(c.of[simURL(p)], order)
+	}
+}
+
+func simURL(p purged.Purge) (url int) { _, _ = fmt.Sscanf(p.Name, "/%d", &url); return url }
+
+func (c *simCache) Purge(all []purged.Purge) (uint64, error) {
+	c.order++
+	c.raise(c.order, all)
+	return c.order, nil
+}
+
+func (c *simCache) Replay(order uint64, all []purged.Purge) error {
+	c.raise(order, all)
+	return nil
+}
+
+func (c *simCache) CountPurge(context.Context, []purged.Purge) (n purged.Count, err error) {
+	return n, nil
+}
+func (c *simCache) PurgeCount(uint64) (n purged.Count, ok bool) { return n, false }
+func (c *simCache) CountMemory(context.Context, uint64) error   { return nil }
+func (c *simCache) SweptOrder() uint64                          { return c.swept }
+
+func (c *simCache) live(o simObject) bool { return o.order >= max(c.all, c.of[o.url]) }
+
+func (c *simCache) sweep() {
+	kept := c.disk.objects[:0]
+	for _, o := range c.disk.objects {
+		if c.live(o) {
+			kept = append(kept, o)
+		}
+	}
+	c.disk.objects, c.swept = kept, c.order
+}

@@ -1,0 +1,80 @@
+package purge
+
+// Snapshots of the disks in the simulation.
+
+import (
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"testing"
+)
+
+// simImage is a snapshot of a node's disk.
+type simImage struct {
+	fsys  *memFS
+	disk  simDisk
+	known map[string]bool
+	// What the node had said and forgotten by then.
+	said, swore, forgot map[Incarnation]uint64
+}
+
+// copy returns the files as they are now.
+func (m *memFS) copy() *memFS {
+	dead := m.dead
+	defer func() { m.dead = dead }()
+	return m.restart(false)
+}
+
+func (n *simNode) snapshot() *simImage {
+	disk := simDisk{n.disk.owner, slices.Clone(n.disk.objects)}
+	return &simImage{n.fsys.copy(), disk, maps.Clone(n.known), maps.Clone(n.said), maps.Clone(n.swore), maps.Clone(n.forgot)}
+}
+
+// restore starts a node from an image: its own, or as a clone of another node.
+func (s *sim) restore(n *simNode, image *simImage) {
+	if n.up {
+		s.crash(n, false)
+	}
+	n.loseLog()
+	n.restored = true
+	n.fsys, n.disk = image.fsys.copy(), &simDisk{image.disk.owner, slices.Clone(image.disk.objects)}
+	n.known, n.said, n.swore, n.forgot = maps.Clone(image.known), maps.Clone(image.said), maps.Clone(image.swore), maps.Clone(image.forgot)
+	s.start(n)
+}
+
+// troubleImages takes a snapshot of a node, or starts it from any node's snapshot.
+func (s *sim) troubleImages(n *simNode) {
+	switch s.rng.IntN(4) {
+	case 0:
+		s.images = append(s.images, n.snapshot())
+	case 1:
+		if len(s.images) > 0 {
+			s.restore(n, s.images[s.rng.IntN(len(s.images))])
+		}
+	}
+}
+
+// Disks are restored and cloned amid all other trouble, in clusters that mix releases.
+func TestSimulationWithImages(t *testing.T) {
+	first, seeds := uint64(1), uint64(60)
+	if os.Getenv("EDGE_TEST_SEED") != "" {
+		first, seeds = seedOf(t), 1
+	}
+	simulateImages(t, first, seeds)
+}
+
+func TestSoakSimulationWithImages(t *testing.T) {
+	if os.Getenv("EDGE_SOAK") == "" {
+		t.Skip("EDGE_SOAK is not set")
+	}
+	simulateImages(t, rand.Uint64()>>16, 2000)
+}
+
+func simulateImages(t *testing.T, first, seeds uint64) {
+	for seed := first; seed < first+seeds; seed++ {
+		if s := simStoryUnder(t, seed, wholeBarrier, true); s.failed != "" {
+			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failed)
+		}
+	}
+}
