@@ -116,7 +116,7 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 	live := make([]uint64, 0, objects+pieces)
 	v.index.filter(func(w slotWord) bool {
 		// The index may by now name segments after last.
-		if at := fullPosition(last+idMask/2, w.pos()); at < end && w&slotOutdated == 0 {
+		if at := fullPosition(last+idMask/2, w.pos()); at < end {
 			live = append(live, at)
 		}
 		return true

@@ -261,6 +261,24 @@ func TestKillKeepsAllObjects(t *testing.T) {
 	r.stop(t)
 }
 
+// A soft purge that only memory has swept is replayed after a restart, so its objects must stay for stale use.
+func TestStopKeepsSoftPurgedObjects(t *testing.T) {
+	b := startTiered(t, osFS{}, 1, 0, t.TempDir())
+	fillDisk(t, b.disk, softPurged, softPurged+1, 100)
+	key := keyOf(b.disk, softPurged)
+	s, err := b.Bring(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Close()
+	err = b.Sweep(t.Context(), Sweep{Memory: unprepared(purgeByFate)})
+	if err != nil || b.disk.volumes[0].index.get(printOf(key.Hash))&slotOutdated == 0 {
+		t.Fatal("the header on disk is not outdated:", err)
+	}
+	b.stop()
+	wantTag(t, startTiered(t, osFS{}, 2, 0, b.dir).disk, key, (softPurged+1)<<32)
+}
+
 // The list names records that a crash kept from the disk. New records must not take their positions.
 func TestLostPositionsAreNotReused(t *testing.T) {
 	for _, fault := range []func(string) error{os.Remove, func(path string) error { return os.Truncate(path, 2000) }} {
