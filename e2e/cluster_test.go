@@ -124,7 +124,6 @@ func free(t *testing.T, hosts ...string) (addresses []string) {
 // the other. A node with another secret and one with another label stay out, and the
 // log names them.
 func TestClusterOfRealNodes(t *testing.T) {
-	t.Parallel()
 	all := clusterOf(t, free(t, "127.0.0.1", "127.0.0.1", "127.0.0.1"), nil)
 	a, b, c := all[0], all[1], all[2]
 	eventually(t, "all know all", func() bool { return together(t, all...) })
