@@ -81,6 +81,9 @@ var asked = []struct {
 
 // delv validates what the server says by itself.
 func TestDelvValidates(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs delv many times")
+	}
 	t.Parallel()
 	delv := program(t, "delv")
 	cfg, key := signedZone(t)

@@ -38,6 +38,9 @@ func (s *sim) wantHealthy() {
 }
 
 func TestReplacingNodesGoesOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	s := calm(t, 3)
 	s.limitLogs(150)
 	s.purgeURL(s.nodes[1], 1) // a lasting node's log gets archived too
@@ -64,6 +67,9 @@ func TestReplacingNodesGoesOn(t *testing.T) {
 }
 
 func TestAbsentNodeMissesNoArchivedPurge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	for i := range 4 {
 		s, down, limit := calm(t, 3), i%2 == 0, missedLogsMax
 		if s.nodes[2].earlier = i < 2; !s.nodes[2].earlier {

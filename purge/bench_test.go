@@ -120,6 +120,9 @@ func slow(f file, err error) (file, error) {
 
 // A thousand purges a second share their syncs.
 func TestStorm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("purges for three seconds")
+	}
 	l, c := startReal(t, t.TempDir(), slowFS{})
 	const perSecond, seconds, at = 1000, 3, 20
 	began := time.Now()

@@ -302,6 +302,9 @@ func TestGoalOutlivesRestart(t *testing.T) {
 // Fifty nodes, 20 ms apart, with one packet of a hundred lost: 99 of 100 purges are
 // applied everywhere within 300 ms of virtual time.
 func TestLatency(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	nodes, count := 50, 60
 	s := newSim(t, 3, nodes)
 	s.delay, s.jitter, s.streamLoss, s.gossipLoss, s.lost = 20*time.Millisecond, 0, 0.01, 0.01, 0

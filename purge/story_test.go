@@ -227,7 +227,13 @@ func (s *sim) unsettled() string {
 }
 
 // TestSimulation runs many seeds; EDGE_TEST_SEED=N one of them.
-func TestSimulation(t *testing.T) { simulate(t, 1, 200) }
+func TestSimulation(t *testing.T) {
+	if testing.Short() {
+		simulate(t, 1, 20)
+	} else {
+		simulate(t, 1, 200)
+	}
+}
 
 // Stories that went wrong once.
 func TestSimulationSeeds(t *testing.T) {

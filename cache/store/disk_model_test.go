@@ -245,6 +245,9 @@ func TestDiskModelKills(t *testing.T) {
 }
 
 func TestDiskModelFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs the model once for each fault")
+	}
 	faults := map[string]func(op, path string) error{
 		"no space":     failing(syscall.ENOSPC, "", "write", "create"),
 		"write error":  failing(syscall.EIO, ".seg", "write", "create"),

@@ -43,6 +43,9 @@ func (f *smallFS) create(path string) (file, error) {
 // On a file system that is smaller than the budget the oldest makes room, also for others
 // that fill it, and what they leave is taken again.
 func TestDiskSmallerThanItsBudget(t *testing.T) {
+	if testing.Short() {
+		t.Skip("fills a disk")
+	}
 	const all, size = 64 << 20, 100_000
 	fs := &smallFS{dir: t.TempDir(), all: all}
 	r := startDisk(t, configsOf(1<<30, fs.dir), smallTuning(fs))
