@@ -134,8 +134,8 @@ func TestSoakRollingRestartsOf64Nodes(t *testing.T) {
 		t.Skip("EDGE_SOAK is not set")
 	}
 	seed := seedOf(t)
-	rollingRestarts(t, seed, 1, 4)
-	rollingRestarts(t, seed, 8, 56)
+	t.Run("eight at a time while all others purge", func(t *testing.T) { rollingRestarts(t, seed, 8, 56) })
+	t.Run("one at a time", func(t *testing.T) { rollingRestarts(t, seed, 1, 4) })
 }
 
 // restartsAndImages restarts each of five nodes many times between purges. Now and then a node is
@@ -197,10 +197,10 @@ func TestSoakRestartsRestoresAndClones(t *testing.T) {
 		t.Skip("EDGE_SOAK is not set")
 	}
 	rng := rand.New(rand.NewPCG(seedOf(t), 0))
+	restartsAndImages(t, rng.Uint64(), 300) // so that logs are forgotten
 	for range 5 {
 		restartsAndImages(t, rng.Uint64(), 100)
 	}
-	restartsAndImages(t, rng.Uint64(), 400)
 }
 
 // restartOften restarts a node several times. Each time it takes a purge, but never of /0.
