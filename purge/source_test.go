@@ -140,8 +140,9 @@ func TestSoakRollingRestartsOf64Nodes(t *testing.T) {
 
 // restartsAndImages restarts each of five nodes many times between purges. Now and then a node is
 // restored from a snapshot or replaced by a clone, and takes a purge before it meets its peers.
-func restartsAndImages(t *testing.T, seed uint64, restarts int) {
+func restartsAndImages(t *testing.T, seed uint64, restarts, logs int) {
 	s := newSim(t, seed, 5)
+	s.limitLogs(logs)
 	s.keepReceipts()
 	s.run(3 * time.Second)
 	var images []*simImage
@@ -189,7 +190,7 @@ func (s *sim) awaitSpread(n *simNode) {
 
 func TestRestartsRestoresAndClones(t *testing.T) {
 	t.Parallel()
-	restartsAndImages(t, 1, 100)
+	restartsAndImages(t, 1, 100, logsMax)
 }
 
 func TestSoakRestartsRestoresAndClones(t *testing.T) {
@@ -197,9 +198,8 @@ func TestSoakRestartsRestoresAndClones(t *testing.T) {
 		t.Skip("EDGE_SOAK is not set")
 	}
 	rng := rand.New(rand.NewPCG(seedOf(t), 0))
-	restartsAndImages(t, rng.Uint64(), 300) // so that logs are forgotten
-	for range 5 {
-		restartsAndImages(t, rng.Uint64(), 100)
+	for _, logs := range []int{256, 256, logsMax, logsMax} { // more starts than that, so that logs are forgotten
+		restartsAndImages(t, rng.Uint64(), logs/4, logs)
 	}
 }
 
