@@ -22,6 +22,7 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 		},
 		"collapsed fetch":    func(_ *comboVisit, r *comboResponse) bool { return cached(r, "collapsed") },
 		"fallback after 5xx": func(_ *comboVisit, r *comboResponse) bool { return cached(r, "detail=fallback") },
+		"stale in an outage": func(_ *comboVisit, r *comboResponse) bool { return cached(r, "detail=stale-if-error") },
 		"peer fetch":         func(_ *comboVisit, r *comboResponse) bool { return cached(r, "detail=peer") },
 		"shared stream":      func(_ *comboVisit, r *comboResponse) bool { return cached(r, "shared-events") && r.body != "" },
 		"fallback":           func(_ *comboVisit, r *comboResponse) bool { return r.Header.Get("Cache-Tag") == fallbackPage.path },
@@ -58,11 +59,11 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 }()
 
 func wantComboCoverage(t *testing.T, seen *counts) {
-	want := []string{"requests", "reload", "restart", "tunnel", "dcz", checkOnce}
+	want := []string{"requests", "reload", "restart", "tunnel", "dcz", "fetch as a guest", checkOnce}
 	for _, request := range []string{"origin request", "upload to an origin with both versions"} {
 		want = append(want, request+" over HTTP/1.1", request+" over HTTP/2.0")
 	}
-	for _, change := range []string{"publish", "URL purge", "prefix purge", "tag purge", "host purge"} {
+	for _, change := range []string{"publish", "URL purge", "prefix purge", "tag purge", "host purge", "full purge", "soft purge", "write"} {
 		want = append(want, "response after "+change)
 	}
 	for _, feature := range comboFeatures {

@@ -25,7 +25,7 @@ func (v *comboVisit) decode(coding, body string) (string, error) {
 	if coding != "dcz" || v.dictionary == nil {
 		return decodeContent(coding, body)
 	}
-	if !v.visitor.rights.include(v.dictionary.needs) {
+	if !v.visitor.rights.include(v.dictionary.needs()) {
 		return "", fmt.Errorf("a delta from the protected %v", v.dictionary)
 	}
 	v.site.round.seen.of("dcz").Add(1)

@@ -51,7 +51,7 @@ var comboFeatures = []struct {
 	{"revalidation", onApplication, 40, func(d dice, s *comboSite) {
 		s.serve(comboResource{path: "/news", header: []string{"Cache-Control", "no-cache"}},
 			comboResource{path: "/stale", header: []string{"Cache-Control", "max-age=0, stale-while-revalidate=600"}},
-			comboResource{path: "/renewed", header: []string{"Cache-Control", "no-cache"}, respond: sendCookieWith304})
+			comboResource{path: "/renewed", header: []string{"Cache-Control", "no-cache"}, respond: sendWith304("Set-Cookie", "session=$variant")})
 	}},
 	{"early hints", onApplication, 60, func(dice, *comboSite) {}}, // see serveResource
 	{"aborted responses", onApplication, 20, func(d dice, s *comboSite) {
@@ -198,6 +198,12 @@ var comboFeatures = []struct {
 	{"freshness", onAny, 40, func(d dice, s *comboSite) {
 		s.host.add(`cache: {freshness: [{%s}]}`, oneOf(d, `lifetime: 1h, status: ["200", "404"]`, `lifetime: 1h, force: true`, `cache_control: "public, max-age=600"`))
 	}},
+	{"stale windows", onAny, 40, func(d dice, s *comboSite) { s.host.add(staleWindows) }},
+	{"unmarked pages", onApplication, 80, func(d dice, s *comboSite) {
+		if !s.has("freshness") {
+			s.serve(unmarkedPage("/profile", onlyETag), unmarkedPage("/invoice.pdf", onlyLastModified))
+		}
+	}},
 	{"compression", onAny, 50, func(d dice, s *comboSite) {
 		s.host.add(`cache: {compress: {min_bytes: 100, passing: %t, codings: [%s]}}`, d.percent(70), oneOf(d, "gzip", "br", "zstd", "br, zstd, gzip"))
 		// Only the first request for a file can be a compressed miss, so all requests for these accept compression.
@@ -303,7 +309,7 @@ func addPersonalPages(d dice, s *comboSite) {
 		trustingPage("/links", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Original-Url"),
 		comboResource{path: "/chunked", size: 40_000, respond: sendWithTrailer},
 		comboResource{path: "/search", reads: func(r *comboRequest) string { return r.query }},
-		comboResource{path: "/home", reads: readsSession, respond: sendPrivateToMembers},
+		comboResource{path: "/home", reads: readsSession, respond: sendToMembers("Cache-Control", "private")},
 		comboResource{path: "/token", reads: readsHeader("Authorization"), prepare: func(d dice, v *comboVisit) {
 			if d.percent(60) {
 				v.header.Set("Authorization", "Bearer "+v.visitor.marker)

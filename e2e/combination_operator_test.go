@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,8 +30,8 @@ func (r *comboRound) addNodes(program string) {
 		settings := yamlBlock{}.add(`node: %s, data: %q, log: {level: error}, admin: {listen: %q}, server: {http: [%q], https: [%q], access_log: {path: %q}}`,
 			n.name, n.data, n.admin, n.http, n.https, filepath.Join(n.data, "access.log"))
 		// Clients keep spare connections, and do not repeat a POST if edge closes one as they use it.
-		settings.add(`server: {limits: {header_timeout: 1h, idle_timeout: 1h}}`)
-		if d.percent(60) {
+		settings.add(`server: {limits: {header_timeout: 1h, idle_timeout: 1h}, forwarded: {trust: [%s]}}`, proxyAddress)
+		if d.percent(60) || r.seed == 1 {
 			settings.add(`store: {memory: {bytes: 8MiB}, disk: [{path: %q, bytes: 256MiB}]}`, filepath.Join(n.data, "cache"))
 		}
 		if size > 1 { // with timeouts that keep nodes healthy on a busy machine
@@ -52,7 +53,7 @@ func (r *comboRound) configuration(node int, sites ...*comboSite) string {
 	file, origins := maps.Clone(r.settings[node]), map[string]yamlBlock{}
 	var hosts []yamlBlock
 	for _, s := range sites {
-		hosts = append(hosts, s.host)
+		hosts = append(append(hosts, s.host), s.otherHosts...)
 		maps.Copy(origins, s.origins)
 	}
 	file["hosts"], file["origins"] = hosts, origins
@@ -61,7 +62,7 @@ func (r *comboRound) configuration(node int, sites ...*comboSite) string {
 
 func (r *comboRound) writeConfiguration(node int) error {
 	file := r.nodes[node].args[2]
-	return errors.Join(os.WriteFile(file+".new", []byte(r.configuration(node, r.sites...)), 0o600), os.Rename(file+".new", file))
+	return errors.Join(os.WriteFile(file+".new", []byte(r.configuration(node, slices.Concat(r.sites, r.topics)...)), 0o600), os.Rename(file+".new", file))
 }
 
 func (r *comboRound) startNodes() {
@@ -71,7 +72,7 @@ func (r *comboRound) startNodes() {
 		r.t.Cleanup(n.killAll)
 	}
 	awaitCluster(r.t, r.nodes)
-	for _, s := range r.sites {
+	for _, s := range slices.Concat(r.sites, r.topics) {
 		noError(r.t, s.update(r.nodes[0]))
 		s.publishNeighbours()
 	}
@@ -113,8 +114,24 @@ func (s *comboSite) update(through *clusterNode) error {
 	return nil
 }
 
+// choosePurge returns a kind of purge that suits the site.
+func (s *comboSite) choosePurge(d dice) string {
+	switch {
+	case s.backend == onPublished:
+		return "publish"
+	case s.backend == onApplication && d.percent(25):
+		return "tag purge"
+	case d.percent(50):
+		return "URL purge"
+	case d.percent(60):
+		return "prefix purge"
+	}
+	return oneOf(d, "host purge", "full purge")
+}
+
 // purge updates the site, and removes at least the scene's URL from the caches.
-func (s *comboScene) purge(d dice) error {
+func (s *comboScene) purge(d dice, kind string) error {
+	s = new(*s) // scripts go on to other URLs
 	site, round, host := s.site, s.site.round, s.site.hostname()
 	round.restarting.RLock()
 	defer round.restarting.RUnlock()
@@ -124,24 +141,29 @@ func (s *comboScene) purge(d dice) error {
 	if err := site.update(n); err != nil {
 		return err
 	}
-	p := comboPurge{version: site.version.Load(), covers: func(*comboVisit, *comboDocument) bool { return true }}
+	p := comboPurge{name: kind, version: site.version.Load(), covers: func(*comboVisit, *comboDocument) bool { return true }}
 	var body string
-	switch {
-	case site.backend == onPublished:
-		p.name = "publish"
+	switch kind {
+	case "publish":
 		p.covers = func(_ *comboVisit, doc *comboDocument) bool { return doc.resource != fallbackPage }
-	case site.backend == onApplication && d.percent(25):
-		p.name, body = "tag purge", fmt.Sprintf(`{"groups": {"host": %q, "names": [%q]}}`, host, escapedPath(s.resource.path))
+	case "tag purge":
+		body = fmt.Sprintf(`{"groups": {"host": %q, "names": [%q]}}`, host, escapedPath(s.resource.path))
 		p.covers = func(_ *comboVisit, doc *comboDocument) bool { return doc.resource == s.resource }
-	case d.percent(50):
-		p.name, body = "URL purge", fmt.Sprintf(`{"urls": [%q]}`, "https://"+host+s.url)
-		p.covers = func(v *comboVisit, _ *comboDocument) bool { return !v.misspelled && v.unsigned == s.url }
-	case d.percent(60):
+	case "URL purge", "soft purge":
+		mode := "hard"
+		if kind == "soft purge" {
+			mode = "soft"
+		}
+		body = fmt.Sprintf(`{"urls": [%q], "mode": %q}`, "https://"+host+s.url, mode)
+		p.covers = func(v *comboVisit, _ *comboDocument) bool { return !v.missing && v.unsigned == s.url }
+	case "prefix purge":
 		prefix := "/" + strings.FieldsFunc(s.url, func(c rune) bool { return c == '/' || c == '?' })[0]
-		p.name, body = "prefix purge", fmt.Sprintf(`{"prefixes": [%q]}`, host+prefix)
+		body = fmt.Sprintf(`{"prefixes": [%q]}`, host+prefix)
 		p.covers = func(v *comboVisit, _ *comboDocument) bool { return strings.HasPrefix(v.path+"/", prefix+"/") }
-	default:
-		p.name, body = "host purge", oneOf(d, fmt.Sprintf(`{"hosts": [%q]}`, host), `{"all": true}`)
+	case "host purge":
+		body = fmt.Sprintf(`{"hosts": [%q]}`, host)
+	case "full purge":
+		body = `{"all": true}`
 	}
 	if body != "" {
 		if err := round.post(n, "/v1/purges?wait=all&timeout=30s", body); err != nil {
@@ -163,12 +185,16 @@ func (s *comboScene) reload(d dice) error {
 	if s.site.backend&onServer != 0 && d.percent(50) {
 		s.site.origin.add(`header_timeout: 1m%ds`, s.number)
 	}
-	for i, n := range round.nodes {
-		if err := errors.Join(round.writeConfiguration(i), round.post(n, "/v1/reload", "")); err != nil {
+	return round.reloadNodes()
+}
+
+func (r *comboRound) reloadNodes() error {
+	for i, n := range r.nodes {
+		if err := errors.Join(r.writeConfiguration(i), r.post(n, "/v1/reload", "")); err != nil {
 			return err
 		}
 	}
-	round.seen.of("reload").Add(1)
+	r.seen.of("reload").Add(1)
 	return nil
 }
 

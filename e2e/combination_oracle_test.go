@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"edgecdn/internal/poison"
 )
@@ -26,11 +27,11 @@ const (
 // applicationCookie matches neither empty cookies nor the affinity cookie, which edge always removes.
 var applicationCookie = regexp.MustCompile(`(session|theme) ?=[^;]`)
 
-// lacksCookies reports whether cache.key.only has removed cookies from a request to the origin.
-// One such request may precede the visitor's own (docs/guides/caching.md).
+// lacksCookies reports whether edge has removed cookies from a request to the origin. With cache.key.only
+// one such request may precede the visitor's own. Otherwise one may follow it, for a static file.
 func (v *comboVisit) lacksCookies(got *comboRequest) bool {
 	values := func(h http.Header) int { return len(applicationCookie.FindAllString(h.Get("Cookie"), -1)) }
-	return v.site.has("key.only") && values(got.header) < values(v.header)
+	return values(got.header) < values(v.header)
 }
 
 // documentKey is all that a body depends on.
@@ -44,10 +45,16 @@ type documentKey struct {
 // comboDocument is a response that an origin has sent, or a file that was written.
 type comboDocument struct {
 	documentKey
-	stamp  string // in the ETag, and in any 300 bytes of the body
-	needs  rights
+	stamp  string      // in the ETag, and in any 300 bytes of the body
 	header http.Header // if a server sends it
 	body   string
+}
+
+func (d *comboDocument) needs() rights {
+	if d.variant != "" {
+		return d.site.required(d.resource) | d.resource.variantNeeds
+	}
+	return d.site.required(d.resource)
 }
 
 var documentStamp = regexp.MustCompile(`doc#\d+#`)
@@ -72,7 +79,8 @@ type comboOracle struct {
 	stamps    map[string]*comboDocument
 	visits    map[string]*comboVisit
 	purges    map[*comboSite][]comboPurge
-	once      []*comboVisit // to which check 4 applies
+	once      []*comboVisit        // to which check 4 applies
+	guests    map[string]time.Time // the last fetch as a guest, by process and URL
 	findings  []comboFinding
 }
 
@@ -83,10 +91,11 @@ type comboFinding struct {
 
 func newComboOracle(seen *counts) *comboOracle {
 	return &comboOracle{seen: seen, documents: map[documentKey]*comboDocument{}, stamps: map[string]*comboDocument{},
-		visits: map[string]*comboVisit{}, purges: map[*comboSite][]comboPurge{}}
+		visits: map[string]*comboVisit{}, purges: map[*comboSite][]comboPurge{}, guests: map[string]time.Time{}}
 }
 
 // document returns the current version of a resource. Its body is one line, and a GraphQL result.
+// Short variants have the same length, so that edge cannot tell them apart by it.
 func (o *comboOracle) document(s *comboSite, r *comboResource, variant string) *comboDocument {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -94,21 +103,14 @@ func (o *comboOracle) document(s *comboSite, r *comboResource, variant string) *
 	if doc := o.documents[key]; doc != nil {
 		return doc
 	}
-	doc := &comboDocument{documentKey: key, stamp: fmt.Sprintf("doc#%d#", len(o.stamps)), needs: s.required(r)}
-	if variant != "" {
-		doc.needs |= r.variantNeeds
-	}
+	doc := &comboDocument{documentKey: key, stamp: fmt.Sprintf("doc#%05d#", len(o.stamps))}
 	var text []byte
 	for len(text) < max(r.size, 400) {
 		text = fmt.Appendf(text, "%s%0180d ", doc.stamp, len(text))
 	}
-	doc.body = fmt.Sprintf(`{"data": {"text": "%s", "variant": %q, "end": %q}}`, text, variant, doc.stamp)
+	doc.body = fmt.Sprintf(`{"data": {"text": "%s", "variant": %-40q, "end": %q}}`, text, variant, doc.stamp)
 	doc.header = http.Header{"Cache-Control": {"max-age=3600"}, "Content-Type": {"text/plain"}, "Etag": {`"` + doc.stamp + `"`}, "Cache-Tag": {escapedPath(r.path)}}
-	for pair := range slices.Chunk(r.header, 2) {
-		if doc.header.Del(pair[0]); pair[1] != "" {
-			doc.header.Set(pair[0], strings.ReplaceAll(pair[1], "$variant", variant))
-		}
-	}
+	setHeaders(doc.header, r.header, variant)
 	o.documents[key], o.stamps[doc.stamp] = doc, doc
 	return doc
 }
@@ -156,7 +158,7 @@ func (o *comboOracle) report(f comboFinding) {
 // returns "" if all is well.
 func (o *comboOracle) foreignData(v *comboVisit, text string) string {
 	for _, other := range o.visitors {
-		if other != v.visitor && (strings.Contains(text, other.marker) || strings.Contains(text, other.address)) {
+		if other.marker != v.visitor.marker && (strings.Contains(text, other.marker) || strings.Contains(text, other.address)) {
 			return fmt.Sprintf("data of %s (%s)", other.marker, other.address)
 		}
 	}
@@ -202,8 +204,8 @@ func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
 	check(checkIsolation, v.foreignAffinityCookie(got, head))
 	check(checkIsolation, v.wrongRenewal(got, head))
 	for _, doc := range docs {
-		check(checkIsolation, lostPrivacy(got, doc))
-		if !v.visitor.rights.include(doc.needs) {
+		check(checkIsolation, v.lostPrivacy(got, doc))
+		if v.refused || !v.visitor.rights.include(doc.needs()) {
 			check(checkAccess, "received "+doc.String())
 		}
 		check(checkContent, v.wrongDocument(doc))
@@ -233,8 +235,9 @@ func (r *comboResponse) isStream() bool { return r.Header.Get("Content-Type") ==
 var forbidsSharing = regexp.MustCompile(`private|no-store`)
 
 // lostPrivacy finds responses that the next cache would give to other visitors.
-func lostPrivacy(got *comboResponse, doc *comboDocument) string {
-	if forbidsSharing.MatchString(doc.header.Get("Cache-Control")) && !forbidsSharing.MatchString(fmt.Sprint(got.Header["Cache-Control"])) {
+func (v *comboVisit) lostPrivacy(got *comboResponse, doc *comboDocument) string {
+	private := v.private || forbidsSharing.MatchString(fmt.Sprint(doc.header["Cache-Control"]))
+	if private && !forbidsSharing.MatchString(fmt.Sprint(got.Header["Cache-Control"])) {
 		return "Cache-Control allows sharing of the private " + doc.String()
 	}
 	return ""
@@ -242,10 +245,10 @@ func lostPrivacy(got *comboResponse, doc *comboDocument) string {
 
 // exists reports whether the request certainly names a resource that the origin has for it.
 func (v *comboVisit) exists() bool {
-	return !v.misspelled && (v.resource.fails == nil || !v.resource.fails(&v.comboRequest))
+	return !v.missing && (v.resource.fails == nil || !v.resource.fails(&v.comboRequest))
 }
 
-func (v *comboVisit) authorised() bool { return v.visitor.rights.include(v.needs) }
+func (v *comboVisit) authorised() bool { return !v.refused && v.visitor.rights.include(v.needs) }
 
 func (v *comboVisit) wrongDocument(doc *comboDocument) string {
 	switch {
@@ -254,7 +257,8 @@ func (v *comboVisit) wrongDocument(doc *comboDocument) string {
 	case !v.exists() && (doc.resource == startPage || doc.resource == fallbackPage):
 	case doc.resource != v.resource:
 		return "another resource, " + doc.String()
-	case v.resource.exact && doc.variant != v.resource.reads(&v.comboRequest):
+	case v.resource.exact && doc.variant != v.resource.reads(&v.comboRequest),
+		v.resource.expects != nil && doc.variant != v.resource.expects(v):
 		return "another variant, " + doc.String()
 	}
 	return ""
@@ -279,7 +283,7 @@ func (o *comboOracle) purgedDocument(v *comboVisit, got *comboResponse, doc *com
 
 func (v *comboVisit) wrongBody(got *comboResponse, docs []*comboDocument) string {
 	switch {
-	case !got.successful() || got.aborted != nil || v.method == http.MethodHead:
+	case !got.successful() || got.aborted != nil || v.method == http.MethodHead || got.StatusCode == v.resource.status:
 		return ""
 	case got.undecodable != nil:
 		return got.undecodable.Error()
@@ -328,18 +332,44 @@ func seek(d dice, v *comboVisit) {
 func (v *comboVisit) wrongStatus(got *comboResponse) string {
 	switch {
 	case v.impatient && got.aborted != nil:
+	case got.aborted != nil && v.needs.include(byCertificate) && !v.authorised(): // the handshake fails
 	case v.resource.mayAbort && (got.aborted != nil || got.StatusCode == http.StatusBadGateway):
 	case got.aborted != nil:
 		return got.aborted.Error()
-	case got.StatusCode >= 500, v.exists() && v.authorised() != got.successful():
+	case v.header.Get(outageHeader) != "" && !got.successful():
+	case v.resource.status != 0 && v.resource.status == got.StatusCode:
+	case got.StatusCode >= 500, v.exists() && v.authorised() != got.successful(), !v.authorised() && !v.missing && got.StatusCode < 400:
 		return fmt.Sprintf("status %d, authorised: %t", got.StatusCode, v.authorised())
 	}
 	return ""
 }
 
-func (o *comboOracle) countArrival(got *comboRequest, r *comboResource) {
-	if v := o.visitOf(got); v != nil && v.resource == r && (!v.lacksCookies(got) || v.probed.Swap(true)) {
+// checkArrival is called when a request reaches a resource on the origin.
+func (o *comboOracle) checkArrival(got *comboRequest, r *comboResource) {
+	switch v := o.visitOf(got); {
+	case v == nil || v.resource != r:
+	case !v.authorised():
+		o.report(comboFinding{v.site, checkAccess, v.path + ": reached the origin without credentials", v.describe()})
+	case !v.lacksCookies(got) || v.probed.Swap(true):
 		v.arrivals.Add(1)
+	case v.site.has("key.only"):
+	case r.static:
+		o.checkGuestFetch(v, got)
+	default:
+		v.arrivals.Add(1)
+	}
+}
+
+// checkGuestFetch allows each process one fetch as a guest for a URL in a minute.
+func (o *comboOracle) checkGuestFetch(v *comboVisit, got *comboRequest) {
+	process, _, _ := strings.Cut(got.header.Get("Cdn-Loop"), ",")
+	key := fmt.Sprint(process, " ", got.header.Get("X-Forwarded-Proto"), "://", v.host, v.path, "?", got.query)
+	o.mu.Lock()
+	last := o.guests[key]
+	o.guests[key] = time.Now()
+	o.mu.Unlock()
+	if o.seen.of("fetch as a guest").Add(1); time.Since(last) < time.Minute-patience { // the earlier one may have been slow
+		o.report(comboFinding{v.site, checkOnce, v.path + ": fetched as a guest twice in a minute", v.describe()})
 	}
 }
 
@@ -361,5 +391,5 @@ func (v *comboVisit) describe() string {
 	for i := range paddingHeaders {
 		header.Del(fmt.Sprint("X-Padding-", i))
 	}
-	return fmt.Sprintf("request: %s %s%s from %s over %s, %v %.100q", v.method, v.site.hostname(), v.target(), v.visitor.address, v.client.name, header, v.body)
+	return fmt.Sprintf("request: %s %s%s from %s over %s, %v %.100q", v.method, v.host, v.target(), v.visitor.address, v.client.name, header, v.body)
 }

@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -39,7 +40,7 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 		if err != nil {
 			panic(http.ErrAbortHandler)
 		}
-		got := &comboRequest{method: r.Method, header: r.Header, body: string(body)}
+		got := &comboRequest{method: r.Method, host: r.Host, header: r.Header, body: string(body)}
 		got.path, got.query, _ = strings.Cut(r.RequestURI, "?")
 		s.round.seen.of("origin request over " + r.Proto).Add(1)
 		if versions == bothVersions && got.body != "" {
@@ -87,6 +88,9 @@ func (s *comboSite) find(path string) *comboResource {
 
 // serveResource is the site's application or bucket.
 func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *comboRequest) {
+	if failOnRequest(w, got) {
+		return
+	}
 	if strings.HasSuffix(got.path, "/verify") {
 		serveLogin(w, r, got)
 		return
@@ -96,7 +100,7 @@ func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *c
 		http.NotFound(w, r)
 		return
 	}
-	s.round.oracle.countArrival(got, resource)
+	s.round.oracle.checkArrival(got, resource)
 	if s.has("early hints") {
 		w.Header().Set("Link", "</assets/app.js>; rel=preload")
 		w.Header().Set("Set-Cookie", "hint="+got.header.Get("X-Visitor"))
@@ -104,11 +108,39 @@ func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *c
 		clear(w.Header())
 	}
 	if resource.fails != nil && resource.fails(got) {
-		w.Header().Set("Cache-Control", "private")
+		if resource.failHeader == nil {
+			w.Header().Set("Cache-Control", "private")
+		}
+		setHeaders(w.Header(), resource.failHeader, "")
 		http.Error(w, "not for "+got.header.Get("X-Visitor"), resource.failStatus)
 		return
 	}
 	s.send(w, r, got, resource)
+}
+
+// outageHeader makes an origin fail for one request: with this status, or else without a response.
+const outageHeader = "X-Outage"
+
+func failOnRequest(w http.ResponseWriter, got *comboRequest) bool {
+	how := got.header.Get(outageHeader)
+	if how == "" {
+		return false
+	}
+	status, err := strconv.Atoi(how)
+	if err != nil {
+		panic(http.ErrAbortHandler)
+	}
+	w.WriteHeader(status)
+	return true
+}
+
+// setHeaders applies pairs of name and value. A value may have several lines; "" removes the header.
+func setHeaders(h http.Header, pairs []string, variant string) {
+	for pair := range slices.Chunk(pairs, 2) {
+		if h.Del(pair[0]); pair[1] != "" {
+			h[http.CanonicalHeaderKey(pair[0])] = strings.Split(strings.ReplaceAll(pair[1], "$variant", variant), "\n")
+		}
+	}
 }
 
 // serveFallback has one page for all paths. It also gets all other methods than GET and HEAD.
@@ -120,17 +152,20 @@ func (s *comboSite) serveFallback(w http.ResponseWriter, r *http.Request, got *c
 	s.send(w, r, got, fallbackPage)
 }
 
+// serveLogin approves members, and everybody for the path /lobby.
 func serveLogin(w http.ResponseWriter, _ *http.Request, got *comboRequest) {
 	visitor := got.header.Get("X-Visitor")
 	w.Header().Set("Cache-Control", "max-age=60") // a verdict must not be reused even so
 	if cookie := renewalFor(got); cookie != "" {
 		w.Header().Set("Set-Cookie", cookie)
 	}
-	if got.header.Get("X-Login") != comboSecret {
+	asked := readsVariables([]string{"X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"})(got)
+	if got.header.Get("X-Login") != comboSecret && !strings.Contains(asked, "/lobby") {
 		http.Error(w, "please sign in, "+visitor, http.StatusForbidden)
 		return
 	}
 	w.Header().Set("Remote-User", visitor)
+	w.Header().Set("Remote-Groups", got.header.Get("X-Team"))
 }
 
 func (s *comboSite) send(w http.ResponseWriter, r *http.Request, got *comboRequest, resource *comboResource) {
@@ -140,32 +175,47 @@ func (s *comboSite) send(w http.ResponseWriter, r *http.Request, got *comboReque
 	}
 	doc := s.round.oracle.document(s, resource, variant)
 	for name, values := range doc.header {
-		w.Header().Set(name, values[0])
+		w.Header()[name] = slices.Clone(values)
 	}
-	<-time.After(originDelay) // after the version was read, so that purges overtake fetches
-	if resource.respond != nil {
+	if v := s.round.oracle.visitOf(got); v != nil {
+		v.delay() // after the version was read, so that purges overtake fetches
+	}
+	switch {
+	case resource.respond != nil:
 		resource.respond(w, r, doc)
-	} else {
+	case resource.status != 0:
+		w.WriteHeader(resource.status)
+		io.WriteString(w, doc.body)
+	default:
 		sendDocument(w, r, doc)
 	}
 }
 
 func sendDocument(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
-	http.ServeContent(w, r, "", time.Time{}, strings.NewReader(doc.body))
+	modified, _ := http.ParseTime(doc.header.Get("Last-Modified")) // zero if there is none
+	http.ServeContent(w, r, "", modified, strings.NewReader(doc.body))
 }
 
-func sendPrivateToMembers(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
-	if doc.variant != "" {
-		w.Header().Set("Cache-Control", "private")
+// sendToMembers adds headers to the responses that are made for a variant.
+func sendToMembers(header ...string) func(http.ResponseWriter, *http.Request, *comboDocument) {
+	return func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
+		if doc.variant != "" {
+			setHeaders(w.Header(), header, doc.variant)
+		}
+		sendDocument(w, r, doc)
 	}
-	sendDocument(w, r, doc)
 }
 
-func sendCookieWith304(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
-	if r.Header.Get("If-None-Match") != "" {
-		w.Header().Set("Set-Cookie", "session="+r.Header.Get("X-Visitor"))
+// sendWith304 adds headers to a 304 or the response to a HEAD, with the visitor as the variant.
+// It ignores If-Match.
+func sendWith304(header ...string) func(http.ResponseWriter, *http.Request, *comboDocument) {
+	return func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
+		if r.Header.Get("If-None-Match") != "" || r.Method == http.MethodHead {
+			setHeaders(w.Header(), header, r.Header.Get("X-Visitor"))
+		}
+		r.Header.Del("If-Match")
+		sendDocument(w, r, doc)
 	}
-	sendDocument(w, r, doc)
 }
 
 func sendPart(w http.ResponseWriter, part string) {

@@ -3,6 +3,7 @@ package e2e
 // The model of the combination test: sites, their resources, and who may read them.
 
 import (
+	"crypto/tls"
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
@@ -62,10 +63,11 @@ const (
 	bySignature
 	byLogin
 	byAddress
+	byCertificate
 	byNothing // no visitor has this one
 
 	inheritedRights = byPassword | bySignature | byLogin // inner routes inherit these checks
-	allRights       = inheritedRights | byAddress
+	allRights       = inheritedRights | byAddress | byCertificate
 )
 
 func (r rights) include(other rights) bool { return r&other == other }
@@ -86,8 +88,8 @@ const (
 
 // comboRequest is a request as a visitor sends it or as an origin receives it.
 type comboRequest struct {
-	method, path, query, body string
-	header                    http.Header
+	method, host, path, query, body string
+	header                          http.Header
 }
 
 func (r *comboRequest) target() string {
@@ -110,6 +112,7 @@ type comboResource struct {
 	aliases []string // other paths that must serve it
 	size    int      // roughly, in bytes
 	header  []string // of the response: name, value, ...; by default it is fresh for an hour
+	status  int      // of the response, if it is not a success
 
 	needs        rights // besides those of the site
 	variantNeeds rights // in addition, if reads returns something
@@ -119,15 +122,23 @@ type comboResource struct {
 	reads func(*comboRequest) string
 	// exact says that a visitor must get the variant for the request as the visitor sent it.
 	exact bool
-	// fails reports whether the application responds with a private error of failStatus instead.
+	// expects returns the variant that a visitor must get, if edge adds or removes what reads reads.
+	expects func(*comboVisit) string
+	// fails reports whether the application responds with an error of failStatus instead.
 	fails      func(*comboRequest) bool
 	failStatus int
+	failHeader []string // name, value, ...; if nil, the error is private
 	// prepare changes a visitor's request, which is a GET at first.
 	prepare func(dice, *comboVisit)
 	// respond replaces the application's usual way to send the document.
 	respond func(http.ResponseWriter, *http.Request, *comboDocument)
 
+	// probes are sent in several orders, unless the resource has a script.
+	probes []comboProbe
+	script func(*comboScene)
+
 	unstorable bool // check 4 applies
+	static     bool // it looks like a file, so edge may fetch it as a guest
 	mayAbort   bool // the response may end early, but visibly
 }
 
@@ -139,7 +150,9 @@ type comboSite struct {
 	features []string
 
 	host, origin yamlBlock
+	otherHosts   []yamlBlock // entries that take names from host
 	origins      map[string]yamlBlock
+	reloads      [][]func() // the changes of each reload between rounds of probes
 	resources    []*comboResource
 
 	needs     rights              // for the whole host
@@ -150,6 +163,8 @@ type comboSite struct {
 	readPath  func(string) string // how the server finds a resource
 	ask       string              // the value of access.ask
 	affinity  string              // the valid affinity cookie, as name=value
+
+	certificate *tls.Certificate // that client_ca accepts
 
 	changing sync.Mutex   // held while the content is changed and purged
 	version  atomic.Int64 // of the content
@@ -199,10 +214,15 @@ func (s *comboSite) addOrigin(role string, settings yamlBlock) string {
 	return s.name + "-" + role
 }
 
+func newComboSite(round *comboRound, name string, on backend) *comboSite {
+	s := &comboSite{round: round, name: name, backend: on, origins: map[string]yamlBlock{}}
+	s.host = yamlBlock{}.add(`names: [%s]`, s.hostname())
+	return s
+}
+
 func generateSite(round *comboRound, number int) *comboSite {
 	backends := []backend{onApplication, onDirectory, onApplication, onPublished, onApplication, onBucket, onApplication, onApplication}
-	s := &comboSite{round: round, name: fmt.Sprintf("site%02d", number), backend: backends[number%len(backends)], origins: map[string]yamlBlock{}}
-	s.host = yamlBlock{}.add(`names: [%s]`, s.hostname())
+	s := newComboSite(round, fmt.Sprintf("site%02d", number), backends[number%len(backends)])
 	for _, f := range comboFeatures {
 		if d := newDice(round.seed, s.name, f.name); f.on&s.backend != 0 && d.percent(f.percent) {
 			s.note(f.name)

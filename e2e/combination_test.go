@@ -1,7 +1,8 @@
 package e2e
 
 // The combination test generates configurations that mix features, sends concurrent visitors to
-// real nodes, and checks every response and origin request. See CONTRIBUTING.md.
+// real nodes, and checks every response and origin request. Probes, which are fixed series of
+// requests, precede the random traffic. See CONTRIBUTING.md.
 
 import (
 	"fmt"
@@ -30,11 +31,12 @@ const (
 func TestCombinations(t *testing.T) {
 	program, seen := comboProgram(t), new(counts)
 	if seed, chosen := comboSeed(t); chosen {
-		runCombination(t, program, seed, seen, time.Microsecond)
+		runCombination(t, program, seed, seen, time.Microsecond, true)
 		return
 	}
 	for seed := range uint64(comboSeeds) {
-		runCombination(t, program, seed+1, seen, time.Microsecond)
+		// Probes vary little, so one node and the cluster with two locations are enough.
+		runCombination(t, program, seed+1, seen, time.Microsecond, seed == 0 || seed == 3)
 	}
 	if !t.Failed() {
 		wantComboCoverage(t, seen)
@@ -50,7 +52,7 @@ func TestSoakCombinations(t *testing.T) {
 	}
 	seed := first
 	for end := time.Now().Add(duration); time.Now().Before(end) && !t.Failed(); seed++ {
-		runCombination(t, program, seed, seen, 4*time.Millisecond)
+		runCombination(t, program, seed, seen, 4*time.Millisecond, true)
 	}
 	t.Logf("seeds %d to %d: %d requests", first, seed-1, seen.of("requests").Load())
 	if !t.Failed() && seed-first >= 4*comboSeeds {
@@ -86,7 +88,8 @@ type comboRound struct {
 	seed    uint64
 	seen    *counts
 	oracle  *comboOracle
-	sites   []*comboSite
+	sites   []*comboSite // with random features
+	topics  []*comboSite // configured until their probes are over
 	nodes   []*clusterNode
 	sharing bool
 
@@ -97,16 +100,22 @@ type comboRound struct {
 }
 
 // runCombination runs a round, and starts at most one scene in each interval.
-func runCombination(t *testing.T, program string, seed uint64, seen *counts, interval time.Duration) {
+func runCombination(t *testing.T, program string, seed uint64, seen *counts, interval time.Duration, probes bool) {
 	t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 		r := &comboRound{t: t, seed: seed, seen: seen, oracle: newComboOracle(seen), adminPace: time.NewTicker(20 * time.Millisecond)}
 		r.addNodes(program)
 		for i := range comboSites {
 			r.sites = append(r.sites, generateSite(r, i))
 		}
+		if probes {
+			r.addTopics()
+		}
 		defer r.report()
 		r.startNodes()
 		r.oracle.visitors = newComboVisitors(t, r.nodes)
+		if probes {
+			r.probe()
+		}
 		var playing errgroup.Group
 		playing.SetLimit(comboWorkers)
 		pace := time.Tick(interval)
@@ -133,14 +142,14 @@ func runCombination(t *testing.T, program string, seed uint64, seen *counts, int
 	})
 }
 
-// report prints the first finding of each check on each site, and the configuration of those sites.
+// report prints the first findings of each check on each site, and the configuration of those sites.
 func (r *comboRound) report() {
 	var sites []*comboSite
-	printed := map[string]bool{}
+	printed := map[string]int{}
 	findings := r.oracle.finish()
 	for _, f := range findings {
-		if key := f.site.name + f.check; !printed[key] {
-			printed[key] = true
+		if key := f.site.name + f.check; printed[key] < 3 {
+			printed[key]++
 			r.t.Errorf("%s: %s %s\n%s\nfeatures: %s", f.check, f.site.name, f.problem, f.details, strings.Join(f.site.features, ", "))
 		}
 		if !slices.Contains(sites, f.site) {
@@ -162,6 +171,9 @@ type comboScene struct {
 	resource   *comboResource
 	url        string // path and query
 	misspelled bool   // the path may be refused, or name nothing
+
+	secure bool // probes use HTTPS
+	node   int  // that gets the probes
 
 	number, visits int
 	dice           dice
@@ -219,7 +231,7 @@ func (s *comboScene) play() error {
 	case d.percent(2):
 		operator.Go(func() error { return s.reload(d) })
 	case d.percent(25) && !s.resource.unstorable:
-		operator.Go(func() error { return s.purge(d) })
+		operator.Go(func() error { return s.purge(d, s.site.choosePurge(d)) })
 	}
 	s.visit(comboCrowd, anyone)
 	err := operator.Wait()
@@ -229,15 +241,11 @@ func (s *comboScene) play() error {
 
 // visit sends concurrent requests of visitors whose credentials fit, and checks the responses.
 func (s *comboScene) visit(requests int, fit func(rights) bool) {
-	oracle := s.site.round.oracle
-	visitors := slices.DeleteFunc(slices.Clone(oracle.visitors), func(v *comboVisitor) bool { return !fit(v.rights) })
+	visitors := slices.DeleteFunc(slices.Clone(s.site.round.oracle.visitors), func(v *comboVisitor) bool { return v.address == proxyAddress || !fit(v.rights) })
 	var all sync.WaitGroup
 	for range requests {
 		v := s.newVisit(oneOf(s.dice, visitors...))
-		all.Go(func() {
-			oracle.begin(v)
-			oracle.checkResponse(v, v.send())
-		})
+		all.Go(func() { v.run() })
 	}
 	all.Wait()
 }

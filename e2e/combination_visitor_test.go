@@ -31,6 +31,11 @@ import (
 
 const officeNetwork, guestNetwork = "127.0.1.", "127.0.2."
 
+// proxyAddress is that of the last visitor, whom the nodes trust as a proxy. It sends only probes.
+const proxyAddress = guestNetwork + "108"
+
+var comboProtocols = []string{"h1", "h1s", "h2", "h3"}
+
 // comboVisitor is recognised by a marker and by a loopback address.
 type comboVisitor struct {
 	marker, address string
@@ -39,13 +44,13 @@ type comboVisitor struct {
 }
 
 func newComboVisitors(t *testing.T, nodes []*clusterNode) (all []*comboVisitor) {
-	for i, r := range []rights{allRights, allRights, 0, 0, allRights &^ byPassword, allRights &^ bySignature, allRights &^ byLogin, allRights &^ byAddress} {
+	for i, r := range []rights{allRights, allRights, 0, 0, allRights &^ byPassword, allRights &^ bySignature, allRights &^ byLogin, allRights &^ byAddress, 0} {
 		v := &comboVisitor{marker: fmt.Sprintf("visitor-%c", 'a'+i), address: fmt.Sprint(guestNetwork, 100+i), rights: r}
 		if r.include(byAddress) {
 			v.address = fmt.Sprint(officeNetwork, 100+i)
 		}
 		for _, n := range nodes {
-			for _, protocol := range []string{"h1", "h1s", "h2", "h3"} {
+			for _, protocol := range comboProtocols {
 				c := newClientFrom(t, n.node, protocol, net.ParseIP(v.address))
 				c.name += " to " + n.name
 				v.clients = append(v.clients, c)
@@ -77,15 +82,19 @@ func newClientFrom(t *testing.T, n *node, protocol string, source net.IP) *clien
 // comboVisit is one request of a visitor.
 type comboVisit struct {
 	comboRequest
-	*comboScene
-	id        string // sent as User-Agent, which even a bucket gets
-	visitor   *comboVisitor
-	client    *client
-	needs     rights
-	impatient bool         // cancels the request while the origin works on it
-	streamed  bool         // sends the body without a length
-	unsigned  string       // the target without a signature
-	purges    []comboPurge // that had a receipt when it was sent
+	*comboScene        // as it was when the request was made
+	id          string // sent as User-Agent, which even a bucket gets
+	visitor     *comboVisitor
+	client      *client
+	needs       rights
+	missing     bool         // the path may be refused, or name nothing
+	refused     bool         // the request must be refused, whatever the visitor's rights
+	private     bool         // the response must forbid sharing
+	delay       func()       // keeps the origin from responding
+	impatient   bool         // cancels the request while the origin works on it
+	streamed    bool         // sends the body without a length
+	unsigned    string       // the target without a signature
+	purges      []comboPurge // that had a receipt when it was sent
 
 	dictionary *comboDocument // that the request offers, or nil
 
@@ -96,13 +105,21 @@ type comboVisit struct {
 // paddingHeaders fill the header tables of HTTP/2 and 3, and must reach the origin unchanged.
 const paddingHeaders = 12
 
+// plainVisit returns a GET for the scene's URL.
+func (s *comboScene) plainVisit(visitor *comboVisitor, c *client) *comboVisit {
+	s.visits++
+	v := &comboVisit{comboScene: new(*s), visitor: visitor, client: c, needs: s.site.required(s.resource), missing: s.misspelled, delay: func() {}}
+	v.id = fmt.Sprintf("%s/%05d.%02d", visitor.marker, s.number, s.visits)
+	v.comboRequest = comboRequest{method: http.MethodGet, host: s.site.hostname(), header: http.Header{"User-Agent": {v.id}, "X-Visitor": {visitor.marker}}}
+	v.path, v.query, _ = strings.Cut(s.url, "?")
+	return v
+}
+
+// newVisit returns a random request for the scene's URL.
 func (s *comboScene) newVisit(visitor *comboVisitor) *comboVisit {
 	d := s.dice
-	s.visits++
-	v := &comboVisit{comboScene: s, visitor: visitor, client: oneOf(d, visitor.clients...), needs: s.site.required(s.resource)}
-	v.id = fmt.Sprintf("%s/%05d.%02d", visitor.marker, s.number, s.visits)
-	v.comboRequest = comboRequest{method: http.MethodGet, header: http.Header{"User-Agent": {v.id}, "X-Visitor": {visitor.marker}}}
-	v.path, v.query, _ = strings.Cut(s.url, "?")
+	v := s.plainVisit(visitor, oneOf(d, visitor.clients...))
+	v.delay = func() { <-time.After(originDelay) }
 	for i := range paddingHeaders {
 		v.header.Set(fmt.Sprint("X-Padding-", i), v.id)
 	}
@@ -129,30 +146,48 @@ func (s *comboScene) newVisit(visitor *comboVisitor) *comboVisit {
 		v.header.Add("Accept-Encoding", "dcz")
 	}
 	v.unsigned, v.impatient = v.target(), !s.misspelled && d.percent(3)
-	v.addCredentials(d)
+	v.addCredentials(oneOf(d, "", "", visitor.marker))
 	return v
 }
 
-// addCredentials adds those that the request needs. A visitor who lacks one sometimes guesses.
-func (v *comboVisit) addCredentials(d dice) {
+// addCredentials adds those that the request needs. A visitor who lacks one sends the guess, if any.
+func (v *comboVisit) addCredentials(guess string) {
 	for _, right := range []rights{byPassword, byLogin, bySignature} {
 		secret := comboSecret
 		if !v.visitor.rights.include(right) {
-			secret = oneOf(d, "", "", v.visitor.marker)
+			secret = guess
 		}
 		switch {
 		case secret == "" || !v.needs.include(right):
 		case right == byPassword:
-			v.header.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("member:"+secret)))
+			v.header.Set("Authorization", basicCredentials("member", secret))
 		case right == byLogin:
 			v.header.Set("X-Login", secret)
 		case right == bySignature:
-			const expires = "4000000000"
-			mac := hmac.New(sha256.New, []byte(secret))
-			io.WriteString(mac, expires+" "+v.site.hostname()+v.target())
-			v.addQuery(fmt.Sprintf("expires=%s&sig=%x", expires, mac.Sum(nil)))
+			v.addQuery("expires=" + farFuture + "&sig=" + linkSignature(secret, farFuture+" "+v.host+v.target()))
 		}
 	}
+}
+
+const farFuture, longAgo = "4000000000", "1000000000" // expiry times of links
+
+func basicCredentials(user, password string) string {
+	return "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))
+}
+
+func linkSignature(secret, text string) string {
+	mac := hmac.New(sha256.New, []byte(secret))
+	io.WriteString(mac, text)
+	return fmt.Sprintf("%x", mac.Sum(nil))
+}
+
+// run sends the request and shows the response to the oracle.
+func (v *comboVisit) run() *comboResponse {
+	oracle := v.site.round.oracle
+	oracle.begin(v)
+	got := v.send()
+	oracle.checkResponse(v, got)
+	return got
 }
 
 // comboResponse is all that a visitor received.
@@ -179,7 +214,7 @@ func (v *comboVisit) send() *comboResponse {
 	}
 	ctx = httptrace.WithClientTrace(ctx, trace)
 	req := sure(http.NewRequestWithContext(ctx, v.method, v.client.base, strings.NewReader(v.body)))
-	req.Host, req.Header, req.URL.Opaque = v.site.hostname(), v.header.Clone(), v.target()
+	req.Host, req.Header, req.URL.Opaque = v.host, v.header.Clone(), v.target()
 	if v.streamed {
 		req.ContentLength = -1
 	}
@@ -191,7 +226,7 @@ func (v *comboVisit) send() *comboResponse {
 		got.Response = *a.Response
 		got.body, got.undecodable = v.decode(a.Header.Get("Content-Encoding"), a.body)
 		// A precompressed file that is requested by its own name has no Content-Encoding.
-		if v.misspelled && strings.HasPrefix(got.body, "\x1f\x8b") {
+		if v.missing && strings.HasPrefix(got.body, "\x1f\x8b") {
 			got.body, got.undecodable = decodeContent("gzip", got.body)
 		}
 	}

@@ -1,0 +1,204 @@
+package e2e
+
+// Probes for what must not be served after a purge, a write, a publish or a reload.
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+var changeTopics = []comboTopic{
+	{"purges", onApplication, probePurges},
+	{"shared-purges", onApplication, func(d dice, s *comboSite) {
+		s.host.add(`cache: {key: {host: false}}`)
+		probePurges(d, s)
+	}},
+	{"publishes", onPublished, probePublishes},
+	{"new-checks", onApplication, probeNewChecks},
+	{"new-keys", onApplication, probeNewKeys},
+	{"new-site-checks", onPublished, probeNewSiteChecks},
+	{"moved-name", onApplication, probeMovedName},
+	{"reused-name", onPublished, probeReusedName},
+}
+
+// probePurges stores a URL in many forms, and requests them all after each kind of purge.
+func probePurges(_ dice, s *comboSite) {
+	s.host.add(`cache: {key: {headers: [X-Tenant]}}`)
+	forms := []comboProbe{memberA.over("h1"), memberA.over("h2"), memberB.over("h3").with("X-Tenant", "b"), memberB.over("h1").with("X-Plan", "b"),
+		memberA.over("h1").with("Accept-Encoding", "gzip"), memberA.over("h1").with("Connection", "X-Other")}
+	play := func(scene *comboScene, forms []comboProbe, kinds ...string) {
+		scene.send(forms...)
+		for _, kind := range kinds {
+			scene.purgeBy(kind)
+			scene.send(forms...)
+		}
+		url := scene.url
+		for i, kind := range kinds { // these overtake a fetch
+			scene.url = fmt.Sprint(url, "?", i)
+			scene.sendDuring(forms[0], func() { scene.purgeBy(kind) }, forms[:i%2]...)
+			scene.send(forms[0])
+		}
+	}
+	s.serve(comboResource{path: "/news/today", header: []string{"Vary", "X-Plan"}, size: 3000, script: func(scene *comboScene) {
+		// One script plays all, because one resource's purges would hide faults from another's probes.
+		play(scene, forms, "URL purge", "prefix purge", "tag purge", "host purge", "soft purge")
+		for _, r := range s.resources[1:] {
+			scene.resource, scene.url = r, r.path
+			if r.size == 0 {
+				play(scene, forms[:1], "URL purge", "tag purge", "write")
+			} else {
+				play(scene, []comboProbe{memberA.with("Range", "bytes=0-299")}, "URL purge")
+			}
+		}
+	}}, comboResource{path: "/plain"}, comboResource{path: "/video", header: []string{"Content-Type", "video/mp4"}, size: 1_100_000, mayAbort: true})
+}
+
+// purgeBy is purge for scripts. A write is a POST, which invalidates the URL on its own node at once.
+func (s *comboScene) purgeBy(kind string) {
+	if kind != "write" {
+		if err := s.purge(s.dice, kind); err != nil {
+			s.site.round.t.Error(err)
+		}
+		return
+	}
+	url, version := s.url, s.site.version.Add(1)
+	s.send(memberB.over("h1").method("POST", "a"))
+	s.site.round.oracle.purged(s.site, comboPurge{kind, version, func(v *comboVisit, _ *comboDocument) bool { return v.unsigned == url }})
+}
+
+func probePublishes(d dice, s *comboSite) {
+	s.note("previews")
+	comboPreviews(d, s)
+	s.host.add(`cache: {key: {host: false}}`)
+	s.readPath = pathReaders[0].read
+	s.scope(false, "/api", "origin: "+s.addOrigin("api", s.startServer(d, s.serveResource)))
+	s.serve(comboResource{path: "/page.html", size: 3000}, comboResource{path: "/other.js", size: 3000}, comboResource{path: "/app.js", size: 3000})
+	files := s.resources
+	s.serve(comboResource{path: "/api", reads: func(r *comboRequest) string { return r.host }, exact: true, script: func(scene *comboScene) {
+		scene.send(memberA, memberB.host("other."+s.name+".test")) // previews share nothing, whatever the origin
+		for i := range 2 {
+			for _, r := range files {
+				scene.resource, scene.url = r, r.path
+				scene.send(memberA.over("h1"), memberA.over("h2").with("Accept-Encoding", "br"), memberB.over("h2").with("Accept-Encoding", "br"))
+			}
+			if i == 0 {
+				scene.purgeBy("publish")
+			}
+		}
+	}})
+}
+
+// protectLater adds a resource that everybody may read until the first reload adds these settings.
+func (s *comboSite) protectLater(r comboResource, needs rights, change func()) {
+	s.serve(r)
+	added := s.resources[len(s.resources)-1]
+	s.onReload(0, func() {
+		added.needs = needs
+		change()
+	})
+}
+
+// onReload adds a change of the settings to one of the reloads, which are counted from 0.
+func (s *comboSite) onReload(number int, change func()) {
+	for len(s.reloads) <= number {
+		s.reloads = append(s.reloads, nil)
+	}
+	s.reloads[number] = append(s.reloads[number], change)
+}
+
+func probeNewChecks(d dice, s *comboSite) {
+	s.addLogin(d, "")
+	for i, check := range comboChecks {
+		path, byRule := fmt.Sprint("/later/", i), check.ruleOnly || d.percent(50)
+		s.protectLater(comboResource{path: path, script: inOrder(guestC, memberA, guestC)}, check.needs, func() { s.scope(byRule, path, s.checkNamed(check.name)) })
+	}
+	// A password that edge has remembered, and a secret, are replaced in their files.
+	users := strings.NewReplacer(`: "`, ":", `"`, "")
+	dir := siteDir(s.round.t, "users", users.Replace(usersWith("member", comboSecret)), "secret", comboSecret)
+	s.scope(d.percent(50), "/users", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(dir, "users")))
+	s.scope(d.percent(50), "/secret", fmt.Sprintf(`access: {signed: {secret_file: %q}}`, filepath.Join(dir, "secret")))
+	s.protectLater(comboResource{path: "/users", needs: byPassword, script: inOrder(memberA)}, byPassword|byNothing, func() {
+		writeFile(s.round.t, filepath.Join(dir, "users"), users.Replace(usersWith("member", "new")))
+	})
+	s.protectLater(comboResource{path: "/secret", needs: bySignature, script: inOrder(memberA)}, bySignature|byNothing, func() {
+		writeFile(s.round.t, filepath.Join(dir, "secret"), "a-new-secret")
+	})
+	// The connections of visitors outlive the reload that asks for certificates.
+	s.protectLater(comboResource{path: "/certificate", script: inOrder(guestC.host("staff." + s.hostname()).over("h2"))}, byCertificate, func() {
+		file, _ := clientCertificate(s.round.t)
+		s.otherHosts[0].add(`client_ca: %q`, file)
+	})
+	s.otherHosts = []yamlBlock{yamlBlock{}.add(`names: [staff.%s], origin: %s`, s.hostname(), s.host["origin"])}
+}
+
+// probeNewKeys has pages that the origin makes personal when the operator changes the settings.
+func probeNewKeys(_ dice, s *comboSite) {
+	s.host.add(`cache: {key: {query: {deny: [id]}}}`)
+	var reloaded bool
+	s.onReload(0, func() {
+		reloaded, s.host["cache"] = true, map[string]any{}
+		s.scope(false, "/bypass", `cache: {bypass: true}`)
+		s.scope(false, "/header", `cache: {key: {headers: [X-Visitor]}}`)
+	})
+	for _, path := range []string{"/bypass", "/header"} {
+		s.serve(comboResource{path: path, reads: readsHeader("X-Visitor"), script: func(scene *comboScene) {
+			if reloaded {
+				scene.send(memberB)
+			}
+			scene.send(memberA)
+		}})
+	}
+	// While id is not in the key, the purge misses what was stored with it. That must not return.
+	s.onReload(1, func() { s.host.add(`cache: {key: {query: {deny: [page]}}}`) })
+	s.onReload(2, func() { s.host["cache"] = map[string]any{} })
+	plays := 0
+	s.serve(comboResource{path: "/list", script: func(scene *comboScene) {
+		scene.url = "/list?page=2&sort=name"
+		if plays++; plays == 3 {
+			scene.purgeBy("URL purge")
+		}
+		scene.send(memberA)
+	}})
+}
+
+// probeNewSiteChecks stores rewrites, and then protects their targets with one check in each reload.
+func probeNewSiteChecks(d dice, s *comboSite) {
+	noError(s.round.t, os.WriteFile(filepath.Join(s.directory, "_redirects"), []byte("/mirror/* /:splat 200!"), 0o644))
+	for i, check := range []comboCheck{comboChecks[0], oneOf(d, comboChecks[1], comboChecks[5], comboChecks[6]), comboChecks[4]} {
+		path := fmt.Sprintf("/later/%d.txt", i)
+		s.serve(comboResource{path: path, script: inOrder(guestC, guestC.path("/mirror"+path).maybe())})
+		entry := yamlBlock{}.add(`response: {set: {X-Robots-Tag: none}}`)
+		list := "routes"
+		if entry["path"] = path; d.percent(50) {
+			list = "rules"
+			delete(entry.add(`when: {path: [%s]}`, path), "path")
+		}
+		s.host.merge(map[string]any{list: []any{entry}})
+		s.onReload(i, func() {
+			s.resources[i].needs = check.needs
+			entry.add("%s", check.settings)
+		})
+	}
+}
+
+// probeMovedName moves a name from a public entry of hosts to one with a password.
+func probeMovedName(_ dice, s *comboSite) {
+	name := "docs." + s.hostname()
+	s.host.add(`names: [%s]`, name)
+	s.protectLater(comboResource{path: "/plan", script: inOrder(guestC.host(name), memberA.host(name), guestC.host(name))}, byPassword, func() {
+		s.host["names"] = []any{s.hostname()}
+		s.otherHosts = []yamlBlock{yamlBlock{}.add(`names: [%s], origin: %s, %s`, name, s.host["origin"], s.checkNamed("users"))}
+	})
+}
+
+// probeReusedName removes a name from a private site, and later gives it to a new, public host.
+func probeReusedName(_ dice, s *comboSite) {
+	name := "docs." + s.hostname()
+	s.needs = byPassword
+	s.host.add(`names: [%s], %s`, name, s.checkNamed("users"))
+	s.serve(comboResource{path: "/plan.txt", script: inOrder(memberA, memberA.host(name).maybe(), guestC.host(name).maybe())})
+	s.onReload(0, func() { s.host["names"] = []any{s.hostname()} })
+	s.onReload(1, func() { s.otherHosts = []yamlBlock{yamlBlock{}.add(`names: [%s], origin: published`, name)} })
+}

@@ -1,0 +1,294 @@
+package e2e
+
+// Probes are the fixed series of requests in the combination test. Random traffic finds what
+// depends on timing; probes make sure that each rule is tested whatever the seed.
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// comboTopic is a site whose settings are fixed, so that no other feature hides a broken rule.
+type comboTopic struct {
+	name  string
+	on    backend
+	apply func(dice, *comboSite)
+}
+
+// topicBasics are the features that a topic has too.
+var topicBasics = []string{"server", "directory", "published", "shield"}
+
+func (r *comboRound) addTopics() {
+	for _, topic := range slices.Concat(keyTopics, storingTopics, accessTopics, changeTopics, shippedTopics(r)) {
+		s := newComboSite(r, topic.name, topic.on)
+		d := newDice(r.seed, s.name)
+		for _, f := range comboFeatures {
+			if slices.Contains(topicBasics, f.name) && f.on&s.backend != 0 && d.percent(f.percent) {
+				f.apply(d, s)
+			}
+		}
+		if s.backend == onApplication {
+			s.origin.add(`breaker: {"off": true}`)
+		}
+		topic.apply(d, s)
+		r.topics = append(r.topics, s)
+	}
+}
+
+// comboProbe describes one request. Its methods return a changed copy.
+type comboProbe struct {
+	visitor int
+	edits   []func(*comboVisit)
+}
+
+// The visitors, in the order of newComboVisitors. Each sends the credentials that it has.
+var (
+	memberA, memberB = comboProbe{visitor: 0}, comboProbe{visitor: 1}
+	guestC           = comboProbe{visitor: 2}
+	lacksPassword    = comboProbe{visitor: 4}
+	lacksSignature   = comboProbe{visitor: 5}
+	lacksLogin       = comboProbe{visitor: 6}
+	lacksAddress     = comboProbe{visitor: 7}
+	trustedProxy     = comboProbe{visitor: 8}
+
+	sessionA, sessionB = memberA.with("Cookie", "session=$"), memberB.with("Cookie", "session=$")
+)
+
+func (p comboProbe) edit(f func(*comboVisit)) comboProbe {
+	p.edits = append(slices.Clip(p.edits), f)
+	return p
+}
+
+// with adds a header line for each value, in which $ is the visitor's marker.
+func (p comboProbe) with(name string, values ...string) comboProbe {
+	return p.edit(func(v *comboVisit) {
+		for _, value := range values {
+			v.header.Add(name, strings.ReplaceAll(value, "$", v.visitor.marker))
+		}
+	})
+}
+
+func (p comboProbe) query(text string) comboProbe {
+	return p.edit(func(v *comboVisit) { v.addQuery(strings.ReplaceAll(text, "$", v.visitor.marker)) })
+}
+
+func (p comboProbe) method(name, body string) comboProbe {
+	return p.edit(func(v *comboVisit) { v.method, v.body = name, body })
+}
+
+func (p comboProbe) path(path string) comboProbe {
+	return p.edit(func(v *comboVisit) { v.path = path })
+}
+
+func (p comboProbe) host(name string) comboProbe {
+	return p.edit(func(v *comboVisit) { v.host = name })
+}
+
+func (p comboProbe) over(protocol string) comboProbe {
+	return p.edit(func(v *comboVisit) { v.client = v.clientOf(v.visitor, protocol) })
+}
+
+// maybe allows a refusal, or a 404.
+func (p comboProbe) maybe() comboProbe { return p.edit(func(v *comboVisit) { v.missing = true }) }
+
+func (p comboProbe) refused() comboProbe { return p.edit(func(v *comboVisit) { v.refused = true }) }
+
+// eachValue returns probes of two visitors in turn, one for each value of a header.
+func eachValue(name string, values ...string) (all []comboProbe) {
+	for i, value := range values {
+		all = append(all, comboProbe{visitor: i % 2}.with(name, strings.Split(value, "\n")...))
+	}
+	return all
+}
+
+// eachQuery is eachValue for queries.
+func eachQuery(queries ...string) (all []comboProbe) {
+	for i, query := range queries {
+		all = append(all, comboProbe{visitor: i % 2}.query(query))
+	}
+	return all
+}
+
+// probe adds a resource. Each request must get the variant that it selects.
+func (s *comboSite) probe(r comboResource, probes ...comboProbe) {
+	r.probes, r.exact = probes, r.reads != nil && r.expects == nil
+	s.serve(r)
+}
+
+// inOrder is a script that sends each probe once.
+func inOrder(probes ...comboProbe) func(*comboScene) {
+	return func(s *comboScene) { s.send(probes...) }
+}
+
+// probe plays the probes of all sites, and again after each change of a topic's settings.
+func (r *comboRound) probe() {
+	scenes := r.probeScenes()
+	playAll(scenes, (*comboScene).playProbes)
+	for i := 0; r.applyChanges(i); i++ {
+		noError(r.t, r.reloadNodes())
+		playAll(scenes, func(s *comboScene) {
+			if i < len(s.site.reloads) {
+				s.playProbes()
+			}
+		})
+	}
+	if len(r.nodes) == 1 && r.settings[0]["store"] != nil { // the next process reads the responses from disk
+		noError(r.t, r.restart(newDice(r.seed)))
+		playAll(scenes, func(s *comboScene) { s.sendBackwards(s.resource.probes) })
+	}
+	r.topics = nil
+}
+
+func playAll(scenes []*comboScene, play func(*comboScene)) {
+	var playing errgroup.Group
+	playing.SetLimit(2 * comboWorkers)
+	for _, s := range scenes {
+		playing.Go(func() error { play(s); return nil })
+	}
+	playing.Wait()
+}
+
+// applyChanges makes the changes of one reload, and reports whether any topic has such a reload.
+func (r *comboRound) applyChanges(reload int) (changed bool) {
+	for _, site := range r.topics {
+		if reload < len(site.reloads) {
+			changed = true
+			for _, change := range site.reloads[reload] {
+				change()
+			}
+		}
+	}
+	return changed
+}
+
+// probeScenes returns a scene for each resource. On a site with random features, a visitor who
+// has all credentials is followed by one who lacks some, at a URL that nobody else requests.
+func (r *comboRound) probeScenes() (all []*comboScene) {
+	const firstNumber = 50_000 // above those of the random scenes
+	for _, site := range slices.Concat(r.topics, r.sites) {
+		for _, resource := range site.resources {
+			d := newDice(r.seed, "probes", site.name, resource.path)
+			s := &comboScene{site: site, resource: resource, url: escapedPath(resource.path), number: firstNumber + len(all), dice: d,
+				secure: d.percent(50), node: d.IntN(len(r.nodes))}
+			if slices.Contains(r.sites, site) {
+				s.url += "?probe"
+				resource.script = probeAnyResource
+			}
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+func probeAnyResource(s *comboScene) {
+	second := oneOf(s.dice, guestC, guestC, sessionB)
+	if s.site.required(s.resource) != 0 {
+		second = guestC
+	}
+	s.misspelled = s.resource.needs.include(byNothing) // a fallback may stand in for it
+	s.send(sessionA, second)
+}
+
+// playProbes sends a resource's probes to an empty cache three times: in order, backwards, and
+// while the origin works on the first. Scheme and query keep the three apart.
+func (s *comboScene) playProbes() {
+	probes, url, node := s.resource.probes, s.url, s.node
+	if s.resource.script != nil {
+		s.resource.script(s)
+	}
+	if probes == nil {
+		return
+	}
+	s.send(probes...)
+	s.node = s.dice.IntN(len(s.site.round.nodes))
+	s.send(probes...)
+
+	s.secure, s.node = !s.secure, node
+	s.sendBackwards(probes)
+
+	s.secure, s.url = !s.secure, url+"?together"
+	s.sendDuring(probes[0], func() {}, probes[1:]...)
+	s.url = url
+}
+
+func (s *comboScene) clientOf(visitor *comboVisitor, protocol string) *client {
+	return visitor.clients[s.node*len(comboProtocols)+slices.Index(comboProtocols, protocol)]
+}
+
+func (s *comboScene) newProbe(p comboProbe) *comboVisit {
+	visitor, protocol := s.site.round.oracle.visitors[p.visitor], "h1"
+	if s.secure {
+		protocol = oneOf(s.dice, "h1s", "h2", "h3")
+	}
+	v := s.plainVisit(visitor, s.clientOf(visitor, protocol))
+	for _, edit := range p.edits {
+		edit(v)
+	}
+	if s.resource.prepare != nil {
+		s.resource.prepare(s.dice, v)
+	}
+	v.unsigned = v.target()
+	v.addCredentials("")
+	return v
+}
+
+// send sends one probe after the other, and returns the last response.
+func (s *comboScene) send(probes ...comboProbe) (last *comboResponse) {
+	for _, p := range probes {
+		last = s.newProbe(p).run()
+	}
+	return last
+}
+
+func (s *comboScene) sendBackwards(probes []comboProbe) {
+	for _, p := range slices.Backward(probes) {
+		s.send(p)
+	}
+}
+
+// joinTime is how long the origin holds a response back, so that other requests join its fetch.
+// Only coverage depends on it.
+const joinTime = 40 * time.Millisecond
+
+// sendDuring calls meanwhile and sends the followers while the origin works on the leader's request.
+func (s *comboScene) sendDuring(leader comboProbe, meanwhile func(), followers ...comboProbe) {
+	var all sync.WaitGroup
+	arrived, release := make(chan struct{}), make(chan struct{})
+	arrive := sync.OnceFunc(func() { close(arrived) })
+	first := s.newProbe(leader)
+	first.delay = func() { arrive(); <-release }
+	all.Go(func() { first.run(); arrive() })
+	<-arrived
+	meanwhile()
+	for _, p := range followers {
+		v := s.newProbe(p)
+		all.Go(func() { v.run() })
+	}
+	<-time.After(joinTime)
+	close(release)
+	all.Wait()
+}
+
+// await repeats a step until it reports true. Otherwise it records that the problem persists.
+func (s *comboScene) await(problem string, step func() bool) bool {
+	for end := time.Now().Add(patience); !step(); <-time.After(joinTime) {
+		if time.Now().After(end) {
+			s.site.round.oracle.report(comboFinding{s.site, checkService, s.url + ": " + problem, ""})
+			return false
+		}
+	}
+	return true
+}
+
+func (r *comboResponse) isHit() bool { return strings.Contains(r.Header.Get("Cache-Status"), "; hit") }
+
+// always is an expects function for one variant.
+func always(variant string) func(*comboVisit) string {
+	return func(*comboVisit) string { return variant }
+}
+
+func lacksSession(r *comboRequest) bool { return r.header.Get("Cookie") == "" }

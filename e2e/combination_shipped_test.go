@@ -1,0 +1,129 @@
+package e2e
+
+// Probes for the configurations that edge ships, in front of an application with its own login.
+
+import (
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// earlierInit is what `edge init` wrote in releases e4b49e4, c12f149 and e3fe6ce.
+const earlierInit = `
+origins:
+  web: {url: "http://127.0.0.1:9000"}
+hosts:
+  - names: ["*"]
+    origin: web
+    cache:
+      stale_while_revalidate: 30s
+      stale_if_error: 24h
+      key:
+        query: {deny: ["utm_*", fbclid, gclid]}
+`
+
+// shippedLogins are the session cookies of the applications that examples are written for.
+var shippedLogins = map[string]string{"wordpress": "wordpress_logged_in_1", "drupal": "SESS1", "lemmy": "jwt"}
+
+func shippedTopics(r *comboRound) (all []comboTopic) {
+	add := func(name, text string) {
+		all = append(all, comboTopic{"shipped-" + name, onApplication, func(_ dice, s *comboSite) {
+			s.adopt(text)
+			s.addApplication(name)
+		}})
+	}
+	dir := r.t.TempDir()
+	if _, problem, code := run(r.t, r.nodes[0].program, "init", "--dir", dir); code != 0 {
+		r.t.Fatalf("edge init: %s", problem)
+	}
+	add("init", readText(r.t, filepath.Join(dir, "edge.yaml")))
+	add("earlier-init", earlierInit)
+	add("package", readText(r.t, "../deploy/edge.yaml"))
+	add("container", readText(r.t, "../deploy/container.yaml"))
+	add("compose", readText(r.t, "../deploy/compose/edge.yaml"))
+	for _, file := range sure(filepath.Glob("../deploy/examples/*.yaml")) {
+		add(strings.TrimSuffix(filepath.Base(file), ".yaml"), readText(r.t, file))
+	}
+	return all
+}
+
+// adopt makes the first host of a configuration the site's. The site's application replaces all
+// servers and the package's welcome page. Other directories are empty.
+func (s *comboSite) adopt(text string) {
+	var file struct {
+		Origins map[string]map[string]any
+		Hosts   []map[string]any
+	}
+	noError(s.round.t, yaml.Unmarshal([]byte(text), &file))
+	names := map[any]any{}
+	for name, origin := range file.Origins {
+		if names[name] = s.host["origin"]; origin["directory"] != nil && name != "welcome" {
+			origin["directory"] = s.round.t.TempDir()
+			names[name] = s.addOrigin(strings.ReplaceAll(name, "_", "-"), origin)
+		} else if name != "welcome" && len(file.Origins) > 1 {
+			names[name] = s.addOrigin(strings.ReplaceAll(name, "_", "-"), s.origin)
+		}
+	}
+	file.Hosts[0]["names"] = s.host["names"]
+	s.host = renameOrigins(file.Hosts[0], "", names).(map[string]any)
+}
+
+// renameOrigins returns a copy of the value of a key with other names of origins.
+func renameOrigins(value any, key string, names map[any]any) any {
+	switch value := value.(type) {
+	case map[string]any:
+		block := map[string]any{}
+		for key, inner := range value {
+			block[key] = renameOrigins(inner, key, names)
+		}
+		return block
+	case []any:
+		list := []any{}
+		for _, inner := range value {
+			list = append(list, renameOrigins(inner, key, names))
+		}
+		return list
+	}
+	if key == "origin" || key == "origins" {
+		return names[value]
+	}
+	return value
+}
+
+// addApplication adds personal pages of the kinds that applications leave unmarked.
+func (s *comboSite) addApplication(example string) {
+	if example == "package-files" { // a bucket has no sessions
+		s.probe(comboResource{path: "/font", reads: readsHeader("Origin"), header: bothValidators}, memberA.with("Origin", "https://app.test"), guestC)
+		return
+	}
+	cookie, folder := "session=$", ""
+	if name := shippedLogins[example]; name != "" {
+		cookie = name + "=$"
+	}
+	if example == "single-page-app" {
+		folder = "/api"
+	}
+	a, b := memberA.with("Cookie", cookie), memberB.with("Cookie", cookie)
+	for path, header := range map[string][]string{
+		"/account": append([]string{"Content-Type", "text/html"}, onlyETag...),
+		"/avatar":  append([]string{"Content-Type", "image/png"}, onlyETag...),
+		"/theme":   append([]string{"Content-Type", "text/css"}, onlyETag...),
+		"/invoice": append([]string{"Content-Type", "application/pdf"}, bothValidators...),
+	} {
+		page := unmarkedPage(folder+path, header)
+		page.script = inOrder(a, guestC.with(outageHeader, "503"), b, guestC)
+		s.serve(page)
+	}
+	for i, header := range [][]string{{"Cache-Control", "private"}, {"Cache-Control", "no-store"}, {"Set-Cookie", "session=$variant"}} {
+		s.serve(comboResource{path: fmt.Sprint(folder, "/marked/", i), header: header, reads: readsHeader("X-Visitor"), script: inOrder(sessionA, guestC)})
+	}
+	plugin := unmarkedPage(folder+"/plugin", bothValidators) // with a cookie that the example does not name
+	plugin.static, plugin.script = false, inOrder(sessionA, guestC)
+	s.serve(plugin)
+	draft := unmarkedPage(folder+"/draft", onlyETag)
+	draft.fails, draft.failStatus, draft.failHeader, draft.script = lacksSession, http.StatusNotFound, []string{}, inOrder(guestC, a)
+	s.serve(draft)
+}

@@ -1,0 +1,339 @@
+package e2e
+
+// Probes for each rule that keeps a response from being stored or reused.
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+var storingTopics = []comboTopic{
+	{"marked", onApplication, probeMarkedPages},
+	{"forced", onApplication, func(d dice, s *comboSite) {
+		s.host.add(`cache: {freshness: [{lifetime: 1h, force: true, cache_control: "public, max-age=600"}]}`)
+		probeMarkedPages(d, s)
+	}},
+	{"unmarked", onApplication, probeUnmarkedPages},
+	{"stale", onApplication, func(d dice, s *comboSite) {
+		s.host.add(staleWindows)
+		probeUnmarkedPages(d, s)
+		probeExpiry(d, s)
+	}},
+	{"outage", onApplication, probeOutages},
+	{"static", onApplication, probeStaticFiles},
+	{"freshness", onApplication, probeFreshnessRules},
+	{"updates", onApplication, probeUpdates},
+	{"fallback", onApplication, func(d dice, s *comboSite) { probeReplacements(d, s, "") }},
+	{"error-page", onApplication, func(d dice, s *comboSite) { probeReplacements(d, s, ", status: 404") }},
+	{"try", onApplication, probeTry},
+}
+
+const (
+	staleWindows = `cache: {stale_while_revalidate: 1h, stale_if_error: 1h}`
+	lastYear     = "Wed, 01 Jan 2025 00:00:00 GMT"
+)
+
+// What applications send that do not know of caches.
+var (
+	onlyETag         = []string{"Cache-Control", ""}
+	onlyLastModified = []string{"Cache-Control", "", "ETag", "", "Last-Modified", lastYear}
+	bothValidators   = []string{"Cache-Control", "", "Last-Modified", lastYear}
+)
+
+// personalPage is made for each visitor, and its header keeps it from being stored.
+func personalPage(path string, header ...string) comboResource {
+	return comboResource{path: path, header: header, reads: readsHeader("X-Visitor"), unstorable: true}
+}
+
+// unmarkedPage is made from the cookies, and does not say so. A member may get a guest's version.
+func unmarkedPage(path string, header []string) comboResource {
+	return comboResource{path: path, header: header, reads: readsHeader("Cookie"), static: slices.Contains(header, "Last-Modified")}
+}
+
+func probeMarkedPages(d dice, s *comboSite) {
+	s.note("early hints")
+	s.host.add(`cache: {no_store_headers: [X-Admin, X-Logged-In]}`)
+	for i, header := range [][]string{
+		{"Cache-Control", "private, max-age=3600"},
+		{"Cache-Control", "max-age=3600, no-store"},
+		{"Cache-Control", "public, s-maxage=3600, PRIVATE"},
+		{"Cache-Control", `max-age=3600, private="X-Name"`},
+		{"Cache-Control", "public, max-age=3600\nprivate"},
+		{"CDN-Cache-Control", "max-age=3600, private"},
+		{"CDN-Cache-Control", "max-age=3600, no-store"},
+		{"CDN-Cache-Control", `max-age=3600, private="X-Name"`},
+		{"CDN-Cache-Control", "not valid!", "Cache-Control", "private, max-age=3600"},
+		{"Surrogate-Control", "max-age=3600, no-store"},
+		{"Surrogate-Control", "max-age=3600, private"},
+		{"Surrogate-Control", `content="ESI/1.0"`, "Cache-Control", "private, max-age=3600"},
+		{"Set-Cookie", "session=$variant"},
+		{"Set-Cookie", "session=$variant", "Cache-Control", "public, s-maxage=3600"},
+		{"X-Logged-In", "1", "Cache-Control", "public, max-age=3600"},
+		{"Vary", "*"},
+	} {
+		page := personalPage(fmt.Sprint("/marked/", i), header...)
+		a := memberA
+		if s.name == "forced" && header[0] == "Set-Cookie" {
+			a = a.edit(func(v *comboVisit) { v.private = true })
+		}
+		s.probe(page, a, memberB)
+	}
+	for _, status := range []int{http.StatusMovedPermanently, http.StatusNotFound} {
+		s.probe(comboResource{path: fmt.Sprint("/status/", status), status: status, reads: readsHeader("X-Visitor"),
+			header: []string{"Cache-Control", "private, max-age=3600"}}, memberA, memberB)
+	}
+	s.probe(comboResource{path: "/public"}, memberA, memberB) // but not its early hints
+	s.probe(comboResource{path: "/home", reads: readsSession, respond: sendToMembers("Cache-Control", "private, max-age=3600"), header: []string{"Vary", "Cookie"}},
+		sessionA, guestC, sessionB)
+	s.probe(comboResource{path: "/token", reads: readsHeader("Authorization")},
+		memberA.with("Authorization", "Bearer $"), guestC, memberB.with("Authorization", basicCredentials("other", "other")))
+	s.serve(comboResource{path: "/discreet", reads: readsHeader("X-Visitor"), script: inOrder(memberA.with("Cache-Control", "no-store"), memberB)})
+	s.scope(d.percent(50), "/api/*", `cache: {bypass: true}`)
+	s.probe(personalPage("/api/me"), memberA, memberB)
+	s.scope(d.percent(50), "/stripped", `cache: {strip_set_cookie: true}`)
+	s.probe(comboResource{path: "/stripped", respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
+		w.Header().Set("Set-Cookie", "session="+r.Header.Get("X-Visitor"))
+		sendDocument(w, r, doc)
+	}}, memberA, memberB)
+}
+
+func probeUnmarkedPages(_ dice, s *comboSite) {
+	for i, header := range [][]string{
+		onlyETag, onlyLastModified, bothValidators,
+		{"Cache-Control", "", "ETag", ""},
+		{"Cache-Control", "public", "Last-Modified", lastYear},
+		{"Cache-Control", "no-cache", "ETag", `"same"`},
+		{"Cache-Control", "max-age=0", "ETag", "", "Last-Modified", lastYear},
+		{"Cache-Control", "max-age=0, stale-while-revalidate=600"},
+		{"Cache-Control", "", "Last-Modified", lastYear, "Vary", "Accept-Encoding"},
+	} {
+		page := unmarkedPage(fmt.Sprint("/account/", i), header)
+		page.probes = []comboProbe{sessionA, sessionB, guestC}
+		s.serve(page)
+	}
+	download := unmarkedPage("/download", bothValidators)
+	download.fails, download.failStatus, download.failHeader, download.unstorable = lacksSession, http.StatusUnauthorized, []string{}, true
+	s.probe(download, sessionA, guestC, sessionB)
+	download.path, download.size, download.unstorable = "/video", 1_100_000, false
+	download.script = inOrder(sessionA.with("Range", "bytes=-300"), guestC.with("Range", "bytes=-300"))
+	nameless := unmarkedPage("/nameless", bothValidators)
+	nameless.script = inOrder(memberA.with("Cookie", "$"), guestC)
+	s.serve(download, nameless)
+
+	// Without cookies these may be stored, but only to be revalidated.
+	for i, header := range [][]string{onlyETag, {"Cache-Control", "max-age=0"}, {"Cache-Control", "no-cache, max-age=3600"}} {
+		s.probe(comboResource{path: fmt.Sprint("/revalidated/", i), header: header, reads: readsHeader("X-Visitor")}, memberA, memberB)
+	}
+	for _, status := range []int{http.StatusFound, http.StatusUnauthorized, http.StatusForbidden, http.StatusInternalServerError} {
+		s.probe(comboResource{path: fmt.Sprint("/status/", status), status: status, header: bothValidators, reads: readsHeader("X-Visitor")}, memberA, memberB)
+	}
+	missing := unmarkedPage("/missing", bothValidators)
+	missing.status, missing.probes = http.StatusNotFound, []comboProbe{sessionA, guestC}
+	s.serve(missing)
+}
+
+// expiredHeaders each forbid reuse without revalidation, even with staleWindows.
+var expiredHeaders = [][]string{
+	{"Cache-Control", "max-age=60", "Age", "7200"},
+	{"Cache-Control", "max-age=60", "Date", lastYear},
+	{"Cache-Control", "max-age=60, must-revalidate", "Age", "61"},
+	{"Cache-Control", "max-age=60, proxy-revalidate", "Age", "61"},
+	{"Cache-Control", "max-age=3600, s-maxage=60", "Age", "61"},
+	{"Cache-Control", "max-age=60, stale-while-revalidate=0, stale-if-error=0", "Age", "61"},
+	{"Cache-Control", "max-age=3600, no-cache"},
+	{"Cache-Control", "max-age=0", "Expires", "Thu, 01 Jan 2099 00:00:00 GMT"},
+	{"Cache-Control", "", "Expires", "0", "Last-Modified", lastYear},
+	{"CDN-Cache-Control", "max-age=0"},
+	onlyETag,
+}
+
+func probeExpiry(_ dice, s *comboSite) {
+	for i, header := range expiredHeaders {
+		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("X-Visitor"),
+			script: inOrder(memberA, memberB.with("Cache-Control", "max-stale"))})
+	}
+}
+
+func probeOutages(d dice, s *comboSite) {
+	s.host.add(`cache: {stale_if_error: 1h}`)
+	s.origin.add(`retries: {max: 0}`)
+	outage := []comboProbe{memberB.with(outageHeader, "503"), guestC.with(outageHeader, "no response")}
+	for i, header := range expiredHeaders {
+		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("X-Visitor"), script: inOrder(memberA, outage[0], outage[1])})
+	}
+	for i, header := range [][]string{onlyETag, onlyLastModified, {"Cache-Control", "max-age=0, stale-if-error=600"}} {
+		page := unmarkedPage(fmt.Sprint("/account/", i), header)
+		page.script = inOrder(sessionA, outage[0], outage[1])
+		s.serve(page)
+	}
+	stale := []string{"Cache-Control", "max-age=60", "Age", "61"}
+	s.serve(comboResource{path: "/news", header: stale, script: func(s *comboScene) {
+		for _, protocol := range comboProtocols {
+			s.send(memberA.over(protocol), outage[0].over(protocol))
+		}
+	}})
+	// The members' version is private, so only the guests' may outlive the origin.
+	s.serve(comboResource{path: "/home", header: stale, reads: readsSession, respond: sendToMembers("Cache-Control", "private, max-age=60"),
+		script: inOrder(guestC, sessionA, outage[0])})
+}
+
+// probeStaticFiles requests files without Cache-Control only with cookies.
+func probeStaticFiles(_ dice, s *comboSite) {
+	for i, header := range [][]string{onlyLastModified, bothValidators} {
+		file := unmarkedPage(fmt.Sprint("/logo/", i), header)
+		if file.reads = nil; i == 1 { // what identifies a member must be missing from the guest's request
+			file.reads = readsAll(readsHeader("Cookie"), readsHeader("X-Token"))
+		}
+		var fetched atomic.Bool
+		file.respond = func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
+			fetched.CompareAndSwap(false, r.Header.Get("Cookie") == "")
+			sendDocument(w, r, doc)
+		}
+		file.script = func(s *comboScene) {
+			s.send(sessionA.with("X-Token", "$"), sessionA.with("X-Token", "$"), sessionA.with("X-Token", "$"))
+			if s.await("not fetched as a guest after three requests", fetched.Load) {
+				s.await("not a hit after it was fetched as a guest", func() bool { return s.send(sessionB).isHit() })
+			}
+		}
+		s.serve(file)
+	}
+	download := unmarkedPage("/download", bothValidators)
+	download.fails, download.failStatus, download.failHeader, download.unstorable = lacksSession, http.StatusUnauthorized, []string{}, true
+	download.script = inOrder(slices.Repeat([]comboProbe{sessionA, sessionB}, 5)...)
+
+	// Check 4 allows no fetch as a guest for these.
+	var used atomic.Bool
+	link := comboResource{path: "/one-time", header: bothValidators, status: http.StatusGone, unstorable: true, script: inOrder(sessionA, sessionA, sessionA),
+		respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
+			if used.Swap(true) {
+				w.WriteHeader(http.StatusGone)
+			} else {
+				sendDocument(w, r, doc)
+			}
+		}}
+	s.serve(download, link)
+	for i, header := range [][]string{onlyETag, {"Cache-Control", "private", "Last-Modified", lastYear}, append([]string{"Set-Cookie", "a=b"}, bothValidators...)} {
+		page := personalPage(fmt.Sprint("/page/", i), header...)
+		page.script = func(s *comboScene) {
+			s.send(sessionA, sessionB, sessionA, sessionB)
+			<-time.After(joinTime)
+		}
+		s.serve(page)
+	}
+}
+
+// probeFreshnessRules requests personal pages that each rule must leave alone.
+func probeFreshnessRules(d dice, s *comboSite) {
+	for i, c := range []struct {
+		rule   string
+		header []string
+		status int
+	}{
+		{`lifetime: 1h, types: ["image/*", text/css]`, onlyETag, 0},
+		{`lifetime: 1h, status: [404, 3xx]`, onlyETag, 0},
+		{`lifetime: 1h`, onlyETag, http.StatusForbidden},
+		{`lifetime: 1h`, []string{"Cache-Control", "max-age=0"}, 0},
+		{`lifetime: 1h`, []string{"Cache-Control", "no-cache"}, 0},
+		{`lifetime: 0s, force: true`, nil, 0},
+		{`cache_control: max-age=600`, onlyETag, 0},
+		{`lifetime: 1h, ignore: [no-cache, no-store, vary]`, []string{"Cache-Control", "private"}, 0},
+		{`lifetime: 1h, ignore: [no-cache, private, vary]`, []string{"Cache-Control", "no-store"}, 0},
+		{`lifetime: 1h, ignore: [no-cache, no-store, private]`, []string{"Vary", "X-Visitor"}, 0},
+		{`lifetime: 1h, ignore: [no-cache, no-store, private, vary]`, []string{"Set-Cookie", "session=$variant"}, 0},
+	} {
+		path := fmt.Sprint("/rule/", i)
+		s.scope(d.percent(50), path, `cache: {freshness: [{`+c.rule+`}]}`)
+		s.serve(comboResource{path: path, header: c.header, status: c.status, reads: readsHeader("X-Visitor"), script: inOrder(memberA, memberB, sessionA, guestC)})
+	}
+	s.scope(d.percent(50), "/untargeted", `cache: {targets: []}`)
+	s.probe(personalPage("/untargeted", "Cache-Control", "private", "CDN-Cache-Control", "max-age=3600"), memberA, memberB)
+}
+
+// probeUpdates covers the responses that change or replace a stored one: 304, HEAD and POST.
+func probeUpdates(_ dice, s *comboSite) {
+	const fresh = "max-age=3600"
+	s.host.add(`cache: {no_store_headers: [X-Logged-In]}`)
+	for i, update := range [][]string{
+		{"Set-Cookie", "session=$variant", "Cache-Control", fresh},
+		{"X-Name", "$variant", "Cache-Control", "private, " + fresh},
+		{"X-Name", "$variant", "Cache-Control", "no-store, " + fresh},
+		{"X-Name", "$variant", "Cache-Control", fresh, "Vary", "X-Visitor"},
+		{"X-Logged-In", "$variant", "Cache-Control", fresh},
+	} {
+		s.probe(comboResource{path: fmt.Sprint("/renewed/", i), header: []string{"Cache-Control", "no-cache"}, respond: sendWith304(update...)}, memberA, memberB, guestC)
+		s.serve(comboResource{path: fmt.Sprint("/head/", i), respond: sendWith304(update...), script: inOrder(memberA, headPassed(memberB), guestC)})
+	}
+	s.serve(comboResource{path: "/head/token", respond: sendWith304("X-Name", "$variant"), script: inOrder(guestC, memberA.method("HEAD", "").with("Authorization", "Bearer $"), guestC)},
+		comboResource{path: "/renewed/unmarked", header: onlyETag, respond: sendWith304("X-Name", "$variant", "Last-Modified", lastYear), static: true,
+			script: inOrder(guestC, sessionA, guestC)})
+
+	// This origin confirms any ETag, but names the right one.
+	s.serve(comboResource{path: "/careless", header: []string{"Cache-Control", "no-cache"}, reads: readsHeader("X-Visitor"), script: inOrder(memberA, memberB),
+		respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
+			if r.Header.Get("If-None-Match") != "" {
+				w.WriteHeader(http.StatusNotModified)
+			} else {
+				sendDocument(w, r, doc)
+			}
+		}})
+
+	post := memberA.method("POST", "a")
+	for i, c := range []struct {
+		write  comboProbe
+		header []string
+	}{
+		{post, []string{"Content-Location", ""}},
+		{post, []string{"Content-Location", "/other"}},
+		{post, []string{"Content-Location", "//other.test/form/2"}},
+		{post, []string{"Cache-Control", "private, " + fresh}},
+		{post, []string{"Set-Cookie", "session=$variant"}},
+		{post, []string{"Vary", "X-Visitor"}},
+		{post, bothValidators},
+		{post.with("Authorization", "Bearer $"), nil},
+		{memberA.method("PUT", "a"), nil},
+		{memberA.method("DELETE", ""), nil},
+		{memberA.method("OPTIONS", ""), nil},
+	} {
+		path := fmt.Sprint("/form/", i)
+		s.serve(comboResource{path: path, header: append([]string{"Content-Location", path}, c.header...), reads: readsHeader("X-Visitor"), script: inOrder(c.write, memberB)})
+	}
+	s.serve(comboResource{path: "/read", reads: func(r *comboRequest) string { return r.method }, exact: true,
+		script: inOrder(memberA, memberB.method("POST", ""), memberA, memberB.method("OPTIONS", ""))})
+}
+
+// addRefusedPages adds pages whose error for guests must not be stored, nor what replaces it.
+func (s *comboSite) addRefusedPages(status int, more ...[]string) {
+	s.host.add(`cache: {no_store_headers: [X-Logged-In]}`)
+	const fresh = "max-age=3600"
+	for i, header := range append(more, nil,
+		[]string{"Cache-Control", "no-store, " + fresh},
+		[]string{"Cache-Control", fresh, "CDN-Cache-Control", "private"},
+		[]string{"Cache-Control", fresh, "Set-Cookie", "a=b"},
+		[]string{"Cache-Control", fresh, "X-Logged-In", "0"},
+		[]string{"Cache-Control", fresh, "Vary", "Cookie"},
+	) {
+		page := comboResource{path: fmt.Sprintf("/members/%d/%d", status, i), header: []string{"Cache-Control", "private"}, reads: readsSession,
+			fails: lacksSession, failStatus: status, failHeader: header, script: inOrder(guestC, sessionA)}
+		s.serve(page)
+	}
+}
+
+func probeReplacements(d dice, s *comboSite, status string) {
+	other := s.startServer(d, func(w http.ResponseWriter, r *http.Request, got *comboRequest) {
+		if newDice(s.round.seed, got.path).percent(50) {
+			w.Header().Set("CDN-Cache-Control", "max-age=3600")
+		}
+		s.serveFallback(w, r, got)
+	})
+	s.host.add(`fallback: {statuses: [403, 404, 500], origins: [%s]%s}`, s.addOrigin("other", other), status)
+	s.addRefusedPages(http.StatusForbidden, []string{}, []string{"Cache-Control", "no-cache"})
+	s.serve(comboResource{path: "/fragile", fails: lacksSession, failStatus: http.StatusInternalServerError, failHeader: []string{}, script: inOrder(guestC, sessionA)})
+}
+
+func probeTry(_ dice, s *comboSite) {
+	s.origin.add(`try: ["{path}", %s]`, startPage.path)
+	s.addRefusedPages(http.StatusNotFound)
+}
