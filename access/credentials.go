@@ -17,7 +17,7 @@ import (
 // from r. After NeedsHandler, Authorize must follow. realms are those of r's host.
 func (a *Access) CheckCredentials(r *message.Request, realms []route.Realm) (v Verdict) {
 	required := &r.Route.Credentials
-	if r.Method == "PURGE" && r.Route.Respond == nil {
+	if r.Route.IsPurge(r.Method) && r.Route.Respond == nil {
 		return v // needs a token or an address of purge_from instead
 	}
 	if required.Signature != nil {

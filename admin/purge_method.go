@@ -1,14 +1,18 @@
 package admin
 
-// The method PURGE, as caches before us have it: one URL, at once.
+// purge_method.go turns requests with the methods PURGE, BAN and PURGEKEYS into purges.
 
 import (
-	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strconv"
 	"strings"
 
 	"edgecdn/purge"
+	"edgecdn/purge/forms"
 )
 
 // Fields of PURGE.
@@ -36,24 +40,31 @@ func (s *Server) purgeMethod(w http.ResponseWriter, r *http.Request) {
 		}
 		target = scheme + "://" + r.Host + target
 	}
-	s.purgeURL(w, r, target)
+	var p MethodPurge
+	p.Scheme, target, _ = strings.Cut(target, "://")
+	end := strings.IndexAny(target+"/", "/?")
+	p.Host = target[:end]
+	p.Selection, p.Problem = forms.Parse(r.Method, "/"+strings.TrimPrefix(target[end:], "/"), r.Header, nil)
+	s.purgeSelection(w, r, &p)
 }
 
-// PublicPurge is a request with the method PURGE that came in on a public listener, on a
-// route that allows it.
-type PublicPurge struct {
-	// URL as the cache knows it.
-	URL string
-	// Groups of Host to purge instead; none for the URL.
-	Groups []string
-	Host   string
+// MethodPurge is a request with a purge method, on a route that allows it.
+type MethodPurge struct {
+	forms.Selection
+	Scheme string
+	// Host is the request's, which a token must cover. It is "" if that is only the node's address.
+	Host string
+	// OtherHosts are purged too, as far as a token covers them.
+	OtherHosts []string
+	// Problem says why the request is refused. Only a sender that may purge learns it.
+	Problem error
 	// Trusted is the client's address where it needs no token, else "".
 	Trusted string
 }
 
-// PurgeOnPublicListener answers a PublicPurge. It wants the same tokens as the admin
+// PurgeOnPublicListener answers a MethodPurge. It wants the same tokens as the admin
 // listener, unless the client is trusted. The request goes no further, whatever it is.
-func (s *Server) PurgeOnPublicListener(w http.ResponseWriter, r *http.Request, p PublicPurge) {
+func (s *Server) PurgeOnPublicListener(w http.ResponseWriter, r *http.Request, p MethodPurge) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	c := &credential{name: "address " + p.Trusted, scopes: []Scope{ScopePurge}, use: new(use)}
@@ -62,59 +73,116 @@ func (s *Server) PurgeOnPublicListener(w http.ResponseWriter, r *http.Request, p
 			return
 		}
 	}
-	r = r.WithContext(withCredential(r.Context(), c))
-	switch {
-	case !s.authorize(w, r, c, ScopePurge):
-	case len(p.Groups) == 0:
-		s.purgeURL(w, r, p.URL)
-	default:
-		s.purgeNamed(w, r, purge.Group, "groups", p.Groups, p.Host)
+	if r = r.WithContext(withCredential(r.Context(), c)); s.authorize(w, r, c, ScopePurge) {
+		s.purgeSelection(w, r, &p)
 	}
 }
 
-// purgeURL purges one URL and answers with the receipt.
-func (s *Server) purgeURL(w http.ResponseWriter, r *http.Request, raw string) {
-	s.purgeNamed(w, r, purge.URL, "url", []string{raw}, "")
-}
-
-// purgeNamed purges what is named and answers with the receipt. host is that of groups.
-func (s *Server) purgeNamed(w http.ResponseWriter, r *http.Request, kind purge.Kind, field string, names []string, host string) {
+// purgeSelection makes p's purges once all are known to be valid and allowed, and responds with the receipt
+// of the first.
+func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *MethodPurge) {
 	purges := s.purges(w)
 	if purges == nil {
 		return
 	}
 	c := credentialOf(r)
-	p := &purgeBody{Request: purge.Request{Kind: kind, Reason: methodPurge, Actor: c.name}, fields: []string{field}}
+	all, err := p.bodies(c, r)
+	if err != nil {
+		s.refusePurge(w, r, fmt.Sprintf("%s %s%.200s", r.Method, p.Host, r.URL.Path), http.StatusBadRequest, err.Error(), nil)
+		return
+	}
+	key, ok := idempotencyKey(w, r)
+	if !ok || slices.ContainsFunc(all, func(body *purgeBody) bool { return !s.allowed(w, r, c, body) }) {
+		return
+	}
+	var first purge.Receipt
+	for i, body := range all {
+		if body.Key = key; key != "" && i > 0 {
+			body.Key += " " + strconv.Itoa(i) // no client's key has a space
+		}
+		// WordPress plugins disconnect without reading the response.
+		receipt, err := purges.Purge(context.WithoutCancel(r.Context()), body.Request)
+		if err != nil {
+			s.failPurge(w, r, body, err)
+			return
+		}
+		s.stats.PurgesAccepted.Add(1)
+		s.audit.note(c, r, body.what(), http.StatusOK, "purge "+receipt.ID.String())
+		if i == 0 {
+			first = receipt
+		}
+	}
+	writeJSON(w, http.StatusOK, first)
+}
+
+// methodPurgesMax limits the purges of one request. Cache tags take one for each host and 256 tags.
+const methodPurgesMax = 256
+
+// bodies returns the purges that together cover p.
+func (p *MethodPurge) bodies(c *credential, r *http.Request) (all []*purgeBody, err error) {
 	soft := r.Header.Get(softField)
-	p.Soft = soft == "1"
-	problem := ""
+	if p.Problem != nil {
+		return nil, p.Problem
+	} else if soft != "" && soft != "0" && soft != "1" {
+		return nil, errors.New(softField + " must be 1 for a soft purge, and 0 or omitted for a hard purge")
+	}
+	hosts := slices.DeleteFunc(slices.Clone(p.OtherHosts), func(host string) bool { return !c.mayPurge(host) })
+	if p.Host != "" || len(hosts) == 0 {
+		hosts = slices.Insert(hosts, 0, p.Host)
+	}
+	for _, host := range p.Hosts {
+		if !slices.Contains(hosts, host) {
+			return nil, fmt.Errorf("the request names the host %.80q, which it does not reach: send it as Host", host)
+		}
+	}
+	for _, host := range hosts {
+		kind, field, targets, problem := p.targets(host)
+		if problem != "" {
+			return nil, errors.New(problem)
+		}
+		for i, target := range targets {
+			if len(all) == 0 || len(all[len(all)-1].Targets) == kind.Max() || kind == purge.Group && i == 0 {
+				request := purge.Request{Kind: kind, Reason: r.Method, Actor: c.name, Soft: p.Soft || soft == "1"}
+				all = append(all, &purgeBody{Request: request, fields: []string{field}})
+			}
+			last := all[len(all)-1]
+			last.Targets = append(last.Targets, target)
+		}
+		if len(all) > methodPurgesMax {
+			return nil, fmt.Errorf("%d cache tags on %d hosts are too many for one request", len(p.Tags), len(hosts))
+		}
+	}
+	return all, nil
+}
+
+// targets returns what p selects on one host, and the API's field for that kind.
+func (p *MethodPurge) targets(host string) (kind purge.Kind, field string, targets []purge.Target, problem string) {
+	kind, field, names := purge.URL, "url", []string{p.Scheme + "://" + host + p.Path}
+	if p.Kind != forms.URL {
+		// The scheme decides whether the port is the default one.
+		root, problem := purge.URL.Parse(p.Scheme + "://" + host)
+		if problem != "" {
+			return "", "", nil, problem
+		}
+		host = root.Host
+	}
+	switch {
+	case p.Kind == forms.Tags:
+		kind, field, names = purge.Group, "groups", p.Tags
+	case p.Kind == forms.Folder && p.Path != "":
+		kind, field, names = purge.Prefix, "prefixes", []string{host + p.Path}
+	case p.Kind != forms.URL:
+		kind, field, names = purge.Host, "hosts", []string{host}
+	}
 	for _, name := range names {
-		target, wrong := kind.Parse(name)
-		if host != "" {
+		target, problem := kind.Parse(name)
+		if problem != "" {
+			return "", "", nil, problem
+		}
+		if kind == purge.Group {
 			target.Host = host
 		}
-		p.Targets, problem = append(p.Targets, target), cmp.Or(problem, wrong)
+		targets = append(targets, target)
 	}
-	if len(names) > kind.Max() {
-		problem = fmt.Sprintf("too many cache tags (%d): a purge takes at most %d", len(names), kind.Max())
-	}
-	if problem == "" && soft != "" && soft != "0" && !p.Soft {
-		problem = softField + " must be 1 for a soft purge, and 0 or omitted for a hard purge"
-	}
-	if problem != "" {
-		s.refusePurge(w, r, fmt.Sprintf("purge %s %s", field, strings.Join(names, " ")), http.StatusBadRequest, problem, nil)
-		return
-	}
-	var ok bool
-	if p.Key, ok = idempotencyKey(w, r); !ok || !s.allowed(w, r, c, p) {
-		return
-	}
-	receipt, err := purges.Purge(r.Context(), p.Request)
-	if err != nil {
-		s.failPurge(w, r, p, err)
-		return
-	}
-	s.stats.PurgesAccepted.Add(1)
-	s.audit.note(c, r, p.what(), http.StatusOK, "purge "+receipt.ID.String())
-	writeJSON(w, http.StatusOK, receipt)
+	return kind, field, targets, ""
 }

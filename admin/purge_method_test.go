@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"edgecdn/purge"
+	"edgecdn/purge/forms"
 )
 
 func TestPurgeMethod(t *testing.T) {
@@ -71,7 +72,7 @@ func TestPurgeOnPublicListener(t *testing.T) {
 	send := func(authorization string) *httptest.ResponseRecorder {
 		r := ask{method: "PURGE", path: "/a", host: "www.example.com", authorization: authorization}.request()
 		w := httptest.NewRecorder()
-		s.PurgeOnPublicListener(w, r, PublicPurge{URL: "https://www.example.com/a"})
+		s.PurgeOnPublicListener(w, r, MethodPurge{Selection: forms.Selection{Kind: forms.URL, Path: "/a"}, Scheme: "https", Host: "www.example.com"})
 		contract.check(r, "", w)
 		return w
 	}

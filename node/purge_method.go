@@ -1,47 +1,170 @@
 package node
 
-// PURGE on public listeners: answered by the operators' side, and by nobody else.
+// purge_method.go takes PURGE, BAN and PURGEKEYS on the public listeners, and decides which hosts they reach.
 
 import (
+	"errors"
+	"fmt"
 	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
 
 	"edgecdn/admin"
-	"edgecdn/cache/policy"
+	"edgecdn/internal/authority"
 	"edgecdn/message"
+	"edgecdn/purge/forms"
+	"edgecdn/route"
 )
 
-// methodPurge is let in where a route says so.
-const methodPurge = "PURGE"
-
 // bare says for what the handler needs no header but the cache's.
-func bare(r *message.Request) bool { return r.Method != methodPurge }
+func bare(r *message.Request) bool { return !route.IsPurgeMethod(r.Method) }
 
-// keepPurges lets all but PURGE through to next: no origin ever sees one.
-func (n *node) keepPurges(next http.Handler) http.Handler {
+func (n *node) addressPurgeRoute(method, host string, client netip.Addr) *route.Route {
+	return n.table.Load().AddressPurgeRoute(method, host, client)
+}
+
+// interceptPurges passes all requests except purges to next, so that no origin sees a purge.
+func (n *node) interceptPurges(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != methodPurge {
+		if !route.IsPurgeMethod(r.Method) {
 			next.ServeHTTP(w, r)
-			return
+		} else if req := message.FromContext(r.Context()); req.Route.IsPurge(r.Method) {
+			n.servePurge(w, r, req)
+		} else {
+			next.ServeHTTP(w, r)
 		}
-		req := message.FromContext(r.Context())
-		if req.EarlyData {
-			// Whoever recorded it could send it again (RFC 8470 5.2).
-			http.Error(w, "425 Too Early: resend the request after the TLS handshake", http.StatusTooEarly)
-			return
-		}
-		p := admin.PublicPurge{URL: req.Scheme + "://" + req.Host + req.Target, Groups: policy.PurgedGroups(req), Host: req.Host}
-		client := req.Client.Addr()
-		switch trusted := req.Route.PurgeFrom.Contains(client); {
-		case trusted && !req.Proxied:
-			p.Trusted = client.String()
-		case req.Route.Purge: // with a token
-		case trusted:
-			http.Error(w, "403 Forbidden: the request came through a proxy that server.forwarded does not trust", http.StatusForbidden)
-			return
-		default:
-			http.Error(w, "403 Forbidden: this address may not purge", http.StatusForbidden)
-			return
-		}
-		n.admin.PurgeOnPublicListener(w, r, p)
 	})
+}
+
+func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.Request) {
+	if req.EarlyData {
+		// Whoever recorded it could send it again (RFC 8470 5.2).
+		http.Error(w, "425 Too Early: resend the request after the TLS handshake", http.StatusTooEarly)
+		return
+	}
+	p := admin.MethodPurge{Scheme: req.Scheme}
+	client := req.Client.Addr()
+	switch trusted := req.Route.PurgeFrom.Contains(client); {
+	case trusted && !req.Proxied:
+		p.Trusted = client.String()
+	case req.Route.Purge: // with a token
+	case trusted:
+		http.Error(w, "403 Forbidden: the request came through a proxy that server.forwarded does not trust", http.StatusForbidden)
+		return
+	default:
+		http.Error(w, "403 Forbidden: this address may not purge", http.StatusForbidden)
+		return
+	}
+	scope := purgeScope{table: n.table.Load(), req: req, trusted: p.Trusted != ""}
+	p.Problem = scope.resolve(&p, r.Header)
+	n.admin.PurgeOnPublicListener(w, r, p)
+}
+
+// purgeScope finds what one purge request reaches.
+type purgeScope struct {
+	table   *route.Table
+	req     *message.Request
+	trusted bool // by purge_from; otherwise the request needs a token
+}
+
+// resolve sets p's selection and hosts.
+//
+// A path belongs to the request's host. Cache tags belong to the application, so they are purged under all names of
+// its hosts entry. So is everything that is sent to the node's address instead of a name.
+func (s *purgeScope) resolve(p *admin.MethodPurge, header http.Header) (err error) {
+	req := s.req
+	names := s.table.PurgeNames(req.Host, req.Client.Addr())
+	if p.Selection, err = forms.Parse(req.Method, req.Target, header, s.tagHeaders(names)); err != nil {
+		return err
+	}
+	own, served := s.routeFor(req.Host, req.Target)
+	listed := slices.Contains(names, authority.WithoutPort(req.Host))
+	toNode := route.IsNodeAddress(req.Host) && slices.ContainsFunc(names, func(name string) bool { return name == "*" || !route.IsNodeAddress(name) })
+	if toNode && served && !listed { // "*" matches the address, which may be the one that visitors use
+		if toNode = false; p.Kind != forms.URL && *own.Key.Host {
+			return errWildcard
+		}
+	}
+	if toNode && p.Kind == forms.URL && p.Path == "/" { // this is how Shopware clears the cache
+		p.Kind, p.Path = forms.Folder, ""
+	}
+	if served {
+		if p.Host = req.Host; !s.permits(req.Host, &p.Selection) {
+			return errors.New("this route may not purge beyond its own path: set purge_from or purge on the host")
+		}
+	}
+	if !toNode && p.Kind != forms.Tags && p.Kind != forms.AllTags {
+		return nil
+	}
+	return s.addOtherHosts(p, names, toNode && !listed)
+}
+
+var errWildcard = errors.New("the request is sent to an address, and edge cannot tell which names a wildcard stands for: " +
+	"send the site's name as Host, or list the site's names and this address under names")
+
+// addOtherHosts adds the names that the sender may purge. With complete, it is an error if a wildcard hides others.
+func (s *purgeScope) addOtherHosts(p *admin.MethodPurge, names []string, complete bool) error {
+	// Visitors may use the port that the purge came to, which is then part of the stored host.
+	port := strings.TrimPrefix(s.req.Host, authority.WithoutPort(s.req.Host))
+	for _, name := range names {
+		sample := strings.Replace(name, "*", "any", 1)
+		r, ok := s.routeFor(sample, s.req.Target)
+		switch {
+		case !ok || !s.permits(sample, &p.Selection):
+		case sample != name && *r.Key.Host:
+			if complete {
+				return errWildcard
+			}
+		default:
+			for _, host := range []string{sample, sample + port} {
+				if host != p.Host && !slices.Contains(p.OtherHosts, host) {
+					p.OtherHosts = append(p.OtherHosts, host)
+				}
+			}
+		}
+	}
+	if p.Host == "" && len(p.OtherHosts) == 0 {
+		return fmt.Errorf("no host accepts a purge of %.80q from this address", s.req.Target)
+	}
+	return nil
+}
+
+// tagHeaders returns cache.groups for the request: its route's, or those of all hosts that it may reach.
+func (s *purgeScope) tagHeaders(names []string) []string {
+	headers := slices.Clone(s.req.Route.Groups)
+	if _, served := s.routeFor(s.req.Host, s.req.Target); !served {
+		for _, name := range names {
+			if r, ok := s.routeFor(strings.Replace(name, "*", "any", 1), s.req.Target); ok {
+				headers = append(headers, r.Groups...)
+			}
+		}
+	}
+	return headers
+}
+
+// permits reports whether the sender could have sent the purge to host, with the top of the selection as its path.
+func (s *purgeScope) permits(host string, selection *forms.Selection) bool {
+	target := s.req.Target
+	switch selection.Kind {
+	case forms.URL:
+		target = selection.Path
+	case forms.Folder, forms.AllTags:
+		target = selection.Path + "/"
+	}
+	r, ok := s.routeFor(host, target)
+	return ok && (s.trusted && r.PurgeFrom.Contains(s.req.Client.Addr()) || !s.trusted && r.Purge)
+}
+
+// routeFor returns the route, with its rules applied, that the request would have for another host and target.
+func (s *purgeScope) routeFor(host, target string) (*route.Route, bool) {
+	req := s.req
+	r, err := s.table.Match(host, target)
+	if err == nil {
+		r, err = r.Apply(&route.Request{
+			Method: req.Method, Scheme: req.Scheme, Host: host, Target: target, Fields: req.Fields,
+			Client: req.Client.Addr(), Country: req.Country, Port: req.Local.Port(),
+		})
+	}
+	return r, err == nil
 }

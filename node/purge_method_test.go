@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,7 +14,10 @@ import (
 	"edgecdn/admin"
 	"edgecdn/config"
 	"edgecdn/message"
+	"edgecdn/route"
 )
+
+const methodPurge = "PURGE"
 
 // Whatever becomes of a PURGE, no origin sees it.
 func TestPurgeOnPublicListeners(t *testing.T) {
@@ -114,9 +118,87 @@ hosts:
 func TestPurgeInEarlyData(t *testing.T) {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequest(methodPurge, "https://www.example.com/", nil)
-	r = r.WithContext(message.NewContext(r.Context(), &message.Request{EarlyData: true}))
-	(&node{}).keepPurges(nil).ServeHTTP(w, r)
+	r = r.WithContext(message.NewContext(r.Context(), &message.Request{EarlyData: true, Route: new(route.Route)}))
+	(&node{}).interceptPurges(nil).ServeHTTP(w, r)
 	if w.Code != http.StatusTooEarly {
 		t.Errorf("status %d", w.Code)
+	}
+}
+
+const purgeScopeSites = `
+origins: {web: {url: WEB}}
+hosts:
+  - names: [shop.test, outlet.test]
+    origin: web
+    purge_from: [127.0.0.1]
+    cache: {groups: [xkey]}
+    redirects: [{path: /moved, to: /new}]
+  - {names: [closed.test], origin: web, cache: {groups: [xkey]}}
+  - {names: [blog.test], origin: web, routes: [{path: /blog/*, purge_from: [127.0.0.1]}]}
+  - {names: [varnish.test], origin: web, purge_from: [192.0.2.1], methods: [GET, BAN]}
+`
+
+func TestPurgeReachesOnlyPermittedHosts(t *testing.T) {
+	s := startRuleSite(t, purgeScopeSites)
+	const get = "GET /blog/a | X-Say: xkey: p1 > 200"
+	for _, c := range []struct{ host, request, purged string }{
+		{"shop.test", "PURGE / | xkey: p1 > 200", "shop.test outlet.test"},
+		{"shop.test", "PURGE / | xkey: " + manyTags(600) + " p1 | Idempotency-Key: 1 > 200", "shop.test outlet.test"},
+		{"shop.test", "PURGE /.* > 200", "shop.test"},
+		{"shop.test", "PURGE / > 200", ""},
+		{"shop.test", "PURGE /moved > 200", ""},
+		{"shop.test", "PURGE /blog/a | Cache-Tags: p1 > 400", ""},
+		{"shop.test", "BAN / | X-Host: ^(shop.test|closed.test)$ > 400", ""},
+		{"shop.test", "BAN / | Via: 1.1 other > 403", ""},
+		{"10.0.0.7:6081", "PURGE / | xkey: p1 > 200", "shop.test outlet.test"},
+		{"cache", "PURGE /blog/a > 200", "shop.test outlet.test"},
+		{"cache", "BAN / | X-Forwarded-For: 192.0.2.9 > 421", ""},
+		{"cache", "GET /blog/a > 421", ""},
+		{"typo.test", "PURGE / > 421", ""},
+		{"blog.test", "PURGE /blog/.* > 200", "blog.test"},
+		{"blog.test", "PURGE /blog/b | X-Magento-Tags-Pattern: .* > 400", ""},
+		{"closed.test", "BAN / | xkey: p1 > 200 | saw BAN /", ""},
+		{"varnish.test", "BAN /other > 200 | saw BAN /other", ""},
+	} {
+		hosts := []string{"shop.test", "outlet.test", "closed.test", "blog.test"}
+		for _, host := range hosts {
+			s.expect(host, get)
+		}
+		s.expect(c.host, c.request)
+		for _, host := range hosts {
+			want := "*hit*"
+			if slices.Contains(strings.Fields(c.purged), host) {
+				want = "*stored*"
+			}
+			if s.expect(host, get+" | Cache-Status: "+want); t.Failed() {
+				t.Fatalf("after %.80s to %s", c.request, c.host)
+			}
+		}
+	}
+}
+
+func manyTags(n int) string {
+	tags := make([]string, n)
+	for i := range tags {
+		tags[i] = fmt.Sprint("a", i)
+	}
+	return strings.Join(tags, " ")
+}
+
+// edge cannot list the names behind a wildcard, so it must not confirm a purge that was meant for them.
+func TestPurgeToAnAddressWithWildcards(t *testing.T) {
+	site := func(host string) *ruleSite {
+		return startRuleSite(t, "origins: {web: {url: WEB}}\nhosts: [{origin: web, purge_from: [127.0.0.1], "+host+"}]")
+	}
+	const get = "GET /a | X-Say: Cache-Tag: p1 > 200 | Cache-Status: *stored*"
+	s := site(`names: ["*"]`)
+	s.expect("127.0.0.1", get, "PURGE /a > 200", get, "PURGE / | Cache-Tag: p1 > 400", "PURGE /.* > 400")
+	s.expect("www.a.test", get, "PURGE / | Cache-Tag: p1 > 200", get)
+	site(`names: [a.test, "*.a.test"]`).expect("127.0.0.1", "PURGE / | Cache-Tag: p1 > 400")
+	for _, host := range []string{`names: ["*"], cache: {key: {host: false}}`, `names: ["*", www.a.test, 127.0.0.1]`} {
+		s = site(host)
+		s.expect("www.a.test", get)
+		s.expect("127.0.0.1", "PURGE / | Cache-Tag: p1 > 200")
+		s.expect("www.a.test", get)
 	}
 }

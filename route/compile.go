@@ -91,6 +91,9 @@ func compileHost(given *Host, index int) *host {
 		return r
 	}
 	out := &host{exact: make(map[string]*Route), prefix: make(map[string]*Route), rules: refined}
+	for _, name := range h.Names {
+		out.names = append(out.names, strings.ToLower(name))
+	}
 	out.origins, out.pathDecides = h.origins(), h.pathDecides()
 	out.own = compile("/*", &h.Policy)
 	out.own.Access.name(name, "")

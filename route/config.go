@@ -58,8 +58,8 @@ type Path struct {
 type Policy struct {
 	// Name of the origin for cache misses, or `published` for files uploaded with `edge publish`.
 	Origin string `yaml:"origin"`
-	// Client addresses and networks that may send PURGE without a token; keep the list narrow.
-	// Proxied PURGE requests are refused unless the proxy is in `server.forwarded.trust`.
+	// Client addresses and networks that may send PURGE, BAN and PURGEKEYS without a token; keep the list narrow.
+	// Proxied purges are refused unless the proxy is in `server.forwarded.trust`.
 	PurgeFrom []string `yaml:"purge_from"`
 	// Allowed request methods; others get 405. GET includes HEAD. Default: all except CONNECT and TRACE.
 	Methods []string `yaml:"methods"`

@@ -111,7 +111,7 @@ func (b *pathBuffer) recycle() {
 // path as sent, and applied has the checks that the request must pass.
 func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer) (*Route, error) {
 	path, _, _ := strings.Cut(r.Target, "?")
-	if own := applied.restrictions(0); applied.Respond != nil || r.Method == "PURGE" || !strings.HasPrefix(path, "/") || own.refuse(r) {
+	if own := applied.restrictions(0); applied.Respond != nil || applied.IsPurge(r.Method) || !strings.HasPrefix(path, "/") || own.refuse(r) {
 		return applied, nil // the client gets no content of an origin
 	}
 	in := inspection{guard: g, pathBuffer: buffer, request: *r, path: path, matched: matched, applied: applied}

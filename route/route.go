@@ -139,7 +139,7 @@ const defaultMethods = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS"
 // client's fields to scripts. GET lets HEAD in too. PURGE is for the edge itself
 // and has its own switch.
 func (r *Route) Allows(method string) bool {
-	if method == "PURGE" {
+	if r.IsPurge(method) {
 		return r.Purge || len(r.PurgeFrom) > 0
 	}
 	if r.Methods == nil {

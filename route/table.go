@@ -18,10 +18,13 @@ type Table struct {
 	rest     *host            // "*", or nil
 	names    []string
 	secrets  map[*host]Secrets
+
+	addressPurges addressPurges
 }
 
 // host is one compiled Host. Paths are normalised patterns without "/*".
 type host struct {
+	names   []string // in lower case
 	origins []string
 	// pathDecides: dot segments are refused, because origins resolve them in different ways.
 	pathDecides bool
@@ -59,8 +62,10 @@ func NewTable(hosts []Host) (*Table, error) {
 			return nil, err
 		}
 		t.names = append(t.names, compiled.own.Host)
-		for _, name := range hosts[i].Names {
-			name = strings.ToLower(name)
+		if len(compiled.own.PurgeFrom) > 0 {
+			t.addressPurges.hosts = append(t.addressPurges.hosts, compiled)
+		}
+		for _, name := range compiled.names {
 			if name == "*" {
 				t.rest = wildcard
 			} else if suffix, ok := strings.CutPrefix(name, "*"); ok {
@@ -71,7 +76,7 @@ func NewTable(hosts []Host) (*Table, error) {
 		}
 	}
 	t.collectSecrets()
-	return t, nil
+	return t, t.compileAddressPurges(hosts)
 }
 
 // loadHost compiles a host, or its previews, and reads its files.

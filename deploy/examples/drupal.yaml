@@ -1,5 +1,5 @@
 # Drupal. Visitors without a session share cached pages, whatever other cookies and tracking
-# parameters they have. Configure Drupal to send PURGE, with a URL or with tags in Cache-Tags.
+# parameters they have. Configure Drupal to send BAN or PURGE, with a URL or with tags in Cache-Tags.
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:
@@ -7,7 +7,6 @@ origins:
 hosts:
   - names: [www.example.com]
     origin: web
-    methods: [GET, POST, PUT, PATCH, DELETE, OPTIONS] # so that a BAN fails visibly
     purge_from: [127.0.0.1] # Drupal's address
     cache:
       key: {query: {deny: [gclid, "utm_*"]}, only: true}

@@ -10,6 +10,8 @@ origins:
 hosts:
   - names: [www.example.com]
     origin: web
+    methods: [GET, POST, PUT, PATCH, DELETE, OPTIONS]
+    purge_from: [127.0.0.1] # the address of WordPress, for a purge plugin
     cache:
       key: {only: true} # pages for the cache are fetched without cookies
       freshness:
@@ -22,7 +24,10 @@ hosts:
         X-Xss-Protection: "1; mode=block"
         X-Cache: "{cache}"
     rules:
-      - when: {path: [".*", "/**/uploads/**.php/*", "/**/files/**.php/*"], not: {path: [/.well-known/*]}}
+      - when: # not for PURGE, because plugins purge "/.*"
+          path: [".*", "/**/uploads/**.php/*", "/**/files/**.php/*"]
+          methods: [GET, POST, PUT, PATCH, DELETE, OPTIONS]
+          not: {path: [/.well-known/*]}
         respond: {status: 403}
       - when: {path: [wp-admin, wp-json, "wp-*.php", xmlrpc.php, index.php, feed, "sitemap*.xml", cart, checkout, my-account]}
         cache: {bypass: true}

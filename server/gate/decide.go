@@ -83,7 +83,7 @@ func (x *Exchange) handOver(limits *Limits) Decision {
 		g.stats.Early.Add(1)
 		return x.Refuse(http.StatusTooEarly, "not allowed in TLS early data: retry after the handshake")
 	}
-	if g.lacksMemory() && req.Method != "PURGE" {
+	if g.lacksMemory() && !req.Route.IsPurge(req.Method) {
 		return x.refuseForMemory()
 	}
 	if g.stats.HandlersBusy.Add(1) > int64(limits.Handlers) {
@@ -162,7 +162,7 @@ func (x *Exchange) resolve() problem {
 // answered already.
 func (x *Exchange) admit() (v access.Verdict, decided bool) {
 	g, req := x.listener.Gate, &x.Request
-	matched, err := g.hooks.Match(req.Host, req.Target)
+	matched, err := x.match()
 	switch {
 	case x.TLS != nil && g.hooks.IsStream != nil && g.hooks.IsStream(req.Host): // RFC 9113 9.1.1
 		x.Refuse(http.StatusMisdirectedRequest, "this host needs its own connection")
@@ -186,7 +186,7 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 	access.DropIdentity(req)
 	x.allowUpgrade()
 	asked := x.asked()
-	if location, status, ok := matched.Redirect(&asked); ok {
+	if location, status, ok := matched.Redirect(&asked); ok && !isTrustedPurge(req) {
 		if applied, err := matched.Apply(&asked); err == nil { // for the CORS headers of rules
 			req.Route = applied
 		}
@@ -210,6 +210,24 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 		return v, true
 	}
 	return x.checkAccess()
+}
+
+// match returns the route for the request's host and target, before rules.
+func (x *Exchange) match() (*route.Route, error) {
+	hooks, req := &x.listener.hooks, &x.Request
+	matched, err := hooks.Match(req.Host, req.Target)
+	if err != nil && hooks.AddressPurge != nil && errors.Is(err, route.ErrNoHost) {
+		if r := hooks.AddressPurge(req.Method, req.Host, req.Client.Addr()); r != nil {
+			return r, nil
+		}
+	}
+	return matched, err
+}
+
+// isTrustedPurge reports whether req is a purge from an address of purge_from. Applications send those over plain
+// HTTP, and follow no redirect.
+func isTrustedPurge(req *message.Request) bool {
+	return req.Route.IsPurge(req.Method) && req.Route.PurgeFrom.Contains(req.Client.Addr())
 }
 
 // checkAccess is the part of admit that follows the choice of the route.

@@ -81,7 +81,7 @@ func (x *Exchange) identify() {
 	p := x.listener.proxies.Load()
 	if p == nil || !p.trusts(req.Client.Addr()) {
 		// Whoever came by a proxy that nobody trusts has that one's address.
-		req.Proxied = req.Method == methodPurge && namesProxy(req.Fields)
+		req.Proxied = route.IsPurgeMethod(req.Method) && namesProxy(req.Fields)
 		return
 	}
 	x.trusted = true
@@ -94,8 +94,6 @@ func (x *Exchange) identify() {
 	}
 	req.Proxied = more || !named && namesProxy(req.Fields)
 }
-
-const methodPurge = "PURGE"
 
 // client walks through the addresses, the last first. more says that others are before the
 // client's, or that it cannot be read; named that there was one.

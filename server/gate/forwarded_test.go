@@ -42,7 +42,7 @@ func TestClientsThatProxiesName(t *testing.T) {
 		g := new(Gate)
 		g.SetForwarded(Forwarded{Trust: []string{"10.0.0.0/8"}, Field: tt.field})
 		x := &Exchange{listener: &Listener{Gate: g, Scheme: "http"}}
-		x.Request.Method, x.Request.Scheme = methodPurge, "http"
+		x.Request.Method, x.Request.Scheme = "PURGE", "http"
 		x.Request.Client = netip.AddrPortFrom(netip.MustParseAddr(tt.peer), 1234)
 		for line := range strings.SplitSeq(tt.fields, "| ") {
 			if name, value, ok := strings.Cut(line, ": "); ok {

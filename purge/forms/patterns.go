@@ -1,0 +1,190 @@
+package forms
+
+// patterns.go reads the fixed shapes of regular expressions that applications send.
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"strings"
+)
+
+// metacharacters have a meaning in a regular expression. The dot is left out: applications do not escape it,
+// and mean the dot itself.
+const metacharacters = `\*+?()[]{}|^$`
+
+func unsupported(pattern string) error {
+	return fmt.Errorf("the pattern %.80q is not supported: purge a URL, a folder (/blog/.*) or cache tags", pattern)
+}
+
+func matchesAll(pattern string) bool {
+	pattern = strings.TrimSuffix(strings.TrimPrefix(pattern, "^"), "$")
+	return pattern == ".*" || pattern == ".+"
+}
+
+// parseTarget reads a request target. isPattern is set if the request says that it is a pattern.
+func parseTarget(target string, isPattern bool) (Kind, string, error) {
+	start, open := strings.CutSuffix(target, ".*")
+	path, query, hasQuery := strings.Cut(start, "?")
+	switch {
+	case !open && !isPattern && !strings.Contains(path, ".*") && !strings.Contains(path, ".+"):
+		return URL, target, nil
+	case strings.ContainsAny(path+query, metacharacters) || !strings.HasPrefix(path, "/"):
+		return 0, "", unsupported(target)
+	case open && !hasQuery:
+		return Folder, folderOf(path), nil
+	case hasQuery && !open:
+		return URL, target, nil
+	}
+	return Folder, strings.TrimRight(path, "/"), nil
+}
+
+// folderOf returns the deepest folder that has all paths with the given start.
+func folderOf(start string) string {
+	return strings.TrimRight(start[:strings.LastIndexByte(start, '/')], "/")
+}
+
+// parseURLPattern reads X-Url: ".*", "^/path$", or "^/start" with an optional ".*".
+func parseURLPattern(pattern string) (Kind, string, error) {
+	if matchesAll(pattern) {
+		return Folder, "", nil
+	}
+	rest, anchored := strings.CutPrefix(pattern, "^")
+	rest, exact := strings.CutSuffix(rest, "$")
+	rest, open := strings.CutSuffix(rest, ".*")
+	path, ok := unquote(rest)
+	switch {
+	case !anchored || !ok || !strings.HasPrefix(path, "/"):
+		return 0, "", unsupported(pattern)
+	case exact && !open:
+		return URL, path, nil
+	}
+	path, _, _ = strings.Cut(path, "?")
+	return Folder, folderOf(path), nil
+}
+
+// parseHostPattern reads ".*", a host or "^(HOST|HOST)$".
+func parseHostPattern(pattern string) ([]string, error) {
+	if matchesAll(pattern) {
+		return nil, nil
+	}
+	hosts, ok := literals(strings.TrimSuffix(strings.TrimPrefix(strings.ToLower(pattern), "^"), "$"))
+	if !ok {
+		return nil, unsupported(pattern)
+	}
+	return hosts, nil
+}
+
+// parseTags reads a list of tags, separated by spaces, commas or "|".
+func parseTags(value string) (tags []string, err error) {
+	for tag := range strings.FieldsFuncSeq(value, func(c rune) bool { return c == ' ' || c == '\t' || c == ',' }) {
+		if strings.Contains(tag, ".+") || strings.ContainsAny(tag, "^*") || tag[0] == '(' || strings.HasSuffix(tag, "$") {
+			return nil, unsupported(value)
+		}
+		tags = append(tags, strings.FieldsFunc(tag, func(c rune) bool { return c == '|' })...)
+		if strings.Count(tag, "|") == 1 && tag != "|" { // it may also be one tag
+			tags = append(tags, tag)
+		}
+	}
+	if len(tags) == 0 {
+		return nil, errors.New("the header names no cache tags")
+	}
+	return tags, nil
+}
+
+// parseTagPattern reads alternatives of the shape (^|,)TAGS(,|$), as Magento and FOSHttpCache send them, or
+// TAGS(,.+)?$, as FOSHttpCache 1 does. TAGS is a tag or (TAG|TAG).
+func parseTagPattern(pattern string) (tags []string, err error) {
+	for _, alternative := range alternatives(pattern) {
+		inner, ok := strings.CutSuffix(alternative, "(,.+)?$")
+		if !ok {
+			var starts bool
+			inner, starts = strings.CutPrefix(withoutParentheses(alternative), "(^|,)")
+			inner, ok = strings.CutSuffix(inner, "(,|$)")
+			ok = ok && starts
+		}
+		some, literal := literals(inner)
+		if !ok || !literal {
+			return nil, unsupported(pattern)
+		}
+		tags = append(tags, some...)
+	}
+	return tags, nil
+}
+
+// literals reads TEXT, TEXT|TEXT or (TEXT|TEXT).
+func literals(pattern string) (texts []string, ok bool) {
+	for _, alternative := range alternatives(withoutParentheses(pattern)) {
+		text, ok := unquote(alternative)
+		if !ok || text == "" {
+			return nil, false
+		}
+		texts = append(texts, text)
+	}
+	return texts, true
+}
+
+// unquote returns the text that a pattern without operators matches.
+func unquote(pattern string) (text string, ok bool) {
+	var b strings.Builder
+	for i := 0; i < len(pattern); i++ {
+		c := pattern[i]
+		if c == '\\' && i+1 < len(pattern) && !isAlphanumeric(pattern[i+1]) {
+			i++
+			c = pattern[i]
+		} else if strings.IndexByte(metacharacters, c) >= 0 {
+			return "", false
+		}
+		b.WriteByte(c)
+	}
+	return b.String(), true
+}
+
+func isAlphanumeric(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z' }
+
+// alternatives splits a pattern at each "|" outside parentheses.
+func alternatives(pattern string) (all []string) {
+	start := 0
+	for i, depth := range operators(pattern) {
+		if pattern[i] == '|' && depth == 0 {
+			all, start = append(all, pattern[start:i]), i+1
+		}
+	}
+	return append(all, pattern[start:])
+}
+
+// withoutParentheses removes one pair of parentheses that encloses the whole pattern.
+func withoutParentheses(pattern string) string {
+	for i, depth := range operators(pattern) {
+		if depth == 0 {
+			if i > 0 && i == len(pattern)-1 && pattern[0] == '(' {
+				return pattern[1:i]
+			}
+			break
+		}
+	}
+	return pattern
+}
+
+// operators yields the index of each unescaped parenthesis and "|", with the depth of parentheses after it.
+func operators(pattern string) iter.Seq2[int, int] {
+	return func(yield func(i, depth int) bool) {
+		for i, depth := 0, 0; i < len(pattern); i++ {
+			switch pattern[i] {
+			case '\\':
+				i++
+				continue
+			case '(':
+				depth++
+			case ')':
+				depth--
+			case '|':
+			default:
+				continue
+			}
+			if !yield(i, depth) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,74 @@
+package route
+
+// purge.go recognises purge requests, and finds the hosts that one may reach.
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	"edgecdn/internal/authority"
+)
+
+// IsPurgeMethod reports whether some route may take a method as a purge.
+func IsPurgeMethod(method string) bool {
+	return method == "PURGE" || method == "BAN" || method == "PURGEKEYS"
+}
+
+// IsPurge reports whether edge handles a request with this method as a purge, and never forwards it. BAN and
+// PURGEKEYS need purge_from, and are forwarded if the route's methods list them.
+func (r *Route) IsPurge(method string) bool {
+	return method == "PURGE" || len(r.PurgeFrom) > 0 && IsPurgeMethod(method) && !slices.Contains(r.Methods, method)
+}
+
+// IsNodeAddress reports whether a host is an IP address or a name without a dot, such as that of a container.
+// Applications that are configured with the address of their cache send it as Host.
+func IsNodeAddress(host string) bool {
+	name := authority.WithoutPort(host)
+	_, err := netip.ParseAddr(name)
+	return err == nil || !strings.Contains(name, ".")
+}
+
+// addressPurges serves the purges that are sent to a node's address which no host lists.
+type addressPurges struct {
+	hosts []*host // those with purge_from
+	route *Route  // has the purge_from of them all; nil if there are none
+}
+
+func (t *Table) compileAddressPurges(hosts []Host) error {
+	var from []string
+	for i := range hosts {
+		from = append(from, hosts[i].PurgeFrom...)
+	}
+	if from == nil {
+		return nil
+	}
+	compiled, err := loadHost(Host{Names: []string{"*"}, Policy: Policy{Origin: "purge", PurgeFrom: from}}, 0, false, pages{})
+	if err == nil {
+		t.addressPurges.route = compiled.own
+	}
+	return err
+}
+
+// AddressPurgeRoute returns the route of a request whose host Match does not know, if it is a purge that a
+// client of some host's purge_from sends to the node's address. Otherwise it returns nil.
+func (t *Table) AddressPurgeRoute(method, host string, client netip.Addr) *Route {
+	if r := t.addressPurges.route; r != nil && r.IsPurge(method) && IsNodeAddress(host) && r.PurgeFrom.Contains(client) {
+		return r
+	}
+	return nil
+}
+
+// PurgeNames returns the configured names, wildcards included, of the hosts entry that serves host. If there is
+// none, it returns those of all entries whose purge_from lists the client.
+func (t *Table) PurgeNames(host string, client netip.Addr) (names []string) {
+	if h := t.host(host); h != nil {
+		return h.names
+	}
+	for _, h := range t.addressPurges.hosts {
+		if h.own.PurgeFrom.Contains(client) {
+			names = append(names, h.names...)
+		}
+	}
+	return names
+}
