@@ -20,6 +20,7 @@ const (
 	stepLookup                     // find the stored response
 	stepStale                      // send it, and revalidate it in the background
 	stepHit                        // send it
+	stepReload                     // revalidate it because the client asks to
 	stepFetch                      // fetch or revalidate the response for the store
 	stepFetchRange                 // fetch the slice in which the requested range starts
 	stepPass                       // forward the request as it is
@@ -33,7 +34,7 @@ type decision struct {
 	detail string
 
 	serve       func(*proxy.Exchange) // stepProxy
-	collapse    bool                  // stepFetch: other requests may share the fetch
+	collapse    bool                  // stepFetch, stepReload: other requests may share the fetch
 	offset      int64                 // stepFetchRange
 	uncacheable string                // why a recent response for the key was not stored
 }
@@ -84,6 +85,8 @@ func (x *exchange) decideStored(fd *found, now int64, has func(key string) bool)
 	case (x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)) && (use == policy.UseValidate || !x.hasAllSlices(fd, has)):
 		// Neither a 304 nor a missing slice may be stored (RFC 9111 5.2.1.5).
 		return decision{step: stepPass, fwd: fwd, detail: "request-no-store"}
+	case use != policy.UseValidate && x.conds.Reloads(x.r, fd.resp, now) && x.cache.mayReload(fd.key):
+		return decision{step: stepReload, fwd: message.FwdRequest, collapse: !x.cache.needsGuest(x.r, fd.resp)}
 	case use == policy.UseFresh:
 		return decision{step: stepHit}
 	case use == policy.UseStale && x.cache.mayRevalidateInBackground(x.r, fd):

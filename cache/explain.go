@@ -90,7 +90,7 @@ func (x *exchange) explainLookup() Explanation {
 	case d.step == stepRefuse:
 		e.Action, e.Why = ActionRefuse, "only-if-cached"
 	case d.step == stepPass || fd.resp == nil:
-	case d.step == stepFetch:
+	case d.step == stepFetch || d.step == stepReload:
 		if fd.resp.NoCache() {
 			e.Why = "no-cache"
 		}

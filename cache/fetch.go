@@ -252,7 +252,7 @@ func (f *fill) freshen(p *policy.Response) {
 	if p.MayBePersonal() {
 		f.detail = policy.DetailCookie
 		f.cache.unregister(f)
-		if p.Guessed() && !f.peer.responded.Load() {
+		if p.Guessed() && f.found.fwd == message.FwdStale && !f.peer.responded.Load() {
 			f.cache.fetchAsGuest(guestRequestFor(f.request, p), nil, 0)
 		}
 	}

@@ -119,12 +119,7 @@ func (c *Cache) fetchAsGuest(guest *message.Request, part *slice, shape uint64) 
 	if due, _ := c.noteGuestEntry(c.purges.Names(guest).URL, guestInterval); !due || c.retired.Load() {
 		return
 	}
-	fd := c.find(guest)
-	if fd.resp != nil && fd.resp.Usable(time.Now().UnixNano()) == policy.UseFresh {
-		fd.drop()
-		return
-	}
-	f := c.prepareFill(guest, fd, part)
+	f := c.prepareFill(guest, c.find(guest), part)
 	if f.guest = (&guestFetch{shape: shape}); shape != 0 {
 		f.peer.hop = Hop{} // another node would store a response of any shape
 	}

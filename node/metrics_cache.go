@@ -46,6 +46,7 @@ func (emit emitter) cache(s *cache.Stats, proxied *proxy.Stats, purges *purged.S
 		{"edge_cache_resumed_total", "Interrupted peer transfers resumed from the origin.", &s.Resumed},
 		{"edge_cache_truncated_total", "Truncated origin responses.", &s.Truncated},
 		{"edge_cache_loops_total", "Requests refused as forwarding loops.", &proxied.Loops},
+		{"edge_cache_reloads_total", "Revalidations of a guessed TTL that a client requested.", &s.Reloads},
 		{"edge_cache_guest_fetches_total", "Background fetches of static files without cookies.", &s.GuestFetches},
 		{"edge_cache_guest_fetches_refused_total", "Static files not considered for a fetch without cookies (limit reached).", &s.GuestsRefused},
 		{"edge_cache_background_total", "Background revalidations.", &s.Background},

@@ -200,6 +200,16 @@ func (c *Conditions) Use(r *message.Request, p *Response, now int64) (Use, messa
 	return UseValidate, message.FwdStale
 }
 
+// Reloads reports whether the request asks to revalidate p, and p's TTL is only a guess. Unlike the other
+// directives, this applies on every route.
+func (c *Conditions) Reloads(r *message.Request, p *Response, now int64) bool {
+	if !c.hasDirectives || !p.has(flagHeuristic) {
+		return false
+	}
+	d := parseDirectives(r.Fields, "cache-control")
+	return p.refusedBy(d, parseDirectives(r.Fields, "pragma").noCache, now) && !d.noStore
+}
+
 // ClientETag returns the strong ETag in If-None-Match that is the origin's tag or was derived
 // from it, or "".
 func (c *Conditions) ClientETag(tag string) string {

@@ -300,10 +300,7 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 	u = p.Usable(now)
 	left := time.Duration(p.StaleAt() - now)
 	switch {
-	case c.noCache || pragma && c == parseDirectives(nil, ""):
-		return UseValidate, message.FwdRequest
-	case c.maxAge != absent && time.Duration(p.Age(now))*time.Second > c.maxAge,
-		c.minFresh != absent && left < c.minFresh:
+	case p.refusedBy(c, pragma, now), c.minFresh != absent && left < c.minFresh:
 		return UseValidate, message.FwdRequest
 	case u == UseValidate && -left <= c.maxStale && p.allowsStale() && p.hasTTL() && !p.has(flagSMaxAge):
 		return UseFresh, message.FwdRequest
@@ -313,6 +310,11 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 		return u, message.FwdStale
 	}
 	return u, message.FwdRequest
+}
+
+// refusedBy reports whether a request's no-cache, max-age or Pragma requires revalidating p.
+func (p *Response) refusedBy(c directives, pragma bool, now int64) bool {
+	return c.noCache || pragma && c == parseDirectives(nil, "") || c.maxAge != absent && time.Duration(p.Age(now))*time.Second > c.maxAge
 }
 
 // UsableOnError reports whether p may be served after a failed fetch (RFC 5861 4).
