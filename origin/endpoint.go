@@ -32,16 +32,25 @@ type endpoint struct {
 	learning           chan struct{} // of one: somebody finds out
 	refusedH2C         time.Time     // guarded by learning
 	learners           atomic.Int64
-	alsoH1             atomic.Bool   // it speaks HTTP/1.1 as well as HTTP/2
-	refusedH1          time.Time     // guarded by learning
-	spare              chan net.Conn // of one: found to speak h2, not used yet
+	alsoH1             atomic.Bool    // it speaks HTTP/1.1 as well as HTTP/2
+	refusedH1          time.Time      // guarded by learning
+	spare              chan spareConn // of one: found to speak h2, not used yet
 }
+
+// spareConn is a connection on which no HTTP/2 preface has been sent. Servers close those within seconds, and
+// nothing reads it to notice, so it is used only until a deadline.
+type spareConn struct {
+	net.Conn
+	until time.Time
+}
+
+const spareTime = 5 * time.Second
 
 // newSender returns the sender to an endpoint at address. It opens no connection.
 func newSender(up *upstream, address string) sender {
 	e := &endpoint{
 		dialer: &dialer{up: up, address: address}, fixed: up.cfg.Protocol,
-		learning: make(chan struct{}, 1), spare: make(chan net.Conn, 1),
+		learning: make(chan struct{}, 1), spare: make(chan spareConn, 1),
 	}
 	if e.fixed == "" && (up.base.Scheme == "http" || up.cfg.ProxyProtocol != "") {
 		e.fixed, e.tryH2C = protocolH1, up.cfg.ProxyProtocol == ""
@@ -147,7 +156,7 @@ func (e *endpoint) sort(c net.Conn, protocol string) {
 	}
 	e.speaksH2.Store(true)
 	select {
-	case e.spare <- c:
+	case e.spare <- spareConn{c, time.Now().Add(spareTime)}:
 	default:
 		_ = c.Close() // never used
 	}
@@ -175,12 +184,23 @@ func (e *endpoint) dialH1(ctx context.Context, client string) (*h1Conn, error) {
 // errNotH2 says that the endpoint has gone over to HTTP/1.1.
 var errNotH2 = errors.New("the origin supports only HTTP/1.1")
 
-// dialH2 opens a connection for net/http.
-func (e *endpoint) dialH2(ctx context.Context) (net.Conn, error) {
+// takeSpare returns the spare connection if there is a usable one, else nil.
+func (e *endpoint) takeSpare() net.Conn {
 	select {
 	case c := <-e.spare:
-		return c, nil
+		if time.Now().Before(c.until) {
+			return c.Conn
+		}
+		_ = c.Close() // never used
 	default:
+	}
+	return nil
+}
+
+// dialH2 opens a connection for net/http.
+func (e *endpoint) dialH2(ctx context.Context) (net.Conn, error) {
+	if c := e.takeSpare(); c != nil {
+		return c, nil
 	}
 	protocols := []string{protocolH2, protocolH1}
 	if e.fixed != "" {

@@ -1,0 +1,29 @@
+package origin
+
+import (
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// After a large upload over HTTP/1.1, the connection that found HTTP/2 may wait for long.
+func TestOldSpareConnectionIsNotUsed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &endpoint{spare: make(chan spareConn, 1)}
+		ours, theirs := net.Pipe()
+		e.sort(ours, protocolH2)
+		if e.takeSpare() != ours {
+			t.Error("a new spare connection was not used")
+		}
+		e.sort(ours, protocolH2)
+		time.Sleep(10 * time.Second) // Go's server closes it then
+		if e.takeSpare() != nil {
+			t.Error("an old spare connection was used")
+		}
+		if _, err := theirs.Read(make([]byte, 1)); err != io.EOF {
+			t.Errorf("it was not closed: %v", err)
+		}
+	})
+}
