@@ -56,3 +56,30 @@ func readRecording(t *testing.T, file string) (files, lines []string) {
 	}
 	return files, lines
 }
+
+func TestPackageMirrorExample(t *testing.T) {
+	example, err := os.ReadFile("../deploy/examples/package-mirror.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, site, _ := strings.Cut(string(example), "\norigins:")
+	s := startRuleSite(t, "origins:"+regexp.MustCompile(`http://127.0.0.1:900\d`).ReplaceAllString(site, "WEB"))
+	const (
+		cookie = " | Cookie: a=1"
+		month  = "*ttl=259????*"
+		minute = "*ttl=??; stored"
+	)
+	s.expect("apt.example.com",
+		`GET /debian/dists/stable/InRelease | X-Say: ETag: "1" > 200 | Cache-Status: *stored`,
+		"GET /debian/dists/stable/InRelease > 200 | Cache-Status: *fwd=stale* | saw if-none-match: \"1\"",
+		"GET /debian/dists/stable/main/by-hash/SHA256/ab > 200 | Cache-Status: "+month,
+		"GET /debian/pool/main/a_1_all.deb"+cookie+" > 200 | unseen cookie | Cache-Status: "+month,
+		"GET /debian/pool/main/a_1_all.deb > 200"+isHit)
+	s.expect("npm.example.com",
+		"GET /@acme%2fui"+cookie+" > 200 | unseen cookie | Cache-Status: "+minute, "GET /@acme%2fui > 200"+isHit,
+		"GET /@acme/ui/-/ui-1.0.0.tgz"+cookie+" > 200 | Cache-Status: "+month, "GET /@acme/ui/-/ui-1.0.0.tgz"+cookie+" > 200"+isHit,
+		"POST /-/npm/v1/security/advisories/bulk > 200", "PUT /@acme%2fui > 405")
+	s.expect("go.example.com",
+		"GET /example.com/m/@v/list > 200 | Cache-Status: "+minute, "GET /example.com/m/@v/master.info > 200 | Cache-Status: "+minute,
+		"GET /example.com/m/@v/v1.0.0.zip > 200 | Cache-Status: "+month, "GET /example.com/m/@v/v1.0.0.zip > 200"+isHit)
+}

@@ -1,0 +1,39 @@
+# A mirror of apt, npm and Go packages. Files that have a version or a hash in their path are
+# kept for a month; the indexes that list them stay current. Set each url to the upstream server.
+server:
+  http: [":80"] # https: docs/guides/tls.md
+origins:
+  apt: {url: "http://127.0.0.1:9000", host_from: url}
+  npm: {url: "http://127.0.0.1:9001", host_from: url}
+  go: {url: "http://127.0.0.1:9002", host_from: url}
+hosts:
+  - names: [apt.example.com]
+    origin: apt
+    methods: [GET]
+    request: &anonymous {remove: [Cookie]}
+    cache:
+      # InRelease and Packages must belong to one release, so each request revalidates them.
+      freshness: [{lifetime: 0s, force: true}]
+    rules:
+      - when: {path: [/**.deb, /**.udeb, /**/by-hash/*]}
+        cache: &immutable {freshness: [{lifetime: 720h, force: true}]}
+  - names: [npm.example.com]
+    origin: npm
+    methods: [GET, POST] # npm audit uses POST
+    request: *anonymous
+    cache: &index
+      freshness: [{lifetime: 1m, force: true}]
+      key: {headers: [Accept]} # npm has a short and a full form of its metadata
+      stale_if_error: 24h
+    rules:
+      - when: {path: [/**.tgz]}
+        cache: *immutable
+  - names: [go.example.com]
+    origin: go
+    methods: [GET]
+    request: *anonymous
+    cache: *index
+    rules:
+      # Not .info: a request for a branch, such as master.info, has no fixed result.
+      - when: {path: [/**.mod, /**.zip]}
+        cache: *immutable
