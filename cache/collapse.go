@@ -74,7 +74,7 @@ func (x *exchange) fetch(fd found, shared bool) bool {
 	x.await(f, leader)
 	switch f.verdict {
 	case verdictLookup:
-		x.filled, x.filledStatus = fd.fwd, f.fwdStatus
+		x.noteLookup(f, fd.fwd, leader)
 		if f.detail == "" || !leader && f.resp.MayBePersonal() {
 			return true
 		}
@@ -87,6 +87,16 @@ func (x *exchange) fetch(fd found, shared bool) bool {
 		return false
 	}
 	return x.sendFromFill(f, reader, leader)
+}
+
+// noteLookup records that a fill has stored or revalidated a manifest, which the next lookup will find.
+func (x *exchange) noteLookup(f *fill, fwd message.Fwd, leader bool) {
+	x.filled, x.filledStatus = fwd, f.fwdStatus
+	if leader {
+		x.confirmed = f.confirmed
+	} else {
+		x.alone = true // if it has no TTL, this request must revalidate it too
+	}
 }
 
 // await waits for the fill's verdict. It aborts the handler if the client disconnects.

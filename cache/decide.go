@@ -85,6 +85,8 @@ func (x *exchange) decideStored(fd *found, now int64, has func(key string) bool)
 	case (x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)) && (use == policy.UseValidate || !x.hasAllSlices(fd, has)):
 		// Neither a 304 nor a missing slice may be stored (RFC 9111 5.2.1.5).
 		return decision{step: stepPass, fwd: fwd, detail: "request-no-store"}
+	case fd.resp.Sliced() && fd.resp.Salt() == x.confirmed:
+		return decision{step: stepHit}
 	case use != policy.UseValidate && x.conds.Reloads(x.r, fd.resp, now) && x.cache.mayReload(fd.key):
 		return decision{step: stepReload, fwd: message.FwdRequest, collapse: !x.cache.needsGuest(x.r, fd.resp)}
 	case use == policy.UseFresh:

@@ -257,6 +257,7 @@ func (f *fill) freshen(p *policy.Response) {
 		}
 	}
 	if p.Sliced() {
+		f.confirmed = p.Salt()
 		f.repeatLookup(p)
 		return
 	}

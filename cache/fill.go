@@ -91,6 +91,7 @@ type fill struct {
 	fetched     *proxy.Response // with verdictUnstored
 	personal    bool            // with verdictUnstored: unstorable for a reason other than size
 	sliceKey    string          // set if the body is a slice
+	confirmed   string          // the salt of the manifest that the origin has just sent or confirmed
 	storing     bool
 	err         error
 

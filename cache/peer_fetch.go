@@ -316,7 +316,7 @@ func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest
 	if part != nil {
 		asked := *part
 		if part.manifest != nil {
-			q.Onward, fields = part.onward, append(fields, message.Field{"if-match", part.manifest.ETag()})
+			q.Onward, fields = part.onward, append(fields, part.manifest.Version().Precondition())
 		} else {
 			q.MissRange, _ = message.Get(part.appendRange(nil), "range")
 			asked.end = min(roundUp(part.clientEnd), runEnd(part.number))
@@ -330,8 +330,8 @@ func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest
 // checkPeerResponse returns an error if another node's response cannot be used.
 func (f *fill) checkPeerResponse(resp *proxy.Response, part *slice, h *PeerHeader, sent time.Time) error {
 	partial, noStore := resp.Code == http.StatusPartialContent, h.NoStore
-	if part != nil && part.manifest != nil { // the ETag identifies the bytes, stale or not
-		if tag, _ := message.Get(resp.Fields, "etag"); !partial || tag != part.manifest.ETag() {
+	if part != nil && part.manifest != nil { // the version identifies the bytes, stale or not
+		if !partial || policy.VersionOf(resp.Fields) != part.manifest.Version() {
 			return errPeerUnusable
 		}
 		return nil
@@ -344,7 +344,7 @@ func (f *fill) checkPeerResponse(resp *proxy.Response, part *slice, h *PeerHeade
 	if whole := wholeOf(resp); (h.Hit || noStore == detailStaleIfError) && whole.MayBePersonal(f.request.Route) {
 		return errPeerUnusable // an earlier release may have stored another visitor's response
 	}
-	if noStore != "" && (partial || resp.Code == http.StatusNotModified) || partial && !resp.HasStrongETag() ||
+	if noStore != "" && (partial || resp.Code == http.StatusNotModified) || partial && !policy.VersionOf(resp.Fields).Known() ||
 		f.cache.inChangedGroup(f.request, resp.Fields, sent) && (resp.FreshFor != 0 || f.storable(resp)) {
 		return errPeerUnusable
 	}

@@ -120,7 +120,6 @@ func (f *fill) checkPart(resp *proxy.Response, want policy.Span) (end int64, wai
 	manifest := f.slice.manifest
 	value, _ := message.Get(resp.Fields, "content-range")
 	at, size, ranged := policy.ParseContentRange(value)
-	tag, _ := message.Get(resp.Fields, "etag")
 	whole := resp.Received
 	whole.Code = http.StatusOK
 	storing, _ := policy.Storable(f.request, &whole, -1)
@@ -129,7 +128,7 @@ func (f *fill) checkPart(resp *proxy.Response, want policy.Span) (end int64, wai
 		return 0, retryDelay(resp.Fields), fmt.Errorf("%w: status %d", errBusy, resp.Code)
 	case resp.Code != http.StatusOK && resp.Code != http.StatusPartialContent || !storing:
 		return 0, -1, errManifestOutdated
-	case tag != manifest.ETag():
+	case policy.VersionOf(resp.Fields) != manifest.Version():
 		return 0, 0, errManifestOutdated // possibly from another replica
 	case resp.Code == http.StatusPartialContent && ranged && size == manifest.Size() && at.Offset == want.Offset:
 		return at.Offset + at.Length, 0, nil

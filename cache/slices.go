@@ -3,7 +3,7 @@ package cache
 // slices.go stores large bodies in slices of sliceBytes. A manifest under the response's key holds the
 // header, the size and a salt; each slice's key adds the salt and its number. Slices are fetched on demand
 // with Range, so a seek in a video costs few of them, and partial responses are combined (RFC 9111 3.3,
-// 3.4). This requires a strong ETag, a known size and range support. A slice with a different ETag
+// 3.4). This requires a policy.Version, a known size and range support. A slice of a different version
 // invalidates the manifest.
 
 import (
@@ -72,7 +72,7 @@ func (s *slice) appendRange(fields []message.Field) []message.Field {
 	}
 	fields = append(message.Drop(fields, "range"), policy.RangeField(at))
 	if s.manifest != nil {
-		fields = message.Set(fields, "if-range", s.manifest.ETag())
+		fields = message.Set(fields, "if-range", s.manifest.Version().IfRange())
 	}
 	return fields
 }
@@ -89,7 +89,7 @@ func sliceKey(key string, manifest *policy.Response, number int64) string {
 // sliceable reports whether a body can be fetched in ranges.
 func sliceable(resp *proxy.Response) bool {
 	ranges, _ := message.Get(resp.Fields, "accept-ranges")
-	return resp.Code == http.StatusOK && strings.EqualFold(ranges, "bytes") && resp.HasStrongETag() && len(resp.Trailer) == 0
+	return resp.Code == http.StatusOK && strings.EqualFold(ranges, "bytes") && policy.VersionOf(resp.Fields).Known() && len(resp.Trailer) == 0
 }
 
 // sliceWhole stores the manifest and the first slice of a large 200 response.
@@ -110,28 +110,42 @@ func (f *fill) takeFirstPart(resp *proxy.Response) {
 	whole := *resp
 	whole.Code, whole.Fields = http.StatusOK, message.Without(resp.Fields, "content-range")
 	storing, why := policy.Storable(f.request, &whole.Received, -1)
-	want := f.slice.span()
-	unchecked := f.request.Route.GraphQL && isJSON(resp.Fields) // a part cannot be checked for errors
-	if !ok || !storing || unchecked || !resp.HasStrongETag() || at.Offset != want.Offset {
-		f.personal = !storing
-		f.handToLeader(resp, cmp.Or(why, "not-sliceable"))
-		return
+	want, rt := f.slice.span(), f.request.Route
+	unchecked := rt.GraphQL && isJSON(resp.Fields) // a part cannot be checked for errors
+	if _, withinLimits := policy.Groups(resp.Fields, rt.Groups); storing && !withinLimits {
+		storing, why = false, "too-many-groups"
 	}
-	if at.Length == size && size <= sliceBytes { // the range is the whole body
+	usable, versioned := ok && storing && !unchecked && at.Offset == want.Offset, policy.VersionOf(resp.Fields).Known()
+	fitsWhole := size <= abandonMax && (rt.MaxBytes <= 0 || size <= rt.MaxBytes)
+	switch {
+	case usable && at.Length == size && (size <= sliceBytes || !versioned && fitsWhole): // the range is the whole body
 		if whole.ContentLength != size { // the framing would not reveal a short body
 			whole.ContentLength, whole.Body = size, sizedBody(whole.Body, size)
 		}
 		f.slice = nil
 		f.fillStore(&whole)
-		return
+	case usable && versioned:
+		manifest, err := f.writeManifest(&whole, size, f.slice.number)
+		if err != nil {
+			f.handToLeader(resp, "store-full")
+			break
+		}
+		f.slice.manifest = manifest
+		f.fillFirstSlice(resp, at.Offset+at.Length)
+	default:
+		if usable && fitsWhole && whole.Fresh(rt) { // without a TTL it may be a one-time link
+			f.fetchWhole()
+		}
+		f.personal = !storing && why != "too-many-groups"
+		f.handToLeader(resp, cmp.Or(why, "not-sliceable"))
 	}
-	manifest, err := f.writeManifest(&whole, size, f.slice.number)
-	if err != nil {
-		f.handToLeader(resp, "store-full")
-		return
-	}
-	f.slice.manifest = manifest
-	f.fillFirstSlice(resp, at.Offset+at.Length)
+}
+
+// fetchWhole fetches a body in the background whose parts cannot be told from another version's.
+func (f *fill) fetchWhole() {
+	c, r := f.cache, f.request.Clone()
+	c.unregister(f) // it may be listed under the key that the new fill needs
+	c.startBackground(c.prepareFill(r, c.find(r), nil))
 }
 
 // fillFirstSlice turns resp, which ends at offset end, into a source and stores its first slice.
@@ -177,7 +191,7 @@ func (f *fill) writeManifest(resp *proxy.Response, size, number int64) (*policy.
 	}
 	stored.Close()
 	f.found.close()
-	f.found.key = key
+	f.found.key, f.confirmed = key, p.Salt()
 	c.stats.Sliced.Add(1)
 	return p, nil
 }
@@ -206,7 +220,7 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 	x.await(f, leader)
 	switch f.verdict {
 	case verdictLookup:
-		x.filled, x.filledStatus = fd.fwd, f.fwdStatus
+		x.noteLookup(f, fd.fwd, leader)
 		return true
 	case verdictFollow:
 		return x.sendFromFill(f, reader, leader)

@@ -210,7 +210,7 @@ type Cache struct {
 	// itself (RFC 5861). It extends only a TTL above zero. Default: 0s.
 	StaleIfError *time.Duration `yaml:"stale_if_error"`
 	// Largest response body to cache whole. Larger bodies are cached in slices if the origin sends
-	// `Accept-Ranges: bytes` and a strong ETag, and otherwise proxied uncached. Default: 1GiB.
+	// `Accept-Ranges: bytes` and a strong ETag or Last-Modified, and otherwise proxied uncached. Default: 1GiB.
 	MaxBytes unit.Bytes `yaml:"max_bytes"`
 	// Honours Cache-Control directives in requests, such as `no-cache`. Any client can then force a
 	// request to the origin.

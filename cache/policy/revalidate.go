@@ -94,7 +94,9 @@ func (p *Response) Updated(r *message.Request, update Received, marker *Response
 	update.Code, update.Fields = p.status, mergeHeaders(p, update.Fields)
 	update.readDirectives(rt)
 	if p.sliced {
-		length = -1
+		if length = -1; VersionOf(update.Fields) != p.Version() {
+			return nil // a weak ETag has matched, but the slices may be of other bytes
+		}
 	}
 	names, _ := VaryNames(update.Fields)
 	if ok, why := Storable(r, &update, length); !ok && why != DetailCookie || len(names) > 0 && !marker.Covers(names) {

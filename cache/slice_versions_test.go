@@ -1,0 +1,89 @@
+package cache
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"edgecdn/message"
+)
+
+const weakETag = `W/"v1"`
+
+func daysAgo(days int) string { return message.FormatDate(time.Now().AddDate(0, 0, -days)) }
+
+func (b *bed) wantRange(o *rangeOrigin, offset, length int64) {
+	b.t.Helper()
+	w := b.getRange(fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
+	if w.status != 206 || !bytes.Equal(w.body.Bytes(), o.bytes(offset, length)) {
+		b.t.Errorf("at %d: status %d and %d bytes that are not the file's (%s)", offset, w.status, w.body.Len(), w.sent.Get("Cache-Status"))
+	}
+}
+
+func TestRangesWithoutAStrongETagAreFetchedOnce(t *testing.T) {
+	for _, c := range []struct {
+		name, etag, control string
+		dated               bool
+	}{
+		{"weak ETag and date", weakETag, "", true},
+		{"as express.static", weakETag, "public, max-age=0", true},
+		{"date", "", "", true},
+		{"weak ETag", weakETag, "", false},
+		{"no validator", "", "", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			bothTiers(t, func(t *testing.T, disk bool) {
+				b, o := newRangingBed(t, 3<<20, disk)
+				if o.etag, o.control = c.etag, c.control; c.dated {
+					o.modified = daysAgo(1)
+				}
+				for i := range int64(12) {
+					b.wantRange(o, (2-i%3)<<20+i, 1000)
+				}
+				// Without a date: the first slice, and then the whole body, which needs a disk.
+				if c.dated && o.served != o.size || !c.dated && disk && len(o.ranges) != 2 {
+					t.Errorf("the origin sent %d bytes of %d, for %q", o.served, o.size, o.ranges)
+				}
+			})
+		})
+	}
+}
+
+// The file changes, but its weak ETag and its size do not.
+func TestWeakETagNeverMixesVersions(t *testing.T) {
+	for _, wait := range []time.Duration{0, 2 * time.Minute} { // the change shows in a slice, or in the 304
+		bothTiers(t, func(t *testing.T, disk bool) {
+			b, o := newRangingBed(t, 3<<20, disk)
+			o.etag, o.modified = weakETag, daysAgo(2)
+			b.wantRange(o, 0, 10)
+			time.Sleep(wait)
+			synctest.Wait()
+			o.seed, o.modified = 1, daysAgo(1)
+			b.wantRange(o, 0, 2<<20)
+		})
+	}
+}
+
+// A file of this second may change again without a new date, and a large one is not worth fetching whole.
+func TestRangesWithoutAVersionAreForwarded(t *testing.T) {
+	for name, change := range map[string]func(*rangeOrigin){
+		"large":  func(o *rangeOrigin) { o.size = abandonMax + 1 },
+		"no TTL": func(o *rangeOrigin) { o.control = "max-age=0" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bothTiers(t, func(t *testing.T, disk bool) {
+				b, o := newRangingBed(t, 5<<20, disk)
+				o.etag, o.modified = weakETag, daysAgo(0)
+				change(o)
+				b.wantRange(o, 3000000, 10)
+				b.wantRange(o, 3000000, 10)
+				if got := strings.Join(o.ranges, " "); got != "bytes=2097152-3145727 bytes=3000000-3000009" {
+					t.Error(got)
+				}
+			})
+		})
+	}
+}
