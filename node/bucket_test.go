@@ -41,7 +41,8 @@ func startFakeBucket(t *testing.T, keys ...string) *fakeBucket {
 			fail(404, "NoSuchKey")
 		default:
 			w.Header().Set("ETag", `"1"`)
-			w.Header().Set("Cache-Control", "max-age=0")
+			w.Header().Set("Cache-Control", "max-age=1")
+			w.Header().Set("Age", "5") // stale at once
 			http.ServeContent(w, r, key, time.Time{}, strings.NewReader(key+"\n"))
 		}
 	}))

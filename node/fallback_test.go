@@ -77,7 +77,7 @@ hosts:
 		"POST /b | X-Say: :status: 429; Retry-After: 7; Content-Encoding: gzip > 429 | saw 4xx.html | Retry-After: 7 | !Content-Encoding",
 		"GET /c | X-Say: :status: 500; Cache-Control: no-store > 500 | saw 5xx.html", "GET /dead > 502 | saw 5xx.html",
 		"GET /closed > 403 | saw 4xx.html", "GET /.git/config > 404 | saw 404.html", "GET /api | X-Say: :status: 404 > 404 | saw GET /api",
-		"GET /d | X-Say: Cache-Control: max-age=0 > 200", "GET /d | X-Say: :status: 500 > 200 | saw GET /d")
+		"GET /d | X-Say: Cache-Control: max-age=1; Age: 5 > 200", "GET /d | X-Say: :status: 500 > 200 | saw GET /d")
 	s.expect("app.test", "GET /a | X-Say: :status: 404 > 200 | saw 404.html", "GET /a > 200"+isHit,
 		"POST /a | X-Say: :status: 404 > 404", "GET /dead > 502 | unseen 404.html")
 	s.expect("outage.test", "GET /a | X-Say: :status: 404 > 404 | saw GET /a", "GET /b | X-Say: :status: 503 > 503 | saw GET /b")
