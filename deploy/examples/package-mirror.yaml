@@ -10,8 +10,8 @@ hosts:
   - names: [apt.example.com]
     origin: apt
     methods: [GET]
-    request: &anonymous {remove: [Cookie]}
     cache:
+      key: {only: true} # what is cached is fetched without cookies
       # InRelease and Packages must belong to one release, so each request revalidates them.
       freshness: [{lifetime: 0s, force: true}]
     rules:
@@ -20,10 +20,9 @@ hosts:
   - names: [npm.example.com]
     origin: npm
     methods: [GET, POST] # npm audit uses POST
-    request: *anonymous
     cache: &index
       freshness: [{lifetime: 1m, force: true}]
-      key: {headers: [Accept]} # npm has a short and a full form of its metadata
+      key: {only: true, headers: [Accept]} # npm has a short and a full form of its metadata
       stale_if_error: 24h
     rules:
       - when: {path: [/**.tgz]}
@@ -31,7 +30,6 @@ hosts:
   - names: [go.example.com]
     origin: go
     methods: [GET]
-    request: *anonymous
     cache: *index
     rules:
       # Not .info: a request for a branch, such as master.info, has no fixed result.
