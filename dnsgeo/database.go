@@ -25,9 +25,9 @@ const databaseBytesMax = 1 << 30
 // database is one file, read whole: a mapped file that somebody cuts short
 // would end the program.
 type database struct {
-	reader    *maxminddb.Reader
-	flat      bool // its records are a flatRecord each
-	hasPoints bool // some of its first records have coordinates
+	reader *maxminddb.Reader
+	flat   bool  // its records are a flatRecord each
+	sample Place // its first records merged, which shows the fields that it has
 	// recent are records that were decoded, by their offset. Two lookups that race
 	// for an entry write the same.
 	recent [1 << 13]atomic.Pointer[decoded]
@@ -108,22 +108,20 @@ func openDatabase(path string) (*database, error) {
 	if err := d.findLayout(); err != nil {
 		return nil, err
 	}
-	d.hasPoints = d.findPoint()
+	d.sample = d.mergeFirstRecords()
 	return d, nil
 }
 
-// findPoint reports whether one of the first records has coordinates.
-func (d *database) findPoint() bool {
+// mergeFirstRecords stops at the first record with coordinates, or after sampleMax.
+func (d *database) mergeFirstRecords() (merged Place) {
 	looked := 0
 	for found := range d.reader.Networks() {
-		if looked++; found.Err() != nil || looked > sampleMax {
+		if looked++; found.Err() != nil || looked > sampleMax || merged.HasPoint {
 			break
 		}
-		if decode(found, d.flat).HasPoint {
-			return true
-		}
+		merged.add(new(decode(found, d.flat)))
 	}
-	return false
+	return merged
 }
 
 // findLayout looks at records until one says where somebody is, and how.

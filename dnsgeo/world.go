@@ -80,16 +80,26 @@ func (r *Responder) World(name string) (*World, error) {
 func (s *snapshot) assign(code string, d *dynamic, family family) WorldCountry {
 	c := countries[code]
 	out := WorldCountry{Code: code, Name: c.name, Continent: c.continent, Point: c.at}
-	place := Place{Country: code, Continent: c.continent, Point: c.at, HasPoint: true}
-	s.zones.places.prefer(&place)
+	var place Place
+	if s.zones.places.locatesCountries() {
+		place = Place{Country: code, Continent: c.continent, Point: c.at, HasPoint: true}
+		s.zones.places.prefer(&place)
+	}
 	order := slices.DeleteFunc(rank(nil, &place, 0, s.fleet, d, nil), func(r ranked) bool { return !s.fleet.sites[r.site].of[family].usable })
 	switch {
 	case len(order) == 0:
 		out.Reason = "no node is available: " + d.whenDown
+	case len(order) > 1 && !place.HasPoint:
+		out.Reason = "countries are unknown: dns.places.builtin is off, and no database has them"
 	case len(order) > 1 && !order[0].known && order[0].override == len(place.Prefer):
 		out.Reason = order[0].reason(&place)
 	default:
 		out.Site, out.Reason = s.fleet.sites[order[0].site].name, order[0].reason(&place)
 	}
 	return out
+}
+
+// locatesCountries reports whether a source can tell a client's country or position.
+func (p *places) locatesCountries() bool {
+	return p.builtin || slices.ContainsFunc(p.databases, func(d *database) bool { return d.sample.Country != "" || d.sample.HasPoint })
 }

@@ -73,3 +73,30 @@ func TestWorldWithoutADefinitePoP(t *testing.T) {
 		}
 	}
 }
+
+// Without a source of countries, answers go by hash, so the overview must not promise a PoP.
+func TestWorldWithoutTheBuiltinTable(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		record mmdbtype.Map
+		want   string
+	}{
+		{"no database", nil, ""},
+		{"AS numbers", mmdbtype.Map{"autonomous_system_number": mmdbtype.Uint32(64500)}, ""},
+		{"countries", mmdbtype.Map{"country": mmdbtype.Map{"iso_code": mmdbtype.String("DE")}}, "nrt"},
+	} {
+		places := Places{Builtin: new(false), Countries: map[string][]string{"DE": {"nrt"}}}
+		if c.record != nil {
+			places.Databases = []string{filepath.Join(t.TempDir(), "places.mmdb")}
+			writeDatabase(t, places.Databases[0], "Test", map[string]mmdbtype.Map{"45.0.0.0/24": c.record})
+		}
+		w, err := responder(t, Config{Zones: steeredZone(Dynamic{Name: "www"}), Places: places}, new(nodesAt("fra nrt"))).World("")
+		if err != nil {
+			t.Fatal(err)
+		}
+		germany := w.Countries[slices.IndexFunc(w.Countries, func(c WorldCountry) bool { return c.Code == "DE" })]
+		if germany.Site != c.want || strings.Contains(germany.Reason, "builtin is off") != (c.want == "") {
+			t.Errorf("%s: %+v, want the PoP %q", c.name, germany, c.want)
+		}
+	}
+}
