@@ -190,21 +190,27 @@ func (b *begun) Write(p []byte) (int, error) {
 func (s *Server) locate(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	found, err := s.src.Locate(query.Get("address"), query.Get("name"))
-	if err != nil {
-		writeProblem(w, http.StatusUnprocessableEntity, err.Error())
-		return
-	}
-	writeJSON(w, http.StatusOK, found)
+	writeLocated(w, found, err)
 }
 
 // locateCountries responds with the PoP of every country.
 func (s *Server) locateCountries(w http.ResponseWriter, r *http.Request) {
 	world, err := s.src.World(r.Context(), r.URL.Query().Get("name"))
-	if err != nil {
+	writeLocated(w, world, err)
+}
+
+// ErrStarting is returned by Sources.Locate and Sources.World until the node serves.
+var ErrStarting = errors.New("the node is starting: try again")
+
+func writeLocated(w http.ResponseWriter, found any, err error) {
+	switch {
+	case errors.Is(err, ErrStarting):
+		writeProblem(w, http.StatusServiceUnavailable, err.Error())
+	case err != nil:
 		writeProblem(w, http.StatusUnprocessableEntity, err.Error())
-		return
+	default:
+		writeJSON(w, http.StatusOK, found)
 	}
-	writeJSON(w, http.StatusOK, world)
 }
 
 // reload answers when the new configuration is in force, or 422 with every

@@ -66,7 +66,10 @@ func (n *node) sources(data string) Sources {
 			return err
 		},
 		Reload: func(context.Context) error { n.reloads++; return n.reloadErr },
-		Locate: func(client, _ string) (any, error) {
+		Locate: func(client, name string) (any, error) {
+			if name == "starting" {
+				return nil, ErrStarting
+			}
 			if client == "" {
 				return nil, errors.New("no address")
 			}
@@ -77,6 +80,9 @@ func (n *node) sources(data string) Sources {
 			}, nil
 		},
 		World: func(_ context.Context, name string) (any, error) {
+			if name == "starting" {
+				return nil, ErrStarting
+			}
 			r, err := dnsgeo.New(dnsgeo.Config{
 				Zones:  []dnsgeo.Zone{{Name: "cdn.example", NameServers: []string{"ns.example.net"}, Dynamic: []dnsgeo.Dynamic{{Name: "www"}}}},
 				Static: []dnsgeo.StaticNode{{Name: "fra-1", Site: "fra", Place: "50.1,8.7", Addresses: []string{"192.0.2.1"}}},

@@ -420,6 +420,11 @@ func TestLocate(t *testing.T) {
 	if w := s.answer(ask{path: "/v1/locate/countries?name=x.example", authorization: auth}); w.Code != 422 || !strings.Contains(w.Body.String(), "not a dynamic name") {
 		t.Errorf("countries of another name: %d %s", w.Code, w.Body)
 	}
+	for _, path := range []string{"/v1/locate?address=192.0.2.1&name=starting", "/v1/locate/countries?name=starting"} {
+		if w := s.answer(ask{path: path, authorization: auth}); w.Code != 503 {
+			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+		}
+	}
 	for _, method := range []string{"", "PUT"} {
 		if w := s.answer(ask{method: method, path: "/v1/locate"}); w.Code == 200 {
 			t.Errorf("%s without a token: %d", method, w.Code)

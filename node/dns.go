@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"edgecdn/admin"
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
 )
@@ -106,20 +107,29 @@ func (n *node) runDNS(ctx context.Context) error {
 	return n.dns.Run(ctx)
 }
 
-var errNoDNS = errors.New("this node does not serve DNS: configure dns.listen and dns.zones")
+// checkServesDNS returns the reason why the responder cannot be queried, or nil.
+func (n *node) checkServesDNS() error {
+	switch {
+	case n.state.now() == starting:
+		return admin.ErrStarting
+	case n.dns == nil:
+		return errors.New("this node does not serve DNS: configure dns.listen and dns.zones")
+	}
+	return nil
+}
 
 // locate asks the responder of this node.
 func (n *node) locate(client, name string) (any, error) {
-	if n.state.now() == starting || n.dns == nil {
-		return nil, errNoDNS
+	if err := n.checkServesDNS(); err != nil {
+		return nil, err
 	}
 	return n.dns.Locate(client, name)
 }
 
 // world returns each country's PoP, with the answers of all name servers in the cluster.
 func (n *node) world(ctx context.Context, name string) (any, error) {
-	if n.state.now() == starting || n.dns == nil {
-		return nil, errNoDNS
+	if err := n.checkServesDNS(); err != nil {
+		return nil, err
 	}
 	w, err := n.dns.World(name)
 	if err != nil {
@@ -137,7 +147,7 @@ func (n *node) world(ctx context.Context, name string) (any, error) {
 // dnsAnswers returns how many of this node's answers began with each PoP.
 func (n *node) dnsAnswers() map[string]uint64 {
 	answers := make(map[string]uint64)
-	if n.state.now() != starting && n.dns != nil {
+	if n.checkServesDNS() == nil {
 		for _, site := range n.dns.Stats().Sites() {
 			answers[site.Name] = site.Answers.Load()
 		}

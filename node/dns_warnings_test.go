@@ -1,11 +1,13 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
 
+	"edgecdn/admin"
 	"edgecdn/cluster"
 	"edgecdn/config"
 )
@@ -50,6 +52,21 @@ func TestPrivateAddressOfAnotherNode(t *testing.T) {
 	for public, warns := range map[string]bool{"192.0.2.5": true, "10.0.0.5": false} {
 		if got := privateAddressWarning(&cluster.Config{Public: []string{public}}, "other", addresses); strings.Contains(got, "10.0.0.6 of node other") != warns {
 			t.Errorf("a name server at %s: %q", public, got)
+		}
+	}
+}
+
+// The dashboard retries a node that is starting, but gives up on one without DNS.
+func TestStartingIsNotReportedAsMissingDNS(t *testing.T) {
+	n := new(node)
+	for _, p := range []phase{starting, serving} {
+		n.state.enter(p)
+		_, located := n.locate("192.0.2.1", "")
+		_, world := n.world(t.Context(), "")
+		for _, err := range []error{located, world} {
+			if err == nil || errors.Is(err, admin.ErrStarting) != (p == starting) {
+				t.Errorf("%s: %v", p, err)
+			}
 		}
 	}
 }
