@@ -60,6 +60,7 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 		emit.peers(n.peers.Stats())
 	}
 	front := n.server.Stats()
+	emit.hosts(front.Gate, n.table.Load().Hosts())
 	emit.server(front.Gate)
 	emit.memoryGuard(&n.memory)
 	emit.access(n.access.Stats())
@@ -116,8 +117,16 @@ func (emit emitter) seconds(name, help string, bounds []time.Duration, counts []
 	emit(s)
 }
 
-func (emit emitter) server(s *gate.Stats) {
+// hosts leaves out the hosts that a reload has removed.
+func (emit emitter) hosts(s *gate.Stats, configured []string) {
+	shown := map[string]bool{"": true, "other": true}
+	for _, name := range configured {
+		shown[name] = true
+	}
 	for _, host := range s.Hosts() {
+		if !shown[host.Name] {
+			continue
+		}
 		name := admin.Label{Name: "host", Value: host.Name}
 		emit.counter("edge_host_response_body_bytes_total", "Response body bytes sent.", host.Bytes.Load(), name)
 		emit.counter("edge_host_errors_total", "5xx responses.", host.Errors.Load(), name)
@@ -131,6 +140,9 @@ func (emit emitter) server(s *gate.Stats) {
 			}
 		}
 	}
+}
+
+func (emit emitter) server(s *gate.Stats) {
 	for p := range s.Status {
 		for class := range s.Status[p] {
 			emit.counter("edge_responses_total", "Responses by status class.", s.Status[p][class].Load(),
