@@ -58,7 +58,7 @@ func diskBytes(size int64) int64 { return (size + blockBytes - 1) / blockBytes *
 
 func (b *blobs) path(h Hash) string { return filepath.Join(b.dir, h.String()) }
 
-// load builds the index and removes temporary files that a crash left.
+// load builds the index and removes temporary files that a crash left. It pins all blobs.
 func (b *blobs) load() error {
 	entries, err := os.ReadDir(b.dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -135,6 +135,16 @@ func (b *blobs) pin(files []File, until time.Time) {
 	for _, f := range files {
 		if known := b.index[f.Hash]; known != nil {
 			known.pinned = until
+		}
+	}
+}
+
+// pinFromWrite ends the pins of blobs pinTime after they were written. Otherwise a node that
+// restarts often would never collect the blobs that it found at its start.
+func (b *blobs) pinFromWrite() {
+	for _, h := range b.hashes() {
+		if info, err := os.Stat(b.path(h)); err == nil && info.ModTime().Before(time.Now()) {
+			b.pin([]File{{Hash: h}}, info.ModTime().Add(pinTime))
 		}
 	}
 }

@@ -76,6 +76,9 @@ func (s *Site) restore() error {
 		return nil
 	}
 	s.saved, s.resave = v, spareErr != nil || v.head != head || v.head != second.Head
+	if !s.resave && len(v.Versions) > 0 { // otherwise the operator may want to recover unlisted versions
+		s.blobs.pinFromWrite()
+	}
 	s.blobs.pin(v.blobs(), time.Time{})
 	return s.activate(v)
 }

@@ -1,0 +1,27 @@
+package publish
+
+import (
+	"bytes"
+	"os"
+	"testing"
+	"time"
+)
+
+func TestRestartsDoNotKeepAnAbandonedUpload(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		a.publish("index.html", "home")
+		if _, err := a.served().Unpack(bytes.NewReader(archive([]string{"a", "abandoned"}))); err != nil {
+			t.Fatal(err)
+		}
+		os.Chtimes(a.blobFile("abandoned"), time.Now(), time.Now()) // the kernel's clock is not the test's
+		for _, kept := range []bool{true, true, false} {
+			wait(pinTime * 2 / 5)
+			a.stop()
+			a.start()
+			wait(time.Second)
+			a.wantStored("abandoned", kept)
+		}
+		a.want("", "home")
+	})
+}
