@@ -1,0 +1,171 @@
+package e2e
+
+// What the nodes of aging_test.go may hold at the end.
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// processUsage is what a process holds, by name.
+type processUsage map[string]int
+
+func (c *agingCluster) usage(n *clusterNode) processUsage {
+	_, heap, _ := strings.Cut(n.text(c.t, "/debug/pprof/heap?gc=1&debug=1"), "# HeapAlloc = ")
+	heap, _, _ = strings.Cut(heap, "\n")
+	metrics := n.text(c.t, "/metrics")
+	usage := processUsage{
+		"heap bytes": sure(strconv.Atoi(heap)),
+		"goroutines": int(countIn(c.t, metrics, "go_goroutines")),
+		"open files": int(countIn(c.t, metrics, "process_open_fds")),
+	}
+	for _, name := range regexp.MustCompile(`(?m)^edge_\w+`).FindAllString(metrics, -1) {
+		if !strings.HasSuffix(name, "_bucket") { // its _count stands for a histogram
+			usage["series of "+name]++
+		}
+	}
+	return usage
+}
+
+// check compares the nodes with their limits. young is the usage of node 0 near its start.
+func (c *agingCluster) check(young processUsage) {
+	c.settle()
+	// Idle connections come and go, some series appear with their first event, and the index of
+	// the purge log has an entry for each receipt.
+	slack := processUsage{"heap bytes": 2<<20 + 512*len(c.purges), "goroutines": 30, "open files": 15}
+	for _, n := range c.nodes {
+		c.await(n, func() (excess []string) {
+			old := c.usage(n)
+			for name, value := range old {
+				if value > young[name]+cmp.Or(slack[name], 8) {
+					excess = append(excess, fmt.Sprintf("%s: %d, and %d when young", name, value, young[name]))
+				}
+			}
+			return excess
+		})
+		old := c.usage(n)
+		for name := range slack {
+			c.t.Logf("%s: %s: %d, and %d when young", n.name, name, old[name], young[name])
+		}
+		c.await(n, func() []string { return c.unsweptReceipts(n) })
+	}
+	for _, n := range c.nodes {
+		c.stop(n)
+		backdate(c.t, filepath.Join(n.data, "publish"), 3*time.Hour) // unused files are kept for two
+		c.start(n)
+		if replayed := count(c.t, n.node, "edge_purge_replayed_total"); replayed > 0 {
+			c.t.Errorf("%s replayed %v swept purges", n.name, replayed)
+		}
+		c.await(n, func() []string { return c.excessFiles(n) })
+	}
+}
+
+// await gives background work time to remove the excess.
+func (c *agingCluster) await(n *clusterNode, excess func() []string) {
+	c.t.Helper()
+	for end := time.Now().Add(patience); ; <-time.After(500 * time.Millisecond) {
+		found := excess()
+		if len(found) == 0 {
+			return
+		}
+		if c.t.Failed() || time.Now().After(end) {
+			c.t.Errorf("%s holds too much:\n%s", n.name, strings.Join(found, "\n"))
+			return
+		}
+	}
+}
+
+// unsweptReceipts finds purges that can never leave the log, and so keep all later ones in it.
+func (c *agingCluster) unsweptReceipts(n *clusterNode) []string {
+	unswept := 0
+	for path := "/v1/purges?limit=100"; path != ""; {
+		var page struct {
+			Purges []purgeReceipt
+			Next   string
+		}
+		if status := n.api(c.t, "GET", path, "", &page); status != 200 || len(page.Purges) == 0 {
+			return []string{fmt.Sprint("no receipts: status ", status)}
+		}
+		for _, r := range page.Purges {
+			if r.State != "swept" {
+				unswept++
+			}
+		}
+		path = page.Next
+	}
+	if unswept > 0 {
+		return []string{fmt.Sprint(unswept, " purges wait in the log for a sweep that has passed")}
+	}
+	return nil
+}
+
+func backdate(t *testing.T, dir string, age time.Duration) {
+	then := time.Now().Add(-age)
+	noError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		return os.Chtimes(path, then, then)
+	}))
+}
+
+// fileLimit limits the files of the data directory whose names match a pattern.
+type fileLimit struct {
+	pattern      string
+	files, bytes int
+}
+
+func (c *agingCluster) fileLimits() []fileLimit {
+	const kiB, miB = 1 << 10, 1 << 20
+	everJoined, state := len(c.nodes)+c.done["replace"], 4*kiB+40*min(c.done["publish"], 1000) // a state remembers its changes
+	return []fileLimit{
+		{`edge\.lock|restart\.sock|admin\.addr|admin\.token|warm|cluster/boot`, 6, 200},
+		{`hostkeys\.json|invalidations|cluster/facts`, 3, 2 * kiB},
+		{`audit\.log(\.1)?`, 2, min(32*miB, 64*kiB+3*kiB*(len(c.purges)+c.done["publish"]+c.done["reload"]))},
+		{`cluster/peers\.json`, 1, 400 * min(everJoined, 256)}, // departed nodes are kept for three days
+		{`cache/[a-z]+`, 3, 4 * kiB},
+		{`cache/.*\.seg`, 2, 16 * miB}, // the cache is empty
+		{`purge/head`, 1, 512 * kiB},
+		// Receipts are kept for a week, or up to half of the limit of the log. A start begins a segment.
+		{`purge/.*\.log`, len(c.purges) + 2, min(c.purgeBytes+kiB*len(c.purges), 136*miB)},
+		{`publish/www\.example\.com/blobs/[0-9a-f]{64}`, agingKeep*(agingFiles+1) + 1, agingKeep*kiB + state},
+		{`publish/www\.example\.com/(head\.json|spare\.json|reserve)`, 3, 72*kiB + 2*state},
+	}
+}
+
+// excessFiles also reports files of a kind that has no limit.
+func (c *agingCluster) excessFiles(n *clusterNode) (excess []string) {
+	sizes := map[string]int{}
+	fs.WalkDir(os.DirFS(n.data), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			if info, err := entry.Info(); err == nil { // it may have been removed
+				sizes[name] = int(info.Size())
+			}
+		}
+		return nil
+	})
+	for _, limit := range c.fileLimits() {
+		files, bytes, pattern := 0, 0, regexp.MustCompile("^("+limit.pattern+")$")
+		for name, size := range sizes {
+			if pattern.MatchString(name) {
+				files, bytes = files+1, bytes+size
+				delete(sizes, name)
+			}
+		}
+		if files > limit.files || bytes > limit.bytes {
+			excess = append(excess, fmt.Sprintf("%s: %d files and %d bytes; the limits are %d and %d", limit.pattern, files, bytes, limit.files, limit.bytes))
+		}
+	}
+	for name, size := range sizes {
+		excess = append(excess, fmt.Sprintf("%s (%d bytes) has no limit in this test", name, size))
+	}
+	return excess
+}

@@ -1,0 +1,256 @@
+package e2e
+
+// A cluster grows old. Node 0 keeps its process, node 1 keeps its disk, and node 2 is replaced.
+// aging_limits_test.go says how much each may hold at the end.
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+const (
+	agingPages = 20 // at the origin
+	agingFiles = 4  // of each published version
+	agingKeep  = 3  // versions
+)
+
+func TestAging(t *testing.T) {
+	t.Parallel()
+	c := startAging(t, 1)
+	c.age(func(step int) bool { return step < 240 })
+}
+
+// It also writes enough purges to make the log drop receipts.
+func TestSoakAging(t *testing.T) {
+	end := time.Now().Add(soak(t))
+	c := startAging(t, uint64(time.Now().UnixNano()))
+	c.largePurges = 60
+	c.age(func(int) bool { return time.Now().Before(end) || c.largePurges > 0 })
+}
+
+type agingCluster struct {
+	t      *testing.T
+	rng    *rand.Rand
+	origin string
+	client *http.Client
+	nodes  []*clusterNode
+
+	serial      int            // makes names and contents unique
+	done        map[string]int // steps, by name
+	largePurges int            // still to make
+	purgeBytes  int            // of all requests
+	purges      []string       // IDs
+	home        string         // the published index.html
+}
+
+func startAging(t *testing.T, seed uint64) *agingCluster {
+	if chosen, ok := comboSeed(t); ok {
+		seed = chosen
+	}
+	t.Log("seed", seed)
+	c := &agingCluster{
+		t: t, rng: rand.New(rand.NewPCG(seed, 0)), origin: countingOrigin(t).url, done: map[string]int{},
+		client: &http.Client{Timeout: 2 * patience, Transport: &http.Transport{DisableKeepAlives: true}},
+	}
+	for range 3 {
+		c.nodes = append(c.nodes, c.newNode())
+	}
+	for _, n := range c.nodes {
+		c.configure(n)
+		c.start(n)
+	}
+	c.settle()
+	return c
+}
+
+// age takes random steps while more returns true, and then checks what the nodes hold.
+func (c *agingCluster) age(more func(step int) bool) {
+	steps := []struct {
+		name   string
+		weight int
+		take   func()
+	}{
+		{"visit", 15, c.visit}, {"purge", 34, c.purge}, {"publish", 15, c.publish}, {"reload", 20, c.reload},
+		{"restart", 12, c.restart}, {"stop and start", 2, c.stopAndStart}, {"replace", 2, c.replace},
+	}
+	var deck []int
+	for i, s := range steps {
+		for range s.weight {
+			deck = append(deck, i)
+		}
+	}
+	take := func(i int) {
+		steps[i].take()
+		c.done[steps[i].name]++
+	}
+	for i := range len(steps) { // so that the young nodes have used every feature
+		take(i)
+	}
+	c.settle()
+	young := c.usage(c.nodes[0])
+	for step := 0; more(step) && !c.t.Failed(); step++ {
+		take(deck[c.rng.IntN(len(deck))])
+	}
+	c.t.Log(c.done)
+	c.check(young)
+}
+
+func (c *agingCluster) unique() int { c.serial++; return c.serial }
+
+func (c *agingCluster) anyNode() *clusterNode { return c.nodes[c.rng.IntN(len(c.nodes))] }
+
+func (c *agingCluster) newNode() *clusterNode {
+	n := &clusterNode{node: newNode(c.t), name: fmt.Sprint("n", c.unique()), listen: address(c.t), client: c.client}
+	n.program = cmp.Or(os.Getenv("EDGE_BIN"), n.program)
+	n.args = []string{"serve", "--config", filepath.Join(c.t.TempDir(), "edge.yaml")}
+	return n
+}
+
+// configure writes a node's file. Each has an origin and a host that no other had.
+func (c *agingCluster) configure(n *clusterNode) {
+	file := n.args[2]
+	writeFile(c.t, file+".new", n.fill(fmt.Sprintf(`node: %s
+data: "{data}"
+server: {http: ["{http}"], https: [], access_log: {format: "off"}}
+admin: {listen: "{admin}"}
+cluster: {listen: %q, preset: lan, seeds: [%q], secrets: [0123456789abcdef]}
+store: {memory: {bytes: 16MiB}, disk: [{path: "{data}/cache", bytes: 256MiB}]}
+publish: {keep: %d, previous: 0s}
+origins: {web: {url: %[5]q}, o%[6]d: {url: %[5]q}}
+hosts:
+  - {names: [www.example.com], origin: published}
+  - {names: [app.example.com], origin: web}
+  - {names: [h%[6]d.example.com], origin: o%[6]d}
+`, n.name, n.listen, c.nodes[0].listen, agingKeep, c.origin, c.unique())))
+	noError(c.t, os.Rename(file+".new", file))
+}
+
+func (c *agingCluster) start(n *clusterNode) {
+	n.start(c.t)
+	c.t.Cleanup(n.killAll)
+	http.DefaultClient.CloseIdleConnections() // they would prolong a restart
+}
+
+func (c *agingCluster) stop(n *clusterNode) {
+	for _, pid := range n.processes() {
+		syscall.Kill(pid, syscall.SIGTERM)
+	}
+	n.wait(c.t)
+}
+
+func (c *agingCluster) request(n *clusterNode, method, host, path string) string {
+	visitor := &client{Client: c.client, base: "http://" + n.http}
+	req := visitor.request(c.t, method, path, nil)
+	req.Host = host
+	a := visitor.do(c.t, req)
+	if a.StatusCode != 200 {
+		c.t.Errorf("%s: %s %s%s: %s", n.name, method, host, path, a.Status)
+	}
+	return a.body
+}
+
+func (c *agingCluster) page() string { return fmt.Sprint("/page", c.rng.IntN(agingPages)) }
+
+func (c *agingCluster) visit() {
+	for _, n := range c.nodes {
+		for range 4 {
+			c.request(n, "GET", "app.example.com", c.page())
+		}
+		c.request(n, "POST", "app.example.com", c.page())
+		if c.home != "" && c.request(n, "GET", "www.example.com", "/") != c.home {
+			c.t.Errorf("%s serves an outdated version", n.name)
+		}
+	}
+}
+
+func (c *agingCluster) purge() {
+	urls := []string{"http://app.example.com" + c.page(), fmt.Sprint("http://app.example.com/once/", c.unique())}
+	if c.largePurges > 0 {
+		c.largePurges--
+		for range 500 {
+			urls = append(urls, fmt.Sprint("http://app.example.com/", c.unique(), strings.Repeat("x", 7000)))
+		}
+	}
+	c.purgeThrough(c.anyNode(), string(sure(json.Marshal(map[string]any{"urls": urls}))))
+}
+
+func (c *agingCluster) purgeThrough(n *clusterNode, body string) {
+	receipt, complete := n.purgeWait(c.t, body, "30s")
+	if !complete {
+		c.t.Fatalf("a purge through %s is incomplete: %+v", n.name, receipt)
+	}
+	c.purges, c.purgeBytes = append(c.purges, receipt.ID), c.purgeBytes+len(body)
+}
+
+func (c *agingCluster) publish() {
+	c.home = fmt.Sprint("version ", c.unique())
+	files := []string{"index.html", c.home}
+	for range agingFiles - 1 {
+		files = append(files, fmt.Sprint(c.unique(), ".js"), fmt.Sprint("script ", c.unique()))
+	}
+	c.anyNode().publish(c.t, 0, siteDir(c.t, files...))
+}
+
+func (c *agingCluster) reload() {
+	n := c.anyNode()
+	c.configure(n)
+	edge(c.t, "reload", "--data", n.data)
+	c.request(n, "GET", fmt.Sprintf("h%d.example.com", c.serial), "/")
+}
+
+func (c *agingCluster) restart() {
+	n := c.nodes[1+c.rng.IntN(2)]
+	n.restart(c.t)
+	eventually(c.t, "the old process exits", func() bool { return len(n.processes()) == 1 })
+}
+
+func (c *agingCluster) stopAndStart() {
+	n := c.nodes[1+c.rng.IntN(2)]
+	c.stop(n)
+	c.start(n)
+	c.awaitMembers()
+}
+
+func (c *agingCluster) replace() {
+	c.stop(c.nodes[2])
+	noError(c.t, os.RemoveAll(c.nodes[2].data))
+	c.nodes[2] = c.newNode()
+	c.configure(c.nodes[2])
+	c.start(c.nodes[2])
+	c.awaitMembers()
+}
+
+func (c *agingCluster) awaitMembers() {
+	for _, n := range c.nodes {
+		eventually(c.t, n.name+" has all members", func() bool {
+			var status struct {
+				Cluster struct {
+					Phase  string
+					Alive  int
+					Silent []string
+				}
+			}
+			n.api(c.t, "GET", "/v1/status", "", &status)
+			return status.Cluster.Phase == "serving" && status.Cluster.Alive == len(c.nodes) && len(status.Cluster.Silent) == 0
+		})
+	}
+}
+
+// settle empties the caches, and waits until all purges are swept.
+func (c *agingCluster) settle() {
+	c.awaitMembers()
+	c.purgeThrough(c.nodes[0], `{"all": true}`)
+	for _, n := range c.nodes {
+		awaitCount(c.t, n.node, 0, "edge_purge_entries_unswept")
+	}
+	http.DefaultClient.CloseIdleConnections()
+}
