@@ -284,7 +284,7 @@ func probeClients(d dice, s *comboSite) {
 		comboResource{path: "/limited", script: inOrder(memberA, memberA, memberA.refused(), memberB)},
 		comboResource{path: "/read-only", script: inOrder(memberA, memberA.method("POST", "a").refused(), memberA.method("DELETE", "").refused())},
 		comboResource{path: "/echo", script: inOrder(memberA.method("TRACE", "").refused())},
-		comboResource{path: "/purged", needs: byPassword, script: inOrder(memberA, guestC.method("PURGE", ""), guestC.method("PURGE", "").with("Authorization", "Bearer wrong"))})
+		comboResource{path: "/purged", needs: byPassword, script: inOrder(memberA, guestC.method("PURGE", ""), guestC.method("BAN", ""), guestC.method("PURGE", "").with("Authorization", "Bearer wrong"))})
 }
 
 // clientCertificate returns a certificate that is its own authority, and the file for client_ca.

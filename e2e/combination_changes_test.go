@@ -25,7 +25,7 @@ var changeTopics = []comboTopic{
 
 // probePurges stores a URL in many forms, and requests them all after each kind of purge.
 func probePurges(_ dice, s *comboSite) {
-	s.host.add(`cache: {key: {headers: [X-Tenant]}}`)
+	s.host.add(`cache: {key: {headers: [X-Tenant]}}, purge_from: [127.0.0.1]`)
 	forms := []comboProbe{memberA.over("h1"), memberA.over("h2"), memberB.over("h3").with("X-Tenant", "b"), memberB.over("h1").with("X-Plan", "b"),
 		memberA.over("h1").with("Accept-Encoding", "gzip"), memberA.over("h1").with("Connection", "X-Other")}
 	play := func(scene *comboScene, forms []comboProbe, kinds ...string) {
@@ -45,14 +45,22 @@ func probePurges(_ dice, s *comboSite) {
 		// One script plays all, because one resource's purges would hide faults from another's probes.
 		play(scene, forms, "URL purge", "prefix purge", "tag purge", "host purge", "soft purge")
 		for _, r := range s.resources[1:] {
-			scene.resource, scene.url = r, r.path
-			if r.size == 0 {
-				play(scene, forms[:1], "URL purge", "tag purge", "write")
-			} else {
+			switch scene.resource, scene.url = r, r.path; r.path {
+			case "/plain":
+				play(scene, forms[:1], "URL purge", "tag purge", "write", "BAN of a tag", "PURGE of a pattern")
+			case "/guessed": // a client's reload must get the new version without a purge
+				scene.send(forms[0])
+				s.round.oracle.purged(s, comboPurge{"reload", s.version.Add(1), func(v *comboVisit, _ *comboDocument) bool { return v.header.Get("Cache-Control") != "" }})
+				scene.send(forms[0].with("Cache-Control", "no-cache"))
+			default:
 				play(scene, []comboProbe{memberA.with("Range", "bytes=0-299")}, "URL purge")
 			}
 		}
-	}}, comboResource{path: "/plain"}, comboResource{path: "/video", header: []string{"Content-Type", "video/mp4"}, size: 1_100_000, mayAbort: true})
+	}},
+		comboResource{path: "/plain"},
+		comboResource{path: "/guessed", header: bothValidators},
+		comboResource{path: "/video", header: []string{"Content-Type", "video/mp4"}, size: 1_100_000, mayAbort: true},
+		comboResource{path: "/dated", header: []string{"Content-Type", "video/mp4", "Etag", "", "Last-Modified", lastYear}, size: 1_100_000, mayAbort: true})
 }
 
 // purgeBy is purge for scripts. A write is a POST, which invalidates the URL on its own node at once.

@@ -160,6 +160,16 @@ func (s *comboScene) purge(d dice, kind string) error {
 		prefix := "/" + strings.FieldsFunc(s.url, func(c rune) bool { return c == '/' || c == '?' })[0]
 		body = fmt.Sprintf(`{"prefixes": [%q]}`, host+prefix)
 		p.covers = func(v *comboVisit, _ *comboDocument) bool { return strings.HasPrefix(v.path+"/", prefix+"/") }
+	case "BAN of a tag", "PURGE of a pattern":
+		request := "PURGE /.*\nHost: " + host
+		if kind == "BAN of a tag" {
+			request = "BAN /\nHost: " + host + "\nCache-Tag: (^|,)(" + escapedPath(s.resource.path) + ")(,|$)"
+			p.covers = func(_ *comboVisit, doc *comboDocument) bool { return doc.resource == s.resource }
+		}
+		if resp, text := n.send(round.t, request); resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("%q on %s: %s: %s", request, n.name, resp.Status, text)
+		}
+		body = `{"hosts": ["unused.test"]}` // nodes apply the purges of one node in order
 	case "host purge":
 		body = fmt.Sprintf(`{"hosts": [%q]}`, host)
 	case "full purge":

@@ -114,6 +114,7 @@ func (s *comboSite) addApplication(example string) {
 		"/invoice": append([]string{"Content-Type", "application/pdf"}, bothValidators...),
 	} {
 		page := unmarkedPage(folder+path, header)
+		page.static = page.static && example != "package-mirror" // there every request revalidates, without cookies
 		page.script = inOrder(a, guestC.with(outageHeader, "503"), b, guestC)
 		s.serve(page)
 	}

@@ -29,11 +29,11 @@ func threeNodes(t *testing.T, site string) []*member {
 
 // send makes a request to a node over plain HTTP. request is "METHOD TARGET", followed by a line for each header.
 // Without a Host line, the host is the node's address.
-func (m *member) send(t *testing.T, request string) (*http.Response, string) {
+func (n *node) send(t *testing.T, request string) (*http.Response, string) {
 	t.Helper()
 	lines := strings.Split(request, "\n")
 	method, target, _ := strings.Cut(lines[0], " ")
-	req, err := http.NewRequest(method, "http://"+m.http+target, http.NoBody)
+	req, err := http.NewRequest(method, "http://"+n.http+target, http.NoBody)
 	if err != nil {
 		t.Fatal(err)
 	}
