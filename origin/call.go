@@ -320,8 +320,9 @@ func (c *call) repeat(t *try) (wait time.Duration, ok bool) {
 	switch {
 	case t.err == nil:
 		after = t.retryAfter(time.Now())
-		if !elsewhere && (after == 0 || after > cfg.RetryAfterMax) {
-			return 0, false // to repeat it where it was answered is of use only if we are told so
+		// The same endpoint is worth another try only if it says so, or if it is a bucket's many servers.
+		if !elsewhere && (after == 0 && c.up.cfg.S3 == nil || after > cfg.RetryAfterMax) {
+			return 0, false
 		}
 	case !errors.As(t.err, &e) || e.refused:
 		return 0, false

@@ -22,8 +22,8 @@ type Retries struct {
 	Off bool `yaml:"off"`
 	// Maximum retries per request. `0` disables retries. Default: 2.
 	Max *int `yaml:"max"`
-	// Status codes that count as an endpoint failure and are retried on another endpoint. Default: [502,
-	// 503, 504].
+	// Status codes that count as an endpoint failure and are retried on another endpoint, or with `s3` on
+	// the same one. Default: [502, 503, 504], with `s3` also 429 and 500.
 	Statuses []int `yaml:"statuses"`
 	// Maximum random delay before the first retry. It doubles with each retry; `0s` retries immediately.
 	// Default: 25ms.
@@ -63,6 +63,9 @@ func (c Config) withPool() Config {
 	r := &c.Retries
 	if r.Statuses == nil {
 		r.Statuses = []int{502, 503, 504}
+		if c.S3 != nil { // buckets fail a small share of requests, and expect a retry
+			r.Statuses = []int{429, 500, 502, 503, 504}
+		}
 	}
 	r.Max = cmp.Or(r.Max, new(2))
 	r.Backoff = cmp.Or(r.Backoff, new(25*time.Millisecond))

@@ -94,7 +94,7 @@ func (up *upstream) getKey(m message, raw string) (*http.Response, []Field, erro
 	switch {
 	case err != nil:
 		return nil, nil, err
-	case resp.StatusCode >= http.StatusBadRequest, resp.StatusCode == http.StatusMovedPermanently && firstOf(fields, "location") == "":
+	case resp.StatusCode >= http.StatusBadRequest, isRedirect(resp.StatusCode):
 		return up.bucketError(m, resp, fields)
 	case up.bucketPrefix() == "" && strings.Count(path, "/") == 1 && resp.StatusCode == http.StatusOK &&
 		firstOf(fields, "etag") == "" && strings.Contains(firstOf(fields, "content-type"), "/xml"):

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -27,6 +28,7 @@ var rejectionCauses = map[string]string{
 	"InvalidRegion":                "s3.region",
 	"NoSuchBucket":                 "the bucket in the url",
 	"PermanentRedirect":            "the region in the url",
+	"TemporaryRedirect":            "the region in the url",
 	"RequestTimeTooSkewed":         "this node's clock",
 	"AccountProblem":               "the bucket's account",
 	"NotSignedUp":                  "the bucket's account",
@@ -46,8 +48,12 @@ func (t *Transport) Rejection(origin string) *Rejection {
 	return nil
 }
 
-// bucketError turns a rejection into an origin failure. It reduces other errors to their code,
-// since the rest names the bucket, the key and the account.
+// isRedirect reports whether a status sends the client elsewhere. A visitor cannot follow a bucket's
+// redirect, which needs a signature and names the bucket.
+func isRedirect(status int) bool { return status/100 == 3 && status != http.StatusNotModified }
+
+// bucketError turns a rejection or redirect into an origin failure. It reduces other errors to their
+// code, since the rest names the bucket, the key and the account.
 func (up *upstream) bucketError(m message, resp *http.Response, fields []Field) (*http.Response, []Field, error) {
 	code := errorCode(resp)
 	if m.Method == http.MethodHead && resp.StatusCode <= http.StatusForbidden { // the code is in the body
@@ -58,8 +64,12 @@ func (up *upstream) bucketError(m message, resp *http.Response, fields []Field) 
 			code = errorCode(again)
 		}
 	}
+	cause, rejected := rejectionCauses[code]
+	if !rejected && isRedirect(resp.StatusCode) {
+		code, cause, rejected = "redirect "+strconv.Itoa(resp.StatusCode), "the url", true
+	}
 	// If the URL has no path, the visitor's path may have named the bucket.
-	if cause, rejected := rejectionCauses[code]; rejected && (code != "NoSuchBucket" || up.bucketPrefix() != "") {
+	if rejected && (code != "NoSuchBucket" || up.bucketPrefix() != "") {
 		next := &Rejection{code + ": check " + cause, time.Now()}
 		if last := up.rejection.Load(); (last == nil || last.Reason != next.Reason) && up.rejection.CompareAndSwap(last, next) {
 			up.log.Error("origin: the bucket rejects requests", "err", next.Reason)

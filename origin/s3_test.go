@@ -1,7 +1,14 @@
 package origin
 
 import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -23,4 +30,72 @@ func TestS3Signature(t *testing.T) {
 			t.Errorf("%s: %s", test.target, got)
 		}
 	}
+}
+
+// openBucket opens a bucket whose handler gets the number of each request, from 1.
+func openBucket(t *testing.T, retries Retries, handle func(w http.ResponseWriter, n int64)) (*fixture, *atomic.Int64) {
+	requests, secret := new(atomic.Int64), filepath.Join(t.TempDir(), "secret")
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { handle(w, requests.Add(1)) }))
+	t.Cleanup(server.Close)
+	if err := os.WriteFile(secret, []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return open(t, Config{URL: server.URL + "/bucket", Retries: retries, S3: &S3{Region: "eu-west-1", Key: "AKIA", SecretFile: secret}}), requests
+}
+
+func TestBucketErrorsAreRetried(t *testing.T) {
+	for _, c := range []struct {
+		status, failures int
+		retryAfter, want string // the final status and the number of requests
+	}{
+		{503, 1, "", "200 2"}, {500, 2, "", "200 3"}, {429, 1, "", "200 2"}, {500, 3, "", "500 3"},
+		{503, 1, "60", "503 1"}, {501, 1, "", "501 1"}, {404, 1, "", "404 1"},
+	} {
+		for _, method := range []string{"GET", "HEAD"} {
+			f, requests := openBucket(t, Retries{Backoff: new(time.Millisecond)}, func(w http.ResponseWriter, n int64) {
+				if n <= int64(c.failures) {
+					w.Header().Set("Retry-After", c.retryAfter)
+					w.WriteHeader(c.status)
+				}
+			})
+			resp, _ := f.fetch(method, "/a")
+			want(t, fmt.Sprint(method, c), fmt.Sprint(resp.StatusCode, requests.Load()), c.want)
+		}
+	}
+}
+
+func TestBucketRetriesStayWithinTheBudget(t *testing.T) {
+	f, requests := openBucket(t, Retries{Backoff: new(time.Millisecond), BudgetMin: 1}, func(w http.ResponseWriter, _ int64) { w.WriteHeader(503) })
+	for range 50 {
+		f.fetch("GET", "/a")
+	}
+	if n := requests.Load(); n <= 50 || n > 61 {
+		t.Errorf("%d requests for 50, with a budget of 20 percent", n)
+	}
+}
+
+func TestBucketRedirectIsARejection(t *testing.T) {
+	for _, c := range []struct {
+		status     int
+		code, want string
+	}{
+		{307, "TemporaryRedirect", "TemporaryRedirect: check the region in the url"},
+		{301, "PermanentRedirect", "PermanentRedirect: check the region in the url"},
+		{301, "", "redirect 301: check the url"}, {302, "NoSuchKey", "redirect 302: check the url"}, {308, "", "redirect 308: check the url"},
+	} {
+		for _, method := range []string{"GET", "HEAD"} {
+			f, _ := openBucket(t, Retries{}, func(w http.ResponseWriter, _ int64) {
+				w.Header().Set("Location", "https://private.example/a")
+				w.WriteHeader(c.status)
+				io.WriteString(w, "<Error><Code>"+c.code+"</Code><Bucket>private</Bucket></Error>")
+			})
+			_, err := f.RoundTrip(f.request(t.Context(), method, "/a", nil))
+			if r := f.Rejection("o"); err == nil || strings.Contains(err.Error(), "private") || r == nil || r.Reason != c.want {
+				t.Errorf("%s, %v: error %v, rejection %v", method, c, err, r)
+			}
+		}
+	}
+	f, _ := openBucket(t, Retries{}, func(w http.ResponseWriter, _ int64) { w.WriteHeader(304) })
+	resp, _ := f.fetch("GET", "/a", "If-None-Match", `"1"`)
+	want(t, "a revalidation", resp.StatusCode, 304)
 }
