@@ -328,7 +328,7 @@ func (s *Site) receipt(c *Change, base, v *snapshot, nodes []NodeResult) Receipt
 		}
 	}
 	if c.rules != nil {
-		r.Report = c.rules.Report
+		r.Report = c.rules.ReportHidden(v.hides)
 	}
 	if len(v.Versions) > 0 {
 		r.Version, r.Note = new(v.Versions[0]), c.note(base.live(), v.live())

@@ -131,6 +131,12 @@ func (v *snapshot) overrides(match rules.Match, f File) bool {
 	return match.Force || !match.IsCatchAll() && f.Path != "" && !v.live().has(f.Path)
 }
 
+// hides reports whether a file keeps a rule for its path from changing the response.
+func (v *snapshot) hides(name string, match rules.Match) bool {
+	found, exists := v.resolve(name)
+	return exists && !v.overrides(match, found.File) && (match.Status != http.StatusOK || v.follow(match, Request{}).File != found.File)
+}
+
 // unlessHidden returns found, or the error that a rule gives for another path of its file. via is
 // the rule that chose the file, if any.
 func (v *snapshot) unlessHidden(found Found, via rules.Match, r Request, set *rules.Set) Found {

@@ -25,7 +25,7 @@ func TestRulesBelongToTheVersion(t *testing.T) {
 		r := a.publish("index.html", "app", "a.js", "a", "b.js", "b", "d/index.html", "d",
 			"_redirects", "/moved.pdf /x 302\n/a.js /x\n/b.js /x 307!\n/raw/* /:splat 200\n/* /index.html 200\n/bad")
 		ruled := []string{"moved.pdf", "302", "chunk.js", "chunk", "a.js", "a", "b.js", "307", "x/y", "app", "raw/d", "d", "_redirects", "404", "raw/_redirects", "404"}
-		if wantAll(ruled...); r.UnsupportedTotal != 1 || r.Note != "" || !a.served().salvage().lists(r.Version.ID) {
+		if wantAll(ruled...); r.UnsupportedTotal != 2 || r.Note != "" || !a.served().salvage().lists(r.Version.ID) {
 			t.Errorf("%+v", r)
 		}
 		if _, err := a.try(Change{}, "index.html", "secret", "_headers", "/*\n Basic-Auth: a:b"); !errors.Is(err, ErrInvalid) {
@@ -39,6 +39,31 @@ func TestRulesBelongToTheVersion(t *testing.T) {
 		a.stop()
 		a.start()
 		wantAll(ruled...)
+	})
+}
+
+func TestReceiptNamesRulesThatAFileHides(t *testing.T) {
+	lines := []string{
+		"/ https://shop.test/ 302 # hidden", "/about /team # hidden", "/about/ /team # hidden", "/docs /manual # hidden",
+		"/caf%C3%A9.txt /404.html 404 # hidden", "https://old.test https://new.test # hidden", "/a.js /about.html 200 # hidden",
+		"/a.js/ /x", "/about.html /team 301!", "/missing /x", "/deleted.pdf /x", "/docs/* /x", "/docs /docs/", "/about /about.html 200",
+	}
+	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
+		a := nodes[0]
+		a.publish("index.html", "old", "deleted.pdf", "pdf")
+		a.publish("index.html", "home", "about.html", "about", "docs/index.html", "docs", "café.txt", "menu", "a.js", "a", "_redirects", strings.Join(lines, "\n"))
+		for _, c := range []struct{ added, want string }{{"other", "[1 2 3 4 5 6 7]"}, {"missing", "[1 2 3 4 5 6 7 10]"}} {
+			r := a.change(Change{Path: c.added}, c.added, "text")
+			var numbers []int
+			for _, line := range r.Unsupported {
+				if line.File == rules.RedirectsFile && strings.Contains(line.Reason, "takes precedence") {
+					numbers = append(numbers, line.Number)
+				}
+			}
+			if fmt.Sprint(numbers) != c.want || r.UnsupportedTotal != len(numbers) {
+				t.Errorf("with %s: %+v, want lines %s", c.added, r.Report, c.want)
+			}
+		}
 	})
 }
 

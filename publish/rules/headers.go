@@ -29,6 +29,16 @@ var (
 	basicAuth = regexp.MustCompile(`(?i)^basic-auth([^\w-]|$)|[\s\pZ"']basic-auth["']?\s*[:=]`)
 	// reserved are refused in addition to the headers that the configuration cannot change.
 	reserved = []string{"Accept-Ranges", "Date", "Edge-Control", "Etag", "Last-Modified", "Location", "Surrogate-Control", "X-Accel-Expires"}
+	// singleValued are the headers whose values from two blocks would be invalid or contradictory if joined.
+	singleValued = []string{
+		"Access-Control-Allow-Credentials", "Access-Control-Allow-Origin", "Access-Control-Max-Age", "Cache-Control",
+		"Content-Disposition", "Content-Encoding", "Content-Language", "Content-Location", "Content-Type",
+		"Cross-Origin-Embedder-Policy", "Cross-Origin-Embedder-Policy-Report-Only", "Cross-Origin-Opener-Policy",
+		"Cross-Origin-Opener-Policy-Report-Only", "Cross-Origin-Resource-Policy", "Expires", "Origin-Agent-Cluster",
+		"Referrer-Policy", "Refresh", "Retry-After", "Service-Worker-Allowed", "Sourcemap", "Strict-Transport-Security",
+		"Use-As-Dictionary", "X-Content-Type-Options", "X-Dns-Prefetch-Control", "X-Frame-Options",
+		"X-Permitted-Cross-Domain-Policies", "X-Xss-Protection",
+	}
 )
 
 func (s *Set) parseHeaders(text string) error {
@@ -116,10 +126,16 @@ func (h *headerSize) add(from *source, n int) error {
 	return nil
 }
 
-// Headers returns the headers of all blocks that match u. The caller owns the result.
+// Headers returns the headers of all blocks that match u. Repeated headers are joined, but for a
+// header with a single value only the last block counts. The caller owns the result.
 func (s *Set) Headers(u URL) http.Header {
 	h := http.Header{}
 	for _, e := range s.headers.matching(u) {
+		for _, line := range e.action.lines {
+			if slices.Contains(singleValued, line.name) {
+				delete(h, line.name)
+			}
+		}
 		for _, line := range e.action.lines {
 			if line.remove {
 				delete(h, line.name)

@@ -21,6 +21,8 @@ type redirect struct {
 	server, path, query, fragment string
 	status                        int
 	force                         bool
+	slash                         bool // the source was written with a final slash
+	line                          int32
 }
 
 var (
@@ -37,7 +39,8 @@ func (s *Set) parseRedirects(text string) error {
 		if roleCondition.MatchString(" " + line) {
 			return protectionError(RedirectsFile, number, "Role=")
 		}
-		if from, to, err := parseRedirect(strings.Fields(line)); err != nil {
+		from, to, err := parseRedirect(strings.Fields(line))
+		if to.line = int32(number); err != nil {
 			s.add(RedirectsFile, number, err)
 		} else if err := s.redirects.add(from, to); err != nil {
 			return textfile.At(RedirectsFile, number, err)
@@ -64,6 +67,7 @@ func parseRedirect(words []string) (from source, to redirect, err error) {
 	}
 	if err = to.parseTarget(words[1]); err == nil {
 		from, err = parseSource(words[0])
+		to.slash = from.exact != "" && strings.HasSuffix(words[0], "/")
 	}
 	return from, to, err
 }
@@ -122,10 +126,8 @@ func (s *Set) HasErrors() bool { return s.hasErrors }
 // Redirect returns the first rule for u, except those that would redirect u to itself.
 func (s *Set) Redirect(u URL) (Match, bool) {
 	for _, e := range s.redirects.matching(u) {
-		to := e.action.expand(&e.source, u.Path)
-		m := Match{Status: to.status, Force: to.force, Pattern: e.pattern != nil, Captured: e.usedIn(e.action.path), rule: e}
+		m, to := matchOf(e, u.Path)
 		if to.status/100 != 3 {
-			m.File, _ = url.PathUnescape(canonical(to.path[1:])) // the canonical form is valid
 			return m, true
 		}
 		if (to.server == "" || strings.EqualFold(to.server, u.Scheme+"://"+u.Host)) && canonical(to.path) == canonical(u.Path) {
@@ -141,6 +143,40 @@ func (s *Set) Redirect(u URL) (Match, bool) {
 		return m, true
 	}
 	return Match{}, false
+}
+
+// matchOf returns a rule's result for a path, still without a Location, and its expanded target.
+func matchOf(e *entry[redirect], path string) (Match, redirect) {
+	to := e.action.expand(&e.source, path)
+	m := Match{Status: to.status, Force: to.force, Pattern: e.pattern != nil, Captured: e.usedIn(e.action.path), rule: e}
+	if to.status/100 != 3 {
+		m.File, _ = url.PathUnescape(canonical(to.path[1:])) // the canonical form is valid
+	}
+	return m, to
+}
+
+// ReportHidden returns s.Report plus the exact rules of _redirects that lose against a file. hides
+// gets the decoded path without a leading slash, and a Match without a Location.
+func (s *Set) ReportHidden(hides func(name string, m Match) bool) Report {
+	r := Report{slices.Clone(s.Unsupported), s.UnsupportedTotal}
+	for i := range s.redirects.rules {
+		e := &s.redirects.rules[i]
+		if e.pattern != nil {
+			continue
+		}
+		m, to := matchOf(e, e.exact)
+		if to.status/100 == 3 && to.server == "" && strings.TrimSuffix(canonical(to.path), "/") == e.exact {
+			continue // it only adds or removes a final slash, and the file decides that
+		}
+		name, _ := url.PathUnescape(strings.TrimPrefix(e.exact, "/")) // the canonical form is valid
+		if to.slash {
+			name += "/"
+		}
+		if hides(name, m) {
+			r.add(RedirectsFile, int(to.line), fmt.Errorf("a file at this path takes precedence: write %d! as the status, or delete the file", to.status))
+		}
+	}
+	return r
 }
 
 // expand fills in the placeholders from a path that matches from.

@@ -93,6 +93,34 @@ func TestHeaders(t *testing.T) {
 	}, func(s *Set, u URL) string { return fmt.Sprint(s.Headers(u)) })
 }
 
+func TestLaterBlockReplacesSingleValues(t *testing.T) {
+	const text = `/first
+  X-Frame-Options: SAMEORIGIN
+/*
+  cache-control: public, max-age=0, must-revalidate
+  X-Frame-Options: DENY
+  Link: </a>
+/static/*
+  Cache-Control: public
+  Link: </b>
+  Cache-Control: max-age=31536000
+/embed
+  x-frame-options: SAMEORIGIN
+`
+	const all = "map[Cache-Control:[public, max-age=0, must-revalidate] Link:[</a>] X-Frame-Options:"
+	checkSavedForms(t, HeadersFile, text, map[string]string{
+		"/first": all + "[DENY]]", "/embed": all + "[SAMEORIGIN]]",
+		"/static/a": "map[Cache-Control:[public, max-age=31536000] Link:[</a>, </b>] X-Frame-Options:[DENY]]",
+	}, func(s *Set, u URL) string { return fmt.Sprint(s.Headers(u)) })
+
+	for _, name := range singleValued {
+		s := parse(t, HeadersFile, fmt.Sprintf("/*\n%s: a\n/b\n%[1]s: b", strings.ToLower(name)))
+		if got := s.Headers(URL{Path: "/b"})[name]; fmt.Sprint(got) != "[b]" {
+			t.Errorf("%s: %q, %v", name, got, s.Report)
+		}
+	}
+}
+
 func TestUnsupportedLines(t *testing.T) {
 	for file, lines := range map[string][]string{
 		RedirectsFile: {"/a", "/a 301", "/a /b 304", "/a https://b.test 200", "/a id=:id /b", "/a /b 302 Country=de", "/a?b /c",
