@@ -61,6 +61,9 @@ func (ca *session) noteResponse(status int, header http.Header) {
 
 // explain reduces an error to what the CA said.
 func (ca *session) explain(err error) error {
+	if err == nil {
+		return nil
+	}
 	_, unreachable := errors.AsType[*url.Error](err)
 	if problem, ok := errors.AsType[acme.Problem](err); ok {
 		problem.Type = strings.TrimPrefix(problem.Type, acme.ProblemTypeNamespace)
@@ -83,16 +86,9 @@ func (c acmeClient) issue(ctx context.Context, o *order) (*record, error) {
 	if err != nil {
 		return nil, err
 	}
-	account := acme.Account{PrivateKey: o.account.signer, TermsOfServiceAgreed: true}
-	if o.Email != "" {
-		account.Contact = []string{"mailto:" + o.Email}
-	}
-	account, err = ca.NewAccount(ctx, account)
-	if problemType(err) == acme.ProblemTypeUnauthorized || err == nil && account.Status != acme.StatusValid {
-		return nil, errors.Join(errAccountClosed, err)
-	}
+	account, err := ca.register(ctx, o)
 	if err != nil {
-		return nil, ca.explain(err)
+		return nil, err
 	}
 	// An order that names the certificate it replaces is exempt from some rate limits, but only
 	// the account that ordered that certificate may name it (RFC 9773 5).
@@ -105,6 +101,40 @@ func (c acmeClient) issue(ctx context.Context, o *order) (*record, error) {
 		return nil, ca.explain(err)
 	}
 	return o.result(account.Location, blocks)
+}
+
+// register returns the CA's account for o's account key, and creates it if necessary.
+func (ca *session) register(ctx context.Context, o *order) (account acme.Account, err error) {
+	request := acme.Account{PrivateKey: o.account.signer, TermsOfServiceAgreed: true}
+	if o.Email != "" {
+		request.Contact = []string{"mailto:" + o.Email}
+	}
+	if o.binding == nil {
+		account, err = ca.NewAccount(ctx, request)
+	} else if account, err = ca.GetAccount(ctx, acme.Account{PrivateKey: request.PrivateKey}); problemType(err) == acme.ProblemTypeAccountDoesNotExist {
+		// A binding key may be valid only once, so an existing account never sends it.
+		return ca.registerBound(ctx, o, request)
+	}
+	switch kind := problemType(err); {
+	case kind == acme.ProblemTypeUnauthorized, err == nil && account.Status != acme.StatusValid:
+		return account, errors.Join(errAccountClosed, err)
+	case kind == acme.ProblemTypeExternalAccountRequired:
+		o.hint("this CA requires external account binding: set acme.eab")
+	}
+	return account, ca.explain(err)
+}
+
+// registerBound creates an account with external account binding. A refusal concerns the binding, so
+// it is no reason to replace the account key.
+func (ca *session) registerBound(ctx context.Context, o *order, account acme.Account) (acme.Account, error) {
+	err := account.SetExternalAccountBinding(ctx, ca.Client, *o.binding)
+	if err == nil {
+		account, err = ca.NewAccount(ctx, account)
+	}
+	if err != nil {
+		o.hint("check acme.eab: some CAs accept a key only once, or only for some days")
+	}
+	return account, ca.explain(err)
 }
 
 // orderRefused reports whether the CA refused to create the order, other than for a rate limit.

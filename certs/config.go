@@ -35,6 +35,25 @@ type ACME struct {
 	// PEM file with the roots that verify the ACME server's HTTPS certificate. Default: the system's
 	// roots.
 	CARoot string `yaml:"ca_root"`
+	// External account binding, for CAs that require it, such as ZeroSSL and Google Trust Services.
+	EAB *EAB `yaml:"eab"`
+}
+
+// EAB is the key that binds a new ACME account to a customer of the CA (RFC 8555 7.3.4).
+type EAB struct {
+	// Key ID from the CA.
+	KeyID string `yaml:"key_id"`
+	// File with the HMAC key from the CA, in base64url or base64. It is read again on reload.
+	SecretFile string `yaml:"secret_file"`
+}
+
+func (e *EAB) validate(report func(path, problem string)) {
+	if e.KeyID == "" {
+		report("eab.key_id", "is missing: use the key ID from the CA")
+	}
+	if e.SecretFile == "" {
+		report("eab.secret_file", "is missing: name the file with the HMAC key from the CA")
+	}
 }
 
 const (
@@ -85,6 +104,12 @@ func (a *ACME) Validate(report func(path, problem string)) {
 	for i, resolver := range a.Resolvers {
 		if _, err := netip.ParseAddrPort(resolver); err != nil {
 			report(fmt.Sprintf("resolvers[%d]", i), fmt.Sprintf("%q is not an IP address with a port, such as 192.0.2.53:53", resolver))
+		}
+	}
+	if a.EAB != nil {
+		a.EAB.validate(report)
+		if a.CA == "" {
+			report("ca", "is missing: with eab, name the directory URL of the CA that issued the key")
 		}
 	}
 	if !a.Enabled() && (a.Email+a.CA+a.CARoot+a.Challenge+a.Delegate != "" || len(a.Resolvers) > 0) {

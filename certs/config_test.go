@@ -1,6 +1,8 @@
 package certs
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -29,12 +31,35 @@ func TestACMEValidation(t *testing.T) {
 		{ACME{Names: []string{"a.test"}, Email: "a"}, "email: \"a\" is not an email address"},
 		{ACME{Names: []string{"a.test"}, CA: "http://ca.test"}, "ca: \"http://ca.test\" is not a valid directory URL"},
 		{ACME{Email: "a@b.test"}, "names: is missing"},
+		{ACME{Hosts: true, CA: "https://ca.test", EAB: &EAB{KeyID: "id", SecretFile: "key"}}, ""},
+		{ACME{Hosts: true, CA: "https://ca.test", EAB: &EAB{SecretFile: "key"}}, "eab.key_id: is missing"},
+		{ACME{Hosts: true, CA: "https://ca.test", EAB: &EAB{KeyID: "id"}}, "eab.secret_file: is missing"},
+		{ACME{Hosts: true, EAB: &EAB{KeyID: "id", SecretFile: "key"}}, "ca: is missing"},
 		{ACME{Names: make([]string, namesMax+1)}, "names: too many names (20001)"},
 	} {
 		var got []string
 		test.in.Validate(func(path, problem string) { got = append(got, path+": "+problem) })
 		if all := strings.Join(got, "\n"); !strings.HasPrefix(all, test.want) || (test.want == "") != (all == "") || len(got) > 1 {
 			t.Errorf("%+v: %q", test.in, got)
+		}
+	}
+}
+
+func TestBindingSecretFile(t *testing.T) {
+	const key = "c2Vj-mV0_w"
+	path := filepath.Join(t.TempDir(), "eab.secret")
+	for text, valid := range map[string]bool{
+		key: true, "\ufeff " + key + "\r\n\r\n": true, "c2Vj+mV0/w==\n": true, "\xff\xfe" + strings.Join(strings.Split(key, ""), "\x00") + "\x00": true,
+		"": false, "==": false, "id\n" + key: false, "b64MacKey: " + key: false, `"` + key + `"`: false, key[:9]: false,
+	} {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		s, err := newSettings(Config{ACME: ACME{EAB: &EAB{KeyID: "id", SecretFile: path}}}, nil)
+		if valid != (err == nil) || valid && s.binding.MACKey != key {
+			t.Errorf("%q: %v", text, err)
+		} else if !valid && (!strings.Contains(err.Error(), "eab.secret_file: "+path) || strings.Contains(err.Error(), key[:4])) {
+			t.Errorf("%q: the error must name the file and not its content: %v", text, err)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/hex"
 	"fmt"
 	"maps"
@@ -15,8 +16,10 @@ import (
 	"strings"
 
 	"github.com/caddyserver/certmagic"
+	"github.com/mholt/acmez/v3/acme"
 
 	"edgecdn/internal/pemfile"
+	"edgecdn/internal/textfile"
 )
 
 // Config is what a reload can change.
@@ -34,6 +37,8 @@ type settings struct {
 	share bool
 	caID  string         // the CA's name in paths and records
 	roots *x509.CertPool // nil: the system's
+	// binding is nil without EAB.
+	binding *acme.EAB
 	// names are ordered and served. A covered name is a host under one of their wildcards: it is
 	// not ordered, but a certificate that it has is served and renewed until the wildcard has one.
 	names, covered map[string]bool
@@ -68,6 +73,14 @@ func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) 
 			method = append(method, root.Raw...)
 		}
 	}
+	if s.EAB != nil {
+		secret, err := readMACKey(s.EAB.SecretFile)
+		if err != nil {
+			return nil, fmt.Errorf("server.tls.acme.eab.secret_file: %w", err)
+		}
+		s.binding = &acme.EAB{KeyID: s.EAB.KeyID, MACKey: secret}
+		method = fmt.Appendln(method, s.EAB.KeyID, secret)
+	}
 	s.method = checksum(method)
 	s.digest = checksum(fmt.Append(method, slices.Sorted(maps.Keys(s.names))))
 	return s, nil
@@ -79,6 +92,20 @@ func readRoots(path string) ([]*x509.Certificate, error) {
 		return nil, err
 	}
 	return file.Certificates()
+}
+
+// readMACKey returns the key in a file as base64url without padding.
+func readMACKey(path string) (string, error) {
+	text, err := textfile.ReadSecret(path)
+	if err != nil {
+		return "", err
+	}
+	text = strings.NewReplacer("+", "-", "/", "_").Replace(strings.TrimRight(text, "="))
+	// The decoder skips line breaks, and would join a key ID and a key.
+	if key, err := base64.RawURLEncoding.DecodeString(text); err != nil || len(key) == 0 || strings.ContainsAny(text, "\r\n") {
+		return "", fmt.Errorf("%s must contain only the HMAC key, in base64url or base64, on one line", path)
+	}
+	return text, nil
 }
 
 func (s *settings) addHosts(hosts []string, hasFile func(name string) bool) {

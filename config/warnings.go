@@ -144,7 +144,7 @@ func zeroAdvice(path string) string {
 // those of them with certificates and keys, and written those of what the node makes
 // itself.
 var (
-	files = regexp.MustCompile(`^(server\.tls\.(certificates\[\d+\]\.(cert|key)|acme\.ca_root)|origins\.[^.]+\.(ca|certificate|key|directory|s3\.secret_file)|cluster\.secret_file|` +
+	files = regexp.MustCompile(`^(server\.tls\.(certificates\[\d+\]\.(cert|key)|acme\.(ca_root|eab\.secret_file))|origins\.[^.]+\.(ca|certificate|key|directory|s3\.secret_file)|cluster\.secret_file|` +
 		`hosts\[\d+\]\.client_ca|hosts\[.*\.(fallback\.page|fallback\.pages\.\w+|access\.users_file|signed\.secret_file|cloudfront_keys\.\w+|respond\.file)|dns\.(zones\[\d+\]\.(file|dnssec\.keys)|places\.(map|databases\[\d+\])|cookies\.secret_file))$`)
 	inPEM   = regexp.MustCompile(`(\.cert|\.key|\.ca|\.certificate|_ca|_root)$`)
 	written = regexp.MustCompile(`^(data|server\.access_log\.path|store\.disk\[\d+\]\.path)$`)

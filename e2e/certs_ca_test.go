@@ -29,6 +29,8 @@ import (
 const (
 	longLifetime = 90 * 24 * time.Hour
 	blockedName  = "blocked.example" // refused by the CA
+	// The CA's key for external account binding.
+	bindingID, bindingKey = "kid-1", "YSBrZXkgZm9yIHRoZSB0ZXN0cyBvZiBlZGdlLCBhbmQgbm8gc2VjcmV0"
 )
 
 // testCA is pebble behind a proxy through which a test can interfere.
@@ -55,6 +57,11 @@ func (ca *testCA) replacements() int      { return ca.logged("is a replacement o
 // startCA validates with the given DNS server, at the ports of two addresses.
 func startCA(t *testing.T, resolver, plain, secure string, lifetime time.Duration) *testCA {
 	t.Helper()
+	return startPebble(t, resolver, plain, secure, lifetime, false)
+}
+
+func startPebble(t *testing.T, resolver, plain, secure string, lifetime time.Duration, requireBinding bool) *testCA {
+	t.Helper()
 	program := filepath.Join(bin, "pebble")
 	if _, err := os.Stat(program); err != nil {
 		build := exec.Command("go", "build", "-modfile=tools/go.mod", "-o", program, "github.com/letsencrypt/pebble/v2/cmd/pebble")
@@ -72,6 +79,7 @@ func startCA(t *testing.T, resolver, plain, secure string, lifetime time.Duratio
 		"listenAddress": listen, "managementListenAddress": ca.management, "certificate": cert, "privateKey": key,
 		"httpPort": netip.MustParseAddrPort(plain).Port(), "tlsPort": netip.MustParseAddrPort(secure).Port(),
 		"domainBlocklist": []string{blockedName}, "keyAlgorithm": "ecdsa", "retryAfter": map[string]int{"authz": 1, "order": 1},
+		"externalAccountBindingRequired": requireBinding, "externalAccountMACKeys": map[string]string{bindingID: bindingKey},
 		"profiles": map[string]any{"default": map[string]any{"description": "test", "validityPeriod": int(lifetime.Seconds())}},
 	}}))))
 	ca.process = start(t, "env", "PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0", program, "-config", file, "-dnsserver", resolver, "-strict")

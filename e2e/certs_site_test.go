@@ -161,3 +161,43 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 		f.want("a key is in the log", strings.Contains(n.output.String(), "PRIVATE KEY"), false)
 	}
 }
+
+func TestCertsExternalAccountBinding(t *testing.T) {
+	f := newCertFleet(t, 2, longLifetime)
+	f.ca.kill()
+	f.ca = startPebble(t, f.resolver, f.http, f.https, longLifetime, true)
+	n, secret := f.nodes[0], filepath.Join(t.TempDir(), "eab.secret")
+	wrongKey := strings.ToLower(bindingKey)
+	useKey := func(key string) {
+		writeFile(t, secret, key+"\r\n")
+		for _, n := range f.nodes {
+			n.acme = fmt.Sprintf("hosts: true, eab: {key_id: %s, secret_file: %q}", bindingID, secret)
+			f.write(n)
+			edge(t, "reload", "--data", n.data)
+		}
+	}
+	failsWith := func(text string) {
+		eventually(t, "the error says "+text, func() bool { return strings.Contains(f.failure(n).LastError, text) })
+	}
+	f.start().addHosts(f.nodes, customerName)
+	failsWith("set acme.eab")
+	useKey(wrongKey)
+	failsWith("check acme.eab")
+	f.want("accounts without a valid binding", f.ca.accounts(), 0)
+
+	useKey(bindingKey) // ends the backoff
+	serial := f.agree(patience, customerName, "")
+
+	// The account outlasts its binding key, on each node.
+	useKey(wrongKey)
+	for _, n := range f.nodes {
+		f.renew(n, customerName)
+		serial = f.agree(patience, customerName, serial)
+	}
+	f.want("accounts", f.ca.accounts(), 1)
+	for _, n := range f.nodes {
+		shown := n.output.String() + edge(t, "certs", "--json", "--data", n.data)
+		f.want("the key is shown", strings.Contains(strings.ToLower(shown), wrongKey), false)
+		f.want("the account key was replaced", strings.Contains(shown, "replacing the ACME account"), false)
+	}
+}

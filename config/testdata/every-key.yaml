@@ -31,6 +31,7 @@ server:
       email: operators@example.com
       ca: https://acme.example.net/directory
       ca_root: /etc/edge/acme-root.pem
+      eab: {key_id: kid-1, secret_file: /etc/edge/eab.secret}
   limits:
     header_bytes: 16KiB
     header_fields: 100
