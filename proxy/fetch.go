@@ -111,7 +111,12 @@ func (p *Proxy) forwardOnce(q *originRequest) (*http.Response, []message.Field, 
 		fields = q.redirectToSlash(resp, fields)
 	}
 	trace.From(q.request.Context()).AddFetch(q.origin, time.Since(start), failure)
-	return resp, fields, err
+	return resp, slices.DeleteFunc(fields, isEmptyCoding), err
+}
+
+// isEmptyCoding reports whether f is a Content-Encoding that lists no coding, as S3 can store it.
+func isEmptyCoding(f message.Field) bool {
+	return f.Name == "content-encoding" && strings.Trim(f.Value, " \t,") == ""
 }
 
 // isMislabelledPart reports whether a 200 contains only the requested range, as with some S3 servers. It
