@@ -218,6 +218,21 @@ func TestRulesThatCannotBe(t *testing.T) {
 	}
 }
 
+// Published lists of crawlers and cloud networks have hundreds or thousands of entries.
+func TestLongListOfClients(t *testing.T) {
+	for count, want := range map[int]int{accessListMax: 0, accessListMax + 1: 1} {
+		rule := Rule{Policy: Policy{Origin: "o"}}
+		for i := range count {
+			rule.When.Clients = append(rule.When.Clients, fmt.Sprintf("10.%d.%d.0/25", i/256, i%256))
+		}
+		host, problems := simpleHost("web", "*"), 0
+		host.Rules = []Rule{rule}
+		if ValidateHosts([]Host{host}, nil, func(_, _ string) { problems++ }); problems != want {
+			t.Errorf("%d networks: %d problems", count, problems)
+		}
+	}
+}
+
 // The answer to a POST may be stored for GET, which has another origin here.
 func TestMethodsCountInTheKey(t *testing.T) {
 	host := simpleHost("web", "*")

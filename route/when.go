@@ -323,8 +323,12 @@ func (c *Conditions) validate(at string, r reporter) {
 		{".query", c.Query, memberProblem}, {".headers", c.Headers, headerProblem}, {".cookies", c.Cookies, memberProblem},
 		{".clients", c.Clients, NetworkProblem}, {".countries", c.Countries, countryProblem},
 	} {
-		if list.items != nil && (len(list.items) == 0 || len(list.items) > conditionsMax) {
-			r.add(at+list.key, "has %d items: list 1 to %d, or remove the key", len(list.items), conditionsMax)
+		limit := conditionsMax
+		if list.key == ".clients" { // matched by binary search
+			limit = accessListMax
+		}
+		if list.items != nil && (len(list.items) == 0 || len(list.items) > limit) {
+			r.add(at+list.key, "has %d items: list 1 to %d, or remove the key", len(list.items), limit)
 			continue
 		}
 		for k, item := range list.items {
