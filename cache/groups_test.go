@@ -12,6 +12,7 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
+	"edgecdn/cache/purged"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -21,9 +22,9 @@ func TestTooManyGroupsAreNotStored(t *testing.T) {
 		b := newBed(t, route.Host{}, false)
 		for i, tt := range []struct{ name, value, want string }{
 			{"Cache-Tag", strings.Repeat("x", 16<<10+1), "detail=too-many-groups"},
-			{"Cache-Tag", manyGroups("t%d", policy.GroupsMax+1), "detail=too-many-groups"},
-			{"Cache-Groups", manyGroups(`"g%d"`, policy.GroupsMax+1), "detail=too-many-groups"},
-			{"Cache-Groups", manyGroups(`"g%d"`, policy.GroupsMax), "stored"},
+			{"Cache-Tag", manyGroups("%x", policy.GroupsMax+1), "detail=too-many-groups"},
+			{"Cache-Groups", manyGroups(`"%x"`, policy.GroupsMax+1), "detail=too-many-groups"},
+			{"Cache-Groups", manyGroups(`"%x"`, policy.GroupsMax), "stored"},
 		} {
 			b.origin.answers[""] = originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", tt.name, tt.value)
 			w := b.do(context.Background(), b.request("GET", fmt.Sprint("/", i)))
@@ -33,6 +34,35 @@ func TestTooManyGroupsAreNotStored(t *testing.T) {
 		}
 		if n := b.cache.stats.GroupsRefused.Load(); n != 3 {
 			t.Errorf("%d refused", n)
+		}
+	})
+}
+
+// The most groups and the most path prefixes fit into one stored record.
+func TestMostGroupsAreStoredAndPurged(t *testing.T) {
+	bothTiers(t, func(t *testing.T, disk bool) {
+		b, target := newBed(t, route.Host{}, disk), strings.Repeat("/a", 2*purged.PrefixDepthMax)
+		const recordLabelsMax = 4096 // of the store's format
+		if n := len(b.cache.purges.Labels(b.request("GET", target), nil)) + policy.GroupsMax; n > recordLabelsMax {
+			t.Errorf("%d labels", n)
+		}
+		for _, step := range []struct {
+			purge  string
+			status int
+			want   string
+		}{
+			{"", 200, "stored"}, {"other", 200, "hit"}, {"expire", 304, "fwd-status=304"}, {"", 200, "hit"},
+			{fmt.Sprintf("%x", policy.GroupsMax-1), 200, "stored"},
+		} {
+			b.origin.answers[""] = originResponse(step.status, http.NoBody, 0, "Cache-Control", "max-age=60", "Etag", `"1"`, "Cache-Tag", manyGroups("%x", policy.GroupsMax))
+			if step.purge == "expire" {
+				b.purge(purged.Purge{Kind: purged.Group, Host: "a.test", Name: "0", Soft: true})
+			} else if step.purge != "" {
+				b.purge(purged.Purge{Kind: purged.Group, Host: "a.test", Name: step.purge})
+			}
+			if got := b.do(t.Context(), b.request("GET", target)).sent.Get("Cache-Status"); !strings.Contains(got, step.want) {
+				t.Errorf("%+v: %s", step, got)
+			}
 		}
 	})
 }

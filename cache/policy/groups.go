@@ -13,8 +13,10 @@ import (
 
 // A response whose groups exceed these limits is not stored, since a purge could miss it.
 const (
-	GroupsMax     = 128
 	groupBytesMax = 16 << 10
+	// GroupsMax leaves room for the path prefixes among the 4,096 labels of a stored record. Only groups
+	// that average 4 bytes or less reach it before groupBytesMax.
+	GroupsMax = 4000
 )
 
 // Groups returns a response's distinct groups, and false if they exceed the limits. An invalid
@@ -91,5 +93,9 @@ func ParseGroupList(values []string) (groups []string) {
 // a concurrent purge of that group would miss it.
 func keepsGroups(p *Response, groups, more []string) bool {
 	before, _ := Groups(p.fields.list(), more)
-	return containsAll(groups, before)
+	sorted := slices.Sorted(slices.Values(groups))
+	return !slices.ContainsFunc(before, func(group string) bool {
+		_, found := slices.BinarySearch(sorted, group)
+		return !found
+	})
 }

@@ -13,7 +13,7 @@ import (
 func TestGroups(t *testing.T) {
 	many := strings.Repeat("x ", 10)
 	for i := range GroupsMax {
-		many += fmt.Sprint("g", i, " ")
+		many += fmt.Sprintf("%x ", i)
 	}
 	for _, tt := range []struct {
 		name string
