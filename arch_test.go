@@ -56,6 +56,7 @@ var allowedImports = map[string][]string{
 	"internal/authority":    {},
 	"dictionary":            {"message", "route", "publish", "cache/compress"},
 	"internal/discarded":    {"message", "route", "cache/cachekey", "cache/policy"},
+	"internal/byteranges":   {},
 	"internal/durable":      {},
 	"internal/inplace":      {},
 	"internal/handover":     {},
@@ -75,7 +76,7 @@ var allowedImports = map[string][]string{
 	"peer":                  {"cache", "message", "cluster", "route", "internal/h1"},
 	"pool":                  {},
 	"node":                  {"*"},
-	"origin":                {"message", "pool", "route", "internal/discarded", "internal/h1", "publish", "publish/rules"},
+	"origin":                {"cache/policy", "message", "pool", "route", "internal/discarded", "internal/h1", "publish", "publish/rules"},
 	"preload":               {"cache", "message", "cluster", "route"},
 	"publish":               {"cluster", "publish/rules"},
 	"publish/rules":         {"route"},
@@ -96,7 +97,7 @@ var allowedImports = map[string][]string{
 }
 
 // leaves may be imported by all; what else is in internal/ may not.
-var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/durable", "internal/glob", "internal/inplace", "internal/listen", "internal/machine", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/resend", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
+var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/byteranges", "internal/durable", "internal/glob", "internal/inplace", "internal/listen", "internal/machine", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/resend", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{

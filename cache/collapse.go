@@ -139,7 +139,7 @@ func (x *exchange) sendFromFill(f *fill, reader *follower, leader bool) bool {
 		}
 	}
 	x.conds.Negotiate(x.r, f.resp, f.length)
-	a := x.conds.Select(x.r.Method, f.resp, f.length)
+	a := x.conds.SelectForward(x.r.Method, f.resp, f.length)
 	written, done, storing := f.progress()
 	if !done && a.Offset > written+farAhead {
 		x.pass(message.FwdPartial, "")

@@ -138,12 +138,14 @@ func (x *exchange) sendFollowed(f *fill, reader *follower, a *policy.Selection, 
 	if x.r.Method == http.MethodHead || a.Length == 0 {
 		return
 	}
-	reader.advance(a.Offset)
-	body := reader.reader(x.hr.Context())
-	if a.Length >= 0 {
-		body = &sizedReader{io.LimitedReader{R: body, N: a.Length}}
-	}
-	x.client.Copy(body)
+	x.sendParts(a, func(off, n int64) {
+		reader.advance(off - reader.off)
+		body := reader.reader(x.hr.Context())
+		if n >= 0 {
+			body = &sizedReader{io.LimitedReader{R: body, N: n}}
+		}
+		x.client.Copy(body)
+	})
 	if a.Status == 200 {
 		x.client.WriteTrailers(f.endTrailers())
 	}

@@ -11,6 +11,7 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
+	"edgecdn/internal/byteranges"
 	"edgecdn/message"
 	"edgecdn/proxy"
 )
@@ -66,7 +67,10 @@ func (x *exchange) cutRange(resp *proxy.Response, p *policy.Response) bool {
 	if !ok {
 		return false
 	}
-	want := x.conds.Select(x.r.Method, p, size)
+	want := x.conds.SelectForward(x.r.Method, p, size)
+	if want.Parts != nil {
+		return have.Length == size && cutParts(resp, &want)
+	}
 	if want.Length > 0 {
 		if want.Offset < have.Offset || want.Offset+want.Length > have.Offset+have.Length {
 			return false
@@ -81,8 +85,33 @@ func (x *exchange) cutRange(resp *proxy.Response, p *policy.Response) bool {
 	case http.StatusRequestedRangeNotSatisfiable:
 		resp.Fields = append(resp.Fields, message.Field{"content-range", "bytes */" + x.r.Number(size)})
 	}
-	resp.Fields = message.Drop(message.Drop(resp.Fields, "content-digest"), "content-md5")
-	resp.Response = &http.Response{StatusCode: want.Status, Header: resp.Header, ContentLength: want.Length, Body: sizedBody(resp.Body, want.Length)}
-	resp.Code, resp.HasLength = want.Status, true
+	replaceBody(resp, &want, resp.Body)
 	return true
+}
+
+// cutParts reduces a response that has the whole body to several ranges, which are in order.
+func cutParts(resp *proxy.Response, want *policy.Selection) bool {
+	whole, end := resp.Body, int64(0)
+	parts, err := byteranges.Open(want.Parts.Delimiters, func(i int) (io.ReadCloser, error) {
+		at := want.Parts.Spans[i]
+		_, err := io.CopyN(io.Discard, whole, at.Offset-end)
+		end = at.Offset + at.Length
+		return sizedBody(io.NopCloser(whole), at.Length), err
+	})
+	if err != nil {
+		return false
+	}
+	resp.Fields = message.Set(message.Drop(resp.Fields, "content-range"), "content-type", want.Parts.ContentType())
+	replaceBody(resp, want, struct {
+		io.Reader
+		io.Closer
+	}{parts, whole})
+	return true
+}
+
+// replaceBody makes resp the response for a selection, whose bytes are the next ones in body.
+func replaceBody(resp *proxy.Response, want *policy.Selection, body io.ReadCloser) {
+	resp.Fields = message.Drop(message.Drop(resp.Fields, "content-digest"), "content-md5")
+	resp.Response = &http.Response{StatusCode: want.Status, Header: resp.Header, ContentLength: want.Length, Body: sizedBody(body, want.Length)}
+	resp.Code, resp.HasLength = want.Status, true
 }

@@ -40,7 +40,7 @@ func TestPrivateRangeIsRequestedOnce(t *testing.T) {
 		{1000, "10-19", message.Field{"if-range", `"0"`}, 200, 0, 1000},
 		{1000, "10-19", message.Field{"if-none-match", `"1"`}, 304, 0, 0},
 		{1000, "-10", message.Field{}, 206, 990, 1000},
-		{1000, "0-1,5-6", message.Field{}, 200, 0, 1000},
+		{1000, "5-6,0-1", message.Field{}, 200, 0, 1000},
 		{1000, "1000-", message.Field{}, 416, 0, 0},
 		{4 << 20, "1500000-", message.Field{"if-range", `"1"`}, 206, 1500000, 4 << 20},
 		{4 << 20, "5-2500000", message.Field{}, 206, 5, 2500001},

@@ -4,14 +4,17 @@ package origin
 // (RFC 9110 13, 14).
 
 import (
+	"io"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
+
+	"edgecdn/cache/policy"
+	"edgecdn/internal/byteranges"
 )
 
-// choose returns the status of the answer, and which part of the file is its content.
-func choose(r *http.Request, tag string, modified time.Time, size int64) (status int, off, n int64) {
+// choose returns the status of the response, and which parts of the file are its body.
+func choose(r *http.Request, tag, contentType string, modified time.Time, size int64) policy.Selection {
 	h := r.Header
 	since := func(name string) (time.Time, bool) {
 		values := h[name]
@@ -24,30 +27,37 @@ func choose(r *http.Request, tag string, modified time.Time, size int64) (status
 	// In the order of RFC 9110 13.2.2.
 	if tags, ok := h["If-Match"]; ok {
 		if !listsTag(tags, tag, true) {
-			return http.StatusPreconditionFailed, 0, 0
+			return policy.Selection{Status: http.StatusPreconditionFailed}
 		}
 	} else if t, ok := since("If-Unmodified-Since"); ok && modified.After(t) {
-		return http.StatusPreconditionFailed, 0, 0
+		return policy.Selection{Status: http.StatusPreconditionFailed}
 	}
 	if tags, ok := h["If-None-Match"]; ok {
 		if listsTag(tags, tag, false) {
-			return http.StatusNotModified, 0, 0
+			return policy.Selection{Status: http.StatusNotModified}
 		}
 	} else if t, ok := since("If-Modified-Since"); ok && !modified.After(t) {
-		return http.StatusNotModified, 0, 0
+		return policy.Selection{Status: http.StatusNotModified}
 	}
 	ranges := h["Range"]
 	if r.Method != http.MethodGet || len(ranges) != 1 || !rangeHolds(h["If-Range"], tag, modified) {
-		return http.StatusOK, 0, size
+		return wholeFile(http.StatusOK, size)
 	}
-	off, n, satisfiable, ok := oneRange(ranges[0], size)
-	switch {
-	case !ok: // several, or none that we know: the whole is an answer, too
-		return http.StatusOK, 0, size
-	case !satisfiable:
-		return http.StatusRequestedRangeNotSatisfiable, 0, 0
+	return policy.SelectRanges(ranges[0], contentType, size)
+}
+
+func wholeFile(status int, size int64) policy.Selection {
+	return policy.Selection{Status: status, Length: size, Size: size}
+}
+
+// openSelection returns the body for a selection, given a function that opens a range of the file.
+func openSelection(a policy.Selection, open func(off, n int64) (io.ReadCloser, error)) (io.ReadCloser, error) {
+	if a.Parts == nil {
+		return open(a.Offset, a.Length)
 	}
-	return http.StatusPartialContent, off, n
+	return byteranges.Open(a.Parts.Delimiters, func(i int) (io.ReadCloser, error) {
+		return open(a.Parts.Spans[i].Offset, a.Parts.Spans[i].Length)
+	})
 }
 
 // listsTag says whether a list has tag in it, by strong or weak comparison.
@@ -80,35 +90,4 @@ func rangeHolds(lines []string, tag string, modified time.Time) bool {
 	}
 	t, err := http.ParseTime(lines[0])
 	return err == nil && t.Equal(modified) && !strings.HasPrefix(tag, "W/")
-}
-
-// oneRange reads a Range of one part.
-func oneRange(value string, size int64) (off, n int64, satisfiable, ok bool) {
-	unit, set, found := strings.Cut(value, "=")
-	first, last, dash := strings.Cut(strings.TrimSpace(set), "-")
-	if !found || !dash || !strings.EqualFold(unit, "bytes") {
-		return 0, 0, false, false
-	}
-	number := func(s string) (int64, bool) {
-		v, err := strconv.ParseUint(s, 10, 63)
-		return int64(v), err == nil
-	}
-	if first == "" { // the last so many
-		suffix, ok := number(last)
-		n = min(suffix, size)
-		return size - n, n, n > 0, ok
-	}
-	off, ok = number(first)
-	if !ok {
-		return 0, 0, false, false
-	}
-	end := size - 1
-	if last != "" {
-		v, ok := number(last)
-		if !ok || v < off {
-			return 0, 0, false, false
-		}
-		end = min(end, v)
-	}
-	return off, end - off + 1, off < size, true
 }

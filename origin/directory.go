@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"edgecdn/cache/policy"
 	"edgecdn/internal/machine"
 )
 
@@ -200,29 +201,39 @@ func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo,
 	if !modified.After(now) && modified.Unix() > 0 {
 		h["Last-Modified"] = []string{modified.Format(http.TimeFormat)}
 	}
-	status, off, n := choose(r, tag, modified, info.Size())
-	resp := partResponse(r, status, h, off, n, info.Size())
-	if r.Method == http.MethodHead || n == 0 {
+	a := choose(r, tag, h.Get("Content-Type"), modified, info.Size())
+	resp := partResponse(r, a, h)
+	if r.Method == http.MethodHead || a.Length == 0 {
 		_ = f.Close() // read only
 		return resp, nil
 	}
 	d.stats.Active.Add(1)
-	resp.Body = &fileBody{SectionReader: io.NewSectionReader(f, off, n), file: f, info: info, dir: d.directory}
+	file := &fileBody{file: f, info: info, dir: d.directory}
+	content, _ := openSelection(a, func(off, n int64) (io.ReadCloser, error) { // cannot fail
+		file.SectionReader = io.NewSectionReader(f, off, n)
+		return io.NopCloser(file), nil
+	})
+	resp.Body = struct {
+		io.Reader
+		io.Closer
+	}{content, file}
 	return resp, nil
 }
 
-// partResponse returns a response, still without a body, for the part of a file that choose picked.
-func partResponse(r *http.Request, status int, h http.Header, off, n, size int64) *http.Response {
-	resp := newResponse(r, status, h)
-	switch status {
-	case http.StatusPartialContent:
-		h["Content-Range"] = []string{fmt.Sprintf("bytes %d-%d/%d", off, off+n-1, size)}
-	case http.StatusRequestedRangeNotSatisfiable:
-		h["Content-Range"] = []string{fmt.Sprintf("bytes */%d", size)}
+// partResponse returns a response, still without a body, for the parts of a file that choose picked.
+func partResponse(r *http.Request, a policy.Selection, h http.Header) *http.Response {
+	resp := newResponse(r, a.Status, h)
+	switch {
+	case a.Parts != nil:
+		h["Content-Type"] = []string{a.Parts.ContentType()}
+	case a.Status == http.StatusPartialContent:
+		h["Content-Range"] = []string{fmt.Sprintf("bytes %d-%d/%d", a.Offset, a.Offset+a.Length-1, a.Size)}
+	case a.Status == http.StatusRequestedRangeNotSatisfiable:
+		h["Content-Range"] = []string{fmt.Sprintf("bytes */%d", a.Size)}
 	}
-	if status != http.StatusNotModified {
-		resp.ContentLength = n
-		h["Content-Length"] = []string{strconv.FormatInt(n, 10)}
+	if a.Status != http.StatusNotModified {
+		resp.ContentLength = a.Length
+		h["Content-Length"] = []string{strconv.FormatInt(a.Length, 10)}
 	}
 	return resp
 }

@@ -4,6 +4,7 @@ package origin
 // makes the response.
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"net/http"
@@ -119,19 +120,25 @@ func servePublished(r *http.Request, found *publish.Found) (*http.Response, erro
 	h := http.Header{"Content-Type": {contentType(found.File.Path, found.File.UTF8)}}
 	file := representation(r, found, h)
 	declareSVGZ(h, found.File.Path, found.File.UTF8)
-	status, off, n := found.Status, int64(0), file.Size
-	if status == http.StatusOK {
+	a := wholeFile(found.Status, file.Size)
+	if a.Status == http.StatusOK {
 		tag := `"` + file.Hash.String() + `"`
 		h["Etag"], h["Accept-Ranges"] = []string{tag}, []string{"bytes"}
 		r.Header.Del("If-Modified-Since") // files have no date: a rollback would move it backwards
-		status, off, n = choose(r, tag, time.Time{}, file.Size)
+		a = choose(r, tag, cmp.Or(found.Header.Get("Content-Type"), h.Get("Content-Type")), time.Time{}, file.Size)
 	}
-	resp := partResponse(r, status, h, off, n, file.Size)
-	if r.Method == http.MethodHead || n == 0 {
+	if a.Parts != nil {
+		found.Header.Del("Content-Type") // the parts have it
+	}
+	resp := partResponse(r, a, h)
+	if r.Method == http.MethodHead || a.Length == 0 {
 		return resp, nil
 	}
-	content, err := found.Open(r.Context(), file, off, n)
-	resp.Body = &publishedBody{content, n}
+	var err error
+	resp.Body, err = openSelection(a, func(off, n int64) (io.ReadCloser, error) {
+		content, err := found.Open(r.Context(), file, off, n)
+		return &publishedBody{content, n}, err
+	})
 	return resp, err
 }
 

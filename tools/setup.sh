@@ -38,6 +38,7 @@ pg_ctlcluster postgresql layer 4 tests with PostgreSQL
 dnsperf dnsperf layer 4 tests with DNS
 iperf3 iperf3 layer 4 tests with iperf3
 gtlsserver ngtcp2-server layer 4 tests with QUIC
+zsync zsync the test of updates with zsync
 rpm rpm tests of the packages'
 bench_needs='nginx nginx-light the comparison with nginx
 haproxy haproxy the comparison with HAProxy

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -174,4 +175,18 @@ func FuzzOriginTags(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestLimitsOfRanges(t *testing.T) {
+	for _, c := range []struct{ count, step, want int }{
+		{rangesMax, 2, 206}, {rangesMax + 1, 2, 200}, {reversalsMax + 1, -2, 206}, {reversalsMax + 2, -2, 200}, {reversalsMax + 2, 0, 200},
+	} {
+		value := "bytes="
+		for i := range c.count {
+			value += fmt.Sprintf("%d-%[1]d,", 100+i*c.step)
+		}
+		if a := SelectRanges(value, "", 1000); a.Status != c.want || a.Status == 206 && len(a.Parts.Spans) != c.count {
+			t.Errorf("%+v: status %d", c, a.Status)
+		}
+	}
 }

@@ -21,9 +21,13 @@ const (
 	rangeUnsatisfiable
 )
 
-// rangesMax limits the ranges in one response. A request for more ranges, or for more bytes than the body
-// has, gets the whole body (RFC 9110 14.2, 17.15).
-const rangesMax = 16
+// A request beyond these limits, or for more bytes than the body has, gets the whole body (RFC 9110 14.2, 17.15).
+const (
+	rangesMax = 256
+	// reversalsMax limits the ranges that start before the end of the previous one. Each can read or
+	// fetch a slice again.
+	reversalsMax = 16
+)
 
 // Span is a part of a body.
 type Span struct{ Offset, Length int64 }
@@ -52,12 +56,21 @@ func parseRanges(value string, size int64) (spans []Span, v rangeVerdict) {
 		}
 	}
 	switch {
-	case seen == 0 || total > size:
+	case seen == 0 || total > size || reversals(spans) > reversalsMax:
 		return nil, rangeNone
 	case len(spans) == 0:
 		return nil, rangeUnsatisfiable
 	}
 	return spans, rangeOne
+}
+
+func reversals(spans []Span) (n int) {
+	for i := 1; i < len(spans); i++ {
+		if spans[i].Offset < spans[i-1].Offset+spans[i-1].Length {
+			n++
+		}
+	}
+	return n
 }
 
 // parseRange parses a Range value with one range for a body of size bytes.
@@ -208,6 +221,9 @@ func newMultipart(spans []Span, contentType string, size int64) *Multipart {
 	m.length += int64(len(end))
 	return m
 }
+
+// ContentType returns the Content-Type of the response.
+func (m *Multipart) ContentType() string { return "multipart/byteranges; boundary=" + m.boundary }
 
 func contentRange(off, n, size int64) string {
 	return fmt.Sprintf("bytes %d-%d/%d", off, off+n-1, size)

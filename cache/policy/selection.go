@@ -51,14 +51,31 @@ func (c *Conditions) SelectParts(method string, p *Response, size int64) Selecti
 	if a.Status != 200 || p.status != 200 || !c.ranged(method) || !c.MultipleRanges() || !c.rangeApplies(p) {
 		return a
 	}
-	spans, verdict := parseRanges(c.Range, size)
+	contentType, _ := p.field("content-type")
+	return SelectRanges(c.Range, contentType, size)
+}
+
+// SelectForward is SelectParts for a body that can be read only once, from its start. Ranges that are out of
+// order get the whole body.
+func (c *Conditions) SelectForward(method string, p *Response, size int64) Selection {
+	if size >= 0 && c.MultipleRanges() {
+		if a := c.SelectParts(method, p, size); a.Parts == nil || reversals(a.Parts.Spans) == 0 {
+			return a
+		}
+	}
+	return c.Select(method, p, size)
+}
+
+// SelectRanges applies a Range value to a body of size bytes.
+func SelectRanges(value, contentType string, size int64) Selection {
+	a := Selection{Status: 200, Length: size, Size: size}
+	spans, verdict := parseRanges(value, size)
 	switch {
 	case verdict == rangeUnsatisfiable:
 		a.Status, a.Length = 416, 0
 	case verdict == rangeOne && len(spans) == 1:
 		a.Status, a.Offset, a.Length = 206, spans[0].Offset, spans[0].Length
 	case verdict == rangeOne:
-		contentType, _ := p.field("content-type")
 		a.Status, a.Parts = 206, newMultipart(spans, contentType, size)
 		a.Length = a.Parts.length
 	}
@@ -93,7 +110,7 @@ func AppendHeader(fields []message.Field, r *message.Request, p *Response, a *Se
 		fields = append(fields, message.Field{"vary", "Accept-Encoding"})
 	}
 	if a.Parts != nil {
-		fields = append(fields, message.Field{"content-type", "multipart/byteranges; boundary=" + a.Parts.boundary})
+		fields = append(fields, message.Field{"content-type", a.Parts.ContentType()})
 	}
 	if a.Length >= 0 && !message.HasNoBody(a.Status) {
 		fields = append(fields, message.Field{"content-length", r.Number(a.Length)})
