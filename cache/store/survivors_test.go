@@ -401,6 +401,57 @@ func TestDamagedFormatBesideAnotherDirectory(t *testing.T) {
 	}
 }
 
+// startWithTwoCopies returns a store whose first directory has lost the removal of an object that the second replaced.
+func startWithTwoCopies(t *testing.T, older, newer uint64) (*tieredBed, Key) {
+	t.Helper()
+	dirs := []string{t.TempDir(), t.TempDir()}
+	b := startTiered(t, osFS{}, 1, 0, dirs[0])
+	for i := range 64 {
+		mustPut(t, b.disk, keyOf(b.disk, i), older, 100)
+	}
+	b.stop()
+	before := readFiles(t, dirs[0])
+
+	b = startTiered(t, osFS{}, 2, 0, dirs...)
+	var key Key
+	for i := range 64 {
+		key = keyOf(b.disk, i)
+		if mustPut(t, b.disk, key, newer, 100); b.disk.volumes[1].index.get(printOf(key.Hash)) != 0 {
+			break
+		}
+	}
+	b.stop()
+	return startTiered(t, osFS{}, 3, 0, writeFiles(t, before), dirs[1]), key
+}
+
+// The new header of a revalidation must not revive a replaced body, which a purge may match.
+func TestFreshenSparesAReplacedCopy(t *testing.T) {
+	const older, newer = 1 << 32, 2 << 32
+	for name, tc := range map[string]struct{ read, evicted, hit bool }{
+		"unread":           {},
+		"read":             {read: true, hit: true},
+		"read and evicted": {read: true, evicted: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, key := startWithTwoCopies(t, older, newer)
+			if tc.read {
+				wantTag(t, b.disk, key, newer)
+			}
+			if tc.evicted {
+				b.disk.volumes[1].index.remove(printOf(key.Hash))
+			}
+			if err := b.Freshen(key, testMeta(newer|1, 0)); (err == nil) != tc.hit {
+				t.Error("Freshen returned", err)
+			}
+			if tc.hit {
+				wantTag(t, b.disk, key, newer|1)
+			} else {
+				wantNone(t, b.disk, key)
+			}
+		})
+	}
+}
+
 // With a million objects, the list is under 3 MB and adds under 0.5 s of CPU to a sweep or a start.
 func TestSoakListOfAMillion(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
