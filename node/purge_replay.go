@@ -49,8 +49,8 @@ func (n *node) operatorPurges() admin.Purges {
 // lostLogShown is how long a lost purge log stays a problem, as in the alert EdgePurgeLogLost.
 const lostLogShown = time.Hour
 
-func purgeLogProblems(s *purge.Stats, now time.Time) (all []view.Problem) {
-	if lost := time.UnixMilli(s.LostAt.Load()); s.Lost.Load() > 0 && now.Sub(lost) < lostLogShown {
+func purgeLogProblems(s *purge.Stats, lost, now time.Time) (all []view.Problem) {
+	if !lost.IsZero() && now.Sub(lost) < lostLogShown {
 		all = append(all, nodeProblem(view.Warning, "the purge log was damaged, so the cache was emptied", "check the data directory's disk", lost))
 	}
 	if n := s.EntriesDamaged.Load(); n > 0 {

@@ -10,12 +10,10 @@ import (
 func TestPurgeLogProblems(t *testing.T) {
 	var s purge.Stats
 	now := time.Now()
-	wantProblems(t, purgeLogProblems(&s, now))
-	s.Lost.Add(1)
-	s.LostAt.Store(now.UnixMilli())
-	wantProblems(t, purgeLogProblems(&s, now.Add(59*time.Minute)),
+	wantProblems(t, purgeLogProblems(&s, time.Time{}, now))
+	wantProblems(t, purgeLogProblems(&s, now, now.Add(59*time.Minute)),
 		"warning | the purge log was damaged, so the cache was emptied | check the data directory's disk")
 	s.EntriesDamaged.Add(2)
-	wantProblems(t, purgeLogProblems(&s, now.Add(61*time.Minute)),
+	wantProblems(t, purgeLogProblems(&s, now, now.Add(61*time.Minute)),
 		"warning | the purge log is damaged | 2 purges cannot be read; check the data directory's disk: the next start may empty the cache")
 }

@@ -104,10 +104,11 @@ var (
 // Log is the log of purges of this node. Its methods may be called by many
 // goroutines at once, Replay and Run by one each.
 type Log struct {
-	cfg   Config
-	t     tuning
-	log   *slog.Logger
-	stats Stats
+	cfg    Config
+	t      tuning
+	log    *slog.Logger
+	stats  Stats
+	lostAt time.Time
 	// source is the ID under which this process numbers its purges; see source.go.
 	source Incarnation
 

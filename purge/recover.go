@@ -90,7 +90,7 @@ func (l *Log) recover(found bool) error {
 		next.last = next.first - 1
 		if found || len(present) > 0 {
 			l.stats.Lost.Add(1)
-			l.stats.LostAt.Store(time.Now().UnixMilli())
+			l.lostAt = time.Now()
 			l.log.Error("the purge log is lost: purging the entire cache", "why", why.why, "new_log", next.incarnation)
 		}
 	}

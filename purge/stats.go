@@ -1,6 +1,9 @@
 package purge
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // Stats counts what the log did since start. All fields may be read at any time.
 type Stats struct {
@@ -34,7 +37,6 @@ type Stats struct {
 	Fences         atomic.Uint64 // times that the fence was raised
 	Adopted        atomic.Uint64 // times that all was purged because what was missed could not be had
 	Converged      atomic.Uint64 // purges of this node that are in force on all nodes
-	LostAt         atomic.Int64  // when the log was found lost, in milliseconds since 1970; 0: it was not
 	Fenced         atomic.Int64  // 1 while this node is fenced
 	Pending        atomic.Int64  // on their way to the log now
 	Entries        atomic.Int64  // in the log now
@@ -43,3 +45,6 @@ type Stats struct {
 	Bytes          atomic.Int64  // of the log now
 	Watchers       atomic.Int64  // now
 }
+
+// LostAt returns when Open found the log lost, or the zero time.
+func (l *Log) LostAt() time.Time { return l.lostAt }
