@@ -32,7 +32,8 @@ func appendCopyKey(buffer []byte, r *message.Request, p *policy.Response, coding
 		return buffer, buffer
 	}
 	start := len(buffer)
-	buffer = append(append(append(buffer, "@file:"...), r.Host...), p.ETag()...)
+	// Releases that wrote "@file:" compressed files without checking their bytes.
+	buffer = append(append(append(buffer, "@checked-file:"...), r.Host...), p.ETag()...)
 	buffer = append(append(buffer, "\ncoded"...), route.Codings[coding]...)
 	return buffer, buffer[start:]
 }
