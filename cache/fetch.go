@@ -146,7 +146,8 @@ func (f *fill) decide(resp *proxy.Response) error {
 		f.handToLeader(resp, why)
 		return nil
 	}
-	if resp.ContentLength > sliceOver && sliceable(resp) {
+	// Replicas often differ in their dates, which would cut the download, so a body that fits is stored whole.
+	if resp.ContentLength > sliceOver && sliceable(resp) && (resp.HasStrongETag() || why == "too-large") {
 		f.sliceWhole(resp)
 		return nil
 	}

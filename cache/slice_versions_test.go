@@ -87,3 +87,13 @@ func TestRangesWithoutAVersionAreForwarded(t *testing.T) {
 		})
 	}
 }
+
+func TestLargeDownloadIsNotSlicedByDate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, o := newRangingBed(t, sliceOver+1, true)
+		o.etag, o.modified = weakETag, daysAgo(1)
+		if w := b.getFile(); int64(w.body.Len()) != o.size || b.cache.stats.Sliced.Load() != 0 {
+			t.Errorf("%d bytes, %d manifests", w.body.Len(), b.cache.stats.Sliced.Load())
+		}
+	})
+}
