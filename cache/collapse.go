@@ -72,6 +72,9 @@ func (x *exchange) fetch(fd found, shared bool) bool {
 	defer reader.leave()
 	x.r.Outcome = message.Outcome{Fwd: fd.fwd, Collapsed: !leader}
 	x.await(f, leader)
+	if x.reloaded && !leader && f.verdict != verdictFollow {
+		return true // the stored response is still fresh
+	}
 	switch f.verdict {
 	case verdictLookup:
 		x.noteLookup(f, fd.fwd, leader)

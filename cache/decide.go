@@ -87,7 +87,7 @@ func (x *exchange) decideStored(fd *found, now int64, has func(key string) bool)
 		return decision{step: stepPass, fwd: fwd, detail: "request-no-store"}
 	case fd.resp.Sliced() && fd.resp.Salt() == x.confirmed:
 		return decision{step: stepHit}
-	case use != policy.UseValidate && x.conds.Reloads(x.r, fd.resp, now) && x.cache.mayReload(fd.key):
+	case use != policy.UseValidate && !x.reloaded && x.conds.Reloads(x.r, fd.resp, now) && x.cache.mayReload(fd.key):
 		return decision{step: stepReload, fwd: message.FwdRequest, collapse: !x.cache.needsGuest(x.r, fd.resp)}
 	case use == policy.UseFresh:
 		return decision{step: stepHit}

@@ -15,15 +15,21 @@ func (c *Cache) mayReload(key string) bool {
 	return c.fills[key] != nil || c.reloads.reason(lo, time.Now()) == ""
 }
 
-// claimReload is mayReload that also starts the next interval.
-func (c *Cache) claimReload(key string) bool {
+// reload returns the step for a stepReload. Only the first request of an interval may go to the origin. Others
+// join its fill if they can, and otherwise get the stored response.
+func (x *exchange) reload(key string, d decision) decision {
+	c := x.cache
 	lo, now := c.store.Hasher().Key(key).Hash.Lo, time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.reloads.reason(lo, now) != "" {
-		return c.fills[key] != nil
+	x.reloaded = true
+	switch {
+	case c.reloads.reason(lo, now) == "":
+		c.reloads.set(lo, now.Add(reloadInterval), "reload")
+		c.stats.Reloads.Add(1)
+		return decision{step: stepFetch, fwd: d.fwd, collapse: d.collapse}
+	case c.fills[key] != nil && !x.r.AcceptsEvents():
+		return decision{step: stepFetch, fwd: d.fwd, collapse: true}
 	}
-	c.reloads.set(lo, now.Add(reloadInterval), "reload")
-	c.stats.Reloads.Add(1)
-	return true
+	return decision{step: stepHit}
 }

@@ -13,20 +13,31 @@ import (
 )
 
 func TestReloadsCannotFloodTheOrigin(t *testing.T) {
-	for name, fields := range map[string][]message.Field{"guests": nil, "with cookies": {annsCookie}} {
+	for name, c := range map[string]struct {
+		cookies    int // of 20 clients
+		unstorable bool
+	}{"guests": {}, "with cookies": {cookies: 20}, "mixed": {cookies: 10}, "unstorable": {unstorable: true}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newBed(t, route.Host{}, false)
+				b.split(nil, staticFile("index"))
+				b.getFile()
 				b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
-					time.Sleep(50 * time.Millisecond)
+					if time.Sleep(50 * time.Millisecond); c.unstorable {
+						return scripted([]byte("200\nCache-Control: private\n\nindex"))(r)
+					}
 					return staticFile("index")(r)
 				}
-				b.getFile()
 				var clients sync.WaitGroup
-				for range 20 {
+				for i := range 20 {
+					fields := []message.Field{{"cache-control", "no-cache"}}
+					if i >= 20-c.cookies {
+						fields = append(fields, annsCookie)
+					}
 					clients.Go(func() {
-						for start := time.Now(); time.Since(start) < 5*time.Second; time.Sleep(100 * time.Millisecond) {
-							r := b.request("GET", "/file", append([]message.Field{{"cache-control", "no-cache"}}, fields...)...)
+						time.Sleep(time.Duration(i) * time.Millisecond)
+						for start := time.Now(); time.Since(start) < 4900*time.Millisecond; time.Sleep(100 * time.Millisecond) {
+							r := b.request("GET", "/file", fields...)
 							if w := b.do(context.Background(), r); w.body.String() != "index" {
 								t.Errorf("got %d %q", w.status, &w.body)
 							}
