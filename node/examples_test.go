@@ -72,8 +72,8 @@ func TestPackageMirrorExample(t *testing.T) {
 	s.expect("apt.example.com",
 		`GET /debian/dists/stable/InRelease | X-Say: ETag: "1" > 200 | Cache-Status: *stored`,
 		"GET /debian/dists/stable/InRelease > 200 | Cache-Status: *fwd=stale* | saw if-none-match: \"1\"",
-		"GET /debian/dists/stable/main/by-hash/SHA256/ab > 200 | Cache-Status: "+month,
-		"GET /debian/pool/main/a_1_all.deb"+cookie+" > 200 | unseen cookie | Cache-Status: "+month,
+		"GET /./Packages > 200",
+		"GET /debian/pool/main/a_1_all.deb | X-Say: Content-Type: application/vnd.debian.binary-package"+cookie+" > 200 | unseen cookie | Cache-Status: "+month,
 		"GET /debian/pool/main/a_1_all.deb > 200"+isHit)
 	s.expect("npm.example.com",
 		"GET /@acme%2fui"+cookie+" > 200 | unseen cookie | Cache-Status: "+minute, "GET /@acme%2fui > 200"+isHit,

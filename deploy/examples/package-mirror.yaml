@@ -1,4 +1,4 @@
-# A mirror of apt, npm and Go packages. Files that have a version or a hash in their path are
+# A mirror of apt, npm and Go packages. Files that have a version in their path are
 # kept for a month; the indexes that list them stay current. Set each url to the upstream server.
 server:
   http: [":80"] # https: docs/guides/tls.md
@@ -12,11 +12,11 @@ hosts:
     methods: [GET]
     cache:
       key: {only: true} # what is cached is fetched without cookies
-      # InRelease and Packages must belong to one release, so each request revalidates them.
-      freshness: [{lifetime: 0s, force: true}]
-    rules:
-      - when: {path: [/**.deb, /**.udeb, /**/by-hash/*]}
-        cache: &immutable {freshness: [{lifetime: 720h, force: true}]}
+      # By type, because with rules for paths edge would refuse the "/./" of flat repositories.
+      freshness:
+        - {types: [application/vnd.debian.binary-package, application/x-debian-package], lifetime: 720h, force: true}
+        # InRelease and Packages must belong to one release, so each request revalidates them.
+        - {lifetime: 0s, force: true}
   - names: [npm.example.com]
     origin: npm
     methods: [GET, POST] # npm audit uses POST
@@ -26,7 +26,7 @@ hosts:
       stale_if_error: 24h
     rules:
       - when: {path: [/**.tgz]}
-        cache: *immutable
+        cache: &immutable {freshness: [{lifetime: 720h, force: true}]}
   - names: [go.example.com]
     origin: go
     methods: [GET]
