@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"edgecdn/admin"
@@ -57,6 +58,10 @@ func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.R
 		return
 	}
 	scope := purgeScope{table: n.table.Load(), req: req, trusted: p.Trusted != ""}
+	plain, secure := n.server.Addresses()
+	for _, address := range slices.Concat(plain, secure) {
+		scope.ports = append(scope.ports, portOf(address))
+	}
 	p.Problem = scope.resolve(&p, r.Header)
 	n.admin.PurgeOnPublicListener(w, r, p)
 }
@@ -65,7 +70,8 @@ func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.R
 type purgeScope struct {
 	table   *route.Table
 	req     *message.Request
-	trusted bool // by purge_from; otherwise the request needs a token
+	ports   []string // of the listeners; a visitor's port is part of the stored host
+	trusted bool     // by purge_from; otherwise the request needs a token
 }
 
 // resolve sets p's selection and hosts.
@@ -94,19 +100,18 @@ func (s *purgeScope) resolve(p *admin.MethodPurge, header http.Header) (err erro
 			return errors.New("this route may not purge beyond its own path: set purge_from or purge on the host")
 		}
 	}
-	if !toNode && p.Kind != forms.Tags && p.Kind != forms.AllTags {
+	if !toNode && !p.AllHosts && p.Kind != forms.Tags && p.Kind != forms.AllTags {
 		return nil
 	}
-	return s.addOtherHosts(p, names, toNode && !listed)
+	return s.addOtherHosts(p, names, toNode && (!listed || p.Kind != forms.URL))
 }
 
 var errWildcard = errors.New("the request is sent to an address, and edge cannot tell which names a wildcard stands for: " +
-	"send the site's name as Host, or list the site's names and this address under names")
+	"send the site's name as Host, or replace the wildcard in names with the site's names")
 
 // addOtherHosts adds the names that the sender may purge. With complete, it is an error if a wildcard hides others.
 func (s *purgeScope) addOtherHosts(p *admin.MethodPurge, names []string, complete bool) error {
-	// Visitors may use the port that the purge came to, which is then part of the stored host.
-	port := strings.TrimPrefix(s.req.Host, authority.WithoutPort(s.req.Host))
+	ports := append([]string{"", portOf(s.req.Host)}, s.ports...)
 	for _, name := range names {
 		sample := strings.Replace(name, "*", "any", 1)
 		r, ok := s.routeFor(sample, s.req.Target)
@@ -117,8 +122,8 @@ func (s *purgeScope) addOtherHosts(p *admin.MethodPurge, names []string, complet
 				return errWildcard
 			}
 		default:
-			for _, host := range []string{sample, sample + port} {
-				if host != p.Host && !slices.Contains(p.OtherHosts, host) {
+			for _, port := range ports {
+				if host := sample + port; host != p.Host && !slices.Contains(p.OtherHosts, host) {
 					p.OtherHosts = append(p.OtherHosts, host)
 				}
 			}
@@ -128,6 +133,15 @@ func (s *purgeScope) addOtherHosts(p *admin.MethodPurge, names []string, complet
 		return fmt.Errorf("no host accepts a purge of %.80q from this address", s.req.Target)
 	}
 	return nil
+}
+
+// portOf returns the port of an address, such as ":8443", or "" if it has none or a default one.
+func portOf(address string) string {
+	port := strings.TrimPrefix(address, authority.WithoutPort(address))
+	if _, err := strconv.ParseUint(strings.TrimPrefix(port, ":"), 10, 16); err != nil || port == ":80" || port == ":443" {
+		return ""
+	}
+	return port
 }
 
 // tagHeaders returns cache.groups for the request: its route's, or those of all hosts that it may reach.
@@ -143,14 +157,14 @@ func (s *purgeScope) tagHeaders(names []string) []string {
 	return headers
 }
 
-// permits reports whether the sender could have sent the purge to host, with the top of the selection as its path.
+// permits reports whether the sender could have sent the purge to host, for a path at the top of the selection.
 func (s *purgeScope) permits(host string, selection *forms.Selection) bool {
 	target := s.req.Target
 	switch selection.Kind {
 	case forms.URL:
 		target = selection.Path
 	case forms.Folder, forms.AllTags:
-		target = selection.Path + "/"
+		target = selection.Path + "/any"
 	}
 	r, ok := s.routeFor(host, target)
 	return ok && (s.trusted && r.PurgeFrom.Contains(s.req.Client.Addr()) || !s.trusted && r.Purge)

@@ -134,7 +134,7 @@ hosts:
     cache: {groups: [xkey]}
     redirects: [{path: /moved, to: /new}]
   - {names: [closed.test], origin: web, cache: {groups: [xkey]}}
-  - {names: [blog.test], origin: web, routes: [{path: /blog/*, purge_from: [127.0.0.1]}]}
+  - {names: [blog.test], origin: web, routes: [{path: /blog/*, purge_from: [127.0.0.1]}, {path: /, purge_from: [127.0.0.1]}]}
   - {names: [varnish.test], origin: web, purge_from: [192.0.2.1], methods: [GET, BAN]}
 `
 
@@ -145,6 +145,8 @@ func TestPurgeReachesOnlyPermittedHosts(t *testing.T) {
 		{"shop.test", "PURGE / | xkey: p1 > 200", "shop.test outlet.test"},
 		{"shop.test", "PURGE / | xkey: " + manyTags(600) + " p1 | Idempotency-Key: 1 > 200", "shop.test outlet.test"},
 		{"shop.test", "PURGE /.* > 200", "shop.test"},
+		{"shop.test", "BAN / | X-Host: .* | X-Url: ^/blog/.* > 200", "shop.test outlet.test"},
+		{"blog.test", "BAN / > 400", ""},
 		{"shop.test", "PURGE / > 200", ""},
 		{"shop.test", "PURGE /moved > 200", ""},
 		{"shop.test", "PURGE /blog/a | Cache-Tags: p1 > 400", ""},
@@ -195,10 +197,14 @@ func TestPurgeToAnAddressWithWildcards(t *testing.T) {
 	s.expect("127.0.0.1", get, "PURGE /a > 200", get, "PURGE / | Cache-Tag: p1 > 400", "PURGE /.* > 400")
 	s.expect("www.a.test", get, "PURGE / | Cache-Tag: p1 > 200", get)
 	site(`names: [a.test, "*.a.test"]`).expect("127.0.0.1", "PURGE / | Cache-Tag: p1 > 400")
-	for _, host := range []string{`names: ["*"], cache: {key: {host: false}}`, `names: ["*", www.a.test, 127.0.0.1]`} {
+	site(`names: ["*.a.test", 127.0.0.1]`).expect("127.0.0.1", "PURGE / | Cache-Tag: p1 > 400")
+	for _, host := range []string{`names: ["*"], cache: {key: {host: false}}`, `names: [www.a.test, 127.0.0.1]`} {
 		s = site(host)
-		s.expect("www.a.test", get)
-		s.expect("127.0.0.1", "PURGE / | Cache-Tag: p1 > 200")
-		s.expect("www.a.test", get)
+		listeners, _ := s.server.Addresses()
+		for _, name := range []string{"www.a.test", "www.a.test" + portOf(listeners[0])} {
+			s.expect(name, get)
+			s.expect("127.0.0.1", "PURGE / | Cache-Tag: p1 > 200")
+			s.expect(name, get, "PURGE /a > 200")
+		}
 	}
 }

@@ -60,16 +60,6 @@ func Groups(fields []message.Field, more []string) (groups []string, ok bool) {
 
 func isGroupSeparator(c rune) bool { return c == ' ' || c == '\t' || c == ',' }
 
-// PurgedGroups returns the groups that a PURGE request lists in the route's group headers.
-func PurgedGroups(r *message.Request) (groups []string) {
-	for _, f := range r.Fields {
-		if slices.Contains(r.Route.Groups, f.Name) {
-			groups = slices.AppendSeq(groups, strings.FieldsFuncSeq(f.Value, isGroupSeparator))
-		}
-	}
-	return groups
-}
-
 // ParseGroupList returns the strings in a structured field list (RFC 9875 2), or nil if it is invalid.
 func ParseGroupList(values []string) (groups []string) {
 	if values == nil {

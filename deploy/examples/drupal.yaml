@@ -7,6 +7,7 @@ origins:
 hosts:
   - names: [www.example.com]
     origin: web
+    methods: [GET, POST, PUT, PATCH, DELETE, OPTIONS] # so that an unknown purge method fails visibly
     purge_from: [127.0.0.1] # Drupal's address
     cache:
       key: {query: {deny: [gclid, "utm_*"]}, only: true}

@@ -1,8 +1,7 @@
 // Package forms reads what a PURGE, BAN or PURGEKEYS request selects, in the forms that applications send to
 // Varnish.
 //
-// Their patterns are regular expressions, but of a few fixed shapes, which this package reads as text. A
-// Selection covers at least what the sender meant. Anything that is not understood is an error, because a
+// Their patterns are regular expressions, but of a few fixed shapes, which this package reads as text. Anything that is not understood is an error, because a
 // confirmed purge that did nothing leaves old pages online.
 package forms
 
@@ -34,6 +33,8 @@ type Selection struct {
 	Soft bool
 	// Hosts are the names that the request lists in headers. The purge must cover them.
 	Hosts []string
+	// AllHosts is set if the request says that it is for every host.
+	AllHosts bool
 }
 
 // builtinTagHeaders are read from every response. Cache-Groups is left out, because its values are quoted.
@@ -90,7 +91,7 @@ func (p *parser) readHeader(name, value string) (err error) {
 	case name == "x-host" || strings.HasSuffix(name, "purge-host"):
 		var hosts []string
 		hosts, err = parseHostPattern(value)
-		p.Hosts = append(p.Hosts, hosts...)
+		p.Hosts, p.AllHosts = append(p.Hosts, hosts...), p.AllHosts || matchesAll(value)
 	default:
 		err = errors.New("edge cannot purge by this header; if it lists cache tags, add its name to cache.groups")
 	}
@@ -144,7 +145,7 @@ func (p *parser) readMethod(value string) error {
 // selectingWords mark a header that widens or narrows a purge at some other cache.
 var selectingWords = []string{
 	"all", "ban", "clear", "group", "groups", "host", "hosts", "invalidate", "invalidates", "keys", "path", "paths", "pattern", "pool", "prefix",
-	"regex", "regexp", "surrogate", "tag", "tags", "uri", "url", "urls", "wildcard", "xkey",
+	"regex", "regexp", "surrogate", "tag", "tags", "uri", "url", "urls", "wildcard", "xkey", "ykey",
 }
 
 // mightSelect reports whether a header's name suggests that it chooses what is purged. Others are ignored:
@@ -154,9 +155,9 @@ func mightSelect(name string) bool {
 	has := func(some ...string) bool {
 		return slices.ContainsFunc(some, func(word string) bool { return slices.Contains(words, word) })
 	}
-	if name == "host" || has("forwarded", "original", "envoy", "token", "secret") {
+	if name == "host" || has("forwarded", "original", "real", "envoy", "datadog", "trace", "token", "secret") {
 		return false
 	}
-	return has(selectingWords...) || name == "x-content-type" || has("cache") && has("key") ||
+	return has(selectingWords...) || name == "x-content-type" || name == "key" || name == "x-key" || has("cache") && has("key") ||
 		strings.HasSuffix(name, "purge") && !has("soft")
 }

@@ -25,8 +25,9 @@ const fosBan = "BAN /\nX-Host: .*\nX-Content-Type: .*\n"
 func TestUnderstood(t *testing.T) {
 	tags := func(names ...string) Selection { return Selection{Kind: Tags, Tags: names} }
 	for request, want := range map[string]Selection{
-		"PURGE /a(1).pdf?x=*":                      {Kind: URL, Path: "/a(1).pdf?x=*"},
-		"PURGE /about/\nX-Purge-Method: default":   {Kind: URL, Path: "/about/"},
+		"PURGE /a(1).pdf?x=*":                               {Kind: URL, Path: "/a(1).pdf?x=*"},
+		"PURGE /about/\nX-Purge-Method: default":            {Kind: URL, Path: "/about/"},
+		"PURGE /Dr.+Dre\nX-Datadog-Tags: a\nX-Real-Host: b": {Kind: URL, Path: "/Dr.+Dre"},
 		"PURGE /.*":                                {Kind: Folder},
 		"PURGE /blog/.*\nX-Purge-Method: regex":    {Kind: Folder, Path: "/blog"},
 		"PURGE /blog/post.*":                       {Kind: Folder, Path: "/blog"},
@@ -35,7 +36,7 @@ func TestUnderstood(t *testing.T) {
 		"PURGE /blog/\nX-Purge-Method: regex":      {Kind: Folder, Path: "/blog"},
 		"BAN /":                                    {Kind: Folder},
 		"BAN /node/1":                              {Kind: Folder, Path: "/node/1"},
-		"BAN /?p=1":                                {Kind: URL, Path: "/?p=1"},
+		"BAN /?p=":                                 {Kind: Folder},
 		"PURGE /\nxkey: b a\nxkey: a":              tags("a", "b"),
 		"PURGE /a\nSurrogate-Key: a":               tags("a"),
 		"BAN /\nCache-Tags: node:1|node_list|user": tags("node:1", "node_list", "user"),
@@ -55,6 +56,7 @@ func TestUnderstood(t *testing.T) {
 
 		"PURGE /a\nX-Forwarded-Host: b\nX-Purge-Key: s\nTraceparent: 1\nFastly-Soft-Purge: 1\nIdempotency-Key: 1\nPurge-Scheme: http": {Kind: URL, Path: "/a"},
 	} {
+		want.AllHosts = strings.HasPrefix(request, fosBan)
 		if got, err := parse(request); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %+v, %v; want %+v", request, got, err, want)
 		}
@@ -64,6 +66,7 @@ func TestUnderstood(t *testing.T) {
 func TestRefused(t *testing.T) {
 	for _, request := range []string{
 		"PURGE /.*projects.*", `PURGE /img/.*\.png`, "PURGE /a/.+", "BAN /(a|b)", "PURGE /a[0-9]\nX-Purge-Method: regex",
+		`PURGE /([a-z0-9_\-]*?)sitemap([a-z0-9_\-]*)?\.xml`, "PURGE /\nX-Key: a", "PURGE /\nykey: a",
 		"PURGE /a\nX-Purge-Method: prefix", "PURGE /\nX-Purge-Method: tags", "PURGEKEYS /",
 		"PURGE /\nxkey:", "PURGE /\nxkey: |", "PURGE /\nxkey: product-*", "BAN /\nCache-Tags: node:.*", "BAN /\nCache-Tags: a|^b$",
 		"PURGE /\nX-Magento-Tags-Pattern: ((^|,)cat_p_\\d+(,|$))", "PURGE /\nX-Magento-Tags-Pattern: ((^|,)a(,|$))|b.*",

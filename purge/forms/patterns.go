@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 )
 
@@ -27,16 +28,19 @@ func parseTarget(target string, isPattern bool) (Kind, string, error) {
 	start, open := strings.CutSuffix(target, ".*")
 	path, query, hasQuery := strings.Cut(start, "?")
 	switch {
-	case !open && !isPattern && !strings.Contains(path, ".*") && !strings.Contains(path, ".+"):
+	case !open && !isPattern && !looksLikePattern(path):
 		return URL, target, nil
 	case strings.ContainsAny(path+query, metacharacters) || !strings.HasPrefix(path, "/"):
 		return 0, "", unsupported(target)
 	case open && !hasQuery:
 		return Folder, folderOf(path), nil
-	case hasQuery && !open:
-		return URL, target, nil
 	}
 	return Folder, strings.TrimRight(path, "/"), nil
+}
+
+// looksLikePattern reports whether a path has a part of a regular expression that real paths lack.
+func looksLikePattern(path string) bool {
+	return slices.ContainsFunc([]string{".*", "/.+", `\`, "]*", "]+", "[^"}, func(part string) bool { return strings.Contains(path, part) })
 }
 
 // folderOf returns the deepest folder that has all paths with the given start.
