@@ -120,6 +120,9 @@ func (m *machine) updatePeers(all []Peer) {
 		}
 		if came {
 			p.compared = false
+			for _, at := range p.at { // it may have been reverted to a snapshot of its memory
+				at.has, at.floor = 0, 0
+			}
 			arrived = append(arrived, p)
 		}
 	}
