@@ -147,3 +147,22 @@ func TestRestartOnADiskThatTakesNoWrites(t *testing.T) {
 	wantAll(t, said, "(?s)unchanged.*data directory")
 	n.fetch(t, "/page")
 }
+
+func TestFilesThatInvalidateTheCacheAreReported(t *testing.T) {
+	t.Parallel()
+	n := startEdge(t, startOrigin(t))
+	const warning = "a damaged file has invalidated the cache"
+	restart := func(damaged ...string) string {
+		n.kill()
+		for _, name := range damaged {
+			writeFile(t, filepath.Join(n.data, name), "garbage")
+		}
+		n.start(t)
+		status, _, _ := run(t, n.program, "status", "--data", n.data)
+		return status
+	}
+	if status := restart(); strings.Contains(status, warning) {
+		t.Errorf("without damage: %s", status)
+	}
+	wantAll(t, restart("hostkeys.json", "invalidations"), warning, "hostkeys.json and invalidations")
+}

@@ -97,6 +97,7 @@ type node struct {
 	// Set while the node starts, not to be used before it serves.
 	purges        *purge.Log
 	invalidations *purged.Journal
+	lostFiles     lostFiles
 	spread        *purge.Spread
 	cluster       *cluster.Cluster // nil without
 	peers         *peer.Peers      // nil without a cluster

@@ -37,6 +37,7 @@ func (n *node) problems() (all []view.Problem) {
 		}
 		all = append(all, n.sharingProblems()...)
 		all = append(all, purgeLogProblems(n.purges.Stats(), n.purges.LostAt(), time.Now())...)
+		all = append(all, n.lostFiles.problems(time.Now())...)
 		all = append(all, certificateProblems(n.server.Certificates(), time.Now())...)
 		all = append(all, acmeProblems(n.certs.Failing(), n.certs.Unrevoked(), n.certs.WriteError())...)
 	}

@@ -5,6 +5,7 @@ package node
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"edgecdn/admin"
@@ -22,11 +23,18 @@ func (n *node) remember(cfg *config.Config) (err error) {
 	if n.keyRules, err = openKeyRules(cfg.Data, log, cfg.Hosts, order); err != nil {
 		return err
 	}
+	if n.keyRules.rules == nil && log.Boot() > 1 {
+		n.log.Error("cannot read the saved cache key rules, so nothing stored is used", "file", n.keyRules.path)
+		n.lostFiles.add(keyRulesFile)
+	}
 	if err := n.keyRules.start(cfg.Hosts, n.table.Load(), order, n.log); err != nil {
 		return err
 	}
 	n.cache.Purges().SkipTo(order)
 	n.invalidations = n.cache.Purges().OpenJournal(filepath.Join(cfg.Data, "invalidations"))
+	if n.invalidations.Unreadable() {
+		n.lostFiles.add("invalidations")
+	}
 	swept := max(log.Swept(), n.invalidations.Swept())
 	if _, err := n.store.Claim(log.Incarnation(), log.Boot(), log.Dropped(), swept); err != nil {
 		return fmt.Errorf("cannot use the cache store: %w", err)
@@ -58,4 +66,20 @@ func purgeLogProblems(s *purge.Stats, lost, now time.Time) (all []view.Problem) 
 		all = append(all, nodeProblem(view.Warning, "the purge log is damaged", detail, time.Time{}))
 	}
 	return all
+}
+
+// lostFiles are those files of the data directory whose loss at the start has invalidated the cache.
+type lostFiles struct {
+	names []string
+	at    time.Time
+}
+
+func (l *lostFiles) add(name string) { l.names, l.at = append(l.names, name), time.Now() }
+
+func (l *lostFiles) problems(now time.Time) []view.Problem {
+	if l.names == nil || now.Sub(l.at) >= lostLogShown {
+		return nil
+	}
+	detail := "cannot read " + strings.Join(l.names, " and ") + "; check the data directory's disk"
+	return []view.Problem{nodeProblem(view.Warning, "a damaged file has invalidated the cache", detail, l.at)}
 }

@@ -42,6 +42,7 @@ type Journal struct {
 	pending []invalidation
 	dropped bool // pending is incomplete
 
+	unreadable bool
 	swept      uint64 // the order up to which the file omits invalidations
 	records    int64  // in the file
 	appendable bool   // this process has written the file completely
@@ -63,7 +64,7 @@ func (t *Table) OpenJournal(path string) *Journal {
 			saved = append(saved, invalidation{i << (64 - overflowBits), now, true})
 		}
 		g.backlog.broad.Store(now)
-		j.dropped = true
+		j.dropped, j.unreadable = true, true
 		signal(j.wake)
 	}
 	if len(saved) > 0 && saved[0].order == 0 {
@@ -82,6 +83,9 @@ func (t *Table) OpenJournal(path string) *Journal {
 	g.invalid.saving.Store(true)
 	return j
 }
+
+// Unreadable reports whether OpenJournal could not read the file.
+func (j *Journal) Unreadable() bool { return j.unreadable }
 
 // Swept returns the order up to which earlier runs have swept purges and invalidations. A cache directory
 // that was not swept that far must be emptied. Call it before Run.
