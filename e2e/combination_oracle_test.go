@@ -362,7 +362,8 @@ func (o *comboOracle) checkArrival(got *comboRequest, r *comboResource) {
 
 // checkGuestFetch allows each process one fetch as a guest for a URL in a minute.
 func (o *comboOracle) checkGuestFetch(v *comboVisit, got *comboRequest) {
-	process, _, _ := strings.Cut(got.header.Get("Cdn-Loop"), ",")
+	hops := strings.Split(got.header.Get("Cdn-Loop"), ", ")
+	process := hops[len(hops)-1] // an owner fetches for the request of another node
 	key := fmt.Sprint(process, " ", got.header.Get("X-Forwarded-Proto"), "://", v.host, v.path, "?", got.query)
 	o.mu.Lock()
 	last := o.guests[key]
