@@ -95,7 +95,8 @@ func TestPodStarts(t *testing.T) {
 		fmt.Sprintf("RUN_AS=%d:%d", user, group), "FS_GROUP="+strconv.FormatInt(fsGroup, 10),
 		"EDGE_NODE=worker-1", "EDGE_DATA=/data", "EDGE_TOKEN="+string(secret.Data["admin.token"]))
 	out, err := cmd.CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "stopped with 0") || !strings.Contains(string(out), "hit") {
+	// The directory sets no TTL, so the second request revalidates the stored file.
+	if err != nil || !strings.Contains(string(out), "stopped with 0") || !strings.Contains(string(out), "fwd=stale; fwd-status=304") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
