@@ -56,6 +56,7 @@ store:
 origins:
   welcome:
     directory: /usr/share/edge/welcome
+    cache_control: max-age=60
   #: web:
   #:   url: https://origin.example.com
   #:   host: www.example.com
