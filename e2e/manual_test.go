@@ -375,7 +375,12 @@ func (m *manual) dns(t *testing.T) {
 	})
 	wantAll(t, m.typed(t, "dns.md", "dig @127.0.0.1", operator+"/dns"), `www\.cdn\.example\.com\.\s+\d+\s+IN\s+A\s`, `IN\s+HTTPS\s+1`, "fra-1")
 	wantAll(t, m.typed(t, "dnssec.md", "edge dns txt put", operator+"/dns"), `gfj9XqRg85nM`)
-	m.says(t, "/", "systemctl stop dns")
+	wantAll(t, m.typed(t, "dns.md", "edge locate --countries --config", operator+"/dns"), `DE\s+Germany\s+fra`, `AU\s+Australia\s+nrt`)
+	m.says(t, "/", "systemctl stop dns; mkdir -p /etc/cron.d /var/lib/edge; echo database | gzip >/tmp/dbip-city-lite-$(date +%Y-%m).mmdb.gz")
+	m.typed(t, "dns.md", "gunzip", "/", "https://download.db-ip.com/free/", "file:///tmp/")
+	m.typed(t, "dns.md", "/etc/cron.d/edge-cities", "/")
+	wantAll(t, m.says(t, "/", "cat /var/lib/edge/cities.mmdb /etc/cron.d/edge-cities; rm /var/lib/edge/cities.mmdb /etc/cron.d/edge-cities"),
+		`(?m)^database$`, `edge-update-cities`)
 }
 
 func (m *manual) operating(t *testing.T) {
