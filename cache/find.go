@@ -85,13 +85,21 @@ func (c *Cache) find(r *message.Request) found {
 // openUnpurged is open that ignores purged objects. It also returns the purge order, read before the store: a
 // later purge might be swept from the table before it is checked.
 func (c *Cache) openUnpurged(key string) (*store.Stored, uint64) {
-	order := c.purges.Order()
-	stored := c.open(key)
-	if stored != nil && !c.purges.Admits(stored) {
-		stored.Close()
-		stored = nil
+	for attempt := 1; ; attempt++ {
+		order, swept := c.purges.Order(), c.purges.SweptOrder()
+		stored := c.open(key)
+		if stored == nil {
+			return nil, order
+		}
+		admitted := c.purges.Admits(stored)
+		if admitted && c.purges.SweptOrder() == swept {
+			return stored, order
+		}
+		// If a sweep has ended meanwhile, it may have deleted the object, and its purge from the table.
+		if stored.Close(); !admitted || attempt == attemptsMax {
+			return nil, order
+		}
 	}
-	return stored, order
 }
 
 // openFor is openUnpurged that also deletes objects that may never be used.
