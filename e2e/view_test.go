@@ -193,7 +193,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 		t.Errorf("the id of a trusted proxy: %v", h)
 	}
 	v.prints(t, `(?s) on b\n.*uncacheable: origin says private`, "logs", "from-the-proxy")
-	for line := range strings.Lines(strings.TrimSpace(readManual(t).take(t, "operating.md", "edge explain"))) {
+	for line := range strings.Lines(strings.TrimSpace(readManual(t).take(t, "monitoring.md", "edge explain"))) {
 		if v.edge(t, 1, strings.Fields(line)[1:]...) == "" {
 			t.Errorf("%s prints nothing", line)
 		}
