@@ -59,40 +59,62 @@ const (
 	copyFound
 )
 
-// copySearch are the options of findCompressed.
-type copySearch struct {
-	disk  bool // also search the disk
-	queue bool // queue a job if the client's first choice is missing; the response must be in the store
-	now   int64
-}
+// copySearch says where findCompressed looks.
+type copySearch int
 
-// findCompressed returns the client's preferred copy among those stored. r.KeyBuffer must hold p's key, and
-// holds it again afterwards.
+const (
+	searchMemory     copySearch = iota
+	searchDisk                  // also the disk
+	searchAndPromote            // also the disk, and move the copy to memory, where its response is
+)
+
+// findCompressed returns the client's preferred copy among those stored, and the coding at which the search
+// ended. r.KeyBuffer must hold p's key, and holds it again afterwards.
 func (c *Cache) findCompressed(r *message.Request, p *policy.Response, conds *policy.Conditions, search copySearch) (body store.Stored, coding int, state copyState) {
-	end := len(r.KeyBuffer)
 	for tried := compress.Set(0); ; tried |= 1 << coding {
 		if coding = conds.BestCoding(tried); coding < 0 {
-			return store.Stored{}, 0, state
+			return store.Stored{}, coding, state
 		}
-		buffer, key := appendCopyKey(r.KeyBuffer, r, p, coding)
-		r.KeyBuffer = buffer[:end]
-		at := c.store.Hasher().Key(message.View(key))
-		var ok bool
-		if body, ok = c.store.Lookup(at); !ok && search.disk {
-			if found, err := c.store.Open(at); err == nil {
-				body, ok = *found, true
-			}
-		}
+		body, ok := c.openCopy(c.copyKey(r, p, coding), search)
 		switch {
 		case ok && body.Meta().Length > 0:
 			return body, coding, copyFound
 		case ok: // an empty copy marks an incompressible body
 			body.Close()
-			return store.Stored{}, 0, copyUnwanted
-		case tried == 0 && search.queue:
-			c.queueCompression(compress.Job{Key: message.View(r.KeyBuffer), Salt: p.Salt(), CopyKey: at.Text, Coding: coding}, search.now)
+			return store.Stored{}, coding, copyUnwanted
 		}
 		state = copyMissing
+	}
+}
+
+// copyKey returns the key of a copy of p, whose key is in r.KeyBuffer. It is valid until the buffer is used again.
+func (c *Cache) copyKey(r *message.Request, p *policy.Response, coding int) store.Key {
+	buffer, key := appendCopyKey(r.KeyBuffer, r, p, coding)
+	r.KeyBuffer = buffer[:len(r.KeyBuffer)]
+	return c.store.Hasher().Key(message.View(key))
+}
+
+func (c *Cache) openCopy(key store.Key, search copySearch) (store.Stored, bool) {
+	if body, ok := c.store.Lookup(key); ok || search == searchMemory {
+		return body, ok
+	}
+	open := c.store.Open
+	if search == searchAndPromote {
+		open = c.store.Bring
+	}
+	body, err := open(key)
+	if err != nil {
+		return store.Stored{}, false
+	}
+	return *body, true
+}
+
+// queuePreferred queues the client's first choice, unless findCompressed ended there. The response must be in the
+// store. A request calls it only after its last search, so its response never depends on how fast its own job is.
+func (c *Cache) queuePreferred(r *message.Request, p *policy.Response, conds *policy.Conditions, endedAt int, now int64) {
+	if first := conds.BestCoding(0); first != endedAt {
+		key := c.copyKey(r, p, first)
+		c.queueCompression(compress.Job{Key: message.View(r.KeyBuffer), Salt: p.Salt(), CopyKey: key.Text, Coding: first}, now)
 	}
 }
 
@@ -100,25 +122,30 @@ func (c *Cache) findCompressed(r *message.Request, p *policy.Response, conds *po
 // ServeHTTP would do better: it can search the disk, and compress while it sends.
 func (h *Hit) useCompressed(conds *policy.Conditions, now int64) (inline bool) {
 	c, r := h.cache, h.request
-	body, coding, state := c.findCompressed(r, h.resp, conds, copySearch{queue: true, now: now})
-	switch state {
-	case copyFound:
+	body, coding, state := c.findCompressed(r, h.resp, conds, searchMemory)
+	if state == copyMissing && (h.stored.Bytes() == nil || mayStream(r, conds, message.View(r.KeyBuffer)) && !c.proxy.RefusesStream(h.Length)) {
+		return false
+	}
+	c.queuePreferred(r, h.resp, conds, coding, now)
+	if state == copyFound {
 		h.stored.Close()
 		h.stored = body
 		h.SetCompressed(coding, body.Meta().Length)
-	case copyMissing:
-		return h.stored.Bytes() != nil && (!mayStream(r, conds, message.View(r.KeyBuffer)) || c.proxy.RefusesStream(h.Length))
 	}
 	return true
 }
 
-// useCompressed switches a to a compressed copy of p, which is stored under key. With copyFound it returns the copy.
-func (x *exchange) useCompressed(key string, p *policy.Response, a *policy.Selection, search copySearch) (*store.Stored, copyState) {
+// useCompressed switches a to a compressed copy of p, which belongs under key. With copyFound it returns the copy.
+// If p is stored, it queues the copy that the client would prefer.
+func (x *exchange) useCompressed(key string, p *policy.Response, a *policy.Selection, search copySearch, stored bool, now int64) (*store.Stored, copyState) {
 	if !x.conds.WantsCompressed(a) {
 		return nil, copyUnwanted
 	}
 	x.r.KeyBuffer = append(x.r.KeyBuffer[:0], key...)
 	body, coding, state := x.cache.findCompressed(x.r, p, &x.conds, search)
+	if stored {
+		x.cache.queuePreferred(x.r, p, &x.conds, coding, now)
+	}
 	if state != copyFound {
 		return nil, state
 	}
@@ -134,5 +161,5 @@ func (x *exchange) useFillCopy(f *fill, a *policy.Selection, now int64) (*store.
 	case !f.fromStore && !hasContentETag(x.r, f.resp):
 		return nil, copyMissing
 	}
-	return x.useCompressed(f.storeKey(), f.resp, a, copySearch{disk: true, queue: f.fromStore, now: now})
+	return x.useCompressed(f.storeKey(), f.resp, a, searchDisk, f.fromStore, now)
 }

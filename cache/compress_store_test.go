@@ -423,3 +423,22 @@ func TestEncodingEndsWithTheCache(t *testing.T) {
 		}
 	})
 }
+
+// A request that Lookup leaves to ServeHTTP has queued nothing yet. Otherwise its response would depend on
+// whether the worker or the handler is faster.
+func TestResponseDoesNotDependOnItsOwnCompressionJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBed(t, route.Host{}, false)
+		b.origin.answers[""] = textOrigin(prose(5000, "a"))
+		b.get("/a", "identity")
+		if _, inline := b.cache.Lookup(b.request("GET", "/a", message.Field{message.AcceptEncoding, "gzip"})); inline {
+			t.Fatal("served inline without a compressed copy")
+		}
+		synctest.Wait()
+		for _, want := range []string{`"1-edge-gzip-stream"`, `"1-edge-gzip"`} {
+			if got := b.get("/a", "gzip").sent.Get("Etag"); got != want {
+				t.Errorf("ETag %s, want %s", got, want)
+			}
+		}
+	})
+}

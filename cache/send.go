@@ -33,7 +33,11 @@ func (x *exchange) sendStored(fd *found, now int64) (again bool) {
 	if x.dropIfDamaged(fd, &a) {
 		return true
 	}
-	compressed, state := x.useCompressed(fd.key, fd.resp, &a, copySearch{disk: true, queue: true, now: now})
+	search := searchDisk
+	if fd.stored.InMemory() {
+		search = searchAndPromote
+	}
+	compressed, state := x.useCompressed(fd.key, fd.resp, &a, search, true, now)
 	if state == copyFound {
 		fd.stored.Close()
 		fd.stored = compressed
