@@ -215,6 +215,62 @@ func TestRestartOverlap(t *testing.T) {
 	}
 }
 
+// overtimeNode aborts requests soon after a stop, but not after a restart.
+func overtimeNode(t *testing.T) *node {
+	n, _ := startRestartable(t, restartConfigFor(startOrigin(t), "drain_timeout: 5m", "drain_timeout: 100ms, restart_timeout: 10m"))
+	return n
+}
+
+// awaitOvertime returns when the processes that have been replaced are past their drain_timeout.
+func awaitOvertime(t *testing.T, n *node, processes int) {
+	t.Helper()
+	eventually(t, "the drain begins", func() bool { return strings.Count(n.output.String(), "no more connections are accepted") >= processes })
+	<-time.After(300 * time.Millisecond)
+}
+
+func TestDownloadsOutlastDrainTimeoutAfterRestart(t *testing.T) {
+	t.Parallel()
+	n := overtimeNode(t)
+	var downloads []func()
+	for _, protocol := range everyProtocol {
+		downloads = append(downloads, beginDownload(t, newClient(t, n, protocol), "/video/40MB.bin", 40_000_000))
+	}
+	n.restart(t)
+	awaitOvertime(t, n, 1)
+	for _, finish := range downloads {
+		finish()
+	}
+	awaitCount(t, n, 0, "edge_restart_draining_processes")
+}
+
+func TestLongDownloadsBlockNoRestartOrStop(t *testing.T) {
+	t.Parallel()
+	const restarts, kept = 9, 4 // one more than may drain at a time
+	n := overtimeNode(t)
+	target := respond("size", "40MB", "header", "Cache-Control:no-store")
+	var downloads []func()
+	var pid int
+	for range restarts {
+		downloads = append(downloads, beginDownload(t, newClient(t, n, "h1"), target, 40_000_000))
+		pid = n.restart(t)
+		eventually(t, "the oldest processes exit", func() bool { return len(n.processes()) <= kept+3 })
+	}
+	awaitOvertime(t, n, restarts)
+	awaitCount(t, n, kept, "edge_restart_draining_processes")
+	downloads[restarts-kept]() // the oldest that is left
+
+	noError(t, syscall.Kill(pid, syscall.SIGTERM))
+	eventually(t, "all processes exit", func() bool { return len(n.processes()) == 0 })
+}
+
+func TestOldProcessExitsIfTheNodeIsKilled(t *testing.T) {
+	t.Parallel()
+	n := overtimeNode(t)
+	beginDownload(t, newClient(t, n, "h1"), "/video/40MB.bin", 40_000_000)
+	noError(t, syscall.Kill(n.restart(t), syscall.SIGKILL))
+	eventually(t, "the old process exits", func() bool { return len(n.processes()) == 0 })
+}
+
 func TestRestartWithSocketActivation(t *testing.T) {
 	n := newNode(t)
 	tcp, secure, udp := sure(net.Listen("tcp", n.http)), sure(net.Listen("tcp", n.https)), sure(net.ListenPacket("udp", n.https))

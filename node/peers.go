@@ -35,11 +35,12 @@ func (n *node) runPeers(ctx context.Context) error {
 	return nil
 }
 
-// drainPeers lets responses to other nodes finish, within what remains of drain_timeout.
+// drainPeers lets responses to other nodes finish, in the time that clients have.
 func (n *node) drainPeers(ctx context.Context) {
 	if n.peers != nil {
-		ctx, cancel := context.WithDeadline(ctx, n.server.DrainDeadline())
+		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
+		defer context.AfterFunc(n.server.DrainTime(), cancel)()
 		n.peers.Drain(ctx)
 	}
 }

@@ -23,8 +23,13 @@ import (
 	"edgecdn/internal/listen"
 )
 
-// drainingProcessesMax limits the old processes that are still finishing requests.
-const drainingProcessesMax = 8
+const (
+	// drainingProcessesMax limits the old processes that are still finishing requests.
+	drainingProcessesMax = 8
+	// overtimeProcessesMax is how many of them, the newest, may take longer than drain_timeout. So long
+	// downloads never cause a restart to be refused, and hold at most one more memory tier.
+	overtimeProcessesMax = 4
+)
 
 type restarts struct {
 	program     string
@@ -44,7 +49,8 @@ type restarts struct {
 	successor *handover.Successor
 }
 
-// followRestarts returns when ctx ends or a new process has taken over.
+// followRestarts returns when ctx ends or a new process has taken over. In that case, ctx or a recall
+// by a later process ends the time beyond drain_timeout.
 func (n *node) followRestarts(ctx context.Context, commands *restartSocket) error {
 	defer commands.close()
 	for {
@@ -64,9 +70,16 @@ func (n *node) followRestarts(ctx context.Context, commands *restartSocket) erro
 		}
 		commands.close() // further commands wait for the new process
 		n.log.Info("restart: handing over", "pid", next.Process.Pid, "version", next.Version)
-		if err = next.Release(ctx, n.handOver(next.Identity)); err != nil {
+		overtime, endOvertime := context.WithCancel(context.Background())
+		if err = next.Release(ctx, n.handOver(overtime, next.Identity)); err != nil {
+			endOvertime()
 			_ = next.Process.Signal(syscall.SIGTERM) // if it still runs, the node was told to stop
 			err = fmt.Errorf("the new process failed after the handover, so the node stops: %w", err)
+		} else {
+			go func() {
+				defer endOvertime()
+				next.AwaitRecall(ctx)
+			}()
 		}
 		n.tasks.dns.cancel()
 		reply(Restarted{PID: next.Process.Pid, Version: next.Version}, err)
@@ -113,7 +126,7 @@ func (n *node) applyUnlessReplaced(next *config.Config) error {
 
 // handOver stops accepting connections, writing to the data directory and taking part in the
 // cluster. Steps that may be slow come first, while clients are still accepted.
-func (n *node) handOver(next handover.Identity) (state handover.State) {
+func (n *node) handOver(overtime context.Context, next handover.Identity) (state handover.State) {
 	defer n.data.handOver()
 	n.admin.HandOver()
 	n.tasks.admin.stop()
@@ -124,7 +137,7 @@ func (n *node) handOver(next handover.Identity) (state handover.State) {
 	state.TicketKeys, state.TicketsRotated = n.server.Tickets()
 	state.Drained = n.state.drained.Load()
 	n.streams.HandOver()
-	n.server.HandOver()
+	n.server.HandOver(overtime)
 	if n.cluster != nil {
 		state.Alone = !heardFromPeers(n.cluster.Members())
 		n.restarts.lastMembers.Store(new(n.members()))

@@ -15,8 +15,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"edgecdn/admin"
 	"edgecdn/config"
 	"edgecdn/internal/handover"
@@ -72,15 +70,24 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	// The drain begins only after followRestarts, so that it never overlaps a handover.
 	accepting, drain := context.WithCancel(context.Background())
 	defer drain()
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return n.server.Run(accepting) })
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	served := make(chan error, 1)
+	go func() {
+		err := n.server.Run(accepting)
+		if err != nil {
+			cancel()
+		}
+		served <- err
+	}()
 	err := n.followRestarts(ctx, commands)
 	drain()
-	err = errors.Join(err, group.Wait())
+	err = errors.Join(err, <-served)
 	n.drainPeers(t.ctx)
 	n.proxy.Close()
 	n.cache.Close() // fills that have no client left
 	if !n.data.handedOver {
+		n.stopPredecessors()
 		n.warnOfLastCopies(t.ctx)
 	}
 	return err

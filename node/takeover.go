@@ -24,7 +24,11 @@ import (
 	"edgecdn/stream"
 )
 
-const predecessorPoll = 20 * time.Millisecond
+const (
+	predecessorPoll = 20 * time.Millisecond
+	// predecessorExitWait is how long a node that stops waits for recalled processes.
+	predecessorExitWait = time.Second
+)
 
 // acquireData locks the data directory, or waits until the predecessor hands it over.
 func (n *node) acquireData(ctx context.Context, cfg *config.Config) (*dataDir, error) {
@@ -91,6 +95,16 @@ func (n *node) restoreState() {
 func (n *node) dismissPredecessor() {
 	n.restarts.tookOver.Store(new(time.Now()))
 	n.restarts.predecessor.Serving()
+	n.restarts.predecessor.Recall(overtimeProcessesMax)
+}
+
+// stopPredecessors ends the overtime of all old processes, which would keep the UDP ports from the next start.
+func (n *node) stopPredecessors() {
+	old := n.restarts.predecessor
+	old.Recall(0)
+	for end := time.Now().Add(predecessorExitWait); old.Draining() > 0 && time.Now().Before(end); {
+		<-time.After(predecessorPoll)
+	}
 }
 
 // receiveInvalidations applies what postInvalidation sends.

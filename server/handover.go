@@ -3,6 +3,7 @@ package server
 // handover.go is the server's part in a restart.
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -94,7 +95,9 @@ func addressOwner(key, address string) string {
 
 // HandOver leaves new connections to another process that has the same sockets, and tells clients
 // to reconnect. Call it while Run runs. Run will drain without drain_delay and Hooks.Draining.
-func (s *Server) HandOver() {
+// Until overtime ends, requests in flight get limits.restart_timeout instead of limits.drain_timeout.
+func (s *Server) HandOver(overtime context.Context) {
+	s.overtime = overtime
 	s.handedOver.Store(true)
 	for _, e := range s.engines {
 		e.handOver()

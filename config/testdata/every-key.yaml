@@ -54,6 +54,7 @@ server:
     handshake_rate_per_prefix: 50
     drain_delay: 5s
     drain_timeout: 1m
+    restart_timeout: 10m
   access_log:
     format: combined
     path: /var/log/edge/access.log

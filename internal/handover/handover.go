@@ -8,6 +8,7 @@
 //	                <- ready    Ready, once its checks have passed
 //	Release         state ->
 //	                <- serving  Serving
+//	AwaitRecall     <- recall   Recall, by this or any later process
 //
 // The new process may send an error at any step. It is started through a short-lived launcher, so
 // that the service manager becomes its parent and notices at once if it crashes.
@@ -46,10 +47,11 @@ type Identity struct {
 
 type message struct {
 	Identity
-	PID   int          `json:"pid,omitzero"`
-	Keys  []listen.Key `json:"keys,omitzero"`
-	State State        `json:"state,omitzero"`
-	Error string       `json:"error,omitzero"`
+	PID    int          `json:"pid,omitzero"`
+	Keys   []listen.Key `json:"keys,omitzero"`
+	State  State        `json:"state,omitzero"`
+	Error  string       `json:"error,omitzero"`
+	Recall bool         `json:"recall,omitzero"`
 }
 
 var errExited = errors.New("it exited unexpectedly: see the node's log")

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"syscall"
 
 	"edgecdn/internal/listen"
@@ -14,7 +15,7 @@ import (
 // Predecessor is the process that this one replaces. It is nil after an ordinary start.
 type Predecessor struct {
 	channel channel
-	earlier []*os.File // a channel to each earlier process, connected until it exits
+	earlier []*os.File // a channel to each earlier process, oldest first, connected until it exits
 }
 
 // Inherit returns the predecessor, if there is one. In a launcher it starts the new process and exits.
@@ -74,14 +75,19 @@ func (p *Predecessor) Fail(err error) {
 }
 
 // Draining returns the number of earlier processes that are still running.
-func (p *Predecessor) Draining() (n int) {
+func (p *Predecessor) Draining() int { return len(p.running()) }
+
+// Recall asks the earlier processes to exit, except for the newest few. Call it after Serving.
+func (p *Predecessor) Recall(except int) {
+	running := p.running()
+	for _, socket := range running[:max(0, len(running)-except)] {
+		newChannel(socket).send(message{Recall: true})
+	}
+}
+
+func (p *Predecessor) running() []*os.File {
 	if p == nil {
-		return 0
+		return nil
 	}
-	for _, channel := range p.earlier {
-		if listen.Connected(channel) {
-			n++
-		}
-	}
-	return n
+	return slices.DeleteFunc(slices.Clone(p.earlier), func(socket *os.File) bool { return !listen.Connected(socket) })
 }

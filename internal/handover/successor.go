@@ -110,3 +110,13 @@ func (s *Successor) Release(ctx context.Context, state State) error {
 	_, err := s.channel.call(ctx, message{State: state})
 	return err
 }
+
+// AwaitRecall returns when a later process wants this one to exit, when none is left, or when ctx ends.
+// Call it after Release.
+func (s *Successor) AwaitRecall(ctx context.Context) {
+	for {
+		if m, err := s.channel.receive(ctx); err != nil || m.Recall {
+			return
+		}
+	}
+}

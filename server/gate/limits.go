@@ -74,6 +74,9 @@ type Limits struct {
 	DrainDelay time.Duration `yaml:"drain_delay"`
 	// On shutdown, the maximum wait for requests in flight. Default: 30s.
 	DrainTimeout time.Duration `yaml:"drain_timeout"`
+	// After edge restart, the maximum time for the old process to finish downloads and other requests in
+	// flight, if longer than drain_timeout. Default: 1h, or drain_timeout if that is set.
+	RestartTimeout time.Duration `yaml:"restart_timeout"`
 }
 
 // WithDefaults returns the limits with every zero filled in.
@@ -92,6 +95,7 @@ func (l Limits) WithDefaults() Limits {
 	l.PrefixIPv4 = cmp.Or(l.PrefixIPv4, 24)
 	l.PrefixIPv6 = cmp.Or(l.PrefixIPv6, 64)
 	l.HandshakeRatePerPrefix = cmp.Or(l.HandshakeRatePerPrefix, 500)
+	l.RestartTimeout = cmp.Or(l.RestartTimeout, l.DrainTimeout, time.Hour)
 	l.DrainTimeout = cmp.Or(l.DrainTimeout, 30*time.Second)
 	return l.ForMachine(2, 4<<30)
 }
@@ -144,4 +148,5 @@ func (l *Limits) Validate(report func(path, problem string)) {
 	within("handshake_rate_per_prefix", int64(l.HandshakeRatePerPrefix), 1, 1000000, number)
 	within("drain_delay", int64(l.DrainDelay), 0, int64(time.Hour), duration)
 	within("drain_timeout", int64(l.DrainTimeout), int64(time.Millisecond), int64(24*time.Hour), duration)
+	within("restart_timeout", int64(l.RestartTimeout), int64(time.Millisecond), int64(24*time.Hour), duration)
 }

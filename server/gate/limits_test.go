@@ -1,6 +1,9 @@
 package gate
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestDefaultsFollowTheMachine(t *testing.T) {
 	for _, tt := range []struct {
@@ -21,5 +24,17 @@ func TestDefaultsFollowTheMachine(t *testing.T) {
 			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
 		}
 		l.Validate(func(path, problem string) { t.Errorf("%s: %s: %s", tt.name, path, problem) })
+	}
+}
+
+func TestRestartTimeoutFollowsAnExplicitDrainTimeout(t *testing.T) {
+	for set, want := range map[Limits]time.Duration{
+		{}:                               time.Hour,
+		{DrainTimeout: 30 * time.Second}: 30 * time.Second,
+		{DrainTimeout: time.Second, RestartTimeout: time.Minute}: time.Minute,
+	} {
+		if got := set.WithDefaults().WithDefaults().RestartTimeout; got != want {
+			t.Errorf("drain_timeout %v, restart_timeout %v: got %v, want %v", set.DrainTimeout, set.RestartTimeout, got, want)
+		}
 	}
 }
