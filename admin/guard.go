@@ -99,6 +99,9 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credentia
 // invalid says why a credential is not let in; "" when it is.
 func (s *Server) invalid(c *credential, now time.Time) string {
 	if c == nil {
+		if all := s.live.Load().credentials; len(all) > 0 && !all[0].made {
+			return "this token is unknown: it is not in admin.tokens, and that list replaces the generated admin.token"
+		}
 		return "this token is unknown"
 	}
 	if _, is := s.revoked.at(c.hash); is {

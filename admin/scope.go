@@ -147,3 +147,6 @@ func (u *use) lastUsed() time.Time {
 	defer u.mu.Unlock()
 	return u.last
 }
+
+// AllScopes returns the names of all scopes.
+func AllScopes() []string { return strings.Fields(joinScopes(allScopes, " ")) }

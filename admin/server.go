@@ -213,6 +213,7 @@ func (s *Server) Apply(cfg Config) error {
 	if made != "" {
 		s.log.Info("admin: generated a token because none is configured", "file", made)
 	}
+	s.warnOfDisabledToken(next)
 	s.keepUse(next)
 	s.live.Store(next)
 	return nil

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"crypto/sha256"
+	"encoding/hex"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,5 +23,17 @@ func (s *Server) renameUnusedToken() {
 	valid := slices.ContainsFunc(s.live.Load().credentials, func(c *credential) bool { return c.hash == hash })
 	if !valid && os.Rename(path, path+unusedSuffix) == nil {
 		s.log.Info("admin: renamed the generated token, which admin.tokens does not list", "file", path+unusedSuffix)
+	}
+}
+
+// warnOfDisabledToken logs that a reload disables the generated token.
+func (s *Server) warnOfDisabledToken(next *live) {
+	last := s.live.Load()
+	if last == nil || len(last.credentials) == 0 || !last.credentials[0].made {
+		return
+	}
+	generated := last.credentials[0].hash
+	if !slices.ContainsFunc(next.credentials, func(c *credential) bool { return c.made || c.hash == generated }) {
+		s.log.Warn("admin: admin.tokens has disabled the generated token: to keep it, add an entry with its hash", "sha256", hex.EncodeToString(generated[:]))
 	}
 }

@@ -96,7 +96,7 @@ func (f nodeFlags) tokens() ([]string, error) {
 	if wrong != nil {
 		return nil, wrong
 	}
-	return nil, fmt.Errorf("no admin token found in or next to %s: set --token or EDGE_TOKEN, or pass the node's data directory with --data", dir)
+	return nil, fmt.Errorf("no admin token found in or next to %s: set --token or EDGE_TOKEN, or pass the node's data directory with --data; a node with admin.tokens generates none", dir)
 }
 
 // askOrPrint is ask, or where raw is set prints the answer as it came.

@@ -2,12 +2,14 @@ package main
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -39,11 +41,14 @@ type tokenNewCmd struct {
 	Scope   []string      `required:"" placeholder:"SCOPE" help:"Scope to grant: purge, purge:all, preload, publish, publish:previews, read, requests, config, drain or dns; may be repeated."`
 	Host    []string      `placeholder:"HOST" help:"Limit the purge, preload and publish scopes to this host or wildcard, such as *.example.com; may be repeated."`
 	Expires time.Duration `placeholder:"TIME" help:"Expire the token after this time, such as 720h. Default: never."`
+	Data    string        `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a local node, to print the entry that keeps its generated token valid."`
 }
 
 // Help is shown below the flags.
 func (c *tokenNewCmd) Help() string {
 	return `Prints a random 256-bit token and an entry for edge.yaml with its hash and scopes. The entry is not secret; add it on every node. The token is shown only once. Nodes accept it after their automatic reload.
+
+The first entry in admin.tokens disables the token that the node generated, so the command also shows how to keep access.
 
 Examples:
 
@@ -53,7 +58,26 @@ Examples:
 }
 
 // Run prints a token.
-func (c *tokenNewCmd) Run() error { return c.run(os.Stdout, time.Now()) }
+func (c *tokenNewCmd) Run() error {
+	if err := c.run(os.Stdout, time.Now()); err != nil {
+		return err
+	}
+	fmt.Fprint(os.Stderr, c.lockoutWarning())
+	return nil
+}
+
+// lockoutWarning explains how to keep access when admin.tokens replaces the generated token.
+func (c *tokenNewCmd) lockoutWarning() string {
+	const warning = "\nWarning: the first entry in admin.tokens disables the generated admin.token, which\n" +
+		"edge status, purge and reload use. If the list is empty now, "
+	path, scopes := filepath.Join(findData(c.Data), admin.TokenFile), admin.AllScopes()
+	token, err := admin.ReadToken(path)
+	if err != nil {
+		return fmt.Sprintf("%salso add a token for\nyourself, and set it in EDGE_TOKEN:\n\n  edge token new operator --scope %s\n", warning, strings.Join(scopes, ","))
+	}
+	return fmt.Sprintf("%salso add this entry\nto keep %s valid (each node generates its own):\n\n    - name: %q\n      sha256: %x\n      scopes: [%s]\n",
+		warning, path, "local-operator", sha256.Sum256([]byte(token)), quoted(scopes))
+}
 
 func (c *tokenNewCmd) run(stdout io.Writer, now time.Time) error {
 	token, hash := admin.NewToken()
