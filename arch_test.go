@@ -45,7 +45,7 @@ var allowedImports = map[string][]string{
 	"certs":                 {"cluster"},
 	"cluster":               {},
 	"cluster/clustertest":   {"cluster"},
-	"cmd/edge":              {"internal/handover", "certs", "preload", "admin", "cache/store", "config", "dnsgeo", "node", "purge", "server", "publish", "view"},
+	"cmd/edge":              {"internal/handover", "certs", "preload", "admin", "cache/purged", "cache/store", "config", "dnsgeo", "node", "purge", "server", "publish", "view"},
 	"cmd/origin":            {"cmd/origin/script"},
 	"cmd/origin/script":     {},
 	"config":                {"server", "server/gate", "route", "access", "cache", "cache/store", "origin", "pool", "admin", "cluster", "dnsgeo", "stream", "publish"},

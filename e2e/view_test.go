@@ -268,3 +268,16 @@ func TestExplainAgreesWithGet(t *testing.T) {
 		t.Errorf("only %d hits", hits)
 	}
 }
+
+func TestPurgeWaitCountsAllNodes(t *testing.T) {
+	t.Parallel()
+	v := startViewed(t, "xyz")
+	for _, node := range []int{1, 2} {
+		eventually(t, "the page is a hit", func() bool { return strings.Contains(v.get(t, node, "/page").Get("Cache-Status"), "; hit") })
+	}
+	copies := strings.Count(v.edge(t, 0, "explain", "http://www.example.com/page"), "serves from cache")
+	said := v.edge(t, 0, "purge", "--wait", "www.example.com/page")
+	if wantAll(t, said, fmt.Sprintf(`(applied|swept) +%d +(about )?0 +3 of 3\n`, copies)); copies < 2 || strings.Contains(said, "nothing") {
+		t.Errorf("%d copies: %s", copies, said)
+	}
+}

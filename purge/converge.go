@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"edgecdn/cache/purged"
 )
 
 // ErrUnknownPurge says that there is no such purge, or it has left the log.
@@ -247,13 +245,33 @@ func (s *Spread) forgetAsk(source EntryID, answers chan Node) {
 
 // counted hands an answer to those who asked.
 func (s *Spread) counted(from string, m *message) {
-	n := Node{Name: from, Counts: &purged.Count{Memory: int64(m.count.memory), Disk: int64(m.count.disk), MemoryCounted: m.count.counted, Counted: m.count.counted}}
+	n := Node{Name: from, Counts: new(m.count)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, answers := range s.asks[m.source] {
 		select {
 		case answers <- n:
 		default:
+		}
+	}
+}
+
+// countAll responds to the count requests of other nodes. Counting walks the memory tier, so it
+// has its own goroutine and never delays a node that catches up.
+func (s *Spread) countAll(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case a := <-s.counts:
+			r, ok := s.log.at(a.source)
+			if !ok {
+				continue
+			}
+			s.log.count(ctx, &r)
+			if s.mesh.Send(a.to, encodeCount(a.source, r.Counts)) != nil {
+				s.stats.Unsent.Add(1)
+			}
 		}
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+
+	"edgecdn/cache/purged"
 )
 
 const (
@@ -42,7 +44,7 @@ type message struct {
 	offset   uint64   // of sayWant and sayPart: where in the entry
 	total    uint64   // of sayPart: the entry's length
 	part     []byte
-	count    counts
+	count    purged.Count
 }
 
 // positionMessage says how far its sender is.
@@ -143,13 +145,21 @@ func encodePart(of EntryID, total, offset uint64, part []byte) []byte {
 
 func encodeCountRequest(of EntryID) []byte { return appendEntryID(openMessage(kindCountRequest), of) }
 
-func encodeCount(of EntryID, c counts) []byte {
+// The stages of a count. Older releases read every stage but countedAll as unfinished.
+const (
+	countedAll    = 1
+	countedMemory = 2
+)
+
+func encodeCount(of EntryID, c purged.Count) []byte {
 	b := appendEntryID(openMessage(kindCount), of)
 	flag := byte(0)
-	if c.counted {
-		flag = 1
+	if c.Counted {
+		flag = countedAll
+	} else if c.MemoryCounted {
+		flag = countedMemory
 	}
-	return binary.AppendUvarint(binary.AppendUvarint(append(b, flag), c.memory), c.disk)
+	return binary.AppendUvarint(binary.AppendUvarint(append(b, flag), uint64(c.Memory)), uint64(c.Disk))
 }
 
 // decodeMessage reads any message, all of b. It returns errNewer or errDamaged,
@@ -182,8 +192,9 @@ func decodeMessage(b []byte) (message, error) {
 		m.source = d.source()
 	case kindCount:
 		m.source = d.source()
-		m.count.counted = d.byte() == 1
-		m.count.memory, m.count.disk = d.uvarint(1<<62), d.uvarint(1<<62)
+		stage := d.byte()
+		m.count.Counted, m.count.MemoryCounted = stage == countedAll, stage == countedAll || stage == countedMemory
+		m.count.Memory, m.count.Disk = int64(d.uvarint(1<<62)), int64(d.uvarint(1<<62))
 	default:
 		d.bad = true
 	}

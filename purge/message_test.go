@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"edgecdn/cache/purged"
 )
 
 // sampleMessages are messages of every kind.
@@ -28,7 +30,7 @@ func sampleMessages() map[string][]byte {
 		"comparison": comparison.encode(), "position": position.encode(), "moved": moved.encode(), "entries": encodeEntries(codes, messageBytesMax)[0],
 		"want": encodeRequest(EntryID{other, 299}, 0), "want-part": encodeRequest(EntryID{other, 299}, 1<<20),
 		"part": encodePart(EntryID{other, 300}, 1<<21, 1<<20, []byte("some bytes")),
-		"ask":  encodeCountRequest(EntryID{other, 7}), "count": encodeCount(EntryID{other, 7}, counts{memory: 3, disk: 1000, counted: true}),
+		"ask":  encodeCountRequest(EntryID{other, 7}), "count": encodeCount(EntryID{other, 7}, purged.Count{Memory: 3, Disk: 1000, MemoryCounted: true, Counted: true}),
 	}
 }
 
@@ -127,4 +129,12 @@ func FuzzDecodeMessage(f *testing.F) {
 			t.Fatalf("%x is read as %x", msg, again)
 		}
 	})
+}
+
+func TestCountMessageKeepsItsStage(t *testing.T) {
+	for _, want := range []purged.Count{{Memory: 1}, {Memory: 2, Disk: 3, MemoryCounted: true}, {Disk: 4, MemoryCounted: true, Counted: true}} {
+		if m, err := decodeMessage(encodeCount(EntryID{Incarnation{1}, 7}, want)); err != nil || m.count != want {
+			t.Errorf("got %+v, %v; want %+v", m.count, err, want)
+		}
+	}
 }

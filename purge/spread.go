@@ -71,6 +71,7 @@ type Spread struct {
 	bell    chan struct{}
 	applies chan action
 	serves  chan action
+	counts  chan action
 	keeps   chan action
 
 	inboxMu sync.Mutex
@@ -93,7 +94,7 @@ func NewSpread(l *Log, fencer Fencer, mesh Mesh, alone bool, log *slog.Logger) *
 	s := &Spread{
 		log: l, fencer: fencer, mesh: mesh, logger: log, stats: &l.stats,
 		bell: make(chan struct{}, 1), applies: make(chan action, defaultSpreadConfig.inFlightMax), serves: make(chan action, servesMax), keeps: make(chan action, keepsMax),
-		changed: make(chan struct{}), asks: map[EntryID][]chan Node{}, warned: map[string]bool{},
+		counts: make(chan action, servesMax), changed: make(chan struct{}), asks: map[EntryID][]chan Node{}, warned: map[string]bool{},
 	}
 	s.machine = newMachine(l, defaultSpreadConfig, alone || mesh == nil, l.Fresh(), s.stats)
 	if mesh != nil {
@@ -195,6 +196,7 @@ func (s *Spread) Run(ctx context.Context) error {
 	all.Go(func() error { s.loop(ctx); return nil })
 	all.Go(func() error { s.applyAll(ctx); return nil })
 	all.Go(func() error { s.serveAll(ctx); return nil })
+	all.Go(func() error { s.countAll(ctx); return nil })
 	all.Go(func() error { s.keepAll(ctx); return nil })
 	return all.Wait()
 }
@@ -266,8 +268,10 @@ func (s *Spread) act(a action) {
 		}
 	case doApply:
 		s.applies <- a // there is room for as many as may be on their way
-	case doServe, doCount:
+	case doServe:
 		queue(s.serves, a)
+	case doCount:
+		queue(s.counts, a)
 	case doFence:
 		s.fencer.Fence()
 		s.mesh.SetFenced(true)
@@ -325,26 +329,15 @@ func (s *Spread) serveAll(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case a := <-s.serves:
-			for _, msg := range s.answer(&a) {
+			messages := serve(s.log, a.source, a.offset)
+			s.stats.Served.Add(uint64(len(messages)))
+			for _, msg := range messages {
 				if s.mesh.Send(a.to, msg) != nil {
 					s.stats.Unsent.Add(1)
 				}
 			}
 		}
 	}
-}
-
-func (s *Spread) answer(a *action) [][]byte {
-	if a.kind == doServe {
-		messages := serve(s.log, a.source, a.offset)
-		s.stats.Served.Add(uint64(len(messages)))
-		return messages
-	}
-	r, ok := s.log.at(a.source)
-	if !ok {
-		return nil
-	}
-	return [][]byte{encodeCount(a.source, counts{memory: uint64(r.Counts.Memory), disk: uint64(r.Counts.Disk), counted: r.Counts.Counted})}
 }
 
 // serve returns the messages that answer who has a log up to an entry, and of the next

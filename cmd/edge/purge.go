@@ -27,7 +27,7 @@ type purgeCmd struct {
 	Group   string        `xor:"kind" aliases:"tag" placeholder:"HOST" help:"Targets are cache tags of this host (Cache-Groups, Surrogate-Key, Cache-Tag). Alias: --tag."`
 	All     bool          `xor:"kind" help:"Purge the entire cache. Takes no targets."`
 	Soft    bool          `help:"Mark content stale instead: the next request revalidates it, and its stale windows still apply."`
-	Wait    bool          `help:"Wait until every node has applied the purge, including unreachable nodes that are not declared gone."`
+	Wait    bool          `help:"Wait until every node has applied the purge, including unreachable nodes that are not declared gone, and count the copies on all nodes."`
 	Timeout time.Duration `default:"30s" help:"With --wait: fail after this long, at most 1m. The purge still propagates."`
 	DryRun  bool          `help:"Count matching objects without purging them."`
 	Reason  string        `placeholder:"TEXT" help:"Reason to record in the receipt and the audit log."`
@@ -82,7 +82,7 @@ func (c *purgeCmd) run(stdin io.Reader, stdout, progress io.Writer) error {
 		_, err := fmt.Fprintln(to, "nothing was purged: standard input is empty")
 		return err
 	}
-	out := &receipts{json: c.JSON, wait: c.Wait, stdout: stdout, progress: progress}
+	out := &receipts{json: c.JSON, wait: c.Wait, patience: countPatience, stdout: stdout, progress: progress}
 	err = c.eachBatch(targets, func(batch []string) error { return c.purge(batch, out) })
 	if printed := out.close(); err == nil {
 		err = printed
@@ -189,6 +189,9 @@ func (c *purgeCmd) purge(batch []string, out *receipts) error {
 	if err != nil {
 		return err
 	}
+	if c.Wait && !c.DryRun {
+		receipt = c.withCounts(receipt, &out.patience)
+	}
 	if err := out.add(receipt, len(batch)); err != nil {
 		return err
 	}
@@ -288,6 +291,7 @@ type receipts struct {
 	purges, targets  int
 	nodes            purgeNodes // where wait is set
 	notes            []string
+	patience         time.Duration // left for nodes to finish counting
 }
 
 func (o *receipts) add(raw json.RawMessage, targets int) error {
@@ -311,15 +315,13 @@ func (o *receipts) add(raw json.RawMessage, targets int) error {
 		o.table = tabwriter.NewWriter(o.stdout, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(o.table, "PURGE\tKIND\tMODE\tTARGETS\tSTATE\tMEMORY\tDISK\tNODES")
 	}
-	id, state, memory, disk := r.ID.String(), string(r.State), "counting", "counting"
-	if r.Counts.MemoryCounted {
-		memory, disk = strconv.FormatInt(r.Counts.Memory, 10), "about "+strconv.FormatInt(r.Counts.Disk, 10)
-	}
+	id, state := r.ID.String(), string(r.State)
+	memory, disk := countTexts(r.Counts)
 	if r.DryRun {
 		id, state = "-", "dry run"
 	}
-	if r.Counts.Counted {
-		disk = strconv.FormatInt(r.Counts.Disk, 10)
+	if o.wait && len(r.Nodes) > 1 {
+		memory, disk, r.Note = clusterCountTexts(&r)
 	}
 	applied := 0
 	for _, n := range r.Nodes {

@@ -1,0 +1,99 @@
+package main
+
+// purge_counts.go adds up the copies that a purge removed on all nodes.
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"edgecdn/cache/purged"
+	"edgecdn/purge"
+)
+
+const (
+	// countPatience limits how long one command repeats its requests for counts. Older releases
+	// report a final count only after their sweep.
+	countPatience = 3 * time.Second
+	countRetry    = 200 * time.Millisecond
+)
+
+// withCounts returns the receipt with the counts of the other nodes, as far as they report them.
+// The time that it takes is subtracted from patience.
+func (c *purgeCmd) withCounts(receipt json.RawMessage, patience *time.Duration) json.RawMessage {
+	var r purge.Receipt
+	if json.Unmarshal(receipt, &r) != nil || len(r.Nodes) < 2 {
+		return receipt
+	}
+	deadline := time.Now().Add(*patience)
+	defer func() { *patience = time.Until(deadline) }()
+	for {
+		var raw json.RawMessage
+		var counted purge.Receipt
+		if c.ask(http.MethodGet, "/v1/purges/"+r.ID.String()+"?counts=all", &raw) != nil || json.Unmarshal(raw, &counted) != nil {
+			return receipt // the purge has succeeded, and the output says that counts are missing
+		}
+		receipt = raw
+		if _, missing := clusterCount(&counted); len(missing) == 0 || !counted.Converged || time.Until(deadline) < countRetry {
+			return receipt
+		}
+		<-time.After(countRetry)
+	}
+}
+
+// clusterCount adds up the counts of all nodes that are not gone. It also returns the nodes that
+// have not reported a final count of their memory.
+func clusterCount(r *purge.Receipt) (sum purged.Count, missing []string) {
+	sum.Counted = true
+	for i, n := range r.Nodes {
+		var count purged.Count
+		switch {
+		case i == 0: // the node that wrote the receipt
+			count = r.Counts
+		case n.Counts != nil:
+			count = *n.Counts
+		case n.State == purge.Gone:
+			continue
+		}
+		sum.Memory, sum.Disk, sum.Counted = sum.Memory+count.Memory, sum.Disk+count.Disk, sum.Counted && count.Counted
+		if !count.MemoryCounted {
+			missing = append(missing, n.Name)
+		}
+	}
+	sum.MemoryCounted = len(missing) == 0
+	return sum, missing
+}
+
+// countTexts returns the columns MEMORY and DISK.
+func countTexts(n purged.Count) (memory, disk string) {
+	memory, disk = "counting", "counting"
+	if n.MemoryCounted {
+		memory, disk = strconv.FormatInt(n.Memory, 10), "about "+strconv.FormatInt(n.Disk, 10)
+	}
+	if n.Counted {
+		disk = strconv.FormatInt(n.Disk, 10)
+	}
+	return memory, disk
+}
+
+// clusterCountTexts is countTexts for all nodes, with a note in place of the receipt's, which
+// describes one node. It claims no total unless every node has reported.
+func clusterCountTexts(r *purge.Receipt) (memory, disk, note string) {
+	sum, missing := clusterCount(r)
+	memory, disk = countTexts(sum)
+	switch {
+	case len(missing) > 0:
+		return fmt.Sprint("at least ", sum.Memory), "unknown", "no final count from " + strings.Join(missing, ", ")
+	case !r.Converged: // the list of nodes may be incomplete
+		return fmt.Sprint("at least ", sum.Memory), "unknown", r.Note
+	case sum.Memory+sum.Disk > 0:
+	case sum.Counted:
+		note = "nothing in any node's cache matched"
+	default:
+		note = "nothing in any node's memory matched; the disks have not been searched yet"
+	}
+	return memory, disk, note
+}
