@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"sync"
@@ -26,11 +27,7 @@ func TestTailsAreBounded(t *testing.T) {
 			readers = append(readers, r)
 			done.Go(func() {
 				for n := byte(0); n < size/buffers.Size; n++ {
-					piece := make([]byte, buffers.Size)
-					for i := range piece {
-						piece[i] = n
-					}
-					if err := f.addTail(piece); err != nil {
+					if err := f.addTail(bytes.Repeat([]byte{n}, buffers.Size)); err != nil {
 						t.Error(err)
 					}
 				}
@@ -46,16 +43,15 @@ func TestTailsAreBounded(t *testing.T) {
 		}
 		for _, r := range readers {
 			done.Go(func() {
-				body, err := io.ReadAll(r.reader(context.Background()))
-				if err != nil || len(body) != size {
-					t.Errorf("%d bytes, %v", len(body), err)
-					return
-				}
-				for i, b := range body {
-					if b != byte(i/buffers.Size) {
-						t.Errorf("byte %d is of piece %d", i, b)
+				body, piece := r.reader(context.Background()), make([]byte, buffers.Size)
+				for n := range byte(size / buffers.Size) {
+					if _, err := io.ReadFull(body, piece); err != nil || bytes.Count(piece, []byte{n}) != len(piece) {
+						t.Errorf("piece %d is wrong: %v", n, err)
 						return
 					}
+				}
+				if n, err := body.Read(piece); n != 0 || err != io.EOF {
+					t.Errorf("%d bytes after the end, %v", n, err)
 				}
 				r.fill.mu.Lock()
 				defer r.fill.mu.Unlock()

@@ -102,6 +102,8 @@ func representation(target int, lang string, version int) (string, []byte) {
 }
 
 // bodyOf returns unique bytes, so that mixed bodies are detected.
+//
+//go:norace
 func bodyOf(name string, size int64) []byte {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(name))

@@ -34,12 +34,16 @@ type rangeOrigin struct {
 	control  string // Cache-Control, if not the default
 }
 
-func (o *rangeOrigin) at(off int64) byte { return byte(off*7+off>>11) ^ o.seed }
+func (o *rangeOrigin) bytes(off, n int64) []byte { return patternBytes(off, n, o.seed) }
 
-func (o *rangeOrigin) bytes(off, n int64) []byte {
+// patternBytes fills a new slice, which needs no race detector and would take ten times as long with it.
+//
+//go:norace
+func patternBytes(off, n int64, seed byte) []byte {
 	b := make([]byte, n)
 	for i := range b {
-		b[i] = o.at(off + int64(i))
+		at := off + int64(i)
+		b[i] = byte(at*7+at>>11) ^ seed
 	}
 	return b
 }
@@ -93,9 +97,7 @@ func (b *rangingBody) Read(p []byte) (int, error) {
 	}
 	b.o.mu.Lock()
 	defer b.o.mu.Unlock()
-	for i := range n {
-		p[i] = byte((b.off+i)*7+(b.off+i)>>11) ^ b.seed
-	}
+	copy(p, patternBytes(b.off, n, b.seed))
 	b.off += n
 	b.o.served += n
 	return int(n), nil

@@ -79,6 +79,8 @@ func (s *Subject) meta(tag string, length int64) store.Meta {
 
 // Body returns n bytes that differ at each place and for each tag, so that
 // bytes of another object or another place are found out.
+//
+//go:norace
 func Body(tag string, n int) []byte {
 	body := make([]byte, n)
 	seed := uint64(14695981039346656037)
