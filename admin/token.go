@@ -95,7 +95,7 @@ func ReadToken(path string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("admin: token file: %w", err)
 	}
-	if info.Mode().Perm()&0o077 != 0 {
+	if textfile.OpenToOthers(info.Mode()) {
 		return "", fmt.Errorf("admin: token file %s can be read by other users (mode %04o): remove it to get a new token at the next start", path, info.Mode().Perm())
 	}
 	token, err := textfile.ReadSecret(path)

@@ -121,11 +121,13 @@ func TestKeyFileRefused(t *testing.T) {
 			t.Errorf("%s: %v, want %q", tt.name, err, tt.want)
 		}
 	}
-	if err := errors.Join(os.WriteFile(path, good, 0o600), os.Chmod(path, 0o640)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := ReadKeys(path, "example.com"); err == nil || !strings.Contains(err.Error(), "chmod 600") {
-		t.Errorf("a file that others may read: %v", err)
+	for mode, refused := range map[fs.FileMode]bool{0o400: false, 0o440: false, 0o660: false, 0o644: true, 0o602: true} {
+		if err := errors.Join(os.Remove(path), os.WriteFile(path, good, 0o600), os.Chmod(path, mode)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := ReadKeys(path, "example.com"); (err != nil) != refused || refused && !strings.Contains(err.Error(), "chmod 600") {
+			t.Errorf("mode %04o: %v, want refused %v", mode, err, refused)
+		}
 	}
 	if _, err := ReadKeys(filepath.Join(dir, "none"), "example.com"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a file that is not there: %v", err)

@@ -105,8 +105,8 @@ func ReadKeys(path, zone string) ([]*Key, error) {
 	if !info.Mode().IsRegular() || info.Size() > keyFileBytesMax {
 		return nil, fmt.Errorf("dns: keys of %s: %s is not a regular file, or is too large", zone, path)
 	}
-	if info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("dns: keys of %s: other users can read or write %s: restrict it with chmod 600", zone, path)
+	if textfile.OpenToOthers(info.Mode()) {
+		return nil, fmt.Errorf("dns: keys of %s: other users can read or write %s: restrict it with chmod 600, or in a Kubernetes volume with defaultMode: 0440", zone, path)
 	}
 	text, err := textfile.ReadFrom(inplace.Reader(file), path, keyFileBytesMax)
 	if err != nil {

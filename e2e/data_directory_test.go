@@ -77,6 +77,27 @@ func TestDispensableFilesNeverStopANode(t *testing.T) {
 	}
 }
 
+// With fsGroup, a kubelet opens everything on a volume to the group each time that it starts a pod.
+func TestDataDirectoryOpenedToTheGroup(t *testing.T) {
+	t.Parallel()
+	n, _ := startRestartable(t, loneMemberConfig(t))
+	token := readText(t, filepath.Join(n.data, "admin.token"))
+	stored, _ := n.fetch(t, "/page")
+	n.signal(t, syscall.SIGTERM)
+	n.wait(t)
+	ran(t, "sh", "-ec", `chmod -R ug+rwX "$0"; find "$0" -type d -exec chmod g+s {} +`, n.data)
+	n.start(t)
+	t.Cleanup(n.killAll)
+	if got := readText(t, filepath.Join(n.data, "admin.token")); got != token {
+		t.Error("the token was replaced")
+	}
+	if got, _ := n.fetch(t, "/page"); got != stored {
+		t.Errorf("got the origin's response %d, want the stored response %d", got, stored)
+	}
+	n.restart(t)
+	edge(t, "purge", "--all", "--data", n.data)
+}
+
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil

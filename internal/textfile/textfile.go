@@ -198,6 +198,10 @@ func Trim(value string) string {
 	})
 }
 
+// OpenToOthers reports whether a file with a secret is open to users who are neither its owner nor
+// in its group. The group is trusted: Kubernetes gives a pod's fsGroup access to every volume.
+func OpenToOthers(mode os.FileMode) bool { return mode.Perm()&0o007 != 0 }
+
 // ReadSecret returns the secret in a file, trimmed as by Trim. What is between its
 // ends stays as it is, byte by byte. An empty file is the empty secret: whether
 // that will do is the caller's affair. No error has anything of the content.
