@@ -3,7 +3,7 @@ package main
 // The table at the top of the page.
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,13 +37,13 @@ func summary(all []*result) string {
 	var rows [][]string
 	add := func(label string, r *result, row []string, other string) {
 		ours, theirs := r.cell(row, "edge"), r.cell(row, other)
-		a, errA := strconv.ParseFloat(ours, 64)
-		b, errB := strconv.ParseFloat(theirs, 64)
-		if errA != nil || errB != nil {
+		// The table's ratio was computed before its values were rounded.
+		ratio := cmp.Or(r.cell(row, "ratio to "+other), r.cell(row, "ratio"))
+		value, err := strconv.ParseFloat(ratio, 64)
+		if err != nil {
 			return
 		}
-		ratio := fmt.Sprintf("%.2f", a/b)
-		if a/b > 1.1 {
+		if value > 1.1 {
 			label, ratio = "**"+label+"**", "**"+ratio+"**"
 		}
 		rows = append(rows, []string{label, ours, other + " " + theirs, ratio})
