@@ -63,6 +63,37 @@ func TestStandardTermsCanBeFound(t *testing.T) {
 	}
 }
 
+// The guides give tasks. Exact rules belong in docs/reference, and the history of releases in git.
+func TestGuidesStayShort(t *testing.T) {
+	limits := map[string]int{"upgrade.md": 500, "caching.md": 1000}
+	hash, digit := regexp.MustCompile(`\b[0-9a-f]{7}\b`), regexp.MustCompile(`[0-9][a-f]|[a-f][0-9]`)
+	history := regexp.MustCompile(`(?i)\b(earlier|older|previous)\s+releases?\b`)
+	for _, page := range pagesIn(t, "docs/guides") {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		name := filepath.Base(page)
+		if words := len(strings.Fields(string(text))); limits[name] > 0 && words > limits[name] {
+			t.Errorf("%s has %d words, more than %d", page, words, limits[name])
+		}
+		if name == "upgrade.md" {
+			continue
+		}
+		for _, word := range hash.FindAllString(prose(t, page), -1) {
+			if digit.MatchString(word) {
+				t.Errorf("%s names the commit %s: move that to docs/reference/compatibility.md", page, word)
+			}
+		}
+		for line := range strings.Lines(prose(t, page)) {
+			// not-cached.md quotes what edge prints, with a link to the upgrade guide.
+			if history.MatchString(line) && !strings.Contains(line, "(upgrade.md") {
+				t.Errorf("%s remarks on another release: move that to docs/reference/compatibility.md\n%s", page, line)
+			}
+		}
+	}
+}
+
 // pagesIn returns the Markdown files below a directory.
 func pagesIn(t *testing.T, dir string) []string {
 	t.Helper()

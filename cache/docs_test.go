@@ -11,8 +11,8 @@ import (
 // The manual names each detail that Cache-Status can have.
 func TestDetailsAreDocumented(t *testing.T) {
 	var doc []byte
-	for _, page := range []string{"caching.md", "not-cached.md"} {
-		text, err := os.ReadFile("../docs/guides/" + page)
+	for _, page := range []string{"reference/http.md", "guides/not-cached.md"} {
+		text, err := os.ReadFile("../docs/" + page)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -36,7 +36,7 @@ func TestDetailsAreDocumented(t *testing.T) {
 		for _, m := range detail.FindAllSubmatch(code, -1) {
 			found++
 			if !strings.Contains(string(doc), "`"+string(m[1])+"`") {
-				t.Errorf("%s: detail %s is in neither caching.md nor not-cached.md", source, m[1])
+				t.Errorf("%s: detail %s is in neither http.md nor not-cached.md", source, m[1])
 			}
 		}
 	}
