@@ -37,8 +37,9 @@ package: ## write .deb and .rpm packages for amd64 and arm64 to dist/
 install: build ## install bin/edge with its unit, manual and completion below PREFIX (default /usr/local), and its configuration in /etc, or PREFIX/etc outside /usr and /usr/local; honours DESTDIR
 	@tools/install.sh bin/edge "$(PREFIX)" "$(DESTDIR)"
 
-run: build ## start the sample origin and an edge in front of it on loopback, and show a miss and a hit
-	@tools/run.sh
+run: build ## start three nodes and a sample origin on loopback, and show the shield, HTTP/3, GeoDNS and a purge; honours HTTP, HTTPS, ADMIN, ORIGIN (each HOST:PORT) and DATA
+	@$(GOBUILD) -o bin/demo ./cmd/demo
+	@exec bin/demo
 
 # EDGE_BIN spares the combination test a second compilation with -tags poison.
 quick: check-basic ## gofmt, vet, the short unit tests and one seed of the combination test; installs nothing

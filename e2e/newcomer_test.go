@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"net"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -13,7 +14,6 @@ import (
 func TestNewcomer(t *testing.T) {
 	need(t, "git")
 	need(t, "make")
-	need(t, "curl")
 	clone := filepath.Join(t.TempDir(), "edge")
 	if out, err := exec.Command("git", "clone", "-q", "--no-hardlinks", "..", clone).CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED: not in a git work tree: %v\n%s", err, out)
@@ -27,49 +27,74 @@ func TestNewcomer(t *testing.T) {
 
 	n := newNode(t)
 	origin := address(t)
-	settings := []string{"ORIGIN=" + origin, "HTTP=" + n.http, "HTTPS=" + n.https, "ADMIN=" + n.admin, "DATA=" + n.data}
-	demo := startGroup(t, append([]string{"make", "-C", clone, "run"}, settings...)...)
-	within(t, 4*patience, "make run has built and is running", func() bool {
+	// EDGE_ADMIN names the user's real cluster, which must not get the demo's purge.
+	makeRun := []string{"make", "-C", clone, "run", "ORIGIN=" + origin, "HTTP=" + n.http, "HTTPS=" + n.https,
+		"ADMIN=" + n.admin, "DATA=" + n.data, "EDGE_ADMIN=" + address(t)}
+	demo := startDemo(t, n, makeRun...)
+	tries := regexp.MustCompile(`(?m)^  (bin/edge .*)$`).FindAllStringSubmatch(demo.output.String(), -1)
+	var said []byte
+	for _, line := range tries {
+		cmd := exec.Command("sh", "-c", line[1])
+		cmd.Dir = clone
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Errorf("%s: %v\n%s", line[1], err, out)
+		}
+		said = append(said, out...)
+	}
+	wantAll(t, string(said), `(?s)fra; fwd=uri-miss.*fra; hit`, "3 of 3 nodes alive")
+	wantAll(t, n.adminPage(t, "/v1/nodes"), `"sin"`) // with the token that the output names
+
+	// The programs are built now, so the other runs do without make.
+	again := append(append([]string{"env", "-C", clone}, makeRun[4:]...), "bin/demo")
+	if out, err := exec.Command(again[0], again[1:]...).CombinedOutput(); err == nil || !strings.Contains(string(out), "already listens on "+origin) {
+		t.Errorf("a run beside the first: %v\n%s", err, out)
+	}
+	interruptDemo(t, demo, origin, n.http, strings.Replace(n.http, ".1:", ".3:", 1))
+	demo = startDemo(t, n, again...)
+	edge(t, "get", "--data", n.data, "https://"+n.https+"/") // as a browser would
+	interruptDemo(t, demo, origin, n.http)
+
+	// The README's next example uses the same addresses and data directory.
+	public := t.TempDir()
+	writeFile(t, filepath.Join(public, "index.html"), "hello\n")
+	n.args = []string{"serve", "--origin", public, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
+	n.start(t)
+	wantAll(t, edge(t, "get", "--http3", "--data", n.data, "https://"+n.https+"/"), `1\. 200 OK, HTTP/3\.0, 6 bytes`)
+}
+
+// startDemo starts `make run`, which must print what the README shows, except for TTLs and the settings of n.
+func startDemo(t *testing.T, n *node, command ...string) *process {
+	t.Helper()
+	demo := startGroup(t, command...)
+	within(t, 8*patience, "make run has built and is running", func() bool {
 		if !demo.running() {
 			t.Fatalf("make run ended: %v\n%s", demo.err, demo.output)
 		}
 		return strings.Contains(demo.output.String(), "Ctrl-C stops everything")
 	})
-	for _, want := range []string{
-		`1\. 200 OK[^\n]*\n[^\n]*\n   Cache-Status: ` + miss + `\n`,
-		`2\. 200 OK[^\n]*\n[^\n]*\n   Cache-Status: ` + hit + `\n`,
-		regexp.QuoteMeta("http://" + n.http + "/"),
-	} {
-		if !regexp.MustCompile(want).MatchString(demo.output.String()) {
-			t.Errorf("make run does not show %q:\n%s", want, demo.output)
-		}
-	}
-	// The lines to try do what they promise, whatever was written into them.
-	for _, line := range regexp.MustCompile(`(?m)^  ((?:curl|bin/edge) .*)\n +\[(.*)\]$`).FindAllStringSubmatch(demo.output.String(), -1) {
-		cmd := exec.Command("sh", "-c", line[1])
-		cmd.Dir = clone
-		out, err := cmd.CombinedOutput()
-		promised := regexp.QuoteMeta(strings.Split(line[2], ",")[0])
-		promised = strings.NewReplacer(`\.\.\.`, `.*`).Replace(promised)
-		if err != nil || !regexp.MustCompile(`(?i)cache-status: `+promised).Match(out) {
-			t.Errorf("%s\npromises %s; %v:\n%.1500s", line[1], line[2], err, out)
-		}
-	}
+	_, shown, _ := strings.Cut(readText(t, "../README.md"), "```text\n")
+	shown, _, _ = strings.Cut(shown, "```")
+	wantAll(t, shown, "detail=peer", "HTTP/3.0", "GeoDNS", "3 of 3", "Dashboard")
+	shown = strings.NewReplacer("127.0.0.1:8081", n.admin, "data/", n.data+"/").Replace(shown)
+	wantAll(t, demo.output.String(), strings.ReplaceAll(regexp.QuoteMeta(shown), "ttl=30", `ttl=-?\d+`))
+	return demo
+}
 
-	// A second one on the same ports says what is wrong.
-	second, err := exec.Command("make", append([]string{"-C", clone, "run"}, settings...)...).CombinedOutput()
-	if err == nil || !strings.Contains(string(second), "already listens on "+origin) {
-		t.Errorf("a second make run: %v\n%s", err, second)
-	}
-
-	// Ctrl-C goes to the whole foreground group.
+// interruptDemo presses Ctrl-C, which goes to the foreground group. Afterwards the addresses must be free.
+func interruptDemo(t *testing.T, demo *process, addresses ...string) {
+	t.Helper()
 	if err := syscall.Kill(-demo.cmd.Process.Pid, syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
 	demo.wait(t)
-	eventually(t, "nothing of make run is left", func() bool {
-		return syscall.Kill(-demo.cmd.Process.Pid, 0) == syscall.ESRCH
-	})
+	demo.says(t, "Stopped.")
+	for _, address := range addresses {
+		if conn, err := net.Dial("tcp", address); err == nil {
+			conn.Close()
+			t.Errorf("something still listens on %s", address)
+		}
+	}
 }
 
 // startGroup starts a program at the head of a process group, as a shell does.

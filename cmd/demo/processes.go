@@ -1,0 +1,90 @@
+package main
+
+// processes.go starts and stops the programs.
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const (
+	// stopTimeout is the time from SIGTERM to SIGKILL, which a node's data survives. The last node
+	// would wait longer, for peers to hear that it leaves.
+	stopTimeout = time.Second
+	tailLines   = 10
+)
+
+// command omits the user's EDGE_ variables: with EDGE_ADMIN, the purge would go to a real cluster.
+func (d *demo) command(ctx context.Context, program string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, filepath.Join(d.bin, program), args...)
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "EDGE_") })
+	return cmd
+}
+
+// processes are the programs that run in the background.
+type processes struct {
+	logs   string      // the directory for their output
+	exited func(error) // called for each that exits
+	done   sync.WaitGroup
+	groups []int
+}
+
+// start runs a program in its own process group, which Ctrl-C does not reach.
+func (p *processes) start(name string, cmd *exec.Cmd) error {
+	log, err := os.Create(filepath.Join(p.logs, name+".log"))
+	if err != nil {
+		return err
+	}
+	// With a writer that is not a file, Wait also waits for the successor of an `edge restart`.
+	cmd.Stdout = io.MultiWriter(log)
+	cmd.Stderr = cmd.Stdout
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
+	if err := cmd.Start(); err != nil {
+		log.Close()
+		return err
+	}
+	p.groups = append(p.groups, cmd.Process.Pid)
+	p.done.Go(func() {
+		defer log.Close()
+		cmd.Wait()
+		p.exited(fmt.Errorf("%s exited unexpectedly (%v). The last lines of %s:\n%s", name, cmd.ProcessState, log.Name(), tail(log.Name())))
+	})
+	return nil
+}
+
+// stop returns when all programs have exited.
+func (p *processes) stop() {
+	p.signal(syscall.SIGTERM)
+	kill := time.AfterFunc(stopTimeout, func() { p.signal(syscall.SIGKILL) })
+	defer kill.Stop()
+	p.done.Wait()
+}
+
+func (p *processes) signal(s syscall.Signal) {
+	for _, group := range p.groups {
+		syscall.Kill(-group, s)
+	}
+}
+
+// tail returns the last lines of a log.
+func tail(name string) []byte {
+	file, err := os.Open(name)
+	if err != nil {
+		return nil
+	}
+	defer file.Close()
+	file.Seek(-16<<10, io.SeekEnd) // fails for a shorter file, which is read whole
+	text, _ := io.ReadAll(file)
+	lines := bytes.Split(bytes.TrimSpace(text), []byte("\n"))
+	return bytes.Join(lines[max(0, len(lines)-tailLines):], []byte("\n"))
+}
