@@ -43,6 +43,7 @@ func (c *Config) warn(d *decoder) {
 	if !c.dnsAlone {
 		c.warnOrigins(d)
 		c.warnStreams(d)
+		c.warnDrainDelay(d)
 		if key := c.MissingCoordinate(); key != "" {
 			d.warn("cluster.place", "has no "+key+", which is read as 0: set both lat and lon")
 		}

@@ -14,7 +14,7 @@ import (
 
 func TestCheckWarnsOfClusterSettings(t *testing.T) {
 	const file = `node: n
-server: {http: [%q]}
+server: {http: [%q], limits: {drain_delay: 25s}}
 cluster: {secrets: [0123456789abcdef0123], %s}
 dns: {listen: [":53"], zones: [{name: cdn.example, name_servers: [ns.example.net], dynamic: [{name: www}]}]}
 origins: {web: {url: "http://127.0.0.1:1"}}
