@@ -262,6 +262,8 @@ func (m *manual) installSource(t *testing.T) {
 	withGo := fmt.Sprintf("export PATH=%s/bin:$PATH GOCACHE=%s GOMODCACHE=%s\n", env[0], env[1], env[2])
 	m.says(t, clone, withGo+m.take(t, "install.md", "make install"))
 	m.typed(t, "install.md", "edge init --dir new", operator)
+	// The later steps stop the node often, and no client follows DNS.
+	m.says(t, "/", "sed -i 's/drain_delay: 25s/drain_delay: 1s/' /etc/edge/edge.yaml; systemctl reload edge")
 	wantAll(t, m.says(t, "/", "systemctl is-active edge; edge status"), "^active", "serving")
 	wantAll(t, m.typed(t, "install.md", "edge get --repeat 2", "/"), "(?s)miss.*hit")
 }

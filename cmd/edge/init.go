@@ -36,18 +36,19 @@ type initCmd struct {
 	Data     string   `placeholder:"DIR" help:"Data directory. Default: /var/lib/edge for root, otherwise data beside edge.yaml."`
 	user     int      // the effective user ID
 	packaged string   // path of a copy of the edge.yaml that the package installs
-	Base     string   `default:"../base" placeholder:"DIR" help:"For kubernetes: path of deploy/kubernetes/base, relative to --dir."`
+	Base     string   `default:"../base" placeholder:"DIR" help:"For kubernetes: path of deploy/kubernetes/service or deploy/kubernetes/base, relative to --dir. Default: ${default}."`
+	Image    string   `placeholder:"NAME:TAG" help:"For kubernetes: the container image. Default: edge."`
 }
 
 // Help is shown below the flags.
 func (c *initCmd) Help() string {
-	return `Writes a commented edge.yaml and admin.token, which has every scope. A cluster also gets cluster.secret, which every node needs, and kubernetes gets an overlay for deploy/kubernetes/base. If any of the files exists, nothing is written; only the unmodified edge.yaml of a package is replaced.
+	return `Writes a commented edge.yaml and admin.token, which has every scope. A cluster also gets cluster.secret, which every node needs, and kubernetes gets an overlay for deploy/kubernetes and a .gitignore for the secrets. If any of the files exists, nothing is written; only the unmodified edge.yaml of a package is replaced, and a .gitignore is extended.
 
 Examples:
 
   edge init --origin https://origin.example.com --host www.example.com
   edge init --shape cluster --node fra1 --site fra --seed 192.0.2.10 --dir /etc/edge
-  edge init --shape kubernetes --dir deploy/kubernetes/mine --base ../base`
+  edge init --shape kubernetes --dir deploy/kubernetes/mine --base ../service --image registry.example.com/edge:1.0`
 }
 
 // shape is what the templates are filled with.
@@ -57,7 +58,9 @@ type shape struct {
 	TokenHash, TokenFile                   string
 	Cluster                                bool
 	ClusterListen, Seeds, SecretFile, Site string
-	Base                                   string
+	Memory, Disk                           string
+	Kubernetes                             bool
+	Base, Image                            string
 	dir                                    string // --dir as an absolute path
 }
 
@@ -101,10 +104,14 @@ func (c *initCmd) run(stdout io.Writer) error {
 		}
 		fmt.Fprintln(stdout, "wrote", filepath.Join(c.Dir, f.name))
 	}
-	if c.Shape == "cluster" {
-		if err := chownToService(filepath.Join(c.Dir, "cluster.secret")); err != nil {
-			return fmt.Errorf("init: %w", err)
-		}
+	switch c.Shape {
+	case "cluster":
+		err = chownToService(filepath.Join(c.Dir, "cluster.secret"))
+	case "kubernetes":
+		err = ignoreSecrets(filepath.Join(c.Dir, ".gitignore"), files, stdout)
+	}
+	if err != nil {
+		return fmt.Errorf("init: %w", err)
 	}
 	_, err = fmt.Fprint(stdout, c.next(s))
 	return err
@@ -140,8 +147,13 @@ func (c *initCmd) files() ([]newFile, *shape, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	// The node expands variables later; any value will do here.
-	env := func(name string) (string, bool) { return "node", !strings.HasSuffix(name, "_FILE") }
+	// The node expands variables later. Here they take their defaults, or else any value.
+	env := func(name string) (string, bool) {
+		if strings.HasSuffix(name, "_FILE") || strings.Contains(text, "${"+name+":-") {
+			return "", false
+		}
+		return "node", true
+	}
 	if _, err := config.Parse("edge.yaml", []byte(text), env); err != nil {
 		return nil, nil, refused(err)
 	}
@@ -189,16 +201,14 @@ func (c *initCmd) shape(tokenHash string) (*shape, error) {
 		Node: node, Data: c.Data, HTTP: ":80", HTTPS: ":443", ACMENames: quoted(named), Origin: c.Origin, Hosts: quoted(hosts),
 		TokenHash: tokenHash, TokenFile: "admin.token next to this file", dir: dir,
 		Cluster: c.Shape != "single", ClusterListen: ":7946", Seeds: quoted(c.Seed), SecretFile: "${EDGE_CONFIG_DIR}/cluster.secret", Site: c.Site,
-		Base: c.Base,
+		Memory: "256MiB", Disk: "10GiB",
 	}
 	c.place(s, dir)
 	if c.Shape == "kubernetes" {
-		// What the manifests in deploy/kubernetes mount and set.
-		s.Node, s.Data, s.Site = "${EDGE_NODE}", "/data", "${EDGE_SITE:-"+c.Site+"}"
-		s.TokenFile, s.SecretFile = "the Kubernetes secret edge, under the key admin.token", "/etc/edge-secret/cluster.secret"
-		if len(c.Seed) == 0 {
-			s.Seeds = quoted([]string{"edge-gossip"})
-		}
+		return s, c.adaptToKubernetes(s)
+	}
+	if c.Image != "" {
+		return nil, codedError{errors.New("--image needs --shape kubernetes"), exitUsage}
 	}
 	return s, nil
 }
@@ -245,7 +255,7 @@ func writeNew(path, text string, mode fs.FileMode) error {
 func (c *initCmd) next(s *shape) string {
 	at := func(name string) string { return shellQuoted(filepath.Join(c.Dir, name)) }
 	if c.Shape == "kubernetes" {
-		return fmt.Sprintf("\nNext:\n\n  kubectl apply -k %s\n", shellQuoted(c.Dir))
+		return c.nextOnKubernetes(s)
 	}
 	first := "Next:"
 	if c.Shape == "cluster" {

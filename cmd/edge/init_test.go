@@ -12,6 +12,7 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/config"
+	"edgecdn/dnsgeo"
 )
 
 // What init writes is a configuration that edge takes, for each shape, with secrets
@@ -20,7 +21,7 @@ func TestInit(t *testing.T) {
 	for shape, files := range map[string][]string{
 		"single":     {"admin.token", "edge.yaml"},
 		"cluster":    {"admin.token", "cluster.secret", "edge.yaml"},
-		"kubernetes": {"admin.token", "cluster.secret", "edge.yaml", "kustomization.yaml"},
+		"kubernetes": {".gitignore", "admin.token", "cluster.secret", "edge.yaml", "kustomization.yaml"},
 	} {
 		t.Run(shape, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "new")
@@ -47,8 +48,20 @@ func TestInit(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := config.Parse("edge.yaml", text, func(name string) (string, bool) { return "worker-1", !strings.HasSuffix(name, "_FILE") }); err != nil {
-				t.Error(err)
+			cfg, err := config.Parse("edge.yaml", text, func(name string) (string, bool) {
+				value, set := map[string]string{"EDGE_NODE": "worker-1"}[name]
+				return value, set
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			// Resolvers keep a node's address for the TTL, and the name servers need time to hear of the drain.
+			dns := dnsgeo.Config{Zones: []dnsgeo.Zone{{Dynamic: []dnsgeo.Dynamic{{}}}}}.WithDefaults()
+			if delay, ttl := cfg.Server.Limits.DrainDelay, *dns.Zones[0].Dynamic[0].TTL; delay <= ttl {
+				t.Errorf("drain_delay is %v, but the default TTL is %v", delay, ttl)
+			}
+			if cfg.Admin.Listen != "127.0.0.1:8081" || cfg.Admin.Public {
+				t.Errorf("the admin listener is open by default: %+v", cfg.Admin)
 			}
 			if strings.Contains(string(text), "<no value>") {
 				t.Errorf("something is missing:\n%s", text)

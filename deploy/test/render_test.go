@@ -3,17 +3,21 @@
 package test
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/compose-spec/compose-go/v2/cli"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	"sigs.k8s.io/kustomize/api/krusty"
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 	"sigs.k8s.io/yaml"
@@ -39,6 +43,10 @@ func render(t *testing.T, dir string) map[string]any {
 		switch kind {
 		case "apps/v1 DaemonSet":
 			object = new(appsv1.DaemonSet)
+		case "apps/v1 StatefulSet":
+			object = new(appsv1.StatefulSet)
+		case "policy/v1 PodDisruptionBudget":
+			object = new(policyv1.PodDisruptionBudget)
 		case "v1 Service":
 			object = new(corev1.Service)
 		case "v1 ServiceAccount":
@@ -56,45 +64,79 @@ func render(t *testing.T, dir string) map[string]any {
 		if err := yaml.UnmarshalStrict(text, object); err != nil {
 			t.Errorf("%s: %s %s: %v", dir, kind, r.GetName(), err)
 		}
-		objects[r.GetKind()] = object
+		if r.GetKind() == "Service" {
+			objects["Service "+r.GetName()] = object
+		} else {
+			objects[r.GetKind()] = object
+		}
 	}
 	return objects
 }
 
+var bases = []string{"base", "service", "overlays/production", "overlays/trial"}
+
 func TestKubernetes(t *testing.T) {
-	for _, dir := range []string{"base", "overlays/production", "overlays/trial"} {
+	for _, dir := range bases {
 		t.Run(dir, func(t *testing.T) { checkObjects(t, render(t, "../kubernetes/"+dir)) })
 	}
 }
 
+// workload returns the pod template and the selector of the DaemonSet or StatefulSet.
+func workload(t *testing.T, objects map[string]any) (corev1.PodTemplateSpec, map[string]string) {
+	t.Helper()
+	daemons, _ := objects["DaemonSet"].(*appsv1.DaemonSet)
+	stateful, _ := objects["StatefulSet"].(*appsv1.StatefulSet)
+	if (daemons == nil) == (stateful == nil) {
+		t.Fatal("want either a DaemonSet or a StatefulSet")
+	}
+	if daemons != nil {
+		return daemons.Spec.Template, daemons.Spec.Selector.MatchLabels
+	}
+	return stateful.Spec.Template, stateful.Spec.Selector.MatchLabels
+}
+
 func checkObjects(t *testing.T, objects map[string]any) {
 	t.Helper()
-	for _, kind := range []string{"DaemonSet", "Service", "ServiceAccount", "NetworkPolicy"} {
+	for _, kind := range []string{"Service edge-gossip", "ServiceAccount", "NetworkPolicy"} {
 		if objects[kind] == nil {
 			t.Fatalf("there is no %s", kind)
 		}
 	}
-	set := objects["DaemonSet"].(*appsv1.DaemonSet)
-	labels := set.Spec.Template.Labels
-	for name, selector := range map[string]map[string]string{
-		"DaemonSet":     set.Spec.Selector.MatchLabels,
-		"Service":       objects["Service"].(*corev1.Service).Spec.Selector,
-		"NetworkPolicy": objects["NetworkPolicy"].(*networkingv1.NetworkPolicy).Spec.PodSelector.MatchLabels,
-	} {
+	pod, selector := workload(t, objects)
+	selectors := map[string]map[string]string{"the workload": selector}
+	for name, object := range objects {
+		switch o := object.(type) {
+		case *corev1.Service:
+			selectors[name] = o.Spec.Selector
+		case *networkingv1.NetworkPolicy:
+			selectors[name] = o.Spec.PodSelector.MatchLabels
+		case *policyv1.PodDisruptionBudget:
+			selectors[name] = o.Spec.Selector.MatchLabels
+		}
+	}
+	for _, spread := range pod.Spec.TopologySpreadConstraints {
+		selectors[spread.TopologyKey] = spread.LabelSelector.MatchLabels
+	}
+	for name, selector := range selectors {
 		if len(selector) == 0 {
 			t.Errorf("%s selects everything", name)
 		}
 		for key, value := range selector {
-			if labels[key] != value {
-				t.Errorf("%s selects %s=%s, and pods have %v", name, key, value, labels)
+			if pod.Labels[key] != value {
+				t.Errorf("%s selects %s=%s, and pods have %v", name, key, value, pod.Labels)
 			}
 		}
 	}
-	c := set.Spec.Template.Spec.Containers[0]
-	if c.StartupProbe == nil || c.LivenessProbe == nil || c.ReadinessProbe == nil || c.Lifecycle == nil || c.Lifecycle.PreStop == nil {
-		t.Error("a probe or the drain before a stop is missing")
+	c := pod.Spec.Containers[0]
+	for _, probe := range []*corev1.Probe{c.StartupProbe, c.LivenessProbe, c.ReadinessProbe} {
+		if probe == nil || probe.TimeoutSeconds < 5 {
+			t.Errorf("a probe is missing, or times out on a busy machine: %v", probe)
+		}
 	}
-	if !*c.SecurityContext.RunAsNonRoot || !*c.SecurityContext.ReadOnlyRootFilesystem {
+	if objects["DaemonSet"] != nil && (c.Lifecycle == nil || c.Lifecycle.PreStop == nil) {
+		t.Error("the drain before a stop is missing")
+	}
+	if !*cmp.Or(c.SecurityContext.RunAsNonRoot, pod.Spec.SecurityContext.RunAsNonRoot) || !*c.SecurityContext.ReadOnlyRootFilesystem {
 		t.Error("the node may do more than it needs")
 	}
 	ports := map[string]bool{}
@@ -106,9 +148,12 @@ func checkObjects(t *testing.T, objects map[string]any) {
 			if !ports[string(*p.Protocol)+" "+p.Port.StrVal] {
 				t.Errorf("the NetworkPolicy names a port %s that no container has", p.Port.StrVal)
 			}
+			if private := p.Port.StrVal == "admin" || strings.HasPrefix(p.Port.StrVal, "gossip"); private != (len(rule.From) > 0) {
+				t.Errorf("the NetworkPolicy admits %v to the port %s", rule.From, p.Port.StrVal)
+			}
 		}
 	}
-	if service := objects["Service"].(*corev1.Service); service.Spec.ClusterIP != "None" || !service.Spec.PublishNotReadyAddresses {
+	if service := objects["Service edge-gossip"].(*corev1.Service); service.Spec.ClusterIP != "None" || !service.Spec.PublishNotReadyAddresses {
 		t.Error("gossip finds no nodes by a service with an address of its own")
 	}
 }
@@ -127,13 +172,14 @@ func build(t *testing.T, to string) {
 func TestInitForKubernetes(t *testing.T) {
 	edge := filepath.Join(t.TempDir(), "edge")
 	build(t, edge)
+	const image = "localhost:5000/team/edge:1.0"
 	root := t.TempDir()
 	if err := os.CopyFS(root, os.DirFS("../kubernetes")); err != nil {
 		t.Fatal(err)
 	}
-	for _, base := range []string{"base", "overlays/production", "overlays/trial"} {
+	for _, base := range bases {
 		dir := filepath.Join(root, "mine-"+strings.ReplaceAll(base, "/", "-"))
-		if out, err := exec.Command(edge, "init", "--shape", "kubernetes", "--dir", dir, "--base", "../"+base).CombinedOutput(); err != nil {
+		if out, err := exec.Command(edge, "init", "--shape", "kubernetes", "--dir", dir, "--base", "../"+base, "--image", image).CombinedOutput(); err != nil {
 			t.Fatalf("edge init: %v\n%s", err, out)
 		}
 		objects := render(t, dir)
@@ -143,32 +189,93 @@ func TestInitForKubernetes(t *testing.T) {
 		if err := os.WriteFile(file, []byte(config.Data["edge.yaml"]), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		check := exec.Command(edge, "check", "--config", file)
-		check.Env = append(os.Environ(), "EDGE_NODE=worker-1")
-		if out, err := check.CombinedOutput(); err != nil {
-			t.Errorf("the configuration is refused: %v\n%s", err, out)
+		pod, _ := workload(t, objects)
+		if c := pod.Spec.Containers[0]; c.Image != image || c.ImagePullPolicy != corev1.PullIfNotPresent {
+			t.Errorf("%s: image %s, policy %s", base, c.Image, c.ImagePullPolicy)
 		}
+		checkEffective(t, base, pod.Spec, effective(t, edge, file, pod.Spec.Containers[0].Env))
 		if len(secret.Data["cluster.secret"]) < 32 || len(secret.Data["admin.token"]) < 32 {
 			t.Errorf("secrets: %v", secret.Data)
 		}
 		// Names of generated objects carry a hash, which those who use them must have.
-		set := objects["DaemonSet"].(*appsv1.DaemonSet)
 		var used []string
-		for _, v := range set.Spec.Template.Spec.Volumes {
+		for _, v := range pod.Spec.Volumes {
 			if v.ConfigMap != nil {
 				used = append(used, v.ConfigMap.Name)
 			}
-			if v.Secret != nil {
+			if v.Secret != nil && v.Secret.Optional == nil {
 				used = append(used, v.Secret.SecretName)
 			}
 		}
-		for _, e := range set.Spec.Template.Spec.Containers[0].Env {
+		for _, e := range pod.Spec.Containers[0].Env {
 			if e.ValueFrom != nil && e.ValueFrom.SecretKeyRef != nil {
 				used = append(used, e.ValueFrom.SecretKeyRef.Name)
 			}
 		}
 		if want := []string{config.Name, secret.Name, secret.Name}; strings.Join(used, " ") != strings.Join(want, " ") {
 			t.Errorf("the pod uses %v, want %v", used, want)
+		}
+	}
+}
+
+// settings is a part of the output of edge check.
+type settings struct {
+	Server struct {
+		Limits struct {
+			DrainDelay   string `json:"drain_delay"`
+			DrainTimeout string `json:"drain_timeout"`
+		}
+	}
+	Admin struct{ Listen string }
+	Store struct {
+		Memory struct{ Bytes string }
+		Disk   []struct{ Bytes string }
+	}
+}
+
+// effective returns a file's settings in a container's environment.
+func effective(t *testing.T, edge, file string, env []corev1.EnvVar) (s settings) {
+	t.Helper()
+	var stderr strings.Builder
+	check := exec.Command(edge, "check", "--config", file)
+	check.Stderr = &stderr
+	for _, e := range env {
+		check.Env = append(check.Env, e.Name+"="+cmp.Or(e.Value, "from-kubernetes"))
+	}
+	out, err := check.Output()
+	if err == nil {
+		err = yaml.Unmarshal(out, &s)
+	}
+	if err != nil {
+		t.Fatalf("edge check: %v\n%s", err, &stderr)
+	}
+	return s
+}
+
+func checkEffective(t *testing.T, base string, pod corev1.PodSpec, s settings) {
+	t.Helper()
+	want := cmp.Or(map[string]string{"service": ":8081 256MiB 10GiB", "overlays/production": "127.0.0.1:8081 4GiB 100GiB"}[base], "127.0.0.1:8081 256MiB 10GiB")
+	if got := s.Admin.Listen + " " + s.Store.Memory.Bytes + " " + s.Store.Disk[0].Bytes; got != want {
+		t.Errorf("%s: admin listener and cache sizes are %s, want %s", base, got, want)
+	}
+	unit, err := os.ReadFile("../systemd/edge.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	duration := func(text string) time.Duration {
+		d, err := time.ParseDuration(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return d
+	}
+	stopping := duration(s.Server.Limits.DrainDelay) + duration(s.Server.Limits.DrainTimeout)
+	for name, allowed := range map[string]time.Duration{
+		base:           time.Duration(*pod.TerminationGracePeriodSeconds) * time.Second,
+		"edge.service": duration(string(regexp.MustCompile(`TimeoutStopSec=(\d+)`).FindSubmatch(unit)[1]) + "s"),
+	} {
+		if allowed <= stopping {
+			t.Errorf("%s kills the node after %v, but stopping may take %v", name, allowed, stopping)
 		}
 	}
 }

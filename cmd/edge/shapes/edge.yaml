@@ -22,13 +22,26 @@ server:
   #: tls:
   #:   acme: {names: [{{.ACMENames}}], email: ops@example.com}
   limits:
-    # At shutdown, how long load balancers and DNS have to notice before connections close.
-    drain_delay: 5s
+    # How long a stopping node keeps serving after it has left DNS and load balancers. Keep it
+    # above the TTL of dynamic DNS names (20s by default). With neither in use, 0s will do.
+    drain_delay: 25s
   access_log: {format: json}
 
 # Dashboard, metrics and admin API. Do not expose this listener to the internet.
 admin:
+{{- if .Kubernetes}}
+  # deploy/kubernetes/service sets these variables for its Service edge-admin. The DaemonSet
+  # does not, because it uses the machine's network.
+  listen: "${EDGE_ADMIN_LISTEN:-127.0.0.1:8081}"
+  public: "${EDGE_ADMIN_PUBLIC:-false}"
+  hosts:
+    - edge-admin
+    - "edge-admin.${EDGE_NAMESPACE:-edge}"
+    - "edge-admin.${EDGE_NAMESPACE:-edge}.svc"
+    - "edge-admin.${EDGE_NAMESPACE:-edge}.svc.cluster.local"
+{{- else}}
   listen: 127.0.0.1:8081
+{{- end}}
   tokens:
     # The token is in {{.TokenFile}}. Pass it to commands in EDGE_TOKEN.
     - name: admin
@@ -39,9 +52,9 @@ log: {level: info}
 
 # Cache sizes. Memory holds the most requested objects; the disk cache survives restarts.
 store:
-  memory: {bytes: 256MiB}
+  memory: {bytes: {{.Memory}}}
   disk:
-    - {path: {{printf "%s/cache" .Data | printf "%q"}}, bytes: 10GiB}
+    - {path: {{printf "%s/cache" .Data | printf "%q"}}, bytes: {{.Disk}}}
 {{if .Cluster}}
 # Nodes share purges and cached content. Firewall rules: docs/guides/cluster.md.
 cluster:

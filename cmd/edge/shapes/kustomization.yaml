@@ -1,4 +1,4 @@
-# An overlay for deploy/kubernetes/base, created by edge init. Review it with
+# An overlay for deploy/kubernetes, created by edge init. Review it with
 #
 #   kubectl kustomize . | less
 #
@@ -7,7 +7,13 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: edge
 resources:
-  - {{.Base}}
+  - {{printf "%q" .Base}}
+patches:
+  # The image. A machine pulls it only if it does not have it, so give each version its own tag.
+  - target: {kind: DaemonSet|StatefulSet, name: edge}
+    patch: |-
+      - {op: add, path: /spec/template/spec/containers/0/image, value: {{printf "%q" .Image}}}
+      - {op: add, path: /spec/template/spec/containers/0/imagePullPolicy, value: IfNotPresent}
 configMapGenerator:
   - name: edge
     files: [edge.yaml]

@@ -17,7 +17,7 @@ spec:
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
       nodeSelector: {edge: "true"}
-      # Longer than server.limits.drain_delay and drain_timeout together.
+      # Longer than server.limits.drain_delay (25s from edge init) and drain_timeout (30s) together.
       terminationGracePeriodSeconds: 90
       securityContext:
         fsGroup: 65532
@@ -47,6 +47,8 @@ spec:
           env:
             - name: EDGE_NODE
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: EDGE_HOST_IP # for cluster.public
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
             - name: EDGE_DATA
               value: /data
             - name: EDGE_TOKEN # for commands in this container, such as preStop's
@@ -59,10 +61,12 @@ spec:
             - {name: dns-tcp, containerPort: 53, protocol: TCP}
             - {name: gossip, containerPort: 7946, protocol: TCP}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
+            - {name: admin, containerPort: 8081, protocol: TCP} # on loopback, unless edge.yaml opens it
           # A large disk cache takes seconds to recover. A draining node counts as alive.
           startupProbe:
             exec: {command: ["/edge", "healthcheck"]}
             periodSeconds: 2
+            timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
             exec: {command: ["/edge", "healthcheck"]}
@@ -89,6 +93,7 @@ spec:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/edge, readOnly: true}
             - {name: secret, mountPath: /etc/edge-secret, readOnly: true}
+            - {name: tls, mountPath: /etc/edge-tls, readOnly: true}
       volumes:
         - name: data
           hostPath: {path: /var/lib/edge, type: DirectoryOrCreate}
@@ -96,3 +101,5 @@ spec:
           configMap: {name: edge}
         - name: secret
           secret: {secretName: edge, defaultMode: 0440}
+        - name: tls
+          secret: {secretName: edge-tls, optional: true, defaultMode: 0440}

@@ -1,6 +1,6 @@
-# Allows clients from anywhere, cluster traffic between nodes, and all egress. Most network
-# plugins ignore this policy with hostNetwork, so put the same rules in the machine's
-# firewall (docs/guides/production.md).
+# Allows clients from anywhere, cluster traffic between nodes, the admin listener from
+# namespaces labelled edge-admin=true, and all egress. Most network plugins ignore this policy
+# with hostNetwork, so put the same rules in the machine's firewall (docs/guides/production.md).
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: edge}
@@ -12,6 +12,7 @@ spec:
         - {port: http, protocol: TCP}
         - {port: https, protocol: TCP}
         - {port: http3, protocol: UDP}
+    - ports:
         - {port: dns, protocol: UDP}
         - {port: dns-tcp, protocol: TCP}
     - from:
@@ -19,3 +20,7 @@ spec:
       ports:
         - {port: gossip, protocol: TCP}
         - {port: gossip-udp, protocol: UDP}
+    - from:
+        - namespaceSelector: {matchLabels: {edge-admin: "true"}}
+      ports:
+        - {port: admin, protocol: TCP}
