@@ -30,19 +30,24 @@ CMD ["--listen", "0.0.0.0:9000"]
 FROM source AS build
 ARG TARGETARCH=
 ARG VERSION=dev
-RUN mkdir -p /out/data && GOARCH="${TARGETARCH:-$(go env GOHOSTARCH)}" \
+RUN GOARCH="${TARGETARCH:-$(go env GOHOSTARCH)}" \
     go build -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X main.version=${VERSION}" -o /out/edge ./cmd/edge
+# Group 0 may write /data, for platforms that choose the user ID.
+RUN install -D -m 644 deploy/container.yaml /out/etc/edge/edge.yaml && \
+    install -D -m 644 /etc/ssl/certs/ca-certificates.crt /out/etc/ssl/certs/ca-certificates.crt && \
+    install -d /out/licenses && install -m 644 LICENSE NOTICE /out/licenses && \
+    install -d -m 775 -o 65532 -g 0 /out/data
 
+# tools/image builds the same image without Docker: change both.
 FROM scratch AS edge
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-COPY --from=build /out/edge /edge
-COPY --from=build --chown=65532:65532 /out/data /data
-COPY deploy/container.yaml /etc/edge/edge.yaml
+ARG VERSION=dev
+LABEL org.opencontainers.image.title=edge org.opencontainers.image.version=${VERSION} org.opencontainers.image.licenses=Apache-2.0
+COPY --from=build /out/ /
 USER 65532:65532
-ENV EDGE_DATA=/data
+ENV EDGE_DATA=/data EDGE_HTTP=:8080 EDGE_HTTPS=:8443
 VOLUME ["/data"]
 # HTTP; HTTPS over TCP and QUIC; DNS; cluster traffic. The admin
-# listener stays on loopback.
+# listener is on loopback unless EDGE_ADMIN is set.
 EXPOSE 8080 8443/tcp 8443/udp 5353/tcp 5353/udp 7946/tcp 7946/udp
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["/edge", "healthcheck"]
 ENTRYPOINT ["/edge"]

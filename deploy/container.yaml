@@ -5,7 +5,11 @@ data: ${EDGE_DATA:-/data}
 server:
   http: [":8080"]
   https: [":8443"]
+  # The published UDP port, if it differs. Browsers are sent there for HTTP/3.
+  alt_svc_port: ${EDGE_ALT_SVC_PORT:-8443}
   access_log: {format: json}
+# EDGE_ADMIN=:8081 lets a published port reach the dashboard and the API.
+admin: {listen: "${EDGE_ADMIN:-127.0.0.1:8081}", public: true}
 log: {format: json}
 store:
   memory: {bytes: "${EDGE_MEMORY:-256MiB}"}
