@@ -18,7 +18,7 @@ FUZZTIME ?= 10s
 SOAKTIME ?= 10m
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package install run quick test test-full soak check check-basic check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz setup setup-full deploy-test clean
+.PHONY: help build dist package image release install run quick test test-full soak check check-basic check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz setup setup-full deploy-test clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -33,6 +33,14 @@ dist: ## write reproducible tarballs for linux/amd64 and linux/arm64 to dist/
 
 package: ## write .deb and .rpm packages for amd64 and arm64 to dist/
 	@tools/package.sh "$(GO)" "$(VERSION)"
+
+image: build ## write the image IMAGE (default edge:VERSION) of bin/edge to dist/edge.oci.tar, without Docker
+	@mkdir -p dist
+	tools/image.sh "$(GO)" "$(VERSION)" "$(or $(IMAGE),edge:$(VERSION))" dist/edge.oci.tar bin/edge
+
+release: ## write tarballs, packages, the image for amd64 and arm64, a list of components and SHA256SUMS to dist/edge-VERSION/
+	@rm -rf "dist/edge-$(VERSION)"
+	@tools/release.sh "$(GO)" "$(VERSION)" "dist/edge-$(VERSION)"
 
 install: build ## install bin/edge with its unit, manual and completion below PREFIX (default /usr/local), and its configuration in /etc, or PREFIX/etc outside /usr and /usr/local; honours DESTDIR
 	@tools/install.sh bin/edge "$(PREFIX)" "$(DESTDIR)"
@@ -116,8 +124,9 @@ race:
 
 # Tests with large dependencies are modules of their own.
 check-modules:
-	staticcheck=$$($(TOOL) -n staticcheck) && for module in deploy/test e2e/apis e2e/grpcinterop; do \
+	staticcheck=$$($(TOOL) -n staticcheck) && for module in deploy/test e2e/apis e2e/grpcinterop tools; do \
 		(cd $$module && $(GO) vet ./... && $$staticcheck ./...) || exit 1; done
+	cd tools && $(GOTEST) ./...
 
 deploy-test:
 	cd deploy/test && $(GO) test ./...

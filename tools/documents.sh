@@ -4,7 +4,13 @@ set -euo pipefail
 to=$1
 cd "$(dirname "$0")/.."
 mkdir -p "$to"
-cp -r README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md LICENSE NOTICE docs deploy "$to/"
-cp -r --parents config/edge.schema.json config/testdata/every-key.yaml server/h1/strict.md node/testdata/recorded "$to/"
+paths=(README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md LICENSE NOTICE docs deploy
+	config/edge.schema.json config/testdata/every-key.yaml server/h1/strict.md node/testdata/recorded)
+# Only tracked files: edge init writes secrets below deploy/.
+if git ls-files --error-unmatch README.md >/dev/null 2>&1; then
+	git ls-files -z -- "${paths[@]}" | xargs -0 cp -P --parents -t "$to"
+else
+	cp -r --parents -t "$to" "${paths[@]}"
+fi
 rm -rf "$to/deploy/test" "$to/deploy/package"
 chmod -R u=rwX,go=rX "$to"

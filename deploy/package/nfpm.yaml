@@ -26,3 +26,5 @@ overrides:
     depends: [/usr/sbin/useradd]
   deb:
     depends: [passwd]
+rpm:
+  buildhost: localhost # the default, this machine's name, would make builds differ
