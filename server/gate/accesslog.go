@@ -26,6 +26,7 @@ const (
 
 type accessLog struct {
 	format func(dst []byte, r *record) []byte // nil: off
+	isJSON bool
 	path   string
 	file   *os.File // the writer's
 	stats  *Stats
@@ -46,7 +47,7 @@ func newAccessLog(config AccessLog, stats *Stats, log *slog.Logger) (*accessLog,
 	case "combined":
 		l.format = appendCombined
 	default:
-		l.format = appendJSON
+		l.format, l.isJSON = appendJSON, true
 	}
 	return l, l.open()
 }
@@ -71,6 +72,9 @@ func (l *accessLog) write(x *Exchange, took time.Duration) {
 		return
 	}
 	x.entry = x.record(took)
+	if l.isJSON {
+		x.entry.node, x.entry.country = x.listener.hooks.Node, x.country()
+	}
 	x.line = l.format(x.line[:0], &x.entry)
 	l.mu.Lock()
 	if len(l.pending)+len(x.line) > logBufferBytes {

@@ -99,7 +99,7 @@ func BenchmarkAccessLog(b *testing.B) {
 		b.Fatal(err)
 	}
 	r := logRecords()[0]
-	x := new(Exchange)
+	x := &Exchange{listener: &Listener{Gate: new(Gate)}}
 	x.Request.Host, x.Request.Target, x.Request.Method, x.Request.Proto = r.host, r.target, r.method, message.HTTP1
 	b.ReportAllocs()
 	for b.Loop() {
@@ -120,5 +120,24 @@ func TestLogTimesMatchTheirLayouts(t *testing.T) {
 			t.Fatalf("got %s, want %s", line, want)
 		}
 		at = at.Add(19*time.Hour + 7*time.Minute + 11007*time.Millisecond)
+	}
+}
+
+func TestOnlyTheJSONLogLooksUpTheCountry(t *testing.T) {
+	for format, want := range map[string]int{"json": 1, "combined": 0, "off": 0} {
+		l, err := newAccessLog(AccessLog{Format: format}, new(Stats), slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		lookups := 0
+		hooks := Hooks{Node: "fra-1", Country: func(netip.Addr) string { lookups++; return "DE" }}
+		x := &Exchange{listener: &Listener{Gate: &Gate{hooks: hooks}}}
+		l.write(x, 0)
+		if lookups != want || strings.Count(string(l.pending), `"country":"DE","node":"fra-1"`) != want {
+			t.Errorf("%s: %d lookups for %s", format, lookups, l.pending)
+		}
+		if n := testing.AllocsPerRun(10, func() { l.pending = l.pending[:0]; l.write(x, 0) }); n != 0 {
+			t.Errorf("%s: %v allocations", format, n)
+		}
 	}
 }

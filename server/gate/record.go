@@ -16,27 +16,28 @@ import (
 
 // record is one line, its strings still those of the request.
 type record struct {
-	time      time.Time // when the header had been read
-	client    netip.AddrPort
-	method    string
-	scheme    string
-	host      string
-	target    string
-	version   string // such as "HTTP/1.1"
-	status    int
-	bytes     int64 // of the body sent
-	took      time.Duration
-	firstByte time.Duration
-	outcome   *message.Outcome
-	route     string // the configured host's first name
-	pattern   string
-	agent     string
-	referer   string
-	aborted   bool
-	refused   string // why, by the edge itself
-	id        string
-	traceID   string // of traceparent
-	trace     *trace.Trace
+	time          time.Time // when the header had been read
+	client        netip.AddrPort
+	node, country string // in JSON only
+	method        string
+	scheme        string
+	host          string
+	target        string
+	version       string // such as "HTTP/1.1"
+	status        int
+	bytes         int64 // of the body sent
+	took          time.Duration
+	firstByte     time.Duration
+	outcome       *message.Outcome
+	route         string // the configured host's first name
+	pattern       string
+	agent         string
+	referer       string
+	aborted       bool
+	refused       string // why, by the edge itself
+	id            string
+	traceID       string // of traceparent
+	trace         *trace.Trace
 }
 
 func (x *Exchange) record(took time.Duration) record {
@@ -55,6 +56,14 @@ func (x *Exchange) record(took time.Duration) record {
 		r.traceID = trace.ParentID(parent)
 	}
 	return r
+}
+
+// country returns the client's country, which a rule may have looked up already.
+func (x *Exchange) country() string {
+	if lookup := x.listener.hooks.Country; x.Request.Country == "" && lookup != nil {
+		return lookup(x.Request.Client.Addr().Unmap())
+	}
+	return x.Request.Country
 }
 
 // Version returns the protocol, such as "HTTP/1.1".
@@ -79,6 +88,8 @@ func appendJSON(b []byte, r *record) []byte {
 	b = append(b, `","client":"`...)
 	b = appendAddr(b, r.client.Addr())
 	b = append(b, '"')
+	b = member(b, "country", r.country)
+	b = member(b, "node", r.node)
 	b = member(b, "method", r.method)
 	b = member(b, "scheme", r.scheme)
 	b = member(b, "host", r.host)
