@@ -62,6 +62,11 @@ func TestFullDisk(t *testing.T) {
 		i++
 		return metric(t, n, `edge_store_disk_errors_total\{[^}]*operation="write"\}`) > 0
 	})
+	eventually(t, "edge status names the disk and the cause", func() bool {
+		ask(i)
+		i++
+		return regexp.MustCompile(`DEGRADED +disk ` + disk + `/cache is full: .*no space left on device`).MatchString(edge(t, "status", "--data", n.data))
+	})
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}

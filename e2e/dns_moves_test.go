@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -69,6 +70,9 @@ func TestDNSFenced(t *testing.T) {
 		}
 	}
 	p.expect(t, "clients of a fenced site are sent to the next", [3]string{fra, iad, fra})
+	eventually(t, "edge status names the disk", func() bool {
+		return regexp.MustCompile(`missed purges, and cannot write to the disk of ` + log + `: .*no space left on device`).MatchString(p.command(t, 0, "status"))
+	})
 	if err := os.Remove(full); err != nil {
 		t.Fatal(err)
 	}

@@ -48,7 +48,7 @@ func (a *answer) Read(p []byte) (int, error) {
 		if e := (*Error)(nil); errors.As(err, &e) || errors.Is(err, context.Canceled) {
 			err = a.c.up.count(err)
 			if blames(err) && !over(a.t.ctx) {
-				a.t.lease.Observe(pool.Outcome{Failed: true, Connected: true, Answered: true})
+				a.t.lease.Observe(pool.Outcome{Failed: true, Err: err, Connected: true, Answered: true})
 			}
 		}
 	}

@@ -16,6 +16,7 @@ package origin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -266,11 +267,14 @@ func (c *call) send(t *try) {
 		o.Connected, o.Answered = true, true
 		if o.Failed = c.unwelcome(t.resp); !o.Failed {
 			c.up.delays.observe(now, o.Latency)
+		} else {
+			o.Err = fmt.Errorf("status %d", t.resp.StatusCode)
 		}
 	case over(t.ctx) || !blames(t.err):
 		o.Canceled = true
 	default:
 		o.Failed, o.Connected, o.Answered = true, connected(t.err), answered(t.err)
+		o.Err = errors.New(strings.TrimPrefix(t.err.Error(), "origin: "))
 	}
 	t.lease.Observe(o)
 }

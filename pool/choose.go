@@ -19,6 +19,7 @@ type endpoint struct {
 	picks    uint64
 	failures uint64
 	inRow    int   // failures since the last success
+	lastErr  error // of the last failure; may be nil
 	current  int64 // of smooth round robin
 	latency  latency
 	breaker  breaker

@@ -81,6 +81,8 @@ type Outcome struct {
 	Latency time.Duration
 	// Failed says that the endpoint is to blame.
 	Failed bool
+	// Err is the failure, for operators. It may be nil.
+	Err error
 	// Connected says that the request was sent, so that the failure may be that of its
 	// URL; Answered that something came back. Of a good answer both are true without
 	// being said.
@@ -108,6 +110,7 @@ func (l *Lease) Observe(o Outcome) {
 		if o.Failed {
 			e.failures++
 			e.inRow++
+			e.lastErr = o.Err
 		} else {
 			e.inRow = 0
 		}

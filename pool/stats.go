@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"fmt"
 	"sync/atomic"
 	"time"
 )
@@ -42,6 +43,7 @@ type EndpointState struct {
 	Requests   uint64
 	Failures   uint64
 	InRow      int           // failures since the last success
+	LastError  string        // of the last failed request; "" if unknown
 	Latency    time.Duration // peak-sensitive moving average when it was last asked; a failure is a second at least
 	Share      float64       // of its weight that it gets: less than 1 in slow start, 0 while it is out
 }
@@ -72,7 +74,7 @@ func (p *Pool) State() State {
 		state := EndpointState{
 			Address: e.address, Weight: *e.spec.Weight, Priority: e.spec.Priority, Discovered: e.found,
 			Up: e.up, Probed: e.probed, ProbeError: e.probeErr, Since: e.since,
-			Breaker: e.breaker.state.String(), Active: e.inflight, Requests: e.picks, Failures: e.failures, InRow: e.inRow,
+			Breaker: e.breaker.state.String(), Active: e.inflight, Requests: e.picks, Failures: e.failures, InRow: e.inRow, LastError: errorText(e.lastErr),
 			Latency: e.latency.value, Share: p.share(now, e) / max(float64(*e.spec.Weight), 1),
 		}
 		if e.breaker.state == breakerOpen {
@@ -84,4 +86,12 @@ func (p *Pool) State() State {
 		s.Endpoints = append(s.Endpoints, state)
 	}
 	return s
+}
+
+// errorText returns the start of an error's message, which may quote an endpoint.
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return fmt.Sprintf("%.200s", err)
 }

@@ -120,6 +120,8 @@ type Log struct {
 	fresh bool // it began anew with this start
 	// failing is whether the last purges could not be written; it has been told.
 	failing atomic.Bool
+	// writeErr is the result of that write.
+	writeErr atomic.Pointer[error]
 	// headDue asks Run to write the head, and to keep trying.
 	headDue atomic.Bool
 	number  uint64 // of the next entry here, whoever took it first
@@ -350,6 +352,7 @@ func (l *Log) tell(err error) {
 		l.log.Info("purges are durable again", "not_durable", l.stats.NotDurable.Load())
 	}
 	l.failing.Store(err != nil)
+	l.writeErr.Store(&err)
 }
 
 // batch takes a frame's worth of purges off the queue.

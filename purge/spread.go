@@ -415,7 +415,11 @@ func (s *Spread) Release() error {
 func (s *Spread) FenceState() (fenced bool, why string, since time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.machine.fenced, s.machine.why, s.machine.since
+	why = s.machine.why
+	if err := s.log.writeErr.Load(); s.machine.fenced && err != nil && *err != nil {
+		why += fmt.Sprintf(", and cannot write to the disk of %s: %v", s.log.cfg.Dir, *err)
+	}
+	return s.machine.fenced, why, s.machine.since
 }
 
 // Convergence returns how long the newest purges of this node took until they were in

@@ -135,7 +135,7 @@ func (s *stream) hint(client netip.Addr) pool.Hint {
 func (s *stream) blame(lease *pool.Lease, err error) {
 	s.stats.EndpointFailures.Add(1)
 	s.warn("stream: cannot reach an endpoint", "endpoint", lease.Address(), "err", err)
-	lease.Observe(pool.Outcome{Failed: true})
+	lease.Observe(pool.Outcome{Failed: true, Err: err})
 }
 
 // counts holds no key whose count is zero.
