@@ -126,7 +126,7 @@ func TestPage(t *testing.T) {
 		{"wrong token", p.wrongToken}, {"history and sums on each node", p.sums}, {"second tab, hidden tab", p.tabs},
 		{"endpoint down and back", p.endpointDown}, {"hostile text", p.hostileText}, {"sizes and schemes", p.layouts},
 		{"keyboard", p.keyboard}, {"heap", func() { p.heap(100) }}, {"node controls", p.nodeControls},
-		{"no DNS", p.noDNS}, {"purge, silent node", p.purges}, {"read alone, revoked", p.readOnly}, {"not live", p.notLive}, {"policy and token", p.policy},
+		{"errors", p.serverErrors}, {"no DNS", p.noDNS}, {"purge, silent node", p.purges}, {"read alone, revoked", p.readOnly}, {"not live", p.notLive}, {"policy and token", p.policy},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { p.t = t; step.run() }) {
 			p.t = t
@@ -302,12 +302,22 @@ func (p *pageTab) heap(seconds int) {
 
 func (p *pageTab) nodeControls() {
 	p.visit("nodes")
+	p.shows("#node-list", `hosts (\w{8}), loaded[^]*hosts \1, loaded[^]*hosts \1, loaded`)
 	p.press("[data-action=takeOut][value=b]")
 	p.press("[data-action=drain]")
 	p.shows("#node-list", `draining[^]*out of DNS`)
 	p.press("[data-action=putIn]")
 	p.press("[data-action=undrain]")
 	p.until("!/draining|out of DNS/.test(text('#node-list'))")
+}
+
+func (p *pageTab) serverErrors() {
+	p.visit("now")
+	p.get(p.t, 1, "/dead")
+	p.until("$('#traffic path.failed')?.getBBox().height > 0")
+	p.shows("#traffic", "errors")
+	p.visit("requests")
+	p.shows("main", `502\serror`)
 }
 
 func (p *pageTab) noDNS() {

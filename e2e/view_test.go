@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -37,6 +38,11 @@ hosts:
       - {path: /bypass, cache: {bypass: true}}
       - {path: /closed, access: {allow: [192.0.2.1]}}
       - {path: /anonymous, request: {remove: [x-request-id]}, response: {remove: [x-request-id]}}
+      - path: /bypass/more/*
+        cache:
+          bypass: true
+    rules:
+      - {when: {query: [preview]}, cache: {bypass: true}}
 `
 
 // viewed is a cluster in front of an origin with two endpoints. Node b trusts loopback as a proxy.
@@ -192,6 +198,8 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	if h := v.get(t, 1, "/cart", "X-Request-Id: from-the-proxy"); h.Get("Saw-Id") != "from-the-proxy" {
 		t.Errorf("the id of a trusted proxy: %v", h)
 	}
+	v.get(t, 1, "/cart", "X-Forwarded-For: 8.8.8.8")
+	v.nodes[1].says(t, `"client":"8.8.8.8","country":"US","node":"b"`, `"client":"127.0.0.1","node":"b"`)
 	v.prints(t, `(?s) on b\n.*uncacheable: origin says private`, "logs", "from-the-proxy")
 	for line := range strings.Lines(strings.TrimSpace(readManual(t).take(t, "monitoring.md", "edge explain"))) {
 		if v.edge(t, 1, strings.Fields(line)[1:]...) == "" {
@@ -217,7 +225,18 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	for range 3 {
 		v.get(t, 1, "/dead")
 	}
-	v.prints(t, `^CRITICAL  origin dead is down: .*\(on `, "status")
+	v.prints(t, `^CRITICAL  origin dead is down: .*connection refused \(on `, "status")
+	v.prints(t, `^(\S+ b 502 error .*/dead  \(connection refused\).*\n)+$`, "logs", "--outcome", "error")
+	v.prints(t, `"status":502,.*"kind":"uncacheable"`, "logs", "--json", "--path", "/dead")
+	for path, line := range map[string]string{"/bypass": "18", "/bypass/more/page": "23", "/page?preview=1": "25"} {
+		v.get(t, 1, path)
+		v.prints(t, `\(cache.bypass is set at \S+edge.yaml:`+line+`\)`, "logs", "--path", path)
+		v.prints(t, `\nb .*cache.bypass is set at \S+edge.yaml:`+line+`\n`, "explain", "http://www.example.com"+path)
+	}
+	hashes := regexp.MustCompile(`"hosts_hash":"\w{8}"`).FindAllString(v.edge(t, 0, "top", "--json")+v.edge(t, 1, "top", "--json"), -1)
+	if len(hashes) != 4 || len(slices.Compact(hashes)) != 1 {
+		t.Errorf("two nodes with the same hosts, seen from both: %q", hashes)
+	}
 	_, stderr, code := run(t, filepath.Join(bin, "edge"), "logs", "--admin", v.nodes[0].admin, "--token", v.reader)
 	if code != 1 || !regexp.MustCompile(`add "requests" to its scopes at \S+edge.yaml:7\n`).MatchString(stderr) {
 		t.Errorf("without the scope: %d, %s", code, stderr)

@@ -3,7 +3,9 @@ package node
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"edgecdn/cache"
@@ -58,7 +60,7 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 		return e
 	}
 	told := n.cache.Explain(r)
-	e.Hit, e.Action, e.Why = told.Action <= cache.ActionStale, actionTexts[told.Action], view.Reason(told.Why)
+	e.Hit, e.Action, e.Why = told.Action <= cache.ActionStale, actionTexts[told.Action], view.ReasonAt(told.Why, bypassLine(n.reloader.Current(), r.Route))
 	if told.Peer != "" {
 		e.Action = strings.Replace(e.Action, "the origin", "node "+told.Peer, 1)
 	}
@@ -81,27 +83,49 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 
 // matchedRules lists the parts of the configuration that make up a route.
 func matchedRules(cfg *config.Config, r *route.Route) (all []string) {
-	if r.HostIndex >= len(cfg.Hosts) { // a reload is in progress
-		return nil
-	}
-	host, at := &cfg.Hosts[r.HostIndex], fmt.Sprintf("hosts[%d]", r.HostIndex)
-	add := func(path string, p *route.Policy) {
-		text := path + " at " + cfg.Position(path)
+	for _, p := range policiesOf(cfg, r) {
+		text := p.path + " at " + cfg.Position(p.path)
 		if p.Cache.Bypass != nil && *p.Cache.Bypass {
 			text += " (sets cache.bypass)"
 		}
 		all = append(all, text)
 	}
-	add(at, &host.Policy)
+	return all
+}
+
+// policyAt is a policy and its path in the configuration.
+type policyAt struct {
+	path string
+	*route.Policy
+}
+
+// policiesOf returns the policies that make up a route. Later ones override earlier ones.
+func policiesOf(cfg *config.Config, r *route.Route) []policyAt {
+	if r.HostIndex >= len(cfg.Hosts) { // a reload is in progress
+		return nil
+	}
+	host, at := &cfg.Hosts[r.HostIndex], fmt.Sprintf("hosts[%d]", r.HostIndex)
+	var routes []int
 	for i := range host.Routes {
 		prefix, encloses := strings.CutSuffix(host.Routes[i].Path, "*")
 		if prefix == r.Pattern || encloses && strings.HasPrefix(r.Pattern+"/", prefix) {
-			add(fmt.Sprintf("%s.routes[%d]", at, i), &host.Routes[i].Policy)
+			routes = append(routes, i)
 		}
+	}
+	depth := func(i int) int {
+		if path := host.Routes[i].Path; path != r.Pattern {
+			return len(path)
+		}
+		return math.MaxInt32
+	}
+	slices.SortStableFunc(routes, func(a, b int) int { return depth(a) - depth(b) })
+	all := []policyAt{{at, &host.Policy}}
+	for _, i := range routes {
+		all = append(all, policyAt{fmt.Sprintf("%s.routes[%d]", at, i), &host.Routes[i].Policy})
 	}
 	for i := range host.Rules {
 		if r.Matched&(1<<i) != 0 {
-			add(fmt.Sprintf("%s.rules[%d]", at, i), &host.Rules[i].Policy)
+			all = append(all, policyAt{fmt.Sprintf("%s.rules[%d]", at, i), &host.Rules[i].Policy})
 		}
 	}
 	return all

@@ -15,6 +15,7 @@ import (
 	"edgecdn/message"
 	"edgecdn/route"
 	"edgecdn/server/gate"
+	"edgecdn/view"
 )
 
 // protocolNames are label values by message.Proto - 1.
@@ -37,6 +38,7 @@ func (n *node) samples(to func(admin.Sample)) {
 // nodeSamples gives all metrics except those of origins, and reports whether the node serves HTTP.
 func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	emit.build(n.version)
+	emit.gauge("edge_node_info", "Always 1; alerts take the node's name from it.", 1, admin.Label{Name: "node", Value: n.reloader.Current().Node})
 	ready := 0.0
 	if len(n.notReady()) == 0 {
 		ready = 1
@@ -60,7 +62,9 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 		emit.peers(n.peers.Stats())
 	}
 	front := n.server.Stats()
-	emit.hosts(front.Gate, n.table.Load().Hosts())
+	shown := shownHosts(n.table.Load().Hosts())
+	emit.hosts(front.Gate, shown)
+	emit.uncacheable(n.view.Uncacheable(shown))
 	emit.server(front.Gate)
 	emit.memoryGuard(&n.memory)
 	emit.access(n.access.Stats())
@@ -117,12 +121,23 @@ func (emit emitter) seconds(name, help string, bounds []time.Duration, counts []
 	emit(s)
 }
 
-// hosts leaves out the hosts that a reload has removed.
-func (emit emitter) hosts(s *gate.Stats, configured []string) {
+// shownHosts returns the values of the label host. It leaves out the hosts that a reload has removed.
+func shownHosts(configured []string) map[string]bool {
 	shown := map[string]bool{"": true, "other": true}
 	for _, name := range configured {
 		shown[name] = true
 	}
+	return shown
+}
+
+func (emit emitter) uncacheable(counts map[view.HostReason]uint64) {
+	for key, n := range counts {
+		emit.counter("edge_uncacheable_responses_total", "Responses that could not be stored, except 5xx.", n,
+			admin.Label{Name: "host", Value: key.Host}, admin.Label{Name: "reason", Value: key.Reason})
+	}
+}
+
+func (emit emitter) hosts(s *gate.Stats, shown map[string]bool) {
 	for _, host := range s.Hosts() {
 		if !shown[host.Name] {
 			continue

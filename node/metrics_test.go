@@ -111,6 +111,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		if r.URL.Path == "/abort" {
 			panic(http.ErrAbortHandler)
 		}
+		w.Header().Set("Cache-Control", "private")
 	})
 	addresses, _ := n.server.Addresses()
 	for _, path := range []string{"/", "/abort"} {
@@ -158,6 +159,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 		`edge_responses_total{protocol="h1",status="2xx"} 1`,
 		`edge_origin_requests_total{origin="default"} 2`,
 		`edge_store_disk_state{directory="` + filepath.Join(data, "cache") + `",state="serving"} 1`,
+		`edge_uncacheable_responses_total{host="*",reason="private"} 1`,
+		`edge_node_info{node="edge"} 1`,
 		"edge_ready 1",
 		fmt.Sprintf(`edge_dns_answers_total{rcode="NOERROR",type="A",zone="cdn.example."} %d`, asked),
 		`edge_dns_site_answers_total{site="fra"} 1`,

@@ -80,19 +80,20 @@ func Run(ctx context.Context, cfg Config) error {
 //	              |
 //	              +------> all of them, through plain structs
 type node struct {
-	version  string
-	dnsOnly  bool // see Config.DNSOnly
-	log      *slog.Logger
-	lines    *logWriter // writes what is logged
-	level    *slog.LevelVar
-	state    state
-	limits   limitWatch
-	memory   memoryGuard
-	data     *dataDir
-	tasks    *tasks
-	restarts restarts
-	reloader *config.Reloader
-	admin    *admin.Server
+	version     string
+	dnsOnly     bool // see Config.DNSOnly
+	log         *slog.Logger
+	lines       *logWriter // writes what is logged
+	level       *slog.LevelVar
+	state       state
+	limits      limitWatch
+	bypassLines bypassLines
+	memory      memoryGuard
+	data        *dataDir
+	tasks       *tasks
+	restarts    restarts
+	reloader    *config.Reloader
+	admin       *admin.Server
 
 	// Set while the node starts, not to be used before it serves.
 	purges        *purge.Log
@@ -189,7 +190,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.access = access.New()
 	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, &n.restarts.sockets, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
-		Hooks:    gate.Hooks{Match: n.match, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), Bare: bare, Country: n.country, Observe: n.observe},
+		Hooks:    gate.Hooks{Match: n.match, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), Bare: bare, Node: cfg.Node, Country: n.country, Observe: n.observe},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
 		Draining: func() { n.state.enter(draining); n.tellPhase() },
 		Sockets:  &n.restarts.sockets,
@@ -212,6 +213,8 @@ func (n *node) country(client netip.Addr) string {
 		return ""
 	case n.dns != nil:
 		return n.dns.Country(client)
+	case client.IsLoopback() || client.IsPrivate(): // the first IPv6 lookup loads a table
+		return ""
 	}
 	return dnsgeo.CountryOf(client)
 }

@@ -64,8 +64,12 @@ func nodeProblem(level, what, detail string, since time.Time) view.Problem {
 }
 
 func statusProblems(st *admin.Status) (all []view.Problem) {
-	if st.Cluster != nil {
-		for _, name := range st.Cluster.Silent {
+	if c := st.Cluster; c != nil {
+		if c.Alive == 1 && len(c.Silent) > 1 {
+			detail := "it is cut off, or all others are down; check TCP and UDP to and from " + c.Address
+			all = append(all, nodeProblem(view.Degraded, "this node reaches no other node", detail, time.Time{}))
+		}
+		for _, name := range c.Silent {
 			all = append(all, nodeProblem(view.Degraded, "node "+name+" is unreachable", "purges do not reach it", time.Time{}))
 		}
 	}
@@ -135,11 +139,18 @@ func endpointFailure(e *pool.EndpointState) (why string, since time.Time) {
 	case e.Probed && !e.Up:
 		return "health check fails: " + e.ProbeError, e.Since
 	case e.InRow >= failuresMax:
-		return fmt.Sprintf("the last %d requests failed", e.InRow), since
+		return fmt.Sprintf("the last %d requests failed", e.InRow) + lastFailure(e), since
 	case e.Breaker != "closed":
-		return "circuit breaker is " + e.Breaker, since
+		return "circuit breaker is " + e.Breaker + lastFailure(e), since
 	}
 	return "", since
+}
+
+func lastFailure(e *pool.EndpointState) string {
+	if e.LastError == "" {
+		return ""
+	}
+	return ": " + e.LastError
 }
 
 func count(n int, what string) string {

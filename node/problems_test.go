@@ -62,6 +62,9 @@ func TestOriginProblems(t *testing.T) {
 	failing.ProbeError = "timeout"
 	wantProblems(t, of("", failing), "degraded | origin web: 10.0.0.1:80 failed its last health check | timeout")
 	wantProblems(t, of("", last), "critical | origin web is down | 10.0.0.2:80: the last 9 requests failed")
+	last.LastError, open.LastError = "status 503", "connection refused"
+	wantProblems(t, of("", last), "critical | origin web is down | 10.0.0.2:80: the last 9 requests failed: status 503")
+	wantProblems(t, of("", open), "critical | origin web is down | 10.0.0.3:80: circuit breaker is open: connection refused")
 	wantProblems(t, of("", open, down), "critical | origin web is down | 10.0.0.4:80: health check fails: answered 500")
 }
 

@@ -23,8 +23,13 @@ import (
 const certificatesShown = 10
 
 func (n *node) openView() {
+	var fingerprint func(string) string
+	if n.cluster != nil {
+		fingerprint = n.cluster.Fingerprint
+	}
 	n.view = view.New(view.Config{
-		Members: n.viewMembers, Counters: n.viewCounters, LatencyBounds: gate.LatencyBounds[:],
+		Fingerprint: fingerprint,
+		Members:     n.viewMembers, Counters: n.viewCounters, LatencyBounds: gate.LatencyBounds[:],
 		State: n.viewState, Problems: n.problems, Explain: n.explain, DNSAnswers: n.dnsAnswers,
 		HostsVersion: func() view.HostsVersion {
 			cfg := n.reloader.Current()
@@ -65,11 +70,18 @@ func (n *node) observe(x *gate.Exchange, start time.Time, took time.Duration) {
 	n.view.Record(&s, func() view.Request {
 		agent, _ := r.Field("user-agent")
 		parent, _ := r.Field("traceparent")
-		return view.Request{
+		whole := view.Request{
 			Summary: s, Start: start, Client: r.Client.Addr(), Method: r.Method, Scheme: r.Scheme, Protocol: x.Version(),
 			Agent: agent, Referrer: x.LoggedReferer(), TraceID: trace.ParentID(parent), Outcome: o.Token(), Detail: o.Detail,
 			Refused: x.Refused, Stored: o.Stored, Aborted: x.Aborted, TTL: o.TTL, Fetch: r.Trace.Fetch(),
 		}
+		if r.Route != nil {
+			whole.Key = r.Route
+			if o.Fwd == message.FwdBypass && r.Route.Bypass {
+				whole.BypassAt = n.bypassLines.of(n.reloader.Current(), r.Route)
+			}
+		}
+		return whole
 	})
 }
 

@@ -72,3 +72,31 @@ func TestReasonsNameStatusAndVary(t *testing.T) {
 	equal(t, "explain", n.LastUncacheable(missing.Host, missing.Target), want)
 	equal(t, "variant", fetches[1].Why, Reason("vary-miss")+" (Vary: cookie)")
 }
+
+// withoutTracking drops the first parameter of a query.
+type withoutTracking struct{}
+
+func (withoutTracking) AppendQuery(dst []byte, query string) []byte {
+	_, rest, _ := strings.Cut(query, "&")
+	return append(dst, rest...)
+}
+
+func TestReasonNamesTheParameterThatVaries(t *testing.T) {
+	for query, want := range map[string]string{ // N differs for each request, and M has 3 values
+		"utm=N&page=M&session=N&lang=de":          "strings: session varies most; see cache.key.query",
+		"utm=N&a=1&b=1&c=1&d=1&e=1&f=1&g=1&sid=N": "strings: sid varies most; see cache.key.query",
+		"utm=N&secretN":                           "strings: see cache.key.query",
+		"utm=N&secretN=N":                         "strings: see cache.key.query",
+		"utm=N&page=M":                            "not stored yet",
+	} {
+		n := &testNode{View: New(Config{})}
+		for i := range 500 {
+			r := request(Fetched, "/?"+strings.NewReplacer("N", fmt.Sprint(i), "M", fmt.Sprint(i%3)).Replace(query))
+			r.Key, r.TTL = withoutTracking{}, 3600
+			n.serve(1, r)
+		}
+		if got := n.topRowsOf(byFetches, "")[0].Why; !strings.HasSuffix(got, want) {
+			t.Errorf("%s: %s", query, got)
+		}
+	}
+}

@@ -30,7 +30,7 @@ type HostCounters struct{ Requests, Hits, Errors, Bytes uint64 }
 // totals are all counters at one instant.
 type totals struct {
 	Counters
-	requests                   [kinds]uint64
+	requests, failed           [kinds]uint64
 	errors, bytes, originBytes uint64
 }
 
@@ -52,6 +52,7 @@ func (h *history) add(read func(func(string, HostCounters)) Counters, c *recorde
 	t := h.ago(0)
 	*t = totals{originBytes: c.originBytes.Load()}
 	for k := range t.requests {
+		t.failed[k] = c.errors[k].Load() // first, so that it never exceeds the requests
 		t.requests[k] = c.counts[k].Load()
 	}
 	t.Counters = read(func(name string, host HostCounters) {
@@ -74,6 +75,7 @@ type series [kinds][historySeconds]uint64
 // traffic is what a node tells of its history.
 type traffic struct {
 	Series                   series
+	ErrorSeries              series `json:",omitzero"` // the 5xx responses in Series; older releases send none
 	HitLatency, FetchLatency Histogram
 	Bytes, OriginBytes       uint64  // in historySeconds
 	Errors                   uint64  // in a minute
@@ -103,6 +105,7 @@ func (h *history) traffic() *traffic {
 	for ago := range historySeconds {
 		for k := range kinds {
 			t.Series[k][historySeconds-1-ago] = h.ago(ago).requests[k] - h.ago(ago + 1).requests[k]
+			t.ErrorSeries[k][historySeconds-1-ago] = h.ago(ago).failed[k] - h.ago(ago + 1).failed[k]
 		}
 	}
 	for i := range LatencyBuckets {

@@ -34,7 +34,9 @@ type Overview struct {
 	Errors       uint64    `json:"errors_last_minute"`
 	Connections  int64     `json:"connections"`
 	// Series has the requests of each second by kind, the newest last.
-	Series        map[string][]uint64 `json:"series"`
+	Series map[string][]uint64 `json:"series"`
+	// ErrorSeries has the 5xx responses among Series, by kind. It omits hits, and kinds without errors.
+	ErrorSeries   map[string][]uint64 `json:"error_series,omitempty"`
 	LatencyBounds []float64           `json:"latency_bounds_ms"`
 	HitLatency    Latency             `json:"hit_latency"`
 	FetchLatency  Latency             `json:"fetch_latency"`
@@ -59,6 +61,8 @@ type Node struct {
 	HitRatio float64 `json:"hit_ratio"`
 	// CPU is the number of cores that it keeps busy.
 	CPU float64 `json:"cpu"`
+	// HostsHash identifies its hosts configuration, which the drift warning compares.
+	HostsHash string `json:"hosts_hash,omitempty"`
 	// Series has its requests in steps of five seconds.
 	Series    []uint64   `json:"series,omitempty"`
 	State     *State     `json:"state,omitempty"`
@@ -113,20 +117,26 @@ type Endpoint struct {
 // Overview queries all nodes and adds up their answers.
 func (v *View) Overview(ctx context.Context, q OverviewQuery) *Overview {
 	answers := v.ask(ctx, v.cfg.Members(), &query{Problems: true, Overview: &q})
-	o := &Overview{Time: time.Now().UTC().Truncate(time.Second), Problems: problemsOf(answers), Series: map[string][]uint64{}, Top: map[string][]Row{}}
+	o := &Overview{Time: time.Now().UTC().Truncate(time.Second), Problems: problemsOf(answers), Series: map[string][]uint64{}, ErrorSeries: map[string][]uint64{}, Top: map[string][]Row{}}
 	var bytes, originBytes uint64
 	for _, a := range answers {
 		node := Node{Member: a.Member}
 		if t := a.Traffic; t != nil && a.State != nil {
 			node = a.node(q.ByNode)
+			if digest := a.HostsVersion.Digest; digest != "" && v.cfg.Fingerprint != nil {
+				node.HostsHash = v.cfg.Fingerprint(digest)
+			}
 			o.add(&a)
 			bytes, originBytes = bytes+t.Bytes, originBytes+t.OriginBytes
 		}
 		o.Nodes = append(o.Nodes, node)
 	}
-	all := v.sumSeries(answers, o.Time)
+	all, failed := v.sumSeries(answers, o.Time)
 	for k, name := range kindNames {
 		o.Series[name] = all[k][:]
+		if sum(failed[k][:]) > 0 {
+			o.ErrorSeries[name] = failed[k][:]
+		}
 	}
 	o.Requests, o.HitRatio, o.ByteHitRatio = all.total(0, historySeconds), all.hitRatio(), ratio(bytes-min(bytes, originBytes), bytes)
 	for _, bound := range v.cfg.LatencyBounds {
@@ -171,27 +181,29 @@ func (o *Overview) add(a *answer) {
 
 // pastSeries is a node's latest answer.
 type pastSeries struct {
-	*series
-	at time.Time
+	requests, failed *series
+	at               time.Time
 }
 
 // sumSeries aligns the nodes by their newest second, so their clocks need not agree.
-func (v *View) sumSeries(answers []answer, now time.Time) *series {
+func (v *View) sumSeries(answers []answer, now time.Time) (all, failed *series) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, a := range answers {
 		if a.Traffic != nil {
-			v.lastSeen[a.Name] = pastSeries{&a.Traffic.Series, now}
+			v.lastSeen[a.Name] = pastSeries{&a.Traffic.Series, &a.Traffic.ErrorSeries, now}
 		}
 	}
 	maps.DeleteFunc(v.lastSeen, func(_ string, p pastSeries) bool { return now.Sub(p.at) >= historySeconds*time.Second })
-	all := new(series)
+	all, failed = new(series), new(series)
 	for _, past := range v.lastSeen {
+		age := max(0, now.Sub(past.at)/time.Second)
 		for k := range all {
-			addTo(all[k][:], past.series[k][max(0, now.Sub(past.at)/time.Second):])
+			addTo(all[k][:], past.requests[k][age:])
+			addTo(failed[k][:], past.failed[k][age:])
 		}
 	}
-	return all
+	return all, failed
 }
 
 func mergeEndpoints(all []Endpoint) []Endpoint {

@@ -53,11 +53,13 @@ type recorder struct {
 	_            [64]byte // hits only read what is above
 	otherSampler sampler
 	counts       [kinds]atomic.Uint64 // of all but hits, which the server counts
+	errors       [kinds]atomic.Uint64 // the 5xx responses among counts
 	originBytes  atomic.Uint64        // sent to clients who caused a fetch from an origin
 
 	lock                   sync.Mutex
 	hits, others, failures ring
 	top                    topLists
+	uncacheable            uncacheableCounts
 }
 
 func (c *recorder) init() {
@@ -65,10 +67,11 @@ func (c *recorder) init() {
 	c.hits, c.others, c.failures = newRing(hitsKept), newRing(othersKept), newRing(failuresKept)
 	c.watches.Store(new([]*watch))
 	c.top.init()
+	c.uncacheable = uncacheableCounts{}
 }
 
 // Record takes a finished request. It calls complete for the whole request only if that is
-// kept, which most hits are not. It allocates nothing.
+// kept, which most hits are not. It allocates only for the first uncacheable response of a host and reason.
 func (c *recorder) Record(s *Summary, complete func() Request) {
 	var weight uint32
 	if s.Kind == Hit {
@@ -76,6 +79,9 @@ func (c *recorder) Record(s *Summary, complete func() Request) {
 	} else {
 		weight = c.otherSampler.pick()
 		c.counts[s.Kind].Add(1)
+		if s.Status >= 500 {
+			c.errors[s.Kind].Add(1)
+		}
 	}
 	watches := *c.watches.Load()
 	var wanted uint64 // a bit for each watch
@@ -105,6 +111,7 @@ func (c *recorder) keep(complete func() Request, weight uint32, watches []*watch
 		c.others.add(&r)
 	}
 	c.top.add(&r, float64(weight))
+	c.uncacheable.add(&r)
 	for i, w := range watches {
 		if wanted&(1<<i) != 0 {
 			w.add(&r)

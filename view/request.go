@@ -37,6 +37,8 @@ type Request struct {
 	Stored, Aborted          bool
 	TTL                      int64
 	Fetch                    trace.Fetch
+	BypassAt                 string   // file and line of the cache.bypass that applies
+	Key                      KeyRules // nil if the whole query is in the key
 }
 
 // Kind is how a request was answered.
@@ -53,6 +55,9 @@ const (
 )
 
 var kindNames = [kinds]string{"hit", "validated", "fetched", "uncacheable", "local"}
+
+// errorLabel is shown in place of the kind of a failed request.
+const errorLabel = "error"
 
 func (r *Request) failed() bool { return r.Status >= 500 || r.Fetch.Error != "" }
 
@@ -78,18 +83,20 @@ func (r *Request) cause() string {
 
 // diagnosis is a cause with the details that an operator needs to act on it.
 type diagnosis struct {
-	cause, vary string
-	status      int
+	cause, vary, bypassAt string
+	status                int
 }
 
-func (r *Request) diagnose() diagnosis { return diagnosis{r.cause(), r.Fetch.Vary, r.Status} }
+func (r *Request) diagnose() diagnosis {
+	return diagnosis{r.cause(), r.Fetch.Vary, r.BypassAt, r.Status}
+}
 
 // reason describes the cause, without the status.
 func (d diagnosis) reason() string {
 	if d.cause == "vary-miss" && d.vary != "" {
 		return fmt.Sprintf("%s (Vary: %.120s)", Reason(d.cause), d.vary)
 	}
-	return Reason(d.cause)
+	return ReasonAt(d.cause, d.bypassAt)
 }
 
 // withStatus prefixes text with the status if the origin responded with an error.
@@ -112,7 +119,7 @@ var reasons = map[string]string{
 	"too-large":       "larger than the route's size limit", "unframed": "response has no length", "status": "status cannot be stored",
 	"server-error": "origin returned an error", "store-full": "cache is full", "too-many-groups": "too many cache tags",
 	"authorization": "request has Authorization", "request-no-store": "request says no-store", "request": "request does not allow the stored copy",
-	"precondition": "only the origin can check the condition", "method": "method is not cached", "bypass": "route says bypass",
+	"precondition": "only the origin can check the condition", "method": "method is not cached", "bypass": "cache.bypass is set",
 	"uri-miss": "not stored yet", "miss": "not stored yet", "vary-miss": "this variant is not stored yet",
 	"partial": "this part is not stored yet", "stale": "stored copy is stale", "no-cache": "origin says no-cache",
 	"stale-if-error": "origin failed, stale copy sent", "fallback": "origin failed, fallback sent",
@@ -128,6 +135,14 @@ var reasons = map[string]string{
 // Reason puts a token of Cache-Status or Proxy-Status into words.
 func Reason(token string) string {
 	return cmp.Or(reasons[token], strings.ReplaceAll(token, "_", " "))
+}
+
+// ReasonAt is Reason with the position of the cache.bypass that applies, if that is the cause.
+func ReasonAt(token, bypassAt string) string {
+	if token == "bypass" && bypassAt != "" {
+		return Reason(token) + " at " + bypassAt
+	}
+	return Reason(token)
 }
 
 // Entry is a request as operators see it. Fields that the access log has too have the same names.
@@ -156,6 +171,14 @@ type Entry struct {
 	SharedWith string    `json:"shared_with,omitempty"`
 	Tries      int       `json:"tries,omitempty"`
 	TryList    []Try     `json:"try_list,omitempty"`
+}
+
+// Label returns the request's Kind for display: "error" for a 5xx response that was not a hit.
+func (e *Entry) Label() string {
+	if e.Status >= 500 && e.Kind != kindNames[Hit] {
+		return errorLabel
+	}
+	return e.Kind
 }
 
 // Try is one request to one endpoint.
@@ -223,6 +246,7 @@ func (g *ring) add(from *Request) {
 	g.added++
 	r, room := &g.slots[i], g.text[i][:]
 	*r = *from
+	r.Key = nil // it would keep a replaced configuration in memory
 	keep := func(s *string, most int) {
 		n := copyCut(room[:min(most, len(room))], *s)
 		*s, room = unsafe.String(unsafe.SliceData(room), n), room[n:]

@@ -4,6 +4,7 @@ package view
 // node, which collects matching requests for the next poll and expires if none comes.
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -55,10 +56,13 @@ func ParseFilter(get func(name string) string) (f Filter, err error) {
 	switch outcome := strings.ToLower(get("outcome")); {
 	case outcome == "miss":
 		f.Kinds = 1<<Validated | 1<<Fetched | 1<<Uncacheable
+	case outcome == errorLabel:
+		f.Kinds = 1<<Validated | 1<<Fetched | 1<<Uncacheable | 1<<Local
+		f.StatusFrom, f.StatusTo = max(f.StatusFrom, 500), cmp.Or(f.StatusTo, 599)
 	case slices.Contains(kindNames[:], outcome):
 		f.Kinds = 1 << slices.Index(kindNames[:], outcome)
 	case outcome != "":
-		return f, fmt.Errorf("outcome %.80q is not one of miss, %s", outcome, strings.Join(kindNames[:], ", "))
+		return f, fmt.Errorf("outcome %.80q is not one of miss, error, %s", outcome, strings.Join(kindNames[:], ", "))
 	}
 	if slower := get("slower"); slower != "" {
 		if f.Slower, err = time.ParseDuration(slower); err != nil {

@@ -43,8 +43,10 @@ const (
 var ListNames = [lists]string{"fetches", "requests", "bytes", "errors", "reasons", "clients", "agents", "referrers"}
 
 type topLists struct {
-	seed  maphash.Seed
-	lists [lists]topList
+	seed       maphash.Seed
+	lists      [lists]topList
+	parameters [topSlots]parameters // by slot of the list byFetches
+	query      []byte               // a buffer for the part of a query that is in the key
 }
 
 type topList struct {
@@ -55,6 +57,7 @@ type topList struct {
 }
 
 type topSlot struct {
+	index           int // in its list
 	route           string
 	hostEnd, keyEnd int
 	secure          bool
@@ -112,7 +115,15 @@ func (t *topLists) add(r *Request, weight float64) {
 func (t *topLists) addFetch(r *Request, path, query string, weight float64) {
 	s := t.count(byFetches, r, path, weight)
 	s.diagnosis, s.lifetime = r.diagnose(), -1
+	if r.Key != nil && len(query) <= queryBytesExamined {
+		t.query = r.Key.AppendQuery(t.query[:0], query)
+		query = unsafe.String(unsafe.SliceData(t.query), len(t.query))
+	}
+	if s.queries == 0 { // the slot is new
+		t.parameters[s.index] = parameters{}
+	}
 	s.queries |= 1 << (maphash.String(t.seed, query) % 64)
+	t.parameters[s.index].add(t.seed, query[:min(len(query), queryBytesExamined)])
 	if r.Stored {
 		s.lifetime = max(r.TTL, 0)
 	}
@@ -129,7 +140,7 @@ func (t *topLists) count(list int, r *Request, text string, weight float64) *top
 	s := &l.slots[i]
 	if !found {
 		l.hash[i] = hash
-		*s = topSlot{route: r.Route, lifetime: -1, hostEnd: copyCut(l.keys[i][:keyBytesMax/2], r.Host)}
+		*s = topSlot{index: i, route: r.Route, lifetime: -1, hostEnd: copyCut(l.keys[i][:keyBytesMax/2], r.Host)}
 		s.keyEnd = s.hostEnd + copyCut(l.keys[i][s.hostEnd:], text)
 	}
 	l.rank[i] += weight
@@ -214,7 +225,7 @@ func (t *topLists) row(list, i int) Row {
 	case list > byErrors:
 		return Row{Key: Printable(key[s.hostEnd:]), PerMinute: s.count}
 	}
-	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timed), Why: Printable(s.withStatus(s.why()))}
+	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timed), Why: Printable(s.withStatus(t.why(s)))}
 	if s.secure {
 		row.Scheme = "https"
 	}
@@ -227,11 +238,15 @@ func (t *topLists) row(list, i int) Row {
 }
 
 // why names what to change so that the path is fetched less.
-func (s *topSlot) why() string {
+func (t *topLists) why(s *topSlot) string {
 	const manyQueries, shortLifetime = 16, 120
 	switch queries := bits.OnesCount64(s.queries); {
 	case s.lifetime > 0 && s.cause == "uri-miss" && queries >= manyQueries:
-		return fmt.Sprintf("%d or more different query strings: see key.query", queries)
+		advice := "see cache.key.query"
+		if name := t.parameters[s.index].mostVaried(manyQueries / 2); name != "" {
+			advice = name + " varies most; " + advice
+		}
+		return fmt.Sprintf("%d or more different query strings: %s", queries, advice)
 	case s.lifetime == 0:
 		return "revalidated for each request"
 	case s.lifetime > 0 && s.lifetime < shortLifetime && s.cause != "vary-miss":

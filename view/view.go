@@ -7,6 +7,8 @@
 //
 //	record.go request.go   the data recorded for each request
 //	history.go top.go      counters for the last five minutes; the most frequent keys
+//	parameters.go          the query parameters that vary
+//	uncacheable.go         totals of uncacheable responses by host and reason
 //	query.go               queries between nodes
 //	overview.go problem.go tail.go explain.go dns.go   the merged results
 package view
@@ -36,6 +38,8 @@ type Config struct {
 	Problems func() []Problem
 	// HostsVersion identifies the active hosts configuration.
 	HostsVersion func() HostsVersion
+	// Fingerprint turns the digest of a HostsVersion into a hash that may be shown. It is nil without a cluster.
+	Fingerprint func(digest string) string
 	// DNSAnswers returns how many of this node's DNS answers began with each PoP.
 	DNSAnswers func() map[string]uint64
 	// Explain says what this node would do with a request.

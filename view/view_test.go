@@ -27,6 +27,7 @@ type testNode struct {
 	*View
 	hits, requests atomic.Uint64
 	problems       []Problem
+	digest         string
 	stop           context.CancelFunc
 }
 
@@ -52,7 +53,8 @@ func inCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
 				},
 				LatencyBounds: []time.Duration{time.Millisecond, 3 * time.Millisecond},
 				State:         func() (State, []Endpoint) { return State{}, []Endpoint{{Origin: "web", Nodes: 1, Requests: 2}} },
-				HostsVersion:  func() HostsVersion { return HostsVersion{} },
+				HostsVersion:  func() HostsVersion { return HostsVersion{Digest: n.digest} },
+				Fingerprint:   func(digest string) string { return "hash of " + digest },
 				Problems:      func() []Problem { return n.problems },
 			})
 			wg.Go(func() { n.Run(ctx) })
@@ -133,7 +135,7 @@ func TestProblemsAreMergedWorstFirst(t *testing.T) {
 func TestTopLists(t *testing.T) {
 	inCluster(t, func(t *testing.T, a, b, _ *testNode) {
 		for i := range 400 {
-			a.serve(1, request(Fetched, fmt.Sprint("/search?secret=", i)))
+			a.serve(1, request(Fetched, fmt.Sprint("/search?q=secret", i)))
 		}
 		a.serve(20, request(Uncacheable, "/cart"))
 		b.serve(10, request(Uncacheable, "/cart"))
@@ -148,7 +150,7 @@ func TestTopLists(t *testing.T) {
 		}
 		all := top("")
 		equal(t, "fetches", all["fetches"][1:], []Row{{"a.test:8080/cart", "http", 30, 30, 0, 0, "origin says private"}, {"a.test:8080/news", "http", 10, 25, .6, 1, "fresh for only 20 s"}})
-		equal(t, "advice on queries", strings.Contains(all["fetches"][0].Why, "key.query"), true)
+		equal(t, "advice on queries", strings.Contains(all["fetches"][0].Why, "q varies most; see cache.key.query"), true)
 		equal(t, "queries shown", strings.Contains(fmt.Sprint(all), "secret"), false)
 		equal(t, "clients", all["clients"], []Row{{Key: "192.0.2.1", PerMinute: 456}})
 		equal(t, "by host", top("A.test"), all)
@@ -218,7 +220,7 @@ func TestFilters(t *testing.T) {
 	s := Summary{Host: "a.test", Target: "/a/b", ID: "7f", Kind: Validated, Status: 404, Took: time.Second}
 	for want, queries := range map[string]string{
 		"true":  "status=404 status=4XX outcome=miss outcome=validated slower=1s path=/a&id=7f",
-		"false": "status=403 status=5xx outcome=hit slower=2s path=/b id=7 host=b.test",
+		"false": "status=403 outcome=error outcome=error&status=404 status=5xx outcome=hit slower=2s path=/b id=7 host=b.test",
 		"error": "status=4 status=40x outcome=good slower=5 path=a",
 	} {
 		for query := range strings.FieldsSeq(queries) {
@@ -259,4 +261,21 @@ func TestParseExplainQuery(t *testing.T) {
 		}
 		equal(t, text, got, want)
 	}
+}
+
+func TestOverviewSeparatesErrorsAndShowsTheComparedHash(t *testing.T) {
+	inCluster(t, func(t *testing.T, a, b, c *testNode) {
+		a.digest, b.digest = "X", "X" // c is of a release that sends none
+		failed := request(Uncacheable, "/")
+		failed.Status = 502
+		b.serve(2, failed)
+		c.serve(1, failed)
+		c.serve(4, request(Uncacheable, "/"))
+		time.Sleep(time.Second)
+		o := a.Overview(t.Context(), OverviewQuery{})
+		equal(t, "series", sum(o.Series["uncacheable"]), 7)
+		equal(t, "errors in the last second", o.ErrorSeries["uncacheable"][historySeconds-1], 3)
+		equal(t, "kinds with errors", len(o.ErrorSeries), 1)
+		equal(t, "hashes", []string{o.Nodes[0].HostsHash, o.Nodes[1].HostsHash, o.Nodes[2].HostsHash}, []string{"hash of X", "hash of X", ""})
+	})
 }

@@ -23,7 +23,7 @@ type logsCmd struct {
 	Host      string `help:"Only this host."`
 	Path      string `placeholder:"PREFIX" help:"Only paths with this prefix."`
 	Status    string `help:"Only this status, such as 404 or 5xx."`
-	Outcome   string `help:"Only hit, validated, fetched, uncacheable or local; miss selects all requests that went to an origin."`
+	Outcome   string `help:"Only hit, validated, fetched, uncacheable or local; error selects 5xx responses, and miss all requests that went to an origin."`
 	Slower    string `placeholder:"DURATION" help:"Only requests that took at least this long, such as 500ms."`
 	Node      string `help:"Only this node."`
 	JSON      bool   `name:"json" help:"Print a line of JSON for each request."`
@@ -85,7 +85,7 @@ func (c *logsCmd) print(stdout io.Writer, e *view.Entry) {
 	case c.ID != "":
 		printRequest(stdout, e)
 	default:
-		line := fmt.Sprintf("%s %s %3d %-11s %7.1f ms  %s %s%s", e.Time.Local().Format("15:04:05.000"), e.Node, e.Status, e.Kind, e.MS, e.Method, e.Host, e.Target)
+		line := fmt.Sprintf("%s %s %3d %-11s %7.1f ms  %s %s%s", e.Time.Local().Format("15:04:05.000"), e.Node, e.Status, e.Label(), e.MS, e.Method, e.Host, e.Target)
 		if e.Why != "" {
 			line += "  (" + e.Why + ")"
 		}
@@ -105,7 +105,7 @@ func printRequest(stdout io.Writer, e *view.Entry) {
 	if e.Aborted {
 		w.field("aborted", "the response was not sent completely")
 	}
-	w.field("cache", joinSome(": ", e.Kind, e.Why))
+	w.field("cache", joinSome(": ", e.Label(), e.Why))
 	if e.Origin != "" {
 		w.field("fetch", fmt.Sprintf("origin %s, %.1f ms", e.Origin, e.FetchMS))
 	}

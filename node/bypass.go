@@ -1,0 +1,53 @@
+package node
+
+// bypass.go finds the line of the configuration that makes a request bypass the cache.
+
+import (
+	"sync"
+
+	"edgecdn/config"
+	"edgecdn/route"
+)
+
+// bypassLinesMax limits the remembered results. At the limit they are dropped and found again.
+const bypassLinesMax = 1024
+
+// bypassLines remembers the results of bypassLine for one configuration. The zero value is ready.
+type bypassLines struct {
+	mu    sync.Mutex
+	cfg   *config.Config
+	lines map[routeIdentity]string
+}
+
+type routeIdentity struct {
+	host, pattern string
+	hostIndex     int
+	matched       uint64
+}
+
+func (b *bypassLines) of(cfg *config.Config, r *route.Route) string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.cfg != cfg || len(b.lines) >= bypassLinesMax {
+		b.cfg, b.lines = cfg, map[routeIdentity]string{}
+	}
+	id := routeIdentity{r.Host, r.Pattern, r.HostIndex, r.Matched}
+	line, ok := b.lines[id]
+	if !ok {
+		line = bypassLine(cfg, r)
+		b.lines[id] = line
+	}
+	return line
+}
+
+// bypassLine returns the file and line of the cache.bypass that applies to r, or "".
+func bypassLine(cfg *config.Config, r *route.Route) (line string) {
+	for _, p := range policiesOf(cfg, r) {
+		if bypass := p.Cache.Bypass; bypass != nil {
+			if line = ""; *bypass {
+				line = cfg.Position(p.path + ".cache.bypass")
+			}
+		}
+	}
+	return line
+}
