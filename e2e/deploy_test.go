@@ -169,7 +169,7 @@ func TestDashboardQueries(t *testing.T) {
 	for _, p := range dashboard.Panels {
 		for _, q := range p.Targets {
 			n++
-			expr, _ := json.Marshal(strings.ReplaceAll(q.Expr, "$instance", ".*")) // JSON is YAML
+			expr, _ := json.Marshal(strings.NewReplacer("$instance", ".*", "$host", ".*").Replace(q.Expr)) // JSON is YAML
 			rules += "      - {record: \"q\", expr: " + string(expr) + ", labels: {n: \"" + strings.Repeat("i", n) + "\"}}\n"
 		}
 	}

@@ -211,3 +211,92 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations: {summary: "the DNS server on a has names with no available node"}
+  - name: hit ratios that change after two hours
+    interval: 1m
+    input_series:
+      # A deploy adds a cookie. More requests bypass the cache, but they always did.
+      - {series: 'edge_requests_total{instance="a",host="cookie",outcome="hit"}', values: "0+240x120 28800+0x40"}
+      - {series: 'edge_requests_total{instance="a",host="cookie",outcome="uri-miss"}', values: "0+360x120 43800+600x40"}
+      - {series: 'edge_uncacheable_responses_total{instance="a",host="cookie",reason="bypass"}', values: "0+360x120 43560+360x40"}
+      - {series: 'edge_uncacheable_responses_total{instance="a",host="cookie",reason="set-cookie"}', values: "_x120 240+240x40"}
+      # The origin fails.
+      - {series: 'edge_requests_total{instance="a",host="errors",outcome="hit"}', values: "0+540x120 64860+60x40"}
+      - {series: 'edge_requests_total{instance="a",host="errors",outcome="uri-miss"}', values: "0+60x120 7740+540x40"}
+      - {series: 'edge_host_errors_total{instance="a",host="errors"}', values: "0+0x120 480+480x40"}
+      # Cacheable responses miss, as after a purge.
+      - {series: 'edge_requests_total{instance="a",host="purged",outcome="hit"}', values: "0+540x120 65040+240x40"}
+      - {series: 'edge_requests_total{instance="a",host="purged",outcome="uri-miss"}', values: "0+60x120 7560+360x40"}
+      # No alert: little traffic, a small drop, never a hit, a short drop.
+      - {series: 'edge_requests_total{instance="a",host="quiet",outcome="hit"}', values: "0+30x120 3600+0x40"}
+      - {series: 'edge_requests_total{instance="a",host="quiet",outcome="uri-miss"}', values: "0+0x120 30+30x40"}
+      - {series: 'edge_requests_total{instance="a",host="small",outcome="hit"}', values: "0+540x120 65280+480x40"}
+      - {series: 'edge_requests_total{instance="a",host="small",outcome="uri-miss"}', values: "0+60x120 7320+120x40"}
+      - {series: 'edge_requests_total{instance="a",host="api",outcome="uri-miss"}', values: "0+600x120 72600+600x40"}
+      - {series: 'edge_requests_total{instance="a",host="short",outcome="hit"}', values: "0+600x120 72000x4 72600+600x35"}
+      - {series: 'edge_requests_total{instance="a",host="short",outcome="uri-miss"}', values: "0x120 600+600x4 3000x35"}
+    promql_expr_test:
+      - expr: round(edge:host_lookups:rate5m{host="api"}, 0.001)
+        eval_time: 150m
+        exp_samples: [{labels: '{host="api"}', value: 10}]
+      - expr: round(edge:host_hits:rate5m{host="api"}, 0.001)
+        eval_time: 150m
+        exp_samples: [{labels: '{host="api"}', value: 0}]
+      - expr: round(edge:host_uncached:rate5m{host="cookie"})
+        eval_time: 150m
+        exp_samples: [{labels: '{host="cookie",reason="bypass"}', value: 6}, {labels: '{host="cookie",reason="set-cookie"}', value: 4}]
+      - expr: round(edge:host_misses:rate5m{host="errors"})
+        eval_time: 150m
+        exp_samples: [{labels: '{host="errors",reason="5xx"}', value: 8}, {labels: '{host="errors",reason="cacheable-miss"}', value: 1}]
+      - expr: round(100 * edge:host_hit_ratio:drop1d{host="small"})
+        eval_time: 150m
+        exp_samples: [{labels: '{host="small"}', value: 8}]
+      - expr: round(100 * edge:host_miss_ratio:rise1d{host="cookie",reason="bypass"}) == bool 0
+        eval_time: 150m
+        exp_samples: [{labels: '{host="cookie",reason="bypass"}', value: 1}]
+    alert_rule_test:
+      - alertname: EdgeHitRatioDropped
+        eval_time: 130m
+        exp_alerts: []
+      - alertname: EdgeHitRatioDropped
+        eval_time: 145m
+        exp_alerts:
+          - exp_labels: {severity: warning, host: cookie}
+            exp_annotations: {summary: "the hit ratio of cookie is 34 points below that of the last day, mostly because of set-cookie"}
+          - exp_labels: {severity: warning, host: errors}
+            exp_annotations: {summary: "the hit ratio of errors is 67 points below that of the last day, mostly because of 5xx"}
+          - exp_labels: {severity: warning, host: purged}
+            exp_annotations: {summary: "the hit ratio of purged is 42 points below that of the last day, mostly because of cacheable-miss"}
+  - name: alerts name the node
+    interval: 1m
+    input_series:
+      - {series: 'up{job="edge",instance="10.0.0.3:8081"}', values: "1x4 0x60"}
+      - {series: 'edge_node_info{instance="10.0.0.3:8081",node="sin-1"}', values: "1x4 stale"}
+      - {series: 'edge_node_info{instance="10.0.0.1:8081",node="fra-1"}', values: "1x60"}
+      - {series: 'edge_purge_converging{instance="10.0.0.1:8081"}', values: "2x60"}
+      - {series: 'edge_cluster_members{instance="10.0.0.1:8081",status="dead"}', values: "2x60"}
+      - {series: 'edge_cluster_member_unreachable{instance="10.0.0.1:8081",member="fra-1"}', values: "0x60"}
+      - {series: 'edge_cluster_member_unreachable{instance="10.0.0.1:8081",member="sin-1"}', values: "1x40 0x20"}
+      - {series: 'edge_cluster_member_unreachable{instance="10.0.0.1:8081",member="iad-1"}', values: "1x40 0x20"}
+    promql_expr_test:
+      - expr: count(edge:node:info)
+        eval_time: 30m
+        exp_samples: [{value: 2}]
+    alert_rule_test:
+      - alertname: EdgeDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "10.0.0.3:8081", job: edge}
+            exp_annotations: {summary: "sin-1 does not respond on its admin listener"}
+      - alertname: EdgeNodesDead
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "10.0.0.1:8081", status: dead}
+            exp_annotations: {summary: "fra-1 reports 2 dead nodes; it cannot reach iad-1, sin-1"}
+      - alertname: EdgePurgesNotConverging
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "10.0.0.1:8081"}
+            exp_annotations: {summary: "2 purges created on fra-1 are not confirmed on all nodes; it cannot reach iad-1, sin-1"}
+      - alertname: EdgeNodesDead # both are declared gone
+        eval_time: 50m
+        exp_alerts: []
