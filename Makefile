@@ -18,10 +18,10 @@ FUZZTIME ?= 10s
 SOAKTIME ?= 10m
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package image release install run quick test test-full soak check check-basic check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz setup setup-full deploy-test clean
+.PHONY: help build dist package image release install run quick test test-full test-kubernetes soak check check-basic check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz setup setup-full deploy-test clean
 
 help: ## print this list
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## build bin/edge and bin/origin
 	@mkdir -p bin
@@ -65,7 +65,11 @@ test: setup ## set up, check the style, run unit and end-to-end tests (under 15 
 # .ci/run sets EDGE_FULL_LIST to a file, in which make test lists the end-to-end tests that
 # EDGE_FULL changes. make test-full then omits everything that make test has done.
 test-full: export EDGE_FULL = 1
-test-full: setup setup-full $(if $(EDGE_FULL_LIST),,check) check-modules race deploy-test $(if $(EDGE_FULL_LIST),e2e-listed,e2e) ## like test, plus the race detector and the slow tests
+test-full: setup setup-full $(if $(EDGE_FULL_LIST),,check) check-modules race deploy-test test-kubernetes $(if $(EDGE_FULL_LIST),e2e-listed,e2e) ## like test, plus the race detector and the slow tests
+
+test-kubernetes: ## run docs/guides/kubernetes.md on a real cluster of three nodes; needs root, cgroup v1 and micromamba
+	@tools/setup.sh kubernetes
+	cd deploy/test && $(GOTEST) -count=1 -timeout 30m -v ./kubernetes
 
 soak: export EDGE_SOAK = $(SOAKTIME)
 soak: setup build ## long kill, flood and endurance runs, SOAKTIME each (default 10m)
@@ -129,7 +133,7 @@ check-modules:
 	cd tools && $(GOTEST) ./...
 
 deploy-test:
-	cd deploy/test && $(GO) test ./...
+	cd deploy/test && $(GO) test .
 
 # The slow tests are busier, so they keep the default of one to a core.
 e2e:

@@ -401,8 +401,8 @@ func TestDocumentsShowRealKeys(t *testing.T) {
 		}
 		for _, block := range regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$").FindAllSubmatch(text, -1) {
 			if bytes.HasPrefix(block[1], []byte("scrape_configs:")) || bytes.Contains(block[1], []byte("ansible_host:")) ||
-				bytes.Contains(block[1], []byte("htp:")) {
-				continue // files of Prometheus and Ansible, and the example of errors
+				bytes.Contains(block[1], []byte("htp:")) || bytes.HasPrefix(block[1], []byte("# in kustomization.yaml")) {
+				continue // files of Prometheus, Ansible and kustomize, and the example of errors
 			}
 			n++
 			d := newDecoder(file, func(name string) (string, bool) { return "1", !strings.HasSuffix(name, "_FILE") })

@@ -169,7 +169,7 @@ func TestManual(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"package", m.installPackage}, {"source", m.installSource}, {"serve", m.serve}, {"purge", m.purge}, {"tokens", m.tokens}, {"cluster", func(t *testing.T) { m.cluster(t, lan) }},
-		{"dns", m.dns}, {"operating", m.operating}, {"upgrade", m.upgrade}, {"sockets", m.sockets}, {"kubernetes", m.kubernetes},
+		{"dns", m.dns}, {"operating", m.operating}, {"upgrade", m.upgrade}, {"sockets", m.sockets},
 	} {
 		if !t.Run(part.name, part.run) {
 			t.Log(m.says(t, "/", "journalctl --no-pager -n 30 -u edge -u dns -u home || true"))
@@ -184,9 +184,9 @@ func TestManual(t *testing.T) {
 	}
 }
 
-// takeTypedElsewhere marks the blocks that the other tests of this package take.
+// takeTypedElsewhere marks the blocks that the other tests of this package, and make test-kubernetes, take.
 func (m *manual) takeTypedElsewhere(t *testing.T) {
-	files, _ := filepath.Glob("*_test.go")
+	files := slices.Concat(sure(filepath.Glob("*_test.go")), sure(filepath.Glob("../deploy/test/kubernetes/*_test.go")))
 	call := regexp.MustCompile(`\.take\(\S*t, "([\w-]+\.md)", (.*)`)
 	for _, file := range files {
 		for _, found := range call.FindAllStringSubmatch(readText(t, file), -1) {
@@ -418,18 +418,4 @@ func (m *manual) sockets(t *testing.T) {
 	wantAll(t, m.says(t, "/", "edge get --repeat 2 https://www.example.com/"), "hit")
 	// While it is restarted clients wait.
 	m.says(t, "/", "systemctl restart --no-block edge; for i in $(seq 20); do curl -sf -m 20 -o /dev/null http://www.example.com/ || exit 1; done")
-}
-
-// kubernetes writes an overlay and renders it by the kustomize that kubectl has; what it
-// holds is decoded by deploy/test. There is no cluster to apply it to.
-func (m *manual) kubernetes(t *testing.T) {
-	commands := strings.Split(strings.TrimSpace(m.take(t, "install.md", "kubectl apply")), "\n")
-	m.says(t, clone, commands[0])
-	overlay, ok := strings.CutPrefix(commands[len(commands)-1], "kubectl apply -k ")
-	if !ok {
-		t.Fatalf("the last command is %s", commands[len(commands)-1])
-	}
-	need(t, "kubectl")
-	wantAll(t, m.says(t, clone, commands[1]+" --dry-run=client"), "namespace/edge created")
-	wantAll(t, m.says(t, clone, "kubectl kustomize "+overlay), "kind: DaemonSet", "namespace: edge", `edge: "true"`, "https://origin.example.com")
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# setup.sh test|full|bench: installs the Debian packages that tests or benchmarks
+# setup.sh test|full|kubernetes|bench: installs the Debian packages that tests or benchmarks
 # need, if permitted. Otherwise it lists the tests that will be skipped.
 set -euo pipefail
 
@@ -40,6 +40,14 @@ iperf3 iperf3 layer 4 tests with iperf3
 gtlsserver ngtcp2-server layer 4 tests with QUIC
 zsync zsync the test of updates with zsync
 rpm rpm tests of the packages'
+kubernetes_needs='containerd containerd tests on Kubernetes
+runc runc tests on Kubernetes
+/usr/lib/cni/bridge containernetworking-plugins tests on Kubernetes
+conntrack conntrack tests on Kubernetes
+xtables-legacy-multi iptables tests on Kubernetes
+ip iproute2 tests on Kubernetes
+busybox busybox-static tests on Kubernetes
+skopeo skopeo tests on Kubernetes'
 bench_needs='nginx nginx-light the comparison with nginx
 haproxy haproxy the comparison with HAProxy
 /usr/lib/nginx/modules/ngx_stream_module.so libnginx-mod-stream the layer 4 comparison with nginx
@@ -53,8 +61,9 @@ gdnsd gdnsd the comparison with gdnsd'
 case "${1:-}" in
 test) needs=$test_needs ;;
 full) needs=$full_needs ;;
+kubernetes) needs=$kubernetes_needs ;;
 bench) needs=$bench_needs ;;
-*) echo "usage: tools/setup.sh test|full|bench" >&2; exit 2 ;;
+*) echo "usage: tools/setup.sh test|full|kubernetes|bench" >&2; exit 2 ;;
 esac
 
 PATH=$PATH:/usr/sbin:/sbin
