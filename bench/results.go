@@ -50,11 +50,23 @@ func (r *result) markdown(common *result) string {
 	if r.Note != "" {
 		fmt.Fprintf(&b, "\n%s\n", r.Note)
 	}
-	fmt.Fprintf(&b, "\n`%s`", r.Command)
+	command := r.Command
+	if common != nil {
+		command = strings.TrimSuffix(command, common.timing())
+	}
+	fmt.Fprintf(&b, "\n`%s`", command)
 	if conditions := r.conditions(common); conditions != "" {
 		fmt.Fprintf(&b, " (%s)", conditions)
 	}
 	return b.String() + "\n"
+}
+
+// timing returns the flags at the end of the command that set rounds and durations, with a leading space.
+func (r *result) timing() string {
+	if i := strings.Index(r.Command, " -rounds "); i >= 0 {
+		return r.Command[i:]
+	}
+	return ""
 }
 
 // conditions lists the date, machine and versions of a result that differ from those of common.
@@ -133,6 +145,9 @@ func page(all []*result) string {
 	common := *all[0]
 	common.Load = 0
 	text := pageHead + summary(all) + pageMethod + common.conditions(nil) + ".\n"
+	if timing := common.timing(); timing != "" {
+		text += "Add `" + timing[1:] + "` to each `go run` command that has no `-rounds`.\n"
+	}
 	for _, r := range all {
 		text += "\n" + r.markdown(&common)
 	}
