@@ -212,8 +212,8 @@ func beginUpload(t *testing.T, c *client) (finish func()) {
 }
 
 // beginRequest sends all but the end of a request's header, which keeps the connection with the
-// current process. finish completes it and returns the response.
-func beginRequest(t *testing.T, n *node, method, path string) (finish func() answer) {
+// current process, and then more. finish sends an empty line and returns the response.
+func beginRequest(t *testing.T, n *node, method, path string, more ...string) (finish func() answer) {
 	t.Helper()
 	conn := sure(net.Dial("tcp", n.http))
 	t.Cleanup(func() { conn.Close() })
@@ -227,7 +227,7 @@ func beginRequest(t *testing.T, n *node, method, path string) (finish func() ans
 		return answer{resp, string(body)}
 	}
 	// The response to the first request shows that the process has the connection.
-	fmt.Fprintf(conn, "GET /first HTTP/1.1\r\nHost: %s\r\n\r\n%s %s HTTP/1.1\r\nHost: %[1]s\r\n", n.http, method, path)
+	fmt.Fprintf(conn, "GET /first HTTP/1.1\r\nHost: %s\r\n\r\n%s %s HTTP/1.1\r\nHost: %[1]s\r\n%[4]s", n.http, method, path, strings.Join(more, ""))
 	read()
 	return func() answer {
 		io.WriteString(conn, "\r\n")

@@ -190,9 +190,13 @@ func TestRestartOverlap(t *testing.T) {
 	}
 	publish("first")
 	visitor := newClient(t, n, "h1")
-	visitor.get(t, "/") // leaves an idle connection to the old process
-	post, purge := beginRequest(t, n, "POST", "/a"), beginRequest(t, n, "PURGE", "/b")
+	visitor.get(t, "/")                                                   // leaves an idle connection to the old process
+	post := beginRequest(t, n, "POST", "/a", "Content-Length: 2\r\n\r\n") // only its body is late
+	purge, late := beginRequest(t, n, "PURGE", "/b"), beginRequest(t, n, "GET", "/c")
 	n.restart(t)
+	if a := purge(); a.StatusCode != http.StatusServiceUnavailable || a.Header.Get("Retry-After") == "" {
+		t.Errorf("the old process cannot purge, but responded with %s: %s", a.Status, a.body)
+	}
 
 	publish("second")
 	req := visitor.request(t, "GET", "/", nil)
@@ -210,8 +214,9 @@ func TestRestartOverlap(t *testing.T) {
 		now, _ := n.fetch(t, "/a")
 		return now > before
 	})
-	if a := purge(); a.StatusCode != http.StatusServiceUnavailable || a.Header.Get("Retry-After") == "" {
-		t.Errorf("the old process cannot purge, but responded with %s: %s", a.Status, a.body)
+	eventually(t, "the old process refuses requests", func() bool { return strings.Contains(n.output.String(), "further requests are refused") })
+	if a := late(); a.StatusCode != http.StatusServiceUnavailable || a.Header.Get("Retry-After") == "" || !a.Close {
+		t.Errorf("the old process no longer knows who has access, but responded with %s: %s", a.Status, a.body)
 	}
 }
 
@@ -261,6 +266,30 @@ func TestLongDownloadsBlockNoRestartOrStop(t *testing.T) {
 
 	noError(t, syscall.Kill(pid, syscall.SIGTERM))
 	eventually(t, "all processes exit", func() bool { return len(n.processes()) == 0 })
+}
+
+func TestNodeCanStartAsSoonAsItHasStopped(t *testing.T) {
+	t.Parallel()
+	n, _ := startRestartable(t, restartConfigFor(startOrigin(t), "drain_timeout: 5m", "drain_timeout: 2s, restart_timeout: 10m"))
+	beginDownload(t, newClient(t, n, "h3"), "/video/40MB.bin", 40_000_000)
+	pid := n.restart(t)
+	noError(t, syscall.Kill(pid, syscall.SIGTERM))
+	eventually(t, "the node stops", func() bool { return !slices.Contains(n.processes(), pid) })
+	noError(t, sure(net.ListenPacket("udp", n.https)).Close())
+}
+
+func TestDownloadKeepsNoPortFromALaterRestart(t *testing.T) {
+	t.Parallel()
+	o := startOrigin(t)
+	n, file := startRestartable(t, restartConfigFor(o))
+	finish := beginDownload(t, newClient(t, n, "h1"), "/video/40MB.bin", 40_000_000)
+	writeFile(t, file, n.fill(restartConfigFor(o, "server:", "server:\n  http3: false")))
+	n.restart(t)
+	eventually(t, "the UDP port is free", func() bool {
+		socket, err := net.ListenPacket("udp", n.https)
+		return err == nil && socket.Close() == nil
+	})
+	finish()
 }
 
 func TestOldProcessExitsIfTheNodeIsKilled(t *testing.T) {

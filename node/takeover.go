@@ -26,8 +26,9 @@ import (
 
 const (
 	predecessorPoll = 20 * time.Millisecond
-	// predecessorExitWait is how long a node that stops waits for recalled processes.
-	predecessorExitWait = time.Second
+	// predecessorExitWait is how long a node that stops waits for recalled processes after its own
+	// drain_timeout. Theirs can begin 2 s later.
+	predecessorExitWait = 3 * time.Second
 )
 
 // acquireData locks the data directory, or waits until the predecessor hands it over.
@@ -98,10 +99,14 @@ func (n *node) dismissPredecessor() {
 	n.restarts.predecessor.Recall(overtimeProcessesMax)
 }
 
-// stopPredecessors ends the overtime of all old processes, which would keep the UDP ports from the next start.
+// stopPredecessors ends the overtime of all old processes and waits for them, because they would keep
+// the UDP ports from the next start. A recent one may still have a part of its drain_timeout.
 func (n *node) stopPredecessors() {
 	old := n.restarts.predecessor
 	old.Recall(0)
+	for old.Draining() > 0 && n.server.DrainTime().Err() == nil {
+		<-time.After(predecessorPoll)
+	}
 	for end := time.Now().Add(predecessorExitWait); old.Draining() > 0 && time.Now().Before(end); {
 		<-time.After(predecessorPoll)
 	}

@@ -7,12 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
+	"net/netip"
 	"os"
 	"strings"
 	"time"
 
+	"edgecdn/access"
 	"edgecdn/certs"
 	"edgecdn/internal/listen"
+	"edgecdn/route"
 )
 
 const (
@@ -24,6 +28,8 @@ const (
 	// LastRequestWindow is how long requests can still arrive once the drain after a handover has begun:
 	// handoverGrace, the engines' wait for a connection's first request, and the round trip of a GOAWAY.
 	LastRequestWindow = handoverGrace + 6*time.Second
+	// refusalLead is how much earlier requests are refused, because the new process starts its clock first.
+	refusalLead = 500 * time.Millisecond
 )
 
 func unixKey(path string) listen.Key {
@@ -104,6 +110,28 @@ func (s *Server) HandOver(overtime context.Context) {
 	}
 	s.gate.Connections.Retire()
 }
+
+func (s *Server) refuseRequests() {
+	s.outdated.Store(true)
+	s.log.Info("restart: further requests are refused by this process", "requests", s.gate.Inflight())
+}
+
+// refuseLate wraps gate.Hooks.Access. A client can delay a request beyond LastRequestWindow, behind a
+// download or with a slow header, and by then a reload may have revoked its access.
+func (s *Server) refuseLate(check accessCheck) accessCheck {
+	if check == nil {
+		return nil // gate.New reports it
+	}
+	return func(r *route.Route, method string, client netip.Addr) access.Verdict {
+		if s.outdated.Load() {
+			return access.Verdict{Action: access.Deny, Status: http.StatusServiceUnavailable, RetryAfter: time.Second,
+				Reason: "the node has restarted: send the request again on a new connection"}
+		}
+		return check(r, method, client)
+	}
+}
+
+type accessCheck = func(*route.Route, string, netip.Addr) access.Verdict
 
 // awaitReconnects waits until no connection is left, for at most handoverGrace.
 func (s *Server) awaitReconnects() {
