@@ -49,6 +49,12 @@ func (s *Site) restore() error {
 		s.sites.stats.ReadErrors.Add(1)
 		s.sites.log.Error("publish: cannot list a site's files; they count as missing", "err", err)
 	}
+	var restrictions string
+	if err := s.readJSON(restrictionsFile, &restrictions); err == nil {
+		s.restrictions.Store(&restrictions)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		s.restrictions.Store(new("unreadable"))
+	}
 	var head Head
 	var second spare
 	headErr, spareErr := s.readJSON(headFile, &head), s.readJSON(spareFile, &second)

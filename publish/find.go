@@ -109,6 +109,9 @@ func (s *Sites) catchUpUnserved(ctx context.Context) {
 }
 
 func (s *Site) find(ctx context.Context, r Request) (Found, error) {
+	if !s.acceptRestrictions(ctx) {
+		return Found{}, errUnconfirmed
+	}
 	if s.onlyStaged(r.Path) {
 		// The page that links here may come from a node that has already switched.
 		s.sites.refresh()

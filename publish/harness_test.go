@@ -53,6 +53,8 @@ type testNode struct {
 	part      atomic.Int32 // of a partition
 	alone     bool         // it knows no node outside its part; under cluster.mu
 	announced Head         // under cluster.mu
+
+	restrictions map[string]string // by the first name of a host; under cluster.mu
 }
 
 func inCluster(t *testing.T, size int, test func(t *testing.T, nodes []*testNode)) {
@@ -93,6 +95,10 @@ func (n *testNode) start() {
 	}
 	sites.now = func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) }
 	sites.Apply(n.cfg, n.cluster.hosts)
+	sites.SetRestrictions(func(name string) (restrictions string) {
+		n.set(func() { restrictions = n.restrictions[name] })
+		return restrictions
+	})
 	sites.EnablePreviews(n.cfg.Previews != PreviewConfig{})
 	ctx, cancel := context.WithCancel(t.Context())
 	n.set(func() { n.Sites, n.ctx, n.peer.Reachable, n.peer.Dead = sites, ctx, true, false })

@@ -6,6 +6,7 @@ package publish
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"net"
 	"slices"
@@ -29,6 +30,8 @@ type hostTable struct {
 	// kept has the names that the previous configuration had too, except those of hosts that
 	// combine names of several previous entries.
 	kept map[string]bool
+	// previousEntry numbers the entries of the previous configuration from 1, by name.
+	previousEntry map[string]int
 }
 
 // follow compares the table with the entries of the previous configuration.
@@ -39,7 +42,7 @@ func (t *hostTable) follow(previous [][]string) {
 			entryOf[strings.ToLower(name)] = i + 1
 		}
 	}
-	t.kept = map[string]bool{}
+	t.kept, t.previousEntry = map[string]bool{}, entryOf
 	for _, h := range t.all {
 		known := slices.DeleteFunc(slices.Clone(h.names), func(name string) bool { return entryOf[name] == 0 })
 		combines := slices.ContainsFunc(known, func(name string) bool { return entryOf[name] != entryOf[known[0]] })
@@ -114,7 +117,7 @@ func (s *Sites) Apply(cfg Config, hosts [][]string, previewNames ...string) {
 	s.previousHosts = hosts
 	if s.hasJoined() {
 		s.keepServedSites(table)
-		s.copySplitSites(table)
+		s.copySplitSites(context.Background(), table)
 	}
 	s.bind(table)
 	for _, site := range s.Published() {

@@ -83,12 +83,14 @@ type Sites struct {
 	survey            survey
 	rules             ruleCache
 
-	previousHosts [][]string // of the last Apply
+	previousHosts  [][]string               // of the last Apply
+	restrictionsOf func(name string) string // see SetRestrictions; nil for previews
 
 	previews *previewSet // shared by both Sites of a node
 
 	refreshing chan struct{} // a lock
 	refreshed  time.Time     // when the last refresh began
+	responded  []string      // the peers that responded to it
 
 	mu  sync.Mutex
 	all map[string]*Site
@@ -212,19 +214,20 @@ func (s *Sites) run(ctx context.Context) {
 		}
 		work.Go(func() { s.surveyPeers(ctx) })
 	}
-	s.copySplitSites(s.hosts.Load())
+	s.copySplitSites(ctx, s.hosts.Load())
 	close(s.joined)
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	slots := make(chan struct{}, maintainersMax)
 	for {
-		s.copySplitSites(s.hosts.Load())
+		s.copySplitSites(ctx, s.hosts.Load())
 		s.NotReady() // sets started even if nobody checks readiness
 		if s.node.ReadinessChanged != nil {
 			s.node.ReadinessChanged()
 		}
 		for _, site := range s.list() {
 			site.announce()
+			site.acceptRestrictions(ctx) // now, because the other nodes may be away at the next request
 			if site.claimMaintenance() {
 				work.Go(func() {
 					slots <- struct{}{}

@@ -7,6 +7,7 @@ package publish
 // changes: the last to reload decides.
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"strings"
@@ -22,16 +23,21 @@ func (s *Sites) pendingCopies(table *hostTable) (sites, from map[*host]*Site) {
 // copySplitSites gives a host that was split off another its own copy of their site. Each node
 // copies by itself; if they copy different states, those merge as usual. A node that may lack the
 // latest state waits, because it cannot tell a split from a name that was removed and reused.
-func (s *Sites) copySplitSites(table *hostTable) {
+func (s *Sites) copySplitSites(ctx context.Context, table *hostTable) {
 	if len(table.all) == 0 {
 		return
 	}
 	if _, minority := s.peersWithout(nil); minority || s.isolated() {
 		return
 	}
-	sites, pending := s.pendingCopies(table)
+	_, pending := s.pendingCopies(table)
+	latest := map[*Site]bool{}
+	for _, from := range pending {
+		latest[from] = latest[from] || from.wasRestricted() && from.isLatest(ctx)
+	}
+	sites, pending := s.pendingCopies(table) // a later state may have other names
 	for h, from := range pending {
-		if !from.copying.Load() && !from.behind.Load() {
+		if !from.copying.Load() && !from.behind.Load() && (latest[from] || !from.wasRestricted()) {
 			sites[h].report(sites[h].copyFrom(from, h.names))
 		}
 	}

@@ -48,30 +48,34 @@ func pause(ctx context.Context, d time.Duration) bool {
 }
 
 // refresh learns the heads that reachable peers have now. Concurrent callers share a round.
-func (s *Sites) refresh() {
+// It returns the peers that responded.
+func (s *Sites) refresh() []string {
 	called := time.Now()
 	s.refreshing <- struct{}{}
 	defer func() { <-s.refreshing }()
-	if s.refreshed.After(called) {
-		return
+	if !s.refreshed.After(called) {
+		s.refreshed = time.Now()
+		s.responded = s.fetchHeads(context.Background(), s.sources(""))
 	}
-	s.refreshed = time.Now()
-	s.fetchHeads(context.Background(), s.sources(""))
+	return s.responded
 }
 
-func (s *Sites) fetchHeads(ctx context.Context, peers []string) {
+func (s *Sites) fetchHeads(ctx context.Context, peers []string) (responded []string) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 	var asked sync.WaitGroup
-	for _, peer := range peers {
+	responded = make([]string, len(peers))
+	for i, peer := range peers {
 		asked.Go(func() {
 			if err := s.call(ctx, peer, opHeads, message{}); err == nil || errors.Is(err, errCannotPublish) {
+				responded[i] = peer
 				s.survey.responded(peer)
 				s.wake()
 			}
 		})
 	}
 	asked.Wait()
+	return slices.DeleteFunc(responded, func(peer string) bool { return peer == "" })
 }
 
 // Learn takes a head that the cluster announced.

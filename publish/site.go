@@ -35,6 +35,8 @@ type Site struct {
 
 	current      atomic.Pointer[snapshot] // written under mu
 	cacheVersion atomic.Pointer[string]
+	// restrictions identifies the access checks that the site was last served with; nil if unknown.
+	restrictions atomic.Pointer[string]
 	known        atomic.Bool   // something was published, here or on another node
 	behind       atomic.Bool   // heard is not empty; written under mu
 	damaged      atomic.Bool   // the saved state is unreadable, and there is no current one

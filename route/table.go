@@ -20,6 +20,8 @@ type Table struct {
 	secrets  map[*host]Secrets
 
 	addressPurges addressPurges
+
+	restrictions map[string]string // by configured name; see Restrictions
 }
 
 // host is one compiled Host. Paths are normalised patterns without "/*".
@@ -76,6 +78,7 @@ func NewTable(hosts []Host) (*Table, error) {
 		}
 	}
 	t.collectSecrets()
+	t.collectRestrictions(hosts)
 	return t, t.compileAddressPurges(hosts)
 }
 

@@ -1,0 +1,101 @@
+package publish
+
+// Under which access checks a site may be served. A name can lose a private site and then be
+// given to a public host. A node that missed the first step must not serve that site, so it
+// applies other checks to a restricted site only when it knows that it has the latest state.
+
+import (
+	"context"
+	"slices"
+)
+
+// restrictionsFile is in the directory of a site. It has Site.restrictions.
+const restrictionsFile = "restrictions.json"
+
+var errUnconfirmed = failure{ErrUnavailable, "the host's access settings have changed, and the site may have been removed meanwhile: " +
+	"this node serves it once it reaches more than half of the cluster and has the latest state"}
+
+// SetRestrictions gives a function that identifies the access checks of the host with a configured
+// name, and returns "" if it has none. Call it once, after the first Apply and before Run.
+func (s *Sites) SetRestrictions(of func(name string) string) {
+	s.restrictionsOf = of
+	table := s.hosts.Load()
+	_, pending := s.pendingCopies(table)
+	for _, site := range pending {
+		if site.restrictions.Load() == nil {
+			s.ruleOutSplit(table, site)
+		}
+	}
+	s.bind(nil)
+}
+
+// ruleOutSplit is for a site of an older release, whose state may list a removed name. If its names were
+// in separate entries and there is no copy, one entry has only now become published, and nothing says
+// which. So one host keeps the site, a restricted one if possible, with those that have the same checks.
+func (s *Sites) ruleOutSplit(table *hostTable, site *Site) {
+	names := table.namesOf(site)
+	if len(names) == 0 {
+		return // the site was pending for several hosts
+	}
+	restrictions := func(name string) string { return s.restrictionsOf(table.byName[name].names[0]) }
+	keeper := names[0]
+	if slices.Contains(names, site.firstName()) {
+		keeper = site.firstName()
+	}
+	if i := slices.IndexFunc(names, func(name string) bool { return restrictions(name) != "" }); i >= 0 && restrictions(keeper) == "" {
+		keeper = names[i]
+	}
+	for _, name := range names {
+		if table.previousEntry[name] != table.previousEntry[keeper] && restrictions(name) != restrictions(keeper) {
+			table.kept[name] = false
+		}
+	}
+}
+
+// wasRestricted reports whether the site was last served with access checks.
+func (s *Site) wasRestricted() bool {
+	last := s.restrictions.Load()
+	return last != nil && *last != ""
+}
+
+// acceptRestrictions reports whether the site may be served with the access checks that its host
+// has now, and records them if so. If they have changed, it asks the other nodes.
+func (s *Site) acceptRestrictions(ctx context.Context) bool {
+	h := s.host()
+	if h == nil || len(h.names) == 0 || s.sites.restrictionsOf == nil || s.head() == (Head{}) {
+		return true
+	}
+	now := s.sites.restrictionsOf(h.names[0])
+	if last := s.restrictions.Load(); last != nil && *last == now {
+		return true
+	}
+	if s.wasRestricted() && len(s.current.Load().Versions) > 0 && (!s.isLatest(ctx) || s.host() != h) {
+		s.invalidateCache()
+		return false
+	}
+	s.disk.Lock()
+	defer s.disk.Unlock()
+	s.restrictions.Store(&now)
+	_ = s.writeJSON(restrictionsFile, now) // after a failure, the next start asks the other nodes again
+	return true
+}
+
+// isLatest loads the states that more than half of the nodes have, and reports whether it could.
+// Half is not enough, because the other half can confirm a change.
+func (s *Site) isLatest(ctx context.Context) bool {
+	if s.sites.node.Cluster == nil {
+		return true
+	}
+	responded, lead := s.sites.refresh(), 1
+	for _, p := range s.sites.peers() {
+		if slices.Contains(responded, p.Name) {
+			lead++
+		} else if !p.Out {
+			lead--
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	_, err := s.catchUp(ctx)
+	return err == nil && lead > 0 && !s.sites.isolated()
+}

@@ -1,0 +1,121 @@
+package publish
+
+import (
+	"fmt"
+	"os"
+	"testing"
+	"time"
+)
+
+// restrict gives the hosts of a node their access checks, as pairs of a name and its checks.
+func (n *testNode) restrict(pairs ...string) {
+	n.set(func() {
+		n.restrictions = map[string]string{}
+		for i := 0; i < len(pairs); i += 2 {
+			n.restrictions[pairs[i]] = pairs[i+1]
+		}
+	})
+}
+
+func (c *testCluster) restrict(pairs ...string) {
+	for _, n := range c.nodes {
+		n.restrict(pairs...)
+	}
+	wait(2 * time.Second)
+}
+
+func TestCutOffNodeKeepsARemovedSiteFromTheNextHost(t *testing.T) {
+	for _, size := range []int{2, 3} {
+		for _, next := range []string{"", "another password"} {
+			t.Run(fmt.Sprint(size, " nodes, then ", next), func(t *testing.T) {
+				inCluster(t, size, func(t *testing.T, nodes []*testNode) {
+					a, away, c := nodes[0], nodes[size-1], nodes[0].cluster
+					c.restrict(testHost, "password")
+					a.publish("index.html", "private")
+					wait(2 * time.Second)
+					c.split(away)
+					a.change(Change{Action: Remove})
+					away.want("", "private") // to those who have the password
+
+					c.restrict(testHost, next)
+					away.want("", "error")
+					away.stop()
+					away.start()
+					away.want("", "error")
+					c.split()
+					away.want("", "404")
+				})
+			})
+		}
+	}
+}
+
+func TestCutOffNodeTakesNoReusedNameForASplit(t *testing.T) {
+	for _, size := range []int{2, 3} {
+		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
+			inBothOrders(t, size, func(t *testing.T, c *testCluster) {
+				away := c.nodes[size-1]
+				c.restrict(intranet, "password", testHost, "password")
+				c.split(away)
+				for _, n := range c.nodes[:size-1] {
+					n.Apply(n.cfg, [][]string{{intranet}})
+				}
+				wait(time.Second)
+				away.stop()
+				c.hosts = [][]string{{intranet}, {testHost}}
+				c.restrict(intranet, "password")
+				away.start()
+				c.configure(c.hosts...)
+				if got := away.get(""); got != "404" && got != "error" {
+					t.Errorf("the public host serves %q", got)
+				}
+				c.split()
+				wait(2 * time.Second)
+				c.wantSites("private", "404")
+			})
+		})
+	}
+}
+
+func TestChangedRestrictionsKeepTheSite(t *testing.T) {
+	inBothOrders(t, 3, func(t *testing.T, c *testCluster) {
+		away := c.nodes[2]
+		c.split(away)
+		c.restrict(intranet, "password", testHost, "password")
+		away.want("", "private") // it was public
+		for _, n := range c.nodes {
+			n.restrict()
+		}
+		c.nodes[0].want("", "private")
+		away.want("", "error")
+		c.split()
+		away.want("", "private")
+
+		c.restrict(intranet, "password", testHost, "password")
+		c.configure([]string{intranet}, []string{testHost})
+		c.restrict(intranet, "password")
+		c.wantSites("private", "private")
+	})
+}
+
+// The state of an older release lists a name that was removed and then had an origin.
+func TestNameBecomesPublishedWithTheUpgrade(t *testing.T) {
+	for _, split := range []bool{false, true} {
+		t.Run(fmt.Sprint("split: ", split), func(t *testing.T) {
+			inBothOrders(t, 1, func(t *testing.T, c *testCluster) {
+				a := c.nodes[0]
+				a.stop()
+				os.Remove(a.served().file(restrictionsFile))
+				c.hosts = [][]string{{intranet}, {testHost}}
+				want := "private"
+				if !split {
+					a.previousHosts, want = c.hosts, "404"
+				}
+				a.restrict(intranet, "password")
+				a.start()
+				wait(time.Second)
+				c.wantSites("private", want)
+			})
+		})
+	}
+}
