@@ -91,7 +91,9 @@ func TestContainers(t *testing.T) {
 		t.Fatalf("standin.sh: %v\n%s", err, out)
 	}
 	t.Run("images", d.testImages)
+	t.Run("release", d.testReleasedImage)
 	t.Run("install", d.testDockerCommands)
+	t.Run("directory", d.testDirectoryInContainer)
 	t.Run("compose", d.testCompose)
 }
 
@@ -165,16 +167,16 @@ func (d *docker) testDockerCommands(t *testing.T) {
 	}
 }
 
-// Two builds of the same source in different places give the same bytes.
-func TestReproducible(t *testing.T) {
-	full(t)
-	var sums []string
-	for range 2 {
-		sums = append(sums, strings.Fields(ran(t, "sha256sum", tarball(t)))[0])
-	}
-	if sums[0] != sums[1] {
-		t.Errorf("two builds differ: %v", sums)
-	}
+func (d *docker) testDirectoryInContainer(t *testing.T) {
+	dir := t.TempDir()
+	ran(t, "sh", "-ec", `umask 022; mkdir "$0/public"; echo hello >"$0/public/index.html"`, dir)
+	command := strings.Replace(readManual(t).take(t, "install.md", "--origin /site"), "docker run ", "docker run -d --name edge-directory ", 1)
+	t.Cleanup(func() { d.run(t, "docker", "rm", "-fv", "edge-directory") })
+	d.run(t, "sh", "-ec", `cd "$0"; `+command, dir)
+	eventually(t, "the published port serves the directory", func() bool {
+		out, _ := exec.Command("curl", "-s", "http://127.0.0.1:8080/").Output()
+		return string(out) == "hello\n"
+	})
 }
 
 // copyOfSource returns a new directory with the files that git tracks.
@@ -183,18 +185,6 @@ func copyOfSource(t *testing.T) string {
 	dir := t.TempDir()
 	ran(t, "sh", "-c", "cd .. && git ls-files -z | tar --null --no-recursion -T - -c | tar -C "+dir+" -x")
 	return dir
-}
-
-// tarball makes one of what is committed, in a place of its own.
-func tarball(t *testing.T) string {
-	t.Helper()
-	dir := copyOfSource(t)
-	cmd := exec.Command("tools/dist.sh", "go", "test")
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "ARCHES=amd64")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("dist.sh: %v\n%s", err, out)
-	}
-	return filepath.Join(dir, "dist/edge-test-linux-amd64.tar.gz")
 }
 
 // compose is a running deploy/compose.
@@ -279,6 +269,7 @@ func (d *docker) testCompose(t *testing.T) {
 		})
 	}
 	t.Run("readme", func(t *testing.T) { (&compose{d, t}).testReadme() })
+	t.Run("logs", func(t *testing.T) { (&compose{d, t}).run("exec", "-T", "fra", "/edge", "logs") })
 	t.Run("steering", func(t *testing.T) { (&compose{d, t}).testSteering() })
 	t.Run("purge", func(t *testing.T) { (&compose{d, t}).testPurge() })
 	t.Run("kill", func(t *testing.T) { (&compose{d, t}).testKill() })

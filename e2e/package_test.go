@@ -21,8 +21,12 @@ func builtPackages(t *testing.T, version string) string {
 	if _, err := os.Stat(dir); err == nil {
 		return dir
 	}
-	cmd := exec.Command("../tools/package.sh", "go", version, dir)
-	cmd.Env = append(os.Environ(), "ARCHES=amd64")
+	script := "../tools/package.sh"
+	if version == releaseVersion {
+		script = "../tools/release.sh"
+	}
+	cmd := exec.Command(script, "go", version, dir)
+	cmd.Env = releaseEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		os.RemoveAll(dir)
 		t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
