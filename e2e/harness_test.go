@@ -343,7 +343,8 @@ func writeFile(t *testing.T, name, text string) {
 	}
 }
 
-// start starts the node, or starts it again, and waits until it is ready.
+// start starts the node, or starts it again, and waits until it is ready. It does not wait for
+// the node to rejoin its cluster, so that tests also reach it while it is fenced.
 func (n *node) start(t *testing.T) {
 	t.Helper()
 	n.process = startWith(t, n.dir, n.files, n.program, n.args...)
@@ -351,18 +352,25 @@ func (n *node) start(t *testing.T) {
 		if !n.running() {
 			t.Fatalf("edge ended: %v\n%s", n.err, tail(n.output.String(), 20))
 		}
-		return n.ready() == 200
+		status, reasons := n.readiness()
+		return status == 200 || strings.Contains(reasons, "rejoining")
 	})
 }
 
 // ready returns the status of /readyz, 0 without an answer.
 func (n *node) ready() int {
+	status, _ := n.readiness()
+	return status
+}
+
+func (n *node) readiness() (status int, body string) {
 	resp, err := http.Get("http://" + n.admin + "/readyz")
 	if err != nil {
-		return 0
+		return 0, ""
 	}
-	resp.Body.Close()
-	return resp.StatusCode
+	defer resp.Body.Close()
+	text, _ := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(text)
 }
 
 func (n *node) ca() string { return filepath.Join(n.data, "tls", "development-ca.pem") }

@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"time"
 
 	"edgecdn/admin"
 	"edgecdn/config"
@@ -15,6 +16,28 @@ import (
 func (n *node) openPeers(cfg *config.Config) {
 	n.peers = peer.New(peerConfig(cfg), peer.Hooks{Cluster: n.cluster, Purges: n.spread, Cache: n.cache, Match: n.match}, n.log)
 	n.cache.SetPeers(n.peers)
+}
+
+// rejoinWait limits how long a returning node is not ready. Its peers may be down, and it can
+// serve without them.
+const rejoinWait = 5 * time.Second
+
+// beginRejoining keeps load balancers away from a node that has started fenced. Until it has heard
+// from its peers it can use neither its cache nor theirs, so each request would reach the origin.
+// After edge restart the clients are there already, and the node stays ready.
+func (n *node) beginRejoining() {
+	if fenced, _, _ := n.spread.FenceState(); fenced && n.peers != nil && n.restarts.predecessor == nil {
+		n.state.rejoinBy.Store(new(time.Now().Add(rejoinWait)))
+	}
+}
+
+func (n *node) rejoining() bool {
+	by := n.state.rejoinBy.Load()
+	if by != nil && time.Until(*by) > 0 && !n.peers.KnowsOwners() {
+		return true
+	}
+	n.state.rejoinBy.Store(nil) // a later fence leaves the node ready
+	return false
 }
 
 func peerConfig(cfg *config.Config) peer.Config {

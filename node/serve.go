@@ -61,6 +61,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Signal) error {
 	n.restoreState()
 	n.sites.SetRestrictions(func(name string) string { return n.table.Load().Restrictions(name) })
+	n.beginRejoining()
 	t := n.tasks
 	t.requests.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory, releaseMemory)
 	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.invalidations.Run, n.spread.Run, n.runCluster, n.serveView, n.probeSelf)

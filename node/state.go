@@ -29,6 +29,8 @@ type state struct {
 	started time.Time // set once, before anybody asks
 	phase   atomic.Int32
 	drained atomic.Bool // by an operator, who can take it back
+	// rejoinBy is when a node that has started fenced stops waiting for its peers; nil once it does not wait.
+	rejoinBy atomic.Pointer[time.Time]
 	// aside is why the node is out of service until it is started again; nil: it is not. inService
 	// ends with it, by stepAside.
 	aside     atomic.Pointer[string]
@@ -67,6 +69,9 @@ func (n *node) notReady() []string {
 	}
 	if n.copyingCertificates() {
 		return []string{"copying certificates from other nodes"}
+	}
+	if n.rejoining() {
+		return []string{"rejoining the cluster"}
 	}
 	return nil
 }

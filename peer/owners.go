@@ -29,6 +29,8 @@ type view struct {
 	self    cluster.Member
 	members map[string]*member   // that are alive
 	owners  map[string][]*member // by site
+	// complete is set if this node serves and has heard the phase of each live node that shares.
+	complete bool
 }
 
 // member is a node for as long as it stays alive.
@@ -66,7 +68,7 @@ func (p *Peers) newMember(ctx context.Context, name string) *member {
 // refresh takes a new view of the cluster, and ends the requests to nodes that fell silent.
 func (p *Peers) refresh(ctx context.Context) {
 	all, old := p.hooks.Cluster.Members(), p.view.Load()
-	next := &view{members: map[string]*member{}, owners: map[string][]*member{}}
+	next := &view{members: map[string]*member{}, owners: map[string][]*member{}, complete: true}
 	for i := range all {
 		is := &all[i]
 		if is.Self {
@@ -80,6 +82,9 @@ func (p *Peers) refresh(ctx context.Context) {
 			m = p.newMember(ctx, is.Name)
 		}
 		next.members[is.Name] = m
+		if is.Self && is.Phase != cluster.Serving || !is.Self && is.Shares && !is.Stream {
+			next.complete = false
+		}
 		if is.Shares && !is.Out && is.Site != "" && is.Phase == cluster.Serving && (is.Stream || is.Self) {
 			next.owners[is.Site] = append(next.owners[is.Site], m)
 		}
@@ -103,6 +108,12 @@ func (v *view) owner(site, origin string, hash uint64) (name string) {
 		}
 	}
 	return name
+}
+
+// KnowsOwners reports whether a miss would go to its owner now. It is false for a moment after a start.
+func (p *Peers) KnowsOwners() bool {
+	_, mayAsk := p.hooks.Purges.Barrier()
+	return mayAsk && p.view.Load().complete
 }
 
 // Owner returns the node of a site that owns the response to r, which needs Scheme, Host,

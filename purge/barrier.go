@@ -23,11 +23,13 @@ func (s *Spread) Barrier() ([]byte, bool) {
 }
 
 // Await reports whether this node has reached the Barrier of another. If not yet, it calls
-// waiting once and waits until ctx ends.
+// waiting once and waits until ctx ends. It also waits for the position of a peer that has just
+// started, which may be a moment behind its first request.
 func (s *Spread) Await(ctx context.Context, from string, barrier []byte, waiting func()) bool {
 	for first := true; ; first = false {
 		s.mu.Lock()
-		reached, possible, changed := s.machine.reached(from, barrier), s.machine.mayAnswer(from), s.changed
+		reached, changed := s.machine.reached(from, barrier), s.changed
+		possible := s.machine.peers[from] != nil && s.machine.mayShare()
 		s.mu.Unlock()
 		if reached || !possible {
 			return reached

@@ -24,6 +24,18 @@ func TestBarrier(t *testing.T) {
 			t.Error("only a known peer with a readable barrier is answered")
 		}
 
+		setCompared := func(compared bool) {
+			owner.spread.mu.Lock()
+			owner.spread.machine.peers["asker"].compared = compared
+			owner.spread.mu.Unlock()
+			owner.spread.tellChange()
+		}
+		setCompared(false)
+		waited := false
+		if !await("asker", nil, func() { waited = true; setCompared(true) }) || !waited {
+			t.Error("the owner does not wait for the position of a peer that has just started")
+		}
+
 		written := make(chan struct{})
 		go asker.do(t.Context(), func() error { <-written; return nil }) // holds up the log
 		synctest.Wait()

@@ -1,0 +1,82 @@
+package e2e
+
+import (
+	"fmt"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// rejoinWait is the longest that a returning node is not ready.
+const rejoinWait = 5 * time.Second
+
+// Each node returns with its disk on a new address, and gets requests as soon as it is ready.
+// The origin sees only the page that was purged meanwhile.
+func TestRollingUpdateKeepsTheCache(t *testing.T) {
+	t.Parallel()
+	c := startSharing(t, "fra", "fra", "fra")
+	var pages []string
+	for i := range 50 {
+		pages = append(pages, fmt.Sprintf("/page/%d", i))
+	}
+	// fetches asks a node for all pages at once, and counts the requests at the origin.
+	fetches := func(n *clusterNode) int64 {
+		before := c.total.Load()
+		var all sync.WaitGroup
+		for _, page := range pages {
+			all.Go(func() {
+				if got, want := c.version(t, n, page), c.versions.of(page).Load(); got != want {
+					t.Errorf("%s%s: version %d, want %d", n.name, page, got, want)
+				}
+			})
+		}
+		all.Wait()
+		return c.total.Load() - before
+	}
+	fetches(c.nodes[0])
+
+	for i, n := range c.nodes {
+		other := c.nodes[(i+1)%len(c.nodes)]
+		eventually(t, "all objects are on disk", func() bool { return c.sum(t, "edge_store_copies_pending") == 0 })
+		n.signal(t, syscall.SIGTERM)
+		n.wait(t)
+		c.versions.of(pages[i]).Add(1)
+		if status := other.api(t, "POST", "/v1/purges", purgeOfPath(pages[i]), nil); status/100 != 2 {
+			t.Fatalf("purge: %d", status)
+		}
+		eventually(t, "the third node has the purge", func() bool {
+			return c.version(t, c.nodes[(i+2)%len(c.nodes)], pages[i]) == 1
+		})
+		moved := address(t)
+		n.edit(t, fmt.Sprintf("listen: %q", n.listen), fmt.Sprintf("listen: %q", moved))
+		n.listen = moved
+
+		started := time.Now()
+		n.start(t)
+		eventually(t, n.name+" is ready", func() bool { return n.ready() == 200 })
+		if time.Since(started) >= rejoinWait {
+			t.Logf("%s may have stopped waiting for its peers: the machine is busy", n.name)
+			c.settle(t, 1)
+		}
+		if got := fetches(n); got > 1 {
+			t.Errorf("the return of %s cost the origin %d requests, want at most the purged page", n.name, got)
+		}
+		c.settle(t, 1)
+	}
+}
+
+func TestReturningNodeBecomesReadyWithoutPeers(t *testing.T) {
+	t.Parallel()
+	c := startSharing(t, "fra", "fra")
+	for _, n := range c.nodes {
+		n.kill()
+	}
+	n, started := c.nodes[0], time.Now()
+	n.start(t)
+	c.version(t, n, "/page") // it serves those who come anyway
+	eventually(t, "it is ready", func() bool { return n.ready() == 200 })
+	if waited := time.Since(started); waited < rejoinWait || n.phase(t) != "fenced" {
+		t.Errorf("ready after %v and %s, want fenced after %v", waited, n.phase(t), rejoinWait)
+	}
+}
