@@ -23,6 +23,7 @@ for arch in ${ARCHES:-amd64 arm64}; do
 	[ -e "$work/edge-$arch" ] || build "$arch"
 	rm -rf "$work/root"
 	EDGE_NATIVE=$work/edge-$native tools/install.sh "$work/edge-$arch" /usr "$work/root"
+	find "$work/root" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} + # nFPM keeps the times of a tree
 	for format in ${FORMATS:-deb rpm}; do
 		sed -e "s|\${ROOT}|$work/root|; s|\${ARCH}|$arch|; s|\${VERSION}|$number|" deploy/package/nfpm.yaml >"$work/nfpm.yaml"
 		"$work/nfpm" package --config "$work/nfpm.yaml" --packager "$format" --target "$dist"

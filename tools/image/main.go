@@ -1,6 +1,6 @@
 // Command image writes edge's container image from finished binaries, without a daemon.
 //
-//	go -C tools run ./image -tag edge:1 -output /tmp/edge.tar /path/to/amd64/edge /path/to/arm64/edge
+//	go -C tools run ./image -tag edge:1 -output ARCHIVE AMD64_BINARY ARM64_BINARY
 //
 // The output is an OCI archive with one image per binary. The same inputs give the same bytes.
 package main
