@@ -88,7 +88,8 @@ var allowedImports = map[string][]string{
 	"internal/glob":         {},
 	"internal/h1":           {},
 	"internal/huffman":      {},
-	"server":                {"certs", "route", "access", "cache", "message", "server/gate", "server/h1", "server/h2", "server/h3", "internal/h1"},
+	"server":                {"certs", "route", "access", "cache", "message", "server/congestion", "server/gate", "server/h1", "server/h2", "server/h3", "internal/h1"},
+	"server/congestion":     {},
 	"server/gate":           {"route", "access", "access/signedurl", "cache", "message", "pool", "internal/h1"},
 	"server/h1":             {"cache", "message", "server/gate", "internal/h1"},
 	"server/h2":             {"cache", "message", "server/gate", "internal/h1", "internal/huffman"},
@@ -102,7 +103,7 @@ var leaves = []string{"relay", "internal/authority", "internal/buffers", "intern
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{
-	"github.com/quic-go/":            {"server", "server/h3", "node", "cmd/edge", "bench", "e2e"},
+	"github.com/quic-go/":            {"server", "server/congestion", "server/h3", "node", "cmd/edge", "bench", "e2e"},
 	"github.com/dgraph-io/ristretto": {"cache/store"},
 	"github.com/hashicorp/":          {"cluster"},
 	"github.com/prometheus/":         {"admin", "node"},

@@ -59,6 +59,20 @@ func TestLimitsNameRealCountersAndKeys(t *testing.T) {
 	}
 }
 
+func TestFallbackToRenoIsAProblem(t *testing.T) {
+	n, _ := startNode(t, func(http.ResponseWriter, *http.Request) {})
+	warns := func() bool {
+		return slices.ContainsFunc(n.problems(), func(p view.Problem) bool { return strings.Contains(p.What, "cannot use BBR") })
+	}
+	stats := n.server.Stats().Congestion
+	if stats.Reno.Add(1); warns() {
+		t.Error("a warning although Reno was configured")
+	}
+	if stats.Fallback.Add(1); !warns() {
+		t.Errorf("no warning: %+v", n.problems())
+	}
+}
+
 func TestLimitIsShownWhileItIsReached(t *testing.T) {
 	var w limitWatch
 	start := time.Now()

@@ -73,6 +73,7 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	emit.h1(front.H1)
 	emit.h2(front.H2)
 	emit.h3(front.H3)
+	emit.congestion(front.Congestion)
 	emit.tls(front.TLS)
 	emit.certificates(n.server.Certificates(), n.certs.Missing())
 	emit.acme(n.certs.Stats())

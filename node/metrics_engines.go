@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"edgecdn/admin"
+	"edgecdn/server/congestion"
 	"edgecdn/server/h1"
 	"edgecdn/server/h2"
 	"edgecdn/server/h3"
@@ -54,4 +55,11 @@ func (emit emitter) h3(s *h3.Stats) {
 		{"rejected", &s.Rejected}, {"reset", &s.Resets}, {"ignored", &s.Ignored},
 		{"priority_dropped", &s.PrioritiesDropped}, {"blocked", &s.Blocked}, {"section_too_long", &s.SectionsTooLong},
 	})
+}
+
+func (emit emitter) congestion(s *congestion.Stats) {
+	const name, help = "edge_quic_connections_total", "QUIC connections by congestion controller."
+	emit.counter(name, help, s.BBR.Load(), admin.Label{Name: "controller", Value: "bbr"})
+	emit.counter(name, help, s.Reno.Load(), admin.Label{Name: "controller", Value: "reno"})
+	emit.counter(name, help, s.Fallback.Load(), admin.Label{Name: "controller", Value: "reno_fallback"})
 }

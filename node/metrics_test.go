@@ -40,6 +40,7 @@ import (
 	"edgecdn/purge"
 	"edgecdn/route"
 	"edgecdn/server"
+	"edgecdn/server/congestion"
 	"edgecdn/server/gate"
 	"edgecdn/server/h1"
 	"edgecdn/server/h2"
@@ -281,6 +282,7 @@ func TestEveryCountIsExported(t *testing.T) {
 		{new(h1.Stats), func(e emitter, s any) { e.h1(s.(*h1.Stats)) }},
 		{new(h2.Stats), func(e emitter, s any) { e.h2(s.(*h2.Stats)) }},
 		{new(h3.Stats), func(e emitter, s any) { e.h3(s.(*h3.Stats)) }},
+		{new(congestion.Stats), func(e emitter, s any) { e.congestion(s.(*congestion.Stats)) }},
 		{new(server.TLSStats), func(e emitter, s any) { e.tls(s.(*server.TLSStats)) }},
 		{new(certs.Stats), func(e emitter, s any) { e.acme(s.(*certs.Stats)) }},
 		{new(cache.Stats), func(e emitter, s any) { e.cache(s.(*cache.Stats), new(proxy.Stats), new(purged.Stats)) }},

@@ -35,8 +35,8 @@ type Config struct {
 	// Offers WebSocket over HTTP/2 and HTTP/3 (RFC 8441, RFC 9220). With `false`, clients use HTTP/1.1 for
 	// WebSocket. Default: true.
 	ExtendedConnect *bool `yaml:"extended_connect"`
-	// Uses BBR congestion control for client TCP connections if the kernel allows it. With `false`, the
-	// system default is used. Default: true.
+	// Uses BBR congestion control for HTTP/3, and for client TCP connections if the kernel allows it. With
+	// `false`, HTTP/3 uses Reno and TCP the system default. Default: true.
 	BBR *bool `yaml:"bbr"`
 	// Reads client addresses from the PROXY protocol headers of trusted proxies.
 	ProxyProtocol ProxyProtocol `yaml:"proxy_protocol"`

@@ -19,7 +19,9 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+	"golang.org/x/sync/errgroup"
 
+	"edgecdn/server/congestion"
 	"edgecdn/server/gate"
 	"edgecdn/server/h3"
 )
@@ -33,6 +35,9 @@ const (
 	quicStreamWindow, quicConnWindow = 3 << 20, 4 << 20
 	// uniStreams: control, QPACK encoder and decoder, and some that nobody knows.
 	uniStreams = 16
+	// quic-go refuses connections while 32 wait for Accept. In a burst, that many handshakes can finish
+	// while one accepting goroutine waits for a processor, so there are several.
+	quicAcceptors = 16
 )
 
 type quicEngine struct {
@@ -70,7 +75,8 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 		ConnContext: admitQUIC(d.Connections),
 	}
 	limits := d.Limits()
-	e.accepts, err = e.transport.ListenEarly(tlsConfig, &quic.Config{
+	controllers := &congestion.Selector{UseBBR: func() bool { return *s.live.Load().config.BBR }, Stats: s.stats.Congestion, Log: d.Log()}
+	e.accepts, err = controllers.ListenEarly(e.transport, tlsConfig, &quic.Config{
 		Allow0RTT:                  s.config.EarlyData,
 		HandshakeIdleTimeout:       min(limits.HeaderTimeout, 5*time.Second),
 		MaxIdleTimeout:             quicIdle,
@@ -86,8 +92,8 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 	return e, nil
 }
 
-// admissionKey is the admission in a connection's context.
-type admissionKey struct{}
+// acceptedKey is the key, in a connection's context, of the function that ends its handshake for the limits.
+type acceptedKey struct{}
 
 var errRefused = errors.New("server: a connection or handshake limit is reached")
 
@@ -106,8 +112,9 @@ func admitQUIC(connections *gate.Connections) func(context.Context, *quic.Client
 			admission.Leave()
 			return nil, errRefused
 		}
-		context.AfterFunc(ctx, admission.Leave)
-		return context.WithValue(ctx, admissionKey{}, admission), nil
+		dequeue := connections.QueueQUICHandshake()
+		context.AfterFunc(ctx, func() { dequeue(); admission.Leave() })
+		return context.WithValue(ctx, acceptedKey{}, func() { dequeue(); admission.EndHandshake() }), nil
 	}
 }
 
@@ -120,6 +127,15 @@ func udpAddr(a net.Addr) netip.Addr {
 
 func (e *quicEngine) serve() error {
 	defer close(e.served)
+	var acceptors errgroup.Group
+	for range quicAcceptors {
+		acceptors.Go(e.accept)
+	}
+	return acceptors.Wait()
+}
+
+// accept serves new connections until the listener closes or fails.
+func (e *quicEngine) accept() error {
 	for {
 		c, err := e.accepts.Accept(context.Background())
 		if errors.Is(err, quic.ErrServerClosed) || errors.Is(err, quic.ErrTransportClosed) {
@@ -128,8 +144,8 @@ func (e *quicEngine) serve() error {
 		if err != nil {
 			return fmt.Errorf("server: %s %s: QUIC: %w", e.key, e.listener.Address, err)
 		}
-		if admission, ok := c.Context().Value(admissionKey{}).(*gate.Admission); ok {
-			admission.EndHandshake() // what costs has been done
+		if accepted, ok := c.Context().Value(acceptedKey{}).(func()); ok {
+			accepted() // the costly part of the handshake is done
 		}
 		e.serving.Go(func() { e.h3.ServeConn(c) })
 	}

@@ -32,7 +32,8 @@ type Connections struct {
 	gate  *Gate
 	rates *access.Buckets // new handshakes, by network
 
-	backlog backlog
+	backlog  backlog
+	quicLoad quicLoad
 
 	draining atomic.Bool // set with mu held
 	stopping atomic.Bool // likewise

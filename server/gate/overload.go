@@ -1,9 +1,10 @@
 package gate
 
-// overload.go refuses some new TLS connections while they arrive faster than the processors can
-// complete handshakes. Otherwise the backlog grows until every client has given up before its turn.
+// overload.go refuses some new TLS and QUIC connections while they arrive faster than the processors
+// can complete handshakes. Otherwise the backlog grows until every client has given up before its turn.
 
 import (
+	"runtime"
 	"sync"
 	"time"
 )
@@ -86,10 +87,114 @@ func (r *Connections) AdmitHandshake(waited time.Duration) bool {
 	return !r.backlog.refuses(time.Now(), waited) || r.refuse(Overloaded)
 }
 
-// AdmitQUICHandshake refuses all of QUIC during overload, so that browsers use TCP. quic-go does not
-// show how long a packet has waited, so QUIC neither begins overload nor prolongs it.
+// AdmitQUICHandshake is called for each new QUIC connection. If it returns false, the connection must
+// be refused; it has been counted. While TCP is overloaded it refuses all, so that browsers use TCP.
 func (r *Connections) AdmitQUICHandshake() bool {
+	now := time.Now()
 	r.backlog.mu.Lock()
-	defer r.backlog.mu.Unlock()
-	return !r.backlog.overloadedAt(time.Now().Add(-overloadWait)) || r.refuse(Overloaded)
+	overloaded := r.backlog.overloadedAt(now.Add(-overloadWait))
+	r.backlog.mu.Unlock()
+	if overloaded {
+		return r.refuse(Overloaded)
+	}
+	if r.quicLoad.beginProbe(now) {
+		go func() {
+			runtime.Gosched() // a new goroutine would run next; this one joins the end of the queue
+			r.quicLoad.endProbe(time.Now())
+		}()
+	}
+	return !r.quicLoad.refuses(now, runtime.GOMAXPROCS(0)) || r.refuse(Overloaded)
+}
+
+// QueueQUICHandshake counts an admitted QUIC handshake until dequeue is first called: when the server has
+// responded to the ClientHello, or the connection has ended.
+func (r *Connections) QueueQUICHandshake() (dequeue func()) {
+	r.quicLoad.addQueued(1)
+	return sync.OnceFunc(func() { r.quicLoad.addQueued(-1) })
+}
+
+const (
+	// During overload, quicQueuePerCore handshakes for each core keep the processors busy.
+	quicQueuePerCore = 4
+	// A QUIC backlog is a series of arrivals, at most quicGap apart, that each find more handshakes queued
+	// than that, and a probe that waited quicLongWait within quicGap. It is overload after quicOverloadAfter.
+	quicLongWait, quicGap = 100 * time.Millisecond, time.Second
+	quicOverloadAfter     = 2 * time.Second
+	// Refusals keep the waits short, so they prolong the overload by quicGap, if a probe has waited
+	// quicBusyWait within quicGap. Otherwise a few slow clients could keep an idle node overloaded.
+	quicBusyWait = time.Millisecond
+)
+
+// quicLoad detects overload by QUIC handshakes. quic-go does not show how long one has waited for a
+// processor, and the time that it takes depends on the client. So arrivals start a probe: a goroutine
+// that measures its own wait. The zero value is ready.
+type quicLoad struct {
+	mu                     sync.Mutex
+	queued                 int
+	probeBegan             time.Time // zero unless a probe is waiting
+	lastBusy, lastLongWait time.Time
+	firstLate, lastLate    time.Time // arrivals of the backlog
+	overloadEnd            time.Time
+}
+
+func (l *quicLoad) addQueued(n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.queued += n
+}
+
+// beginProbe reports whether the caller must start a probe. Only one waits at a time.
+func (l *quicLoad) beginProbe(now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.probeBegan.IsZero() {
+		l.recordWait(now)
+		return false
+	}
+	l.probeBegan = now
+	return true
+}
+
+func (l *quicLoad) endProbe(now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.recordWait(now)
+	l.probeBegan = time.Time{}
+}
+
+func (l *quicLoad) recordWait(now time.Time) {
+	wait := now.Sub(l.probeBegan)
+	if wait >= quicBusyWait {
+		l.lastBusy = now
+	}
+	if wait >= quicLongWait {
+		l.lastLongWait = now
+	}
+}
+
+// refuses records an arrival, and reports whether to refuse it.
+func (l *quicLoad) refuses(now time.Time, cores int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.queued < quicQueuePerCore*cores || now.Sub(l.lastBusy) > quicGap {
+		return false
+	}
+	if now.After(l.overloadEnd) && !l.persists(now) {
+		return false
+	}
+	l.overloadEnd = now.Add(quicGap)
+	return true
+}
+
+// persists adds an arrival to the backlog, or begins a new one. It reports whether the backlog has
+// outlasted a burst.
+func (l *quicLoad) persists(now time.Time) bool {
+	if now.Sub(l.lastLongWait) > quicGap {
+		return false
+	}
+	if now.Sub(l.lastLate) > quicGap {
+		l.firstLate = now
+	}
+	l.lastLate = now
+	return now.Sub(l.firstLate) >= quicOverloadAfter
 }

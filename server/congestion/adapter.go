@@ -1,0 +1,67 @@
+package congestion
+
+// adapter.go translates quic-go's private interface for controllers into ours.
+
+import (
+	"time"
+
+	"github.com/quic-go/quic-go/qlog"
+	"github.com/quic-go/quic-go/testutils/simnet"
+)
+
+// controller decides when a connection may send. Only the connection's goroutine calls it.
+//
+// For each ACK frame quic-go calls marked, lost, recovered and acked, in that order and as often as they
+// apply, and then window. Packet numbers only grow, also from one encryption level to the next.
+// A controller that is attached after an address change hears of packets that it did not see leave.
+type controller interface {
+	sent(now time.Duration, number, size int64)            // only packets that must be acknowledged
+	acked(now time.Duration, number, size, inFlight int64) // inFlight is from before the frame
+	lost(number int64)
+	recovered()          // a packet that was reported lost has arrived
+	marked(number int64) // the path set ECN's congestion mark on a packet up to this one
+	setPacketSize(size int64)
+
+	window() int64
+	hasRoom(inFlight int64) bool // in the window
+	due(now time.Duration) bool  // whether the pacer allows a packet; called only if the window has room
+	nextDue() time.Duration      // after due has refused; unless this is later, the connection spins
+}
+
+// adapt wraps a controller. quic-go's types for instants and sizes cannot be named outside its module,
+// so they are inferred from two public values that have them.
+func adapt(c controller) any {
+	return newAdapter(c, zeroResult((*simnet.SimConn).ReadPacket).RcvTime, qlog.RecoveryParametersSet{}.InitialCongestionWindow)
+}
+
+func zeroResult[Receiver, Result any](func(Receiver) (Result, error)) (zero Result) { return zero }
+
+func newAdapter[Time, Bytes ~int64](c controller, _ Time, _ Bytes) any {
+	return &adapter[Time, Bytes]{c}
+}
+
+// adapter implements SendAlgorithm of quic-go's internal/congestion.
+type adapter[Time, Bytes ~int64] struct{ c controller }
+
+func (a *adapter[Time, Bytes]) OnPacketSent(now Time, number qlog.PacketNumber, size Bytes, ackEliciting bool) {
+	if ackEliciting {
+		a.c.sent(time.Duration(now), int64(number), int64(size))
+	}
+}
+
+func (a *adapter[Time, Bytes]) OnPacketAcked(number qlog.PacketNumber, size, inFlight Bytes, now Time) {
+	a.c.acked(time.Duration(now), int64(number), int64(size), int64(inFlight))
+}
+
+func (a *adapter[Time, Bytes]) OnECNCongestionEvent(number qlog.PacketNumber, _ int64, _ Time) {
+	a.c.marked(int64(number))
+}
+
+func (a *adapter[Time, Bytes]) OnCongestionEvent(number qlog.PacketNumber) { a.c.lost(int64(number)) }
+func (a *adapter[Time, Bytes]) OnSpuriousLoss(qlog.PacketNumber)           { a.c.recovered() }
+func (a *adapter[Time, Bytes]) SetMaxDatagramSize(size Bytes)              { a.c.setPacketSize(int64(size)) }
+func (a *adapter[Time, Bytes]) MaybeExitSlowStart()                        {}
+func (a *adapter[Time, Bytes]) GetCongestionWindow() Bytes                 { return Bytes(a.c.window()) }
+func (a *adapter[Time, Bytes]) CanSend(inFlight Bytes) bool                { return a.c.hasRoom(int64(inFlight)) }
+func (a *adapter[Time, Bytes]) HasPacingBudget(now Time) bool              { return a.c.due(time.Duration(now)) }
+func (a *adapter[Time, Bytes]) TimeUntilSend() Time                        { return Time(a.c.nextDue()) }

@@ -1,0 +1,125 @@
+package congestion
+
+// attach.go has all the reflection on quic-go's private fields. Every name and type is checked before
+// anything is written, so another layout is an error and leaves Reno in place. CONTRIBUTING.md says
+// how to update quic-go. Delete this file when quic-go offers BBR or a hook.
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+
+	"github.com/quic-go/quic-go"
+	"github.com/quic-go/quic-go/qlog"
+)
+
+// fields are paths to private fields of quic-go.
+type fields struct {
+	constructor string // from the listener to the function that creates connections
+	conn        string // from that function's result to the *quic.Conn
+	controller  string // from the connection to its controller
+	ackCallback string // from the connection to a function that is called when one of its ACK frames has arrived
+}
+
+var quicGoFields = fields{
+	constructor: "baseServer.newConn",
+	conn:        "Conn",
+	controller:  "sentPacketHandler.congestion",
+	ackCallback: "sentPacketHandler.ignorePacketsBelow",
+}
+
+// hook says where to attach which controller. Only tests vary it.
+type hook struct {
+	fields
+	adapt         func(controller) any
+	newController func(*quic.Conn) controller
+}
+
+// intercept calls created for each new connection of the listener, before the connection's goroutine starts.
+func (h hook) intercept(listener *quic.EarlyListener, created func(attach func() error)) error {
+	constructor, err := field(reflect.ValueOf(listener), h.constructor)
+	if err != nil {
+		return err
+	}
+	t := constructor.Type()
+	if t.Kind() != reflect.Func || t.NumOut() != 1 || t.IsVariadic() || constructor.IsNil() {
+		return changed(h.constructor)
+	}
+	original := reflect.ValueOf(constructor.Interface())
+	constructor.Set(reflect.MakeFunc(t, func(in []reflect.Value) []reflect.Value {
+		out := original.Call(in)
+		created(func() error { return h.attach(out[0]) })
+		return out
+	}))
+	return nil
+}
+
+func (h hook) attach(constructed reflect.Value) error {
+	conn, err := typedField[*quic.Conn](constructed, h.conn)
+	if err != nil {
+		return err
+	}
+	slot, err := field(reflect.ValueOf(*conn), h.controller)
+	if err != nil {
+		return err
+	}
+	ours := reflect.TypeOf(h.adapt(nil))
+	if slot.Kind() != reflect.Interface || !ours.AssignableTo(slot.Type()) {
+		return changed(h.controller)
+	}
+	callback, err := typedField[func(qlog.PacketNumber)](reflect.ValueOf(*conn), h.ackCallback)
+	if err != nil {
+		return err
+	}
+	install := func() { slot.Set(reflect.ValueOf(h.adapt(h.newController(*conn)))) }
+	install()
+
+	// When the client's address changes, quic-go installs a new Reno. The callback runs within a few
+	// round trips, on the connection's goroutine, which is the only one that uses the controller.
+	original := *callback
+	*callback = func(number qlog.PacketNumber) {
+		if slot.Elem().Type() != ours {
+			install()
+		}
+		if original != nil {
+			original(number)
+		}
+	}
+	return nil
+}
+
+// field follows a path of private fields, and returns the last one in a form that can be set.
+func field(v reflect.Value, path string) (reflect.Value, error) {
+	for name := range strings.SplitSeq(path, ".") {
+		for v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
+			v = v.Elem()
+		}
+		if v.Kind() != reflect.Struct {
+			return v, changed(path)
+		}
+		f, ok := v.Type().FieldByName(name)
+		next, err := v.FieldByIndexErr(f.Index)
+		if !ok || err != nil || !next.CanAddr() {
+			return v, changed(path)
+		}
+		v = reflect.NewAt(next.Type(), next.Addr().UnsafePointer()).Elem()
+	}
+	return v, nil
+}
+
+// typedField is like field for a type that can be named here.
+func typedField[T any](v reflect.Value, path string) (*T, error) {
+	v, err := field(v, path)
+	if err != nil {
+		return nil, err
+	}
+	pointer, ok := v.Addr().Interface().(*T)
+	if !ok {
+		return nil, changed(path)
+	}
+	return pointer, nil
+}
+
+func changed(path string) error {
+	return fmt.Errorf("congestion: quic-go's field %s is missing or has another type", path)
+}

@@ -1,0 +1,91 @@
+package congestion
+
+// attach_test.go checks the hook against the quic-go in go.mod, in synctest bubbles.
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quic-go/quic-go"
+)
+
+func counts(s *Stats) [3]uint64 { return [3]uint64{s.BBR.Load(), s.Reno.Load(), s.Fallback.Load()} }
+
+// This fails if an update of quic-go leaves Reno in place. See CONTRIBUTING.md.
+func TestBBRIsAttached(t *testing.T) {
+	for _, useBBR := range []bool{true, false} {
+		var log bytes.Buffer
+		var connections uint64
+		s := &Selector{UseBBR: func() bool { return useBBR }, Stats: new(Stats), Log: slog.New(slog.NewTextHandler(&log, nil))}
+		least, most := time.Duration(0), 1300*ms
+		if !useBBR {
+			least, most = most, time.Minute
+		}
+		check(t, fmt.Sprintf("1 MB with 1.5 %% loss, BBR %t", useBBR), least, most, func(seed uint64) (took time.Duration) {
+			connections++
+			simulate(t, lossyPath, seed, func(n *network) {
+				took = n.connectTo(func(tr *quic.Transport) (*quic.EarlyListener, error) { return s.ListenEarly(tr, serverTLS(), nil) }).download(1e6)
+			})
+			return took
+		})
+		want := map[bool][3]uint64{true: {connections, 0, 0}, false: {0, connections, 0}}[useBBR]
+		if counts(s.Stats) != want || log.Len() > 0 {
+			t.Errorf("BBR %t: counted %v, want %v\n%s", useBBR, counts(s.Stats), want, &log)
+		}
+	}
+}
+
+func TestChangedInternalsLeaveReno(t *testing.T) {
+	for name, change := range map[string]func(*hook){
+		"no constructor":             func(h *hook) { h.constructor = "baseServer.gone" },
+		"constructor is no function": func(h *hook) { h.constructor = "baseServer.config" },
+		"constructor has 2 results":  func(h *hook) { h.constructor = "baseServer.connContext" },
+		"no connection":              func(h *hook) { h.conn = "gone" },
+		"connection has a new type":  func(h *hook) { h.conn = "testHooks" },
+		"nil on the way":             func(h *hook) { h.conn = "testHooks.run" },
+		"no controller":              func(h *hook) { h.controller = "gone.congestion" },
+		"no struct on the way":       func(h *hook) { h.controller = "sentPacketHandler.bytesInFlight.congestion" },
+		"controller is no interface": func(h *hook) { h.controller = "sentPacketHandler.bytesInFlight" },
+		"methods have other types":   func(h *hook) { h.adapt = func(c controller) any { return newAdapter(c, int64(0), int64(0)) } },
+		"callback has a new type":    func(h *hook) { h.ackCallback = "sentPacketHandler.ptoCount" },
+	} {
+		h := hook{quicGoFields, adapt, func(c *quic.Conn) controller {
+			t.Errorf("%s: a controller was created", name)
+			return newBBR(c)
+		}}
+		change(&h)
+		var log bytes.Buffer
+		s := &Selector{UseBBR: func() bool { return true }, Stats: new(Stats), Log: slog.New(slog.NewTextHandler(&log, nil))}
+		simulate(t, cleanPath, 0, func(n *network) {
+			for range 2 {
+				n.connectTo(func(tr *quic.Transport) (*quic.EarlyListener, error) { return s.listen(tr, serverTLS(), nil, h) }).download(1e4)
+			}
+		})
+		if counts(s.Stats) != [3]uint64{0, 0, 2} || strings.Count(log.String(), "level=WARN") != 1 || !strings.Contains(log.String(), "quic-go's field") {
+			t.Errorf("%s: counted %v, want two fallbacks and one warning\n%s", name, counts(s.Stats), &log)
+		}
+	}
+}
+
+// The NAT gives the client another port twice, in the middle of a download. Reno would need 4 s afterwards.
+func TestAddressChangeKeepsBBR(t *testing.T) {
+	check(t, "1 MB afterwards", 0, 1300*ms, func(seed uint64) (took time.Duration) {
+		simulate(t, lossyPath, seed, func(n *network) {
+			var attached atomic.Int32
+			s := n.connect(func(t *testing.T, c *quic.Conn) controller { attached.Add(1); return withBBR(t, c) })
+			for range 2 {
+				time.AfterFunc(250*ms, func() { s.natPort.Add(1) })
+				s.download(1e6)
+			}
+			if took = s.download(1e6); attached.Load() != 3 {
+				t.Errorf("BBR was attached %d times, want 3", attached.Load())
+			}
+		})
+		return took
+	})
+}

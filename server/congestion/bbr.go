@@ -1,0 +1,268 @@
+package congestion
+
+// bbr.go is the state machine that doc.go describes. It sets the pacing rate and the window.
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/quic-go/quic-go"
+)
+
+type phase uint8
+
+const (
+	startup phase = iota // doubles the rate each round to find the bandwidth
+	drain                // empties the queue that startup or a probe has built
+	cruise
+	probe // tests whether there is more bandwidth
+)
+
+// The pacing rate is the bandwidth times the gain of the phase.
+const (
+	startupGain = 2.77 // 4 ln 2, the least that doubles the delivery rate each round
+	probeGain   = 1.25
+	drainGain   = 0.75 // undoes a probe in one round trip
+	cruiseGain  = 0.99 // lets a remaining queue shrink
+)
+
+const (
+	// windowGain is the window in pipes. The second one covers delayed acknowledgements and doubling in startup.
+	windowGain = 2
+	// The initial and the largest window are quic-go's. The smallest keeps two acknowledgements in flight.
+	initialWindowPackets, minWindowPackets, maxWindowPackets = 32, 4, 10000
+	// initialPacketSize is quic-go's, until it has discovered the path's MTU.
+	initialPacketSize = 1280
+	// initialRTT is quic-go's guess before the first measurement.
+	initialRTT = 100 * time.Millisecond
+
+	// Startup ends after flatRounds rounds without growth. Fewer would mistake a client that is still
+	// opening its flow-control window for a full path.
+	flatRounds = 3
+	// startupDrainRTTs limits the drain after startup, because the queue may be another sender's.
+	startupDrainRTTs = 6
+	// A cruise lasts a random number of round trips, so that connections do not probe together.
+	minCruiseRTTs, maxCruiseRTTs = 4, 8
+	// A probe that raises the bandwidth by probeSuccess is repeated without a cruise.
+	probeSuccess = 1.1
+
+	// To measure the shortest round trip again, half a pipe is in flight for rttProbeTime, which lets the
+	// measurements of several connections overlap, and two round trips: one to drain and one to measure.
+	rttProbeTime = 200 * time.Millisecond
+	// pauseTime without a packet in flight outlasts most queues.
+	pauseTime = time.Second
+	// A round is application-limited if the sender left this part of a round trip unused. Short gaps
+	// between a handler's writes must not count.
+	appLimitedShare = 1.0 / 8
+)
+
+// rttSource is a *quic.Conn. Its round trips exclude the delay that the client reports.
+type rttSource interface{ ConnectionStats() quic.ConnectionStats }
+
+type bbr struct {
+	pacer
+	conn    rttSource
+	sampler sampler
+	model   model
+	ceiling ceiling
+
+	cwnd     int64 // the window before the ceiling and other limits
+	inFlight int64 // before the last ACK frame
+
+	phase       phase
+	phaseEnd    time.Duration
+	phaseRounds int           // rounds that ended in this phase; in startup, since the last growth
+	baseline    float64       // the bandwidth at the last growth in startup, or before the last probe
+	rttProbeEnd time.Duration // 0 unless the shortest round trip is being measured
+
+	// quic-go does not report that it has nothing to send. That shows as time in which both the window
+	// and the pacer allowed more.
+	windowFull bool
+	openedAt   time.Duration // when the window was last found to have room again
+	unused     time.Duration // in this round
+}
+
+func newBBR(conn rttSource) *bbr {
+	b := &bbr{conn: conn, ceiling: newCeiling(), cwnd: initialWindowPackets * initialPacketSize}
+	rtt := conn.ConnectionStats().SmoothedRTT // from the client's token; 0 without one
+	if rtt <= 0 {
+		rtt = initialRTT
+	}
+	b.pacer = pacer{packetSize: initialPacketSize, span: startupBatchSpan, rate: windowGain * float64(b.cwnd) / rtt.Seconds()}
+	b.tokens = b.capacity()
+	return b
+}
+
+func (b *bbr) setPacketSize(size int64) { b.packetSize = size }
+func (b *bbr) lost(number int64)        { b.ceiling.lost(number) }
+func (b *bbr) recovered()               { b.ceiling.recovered() }
+
+func (b *bbr) marked(number int64) {
+	// A short response can draw a mark with few bytes in flight. That does not undo what the path has carried.
+	level := max(b.packets(int64(len(b.sampler.flight))), b.ceiling.round.maxInFlight, b.model.pipe())
+	if b.phase == startup {
+		level = b.cwnd
+	}
+	if b.ceiling.giveWay(number, level) {
+		b.congested(b.sampler.ackedAt)
+	}
+}
+
+func (b *bbr) sent(now time.Duration, number, size int64) {
+	if !b.windowFull {
+		b.unused += max(now-max(b.timeOf(b.capacity()), b.openedAt), 0)
+	}
+	if b.unused > scale(b.model.minRTT, appLimitedShare) || b.rttProbeEnd != 0 {
+		b.sampler.markAppLimited(b.packetSize)
+		b.unused = 0
+	}
+	if b.sampler.idle() && now-b.sampler.ackedAt > pauseTime {
+		b.ceiling.resume(b.model.pipe())
+	}
+	b.spend(now, size)
+	b.sampler.sent(now, number)
+	b.ceiling.newestSent = number
+}
+
+func (b *bbr) acked(now time.Duration, number, size, inFlight int64) {
+	b.inFlight = inFlight
+	b.sampler.acked(now, number, size)
+	b.ceiling.acked(size, inFlight)
+}
+
+// window also ends an ACK frame: quic-go has no other call for that.
+func (b *bbr) window() int64 {
+	if s, ok := b.sampler.take(); ok {
+		b.update(s)
+	}
+	window := min(b.cwnd, b.ceiling.bytes, b.packets(maxWindowPackets))
+	if b.rttProbeEnd != 0 {
+		window = min(window, b.model.pipe()/2)
+	}
+	return max(window, b.packets(minWindowPackets))
+}
+
+func (b *bbr) hasRoom(inFlight int64) bool {
+	room := inFlight < b.window()
+	b.windowFull = b.windowFull || !room
+	return room
+}
+
+func (b *bbr) due(now time.Duration) bool {
+	if b.windowFull {
+		b.windowFull, b.openedAt = false, now
+		if b.phase != startup {
+			b.limitBurst(now)
+		}
+	}
+	return b.pacer.due(now)
+}
+
+// update runs once for each ACK frame that acknowledges a newer packet than those before.
+func (b *bbr) update(s sample) {
+	stats := b.conn.ConnectionStats()
+	if expired := b.model.update(s, b.cwnd); expired && !s.appLimited {
+		b.rttProbeEnd = s.now + rttProbeTime + 2*s.rtt
+	} else if s.now > b.rttProbeEnd {
+		b.rttProbeEnd = 0
+	}
+	delay := max(stats.LatestRTT-stats.MinRTT, 0)
+	b.ceiling.addDelay(delay)
+	if s.endsRound {
+		b.unused = 0
+		b.ceiling.bytes = max(b.ceiling.bytes, b.packets(minWindowPackets))
+		if b.ceiling.endRound(roundEnd{s, max(stats.MinRTT, time.Microsecond), b.cwnd, b.packetSize, b.phase}) {
+			b.congested(s.now)
+		}
+		b.ceiling.addDelay(delay) // the frame also begins the next round
+	}
+	b.advance(s)
+	b.setWindow(s.acked)
+	b.setRate(max(stats.SmoothedRTT, time.Microsecond))
+}
+
+func (b *bbr) congested(now time.Duration) {
+	if b.phase == startup || b.phase == probe {
+		b.enter(drain, now)
+	}
+	b.baseline = 0
+}
+
+// advance ends the current phase if it is due.
+func (b *bbr) advance(s sample) {
+	bandwidth := b.model.bandwidth.max
+	if s.endsRound && !s.appLimited {
+		b.phaseRounds++
+		if b.phase == startup && bandwidth >= probeGain*b.baseline {
+			b.baseline, b.phaseRounds = bandwidth, 0
+		}
+	}
+	switch b.phase {
+	case startup:
+		if b.phaseRounds >= flatRounds {
+			b.baseline = 0
+			b.enter(drain, s.now)
+		}
+	case drain:
+		if b.inFlight <= b.model.pipe()+b.batchesInFlight() || s.now > b.phaseEnd {
+			b.enter(cruise, s.now)
+		}
+	case cruise:
+		if s.now > b.phaseEnd || b.baseline > 0 && bandwidth > probeSuccess*b.baseline {
+			b.baseline = bandwidth
+			b.enter(probe, s.now)
+		}
+	case probe:
+		if s.now > b.phaseEnd && b.phaseRounds > 0 {
+			b.enter(drain, s.now)
+		}
+	}
+}
+
+func (b *bbr) enter(next phase, now time.Duration) {
+	rtts := 1
+	switch {
+	case next == cruise:
+		rtts = minCruiseRTTs + rand.IntN(maxCruiseRTTs-minCruiseRTTs+1)
+	case b.phase == startup:
+		rtts = startupDrainRTTs
+	}
+	b.phase, b.phaseRounds, b.phaseEnd = next, 0, now+time.Duration(rtts)*b.model.rtt()
+}
+
+// batchesInFlight allows for one batch at each end of the path.
+func (b *bbr) batchesInFlight() int64 { return int64(2 * b.batch()) }
+
+// setWindow moves the window towards its target, growing by no more than was acknowledged.
+func (b *bbr) setWindow(acked int64) {
+	target := windowGain * b.model.pipe()
+	// Once startup has built a queue, these allowances would only overflow it.
+	if b.phase != startup || !b.ceiling.round.queued(b.model.minRTT) {
+		target += b.model.bunch.max + b.batchesInFlight()
+	}
+	switch {
+	case b.phase != startup:
+		b.cwnd = min(b.cwnd+acked, target)
+	case 2*b.inFlight < b.cwnd: // the window was not used, so nothing is known about a larger one
+	case b.cwnd < target || b.sampler.delivered < b.packets(initialWindowPackets):
+		b.cwnd += acked // early samples are too low to shrink by
+	}
+	b.cwnd = min(b.cwnd, b.packets(maxWindowPackets))
+}
+
+func (b *bbr) setRate(smoothedRTT time.Duration) {
+	gain := [...]float64{startup: startupGain, drain: drainGain, cruise: cruiseGain, probe: probeGain}[b.phase]
+	// Whatever the samples say, the smallest window leaves within a round trip, so nothing stalls.
+	least := b.packets(minWindowPackets)
+	b.span = batchSpan
+	switch {
+	case b.phase == startup: // as in Reno's slow start, because early samples are too low
+		least, b.span = windowGain*b.cwnd, startupBatchSpan
+	case b.ceiling.contested() && !b.ceiling.round.queued(b.model.minRTT):
+		// After giving way, the ceiling alone sets our share, as Reno's window does.
+		least = max(least, min(b.cwnd, b.ceiling.bytes))
+	}
+	// A low ceiling is spread over the round trip. At the old bandwidth it would leave as a burst.
+	most := probeGain * float64(b.ceiling.bytes) / b.model.minRTT.Seconds()
+	b.rate = max(min(gain*b.model.bandwidth.max, most), float64(least)/smoothedRTT.Seconds())
+}

@@ -1,0 +1,85 @@
+package congestion
+
+// bbr_test.go drives the controller without a connection.
+
+import (
+	"math"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/quic-go/quic-go"
+)
+
+type fixedRTT quic.ConnectionStats
+
+func (f *fixedRTT) ConnectionStats() quic.ConnectionStats { return quic.ConnectionStats(*f) }
+
+// The client chooses what is acknowledged and when. Nothing that it does may spin or stall a connection.
+func TestAnyAcknowledgements(t *testing.T) {
+	for seed := range uint64(shrunk(300, 30)) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		anyTime := func() time.Duration { return time.Duration(r.Int64N(1<<r.IntN(35)) * r.Int64N(2)) }
+		rtts := &fixedRTT{SmoothedRTT: anyTime()}
+		b, now, number := newBBR(rtts), time.Hour, r.Int64N(50)
+		for range 2000 {
+			now += anyTime()
+			earlier := max(number-1-r.Int64N(20), 0)
+			switch r.IntN(16) {
+			case 0, 1, 2, 3: // quic-go reports when the frame arrived, which may be before the last packet left
+				b.acked(now-anyTime(), earlier, 1+r.Int64N(1400), r.Int64N(1<<r.IntN(25)))
+			case 4:
+				b.lost(earlier)
+			case 5:
+				b.recovered()
+			case 6:
+				b.marked(earlier)
+			case 7:
+				b.setPacketSize(1200 + r.Int64N(253))
+			case 8:
+				*rtts = fixedRTT{MinRTT: anyTime(), LatestRTT: anyTime(), SmoothedRTT: anyTime()}
+			default:
+				b.sent(now, number, 1+r.Int64N(1400))
+				number++
+			}
+			window := b.window()
+			if window < b.packets(minWindowPackets) || window > b.packets(maxWindowPackets) || !(b.rate > 0) || math.IsInf(b.rate, 0) {
+				t.Fatalf("seed %d: window %d, rate %v", seed, window, b.rate)
+			}
+			if b.hasRoom(r.Int64N(2*window)) && !b.due(now) {
+				if next := b.nextDue(); next <= now || next > now+time.Minute || !b.pacer.due(next) {
+					t.Fatalf("seed %d: the next packet is due in %v", seed, next-now)
+				}
+			}
+		}
+	}
+}
+
+func TestMarksBackOffOncePerWindow(t *testing.T) {
+	b, now := newBBR(&fixedRTT{MinRTT: 50 * ms, LatestRTT: 50 * ms, SmoothedRTT: 50 * ms}), time.Hour
+	const packet = initialPacketSize
+	for number := range int64(30) {
+		b.sent(now, number, packet)
+	}
+	b.acked(now+50*ms, 0, packet, 30*packet)
+	want := scale(b.window(), backOff)
+	for _, number := range []int64{1, 2, 29} {
+		if b.marked(number); b.window() != want || b.phase == startup {
+			t.Fatalf("after a mark on packet %d: window %d in phase %d, want %d after startup", number, b.window(), b.phase, want)
+		}
+	}
+	b.sent(now+50*ms, 30, packet)
+	if b.marked(30); b.window() != scale(want, backOff) {
+		t.Errorf("after a mark on a later packet: window %d, want %d", b.window(), scale(want, backOff))
+	}
+}
+
+func TestIdleConnectionKeepsNoBuffer(t *testing.T) {
+	var s sampler
+	for number := range int64(1000) {
+		s.sent(time.Hour, number)
+	}
+	if s.acked(time.Hour+ms, 999, initialPacketSize); s.flight != nil {
+		t.Error("the record of packets in flight is kept")
+	}
+}

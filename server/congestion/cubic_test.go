@@ -1,0 +1,58 @@
+package congestion
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/quic-go/quic-go"
+)
+
+// cubic stands for other traffic: RFC 9438 without HyStart, paced as in Linux. Windows are in packets.
+type cubic struct {
+	pacer
+	conn                        *quic.Conn
+	cwnd, threshold, peak, reno float64
+	newest, reducedAt           int64
+	epoch                       time.Duration
+}
+
+func withCubic(_ *testing.T, conn *quic.Conn) controller {
+	return &cubic{pacer: pacer{packetSize: initialPacketSize, rate: 8e5, span: ms}, conn: conn, cwnd: initialWindowPackets, threshold: math.Inf(1), reducedAt: -1}
+}
+
+func (c *cubic) recovered()                  {}
+func (c *cubic) marked(number int64)         { c.lost(number) }
+func (c *cubic) setPacketSize(size int64)    { c.packetSize = size }
+func (c *cubic) window() int64               { return c.packets(int64(c.cwnd)) }
+func (c *cubic) hasRoom(inFlight int64) bool { return inFlight < c.window() }
+
+func (c *cubic) sent(now time.Duration, number, size int64) {
+	c.newest = number
+	c.spend(now, size)
+}
+
+func (c *cubic) acked(now time.Duration, number, _, inFlight int64) {
+	rtt, gain := c.conn.ConnectionStats().SmoothedRTT, 1.2
+	switch {
+	case number <= c.reducedAt || 2*inFlight < c.window():
+	case c.cwnd < c.threshold:
+		c.cwnd, gain = c.cwnd+1, 2
+	default:
+		if c.epoch == 0 {
+			c.epoch, c.reno = now, c.cwnd
+		}
+		c.reno += 0.53 / c.cwnd
+		target := 0.4*math.Pow((now-c.epoch+rtt).Seconds()-math.Cbrt(c.peak*0.3/0.4), 3) + c.peak
+		c.cwnd = max(c.cwnd+min(max(target-c.cwnd, 0)/c.cwnd, 0.5), c.reno)
+	}
+	c.rate = gain * float64(c.window()) / rtt.Seconds()
+}
+
+func (c *cubic) lost(number int64) {
+	if number > c.reducedAt {
+		c.peak, c.epoch, c.reducedAt = c.cwnd, 0, c.newest
+		c.cwnd = max(c.cwnd*0.7, 2)
+		c.threshold = c.cwnd
+	}
+}

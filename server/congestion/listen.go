@@ -1,0 +1,74 @@
+package congestion
+
+// listen.go chooses each connection's controller, and reports when BBR cannot be attached.
+
+import (
+	"context"
+	"crypto/tls"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"github.com/quic-go/quic-go"
+)
+
+// Stats counts QUIC connections by their controller. Every field may be read at any time.
+type Stats struct {
+	// BBR and Reno count the connections that use the configured controller.
+	BBR, Reno atomic.Uint64
+	// Fallback counts those that use Reno because BBR could not be attached.
+	Fallback atomic.Uint64
+}
+
+// Selector chooses the controller for the connections of one listener.
+type Selector struct {
+	UseBBR func() bool // called for each new connection
+	Stats  *Stats
+	Log    *slog.Logger
+
+	warn sync.Once
+}
+
+// ListenEarly is like t.ListenEarly. t.ConnContext must be set. If quic-go's internals are not as
+// expected, the listener works, but its connections keep Reno.
+func (s *Selector) ListenEarly(t *quic.Transport, tlsConfig *tls.Config, config *quic.Config) (*quic.EarlyListener, error) {
+	return s.listen(t, tlsConfig, config, hook{quicGoFields, adapt, func(c *quic.Conn) controller { return newBBR(c) }})
+}
+
+func (s *Selector) listen(t *quic.Transport, tlsConfig *tls.Config, config *quic.Config, h hook) (*quic.EarlyListener, error) {
+	// The listener's goroutine calls ConnContext before it reads the constructor that intercept
+	// replaces. Waiting here therefore orders the two, even if a client is already sending.
+	var interceptErr error
+	intercepted, admit := make(chan struct{}), t.ConnContext
+	defer close(intercepted)
+	t.ConnContext = func(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
+		<-intercepted
+		ctx, err := admit(ctx, client)
+		if err == nil && interceptErr != nil {
+			s.choose(func() error { return interceptErr })
+		}
+		return ctx, err
+	}
+	listener, err := t.ListenEarly(tlsConfig, config)
+	if err != nil {
+		return nil, err
+	}
+	interceptErr = h.intercept(listener, s.choose)
+	return listener, nil
+}
+
+// choose is called for each new connection, with a function that attaches BBR to it.
+func (s *Selector) choose(attach func() error) {
+	if !s.UseBBR() {
+		s.Stats.Reno.Add(1)
+		return
+	}
+	if err := attach(); err != nil {
+		s.Stats.Fallback.Add(1)
+		s.warn.Do(func() {
+			s.Log.Warn("HTTP/3 uses Reno instead of BBR: this build has an unsupported version of quic-go", "error", err)
+		})
+		return
+	}
+	s.Stats.BBR.Add(1)
+}

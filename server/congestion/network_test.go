@@ -1,0 +1,357 @@
+package congestion
+
+// network_test.go runs real quic-go connections over a simulated bottleneck, in simulated time.
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/binary"
+	"io"
+	"log/slog"
+	"math/big"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quic-go/quic-go"
+	"github.com/quic-go/quic-go/testutils/simnet"
+)
+
+const ms = time.Millisecond
+
+// path describes the way from the server to the client. The way back has the same rate, delay and loss.
+type path struct {
+	rtt, queue time.Duration
+	mbits      float64
+	loss       float64
+	lossRun    float64       // the mean number of packets that are lost in a row
+	police     float64       // Mbit/s of a token bucket of 100 kB that drops the excess
+	jitter     time.Duration // packets are held, in order, for up to this long, as on a radio link
+	reorder    float64       // the share of packets that are overtaken
+	reorderBy  time.Duration
+	markAbove  time.Duration // packets that queue longer get ECN's congestion mark
+	swing      bool          // the rate changes between 25 and 100 % every 2 s
+}
+
+// The values of quic-go's private type for ECN.
+const ecnCapable, ecnCongested = 3, 4
+
+type delivery struct {
+	at     time.Time
+	packet simnet.Packet
+	to     simnet.PacketReceiver
+}
+
+// linkStats counts packets.
+type linkStats struct {
+	offered, dropped, marked int // dropped excludes random loss
+	queued                   time.Duration
+}
+
+func (s linkStats) droppedShare() float64    { return float64(s.dropped) / float64(s.offered) }
+func (s linkStats) meanQueue() time.Duration { return s.queued / time.Duration(s.offered) }
+
+// link is one direction of a path, shared by all connections.
+type link struct {
+	mu sync.Mutex
+	path
+	linkStats
+	random                                   *rand.Rand
+	began, busyUntil, held, refilled, runEnd time.Time
+	tokens                                   float64
+	losing                                   bool
+	flight                                   []delivery // by time
+	timer                                    *time.Timer
+}
+
+func newLink(p path, seed, stream uint64) *link {
+	return &link{path: p, random: rand.New(rand.NewPCG(seed, stream)), began: time.Now(), timer: time.NewTimer(time.Hour)}
+}
+
+func (l *link) stats() linkStats {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.linkStats
+}
+
+func (l *link) change(edit func(*path)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	edit(&l.path)
+}
+
+// enqueue passes a packet through the policer and the queue, and returns when it leaves them.
+func (l *link) enqueue(p *simnet.Packet) (leaves time.Time, ok bool) {
+	now, size, mbits := time.Now(), float64(len(p.Data)+28), l.mbits
+	if l.police > 0 {
+		l.tokens, l.refilled = min(l.tokens+now.Sub(l.refilled).Seconds()*l.police*125e3, 100e3), now
+		if l.tokens < size {
+			return now, false
+		}
+		l.tokens -= size
+	}
+	wait := max(l.busyUntil.Sub(now), 0)
+	if wait > l.queue {
+		return now, false
+	}
+	if l.markAbove > 0 && wait > l.markAbove && p.ECN == ecnCapable {
+		p.ECN = ecnCongested
+		l.marked++
+	}
+	if l.swing {
+		mbits *= []float64{1, 0.25, 1, 0.5}[now.Add(wait).Sub(l.began)/(2*time.Second)%4]
+	}
+	l.queued += wait
+	l.busyUntil = now.Add(wait + time.Duration(size*8/mbits*1e3))
+	return l.busyUntil, true
+}
+
+func (l *link) carry(p simnet.Packet, to simnet.PacketReceiver) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// Every packet draws the same numbers, so that all controllers meet the same losses.
+	lose, hold, overtake := l.random.Float64(), l.random.Float64(), l.random.Float64()
+	l.offered++
+	at, ok := l.enqueue(&p)
+	if !ok {
+		l.dropped++
+		return
+	}
+	if run := max(l.lossRun, 1); l.losing && run > 1 && at.Before(l.runEnd) {
+		l.losing = lose >= 1/run
+	} else {
+		// A run also ends with time. Otherwise it would swallow every retransmission until the idle timeout.
+		l.losing, l.runEnd = lose < l.loss/run, at.Add(200*ms)
+	}
+	if l.losing && l.offered > 4 { // a lost handshake costs the same with every controller
+		return
+	}
+	if l.held.Before(at) {
+		l.held = at.Add(scale(l.jitter, hold))
+	}
+	at = l.held.Add(l.rtt / 2)
+	if overtake < l.reorder {
+		at = at.Add(l.reorderBy)
+	}
+	i := len(l.flight)
+	for i > 0 && l.flight[i-1].at.After(at) {
+		i--
+	}
+	if l.flight = slices.Insert(l.flight, i, delivery{at, p, to}); i == 0 {
+		l.timer.Reset(time.Until(at))
+	}
+}
+
+func (l *link) deliver(done <-chan struct{}) {
+	for {
+		select {
+		case <-done:
+			return
+		case <-l.timer.C:
+		}
+		for d, ok := l.arrived(); ok; d, ok = l.arrived() {
+			d.to.RecvPacket(d.packet)
+		}
+	}
+}
+
+func (l *link) arrived() (d delivery, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.flight) == 0 {
+		return d, false
+	}
+	if wait := time.Until(l.flight[0].at); wait > 0 {
+		l.timer.Reset(wait)
+		return d, false
+	}
+	d, l.flight = l.flight[0], l.flight[1:]
+	return d, true
+}
+
+// network has a bottleneck between any number of servers and their clients.
+type network struct {
+	t        *testing.T
+	down, up *link
+	closers  []io.Closer
+}
+
+func simulate(t *testing.T, p path, seed uint64, run func(*network)) {
+	now := time.Now()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(now.Round(0))) // a bubble starts in 2000, where quic-go's instants are negative
+		back := path{rtt: p.rtt, queue: max(p.queue, 50*ms), mbits: p.mbits, loss: p.loss, lossRun: p.lossRun}
+		n, done := &network{t: t, down: newLink(p, seed, 0), up: newLink(back, seed, 1)}, make(chan struct{})
+		go n.down.deliver(done)
+		go n.up.deliver(done)
+		defer func() {
+			for _, c := range n.closers {
+				_ = c.Close()
+			}
+			close(done)
+			time.Sleep(time.Minute) // for quic-go's timers
+		}()
+		run(n)
+	})
+}
+
+var serverAddress = &net.UDPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 443}
+
+// session is a server and its one client, which is behind a NAT.
+type session struct {
+	*network
+	server, client simnet.PacketReceiver
+	natPort        atomic.Int32
+	conn           *quic.Conn
+	received       atomic.Int64
+}
+
+func (s *session) AddNode(address net.Addr, r simnet.PacketReceiver) {
+	if address == serverAddress {
+		s.server = r
+	} else {
+		s.client = r
+	}
+}
+
+func (s *session) SendPacket(p simnet.Packet) error {
+	port := 1024 + int(s.natPort.Load())
+	if p.From != serverAddress {
+		p.From = &net.UDPAddr{IP: net.IPv4(192, 0, 2, 2), Port: port}
+		s.up.carry(p, s.server)
+	} else if p.To.(*net.UDPAddr).Port == port {
+		s.down.carry(p, s.client)
+	}
+	return nil
+}
+
+var serverTLS = sync.OnceValue(func() *tls.Config {
+	public, key, _ := ed25519.GenerateKey(nil)
+	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
+	der, _ := x509.CreateCertificate(nil, template, template, public, key)
+	return &tls.Config{NextProtos: []string{"test"}, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
+})
+
+// sender creates a server's controller. nil stands for quic-go's Reno.
+type sender func(*testing.T, *quic.Conn) controller
+
+var withReno sender
+
+func withBBR(t *testing.T, c *quic.Conn) controller { return &spinCheck{controller: newBBR(c), t: t} }
+
+func (n *network) connect(with sender) *session {
+	selector := &Selector{UseBBR: func() bool { return with != nil }, Stats: new(Stats), Log: slog.Default()}
+	s := n.connectTo(func(t *quic.Transport) (*quic.EarlyListener, error) {
+		return selector.listen(t, serverTLS(), nil, hook{quicGoFields, adapt, func(c *quic.Conn) controller { return with(n.t, c) }})
+	})
+	if selector.Stats.Fallback.Load() > 0 {
+		n.t.Fatal("the controller was not attached")
+	}
+	return s
+}
+
+func (n *network) connectTo(listen func(*quic.Transport) (*quic.EarlyListener, error)) *session {
+	s := &session{network: n}
+	server := &quic.Transport{
+		Conn:        simnet.NewBlockingSimConn(serverAddress, s),
+		ConnContext: func(ctx context.Context, _ *quic.ClientInfo) (context.Context, error) { return ctx, nil },
+	}
+	client := &quic.Transport{Conn: simnet.NewBlockingSimConn(&net.UDPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1}, s)}
+	n.closers = append(n.closers, client, server, client.Conn, server.Conn)
+	listener, err := listen(server)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	go serve(listener)
+	s.conn, err = client.Dial(context.Background(), serverAddress,
+		&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"test"}, CurvePreferences: []tls.CurveID{tls.X25519}},
+		&quic.Config{InitialStreamReceiveWindow: 6 << 20, InitialConnectionReceiveWindow: 15 << 20, KeepAlivePeriod: 10 * time.Second}) // Chromium's windows
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return s
+}
+
+var zeros [64 << 10]byte
+
+// serve responds to each stream with as many bytes as it asks for.
+func serve(listener *quic.EarlyListener) {
+	conn, err := listener.Accept(context.Background())
+	for err == nil {
+		var stream *quic.Stream
+		if stream, err = conn.AcceptStream(context.Background()); err != nil {
+			return
+		}
+		go func() {
+			defer stream.Close()
+			var size int64
+			for err := binary.Read(stream, binary.BigEndian, &size); size > 0 && err == nil; size -= int64(len(zeros)) {
+				_, err = stream.Write(zeros[:min(size, int64(len(zeros)))])
+			}
+		}()
+	}
+}
+
+func (s *session) Write(b []byte) (int, error) {
+	s.received.Add(int64(len(b)))
+	return len(b), nil
+}
+
+func (s *session) request(size int64) (int64, error) {
+	stream, err := s.conn.OpenStream()
+	if err != nil {
+		return 0, err
+	}
+	if err := binary.Write(stream, binary.BigEndian, size); err != nil {
+		return 0, err
+	}
+	_ = stream.Close()
+	_ = stream.SetReadDeadline(time.Now().Add(10 * time.Minute))
+	return io.Copy(s, stream)
+}
+
+// download returns how long a response takes.
+func (s *session) download(size int64) time.Duration {
+	began := time.Now()
+	if n, err := s.request(size); n != size || err != nil {
+		s.t.Errorf("the transfer stalled after %d of %d bytes: %v", n, size, err)
+	}
+	return time.Since(began)
+}
+
+// spinCheck fails a test if the pacer wakes its connection again and again without letting it send.
+type spinCheck struct {
+	controller
+	t       *testing.T
+	now     time.Duration
+	tooSoon int // consecutive deadlines of less than 10 µs
+}
+
+func (s *spinCheck) sent(now time.Duration, number, size int64) {
+	s.tooSoon = 0
+	s.controller.sent(now, number, size)
+}
+
+func (s *spinCheck) due(now time.Duration) bool {
+	s.now = now
+	return s.controller.due(now)
+}
+
+func (s *spinCheck) nextDue() time.Duration {
+	next := s.controller.nextDue()
+	if next-s.now < 10*time.Microsecond {
+		s.tooSoon++
+	}
+	if next <= s.now || s.tooSoon > 100 {
+		s.t.Errorf("the connection spins: its next deadline is in %v", next-s.now)
+		return s.now + time.Second
+	}
+	return next
+}

@@ -1,0 +1,68 @@
+package congestion
+
+// pacer.go spreads packets over time.
+
+import "time"
+
+const (
+	// Packets leave in batches of batchSpan at the current rate, so that one system call sends several.
+	// That is shorter than the 5 ms of queueing that CoDel tolerates.
+	batchSpan = 4 * time.Millisecond
+	// In startup the rate may be far above the path's, so batches are as short as quic-go's.
+	startupBatchSpan = time.Millisecond
+	// Clients acknowledge every second packet, and quic-go's buffer for one system call holds 14.
+	minBatchPackets, maxBatchPackets = 2, 14
+	// timerSlack is how late a wake-up may be without a loss of rate. Shorter delays are noise.
+	timerSlack = 2 * time.Millisecond
+	// burstPackets may leave at once after a pause (RFC 9002 7.7).
+	burstPackets = 10
+)
+
+// pacer is a token bucket.
+type pacer struct {
+	packetSize int64
+	rate       float64       // always positive
+	span       time.Duration // of a batch
+	tokens     float64       // at lastSent
+	lastSent   time.Duration
+}
+
+func (p *pacer) packets(n int64) int64 { return n * p.packetSize }
+
+func (p *pacer) batch() float64 {
+	return min(max(p.rate*p.span.Seconds(), float64(p.packets(minBatchPackets))), float64(p.packets(maxBatchPackets)))
+}
+
+func (p *pacer) capacity() float64 {
+	return max(p.batch()+p.rate*min(p.span, timerSlack).Seconds(), float64(p.packets(burstPackets)))
+}
+
+func (p *pacer) available(now time.Duration) float64 {
+	return min(p.tokens+p.rate*max(now-p.lastSent, 0).Seconds(), p.capacity())
+}
+
+// spend takes the tokens for a packet. quic-go sends probes without asking; they leave no debt.
+func (p *pacer) spend(now time.Duration, size int64) {
+	p.tokens, p.lastSent = max(p.available(now)-float64(size), 0), now
+}
+
+// limitBurst drops the tokens beyond one batch. Those saved while the window was full would otherwise
+// leave as a burst in every round, which overflows shallow queues and draws ECN marks.
+func (p *pacer) limitBurst(now time.Duration) {
+	p.tokens, p.lastSent = min(p.available(now), p.batch()), now
+}
+
+func (p *pacer) due(now time.Duration) bool {
+	if now == p.lastSent { // within a batch
+		return p.tokens >= float64(p.packetSize)
+	}
+	return now >= p.timeOf(p.batch())
+}
+
+// nextDue adds a microsecond, because quic-go would spin on a deadline that rounding has made the present.
+func (p *pacer) nextDue() time.Duration { return p.timeOf(p.batch()) + time.Microsecond }
+
+// timeOf returns when the bucket holds this many tokens.
+func (p *pacer) timeOf(tokens float64) time.Duration {
+	return p.lastSent + time.Duration(max(tokens-p.tokens, 0)/p.rate*float64(time.Second))
+}

@@ -1,0 +1,134 @@
+package congestion
+
+// random_test.go compares BBR with Reno on random paths, in synctest bubbles.
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"testing"
+	"time"
+)
+
+// maxSlowdown is the most that BBR may take, relative to Reno.
+const maxSlowdown = 1.3
+
+// visit is a series of responses on one connection, each after a pause.
+type visit struct {
+	path   path
+	sizes  []int64
+	pauses []time.Duration
+}
+
+func randomVisit(seed uint64) visit {
+	r := rand.New(rand.NewPCG(seed, 2))
+	between := func(low, high float64) float64 { return low * math.Pow(high/low, r.Float64()) }
+	millis := func(low, high float64) time.Duration { return scale(ms, between(low, high)).Round(ms / 10) }
+	oneIn := func(n int) bool { return r.IntN(n) == 0 }
+	p := path{mbits: between(0.5, 300), rtt: millis(2, 400), queue: millis(5, 1000), swing: oneIn(8)}
+	p.queue = max(p.queue, scale(ms, 4*12/p.mbits)) // four packets
+	if oneIn(2) {
+		p.loss = between(0.0005, 0.05)
+		if oneIn(3) {
+			p.lossRun = between(2, 8)
+		}
+	}
+	if oneIn(3) {
+		p.jitter = millis(1, 60)
+	}
+	if oneIn(4) {
+		p.reorder, p.reorderBy = between(0.001, 0.1), millis(1, 30)
+	}
+	if oneIn(4) {
+		p.markAbove = millis(5, 50)
+	}
+	if oneIn(10) {
+		p.police = p.mbits * between(0.2, 0.9)
+	}
+	v := visit{path: p}
+	for range 1 + r.IntN(5) {
+		v.sizes = append(v.sizes, int64(between(1e4, min(5e6, p.mbits*2e6))))
+		v.pauses = append(v.pauses, millis(10, 20000))
+	}
+	return v
+}
+
+// run returns the time of all responses together, with their sizes multiplied by stretch.
+func (v visit) run(t *testing.T, with sender, seed uint64, stretch float64) (total time.Duration) {
+	simulate(t, v.path, seed, func(n *network) {
+		began := time.Now()
+		s := n.connect(with)
+		total = time.Since(began)
+		for i, size := range v.sizes {
+			if i > 0 {
+				time.Sleep(v.pauses[i])
+			}
+			total += s.download(scale(size, stretch))
+		}
+	})
+	return total
+}
+
+// slowdown returns BBR's time relative to Reno's. One run can be decided, for either of them, by which
+// packet is lost or just misses the queue: the last of a response costs a timeout. So a poor result is
+// measured again on the same path, as the median of 15 runs with other losses and sizes within 14 %.
+func (v visit) slowdown(t *testing.T) float64 {
+	ratio := func(seed uint64, stretch float64) float64 {
+		return v.run(t, withBBR, seed, stretch).Seconds() / v.run(t, withReno, seed, stretch).Seconds()
+	}
+	if first := ratio(0, 1); first < 1.15 {
+		return first
+	}
+	return median(15, func(run uint64) float64 { return ratio(run+1, 0.86+0.02*float64(run)) })
+}
+
+func checkVisit(t *testing.T, seed uint64) float64 {
+	v, ratio := randomVisit(seed), 1.0
+	t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
+		defer func() {
+			if t.Failed() {
+				t.Logf("EDGE_SEED=%d: %s", seed, v)
+			}
+		}()
+		if ratio = v.slowdown(t); ratio > maxSlowdown {
+			t.Errorf("BBR takes %.2f times as long as Reno", ratio)
+		}
+	})
+	return ratio
+}
+
+func TestRandomPaths(t *testing.T) {
+	for seed := range uint64(shrunk(30, 4)) {
+		checkVisit(t, seed)
+	}
+}
+
+// TestSoakRandomPaths tries new seeds for EDGE_SOAK, or those from EDGE_SEED on.
+func TestSoakRandomPaths(t *testing.T) {
+	duration, err := time.ParseDuration(os.Getenv("EDGE_SOAK"))
+	if err != nil {
+		t.Skip("endurance run: runs with EDGE_SOAK=10m, as in make soak")
+	}
+	first, err := strconv.ParseUint(os.Getenv("EDGE_SEED"), 10, 64)
+	if err != nil {
+		first = rand.Uint64N(1e12)
+	}
+	var count, worstSeed uint64
+	var logSum, worst float64
+	for end := time.Now().Add(duration); count == 0 || time.Now().Before(end); count++ {
+		ratio := checkVisit(t, first+count)
+		if logSum += math.Log(ratio); ratio > worst {
+			worst, worstSeed = ratio, first+count
+		}
+	}
+	t.Logf("%d paths from seed %d: BBR takes %.2f of Reno's time (geometric mean), at worst %.2f (seed %d)",
+		count, first, math.Exp(logSum/float64(count)), worst, worstSeed)
+}
+
+func (v visit) String() string {
+	p := v.path
+	return fmt.Sprintf("%.1f Mbit/s (swing %t, policed to %.1f), round trip %v, queue %v, marks above %v, jitter %v, %.2f %% lost in runs of %.1f, %.1f %% late by %v; sizes %v after %v",
+		p.mbits, p.swing, p.police, p.rtt, p.queue, p.markAbove, p.jitter, 100*p.loss, p.lossRun, 100*p.reorder, p.reorderBy, v.sizes, v.pauses)
+}

@@ -1,0 +1,92 @@
+package congestion
+
+// sampler.go measures the delivery rate: the bytes that were acknowledged while a packet was in flight,
+// divided by the time that they took.
+
+import "time"
+
+// progress is how far delivery had come at some moment.
+type progress struct {
+	delivered int64
+	ackedAt   time.Duration // when the newest acknowledged packet was acknowledged
+	sentAt    time.Duration // and when it had been sent
+}
+
+// departure records a packet in flight.
+type departure struct {
+	number     int64
+	at         time.Duration
+	before     progress
+	appLimited bool
+}
+
+// sample is the measurement from one ACK frame.
+type sample struct {
+	now   time.Duration
+	acked int64 // by this frame
+	// The rest describes the newest packet that the frame acknowledged.
+	number     int64
+	rtt        time.Duration // including the client's delay
+	delivered  int64         // while the packet was in flight
+	interval   time.Duration // in which those bytes were delivered
+	appLimited bool          // the sender was the limit, so the path may be faster
+	endsRound  bool
+}
+
+type sampler struct {
+	progress
+	// flight has the packets after the newest acknowledged one, in order. quic-go limits their
+	// number to 25,000.
+	flight          []departure
+	newest          departure // of the current ACK frame
+	hasNewest       bool
+	unsampled       int64 // bytes acknowledged since the last sample
+	roundStart      int64 // delivered when the round began
+	appLimitedUntil int64 // packets are application-limited until this much is delivered
+}
+
+func (s *sampler) idle() bool { return len(s.flight) == 0 }
+
+func (s *sampler) sent(now time.Duration, number int64) {
+	if s.idle() {
+		s.ackedAt, s.sentAt = now, now
+	}
+	s.flight = append(s.flight, departure{number, now, s.progress, s.delivered < s.appLimitedUntil})
+}
+
+// markAppLimited marks the packets that leave until those in flight have arrived.
+func (s *sampler) markAppLimited(packetSize int64) {
+	s.appLimitedUntil = s.delivered + int64(len(s.flight))*packetSize + 1
+}
+
+func (s *sampler) acked(now time.Duration, number, size int64) {
+	s.delivered, s.unsampled, s.ackedAt = s.delivered+size, s.unsampled+size, now
+	for !s.idle() && s.flight[0].number <= number { // older packets are lost or late, and give no sample
+		s.newest, s.hasNewest, s.sentAt = s.flight[0], true, s.flight[0].at
+		s.flight = s.flight[1:]
+	}
+	if s.idle() {
+		s.flight = nil // an idle connection keeps no buffer
+	}
+}
+
+// take returns the sample of the last ACK frame, once.
+func (s *sampler) take() (sample, bool) {
+	if !s.hasNewest {
+		return sample{}, false
+	}
+	d := s.newest
+	result := sample{
+		now: s.ackedAt, acked: s.unsampled, number: d.number, rtt: max(s.ackedAt-d.at, time.Microsecond),
+		delivered: s.delivered - d.before.delivered,
+		// Acknowledgements may arrive in a bunch, but the data was not delivered faster than it was sent.
+		interval:   max(s.ackedAt-d.before.ackedAt, d.at-d.before.sentAt, time.Microsecond),
+		appLimited: d.appLimited,
+		endsRound:  d.before.delivered >= s.roundStart,
+	}
+	if result.endsRound {
+		s.roundStart = s.delivered
+	}
+	s.hasNewest, s.unsampled = false, 0
+	return result, true
+}

@@ -1,0 +1,130 @@
+package gate
+
+import (
+	"net/http"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// quicServer models one core that takes QUIC handshakes and probes in order of arrival.
+type quicServer struct {
+	quicLoad
+	now, busyUntil, probeEnd time.Time
+	ends                     []time.Time // of the queued handshakes
+}
+
+const quicHandshakeCost = 10 * time.Millisecond // 100 a second
+
+// arrive returns how long a handshake takes that arrives after a gap.
+func (s *quicServer) arrive(gap time.Duration) (took time.Duration, refused bool) {
+	s.now = s.now.Add(gap)
+	for len(s.ends) > 0 && !s.ends[0].After(s.now) {
+		s.ends = s.ends[1:]
+		s.addQueued(-1)
+	}
+	if !s.probeBegan.IsZero() && !s.probeEnd.After(s.now) {
+		s.endProbe(s.probeEnd)
+	}
+	if s.busyUntil.Before(s.now) {
+		s.busyUntil = s.now
+	}
+	if s.beginProbe(s.now) {
+		s.probeEnd = s.busyUntil
+	}
+	if s.refuses(s.now, 1) {
+		return 0, true
+	}
+	s.addQueued(1)
+	s.busyUntil = s.busyUntil.Add(quicHandshakeCost)
+	s.ends = append(s.ends, s.busyUntil)
+	return s.busyUntil.Sub(s.now), false
+}
+
+// load sends handshakes evenly, and counts those that are served within a second and those that are refused.
+func (s *quicServer) load(count int, within time.Duration) (served, refused int) {
+	for range count {
+		if took, no := s.arrive(within / time.Duration(count)); no {
+			refused++
+		} else if took <= time.Second {
+			served++
+		}
+	}
+	return served, refused
+}
+
+func TestQUICBurstsAreNotRefused(t *testing.T) {
+	s := &quicServer{now: time.Now()}
+	for _, c := range []struct {
+		count  int
+		within time.Duration
+	}{{200, 0}, {2000, 100 * time.Millisecond}, {500, 1900 * time.Millisecond}, {6000, time.Minute}} {
+		if _, refused := s.load(c.count, c.within); refused > 0 {
+			t.Errorf("%d of %d within %v are refused", refused, c.count, c.within)
+		}
+		s.now = s.busyUntil.Add(2 * quicGap)
+	}
+}
+
+func TestQUICOverloadServesTheCapacity(t *testing.T) {
+	for _, perSecond := range []int{120, 200, 400} {
+		s := &quicServer{now: time.Now()}
+		s.load(10*perSecond, 10*time.Second)
+		if served, _ := s.load(10*perSecond, 10*time.Second); served < 950 {
+			t.Errorf("at %d a second, %d are served in 10 s, want 1000", perSecond, served)
+		}
+		s.load(100, 2*time.Second)
+		if _, refused := s.load(150, time.Second); refused > 0 {
+			t.Errorf("%d of a burst are refused 2 s after %d a second", refused, perSecond)
+		}
+	}
+}
+
+func TestSlowQUICClientsAreNoOverload(t *testing.T) {
+	s := &quicServer{now: time.Now()}
+	s.addQueued(100) // they never finish their ClientHello
+	if _, refused := s.load(500, 10*time.Second); refused > 0 {
+		t.Errorf("slow clients had %d refused", refused)
+	}
+	if _, refused := s.load(1000, 5*time.Second); refused == 0 {
+		t.Error("twice the capacity is not refused")
+	}
+	s.load(250, 5*time.Second)
+	if _, refused := s.load(500, 10*time.Second); refused > 0 {
+		t.Errorf("slow clients prolong the overload: %d are refused", refused)
+	}
+}
+
+func TestQUICOverloadIsCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := testListener(t, http.NotFound).Gate
+		r := g.Connections
+		var dequeue func()
+		for range quicQueuePerCore * runtime.GOMAXPROCS(0) {
+			dequeue = r.QueueQUICHandshake()
+		}
+		r.quicLoad.beginProbe(time.Now()) // and it never gets a processor
+		refused := uint64(0)
+		for range 30 {
+			time.Sleep(quicLongWait)
+			if !r.AdmitQUICHandshake() {
+				refused++
+			}
+		}
+		if counted := g.stats.ConnectionsRefused[Overloaded].Load(); refused != 10 || counted != refused {
+			t.Errorf("%d refused and %d counted, want 10", refused, counted)
+		}
+		dequeue()
+		dequeue() // frees no second slot
+		if !r.AdmitQUICHandshake() {
+			t.Error("a free slot is not used")
+		}
+		if r.QueueQUICHandshake(); r.AdmitQUICHandshake() {
+			t.Error("more are admitted than there are slots")
+		}
+		if !r.AdmitHandshake(overloadWait + time.Millisecond) {
+			t.Error("TCP is refused")
+		}
+	})
+}
