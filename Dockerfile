@@ -33,10 +33,10 @@ ARG VERSION=dev
 RUN GOARCH="${TARGETARCH:-$(go env GOHOSTARCH)}" \
     go build -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X main.version=${VERSION}" -o /out/edge ./cmd/edge
 # Group 0 may write /data, for platforms that choose the user ID.
-RUN install -D -m 644 deploy/container.yaml /out/etc/edge/edge.yaml && \
-    install -D -m 644 /etc/ssl/certs/ca-certificates.crt /out/etc/ssl/certs/ca-certificates.crt && \
-    install -d /out/licenses && install -m 644 LICENSE NOTICE /out/licenses && \
-    install -d -m 775 -o 65532 -g 0 /out/data
+RUN mkdir -p /out/data /out/etc/edge /out/etc/ssl/certs /out/licenses && \
+    cp deploy/container.yaml /out/etc/edge/edge.yaml && cp LICENSE NOTICE /out/licenses && \
+    cp /etc/ssl/certs/ca-certificates.crt /out/etc/ssl/certs && \
+    chmod -R u=rwX,go=rX /out && chown 65532:0 /out/data && chmod 775 /out/data
 
 # tools/image builds the same image without Docker: change both.
 FROM scratch AS edge
