@@ -7,6 +7,7 @@ package kubernetes
 
 import (
 	"context"
+	"debug/elf"
 	"errors"
 	"fmt"
 	"os"
@@ -123,12 +124,24 @@ func checkMachine() error {
 			return unsupported("no " + program + "; tools/setup.sh kubernetes installs it on Debian")
 		}
 	}
+	if busybox, _ := exec.LookPath("busybox"); !isStatic(busybox) {
+		return unsupported("busybox is not static; Debian package busybox-static")
+	}
 	probe := exec.Command("xtables-legacy-multi", "iptables", "-t", "nat", "-L", "-n")
 	probe.SysProcAttr = &syscall.SysProcAttr{Cloneflags: sandboxNamespaces}
 	if out, err := probe.CombinedOutput(); err != nil {
 		return unsupported(fmt.Sprintf("they need new namespaces with legacy iptables: %v %s", err, out))
 	}
 	return nil
+}
+
+func isStatic(program string) bool {
+	f, err := elf.Open(program)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return f.Section(".interp") == nil
 }
 
 // installTools returns a directory with the programs from conda-forge. It is kept for later

@@ -84,6 +84,7 @@ func testService(t *testing.T, awaitOthers func()) {
 	o.initialize(t, o.take(t, "kubernetes.md", "--base ../service"))
 	purgeToken := o.addToken(t, o.take(t, "kubernetes.md", "token new cms"))
 	readToken := o.addToken(t, o.take(t, "kubernetes.md", "token new prometheus"))
+	o.replace(t, "edge.yaml", "\ncluster:\n", "\ncluster:\n  share_timeout: 10s\n") // the nodes share one busy machine
 	provideVolumes(t, o)
 	step(t, "restricted pods form a cluster", func(t *testing.T) {
 		if out := o.run(t, o.take(t, "kubernetes.md", "enforce=restricted")); strings.Contains(out, "Warning") {
@@ -139,8 +140,11 @@ func rollingUpdate(t *testing.T, o *operator, lb *balancer) {
 	o.replace(t, "edge.yaml", "stale_if_error: 24h", "stale_if_error: 12h")
 	o.run(t, o.take(t, "kubernetes.md", "EDGE_NODE=check edge check"), "statefulset.apps/edge configured", "3 new pods have been updated")
 	lb.awaitAll(t)
-	t.Logf("%d of 50 cached objects were fetched again", requestObjects(1)-before)
-	t.Logf("the 50 objects in use were fetched %d times", o.origin.count("/cached/"))
+	if again := requestObjects(1) - before; again > 0 { // through other pods, so that the owners must have them
+		t.Errorf("%d of 50 cached objects were fetched again", again)
+	}
+	// This number varies: an object is fetched again if it is requested while its owner is away.
+	t.Logf("the 50 objects in constant use were fetched %d times, including the first", o.origin.count("/cached/"))
 }
 
 func testPrometheus(t *testing.T, o *operator, token string) {
