@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -246,6 +247,36 @@ func TestDownloadsOutlastDrainTimeoutAfterRestart(t *testing.T) {
 		finish()
 	}
 	awaitCount(t, n, 0, "edge_restart_draining_processes")
+}
+
+// A request behind a long download gets no error, and does not cut the download short. Its client sees the
+// connection close, and repeats it.
+func TestPipelinedRequestBehindADownloadAfterRestart(t *testing.T) {
+	t.Parallel()
+	n := overtimeNode(t)
+	request := "GET " + respond("size", "20MB", "header", "Cache-Control:no-store") + " HTTP/1.1\r\nHost: a\r\n\r\n"
+	var finish []func()
+	for name, writes := range map[string][2]string{"in one packet": {request + request, ""}, "sent later": {request, request}} {
+		conn := sure(net.Dial("tcp", n.http))
+		defer conn.Close()
+		io.WriteString(conn, writes[0])
+		in := bufio.NewReader(conn)
+		resp := sure(http.ReadResponse(in, nil))
+		finish = append(finish, func() {
+			io.WriteString(conn, writes[1])
+			if size, err := io.Copy(io.Discard, resp.Body); size != 20_000_000 || err != nil {
+				t.Errorf("%s: %d bytes, %v", name, size, err)
+			}
+			if rest, err := io.ReadAll(in); len(rest) > 0 || err != nil {
+				t.Errorf("%s: after the download: %.100q, %v", name, rest, err)
+			}
+		})
+	}
+	n.restart(t)
+	eventually(t, "the old process refuses requests", func() bool { return strings.Contains(n.output.String(), "further requests are refused") })
+	for _, f := range finish {
+		f()
+	}
 }
 
 func TestLongDownloadsBlockNoRestartOrStop(t *testing.T) {

@@ -112,18 +112,18 @@ func (s *Server) HandOver(overtime context.Context) {
 }
 
 func (s *Server) refuseRequests() {
-	s.outdated.Store(true)
+	s.gate.Connections.Outdate()
 	s.log.Info("restart: further requests are refused by this process", "requests", s.gate.Inflight())
 }
 
-// refuseLate wraps gate.Hooks.Access. A client can delay a request beyond LastRequestWindow, behind a
-// download or with a slow header, and by then a reload may have revoked its access.
+// refuseLate wraps gate.Hooks.Access. A client can delay a request beyond LastRequestWindow with a
+// slow header, and by then a reload may have revoked its access.
 func (s *Server) refuseLate(check accessCheck) accessCheck {
 	if check == nil {
 		return nil // gate.New reports it
 	}
 	return func(r *route.Route, method string, client netip.Addr) access.Verdict {
-		if s.outdated.Load() {
+		if s.gate.Connections.Outdated() {
 			return access.Verdict{Action: access.Deny, Status: http.StatusServiceUnavailable, RetryAfter: time.Second,
 				Reason: "the node has restarted: send the request again on a new connection"}
 		}

@@ -38,6 +38,7 @@ type Connections struct {
 	draining atomic.Bool // set with mu held
 	stopping atomic.Bool // likewise
 	retired  atomic.Bool // likewise
+	outdated atomic.Bool
 
 	mu        sync.Mutex // guards what follows
 	served    map[Served]message.Proto

@@ -18,3 +18,9 @@ func (r *Connections) Retire() {
 
 // ClosesIdle reports whether idle HTTP/1.1 connections are to be closed.
 func (r *Connections) ClosesIdle() bool { return r.Draining() && (!r.retired.Load() || r.Stopping()) }
+
+// Outdate marks the time from which a retired process may serve no further request.
+func (r *Connections) Outdate() { r.outdated.Store(true) }
+
+// Outdated reports whether Outdate was called.
+func (r *Connections) Outdated() bool { return r.outdated.Load() }

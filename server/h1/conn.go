@@ -153,6 +153,9 @@ var (
 // await waits for the first byte of a request.
 func (c *conn) await() error {
 	if c.r < c.w {
+		if c.requests > 0 && c.engine.listener.Connections.Outdated() {
+			return errIdle // the client repeats its pipelined requests on a new connection (RFC 9112 9.3.2)
+		}
 		return nil
 	}
 	if err := c.flush(); err != nil {
@@ -166,6 +169,7 @@ func (c *conn) await() error {
 		c.state.Store(idle)
 	}
 	if c.engine.listener.Connections.ClosesIdle() && c.requests > 0 {
+		c.lingers = true // an unread request would make the kernel discard the end of the last response
 		return errIdle
 	}
 	limits := c.engine.listener.Limits()
