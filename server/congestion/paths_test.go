@@ -163,7 +163,7 @@ func TestFairness(t *testing.T) {
 		least, most      float64
 	}{
 		"Cubic, 10 ms queue":  {withCubic, 10 * ms, 0, 0.2, 0.8},
-		"Cubic, 70 ms queue":  {withCubic, 70 * ms, 0, 0.35, 0.8},
+		"Cubic, 70 ms queue":  {withCubic, 70 * ms, 0, 0.3, 0.8}, // single runs give 28 to 53 %
 		"Cubic, 300 ms queue": {withCubic, 300 * ms, 0, 0.35, 0.9},
 		"Cubic, ECN":          {withCubic, 300 * ms, 10 * ms, 0.2, 0.8},
 		"BBR, 70 ms queue":    {withBBR, 70 * ms, 0, 0.25, 0.75},
