@@ -99,9 +99,10 @@ func (m *Manager) serveClaim(from string, request claimRequest) (response claimR
 	if s := m.settings.Load(); request.Account.key == s.accountKey() {
 		_, _ = m.account(s) // one that this node created later could win through clock skew
 	}
+	k := request.Have.key
+	response.Validations = m.failed.get(k)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	k := request.Have.key
 	if c := m.claims[k]; c != nil && !c.yielded {
 		response.Busy = c.ordering || precedes(m.node.Name, from, k.Name)
 		c.yielded = !response.Busy

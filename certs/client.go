@@ -147,7 +147,7 @@ func orderRefused(err error) bool {
 func (c acmeClient) issuerFor(ctx context.Context, o *order) (certmagic.ACMEIssuer, error) {
 	issuer := certmagic.ACMEIssuer{CA: o.CA, Email: o.Email, Agreed: true, TrustedRoots: o.roots, HTTPProxy: closeAfterUse}
 	if name := o.txtName(ctx); name != "" {
-		issuer.DNS01Solver = dnsSolver{c.node.DNS, name}
+		issuer.DNS01Solver = dnsSolver{c.node.DNS, name, o}
 		return issuer, c.node.DNS.CanPresent(name)
 	}
 	// certmagic tries to listen at these addresses, finds them in use, and leaves the challenge to us.
@@ -187,8 +187,15 @@ func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIss
 	var config *certmagic.Config
 	cache := certmagic.NewCache(certmagic.CacheOptions{Logger: ca.log, GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return config, nil }})
 	defer cache.Stop()
+	announce := func(ctx context.Context, c challenge) error {
+		err := o.announce(ctx, c)
+		if err == nil && !c.Done {
+			o.failedValidations++
+		}
+		return err
+	}
 	config = certmagic.New(cache, certmagic.Config{
-		Storage: &scratch{slots: slots, announce: o.announce}, DisableStorageCheck: true, Logger: zap.NewNop(),
+		Storage: &scratch{slots: slots, announce: announce}, DisableStorageCheck: true, Logger: zap.NewNop(),
 		OnEvent: func(_ context.Context, event string, data map[string]any) error {
 			if cause, _ := data["error"].(error); event == "cert_failed" {
 				cancel(cause)
@@ -206,10 +213,14 @@ func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIss
 		err = config.ObtainCertAsync(ctx, o.name)
 	}
 	if err == nil {
+		o.failedValidations = 0
 		return joinLines(slots[slotKey], slots[slotChain]), nil
 	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
+	}
+	if strings.Contains(err.Error(), "finalizing order") || strings.Contains(err.Error(), "downloading certificate chain") {
+		o.failedValidations = max(o.failedValidations-1, 0) // the last challenge has passed
 	}
 	return nil, err
 }

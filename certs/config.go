@@ -25,8 +25,8 @@ type ACME struct {
 	// One of the cluster's DNS zones, for delegated validation. A name uses DNS-01 if
 	// `_acme-challenge.NAME` is a CNAME to `_acme-challenge.NAME.ZONE`.
 	Delegate string `yaml:"delegate"`
-	// DNS resolvers (address and port) for looking up the delegation CNAME. Default: from
-	// `/etc/resolv.conf`.
+	// DNS resolvers (address and port) for looking up the delegation CNAME, and the addresses of a name
+	// that fails validation. Default: from `/etc/resolv.conf`.
 	Resolvers []string `yaml:"resolvers"`
 	// Contact address of the ACME account. Ordering a certificate accepts the CA's terms.
 	Email string `yaml:"email"`

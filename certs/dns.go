@@ -1,12 +1,15 @@
 package certs
 
-// DNS-01 (RFC 8555 8.4) with the cluster's own DNS, directly or through a CNAME.
+// DNS-01 (RFC 8555 8.4) with the cluster's own DNS, directly or through a CNAME, and the lookup of
+// where the other challenges would arrive.
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,8 +18,9 @@ import (
 )
 
 const (
-	lookupTimeout = 3 * time.Second // for each resolver
-	aliasesMax    = 4               // in a chain of CNAMEs
+	lookupTimeout  = 3 * time.Second // for each resolver
+	aliasesMax     = 4               // in a chain of CNAMEs
+	addressesShown = 4
 )
 
 // DNS holds TXT records.
@@ -31,12 +35,17 @@ type DNS interface {
 
 // dnsSolver implements acmez.Solver with a TXT record at a fixed name.
 type dnsSolver struct {
-	dns  DNS
-	name string
+	dns   DNS
+	name  string
+	order *order
 }
 
 func (s dnsSolver) Present(ctx context.Context, c acme.Challenge) error {
-	return s.dns.Present(ctx, s.name, c.DNS01KeyAuthorization())
+	err := s.dns.Present(ctx, s.name, c.DNS01KeyAuthorization())
+	if err == nil {
+		s.order.failedValidations++
+	}
+	return err
 }
 
 func (s dnsSolver) CleanUp(_ context.Context, c acme.Challenge) error {
@@ -66,15 +75,6 @@ func (o *order) txtName(ctx context.Context) string {
 // isAlias reports whether a chain of CNAMEs leads from name to target. net.LookupCNAME cannot
 // tell, because the target does not exist yet.
 func isAlias(ctx context.Context, resolvers []string, name, target string) (found bool, err error) {
-	if len(resolvers) == 0 {
-		system, err := dns.ClientConfigFromFile("/etc/resolv.conf")
-		if err != nil {
-			return false, err
-		}
-		for _, server := range system.Servers {
-			resolvers = append(resolvers, net.JoinHostPort(server, system.Port))
-		}
-	}
 	for range aliasesMax {
 		if name, err = lookupCNAME(ctx, resolvers, name); name == "" || name == target {
 			break
@@ -85,7 +85,90 @@ func isAlias(ctx context.Context, resolvers []string, name, target string) (foun
 
 // lookupCNAME returns "" if the name is not an alias.
 func lookupCNAME(ctx context.Context, resolvers []string, name string) (string, error) {
-	query := new(dns.Msg).SetQuestion(name, dns.TypeCNAME).SetEdns0(1232, false)
+	answer, err := lookup(ctx, resolvers, name, dns.TypeCNAME)
+	for _, rr := range answer {
+		if alias, ok := rr.(*dns.CNAME); ok && strings.EqualFold(alias.Hdr.Name, name) {
+			return strings.ToLower(alias.Target), nil
+		}
+	}
+	return "", err
+}
+
+func (c acmeClient) misdirection(ctx context.Context, o *order) string {
+	if o.txtName(ctx) != "" {
+		return ""
+	}
+	addresses, err := lookupAddresses(ctx, o.Resolvers, o.name+".")
+	if err != nil {
+		return ""
+	}
+	if len(addresses) == 0 {
+		return o.name + " has no address in DNS"
+	}
+	// One foreign address is enough: CAs prefer IPv6, and an old AAAA record is easy to forget.
+	ours := c.node.addresses()
+	var foreign []string
+	for _, address := range addresses {
+		if !slices.Contains(ours, address) && len(foreign) < addressesShown {
+			foreign = append(foreign, address.String())
+		}
+	}
+	if len(foreign) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s points to %s, not to a known address of a node", o.name, strings.Join(foreign, " and "))
+}
+
+// addresses returns those of this machine, and the public addresses of the cluster.
+func (n Node) addresses() (all []netip.Addr) {
+	local, _ := net.InterfaceAddrs() // without them, the diagnosis is only less exact
+	for _, address := range local {
+		if prefix, err := netip.ParsePrefix(address.String()); err == nil {
+			all = append(all, prefix.Addr())
+		}
+	}
+	if n.Cluster != nil {
+		for _, member := range n.Cluster.Members() {
+			for _, public := range member.Public {
+				all = append(all, public.IP)
+			}
+		}
+	}
+	return all
+}
+
+// lookupAddresses returns a name's addresses in order. Like a CA, it ignores /etc/hosts.
+func lookupAddresses(ctx context.Context, resolvers []string, name string) (all []netip.Addr, _ error) {
+	for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA} {
+		answer, err := lookup(ctx, resolvers, name, kind)
+		if err != nil {
+			return nil, err
+		}
+		for _, rr := range answer {
+			if rr.Header().Rrtype != kind {
+				continue
+			}
+			if address, err := netip.ParseAddr(dns.Field(rr, 1)); err == nil {
+				all = append(all, address)
+			}
+		}
+	}
+	slices.SortFunc(all, netip.Addr.Compare)
+	return all, nil
+}
+
+// lookup returns the answer of the first resolver that has one. The default resolvers are the system's.
+func lookup(ctx context.Context, resolvers []string, name string, kind uint16) ([]dns.RR, error) {
+	if len(resolvers) == 0 {
+		system, err := dns.ClientConfigFromFile("/etc/resolv.conf")
+		if err != nil {
+			return nil, err
+		}
+		for _, server := range system.Servers {
+			resolvers = append(resolvers, net.JoinHostPort(server, system.Port))
+		}
+	}
+	query := new(dns.Msg).SetQuestion(name, kind).SetEdns0(1232, false)
 	err := errors.New("no resolver is configured")
 	for _, resolver := range resolvers {
 		var response *dns.Msg
@@ -96,15 +179,9 @@ func lookupCNAME(ctx context.Context, resolvers []string, name string) (string, 
 		if err == nil && response.Rcode != dns.RcodeSuccess && response.Rcode != dns.RcodeNameError {
 			err = fmt.Errorf("%s answers %s", resolver, dns.RcodeToString[response.Rcode])
 		}
-		if err != nil {
-			continue
+		if err == nil {
+			return response.Answer, nil
 		}
-		for _, rr := range response.Answer {
-			if alias, ok := rr.(*dns.CNAME); ok && strings.EqualFold(alias.Hdr.Name, name) {
-				return strings.ToLower(alias.Target), nil
-			}
-		}
-		return "", nil
 	}
-	return "", err
+	return nil, err
 }

@@ -91,6 +91,9 @@ type world struct {
 	revoked  []string
 	polls    int
 	refuse   func(node string) error
+	// pointsTo is the foreign server at which validations fail. Resolvers show it unless hidden.
+	pointsTo string
+	hidden   bool
 }
 
 func simulate(t *testing.T, test func(*testing.T, *world)) {
@@ -114,8 +117,12 @@ type simNode struct {
 
 // start runs a node. Without a name, it has no cluster.
 func (w *world) start(name string, cfg Config) *simNode {
+	return w.startIn(w.t.TempDir(), name, cfg)
+}
+
+func (w *world) startIn(data, name string, cfg Config) *simNode {
 	n := &simNode{w: w, name: name, Network: w.network.Node(name)}
-	node := testNode(name, w.t.TempDir())
+	node := testNode(name, data)
 	if name != "" {
 		node.Cluster = n
 	}
@@ -185,6 +192,9 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 	n.w.mu.Lock()
 	n.w.attempts = append(n.w.attempts, attemptSeen{n.name, o.name, o.account.Sum, time.Now()})
 	refuse := n.w.refuse
+	if n.w.pointsTo != "" {
+		o.failedValidations, refuse = validationsPerOrder, refuseAll
+	}
 	n.w.mu.Unlock()
 	if !pause(ctx, 3*time.Second) {
 		return nil, ctx.Err()
@@ -196,6 +206,15 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 		return nil, refuse(n.name)
 	}
 	return o.result("", joinLines(selfSigned(o.name, time.Now().Truncate(time.Minute), time.Hour)))
+}
+
+func (n *simNode) misdirection(context.Context, *order) string {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	if n.w.hidden {
+		return ""
+	}
+	return n.w.pointsTo
 }
 
 func (n *simNode) revoke(_ context.Context, _ *settings, r *record) error {

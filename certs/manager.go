@@ -2,12 +2,13 @@
 // orders, all nodes respond to the challenge, and the result is copied to all. There is no lock
 // and no leader: if two nodes order at the same time, the cost is one extra certificate.
 //
-//	schedule.go   decides when a name is due, and delays each node by its rank
-//	claim.go      checks that no other node has the certificate or is ordering it
-//	order.go      makes one attempt (client.go, with certmagic) and publishes the outcome
-//	challenge.go  holds the challenges of all nodes
-//	sync.go       copies the records that this node has missed
-//	serve.go      chooses the certificate for a name
+//	schedule.go     decides when a name is due, and delays each node by its rank
+//	claim.go        checks that no other node has the certificate or is ordering it
+//	order.go        makes one attempt (client.go, with certmagic) and publishes the outcome
+//	validations.go  holds automatic orders back before the CA's limit of failed validations
+//	challenge.go    holds the challenges of all nodes
+//	sync.go         copies the records that this node has missed
+//	serve.go        chooses the certificate for a name
 //
 // A node without a cluster runs the same code with no peers.
 package certs
@@ -62,6 +63,7 @@ type Manager struct {
 	stats      Stats
 	settings   atomic.Pointer[settings]
 	store      *store
+	failed     validationLog
 	challenges challenges
 	ca         authority
 	client     *cluster.Client
@@ -92,6 +94,8 @@ func Open(node Node, log *slog.Logger) *Manager {
 	m.settings.Store(new(settings))
 	m.store = &store{dir: filepath.Join(node.Data, "certs"), log: log, stats: &m.stats, byName: map[string][]*record{}, unsaved: map[key]bool{}}
 	m.store.load()
+	m.failed = validationLog{store: m.store, log: log, byKey: map[key]*failedValidations{}}
+	m.failed.load()
 	m.store.importLegacy(filepath.Join(node.Data, "acme"))
 	if node.Cluster != nil {
 		m.server = cluster.NewServer(node.Cluster, protocol, log)
@@ -164,6 +168,7 @@ func (m *Manager) sweep(ctx context.Context) {
 		}
 	}
 	m.store.flush(ctx)
+	m.failed.sweep()
 }
 
 // WriteError returns why some certificates are only in memory, or nil.

@@ -20,6 +20,9 @@ var errAccountClosed = errors.New("the CA no longer accepts the account")
 // authority is the CA that the settings name. No method retries for long.
 type authority interface {
 	issue(ctx context.Context, o *order) (*record, error)
+	// misdirection describes a name that the CA would try to validate at another server than a
+	// node. It returns "" if the name points to nodes, if it uses DNS-01, or if the lookup fails.
+	misdirection(ctx context.Context, o *order) string
 	renewalInfo(ctx context.Context, s *settings, certificate *record) (acme.RenewalInfo, error)
 	revoke(ctx context.Context, s *settings, certificate *record) error
 	deactivate(ctx context.Context, s *settings, account *record) error
@@ -35,6 +38,9 @@ type order struct {
 	announce func(context.Context, challenge) error
 	// hints are possible causes, which are added to the CA's error.
 	hints []string
+	// failedValidations counts the order's challenges that the CA has refused or may still refuse.
+	failedValidations int
+	misdirection      string // looked up after a failed validation
 }
 
 func (o *order) hint(text string) {
@@ -69,15 +75,23 @@ func (m *Manager) attempt(ctx context.Context, name string, why trigger) (*recor
 		return nil, err
 	}
 	o.current = m.store.get(k)
+	if why == whenDue {
+		if err := m.failed.get(k).hold(func() string { return m.ca.misdirection(ctx, o) }); err != nil {
+			return nil, m.fail(ctx, o, err)
+		}
+	}
 	r, err := m.obtain(ctx, o)
 	if err == nil {
 		_, err = m.store.put(r)
 	}
 	if err != nil && ctx.Err() != nil {
+		m.failed.add(o, "the order was interrupted during its validation")
 		return nil, context.Cause(ctx)
 	}
 	m.noteOutcome(err)
 	if err != nil {
+		err = m.diagnose(ctx, o, err)
+		m.failed.add(o, err.Error())
 		return nil, m.fail(ctx, o, err)
 	}
 	m.stats.Obtained.Add(1)
@@ -109,20 +123,32 @@ func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
 	return m.ca.issue(ctx, o)
 }
 
-// fail starts the backoff on all nodes and returns the error as operators see it.
-func (m *Manager) fail(ctx context.Context, o *order, err error) error {
+// diagnose adds the likely causes to the error of an order.
+func (m *Manager) diagnose(ctx context.Context, o *order, err error) error {
+	if o.failedValidations > 0 {
+		if o.misdirection = m.ca.misdirection(ctx, o); o.misdirection != "" {
+			err = fmt.Errorf("%s; %w", o.misdirection, err)
+		}
+	}
 	if o.current == nil && o.coversHosts(o.name) {
 		o.hint("hosts under this wildcard have no certificate until it is issued: list them in acme.names to order them separately")
 	}
 	if _, unavailable := errors.AsType[unavailableError](err); !unavailable && len(o.hints) > 0 {
 		err = fmt.Errorf("%w; %s", err, strings.Join(o.hints, "; "))
 	}
+	return err
+}
+
+// fail starts the backoff on all nodes and returns the error as operators see it.
+func (m *Manager) fail(ctx context.Context, o *order, err error) error {
 	m.mu.Lock()
 	f := newFailure(o, m.jobs[o.key(o.name)].lastFailure(o.settings, o.current), err)
 	m.mu.Unlock()
+	validations := m.failed.get(f.key)
+	f.Next = later(f.Next, validations.atMost(validationsSpare)) // nodes of older releases know only Next
 	m.stats.Failures.Add(1)
 	m.noteFailure(f)
 	m.log.Error("cannot obtain a certificate", "name", o.name, "renewal", o.current != nil, "error", f.Message, "next_attempt", f.Next)
-	m.publish(ctx, update{Failure: f})
+	m.publish(ctx, update{Failure: f, Validations: validations})
 	return errors.New(f.Message)
 }

@@ -40,6 +40,8 @@ type Cluster interface {
 type update struct {
 	Records [][]byte `json:"records,omitempty"`
 	Failure *failure `json:"failure,omitempty"`
+	// Validations is ignored by older releases.
+	Validations *failedValidations `json:"validations,omitempty"`
 }
 
 // sharing reports whether this node sends and accepts keys.
@@ -145,6 +147,9 @@ func (m *Manager) serveUpdate(from string, u update) (struct{}, error) {
 func (m *Manager) merge(from string, u update) {
 	for _, k := range m.receive(from, u.Records) {
 		m.store.save(k)
+	}
+	if u.Validations != nil {
+		m.failed.put(u.Validations)
 	}
 	if u.Failure != nil {
 		m.noteFailure(u.Failure)

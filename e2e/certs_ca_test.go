@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -60,8 +61,13 @@ func startCA(t *testing.T, resolver, plain, secure string, lifetime time.Duratio
 	return startPebble(t, resolver, plain, secure, lifetime, false)
 }
 
-func startPebble(t *testing.T, resolver, plain, secure string, lifetime time.Duration, requireBinding bool) *testCA {
+var pebbleBuild sync.Mutex
+
+// pebbleCommand returns the arguments with which env starts a CA with these settings.
+func pebbleCommand(t *testing.T, resolver string, lifetime time.Duration, settings map[string]any) []string {
 	t.Helper()
+	pebbleBuild.Lock()
+	defer pebbleBuild.Unlock()
 	program := filepath.Join(bin, "pebble")
 	if _, err := os.Stat(program); err != nil {
 		build := exec.Command("go", "build", "-modfile=tools/go.mod", "-o", program, "github.com/letsencrypt/pebble/v2/cmd/pebble")
@@ -70,19 +76,25 @@ func startPebble(t *testing.T, resolver, plain, secure string, lifetime time.Dur
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
+	dir := t.TempDir()
+	settings["certificate"], settings["privateKey"] = selfSigned(t, dir)
+	settings["keyAlgorithm"], settings["retryAfter"] = "ecdsa", map[string]int{"authz": 1, "order": 1}
+	settings["profiles"] = map[string]any{"default": map[string]any{"description": "test", "validityPeriod": int(lifetime.Seconds())}}
+	file := filepath.Join(dir, "pebble.json")
+	writeFile(t, file, string(sure(json.Marshal(map[string]any{"pebble": settings}))))
+	return []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0", program, "-config", file, "-dnsserver", resolver, "-strict"}
+}
+
+func startPebble(t *testing.T, resolver, plain, secure string, lifetime time.Duration, requireBinding bool) *testCA {
+	t.Helper()
 	dir, listen := t.TempDir(), address(t)
 	ca := &testCA{management: address(t), root: filepath.Join(dir, "proxy.pem")}
 	ca.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-	cert, key := selfSigned(t, dir)
-	file := filepath.Join(dir, "pebble.json")
-	writeFile(t, file, string(sure(json.Marshal(map[string]any{"pebble": map[string]any{
-		"listenAddress": listen, "managementListenAddress": ca.management, "certificate": cert, "privateKey": key,
+	ca.process = start(t, "env", pebbleCommand(t, resolver, lifetime, map[string]any{
+		"listenAddress": listen, "managementListenAddress": ca.management, "domainBlocklist": []string{blockedName},
 		"httpPort": netip.MustParseAddrPort(plain).Port(), "tlsPort": netip.MustParseAddrPort(secure).Port(),
-		"domainBlocklist": []string{blockedName}, "keyAlgorithm": "ecdsa", "retryAfter": map[string]int{"authz": 1, "order": 1},
 		"externalAccountBindingRequired": requireBinding, "externalAccountMACKeys": map[string]string{bindingID: bindingKey},
-		"profiles": map[string]any{"default": map[string]any{"description": "test", "validityPeriod": int(lifetime.Seconds())}},
-	}}))))
-	ca.process = start(t, "env", "PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0", program, "-config", file, "-dnsserver", resolver, "-strict")
+	})...)
 	eventually(t, "the CA listens", func() bool {
 		resp, err := ca.client.Get("https://" + listen + "/dir")
 		return err == nil && resp.Body.Close() == nil
@@ -155,7 +167,7 @@ func acmeProblem(w http.ResponseWriter, status int, kind string) {
 // traffic, and NAME.delegated.example has delegated only its validation. NAME.single.example
 // is 127.0.0.1.
 func startResolver(t *testing.T, edgeDNS string) string {
-	handler := dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
+	return serveDNS(t, func(w dns.ResponseWriter, query *dns.Msg) {
 		q, reply := query.Question[0], new(dns.Msg).SetReply(query)
 		target, validation := q.Name, strings.HasPrefix(q.Name, "_acme-challenge.")
 		if validation && strings.HasSuffix(q.Name, ".delegated.example.") {
@@ -177,6 +189,10 @@ func startResolver(t *testing.T, edgeDNS string) string {
 		}
 		w.WriteMsg(reply)
 	})
+}
+
+// serveDNS returns the address of a new server on loopback.
+func serveDNS(t *testing.T, handler dns.HandlerFunc) string {
 	at := address(t)
 	for _, server := range []*dns.Server{{Listener: sure(net.Listen("tcp", at))}, {PacketConn: sure(net.ListenPacket("udp", at))}} {
 		server.Handler = handler

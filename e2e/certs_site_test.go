@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/miekg/dns"
 )
 
 const (
@@ -36,7 +38,7 @@ hosts: [%s]
 	write("")
 	n.start(t)
 	return f, n, func(names string) {
-		write(fmt.Sprintf("acme: {ca: %q, ca_root: %q, email: ops@example.com, names: [%s]}", f.ca.directory, f.ca.root, names))
+		write(fmt.Sprintf("acme: {ca: %q, ca_root: %q, resolvers: [%q], email: ops@example.com, names: [%s]}", f.ca.directory, f.ca.root, f.resolver, names))
 		edge(t, "reload", "--data", n.data)
 	}
 }
@@ -57,6 +59,35 @@ func TestCertsChallengesPrecedeRedirectsAndAccessChecks(t *testing.T) {
 			f.want("orders", f.ca.orders(), 4)
 		})
 	}
+}
+
+// The certificate lasts 15 s, so the node renews it by itself.
+func TestCertsRenewalFailsBecauseDNSMoved(t *testing.T) {
+	full(t)
+	t.Parallel()
+	const name = "www.moving.example"
+	var pointsTo atomic.Value
+	pointsTo.Store("127.0.0.1")
+	f := &certFleet{t: t, http: address(t), https: address(t), dns: address(t), cluster: address(t), hosts: []string{name}}
+	f.origin = fmt.Sprintf("directory: %q", t.TempDir())
+	f.resolver = serveDNS(t, func(w dns.ResponseWriter, query *dns.Msg) {
+		reply := new(dns.Msg).SetReply(query)
+		if query.Question[0].Qtype == dns.TypeA {
+			reply.Answer = []dns.RR{sure(dns.NewRR(fmt.Sprint(name, ". A ", pointsTo.Load())))}
+		}
+		w.WriteMsg(reply)
+	})
+	f.ca = startCA(t, f.resolver, f.http, f.https, 15*time.Second)
+	n := f.add()
+	f.start()
+	within(t, 2*patience, "a certificate", func() bool { return metric(t, n.node, "edge_tls_acme_obtained_total") > 0 })
+	pointsTo.Store("127.0.0.9")
+	within(t, 3*patience, "a renewal fails", func() bool { return metric(t, n.node, "edge_tls_acme_failures_total") > 0 })
+	f.failure(n)
+	eventually(t, "edge status names the cause", func() bool {
+		status, _, _ := run(t, n.program, "status", "--data", n.data)
+		return strings.Contains(status, "cannot renew the certificate for "+name+": "+name+" points to 127.0.0.9, not to a known address of a node; the CA reports")
+	})
 }
 
 func TestCertsOfASingleNode(t *testing.T) {

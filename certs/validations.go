@@ -1,0 +1,162 @@
+package certs
+
+// CAs limit failed validations: Let's Encrypt refuses orders after five for a name in an hour.
+// Automatic attempts leave the last one to edge certs renew. The count is kept apart from the
+// backoff, because it must outlive a restart, a change of settings and the removal of the name.
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	validationWindow    = time.Hour
+	caValidationsMax    = 5
+	validationsPerOrder = 2 // HTTP-01 and TLS-ALPN-01
+	// validationsSpare is the highest count at which an automatic order may start.
+	validationsSpare = caValidationsMax - 1 - validationsPerOrder
+
+	validationsExtension = ".failed"
+)
+
+// failedValidations are the latest of one name, by any node. It is immutable once it is stored.
+type failedValidations struct {
+	key
+	Times []time.Time `json:"times"` // the oldest first
+	// Misdirection is what DNS showed at the last failure; see authority.misdirection.
+	Misdirection string `json:"misdirection,omitempty"`
+	Message      string `json:"message"`
+}
+
+// atMost returns the time from which no more than n of the failures count. It accepts nil.
+func (v *failedValidations) atMost(n int) time.Time {
+	if v == nil || len(v.Times) <= n {
+		return time.Time{}
+	}
+	return v.Times[len(v.Times)-1-n].Add(validationWindow)
+}
+
+func (v *failedValidations) expired() bool { return !time.Now().Before(v.atMost(0)) }
+
+func (v *failedValidations) check() error {
+	switch {
+	case len(v.CA) > nameBytesMax || !caPattern.MatchString(v.CA) || !validName(v.Name):
+		return errors.New("the CA or the name is not valid")
+	case len(v.Times) > caValidationsMax || !slices.IsSortedFunc(v.Times, time.Time.Compare):
+		return errors.New("the times are too many or out of order")
+	case time.Until(v.atMost(0)) > validationWindow+clockSkewMax:
+		return errors.New("the last failure is in the future")
+	}
+	return nil
+}
+
+// validationLog holds the failed validations of up to namesMax names, each with a file beside
+// the name's certificate.
+type validationLog struct {
+	store *store
+	log   *slog.Logger
+
+	mu    sync.Mutex // also held while a file changes, so never taken with Manager.mu
+	byKey map[key]*failedValidations
+}
+
+func (l *validationLog) path(k key) string {
+	return strings.TrimSuffix(l.store.path(k), ".pem") + validationsExtension
+}
+
+// load reads the files. A damaged file is deleted: the CA enforces its limit anyway.
+func (l *validationLog) load() {
+	for _, file := range glob(l.store.dir, "*/*"+validationsExtension) {
+		path, v := filepath.Join(l.store.dir, file), new(failedValidations)
+		data, err := os.ReadFile(path)
+		if err == nil && json.Unmarshal(data, v) == nil && v.check() == nil && l.path(v.key) == path {
+			l.byKey[v.key] = v
+			continue
+		}
+		l.log.Warn("discarding an unreadable count of failed validations", "file", path)
+		_ = os.Remove(path) // tried again at the next start
+	}
+}
+
+// get returns nil if no validation of the name has failed within validationWindow.
+func (l *validationLog) get(k key) *failedValidations {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if v := l.byKey[k]; !v.expired() {
+		return v
+	}
+	return nil
+}
+
+// add counts the failed validations of an order.
+func (l *validationLog) add(o *order, message string) {
+	if o.failedValidations == 0 {
+		return
+	}
+	v := &failedValidations{key: o.key(o.name), Misdirection: o.misdirection, Message: message}
+	at := time.Now().UTC()
+	if old := l.get(v.key); old != nil {
+		v.Times = old.Times
+		at = later(at, old.Times[len(old.Times)-1].Add(time.Millisecond)) // a peer's clock may be ahead
+	}
+	v.Times = slices.Concat(v.Times, slices.Repeat([]time.Time{at}, o.failedValidations))
+	v.Times = v.Times[max(len(v.Times)-caValidationsMax, 0):]
+	l.put(v)
+}
+
+// put keeps the later of two counts. A node receives its peers' counts with its claim before it
+// adds to one, so the later count includes the earlier.
+func (l *validationLog) put(v *failedValidations) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	old := l.byKey[v.key]
+	if v.check() != nil || old == nil && len(l.byKey) >= namesMax {
+		l.store.stats.Rejected.Add(1)
+		return
+	}
+	if !v.atMost(0).After(old.atMost(0)) {
+		return
+	}
+	v.Misdirection, v.Message = printable(v.Misdirection), printable(v.Message)
+	l.byKey[v.key] = v
+	data, _ := json.Marshal(v) // cannot fail
+	if err := writePrivate(l.path(v.key), data); err != nil {
+		l.store.stats.WriteFailures.Add(1)
+		l.log.Error("cannot save the count of failed validations: a restart would reset it", "name", v.Name, "error", err)
+	}
+}
+
+// sweep deletes the counts that have expired.
+func (l *validationLog) sweep() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for k, v := range l.byKey {
+		if v.expired() {
+			delete(l.byKey, k)
+			_ = os.Remove(l.path(k)) // tried again after the next start
+		}
+	}
+}
+
+// hold returns why an automatic order has to wait, or nil. DNS alone never holds an order: behind
+// NAT, a proxy or split DNS, a name that seems to point elsewhere can pass validation.
+func (v *failedValidations) hold(misdirection func() string) error {
+	const format = "waiting %s (edge certs renew orders now): %s"
+	switch {
+	case v == nil:
+		return nil
+	case time.Now().Before(v.atMost(validationsSpare)):
+		return fmt.Errorf(format, "to stay below the CA's limit of failed validations", v.Message)
+	case v.Misdirection != "" && v.Misdirection == misdirection():
+		return fmt.Errorf(format, "up to an hour for DNS to change", v.Message)
+	}
+	return nil
+}

@@ -1,0 +1,191 @@
+package certs
+
+// Waiting for DNS must not use up the CA's limit of failed validations.
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"edgecdn/cluster"
+)
+
+func (w *world) point(to string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.pointsTo = to
+}
+
+// restart replaces a node with a new one on a data directory.
+func (w *world) restart(n *simNode, data string, cfg Config) *simNode {
+	n.stop()
+	w.mu.Lock()
+	w.members = slices.DeleteFunc(w.members, func(m cluster.Member) bool { return m.Name == n.name })
+	w.mu.Unlock()
+	return w.startIn(data, n.name, cfg)
+}
+
+// busiestHour returns the most validations that the attempts of any hour have used.
+func (w *world) busiestHour() (most int) {
+	seen := w.seen()
+	for i, first := range seen {
+		n := 0
+		for _, a := range seen[i:] {
+			if a.at.Sub(first.at) < time.Hour {
+				n += validationsPerOrder
+			}
+		}
+		most = max(most, n)
+	}
+	return most
+}
+
+func TestAutomaticOrdersLeaveRoomForTheOperator(t *testing.T) {
+	cfg := configFor(www)
+	for name, disturb := range map[string]func(*world, []*simNode, int){
+		"waiting": func(*world, []*simNode, int) {},
+		"all nodes restart": func(w *world, nodes []*simNode, _ int) {
+			for _, n := range nodes {
+				n.stop()
+			}
+			for i, n := range nodes {
+				nodes[i] = w.restart(n, n.node.Data, cfg)
+			}
+		},
+		"nodes lose their disks in turn": func(w *world, nodes []*simNode, round int) {
+			i := round % len(nodes)
+			nodes[i] = w.restart(nodes[i], w.t.TempDir(), cfg)
+		},
+		"the name is removed and added": func(_ *world, nodes []*simNode, _ int) {
+			for _, step := range []Config{configFor(), cfg} {
+				for _, n := range nodes {
+					n.Apply(step)
+				}
+			}
+		},
+		"the settings change": func(_ *world, nodes []*simNode, round int) {
+			changed := cfg
+			changed.ACME.Delegate = fmt.Sprintf("cdn%d.example.test", round)
+			for _, n := range nodes {
+				n.Apply(changed)
+			}
+		},
+	} {
+		for hidden, want := range map[bool]int{false: 2, true: 4} {
+			simulate(t, func(t *testing.T, w *world) {
+				what := fmt.Sprintf("%s, lookups fail: %v", name, hidden)
+				w.pointsTo, w.hidden = "the old server", hidden
+				nodes := w.startAll("abc", cfg)
+				for round := range 5 {
+					elapse(3 * time.Minute)
+					disturb(w, nodes, round)
+				}
+				elapse(time.Minute)
+				equal(t, what+": failed validations", w.busiestHour(), want)
+				equal(t, what+": the error keeps the CA's", strings.Contains(nodes[0].Failing()[0].LastError, "refused"), true)
+				w.point("")
+				_, err := nodes[1].Renew(t.Context(), www, false)
+				equal(t, what+": error of the operator's order", err, nil)
+				w.agreed(www, nodes...)
+			})
+		}
+	}
+}
+
+func TestHeldOrdersResume(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.pointsTo = "the old server"
+		n := w.start("", configFor(www))
+		elapse(150 * time.Second)
+		equal(t, "error", n.Failing()[0].LastError, "waiting up to an hour for DNS to change (edge certs renew orders now): the old server; refused [2J ")
+		w.point("another server") // or a node's address behind NAT
+		elapse(10 * time.Minute)
+		equal(t, "orders after DNS has changed", len(w.seen()), 2)
+		equal(t, "next attempt", n.Failing()[0].NextAttempt.Sub(w.seen()[0].at).Round(time.Minute), time.Hour)
+		elapse(5 * time.Hour)
+		equal(t, "orders go on although DNS stays wrong", len(w.seen()) > 3, true)
+		equal(t, "failed validations are within the limit", w.busiestHour() < caValidationsMax, true)
+		w.point("")
+		elapse(retryLast + validationWindow + time.Minute)
+		w.agreed(www, n)
+		equal(t, "files of expired counts", len(glob(n.store.dir, "*/*"+validationsExtension)), 0)
+	})
+}
+
+func TestInterruptedValidationsCount(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.pointsTo = "the old server"
+		n := w.start("", configFor(www))
+		for range 5 {
+			elapse(time.Second)
+			n = w.restart(n, n.node.Data, configFor(www))
+		}
+		equal(t, "validations", w.busiestHour(), 4)
+	})
+}
+
+func TestInvalidCountsAreIgnored(t *testing.T) {
+	now, k := time.Now(), key{testCAID, www}
+	for name, v := range map[string]*failedValidations{
+		"a path as CA":   {key: key{"../x", www}, Times: []time.Time{now}},
+		"a path as name": {key: key{testCAID, "../x.test"}, Times: []time.Time{now}},
+		"no time":        {key: k},
+		"the future":     {key: k, Times: []time.Time{now.AddDate(1, 0, 0)}},
+		"out of order":   {key: k, Times: []time.Time{now.AddDate(1, 0, 0), now}},
+	} {
+		node := testNode("", t.TempDir())
+		m := open(node, configFor(www))
+		m.merge("peer", update{Validations: v})
+		equal(t, name+" from a peer", len(m.failed.byKey), 0)
+		for _, data := range [][]byte{must(json.Marshal(v)), []byte(`{"ca":`)} {
+			equal(t, "write error", writePrivate(m.failed.path(k), data), nil)
+			loaded := open(node, configFor(www))
+			equal(t, name+" in a file", loaded.failed.get(k), nil)
+			loaded.sweep(t.Context())
+			_, err := os.Stat(m.failed.path(k))
+			equal(t, name+": the file is deleted", os.IsNotExist(err), true)
+		}
+	}
+}
+
+func TestMisdirection(t *testing.T) {
+	zone := map[string][]string{
+		"node.test.":                      {"CNAME www.cdn.test.", "A 192.0.2.1"},
+		"local.test.":                     {"A 127.0.0.1"},
+		"old.test.":                       {"A 203.0.113.9", "A 203.0.113.8"},
+		"half.test.":                      {"A 192.0.2.1", "AAAA 2001:db8::9"},
+		"delegated.test.":                 {"A 203.0.113.9"},
+		"_acme-challenge.delegated.test.": {"CNAME _acme-challenge.delegated.test.cdn.test."},
+	}
+	conn := must(net.ListenPacket("udp", "127.0.0.1:0"))
+	defer conn.Close()
+	go dns.ActivateAndServe(nil, conn, dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
+		reply, name := new(dns.Msg).SetReply(query), query.Question[0].Name
+		for _, data := range zone[name] {
+			reply.Answer = append(reply.Answer, must(dns.NewRR(name+" "+data)))
+		}
+		if name == "broken.test." {
+			reply.Rcode = dns.RcodeServerFailure
+		}
+		w.WriteMsg(reply)
+	}))
+	w := &world{members: []cluster.Member{{Name: "b", Public: []cluster.Address{{IP: netip.MustParseAddr("192.0.2.1")}}}}}
+	client := acmeClient{node: Node{Cluster: &simNode{w: w}}}
+	s := &settings{ACME: ACME{Delegate: "cdn.test", Resolvers: []string{conn.LocalAddr().String()}}}
+	for name, want := range map[string]string{
+		"node.test": "", "local.test": "", "delegated.test": "", "*.old.test": "", "broken.test": "",
+		"old.test":     "old.test points to 203.0.113.8 and 203.0.113.9, not to a known address of a node",
+		"half.test":    "half.test points to 2001:db8::9, not to a known address of a node",
+		"missing.test": "missing.test has no address in DNS",
+	} {
+		equal(t, name, client.misdirection(t.Context(), &order{settings: s, name: name}), want)
+	}
+}
