@@ -1,7 +1,9 @@
 """Tests the Ansible role's Python code on a temporary directory, with recorded commands. TestAnsibleDecisions runs it."""
 
 import base64
+import hashlib
 import importlib.util
+import json
 import os
 import pathlib
 import tempfile
@@ -60,6 +62,34 @@ class ControlMachine(unittest.TestCase):
         with self.assertRaisesRegex(control.Failure, "f:3: .*edge_cluster"):
             control.node_config(text.encode() + b"cluster: {}", "f", "a", {})
 
+    def test_admin_section_is_opened(self):
+        def opened(text, own="10.0.0.5"):
+            config = control.node_config(text, "f", "a", {}, lambda admin: control.open_admin(admin, own, "secret"))
+            self.assertEqual(config.splitlines().index(b"data: d"), len(control.config_lines(text, "f")) - 1)
+            return control.yaml.safe_load(config)["admin"]
+
+        for text, listen in {
+            "": "10.0.0.5:8081", "admin:\n": "10.0.0.5:8081", "admin: {listen: off}\n": "10.0.0.5:8081",
+            "admin:\n  listen: 127.0.0.1:9000 # local\n# note\n\n  tokens:\n": "10.0.0.5:9000",
+            "admin: {\n  listen: '[::1]:81'\n}\n": "10.0.0.5:81", "admin: {listen: ':8081', public: true}\n": ":8081",
+        }.items():
+            for encoding in ("utf-8", "utf-16"):
+                admin = opened((text + "data: d").replace("\n", "\r\n").encode(encoding))
+                self.assertEqual((admin["listen"], admin["public"]), (listen, True), text)
+                self.assertEqual([token["sha256"] for token in admin["tokens"]], [node.OPERATOR_HASH.decode(), hashlib.sha256(b"secret").hexdigest()])
+        admin = opened(b"admin: {tokens: [{name: cms, expires: 2030-01-01T00:00:00Z}]}\ndata: d", "fd00::5")
+        self.assertEqual((admin["listen"], admin["tokens"][:-1]), ("[fd00::5]:8081", [{"name": "cms", "expires": "2030-01-01T00:00:00Z"}]))
+        for own in ("192.88.99.1", "fra-1.example.net"):
+            self.assertRaisesRegex(control.Failure, "plain HTTP to " + own, opened, b"data: d", own)
+            self.assertEqual(opened(b"admin: {tls: {cert: c}}\ndata: d", own)["listen"], own + ":8081")
+        for text in (b"admin: [a]", b"admin: {listen: [a]}", b"admin: *other", b"admin: {tokens: a}", b"admin: {"):
+            self.assertRaisesRegex(control.Failure, "^f:2: ", opened, b"data: d\n" + text)
+
+    def test_scrape_config(self):
+        example = (ROLE / "../../../prometheus/prometheus.yaml").read_bytes()
+        job = control.scrape_config(example, {"listen": ":9000", "tls": {"cert": "c"}}, {"a": "a.example.net"})["scrape_configs"][0]
+        self.assertEqual((job["scheme"], job["static_configs"]), ("https", [{"targets": ["a.example.net:9000"], "labels": {"instance": "a"}}]))
+
 
 class RunningNode(unittest.TestCase):
     def setUp(self):
@@ -70,7 +100,7 @@ class RunningNode(unittest.TestCase):
         os.mkdir(state)
         self.config = pathlib.Path(etc + "edge.yaml")
         self.config.write_text("right")
-        self.commands, self.failing = [], set()
+        self.commands, self.failing, self.certificates = [], set(), []
         for patch in (mock.patch("shutil.chown"), mock.patch.multiple(
                 node, ETC=etc, STATE=state, JOURNAL=state + "journal", INSTALLED=state + "installed", CLAIM=directory.name + "/claim",
                 EDGE=directory.name + "/edge", run=self.command, process=lambda: "/proc/self", data_directory=lambda: etc,
@@ -84,11 +114,12 @@ class RunningNode(unittest.TestCase):
         error = "failed" if program == node.EDGE and args[0] in self.failing else ""
         if check and error:
             raise node.Failure(error)
-        return types.SimpleNamespace(returncode=int(bool(error)), error=error, stdout=b"", stderr=b"")
+        stdout = json.dumps({"certificates": self.certificates.pop(0)}) if args[0] == "certs" and self.certificates else ""
+        return types.SimpleNamespace(returncode=int(bool(error)), error=error, stdout=stdout.encode(), stderr=b"")
 
-    def step(self, name, config=None, hosts=()):
-        params = {"files": {"edge.yaml": base64.b64encode(config.encode())} if config else {}, "package_name": None, "urls": [],
-                  "changed_hosts": list(hosts), "expect_peer": False, "watch_seconds": 0, "timeout_seconds": 0}
+    def step(self, name, config=None, hosts=(), urls=(), timeout=0):
+        params = {"files": {"edge.yaml": base64.b64encode(config.encode())} if config else {}, "package_name": None, "urls": urls,
+                  "changed_hosts": list(hosts), "node": "a", "expect_peer": False, "watch_seconds": 0, "timeout_seconds": timeout}
         self.commands.clear()
         self.module = mock.Mock(params=params, check_mode=False)
         return getattr(node.Node(self.module), name)()
@@ -131,6 +162,47 @@ class RunningNode(unittest.TestCase):
         self.failing = {"reload", "restart"}
         self.step("undo")
         self.assertIn("systemctl restart edge.service", self.commands)
+
+    def test_first_certificate(self):
+        def entry(name="www.a.test", source="acme", nodes="a", **more):
+            return {"name": name, "source": source, "nodes": list(nodes), **more}
+
+        def warnings(before, *answers, urls=(), timeout=60):
+            self.certificates = [before, *answers]
+            with mock.patch("time.sleep"):
+                self.step("apply", "new", urls=urls, timeout=timeout)
+            return [call[0][0] for call in self.module.warn.call_args_list]
+
+        ordering, failed, issued = entry(), entry(last_error="points elsewhere"), entry(serial="1")
+        message, https = "no ACME certificate for www.a.test: points elsewhere", ["https://WWW.a.test:443/"]
+        self.assertEqual(warnings([], [ordering], [ordering], [issued], urls=https), [])
+        self.assertEqual(warnings([], [ordering], [failed], urls=["http://www.a.test/", "https://other.test/"]), [message])
+        self.assertRegex(warnings([], [ordering], timeout=-1)[0], "has not finished")
+        self.assertRaisesRegex(node.Failure, message, warnings, [], [ordering], [failed], urls=https)
+        wildcard = {**failed, "name": "*.a.test"}
+        self.assertRaises(node.Failure, warnings, [], [wildcard], urls=https)
+        self.assertEqual(len(warnings([issued], [wildcard, issued], urls=https)), 1)
+        # A name that has HTTPS from a file must not lose it.
+        for name in ("www.a.test", "*.a.test"):
+            file = entry(name, "file", "ab", serial="2")
+            self.assertRaisesRegex(node.Failure, message, warnings, [file], [failed, {**file, "nodes": ["b"]}])
+            warnings([file], [failed, file], urls=https)
+
+    def test_unknown_certificates_are_no_proof(self):
+        self.failing = {"certs"}
+        self.step("apply", "new")
+        with mock.patch.object(node, "status", lambda: ({"problems": [{"what": "no ACME certificate for www.a.test"}]}, "")):
+            self.assertRaises(node.Failure, node.certificates, "a")
+
+    def test_operator_keeps_the_token(self):
+        token = pathlib.Path(node.ETC + "admin.token")
+        for present in (None, b"generated\n", "saved on Windows\r\n".encode("utf-16")):
+            if present:
+                token.write_bytes(present)
+            self.step("apply", node.OPERATOR_HASH.decode())
+            self.assertEqual(token.read_bytes(), present or token.read_bytes())
+            text = token.read_text("utf-16" if present and present[0] > 127 else "utf-8").strip()
+            self.assertEqual(self.config.read_text(), hashlib.sha256(text.encode()).hexdigest())
 
     def test_later_run_takes_over(self):
         with mock.patch("fcntl.flock"), mock.patch.object(node.Node, "plan_in", lambda *_: {}), mock.patch("tempfile.TemporaryDirectory"):

@@ -12,12 +12,17 @@ import ipaddress
 import json
 import os
 import re
+import secrets
+import tempfile
 
 import yaml
 from ansible.module_utils.common.json import AnsibleJSONEncoder
 from ansible.plugins.action import ActionBase
 
 SEEDS_MAX = 64
+ADMIN_PORT = "8081"
+OPERATOR_HASH = "<SHA-256 of this node's admin.token>"  # library/edge_node.py fills it in
+ALL_SCOPES = ["purge", "purge:all", "read", "requests", "config", "drain", "dns", "publish", "preload", "publish:previews"]
 
 
 class Failure(Exception):
@@ -28,8 +33,11 @@ def address(variables):
     return str(variables.get("edge_address") or variables.get("ansible_host") or variables["inventory_hostname"])
 
 
-def node_config(shared, path, node, cluster):
-    """Appends the node's own keys, so that errors have the line numbers of the shared file."""
+def as_list(value):
+    return [value] if isinstance(value, str) else list(value)
+
+
+def config_lines(shared, path):
     if shared.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         try:
             shared = shared.decode("utf-16").encode()
@@ -37,14 +45,75 @@ def node_config(shared, path, node, cluster):
             raise Failure(f"{path}: {error}: save it as UTF-8") from error
     if shared.startswith(codecs.BOM_UTF8):
         shared = shared[len(codecs.BOM_UTF8):]
-    lines = shared.splitlines()
+    return shared.splitlines()
+
+
+def take_admin(lines, path):
+    """Returns the admin section, with all values as strings, and turns its lines into comments."""
+    start = next((i for i, line in enumerate(lines) if re.match(rb"admin\s*:", line)), None)
+    if start is None:
+        return {}
+    end = next((i for i in range(start + 1, len(lines)) if re.match(rb"[^\s#}]", lines[i])), len(lines))
+    try:
+        admin = yaml.load(b"\n".join(lines[start:end]), Loader=yaml.BaseLoader)["admin"] or {}
+    except yaml.YAMLError as error:
+        raise Failure(f"{path}:{start + 1}: cannot read admin on its own, as edge_prometheus requires: {getattr(error, 'problem', error)}") from error
+    if not isinstance(admin, dict) or not isinstance(admin.get("listen", ""), str) or not isinstance(admin.get("tokens") or [], list):
+        raise Failure(f"{path}:{start + 1}: admin must be a block, with one address in listen and a list in tokens")
+    lines[start:end] = [b"# " + line for line in lines[start:end]]
+    return {key: value for key, value in admin.items() if value not in ("", "~", "null")}
+
+
+def parse_ip(text):
+    try:
+        return ipaddress.ip_address(text.strip("[]"))
+    except ValueError:
+        return None
+
+
+def scrape_address(admin, own):
+    """Returns the admin listener's address, and the one at which Prometheus reaches it. own is the node's address."""
+    listen = admin.get("listen", "off")
+    host, _, port = ("localhost:" + ADMIN_PORT if listen == "off" else listen).rpartition(":")
+    target = f"[{own}]:{port}" if ":" in own else f"{own}:{port}"
+    ip = parse_ip(host)
+    if host != "localhost" and not (ip and ip.is_loopback):
+        return listen, listen if ip and not ip.is_unspecified else target
+    if not admin.get("tls") and (not parse_ip(own) or parse_ip(own).is_global):
+        raise Failure(f"edge_prometheus would send tokens over plain HTTP to {own}, which is not a private IP address: "
+                      "set edge_address to one, or set admin.tls")
+    return target, target
+
+
+def open_admin(admin, own, token):
+    """Returns an admin section that Prometheus can use with a token."""
+    tokens = admin.get("tokens") or [{"name": "operator", "sha256": OPERATOR_HASH, "scopes": ALL_SCOPES}]
+    prometheus = {"name": "ansible-prometheus", "sha256": hashlib.sha256(token.encode()).hexdigest(), "scopes": ["read"]}
+    return {**admin, "listen": scrape_address(admin, own)[0], "public": True, "tokens": tokens + [prometheus]}
+
+
+def scrape_config(example, admin, addresses):
+    """Adapts deploy/prometheus/prometheus.yaml to the nodes. Its paths are relative to the file."""
+    config = yaml.safe_load(example)
+    config["scrape_configs"][0].update(
+        scheme="https" if admin.get("tls") else "http", authorization={"credentials_file": "edge.token"},
+        static_configs=[{"targets": [scrape_address(admin, own)[1]], "labels": {"instance": str(node)}} for node, own in addresses.items()])
+    return config
+
+
+def node_config(shared, path, node, cluster, change_admin=None):
+    """Appends the node's own keys, so that errors have the line numbers of the shared file."""
+    lines = config_lines(shared, path)
+    own = {"node": node, "cluster": cluster}
+    if change_admin:
+        own["admin"] = change_admin(take_admin(lines, path))
     for i, line in enumerate(lines):
         if re.match(rb"cluster\s*:", line):
             raise Failure(f"{path}:{i + 1}: the role writes cluster: move its keys to edge_cluster in the inventory")
         if re.match(rb"node\s*:|\.\.\.\s*$", line):
             lines[i] = b"# " + line
     lines.append(b"# Added by Ansible, which overwrites this file.")
-    for key, value in (("node", node), ("cluster", cluster)):
+    for key, value in own.items():
         lines.append(f"{key}: {json.dumps(value, cls=AnsibleJSONEncoder, sort_keys=True)}".encode())
     return b"\n".join(lines) + b"\n"
 
@@ -99,13 +168,29 @@ class ActionModule(ActionBase):
         self.variables = task_vars
         step = self._task.args["step"]
         try:
-            if step in ("plan", "schedule", "apply"):
+            if step in ("token", "plan", "schedule", "apply", "prometheus"):
                 return getattr(self, step)()
             return self.call(step, run=task_vars["edge_plan"]["run"])
-        except Failure as error:
+        except (Failure, OSError) as error:
             return {"failed": True, "msg": str(error)}
         finally:
             self._remove_tmp_path(self._connection._shell.tmpdir)
+
+    def token(self):
+        """Creates Prometheus's token once."""
+        if os.path.exists(self.prometheus_path("edge.token")):
+            return {}
+        return {"changed": self.write_for_prometheus("edge.token", secrets.token_hex(32).encode() + b"\n", 0o600)}
+
+    def prometheus(self):
+        """Writes the scrape configuration of the whole group, whatever --limit says, and the rule files."""
+        source = os.path.join(os.path.realpath(self.variables["role_path"]), "../../../prometheus")
+        path = self.path(self.var("edge_config"))
+        admin = take_admin(config_lines(self.read(path), path), path)
+        config = scrape_config(self.read(os.path.join(source, "prometheus.yaml")), admin, self.addresses())
+        files = {name: self.read(os.path.join(source, name)) for name in config["rule_files"]}
+        files["prometheus.yaml"] = b"# Written by Ansible, which overwrites this file.\n" + yaml.safe_dump(config, default_flow_style=None).encode()
+        return {"changed": any([self.write_for_prometheus(name, content, 0o644) for name, content in files.items()])}
 
     def plan(self):
         result = self.call_with_package("plan", files=self.files())
@@ -143,7 +228,7 @@ class ActionModule(ActionBase):
             files["cluster.secret"] = self.variables["edge_secret"]
         canary = schedule["batches"][0] == [node]
         result = self.call_with_package(
-            "apply", run=plan["run"], files=files,
+            "apply", run=plan["run"], node=node, files=files,
             # A new node may be the last to be undone, and peers copy from it until then.
             changed_hosts=(plan if plan["running"] else schedule)["changed_hosts"],
             expect_peer=not canary or plan["has_peer"] or any(other != node for other in schedule["clustered"]),
@@ -174,9 +259,9 @@ class ActionModule(ActionBase):
     def files(self):
         """Returns the node's files for /etc/edge, in base64."""
         path = self.path(self.var("edge_config"))
-        files = {"edge.yaml": node_config(self.read(path), path, self.variables["inventory_hostname"], self.cluster())}
-        extra = self.var("edge_files")
-        for path in map(self.path, [extra] if isinstance(extra, str) else extra):
+        files = {"edge.yaml": node_config(self.read(path), path, self.variables["inventory_hostname"], self.cluster(),
+                                          self.admin if self.var("edge_prometheus") else None)}
+        for path in map(self.path, as_list(self.var("edge_files"))):
             name = os.path.basename(path)
             if name in files:
                 raise Failure(f"edge_files: {path} would overwrite another file named {name}: rename or remove it")
@@ -185,14 +270,40 @@ class ActionModule(ActionBase):
 
     def cluster(self):
         hostvars = self.variables["hostvars"]
-        seeds = sorted(address(hostvars[node]) for node in self.variables["groups"][self.var("edge_group")])
-        cluster = {"listen": ":7946", "seeds": seeds[:SEEDS_MAX], "site": self.var("edge_site"), "place": self.var("edge_place")}
+        cluster = {"listen": ":7946", "seeds": sorted(self.addresses().values())[:SEEDS_MAX], "site": self.var("edge_site"),
+                   "place": self.var("edge_place"), "public": as_list(self.var("edge_public") or [])}
         try:
             cluster["advertise"] = str(ipaddress.ip_address(address(hostvars[self.variables["inventory_hostname"]])))
         except ValueError:
             pass  # a DNS name: edge finds its own address
         cluster = {key: value for key, value in cluster.items() if value}
         return {**cluster, **self.var("edge_cluster"), "secret_file": "/etc/edge/cluster.secret"}
+
+    def addresses(self):
+        return {node: address(self.variables["hostvars"][node]) for node in self.variables["groups"][self.var("edge_group")]}
+
+    def admin(self, shared):
+        path = self.prometheus_path("edge.token")
+        token = "not generated yet" if self._task.check_mode and not os.path.exists(path) else self.read(path).decode(errors="replace").strip()
+        if not re.fullmatch(r"[!-~]{32,}|not generated yet", token):
+            raise Failure(f"{path} must contain only a token of 32 or more ASCII characters: delete it to get a new one")
+        return open_admin(shared, address(self.variables["hostvars"][self.variables["inventory_hostname"]]), token)
+
+    def prometheus_path(self, name):
+        return os.path.join(self.path(self.var("edge_prometheus")), name)
+
+    def write_for_prometheus(self, name, content, mode):
+        """Reports whether the file changes."""
+        path = self.prometheus_path(name)
+        if os.path.isfile(path) and self.read(path) == content:
+            return False
+        if not self._task.check_mode:
+            os.makedirs(os.path.dirname(path), exist_ok=True)
+            with tempfile.NamedTemporaryFile(dir=os.path.dirname(path), delete=False) as file:
+                file.write(content)
+            os.chmod(file.name, mode)
+            os.replace(file.name, path)
+        return True
 
     def var(self, name):
         return self._templar.template(self.variables[name])

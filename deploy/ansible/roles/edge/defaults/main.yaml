@@ -4,9 +4,11 @@ edge_package: ""
 edge_config: edge.yaml
 edge_files: []
 edge_urls: []
+edge_public: []
 edge_site: ""
 edge_place: {}
 edge_cluster: {}
+edge_prometheus: ""
 edge_batch: "{{ [groups[edge_group] | length // 4, 1] | max }}"
 edge_canary_seconds: 10
 edge_timeout_seconds: 60

@@ -12,6 +12,7 @@ Each plan claims the node. An earlier run that is still going then fails, and co
 """
 
 import base64
+import codecs
 import contextlib
 import fcntl
 import glob
@@ -20,6 +21,7 @@ import io
 import json
 import os
 import re
+import secrets
 import shlex
 import shutil
 import subprocess
@@ -40,6 +42,8 @@ INSTALLED = STATE + "installed.json"  # the name of the installed package's copy
 OLD_BINARY = STATE + "edge.previous"  # for a node whose package the role did not install
 CLAIM = "/run/edge-ansible.run"  # the ID of the latest run; locked during each step
 EXIT_UNSUPPORTED = 4
+OPERATOR_HASH = b"<SHA-256 of this node's admin.token>"  # a placeholder in edge.yaml, from the action plugin
+NO_CERTIFICATE = "no ACME certificate for "  # a critical problem that check_certificates judges
 
 
 class Failure(Exception):
@@ -106,16 +110,46 @@ def data_directory():
     return DATA
 
 
+def token_text(content):
+    utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return content.decode("utf-16" if utf16 else "utf-8-sig", errors="replace").strip()
+
+
+def keep_operator_token(files):
+    """Lists the node's present token under admin.tokens, which would otherwise disable it. A new node gets a new one."""
+    if OPERATOR_HASH in files.get("edge.yaml", b""):
+        token = (files.get("admin.token") or read(data_directory() + "/admin.token") or read(ETC + "admin.token")
+                 or secrets.token_hex(32).encode() + b"\n")
+        files["admin.token"] = token
+        files["edge.yaml"] = files["edge.yaml"].replace(OPERATOR_HASH, hashlib.sha256(token_text(token).encode()).hexdigest().encode())
+
+
 def edge(*args, check=True):
     data = data_directory()
     token = read(ETC + "admin.token") if not os.path.exists(data + "/admin.token") else None
-    return run(EDGE, *args, check=check, env={"EDGE_DATA": data, "EDGE_TOKEN": (token or b"").decode("utf-8-sig").strip()})
+    return run(EDGE, *args, check=check, env={"EDGE_DATA": data, "EDGE_TOKEN": token_text(token or b"")})
 
 
 def status():
     """Returns the node's status, or an empty one and the reason."""
     done = edge("status", "--json", check=False)
     return json.loads(done.stdout or "{}"), done.error
+
+
+def certificates(node):
+    """Returns the names that have a certificate on a node, and the others with their last error: "" during the first attempt."""
+    done = edge("certs", "--json", check=False)  # early releases and DNS-only nodes have no list
+    if done.error and any(problem["what"].startswith(NO_CERTIFICATE) for problem in status()[0].get("problems") or []):
+        raise Failure(done.error)
+    entries = json.loads(done.stdout or "{}").get("certificates", [])
+    entries = [entry for entry in entries if entry["source"] != "development" and (not node or node in entry["nodes"])]
+    present = {entry["name"] for entry in entries if entry.get("serial")}
+    return present, {entry["name"]: entry.get("last_error", "") for entry in entries if entry["name"] not in present}
+
+
+def covering(host):
+    """Returns the certificate names that are valid for a host."""
+    return {host, "*." + host.partition(".")[2]}
 
 
 def supports(binary, command):
@@ -195,13 +229,14 @@ def activate():
 def critical(state):
     """Returns the critical problems that no other node has."""
     return {problem["what"] for problem in state.get("problems") or []
-            if problem["level"] == "critical" and len(problem.get("nodes", [])) <= 1}
+            if problem["level"] == "critical" and len(problem.get("nodes", [])) <= 1 and not problem["what"].startswith(NO_CERTIFICATE)}
 
 
 class Node:
     def __init__(self, module):
         self.module, self.args = module, module.params
         self.files = {name: base64.b64decode(text) for name, text in self.args["files"].items()}
+        keep_operator_token(self.files)
         self.changed_files = sorted(name for name in self.files if read(ETC + name) != self.files[name])
         self.new_package = self.args["package_name"] and self.args["package_name"] != installed_package()
         self.journal = load(JOURNAL)
@@ -252,7 +287,7 @@ class Node:
                 "clustered": bool(state.get("cluster")), "has_peer": (state.get("cluster") or {}).get("alive", 0) > 1}
 
     def apply(self):
-        before = status()[0] if process() else {}
+        before = {**status()[0], "certified": certificates(self.args["node"])[0]} if process() else {}
         self.record()
         run("systemd-sysusers", "--inline", f'u edge - "edge, a node of a CDN" {DATA}')
         # Files come first, so that a new node never serves and stores the package's welcome page.
@@ -306,9 +341,27 @@ class Node:
         if errors:
             save(JOURNAL, self.journal)
             raise Failure("\n".join(errors))
+        self.check_certificates(before)
         problems = critical(status()[0]) - critical(before)
         if problems:
             raise Failure("edge status reports: " + "; ".join(sorted(problems)))
+
+    def check_certificates(self, before):
+        """Waits for the first order of each new name. DNS may point elsewhere, so it need not succeed unless clients depend on it."""
+        deadline = time.monotonic() + self.args["timeout_seconds"]
+        while True:
+            has, missing = certificates(self.args.get("node"))
+            if all(missing.values()) or time.monotonic() > deadline:
+                break
+            time.sleep(1)
+        had = before.get("certified", set())
+        hosts = {url.hostname for url in map(urlsplit, self.args["urls"]) if url.scheme == "https" and url.hostname}
+        required = {name for host in hosts if not covering(host) & has for name in covering(host)}
+        for name, error in sorted(missing.items()):
+            message = f"{NO_CERTIFICATE}{name}: {error or 'the order has not finished within edge_timeout_seconds'}"
+            if name in required or covering(name) & had and not covering(name) & has:
+                raise Failure(message)
+            self.module.warn(message)
 
     def wait_until_ready(self, before, expect_peer):
         deadline = time.monotonic() + self.args["timeout_seconds"]
@@ -404,6 +457,7 @@ def main():
         "step": {"required": True, "choices": ["plan", "secret", "apply", "undo", "commit"]},
         "files": {"type": "dict", "default": {}, "no_log": True},
         "run": {},
+        "node": {},
         "package_name": {},
         "upload": {"type": "path"},
         "urls": {"type": "list", "elements": "str"},

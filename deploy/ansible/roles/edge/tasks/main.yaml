@@ -1,3 +1,8 @@
+- name: Create the token of Prometheus
+  edge_node: {step: token}
+  when: edge_prometheus | length > 0
+  run_once: true
+
 - name: Validate the package and the configuration
   edge_node: {step: plan}
   register: edge_plan
@@ -16,3 +21,8 @@
   vars:
     edge_plans: "{{ ansible_play_hosts | map('extract', hostvars, 'edge_plan') | list }}"
   when: not ansible_check_mode and edge_plans | selectattr('changes') | list | length > 0
+
+- name: Write the configuration of Prometheus
+  edge_node: {step: prometheus}
+  when: edge_prometheus | length > 0
+  run_once: true
