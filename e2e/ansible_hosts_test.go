@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// ansibleFleet is a control machine, an origin and the three nodes of docs/guides/ansible.md.
+// ansibleFleet is a control machine, an origin and the nodes of an inventory.
 type ansibleFleet struct {
 	control *machine
 	dir     string // holds the inventory
@@ -41,13 +41,13 @@ const (
 	playbookTimeout = 20 * patience
 )
 
-func newAnsibleFleet(t *testing.T) *ansibleFleet {
+// newAnsibleFleet boots the nodes on the network of a control machine at ansibleOrigin.
+func newAnsibleFleet(t *testing.T, control *machine, nodes []*ansibleNode) *ansibleFleet {
 	t.Helper()
 	for _, program := range []string{"ansible-playbook", "ssh", "sshd", "rpm"} {
 		need(t, program)
 	}
-	lan := newLAN(t)
-	f := &ansibleFleet{control: lan.machine(t, ansibleOrigin+"/8"), dir: t.TempDir(), misdirected: map[string]bool{}}
+	f := &ansibleFleet{control: control, dir: t.TempDir(), misdirected: map[string]bool{}}
 	f.command = strings.TrimSpace(readManual(t).take(t, "ansible.md", "ansible-playbook"))
 	f.client = &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: f.control.dial, DisableKeepAlives: true}}
 	ran(t, "sh", "-ec", `ln -s "$(realpath ..)" "$0/edge"; ssh-keygen -q -t ed25519 -N "" -f "$0/key"`, f.dir)
@@ -69,23 +69,23 @@ control_path_dir = %[2]s
 ssh_args = -F /dev/null -o ControlMaster=auto -o ControlPersist=60s -o UserKnownHostsFile=%[1]s/known_hosts
 `, f.dir, sockets))
 	f.write(t, "known_hosts", "10.* "+readText(t, filepath.Join(f.dir, "key.pub")))
-	for _, n := range []*ansibleNode{{name: "fra-1", address: "10.0.0.5"}, {name: "fra-2", address: "10.0.0.6"}, {name: "iad-1", address: "10.0.1.6"}} {
-		n.booted = boot(t, lan.machine(t, n.address+"/8"))
+	for _, n := range nodes {
+		n.booted = boot(t, control.lan.machine(t, n.address+"/8"))
 		for _, name := range []string{"key", "key.pub"} {
 			writeFile(t, n.path("/run/"+name), readText(t, filepath.Join(f.dir, name)))
 		}
-		n.sh(t, `echo "`+ansibleOrigin+` origin.example.com" >>/etc/hosts; chmod 600 /run/key; mkdir -p /run/sshd; rm -f /run/nologin
+		n.sh(t, `chmod 600 /run/key; mkdir -p /run/sshd; rm -f /run/nologin
 usermod -p '*' root
 /usr/sbin/sshd -f /dev/null -h /run/key -o AuthorizedKeysFile=/run/key.pub -o StrictModes=no -o 'Subsystem sftp internal-sftp'`)
 		f.nodes = append(f.nodes, n)
 	}
-	f.startOrigins(t)
 	return f
 }
 
 // startOrigins starts the right origin on port 80, and a wrong one without a home page on port 81.
 func (f *ansibleFleet) startOrigins(t *testing.T) {
 	t.Helper()
+	f.onAll(t, `echo "`+ansibleOrigin+` origin.example.com" >>/etc/hosts`)
 	for port, handler := range map[string]http.HandlerFunc{
 		":80": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=3600")
@@ -158,7 +158,12 @@ func (f *ansibleFleet) edit(t *testing.T, name, old, replacement string) {
 
 // playbook returns the guide's command with more flags.
 func (f *ansibleFleet) playbook(ctx context.Context, flags string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", f.control.name, "sh", "-c", "exec "+f.command+" -e edge_canary_seconds=0.5 "+flags)
+	return f.onControl(ctx, "exec "+f.command+" -e edge_canary_seconds=0.5 "+flags)
+}
+
+// onControl returns a shell command that runs in the inventory's directory.
+func (f *ansibleFleet) onControl(ctx context.Context, script string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", f.control.name, "sh", "-c", script)
 	cmd.Dir, cmd.Env = f.dir, append(os.Environ(), "LC_ALL=C.UTF-8", "PYTHONDONTWRITEBYTECODE=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }

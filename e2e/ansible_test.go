@@ -21,7 +21,9 @@ const ansibleAPIKey = "key-that-must-not-be-printed"
 // TestAnsible follows docs/guides/ansible.md over SSH, on machines with systemd. The third node uses the .rpm.
 func TestAnsible(t *testing.T) {
 	full(t)
-	f := newAnsibleFleet(t)
+	f := newAnsibleFleet(t, newLAN(t).machine(t, ansibleOrigin+"/8"),
+		[]*ansibleNode{{name: "fra-1", address: "10.0.0.5"}, {name: "fra-2", address: "10.0.0.6"}, {name: "iad-1", address: "10.0.1.6"}})
+	f.startOrigins(t)
 	for _, version := range []string{"v1.2.3", "v1.2.4"} {
 		ran(t, "sh", "-ec", `cp "$0"/* "$1"`, builtPackages(t, version), f.dir)
 	}

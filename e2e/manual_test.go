@@ -50,7 +50,7 @@ func readManual(t *testing.T) *manual {
 			case fence == "" && strings.HasPrefix(line, "```"):
 				fence = strings.TrimSpace(line)
 			case strings.HasPrefix(line, "```"):
-				transcript := fence == "```console" && slices.Contains(transcripts, file) // TestReadme runs it
+				transcript := fence == "```console" && (slices.Contains(transcripts, file) || slices.Contains(liveTranscripts, file)) // other tests run it
 				if fence != "```sh" && !transcript && shellWords.MatchString(text.String()) {
 					t.Errorf("%s: commands in a block that is not of sh: %s", file, text.String())
 				}

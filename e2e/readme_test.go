@@ -130,16 +130,21 @@ func (sh *readerShell) follow(t *testing.T, page, dir string) {
 	}
 }
 
-// expect runs a command, which must succeed and print the lines shown, in their order.
+// shownOutput matches output that has the lines shown, in their order.
 // In these lines, "..." stands for any text, and spaces for any number of spaces.
-func (sh *readerShell) expect(t *testing.T, command, shown string) {
-	t.Helper()
+func shownOutput(shown string) *regexp.Regexp {
 	var lines []string
 	for line := range strings.Lines(shown) {
 		words := regexp.QuoteMeta(strings.Join(strings.Fields(line), " "))
 		lines = append(lines, `^ *`+strings.NewReplacer(` \.\.\. `, ` (.* )?`, `\.\.\.`, `.*`, " ", " +").Replace(words)+`\s*$`)
 	}
-	want := regexp.MustCompile(`(?m)` + strings.Join(lines, `(?s:.*)`))
+	return regexp.MustCompile(`(?m)` + strings.Join(lines, `(?s:.*)`))
+}
+
+// expect runs a command, which must succeed and print the lines shown.
+func (sh *readerShell) expect(t *testing.T, command, shown string) {
+	t.Helper()
+	want := shownOutput(shown)
 	var out string
 	var ok bool
 	defer func() { t.Logf("$ %s\n%s", command, out) }()

@@ -1,0 +1,236 @@
+package e2e
+
+// The tutorials that go live, followed as written on machines with systemd. The only change is that
+// acme names the test's CA.
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+const (
+	goLivePage       = "../docs/tutorials/4-go-live.md"
+	threeServersPage = "../docs/tutorials/5-three-servers.md"
+	monitoringPage   = "../docs/guides/monitoring.md"
+)
+
+// liveTranscripts are the pages whose console blocks the tests of this file run.
+var liveTranscripts = []string{goLivePage, threeServersPage, monitoringPage}
+
+var (
+	// settling matches the commands that a reader can repeat until their output is as shown.
+	settling      = regexp.MustCompile(`^(dig|promtool|edge nodes|edge certs$)`)
+	onWorkstation = regexp.MustCompile(`^(ansible-playbook|echo|prometheus|promtool) `)
+	withTestCA    = strings.NewReplacer("acme: {", `acme: {ca: "`+liveCA+`", `)
+)
+
+// liveReader follows pages with a server and, if there is a fleet, a workstation.
+type liveReader struct {
+	in     *internet
+	server *booted
+	fleet  *ansibleFleet
+}
+
+func (r *liveReader) follow(t *testing.T, text string) {
+	t.Helper()
+	blocks := fencedBlock.FindAllStringSubmatch(withTestCA.Replace(text), -1)
+	if len(blocks) == 0 {
+		t.Fatalf("nothing to do in:\n%s", text)
+	}
+	for _, block := range blocks {
+		switch kind, text := block[1], block[2]; kind {
+		case "text":
+			r.in.setRecords(text)
+		case "diff":
+			r.patch(t, text)
+		case "yaml":
+			if m := fileComment.FindStringSubmatch(text); m != nil {
+				r.fleet.write(t, m[2], text)
+			} else {
+				key, _, _ := strings.Cut(text, "\n")
+				line := regexp.MustCompile(`(?m)^` + key + `.*\n`).FindString(readText(t, filepath.Join(r.fleet.dir, "edge.yaml")))
+				r.fleet.edit(t, "edge.yaml", line, text)
+			}
+		case "console":
+			for _, step := range strings.Split("\n"+text, "\n$ ")[1:] {
+				command, shown, _ := strings.Cut(step, "\n")
+				r.expect(t, command, shown)
+			}
+		default:
+			t.Fatalf("cannot follow a block of %s", kind)
+		}
+	}
+}
+
+// patch edits the server's configuration. Empty lines separate the changes.
+func (r *liveReader) patch(t *testing.T, diff string) {
+	t.Helper()
+	path := r.server.path("/etc/edge/edge.yaml")
+	text := readText(t, path)
+	for change := range strings.SplitSeq(diff, "\n\n") {
+		sides := map[byte]string{}
+		for line := range strings.Lines(strings.TrimSpace(change) + "\n") {
+			sides[line[0]] += line[1:]
+		}
+		if strings.Count(text, sides['-']) != 1 {
+			t.Fatalf("the packaged file does not have these lines exactly once:\n%s", sides['-'])
+		}
+		text = strings.Replace(text, sides['-'], sides['+'], 1)
+	}
+	writeFile(t, path, text)
+}
+
+// expect runs a command, which must succeed and print the lines shown.
+func (r *liveReader) expect(t *testing.T, command, shown string) {
+	t.Helper()
+	if background, ok := strings.CutSuffix(command, " &"); ok {
+		r.fleet.control.start(t, "sh", "-c", `cd "$0"; exec `+background, r.fleet.dir)
+		return
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), playbookTimeout)
+	defer cancel()
+	began, out, ok := time.Now(), "", false
+	defer func() { t.Logf("$ %s (%v)\n%s", command, time.Since(began).Round(time.Second), tail(out, 100)) }()
+	within(t, 6*patience, command+" prints\n"+shown, func() bool {
+		var cmd *exec.Cmd
+		if onWorkstation.MatchString(command) {
+			cmd = r.fleet.onControl(ctx, command)
+		} else {
+			cmd = r.server.command("/", command)
+		}
+		output, err := cmd.CombinedOutput()
+		out, ok = string(output), err == nil && shownOutput(shown).Match(output)
+		if ok || !settling.MatchString(command) {
+			return true
+		}
+		<-time.After(time.Second)
+		return false
+	})
+	if !ok {
+		t.Fatalf("%s failed, or did not print\n%s", command, shown)
+	}
+}
+
+// sections returns the parts of a page by their headings.
+func sections(t *testing.T, page string) map[string]string {
+	all := map[string]string{}
+	for _, section := range strings.Split(readText(t, page), "\n## ")[1:] {
+		heading, text, _ := strings.Cut(section, "\n")
+		all[heading] = text
+	}
+	return all
+}
+
+func (r *liveReader) logOnFailure(t *testing.T) {
+	t.Cleanup(func() {
+		if t.Failed() {
+			out, _ := r.server.command("/", "journalctl --no-pager -n 30 -u edge -g '^[^{]|level'").CombinedOutput()
+			t.Logf("%s\nThe CA:\n%s", out, tail(r.in.pebble.output.String(), 20))
+		}
+	})
+}
+
+func TestTutorialGoLive(t *testing.T) {
+	full(t)
+	t.Parallel()
+	in := newInternet(t)
+	r := &liveReader{in: in, server: boot(t, in.lan.machine(t, "10.0.0.5/8"))}
+	in.join(r.server, "192.0.2.10")
+	r.logOnFailure(t)
+	ran(t, "sh", "-ec", `cp "$0"/*.deb "$1"`, builtPackages(t, "v1.2.3"), r.server.path("/srv"))
+	r.expect(t, "dpkg --install /srv/edge_*.deb", "")
+
+	page := readText(t, goLivePage)
+	waiting, moving, _ := strings.Cut(page, "\n5. ")
+	r.follow(t, waiting)
+	// Restarts do not use up the CA's limit.
+	for range 2 {
+		r.expect(t, "systemctl restart edge", "")
+		r.expect(t, "edge certs", "www.example.com ... waiting up to an hour for DNS to change ... points to "+oldServer+"...")
+	}
+	if failed := in.failedValidations(); failed != 2 {
+		t.Errorf("%d validations failed while DNS pointed elsewhere, want the 2 of the first order", failed)
+	}
+	r.follow(t, moving)
+
+	r.expect(t, "curl -si 'http://www.example.com/a?b'", "HTTP/1.1 308 Permanent Redirect\nLocation: https://www.example.com/a?b")
+	r.expect(t, "curl -si 'https://www.example.com/?utm_source=a'", "cache-status: edge; hit...")
+	r.expect(t, "curl -fs https://www.example.com/brief", "right")
+	in.oldServer.Close()
+	eventually(t, "an expired page is served while the origin is down", func() bool {
+		out, err := r.server.command("/", "curl -fsi https://www.example.com/brief").Output()
+		return err == nil && shownOutput("cache-status: edge; fwd=stale...\nright").Match(out)
+	})
+}
+
+func TestTutorialThreeServers(t *testing.T) {
+	full(t)
+	t.Parallel()
+	need(t, "prometheus")
+	var nodes []*ansibleNode
+	hosts := regexp.MustCompile(`(\S+): \{ansible_host: (\S+), edge_public: (\S+),`).FindAllStringSubmatch(readText(t, threeServersPage), -1)
+	for _, host := range hosts {
+		nodes = append(nodes, &ansibleNode{name: host[1], address: host[2]})
+	}
+	in := newInternet(t)
+	f := newAnsibleFleet(t, in.machine, nodes)
+	for i, n := range nodes {
+		in.join(n.booted, hosts[i][3])
+	}
+	ran(t, "sh", "-ec", `cp "$0"/*.deb "$1"`, builtPackages(t, "v1.2.3"), f.dir)
+	r := &liveReader{in: in, server: nodes[0].booted, fleet: f}
+	r.logOnFailure(t)
+
+	fromOld, fromEdge := in.visitors(t)
+	r.follow(t, readText(t, threeServersPage))
+	eventually(t, "visitors reach edge", func() bool { return fromEdge.Load() >= 20 })
+	if issued := strings.Count(in.pebble.output.String(), "Issued certificate"); issued != 1 || in.failedValidations() != 0 {
+		t.Errorf("%d certificates and %d failed validations, want 1 and 0", issued, in.failedValidations())
+	}
+	for _, host := range hosts {
+		reply := sure(in.query(new(dns.Msg).SetQuestion("www.cdn.example.com.", dns.TypeA), host[3]))
+		if len(reply.Answer) == 0 {
+			t.Errorf("%s has no answer", host[1])
+		}
+	}
+
+	r.openToPrometheus(t)
+
+	in.setRecords(oldRecord)
+	before := fromOld.Load()
+	eventually(t, "visitors return to the old server", func() bool { return fromOld.Load() >= before+5 })
+}
+
+// openToPrometheus follows the monitoring guide while the nodes serve visitors.
+func (r *liveReader) openToPrometheus(t *testing.T) {
+	f, section := r.fleet, sections(t, monitoringPage)["Prometheus for a cluster"]
+	const scopes = `edge token list | grep -oP '^(admin.token|operator) +active +\K\S+( \S+)*'`
+	tokens, scopesBefore := f.onAll(t, "cat /var/lib/edge/admin.token"), f.nodes[0].sh(t, scopes)
+	f.edit(t, "inventory.yaml", "  vars:\n", "  vars:\n    "+regexp.MustCompile("`(edge_prometheus: .*?)`").FindStringSubmatch(section)[1]+"\n")
+	wantAll(t, f.play(t, true, "--check --diff"), `(?m)^\+ +listen: 10\.0\.0\.5:8081`)
+	if _, err := os.Stat(filepath.Join(f.dir, "prometheus")); err == nil {
+		t.Error("--check has written the directory")
+	}
+	r.follow(t, section)
+
+	for i, n := range f.nodes {
+		wantAll(t, n.sh(t, "systemctl reload edge; EDGE_TOKEN="+tokens[i]+" edge purge --host www.example.com; edge status"), "serving", "3 of 3 nodes alive")
+		r.expect(t, `promtool query instant http://127.0.0.1:9090 'count(edge_node_info{instance="`+n.name+`",node="`+n.name+`"})'`, "{} => 1 ...")
+	}
+	wantAll(t, f.nodes[0].sh(t, scopes), "^"+regexp.QuoteMeta(scopesBefore)+"$")
+	wantAll(t, string(sure(f.onControl(t.Context(), "curl -fs http://127.0.0.1:9090/api/v1/rules").Output())), "edge:requests:rate5m", `"type":"alerting"`)
+	token := filepath.Join(f.dir, "prometheus/edge.token")
+	if mode := sure(os.Stat(token)).Mode(); mode != 0o600 {
+		t.Errorf("the token has the mode %v", mode)
+	}
+	wantAll(t, f.nodes[0].sh(t, "EDGE_TOKEN="+strings.TrimSpace(readText(t, token))+" edge reload 2>&1 || true"), "lacks the scope config")
+	wantAll(t, f.play(t, true, ""), `(?s)(changed=0 .*){3}`)
+}
