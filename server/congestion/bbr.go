@@ -66,6 +66,8 @@ type bbr struct {
 	model   model
 	ceiling ceiling
 
+	pathMarks bool // an ECN mark has been seen
+
 	cwnd     int64 // the window before the ceiling and other limits
 	inFlight int64 // before the last ACK frame
 
@@ -98,6 +100,7 @@ func (b *bbr) lost(number int64)        { b.ceiling.lost(number) }
 func (b *bbr) recovered()               { b.ceiling.recovered() }
 
 func (b *bbr) marked(number int64) {
+	b.pathMarks = true
 	// A short response can draw a mark with few bytes in flight. That does not undo what the path has carried.
 	level := max(b.packets(int64(len(b.sampler.flight))), b.ceiling.round.maxInFlight, b.model.pipe())
 	if b.phase == startup {
@@ -258,8 +261,9 @@ func (b *bbr) setRate(smoothedRTT time.Duration) {
 	switch {
 	case b.phase == startup: // as in Reno's slow start, because early samples are too low
 		least, b.span = windowGain*b.cwnd, startupBatchSpan
-	case b.ceiling.contested() && !b.ceiling.round.queued(b.model.minRTT):
-		// After giving way, the ceiling alone sets our share, as Reno's window does.
+	case b.pathMarks && b.ceiling.contested() && !b.ceiling.round.queued(b.model.minRTT):
+		// A mark may end startup long before the bandwidth is known, so the ceiling is paced like Reno's
+		// window. Where no marks keep the queue short, that would fill it.
 		least = max(least, min(b.cwnd, b.ceiling.bytes))
 	}
 	// A low ceiling is spread over the round trip. At the old bandwidth it would leave as a burst.

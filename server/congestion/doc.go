@@ -21,7 +21,7 @@
 // So far this is the first version of BBR, which Linux has for TCP. That version ignores loss and
 // crowds out other traffic. Here a ceiling on the window (ceiling.go) falls after an ECN mark, and after
 // loss that is heavy or comes with a queue. Other loss is taken as random, and ignored. After a mark or an
-// overflowing queue the path is contested: the ceiling grows and is paced like Reno's window, until a
+// overflowing queue the path is contested: the ceiling grows slowly, like Reno's window, until a
 // pause, a random loss or growth well past the old limit shows that the path is free.
 //
 // Sizes are in bytes and rates in bytes per second. Instants are positive durations since an arbitrary start.
