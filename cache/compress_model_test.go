@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"edgecdn/cache/compress"
+	"edgecdn/internal/testseed"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -241,7 +242,7 @@ func (m *codingModel) checkWhole(r *message.Request, w *recorder, e *edition, ow
 // For any sequence of requests, changes and delays, each body has an accepted coding and decodes to the
 // edition that its ETag names.
 func TestCodingModel(t *testing.T) {
-	seed := testSeed(t)
+	seed := testseed.For(t)
 	bothTiers(t, func(t *testing.T, disk bool) {
 		encoded := uint64(0)
 		for run := range uint64(4) {

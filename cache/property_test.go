@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"edgecdn/cache/policy"
+	"edgecdn/internal/testseed"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -30,22 +31,8 @@ const (
 	propertySteps    = 120
 )
 
-// testSeed returns EDGE_TEST_SEED, or else a seed of its own, and logs it.
-func testSeed(t *testing.T) uint64 {
-	t.Helper()
-	seed := rand.Uint64()
-	if text := os.Getenv("EDGE_TEST_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("EDGE_TEST_SEED=%d", seed)
-	return seed
-}
-
 func TestNothingLeaksOrMixes(t *testing.T) {
-	seed := testSeed(t)
+	seed := testseed.For(t)
 	runs := uint64(propertyRuns)
 	if os.Getenv("EDGE_FULL") != "" {
 		runs = propertyRunsFull

@@ -20,6 +20,7 @@ import (
 
 	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
+	"edgecdn/internal/testseed"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -389,7 +390,7 @@ func (d largeDisk) Stats() store.Stats {
 
 func runPurgeModel(t *testing.T, runs uint64) {
 	t.Helper()
-	seed := testSeed(t)
+	seed := testseed.For(t)
 	checked, reused := 0, 0
 	// A rare seed checks no purged response, and gets more runs.
 	for run := uint64(0); run < runs || (checked == 0 || reused == 0) && run < 10*runs && !t.Failed(); run++ {

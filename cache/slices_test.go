@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"edgecdn/cache/policy"
+	"edgecdn/internal/testseed"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -345,7 +346,7 @@ func TestMultipleRanges(t *testing.T) {
 // Random ranges, evictions and changes of the representation: every complete
 // response is one representation's bytes.
 func TestRandomRangesNeverMix(t *testing.T) {
-	seed := testSeed(t)
+	seed := testseed.For(t)
 	bothTiers(t, func(t *testing.T, disk bool) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		size := int64(4<<20 + 77)

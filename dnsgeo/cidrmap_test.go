@@ -6,13 +6,14 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
+
+	"edgecdn/internal/testseed"
 )
 
 // A map of random networks that lie in each other says of any address what the
 // longest of them says, and of all of the network that it names as the answer's.
 func TestCIDRMapAgainstAModel(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := testseed.For(t)
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	for round := range 300 {
 		v6 := round%2 == 1

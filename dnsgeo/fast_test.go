@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/internal/testseed"
 )
 
 // twoWays are two responders that must not differ: one answers by the fast path,
@@ -158,8 +160,7 @@ func TestFastAsSlow(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			two := newTwoWays(t, change)
-			seed := rand.Uint64()
-			t.Log("seed", seed)
+			seed := testseed.For(t)
 			r := rand.New(rand.NewPCG(seed, 1))
 			for range 4000 {
 				raw, from := randomQuery(r), randomFrom(r)

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/internal/testseed"
 )
 
 // threeSites are two nodes each at Frankfurt, Narita and Washington.
@@ -243,7 +245,7 @@ func TestPickSheds(t *testing.T) {
 // Whatever the nodes are, an answer for a family has a node that can serve it while
 // there is one, has none twice, and its reasons end in the same answer.
 func TestPickProperties(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := testseed.For(t)
 	rnd := rand.New(rand.NewPCG(seed, 7))
 	for range 3000 {
 		nodes := threeSites()

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testseed"
 )
 
 // Bytes that mean nothing, connections that are half open, and clients that are
@@ -18,8 +20,7 @@ import (
 func TestGarbage(t *testing.T) {
 	v := newVictim(t, 50)
 	goroutines := count(t, v.node, "go_goroutines")
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testseed.For(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var wg sync.WaitGroup

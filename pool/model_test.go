@@ -7,13 +7,16 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"edgecdn/internal/testseed"
 )
 
 // TestModel does what comes to mind, in any order, and holds the pool to what must
 // always be true.
 func TestModel(t *testing.T) {
-	for range 60 {
-		seed := rand.Uint64()
+	first := testseed.For(t)
+	for i := range uint64(60) {
+		seed := first + i
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { walk(t, rand.New(rand.NewPCG(seed, 0))) })
 		})

@@ -20,7 +20,7 @@ func startReal(tb testing.TB, dir string, fsys filesystem) (*Log, *fakeCache) {
 		tb.Fatal(err)
 	}
 	disk := &objects{}
-	disk.claim(l.Incarnation())
+	disk.claim(l.Incarnation(), l.Boot())
 	c := newFakeCache(l.Boot(), disk)
 	if err := l.Replay(c); err != nil {
 		tb.Fatal(err)

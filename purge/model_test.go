@@ -4,9 +4,10 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"syscall"
 	"testing"
+
+	"edgecdn/internal/testseed"
 )
 
 // The oracle: of each URL, the versions that a purge which was acknowledged has
@@ -48,22 +49,10 @@ func (o *oracle) check(t *testing.T, c *fakeCache) {
 		if served && o.gone[v] {
 			t.Errorf("version %d of %s is served, and its purge was acknowledged", v, o.version[v])
 		}
-		if !served && !o.touched[v] {
+		if !served && !o.touched[v] && !c.disk.lost[v] {
 			t.Errorf("version %d of %s is gone, and no purge came after it", v, o.version[v])
 		}
 	}
-}
-
-func seedOf(t *testing.T) uint64 {
-	seed := rand.Uint64()
-	if text := os.Getenv("EDGE_TEST_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("EDGE_TEST_SEED=%d", seed)
-	return seed
 }
 
 // story does what one process does: purges, stores, sweeps, in an order that the
@@ -87,8 +76,12 @@ func story(n *testNode, o *oracle, rng *rand.Rand, steps int) {
 // TestKillEverywhere kills a process at each of its calls to the file system, in
 // turn, with and without a power cut: no purge that was acknowledged is lost, and
 // none removes what was stored after it.
-func TestKillEverywhere(t *testing.T) {
-	seed := seedOf(t)
+func TestKillEverywhere(t *testing.T) { killEverywhere(t, testseed.For(t)) }
+
+// With this seed, a process starts without having written the head, so the next has the same boot number.
+func TestKillBeforeTheHeadIsWritten(t *testing.T) { killEverywhere(t, 15668159032003809534) }
+
+func killEverywhere(t *testing.T, seed uint64) {
 	for _, power := range []bool{false, true} {
 		for dieAt := 1; ; dieAt++ {
 			rng := rand.New(rand.NewPCG(seed, 0))
@@ -143,7 +136,7 @@ func TestModel(t *testing.T) {
 	if os.Getenv("EDGE_FULL") != "" {
 		logs = 60
 	}
-	seed := seedOf(t)
+	seed := testseed.For(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range logs {
 		modelOneLog(t, rng)

@@ -32,6 +32,8 @@ type fakeCache struct {
 // objects are what is stored, by URL.
 type objects struct {
 	owner Incarnation
+	boot  uint64       // the last start
+	lost  map[int]bool // versions that claim has deleted because a boot number was repeated
 	all   map[string][]object
 }
 
@@ -40,11 +42,20 @@ type object struct {
 	version int
 }
 
-// claim is what the store does when a log shows itself.
-func (o *objects) claim(log Incarnation) {
-	if o.owner != log {
-		o.owner, o.all = log, map[string][]object{}
+// claim imitates store.Tiered.Claim. A boot number repeats if a start could not write the log's head.
+func (o *objects) claim(log Incarnation, boot uint64) {
+	switch {
+	case o.owner != log:
+		o.owner, o.all, o.lost = log, map[string][]object{}, map[int]bool{}
+	case boot <= o.boot:
+		for _, versions := range o.all {
+			for _, v := range versions {
+				o.lost[v.version] = true
+			}
+		}
+		clear(o.all)
 	}
+	o.boot = boot
 }
 
 func newFakeCache(boot uint64, disk *objects) *fakeCache {
@@ -212,7 +223,7 @@ func tryNode(tune tuning, disk *objects) (*testNode, error) {
 	if err != nil {
 		return nil, err
 	}
-	disk.claim(l.Incarnation())
+	disk.claim(l.Incarnation(), l.Boot())
 	c := newFakeCache(l.Boot(), disk)
 	if err := l.Replay(c); err != nil {
 		return nil, errors.Join(err, l.Close())

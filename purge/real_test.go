@@ -22,6 +22,7 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
+	"edgecdn/internal/testseed"
 	"edgecdn/internal/unit"
 	httpmessage "edgecdn/message"
 	"edgecdn/proxy"
@@ -249,7 +250,7 @@ func TestRestarts(t *testing.T) {
 	if os.Getenv("EDGE_FULL") != "" {
 		rounds = 60
 	}
-	rng := rand.New(rand.NewPCG(seedOf(t), 0))
+	rng := rand.New(rand.NewPCG(testseed.For(t), 0))
 	dir, o, gone := t.TempDir(), &realOrigin{}, ledger{}
 	fromDisk, purges := 0, 0
 	for range rounds {

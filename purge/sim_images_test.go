@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 	"testing"
+
+	"edgecdn/internal/testseed"
 )
 
 // simImage is a snapshot of a node's disk.
@@ -59,7 +61,7 @@ func (s *sim) troubleImages(n *simNode) {
 func TestSimulationWithImages(t *testing.T) {
 	first, seeds := uint64(1), uint64(60)
 	if os.Getenv("EDGE_TEST_SEED") != "" {
-		first, seeds = seedOf(t), 1
+		first, seeds = testseed.For(t), 1
 	}
 	simulateImages(t, first, seeds)
 }

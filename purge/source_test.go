@@ -12,6 +12,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testseed"
 )
 
 // shutDown stops a node cleanly.
@@ -133,7 +135,7 @@ func TestSoakRollingRestartsOf64Nodes(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
 		t.Skip("EDGE_SOAK is not set")
 	}
-	seed := seedOf(t)
+	seed := testseed.For(t)
 	t.Run("eight at a time while all others purge", func(t *testing.T) { rollingRestarts(t, seed, 8, 56) })
 	t.Run("one at a time", func(t *testing.T) { rollingRestarts(t, seed, 1, 4) })
 }
@@ -197,7 +199,7 @@ func TestSoakRestartsRestoresAndClones(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
 		t.Skip("EDGE_SOAK is not set")
 	}
-	rng := rand.New(rand.NewPCG(seedOf(t), 0))
+	rng := rand.New(rand.NewPCG(testseed.For(t), 0))
 	for _, logs := range []int{256, 256, logsMax, logsMax} { // more starts than that, so that logs are forgotten
 		restartsAndImages(t, rng.Uint64(), logs/4, logs)
 	}

@@ -99,7 +99,7 @@ func startSpread(t *testing.T, h *hub, name string, fsys *memFS) *spreadNode {
 		t.Fatal(err)
 	}
 	disk := &objects{}
-	disk.claim(l.Incarnation())
+	disk.claim(l.Incarnation(), l.Boot())
 	c := newFakeCache(l.Boot(), disk)
 	if err := l.Replay(c); err != nil {
 		t.Fatal(err)

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testseed"
 )
 
 // trouble does something that nodes must bear.
@@ -263,7 +265,7 @@ func TestSoakSimulation(t *testing.T) {
 
 func simulate(t *testing.T, first uint64, seeds int) {
 	if text := os.Getenv("EDGE_TEST_SEED"); text != "" {
-		if s := simStory(t, seedOf(t)); s.failed != "" {
+		if s := simStory(t, testseed.For(t)); s.failed != "" {
 			t.Fatal(s.failed)
 		}
 		return

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"testing"
 
+	"edgecdn/internal/testseed"
 	"edgecdn/internal/unit"
 )
 
@@ -78,8 +79,7 @@ func TestHitsOnDiskAreCopiedSparingly(t *testing.T) {
 func TestHeadsFollowTheIndex(t *testing.T) {
 	b := openTiered(t, t.TempDir()).start(t)
 	d := b.disk
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := testseed.For(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	const keys, size = 40, 1000
 	want := map[int]uint64{} // header, 0: none

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
+
+	"edgecdn/internal/testseed"
 )
 
 // The model of one key: all versions it ever had (0: none), from where on they
@@ -38,14 +40,7 @@ type diskModel struct {
 const modelKeys = 40
 
 func newDiskModel(t *testing.T, dirs int, budget int64) *diskModel {
-	seed := rand.Uint64()
-	if text := os.Getenv("EDGE_TEST_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("EDGE_TEST_SEED=%d", seed)
+	seed := testseed.For(t)
 	m := &diskModel{t: t, rng: rand.New(rand.NewPCG(seed, 0)), keys: make([]modelKey, modelKeys), budget: budget}
 	for range dirs {
 		m.dirs = append(m.dirs, t.TempDir())

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/net/http2/hpack"
 
+	"edgecdn/internal/testseed"
 	"edgecdn/message"
 	"edgecdn/server/gate"
 )
@@ -67,8 +68,7 @@ func TestDecodeExamples(t *testing.T) {
 // TestTable holds the dynamic table to x/net's over thousands of blocks, with
 // evictions, entries that are too large, and changes of its size.
 func TestTable(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testseed.For(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	var block bytes.Buffer
 	enc := hpack.NewEncoder(&block)

@@ -5,32 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"testing"
 	"unsafe"
 
 	"edgecdn/cache/store"
+	"edgecdn/internal/testseed"
 )
 
 // unsafeString is the caller's buffer as a string, as engines pass it.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
-
-// Seed returns the seed of a random test and logs it; EDGE_TEST_SEED repeats one.
-func Seed(t testing.TB) uint64 {
-	seed := rand.Uint64()
-	if text := os.Getenv("EDGE_TEST_SEED"); text != "" {
-		n, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			t.Fatalf("EDGE_TEST_SEED: %v", err)
-		}
-		seed = n
-	}
-	t.Logf("EDGE_TEST_SEED=%d", seed)
-	return seed
-}
 
 func testReopen(t *testing.T, s *Subject) {
 	if s.Reopen == nil {
@@ -84,7 +69,7 @@ func checkStamped(st *store.Stored, key uint64) error {
 
 func testConcurrent(t *testing.T, s *Subject) {
 	const goroutines, rounds, keys = 8, 400, 12
-	seed := Seed(t)
+	seed := testseed.For(t)
 	var group sync.WaitGroup
 	for g := range goroutines {
 		group.Go(func() {
@@ -175,7 +160,7 @@ type modelObject struct {
 }
 
 func testModel(t *testing.T, s *Subject) {
-	rng := rand.New(rand.NewPCG(Seed(t), 0))
+	rng := rand.New(rand.NewPCG(testseed.For(t), 0))
 	model := map[uint64]modelObject{}
 	const keys = 30
 	for version := range uint64(1500) {

@@ -1,0 +1,33 @@
+// Package testseed chooses the seeds of random tests, so that a run can be repeated.
+package testseed
+
+import (
+	"hash/fnv"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"testing"
+)
+
+const variable = "EDGE_TEST_SEED"
+
+// For returns the seed of a test, and logs it. It follows from the test's name, unless EDGE_TEST_SEED is a
+// number or "random".
+func For(t testing.TB) (seed uint64) {
+	t.Helper()
+	switch text := os.Getenv(variable); text {
+	case "":
+		name := fnv.New64a()
+		_, _ = name.Write([]byte(t.Name())) // never fails
+		seed = name.Sum64()
+	case "random":
+		seed = rand.Uint64()
+	default:
+		var err error
+		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
+			t.Fatalf("%s: %v", variable, err)
+		}
+	}
+	t.Logf("%s=%d", variable, seed)
+	return seed
+}
