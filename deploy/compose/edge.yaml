@@ -4,7 +4,7 @@ data: /data
 server:
   http: [":8080"]
   https: [":8443"]
-  limits: {drain_delay: 2s}
+  limits: {drain_delay: 10s} # longer than the TTL of www
   access_log: {format: json}
 # Also reachable through the container's published port.
 admin:
