@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oschwald/maxminddb-golang/v2"
+	"github.com/oschwald/maxminddb-golang/v2/mmdbdata"
 
 	"edgecdn/internal/inplace"
 )
@@ -25,9 +26,10 @@ const databaseBytesMax = 1 << 30
 // database is one file, read whole: a mapped file that somebody cuts short
 // would end the program.
 type database struct {
-	reader *maxminddb.Reader
-	flat   bool  // its records are a flatRecord each
-	sample Place // its first records merged, which shows the fields that it has
+	reader  *maxminddb.Reader
+	records *mmdbdata.Decoder
+	flat    bool  // its records are a flatRecord each
+	sample  Place // its first records merged, which shows the fields that it has
 	// recent are records that were decoded, by their offset. Two lookups that race
 	// for an entry write the same.
 	recent [1 << 13]atomic.Pointer[decoded]
@@ -104,7 +106,7 @@ func openDatabase(path string) (*database, error) {
 	if err != nil {
 		return nil, fmt.Errorf("is not a MaxMind database, or is truncated: %w", err)
 	}
-	d := &database{reader: reader}
+	d := &database{reader: reader, records: recordsOf(data, &reader.Metadata)}
 	if err := d.findLayout(); err != nil {
 		return nil, err
 	}

@@ -4,7 +4,6 @@ package dnsgeo
 
 import (
 	"fmt"
-	"net/netip"
 
 	"github.com/miekg/dns"
 )
@@ -59,20 +58,6 @@ func (r *Responder) Locate(client, name string) (*Location, error) {
 		}
 	}
 	return out, nil
-}
-
-// Country returns the ISO code of the country that an address is in, by the configured
-// sources; "" where none knows.
-func (r *Responder) Country(addr netip.Addr) string {
-	s := r.snap.Load()
-	place, _ := s.zones.places.locate(addr, s.fleet)
-	return place.Country
-}
-
-// CountryOf is Responder.Country by the table that edge brings.
-func CountryOf(addr netip.Addr) string {
-	place, _ := builtin{}.Locate(addr)
-	return place.Country
 }
 
 // dynamic finds a name that stands for nodes, wildcards included.

@@ -88,6 +88,7 @@ type node struct {
 	state       state
 	limits      limitWatch
 	bypassLines bypassLines
+	countries   dnsgeo.Countries
 	memory      memoryGuard
 	data        *dataDir
 	tasks       *tasks
@@ -190,7 +191,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.access = access.New()
 	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, &n.restarts.sockets, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
-		Hooks:    gate.Hooks{Match: n.match, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), Bare: bare, Node: cfg.Node, Country: n.country, Observe: n.observe},
+		Hooks:    gate.Hooks{Match: n.match, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), Bare: bare, Node: cfg.Node, Country: n.country, LogCountry: n.logCountry, Observe: n.observe},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
 		Draining: func() { n.state.enter(draining); n.tellPhase() },
 		Sockets:  &n.restarts.sockets,
@@ -206,8 +207,13 @@ func (n *node) open(cfg *config.Config) (err error) {
 	return errors.Join(n.certs.Apply(certsConfig(cfg)), n.server.Listen(), n.applyStreams(cfg))
 }
 
-// country finds out where a client is.
-func (n *node) country(client netip.Addr) string {
+// country returns a client's country for rules, which need the right answer from the first request.
+func (n *node) country(client netip.Addr) string { return n.findCountry(client, dnsgeo.CountryOf) }
+
+// logCountry returns it for the access log, which must not delay requests.
+func (n *node) logCountry(client netip.Addr) string { return n.findCountry(client, n.countries.Of) }
+
+func (n *node) findCountry(client netip.Addr, builtin func(netip.Addr) string) string {
 	switch {
 	case !client.IsValid():
 		return ""
@@ -216,7 +222,7 @@ func (n *node) country(client netip.Addr) string {
 	case client.IsLoopback() || client.IsPrivate(): // the first IPv6 lookup loads a table
 		return ""
 	}
-	return dnsgeo.CountryOf(client)
+	return builtin(client)
 }
 
 // match finds the route in the table in force.

@@ -130,7 +130,7 @@ func TestOnlyTheJSONLogLooksUpTheCountry(t *testing.T) {
 			t.Fatal(err)
 		}
 		lookups := 0
-		hooks := Hooks{Node: "fra-1", Country: func(netip.Addr) string { lookups++; return "DE" }}
+		hooks := Hooks{Node: "fra-1", LogCountry: func(netip.Addr) string { lookups++; return "DE" }}
 		x := &Exchange{listener: &Listener{Gate: &Gate{hooks: hooks}}}
 		l.write(x, 0)
 		if lookups != want || strings.Count(string(l.pending), `"country":"DE","node":"fra-1"`) != want {

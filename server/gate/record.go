@@ -60,7 +60,7 @@ func (x *Exchange) record(took time.Duration) record {
 
 // country returns the client's country, which a rule may have looked up already.
 func (x *Exchange) country() string {
-	if lookup := x.listener.hooks.Country; x.Request.Country == "" && lookup != nil {
+	if lookup := x.listener.hooks.LogCountry; x.Request.Country == "" && lookup != nil {
 		return lookup(x.Request.Client.Addr().Unmap())
 	}
 	return x.Request.Country

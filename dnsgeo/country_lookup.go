@@ -1,0 +1,130 @@
+package dnsgeo
+
+// country_lookup.go finds the country of an HTTP client, for rules and the access log. Hits use
+// it, so nothing here allocates.
+
+import (
+	"cmp"
+	"net/netip"
+	"sync/atomic"
+
+	"github.com/oschwald/maxminddb-golang/v2"
+	"github.com/oschwald/maxminddb-golang/v2/mmdbdata"
+)
+
+// Country returns the ISO code of an address's country, or "" if no source knows it.
+func (r *Responder) Country(addr netip.Addr) string {
+	return r.snap.Load().zones.places.countryOf(addr)
+}
+
+// countryOf skips the operator's map, which names PoPs and coordinates but no countries.
+func (p *places) countryOf(addr netip.Addr) string {
+	for _, d := range p.databases {
+		if code := d.countryOf(addr); code != "" {
+			return code
+		}
+	}
+	if p.builtin {
+		return CountryOf(addr)
+	}
+	return ""
+}
+
+// CountryOf is Responder.Country with only the built-in table. The first IPv6 lookups wait while it is unpacked.
+func CountryOf(addr netip.Addr) string {
+	place, _ := builtin{}.Locate(addr)
+	return place.Country
+}
+
+// Countries looks up addresses in the built-in table without waiting. The zero value is ready.
+type Countries struct{ unpacking, unpacked atomic.Bool }
+
+// Of is CountryOf, but returns "" for IPv6 addresses until their table is unpacked. The first such
+// address starts that, so a node without IPv6 clients does not spend the memory.
+func (c *Countries) Of(addr netip.Addr) string {
+	if addr.Is4() || c.unpacked.Load() {
+		return CountryOf(addr)
+	}
+	if c.unpacking.CompareAndSwap(false, true) {
+		go c.unpack()
+	}
+	return ""
+}
+
+func (c *Countries) unpack() {
+	CountryOf(netip.IPv6Unspecified())
+	c.unpacked.Store(true)
+}
+
+// recordsOf returns a decoder for the data section of a database, which follows its search tree.
+func recordsOf(file []byte, m *maxminddb.Metadata) *mmdbdata.Decoder {
+	const separatorBytes = 16
+	return mmdbdata.NewDecoder(file[m.NodeCount*(m.RecordSize/4)+separatorBytes:], 0)
+}
+
+// countryOf reads the code in place. A city database has far more records than database.recent
+// holds, so Locate would decode and allocate for most clients.
+func (d *database) countryOf(addr netip.Addr) string {
+	if addr.Is6() && d.reader.Metadata.IPVersion == 4 {
+		return ""
+	}
+	found := d.reader.Lookup(addr)
+	if !found.Found() {
+		return ""
+	}
+	record := d.records.CursorAt(uint(found.Offset()))
+	if d.flat {
+		return cmp.Or(codeAt(record, "country_code"), codeAt(record, "country"))
+	}
+	if code := codeAt(record, "country", "iso_code"); code != "" {
+		return code
+	}
+	return codeAt(record, "registered_country", "iso_code")
+}
+
+// codeAt returns the two letters at a path of map keys in upper case, or "" for any other value.
+func codeAt(value mmdbdata.Cursor, path ...string) string {
+	for _, key := range path {
+		var ok bool
+		if value, ok = valueOf(value, key); !ok {
+			return ""
+		}
+	}
+	text, _, err := value.ReadMapKey() // a key is a string, and is not copied
+	if err != nil || len(text) != 2 {
+		return ""
+	}
+	const lowerCase = 0x20
+	first, second := int((text[0]|lowerCase)-'a'), int((text[1]|lowerCase)-'a')
+	if first >= 26 || second >= 26 {
+		return ""
+	}
+	return letterPairs[2*(26*first+second):][:2]
+}
+
+func valueOf(fields mmdbdata.Cursor, key string) (value mmdbdata.Cursor, ok bool) {
+	m, err := fields.MapReader()
+	if err != nil {
+		return value, false
+	}
+	next := m.First()
+	for range m.Len() {
+		var name []byte
+		if name, value, err = next.ReadMapKey(); err != nil || string(name) == key {
+			return value, err == nil
+		}
+		if next, err = value.Skip(); err != nil {
+			break
+		}
+	}
+	return value, false
+}
+
+// letterPairs is "AAAB...ZZ". Codes are slices of it.
+var letterPairs = func() string {
+	var pairs []byte
+	for i := range 26 * 26 {
+		pairs = append(pairs, 'A'+byte(i/26), 'A'+byte(i%26))
+	}
+	return string(pairs)
+}()
