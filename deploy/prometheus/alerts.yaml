@@ -38,8 +38,8 @@ groups:
             {{ with printf "edge:node:info{instance=%q}" $labels.instance | query }}{{ first . | label "node" }}{{ else }}{{ $labels.instance }}{{ end }}
             to origin {{ $labels.origin }} fail
       - alert: EdgeHitRatioDropped
-        # Below 1 request a second, the ratio is mostly chance.
-        expr: 100 * edge:host_hit_ratio:drop1d > 15 and edge:host_lookups:rate5m >= 1
+        # Below 1 request a second, the ratio is mostly chance. It also falls every night, but without more misses.
+        expr: 100 * edge:host_hit_ratio:drop1d > 15 and edge:host_lookups:rate5m >= 1 and edge:host_miss_ratio:excess1d > 0.1
         for: 15m
         labels: {severity: warning}
         annotations:

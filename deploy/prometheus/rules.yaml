@@ -50,3 +50,9 @@ groups:
         expr: |
           edge:host_misses:rate5m / on (host) group_left edge:host_lookups:rate5m
             - sum_over_time(edge:host_misses:rate5m[1d]) / on (host) group_left sum_over_time(edge:host_lookups:rate5m[1d])
+      # The share of requests that miss beyond each reason's mean rate of the last day.
+      - record: edge:host_miss_ratio:excess1d
+        expr: |
+          sum by (host) (clamp_min(edge:host_misses:rate5m
+            - sum_over_time(edge:host_misses:rate5m[1d]) / on (host) group_left count_over_time(edge:host_lookups:rate5m[1d]), 0))
+            / edge:host_lookups:rate5m

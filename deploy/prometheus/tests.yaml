@@ -266,6 +266,41 @@ tests:
             exp_annotations: {summary: "the hit ratio of errors is 67 points below that of the last day, mostly because of 5xx"}
           - exp_labels: {severity: warning, host: purged}
             exp_annotations: {summary: "the hit ratio of purged is 42 points below that of the last day, mostly because of cacheable-miss"}
+  - name: quiet nights, a restart, a new host and one node of three
+    interval: 1m
+    input_series:
+      # At night, 100 requests a second become 2. More responses expire unused, and a monitor's 0.5 stay uncacheable.
+      - {series: 'edge_requests_total{instance="a",host="night",outcome="hit"}', values: "0+5700x120 684045+45x40"}
+      - {series: 'edge_requests_total{instance="a",host="night",outcome="uri-miss"}', values: "0+300x120 36075+75x40"}
+      - {series: 'edge_uncacheable_responses_total{instance="a",host="night",reason="no-store"}', values: "0+30x161"}
+      # The same night, but a deploy adds a cookie.
+      - {series: 'edge_requests_total{instance="a",host="deploy",outcome="hit"}', values: "0+5700x120 684000x40"}
+      - {series: 'edge_requests_total{instance="a",host="deploy",outcome="uri-miss"}', values: "0+300x120 36120+120x40"}
+      - {series: 'edge_uncacheable_responses_total{instance="a",host="deploy",reason="set-cookie"}', values: "_x121 120+120x40"}
+      # The counters start again.
+      - {series: 'edge_requests_total{instance="a",host="restart",outcome="hit"}', values: "0+540x120 _ 0+540x40"}
+      - {series: 'edge_requests_total{instance="a",host="restart",outcome="uri-miss"}', values: "0+60x120 _ 300+60x40"}
+      # The cache fills.
+      - {series: 'edge_requests_total{instance="a",host="new",outcome="hit"}', values: "_x120 0+540x40"}
+      - {series: 'edge_requests_total{instance="a",host="new",outcome="uri-miss"}', values: "_x110 0+600x10 6060+60x40"}
+      # One node of three stores nothing.
+      - {series: 'edge_requests_total{instance="a",host="third",outcome="hit"}', values: "0+600x161"}
+      - {series: 'edge_requests_total{instance="b",host="third",outcome="hit"}', values: "0+600x161"}
+      - {series: 'edge_requests_total{instance="c",host="third",outcome="hit"}', values: "0+600x120 72000x40"}
+      - {series: 'edge_requests_total{instance="c",host="third",outcome="uri-miss"}', values: "0x120 600+600x40"}
+      - {series: 'edge_uncacheable_responses_total{instance="c",host="third",reason="store-full"}', values: "_x121 600+600x40"}
+    promql_expr_test:
+      - expr: edge:host_miss_ratio:excess1d{host="night"} < bool 0.01
+        eval_time: 145m
+        exp_samples: [{labels: '{host="night"}', value: 1}]
+    alert_rule_test:
+      - alertname: EdgeHitRatioDropped
+        eval_time: 145m
+        exp_alerts:
+          - exp_labels: {severity: warning, host: deploy}
+            exp_annotations: {summary: "the hit ratio of deploy is 95 points below that of the last day, mostly because of set-cookie"}
+          - exp_labels: {severity: warning, host: third}
+            exp_annotations: {summary: "the hit ratio of third is 28 points below that of the last day, mostly because of store-full"}
   - name: alerts name the node
     interval: 1m
     input_series:
