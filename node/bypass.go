@@ -43,7 +43,7 @@ func (b *bypassLines) of(cfg *config.Config, r *route.Route) string {
 // bypassLine returns the file and line of the cache.bypass that applies to r, or "".
 func bypassLine(cfg *config.Config, r *route.Route) (line string) {
 	for _, p := range policiesOf(cfg, r) {
-		if bypass := p.Cache.Bypass; bypass != nil {
+		if bypass := p.Cache.Bypass; bypass != nil && !p.encloses {
 			if line = ""; *bypass {
 				line = cfg.Position(p.path + ".cache.bypass")
 			}

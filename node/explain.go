@@ -85,7 +85,7 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 func matchedRules(cfg *config.Config, r *route.Route) (all []string) {
 	for _, p := range policiesOf(cfg, r) {
 		text := p.path + " at " + cfg.Position(p.path)
-		if p.Cache.Bypass != nil && *p.Cache.Bypass {
+		if p.Cache.Bypass != nil && *p.Cache.Bypass && !p.encloses {
 			text += " (sets cache.bypass)"
 		}
 		all = append(all, text)
@@ -97,6 +97,7 @@ func matchedRules(cfg *config.Config, r *route.Route) (all []string) {
 type policyAt struct {
 	path string
 	*route.Policy
+	encloses bool // a route around the matching one, which passes on only its credentials
 }
 
 // policiesOf returns the policies that make up a route. Later ones override earlier ones.
@@ -119,13 +120,13 @@ func policiesOf(cfg *config.Config, r *route.Route) []policyAt {
 		return math.MaxInt32
 	}
 	slices.SortStableFunc(routes, func(a, b int) int { return depth(a) - depth(b) })
-	all := []policyAt{{at, &host.Policy}}
+	all := []policyAt{{at, &host.Policy, false}}
 	for _, i := range routes {
-		all = append(all, policyAt{fmt.Sprintf("%s.routes[%d]", at, i), &host.Routes[i].Policy})
+		all = append(all, policyAt{fmt.Sprintf("%s.routes[%d]", at, i), &host.Routes[i].Policy, host.Routes[i].Path != r.Pattern})
 	}
 	for i := range host.Rules {
 		if r.Matched&(1<<i) != 0 {
-			all = append(all, policyAt{fmt.Sprintf("%s.rules[%d]", at, i), &host.Rules[i].Policy})
+			all = append(all, policyAt{fmt.Sprintf("%s.rules[%d]", at, i), &host.Rules[i].Policy, false})
 		}
 	}
 	return all

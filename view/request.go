@@ -119,7 +119,7 @@ var reasons = map[string]string{
 	"too-large":       "larger than the route's size limit", "unframed": "response has no length", "status": "status cannot be stored",
 	"server-error": "origin returned an error", "store-full": "cache is full", "too-many-groups": "too many cache tags",
 	"authorization": "request has Authorization", "request-no-store": "request says no-store", "request": "request does not allow the stored copy",
-	"precondition": "only the origin can check the condition", "method": "method is not cached", "bypass": "cache.bypass is set",
+	"precondition": "only the origin can check the condition", "method": "method is not cached", "bypass": "request bypasses the cache",
 	"uri-miss": "not stored yet", "miss": "not stored yet", "vary-miss": "this variant is not stored yet",
 	"partial": "this part is not stored yet", "stale": "stored copy is stale", "no-cache": "origin says no-cache",
 	"stale-if-error": "origin failed, stale copy sent", "fallback": "origin failed, fallback sent",
@@ -140,7 +140,7 @@ func Reason(token string) string {
 // ReasonAt is Reason with the position of the cache.bypass that applies, if that is the cause.
 func ReasonAt(token, bypassAt string) string {
 	if token == "bypass" && bypassAt != "" {
-		return Reason(token) + " at " + bypassAt
+		return "cache.bypass is set at " + bypassAt
 	}
 	return Reason(token)
 }
