@@ -322,6 +322,8 @@ func (o *receipts) add(raw json.RawMessage, targets int) error {
 	}
 	if o.wait && len(r.Nodes) > 1 {
 		memory, disk, r.Note = clusterCountTexts(&r)
+	} else if o.wait && r.DryRun {
+		r.Note = "a dry run counts only this node's cache, even with --wait"
 	}
 	applied := 0
 	for _, n := range r.Nodes {

@@ -104,6 +104,7 @@ func TestPurgeCommand(t *testing.T) {
 		{"nothing on standard input", purgeCmd{Targets: []string{"-"}}, " \n# none today\n", nil, nil, "nothing was purged: standard input is empty"},
 		{"nothing matched", purgeCmd{Targets: []string{"https://a/"}, Reason: "typo"}, "", []purge.Kind{purge.URL}, []int{1}, "1 of 1\n\n00000000-0000-0000-0000-000000000001: nothing matched\n"},
 		{"dry run", purgeCmd{Targets: []string{"https://a/"}, DryRun: true}, "", nil, nil, "-      url   hard  1        dry run  0       about 7  0 of 0"},
+		{"dry run with --wait", purgeCmd{Targets: []string{"https://a/"}, DryRun: true, Wait: true}, "", nil, nil, "a dry run counts only this node's cache"},
 		{"JSON", purgeCmd{Targets: []string{"https://a/"}, JSON: true}, "", []purge.Kind{purge.URL}, []int{1}, `{"id":"00000000-0000-0000-0000-000000000001",`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
