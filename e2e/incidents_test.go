@@ -83,7 +83,9 @@ tests:
 	// promtool prints the alert because the file expects none. Its figure depends on the run.
 	stdout, stderr, _ := run(t, "promtool", "test", "rules", file)
 	wantAll(t, stdout+stderr, `the hit ratio of \* is \d+ points below that of the last day, mostly because of set-cookie"`)
-	wantAll(t, edge(t, "top", "--by", "reasons", "--data", nodes[1].data), "TOP REASONS\n.* response sets a cookie")
+	eventually(t, "edge top on the other node names the reason", func() bool {
+		return regexp.MustCompile("TOP REASONS\n.* response sets a cookie").MatchString(edge(t, "top", "--by", "reasons", "--data", nodes[1].data))
+	})
 }
 
 // hostCounters returns the series that EdgeHitRatioDropped reads. Their host must be the configured one.

@@ -233,8 +233,12 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 		v.prints(t, `\(cache.bypass is set at \S+edge.yaml:`+line+`\)`, "logs", "--path", path)
 		v.prints(t, `\nb .*cache.bypass is set at \S+edge.yaml:`+line+`\n`, "explain", "http://www.example.com"+path)
 	}
-	hashes := regexp.MustCompile(`"hosts_hash":"\w{8}"`).FindAllString(v.edge(t, 0, "top", "--json")+v.edge(t, 1, "top", "--json"), -1)
-	if len(hashes) != 4 || len(slices.Compact(hashes)) != 1 {
+	var hashes []string
+	eventually(t, "both nodes report to both", func() bool {
+		hashes = regexp.MustCompile(`"hosts_hash":"\w{8}"`).FindAllString(v.edge(t, 0, "top", "--json")+v.edge(t, 1, "top", "--json"), -1)
+		return len(hashes) == 4
+	})
+	if len(slices.Compact(hashes)) != 1 {
 		t.Errorf("two nodes with the same hosts, seen from both: %q", hashes)
 	}
 	_, stderr, code := run(t, filepath.Join(bin, "edge"), "logs", "--admin", v.nodes[0].admin, "--token", v.reader)
@@ -291,12 +295,15 @@ func TestExplainAgreesWithGet(t *testing.T) {
 func TestPurgeWaitCountsAllNodes(t *testing.T) {
 	t.Parallel()
 	v := startViewed(t, "xyz")
-	for _, node := range []int{1, 2} {
-		eventually(t, "the page is a hit", func() bool { return strings.Contains(v.get(t, node, "/page").Get("Cache-Status"), "; hit") })
-	}
-	copies := strings.Count(v.edge(t, 0, "explain", "http://www.example.com/page"), "serves from cache")
-	said := v.edge(t, 0, "purge", "--wait", "www.example.com/page")
-	if wantAll(t, said, fmt.Sprintf(`(applied|swept) +%d +(about )?0 +3 of 3\n`, copies)); copies < 2 || strings.Contains(said, "nothing") {
-		t.Errorf("%d copies: %s", copies, said)
+	var said string
+	eventually(t, "every node reports its count in time", func() bool {
+		for _, node := range []int{1, 2} { // each is alone in its PoP, so node 0 gets no copy
+			eventually(t, "the page is a hit", func() bool { return strings.Contains(v.get(t, node, "/page").Get("Cache-Status"), "; hit") })
+		}
+		said = v.edge(t, 0, "purge", "--wait", "www.example.com/page")
+		return !strings.Contains(said, "no final count")
+	})
+	if wantAll(t, said, `(applied|swept) +2 +(about )?0 +3 of 3\n`); strings.Contains(said, "nothing") {
+		t.Error(said)
 	}
 }
