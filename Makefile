@@ -11,6 +11,8 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 GOTEST   = $(GO) test -vet=off
 # Tests that mostly wait run two to a core.
 WAITING  = $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
+# The slow tests are busier: one to a core, and one more for those that only wait.
+SLOW     = $(shell expr 1 + $$(getconf _NPROCESSORS_ONLN))
 # Installation prefix.
 PREFIX  ?= /usr/local
 # How long each fuzz target and each soak test runs.
@@ -136,10 +138,9 @@ check-modules:
 deploy-test:
 	cd deploy/test && $(GO) test .
 
-# The slow tests are busier, so they keep the default of one to a core.
 e2e:
-	$(GOTEST) -count=1 -timeout 60m $(if $(EDGE_FULL),,-parallel $(WAITING)) ./e2e
+	$(GOTEST) -count=1 -timeout 60m -parallel $(if $(EDGE_FULL),$(SLOW),$(WAITING)) ./e2e
 
 e2e-listed:
 	@test -s "$(EDGE_FULL_LIST)" || { echo "EDGE_FULL_LIST names no tests: run make test with it first"; exit 1; }
-	$(GOTEST) -count=1 -timeout 60m -run "^($$(sort -u "$(EDGE_FULL_LIST)" | paste -sd '|'))$$" ./e2e
+	$(GOTEST) -count=1 -timeout 60m -parallel $(SLOW) -run "^($$(sort -u "$(EDGE_FULL_LIST)" | paste -sd '|'))$$" ./e2e

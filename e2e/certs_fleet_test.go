@@ -40,6 +40,7 @@ func (n *certNode) at(address string) string { return n.ip + address[strings.Las
 // newCertFleet prepares nodes, but does not start them.
 func newCertFleet(t *testing.T, size int, lifetime time.Duration) *certFleet {
 	full(t)
+	t.Parallel() // these tests mostly wait
 	f := &certFleet{t: t, http: address(t), https: address(t), dns: address(t), cluster: address(t), hosts: []string{"*"}}
 	f.origin = fmt.Sprintf("directory: %q", t.TempDir())
 	f.resolver = startResolver(t, f.dns)
