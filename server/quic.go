@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
-	"golang.org/x/sync/errgroup"
 
 	"edgecdn/server/congestion"
 	"edgecdn/server/gate"
@@ -35,9 +34,6 @@ const (
 	quicStreamWindow, quicConnWindow = 3 << 20, 4 << 20
 	// uniStreams: control, QPACK encoder and decoder, and some that nobody knows.
 	uniStreams = 16
-	// quic-go refuses connections while 32 wait for Accept. In a burst, that many handshakes can finish
-	// while one accepting goroutine waits for a processor, so there are several.
-	quicAcceptors = 16
 )
 
 type quicEngine struct {
@@ -127,15 +123,6 @@ func udpAddr(a net.Addr) netip.Addr {
 
 func (e *quicEngine) serve() error {
 	defer close(e.served)
-	var acceptors errgroup.Group
-	for range quicAcceptors {
-		acceptors.Go(e.accept)
-	}
-	return acceptors.Wait()
-}
-
-// accept serves new connections until the listener closes or fails.
-func (e *quicEngine) accept() error {
 	for {
 		c, err := e.accepts.Accept(context.Background())
 		if errors.Is(err, quic.ErrServerClosed) || errors.Is(err, quic.ErrTransportClosed) {

@@ -16,6 +16,7 @@ import (
 // fields are paths to private fields of quic-go.
 type fields struct {
 	constructor string // from the listener to the function that creates connections
+	acceptQueue string // from the listener to the channel of connections that wait for Accept
 	conn        string // from that function's result to the *quic.Conn
 	controller  string // from the connection to its controller
 	ackCallback string // from the connection to a function that is called when one of its ACK frames has arrived
@@ -23,6 +24,7 @@ type fields struct {
 
 var quicGoFields = fields{
 	constructor: "baseServer.newConn",
+	acceptQueue: "baseServer.connQueue",
 	conn:        "Conn",
 	controller:  "sentPacketHandler.congestion",
 	ackCallback: "sentPacketHandler.ignorePacketsBelow",
@@ -33,6 +35,16 @@ type hook struct {
 	fields
 	adapt         func(controller) any
 	newController func(*quic.Conn) controller
+}
+
+// resizeAcceptQueue must be called before the listener's first connection and the first Accept.
+func (h hook) resizeAcceptQueue(listener *quic.EarlyListener, size int) error {
+	queue, err := typedField[chan *quic.Conn](reflect.ValueOf(listener), h.acceptQueue)
+	if err != nil {
+		return err
+	}
+	*queue = make(chan *quic.Conn, size)
+	return nil
 }
 
 // intercept calls created for each new connection of the listener, before the connection's goroutine starts.

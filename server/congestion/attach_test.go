@@ -4,6 +4,7 @@ package congestion
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -70,6 +71,28 @@ func TestChangedInternalsLeaveReno(t *testing.T) {
 			t.Errorf("%s: counted %v, want two fallbacks and one warning\n%s", name, counts(s.Stats), &log)
 		}
 	}
+}
+
+// Nobody calls Accept until the whole burst has connected, as if that goroutine got no processor.
+func TestBurstWaitsForAccept(t *testing.T) {
+	const burst = 50
+	var log bytes.Buffer
+	s := &Selector{UseBBR: func() bool { return false }, Stats: new(Stats), Log: slog.New(slog.NewTextHandler(&log, nil))}
+	simulate(t, cleanPath, 0, func(n *network) {
+		_, listener, dial := n.listen(func(tr *quic.Transport) (*quic.EarlyListener, error) { return s.ListenEarly(tr, serverTLS(), nil) })
+		for i := range burst {
+			if _, err := dial(); err != nil {
+				n.t.Fatalf("connection %d: %v\n%s", i+1, err, &log)
+			}
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		for i := range burst {
+			if _, err := listener.Accept(ctx); err != nil {
+				n.t.Fatalf("connection %d was not queued: %v\n%s", i+1, err, &log)
+			}
+		}
+	})
 }
 
 // The NAT gives the client another port twice, in the middle of a download. Reno would need 4 s afterwards.

@@ -51,6 +51,8 @@ const (
 	rttProbeTime = 200 * time.Millisecond
 	// pauseTime without a packet in flight outlasts most queues.
 	pauseTime = time.Second
+	// A round that has lost more than blackoutWindows is not going to end. An outage loses only one.
+	blackoutWindows = 2
 	// A round is application-limited if the sender left this part of a round trip unused. Short gaps
 	// between a handler's writes must not count.
 	appLimitedShare = 1.0 / 8
@@ -96,8 +98,18 @@ func newBBR(conn rttSource) *bbr {
 }
 
 func (b *bbr) setPacketSize(size int64) { b.packetSize = size }
-func (b *bbr) lost(number int64)        { b.ceiling.lost(number) }
 func (b *bbr) recovered()               { b.ceiling.recovered() }
+
+func (b *bbr) lost(number int64) {
+	b.ceiling.lost(number)
+	// Loss is judged at the end of a round, with two exceptions. Once it is clear that startup has overshot,
+	// the rest of the round would only add to the loss. And no round ends while no data arrives.
+	window, lost := min(b.cwnd, b.ceiling.bytes), b.packets(b.ceiling.round.lostPackets)
+	overshot := b.phase == startup && b.ceiling.overshot(lost, window)
+	if (overshot || lost > blackoutWindows*window) && b.ceiling.giveWay(number, window) {
+		b.congested(b.sampler.ackedAt)
+	}
+}
 
 func (b *bbr) marked(number int64) {
 	b.pathMarks = true

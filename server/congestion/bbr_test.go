@@ -74,6 +74,24 @@ func TestMarksBackOffOncePerWindow(t *testing.T) {
 	}
 }
 
+// If the client acknowledges only the server's bare acknowledgements, quic-go reports losses and nothing else.
+func TestNothingButLosses(t *testing.T) {
+	b, now, number := newBBR(&fixedRTT{SmoothedRTT: 50 * ms}), time.Hour, int64(0)
+	for number < 2*maxFlight {
+		first := number
+		for ; b.hasRoom(b.packets(number - first)); number++ {
+			b.sent(now, number, b.packetSize)
+		}
+		for lost := first; lost < number; lost++ {
+			b.lost(lost)
+		}
+		now += 50 * ms
+	}
+	if b.window() != b.packets(minWindowPackets) || len(b.sampler.flight) > maxFlight {
+		t.Errorf("the window is %d bytes, and %d packets are recorded", b.window(), len(b.sampler.flight))
+	}
+}
+
 func TestIdleConnectionKeepsNoBuffer(t *testing.T) {
 	var s sampler
 	for number := range int64(1000) {

@@ -5,7 +5,7 @@ package congestion
 //	signal                                              the ceiling becomes
 //	an ECN mark                                         backOff times the bytes in flight
 //	loss at the peak of the delay, in several rounds    the same
-//	startup overshoots                                  backOff times the window
+//	startup overshoots, or no data arrives              backOff times the window
 //	heavy loss in two rounds, or steady loss            lower by backOff, but not far below what arrives
 //	loss while a queue stands                           lower by backOff, but not below our part of the pipe
 //
@@ -142,12 +142,16 @@ func (c *ceiling) resume(pipe int64) {
 	c.previousHeavy, c.peakLossRun, c.overflowedAt = false, 0, 0
 }
 
+// overshot reports whether a round of startup has overshot by losing part of the bytes that it sent.
+func (c *ceiling) overshot(lost, sent int64) bool {
+	return c.round.lostPackets > 1 && float64(lost) > overshootLoss*float64(sent) && c.maxDelay.max >= minQueueDelay
+}
+
 // endRound moves the ceiling, and reports whether the round was congested.
 func (c *ceiling) endRound(e roundEnd) (congested bool) {
 	r := c.round
 	lost := r.lostPackets * e.packetSize
 	heavy := r.lostPackets >= heavyLossPackets && float64(lost) > heavyLoss*float64(lost+r.arrived)
-	overshot := r.lostPackets > 1 && float64(lost) > overshootLoss*float64(lost+r.arrived) && c.maxDelay.max >= minQueueDelay
 	queued := r.queued(e.minRTT)
 	atPeak := c.peakLoss && lost > 0 && e.phase != startup // startup itself keeps the delay at its peak
 	if atPeak {
@@ -156,7 +160,7 @@ func (c *ceiling) endRound(e roundEnd) (congested bool) {
 	lower := scale(min(c.bytes, e.window), backOff)
 
 	switch {
-	case e.phase == startup && overshot:
+	case e.phase == startup && c.overshot(lost, lost+r.arrived):
 		congested = c.giveWay(e.number, e.window)
 	case e.appLimited && !heavy: // too few packets to judge by
 	case heavy && c.previousHeavy || lost > 0 && c.lossRate > steadyLoss:

@@ -12,6 +12,11 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
+// acceptQueueSize replaces quic-go's 32. quic-go refuses a finished handshake if that many wait for Accept,
+// and no number of accepting goroutines rules that out while they wait for a processor. This many are
+// several seconds of a core's handshakes, so the caller's limits, which count their refusals, come first.
+const acceptQueueSize = 1 << 15
+
 // Stats counts QUIC connections by their controller. Every field may be read at any time.
 type Stats struct {
 	// BBR and Reno count the connections that use the configured controller.
@@ -29,15 +34,15 @@ type Selector struct {
 	warn sync.Once
 }
 
-// ListenEarly is like t.ListenEarly. t.ConnContext must be set. If quic-go's internals are not as
-// expected, the listener works, but its connections keep Reno.
+// ListenEarly is like t.ListenEarly, with a longer queue for Accept. t.ConnContext must be set. If quic-go's
+// internals are not as expected, the listener works, but keeps Reno or the short queue.
 func (s *Selector) ListenEarly(t *quic.Transport, tlsConfig *tls.Config, config *quic.Config) (*quic.EarlyListener, error) {
 	return s.listen(t, tlsConfig, config, hook{quicGoFields, adapt, func(c *quic.Conn) controller { return newBBR(c) }})
 }
 
 func (s *Selector) listen(t *quic.Transport, tlsConfig *tls.Config, config *quic.Config, h hook) (*quic.EarlyListener, error) {
-	// The listener's goroutine calls ConnContext before it reads the constructor that intercept
-	// replaces. Waiting here therefore orders the two, even if a client is already sending.
+	// The listener's goroutine calls ConnContext before it reads the constructor and the queue that are
+	// replaced below. Waiting here therefore orders the two, even if a client is already sending.
 	var interceptErr error
 	intercepted, admit := make(chan struct{}), t.ConnContext
 	defer close(intercepted)
@@ -52,6 +57,9 @@ func (s *Selector) listen(t *quic.Transport, tlsConfig *tls.Config, config *quic
 	listener, err := t.ListenEarly(tlsConfig, config)
 	if err != nil {
 		return nil, err
+	}
+	if err := h.resizeAcceptQueue(listener, acceptQueueSize); err != nil {
+		s.Log.Warn("HTTP/3 may refuse part of a burst of connections: this build has an unsupported version of quic-go", "error", err)
 	}
 	interceptErr = h.intercept(listener, s.choose)
 	return listener, nil

@@ -13,6 +13,8 @@ import (
 	"math/big"
 	"math/rand/v2"
 	"net"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,6 +27,15 @@ import (
 )
 
 const ms = time.Millisecond
+
+// A simulation passes each packet from goroutine to goroutine. More processors only spin between them.
+func TestMain(m *testing.M) {
+	if !raceEnabled {
+		runtime.GOMAXPROCS(1)
+	}
+	debug.SetGCPercent(400) // the heap is a few megabytes
+	m.Run()
+}
 
 // path describes the way from the server to the client. The way back has the same rate, delay and loss.
 type path struct {
@@ -258,6 +269,17 @@ func (n *network) connect(with sender) *session {
 }
 
 func (n *network) connectTo(listen func(*quic.Transport) (*quic.EarlyListener, error)) *session {
+	s, listener, dial := n.listen(listen)
+	go serve(listener)
+	var err error
+	if s.conn, err = dial(); err != nil {
+		n.t.Fatal(err)
+	}
+	return s
+}
+
+// listen starts a server, and returns a function that connects to it.
+func (n *network) listen(listen func(*quic.Transport) (*quic.EarlyListener, error)) (*session, *quic.EarlyListener, func() (*quic.Conn, error)) {
 	s := &session{network: n}
 	server := &quic.Transport{
 		Conn:        simnet.NewBlockingSimConn(serverAddress, s),
@@ -269,14 +291,11 @@ func (n *network) connectTo(listen func(*quic.Transport) (*quic.EarlyListener, e
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	go serve(listener)
-	s.conn, err = client.Dial(context.Background(), serverAddress,
-		&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"test"}, CurvePreferences: []tls.CurveID{tls.X25519}},
-		&quic.Config{InitialStreamReceiveWindow: 6 << 20, InitialConnectionReceiveWindow: 15 << 20, KeepAlivePeriod: 10 * time.Second}) // Chromium's windows
-	if err != nil {
-		n.t.Fatal(err)
+	return s, listener, func() (*quic.Conn, error) {
+		return client.Dial(context.Background(), serverAddress,
+			&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"test"}, CurvePreferences: []tls.CurveID{tls.X25519}},
+			&quic.Config{InitialStreamReceiveWindow: 6 << 20, InitialConnectionReceiveWindow: 15 << 20, KeepAlivePeriod: 10 * time.Second}) // Chromium's windows
 	}
-	return s
 }
 
 var zeros [64 << 10]byte

@@ -74,35 +74,41 @@ func (v visit) run(t *testing.T, with sender, seed uint64, stretch float64) (tot
 // slowdown returns BBR's time relative to Reno's. One run can be decided, for either of them, by which
 // packet is lost or just misses the queue: the last of a response costs a timeout. So a poor result is
 // measured again on the same path, as the median of 15 runs with other losses and sizes within 14 %.
-func (v visit) slowdown(t *testing.T) float64 {
+func (v visit) slowdown(t *testing.T) (first, judged float64) {
 	ratio := func(seed uint64, stretch float64) float64 {
 		return v.run(t, withBBR, seed, stretch).Seconds() / v.run(t, withReno, seed, stretch).Seconds()
 	}
-	if first := ratio(0, 1); first < 1.15 {
-		return first
+	if first = ratio(0, 1); first < 1.15 {
+		return first, first
 	}
-	return median(15, func(run uint64) float64 { return ratio(run+1, 0.86+0.02*float64(run)) })
+	return first, median(15, func(run uint64) float64 { return ratio(run+1, 0.86+0.02*float64(run)) })
 }
 
-func checkVisit(t *testing.T, seed uint64) float64 {
-	v, ratio := randomVisit(seed), 1.0
+func checkVisit(t *testing.T, seed uint64) (first, ratio float64) {
+	v := randomVisit(seed)
+	first, ratio = 1, 1
 	t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 		defer func() {
 			if t.Failed() {
 				t.Logf("EDGE_SEED=%d: %s", seed, v)
 			}
 		}()
-		if ratio = v.slowdown(t); ratio > maxSlowdown {
+		first, ratio = v.slowdown(t)
+		if first != ratio {
+			t.Logf("the first run: %.2f; the median: %.2f", first, ratio)
+		}
+		if ratio > maxSlowdown {
 			t.Errorf("BBR takes %.2f times as long as Reno", ratio)
 		}
 	})
-	return ratio
+	return first, ratio
 }
 
 func TestRandomPaths(t *testing.T) {
 	for seed := range uint64(shrunk(30, 4)) {
 		checkVisit(t, seed)
 	}
+	checkVisit(t, 1000438) // what startup sends into a full queue uses up a policer's allowance
 }
 
 // TestSoakRandomPaths tries new seeds for EDGE_SOAK, or those from EDGE_SEED on.
@@ -118,8 +124,8 @@ func TestSoakRandomPaths(t *testing.T) {
 	var count, worstSeed uint64
 	var logSum, worst float64
 	for end := time.Now().Add(duration); count == 0 || time.Now().Before(end); count++ {
-		ratio := checkVisit(t, first+count)
-		if logSum += math.Log(ratio); ratio > worst {
+		single, ratio := checkVisit(t, first+count) // a mean in which only poor runs were replaced would flatter BBR
+		if logSum += math.Log(single); ratio > worst {
 			worst, worstSeed = ratio, first+count
 		}
 	}

@@ -5,6 +5,11 @@ package congestion
 
 import "time"
 
+// maxFlight limits the record of packets in flight, which takes 48 bytes for each. quic-go has no more
+// outstanding. But a packet leaves the record only when a later one is acknowledged, and a client can
+// keep a connection sending by acknowledging only packets that are not recorded.
+const maxFlight = 2 * maxWindowPackets
+
 // progress is how far delivery had come at some moment.
 type progress struct {
 	delivered int64
@@ -35,10 +40,8 @@ type sample struct {
 
 type sampler struct {
 	progress
-	// flight has the packets after the newest acknowledged one, in order. quic-go limits their
-	// number to 25,000.
-	flight          []departure
-	newest          departure // of the current ACK frame
+	flight          []departure // the packets after the newest acknowledged one, in order
+	newest          departure   // of the current ACK frame
 	hasNewest       bool
 	unsampled       int64 // bytes acknowledged since the last sample
 	roundStart      int64 // delivered when the round began
@@ -50,6 +53,9 @@ func (s *sampler) idle() bool { return len(s.flight) == 0 }
 func (s *sampler) sent(now time.Duration, number int64) {
 	if s.idle() {
 		s.ackedAt, s.sentAt = now, now
+	}
+	if len(s.flight) == maxFlight {
+		s.flight = s.flight[1:]
 	}
 	s.flight = append(s.flight, departure{number, now, s.progress, s.delivered < s.appLimitedUntil})
 }
