@@ -47,7 +47,7 @@ USER 65532:65532
 ENV EDGE_DATA=/data EDGE_HTTP=:8080 EDGE_HTTPS=:8443
 VOLUME ["/data"]
 # HTTP; HTTPS over TCP and QUIC; DNS; cluster traffic. The admin
-# listener is on loopback unless EDGE_ADMIN is set.
+# listener is on loopback unless EDGE_ADMIN_LISTEN is set.
 EXPOSE 8080 8443/tcp 8443/udp 5353/tcp 5353/udp 7946/tcp 7946/udp
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["/edge", "healthcheck"]
 ENTRYPOINT ["/edge"]

@@ -8,8 +8,8 @@ server:
   # The published UDP port, if it differs. Browsers are sent there for HTTP/3.
   alt_svc_port: ${EDGE_ALT_SVC_PORT:-8443}
   access_log: {format: json}
-# EDGE_ADMIN=:8081 lets a published port reach the dashboard and the API.
-admin: {listen: "${EDGE_ADMIN:-127.0.0.1:8081}", public: true}
+# EDGE_ADMIN_LISTEN=:8081 lets a published port reach the dashboard and the API.
+admin: {listen: "${EDGE_ADMIN_LISTEN:-127.0.0.1:8081}", public: true}
 log: {format: json}
 store:
   memory: {bytes: "${EDGE_MEMORY:-256MiB}"}

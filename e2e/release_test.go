@@ -61,7 +61,7 @@ func (d *docker) testReleasedImage(t *testing.T) {
 	}
 
 	id := d.run(t, "docker", "run", "-d", "--read-only", "--user", "12345:0", "-p", "127.0.0.1::8081", "-p", "127.0.0.1::8443",
-		"-e", "EDGE_ORIGIN=http://127.0.0.1:9", "-e", "EDGE_ADMIN=:8081", "-e", "EDGE_ALT_SVC_PORT=443", released)
+		"-e", "EDGE_ORIGIN=http://127.0.0.1:9", "-e", "EDGE_ADMIN_LISTEN=:8081", "-e", "EDGE_ALT_SVC_PORT=443", released)
 	t.Cleanup(func() { d.run(t, "docker", "rm", "-fv", id) })
 	admin := d.run(t, "docker", "port", id, "8081")
 	eventually(t, "the published admin port says ready", func() bool {
