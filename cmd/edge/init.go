@@ -37,7 +37,7 @@ type initCmd struct {
 	user     int      // the effective user ID
 	packaged string   // path of a copy of the edge.yaml that the package installs
 	Base     string   `default:"../base" placeholder:"DIR" help:"For kubernetes: path of deploy/kubernetes/service or deploy/kubernetes/base, relative to --dir. Default: ${default}."`
-	Image    string   `placeholder:"NAME:TAG" help:"For kubernetes: the container image. Default: edge."`
+	Image    string   `placeholder:"NAME:TAG" help:"For kubernetes: the container image. Default: that of --base."`
 }
 
 // Help is shown below the flags.

@@ -3,7 +3,6 @@ package main
 // The parts of edge init that only --shape kubernetes needs.
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -20,14 +19,14 @@ var imageReference = regexp.MustCompile(`^([A-Za-z0-9.-]+(:\d+)?/)?[a-z0-9][a-z0
 
 // adaptToKubernetes uses the paths and variables that the manifests in deploy/kubernetes provide.
 func (c *initCmd) adaptToKubernetes(s *shape) (err error) {
-	s.Kubernetes, s.Base, s.Image = true, c.Base, cmp.Or(c.Image, "edge")
+	s.Kubernetes, s.Base, s.Image = true, c.Base, c.Image
 	s.Node, s.Data, s.Site = "${EDGE_NODE}", "/data", "${EDGE_SITE:-"+c.Site+"}"
 	s.Memory, s.Disk = `"${EDGE_MEMORY:-`+s.Memory+`}"`, `"${EDGE_DISK:-`+s.Disk+`}"`
 	s.TokenFile, s.SecretFile = "the Kubernetes secret edge, under the key admin.token", "/etc/edge-secret/cluster.secret"
 	if len(c.Seed) == 0 {
 		s.Seeds = quoted([]string{"edge-gossip"})
 	}
-	if !imageReference.MatchString(s.Image) {
+	if s.Image != "" && !imageReference.MatchString(s.Image) {
 		return codedError{fmt.Errorf("--image %q is not an image name: use a form such as registry.example.com/edge:1.0", s.Image), exitUsage}
 	}
 	if filepath.IsAbs(s.Base) { // kustomize refuses absolute paths

@@ -177,6 +177,7 @@ func TestInitForKubernetes(t *testing.T) {
 	if err := os.CopyFS(root, os.DirFS("../kubernetes")); err != nil {
 		t.Fatal(err)
 	}
+	checkInitKeepsTheImage(t, edge, root)
 	for _, base := range bases {
 		dir := filepath.Join(root, "mine-"+strings.ReplaceAll(base, "/", "-"))
 		if out, err := exec.Command(edge, "init", "--shape", "kubernetes", "--dir", dir, "--base", "../"+base, "--image", image).CombinedOutput(); err != nil {
@@ -215,6 +216,18 @@ func TestInitForKubernetes(t *testing.T) {
 		if want := []string{config.Name, secret.Name, secret.Name}; strings.Join(used, " ") != strings.Join(want, " ") {
 			t.Errorf("the pod uses %v, want %v", used, want)
 		}
+	}
+}
+
+// An overlay may already name the operator's image.
+func checkInitKeepsTheImage(t *testing.T, edge, root string) {
+	dir := filepath.Join(root, "mine")
+	if out, err := exec.Command(edge, "init", "--shape", "kubernetes", "--dir", dir, "--base", "../overlays/production").CombinedOutput(); err != nil {
+		t.Fatalf("edge init: %v\n%s", err, out)
+	}
+	pod, _ := workload(t, render(t, dir))
+	if c := pod.Spec.Containers[0]; c.Image != "registry.example.com/edge:latest" || c.ImagePullPolicy != corev1.PullIfNotPresent {
+		t.Errorf("without --image: image %s, policy %s", c.Image, c.ImagePullPolicy)
 	}
 }
 

@@ -12,7 +12,11 @@ patches:
   # The image. A machine pulls it only if it does not have it, so give each version its own tag.
   - target: {kind: DaemonSet|StatefulSet, name: edge}
     patch: |-
+{{- if .Image}}
       - {op: add, path: /spec/template/spec/containers/0/image, value: {{printf "%q" .Image}}}
+{{- else}}
+      # - {op: add, path: /spec/template/spec/containers/0/image, value: "registry.example.com/edge:1.0"}
+{{- end}}
       - {op: add, path: /spec/template/spec/containers/0/imagePullPolicy, value: IfNotPresent}
 configMapGenerator:
   - name: edge
