@@ -163,8 +163,10 @@ func installTools(ctx context.Context) (string, error) {
 		return "", err
 	}
 	args := append([]string{"create", "--yes", "--quiet", "--prefix", dir, "--override-channels", "--channel", "conda-forge"}, condaPackages...)
-	if _, err := output(exec.CommandContext(ctx, "micromamba", args...)); err != nil {
-		return "", err
+	if _, err := output(exec.CommandContext(ctx, "micromamba", args...)); ctx.Err() != nil {
+		return "", ctx.Err()
+	} else if err != nil {
+		return "", unsupported("cannot install Kubernetes from conda-forge: " + err.Error())
 	}
 	return dir, os.WriteFile(stamp, []byte(want), 0o644)
 }

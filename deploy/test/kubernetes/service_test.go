@@ -130,6 +130,9 @@ func testService(t *testing.T, awaitOthers func()) {
 // rollingUpdate applies a changed edge.yaml. The pods return with their disks.
 func rollingUpdate(t *testing.T, o *operator, lb *balancer) {
 	requestObjects := func(shift int) int {
+		for i := range nodes { // a pod that has not yet heard from an owner would ask the origin
+			awaitMembers(t, o, fmt.Sprintf("kubectl -n %s exec edge-%d -- /edge nodes", o.namespace, i))
+		}
 		for i := range 50 {
 			path := fmt.Sprintf("/object/%d", i)
 			check(t, get(lb.addresses[(i+shift)%len(nodes)], path, path))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -44,6 +45,7 @@ func testState(t *testing.T) {
 	step(t, "all pods serve the ACME certificate", func(t *testing.T) {
 		// The first order fails, because the name does not resolve yet. The next is a minute or two later.
 		check(t, retryShell("kubectl -n state exec edge-0 -- /edge certs | grep -i 'could not resolve'"))
+		awaitBackoff(t, o)
 		check(t, writeFiles(publicNames, lb.addresses[0]+" www.example.com\n"))
 		check(t, retryShell("busybox nslookup -type=a www.example.com "+gateway+" | grep -q "+lb.addresses[0]))
 		o.run(t, o.take(t, "kubernetes.md", "certs renew"))
@@ -80,7 +82,10 @@ func testState(t *testing.T) {
 		if took := time.Since(begun); took > time.Minute {
 			t.Errorf("the purge converged after %v", took)
 		}
+		// The old process may have confirmed that purge before the kubelet killed it.
+		awaitPods(t, o)
 		awaitMembers(t, o, members)
+		check(t, retry(time.Minute, func() error { _, err := o.try(purge); return err }))
 	})
 	step(t, "site and certificate survive the loss of all pods", func(t *testing.T) {
 		o.kubectl(t, "delete pods --all --grace-period 1")
@@ -109,6 +114,22 @@ func testState(t *testing.T) {
 	})
 	o.kubectl(t, "delete statefulset edge --wait=false")
 	o.kubectl(t, "delete poddisruptionbudget edge")
+}
+
+// awaitBackoff waits until no automatic order is due soon. One that ran beside edge certs renew
+// would make that command fail, or issue a second certificate.
+func awaitBackoff(t *testing.T, o *operator) {
+	t.Helper()
+	nextAttempt := regexp.MustCompile(`"next_attempt":"([^"]+)"`)
+	check(t, retry(patience, func() error {
+		out, err := o.try("kubectl -n " + o.namespace + " exec edge-0 -- /edge certs --json")
+		for _, match := range nextAttempt.FindAllStringSubmatch(out, -1) {
+			if next, _ := time.Parse(time.RFC3339, match[1]); time.Until(next) < 20*time.Second {
+				return fmt.Errorf("an order is due at %s", match[1])
+			}
+		}
+		return err
+	}))
 }
 
 // replaceSecret puts a new certificate in the Secret edge-tls, and returns it.
