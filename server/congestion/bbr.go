@@ -39,6 +39,9 @@ const (
 	// Startup ends after flatRounds rounds without growth. Fewer would mistake a client that is still
 	// opening its flow-control window for a full path.
 	flatRounds = 3
+	// A queue releases packets evenly. If one frame acknowledges heldShare of the window, the link held them
+	// back. That delay says nothing about the pipe, so the window of startup grows as in Reno's slow start.
+	heldShare = 1.0 / 3
 	// startupDrainRTTs limits the drain after startup, because the queue may be another sender's.
 	startupDrainRTTs = 6
 	// A cruise lasts a random number of round trips, so that connections do not probe together.
@@ -259,6 +262,8 @@ func (b *bbr) setWindow(acked int64) {
 	case b.phase != startup:
 		b.cwnd = min(b.cwnd+acked, target)
 	case 2*b.inFlight < b.cwnd: // the window was not used, so nothing is known about a larger one
+	case acked >= scale(b.cwnd, heldShare):
+		b.cwnd += acked
 	case b.cwnd < target || b.sampler.delivered < b.packets(initialWindowPackets):
 		b.cwnd += acked // early samples are too low to shrink by
 	}

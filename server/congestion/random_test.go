@@ -109,6 +109,7 @@ func TestRandomPaths(t *testing.T) {
 		checkVisit(t, seed)
 	}
 	checkVisit(t, 1000438) // what startup sends into a full queue uses up a policer's allowance
+	checkVisit(t, 1000616) // jitter makes most round trips ten times as long as the shortest
 }
 
 // TestSoakRandomPaths tries new seeds for EDGE_SOAK, or those from EDGE_SEED on.
