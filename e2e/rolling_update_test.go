@@ -80,3 +80,20 @@ func TestReturningNodeBecomesReadyWithoutPeers(t *testing.T) {
 		t.Errorf("ready after %v and %s, want fenced after %v", waited, n.phase(t), rejoinWait)
 	}
 }
+
+func TestReleasedNodeDoesNotWaitForPeers(t *testing.T) {
+	t.Parallel()
+	c := startSharing(t, "fra", "fra")
+	for _, n := range c.nodes {
+		n.kill()
+	}
+	n := c.nodes[0]
+	n.edit(t, "scopes: [", "scopes: [drain, ")
+	n.start(t)
+	if status := n.api(t, "POST", "/v1/release", "", nil); status/100 != 2 {
+		t.Fatalf("release: %d", status)
+	}
+	if status, reasons := n.readiness(); status != 200 {
+		t.Errorf("after the release: %d %s", status, reasons)
+	}
+}

@@ -32,6 +32,7 @@ func (n *node) release() error {
 	if n.state.now() == starting || n.spread == nil {
 		return errors.New("the node is starting, or serves only DNS")
 	}
+	n.state.rejoinBy.Store(nil) // no peer will return
 	return n.spread.Release()
 }
 
