@@ -75,7 +75,7 @@ func (m *Manager) attempt(ctx context.Context, name string, why trigger) (*recor
 		return nil, err
 	}
 	o.current = m.store.get(k)
-	if why == whenDue {
+	if why == whenDue && !o.urgent() {
 		if err := m.failed.get(k).hold(func() string { return m.ca.misdirection(ctx, o) }); err != nil {
 			return nil, m.fail(ctx, o, err)
 		}
@@ -145,7 +145,9 @@ func (m *Manager) fail(ctx context.Context, o *order, err error) error {
 	f := newFailure(o, m.jobs[o.key(o.name)].lastFailure(o.settings, o.current), err)
 	m.mu.Unlock()
 	validations := m.failed.get(f.key)
-	f.Next = later(f.Next, validations.atMost(validationsSpare)) // nodes of older releases know only Next
+	if !o.urgent() {
+		f.Next = later(f.Next, validations.atMost(validationsSpare)) // nodes of older releases know only Next
+	}
 	m.stats.Failures.Add(1)
 	m.noteFailure(f)
 	m.log.Error("cannot obtain a certificate", "name", o.name, "renewal", o.current != nil, "error", f.Message, "next_attempt", f.Next)

@@ -23,6 +23,8 @@ const (
 	validationsPerOrder = 2 // HTTP-01 and TLS-ALPN-01
 	// validationsSpare is the highest count at which an automatic order may start.
 	validationsSpare = caValidationsMax - 1 - validationsPerOrder
+	// urgentBefore leaves an hour for attempts between the longest hold and a certificate's expiry.
+	urgentBefore = validationWindow + time.Hour
 
 	validationsExtension = ".failed"
 )
@@ -44,7 +46,12 @@ func (v *failedValidations) atMost(n int) time.Time {
 	return v.Times[len(v.Times)-1-n].Add(validationWindow)
 }
 
-func (v *failedValidations) expired() bool { return !time.Now().Before(v.atMost(0)) }
+// expired is also true once the clock has been set back: the count would hold orders for too long.
+func (v *failedValidations) expired() bool { return !time.Now().Before(v.atMost(0)) || v.inFuture() }
+
+func (v *failedValidations) inFuture() bool {
+	return time.Until(v.atMost(0)) > validationWindow+clockSkewMax
+}
 
 func (v *failedValidations) check() error {
 	switch {
@@ -52,7 +59,7 @@ func (v *failedValidations) check() error {
 		return errors.New("the CA or the name is not valid")
 	case len(v.Times) > caValidationsMax || !slices.IsSortedFunc(v.Times, time.Time.Compare):
 		return errors.New("the times are too many or out of order")
-	case time.Until(v.atMost(0)) > validationWindow+clockSkewMax:
+	case v.inFuture():
 		return errors.New("the last failure is in the future")
 	}
 	return nil
@@ -122,7 +129,7 @@ func (l *validationLog) put(v *failedValidations) {
 		l.store.stats.Rejected.Add(1)
 		return
 	}
-	if !v.atMost(0).After(old.atMost(0)) {
+	if !v.atMost(0).After(old.atMost(0)) && !old.inFuture() {
 		return
 	}
 	v.Misdirection, v.Message = printable(v.Misdirection), printable(v.Message)
@@ -144,6 +151,12 @@ func (l *validationLog) sweep() {
 			_ = os.Remove(l.path(k)) // tried again after the next start
 		}
 	}
+}
+
+// urgent reports whether a hold could let the current certificate expire. That is common with the
+// short lifetimes of private CAs, which have no limit to protect.
+func (o *order) urgent() bool {
+	return o.current.valid(time.Now()) && time.Until(o.current.certificate.Leaf.NotAfter) < urgentBefore
 }
 
 // hold returns why an automatic order has to wait, or nil. DNS alone never holds an order: behind

@@ -120,6 +120,33 @@ func TestHeldOrdersResume(t *testing.T) {
 	})
 }
 
+func TestHoldDoesNotOutlastTheCertificate(t *testing.T) {
+	for _, hidden := range []bool{false, true} {
+		simulate(t, func(t *testing.T, w *world) {
+			w.hidden = hidden
+			nodes := w.startAll("ab", configFor(www))
+			elapse(time.Minute)
+			first := w.agreed(www, nodes...)
+			w.point("the old server")
+			elapse(49 * time.Minute)
+			equal(t, "renewals have failed", len(w.seen()) > 2, true)
+			w.point("")
+			elapse(9 * time.Minute)
+			equal(t, "renewed before the expiry", w.agreed(www, nodes...) != first, true)
+		})
+	}
+}
+
+func TestCountEndsWhenTheClockIsSetBack(t *testing.T) {
+	m := open(testNode("", t.TempDir()), configFor(www))
+	o := &order{settings: m.settings.Load(), name: www, failedValidations: 1}
+	k := o.key(www)
+	m.failed.byKey[k] = &failedValidations{key: k, Times: slices.Repeat([]time.Time{time.Now().AddDate(1, 0, 0)}, 4)}
+	equal(t, "count", m.failed.get(k), nil)
+	m.failed.add(o, "refused")
+	equal(t, "failures in the new count", len(m.failed.byKey[k].Times), 1)
+}
+
 func TestInterruptedValidationsCount(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.pointsTo = "the old server"
