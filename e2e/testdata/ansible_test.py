@@ -82,12 +82,18 @@ class ControlMachine(unittest.TestCase):
         for own in ("192.88.99.1", "fra-1.example.net"):
             self.assertRaisesRegex(control.Failure, "plain HTTP to " + own, opened, b"data: d", own)
             self.assertEqual(opened(b"admin: {tls: {cert: c}}\ndata: d", own)["listen"], own + ":8081")
+            self.assertRaisesRegex(control.Failure, "plain HTTP to " + own, opened, b"admin: {listen: ':81', public: true}\ndata: d", own)
+        for text, message in {
+            "listen: '192.88.99.1:81', public: true": "plain HTTP to 192.88.99.1", "listen: ':81'": "set admin.public",
+            "listen: '0.0.0.0:81', public: false": "set admin.public", "listen: '${ADMIN:-127.0.0.1:81}'": "without variables",
+        }.items():
+            self.assertRaisesRegex(control.Failure, message, opened, f"admin: {{{text}}}\ndata: d".encode())
         for text in (b"admin: [a]", b"admin: {listen: [a]}", b"admin: *other", b"admin: {tokens: a}", b"admin: {"):
             self.assertRaisesRegex(control.Failure, "^f:2: ", opened, b"data: d\n" + text)
 
     def test_scrape_config(self):
         example = (ROLE / "../../../prometheus/prometheus.yaml").read_bytes()
-        job = control.scrape_config(example, {"listen": ":9000", "tls": {"cert": "c"}}, {"a": "a.example.net"})["scrape_configs"][0]
+        job = control.scrape_config(example, {"listen": ":9000", "public": "true", "tls": {"cert": "c"}}, {"a": "a.example.net"})["scrape_configs"][0]
         self.assertEqual((job["scheme"], job["static_configs"]), ("https", [{"targets": ["a.example.net:9000"], "labels": {"instance": "a"}}]))
 
 

@@ -75,14 +75,18 @@ def scrape_address(admin, own):
     """Returns the admin listener's address, and the one at which Prometheus reaches it. own is the node's address."""
     listen = admin.get("listen", "off")
     host, _, port = ("localhost:" + ADMIN_PORT if listen == "off" else listen).rpartition(":")
-    target = f"[{own}]:{port}" if ":" in own else f"{own}:{port}"
+    if not port.isdigit() or "$" in host:
+        raise Failure(f"admin.listen is {listen}: edge_prometheus needs an address with a port number and without variables")
     ip = parse_ip(host)
-    if host != "localhost" and not (ip and ip.is_loopback):
-        return listen, listen if ip and not ip.is_unspecified else target
-    if not admin.get("tls") and (not parse_ip(own) or parse_ip(own).is_global):
-        raise Failure(f"edge_prometheus would send tokens over plain HTTP to {own}, which is not a private IP address: "
+    local = host.lower() == "localhost" or bool(ip and ip.is_loopback)
+    if not local and str(admin.get("public")).lower() != "true":
+        raise Failure(f"admin.listen is {listen}, which other machines can reach: remove it, or set admin.public: true")
+    reached = str(ip) if ip and not local and not ip.is_unspecified else own
+    if not admin.get("tls") and (not parse_ip(reached) or parse_ip(reached).is_global):
+        raise Failure(f"edge_prometheus would send tokens over plain HTTP to {reached}, which is not a private IP address: "
                       "set edge_address to one, or set admin.tls")
-    return target, target
+    target = f"[{reached}]:{port}" if ":" in reached else f"{reached}:{port}"
+    return target if local else listen, target
 
 
 def open_admin(admin, own, token):
@@ -290,7 +294,10 @@ class ActionModule(ActionBase):
         return open_admin(shared, address(self.variables["hostvars"][self.variables["inventory_hostname"]]), token)
 
     def prometheus_path(self, name):
-        return os.path.join(self.path(self.var("edge_prometheus")), name)
+        directory = self.var("edge_prometheus")
+        if not isinstance(directory, str):
+            raise Failure(f"edge_prometheus is {directory}: set it to a directory, such as prometheus")
+        return os.path.join(self.path(directory), name)
 
     def write_for_prometheus(self, name, content, mode):
         """Reports whether the file changes."""

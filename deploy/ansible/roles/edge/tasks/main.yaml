@@ -1,6 +1,6 @@
 - name: Create the token of Prometheus
   edge_node: {step: token}
-  when: edge_prometheus | length > 0
+  when: edge_prometheus is truthy
   run_once: true
 
 - name: Validate the package and the configuration
@@ -24,5 +24,5 @@
 
 - name: Write the configuration of Prometheus
   edge_node: {step: prometheus}
-  when: edge_prometheus | length > 0
+  when: edge_prometheus is truthy
   run_once: true
