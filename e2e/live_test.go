@@ -1,7 +1,7 @@
 package e2e
 
-// The tutorials that go live, followed as written on machines with systemd. The only change is that
-// acme names the test's CA.
+// The tutorials that go live, followed as written on machines with systemd. The only changes are that
+// acme names the test's CA, and that the playbook watches its canary for a shorter time.
 
 import (
 	"context"
@@ -117,6 +117,9 @@ func (r *liveReader) expect(t *testing.T, command, shown string) {
 	if !ok {
 		t.Fatalf("%s failed, or did not print\n%s", command, shown)
 	}
+	if strings.Contains(out, "[WARNING]: /etc/edge/") {
+		t.Errorf("%s warns of the page's configuration", command)
+	}
 }
 
 // sections returns the parts of a page by their headings.
@@ -186,6 +189,7 @@ func TestTutorialThreeServers(t *testing.T) {
 		in.join(n.booted, hosts[i][3])
 	}
 	ran(t, "sh", "-ec", `cp "$0"/*.deb "$1"`, builtPackages(t, "v1.2.3"), f.dir)
+	ran(t, "sh", "-ec", `mkdir "$0/group_vars"; echo 'edge_canary_seconds: 0.5' >"$0/group_vars/edge.yaml"`, f.dir)
 	r := &liveReader{in: in, server: nodes[0].booted, fleet: f}
 	r.logOnFailure(t)
 
@@ -196,10 +200,10 @@ func TestTutorialThreeServers(t *testing.T) {
 		t.Errorf("%d certificates and %d failed validations, want 1 and 0", issued, in.failedValidations())
 	}
 	for _, host := range hosts {
-		reply := sure(in.query(new(dns.Msg).SetQuestion("www.cdn.example.com.", dns.TypeA), host[3]))
-		if len(reply.Answer) == 0 {
-			t.Errorf("%s has no answer", host[1])
-		}
+		eventually(t, host[1]+" answers DNS queries", func() bool {
+			reply, err := in.query(new(dns.Msg).SetQuestion("www.cdn.example.com.", dns.TypeA), host[3])
+			return err == nil && len(reply.Answer) > 0
+		})
 	}
 
 	r.openToPrometheus(t)

@@ -32,6 +32,7 @@ mount -t tmpfs tmpfs tmp
 echo edge >etc/hostname
 mount --rbind /dev dev
 rm -rf etc/systemd/system/*.wants etc/edge var/lib/edge usr/local/bin/edge
+rm -f var/lib/man-db/auto-update # or each installation indexes all manual pages
 mkdir before
 pivot_root . before
 umount -l /before
