@@ -137,7 +137,7 @@ func (c *agingCluster) fileLimits() []fileLimit {
 		// Receipts are kept for a week, or up to half of the limit of the log. A start begins a segment.
 		{`purge/.*\.log`, len(c.purges) + 2, min(c.purgeBytes+kiB*len(c.purges), 136*miB)},
 		{`publish/www\.example\.com/blobs/[0-9a-f]{64}`, agingKeep*(agingFiles+1) + 1, agingKeep*kiB + state},
-		{`publish/www\.example\.com/(head\.json|spare\.json|reserve)`, 3, 72*kiB + 2*state},
+		{`publish/www\.example\.com/(head\.json|spare\.json|restrictions\.json|reserve)`, 4, 72*kiB + 2*state},
 	}
 }
 
