@@ -44,7 +44,7 @@ ARG VERSION=dev
 LABEL org.opencontainers.image.title=edge org.opencontainers.image.version=${VERSION} org.opencontainers.image.licenses=Apache-2.0
 COPY --from=build /out/ /
 USER 65532:65532
-ENV EDGE_DATA=/data EDGE_HTTP=:8080 EDGE_HTTPS=:8443
+ENV EDGE_DATA=/data EDGE_SERVE_HTTP=:8080 EDGE_SERVE_HTTPS=:8443
 VOLUME ["/data"]
 # HTTP; HTTPS over TCP and QUIC; DNS; cluster traffic. The admin
 # listener is on loopback unless EDGE_ADMIN_LISTEN is set.

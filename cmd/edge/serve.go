@@ -20,8 +20,8 @@ type serveCmd struct {
 	Config     string `placeholder:"FILE" help:"Configuration file. Default: edge.yaml, if it exists and --origin is not given."`
 	Origin     string `placeholder:"URL" help:"Without a file: serve every host from this origin, or from a directory such as ./public."`
 	OriginHost string `placeholder:"HOST" help:"With --origin: Host header for the origin, or client to forward the client's. Default: the URL's host."`
-	HTTP       string `name:"http" placeholder:"HOST:PORT" help:"With --origin: listen address for plain HTTP/1.1, or off. Default: EDGE_HTTP, or 127.0.0.1:8080."`
-	HTTPS      string `name:"https" placeholder:"HOST:PORT" help:"With --origin: listen address for HTTPS (HTTP/1.1, 2 and 3), or off. Default: EDGE_HTTPS, or 127.0.0.1:8443."`
+	HTTP       string `name:"http" placeholder:"HOST:PORT" help:"With --origin: listen address for plain HTTP/1.1, or off. Default: EDGE_SERVE_HTTP, or 127.0.0.1:8080."`
+	HTTPS      string `name:"https" placeholder:"HOST:PORT" help:"With --origin: listen address for HTTPS (HTTP/1.1, 2 and 3), or off. Default: EDGE_SERVE_HTTPS, or 127.0.0.1:8443."`
 	Admin      string `placeholder:"HOST:PORT" help:"With --origin: listen address for the dashboard and admin API, or off. Default 127.0.0.1:8081."`
 	Data       string `placeholder:"DIR" help:"With --origin: keep the cache, the admin token and a development certificate here. Default ./data."`
 }
@@ -75,7 +75,7 @@ func (c *serveCmd) load() (*config.Config, error) {
 `)
 	case c.Config == "":
 		// The image sets these variables. Unlike the flags, they are no error beside a file.
-		http, https := cmp.Or(c.HTTP, os.Getenv("EDGE_HTTP")), cmp.Or(c.HTTPS, os.Getenv("EDGE_HTTPS"))
+		http, https := cmp.Or(c.HTTP, os.Getenv("EDGE_SERVE_HTTP")), cmp.Or(c.HTTPS, os.Getenv("EDGE_SERVE_HTTPS"))
 		cfg, err := config.TryOut(c.Origin, c.OriginHost, http, https, c.Admin, c.Data)
 		return cfg, refused(err)
 	case c.Origin != "":

@@ -60,7 +60,7 @@ func (in inputs) config() v1.Config {
 		User:       fmt.Sprintf("%d:%d", user, user),
 		Env: []string{
 			"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", // Docker's builders add it
-			"EDGE_DATA=/data", "EDGE_HTTP=:8080", "EDGE_HTTPS=:8443",
+			"EDGE_DATA=/data", "EDGE_SERVE_HTTP=:8080", "EDGE_SERVE_HTTPS=:8443",
 		},
 		Volumes: map[string]struct{}{"/data": {}},
 		ExposedPorts: map[string]struct{}{
