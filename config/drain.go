@@ -2,13 +2,14 @@ package config
 
 import (
 	"fmt"
+	"net/netip"
 	"time"
 )
 
 // warnDrainDelay warns if a stopping node closes its ports while resolvers may still hold its
 // address. It names the dynamic name with the longest TTL.
 func (c *Config) warnDrainDelay(d *decoder) {
-	if c.DNS == nil || len(c.DNS.Listen) == 0 {
+	if c.DNS == nil || len(c.DNS.Listen) == 0 || c.servesOnlyThisMachine() {
 		return
 	}
 	var longest time.Duration
@@ -24,4 +25,14 @@ func (c *Config) warnDrainDelay(d *decoder) {
 		d.warn(path, fmt.Sprintf("%v is longer than server.limits.drain_delay (%v), so a stopping node refuses clients that still have its address: set drain_delay to %v",
 			longest, delay, longest+5*time.Second))
 	}
+}
+
+// servesOnlyThisMachine reports whether DNS names the node only by loopback addresses, as in a trial.
+func (c *Config) servesOnlyThisMachine() bool {
+	for _, public := range c.Cluster.Public {
+		if address, err := netip.ParseAddr(public); err != nil || !address.IsLoopback() {
+			return false
+		}
+	}
+	return len(c.Cluster.Public) > 0
 }

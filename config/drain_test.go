@@ -32,3 +32,24 @@ dns:
 		}
 	}
 }
+
+func TestDrainDelayOfATrialOnLoopback(t *testing.T) {
+	for public, warns := range map[string]bool{"127.0.0.2": false, "127.0.0.2, 192.0.2.1": true} {
+		text := fmt.Sprintf(`node: a
+server: {http: [":80"]}
+origins: {web: {url: "https://origin.example.com"}}
+hosts: [{names: ["*"], origin: web}]
+cluster: {listen: ":7946", secrets: [the secret of all nodes], public: [%s]}
+dns:
+  listen: [":53"]
+  zones: [{name: cdn.example.com, name_servers: [ns.example.com], dynamic: [{name: www}]}]
+`, public)
+		cfg, err := Parse("edge.yaml", []byte(text), func(string) (string, bool) { return "", false })
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(cfg.Warnings()); strings.Contains(got, "drain_delay") != warns {
+			t.Errorf("public: [%s]: warnings %s", public, got)
+		}
+	}
+}
