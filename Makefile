@@ -20,7 +20,7 @@ FUZZTIME ?= 10s
 SOAKTIME ?= 10m
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package image release install run quick test test-full test-kubernetes soak check check-basic check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz setup setup-full deploy-test clean
+.PHONY: help build dist package image release install run quick test test-full test-kubernetes soak check check-basic check-shell check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz setup setup-full deploy-test clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -112,10 +112,17 @@ check-basic:
 	$(GO) vet ./...
 
 check check-basic: export GOGC = 200
-check: check-basic
+check: check-basic check-shell
 	$(GO) mod tidy -diff
 	$(TOOL) staticcheck ./...
 	@dead=$$($(TOOL) deadcode -test ./...) || exit 1; if [ -n "$$dead" ]; then echo "unused functions:"; echo "$$dead"; exit 1; fi
+
+# Scripts that are older than this check are exempt.
+OLD_SCRIPTS = $(addprefix tools/,dist.sh documents.sh fuzz.sh install.sh package.sh setup.sh standin.sh) \
+	$(addprefix deploy/package/,postinstall.sh postremove.sh preremove.sh)
+check-shell:
+	@command -v shellcheck >/dev/null 2>&1 || { echo "SKIPPED: shell scripts (no shellcheck)"; exit 0; }; \
+	shellcheck $(filter-out $(OLD_SCRIPTS),$(shell find bench cmd deploy e2e tools -name node_modules -prune -o -name '*.sh' -print))
 
 check-idle:
 	@nice -n 19 $(MAKE) --no-print-directory check

@@ -5,6 +5,7 @@ set -euo pipefail
 
 # Columns: required command or file, its package, what is skipped without it.
 test_needs='gcc gcc the race detector
+shellcheck shellcheck the check of shell scripts
 curl curl end-to-end tests with curl
 zstd zstd decoding of dictionary compression by zstd
 chromium chromium end-to-end tests in a browser
