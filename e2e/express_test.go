@@ -74,6 +74,7 @@ func startPackaged(t *testing.T, origin string) *node {
 	text := readText(t, "../deploy/edge.yaml")
 	for from, to := range map[string]string{
 		"directory: /usr/share/edge/welcome": "url: " + origin,
+		"    cache_control: max-age=60\n":    "",
 		"${EDGE_DATA:-/var/lib/edge}":        "{data}",
 		"/var/lib/edge/cache":                "{data}/cache",
 		`":80"`:                              `"{http}"`,
