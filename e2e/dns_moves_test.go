@@ -70,9 +70,10 @@ func TestDNSFenced(t *testing.T) {
 		}
 	}
 	p.expect(t, "clients of a fenced site are sent to the next", [3]string{fra, iad, fra})
-	eventually(t, "edge status names the disk", func() bool {
-		return regexp.MustCompile(`missed purges, and cannot write to the disk of ` + log + `: .*no space left on device`).MatchString(p.command(t, 0, "status"))
-	})
+	// The node notices the gap when it first compares logs with a peer, or later by gossip.
+	reason := regexp.MustCompile(`(has purges that this node missed|this node has missed purges), and cannot write to the disk of ` +
+		regexp.QuoteMeta(log) + `: .*no space left on device`)
+	eventually(t, "edge status names the disk", func() bool { return reason.MatchString(p.command(t, 0, "status")) })
 	if err := os.Remove(full); err != nil {
 		t.Fatal(err)
 	}
