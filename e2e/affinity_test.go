@@ -19,14 +19,14 @@ import (
 // sessionEndpoints are two endpoints that respond with their number and the cookies received.
 type sessionEndpoints struct {
 	servers [2]*httptest.Server
-	fetches counts // by target
+	fetches counterMap // by target
 }
 
 func startSessionEndpoints(t *testing.T) *sessionEndpoints {
 	e := new(sessionEndpoints)
 	for i := range e.servers {
 		e.servers[i] = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			e.fetches.of(r.RequestURI).Add(1)
+			e.fetches.get(r.RequestURI).Add(1)
 			w.Header().Set("Cache-Control", "no-store")
 			switch r.URL.Path {
 			case "/socket":
@@ -63,7 +63,7 @@ func cookieOf(resp *http.Response) string {
 func TestAffinityByCookie(t *testing.T) {
 	t.Parallel()
 	e := startSessionEndpoints(t)
-	n := lastingConfig{origin: e.settings("cookie: pin"), host: "cache: {strip_set_cookie: true}"}.start(t, "http://app.test")
+	n := longLivedConfig{origin: e.settings("cookie: pin"), host: "cache: {strip_set_cookie: true}"}.start(t, "http://app.test")
 	pins := map[string]string{}
 	for _, protocol := range protocols {
 		c := newClient(t, n, protocol)
@@ -81,7 +81,7 @@ func TestAffinityByCookie(t *testing.T) {
 				}
 			}
 		}
-		socket := openSocket(t, n, protocol, "/socket")
+		socket := openWebSocket(t, n, protocol, "/socket")
 		if got := cookieOf(socket.resp); got == "" || got != pins["0"] && got != pins["1"] {
 			t.Errorf("%s: a WebSocket got the cookie %q", protocol, got)
 		}
@@ -95,7 +95,7 @@ func TestAffinityByCookie(t *testing.T) {
 
 func TestAffinityByHeader(t *testing.T) {
 	t.Parallel()
-	config := lastingConfig{origin: startSessionEndpoints(t).settings("header: X-Session")}
+	config := longLivedConfig{origin: startSessionEndpoints(t).settings("header: X-Session")}
 	a, b := newClient(t, config.start(t, "http://app.test"), "h1"), newClient(t, config.start(t, "http://app.test"), "h2")
 	seen := map[string]bool{}
 	for range 40 {
@@ -117,14 +117,14 @@ func TestApplicationBehindAShield(t *testing.T) {
 	t.Parallel()
 	e, c := startSessionEndpoints(t), startSharing(t, "ams", "ams", "fra")
 	request := func(node int, target, cookie string) *http.Request {
-		req := sure(http.NewRequest("GET", "http://"+c.nodes[node%3].http+target, nil))
+		req := must(http.NewRequest("GET", "http://"+c.nodes[node%3].http+target, nil))
 		if req.Host = "a.test"; cookie != "" {
 			req.Header.Set("Cookie", cookie)
 		}
 		return req
 	}
 	get := func(node int, target, cookie string) answer {
-		return sure((&client{Client: c.client}).try(request(node, target, cookie)))
+		return must((&client{Client: c.client}).try(request(node, target, cookie)))
 	}
 	pins := map[string]string{}
 	for _, i := range []int{2, 1, 0} {
@@ -132,7 +132,7 @@ func TestApplicationBehindAShield(t *testing.T) {
 		eventually(t, "the node has reloaded", func() bool {
 			req := request(i, "/", "pin=unknown")
 			req.Method = "POST"
-			a := sure((&client{Client: c.client}).try(req))
+			a := must((&client{Client: c.client}).try(req))
 			pins[a.body] = cookieOf(a.Response)
 			return len(a.body) == 1 && pins["0"] != "" && pins["1"] != ""
 		})
@@ -162,13 +162,13 @@ func TestApplicationBehindAShield(t *testing.T) {
 	all.Wait()
 
 	const quiet = "/quiet?application/x-ndjson"
-	resp := sure(c.client.Do(request(0, quiet, "")))
+	resp := must(c.client.Do(request(0, quiet, "")))
 	defer resp.Body.Close()
 	if body, err := io.ReadAll(resp.Body); string(body) != "late" || err != nil || !strings.Contains(fmt.Sprint(resp.Header["Cache-Status"]), "n2") {
 		t.Errorf("a quiet stream through the shield: %q, %v, %v", body, err, resp.Header)
 	}
 	for _, target := range []string{"/public?slow", quiet} {
-		if n := e.fetches.of(target).Load(); n != 1 {
+		if n := e.fetches.get(target).Load(); n != 1 {
 			t.Errorf("%s was fetched %d times", target, n)
 		}
 	}
@@ -181,7 +181,7 @@ func TestSocketIOPolling(t *testing.T) {
 		startCommand(t, "node %s %s", filepath.Join(dir, "server.js"), port).says(t, "listening")
 	}
 	settings := fmt.Sprintf("endpoints: [{address: '127.0.0.1:%s'}, {address: '127.0.0.1:%s'}], affinity: {cookie: edge_chat}", a, b)
-	n := lastingConfig{origin: settings}.start(t, "http://chat.test")
+	n := longLivedConfig{origin: settings}.start(t, "http://chat.test")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, "node", "--no-warnings", filepath.Join(dir, "clients.js"), "http://"+n.http, "1000").CombinedOutput()

@@ -19,13 +19,13 @@ import (
 type processUsage map[string]int
 
 func (c *agingCluster) usage(n *clusterNode) processUsage {
-	_, heap, _ := strings.Cut(n.text(c.t, "/debug/pprof/heap?gc=1&debug=1"), "# HeapAlloc = ")
+	_, heap, _ := strings.Cut(n.adminText(c.t, "/debug/pprof/heap?gc=1&debug=1"), "# HeapAlloc = ")
 	heap, _, _ = strings.Cut(heap, "\n")
-	metrics := n.text(c.t, "/metrics")
+	metrics := n.adminText(c.t, "/metrics")
 	usage := processUsage{
-		"heap bytes": sure(strconv.Atoi(heap)),
-		"goroutines": int(countIn(c.t, metrics, "go_goroutines")),
-		"open files": int(countIn(c.t, metrics, "process_open_fds")),
+		"heap bytes": must(strconv.Atoi(heap)),
+		"goroutines": int(metricSumIn(c.t, metrics, "go_goroutines")),
+		"open files": int(metricSumIn(c.t, metrics, "process_open_fds")),
 	}
 	for _, name := range regexp.MustCompile(`(?m)^edge_\w+`).FindAllString(metrics, -1) {
 		if !strings.HasSuffix(name, "_bucket") { // its _count stands for a histogram
@@ -61,7 +61,7 @@ func (c *agingCluster) check(young processUsage) {
 		c.stop(n)
 		backdate(c.t, filepath.Join(n.data, "publish"), 3*time.Hour) // unused files are kept for two
 		c.start(n)
-		if replayed := count(c.t, n.node, "edge_purge_replayed_total"); replayed > 0 {
+		if replayed := metricSum(c.t, n.node, "edge_purge_replayed_total"); replayed > 0 {
 			c.t.Errorf("%s replayed %v swept purges", n.name, replayed)
 		}
 		c.await(n, func() []string { return c.excessFiles(n) })

@@ -180,7 +180,7 @@ func (c *agingCluster) purge() {
 			urls = append(urls, fmt.Sprint("http://app.example.com/", c.unique(), strings.Repeat("x", 7000)))
 		}
 	}
-	c.purgeThrough(c.anyNode(), string(sure(json.Marshal(map[string]any{"urls": urls}))))
+	c.purgeThrough(c.anyNode(), string(must(json.Marshal(map[string]any{"urls": urls}))))
 }
 
 func (c *agingCluster) purgeThrough(n *clusterNode, body string) {
@@ -250,7 +250,7 @@ func (c *agingCluster) settle() {
 	c.awaitMembers()
 	c.purgeThrough(c.nodes[0], `{"all": true}`)
 	for _, n := range c.nodes {
-		awaitCount(c.t, n.node, 0, "edge_purge_entries_unswept")
+		awaitMetric(c.t, n.node, 0, "edge_purge_entries_unswept")
 	}
 	http.DefaultClient.CloseIdleConnections()
 }

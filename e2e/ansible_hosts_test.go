@@ -32,7 +32,7 @@ type ansibleFleet struct {
 }
 
 type ansibleNode struct {
-	*booted
+	*bootedMachine
 	name, address string
 }
 
@@ -70,7 +70,7 @@ ssh_args = -F /dev/null -o ControlMaster=auto -o ControlPersist=60s -o UserKnown
 `, f.dir, sockets))
 	f.write(t, "known_hosts", "10.* "+readText(t, filepath.Join(f.dir, "key.pub")))
 	for _, n := range nodes {
-		n.booted = boot(t, control.lan.machine(t, n.address+"/8"))
+		n.bootedMachine = boot(t, control.lan.machine(t, n.address+"/8"))
 		for _, name := range []string{"key", "key.pub"} {
 			writeFile(t, n.path("/run/"+name), readText(t, filepath.Join(f.dir, name)))
 		}
@@ -113,7 +113,7 @@ func (f *ansibleFleet) startOrigins(t *testing.T) {
 	} {
 		var listener net.Listener
 		var err error
-		f.control.in(t, func() { listener, err = net.Listen("tcp", ansibleOrigin+port) })
+		f.control.inNamespace(t, func() { listener, err = net.Listen("tcp", ansibleOrigin+port) })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -27,8 +27,8 @@ func TestAnsible(t *testing.T) {
 	for _, version := range []string{"v1.2.3", "v1.2.4"} {
 		ran(t, "sh", "-ec", `cp "$0"/* "$1"`, builtPackages(t, version), f.dir)
 	}
-	f.write(t, "inventory.yaml", yamlOf(t, "ansible.md", "edge_package"))
-	f.write(t, "edge.yaml", yamlOf(t, "ansible.md", "origins:"))
+	f.write(t, "inventory.yaml", yamlFromGuide(t, "ansible.md", "edge_package"))
+	f.write(t, "edge.yaml", yamlFromGuide(t, "ansible.md", "origins:"))
 	f.edit(t, "inventory.yaml", "edge_site: iad", "edge_package: edge-1.2.3-1.x86_64.rpm, edge_site: iad")
 	// Debian's rpm database does not know the package's dependency.
 	f.nodes[2].sh(t, `printf '#!/bin/sh\nexec /usr/bin/rpm --nodeps "$@"\n' >/usr/local/bin/rpm; chmod +x /usr/local/bin/rpm`)

@@ -154,7 +154,7 @@ hosts: [{names: ["*"], origin: odd}]
 	if o.again != 0 {
 		t.Errorf("%d requests came on connections on which odd things had been said", o.again)
 	}
-	if stored := count(t, n, `edge_cache_stored_total`); stored != 0 {
+	if stored := metricSum(t, n, `edge_cache_stored_total`); stored != 0 {
 		t.Errorf("%v responses are stored", stored)
 	}
 }

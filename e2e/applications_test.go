@@ -14,12 +14,12 @@ import (
 
 func TestCancelledWatchesKeepTheirConnection(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, true)
-	n := lastingConfig{origin: "protocol: h2"}.start(t, o.URL)
+	o := startLongLivedOrigin(t, true)
+	n := longLivedConfig{origin: "protocol: h2"}.start(t, o.URL)
 	for i, protocol := range []string{"h2", "h3"} {
 		c := newClient(t, n, protocol)
 		watch := func() *http.Response {
-			req := sure(http.NewRequestWithContext(t.Context(), "GET", c.base+"/events", nil))
+			req := must(http.NewRequestWithContext(t.Context(), "GET", c.base+"/events", nil))
 			req.Header.Set("Accept", "text/event-stream")
 			resp, err := c.Transport.RoundTrip(req)
 			noError(t, err)
@@ -48,7 +48,7 @@ func readRawHeader(r *bufio.Reader) (header string) {
 // startSwitchingOrigin accepts the first protocol of any Upgrade, or that in X-Switch. It then
 // sends the request's header back, and echoes.
 func startSwitchingOrigin(t *testing.T) (url string) {
-	ln := sure(net.Listen("tcp", "127.0.0.1:0"))
+	ln := must(net.Listen("tcp", "127.0.0.1:0"))
 	t.Cleanup(func() { ln.Close() })
 	serve := func(c net.Conn) {
 		defer c.Close()
@@ -76,7 +76,7 @@ func startSwitchingOrigin(t *testing.T) (url string) {
 
 // offerUpgrade sends a request such as "GET /" with the given header lines.
 func offerUpgrade(t *testing.T, n *node, request string, lines ...string) (*net.TCPConn, *bufio.Reader) {
-	c := sure(net.Dial("tcp", n.http)).(*net.TCPConn)
+	c := must(net.Dial("tcp", n.http)).(*net.TCPConn)
 	t.Cleanup(func() { c.Close() })
 	c.SetDeadline(time.Now().Add(patience))
 	io.WriteString(c, request+" HTTP/1.1\r\nHost: a.test\r\nConnection: Upgrade\r\n"+strings.Join(lines, "\r\n")+"\r\n\r\n")
@@ -85,7 +85,7 @@ func offerUpgrade(t *testing.T, n *node, request string, lines ...string) (*net.
 
 func TestWebSocketHeaderSpelling(t *testing.T) {
 	t.Parallel()
-	n := lastingConfig{}.start(t, startSwitchingOrigin(t))
+	n := longLivedConfig{}.start(t, startSwitchingOrigin(t))
 	_, r := offerUpgrade(t, n, "GET /", "Upgrade: websocket", "Sec-WebSocket-Key: x", "sec-websocket-protocol: x")
 	both := readRawHeader(r) + readRawHeader(r)
 	for _, name := range []string{"Accept", "Key", "Protocol"} {
@@ -97,7 +97,7 @@ func TestWebSocketHeaderSpelling(t *testing.T) {
 
 func TestUpgradeProtocols(t *testing.T) {
 	t.Parallel()
-	n := lastingConfig{host: "upgrade: [SPDY/3.1], routes: [{path: /derp, upgrade: [DERP]}, {path: /none, upgrade: []}, " +
+	n := longLivedConfig{host: "upgrade: [SPDY/3.1], routes: [{path: /derp, upgrade: [DERP]}, {path: /none, upgrade: []}, " +
 		"{path: /denied, access: {allow: [192.0.2.1]}}, {path: /inherited, body_bytes: 1KiB}], " +
 		"rules: [{when: {path: [/exec], headers: [Upgrade]}, access: {allow: [192.0.2.1]}}, " +
 		"{when: {path: [/closed], headers: [Upgrade=SPDY*]}, respond: {status: 403}}, {when: {headers: [Upgrade=tcp]}, upgrade: [tcp]}]"}.start(t, startSwitchingOrigin(t))
@@ -126,7 +126,7 @@ func TestUpgradeProtocols(t *testing.T) {
 		if seen := readRawHeader(r); !strings.Contains(seen, "Upgrade: "+c.forwarded+"\r\n") || strings.Contains(seen, "h2c") {
 			t.Errorf("%q: the origin received %s", c, seen)
 		}
-		awaitCount(t, n, 1, "edge_lasting", `kind="tunnel"`)
+		awaitMetric(t, n, 1, "edge_lasting", `kind="tunnel"`)
 		io.WriteString(conn, "\x88\xffany bytes")
 		conn.CloseWrite()
 		if got, err := io.ReadAll(r); string(got) != "\x88\xffany bytes" || err != nil {
@@ -165,7 +165,7 @@ func quietStream(w http.ResponseWriter, r *http.Request) {
 
 func TestQuietMessageStreams(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, true)
+	o := startLongLivedOrigin(t, true)
 	o.HandleFunc("/quiet", quietStream)
 	o.HandleFunc("/hung", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
@@ -175,7 +175,7 @@ func TestQuietMessageStreams(t *testing.T) {
 	var all sync.WaitGroup
 	var nodes []*node
 	for _, protocol := range []string{"http/1.1", "h2"} {
-		n := lastingConfig{origin: "stall_timeout: 500ms, protocol: " + protocol}.start(t, o.URL)
+		n := longLivedConfig{origin: "stall_timeout: 500ms, protocol: " + protocol}.start(t, o.URL)
 		c := newClient(t, n, "h2")
 		nodes = append(nodes, n)
 		for _, request := range []string{
@@ -193,15 +193,15 @@ func TestQuietMessageStreams(t *testing.T) {
 	}
 	all.Wait()
 	for _, n := range nodes {
-		awaitCount(t, n, 3, "edge_lasting_opened_total", `kind="stream"`)
-		awaitCount(t, n, 2, "edge_origin_errors_total")
-		awaitCount(t, n, 0, "edge_origin_lasting")
+		awaitMetric(t, n, 3, "edge_lasting_opened_total", `kind="stream"`)
+		awaitMetric(t, n, 2, "edge_origin_errors_total")
+		awaitMetric(t, n, 0, "edge_origin_lasting")
 	}
 }
 
 func TestQuietStreamWithCompressionAndReplacements(t *testing.T) {
 	t.Parallel()
-	o, gotHeader := startLastingOrigin(t, true), make(chan struct{})
+	o, gotHeader := startLongLivedOrigin(t, true), make(chan struct{})
 	o.HandleFunc("/watch", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", r.URL.RawQuery)
 		w.(http.Flusher).Flush()
@@ -211,7 +211,7 @@ func TestQuietStreamWithCompressionAndReplacements(t *testing.T) {
 		case <-r.Context().Done():
 		}
 	})
-	c := newClient(t, lastingConfig{
+	c := newClient(t, longLivedConfig{
 		origin: "stall_timeout: 500ms",
 		host:   "cache: {compress: {passing: true}}, replace: {texts: {late: later}, types: [application/stream+json]}",
 	}.start(t, o.URL), "h2")

@@ -74,13 +74,13 @@ func TestCachingGuide(t *testing.T) {
 		{"stale", "/fails-recently-expired", "", `^200 `},
 		{"stale", "/fails-recently-expired", "", `^200 edge; hit; ttl=-\d`},
 	} {
-		request := sure(http.NewRequest(http.MethodGet, "http://"+n.http+step.target, nil))
+		request := must(http.NewRequest(http.MethodGet, "http://"+n.http+step.target, nil))
 		request.Host = step.host + ".test"
 		if step.cookie != "" {
 			request.Header.Set("Cookie", step.cookie)
 		}
-		response := sure(http.DefaultClient.Do(request))
-		body := sure(io.ReadAll(response.Body))
+		response := must(http.DefaultClient.Do(request))
+		body := must(io.ReadAll(response.Body))
 		response.Body.Close()
 		got := response.Status[:4] + response.Header.Get("Cache-Status") + " " + string(body)
 		if !regexp.MustCompile(step.want).MatchString(got) {

@@ -70,21 +70,21 @@ var cachingScenarios = []struct {
 		{method: "HEAD", fields: []string{"If-None-Match", "*"}, status: 304, cache: hit},
 	}},
 	{"stale and validated", respond("body", "x", "etag", tagged, "header", "Cache-Control:max-age=0"), []step{
-		{cache: soonStale, body: "x", header: []string{"X-Origin-Count", "^1$"}},
+		{cache: missMaybeStale, body: "x", header: []string{"X-Origin-Count", "^1$"}},
 		{cache: `edge; fwd=stale; fwd-status=304; ttl=-?\d+; stored`, body: "x", header: []string{"X-Origin-Count", "^2$"}},
 		{fields: []string{"If-None-Match", tagged}, status: 304, cache: `edge; fwd=stale; ttl=-?\d+; stored`},
 	}},
 	{"goes stale", respond("body", "x", "etag", tagged, "header", "Cache-Control:max-age=60", "header", "Age:59"), []step{
-		{cache: soonStale, body: "x"},
+		{cache: missMaybeStale, body: "x"},
 		{until: true, cache: `edge; fwd=stale; fwd-status=304; ttl=-?\d+; stored`, body: "x"},
 	}},
 	{"stale-while-revalidate", respond("body", "x", "header", "Cache-Control:max-age=0, stale-while-revalidate=600"), []step{
-		{cache: soonStale, header: []string{"X-Origin-Count", "^1$"}},
+		{cache: missMaybeStale, header: []string{"X-Origin-Count", "^1$"}},
 		{cache: `edge; hit; ttl=-?\d+`, header: []string{"X-Origin-Count", "^1$"}},
 		{until: true, cache: `edge; hit; ttl=-?\d+`, header: []string{"X-Origin-Count", "^([2-9]|\\d\\d+)$"}},
 	}},
 	{"stale-if-error", respond("body", "x", "fail", "2", "header", "Cache-Control:max-age=0, stale-if-error=600"), []step{
-		{cache: soonStale, body: "x"},
+		{cache: missMaybeStale, body: "x"},
 		{cache: `edge; fwd=stale; fwd-status=503; ttl=-?\d+; detail=stale-if-error`, body: "x", header: []string{"X-Origin-Count", "^1$"}},
 		{cache: `edge; fwd=stale; ttl=-?\d+; stored`, body: "x", header: []string{"X-Origin-Count", "^3$"}},
 	}},

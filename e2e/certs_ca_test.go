@@ -81,7 +81,7 @@ func pebbleCommand(t *testing.T, resolver string, lifetime time.Duration, settin
 	settings["keyAlgorithm"], settings["retryAfter"] = "ecdsa", map[string]int{"authz": 1, "order": 1}
 	settings["profiles"] = map[string]any{"default": map[string]any{"description": "test", "validityPeriod": int(lifetime.Seconds())}}
 	file := filepath.Join(dir, "pebble.json")
-	writeFile(t, file, string(sure(json.Marshal(map[string]any{"pebble": settings}))))
+	writeFile(t, file, string(must(json.Marshal(map[string]any{"pebble": settings}))))
 	return []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0", program, "-config", file, "-dnsserver", resolver, "-strict"}
 }
 
@@ -134,14 +134,14 @@ func (ca *testCA) filterChallenges(resp *http.Response) error {
 	offered, _ := authorization["challenges"].([]any)
 	authorization["challenges"] = slices.DeleteFunc(offered, func(c any) bool { return c.(map[string]any)["type"] != only })
 	resp.Header.Del("Content-Length")
-	resp.Body = io.NopCloser(bytes.NewReader(sure(json.Marshal(authorization))))
+	resp.Body = io.NopCloser(bytes.NewReader(must(json.Marshal(authorization))))
 	return nil
 }
 
 func (ca *testCA) revoked(serial string) bool {
-	resp := sure(ca.client.Get("https://" + ca.management + "/cert-status-by-serial/" + serial))
+	resp := must(ca.client.Get("https://" + ca.management + "/cert-status-by-serial/" + serial))
 	defer resp.Body.Close()
-	return strings.Contains(string(sure(io.ReadAll(resp.Body))), `"Revoked"`)
+	return strings.Contains(string(must(io.ReadAll(resp.Body))), `"Revoked"`)
 }
 
 // refuseOnce responds to the next request for a path with an error.
@@ -176,11 +176,11 @@ func startResolver(t *testing.T, edgeDNS string) string {
 			target = "first.cdn.example."
 		}
 		if target != q.Name {
-			reply.Answer = []dns.RR{sure(dns.NewRR(q.Name + " CNAME " + target))}
+			reply.Answer = []dns.RR{must(dns.NewRR(q.Name + " CNAME " + target))}
 		}
 		if strings.HasSuffix(target, ".single.example.") {
 			if q.Qtype == dns.TypeA {
-				reply.Answer = []dns.RR{sure(dns.NewRR(target + " A 127.0.0.1"))}
+				reply.Answer = []dns.RR{must(dns.NewRR(target + " A 127.0.0.1"))}
 			}
 		} else if !strings.HasSuffix(target, ".cdn.example.") {
 			reply.Rcode = dns.RcodeNameError
@@ -194,7 +194,7 @@ func startResolver(t *testing.T, edgeDNS string) string {
 // serveDNS returns the address of a new server on loopback.
 func serveDNS(t *testing.T, handler dns.HandlerFunc) string {
 	at := address(t)
-	for _, server := range []*dns.Server{{Listener: sure(net.Listen("tcp", at))}, {PacketConn: sure(net.ListenPacket("udp", at))}} {
+	for _, server := range []*dns.Server{{Listener: must(net.Listen("tcp", at))}, {PacketConn: must(net.ListenPacket("udp", at))}} {
 		server.Handler = handler
 		go server.ActivateAndServe()
 		t.Cleanup(func() { server.Shutdown() })

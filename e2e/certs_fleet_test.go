@@ -77,7 +77,7 @@ dns:
   response_limits: {off: true}
   leave: {cold: false}
   zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: first, sites: [n1]}, {name: all, answers: 8, answer_sites: 8}]}]
-`, n.name, f.ca.directory, f.ca.root, n.acme, n.tls, n.at(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.origin, sure(json.Marshal(f.hosts)), f.policy, n.at(f.dns))))
+`, n.name, f.ca.directory, f.ca.root, n.acme, n.tls, n.at(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.origin, must(json.Marshal(f.hosts)), f.policy, n.at(f.dns))))
 	if err := os.Rename(n.args[2]+".new", n.args[2]); err != nil {
 		f.t.Fatal(err)
 	}

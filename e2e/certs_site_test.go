@@ -73,7 +73,7 @@ func TestCertsRenewalFailsBecauseDNSMoved(t *testing.T) {
 	f.resolver = serveDNS(t, func(w dns.ResponseWriter, query *dns.Msg) {
 		reply := new(dns.Msg).SetReply(query)
 		if query.Question[0].Qtype == dns.TypeA {
-			reply.Answer = []dns.RR{sure(dns.NewRR(fmt.Sprint(name, ". A ", pointsTo.Load())))}
+			reply.Answer = []dns.RR{must(dns.NewRR(fmt.Sprint(name, ". A ", pointsTo.Load())))}
 		}
 		w.WriteMsg(reply)
 	})
@@ -153,9 +153,9 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 	f.orderer(customerName)
 	f.addHosts(f.nodes[:1])
 	serial, root := f.agree(patience, customerName, ""), filepath.Join(t.TempDir(), "root.pem")
-	response := sure(f.ca.client.Get("https://" + f.ca.management + "/roots/0"))
+	response := must(f.ca.client.Get("https://" + f.ca.management + "/roots/0"))
 	defer response.Body.Close()
-	writeFile(t, root, string(sure(io.ReadAll(response.Body))))
+	writeFile(t, root, string(must(io.ReadAll(response.Body))))
 
 	const page = customerName + "/page"
 	client := func(program string, args ...string) string {

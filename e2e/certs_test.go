@@ -152,7 +152,7 @@ func TestCertsOlderNodeAndImport(t *testing.T) {
 	f.want("certificate after the upgrade", f.agree(patience, customerName, ""), imported)
 	f.want("wildcard after the upgrade", f.agree(patience, "*.cdn.example", ""), wildcard)
 	f.want("orders after the upgrade", f.ca.orders(), orders)
-	f.want("certificates left for a downgrade", len(sure(filepath.Glob(old.data+"/acme/certificates/*/*/*.crt"))), 2)
+	f.want("certificates left for a downgrade", len(must(filepath.Glob(old.data+"/acme/certificates/*/*/*.crt"))), 2)
 
 	// The importing node loses its data, and the other renews with the imported account.
 	old.kill()
@@ -170,7 +170,7 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	for _, n := range f.nodes {
-		r := sure(network.Listen(n.at(address(t)), n.advertise, network.Weather{}))
+		r := must(network.Listen(n.at(address(t)), n.advertise, network.Conditions{}))
 		relays, n.advertise = append(relays, r), r.Address()
 		running.Go(func() { r.Run(t.Context()) })
 	}
@@ -180,7 +180,7 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 	f.ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
 		if strings.HasPrefix(r.URL.Path, "/finalize-order/") {
 			for i, relay := range relays {
-				relay.Cut(netip.MustParseAddr(f.nodes[i^2].ip), netip.MustParseAddr(f.nodes[i^3].ip))
+				relay.Partition(netip.MustParseAddr(f.nodes[i^2].ip), netip.MustParseAddr(f.nodes[i^3].ip))
 			}
 		}
 		pebble.ServeHTTP(w, r)
@@ -245,7 +245,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	second := f.agree(patience, customerName, first)
 	f.want("revoked without --revoke", f.ca.revoked(first), false)
 
-	accountFiles := func() []string { return sure(filepath.Glob(a.data + "/certs/*/account-*.pem")) }
+	accountFiles := func() []string { return must(filepath.Glob(a.data + "/certs/*/account-*.pem")) }
 	eventually(t, "the account is saved", func() bool { return len(accountFiles()) == 1 })
 	accountFile := accountFiles()[0]
 	stolen := readText(t, accountFile)
@@ -270,13 +270,13 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	shown := edge(t, "certs", "--json", "--data", b.data)
 	wantAll(t, shown, `"source":"file"`)
 	f.want("the API shows a key", strings.Contains(shown, "PRIVATE"), false)
-	f.want("records: one account, one ACME certificate", len(sure(filepath.Glob(b.data+"/certs/*/*"))), 2)
+	f.want("records: one account, one ACME certificate", len(must(filepath.Glob(b.data+"/certs/*/*"))), 2)
 	t.Run("dashboard", func(t *testing.T) {
 		need(t, "chromium")
-		p := openPage(t, startChromium(t, 4*patience), &viewed{nodes: []*node{b.node}})
+		p := openPage(t, startChromium(t, 4*patience), &viewCluster{nodes: []*node{b.node}})
 		p.signIn(strings.TrimSpace(readText(t, b.data+"/admin.token")))
 		p.visit("nodes")
-		p.shows("#node-list", customerName+`\s+acme\s+n1, n2\s+90 days\s+1\d\d min[^]*refused by the <b>test</b>`)
+		p.awaitText("#node-list", customerName+`\s+acme\s+n1, n2\s+90 days\s+1\d\d min[^]*refused by the <b>test</b>`)
 		f.want("errors of the page", p.errors.String(), "")
 	})
 
@@ -298,13 +298,13 @@ func TestCertsTenThousandStoredNames(t *testing.T) {
 	n, ca := f.nodes[0], strings.NewReplacer("https://", "", ":", "-", "/", "-").Replace(f.ca.directory)
 	dir := filepath.Join(n.data, "certs", ca)
 	os.MkdirAll(dir, 0o700)
-	private := sure(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
-	key := string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: sure(x509.MarshalECPrivateKey(private))}))
+	private := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	key := string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: must(x509.MarshalECPrivateKey(private))}))
 	var names []string
 	for i := range 10_000 {
 		names = append(names, fmt.Sprintf("www%d.customer.example", i))
 		template := &x509.Certificate{DNSNames: names[i:], NotBefore: time.Now(), NotAfter: time.Now().Add(longLifetime)}
-		der := sure(x509.CreateCertificate(rand.Reader, template, template, private.Public(), private))
+		der := must(x509.CreateCertificate(rand.Reader, template, template, private.Public(), private))
 		blocks := key + strings.Repeat(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), 6) // about 3 kB
 		writeFile(t, filepath.Join(dir, names[i]+".pem"), fmt.Sprintf(`{"format":1,"ca":%q,"name":%q,"version":1,"sha256":"%x"}`+"\n%s", ca, names[i], sha256.Sum256([]byte(blocks)), blocks))
 	}

@@ -256,7 +256,7 @@ func TestClusterInBadWeather(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{}, len(addresses))
 	for i, address := range addresses {
-		r, err := network.Listen("127.0.0.1:0", address, network.Weather{Seed: uint64(i), Delay: 20 * time.Millisecond, Loss: 0.01})
+		r, err := network.Listen("127.0.0.1:0", address, network.Conditions{Seed: uint64(i), Delay: 20 * time.Millisecond, Loss: 0.01})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -276,9 +276,9 @@ func TestClusterInBadWeather(t *testing.T) {
 	a, c := all[0], all[2]
 	eventually(t, "all know all", func() bool { return together(t, all...) })
 
-	relays[2].Cut() // nobody reaches c; what c says by connections of its own still arrives
-	relays[0].Cut()
-	relays[1].Cut()
+	relays[2].Partition() // nobody reaches c; what c says by connections of its own still arrives
+	relays[0].Partition()
+	relays[1].Partition()
 	eventually(t, "a and c have given each other up", func() bool {
 		atA, _ := a.sees(t, "c")
 		atC, _ := c.sees(t, "a")

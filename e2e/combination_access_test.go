@@ -196,8 +196,8 @@ func probeSignedLinks(d dice, s *comboSite) {
 }
 
 func probeCloudFront(_ dice, s *comboSite) {
-	key := sure(rsa.GenerateKey(rand.Reader, 1024))
-	public := pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: sure(x509.MarshalPKIXPublicKey(&key.PublicKey))})
+	key := must(rsa.GenerateKey(rand.Reader, 1024))
+	public := pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: must(x509.MarshalPKIXPublicKey(&key.PublicKey))})
 	s.host.add(`access: {signed: {cloudfront_keys: {K1: %q}}}`, filepath.Join(siteDir(s.round.t, "key", string(public)), "key"))
 	encode := func(b []byte) string {
 		return strings.NewReplacer("+", "-", "=", "_", "/", "~").Replace(base64.StdEncoding.EncodeToString(b))
@@ -207,7 +207,7 @@ func probeCloudFront(_ dice, s *comboSite) {
 	}
 	signing := func(policy string) comboProbe {
 		sum := sha1.Sum([]byte(policy))
-		return guestC.over("h2").query("Key-Pair-Id=K1&Signature=" + encode(sure(rsa.SignPKCS1v15(nil, key, crypto.SHA1, sum[:]))))
+		return guestC.over("h2").query("Key-Pair-Id=K1&Signature=" + encode(must(rsa.SignPKCS1v15(nil, key, crypto.SHA1, sum[:]))))
 	}
 	custom := func(policy string) comboProbe { return signing(policy).query("Policy=" + encode([]byte(policy))) }
 	site := "https://" + s.hostname()
@@ -293,7 +293,7 @@ func clientCertificate(t *testing.T) (file string, certificate *tls.Certificate)
 	noError(t, err)
 	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true}
 	template.Subject.CommonName = "staff"
-	der := sure(x509.CreateCertificate(rand.Reader, template, template, public, private))
+	der := must(x509.CreateCertificate(rand.Reader, template, template, public, private))
 	dir := siteDir(t, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
 	return filepath.Join(dir, "ca.pem"), &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}
 }

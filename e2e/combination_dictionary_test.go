@@ -28,6 +28,6 @@ func (v *comboVisit) decode(coding, body string) (string, error) {
 	if !v.visitor.rights.include(v.dictionary.needs()) {
 		return "", fmt.Errorf("a delta from the protected %v", v.dictionary)
 	}
-	v.site.round.seen.of("dcz").Add(1)
+	v.site.round.seen.get("dcz").Add(1)
 	return decodeDelta(body, v.dictionary.body)
 }

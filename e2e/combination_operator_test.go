@@ -57,7 +57,7 @@ func (r *comboRound) configuration(node int, sites ...*comboSite) string {
 		maps.Copy(origins, s.origins)
 	}
 	file["hosts"], file["origins"] = hosts, origins
-	return string(sure(yaml.Marshal(file)))
+	return string(must(yaml.Marshal(file)))
 }
 
 func (r *comboRound) writeConfiguration(node int) error {
@@ -92,7 +92,7 @@ func awaitCluster(t *testing.T, nodes []*clusterNode) {
 // post calls the admin API, which must respond with 200.
 func (r *comboRound) post(n *clusterNode, path, body string) error {
 	<-r.adminPace.C
-	if status, text := n.raw(r.t, "POST", path, body); status != http.StatusOK {
+	if status, text := n.adminRequest(r.t, "POST", path, body); status != http.StatusOK {
 		return fmt.Errorf("POST %s %s on %s: status %d: %s", path, body, n.name, status, text)
 	}
 	return nil
@@ -204,7 +204,7 @@ func (r *comboRound) reloadNodes() error {
 			return err
 		}
 	}
-	r.seen.of("reload").Add(1)
+	r.seen.get("reload").Add(1)
 	return nil
 }
 
@@ -213,7 +213,7 @@ func (r *comboRound) restart(d dice) error {
 	r.restarting.Lock()
 	defer r.restarting.Unlock()
 	n := oneOf(d, r.nodes...)
-	if countIn(r.t, n.text(r.t, "/metrics"), "edge_panics_total") > 0 {
+	if metricSumIn(r.t, n.adminText(r.t, "/metrics"), "edge_panics_total") > 0 {
 		return fmt.Errorf("%s panicked", n.name)
 	}
 	if out, err := exec.Command(n.program, "restart", "--data", n.data).CombinedOutput(); err != nil {
@@ -226,6 +226,6 @@ func (r *comboRound) restart(d dice) error {
 			}
 		}
 	}
-	r.seen.of("restart").Add(1)
+	r.seen.get("restart").Add(1)
 	return nil
 }

@@ -71,7 +71,7 @@ type comboPurge struct {
 }
 
 type comboOracle struct {
-	seen     *counts
+	seen     *counterMap
 	visitors []*comboVisitor
 
 	mu        sync.Mutex
@@ -89,7 +89,7 @@ type comboFinding struct {
 	check, problem, details string
 }
 
-func newComboOracle(seen *counts) *comboOracle {
+func newComboOracle(seen *counterMap) *comboOracle {
 	return &comboOracle{seen: seen, documents: map[documentKey]*comboDocument{}, stamps: map[string]*comboDocument{},
 		visits: map[string]*comboVisit{}, purges: map[*comboSite][]comboPurge{}, guests: map[string]time.Time{}}
 }
@@ -220,10 +220,10 @@ func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
 	}
 	for name, happened := range comboOutcomes {
 		if happened(v, got) {
-			o.seen.of(name + " over " + got.Proto).Add(1)
+			o.seen.get(name + " over " + got.Proto).Add(1)
 		}
 	}
-	o.seen.of("requests").Add(1)
+	o.seen.get("requests").Add(1)
 }
 
 func (r *comboResponse) successful() bool {
@@ -272,7 +272,7 @@ func (o *comboOracle) purgedDocument(v *comboVisit, got *comboResponse, doc *com
 		if !p.covers(v, doc) {
 			continue
 		}
-		o.seen.of("response after " + p.name).Add(1)
+		o.seen.get("response after " + p.name).Add(1)
 		if doc.version < p.version {
 			return fmt.Sprintf("%v after the %s for version %d", doc, p.name, p.version)
 		}
@@ -369,7 +369,7 @@ func (o *comboOracle) checkGuestFetch(v *comboVisit, got *comboRequest) {
 	last := o.guests[key]
 	o.guests[key] = time.Now()
 	o.mu.Unlock()
-	if o.seen.of("fetch as a guest").Add(1); time.Since(last) < time.Minute-patience { // the earlier one may have been slow
+	if o.seen.get("fetch as a guest").Add(1); time.Since(last) < time.Minute-patience { // the earlier one may have been slow
 		o.report(comboFinding{v.site, checkOnce, v.path + ": fetched as a guest twice in a minute", v.describe()})
 	}
 }
@@ -377,7 +377,7 @@ func (o *comboOracle) checkGuestFetch(v *comboVisit, got *comboRequest) {
 // finish applies check 4, now that late repetitions have arrived too, and returns all findings.
 func (o *comboOracle) finish() []comboFinding {
 	for _, v := range o.once {
-		o.seen.of(checkOnce).Add(1)
+		o.seen.get(checkOnce).Add(1)
 		if n := v.arrivals.Load(); n != 1 {
 			o.report(comboFinding{v.site, checkOnce, fmt.Sprintf("%s: reached the origin %d times", v.path, n), v.describe()})
 		}

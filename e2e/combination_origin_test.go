@@ -42,9 +42,9 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 		}
 		got := &comboRequest{method: r.Method, host: r.Host, header: r.Header, body: string(body)}
 		got.path, got.query, _ = strings.Cut(r.RequestURI, "?")
-		s.round.seen.of("origin request over " + r.Proto).Add(1)
+		s.round.seen.get("origin request over " + r.Proto).Add(1)
 		if versions == bothVersions && got.body != "" {
-			s.round.seen.of("upload to an origin with both versions over " + r.Proto).Add(1)
+			s.round.seen.get("upload to an origin with both versions over " + r.Proto).Add(1)
 		}
 		s.round.oracle.checkOriginRequest(s, got)
 		serve(w, r, got)

@@ -17,7 +17,7 @@ const affinityPrefix = "pin_site"
 // addAffinity leaves the origin one endpoint, so that a valid cookie is never replaced.
 func addAffinity(_ dice, s *comboSite) {
 	s.origin.add(`affinity: {cookie: pin_%s}`, s.name)
-	s.affinity = fmt.Sprintf("pin_%s=%016x", s.name, xxh3.HashString(sure(url.Parse(s.origin["url"].(string))).Host))
+	s.affinity = fmt.Sprintf("pin_%s=%016x", s.name, xxh3.HashString(must(url.Parse(s.origin["url"].(string))).Host))
 }
 
 func (v *comboVisit) addAffinityCookie() {
@@ -123,7 +123,7 @@ func sendThroughTunnel(w http.ResponseWriter, r *http.Request, doc *comboDocumen
 		sendDocument(w, r, doc)
 	} else if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
 		defer conn.Close()
-		doc.site.round.seen.of("tunnel").Add(1)
+		doc.site.round.seen.get("tunnel").Add(1)
 		fmt.Fprint(conn, "HTTP/1.1 101 \r\nConnection: Upgrade\r\nUpgrade: document\r\nCache-Control: private\r\n\r\n", doc.body)
 	}
 }

@@ -44,7 +44,7 @@ func shippedTopics(r *comboRound) (all []comboTopic) {
 	add("package", readText(r.t, "../deploy/edge.yaml"))
 	add("container", readText(r.t, "../deploy/container.yaml"))
 	add("compose", readText(r.t, "../deploy/compose/edge.yaml"))
-	for _, file := range sure(filepath.Glob("../deploy/examples/*.yaml")) {
+	for _, file := range must(filepath.Glob("../deploy/examples/*.yaml")) {
 		add(strings.TrimSuffix(filepath.Base(file), ".yaml"), readText(r.t, file))
 	}
 	return all

@@ -182,7 +182,7 @@ func (s *comboSite) has(feature string) bool { return slices.Contains(s.features
 // note records a choice, for the failure report and the coverage check.
 func (s *comboSite) note(feature string) {
 	s.features = append(s.features, feature)
-	s.round.seen.of(feature).Add(1)
+	s.round.seen.get(feature).Add(1)
 }
 
 func (s *comboSite) serve(resources ...comboResource) {

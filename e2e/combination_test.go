@@ -29,7 +29,7 @@ const (
 )
 
 func TestCombinations(t *testing.T) {
-	program, seen := comboProgram(t), new(counts)
+	program, seen := comboProgram(t), new(counterMap)
 	if seed, chosen := comboSeed(t); chosen {
 		runCombination(t, program, seed, seen, time.Microsecond, true)
 		return
@@ -45,7 +45,7 @@ func TestCombinations(t *testing.T) {
 
 func TestSoakCombinations(t *testing.T) {
 	duration := soak(t)
-	program, seen := comboProgram(t), new(counts)
+	program, seen := comboProgram(t), new(counterMap)
 	first, chosen := comboSeed(t)
 	if !chosen {
 		first = rand.Uint64N(1e9)
@@ -54,7 +54,7 @@ func TestSoakCombinations(t *testing.T) {
 	for end := time.Now().Add(duration); time.Now().Before(end) && !t.Failed(); seed++ {
 		runCombination(t, program, seed, seen, 4*time.Millisecond, true)
 	}
-	t.Logf("seeds %d to %d: %d requests", first, seed-1, seen.of("requests").Load())
+	t.Logf("seeds %d to %d: %d requests", first, seed-1, seen.get("requests").Load())
 	if !t.Failed() && seed-first >= 4*comboSeeds {
 		wantComboCoverage(t, seen)
 	}
@@ -86,7 +86,7 @@ func comboSeed(t *testing.T) (seed uint64, chosen bool) {
 type comboRound struct {
 	t       *testing.T
 	seed    uint64
-	seen    *counts
+	seen    *counterMap
 	oracle  *comboOracle
 	sites   []*comboSite // with random features
 	topics  []*comboSite // configured until their probes are over
@@ -100,7 +100,7 @@ type comboRound struct {
 }
 
 // runCombination runs a round, and starts at most one scene in each interval.
-func runCombination(t *testing.T, program string, seed uint64, seen *counts, interval time.Duration, probes bool) {
+func runCombination(t *testing.T, program string, seed uint64, seen *counterMap, interval time.Duration, probes bool) {
 	t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 		r := &comboRound{t: t, seed: seed, seen: seen, oracle: newComboOracle(seen), adminPace: time.NewTicker(20 * time.Millisecond)}
 		r.addNodes(program)
@@ -130,7 +130,7 @@ func runCombination(t *testing.T, program string, seed uint64, seen *counts, int
 		}
 		noError(t, playing.Wait())
 		for _, n := range r.nodes {
-			if !n.running() || count(t, n.node, "edge_panics_total") > 0 {
+			if !n.running() || metricSum(t, n.node, "edge_panics_total") > 0 {
 				t.Errorf("%s crashed or panicked", n.name)
 			}
 			for line := range strings.Lines(readText(t, filepath.Join(n.data, "access.log"))) {

@@ -68,12 +68,12 @@ func newClientFrom(t *testing.T, n *node, protocol string, source net.IP) *clien
 	case *http.Transport:
 		transport.DialContext = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: source}}).DialContext
 	case *http3.Transport:
-		socket := &quic.Transport{Conn: sure(net.ListenUDP("udp", &net.UDPAddr{IP: source}))}
+		socket := &quic.Transport{Conn: must(net.ListenUDP("udp", &net.UDPAddr{IP: source}))}
 		t.Cleanup(func() { socket.Close(); socket.Conn.Close() })
 		transport.Dial = func(ctx context.Context, address string, tlsConfig *tls.Config, config *quic.Config) (*quic.Conn, error) {
 			config = config.Clone()
 			config.HandshakeIdleTimeout = patience
-			return socket.Dial(ctx, sure(net.ResolveUDPAddr("udp", address)), tlsConfig, config)
+			return socket.Dial(ctx, must(net.ResolveUDPAddr("udp", address)), tlsConfig, config)
 		}
 	}
 	return c
@@ -213,7 +213,7 @@ func (v *comboVisit) send() *comboResponse {
 		}
 	}
 	ctx = httptrace.WithClientTrace(ctx, trace)
-	req := sure(http.NewRequestWithContext(ctx, v.method, v.client.base, strings.NewReader(v.body)))
+	req := must(http.NewRequestWithContext(ctx, v.method, v.client.base, strings.NewReader(v.body)))
 	req.Host, req.Header, req.URL.Opaque = v.host, v.header.Clone(), v.target()
 	if v.streamed {
 		req.ContentLength = -1

@@ -47,11 +47,11 @@ func TestFirstRequestIsCompressed(t *testing.T) {
 		}
 	}))
 	t.Cleanup(origin.Close)
-	n, _ := startConfigured(t, publishedFile+fmt.Sprintf("origins: {o: {url: %q}}\nhosts: [{names: ['*'], origin: o}]\n", origin.URL))
+	n, _ := startConfigured(t, publishedConfig+fmt.Sprintf("origins: {o: {url: %q}}\nhosts: [{names: ['*'], origin: o}]\n", origin.URL))
 	for i, protocol := range []string{"h1", "h2", "h3"} {
 		c, path := newClient(t, n, protocol), "/"+protocol
 		first := c.wantCompressed(t, path, "-br-stream", "uri-miss", script)
-		awaitCount(t, n, float64(i+1), "edge_cache_encoded_total")
+		awaitMetric(t, n, float64(i+1), "edge_cache_encoded_total")
 		for _, a := range []answer{first, c.wantCompressed(t, path, "-br", "hit", script)} {
 			c.get(t, path, "Accept-Encoding", "br", "If-None-Match", a.Header.Get("Etag")).want(t, 304, ".*hit.*")
 		}
@@ -64,7 +64,7 @@ func TestFirstRequestIsCompressed(t *testing.T) {
 
 		req = c.request(t, "GET", "/aborted"+path, nil)
 		req.Header.Set("Accept-Encoding", "br")
-		resp := sure(c.Do(req))
+		resp := must(c.Do(req))
 		abort <- struct{}{}
 		if _, err := io.ReadAll(resp.Body); err == nil || resp.Header.Get("Content-Encoding") != "br" {
 			t.Error(protocol, "a truncated body looks complete:", resp.Header)
@@ -82,12 +82,12 @@ func TestFirstRequestIsCompressed(t *testing.T) {
 
 func TestCompressedCopySurvivesPublish(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+publishedHosts)
+	n, _ := startConfigured(t, publishedConfig+publishedHosts)
 	c, kept, changed := newClient(t, n, "h1"), scriptOf("a"), scriptOf("b")
 	n.publish(t, 0, siteDir(t, "lib.js", kept, "app.js", kept+"// 1"))
 	c.wantCompressed(t, "/lib.js", "-br-stream", "uri-miss", kept)
 	c.wantCompressed(t, "/app.js", "-br-stream", "uri-miss", kept+"// 1")
-	awaitCount(t, n, 2, "edge_cache_encoded_total")
+	awaitMetric(t, n, 2, "edge_cache_encoded_total")
 	n.publish(t, 0, siteDir(t, "lib.js", kept, "renamed.js", kept, "app.js", changed))
 	c.wantCompressed(t, "/lib.js", "-br", "uri-miss", kept)
 	c.wantCompressed(t, "/renamed.js", "-br", "uri-miss", kept)

@@ -16,8 +16,8 @@ const (
 
 // startGuardedOrigin authorises whoever sends X-Token, and names that user unless it is
 // "guest". Under /who/ it answers with the user whom it was told, in X-User.
-func startGuardedOrigin(t *testing.T) *lastingOrigin {
-	o := startLastingOrigin(t, true)
+func startGuardedOrigin(t *testing.T) *longLivedOrigin {
+	o := startLongLivedOrigin(t, true)
 	o.HandleFunc("/verify", func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["Set-Cookie"] = r.Header["X-Renew"]
 		if user := r.Header.Get("X-Token"); user == "" {
@@ -51,7 +51,7 @@ func wantUser(t *testing.T, resp *http.Response, status int, user string) {
 func TestCredentialsGuardEveryKindOfExchange(t *testing.T) {
 	t.Parallel()
 	o := startGuardedOrigin(t)
-	n := lastingConfig{host: "access: {" + aliceUsers + ", " + askForUser + `}, events: {share: true},
+	n := longLivedConfig{host: "access: {" + aliceUsers + ", " + askForUser + `}, events: {share: true},
   routes: [{path: /who/graphql, graphql: true}]`}.start(t, o.URL)
 	as := func(user string) []string {
 		return []string{"Authorization", aliceLogin, "X-Token", user, "Remote-User", "root"}
@@ -78,22 +78,22 @@ func TestCredentialsGuardEveryKindOfExchange(t *testing.T) {
 		eventually(t, "guests share a query", func() bool {
 			return strings.Contains(c.get(t, "/who/graphql?query=%7Ba%7D", as("guest")...).Header.Get("Cache-Status"), "hit")
 		})
-		openSocket(t, n, protocol, "/gorilla", as("ann")...).echoFrame(t, "hello")
+		openWebSocket(t, n, protocol, "/gorilla", as("ann")...).echoFrame(t, "hello")
 		for _, fields := range [][]string{{"X-Token", "guest"}, {"X-Token", "guest", "Authorization", "Basic YWxpY2U6bm8="}, as("")} {
 			check(fields, 401, "")
-			wantUser(t, openSocket(t, n, protocol, "/gorilla", fields...).resp, 401, "")
+			wantUser(t, openWebSocket(t, n, protocol, "/gorilla", fields...).resp, 401, "")
 		}
 	}
 	if got, err := readGRPCMessage(openCall(t, n, "h2", "/grpc", grpcMessage("hello"), as("ann")...)); got != "hello" {
 		t.Errorf("an authorised call: %q, %v", got, err)
 	}
-	openCall(t, n, "h2", "/grpc", grpcMessage(""), "Authorization", "Basic YWxpY2U6bm8=").wantStatus(t, "16", "password")
+	openCall(t, n, "h2", "/grpc", grpcMessage(""), "Authorization", "Basic YWxpY2U6bm8=").wantGRPCStatus(t, "16", "password")
 	wantUser(t, openCall(t, n, "h2", "/grpc", grpcMessage(""), as("")...).resp, 401, "")
 }
 
 func TestRenewedCookieReachesOnlyItsClient(t *testing.T) {
 	t.Parallel()
-	n := lastingConfig{host: "access: {" + askForUser + "}, events: {share: true}"}.start(t, startGuardedOrigin(t).URL)
+	n := longLivedConfig{host: "access: {" + askForUser + "}, events: {share: true}"}.start(t, startGuardedOrigin(t).URL)
 	for _, protocol := range []string{"h1", "h2", "h3"} {
 		c := newClient(t, n, protocol)
 		for _, cookie := range []string{"session=ann", "", "session=bob"} {
@@ -104,7 +104,7 @@ func TestRenewedCookieReachesOnlyItsClient(t *testing.T) {
 			for kind, resp := range map[string]*http.Response{
 				"page":   c.get(t, "/who/page", fields...).Response,
 				"events": openEvents(t, n, protocol, "/who/events", fields...).resp,
-				"socket": openSocket(t, n, protocol, "/gorilla", fields...).resp,
+				"socket": openWebSocket(t, n, protocol, "/gorilla", fields...).resp,
 			} {
 				if got := strings.Join(resp.Header["Set-Cookie"], ", "); got != cookie || resp.StatusCode > 200 {
 					t.Errorf("%s %s: status %d with cookies %q, want %q", protocol, kind, resp.StatusCode, got, cookie)
@@ -120,7 +120,7 @@ func TestCredentialsHoldBetweenNodes(t *testing.T) {
 	var clients []*client
 	for i, address := range addresses {
 		n, _ := startConfigured(t, fmt.Sprintf("node: n%d\ncluster: {listen: %q, seeds: [%q], preset: local, site: one, share: true, secrets: [the secret of all nodes]}\n", i, address, addresses[0])+
-			lastingConfig{host: "access: {" + aliceUsers + ", " + askForUser + "}, routes: [{path: /who/keyed/*, cache: {key: {headers: [Remote-User]}}}]"}.text(o.URL))
+			longLivedConfig{host: "access: {" + aliceUsers + ", " + askForUser + "}, routes: [{path: /who/keyed/*, cache: {key: {headers: [Remote-User]}}}]"}.text(o.URL))
 		clients = append(clients, newClient(t, n, "h1"))
 	}
 	get := func(c *client, path, password, user string) *http.Response {
@@ -152,7 +152,7 @@ func TestSignedLinkOfTheManual(t *testing.T) {
 	need(t, "openssl")
 	secret := filepath.Join(t.TempDir(), "links.secret")
 	writeFile(t, secret, "new secret\nold secret\n")
-	n := lastingConfig{host: fmt.Sprintf("access: {signed: {secret_file: %q}}", secret)}.start(t, startGuardedOrigin(t).URL)
+	n := longLivedConfig{host: fmt.Sprintf("access: {signed: {secret_file: %q}}", secret)}.start(t, startGuardedOrigin(t).URL)
 	script := readManual(t).take(t, "access.md", "openssl dgst")
 	link := strings.TrimSpace(outputOf(t, "sh", "-c", strings.ReplaceAll(script, "/etc/edge/links.secret", secret)))
 	c := newClient(t, n, "h1")

@@ -25,7 +25,7 @@ func loneMemberConfig(t *testing.T, replace ...string) string {
 func TestDispensableFilesNeverStopANode(t *testing.T) {
 	t.Parallel()
 	rewrite := func(change func([]byte) []byte) func(string) error {
-		return func(file string) error { return os.WriteFile(file, change(sure(os.ReadFile(file))), 0o600) }
+		return func(file string) error { return os.WriteFile(file, change(must(os.ReadFile(file))), 0o600) }
 	}
 	faults := map[string]func(file string) error{
 		"missing": os.Remove,
@@ -105,7 +105,7 @@ func exists(path string) bool {
 
 // takeFreeSpace takes all free space of a directory's file system, and returns the file that has it.
 func takeFreeSpace(t *testing.T, dir string) string {
-	ballast := sure(os.OpenFile(filepath.Join(dir, "ballast"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600))
+	ballast := must(os.OpenFile(filepath.Join(dir, "ballast"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600))
 	defer ballast.Close()
 	for block := make([]byte, 4096); ; {
 		if _, err := ballast.Write(block); err != nil {
@@ -131,12 +131,12 @@ func TestRestartOnAFullDisk(t *testing.T) {
 		writeFile(t, file, config)
 		n.restart(t)
 		n.wantPages(t, "/", "200 home")
-		awaitCount(t, n, 0, "edge_purge_fenced")
+		awaitMetric(t, n, 0, "edge_purge_fenced")
 	}
 	var stored int
 	eventually(t, "a response is on disk", func() bool {
 		stored, _ = n.fetch(t, "/page?a=1")
-		return count(t, n, "edge_store_objects", `tier="disk"`) > 0
+		return metricSum(t, n, "edge_store_objects", `tier="disk"`) > 0
 	})
 	ballast := takeFreeSpace(t, disk)
 	restartWith(config)

@@ -18,9 +18,9 @@ func TestDictionaryUnderChromium(t *testing.T) {
 	need(t, "chromium")
 	project := npmProject(t, "vite")
 	build := startIn(t, project, "node", "update.js")
-	cdn := &siteCDN{hosts: yamlOf(t, "dictionaries.md", "dictionary: true")}
+	cdn := &siteCDN{hosts: yamlFromGuide(t, "dictionaries.md", "dictionary: true")}
 	a, b := cdn.add(t), cdn.add(t)
-	cdn.settle(t)
+	cdn.awaitMembership(t)
 	if <-build.exited; build.err != nil {
 		t.Fatal("vite:", build.err)
 	}

@@ -27,7 +27,7 @@ func decodeDelta(body, dictionary string) (string, error) {
 	if !ok {
 		return "", errors.New("not a delta from this dictionary")
 	}
-	r := sure(zstd.NewReader(nil, zstd.WithDecoderDictRaw(0, []byte(dictionary)), zstd.WithDecoderMaxWindow(8<<20)))
+	r := must(zstd.NewReader(nil, zstd.WithDecoderDictRaw(0, []byte(dictionary)), zstd.WithDecoderMaxWindow(8<<20)))
 	defer r.Close()
 	plain, err := r.DecodeAll([]byte(frame), nil)
 	return string(plain), err
@@ -91,7 +91,7 @@ func TestDictionaryCompression(t *testing.T) {
 	t.Parallel()
 	login := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(login.Close)
-	n, _ := startConfigured(t, publishedFile+dictionaryHosts+fmt.Sprintf("origins: {login: {url: %q}}\n", login.URL))
+	n, _ := startConfigured(t, publishedConfig+dictionaryHosts+fmt.Sprintf("origins: {login: {url: %q}}\n", login.URL))
 	const path = "/app-VERSION2.js"
 	old, now := bundleOf("old"), bundleOf("new")
 	large := old + strings.Repeat(" ", 4<<20)
@@ -158,7 +158,7 @@ func TestDictionaryCompression(t *testing.T) {
 
 func TestDictionaryWithRuleFilesAndPreviews(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+
+	n, _ := startConfigured(t, publishedConfig+
 		`hosts: [{names: [example.com, "*.example.com"], origin: published, previews: true, cache: {compress: {dictionary: true}}}]`)
 	old, now := bundleOf("old"), bundleOf("new")
 	n.publish(t, 0, siteDir(t, "v1/app.js", bundleOf("production")), "--host", "example.com")

@@ -46,7 +46,7 @@ func startExpressSite(t *testing.T) *expressSite {
 			t.Fatal(err)
 		}
 	}
-	program, dir, port, appPort := sbin(t, "nginx"), npmProject(t, "express"), loopbackPort(t), loopbackPort(t)
+	program, dir, port, appPort := findSystemProgram(t, "nginx"), npmProject(t, "express"), loopbackPort(t), loopbackPort(t)
 	s.app = startIn(t, dir, "node", "-e", expressApp, appPort, filepath.Join(root, "members"))
 	writeFile(t, filepath.Join(dir, "nginx.conf"), fmt.Sprintf(`daemon off; master_process off; pid nginx.pid; error_log stderr;
 events {}

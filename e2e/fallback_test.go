@@ -88,7 +88,7 @@ hosts:
 	<-expired.C
 	ask("GET", stale, 200, "kept", "edge; fwd=stale; ttl=N; detail=stale-if-error", "")
 	for metric, want := range map[string]float64{"edge_cache_fallbacks_total": 7, "edge_cache_fallback_errors_total": 1, "edge_cache_error_pages_total": 2} {
-		eventually(t, fmt.Sprintf("%s is %v", metric, want), func() bool { return count(t, n, metric) == want })
+		eventually(t, fmt.Sprintf("%s is %v", metric, want), func() bool { return metricSum(t, n, metric) == want })
 	}
 	n.says(t, "served from the fallback", "the fallback origin also failed", "cache: fetch failed")
 }

@@ -71,7 +71,7 @@ func TestFloodsShortly(t *testing.T) {
 func TestSoakFloods(t *testing.T) {
 	d := soak(t)
 	v := newVictim(t, 300)
-	goroutines := count(t, v.node, "go_goroutines")
+	goroutines := metricSum(t, v.node, "go_goroutines")
 	for _, a := range attacks() {
 		t.Run(a.name, func(t *testing.T) { v.bear(t, d/time.Duration(len(attacks())), a) })
 	}
@@ -161,9 +161,9 @@ func (v *victim) bear(t *testing.T, d time.Duration, attacks ...attack) {
 func (a *attack) events(t *testing.T, page string) float64 {
 	t.Helper()
 	if a.seen == "edge_messages_stalled_total" {
-		return countIn(t, page, a.seen)
+		return metricSumIn(t, page, a.seen)
 	}
-	return countIn(t, page, "edge_protocol_events_total", `event="`+a.seen+`"`, `protocol="`+a.protocol+`"`)
+	return metricSumIn(t, page, "edge_protocol_events_total", `event="`+a.seen+`"`, `protocol="`+a.protocol+`"`)
 }
 
 // useWell asks for what is stored and what is not, and gets it. A machine that stands
@@ -218,11 +218,11 @@ func unharmed(t *testing.T, n *node) {
 	if !n.running() {
 		t.Fatalf("edge ended: %v", n.err)
 	}
-	eventually(t, "no handler is left", func() bool { return count(t, n, "edge_handlers") == 0 })
+	eventually(t, "no handler is left", func() bool { return metricSum(t, n, "edge_handlers") == 0 })
 	for _, protocol := range []string{"h1", "h2"} {
-		eventually(t, "no connection is left", func() bool { return count(t, n, "edge_connections", `protocol="`+protocol+`"`) == 0 })
+		eventually(t, "no connection is left", func() bool { return metricSum(t, n, "edge_connections", `protocol="`+protocol+`"`) == 0 })
 	}
-	if got := count(t, n, "edge_panics_total"); got != 0 || strings.Contains(n.output.String(), "panic") {
+	if got := metricSum(t, n, "edge_panics_total"); got != 0 || strings.Contains(n.output.String(), "panic") {
 		t.Errorf("%v panics:\n%s", got, tail(n.output.String(), 40))
 	}
 	for _, line := range strings.Split(n.metrics(t), "\n") {
@@ -239,8 +239,8 @@ func settles(t *testing.T, n *node, goroutines float64) {
 	t.Helper()
 	unharmed(t, n)
 	// A QUIC client whose farewell was lost is given up after 30 s.
-	within(t, 3*patience, "no connection is left", func() bool { return count(t, n, "edge_connections") == 0 })
-	eventually(t, fmt.Sprintf("goroutines are back at %v", goroutines), func() bool { return count(t, n, "go_goroutines") <= goroutines+10 })
+	within(t, 3*patience, "no connection is left", func() bool { return metricSum(t, n, "edge_connections") == 0 })
+	eventually(t, fmt.Sprintf("goroutines are back at %v", goroutines), func() bool { return metricSum(t, n, "go_goroutines") <= goroutines+10 })
 }
 
 // hold keeps connections open, one for each of the node's file descriptors that

@@ -57,7 +57,7 @@ func TestShortenedTestsAreListed(t *testing.T) {
 // A test that read the variable itself would be missing from the list, and never run at full
 // length in .ci/run.
 func TestOnlyIsFullReadsTheVariable(t *testing.T) {
-	for _, file := range sure(filepath.Glob("*_test.go")) {
+	for _, file := range must(filepath.Glob("*_test.go")) {
 		if file != "full_test.go" && strings.Contains(readText(t, file), `"`+fullVariable+`"`) {
 			t.Errorf("%s reads %s: call full or isFull", file, fullVariable)
 		}

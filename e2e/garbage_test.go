@@ -19,7 +19,7 @@ import (
 // killed leave a node as it was.
 func TestGarbage(t *testing.T) {
 	v := newVictim(t, 50)
-	goroutines := count(t, v.node, "go_goroutines")
+	goroutines := metricSum(t, v.node, "go_goroutines")
 	seed := testseed.For(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -132,7 +132,7 @@ func killClients(t *testing.T, v *victim) {
 			t.Logf("SKIPPED: killing %s, which is not installed", tt.program)
 			continue
 		}
-		before := count(t, v.node, "edge_response_body_bytes_total")
+		before := metricSum(t, v.node, "edge_response_body_bytes_total")
 		cmd := exec.Command(tt.program, tt.args...)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		if err := cmd.Start(); err != nil {
@@ -140,10 +140,10 @@ func killClients(t *testing.T, v *victim) {
 		}
 		// Bytes are counted when a response ends; a long one is seen by its handler.
 		eventually(t, tt.program+" is served", func() bool {
-			return count(t, v.node, "edge_handlers") > 0 || count(t, v.node, "edge_response_body_bytes_total") > before
+			return metricSum(t, v.node, "edge_handlers") > 0 || metricSum(t, v.node, "edge_response_body_bytes_total") > before
 		})
 		cmd.Process.Kill()
 		cmd.Wait()
-		eventually(t, "nothing is done for a client that is gone", func() bool { return count(t, v.node, "edge_handlers") == 0 })
+		eventually(t, "nothing is done for a client that is gone", func() bool { return metricSum(t, v.node, "edge_handlers") == 0 })
 	}
 }

@@ -52,14 +52,14 @@ func TestSoakIdle(t *testing.T) {
 			first := ask.open()
 			ask.ask(first)
 			first.Close()
-			goroutines := count(t, n, "go_goroutines")
+			goroutines := metricSum(t, n, "go_goroutines")
 			before := residentBytes(t, n)
 			conns := make([]net.Conn, idleConnections)
 			each(conns, func(c *net.Conn) {
 				*c = ask.open()
 				ask.ask(*c)
 			})
-			eventually(t, "all are idle", func() bool { return count(t, n, "edge_http1_idle_connections") == idleConnections })
+			eventually(t, "all are idle", func() bool { return metricSum(t, n, "edge_http1_idle_connections") == idleConnections })
 			// What is given back late is not a cost of being idle.
 			most, least := tt.most, int64(1<<62)
 			deadline := time.Now().Add(releasePatience)

@@ -93,7 +93,7 @@ func hostCounters(t *testing.T, nodes []*clusterNode) map[string]int {
 	all := map[string]int{}
 	line := regexp.MustCompile(`(?m)^(edge_(?:requests|uncacheable_responses|host_errors)_total)\{(host="([^"]*)".*) (\d+)$`)
 	for _, n := range nodes {
-		for _, m := range line.FindAllStringSubmatch(n.text(t, "/metrics"), -1) {
+		for _, m := range line.FindAllStringSubmatch(n.adminText(t, "/metrics"), -1) {
 			if m[3] != "*" && m[3] != "" {
 				t.Fatalf("a series for a client's Host header: %s", m[0])
 			}
@@ -105,7 +105,7 @@ func hostCounters(t *testing.T, nodes []*clusterNode) map[string]int {
 
 func TestIncidentNodeCutOff(t *testing.T) {
 	t.Parallel()
-	nodes := startMachines(t, "http://127.0.0.1:1", 3)
+	nodes := startClusterOnMachines(t, "http://127.0.0.1:1", 3)
 	status := func(n *clusterNode) string {
 		stdout, _, _ := run(t, "ip", "netns", "exec", n.machine.name, filepath.Join(bin, "edge"), "status", "--admin", n.admin, "--token", n.tokens[0])
 		return stdout
@@ -120,5 +120,5 @@ func TestIncidentNodeCutOff(t *testing.T) {
 	nodes[2].machine.unplug(t)
 	shows(nodes[0], `^DEGRADED +node n2 is unreachable: .*\(on n0, n1\)`)
 	shows(nodes[2], `^DEGRADED +this node reaches no other node: it is cut off.* 10.1.0.3:7946 \(on n2\)`)
-	wantAll(t, nodes[0].text(t, "/metrics"), `edge_cluster_member_unreachable\{member="n2"\} 1`)
+	wantAll(t, nodes[0].adminText(t, "/metrics"), `edge_cluster_member_unreachable\{member="n2"\} 1`)
 }

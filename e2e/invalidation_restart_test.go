@@ -25,14 +25,14 @@ func TestInvalidationsSurviveRestarts(t *testing.T) {
 	}))
 	t.Cleanup(origin.Close)
 	n, _ := startRestartable(t, restartConfigFor(&sampleOrigin{url: origin.URL}))
-	for i := 0; i%1000 != 0 || count(t, n, "edge_store_objects", `tier="disk"`) <= 10_100; i++ {
+	for i := 0; i%1000 != 0 || metricSum(t, n, "edge_store_objects", `tier="disk"`) <= 10_100; i++ {
 		n.fetch(t, fmt.Sprint("/filler/", i))
 	}
 	before := map[string]int{}
 	for _, path := range []string{"/kept", "/kill", "/stop", "/restart"} {
 		before[path], _ = n.fetch(t, path)
 	}
-	n.written(t, int(fetches.Load()))
+	n.awaitOnDisk(t, int(fetches.Load()))
 	stop := func() {
 		n.signal(t, syscall.SIGTERM)
 		<-n.exited
@@ -66,7 +66,7 @@ func TestInvalidationsSurviveRestarts(t *testing.T) {
 			t.Errorf("%s: another response was lost", step.path)
 		}
 	}
-	if sweeps := count(t, n, "edge_cache_sweeps_total"); sweeps != 0 {
+	if sweeps := metricSum(t, n, "edge_cache_sweeps_total"); sweeps != 0 {
 		t.Errorf("%v sweeps of the disk", sweeps)
 	}
 }

@@ -55,7 +55,7 @@ func killUnderLoad(t *testing.T, rounds int, until time.Time) {
 			killFetch(t, c, i)
 		}
 	}
-	n.written(t, killObjects*99/100)
+	n.awaitOnDisk(t, killObjects*99/100)
 
 	for round := range rounds {
 		if time.Now().After(until) {

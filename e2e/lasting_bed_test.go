@@ -24,19 +24,19 @@ import (
 
 // lastingOrigin serves WebSockets by gorilla and coder, events by go-sse, and an echo in
 // gRPC's framing. Tests add handlers of their own.
-type lastingOrigin struct {
+type longLivedOrigin struct {
 	*httptest.Server
 	*http.ServeMux
-	events      *sse.Server
-	subscribers atomic.Int64 // of /events, now
-	lateAsked   atomic.Int64
+	events       *sse.Server
+	subscribers  atomic.Int64 // of /events, now
+	lateRequests atomic.Int64
 }
 
-func startLastingOrigin(t *testing.T, h2c bool) *lastingOrigin {
+func startLongLivedOrigin(t *testing.T, h2c bool) *longLivedOrigin {
 	t.Helper()
 	replayer, err := sse.NewFiniteReplayer(10000, false)
 	noError(t, err)
-	o := &lastingOrigin{ServeMux: http.NewServeMux(), events: &sse.Server{Provider: &sse.Joe{Replayer: headerSender{replayer}}}}
+	o := &longLivedOrigin{ServeMux: http.NewServeMux(), events: &sse.Server{Provider: &sse.Joe{Replayer: headerSender{replayer}}}}
 	o.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "<!doctype html>", r.Proto) })
 	o.HandleFunc("/gorilla", gorillaEcho)
 	o.HandleFunc("/coder", coderEcho)
@@ -47,7 +47,7 @@ func startLastingOrigin(t *testing.T, h2c bool) *lastingOrigin {
 		o.events.ServeHTTP(w, r)
 	})
 	o.HandleFunc("/late/{after}", func(w http.ResponseWriter, r *http.Request) {
-		o.lateAsked.Add(1)
+		o.lateRequests.Add(1)
 		after, _ := time.ParseDuration(r.PathValue("after"))
 		select {
 		case <-time.After(after):
@@ -76,7 +76,7 @@ func (h headerSender) Replay(s sse.Subscription) error {
 }
 
 // publish sends an event whose ID and data are the number.
-func (o *lastingOrigin) publish(t *testing.T, number int) {
+func (o *longLivedOrigin) publish(t *testing.T, number int) {
 	t.Helper()
 	m := &sse.Message{ID: sse.ID(fmt.Sprint(number))}
 	m.AppendData(fmt.Sprint(number))
@@ -166,9 +166,9 @@ func readGRPCMessage(r io.Reader) (string, error) {
 }
 
 // lastingConfig has further keys of the server, the origin and the host, in YAML's flow style.
-type lastingConfig struct{ server, origin, host string }
+type longLivedConfig struct{ server, origin, host string }
 
-func (c lastingConfig) text(url string) string {
+func (c longLivedConfig) text(url string) string {
 	return fmt.Sprintf(`server: {http: ["{http}"], https: ["{https}"], h2c: true, %s}
 admin: {listen: "{admin}"}
 data: "{data}"
@@ -177,7 +177,7 @@ hosts: [{names: ["*"], origin: web, %s}]
 `, c.server, url, c.origin, c.host)
 }
 
-func (c lastingConfig) start(t *testing.T, url string) *node {
+func (c longLivedConfig) start(t *testing.T, url string) *node {
 	t.Helper()
 	n, _ := startConfigured(t, c.text(url))
 	return n
@@ -190,9 +190,9 @@ func noError(t *testing.T, err error) {
 	}
 }
 
-func awaitCount(t *testing.T, n *node, want float64, name string, labels ...string) {
+func awaitMetric(t *testing.T, n *node, want float64, name string, labels ...string) {
 	t.Helper()
-	eventually(t, fmt.Sprint(name, labels, " is ", want), func() bool { return count(t, n, name, labels...) == want })
+	eventually(t, fmt.Sprint(name, labels, " is ", want), func() bool { return metricSum(t, n, name, labels...) == want })
 }
 
 // duplex is an exchange whose two directions are open.
@@ -205,13 +205,13 @@ type duplex struct {
 }
 
 // duplexPatience ends an exchange of a test that hangs.
-const duplexPatience = 5 * time.Minute
+const duplexTimeout = 5 * time.Minute
 
 // dialDuplex sends a request whose body, unless it is a GET, begins with first and stays open.
 // fields are name, value, name, value.
 func dialDuplex(t *testing.T, n *node, protocol, method, path, first string, fields ...string) (*duplex, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), duplexPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), duplexTimeout)
 	body, w := io.Pipe()
 	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
 	t.Cleanup(cancel)
@@ -246,7 +246,7 @@ func dialDuplex(t *testing.T, n *node, protocol, method, path, first string, fie
 	return &duplex{bufio.NewReader(resp.Body), w, resp, w.Close, cancel}, nil
 }
 
-func openSocket(t *testing.T, n *node, protocol, path string, fields ...string) *duplex {
+func openWebSocket(t *testing.T, n *node, protocol, path string, fields ...string) *duplex {
 	t.Helper()
 	method := "CONNECT"
 	if strings.HasPrefix(protocol, "h1") {
@@ -320,7 +320,7 @@ func (d *duplex) echoMessage(t *testing.T, message string) {
 }
 
 // wantStatus reads a call to its end.
-func (d *duplex) wantStatus(t *testing.T, code, reason string) {
+func (d *duplex) wantGRPCStatus(t *testing.T, code, reason string) {
 	t.Helper()
 	_, err := io.Copy(io.Discard, d)
 	fields := d.resp.Trailer

@@ -14,7 +14,7 @@ import (
 
 // openLastingPage opens a page on which listen(path, n) makes n EventSources, and heard(n)
 // waits until each has noted n things and returns the distinct notes.
-func openLastingPage(t *testing.T, n *node, forceHTTP3 bool) *browser {
+func openEventSourcePage(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	t.Helper()
 	need(t, "chromium")
 	b := startBrowser(t, n, forceHTTP3)
@@ -54,7 +54,7 @@ const browserSocket = `(async () => {
 
 // wantEachEventAtOnce checks that compression holds nothing back from a browser that accepts
 // Brotli: an event is published only when the one before it has arrived.
-func (b *browser) wantEachEventAtOnce(t *testing.T, o *lastingOrigin) {
+func (b *browser) wantUnbufferedEvents(t *testing.T, o *longLivedOrigin) {
 	t.Helper()
 	o.HandleFunc("/brotli", func(w http.ResponseWriter, r *http.Request) {
 		if accepted := r.Header.Get("Accept-Encoding"); !strings.Contains(accepted, "br") {
@@ -71,17 +71,17 @@ func (b *browser) wantEachEventAtOnce(t *testing.T, o *lastingOrigin) {
 	}
 }
 
-func TestLastingInBrowser(t *testing.T) {
+func TestLongLivedInBrowser(t *testing.T) {
 	full(t)
 	for _, http3 := range []bool{false, true} {
 		t.Run(fmt.Sprint("http3=", http3), func(t *testing.T) {
-			o := startLastingOrigin(t, false)
-			o.answerTogether("/together", 10)
-			n := lastingConfig{
+			o := startLongLivedOrigin(t, false)
+			o.handleWithBarrier("/together", 10)
+			n := longLivedConfig{
 				server: fmt.Sprint("limits: {drain_timeout: 5m}, http3: ", http3),
 				host:   "cache: {compress: {passing: true}}, routes: [{path: /events, events: {share: true}}]",
 			}.start(t, o.URL)
-			b := openLastingPage(t, n, http3)
+			b := openEventSourcePage(t, n, http3)
 			if !http3 {
 				b.wantResult(t, "text 300000", browserSocket)
 				b.wantResult(t, "3001 true", `socket.close(3001); ended`)
@@ -95,7 +95,7 @@ func TestLastingInBrowser(t *testing.T) {
 			start := time.Now()
 			b.wantResult(t, "open late end", `listen("/late/2s", 10); heard(3)`)
 			t.Log("ten headers that are 2 s late took", time.Since(start))
-			b.wantEachEventAtOnce(t, o)
+			b.wantUnbufferedEvents(t, o)
 
 			b.wantResult(t, "open", `listen("/events", 50); heard(1)`)
 			o.publish(t, 1)
@@ -103,7 +103,7 @@ func TestLastingInBrowser(t *testing.T) {
 			if got := o.subscribers.Load(); got != 1 {
 				t.Errorf("%d subscribers at the origin", got)
 			}
-			o.cutEvents(t, n)
+			o.dropEventStream(t, n)
 			o.publish(t, 2)
 			b.wantResult(t, "open 1 2", `heard(3)`)
 
@@ -118,44 +118,44 @@ func TestLastingInBrowser(t *testing.T) {
 }
 
 // Minutes of silence, with the default limits.
-func TestLastingMinutesOfSilence(t *testing.T) {
+func TestLongLivedIdleForMinutes(t *testing.T) {
 	full(t)
 	t.Parallel()
 	program := grpcInterop(t)
 	grpcCase := func(name string) func(*testing.T) {
 		return func(t *testing.T) {
 			_, address := startListening(t, program, "server", "http")
-			outputOf(t, program, "client", lastingConfig{}.start(t, "http://"+address).http, "", name)
+			outputOf(t, program, "client", longLivedConfig{}.start(t, "http://"+address).http, "", name)
 		}
 	}
-	lateHeader := func(config lastingConfig, flags ...string) func(*testing.T) {
+	lateHeader := func(config longLivedConfig, flags ...string) func(*testing.T) {
 		return func(t *testing.T) {
 			need(t, "curl")
-			o := startLastingOrigin(t, false)
+			o := startLongLivedOrigin(t, false)
 			got := outputOf(t, "curl", append(flags, "-fsN", config.start(t, o.URL).http+"/late/40s")...)
-			if !strings.Contains(got, "data: late") || o.lateAsked.Load() != 1 {
-				t.Errorf("%q after %d requests", got, o.lateAsked.Load())
+			if !strings.Contains(got, "data: late") || o.lateRequests.Load() != 1 {
+				t.Errorf("%q after %d requests", got, o.lateRequests.Load())
 			}
 		}
 	}
-	sideBySide(t, map[string]func(*testing.T){
+	runConcurrently(t, map[string]func(*testing.T){
 		"health watch":       grpcCase("watch"),
 		"late first message": grpcCase("late_message"),
 		"each kind": func(t *testing.T) {
-			o := startLastingOrigin(t, true)
-			all := openOneOfEach(t, lastingConfig{}.start(t, o.URL))
+			o := startLongLivedOrigin(t, true)
+			all := openLongLivedSet(t, longLivedConfig{}.start(t, o.URL))
 			<-time.After(3 * time.Minute)
-			all.stillWork(t, o, 1)
+			all.wantWorking(t, o, 1)
 		},
 		"EventSource": func(t *testing.T) {
-			o := startLastingOrigin(t, false)
-			b := openLastingPage(t, lastingConfig{}.start(t, o.URL), false)
+			o := startLongLivedOrigin(t, false)
+			b := openEventSourcePage(t, longLivedConfig{}.start(t, o.URL), false)
 			b.wantResult(t, "open", `listen("/events", 1); heard(1)`)
 			<-time.After(2 * time.Minute)
 			o.publish(t, 1)
 			b.wantResult(t, "open 1", `heard(2)`)
 		},
-		"late header":             lateHeader(lastingConfig{}, "-H", "Accept: text/event-stream"),
-		"late header, plain curl": lateHeader(lastingConfig{origin: "header_timeout: 2m"}),
+		"late header":             lateHeader(longLivedConfig{}, "-H", "Accept: text/event-stream"),
+		"late header, plain curl": lateHeader(longLivedConfig{origin: "header_timeout: 2m"}),
 	})
 }

@@ -10,9 +10,9 @@ import (
 
 func TestEventsAreNeitherStoredNorDelayed(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, false)
-	o.answerTogether("/together", 10)
-	n := lastingConfig{host: `cache: {freshness: [{lifetime: 1h}], compress: {passing: true}}`}.start(t, o.URL)
+	o := startLongLivedOrigin(t, false)
+	o.handleWithBarrier("/together", 10)
+	n := longLivedConfig{host: `cache: {freshness: [{lifetime: 1h}], compress: {passing: true}}`}.start(t, o.URL)
 	for i, protocol := range protocols {
 		for _, accept := range []string{"text/event-stream", "*/*"} {
 			s := openEvents(t, n, protocol, "/events", "Accept", accept, "Accept-Encoding", "br")
@@ -26,19 +26,19 @@ func TestEventsAreNeitherStoredNorDelayed(t *testing.T) {
 	c := newClient(t, n, "h2")
 	c.get(t, "/late/0s").want(t, 200, ".*detail=events")
 	c.get(t, "/page", "Accept", "text/event-stream").want(t, 200, ".*stored.*")
-	awaitCount(t, n, 0, "edge_cache_fills")
+	awaitMetric(t, n, 0, "edge_cache_fills")
 	c.get(t, "/page", "Accept", "text/event-stream").want(t, 200, ".*; hit.*")
 
 	clients := map[string]func(*testing.T){}
 	for i := range 10 {
 		clients[fmt.Sprint(i)] = func(t *testing.T) { openEvents(t, n, "h1", "/together").wantEvents(t, "together") }
 	}
-	sideBySide(t, clients)
+	runConcurrently(t, clients)
 }
 
 // answerTogether sends no header before so many requests have come, so none of them may
 // wait for another's.
-func (o *lastingOrigin) answerTogether(path string, requests int64) {
+func (o *longLivedOrigin) handleWithBarrier(path string, requests int64) {
 	var arrived atomic.Int64
 	complete := make(chan struct{})
 	o.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
@@ -54,18 +54,18 @@ func (o *lastingOrigin) answerTogether(path string, requests int64) {
 }
 
 // cutEvents cuts the connection of a shared stream.
-func (o *lastingOrigin) cutEvents(t *testing.T, n *node) {
+func (o *longLivedOrigin) dropEventStream(t *testing.T, n *node) {
 	t.Helper()
 	o.CloseClientConnections()
 	eventually(t, "the origin notices the cut", func() bool {
-		return o.subscribers.Load() == 0 || count(t, n, "edge_shared_events_reconnects_total") > 0
+		return o.subscribers.Load() == 0 || metricSum(t, n, "edge_shared_events_reconnects_total") > 0
 	})
 }
 
 func TestSharedEvents(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, false)
-	n := lastingConfig{host: "events: {share: true}"}.start(t, o.URL)
+	o := startLongLivedOrigin(t, false)
+	n := longLivedConfig{host: "events: {share: true}"}.start(t, o.URL)
 	o.publish(t, 1)
 	o.publish(t, 2)
 	var clients []*duplex
@@ -88,7 +88,7 @@ func TestSharedEvents(t *testing.T) {
 		t.Fatalf("%d subscribers at the origin", got)
 	}
 	clients = append(clients, replayed)
-	o.cutEvents(t, n)
+	o.dropEventStream(t, n)
 	next()
 
 	behind := openEvents(t, n, "h1s", "/events", "Last-Event-ID", "1") // from before the shared stream
@@ -103,13 +103,13 @@ func TestSharedEvents(t *testing.T) {
 		_, err := io.ReadAll(c)
 		noError(t, err)
 	}
-	awaitCount(t, n, 0, "edge_shared_events_clients")
+	awaitMetric(t, n, 0, "edge_shared_events_clients")
 }
 
 // The origin echoes X-Name, which shows whose stream a client is on.
 func TestPersonalEventsAreNotShared(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, false)
+	o := startLongLivedOrigin(t, false)
 	o.HandleFunc("/greet/", func(w http.ResponseWriter, r *http.Request) {
 		for name, values := range r.URL.Query() {
 			w.Header()[name] = values
@@ -118,7 +118,7 @@ func TestPersonalEventsAreNotShared(t *testing.T) {
 		sendEvents(w, "")
 		<-r.Context().Done()
 	})
-	n := lastingConfig{host: `events: {share: true}, routes: [{path: /greet/bypass, cache: {bypass: true}},
+	n := longLivedConfig{host: `events: {share: true}, routes: [{path: /greet/bypass, cache: {bypass: true}},
   {path: /greet/only, cache: {key: {only: true}}}, {path: /greet/keyed, cache: {key: {cookies: [id], headers: [Authorization]}}}]`}.start(t, o.URL)
 	for _, tt := range []struct{ path, field, want string }{
 		{"public", "X-Other", "000"},
@@ -145,7 +145,7 @@ func TestPersonalEventsAreNotShared(t *testing.T) {
 
 func TestSharedEventsEndWhenVaryChanges(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, false)
+	o := startLongLivedOrigin(t, false)
 	o.HandleFunc("/changes", func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Last-Event-ID") == "" {
 			sendEvents(w, "retry: 100\nid: 1\ndata: public\n\n")
@@ -154,7 +154,7 @@ func TestSharedEventsEndWhenVaryChanges(t *testing.T) {
 		w.Header().Set("Vary", "X-Name")
 		sendEvents(w, "data: personal\n\n")
 	})
-	s := openEvents(t, lastingConfig{host: "events: {share: true}"}.start(t, o.URL), "h1", "/changes")
+	s := openEvents(t, longLivedConfig{host: "events: {share: true}"}.start(t, o.URL), "h1", "/changes")
 	s.wantEvents(t, "public")
 	if line, err := s.ReadString('a'); err != io.EOF { // heartbeats may come, but no "data"
 		t.Errorf("after the reconnect: %q, %v", line, err)
@@ -162,14 +162,14 @@ func TestSharedEventsEndWhenVaryChanges(t *testing.T) {
 }
 
 // cache.key.only removes cookies only from what is fetched for everybody.
-func TestOwnEventsKeepTheirCookies(t *testing.T) {
+func TestUnsharedEventsKeepCookies(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, false)
+	o := startLongLivedOrigin(t, false)
 	o.HandleFunc("/mine/", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", r.URL.RawQuery)
 		sendEvents(w, "data: "+r.Header.Get("Cookie")+"\n\n")
 	})
-	n := lastingConfig{host: "cache: {key: {only: true}}, routes: [{path: /mine/shared, events: {share: true}}]"}.start(t, o.URL)
+	n := longLivedConfig{host: "cache: {key: {only: true}}, routes: [{path: /mine/shared, events: {share: true}}]"}.start(t, o.URL)
 	for _, path := range []string{"/mine/?no-cache", "/mine/?private", "/mine/shared?private"} {
 		openEvents(t, n, "h1", path, "Cookie", "id=a").wantEvents(t, "id=a")
 	}

@@ -13,15 +13,15 @@ import (
 
 func TestGRPCStatuses(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, true)
-	n := lastingConfig{host: "body_bytes: 64KiB, routes: [{path: /denied, access: {deny: [127.0.0.1]}}]"}.start(t, o.URL)
+	o := startLongLivedOrigin(t, true)
+	n := longLivedConfig{host: "body_bytes: 64KiB, routes: [{path: /denied, access: {deny: [127.0.0.1]}}]"}.start(t, o.URL)
 	for _, protocol := range []string{"h2", "h3"} {
 		call := openEchoCall(t, n, protocol)
 		for range 20 {
 			call.echoMessage(t, strings.Repeat("x", 64<<10))
 		}
 		call.closeWrite()
-		call.wantStatus(t, "0", "")
+		call.wantGRPCStatus(t, "0", "")
 		// The client's side stays open in all that follows.
 		for _, tt := range []struct{ send, code, reason string }{
 			{grpcMessage("fail"), "9", ""},
@@ -29,23 +29,23 @@ func TestGRPCStatuses(t *testing.T) {
 			{"\x00\x00\x01\x00\x01", "8", "longer than 64KiB"},
 			{"plain text", "13", "not a sequence of gRPC messages"},
 		} {
-			openCall(t, n, protocol, "/grpc", tt.send).wantStatus(t, tt.code, tt.reason)
+			openCall(t, n, protocol, "/grpc", tt.send).wantGRPCStatus(t, tt.code, tt.reason)
 			call = openEchoCall(t, n, protocol)
 			io.WriteString(call, tt.send)
-			call.wantStatus(t, tt.code, tt.reason)
+			call.wantGRPCStatus(t, tt.code, tt.reason)
 		}
-		openCall(t, n, protocol, "/grpc", "", "Grpc-Timeout", "50m").wantStatus(t, "4", "")
-		openCall(t, n, protocol, "/grpc", grpcMessage("x"), "Grpc-Timeout", "50m").wantStatus(t, "4", "")
-		openCall(t, n, protocol, "/denied", "").wantStatus(t, "7", "")
+		openCall(t, n, protocol, "/grpc", "", "Grpc-Timeout", "50m").wantGRPCStatus(t, "4", "")
+		openCall(t, n, protocol, "/grpc", grpcMessage("x"), "Grpc-Timeout", "50m").wantGRPCStatus(t, "4", "")
+		openCall(t, n, protocol, "/denied", "").wantGRPCStatus(t, "7", "")
 	}
-	awaitCount(t, n, 4, "edge_grpc_calls_total", `code="9"`)
-	awaitCount(t, n, 4, "edge_requests_refused_total", `reason="body_bytes"`)
+	awaitMetric(t, n, 4, "edge_grpc_calls_total", `code="9"`)
+	awaitMetric(t, n, 4, "edge_requests_refused_total", `reason="body_bytes"`)
 	wantEndpointFailures(t, n, "4") // the resets, and nothing that the client did
 
 	call := openEchoCall(t, n, "h2")
 	o.Listener.Close()
 	o.CloseClientConnections()
-	call.wantStatus(t, "14", "")
+	call.wantGRPCStatus(t, "14", "")
 	eventually(t, "a new call finds nobody", func() bool {
 		return strings.Contains(openCall(t, n, "h2", "/grpc", "").resp.Header.Get("Grpc-Message"), "connection_refused")
 	})
@@ -62,7 +62,7 @@ func wantEndpointFailures(t *testing.T, n *node, want string) {
 func TestGRPCChoosesH2C(t *testing.T) {
 	t.Parallel()
 	for h2c, version := range map[bool]string{true: "HTTP/2.0", false: "HTTP/1.1"} {
-		n := lastingConfig{}.start(t, startLastingOrigin(t, h2c).URL)
+		n := longLivedConfig{}.start(t, startLongLivedOrigin(t, h2c).URL)
 		c := newClient(t, n, "h2")
 		for contentType, want := range map[string]string{"application/grpc": version, "application/grpc-web": "HTTP/1.1", "text/plain": "HTTP/1.1"} {
 			req := c.request(t, "POST", "/", strings.NewReader(grpcMessage("")))
@@ -71,20 +71,20 @@ func TestGRPCChoosesH2C(t *testing.T) {
 				t.Errorf("h2c: %v, %s: %q, want %s", h2c, contentType, got, want)
 			}
 		}
-		awaitCount(t, n, 0, "edge_origin_errors_total")
+		awaitMetric(t, n, 0, "edge_origin_errors_total")
 	}
 }
 
 func TestGRPCUnavailableCountsForTheBreaker(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, true)
+	o := startLongLivedOrigin(t, true)
 	o.HandleFunc("/status/{code}", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/grpc")
 		w.Header().Set("Grpc-Status", r.PathValue("code"))
 	})
-	n := lastingConfig{}.start(t, o.URL)
+	n := longLivedConfig{}.start(t, o.URL)
 	for _, code := range []string{"5", "13", "14"} {
-		openCall(t, n, "h2", "/status/"+code, "").wantStatus(t, code, "")
+		openCall(t, n, "h2", "/status/"+code, "").wantGRPCStatus(t, code, "")
 		n.says(t, `"grpc_status":`+code)
 	}
 	wantEndpointFailures(t, n, "1")
@@ -106,7 +106,7 @@ func grpcInterop(t *testing.T) string {
 func TestGRPCInterop(t *testing.T) {
 	full(t)
 	program := grpcInterop(t)
-	for scheme, config := range map[string]lastingConfig{"http": {}, "https": {origin: "insecure: true"}} {
+	for scheme, config := range map[string]longLivedConfig{"http": {}, "https": {origin: "insecure: true"}} {
 		server, address := startListening(t, program, "server", scheme)
 		n := config.start(t, scheme+"://"+address)
 		client := []string{"client", n.http, ""}
@@ -128,7 +128,7 @@ func TestGRPCPython(t *testing.T) {
 	needPython(t, "grpc")
 	const script = "testdata/lasting/grpc_echo.py"
 	_, address := startListening(t, debianPython, script)
-	n := lastingConfig{}.start(t, "http://"+address)
+	n := longLivedConfig{}.start(t, "http://"+address)
 	direct, got := outputOf(t, debianPython, script, address), outputOf(t, debianPython, script, n.http)
 	if got != direct || !strings.Contains(got, `FAILED_PRECONDITION 'gr\xf6\xdfe 100%' {'why-bin': b'\x00\xff'}`) {
 		t.Errorf("through the edge:\n%s\ndirectly:\n%s", got, direct)

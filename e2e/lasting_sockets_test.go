@@ -18,10 +18,10 @@ import (
 	gorilla "github.com/gorilla/websocket"
 )
 
-func TestSocketsOverEachVersion(t *testing.T) {
+func TestWebSocketsOverEachProtocol(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, false)
-	heard := make(chan string, 1)
+	o := startLongLivedOrigin(t, false)
+	received := make(chan string, 1)
 	o.HandleFunc("/half/{first}", func(w http.ResponseWriter, r *http.Request) {
 		conn, _, _, _ := ws.UpgradeHTTP(r, w)
 		defer conn.Close()
@@ -29,7 +29,7 @@ func TestSocketsOverEachVersion(t *testing.T) {
 			conn.(*net.TCPConn).CloseWrite()
 		}
 		text, _ := io.ReadAll(conn)
-		heard <- string(text)
+		received <- string(text)
 		ws.WriteFrame(conn, ws.NewBinaryFrame(make([]byte, 4<<20)))
 	})
 	o.HandleFunc("/forbidden", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(403) })
@@ -37,23 +37,23 @@ func TestSocketsOverEachVersion(t *testing.T) {
 		r.Header.Set("Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ==")
 		gorillaEcho(w, r)
 	})
-	n := lastingConfig{server: "limits: {body_bytes: 1KiB}", host: "methods: [GET], routes: [{path: /denied, access: {deny: [127.0.0.1]}}]"}.start(t, o.URL)
+	n := longLivedConfig{server: "limits: {body_bytes: 1KiB}", host: "methods: [GET], routes: [{path: /denied, access: {deny: [127.0.0.1]}}]"}.start(t, o.URL)
 	for _, protocol := range []string{"h1", "h1s", "h2", "h3"} {
-		s := openSocket(t, n, protocol, "/coder")
+		s := openWebSocket(t, n, protocol, "/coder")
 		for _, size := range []int{1, 125, 126, 2044, 1 << 16, 1 << 20} {
 			s.echoFrame(t, strings.Repeat("x", size))
 		}
-		wantDeflate(t, openSocket(t, n, protocol, "/coder", "Sec-WebSocket-Extensions", "permessage-deflate"))
+		wantDeflate(t, openWebSocket(t, n, protocol, "/coder", "Sec-WebSocket-Extensions", "permessage-deflate"))
 
-		s = openSocket(t, n, protocol, "/half/client")
+		s = openWebSocket(t, n, protocol, "/half/client")
 		noError(t, s.closeWrite())
-		if frame, err := nextSocketFrame(s); err != nil || len(frame.Payload) != 4<<20 || <-heard != "" {
+		if frame, err := readWebSocketFrame(s); err != nil || len(frame.Payload) != 4<<20 || <-received != "" {
 			t.Fatalf("%s: after the client's half close: %v", protocol, err)
 		}
-		s = openSocket(t, n, protocol, "/half/origin")
+		s = openWebSocket(t, n, protocol, "/half/origin")
 		io.Copy(io.Discard, s)
 		io.WriteString(s, "last words")
-		if s.closeWrite(); <-heard != "last words" {
+		if s.closeWrite(); <-received != "last words" {
 			t.Errorf("%s: data after the origin's half close was lost", protocol)
 		}
 
@@ -62,7 +62,7 @@ func TestSocketsOverEachVersion(t *testing.T) {
 			refusals["/"], refusals["/wrong-accept"] = 502, 502
 		}
 		for path, want := range refusals {
-			if got := openSocket(t, n, protocol, path).resp.StatusCode; got != want {
+			if got := openWebSocket(t, n, protocol, path).resp.StatusCode; got != want {
 				t.Errorf("%s %s: %d, want %d", protocol, path, got, want)
 			}
 		}
@@ -76,7 +76,7 @@ func wantDeflate(t *testing.T, s *duplex) {
 	var packed []byte
 	for frame := (ws.Frame{}); !frame.Header.Fin; packed = append(packed, frame.Payload...) {
 		var err error
-		frame, err = nextSocketFrame(s)
+		frame, err = readWebSocketFrame(s)
 		noError(t, err)
 	}
 	if got, err := wsflate.DefaultHelper.Decompress(packed); string(got) != message {
@@ -84,18 +84,18 @@ func wantDeflate(t *testing.T, s *duplex) {
 	}
 }
 
-func TestThousandSockets(t *testing.T) {
+func TestThousandWebSockets(t *testing.T) {
 	full(t)
-	n := lastingConfig{server: "limits: {connections_per_address: 2000}"}.start(t, startLastingOrigin(t, false).URL)
-	openSocket(t, n, "h1", "/gorilla").echoFrame(t, "warm")
+	n := longLivedConfig{server: "limits: {connections_per_address: 2000}"}.start(t, startLongLivedOrigin(t, false).URL)
+	openWebSocket(t, n, "h1", "/gorilla").echoFrame(t, "warm")
 	before := residentBytes(t, n)
 	for range 1000 {
-		openSocket(t, n, "h1", "/gorilla").echoFrame(t, "hello")
+		openWebSocket(t, n, "h1", "/gorilla").echoFrame(t, "hello")
 	}
 	each, start := (residentBytes(t, n)-before)/1000>>10, time.Now()
 	newClient(t, n, "h1").get(t, "/").want(t, 200, ".*")
 	t.Logf("%d KiB a socket; a GET took %v", each, time.Since(start))
-	awaitCount(t, n, 1001, "edge_lasting")
+	awaitMetric(t, n, 1001, "edge_lasting")
 	if each > 75 {
 		t.Errorf("%d KiB a socket, want 75 at most", each)
 	}
@@ -123,7 +123,7 @@ func startListening(t *testing.T, program string, args ...string) (*process, str
 // outputOf runs a program that must succeed.
 func outputOf(t *testing.T, program string, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), duplexPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), duplexTimeout)
 	defer cancel()
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, program, args...)
@@ -137,24 +137,24 @@ func outputOf(t *testing.T, program string, args ...string) string {
 
 // Four clients talk to four servers. Each checks its echoes and a ping, and reports
 // subprotocol, cookie, close code and extensions.
-func TestSocketLibraries(t *testing.T) {
+func TestWebSocketLibraries(t *testing.T) {
 	full(t)
 	needPython(t, "websockets")
 	script := filepath.Join(npmProject(t, "ws"), "echo.mjs")
-	inGo := startLastingOrigin(t, false).Listener.Addr().String()
+	inGo := startLongLivedOrigin(t, false).Listener.Addr().String()
 	_, inNode := startListening(t, "node", script)
 	_, inPython := startListening(t, debianPython, "testdata/lasting/socket_echo.py")
 	for path, server := range map[string]string{"/gorilla": inGo, "/coder": inGo, "/node": inNode, "/python": inPython} {
-		n := lastingConfig{}.start(t, "http://"+server)
-		for name, talk := range map[string]func(*testing.T, string) string{
-			"gorilla": gorillaTalks,
-			"coder":   coderTalks,
+		n := longLivedConfig{}.start(t, "http://"+server)
+		for name, runClient := range map[string]func(*testing.T, string) string{
+			"gorilla": runGorillaClient,
+			"coder":   runCoderClient,
 			"node":    func(t *testing.T, url string) string { return outputOf(t, "node", script, url) },
 			"python": func(t *testing.T, url string) string {
 				return outputOf(t, debianPython, "testdata/lasting/socket_echo.py", url)
 			},
 		} {
-			direct, got := talk(t, "ws://"+server+path), talk(t, "ws://"+n.http+path)
+			direct, got := runClient(t, "ws://"+server+path), runClient(t, "ws://"+n.http+path)
 			if got != direct || !strings.HasPrefix(got, "echo a=b 3001 permessage-deflate") {
 				t.Errorf("%s to %s: %q, directly %q", name, path, got, direct)
 			}
@@ -162,7 +162,7 @@ func TestSocketLibraries(t *testing.T) {
 	}
 }
 
-func gorillaTalks(t *testing.T, url string) string {
+func runGorillaClient(t *testing.T, url string) string {
 	c, resp, err := (&gorilla.Dialer{Subprotocols: []string{"echo"}, EnableCompression: true}).Dial(url, http.Header{"Cookie": {"a=b"}})
 	noError(t, err)
 	defer c.Close()
@@ -186,7 +186,7 @@ func gorillaTalks(t *testing.T, url string) string {
 	return fmt.Sprintln(c.Subprotocol(), resp.Header.Get("Set-Cookie"), closed.Code, resp.Header.Get("Sec-WebSocket-Extensions"))
 }
 
-func coderTalks(t *testing.T, url string) string {
+func runCoderClient(t *testing.T, url string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	c, resp, err := coder.Dial(ctx, url, &coder.DialOptions{
@@ -211,7 +211,7 @@ func coderTalks(t *testing.T, url string) string {
 }
 
 // nextSocketFrame reads one WebSocket frame.
-func nextSocketFrame(r io.Reader) (frame ws.Frame, err error) {
+func readWebSocketFrame(r io.Reader) (frame ws.Frame, err error) {
 	if frame.Header, err = ws.ReadHeader(r); err == nil {
 		frame.Payload = make([]byte, min(frame.Header.Length, 16<<20))
 		_, err = io.ReadFull(r, frame.Payload)

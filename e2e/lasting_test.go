@@ -17,12 +17,12 @@ import (
 )
 
 // oneOfEach is a lasting exchange of each kind over each version of HTTP.
-type oneOfEach struct{ sockets, events, calls []*duplex }
+type longLivedSet struct{ sockets, events, calls []*duplex }
 
-func openOneOfEach(t *testing.T, n *node) (all oneOfEach) {
+func openLongLivedSet(t *testing.T, n *node) (all longLivedSet) {
 	t.Helper()
 	for _, protocol := range protocols {
-		all.sockets = append(all.sockets, openSocket(t, n, protocol, "/gorilla"))
+		all.sockets = append(all.sockets, openWebSocket(t, n, protocol, "/gorilla"))
 		all.events = append(all.events, openEvents(t, n, protocol, "/events"))
 		if protocol != "h1" {
 			all.calls = append(all.calls, openEchoCall(t, n, protocol))
@@ -31,7 +31,7 @@ func openOneOfEach(t *testing.T, n *node) (all oneOfEach) {
 	return all
 }
 
-func (all oneOfEach) stillWork(t *testing.T, o *lastingOrigin, event int) {
+func (all longLivedSet) wantWorking(t *testing.T, o *longLivedOrigin, event int) {
 	t.Helper()
 	o.publish(t, event)
 	for i := range protocols {
@@ -44,9 +44,9 @@ func (all oneOfEach) stillWork(t *testing.T, o *lastingOrigin, event int) {
 }
 
 // Lasting exchanges outlive every timeout; requests that only look like them do not.
-func TestLastingSilence(t *testing.T) {
+func TestLongLivedOutliveTimeouts(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, true)
+	o := startLongLivedOrigin(t, true)
 	o.HandleFunc("/stalls", func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, "no events")
 		w.(http.Flusher).Flush()
@@ -62,15 +62,15 @@ func TestLastingSilence(t *testing.T) {
 		<-time.After(6 * time.Second)
 		grpcEcho(w, r)
 	})
-	n := lastingConfig{
+	n := longLivedConfig{
 		server: "limits: {stall_timeout: 5s, idle_timeout: 5s, header_timeout: 5s}",
 		origin: "stall_timeout: 5s, header_timeout: 5s, events_header_timeout: 1m",
 	}.start(t, o.URL)
-	all := openOneOfEach(t, n)
+	all := openLongLivedSet(t, n)
 	for _, protocol := range protocols {
-		openSocket(t, n, protocol, "/flood") // and never read
+		openWebSocket(t, n, protocol, "/flood") // and never read
 	}
-	sideBySide(t, map[string]func(*testing.T){
+	runConcurrently(t, map[string]func(*testing.T){
 		"late header": func(t *testing.T) { openEvents(t, n, "h1", "/late/6s").wantEvents(t, "late") },
 		"late header of a call": func(t *testing.T) {
 			req := newClient(t, n, "h2").request(t, "POST", "/grpc/late", strings.NewReader(grpcMessage("x")))
@@ -85,18 +85,18 @@ func TestLastingSilence(t *testing.T) {
 				t.Errorf("a stalled response ended with %v", err)
 			}
 		},
-		"within a message, h2": func(t *testing.T) { openCall(t, n, "h2", "/grpc", "\x00\x00").wantStatus(t, "14", "stalled") },
-		"within a message, h3": func(t *testing.T) { openCall(t, n, "h3", "/grpc", "\x00\x00").wantStatus(t, "14", "stalled") },
+		"within a message, h2": func(t *testing.T) { openCall(t, n, "h2", "/grpc", "\x00\x00").wantGRPCStatus(t, "14", "stalled") },
+		"within a message, h3": func(t *testing.T) { openCall(t, n, "h3", "/grpc", "\x00\x00").wantGRPCStatus(t, "14", "stalled") },
 	})
-	awaitCount(t, n, 3, "edge_lasting", `kind="websocket"`) // the slow readers are cut
-	all.stillWork(t, o, 1)
-	if asked := o.lateAsked.Load(); asked != 2 {
-		t.Errorf("the origin was asked %d times for two late headers", asked)
+	awaitMetric(t, n, 3, "edge_lasting", `kind="websocket"`) // the slow readers are cut
+	all.wantWorking(t, o, 1)
+	if requests := o.lateRequests.Load(); requests != 2 {
+		t.Errorf("the origin was asked %d times for two late headers", requests)
 	}
 }
 
 // sideBySide runs subtests that mostly wait, all at once whatever -parallel says.
-func sideBySide(t *testing.T, tests map[string]func(*testing.T)) {
+func runConcurrently(t *testing.T, tests map[string]func(*testing.T)) {
 	var all sync.WaitGroup
 	for name, test := range tests {
 		all.Go(func() { t.Run(name, test) })
@@ -104,17 +104,17 @@ func sideBySide(t *testing.T, tests map[string]func(*testing.T)) {
 	all.Wait()
 }
 
-func TestLastingReloadAndDrain(t *testing.T) {
+func TestLongLivedReloadAndDrain(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, true)
-	n, file := startConfigured(t, lastingConfig{}.text(o.URL))
-	all := openOneOfEach(t, n)
+	o := startLongLivedOrigin(t, true)
+	n, file := startConfigured(t, longLivedConfig{}.text(o.URL))
+	all := openLongLivedSet(t, n)
 
-	other := startLastingOrigin(t, true)
-	writeFile(t, file, n.fill(lastingConfig{server: "extended_connect: false, limits: {drain_timeout: 1h}"}.text(other.URL)))
+	other := startLongLivedOrigin(t, true)
+	writeFile(t, file, n.fill(longLivedConfig{server: "extended_connect: false, limits: {drain_timeout: 1h}"}.text(other.URL)))
 	edge(t, "reload", "--data", n.data)
-	all.stillWork(t, o, 1)
-	openSocket(t, n, "h1", "/gorilla").echoFrame(t, "HTTP/1.1 has no switch")
+	all.wantWorking(t, o, 1)
+	openWebSocket(t, n, "h1", "/gorilla").echoFrame(t, "HTTP/1.1 has no switch")
 	for _, protocol := range []string{"h2", "h3"} {
 		if _, err := dialDuplex(t, n, protocol, "CONNECT", "/gorilla", ""); err == nil || !strings.Contains(strings.ToLower(err.Error()), "extended connect") {
 			t.Errorf("%s: extended CONNECT is still offered: %v", protocol, err)
@@ -122,20 +122,20 @@ func TestLastingReloadAndDrain(t *testing.T) {
 	}
 
 	edge(t, "drain", "--data", n.data)
-	all.wantTold(t)
+	all.wantDrained(t)
 	for _, call := range all.calls {
 		call.echoMessage(t, "calls go on")
 		call.closeWrite()
-		call.wantStatus(t, "0", "")
+		call.wantGRPCStatus(t, "0", "")
 	}
 	n.says(t, `"lasting":"websocket"`, `"lasting":"events"`, `"lasting":"grpc","grpc_status":0`)
 }
 
 // wantTold checks that sockets and event streams end as a drain should end them.
-func (all oneOfEach) wantTold(t *testing.T) {
+func (all longLivedSet) wantDrained(t *testing.T) {
 	t.Helper()
 	for i, protocol := range protocols {
-		frame, err := nextSocketFrame(all.sockets[i])
+		frame, err := readWebSocketFrame(all.sockets[i])
 		if code, _ := ws.ParseCloseFrameData(frame.Payload); err != nil || frame.Header.OpCode != ws.OpClose || code != ws.StatusGoingAway {
 			t.Fatalf("%s: %+v, %v; want Close 1001", protocol, frame, err)
 		}
@@ -149,68 +149,68 @@ func (all oneOfEach) wantTold(t *testing.T) {
 	}
 }
 
-func TestLastingStop(t *testing.T) {
+func TestLongLivedStop(t *testing.T) {
 	full(t)
 	t.Parallel()
-	n := lastingConfig{server: "limits: {drain_timeout: 40s}"}.start(t, startLastingOrigin(t, true).URL)
-	all := openOneOfEach(t, n)
+	n := longLivedConfig{server: "limits: {drain_timeout: 40s}"}.start(t, startLongLivedOrigin(t, true).URL)
+	all := openLongLivedSet(t, n)
 	n.signal(t, syscall.SIGTERM)
-	all.wantTold(t)
+	all.wantDrained(t)
 	for _, call := range all.calls {
-		call.wantStatus(t, "14", "shutting down")
+		call.wantGRPCStatus(t, "14", "shutting down")
 	}
 	n.says(t, `"requests_cut":0`)
 }
 
 func TestLastingLimits(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, true)
-	for refusals, config := range map[string]lastingConfig{
+	o := startLongLivedOrigin(t, true)
+	for refusals, config := range map[string]longLivedConfig{
 		"edge_requests_refused_total":       {server: "limits: {lasting: 8, handlers: 6}"},
 		"edge_origin_lasting_refused_total": {origin: "lasting: 8, connections: 1, concurrency: 1"},
 	} {
 		n := config.start(t, o.URL)
-		all := openOneOfEach(t, n)
+		all := openLongLivedSet(t, n)
 		newClient(t, n, "h1").get(t, "/").want(t, 200, ".*")
-		for _, d := range []*duplex{openSocket(t, n, "h2", "/gorilla"), openEvents(t, n, "h1", "/events")} {
+		for _, d := range []*duplex{openWebSocket(t, n, "h2", "/gorilla"), openEvents(t, n, "h1", "/events")} {
 			if d.resp.StatusCode != 503 || d.resp.Header.Get("Retry-After") == "" {
 				t.Errorf("%+v: beyond the limit: %s, %v", config, d.resp.Status, d.resp.Header)
 			}
 		}
-		openCall(t, n, "h2", "/grpc", "").wantStatus(t, "14", "")
-		awaitCount(t, n, 3, refusals)
+		openCall(t, n, "h2", "/grpc", "").wantGRPCStatus(t, "14", "")
+		awaitMetric(t, n, 3, refusals)
 		for _, d := range slices.Concat(all.sockets, all.events, all.calls) {
 			d.close()
 		}
 		for _, gauge := range []string{"edge_lasting", "edge_origin_lasting", "edge_handlers"} {
-			awaitCount(t, n, 0, gauge)
+			awaitMetric(t, n, 0, gauge)
 		}
-		openSocket(t, n, "h3", "/gorilla").echoFrame(t, "room again")
+		openWebSocket(t, n, "h3", "/gorilla").echoFrame(t, "room again")
 	}
 }
 
 // A limit that is written without lasting includes lasting exchanges.
-func TestLastingCountsInWrittenLimits(t *testing.T) {
+func TestLongLivedCountTowardExplicitLimits(t *testing.T) {
 	t.Parallel()
-	o := startLastingOrigin(t, false)
-	for _, config := range []lastingConfig{{server: "limits: {handlers: 1}"}, {origin: "connections: 1, dial_timeout: 3s"}} {
+	o := startLongLivedOrigin(t, false)
+	for _, config := range []longLivedConfig{{server: "limits: {handlers: 1}"}, {origin: "connections: 1, dial_timeout: 3s"}} {
 		n := config.start(t, o.URL)
-		openSocket(t, n, "h1", "/gorilla").echoFrame(t, "open")
+		openWebSocket(t, n, "h1", "/gorilla").echoFrame(t, "open")
 		newClient(t, n, "h1").get(t, "/").want(t, 503, ".*")
 	}
 }
 
 // One client gets 8/9 of a limit, also where no timeout would ever free its places.
-func TestLastingShareOfOneClient(t *testing.T) {
+func TestLongLivedFairSharePerClient(t *testing.T) {
 	t.Parallel()
 	const limit, share = "36", 32
-	o := startLastingOrigin(t, true)
+	o := startLongLivedOrigin(t, true)
 	var waiting atomic.Int64
 	o.HandleFunc("/unanswered/", func(_ http.ResponseWriter, r *http.Request) {
 		waiting.Add(1)
 		<-r.Context().Done()
 	})
-	n := lastingConfig{
+	n := longLivedConfig{
 		server: "limits: {lasting: " + limit + "}",
 		origin: "lasting: 1000, queue: 0, concurrency: " + limit,
 		host:   "events: {share: true}",
@@ -223,10 +223,10 @@ func TestLastingShareOfOneClient(t *testing.T) {
 		go c.Transport.RoundTrip(req.WithContext(ctx))
 	}
 	eventually(t, "the calls wait at the origin", func() bool { return waiting.Load() == share })
-	openCall(t, n, "h2", "/grpc", grpcMessage("fail")).wantStatus(t, "14", "connection_limit_reached")
-	awaitCount(t, n, 0, "edge_lasting")
+	openCall(t, n, "h2", "/grpc", grpcMessage("fail")).wantGRPCStatus(t, "14", "connection_limit_reached")
+	awaitMetric(t, n, 0, "edge_lasting")
 	hangUp()
-	awaitCount(t, n, 0, "edge_handlers")
+	awaitMetric(t, n, 0, "edge_handlers")
 
 	var last *duplex
 	for range share {
@@ -236,6 +236,6 @@ func TestLastingShareOfOneClient(t *testing.T) {
 		t.Fatalf("the last stream of the share: %s; the next: %s", last.resp.Status, beyond.resp.Status)
 	}
 	last.close()
-	awaitCount(t, n, share-1, "edge_lasting")
-	openSocket(t, n, "h1", "/gorilla").echoFrame(t, "room again")
+	awaitMetric(t, n, share-1, "edge_lasting")
+	openWebSocket(t, n, "h1", "/gorilla").echoFrame(t, "room again")
 }

@@ -22,11 +22,11 @@ import (
 	"testing"
 )
 
-func withPrograms(t *testing.T, programs ...string) {
+func requirePrograms(t *testing.T, programs ...string) {
 	t.Helper()
 	full(t)
 	for _, program := range programs {
-		sbin(t, program)
+		findSystemProgram(t, program)
 	}
 	t.Parallel()
 }
@@ -42,7 +42,7 @@ func awaitPort(t *testing.T, port string) {
 }
 
 // balancePorts starts a node with one stream for TCP and UDP, and returns its port.
-func balancePorts(t *testing.T, keys string, ports ...string) (*balancer, string) {
+func startPortBalancer(t *testing.T, keys string, ports ...string) (*balancer, string) {
 	t.Helper()
 	front := loopbackPort(t)
 	return startBalancer(t, "streams:\n  s: {listen: ['127.0.0.1:%[1]s'], udp: ['127.0.0.1:%[1]s'], endpoints: [{address: '127.0.0.1:%s'}], %s}",
@@ -63,19 +63,19 @@ func commandOutput(t *testing.T, format string, args ...any) string {
 func startCommand(t *testing.T, format string, args ...any) *process {
 	t.Helper()
 	words := strings.Fields(fmt.Sprintf(format, args...))
-	return start(t, sbin(t, words[0]), words[1:]...)
+	return start(t, findSystemProgram(t, words[0]), words[1:]...)
 }
 
 // The server speaks first; then one of two is killed, and then the other.
 func TestLayer4Mail(t *testing.T) {
-	withPrograms(t, "swaks", "aiosmtpd")
+	requirePrograms(t, "swaks", "aiosmtpd")
 	ports := []string{loopbackPort(t), loopbackPort(t)}
 	var servers []*process
 	for _, port := range ports {
 		servers = append(servers, startCommand(t, "env PYTHONUNBUFFERED=1 aiosmtpd -n -l 127.0.0.1:%s", port))
 		awaitPort(t, port)
 	}
-	b, front := balancePorts(t, "policy: round-robin, health: {type: tcp, expect: '220 ', interval: 500ms, timeout: 30s}", ports...)
+	b, front := startPortBalancer(t, "policy: round-robin, health: {type: tcp, expect: '220 ', interval: 500ms, timeout: 30s}", ports...)
 	send := func() {
 		for range ports {
 			commandOutput(t, "swaks --server 127.0.0.1:%s --helo a.test --from a@a.test --to b@b.test --body through-the-edge", front)
@@ -94,21 +94,21 @@ func TestLayer4Mail(t *testing.T) {
 }
 
 func TestLayer4SSH(t *testing.T) {
-	withPrograms(t, "sshd", "ssh")
+	requirePrograms(t, "sshd", "ssh")
 	os.Mkdir("/run/sshd", 0o755) // sshd needs it when root starts it
 	key, port := filepath.Join(t.TempDir(), "key"), loopbackPort(t)
 	run(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
 	startCommand(t, "sshd -D -e -f /dev/null -h %[1]s -oAuthorizedKeysFile=%[1]s.pub -oListenAddress=127.0.0.1:%s "+
 		"-oAuthenticationMethods=publickey -oStrictModes=no -oPidFile=none -oForceCommand=cat", key, port)
 	awaitPort(t, port)
-	b, front := balancePorts(t, "", port)
+	b, front := startPortBalancer(t, "", port)
 	b.whileReloading(t, func() {
 		ssh := exec.CommandContext(t.Context(), "ssh", "-T", "-F", "/dev/null", "-i", key, "-p", front, "-c", "aes128-gcm@openssh.com",
 			"-oIdentityAgent=none", "-oBatchMode=yes", "-oStrictHostKeyChecking=no", "-oUserKnownHostsFile=/dev/null", "127.0.0.1")
-		sent, got, said := sha256.New(), sha256.New(), new(bytes.Buffer)
-		ssh.Stdin, ssh.Stdout, ssh.Stderr = io.TeeReader(io.LimitReader(rand.NewChaCha8([32]byte{}), 1e9), sent), got, said
+		sent, got, stderr := sha256.New(), sha256.New(), new(bytes.Buffer)
+		ssh.Stdin, ssh.Stdout, ssh.Stderr = io.TeeReader(io.LimitReader(rand.NewChaCha8([32]byte{}), 1e9), sent), got, stderr
 		if err := ssh.Run(); err != nil || !bytes.Equal(sent.Sum(nil), got.Sum(nil)) {
-			t.Fatalf("1 GB did not come back as it was sent: %v\n%s", err, said)
+			t.Fatalf("1 GB did not come back as it was sent: %v\n%s", err, stderr)
 		}
 	})
 	if spliced := metric(t, b.node, `edge_stream_spliced_bytes_total{stream="s"}`); spliced < 1e9 {
@@ -118,7 +118,7 @@ func TestLayer4SSH(t *testing.T) {
 
 // The publisher's TLS passes through by name, beside curl; the subscriber's ends at the edge.
 func TestLayer4MQTT(t *testing.T) {
-	withPrograms(t, "mosquitto", "mosquitto_pub", "curl")
+	requirePrograms(t, "mosquitto", "mosquitto_pub", "curl")
 	dir, plain, secure, front := t.TempDir(), loopbackPort(t), loopbackPort(t), loopbackPort(t)
 	cert, key := selfSigned(t, dir)
 	writeFile(t, dir+"/index.html", "the site")
@@ -149,11 +149,11 @@ streams:
 }
 
 func TestLayer4Redis(t *testing.T) {
-	withPrograms(t, "redis-server", "redis-benchmark")
+	requirePrograms(t, "redis-server", "redis-benchmark")
 	port := loopbackPort(t)
 	startCommand(t, "redis-server --bind 127.0.0.1 --port %s --dir %s", port, t.TempDir())
 	awaitPort(t, port)
-	b, front := balancePorts(t, `health: {type: tcp, send: "INFO replication\r\n", expect: "role:master", interval: 100ms, timeout: 30s}, on_down: close`, port)
+	b, front := startPortBalancer(t, `health: {type: tcp, send: "INFO replication\r\n", expect: "role:master", interval: 100ms, timeout: 30s}, on_down: close`, port)
 	sent := 0
 	b.whileReloading(t, func() {
 		commandOutput(t, "redis-benchmark -p %s -n 10000 -q incr n", front)
@@ -165,9 +165,9 @@ func TestLayer4Redis(t *testing.T) {
 }
 
 func TestLayer4PostgreSQL(t *testing.T) {
-	withPrograms(t, "pg_ctlcluster", "psql")
-	programs := sure(filepath.Glob("/usr/lib/postgresql/*/bin"))[0]
-	dir, port := sure(os.MkdirTemp("", "edge-postgres-")), loopbackPort(t)
+	requirePrograms(t, "pg_ctlcluster", "psql")
+	programs := must(filepath.Glob("/usr/lib/postgresql/*/bin"))[0]
+	dir, port := must(os.MkdirTemp("", "edge-postgres-")), loopbackPort(t)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	if os.Getuid() == 0 { // PostgreSQL does not run as root
 		commandOutput(t, "chown postgres %s", dir)
@@ -176,7 +176,7 @@ func TestLayer4PostgreSQL(t *testing.T) {
 	commandOutput(t, "%s/initdb --no-sync -U postgres %s", programs, dir)
 	server := startCommand(t, "%s/postgres -D %[2]s -k %[2]s -h 127.0.0.1 -p %s", programs, dir, port)
 	server.says(t, "ready to accept")
-	b, front := balancePorts(t, "", port)
+	b, front := startPortBalancer(t, "", port)
 	b.whileReloading(t, func() {
 		if got := commandOutput(t, "psql -X -At -h 127.0.0.1 -p %s -U postgres -c select(generate_series(1,300000))", front); strings.Count(got, "\n") != 300000 {
 			t.Errorf("%d rows", strings.Count(got, "\n"))
@@ -188,7 +188,7 @@ func TestLayer4PostgreSQL(t *testing.T) {
 
 // The probe is the one in the manual.
 func TestLayer4DNS(t *testing.T) {
-	withPrograms(t, "dnsperf", "unbound")
+	requirePrograms(t, "dnsperf", "unbound")
 	dir, ports := t.TempDir(), []string{loopbackPort(t), loopbackPort(t)}
 	var server *process
 	for _, port := range ports {
@@ -197,27 +197,27 @@ func TestLayer4DNS(t *testing.T) {
 		server = startCommand(t, "unbound -d -c %s/%s", dir, port)
 		awaitPort(t, port)
 	}
-	probe := regexp.MustCompile(`(send: "hex:.*")\s+(expect: .*)`).FindSubmatch(sure(os.ReadFile("../docs/guides/streams.md")))
-	b, front := balancePorts(t, fmt.Sprintf("answers: 1, limits: {session_rate_per_prefix: 1000000}, health: {type: udp, interval: 100ms, timeout: 5s, %s, %s}", probe[1], probe[2]), ports...)
+	probe := regexp.MustCompile(`(send: "hex:.*")\s+(expect: .*)`).FindSubmatch(must(os.ReadFile("../docs/guides/streams.md")))
+	b, front := startPortBalancer(t, fmt.Sprintf("answers: 1, limits: {session_rate_per_prefix: 1000000}, health: {type: udp, interval: 100ms, timeout: 5s, %s, %s}", probe[1], probe[2]), ports...)
 	writeFile(t, dir+"/queries", "www.example.com A\n")
-	ask := func() {
+	query := func() {
 		for _, mode := range []string{"udp", "tcp"} {
 			if out := commandOutput(t, "dnsperf -m %s -s 127.0.0.1 -p %s -d %s/queries -n 2000 -c 4 -q 50 -t 20", mode, front, dir); !strings.Contains(out, "NOERROR 2000 ") {
 				t.Fatal(out)
 			}
 		}
 	}
-	b.whileReloading(t, ask)
+	b.whileReloading(t, query)
 	server.kill()
 	b.says(t, "an endpoint is down")
-	ask()
+	query()
 }
 
 func TestLayer4Syslog(t *testing.T) {
-	withPrograms(t, "logger")
+	requirePrograms(t, "logger")
 	ports, got := []string{loopbackPort(t), loopbackPort(t)}, new([2]atomic.Int64)
 	for i, port := range ports {
-		c := sure(net.ListenPacket("udp", "127.0.0.1:"+port))
+		c := must(net.ListenPacket("udp", "127.0.0.1:"+port))
 		defer c.Close()
 		go func() {
 			b := make([]byte, 2048)
@@ -226,7 +226,7 @@ func TestLayer4Syslog(t *testing.T) {
 			}
 		}()
 	}
-	b, front := balancePorts(t, "answers: 0, spread: packet", ports...)
+	b, front := startPortBalancer(t, "answers: 0, spread: packet", ports...)
 	lines, half := filepath.Join(t.TempDir(), "lines"), int64(0)
 	writeFile(t, lines, strings.Repeat("a line\n", 100))
 	b.whileReloading(t, func() {
@@ -237,9 +237,9 @@ func TestLayer4Syslog(t *testing.T) {
 }
 
 func TestLayer4Iperf(t *testing.T) {
-	withPrograms(t, "iperf3")
+	requirePrograms(t, "iperf3")
 	port := loopbackPort(t)
-	b, front := balancePorts(t, "", port)
+	b, front := startPortBalancer(t, "", port)
 	b.whileReloading(t, func() {
 		// Not --bidir: it tells its two connections apart by their order of arrival, which a
 		// proxy does not keep.
@@ -264,7 +264,7 @@ func TestLayer4Iperf(t *testing.T) {
 
 // ngtcp2 downloads over HTTP/3 while its NAT rebinds.
 func TestLayer4Ngtcp2(t *testing.T) {
-	withPrograms(t, "gtlsclient", "gtlsserver")
+	requirePrograms(t, "gtlsclient", "gtlsserver")
 	file, body := bodyFile(t, 8<<20)
 	cert, key := selfSigned(t, t.TempDir())
 	ports := []string{loopbackPort(t), loopbackPort(t)}
@@ -272,7 +272,7 @@ func TestLayer4Ngtcp2(t *testing.T) {
 		startCommand(t, "gtlsserver -q -d %s 127.0.0.1 %s %s %s", filepath.Dir(file), port, key, cert)
 		eventually(t, "gtlsserver listens", func() bool { return commandOutput(t, "ss -Huln sport = :%s", port) != "" })
 	}
-	b, front := balancePorts(t, "quic: true, policy: round-robin", ports...)
+	b, front := startPortBalancer(t, "quic: true, policy: round-robin", ports...)
 	b.whileReloading(t, func() {
 		nat := startNAT(t, "127.0.0.1:"+front, func(i int) bool { return i == 30 })
 		if _, got := gtlsclient(t, &node{https: nat}, "/"+filepath.Base(file), "-q"); got != string(body) {
@@ -303,7 +303,7 @@ setInterval(async () => (await viewer.getStats()).forEach(s => s.framesDecoded &
 </script>`
 
 func TestLayer4WebRTC(t *testing.T) {
-	withPrograms(t, "chromium")
+	requirePrograms(t, "chromium")
 	lan := newLAN(t)
 	front, desk := lan.machine(t, "10.0.0.1/8"), lan.machine(t, "10.0.0.2/8")
 	var port, frames atomic.Int64
@@ -320,7 +320,7 @@ func TestLayer4WebRTC(t *testing.T) {
 		}
 	})}
 	defer page.Close()
-	desk.in(t, func() { go page.Serve(sure(net.Listen("tcp", "127.0.0.1:80"))) })
+	desk.inNamespace(t, func() { go page.Serve(must(net.Listen("tcp", "127.0.0.1:80"))) })
 	startGroup(t, strings.Fields("ip netns exec "+desk.name+" chromium --headless --no-sandbox --disable-gpu --no-first-run --no-proxy-server "+
 		"--disable-background-networking --disable-component-update --disable-sync --use-fake-device-for-media-stream --use-fake-ui-for-media-stream "+
 		"--user-data-dir="+t.TempDir()+" http://127.0.0.1/")...)

@@ -83,7 +83,7 @@ func (b *balancer) whileReloading(t *testing.T, step func()) {
 }
 
 // sure returns v, for steps of a test's setup that do not fail.
-func sure[T any](v T, err error) T {
+func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
 	}
@@ -108,7 +108,7 @@ func serveLines(t *testing.T, ln net.Listener, begin func(net.Conn) (net.Conn, s
 }
 
 // askLine sends a line and returns the prefix of the answer, or the error.
-func askLine(c net.Conn, wait time.Duration) string {
+func pingLine(c net.Conn, wait time.Duration) string {
 	c.SetDeadline(time.Now().Add(wait))
 	io.WriteString(c, "ping\n")
 	line, err := bufio.NewReader(c).ReadString('\n')
@@ -118,9 +118,9 @@ func askLine(c net.Conn, wait time.Duration) string {
 	return strings.TrimSuffix(line, " ping\n")
 }
 
-func wantAnswerFrom(t *testing.T, c net.Conn, want string) {
+func wantReplyFrom(t *testing.T, c net.Conn, want string) {
 	t.Helper()
-	if got := askLine(c, patience); got != want {
+	if got := pingLine(c, patience); got != want {
 		t.Fatalf("got %q, want an answer from %q", got, want)
 	}
 }
@@ -147,9 +147,9 @@ func (f *fragmentedHello) Write(p []byte) (int, error) {
 // Sites and streams share the HTTPS port, behind a proxy, until the node has stopped.
 func TestLayer4Names(t *testing.T) {
 	t.Parallel()
-	own := &tls.Config{Certificates: []tls.Certificate{sure(tls.LoadX509KeyPair(selfSigned(t, t.TempDir())))}, NextProtos: []string{"acme-tls/1"}}
-	behind := func(secure bool) string {
-		return serveLines(t, sure(net.Listen("tcp", "127.0.0.1:0")), func(c net.Conn) (net.Conn, string) {
+	own := &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(selfSigned(t, t.TempDir())))}, NextProtos: []string{"acme-tls/1"}}
+	startBackend := func(secure bool) string {
+		return serveLines(t, must(net.Listen("tcp", "127.0.0.1:0")), func(c net.Conn) (net.Conn, string) {
 			h, _ := proxyproto.Read(c)
 			if secure {
 				c = tls.Server(c, own)
@@ -163,9 +163,9 @@ hosts: [{names: [www.example.test, '*'], origin: files}]
 streams:
   passed: {names: ['*.example.test'], endpoints: [{address: '%s'}], proxy_protocol: v1}
   decrypted: {names: [mqtt.example.test], tls: true, alpn: [mqtt], endpoints: [{address: '%s'}], proxy_protocol: v2, log: true}`,
-		t.TempDir(), behind(true), behind(false))
+		t.TempDir(), startBackend(true), startBackend(false))
 	dial := func(name, protocol string, records int) *tls.Conn {
-		raw := sure(net.Dial("tcp", b.https))
+		raw := must(net.Dial("tcp", b.https))
 		raw.SetDeadline(time.Now().Add(patience))
 		io.WriteString(raw, "PROXY TCP4 192.0.2.7 192.0.2.1 8000 443\r\n")
 		config := trust(t, b.node)
@@ -188,18 +188,18 @@ streams:
 		t.Errorf("a stream's name on a site's connection: %s", got)
 	}
 	reused.Close()
-	talk := func() {
+	pingAll := func() {
 		for _, c := range sessions {
-			wantAnswerFrom(t, c, "192.0.2.7:8000")
+			wantReplyFrom(t, c, "192.0.2.7:8000")
 		}
 	}
-	b.whileReloading(t, talk)
+	b.whileReloading(t, pingAll)
 	if shown := edge(t, "streams", "--data", b.data); !strings.Contains(shown, "passed: least-connections, 3 of 10000 sessions open") {
 		t.Errorf("edge streams:\n%s", shown)
 	}
 	b.signal(t, syscall.SIGTERM)
 	b.says(t, "drain begins")
-	talk()
+	pingAll()
 	for _, c := range sessions {
 		io.WriteString(c, "last") // answered only after the half close
 		c.CloseWrite()
@@ -217,7 +217,7 @@ streams:
 // startNAT relays one client's datagrams. It moves to a new outside port, and closes the
 // old one, before each datagram for which rebind says so.
 func startNAT(t *testing.T, to string, rebind func(datagram int) bool) string {
-	inside := sure(net.ListenPacket("udp", "127.0.0.1:0"))
+	inside := must(net.ListenPacket("udp", "127.0.0.1:0"))
 	t.Cleanup(func() { inside.Close() })
 	go func() {
 		var outside net.Conn
@@ -227,7 +227,7 @@ func startNAT(t *testing.T, to string, rebind func(datagram int) bool) string {
 				return
 			}
 			if i == 0 || rebind(i) {
-				next := sure(net.Dial("udp", to))
+				next := must(net.Dial("udp", to))
 				context.AfterFunc(t.Context(), func() { next.Close() })
 				if outside != nil {
 					outside.Close()
@@ -248,10 +248,10 @@ func startNAT(t *testing.T, to string, rebind func(datagram int) bool) string {
 
 func TestLayer4QUICRebinding(t *testing.T) {
 	t.Parallel()
-	config := &tls.Config{Certificates: []tls.Certificate{sure(tls.LoadX509KeyPair(selfSigned(t, t.TempDir())))}, NextProtos: []string{"echo"}, InsecureSkipVerify: true}
+	config := &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(selfSigned(t, t.TempDir())))}, NextProtos: []string{"echo"}, InsecureSkipVerify: true}
 	slow := &quic.Config{HandshakeIdleTimeout: patience}
 	server := func() net.Addr {
-		ln := sure(quic.ListenAddr("127.0.0.1:0", config, slow))
+		ln := must(quic.ListenAddr("127.0.0.1:0", config, slow))
 		t.Cleanup(func() { ln.Close() })
 		go func() {
 			if c, err := ln.Accept(t.Context()); err == nil {
@@ -264,9 +264,9 @@ func TestLayer4QUICRebinding(t *testing.T) {
 	}
 	front := address(t)
 	b := startBalancer(t, "streams:\n  quic: {udp: ['%s'], quic: true, policy: round-robin, endpoints: [{address: '%s'}, {address: '%s'}]}", front, server(), server())
-	c := sure(quic.DialAddr(t.Context(), startNAT(t, front, func(i int) bool { return i == 100 }), config, slow))
+	c := must(quic.DialAddr(t.Context(), startNAT(t, front, func(i int) bool { return i == 100 }), config, slow))
 	defer c.CloseWithError(0, "")
-	s := sure(c.OpenStream())
+	s := must(c.OpenStream())
 	b.whileReloading(t, func() {
 		for range 200 {
 			s.Write([]byte{1})
@@ -281,15 +281,15 @@ func TestLayer4QUICRebinding(t *testing.T) {
 }
 
 // An endpoint loses its cable, so nothing tells the edge but silence.
-func TestLayer4EndpointCut(t *testing.T) {
+func TestLayer4EndpointUnplugged(t *testing.T) {
 	full(t)
 	t.Parallel()
 	lan := newLAN(t)
 	front, primary, standby := lan.machine(t, "10.0.0.1/8"), lan.machine(t, "10.0.0.2/8"), lan.machine(t, "10.0.0.3/8")
 	for name, m := range map[string]*machine{"primary": primary, "standby": standby} {
-		m.in(t, func() {
-			serveLines(t, sure(net.Listen("tcp", ":7")), func(c net.Conn) (net.Conn, string) { return c, name })
-			c := sure(net.ListenPacket("udp", ":7"))
+		m.inNamespace(t, func() {
+			serveLines(t, must(net.Listen("tcp", ":7")), func(c net.Conn) (net.Conn, string) { return c, name })
+			c := must(net.ListenPacket("udp", ":7"))
 			t.Cleanup(func() { c.Close() })
 			go func() {
 				b := make([]byte, 100)
@@ -303,9 +303,9 @@ func TestLayer4EndpointCut(t *testing.T) {
   probed: {listen: [':7'], udp: [':7'], %[1]s, on_down: close, health: {type: udp, send: ping, expect: ping, interval: 100ms, fall: 2}}
   plain: {listen: [':8'], %[1]s, dial_timeout: 5s}`, "endpoints: [{address: '10.0.0.2:7'}, {address: '10.0.0.3:7', priority: 1}]")
 	dial := func(network, port, want string) net.Conn {
-		c := sure(standby.dial(t.Context(), network, "10.0.0.1:"+port))
+		c := must(standby.dial(t.Context(), network, "10.0.0.1:"+port))
 		t.Cleanup(func() { c.Close() })
-		wantAnswerFrom(t, c, want)
+		wantReplyFrom(t, c, want)
 		return c
 	}
 	closed, moved, kept := dial("tcp", "7", "primary"), dial("udp", "7", "primary"), dial("tcp", "8", "primary")
@@ -314,7 +314,7 @@ func TestLayer4EndpointCut(t *testing.T) {
 	if _, err := closed.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("with on_down: close: %v, want a reset", err)
 	}
-	eventually(t, "the UDP session moves", func() bool { return askLine(moved, time.Second) == "standby" })
+	eventually(t, "the UDP session moves", func() bool { return pingLine(moved, time.Second) == "standby" })
 	primary.plug(t)
-	wantAnswerFrom(t, kept, "primary")
+	wantReplyFrom(t, kept, "primary")
 }

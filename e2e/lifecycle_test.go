@@ -62,7 +62,7 @@ func TestOriginDown(t *testing.T) {
 	stale := respond("body", "stale", "header", "Cache-Control:max-age=1, stale-if-error=600")
 	strict := respond("body", "strict", "header", "Cache-Control:max-age=1, must-revalidate, stale-if-error=600")
 	for _, target := range []string{fresh, stale, strict} {
-		c.get(t, target).want(t, 200, soonStale)
+		c.get(t, target).want(t, 200, missMaybeStale)
 	}
 	eventually(t, "they are stale", func() bool {
 		return strings.Contains(c.get(t, stale).Header.Get("Cache-Status"), "fwd=stale") &&
@@ -138,13 +138,13 @@ func TestRaceBuild(t *testing.T) {
 	if code := n.wait(t); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
-	if said := n.output.String(); strings.Contains(said, "DATA RACE") {
-		t.Errorf("the race detector says:\n%s", said[strings.Index(said, "DATA RACE"):])
+	if logs := n.output.String(); strings.Contains(logs, "DATA RACE") {
+		t.Errorf("the race detector says:\n%s", logs[strings.Index(logs, "DATA RACE"):])
 	}
 }
 
 // Two nodes cannot share a data directory, nor a port; both say so and end.
-func TestRefusedStart(t *testing.T) {
+func TestStartFailsIfPortOrDataInUse(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, tt := range []struct{ name, http, data, want string }{
 		{"port taken", n.http, t.TempDir(), n.http},

@@ -34,7 +34,7 @@ const (
 	caFailuresMax = 5
 )
 
-type internet struct {
+type fakeInternet struct {
 	*machine
 	t         *testing.T
 	roots     string // in PEM
@@ -45,16 +45,16 @@ type internet struct {
 	zone []dns.RR // example.com
 }
 
-func newInternet(t *testing.T) *internet {
+func newFakeInternet(t *testing.T) *fakeInternet {
 	t.Helper()
 	for _, program := range []string{"openssl", "curl", "dig"} {
 		need(t, program)
 	}
-	in := &internet{t: t, machine: newLAN(t).machine(t, ansibleOrigin+"/8")}
-	connect(t, in.machine, oldServer)
+	in := &fakeInternet{t: t, machine: newLAN(t).machine(t, ansibleOrigin+"/8")}
+	addPublicAddress(t, in.machine, oldServer)
 	in.setRecords(oldRecord + "\norigin.example.com. 60 IN A " + oldServer + "\nca.example.com. 60 IN A " + oldServer)
-	in.in(t, func() {
-		for _, server := range []*dns.Server{{Listener: sure(net.Listen("tcp", liveResolver))}, {PacketConn: sure(net.ListenPacket("udp", liveResolver))}} {
+	in.inNamespace(t, func() {
+		for _, server := range []*dns.Server{{Listener: must(net.Listen("tcp", liveResolver))}, {PacketConn: must(net.ListenPacket("udp", liveResolver))}} {
 			server.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) { w.WriteMsg(in.resolve(query)) })
 			go server.ActivateAndServe()
 			t.Cleanup(func() { server.Shutdown() })
@@ -65,7 +65,7 @@ func newInternet(t *testing.T) *internet {
 		"-addext", "subjectAltName=DNS:origin.example.com,DNS:www.example.com,DNS:ca.example.com", "-keyout", key, "-out", cert)
 	serve := func(port string, handler http.HandlerFunc) *http.Server {
 		server := &http.Server{Handler: handler, ErrorLog: log.New(io.Discard, "", 0)}
-		in.in(t, func() { go server.ServeTLS(sure(net.Listen("tcp", oldServer+port)), cert, key) })
+		in.inNamespace(t, func() { go server.ServeTLS(must(net.Listen("tcp", oldServer+port)), cert, key) })
 		t.Cleanup(func() { server.Close() })
 		return server
 	}
@@ -83,21 +83,21 @@ func newInternet(t *testing.T) *internet {
 }
 
 // connect gives a machine a public address, and a route to the others on its switch.
-func connect(t *testing.T, m *machine, public string) {
+func addPublicAddress(t *testing.T, m *machine, public string) {
 	m.address(t, public+"/32")
 	ip(t, "-n", m.name, "route", "add", "default", "dev", "eth0", "src", public)
 }
 
 // join makes a server use the resolver and trust the certificates.
-func (in *internet) join(b *booted, public string) {
-	connect(in.t, b.machine, public)
+func (in *fakeInternet) addServer(b *bootedMachine, public string) {
+	addPublicAddress(in.t, b.machine, public)
 	m := &manual{b: b}
-	m.says(in.t, "/", "rm -f /etc/resolv.conf; echo nameserver "+ansibleOrigin+" >/etc/resolv.conf")
-	m.file(in.t, "/etc/ssl/certs/ca-certificates.crt", in.roots)
+	m.run(in.t, "/", "rm -f /etc/resolv.conf; echo nameserver "+ansibleOrigin+" >/etc/resolv.conf")
+	m.writeFile(in.t, "/etc/ssl/certs/ca-certificates.crt", in.roots)
 }
 
 // startCA starts pebble, and returns its root and a handler that is as slow and strict as a public CA.
-func (in *internet) startCA() (http.HandlerFunc, string) {
+func (in *fakeInternet) startCA() (http.HandlerFunc, string) {
 	const listen, management = "127.0.0.1:14000", "127.0.0.1:15000"
 	in.pebble = in.start(in.t, "env", pebbleCommand(in.t, liveResolver, longLifetime, map[string]any{
 		"listenAddress": listen, "managementListenAddress": management, "httpPort": 80, "tlsPort": 443,
@@ -109,7 +109,7 @@ func (in *internet) startCA() (http.HandlerFunc, string) {
 			resp, err := client.Get("https://" + url)
 			if err == nil {
 				defer resp.Body.Close()
-				root = string(sure(io.ReadAll(resp.Body)))
+				root = string(must(io.ReadAll(resp.Body)))
 			}
 			return err == nil
 		})
@@ -127,31 +127,31 @@ func (in *internet) startCA() (http.HandlerFunc, string) {
 	}, root
 }
 
-func (in *internet) failedValidations() int {
+func (in *fakeInternet) failedValidations() int {
 	return strings.Count(in.pebble.output.String(), "set INVALID by completed challenge")
 }
 
 // setRecords replaces all records of the names in the lines of a zone file.
-func (in *internet) setRecords(text string) {
+func (in *fakeInternet) setRecords(text string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	var added []dns.RR
 	for line := range strings.Lines(text) {
-		rr := sure(dns.NewRR(line))
+		rr := must(dns.NewRR(line))
 		in.zone = slices.DeleteFunc(in.zone, func(old dns.RR) bool { return old.Header().Name == rr.Header().Name })
 		added = append(added, rr)
 	}
 	in.zone = append(in.zone, added...)
 }
 
-func (in *internet) records(match func(*dns.RR_Header) bool) []dns.RR {
+func (in *fakeInternet) records(match func(*dns.RR_Header) bool) []dns.RR {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(in.zone), func(rr dns.RR) bool { return !match(rr.Header()) })
 }
 
 // resolve follows a CNAME and a delegation. It caches nothing.
-func (in *internet) resolve(query *dns.Msg) *dns.Msg {
+func (in *fakeInternet) resolve(query *dns.Msg) *dns.Msg {
 	q, reply := query.Question[0], new(dns.Msg).SetReply(query)
 	reply.RecursionAvailable = true
 	reply.Answer = in.records(func(h *dns.RR_Header) bool {
@@ -177,7 +177,7 @@ func (in *internet) resolve(query *dns.Msg) *dns.Msg {
 }
 
 // query fails the test if the answer has a private address.
-func (in *internet) query(query *dns.Msg, server string) (*dns.Msg, error) {
+func (in *fakeInternet) query(query *dns.Msg, server string) (*dns.Msg, error) {
 	conn, err := in.dial(context.Background(), "udp", server+":53")
 	if err != nil {
 		return nil, err
@@ -197,7 +197,7 @@ func (in *internet) query(query *dns.Msg, server string) (*dns.Msg, error) {
 
 // visitors request https://www.example.com/ until the test ends, each time with a new lookup and
 // handshake. No request may fail. They count the responses of the old server and of edge.
-func (in *internet) visitors(t *testing.T) (fromOld, fromEdge *atomic.Int64) {
+func (in *fakeInternet) startVisitors(t *testing.T) (fromOld, fromEdge *atomic.Int64) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(in.roots))
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {

@@ -27,19 +27,19 @@ var liveTranscripts = []string{goLivePage, threeServersPage, monitoringPage}
 
 var (
 	// settling matches the commands that a reader can repeat until their output is as shown.
-	settling      = regexp.MustCompile(`^(dig|promtool|edge nodes|edge certs$)`)
-	onWorkstation = regexp.MustCompile(`^(ansible-playbook|echo|prometheus|promtool) `)
-	withTestCA    = strings.NewReplacer("acme: {", `acme: {ca: "`+liveCA+`", `)
+	retryableLiveCommand = regexp.MustCompile(`^(dig|promtool|edge nodes|edge certs$)`)
+	onWorkstation        = regexp.MustCompile(`^(ansible-playbook|echo|prometheus|promtool) `)
+	withTestCA           = strings.NewReplacer("acme: {", `acme: {ca: "`+liveCA+`", `)
 )
 
 // liveReader follows pages with a server and, if there is a fleet, a workstation.
-type liveReader struct {
-	in     *internet
-	server *booted
+type tutorialRunner struct {
+	in     *fakeInternet
+	server *bootedMachine
 	fleet  *ansibleFleet
 }
 
-func (r *liveReader) follow(t *testing.T, text string) {
+func (r *tutorialRunner) follow(t *testing.T, text string) {
 	t.Helper()
 	blocks := fencedBlock.FindAllStringSubmatch(withTestCA.Replace(text), -1)
 	if len(blocks) == 0 {
@@ -71,7 +71,7 @@ func (r *liveReader) follow(t *testing.T, text string) {
 }
 
 // patch edits the server's configuration. Empty lines separate the changes.
-func (r *liveReader) patch(t *testing.T, diff string) {
+func (r *tutorialRunner) patch(t *testing.T, diff string) {
 	t.Helper()
 	path := r.server.path("/etc/edge/edge.yaml")
 	text := readText(t, path)
@@ -89,7 +89,7 @@ func (r *liveReader) patch(t *testing.T, diff string) {
 }
 
 // expect runs a command, which must succeed and print the lines shown.
-func (r *liveReader) expect(t *testing.T, command, shown string) {
+func (r *tutorialRunner) expect(t *testing.T, command, shown string) {
 	t.Helper()
 	if background, ok := strings.CutSuffix(command, " &"); ok {
 		r.fleet.control.start(t, "sh", "-c", `cd "$0"; exec `+background, r.fleet.dir)
@@ -108,7 +108,7 @@ func (r *liveReader) expect(t *testing.T, command, shown string) {
 		}
 		output, err := cmd.CombinedOutput()
 		out, ok = string(output), err == nil && shownOutput(shown).Match(output)
-		if ok || !settling.MatchString(command) {
+		if ok || !retryableLiveCommand.MatchString(command) {
 			return true
 		}
 		<-time.After(time.Second)
@@ -132,7 +132,7 @@ func sections(t *testing.T, page string) map[string]string {
 	return all
 }
 
-func (r *liveReader) logOnFailure(t *testing.T) {
+func (r *tutorialRunner) logOnFailure(t *testing.T) {
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := r.server.command("/", "journalctl --no-pager -n 30 -u edge -g '^[^{]|level'").CombinedOutput()
@@ -144,9 +144,9 @@ func (r *liveReader) logOnFailure(t *testing.T) {
 func TestTutorialGoLive(t *testing.T) {
 	full(t)
 	t.Parallel()
-	in := newInternet(t)
-	r := &liveReader{in: in, server: boot(t, in.lan.machine(t, "10.0.0.5/8"))}
-	in.join(r.server, "192.0.2.10")
+	in := newFakeInternet(t)
+	r := &tutorialRunner{in: in, server: boot(t, in.lan.machine(t, "10.0.0.5/8"))}
+	in.addServer(r.server, "192.0.2.10")
 	r.logOnFailure(t)
 	ran(t, "sh", "-ec", `cp "$0"/*.deb "$1"`, builtPackages(t, "v1.2.3"), r.server.path("/srv"))
 	r.expect(t, "dpkg --install /srv/edge_*.deb", "")
@@ -183,17 +183,17 @@ func TestTutorialThreeServers(t *testing.T) {
 	for _, host := range hosts {
 		nodes = append(nodes, &ansibleNode{name: host[1], address: host[2]})
 	}
-	in := newInternet(t)
+	in := newFakeInternet(t)
 	f := newAnsibleFleet(t, in.machine, nodes)
 	for i, n := range nodes {
-		in.join(n.booted, hosts[i][3])
+		in.addServer(n.bootedMachine, hosts[i][3])
 	}
 	ran(t, "sh", "-ec", `cp "$0"/*.deb "$1"`, builtPackages(t, "v1.2.3"), f.dir)
 	ran(t, "sh", "-ec", `mkdir "$0/group_vars"; echo 'edge_canary_seconds: 0.5' >"$0/group_vars/edge.yaml"`, f.dir)
-	r := &liveReader{in: in, server: nodes[0].booted, fleet: f}
+	r := &tutorialRunner{in: in, server: nodes[0].bootedMachine, fleet: f}
 	r.logOnFailure(t)
 
-	fromOld, fromEdge := in.visitors(t)
+	fromOld, fromEdge := in.startVisitors(t)
 	r.follow(t, readText(t, threeServersPage))
 	eventually(t, "visitors reach edge", func() bool { return fromEdge.Load() >= 20 })
 	if issued := strings.Count(in.pebble.output.String(), "Issued certificate"); issued != 1 || in.failedValidations() != 0 {
@@ -206,7 +206,7 @@ func TestTutorialThreeServers(t *testing.T) {
 		})
 	}
 
-	r.openToPrometheus(t)
+	r.followMonitoringGuide(t)
 
 	in.setRecords(oldRecord)
 	before := fromOld.Load()
@@ -214,7 +214,7 @@ func TestTutorialThreeServers(t *testing.T) {
 }
 
 // openToPrometheus follows the monitoring guide while the nodes serve visitors.
-func (r *liveReader) openToPrometheus(t *testing.T) {
+func (r *tutorialRunner) followMonitoringGuide(t *testing.T) {
 	f, section := r.fleet, sections(t, monitoringPage)["Prometheus for a cluster"]
 	const scopes = `edge token list | grep -oP '^(admin.token|operator) +active +\K\S+( \S+)*'`
 	tokens, scopesBefore := f.onAll(t, "cat /var/lib/edge/admin.token"), f.nodes[0].sh(t, scopes)
@@ -230,9 +230,9 @@ func (r *liveReader) openToPrometheus(t *testing.T) {
 		r.expect(t, `promtool query instant http://127.0.0.1:9090 'count(edge_node_info{instance="`+n.name+`",node="`+n.name+`"})'`, "{} => 1 ...")
 	}
 	wantAll(t, f.nodes[0].sh(t, scopes), "^"+regexp.QuoteMeta(scopesBefore)+"$")
-	wantAll(t, string(sure(f.onControl(t.Context(), "curl -fs http://127.0.0.1:9090/api/v1/rules").Output())), "edge:requests:rate5m", `"type":"alerting"`)
+	wantAll(t, string(must(f.onControl(t.Context(), "curl -fs http://127.0.0.1:9090/api/v1/rules").Output())), "edge:requests:rate5m", `"type":"alerting"`)
 	token := filepath.Join(f.dir, "prometheus/edge.token")
-	if mode := sure(os.Stat(token)).Mode(); mode != 0o600 {
+	if mode := must(os.Stat(token)).Mode(); mode != 0o600 {
 		t.Errorf("the token has the mode %v", mode)
 	}
 	wantAll(t, f.nodes[0].sh(t, "EDGE_TOKEN="+strings.TrimSpace(readText(t, token))+" edge reload 2>&1 || true"), "lacks the scope config")

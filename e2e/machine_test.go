@@ -40,13 +40,13 @@ exec /usr/lib/systemd/systemd --unit=basic.target --log-target=null --show-statu
 `
 
 // booted is a machine that runs.
-type booted struct {
+type bootedMachine struct {
 	*machine
-	process int // the number of its first process here
+	pid int // the number of its first process here
 }
 
 // boot starts systemd on a machine of a network.
-func boot(t *testing.T, m *machine) *booted {
+func boot(t *testing.T, m *machine) *bootedMachine {
 	t.Helper()
 	need(t, "unshare")
 	need(t, "systemctl")
@@ -56,7 +56,7 @@ func boot(t *testing.T, m *machine) *booted {
 	p := start(t, "sh", "-ec", `echo $$ >"$0/cgroup.procs"; exec "$@"`, machineControlGroup(t, m), "ip", "netns", "exec", m.name,
 		"env", "container=other", "unshare", "--mount", "--uts", "--ipc", "--pid", "--cgroup", "--fork", "--kill-child",
 		"sh", "-c", bootScript, "boot", t.TempDir())
-	b := &booted{machine: m}
+	b := &bootedMachine{machine: m}
 	eventually(t, "systemd runs on the machine", func() bool {
 		if !p.running() {
 			t.Skipf("SKIPPED: no machine can be booted here: %s", tail(p.output.String(), 3))
@@ -65,12 +65,12 @@ func boot(t *testing.T, m *machine) *booted {
 		if err != nil {
 			return false
 		}
-		if _, err := fmt.Sscan(string(children), &b.process); err != nil {
+		if _, err := fmt.Sscan(string(children), &b.pid); err != nil {
 			return false
 		}
 		out, _ := b.command("", "systemctl is-system-running").CombinedOutput()
-		said := strings.TrimSpace(string(out))
-		return said == "running" || said == "degraded"
+		state := strings.TrimSpace(string(out))
+		return state == "running" || state == "degraded"
 	})
 	return b
 }
@@ -97,9 +97,9 @@ func machineControlGroup(t *testing.T, m *machine) string {
 
 // command is one that a shell runs on the machine, in a directory of it. It stops at
 // the first command that fails.
-func (b *booted) command(dir, script string) *exec.Cmd {
+func (b *bootedMachine) command(dir, script string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*patience)
-	cmd := exec.CommandContext(ctx, "nsenter", "-t", fmt.Sprint(b.process), "-a", "--wd="+b.path(dir), "bash", "-euo", "pipefail", "-c", script)
+	cmd := exec.CommandContext(ctx, "nsenter", "-t", fmt.Sprint(b.pid), "-a", "--wd="+b.path(dir), "bash", "-euo", "pipefail", "-c", script)
 	cmd.WaitDelay = time.Second
 	cmd.Cancel = func() error { defer cancel(); return cmd.Process.Kill() }
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8"}
@@ -107,6 +107,6 @@ func (b *booted) command(dir, script string) *exec.Cmd {
 }
 
 // path is that of one of the machine's files, seen from here.
-func (b *booted) path(name string) string {
-	return filepath.Join(fmt.Sprintf("/proc/%d/root", b.process), name)
+func (b *bootedMachine) path(name string) string {
+	return filepath.Join(fmt.Sprintf("/proc/%d/root", b.pid), name)
 }

@@ -14,18 +14,18 @@ import (
 
 // manual holds what docs/ tells a reader to type.
 type manual struct {
-	blocks []*block
-	b      *booted
+	blocks []*docBlock
+	b      *bootedMachine
 }
 
 // block is commands that a document shows together.
-type block struct {
+type docBlock struct {
 	doc, text string
-	typed     bool
+	covered   bool
 }
 
 // shellWords are what a line of a document begins with where it is to be typed.
-var shellWords = regexp.MustCompile(`^(\$ |(edge|curl|openssl|chmod|chown|dig|tar|install|docker|kubectl|systemctl|generate-urls) )`)
+var shellCommandStart = regexp.MustCompile(`^(\$ |(edge|curl|openssl|chmod|chown|dig|tar|install|docker|kubectl|systemctl|generate-urls) )`)
 
 // readManual finds the commands in docs/: fences of sh, and what is indented.
 func readManual(t *testing.T) *manual {
@@ -40,7 +40,7 @@ func readManual(t *testing.T) *manual {
 		fence, blank := "", true
 		end := func(isShell bool) {
 			if text.Len() > 0 && isShell {
-				m.blocks = append(m.blocks, &block{doc: filepath.Base(file), text: text.String()})
+				m.blocks = append(m.blocks, &docBlock{doc: filepath.Base(file), text: text.String()})
 			}
 			text.Reset()
 		}
@@ -51,7 +51,7 @@ func readManual(t *testing.T) *manual {
 				fence = strings.TrimSpace(line)
 			case strings.HasPrefix(line, "```"):
 				transcript := fence == "```console" && (slices.Contains(transcripts, file) || slices.Contains(liveTranscripts, file)) // other tests run it
-				if fence != "```sh" && !transcript && shellWords.MatchString(text.String()) {
+				if fence != "```sh" && !transcript && shellCommandStart.MatchString(text.String()) {
 					t.Errorf("%s: commands in a block that is not of sh: %s", file, text.String())
 				}
 				end(fence == "```sh")
@@ -61,18 +61,18 @@ func readManual(t *testing.T) *manual {
 			case indented && (blank || text.Len() > 0):
 				text.WriteString(line[4:])
 			default:
-				end(shellWords.MatchString(text.String()))
+				end(shellCommandStart.MatchString(text.String()))
 			}
 			blank = strings.TrimSpace(line) == ""
 		}
-		end(shellWords.MatchString(text.String()))
+		end(shellCommandStart.MatchString(text.String()))
 	}
 	return m
 }
 
 // typed runs the block of a document that has these words, in a directory of the
 // machine, and returns what it says. Names that stand for something are replaced.
-func (m *manual) typed(t *testing.T, doc, words, dir string, replace ...string) string {
+func (m *manual) runBlock(t *testing.T, doc, words, dir string, replace ...string) string {
 	t.Helper()
 	text := m.take(t, doc, words)
 	if strings.HasPrefix(text, "$ ") {
@@ -84,13 +84,13 @@ func (m *manual) typed(t *testing.T, doc, words, dir string, replace ...string) 
 		}
 		text = commands.String()
 	}
-	return m.says(t, dir, strings.NewReplacer(replace...).Replace(text))
+	return m.run(t, dir, strings.NewReplacer(replace...).Replace(text))
 }
 
 // take returns such a block, which is then taken for done.
 func (m *manual) take(t *testing.T, doc, words string) string {
 	t.Helper()
-	var found *block
+	var found *docBlock
 	for _, b := range m.blocks {
 		if b.doc == doc && strings.Contains(b.text, words) {
 			if found != nil {
@@ -102,12 +102,12 @@ func (m *manual) take(t *testing.T, doc, words string) string {
 	if found == nil {
 		t.Fatalf("%s: no block has %q", doc, words)
 	}
-	found.typed = true
+	found.covered = true
 	return found.text
 }
 
 // says runs commands on the machine, which must succeed.
-func (m *manual) says(t *testing.T, dir, script string) string {
+func (m *manual) run(t *testing.T, dir, script string) string {
 	t.Helper()
 	out, err := m.b.command(dir, script).CombinedOutput()
 	if err != nil {
@@ -117,7 +117,7 @@ func (m *manual) says(t *testing.T, dir, script string) string {
 }
 
 // file writes one of the machine's files, or with >> before its name appends.
-func (m *manual) file(t *testing.T, name, text string) {
+func (m *manual) writeFile(t *testing.T, name, text string) {
 	t.Helper()
 	name, appended := strings.CutPrefix(name, ">>")
 	if appended {
@@ -130,7 +130,7 @@ func (m *manual) file(t *testing.T, name, text string) {
 }
 
 // yaml returns the block of yaml in a document that has these words.
-func yamlOf(t *testing.T, doc, words string) string {
+func yamlFromGuide(t *testing.T, doc, words string) string {
 	t.Helper()
 	for _, part := range strings.Split(readText(t, "../docs/guides/"+doc), "\n\n") {
 		if text, fenced := strings.CutPrefix(part, "```yaml\n"); fenced && strings.Contains(part, words) {
@@ -144,11 +144,11 @@ func yamlOf(t *testing.T, doc, words string) string {
 	return ""
 }
 
-func wantAll(t *testing.T, said string, want ...string) {
+func wantAll(t *testing.T, text string, want ...string) {
 	t.Helper()
 	for _, w := range want {
-		if !regexp.MustCompile(w).MatchString(said) {
-			t.Errorf("no %q in:\n%s", w, said)
+		if !regexp.MustCompile(w).MatchString(text) {
+			t.Errorf("no %q in:\n%s", w, text)
 		}
 	}
 }
@@ -163,7 +163,7 @@ func TestManual(t *testing.T) {
 	lan := newLAN(t)
 	source := m.makePackages(t)
 	m.b = boot(t, lan.machine(t, "10.0.0.5/8"))
-	m.furnish(t, source, lan.machine(t, "10.0.0.9/8"))
+	m.provision(t, source, lan.machine(t, "10.0.0.9/8"))
 	for _, part := range []struct {
 		name string
 		run  func(*testing.T)
@@ -172,21 +172,21 @@ func TestManual(t *testing.T) {
 		{"dns", m.dns}, {"operating", m.operating}, {"upgrade", m.upgrade}, {"sockets", m.sockets},
 	} {
 		if !t.Run(part.name, part.run) {
-			t.Log(m.says(t, "/", "journalctl --no-pager -n 30 -u edge -u dns -u home || true"))
+			t.Log(m.run(t, "/", "journalctl --no-pager -n 30 -u edge -u dns -u home || true"))
 			return
 		}
 	}
-	m.takeTypedElsewhere(t)
+	m.takeBlocksOfOtherTests(t)
 	for _, b := range m.blocks {
-		if !b.typed {
+		if !b.covered {
 			t.Errorf("%s: nobody has tried\n%s", b.doc, b.text)
 		}
 	}
 }
 
 // takeTypedElsewhere marks the blocks that the other tests of this package, and make test-kubernetes, take.
-func (m *manual) takeTypedElsewhere(t *testing.T) {
-	files := slices.Concat(sure(filepath.Glob("*_test.go")), sure(filepath.Glob("../deploy/test/kubernetes/*_test.go")))
+func (m *manual) takeBlocksOfOtherTests(t *testing.T) {
+	files := slices.Concat(must(filepath.Glob("*_test.go")), must(filepath.Glob("../deploy/test/kubernetes/*_test.go")))
 	call := regexp.MustCompile(`\.take\(\S*t, "([\w-]+\.md)", (.*)`)
 	for _, file := range files {
 		for _, found := range call.FindAllStringSubmatch(readText(t, file), -1) {
@@ -199,27 +199,27 @@ func (m *manual) takeTypedElsewhere(t *testing.T) {
 }
 
 // clone is where the machine has the source.
-const clone = operator + "/edge"
+const cloneDir = operatorDir + "/edge"
 
 // operator is where the machine's operator works.
-const operator = "/srv/op"
+const operatorDir = "/srv/op"
 
 // furnish gives the machine what its operator has: the source, an origin, names, and
 // certificates that its system trusts.
-func (m *manual) furnish(t *testing.T, source string, origin *machine) {
+func (m *manual) provision(t *testing.T, source string, origin *machine) {
 	t.Helper()
 	dir := t.TempDir()
-	ran(t, "sh", "-ec", `mkdir -p "$0"; cp -a "$1/." "$0"`, m.b.path(clone), source)
-	m.file(t, ">>/etc/hosts", "127.0.0.1 www.example.com\n10.0.0.9 origin.example.com\n")
+	ran(t, "sh", "-ec", `mkdir -p "$0"; cp -a "$1/." "$0"`, m.b.path(cloneDir), source)
+	m.writeFile(t, ">>/etc/hosts", "127.0.0.1 www.example.com\n10.0.0.9 origin.example.com\n")
 	cert, key := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	ran(t, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=test",
 		"-addext", "subjectAltName=DNS:origin.example.com,DNS:www.example.com", "-keyout", key, "-out", cert)
-	m.file(t, ">>/etc/ssl/certs/ca-certificates.crt", readText(t, cert))
-	m.file(t, operator+"/cert.pem", readText(t, cert))
-	m.file(t, operator+"/key.pem", readText(t, key))
+	m.writeFile(t, ">>/etc/ssl/certs/ca-certificates.crt", readText(t, cert))
+	m.writeFile(t, operatorDir+"/cert.pem", readText(t, cert))
+	m.writeFile(t, operatorDir+"/key.pem", readText(t, key))
 	origin.start(t, filepath.Join(bin, "origin"), "--listen", "10.0.0.9:443", "--cert", cert, "--key", key)
-	m.file(t, "/usr/local/bin/generate-urls", "#!/bin/sh\nprintf 'https://www.example.com/%d\\n' 1 2 3\n")
-	m.says(t, "/", "chmod 755 /usr/local/bin/generate-urls")
+	m.writeFile(t, "/usr/local/bin/generate-urls", "#!/bin/sh\nprintf 'https://www.example.com/%d\\n' 1 2 3\n")
+	m.run(t, "/", "chmod 755 /usr/local/bin/generate-urls")
 }
 
 // makePackages types the first command of docs/guides/install.md in a copy of the source, and returns
@@ -238,34 +238,34 @@ func (m *manual) makePackages(t *testing.T) string {
 // installPackage runs the unit of the .deb under systemd, and removes the package again.
 func (m *manual) installPackage(t *testing.T) {
 	_, rest, _ := strings.Cut(m.take(t, "install.md", "make package"), "\n")
-	wantAll(t, m.says(t, clone, strings.ReplaceAll(rest, "VERSION", "1.2.3")), "(?i)<title>.*edge")
+	wantAll(t, m.run(t, cloneDir, strings.ReplaceAll(rest, "VERSION", "1.2.3")), "(?i)<title>.*edge")
 
 	// The disks and logs that the page names can be written.
 	text := strings.NewReplacer("/var/lib/edge/cache", "/srv/edge/one", "#: path: /var/log", "path: /var/log").
 		Replace(readText(t, m.b.path("/etc/edge/edge.yaml")))
-	m.file(t, "/etc/edge/edge.yaml", text)
-	m.says(t, "/", "install -d -o edge /srv/edge/one; systemctl restart edge; curl -fs http://127.0.0.1/")
+	m.writeFile(t, "/etc/edge/edge.yaml", text)
+	m.run(t, "/", "install -d -o edge /srv/edge/one; systemctl restart edge; curl -fs http://127.0.0.1/")
 	eventually(t, "the node writes to its disk and its log", func() bool {
 		return m.b.command("/", `test -s /var/log/edge/access.log; test -n "$(ls /srv/edge/one)"`).Run() == nil
 	})
 
-	m.says(t, "/", "systemctl reload edge")
-	m.file(t, ">>/etc/edge/edge.yaml", "no_such_key: 1\n")
+	m.run(t, "/", "systemctl reload edge")
+	m.writeFile(t, ">>/etc/edge/edge.yaml", "no_such_key: 1\n")
 	if m.b.command("/", "systemctl reload edge").Run() == nil {
 		t.Error("systemctl reload succeeds with a configuration that is refused")
 	}
-	m.says(t, "/", "curl -fs http://127.0.0.1/; apt purge -y edge; test ! -e /etc/edge; test ! -e /var/lib/edge; ! systemctl is-active edge")
+	m.run(t, "/", "curl -fs http://127.0.0.1/; apt purge -y edge; test ! -e /etc/edge; test ! -e /var/lib/edge; ! systemctl is-active edge")
 }
 
 func (m *manual) installSource(t *testing.T) {
 	env := strings.Fields(ran(t, "go", "env", "GOROOT", "GOCACHE", "GOMODCACHE"))
 	withGo := fmt.Sprintf("export PATH=%s/bin:$PATH GOCACHE=%s GOMODCACHE=%s\n", env[0], env[1], env[2])
-	m.says(t, clone, withGo+m.take(t, "install.md", "make install"))
-	m.typed(t, "install.md", "edge init --dir new", operator)
+	m.run(t, cloneDir, withGo+m.take(t, "install.md", "make install"))
+	m.runBlock(t, "install.md", "edge init --dir new", operatorDir)
 	// The later steps stop the node often, and no client follows DNS.
-	m.says(t, "/", "sed -i 's/drain_delay: 25s/drain_delay: 1s/' /etc/edge/edge.yaml; systemctl reload edge")
-	wantAll(t, m.says(t, "/", "systemctl is-active edge; edge status"), "^active", "serving")
-	wantAll(t, m.typed(t, "install.md", "edge get --repeat 2", "/"), "(?s)miss.*hit")
+	m.run(t, "/", "sed -i 's/drain_delay: 25s/drain_delay: 1s/' /etc/edge/edge.yaml; systemctl reload edge")
+	wantAll(t, m.run(t, "/", "systemctl is-active edge; edge status"), "^active", "serving")
+	wantAll(t, m.runBlock(t, "install.md", "edge get --repeat 2", "/"), "(?s)miss.*hit")
 }
 
 // serve gives the node certificates in the way that the commented lines of edge init
@@ -283,56 +283,56 @@ func (m *manual) serve(t *testing.T) {
       - {path: /logo.svg, purge: true}
 `
 	text = strings.Replace(text, "\norigins:\n", "\norigins:\n  files: {directory: /srv/www, cache_control: max-age=3600}\n", 1)
-	m.file(t, "/srv/www/app.css", "body { margin: 0 }")
-	m.says(t, operator, `install -m 600 -o edge key.pem /etc/edge/www.example.com.key
+	m.writeFile(t, "/srv/www/app.css", "body { margin: 0 }")
+	m.run(t, operatorDir, `install -m 600 -o edge key.pem /etc/edge/www.example.com.key
 cp cert.pem /etc/edge/www.example.com.pem`)
-	m.file(t, "/etc/edge/edge.yaml", text)
-	m.says(t, "/", "systemctl reload edge")
-	wantAll(t, m.typed(t, "production.md", "edge check", "/"), "serving", "(?s)miss.*hit")
-	said := m.typed(t, "caching.md", "app.css", operator)
-	for line := range strings.Lines(said) {
+	m.writeFile(t, "/etc/edge/edge.yaml", text)
+	m.run(t, "/", "systemctl reload edge")
+	wantAll(t, m.runBlock(t, "production.md", "edge check", "/"), "serving", "(?s)miss.*hit")
+	out := m.runBlock(t, "caching.md", "app.css", operatorDir)
+	for line := range strings.Lines(out) {
 		t.Log(strings.TrimSpace(line))
 	}
-	wantAll(t, said, `(?m)^cache-status: edge; fwd=uri-miss; ttl=3600; stored\r?$`, `(?m)^cache-status: edge; hit; ttl=3[56]\d\d\r?$`)
-	m.says(t, "/", "test -s /srv/op/app.css")
+	wantAll(t, out, `(?m)^cache-status: edge; fwd=uri-miss; ttl=3600; stored\r?$`, `(?m)^cache-status: edge; hit; ttl=3[56]\d\d\r?$`)
+	m.run(t, "/", "test -s /srv/op/app.css")
 }
 
 // home is where a reader has a data directory called data, as from edge serve --origin.
-const home = operator + "/home"
+const homeDir = operatorDir + "/home"
 
 func (m *manual) purge(t *testing.T) {
-	m.says(t, "/", "mkdir -p "+home+"/data && cp /etc/edge/admin.token "+home+"/data/")
-	wantAll(t, m.typed(t, "metrics.md", "/metrics", home), "edge_requests_total")
-	wantAll(t, m.typed(t, "purge.md", `"urls"`, home), `"id"`)
-	wantAll(t, m.typed(t, "purge.md", `"groups"`, home), `"id"`, `"soft"`)
-	wantAll(t, m.typed(t, "purge.md", `"dry_run"`, home), `"kind": "prefix"`)
-	wantAll(t, m.typed(t, "purge.md", "limit=10", home), "new logo")
+	m.run(t, "/", "mkdir -p "+homeDir+"/data && cp /etc/edge/admin.token "+homeDir+"/data/")
+	wantAll(t, m.runBlock(t, "metrics.md", "/metrics", homeDir), "edge_requests_total")
+	wantAll(t, m.runBlock(t, "purge.md", `"urls"`, homeDir), `"id"`)
+	wantAll(t, m.runBlock(t, "purge.md", `"groups"`, homeDir), `"id"`, `"soft"`)
+	wantAll(t, m.runBlock(t, "purge.md", `"dry_run"`, homeDir), `"kind": "prefix"`)
+	wantAll(t, m.runBlock(t, "purge.md", "limit=10", homeDir), "new logo")
 	export := "export EDGE_TOKEN=$(cat /etc/edge/admin.token)\n"
-	wantAll(t, m.says(t, "/", export+m.take(t, "admin-api.md", "--request-target")), `(?s)"id".*"id"`)
-	wantAll(t, m.says(t, "/", export+m.take(t, "admin-api.md", "PURGE -H \"Authorization: Bearer $EDGE_TOKEN\" https")), `"id"`)
-	m.typed(t, "purge.md", "generate-urls", "/")
+	wantAll(t, m.run(t, "/", export+m.take(t, "admin-api.md", "--request-target")), `(?s)"id".*"id"`)
+	wantAll(t, m.run(t, "/", export+m.take(t, "admin-api.md", "PURGE -H \"Authorization: Bearer $EDGE_TOKEN\" https")), `"id"`)
+	m.runBlock(t, "purge.md", "generate-urls", "/")
 }
 
 func (m *manual) tokens(t *testing.T) {
-	said := m.says(t, "/", "edge token new cms --scope purge --host www.example.com --expires 720h")
-	_, lines, _ := strings.Cut(said, "  tokens:\n")
+	out := m.run(t, "/", "edge token new cms --scope purge --host www.example.com --expires 720h")
+	_, lines, _ := strings.Cut(out, "  tokens:\n")
 	lines, _, _ = strings.Cut(lines, "\n\n")
 	text := readText(t, m.b.path("/etc/edge/edge.yaml"))
-	m.file(t, "/etc/edge/edge.yaml", strings.Replace(text, "  tokens:\n", "  tokens:\n"+lines+"\n", 1))
-	m.says(t, "/", "edge reload")
-	wantAll(t, m.typed(t, "admin-api.md", "edge token list", "/"), "cms +.*purge")
-	wantAll(t, m.says(t, "/", "edge token list"), "cms.*revoked")
+	m.writeFile(t, "/etc/edge/edge.yaml", strings.Replace(text, "  tokens:\n", "  tokens:\n"+lines+"\n", 1))
+	m.run(t, "/", "edge reload")
+	wantAll(t, m.runBlock(t, "admin-api.md", "edge token list", "/"), "cms +.*purge")
+	wantAll(t, m.run(t, "/", "edge token list"), "cms.*revoked")
 }
 
 func (m *manual) cluster(t *testing.T, lan *localNet) {
-	m.typed(t, "cluster.md", "openssl rand", "/")
-	text := yamlOf(t, "cluster.md", "node: edge-fra-1")
+	m.runBlock(t, "cluster.md", "openssl rand", "/")
+	text := yamlFromGuide(t, "cluster.md", "node: edge-fra-1")
 	config := readText(t, m.b.path("/etc/edge/edge.yaml"))
 	config = regexp.MustCompile(`(?m)^node: .*$`).ReplaceAllString(config, "")
-	m.file(t, "/etc/edge/edge.yaml", config+text)
+	m.writeFile(t, "/etc/edge/edge.yaml", config+text)
 	secret := filepath.Join(t.TempDir(), "secret")
 	writeFile(t, secret, readText(t, m.b.path("/etc/edge/cluster.secret")))
-	m.says(t, "/", "systemctl restart edge")
+	m.run(t, "/", "systemctl restart edge")
 	others := map[string]*process{}
 	for name, address := range map[string]string{"edge-fra-2": "10.0.0.6", "edge-iad-1": "10.0.1.6"} {
 		dir := t.TempDir()
@@ -356,50 +356,50 @@ hosts: [{names: ["*"], origin: web}]
 		out, _ := m.b.command("/", "edge nodes").CombinedOutput()
 		return regexp.MustCompile(`(?m)^edge-fra-2.*(suspect|dead)`).Match(out)
 	})
-	m.typed(t, "cluster.md", "edge nodes out", "/")
-	wantAll(t, m.says(t, "/", "edge nodes"), `edge-fra-1.*out`, `edge-fra-2.*gone`)
+	m.runBlock(t, "cluster.md", "edge nodes out", "/")
+	wantAll(t, m.run(t, "/", "edge nodes"), `edge-fra-1.*out`, `edge-fra-2.*gone`)
 	others["edge-iad-1"].kill()
-	m.says(t, "/", "systemctl restart edge")
+	m.run(t, "/", "systemctl restart edge")
 	if out, err := m.b.command("/", "edge status").CombinedOutput(); !strings.Contains(string(out), "fenced") {
 		t.Errorf("alone after a restart: %v\n%s", err, out)
 	}
-	m.typed(t, "purge.md", "edge nodes release", "/")
-	eventually(t, "the node serves when it is released", func() bool { return strings.Contains(m.says(t, "/", "edge status"), "serving") })
+	m.runBlock(t, "purge.md", "edge nodes release", "/")
+	eventually(t, "the node serves when it is released", func() bool { return strings.Contains(m.run(t, "/", "edge status"), "serving") })
 }
 
 func (m *manual) dns(t *testing.T) {
-	m.typed(t, "dnssec.md", "edge dns key new", "/")
-	m.typed(t, "dnssec.md", "openssl rand", "/")
-	m.file(t, operator+"/dns/edge.yaml", "data: /srv/op/dns/data\n"+yamlOf(t, "dns.md", "for edge dns"))
-	m.says(t, operator+"/dns", "systemctl stop edge; systemd-run --unit=dns --working-directory=/srv/op/dns edge dns --config edge.yaml")
+	m.runBlock(t, "dnssec.md", "edge dns key new", "/")
+	m.runBlock(t, "dnssec.md", "openssl rand", "/")
+	m.writeFile(t, operatorDir+"/dns/edge.yaml", "data: /srv/op/dns/data\n"+yamlFromGuide(t, "dns.md", "for edge dns"))
+	m.run(t, operatorDir+"/dns", "systemctl stop edge; systemd-run --unit=dns --working-directory=/srv/op/dns edge dns --config edge.yaml")
 	eventually(t, "the responder answers", func() bool {
 		return m.b.command("/", "dig @127.0.0.1 +time=1 +tries=1 cdn.example.com SOA | grep -q NOERROR").Run() == nil
 	})
-	wantAll(t, m.typed(t, "dns.md", "dig @127.0.0.1", operator+"/dns"), `www\.cdn\.example\.com\.\s+\d+\s+IN\s+A\s`, `IN\s+HTTPS\s+1`, "fra-1")
-	wantAll(t, m.typed(t, "dnssec.md", "edge dns txt put", operator+"/dns"), `gfj9XqRg85nM`)
-	wantAll(t, m.typed(t, "dns.md", "edge locate --countries --config", operator+"/dns"), `DE\s+Germany\s+fra`, `AU\s+Australia\s+nrt`)
-	m.says(t, "/", "systemctl stop dns; mkdir -p /etc/cron.d /var/lib/edge; echo database | gzip >/tmp/dbip-city-lite-$(date +%Y-%m).mmdb.gz")
-	m.typed(t, "dns.md", "gunzip", "/", "https://download.db-ip.com/free/", "file:///tmp/")
-	m.typed(t, "dns.md", "/etc/cron.d/edge-cities", "/")
-	wantAll(t, m.says(t, "/", "cat /var/lib/edge/cities.mmdb /etc/cron.d/edge-cities; rm /var/lib/edge/cities.mmdb /etc/cron.d/edge-cities"),
+	wantAll(t, m.runBlock(t, "dns.md", "dig @127.0.0.1", operatorDir+"/dns"), `www\.cdn\.example\.com\.\s+\d+\s+IN\s+A\s`, `IN\s+HTTPS\s+1`, "fra-1")
+	wantAll(t, m.runBlock(t, "dnssec.md", "edge dns txt put", operatorDir+"/dns"), `gfj9XqRg85nM`)
+	wantAll(t, m.runBlock(t, "dns.md", "edge locate --countries --config", operatorDir+"/dns"), `DE\s+Germany\s+fra`, `AU\s+Australia\s+nrt`)
+	m.run(t, "/", "systemctl stop dns; mkdir -p /etc/cron.d /var/lib/edge; echo database | gzip >/tmp/dbip-city-lite-$(date +%Y-%m).mmdb.gz")
+	m.runBlock(t, "dns.md", "gunzip", "/", "https://download.db-ip.com/free/", "file:///tmp/")
+	m.runBlock(t, "dns.md", "/etc/cron.d/edge-cities", "/")
+	wantAll(t, m.run(t, "/", "cat /var/lib/edge/cities.mmdb /etc/cron.d/edge-cities; rm /var/lib/edge/cities.mmdb /etc/cron.d/edge-cities"),
 		`(?m)^database$`, `edge-update-cities`)
 }
 
 func (m *manual) operating(t *testing.T) {
-	m.says(t, "/", "systemctl stop edge")
-	m.says(t, home, "cp /etc/edge/edge.yaml . && sed -i -e 's,^data: .*,data: data,' -e 's,/var/lib/edge/cache,data/cache,' edge.yaml")
-	m.says(t, home, "systemd-run --unit=home --working-directory="+home+" "+strings.TrimSpace(m.take(t, "operating.md", "edge serve --config")))
-	eventually(t, "the node serves", func() bool { return m.b.command(home, "edge status").Run() == nil })
-	m.says(t, home, "edge get --repeat 3 http://www.example.com/; systemctl stop home")
-	wantAll(t, m.typed(t, "operating.md", "edge store verify", home), "data")
+	m.run(t, "/", "systemctl stop edge")
+	m.run(t, homeDir, "cp /etc/edge/edge.yaml . && sed -i -e 's,^data: .*,data: data,' -e 's,/var/lib/edge/cache,data/cache,' edge.yaml")
+	m.run(t, homeDir, "systemd-run --unit=home --working-directory="+homeDir+" "+strings.TrimSpace(m.take(t, "operating.md", "edge serve --config")))
+	eventually(t, "the node serves", func() bool { return m.b.command(homeDir, "edge status").Run() == nil })
+	m.run(t, homeDir, "edge get --repeat 3 http://www.example.com/; systemctl stop home")
+	wantAll(t, m.runBlock(t, "operating.md", "edge store verify", homeDir), "data")
 }
 
 func (m *manual) upgrade(t *testing.T) {
-	m.says(t, "/", "systemctl start edge")
+	m.run(t, "/", "systemctl start edge")
 	eventually(t, "the node serves", func() bool { return m.b.command("/", "edge status").Run() == nil })
-	before := m.says(t, "/", "systemctl show -P MainPID edge")
-	m.typed(t, "upgrade.md", "edge restart", "/")
-	if after := m.says(t, "/", "systemctl show -P MainPID edge"); after == before {
+	before := m.run(t, "/", "systemctl show -P MainPID edge")
+	m.runBlock(t, "upgrade.md", "edge restart", "/")
+	if after := m.run(t, "/", "systemctl show -P MainPID edge"); after == before {
 		t.Error("it is the same process")
 	}
 }
@@ -413,9 +413,9 @@ func (m *manual) sockets(t *testing.T) {
 	text := readText(t, m.b.path("/etc/edge/edge.yaml"))
 	text = regexp.MustCompile(`(?m)^  http: .*\n`).ReplaceAllString(text, "  "+line[1]+"\n")
 	text = regexp.MustCompile(`(?m)^  https: .*\n`).ReplaceAllString(text, "  "+line[2]+"\n")
-	m.file(t, "/etc/edge/edge.yaml", text)
-	m.typed(t, "install.md", "edge-http.socket", "/")
-	wantAll(t, m.says(t, "/", "edge get --repeat 2 https://www.example.com/"), "hit")
+	m.writeFile(t, "/etc/edge/edge.yaml", text)
+	m.runBlock(t, "install.md", "edge-http.socket", "/")
+	wantAll(t, m.run(t, "/", "edge get --repeat 2 https://www.example.com/"), "hit")
 	// While it is restarted clients wait.
-	m.says(t, "/", "systemctl restart --no-block edge; for i in $(seq 20); do curl -sf -m 20 -o /dev/null http://www.example.com/ || exit 1; done")
+	m.run(t, "/", "systemctl restart --no-block edge; for i in $(seq 20); do curl -sf -m 20 -o /dev/null http://www.example.com/ || exit 1; done")
 }

@@ -12,9 +12,9 @@ import (
 
 // A node that has lost its disk is asked for a receipt while another is cut off and goes on
 // serving: it has learnt from the third that there is one more.
-func TestReceiptOfAWipedNode(t *testing.T) {
+func TestPurgeReceiptOnWipedNode(t *testing.T) {
 	t.Parallel()
-	nodes := startMachines(t, "http://192.0.2.1", 3)
+	nodes := startClusterOnMachines(t, "http://192.0.2.1", 3)
 	const everything = `{"all": true}`
 	eventually(t, "all know each other", func() bool {
 		r, complete := nodes[0].purgeWait(t, everything, "1s")
@@ -24,7 +24,7 @@ func TestReceiptOfAWipedNode(t *testing.T) {
 	away.machine.unplug(t)
 	eventually(t, "it is missed", func() bool {
 		r, _ := nodes[0].purgeWait(t, everything, "100ms")
-		return r.of(away.name) == "unreachable"
+		return r.stateOf(away.name) == "unreachable"
 	})
 	lost.kill()
 	config, err := os.ReadFile(lost.args[2])
@@ -43,7 +43,7 @@ func TestReceiptOfAWipedNode(t *testing.T) {
 	}
 	eventually(t, "it names the node", func() bool {
 		r, _ := lost.purgeWait(t, everything, "100ms")
-		return r.of(away.name) == "unreachable" && r.of(nodes[0].name) == "applied"
+		return r.stateOf(away.name) == "unreachable" && r.stateOf(nodes[0].name) == "applied"
 	})
 	away.machine.plug(t)
 	eventually(t, "all are together again", func() bool {
@@ -54,7 +54,7 @@ func TestReceiptOfAWipedNode(t *testing.T) {
 
 // Of two nodes with one name, as after copying a configuration, the later one is out of service
 // and says why. Purges do not reach it, so it gives clients what the origin has.
-func TestTwoNodesOfOneName(t *testing.T) {
+func TestDuplicateNodeName(t *testing.T) {
 	o := startOrigin(t)
 	nodes := []*clusterNode{}
 	for range 2 {
@@ -148,7 +148,7 @@ func TestPurgesWithTheFirstRelease(t *testing.T) {
 }
 
 // A machine is declared gone, and its replacement gets the same name.
-func TestGoneIsTakenBack(t *testing.T) {
+func TestGoneNodeCanRejoin(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, "http://127.0.0.1:1", 2)
 	a, b := nodes[0], nodes[1]

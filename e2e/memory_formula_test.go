@@ -29,9 +29,9 @@ import (
 const (
 	connectionsPerGiB = 12_500
 	// The terms of the formula, with the default memory cache.
-	formulaBase                            = 256<<20*5/4 + 512<<20
-	formulaIdle, formulaDownload, moreQUIC = 64 << 10, 256 << 10, 128 << 10
-	morePassed, morePassedH2               = 128 << 10, 6 << 20
+	formulaBase                             = 256<<20*5/4 + 512<<20
+	formulaIdle, formulaDownload, extraQUIC = 64 << 10, 256 << 10, 128 << 10
+	extraPassed, extraPassedH2              = 128 << 10, 6 << 20
 
 	// The paths of crowdOrigin are the sizes of their bodies.
 	idlePath, memoryHitPath, diskHitPath = "/1000", "/1000000", "/8000000"
@@ -40,20 +40,20 @@ const (
 )
 
 // A visit is a connection that requests one path. It then stays idle, or reads the response slowly.
-type visit struct{ protocol, path string }
+type connProfile struct{ protocol, path string }
 
-func (v visit) allowance() (bytes int64) {
+func (v connProfile) allowance() (bytes int64) {
 	if bytes = formulaDownload; v.path == idlePath {
 		bytes = formulaIdle
 	}
 	switch v.path {
 	case passedPath:
-		bytes += morePassed
+		bytes += extraPassed
 	case passedH2Path:
-		bytes += morePassedH2
+		bytes += extraPassedH2
 	}
 	if v.protocol == "h3" {
-		bytes += moreQUIC
+		bytes += extraQUIC
 	}
 	return bytes
 }
@@ -62,26 +62,26 @@ func (v visit) allowance() (bytes int64) {
 // Either way the node refuses further connections, and edge status says what to change.
 func TestSoakConnectionLimit(t *testing.T) {
 	soak(t)
-	idle1, idle2 := visit{"h1s", idlePath}, visit{"h2", idlePath}
+	idle1, idle2 := connProfile{"h1s", idlePath}, connProfile{"h2", idlePath}
 	for _, tt := range []struct {
 		name, limit, remedy string
-		visits              []visit
+		visits              []connProfile
 	}{
-		{"idle TCP", "connections", "raise server.limits.connections", []visit{idle1, idle2}},
-		{"idle h3", "memory", "add memory", []visit{{"h3", idlePath}}},
-		{"downloads", "memory", "add memory", []visit{
+		{"idle TCP", "connections", "raise server.limits.connections", []connProfile{idle1, idle2}},
+		{"idle h3", "memory", "add memory", []connProfile{{"h3", idlePath}}},
+		{"downloads", "memory", "add memory", []connProfile{
 			idle1, {"h1s", memoryHitPath}, {"h2", memoryHitPath}, {"h3", memoryHitPath}, {"h1s", diskHitPath}, {"h2", diskHitPath},
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := newCrowd(t, newMemoryGroup(t, 1<<30), "")
-			c.arrive(connectionsPerGiB+1, tt.visits)
+			c := newConnectionLoad(t, newMemoryCgroup(t, 1<<30), "")
+			c.openConnections(connectionsPerGiB+1, tt.visits)
 			status := edge(t, "status", "--data", c.node.data)
-			if count(t, c.node, "edge_connections_refused_total", `limit="`+tt.limit+`"`) == 0 || !strings.Contains(status, tt.remedy) {
+			if metricSum(t, c.node, "edge_connections_refused_total", `limit="`+tt.limit+`"`) == 0 || !strings.Contains(status, tt.remedy) {
 				t.Errorf("no connection was refused for %s:\n%s", tt.limit, status)
 			}
 			c.makeGarbage()
-			open, halved := count(t, c.node, "edge_connections"), count(t, c.node, "edge_memory_cache_halved_total")
+			open, halved := metricSum(t, c.node, "edge_connections"), metricSum(t, c.node, "edge_memory_cache_halved_total")
 			if tt.limit == "connections" && (open != connectionsPerGiB || halved > 0) {
 				t.Errorf("%v connections are open, and the memory cache was halved %v times", open, halved)
 			}
@@ -96,29 +96,29 @@ func TestSoakMemoryFormula(t *testing.T) {
 	type load struct {
 		name   string
 		n      int64
-		visits []visit
+		visits []connProfile
 	}
 	loads := []load{
-		{"idle TCP", connectionsPerGiB, []visit{{"h1s", idlePath}, {"h2", idlePath}}},
-		{"idle h3", connectionsPerGiB, []visit{{"h3", idlePath}}},
-		{"passed from h2", 500, []visit{{"h1s", passedH2Path}, {"h2", passedH2Path}}},
+		{"idle TCP", connectionsPerGiB, []connProfile{{"h1s", idlePath}, {"h2", idlePath}}},
+		{"idle h3", connectionsPerGiB, []connProfile{{"h3", idlePath}}},
+		{"passed from h2", 500, []connProfile{{"h1s", passedH2Path}, {"h2", passedH2Path}}},
 	}
 	for _, p := range []string{"h1s", "h2", "h3"} {
-		loads = append(loads, load{"memory " + p, connectionsPerGiB, []visit{{p, memoryHitPath}}},
-			load{"disk " + p, connectionsPerGiB, []visit{{p, diskHitPath}}},
-			load{"passed " + p, 1500, []visit{{p, passedPath}}}) // more would exhaust the kernel's memory for sockets
+		loads = append(loads, load{"memory " + p, connectionsPerGiB, []connProfile{{p, memoryHitPath}}},
+			load{"disk " + p, connectionsPerGiB, []connProfile{{p, diskHitPath}}},
+			load{"passed " + p, 1500, []connProfile{{p, passedPath}}}) // more would exhaust the kernel's memory for sockets
 	}
 	for _, l := range loads {
 		t.Run(l.name, func(t *testing.T) {
 			n, v := l.n, l.visits
-			c := newCrowd(t, "", ", handlers: 20000")
-			if count(t, c.node, "edge_memory_available_bytes") < 12<<30 {
+			c := newConnectionLoad(t, "", ", handlers: 20000")
+			if metricSum(t, c.node, "edge_memory_available_bytes") < 12<<30 {
 				t.Skip("SKIPPED: the node and its clients need 12 GiB")
 			}
 			before := residentBytes(t, c.node)
-			c.arrive(n, v)
+			c.openConnections(n, v)
 			c.makeGarbage()
-			open, handlers := count(t, c.node, "edge_connections"), count(t, c.node, "edge_handlers")
+			open, handlers := metricSum(t, c.node, "edge_connections"), metricSum(t, c.node, "edge_handlers")
 			if inMemory := v[0].path == idlePath || v[0].path == memoryHitPath; open < float64(n) || inMemory != (handlers < float64(n)) {
 				t.Errorf("%v connections and %v handlers", open, handlers)
 			}
@@ -132,18 +132,18 @@ func TestSoakMemoryFormula(t *testing.T) {
 }
 
 // crowd is a node with a full memory cache, and its clients.
-type crowd struct {
-	t        *testing.T
-	node     *node
-	trust    *tls.Config
-	busy     *client // connected before any limit is reached
-	quic     [64]*quic.Transport
-	reading  sync.WaitGroup
-	allowed  atomic.Int64 // the formula's bytes for the connections
-	requests atomic.Int64 // refused with 503
+type connectionLoad struct {
+	t               *testing.T
+	node            *node
+	tlsConfig       *tls.Config
+	established     *client // connected before any limit is reached
+	quic            [64]*quic.Transport
+	reading         sync.WaitGroup
+	budgetBytes     atomic.Int64 // the formula's bytes for the connections
+	refusedRequests atomic.Int64 // refused with 503
 }
 
-func crowdOrigin(t *testing.T) string {
+func startSizedOrigin(t *testing.T) string {
 	body := make([]byte, 8_000_000)
 	origin := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")
@@ -151,10 +151,10 @@ func crowdOrigin(t *testing.T) string {
 			w.Header().Set("Cache-Control", "private")
 		}
 		w.Header().Set("Content-Type", "application/octet-stream")
-		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(body[:sure(strconv.Atoi(path.Base(r.URL.Path)))]))
+		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(body[:must(strconv.Atoi(path.Base(r.URL.Path)))]))
 	}))
 	origin.Listener.Close()
-	origin.Listener = sure((&net.ListenConfig{Control: slowDialer(nil).Control}).Listen(t.Context(), "tcp", "127.0.0.1:0"))
+	origin.Listener = must((&net.ListenConfig{Control: slowDialer(nil).Control}).Listen(t.Context(), "tcp", "127.0.0.1:0"))
 	origin.Config.Protocols = new(http.Protocols)
 	origin.Config.Protocols.SetHTTP1(true)
 	origin.Config.Protocols.SetUnencryptedHTTP2(true)
@@ -164,56 +164,56 @@ func crowdOrigin(t *testing.T) string {
 }
 
 // newCrowd starts the node in a control group, unless that is "".
-func newCrowd(t *testing.T, group, limits string) *crowd {
+func newConnectionLoad(t *testing.T, group, limits string) *connectionLoad {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur < 16_000 {
 		t.Skipf("SKIPPED: %d open files are too few: %v", files.Cur, err)
 	}
 	n := newNode(t)
-	n.startIn(t, group, fmt.Sprintf(`
+	n.startInCgroup(t, group, fmt.Sprintf(`
 data: "{data}"
 server: {http: ["{http}"], https: ["{https}"], access_log: {path: /dev/null}, limits: {idle_timeout: 20m%s}}
 admin: {listen: "{admin}"}
 origins: {web: {url: %[2]q, connections: 5000, concurrency: 5000}, h2: {url: %[2]q, protocol: h2}}
 hosts: [{names: ["*"], origin: web, routes: [{path: /h2/*, origin: h2}]}]
-`, limits, crowdOrigin(t)))
-	c := &crowd{t: t, node: n, trust: trust(t, n), busy: newClient(t, n, "h2")}
+`, limits, startSizedOrigin(t)))
+	c := &connectionLoad{t: t, node: n, tlsConfig: trust(t, n), established: newClient(t, n, "h2")}
 	for i := range c.quic {
-		socket := sure(net.ListenUDP("udp", &net.UDPAddr{IP: crowdAddress(i)}))
+		socket := must(net.ListenUDP("udp", &net.UDPAddr{IP: loadClientIP(i)}))
 		c.quic[i] = &quic.Transport{Conn: socket}
 		t.Cleanup(func() { c.quic[i].Close(); socket.Close() })
 	}
 	t.Cleanup(c.reading.Wait)
 	for range 3 {
-		c.busy.get(t, idlePath)
-		c.busy.get(t, memoryHitPath)
-		c.busy.get(t, diskHitPath)
+		c.established.get(t, idlePath)
+		c.established.get(t, memoryHitPath)
+		c.established.get(t, diskHitPath)
 	}
 	for i := range 2 * 3000 {
-		if c.busy.get(t, "/100000?"+strconv.Itoa(i/2)); i%20 == 0 {
-			c.busy.get(t, memoryHitPath) // so that it stays in memory
+		if c.established.get(t, "/100000?"+strconv.Itoa(i/2)); i%20 == 0 {
+			c.established.get(t, memoryHitPath) // so that it stays in memory
 		}
 	}
-	if used := count(t, n, "edge_store_bytes", `tier="memory"`); used < 230<<20 {
+	if used := metricSum(t, n, "edge_store_bytes", `tier="memory"`); used < 230<<20 {
 		t.Fatalf("the memory cache holds only %v bytes", used)
 	}
 	return c
 }
 
 // crowdAddress spreads the clients over networks, within the limits for each.
-func crowdAddress(i int) net.IP { return net.IPv4(127, 1, byte(i%64), 1) }
+func loadClientIP(i int) net.IP { return net.IPv4(127, 1, byte(i%64), 1) }
 
 // arrive opens n connections, or as many as the node accepts.
-func (c *crowd) arrive(n int64, visits []visit) {
+func (c *connectionLoad) openConnections(n int64, profiles []connProfile) {
 	var next atomic.Int64
 	var once sync.Once
 	var workers sync.WaitGroup
 	for range 16 {
 		workers.Go(func() {
 			for i := next.Add(1); i <= n; i = next.Add(1) {
-				v := visits[int(i)%len(visits)]
+				v := profiles[int(i)%len(profiles)]
 				for tries := 1; ; tries++ {
-					err := c.visit(int(i), v)
+					err := c.openConnection(int(i), v)
 					if err == nil {
 						break
 					} else if tries == 10 {
@@ -229,22 +229,22 @@ func (c *crowd) arrive(n int64, visits []visit) {
 }
 
 // transport has the small buffers of a slow path.
-func (c *crowd) transport(i int, protocol string) http.RoundTripper {
+func (c *connectionLoad) transport(i int, protocol string) http.RoundTripper {
 	if protocol == "h3" {
 		return &http3.Transport{
-			TLSClientConfig: c.trust, QUICConfig: &quic.Config{InitialStreamReceiveWindow: 64 << 10, MaxStreamReceiveWindow: 64 << 10},
+			TLSClientConfig: c.tlsConfig, QUICConfig: &quic.Config{InitialStreamReceiveWindow: 64 << 10, MaxStreamReceiveWindow: 64 << 10},
 			Dial: func(ctx context.Context, address string, tc *tls.Config, qc *quic.Config) (*quic.Conn, error) {
-				return c.quic[i%len(c.quic)].Dial(ctx, sure(net.ResolveUDPAddr("udp", address)), tc, qc)
+				return c.quic[i%len(c.quic)].Dial(ctx, must(net.ResolveUDPAddr("udp", address)), tc, qc)
 			},
 		}
 	}
-	var speaks http.Protocols
-	speaks.SetHTTP1(protocol == "h1s")
-	speaks.SetHTTP2(protocol == "h2")
+	var enabled http.Protocols
+	enabled.SetHTTP1(protocol == "h1s")
+	enabled.SetHTTP2(protocol == "h2")
 	return &http.Transport{
-		TLSClientConfig: c.trust.Clone(), Protocols: &speaks,
+		TLSClientConfig: c.tlsConfig.Clone(), Protocols: &enabled,
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			conn, err := slowDialer(crowdAddress(i)).DialContext(ctx, network, address)
+			conn, err := slowDialer(loadClientIP(i)).DialContext(ctx, network, address)
 			if err == nil && protocol == "h2" {
 				conn = &slowConn{Conn: conn, ctx: c.t.Context(), left: 64 << 10}
 			}
@@ -282,10 +282,10 @@ func slowReadPause(ctx context.Context) bool {
 	}
 }
 
-func (c *crowd) visit(i int, v visit) error {
+func (c *connectionLoad) openConnection(i int, v connProfile) error {
 	transport := c.transport(i, v.protocol)
 	leave := transport.(interface{ CloseIdleConnections() }).CloseIdleConnections
-	req := c.busy.request(c.t, "GET", v.path, nil).WithContext(c.t.Context())
+	req := c.established.request(c.t, "GET", v.path, nil).WithContext(c.t.Context())
 	req.Header.Set("Cookie", "consent="+strings.Repeat("y", 1000))
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
@@ -294,12 +294,12 @@ func (c *crowd) visit(i int, v visit) error {
 	}
 	c.t.Cleanup(leave)
 	if resp.StatusCode == http.StatusServiceUnavailable {
-		c.requests.Add(1)
+		c.refusedRequests.Add(1)
 		v.path = idlePath
 	} else if status := resp.Header.Get("Cache-Status"); resp.StatusCode != 200 || strings.Contains(status, "; hit") == strings.HasSuffix(v.path, "?private") {
 		c.t.Errorf("%v: %s, Cache-Status %q", v, resp.Status, status)
 	}
-	if c.allowed.Add(v.allowance()); v.path == idlePath {
+	if c.budgetBytes.Add(v.allowance()); v.path == idlePath {
 		_, err = io.Copy(io.Discard, resp.Body)
 		return err
 	}
@@ -313,40 +313,40 @@ func (c *crowd) visit(i int, v visit) error {
 }
 
 // makeGarbage sends requests to the origin until the heap has twice grown as far as the collector lets it.
-func (c *crowd) makeGarbage() {
+func (c *connectionLoad) makeGarbage() {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	defer cancel()
 	for range 4 {
 		workers.Go(func() {
-			req := c.busy.request(c.t, "GET", idlePath+"?private", nil)
+			req := c.established.request(c.t, "GET", idlePath+"?private", nil)
 			req.Header.Set("X-Padding", strings.Repeat("~", 15_000))
 			for ctx.Err() == nil {
-				if _, err := c.busy.try(req); err != nil {
+				if _, err := c.established.try(req); err != nil {
 					c.t.Errorf("an established connection failed: %v", err)
 					return
 				}
 			}
 		})
 	}
-	collections := func() float64 { return count(c.t, c.node, "go_gc_duration_seconds_count") }
+	collections := func() float64 { return metricSum(c.t, c.node, "go_gc_duration_seconds_count") }
 	for before := collections(); collections() < before+2 && !c.t.Failed(); {
 		<-time.After(time.Second)
 	}
 }
 
 // checkFormula returns the peak of the node's resident memory.
-func (c *crowd) checkFormula() (peak int64) {
+func (c *connectionLoad) checkFormula() (peak int64) {
 	t, metrics := c.t, c.node.metrics(c.t)
-	status := sure(os.ReadFile(fmt.Sprintf("/proc/%d/status", c.node.cmd.Process.Pid)))
-	peak = sure(strconv.ParseInt(string(regexp.MustCompile(`VmHWM:\s+(\d+)`).FindSubmatch(status)[1]), 10, 64)) << 10
-	formula := formulaBase + int64(countIn(t, metrics, "edge_store_disk_index_bytes"))*5/4 + c.allowed.Load()
-	t.Logf("%v connections, %d requests refused; peak %d MiB, formula %d MiB", countIn(t, metrics, "edge_connections"), c.requests.Load(), peak>>20, formula>>20)
+	status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", c.node.cmd.Process.Pid)))
+	peak = must(strconv.ParseInt(string(regexp.MustCompile(`VmHWM:\s+(\d+)`).FindSubmatch(status)[1]), 10, 64)) << 10
+	formula := formulaBase + int64(metricSumIn(t, metrics, "edge_store_disk_index_bytes"))*5/4 + c.budgetBytes.Load()
+	t.Logf("%v connections, %d requests refused; peak %d MiB, formula %d MiB", metricSumIn(t, metrics, "edge_connections"), c.refusedRequests.Load(), peak>>20, formula>>20)
 	if peak > formula {
 		t.Error("the node took more memory than the formula says")
 	}
-	if closed := countIn(t, metrics, "edge_connections_shed_total") + countIn(t, metrics, "edge_messages_stalled_total"); closed > 0 {
+	if closed := metricSumIn(t, metrics, "edge_connections_shed_total") + metricSumIn(t, metrics, "edge_messages_stalled_total"); closed > 0 {
 		t.Errorf("the node closed %v connections", closed)
 	}
 	return peak

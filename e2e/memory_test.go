@@ -31,12 +31,12 @@ func TestMemoryLimit(t *testing.T) {
 // serveInControlGroup serves a working set of ten times the memory limit, with purges and with
 // waves of more slow clients than fit. The node must refuse some, recover, and send no wrong byte.
 func serveInControlGroup(t *testing.T, limit int, duration time.Duration) {
-	group := newMemoryGroup(t, limit)
+	group := newMemoryCgroup(t, limit)
 	s := newWorkingSet(t, 10*limit)
 	origin := httptest.NewServer(s)
 	t.Cleanup(origin.Close)
 	n := s.node
-	n.startIn(t, group, fmt.Sprintf(`
+	n.startInCgroup(t, group, fmt.Sprintf(`
 data: "{data}"
 server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
@@ -59,20 +59,20 @@ hosts: [{names: ["*"], origin: web}]
 		before := s.checked.Load()
 		within(t, 4*patience, "the node serves twice its memory", func() bool { return s.alive() && s.checked.Load() > before+2*int64(limit) })
 		s.slowWave(waves, limit/(128<<10))
-		eventually(t, "the node has memory again", func() bool { return s.alive() && count(t, n, "edge_memory_available_bytes") > float64(limit/16) })
+		eventually(t, "the node has memory again", func() bool { return s.alive() && metricSum(t, n, "edge_memory_available_bytes") > float64(limit/16) })
 		for i, protocol := range protocols {
 			c := newClient(t, n, protocol)
 			eventually(t, "a new client is served", func() bool { return s.alive() && s.fetch(ctx, c, i, func() {}) == nil })
 		}
 	}
 	t.Logf("%d waves, %d MiB checked, %d purges; refused %v requests and %v connections, closed %v; %d responses cut short",
-		waves, s.checked.Load()>>20, s.purges.Load(), count(t, n, "edge_requests_refused_total", `reason="memory"`),
-		count(t, n, "edge_connections_refused_total", `limit="memory"`), count(t, n, "edge_connections_shed_total"), s.truncated.Load())
-	t.Logf("peak %s", regexp.MustCompile(`VmHWM.*`).Find(sure(os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid)))))
+		waves, s.checked.Load()>>20, s.purges.Load(), metricSum(t, n, "edge_requests_refused_total", `reason="memory"`),
+		metricSum(t, n, "edge_connections_refused_total", `limit="memory"`), metricSum(t, n, "edge_connections_shed_total"), s.truncated.Load())
+	t.Logf("peak %s", regexp.MustCompile(`VmHWM.*`).Find(must(os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid)))))
 }
 
 // startIn starts the node with a configuration, in a control group unless that is "".
-func (n *node) startIn(t *testing.T, group, config string) {
+func (n *node) startInCgroup(t *testing.T, group, config string) {
 	file := filepath.Join(t.TempDir(), "edge.yaml")
 	writeFile(t, file, n.fill(config))
 	if n.args = []string{"serve", "--config", file}; group != "" {
@@ -83,7 +83,7 @@ func (n *node) startIn(t *testing.T, group, config string) {
 
 // newMemoryGroup creates a control group below the test's own. With version 2 it goes below the
 // nearest ancestor that delegates the memory controller.
-func newMemoryGroup(t *testing.T, limit int) string {
+func newMemoryCgroup(t *testing.T, limit int) string {
 	own, _ := os.ReadFile("/proc/self/cgroup")
 	parent, limitFile, swapFile := "", "memory.max", "memory.swap.max"
 	if m := regexp.MustCompile(`:memory:(.*)`).FindSubmatch(own); m != nil {
@@ -146,7 +146,7 @@ func (s *workingSet) body(object int, version int64) []byte {
 }
 
 func (s *workingSet) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	object := sure(strconv.Atoi(r.URL.Path[1:]))
+	object := must(strconv.Atoi(r.URL.Path[1:]))
 	version := s.objects[object].version.Load()
 	w.Header().Set("Cache-Control", "max-age=3600")
 	w.Header().Set("Content-Type", "application/octet-stream")
@@ -249,7 +249,7 @@ func slowDialer(from net.IP) *net.Dialer {
 // twenty finishes at full speed and the others leave.
 func (s *workingSet) slowWave(wave, clients int) {
 	t, random := s.t, rand.New(rand.NewPCG(2, uint64(wave)))
-	refused := func() float64 { return count(t, s.node, "edge_requests_refused_total", `reason="memory"`) }
+	refused := func() float64 { return metricSum(t, s.node, "edge_requests_refused_total", `reason="memory"`) }
 	slow, end := context.WithCancel(t.Context())
 	var downloads sync.WaitGroup
 	defer downloads.Wait()

@@ -31,12 +31,12 @@ func TestInterimResponses(t *testing.T) {
 func TestContinue(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	conn := dialRaw(t, n.http)
-	conn.say(t, "POST /_origin/upload HTTP/1.1\r\nHost: a.test\r\nContent-Length: 5\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n")
-	if line := conn.line(t); line != "HTTP/1.1 100 Continue" {
+	conn.send(t, "POST /_origin/upload HTTP/1.1\r\nHost: a.test\r\nContent-Length: 5\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n")
+	if line := conn.readLine(t); line != "HTTP/1.1 100 Continue" {
 		t.Fatalf("got %q", line)
 	}
-	conn.say(t, "hello")
-	rest := conn.rest(t)
+	conn.send(t, "hello")
+	rest := conn.readAll(t)
 	if !strings.Contains(rest, "HTTP/1.1 200 OK") || !strings.Contains(rest, `"length": 5`) {
 		t.Errorf("then: %q", rest)
 	}

@@ -38,7 +38,7 @@ func TestAptSeesANewRelease(t *testing.T) {
 	writeRelease(t, repository, 1, time.Now().AddDate(0, -1, 0))
 	origin := httptest.NewServer(http.FileServer(http.Dir(repository)))
 	t.Cleanup(origin.Close)
-	nodes := threeNodes(t, fmt.Sprintf("origins: {o: {url: %q}}\nhosts: [{names: [\"*\"], origin: o, cache: {key: {host: false}}}]\n", origin.URL))
+	nodes := startThreeNodes(t, fmt.Sprintf("origins: {o: {url: %q}}\nhosts: [{names: [\"*\"], origin: o, cache: {key: {host: false}}}]\n", origin.URL))
 	update := func(m *member) (index string) {
 		dir := t.TempDir()
 		writeFile(t, filepath.Join(dir, "sources.list"), "deb [trusted=yes] http://"+m.http+"/ ./\n")

@@ -12,7 +12,7 @@ import (
 
 // What passes through belongs to who asked: records of requests are used again, and
 // nothing of one is ever seen in another, whatever protocol they came over.
-func TestPassingRequestsDoNotMix(t *testing.T) {
+func TestPassedRequestsDoNotMix(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	var work sync.WaitGroup
 	for _, protocol := range append(protocols, "h1s") {

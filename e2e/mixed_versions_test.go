@@ -66,7 +66,7 @@ func TestClusterWithTheSecondRelease(t *testing.T) {
 		n.edit(t, "preset: local", "preset: wan\n  share_timeout: 20s\n  site: fra", "hosts: [", "hosts: [{names: [www.example.com], origin: published}, ")
 		n.start(t)
 	}
-	c.settle(t, 1)
+	c.awaitFetchesPerURL(t, 1)
 	for i, from := range c.nodes {
 		t.Run("from the "+from.name+" node", func(t *testing.T) { c.testCalls(t, from, c.nodes[1-i]) })
 		t.Run("slices from the "+from.name+" node", func(t *testing.T) { video.testSharing(t, from, c.nodes[1-i]) })
@@ -76,7 +76,7 @@ func TestClusterWithTheSecondRelease(t *testing.T) {
 // largeFile is an origin with the same large body under every path.
 type largeFile struct {
 	body    []byte
-	fetches counts // of ranges in the first run, by path and the node that connected
+	fetches counterMap // of ranges in the first run, by path and the node that connected
 }
 
 func (f *largeFile) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -84,7 +84,7 @@ func (f *largeFile) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &first); first < 32<<20 {
 		hops := strings.Split(strings.Join(r.Header.Values("Cdn-Loop"), ", "), ", ")
 		node, _, _ := strings.Cut(hops[len(hops)-1], ";")
-		f.fetches.of(r.URL.Path + " " + node).Add(1)
+		f.fetches.get(r.URL.Path + " " + node).Add(1)
 	}
 	w.Header().Set("Cache-Control", "max-age=600")
 	w.Header().Set("ETag", `"1"`)
@@ -120,7 +120,7 @@ func (f *largeFile) testSharing(t *testing.T, from, owner *clusterNode) {
 			return false
 		}
 		f.get(t, from, path, 0, len(f.body))
-		direct, shared := f.fetches.of(path+" "+from.name), f.fetches.of(path+" "+owner.name)
+		direct, shared := f.fetches.get(path+" "+from.name), f.fetches.get(path+" "+owner.name)
 		before := shared.Load()
 		f.get(t, owner, path, 0, len(f.body))
 		return direct.Load() == 0 && before > 0 && shared.Load() == before
@@ -150,11 +150,11 @@ func (c *sharedCluster) testCalls(t *testing.T, from, to *clusterNode) {
 		return strings.Contains(strings.Join(strings.Fields(command("explain", url)), " "), to.name+" memory")
 	})
 
-	c.versions.of(path).Add(1)
+	c.versions.get(path).Add(1)
 	command("purge", "--wait", url)
 	command("preload", url)
-	if !servedAs(to, path, to.name+"; hit") || c.version(t, to, path) != 1 || c.version(t, from, path) != 1 || c.fetches.of(path).Load() != 2 {
-		t.Errorf("after a purge and a preload: version %d, %d origin requests", c.version(t, to, path), c.fetches.of(path).Load())
+	if !servedAs(to, path, to.name+"; hit") || c.version(t, to, path) != 1 || c.version(t, from, path) != 1 || c.fetches.get(path).Load() != 2 {
+		t.Errorf("after a purge and a preload: version %d, %d origin requests", c.version(t, to, path), c.fetches.get(path).Load())
 	}
 
 	from.publish(t, 0, siteDir(t, "index.html", from.name))

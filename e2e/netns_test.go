@@ -37,15 +37,15 @@ type localNet struct{ name string }
 
 // machine is a network namespace that is plugged into a network.
 type machine struct {
-	lan         *localNet
-	name, cable string
+	lan        *localNet
+	name, veth string
 }
 
 // newLAN makes a switch without machines.
 func newLAN(t *testing.T) *localNet {
 	t.Helper()
 	need(t, "ip")
-	n := &localNet{namespace(t)}
+	n := &localNet{newNamespace(t)}
 	ip(t, "-n", n.name, "link", "add", "switch", "type", "bridge", "stp_state", "0", "forward_delay", "0")
 	ip(t, "-n", n.name, "link", "set", "switch", "up")
 	return n
@@ -53,7 +53,7 @@ func newLAN(t *testing.T) *localNet {
 
 // namespace makes one that goes with the test; it skips the test where none can be
 // made.
-func namespace(t *testing.T) string {
+func newNamespace(t *testing.T) string {
 	t.Helper()
 	name := fmt.Sprintf("edge-%d-%d", os.Getpid(), nextNamespace.Add(1))
 	if out, err := exec.Command("ip", "netns", "add", name).CombinedOutput(); err != nil {
@@ -75,9 +75,9 @@ func ip(t *testing.T, args ...string) {
 // it reaches: 10.1.0.1/8.
 func (n *localNet) machine(t *testing.T, addresses ...string) *machine {
 	t.Helper()
-	m := &machine{lan: n, name: namespace(t), cable: fmt.Sprintf("m%d", nextNamespace.Add(1))}
-	ip(t, "-n", n.name, "link", "add", m.cable, "type", "veth", "peer", "name", "eth0", "netns", m.name)
-	ip(t, "-n", n.name, "link", "set", m.cable, "master", "switch", "up")
+	m := &machine{lan: n, name: newNamespace(t), veth: fmt.Sprintf("m%d", nextNamespace.Add(1))}
+	ip(t, "-n", n.name, "link", "add", m.veth, "type", "veth", "peer", "name", "eth0", "netns", m.name)
+	ip(t, "-n", n.name, "link", "set", m.veth, "master", "switch", "up")
 	ip(t, "-n", m.name, "link", "set", "eth0", "up")
 	for _, address := range addresses {
 		m.address(t, address)
@@ -99,13 +99,13 @@ func (m *machine) address(t *testing.T, address string) {
 // connections stay, and all frames are lost.
 func (m *machine) unplug(t *testing.T) {
 	t.Helper()
-	ip(t, "-n", m.lan.name, "link", "set", m.cable, "nomaster")
+	ip(t, "-n", m.lan.name, "link", "set", m.veth, "nomaster")
 }
 
 // plug undoes unplug.
 func (m *machine) plug(t *testing.T) {
 	t.Helper()
-	ip(t, "-n", m.lan.name, "link", "set", m.cable, "master", "switch")
+	ip(t, "-n", m.lan.name, "link", "set", m.veth, "master", "switch")
 }
 
 // start starts a program on the machine, as start does.
@@ -116,7 +116,7 @@ func (m *machine) start(t *testing.T, program string, args ...string) *process {
 
 // in runs f on the machine: sockets that it opens, not those of goroutines that it
 // starts, are the machine's for as long as they live.
-func (m *machine) in(t *testing.T, f func()) {
+func (m *machine) inNamespace(t *testing.T, f func()) {
 	t.Helper()
 	if err := m.enter(f); err != nil {
 		t.Fatal(err)
@@ -162,7 +162,7 @@ func TestLAN(t *testing.T) {
 	a, b := lan.machine(t, "10.1.0.1/8", "2001:db8:1::1/32"), lan.machine(t, "10.2.0.1/8", "2001:db8:2::1/32")
 	for _, address := range []string{"10.1.0.1:7", "[2001:db8:1::1]:7"} {
 		var ln net.Listener
-		a.in(t, func() {
+		a.inNamespace(t, func() {
 			var err error
 			if ln, err = net.Listen("tcp", address); err != nil {
 				t.Error(err)

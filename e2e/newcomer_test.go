@@ -31,18 +31,18 @@ func TestNewcomer(t *testing.T) {
 	makeRun := []string{"make", "-C", clone, "run", "ORIGIN=" + origin, "HTTP=" + n.http, "HTTPS=" + n.https,
 		"ADMIN=" + n.admin, "DATA=" + n.data, "EDGE_ADMIN=" + address(t)}
 	demo := startDemo(t, n, makeRun...)
-	tries := regexp.MustCompile(`(?m)^  (bin/edge .*)$`).FindAllStringSubmatch(demo.output.String(), -1)
-	var said []byte
-	for _, line := range tries {
+	suggested := regexp.MustCompile(`(?m)^  (bin/edge .*)$`).FindAllStringSubmatch(demo.output.String(), -1)
+	var printed []byte
+	for _, line := range suggested {
 		cmd := exec.Command("sh", "-c", line[1])
 		cmd.Dir = clone
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Errorf("%s: %v\n%s", line[1], err, out)
 		}
-		said = append(said, out...)
+		printed = append(printed, out...)
 	}
-	wantAll(t, string(said), `(?s)fra; fwd=uri-miss.*fra; hit`, "3 of 3 nodes alive")
+	wantAll(t, string(printed), `(?s)fra; fwd=uri-miss.*fra; hit`, "3 of 3 nodes alive")
 	wantAll(t, n.adminPage(t, "/v1/nodes"), `"sin"`) // with the token that the output names
 
 	// The programs are built now, so the other runs do without make.

@@ -12,7 +12,7 @@ import (
 // startNginx serves a directory, and returns its URL. X-Fetch differs for each request that it gets.
 func startNginx(t *testing.T, root string) string {
 	t.Helper()
-	program, dir, port := sbin(t, "nginx"), t.TempDir(), loopbackPort(t)
+	program, dir, port := findSystemProgram(t, "nginx"), t.TempDir(), loopbackPort(t)
 	writeFile(t, filepath.Join(dir, "nginx.conf"), fmt.Sprintf(`daemon off; master_process off; pid nginx.pid; error_log stderr;
 events {}
 http {
@@ -60,7 +60,7 @@ func TestProtectedFolderBehindNginx(t *testing.T) {
 			for first, n := range nodes { // each node purges once, and is the first to be asked
 				content := fmt.Sprint("content of ", path, " for ", protocol, " and ", n.name)
 				writeFile(t, filepath.Join(root, path), content)
-				if receipt, complete := n.purgeWait(t, purgeOfPath(path), "30s"); !complete {
+				if receipt, complete := n.purgeWait(t, purgeBodyFor(path), "30s"); !complete {
 					t.Fatalf("incomplete purge: %+v", receipt)
 				}
 				for i := range clients {

@@ -12,13 +12,13 @@ import (
 
 // The default connection limit may exceed the limit on open files. Idle clients must not take the
 // last files from origin connections and the admin API.
-func TestClientsLeaveSomeOpenFiles(t *testing.T) {
+func TestClientsCannotExhaustOpenFiles(t *testing.T) {
 	const files = 256
 	n := newNode(t)
 	n.program, n.args = "sh", []string{"-c", `ulimit -n 256 && exec "$0" "$@"`, n.program,
 		"serve", "--origin", startOrigin(t).url, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
 	n.start(t)
-	established := sure(net.Dial("tcp", n.http))
+	established := must(net.Dial("tcp", n.http))
 	defer established.Close()
 	for range files {
 		if idle, err := net.Dial("tcp", n.http); err == nil { // a refusal can be that fast
@@ -32,16 +32,16 @@ func TestClientsLeaveSomeOpenFiles(t *testing.T) {
 	if !n.purge(t, `{"all": true}`) {
 		t.Error("a purge failed")
 	}
-	if open, failures := count(t, n, "edge_connections"), count(t, n, "edge_accept_failures_total"); open < files*2/3 || failures > 0 {
+	if open, failures := metricSum(t, n, "edge_connections"), metricSum(t, n, "edge_accept_failures_total"); open < files*2/3 || failures > 0 {
 		t.Errorf("%v connections are open, and accepting failed %v times", open, failures)
 	}
 }
 
 // Clients that are already connected can ask for more origin connections than there are files.
-func TestOriginsLeaveSomeOpenFiles(t *testing.T) {
+func TestOriginsCannotExhaustOpenFiles(t *testing.T) {
 	t.Parallel()
 	const files = 256
-	silent := sure(net.Listen("tcp", address(t)))
+	silent := must(net.Listen("tcp", address(t)))
 	defer silent.Close()
 	n := newNode(t)
 	n.program, n.args = "sh", []string{"-c", `ulimit -n 256 && exec "$0" "$@"`, n.program,
@@ -49,11 +49,11 @@ func TestOriginsLeaveSomeOpenFiles(t *testing.T) {
 	n.start(t)
 	var clients []net.Conn
 	for range files * 2 / 3 {
-		c := sure(net.Dial("tcp", n.http))
+		c := must(net.Dial("tcp", n.http))
 		defer c.Close()
 		clients = append(clients, c)
 	}
-	awaitCount(t, n, float64(len(clients)), "edge_connections")
+	awaitMetric(t, n, float64(len(clients)), "edge_connections")
 	statuses := make(chan string, len(clients))
 	for i, c := range clients {
 		fmt.Fprintf(c, "GET /%d HTTP/1.1\r\nHost: example.com\r\n\r\n", i)
@@ -66,7 +66,7 @@ func TestOriginsLeaveSomeOpenFiles(t *testing.T) {
 		wantAll(t, <-statuses, "^HTTP/1.1 503")
 	}
 	eventually(t, "some files are free", func() bool {
-		return len(sure(os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.cmd.Process.Pid)))) <= files-files/64
+		return len(must(os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.cmd.Process.Pid)))) <= files-files/64
 	})
 	if !n.purge(t, `{"all": true}`) {
 		t.Error("a purge failed")
@@ -77,14 +77,14 @@ func TestOriginsLeaveSomeOpenFiles(t *testing.T) {
 	}
 }
 
-func TestStreamsLeaveSomeOpenFiles(t *testing.T) {
+func TestStreamsCannotExhaustOpenFiles(t *testing.T) {
 	const files = 256
 	for network, key := range map[string]string{"tcp": "listen", "udp": "udp"} {
 		t.Run(network, func(t *testing.T) {
 			// The endpoint is silent, so sessions stay open.
 			n, front, back := newNode(t), address(t), address(t)
-			defer sure(net.Listen("tcp", back)).Close()
-			defer sure(net.ListenPacket("udp", back)).Close()
+			defer must(net.Listen("tcp", back)).Close()
+			defer must(net.ListenPacket("udp", back)).Close()
 			config := filepath.Join(t.TempDir(), "edge.yaml")
 			writeFile(t, config, n.fill(fmt.Sprintf(`
 data: "{data}"
@@ -100,15 +100,15 @@ streams: {s: {%s: [%q], endpoints: [{address: %q}]}}`, key, front, back)))
 						c.Write([]byte("hello"))
 					}
 				}
-				return count(t, n, "edge_stream_refused_total", `reason="resources"`) > files/8
+				return metricSum(t, n, "edge_stream_refused_total", `reason="resources"`) > files/8
 			})
 			eventually(t, "half of the reserve is free", func() bool {
-				return len(sure(os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.cmd.Process.Pid)))) <= files-files/32
+				return len(must(os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.cmd.Process.Pid)))) <= files-files/32
 			})
 			if !n.purge(t, `{"all": true}`) {
 				t.Error("a purge failed")
 			}
-			if open := count(t, n, "edge_stream_sessions"); open == 0 {
+			if open := metricSum(t, n, "edge_stream_sessions"); open == 0 {
 				t.Error("no session is open")
 			}
 		})

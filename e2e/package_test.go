@@ -37,7 +37,7 @@ func builtPackages(t *testing.T, version string) string {
 // asUnit starts the node in an installed system as edge.service does: its command line as its
 // user, with its capabilities and no new privileges, in a network of its own. Then it asks for
 // the page that the URL names, until the node is ready, and stops the node.
-const asUnit = `
+const unitScript = `
 ip link set lo up
 mount -t proc proc "$ROOT/proc"
 setpriv --no-new-privs --inh-caps=+net_bind_service chroot "$ROOT" setpriv --reuid edge --regid edge --init-groups \
@@ -78,8 +78,8 @@ func TestPackages(t *testing.T) {
 			ran(t, "chroot", root, "dpkg", "-i", "/edge.deb")
 		}
 		install()
-		if said := serveAsUnit(t, root, "http://127.0.0.1/"); !strings.Contains(said, "hit; ttl=") {
-			t.Errorf("the welcome page is no hit:\n%s", said)
+		if logs := serveAsUnit(t, root, "http://127.0.0.1/"); !strings.Contains(logs, "hit; ttl=") {
+			t.Errorf("the welcome page is no hit:\n%s", logs)
 		}
 		for _, file := range []string{"usr/share/man/man1/edge.1.gz", "usr/share/bash-completion/completions/edge", "usr/share/doc/edge/README.md"} {
 			if _, err := os.Stat(filepath.Join(root, file)); err != nil {
@@ -104,12 +104,12 @@ hosts: [{names: ["*"], origin: web, cache: {key: {query: {deny: ["utm_*"]}}}}]
 			t.Errorf("the package replaced the configuration by\n%s", got)
 		}
 		writeFile(t, filepath.Join(root, "etc", "hosts"), "127.0.0.1 localhost www.example.com\n")
-		if said := serveAsUnit(t, root, "http://www.example.com/page"); strings.Count(said, "fixture; hit; ttl=") != 2 {
-			t.Errorf("what was stored by the first release is no hit:\n%s", said)
+		if logs := serveAsUnit(t, root, "http://www.example.com/page"); strings.Count(logs, "fixture; hit; ttl=") != 2 {
+			t.Errorf("what was stored by the first release is no hit:\n%s", logs)
 		}
 
 		ran(t, "chroot", root, "dpkg", "-P", "edge")
-		leavesNothing(t, root)
+		wantNoLeftovers(t, root)
 	})
 
 	t.Run("rpm", func(t *testing.T) {
@@ -118,12 +118,12 @@ hosts: [{names: ["*"], origin: web, cache: {key: {query: {deny: ["utm_*"]}}}}]
 			t.Fatalf("packages: %v", files)
 		}
 		ran(t, "rpm", "--root", root, "--nodeps", "-i", files[0])
-		if said := serveAsUnit(t, root, "http://127.0.0.1/"); !strings.Contains(said, "hit; ttl=") {
-			t.Errorf("the welcome page is no hit:\n%s", said)
+		if logs := serveAsUnit(t, root, "http://127.0.0.1/"); !strings.Contains(logs, "hit; ttl=") {
+			t.Errorf("the welcome page is no hit:\n%s", logs)
 		}
 		ran(t, "rpm", "--root", root, "-e", "edge")
 		ran(t, "rm", "-r", filepath.Join(root, "var", "lib", "edge"), filepath.Join(root, "var", "log", "edge"))
-		leavesNothing(t, root)
+		wantNoLeftovers(t, root)
 	})
 }
 
@@ -138,11 +138,11 @@ func serveAsUnit(t *testing.T, root, url string) string {
 	t.Setenv("ROOT", root)
 	t.Setenv("START", start[1])
 	t.Setenv("URL", url)
-	return ran(t, "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", asUnit)
+	return ran(t, "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", unitScript)
 }
 
 // leavesNothing looks for what a removed package left in a system.
-func leavesNothing(t *testing.T, root string) {
+func wantNoLeftovers(t *testing.T, root string) {
 	t.Helper()
 	left := ran(t, "sh", "-c", `cd "$1" && find etc usr var/lib var/log -name '*edge*' ! -path 'var/lib/dpkg/*' ! -path 'var/lib/rpm/*'`, "sh", root)
 	if left != "" {

@@ -16,7 +16,7 @@ import (
 
 const pageDNSZones = `zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: www}, {name: zone-eu, sites: [fra]}]}]`
 
-const pageDNSAlone = `data: {data}
+const pageDNSStandalone = `data: {data}
 admin: {listen: "{admin}"}
 dns:
   listen: ["{http}"]
@@ -47,7 +47,7 @@ hosts: [{names: [www.example.com], origin: web}]
 // Networks that the built-in table places in Germany and Japan. Nothing is sent to them.
 const germanNetwork, japaneseNetwork = "194.25.0.0", "133.69.10.0"
 
-func queryAs(t *testing.T, server, network string) {
+func queryFromSubnet(t *testing.T, server, network string) {
 	t.Helper()
 	m := new(dns.Msg).SetQuestion("www.cdn.example.", dns.TypeA).SetEdns0(1232, false)
 	m.IsEdns0().Option = []dns.EDNS0{&dns.EDNS0_SUBNET{Code: dns.EDNS0SUBNET, Family: 1, SourceNetmask: 24, Address: net.ParseIP(network)}}
@@ -57,7 +57,7 @@ func queryAs(t *testing.T, server, network string) {
 }
 
 func openDNSPage(t *testing.T, nodes ...*node) *pageTab {
-	p := openPage(t, startChromium(t, 10*patience), &viewed{nodes: nodes})
+	p := openPage(t, startChromium(t, 10*patience), &viewCluster{nodes: nodes})
 	token, err := os.ReadFile(filepath.Join(nodes[0].data, admin.TokenFile))
 	p.must(nil, err)
 	p.signIn(strings.TrimSpace(string(token)))
@@ -71,9 +71,9 @@ func (p *pageTab) reportErrors() {
 }
 
 // coloured waits until a country's dot has the colour of a PoP, and of no other.
-func (p *pageTab) coloured(country, pop string) {
+func (p *pageTab) awaitColour(country, pop string) {
 	p.t.Helper()
-	p.until(fmt.Sprintf(`(() => {
+	p.await(fmt.Sprintf(`(() => {
 		const dot = visible('#world circle').find((e) => e.textContent.startsWith(%q + ':'));
 		return dot && visible('#world rect').filter((e) => getComputedStyle(e).fill === getComputedStyle(dot).fill).map((e) => e.textContent).join() === %q;
 	})()`, country, pop))
@@ -84,42 +84,42 @@ func (p *pageTab) explainClient(address string) {
 	p.press("[name=address]")
 }
 
-func TestPageOfANameServer(t *testing.T) {
+func TestPageForStandaloneDNS(t *testing.T) {
 	full(t)
 	need(t, "chromium")
 	n, file := newNode(t), filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(pageDNSAlone))
+	writeFile(t, file, n.fill(pageDNSStandalone))
 	n.args = []string{"dns", "--config", file}
 	n.start(t)
 	p := openDNSPage(t, n)
 	defer p.reportErrors()
 	for country, pop := range map[string]string{"Russia": "fra", "Nigeria": "fra", "Kenya": "jnb", "India": "bom", "Japan": "nrt", "Australia": "sin"} {
-		p.coloured(country, pop)
+		p.awaitColour(country, pop)
 	}
-	p.until("visible('nav a').length === 1 && !text('#notice') && !text('#live')")
+	p.await("visible('nav a').length === 1 && !text('#notice') && !text('#live')")
 	for _, network := range []string{germanNetwork, germanNetwork, germanNetwork, japaneseNetwork} {
-		queryAs(t, n.http, network)
+		queryFromSubnet(t, n.http, network)
 	}
-	p.shows("#dns-sites", `fra\savailable\s\d+\s3\s75.0 %[^]*nrt\savailable\s\d+\s1\s25.0 %[^]*syd\sunavailable\s0\s[^]*add a city database`)
-	p.shows("#countries", `jnb\n.*South Africa`)
+	p.awaitText("#dns-sites", `fra\savailable\s\d+\s3\s75.0 %[^]*nrt\savailable\s\d+\s1\s25.0 %[^]*syd\sunavailable\s0\s[^]*add a city database`)
+	p.awaitText("#countries", `jnb\n.*South Africa`)
 
 	p.explainClient("<img/src=x>")
-	p.shows("#notice", `"<img/src=x>" is not an address`)
+	p.awaitText("#notice", `"<img/src=x>" is not an address`)
 	p.explainClient("213.87.0.1")
-	p.shows("#location", `RU EU[^]*A 192\.0\.2\.1\n[^]*site fra: number 1: \d+ km via Moscow`)
+	p.awaitText("#location", `RU EU[^]*A 192\.0\.2\.1\n[^]*site fra: number 1: \d+ km via Moscow`)
 	for _, width := range []int64{390, 720, 1440} {
 		p.must(nil, chromedp.Do(p.ctx, chromedp.EmulateViewport(width, 900)))
-		p.until(fmt.Sprintf("innerWidth === %d && visible('html, .scroll').every((e) => e.scrollWidth <= e.clientWidth) && contrast() >= 4.5", width))
+		p.await(fmt.Sprintf("innerWidth === %d && visible('html, .scroll').every((e) => e.scrollWidth <= e.clientWidth) && contrast() >= 4.5", width))
 	}
 
 	p.eval("$('#dns-names').value = 'zone-eu.cdn.example.', $('#dns-names').dispatchEvent(new Event('change'))")
-	p.coloured("Japan", "fra")
-	p.shows("#location", "zone-eu.cdn.example")
+	p.awaitColour("Japan", "fra")
+	p.awaitText("#location", "zone-eu.cdn.example")
 	n.kill()
-	p.shows("#notice", "does not respond")
+	p.awaitText("#notice", "does not respond")
 }
 
-func TestPageOfClusteredDNS(t *testing.T) {
+func TestPageForClusteredDNS(t *testing.T) {
 	full(t)
 	need(t, "chromium")
 	seed := address(t)
@@ -128,17 +128,17 @@ func TestPageOfClusteredDNS(t *testing.T) {
 	p := openDNSPage(t, fra, nrt)
 	defer p.reportErrors()
 	p.press("nav [href='#dns']")
-	p.coloured("Japan", "nrt")
-	p.shows("#problems", "private address 10.0.0.2 of node nrt-1")
-	p.shows("#problems", "nrt-1 has no cluster.place.lat")
+	p.awaitColour("Japan", "nrt")
+	p.awaitText("#problems", "private address 10.0.0.2 of node nrt-1")
+	p.awaitText("#problems", "nrt-1 has no cluster.place.lat")
 	for _, n := range p.nodes {
 		eventually(t, "both PoPs are available", func() bool {
 			out := edge(t, "locate", "--countries", "--data", n.data)
 			return strings.Contains(out, " nrt ") && strings.Contains(out, " fra ")
 		})
-		queryAs(t, n.https, japaneseNetwork)
+		queryFromSubnet(t, n.https, japaneseNetwork)
 	}
-	p.shows("#dns-sites", `nrt\savailable\s\d+\s2\s100 %`)
+	p.awaitText("#dns-sites", `nrt\savailable\s\d+\s2\s100 %`)
 	edge(t, "nodes", "out", "nrt", "--data", fra.data)
-	p.coloured("Japan", "fra")
+	p.awaitColour("Japan", "fra")
 }

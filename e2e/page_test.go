@@ -27,7 +27,7 @@ import (
 
 // pageTab is a browser tab with the admin page. Scripts may use testdata/page-probe.js.
 type pageTab struct {
-	*viewed
+	*viewCluster
 	t, owner         *testing.T // the current step, and the whole test
 	ctx              context.Context
 	requests, errors output // a line each
@@ -42,8 +42,8 @@ var pageScreens = [][2]string{
 // noJIT keeps compiled code, which grows as functions get hot, out of the measured heap.
 func noJIT() chromedp.ExecAllocatorOption { return chromedp.Flag("js-flags", "--jitless") }
 
-func openPage(t *testing.T, ctx context.Context, v *viewed) *pageTab {
-	p := &pageTab{viewed: v, t: t, owner: t, ctx: ctx}
+func openPage(t *testing.T, ctx context.Context, v *viewCluster) *pageTab {
+	p := &pageTab{viewCluster: v, t: t, owner: t, ctx: ctx}
 	p.must(nil, chromedp.Listen(ctx, func(event any) {
 		switch e := event.(type) {
 		case *network.EventRequestWillBeSent:
@@ -62,7 +62,7 @@ func openPage(t *testing.T, ctx context.Context, v *viewed) *pageTab {
 	p.must(nil, chromedp.Do(ctx, chromedp.EmulateViewport(1440, 900)))
 	p.must(chromedp.Call(ctx, page.BringToFront, cdp.Empty{}))
 	p.load(0)
-	p.shows("#login", "Admin token")
+	p.awaitText("#login", "Admin token")
 	return p
 }
 
@@ -85,16 +85,16 @@ func (p *pageTab) eval(script string) string {
 }
 
 // until waits for a condition and returns how long that took.
-func (p *pageTab) until(condition string) time.Duration {
+func (p *pageTab) await(condition string) time.Duration {
 	p.t.Helper()
 	began := time.Now()
 	eventually(p.t, condition, func() bool { return p.eval("!!("+condition+")") == "true" })
 	return time.Since(began).Round(100 * time.Millisecond)
 }
 
-func (p *pageTab) shows(selector, pattern string) time.Duration {
+func (p *pageTab) awaitText(selector, pattern string) time.Duration {
 	p.t.Helper()
-	return p.until(fmt.Sprintf("new RegExp(%q).test(text(%q))", pattern, selector))
+	return p.await(fmt.Sprintf("new RegExp(%q).test(text(%q))", pattern, selector))
 }
 
 func (p *pageTab) keys(keys string) { p.must(nil, chromedp.Do(p.ctx, chromedp.KeyEvent(keys))) }
@@ -104,12 +104,12 @@ func (p *pageTab) visit(screen string) { p.eval(fmt.Sprintf("location.hash = %q"
 // press presses Enter on an element, once it is there.
 func (p *pageTab) press(selector string) {
 	p.t.Helper()
-	p.until(fmt.Sprintf("visible(%q)[0]?.focus(), document.activeElement.matches(%[1]q)", selector))
+	p.await(fmt.Sprintf("visible(%q)[0]?.focus(), document.activeElement.matches(%[1]q)", selector))
 	p.keys(kb.Enter)
 }
 
 func (p *pageTab) signIn(token string) {
-	p.shows("#login", "Admin token")
+	p.awaitText("#login", "Admin token")
 	p.eval(fmt.Sprintf("$('[name=token]').value = %q", token))
 	p.press("[name=token]")
 }
@@ -118,15 +118,15 @@ func (p *pageTab) signIn(token string) {
 func TestPage(t *testing.T) {
 	full(t)
 	need(t, "chromium")
-	p := openPage(t, startChromium(t, 30*patience, noJIT()), startViewed(t, "xyz"))
+	p := openPage(t, startChromium(t, 30*patience, noJIT()), startViewCluster(t, "xyz"))
 	for _, step := range []struct {
 		name string
 		run  func()
 	}{
-		{"wrong token", p.wrongToken}, {"history and sums on each node", p.sums}, {"second tab, hidden tab", p.tabs},
+		{"wrong token", p.wrongToken}, {"history and sums on each node", p.trafficTotals}, {"second tab, hidden tab", p.tabs},
 		{"endpoint down and back", p.endpointDown}, {"hostile text", p.hostileText}, {"sizes and schemes", p.layouts},
-		{"keyboard", p.keyboard}, {"heap", func() { p.heap(100) }}, {"node controls", p.nodeControls},
-		{"errors", p.serverErrors}, {"no DNS", p.noDNS}, {"purge, silent node", p.purges}, {"read alone, revoked", p.readOnly}, {"not live", p.notLive}, {"policy and token", p.policy},
+		{"keyboard", p.keyboard}, {"heap", func() { p.checkHeap(100) }}, {"node controls", p.nodeControls},
+		{"errors", p.serverErrors}, {"no DNS", p.noDNS}, {"purge, silent node", p.purges}, {"read alone, revoked", p.readOnly}, {"not live", p.notLive}, {"policy and token", p.securityPolicy},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { p.t = t; step.run() }) {
 			p.t = t
@@ -141,24 +141,24 @@ func TestSoakPage(t *testing.T) {
 		t.Skip("long: runs with EDGE_SOAK, as in make soak")
 	}
 	need(t, "chromium")
-	v, tick := startViewed(t, "x"), time.Tick(100*time.Millisecond)
+	v, tick := startViewCluster(t, "x"), time.Tick(100*time.Millisecond)
 	for range 3000 {
 		<-tick
 		v.get(t, 0, "/a/page")
 	}
 	p := openPage(t, startChromium(t, time.Hour, noJIT()), v)
 	p.signIn(v.ops)
-	p.shows("#traffic", `(2,\d\d\d|3,000) in 5 minutes`)
+	p.awaitText("#traffic", `(2,\d\d\d|3,000) in 5 minutes`)
 	p.eval("$('#traffic').focus()")
 	p.keys(kb.ArrowRight)
-	p.shows("#traffic", `at \S+\s+from cache [1-9]`) // the oldest second
-	p.heap(3600)
+	p.awaitText("#traffic", `at \S+\s+from cache [1-9]`) // the oldest second
+	p.checkHeap(3600)
 }
 
 func (p *pageTab) wrongToken() {
-	p.until("performance.getEntriesByType('navigation')[0].responseStatus === 200 && !/example|127/.test(text('body'))")
+	p.await("performance.getEntriesByType('navigation')[0].responseStatus === 200 && !/example|127/.test(text('body'))")
 	p.signIn("wrong")
-	p.shows("#login-error", "token is unknown")
+	p.awaitText("#login-error", "token is unknown")
 	p.eval("new Promise((done) => setTimeout(done, 1500))") // longer than the pause before a retry
 	if n := strings.Count(p.requests.String(), "/v1/"); n != 1 {
 		p.t.Errorf("%d requests to the API:\n%s", n, &p.requests)
@@ -166,21 +166,21 @@ func (p *pageTab) wrongToken() {
 }
 
 // The counts are exact, so the nodes' probes of themselves are not among them.
-func (p *pageTab) sums() {
+func (p *pageTab) trafficTotals() {
 	for i := range 30 {
 		p.get(p.t, i%3, "/a/page")
 	}
 	for _, node := range []int{2, 1, 0} {
 		p.load(node)
 		p.signIn(p.ops)
-		p.shows("#traffic", `\s30 in 5 minutes`)
-		p.until("$('#traffic path.hit').getBBox().height > 0 && visible('#map circle').length === 3")
+		p.awaitText("#traffic", `\s30 in 5 minutes`)
+		p.await("$('#traffic path.hit').getBBox().height > 0 && visible('#map circle').length === 3")
 	}
 	for range 1000 {
 		p.get(p.t, 1, "/a/page")
 	}
-	p.t.Log("1,000 hits shown after", p.shows("#traffic", `\s1,030 in 5 minutes`))
-	p.shows("#figures", `99\.\d % of requests`)
+	p.t.Log("1,000 hits shown after", p.awaitText("#traffic", `\s1,030 in 5 minutes`))
+	p.awaitText("#figures", `99\.\d % of requests`)
 }
 
 func (p *pageTab) tabs() {
@@ -195,23 +195,23 @@ func (p *pageTab) tabs() {
 	p.must(nil, err)
 	second, closeTab := chromedp.NewContext(p.ctx, chromedp.WithTargetID(tab.TargetID))
 	defer closeTab()
-	openPage(p.t, second, p.viewed) // it asks for the token
-	p.until("document.hidden")
+	openPage(p.t, second, p.viewCluster) // it asks for the token
+	p.await("document.hidden")
 	streams("0")
 	p.must(chromedp.Call(p.ctx, page.BringToFront, cdp.Empty{}))
 	streams("2")
-	p.until("$('[name=path]').value === '/typed'")
+	p.await("$('[name=path]').value === '/typed'")
 }
 
 func (p *pageTab) endpointDown() {
 	address := p.spare.Listener.Addr().String()
 	p.visit("now")
 	p.spare.Close()
-	p.t.Log("shown after", p.shows("#problems li:first-child", address+" is down"))
-	p.until("document.title.includes('" + address + " is down')")
-	p.prints(p.t, "^DEGRADED +origin web: "+address+" is down", "status")
+	p.t.Log("shown after", p.awaitText("#problems li:first-child", address+" is down"))
+	p.await("document.title.includes('" + address + " is down')")
+	p.awaitOutput(p.t, "^DEGRADED +origin web: "+address+" is down", "status")
 	p.spare = p.listen(p.owner, address)
-	p.until("text('#problems') === 'No problems.' && document.title === 'edge'")
+	p.await("text('#problems') === 'No problems.' && document.title === 'edge'")
 }
 
 func (p *pageTab) hostileText() {
@@ -221,28 +221,28 @@ func (p *pageTab) hostileText() {
 	}
 	p.get(p.t, 0, "/bad%FF%FE", "User-Agent: /bad\xff\xfe", "Referer: /bad\xff\xfe") // unescaped in the target, it was refused
 	p.visit("requests")
-	p.shows("#tail", `400\slocal`)
+	p.awaitText("#tail", `400\slocal`)
 	for _, list := range []string{"#tail", "[aria-label='Most requested']", "[aria-label='User agents']", "[aria-label=Referrers]"} {
 		for _, want := range []string{`<img/src=x/onerror=alert\(1\)>"'`, "/longx+…", "/bad%FF%FE"} {
-			p.shows(list, want)
+			p.awaitText(list, want)
 		}
 	}
 	p.visit("url?url=" + url.QueryEscape("http://www.example.com/"+markup))
-	p.shows("#explanation", "<img")
-	p.until(`!$('img') && !$('a:not([href^="#"])')`)
+	p.awaitText("#explanation", "<img")
+	p.await(`!$('img') && !$('a:not([href^="#"])')`)
 }
 
 func (p *pageTab) layouts() {
 	for _, screen := range pageScreens {
 		p.visit(screen[0])
-		p.shows(screen[1], ".")
+		p.awaitText(screen[1], ".")
 		for _, size := range [][2]int64{{390, 1}, {720, 2}, {1440, 1}} { // the second is 1440 at 200 %
 			p.must(nil, chromedp.Do(p.ctx, chromedp.EmulateViewport(size[0], 900, chromedp.EmulateScale(float64(size[1])))))
-			p.until(fmt.Sprintf("innerWidth === %d && visible('html, .scroll').every((e) => e.scrollWidth <= e.clientWidth)", size[0]))
+			p.await(fmt.Sprintf("innerWidth === %d && visible('html, .scroll').every((e) => e.scrollWidth <= e.clientWidth)", size[0]))
 		}
 		for scheme, ground := range map[string]string{"light": "251", "dark": "20"} {
 			p.must(chromedp.Call(p.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}))
-			p.until("getComputedStyle($('html')).backgroundColor.startsWith('rgb(" + ground + ",') && contrast() >= 4.5")
+			p.await("getComputedStyle($('html')).backgroundColor.startsWith('rgb(" + ground + ",') && contrast() >= 4.5")
 		}
 	}
 }
@@ -251,7 +251,7 @@ func (p *pageTab) keyboard() {
 	p.eval("addEventListener('focusin', (e) => { e.target.reached = true; })")
 	for _, screen := range pageScreens {
 		p.visit(screen[0])
-		p.shows(screen[1], ".")
+		p.awaitText(screen[1], ".")
 		p.eval("$('.skip').focus()")
 		within(p.t, 4*patience, "Tab reaches all of "+screen[0], func() bool {
 			p.keys(kb.Tab + kb.Tab + kb.Tab)
@@ -262,21 +262,21 @@ func (p *pageTab) keyboard() {
 	for plot, want := range map[string]string{"#traffic": `at \d\d:`, "#times": "up to 100 µs"} {
 		p.press(plot)
 		p.keys(kb.ArrowRight)
-		p.shows(plot+" [aria-live]", want)
+		p.awaitText(plot+" [aria-live]", want)
 	}
 	p.get(p.t, 0, "/cart")
 	p.keys("/")
 	p.eval("document.activeElement.select()") // chromedp types the slash even if the page prevents it
 	p.keys("http://www.example.com/cart" + kb.Enter)
-	p.shows("#explanation", "origin says private")
+	p.awaitText("#explanation", "origin says private")
 	p.press("#explanation [href^='#requests']")
-	p.until("visible('#tail button').length === 1")
+	p.await("visible('#tail button').length === 1")
 	p.press("#tail button")
-	p.shows("#tail .facts", `Try \d\s+127\S+ 200`)
+	p.awaitText("#tail .facts", `Try \d\s+127\S+ 200`)
 }
 
 // heap replays so many seconds of events on the two screens that change most.
-func (p *pageTab) heap(seconds int) {
+func (p *pageTab) checkHeap(seconds int) {
 	after := func(seconds int) float64 {
 		p.eval(fmt.Sprintf("replay(%d)", seconds))
 		var sizes []float64
@@ -290,7 +290,7 @@ func (p *pageTab) heap(seconds int) {
 	}
 	for i, screen := range []string{"now", "requests"} {
 		p.visit(screen)
-		p.until(fmt.Sprintf("taps.size === %d && [...taps].every((tap) => tap.events.length === 3)", i+1))
+		p.await(fmt.Sprintf("taps.size === %d && [...taps].every((tap) => tap.events.length === 3)", i+1))
 		warm := after(100)
 		end := after(seconds)
 		p.t.Logf("%s: %.0f bytes, and %.0f after %d more events", screen, warm, end, seconds)
@@ -302,38 +302,38 @@ func (p *pageTab) heap(seconds int) {
 
 func (p *pageTab) nodeControls() {
 	p.visit("nodes")
-	p.shows("#node-list", `hosts (\w{8}), loaded[^]*hosts \1, loaded[^]*hosts \1, loaded`)
+	p.awaitText("#node-list", `hosts (\w{8}), loaded[^]*hosts \1, loaded[^]*hosts \1, loaded`)
 	p.press("[data-action=takeOut][value=b]")
 	p.press("[data-action=drain]")
-	p.shows("#node-list", `draining[^]*out of DNS`)
+	p.awaitText("#node-list", `draining[^]*out of DNS`)
 	p.press("[data-action=putIn]")
 	p.press("[data-action=undrain]")
-	p.until("!/draining|out of DNS/.test(text('#node-list'))")
+	p.await("!/draining|out of DNS/.test(text('#node-list'))")
 }
 
 func (p *pageTab) serverErrors() {
 	p.visit("now")
 	p.get(p.t, 1, "/dead")
-	p.until("$('#traffic path.failed')?.getBBox().height > 0")
-	p.shows("#traffic", "errors")
+	p.await("$('#traffic path.failed')?.getBBox().height > 0")
+	p.awaitText("#traffic", "errors")
 	p.visit("requests")
-	p.shows("main", `502\serror`)
+	p.awaitText("main", `502\serror`)
 }
 
 func (p *pageTab) noDNS() {
 	p.visit("dns")
-	p.shows("#notice", "does not serve DNS")
-	p.until("!visible('#locate, #world').length")
+	p.awaitText("#notice", "does not serve DNS")
+	p.await("!visible('#locate, #world').length")
 }
 
 func (p *pageTab) purges() {
 	purge := func(prefix, want string) {
 		p.visit("purge")
-		p.shows("#purge-form", "Preview")
+		p.awaitText("#purge-form", "Preview")
 		p.eval("$('[name=kind]').value = 'prefixes', $('[name=targets]').value = '" + prefix + "'")
 		p.press("#purge-form > button")
 		p.press("[data-action=purge]")
-		p.shows("#receipt", prefix+want)
+		p.awaitText("#receipt", prefix+want)
 	}
 	purge("www.example.com/a", `[^]*a\sapplied[^]*b\sapplied[^]*c\sapplied`)
 	if status := p.get(p.t, 1, "/a/page").Get("Cache-Status"); strings.Contains(status, "; hit") {
@@ -341,8 +341,8 @@ func (p *pageTab) purges() {
 	}
 	p.visit("now")
 	p.nodes[2].kill()
-	p.t.Log("silent after", p.shows("#node-traffic", `a\sserving[^]*b\sserving[^]*c\ssilent`))
-	p.shows("#problems", "Node c is unreachable")
+	p.t.Log("silent after", p.awaitText("#node-traffic", `a\sserving[^]*b\sserving[^]*c\ssilent`))
+	p.awaitText("#problems", "Node c is unreachable")
 	purge("www.example.com/b", `[^]*a\sapplied[^]*b\sapplied[^]*c\sunreachable`)
 }
 
@@ -351,36 +351,36 @@ func (p *pageTab) readOnly() {
 	p.visit("now")
 	p.signIn(p.reader)
 	const hint = `" to its scopes at \S+edge.yaml:7`
-	p.shows("#missed", `add "requests`+hint)
+	p.awaitText("#missed", `add "requests`+hint)
 	p.visit("requests")
-	p.shows("#notice", `add "requests`+hint)
-	p.until("!document.body.textContent.includes('example.com/')")
+	p.awaitText("#notice", `add "requests`+hint)
+	p.await("!document.body.textContent.includes('example.com/')")
 	p.visit("purge")
-	p.shows("#notice", `add "purge`+hint)
-	p.until("!visible('#purge-form').length")
+	p.awaitText("#notice", `add "purge`+hint)
+	p.await("!visible('#purge-form').length")
 	if status := p.eval("fetch('v1/tail', {headers: {Authorization: 'Bearer ' + sessionStorage.token}}).then((r) => r.status)"); status != "403" {
 		p.t.Errorf("the tail: %s", status)
 	}
 	p.visit("nodes")
-	p.shows("#node-list", `add "drain`+hint)
+	p.awaitText("#node-list", `add "drain`+hint)
 	p.edge(p.t, 0, "token", "revoke", "reader")
-	p.t.Log("signed out after", p.shows("#login-error", "revoked"))
-	p.until("!$('table') && !$('#live').textContent && !sessionStorage.length")
+	p.t.Log("signed out after", p.awaitText("#login-error", "revoked"))
+	p.await("!$('table') && !$('#live').textContent && !sessionStorage.length")
 }
 
 func (p *pageTab) notLive() {
 	p.signIn(p.ops)
-	p.shows("#live", "^live on a")
+	p.awaitText("#live", "^live on a")
 	if strings.Contains(p.nodes[0].output.String(), p.ops) {
 		p.t.Error("the token is in the node's log")
 	}
 	p.nodes[0].kill()
-	p.shows("#live", "not live since")
+	p.awaitText("#live", "not live since")
 	p.nodes[0].start(p.owner)
-	p.shows("#live", "^live on a")
+	p.awaitText("#live", "^live on a")
 }
 
-func (p *pageTab) policy() {
+func (p *pageTab) securityPolicy() {
 	for line := range strings.Lines(p.requests.String()) {
 		if !slices.ContainsFunc(p.nodes, func(n *node) bool { return strings.HasPrefix(line, "http://"+n.admin+"/") }) {
 			p.t.Errorf("a request to %s", line)

@@ -12,7 +12,7 @@ import (
 )
 
 // threeNodes starts a cluster. site is the YAML of its origins and hosts.
-func threeNodes(t *testing.T, site string) []*member {
+func startThreeNodes(t *testing.T, site string) []*member {
 	t.Helper()
 	all := clusterOf(t, free(t, "127.0.0.1", "127.0.0.1", "127.0.0.1"), nil)
 	for _, m := range all {
@@ -101,7 +101,7 @@ func TestPurgePlugins(t *testing.T) {
 		groups := strings.Trim(row[2], "[]")
 		site += fmt.Sprintf("  - {names: [site%d.test, www.site%[1]d.test], origin: o, purge_from: [127.0.0.1], cache: {groups: [%s]}}\n", i, groups)
 	}
-	nodes := threeNodes(t, site)
+	nodes := startThreeNodes(t, site)
 	allHave := func(host string, want int64, cacheStatus string) (all bool) {
 		all = true
 		for _, m := range nodes {

@@ -129,8 +129,8 @@ hosts: [{names: [www.example.com], origin: o}]`)
 		"run the preload again": func(*process) { n.signal(t, os.Interrupt); n.wait(t); n.start(t) },
 	} {
 		slow := start(t, filepath.Join(bin, "edge"), "preload", "--data", n.data, "--sitemap", "http://www.example.com/sitemap.xml", "--rate", "0.01")
-		eventually(t, "the preload runs", func() bool { return count(t, n, "edge_preload_jobs") == 1 })
-		if interrupt(slow); slow.wait(t) != 1 || count(t, n, "edge_preload_jobs") != 0 {
+		eventually(t, "the preload runs", func() bool { return metricSum(t, n, "edge_preload_jobs") == 1 })
+		if interrupt(slow); slow.wait(t) != 1 || metricSum(t, n, "edge_preload_jobs") != 0 {
 			t.Errorf("%s: exit code %d, or the job goes on", want, slow.wait(t))
 		}
 		slow.says(t, want)
@@ -157,35 +157,35 @@ hosts: [{names: [www.example.com], origin: o, routes: [{path: /unshared, cache: 
 	}
 	ams, fra := nodes[0], nodes[1:]
 	eventually(t, "all know each other", func() bool {
-		return strings.Count(ams.shell(t, 0, "edge nodes --json"), `"serving"`) == 3 && count(t, fra[0], "edge_peer_owners")+count(t, fra[1], "edge_peer_owners") == 4
+		return strings.Count(ams.shell(t, 0, "edge nodes --json"), `"serving"`) == 3 && metricSum(t, fra[0], "edge_peer_owners")+metricSum(t, fra[1], "edge_peer_owners") == 4
 	})
 	// Each node learns of owners and of the others' purges a moment after it knows the members.
 	fresh := 0
 	eventually(t, "ams knows both owners", func() bool {
 		const stored = "edge_cache_stored_total"
-		first, second, urls := count(t, fra[0], stored), count(t, fra[1], stored), ""
+		first, second, urls := metricSum(t, fra[0], stored), metricSum(t, fra[1], stored), ""
 		for range 8 {
 			fresh++
 			urls += fmt.Sprint(" http://www.example.com/0?", fresh)
 		}
 		ams.shell(t, 0, "edge preload --site fra"+urls)
-		first, second = count(t, fra[0], stored)-first, count(t, fra[1], stored)-second
+		first, second = metricSum(t, fra[0], stored)-first, metricSum(t, fra[1], stored)-second
 		return first > 0 && second > 0 && first+second == 8
 	})
 	for _, n := range fra {
 		eventually(t, "a node fetches from the other", func() bool {
 			fresh++
-			said := edge(t, "get", fmt.Sprint("http://", n.http, "/0?", fresh), "-H", "Host: www.example.com")
-			return strings.Contains(said, "n1;") && strings.Contains(said, "n2;")
+			out := edge(t, "get", fmt.Sprint("http://", n.http, "/0?", fresh), "-H", "Host: www.example.com")
+			return strings.Contains(out, "n1;") && strings.Contains(out, "n2;")
 		})
 	}
-	served := count(t, fra[0], "edge_peer_served_total") + count(t, fra[1], "edge_peer_served_total")
+	served := metricSum(t, fra[0], "edge_peer_served_total") + metricSum(t, fra[1], "edge_peer_served_total")
 	o.requests.Store(0)
 
 	const sitemap = "edge preload --sitemap http://www.example.com/sitemap.xml"
 	wantAll(t, ams.shell(t, 0, sitemap+" --site fra"), `fra +30 of 30 +30 +0 +0 +30`)
 	o.wantRequests(t, preloadedPages)
-	if count(t, ams, "edge_cache_stored_total")+count(t, fra[0], "edge_peer_served_total")+count(t, fra[1], "edge_peer_served_total") != served {
+	if metricSum(t, ams, "edge_cache_stored_total")+metricSum(t, fra[0], "edge_peer_served_total")+metricSum(t, fra[1], "edge_peer_served_total") != served {
 		t.Error("a node other than the owner fetched")
 	}
 	var receipt preload.Receipt

@@ -15,11 +15,11 @@ const (
 	miss = `edge; fwd=uri-miss; ttl=\d+; stored`
 	hit  = `edge; hit; ttl=\d+`
 	// soonStale is a miss of what may be stale by the time that it is answered.
-	soonStale = `edge; fwd=uri-miss; ttl=-?\d+; stored`
+	missMaybeStale = `edge; fwd=uri-miss; ttl=-?\d+; stored`
 )
 
 // What the README tells a newcomer to type.
-func TestFlagsAlone(t *testing.T) {
+func TestServeWithFlagsOnly(t *testing.T) {
 	need(t, "curl")
 	n := startEdge(t, startOrigin(t))
 	for _, tt := range []struct {
@@ -56,11 +56,11 @@ func TestFlagsAlone(t *testing.T) {
 }
 
 // A response stored over one protocol is a hit over the others.
-func TestOneCache(t *testing.T) {
+func TestProtocolsShareOneCache(t *testing.T) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
 	for i, protocol := range protocols {
-		answer := newClient(t, n, protocol).get(t, respond("body", "shared", "header", "Cache-Control:max-age=60"), "X-From", protocol)
+		resp := newClient(t, n, protocol).get(t, respond("body", "shared", "header", "Cache-Control:max-age=60"), "X-From", protocol)
 		want := hit
 		if i == 0 {
 			want = miss
@@ -69,9 +69,9 @@ func TestOneCache(t *testing.T) {
 		if protocol == "h2" {
 			want = miss
 		}
-		answer.want(t, 200, want)
-		if answer.body != "shared" {
-			t.Errorf("%s: body %q", protocol, answer.body)
+		resp.want(t, 200, want)
+		if resp.body != "shared" {
+			t.Errorf("%s: body %q", protocol, resp.body)
 		}
 	}
 	if got := o.requests(t, "/_origin/respond"); got != 2 {
@@ -164,7 +164,7 @@ func TestForwardedFields(t *testing.T) {
 
 // A body that the origin cuts ends as an error at the client, never cleanly,
 // and is not stored.
-func TestAbortsAreSeen(t *testing.T) {
+func TestTruncatedBodyAbortsResponse(t *testing.T) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
 	for _, how := range [][]string{{"rst", "0"}, {"rst", "1"}, {"chunked", "1"}} {

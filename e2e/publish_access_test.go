@@ -4,7 +4,7 @@ import "testing"
 
 func TestPublishedPagesAreRestrictedUnderEveryURL(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+`hosts:
+	n, _ := startConfigured(t, publishedConfig+`hosts:
   - names: ["*"]
     origin: published
     rules: [{when: {path: [/staff/*, "/docs/**.html"]}, access: {allow: []}}]

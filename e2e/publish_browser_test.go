@@ -66,7 +66,7 @@ func startVisitor(t *testing.T, m *machine, last int) (expect func(prefix string
 	t.Helper()
 	var listener net.Listener
 	var err error
-	if m.in(t, func() { listener, err = net.Listen("tcp", "10.1.0.100:0") }); err != nil {
+	if m.inNamespace(t, func() { listener, err = net.Listen("tcp", "10.1.0.100:0") }); err != nil {
 		t.Fatal(err)
 	}
 	reports := make(chan string, 1000)

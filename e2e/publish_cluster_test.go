@@ -28,11 +28,11 @@ func startSiteCDN(t *testing.T, size int, delay time.Duration) *siteCDN {
 	for range size {
 		c.add(t)
 	}
-	c.settle(t)
+	c.awaitMembership(t)
 	return c
 }
 
-func (c *siteCDN) settle(t *testing.T) {
+func (c *siteCDN) awaitMembership(t *testing.T) {
 	t.Helper()
 	within(t, 3*patience, "all nodes know each other", func() bool { return together(t, c.nodes...) })
 }
@@ -42,12 +42,12 @@ func (c *siteCDN) add(t *testing.T) *member {
 	m := &member{node: newNode(t), name: string(rune('a' + len(c.nodes)))}
 	m.program = cmp.Or(c.program, m.program)
 	listen := address(t)
-	advertise := c.link(t, listen)
+	advertise := c.delayedAddress(t, listen)
 	if c.seed == "" {
 		c.seed = advertise
 	}
 	m.file = filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, m.file, m.fill(cmp.Or(c.file, publishedFile)+cmp.Or(c.hosts, publishedHosts))+fmt.Sprintf(
+	writeFile(t, m.file, m.fill(cmp.Or(c.file, publishedConfig)+cmp.Or(c.hosts, publishedHosts))+fmt.Sprintf(
 		"node: %s\npublish: {keep: 20}\ncluster: {listen: %q, advertise: %q, seeds: [%q], preset: local, secrets: [the secret of all nodes]}\n",
 		m.name, listen, advertise, c.seed))
 	m.args = []string{"serve", "--config", m.file}
@@ -57,12 +57,12 @@ func (c *siteCDN) add(t *testing.T) *member {
 }
 
 // link returns an address that leads to another with the cluster's delay.
-func (c *siteCDN) link(t *testing.T, to string) string {
+func (c *siteCDN) delayedAddress(t *testing.T, to string) string {
 	t.Helper()
 	if c.delay == 0 {
 		return to
 	}
-	r, err := network.Listen(address(t), to, network.Weather{Delay: c.delay})
+	r, err := network.Listen(address(t), to, network.Conditions{Delay: c.delay})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,18 +87,18 @@ func (m *member) siteHead() string {
 }
 
 // alone starts a node without a cluster on a copy of m's published files.
-func (m *member) alone(t *testing.T) *node {
+func (m *member) startStandaloneCopy(t *testing.T) *node {
 	t.Helper()
 	n := newNode(t)
 	ran(t, "cp", "-al", filepath.Join(m.data, "publish"), n.data)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(publishedFile+publishedHosts))
+	writeFile(t, file, n.fill(publishedConfig+publishedHosts))
 	n.args = []string{"serve", "--config", file}
 	n.start(t)
 	return n
 }
 
-func TestPublishToNodesThatAreAwayOrNew(t *testing.T) {
+func TestPublishToOfflineAndNewNodes(t *testing.T) {
 	t.Parallel()
 	cdn := startSiteCDN(t, 3, 0)
 	a, b, c := cdn.nodes[0], cdn.nodes[1], cdn.nodes[2]
@@ -122,7 +122,7 @@ func TestPublishToNodesThatAreAwayOrNew(t *testing.T) {
 		eventually(t, m.name+" has the version on disk", func() bool { return m.siteHead() == a.siteHead() })
 		m.wantPages(t, "/", "200 three", "/secret.pdf", "404")
 		m.kill()
-		m.alone(t).wantPages(t, "/", "200 three", "/3.js", "200 js", "/secret.pdf", "404")
+		m.startStandaloneCopy(t).wantPages(t, "/", "200 three", "/3.js", "200 js", "/secret.pdf", "404")
 	}
 }
 
@@ -165,7 +165,7 @@ func numberedSite(t *testing.T, version string, files, size int) string {
 }
 
 // wholeVersion returns the version of a numberedSite, after checking all its files.
-func (n *node) wholeVersion(t *testing.T, files, size int) string {
+func (n *node) consistentVersion(t *testing.T, files, size int) string {
 	t.Helper()
 	for {
 		version, wrong := n.page(t, "/"), ""
@@ -213,21 +213,21 @@ func TestPublishKilledAtEachStep(t *testing.T) {
 			for !reached() && command.running() {
 			}
 			victim.kill()
-			alone := victim.alone(t)
+			alone := victim.startStandaloneCopy(t)
 			for _, n := range []*node{alone, a.node, b.node, cdn.nodes[2].node} {
 				if !n.running() {
 					continue
 				}
-				if got := n.wholeVersion(t, files, size); got != live && got != next {
+				if got := n.consistentVersion(t, files, size); got != live && got != next {
 					t.Fatalf("%s: version %q is served", next, got)
 				}
 			}
 			alone.kill()
 			victim.start(t)
 			code := command.wait(t)
-			cdn.settle(t)
+			cdn.awaitMembership(t)
 			eventually(t, "all nodes agree", func() bool { return a.siteHead() == b.siteHead() && a.siteHead() == cdn.nodes[2].siteHead() })
-			if live = victim.wholeVersion(t, files, size); code == 0 && live != next {
+			if live = victim.consistentVersion(t, files, size); code == 0 && live != next {
 				t.Fatalf("%s was published, but %s is live", next, live)
 			}
 			t.Logf("killed %s: exit code %d, new version live: %v", next, code, live == next)
@@ -242,7 +242,7 @@ func TestSoakPublishManyFiles(t *testing.T) {
 	const files, size = 20_000, 4000
 	cdn := startSiteCDN(t, 3, 25*time.Millisecond)
 	a := cdn.nodes[0]
-	admin, dir := cdn.link(t, a.admin), numberedSite(t, "one", files, size)
+	admin, dir := cdn.delayedAddress(t, a.admin), numberedSite(t, "one", files, size)
 	timed := func(what string, args ...string) {
 		began := time.Now()
 		command := start(t, a.program, a.publishArgs(append(args, "--admin", admin)...)...)

@@ -9,7 +9,7 @@ import (
 
 func TestPublishUnderAWildcardName(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+`hosts: [{names: [example.com, "*.example.com"], origin: published}]`)
+	n, _ := startConfigured(t, publishedConfig+`hosts: [{names: [example.com, "*.example.com"], origin: published}]`)
 	production, preview := siteDir(t, "index.html", "production"), siteDir(t, "index.html", "preview")
 	n.publish(t, 0, preview)
 	n.publish(t, 0, production, "--host", "WWW.example.com.")
@@ -25,7 +25,7 @@ func TestPublishUnderAWildcardName(t *testing.T) {
 
 func TestPublishArchiveWithATopFolder(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+publishedHosts)
+	n, _ := startConfigured(t, publishedConfig+publishedHosts)
 	dist := siteDir(t, "index.html", "home", "a.css", "style", "_redirects", "/a /b")
 	archive, backup := dist+".tar", dist+"-backup.tar"
 	noError(t, exec.Command("tar", "cf", archive, "-C", filepath.Dir(dist), "dist").Run())
@@ -46,7 +46,7 @@ func TestPublishArchiveWithATopFolder(t *testing.T) {
 
 func TestPublishedURLConventions(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+`hosts:
+	n, _ := startConfigured(t, publishedConfig+`hosts:
   - names: ["*"]
     origin: published
     routes:

@@ -19,19 +19,19 @@ func (c *siteCDN) diverge(t *testing.T, a, b *member) {
 	b.kill()
 	a.publish(t, 0, siteDir(t, "index.html", "from a"))
 	a.kill()
-	alone := b.alone(t)
+	alone := b.startStandaloneCopy(t)
 	alone.publish(t, 0, siteDir(t, "index.html", "from b"))
 	alone.kill()
 	ran(t, "rm", "-r", filepath.Join(b.data, "publish"))
 	ran(t, "mv", filepath.Join(alone.data, "publish"), b.data)
 	a.start(t)
 	b.start(t)
-	c.agree(t)
+	c.awaitSameState(t)
 }
 
-func (c *siteCDN) agree(t *testing.T) {
+func (c *siteCDN) awaitSameState(t *testing.T) {
 	t.Helper()
-	c.settle(t)
+	c.awaitMembership(t)
 	eventually(t, "all nodes have saved the same state", func() bool {
 		for _, m := range c.nodes {
 			if m.siteHead() != c.nodes[0].siteHead() {
@@ -56,7 +56,7 @@ func TestPublishWarnsOfTheLastCopy(t *testing.T) {
 
 func TestPublishRollsBackAndForgetsOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+publishedHosts)
+	n, _ := startConfigured(t, publishedConfig+publishedHosts)
 	dir := filepath.Join(n.data, "publish")
 	tmpfs(t, dir)
 	n.publish(t, 0, siteDir(t, "index.html", "one"))
@@ -81,16 +81,16 @@ func TestPublishWithTheSecondRelease(t *testing.T) {
 	old, current := releasedEdge(t, secondRelease), newNode(t).program
 	cdn := &siteCDN{program: old}
 	a, b, c := cdn.add(t), cdn.add(t), cdn.add(t)
-	cdn.settle(t)
+	cdn.awaitMembership(t)
 	restartAs := func(m *member, program string) {
 		m.kill()
 		m.program = program
 		m.start(t)
-		cdn.agree(t)
+		cdn.awaitSameState(t)
 	}
 	a.publish(t, 0, siteDir(t, "index.html", "one", "secret.pdf", "secret"))
 	a.publish(t, 0, siteDir(t, "index.html", "two"))
-	copied := a.alone(t)
+	copied := a.startStandaloneCopy(t)
 	copied.wantPages(t, "/", "200 two", "/secret.pdf", "200 secret")
 	copied.publish(t, 0, "--rollback")
 	copied.wantPages(t, "/", "200 one")

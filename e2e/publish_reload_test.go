@@ -9,7 +9,7 @@ import (
 // reloadSite reloads a node with other hosts, and waits until a path has the wanted status.
 func (n *node) reloadSite(t *testing.T, file, hosts, path, status string) {
 	t.Helper()
-	writeFile(t, file, n.fill(publishedFile+hosts))
+	writeFile(t, file, n.fill(publishedConfig+hosts))
 	noError(t, n.cmd.Process.Signal(syscall.SIGHUP))
 	eventually(t, "the reload", func() bool { return strings.HasPrefix(n.page(t, path), status) })
 }
@@ -17,7 +17,7 @@ func (n *node) reloadSite(t *testing.T, file, hosts, path, status string) {
 func TestRuleFilesAfterReload(t *testing.T) {
 	t.Parallel()
 	const hosts, preview = "hosts:\n- names: [www.example.com, '*.preview.example.com']\n  origin: published\n  previews: true\n", "a.preview.example.com"
-	n, file := startConfigured(t, publishedFile+hosts)
+	n, file := startConfigured(t, publishedConfig+hosts)
 	n.publish(t, 0, siteDir(t, "staff/a.html", "live", "_redirects", "/raw/* /:splat 200!\nhttp://www.example.com/old /staff/a 200"))
 	n.publish(t, 0, "--host", preview, siteDir(t, "staff/a.html", "draft", "_redirects", "/draft /staff/a 200", "_headers", "/*\n X-Robots-Tag: all"))
 	n.wantOnHost(t, "www.example.com.:8080", "/old", "200 live")
@@ -36,7 +36,7 @@ func TestRuleFilesAfterReload(t *testing.T) {
 func TestPreviewsKeepTheWildcardsSite(t *testing.T) {
 	t.Parallel()
 	const hosts = "hosts:\n- names: ['*.example.com']\n  origin: published\n"
-	n, file := startConfigured(t, publishedFile+hosts)
+	n, file := startConfigured(t, publishedConfig+hosts)
 	dist := siteDir(t, "index.html", "production")
 	n.publish(t, 0, dist)
 	n.reloadSite(t, file, hosts+"  previews: true", "/", "404")

@@ -12,7 +12,7 @@ import (
 
 func TestRuleFiles(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+`hosts:
+	n, _ := startConfigured(t, publishedConfig+`hosts:
   - names: ["*"]
     origin: published
     routes:
@@ -59,7 +59,7 @@ func TestRuleFiles(t *testing.T) {
 
 func TestRuleFilesKeepAccessChecks(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+`hosts:
+	n, _ := startConfigured(t, publishedConfig+`hosts:
   - names: ["*"]
     origin: published
     cache: {freshness: [{status: ["200", "404"], lifetime: 1h, ignore: [private, no-store]}]}
@@ -104,7 +104,7 @@ func TestRuleFilesBehindForwardAuth(t *testing.T) {
 		}
 	}))
 	t.Cleanup(auth.Close)
-	n, _ := startConfigured(t, publishedFile+`origins: {auth: {url: "`+auth.URL+`"}}
+	n, _ := startConfigured(t, publishedConfig+`origins: {auth: {url: "`+auth.URL+`"}}
 hosts: [{names: ["*"], origin: published, access: {ask: {origin: auth, path: /verify}}}]`)
 	n.publish(t, 0, siteDir(t, "index.html", "app", "admin.html", "secret", "_redirects", "/en/* /:splat 200\n/peek /admin.html 200\n/* /index.html 200"))
 	n.wantPages(t, "/admin", "403", "/en/admin", "404", "/peek", "404", "/page", "200 app")
@@ -115,7 +115,7 @@ func TestRuleFilesSeeTheRequestAsSent(t *testing.T) {
 	hash, err := bcrypt.GenerateFromPassword([]byte("pw"), bcrypt.MinCost)
 	noError(t, err)
 	const ann, bob = "Basic YW5uOnB3", "Basic Ym9iOnB3"
-	n, _ := startConfigured(t, publishedFile+`hosts:
+	n, _ := startConfigured(t, publishedConfig+`hosts:
   - names: ["*"]
     origin: published
     access: {users: {ann: "`+string(hash)+`", bob: "`+string(hash)+`"}}
@@ -130,7 +130,7 @@ func TestRuleFilesSeeTheRequestAsSent(t *testing.T) {
 
 func TestRuleFilesLimitMatching(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+publishedHosts)
+	n, _ := startConfigured(t, publishedConfig+publishedHosts)
 	long := strings.Repeat("a", 2000)
 	n.publish(t, 0, siteDir(t, "index.html", "home", "_redirects", strings.Repeat("/*"+long+"b* /\n", 20)))
 	n.wantPages(t, "/", "200 home", "/"+long+long, "414")
@@ -138,7 +138,7 @@ func TestRuleFilesLimitMatching(t *testing.T) {
 
 func TestRuleFilesRewriteToADirectory(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+publishedHosts)
+	n, _ := startConfigured(t, publishedConfig+publishedHosts)
 	n.publish(t, 0, siteDir(t, "index.html", "home", "docs/index.html", "docs", "_redirects", "/en/* /:splat 200"))
 	n.wantPages(t, "/en/docs", "200 docs", "/en/docs/", "200 docs", "/en/docs/%2F", "404", "/en/docs//", "404")
 }

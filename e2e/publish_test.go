@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-const publishedFile = `data: "{data}"
+const publishedConfig = `data: "{data}"
 server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
 `
@@ -71,8 +71,8 @@ func (n *node) wantPages(t *testing.T, pairs ...string) {
 func TestPublishAsDocumented(t *testing.T) {
 	t.Parallel()
 	need(t, "curl")
-	n, _ := startConfigured(t, publishedFile+yamlOf(t, "publish.md", "immutable"))
-	typed := func(dist, script string) string {
+	n, _ := startConfigured(t, publishedConfig+yamlFromGuide(t, "publish.md", "immutable"))
+	runScript := func(dist, script string) string {
 		t.Helper()
 		cmd := exec.Command("sh", "-ec", strings.ReplaceAll(script, "127.0.0.1:8081", n.admin))
 		cmd.Dir = filepath.Dir(dist)
@@ -89,14 +89,14 @@ func TestPublishAsDocumented(t *testing.T) {
 	if err := os.Symlink("../outside", filepath.Join(first, "link")); err != nil {
 		t.Fatal(err)
 	}
-	wantAll(t, typed(first, readManual(t).take(t, "publish.md", "edge publish ./dist")), `skipped ".env": name begins with a dot`, `skipped "link": link`, "is live, 4 files")
+	wantAll(t, runScript(first, readManual(t).take(t, "publish.md", "edge publish ./dist")), `skipped ".env": name begins with a dot`, `skipped "link": link`, "is live, 4 files")
 	n.wantPages(t, "/", "200 one", "/old", "200 old", "/.env", "404", "/link", "404", "/.well-known/x", "200 known")
 
 	second := siteDir(t, "index.html", "two", "2.js", "js", ".git/HEAD", "secret")
-	wantAll(t, typed(second, readManual(t).take(t, "publish.md", "curl")), `"path": ".git"`, `"skipped_total": 1\b`, `"converged": true`)
+	wantAll(t, runScript(second, readManual(t).take(t, "publish.md", "curl")), `"path": ".git"`, `"skipped_total": 1\b`, `"converged": true`)
 	n.wantPages(t, "/", "200 two", "/old", "404", "/1.js", "200 js", "/2.js", "200 js")
 
-	wantAll(t, typed(second, readManual(t).take(t, "publish.md", "--rollback")), " live ", " kept ")
+	wantAll(t, runScript(second, readManual(t).take(t, "publish.md", "--rollback")), " live ", " kept ")
 	n.wantPages(t, "/", "200 one", "/1.js", "200 js", "/2.js", "404")
 
 	n.publish(t, 0, filepath.Join(second, "2.js"), "--path", "/files/")
@@ -109,9 +109,9 @@ func TestPublishAsDocumented(t *testing.T) {
 	wantAll(t, n.publish(t, 1, first, "--host", "other.example"), "origin: published")
 
 	live := regexp.MustCompile(`version \w+ is live`).FindString(n.publish(t, 0, first, "--spa"))
-	wantAll(t, typed(first, readManual(t).take(t, "publish.md", "--export")), "exported to site.tar", live)
+	wantAll(t, runScript(first, readManual(t).take(t, "publish.md", "--export")), "exported to site.tar", live)
 	backup := filepath.Join(first, "..", "site.tar")
-	wantAll(t, typed(first, "edge publish --export - --host www.example.com | tar xO index.html"), "^one$")
+	wantAll(t, runScript(first, "edge publish --export - --host www.example.com | tar xO index.html"), "^one$")
 	n.publish(t, 0, "--remove")
 	n.wantPages(t, "/", "404")
 	wantAll(t, n.publish(t, 1, "--export", backup), "nothing is published") // and the backup stays
@@ -128,7 +128,7 @@ func TestPublishAsDocumented(t *testing.T) {
 func TestPublishedResponses(t *testing.T) {
 	t.Parallel()
 	o := startOrigin(t)
-	n, file := startConfigured(t, publishedFile+`origins: {api: {url: "`+o.url+`"}}
+	n, file := startConfigured(t, publishedConfig+`origins: {api: {url: "`+o.url+`"}}
 hosts:
   - names: ["*"]
     origin: published
@@ -179,10 +179,10 @@ hosts:
 }
 
 // An origin that the configuration names "published" is still that origin.
-func TestPublishedAsNameOfAnOrigin(t *testing.T) {
+func TestOriginNamedPublished(t *testing.T) {
 	t.Parallel()
 	dir := siteDir(t, "index.html", "from the directory")
-	n, _ := startConfigured(t, publishedFile+publishedHosts+fmt.Sprintf("origins: {published: {directory: %q}}\n", dir))
+	n, _ := startConfigured(t, publishedConfig+publishedHosts+fmt.Sprintf("origins: {published: {directory: %q}}\n", dir))
 	n.wantPages(t, "/", "200 from the directory")
 	wantAll(t, n.publish(t, 1, dir), "not a published host")
 }
@@ -190,7 +190,7 @@ func TestPublishedAsNameOfAnOrigin(t *testing.T) {
 // The cache reads a large file in slices. A switch between two slices must not cut the download.
 func TestPublishDuringDownload(t *testing.T) {
 	t.Parallel()
-	n, _ := startConfigured(t, publishedFile+publishedHosts)
+	n, _ := startConfigured(t, publishedConfig+publishedHosts)
 	film := strings.Repeat("0123456789abcdef", 40<<20/16)
 	n.publish(t, 0, siteDir(t, "film.mp4", film))
 	c := newClient(t, n, "h1")

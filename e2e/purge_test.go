@@ -21,13 +21,13 @@ import (
 // countingOrigin answers each request with another number.
 func countingOrigin(t *testing.T) *sampleOrigin {
 	var fetches atomic.Int64
-	behind := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=36000, stale-if-error=36000")
 		w.Header().Set("ETag", `"always"`)
 		fmt.Fprint(w, fetches.Add(1))
 	}))
-	t.Cleanup(behind.Close)
-	return &sampleOrigin{url: behind.URL}
+	t.Cleanup(server.Close)
+	return &sampleOrigin{url: server.URL}
 }
 
 // fetch returns the number of the fetch that the node's answer is of, and whether
@@ -67,12 +67,12 @@ func (n *node) purge(t *testing.T, body string) bool {
 		return false
 	}
 	defer resp.Body.Close()
-	var made struct{ ID, State string }
-	return resp.StatusCode == 202 && json.NewDecoder(resp.Body).Decode(&made) == nil && made.ID != ""
+	var created struct{ ID, State string }
+	return resp.StatusCode == 202 && json.NewDecoder(resp.Body).Decode(&created) == nil && created.ID != ""
 }
 
 // written waits until so many objects are on disk and written out.
-func (n *node) written(t *testing.T, objects int) {
+func (n *node) awaitOnDisk(t *testing.T, objects int) {
 	t.Helper()
 	backlog := regexp.MustCompile(`(?m)^edge_store_disk_backlog_bytes\{.*\} 0$`)
 	eventually(t, "objects are on disk", func() bool { return diskObjects(t, n) >= objects && backlog.MatchString(n.metrics(t)) })
@@ -82,20 +82,20 @@ func (n *node) written(t *testing.T, objects int) {
 // purged, nor lose what is newer than the purge or was not named.
 func TestPurgeSurvivesKill(t *testing.T) {
 	n := startEdge(t, countingOrigin(t))
-	keep := func(path string) (number int) {
+	warm := func(path string) (number int) {
 		for range 3 {
 			number, _ = n.fetch(t, path)
 		}
 		return number
 	}
-	other := keep("/other/1")
+	other := warm("/other/1")
 	for round, body := range []string{
 		`{"urls": ["http://HOST/dir/1"]}`,
 		`{"prefixes": ["HOST/dir"]}`,
 		`{"urls": ["http://HOST/dir/1"]}`,
 	} {
-		old := keep("/dir/1")
-		n.written(t, 2)
+		old := warm("/dir/1")
+		n.awaitOnDisk(t, 2)
 		if !n.purge(t, strings.ReplaceAll(body, "HOST", n.http)) {
 			t.Fatal("not acknowledged")
 		}
@@ -107,8 +107,8 @@ func TestPurgeSurvivesKill(t *testing.T) {
 		if number, hit := n.fetch(t, "/other/1"); number != other || !hit {
 			t.Errorf("round %d: fetch %d (hit %v) of what was not purged, not %d", round, number, hit, other)
 		}
-		newer := keep("/dir/1")
-		n.written(t, 2)
+		newer := warm("/dir/1")
+		n.awaitOnDisk(t, 2)
 		n.kill()
 		n.start(t)
 		if number, hit := n.fetch(t, "/dir/1"); number != newer || !hit {
@@ -128,7 +128,7 @@ func TestPurgeStormSurvivesKill(t *testing.T) {
 			before[i], _ = n.fetch(t, path(i))
 		}
 	}
-	n.written(t, objects*9/10)
+	n.awaitOnDisk(t, objects*9/10)
 	acknowledged := make([]bool, objects)
 	var next, done atomic.Int64
 	enough := make(chan struct{})
@@ -182,7 +182,7 @@ func TestPurgeDocs(t *testing.T) {
 	n.data = filepath.Join(dir, "data")
 	n.args = []string{"serve", "--origin", countingOrigin(t).url, "--http", n.http, "--https", "off", "--admin", n.admin, "--data", n.data}
 	n.start(t)
-	var answers []string
+	var outputs []string
 	for _, block := range regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(string(text), -1) {
 		cmd := exec.Command("sh", "-c", strings.ReplaceAll(block[1], "127.0.0.1:8081", n.admin))
 		cmd.Dir = dir
@@ -190,21 +190,21 @@ func TestPurgeDocs(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", block[1], err, out)
 		}
-		answers = append(answers, string(out))
+		outputs = append(outputs, string(out))
 	}
 	wants := []string{`"state": "applied",`, `"mode": "soft",`, `"dry_run": true,`, `"reason": "new logo",`}
-	if len(answers) != len(wants) {
-		t.Fatalf("%d commands", len(answers))
+	if len(outputs) != len(wants) {
+		t.Fatalf("%d commands", len(outputs))
 	}
 	for i, want := range wants {
-		if !strings.Contains(answers[i], want) {
-			t.Errorf("%s, want %s", answers[i], want)
+		if !strings.Contains(outputs[i], want) {
+			t.Errorf("%s, want %s", outputs[i], want)
 		}
 	}
 	shown := regexp.MustCompile("(?s)```json\n(.*?)\n```").FindStringSubmatch(string(text))
-	var made struct{ ID string }
-	if err := json.Unmarshal([]byte(answers[0]), &made); err != nil || strings.ReplaceAll(shown[1], "ID", made.ID) != strings.TrimSpace(answers[0]) {
-		t.Errorf("%s is shown, %s is answered", shown[1], answers[0])
+	var created struct{ ID string }
+	if err := json.Unmarshal([]byte(outputs[0]), &created); err != nil || strings.ReplaceAll(shown[1], "ID", created.ID) != strings.TrimSpace(outputs[0]) {
+		t.Errorf("%s is shown, %s is answered", shown[1], outputs[0])
 	}
 }
 
@@ -233,7 +233,7 @@ hosts: [{names: ["*"], origin: site}]
 			before[i], _ = n.fetch(t, fmt.Sprintf("/%d", i))
 		}
 	}
-	n.written(t, 2)
+	n.awaitOnDisk(t, 2)
 	if !n.purge(t, `{"hosts": ["a.example"]}`) {
 		t.Fatal("not acknowledged")
 	}

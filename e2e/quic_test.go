@@ -63,9 +63,9 @@ func (q *quicClient) conn(t *testing.T) *quic.Conn {
 
 // A client keeps its download, and its upload, while its port changes: because
 // it moves by itself, or because a router on the way does.
-func TestNewPort(t *testing.T) {
+func TestQUICMigration(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
-	router := newRelay(t, n.https)
+	router := newNATRelay(t, n.https)
 	const size = 3_000_000
 	for _, tt := range []struct {
 		name    string
@@ -95,7 +95,7 @@ func TestNewPort(t *testing.T) {
 			}
 			q = newQUICClient(t, n, tt.address, trust(t, n))
 			half := make(chan struct{})
-			body := &stallingPattern{size: size, every: size / 2, rest: 100 * time.Millisecond}
+			body := &stallingPattern{size: size, every: size / 2, pause: 100 * time.Millisecond}
 			req := q.request(t, "POST", "/_origin/upload", io.NopCloser(readerFunc(func(p []byte) (int, error) {
 				if body.off == size/2 {
 					close(half)
@@ -158,7 +158,7 @@ func TestEarlyData(t *testing.T) {
 			o := startOrigin(t)
 			n, _ := startConfigured(t, earlyConfig(o, early))
 			config := trust(t, n)
-			tickets := &countingCache{ClientSessionCache: tls.NewLRUClientSessionCache(10), got: make(chan struct{}, 10)}
+			tickets := &notifyingSessionCache{ClientSessionCache: tls.NewLRUClientSessionCache(10), got: make(chan struct{}, 10)}
 			config.ClientSessionCache = tickets
 			stored, unknown := respond("body", "stored", "header", "Cache-Control:max-age=600"), respond("body", "unknown")
 			first := newQUICClient(t, n, n.https, config)
@@ -169,12 +169,12 @@ func TestEarlyData(t *testing.T) {
 				t.Fatal("no session ticket")
 			}
 
-			r := newRelay(t, n.https)
+			r := newNATRelay(t, n.https)
 			if early {
 				r.hold()
 			}
 			q := newQUICClient(t, n, r.address(), config)
-			answers := make(chan answer, 2)
+			responses := make(chan answer, 2)
 			for _, target := range []string{stored, unknown} {
 				req := q.request(t, http3.MethodGet0RTT, target, nil)
 				go func() {
@@ -182,18 +182,18 @@ func TestEarlyData(t *testing.T) {
 					if err != nil {
 						t.Errorf("%s: %v", target, err)
 					}
-					answers <- a
+					responses <- a
 				}()
 			}
 			if early {
 				eventually(t, "a hit and a refusal before the handshake is done", func() bool {
-					return count(t, n, "edge_requests_total", `outcome="hit"`) == 1 && count(t, n, "edge_responses_total", `status="4xx"`) == 1
+					return metricSum(t, n, "edge_requests_total", `outcome="hit"`) == 1 && metricSum(t, n, "edge_responses_total", `status="4xx"`) == 1
 				})
 				r.release()
 			}
 			got := map[int]string{}
 			for range 2 {
-				if a := <-answers; a.Response != nil {
+				if a := <-responses; a.Response != nil {
 					got[a.StatusCode] += a.body
 				}
 			}
@@ -215,12 +215,12 @@ func TestEarlyData(t *testing.T) {
 }
 
 // countingCache tells when a session ticket has come.
-type countingCache struct {
+type notifyingSessionCache struct {
 	tls.ClientSessionCache
 	got chan struct{}
 }
 
-func (c *countingCache) Put(key string, s *tls.ClientSessionState) {
+func (c *notifyingSessionCache) Put(key string, s *tls.ClientSessionState) {
 	c.ClientSessionCache.Put(key, s)
 	if s != nil {
 		select {

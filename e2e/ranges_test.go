@@ -54,7 +54,7 @@ func startRangeSite(t *testing.T, files ...string) *node {
 	for i := 0; i < len(files); i += 2 {
 		noError(t, os.Chtimes(filepath.Join(dir, files[i]), old, old))
 	}
-	n, _ := startConfigured(t, publishedFile+fmt.Sprintf(`origins: {server: {url: %q}, files: {directory: %q}}
+	n, _ := startConfigured(t, publishedConfig+fmt.Sprintf(`origins: {server: {url: %q}, files: {directory: %q}}
 hosts:
   - names: ["*"]
     origin: server
@@ -103,7 +103,7 @@ func TestManyRanges(t *testing.T) {
 					if err != nil {
 						t.Fatalf("%s: part %d: %v", what, i, err)
 					}
-					if string(sure(io.ReadAll(part))) != content[size/count*i+7:][:length] || part.Header.Get("Content-Type") != "application/octet-stream" ||
+					if string(must(io.ReadAll(part))) != content[size/count*i+7:][:length] || part.Header.Get("Content-Type") != "application/octet-stream" ||
 						part.Header.Get("Content-Range") != fmt.Sprintf("bytes %s/%d", at, size) {
 						t.Fatalf("%s: part %d is wrong: %v", what, i, part.Header)
 					}
@@ -136,7 +136,7 @@ func TestZsyncUpdatesAFile(t *testing.T) {
 		if out, err := in("zsyncmake", "-u", name, name); err != nil {
 			t.Fatalf("zsyncmake: %v: %s", err, out)
 		}
-		files = append(files, name, string(content), name+".zsync", string(sure(os.ReadFile(filepath.Join(work, name+".zsync")))))
+		files = append(files, name, string(content), name+".zsync", string(must(os.ReadFile(filepath.Join(work, name+".zsync")))))
 		for i := range changes {
 			content[size/changes*i+5000]++
 		}

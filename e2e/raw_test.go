@@ -31,7 +31,7 @@ func dialRaw(t *testing.T, address string) *rawConn {
 	return &rawConn{conn, bufio.NewReader(conn)}
 }
 
-func (c *rawConn) say(t *testing.T, text string) {
+func (c *rawConn) send(t *testing.T, text string) {
 	t.Helper()
 	if _, err := io.WriteString(c, text); err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func (c *rawConn) say(t *testing.T, text string) {
 }
 
 // line returns the next line, without its end.
-func (c *rawConn) line(t *testing.T) string {
+func (c *rawConn) readLine(t *testing.T) string {
 	t.Helper()
 	line, err := c.in.ReadString('\n')
 	if err != nil {
@@ -49,7 +49,7 @@ func (c *rawConn) line(t *testing.T) string {
 }
 
 // rest returns all that comes until the node closes.
-func (c *rawConn) rest(t *testing.T) string {
+func (c *rawConn) readAll(t *testing.T) string {
 	t.Helper()
 	text, err := io.ReadAll(c.in)
 	if err != nil {
@@ -67,13 +67,13 @@ func dialTLS(ctx context.Context, n *node, config *tls.Config, protocol string) 
 
 // count returns the sum of a metric's samples that have all labels, each
 // written as name="value".
-func count(t *testing.T, n *node, name string, labels ...string) float64 {
+func metricSum(t *testing.T, n *node, name string, labels ...string) float64 {
 	t.Helper()
-	return countIn(t, n.metrics(t), name, labels...)
+	return metricSumIn(t, n.metrics(t), name, labels...)
 }
 
 // countIn is count for a page that is there.
-func countIn(t *testing.T, metrics, name string, labels ...string) float64 {
+func metricSumIn(t *testing.T, metrics, name string, labels ...string) float64 {
 	t.Helper()
 	sum := 0.0
 	for _, m := range regexp.MustCompile(`(?m)^`+name+`(\{[^}]*\})? ([0-9.e+-]+)$`).FindAllStringSubmatch(metrics, -1) {

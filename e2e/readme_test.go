@@ -25,7 +25,7 @@ var (
 	// fileComment begins a block that the reader saves.
 	fileComment = regexp.MustCompile(`^# (append to )?([\w.]+)\n`)
 	// observation matches the commands that a reader can repeat until the cluster has settled.
-	observation = regexp.MustCompile(`^(dig|edge nodes) |^curl .*\$RANDOM`)
+	retryableCommand = regexp.MustCompile(`^(dig|edge nodes) |^curl .*\$RANDOM`)
 	// startsEdge matches a node in the background, and the PoP that names its data directory.
 	startsEdge = regexp.MustCompile(`^(?:POP=(\w+) .* )?edge serve .*&$`)
 )
@@ -53,13 +53,13 @@ func TestReadme(t *testing.T) {
 }
 
 // readerShell is the terminal of somebody who follows the manual.
-type readerShell struct {
+type docShell struct {
 	in   io.Writer
 	out  *os.File
 	scan *bufio.Scanner
 }
 
-func startShell(t *testing.T) *readerShell {
+func startShell(t *testing.T) *docShell {
 	t.Helper()
 	isolated := []string{"--map-root-user", "--net", "--pid", "--kill-child"}
 	if out, err := exec.Command("unshare", append(isolated, "true")...).CombinedOutput(); err != nil {
@@ -86,13 +86,13 @@ func startShell(t *testing.T) *readerShell {
 		cmd.Wait()
 		out.Close()
 	})
-	sh := &readerShell{in: in, out: out, scan: bufio.NewScanner(out)}
+	sh := &docShell{in: in, out: out, scan: bufio.NewScanner(out)}
 	sh.expect(t, "ip link set lo up", "")
 	return sh
 }
 
 // follow saves the files of a page and runs its commands.
-func (sh *readerShell) follow(t *testing.T, page, dir string) {
+func (sh *docShell) follow(t *testing.T, page, dir string) {
 	sh.expect(t, "cd '"+dir+"'", "")
 	defer func() {
 		if t.Failed() {
@@ -142,7 +142,7 @@ func shownOutput(shown string) *regexp.Regexp {
 }
 
 // expect runs a command, which must succeed and print the lines shown.
-func (sh *readerShell) expect(t *testing.T, command, shown string) {
+func (sh *docShell) expect(t *testing.T, command, shown string) {
 	t.Helper()
 	want := shownOutput(shown)
 	var out string
@@ -151,7 +151,7 @@ func (sh *readerShell) expect(t *testing.T, command, shown string) {
 	eventually(t, command+" prints\n"+shown, func() bool {
 		out, ok = sh.run(t, command)
 		ok = ok && want.MatchString(out)
-		return ok || !observation.MatchString(command)
+		return ok || !retryableCommand.MatchString(command)
 	})
 	if !ok {
 		t.Fatalf("%s failed, or did not print\n%s", command, shown)
@@ -159,7 +159,7 @@ func (sh *readerShell) expect(t *testing.T, command, shown string) {
 }
 
 // awaitStart stands for the moment that a reader needs to type the next command.
-func (sh *readerShell) awaitStart(t *testing.T, command string) {
+func (sh *docShell) awaitStart(t *testing.T, command string) {
 	t.Helper()
 	var check string
 	switch m := startsEdge.FindStringSubmatch(command); {
@@ -179,7 +179,7 @@ func (sh *readerShell) awaitStart(t *testing.T, command string) {
 }
 
 // run returns the output of a command, and whether it succeeded.
-func (sh *readerShell) run(t *testing.T, command string) (string, bool) {
+func (sh *docShell) run(t *testing.T, command string) (string, bool) {
 	t.Helper()
 	const marker = "exit status of the command: "
 	fmt.Fprintf(sh.in, "%s\nprintf '\\n%s%%d\\n' $?\n", command, marker)

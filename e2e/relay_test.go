@@ -9,7 +9,7 @@ import (
 // relay stands between a QUIC client and a node, as a home router does. It can
 // move to another port, which the client does not notice, and hold back what the
 // node sends.
-type relay struct {
+type natRelay struct {
 	front   *net.UDPConn // towards the client
 	target  *net.UDPAddr
 	running sync.WaitGroup
@@ -21,7 +21,7 @@ type relay struct {
 	holding bool
 }
 
-func newRelay(t *testing.T, target string) *relay {
+func newNATRelay(t *testing.T, target string) *natRelay {
 	t.Helper()
 	to, err := net.ResolveUDPAddr("udp", target)
 	if err != nil {
@@ -31,7 +31,7 @@ func newRelay(t *testing.T, target string) *relay {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &relay{front: front, target: to}
+	r := &natRelay{front: front, target: to}
 	r.rebind(t)
 	r.running.Go(r.forward)
 	t.Cleanup(func() {
@@ -44,10 +44,10 @@ func newRelay(t *testing.T, target string) *relay {
 	return r
 }
 
-func (r *relay) address() string { return r.front.LocalAddr().String() }
+func (r *natRelay) address() string { return r.front.LocalAddr().String() }
 
 // rebind goes on from another port; what is on its way to the old one is lost.
-func (r *relay) rebind(t *testing.T) {
+func (r *natRelay) rebind(t *testing.T) {
 	t.Helper()
 	back, err := net.DialUDP("udp", nil, r.target)
 	if err != nil {
@@ -60,12 +60,12 @@ func (r *relay) rebind(t *testing.T) {
 	if old != nil {
 		old.Close()
 	}
-	r.running.Go(func() { r.answer(back) })
+	r.running.Go(func() { r.forwardReplies(back) })
 }
 
 // forward passes on what the client sends. Whatever cannot be sent is lost, as
 // packets are.
-func (r *relay) forward() {
+func (r *natRelay) forward() {
 	buf := make([]byte, 2048)
 	for {
 		n, from, err := r.front.ReadFromUDP(buf)
@@ -79,7 +79,7 @@ func (r *relay) forward() {
 	}
 }
 
-func (r *relay) answer(back *net.UDPConn) {
+func (r *natRelay) forwardReplies(back *net.UDPConn) {
 	for {
 		buf := make([]byte, 2048)
 		n, err := back.Read(buf)
@@ -97,13 +97,13 @@ func (r *relay) answer(back *net.UDPConn) {
 }
 
 // hold keeps what the node sends until release.
-func (r *relay) hold() {
+func (r *natRelay) hold() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.holding = true
 }
 
-func (r *relay) release() {
+func (r *natRelay) release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.holding = false

@@ -86,7 +86,7 @@ func (d *docker) imageFiles(t *testing.T, image string) map[string]string {
 	id, archive := d.run(t, "docker", "create", image), filepath.Join(t.TempDir(), "files.tar")
 	d.run(t, "docker", "export", "-o", archive, id)
 	d.run(t, "docker", "rm", "-v", id)
-	f := sure(os.Open(archive))
+	f := must(os.Open(archive))
 	defer f.Close()
 	files := map[string]string{}
 	for r := tar.NewReader(f); ; {
@@ -97,7 +97,7 @@ func (d *docker) imageFiles(t *testing.T, image string) map[string]string {
 		noError(t, err)
 		files[h.Name] = fmt.Sprintf("%v %d:%d", h.FileInfo().Mode(), h.Uid, h.Gid)
 		if h.Name != "edge" {
-			files[h.Name] += fmt.Sprintf(" %x", sha256.Sum256(sure(io.ReadAll(r))))
+			files[h.Name] += fmt.Sprintf(" %x", sha256.Sum256(must(io.ReadAll(r))))
 		}
 	}
 }

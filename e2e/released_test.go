@@ -11,7 +11,7 @@ import (
 
 // What a node of the first release stored is served by this one, and what was purged
 // there stays purged, the last purge before it was killed included.
-func TestDataOfTheFirstRelease(t *testing.T) {
+func TestReadsFirstReleaseData(t *testing.T) {
 	const (
 		isHit  = "fixture; hit; ttl="
 		isMiss = "fixture; fwd=uri-miss"
@@ -67,8 +67,8 @@ hosts: [{names: [www.example.com], origin: web, cache: {key: {query: {deny: ["ut
 			t.Errorf("%s with %s %s: %v, %s, %.40q; want %s, %q", c.target, c.name, c.value, err, got, body, c.cache, c.body)
 		}
 	}
-	said := edge(t, "purge", "--wait", "--data", n.data, "--group", "www.example.com", "news")
-	if !strings.Contains(said, "applied") {
-		t.Errorf("purge of a group that was stored before: %s", said)
+	out := edge(t, "purge", "--wait", "--data", n.data, "--group", "www.example.com", "news")
+	if !strings.Contains(out, "applied") {
+		t.Errorf("purge of a group that was stored before: %s", out)
 	}
 }

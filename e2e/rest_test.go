@@ -78,7 +78,7 @@ func TestRESTConditionalWrites(t *testing.T) {
 			}
 		}
 	}
-	if count(t, n, "edge_cache_stored_total") == 0 {
+	if metricSum(t, n, "edge_cache_stored_total") == 0 {
 		t.Error("nothing was stored, so nothing could be outdated")
 	}
 }

@@ -16,7 +16,7 @@ func TestRestartWithBrowser(t *testing.T) {
 	need(t, "chromium")
 	const half = 4 << 20
 	resume, mux := make(chan struct{}), http.NewServeMux()
-	mux.Handle("/", httputil.NewSingleHostReverseProxy(sure(url.Parse(startOrigin(t).url))))
+	mux.Handle("/", httputil.NewSingleHostReverseProxy(must(url.Parse(startOrigin(t).url))))
 	mux.HandleFunc("/download", func(w http.ResponseWriter, r *http.Request) {
 		w.Write(make([]byte, half))
 		select {
@@ -53,7 +53,7 @@ func TestRestartWithBrowser(t *testing.T) {
 	})`)
 	n.restart(t)
 	n.says(t, "no more connections are accepted")
-	eventually(t, "the new process has served the browser", func() bool { return count(t, n, "edge_requests_total") >= 20 })
+	eventually(t, "the new process has served the browser", func() bool { return metricSum(t, n, "edge_requests_total") >= 20 })
 	if got := metric(t, n, "edge_restart_draining_processes"); got != 1 {
 		t.Errorf("%v old processes during the download", got)
 	}

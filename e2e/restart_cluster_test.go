@@ -35,7 +35,7 @@ func TestRestartInCluster(t *testing.T) {
 			return wantOK(http.Get(fmt.Sprintf("http://%s/%s/%d", m.http, m.name, misses)))
 		}
 	}
-	stop := steadyClients(t, 25*time.Millisecond, clients)
+	stop := startSteadyClients(t, 25*time.Millisecond, clients)
 
 	visitor := newClient(t, n.node, "h1")
 	for round := range 2 {
@@ -72,6 +72,6 @@ func TestRestartInCluster(t *testing.T) {
 	other.restart(t)
 	eventually(t, "the former name has left and the new one has joined", func() bool {
 		receipt, complete := n.purgeWait(t, `{"all": true}`, "1s")
-		return complete && receipt.of("renamed") != "" && strings.Contains(n.output.String(), "a node has left")
+		return complete && receipt.stateOf("renamed") != "" && strings.Contains(n.output.String(), "a node has left")
 	})
 }

@@ -17,19 +17,19 @@ import (
 func TestFailedRestartChangesNothing(t *testing.T) {
 	o, dir := startOrigin(t), t.TempDir()
 	n, file := startRestartable(t, restartConfigFor(o))
-	steadyClients(t, 200*time.Millisecond, httpClients(t, n))
-	taken := sure(net.Listen("tcp", address(t)))
+	startSteadyClients(t, 200*time.Millisecond, httpClients(t, n))
+	taken := must(net.Listen("tcp", address(t)))
 	defer taken.Close()
 	inUse, garbage, failures := taken.Addr().String(), filepath.Join(dir, "garbage"), 0.0
 	noError(t, os.WriteFile(garbage, []byte("\x7fELF and no more"), 0o755))
 	wantRefusal := func(reason string) {
 		t.Helper()
-		_, said, code := run(t, filepath.Join(bin, "edge"), "restart", "--data", n.data)
-		if wantAll(t, said, "(?s)unchanged.*"+reason); code != 1 {
+		_, stderr, code := run(t, filepath.Join(bin, "edge"), "restart", "--data", n.data)
+		if wantAll(t, stderr, "(?s)unchanged.*"+reason); code != 1 {
 			t.Fatalf("exit code %d, want 1 and %s", code, reason)
 		}
 		failures++
-		awaitCount(t, n, failures, "edge_restart_failures_total")
+		awaitMetric(t, n, failures, "edge_restart_failures_total")
 		eventually(t, "only the old process runs", func() bool { return slices.Equal(n.processes(), []int{n.cmd.Process.Pid}) })
 	}
 	for program, reason := range map[string]string{garbage: "exec format", garbage + "-missing": "no such file", "/bin/false": "broken", "/bin/true": "exited"} {
@@ -56,18 +56,18 @@ func TestFailedRestartChangesNothing(t *testing.T) {
 
 	wantAll(t, edge(t, "status", "--data", n.data), "a restart failed")
 
-	halfWritten := sure(os.Create(file))
-	sure(halfWritten.WriteString(n.fill(restartConfigFor(o))))
+	halfWritten := must(os.Create(file))
+	must(halfWritten.WriteString(n.fill(restartConfigFor(o))))
 	wantRefusal("still being written")
 	noError(t, halfWritten.Close())
 	n.restart(t)
 
-	if _, said, code := run(t, n.program, "restart", "--data", dir); code != 4 {
-		t.Errorf("without a node: exit code %d, want 4: %s", code, said)
+	if _, stderr, code := run(t, n.program, "restart", "--data", dir); code != 4 {
+		t.Errorf("without a node: exit code %d, want 4: %s", code, stderr)
 	}
 }
 
-func TestRestartAsProcessOne(t *testing.T) {
+func TestRestartAsPID1(t *testing.T) {
 	if out, err := exec.Command("unshare", "--pid", "--fork", "true").CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED: no process namespaces here: %v: %s", err, out)
 	}
@@ -75,8 +75,8 @@ func TestRestartAsProcessOne(t *testing.T) {
 	n.args = []string{"--pid", "--fork", "--kill-child", n.program, "serve", "--origin", "http://" + address(t), "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
 	n.program = "unshare"
 	n.start(t)
-	_, said, code := run(t, filepath.Join(bin, "edge"), "restart", "--data", n.data)
-	if wantAll(t, said, "rolling update"); code != 1 || n.ready() != 200 {
+	_, stderr, code := run(t, filepath.Join(bin, "edge"), "restart", "--data", n.data)
+	if wantAll(t, stderr, "rolling update"); code != 1 || n.ready() != 200 {
 		t.Errorf("exit code %d, /readyz %d", code, n.ready())
 	}
 }
@@ -91,7 +91,7 @@ func TestKillDuringRestart(t *testing.T) {
 				eventually(t, "two responses are on disk", func() bool {
 					kept, _ = n.fetch(t, "/kept")
 					purged, _ = n.fetch(t, "/purged")
-					return count(t, n, "edge_store_objects", `tier="disk"`) == 2
+					return metricSum(t, n, "edge_store_objects", `tier="disk"`) == 2
 				})
 				n.signal(t, syscall.SIGTERM) // syncs them; a kill may lose recent writes
 				n.wait(t)
@@ -149,7 +149,7 @@ exec %s "$@"`, filepath.Join(bin, "edge")))
 	if step == "checking" {
 		return next
 	}
-	idle := sure(net.Dial("tcp", n.admin)) // prolongs the handover by half a second
+	idle := must(net.Dial("tcp", n.admin)) // prolongs the handover by half a second
 	defer idle.Close()
 	noError(t, syscall.Kill(next, syscall.SIGCONT))
 	n.says(t, "restart: handing over")

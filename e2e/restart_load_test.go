@@ -57,9 +57,9 @@ func (n *node) killAll() {
 // restart runs edge restart and returns the new process. The test must clean up with killAll.
 func (n *node) restart(t *testing.T) (pid int) {
 	t.Helper()
-	said := edge(t, "restart", "--data", n.data)
-	if _, err := fmt.Sscanf(said, "restarted: process %d", &pid); err != nil {
-		t.Fatalf("edge restart: %s", said)
+	out := edge(t, "restart", "--data", n.data)
+	if _, err := fmt.Sscanf(out, "restarted: process %d", &pid); err != nil {
+		t.Fatalf("edge restart: %s", out)
 	}
 	return pid
 }
@@ -85,7 +85,7 @@ func (n *node) install(t *testing.T, program string) {
 
 // steadyClients make one request each at the start of every interval, until the returned function is
 // called. That reports failures, logs each client's longest wait and returns the longest of all.
-func steadyClients(t *testing.T, interval time.Duration, clients map[string]func() error) (stop func() time.Duration) {
+func startSteadyClients(t *testing.T, interval time.Duration, clients map[string]func() error) (stop func() time.Duration) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running, begun sync.WaitGroup
 	var mu sync.Mutex
@@ -215,7 +215,7 @@ func beginUpload(t *testing.T, c *client) (finish func()) {
 // current process, and then more. finish sends an empty line and returns the response.
 func beginRequest(t *testing.T, n *node, method, path string, more ...string) (finish func() answer) {
 	t.Helper()
-	conn := sure(net.Dial("tcp", n.http))
+	conn := must(net.Dial("tcp", n.http))
 	t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(10 * patience))
 	responses := bufio.NewReader(conn)

@@ -26,62 +26,62 @@ func TestPackageUpgradeUnderLoad(t *testing.T) {
 	lan.machine(t, "10.0.0.9/8").start(t, filepath.Join(bin, "origin"), "--listen", "10.0.0.9:9000")
 	ran(t, "cp", filepath.Join(builtPackages(t, "v1.2.3"), "edge_1.2.3_amd64.deb"), m.b.path("/srv/edge.deb"))
 	ran(t, "cp", released, m.b.path("/srv/released"))
-	m.file(t, "/srv/released.service", strings.ReplaceAll(ran(t, "git", "show", secondRelease+":deploy/systemd/edge.service"), "/usr/local/", "/usr/"))
-	m.says(t, "/srv", repackScript)
+	m.writeFile(t, "/srv/released.service", strings.ReplaceAll(ran(t, "git", "show", secondRelease+":deploy/systemd/edge.service"), "/usr/local/", "/usr/"))
+	m.run(t, "/srv", repackScript)
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(m.says(t, "/", "journalctl --no-pager -n 40 -u edge || true"))
+			t.Log(m.run(t, "/", "journalctl --no-pager -n 40 -u edge || true"))
 		}
 	})
 
 	// The data directory is not the default one, so the package has to find it.
 	config := restartConfigFor(&sampleOrigin{url: "http://10.0.0.9:9000"}, "{data}", "/var/lib/edge/other", "{admin}", "127.0.0.1:8081", "{http}", ":80", "{https}", ":443")
-	m.file(t, "/etc/edge/edge.yaml", config)
-	m.file(t, "/etc/systemd/system/edge.service.d/data.conf", "[Service]\nEnvironment=EDGE_DATA=/var/lib/edge/other\n")
-	install := func(version int) (said, pid string) {
+	m.writeFile(t, "/etc/edge/edge.yaml", config)
+	m.writeFile(t, "/etc/systemd/system/edge.service.d/data.conf", "[Service]\nEnvironment=EDGE_DATA=/var/lib/edge/other\n")
+	install := func(version int) (out, pid string) {
 		t.Helper()
-		said = m.says(t, "/srv", fmt.Sprintf("dpkg --force-confold -i %d.deb", version))
-		wantAll(t, m.says(t, "/", "systemctl show -p ActiveState,NRestarts edge"), "ActiveState=active", "NRestarts=0")
-		return said, strings.TrimSpace(m.says(t, "/", "systemctl show -P MainPID edge"))
+		out = m.run(t, "/srv", fmt.Sprintf("dpkg --force-confold -i %d.deb", version))
+		wantAll(t, m.run(t, "/", "systemctl show -p ActiveState,NRestarts edge"), "ActiveState=active", "NRestarts=0")
+		return out, strings.TrimSpace(m.run(t, "/", "systemctl show -P MainPID edge"))
 	}
 	install(1)
 	_, pid := install(2)
-	m.says(t, "/", "cmp /usr/bin/edge /proc/"+pid+"/exe")
+	m.run(t, "/", "cmp /usr/bin/edge /proc/"+pid+"/exe")
 
 	visitor := func(keepAlive bool) *client {
 		transport := &http.Transport{DialContext: lan.machine(t, fmt.Sprintf("10.0.1.%d/8", nextNamespace.Load()%250+1)).dial, DisableKeepAlives: !keepAlive}
 		return &client{Client: &http.Client{Transport: transport, Timeout: 10 * patience}, name: "h1", base: "http://10.0.0.5"}
 	}
 	fresh, reused := visitor(false), visitor(true)
-	stop := steadyClients(t, 10*time.Millisecond, map[string]func() error{
+	stop := startSteadyClients(t, 10*time.Millisecond, map[string]func() error{
 		"new connections": func() error { return wantOK(fresh.Get(fresh.base + "/video/1kB.bin")) },
 		"POST": func() error {
 			return wantOK(reused.Post(reused.base+"/_origin/upload", "text/plain", strings.NewReader("body")))
 		},
 	})
 	finish := beginDownload(t, fresh, "/video/24MB.bin", 24_000_000)
-	said, next := install(3)
-	wantAll(t, said, "restarted: process "+next+" ")
-	m.says(t, "/", "test -e /proc/"+pid+"; test /usr/bin/edge -ef /proc/"+next+"/exe")
+	out, next := install(3)
+	wantAll(t, out, "restarted: process "+next+" ")
+	m.run(t, "/", "test -e /proc/"+pid+"; test /usr/bin/edge -ef /proc/"+next+"/exe")
 	finish()
 	eventually(t, "the old process exits", func() bool { return m.b.command("/", "test -e /proc/"+pid).Run() != nil })
-	m.says(t, "/", "systemctl reload edge")
+	m.run(t, "/", "systemctl reload edge")
 
 	for version, text := range map[int]string{4: config + "no_such_key: 1\n", 5: config} {
-		m.file(t, "/etc/edge/edge.yaml", text)
-		said, pid := install(version)
-		if wantAll(t, said, "NOT running"); pid != next {
+		m.writeFile(t, "/etc/edge/edge.yaml", text)
+		out, pid := install(version)
+		if wantAll(t, out, "NOT running"); pid != next {
 			t.Errorf("package %d replaced process %s by %s", version, next, pid)
 		}
 	}
-	m.file(t, "/etc/edge/edge.yaml", config)
+	m.writeFile(t, "/etc/edge/edge.yaml", config)
 	_, pid = install(4)
 	stop()
 
 	// systemd supervises the new process.
-	m.says(t, "/", "kill -KILL "+pid)
+	m.run(t, "/", "kill -KILL "+pid)
 	eventually(t, "systemd starts the node again", func() bool {
 		return m.b.command("/", `test "$(systemctl show -P NRestarts edge)" = 1; systemctl is-active edge`).Run() == nil
 	})
-	m.says(t, "/", `edge restart --data /var/lib/edge/other; systemctl stop edge; test "$(systemctl show -P Result edge)" = success`)
+	m.run(t, "/", `edge restart --data /var/lib/edge/other; systemctl stop edge; test "$(systemctl show -P Result edge)" = success`)
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // The file watcher, or a SIGHUP, may begin a reload while a restart is in progress.
-func TestReloadThatMeetsARestartIsNoError(t *testing.T) {
+func TestReloadDuringRestartIsSkipped(t *testing.T) {
 	t.Parallel()
 	for _, trigger := range []string{"watcher", "SIGHUP"} {
 		t.Run(trigger, func(t *testing.T) {

@@ -62,7 +62,7 @@ func restartUnderLoad(t *testing.T, restarts int, interval time.Duration) time.D
 		noError(t, wantOK(warm.Get(warm.base+"/video/12MB.bin")))
 		noError(t, wantOK(warm.Get(warm.base+"/video/40MB.bin")))
 	}
-	stop := steadyClients(t, interval, clients)
+	stop := startSteadyClients(t, interval, clients)
 	var earlier []func()
 	var pid int
 	for round := range restarts {
@@ -86,7 +86,7 @@ func restartUnderLoad(t *testing.T, restarts int, interval time.Duration) time.D
 	for _, finish := range earlier {
 		finish()
 	}
-	awaitCount(t, n, 0, "edge_restart_draining_processes")
+	awaitMetric(t, n, 0, "edge_restart_draining_processes")
 	longest := stop()
 	noError(t, syscall.Kill(pid, syscall.SIGTERM))
 	n.wait(t)
@@ -102,8 +102,8 @@ func restartUnderLoad(t *testing.T, restarts int, interval time.Duration) time.D
 // startWithAllListeners returns a node and a client for each of its listeners.
 func startWithAllListeners(t *testing.T) (*node, map[string]func() error) {
 	socket, names, stream := filepath.Join(t.TempDir(), "s"), address(t), address(t)
-	endpoint := serveLines(t, sure(net.Listen("tcp", address(t))), func(c net.Conn) (net.Conn, string) { return c, "echo" })
-	datagrams := sure(net.ListenPacket("udp", endpoint))
+	endpoint := serveLines(t, must(net.Listen("tcp", address(t))), func(c net.Conn) (net.Conn, string) { return c, "echo" })
+	datagrams := must(net.ListenPacket("udp", endpoint))
 	t.Cleanup(func() { datagrams.Close() })
 	go func() {
 		b := make([]byte, 100)
@@ -132,7 +132,7 @@ dns:
 				return err
 			}
 			defer conn.Close()
-			if got := askLine(conn, patience); got != "echo" {
+			if got := pingLine(conn, patience); got != "echo" {
 				return fmt.Errorf("got %q", got)
 			}
 			return nil
@@ -150,7 +150,7 @@ func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 	c.Transport.(*http.Transport).TLSClientConfig.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	eventually(t, "a response is on disk", func() bool {
 		c.get(t, "/video/1kB.bin")
-		return count(t, n, "edge_store_objects", `tier="disk"`) > 0
+		return metricSum(t, n, "edge_store_objects", `tier="disk"`) > 0
 	})
 	c.CloseIdleConnections()
 	ws, _, err := websocket.Dial(t.Context(), "ws://"+n.http+"/_origin/ws", nil)
@@ -159,8 +159,8 @@ func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 	edge(t, "drain", "--data", n.data)
 
 	writeFile(t, file, n.fill(restartConfigFor(o, `["{http}"]`, `["{http}", "`+added+`"]`, `format: "off"`, "path: "+log)))
-	_, said, _ := run(t, n.program, "reload", "--data", n.data)
-	wantAll(t, said, `server\.http.*edge restart`, `server\.access_log.*edge restart`)
+	_, stderr, _ := run(t, n.program, "reload", "--data", n.data)
+	wantAll(t, stderr, `server\.http.*edge restart`, `server\.access_log.*edge restart`)
 	n.signal(t, syscall.SIGUSR2)
 	eventually(t, "the added listener serves", func() bool { return wantOK(http.Get("http://"+added+"/video/2kB.bin")) == nil })
 	eventually(t, "the access log is written", func() bool { return strings.Contains(readText(t, log), "2kB.bin") })
@@ -222,13 +222,13 @@ func TestRestartOverlap(t *testing.T) {
 }
 
 // overtimeNode aborts requests soon after a stop, but not after a restart.
-func overtimeNode(t *testing.T) *node {
+func startShortDrainNode(t *testing.T) *node {
 	n, _ := startRestartable(t, restartConfigFor(startOrigin(t), "drain_timeout: 5m", "drain_timeout: 100ms, restart_timeout: 10m"))
 	return n
 }
 
 // awaitOvertime returns when the processes that have been replaced are past their drain_timeout.
-func awaitOvertime(t *testing.T, n *node, processes int) {
+func awaitDrainTimeout(t *testing.T, n *node, processes int) {
 	t.Helper()
 	eventually(t, "the drain begins", func() bool { return strings.Count(n.output.String(), "no more connections are accepted") >= processes })
 	<-time.After(300 * time.Millisecond)
@@ -236,32 +236,32 @@ func awaitOvertime(t *testing.T, n *node, processes int) {
 
 func TestDownloadsOutlastDrainTimeoutAfterRestart(t *testing.T) {
 	t.Parallel()
-	n := overtimeNode(t)
+	n := startShortDrainNode(t)
 	var downloads []func()
 	for _, protocol := range everyProtocol {
 		downloads = append(downloads, beginDownload(t, newClient(t, n, protocol), "/video/40MB.bin", 40_000_000))
 	}
 	n.restart(t)
-	awaitOvertime(t, n, 1)
+	awaitDrainTimeout(t, n, 1)
 	for _, finish := range downloads {
 		finish()
 	}
-	awaitCount(t, n, 0, "edge_restart_draining_processes")
+	awaitMetric(t, n, 0, "edge_restart_draining_processes")
 }
 
 // A request behind a long download gets no error, and does not cut the download short. Its client sees the
 // connection close, and repeats it.
 func TestPipelinedRequestBehindADownloadAfterRestart(t *testing.T) {
 	t.Parallel()
-	n := overtimeNode(t)
+	n := startShortDrainNode(t)
 	request := "GET " + respond("size", "20MB", "header", "Cache-Control:no-store") + " HTTP/1.1\r\nHost: a\r\n\r\n"
 	var finish []func()
 	for name, writes := range map[string][2]string{"in one packet": {request + request, ""}, "sent later": {request, request}} {
-		conn := sure(net.Dial("tcp", n.http))
+		conn := must(net.Dial("tcp", n.http))
 		defer conn.Close()
 		io.WriteString(conn, writes[0])
 		in := bufio.NewReader(conn)
-		resp := sure(http.ReadResponse(in, nil))
+		resp := must(http.ReadResponse(in, nil))
 		finish = append(finish, func() {
 			io.WriteString(conn, writes[1])
 			if size, err := io.Copy(io.Discard, resp.Body); size != 20_000_000 || err != nil {
@@ -279,10 +279,10 @@ func TestPipelinedRequestBehindADownloadAfterRestart(t *testing.T) {
 	}
 }
 
-func TestLongDownloadsBlockNoRestartOrStop(t *testing.T) {
+func TestLongDownloadsDoNotBlockRestartOrStop(t *testing.T) {
 	t.Parallel()
 	const restarts, kept = 9, 4 // one more than may drain at a time
-	n := overtimeNode(t)
+	n := startShortDrainNode(t)
 	target := respond("size", "40MB", "header", "Cache-Control:no-store")
 	var downloads []func()
 	var pid int
@@ -291,8 +291,8 @@ func TestLongDownloadsBlockNoRestartOrStop(t *testing.T) {
 		pid = n.restart(t)
 		eventually(t, "the oldest processes exit", func() bool { return len(n.processes()) <= kept+3 })
 	}
-	awaitOvertime(t, n, restarts)
-	awaitCount(t, n, kept, "edge_restart_draining_processes")
+	awaitDrainTimeout(t, n, restarts)
+	awaitMetric(t, n, kept, "edge_restart_draining_processes")
 	downloads[restarts-kept]() // the oldest that is left
 
 	noError(t, syscall.Kill(pid, syscall.SIGTERM))
@@ -306,10 +306,10 @@ func TestNodeCanStartAsSoonAsItHasStopped(t *testing.T) {
 	pid := n.restart(t)
 	noError(t, syscall.Kill(pid, syscall.SIGTERM))
 	eventually(t, "the node stops", func() bool { return !slices.Contains(n.processes(), pid) })
-	noError(t, sure(net.ListenPacket("udp", n.https)).Close())
+	noError(t, must(net.ListenPacket("udp", n.https)).Close())
 }
 
-func TestDownloadKeepsNoPortFromALaterRestart(t *testing.T) {
+func TestOldProcessReleasesUnusedPort(t *testing.T) {
 	t.Parallel()
 	o := startOrigin(t)
 	n, file := startRestartable(t, restartConfigFor(o))
@@ -325,7 +325,7 @@ func TestDownloadKeepsNoPortFromALaterRestart(t *testing.T) {
 
 func TestOldProcessExitsIfTheNodeIsKilled(t *testing.T) {
 	t.Parallel()
-	n := overtimeNode(t)
+	n := startShortDrainNode(t)
 	beginDownload(t, newClient(t, n, "h1"), "/video/40MB.bin", 40_000_000)
 	noError(t, syscall.Kill(n.restart(t), syscall.SIGKILL))
 	eventually(t, "the old process exits", func() bool { return len(n.processes()) == 0 })
@@ -333,9 +333,9 @@ func TestOldProcessExitsIfTheNodeIsKilled(t *testing.T) {
 
 func TestRestartWithSocketActivation(t *testing.T) {
 	n := newNode(t)
-	tcp, secure, udp := sure(net.Listen("tcp", n.http)), sure(net.Listen("tcp", n.https)), sure(net.ListenPacket("udp", n.https))
+	tcp, secure, udp := must(net.Listen("tcp", n.http)), must(net.Listen("tcp", n.https)), must(net.ListenPacket("udp", n.https))
 	for _, socket := range []any{tcp, secure, udp} {
-		file := sure(socket.(interface{ File() (*os.File, error) }).File())
+		file := must(socket.(interface{ File() (*os.File, error) }).File())
 		defer file.Close()
 		socket.(io.Closer).Close()
 		n.files = append(n.files, file)
@@ -347,16 +347,16 @@ func TestRestartWithSocketActivation(t *testing.T) {
 	n.start(t)
 	n.args = own
 	t.Cleanup(n.killAll)
-	steadyClients(t, 50*time.Millisecond, httpClients(t, n))
+	startSteadyClients(t, 50*time.Millisecond, httpClients(t, n))
 	n.restart(t)
 	n.restart(t)
-	awaitCount(t, n, 0, "edge_restart_draining_processes")
+	awaitMetric(t, n, 0, "edge_restart_draining_processes")
 }
 
 func TestRestartOfDNSOnlyNode(t *testing.T) {
 	n := startDNS(t)
 	t.Cleanup(n.killAll)
-	steadyClients(t, 10*time.Millisecond, map[string]func() error{"UDP": dnsClient("udp", n.http, 1), "TCP": dnsClient("tcp", n.https, 1)})
+	startSteadyClients(t, 10*time.Millisecond, map[string]func() error{"UDP": dnsClient("udp", n.http, 1), "TCP": dnsClient("tcp", n.https, 1)})
 	for range 2 {
 		pid := n.restart(t)
 		eventually(t, "the old process exits", func() bool { return slices.Equal(n.processes(), []int{pid}) })

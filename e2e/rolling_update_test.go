@@ -26,7 +26,7 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 		var all sync.WaitGroup
 		for _, page := range pages {
 			all.Go(func() {
-				if got, want := c.version(t, n, page), c.versions.of(page).Load(); got != want {
+				if got, want := c.version(t, n, page), c.versions.get(page).Load(); got != want {
 					t.Errorf("%s%s: version %d, want %d", n.name, page, got, want)
 				}
 			})
@@ -41,8 +41,8 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 		eventually(t, "all objects are on disk", func() bool { return c.sum(t, "edge_store_copies_pending") == 0 })
 		n.signal(t, syscall.SIGTERM)
 		n.wait(t)
-		c.versions.of(pages[i]).Add(1)
-		if status := other.api(t, "POST", "/v1/purges", purgeOfPath(pages[i]), nil); status/100 != 2 {
+		c.versions.get(pages[i]).Add(1)
+		if status := other.api(t, "POST", "/v1/purges", purgeBodyFor(pages[i]), nil); status/100 != 2 {
 			t.Fatalf("purge: %d", status)
 		}
 		eventually(t, "the third node has the purge", func() bool {
@@ -57,12 +57,12 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 		eventually(t, n.name+" is ready", func() bool { return n.ready() == 200 })
 		if time.Since(started) >= rejoinWait {
 			t.Logf("%s may have stopped waiting for its peers: the machine is busy", n.name)
-			c.settle(t, 1)
+			c.awaitFetchesPerURL(t, 1)
 		}
 		if got := fetches(n); got > 1 {
 			t.Errorf("the return of %s cost the origin %d requests, want at most the purged page", n.name, got)
 		}
-		c.settle(t, 1)
+		c.awaitFetchesPerURL(t, 1)
 	}
 }
 

@@ -26,15 +26,15 @@ import (
 type sharedCluster struct {
 	nodes             []*clusterNode
 	client            *http.Client
-	versions, fetches counts
+	versions, fetches counterMap
 	total             atomic.Int64
 }
 
-var heldBody = strings.Repeat("0123456789abcdefg", 20_000)
+var stalledBody = strings.Repeat("0123456789abcdefg", 20_000)
 
-type counts struct{ sync.Map }
+type counterMap struct{ sync.Map }
 
-func (c *counts) of(key string) *atomic.Int64 {
+func (c *counterMap) get(key string) *atomic.Int64 {
 	count, _ := c.LoadOrStore(key, new(atomic.Int64))
 	return count.(*atomic.Int64)
 }
@@ -42,19 +42,19 @@ func (c *counts) of(key string) *atomic.Int64 {
 func (c *sharedCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := r.URL.Path
 	c.total.Add(1)
-	first := c.fetches.of(path).Add(1) == 1
+	first := c.fetches.get(path).Add(1) == 1
 	w.Header().Set("Cache-Control", "max-age=3600")
 	tag := map[string]string{"strong": `"1"`, "weak": `W/"1"`}[strings.Split(path, "/")[1]]
 	if tag == "" {
-		fmt.Fprint(w, c.versions.of(path).Load())
+		fmt.Fprint(w, c.versions.get(path).Load())
 		return
 	}
 	if w.Header().Set("ETag", tag); !first {
-		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(heldBody))
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(stalledBody))
 		return
 	}
-	w.Header().Set("Content-Length", strconv.Itoa(len(heldBody)))
-	io.WriteString(w, heldBody[:len(heldBody)/2])
+	w.Header().Set("Content-Length", strconv.Itoa(len(stalledBody)))
+	io.WriteString(w, stalledBody[:len(stalledBody)/2])
 	<-r.Context().Done()
 }
 
@@ -77,7 +77,7 @@ func startSharing(t *testing.T, sites ...string) *sharedCluster {
 		n.edit(t, "preset: local", "preset: wan\n  share: true\n  share_timeout: 20s\n  site: "+sites[i], "{url:", "{shield: fra, url:", "https: []", "https: [], access_log: {format: \"off\"}")
 		n.start(t)
 	}
-	c.settle(t, 1)
+	c.awaitFetchesPerURL(t, 1)
 	return c
 }
 
@@ -91,11 +91,11 @@ func (n *clusterNode) edit(t *testing.T, pairs ...string) {
 }
 
 // settle waits until new URLs, requested from all nodes, reach the origin so many times each.
-func (c *sharedCluster) settle(t *testing.T, fetches int64) {
+func (c *sharedCluster) awaitFetchesPerURL(t *testing.T, fetches int64) {
 	t.Helper()
 	within(t, 4*patience, fmt.Sprintf("a URL is fetched %d times", fetches), func() bool {
 		for range 5 * len(c.nodes) {
-			if c.rush(t, "/"+rand.Text(), len(c.nodes)) != fetches {
+			if c.requestBurst(t, "/"+rand.Text(), len(c.nodes)) != fetches {
 				return false
 			}
 		}
@@ -127,26 +127,26 @@ func (c *sharedCluster) version(t *testing.T, n *clusterNode, path string) (vers
 }
 
 // rush has clients of all nodes ask for a path at once, and returns the requests at the origin.
-func (c *sharedCluster) rush(t *testing.T, path string, clients int) int64 {
-	before, begin := c.fetches.of(path).Load(), make(chan struct{})
+func (c *sharedCluster) requestBurst(t *testing.T, path string, clients int) int64 {
+	before, begin := c.fetches.get(path).Load(), make(chan struct{})
 	var all sync.WaitGroup
 	for i := range clients {
 		all.Go(func() {
 			<-begin
-			if got, want := c.version(t, c.nodes[i%len(c.nodes)], path), c.versions.of(path).Load(); got != want {
+			if got, want := c.version(t, c.nodes[i%len(c.nodes)], path), c.versions.get(path).Load(); got != want {
 				t.Errorf("%s: version %d, want %d", path, got, want)
 			}
 		})
 	}
 	close(begin)
 	all.Wait()
-	return c.fetches.of(path).Load() - before
+	return c.fetches.get(path).Load() - before
 }
 
 // sum adds up the series of all nodes that match a pattern.
 func (c *sharedCluster) sum(t *testing.T, series string) (sum int) {
 	for _, n := range c.nodes {
-		for _, m := range regexp.MustCompile(`(?m)^(?:`+series+`) (\d+)$`).FindAllStringSubmatch(n.text(t, "/metrics"), -1) {
+		for _, m := range regexp.MustCompile(`(?m)^(?:`+series+`) (\d+)$`).FindAllStringSubmatch(n.adminText(t, "/metrics"), -1) {
 			value, _ := strconv.Atoi(m[1])
 			sum += value
 		}
@@ -154,7 +154,7 @@ func (c *sharedCluster) sum(t *testing.T, series string) (sum int) {
 	return sum
 }
 
-func purgeOfPath(path string) string { return `{"urls": ["http://a.test` + path + `"]}` }
+func purgeBodyFor(path string) string { return `{"urls": ["http://a.test` + path + `"]}` }
 
 func TestSharingHops(t *testing.T) {
 	t.Parallel()
@@ -164,8 +164,8 @@ func TestSharingHops(t *testing.T) {
 		return hops.MatchString(edge(t, "get", "http://"+c.nodes[0].http+"/"+rand.Text()))
 	})
 
-	c.rush(t, "/comments", 3)
-	c.versions.of("/comments").Add(1)
+	c.requestBurst(t, "/comments", 3)
+	c.versions.get("/comments").Add(1)
 	post, _ := http.NewRequest("POST", "http://"+c.nodes[0].http+"/comments", nil)
 	post.Host = "a.test"
 	resp, err := c.client.Do(post)
@@ -180,7 +180,7 @@ func TestSharingHops(t *testing.T) {
 	}
 
 	c.nodes[2].edit(t, "share: true", "share: false")
-	c.settle(t, 2)
+	c.awaitFetchesPerURL(t, 2)
 	eventually(t, "edge status warns", func() bool {
 		out, _, _ := run(t, "env", "EDGE_TOKEN="+c.nodes[0].tokens[0], c.nodes[0].program, "status", "--admin", c.nodes[0].admin)
 		return strings.Contains(out, "origin o has no shield")
@@ -210,21 +210,21 @@ func TestSharingOwnerStopsWithinDrainTimeout(t *testing.T) {
 func TestSharingInOneSite(t *testing.T) {
 	full(t)
 	c := startSharing(t, slices.Repeat([]string{"fra"}, 10)...)
-	t.Run("1000 clients", c.testRush)
+	t.Run("1000 clients", c.testBurst)
 	t.Run("kill", c.testKill)
 	t.Run("freeze", c.testFreeze)
 }
 
-func (c *sharedCluster) testRush(t *testing.T) {
+func (c *sharedCluster) testBurst(t *testing.T) {
 	const stalls = `edge_peer_requests_total{result="(?:behind|slow)"}|edge_cluster_streams_silent_total`
 	within(t, 4*patience, "a round in which no node stalls", func() bool {
 		path, stalled := "/"+rand.Text(), c.sum(t, stalls)
-		fresh := c.rush(t, path, 1000)
-		c.versions.of(path).Add(1)
-		if _, complete := c.nodes[3].purgeWait(t, purgeOfPath(path), "30s"); !complete {
+		fresh := c.requestBurst(t, path, 1000)
+		c.versions.get(path).Add(1)
+		if _, complete := c.nodes[3].purgeWait(t, purgeBodyFor(path), "30s"); !complete {
 			t.Fatal("the purge has not reached all nodes")
 		}
-		purged := c.rush(t, path, 1000)
+		purged := c.requestBurst(t, path, 1000)
 		t.Logf("requests at the origin: %d for a new URL, %d after its purge", fresh, purged)
 		if fresh+purged != 2 && c.sum(t, stalls) == stalled {
 			t.Fatal("want one each")
@@ -234,18 +234,18 @@ func (c *sharedCluster) testRush(t *testing.T) {
 }
 
 // load has clients call ask until stop is called, and counts their requests.
-func (c *sharedCluster) load(clients int, ask func(*mathrand.Rand)) (done *atomic.Int64, stop func()) {
+func (c *sharedCluster) startLoad(clients int, request func(*mathrand.Rand)) (done *atomic.Int64, stop func()) {
 	var all sync.WaitGroup
-	var over atomic.Bool
+	var stopped atomic.Bool
 	done = new(atomic.Int64)
 	for i := range clients {
 		all.Go(func() {
-			for rng := mathrand.New(mathrand.NewPCG(1, uint64(i))); !over.Load(); done.Add(1) {
-				ask(rng)
+			for rng := mathrand.New(mathrand.NewPCG(1, uint64(i))); !stopped.Load(); done.Add(1) {
+				request(rng)
 			}
 		})
 	}
-	return done, func() { over.Store(true); all.Wait() }
+	return done, func() { stopped.Store(true); all.Wait() }
 }
 
 // A node may not serve what it has acknowledged a purge of, nor what a complete receipt covers.
@@ -254,16 +254,16 @@ func TestSharingDuringPurges(t *testing.T) {
 	full(t)
 	c := startSharing(t, "fra", "fra", "fra")
 	const urls, purges, workers = 500, 5000, 50 // each URL is purged by one worker
-	var least counts                            // by node and path
+	var minVersions counterMap                  // by node and path
 	var last atomic.Int64                       // the purge that was acknowledged last: its owner is most likely to lag
-	requests, stop := c.load(16, func(rng *mathrand.Rand) {
+	requests, stop := c.startLoad(16, func(rng *mathrand.Rand) {
 		<-time.After(10 * time.Millisecond)
 		i := int(last.Load())
 		if rng.IntN(2) == 0 {
 			i = rng.IntN(purges)
 		}
 		n, path := c.nodes[i%len(c.nodes)], fmt.Sprint("/storm/", i%urls)
-		if want, got := least.of(n.name+path).Load(), c.version(t, n, path); got < want {
+		if want, got := minVersions.get(n.name+path).Load(), c.version(t, n, path); got < want {
 			t.Errorf("%s serves version %d of %s after the purge for version %d", n.name, got, path, want)
 		}
 	})
@@ -275,12 +275,12 @@ func TestSharingDuringPurges(t *testing.T) {
 			for i := worker; i < purges; i += workers {
 				path := fmt.Sprint("/storm/", i%urls)
 				<-time.After(time.Until(began.Add(time.Duration(i) * time.Millisecond)))
-				n, version := c.nodes[i%len(c.nodes)], c.versions.of(path).Add(1)
+				n, version := c.nodes[i%len(c.nodes)], c.versions.get(path).Add(1)
 				query, covered := "", []*clusterNode{n}
 				if i%47 == 0 {
 					query = "?wait=all&timeout=30s"
 				}
-				status := n.api(t, "POST", "/v1/purges"+query, purgeOfPath(path), nil)
+				status := n.api(t, "POST", "/v1/purges"+query, purgeBodyFor(path), nil)
 				if status/100 != 2 {
 					continue
 				}
@@ -288,7 +288,7 @@ func TestSharingDuringPurges(t *testing.T) {
 					covered = c.nodes
 				}
 				for _, n := range covered {
-					least.of(n.name + path).Store(version)
+					minVersions.get(n.name + path).Store(version)
 				}
 				last.Store(int64(i))
 			}
@@ -302,11 +302,11 @@ func TestSharingDuringPurges(t *testing.T) {
 	if acknowledged.Load() < purges/2 {
 		t.Error("most purges were refused")
 	}
-	c.settle(t, 1)
+	c.awaitFetchesPerURL(t, 1)
 }
 
 // held returns a response that is half way from an owner to the first node.
-func (c *sharedCluster) held(t *testing.T, kind string, owner *clusterNode) *http.Response {
+func (c *sharedCluster) openStalled(t *testing.T, kind string, owner *clusterNode) *http.Response {
 	for i := range 300 {
 		resp, err := c.open(c.nodes[0], fmt.Sprintf("/%s/%s/%d", kind, owner.name, i))
 		if err != nil {
@@ -329,27 +329,27 @@ func (c *sharedCluster) testFreeze(t *testing.T) { c.loseOwner(t, syscall.SIGSTO
 func (c *sharedCluster) loseOwner(t *testing.T, signal os.Signal) {
 	owner := c.nodes[len(c.nodes)-1]
 	c.nodes = c.nodes[:len(c.nodes)-1]
-	strong, weak := c.held(t, "strong", owner), c.held(t, "weak", owner)
-	requests, stop := c.load(32, func(rng *mathrand.Rand) { c.version(t, c.nodes[rng.IntN(len(c.nodes))], "/"+rand.Text()) })
+	strong, weak := c.openStalled(t, "strong", owner), c.openStalled(t, "weak", owner)
+	requests, stop := c.startLoad(32, func(rng *mathrand.Rand) { c.version(t, c.nodes[rng.IntN(len(c.nodes))], "/"+rand.Text()) })
 	defer stop()
 	eventually(t, "there is load", func() bool { return requests.Load() > 500 })
 	owner.signal(t, signal)
-	if body, err := io.ReadAll(strong.Body); err != nil || string(body) != heldBody {
+	if body, err := io.ReadAll(strong.Body); err != nil || string(body) != stalledBody {
 		t.Errorf("with a strong ETag: %d bytes, %v", len(body), err)
 	}
 	if body, err := io.ReadAll(weak.Body); err == nil {
 		t.Errorf("with a weak ETag the body ends without an error after %d bytes", len(body))
 	}
-	c.settle(t, 1)
+	c.awaitFetchesPerURL(t, 1)
 	t.Logf("%d requests; %d fetches from nodes have failed so far", requests.Load(), c.sum(t, `edge_peer_requests_total{result="error"}`))
 }
 
 // The same requests go to three sites of three nodes: with a shield, without, and without sharing.
-func TestSharingSaves(t *testing.T) {
+func TestSharingReducesOriginRequests(t *testing.T) {
 	full(t)
 	const requests, urls = 10_000, 2000
 	c := startSharing(t, slices.Repeat([]string{"fra", "iad", "sin"}, 3)...)
-	fewer := int64(0)
+	previous := int64(0)
 	for _, mode := range []struct {
 		name    string
 		edit    []string
@@ -358,7 +358,7 @@ func TestSharingSaves(t *testing.T) {
 		for _, n := range c.nodes {
 			n.edit(t, mode.edit...)
 		}
-		c.settle(t, mode.fetches)
+		c.awaitFetchesPerURL(t, mode.fetches)
 		before := c.total.Load()
 		var all sync.WaitGroup
 		for client := range uint64(10) {
@@ -372,9 +372,9 @@ func TestSharingSaves(t *testing.T) {
 		}
 		all.Wait()
 		fetches := c.total.Load() - before
-		if t.Logf("%s: %d of %d requests reach the origin", mode.name, fetches, requests); fetches <= fewer {
-			t.Errorf("that is no more than the %d before", fewer)
+		if t.Logf("%s: %d of %d requests reach the origin", mode.name, fetches, requests); fetches <= previous {
+			t.Errorf("that is no more than the %d before", previous)
 		}
-		fewer = fetches
+		previous = fetches
 	}
 }

@@ -31,7 +31,7 @@ func TestCollectorWithShutWindows(t *testing.T) {
 	for range 4 {
 		clients.Go(func() {
 			for ctx.Err() == nil && n.running() {
-				v.shut(ctx, round.Add(1))
+				v.requestWithZeroWindow(ctx, round.Add(1))
 			}
 		})
 	}
@@ -44,7 +44,7 @@ func TestCollectorWithShutWindows(t *testing.T) {
 
 // shut asks for four new URLs many times, lets nothing through, and after a while
 // opens the windows, resets half of the streams and closes.
-func (v *victim) shut(ctx context.Context, round int64) {
+func (v *victim) requestWithZeroWindow(ctx context.Context, round int64) {
 	conn, err := dialTLS(ctx, v.node, v.tls, "h2")
 	if err != nil {
 		return

@@ -45,7 +45,7 @@ func dialFrom(t *testing.T, from, to string) net.Conn {
 // first from everywhere, so that all stay open, then from one address.
 func slowConnections(t *testing.T, count int) {
 	n := startEdge(t, startOrigin(t))
-	behave := wellBehaved(t, n)
+	checkServing := normalClientCheck(t, n)
 	before := residentBytes(t, n)
 	for _, kind := range []struct{ name, address, begin string }{
 		{"header", n.http, "GET / HTTP/1.1\r\nHost: a.test\r\nX-Slow: "},
@@ -64,7 +64,7 @@ func slowConnections(t *testing.T, count int) {
 			_, _ = c.Write([]byte(kind.begin))
 			open = append(open, c)
 		}
-		behave(kind.name)
+		checkServing(kind.name)
 		each := (residentBytes(t, n) - before) / int64(count)
 		t.Logf("%d slow connections (%s): %d bytes of resident memory each", len(open), kind.name, each)
 		if each > 48<<10 {
@@ -83,9 +83,9 @@ func slowConnections(t *testing.T, count int) {
 			open = append(open, c)
 		}
 	}
-	behave("from one address")
+	checkServing("from one address")
 	eventually(t, fmt.Sprintf("all beyond 1000 of %d are refused", count), func() bool {
-		return counted(t, n, `edge_connections_refused_total{limit="connections_per_address"}`) >= count-1000-1
+		return metricInt(t, n, `edge_connections_refused_total{limit="connections_per_address"}`) >= count-1000-1
 	})
 	for _, c := range open {
 		_ = c.Close()
@@ -93,7 +93,7 @@ func slowConnections(t *testing.T, count int) {
 }
 
 // wellBehaved returns what asks by every protocol, over new connections too.
-func wellBehaved(t *testing.T, n *node) func(when string) {
+func normalClientCheck(t *testing.T, n *node) func(when string) {
 	return func(when string) {
 		t.Helper()
 		for _, protocol := range []string{"h1", "h2", "h3"} {
@@ -110,7 +110,7 @@ func wellBehaved(t *testing.T, n *node) func(when string) {
 }
 
 // counted returns the value of a metric.
-func counted(t *testing.T, n *node, series string) int {
+func metricInt(t *testing.T, n *node, series string) int {
 	t.Helper()
 	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(series) + ` (\S+)$`).FindStringSubmatch(n.metrics(t))
 	if m == nil {
@@ -157,7 +157,7 @@ hosts: [{names: ["*"], origin: site}]
 }
 
 // TestSocketNobodyNames: a socket that was handed over for nothing is no secret.
-func TestSocketNobodyNames(t *testing.T) {
+func TestUnusedInheritedSocketIsLogged(t *testing.T) {
 	spare, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -187,13 +187,13 @@ func TestSoakHandshakeFlood(t *testing.T) { handshakeFlood(t, soak(t)) }
 func handshakeFlood(t *testing.T, d time.Duration) {
 	t.Setenv("E2E_ORIGIN", startOrigin(t).url)
 	n, _ := startConfigured(t, strings.Replace(floodConfig, "access_log", "limits: {handshake_rate_per_prefix: 100}, access_log", 1))
-	behave := wellBehaved(t, n)
-	behave("before")
+	checkServing := normalClientCheck(t, n)
+	checkServing("before")
 	hello := clientHello(t)
 	before := residentBytes(t, n)
 	begun := time.Now()
 	stop := begun.Add(d)
-	var shaken, refused atomic.Int64
+	var handshakes, refused atomic.Int64
 	var flood sync.WaitGroup
 	for worker := range 8 {
 		flood.Go(func() {
@@ -206,7 +206,7 @@ func handshakeFlood(t *testing.T, d time.Duration) {
 				_, _ = c.Write(hello)
 				_ = c.SetReadDeadline(time.Now().Add(10 * time.Second))
 				if _, err := c.Read(make([]byte, 1)); err == nil {
-					shaken.Add(1) // as far as it costs a server
+					handshakes.Add(1) // as far as it costs a server
 				} else {
 					refused.Add(1)
 				}
@@ -216,17 +216,17 @@ func handshakeFlood(t *testing.T, d time.Duration) {
 		})
 	}
 	for time.Now().Before(stop) {
-		behave("during")
+		checkServing("during")
 	}
 	flood.Wait()
 	grown := residentBytes(t, n) - before
-	t.Logf("%d handshakes, %d refused, resident memory grew by %d bytes", shaken.Load(), refused.Load(), grown)
+	t.Logf("%d handshakes, %d refused, resident memory grew by %d bytes", handshakes.Load(), refused.Load(), grown)
 	if grown > 64<<20 {
 		t.Errorf("resident memory grew by %d bytes", grown)
 	}
 	// As many as may be at once, and a second's for each second.
-	if most := 100 * (int64(time.Since(begun)/time.Second) + 3); shaken.Load() > most || refused.Load() == 0 {
-		t.Errorf("%d handshakes from one network in %v, want %d at most", shaken.Load(), d, most)
+	if most := 100 * (int64(time.Since(begun)/time.Second) + 3); handshakes.Load() > most || refused.Load() == 0 {
+		t.Errorf("%d handshakes from one network in %v, want %d at most", handshakes.Load(), d, most)
 	}
 }
 

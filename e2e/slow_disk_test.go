@@ -29,7 +29,7 @@ type slowFile struct {
 }
 
 func newSlowFile(t *testing.T, image string) *slowFile {
-	f := &slowFile{path: filepath.Join(t.TempDir(), "slow"), content: sure(os.OpenFile(image, os.O_RDWR, 0))}
+	f := &slowFile{path: filepath.Join(t.TempDir(), "slow"), content: must(os.OpenFile(image, os.O_RDWR, 0))}
 	writeFile(t, f.path, "")
 	fuse, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err == nil {
@@ -49,7 +49,7 @@ func newSlowFile(t *testing.T, image string) *slowFile {
 			} else if err != nil {
 				return // unmounted
 			}
-			reply, errno := f.answer(binary.NativeEndian.Uint32(request[4:]), request[40:n])
+			reply, errno := f.handle(binary.NativeEndian.Uint32(request[4:]), request[40:n])
 			header := binary.NativeEndian.AppendUint32(nil, uint32(16+len(reply)))
 			header = binary.NativeEndian.AppendUint32(header, uint32(-int32(errno)))
 			_, _ = unix.Writev(fuse, [][]byte{header, request[8:16], reply}) // fails for requests that take no reply
@@ -59,7 +59,7 @@ func newSlowFile(t *testing.T, image string) *slowFile {
 }
 
 // answer follows the structures of linux/fuse.h.
-func (f *slowFile) answer(opcode uint32, in []byte) (out []byte, errno unix.Errno) {
+func (f *slowFile) handle(opcode uint32, in []byte) (out []byte, errno unix.Errno) {
 	const getattr, open, read, write, release, fsync, initialize = 3, 14, 15, 16, 18, 20, 26
 	order := binary.NativeEndian
 	switch opcode {
@@ -72,17 +72,17 @@ func (f *slowFile) answer(opcode uint32, in []byte) (out []byte, errno unix.Errn
 		order.PutUint16(out[28:], 256)   // max_pages
 	case getattr:
 		out = make([]byte, 104)
-		order.PutUint64(out[24:], uint64(sure(f.content.Stat()).Size()))
+		order.PutUint64(out[24:], uint64(must(f.content.Stat()).Size()))
 		order.PutUint32(out[76:], unix.S_IFREG|0o600)
 	case open:
 		out = make([]byte, 16)
 		order.PutUint32(out[8:], 1) // FOPEN_DIRECT_IO
 	case read:
 		out = make([]byte, order.Uint32(in[16:]))
-		sure(f.content.ReadAt(out, f.move(int64(order.Uint64(in[8:])), len(out))))
+		must(f.content.ReadAt(out, f.simulateDelay(int64(order.Uint64(in[8:])), len(out))))
 	case write:
 		out = make([]byte, 8)
-		order.PutUint32(out, uint32(sure(f.content.WriteAt(in[40:], f.move(int64(order.Uint64(in[8:])), len(in)-40)))))
+		order.PutUint32(out, uint32(must(f.content.WriteAt(in[40:], f.simulateDelay(int64(order.Uint64(in[8:])), len(in)-40)))))
 	case release, fsync:
 	default:
 		errno = unix.ENOSYS
@@ -91,7 +91,7 @@ func (f *slowFile) answer(opcode uint32, in []byte) (out []byte, errno unix.Errn
 }
 
 // move waits as long as a transfer of n bytes takes, and returns offset.
-func (f *slowFile) move(offset int64, n int) int64 {
+func (f *slowFile) simulateDelay(offset int64, n int) int64 {
 	delay := time.Duration(n) * transferTime
 	if offset != f.position {
 		delay += seekTime

@@ -24,7 +24,7 @@ type clusterNode struct {
 	name, listen string
 	client       *http.Client // reaches its admin listener
 	tokens       []string     // in turns, as one is good for 100 requests a second; none: the node's own
-	turn         atomic.Int64
+	nextToken    atomic.Int64
 	machine      *machine // that it is on, where it has one of its own
 }
 
@@ -45,7 +45,7 @@ func startCluster(t *testing.T, origin string, count int) []*clusterNode {
 }
 
 // startMachines starts nodes that know each other, each on a machine of its own.
-func startMachines(t *testing.T, origin string, count int) []*clusterNode {
+func startClusterOnMachines(t *testing.T, origin string, count int) []*clusterNode {
 	t.Helper()
 	lan := newLAN(t)
 	var nodes []*clusterNode
@@ -116,7 +116,7 @@ type purgeReceipt struct {
 	Nodes     []receiptNode
 }
 
-func (r *purgeReceipt) of(node string) string {
+func (r *purgeReceipt) stateOf(node string) string {
 	for _, n := range r.Nodes {
 		if n.Node == node {
 			return n.State
@@ -126,11 +126,11 @@ func (r *purgeReceipt) of(node string) string {
 }
 
 // api asks a node's admin listener.
-func (n *clusterNode) api(t *testing.T, method, path, body string, answer any) int {
+func (n *clusterNode) api(t *testing.T, method, path, body string, result any) int {
 	t.Helper()
-	status, text := n.raw(t, method, path, body)
-	if answer != nil && status != 0 && status < 300 {
-		if err := json.NewDecoder(bytes.NewReader(text)).Decode(answer); err != nil {
+	status, text := n.adminRequest(t, method, path, body)
+	if result != nil && status != 0 && status < 300 {
+		if err := json.NewDecoder(bytes.NewReader(text)).Decode(result); err != nil {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
@@ -138,19 +138,19 @@ func (n *clusterNode) api(t *testing.T, method, path, body string, answer any) i
 }
 
 // text is what the admin listener answers.
-func (n *clusterNode) text(t *testing.T, path string) string {
+func (n *clusterNode) adminText(t *testing.T, path string) string {
 	t.Helper()
-	_, text := n.raw(t, "GET", path, "")
+	_, text := n.adminRequest(t, "GET", path, "")
 	return string(text)
 }
 
 // raw returns the status, 0 without an answer, and the body.
-func (n *clusterNode) raw(t *testing.T, method, path, body string) (status int, text []byte) {
+func (n *clusterNode) adminRequest(t *testing.T, method, path, body string) (status int, text []byte) {
 	t.Helper()
 	var token []byte
 	var err error
 	if len(n.tokens) > 0 {
-		token = []byte(n.tokens[int(n.turn.Add(1))%len(n.tokens)])
+		token = []byte(n.tokens[int(n.nextToken.Add(1))%len(n.tokens)])
 	} else if token, err = os.ReadFile(filepath.Join(n.data, "admin.token")); err != nil {
 		return 0, nil // it has not started yet
 	}
@@ -203,7 +203,7 @@ func TestPurgesSpread(t *testing.T) {
 		return complete && len(r.Nodes) == 3
 	})
 	const everything = `{"all": true}`
-	keep := func() (was [3]int) {
+	warm := func() (was [3]int) {
 		for i, n := range nodes {
 			if n.running() {
 				for range 3 {
@@ -213,7 +213,7 @@ func TestPurgesSpread(t *testing.T) {
 		}
 		return was
 	}
-	was := keep()
+	was := warm()
 	r, complete := nodes[1].purgeWait(t, everything, "5s")
 	if !complete || !r.Converged || len(r.Nodes) != 3 {
 		t.Fatalf("%+v", r)
@@ -230,18 +230,18 @@ func TestPurgesSpread(t *testing.T) {
 	}
 
 	// Killed, and purged meanwhile: its receipt says so, and it serves nothing of it.
-	was = keep()
+	was = warm()
 	nodes[2].kill()
 	eventually(t, "it is missed", func() bool {
 		r, complete = nodes[0].purgeWait(t, everything, "100ms")
-		return r.of("n2") == "unreachable"
+		return r.stateOf("n2") == "unreachable"
 	})
 	if complete || r.Converged {
 		t.Errorf("%+v", r)
 	}
 	eventually(t, "the others have it", func() bool {
 		nodes[0].api(t, "GET", "/v1/purges/"+r.ID, "", &r)
-		return r.of("n1") == "applied" && r.of("n2") == "unreachable"
+		return r.stateOf("n1") == "applied" && r.stateOf("n2") == "unreachable"
 	})
 	nodes[2].start(t)
 	if now, hit := nodes[2].fetch(t, "/a"); now == was[2] {
@@ -249,11 +249,11 @@ func TestPurgesSpread(t *testing.T) {
 	}
 	eventually(t, "it has caught up", func() bool {
 		nodes[1].api(t, "GET", "/v1/purges/"+r.ID, "", &r)
-		return r.Converged && r.of("n2") == "applied" && nodes[2].phase(t) == "serving"
+		return r.Converged && r.stateOf("n2") == "applied" && nodes[2].phase(t) == "serving"
 	})
 
 	// The whole cluster starts anew; one of them alone is fenced until another comes.
-	was = keep()
+	was = warm()
 	for _, n := range nodes {
 		n.kill()
 	}
@@ -289,7 +289,7 @@ func TestReleaseFence(t *testing.T) {
 		return complete && len(r.Nodes) == 2
 	})
 	first, _ := nodes[0].fetch(t, "/a")
-	nodes[0].written(t, 1)
+	nodes[0].awaitOnDisk(t, 1)
 	nodes[0].kill()
 	nodes[1].kill()
 	nodes[0].start(t)

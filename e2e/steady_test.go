@@ -17,7 +17,7 @@ import (
 	"github.com/coder/websocket"
 )
 
-const steadyConfig = `server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}, limits: {connections: 4VERSION}, h2c: true}
+const versionedConfig = `server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}, limits: {connections: 4VERSION}, h2c: true}
 admin: {listen: "{admin}"}
 data: "{data}"
 origins: {site: {url: "ORIGIN"}}
@@ -28,7 +28,7 @@ hosts: [{names: ["*"], origin: site, response: {set: {X-Version: "VERSION"}}}]
 // on, and so does a WebSocket.
 func TestReloadsUnderLoad(t *testing.T) {
 	o := startOrigin(t)
-	text := strings.Replace(steadyConfig, "ORIGIN", o.url, 1)
+	text := strings.Replace(versionedConfig, "ORIGIN", o.url, 1)
 	n, file := startConfigured(t, strings.ReplaceAll(text, "VERSION", "000"))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -57,11 +57,11 @@ func TestReloadsUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	var answered atomic.Int64
+	var served atomic.Int64
 	v := &victim{node: n, small: "/video/1kB.bin", big: "/video/1MB.bin"}
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
-		load.Go(func() { v.useWell(ctx, t, c, &answered) })
+		load.Go(func() { v.useWell(ctx, t, c, &served) })
 	}
 	watcher := newClient(t, n, "h1")
 	for version := 1; version <= reloads; version++ {
@@ -84,8 +84,8 @@ func TestReloadsUnderLoad(t *testing.T) {
 	downloads.Wait()
 	cancel()
 	load.Wait()
-	t.Logf("%d requests answered", answered.Load())
-	if got := metric(t, n, "edge_config_reload_failures_total"); got != 0 || answered.Load() < 20 {
-		t.Errorf("%v reloads failed, %d requests answered", got, answered.Load())
+	t.Logf("%d requests answered", served.Load())
+	if got := metric(t, n, "edge_config_reload_failures_total"); got != 0 || served.Load() < 20 {
+		t.Errorf("%v reloads failed, %d requests answered", got, served.Load())
 	}
 }

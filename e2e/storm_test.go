@@ -16,7 +16,7 @@ import (
 
 // storm purges through nodes in turn until stop is closed, and returns the IDs of what
 // was acknowledged. Who falls behind the rate catches up.
-func storm(t *testing.T, nodes []*clusterNode, rate int, stop <-chan struct{}) (ids []string, refused int64) {
+func runPurgeStorm(t *testing.T, nodes []*clusterNode, rate int, stop <-chan struct{}) (ids []string, refused int64) {
 	var mu sync.Mutex
 	statuses := map[int]int{}
 	var all sync.WaitGroup
@@ -31,8 +31,8 @@ func storm(t *testing.T, nodes []*clusterNode, rate int, stop <-chan struct{}) (
 				case <-time.After(time.Until(began.Add(time.Duration(i) * time.Second / time.Duration(rate)))):
 				}
 				n := nodes[i%len(nodes)]
-				var made struct{ ID string }
-				status := n.api(t, "POST", "/v1/purges", fmt.Sprintf(`{"urls": ["http://a.test/%d"]}`, i%1000), &made)
+				var created struct{ ID string }
+				status := n.api(t, "POST", "/v1/purges", fmt.Sprintf(`{"urls": ["http://a.test/%d"]}`, i%1000), &created)
 				mu.Lock()
 				if status != 202 {
 					refused++ // it was being killed
@@ -40,7 +40,7 @@ func storm(t *testing.T, nodes []*clusterNode, rate int, stop <-chan struct{}) (
 					mu.Unlock()
 					continue
 				}
-				ids = append(ids, made.ID)
+				ids = append(ids, created.ID)
 				mu.Unlock()
 			}
 		})
@@ -53,21 +53,21 @@ func storm(t *testing.T, nodes []*clusterNode, rate int, stop <-chan struct{}) (
 }
 
 // complete waits until all receipts of acknowledged purges are complete, on a node.
-func complete(t *testing.T, by *clusterNode, ids []string) {
+func awaitConverged(t *testing.T, n *clusterNode, ids []string) {
 	t.Helper()
 	// A token is good for a hundred requests a second: what was seen to be complete is
 	// not asked for again.
-	const atOnce = 64
-	patient := patience + time.Duration(len(ids))*20*time.Millisecond
+	const batchSize = 64
+	timeout := patience + time.Duration(len(ids))*20*time.Millisecond
 	left := slices.Clone(ids)
-	within(t, patient, "receipts are complete", func() bool {
-		some := left[:min(atOnce, len(left))]
+	within(t, timeout, "receipts are complete", func() bool {
+		some := left[:min(batchSize, len(left))]
 		done := make([]bool, len(some))
 		var all sync.WaitGroup
 		for i, id := range some {
 			all.Go(func() {
 				var r purgeReceipt
-				done[i] = by.api(t, "GET", "/v1/purges/"+id, "", &r) == 200 && r.Converged
+				done[i] = n.api(t, "GET", "/v1/purges/"+id, "", &r) == 200 && r.Converged
 			})
 		}
 		all.Wait()
@@ -95,7 +95,7 @@ func TestPurgeStormWhileNodesRestart(t *testing.T) {
 	var ids []string
 	var refused int64
 	var storming sync.WaitGroup
-	storming.Go(func() { ids, refused = storm(t, nodes, 150, stop) })
+	storming.Go(func() { ids, refused = runPurgeStorm(t, nodes, 150, stop) })
 	for _, n := range nodes {
 		<-time.After(2 * time.Second) // of storm
 		n.kill()
@@ -109,7 +109,7 @@ func TestPurgeStormWhileNodesRestart(t *testing.T) {
 		t.Errorf("only %d purges", len(ids))
 	}
 	for _, n := range nodes {
-		complete(t, n, ids)
+		awaitConverged(t, n, ids)
 	}
 }
 
@@ -122,30 +122,30 @@ func TestSoakPurgeStorm(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") != "" {
 		duration = time.Minute
 	}
-	nodes := startMachines(t, "http://192.0.2.1", 5)
+	nodes := startClusterOnMachines(t, "http://192.0.2.1", 5)
 	eventually(t, "all know each other", func() bool {
 		r, ok := nodes[0].purgeWait(t, `{"all": true}`, "1s")
 		return ok && len(r.Nodes) == 5
 	})
-	before := usage(t, nodes)
+	before := readResourceUsage(t, nodes)
 	stop := make(chan struct{})
 	time.AfterFunc(duration, func() { close(stop) })
 	began := time.Now()
-	ids, refused := storm(t, nodes, 1000, stop)
+	ids, refused := runPurgeStorm(t, nodes, 1000, stop)
 	took := time.Since(began)
-	var counted float64
+	var cpuSeconds float64
 	var resident int64
-	after := usage(t, nodes)
+	after := readResourceUsage(t, nodes)
 	for i, n := range nodes {
 		resident = max(resident, after[i].resident)
-		counted += after[i].cpu - before[i].cpu
+		cpuSeconds += after[i].cpu - before[i].cpu
 		t.Logf("%s: %.1f s of CPU, %d MiB resident", n.name, after[i].cpu-before[i].cpu, after[i].resident>>20)
 	}
-	t.Logf("%d purges in %v, %.0f a second, %d refused; %.2f ms of CPU a purge over all nodes", len(ids), took.Round(time.Millisecond), float64(len(ids))/took.Seconds(), refused, counted*1000/float64(len(ids)))
-	complete(t, nodes[0], ids)
+	t.Logf("%d purges in %v, %.0f a second, %d refused; %.2f ms of CPU a purge over all nodes", len(ids), took.Round(time.Millisecond), float64(len(ids))/took.Seconds(), refused, cpuSeconds*1000/float64(len(ids)))
+	awaitConverged(t, nodes[0], ids)
 	t.Logf("all receipts were asked for and are complete, which took %v", time.Since(began.Add(took)).Round(time.Millisecond))
-	half, most := latencies(t, nodes)
-	t.Logf("everywhere within %v, 99 of 100 within %v", half, most)
+	p50, p99 := convergenceLatencies(t, nodes)
+	t.Logf("everywhere within %v, 99 of 100 within %v", p50, p99)
 	if refused > 0 {
 		t.Errorf("%d purges were refused", refused)
 	}
@@ -156,13 +156,13 @@ func TestSoakPurgeStorm(t *testing.T) {
 		if !filepath.IsAbs(dir) {
 			dir = filepath.Join("..", dir) // relative to the project, not to this package
 		}
-		writeStorm(t, dir, took, [][]string{
+		writeStormResults(t, dir, took, [][]string{
 			{"purges per second", fmt.Sprintf("%.0f", float64(len(ids))/took.Seconds())},
 			{"purges, refused", fmt.Sprintf("%d, %d", len(ids), refused)},
 			{"receipts complete", fmt.Sprintf("%d", len(ids))},
-			{"until applied on all five, p50 and p99", fmt.Sprintf("%v, %v", half, most)},
-			{"CPU per purge, all five nodes", fmt.Sprintf("%.2f ms", counted*1000/float64(len(ids)))},
-			{"CPU of a node, cores", fmt.Sprintf("%.2f", counted/5/took.Seconds())},
+			{"until applied on all five, p50 and p99", fmt.Sprintf("%v, %v", p50, p99)},
+			{"CPU per purge, all five nodes", fmt.Sprintf("%.2f ms", cpuSeconds*1000/float64(len(ids)))},
+			{"CPU of a node, cores", fmt.Sprintf("%.2f", cpuSeconds/5/took.Seconds())},
 			{"largest node, resident", fmt.Sprintf("%d MiB", resident>>20)},
 		})
 	}
@@ -170,16 +170,16 @@ func TestSoakPurgeStorm(t *testing.T) {
 
 // latencies are how long purges took until they were in force everywhere, as the node
 // says that saw it last.
-func latencies(t *testing.T, nodes []*clusterNode) (half, most time.Duration) {
+func convergenceLatencies(t *testing.T, nodes []*clusterNode) (p50, p99 time.Duration) {
 	for _, n := range nodes {
-		text := n.text(t, "/metrics")
-		half = max(half, seconds(text, `edge_purge_convergence_seconds{percentile="50"} `))
-		most = max(most, seconds(text, `edge_purge_convergence_seconds{percentile="99"} `))
+		text := n.adminText(t, "/metrics")
+		p50 = max(p50, metricSeconds(text, `edge_purge_convergence_seconds{percentile="50"} `))
+		p99 = max(p99, metricSeconds(text, `edge_purge_convergence_seconds{percentile="99"} `))
 	}
-	return half.Round(time.Millisecond), most.Round(time.Millisecond)
+	return p50.Round(time.Millisecond), p99.Round(time.Millisecond)
 }
 
-func seconds(metrics, name string) time.Duration {
+func metricSeconds(metrics, name string) time.Duration {
 	_, rest, _ := strings.Cut(metrics, "\n"+name)
 	line, _, _ := strings.Cut(rest, "\n")
 	v, _ := strconv.ParseFloat(line, 64)
@@ -187,7 +187,7 @@ func seconds(metrics, name string) time.Duration {
 }
 
 // writeStorm writes what bench assembles docs/performance.md from.
-func writeStorm(t *testing.T, dir string, took time.Duration, rows [][]string) {
+func writeStormResults(t *testing.T, dir string, took time.Duration, rows [][]string) {
 	t.Helper()
 	load, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
@@ -207,13 +207,13 @@ func writeStorm(t *testing.T, dir string, took time.Duration, rows [][]string) {
 	writeFile(t, filepath.Join(dir, "purge-storm.json"), string(text)+"\n")
 }
 
-type used struct {
+type resourceUsage struct {
 	cpu      float64 // seconds
 	resident int64   // bytes
 }
 
 // usage reads what processes have used (proc(5)).
-func usage(t *testing.T, nodes []*clusterNode) (all []used) {
+func readResourceUsage(t *testing.T, nodes []*clusterNode) (all []resourceUsage) {
 	t.Helper()
 	for _, n := range nodes {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.cmd.Process.Pid))
@@ -224,7 +224,7 @@ func usage(t *testing.T, nodes []*clusterNode) (all []used) {
 		user, _ := strconv.ParseFloat(fields[11], 64)
 		system, _ := strconv.ParseFloat(fields[12], 64)
 		pages, _ := strconv.ParseInt(fields[21], 10, 64)
-		all = append(all, used{(user + system) / 100, pages * int64(os.Getpagesize())})
+		all = append(all, resourceUsage{(user + system) / 100, pages * int64(os.Getpagesize())})
 	}
 	return all
 }

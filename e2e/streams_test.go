@@ -45,7 +45,7 @@ func TestWebSocket(t *testing.T) {
 }
 
 // The edge is no forward proxy.
-func TestNoConnect(t *testing.T) {
+func TestConnectIsRefused(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range []string{"h2", "h3"} {
 		c := newClient(t, n, protocol)
@@ -94,11 +94,11 @@ func TestServerSentEvents(t *testing.T) {
 			t.Errorf("%s: %d events, then %v", protocol, seen, lines.Err())
 		}
 		cancel()
-		eventually(t, protocol+": the origin is left alone when the client leaves", func() bool { return originActive(t, o) == 0 })
+		eventually(t, protocol+": the origin is left alone when the client leaves", func() bool { return activeOriginRequests(t, o) == 0 })
 	}
 }
 
-func originActive(t *testing.T, o *sampleOrigin) int64 {
+func activeOriginRequests(t *testing.T, o *sampleOrigin) int64 {
 	t.Helper()
 	resp, err := (&http.Client{Timeout: 10 * time.Second}).Get(o.url + "/_origin/stats")
 	if err != nil {

@@ -45,7 +45,7 @@ func TestSoakSweepOfLargeDisk(t *testing.T) {
 		onBothDisks(t, tt.name, filled, func(t *testing.T, d *sweptDisk) {
 			if tt.warm {
 				for name := range d.segments {
-					sure(os.ReadFile(name))
+					must(os.ReadFile(name))
 				}
 			}
 			d.measure(t, func(second int) bool {
@@ -54,7 +54,7 @@ func TestSoakSweepOfLargeDisk(t *testing.T) {
 						t.Fatal("a purge failed")
 					}
 				}
-				return count(t, d.node, "edge_cache_sweeps_total") == 0
+				return metricSum(t, d.node, "edge_cache_sweeps_total") == 0
 			})
 			if left := diskObjects(t, d.node); left != tt.left {
 				t.Errorf("%d objects are left, want %d", left, tt.left)
@@ -104,16 +104,16 @@ func fillDisk(t *testing.T, objects, size int) sweptDisk {
 	d.serve(t)
 	for tries := 0; diskObjects(t, d.node) < objects && tries < 5; tries++ { // a busy node skips some copies
 		d.request(t, objects)
-		eventually(t, "the copies are made", func() bool { return count(t, d.node, "edge_store_copies_pending") == 0 })
+		eventually(t, "the copies are made", func() bool { return metricSum(t, d.node, "edge_store_copies_pending") == 0 })
 	}
-	d.written(t, objects)
+	d.awaitOnDisk(t, objects)
 	d.signal(t, syscall.SIGTERM)
 	d.wait(t)
 	return d
 }
 
 func (d *sweptDisk) serve(t *testing.T) {
-	d.startIn(t, "", fmt.Sprintf(`
+	d.startInCgroup(t, "", fmt.Sprintf(`
 data: "{data}"
 server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
@@ -170,8 +170,8 @@ func onBothDisks(t *testing.T, name string, filled sweptDisk, test func(*testing
 			t.Cleanup(func() { _ = exec.Command("umount", d.cache).Run() })
 			d.stat = "/sys/block/" + filepath.Base(loop) + "/stat"
 			d.segments = map[string]int64{}
-			for _, name := range sure(filepath.Glob(filepath.Join(d.cache, "*.seg"))) {
-				d.segments[name] = sure(os.Stat(name)).Size()
+			for _, name := range must(filepath.Glob(filepath.Join(d.cache, "*.seg"))) {
+				d.segments[name] = must(os.Stat(name)).Size()
 			}
 			d.serve(t)
 			for range 2 {
@@ -188,7 +188,7 @@ func onBothDisks(t *testing.T, name string, filled sweptDisk, test func(*testing
 // emptyPageCache spares what was appended since the start: the kernel would write it early.
 func (d *sweptDisk) emptyPageCache() {
 	for name, size := range d.segments {
-		f := sure(os.Open(name))
+		f := must(os.Open(name))
 		_ = unix.Fadvise(int(f.Fd()), 0, size&^4095, unix.FADV_DONTNEED) // measure shows what was read
 		f.Close()
 	}
@@ -198,7 +198,7 @@ func (d *sweptDisk) emptyPageCache() {
 func (d *sweptDisk) measure(t *testing.T, step func(second int) bool) {
 	const sectorsRead, sectorsWritten, ioTicks = 2, 6, 9
 	counter := func(i int) float64 {
-		return sure(strconv.ParseFloat(strings.Fields(readText(t, d.stat))[i], 64))
+		return must(strconv.ParseFloat(strings.Fields(readText(t, d.stat))[i], 64))
 	}
 	began, read, written := time.Now(), counter(sectorsRead), counter(sectorsWritten)
 	busy, worst := []float64{counter(ioTicks)}, 0.0
@@ -212,7 +212,7 @@ func (d *sweptDisk) measure(t *testing.T, step func(second int) bool) {
 	share := (busy[len(busy)-1] - busy[0]) / float64(time.Since(began).Milliseconds())
 	read, written = counter(sectorsRead)-read, counter(sectorsWritten)-written
 	t.Logf("busy %.2f %% of %.0f s, %.1f %% of the worst 10 s; %v passes read %.1f MB and wrote %.1f MB", 100*share,
-		time.Since(began).Seconds(), 100*worst, count(t, d.node, "edge_cache_sweeps_total"), read*512/1e6, written*512/1e6)
+		time.Since(began).Seconds(), 100*worst, metricSum(t, d.node, "edge_cache_sweeps_total"), read*512/1e6, written*512/1e6)
 	if share >= sweepShareMax || read+written == 0 {
 		t.Errorf("want a share above 0 and under %v %%", 100*sweepShareMax)
 	}

@@ -35,7 +35,7 @@ func TestSoakStalls(t *testing.T) {
 // everyProtocol adds TLS to what a node speaks in the clear.
 var everyProtocol = append([]string{"h1s"}, protocols...)
 
-func transferWithStalls(t *testing.T, size int64, stalls int, rest time.Duration) {
+func transferWithStalls(t *testing.T, size int64, stalls int, pause time.Duration) {
 	config := strings.Replace(earlyConfig(startOrigin(t), false), "early_data: false", "limits: {body_bytes: 2GiB}", 1)
 	n, _ := startConfigured(t, config)
 	sum := patternSum(size)
@@ -45,19 +45,19 @@ func transferWithStalls(t *testing.T, size int64, stalls int, rest time.Duration
 		c.Timeout = 0 // how long it takes is not judged
 		wg.Go(func() {
 			for _, announced := range []bool{true, false} {
-				if err := uploadWithStalls(t, c, size, stalls, rest, announced, sum); err != nil {
+				if err := uploadWithStalls(t, c, size, stalls, pause, announced, sum); err != nil {
 					t.Errorf("%s: upload, length announced %t: %v", c.name, announced, err)
 				}
 			}
 			for _, fields := range []string{"no-store", "max-age=600"} {
-				if err := downloadWithStalls(t, c, size, stalls, rest, fields, sum); err != nil {
+				if err := downloadWithStalls(t, c, size, stalls, pause, fields, sum); err != nil {
 					t.Errorf("%s: download, %s: %v", c.name, fields, err)
 				}
 			}
 		})
 	}
 	wg.Wait()
-	if got := count(t, n, "edge_messages_stalled_total"); got != 0 {
+	if got := metricSum(t, n, "edge_messages_stalled_total"); got != 0 {
 		t.Errorf("%v messages were cut for being slow", got)
 	}
 }
@@ -69,10 +69,10 @@ func patternSum(size int64) string {
 	return hex.EncodeToString(hash.Sum(nil))
 }
 
-func uploadWithStalls(t *testing.T, c *client, size int64, stalls int, rest time.Duration, announced bool, sum string) error {
-	body := &stallingPattern{size: size, every: size / int64(stalls+1), rest: rest}
+func uploadWithStalls(t *testing.T, c *client, size int64, stalls int, pause time.Duration, announced bool, sum string) error {
+	body := &stallingPattern{size: size, every: size / int64(stalls+1), pause: pause}
 	// The origin begins to read late, so that what the client sends has to wait.
-	req := c.request(t, "POST", "/_origin/upload?delay="+rest.String(), io.NopCloser(body))
+	req := c.request(t, "POST", "/_origin/upload?delay="+pause.String(), io.NopCloser(body))
 	if req.ContentLength = -1; announced {
 		req.ContentLength = size
 	}
@@ -90,15 +90,15 @@ func uploadWithStalls(t *testing.T, c *client, size int64, stalls int, rest time
 	return nil
 }
 
-func downloadWithStalls(t *testing.T, c *client, size int64, stalls int, rest time.Duration, control, sum string) error {
-	target := respond("size", fmt.Sprint(size), "chunks", "4", "chunk_delay", rest.String(), "for", c.name, "header", "Cache-Control:"+control)
+func downloadWithStalls(t *testing.T, c *client, size int64, stalls int, pause time.Duration, control, sum string) error {
+	target := respond("size", fmt.Sprint(size), "chunks", "4", "chunk_delay", pause.String(), "for", c.name, "header", "Cache-Control:"+control)
 	resp, err := c.Do(c.request(t, "GET", target, nil))
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
 	hash := sha256.New()
-	got, err := io.Copy(hash, &stallingReader{r: resp.Body, every: size / int64(stalls+1), rest: rest})
+	got, err := io.Copy(hash, &stallingReader{r: resp.Body, every: size / int64(stalls+1), pause: pause})
 	if err != nil || resp.StatusCode != 200 {
 		return fmt.Errorf("%s, after %d bytes: %w", resp.Status, got, err)
 	}
@@ -111,7 +111,7 @@ func downloadWithStalls(t *testing.T, c *client, size int64, stalls int, rest ti
 // stallingPattern is a generated body that rests after each `every` bytes.
 type stallingPattern struct {
 	off, size, every int64
-	rest             time.Duration
+	pause            time.Duration
 }
 
 func (p *stallingPattern) Read(b []byte) (int, error) {
@@ -121,7 +121,7 @@ func (p *stallingPattern) Read(b []byte) (int, error) {
 	n := min(int64(len(b)), p.size-p.off)
 	if p.every > 0 {
 		if p.off > 0 && p.off%p.every == 0 {
-			<-time.After(p.rest)
+			<-time.After(p.pause)
 		}
 		n = min(n, p.every-p.off%p.every)
 	}
@@ -132,24 +132,24 @@ func (p *stallingPattern) Read(b []byte) (int, error) {
 
 // stallingReader rests after each `every` bytes.
 type stallingReader struct {
-	r                io.Reader
-	every, sinceRest int64
-	rest             time.Duration
+	r                 io.Reader
+	every, sincePause int64
+	pause             time.Duration
 }
 
 func (s *stallingReader) Read(b []byte) (int, error) {
-	if s.sinceRest >= s.every {
-		s.sinceRest = 0
-		<-time.After(s.rest)
+	if s.sincePause >= s.every {
+		s.sincePause = 0
+		<-time.After(s.pause)
 	}
 	n, err := s.r.Read(b)
-	s.sinceRest += int64(n)
+	s.sincePause += int64(n)
 	return n, err
 }
 
 // Many at once on one connection, of which some are given up: those that stay
 // are whole.
-func TestAbandonedNeighbours(t *testing.T) {
+func TestCancelledDownloadsDoNotAffectOthers(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	const size = 300_000
 	sum := patternSum(size)
@@ -184,7 +184,7 @@ func TestAbandonedNeighbours(t *testing.T) {
 
 // An answer that comes before the upload has ended reaches the client, and the
 // node stays usable.
-func TestAnswerBeforeUploadEnds(t *testing.T) {
+func TestResponseBeforeUploadEnds(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range protocols {
 		c := newClient(t, n, protocol)

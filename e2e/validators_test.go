@@ -18,7 +18,7 @@ import (
 
 // startSigned starts a responder alone with a signed zone, on IPv4 and IPv6, and
 // returns the DS record of its key.
-func startSigned(t *testing.T) (n *node, ds string) {
+func startSignedDNS(t *testing.T) (n *node, ds string) {
 	t.Helper()
 	keys := filepath.Join(t.TempDir(), "keys")
 	made := edge(t, "dns", "key", "new", "cdn.example", "--file", keys)
@@ -31,7 +31,7 @@ func startSigned(t *testing.T) (n *node, ds string) {
 }
 
 // sbin finds programs of the system's administrators too.
-func sbin(t *testing.T, program string) string {
+func findSystemProgram(t *testing.T, program string) string {
 	t.Helper()
 	if _, err := os.Stat("/usr/sbin/" + program); err == nil {
 		return "/usr/sbin/" + program
@@ -42,7 +42,7 @@ func sbin(t *testing.T, program string) string {
 
 func TestDelvValidatesANode(t *testing.T) {
 	need(t, "delv")
-	n, ds := startSigned(t)
+	n, ds := startSignedDNS(t)
 	fields := strings.Fields(ds) // name, perhaps a TTL, IN DS tag algorithm digest-type digest
 	tail := fields[len(fields)-4:]
 	anchor := filepath.Join(t.TempDir(), "anchor")
@@ -69,7 +69,7 @@ func TestDelvValidatesANode(t *testing.T) {
 // startUnbound runs unbound in front of a node's DNS, over IPv6.
 func startUnbound(t *testing.T, n *node, ds string) (at string) {
 	t.Helper()
-	unbound := sbin(t, "unbound")
+	unbound := findSystemProgram(t, "unbound")
 	at = address(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "unbound.conf")
@@ -100,9 +100,9 @@ remote-control:
 }
 
 func TestUnboundValidatesANode(t *testing.T) {
-	n, ds := startSigned(t)
+	n, ds := startSignedDNS(t)
 	resolver := startUnbound(t, n, ds)
-	ask := func(name string, qtype uint16, client string) (*dns.Msg, error) {
+	query := func(name string, qtype uint16, client string) (*dns.Msg, error) {
 		m := new(dns.Msg)
 		m.SetQuestion(name, qtype)
 		m.SetEdns0(1232, true)
@@ -117,7 +117,7 @@ func TestUnboundValidatesANode(t *testing.T) {
 		}
 		return out, err
 	}
-	eventually(t, "unbound answers", func() bool { _, err := ask("cdn.example.", dns.TypeSOA, ""); return err == nil })
+	eventually(t, "unbound answers", func() bool { _, err := query("cdn.example.", dns.TypeSOA, ""); return err == nil })
 	for range 2 { // the second time from its cache
 		for _, c := range []struct {
 			name, client, want string
@@ -132,7 +132,7 @@ func TestUnboundValidatesANode(t *testing.T) {
 			{"none.cdn.example.", "", "SOA", dns.TypeA},
 			{"www.cdn.example.", "", "SOA", dns.TypeMX},
 		} {
-			out, err := ask(c.name, c.qtype, c.client)
+			out, err := query(c.name, c.qtype, c.client)
 			if err != nil {
 				t.Errorf("%s for %q: %v", c.name, c.client, err)
 			} else if text := out.String(); !out.AuthenticatedData || !strings.Contains(text, c.want) || out.Rcode == dns.RcodeServerFailure {

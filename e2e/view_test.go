@@ -18,7 +18,7 @@ import (
 	"edgecdn/admin"
 )
 
-const viewedFile = `node: %s
+const viewConfig = `node: %s
 data: "{data}"
 admin:
   listen: "{admin}"
@@ -46,7 +46,7 @@ hosts:
 `
 
 // viewed is a cluster in front of an origin with two endpoints. Node b trusts loopback as a proxy.
-type viewed struct {
+type viewCluster struct {
 	nodes       []*node
 	ops, reader string // tokens
 	spare       *httptest.Server
@@ -54,7 +54,7 @@ type viewed struct {
 	hold        sync.RWMutex // keeps back the answer to /slow
 }
 
-func (v *viewed) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (v *viewCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Cache-Control", "max-age=3600")
 	h.Set("Saw-Id", r.Header.Get("X-Request-Id"))
@@ -77,9 +77,9 @@ func (v *viewed) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // startViewed starts nodes a, b, c, one for each letter of sites.
-func startViewed(t *testing.T, sites string) *viewed {
+func startViewCluster(t *testing.T, sites string) *viewCluster {
 	nodes := len(sites)
-	v := new(viewed)
+	v := new(viewCluster)
 	var opsHash, readerHash string
 	v.ops, opsHash = admin.NewToken()
 	v.reader, readerHash = admin.NewToken()
@@ -88,7 +88,7 @@ func startViewed(t *testing.T, sites string) *viewed {
 	secret, dead, gossip := filepath.Join(t.TempDir(), "secret"), address(t), []string{address(t), address(t), address(t)}
 	writeFile(t, secret, "the secret of all nodes\n")
 	for i := range nodes {
-		n, _ := startConfigured(t, fmt.Sprintf(viewedFile, "abc"[i:i+1], opsHash, readerHash, map[int]string{1: "127.0.0.1"}[i],
+		n, _ := startConfigured(t, fmt.Sprintf(viewConfig, "abc"[i:i+1], opsHash, readerHash, map[int]string{1: "127.0.0.1"}[i],
 			gossip[i], sites[i:i+1], 90*i-90, gossip[0], secret, first.Listener.Addr(), v.spare.Listener.Addr(), dead))
 		v.nodes = append(v.nodes, n)
 	}
@@ -98,7 +98,7 @@ func startViewed(t *testing.T, sites string) *viewed {
 	return v
 }
 
-func (v *viewed) listen(t *testing.T, address string) *httptest.Server {
+func (v *viewCluster) listen(t *testing.T, address string) *httptest.Server {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		t.Fatal(err)
@@ -109,13 +109,13 @@ func (v *viewed) listen(t *testing.T, address string) *httptest.Server {
 	return s
 }
 
-func (v *viewed) edge(t *testing.T, node int, args ...string) string {
+func (v *viewCluster) edge(t *testing.T, node int, args ...string) string {
 	t.Helper()
 	return edge(t, append(args, "--admin", v.nodes[node].admin, "--token", v.ops)...)
 }
 
 // prints waits until a command on the first node prints what matches the pattern.
-func (v *viewed) prints(t *testing.T, pattern string, args ...string) {
+func (v *viewCluster) awaitOutput(t *testing.T, pattern string, args ...string) {
 	t.Helper()
 	var last string
 	defer func() {
@@ -131,7 +131,7 @@ func (v *viewed) prints(t *testing.T, pattern string, args ...string) {
 }
 
 // get returns the header of a response. Headers are lines like "Name: value".
-func (v *viewed) get(t *testing.T, node int, target string, headers ...string) http.Header {
+func (v *viewCluster) get(t *testing.T, node int, target string, headers ...string) http.Header {
 	req, _ := http.NewRequest("GET", "http://"+v.nodes[node].http+target, nil)
 	req.Host = "www.example.com"
 	for _, line := range headers {
@@ -149,20 +149,20 @@ func (v *viewed) get(t *testing.T, node int, target string, headers ...string) h
 }
 
 // logged waits for the access log line of a response and matches what follows its id.
-func (v *viewed) logged(t *testing.T, node int, h http.Header, pattern string) {
+func (v *viewCluster) awaitLogLine(t *testing.T, node int, h http.Header, pattern string) {
 	t.Helper()
 	line := regexp.MustCompile(`"id":"` + h.Get("X-Request-Id") + `"` + pattern)
 	eventually(t, "the access log has "+line.String(), func() bool { return line.MatchString(v.nodes[node].output.String()) })
 }
 
 func TestRequestIDsAndLogFields(t *testing.T) {
-	v := startViewed(t, "x")
+	v := startViewCluster(t, "x")
 	const parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 	h := v.get(t, 0, "/page", "X-Request-Id: forged", "Traceparent: "+parent)
 	if id := h["X-Request-Id"]; len(id) != 1 || len(id[0]) != 16 || h.Get("Saw-Id") != id[0] || h.Get("Saw-Traceparent") != parent {
 		t.Errorf("a miss: %v", h)
 	}
-	v.logged(t, 0, h, `,"trace":"`+parent[3:35]+`","origin":"web","endpoint":"127[^"]+","tries":1,"fetch_ms":`)
+	v.awaitLogLine(t, 0, h, `,"trace":"`+parent[3:35]+`","origin":"web","endpoint":"127[^"]+","tries":1,"fetch_ms":`)
 	if h = v.get(t, 0, "/page"); h["X-Request-Id"] != nil {
 		t.Errorf("a hit: %v", h)
 	}
@@ -170,13 +170,13 @@ func TestRequestIDsAndLogFields(t *testing.T) {
 		t.Errorf("a route that removes the field: %v", h)
 	}
 	for range 2 { // the second is a hit-for-miss
-		v.logged(t, 0, v.get(t, 0, "/cart"), `.*"uncacheable":"private"`)
+		v.awaitLogLine(t, 0, v.get(t, 0, "/cart"), `.*"uncacheable":"private"`)
 	}
-	v.logged(t, 0, v.get(t, 0, "/dead"), `,"origin":"dead".*"error":"connection_refused"`)
+	v.awaitLogLine(t, 0, v.get(t, 0, "/dead"), `,"origin":"dead".*"error":"connection_refused"`)
 	v.nodes[0].says(t, `"refused":"address not allowed","id":"`+v.get(t, 0, "/closed").Get("X-Request-Id")+`"`)
 
 	v.failNext.Store(true)
-	v.prints(t, `fetch +origin web.*\nattempt 1 +127\S+ 503 after.*\nattempt 2 +127\S+ 200 after`, "logs", v.get(t, 0, "/flaky").Get("X-Request-Id"))
+	v.awaitOutput(t, `fetch +origin web.*\nattempt 1 +127\S+ 503 after.*\nattempt 2 +127\S+ 200 after`, "logs", v.get(t, 0, "/flaky").Get("X-Request-Id"))
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -189,30 +189,30 @@ func TestRequestIDsAndLogFields(t *testing.T) {
 	writeFile(t, filepath.Join(v.nodes[0].data, admin.TokenFile), v.ops)
 	eventually(t, "one request waits for the other", func() bool { return strings.Contains(v.nodes[0].metrics(t), "collapsed_total 1\n") })
 	release()
-	v.prints(t, `"origin":"web".*"shared_with":"[0-9a-f]{16}"`, "logs", "--json", "--path", "/slow")
+	v.awaitOutput(t, `"origin":"web".*"shared_with":"[0-9a-f]{16}"`, "logs", "--json", "--path", "/slow")
 }
 
 func TestCommandsSeeAllNodes(t *testing.T) {
 	t.Parallel()
-	v := startViewed(t, "xy")
+	v := startViewCluster(t, "xy")
 	if h := v.get(t, 1, "/cart", "X-Request-Id: from-the-proxy"); h.Get("Saw-Id") != "from-the-proxy" {
 		t.Errorf("the id of a trusted proxy: %v", h)
 	}
 	v.get(t, 1, "/cart", "X-Forwarded-For: 8.8.8.8")
 	v.nodes[1].says(t, `"client":"8.8.8.8","country":"US","node":"b"`, `"client":"127.0.0.1","node":"b"`)
-	v.prints(t, `(?s) on b\n.*uncacheable: origin says private`, "logs", "from-the-proxy")
+	v.awaitOutput(t, `(?s) on b\n.*uncacheable: origin says private`, "logs", "from-the-proxy")
 	for line := range strings.Lines(strings.TrimSpace(readManual(t).take(t, "monitoring.md", "edge explain"))) {
 		if v.edge(t, 1, strings.Fields(line)[1:]...) == "" {
 			t.Errorf("%s prints nothing", line)
 		}
 	}
-	v.prints(t, `is not in any node's recent requests`, "logs", "unknown")
-	v.prints(t, `www.example.com/cart +origin says private`, "top")
-	v.prints(t, `\nb .*origin says private`, "explain", "http://www.example.com/cart")
-	v.prints(t, `responds with 403 itself: address not allowed`, "explain", "www.example.com/closed")
-	v.prints(t, `(?s)key +https://www.example.com/closed.*not stored yet`, "explain", "www.example.com/closed", "--client", "192.0.2.1")
-	v.prints(t, `method is not cached`, "explain", "www.example.com/call", "-XPOST", "-H", "Content-Type: application/grpc")
-	v.prints(t, `responds with 421 itself`, "explain", "other.example.com")
+	v.awaitOutput(t, `is not in any node's recent requests`, "logs", "unknown")
+	v.awaitOutput(t, `www.example.com/cart +origin says private`, "top")
+	v.awaitOutput(t, `\nb .*origin says private`, "explain", "http://www.example.com/cart")
+	v.awaitOutput(t, `responds with 403 itself: address not allowed`, "explain", "www.example.com/closed")
+	v.awaitOutput(t, `(?s)key +https://www.example.com/closed.*not stored yet`, "explain", "www.example.com/closed", "--client", "192.0.2.1")
+	v.awaitOutput(t, `method is not cached`, "explain", "www.example.com/call", "-XPOST", "-H", "Content-Type: application/grpc")
+	v.awaitOutput(t, `responds with 421 itself`, "explain", "other.example.com")
 
 	follow := start(t, filepath.Join(bin, "edge"), "logs", "-f", "-n0", "--outcome", "hit", "--admin", v.nodes[0].admin, "--token", v.ops)
 	v.edge(t, 1, "purge", "--wait", "--prefix", "www.example.com/a")
@@ -220,18 +220,18 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 		v.get(t, 1, "/a/page")
 		return strings.Contains(follow.output.String(), " b 200 hit ")
 	})
-	v.prints(t, `(?s)60 minutes, by max-age.*ago by ops: prefix www.example.com/a\n.*\nb +memory[^\n]*serves from cache`, "explain", "http://www.example.com/a/page")
+	v.awaitOutput(t, `(?s)60 minutes, by max-age.*ago by ops: prefix www.example.com/a\n.*\nb +memory[^\n]*serves from cache`, "explain", "http://www.example.com/a/page")
 
 	for range 3 {
 		v.get(t, 1, "/dead")
 	}
-	v.prints(t, `^CRITICAL  origin dead is down: .*connection refused \(on `, "status")
-	v.prints(t, `^(\S+ b 502 error .*/dead  \(connection refused\).*\n)+$`, "logs", "--outcome", "error")
-	v.prints(t, `"status":502,.*"kind":"uncacheable"`, "logs", "--json", "--path", "/dead")
+	v.awaitOutput(t, `^CRITICAL  origin dead is down: .*connection refused \(on `, "status")
+	v.awaitOutput(t, `^(\S+ b 502 error .*/dead  \(connection refused\).*\n)+$`, "logs", "--outcome", "error")
+	v.awaitOutput(t, `"status":502,.*"kind":"uncacheable"`, "logs", "--json", "--path", "/dead")
 	for path, line := range map[string]string{"/bypass": "18", "/bypass/more/page": "23", "/page?preview=1": "25"} {
 		v.get(t, 1, path)
-		v.prints(t, `\(cache.bypass is set at \S+edge.yaml:`+line+`\)`, "logs", "--path", path)
-		v.prints(t, `\nb .*cache.bypass is set at \S+edge.yaml:`+line+`\n`, "explain", "http://www.example.com"+path)
+		v.awaitOutput(t, `\(cache.bypass is set at \S+edge.yaml:`+line+`\)`, "logs", "--path", path)
+		v.awaitOutput(t, `\nb .*cache.bypass is set at \S+edge.yaml:`+line+`\n`, "explain", "http://www.example.com"+path)
 	}
 	var hashes []string
 	eventually(t, "both nodes report to both", func() bool {
@@ -247,8 +247,8 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	}
 }
 
-func TestHitsOfOtherNodesCostTheOriginNothing(t *testing.T) {
-	v, path, tried := startViewed(t, "xx"), "", 0
+func TestPeerHitsAreNotOriginFetches(t *testing.T) {
+	v, path, tried := startViewCluster(t, "xx"), "", 0
 	eventually(t, "the nodes share", func() bool { // by one path, which is one row of the top list
 		tried++
 		return strings.Contains(strings.Join(v.get(t, 0, fmt.Sprint("/shared/first?", tried)).Values("Cache-Status"), ","), "b;")
@@ -259,7 +259,7 @@ func TestHitsOfOtherNodesCostTheOriginNothing(t *testing.T) {
 		return strings.Contains(v.edge(t, 0, "explain", "http://www.example.com"+path), "fetches from node b") &&
 			!strings.Contains(v.get(t, 1, path).Get("Cache-Status"), "a;") && strings.Contains(v.get(t, 0, path).Get("Cache-Status"), "b; hit")
 	})
-	v.prints(t, `\(stored on another node\)`, "logs", "--node", "a", "--path", path)
+	v.awaitOutput(t, `\(stored on another node\)`, "logs", "--node", "a", "--path", path)
 	if top := v.edge(t, 0, "top"); !regexp.MustCompile(`\n(1\.0|0\.\d) +www.example.com` + path + " ").MatchString(top) {
 		t.Errorf("not one fetch:\n%s", top)
 	}
@@ -268,7 +268,7 @@ func TestHitsOfOtherNodesCostTheOriginNothing(t *testing.T) {
 // The real commands agree. Package cache tests the same with time, disks and restarts.
 func TestExplainAgreesWithGet(t *testing.T) {
 	full(t)
-	v, rng, hits := startViewed(t, "x"), rand.New(rand.NewPCG(31, 15)), 0
+	v, rng, hits := startViewCluster(t, "x"), rand.New(rand.NewPCG(31, 15)), 0
 	pick := func(all ...string) string { return all[rng.IntN(len(all))] }
 	for step := range 80 {
 		path := pick("/page", "/page?a=1", "/p%61ge", "/vary", "/vary", "/cart", "/bypass", "/closed")
@@ -294,16 +294,16 @@ func TestExplainAgreesWithGet(t *testing.T) {
 
 func TestPurgeWaitCountsAllNodes(t *testing.T) {
 	t.Parallel()
-	v := startViewed(t, "xyz")
-	var said string
+	v := startViewCluster(t, "xyz")
+	var out string
 	eventually(t, "every node reports its count in time", func() bool {
 		for _, node := range []int{1, 2} { // each is alone in its PoP, so node 0 gets no copy
 			eventually(t, "the page is a hit", func() bool { return strings.Contains(v.get(t, node, "/page").Get("Cache-Status"), "; hit") })
 		}
-		said = v.edge(t, 0, "purge", "--wait", "www.example.com/page")
-		return !strings.Contains(said, "no final count")
+		out = v.edge(t, 0, "purge", "--wait", "www.example.com/page")
+		return !strings.Contains(out, "no final count")
 	})
-	if wantAll(t, said, `(applied|swept) +2 +(about )?0 +3 of 3\n`); strings.Contains(said, "nothing") {
-		t.Error(said)
+	if wantAll(t, out, `(applied|swept) +2 +(about )?0 +3 of 3\n`); strings.Contains(out, "nothing") {
+		t.Error(out)
 	}
 }

@@ -8,9 +8,9 @@ import (
 )
 
 // air holds the packets that are on their way, by the time of their arrival.
-type air struct {
+type delayQueue struct {
 	mu      sync.Mutex
-	packets arrivals
+	packets packetHeap
 	wake    chan struct{}
 }
 
@@ -20,14 +20,14 @@ type packet struct {
 	deliver func([]byte)
 }
 
-func openAir(ctx context.Context, running *sync.WaitGroup) *air {
-	a := &air{wake: make(chan struct{}, 1)}
-	running.Go(func() { a.deliver(ctx) })
+func startDelayQueue(ctx context.Context, running *sync.WaitGroup) *delayQueue {
+	a := &delayQueue{wake: make(chan struct{}, 1)}
+	running.Go(func() { a.run(ctx) })
 	return a
 }
 
 // send reports false where too many are on their way.
-func (a *air) send(wait time.Duration, data []byte, deliver func([]byte)) bool {
+func (a *delayQueue) send(wait time.Duration, data []byte, deliver func([]byte)) bool {
 	if wait <= 0 {
 		deliver(data)
 		return true
@@ -45,7 +45,7 @@ func (a *air) send(wait time.Duration, data []byte, deliver func([]byte)) bool {
 	return true
 }
 
-func (a *air) deliver(ctx context.Context) {
+func (a *delayQueue) run(ctx context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -73,17 +73,17 @@ func (a *air) deliver(ctx context.Context) {
 }
 
 // arrivals is a heap, the next first.
-type arrivals []packet
+type packetHeap []packet
 
-func (h arrivals) Len() int           { return len(h) }
-func (h arrivals) Less(i, j int) bool { return h[i].due.Before(h[j].due) }
-func (h arrivals) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h packetHeap) Len() int           { return len(h) }
+func (h packetHeap) Less(i, j int) bool { return h[i].due.Before(h[j].due) }
+func (h packetHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 
 // Push adds what heap.Push says.
-func (h *arrivals) Push(x any) { *h = append(*h, x.(packet)) }
+func (h *packetHeap) Push(x any) { *h = append(*h, x.(packet)) }
 
 // Pop takes the last.
-func (h *arrivals) Pop() any {
+func (h *packetHeap) Pop() any {
 	old := *h
 	last := old[len(old)-1]
 	old[len(old)-1] = packet{}

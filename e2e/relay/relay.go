@@ -23,7 +23,7 @@ import (
 )
 
 // Weather is how bad the network is. The zero value is a good one.
-type Weather struct {
+type Conditions struct {
 	Seed   uint64
 	Delay  time.Duration // one way
 	Jitter time.Duration // up to so much more; UDP packets overtake each other
@@ -31,11 +31,11 @@ type Weather struct {
 }
 
 const (
-	sessionsMax  = 1024 // connections, or UDP clients, at once
-	queueMax     = 4096 // packets or pieces on their way, each direction
-	pieceMax     = 16 << 10
-	packetMax    = 64 << 10
-	sessionsIdle = 2 * time.Minute // of a UDP client
+	sessionsMax    = 1024 // connections, or UDP clients, at once
+	queueMax       = 4096 // packets or pieces on their way, each direction
+	chunkMax       = 16 << 10
+	packetMax      = 64 << 10
+	udpIdleTimeout = 2 * time.Minute // of a UDP client
 )
 
 // Relay passes on.
@@ -44,26 +44,26 @@ type Relay struct {
 	tcp    *net.TCPListener
 	udp    *net.UDPConn
 
-	mu      sync.Mutex
-	weather Weather
-	chance  *rand.Rand
-	cut     func(from netip.Addr) bool // nil: nothing is cut
-	healed  chan struct{}              // closed by Heal
-	conns   map[net.Conn]struct{}
-	clients map[netip.AddrPort]*net.UDPConn
-	lost    int
+	mu          sync.Mutex
+	conditions  Conditions
+	rng         *rand.Rand
+	partitioned func(from netip.Addr) bool // nil: nothing is cut
+	healed      chan struct{}              // closed by Heal
+	conns       map[net.Conn]struct{}
+	clients     map[netip.AddrPort]*net.UDPConn
+	lost        int
 }
 
 // Listen opens a relay on an address, TCP and UDP on the same port, to a target.
 // It passes on nothing before Run.
-func Listen(address, target string, w Weather) (*Relay, error) {
+func Listen(address, target string, conditions Conditions) (*Relay, error) {
 	r := &Relay{
-		target:  target,
-		weather: w,
-		chance:  rand.New(rand.NewPCG(w.Seed, 0)),
-		conns:   make(map[net.Conn]struct{}),
-		clients: make(map[netip.AddrPort]*net.UDPConn),
-		healed:  make(chan struct{}),
+		target:     target,
+		conditions: conditions,
+		rng:        rand.New(rand.NewPCG(conditions.Seed, 0)),
+		conns:      make(map[net.Conn]struct{}),
+		clients:    make(map[netip.AddrPort]*net.UDPConn),
+		healed:     make(chan struct{}),
 	}
 	var err error
 	for range 20 { // a port that is free for TCP need not be for UDP
@@ -88,10 +88,10 @@ func (r *Relay) Address() string { return r.tcp.Addr().String() }
 // Cut lets nothing through any more, in both directions: connections stay open and
 // say nothing, new ones are taken and say nothing, packets are lost. With addresses
 // it cuts off only clients that come from there.
-func (r *Relay) Cut(from ...netip.Addr) {
+func (r *Relay) Partition(from ...netip.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.cut = func(client netip.Addr) bool {
+	r.partitioned = func(client netip.Addr) bool {
 		for _, a := range from {
 			if a == client {
 				return true
@@ -105,7 +105,7 @@ func (r *Relay) Cut(from ...netip.Addr) {
 func (r *Relay) Heal() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.cut = nil
+	r.partitioned = nil
 	close(r.healed)
 	r.healed = make(chan struct{})
 }
@@ -145,7 +145,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		}
 	})
 	defer stop()
-	running.Go(func() { r.packets(ctx, &running) })
+	running.Go(func() { r.serveUDP(ctx, &running) })
 	for {
 		c, err := r.tcp.AcceptTCP()
 		if err != nil {
@@ -154,26 +154,26 @@ func (r *Relay) Run(ctx context.Context) error {
 			}
 			break
 		}
-		running.Go(func() { r.connection(ctx, c) })
+		running.Go(func() { r.serveConn(ctx, c) })
 	}
 	running.Wait()
 	return nil
 }
 
 // state is the weather for something that a client sends or gets now.
-func (r *Relay) state(client netip.Addr) (wait time.Duration, lost, cut bool, healed <-chan struct{}) {
+func (r *Relay) sample(client netip.Addr) (wait time.Duration, lost, blocked bool, healed <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	wait = r.weather.Delay
-	if r.weather.Jitter > 0 {
-		wait += time.Duration(r.chance.Int64N(int64(r.weather.Jitter)))
+	wait = r.conditions.Delay
+	if r.conditions.Jitter > 0 {
+		wait += time.Duration(r.rng.Int64N(int64(r.conditions.Jitter)))
 	}
-	lost = r.weather.Loss > 0 && r.chance.Float64() < r.weather.Loss
-	cut = r.cut != nil && r.cut(client)
-	return wait, lost, cut, r.healed
+	lost = r.conditions.Loss > 0 && r.rng.Float64() < r.conditions.Loss
+	blocked = r.partitioned != nil && r.partitioned(client)
+	return wait, lost, blocked, r.healed
 }
 
-func (r *Relay) keep(c net.Conn) bool {
+func (r *Relay) track(c net.Conn) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.conns) >= 2*sessionsMax {
@@ -183,7 +183,7 @@ func (r *Relay) keep(c net.Conn) bool {
 	return true
 }
 
-func (r *Relay) drop(c net.Conn) {
+func (r *Relay) closeAndUntrack(c net.Conn) {
 	c.Close()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -191,22 +191,22 @@ func (r *Relay) drop(c net.Conn) {
 }
 
 // connection passes on what a client and the target say to each other.
-func (r *Relay) connection(ctx context.Context, client *net.TCPConn) {
-	if !r.keep(client) {
+func (r *Relay) serveConn(ctx context.Context, client *net.TCPConn) {
+	if !r.track(client) {
 		client.Close()
 		return
 	}
-	defer r.drop(client)
+	defer r.closeAndUntrack(client)
 	from := client.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
-	if !r.pass(ctx, from) {
+	if !r.waitForHeal(ctx, from) {
 		return
 	}
 	up, err := new(net.Dialer).DialContext(ctx, "tcp", r.target)
-	if err != nil || !r.keep(up) {
+	if err != nil || !r.track(up) {
 		client.SetLinger(0)
 		return
 	}
-	defer r.drop(up)
+	defer r.closeAndUntrack(up)
 	var both sync.WaitGroup
 	both.Go(func() { r.pipe(ctx, from, client, up.(*net.TCPConn)) })
 	both.Go(func() { r.pipe(ctx, from, up.(*net.TCPConn), client) })
@@ -214,10 +214,10 @@ func (r *Relay) connection(ctx context.Context, client *net.TCPConn) {
 }
 
 // pass waits while the client is cut off.
-func (r *Relay) pass(ctx context.Context, from netip.Addr) bool {
+func (r *Relay) waitForHeal(ctx context.Context, from netip.Addr) bool {
 	for {
-		_, _, cut, healed := r.state(from)
-		if !cut {
+		_, _, blocked, healed := r.sample(from)
+		if !blocked {
 			return ctx.Err() == nil
 		}
 		select {
@@ -229,20 +229,20 @@ func (r *Relay) pass(ctx context.Context, from netip.Addr) bool {
 }
 
 // piece is on its way.
-type piece struct {
+type chunk struct {
 	data []byte
 	due  time.Time
 }
 
 // pipe is one direction of a connection.
 func (r *Relay) pipe(ctx context.Context, client netip.Addr, from, to *net.TCPConn) {
-	way := make(chan piece, queueMax/64)
+	chunks := make(chan chunk, queueMax/64)
 	var writer sync.WaitGroup
 	broken := make(chan struct{})
 	writer.Go(func() {
 		defer close(broken)
-		for p := range way {
-			if !until(ctx, p.due) || !r.pass(ctx, client) {
+		for p := range chunks {
+			if !sleepUntil(ctx, p.due) || !r.waitForHeal(ctx, client) {
 				break
 			}
 			if _, err := to.Write(p.data); err != nil {
@@ -254,15 +254,15 @@ func (r *Relay) pipe(ctx context.Context, client netip.Addr, from, to *net.TCPCo
 		to.CloseWrite()
 	})
 	for {
-		buf := make([]byte, pieceMax)
+		buf := make([]byte, chunkMax)
 		n, err := from.Read(buf)
 		if n > 0 {
-			wait, lost, _, _ := r.state(client)
+			wait, lost, _, _ := r.sample(client)
 			if lost {
 				wait *= 3 // its retransmission: a round trip later
 			}
 			select {
-			case way <- piece{buf[:n], time.Now().Add(wait)}:
+			case chunks <- chunk{buf[:n], time.Now().Add(wait)}:
 			case <-broken:
 				err = io.ErrClosedPipe
 			case <-ctx.Done():
@@ -278,12 +278,12 @@ func (r *Relay) pipe(ctx context.Context, client netip.Addr, from, to *net.TCPCo
 			break
 		}
 	}
-	close(way)
+	close(chunks)
 	writer.Wait()
 }
 
 // until waits for an instant.
-func until(ctx context.Context, due time.Time) bool {
+func sleepUntil(ctx context.Context, due time.Time) bool {
 	wait := time.Until(due)
 	if wait <= 0 {
 		return ctx.Err() == nil
@@ -299,8 +299,8 @@ func until(ctx context.Context, due time.Time) bool {
 }
 
 // packets passes on what clients send, and starts what passes on the answers.
-func (r *Relay) packets(ctx context.Context, running *sync.WaitGroup) {
-	air := openAir(ctx, running)
+func (r *Relay) serveUDP(ctx context.Context, running *sync.WaitGroup) {
+	queue := startDelayQueue(ctx, running)
 	buf := make([]byte, packetMax)
 	for {
 		n, from, err := r.udp.ReadFromUDPAddrPort(buf)
@@ -311,16 +311,16 @@ func (r *Relay) packets(ctx context.Context, running *sync.WaitGroup) {
 			return
 		}
 		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
-		up := r.client(ctx, from, air, running)
+		up := r.upstreamSocket(ctx, from, queue, running)
 		if up == nil {
 			continue
 		}
-		r.carry(air, from.Addr(), buf[:n], func(b []byte) { up.Write(b) })
+		r.forwardPacket(queue, from.Addr(), buf[:n], func(b []byte) { up.Write(b) })
 	}
 }
 
 // client returns the socket that stands for a client towards the target.
-func (r *Relay) client(ctx context.Context, from netip.AddrPort, air *air, running *sync.WaitGroup) *net.UDPConn {
+func (r *Relay) upstreamSocket(ctx context.Context, from netip.AddrPort, queue *delayQueue, running *sync.WaitGroup) *net.UDPConn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if up := r.clients[from]; up != nil {
@@ -346,7 +346,7 @@ func (r *Relay) client(ctx context.Context, from netip.AddrPort, air *air, runni
 		}()
 		buf := make([]byte, packetMax)
 		for {
-			up.SetReadDeadline(time.Now().Add(sessionsIdle))
+			up.SetReadDeadline(time.Now().Add(udpIdleTimeout))
 			n, err := up.Read(buf)
 			var timeout net.Error
 			if errors.As(err, &timeout) && timeout.Timeout() || errors.Is(err, net.ErrClosed) {
@@ -358,16 +358,16 @@ func (r *Relay) client(ctx context.Context, from netip.AddrPort, air *air, runni
 				}
 				continue
 			}
-			r.carry(air, from.Addr(), buf[:n], func(b []byte) { r.udp.WriteToUDPAddrPort(b, from) })
+			r.forwardPacket(queue, from.Addr(), buf[:n], func(b []byte) { r.udp.WriteToUDPAddrPort(b, from) })
 		}
 	})
 	return up
 }
 
 // carry sends a packet on its way, or loses it.
-func (r *Relay) carry(air *air, client netip.Addr, packet []byte, deliver func([]byte)) {
-	wait, lost, cut, _ := r.state(client)
-	if !lost && !cut && air.send(wait, append([]byte(nil), packet...), deliver) {
+func (r *Relay) forwardPacket(queue *delayQueue, client netip.Addr, packet []byte, deliver func([]byte)) {
+	wait, lost, blocked, _ := r.sample(client)
+	if !lost && !blocked && queue.send(wait, append([]byte(nil), packet...), deliver) {
 		return
 	}
 	r.mu.Lock()

@@ -16,7 +16,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // echo answers what it is sent, on TCP and UDP.
-func echo(t *testing.T) string {
+func startEcho(t *testing.T) string {
 	t.Helper()
 	var l net.Listener
 	var p net.PacketConn
@@ -58,9 +58,9 @@ func echo(t *testing.T) string {
 	return l.Addr().String()
 }
 
-func open(t *testing.T, w Weather) *Relay {
+func startRelay(t *testing.T, conditions Conditions) *Relay {
 	t.Helper()
-	r, err := Listen("127.0.0.1:0", echo(t), w)
+	r, err := Listen("127.0.0.1:0", startEcho(t), conditions)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,9 +81,9 @@ func dial(t *testing.T, network string, r *Relay) net.Conn {
 	return c
 }
 
-func exchange(t *testing.T, c net.Conn, text string, patience time.Duration) error {
+func exchange(t *testing.T, c net.Conn, text string, timeout time.Duration) error {
 	t.Helper()
-	c.SetDeadline(time.Now().Add(patience))
+	c.SetDeadline(time.Now().Add(timeout))
 	if _, err := fmt.Fprintln(c, text); err != nil {
 		return err
 	}
@@ -94,8 +94,8 @@ func exchange(t *testing.T, c net.Conn, text string, patience time.Duration) err
 	return err
 }
 
-func TestPassesOnWithDelay(t *testing.T) {
-	r := open(t, Weather{Delay: 20 * time.Millisecond})
+func TestForwardsWithDelay(t *testing.T) {
+	r := startRelay(t, Conditions{Delay: 20 * time.Millisecond})
 	for _, network := range []string{"tcp", "udp"} {
 		c := dial(t, network, r)
 		began := time.Now()
@@ -108,19 +108,19 @@ func TestPassesOnWithDelay(t *testing.T) {
 	}
 }
 
-func TestCutSaysNothing(t *testing.T) {
-	r := open(t, Weather{})
+func TestPartitionIsSilent(t *testing.T) {
+	r := startRelay(t, Conditions{})
 	tcp, udp := dial(t, "tcp", r), dial(t, "udp", r)
 	for _, c := range []net.Conn{tcp, udp} {
 		if err := exchange(t, c, "before", 10*time.Second); err != nil {
 			t.Fatal(err)
 		}
 	}
-	r.Cut(netip.MustParseAddr("192.0.2.1")) // somebody else
+	r.Partition(netip.MustParseAddr("192.0.2.1")) // somebody else
 	if err := exchange(t, udp, "another's cut", 10*time.Second); err != nil {
 		t.Fatal(err)
 	}
-	r.Cut()
+	r.Partition()
 	if err := exchange(t, udp, "lost", 50*time.Millisecond); err == nil {
 		t.Error("a packet came through a cut")
 	}
@@ -147,8 +147,8 @@ func TestCutSaysNothing(t *testing.T) {
 	}
 }
 
-func TestResetAndEnd(t *testing.T) {
-	r := open(t, Weather{})
+func TestResetAndHalfClose(t *testing.T) {
+	r := startRelay(t, Conditions{})
 	c := dial(t, "tcp", r)
 	if err := exchange(t, c, "hello", 10*time.Second); err != nil {
 		t.Fatal(err)
@@ -169,9 +169,9 @@ func TestResetAndEnd(t *testing.T) {
 // The same seed loses the same packets.
 func TestLossIsSeeded(t *testing.T) {
 	lose := func(seed uint64) (lost string) {
-		r := open(t, Weather{Seed: seed, Loss: 0.5})
+		r := startRelay(t, Conditions{Seed: seed, Loss: 0.5})
 		for range 100 {
-			_, l, _, _ := r.state(netip.Addr{})
+			_, l, _, _ := r.sample(netip.Addr{})
 			lost += map[bool]string{true: "x", false: "."}[l]
 		}
 		return lost
