@@ -41,7 +41,7 @@ type deltas struct {
 	stats Stats
 
 	encoder sync.Mutex
-	repaid  time.Time // when the encoder's work so far will be within its share
+	debtEnd time.Time // when the encoder's work so far will be within its share
 
 	mu     sync.Mutex
 	index  map[pair]*list.Element
@@ -63,13 +63,13 @@ func (d *deltas) get(dictionary, file publish.File, read readFunc) []byte {
 		return body
 	}
 	start := time.Now()
-	debt := max(d.repaid.Sub(start), 0)
+	debt := max(d.debtEnd.Sub(start), 0)
 	if debt >= workBurst*(workShare-1) {
 		d.stats.Busy.Add(1)
 		return nil
 	}
 	body, err := encode(dictionary, file, read)
-	d.repaid = start.Add(debt + workShare*time.Since(start))
+	d.debtEnd = start.Add(debt + workShare*time.Since(start))
 	if err != nil {
 		d.stats.Failed.Add(1)
 		return nil

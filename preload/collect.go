@@ -99,11 +99,11 @@ func (c *collector) add(ctx context.Context, from source, found entry) {
 		c.fail(Failure{URL: found.url, Reason: err.Error()})
 	case c.seen[e]:
 	case e.kind != file && len(c.lists) == listsMax:
-		c.cancel(c.p.limited(errTooManyLists))
+		c.cancel(c.p.countLimit(errTooManyLists))
 	case e.kind != file:
 		c.seen[e], c.lists = true, append(c.lists, list{e, from})
 	case len(c.urls) == urlsMax || c.bytes > allURLBytesMax:
-		c.cancel(c.p.limited(errTooManyURLs))
+		c.cancel(c.p.countLimit(errTooManyURLs))
 	default:
 		c.seen[e], c.urls, c.bytes = true, append(c.urls, url), c.bytes+unit.Bytes(len(url))
 		c.update(func() { c.receipt.URLs++ })
@@ -152,7 +152,7 @@ func (c *collector) read(ctx context.Context, url string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	fields := slices.DeleteFunc(slices.Clone(c.fields), func(f message.Field) bool { return f.Name == "accept-encoding" })
-	r, err := c.p.request(task{url, append(fields, message.Field{Name: "accept-encoding", Value: "gzip"})})
+	r, err := c.p.newRequest(task{url, append(fields, message.Field{Name: "accept-encoding", Value: "gzip"})})
 	if err != nil {
 		return "", err
 	}

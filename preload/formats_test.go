@@ -10,7 +10,7 @@ func parsePlaylist(text string, found func(entry)) error {
 	return newPlaylistParser("", nil).parse(text, found)
 }
 
-func TestURLsAreSpelledAsBrowsersSendThem(t *testing.T) {
+func TestURLsAreEncodedAsBrowsersSendThem(t *testing.T) {
 	for reference, want := range map[string]string{
 		"/O'Brien?n=O'Brien":          "a.test/O'Brien?n=O%27Brien",
 		"/a%2fb_(1)|[2]!*.png":        "a.test/a%2Fb_(1)%7C[2]!*.png",
@@ -49,39 +49,39 @@ func TestListSeparators(t *testing.T) {
 }
 
 func TestSitemapEncodings(t *testing.T) {
-	inBed(t, func(b *bed) {
+	withFixture(t, func(b *fixture) {
 		b.lists = map[string]string{
-			"/":       index("/latin", "/sjis", "/broken"),
+			"/":       sitemapIndex("/latin", "/sjis", "/broken"),
 			"/latin":  "<?xml version='1.0' encoding='ISO-8859-1'?><urlset><url><loc>/\xfc</loc></url></urlset>",
 			"/sjis":   "<?xml version='1.0' encoding='Shift_JIS'?><urlset><url><loc>/\x82\xa0</loc></url></urlset>",
 			"/broken": "<urlset><url><title>\xe9\x0b&#11;&#x1F;</title><loc>&#10;/é</loc></url><url><loc>/\xe9</loc></url><url><loc>/z</loc></url></urlset>",
 		}
-		b.want(b.finish(Request{Sitemaps: []string{"https://a.test/"}}), "/%C3%BC /%E3%81%82 /%C3%A9 /z", "/\x7f: "+errURLCharacter.Error())
+		b.want(b.runJob(Request{Sitemaps: []string{"https://a.test/"}}), "/%C3%BC /%E3%81%82 /%C3%A9 /z", "/\x7f: "+errURLCharacter.Error())
 	})
 }
 
-func TestPreloadOfNothingFails(t *testing.T) {
-	inBed(t, func(b *bed) {
+func TestEmptyPreloadFails(t *testing.T) {
+	withFixture(t, func(b *fixture) {
 		b.lists = map[string]string{
-			"/empty": "<urlset/>", "/text": "# none", "/index": index("/empty", "/index"), "/film": "#EXTM3U",
-			"/mixed": index("/empty", "/one", "/bare"), "/one": "https://a.test/1", "/bare": "<urlset><url>/2</url></urlset>",
+			"/empty": "<urlset/>", "/text": "# none", "/index": sitemapIndex("/empty", "/index"), "/film": "#EXTM3U",
+			"/mixed": sitemapIndex("/empty", "/one", "/bare"), "/one": "https://a.test/1", "/bare": "<urlset><url>/2</url></urlset>",
 		}
 		for _, url := range []string{"https://a.test/empty", "https://a.test/text", "https://a.test/index"} {
-			b.want(b.finish(Request{Sitemaps: []string{url}}), "", url+": it lists no URLs")
+			b.want(b.runJob(Request{Sitemaps: []string{url}}), "", url+": it lists no URLs")
 		}
-		b.want(b.finish(Request{Playlists: []string{"https://a.test/film"}}), "/film", "https://a.test/film: it lists no URLs")
-		b.want(b.finish(Request{Sitemaps: []string{"https://a.test/mixed"}}), "/1", "https://a.test/bare: "+errNoLoc.Error())
+		b.want(b.runJob(Request{Playlists: []string{"https://a.test/film"}}), "/film", "https://a.test/film: it lists no URLs")
+		b.want(b.runJob(Request{Sitemaps: []string{"https://a.test/mixed"}}), "/1", "https://a.test/bare: "+errNoLoc.Error())
 	})
 }
 
 func TestPlaylistVariables(t *testing.T) {
 	const define = "\n#EXT-X-DEFINE:"
-	inBed(t, func(b *bed) {
+	withFixture(t, func(b *fixture) {
 		b.lists = map[string]string{
 			"/main?t=a%2Fb": "#EXTM3U" + define + `NAME="q",VALUE="hd"` + define + `QUERYPARAM="t"` + "\n#EXT-X-STREAM-INF:\n{$q}",
 			"/hd":           "#EXTM3U" + define + `IMPORT="t"` + "\n#EXT-X-MAP:URI=\"{$t}/init\"\n1.ts?t={$t}\n{$q}.ts",
 		}
-		b.want(b.finish(Request{Playlists: []string{"https://a.test/main?t=a%2Fb"}}), "/main?t=a%2Fb /hd /a/b/init /1.ts?t=a/b",
+		b.want(b.runJob(Request{Playlists: []string{"https://a.test/main?t=a%2Fb"}}), "/main?t=a%2Fb /hd /a/b/init /1.ts?t=a/b",
 			"https://a.test/hd: line 5: no EXT-X-DEFINE defines {$q}")
 	})
 	long := define + `NAME="a",VALUE="` + strings.Repeat("a", 6000) + `"`

@@ -126,7 +126,7 @@ func (p *Preloader) Start(q Request, actor string, allowed func(host string) boo
 		return nil, errStopping
 	}
 	if p.stats.Running.Load() >= runningMax {
-		return nil, p.limited(ErrBusy)
+		return nil, p.countLimit(ErrBusy)
 	}
 	if len(p.jobs) == receiptsMax {
 		oldest := slices.IndexFunc(p.jobs, func(j *Job) bool { return j.Receipt().Ended() })
@@ -149,7 +149,7 @@ func (p *Preloader) Jobs() []*Job {
 }
 
 // limited counts an error that is due to a limit.
-func (p *Preloader) limited(err error) error {
+func (p *Preloader) countLimit(err error) error {
 	p.stats.Limited.Add(1)
 	return err
 }

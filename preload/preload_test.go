@@ -23,7 +23,7 @@ import (
 )
 
 // bed is a lone node with a fake cache, in which each URL has 10 bytes.
-type bed struct {
+type fixture struct {
 	*Preloader
 	t      *testing.T
 	lists  map[string]string // by target; "->" begins a redirect
@@ -33,7 +33,7 @@ type bed struct {
 	loaded []string
 }
 
-func inBed(t *testing.T, test func(*bed)) {
+func withFixture(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		table, err := route.NewTable([]route.Host{{
 			Names: []string{"a.test", "forbidden.test"}, Policy: route.Policy{Origin: "o"},
@@ -42,7 +42,7 @@ func inBed(t *testing.T, test func(*bed)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		b := &bed{t: t, result: func(string) cache.Preloaded { return cache.Preloaded{} }}
+		b := &fixture{t: t, result: func(string) cache.Preloaded { return cache.Preloaded{} }}
 		b.Preloader = New(Config{
 			Self: "a", Cache: b, Match: table.Match, Capacity: func() int64 { return 10_000 },
 			Nodes: func() []Node { return []Node{{Name: "a", Site: "fra", Serving: true}, {Name: "b", Site: "down"}} },
@@ -55,7 +55,7 @@ func inBed(t *testing.T, test func(*bed)) {
 	})
 }
 
-func (b *bed) Preload(_ context.Context, r *message.Request, progress func(int64)) cache.Preloaded {
+func (b *fixture) Preload(_ context.Context, r *message.Request, progress func(int64)) cache.Preloaded {
 	b.mu.Lock()
 	b.loaded = append(b.loaded, r.Target)
 	b.mu.Unlock()
@@ -63,7 +63,7 @@ func (b *bed) Preload(_ context.Context, r *message.Request, progress func(int64
 	return b.result(r.Target)
 }
 
-func (b *bed) FetchUncached(_ context.Context, r *message.Request) (*http.Response, error) {
+func (b *fixture) FetchUncached(_ context.Context, r *message.Request) (*http.Response, error) {
 	text, found := b.lists[r.Target]
 	resp := &http.Response{StatusCode: 200, Body: io.NopCloser(strings.NewReader(text))}
 	if to, ok := strings.CutPrefix(text, "->"); ok {
@@ -74,14 +74,14 @@ func (b *bed) FetchUncached(_ context.Context, r *message.Request) (*http.Respon
 	return resp, nil
 }
 
-func (b *bed) start(q Request) (*Job, error) {
+func (b *fixture) start(q Request) (*Job, error) {
 	if q.Sites == nil {
 		q.Sites = []string{"fra"}
 	}
 	return b.Start(q, "test", func(host string) bool { return host != "forbidden.test" })
 }
 
-func (b *bed) finish(q Request) Receipt {
+func (b *fixture) runJob(q Request) Receipt {
 	b.t.Helper()
 	b.loaded = nil
 	job, err := b.start(q)
@@ -92,7 +92,7 @@ func (b *bed) finish(q Request) Receipt {
 	return job.Receipt()
 }
 
-func (b *bed) want(r Receipt, loaded string, failures ...string) {
+func (b *fixture) want(r Receipt, loaded string, failures ...string) {
 	b.t.Helper()
 	var got []string
 	for _, f := range r.Failures {
@@ -103,7 +103,7 @@ func (b *bed) want(r Receipt, loaded string, failures ...string) {
 	}
 }
 
-func numbered(n int) (urls []string) {
+func numberedURLs(n int) (urls []string) {
 	for i := range n {
 		urls = append(urls, fmt.Sprint("https://a.test/", i))
 	}
@@ -118,15 +118,15 @@ func zipped(text string) string {
 	return b.String()
 }
 
-func index(urls ...string) string {
+func sitemapIndex(urls ...string) string {
 	return "<sitemapindex><sitemap><loc>" + strings.Join(urls, "</loc></sitemap><sitemap><loc>") + "</loc></sitemap></sitemapindex>"
 }
 
 func TestSitemaps(t *testing.T) {
-	inBed(t, func(b *bed) {
+	withFixture(t, func(b *fixture) {
 		b.lists = map[string]string{
 			"/sitemap.xml": "->index.xml",
-			"/index.xml":   index("/pages.xml.gz", "/list.txt", "/missing", "/page", "/loop", "/away", "/cut", "/index.xml"),
+			"/index.xml":   sitemapIndex("/pages.xml.gz", "/list.txt", "/missing", "/page", "/loop", "/away", "/cut", "/index.xml"),
 			"/pages.xml.gz": zipped(zipped("\uFEFF\r\n" + `<?xml version="1.0" encoding="ISO-8859-1"?><urlset xmlns="urn:sitemap">
 				<url><loc> https://A.test:443/a?x=1&amp;y=2#top </loc><image:image><image:loc>https://a.test/ü (1).png</image:loc></image:image></url>
 				<url><loc><![CDATA[https://a.test/%61?x=1&y=2]]></loc></url><url><loc>https://a.test/b?x&y=2</loc></url>
@@ -138,7 +138,7 @@ func TestSitemaps(t *testing.T) {
 			"/away":     "->https://forbidden.test/list.txt",
 			"/cut":      "<urlset>\n<url><loc>https://a.test/hal",
 		}
-		b.want(b.finish(Request{Sitemaps: []string{"http://a.test/sitemap.xml"}}), "/a?x=1&y=2 /%C3%BC%20(1).png /b?x&y=2 /",
+		b.want(b.runJob(Request{Sitemaps: []string{"http://a.test/sitemap.xml"}}), "/a?x=1&y=2 /%C3%BC%20(1).png /b?x&y=2 /",
 			"https://other.test/: this host is not served here",
 			"https://forbidden.test/: "+ErrForbidden.Error(),
 			"https://a.test/missing: status 404",
@@ -151,7 +151,7 @@ func TestSitemaps(t *testing.T) {
 }
 
 func TestPlaylists(t *testing.T) {
-	inBed(t, func(b *bed) {
+	withFixture(t, func(b *fixture) {
 		b.lists = map[string]string{
 			"/f/main?v=1": "#EXTM3U\n#EXT-X-MEDIA:NAME=\"a,URI=\",URI=\"de\",X=1\n#EXT-X-MEDIA:TYPE=CLOSED-CAPTIONS\n" +
 				"#EXT-X-STREAM-INF:BANDWIDTH=1\n\nhd/list\n#EXT-X-I-FRAME-STREAM-INF:URI=\"/dash\"",
@@ -159,25 +159,25 @@ func TestPlaylists(t *testing.T) {
 			"/f/hd/list": "#EXTM3U\n#EXT-X-KEY:URI=\"key\"\n#EXT-X-MAP:URI=\"../init\"\n#EXTINF:4,\n1.ts\n#EXT-X-GAP\n2.ts\n//a.test/3.ts",
 			"/dash":      "<MPD/>",
 		}
-		b.want(b.finish(Request{Playlists: []string{"https://a.test/f/main?v=1"}}), "/f/main?v=1 /f/de /f/de.aac /f/hd/list /f/init /f/hd/1.ts /3.ts /dash",
+		b.want(b.runJob(Request{Playlists: []string{"https://a.test/f/main?v=1"}}), "/f/main?v=1 /f/de /f/de.aac /f/hd/list /f/init /f/hd/1.ts /3.ts /dash",
 			"https://a.test/dash: not an HLS playlist: it does not begin with #EXTM3U")
 	})
 }
 
 func TestRateAndConcurrency(t *testing.T) {
-	inBed(t, func(b *bed) {
-		if r := b.finish(Request{URLs: numbered(41), Rate: 4}); r.Finished.Sub(r.Started) != 10*time.Second || r.Sites[0].Stored != 41 {
+	withFixture(t, func(b *fixture) {
+		if r := b.runJob(Request{URLs: numberedURLs(41), Rate: 4}); r.Finished.Sub(r.Started) != 10*time.Second || r.Sites[0].Stored != 41 {
 			b.t.Errorf("%+v", r)
 		}
 		b.result = func(string) cache.Preloaded { time.Sleep(time.Minute); return cache.Preloaded{Cached: true} }
-		if r := b.finish(Request{URLs: numbered(33)}); r.Finished.Sub(r.Started) != 3*time.Minute || r.Sites[0].Cached != 33 {
+		if r := b.runJob(Request{URLs: numberedURLs(33)}); r.Finished.Sub(r.Started) != 3*time.Minute || r.Sites[0].Cached != 33 {
 			b.t.Errorf("%+v", r)
 		}
 	})
 }
 
 func TestRetryAfterPausesTheSite(t *testing.T) {
-	inBed(t, func(b *bed) {
+	withFixture(t, func(b *fixture) {
 		begin := time.Now()
 		b.result = func(target string) cache.Preloaded {
 			if target == "/0" {
@@ -188,16 +188,16 @@ func TestRetryAfterPausesTheSite(t *testing.T) {
 			}
 			return cache.Preloaded{}
 		}
-		r := b.finish(Request{URLs: numbered(2)})
+		r := b.runJob(Request{URLs: numberedURLs(2)})
 		slices.Sort(b.loaded)
 		b.want(r, "/0 /0 /0 /1", "https://a.test/0: status 503")
 	})
 }
 
-func TestSitesStop(t *testing.T) {
-	inBed(t, func(b *bed) {
+func TestSitesStopWithoutNodesOrAtByteLimit(t *testing.T) {
+	withFixture(t, func(b *fixture) {
 		for maxBytes, stored := range map[int64]int{0: 501, 35: 4} {
-			r := b.finish(Request{URLs: numbered(600), MaxBytes: maxBytes, Sites: []string{}})
+			r := b.runJob(Request{URLs: numberedURLs(600), MaxBytes: maxBytes, Sites: []string{}})
 			if r.State != Stopped || r.Sites[0].Error != errNoNode.Error() || r.Sites[1].Stored != stored || !strings.HasPrefix(r.Sites[1].Error, "byte limit") {
 				b.t.Errorf("%+v", r)
 			}
@@ -206,16 +206,16 @@ func TestSitesStop(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	inBed(t, func(b *bed) {
-		b.lists = map[string]string{"/index": index(numbered(listsMax)...)}
-		if r := b.finish(Request{Sitemaps: []string{"https://a.test/index"}}); r.Error != errTooManyLists.Error() {
+	withFixture(t, func(b *fixture) {
+		b.lists = map[string]string{"/index": sitemapIndex(numberedURLs(listsMax)...)}
+		if r := b.runJob(Request{Sitemaps: []string{"https://a.test/index"}}); r.Error != errTooManyLists.Error() {
 			b.t.Errorf("%+v", r)
 		}
 		b.result = func(string) cache.Preloaded { return cache.Preloaded{Failure: "no"} }
-		if r := b.finish(Request{URLs: numbered(150)}); r.Failed != 150 || len(r.Failures) != failuresMax {
+		if r := b.runJob(Request{URLs: numberedURLs(150)}); r.Failed != 150 || len(r.Failures) != failuresMax {
 			b.t.Errorf("%d failed, %d named", r.Failed, len(r.Failures))
 		}
-		slow := Request{URLs: numbered(2), Rate: rateMin}
+		slow := Request{URLs: numberedURLs(2), Rate: rateMin}
 		oldest, _ := b.start(slow)
 		for range receiptsMax {
 			job, _ := b.start(slow)
@@ -233,8 +233,8 @@ func TestLimits(t *testing.T) {
 }
 
 func TestRefusedRequests(t *testing.T) {
-	inBed(t, func(b *bed) {
-		one := numbered(1)
+	withFixture(t, func(b *fixture) {
+		one := numberedURLs(1)
 		for want, q := range map[string]Request{
 			"specify URLs":          {},
 			"not an absolute":       {URLs: []string{"a.test/x"}},
@@ -257,7 +257,7 @@ func TestRefusedRequests(t *testing.T) {
 }
 
 func FuzzLists(f *testing.F) {
-	f.Add(index("/a b", "//b.test/?ü"))
+	f.Add(sitemapIndex("/a b", "//b.test/?ü"))
 	f.Add("#EXTM3U\n#EXT-X-MAP:URI=\"../x\"\ny")
 	f.Fuzz(func(t *testing.T, text string) {
 		// The node that fetches a URL must see the host that was checked.
@@ -278,7 +278,7 @@ func TestCopiedFieldsAreRemoved(t *testing.T) {
 	p := New(Config{Match: func(string, string) (*route.Route, error) {
 		return &route.Route{Origin: "o", Copied: []string{"remote-user"}}, nil
 	}})
-	r, err := p.request(task{"https://a.test/", []message.Field{{Name: "remote-user"}, {Name: "remote_user"}, {Name: "accept"}}})
+	r, err := p.newRequest(task{"https://a.test/", []message.Field{{Name: "remote-user"}, {Name: "remote_user"}, {Name: "accept"}}})
 	if err != nil || len(r.Fields) != 1 {
 		t.Errorf("%+v, %v", r, err)
 	}

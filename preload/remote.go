@@ -55,7 +55,7 @@ func (p *Preloader) loadOn(ctx context.Context, node string, t task, progress fu
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	if node == p.cfg.Self {
-		return p.loadHere(ctx, t, progress)
+		return p.loadLocal(ctx, t, progress)
 	}
 	resp, err := p.client.Do(ctx, node, cluster.Request{Path: "/load", Body: t, HeaderTimeout: headerTimeout, StallTimeout: loadTimeout})
 	if err != nil {
@@ -74,8 +74,8 @@ func (p *Preloader) loadOn(ctx context.Context, node string, t task, progress fu
 	return *last.Result
 }
 
-func (p *Preloader) loadHere(ctx context.Context, t task, progress func(int64)) cache.Preloaded {
-	r, err := p.request(t)
+func (p *Preloader) loadLocal(ctx context.Context, t task, progress func(int64)) cache.Preloaded {
+	r, err := p.newRequest(t)
 	if err != nil {
 		return cache.Preloaded{Failure: err.Error()}
 	}
@@ -103,7 +103,7 @@ func (p *Preloader) serveTask(w http.ResponseWriter, r *http.Request) {
 		next = report{}
 	}
 	send()
-	result := p.loadHere(r.Context(), t, func(n int64) {
+	result := p.loadLocal(r.Context(), t, func(n int64) {
 		if next.Bytes += n; next.Bytes >= reportBytes {
 			send()
 		}

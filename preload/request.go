@@ -49,7 +49,7 @@ func (j *Job) validate() (err error) {
 	case len(all) == 0:
 		return errors.New("specify URLs, sitemaps or playlists")
 	case len(all) > urlsMax:
-		return j.p.limited(errTooManyURLs)
+		return j.p.countLimit(errTooManyURLs)
 	case q.Rate != 0 && q.Rate < rateMin:
 		return fmt.Errorf("the rate must be at least %v", rateMin)
 	case q.MaxBytes < 0:
@@ -153,7 +153,7 @@ func (e redirectError) Error() string { return "redirects to " + string(e) }
 
 // request routes a task as a client's request would be. Access rules are for clients and
 // do not apply.
-func (p *Preloader) request(t task) (*message.Request, error) {
+func (p *Preloader) newRequest(t task) (*message.Request, error) {
 	r, err := parseURL("", t.URL)
 	if err != nil {
 		return nil, err
@@ -163,11 +163,11 @@ func (p *Preloader) request(t task) (*message.Request, error) {
 		return nil, err
 	}
 	r.Fields = slices.DeleteFunc(slices.Clone(t.Fields), func(f message.Field) bool { return rt.IsCopied(f.Name) })
-	asked := route.Request{Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Fields: r.Fields}
-	if location, _, ok := rt.Redirect(&asked); ok {
+	routeRequest := route.Request{Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Fields: r.Fields}
+	if location, _, ok := rt.Redirect(&routeRequest); ok {
 		return nil, redirectError(location)
 	}
-	if r.Route, err = rt.Apply(&asked); err != nil {
+	if r.Route, err = rt.Apply(&routeRequest); err != nil {
 		return nil, err
 	}
 	if r.Route.Origin == "" || r.Route.Respond != nil {

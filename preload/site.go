@@ -111,7 +111,7 @@ func (s *siteRun) load(ctx context.Context, url string) {
 // try asks each node that must store a URL, and returns the worst result.
 func (s *siteRun) try(ctx context.Context, url string) (worst cache.Preloaded, worstNode string) {
 	t := task{url, s.fields}
-	r, err := s.p.request(t)
+	r, err := s.p.newRequest(t)
 	if err != nil {
 		return cache.Preloaded{Failure: err.Error()}, ""
 	}
@@ -130,7 +130,7 @@ func (s *siteRun) addBytes(n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.site.Bytes += n; s.site.Bytes > s.maxBytes && s.site.Bytes-n <= s.maxBytes {
-		s.stop(s.p.limited(fmt.Errorf("byte limit of %s reached", unit.Bytes(s.maxBytes))))
+		s.stop(s.p.countLimit(fmt.Errorf("byte limit of %s reached", unit.Bytes(s.maxBytes))))
 	}
 }
 

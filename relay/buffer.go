@@ -75,7 +75,7 @@ func (b *eventBuffer) close() {
 }
 
 // end returns the position of the next event to come.
-func (b *eventBuffer) end() int64 {
+func (b *eventBuffer) endPosition() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.first + int64(len(b.events))
@@ -83,7 +83,7 @@ func (b *eventBuffer) end() int64 {
 
 // after returns the position that follows the event with an ID, if exactly one has it and
 // the stream goes on.
-func (b *eventBuffer) after(id string) (position int64, ok bool) {
+func (b *eventBuffer) positionAfter(id string) (position int64, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	found := 0
@@ -98,7 +98,7 @@ func (b *eventBuffer) after(id string) (position int64, ok bool) {
 
 // from returns the text of n whole events from a position on. If there are none yet, it
 // returns a channel to wait on; nil if there will be none, or they have been evicted.
-func (b *eventBuffer) from(position int64) (text []byte, n int64, wait <-chan struct{}) {
+func (b *eventBuffer) eventsFrom(position int64) (text []byte, n int64, wait <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if position < b.first {

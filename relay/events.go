@@ -11,7 +11,7 @@ import (
 )
 
 // lineKept is how much of a line is looked at. A longer event ID counts as none.
-const lineKept = 1 << 10
+const lineBytesMax = 1 << 10
 
 const byteOrderMark = "\xef\xbb\xbf"
 
@@ -42,7 +42,7 @@ func (s *eventScanner) scan(p []byte) int {
 	if end < 0 {
 		end = len(p)
 	}
-	s.line = append(s.line, p[:min(end, lineKept-len(s.line))]...)
+	s.line = append(s.line, p[:min(end, lineBytesMax-len(s.line))]...)
 	if end == len(p) {
 		return end
 	}
@@ -55,14 +55,14 @@ func (s *eventScanner) scan(p []byte) int {
 }
 
 func (s *eventScanner) endLine() {
-	line, cut := bytes.TrimPrefix(s.line, []byte(byteOrderMark)), len(s.line) == lineKept
+	line, truncated := bytes.TrimPrefix(s.line, []byte(byteOrderMark)), len(s.line) == lineBytesMax
 	s.line = s.line[:0]
 	name, value, _ := bytes.Cut(line, []byte(":"))
 	value = bytes.TrimPrefix(value, []byte(" "))
 	s.inEvent = len(line) > 0 && (s.inEvent || len(name) > 0)
 	switch string(name) {
 	case "id":
-		if cut {
+		if truncated {
 			value = nil
 		}
 		if bytes.IndexByte(value, 0) < 0 {

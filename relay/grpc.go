@@ -101,22 +101,22 @@ const prefixBytes = 5
 
 // messageScanner finds the ends of gRPC messages.
 type messageScanner struct {
-	have int   // bytes of the prefix
-	left int64 // the length as far as it has been read, then what is left of the message
+	prefixLen int   // bytes of the prefix
+	remaining int64 // the length as far as it has been read, then what is left of the message
 }
 
-func (s *messageScanner) atBoundary() bool { return s.have == 0 }
+func (s *messageScanner) atBoundary() bool { return s.prefixLen == 0 }
 
 func (s *messageScanner) scan(p []byte) int {
 	n := 1
-	if s.have == prefixBytes {
-		n = int(min(s.left, int64(len(p))))
-		s.left -= int64(n)
-	} else if s.have++; s.have > 1 {
-		s.left = s.left<<8 | int64(p[0])
+	if s.prefixLen == prefixBytes {
+		n = int(min(s.remaining, int64(len(p))))
+		s.remaining -= int64(n)
+	} else if s.prefixLen++; s.prefixLen > 1 {
+		s.remaining = s.remaining<<8 | int64(p[0])
 	}
-	if s.have == prefixBytes && s.left == 0 {
-		s.have = 0
+	if s.prefixLen == prefixBytes && s.remaining == 0 {
+		s.prefixLen = 0
 	}
 	return n
 }
@@ -151,7 +151,7 @@ func (u *Upload) Read(p []byte) (n int, err error) {
 				return start, u.err
 			}
 		}
-		if at += s.scan(p[at:n]); s.left > u.MaxBytes {
+		if at += s.scan(p[at:n]); s.remaining > u.MaxBytes {
 			u.err = &Status{ResourceExhausted, "a message is longer than " + unit.Bytes(u.MaxBytes).String()}
 			return start, u.err
 		}

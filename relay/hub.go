@@ -63,16 +63,16 @@ func NewHubs[H any](ctx context.Context, stats *HubStats) *Hubs[H] {
 }
 
 // Wait waits for the streams to end, after the context has.
-func (all *Hubs[H]) Wait() {
-	all.mu.Lock() // a Subscribe in progress may still start one
-	clear(all.byKey)
-	all.mu.Unlock()
-	all.work.Wait()
+func (hubs *Hubs[H]) Wait() {
+	hubs.mu.Lock() // a Subscribe in progress may still start one
+	clear(hubs.byKey)
+	hubs.mu.Unlock()
+	hubs.work.Wait()
 }
 
 type hub[H any] struct {
 	eventBuffer
-	all    *Hubs[H]
+	hubs   *Hubs[H]
 	key    string
 	cancel context.CancelFunc
 	opened chan struct{} // closed when the origin has answered or failed
@@ -84,45 +84,45 @@ type hub[H any] struct {
 }
 
 // Has reports whether a key has a stream.
-func (all *Hubs[H]) Has(key string) bool {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	return all.byKey[key] != nil
+func (hubs *Hubs[H]) Has(key string) bool {
+	hubs.mu.Lock()
+	defer hubs.mu.Unlock()
+	return hubs.byKey[key] != nil
 }
 
 // Subscribe joins the stream of a key at its current end. A new stream is opened by open and
 // keeps replay bytes of events. It returns nil where there are too many streams.
-func (all *Hubs[H]) Subscribe(key string, replay int64, open Opener[H]) *Subscriber[H] {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	h := all.byKey[key]
+func (hubs *Hubs[H]) Subscribe(key string, replay int64, open Opener[H]) *Subscriber[H] {
+	hubs.mu.Lock()
+	defer hubs.mu.Unlock()
+	h := hubs.byKey[key]
 	if h == nil {
-		if len(all.byKey) >= hubsMax || all.ctx.Err() != nil {
-			all.stats.TooMany.Add(1)
+		if len(hubs.byKey) >= hubsMax || hubs.ctx.Err() != nil {
+			hubs.stats.TooMany.Add(1)
 			return nil
 		}
-		ctx, cancel := context.WithCancel(all.ctx)
-		h = &hub[H]{all: all, key: key, cancel: cancel, opened: make(chan struct{})}
-		h.replay, h.stats, h.changed = replay, all.stats, make(chan struct{})
-		all.byKey[key] = h
-		defer all.work.Go(func() { h.run(ctx, open) }) // once the subscriber has its position
+		ctx, cancel := context.WithCancel(hubs.ctx)
+		h = &hub[H]{hubs: hubs, key: key, cancel: cancel, opened: make(chan struct{})}
+		h.replay, h.stats, h.changed = replay, hubs.stats, make(chan struct{})
+		hubs.byKey[key] = h
+		defer hubs.work.Go(func() { h.run(ctx, open) }) // once the subscriber has its position
 	}
 	h.subscribers++
-	all.stats.Subscribers.Add(1)
-	return &Subscriber[H]{hub: h, next: h.end()}
+	hubs.stats.Subscribers.Add(1)
+	return &Subscriber[H]{hub: h, next: h.endPosition()}
 }
 
 func (h *hub[H]) unsubscribe() {
-	h.all.mu.Lock()
-	defer h.all.mu.Unlock()
+	h.hubs.mu.Lock()
+	defer h.hubs.mu.Unlock()
 	h.stats.Subscribers.Add(-1)
 	if h.subscribers--; h.subscribers > 0 {
 		return
 	}
 	h.idleSince = time.Now()
 	time.AfterFunc(hubLinger, func() {
-		h.all.mu.Lock()
-		defer h.all.mu.Unlock()
+		h.hubs.mu.Lock()
+		defer h.hubs.mu.Unlock()
 		if h.subscribers == 0 && time.Since(h.idleSince) >= hubLinger {
 			h.remove()
 		}
@@ -132,8 +132,8 @@ func (h *hub[H]) unsubscribe() {
 // remove ends the hub. It is called with all.mu held.
 func (h *hub[H]) remove() {
 	h.cancel()
-	if h.all.byKey[h.key] == h {
-		delete(h.all.byKey, h.key)
+	if h.hubs.byKey[h.key] == h {
+		delete(h.hubs.byKey, h.key)
 	}
 }
 
@@ -151,9 +151,9 @@ func (h *hub[H]) run(ctx context.Context, open Opener[H]) {
 	case errors.Is(err, ErrNotShareable):
 		sleep(ctx, hubLinger)
 	}
-	h.all.mu.Lock()
+	h.hubs.mu.Lock()
 	h.remove()
-	h.all.mu.Unlock()
+	h.hubs.mu.Unlock()
 	h.close()
 }
 

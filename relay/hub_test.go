@@ -13,20 +13,20 @@ import (
 )
 
 // hubBed is hubs and their origin, in a bubble.
-type hubBed struct {
+type hubFixture struct {
 	t     *testing.T
 	hubs  *Hubs[int]
 	stats HubStats
 
 	mu      sync.Mutex
-	asked   []string // Last-Event-ID of each request
+	lastIDs []string // Last-Event-ID of each request
 	stream  *io.PipeWriter
 	failure error
 }
 
-func inHubBed(t *testing.T, test func(*testing.T, *hubBed)) {
+func withHubFixture(t *testing.T, test func(*testing.T, *hubFixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &hubBed{t: t}
+		b := &hubFixture{t: t}
 		b.hubs = NewHubs[int](t.Context(), &b.stats)
 		t.Cleanup(func() {
 			if b.hubs.Wait(); b.stats.Bytes.Load() != 0 || b.stats.Streams.Load() != 0 {
@@ -37,10 +37,10 @@ func inHubBed(t *testing.T, test func(*testing.T, *hubBed)) {
 	})
 }
 
-func (b *hubBed) open(ctx context.Context, lastID string) (*int, io.ReadCloser, error) {
+func (b *hubFixture) open(ctx context.Context, lastID string) (*int, io.ReadCloser, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.asked = append(b.asked, lastID); b.failure != nil {
+	if b.lastIDs = append(b.lastIDs, lastID); b.failure != nil {
 		return nil, nil, b.failure
 	}
 	r, w := io.Pipe()
@@ -49,19 +49,19 @@ func (b *hubBed) open(ctx context.Context, lastID string) (*int, io.ReadCloser, 
 	return new(200), r, nil
 }
 
-func (b *hubBed) subscribe() *Subscriber[int] {
+func (b *hubFixture) subscribe() *Subscriber[int] {
 	defer synctest.Wait()
 	return b.hubs.Subscribe("key", 1<<10, b.open)
 }
 
-func (b *hubBed) publish(text string) {
+func (b *hubFixture) publish(text string) {
 	synctest.Wait()
 	io.WriteString(b.stream, text)
 	synctest.Wait()
 }
 
 // want checks what a subscriber gets within d, and whether its stream ends.
-func (b *hubBed) want(s *Subscriber[int], d time.Duration, text string, ends bool) {
+func (b *hubFixture) want(s *Subscriber[int], d time.Duration, text string, ends bool) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), d)
 	defer cancel()
@@ -73,7 +73,7 @@ func (b *hubBed) want(s *Subscriber[int], d time.Duration, text string, ends boo
 }
 
 func TestHubReplays(t *testing.T) {
-	inHubBed(t, func(t *testing.T, b *hubBed) {
+	withHubFixture(t, func(t *testing.T, b *hubFixture) {
 		first := b.subscribe()
 		b.publish(byteOrderMark + "id: 1\n\nid:2\r\n\r\nid: 2\n\ndata: hal")
 		fresh, back := b.subscribe(), b.subscribe()
@@ -83,10 +83,10 @@ func TestHubReplays(t *testing.T) {
 		b.publish("f\n\n")
 		b.want(first, time.Second, "id: 1\n\nid:2\r\n\r\nid: 2\n\ndata: half\n\n", false)
 		b.want(back, time.Second, "id:2\r\n\r\nid: 2\n\ndata: half\n\n", false)
-		b.want(fresh, heartbeat+time.Second, "data: half\n\n:\n", false)
+		b.want(fresh, heartbeatInterval+time.Second, "data: half\n\n:\n", false)
 		b.publish("retry: 70\ndata: " + strings.Repeat("x", 1<<10) + "\n\n")
-		if back.Resume("1") || len(b.asked) != 1 {
-			t.Errorf("an event beyond the replay size is kept, or the origin was asked again: %q", b.asked)
+		if back.Resume("1") || len(b.lastIDs) != 1 {
+			t.Errorf("an event beyond the replay size is kept, or the origin was asked again: %q", b.lastIDs)
 		}
 		b.want(b.subscribe(), time.Second, "retry: 70\n\n", false)
 	})
@@ -94,7 +94,7 @@ func TestHubReplays(t *testing.T) {
 
 func TestHubReconnects(t *testing.T) {
 	for failure, tries := range map[error]int{io.ErrUnexpectedEOF: reconnectsMax, ErrNotShareable: 1} {
-		inHubBed(t, func(t *testing.T, b *hubBed) {
+		withHubFixture(t, func(t *testing.T, b *hubFixture) {
 			s := b.subscribe()
 			b.publish("id: 1\n\nid: 2\ndata: cut")
 			b.stream.CloseWithError(io.ErrUnexpectedEOF)
@@ -103,29 +103,29 @@ func TestHubReconnects(t *testing.T) {
 			b.failure = failure
 			b.stream.Close()
 			b.want(s, time.Minute, "id: 2\n\n", true)
-			if want := append([]string{"", "1"}, slices.Repeat([]string{"2"}, tries)...); !slices.Equal(b.asked, want) {
-				t.Errorf("asked with %q, want %q", b.asked, want)
+			if want := append([]string{"", "1"}, slices.Repeat([]string{"2"}, tries)...); !slices.Equal(b.lastIDs, want) {
+				t.Errorf("asked with %q, want %q", b.lastIDs, want)
 			}
 		})
 	}
 }
 
 func TestHubEndsAfterItsLastSubscriber(t *testing.T) {
-	inHubBed(t, func(t *testing.T, b *hubBed) {
+	withHubFixture(t, func(t *testing.T, b *hubFixture) {
 		for range 3 {
 			b.subscribe().Close()
 			time.Sleep(hubLinger - time.Second)
 		}
 		open := b.stats.Streams.Load()
 		time.Sleep(2 * time.Second)
-		if open != 1 || b.stats.Streams.Load() != 0 || len(b.asked) != 1 {
-			t.Errorf("%d streams, then %d; %d requests", open, b.stats.Streams.Load(), len(b.asked))
+		if open != 1 || b.stats.Streams.Load() != 0 || len(b.lastIDs) != 1 {
+			t.Errorf("%d streams, then %d; %d requests", open, b.stats.Streams.Load(), len(b.lastIDs))
 		}
 	})
 }
 
 func TestHubLimits(t *testing.T) {
-	inHubBed(t, func(t *testing.T, b *hubBed) {
+	withHubFixture(t, func(t *testing.T, b *hubFixture) {
 		slow, fast := b.subscribe(), b.subscribe()
 		burst := strings.Repeat("data: "+strings.Repeat("x", eventBytesMax/2)+"\n\n", 3)
 		for range 3 {

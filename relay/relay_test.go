@@ -48,7 +48,7 @@ func TestDrainStopsAtTheNextBoundary(t *testing.T) {
 		"frames": {func() scanner { return new(frameScanner) }, []string{
 			"\x89\x00", "\x01\x02hi", "\x80\x7e\x01\x00" + strings.Repeat("\x88", 256), "\x82\x7f\x00\x00\x00\x00\x00\x00\x00\x03abc", "\x81\x81maskx", "\x8a\x00"}},
 		"events": {func() scanner { return new(eventScanner) }, []string{
-			"data: a\n\n", ": ping\n", "id: 1\r\n: note\r\ndata: b\r\n\n", "data\r\r", "data: " + strings.Repeat("x", lineKept) + "\n\n"}},
+			"data: a\n\n", ": ping\n", "id: 1\r\n: note\r\ndata: b\r\n\n", "data\r\r", "data: " + strings.Repeat("x", lineBytesMax) + "\n\n"}},
 		"grpc": {func() scanner { return new(messageScanner) }, []string{
 			"\x00\x00\x00\x00\x00", "\x01\x00\x00\x01\x00" + strings.Repeat("\x00", 256), "\x00\x00\x00\x00\x01x"}},
 	} {
@@ -113,7 +113,7 @@ type halfClosed struct{ bytes.Buffer }
 func (*halfClosed) Read([]byte) (int, error) { return 0, io.EOF }
 func (*halfClosed) Close() error             { return nil }
 
-func TestHalfClosedSocketEndsOnlyInSilence(t *testing.T) {
+func TestHalfClosedSocketEndsOnlyWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, origin := net.Pipe()
 		go func() {
@@ -130,7 +130,7 @@ func TestHalfClosedSocketEndsOnlyInSilence(t *testing.T) {
 	})
 }
 
-func TestDrainedSocketEndsWithoutAnAnswer(t *testing.T) {
+func TestDrainedSocketEndsWithoutCloseReply(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, client := net.Pipe()
 		origin, _ := net.Pipe()

@@ -28,7 +28,7 @@ func CopySocket(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
 			if !frames.closed {
 				_, _ = io.WriteString(toClient, goingAway) // a failure ends the socket
 			}
-			time.AfterFunc(socketLinger, toClient.cut)
+			time.AfterFunc(socketLinger, toClient.closeBoth)
 		}}
 		return w.copyFrom(drain, origin)
 	})
@@ -37,7 +37,7 @@ func CopySocket(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
 // CopyTunnel is CopySocket for an unknown protocol: when drain ends, it closes both sides.
 func CopyTunnel(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
 	copyBothWays(ctx, client, origin, func(toClient *direction) error {
-		defer context.AfterFunc(drain, toClient.cut)()
+		defer context.AfterFunc(drain, toClient.closeBoth)()
 		return Copy(toClient, origin)
 	})
 }
@@ -47,7 +47,7 @@ func copyBothWays(ctx context.Context, client, origin io.ReadWriteCloser, downst
 	closeBoth := sync.OnceFunc(func() { _, _ = client.Close(), origin.Close() })
 	defer closeBoth()
 	defer context.AfterFunc(ctx, closeBoth)()
-	toClient, toOrigin := &direction{to: client, cut: closeBoth}, &direction{to: origin, cut: closeBoth}
+	toClient, toOrigin := &direction{to: client, closeBoth: closeBoth}, &direction{to: origin, closeBoth: closeBoth}
 	var upstream sync.WaitGroup
 	upstream.Go(func() {
 		_ = Copy(toOrigin, client) // after a failure, too, the origin may have more to say
@@ -64,11 +64,11 @@ func copyBothWays(ctx context.Context, client, origin io.ReadWriteCloser, downst
 
 // direction is the writing end of one direction of a socket.
 type direction struct {
-	to       io.Writer
-	cut      func() // ends the socket
-	failed   bool
-	activity atomic.Uint64 // counts beginnings and ends of writes: odd during one
-	ended    atomic.Bool
+	to        io.Writer
+	closeBoth func() // ends the socket
+	failed    bool
+	activity  atomic.Uint64 // counts beginnings and ends of writes: odd during one
+	ended     atomic.Bool
 }
 
 func (d *direction) Write(p []byte) (int, error) {
@@ -94,7 +94,7 @@ func (d *direction) linger() {
 	before := d.activity.Load()
 	time.AfterFunc(socketLinger, func() {
 		if before%2 == 0 && d.activity.Load() == before {
-			d.cut()
+			d.closeBoth()
 		} else {
 			d.linger()
 		}
@@ -103,22 +103,22 @@ func (d *direction) linger() {
 
 // frameScanner finds the ends of WebSocket frames (RFC 6455 5.2).
 type frameScanner struct {
-	header [14]byte
-	have   int    // bytes of header
-	left   uint64 // bytes of payload
-	closed bool   // a Close frame has passed
+	header    [14]byte
+	headerLen int    // bytes of header
+	remaining uint64 // bytes of payload
+	closed    bool   // a Close frame has passed
 }
 
-func (s *frameScanner) atBoundary() bool { return s.have == 0 && s.left == 0 }
+func (s *frameScanner) atBoundary() bool { return s.headerLen == 0 && s.remaining == 0 }
 
 func (s *frameScanner) scan(p []byte) int {
-	if s.left > 0 {
-		n := min(s.left, uint64(len(p)))
-		s.left -= n
+	if s.remaining > 0 {
+		n := min(s.remaining, uint64(len(p)))
+		s.remaining -= n
 		return int(n)
 	}
-	s.header[s.have] = p[0]
-	s.have++
+	s.header[s.headerLen] = p[0]
+	s.headerLen++
 	need, length := 2, uint64(s.header[1]&0x7f)
 	switch length {
 	case 126:
@@ -129,8 +129,8 @@ func (s *frameScanner) scan(p []byte) int {
 	if s.header[1]&0x80 != 0 {
 		need += 4 // masking key
 	}
-	if s.have == need {
-		*s = frameScanner{left: length, closed: s.closed || s.header[0]&0x0f == 8}
+	if s.headerLen == need {
+		*s = frameScanner{remaining: length, closed: s.closed || s.header[0]&0x0f == 8}
 	}
 	return 1
 }

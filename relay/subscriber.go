@@ -12,7 +12,7 @@ import (
 
 // heartbeat is the silence after which a subscriber is sent a comment, so that proxies and
 // NATs on the way keep the connection.
-const heartbeat = 15 * time.Second
+const heartbeatInterval = 15 * time.Second
 
 // Subscriber is a position in a shared stream. It belongs to one goroutine.
 type Subscriber[H any] struct {
@@ -38,7 +38,7 @@ func (s *Subscriber[H]) Header() *H {
 
 // Resume moves to just after the event with an ID, and reports whether that is kept.
 func (s *Subscriber[H]) Resume(id string) bool {
-	next, ok := s.hub.after(id)
+	next, ok := s.hub.positionAfter(id)
 	if ok {
 		s.next = next
 	}
@@ -54,10 +54,10 @@ func (s *Subscriber[H]) Send(ctx, drain context.Context, to io.Writer) (err erro
 	if retry > 0 && s.next > 0 { // origins send it once, at the start
 		_, err = fmt.Fprintf(to, "retry: %d\n\n", retry.Milliseconds())
 	}
-	silence := time.NewTimer(heartbeat)
+	silence := time.NewTimer(heartbeatInterval)
 	defer silence.Stop()
 	for err == nil && drain.Err() == nil {
-		text, n, wait := s.hub.from(s.next)
+		text, n, wait := s.hub.eventsFrom(s.next)
 		if n > 0 {
 			s.next += n
 			_, err = to.Write(text)
@@ -66,7 +66,7 @@ func (s *Subscriber[H]) Send(ctx, drain context.Context, to io.Writer) (err erro
 		if wait == nil {
 			break
 		}
-		silence.Reset(heartbeat)
+		silence.Reset(heartbeatInterval)
 		select {
 		case <-wait:
 		case <-drain.Done():
@@ -86,16 +86,16 @@ var ErrCaughtUp = errors.New("relay: caught up with the shared stream")
 // follows an event with an ID, by which time the shared stream has that event too, resume is
 // called with the ID. Once it reports true, the write fails with ErrCaughtUp.
 func CatchUp(to io.Writer, resume func(id string) bool) io.Writer {
-	return &catchUp{to: to, resume: resume}
+	return &catchUpWriter{to: to, resume: resume}
 }
 
-type catchUp struct {
+type catchUpWriter struct {
 	to      io.Writer
 	resume  func(id string) bool
 	scanner eventScanner
 }
 
-func (c *catchUp) Write(p []byte) (int, error) {
+func (c *catchUpWriter) Write(p []byte) (int, error) {
 	if c.scanner.atBoundary() && c.scanner.id != "" && c.resume(c.scanner.id) {
 		return 0, ErrCaughtUp
 	}

@@ -6,18 +6,18 @@ import (
 	"testing"
 )
 
-func TestDriftNamesTheMinority(t *testing.T) {
+func TestDriftReportsTheMinority(t *testing.T) {
 	for versions, want := range map[string]string{ // digest/group of nodes a, b, ...
 		"X X X": "", "X X Y": "[c]", "Y X X X Z": "[a e]", "X Y": "[a b]", "X X Y Z": "[a b c d]",
 		"X / /": "", "X X Y/shield": "", "X Y/shield Z/shield Z/shield": "[b]",
 	} {
-		var answers []answer
+		var responses []response
 		for i, version := range strings.Fields(versions) {
 			digest, group, _ := strings.Cut(version, "/")
-			answers = append(answers, answer{Member: Member{Name: string(rune('a' + i))}, HostsVersion: HostsVersion{group, digest}})
+			responses = append(responses, response{Member: Member{Name: string(rune('a' + i))}, HostsVersion: HostsVersion{group, digest}})
 		}
 		got := ""
-		for _, p := range problemsOf(answers) {
+		for _, p := range problemsOf(responses) {
 			got += fmt.Sprint(p.Nodes)
 			equal(t, "digest shown", strings.ContainsAny(fmt.Sprint(p), "XYZ"), false)
 		}
@@ -25,7 +25,7 @@ func TestDriftNamesTheMinority(t *testing.T) {
 	}
 }
 
-func TestServerErrorsAreAProblem(t *testing.T) {
+func TestServerErrorsAreReportedAsProblems(t *testing.T) {
 	var h history
 	var total HostCounters
 	for i, step := range []struct {
@@ -60,7 +60,7 @@ func TestServerErrorsAreAProblem(t *testing.T) {
 	}
 }
 
-func TestReasonsNameStatusAndVary(t *testing.T) {
+func TestReasonsIncludeStatusAndVary(t *testing.T) {
 	n := &testNode{View: New(Config{})}
 	missing, variant := request(Uncacheable, "/logo.png"), request(Fetched, "/article")
 	missing.Status, variant.Outcome, variant.Fetch.Vary = 404, "vary-miss", "cookie"

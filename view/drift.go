@@ -14,9 +14,9 @@ type HostsVersion struct{ Group, Digest string }
 
 // driftProblems returns a warning for each group whose nodes have different hosts.
 // Unreachable nodes and releases that send no digest are not compared.
-func driftProblems(answers []answer) (all []Problem) {
+func driftProblems(responses []response) (all []Problem) {
 	groups := map[string]map[string][]string{} // node names by group and digest
-	for _, a := range answers {
+	for _, a := range responses {
 		if v := a.HostsVersion; v.Digest != "" {
 			if groups[v.Group] == nil {
 				groups[v.Group] = map[string][]string{}

@@ -20,7 +20,7 @@ import (
 const PurgesShown = 5
 
 // explainingMax bounds concurrent explanations on a node: each reads the disk.
-const explainingMax = 8
+const explanationsMax = 8
 
 // ExplainQuery describes a request.
 type ExplainQuery struct {
@@ -145,7 +145,7 @@ func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error
 	e := new(Explanation)
 	var purges []Purge
 	var note string
-	for _, a := range v.ask(ctx, v.cfg.Members(), &query{Explain: &q}) {
+	for _, a := range v.queryNodes(ctx, v.cfg.Members(), &query{Explain: &q}) {
 		n := a.Explanation
 		if a.Missing != "" {
 			n.Action, n.Why = "unknown", a.Missing
@@ -166,10 +166,10 @@ func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error
 	return e, nil
 }
 
-func (v *View) explainHere(q ExplainQuery) NodeExplanation {
+func (v *View) explainLocal(q ExplainQuery) NodeExplanation {
 	select {
-	case v.explaining <- struct{}{}:
-		defer func() { <-v.explaining }()
+	case v.explainSlots <- struct{}{}:
+		defer func() { <-v.explainSlots }()
 		return v.cfg.Explain(q)
 	default:
 		v.stats.Refused.Add(1)
@@ -179,19 +179,19 @@ func (v *View) explainHere(q ExplainQuery) NodeExplanation {
 
 // LastUncacheable says why the latest GET of a URL that went to an origin was not stored.
 // It returns "" if it was stored, or if none is remembered.
-func (c *recorder) LastUncacheable(host, target string) (why string) {
+func (c *recorder) LastUncacheable(host, target string) (reason string) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	var latest time.Time
 	for _, g := range []*ring{&c.others, &c.failures} {
 		for i := range g.slots {
 			if r := &g.slots[i]; r.Target == target && r.Host == host && r.Method == "GET" && r.Kind != Local && r.Start.After(latest) {
-				if latest, why = r.Start, ""; r.Kind == Uncacheable {
+				if latest, reason = r.Start, ""; r.Kind == Uncacheable {
 					d := r.diagnose()
-					why = d.withStatus(d.reason())
+					reason = d.withStatus(d.reason())
 				}
 			}
 		}
 	}
-	return why
+	return reason
 }

@@ -116,10 +116,10 @@ type Endpoint struct {
 
 // Overview queries all nodes and adds up their answers.
 func (v *View) Overview(ctx context.Context, q OverviewQuery) *Overview {
-	answers := v.ask(ctx, v.cfg.Members(), &query{Problems: true, Overview: &q})
-	o := &Overview{Time: time.Now().UTC().Truncate(time.Second), Problems: problemsOf(answers), Series: map[string][]uint64{}, ErrorSeries: map[string][]uint64{}, Top: map[string][]Row{}}
+	responses := v.queryNodes(ctx, v.cfg.Members(), &query{Problems: true, Overview: &q})
+	o := &Overview{Time: time.Now().UTC().Truncate(time.Second), Problems: problemsOf(responses), Series: map[string][]uint64{}, ErrorSeries: map[string][]uint64{}, Top: map[string][]Row{}}
 	var bytes, originBytes uint64
-	for _, a := range answers {
+	for _, a := range responses {
 		node := Node{Member: a.Member}
 		if t := a.Traffic; t != nil && a.State != nil {
 			node = a.node(q.ByNode)
@@ -131,7 +131,7 @@ func (v *View) Overview(ctx context.Context, q OverviewQuery) *Overview {
 		}
 		o.Nodes = append(o.Nodes, node)
 	}
-	all, failed := v.sumSeries(answers, o.Time)
+	all, failed := v.sumSeries(responses, o.Time)
 	for k, name := range kindNames {
 		o.Series[name] = all[k][:]
 		if sum(failed[k][:]) > 0 {
@@ -152,7 +152,7 @@ func (v *View) Overview(ctx context.Context, q OverviewQuery) *Overview {
 	return o
 }
 
-func (a *answer) node(withEndpoints bool) Node {
+func (a *response) node(withEndpoints bool) Node {
 	t := a.Traffic
 	n := Node{Member: a.Member, Rate: t.Rate, ByteRate: t.ByteRate, HitRatio: t.Series.hitRatio(), CPU: t.CPU, State: a.State}
 	for i := 0; i < historySeconds; i += sparkSeconds {
@@ -164,7 +164,7 @@ func (a *answer) node(withEndpoints bool) Node {
 	return n
 }
 
-func (o *Overview) add(a *answer) {
+func (o *Overview) add(a *response) {
 	t := a.Traffic
 	o.Rate += t.Rate
 	o.ByteRate += t.ByteRate
@@ -186,10 +186,10 @@ type pastSeries struct {
 }
 
 // sumSeries aligns the nodes by their newest second, so their clocks need not agree.
-func (v *View) sumSeries(answers []answer, now time.Time) (all, failed *series) {
+func (v *View) sumSeries(responses []response, now time.Time) (all, failed *series) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for _, a := range answers {
+	for _, a := range responses {
 		if a.Traffic != nil {
 			v.lastSeen[a.Name] = pastSeries{&a.Traffic.Series, &a.Traffic.ErrorSeries, now}
 		}

@@ -60,10 +60,10 @@ func (all *parameters) find(name string, random uint64) *parameter {
 
 // mostVaried returns the name of the parameter with the most values, or "" if none has at least
 // that many. A name that recurs with many values is not itself a secret.
-func (all *parameters) mostVaried(least int) (name string) {
+func (all *parameters) mostVaried(minValues int) (name string) {
 	for i := range all {
-		if n := bits.OnesCount64(all[i].values); n >= least {
-			name, least = string(all[i].name[:all[i].length]), n+1
+		if n := bits.OnesCount64(all[i].values); n >= minValues {
+			name, minValues = string(all[i].name[:all[i].length]), n+1
 		}
 	}
 	return name

@@ -36,24 +36,24 @@ type Problem struct {
 
 // Problems returns what is wrong in the cluster, the worst first.
 func (v *View) Problems(ctx context.Context) []Problem {
-	return problemsOf(v.ask(ctx, v.cfg.Members(), &query{Problems: true}))
+	return problemsOf(v.queryNodes(ctx, v.cfg.Members(), &query{Problems: true}))
 }
 
-func problemsOf(answers []answer) []Problem {
+func problemsOf(responses []response) []Problem {
 	var all []Problem
-	for _, a := range answers {
+	for _, a := range responses {
 		for _, p := range a.Problems {
-			if len(answers) > 1 {
+			if len(responses) > 1 {
 				p.Nodes = []string{a.Name}
 			}
 			all = append(all, p)
 		}
 	}
-	all = MergeProblems(append(all, driftProblems(answers)...))
+	all = MergeProblems(append(all, driftProblems(responses)...))
 	for i := range all {
 		switch p := &all[i]; {
-		case len(p.Nodes) > 3 || len(p.Nodes) == len(answers):
-			p.Where = fmt.Sprintf("on %d of %d nodes", len(p.Nodes), len(answers))
+		case len(p.Nodes) > 3 || len(p.Nodes) == len(responses):
+			p.Where = fmt.Sprintf("on %d of %d nodes", len(p.Nodes), len(responses))
 		case len(p.Nodes) > 0:
 			p.Where = "on " + strings.Join(p.Nodes, ", ")
 		}

@@ -19,8 +19,8 @@ var protocol = cluster.Protocol{
 }
 
 const (
-	queryTimeout = 1500 * time.Millisecond
-	answeringMax = 64 // concurrent queries from all nodes
+	queryTimeout   = 1500 * time.Millisecond
+	peerQueriesMax = 64 // concurrent queries from all nodes
 )
 
 // query names the parts of an answer that are wanted.
@@ -32,7 +32,7 @@ type query struct {
 	DNS      bool           `json:",omitempty"`
 }
 
-type answer struct {
+type response struct {
 	Member `json:"-"` // who gave it, or why there is none
 
 	Problems     []Problem         `json:",omitempty"`
@@ -41,13 +41,13 @@ type answer struct {
 	State        *State            `json:",omitempty"`
 	Endpoints    []Endpoint        `json:",omitempty"`
 	Top          map[string][]Row  `json:",omitempty"`
-	Tail         tailAnswer        `json:",omitzero"`
+	Tail         tailResponse      `json:",omitzero"`
 	Explanation  NodeExplanation   `json:",omitzero"`
 	DNSAnswers   map[string]uint64 `json:",omitempty"`
 }
 
 // answer answers for this node.
-func (v *View) answer(q *query) (a answer) {
+func (v *View) respond(q *query) (a response) {
 	if q.Problems {
 		a.Problems = MergeProblems(slices.Concat(v.cfg.Problems(), v.history.errorProblems()))
 		a.HostsVersion = v.cfg.HostsVersion()
@@ -63,12 +63,12 @@ func (v *View) answer(q *query) (a answer) {
 		}
 	}
 	if q.Tail != nil {
-		if a.Tail = v.answerTail(q.Tail); a.Tail.Refused {
+		if a.Tail = v.serveTail(q.Tail); a.Tail.Refused {
 			v.stats.Refused.Add(1)
 		}
 	}
 	if q.Explain != nil {
-		a.Explanation = v.explainHere(*q.Explain)
+		a.Explanation = v.explainLocal(*q.Explain)
 	}
 	if q.DNS {
 		a.DNSAnswers = v.cfg.DNSAnswers()
@@ -77,32 +77,32 @@ func (v *View) answer(q *query) (a answer) {
 }
 
 // ask returns an answer for each member. Those that give none in time have Missing set.
-func (v *View) ask(ctx context.Context, members []Member, q *query) []answer {
+func (v *View) queryNodes(ctx context.Context, members []Member, q *query) []response {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	answers := make([]answer, len(members))
+	responses := make([]response, len(members))
 	var others []string
 	for _, m := range members {
 		if !m.Self && m.Missing == "" {
 			others = append(others, m.Name)
 		}
 	}
-	remote := make(chan []cluster.Result[answer], 1)
-	go func() { remote <- cluster.CallAll[answer](ctx, v.client, others, cluster.Request{Body: q}) }()
+	remote := make(chan []cluster.Result[response], 1)
+	go func() { remote <- cluster.CallAll[response](ctx, v.client, others, cluster.Request{Body: q}) }()
 	if i := slices.IndexFunc(members, func(m Member) bool { return m.Self }); i >= 0 {
-		answers[i] = v.answer(q)
+		responses[i] = v.respond(q)
 	}
 	results := <-remote
 	for i, m := range members {
 		if k := slices.Index(others, m.Name); k >= 0 {
-			if answers[i] = results[k].Value; results[k].Err != nil {
+			if responses[i] = results[k].Value; results[k].Err != nil {
 				v.stats.Unanswered.Add(1)
 				m.Missing = "no answer"
 			}
 		}
-		answers[i].Member = m
+		responses[i].Member = m
 	}
-	return answers
+	return responses
 }
 
 // Serve responds to the queries of other nodes until ctx ends.
@@ -112,8 +112,8 @@ func (v *View) Serve(ctx context.Context, network cluster.Network, log *slog.Log
 
 func (v *View) serveQuery(w http.ResponseWriter, r *http.Request) {
 	select {
-	case v.answering <- struct{}{}:
-		defer func() { <-v.answering }()
+	case v.querySlots <- struct{}{}:
+		defer func() { <-v.querySlots }()
 	default:
 		v.stats.Refused.Add(1)
 		http.Error(w, "concurrency limit reached", http.StatusServiceUnavailable)
@@ -124,5 +124,5 @@ func (v *View) serveQuery(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	_ = json.NewEncoder(w).Encode(v.answer(&q)) // the other node counts a failure
+	_ = json.NewEncoder(w).Encode(v.respond(&q)) // the other node counts a failure
 }

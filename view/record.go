@@ -10,8 +10,8 @@ import (
 
 const (
 	// Requests a second that go into the top lists one by one. Of more, a sample is taken.
-	hitsSampled   = 64
-	othersSampled = 1024
+	hitSamplesPerSecond   = 64
+	otherSamplesPerSecond = 1024
 
 	// The latest requests that are kept. Failures have their own ring so that they last.
 	hitsKept     = 256
@@ -63,7 +63,7 @@ type recorder struct {
 }
 
 func (c *recorder) init() {
-	c.hitSampler.budget, c.otherSampler.budget = hitsSampled, othersSampled
+	c.hitSampler.budget, c.otherSampler.budget = hitSamplesPerSecond, otherSamplesPerSecond
 	c.hits, c.others, c.failures = newRing(hitsKept), newRing(othersKept), newRing(failuresKept)
 	c.watches.Store(new([]*watch))
 	c.top.init()
@@ -97,7 +97,7 @@ func (c *recorder) Record(s *Summary, complete func() Request) {
 
 func (c *recorder) keep(complete func() Request, weight uint32, watches []*watch, wanted uint64) {
 	r := complete()
-	if (r.Kind == Fetched || r.Kind == Uncacheable) && r.askedOrigin() {
+	if (r.Kind == Fetched || r.Kind == Uncacheable) && r.fetchedFromOrigin() {
 		c.originBytes.Add(uint64(r.Bytes))
 	}
 	c.lock.Lock()

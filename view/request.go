@@ -62,7 +62,7 @@ const errorLabel = "error"
 func (r *Request) failed() bool { return r.Status >= 500 || r.Fetch.Error != "" }
 
 // askedOrigin says whether the request cost an origin a fetch.
-func (r *Request) askedOrigin() bool {
+func (r *Request) fetchedFromOrigin() bool {
 	return r.Fetch.Background || r.Fetch.Origin != "" && r.Fetch.SharedWith == "" && !r.Fetch.Last().PeerHit
 }
 
@@ -244,12 +244,12 @@ func newRing(size int) ring {
 func (g *ring) add(from *Request) {
 	i := g.added % len(g.slots)
 	g.added++
-	r, room := &g.slots[i], g.text[i][:]
+	r, buf := &g.slots[i], g.text[i][:]
 	*r = *from
 	r.Key = nil // it would keep a replaced configuration in memory
-	keep := func(s *string, most int) {
-		n := copyCut(room[:min(most, len(room))], *s)
-		*s, room = unsafe.String(unsafe.SliceData(room), n), room[n:]
+	keep := func(s *string, limit int) {
+		n := copyTruncated(buf[:min(limit, len(buf))], *s)
+		*s, buf = unsafe.String(unsafe.SliceData(buf), n), buf[n:]
 	}
 	keep(&r.ID, 128)
 	keep(&r.TraceID, 32)
@@ -262,7 +262,7 @@ func (g *ring) add(from *Request) {
 }
 
 // copyCut is copy that ends in an ellipsis where s does not fit.
-func copyCut(to []byte, s string) int {
+func copyTruncated(to []byte, s string) int {
 	const ellipsis = "…"
 	n := copy(to, s)
 	if n < len(s) && n >= len(ellipsis) {

@@ -75,11 +75,11 @@ func ParseFilter(get func(name string) string) (f Filter, err error) {
 func (f *Filter) matches(s *Summary) bool {
 	return s.Took >= f.Slower && (f.Kinds == 0 || f.Kinds&(1<<s.Kind) != 0) &&
 		(f.StatusTo == 0 || f.StatusFrom <= s.Status && s.Status <= f.StatusTo) &&
-		(f.ID == "" || f.ID == s.ID) && strings.HasPrefix(s.Target, f.Path) && isHost(f.Host, s.Route, s.Host)
+		(f.ID == "" || f.ID == s.ID) && strings.HasPrefix(s.Target, f.Path) && matchesHost(f.Host, s.Route, s.Host)
 }
 
 // isHost says whether wanted is empty, the configured name, or the host with or without its port.
-func isHost(wanted, route, host string) bool {
+func matchesHost(wanted, route, host string) bool {
 	if n := len(wanted); len(host) > n && host[n] == ':' {
 		host = host[:n]
 	}
@@ -130,7 +130,7 @@ type tailQuery struct {
 	Watch  uint64 // id
 }
 
-type tailAnswer struct {
+type tailResponse struct {
 	Entries []Entry
 	// Matched counts all requests since the watch began, sent or not; 0 if it is new. So
 	// the tail also knows what it lost with an answer that did not arrive.
@@ -138,7 +138,7 @@ type tailAnswer struct {
 	Refused bool
 }
 
-func (c *recorder) answerTail(q *tailQuery) (a tailAnswer) {
+func (c *recorder) serveTail(q *tailQuery) (a tailResponse) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	watches := *c.watches.Load()
@@ -195,7 +195,7 @@ func (t *Tail) members() []Member {
 // Poll returns the next batch. Call it about once a second.
 func (t *Tail) Poll(ctx context.Context) Batch {
 	b := Batch{Requests: []Entry{}, Missing: map[string]string{}}
-	for _, a := range t.view.ask(ctx, t.members(), &query{Tail: &t.query}) {
+	for _, a := range t.view.queryNodes(ctx, t.members(), &query{Tail: &t.query}) {
 		if a.Tail.Refused {
 			a.Missing = "too many viewers"
 		}

@@ -96,12 +96,12 @@ func (t *topLists) add(r *Request, weight float64) {
 	if r.Bytes > 0 {
 		t.count(byBytes, r, path, weight*float64(r.Bytes))
 	}
-	if r.askedOrigin() {
+	if r.fetchedFromOrigin() {
 		t.addFetch(r, path, query, weight)
 	}
 	if r.Client.IsValid() {
-		var room [64]byte
-		address := r.Client.AppendTo(room[:0])
+		var buf [64]byte
+		address := r.Client.AppendTo(buf[:0])
 		t.count(byClients, r, unsafe.String(&address[0], len(address)), weight)
 	}
 	if r.Agent != "" {
@@ -140,8 +140,8 @@ func (t *topLists) count(list int, r *Request, text string, weight float64) *top
 	s := &l.slots[i]
 	if !found {
 		l.hash[i] = hash
-		*s = topSlot{index: i, route: r.Route, lifetime: -1, hostEnd: copyCut(l.keys[i][:keyBytesMax/2], r.Host)}
-		s.keyEnd = s.hostEnd + copyCut(l.keys[i][s.hostEnd:], text)
+		*s = topSlot{index: i, route: r.Route, lifetime: -1, hostEnd: copyTruncated(l.keys[i][:keyBytesMax/2], r.Host)}
+		s.keyEnd = s.hostEnd + copyTruncated(l.keys[i][s.hostEnd:], text)
 	}
 	l.rank[i] += weight
 	s.count, s.secure = s.count+weight, r.Scheme == "https"
@@ -203,7 +203,7 @@ func (c *recorder) topRowsOf(list int, host string) []Row {
 	l := &c.top.lists[list]
 	var used []int
 	for i := range l.rank {
-		if s := &l.slots[i]; l.rank[i] > 0 && isHost(host, s.route, unsafe.String(&l.keys[i][0], s.hostEnd)) {
+		if s := &l.slots[i]; l.rank[i] > 0 && matchesHost(host, s.route, unsafe.String(&l.keys[i][0], s.hostEnd)) {
 			used = append(used, i)
 		}
 	}
@@ -225,7 +225,7 @@ func (t *topLists) row(list, i int) Row {
 	case list > byErrors:
 		return Row{Key: Printable(key[s.hostEnd:]), PerMinute: s.count}
 	}
-	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timed), Why: Printable(s.withStatus(t.why(s)))}
+	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timed), Why: Printable(s.withStatus(t.explainFetches(s)))}
 	if s.secure {
 		row.Scheme = "https"
 	}
@@ -238,7 +238,7 @@ func (t *topLists) row(list, i int) Row {
 }
 
 // why names what to change so that the path is fetched less.
-func (t *topLists) why(s *topSlot) string {
+func (t *topLists) explainFetches(s *topSlot) string {
 	const manyQueries, shortLifetime = 16, 120
 	switch queries := bits.OnesCount64(s.queries); {
 	case s.lifetime > 0 && s.cause == "uri-miss" && queries >= manyQueries:

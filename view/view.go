@@ -73,11 +73,11 @@ type Stats struct {
 
 // View records this node's traffic and answers for the cluster. It is safe for concurrent use.
 type View struct {
-	cfg        Config
-	stats      Stats
-	client     *cluster.Client
-	answering  chan struct{} // slots for queries of other nodes
-	explaining chan struct{} // slots for explanations
+	cfg          Config
+	stats        Stats
+	client       *cluster.Client
+	querySlots   chan struct{} // slots for queries of other nodes
+	explainSlots chan struct{} // slots for explanations
 
 	recorder
 	history history
@@ -88,7 +88,7 @@ type View struct {
 
 // New returns a View. It starts nothing.
 func New(cfg Config) *View {
-	v := &View{cfg: cfg, answering: make(chan struct{}, answeringMax), explaining: make(chan struct{}, explainingMax), lastSeen: map[string]pastSeries{}}
+	v := &View{cfg: cfg, querySlots: make(chan struct{}, peerQueriesMax), explainSlots: make(chan struct{}, explanationsMax), lastSeen: map[string]pastSeries{}}
 	v.client = cluster.NewClient(cfg.Dial, protocol)
 	v.recorder.init()
 	return v

@@ -88,10 +88,10 @@ func (n *testNode) serve(times int, r Request) {
 	}
 }
 
-func equal[T any](t *testing.T, what string, got, want T) {
+func equal[T any](t *testing.T, label string, got, want T) {
 	t.Helper()
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("%s: got %+v, want %+v", what, got, want)
+		t.Errorf("%s: got %+v, want %+v", label, got, want)
 	}
 }
 
@@ -234,7 +234,7 @@ func TestFilters(t *testing.T) {
 	}
 }
 
-func TestClientTextIsCopiedCutAndEscaped(t *testing.T) {
+func TestClientTextIsCopiedTruncatedAndEscaped(t *testing.T) {
 	n := &testNode{View: New(Config{})}
 	buffer := []byte("/\x1b\xff\u202eä" + strings.Repeat("x", 8<<10))
 	text := unsafe.String(&buffer[0], len(buffer))
@@ -242,7 +242,7 @@ func TestClientTextIsCopiedCutAndEscaped(t *testing.T) {
 	r.Host, r.ID, r.Method, r.Agent, r.Referrer = text, text, text, text, text
 	n.serve(1, r)
 	clear(buffer)
-	for _, got := range []string{n.answerTail(&tailQuery{Recent: 1}).Entries[0].Target, n.topRowsOf(byFetches, "")[0].Key, n.topRowsOf(byAgents, "")[0].Key} {
+	for _, got := range []string{n.serveTail(&tailQuery{Recent: 1}).Entries[0].Target, n.topRowsOf(byFetches, "")[0].Key, n.topRowsOf(byAgents, "")[0].Key} {
 		if !strings.HasPrefix(got, "/%1B%FF%E2%80%AEäx") || !strings.HasSuffix(got, "x…") || len(got) > 512 {
 			t.Errorf("got %q", got)
 		}
