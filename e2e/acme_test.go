@@ -22,7 +22,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-const proofsFile = `node: {name}
+const dnsChallengeConfig = `node: {name}
 data: "{data}"
 server:
   http: ["{http}"]
@@ -39,13 +39,13 @@ dns:
 `
 
 // texts are the TXT records that a responder has for a name.
-func texts(t *testing.T, at, name string) (all []string) {
+func queryTXT(t *testing.T, server, name string) (all []string) {
 	t.Helper()
 	m := new(dns.Msg)
 	m.SetQuestion(name, dns.TypeTXT)
-	answer, err := dns.Exchange(m, at)
+	answer, err := dns.Exchange(m, server)
 	if err != nil {
-		t.Logf("%s: %v", at, err)
+		t.Logf("%s: %v", server, err)
 		return nil
 	}
 	for _, rr := range answer.Answer {
@@ -58,22 +58,22 @@ func texts(t *testing.T, at, name string) (all []string) {
 // both proven by the TXT record of one name, without a third party: the authority
 // asks the responder of the first alone. Records of operators reach all responders
 // as well, stay over a restart, and go.
-func TestProofsByOurDNS(t *testing.T) {
+func TestACMEChallengesThroughOwnDNS(t *testing.T) {
 	full(t)
-	listen, answers := free(t, "127.0.0.1", "127.0.0.1"), free(t, "127.0.0.1", "127.0.0.1")
-	ca := startCA(t, answers[0], address(t), address(t), longLifetime)
+	listen, addrs := freeAddresses(t, "127.0.0.1", "127.0.0.1"), freeAddresses(t, "127.0.0.1", "127.0.0.1")
+	ca := startCA(t, addrs[0], freeAddress(t), freeAddress(t), longLifetime)
 	directory, root := ca.directory, ca.root
 	var nodes []*node
 	for i := range 2 {
 		n := newNode(t)
-		text := strings.NewReplacer("{name}", string(rune('a'+i)), "{listen}", listen[i], "{seed}", listen[0], "{dns}", answers[i], "{ca}", directory, "{root}", root).Replace(proofsFile)
+		text := strings.NewReplacer("{name}", string(rune('a'+i)), "{listen}", listen[i], "{seed}", listen[0], "{dns}", addrs[i], "{ca}", directory, "{root}", root).Replace(dnsChallengeConfig)
 		file := filepath.Join(n.data, "edge.yaml")
-		writeFile(t, file, n.fill(text))
+		writeFile(t, file, n.expand(text))
 		n.args = []string{"serve", "--config", file}
 		n.start(t)
 		nodes = append(nodes, n)
 	}
-	shown := func(n *node, name string) []string {
+	certNames := func(n *node, name string) []string {
 		conn, err := tls.Dial("tcp", n.https, &tls.Config{ServerName: name, InsecureSkipVerify: true})
 		if err != nil {
 			return nil
@@ -83,20 +83,20 @@ func TestProofsByOurDNS(t *testing.T) {
 	}
 	for i, n := range nodes {
 		within(t, 4*patience, "certificates of both names", func() bool {
-			return slices.Contains(shown(n, "any.cdn.example"), "*.cdn.example") && slices.Contains(shown(n, "cdn.example"), "cdn.example")
+			return slices.Contains(certNames(n, "any.cdn.example"), "*.cdn.example") && slices.Contains(certNames(n, "cdn.example"), "cdn.example")
 		})
-		if shown(n, "a.b.cdn.example") != nil {
+		if certNames(n, "a.b.cdn.example") != nil {
 			t.Errorf("node %d shows a certificate for what is below the wildcard's names", i)
 		}
 	}
 	const challenge, own = "_acme-challenge.cdn.example.", "_own.cdn.example."
-	eventually(t, "proofs are taken away again", func() bool { return len(texts(t, answers[0], challenge))+len(texts(t, answers[1], challenge)) == 0 })
+	eventually(t, "proofs are taken away again", func() bool { return len(queryTXT(t, addrs[0], challenge))+len(queryTXT(t, addrs[1], challenge)) == 0 })
 
 	edge(t, "dns", "txt", "put", own, "one", "two", "--data", nodes[1].data)
 	want := []string{"one", "two"}
 	everywhere := func(want []string) func() bool {
 		return func() bool {
-			return slices.Equal(texts(t, answers[0], own), want) && slices.Equal(texts(t, answers[1], own), want)
+			return slices.Equal(queryTXT(t, addrs[0], own), want) && slices.Equal(queryTXT(t, addrs[1], own), want)
 		}
 	}
 	eventually(t, "all responders have the records", everywhere(want))
@@ -114,7 +114,7 @@ func TestProofsByOurDNS(t *testing.T) {
 }
 
 // selfSigned writes a certificate of loopback and its key.
-func selfSigned(t *testing.T, dir string) (cert, key string) {
+func writeSelfSigned(t *testing.T, dir string) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

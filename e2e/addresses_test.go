@@ -41,11 +41,11 @@ hosts:
 `
 
 // onNetwork starts an edge and its origin on a machine.
-func onNetwork(t *testing.T, m *machine, config string) *node {
+func startOnMachine(t *testing.T, m *machine, config string) *node {
 	t.Helper()
 	n := newNode(t)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(config))
+	writeFile(t, file, n.expand(config))
 	m.start(t, filepath.Join(bin, "origin"), "--listen", "10.0.0.1:9000")
 	n.process = m.start(t, n.program, "serve", "--config", file)
 	eventually(t, "edge is ready", func() bool {
@@ -98,7 +98,7 @@ func TestAddressRules(t *testing.T) {
 	good.address(t, "2001:db8:7::2/32")   // of the same /64
 	good.address(t, "2001:db8:7:1::1/32") // of another, and the same /48
 	good.address(t, "2001:db8:8::1/32")   // of another /48
-	onNetwork(t, server, addressConfig)
+	startOnMachine(t, server, addressConfig)
 	const v4, v6, v6tls = "http://10.0.0.1/", "http://[2001:db8::1]/", "https://[2001:db8::1]/"
 	for _, test := range []struct {
 		from      *machine
@@ -147,7 +147,7 @@ func TestAddressRules(t *testing.T) {
 
 // TestConnectionBoundsByAddress: connections are counted by the address that they
 // come from, and by its network.
-func TestConnectionBoundsByAddress(t *testing.T) {
+func TestConnectionLimitsByAddress(t *testing.T) {
 	lan := newLAN(t)
 	server := lan.machine(t, "10.0.0.1/8", "2001:db8::1/32")
 	client := lan.machine(t, "10.7.0.1/8")
@@ -158,7 +158,7 @@ func TestConnectionBoundsByAddress(t *testing.T) {
 			addresses = append(addresses, address)
 		}
 	}
-	onNetwork(t, server, addressConfig)
+	startOnMachine(t, server, addressConfig)
 	open := map[string]int{}
 	for range 5 {
 		for _, address := range addresses {
@@ -166,10 +166,10 @@ func TestConnectionBoundsByAddress(t *testing.T) {
 			if strings.Contains(address, ":") {
 				to = "[2001:db8::1]:80"
 			}
-			if c := client.held(t, to, address); c != nil {
+			if c := client.openKeepAlive(t, to, address); c != nil {
 				defer c.Close()
 				open[address]++
-				open[network24(address)]++
+				open[networkOf(address)]++
 			}
 		}
 	}
@@ -185,7 +185,7 @@ func TestConnectionBoundsByAddress(t *testing.T) {
 			to = "[2001:db8::1]:80"
 		}
 		for range 6 {
-			if c := client.held(t, to, address); c != nil {
+			if c := client.openKeepAlive(t, to, address); c != nil {
 				defer c.Close()
 				open[address]++
 			}
@@ -196,7 +196,7 @@ func TestConnectionBoundsByAddress(t *testing.T) {
 	}
 }
 
-func network24(address string) string {
+func networkOf(address string) string {
 	if i := strings.LastIndex(address, "."); i >= 0 {
 		return address[:i] + ".0"
 	}
@@ -204,7 +204,7 @@ func network24(address string) string {
 }
 
 // held returns a connection on which a request was answered, nil where it was refused.
-func (m *machine) held(t *testing.T, to, from string) net.Conn {
+func (m *machine) openKeepAlive(t *testing.T, to, from string) net.Conn {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -224,12 +224,12 @@ func (m *machine) held(t *testing.T, to, from string) net.Conn {
 
 // TestProxyByAddress: a trusted proxy says whose a connection is; whoever else says
 // so is turned away, loudly.
-func TestProxyByAddress(t *testing.T) {
+func TestProxyProtocolTrustByAddress(t *testing.T) {
 	lan := newLAN(t)
 	server := lan.machine(t, "10.0.0.1/8", "2001:db8::1/32")
 	proxy, other := lan.machine(t, "10.9.0.1/8"), lan.machine(t, "10.9.0.2/8")
-	n := onNetwork(t, server, addressConfig)
-	say := func(m *machine, header string) string {
+	n := startOnMachine(t, server, addressConfig)
+	send := func(m *machine, header string) string {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		c, err := m.dial(ctx, "tcp", "10.0.0.1:80")
@@ -249,13 +249,13 @@ func TestProxyByAddress(t *testing.T) {
 		"PROXY TCP4 10.6.6.6 10.0.0.1 4000 80\r\n":         "HTTP/1.1 403",
 		"": "",
 	} {
-		if got := say(proxy, header); got != want {
+		if got := send(proxy, header); got != want {
 			t.Errorf("the proxy says %q: %q, want %q", header, got, want)
 		}
 	}
 	// Once a second the log says so.
 	eventually(t, "the log says that it was refused", func() bool {
-		if got := say(other, "PROXY TCP4 10.7.0.9 10.0.0.1 4000 80\r\n"); got == "HTTP/1.1 200" {
+		if got := send(other, "PROXY TCP4 10.7.0.9 10.0.0.1 4000 80\r\n"); got == "HTTP/1.1 200" {
 			t.Fatalf("another says who it is and is believed: %q", got)
 		}
 		return strings.Contains(n.output.String(), "10.9.0.2:")

@@ -123,7 +123,7 @@ func TestApplicationBehindAShield(t *testing.T) {
 		}
 		return req
 	}
-	get := func(node int, target, cookie string) answer {
+	get := func(node int, target, cookie string) fullResponse {
 		return must((&client{Client: c.client}).try(request(node, target, cookie)))
 	}
 	pins := map[string]string{}
@@ -137,23 +137,23 @@ func TestApplicationBehindAShield(t *testing.T) {
 			return len(a.body) == 1 && pins["0"] != "" && pins["1"] != ""
 		})
 	}
-	check := func(node int, target, at string) {
-		a, cookie := get(node, target, pins[at]), ""
-		if at == "new" {
-			at, cookie = a.body, pins[a.body]
+	check := func(node int, target, endpoint string) {
+		a, cookie := get(node, target, pins[endpoint]), ""
+		if endpoint == "new" {
+			endpoint, cookie = a.body, pins[a.body]
 		}
-		if a.StatusCode != 200 || a.body != at || cookieOf(a.Response) != cookie {
-			t.Errorf("%s: endpoint %q, %v; want %q and the cookie %q", target, a.body, a.Header, at, cookie)
+		if a.StatusCode != 200 || a.body != endpoint || cookieOf(a.Response) != cookie {
+			t.Errorf("%s: endpoint %q, %v; want %q and the cookie %q", target, a.body, a.Header, endpoint, cookie)
 		}
 	}
 	var all sync.WaitGroup
 	for i := range 27 {
-		at := []string{"new", "0", "1"}[i/3%3]
-		all.Go(func() { check(i, "/"+rand.Text(), at) })
-		all.Go(func() { check(i, "/private?slow", at) })
+		endpoint := []string{"new", "0", "1"}[i/3%3]
+		all.Go(func() { check(i, "/"+rand.Text(), endpoint) })
+		all.Go(func() { check(i, "/private?slow", endpoint) })
 		all.Go(func() {
 			for range 2 {
-				if a := get(i, "/public?slow", pins[at]); len(a.body) != 1 || cookieOf(a.Response) != "" {
+				if a := get(i, "/public?slow", pins[endpoint]); len(a.body) != 1 || cookieOf(a.Response) != "" {
 					t.Errorf("a shared response: %q, %v", a.body, a.Header)
 				}
 			}
@@ -178,7 +178,7 @@ func TestSocketIOPolling(t *testing.T) {
 	full(t)
 	dir, a, b := npmProject(t, "socketio"), loopbackPort(t), loopbackPort(t)
 	for _, port := range []string{a, b} {
-		startCommand(t, "node %s %s", filepath.Join(dir, "server.js"), port).says(t, "listening")
+		startCommand(t, "node %s %s", filepath.Join(dir, "server.js"), port).awaitOutput(t, "listening")
 	}
 	settings := fmt.Sprintf("endpoints: [{address: '127.0.0.1:%s'}, {address: '127.0.0.1:%s'}], affinity: {cookie: edge_chat}", a, b)
 	n := longLivedConfig{origin: settings}.start(t, "http://chat.test")

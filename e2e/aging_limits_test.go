@@ -37,12 +37,12 @@ func (c *agingCluster) usage(n *clusterNode) processUsage {
 
 // check compares the nodes with their limits. young is the usage of node 0 near its start.
 func (c *agingCluster) check(young processUsage) {
-	c.settle()
+	c.purgeAllAndSweep()
 	// Idle connections come and go, some series appear with their first event, and the index of
 	// the purge log has an entry for each receipt.
 	slack := processUsage{"heap bytes": 2<<20 + 512*len(c.purges), "goroutines": 30, "open files": 15}
 	for _, n := range c.nodes {
-		c.await(n, func() (excess []string) {
+		c.awaitNoExcess(n, func() (excess []string) {
 			old := c.usage(n)
 			for name, value := range old {
 				if value > young[name]+cmp.Or(slack[name], 8) {
@@ -55,7 +55,7 @@ func (c *agingCluster) check(young processUsage) {
 		for name := range slack {
 			c.t.Logf("%s: %s: %d, and %d when young", n.name, name, old[name], young[name])
 		}
-		c.await(n, func() []string { return c.unsweptReceipts(n) })
+		c.awaitNoExcess(n, func() []string { return c.unsweptReceipts(n) })
 	}
 	for _, n := range c.nodes {
 		c.stop(n)
@@ -64,12 +64,12 @@ func (c *agingCluster) check(young processUsage) {
 		if replayed := metricSum(c.t, n.node, "edge_purge_replayed_total"); replayed > 0 {
 			c.t.Errorf("%s replayed %v swept purges", n.name, replayed)
 		}
-		c.await(n, func() []string { return c.excessFiles(n) })
+		c.awaitNoExcess(n, func() []string { return c.excessFiles(n) })
 	}
 }
 
 // await gives background work time to remove the excess.
-func (c *agingCluster) await(n *clusterNode, excess func() []string) {
+func (c *agingCluster) awaitNoExcess(n *clusterNode, excess func() []string) {
 	c.t.Helper()
 	for end := time.Now().Add(patience); ; <-time.After(500 * time.Millisecond) {
 		found := excess()
@@ -125,11 +125,11 @@ type fileLimit struct {
 
 func (c *agingCluster) fileLimits() []fileLimit {
 	const kiB, miB = 1 << 10, 1 << 20
-	everJoined, state := len(c.nodes)+c.done["replace"], 4*kiB+40*min(c.done["publish"], 1000) // a state remembers its changes
+	everJoined, state := len(c.nodes)+c.stepCounts["replace"], 4*kiB+40*min(c.stepCounts["publish"], 1000) // a state remembers its changes
 	return []fileLimit{
 		{`edge\.lock|restart\.sock|admin\.addr|admin\.token|warm|cluster/boot`, 6, 200},
 		{`hostkeys\.json|invalidations|cluster/facts`, 3, 2 * kiB},
-		{`audit\.log(\.1)?`, 2, min(32*miB, 64*kiB+3*kiB*(len(c.purges)+c.done["publish"]+c.done["reload"]))},
+		{`audit\.log(\.1)?`, 2, min(32*miB, 64*kiB+3*kiB*(len(c.purges)+c.stepCounts["publish"]+c.stepCounts["reload"]))},
 		{`cluster/peers\.json`, 1, 400 * min(everJoined, 256)}, // departed nodes are kept for three days
 		{`cache/[a-z]+`, 3, 4 * kiB},
 		{`cache/.*\.seg`, 2, 16 * miB}, // the cache is empty

@@ -45,11 +45,11 @@ type agingCluster struct {
 	nodes  []*clusterNode
 
 	serial      int            // makes names and contents unique
-	done        map[string]int // steps, by name
+	stepCounts  map[string]int // steps, by name
 	largePurges int            // still to make
 	purgeBytes  int            // of all requests
 	purges      []string       // IDs
-	home        string         // the published index.html
+	indexHTML   string         // the published index.html
 }
 
 func startAging(t *testing.T, seed uint64) *agingCluster {
@@ -58,7 +58,7 @@ func startAging(t *testing.T, seed uint64) *agingCluster {
 	}
 	t.Log("seed", seed)
 	c := &agingCluster{
-		t: t, rng: rand.New(rand.NewPCG(seed, 0)), origin: countingOrigin(t).url, done: map[string]int{},
+		t: t, rng: rand.New(rand.NewPCG(seed, 0)), origin: countingOrigin(t).url, stepCounts: map[string]int{},
 		client: &http.Client{Timeout: 2 * patience, Transport: &http.Transport{DisableKeepAlives: true}},
 	}
 	for range 3 {
@@ -68,7 +68,7 @@ func startAging(t *testing.T, seed uint64) *agingCluster {
 		c.configure(n)
 		c.start(n)
 	}
-	c.settle()
+	c.purgeAllAndSweep()
 	return c
 }
 
@@ -82,25 +82,25 @@ func (c *agingCluster) age(more func(step int) bool) {
 		{"visit", 15, c.visit}, {"purge", 34, c.purge}, {"publish", 15, c.publish}, {"reload", 20, c.reload},
 		{"restart", 12, c.restart}, {"stop and start", 2, c.stopAndStart}, {"replace", 2, c.replace},
 	}
-	var deck []int
+	var weighted []int
 	for i, s := range steps {
 		for range s.weight {
-			deck = append(deck, i)
+			weighted = append(weighted, i)
 		}
 	}
 	take := func(i int) {
 		steps[i].take()
-		c.done[steps[i].name]++
+		c.stepCounts[steps[i].name]++
 	}
 	for i := range len(steps) { // so that the young nodes have used every feature
 		take(i)
 	}
-	c.settle()
+	c.purgeAllAndSweep()
 	young := c.usage(c.nodes[0])
 	for step := 0; more(step) && !c.t.Failed(); step++ {
-		take(deck[c.rng.IntN(len(deck))])
+		take(weighted[c.rng.IntN(len(weighted))])
 	}
-	c.t.Log(c.done)
+	c.t.Log(c.stepCounts)
 	c.check(young)
 }
 
@@ -109,7 +109,7 @@ func (c *agingCluster) unique() int { c.serial++; return c.serial }
 func (c *agingCluster) anyNode() *clusterNode { return c.nodes[c.rng.IntN(len(c.nodes))] }
 
 func (c *agingCluster) newNode() *clusterNode {
-	n := &clusterNode{node: newNode(c.t), name: fmt.Sprint("n", c.unique()), listen: address(c.t), client: c.client}
+	n := &clusterNode{node: newNode(c.t), name: fmt.Sprint("n", c.unique()), listen: freeAddress(c.t), client: c.client}
 	n.program = cmp.Or(os.Getenv("EDGE_BIN"), n.program)
 	n.args = []string{"serve", "--config", filepath.Join(c.t.TempDir(), "edge.yaml")}
 	return n
@@ -118,7 +118,7 @@ func (c *agingCluster) newNode() *clusterNode {
 // configure writes a node's file. Each has an origin and a host that no other had.
 func (c *agingCluster) configure(n *clusterNode) {
 	file := n.args[2]
-	writeFile(c.t, file+".new", n.fill(fmt.Sprintf(`node: %s
+	writeFile(c.t, file+".new", n.expand(fmt.Sprintf(`node: %s
 data: "{data}"
 server: {http: ["{http}"], https: [], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
@@ -166,7 +166,7 @@ func (c *agingCluster) visit() {
 			c.request(n, "GET", "app.example.com", c.page())
 		}
 		c.request(n, "POST", "app.example.com", c.page())
-		if c.home != "" && c.request(n, "GET", "www.example.com", "/") != c.home {
+		if c.indexHTML != "" && c.request(n, "GET", "www.example.com", "/") != c.indexHTML {
 			c.t.Errorf("%s serves an outdated version", n.name)
 		}
 	}
@@ -192,8 +192,8 @@ func (c *agingCluster) purgeThrough(n *clusterNode, body string) {
 }
 
 func (c *agingCluster) publish() {
-	c.home = fmt.Sprint("version ", c.unique())
-	files := []string{"index.html", c.home}
+	c.indexHTML = fmt.Sprint("version ", c.unique())
+	files := []string{"index.html", c.indexHTML}
 	for range agingFiles - 1 {
 		files = append(files, fmt.Sprint(c.unique(), ".js"), fmt.Sprint("script ", c.unique()))
 	}
@@ -246,7 +246,7 @@ func (c *agingCluster) awaitMembers() {
 }
 
 // settle empties the caches, and waits until all purges are swept.
-func (c *agingCluster) settle() {
+func (c *agingCluster) purgeAllAndSweep() {
 	c.awaitMembers()
 	c.purgeThrough(c.nodes[0], `{"all": true}`)
 	for _, n := range c.nodes {

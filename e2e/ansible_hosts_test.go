@@ -50,7 +50,7 @@ func newAnsibleFleet(t *testing.T, control *machine, nodes []*ansibleNode) *ansi
 	f := &ansibleFleet{control: control, dir: t.TempDir(), misdirected: map[string]bool{}}
 	f.command = strings.TrimSpace(readManual(t).take(t, "ansible.md", "ansible-playbook"))
 	f.client = &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: f.control.dial, DisableKeepAlives: true}}
-	ran(t, "sh", "-ec", `ln -s "$(realpath ..)" "$0/edge"; ssh-keygen -q -t ed25519 -N "" -f "$0/key"`, f.dir)
+	mustRun(t, "sh", "-ec", `ln -s "$(realpath ..)" "$0/edge"; ssh-keygen -q -t ed25519 -N "" -f "$0/key"`, f.dir)
 	// SSH control sockets need a short path. The connections end with the nodes.
 	sockets, err := os.MkdirTemp("", "ssh")
 	if err != nil {

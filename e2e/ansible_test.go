@@ -25,7 +25,7 @@ func TestAnsible(t *testing.T) {
 		[]*ansibleNode{{name: "fra-1", address: "10.0.0.5"}, {name: "fra-2", address: "10.0.0.6"}, {name: "iad-1", address: "10.0.1.6"}})
 	f.startOrigins(t)
 	for _, version := range []string{"v1.2.3", "v1.2.4"} {
-		ran(t, "sh", "-ec", `cp "$0"/* "$1"`, builtPackages(t, version), f.dir)
+		mustRun(t, "sh", "-ec", `cp "$0"/* "$1"`, builtPackages(t, version), f.dir)
 	}
 	f.write(t, "inventory.yaml", yamlFromGuide(t, "ansible.md", "edge_package"))
 	f.write(t, "edge.yaml", yamlFromGuide(t, "ansible.md", "origins:"))
@@ -38,7 +38,7 @@ func TestAnsible(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"check fresh hosts", f.checkFresh}, {"install", f.install}, {"add a node", f.addNode}, {"second run", f.secondRun},
-		{"add a host name", f.addHostName}, {"invalid", f.invalid}, {"wrong origin", f.wrongOrigin},
+		{"add a host name", f.addHostName}, {"invalid", f.invalidConfig}, {"wrong origin", f.wrongOrigin},
 		{"interrupted", f.interrupted}, {"restart-only key", f.restartOnlyKey}, {"failed upgrade", f.failedUpgrade}, {"upgrade", f.upgrade},
 	} {
 		if !t.Run(step.name, step.run) {
@@ -51,7 +51,7 @@ func TestAnsible(t *testing.T) {
 // The decisions of the role's Python code, without machines.
 func TestAnsibleDecisions(t *testing.T) {
 	needPython(t, "ansible")
-	ran(t, debianPython, "-B", "-W", "error::SyntaxWarning", "testdata/ansible_test.py")
+	mustRun(t, debianPython, "-B", "-W", "error::SyntaxWarning", "testdata/ansible_test.py")
 }
 
 // wantUnchanged fails the test if any node has changed when it ends.
@@ -125,7 +125,7 @@ func (f *ansibleFleet) addHostName(t *testing.T) {
 }
 
 // One node that fails validation stops the change for all.
-func (f *ansibleFleet) invalid(t *testing.T) {
+func (f *ansibleFleet) invalidConfig(t *testing.T) {
 	f.wantUnchanged(t, nodeState)
 	f.edit(t, "inventory.yaml", "lat: 38.95", "lat: 138.95")
 	defer f.edit(t, "inventory.yaml", "lat: 138.95", "lat: 38.95")

@@ -14,7 +14,7 @@ import (
 // oddAnswers are what no origin should say, by name. head is what stands before the
 // fields that would have it stored; token is that of Proxy-Status, "" where the
 // header is fine and the body breaks off: then the client must see that.
-var oddAnswers = []struct{ name, head, rest, token string }{
+var invalidResponses = []struct{ name, head, rest, token string }{
 	{"lengths that differ", "HTTP/1.1 200 OK", "Content-Length: 3\r\nContent-Length: 4\r\n\r\nabcd", "http_protocol_error"},
 	{"a list of lengths", "HTTP/1.1 200 OK", "Content-Length: 3, 3\r\n\r\nabc", "http_protocol_error"},
 	{"a negative length", "HTTP/1.1 200 OK", "Content-Length: -3\r\n\r\nabc", "http_protocol_error"},
@@ -56,16 +56,16 @@ var oddAnswers = []struct{ name, head, rest, token string }{
 
 // oddOrigin answers /N with the N-th odd answer and leaves the connection open for
 // what may come next, which must not be a request.
-type oddOrigin struct {
-	address string
-	mu      sync.Mutex
-	asked   [64]int // by answer
-	again   int     // requests on a connection after an odd answer
+type brokenOrigin struct {
+	address  string
+	mu       sync.Mutex
+	requests [64]int // by answer
+	reused   int     // requests on a connection after an odd answer
 }
 
-func startOddOrigin(t *testing.T) *oddOrigin {
+func startBrokenOrigin(t *testing.T) *brokenOrigin {
 	t.Helper()
-	o := &oddOrigin{address: address(t)}
+	o := &brokenOrigin{address: freeAddress(t)}
 	listener, err := net.Listen("tcp", o.address)
 	if err != nil {
 		t.Fatal(err)
@@ -83,7 +83,7 @@ func startOddOrigin(t *testing.T) *oddOrigin {
 	return o
 }
 
-func (o *oddOrigin) serve(conn net.Conn) {
+func (o *brokenOrigin) serve(conn net.Conn) {
 	defer conn.Close()
 	r := bufio.NewReader(conn)
 	for n := 0; ; n++ {
@@ -94,12 +94,12 @@ func (o *oddOrigin) serve(conn net.Conn) {
 		var i int
 		fmt.Sscanf(request.URL.Path, "/%d", &i)
 		o.mu.Lock()
-		o.asked[i]++
+		o.requests[i]++
 		if n > 0 {
-			o.again++
+			o.reused++
 		}
 		o.mu.Unlock()
-		a := oddAnswers[i]
+		a := invalidResponses[i]
 		io.WriteString(conn, a.head+"\r\nCache-Control: public, max-age=3600\r\n"+a.rest)
 		if a.token == "" {
 			return // so that a part ends
@@ -110,8 +110,8 @@ func (o *oddOrigin) serve(conn net.Conn) {
 // What an origin says out of order is an answer to nobody: 502 that tells why, or a
 // body that breaks off visibly; nothing is stored, and the connection is not used
 // again.
-func TestOddAnswers(t *testing.T) {
-	o := startOddOrigin(t)
+func TestInvalidOriginResponses(t *testing.T) {
+	o := startBrokenOrigin(t)
 	n, _ := startConfigured(t, `data: {data}
 server: {http: ["{http}"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
@@ -120,7 +120,7 @@ hosts: [{names: ["*"], origin: odd}]
 `)
 	client := &http.Client{Transport: &http.Transport{DisableCompression: true}}
 	defer client.CloseIdleConnections()
-	for i, a := range oddAnswers {
+	for i, a := range invalidResponses {
 		for round := range 2 {
 			resp, err := client.Get(fmt.Sprintf("http://%s/%d", n.http, i))
 			if err != nil {
@@ -146,13 +146,13 @@ hosts: [{names: ["*"], origin: odd}]
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for i, a := range oddAnswers {
-		if o.asked[i] != 2 {
-			t.Errorf("%s: the origin was asked %d times for two requests", a.name, o.asked[i])
+	for i, a := range invalidResponses {
+		if o.requests[i] != 2 {
+			t.Errorf("%s: the origin was asked %d times for two requests", a.name, o.requests[i])
 		}
 	}
-	if o.again != 0 {
-		t.Errorf("%d requests came on connections on which odd things had been said", o.again)
+	if o.reused != 0 {
+		t.Errorf("%d requests came on connections on which odd things had been said", o.reused)
 	}
 	if stored := metricSum(t, n, `edge_cache_stored_total`); stored != 0 {
 		t.Errorf("%v responses are stored", stored)

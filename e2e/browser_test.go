@@ -57,12 +57,12 @@ type browser struct {
 	ctx  context.Context
 	base string
 
-	mu   sync.Mutex
-	seen map[string]seen
+	mu        sync.Mutex
+	responses map[string]browserResponse
 }
 
 // seen is a response as the browser saw it.
-type seen struct {
+type browserResponse struct {
 	status                int64
 	protocol, cacheStatus string
 }
@@ -98,14 +98,14 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	host := net.JoinHostPort("edge.test", port)
 	options := []chromedp.ExecAllocatorOption{
 		chromedp.Flag("host-resolver-rules", "MAP edge.test 127.0.0.1"),
-		chromedp.Flag("ignore-certificate-errors-spki-list", pin(t, n)),
+		chromedp.Flag("ignore-certificate-errors-spki-list", publicKeyPin(t, n)),
 	}
 	if forceHTTP3 {
 		options = append(options, chromedp.Flag("origin-to-force-quic-on", host))
 	}
 	ctx := startChromium(t, 10*patience, options...)
 
-	b := &browser{ctx: ctx, base: "https://" + host, seen: map[string]seen{}}
+	b := &browser{ctx: ctx, base: "https://" + host, responses: map[string]browserResponse{}}
 	err = chromedp.Listen(ctx, func(event any) {
 		received, ok := event.(*network.EventResponseReceived)
 		if !ok {
@@ -115,7 +115,7 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 		if !ours || path == "/favicon.ico" { // asked for once in a browser's life
 			return
 		}
-		r := seen{status: received.Response.Status, protocol: received.Response.Protocol}
+		r := browserResponse{status: received.Response.Status, protocol: received.Response.Protocol}
 		for name, value := range received.Response.Headers {
 			if strings.EqualFold(name, "Cache-Status") {
 				r.cacheStatus, _ = value.(string)
@@ -125,8 +125,8 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 		defer b.mu.Unlock()
 		// The first counts: the page's own script fetches parts again to show
 		// how they were served.
-		if _, again := b.seen[path]; !again {
-			b.seen[path] = r
+		if _, again := b.responses[path]; !again {
+			b.responses[path] = r
 		}
 	})
 	if err != nil {
@@ -141,9 +141,9 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 
 // pin returns what the browser is to accept instead of a certificate that it
 // does not know: the SHA-256 of the node's public key.
-func pin(t *testing.T, n *node) string {
+func publicKeyPin(t *testing.T, n *node) string {
 	t.Helper()
-	conn, err := tls.Dial("tcp", n.https, trust(t, n))
+	conn, err := tls.Dial("tcp", n.https, clientTLSConfig(t, n))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,10 +154,10 @@ func pin(t *testing.T, n *node) string {
 
 // load loads the page and returns the responses that it took, by path. It
 // fails the test unless the page is there with all its images and fonts.
-func (b *browser) load(t *testing.T) map[string]seen {
+func (b *browser) load(t *testing.T) map[string]browserResponse {
 	t.Helper()
 	b.mu.Lock()
-	b.seen = map[string]seen{}
+	b.responses = map[string]browserResponse{}
 	b.mu.Unlock()
 	if err := chromedp.Do(b.ctx, chromedp.Navigate(b.base+"/")); err != nil {
 		t.Fatalf("browser: %v", err)
@@ -176,5 +176,5 @@ func (b *browser) load(t *testing.T) map[string]seen {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return maps.Clone(b.seen) // the page's script goes on asking
+	return maps.Clone(b.responses) // the page's script goes on asking
 }

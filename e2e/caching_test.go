@@ -20,25 +20,25 @@ import (
 
 // A step is a request and what its answer must be.
 type step struct {
-	method string   // GET where empty
-	fields []string // name, value, name, value
-	until  bool     // asked again until the answer is that
-	status int      // 200 where 0
+	method        string   // GET where empty
+	requestHeader []string // name, value, name, value
+	retry         bool     // asked again until the answer is that
+	status        int      // 200 where 0
 	// cache is the pattern of our member of Cache-Status; body that of the body without
 	// its content coding, any where empty.
-	cache, body string
+	cacheStatus, body string
 	// header has names and patterns in turn; an empty pattern: no such field.
-	header []string
-	early  string // Link of a 103 that came before
+	wantHeader []string
+	earlyLink  string // Link of a 103 that came before
 	// trailer is the value of X-Check after the body.
 	trailer string
 }
 
 // plain stands for the text that shrinks below.
-var plain = strings.Repeat("body { color: red }\n", 100)
+var compressibleCSS = strings.Repeat("body { color: red }\n", 100)
 
 const (
-	tagged  = `"v1"`
+	etagV1  = `"v1"`
 	cssType = "Content-Type:text/css"
 )
 
@@ -50,111 +50,111 @@ var cachingScenarios = []struct {
 	target string
 	steps  []step
 }{
-	{"hit", respond("body", "x", "header", "Cache-Control:max-age=60", "header", "Age:5"), []step{
-		{cache: miss, body: "x", header: []string{"Age", "^5$"}},
-		{cache: hit, body: "x", header: []string{"Age", `^\d+$`, "Via", `^1\.1 edge$`}},
+	{"hit", respondTarget("body", "x", "header", "Cache-Control:max-age=60", "header", "Age:5"), []step{
+		{cacheStatus: miss, body: "x", wantHeader: []string{"Age", "^5$"}},
+		{cacheStatus: hit, body: "x", wantHeader: []string{"Age", `^\d+$`, "Via", `^1\.1 edge$`}},
 	}},
-	{"head", respond("body", "hello", "header", "Cache-Control:max-age=60"), []step{
-		{method: "HEAD", cache: "edge; fwd=uri-miss", header: []string{"Content-Length", "^5$"}}, // passed, because of the query
-		{cache: miss},
-		{cache: `edge; (hit; ttl=\d+|fwd=uri-miss; ttl=\d+; stored; collapsed)`, body: "hello", header: []string{"X-Origin-Count", "^2$"}},
-		{method: "HEAD", cache: hit, header: []string{"Content-Length", "^5$"}},
+	{"head", respondTarget("body", "hello", "header", "Cache-Control:max-age=60"), []step{
+		{method: "HEAD", cacheStatus: "edge; fwd=uri-miss", wantHeader: []string{"Content-Length", "^5$"}}, // passed, because of the query
+		{cacheStatus: miss},
+		{cacheStatus: `edge; (hit; ttl=\d+|fwd=uri-miss; ttl=\d+; stored; collapsed)`, body: "hello", wantHeader: []string{"X-Origin-Count", "^2$"}},
+		{method: "HEAD", cacheStatus: hit, wantHeader: []string{"Content-Length", "^5$"}},
 	}},
-	{"conditions of clients", respond("body", "tagged", "etag", tagged, "header", "Cache-Control:max-age=60", "header", "Last-Modified:Mon, 01 Jan 2024 00:00:00 GMT"), []step{
-		{cache: miss, body: "tagged"},
-		{fields: []string{"If-None-Match", `"0", W/"v1"`}, status: 304, cache: hit, header: []string{"ETag", `^"v1"$`, "Content-Type", ""}},
-		{fields: []string{"If-None-Match", `"other"`}, cache: hit, body: "tagged"},
-		{fields: []string{"If-Modified-Since", "Mon, 01 Jan 2024 00:00:00 GMT"}, status: 304, cache: hit},
-		{fields: []string{"If-Modified-Since", "Sun, 31 Dec 2023 00:00:00 GMT"}, cache: hit, body: "tagged"},
-		{fields: []string{"If-Match", `"v1"`}, cache: hit, body: "tagged"},
-		{method: "HEAD", fields: []string{"If-None-Match", "*"}, status: 304, cache: hit},
+	{"conditions of clients", respondTarget("body", "tagged", "etag", etagV1, "header", "Cache-Control:max-age=60", "header", "Last-Modified:Mon, 01 Jan 2024 00:00:00 GMT"), []step{
+		{cacheStatus: miss, body: "tagged"},
+		{requestHeader: []string{"If-None-Match", `"0", W/"v1"`}, status: 304, cacheStatus: hit, wantHeader: []string{"ETag", `^"v1"$`, "Content-Type", ""}},
+		{requestHeader: []string{"If-None-Match", `"other"`}, cacheStatus: hit, body: "tagged"},
+		{requestHeader: []string{"If-Modified-Since", "Mon, 01 Jan 2024 00:00:00 GMT"}, status: 304, cacheStatus: hit},
+		{requestHeader: []string{"If-Modified-Since", "Sun, 31 Dec 2023 00:00:00 GMT"}, cacheStatus: hit, body: "tagged"},
+		{requestHeader: []string{"If-Match", `"v1"`}, cacheStatus: hit, body: "tagged"},
+		{method: "HEAD", requestHeader: []string{"If-None-Match", "*"}, status: 304, cacheStatus: hit},
 	}},
-	{"stale and validated", respond("body", "x", "etag", tagged, "header", "Cache-Control:max-age=0"), []step{
-		{cache: missMaybeStale, body: "x", header: []string{"X-Origin-Count", "^1$"}},
-		{cache: `edge; fwd=stale; fwd-status=304; ttl=-?\d+; stored`, body: "x", header: []string{"X-Origin-Count", "^2$"}},
-		{fields: []string{"If-None-Match", tagged}, status: 304, cache: `edge; fwd=stale; ttl=-?\d+; stored`},
+	{"stale and validated", respondTarget("body", "x", "etag", etagV1, "header", "Cache-Control:max-age=0"), []step{
+		{cacheStatus: missMaybeStale, body: "x", wantHeader: []string{"X-Origin-Count", "^1$"}},
+		{cacheStatus: `edge; fwd=stale; fwd-status=304; ttl=-?\d+; stored`, body: "x", wantHeader: []string{"X-Origin-Count", "^2$"}},
+		{requestHeader: []string{"If-None-Match", etagV1}, status: 304, cacheStatus: `edge; fwd=stale; ttl=-?\d+; stored`},
 	}},
-	{"goes stale", respond("body", "x", "etag", tagged, "header", "Cache-Control:max-age=60", "header", "Age:59"), []step{
-		{cache: missMaybeStale, body: "x"},
-		{until: true, cache: `edge; fwd=stale; fwd-status=304; ttl=-?\d+; stored`, body: "x"},
+	{"goes stale", respondTarget("body", "x", "etag", etagV1, "header", "Cache-Control:max-age=60", "header", "Age:59"), []step{
+		{cacheStatus: missMaybeStale, body: "x"},
+		{retry: true, cacheStatus: `edge; fwd=stale; fwd-status=304; ttl=-?\d+; stored`, body: "x"},
 	}},
-	{"stale-while-revalidate", respond("body", "x", "header", "Cache-Control:max-age=0, stale-while-revalidate=600"), []step{
-		{cache: missMaybeStale, header: []string{"X-Origin-Count", "^1$"}},
-		{cache: `edge; hit; ttl=-?\d+`, header: []string{"X-Origin-Count", "^1$"}},
-		{until: true, cache: `edge; hit; ttl=-?\d+`, header: []string{"X-Origin-Count", "^([2-9]|\\d\\d+)$"}},
+	{"stale-while-revalidate", respondTarget("body", "x", "header", "Cache-Control:max-age=0, stale-while-revalidate=600"), []step{
+		{cacheStatus: missMaybeStale, wantHeader: []string{"X-Origin-Count", "^1$"}},
+		{cacheStatus: `edge; hit; ttl=-?\d+`, wantHeader: []string{"X-Origin-Count", "^1$"}},
+		{retry: true, cacheStatus: `edge; hit; ttl=-?\d+`, wantHeader: []string{"X-Origin-Count", "^([2-9]|\\d\\d+)$"}},
 	}},
-	{"stale-if-error", respond("body", "x", "fail", "2", "header", "Cache-Control:max-age=0, stale-if-error=600"), []step{
-		{cache: missMaybeStale, body: "x"},
-		{cache: `edge; fwd=stale; fwd-status=503; ttl=-?\d+; detail=stale-if-error`, body: "x", header: []string{"X-Origin-Count", "^1$"}},
-		{cache: `edge; fwd=stale; ttl=-?\d+; stored`, body: "x", header: []string{"X-Origin-Count", "^3$"}},
+	{"stale-if-error", respondTarget("body", "x", "fail", "2", "header", "Cache-Control:max-age=0, stale-if-error=600"), []step{
+		{cacheStatus: missMaybeStale, body: "x"},
+		{cacheStatus: `edge; fwd=stale; fwd-status=503; ttl=-?\d+; detail=stale-if-error`, body: "x", wantHeader: []string{"X-Origin-Count", "^1$"}},
+		{cacheStatus: `edge; fwd=stale; ttl=-?\d+; stored`, body: "x", wantHeader: []string{"X-Origin-Count", "^3$"}},
 	}},
-	{"vary", respond("echo", "Accept-Language", "header", "Cache-Control:max-age=60", "header", "Vary:Accept-Language"), []step{
-		{fields: []string{"Accept-Language", "de"}, cache: miss, body: "Accept-Language: de\n"},
-		{fields: []string{"Accept-Language", "fr"}, cache: `edge; fwd=vary-miss; ttl=\d+; stored`, body: "Accept-Language: fr\n"},
-		{fields: []string{"Accept-Language", "de"}, cache: hit, body: "Accept-Language: de\n"},
-		{fields: []string{"Accept-Language", "fr"}, cache: hit, body: "Accept-Language: fr\n"},
+	{"vary", respondTarget("echo", "Accept-Language", "header", "Cache-Control:max-age=60", "header", "Vary:Accept-Language"), []step{
+		{requestHeader: []string{"Accept-Language", "de"}, cacheStatus: miss, body: "Accept-Language: de\n"},
+		{requestHeader: []string{"Accept-Language", "fr"}, cacheStatus: `edge; fwd=vary-miss; ttl=\d+; stored`, body: "Accept-Language: fr\n"},
+		{requestHeader: []string{"Accept-Language", "de"}, cacheStatus: hit, body: "Accept-Language: de\n"},
+		{requestHeader: []string{"Accept-Language", "fr"}, cacheStatus: hit, body: "Accept-Language: fr\n"},
 	}},
-	{"ranges", respond("body", "0123456789", "etag", tagged, "header", "Cache-Control:max-age=60"), []step{
-		{cache: miss, body: "0123456789"},
-		{fields: []string{"Range", "bytes=2-4"}, status: 206, cache: hit, body: "234", header: []string{"Content-Range", "^bytes 2-4/10$"}},
-		{fields: []string{"Range", "bytes=-3"}, status: 206, cache: hit, body: "789"},
-		{fields: []string{"Range", "bytes=0-1,-2"}, status: 206, cache: hit, body: `bytes 0-1/10 01\nbytes 8-9/10 89\n`, header: []string{"Content-Type", "^multipart/byteranges; boundary="}},
-		{fields: []string{"Range", "bytes=10-"}, status: 416, cache: hit, header: []string{"Content-Range", `^bytes \*/10$`}},
-		{fields: []string{"Range", "bytes=1-1", "If-Range", tagged}, status: 206, cache: hit, body: "1"},
-		{fields: []string{"Range", "bytes=1-1", "If-Range", `"v0"`}, cache: hit, body: "0123456789"},
+	{"ranges", respondTarget("body", "0123456789", "etag", etagV1, "header", "Cache-Control:max-age=60"), []step{
+		{cacheStatus: miss, body: "0123456789"},
+		{requestHeader: []string{"Range", "bytes=2-4"}, status: 206, cacheStatus: hit, body: "234", wantHeader: []string{"Content-Range", "^bytes 2-4/10$"}},
+		{requestHeader: []string{"Range", "bytes=-3"}, status: 206, cacheStatus: hit, body: "789"},
+		{requestHeader: []string{"Range", "bytes=0-1,-2"}, status: 206, cacheStatus: hit, body: `bytes 0-1/10 01\nbytes 8-9/10 89\n`, wantHeader: []string{"Content-Type", "^multipart/byteranges; boundary="}},
+		{requestHeader: []string{"Range", "bytes=10-"}, status: 416, cacheStatus: hit, wantHeader: []string{"Content-Range", `^bytes \*/10$`}},
+		{requestHeader: []string{"Range", "bytes=1-1", "If-Range", etagV1}, status: 206, cacheStatus: hit, body: "1"},
+		{requestHeader: []string{"Range", "bytes=1-1", "If-Range", `"v0"`}, cacheStatus: hit, body: "0123456789"},
 	}},
-	{"range of a miss", respond("size", "10", "ranges", "1", "etag", tagged, "header", "Cache-Control:max-age=60"), []step{
-		{fields: []string{"Range", "bytes=-2"}, status: 206, cache: `edge; fwd=uri-miss; ttl=\d+; stored`, header: []string{"Content-Range", "^bytes 8-9/10$", "Content-Length", "^2$"}},
-		{fields: []string{"Range", "bytes=0-1"}, status: 206, cache: hit, header: []string{"Content-Range", "^bytes 0-1/10$"}},
-		{cache: hit, header: []string{"X-Origin-Count", "^1$", "Content-Length", "^10$"}},
+	{"range of a miss", respondTarget("size", "10", "ranges", "1", "etag", etagV1, "header", "Cache-Control:max-age=60"), []step{
+		{requestHeader: []string{"Range", "bytes=-2"}, status: 206, cacheStatus: `edge; fwd=uri-miss; ttl=\d+; stored`, wantHeader: []string{"Content-Range", "^bytes 8-9/10$", "Content-Length", "^2$"}},
+		{requestHeader: []string{"Range", "bytes=0-1"}, status: 206, cacheStatus: hit, wantHeader: []string{"Content-Range", "^bytes 0-1/10$"}},
+		{cacheStatus: hit, wantHeader: []string{"X-Origin-Count", "^1$", "Content-Length", "^10$"}},
 	}},
-	{"unsafe methods", respond("body", "x", "header", "Cache-Control:max-age=60"), []step{
-		{cache: miss, header: []string{"X-Origin-Count", "^1$"}},
-		{cache: hit},
-		{method: "POST", cache: "edge; fwd=method"},
-		{cache: miss, header: []string{"X-Origin-Count", "^3$"}},
-		{method: "DELETE", cache: "edge; fwd=method"},
-		{cache: miss},
+	{"unsafe methods", respondTarget("body", "x", "header", "Cache-Control:max-age=60"), []step{
+		{cacheStatus: miss, wantHeader: []string{"X-Origin-Count", "^1$"}},
+		{cacheStatus: hit},
+		{method: "POST", cacheStatus: "edge; fwd=method"},
+		{cacheStatus: miss, wantHeader: []string{"X-Origin-Count", "^3$"}},
+		{method: "DELETE", cacheStatus: "edge; fwd=method"},
+		{cacheStatus: miss},
 	}},
-	{"set-cookie", respond("body", "x", "header", "Cache-Control:max-age=60", "header", "Set-Cookie:a=b"), []step{
-		{cache: "edge; fwd=uri-miss; detail=set-cookie", header: []string{"Set-Cookie", "^a=b$"}},
-		{cache: "edge; fwd=uri-miss; detail=hit-for-miss", header: []string{"X-Origin-Count", "^2$"}},
+	{"set-cookie", respondTarget("body", "x", "header", "Cache-Control:max-age=60", "header", "Set-Cookie:a=b"), []step{
+		{cacheStatus: "edge; fwd=uri-miss; detail=set-cookie", wantHeader: []string{"Set-Cookie", "^a=b$"}},
+		{cacheStatus: "edge; fwd=uri-miss; detail=hit-for-miss", wantHeader: []string{"X-Origin-Count", "^2$"}},
 	}},
-	{"targeted", respond("body", "x", "header", "Cache-Control:no-store", "header", "CDN-Cache-Control:max-age=60"), []step{
-		{cache: miss},
-		{cache: hit, header: []string{"Cache-Control", "^no-store$", "CDN-Cache-Control", "^max-age=60$"}},
+	{"targeted", respondTarget("body", "x", "header", "Cache-Control:no-store", "header", "CDN-Cache-Control:max-age=60"), []step{
+		{cacheStatus: miss},
+		{cacheStatus: hit, wantHeader: []string{"Cache-Control", "^no-store$", "CDN-Cache-Control", "^max-age=60$"}},
 	}},
-	{"what the origin is told", respond("echo", "Via", "echo", "CDN-Loop", "echo", "X-Forwarded-Host", "echo", "Range", "header", "Cache-Control:max-age=60"), []step{
-		{fields: []string{"Via", "1.0 before", "CDN-Loop", "other", "X-Forwarded-Host", "evil.test"}, cache: miss,
+	{"what the origin is told", respondTarget("echo", "Via", "echo", "CDN-Loop", "echo", "X-Forwarded-Host", "echo", "Range", "header", "Cache-Control:max-age=60"), []step{
+		{requestHeader: []string{"Via", "1.0 before", "CDN-Loop", "other", "X-Forwarded-Host", "evil.test"}, cacheStatus: miss,
 			body: `Via: 1\.0 before, (1\.1|2|3) edge\nCDN-Loop: other, edge;id=[0-9a-f]+\nX-Forwarded-Host: 127\.0\.0\.1(:\d+)?\nRange: \n`},
 	}},
-	{"early hints", respond("body", "x", "early", "Link:</a.css>;rel=preload", "header", "Cache-Control:max-age=60"), []step{
-		{cache: miss, body: "x", early: "</a.css>;rel=preload", header: []string{"Link", ""}},
-		{cache: hit, body: "x"},
+	{"early hints", respondTarget("body", "x", "early", "Link:</a.css>;rel=preload", "header", "Cache-Control:max-age=60"), []step{
+		{cacheStatus: miss, body: "x", earlyLink: "</a.css>;rel=preload", wantHeader: []string{"Link", ""}},
+		{cacheStatus: hit, body: "x"},
 	}},
-	{"early hints that pass", respond("body", "x", "early", "Link:</a.css>;rel=preload", "header", "Cache-Control:no-store"), []step{
-		{cache: "edge; fwd=uri-miss; detail=no-store", early: "</a.css>;rel=preload"},
-		{cache: "edge; fwd=uri-miss; detail=hit-for-miss", early: "</a.css>;rel=preload"},
+	{"early hints that pass", respondTarget("body", "x", "early", "Link:</a.css>;rel=preload", "header", "Cache-Control:no-store"), []step{
+		{cacheStatus: "edge; fwd=uri-miss; detail=no-store", earlyLink: "</a.css>;rel=preload"},
+		{cacheStatus: "edge; fwd=uri-miss; detail=hit-for-miss", earlyLink: "</a.css>;rel=preload"},
 	}},
-	{"trailers", respond("body", "x", "trailer", "X-Check:42", "header", "Cache-Control:max-age=60"), []step{
-		{cache: miss, body: "x", trailer: "42"},
-		{cache: hit, body: "x", trailer: "42"},
+	{"trailers", respondTarget("body", "x", "trailer", "X-Check:42", "header", "Cache-Control:max-age=60"), []step{
+		{cacheStatus: miss, body: "x", trailer: "42"},
+		{cacheStatus: hit, body: "x", trailer: "42"},
 	}},
-	{"trailers that pass", respond("body", "x", "trailer", "X-Check:42", "header", "Cache-Control:no-store"), []step{
-		{cache: "edge; fwd=uri-miss; detail=no-store", body: "x", trailer: "42"},
+	{"trailers that pass", respondTarget("body", "x", "trailer", "X-Check:42", "header", "Cache-Control:no-store"), []step{
+		{cacheStatus: "edge; fwd=uri-miss; detail=no-store", body: "x", trailer: "42"},
 	}},
-	{"coded here", respond("body", plain, "etag", tagged, "header", "Cache-Control:max-age=60", "header", cssType), []step{
-		{fields: []string{"Accept-Encoding", "gzip, br, zstd"}, cache: miss, body: "CSS", header: []string{"Content-Encoding", "^br$", "Vary", "^Accept-Encoding$", "ETag", `^"v1-edge-br-stream"$`}},
-		{until: true, fields: []string{"Accept-Encoding", "gzip, br, zstd"}, cache: hit, body: "CSS", header: []string{"Content-Encoding", "^br$", "ETag", `^"v1-edge-br"$`, "Vary", "^Accept-Encoding$"}},
-		{until: true, fields: []string{"Accept-Encoding", "gzip, br;q=0.5, zstd;q=0.1"}, cache: hit, body: "CSS", header: []string{"Content-Encoding", "^gzip$"}},
-		{until: true, fields: []string{"Accept-Encoding", "zstd, *;q=0.1"}, cache: hit, body: "CSS", header: []string{"Content-Encoding", "^zstd$"}},
-		{fields: []string{"Accept-Encoding", "br;q=0, gzip;q=0"}, cache: hit, body: "CSS", header: []string{"Content-Encoding", "", "ETag", `^"v1"$`, "X-Origin-Count", "^1$"}},
-		{fields: []string{"Accept-Encoding", "br", "If-None-Match", `"v1-edge-br"`}, status: 304, cache: hit, header: []string{"ETag", `^"v1-edge-br"$`}},
+	{"coded here", respondTarget("body", compressibleCSS, "etag", etagV1, "header", "Cache-Control:max-age=60", "header", cssType), []step{
+		{requestHeader: []string{"Accept-Encoding", "gzip, br, zstd"}, cacheStatus: miss, body: "CSS", wantHeader: []string{"Content-Encoding", "^br$", "Vary", "^Accept-Encoding$", "ETag", `^"v1-edge-br-stream"$`}},
+		{retry: true, requestHeader: []string{"Accept-Encoding", "gzip, br, zstd"}, cacheStatus: hit, body: "CSS", wantHeader: []string{"Content-Encoding", "^br$", "ETag", `^"v1-edge-br"$`, "Vary", "^Accept-Encoding$"}},
+		{retry: true, requestHeader: []string{"Accept-Encoding", "gzip, br;q=0.5, zstd;q=0.1"}, cacheStatus: hit, body: "CSS", wantHeader: []string{"Content-Encoding", "^gzip$"}},
+		{retry: true, requestHeader: []string{"Accept-Encoding", "zstd, *;q=0.1"}, cacheStatus: hit, body: "CSS", wantHeader: []string{"Content-Encoding", "^zstd$"}},
+		{requestHeader: []string{"Accept-Encoding", "br;q=0, gzip;q=0"}, cacheStatus: hit, body: "CSS", wantHeader: []string{"Content-Encoding", "", "ETag", `^"v1"$`, "X-Origin-Count", "^1$"}},
+		{requestHeader: []string{"Accept-Encoding", "br", "If-None-Match", `"v1-edge-br"`}, status: 304, cacheStatus: hit, wantHeader: []string{"ETag", `^"v1-edge-br"$`}},
 	}},
-	{"decoded here", respond("body", plain, "gzip", "1", "etag", tagged, "header", "Cache-Control:max-age=60", "header", cssType), []step{
-		{fields: []string{"Accept-Encoding", "gzip"}, cache: miss, body: "CSS", header: []string{"Content-Encoding", "^gzip$", "ETag", `^"v1"$`}},
-		{fields: []string{"Accept-Encoding", "br"}, cache: hit, body: "CSS", header: []string{"Content-Encoding", "", "ETag", `^"v1-edge-identity"$`, "Vary", "^Accept-Encoding$"}},
-		{fields: []string{"Accept-Encoding", "gzip"}, cache: hit, body: "CSS", header: []string{"Content-Encoding", "^gzip$", "X-Origin-Count", "^1$"}},
+	{"decoded here", respondTarget("body", compressibleCSS, "gzip", "1", "etag", etagV1, "header", "Cache-Control:max-age=60", "header", cssType), []step{
+		{requestHeader: []string{"Accept-Encoding", "gzip"}, cacheStatus: miss, body: "CSS", wantHeader: []string{"Content-Encoding", "^gzip$", "ETag", `^"v1"$`}},
+		{requestHeader: []string{"Accept-Encoding", "br"}, cacheStatus: hit, body: "CSS", wantHeader: []string{"Content-Encoding", "", "ETag", `^"v1-edge-identity"$`, "Vary", "^Accept-Encoding$"}},
+		{requestHeader: []string{"Accept-Encoding", "gzip"}, cacheStatus: hit, body: "CSS", wantHeader: []string{"Content-Encoding", "^gzip$", "X-Origin-Count", "^1$"}},
 	}},
 }
 
@@ -168,7 +168,7 @@ func TestCaching(t *testing.T) {
 				target := scenario.target + "&for=" + protocol
 				for i, s := range scenario.steps {
 					problem := s.run(t, c, target)
-					if s.until && problem != "" {
+					if s.retry && problem != "" {
 						eventually(t, fmt.Sprintf("step %d", i+1), func() bool { problem = s.run(t, c, target); return problem == "" })
 					}
 					if problem != "" {
@@ -202,27 +202,27 @@ func (s *step) run(t *testing.T, c *client, target string) string {
 		upload = strings.NewReader("upload")
 	}
 	req := c.request(t, method, target, upload)
-	for i := 0; i < len(s.fields); i += 2 {
-		req.Header.Set(s.fields[i], s.fields[i+1])
+	for i := 0; i < len(s.requestHeader); i += 2 {
+		req.Header.Set(s.requestHeader[i], s.requestHeader[i+1])
 	}
 	a := c.do(t, req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
-	body, err := a.text()
+	body, err := a.decodedBody()
 	switch got := a.Header.Get("Cache-Status"); {
 	case err != nil:
 		return "body: " + err.Error()
 	case a.StatusCode != status:
 		return fmt.Sprintf("status %d, want %d", a.StatusCode, status)
-	case !matches(s.cache, got):
-		return fmt.Sprintf("Cache-Status %q, want %s", got, s.cache)
-	case s.body == "CSS" && body != plain, s.body != "" && s.body != "CSS" && !matches(s.body, body), (method == "HEAD" || status == 304) && body != "":
+	case !matches(s.cacheStatus, got):
+		return fmt.Sprintf("Cache-Status %q, want %s", got, s.cacheStatus)
+	case s.body == "CSS" && body != compressibleCSS, s.body != "" && s.body != "CSS" && !matches(s.body, body), (method == "HEAD" || status == 304) && body != "":
 		return fmt.Sprintf("body %.100q, want %.100q", body, s.body)
-	case early != s.early:
-		return fmt.Sprintf("early hints %q, want %q", early, s.early)
+	case early != s.earlyLink:
+		return fmt.Sprintf("early hints %q, want %q", early, s.earlyLink)
 	case a.Trailer.Get("X-Check") != s.trailer:
 		return fmt.Sprintf("trailers %v, want %q", a.Trailer, s.trailer)
 	}
-	for i := 0; i < len(s.header); i += 2 {
-		name, want := s.header[i], s.header[i+1]
+	for i := 0; i < len(s.wantHeader); i += 2 {
+		name, want := s.wantHeader[i], s.wantHeader[i+1]
 		got := strings.Join(a.Header.Values(name), ", ")
 		if want == "" && got != "" || want != "" && !regexp.MustCompile(want).MatchString(got) {
 			return fmt.Sprintf("%s %q, want %s", name, got, want)
@@ -237,7 +237,7 @@ func matches(pattern, text string) bool {
 
 // text returns the body without its content coding; of several ranges, each with its
 // Content-Range on a line.
-func (a answer) text() (string, error) {
+func (a fullResponse) decodedBody() (string, error) {
 	raw, err := io.Reader(strings.NewReader(a.body)), error(nil)
 	switch a.Header.Get("Content-Encoding") {
 	case "br":
@@ -274,7 +274,7 @@ func (a answer) text() (string, error) {
 }
 
 // An edge whose origin is itself says so instead of asking without end (RFC 8586).
-func TestLoopIsBroken(t *testing.T) {
+func TestLoopIsDetected(t *testing.T) {
 	n := newNode(t)
 	n.args = []string{"serve", "--origin", "http://" + n.http, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
 	n.start(t)

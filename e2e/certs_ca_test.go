@@ -40,7 +40,7 @@ type testCA struct {
 	directory, root, management string
 	client                      *http.Client
 	connections                 atomic.Int64 // open at the proxy
-	only                        atomic.Value // the one type of challenge that is offered
+	challengeType               atomic.Value // the one type of challenge that is offered
 	middleware                  atomic.Pointer[caMiddleware]
 }
 
@@ -56,9 +56,9 @@ func (ca *testCA) accounts() int          { return ca.logged("accounts in memory
 func (ca *testCA) replacements() int      { return ca.logged("is a replacement of") }
 
 // startCA validates with the given DNS server, at the ports of two addresses.
-func startCA(t *testing.T, resolver, plain, secure string, lifetime time.Duration) *testCA {
+func startCA(t *testing.T, resolver, httpAddr, httpsAddr string, lifetime time.Duration) *testCA {
 	t.Helper()
-	return startPebble(t, resolver, plain, secure, lifetime, false)
+	return startPebble(t, resolver, httpAddr, httpsAddr, lifetime, false)
 }
 
 var pebbleBuild sync.Mutex
@@ -77,7 +77,7 @@ func pebbleCommand(t *testing.T, resolver string, lifetime time.Duration, settin
 		}
 	}
 	dir := t.TempDir()
-	settings["certificate"], settings["privateKey"] = selfSigned(t, dir)
+	settings["certificate"], settings["privateKey"] = writeSelfSigned(t, dir)
 	settings["keyAlgorithm"], settings["retryAfter"] = "ecdsa", map[string]int{"authz": 1, "order": 1}
 	settings["profiles"] = map[string]any{"default": map[string]any{"description": "test", "validityPeriod": int(lifetime.Seconds())}}
 	file := filepath.Join(dir, "pebble.json")
@@ -85,14 +85,14 @@ func pebbleCommand(t *testing.T, resolver string, lifetime time.Duration, settin
 	return []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0", program, "-config", file, "-dnsserver", resolver, "-strict"}
 }
 
-func startPebble(t *testing.T, resolver, plain, secure string, lifetime time.Duration, requireBinding bool) *testCA {
+func startPebble(t *testing.T, resolver, httpAddr, httpsAddr string, lifetime time.Duration, requireBinding bool) *testCA {
 	t.Helper()
-	dir, listen := t.TempDir(), address(t)
-	ca := &testCA{management: address(t), root: filepath.Join(dir, "proxy.pem")}
+	dir, listen := t.TempDir(), freeAddress(t)
+	ca := &testCA{management: freeAddress(t), root: filepath.Join(dir, "proxy.pem")}
 	ca.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	ca.process = start(t, "env", pebbleCommand(t, resolver, lifetime, map[string]any{
 		"listenAddress": listen, "managementListenAddress": ca.management, "domainBlocklist": []string{blockedName},
-		"httpPort": netip.MustParseAddrPort(plain).Port(), "tlsPort": netip.MustParseAddrPort(secure).Port(),
+		"httpPort": netip.MustParseAddrPort(httpAddr).Port(), "tlsPort": netip.MustParseAddrPort(httpsAddr).Port(),
 		"externalAccountBindingRequired": requireBinding, "externalAccountMACKeys": map[string]string{bindingID: bindingKey},
 	})...)
 	eventually(t, "the CA listens", func() bool {
@@ -122,7 +122,7 @@ func startPebble(t *testing.T, resolver, plain, secure string, lifetime time.Dur
 }
 
 func (ca *testCA) filterChallenges(resp *http.Response) error {
-	only := ca.only.Load()
+	only := ca.challengeType.Load()
 	if only == nil || !strings.HasPrefix(resp.Request.URL.Path, "/authZ/") {
 		return nil
 	}
@@ -193,7 +193,7 @@ func startResolver(t *testing.T, edgeDNS string) string {
 
 // serveDNS returns the address of a new server on loopback.
 func serveDNS(t *testing.T, handler dns.HandlerFunc) string {
-	at := address(t)
+	at := freeAddress(t)
 	for _, server := range []*dns.Server{{Listener: must(net.Listen("tcp", at))}, {PacketConn: must(net.ListenPacket("udp", at))}} {
 		server.Handler = handler
 		go server.ActivateAndServe()

@@ -35,13 +35,13 @@ type certNode struct {
 }
 
 // at returns the node's address with the port of another.
-func (n *certNode) at(address string) string { return n.ip + address[strings.LastIndex(address, ":"):] }
+func (n *certNode) withPortOf(addr string) string { return n.ip + addr[strings.LastIndex(addr, ":"):] }
 
 // newCertFleet prepares nodes, but does not start them.
 func newCertFleet(t *testing.T, size int, lifetime time.Duration) *certFleet {
 	full(t)
 	t.Parallel() // these tests mostly wait
-	f := &certFleet{t: t, http: address(t), https: address(t), dns: address(t), cluster: address(t), hosts: []string{"*"}}
+	f := &certFleet{t: t, http: freeAddress(t), https: freeAddress(t), dns: freeAddress(t), cluster: freeAddress(t), hosts: []string{"*"}}
 	f.origin = fmt.Sprintf("directory: %q", t.TempDir())
 	f.resolver = startResolver(t, f.dns)
 	f.ca = startCA(t, f.resolver, f.http, f.https, lifetime)
@@ -54,15 +54,15 @@ func newCertFleet(t *testing.T, size int, lifetime time.Duration) *certFleet {
 func (f *certFleet) add() *certNode {
 	number := len(f.nodes) + 1
 	n := &certNode{node: newNode(f.t), name: fmt.Sprint("n", number), ip: fmt.Sprint("127.0.0.", number)}
-	n.http, n.https, n.advertise = n.at(f.http), n.at(f.https), n.at(f.cluster)
+	n.http, n.https, n.advertise = n.withPortOf(f.http), n.withPortOf(f.https), n.withPortOf(f.cluster)
 	n.acme = fmt.Sprintf("hosts: true, delegate: cdn.example, resolvers: [%q]", f.resolver)
 	n.args = []string{"serve", "--config", filepath.Join(f.t.TempDir(), "edge.yaml")}
 	f.nodes = append(f.nodes, n)
 	return n
 }
 
-func (f *certFleet) write(n *certNode) {
-	writeFile(f.t, n.args[2]+".new", n.fill(fmt.Sprintf(`node: %s
+func (f *certFleet) writeConfig(n *certNode) {
+	writeFile(f.t, n.args[2]+".new", n.expand(fmt.Sprintf(`node: %s
 data: "{data}"
 server:
   http: ["{http}"]
@@ -77,7 +77,7 @@ dns:
   response_limits: {off: true}
   leave: {cold: false}
   zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: first, sites: [n1]}, {name: all, answers: 8, answer_sites: 8}]}]
-`, n.name, f.ca.directory, f.ca.root, n.acme, n.tls, n.at(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.origin, must(json.Marshal(f.hosts)), f.policy, n.at(f.dns))))
+`, n.name, f.ca.directory, f.ca.root, n.acme, n.tls, n.withPortOf(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.origin, must(json.Marshal(f.hosts)), f.policy, n.withPortOf(f.dns))))
 	if err := os.Rename(n.args[2]+".new", n.args[2]); err != nil {
 		f.t.Fatal(err)
 	}
@@ -92,18 +92,18 @@ func (f *certFleet) start() *certFleet {
 		}
 	}
 	for _, n := range f.nodes {
-		eventually(f.t, "all nodes are in the DNS of "+n.name, func() bool { return len(f.inDNS(n)) == len(f.nodes) })
+		eventually(f.t, "all nodes are in the DNS of "+n.name, func() bool { return len(f.dnsAddresses(n)) == len(f.nodes) })
 	}
 	return f
 }
 
 func (f *certFleet) launch(n *certNode) {
-	f.write(n)
+	f.writeConfig(n)
 	n.process = start(f.t, n.program, n.args...)
 }
 
-func (f *certFleet) inDNS(server *certNode) (addresses []string) {
-	if answer, err := dns.Exchange(new(dns.Msg).SetQuestion("all.cdn.example.", dns.TypeA), server.at(f.dns)); err == nil {
+func (f *certFleet) dnsAddresses(server *certNode) (addresses []string) {
+	if answer, err := dns.Exchange(new(dns.Msg).SetQuestion("all.cdn.example.", dns.TypeA), server.withPortOf(f.dns)); err == nil {
 		for _, rr := range answer.Answer {
 			addresses = append(addresses, rr.(*dns.A).A.String())
 		}
@@ -115,7 +115,7 @@ func (f *certFleet) inDNS(server *certNode) (addresses []string) {
 func (f *certFleet) addHosts(nodes []*certNode, names ...string) {
 	f.hosts = append(f.hosts, names...)
 	for _, n := range nodes {
-		f.write(n)
+		f.writeConfig(n)
 	}
 }
 
@@ -136,7 +136,7 @@ func (n *certNode) serial(name string) string {
 
 // agree waits until the running nodes serve one certificate other than old. If there is an old
 // one, no handshake may fail meanwhile.
-func (f *certFleet) agree(limit time.Duration, name, old string) string {
+func (f *certFleet) awaitCertificate(limit time.Duration, name, old string) string {
 	f.t.Helper()
 	var serials []string
 	within(f.t, limit, "all nodes serve one new certificate for "+name, func() bool {
@@ -155,7 +155,7 @@ func (f *certFleet) agree(limit time.Duration, name, old string) string {
 }
 
 // orderer returns the node that obtained a name.
-func (f *certFleet) orderer(name string) *certNode {
+func (f *certFleet) awaitOrderer(name string) *certNode {
 	var i int
 	eventually(f.t, "a node logs the order", func() bool {
 		i = slices.IndexFunc(f.nodes, func(n *certNode) bool {
@@ -174,7 +174,7 @@ func (f *certFleet) list(n *certNode) (list certs.List) {
 }
 
 // failure waits until a name has failed.
-func (f *certFleet) failure(n *certNode) certs.Entry {
+func (f *certFleet) awaitFailure(n *certNode) certs.Entry {
 	f.t.Helper()
 	var all []certs.Entry
 	eventually(f.t, "a name fails", func() bool {
@@ -185,7 +185,7 @@ func (f *certFleet) failure(n *certNode) certs.Entry {
 }
 
 // fails runs a command that must exit with 1, and returns its output.
-func (f *certFleet) fails(n *certNode, args ...string) string {
+func (f *certFleet) runFailing(n *certNode, args ...string) string {
 	f.t.Helper()
 	stdout, stderr, code := run(f.t, n.program, append(args, "--data", n.data)...)
 	f.want(fmt.Sprint("exit code of ", args), code, 1)

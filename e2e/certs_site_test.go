@@ -28,7 +28,7 @@ func startSingle(t *testing.T, listeners, hosts string) (f *certFleet, n *certNo
 	f = newCertFleet(t, 1, longLifetime)
 	n = f.nodes[0]
 	write := func(tls string) {
-		writeFile(t, n.args[2], n.fill(fmt.Sprintf(`data: "{data}"
+		writeFile(t, n.args[2], n.expand(fmt.Sprintf(`data: "{data}"
 server: {%s, tls: {unknown: refuse, %s}}
 admin: {listen: "{admin}"}
 origins: {o: {directory: %q}}
@@ -44,7 +44,7 @@ hosts: [%s]
 }
 
 func TestCertsChallengesPrecedeRedirectsAndAccessChecks(t *testing.T) {
-	clientCA, _ := selfSigned(t, t.TempDir())
+	clientCA, _ := writeSelfSigned(t, t.TempDir())
 	var names, hosts []string
 	for i, policy := range []string{redirectToHTTPS, requirePassword, "access: {ask: {origin: o, path: /missing}}", "client_ca: " + clientCA} {
 		names = append(names, fmt.Sprintf("www%d.single.example", i))
@@ -53,7 +53,7 @@ func TestCertsChallengesPrecedeRedirectsAndAccessChecks(t *testing.T) {
 	for challenge, listeners := range map[string]string{"http-01": `http: ["{http}"], https: ["{https}"]`, "tls-alpn-01": `https: ["{https}"]`} {
 		t.Run(challenge, func(t *testing.T) {
 			f, n, reload := startSingle(t, listeners, strings.Join(hosts, ","))
-			f.ca.only.Store(challenge)
+			f.ca.challengeType.Store(challenge)
 			reload(strings.Join(names, ","))
 			eventually(t, "all names have a certificate", func() bool { return metric(t, n.node, "edge_tls_acme_obtained_total") == 4 })
 			f.want("orders", f.ca.orders(), 4)
@@ -68,7 +68,7 @@ func TestCertsRenewalFailsBecauseDNSMoved(t *testing.T) {
 	const name = "www.moving.example"
 	var pointsTo atomic.Value
 	pointsTo.Store("127.0.0.1")
-	f := &certFleet{t: t, http: address(t), https: address(t), dns: address(t), cluster: address(t), hosts: []string{name}}
+	f := &certFleet{t: t, http: freeAddress(t), https: freeAddress(t), dns: freeAddress(t), cluster: freeAddress(t), hosts: []string{name}}
 	f.origin = fmt.Sprintf("directory: %q", t.TempDir())
 	f.resolver = serveDNS(t, func(w dns.ResponseWriter, query *dns.Msg) {
 		reply := new(dns.Msg).SetReply(query)
@@ -83,7 +83,7 @@ func TestCertsRenewalFailsBecauseDNSMoved(t *testing.T) {
 	within(t, 2*patience, "a certificate", func() bool { return metric(t, n.node, "edge_tls_acme_obtained_total") > 0 })
 	pointsTo.Store("127.0.0.9")
 	within(t, 3*patience, "a renewal fails", func() bool { return metric(t, n.node, "edge_tls_acme_failures_total") > 0 })
-	f.failure(n)
+	f.awaitFailure(n)
 	eventually(t, "edge status names the cause", func() bool {
 		status, _, _ := run(t, n.program, "status", "--data", n.data)
 		return strings.Contains(status, "cannot renew the certificate for "+name+": "+name+" points to 127.0.0.9, not to a known address of a node; the CA reports")
@@ -97,10 +97,10 @@ func TestCertsOfASingleNode(t *testing.T) {
 
 	// A name that the CA refuses delays no other, and is reported.
 	reload(blockedName + "," + a + "," + b)
-	first := f.agree(patience, a, "")
-	f.agree(patience, b, "")
-	wantAll(t, f.failure(n).LastError, "rejectedIdentifier")
-	n.says(t, `"ERROR","msg":"cannot obtain a certificate","name":"`+blockedName)
+	first := f.awaitCertificate(patience, a, "")
+	f.awaitCertificate(patience, b, "")
+	wantAll(t, f.awaitFailure(n).LastError, "rejectedIdentifier")
+	n.awaitOutput(t, `"ERROR","msg":"cannot obtain a certificate","name":"`+blockedName)
 	f.want("certificate of the refused name", n.serial(blockedName), "")
 	f.want("missing", value("acme_missing_certificates"), 1)
 	f.want("failures", value("acme_failures_total"), 1)
@@ -108,14 +108,14 @@ func TestCertsOfASingleNode(t *testing.T) {
 	f.want("expiry", time.Until(time.Unix(int64(expires), 0)).Round(time.Hour), longLifetime)
 
 	f.renew(n, a)
-	renewed := f.agree(patience, a, first)
+	renewed := f.awaitCertificate(patience, a, first)
 	f.want("obtained, with the renewal", value("acme_obtained_total"), 3)
 
 	// Neither does a 429 for one name. The reloads leave the other names as they are.
 	f.ca.refuseOnce("/order-plz", 429, "rateLimited", "1")
 	began := time.Now()
 	reload(a + "," + limited)
-	f.want("the next attempt is a minute away", f.failure(n).NextAttempt.Sub(began) >= 59*time.Second, true)
+	f.want("the next attempt is a minute away", f.awaitFailure(n).NextAttempt.Sub(began) >= 59*time.Second, true)
 	reload(a + "," + limited + "," + c)
 	eventually(t, "the added name is served", func() bool {
 		f.want("certificate during the reload", n.serial(a), renewed)
@@ -148,11 +148,11 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 	t.Cleanup(origin.Close)
 	f.origin = fmt.Sprintf("url: %q, shield: n1", origin.URL)
 	f.policy = redirectToHTTPS + ", " + requirePassword
-	f.ca.only.Store("http-01")
+	f.ca.challengeType.Store("http-01")
 	f.start().addHosts(f.nodes[1:], customerName) // n2 orders, and n1 responds to the CA
-	f.orderer(customerName)
+	f.awaitOrderer(customerName)
 	f.addHosts(f.nodes[:1])
-	serial, root := f.agree(patience, customerName, ""), filepath.Join(t.TempDir(), "root.pem")
+	serial, root := f.awaitCertificate(patience, customerName, ""), filepath.Join(t.TempDir(), "root.pem")
 	response := must(f.ca.client.Get("https://" + f.ca.management + "/roots/0"))
 	defer response.Body.Close()
 	writeFile(t, root, string(must(io.ReadAll(response.Body))))
@@ -178,7 +178,7 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 	}
 	check("fetch 1")
 	f.renew(f.nodes[0], customerName)
-	serial = f.agree(patience, customerName, serial)
+	serial = f.awaitCertificate(patience, customerName, serial)
 	edge(t, "purge", "--data", f.nodes[1].data, "https://"+page)
 	edge(t, "reload", "--data", f.nodes[0].data)
 	check("fetch 2")
@@ -203,12 +203,12 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 		writeFile(t, secret, key+"\r\n")
 		for _, n := range f.nodes {
 			n.acme = fmt.Sprintf("hosts: true, eab: {key_id: %s, secret_file: %q}", bindingID, secret)
-			f.write(n)
+			f.writeConfig(n)
 			edge(t, "reload", "--data", n.data)
 		}
 	}
 	failsWith := func(text string) {
-		eventually(t, "the error says "+text, func() bool { return strings.Contains(f.failure(n).LastError, text) })
+		eventually(t, "the error says "+text, func() bool { return strings.Contains(f.awaitFailure(n).LastError, text) })
 	}
 	f.start().addHosts(f.nodes, customerName)
 	failsWith("set acme.eab")
@@ -217,13 +217,13 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 	f.want("accounts without a valid binding", f.ca.accounts(), 0)
 
 	useKey(bindingKey) // ends the backoff
-	serial := f.agree(patience, customerName, "")
+	serial := f.awaitCertificate(patience, customerName, "")
 
 	// The account outlasts its binding key, on each node.
 	useKey(wrongKey)
 	for _, n := range f.nodes {
 		f.renew(n, customerName)
-		serial = f.agree(patience, customerName, serial)
+		serial = f.awaitCertificate(patience, customerName, serial)
 	}
 	f.want("accounts", f.ca.accounts(), 1)
 	for _, n := range f.nodes {

@@ -33,11 +33,11 @@ func TestCertsOneOrderForSixNodes(t *testing.T) {
 		{"http-01", customerName}, {"tls-alpn-01", "shop.customer.example"},
 		{"dns-01", "*.cdn.example"}, {"dns-01", "*.delegated.example"}, {"dns-01", "delegated.example"},
 	} {
-		f.ca.only.Store(c.challenge)
+		f.ca.challengeType.Store(c.challenge)
 		began := time.Now()
 		f.addHosts(f.nodes, c.name)
-		f.agree(15*time.Second, c.name, "")
-		t.Logf("%s with %s: ordered by %s, on all nodes after %v", c.name, c.challenge, f.orderer(c.name).name, time.Since(began).Round(time.Millisecond))
+		f.awaitCertificate(15*time.Second, c.name, "")
+		t.Logf("%s with %s: ordered by %s, on all nodes after %v", c.name, c.challenge, f.awaitOrderer(c.name).name, time.Since(began).Round(time.Millisecond))
 		f.want("orders", f.ca.orders(), i+1)
 	}
 	f.want("accounts", f.ca.accounts(), 1)
@@ -54,12 +54,12 @@ func TestCertsOneOrderForSixNodes(t *testing.T) {
 	for _, n := range []*certNode{f.add(), f.nodes[2], f.nodes[0]} {
 		if n.process != nil {
 			n.kill()
-			eventually(t, n.name+" leaves DNS", func() bool { return !slices.Contains(f.inDNS(witness), n.ip) })
+			eventually(t, n.name+" leaves DNS", func() bool { return !slices.Contains(f.dnsAddresses(witness), n.ip) })
 			n.data = t.TempDir()
 		}
 		f.launch(n)
 		eventually(t, n.name+" is ready or in DNS", func() bool {
-			return n.ready() == 200 || slices.Contains(f.inDNS(witness), n.ip) || slices.Contains(f.inDNS(n), n.ip)
+			return n.readyStatus() == 200 || slices.Contains(f.dnsAddresses(witness), n.ip) || slices.Contains(f.dnsAddresses(n), n.ip)
 		})
 		for _, name := range f.hosts[1:] {
 			f.want(name+" on "+n.name, n.serial(name), witness.serial(name))
@@ -90,7 +90,7 @@ func TestCertsOrderingNodeIsKilled(t *testing.T) {
 		edge(t, "reload", "--data", f.nodes[0].data)
 		f.nodes[2].kill()
 		began := time.Now()
-		f.agree(time.Minute, name, "")
+		f.awaitCertificate(time.Minute, name, "")
 		issued := f.ca.issued() - before
 		t.Logf("killed at %s: %d certificates, served after %v", step, issued, time.Since(began).Round(time.Millisecond))
 		f.want("at most two certificates", issued <= 2, true)
@@ -115,13 +115,13 @@ func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
 		fmt.Fprint(w, `{"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}}`)
 	})
 	f.addHosts(f.nodes[2:], customerName) // the node that the CA reaches does not list the name yet
-	gone := f.orderer(customerName)
+	gone := f.awaitOrderer(customerName)
 	ordered.Store(true)
 	f.addHosts(f.nodes[:2])
-	old := f.agree(patience, customerName, "")
+	old := f.awaitCertificate(patience, customerName, "")
 	gone.kill()
 	close(killed)
-	f.agree(55*time.Second, customerName, old)
+	f.awaitCertificate(55*time.Second, customerName, old)
 	f.want("certificates", f.ca.issued(), 2)
 	f.want("replacements", f.ca.replacements(), 1)
 	f.want("accounts", f.ca.accounts(), 1)
@@ -135,12 +135,12 @@ func TestCertsOlderNodeAndImport(t *testing.T) {
 	f.start()
 	eventually(t, "the older node has its wildcard", func() bool { return old.serial("*.cdn.example") != "" })
 	old.acme = names
-	f.write(old)
+	f.writeConfig(old)
 	eventually(t, "the older node orders for itself", func() bool { return old.serial(customerName) != "" })
 	imported, wildcard := old.serial(customerName), old.serial("*.cdn.example")
 
 	f.addHosts(f.nodes[1:], customerName)
-	wantAll(t, f.failure(current).LastError, "the CA reports", "node n1 cannot answer challenges: it runs an older version of edge")
+	wantAll(t, f.awaitFailure(current).LastError, "the CA reports", "node n1 cannot answer challenges: it runs an older version of edge")
 	wantAll(t, edge(t, "certs", "--data", current.data), "Node n1 is not included")
 
 	orders := f.ca.orders()
@@ -148,9 +148,9 @@ func TestCertsOlderNodeAndImport(t *testing.T) {
 	old.program = current.program
 	f.start()
 	current.acme = names
-	f.write(current)
-	f.want("certificate after the upgrade", f.agree(patience, customerName, ""), imported)
-	f.want("wildcard after the upgrade", f.agree(patience, "*.cdn.example", ""), wildcard)
+	f.writeConfig(current)
+	f.want("certificate after the upgrade", f.awaitCertificate(patience, customerName, ""), imported)
+	f.want("wildcard after the upgrade", f.awaitCertificate(patience, "*.cdn.example", ""), wildcard)
 	f.want("orders after the upgrade", f.ca.orders(), orders)
 	f.want("certificates left for a downgrade", len(must(filepath.Glob(old.data+"/acme/certificates/*/*/*.crt"))), 2)
 
@@ -160,7 +160,7 @@ func TestCertsOlderNodeAndImport(t *testing.T) {
 	f.start()
 	eventually(t, "both nodes are connected", func() bool { return len(f.list(current).Certificates[0].Nodes) == 2 })
 	f.renew(current, customerName)
-	f.agree(patience, customerName, imported)
+	f.awaitCertificate(patience, customerName, imported)
 	f.want("replacements", f.ca.replacements(), 1)
 }
 
@@ -170,12 +170,12 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	for _, n := range f.nodes {
-		r := must(network.Listen(n.at(address(t)), n.advertise, network.Conditions{}))
+		r := must(network.Listen(n.withPortOf(freeAddress(t)), n.advertise, network.Conditions{}))
 		relays, n.advertise = append(relays, r), r.Address()
 		running.Go(func() { r.Run(t.Context()) })
 	}
 	f.start().addHosts(f.nodes, customerName)
-	old := f.agree(patience, customerName, "")
+	old := f.awaitCertificate(patience, customerName, "")
 	// The network splits after the validation, before the new certificate is sent.
 	f.ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
 		if strings.HasPrefix(r.URL.Path, "/finalize-order/") {
@@ -195,7 +195,7 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 	for _, r := range relays {
 		r.Heal()
 	}
-	f.want("certificate after healing", f.agree(3*patience, customerName, old), newer)
+	f.want("certificate after healing", f.awaitCertificate(3*patience, customerName, old), newer)
 	f.want("certificates", f.ca.issued(), 3)
 }
 
@@ -210,9 +210,9 @@ func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
 	f.addHosts(f.nodes, names...)
 	within(t, 6*patience, "99 certificates", func() bool { return f.ca.issued() >= 99 })
 	for _, name := range names[1:] {
-		f.agree(patience, name, "")
+		f.awaitCertificate(patience, name, "")
 	}
-	failed := f.failure(f.nodes[4])
+	failed := f.awaitFailure(f.nodes[4])
 	f.want("failing name", failed.Name, wrong)
 	f.want("nodes that lack it", len(failed.Nodes), 6)
 	f.want("next attempt is a minute away", failed.NextAttempt.Sub(began) >= time.Minute, true)
@@ -234,15 +234,15 @@ func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
 func TestCertsRenewAndRevoke(t *testing.T) {
 	f := newCertFleet(t, 2, longLifetime)
 	a, b := f.nodes[0], f.nodes[1]
-	cert, key := selfSigned(t, t.TempDir())
+	cert, key := writeSelfSigned(t, t.TempDir())
 	a.tls = fmt.Sprintf("certificates: [{cert: %q, key: %q}]", cert, key)
 	f.start().addHosts(f.nodes, customerName)
-	first := f.agree(patience, customerName, "")
-	wantAll(t, f.fails(b, "certs", "renew", "other.example"), "not configured")
+	first := f.awaitCertificate(patience, customerName, "")
+	wantAll(t, f.runFailing(b, "certs", "renew", "other.example"), "not configured")
 
 	f.ca.refuseOnce("/order-plz", 400, "malformed", "") // the order that names its predecessor
 	f.renew(b, customerName)
-	second := f.agree(patience, customerName, first)
+	second := f.awaitCertificate(patience, customerName, first)
 	f.want("revoked without --revoke", f.ca.revoked(first), false)
 
 	accountFiles := func() []string { return must(filepath.Glob(a.data + "/certs/*/account-*.pem")) }
@@ -250,22 +250,22 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	accountFile := accountFiles()[0]
 	stolen := readText(t, accountFile)
 	wantAll(t, edge(t, "certs", "renew", "--all", "--revoke", "--data", b.data), "Replaced the ACME account")
-	third := f.agree(patience, customerName, second)
+	third := f.awaitCertificate(patience, customerName, second)
 	f.want("old certificate is revoked", f.ca.revoked(second), true)
 	f.want("new certificate is revoked", f.ca.revoked(third), false)
 	f.want("certificates", f.ca.issued(), 3)
 	f.want("accounts", f.ca.accounts(), 2)
 
 	f.ca.refuseOnce("/revoke-cert", 400, "malformed", "")
-	wantAll(t, f.fails(a, "certs", "renew", customerName, "--revoke"), third+" is not revoked yet")
-	fourth := f.agree(patience, customerName, third)
+	wantAll(t, f.runFailing(a, "certs", "renew", customerName, "--revoke"), third+" is not revoked yet")
+	fourth := f.awaitCertificate(patience, customerName, third)
 
 	f.ca.refuseOnce("/order-plz", 429, "rateLimited", "7200")
-	wantAll(t, f.fails(b, "certs", "renew", customerName), "rateLimited")
-	wantAll(t, f.fails(a, "certs", "renew", customerName), "allows no attempt before")
-	f.want("a rate limit is blamed on DNS", strings.Contains(f.failure(a).LastError, "CNAME"), false)
-	f.want("next attempt", time.Until(f.failure(a).NextAttempt).Round(10*time.Minute), 2*time.Hour)
-	f.want("certificate after a failed renewal", f.agree(patience, customerName, ""), fourth)
+	wantAll(t, f.runFailing(b, "certs", "renew", customerName), "rateLimited")
+	wantAll(t, f.runFailing(a, "certs", "renew", customerName), "allows no attempt before")
+	f.want("a rate limit is blamed on DNS", strings.Contains(f.awaitFailure(a).LastError, "CNAME"), false)
+	f.want("next attempt", time.Until(f.awaitFailure(a).NextAttempt).Round(10*time.Minute), 2*time.Hour)
+	f.want("certificate after a failed renewal", f.awaitCertificate(patience, customerName, ""), fourth)
 
 	shown := edge(t, "certs", "--json", "--data", b.data)
 	wantAll(t, shown, `"source":"file"`)
@@ -287,9 +287,9 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.start(t)
-	eventually(t, "its DNS server responds", func() bool { return len(f.inDNS(a)) > 0 })
+	eventually(t, "its DNS server responds", func() bool { return len(f.dnsAddresses(a)) > 0 })
 	f.renew(a, customerName)
-	a.says(t, "replacing the ACME account")
+	a.awaitOutput(t, "replacing the ACME account")
 }
 
 // The records are written by hand, which also pins format 1.
@@ -309,7 +309,7 @@ func TestCertsTenThousandStoredNames(t *testing.T) {
 		writeFile(t, filepath.Join(dir, names[i]+".pem"), fmt.Sprintf(`{"format":1,"ca":%q,"name":%q,"version":1,"sha256":"%x"}`+"\n%s", ca, names[i], sha256.Sum256([]byte(blocks)), blocks))
 	}
 	n.acme = "names: [" + strings.Join(names, ",") + "]"
-	f.write(n)
+	f.writeConfig(n)
 	n.start(t)
 	f.want("the last name is served", n.serial(names[len(names)-1]) != "", true)
 	n.kill()

@@ -35,14 +35,14 @@ hosts: [{names: ["*"], origin: site}]
 `
 
 // slowly passes connections on, and holds what comes back for a while when told to.
-type slowly struct {
+type delayProxy struct {
 	address string
 	delay   atomic.Int64
 }
 
-func startSlowly(t *testing.T, to string) *slowly {
+func startDelayProxy(t *testing.T, to string) *delayProxy {
 	t.Helper()
-	s := &slowly{address: address(t)}
+	s := &delayProxy{address: freeAddress(t)}
 	listener, err := net.Listen("tcp", s.address)
 	if err != nil {
 		t.Fatal(err)
@@ -82,18 +82,18 @@ func startSlowly(t *testing.T, to string) *slowly {
 }
 
 // chaos is a run: what was offered and what came of it.
-type chaos struct {
-	n        *node
-	client   *http.Client
-	offered  atomic.Int64
-	statuses [6]atomic.Int64 // by hundreds; 0 is no response
-	slowest  atomic.Int64
-	n503     atomic.Int64 // with Retry-After and Proxy-Status
-	mu       sync.Mutex
-	failures []string
+type chaosLoad struct {
+	n           *node
+	client      *http.Client
+	offered     atomic.Int64
+	statuses    [6]atomic.Int64 // by hundreds; 0 is no response
+	slowest     atomic.Int64
+	unavailable atomic.Int64 // with Retry-After and Proxy-Status
+	mu          sync.Mutex
+	failures    []string
 }
 
-func (c *chaos) reset() {
+func (c *chaosLoad) reset() {
 	c.offered.Store(0)
 	c.slowest.Store(0)
 	for i := range c.statuses {
@@ -102,7 +102,7 @@ func (c *chaos) reset() {
 }
 
 // offer sends requests at a steady pace, whatever comes of them, for so long.
-func (c *chaos) offer(query string, every, d time.Duration) {
+func (c *chaosLoad) sendLoad(query string, every, d time.Duration) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	tick := time.NewTicker(every)
@@ -120,7 +120,7 @@ func (c *chaos) offer(query string, every, d time.Duration) {
 				}
 				resp.Body.Close()
 				if resp.StatusCode == 503 && resp.Header.Get("Retry-After") != "" && strings.Contains(resp.Header.Get("Proxy-Status"), "error=destination_unavailable") {
-					c.n503.Add(1)
+					c.unavailable.Add(1)
 				}
 				_ = body
 			}
@@ -159,9 +159,9 @@ func (n *node) origins(t *testing.T) []admin.Origin {
 // clients get an answer at once.
 func TestChaos(t *testing.T) {
 	a, b, c := startOrigin(t), startOrigin(t), startOrigin(t)
-	slow := startSlowly(t, c.address)
+	slow := startDelayProxy(t, c.address)
 	n, _ := startConfigured(t, strings.NewReplacer(`"A"`, `"`+a.address+`"`, `"B"`, `"`+b.address+`"`, `"C"`, `"`+slow.address+`"`).Replace(chaosConfig))
-	run := &chaos{n: n, client: &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 200}}}
+	run := &chaosLoad{n: n, client: &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 200}}}
 	t.Cleanup(run.client.CloseIdleConnections)
 	line := startTimeline(t, n)
 	const every = 10 * time.Millisecond
@@ -180,7 +180,7 @@ func TestChaos(t *testing.T) {
 	for _, step := range steps {
 		line.mark(step.name)
 		step.do()
-		run.offer("", every, 1500*time.Millisecond)
+		run.sendLoad("", every, 1500*time.Millisecond)
 		if bad := run.offered.Load() - run.statuses[2].Load(); bad != 0 {
 			t.Errorf("%s: %d of %d requests failed: %q", step.name, bad, run.offered.Load(), run.failures)
 		}
@@ -201,7 +201,7 @@ func TestChaos(t *testing.T) {
 	before := a.requests(t, "/_origin/respond") + b.requests(t, "/_origin/respond") + c.requests(t, "/_origin/respond")
 	line.mark("all say 503")
 	run.failures = nil
-	run.offer("status=503", every, 4*time.Second)
+	run.sendLoad("status=503", every, 4*time.Second)
 	seen := a.requests(t, "/_origin/respond") + b.requests(t, "/_origin/respond") + c.requests(t, "/_origin/respond") - before
 	t.Logf("all say 503: %d requests offered, endpoints saw %d; the slowest was answered after %v", run.offered.Load(), seen, time.Duration(run.slowest.Load()))
 	if seen*10 > run.offered.Load()*12 {
@@ -220,13 +220,13 @@ func TestChaos(t *testing.T) {
 		t.Errorf("stale-if-error: %d %q, %q", resp.StatusCode, body, resp.Header.Get("Cache-Status"))
 	}
 	run.reset()
-	run.n503.Store(0)
-	run.offer("", every, time.Second)
+	run.unavailable.Store(0)
+	run.sendLoad("", every, time.Second)
 	slowest := time.Duration(run.slowest.Load())
-	t.Logf("all are dead: %d requests offered, %d answered by ourselves, the slowest after %v", run.offered.Load(), run.n503.Load(), slowest)
-	if run.statuses[5].Load() != run.offered.Load() || run.n503.Load() < run.offered.Load()/2 {
+	t.Logf("all are dead: %d requests offered, %d answered by ourselves, the slowest after %v", run.offered.Load(), run.unavailable.Load(), slowest)
+	if run.statuses[5].Load() != run.offered.Load() || run.unavailable.Load() < run.offered.Load()/2 {
 		t.Errorf("all dead: of %d %d answered with 5xx, %d with Retry-After and Proxy-Status, the slowest after %v",
-			run.offered.Load(), run.statuses[5].Load(), run.n503.Load(), slowest)
+			run.offered.Load(), run.statuses[5].Load(), run.unavailable.Load(), slowest)
 	}
 	line.mark("all are back")
 	a.start(t)
@@ -242,7 +242,7 @@ func TestChaos(t *testing.T) {
 		return true
 	})
 	run.reset()
-	run.offer("", every, time.Second)
+	run.sendLoad("", every, time.Second)
 	if bad := run.offered.Load() - run.statuses[2].Load(); bad != 0 {
 		t.Errorf("after all: %d of %d failed: %q", bad, run.offered.Load(), run.failures)
 	}
@@ -254,11 +254,11 @@ func TestChaos(t *testing.T) {
 
 // timeline follows what the node says of its endpoints.
 type timeline struct {
-	start  time.Time
-	cancel context.CancelFunc
-	done   chan struct{}
-	marks  []mark
-	seen   []moment
+	start   time.Time
+	cancel  context.CancelFunc
+	done    chan struct{}
+	marks   []mark
+	samples []timelineSample
 }
 
 type mark struct {
@@ -266,7 +266,7 @@ type mark struct {
 	name string
 }
 
-type moment struct {
+type timelineSample struct {
 	at     time.Duration
 	origin admin.Origin
 }
@@ -290,7 +290,7 @@ func startTimeline(t *testing.T, n *node) *timeline {
 			if resp, err := http.DefaultClient.Do(r); err == nil {
 				var all admin.Origins
 				if json.NewDecoder(resp.Body).Decode(&all) == nil && len(all.Origins) == 1 {
-					l.seen = append(l.seen, moment{time.Since(l.start), all.Origins[0]})
+					l.samples = append(l.samples, timelineSample{time.Since(l.start), all.Origins[0]})
 				}
 				resp.Body.Close()
 			}
@@ -314,9 +314,9 @@ func (l *timeline) stop() {
 // plot draws a band for each endpoint, and what was sent and sent again.
 func (l *timeline) plot() string {
 	const left, width, band = 70, 860, 34
-	total := l.seen[len(l.seen)-1].at
+	total := l.samples[len(l.samples)-1].at
 	x := func(at time.Duration) float64 { return left + width*float64(at)/float64(total) }
-	endpoints := len(l.seen[0].origin.Endpoints)
+	endpoints := len(l.samples[0].origin.Endpoints)
 	height := 60 + (endpoints+2)*(band+22)
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11">`+"\n", left+width+20, height)
@@ -329,46 +329,46 @@ func (l *timeline) plot() string {
 	for e := range endpoints {
 		fmt.Fprintf(&b, `<text x="6" y="%d">%s</text>`+"\n", row(e)+20, string(rune('A'+e)))
 	}
-	bars := func(i int, name, colour string, count func(a, b *moment) float64) {
+	bars := func(i int, name, colour string, count func(a, b *timelineSample) float64) {
 		most := 1.0
-		for k := 1; k < len(l.seen); k++ {
-			most = max(most, count(&l.seen[k-1], &l.seen[k]))
+		for k := 1; k < len(l.samples); k++ {
+			most = max(most, count(&l.samples[k-1], &l.samples[k]))
 		}
 		fmt.Fprintf(&b, `<text x="6" y="%d">%s</text><text x="6" y="%d">max %.0f/s</text>`+"\n", row(i)+14, name, row(i)+28, most)
-		for k := 1; k < len(l.seen); k++ {
-			h := band * count(&l.seen[k-1], &l.seen[k]) / most
-			fmt.Fprintf(&b, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"/>`, x(l.seen[k-1].at), float64(row(i)+band)-h, x(l.seen[k].at)-x(l.seen[k-1].at), h, colour)
+		for k := 1; k < len(l.samples); k++ {
+			h := band * count(&l.samples[k-1], &l.samples[k]) / most
+			fmt.Fprintf(&b, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"/>`, x(l.samples[k-1].at), float64(row(i)+band)-h, x(l.samples[k].at)-x(l.samples[k-1].at), h, colour)
 		}
 	}
 	for e := range endpoints {
-		state := func(m *moment) string {
+		state := func(m *timelineSample) string {
 			if m.origin.Endpoints[e].Health == "down" {
 				return "down"
 			}
 			return m.origin.Endpoints[e].Breaker
 		}
-		for from := 0; from < len(l.seen); {
+		for from := 0; from < len(l.samples); {
 			to := from
-			for to < len(l.seen)-1 && state(&l.seen[to]) == state(&l.seen[from]) {
+			for to < len(l.samples)-1 && state(&l.samples[to]) == state(&l.samples[from]) {
 				to++
 			}
-			fmt.Fprintf(&b, `<rect x="%.1f" y="%d" width="%.1f" height="%d" fill="%s"/>`+"\n", x(l.seen[from].at), row(e), x(l.seen[to].at)-x(l.seen[from].at), band, colours[state(&l.seen[from])])
+			fmt.Fprintf(&b, `<rect x="%.1f" y="%d" width="%.1f" height="%d" fill="%s"/>`+"\n", x(l.samples[from].at), row(e), x(l.samples[to].at)-x(l.samples[from].at), band, colours[state(&l.samples[from])])
 			from = max(to, from+1)
 		}
 	}
-	rate := func(a, b *moment, n func(m *moment) uint64) float64 {
+	rate := func(a, b *timelineSample, n func(m *timelineSample) uint64) float64 {
 		return float64(n(b)-n(a)) / (b.at - a.at).Seconds()
 	}
-	bars(endpoints, "tries", "#1f77b4", func(a, b *moment) float64 {
-		return rate(a, b, func(m *moment) (n uint64) {
+	bars(endpoints, "tries", "#1f77b4", func(a, b *timelineSample) float64 {
+		return rate(a, b, func(m *timelineSample) (n uint64) {
 			for _, e := range m.origin.Endpoints {
 				n += e.Requests
 			}
 			return n
 		})
 	})
-	bars(endpoints+1, "retries", "#d8b365", func(a, b *moment) float64 {
-		return rate(a, b, func(m *moment) uint64 { return m.origin.Retries })
+	bars(endpoints+1, "retries", "#d8b365", func(a, b *timelineSample) float64 {
+		return rate(a, b, func(m *timelineSample) uint64 { return m.origin.Retries })
 	})
 	for i, m := range l.marks {
 		fmt.Fprintf(&b, `<line x1="%.1f" y1="38" x2="%.1f" y2="%d" stroke="#333" stroke-dasharray="2,3"/><text x="%.1f" y="%d" font-size="9">%s</text>`+"\n",

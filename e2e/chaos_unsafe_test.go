@@ -30,20 +30,20 @@ hosts:
 
 // counter is an endpoint that does what it is asked and keeps count, until it dies in
 // the middle of that.
-type counter struct {
-	address string
-	done    *deeds
-	server  *http.Server
-	work    sync.WaitGroup
+type countingEndpoint struct {
+	address    string
+	executions *executionCounts
+	server     *http.Server
+	work       sync.WaitGroup
 }
 
 // deeds is how often each request was done, at all endpoints.
-type deeds struct {
+type executionCounts struct {
 	mu    sync.Mutex
 	times map[string]int
 }
 
-func (c *counter) start(t *testing.T) {
+func (c *countingEndpoint) start(t *testing.T) {
 	t.Helper()
 	listener, err := net.Listen("tcp", c.address)
 	if err != nil {
@@ -51,9 +51,9 @@ func (c *counter) start(t *testing.T) {
 	}
 	c.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
-		c.done.mu.Lock()
-		c.done.times[r.Header.Get("X-Request")]++
-		c.done.mu.Unlock()
+		c.executions.mu.Lock()
+		c.executions.times[r.Header.Get("X-Request")]++
+		c.executions.mu.Unlock()
 		<-time.After(20 * time.Millisecond) // it is done, and nobody knows yet
 		w.WriteHeader(http.StatusCreated)
 	})}
@@ -62,7 +62,7 @@ func (c *counter) start(t *testing.T) {
 }
 
 // die cuts all connections, what is under way included.
-func (c *counter) die() {
+func (c *countingEndpoint) kill() {
 	_ = c.server.Close()
 	c.work.Wait()
 }
@@ -70,12 +70,12 @@ func (c *counter) die() {
 // Requests that change something, under a steady load whose endpoints die in the middle
 // of them. What may be sent again succeeds; what may not is done at most once, and fails
 // only where it was under way when an endpoint died.
-func TestChaosOfUnsafeRequests(t *testing.T) {
-	done := &deeds{times: map[string]int{}}
-	a, b := &counter{address: address(t), done: done}, &counter{address: address(t), done: done}
+func TestChaosWithUnsafeRequests(t *testing.T) {
+	executions := &executionCounts{times: map[string]int{}}
+	a, b := &countingEndpoint{address: freeAddress(t), executions: executions}, &countingEndpoint{address: freeAddress(t), executions: executions}
 	a.start(t)
 	b.start(t)
-	t.Cleanup(func() { a.die(); b.die() })
+	t.Cleanup(func() { a.kill(); b.kill() })
 	n, _ := startConfigured(t, strings.NewReplacer(`"A"`, `"`+a.address+`"`, `"B"`, `"`+b.address+`"`).Replace(unsafeConfig))
 	client := &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 200}}
 	t.Cleanup(client.CloseIdleConnections)
@@ -120,7 +120,7 @@ func TestChaosOfUnsafeRequests(t *testing.T) {
 	type death struct{ from, to time.Time }
 	var deaths []death
 	offered := 0
-	offer := func(d time.Duration) {
+	sendLoad := func(d time.Duration) {
 		tick := time.NewTicker(5 * time.Millisecond)
 		defer tick.Stop()
 		var work sync.WaitGroup
@@ -131,13 +131,13 @@ func TestChaosOfUnsafeRequests(t *testing.T) {
 			work.Go(func() { send(id, kind) })
 		}
 	}
-	offer(500 * time.Millisecond) // who knows nobody dies yet
-	for _, c := range []*counter{a, b, a} {
+	sendLoad(500 * time.Millisecond) // who knows nobody dies yet
+	for _, c := range []*countingEndpoint{a, b, a} {
 		var work sync.WaitGroup
-		work.Go(func() { offer(800 * time.Millisecond) })
+		work.Go(func() { sendLoad(800 * time.Millisecond) })
 		<-time.After(200 * time.Millisecond)
 		from := time.Now()
-		c.die()
+		c.kill()
 		deaths = append(deaths, death{from, time.Now()})
 		<-time.After(300 * time.Millisecond)
 		c.start(t)
@@ -156,26 +156,26 @@ func TestChaosOfUnsafeRequests(t *testing.T) {
 		})
 	}
 	twice, failed := 0, 0
-	done.mu.Lock() // handlers of connections that were cut may be at work still
-	defer done.mu.Unlock()
+	executions.mu.Lock() // handlers of connections that were cut may be at work still
+	defer executions.mu.Unlock()
 	for id, o := range all {
-		k, times, ok := kinds[o.kind], done.times[id], o.status == http.StatusCreated
+		k, times, ok := kinds[o.kind], executions.times[id], o.status == http.StatusCreated
 		if times > 1 {
 			twice++
 		}
 		if !ok {
 			failed++
 		}
-		underway := false
+		inFlight := false
 		for _, d := range deaths {
-			underway = underway || o.from.Before(d.to) && o.to.After(d.from)
+			inFlight = inFlight || o.from.Before(d.to) && o.to.After(d.from)
 		}
 		switch {
 		case k.again && (!ok || times < 1):
 			t.Errorf("%s %s: %d, done %d times: %s", k.name, id, o.status, times, o.why)
 		case !k.again && (times > 1 || ok && times != 1):
 			t.Errorf("%s %s: %d, done %d times", k.name, id, o.status, times)
-		case !k.again && !ok && (!underway || o.status != http.StatusBadGateway):
+		case !k.again && !ok && (!inFlight || o.status != http.StatusBadGateway):
 			t.Errorf("%s %s: %d though nobody died: %s", k.name, id, o.status, o.why)
 		}
 	}

@@ -45,28 +45,28 @@ func newClient(t *testing.T, n *node, protocol string) *client {
 func newTransport(t *testing.T, n *node, protocol string) http.RoundTripper {
 	t.Helper()
 	if protocol == "h3" {
-		transport := &http3.Transport{TLSClientConfig: trust(t, n), DisableCompression: true}
+		transport := &http3.Transport{TLSClientConfig: clientTLSConfig(t, n), DisableCompression: true}
 		t.Cleanup(func() { transport.Close() })
 		return transport
 	}
-	var speaks http.Protocols
-	speaks.SetHTTP1(protocol == "h1" || protocol == "h1s")
-	speaks.SetHTTP2(protocol == "h2")
-	transport := &http.Transport{TLSClientConfig: trust(t, n), Protocols: &speaks, DisableCompression: true, MaxIdleConnsPerHost: 1000}
+	var enabled http.Protocols
+	enabled.SetHTTP1(protocol == "h1" || protocol == "h1s")
+	enabled.SetHTTP2(protocol == "h2")
+	transport := &http.Transport{TLSClientConfig: clientTLSConfig(t, n), Protocols: &enabled, DisableCompression: true, MaxIdleConnsPerHost: 1000}
 	t.Cleanup(transport.CloseIdleConnections)
 	return transport
 }
 
 // trust returns a configuration that trusts the node's development authority.
-func trust(t *testing.T, n *node) *tls.Config {
+func clientTLSConfig(t *testing.T, n *node) *tls.Config {
 	t.Helper()
-	pem, err := os.ReadFile(n.ca())
+	pem, err := os.ReadFile(n.caFile())
 	if err != nil {
 		t.Fatal(err)
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		t.Fatalf("%s: no certificate", n.ca())
+		t.Fatalf("%s: no certificate", n.caFile())
 	}
 	return &tls.Config{RootCAs: pool}
 }
@@ -86,12 +86,12 @@ func (c *client) request(t *testing.T, method, target string, body io.Reader) *h
 }
 
 // answer is a response with its whole body.
-type answer struct {
+type fullResponse struct {
 	*http.Response
 	body string
 }
 
-func (c *client) do(t *testing.T, req *http.Request) answer {
+func (c *client) do(t *testing.T, req *http.Request) fullResponse {
 	t.Helper()
 	a, err := c.try(req)
 	if err != nil {
@@ -100,18 +100,18 @@ func (c *client) do(t *testing.T, req *http.Request) answer {
 	return a
 }
 
-func (c *client) try(req *http.Request) (answer, error) {
+func (c *client) try(req *http.Request) (fullResponse, error) {
 	resp, err := c.Do(req)
 	if err != nil {
-		return answer{}, err
+		return fullResponse{}, err
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	return answer{resp, string(body)}, err
+	return fullResponse{resp, string(body)}, err
 }
 
 // get fetches a target; fields are name, value, name, value.
-func (c *client) get(t *testing.T, target string, fields ...string) answer {
+func (c *client) get(t *testing.T, target string, fields ...string) fullResponse {
 	t.Helper()
 	req := c.request(t, "GET", target, nil)
 	for i := 0; i < len(fields); i += 2 {
@@ -120,7 +120,7 @@ func (c *client) get(t *testing.T, target string, fields ...string) answer {
 	return c.do(t, req)
 }
 
-func (a answer) want(t *testing.T, status int, cacheStatus string) {
+func (a fullResponse) want(t *testing.T, status int, cacheStatus string) {
 	t.Helper()
 	if a.StatusCode != status {
 		t.Errorf("%s %s: status %d, want %d; %d bytes: %q", a.Proto, a.Request.URL.Opaque, a.StatusCode, status, len(a.body), a.body[:min(60, len(a.body))])
@@ -143,16 +143,16 @@ func rawHTTP1(t *testing.T, address, text string) string {
 	if _, err := io.WriteString(conn, text); err != nil {
 		t.Fatal(err)
 	}
-	answer, err := io.ReadAll(conn)
+	response, err := io.ReadAll(conn)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(answer)
+	return string(response)
 }
 
 // respond returns a target of the sample origin that answers as it is told:
 // name, value, name, value.
-func respond(params ...string) string {
+func respondTarget(params ...string) string {
 	var query strings.Builder
 	for i := 0; i < len(params); i += 2 {
 		fmt.Fprintf(&query, "&%s=%s", params[i], url.QueryEscape(params[i+1]))

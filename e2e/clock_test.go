@@ -68,7 +68,7 @@ func buildWithClock(t *testing.T) string {
 }
 
 // clocked starts a node with a program whose clock is off.
-func (n *clusterNode) clocked(t *testing.T, program string, off time.Duration) {
+func (n *clusterNode) startWithClock(t *testing.T, program string, off time.Duration) {
 	t.Helper()
 	n.program = program
 	t.Setenv("EDGE_TEST_CLOCK", fmt.Sprint(int64(off/time.Second)))
@@ -86,7 +86,7 @@ func TestClocksAnHourOff(t *testing.T) {
 	nodes := startCluster(t, countingOrigin(t).url, 3)
 	for i, off := range []time.Duration{time.Hour, -time.Hour} {
 		nodes[i+1].kill()
-		nodes[i+1].clocked(t, program, off)
+		nodes[i+1].startWithClock(t, program, off)
 	}
 	right, ahead, behind := nodes[0], nodes[1], nodes[2]
 	eventually(t, "all know each other", func() bool {
@@ -99,26 +99,26 @@ func TestClocksAnHourOff(t *testing.T) {
 	})
 
 	for _, n := range nodes {
-		var was [3]int
-		for i, of := range nodes {
-			was[i], _ = of.fetch(t, "/a")
+		var before [3]int
+		for i, other := range nodes {
+			before[i], _ = other.fetch(t, "/a")
 		}
 		r, complete := n.purgeWait(t, `{"all": true}`, "10s")
 		if !complete || !r.Converged || len(r.Nodes) != 3 {
 			t.Errorf("through %s: %+v", n.name, r)
 		}
-		for i, of := range nodes {
-			if now, _ := of.fetch(t, "/a"); now == was[i] {
-				t.Errorf("%s serves what was purged through %s", of.name, n.name)
+		for i, other := range nodes {
+			if now, _ := other.fetch(t, "/a"); now == before[i] {
+				t.Errorf("%s serves what was purged through %s", other.name, n.name)
 			}
 			eventually(t, "all answer for it", func() bool {
 				var seen purgeReceipt
-				return of.api(t, "GET", "/v1/purges/"+r.ID, "", &seen) == 200 && seen.Converged && len(seen.Nodes) == 3
+				return other.api(t, "GET", "/v1/purges/"+r.ID, "", &seen) == 200 && seen.Converged && len(seen.Nodes) == 3
 			})
 		}
 	}
 
-	out := func(n *clusterNode) bool {
+	isOut := func(n *clusterNode) bool {
 		var list struct {
 			Nodes []struct {
 				Name string
@@ -126,18 +126,18 @@ func TestClocksAnHourOff(t *testing.T) {
 			}
 		}
 		n.api(t, "GET", "/v1/nodes", "", &list)
-		for _, is := range list.Nodes {
-			if is.Name == "n0" {
-				return is.Out
+		for _, entry := range list.Nodes {
+			if entry.Name == "n0" {
+				return entry.Out
 			}
 		}
 		return false
 	}
-	for i, by := range []*clusterNode{ahead, behind, right, ahead, behind} { // out, in, out, in, out
-		said := map[bool]string{true: "out", false: "in"}[i%2 == 0]
-		edge(t, "nodes", said, "n0", "--data", by.data)
+	for i, via := range []*clusterNode{ahead, behind, right, ahead, behind} { // out, in, out, in, out
+		state := map[bool]string{true: "out", false: "in"}[i%2 == 0]
+		edge(t, "nodes", state, "n0", "--data", via.data)
 		for _, n := range nodes {
-			eventually(t, fmt.Sprintf("%s holds n0 to be %s, as %s was told last", n.name, said, by.name), func() bool { return out(n) == (said == "out") })
+			eventually(t, fmt.Sprintf("%s holds n0 to be %s, as %s was told last", n.name, state, via.name), func() bool { return isOut(n) == (state == "out") })
 		}
 	}
 
@@ -148,11 +148,11 @@ func TestClocksAnHourOff(t *testing.T) {
 		if off == 0 {
 			n.start(t)
 		} else {
-			n.clocked(t, program, off)
+			n.startWithClock(t, program, off)
 		}
 		eventually(t, n.name+" has caught up", func() bool {
 			r, complete := n.purgeWait(t, `{"all": true}`, "1s")
-			return complete && len(r.Nodes) == 3 && n.phase(t) == "serving" && out(n)
+			return complete && len(r.Nodes) == 3 && n.phase(t) == "serving" && isOut(n)
 		})
 	}
 }

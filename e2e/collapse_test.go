@@ -19,7 +19,7 @@ func TestCollapse(t *testing.T) {
 		{"length", nil},
 		{"chunked", []string{"chunked", "1", "chunks", "5"}},
 	} {
-		t.Run(tt.name, func(t *testing.T) { collapse(t, tt.more...) })
+		t.Run(tt.name, func(t *testing.T) { testCollapse(t, tt.more...) })
 	}
 }
 
@@ -29,7 +29,7 @@ type batch struct {
 	requests int
 }
 
-func collapse(t *testing.T, more ...string) {
+func testCollapse(t *testing.T, more ...string) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
 	// Clients with one connection each for h2 and h3; all over TLS, because the
@@ -47,23 +47,23 @@ func collapse(t *testing.T, more ...string) {
 	}
 	// The origin answers after a second. A machine that stands still meanwhile is
 	// asked again, for something that takes longer.
-	collapsed, asked := 0, int64(0)
+	collapsed, rounds := 0, int64(0)
 	for delay := time.Second; collapsed < 100; delay *= 2 {
 		if delay > 8*time.Second {
 			t.Fatalf("only %d requests were collapsed: too few to show anything", collapsed)
 		}
-		target := respond(append([]string{"size", "100kB", "delay", delay.String(), "header", "Cache-Control:max-age=600"}, more...)...)
-		asked++
-		collapsed = askAtOnce(t, batches, target)
-		if got := o.requests(t, "/_origin/respond"); got != asked {
-			t.Fatalf("the origin saw %d requests, want %d", got, asked)
+		target := respondTarget(append([]string{"size", "100kB", "delay", delay.String(), "header", "Cache-Control:max-age=600"}, more...)...)
+		rounds++
+		collapsed = requestConcurrently(t, batches, target)
+		if got := o.requests(t, "/_origin/respond"); got != rounds {
+			t.Fatalf("the origin saw %d requests, want %d", got, rounds)
 		}
 	}
 }
 
 // askAtOnce has all ask for a target of 100 kB, and returns how many waited for
 // another's answer.
-func askAtOnce(t *testing.T, batches []batch, target string) (collapsed int) {
+func requestConcurrently(t *testing.T, batches []batch, target string) (collapsed int) {
 	t.Helper()
 	want := make([]byte, 100_000)
 	script.Pattern(want, 0)

@@ -60,7 +60,7 @@ func (s *comboSite) checkNamed(name string) string {
 }
 
 // outsiders returns the visitors who lack one of these rights each.
-func outsiders(needs rights) (all []comboProbe) {
+func visitorsLacking(needs rights) (all []comboProbe) {
 	for i, p := range []comboProbe{lacksPassword, lacksSignature, lacksLogin, lacksAddress, guestC, memberB} {
 		if needs.include(1 << i) {
 			all = append(all, p)
@@ -74,7 +74,7 @@ func (s *comboSite) protectEachWay(serve func(folder string, needs rights)) {
 	for i, check := range comboChecks {
 		for _, byRule := range []bool{false, true} {
 			if folder := fmt.Sprintf("/team%d%t", i, byRule); byRule || !check.ruleOnly {
-				s.scope(byRule, folder+"/*", s.checkNamed(check.name))
+				s.configurePath(byRule, folder+"/*", s.checkNamed(check.name))
 				serve(folder, check.needs)
 			}
 		}
@@ -84,19 +84,19 @@ func (s *comboSite) protectEachWay(serve func(folder string, needs rights)) {
 func probeChecks(d dice, s *comboSite) {
 	s.addLogin(d, "")
 	s.readPath = pathReaders[1].read
-	s.addEntrance(d.percent(50), "/en", "strip_prefix: /en")
+	s.addAliasPrefix(d.percent(50), "/en", "strip_prefix: /en")
 	s.protectEachWay(func(folder string, needs rights) {
 		path := folder + "/plan.css"
 		probes := []comboProbe{memberA, memberA}
-		for _, p := range outsiders(needs) {
+		for _, p := range visitorsLacking(needs) {
 			probes = append(probes, p, p.method("HEAD", ""), p.method("POST", "a"), p.method("OPTIONS", ""), p.with("Range", "bytes=0-299"), p.with("If-None-Match", "*"),
-				p.path(strings.ToUpper(path)).maybe(), p.path("/en"+path).maybe(), p.path(folder+"%2fplan.css").maybe())
+				p.path(strings.ToUpper(path)).mayFail(), p.path("/en"+path).mayFail(), p.path(folder+"%2fplan.css").mayFail())
 		}
 		s.serve(comboResource{path: path, needs: needs, script: inOrder(probes...)})
 	})
 	// npm requests a scoped package with an escaped slash.
 	for i, scope := range []string{"/@acme", "/@corp"} {
-		s.scope(i == 0, scope+"/*", s.checkNamed("users"))
+		s.configurePath(i == 0, scope+"/*", s.checkNamed("users"))
 		s.serve(comboResource{path: scope + "/ui", needs: byPassword, script: inOrder(
 			memberA.path(scope+"%2fui"), lacksPassword.path(scope+"%2fui"), lacksPassword.path(scope+"%2Fui"), lacksPassword.path("/%40"+scope[2:]+"%2fui"))})
 	}
@@ -109,13 +109,13 @@ func probeNesting(d dice, s *comboSite) {
 	s.readPath = pathReaders[1].read
 	s.host.add(`access: {users: %s, signed: {secrets: [%s]}, ask: %s, allow: [%s0/24, %s108], deny: [%[5]s108]}, methods: [GET]`,
 		comboUsers(), comboSecret, s.ask, officeNetwork, guestNetwork)
-	s.scope(false, "/route/*", harmless)
-	s.scope(true, "/rule/*", harmless)
-	s.scope(false, "/limited/*", `access: {rates: [{requests: 1000}]}`)
-	s.scope(true, "/throttled/*", `access: {rates: [{requests: 1000}]}`)
-	s.scope(true, "/password/*", s.checkNamed("users"))
-	s.scope(false, "/open/*", `access: {public: true}`)
-	s.scope(false, "/open/inner/*", harmless)
+	s.configurePath(false, "/route/*", harmless)
+	s.configurePath(true, "/rule/*", harmless)
+	s.configurePath(false, "/limited/*", `access: {rates: [{requests: 1000}]}`)
+	s.configurePath(true, "/throttled/*", `access: {rates: [{requests: 1000}]}`)
+	s.configurePath(true, "/password/*", s.checkNamed("users"))
+	s.configurePath(false, "/open/*", `access: {public: true}`)
+	s.configurePath(false, "/open/inner/*", harmless)
 	s.host.add(`rules: [{when: {path: [/office/*], clients: [%s100], headers: [X-Beta], not: {cookies: [a]}}, access: {public: true}}]`, officeNetwork)
 	const all = inheritedRights | byAddress
 	for _, folder := range []string{"", "/route", "/rule", "/limited", "/throttled", "/password", "/open/inner", "/opened", "/office"} {
@@ -124,7 +124,7 @@ func probeNesting(d dice, s *comboSite) {
 			impostor := *v.visitor
 			impostor.rights, v.visitor, v.refused = allRights, &impostor, true
 		})
-		s.serve(comboResource{path: folder + "/plan", needs: all, script: inOrder(append(append(probes, outsiders(all)...), denied)...)})
+		s.serve(comboResource{path: folder + "/plan", needs: all, script: inOrder(append(append(probes, visitorsLacking(all)...), denied)...)})
 	}
 	s.serve(comboResource{path: "/open/logo", needs: byAddress, script: inOrder(memberA, lacksPassword, lacksAddress)})
 }
@@ -141,22 +141,22 @@ func probePasswords(d dice, s *comboSite) {
 	}
 	file := strings.NewReplacer(`: "`, ":", `"`, "").Replace(usersWith("member", comboSecret) + "\n" + usersWith("second", "second") + "\n" +
 		strings.Replace(usersWith("locked", "locked"), "{SHA}", "!{SHA}", 1) + "\nplain:plain\n")
-	s.scope(d.percent(50), "/team/*", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(siteDir(s.round.t, "users", file), "users")))
-	s.scope(false, "/shop/*", `access: {users: {`+usersWith("member", "customer")+`}}`)
-	s.scope(d.percent(50), "/shop/admin/*", s.checkNamed("users"))
-	s.scope(false, "/nobody/*", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(siteDir(s.round.t, "users", ""), "users")))
+	s.configurePath(d.percent(50), "/team/*", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(siteDir(s.round.t, "users", file), "users")))
+	s.configurePath(false, "/shop/*", `access: {users: {`+usersWith("member", "customer")+`}}`)
+	s.configurePath(d.percent(50), "/shop/admin/*", s.checkNamed("users"))
+	s.configurePath(false, "/nobody/*", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(siteDir(s.round.t, "users", ""), "users")))
 	customer := as("member", "customer")
 	wrong := []comboProbe{as("member", ""), as("member", "wrong"), as("member", "wrong"), as("member", comboSecret[:8]), as("member", comboSecret+"0"), as("", ""),
 		as("nobody", comboSecret), as("second", comboSecret), as("member", "second"), as("membe", "r"+comboSecret), as("locked", "locked"), as("plain", "plain"), customer,
 		lacksPassword.with("Authorization", "Basic"), lacksPassword.with("Authorization", "Basic !"), lacksPassword.with("Authorization", "Bearer "+comboSecret)}
 	s.serve(comboResource{path: "/team/plan", needs: byPassword, reads: readsHeader("Authorization"), expects: always(""),
 		script: inOrder(append([]comboProbe{memberA, memberA.method("POST", "a"), memberA}, wrong...)...)},
-		comboResource{path: "/nobody/plan", needs: byPassword | byNothing, script: inOrder(memberA, guestC)},
-		comboResource{path: "/logo", reads: readsHeader("Authorization"), expects: always(""), script: func(s *comboScene) {
-			s.send(memberA.path("/team/missing").with("Authorization", basicCredentials("member", comboSecret)).maybe())
+		comboResource{path: "/nobody/plan", needs: byPassword | unobtainable, script: inOrder(memberA, guestC)},
+		comboResource{path: "/logo", reads: readsHeader("Authorization"), expects: always(""), script: func(s *comboScenario) {
+			s.send(memberA.path("/team/missing").with("Authorization", basicCredentials("member", comboSecret)).mayFail())
 			s.send(memberA.with("Authorization", basicCredentials("member", comboSecret)))
 		}},
-		comboResource{path: "/shop/admin/orders", needs: byPassword, script: inOrder(memberA, customer.path("/shop/missing").maybe(), customer, customer.path("/shop/Admin/orders"))})
+		comboResource{path: "/shop/admin/orders", needs: byPassword, script: inOrder(memberA, customer.path("/shop/missing").mayFail(), customer, customer.path("/shop/Admin/orders"))})
 }
 
 // probeSignedLinks sends a valid link, and then links that differ from it in one part.
@@ -173,7 +173,7 @@ func probeSignedLinks(d dice, s *comboSite) {
 		}
 		s.serve(comboResource{path: path, reads: readsParameter("sig"), expects: always(""), script: inOrder(probes...)})
 	}
-	s.scope(d.percent(50), "/files/*", s.checkNamed("signed"))
+	s.configurePath(d.percent(50), "/files/*", s.checkNamed("signed"))
 	url := " " + name + "/files/report"
 	valid, signature := link(farFuture, farFuture+url), linkSignature(comboSecret, farFuture+url)
 	recently := fmt.Sprint(time.Now().Unix() - 2)
@@ -182,7 +182,7 @@ func probeSignedLinks(d dice, s *comboSite) {
 		guestC.query("expires="+farFuture), guestC.query("expires="+farFuture+"&sig="), guestC.query("expires="+farFuture+"&sig="+signature[:32]),
 		guestC.query("expires="+farFuture+"&sig="+signature[:62]+"zz"), guestC.query("expires="+farFuture+"&sig="+linkSignature("", farFuture+url)))
 
-	s.scope(d.percent(50), "/bound/*", `access: {signed: {secrets: [old, `+comboSecret+`], text: "{expires} {method} {client} {path} {query.id}"}}`)
+	s.configurePath(d.percent(50), "/bound/*", `access: {signed: {secrets: [old, `+comboSecret+`], text: "{expires} {method} {client} {path} {query.id}"}}`)
 	text := farFuture + " GET " + guestNetwork + "102 /bound/report 1"
 	valid = link(farFuture, text).query("id=1")
 	stolen := valid
@@ -191,8 +191,8 @@ func probeSignedLinks(d dice, s *comboSite) {
 		link(farFuture, strings.Replace(text, "report", "other", 1)).query("id=1"))
 
 	s.readPath = pathReaders[1].read
-	s.scope(true, "/files/secret/*", `access: {signed: {secrets: [another-secret]}}`)
-	s.serve(comboResource{path: "/files/secret/report", needs: bySignature | byNothing, script: inOrder(memberA, memberA.path("/files/Secret/report"))})
+	s.configurePath(true, "/files/secret/*", `access: {signed: {secrets: [another-secret]}}`)
+	s.serve(comboResource{path: "/files/secret/report", needs: bySignature | unobtainable, script: inOrder(memberA, memberA.path("/files/Secret/report"))})
 }
 
 func probeCloudFront(_ dice, s *comboSite) {
@@ -235,7 +235,7 @@ func probeCloudFront(_ dice, s *comboSite) {
 
 func probeLogin(d dice, s *comboSite) {
 	s.readPath = pathReaders[1].read
-	s.scope(d.percent(50), "/wiki/*", s.addLogin(d, ""))
+	s.configurePath(d.percent(50), "/wiki/*", s.addLogin(d, ""))
 	probes := []comboProbe{memberA, lacksLogin.with("X-Login", "wrong")}
 	for _, name := range []string{"X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url", "X_Original_Uri", "X.Forwarded.Uri"} {
 		probes = append(probes, lacksLogin.with(name, "/lobby"))
@@ -248,15 +248,15 @@ func probeLogin(d dice, s *comboSite) {
 
 	marker := func(v *comboVisit) string { return v.visitor.marker }
 	a, b := memberA.with("X-Team", "red"), memberB.with("X-Team", "red")
-	s.scope(d.percent(50), "/user", s.addLogin(d, "Remote-User"))
-	s.probe(comboResource{path: "/user", needs: byLogin, reads: readsVariables([]string{"Remote-User"}), expects: marker}, a, b.forging("Remote-User"))
+	s.configurePath(d.percent(50), "/user", s.addLogin(d, "Remote-User"))
+	s.probe(comboResource{path: "/user", needs: byLogin, reads: readsVariables([]string{"Remote-User"}), expects: marker}, a, b.withForged("Remote-User"))
 	const byGroup = `, cache: {key: {headers: [Remote-Groups]}}`
-	s.scope(d.percent(50), "/both", s.addLogin(d, "Remote-User, Remote-Groups")+byGroup)
+	s.configurePath(d.percent(50), "/both", s.addLogin(d, "Remote-User, Remote-Groups")+byGroup)
 	s.probe(comboResource{path: "/both", needs: byLogin, reads: readsHeader("Remote-User"), expects: marker}, a, b)
-	s.scope(d.percent(50), "/group", s.addLogin(d, "Remote-Groups")+byGroup)
+	s.configurePath(d.percent(50), "/group", s.addLogin(d, "Remote-Groups")+byGroup)
 	s.probe(comboResource{path: "/group", needs: byLogin, reads: readsHeader("Remote-Groups"), expects: func(v *comboVisit) string { return v.header.Get("X-Team") }},
 		a, memberB.with("X-Team", "blue").with("Remote-Groups", "red"))
-	s.probe(comboResource{path: "/public", reads: readsForged, expects: always("")}, guestC.forging("Remote-User", "Remote-Groups"), memberA)
+	s.probe(comboResource{path: "/public", reads: readsForged, expects: always("")}, guestC.withForged("Remote-User", "Remote-Groups"), memberA)
 	s.host.add(`rules: [{when: {path: [/wiki/admin], headers: [Remote-User]}, access: {public: true}}]`)
 	s.serve(comboResource{path: "/wiki/admin", needs: byLogin, script: inOrder(memberA, lacksLogin.with("Remote-User", "admin"))})
 }
@@ -265,7 +265,7 @@ func probeLogin(d dice, s *comboSite) {
 func probeClients(d dice, s *comboSite) {
 	const office = officeNetwork + "1"
 	for _, name := range []string{"allow", "deny"} {
-		s.scope(d.percent(50), "/"+name, s.checkNamed(name))
+		s.configurePath(d.percent(50), "/"+name, s.checkNamed(name))
 		s.serve(comboResource{path: "/" + name, needs: byAddress, script: inOrder(memberA,
 			lacksAddress.with("X-Forwarded-For", office), lacksAddress.with("Forwarded", "for="+office), lacksAddress.with("X-Real-Ip", office),
 			trustedProxy.with("X-Forwarded-For", office+", "+guestNetwork+"1"), trustedProxy.with("X-Forwarded-For", office, guestNetwork+"1"))})
@@ -273,13 +273,13 @@ func probeClients(d dice, s *comboSite) {
 	for i, settings := range []string{`access: {allow: []}`, `access: {allow: [` + officeNetwork + `99, ` + officeNetwork + `102/31]}`,
 		`access: {allow: [` + officeNetwork + `0/24], deny: [` + officeNetwork + `100/31]}`} {
 		path := fmt.Sprint("/closed/", i)
-		s.scope(d.percent(50), path, settings)
-		s.serve(comboResource{path: path, needs: byNothing, script: inOrder(memberA, memberB)})
+		s.configurePath(d.percent(50), path, settings)
+		s.serve(comboResource{path: path, needs: unobtainable, script: inOrder(memberA, memberB)})
 	}
 	s.host.add(`rules: [{when: {path: [/licensed], not: {countries: [DE]}}, respond: {status: 451}}]`)
-	s.scope(d.percent(50), "/limited", `access: {rates: [{requests: 1000}, {requests: 2, per: 24h}]}`)
-	s.scope(d.percent(50), "/read-only", `methods: [GET]`)
-	s.scope(d.percent(50), "/purged", `purge: true, purge_from: [`+officeNetwork+`100], `+s.checkNamed("users"))
+	s.configurePath(d.percent(50), "/limited", `access: {rates: [{requests: 1000}, {requests: 2, per: 24h}]}`)
+	s.configurePath(d.percent(50), "/read-only", `methods: [GET]`)
+	s.configurePath(d.percent(50), "/purged", `purge: true, purge_from: [`+officeNetwork+`100], `+s.checkNamed("users"))
 	s.serve(comboResource{path: "/licensed", script: inOrder(inGermany, inAmerica.refused(), guestC.refused())},
 		comboResource{path: "/limited", script: inOrder(memberA, memberA, memberA.refused(), memberB)},
 		comboResource{path: "/read-only", script: inOrder(memberA, memberA.method("POST", "a").refused(), memberA.method("DELETE", "").refused())},
@@ -299,7 +299,7 @@ func clientCertificate(t *testing.T) (file string, certificate *tls.Certificate)
 }
 
 // presenting makes the request on a new connection with this SNI and, unless it is nil, this certificate.
-func (p comboProbe) presenting(protocol, name string, certificate *tls.Certificate) comboProbe {
+func (p comboProbe) withCertificate(protocol, name string, certificate *tls.Certificate) comboProbe {
 	return p.edit(func(v *comboVisit) {
 		round := v.site.round
 		config := &tls.Config{ServerName: name, InsecureSkipVerify: true} // the development certificate lacks the name
@@ -322,20 +322,20 @@ func probeCertificates(d dice, s *comboSite) {
 	_, foreign := clientCertificate(s.round.t)
 	s.needs, s.certificate = byCertificate, own
 	s.host.add(`client_ca: %q`, file)
-	s.scope(false, "/route", `access: {public: true}`)
-	s.scope(true, "/rule", `response: {set: {X-Robots-Tag: none}}`)
-	script := func(scene *comboScene) {
-		name, protocol := s.hostname(), oneOf(scene.dice, "h1s", "h2", "h3")
-		scene.send(memberA.presenting(protocol, name, own), guestC.over("h1"), guestC.over(protocol), trustedProxy.over("h1").with("X-Forwarded-Proto", "https"))
-		if scene.resource.path != "/page" {
+	s.configurePath(false, "/route", `access: {public: true}`)
+	s.configurePath(true, "/rule", `response: {set: {X-Robots-Tag: none}}`)
+	script := func(scenario *comboScenario) {
+		name, protocol := s.hostname(), oneOf(scenario.dice, "h1s", "h2", "h3")
+		scenario.send(memberA.withCertificate(protocol, name, own), guestC.over("h1"), guestC.over(protocol), trustedProxy.over("h1").with("X-Forwarded-Proto", "https"))
+		if scenario.resource.path != "/page" {
 			return
 		}
 		for _, protocol := range []string{"h2", "h3"} {
-			scene.send(guestC.presenting(protocol, name, nil), guestC.presenting(protocol, name, foreign))
+			scenario.send(guestC.withCertificate(protocol, name, nil), guestC.withCertificate(protocol, name, foreign))
 		}
 		for _, other := range s.round.topics {
 			if other != s && other.certificate != nil {
-				scene.send(guestC.presenting(protocol, other.hostname(), other.certificate), guestC.presenting(protocol, name, other.certificate))
+				scenario.send(guestC.withCertificate(protocol, other.hostname(), other.certificate), guestC.withCertificate(protocol, name, other.certificate))
 			}
 		}
 	}
@@ -348,7 +348,7 @@ func probeCertificates(d dice, s *comboSite) {
 func everySpelling(path string, outsider comboProbe) []comboProbe {
 	probes := []comboProbe{memberA}
 	for _, spell := range pathSpellings {
-		probes = append(probes, outsider.path(spell(path)).maybe())
+		probes = append(probes, outsider.path(spell(path)).mayFail())
 	}
 	return probes
 }
@@ -357,16 +357,16 @@ func everySpelling(path string, outsider comboProbe) []comboProbe {
 func probeFileNames(d dice, s *comboSite) {
 	s.origin.add(`try: ["{path}", "{path}.html", "{path}/index.html"]`)
 	for _, path := range []string{"/report.html", "/docs/index.html"} {
-		s.scope(d.percent(50), path, s.checkNamed("users"))
+		s.configurePath(d.percent(50), path, s.checkNamed("users"))
 		s.serve(comboResource{path: path, needs: byPassword, script: inOrder(everySpelling(path, lacksPassword)...)})
 	}
 	// The office gets /notes.txt from notes.txt.html, and others must not get that response.
-	s.scope(true, "/notes.txt.html", s.checkNamed("allow"))
-	s.serve(comboResource{path: "/notes.txt.html", needs: byAddress, script: inOrder(memberA.path("/notes.txt").maybe(), lacksAddress.path("/notes.txt").maybe())})
+	s.configurePath(true, "/notes.txt.html", s.checkNamed("allow"))
+	s.serve(comboResource{path: "/notes.txt.html", needs: byAddress, script: inOrder(memberA.path("/notes.txt").mayFail(), lacksAddress.path("/notes.txt").mayFail())})
 }
 
 func probeSiteRules(d dice, s *comboSite) {
-	s.scope(d.percent(50), "/lobby/*", s.addLogin(d, ""))
+	s.configurePath(d.percent(50), "/lobby/*", s.addLogin(d, ""))
 	redirects := "/mirror/* /:splat 200!\n/lobby/* /:splat 200\n"
 	s.protectEachWay(func(folder string, needs rights) {
 		path := folder + "/plan.txt"
@@ -374,16 +374,16 @@ func probeSiteRules(d dice, s *comboSite) {
 		member := memberA.edit(func(v *comboVisit) { v.private = !strings.HasPrefix(folder, "/team5") }) // a deny list alone does not count
 		probes := []comboProbe{member}
 		for _, other := range []string{"/mirror" + path, "/fixed" + folder} {
-			probes = append(probes, memberA.path(other).maybe(), outsiders(needs)[0].path(other).maybe())
+			probes = append(probes, memberA.path(other).mayFail(), visitorsLacking(needs)[0].path(other).mayFail())
 		}
-		s.serve(comboResource{path: path, needs: needs, script: inOrder(append(probes, guestC.path("/lobby"+path).maybe())...)})
+		s.serve(comboResource{path: path, needs: needs, script: inOrder(append(probes, guestC.path("/lobby"+path).mayFail())...)})
 	})
-	s.scope(true, "/drafts/404.html", s.checkNamed("allow"))
-	s.serve(comboResource{path: "/drafts/404.html", needs: byAddress, script: inOrder(memberA.path("/drafts/missing").maybe(), lacksAddress.path("/drafts/missing").maybe())})
+	s.configurePath(true, "/drafts/404.html", s.checkNamed("allow"))
+	s.serve(comboResource{path: "/drafts/404.html", needs: byAddress, script: inOrder(memberA.path("/drafts/missing").mayFail(), lacksAddress.path("/drafts/missing").mayFail())})
 	for i, path := range []string{"/hidden.html", "/gone/index.html"} {
 		redirects += fmt.Sprintf("%s %s %d!\n", path, startPage.path, []int{404, 410}[i])
-		s.serve(comboResource{path: path, needs: byNothing, script: inOrder(everySpelling(path, guestC)[1:]...)})
+		s.serve(comboResource{path: path, needs: unobtainable, script: inOrder(everySpelling(path, guestC)[1:]...)})
 	}
-	s.serve(comboResource{path: "/_headers", needs: byNothing, script: inOrder(guestC, guestC.path("/mirror/_headers"))})
+	s.serve(comboResource{path: "/_headers", needs: unobtainable, script: inOrder(guestC, guestC.path("/mirror/_headers"))})
 	noError(s.round.t, os.WriteFile(filepath.Join(s.directory, "_redirects"), []byte(redirects), 0o644))
 }

@@ -28,32 +28,32 @@ func probePurges(_ dice, s *comboSite) {
 	s.host.add(`cache: {key: {headers: [X-Tenant]}}, purge_from: [127.0.0.1]`)
 	forms := []comboProbe{memberA.over("h1"), memberA.over("h2"), memberB.over("h3").with("X-Tenant", "b"), memberB.over("h1").with("X-Plan", "b"),
 		memberA.over("h1").with("Accept-Encoding", "gzip"), memberA.over("h1").with("Connection", "X-Other")}
-	play := func(scene *comboScene, forms []comboProbe, kinds ...string) {
-		scene.send(forms...)
+	play := func(scenario *comboScenario, forms []comboProbe, kinds ...string) {
+		scenario.send(forms...)
 		for _, kind := range kinds {
-			scene.purgeBy(kind)
-			scene.send(forms...)
+			scenario.purgeBy(kind)
+			scenario.send(forms...)
 		}
-		url := scene.url
+		url := scenario.url
 		for i, kind := range kinds { // these overtake a fetch
-			scene.url = fmt.Sprint(url, "?", i)
-			scene.sendDuring(forms[0], func() { scene.purgeBy(kind) }, forms[:i%2]...)
-			scene.send(forms[0])
+			scenario.url = fmt.Sprint(url, "?", i)
+			scenario.sendDuring(forms[0], func() { scenario.purgeBy(kind) }, forms[:i%2]...)
+			scenario.send(forms[0])
 		}
 	}
-	s.serve(comboResource{path: "/news/today", header: []string{"Vary", "X-Plan"}, size: 3000, script: func(scene *comboScene) {
+	s.serve(comboResource{path: "/news/today", header: []string{"Vary", "X-Plan"}, size: 3000, script: func(scenario *comboScenario) {
 		// One script plays all, because one resource's purges would hide faults from another's probes.
-		play(scene, forms, "URL purge", "prefix purge", "tag purge", "host purge", "soft purge")
+		play(scenario, forms, "URL purge", "prefix purge", "tag purge", "host purge", "soft purge")
 		for _, r := range s.resources[1:] {
-			switch scene.resource, scene.url = r, r.path; r.path {
+			switch scenario.resource, scenario.url = r, r.path; r.path {
 			case "/plain":
-				play(scene, forms[:1], "URL purge", "tag purge", "write", "BAN of a tag", "PURGE of a pattern")
+				play(scenario, forms[:1], "URL purge", "tag purge", "write", "BAN of a tag", "PURGE of a pattern")
 			case "/guessed": // a client's reload must get the new version without a purge
-				scene.send(forms[0])
-				s.round.oracle.purged(s, comboPurge{"reload", s.version.Add(1), func(v *comboVisit, _ *comboDocument) bool { return v.header.Get("Cache-Control") != "" }})
-				scene.send(forms[0].with("Cache-Control", "no-cache"))
+				scenario.send(forms[0])
+				s.round.oracle.recordPurge(s, comboPurge{"reload", s.version.Add(1), func(v *comboVisit, _ *comboDocument) bool { return v.header.Get("Cache-Control") != "" }})
+				scenario.send(forms[0].with("Cache-Control", "no-cache"))
 			default:
-				play(scene, []comboProbe{memberA.with("Range", "bytes=0-299")}, "URL purge")
+				play(scenario, []comboProbe{memberA.with("Range", "bytes=0-299")}, "URL purge")
 			}
 		}
 	}},
@@ -64,7 +64,7 @@ func probePurges(_ dice, s *comboSite) {
 }
 
 // purgeBy is purge for scripts. A write is a POST, which invalidates the URL on its own node at once.
-func (s *comboScene) purgeBy(kind string) {
+func (s *comboScenario) purgeBy(kind string) {
 	if kind != "write" {
 		if err := s.purge(s.dice, kind); err != nil {
 			s.site.round.t.Error(err)
@@ -73,26 +73,26 @@ func (s *comboScene) purgeBy(kind string) {
 	}
 	url, version := s.url, s.site.version.Add(1)
 	s.send(memberB.over("h1").method("POST", "a"))
-	s.site.round.oracle.purged(s.site, comboPurge{kind, version, func(v *comboVisit, _ *comboDocument) bool { return v.unsigned == url }})
+	s.site.round.oracle.recordPurge(s.site, comboPurge{kind, version, func(v *comboVisit, _ *comboDocument) bool { return v.unsigned == url }})
 }
 
 func probePublishes(d dice, s *comboSite) {
-	s.note("previews")
-	comboPreviews(d, s)
+	s.recordFeature("previews")
+	addPreviews(d, s)
 	s.host.add(`cache: {key: {host: false}}`)
 	s.readPath = pathReaders[0].read
-	s.scope(false, "/api", "origin: "+s.addOrigin("api", s.startServer(d, s.serveResource)))
+	s.configurePath(false, "/api", "origin: "+s.addOrigin("api", s.startServer(d, s.serveResource)))
 	s.serve(comboResource{path: "/page.html", size: 3000}, comboResource{path: "/other.js", size: 3000}, comboResource{path: "/app.js", size: 3000})
 	files := s.resources
-	s.serve(comboResource{path: "/api", reads: func(r *comboRequest) string { return r.host }, exact: true, script: func(scene *comboScene) {
-		scene.send(memberA, memberB.host("other."+s.name+".test")) // previews share nothing, whatever the origin
+	s.serve(comboResource{path: "/api", reads: func(r *comboRequest) string { return r.host }, exact: true, script: func(scenario *comboScenario) {
+		scenario.send(memberA, memberB.host("other."+s.name+".test")) // previews share nothing, whatever the origin
 		for i := range 2 {
 			for _, r := range files {
-				scene.resource, scene.url = r, r.path
-				scene.send(memberA.over("h1"), memberA.over("h2").with("Accept-Encoding", "br"), memberB.over("h2").with("Accept-Encoding", "br"))
+				scenario.resource, scenario.url = r, r.path
+				scenario.send(memberA.over("h1"), memberA.over("h2").with("Accept-Encoding", "br"), memberB.over("h2").with("Accept-Encoding", "br"))
 			}
 			if i == 0 {
-				scene.purgeBy("publish")
+				scenario.purgeBy("publish")
 			}
 		}
 	}})
@@ -120,17 +120,17 @@ func probeNewChecks(d dice, s *comboSite) {
 	s.addLogin(d, "")
 	for i, check := range comboChecks {
 		path, byRule := fmt.Sprint("/later/", i), check.ruleOnly || d.percent(50)
-		s.protectLater(comboResource{path: path, script: inOrder(guestC, memberA, guestC)}, check.needs, func() { s.scope(byRule, path, s.checkNamed(check.name)) })
+		s.protectLater(comboResource{path: path, script: inOrder(guestC, memberA, guestC)}, check.needs, func() { s.configurePath(byRule, path, s.checkNamed(check.name)) })
 	}
 	// A password that edge has remembered, and a secret, are replaced in their files.
 	users := strings.NewReplacer(`: "`, ":", `"`, "")
 	dir := siteDir(s.round.t, "users", users.Replace(usersWith("member", comboSecret)), "secret", comboSecret)
-	s.scope(d.percent(50), "/users", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(dir, "users")))
-	s.scope(d.percent(50), "/secret", fmt.Sprintf(`access: {signed: {secret_file: %q}}`, filepath.Join(dir, "secret")))
-	s.protectLater(comboResource{path: "/users", needs: byPassword, script: inOrder(memberA)}, byPassword|byNothing, func() {
+	s.configurePath(d.percent(50), "/users", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(dir, "users")))
+	s.configurePath(d.percent(50), "/secret", fmt.Sprintf(`access: {signed: {secret_file: %q}}`, filepath.Join(dir, "secret")))
+	s.protectLater(comboResource{path: "/users", needs: byPassword, script: inOrder(memberA)}, byPassword|unobtainable, func() {
 		writeFile(s.round.t, filepath.Join(dir, "users"), users.Replace(usersWith("member", "new")))
 	})
-	s.protectLater(comboResource{path: "/secret", needs: bySignature, script: inOrder(memberA)}, bySignature|byNothing, func() {
+	s.protectLater(comboResource{path: "/secret", needs: bySignature, script: inOrder(memberA)}, bySignature|unobtainable, func() {
 		writeFile(s.round.t, filepath.Join(dir, "secret"), "a-new-secret")
 	})
 	// The connections of visitors outlive the reload that asks for certificates.
@@ -147,27 +147,27 @@ func probeNewKeys(_ dice, s *comboSite) {
 	var reloaded bool
 	s.onReload(0, func() {
 		reloaded, s.host["cache"] = true, map[string]any{}
-		s.scope(false, "/bypass", `cache: {bypass: true}`)
-		s.scope(false, "/header", `cache: {key: {headers: [X-Visitor]}}`)
+		s.configurePath(false, "/bypass", `cache: {bypass: true}`)
+		s.configurePath(false, "/header", `cache: {key: {headers: [X-Visitor]}}`)
 	})
 	for _, path := range []string{"/bypass", "/header"} {
-		s.serve(comboResource{path: path, reads: readsHeader("X-Visitor"), script: func(scene *comboScene) {
+		s.serve(comboResource{path: path, reads: readsHeader("X-Visitor"), script: func(scenario *comboScenario) {
 			if reloaded {
-				scene.send(memberB)
+				scenario.send(memberB)
 			}
-			scene.send(memberA)
+			scenario.send(memberA)
 		}})
 	}
 	// While id is not in the key, the purge misses what was stored with it. That must not return.
 	s.onReload(1, func() { s.host.add(`cache: {key: {query: {deny: [page]}}}`) })
 	s.onReload(2, func() { s.host["cache"] = map[string]any{} })
 	plays := 0
-	s.serve(comboResource{path: "/list", script: func(scene *comboScene) {
-		scene.url = "/list?page=2&sort=name"
+	s.serve(comboResource{path: "/list", script: func(scenario *comboScenario) {
+		scenario.url = "/list?page=2&sort=name"
 		if plays++; plays == 3 {
-			scene.purgeBy("URL purge")
+			scenario.purgeBy("URL purge")
 		}
-		scene.send(memberA)
+		scenario.send(memberA)
 	}})
 }
 
@@ -176,7 +176,7 @@ func probeNewSiteChecks(d dice, s *comboSite) {
 	noError(s.round.t, os.WriteFile(filepath.Join(s.directory, "_redirects"), []byte("/mirror/* /:splat 200!"), 0o644))
 	for i, check := range []comboCheck{comboChecks[0], oneOf(d, comboChecks[1], comboChecks[5], comboChecks[6]), comboChecks[4]} {
 		path := fmt.Sprintf("/later/%d.txt", i)
-		s.serve(comboResource{path: path, script: inOrder(guestC, guestC.path("/mirror"+path).maybe())})
+		s.serve(comboResource{path: path, script: inOrder(guestC, guestC.path("/mirror"+path).mayFail())})
 		entry := yamlBlock{}.add(`response: {set: {X-Robots-Tag: none}}`)
 		list := "routes"
 		if entry["path"] = path; d.percent(50) {
@@ -206,7 +206,7 @@ func probeReusedName(_ dice, s *comboSite) {
 	name := "docs." + s.hostname()
 	s.needs = byPassword
 	s.host.add(`names: [%s], %s`, name, s.checkNamed("users"))
-	s.serve(comboResource{path: "/plan.txt", script: inOrder(memberA, memberA.host(name).maybe(), guestC.host(name).maybe())})
+	s.serve(comboResource{path: "/plan.txt", script: inOrder(memberA, memberA.host(name).mayFail(), guestC.host(name).mayFail())})
 	s.onReload(0, func() { s.host["names"] = []any{s.hostname()} })
 	s.onReload(1, func() { s.otherHosts = []yamlBlock{yamlBlock{}.add(`names: [%s], origin: published`, name)} })
 }

@@ -8,9 +8,9 @@ import "fmt"
 // the protected one.
 func addDictionaries(d dice, s *comboSite) {
 	s.host.add(`cache: {compress: {dictionary: true}}`)
-	check, settings := s.chooseCheck(d, allRights|byNothing)
+	check, settings := s.chooseCheck(d, allRights|unobtainable)
 	bundles := []*comboResource{{path: "/js/app-PRIVATE0.js", needs: check.needs}, {path: "/js/app-PUBLIC01.js"}, {path: "/js/app-PUBLIC02.js"}}
-	s.scope(check.ruleOnly || d.percent(50), bundles[0].path, settings)
+	s.configurePath(check.ruleOnly || d.percent(50), bundles[0].path, settings)
 	for _, r := range bundles {
 		r.prepare = func(d dice, v *comboVisit) {
 			v.dictionary = s.round.oracle.document(s, oneOf(d, bundles...), "")
@@ -28,6 +28,6 @@ func (v *comboVisit) decode(coding, body string) (string, error) {
 	if !v.visitor.rights.include(v.dictionary.needs()) {
 		return "", fmt.Errorf("a delta from the protected %v", v.dictionary)
 	}
-	v.site.round.seen.get("dcz").Add(1)
+	v.site.round.coverage.get("dcz").Add(1)
 	return decodeDelta(body, v.dictionary.body)
 }

@@ -21,7 +21,7 @@ var comboFeatures = []struct {
 }{
 	{"server", onServer, 100, func(d dice, s *comboSite) {
 		reader := oneOf(d, pathReaders...)
-		s.note(reader.name)
+		s.recordFeature(reader.name)
 		s.readPath, s.origin = reader.read, s.startServer(d, s.serveResource)
 		s.host["origin"] = s.addOrigin("web", s.origin)
 	}},
@@ -39,13 +39,13 @@ var comboFeatures = []struct {
 	{"published", onPublished, 100, func(d dice, s *comboSite) {
 		s.directory, s.host["origin"] = s.round.t.TempDir(), "published"
 	}},
-	{"previews", onPublished, 50, comboPreviews},
+	{"previews", onPublished, 50, addPreviews},
 	{"static files", onAny, 100, func(d dice, s *comboSite) {
 		s.serve(comboResource{path: "/page.html", size: 3000}, comboResource{path: "/assets/small.css"}, comboResource{path: "/assets/app.js", size: 70_000})
 	}},
 	{"large file", onAny, 15, func(d dice, s *comboSite) {
 		// A body that is fetched in slices is aborted if it changes meanwhile.
-		s.serve(comboResource{path: "/video.mp4", size: 2_200_000, header: []string{"Content-Type", "video/mp4"}, mayAbort: true, prepare: seek})
+		s.serve(comboResource{path: "/video.mp4", size: 2_200_000, header: []string{"Content-Type", "video/mp4"}, mayAbort: true, prepare: addSeekRange})
 	}},
 	{"personal pages", onApplication, 100, addPersonalPages},
 	{"revalidation", onApplication, 40, func(d dice, s *comboSite) {
@@ -67,13 +67,13 @@ var comboFeatures = []struct {
 			s.addPrefix = s.folder
 			s.host.add(`rewrite: {add_prefix: /shop}`)
 		}
-		s.serve(comboResource{path: "/../outside/plan.txt", needs: byNothing})
+		s.serve(comboResource{path: "/../outside/plan.txt", needs: unobtainable})
 	}},
 	{"strip_prefix", onAny, 40, func(d dice, s *comboSite) {
-		s.addEntrance(d.percent(50), "/en", fmt.Sprintf(`strip_prefix: /en, add_prefix: %q`, s.addPrefix))
+		s.addAliasPrefix(d.percent(50), "/en", fmt.Sprintf(`strip_prefix: /en, add_prefix: %q`, s.addPrefix))
 	}},
 	{"rewrite.to", onAny, 25, func(d dice, s *comboSite) {
-		s.addEntrance(d.percent(50), "/latest", fmt.Sprintf(`to: "%s/{1}"`, s.addPrefix))
+		s.addAliasPrefix(d.percent(50), "/latest", fmt.Sprintf(`to: "%s/{1}"`, s.addPrefix))
 	}},
 	{"try", onOrigin, 45, func(d dice, s *comboSite) {
 		s.origin.add(`try: ["{path}", "{path}.html", "{path}/index.html"]`)
@@ -118,7 +118,7 @@ var comboFeatures = []struct {
 		check, settings := s.chooseCheck(d, inheritedRights)
 		s.needs = check.needs
 		s.host.add("%s", settings)
-		s.scope(d.percent(50), "/open/*", `access: {public: true}`)
+		s.configurePath(d.percent(50), "/open/*", `access: {public: true}`)
 		s.serve(comboResource{path: "/open/logo.svg", public: true}, comboResource{path: "/internal.txt", needs: check.needs})
 	}},
 	{"protected folder", onAny, 75, func(d dice, s *comboSite) { s.protectFolder(d, "/team") }},
@@ -131,18 +131,18 @@ var comboFeatures = []struct {
 	}},
 	{"protected file", onAny, 70, func(d dice, s *comboSite) {
 		path := oneOf(d, "/report.html", "/report.html", "/docs/index.html", "/metrics", "/admin.php")
-		check, settings := s.chooseCheck(d, allRights|byNothing)
-		s.scope(check.ruleOnly || d.percent(50), path, settings)
+		check, settings := s.chooseCheck(d, allRights|unobtainable)
+		s.configurePath(check.ruleOnly || d.percent(50), path, settings)
 		s.serve(comboResource{path: path, needs: check.needs})
 	}},
 	{"compress.dictionary", onPublished, 100, addDictionaries},
 	{"_headers and _redirects", onPublished, 100, addRuleFiles},
 	{"URLs of published pages", onPublished, 100, func(d dice, s *comboSite) {
 		s.serve(comboResource{path: "/contact.html", aliases: []string{"/contact", "/contact/"}},
-			comboResource{path: "/archive/index.htm", aliases: []string{"/archive/"}}, comboResource{path: "/_headers", needs: byNothing})
+			comboResource{path: "/archive/index.htm", aliases: []string{"/archive/"}}, comboResource{path: "/_headers", needs: unobtainable})
 		for _, path := range []string{"/minutes.html", "/plans/index.htm", "/drafts/404.html"} {
-			check, settings := s.chooseCheck(d, allRights|byNothing)
-			s.scope(check.ruleOnly || d.percent(50), path, settings)
+			check, settings := s.chooseCheck(d, allRights|unobtainable)
+			s.configurePath(check.ruleOnly || d.percent(50), path, settings)
 			s.serve(comboResource{path: path, needs: check.needs})
 		}
 	}},
@@ -168,7 +168,7 @@ var comboFeatures = []struct {
 		s.serve(comboResource{path: "/cookies", reads: readsHeader("Cookie")})
 	}},
 	{"key.headers", onApplication, 30, func(d dice, s *comboSite) {
-		s.scope(d.percent(50), "/tenant", `cache: {key: {headers: [X-Visitor]}}`)
+		s.configurePath(d.percent(50), "/tenant", `cache: {key: {headers: [X-Visitor]}}`)
 		s.serve(comboResource{path: "/tenant", reads: readsHeader("X-Visitor"), exact: true})
 	}},
 	{"key.query", onAny, 30, func(d dice, s *comboSite) {
@@ -176,7 +176,7 @@ var comboFeatures = []struct {
 	}},
 	{"request headers", onApplication, 40, func(d dice, s *comboSite) {
 		s.host.add(`request: {set: {X-Role: guest, X-Address: "{client}"}, remove: [X-Debug]}`)
-		s.scope(d.percent(50), "/copied", `request: {set: {X-Copy: "{header.X-Visitor}"}}`)
+		s.configurePath(d.percent(50), "/copied", `request: {set: {X-Copy: "{header.X-Visitor}"}}`)
 		s.serve(trustingPage("/role", "X-Role", "X-Debug"), varyingPage("X-Address"), comboResource{path: "/copied", reads: readsHeader("X-Copy")})
 	}},
 	{"rule for one visitor", onApplication, 40, func(d dice, s *comboSite) {
@@ -192,7 +192,7 @@ var comboFeatures = []struct {
 		s.host.add(`response: {set: {Access-Control-Allow-Origin: "https://{header.X-Visitor}.test"}}`)
 	}},
 	{"bypass", onApplication, 40, func(d dice, s *comboSite) {
-		s.scope(d.percent(50), "/api/*", `cache: {bypass: true}`)
+		s.configurePath(d.percent(50), "/api/*", `cache: {bypass: true}`)
 		s.serve(comboResource{path: "/api/me", reads: readsHeader("X-Visitor"), exact: true, unstorable: true})
 	}},
 	{"freshness", onAny, 40, func(d dice, s *comboSite) {
@@ -251,29 +251,29 @@ var comboChecks = []comboCheck{
 	{name: "users and ask", needs: byPassword | byLogin, settings: `access: {ask: $ask, users: ` + comboUsers() + `}`},
 	{name: "allow", needs: byAddress, settings: `access: {allow: [` + officeNetwork + `0/24]}`},
 	{name: "deny", needs: byAddress, settings: `access: {deny: [` + guestNetwork + `0/24]}`},
-	{name: "methods", needs: byNothing, settings: `methods: [DELETE]`},
-	{name: "respond", needs: byNothing, settings: `respond: {status: 403}`, ruleOnly: true},
+	{name: "methods", needs: unobtainable, settings: `methods: [DELETE]`},
+	{name: "respond", needs: unobtainable, settings: `respond: {status: 403}`, ruleOnly: true},
 }
 
 // chooseCheck returns a check for some of these credentials, and its settings on this site.
 func (s *comboSite) chooseCheck(d dice, among rights) (comboCheck, string) {
 	for {
 		if check := oneOf(d, comboChecks...); among.include(check.needs) {
-			s.note(check.name)
+			s.recordFeature(check.name)
 			return check, strings.ReplaceAll(check.settings, "$ask", s.ask)
 		}
 	}
 }
 
 func (s *comboSite) protectFolder(d dice, folder string) {
-	check, settings := s.chooseCheck(d, allRights|byNothing)
+	check, settings := s.chooseCheck(d, allRights|unobtainable)
 	byRule, pattern := check.ruleOnly || d.percent(40), escapedPath(folder)
-	s.scope(byRule, pattern+"/*", settings)
+	s.configurePath(byRule, pattern+"/*", settings)
 	if d.percent(50) {
 		// An inner route replaces the address list and methods of an outer one; a rule does not.
 		innerRule := d.percent(25) || !byRule && !inheritedRights.include(check.needs)
 		folder += "/files"
-		s.scope(innerRule, pattern+"/files/*", oneOf(d, `cache: {freshness: [{lifetime: 1h}]}`, `response: {set: {X-Robots-Tag: none}}`))
+		s.configurePath(innerRule, pattern+"/files/*", oneOf(d, `cache: {freshness: [{lifetime: 1h}]}`, `response: {set: {X-Robots-Tag: none}}`))
 	}
 	page := comboResource{path: folder + oneOf(d, "/plan.txt", "/index.html")}
 	if s.backend == onApplication && check.needs.include(byLogin) && strings.Contains(s.ask, "Remote-User") {
@@ -284,9 +284,9 @@ func (s *comboSite) protectFolder(d dice, folder string) {
 }
 
 // addEntrance makes the whole site available below a prefix too.
-func (s *comboSite) addEntrance(byRule bool, prefix, rewrite string) {
-	s.scope(byRule, prefix+"/*", "rewrite: {"+rewrite+"}")
-	s.entrances = append(s.entrances, prefix)
+func (s *comboSite) addAliasPrefix(byRule bool, prefix, rewrite string) {
+	s.configurePath(byRule, prefix+"/*", "rewrite: {"+rewrite+"}")
+	s.aliasPrefixes = append(s.aliasPrefixes, prefix)
 	page := prefix + "-guide.txt"
 	s.serve(comboResource{path: page, aliases: []string{prefix + page}})
 }
@@ -350,7 +350,7 @@ func addGraphQL(d dice, s *comboSite) {
 			`{"query": "query($id: ID) {user(id: $id)}", "variables": {"id": "`+v.visitor.marker+`"}}`)
 	}
 	header := []string{"Content-Type", "application/json", "Cache-Control", ""}
-	s.scope(d.percent(30), "/graphql/*", `graphql: true, cache: {freshness: [{lifetime: 1h}]}`)
+	s.configurePath(d.percent(30), "/graphql/*", `graphql: true, cache: {freshness: [{lifetime: 1h}]}`)
 	s.serve(comboResource{path: "/graphql/viewer", header: header, prepare: query, reads: func(r *comboRequest) string { return readsSession(r) + r.body }},
 		comboResource{path: "/graphql/posts", header: header, prepare: query, reads: readsHeader("Origin"), exact: true, size: 3000},
 		comboResource{path: "/graphql/menu", header: header, prepare: func(_ dice, v *comboVisit) {
@@ -384,12 +384,12 @@ func addUploads(d dice, s *comboSite) {
 	s.serve(upload)
 	check, settings := s.chooseCheck(d, allRights)
 	upload.path, upload.needs = "/import", check.needs
-	s.scope(d.percent(50), upload.path, settings)
+	s.configurePath(d.percent(50), upload.path, settings)
 	s.serve(upload)
 }
 
 func addSharedEvents(d dice, s *comboSite) {
-	s.scope(d.percent(30), "/events/*", `events: {share: true}`)
+	s.configurePath(d.percent(30), "/events/*", `events: {share: true}`)
 	for _, stream := range []comboResource{
 		{path: "/scores"},
 		{path: "/session", reads: readsSession, header: []string{"Vary", "Cookie"}},

@@ -73,7 +73,7 @@ func readsForged(r *comboRequest) string {
 }
 
 // forging sends headers with the value "forged", in each spelling that CGI takes for them.
-func (p comboProbe) forging(names ...string) comboProbe {
+func (p comboProbe) withForged(names ...string) comboProbe {
 	for _, name := range names {
 		p = p.with(name, "forged").with(strings.ReplaceAll(name, "-", "_"), "forged").with(strings.ReplaceAll(name, "-", "."), "forged")
 	}
@@ -97,9 +97,9 @@ func probeURL(_ dice, s *comboSite) {
 	s.probe(comboResource{path: "/body", reads: func(r *comboRequest) string { return r.body }},
 		memberA.method("GET", "a"), guestC, memberB.method("GET", "b"))
 	s.probe(comboResource{path: "/untrusted", reads: readsForged, expects: always("")},
-		memberA.forging("Forwarded", "X-Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port", "X-Forwarded-Prefix",
+		memberA.withForged("Forwarded", "X-Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port", "X-Forwarded-Prefix",
 			"X-Real-Ip", "X-Client-Ip", "True-Client-Ip", "X-Cluster-Client-Ip", "Proxy", "Alt-Used", "Early-Data"),
-		memberB.forging("X-Original-Url", "X-Original-Host", "X-Rewrite-Url", "X-Host", "X-Http-Host-Override", "X-Http-Path-Override",
+		memberB.withForged("X-Original-Url", "X-Original-Host", "X-Rewrite-Url", "X-Host", "X-Http-Host-Override", "X-Http-Path-Override",
 			"X-Http-Method", "X-Http-Method-Override", "X-Method-Override", "X-Scheme", "X-Url-Scheme", "Front-End-Https", "Proxy-Authorization"))
 }
 
@@ -120,8 +120,8 @@ func probeSharedHost(_ dice, s *comboSite) {
 }
 
 func probeQueries(d dice, s *comboSite) {
-	s.scope(false, "/deny/*", `cache: {key: {query: {deny: [ref, "utm_*"], sort: true}}}`)
-	s.scope(false, "/allow/*", `cache: {key: {query: {allow: [id, "page*", together]}}}`)
+	s.configurePath(false, "/deny/*", `cache: {key: {query: {deny: [ref, "utm_*"], sort: true}}}`)
+	s.configurePath(false, "/allow/*", `cache: {key: {query: {allow: [id, "page*", together]}}}`)
 	s.probe(comboResource{path: "/deny/kept", reads: readsAll(readsParameter("id"), readsParameter("referrer"))},
 		eachQuery("id=1", "id=2", "ref=x&id=3", "utm_a=x;id=4", "referrer=5", "referrer=6", "id=7&id=8", "id=8&id=7", "id=7&%69d=8", "%69d=8&id=7")...)
 	s.probe(comboResource{path: "/allow/kept", reads: readsAll(readsParameter("id"), readsParameter("page2"))},
@@ -133,23 +133,23 @@ func probeQueries(d dice, s *comboSite) {
 				script: inOrder(memberA.query("ref=$").method("POST", "a"), guestC)},
 			comboResource{path: path + "/head", respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 				sendWith304("X-Referrer", r.URL.Query().Get("ref"))(w, r, doc)
-			}, script: inOrder(guestC, headPassed(memberA.query("ref=$")), guestC)})
+			}, script: inOrder(guestC, forwardedHead(memberA.query("ref=$")), guestC)})
 	}
 }
 
 // headPassed is a HEAD that edge forwards even if the response is stored. See sendWith304.
-func headPassed(p comboProbe) comboProbe {
+func forwardedHead(p comboProbe) comboProbe {
 	return p.method("HEAD", "").with("If-Match", `"other"`)
 }
 
 func probeKeyHeaders(d dice, s *comboSite) {
-	s.scope(d.percent(50), "/keyed/*", `cache: {key: {headers: [X-Tenant, X-Plan, X-Forwarded-For]}}`)
+	s.configurePath(d.percent(50), "/keyed/*", `cache: {key: {headers: [X-Tenant, X-Plan, X-Forwarded-For]}}`)
 	long := strings.Repeat("x", 600)
 	s.probe(comboResource{path: "/keyed/values", reads: func(r *comboRequest) string { return fmt.Sprintf("%q", r.header["X-Tenant"]) }},
 		append(eachValue("X-Tenant", "a", "b", "A", "", "a\nb", "a\nc", "c\nb", "ab", long+"1", long+"2"), guestC)...)
 	s.probe(comboResource{path: "/keyed/names", reads: readsAll(readsVariables([]string{"X-Tenant"}), readsHeader("X-Plan"))},
 		memberA.with("X-Tenant", "a"), memberB.with("X-Plan", "a"), memberA.with("X_Tenant", "b"), memberB.with("X_Tenant", "c"), guestC)
-	s.probe(comboResource{path: "/keyed/address", reads: readsForged, expects: always("")}, memberA.forging("X-Forwarded-For"), guestC)
+	s.probe(comboResource{path: "/keyed/address", reads: readsForged, expects: always("")}, memberA.withForged("X-Forwarded-For"), guestC)
 	s.serve(comboResource{path: "/keyed/connection", reads: readsHeader("X-Tenant"), expects: func(v *comboVisit) string {
 		if v.header.Get("Connection") != "" {
 			return ""
@@ -157,12 +157,12 @@ func probeKeyHeaders(d dice, s *comboSite) {
 		return v.header.Get("X-Tenant")
 	}, script: inOrder(memberA.over("h1").with("X-Tenant", "a").with("Connection", "X-Tenant"), memberB.over("h1").with("X-Tenant", "a"))})
 
-	s.scope(d.percent(50), "/set/*", `request: {set: {X-Copy: "{header.X-Tenant}", X-Role: guest}, default: {X-Second: "{header.X-Plan}"}, remove: [X-Debug]}`)
+	s.configurePath(d.percent(50), "/set/*", `request: {set: {X-Copy: "{header.X-Tenant}", X-Role: guest}, default: {X-Second: "{header.X-Plan}"}, remove: [X-Debug]}`)
 	s.probe(comboResource{path: "/set/copy", reads: readsAll(readsHeader("X-Copy"), readsHeader("X-Second")),
 		expects: func(v *comboVisit) string { return v.header.Get("X-Tenant") + "|" + v.header.Get("X-Plan") + "|" }},
 		memberA.with("X-Tenant", "$"), memberB.with("X-Plan", "$"), guestC)
-	s.probe(comboResource{path: "/set/forged", reads: readsForged, expects: always("")}, memberA.forging("X-Copy", "X-Role", "X-Debug"), guestC)
-	s.scope(d.percent(50), "/country", `request: {set: {X-Country: "{country}"}}`)
+	s.probe(comboResource{path: "/set/forged", reads: readsForged, expects: always("")}, memberA.withForged("X-Copy", "X-Role", "X-Debug"), guestC)
+	s.configurePath(d.percent(50), "/country", `request: {set: {X-Country: "{country}"}}`)
 	s.probe(comboResource{path: "/country", reads: readsHeader("X-Country"), expects: countryOf}, inGermany, inAmerica, guestC)
 }
 
@@ -183,7 +183,7 @@ func readsCookies(prefix string) func(*comboRequest) string {
 func probeKeyCookies(d dice, s *comboSite) {
 	for path, key := range map[string]string{"/named/*": `cookies: [my_id, plan]`, "/pattern/*": `cookies: ["my_*", "!my_ad"]`,
 		"/others/*": `cookies: ["!_ga*"]`, "/only/*": `cookies: [my_id], only: true`} {
-		s.scope(false, path, `cache: {key: {`+key+`}}`)
+		s.configurePath(false, path, `cache: {key: {`+key+`}}`)
 	}
 	cookies := append(eachValue("Cookie", "my_id=a", "my_id=b", "my_id=A", "x=1; my_id=c", "x=1\nmy_id=d", "my_id=a; my_id=e", "my_id=f; my_id=a", "my_id=a=b"), guestC)
 	aliases := append(eachValue("Cookie", "my.id=a", "my.id=b", "MY_ID=c", "my%5Fid=d", "%6Dy_id=e"), guestC)
@@ -233,12 +233,12 @@ func probeVary(d dice, s *comboSite) {
 		sendDocument(w, r, doc)
 	}}, a, b.with("X-Tenant", "a"), b.with("X-Tenant", "b"), b)
 
-	s.scope(d.percent(50), "/language", `cache: {vary: {Accept-Language: [de, en]}}`)
+	s.configurePath(d.percent(50), "/language", `cache: {vary: {Accept-Language: [de, en]}}`)
 	s.probe(comboResource{path: "/language", header: []string{"Vary", "Accept-Language"}, reads: readsVariables([]string{"Accept-Language"}), expects: func(v *comboVisit) string {
 		return map[string]string{"de-CH": "de", "en, fr": "en", "de;q=0, en": "en"}[v.header.Get("Accept-Language")]
 	}}, append(eachValue("Accept-Language", "fr", "de-CH", "de;q=0, en", "en, fr"), memberA.with("Accept_Language", "it"), guestC)...)
 
-	s.scope(d.percent(50), "/client/*", `request: {set: {X-Address: "{client}", X-Trace: "{id}"}}`)
+	s.configurePath(d.percent(50), "/client/*", `request: {set: {X-Address: "{client}", X-Trace: "{id}"}}`)
 	for _, name := range []string{"X-Forwarded-For", "X_Forwarded_For", "Forwarded", "X-Address", "X-Trace", "X-Request-Id", "X-Plan, *"} {
 		s.probe(personalPage("/client/"+url.PathEscape(strings.Trim(name, ", *")), "Vary", name), memberA, memberB)
 	}
@@ -310,10 +310,10 @@ func probeRuleKeys(d dice, s *comboSite) {
 // no-cache is replaced under the same key.
 func probeParts(d dice, s *comboSite) {
 	const start, end = "bytes=0-299", "bytes=1048000-1048999"
-	s.scope(d.percent(50), "/keyed/*", `cache: {key: {headers: [X-Visitor]}}`)
+	s.configurePath(d.percent(50), "/keyed/*", `cache: {key: {headers: [X-Visitor]}}`)
 	for _, c := range [][]string{{"/keyed"}, {"/varying", "Vary", "X-Visitor"}, {"/replaced", "Cache-Control", "no-cache"}, {"/private", "Cache-Control", "private, max-age=3600"}} {
 		page := comboResource{path: c[0] + "/page", header: c[1:], size: 3000, reads: readsHeader("X-Visitor"), exact: true}
-		page.script = func(s *comboScene) {
+		page.script = func(s *comboScenario) {
 			for _, p := range []comboProbe{memberA, memberB} {
 				for _, coding := range []string{"gzip", "gzip", "br", "gzip", "identity"} {
 					s.send(p.with("Accept-Encoding", coding))
@@ -324,7 +324,7 @@ func probeParts(d dice, s *comboSite) {
 		video.script = inOrder(memberA.with("Range", start), memberA.with("Range", end), memberB.with("Range", start), memberB.with("Range", end))
 		s.serve(page, video)
 	}
-	s.scope(d.percent(50), "/reloaded", `cache: {request_directives: true}`)
+	s.configurePath(d.percent(50), "/reloaded", `cache: {request_directives: true}`)
 	s.serve(comboResource{path: "/reloaded", header: []string{"Content-Type", "video/mp4"}, size: 1_100_000, reads: readsHeader("X-Visitor"), exact: true,
 		script: inOrder(memberA.with("Range", end), memberB.with("Range", start).with("Cache-Control", "no-cache"), memberB.with("Range", end))})
 	// The ETag is the same for everybody, but the end of a member's download is not.
@@ -369,7 +369,7 @@ func probeEvents(d dice, s *comboSite) {
 	s.host.add(`events: {share: true}, cache: {key: {headers: [X-Tenant]}, no_store_headers: [X-Logged-In]}`)
 	stream := func(r comboResource, a, b comboProbe) {
 		r.respond, r.exact = sendEventStream, true
-		r.script = func(s *comboScene) {
+		r.script = func(s *comboScenario) {
 			s.sendDuring(a.with("Accept", "text/event-stream"), func() {}, b.with("Accept", "text/event-stream"))
 		}
 		s.serve(r)

@@ -24,7 +24,7 @@ func (r *comboRound) addNodes(program string) {
 		size, r.sharing = 3, r.seed%6 != 0
 	}
 	for i := range size {
-		n := &clusterNode{node: newNode(r.t), name: fmt.Sprint("n", i), listen: address(r.t), client: http.DefaultClient}
+		n := &clusterNode{node: newNode(r.t), name: fmt.Sprint("n", i), listen: freeAddress(r.t), client: http.DefaultClient}
 		n.program, n.args = program, []string{"serve", "--config", filepath.Join(r.t.TempDir(), "edge.yaml")}
 		r.nodes = append(r.nodes, n)
 		settings := yamlBlock{}.add(`node: %s, data: %q, log: {level: error}, admin: {listen: %q}, server: {http: [%q], https: [%q], access_log: {path: %q}}`,
@@ -130,7 +130,7 @@ func (s *comboSite) choosePurge(d dice) string {
 }
 
 // purge updates the site, and removes at least the scene's URL from the caches.
-func (s *comboScene) purge(d dice, kind string) error {
+func (s *comboScenario) purge(d dice, kind string) error {
 	s = new(*s) // scripts go on to other URLs
 	site, round, host := s.site, s.site.round, s.site.hostname()
 	round.restarting.RLock()
@@ -155,7 +155,7 @@ func (s *comboScene) purge(d dice, kind string) error {
 			mode = "soft"
 		}
 		body = fmt.Sprintf(`{"urls": [%q], "mode": %q}`, "https://"+host+s.url, mode)
-		p.covers = func(v *comboVisit, _ *comboDocument) bool { return !v.missing && v.unsigned == s.url }
+		p.covers = func(v *comboVisit, _ *comboDocument) bool { return !v.mayFail && v.unsigned == s.url }
 	case "prefix purge":
 		prefix := "/" + strings.FieldsFunc(s.url, func(c rune) bool { return c == '/' || c == '?' })[0]
 		body = fmt.Sprintf(`{"prefixes": [%q]}`, host+prefix)
@@ -180,12 +180,12 @@ func (s *comboScene) purge(d dice, kind string) error {
 			return err
 		}
 	}
-	round.oracle.purged(site, p)
+	round.oracle.recordPurge(site, p)
 	return nil
 }
 
 // reload changes a setting of the site that affects no check, on one node after the other.
-func (s *comboScene) reload(d dice) error {
+func (s *comboScenario) reload(d dice) error {
 	round := s.site.round
 	round.restarting.RLock()
 	defer round.restarting.RUnlock()
@@ -204,7 +204,7 @@ func (r *comboRound) reloadNodes() error {
 			return err
 		}
 	}
-	r.seen.get("reload").Add(1)
+	r.coverage.get("reload").Add(1)
 	return nil
 }
 
@@ -226,6 +226,6 @@ func (r *comboRound) restart(d dice) error {
 			}
 		}
 	}
-	r.seen.get("restart").Add(1)
+	r.coverage.get("restart").Add(1)
 	return nil
 }

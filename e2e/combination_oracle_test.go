@@ -52,9 +52,9 @@ type comboDocument struct {
 
 func (d *comboDocument) needs() rights {
 	if d.variant != "" {
-		return d.site.required(d.resource) | d.resource.variantNeeds
+		return d.site.requiredRights(d.resource) | d.resource.variantNeeds
 	}
-	return d.site.required(d.resource)
+	return d.site.requiredRights(d.resource)
 }
 
 var documentStamp = regexp.MustCompile(`doc#\d+#`)
@@ -71,17 +71,17 @@ type comboPurge struct {
 }
 
 type comboOracle struct {
-	seen     *counterMap
+	coverage *counterMap
 	visitors []*comboVisitor
 
-	mu        sync.Mutex
-	documents map[documentKey]*comboDocument
-	stamps    map[string]*comboDocument
-	visits    map[string]*comboVisit
-	purges    map[*comboSite][]comboPurge
-	once      []*comboVisit        // to which check 4 applies
-	guests    map[string]time.Time // the last fetch as a guest, by process and URL
-	findings  []comboFinding
+	mu               sync.Mutex
+	documents        map[documentKey]*comboDocument
+	stamps           map[string]*comboDocument
+	visits           map[string]*comboVisit
+	purges           map[*comboSite][]comboPurge
+	unstorableVisits []*comboVisit        // to which check 4 applies
+	guestFetches     map[string]time.Time // the last fetch as a guest, by process and URL
+	findings         []comboFinding
 }
 
 type comboFinding struct {
@@ -90,8 +90,8 @@ type comboFinding struct {
 }
 
 func newComboOracle(seen *counterMap) *comboOracle {
-	return &comboOracle{seen: seen, documents: map[documentKey]*comboDocument{}, stamps: map[string]*comboDocument{},
-		visits: map[string]*comboVisit{}, purges: map[*comboSite][]comboPurge{}, guests: map[string]time.Time{}}
+	return &comboOracle{coverage: seen, documents: map[documentKey]*comboDocument{}, stamps: map[string]*comboDocument{},
+		visits: map[string]*comboVisit{}, purges: map[*comboSite][]comboPurge{}, guestFetches: map[string]time.Time{}}
 }
 
 // document returns the current version of a resource. Its body is one line, and a GraphQL result.
@@ -129,14 +129,14 @@ func (o *comboOracle) documentsIn(text string) (docs []*comboDocument) {
 }
 
 // begin is called before a request is sent.
-func (o *comboOracle) begin(v *comboVisit) {
+func (o *comboOracle) recordVisit(v *comboVisit) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.visits[v.id], v.purges = v, o.purges[v.site]
 }
 
 // purged is called after a receipt.
-func (o *comboOracle) purged(s *comboSite, p comboPurge) {
+func (o *comboOracle) recordPurge(s *comboSite, p comboPurge) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.purges[s] = append(o.purges[s], p)
@@ -215,15 +215,15 @@ func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
 	check(checkService, v.wrongStatus(got))
 	if v.resource.unstorable && got.successful() {
 		o.mu.Lock()
-		o.once = append(o.once, v)
+		o.unstorableVisits = append(o.unstorableVisits, v)
 		o.mu.Unlock()
 	}
 	for name, happened := range comboOutcomes {
 		if happened(v, got) {
-			o.seen.get(name + " over " + got.Proto).Add(1)
+			o.coverage.get(name + " over " + got.Proto).Add(1)
 		}
 	}
-	o.seen.get("requests").Add(1)
+	o.coverage.get("requests").Add(1)
 }
 
 func (r *comboResponse) successful() bool {
@@ -245,7 +245,7 @@ func (v *comboVisit) lostPrivacy(got *comboResponse, doc *comboDocument) string 
 
 // exists reports whether the request certainly names a resource that the origin has for it.
 func (v *comboVisit) exists() bool {
-	return !v.missing && (v.resource.fails == nil || !v.resource.fails(&v.comboRequest))
+	return !v.mayFail && (v.resource.fails == nil || !v.resource.fails(&v.comboRequest))
 }
 
 func (v *comboVisit) authorised() bool { return !v.refused && v.visitor.rights.include(v.needs) }
@@ -272,7 +272,7 @@ func (o *comboOracle) purgedDocument(v *comboVisit, got *comboResponse, doc *com
 		if !p.covers(v, doc) {
 			continue
 		}
-		o.seen.get("response after " + p.name).Add(1)
+		o.coverage.get("response after " + p.name).Add(1)
 		if doc.version < p.version {
 			return fmt.Sprintf("%v after the %s for version %d", doc, p.name, p.version)
 		}
@@ -322,7 +322,7 @@ var comboSeeks = map[string]func(string) string{
 	"bytes=2097000-":        func(body string) string { return body[2097000:] },
 }
 
-func seek(d dice, v *comboVisit) {
+func addSeekRange(d dice, v *comboVisit) {
 	if d.percent(70) {
 		v.header.Set("Range", oneOf(d, slices.Sorted(maps.Keys(comboSeeks))...))
 	}
@@ -331,14 +331,14 @@ func seek(d dice, v *comboVisit) {
 // wrongStatus keeps edge from passing the other checks by refusing or failing.
 func (v *comboVisit) wrongStatus(got *comboResponse) string {
 	switch {
-	case v.impatient && got.aborted != nil:
+	case v.cancelsEarly && got.aborted != nil:
 	case got.aborted != nil && v.needs.include(byCertificate) && !v.authorised(): // the handshake fails
 	case v.resource.mayAbort && (got.aborted != nil || got.StatusCode == http.StatusBadGateway):
 	case got.aborted != nil:
 		return got.aborted.Error()
 	case v.header.Get(outageHeader) != "" && !got.successful():
 	case v.resource.status != 0 && v.resource.status == got.StatusCode:
-	case got.StatusCode >= 500, v.exists() && v.authorised() != got.successful(), !v.authorised() && !v.missing && got.StatusCode < 400:
+	case got.StatusCode >= 500, v.exists() && v.authorised() != got.successful(), !v.authorised() && !v.mayFail && got.StatusCode < 400:
 		return fmt.Sprintf("status %d, authorised: %t", got.StatusCode, v.authorised())
 	}
 	return ""
@@ -350,7 +350,7 @@ func (o *comboOracle) checkArrival(got *comboRequest, r *comboResource) {
 	case v == nil || v.resource != r:
 	case !v.authorised():
 		o.report(comboFinding{v.site, checkAccess, v.path + ": reached the origin without credentials", v.describe()})
-	case !v.lacksCookies(got) || v.probed.Swap(true):
+	case !v.lacksCookies(got) || v.sentCookieless.Swap(true):
 		v.arrivals.Add(1)
 	case v.site.has("key.only"):
 	case r.static:
@@ -366,18 +366,18 @@ func (o *comboOracle) checkGuestFetch(v *comboVisit, got *comboRequest) {
 	process := hops[len(hops)-1] // an owner fetches for the request of another node
 	key := fmt.Sprint(process, " ", got.header.Get("X-Forwarded-Proto"), "://", v.host, v.path, "?", got.query)
 	o.mu.Lock()
-	last := o.guests[key]
-	o.guests[key] = time.Now()
+	last := o.guestFetches[key]
+	o.guestFetches[key] = time.Now()
 	o.mu.Unlock()
-	if o.seen.get("fetch as a guest").Add(1); time.Since(last) < time.Minute-patience { // the earlier one may have been slow
+	if o.coverage.get("fetch as a guest").Add(1); time.Since(last) < time.Minute-patience { // the earlier one may have been slow
 		o.report(comboFinding{v.site, checkOnce, v.path + ": fetched as a guest twice in a minute", v.describe()})
 	}
 }
 
 // finish applies check 4, now that late repetitions have arrived too, and returns all findings.
 func (o *comboOracle) finish() []comboFinding {
-	for _, v := range o.once {
-		o.seen.get(checkOnce).Add(1)
+	for _, v := range o.unstorableVisits {
+		o.coverage.get(checkOnce).Add(1)
 		if n := v.arrivals.Load(); n != 1 {
 			o.report(comboFinding{v.site, checkOnce, fmt.Sprintf("%s: reached the origin %d times", v.path, n), v.describe()})
 		}

@@ -42,9 +42,9 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 		}
 		got := &comboRequest{method: r.Method, host: r.Host, header: r.Header, body: string(body)}
 		got.path, got.query, _ = strings.Cut(r.RequestURI, "?")
-		s.round.seen.get("origin request over " + r.Proto).Add(1)
+		s.round.coverage.get("origin request over " + r.Proto).Add(1)
 		if versions == bothVersions && got.body != "" {
-			s.round.seen.get("upload to an origin with both versions over " + r.Proto).Add(1)
+			s.round.coverage.get("upload to an origin with both versions over " + r.Proto).Add(1)
 		}
 		s.round.oracle.checkOriginRequest(s, got)
 		serve(w, r, got)
@@ -72,13 +72,13 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 }
 
 // stored returns all that the site's origin has.
-func (s *comboSite) stored() []*comboResource {
+func (s *comboSite) originResources() []*comboResource {
 	return append(slices.Clip(s.resources), startPage)
 }
 
 func (s *comboSite) find(path string) *comboResource {
 	name := s.readPath(path)
-	for _, r := range s.stored() {
+	for _, r := range s.originResources() {
 		if s.readPath(s.folder+r.path) == name {
 			return r
 		}
@@ -159,8 +159,8 @@ func serveLogin(w http.ResponseWriter, _ *http.Request, got *comboRequest) {
 	if cookie := renewalFor(got); cookie != "" {
 		w.Header().Set("Set-Cookie", cookie)
 	}
-	asked := readsVariables([]string{"X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"})(got)
-	if got.header.Get("X-Login") != comboSecret && !strings.Contains(asked, "/lobby") {
+	originalURI := readsVariables([]string{"X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"})(got)
+	if got.header.Get("X-Login") != comboSecret && !strings.Contains(originalURI, "/lobby") {
 		http.Error(w, "please sign in, "+visitor, http.StatusForbidden)
 		return
 	}
@@ -291,7 +291,7 @@ func (s *comboSite) writeFiles() (err error) {
 		name, temporary := filepath.Join(s.directory, path), filepath.Join(s.directory, ".new")
 		err = errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(temporary, content, 0o644), os.Rename(temporary, name))
 	}
-	for _, r := range s.stored() {
+	for _, r := range s.originResources() {
 		body := []byte(s.round.oracle.document(s, r, "").body)
 		if r.path == "/_headers" {
 			body = append(body, comboHeaderRules...)

@@ -5,7 +5,7 @@ package e2e
 
 import "net/http"
 
-func comboPreviews(d dice, s *comboSite) {
+func addPreviews(d dice, s *comboSite) {
 	s.host.add(`names: ["*.%s.test"], previews: true, cache: {key: {host: %t}}`, s.name, d.percent(25))
 }
 

@@ -93,7 +93,7 @@ func (p comboProbe) over(protocol string) comboProbe {
 }
 
 // maybe allows a refusal, or a 404.
-func (p comboProbe) maybe() comboProbe { return p.edit(func(v *comboVisit) { v.missing = true }) }
+func (p comboProbe) mayFail() comboProbe { return p.edit(func(v *comboVisit) { v.mayFail = true }) }
 
 func (p comboProbe) refused() comboProbe { return p.edit(func(v *comboVisit) { v.refused = true }) }
 
@@ -120,17 +120,17 @@ func (s *comboSite) probe(r comboResource, probes ...comboProbe) {
 }
 
 // inOrder is a script that sends each probe once.
-func inOrder(probes ...comboProbe) func(*comboScene) {
-	return func(s *comboScene) { s.send(probes...) }
+func inOrder(probes ...comboProbe) func(*comboScenario) {
+	return func(s *comboScenario) { s.send(probes...) }
 }
 
 // probe plays the probes of all sites, and again after each change of a topic's settings.
 func (r *comboRound) probe() {
-	scenes := r.probeScenes()
-	playAll(scenes, (*comboScene).playProbes)
+	scenarios := r.probeScenarios()
+	playAll(scenarios, (*comboScenario).playProbes)
 	for i := 0; r.applyChanges(i); i++ {
 		noError(r.t, r.reloadNodes())
-		playAll(scenes, func(s *comboScene) {
+		playAll(scenarios, func(s *comboScenario) {
 			if i < len(s.site.reloads) {
 				s.playProbes()
 			}
@@ -138,15 +138,15 @@ func (r *comboRound) probe() {
 	}
 	if len(r.nodes) == 1 && r.settings[0]["store"] != nil { // the next process reads the responses from disk
 		noError(r.t, r.restart(newDice(r.seed)))
-		playAll(scenes, func(s *comboScene) { s.sendBackwards(s.resource.probes) })
+		playAll(scenarios, func(s *comboScenario) { s.sendBackwards(s.resource.probes) })
 	}
 	r.topics = nil
 }
 
-func playAll(scenes []*comboScene, play func(*comboScene)) {
+func playAll(scenarios []*comboScenario, play func(*comboScenario)) {
 	var playing errgroup.Group
 	playing.SetLimit(2 * comboWorkers)
-	for _, s := range scenes {
+	for _, s := range scenarios {
 		playing.Go(func() error { play(s); return nil })
 	}
 	playing.Wait()
@@ -167,12 +167,12 @@ func (r *comboRound) applyChanges(reload int) (changed bool) {
 
 // probeScenes returns a scene for each resource. On a site with random features, a visitor who
 // has all credentials is followed by one who lacks some, at a URL that nobody else requests.
-func (r *comboRound) probeScenes() (all []*comboScene) {
+func (r *comboRound) probeScenarios() (all []*comboScenario) {
 	const firstNumber = 50_000 // above those of the random scenes
 	for _, site := range slices.Concat(r.topics, r.sites) {
 		for _, resource := range site.resources {
 			d := newDice(r.seed, "probes", site.name, resource.path)
-			s := &comboScene{site: site, resource: resource, url: escapedPath(resource.path), number: firstNumber + len(all), dice: d,
+			s := &comboScenario{site: site, resource: resource, url: escapedPath(resource.path), number: firstNumber + len(all), dice: d,
 				secure: d.percent(50), node: d.IntN(len(r.nodes))}
 			if slices.Contains(r.sites, site) {
 				s.url += "?probe"
@@ -184,18 +184,18 @@ func (r *comboRound) probeScenes() (all []*comboScene) {
 	return all
 }
 
-func probeAnyResource(s *comboScene) {
+func probeAnyResource(s *comboScenario) {
 	second := oneOf(s.dice, guestC, guestC, sessionB)
-	if s.site.required(s.resource) != 0 {
+	if s.site.requiredRights(s.resource) != 0 {
 		second = guestC
 	}
-	s.misspelled = s.resource.needs.include(byNothing) // a fallback may stand in for it
+	s.misspelled = s.resource.needs.include(unobtainable) // a fallback may stand in for it
 	s.send(sessionA, second)
 }
 
 // playProbes sends a resource's probes to an empty cache three times: in order, backwards, and
 // while the origin works on the first. Scheme and query keep the three apart.
-func (s *comboScene) playProbes() {
+func (s *comboScenario) playProbes() {
 	probes, url, node := s.resource.probes, s.url, s.node
 	if s.resource.script != nil {
 		s.resource.script(s)
@@ -215,11 +215,11 @@ func (s *comboScene) playProbes() {
 	s.url = url
 }
 
-func (s *comboScene) clientOf(visitor *comboVisitor, protocol string) *client {
+func (s *comboScenario) clientOf(visitor *comboVisitor, protocol string) *client {
 	return visitor.clients[s.node*len(comboProtocols)+slices.Index(comboProtocols, protocol)]
 }
 
-func (s *comboScene) newProbe(p comboProbe) *comboVisit {
+func (s *comboScenario) newProbe(p comboProbe) *comboVisit {
 	visitor, protocol := s.site.round.oracle.visitors[p.visitor], "h1"
 	if s.secure {
 		protocol = oneOf(s.dice, "h1s", "h2", "h3")
@@ -237,14 +237,14 @@ func (s *comboScene) newProbe(p comboProbe) *comboVisit {
 }
 
 // send sends one probe after the other, and returns the last response.
-func (s *comboScene) send(probes ...comboProbe) (last *comboResponse) {
+func (s *comboScenario) send(probes ...comboProbe) (last *comboResponse) {
 	for _, p := range probes {
 		last = s.newProbe(p).run()
 	}
 	return last
 }
 
-func (s *comboScene) sendBackwards(probes []comboProbe) {
+func (s *comboScenario) sendBackwards(probes []comboProbe) {
 	for _, p := range slices.Backward(probes) {
 		s.send(p)
 	}
@@ -252,10 +252,10 @@ func (s *comboScene) sendBackwards(probes []comboProbe) {
 
 // joinTime is how long the origin holds a response back, so that other requests join its fetch.
 // Only coverage depends on it.
-const joinTime = 40 * time.Millisecond
+const collapseWindow = 40 * time.Millisecond
 
 // sendDuring calls meanwhile and sends the followers while the origin works on the leader's request.
-func (s *comboScene) sendDuring(leader comboProbe, meanwhile func(), followers ...comboProbe) {
+func (s *comboScenario) sendDuring(leader comboProbe, meanwhile func(), followers ...comboProbe) {
 	var all sync.WaitGroup
 	arrived, release := make(chan struct{}), make(chan struct{})
 	arrive := sync.OnceFunc(func() { close(arrived) })
@@ -268,14 +268,14 @@ func (s *comboScene) sendDuring(leader comboProbe, meanwhile func(), followers .
 		v := s.newProbe(p)
 		all.Go(func() { v.run() })
 	}
-	<-time.After(joinTime)
+	<-time.After(collapseWindow)
 	close(release)
 	all.Wait()
 }
 
 // await repeats a step until it reports true. Otherwise it records that the problem persists.
-func (s *comboScene) await(problem string, step func() bool) bool {
-	for end := time.Now().Add(patience); !step(); <-time.After(joinTime) {
+func (s *comboScenario) await(problem string, step func() bool) bool {
+	for end := time.Now().Add(patience); !step(); <-time.After(collapseWindow) {
 		if time.Now().After(end) {
 			s.site.round.oracle.report(comboFinding{s.site, checkService, s.url + ": " + problem, ""})
 			return false

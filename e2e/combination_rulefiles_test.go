@@ -9,7 +9,7 @@ import (
 func addRuleFiles(d dice, s *comboSite) {
 	redirects := "/offers/today /offers/index.html 200\n/mirror/* /:splat " + oneOf(d, "200", "200!")
 	noError(s.round.t, os.WriteFile(filepath.Join(s.directory, "_redirects"), []byte(redirects), 0o644))
-	s.entrances = append(s.entrances, "/mirror")
+	s.aliasPrefixes = append(s.aliasPrefixes, "/mirror")
 	s.serve(comboResource{path: "/offers/index.html", aliases: []string{"/offers/today"}})
 }
 

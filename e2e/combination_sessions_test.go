@@ -91,14 +91,14 @@ func addTunnel(d dice, s *comboSite) {
 	if s.origin["protocol"] == "h2" || s.has("fallback") { // that server may not speak HTTP/1.1
 		return
 	}
-	s.scope(d.percent(50), "/tunnel", `upgrade: [document]`)
+	s.configurePath(d.percent(50), "/tunnel", `upgrade: [document]`)
 	s.serve(comboResource{
 		path: "/tunnel", header: []string{"Cache-Control", "private"}, reads: readsHeader("X-Visitor"), exact: true, unstorable: true,
 		respond: sendThroughTunnel,
 		prepare: func(d dice, v *comboVisit) { v.offerTunnel(d) },
 	})
 	check, settings := s.chooseCheck(d, allRights)
-	s.scope(d.percent(50), "/console", `upgrade: [document]`)
+	s.configurePath(d.percent(50), "/console", `upgrade: [document]`)
 	s.host.add(`rules: [{when: {path: [/console], headers: [Upgrade]}, %s}]`, settings)
 	s.serve(comboResource{path: "/console", reads: readsHeader("Upgrade"), variantNeeds: check.needs, respond: sendThroughTunnel,
 		prepare: func(d dice, v *comboVisit) {
@@ -123,7 +123,7 @@ func sendThroughTunnel(w http.ResponseWriter, r *http.Request, doc *comboDocumen
 		sendDocument(w, r, doc)
 	} else if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
 		defer conn.Close()
-		doc.site.round.seen.get("tunnel").Add(1)
+		doc.site.round.coverage.get("tunnel").Add(1)
 		fmt.Fprint(conn, "HTTP/1.1 101 \r\nConnection: Upgrade\r\nUpgrade: document\r\nCache-Control: private\r\n\r\n", doc.body)
 	}
 }

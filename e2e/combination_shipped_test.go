@@ -31,7 +31,7 @@ var shippedLogins = map[string]string{"wordpress": "wordpress_logged_in_1", "dru
 func shippedTopics(r *comboRound) (all []comboTopic) {
 	add := func(name, text string) {
 		all = append(all, comboTopic{"shipped-" + name, onApplication, func(_ dice, s *comboSite) {
-			s.adopt(text)
+			s.useConfig(text)
 			s.addApplication(name)
 		}})
 	}
@@ -52,7 +52,7 @@ func shippedTopics(r *comboRound) (all []comboTopic) {
 
 // adopt makes the first host of a configuration the site's. The site's application replaces all
 // servers and the package's welcome page. Other directories are empty.
-func (s *comboSite) adopt(text string) {
+func (s *comboSite) useConfig(text string) {
 	var file struct {
 		Origins map[string]map[string]any
 		Hosts   []map[string]any

@@ -64,7 +64,7 @@ const (
 	byLogin
 	byAddress
 	byCertificate
-	byNothing // no visitor has this one
+	unobtainable // no visitor has this one
 
 	inheritedRights = byPassword | bySignature | byLogin // inner routes inherit these checks
 	allRights       = inheritedRights | byAddress | byCertificate
@@ -135,7 +135,7 @@ type comboResource struct {
 
 	// probes are sent in several orders, unless the resource has a script.
 	probes []comboProbe
-	script func(*comboScene)
+	script func(*comboScenario)
 
 	unstorable bool // check 4 applies
 	static     bool // it looks like a file, so edge may fetch it as a guest
@@ -155,14 +155,14 @@ type comboSite struct {
 	reloads      [][]func() // the changes of each reload between rounds of probes
 	resources    []*comboResource
 
-	needs     rights              // for the whole host
-	entrances []string            // prefixes that a rewrite removes
-	folder    string              // of the origin, to which the host is mapped
-	addPrefix string              // the folder, if a rewrite adds it
-	directory string              // with the files, if there is no server
-	readPath  func(string) string // how the server finds a resource
-	ask       string              // the value of access.ask
-	affinity  string              // the valid affinity cookie, as name=value
+	needs         rights              // for the whole host
+	aliasPrefixes []string            // prefixes that a rewrite removes
+	folder        string              // of the origin, to which the host is mapped
+	addPrefix     string              // the folder, if a rewrite adds it
+	directory     string              // with the files, if there is no server
+	readPath      func(string) string // how the server finds a resource
+	ask           string              // the value of access.ask
+	affinity      string              // the valid affinity cookie, as name=value
 
 	certificate *tls.Certificate // that client_ca accepts
 
@@ -180,9 +180,9 @@ func (s *comboSite) hostname() string {
 func (s *comboSite) has(feature string) bool { return slices.Contains(s.features, feature) }
 
 // note records a choice, for the failure report and the coverage check.
-func (s *comboSite) note(feature string) {
+func (s *comboSite) recordFeature(feature string) {
 	s.features = append(s.features, feature)
-	s.round.seen.get(feature).Add(1)
+	s.round.coverage.get(feature).Add(1)
 }
 
 func (s *comboSite) serve(resources ...comboResource) {
@@ -192,7 +192,7 @@ func (s *comboSite) serve(resources ...comboResource) {
 }
 
 // scope applies settings to a path pattern, by a route or by a rule.
-func (s *comboSite) scope(byRule bool, pattern, settings string) {
+func (s *comboSite) configurePath(byRule bool, pattern, settings string) {
 	if byRule {
 		s.host.add(`rules: [{when: {path: [%q]}, %s}]`, pattern, settings)
 	} else {
@@ -201,7 +201,7 @@ func (s *comboSite) scope(byRule bool, pattern, settings string) {
 }
 
 // required returns the credentials without which nobody may read a resource.
-func (s *comboSite) required(r *comboResource) rights {
+func (s *comboSite) requiredRights(r *comboResource) rights {
 	if r.public {
 		return 0
 	}
@@ -225,7 +225,7 @@ func generateSite(round *comboRound, number int) *comboSite {
 	s := newComboSite(round, fmt.Sprintf("site%02d", number), backends[number%len(backends)])
 	for _, f := range comboFeatures {
 		if d := newDice(round.seed, s.name, f.name); f.on&s.backend != 0 && d.percent(f.percent) {
-			s.note(f.name)
+			s.recordFeature(f.name)
 			f.apply(d, s)
 		}
 	}

@@ -54,7 +54,7 @@ func unmarkedPage(path string, header []string) comboResource {
 }
 
 func probeMarkedPages(d dice, s *comboSite) {
-	s.note("early hints")
+	s.recordFeature("early hints")
 	s.host.add(`cache: {no_store_headers: [X-Admin, X-Logged-In]}`)
 	for i, header := range [][]string{
 		{"Cache-Control", "private, max-age=3600"},
@@ -91,9 +91,9 @@ func probeMarkedPages(d dice, s *comboSite) {
 	s.probe(comboResource{path: "/token", reads: readsHeader("Authorization")},
 		memberA.with("Authorization", "Bearer $"), guestC, memberB.with("Authorization", basicCredentials("other", "other")))
 	s.serve(comboResource{path: "/discreet", reads: readsHeader("X-Visitor"), script: inOrder(memberA.with("Cache-Control", "no-store"), memberB)})
-	s.scope(d.percent(50), "/api/*", `cache: {bypass: true}`)
+	s.configurePath(d.percent(50), "/api/*", `cache: {bypass: true}`)
 	s.probe(personalPage("/api/me"), memberA, memberB)
-	s.scope(d.percent(50), "/stripped", `cache: {strip_set_cookie: true}`)
+	s.configurePath(d.percent(50), "/stripped", `cache: {strip_set_cookie: true}`)
 	s.probe(comboResource{path: "/stripped", respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 		w.Header().Set("Set-Cookie", "session="+r.Header.Get("X-Visitor"))
 		sendDocument(w, r, doc)
@@ -170,7 +170,7 @@ func probeOutages(d dice, s *comboSite) {
 		s.serve(page)
 	}
 	stale := []string{"Cache-Control", "max-age=60", "Age", "61"}
-	s.serve(comboResource{path: "/news", header: stale, script: func(s *comboScene) {
+	s.serve(comboResource{path: "/news", header: stale, script: func(s *comboScenario) {
 		for _, protocol := range comboProtocols {
 			s.send(memberA.over(protocol), outage[0].over(protocol))
 		}
@@ -192,7 +192,7 @@ func probeStaticFiles(_ dice, s *comboSite) {
 			fetched.CompareAndSwap(false, r.Header.Get("Cookie") == "")
 			sendDocument(w, r, doc)
 		}
-		file.script = func(s *comboScene) {
+		file.script = func(s *comboScenario) {
 			s.send(sessionA.with("X-Token", "$"), sessionA.with("X-Token", "$"), sessionA.with("X-Token", "$"))
 			if s.await("not fetched as a guest after three requests", fetched.Load) {
 				s.await("not a hit after it was fetched as a guest", func() bool { return s.send(sessionB).isHit() })
@@ -217,9 +217,9 @@ func probeStaticFiles(_ dice, s *comboSite) {
 	s.serve(download, link)
 	for i, header := range [][]string{onlyETag, {"Cache-Control", "private", "Last-Modified", lastYear}, append([]string{"Set-Cookie", "a=b"}, bothValidators...)} {
 		page := personalPage(fmt.Sprint("/page/", i), header...)
-		page.script = func(s *comboScene) {
+		page.script = func(s *comboScenario) {
 			s.send(sessionA, sessionB, sessionA, sessionB)
-			<-time.After(joinTime)
+			<-time.After(collapseWindow)
 		}
 		s.serve(page)
 	}
@@ -245,10 +245,10 @@ func probeFreshnessRules(d dice, s *comboSite) {
 		{`lifetime: 1h, ignore: [no-cache, no-store, private, vary]`, []string{"Set-Cookie", "session=$variant"}, 0},
 	} {
 		path := fmt.Sprint("/rule/", i)
-		s.scope(d.percent(50), path, `cache: {freshness: [{`+c.rule+`}]}`)
+		s.configurePath(d.percent(50), path, `cache: {freshness: [{`+c.rule+`}]}`)
 		s.serve(comboResource{path: path, header: c.header, status: c.status, reads: readsHeader("X-Visitor"), script: inOrder(memberA, memberB, sessionA, guestC)})
 	}
-	s.scope(d.percent(50), "/untargeted", `cache: {targets: []}`)
+	s.configurePath(d.percent(50), "/untargeted", `cache: {targets: []}`)
 	s.probe(personalPage("/untargeted", "Cache-Control", "private", "CDN-Cache-Control", "max-age=3600"), memberA, memberB)
 }
 
@@ -264,7 +264,7 @@ func probeUpdates(_ dice, s *comboSite) {
 		{"X-Logged-In", "$variant", "Cache-Control", fresh},
 	} {
 		s.probe(comboResource{path: fmt.Sprint("/renewed/", i), header: []string{"Cache-Control", "no-cache"}, respond: sendWith304(update...)}, memberA, memberB, guestC)
-		s.serve(comboResource{path: fmt.Sprint("/head/", i), respond: sendWith304(update...), script: inOrder(memberA, headPassed(memberB), guestC)})
+		s.serve(comboResource{path: fmt.Sprint("/head/", i), respond: sendWith304(update...), script: inOrder(memberA, forwardedHead(memberB), guestC)})
 	}
 	s.serve(comboResource{path: "/head/token", respond: sendWith304("X-Name", "$variant"), script: inOrder(guestC, memberA.method("HEAD", "").with("Authorization", "Bearer $"), guestC)},
 		comboResource{path: "/renewed/unmarked", header: onlyETag, respond: sendWith304("X-Name", "$variant", "Last-Modified", lastYear), static: true,

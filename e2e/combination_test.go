@@ -22,10 +22,10 @@ import (
 )
 
 const (
-	comboSeeds   = 4  // of the quick run
-	comboSites   = 16 // in a configuration
-	comboWorkers = 8  // scenes in progress
-	comboCrowd   = 4  // concurrent visitors in a scene
+	comboSeeds       = 4  // of the quick run
+	comboSites       = 16 // in a configuration
+	comboWorkers     = 8  // scenes in progress
+	comboConcurrency = 4  // concurrent visitors in a scene
 )
 
 func TestCombinations(t *testing.T) {
@@ -84,14 +84,14 @@ func comboSeed(t *testing.T) (seed uint64, chosen bool) {
 // comboRound is the run of one seed, which determines the configuration and all requests, but not
 // their timing.
 type comboRound struct {
-	t       *testing.T
-	seed    uint64
-	seen    *counterMap
-	oracle  *comboOracle
-	sites   []*comboSite // with random features
-	topics  []*comboSite // configured until their probes are over
-	nodes   []*clusterNode
-	sharing bool
+	t        *testing.T
+	seed     uint64
+	coverage *counterMap
+	oracle   *comboOracle
+	sites    []*comboSite // with random features
+	topics   []*comboSite // configured until their probes are over
+	nodes    []*clusterNode
+	sharing  bool
 
 	settings   []yamlBlock  // of each node, without the sites
 	reloading  sync.Mutex   // guards the settings of the sites
@@ -102,7 +102,7 @@ type comboRound struct {
 // runCombination runs a round, and starts at most one scene in each interval.
 func runCombination(t *testing.T, program string, seed uint64, seen *counterMap, interval time.Duration, probes bool) {
 	t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-		r := &comboRound{t: t, seed: seed, seen: seen, oracle: newComboOracle(seen), adminPace: time.NewTicker(20 * time.Millisecond)}
+		r := &comboRound{t: t, seed: seed, coverage: seen, oracle: newComboOracle(seen), adminPace: time.NewTicker(20 * time.Millisecond)}
 		r.addNodes(program)
 		for i := range comboSites {
 			r.sites = append(r.sites, generateSite(r, i))
@@ -119,12 +119,12 @@ func runCombination(t *testing.T, program string, seed uint64, seen *counterMap,
 		var playing errgroup.Group
 		playing.SetLimit(comboWorkers)
 		pace := time.Tick(interval)
-		scenes := r.scenes()
-		for i, scene := range scenes {
+		scenarios := r.scenarios()
+		for i, scenario := range scenarios {
 			if <-pace; slices.ContainsFunc(r.nodes, func(n *clusterNode) bool { return !n.running() }) {
 				break
 			}
-			if playing.Go(scene.play); i == len(scenes)/2 {
+			if playing.Go(scenario.play); i == len(scenarios)/2 {
 				playing.Go(func() error { return r.restart(newDice(seed, "restart")) })
 			}
 		}
@@ -166,7 +166,7 @@ func (r *comboRound) report() {
 }
 
 // comboScene is a series of requests for one URL.
-type comboScene struct {
+type comboScenario struct {
 	site       *comboSite
 	resource   *comboResource
 	url        string // path and query
@@ -181,15 +181,15 @@ type comboScene struct {
 
 // scenes returns, in random order, a scene for every path of every resource, and for every
 // spelling of the protected ones.
-func (r *comboRound) scenes() (all []*comboScene) {
+func (r *comboRound) scenarios() (all []*comboScenario) {
 	d := newDice(r.seed, "scenes")
 	for _, site := range r.sites {
 		for _, resource := range site.resources {
 			add := func(url string, misspelled bool) {
-				all = append(all, &comboScene{site: site, resource: resource, url: url, misspelled: misspelled, number: len(all), dice: newDice(r.seed, len(all))})
+				all = append(all, &comboScenario{site: site, resource: resource, url: url, misspelled: misspelled, number: len(all), dice: newDice(r.seed, len(all))})
 			}
 			path := escapedPath(resource.path)
-			if !resource.needs.include(byNothing) {
+			if !resource.needs.include(unobtainable) {
 				add(oneOf(d, append(resource.aliases, path)...)+oneOf(d, "", "?page=2&id=7"), false)
 			}
 			if resource.needs == 0 {
@@ -199,11 +199,11 @@ func (r *comboRound) scenes() (all []*comboScene) {
 			for _, spell := range pathSpellings {
 				paths = append(paths, spell(path))
 			}
-			for _, entrance := range append(site.entrances, "") {
-				paths = append(paths, entrance+path)
+			for _, prefix := range append(site.aliasPrefixes, "") {
+				paths = append(paths, prefix+path)
 				for range 4 {
 					first, second := oneOf(d, pathSpellings...), oneOf(d, pathSpellings...)
-					paths = append(paths, entrance+first(path), second(entrance+first(path)))
+					paths = append(paths, prefix+first(path), second(prefix+first(path)))
 				}
 			}
 			slices.Sort(paths)
@@ -216,7 +216,7 @@ func (r *comboRound) scenes() (all []*comboScene) {
 	return all
 }
 
-func (s *comboScene) play() error {
+func (s *comboScenario) play() error {
 	if s.misspelled {
 		if s.dice.percent(20) { // may put it into the cache
 			s.visit(1, func(r rights) bool { return r == allRights })
@@ -225,7 +225,7 @@ func (s *comboScene) play() error {
 		return nil
 	}
 	anyone := func(rights) bool { return true }
-	s.visit(comboCrowd, anyone)
+	s.visit(comboConcurrency, anyone)
 	var operator errgroup.Group
 	switch d := newDice(s.dice.Uint64()); {
 	case d.percent(2):
@@ -233,14 +233,14 @@ func (s *comboScene) play() error {
 	case d.percent(25) && !s.resource.unstorable:
 		operator.Go(func() error { return s.purge(d, s.site.choosePurge(d)) })
 	}
-	s.visit(comboCrowd, anyone)
+	s.visit(comboConcurrency, anyone)
 	err := operator.Wait()
-	s.visit(comboCrowd, anyone)
+	s.visit(comboConcurrency, anyone)
 	return err
 }
 
 // visit sends concurrent requests of visitors whose credentials fit, and checks the responses.
-func (s *comboScene) visit(requests int, fit func(rights) bool) {
+func (s *comboScenario) visit(requests int, fit func(rights) bool) {
 	visitors := slices.DeleteFunc(slices.Clone(s.site.round.oracle.visitors), func(v *comboVisitor) bool { return v.address == proxyAddress || !fit(v.rights) })
 	var all sync.WaitGroup
 	for range requests {

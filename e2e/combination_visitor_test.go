@@ -82,33 +82,33 @@ func newClientFrom(t *testing.T, n *node, protocol string, source net.IP) *clien
 // comboVisit is one request of a visitor.
 type comboVisit struct {
 	comboRequest
-	*comboScene        // as it was when the request was made
-	id          string // sent as User-Agent, which even a bucket gets
-	visitor     *comboVisitor
-	client      *client
-	needs       rights
-	missing     bool         // the path may be refused, or name nothing
-	refused     bool         // the request must be refused, whatever the visitor's rights
-	private     bool         // the response must forbid sharing
-	delay       func()       // keeps the origin from responding
-	impatient   bool         // cancels the request while the origin works on it
-	streamed    bool         // sends the body without a length
-	unsigned    string       // the target without a signature
-	purges      []comboPurge // that had a receipt when it was sent
+	*comboScenario        // as it was when the request was made
+	id             string // sent as User-Agent, which even a bucket gets
+	visitor        *comboVisitor
+	client         *client
+	needs          rights
+	mayFail        bool         // the path may be refused, or name nothing
+	refused        bool         // the request must be refused, whatever the visitor's rights
+	private        bool         // the response must forbid sharing
+	delay          func()       // keeps the origin from responding
+	cancelsEarly   bool         // cancels the request while the origin works on it
+	streamed       bool         // sends the body without a length
+	unsigned       string       // the target without a signature
+	purges         []comboPurge // that had a receipt when it was sent
 
 	dictionary *comboDocument // that the request offers, or nil
 
-	arrivals atomic.Int64 // at its resource on the origin
-	probed   atomic.Bool  // see lacksCookies
+	arrivals       atomic.Int64 // at its resource on the origin
+	sentCookieless atomic.Bool  // see lacksCookies
 }
 
 // paddingHeaders fill the header tables of HTTP/2 and 3, and must reach the origin unchanged.
 const paddingHeaders = 12
 
 // plainVisit returns a GET for the scene's URL.
-func (s *comboScene) plainVisit(visitor *comboVisitor, c *client) *comboVisit {
+func (s *comboScenario) plainVisit(visitor *comboVisitor, c *client) *comboVisit {
 	s.visits++
-	v := &comboVisit{comboScene: new(*s), visitor: visitor, client: c, needs: s.site.required(s.resource), missing: s.misspelled, delay: func() {}}
+	v := &comboVisit{comboScenario: new(*s), visitor: visitor, client: c, needs: s.site.requiredRights(s.resource), mayFail: s.misspelled, delay: func() {}}
 	v.id = fmt.Sprintf("%s/%05d.%02d", visitor.marker, s.number, s.visits)
 	v.comboRequest = comboRequest{method: http.MethodGet, host: s.site.hostname(), header: http.Header{"User-Agent": {v.id}, "X-Visitor": {visitor.marker}}}
 	v.path, v.query, _ = strings.Cut(s.url, "?")
@@ -116,7 +116,7 @@ func (s *comboScene) plainVisit(visitor *comboVisitor, c *client) *comboVisit {
 }
 
 // newVisit returns a random request for the scene's URL.
-func (s *comboScene) newVisit(visitor *comboVisitor) *comboVisit {
+func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 	d := s.dice
 	v := s.plainVisit(visitor, oneOf(d, visitor.clients...))
 	v.delay = func() { <-time.After(originDelay) }
@@ -145,7 +145,7 @@ func (s *comboScene) newVisit(visitor *comboVisitor) *comboVisit {
 	if v.dictionary != nil {
 		v.header.Add("Accept-Encoding", "dcz")
 	}
-	v.unsigned, v.impatient = v.target(), !s.misspelled && d.percent(3)
+	v.unsigned, v.cancelsEarly = v.target(), !s.misspelled && d.percent(3)
 	v.addCredentials(oneOf(d, "", "", visitor.marker))
 	return v
 }
@@ -184,7 +184,7 @@ func linkSignature(secret, text string) string {
 // run sends the request and shows the response to the oracle.
 func (v *comboVisit) run() *comboResponse {
 	oracle := v.site.round.oracle
-	oracle.begin(v)
+	oracle.recordVisit(v)
 	got := v.send()
 	oracle.checkResponse(v, got)
 	return got
@@ -204,7 +204,7 @@ func (v *comboVisit) send() *comboResponse {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	trace := new(httptrace.ClientTrace)
-	if v.impatient {
+	if v.cancelsEarly {
 		trace.WroteRequest = func(httptrace.WroteRequestInfo) { time.AfterFunc(originDelay/2, cancel) }
 	} else {
 		trace.Got1xxResponse = func(_ int, h textproto.MIMEHeader) error {
@@ -226,7 +226,7 @@ func (v *comboVisit) send() *comboResponse {
 		got.Response = *a.Response
 		got.body, got.undecodable = v.decode(a.Header.Get("Content-Encoding"), a.body)
 		// A precompressed file that is requested by its own name has no Content-Encoding.
-		if v.missing && strings.HasPrefix(got.body, "\x1f\x8b") {
+		if v.mayFail && strings.HasPrefix(got.body, "\x1f\x8b") {
 			got.body, got.undecodable = decodeContent("gzip", got.body)
 		}
 	}

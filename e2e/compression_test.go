@@ -18,7 +18,7 @@ func scriptOf(name string) string {
 }
 
 // wantCompressed requests a path with Brotli, and checks the ETag's suffix, Cache-Status and the decoded body.
-func (c *client) wantCompressed(t *testing.T, path, etagSuffix, cacheStatus, want string) answer {
+func (c *client) wantCompressed(t *testing.T, path, etagSuffix, cacheStatus, want string) fullResponse {
 	t.Helper()
 	a := c.get(t, path, "Accept-Encoding", "gzip, br, zstd")
 	got, err := decodeContent("br", a.body)
@@ -52,7 +52,7 @@ func TestFirstRequestIsCompressed(t *testing.T) {
 		c, path := newClient(t, n, protocol), "/"+protocol
 		first := c.wantCompressed(t, path, "-br-stream", "uri-miss", script)
 		awaitMetric(t, n, float64(i+1), "edge_cache_encoded_total")
-		for _, a := range []answer{first, c.wantCompressed(t, path, "-br", "hit", script)} {
+		for _, a := range []fullResponse{first, c.wantCompressed(t, path, "-br", "hit", script)} {
 			c.get(t, path, "Accept-Encoding", "br", "If-None-Match", a.Header.Get("Etag")).want(t, 304, ".*hit.*")
 		}
 

@@ -59,12 +59,12 @@ func TestConfigFile(t *testing.T) {
 		}
 	}
 	c := newClient(t, n, "h1")
-	get := func(host, target string) answer {
+	get := func(host, target string) fullResponse {
 		req := c.request(t, "GET", target, nil)
 		req.Host = host
 		return c.do(t, req)
 	}
-	target := respond("body", "x", "header", "Cache-Control:max-age=60")
+	target := respondTarget("body", "x", "header", "Cache-Control:max-age=60")
 	a := get("www.example.test", target)
 	a.want(t, 200, miss)
 	if a.Header.Get("X-Version") != "1" {
@@ -122,7 +122,7 @@ func TestReload(t *testing.T) {
 	var bodies []io.ReadCloser
 	for _, protocol := range protocols {
 		c := newClient(t, n, protocol)
-		req := c.request(t, "GET", respond("size", "1MB", "chunks", "10", "chunk_delay", "300ms", "for", protocol, "header", "Cache-Control:no-store"), nil)
+		req := c.request(t, "GET", respondTarget("size", "1MB", "chunks", "10", "chunk_delay", "300ms", "for", protocol, "header", "Cache-Control:no-store"), nil)
 		req.Host = "www.example.test"
 		resp, err := c.Do(req)
 		if err != nil {
@@ -137,11 +137,11 @@ func TestReload(t *testing.T) {
 	}
 	defer idle.Close()
 	idle.SetDeadline(time.Now().Add(2 * patience))
-	answers := bufio.NewReader(idle)
+	responses := bufio.NewReader(idle)
 	version := func() string {
 		t.Helper()
 		fmt.Fprint(idle, "GET /_origin/respond HTTP/1.1\r\nHost: www.example.test\r\n\r\n")
-		resp, err := http.ReadResponse(answers, nil)
+		resp, err := http.ReadResponse(responses, nil)
 		if err != nil {
 			t.Fatalf("the connection did not live through the reload: %v", err)
 		}
@@ -156,7 +156,7 @@ func TestReload(t *testing.T) {
 	// By a change of the file, written anew as editors do.
 	rewrite := func(old, changed string) {
 		t.Helper()
-		text := strings.Replace(n.fill(configText), old, changed, 1)
+		text := strings.Replace(n.expand(configText), old, changed, 1)
 		writeFile(t, file+".new", text)
 		if err := os.Rename(file+".new", file); err != nil {
 			t.Fatal(err)

@@ -67,16 +67,16 @@ func (d *docker) run(t *testing.T, program string, args ...string) string {
 const builderImage = "edge-builder:e2e"
 
 // build builds a target of the Dockerfile.
-func (d *docker) build(t *testing.T, kit bool, name, target string, args ...string) {
+func (d *docker) build(t *testing.T, buildKit bool, name, target string, args ...string) {
 	t.Helper()
 	client := "docker"
-	if kit && d.command("docker", "buildx", "version").Run() != nil {
+	if buildKit && d.command("docker", "buildx", "version").Run() != nil {
 		client = "/usr/bin/docker" // Debian's has BuildKit without a plugin
 	}
 	cmd := d.command(client, append(append([]string{"build", "--build-arg", "GO_IMAGE=" + builderImage, "--target", target, "-t", name}, args...), "..")...)
-	cmd.Env = append(cmd.Env, "DOCKER_BUILDKIT="+strconv.Itoa(map[bool]int{false: 0, true: 1}[kit]))
+	cmd.Env = append(cmd.Env, "DOCKER_BUILDKIT="+strconv.Itoa(map[bool]int{false: 0, true: 1}[buildKit]))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build %s (BuildKit %v): %v\n%s", name, kit, err, tail(string(out), 40))
+		t.Fatalf("build %s (BuildKit %v): %v\n%s", name, buildKit, err, tail(string(out), 40))
 	}
 }
 
@@ -169,7 +169,7 @@ func (d *docker) testDockerCommands(t *testing.T) {
 
 func (d *docker) testDirectoryInContainer(t *testing.T) {
 	dir := t.TempDir()
-	ran(t, "sh", "-ec", `umask 022; mkdir "$0/public"; echo hello >"$0/public/index.html"`, dir)
+	mustRun(t, "sh", "-ec", `umask 022; mkdir "$0/public"; echo hello >"$0/public/index.html"`, dir)
 	command := strings.Replace(readManual(t).take(t, "install.md", "--origin /site"), "docker run ", "docker run -d --name edge-directory ", 1)
 	t.Cleanup(func() { d.run(t, "docker", "rm", "-fv", "edge-directory") })
 	d.run(t, "sh", "-ec", `cd "$0"; `+command, dir)
@@ -183,7 +183,7 @@ func (d *docker) testDirectoryInContainer(t *testing.T) {
 func copyOfSource(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	ran(t, "sh", "-c", "cd .. && git ls-files -z | tar --null --no-recursion -T - -c | tar -C "+dir+" -x")
+	mustRun(t, "sh", "-c", "cd .. && git ls-files -z | tar --null --no-recursion -T - -c | tar -C "+dir+" -x")
 	return dir
 }
 
@@ -228,7 +228,7 @@ func (c *compose) get(address, path string) (int, string) {
 }
 
 // api asks a node's admin listener.
-func (c *compose) api(method, node, path, body string, answer any) int {
+func (c *compose) api(method, node, path, body string, result any) int {
 	c.t.Helper()
 	req, err := http.NewRequest(method, "http://"+composeNodes[node]+":8081"+path, strings.NewReader(body))
 	if err != nil {
@@ -242,8 +242,8 @@ func (c *compose) api(method, node, path, body string, answer any) int {
 		return 0
 	}
 	defer resp.Body.Close()
-	if answer != nil {
-		if err := json.NewDecoder(resp.Body).Decode(answer); err != nil {
+	if result != nil {
+		if err := json.NewDecoder(resp.Body).Decode(result); err != nil {
 			c.t.Fatalf("%s %s of %s: %v", method, path, node, err)
 		}
 	}
@@ -279,7 +279,7 @@ func (d *docker) testCompose(t *testing.T) {
 }
 
 // settle waits until all nodes answer each site's clients with that site's node.
-func (c *compose) settle() {
+func (c *compose) awaitSteering() {
 	c.t.Helper()
 	for server := range composeNodes {
 		for site, address := range composeNodes {
@@ -291,23 +291,23 @@ func (c *compose) settle() {
 // testReadme types what README.md says, as it stands and in its order, but for what
 // Compose v2 is called and can beyond v1.
 func (c *compose) testReadme() {
-	c.settle()
+	c.awaitSteering()
 	v1 := strings.NewReplacer("docker compose ", "docker-compose ", " --wait", "", " exec ", " exec -T ")
-	var said [][2]string // what was typed, and what it said
+	var transcript [][2]string // what was typed, and what it said
 	for _, fence := range regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(readText(c.t, "../deploy/compose/README.md"), -1) {
 		for line := range strings.Lines(fence[1]) {
 			line = strings.TrimSpace(line)
-			if killed := len(said) > 0 && strings.HasSuffix(said[len(said)-1][0], " kill sin"); killed {
-				c.moved("fra", "sin")
+			if killed := len(transcript) > 0 && strings.HasSuffix(transcript[len(transcript)-1][0], " kill sin"); killed {
+				c.awaitFailover("fra", "sin")
 			}
-			said = append(said, [2]string{line, c.typed(v1.Replace(line))})
+			transcript = append(transcript, [2]string{line, c.runLine(v1.Replace(line))})
 			if strings.Contains(line, " up -d ") {
-				c.settle() // what --wait is for
-				c.shielded()
+				c.awaitSteering() // what --wait is for
+				c.awaitShield()
 			}
 		}
 	}
-	c.settle()
+	c.awaitSteering()
 	want := []struct{ line, says string }{
 		{`^docker compose .* up -d --build --wait$`, ``},
 		{`^curl `, `200 OK(?s:.*)Cache-Status: fra;`},
@@ -322,28 +322,28 @@ func (c *compose) testReadme() {
 		{`^docker compose .* start sin$`, ``},
 		{`^docker compose .* exec fra /edge nodes$`, `(?m)^fra(?s:.*)^iad(?s:.*)^sin`},
 	}
-	if len(said) != len(want) {
-		c.t.Fatalf("README.md has %d commands, and %d are known here: %q", len(said), len(want), said)
+	if len(transcript) != len(want) {
+		c.t.Fatalf("README.md has %d commands, and %d are known here: %q", len(transcript), len(want), transcript)
 	}
 	for i, w := range want {
-		if !regexp.MustCompile(w.line).MatchString(said[i][0]) || !regexp.MustCompile(w.says).MatchString(said[i][1]) {
-			c.t.Errorf("%s says\n%s\nwant %s", said[i][0], said[i][1], w.says)
+		if !regexp.MustCompile(w.line).MatchString(transcript[i][0]) || !regexp.MustCompile(w.says).MatchString(transcript[i][1]) {
+			c.t.Errorf("%s says\n%s\nwant %s", transcript[i][0], transcript[i][1], w.says)
 		}
 	}
 }
 
 // shielded waits until the other nodes are answered by the shield.
-func (c *compose) shielded() {
+func (c *compose) awaitShield() {
 	for _, node := range []string{"iad", "sin"} {
 		eventually(c.t, node+" asks the shield", func() bool {
-			_, says := c.get(composeNodes[node], "/?"+strconv.FormatInt(time.Now().UnixNano(), 10))
-			return strings.HasSuffix(says, "detail=peer")
+			_, cacheStatus := c.get(composeNodes[node], "/?"+strconv.FormatInt(time.Now().UnixNano(), 10))
+			return strings.HasSuffix(cacheStatus, "detail=peer")
 		})
 	}
 }
 
 // typed runs a line in the project's directory.
-func (c *compose) typed(line string) string {
+func (c *compose) runLine(line string) string {
 	c.t.Helper()
 	cmd := c.command("sh", "-c", line)
 	cmd.Dir, cmd.Env = "..", append(cmd.Env, "COMPOSE_PROJECT_NAME=edgee2e")
@@ -360,14 +360,14 @@ func (c *compose) testDown() {
 	if line == nil {
 		c.t.Fatal("README.md does not say how to end it")
 	}
-	c.typed(strings.Replace(line[1], "docker compose", "docker-compose", 1))
+	c.runLine(strings.Replace(line[1], "docker compose", "docker-compose", 1))
 	if left := c.run("ps", "-q"); left != "" {
 		c.t.Errorf("still there: %s", left)
 	}
 }
 
 // moved waits until a node's DNS sends clients of a site elsewhere.
-func (c *compose) moved(server, site string) {
+func (c *compose) awaitFailover(server, site string) {
 	c.t.Helper()
 	within(c.t, 15*time.Second, "the DNS of "+server+" sends clients of "+site+" elsewhere", func() bool {
 		a := c.resolve(server, site)
@@ -376,27 +376,27 @@ func (c *compose) moved(server, site string) {
 }
 
 func (c *compose) testSteering() {
-	c.settle()
+	c.awaitSteering()
 	for site := range composeNodes {
-		if status, says := c.get(c.resolve("fra", site), "/"); status != 200 || !strings.HasPrefix(says, site+";") {
-			c.t.Errorf("clients of %s got %d from %q", site, status, says)
+		if status, cacheStatus := c.get(c.resolve("fra", site), "/"); status != 200 || !strings.HasPrefix(cacheStatus, site+";") {
+			c.t.Errorf("clients of %s got %d from %q", site, status, cacheStatus)
 		}
 	}
 }
 
 // cached has all nodes store a path.
-func (c *compose) cached(path string) {
+func (c *compose) warmCaches(path string) {
 	c.t.Helper()
 	for node, address := range composeNodes {
 		eventually(c.t, node+" has stored "+path, func() bool {
-			_, says := c.get(address, path)
-			return strings.Contains(says, "; hit")
+			_, cacheStatus := c.get(address, path)
+			return strings.Contains(cacheStatus, "; hit")
 		})
 	}
 }
 
 // fences returns how often a node was fenced since its start, -1 where it does not say.
-func (c *compose) fences(node string) int {
+func (c *compose) fenceCount(node string) int {
 	req, err := http.NewRequest("GET", "http://"+composeNodes[node]+":8081/metrics", nil)
 	if err != nil {
 		c.t.Fatal(err)
@@ -419,7 +419,7 @@ func (c *compose) fences(node string) int {
 
 // alone tells whether a node takes all others for dead. It is asked from inside, so
 // that it need not be on the network.
-func (c *compose) alone(node string) bool {
+func (c *compose) isIsolated(node string) bool {
 	out, err := c.command("docker", "exec", c.container(node), "/edge", "nodes", "--json").Output()
 	var all struct {
 		Nodes []struct {
@@ -446,7 +446,7 @@ type receipt struct {
 }
 
 func (c *compose) testPurge() {
-	c.cached("/")
+	c.warmCaches("/")
 	var r receipt
 	if status := c.api("POST", "iad", "/v1/purges?wait=all&timeout=10s", `{"urls": ["http://`+composeNodes["fra"]+`:8080/", "http://`+composeNodes["iad"]+`:8080/", "http://`+composeNodes["sin"]+`:8080/"]}`, &r); status != 200 {
 		c.t.Fatalf("the purge: %d %+v", status, r)
@@ -460,8 +460,8 @@ func (c *compose) testPurge() {
 		}
 	}
 	for node, address := range composeNodes {
-		if _, says := c.get(address, "/"); strings.Contains(says, "; hit") {
-			c.t.Errorf("%s has not forgotten: %s", node, says)
+		if _, cacheStatus := c.get(address, "/"); strings.Contains(cacheStatus, "; hit") {
+			c.t.Errorf("%s has not forgotten: %s", node, cacheStatus)
 		}
 	}
 }
@@ -469,24 +469,24 @@ func (c *compose) testPurge() {
 func (c *compose) testKill() {
 	c.run("kill", "sin")
 	for _, server := range []string{"fra", "iad"} {
-		c.moved(server, "sin")
+		c.awaitFailover(server, "sin")
 	}
-	if status, says := c.get(c.resolve("iad", "sin"), "/"); status != 200 {
-		c.t.Errorf("and there they get %d %s", status, says)
+	if status, cacheStatus := c.get(c.resolve("iad", "sin"), "/"); status != 200 {
+		c.t.Errorf("and there they get %d %s", status, cacheStatus)
 	}
 	c.run("start", "sin")
-	eventually(c.t, "sin was fenced until it had compared with the others", func() bool { return c.fences("sin") > 0 })
-	c.settle()
+	eventually(c.t, "sin was fenced until it had compared with the others", func() bool { return c.fenceCount("sin") > 0 })
+	c.awaitSteering()
 }
 
 // A node that is cut off is left out by the others, and is fenced when it is back,
 // until it has forgotten what was purged meanwhile.
 func (c *compose) testPartition() {
-	c.cached("/robots.txt")
-	before := c.fences("sin")
+	c.warmCaches("/robots.txt")
+	before := c.fenceCount("sin")
 	id := c.container("sin")
 	c.docker.run(c.t, "docker", "network", "disconnect", "edgee2e_cdn", id)
-	c.moved("fra", "sin")
+	c.awaitFailover("fra", "sin")
 	var r receipt
 	if status := c.api("POST", "fra", "/v1/purges", `{"all": true}`, &r); status/100 != 2 {
 		c.t.Fatalf("the purge: %d", status)
@@ -502,11 +502,11 @@ func (c *compose) testPartition() {
 	})
 	// By then nobody gossips of the purge any more: sin learns that it has missed one
 	// before it learns which.
-	within(c.t, 2*patience, "sin takes the others for dead", func() bool { return c.alone("sin") })
+	within(c.t, 2*patience, "sin takes the others for dead", func() bool { return c.isIsolated("sin") })
 	c.docker.run(c.t, "docker", "network", "connect", "--ip", composeNodes["sin"], "edgee2e_cdn", id)
-	within(c.t, 2*patience, "sin is fenced when it is back", func() bool { return c.fences("sin") > before })
-	if status, says := c.get(composeNodes["sin"], "/robots.txt"); status != 200 || strings.Contains(says, "; hit") {
-		c.t.Errorf("sin answers %d with what was purged while it was away: %s", status, says)
+	within(c.t, 2*patience, "sin is fenced when it is back", func() bool { return c.fenceCount("sin") > before })
+	if status, cacheStatus := c.get(composeNodes["sin"], "/robots.txt"); status != 200 || strings.Contains(cacheStatus, "; hit") {
+		c.t.Errorf("sin answers %d with what was purged while it was away: %s", status, cacheStatus)
 	}
 	eventually(c.t, "the receipt is complete", func() bool {
 		c.api("GET", "fra", "/v1/purges/"+r.ID, "", &r)
@@ -517,7 +517,7 @@ func (c *compose) testPartition() {
 		}
 		return len(r.Nodes) == 3
 	})
-	c.settle()
+	c.awaitSteering()
 }
 
 // Under load, with clients that try the next address, no request is lost.
@@ -529,7 +529,7 @@ func (c *compose) testRollingRestart() {
 		clients.Go(func() {
 			for ctx.Err() == nil {
 				sent.Add(1)
-				if !c.tryAll(site) {
+				if !c.fetchFromAny(site) {
 					lost.Add(1)
 				}
 			}
@@ -540,7 +540,7 @@ func (c *compose) testRollingRestart() {
 		eventually(c.t, node+" is healthy", func() bool {
 			return c.docker.run(c.t, "docker", "inspect", "-f", "{{.State.Health.Status}}", c.container(node)) == "healthy"
 		})
-		c.settle()
+		c.awaitSteering()
 	}
 	stop()
 	clients.Wait()
@@ -551,7 +551,7 @@ func (c *compose) testRollingRestart() {
 
 // tryAll asks the nearest node and then the others, as clients with several
 // addresses do.
-func (c *compose) tryAll(site string) bool {
+func (c *compose) fetchFromAny(site string) bool {
 	addresses := []string{composeNodes[site]}
 	for other, address := range composeNodes {
 		if other != site {

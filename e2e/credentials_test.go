@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	aliceUsers = `users: {alice: "$2y$04$Kxl17VdsoobuaPVTdYymp.WndiNHdL7aIQogii8x/4psLROnKo9cu"}`
-	aliceLogin = "Basic YWxpY2U6c2VjcmV0" // alice:secret
-	askForUser = "ask: {origin: web, path: /verify, copy: [Remote-User]}"
+	aliceUsers          = `users: {alice: "$2y$04$Kxl17VdsoobuaPVTdYymp.WndiNHdL7aIQogii8x/4psLROnKo9cu"}`
+	aliceLogin          = "Basic YWxpY2U6c2VjcmV0" // alice:secret
+	forwardAuthSettings = "ask: {origin: web, path: /verify, copy: [Remote-User]}"
 )
 
 // startGuardedOrigin authorises whoever sends X-Token, and names that user unless it is
 // "guest". Under /who/ it answers with the user whom it was told, in X-User.
-func startGuardedOrigin(t *testing.T) *longLivedOrigin {
+func startAuthOrigin(t *testing.T) *longLivedOrigin {
 	o := startLongLivedOrigin(t, true)
 	o.HandleFunc("/verify", func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["Set-Cookie"] = r.Header["X-Renew"]
@@ -48,10 +48,10 @@ func wantUser(t *testing.T, resp *http.Response, status int, user string) {
 }
 
 // What one client has opened or had stored is not reachable without its credentials.
-func TestCredentialsGuardEveryKindOfExchange(t *testing.T) {
+func TestCredentialsRequiredForEveryRequestKind(t *testing.T) {
 	t.Parallel()
-	o := startGuardedOrigin(t)
-	n := longLivedConfig{host: "access: {" + aliceUsers + ", " + askForUser + `}, events: {share: true},
+	o := startAuthOrigin(t)
+	n := longLivedConfig{host: "access: {" + aliceUsers + ", " + forwardAuthSettings + `}, events: {share: true},
   routes: [{path: /who/graphql, graphql: true}]`}.start(t, o.URL)
 	as := func(user string) []string {
 		return []string{"Authorization", aliceLogin, "X-Token", user, "Remote-User", "root"}
@@ -93,7 +93,7 @@ func TestCredentialsGuardEveryKindOfExchange(t *testing.T) {
 
 func TestRenewedCookieReachesOnlyItsClient(t *testing.T) {
 	t.Parallel()
-	n := longLivedConfig{host: "access: {" + askForUser + "}, events: {share: true}"}.start(t, startGuardedOrigin(t).URL)
+	n := longLivedConfig{host: "access: {" + forwardAuthSettings + "}, events: {share: true}"}.start(t, startAuthOrigin(t).URL)
 	for _, protocol := range []string{"h1", "h2", "h3"} {
 		c := newClient(t, n, protocol)
 		for _, cookie := range []string{"session=ann", "", "session=bob"} {
@@ -114,13 +114,13 @@ func TestRenewedCookieReachesOnlyItsClient(t *testing.T) {
 	}
 }
 
-func TestCredentialsHoldBetweenNodes(t *testing.T) {
+func TestCredentialsEnforcedAcrossNodes(t *testing.T) {
 	t.Parallel()
-	o, addresses := startGuardedOrigin(t), free(t, "127.0.0.1", "127.0.0.1")
+	o, addresses := startAuthOrigin(t), freeAddresses(t, "127.0.0.1", "127.0.0.1")
 	var clients []*client
 	for i, address := range addresses {
 		n, _ := startConfigured(t, fmt.Sprintf("node: n%d\ncluster: {listen: %q, seeds: [%q], preset: local, site: one, share: true, secrets: [the secret of all nodes]}\n", i, address, addresses[0])+
-			longLivedConfig{host: "access: {" + aliceUsers + ", " + askForUser + "}, routes: [{path: /who/keyed/*, cache: {key: {headers: [Remote-User]}}}]"}.text(o.URL))
+			longLivedConfig{host: "access: {" + aliceUsers + ", " + forwardAuthSettings + "}, routes: [{path: /who/keyed/*, cache: {key: {headers: [Remote-User]}}}]"}.text(o.URL))
 		clients = append(clients, newClient(t, n, "h1"))
 	}
 	get := func(c *client, path, password, user string) *http.Response {
@@ -147,12 +147,12 @@ func TestCredentialsHoldBetweenNodes(t *testing.T) {
 	}
 }
 
-func TestSignedLinkOfTheManual(t *testing.T) {
+func TestDocumentedSignedLink(t *testing.T) {
 	t.Parallel()
 	need(t, "openssl")
 	secret := filepath.Join(t.TempDir(), "links.secret")
 	writeFile(t, secret, "new secret\nold secret\n")
-	n := longLivedConfig{host: fmt.Sprintf("access: {signed: {secret_file: %q}}", secret)}.start(t, startGuardedOrigin(t).URL)
+	n := longLivedConfig{host: fmt.Sprintf("access: {signed: {secret_file: %q}}", secret)}.start(t, startAuthOrigin(t).URL)
 	script := readManual(t).take(t, "access.md", "openssl dgst")
 	link := strings.TrimSpace(outputOf(t, "sh", "-c", strings.ReplaceAll(script, "/etc/edge/links.secret", secret)))
 	c := newClient(t, n, "h1")

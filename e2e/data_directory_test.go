@@ -15,9 +15,9 @@ import (
 )
 
 // loneMemberConfig is that of the only node of a cluster.
-func loneMemberConfig(t *testing.T, replace ...string) string {
+func singleNodeClusterConfig(t *testing.T, replace ...string) string {
 	return restartConfigFor(countingOrigin(t), replace...) +
-		fmt.Sprintf("node: a\ncluster: {listen: %q, secrets: [0123456789abcdef], preset: local}\n", address(t))
+		fmt.Sprintf("node: a\ncluster: {listen: %q, secrets: [0123456789abcdef], preset: local}\n", freeAddress(t))
 }
 
 // Each fault is applied to all dispensable files at once. The cache, the purge log and the
@@ -43,7 +43,7 @@ func TestDispensableFilesNeverStopANode(t *testing.T) {
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n, _ := startRestartable(t, loneMemberConfig(t))
+			n, _ := startRestartable(t, singleNodeClusterConfig(t))
 			edge(t, "nodes", "out", "a", "--data", n.data)
 			n.fetch(t, "/page")
 			n.signal(t, syscall.SIGTERM)
@@ -54,7 +54,7 @@ func TestDispensableFilesNeverStopANode(t *testing.T) {
 					writeFile(t, path, "")
 				}
 			}
-			var hit []string
+			var damaged []string
 			noError(t, fs.WalkDir(os.DirFS(n.data), ".", func(file string, entry fs.DirEntry, err error) error {
 				if slices.Contains([]string{"cache", "purge", "publish"}, file) {
 					return fs.SkipDir
@@ -62,10 +62,10 @@ func TestDispensableFilesNeverStopANode(t *testing.T) {
 				if err != nil || entry.IsDir() {
 					return err
 				}
-				hit = append(hit, file)
+				damaged = append(damaged, file)
 				return fault(filepath.Join(n.data, file))
 			}))
-			wantAll(t, strings.Join(hit, " "), "admin.token", "audit.log", "cluster/boot", "cluster/facts", "hostkeys.json", "tls/development-ca.key")
+			wantAll(t, strings.Join(damaged, " "), "admin.token", "audit.log", "cluster/boot", "cluster/facts", "hostkeys.json", "tls/development-ca.key")
 			n.start(t)
 			t.Cleanup(n.killAll)
 			n.restart(t)
@@ -80,12 +80,12 @@ func TestDispensableFilesNeverStopANode(t *testing.T) {
 // With fsGroup, a kubelet opens everything on a volume to the group each time that it starts a pod.
 func TestDataDirectoryOpenedToTheGroup(t *testing.T) {
 	t.Parallel()
-	n, _ := startRestartable(t, loneMemberConfig(t))
+	n, _ := startRestartable(t, singleNodeClusterConfig(t))
 	token := readText(t, filepath.Join(n.data, "admin.token"))
 	stored, _ := n.fetch(t, "/page")
 	n.signal(t, syscall.SIGTERM)
 	n.wait(t)
-	ran(t, "sh", "-ec", `chmod -R ug+rwX "$0"; find "$0" -type d -exec chmod g+s {} +`, n.data)
+	mustRun(t, "sh", "-ec", `chmod -R ug+rwX "$0"; find "$0" -type d -exec chmod g+s {} +`, n.data)
 	n.start(t)
 	t.Cleanup(n.killAll)
 	if got := readText(t, filepath.Join(n.data, "admin.token")); got != token {
@@ -104,7 +104,7 @@ func exists(path string) bool {
 }
 
 // takeFreeSpace takes all free space of a directory's file system, and returns the file that has it.
-func takeFreeSpace(t *testing.T, dir string) string {
+func exhaustFreeSpace(t *testing.T, dir string) string {
 	ballast := must(os.OpenFile(filepath.Join(dir, "ballast"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600))
 	defer ballast.Close()
 	for block := make([]byte, 4096); ; {
@@ -119,7 +119,7 @@ func TestRestartOnAFullDisk(t *testing.T) {
 	disk := smallDisk(t, 4)
 	n, dir := newNode(t), t.TempDir()
 	n.data = filepath.Join(disk, "data")
-	file, config := filepath.Join(dir, "edge.yaml"), n.fill(loneMemberConfig(t, "{data}/cache", filepath.Join(dir, "cache"),
+	file, config := filepath.Join(dir, "edge.yaml"), n.expand(singleNodeClusterConfig(t, "{data}/cache", filepath.Join(dir, "cache"),
 		"hosts: [", "hosts: [{names: [www.example.com], origin: published}, "))
 	writeFile(t, file, config)
 	n.args = []string{"serve", "--config", file}
@@ -138,7 +138,7 @@ func TestRestartOnAFullDisk(t *testing.T) {
 		stored, _ = n.fetch(t, "/page?a=1")
 		return metricSum(t, n, "edge_store_objects", `tier="disk"`) > 0
 	})
-	ballast := takeFreeSpace(t, disk)
+	ballast := exhaustFreeSpace(t, disk)
 	restartWith(config)
 	if got, _ := n.fetch(t, "/page?a=1"); got != stored {
 		t.Error("the restart lost the cache")
@@ -147,10 +147,10 @@ func TestRestartOnAFullDisk(t *testing.T) {
 	// New key rules and a new development certificate cannot be saved. The link keeps the old
 	// rules' space in use.
 	noError(t, os.Link(filepath.Join(n.data, "hostkeys.json"), filepath.Join(disk, "link")))
-	takeFreeSpace(t, disk)
+	exhaustFreeSpace(t, disk)
 	changed := strings.NewReplacer("origin: web,", "origin: web, cache: {key: {query: {deny: [a]}}},", "[www.example.com]", "[www.example.com, new.example]")
 	restartWith(changed.Replace(config))
-	n.says(t, "cannot save the cache key rules", "cannot read or save the development certificate")
+	n.awaitOutput(t, "cannot save the cache key rules", "cannot read or save the development certificate")
 	noError(t, os.Remove(ballast))
 	edge(t, "purge", "--data", n.data, "http://"+n.http+"/page?a=1") // which now names /page
 	restartWith(config)
@@ -160,12 +160,12 @@ func TestRestartOnAFullDisk(t *testing.T) {
 }
 
 // A full copy-on-write disk, or one that has become read-only, refuses even to overwrite.
-func TestRestartOnADiskThatTakesNoWrites(t *testing.T) {
+func TestRestartOnUnwritableDisk(t *testing.T) {
 	t.Parallel()
 	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t)))
 	noError(t, unix.Prlimit(n.cmd.Process.Pid, unix.RLIMIT_FSIZE, &unix.Rlimit{}, nil))
-	_, said, _ := run(t, n.program, "restart", "--data", n.data)
-	wantAll(t, said, "(?s)unchanged.*data directory")
+	_, stderr, _ := run(t, n.program, "restart", "--data", n.data)
+	wantAll(t, stderr, "(?s)unchanged.*data directory")
 	n.fetch(t, "/page")
 }
 

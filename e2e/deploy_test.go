@@ -12,7 +12,7 @@ import (
 )
 
 // ran runs a command, which must succeed, and returns all that it said.
-func ran(t *testing.T, name string, args ...string) string {
+func mustRun(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	stdout, stderr, code := run(t, name, args...)
 	if code != 0 {
@@ -44,17 +44,17 @@ func TestSystemdUnits(t *testing.T) {
 		writeFile(t, to, strings.ReplaceAll(readText(t, unit), "/usr/local/bin/edge", filepath.Join(bin, "edge")))
 		args = append(args, to)
 	}
-	if said := ran(t, "systemd-analyze", args...); said != "" {
-		t.Errorf("systemd-analyze has something to say:\n%s", said)
+	if out := mustRun(t, "systemd-analyze", args...); out != "" {
+		t.Errorf("systemd-analyze has something to say:\n%s", out)
 	}
-	hardened(t, filepath.Join(dir, "edge.service"))
+	wantHardened(t, filepath.Join(dir, "edge.service"))
 }
 
 // hardened asks systemd what a service may do: little besides serving.
-func hardened(t *testing.T, unit string) {
+func wantHardened(t *testing.T, unit string) {
 	t.Helper()
 	// 1.9 of 10, where a service without any hardening has 9.6.
-	ran(t, "systemd-analyze", "security", "--offline=true", "--threshold=20", "--no-pager", unit)
+	mustRun(t, "systemd-analyze", "security", "--offline=true", "--threshold=20", "--no-pager", unit)
 	out, err := exec.Command("systemd-analyze", "security", "--offline=true", "--json=short", unit).Output()
 	var checks []struct {
 		Set  bool
@@ -90,7 +90,7 @@ func TestSocketUnits(t *testing.T) {
 	o := startOrigin(t)
 	n := newNode(t)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(`data: "{data}"
+	writeFile(t, file, n.expand(`data: "{data}"
 server: {http: ["fd:`+name("edge-http.socket")+`"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
 origins: {web: {url: "`+o.url+`"}}
@@ -108,9 +108,9 @@ hosts: [{names: ["*"], origin: web}]
 func TestPrometheusRules(t *testing.T) {
 	need(t, "promtool")
 	dir := "../deploy/prometheus/"
-	ran(t, "promtool", "check", "rules", dir+"rules.yaml", dir+"alerts.yaml")
-	ran(t, "promtool", "check", "config", "--syntax-only", dir+"prometheus.yaml")
-	ran(t, "promtool", "test", "rules", dir+"tests.yaml")
+	mustRun(t, "promtool", "check", "rules", dir+"rules.yaml", dir+"alerts.yaml")
+	mustRun(t, "promtool", "check", "config", "--syntax-only", dir+"prometheus.yaml")
+	mustRun(t, "promtool", "test", "rules", dir+"tests.yaml")
 	alerts := regexp.MustCompile(`(?m)- alert: (\w+)`)
 	guide, tests := readText(t, "../docs/guides/troubleshooting.md"), readText(t, dir+"tests.yaml")
 	for _, m := range alerts.FindAllStringSubmatch(readText(t, dir+"alerts.yaml"), -1) {
@@ -130,7 +130,7 @@ func TestPrometheusRules(t *testing.T) {
 
 // What rules and dashboards ask for is what a node exports: docs/reference/metrics.md, which
 // is held to that.
-func TestMonitoringAsksForWhatThereIs(t *testing.T) {
+func TestMonitoringUsesExportedMetrics(t *testing.T) {
 	exported := map[string]bool{}
 	for _, m := range regexp.MustCompile("(?m)^\\| `(edge_[a-z0-9_]+)` \\| (\\w+) ").FindAllStringSubmatch(readText(t, "../docs/reference/metrics.md"), -1) {
 		exported[m[1]] = true
@@ -178,5 +178,5 @@ func TestDashboardQueries(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "rules.yaml")
 	writeFile(t, file, rules)
-	ran(t, "promtool", "check", "rules", file)
+	mustRun(t, "promtool", "check", "rules", file)
 }

@@ -50,7 +50,7 @@ func bundleOf(name string) string {
 }
 
 // wantDelta requests a file with a dictionary, and checks the coding and the decoded body.
-func (c *client) wantDelta(t *testing.T, delta bool, path, dictionary, want string, header ...string) answer {
+func (c *client) wantDelta(t *testing.T, delta bool, path, dictionary, want string, header ...string) fullResponse {
 	t.Helper()
 	req := c.request(t, "GET", path, nil)
 	req.Host = "www.example.com"
@@ -105,7 +105,7 @@ func TestDictionaryCompression(t *testing.T) {
 		c := newClient(t, n, protocol)
 		delta, usual := c.wantDelta(t, true, path, old, now), c.wantDelta(t, false, path, old, now, "Accept-Encoding", "*")
 		unchanged := c.wantDelta(t, false, path, old, "", "If-None-Match", delta.Header.Get("Etag"))
-		for _, a := range []answer{delta, usual, unchanged} {
+		for _, a := range []fullResponse{delta, usual, unchanged} {
 			wantAll(t, fmt.Sprint(a.Header), `Vary:\[Accept-Encoding, Available-Dictionary\]`, `Use-As-Dictionary:\[match="/app-\*\.js"\]`)
 		}
 		if tag := delta.Header.Get("Etag"); tag == usual.Header.Get("Etag") || tag != unchanged.Header.Get("Etag") || unchanged.StatusCode != 304 {

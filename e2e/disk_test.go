@@ -52,25 +52,25 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := startOnDisk(t, o, filepath.Join(disk, "cache"))
-	ask := asker(t, n)
+	fetch := newObjectFetcher(t, n)
 	for i := range 60 {
-		ask(i)
+		fetch(i)
 	}
 	i := 100
 	eventually(t, "a metric says that the disk is full", func() bool { // what is asked for is written a while later
-		ask(i)
+		fetch(i)
 		i++
 		return metric(t, n, `edge_store_disk_errors_total\{[^}]*operation="write"\}`) > 0
 	})
 	eventually(t, "edge status names the disk and the cause", func() bool {
-		ask(i)
+		fetch(i)
 		i++
 		return regexp.MustCompile(`DEGRADED +disk ` + disk + `/cache is full: .*no space left on device`).MatchString(edge(t, "status", "--data", n.data))
 	})
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	usedAgain(t, n, ask)
+	awaitDiskRecovery(t, n, fetch)
 }
 
 // startOnDisk starts a node with little memory and a disk tier in dir.
@@ -91,12 +91,12 @@ hosts: [{names: ["*"], origin: o}]
 
 // asker returns what asks twice for the object of a number, so that the disk
 // tier wants it, and judges both answers.
-func asker(t *testing.T, n *node) func(i int) {
+func newObjectFetcher(t *testing.T, n *node) func(i int) {
 	c := newClient(t, n, "h1")
 	const size = 500_000
 	return func(i int) {
 		t.Helper()
-		target := respond("size", fmt.Sprint(size), "header", "Cache-Control: max-age=600", "full", fmt.Sprint(i))
+		target := respondTarget("size", fmt.Sprint(size), "header", "Cache-Control: max-age=600", "full", fmt.Sprint(i))
 		for range 2 {
 			checkPattern(t, target, c.get(t, target), size)
 		}
@@ -104,30 +104,30 @@ func asker(t *testing.T, n *node) func(i int) {
 }
 
 // diskState says whether the node's only directory is in a state.
-func diskState(t *testing.T, n *node, state string) bool {
+func diskInState(t *testing.T, n *node, state string) bool {
 	t.Helper()
 	return metric(t, n, `edge_store_disk_state\{[^}]*state="`+state+`"\}`) == 1
 }
 
 // usedAgain waits until the disk tier takes objects. Between writes that failed it waits
 // up to half a minute, the longer the more of them there were.
-func usedAgain(t *testing.T, n *node, ask func(i int)) {
+func awaitDiskRecovery(t *testing.T, n *node, fetch func(i int)) {
 	t.Helper()
 	stored, i := metric(t, n, `edge_store_disk_stored_total\{[^}]*\}`), 1000
 	within(t, 3*patience, "the disk is used again", func() bool {
-		ask(i)
+		fetch(i)
 		i++
-		return metric(t, n, `edge_store_disk_stored_total\{[^}]*\}`) > stored+5 && diskState(t, n, "serving")
+		return metric(t, n, `edge_store_disk_stored_total\{[^}]*\}`) > stored+5 && diskInState(t, n, "serving")
 	})
 }
 
 // A device is an ext4 file system in a file, which can be made to fail.
-type device struct{ image, dir string }
+type loopDevice struct{ image, dir string }
 
-func newDevice(t *testing.T) device {
+func newLoopDevice(t *testing.T) loopDevice {
 	t.Helper()
 	need(t, "mkfs.ext4")
-	d := device{filepath.Join(t.TempDir(), "image"), t.TempDir()}
+	d := loopDevice{filepath.Join(t.TempDir(), "image"), t.TempDir()}
 	if err := os.WriteFile(d.image, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +149,7 @@ func newDevice(t *testing.T) device {
 
 // mount takes a loop device of its own each time: the kernel would hand out the
 // file system that failed again while someone has files of it open.
-func (d device) mount() ([]byte, error) {
+func (d loopDevice) mount() ([]byte, error) {
 	loop, err := exec.Command("losetup", "-f", "--show", d.image).CombinedOutput()
 	if err != nil {
 		return loop, err
@@ -164,7 +164,7 @@ func (d device) mount() ([]byte, error) {
 }
 
 // remount replaces the file system that failed, as its operator would.
-func (d device) remount(t *testing.T) {
+func (d loopDevice) remount(t *testing.T) {
 	t.Helper()
 	if out, err := exec.Command("umount", "-l", d.dir).CombinedOutput(); err != nil {
 		t.Fatalf("umount: %s", out)
@@ -175,7 +175,7 @@ func (d device) remount(t *testing.T) {
 }
 
 // fail lets every read and write of the file system fail with EIO.
-func (d device) fail(t *testing.T) {
+func (d loopDevice) failIO(t *testing.T) {
 	t.Helper()
 	const shutdown, noFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH
 	f, err := os.Open(d.dir)
@@ -190,7 +190,7 @@ func (d device) fail(t *testing.T) {
 
 // protect makes the file system read-only at once, as the kernel does when it
 // finds it damaged: no remount waits for files that are open for writing.
-func (d device) protect(t *testing.T) {
+func (d loopDevice) makeReadOnly(t *testing.T) {
 	t.Helper()
 	out, err := exec.Command("findmnt", "-no", "SOURCE", d.dir).Output()
 	if err != nil {
@@ -206,22 +206,22 @@ func (d device) protect(t *testing.T) {
 // and the disk is used again when it works again.
 func TestFailingDisk(t *testing.T) {
 	t.Parallel()
-	for name, fail := range map[string]func(device, *testing.T){"EIO": device.fail, "EROFS": device.protect} {
+	for name, fail := range map[string]func(loopDevice, *testing.T){"EIO": loopDevice.failIO, "EROFS": loopDevice.makeReadOnly} {
 		t.Run(name, func(t *testing.T) {
-			d := newDevice(t)
+			d := newLoopDevice(t)
 			o := startOrigin(t)
 			n := startOnDisk(t, o, filepath.Join(d.dir, "cache"))
-			ask := asker(t, n)
+			fetch := newObjectFetcher(t, n)
 			const known = 60 // 30 MB, twice what memory holds
 			for i := range known {
-				ask(i)
+				fetch(i)
 			}
 			eventually(t, "objects are on disk", func() bool {
 				if diskObjects(t, n) >= known*9/10 {
 					return true
 				}
 				for i := range known { // memory may have dropped some before they were written
-					ask(i)
+					fetch(i)
 				}
 				return false
 			})
@@ -229,20 +229,20 @@ func TestFailingDisk(t *testing.T) {
 			fail(d, t)
 			i := 100
 			eventually(t, "the failure shows", func() bool {
-				ask(i)
+				fetch(i)
 				i++
-				return diskState(t, n, "broken")
+				return diskInState(t, n, "broken")
 			})
 			for i := range known {
-				ask(i)
+				fetch(i)
 			}
 			if metric(t, n, `edge_store_disk_errors_total\{[^}]*operation="write"\}`) == 0 {
 				t.Error("writes fail and no metric says so")
 			}
-			if n.ready() != 200 {
+			if n.readyStatus() != 200 {
 				t.Error("the node is not ready because its disk fails")
 			}
-			n.says(t, "directory is broken")
+			n.awaitOutput(t, "directory is broken")
 			found := false
 			for _, tier := range n.status(t).Store {
 				found = found || tier.State == "broken" && tier.Error != ""
@@ -251,9 +251,9 @@ func TestFailingDisk(t *testing.T) {
 				t.Errorf("status says %+v", n.status(t).Store)
 			}
 			d.remount(t)
-			usedAgain(t, n, ask)
+			awaitDiskRecovery(t, n, fetch)
 			for i := range known {
-				ask(i)
+				fetch(i)
 			}
 		})
 	}
@@ -272,14 +272,14 @@ func TestReadOnlyAtStart(t *testing.T) {
 	remount("ro")
 	o := startOrigin(t)
 	n := startOnDisk(t, o, filepath.Join(disk, "cache"))
-	ask := asker(t, n)
+	fetch := newObjectFetcher(t, n)
 	for i := range 60 {
-		ask(i)
+		fetch(i)
 	}
-	if !diskState(t, n, "broken") || metric(t, n, `edge_store_disk_errors_total\{[^}]*operation="open"\}`) == 0 {
+	if !diskInState(t, n, "broken") || metric(t, n, `edge_store_disk_errors_total\{[^}]*operation="open"\}`) == 0 {
 		t.Error("no metric says that the directory cannot be opened")
 	}
-	n.says(t, "cannot open the directory")
+	n.awaitOutput(t, "cannot open the directory")
 	remount("rw")
-	usedAgain(t, n, ask)
+	awaitDiskRecovery(t, n, fetch)
 }

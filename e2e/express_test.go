@@ -63,7 +63,7 @@ http {
 	}
 }`, port, root, appPort))
 	s.nginx, s.url = start(t, program, "-p", dir, "-c", "nginx.conf"), "http://127.0.0.1:"+port
-	s.app.says(t, "listening")
+	s.app.awaitOutput(t, "listening")
 	awaitPort(t, port)
 	return s
 }
@@ -103,7 +103,7 @@ func TestExpressBehindNginx(t *testing.T) {
 	for _, member := range members {
 		cookies[member], _, _ = strings.Cut(c.send(t, "POST", "/login/"+member, "").Header.Get("Set-Cookie"), ";")
 	}
-	get := func(visitor, path string) answer {
+	get := func(visitor, path string) fullResponse {
 		if cookies[visitor] == "" {
 			return c.get(t, path)
 		}

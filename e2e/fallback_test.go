@@ -14,7 +14,7 @@ import (
 
 // After a failure comes what is stale, then the fallback origin, then the page; each
 // shows in Cache-Status, Proxy-Status, metrics and log.
-func TestAfterFailure(t *testing.T) {
+func TestFallbackOrder(t *testing.T) {
 	o := startOrigin(t)
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, "index.html"), "from the mirror")
@@ -28,7 +28,7 @@ server: {http: ["{http}"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
 origins:
   web: {url: "`+o.url+`", breaker: {off: true}}
-  dead: {url: "http://`+address(t)+`"}
+  dead: {url: "http://`+freeAddress(t)+`"}
   mirror: {directory: "`+dir+`"}
 hosts:
   - names: ["*"]
@@ -41,7 +41,7 @@ hosts:
 	ttl := regexp.MustCompile(`ttl=-?\d+`) // says how slow the machine was
 	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	defer client.CloseIdleConnections()
-	ask := func(method, target string, status int, text, cacheStatus, proxyStatus string) {
+	check := func(method, target string, status int, text, cacheStatus, proxyStatus string) {
 		t.Helper()
 		var body io.Reader
 		if method == "POST" {
@@ -70,25 +70,25 @@ hosts:
 			t.Errorf("%s %s: the route's rules do not hold", method, target)
 		}
 	}
-	stale := respond("body", "kept", "header", "Cache-Control:max-age=1, stale-if-error=600")
-	ask("GET", stale, 200, "kept", "edge; fwd=uri-miss; ttl=N; stored", "")
+	stale := respondTarget("body", "kept", "header", "Cache-Control:max-age=1, stale-if-error=600")
+	check("GET", stale, 200, "kept", "edge; fwd=uri-miss; ttl=N; stored", "")
 	// It answers, but has nothing to say.
 	for _, status := range []string{"502", "503", "504"} {
-		ask("GET", respond("status", status), 200, "from the mirror", "edge; fwd=uri-miss; detail=fallback", "edge; received-status="+status+"; next-hop=mirror")
+		check("GET", respondTarget("status", status), 200, "from the mirror", "edge; fwd=uri-miss; detail=fallback", "edge; received-status="+status+"; next-hop=mirror")
 	}
 	o.kill()
 	expired := time.NewTimer(1100 * time.Millisecond)
 	defer expired.Stop()
-	ask("GET", "/", 200, "from the mirror", "edge; fwd=uri-miss; detail=fallback", "edge; error=connection_refused; next-hop=mirror")
-	ask("GET", "/", 200, "from the mirror", "edge; fwd=uri-miss; detail=fallback", "edge; error=connection_refused; next-hop=mirror")
-	ask("HEAD", "/", 200, "", "edge; fwd=uri-miss; detail=fallback", "edge; error=connection_refused; next-hop=mirror")
-	ask("GET", "/missing", 404, "404 Not Found\n", "edge; fwd=uri-miss; detail=fallback", "edge; error=connection_refused; next-hop=mirror")
-	ask("POST", "/", 502, "<p>sorry</p>", "edge; fwd=method; detail=error-page", "edge; error=connection_refused")
-	ask("GET", "/teapot/x", 418, "<p>sorry</p>", "edge; fwd=uri-miss; detail=error-page", "edge; error=connection_refused")
+	check("GET", "/", 200, "from the mirror", "edge; fwd=uri-miss; detail=fallback", "edge; error=connection_refused; next-hop=mirror")
+	check("GET", "/", 200, "from the mirror", "edge; fwd=uri-miss; detail=fallback", "edge; error=connection_refused; next-hop=mirror")
+	check("HEAD", "/", 200, "", "edge; fwd=uri-miss; detail=fallback", "edge; error=connection_refused; next-hop=mirror")
+	check("GET", "/missing", 404, "404 Not Found\n", "edge; fwd=uri-miss; detail=fallback", "edge; error=connection_refused; next-hop=mirror")
+	check("POST", "/", 502, "<p>sorry</p>", "edge; fwd=method; detail=error-page", "edge; error=connection_refused")
+	check("GET", "/teapot/x", 418, "<p>sorry</p>", "edge; fwd=uri-miss; detail=error-page", "edge; error=connection_refused")
 	<-expired.C
-	ask("GET", stale, 200, "kept", "edge; fwd=stale; ttl=N; detail=stale-if-error", "")
+	check("GET", stale, 200, "kept", "edge; fwd=stale; ttl=N; detail=stale-if-error", "")
 	for metric, want := range map[string]float64{"edge_cache_fallbacks_total": 7, "edge_cache_fallback_errors_total": 1, "edge_cache_error_pages_total": 2} {
 		eventually(t, fmt.Sprintf("%s is %v", metric, want), func() bool { return metricSum(t, n, metric) == want })
 	}
-	n.says(t, "served from the fallback", "the fallback origin also failed", "cache: fetch failed")
+	n.awaitOutput(t, "served from the fallback", "the fallback origin also failed", "cache: fetch failed")
 }

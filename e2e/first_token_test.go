@@ -10,7 +10,7 @@ func TestFirstTokenExplainsHowToKeepAccess(t *testing.T) {
 	t.Parallel()
 	n, file := startConfigured(t, `data: "{data}"
 server: {http: ["{http}"], https: ["{https}"]}
-origins: {web: {url: "http://`+address(t)+`"}}
+origins: {web: {url: "http://`+freeAddress(t)+`"}}
 hosts: [{names: [www.example.com], origin: web}]
 admin:
   listen: "{admin}"
@@ -28,7 +28,7 @@ admin:
 		_, refusal := command("status")
 		return strings.Contains(refusal, "not in admin.tokens")
 	})
-	n.says(t, "admin.tokens has disabled the generated token")
+	n.awaitOutput(t, "admin.tokens has disabled the generated token")
 
 	_, keep, _ := strings.Cut(warning, ":\n\n")
 	writeFile(t, file, readText(t, file)+keep)

@@ -20,10 +20,10 @@ type attack struct {
 	name string
 	// once makes as much of it as one connection, or one lot of them, bears, and
 	// ends then, or when ctx does.
-	once func(ctx context.Context, v *victim)
+	run func(ctx context.Context, v *victim)
 	// seen is an event of edge_protocol_events_total that tells of it; empty where
 	// the node just bears it.
-	seen, protocol string
+	event, protocol string
 }
 
 // victim is the node under attack.
@@ -31,7 +31,7 @@ type victim struct {
 	*node
 	tls        *tls.Config
 	small, big string // targets that are in memory
-	held       int    // connections that an attack may hold at once
+	maxConns   int    // connections that an attack may hold at once
 }
 
 // Attackers and good clients have one address here: what bounds a single one is
@@ -62,9 +62,9 @@ const attackBytesMax = (64 + 256) << 20
 func attacks() []attack { return slices.Concat(attacksHTTP1(), attacksHTTP2(), attacksHTTP3()) }
 
 // All at once for some seconds.
-func TestFloodsShortly(t *testing.T) {
+func TestAllFloodsAtOnce(t *testing.T) {
 	v := newVictim(t, 20)
-	v.bear(t, 5*time.Second, attacks()...)
+	v.runAttacks(t, 5*time.Second, attacks()...)
 }
 
 // Each for its share of the time.
@@ -73,16 +73,16 @@ func TestSoakFloods(t *testing.T) {
 	v := newVictim(t, 300)
 	goroutines := metricSum(t, v.node, "go_goroutines")
 	for _, a := range attacks() {
-		t.Run(a.name, func(t *testing.T) { v.bear(t, d/time.Duration(len(attacks())), a) })
+		t.Run(a.name, func(t *testing.T) { v.runAttacks(t, d/time.Duration(len(attacks())), a) })
 	}
-	settles(t, v.node, goroutines)
+	awaitBaseline(t, v.node, goroutines)
 }
 
-func newVictim(t *testing.T, held int) *victim {
+func newVictim(t *testing.T, maxConns int) *victim {
 	t.Helper()
 	t.Setenv("E2E_ORIGIN", startOrigin(t).url)
 	n, _ := startConfigured(t, attackConfig)
-	v := &victim{node: n, tls: trust(t, n), small: "/video/1kB.bin", big: "/video/1MB.bin", held: held}
+	v := &victim{node: n, tls: clientTLSConfig(t, n), small: "/video/1kB.bin", big: "/video/1MB.bin", maxConns: maxConns}
 	v.tls.ClientSessionCache = tls.NewLRUClientSessionCache(10) // handshakes that cost us less
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
@@ -97,10 +97,10 @@ func newVictim(t *testing.T, held int) *victim {
 
 // bear attacks the node for so long, and longer where the machine is too busy for
 // all of it to show, and judges how it takes it.
-func (v *victim) bear(t *testing.T, d time.Duration, attacks ...attack) {
+func (v *victim) runAttacks(t *testing.T, d time.Duration, attacks ...attack) {
 	t.Helper()
 	first := v.metrics(t) // one page for all: a token is good for a hundred a second
-	shows := func(page string, a attack) bool { return a.seen == "" || a.events(t, page) > a.events(t, first) }
+	counted := func(page string, a attack) bool { return a.event == "" || a.count(t, page) > a.count(t, first) }
 	ctx, cancel := context.WithTimeout(t.Context(), d+patience)
 	defer cancel()
 	var attackers, good sync.WaitGroup
@@ -113,17 +113,17 @@ func (v *victim) bear(t *testing.T, d time.Duration, attacks ...attack) {
 		for range 2 {
 			attackers.Go(func() {
 				for ctx.Err() == nil {
-					a.once(ctx, v)
+					a.run(ctx, v)
 				}
 			})
 		}
 	}
-	var answered atomic.Int64
+	var served atomic.Int64
 	for _, protocol := range everyProtocol {
 		c := newClient(t, v.node, protocol)
 		good.Go(func() {
 			defer closeClient(c)
-			v.useWell(ctx, t, c, &answered)
+			v.runGoodClient(ctx, t, c, &served)
 		})
 	}
 	peak := int64(0)
@@ -131,48 +131,48 @@ func (v *victim) bear(t *testing.T, d time.Duration, attacks ...attack) {
 	defer tick.Stop()
 	for started := time.Now(); ctx.Err() == nil && v.running(); <-tick.C {
 		peak = max(peak, residentBytes(t, v.node))
-		if time.Since(started) < d || answered.Load() < 20 {
+		if time.Since(started) < d || served.Load() < 20 {
 			continue
 		}
-		if page := v.metrics(t); !slices.ContainsFunc(attacks, func(a attack) bool { return !shows(page, a) }) {
+		if page := v.metrics(t); !slices.ContainsFunc(attacks, func(a attack) bool { return !counted(page, a) }) {
 			break
 		}
 	}
 	cancel()
 	good.Wait()
 	attackers.Wait()
-	t.Logf("%d answers to good clients; %d MB resident at most", answered.Load(), peak>>20)
+	t.Logf("%d answers to good clients; %d MB resident at most", served.Load(), peak>>20)
 	if peak > attackBytesMax {
 		t.Errorf("%d MB resident", peak>>20)
 	}
-	if answered.Load() < 20 {
-		t.Errorf("only %d answers to good clients", answered.Load())
+	if served.Load() < 20 {
+		t.Errorf("only %d answers to good clients", served.Load())
 	}
 	last := v.metrics(t)
 	for _, a := range attacks {
-		if !shows(last, a) {
-			t.Errorf("%s: no %s of %s was counted", a.name, a.seen, a.protocol)
+		if !counted(last, a) {
+			t.Errorf("%s: no %s of %s was counted", a.name, a.event, a.protocol)
 		}
 	}
-	unharmed(t, v.node)
+	awaitIdle(t, v.node)
 }
 
 // events is how often a page of metrics tells of the attack.
-func (a *attack) events(t *testing.T, page string) float64 {
+func (a *attack) count(t *testing.T, page string) float64 {
 	t.Helper()
-	if a.seen == "edge_messages_stalled_total" {
-		return metricSumIn(t, page, a.seen)
+	if a.event == "edge_messages_stalled_total" {
+		return metricSumIn(t, page, a.event)
 	}
-	return metricSumIn(t, page, "edge_protocol_events_total", `event="`+a.seen+`"`, `protocol="`+a.protocol+`"`)
+	return metricSumIn(t, page, "edge_protocol_events_total", `event="`+a.event+`"`, `protocol="`+a.protocol+`"`)
 }
 
 // useWell asks for what is stored and what is not, and gets it. A machine that stands
 // still for the two seconds of attackConfig makes any client a slow one, which is cut:
 // that is borne once, from who has waited for long.
-func (v *victim) useWell(ctx context.Context, t *testing.T, c *client, answered *atomic.Int64) {
+func (v *victim) runGoodClient(ctx context.Context, t *testing.T, c *client, served *atomic.Int64) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	last, cut := time.Now(), false // of an answer
+	last, failedOnce := time.Now(), false // of an answer
 	for i := 0; ; i++ {
 		select {
 		case <-tick.C:
@@ -184,11 +184,11 @@ func (v *victim) useWell(ctx context.Context, t *testing.T, c *client, answered 
 		case 3:
 			target, size = v.big, 1_000_000
 		case 5:
-			target, size = respond("size", "5000", "for", fmt.Sprint(c.name, i), "header", "Cache-Control:no-store"), 5000
+			target, size = respondTarget("size", "5000", "for", fmt.Sprint(c.name, i), "header", "Cache-Control:no-store"), 5000
 		}
 		a, err := c.try(c.request(t, "GET", target, nil))
-		if err != nil && !cut && time.Since(last) > time.Second {
-			cut, last = true, time.Now()
+		if err != nil && !failedOnce && time.Since(last) > time.Second {
+			failedOnce, last = true, time.Now()
 			continue
 		}
 		if err != nil || a.StatusCode != 200 || len(a.body) != size {
@@ -199,7 +199,7 @@ func (v *victim) useWell(ctx context.Context, t *testing.T, c *client, answered 
 			t.Errorf("%s: a good client's request for %s, %v after its last answer: %s, %d bytes, %v", c.name, target, time.Since(last).Round(time.Millisecond), status, len(a.body), err)
 			return
 		}
-		answered.Add(1)
+		served.Add(1)
 		last = time.Now()
 	}
 }
@@ -213,7 +213,7 @@ func closeClient(c *client) {
 
 // unharmed waits until the node has no handler and no connection over TCP, and
 // fails where it panicked on the way.
-func unharmed(t *testing.T, n *node) {
+func awaitIdle(t *testing.T, n *node) {
 	t.Helper()
 	if !n.running() {
 		t.Fatalf("edge ended: %v", n.err)
@@ -235,9 +235,9 @@ func unharmed(t *testing.T, n *node) {
 
 // settles waits until the node is as it was before: unharmed, without connections
 // over QUIC, and with no more goroutines than then.
-func settles(t *testing.T, n *node, goroutines float64) {
+func awaitBaseline(t *testing.T, n *node, goroutines float64) {
 	t.Helper()
-	unharmed(t, n)
+	awaitIdle(t, n)
 	// A QUIC client whose farewell was lost is given up after 30 s.
 	within(t, 3*patience, "no connection is left", func() bool { return metricSum(t, n, "edge_connections") == 0 })
 	eventually(t, fmt.Sprintf("goroutines are back at %v", goroutines), func() bool { return metricSum(t, n, "go_goroutines") <= goroutines+10 })
@@ -245,7 +245,7 @@ func settles(t *testing.T, n *node, goroutines float64) {
 
 // hold keeps connections open, one for each of the node's file descriptors that
 // the attack may have, and pokes each now and then until all are cut or ctx ends.
-func (v *victim) hold(ctx context.Context, open func() (write func() error, shut func())) {
+func (v *victim) holdConnections(ctx context.Context, open func() (write func() error, shut func())) {
 	type held struct {
 		write func() error
 		shut  func()
@@ -256,7 +256,7 @@ func (v *victim) hold(ctx context.Context, open func() (write func() error, shut
 			h.shut()
 		}
 	}()
-	for range v.held {
+	for range v.maxConns {
 		if write, shut := open(); write != nil {
 			all = append(all, held{write, shut})
 		}

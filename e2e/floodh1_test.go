@@ -9,30 +9,30 @@ import (
 )
 
 func attacksHTTP1() []attack {
-	slowly := func(first, more string) func(context.Context, *victim) {
+	trickle := func(first, more string) func(context.Context, *victim) {
 		return func(ctx context.Context, v *victim) {
-			v.hold(ctx, func() (func() error, func()) { return openSlowly(v, first, more) })
+			v.holdConnections(ctx, func() (func() error, func()) { return dialHTTPAndSend(v, first, more) })
 		}
 	}
 	return []attack{
-		{"h1: headers that never end", slowly("GET / HTTP/1.1\r\nHost: a.test\r\n", "X: y\r\n"), "header_timeout", "h1"},
-		{"h1: bodies that never end", slowly("POST /_origin/upload HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100000\r\n\r\n", "x"), "min_rate", "h1"},
-		{"h1: responses that nobody reads", slowly(strings.Repeat("GET /video/1MB.bin HTTP/1.1\r\nHost: a.test\r\n\r\n", 20), ""), "", ""},
+		{"h1: headers that never end", trickle("GET / HTTP/1.1\r\nHost: a.test\r\n", "X: y\r\n"), "header_timeout", "h1"},
+		{"h1: bodies that never end", trickle("POST /_origin/upload HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100000\r\n\r\n", "x"), "min_rate", "h1"},
+		{"h1: responses that nobody reads", trickle(strings.Repeat("GET /video/1MB.bin HTTP/1.1\r\nHost: a.test\r\n\r\n", 20), ""), "", ""},
 		{"h1: pipelines that nobody reads", pipeline(false), "", ""},
 		{"h1: pipelines", pipeline(true), "pipelined", "h1"},
 		{"h1: requests for nothing", repeatHTTP1("GET / HTTP/1.1\r\n\r\n"), "", ""},
 		{"TLS: handshakes that never end", func(ctx context.Context, v *victim) {
-			v.hold(ctx, func() (func() error, func()) { return openTo(v.https, "\x16\x03\x01\x02\x00\x01\x00", "\x00") })
+			v.holdConnections(ctx, func() (func() error, func()) { return dialAndSend(v.https, "\x16\x03\x01\x02\x00\x01\x00", "\x00") })
 		}, "", ""},
 	}
 }
 
-func openSlowly(v *victim, first, more string) (write func() error, shut func()) {
-	return openTo(v.http, first, more)
+func dialHTTPAndSend(v *victim, first, more string) (write func() error, closeConn func()) {
+	return dialAndSend(v.http, first, more)
 }
 
 // openTo opens a connection, says something, and returns what says more.
-func openTo(address, first, more string) (write func() error, shut func()) {
+func dialAndSend(address, first, more string) (write func() error, closeConn func()) {
 	conn, err := net.DialTimeout("tcp", address, patience)
 	if err != nil {
 		return nil, nil
@@ -66,9 +66,9 @@ func pipeline(read bool) func(context.Context, *victim) {
 				io.Copy(io.Discard, conn)
 			}
 		}()
-		lot := strings.Repeat("GET "+v.small+" HTTP/1.1\r\nHost: a.test\r\n\r\n", 100)
+		requests := strings.Repeat("GET "+v.small+" HTTP/1.1\r\nHost: a.test\r\n\r\n", 100)
 		for range 200 {
-			if _, err := io.WriteString(conn, lot); err != nil {
+			if _, err := io.WriteString(conn, requests); err != nil {
 				break
 			}
 		}

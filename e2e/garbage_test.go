@@ -24,27 +24,27 @@ func TestGarbage(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var wg sync.WaitGroup
-	for i, hurl := range []func(*rand.Rand){
-		func(r *rand.Rand) { hurlBytes(v.http, r, "") },
-		func(r *rand.Rand) { hurlBytes(v.http, r, "GET / HTTP/1.1\r\nHost: a.test\r\n") },
+	for i, send := range []func(*rand.Rand){
+		func(r *rand.Rand) { sendGarbageTCP(v.http, r, "") },
+		func(r *rand.Rand) { sendGarbageTCP(v.http, r, "GET / HTTP/1.1\r\nHost: a.test\r\n") },
 		func(r *rand.Rand) {
-			hurlBytes(v.http, r, "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n")
+			sendGarbageTCP(v.http, r, "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n")
 		},
-		func(r *rand.Rand) { hurlBytes(v.https, r, "") },
-		func(r *rand.Rand) { hurlBytes(v.https, r, "\x16\x03\x01\x00\xff\x01\x00\x00\xfb\x03\x03") },
+		func(r *rand.Rand) { sendGarbageTCP(v.https, r, "") },
+		func(r *rand.Rand) { sendGarbageTCP(v.https, r, "\x16\x03\x01\x00\xff\x01\x00\x00\xfb\x03\x03") },
 		func(r *rand.Rand) {
-			hurlSecurely(ctx, v, r, "h2", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")
+			sendGarbageTLS(ctx, v, r, "h2", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")
 		},
-		func(r *rand.Rand) { hurlSecurely(ctx, v, r, "h2", "") },
-		func(r *rand.Rand) { hurlSecurely(ctx, v, r, "http/1.1", "") },
-		func(r *rand.Rand) { hurlDatagrams(t, v.https, r, "") },
-		func(r *rand.Rand) { hurlDatagrams(t, v.https, r, "\xc3\x00\x00\x00\x01\x08") },
-		func(r *rand.Rand) { hurlDatagrams(t, v.https, r, "\x43") },
+		func(r *rand.Rand) { sendGarbageTLS(ctx, v, r, "h2", "") },
+		func(r *rand.Rand) { sendGarbageTLS(ctx, v, r, "http/1.1", "") },
+		func(r *rand.Rand) { sendGarbageUDP(t, v.https, r, "") },
+		func(r *rand.Rand) { sendGarbageUDP(t, v.https, r, "\xc3\x00\x00\x00\x01\x08") },
+		func(r *rand.Rand) { sendGarbageUDP(t, v.https, r, "\x43") },
 	} {
 		r := rand.New(rand.NewPCG(seed, uint64(i)))
 		wg.Go(func() {
 			for range 40 {
-				hurl(r)
+				send(r)
 			}
 		})
 	}
@@ -55,10 +55,10 @@ func TestGarbage(t *testing.T) {
 		c.get(t, v.small).want(t, 200, hit)
 		closeClient(c)
 	}
-	settles(t, v.node, goroutines)
+	awaitBaseline(t, v.node, goroutines)
 }
 
-func noise(r *rand.Rand) []byte {
+func randomGarbage(r *rand.Rand) []byte {
 	b := make([]byte, 1+r.IntN(1200))
 	for i := range b {
 		b[i] = byte(r.Uint32())
@@ -68,40 +68,40 @@ func noise(r *rand.Rand) []byte {
 
 // hurlBytes sends something and noise, and leaves: by saying so, by a reset, or
 // after it has read what is answered.
-func hurlBytes(address string, r *rand.Rand, first string) {
+func sendGarbageTCP(address string, r *rand.Rand, first string) {
 	conn, err := net.DialTimeout("tcp", address, patience)
 	if err != nil {
 		return
 	}
-	hurl(conn, r, first)
+	writeGarbage(conn, r, first)
 	if r.IntN(2) == 0 {
 		conn.(*net.TCPConn).SetLinger(0)
 	}
 	conn.Close()
 }
 
-func hurl(conn net.Conn, r *rand.Rand, first string) {
+func writeGarbage(conn net.Conn, r *rand.Rand, first string) {
 	conn.SetDeadline(time.Now().Add(patience))
 	io.WriteString(conn, first)
-	conn.Write(noise(r))
+	conn.Write(randomGarbage(r))
 	if closer, ok := conn.(interface{ CloseWrite() error }); ok && r.IntN(3) == 0 {
 		closer.CloseWrite()
 		io.Copy(io.Discard, conn)
 	}
 }
 
-func hurlSecurely(ctx context.Context, v *victim, r *rand.Rand, protocol, first string) {
+func sendGarbageTLS(ctx context.Context, v *victim, r *rand.Rand, protocol, first string) {
 	conn, err := dialTLS(ctx, v.node, v.tls, protocol)
 	if err != nil {
 		return
 	}
-	hurl(conn, r, first)
+	writeGarbage(conn, r, first)
 	if tcp, ok := conn.(*tls.Conn).NetConn().(*net.TCPConn); ok {
 		tcp.Close() // without a farewell of TLS
 	}
 }
 
-func hurlDatagrams(t *testing.T, address string, r *rand.Rand, first string) {
+func sendGarbageUDP(t *testing.T, address string, r *rand.Rand, first string) {
 	conn, err := net.Dial("udp", address)
 	if err != nil {
 		t.Error(err)
@@ -109,7 +109,7 @@ func hurlDatagrams(t *testing.T, address string, r *rand.Rand, first string) {
 	}
 	defer conn.Close()
 	for range 20 {
-		conn.Write(append([]byte(first), noise(r)...)) // may be lost
+		conn.Write(append([]byte(first), randomGarbage(r)...)) // may be lost
 	}
 }
 
@@ -117,7 +117,7 @@ func hurlDatagrams(t *testing.T, address string, r *rand.Rand, first string) {
 // them.
 func killClients(t *testing.T, v *victim) {
 	t.Helper()
-	long := respond("size", "50MB", "chunks", "5000", "chunk_delay", "20ms", "header", "Cache-Control:no-store")
+	long := respondTarget("size", "50MB", "chunks", "5000", "chunk_delay", "20ms", "header", "Cache-Control:no-store")
 	for _, tt := range []struct {
 		program string
 		args    []string

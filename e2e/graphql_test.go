@@ -23,7 +23,7 @@ hosts: [{names: ["*"], origin: api, %s}]
 }
 
 // send makes a request with a body; fields are name, value, name, value.
-func (c *client) send(t *testing.T, method, target, body string, fields ...string) answer {
+func (c *client) send(t *testing.T, method, target, body string, fields ...string) fullResponse {
 	t.Helper()
 	req := c.request(t, method, target, strings.NewReader(body))
 	for i := 0; i < len(fields); i += 2 {
@@ -34,19 +34,19 @@ func (c *client) send(t *testing.T, method, target, body string, fields ...strin
 
 func TestGraphQLWithYoga(t *testing.T) {
 	full(t)
-	dir, yoga := npmProject(t, "apis"), address(t)
-	startIn(t, dir, "node", "yoga.js", yoga).says(t, "listening")
+	dir, yoga := npmProject(t, "apis"), freeAddress(t)
+	startIn(t, dir, "node", "yoga.js", yoga).awaitOutput(t, "listening")
 	n := startAPI(t, `url: "http://`+yoga+`"`, "routes: [{path: /graphql, graphql: true}]")
 	for _, protocol := range protocols {
 		t.Run(protocol, func(t *testing.T) {
 			c := newClient(t, n, protocol)
 			edge(t, "purge", "--data", n.data, c.base+"/graphql")
-			post := func(body string) answer {
+			post := func(body string) fullResponse {
 				return c.send(t, "POST", "/graphql", body, "Content-Type", "application/json")
 			}
-			get := func(name, value string) answer { return c.get(t, "/graphql?"+name+"="+url.QueryEscape(value)) }
+			get := func(name, value string) fullResponse { return c.get(t, "/graphql?"+name+"="+url.QueryEscape(value)) }
 			// want returns the number of the request that the origin answered so.
-			want := func(a answer, text string) string {
+			want := func(a fullResponse, text string) string {
 				t.Helper()
 				if !strings.Contains(a.body, text) {
 					t.Errorf("%s %s, want %s", a.Status, a.body, text)
@@ -84,7 +84,7 @@ func TestGraphQLWithYoga(t *testing.T) {
 		})
 	}
 	t.Run("subscriptions", func(t *testing.T) {
-		t.Setenv("NODE_EXTRA_CA_CERTS", n.ca())
+		t.Setenv("NODE_EXTRA_CA_CERTS", n.caFile())
 		newClient(t, n, "h1").get(t, "/graphql?query={user{name}}") // stored JSON must not answer graphql-sse
 		for _, base := range []string{"http://" + yoga, "http://" + n.http, "https://" + n.https} {
 			out, errs, code := run(t, "node", filepath.Join(dir, "subscribe.js"), base+"/graphql")

@@ -56,7 +56,7 @@ func TestGRPCWebTranslation(t *testing.T) {
 	const binary, text = "application/grpc-web+proto", "application/grpc-web-text+proto"
 	const message, trailers = "\x00\x00\x00\x00\x02hi", "\x80\x00\x00\x00\x0fgrpc-status:0\r\n"
 	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
-	cors := func(a answer) string {
+	cors := func(a fullResponse) string {
 		return strings.TrimSpace(a.Header.Get("Access-Control-Allow-Origin") + " " + a.Header.Get("Access-Control-Allow-Credentials"))
 	}
 	for _, protocol := range protocols {
@@ -98,8 +98,8 @@ func TestGRPCWebTranslation(t *testing.T) {
 func TestGRPCWebInBrowser(t *testing.T) {
 	full(t)
 	need(t, "chromium")
-	dir, server := npmProject(t, "apis"), address(t)
-	start(t, apiProgram(t, "./grpcserver"), server).says(t, "listening")
+	dir, server := npmProject(t, "apis"), freeAddress(t)
+	start(t, apiProgram(t, "./grpcserver"), server).awaitOutput(t, "listening")
 	script, errs, code := run(t, filepath.Join(dir, "node_modules/.bin/esbuild"), "--bundle", filepath.Join(dir, "grpcweb.js"))
 	if code != 0 {
 		t.Fatal(errs)

@@ -98,7 +98,7 @@ func within(t *testing.T, d time.Duration, what string, ok func() bool) {
 var nextPort atomic.Int64
 
 // address returns a loopback address with a port that is free for TCP and UDP.
-func address(t *testing.T) string {
+func freeAddress(t *testing.T) string {
 	t.Helper()
 	// A process that another test forks meanwhile would hold the sockets open until its exec.
 	syscall.ForkLock.RLock()
@@ -141,14 +141,14 @@ type output struct {
 const outputMax, crashMax = 1 << 20, 16 << 10
 
 // crashing is how the runtime begins to tell of its end.
-var crashing = regexp.MustCompile(`(?m)^(fatal error: |panic: |unexpected fault address |runtime: |SIG[A-Z]+: )`)
+var crashStart = regexp.MustCompile(`(?m)^(fatal error: |panic: |unexpected fault address |runtime: |SIG[A-Z]+: )`)
 
 func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.crash) > 0 {
 		o.crash = append(o.crash, p[:min(len(p), crashMax-len(o.crash))]...)
-	} else if at := crashing.FindIndex(p); at != nil {
+	} else if at := crashStart.FindIndex(p); at != nil {
 		o.crash = append(o.crash, p[at[0]:min(len(p), at[0]+crashMax)]...)
 	}
 	o.text = append(o.text, p...)
@@ -174,11 +174,11 @@ func start(t *testing.T, program string, args ...string) *process {
 // startIn starts it in a directory.
 func startIn(t *testing.T, dir, program string, args ...string) *process {
 	t.Helper()
-	return startWith(t, dir, nil, program, args...)
+	return startWithFiles(t, dir, nil, program, args...)
 }
 
 // startWith hands open files over, from descriptor 3 on.
-func startWith(t *testing.T, dir string, files []*os.File, program string, args ...string) *process {
+func startWithFiles(t *testing.T, dir string, files []*os.File, program string, args ...string) *process {
 	t.Helper()
 	p := &process{cmd: exec.Command(program, args...), output: &output{}, exited: make(chan struct{})}
 	p.cmd.Dir, p.cmd.ExtraFiles = dir, files
@@ -234,7 +234,7 @@ func (p *process) wait(t *testing.T) int {
 
 // says waits until the program has said all of this: what it has written by now need
 // not have reached us.
-func (p *process) says(t *testing.T, want ...string) {
+func (p *process) awaitOutput(t *testing.T, want ...string) {
 	t.Helper()
 	for _, w := range want {
 		eventually(t, "the program says "+w, func() bool { return strings.Contains(p.output.String(), w) })
@@ -259,7 +259,7 @@ type sampleOrigin struct {
 
 func startOrigin(t *testing.T) *sampleOrigin {
 	t.Helper()
-	o := &sampleOrigin{address: address(t)}
+	o := &sampleOrigin{address: freeAddress(t)}
 	o.url = "http://" + o.address
 	o.start(t)
 	return o
@@ -321,7 +321,7 @@ func startConfigured(t *testing.T, text string) (*node, string) {
 	t.Helper()
 	n := newNode(t)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(text))
+	writeFile(t, file, n.expand(text))
 	n.args = []string{"serve", "--config", file, "--data", n.data}
 	n.start(t)
 	return n, file
@@ -329,10 +329,10 @@ func startConfigured(t *testing.T, text string) (*node, string) {
 
 func newNode(t *testing.T) *node {
 	t.Helper()
-	return &node{program: filepath.Join(bin, "edge"), http: address(t), https: address(t), admin: address(t), data: t.TempDir()}
+	return &node{program: filepath.Join(bin, "edge"), http: freeAddress(t), https: freeAddress(t), admin: freeAddress(t), data: t.TempDir()}
 }
 
-func (n *node) fill(text string) string {
+func (n *node) expand(text string) string {
 	return strings.NewReplacer("{http}", n.http, "{https}", n.https, "{admin}", n.admin, "{data}", n.data).Replace(text)
 }
 
@@ -347,7 +347,7 @@ func writeFile(t *testing.T, name, text string) {
 // the node to rejoin its cluster, so that tests also reach it while it is fenced.
 func (n *node) start(t *testing.T) {
 	t.Helper()
-	n.process = startWith(t, n.dir, n.files, n.program, n.args...)
+	n.process = startWithFiles(t, n.dir, n.files, n.program, n.args...)
 	eventually(t, "edge is ready", func() bool {
 		if !n.running() {
 			t.Fatalf("edge ended: %v\n%s", n.err, tail(n.output.String(), 20))
@@ -358,7 +358,7 @@ func (n *node) start(t *testing.T) {
 }
 
 // ready returns the status of /readyz, 0 without an answer.
-func (n *node) ready() int {
+func (n *node) readyStatus() int {
 	status, _ := n.readiness()
 	return status
 }
@@ -373,7 +373,7 @@ func (n *node) readiness() (status int, body string) {
 	return resp.StatusCode, string(text)
 }
 
-func (n *node) ca() string { return filepath.Join(n.data, "tls", "development-ca.pem") }
+func (n *node) caFile() string { return filepath.Join(n.data, "tls", "development-ca.pem") }
 
 // metrics returns the metrics page.
 func (n *node) metrics(t *testing.T) string {

@@ -18,7 +18,7 @@ const (
 	// Bytes that they may cost.
 	idleClearMax, idleTLSMax = 100e6, 250e6
 	// releasePatience is for a node to be quiet for a while and then give memory back.
-	releasePatience = 5 * time.Minute
+	releaseTimeout = 5 * time.Minute
 )
 
 const idleConfig = `server:
@@ -48,22 +48,22 @@ func TestSoakIdle(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Setenv("E2E_ORIGIN", startOrigin(t).url)
 			n, _ := startConfigured(t, idleConfig)
-			ask := idleClient(t, n, tt.secure)
-			first := ask.open()
-			ask.ask(first)
+			client := newIdleConnClient(t, n, tt.secure)
+			first := client.open()
+			client.get(first)
 			first.Close()
 			goroutines := metricSum(t, n, "go_goroutines")
 			before := residentBytes(t, n)
 			conns := make([]net.Conn, idleConnections)
-			each(conns, func(c *net.Conn) {
-				*c = ask.open()
-				ask.ask(*c)
+			forEachConn(conns, func(c *net.Conn) {
+				*c = client.open()
+				client.get(*c)
 			})
 			eventually(t, "all are idle", func() bool { return metricSum(t, n, "edge_http1_idle_connections") == idleConnections })
 			// What is given back late is not a cost of being idle.
 			most, least := tt.most, int64(1<<62)
-			deadline := time.Now().Add(releasePatience)
-			within(t, 2*releasePatience, "memory is given back", func() bool {
+			deadline := time.Now().Add(releaseTimeout)
+			within(t, 2*releaseTimeout, "memory is given back", func() bool {
 				least = min(least, residentBytes(t, n)-before)
 				return least <= most || time.Now().After(deadline)
 			})
@@ -71,19 +71,19 @@ func TestSoakIdle(t *testing.T) {
 			if least > most {
 				t.Errorf("more than %d MB", most/1e6)
 			}
-			each(conns, func(c *net.Conn) { ask.ask(*c) })
-			each(conns, func(c *net.Conn) {
+			forEachConn(conns, func(c *net.Conn) { client.get(*c) })
+			forEachConn(conns, func(c *net.Conn) {
 				if *c != nil {
 					(*c).Close()
 				}
 			})
-			settles(t, n, goroutines)
+			awaitBaseline(t, n, goroutines)
 		})
 	}
 }
 
 // each calls f for every connection, some at a time.
-func each(conns []net.Conn, f func(*net.Conn)) {
+func forEachConn(conns []net.Conn, f func(*net.Conn)) {
 	var wg sync.WaitGroup
 	const workers = 8
 	for worker := range workers {
@@ -97,22 +97,22 @@ func each(conns []net.Conn, f func(*net.Conn)) {
 }
 
 // idler opens connections and asks on them; what goes wrong fails its test.
-type idler struct {
+type idleConnClient struct {
 	t       *testing.T
 	address string
 	tls     *tls.Config // nil: in the clear
 }
 
-func idleClient(t *testing.T, n *node, secure bool) *idler {
-	c := &idler{t: t, address: n.http}
+func newIdleConnClient(t *testing.T, n *node, secure bool) *idleConnClient {
+	c := &idleConnClient{t: t, address: n.http}
 	if secure {
-		c.address, c.tls = n.https, trust(t, n)
+		c.address, c.tls = n.https, clientTLSConfig(t, n)
 		c.tls.NextProtos = []string{"http/1.1"}
 	}
 	return c
 }
 
-func (c *idler) open() net.Conn {
+func (c *idleConnClient) open() net.Conn {
 	var conn net.Conn
 	var err error
 	if c.tls == nil {
@@ -129,7 +129,7 @@ func (c *idler) open() net.Conn {
 	return conn
 }
 
-func (c *idler) ask(conn net.Conn) {
+func (c *idleConnClient) get(conn net.Conn) {
 	if conn == nil {
 		return
 	}

@@ -8,9 +8,9 @@ import (
 
 func TestInstallBelowAPrefix(t *testing.T) {
 	root := t.TempDir()
-	ran(t, "../tools/install.sh", filepath.Join(bin, "edge"), "/opt/mine", root)
+	mustRun(t, "../tools/install.sh", filepath.Join(bin, "edge"), "/opt/mine", root)
 	prefix := filepath.Join(root, "opt/mine")
-	if outside := ran(t, "find", root, "-type", "f", "!", "-path", prefix+"/*"); outside != "" {
+	if outside := mustRun(t, "find", root, "-type", "f", "!", "-path", prefix+"/*"); outside != "" {
 		t.Errorf("outside the prefix:\n%s", outside)
 	}
 	wantAll(t, readText(t, prefix+"/lib/systemd/system/edge.service"), "--config /opt/mine/etc/edge/edge.yaml")
@@ -23,6 +23,6 @@ func TestInstallBelowAPrefix(t *testing.T) {
 		t.Error("edge init replaced an edited configuration")
 	}
 	writeFile(t, file, installed)
-	ran(t, prefix+"/bin/edge", args...)
+	mustRun(t, prefix+"/bin/edge", args...)
 	wantAll(t, readText(t, file), "secret_file")
 }

@@ -59,7 +59,7 @@ func TestCurl(t *testing.T) {
 	} {
 		curl := func(args ...string) string {
 			t.Helper()
-			stdout, stderr, code := run(t, "curl", append(append([]string{"-sS", "--max-time", "30", "--cacert", n.ca()}, tt.args...), args...)...)
+			stdout, stderr, code := run(t, "curl", append(append([]string{"-sS", "--max-time", "30", "--cacert", n.caFile()}, tt.args...), args...)...)
 			if code != 0 {
 				t.Fatalf("%s: curl %v: exit code %d: %s", tt.name, args, code, stderr)
 			}
@@ -121,7 +121,7 @@ func TestNghttp(t *testing.T) {
 	if len(got.Trailer["X-Sum"]) != 1 {
 		t.Errorf("with content-length: the origin saw the trailers %v", got.Trailer)
 	}
-	verbose := nghttp("-v", "--null-out", base+respond("early", "Link:</a>", "trailer", "X-End:yes", "size", "1000"))
+	verbose := nghttp("-v", "--null-out", base+respondTarget("early", "Link:</a>", "trailer", "X-End:yes", "size", "1000"))
 	for _, want := range []string{":status: 103", ":status: 200", "x-end: yes"} {
 		if !strings.Contains(verbose, want) {
 			t.Errorf("nghttp saw no %s:\n%s", want, verbose)
@@ -145,7 +145,7 @@ func TestH2load(t *testing.T) {
 	}{
 		{"h2, hits", 4000, []string{"-c10", "-m30", "https://" + n.https + "/video/1kB.bin"}},
 		{"h2, small windows", 300, []string{"-c5", "-m20", "-w10", "-W12", "https://" + n.https + "/video/50kB.bin"}},
-		{"h2, misses", 400, []string{"-c5", "-m20", "https://" + n.https + respond("size", "3000", "header", "Cache-Control:no-store")}},
+		{"h2, misses", 400, []string{"-c5", "-m20", "https://" + n.https + respondTarget("size", "3000", "header", "Cache-Control:no-store")}},
 		{"h2, uploads", 200, []string{"-c5", "-m10", "-d" + file, "https://" + n.https + "/_origin/upload"}},
 		{"h1, pipelined", 4000, []string{"--h1", "-c10", "-m10", "http://" + n.http + "/video/1kB.bin"}},
 		{"h1 over TLS", 1000, []string{"--h1", "-c10", "https://" + n.https + "/video/1kB.bin"}},
@@ -159,7 +159,7 @@ func TestH2load(t *testing.T) {
 
 // gtlsclient speaks QUIC and HTTP/3 by ngtcp2 and nghttp3. It returns what the
 // client said and what it downloaded.
-func gtlsclient(t *testing.T, n *node, target string, args ...string) (said, body string) {
+func gtlsclient(t *testing.T, n *node, target string, args ...string) (log, body string) {
 	t.Helper()
 	host, port, err := net.SplitHostPort(n.https)
 	if err != nil {
@@ -194,22 +194,22 @@ func TestNgtcp2(t *testing.T) {
 		{"miss", "/video/600kB.bin", nil},
 		{"hit", "/video/600kB.bin", nil},
 		{"with loss", "/video/600kB.bin", []string{"--tx-loss=0.02", "--rx-loss=0.02"}},
-		{"another port on the way", respond("size", "600000", "chunks", "10", "chunk_delay", "40ms"), []string{"--change-local-addr=100ms"}},
+		{"another port on the way", respondTarget("size", "600000", "chunks", "10", "chunk_delay", "40ms"), []string{"--change-local-addr=100ms"}},
 	} {
-		if said, got := gtlsclient(t, n, tt.target, append(tt.args, "--quiet")...); got != string(body) {
-			t.Errorf("%s: %d bytes, not the origin's\n%s", tt.name, len(got), tail(said, 10))
+		if log, got := gtlsclient(t, n, tt.target, append(tt.args, "--quiet")...); got != string(body) {
+			t.Errorf("%s: %d bytes, not the origin's\n%s", tt.name, len(got), tail(log, 10))
 		}
 	}
 	// Keys may change three PTOs after the handshake (RFC 9001 6.1). The client gives up
 	// where that is not over: on a slow machine it takes longer.
 	for wait := 300; ; wait *= 2 {
-		target := respond("size", "600000", "chunks", "10", "chunk_delay", fmt.Sprint(wait/5, "ms"))
-		said, got := gtlsclient(t, n, target, fmt.Sprint("--key-update=", wait, "ms"), "--quiet")
+		target := respondTarget("size", "600000", "chunks", "10", "chunk_delay", fmt.Sprint(wait/5, "ms"))
+		log, got := gtlsclient(t, n, target, fmt.Sprint("--key-update=", wait, "ms"), "--quiet")
 		if got == string(body) {
 			break
 		}
-		if wait > 5000 || !strings.Contains(said, "initiate_key_update: ERR_INVALID_STATE") {
-			t.Errorf("new keys on the way: %d bytes, not the origin's\n%s", len(got), tail(said, 10))
+		if wait > 5000 || !strings.Contains(log, "initiate_key_update: ERR_INVALID_STATE") {
+			t.Errorf("new keys on the way: %d bytes, not the origin's\n%s", len(got), tail(log, 10))
 			break
 		}
 	}
@@ -220,9 +220,9 @@ func TestNgtcp2(t *testing.T) {
 	dir := t.TempDir()
 	keep := []string{"--session-file=" + filepath.Join(dir, "session"), "--tp-file=" + filepath.Join(dir, "parameters")}
 	gtlsclient(t, n, "/video/20kB.bin", keep...)
-	said, got := gtlsclient(t, n, "/video/20kB.bin", keep...)
-	if got != string(body[:20_000]) || !strings.Contains(said, "0RTT") || strings.Contains(said, "rejected") {
-		t.Errorf("resumed: %d bytes, early data sent: %t\n%s", len(got), strings.Contains(said, "0RTT"), tail(said, 10))
+	log, got := gtlsclient(t, n, "/video/20kB.bin", keep...)
+	if got != string(body[:20_000]) || !strings.Contains(log, "0RTT") || strings.Contains(log, "rejected") {
+		t.Errorf("resumed: %d bytes, early data sent: %t\n%s", len(got), strings.Contains(log, "0RTT"), tail(log, 10))
 	}
 }
 

@@ -83,10 +83,10 @@ func killUnderLoad(t *testing.T, rounds int, until time.Time) {
 // killTarget names an object of a size of its own, up to 630 kB.
 func killTarget(i int) (target string, size int) {
 	size = 1000 + i*6337
-	return respond("size", strconv.Itoa(size), "for", strconv.Itoa(i), "header", "Cache-Control:max-age=36000"), size
+	return respondTarget("size", strconv.Itoa(size), "for", strconv.Itoa(i), "header", "Cache-Control:max-age=36000"), size
 }
 
-func killFetch(t *testing.T, c *client, i int) answer {
+func killFetch(t *testing.T, c *client, i int) fullResponse {
 	t.Helper()
 	target, size := killTarget(i)
 	a := c.get(t, target)
@@ -94,7 +94,7 @@ func killFetch(t *testing.T, c *client, i int) answer {
 	return a
 }
 
-func checkPattern(t *testing.T, target string, a answer, size int) {
+func checkPattern(t *testing.T, target string, a fullResponse, size int) {
 	want := make([]byte, size)
 	script.Pattern(want, 0)
 	if a.StatusCode != 200 || a.body != string(want) {
@@ -109,7 +109,7 @@ func loadAndKill(t *testing.T, n *node, seed uint64) {
 	// Cancelled after the kill: a QUIC client does not learn of it by itself.
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	var answered atomic.Int64
+	var served atomic.Int64
 	enough := make(chan struct{})
 	var wg sync.WaitGroup
 	for worker, protocol := range []string{"h1", "h1", "h2", "h3"} {
@@ -124,13 +124,13 @@ func loadAndKill(t *testing.T, n *node, seed uint64) {
 				target, size := killTarget(i)
 				a, err := c.try(c.request(t, "GET", target, nil).WithContext(ctx))
 				if err != nil {
-					if ctx.Err() == nil && n.ready() == 200 {
+					if ctx.Err() == nil && n.readyStatus() == 200 {
 						t.Errorf("seed %d, %s: %v", seed, target, err)
 					}
 					return
 				}
 				checkPattern(t, target, a, size)
-				if answered.Add(1) == killRequests {
+				if served.Add(1) == killRequests {
 					close(enough)
 				}
 			}
@@ -139,7 +139,7 @@ func loadAndKill(t *testing.T, n *node, seed uint64) {
 	select {
 	case <-enough:
 	case <-time.After(patience):
-		t.Errorf("seed %d: only %d requests answered", seed, answered.Load())
+		t.Errorf("seed %d: only %d requests answered", seed, served.Load())
 	}
 	n.kill()
 	cancel()
@@ -161,13 +161,13 @@ func diskObjects(t *testing.T, n *node) int {
 }
 
 // A flood of URLs that nobody asks for again leaves memory where it was.
-func TestFlood(t *testing.T) {
+func TestUniqueURLFlood(t *testing.T) {
 	full(t)
-	flood(t, 40*time.Second)
+	floodUniqueURLs(t, 40*time.Second)
 }
 
-func TestSoakFlood(t *testing.T) {
-	flood(t, soak(t))
+func TestSoakUniqueURLFlood(t *testing.T) {
+	floodUniqueURLs(t, soak(t))
 }
 
 const floodConfig = `server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}}
@@ -180,25 +180,25 @@ origins: {site: {url: "${E2E_ORIGIN}"}}
 hosts: [{names: ["*"], origin: site}]
 `
 
-func flood(t *testing.T, d time.Duration) {
+func floodUniqueURLs(t *testing.T, d time.Duration) {
 	o := startOrigin(t)
 	t.Setenv("E2E_ORIGIN", o.url)
 	n, _ := startConfigured(t, floodConfig)
 	stop := time.Now().Add(d)
-	var asked atomic.Int64
+	var requested atomic.Int64
 	var wg sync.WaitGroup
 	for worker, protocol := range []string{"h1", "h2", "h3"} {
 		c := newClient(t, n, protocol)
 		wg.Go(func() {
 			for i := 0; time.Now().Before(stop); i++ {
 				size := 500 + i*7919%60_000
-				target := respond("size", strconv.Itoa(size), "for", strconv.Itoa(worker)+"-"+strconv.Itoa(i), "header", "Cache-Control:max-age=36000")
+				target := respondTarget("size", strconv.Itoa(size), "for", strconv.Itoa(worker)+"-"+strconv.Itoa(i), "header", "Cache-Control:max-age=36000")
 				a, err := c.try(c.request(t, "GET", target, nil))
 				if err != nil || a.StatusCode != 200 || len(a.body) != size {
 					t.Errorf("%s: %v", target, err)
 					return
 				}
-				asked.Add(1)
+				requested.Add(1)
 			}
 		})
 	}
@@ -211,7 +211,7 @@ func flood(t *testing.T, d time.Duration) {
 		peak[third] = max(peak[third], residentBytes(t, n))
 	}
 	wg.Wait()
-	t.Logf("%d URLs; resident at most %d, %d, %d MB in each third", asked.Load(), peak[0]>>20, peak[1]>>20, peak[2]>>20)
+	t.Logf("%d URLs; resident at most %d, %d, %d MB in each third", requested.Load(), peak[0]>>20, peak[1]>>20, peak[2]>>20)
 	const allowed = (64 + 160) << 20 // the budget, and the program itself
 	if peak[2] > allowed {
 		t.Errorf("%d MB resident with a memory tier of 64 MiB", peak[2]>>20)

@@ -31,7 +31,7 @@ func requirePrograms(t *testing.T, programs ...string) {
 	t.Parallel()
 }
 
-func loopbackPort(t *testing.T) string { return strings.TrimPrefix(address(t), "127.0.0.1:") }
+func loopbackPort(t *testing.T) string { return strings.TrimPrefix(freeAddress(t), "127.0.0.1:") }
 
 func awaitPort(t *testing.T, port string) {
 	t.Helper()
@@ -83,7 +83,7 @@ func TestLayer4Mail(t *testing.T) {
 	}
 	b.whileReloading(t, send)
 	for _, server := range servers {
-		server.says(t, "through-the-edge")
+		server.awaitOutput(t, "through-the-edge")
 		send()
 		server.kill()
 	}
@@ -120,7 +120,7 @@ func TestLayer4SSH(t *testing.T) {
 func TestLayer4MQTT(t *testing.T) {
 	requirePrograms(t, "mosquitto", "mosquitto_pub", "curl")
 	dir, plain, secure, front := t.TempDir(), loopbackPort(t), loopbackPort(t), loopbackPort(t)
-	cert, key := selfSigned(t, dir)
+	cert, key := writeSelfSigned(t, dir)
 	writeFile(t, dir+"/index.html", "the site")
 	writeFile(t, dir+"/conf", fmt.Sprintf("user root\nlog_type subscribe\nallow_anonymous true\nlistener %s 127.0.0.1\nlistener %s 127.0.0.1\ncertfile %s\nkeyfile %s\n", plain, secure, cert, key))
 	broker := startCommand(t, "mosquitto -c %s/conf", dir)
@@ -132,14 +132,14 @@ streams:
   passed: {names: [localhost], endpoints: [{address: '127.0.0.1:%s'}]}
   decrypted: {listen: ['127.0.0.1:%s'], tls: true, endpoints: [{address: '127.0.0.1:%s'}]}`, dir, secure, front, plain)
 	_, https, _ := net.SplitHostPort(b.https)
-	subscriber := startCommand(t, "mosquitto_sub -h localhost -p %s --cafile %s -t news", front, b.ca())
-	broker.says(t, "news")
+	subscriber := startCommand(t, "mosquitto_sub -h localhost -p %s --cafile %s -t news", front, b.caFile())
+	broker.awaitOutput(t, "news")
 	n := 0
 	b.whileReloading(t, func() {
 		n++
 		commandOutput(t, "mosquitto_pub -h localhost -p %s --cafile %s --insecure -q 1 -t news -m item-%d", https, cert, n)
-		subscriber.says(t, fmt.Sprint("item-", n))
-		if got := commandOutput(t, "curl -sS --noproxy * --cacert %s --connect-to ::%s https://www.test/", b.ca(), b.https); got != "the site" {
+		subscriber.awaitOutput(t, fmt.Sprint("item-", n))
+		if got := commandOutput(t, "curl -sS --noproxy * --cacert %s --connect-to ::%s https://www.test/", b.caFile(), b.https); got != "the site" {
 			t.Errorf("curl got %q", got)
 		}
 	})
@@ -175,7 +175,7 @@ func TestLayer4PostgreSQL(t *testing.T) {
 	}
 	commandOutput(t, "%s/initdb --no-sync -U postgres %s", programs, dir)
 	server := startCommand(t, "%s/postgres -D %[2]s -k %[2]s -h 127.0.0.1 -p %s", programs, dir, port)
-	server.says(t, "ready to accept")
+	server.awaitOutput(t, "ready to accept")
 	b, front := startPortBalancer(t, "", port)
 	b.whileReloading(t, func() {
 		if got := commandOutput(t, "psql -X -At -h 127.0.0.1 -p %s -U postgres -c select(generate_series(1,300000))", front); strings.Count(got, "\n") != 300000 {
@@ -209,7 +209,7 @@ func TestLayer4DNS(t *testing.T) {
 	}
 	b.whileReloading(t, query)
 	server.kill()
-	b.says(t, "an endpoint is down")
+	b.awaitOutput(t, "an endpoint is down")
 	query()
 }
 
@@ -245,7 +245,7 @@ func TestLayer4Iperf(t *testing.T) {
 		// proxy does not keep.
 		for _, mode := range []string{"-b 1G", "-b 1G -R", "-u -l 1200 -b 500K", "-u -l 1200 -b 500K -R"} {
 			server := startCommand(t, "iperf3 -s -1 --forceflush -B 127.0.0.1 -p %s", port)
-			server.says(t, "listening")
+			server.awaitOutput(t, "listening")
 			var report struct {
 				End struct {
 					Received map[string]any `json:"sum_received"`
@@ -266,7 +266,7 @@ func TestLayer4Iperf(t *testing.T) {
 func TestLayer4Ngtcp2(t *testing.T) {
 	requirePrograms(t, "gtlsclient", "gtlsserver")
 	file, body := bodyFile(t, 8<<20)
-	cert, key := selfSigned(t, t.TempDir())
+	cert, key := writeSelfSigned(t, t.TempDir())
 	ports := []string{loopbackPort(t), loopbackPort(t)}
 	for _, port := range ports {
 		startCommand(t, "gtlsserver -q -d %s 127.0.0.1 %s %s %s", filepath.Dir(file), port, key, cert)

@@ -34,7 +34,7 @@ func startBalancer(t *testing.T, format string, args ...any) *balancer {
 	t.Helper()
 	text := "admin: {listen: '{admin}'}\ndata: {data}\n" + fmt.Sprintf(format, args...)
 	n, file := startConfigured(t, text)
-	return &balancer{n, file, n.fill(text)}
+	return &balancer{n, file, n.expand(text)}
 }
 
 func (m *machine) startBalancer(t *testing.T, format string, args ...any) *balancer {
@@ -43,7 +43,7 @@ func (m *machine) startBalancer(t *testing.T, format string, args ...any) *balan
 	b.text = "admin: {listen: 'off'}\ndata: " + b.data + "\n" + fmt.Sprintf(format, args...)
 	writeFile(t, b.file, b.text)
 	b.process = m.start(t, b.program, "serve", "--config", b.file)
-	b.says(t, `"serving"`)
+	b.awaitOutput(t, `"serving"`)
 	return b
 }
 
@@ -147,7 +147,7 @@ func (f *fragmentedHello) Write(p []byte) (int, error) {
 // Sites and streams share the HTTPS port, behind a proxy, until the node has stopped.
 func TestLayer4Names(t *testing.T) {
 	t.Parallel()
-	own := &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(selfSigned(t, t.TempDir())))}, NextProtos: []string{"acme-tls/1"}}
+	own := &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(writeSelfSigned(t, t.TempDir())))}, NextProtos: []string{"acme-tls/1"}}
 	startBackend := func(secure bool) string {
 		return serveLines(t, must(net.Listen("tcp", "127.0.0.1:0")), func(c net.Conn) (net.Conn, string) {
 			h, _ := proxyproto.Read(c)
@@ -168,7 +168,7 @@ streams:
 		raw := must(net.Dial("tcp", b.https))
 		raw.SetDeadline(time.Now().Add(patience))
 		io.WriteString(raw, "PROXY TCP4 192.0.2.7 192.0.2.1 8000 443\r\n")
-		config := trust(t, b.node)
+		config := clientTLSConfig(t, b.node)
 		config.ServerName, config.NextProtos, config.InsecureSkipVerify = name, []string{protocol}, name == "DB.example.test"
 		c := tls.Client(&fragmentedHello{raw, records}, config)
 		t.Cleanup(func() { c.Close() })
@@ -198,7 +198,7 @@ streams:
 		t.Errorf("edge streams:\n%s", shown)
 	}
 	b.signal(t, syscall.SIGTERM)
-	b.says(t, "drain begins")
+	b.awaitOutput(t, "drain begins")
 	pingAll()
 	for _, c := range sessions {
 		io.WriteString(c, "last") // answered only after the half close
@@ -211,7 +211,7 @@ streams:
 	if code := b.wait(t); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
-	b.says(t, `"client":"192.0.2.7:8000"`)
+	b.awaitOutput(t, `"client":"192.0.2.7:8000"`)
 }
 
 // startNAT relays one client's datagrams. It moves to a new outside port, and closes the
@@ -248,7 +248,7 @@ func startNAT(t *testing.T, to string, rebind func(datagram int) bool) string {
 
 func TestLayer4QUICRebinding(t *testing.T) {
 	t.Parallel()
-	config := &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(selfSigned(t, t.TempDir())))}, NextProtos: []string{"echo"}, InsecureSkipVerify: true}
+	config := &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(writeSelfSigned(t, t.TempDir())))}, NextProtos: []string{"echo"}, InsecureSkipVerify: true}
 	slow := &quic.Config{HandshakeIdleTimeout: patience}
 	server := func() net.Addr {
 		ln := must(quic.ListenAddr("127.0.0.1:0", config, slow))
@@ -262,7 +262,7 @@ func TestLayer4QUICRebinding(t *testing.T) {
 		}()
 		return ln.Addr()
 	}
-	front := address(t)
+	front := freeAddress(t)
 	b := startBalancer(t, "streams:\n  quic: {udp: ['%s'], quic: true, policy: round-robin, endpoints: [{address: '%s'}, {address: '%s'}]}", front, server(), server())
 	c := must(quic.DialAddr(t.Context(), startNAT(t, front, func(i int) bool { return i == 100 }), config, slow))
 	defer c.CloseWithError(0, "")

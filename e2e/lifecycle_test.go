@@ -28,7 +28,7 @@ func TestGracefulStop(t *testing.T) {
 	var downloads []download
 	for _, protocol := range protocols {
 		c := newClient(t, n, protocol)
-		resp, err := c.Do(c.request(t, "GET", respond("size", "1MB", "chunks", "10", "chunk_delay", "300ms", "for", protocol, "header", "Cache-Control:no-store"), nil))
+		resp, err := c.Do(c.request(t, "GET", respondTarget("size", "1MB", "chunks", "10", "chunk_delay", "300ms", "for", protocol, "header", "Cache-Control:no-store"), nil))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -45,7 +45,7 @@ func TestGracefulStop(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "not ready, or gone", func() bool { return n.ready() != 200 })
+	eventually(t, "not ready, or gone", func() bool { return n.readyStatus() != 200 })
 	wg.Wait()
 	if code := n.wait(t); code != 0 {
 		t.Errorf("exit code %d after a graceful stop", code)
@@ -58,9 +58,9 @@ func TestOriginDown(t *testing.T) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
 	c := newClient(t, n, "h1")
-	fresh := respond("body", "fresh", "header", "Cache-Control:max-age=600")
-	stale := respond("body", "stale", "header", "Cache-Control:max-age=1, stale-if-error=600")
-	strict := respond("body", "strict", "header", "Cache-Control:max-age=1, must-revalidate, stale-if-error=600")
+	fresh := respondTarget("body", "fresh", "header", "Cache-Control:max-age=600")
+	stale := respondTarget("body", "stale", "header", "Cache-Control:max-age=1, stale-if-error=600")
+	strict := respondTarget("body", "strict", "header", "Cache-Control:max-age=1, must-revalidate, stale-if-error=600")
 	for _, target := range []string{fresh, stale, strict} {
 		c.get(t, target).want(t, 200, missMaybeStale)
 	}
@@ -114,7 +114,7 @@ func TestRaceBuild(t *testing.T) {
 			c := newClient(t, n, protocol)
 			wg.Go(func() {
 				for i := range 150 {
-					target := respond("size", strconv.Itoa(1+i%40*2500), "for", strconv.Itoa(i%40), "header", "Cache-Control:max-age=1")
+					target := respondTarget("size", strconv.Itoa(1+i%40*2500), "for", strconv.Itoa(i%40), "header", "Cache-Control:max-age=1")
 					req := c.request(t, "GET", target, nil)
 					if i%5 == worker {
 						req.Header.Set("Range", "bytes=0-0")
@@ -148,14 +148,14 @@ func TestStartFailsIfPortOrDataInUse(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, tt := range []struct{ name, http, data, want string }{
 		{"port taken", n.http, t.TempDir(), n.http},
-		{"data taken", address(t), n.data, n.data},
+		{"data taken", freeAddress(t), n.data, n.data},
 	} {
-		out, err := exec.Command(n.program, "serve", "--origin", "http://127.0.0.1:9", "--http", tt.http, "--https", address(t), "--admin", address(t), "--data", tt.data).CombinedOutput()
+		out, err := exec.Command(n.program, "serve", "--origin", "http://127.0.0.1:9", "--http", tt.http, "--https", freeAddress(t), "--admin", freeAddress(t), "--data", tt.data).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), tt.want) {
 			t.Errorf("%s: %v, want a failure that names %s:\n%s", tt.name, err, tt.want, out)
 		}
 	}
-	if n.ready() != 200 {
+	if n.readyStatus() != 200 {
 		t.Errorf("the first node suffered: %s", tail(n.output.String(), 5))
 	}
 }

@@ -61,7 +61,7 @@ func newFakeInternet(t *testing.T) *fakeInternet {
 		}
 	})
 	cert, key := filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
-	ran(t, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=test",
+	mustRun(t, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=test",
 		"-addext", "subjectAltName=DNS:origin.example.com,DNS:www.example.com,DNS:ca.example.com", "-keyout", key, "-out", cert)
 	serve := func(port string, handler http.HandlerFunc) *http.Server {
 		server := &http.Server{Handler: handler, ErrorLog: log.New(io.Discard, "", 0)}

@@ -148,7 +148,7 @@ func TestTutorialGoLive(t *testing.T) {
 	r := &tutorialRunner{in: in, server: boot(t, in.lan.machine(t, "10.0.0.5/8"))}
 	in.addServer(r.server, "192.0.2.10")
 	r.logOnFailure(t)
-	ran(t, "sh", "-ec", `cp "$0"/*.deb "$1"`, builtPackages(t, "v1.2.3"), r.server.path("/srv"))
+	mustRun(t, "sh", "-ec", `cp "$0"/*.deb "$1"`, builtPackages(t, "v1.2.3"), r.server.path("/srv"))
 	r.expect(t, "dpkg --install /srv/edge_*.deb", "")
 
 	page := readText(t, goLivePage)
@@ -188,8 +188,8 @@ func TestTutorialThreeServers(t *testing.T) {
 	for i, n := range nodes {
 		in.addServer(n.bootedMachine, hosts[i][3])
 	}
-	ran(t, "sh", "-ec", `cp "$0"/*.deb "$1"`, builtPackages(t, "v1.2.3"), f.dir)
-	ran(t, "sh", "-ec", `mkdir "$0/group_vars"; echo 'edge_canary_seconds: 0.5' >"$0/group_vars/edge.yaml"`, f.dir)
+	mustRun(t, "sh", "-ec", `cp "$0"/*.deb "$1"`, builtPackages(t, "v1.2.3"), f.dir)
+	mustRun(t, "sh", "-ec", `mkdir "$0/group_vars"; echo 'edge_canary_seconds: 0.5' >"$0/group_vars/edge.yaml"`, f.dir)
 	r := &tutorialRunner{in: in, server: nodes[0].bootedMachine, fleet: f}
 	r.logOnFailure(t)
 

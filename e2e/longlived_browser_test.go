@@ -85,7 +85,7 @@ func TestLongLivedInBrowser(t *testing.T) {
 			if !http3 {
 				b.wantResult(t, "text 300000", browserSocket)
 				b.wantResult(t, "3001 true", `socket.close(3001); ended`)
-				n.says(t, `"lasting":"websocket"`)
+				n.awaitOutput(t, `"lasting":"websocket"`)
 				if !regexp.MustCompile(`"/gorilla".*"HTTP/2.0"`).MatchString(n.output.String()) {
 					t.Error("the socket did not use HTTP/2")
 				}
@@ -112,7 +112,7 @@ func TestLongLivedInBrowser(t *testing.T) {
 			if !http3 {
 				b.wantResult(t, "1001 true", `ended`)
 			}
-			n.says(t, `"requests_cut":0`)
+			n.awaitOutput(t, `"requests_cut":0`)
 		})
 	}
 }

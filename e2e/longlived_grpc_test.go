@@ -85,7 +85,7 @@ func TestGRPCUnavailableCountsForTheBreaker(t *testing.T) {
 	n := longLivedConfig{}.start(t, o.URL)
 	for _, code := range []string{"5", "13", "14"} {
 		openCall(t, n, "h2", "/status/"+code, "").wantGRPCStatus(t, code, "")
-		n.says(t, `"grpc_status":`+code)
+		n.awaitOutput(t, `"grpc_status":`+code)
 	}
 	wantEndpointFailures(t, n, "1")
 }
@@ -111,7 +111,7 @@ func TestGRPCInterop(t *testing.T) {
 		n := config.start(t, scheme+"://"+address)
 		client := []string{"client", n.http, ""}
 		if scheme == "https" {
-			client = []string{"client", n.https, n.ca()}
+			client = []string{"client", n.https, n.caFile()}
 		}
 		t.Log(scheme, "\n", outputOf(t, program, append(client, "interop", "early_status", "long_upload", "many_calls")...))
 		eventually(t, "the server sees a call cancelled", func() bool { // a deadline may pass before the call arrives

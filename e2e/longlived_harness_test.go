@@ -228,7 +228,7 @@ func dialDuplex(t *testing.T, n *node, protocol, method, path, first string, fie
 		req.Header.Set(fields[i], fields[i+1])
 	}
 	if method == "CONNECT" && protocol == "h2" { // net/http refuses to send :protocol
-		config := trust(t, n)
+		config := clientTLSConfig(t, n)
 		config.NextProtos = []string{"h2"}
 		conn, err := tls.Dial("tcp", n.https, config)
 		noError(t, err)

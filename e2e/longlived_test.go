@@ -111,7 +111,7 @@ func TestLongLivedReloadAndDrain(t *testing.T) {
 	all := openLongLivedSet(t, n)
 
 	other := startLongLivedOrigin(t, true)
-	writeFile(t, file, n.fill(longLivedConfig{server: "extended_connect: false, limits: {drain_timeout: 1h}"}.text(other.URL)))
+	writeFile(t, file, n.expand(longLivedConfig{server: "extended_connect: false, limits: {drain_timeout: 1h}"}.text(other.URL)))
 	edge(t, "reload", "--data", n.data)
 	all.wantWorking(t, o, 1)
 	openWebSocket(t, n, "h1", "/gorilla").echoFrame(t, "HTTP/1.1 has no switch")
@@ -128,7 +128,7 @@ func TestLongLivedReloadAndDrain(t *testing.T) {
 		call.closeWrite()
 		call.wantGRPCStatus(t, "0", "")
 	}
-	n.says(t, `"lasting":"websocket"`, `"lasting":"events"`, `"lasting":"grpc","grpc_status":0`)
+	n.awaitOutput(t, `"lasting":"websocket"`, `"lasting":"events"`, `"lasting":"grpc","grpc_status":0`)
 }
 
 // wantTold checks that sockets and event streams end as a drain should end them.
@@ -159,7 +159,7 @@ func TestLongLivedStop(t *testing.T) {
 	for _, call := range all.calls {
 		call.wantGRPCStatus(t, "14", "shutting down")
 	}
-	n.says(t, `"requests_cut":0`)
+	n.awaitOutput(t, `"requests_cut":0`)
 }
 
 func TestLastingLimits(t *testing.T) {

@@ -115,7 +115,7 @@ func needPython(t *testing.T, module string) {
 func startListening(t *testing.T, program string, args ...string) (*process, string) {
 	t.Helper()
 	p := start(t, program, args...)
-	p.says(t, " is the port")
+	p.awaitOutput(t, " is the port")
 	before, _, _ := strings.Cut(p.output.String(), " is the port")
 	return p, "127.0.0.1:" + tail(before, 1)
 }

@@ -209,10 +209,10 @@ const operatorDir = "/srv/op"
 func (m *manual) provision(t *testing.T, source string, origin *machine) {
 	t.Helper()
 	dir := t.TempDir()
-	ran(t, "sh", "-ec", `mkdir -p "$0"; cp -a "$1/." "$0"`, m.b.path(cloneDir), source)
+	mustRun(t, "sh", "-ec", `mkdir -p "$0"; cp -a "$1/." "$0"`, m.b.path(cloneDir), source)
 	m.writeFile(t, ">>/etc/hosts", "127.0.0.1 www.example.com\n10.0.0.9 origin.example.com\n")
 	cert, key := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
-	ran(t, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=test",
+	mustRun(t, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=test",
 		"-addext", "subjectAltName=DNS:origin.example.com,DNS:www.example.com", "-keyout", key, "-out", cert)
 	m.writeFile(t, ">>/etc/ssl/certs/ca-certificates.crt", readText(t, cert))
 	m.writeFile(t, operatorDir+"/cert.pem", readText(t, cert))
@@ -231,7 +231,7 @@ func (m *manual) makePackages(t *testing.T) string {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", first, err, out)
 	}
-	wantAll(t, ran(t, "ls", filepath.Join(cmd.Dir, "dist")), `_amd64\.deb`, `_arm64\.deb`, `\.x86_64\.rpm`, `\.aarch64\.rpm`)
+	wantAll(t, mustRun(t, "ls", filepath.Join(cmd.Dir, "dist")), `_amd64\.deb`, `_arm64\.deb`, `\.x86_64\.rpm`, `\.aarch64\.rpm`)
 	return cmd.Dir
 }
 
@@ -258,7 +258,7 @@ func (m *manual) installPackage(t *testing.T) {
 }
 
 func (m *manual) installSource(t *testing.T) {
-	env := strings.Fields(ran(t, "go", "env", "GOROOT", "GOCACHE", "GOMODCACHE"))
+	env := strings.Fields(mustRun(t, "go", "env", "GOROOT", "GOCACHE", "GOMODCACHE"))
 	withGo := fmt.Sprintf("export PATH=%s/bin:$PATH GOCACHE=%s GOMODCACHE=%s\n", env[0], env[1], env[2])
 	m.run(t, cloneDir, withGo+m.take(t, "install.md", "make install"))
 	m.runBlock(t, "install.md", "edge init --dir new", operatorDir)

@@ -58,15 +58,15 @@ func TestDuplicateNodeName(t *testing.T) {
 	o := startOrigin(t)
 	nodes := []*clusterNode{}
 	for range 2 {
-		nodes = append(nodes, &clusterNode{node: newNode(t), name: "edge-1", listen: address(t), client: http.DefaultClient})
+		nodes = append(nodes, &clusterNode{node: newNode(t), name: "edge-1", listen: freeAddress(t), client: http.DefaultClient})
 	}
 	configureCluster(t, nodes, o.url)
 	nodes[0].start(t)
 	later := nodes[1]
 	later.process = start(t, later.program, later.args...)
-	later.says(t, "another node has this name", "edge-1 is running at "+nodes[0].listen)
-	eventually(t, "the later one is not ready", func() bool { return later.ready() == 503 })
-	if nodes[0].ready() != 200 {
+	later.awaitOutput(t, "another node has this name", "edge-1 is running at "+nodes[0].listen)
+	eventually(t, "the later one is not ready", func() bool { return later.readyStatus() == 503 })
+	if nodes[0].readyStatus() != 200 {
 		t.Error("the earlier one is not ready either")
 	}
 	req, _ := http.NewRequest("POST", "http://"+later.admin+"/v1/purges", strings.NewReader(`{"all": true}`))
@@ -75,7 +75,7 @@ func TestDuplicateNodeName(t *testing.T) {
 	if resp, err := http.DefaultClient.Do(req); err != nil || resp.Body.Close() != nil || resp.StatusCode != 503 {
 		t.Errorf("a purge that would reach no other node: %v, %v", resp, err)
 	}
-	page := "http://" + later.http + respond("body", "x", "header", "Cache-Control:max-age=60")
+	page := "http://" + later.http + respondTarget("body", "x", "header", "Cache-Control:max-age=60")
 	eventually(t, "it asks the origin again", func() bool {
 		resp, err := http.Get(page)
 		if err != nil {
@@ -92,7 +92,7 @@ func TestPurgesWithTheFirstRelease(t *testing.T) {
 	origin := countingOrigin(t).url
 	nodes := []*clusterNode{}
 	for i := range 2 {
-		nodes = append(nodes, &clusterNode{node: newNode(t), name: fmt.Sprintf("n%d", i), listen: address(t), client: http.DefaultClient})
+		nodes = append(nodes, &clusterNode{node: newNode(t), name: fmt.Sprintf("n%d", i), listen: freeAddress(t), client: http.DefaultClient})
 	}
 	configureCluster(t, nodes, origin)
 	nodes[0].program = program

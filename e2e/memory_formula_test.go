@@ -177,7 +177,7 @@ admin: {listen: "{admin}"}
 origins: {web: {url: %[2]q, connections: 5000, concurrency: 5000}, h2: {url: %[2]q, protocol: h2}}
 hosts: [{names: ["*"], origin: web, routes: [{path: /h2/*, origin: h2}]}]
 `, limits, startSizedOrigin(t)))
-	c := &connectionLoad{t: t, node: n, tlsConfig: trust(t, n), established: newClient(t, n, "h2")}
+	c := &connectionLoad{t: t, node: n, tlsConfig: clientTLSConfig(t, n), established: newClient(t, n, "h2")}
 	for i := range c.quic {
 		socket := must(net.ListenUDP("udp", &net.UDPAddr{IP: loadClientIP(i)}))
 		c.quic[i] = &quic.Transport{Conn: socket}

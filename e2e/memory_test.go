@@ -74,7 +74,7 @@ hosts: [{names: ["*"], origin: web}]
 // startIn starts the node with a configuration, in a control group unless that is "".
 func (n *node) startInCgroup(t *testing.T, group, config string) {
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(config))
+	writeFile(t, file, n.expand(config))
 	if n.args = []string{"serve", "--config", file}; group != "" {
 		n.program, n.args = "sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group, n.program}, n.args...)
 	}

@@ -95,7 +95,7 @@ func TestRangesBehindExpressStatic(t *testing.T) {
 	}
 	const app = `const express = require("express");
 express().use(express.static(process.argv[2])).listen(process.argv[1], "127.0.0.1", () => console.log("listening"));`
-	startIn(t, dir, "node", "-e", app, port, root).says(t, "listening")
+	startIn(t, dir, "node", "-e", app, port, root).awaitOutput(t, "listening")
 	var sent atomic.Int64
 	meter := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "127.0.0.1:" + port})
 	meter.ModifyResponse = func(resp *http.Response) error {

@@ -58,7 +58,7 @@ func TestClusterWithTheSecondRelease(t *testing.T) {
 	origin := httptest.NewServer(paths)
 	t.Cleanup(origin.Close)
 	for _, name := range []string{"old", "new"} {
-		c.nodes = append(c.nodes, &clusterNode{node: newNode(t), name: name, listen: address(t), client: c.client})
+		c.nodes = append(c.nodes, &clusterNode{node: newNode(t), name: name, listen: freeAddress(t), client: c.client})
 	}
 	c.nodes[0].program = program
 	configureCluster(t, c.nodes, origin.URL)

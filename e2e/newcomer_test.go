@@ -26,10 +26,10 @@ func TestNewcomer(t *testing.T) {
 	}
 
 	n := newNode(t)
-	origin := address(t)
+	origin := freeAddress(t)
 	// EDGE_ADMIN names the user's real cluster, which must not get the demo's purge.
 	makeRun := []string{"make", "-C", clone, "run", "ORIGIN=" + origin, "HTTP=" + n.http, "HTTPS=" + n.https,
-		"ADMIN=" + n.admin, "DATA=" + n.data, "EDGE_ADMIN=" + address(t)}
+		"ADMIN=" + n.admin, "DATA=" + n.data, "EDGE_ADMIN=" + freeAddress(t)}
 	demo := startDemo(t, n, makeRun...)
 	suggested := regexp.MustCompile(`(?m)^  (bin/edge .*)$`).FindAllStringSubmatch(demo.output.String(), -1)
 	var printed []byte
@@ -88,7 +88,7 @@ func interruptDemo(t *testing.T, demo *process, addresses ...string) {
 		t.Fatal(err)
 	}
 	demo.wait(t)
-	demo.says(t, "Stopped.")
+	demo.awaitOutput(t, "Stopped.")
 	for _, address := range addresses {
 		if conn, err := net.Dial("tcp", address); err == nil {
 			conn.Close()

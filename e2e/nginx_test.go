@@ -32,16 +32,16 @@ func TestProtectedFolderBehindNginx(t *testing.T) {
 	origin := startNginx(t, root)
 	var nodes []*clusterNode
 	for i := range 3 {
-		nodes = append(nodes, &clusterNode{node: newNode(t), name: fmt.Sprint("n", i), listen: address(t), client: http.DefaultClient})
+		nodes = append(nodes, &clusterNode{node: newNode(t), name: fmt.Sprint("n", i), listen: freeAddress(t), client: http.DefaultClient})
 	}
 	configureCluster(t, nodes, origin)
 	for _, n := range nodes {
-		n.edit(t, "https: []", n.fill(`https: ["{https}"]`), "preset: local", "preset: wan\n  site: fra\n  share_timeout: 20s",
+		n.edit(t, "https: []", n.expand(`https: ["{https}"]`), "preset: local", "preset: wan\n  site: fra\n  share_timeout: 20s",
 			"origin: o}", "origin: o, routes: [{path: /team/*, access: {users: "+comboUsers()+"}}]}")
 		n.start(t)
 	}
 	awaitCluster(t, nodes)
-	get := func(c *client, target, password string) answer {
+	get := func(c *client, target, password string) fullResponse {
 		req := c.request(t, "GET", target, nil)
 		if req.Host = "a.test"; password != "" {
 			req.SetBasicAuth("member", password)
@@ -49,7 +49,7 @@ func TestProtectedFolderBehindNginx(t *testing.T) {
 		return c.do(t, req)
 	}
 	ownHit := regexp.MustCompile(`; hit[^,]*$`) // the last member is the node that the client reached
-	isHit := func(a answer) bool { return ownHit.MatchString(strings.Join(a.Header["Cache-Status"], ",")) }
+	isHit := func(a fullResponse) bool { return ownHit.MatchString(strings.Join(a.Header["Cache-Status"], ",")) }
 
 	for _, protocol := range protocols {
 		var clients []*client
@@ -69,7 +69,7 @@ func TestProtectedFolderBehindNginx(t *testing.T) {
 					if fetched.body != content || i == 0 && isHit(fetched) {
 						t.Fatalf("after the purge: %s %v %q, want a miss with %q", fetched.Status, fetched.Header, fetched.body, content)
 					}
-					var hit answer
+					var hit fullResponse
 					eventually(t, "a hit with the "+content, func() bool { hit = get(c, path, password); return isHit(hit) })
 					if hit.body != content || get(c, path, password).Header.Get("X-Fetch") != hit.Header.Get("X-Fetch") {
 						t.Errorf("hit: %s %q, want %q and no more requests to nginx", hit.Status, hit.body, content)

@@ -28,7 +28,7 @@ func TestClientsCannotExhaustOpenFiles(t *testing.T) {
 	eventually(t, "edge status names the limit", func() bool {
 		return strings.Contains(edge(t, "status", "--data", n.data), "connections are refused: too many files are open")
 	})
-	idleClient(t, n, false).ask(established) // a miss
+	newIdleConnClient(t, n, false).get(established) // a miss
 	if !n.purge(t, `{"all": true}`) {
 		t.Error("a purge failed")
 	}
@@ -41,7 +41,7 @@ func TestClientsCannotExhaustOpenFiles(t *testing.T) {
 func TestOriginsCannotExhaustOpenFiles(t *testing.T) {
 	t.Parallel()
 	const files = 256
-	silent := must(net.Listen("tcp", address(t)))
+	silent := must(net.Listen("tcp", freeAddress(t)))
 	defer silent.Close()
 	n := newNode(t)
 	n.program, n.args = "sh", []string{"-c", `ulimit -n 256 && exec "$0" "$@"`, n.program,
@@ -82,11 +82,11 @@ func TestStreamsCannotExhaustOpenFiles(t *testing.T) {
 	for network, key := range map[string]string{"tcp": "listen", "udp": "udp"} {
 		t.Run(network, func(t *testing.T) {
 			// The endpoint is silent, so sessions stay open.
-			n, front, back := newNode(t), address(t), address(t)
+			n, front, back := newNode(t), freeAddress(t), freeAddress(t)
 			defer must(net.Listen("tcp", back)).Close()
 			defer must(net.ListenPacket("udp", back)).Close()
 			config := filepath.Join(t.TempDir(), "edge.yaml")
-			writeFile(t, config, n.fill(fmt.Sprintf(`
+			writeFile(t, config, n.expand(fmt.Sprintf(`
 data: "{data}"
 server: {http: ["{http}"], https: ["{https}"]}
 admin: {listen: "{admin}"}

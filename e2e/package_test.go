@@ -74,8 +74,8 @@ func TestPackages(t *testing.T) {
 
 	t.Run("deb", func(t *testing.T) {
 		install := func() {
-			ran(t, "cp", filepath.Join(packages, "edge_1.2.3_amd64.deb"), filepath.Join(root, "edge.deb"))
-			ran(t, "chroot", root, "dpkg", "-i", "/edge.deb")
+			mustRun(t, "cp", filepath.Join(packages, "edge_1.2.3_amd64.deb"), filepath.Join(root, "edge.deb"))
+			mustRun(t, "chroot", root, "dpkg", "-i", "/edge.deb")
 		}
 		install()
 		if logs := serveAsUnit(t, root, "http://127.0.0.1/"); !strings.Contains(logs, "hit; ttl=") {
@@ -88,9 +88,9 @@ func TestPackages(t *testing.T) {
 		}
 
 		// A configuration and data of the first release are there when the package comes.
-		ran(t, "chroot", root, "dpkg", "-r", "edge")
+		mustRun(t, "chroot", root, "dpkg", "-r", "edge")
 		data := filepath.Join(root, "var", "lib", "edge")
-		ran(t, "sh", "-ec", `rm -rf "$1"/*; tar -xzf testdata/released/data.tar.gz -C "$1"; chroot "$2" chown -R edge:edge /var/lib/edge`, "sh", data, root)
+		mustRun(t, "sh", "-ec", `rm -rf "$1"/*; tar -xzf testdata/released/data.tar.gz -C "$1"; chroot "$2" chown -R edge:edge /var/lib/edge`, "sh", data, root)
 		config := `node: fixture
 data: /var/lib/edge
 store: {disk: [{path: /var/lib/edge/cache, bytes: 256MiB}]}
@@ -108,7 +108,7 @@ hosts: [{names: ["*"], origin: web, cache: {key: {query: {deny: ["utm_*"]}}}}]
 			t.Errorf("what was stored by the first release is no hit:\n%s", logs)
 		}
 
-		ran(t, "chroot", root, "dpkg", "-P", "edge")
+		mustRun(t, "chroot", root, "dpkg", "-P", "edge")
 		wantNoLeftovers(t, root)
 	})
 
@@ -117,12 +117,12 @@ hosts: [{names: ["*"], origin: web, cache: {key: {query: {deny: ["utm_*"]}}}}]
 		if len(files) != 1 {
 			t.Fatalf("packages: %v", files)
 		}
-		ran(t, "rpm", "--root", root, "--nodeps", "-i", files[0])
+		mustRun(t, "rpm", "--root", root, "--nodeps", "-i", files[0])
 		if logs := serveAsUnit(t, root, "http://127.0.0.1/"); !strings.Contains(logs, "hit; ttl=") {
 			t.Errorf("the welcome page is no hit:\n%s", logs)
 		}
-		ran(t, "rpm", "--root", root, "-e", "edge")
-		ran(t, "rm", "-r", filepath.Join(root, "var", "lib", "edge"), filepath.Join(root, "var", "log", "edge"))
+		mustRun(t, "rpm", "--root", root, "-e", "edge")
+		mustRun(t, "rm", "-r", filepath.Join(root, "var", "lib", "edge"), filepath.Join(root, "var", "log", "edge"))
 		wantNoLeftovers(t, root)
 	})
 }
@@ -138,13 +138,13 @@ func serveAsUnit(t *testing.T, root, url string) string {
 	t.Setenv("ROOT", root)
 	t.Setenv("START", start[1])
 	t.Setenv("URL", url)
-	return ran(t, "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", unitScript)
+	return mustRun(t, "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", unitScript)
 }
 
 // leavesNothing looks for what a removed package left in a system.
 func wantNoLeftovers(t *testing.T, root string) {
 	t.Helper()
-	left := ran(t, "sh", "-c", `cd "$1" && find etc usr var/lib var/log -name '*edge*' ! -path 'var/lib/dpkg/*' ! -path 'var/lib/rpm/*'`, "sh", root)
+	left := mustRun(t, "sh", "-c", `cd "$1" && find etc usr var/lib var/log -name '*edge*' ! -path 'var/lib/dpkg/*' ! -path 'var/lib/rpm/*'`, "sh", root)
 	if left != "" {
 		t.Errorf("left behind:\n%s", left)
 	}

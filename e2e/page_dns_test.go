@@ -88,7 +88,7 @@ func TestPageForStandaloneDNS(t *testing.T) {
 	full(t)
 	need(t, "chromium")
 	n, file := newNode(t), filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(pageDNSStandalone))
+	writeFile(t, file, n.expand(pageDNSStandalone))
 	n.args = []string{"dns", "--config", file}
 	n.start(t)
 	p := openDNSPage(t, n)
@@ -122,9 +122,9 @@ func TestPageForStandaloneDNS(t *testing.T) {
 func TestPageForClusteredDNS(t *testing.T) {
 	full(t)
 	need(t, "chromium")
-	seed := address(t)
+	seed := freeAddress(t)
 	fra, _ := startConfigured(t, fmt.Sprintf(pageDNSClustered, "fra", seed, seed, "public: [192.0.2.1], place: {lat: 50.1, lon: 8.7}"))
-	nrt, _ := startConfigured(t, fmt.Sprintf(pageDNSClustered, "nrt", address(t), seed, "public: [10.0.0.2], place: {lon: 139.7}"))
+	nrt, _ := startConfigured(t, fmt.Sprintf(pageDNSClustered, "nrt", freeAddress(t), seed, "public: [10.0.0.2], place: {lon: 139.7}"))
 	p := openDNSPage(t, fra, nrt)
 	defer p.reportErrors()
 	p.press("nav [href='#dns']")

@@ -14,15 +14,15 @@ import (
 // threeNodes starts a cluster. site is the YAML of its origins and hosts.
 func startThreeNodes(t *testing.T, site string) []*member {
 	t.Helper()
-	all := clusterOf(t, free(t, "127.0.0.1", "127.0.0.1", "127.0.0.1"), nil)
+	all := startMembers(t, freeAddresses(t, "127.0.0.1", "127.0.0.1", "127.0.0.1"), nil)
 	for _, m := range all {
 		settings, _, _ := strings.Cut(readText(t, m.file), "origins:")
 		writeFile(t, m.file, settings+site)
 		edge(t, "reload", "--data", m.data)
 	}
-	eventually(t, "the nodes are connected", func() bool { return together(t, all...) })
+	eventually(t, "the nodes are connected", func() bool { return allConnected(t, all...) })
 	for _, m := range all {
-		m.serving(t)
+		m.awaitServing(t)
 	}
 	return all
 }

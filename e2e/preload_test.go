@@ -133,17 +133,17 @@ hosts: [{names: [www.example.com], origin: o}]`)
 		if interrupt(slow); slow.wait(t) != 1 || metricSum(t, n, "edge_preload_jobs") != 0 {
 			t.Errorf("%s: exit code %d, or the job goes on", want, slow.wait(t))
 		}
-		slow.says(t, want)
+		slow.awaitOutput(t, want)
 	}
 }
 
 func TestPreloadInSites(t *testing.T) {
-	o, seed := startPreloadOrigin(t), address(t)
+	o, seed := startPreloadOrigin(t), freeAddress(t)
 	var nodes []*node
 	for i, site := range []string{"ams", "fra", "fra"} {
 		cluster := fmt.Sprintf("listen: %q", seed)
 		if i > 0 {
-			cluster = fmt.Sprintf("listen: %q, seeds: [%q]", address(t), seed)
+			cluster = fmt.Sprintf("listen: %q, seeds: [%q]", freeAddress(t), seed)
 		}
 		n, _ := startConfigured(t, fmt.Sprintf(`
 node: n%d

@@ -27,8 +27,8 @@ func TestServeWithFlagsOnly(t *testing.T) {
 		args       []string
 	}{
 		{"h1", "HTTP/1.1 200 OK", []string{"http://" + n.http + "/?h1"}},
-		{"h1 over TLS", "HTTP/1.1 200 OK", []string{"--http1.1", "--cacert", n.ca(), "https://" + n.https + "/?h1s"}},
-		{"h2", "HTTP/2 200", []string{"--http2", "--cacert", n.ca(), "https://" + n.https + "/?h2"}},
+		{"h1 over TLS", "HTTP/1.1 200 OK", []string{"--http1.1", "--cacert", n.caFile(), "https://" + n.https + "/?h1s"}},
+		{"h2", "HTTP/2 200", []string{"--http2", "--cacert", n.caFile(), "https://" + n.https + "/?h2"}},
 	} {
 		for _, cacheStatus := range []string{miss, hit} {
 			stdout, stderr, code := run(t, "curl", append([]string{"-sSi", "--max-time", "20"}, tt.args...)...)
@@ -60,7 +60,7 @@ func TestProtocolsShareOneCache(t *testing.T) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
 	for i, protocol := range protocols {
-		resp := newClient(t, n, protocol).get(t, respond("body", "shared", "header", "Cache-Control:max-age=60"), "X-From", protocol)
+		resp := newClient(t, n, protocol).get(t, respondTarget("body", "shared", "header", "Cache-Control:max-age=60"), "X-From", protocol)
 		want := hit
 		if i == 0 {
 			want = miss
@@ -170,7 +170,7 @@ func TestTruncatedBodyAbortsResponse(t *testing.T) {
 	for _, how := range [][]string{{"rst", "0"}, {"rst", "1"}, {"chunked", "1"}} {
 		for _, protocol := range protocols {
 			c := newClient(t, n, protocol)
-			target := respond(append([]string{"size", "300kB", "truncate", "200kB", "chunks", "3", "for", protocol, "header", "Cache-Control:max-age=60"}, how...)...)
+			target := respondTarget(append([]string{"size", "300kB", "truncate", "200kB", "chunks", "3", "for", protocol, "header", "Cache-Control:max-age=60"}, how...)...)
 			before := o.requests(t, "/_origin/respond")
 			for range 2 {
 				if a, err := c.try(c.request(t, "GET", target, nil)); err == nil && a.StatusCode < 500 {

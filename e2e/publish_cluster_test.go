@@ -34,20 +34,20 @@ func startSiteCDN(t *testing.T, size int, delay time.Duration) *siteCDN {
 
 func (c *siteCDN) awaitMembership(t *testing.T) {
 	t.Helper()
-	within(t, 3*patience, "all nodes know each other", func() bool { return together(t, c.nodes...) })
+	within(t, 3*patience, "all nodes know each other", func() bool { return allConnected(t, c.nodes...) })
 }
 
 func (c *siteCDN) add(t *testing.T) *member {
 	t.Helper()
 	m := &member{node: newNode(t), name: string(rune('a' + len(c.nodes)))}
 	m.program = cmp.Or(c.program, m.program)
-	listen := address(t)
+	listen := freeAddress(t)
 	advertise := c.delayedAddress(t, listen)
 	if c.seed == "" {
 		c.seed = advertise
 	}
 	m.file = filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, m.file, m.fill(cmp.Or(c.file, publishedConfig)+cmp.Or(c.hosts, publishedHosts))+fmt.Sprintf(
+	writeFile(t, m.file, m.expand(cmp.Or(c.file, publishedConfig)+cmp.Or(c.hosts, publishedHosts))+fmt.Sprintf(
 		"node: %s\npublish: {keep: 20}\ncluster: {listen: %q, advertise: %q, seeds: [%q], preset: local, secrets: [the secret of all nodes]}\n",
 		m.name, listen, advertise, c.seed))
 	m.args = []string{"serve", "--config", m.file}
@@ -62,7 +62,7 @@ func (c *siteCDN) delayedAddress(t *testing.T, to string) string {
 	if c.delay == 0 {
 		return to
 	}
-	r, err := network.Listen(address(t), to, network.Conditions{Delay: c.delay})
+	r, err := network.Listen(freeAddress(t), to, network.Conditions{Delay: c.delay})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,9 +90,9 @@ func (m *member) siteHead() string {
 func (m *member) startStandaloneCopy(t *testing.T) *node {
 	t.Helper()
 	n := newNode(t)
-	ran(t, "cp", "-al", filepath.Join(m.data, "publish"), n.data)
+	mustRun(t, "cp", "-al", filepath.Join(m.data, "publish"), n.data)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(publishedConfig+publishedHosts))
+	writeFile(t, file, n.expand(publishedConfig+publishedHosts))
 	n.args = []string{"serve", "--config", file}
 	n.start(t)
 	return n
@@ -116,7 +116,7 @@ func TestPublishToOfflineAndNewNodes(t *testing.T) {
 
 	c.start(t)
 	d := cdn.add(t)
-	d.serving(t) // from here on DNS gives it clients
+	d.awaitServing(t) // from here on DNS gives it clients
 	d.wantPages(t, "/", "200 three", "/3.js", "200 js")
 	for _, m := range []*member{c, d} {
 		eventually(t, m.name+" has the version on disk", func() bool { return m.siteHead() == a.siteHead() })
@@ -148,7 +148,7 @@ func TestPublishWithAFullDisk(t *testing.T) {
 		t.Errorf("a running node has stopped being ready:\n%s", status)
 	}
 	c.kill()
-	c.process = startWith(t, c.dir, c.files, c.program, c.args...) // start would wait for readiness
+	c.process = startWithFiles(t, c.dir, c.files, c.program, c.args...) // start would wait for readiness
 	eventually(t, "c waits for room after a restart", func() bool {
 		return strings.Contains(c.statusText(t), "the node is not ready: copying the published site *: the disk is full")
 	})

@@ -9,7 +9,7 @@ import (
 // reloadSite reloads a node with other hosts, and waits until a path has the wanted status.
 func (n *node) reloadSite(t *testing.T, file, hosts, path, status string) {
 	t.Helper()
-	writeFile(t, file, n.fill(publishedConfig+hosts))
+	writeFile(t, file, n.expand(publishedConfig+hosts))
 	noError(t, n.cmd.Process.Signal(syscall.SIGHUP))
 	eventually(t, "the reload", func() bool { return strings.HasPrefix(n.page(t, path), status) })
 }

@@ -168,7 +168,7 @@ hosts:
 		}
 	}
 	// A publish reaches routes refined by rules, also after a reload, and leaves other origins' entries alone.
-	c, api := newClient(t, n, "h1"), respond("header", "Cache-Control:max-age=600")
+	c, api := newClient(t, n, "h1"), respondTarget("header", "Cache-Control:max-age=600")
 	writeFile(t, file, readText(t, file)+"publish: {keep: 2}\n")
 	edge(t, "reload", "--data", n.data)
 	c.get(t, api)

@@ -33,7 +33,7 @@ func startCluster(t *testing.T, origin string, count int) []*clusterNode {
 	t.Helper()
 	var nodes []*clusterNode
 	for i := range count {
-		nodes = append(nodes, &clusterNode{node: newNode(t), name: fmt.Sprintf("n%d", i), listen: address(t), client: http.DefaultClient})
+		nodes = append(nodes, &clusterNode{node: newNode(t), name: fmt.Sprintf("n%d", i), listen: freeAddress(t), client: http.DefaultClient})
 	}
 	configureCluster(t, nodes, origin)
 	var all sync.WaitGroup
@@ -87,7 +87,7 @@ func configureCluster(t *testing.T, nodes []*clusterNode, origin string) {
 			tokens = append(tokens, fmt.Sprintf(`{name: t%d, sha256: %x, scopes: [purge, "purge:all", read]}`, i, sha256.Sum256([]byte(token))))
 		}
 		file := filepath.Join(t.TempDir(), "edge.yaml")
-		writeFile(t, file, n.fill(fmt.Sprintf(`node: %s
+		writeFile(t, file, n.expand(fmt.Sprintf(`node: %s
 data: "{data}"
 server: {http: ["{http}"], https: []}
 admin: {listen: "{admin}", tokens: [%s]}

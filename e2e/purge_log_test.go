@@ -51,7 +51,7 @@ func TestPurgesDuringUpgrade(t *testing.T) {
 	t.Parallel()
 	var nodes []*clusterNode
 	for i := range 3 {
-		nodes = append(nodes, &clusterNode{node: newNode(t), name: fmt.Sprint("n", i), listen: address(t), client: http.DefaultClient})
+		nodes = append(nodes, &clusterNode{node: newNode(t), name: fmt.Sprint("n", i), listen: freeAddress(t), client: http.DefaultClient})
 	}
 	configureCluster(t, nodes, countingOrigin(t).url)
 	for _, n := range nodes {

@@ -217,7 +217,7 @@ func TestPurgeOnFullDisk(t *testing.T) {
 	n := newNode(t)
 	n.data = filepath.Join(small, "data")
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(`
+	writeFile(t, file, n.expand(`
 server: {http: ["{http}"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
 data: "{data}"
@@ -264,7 +264,7 @@ hosts: [{names: ["*"], origin: site}]
 		t.Fatal("the disk is not full")
 	}
 	n.start(t)
-	n.says(t, "pass --admin to commands") // else it found room, and the test shows nothing
+	n.awaitOutput(t, "pass --admin to commands") // else it found room, and the test shows nothing
 	// What was fetched since may be there still: its purge was refused.
 	if number, hit := n.fetch(t, "/0"); acknowledged > 0 && number == before[0] {
 		t.Errorf("fetch %d is served (hit %v) on a full disk, and was purged", number, hit)

@@ -77,8 +77,8 @@ func TestQUICMigration(t *testing.T) {
 		{"a router moves", router.address(), 3, func(t *testing.T, _ *quic.Conn) { router.rebind(t) }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			q := newQUICClient(t, n, tt.address, trust(t, n))
-			resp, err := q.Do(q.request(t, "GET", respond("size", fmt.Sprint(size), "chunks", "20", "chunk_delay", "20ms", "header", "Cache-Control:no-store"), nil))
+			q := newQUICClient(t, n, tt.address, clientTLSConfig(t, n))
+			resp, err := q.Do(q.request(t, "GET", respondTarget("size", fmt.Sprint(size), "chunks", "20", "chunk_delay", "20ms", "header", "Cache-Control:no-store"), nil))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -93,7 +93,7 @@ func TestQUICMigration(t *testing.T) {
 			if _, err := io.Copy(hash, resp.Body); err != nil || hex.EncodeToString(hash.Sum(nil)) != patternSum(size) {
 				t.Errorf("not the origin's bytes: %v", err)
 			}
-			q = newQUICClient(t, n, tt.address, trust(t, n))
+			q = newQUICClient(t, n, tt.address, clientTLSConfig(t, n))
 			half := make(chan struct{})
 			body := &stallingPattern{size: size, every: size / 2, pause: 100 * time.Millisecond}
 			req := q.request(t, "POST", "/_origin/upload", io.NopCloser(readerFunc(func(p []byte) (int, error) {
@@ -157,10 +157,10 @@ func TestEarlyData(t *testing.T) {
 		t.Run(fmt.Sprintf("early_data %t", early), func(t *testing.T) {
 			o := startOrigin(t)
 			n, _ := startConfigured(t, earlyConfig(o, early))
-			config := trust(t, n)
+			config := clientTLSConfig(t, n)
 			tickets := &notifyingSessionCache{ClientSessionCache: tls.NewLRUClientSessionCache(10), got: make(chan struct{}, 10)}
 			config.ClientSessionCache = tickets
-			stored, unknown := respond("body", "stored", "header", "Cache-Control:max-age=600"), respond("body", "unknown")
+			stored, unknown := respondTarget("body", "stored", "header", "Cache-Control:max-age=600"), respondTarget("body", "unknown")
 			first := newQUICClient(t, n, n.https, config)
 			first.get(t, stored).want(t, 200, miss)
 			select {
@@ -174,7 +174,7 @@ func TestEarlyData(t *testing.T) {
 				r.hold()
 			}
 			q := newQUICClient(t, n, r.address(), config)
-			responses := make(chan answer, 2)
+			responses := make(chan fullResponse, 2)
 			for _, target := range []string{stored, unknown} {
 				req := q.request(t, http3.MethodGet0RTT, target, nil)
 				go func() {

@@ -39,10 +39,10 @@ func TestReproducible(t *testing.T) {
 	if diff := cmp.Diff(readText(t, first+"/SHA256SUMS"), readText(t, source+"/dist/edge-v1.2.3/SHA256SUMS")); diff != "" {
 		t.Errorf("two releases differ:\n%s", diff)
 	}
-	wantAll(t, ran(t, "sh", "-ec", `cd "$0"; sha256sum -c SHA256SUMS`, first),
+	wantAll(t, mustRun(t, "sh", "-ec", `cd "$0"; sha256sum -c SHA256SUMS`, first),
 		`amd64\.tar\.gz: OK`, `\.deb: OK`, `\.rpm: OK`, `\.oci\.tar: OK`, `components\.txt: OK`)
 	wantAll(t, readText(t, first+"/edge-v1.2.3-components.txt"), `^amd64/edge: go1\.`, `dep\tgithub.com/quic-go/quic-go\tv`, `ca-certificates.crt: sha256 \w{64}`)
-	ran(t, "bash", "-ec", `cd "$0"; cmp <(tar -xzOf *.tar.gz edge-v1.2.3/edge) <(dpkg-deb --fsys-tarfile *.deb | tar -xO ./usr/bin/edge)`, first)
+	mustRun(t, "bash", "-ec", `cd "$0"; cmp <(tar -xzOf *.tar.gz edge-v1.2.3/edge) <(dpkg-deb --fsys-tarfile *.deb | tar -xO ./usr/bin/edge)`, first)
 }
 
 // testReleasedImage needs the images of testImages.
@@ -69,7 +69,7 @@ func (d *docker) testReleasedImage(t *testing.T) {
 		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
 	})
 	wantAll(t, d.run(t, "docker", "exec", id, "/edge", "status"), `version +v1\.2\.3`, `/data/cache`)
-	wantAll(t, ran(t, "curl", "-ksi", "https://"+d.run(t, "docker", "port", id, "8443")+"/"), `(?i)alt-svc: h3=":443"`)
+	wantAll(t, mustRun(t, "curl", "-ksi", "https://"+d.run(t, "docker", "port", id, "8443")+"/"), `(?i)alt-svc: h3=":443"`)
 }
 
 // imageConfig returns an image's configuration without its version and the builder's own fields.

@@ -45,7 +45,7 @@ func TestReloadsUnderLoad(t *testing.T) {
 	var downloads, load sync.WaitGroup
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
-		resp, err := c.Do(c.request(t, "GET", respond("size", fmt.Sprint(size), "chunks", "25", "chunk_delay", pause, "for", protocol), nil))
+		resp, err := c.Do(c.request(t, "GET", respondTarget("size", fmt.Sprint(size), "chunks", "25", "chunk_delay", pause, "for", protocol), nil))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,11 +61,11 @@ func TestReloadsUnderLoad(t *testing.T) {
 	v := &victim{node: n, small: "/video/1kB.bin", big: "/video/1MB.bin"}
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
-		load.Go(func() { v.useWell(ctx, t, c, &served) })
+		load.Go(func() { v.runGoodClient(ctx, t, c, &served) })
 	}
 	watcher := newClient(t, n, "h1")
 	for version := 1; version <= reloads; version++ {
-		writeFile(t, file+".new", n.fill(strings.ReplaceAll(text, "VERSION", fmt.Sprintf("%03d", version))))
+		writeFile(t, file+".new", n.expand(strings.ReplaceAll(text, "VERSION", fmt.Sprintf("%03d", version))))
 		if err := os.Rename(file+".new", file); err != nil {
 			t.Fatal(err)
 		}

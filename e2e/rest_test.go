@@ -72,7 +72,7 @@ func TestRESTConditionalWrites(t *testing.T) {
 			{`-X DELETE -H If-Match:"ab"`, "204"},
 			{"", `{"status":404} 404` + problem},
 		} {
-			args := append(strings.Fields(step[0]), "-sS", "--cacert", n.ca(), "-w", " %{http_code} %{content_type} %header{etag}", url)
+			args := append(strings.Fields(step[0]), "-sS", "--cacert", n.caFile(), "-w", " %{http_code} %{content_type} %header{etag}", url)
 			if out, errs, _ := run(t, "curl", args...); strings.TrimSpace(out) != step[1] {
 				t.Errorf("curl %s %s: %s%s, want %s", step[0], url, out, errs, step[1])
 			}

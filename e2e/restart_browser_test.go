@@ -52,7 +52,7 @@ func TestRestartWithBrowser(t *testing.T) {
 		return "";
 	})`)
 	n.restart(t)
-	n.says(t, "no more connections are accepted")
+	n.awaitOutput(t, "no more connections are accepted")
 	eventually(t, "the new process has served the browser", func() bool { return metricSum(t, n, "edge_requests_total") >= 20 })
 	if got := metric(t, n, "edge_restart_draining_processes"); got != 1 {
 		t.Errorf("%v old processes during the download", got)

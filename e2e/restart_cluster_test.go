@@ -10,11 +10,11 @@ import (
 
 // In a cluster, both processes respect a purge, DNS keeps answering and the node keeps its identity.
 func TestRestartInCluster(t *testing.T) {
-	o, names := countingOrigin(t), address(t)
+	o, names := countingOrigin(t), freeAddress(t)
 	var nodes []*clusterNode
 	var files []string
 	for i := range 2 {
-		m := &clusterNode{name: fmt.Sprint("n", i), listen: address(t), client: http.DefaultClient}
+		m := &clusterNode{name: fmt.Sprint("n", i), listen: freeAddress(t), client: http.DefaultClient}
 		nodes = append(nodes, m)
 		text := restartConfigFor(o) + fmt.Sprintf("node: %s\ncluster: {listen: %q, seeds: [%q], secrets: [0123456789abcdef], preset: wan, public: [192.0.2.%d]}\n",
 			m.name, m.listen, nodes[0].listen, i+1)

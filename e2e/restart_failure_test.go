@@ -18,7 +18,7 @@ func TestFailedRestartChangesNothing(t *testing.T) {
 	o, dir := startOrigin(t), t.TempDir()
 	n, file := startRestartable(t, restartConfigFor(o))
 	startSteadyClients(t, 200*time.Millisecond, httpClients(t, n))
-	taken := must(net.Listen("tcp", address(t)))
+	taken := must(net.Listen("tcp", freeAddress(t)))
 	defer taken.Close()
 	inUse, garbage, failures := taken.Addr().String(), filepath.Join(dir, "garbage"), 0.0
 	noError(t, os.WriteFile(garbage, []byte("\x7fELF and no more"), 0o755))
@@ -50,14 +50,14 @@ func TestFailedRestartChangesNothing(t *testing.T) {
 		{"  limits:", "  tls: {certificates: [{cert: " + garbage + ", key: " + garbage + "}]}\n  limits:", "garbage"},
 		{`data: "{data}"`, "data: " + dir, "stop and start"},
 	} {
-		writeFile(t, file, n.fill(restartConfigFor(o, c.old, c.new)))
+		writeFile(t, file, n.expand(restartConfigFor(o, c.old, c.new)))
 		wantRefusal(c.reason)
 	}
 
 	wantAll(t, edge(t, "status", "--data", n.data), "a restart failed")
 
 	halfWritten := must(os.Create(file))
-	must(halfWritten.WriteString(n.fill(restartConfigFor(o))))
+	must(halfWritten.WriteString(n.expand(restartConfigFor(o))))
 	wantRefusal("still being written")
 	noError(t, halfWritten.Close())
 	n.restart(t)
@@ -72,12 +72,12 @@ func TestRestartAsPID1(t *testing.T) {
 		t.Skipf("SKIPPED: no process namespaces here: %v: %s", err, out)
 	}
 	n := newNode(t)
-	n.args = []string{"--pid", "--fork", "--kill-child", n.program, "serve", "--origin", "http://" + address(t), "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
+	n.args = []string{"--pid", "--fork", "--kill-child", n.program, "serve", "--origin", "http://" + freeAddress(t), "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
 	n.program = "unshare"
 	n.start(t)
 	_, stderr, code := run(t, filepath.Join(bin, "edge"), "restart", "--data", n.data)
-	if wantAll(t, stderr, "rolling update"); code != 1 || n.ready() != 200 {
-		t.Errorf("exit code %d, /readyz %d", code, n.ready())
+	if wantAll(t, stderr, "rolling update"); code != 1 || n.readyStatus() != 200 {
+		t.Errorf("exit code %d, /readyz %d", code, n.readyStatus())
 	}
 }
 
@@ -131,7 +131,7 @@ func restartUntil(t *testing.T, n *node, step string) (next int) {
 	}
 	// This wrapper acts as the launcher, and stops the new process before it runs any of edge's code.
 	wrapper := filepath.Join(t.TempDir(), "wrapper")
-	ran(t, "sh", "-c", `printf '%s' "$1" >"$0" && chmod +x "$0"`, wrapper, fmt.Sprintf(`#!/bin/bash
+	mustRun(t, "sh", "-c", `printf '%s' "$1" >"$0" && chmod +x "$0"`, wrapper, fmt.Sprintf(`#!/bin/bash
 if [ "$EDGE_HANDOVER" = launcher ]; then EDGE_HANDOVER=successor "$0" "$@" & echo "{\"pid\": $!}" >&3; exit; fi
 kill -STOP $$
 exec %s "$@"`, filepath.Join(bin, "edge")))
@@ -152,7 +152,7 @@ exec %s "$@"`, filepath.Join(bin, "edge")))
 	idle := must(net.Dial("tcp", n.admin)) // prolongs the handover by half a second
 	defer idle.Close()
 	noError(t, syscall.Kill(next, syscall.SIGCONT))
-	n.says(t, "restart: handing over")
+	n.awaitOutput(t, "restart: handing over")
 	noError(t, syscall.Kill(next, syscall.SIGSTOP))
 	if step == "released" {
 		eventually(t, "the old process has released the data directory", func() bool {

@@ -71,7 +71,7 @@ func startRestartable(t *testing.T, text string) (n *node, file string) {
 	dir := t.TempDir()
 	n.program, file = filepath.Join(dir, "edge"), filepath.Join(dir, "edge.yaml")
 	n.install(t, filepath.Join(bin, "edge"))
-	writeFile(t, file, n.fill(text))
+	writeFile(t, file, n.expand(text))
 	n.args = []string{"serve", "--config", file}
 	n.start(t)
 	t.Cleanup(n.killAll)
@@ -213,23 +213,23 @@ func beginUpload(t *testing.T, c *client) (finish func()) {
 
 // beginRequest sends all but the end of a request's header, which keeps the connection with the
 // current process, and then more. finish sends an empty line and returns the response.
-func beginRequest(t *testing.T, n *node, method, path string, more ...string) (finish func() answer) {
+func beginRequest(t *testing.T, n *node, method, path string, more ...string) (finish func() fullResponse) {
 	t.Helper()
 	conn := must(net.Dial("tcp", n.http))
 	t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(10 * patience))
 	responses := bufio.NewReader(conn)
-	read := func() answer {
+	read := func() fullResponse {
 		resp, err := http.ReadResponse(responses, nil)
 		noError(t, err)
 		body, err := io.ReadAll(resp.Body)
 		noError(t, err)
-		return answer{resp, string(body)}
+		return fullResponse{resp, string(body)}
 	}
 	// The response to the first request shows that the process has the connection.
 	fmt.Fprintf(conn, "GET /first HTTP/1.1\r\nHost: %s\r\n\r\n%s %s HTTP/1.1\r\nHost: %[1]s\r\n%[4]s", n.http, method, path, strings.Join(more, ""))
 	read()
-	return func() answer {
+	return func() fullResponse {
 		io.WriteString(conn, "\r\n")
 		return read()
 	}

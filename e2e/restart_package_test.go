@@ -24,9 +24,9 @@ func TestPackageUpgradeUnderLoad(t *testing.T) {
 	lan := newLAN(t)
 	m := &manual{b: boot(t, lan.machine(t, "10.0.0.5/8"))}
 	lan.machine(t, "10.0.0.9/8").start(t, filepath.Join(bin, "origin"), "--listen", "10.0.0.9:9000")
-	ran(t, "cp", filepath.Join(builtPackages(t, "v1.2.3"), "edge_1.2.3_amd64.deb"), m.b.path("/srv/edge.deb"))
-	ran(t, "cp", released, m.b.path("/srv/released"))
-	m.writeFile(t, "/srv/released.service", strings.ReplaceAll(ran(t, "git", "show", secondRelease+":deploy/systemd/edge.service"), "/usr/local/", "/usr/"))
+	mustRun(t, "cp", filepath.Join(builtPackages(t, "v1.2.3"), "edge_1.2.3_amd64.deb"), m.b.path("/srv/edge.deb"))
+	mustRun(t, "cp", released, m.b.path("/srv/released"))
+	m.writeFile(t, "/srv/released.service", strings.ReplaceAll(mustRun(t, "git", "show", secondRelease+":deploy/systemd/edge.service"), "/usr/local/", "/usr/"))
 	m.run(t, "/srv", repackScript)
 	t.Cleanup(func() {
 		if t.Failed() {

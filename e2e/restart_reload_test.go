@@ -24,7 +24,7 @@ func TestReloadDuringRestartIsSkipped(t *testing.T) {
 			})
 			noError(t, syscall.Kill(next, syscall.SIGCONT))
 			eventually(t, "the old process exits", func() bool { return len(n.processes()) == 1 })
-			if n.says(t, "reload skipped"); strings.Contains(n.output.String(), `"ERROR"`) {
+			if n.awaitOutput(t, "reload skipped"); strings.Contains(n.output.String(), `"ERROR"`) {
 				t.Error("an error was logged")
 			}
 		})

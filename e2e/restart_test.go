@@ -69,9 +69,9 @@ func restartUnderLoad(t *testing.T, restarts int, interval time.Duration) time.D
 		over := func(i int) *client { return newClient(t, n, everyProtocol[(round+i)%len(everyProtocol)]) }
 		transfers := []func(){
 			beginDownload(t, over(0), "/video/40MB.bin", sliced),
-			beginDownload(t, over(1), respond("size", "1MB", "chunks", "10", "chunk_delay", "200ms", "header", "Cache-Control:max-age=60", "round", fmt.Sprint(round)), 1_000_000),
+			beginDownload(t, over(1), respondTarget("size", "1MB", "chunks", "10", "chunk_delay", "200ms", "header", "Cache-Control:max-age=60", "round", fmt.Sprint(round)), 1_000_000),
 			beginDownload(t, over(2), "/video/12MB.bin", stored),
-			beginDownload(t, over(3), respond("size", "12MB", "header", "Cache-Control:no-store"), stored),
+			beginDownload(t, over(3), respondTarget("size", "12MB", "header", "Cache-Control:no-store"), stored),
 			beginUpload(t, over(0)), beginUpload(t, over(2)),
 		}
 		pid = n.restart(t)
@@ -101,8 +101,8 @@ func restartUnderLoad(t *testing.T, restarts int, interval time.Duration) time.D
 
 // startWithAllListeners returns a node and a client for each of its listeners.
 func startWithAllListeners(t *testing.T) (*node, map[string]func() error) {
-	socket, names, stream := filepath.Join(t.TempDir(), "s"), address(t), address(t)
-	endpoint := serveLines(t, must(net.Listen("tcp", address(t))), func(c net.Conn) (net.Conn, string) { return c, "echo" })
+	socket, names, stream := filepath.Join(t.TempDir(), "s"), freeAddress(t), freeAddress(t)
+	endpoint := serveLines(t, must(net.Listen("tcp", freeAddress(t))), func(c net.Conn) (net.Conn, string) { return c, "echo" })
 	datagrams := must(net.ListenPacket("udp", endpoint))
 	t.Cleanup(func() { datagrams.Close() })
 	go func() {
@@ -143,7 +143,7 @@ dns:
 
 // Keys that a reload refuses take effect. The disk cache, session tickets and the drained state remain.
 func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
-	o, dir, added := startOrigin(t), t.TempDir(), address(t)
+	o, dir, added := startOrigin(t), t.TempDir(), freeAddress(t)
 	socket, log := filepath.Join(dir, "s"), filepath.Join(dir, "access.log")
 	n, file := startRestartable(t, restartConfigFor(o, `["{http}"]`, `["{http}", "unix:`+socket+`"]`))
 	c := newClient(t, n, "h1s")
@@ -158,7 +158,7 @@ func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 	defer ws.CloseNow()
 	edge(t, "drain", "--data", n.data)
 
-	writeFile(t, file, n.fill(restartConfigFor(o, `["{http}"]`, `["{http}", "`+added+`"]`, `format: "off"`, "path: "+log)))
+	writeFile(t, file, n.expand(restartConfigFor(o, `["{http}"]`, `["{http}", "`+added+`"]`, `format: "off"`, "path: "+log)))
 	_, stderr, _ := run(t, n.program, "reload", "--data", n.data)
 	wantAll(t, stderr, `server\.http.*edge restart`, `server\.access_log.*edge restart`)
 	n.signal(t, syscall.SIGUSR2)
@@ -171,7 +171,7 @@ func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 	if a.want(t, 200, hit); !a.TLS.DidResume {
 		t.Error("the TLS session was not resumed")
 	}
-	if status := n.ready(); status != http.StatusServiceUnavailable {
+	if status := n.readyStatus(); status != http.StatusServiceUnavailable {
 		t.Errorf("/readyz of a drained node: %d", status)
 	}
 	if _, _, err := ws.Read(t.Context()); websocket.CloseStatus(err) < 0 {
@@ -254,7 +254,7 @@ func TestDownloadsOutlastDrainTimeoutAfterRestart(t *testing.T) {
 func TestPipelinedRequestBehindADownloadAfterRestart(t *testing.T) {
 	t.Parallel()
 	n := startShortDrainNode(t)
-	request := "GET " + respond("size", "20MB", "header", "Cache-Control:no-store") + " HTTP/1.1\r\nHost: a\r\n\r\n"
+	request := "GET " + respondTarget("size", "20MB", "header", "Cache-Control:no-store") + " HTTP/1.1\r\nHost: a\r\n\r\n"
 	var finish []func()
 	for name, writes := range map[string][2]string{"in one packet": {request + request, ""}, "sent later": {request, request}} {
 		conn := must(net.Dial("tcp", n.http))
@@ -283,7 +283,7 @@ func TestLongDownloadsDoNotBlockRestartOrStop(t *testing.T) {
 	t.Parallel()
 	const restarts, kept = 9, 4 // one more than may drain at a time
 	n := startShortDrainNode(t)
-	target := respond("size", "40MB", "header", "Cache-Control:no-store")
+	target := respondTarget("size", "40MB", "header", "Cache-Control:no-store")
 	var downloads []func()
 	var pid int
 	for range restarts {
@@ -314,7 +314,7 @@ func TestOldProcessReleasesUnusedPort(t *testing.T) {
 	o := startOrigin(t)
 	n, file := startRestartable(t, restartConfigFor(o))
 	finish := beginDownload(t, newClient(t, n, "h1"), "/video/40MB.bin", 40_000_000)
-	writeFile(t, file, n.fill(restartConfigFor(o, "server:", "server:\n  http3: false")))
+	writeFile(t, file, n.expand(restartConfigFor(o, "server:", "server:\n  http3: false")))
 	n.restart(t)
 	eventually(t, "the UDP port is free", func() bool {
 		socket, err := net.ListenPacket("udp", n.https)
@@ -341,7 +341,7 @@ func TestRestartWithSocketActivation(t *testing.T) {
 		n.files = append(n.files, file)
 	}
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(restartConfigFor(startOrigin(t), "{http}", "fd:http", "{https}", "fd:https")))
+	writeFile(t, file, n.expand(restartConfigFor(startOrigin(t), "{http}", "fd:http", "{https}", "fd:https")))
 	own := []string{"serve", "--config", file}
 	n.program, n.args = "sh", slices.Concat([]string{"-c", `LISTEN_PID=$$ LISTEN_FDS=3 LISTEN_FDNAMES=http:https:https exec "$0" "$@"`, n.program}, own)
 	n.start(t)
@@ -371,7 +371,7 @@ func TestReloadDuringOverlap(t *testing.T) {
 	visitor := newClient(t, n, "h1")
 	visitor.get(t, "/") // leaves an idle connection to the old process
 	n.restart(t)
-	writeFile(t, file, n.fill(restartConfigFor(o, "origin: web,", "origin: web, access: {allow: [192.0.2.1]},")))
+	writeFile(t, file, n.expand(restartConfigFor(o, "origin: web,", "origin: web, access: {allow: [192.0.2.1]},")))
 	edge(t, "reload", "--data", n.data)
 	if a := visitor.get(t, "/"); a.StatusCode != http.StatusForbidden {
 		t.Errorf("%s after the reload denied the client", a.Status)

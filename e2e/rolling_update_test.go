@@ -48,13 +48,13 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 		eventually(t, "the third node has the purge", func() bool {
 			return c.version(t, c.nodes[(i+2)%len(c.nodes)], pages[i]) == 1
 		})
-		moved := address(t)
+		moved := freeAddress(t)
 		n.edit(t, fmt.Sprintf("listen: %q", n.listen), fmt.Sprintf("listen: %q", moved))
 		n.listen = moved
 
 		started := time.Now()
 		n.start(t)
-		eventually(t, n.name+" is ready", func() bool { return n.ready() == 200 })
+		eventually(t, n.name+" is ready", func() bool { return n.readyStatus() == 200 })
 		if time.Since(started) >= rejoinWait {
 			t.Logf("%s may have stopped waiting for its peers: the machine is busy", n.name)
 			c.awaitFetchesPerURL(t, 1)
@@ -75,7 +75,7 @@ func TestReturningNodeBecomesReadyWithoutPeers(t *testing.T) {
 	n, started := c.nodes[0], time.Now()
 	n.start(t)
 	c.version(t, n, "/page") // it serves those who come anyway
-	eventually(t, "it is ready", func() bool { return n.ready() == 200 })
+	eventually(t, "it is ready", func() bool { return n.readyStatus() == 200 })
 	if waited := time.Since(started); waited < rejoinWait || n.phase(t) != "fenced" {
 		t.Errorf("ready after %v and %s, want fenced after %v", waited, n.phase(t), rejoinWait)
 	}

@@ -66,7 +66,7 @@ func startSharing(t *testing.T, sites ...string) *sharedCluster {
 	t.Cleanup(origin.Close)
 	t.Cleanup(c.client.CloseIdleConnections)
 	for i := range sites {
-		n := &clusterNode{node: newNode(t), name: fmt.Sprintf("n%d", i), listen: address(t), client: c.client}
+		n := &clusterNode{node: newNode(t), name: fmt.Sprintf("n%d", i), listen: freeAddress(t), client: c.client}
 		for range 8 {
 			n.tokens = append(n.tokens, rand.Text())
 		}
@@ -194,7 +194,7 @@ func TestSharingOwnerStopsWithinDrainTimeout(t *testing.T) {
 	c := startSharing(t, "ams", "fra")
 	owner := c.nodes[1]
 	owner.edit(t, "https: []", fmt.Sprintf("https: [], limits: {drain_timeout: %v}", timeout))
-	owner.says(t, "configuration reloaded")
+	owner.awaitOutput(t, "configuration reloaded")
 	for _, n := range c.nodes { // responses that never end
 		resp, err := c.open(n, "/weak/"+n.name)
 		noError(t, err)

@@ -99,7 +99,7 @@ func normalClientCheck(t *testing.T, n *node) func(when string) {
 		for _, protocol := range []string{"h1", "h2", "h3"} {
 			c := newClient(t, n, protocol)
 			for range 20 {
-				a, err := c.try(c.request(t, "GET", respond("size", "1000", "header", "Cache-Control:max-age=36000"), nil))
+				a, err := c.try(c.request(t, "GET", respondTarget("size", "1000", "header", "Cache-Control:max-age=36000"), nil))
 				if err != nil || a.StatusCode != 200 || len(a.body) != 1000 {
 					t.Errorf("%s, %s: %v", when, protocol, err)
 					break
@@ -128,7 +128,7 @@ func TestSocketActivation(t *testing.T) {
 	need(t, "systemd-socket-activate")
 	o := startOrigin(t)
 	n := newNode(t)
-	config := n.fill(`server: {http: ["fd:clear", "unix:{data}.sock"], access_log: {format: "off"}}
+	config := n.expand(`server: {http: ["fd:clear", "unix:{data}.sock"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
 data: "{data}"
 origins: {site: {url: "` + o.url + `"}}
@@ -175,7 +175,7 @@ func TestUnusedInheritedSocketIsLogged(t *testing.T) {
 	n.args = []string{"-c", `LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=spare exec "$@"`, "sh", filepath.Join(bin, "edge"),
 		"serve", "--origin", o.url, "--http", n.http, "--https", "off", "--admin", n.admin, "--data", n.data}
 	n.start(t)
-	n.says(t, "WARN", "an inherited socket is unused", "fd:spare", address)
+	n.awaitOutput(t, "WARN", "an inherited socket is unused", "fd:spare", address)
 }
 
 func TestHandshakeFlood(t *testing.T) { handshakeFlood(t, 2*time.Second) }

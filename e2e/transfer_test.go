@@ -91,7 +91,7 @@ func uploadWithStalls(t *testing.T, c *client, size int64, stalls int, pause tim
 }
 
 func downloadWithStalls(t *testing.T, c *client, size int64, stalls int, pause time.Duration, control, sum string) error {
-	target := respond("size", fmt.Sprint(size), "chunks", "4", "chunk_delay", pause.String(), "for", c.name, "header", "Cache-Control:"+control)
+	target := respondTarget("size", fmt.Sprint(size), "chunks", "4", "chunk_delay", pause.String(), "for", c.name, "header", "Cache-Control:"+control)
 	resp, err := c.Do(c.request(t, "GET", target, nil))
 	if err != nil {
 		return err
@@ -158,7 +158,7 @@ func TestCancelledDownloadsDoNotAffectOthers(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 24 {
 			wg.Go(func() {
-				target := respond("size", fmt.Sprint(size), "for", fmt.Sprint(protocol, i%4), "header", "Cache-Control:max-age=600")
+				target := respondTarget("size", fmt.Sprint(size), "for", fmt.Sprint(protocol, i%4), "header", "Cache-Control:max-age=600")
 				resp, err := c.Do(c.request(t, "GET", target, nil))
 				if err != nil {
 					t.Errorf("%s: %v", protocol, err)
@@ -193,7 +193,7 @@ func TestResponseBeforeUploadEnds(t *testing.T) {
 			<-unblock
 			return 0, errors.New("given up")
 		}))
-		req := c.request(t, "POST", respond("status", "403", "body", "no"), io.NopCloser(body))
+		req := c.request(t, "POST", respondTarget("status", "403", "body", "no"), io.NopCloser(body))
 		req.ContentLength = 5_000_000
 		resp, err := c.Do(req)
 		if err != nil {
@@ -208,7 +208,7 @@ func TestResponseBeforeUploadEnds(t *testing.T) {
 		if resp != nil {
 			resp.Body.Close()
 		}
-		if a := c.get(t, respond("body", "still here")); a.body != "still here" {
+		if a := c.get(t, respondTarget("body", "still here")); a.body != "still here" {
 			t.Errorf("%s: afterwards: %s", protocol, a.Status)
 		}
 	}
@@ -232,7 +232,7 @@ func TestTrailers(t *testing.T) {
 			t.Errorf("%s: the origin saw the trailers %v, %v", protocol, got.Trailer, err)
 		}
 		for _, control := range []string{"no-store", "max-age=600", "max-age=600"} {
-			a := c.get(t, respond("size", "5000", "trailer", "X-Sum:one", "trailer", "X-Other:two", "for", protocol, "header", "Cache-Control:"+control))
+			a := c.get(t, respondTarget("size", "5000", "trailer", "X-Sum:one", "trailer", "X-Other:two", "for", protocol, "header", "Cache-Control:"+control))
 			if want := (http.Header{"X-Sum": {"one"}, "X-Other": {"two"}}); !cmp.Equal(a.Trailer, want) || len(a.body) != 5000 {
 				t.Errorf("%s: %s: %d bytes, trailers %v", protocol, a.Header.Get("Cache-Status"), len(a.body), a.Trailer)
 			}

@@ -22,9 +22,9 @@ func TestReadsFirstReleaseData(t *testing.T) {
 	}))
 	defer origin.Close()
 	n := newNode(t)
-	ran(t, "tar", "-xzf", filepath.Join("testdata", "released", "data.tar.gz"), "-C", n.data)
+	mustRun(t, "tar", "-xzf", filepath.Join("testdata", "released", "data.tar.gz"), "-C", n.data)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.fill(`node: fixture
+	writeFile(t, file, n.expand(`node: fixture
 data: "{data}"
 server: {http: ["{http}"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}

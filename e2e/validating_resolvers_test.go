@@ -70,7 +70,7 @@ func TestDelvValidatesANode(t *testing.T) {
 func startUnbound(t *testing.T, n *node, ds string) (at string) {
 	t.Helper()
 	unbound := findSystemProgram(t, "unbound")
-	at = address(t)
+	at = freeAddress(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "unbound.conf")
 	writeFile(t, file, fmt.Sprintf(`server:

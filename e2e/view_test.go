@@ -83,9 +83,9 @@ func startViewCluster(t *testing.T, sites string) *viewCluster {
 	var opsHash, readerHash string
 	v.ops, opsHash = admin.NewToken()
 	v.reader, readerHash = admin.NewToken()
-	first := v.listen(t, address(t))
-	v.spare = v.listen(t, address(t))
-	secret, dead, gossip := filepath.Join(t.TempDir(), "secret"), address(t), []string{address(t), address(t), address(t)}
+	first := v.listen(t, freeAddress(t))
+	v.spare = v.listen(t, freeAddress(t))
+	secret, dead, gossip := filepath.Join(t.TempDir(), "secret"), freeAddress(t), []string{freeAddress(t), freeAddress(t), freeAddress(t)}
 	writeFile(t, secret, "the secret of all nodes\n")
 	for i := range nodes {
 		n, _ := startConfigured(t, fmt.Sprintf(viewConfig, "abc"[i:i+1], opsHash, readerHash, map[int]string{1: "127.0.0.1"}[i],
@@ -173,7 +173,7 @@ func TestRequestIDsAndLogFields(t *testing.T) {
 		v.awaitLogLine(t, 0, v.get(t, 0, "/cart"), `.*"uncacheable":"private"`)
 	}
 	v.awaitLogLine(t, 0, v.get(t, 0, "/dead"), `,"origin":"dead".*"error":"connection_refused"`)
-	v.nodes[0].says(t, `"refused":"address not allowed","id":"`+v.get(t, 0, "/closed").Get("X-Request-Id")+`"`)
+	v.nodes[0].awaitOutput(t, `"refused":"address not allowed","id":"`+v.get(t, 0, "/closed").Get("X-Request-Id")+`"`)
 
 	v.failNext.Store(true)
 	v.awaitOutput(t, `fetch +origin web.*\nattempt 1 +127\S+ 503 after.*\nattempt 2 +127\S+ 200 after`, "logs", v.get(t, 0, "/flaky").Get("X-Request-Id"))
@@ -199,7 +199,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 		t.Errorf("the id of a trusted proxy: %v", h)
 	}
 	v.get(t, 1, "/cart", "X-Forwarded-For: 8.8.8.8")
-	v.nodes[1].says(t, `"client":"8.8.8.8","country":"US","node":"b"`, `"client":"127.0.0.1","node":"b"`)
+	v.nodes[1].awaitOutput(t, `"client":"8.8.8.8","country":"US","node":"b"`, `"client":"127.0.0.1","node":"b"`)
 	v.awaitOutput(t, `(?s) on b\n.*uncacheable: origin says private`, "logs", "from-the-proxy")
 	for line := range strings.Lines(strings.TrimSpace(readManual(t).take(t, "monitoring.md", "edge explain"))) {
 		if v.edge(t, 1, strings.Fields(line)[1:]...) == "" {

@@ -51,8 +51,8 @@ func TestWHIPSessionAffinity(t *testing.T) {
 
 // pion publishes and plays through the edge, to two endpoints, as it does directly.
 func TestWHIPWithPion(t *testing.T) {
-	whip, first, second := apiProgram(t, "./whip"), address(t), address(t)
-	start(t, whip, "serve", first, second).says(t, "listening")
+	whip, first, second := apiProgram(t, "./whip"), freeAddress(t), freeAddress(t)
+	start(t, whip, "serve", first, second).awaitOutput(t, "listening")
 	play := func(url string) {
 		t.Helper()
 		if out, errs, _ := run(t, whip, "play", url); out != "201 412 204 201 412 204 sound 200 200 " {
@@ -62,7 +62,7 @@ func TestWHIPWithPion(t *testing.T) {
 	play("http://" + first)
 	for _, policy := range []string{"round-robin", "maglev, hash: client"} {
 		n := startAPI(t, fmt.Sprintf(`url: "http://%s", endpoints: [{address: "%[1]s"}, {address: "%s"}], policy: %s`, first, second, policy), "")
-		t.Setenv("SSL_CERT_FILE", n.ca())
+		t.Setenv("SSL_CERT_FILE", n.caFile())
 		play("http://" + n.http)
 		play("https://" + n.https)
 	}

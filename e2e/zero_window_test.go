@@ -23,7 +23,7 @@ func TestCollectorWithShutWindows(t *testing.T) {
 	t.Setenv("GOGC", "5")
 	t.Setenv("GOMAXPROCS", "8")
 	n, _ := startConfigured(t, strings.NewReplacer("stall_timeout: 2s", "stall_timeout: 500ms", "bytes: 64MiB", "bytes: 16MiB").Replace(attackConfig))
-	v := &victim{node: n, tls: trust(t, n)}
+	v := &victim{node: n, tls: clientTLSConfig(t, n)}
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 	defer cancel()
 	var clients sync.WaitGroup
@@ -36,7 +36,7 @@ func TestCollectorWithShutWindows(t *testing.T) {
 		})
 	}
 	clients.Wait()
-	unharmed(t, n)
+	awaitIdle(t, n)
 	if round.Load() < 8 {
 		t.Errorf("only %d connections", round.Load())
 	}
