@@ -59,6 +59,7 @@ var allowedImports = map[string][]string{
 	"internal/discarded":    {"message", "route", "cache/cachekey", "cache/policy"},
 	"internal/byteranges":   {},
 	"internal/durable":      {},
+	"internal/filechange":   {},
 	"internal/inplace":      {},
 	"internal/handover":     {},
 	"internal/listen":       {},
@@ -100,7 +101,7 @@ var allowedImports = map[string][]string{
 }
 
 // leaves may be imported by all; what else is in internal/ may not.
-var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/byteranges", "internal/durable", "internal/glob", "internal/inplace", "internal/listen", "internal/machine", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/resend", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
+var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/byteranges", "internal/durable", "internal/filechange", "internal/glob", "internal/inplace", "internal/listen", "internal/machine", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/resend", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
 // importers says which packages may import a dependency outside their tests.
 var importers = map[string][]string{

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"edgecdn/internal/filechange"
 	"edgecdn/internal/inplace"
 	"edgecdn/internal/pemfile"
 )
@@ -46,10 +47,11 @@ type keyPair struct {
 	files TLS
 	log   *slog.Logger
 
-	mu      sync.Mutex
-	current *tls.Certificate
-	read    time.Time
-	failure error // of the latest read
+	mu       sync.Mutex
+	detector *filechange.Detector
+	current  *tls.Certificate
+	read     time.Time
+	failure  error // of the latest read
 }
 
 // load returns nil if no certificate is configured.
@@ -57,11 +59,12 @@ func (c TLS) load(log *slog.Logger) (*keyPair, error) {
 	if c.Cert == "" || c.Key == "" {
 		return nil, nil
 	}
+	detector := filechange.New(c.Cert, c.Key)
 	pair, err := pemfile.Load(c.Cert, c.Key)
 	if err != nil {
 		return nil, fmt.Errorf("admin.tls: %w", err)
 	}
-	return &keyPair{files: c, log: log, current: &pair, read: time.Now()}, nil
+	return &keyPair{files: c, log: log, detector: detector, current: &pair, read: time.Now()}, nil
 }
 
 // get returns the last usable certificate, and an error if the files have become unusable.
@@ -71,7 +74,9 @@ func (k *keyPair) get() (*tls.Certificate, error) {
 	if time.Since(k.read) < rereadInterval {
 		return k.current, k.failure
 	}
-	k.read = time.Now()
+	if k.read = time.Now(); !k.detector.Changed() && k.failure == nil {
+		return k.current, nil
+	}
 	switch pair, err := pemfile.Load(k.files.Cert, k.files.Key); {
 	case err == nil:
 		k.current, k.failure = &pair, nil

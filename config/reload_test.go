@@ -2,6 +2,8 @@ package config
 
 import (
 	"context"
+	"crypto/sha1"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +20,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"edgecdn/dnsgeo"
+	"edgecdn/internal/textfiletest"
+	"edgecdn/route"
 )
 
 // base is a configuration with room for one difference.
@@ -296,6 +300,40 @@ func TestRunFollowsAMountedFile(t *testing.T) {
 	for _, level := range []string{"debug", "warn"} {
 		write(t, other, base("log: {level: "+level+"}"))
 		wait(t, r.taken, level)
+	}
+	// Neither an event nor the size or modification time reveals this change.
+	textfiletest.Replace(t, other, base("log: {level: info}"), true)
+	wait(t, r.taken, "info")
+	textfiletest.Replace(t, path, base("log: {level: warn}"), false)
+	wait(t, r.taken, "warn")
+}
+
+// Password files are not polled, but every reload reads them, whatever their metadata.
+func TestReloadReadsPasswordFileWithEqualSizeAndModTime(t *testing.T) {
+	path, users := filepath.Join(t.TempDir(), "edge.yaml"), filepath.Join(t.TempDir(), "htpasswd")
+	entry := func(password string) string {
+		sum := sha1.Sum([]byte(password))
+		return "ann:{SHA}" + base64.StdEncoding.EncodeToString(sum[:])
+	}
+	write(t, users, entry("first"))
+	write(t, path, strings.Replace(base(""), "origin: web", "origin: web, access: {users_file: "+users+"}", 1))
+	c, err := Load(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var table *route.Table
+	reloader := NewReloader(path, c, new(takers).check, func(next *Config) (err error) {
+		table, err = route.NewTable(next.Hosts)
+		return err
+	})
+	for password, inPlace := range map[string]bool{"renamed": false, "overwritten": true} {
+		textfiletest.Replace(t, users, entry(password), inPlace)
+		if err := reloader.Reload(); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := table.Match("a.test", "/"); err != nil || !r.Credentials.Passwords.Verify([]byte("ann"), []byte(password)) {
+			t.Errorf("the password %q is refused (%v)", password, err)
+		}
 	}
 }
 

@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/fsnotify/fsnotify"
 
+	"edgecdn/internal/filechange"
 	"edgecdn/internal/inplace"
 )
 
@@ -45,7 +45,7 @@ func watch(ctx context.Context, path, last string, onChange, onGlance func()) er
 	defer timer.Stop()
 	glances := time.NewTicker(glance)
 	defer glances.Stop()
-	seen, _ := os.Stat(path)
+	file := filechange.New(path)
 	var first time.Time // of the events since the last look
 	for {
 		select {
@@ -68,8 +68,7 @@ func watch(ctx context.Context, path, last string, onChange, onGlance func()) er
 			timer.Reset(settle)
 		case <-glances.C:
 			onGlance()
-			if now, err := os.Stat(path); err == nil && !unchanged(seen, now) {
-				seen = now
+			if file.Changed() {
 				timer.Reset(settle)
 			}
 		case <-timer.C:
@@ -85,11 +84,6 @@ func watch(ctx context.Context, path, last string, onChange, onGlance func()) er
 			}
 		}
 	}
-}
-
-// unchanged reports whether a file looks the same as before.
-func unchanged(before, now fs.FileInfo) bool {
-	return before != nil && os.SameFile(before, now) && before.Size() == now.Size() && before.ModTime().Equal(now.ModTime())
 }
 
 // follow watches the directory of path and of the file that it leads to.

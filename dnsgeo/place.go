@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"edgecdn/internal/filechange"
 )
 
 // Place is where a client is, as far as it is known.
@@ -45,14 +47,14 @@ type places struct {
 	continent map[string][]string
 	country   map[string][]string
 	asn       map[uint32][]string
-	files     files
+	files     *filechange.Detector
 	warnings  warnings
 }
 
 // newPlaces reads what the configuration names; before are the places that they replace,
 // or nil.
 func newPlaces(cfg *Places, before *places) (*places, error) {
-	p := &places{cfg: *cfg, builtin: cfg.Builtin == nil || *cfg.Builtin, files: newFiles(append([]string{cfg.Map}, cfg.Databases...)...)}
+	p := &places{cfg: *cfg, builtin: cfg.Builtin == nil || *cfg.Builtin, files: filechange.New(append([]string{cfg.Map}, cfg.Databases...)...)}
 	p.continent, p.country, p.asn = map[string][]string{}, map[string][]string{}, map[uint32][]string{}
 	for code, sites := range cfg.Continents {
 		p.continent[strings.ToUpper(code)] = sites

@@ -8,57 +8,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"time"
-
-	"edgecdn/internal/inplace"
 )
 
 // rereadInterval is how often it is looked whether files changed.
 const rereadInterval = time.Second
-
-// stamp tells whether a file has changed.
-type stamp struct {
-	path string
-	time time.Time
-	size int64
-}
-
-// files are those that something was made of. Only the goroutine that follows them
-// looks at seen and failed.
-type files struct {
-	read   []stamp // as they were when they were read
-	seen   []stamp // at the last look
-	failed []stamp // could not be used
-}
-
-func newFiles(paths ...string) files { return files{read: stamps(paths)} }
-
-func stamps(paths []string) []stamp {
-	var all []stamp
-	for _, path := range paths {
-		s := stamp{path: path}
-		if info, err := os.Stat(path); err == nil {
-			s.time, s.size = info.ModTime(), info.Size()
-		}
-		all = append(all, s)
-	}
-	return all
-}
-
-// due tells whether to read the files again: they have changed, and not since the last
-// look, when whoever writes them may not have been done.
-func (f *files) due() bool {
-	var paths []string
-	for _, s := range f.read {
-		paths = append(paths, s.path)
-	}
-	now := stamps(paths)
-	settled := slices.Equal(now, f.seen)
-	f.seen = now
-	return settled && !slices.Equal(now, f.read) && !slices.Equal(now, f.failed) && inplace.Check(paths...) == nil
-}
 
 // followFiles reads changed files again. It has a goroutine of its own: a large database
 // takes its time, which health must not wait for.
@@ -80,12 +35,11 @@ func (r *Responder) followFiles(ctx context.Context) error {
 // rereadPlaces replaces the places if their files changed and can be read.
 func (r *Responder) rereadPlaces() {
 	old := r.snap.Load().zones.places
-	if !old.files.due() {
+	if !old.files.ChangedAndStable() {
 		return
 	}
 	next, err := newPlaces(&old.cfg, old)
 	if err != nil {
-		old.files.failed = old.files.seen
 		r.stats.RereadFailures.Add(1)
 		r.log.Error("cannot reload location data: the previous data stays active", "err", err)
 		return
@@ -107,12 +61,11 @@ func (r *Responder) rereadPlaces() {
 // rereadZones replaces the zones whose files or keys changed and can be used.
 func (r *Responder) rereadZones() {
 	for apex, old := range r.snap.Load().zones.byApex {
-		if !old.files.due() {
+		if !old.files.ChangedAndStable() {
 			continue
 		}
 		next, err := compileZone(old.cfg, old)
 		if err != nil {
-			old.files.failed = old.files.seen
 			r.stats.RereadFailures.Add(1)
 			r.log.Error("cannot reload a zone's file or keys: the previous zone stays active", "zone", apex, "err", err)
 			continue

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"edgecdn/internal/filechange"
 	"edgecdn/internal/textfile"
 )
 
@@ -41,8 +42,8 @@ type zone struct {
 	number uint32  // tells zones apart where answers are counted
 
 	cfg      *Zone
-	files    files // the zone file and the keys
-	records  int   // in the zone file
+	files    *filechange.Detector // the zone file and the keys
+	records  int                  // in the zone file
 	warnings warnings
 }
 
@@ -145,7 +146,7 @@ func compileZone(cfg *Zone, before *zone) (*zone, error) {
 	if canonical(cfg.Name) != z.apex {
 		z.warnings.add("the zone name is read as %s", z.apex)
 	}
-	z.files = newFiles(cfg.File, cfg.DNSSEC.Keys)
+	z.files = filechange.New(cfg.File, cfg.DNSSEC.Keys)
 	records, err := z.readRecords(cfg)
 	if err != nil {
 		return nil, err

@@ -12,14 +12,13 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"edgecdn/certs"
+	"edgecdn/internal/filechange"
 	"edgecdn/internal/pemfile"
 )
 
@@ -33,7 +32,7 @@ const (
 // pair is a certificate and where it came from.
 type pair struct {
 	files       Certificate
-	stamp       string               // of the files when they were read
+	detector    *filechange.Detector // nil for the development certificate
 	digests     [2][sha256.Size]byte // of the text of Cert and Key
 	certificate *tls.Certificate
 }
@@ -100,7 +99,7 @@ func developmentSet(config Config, log *slog.Logger) (*certificates, error) {
 // loadFiles reads a pair. Parsing and matching a key is expensive, so it keeps the certificate of
 // before if the text of both files is the same.
 func loadFiles(files Certificate, before pair) (pair, error) {
-	p := pair{files: files, stamp: files.stamp()} // before the content: what changes meanwhile is seen later
+	p := pair{files: files, detector: filechange.New(files.Cert, files.Key)}
 	chain, err := pemfile.Read(files.Cert)
 	if err != nil {
 		return pair{}, err
@@ -116,25 +115,6 @@ func loadFiles(files Certificate, before pair) (pair, error) {
 	loaded, err := pemfile.KeyPair(chain, key)
 	p.certificate = &loaded
 	return p, err
-}
-
-// stamp tells versions of the files apart. It follows links, as container
-// platforms replace files by moving those.
-func (c Certificate) stamp() string {
-	var b strings.Builder
-	for _, path := range []string{c.Cert, c.Key} {
-		info, err := os.Stat(path)
-		if err != nil {
-			fmt.Fprint(&b, "missing ")
-			continue
-		}
-		inode := uint64(0)
-		if system, ok := info.Sys().(*syscall.Stat_t); ok {
-			inode = system.Ino
-		}
-		fmt.Fprint(&b, info.Size(), info.ModTime().UnixNano(), inode, " ")
-	}
-	return b.String()
 }
 
 // newCertificates indexes pairs. unknown is as configured in TLS.Unknown.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"edgecdn/internal/textfiletest"
 	"edgecdn/server/wiretest"
 )
 
@@ -87,22 +88,47 @@ func TestLookRestsOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	seen := map[Certificate]string{}
 	name := func() string { return s.live.Load().certificates.pairs[0].certificate.Leaf.Subject.CommonName }
-	s.lookAtCertificates(seen)
+	s.lookAtCertificates()
 	replace(t, files, writeCertificate(t, "second", false, "a.test"))
-	s.lookAtCertificates(seen)
+	s.lookAtCertificates()
 	replace(t, files, writeCertificate(t, "third", false, "a.test"))
-	s.lookAtCertificates(seen)
+	s.lookAtCertificates()
 	if got := name(); got != "old" {
 		t.Errorf("%q was read while files changed", got)
 	}
-	s.lookAtCertificates(seen)
+	s.lookAtCertificates()
 	if got := name(); got != "third" {
 		t.Errorf("%q is in force", got)
 	}
-	if len(seen) != 0 {
-		t.Errorf("%d are remembered", len(seen))
+}
+
+func TestCertificateReloadWithEqualSizeAndModTime(t *testing.T) {
+	files := writeCertificate(t, strings.Repeat("long", 15), false, "a.test") // leaves space for the others
+	config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: []Certificate{files}}}
+	o := setup{config: config}
+	s, err := New(config, o.fill(t), slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, inPlace := range map[string]bool{"renamed": false, "overwritten": true} {
+		next := writeCertificate(t, name, false, "a.test")
+		for from, to := range map[string]string{next.Cert: files.Cert, next.Key: files.Key} {
+			text, err := os.ReadFile(from)
+			if err != nil {
+				t.Fatal(err)
+			}
+			textfiletest.Replace(t, to, string(text), inPlace)
+		}
+		for range 3 {
+			s.lookAtCertificates()
+		}
+		if got := s.live.Load().certificates.pairs[0].certificate.Leaf.Subject.CommonName; got != name {
+			t.Errorf("the active certificate is %q, want %q", got, name)
+		}
+	}
+	if n := s.Stats().TLS.Reloaded.Load(); n != 2 {
+		t.Errorf("%d reloads, want 2", n)
 	}
 }
 

@@ -6,8 +6,6 @@ package server
 import (
 	"context"
 	"time"
-
-	"edgecdn/internal/inplace"
 )
 
 // lookEvery is how often the files of certificates are looked at.
@@ -24,14 +22,13 @@ func (s *Server) keepTLS(ctx context.Context) {
 	defer hour.Stop()
 	defer day.Stop()
 	defer rotate.Stop()
-	seen := make(map[Certificate]string)
 	s.warnOfExpiry()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-look.C:
-			s.lookAtCertificates(seen)
+			s.lookAtCertificates()
 		case <-hour.C:
 			s.renewDevelopment()
 		case <-day.C:
@@ -66,50 +63,31 @@ func (s *Server) renewDevelopment() {
 	s.live.Store(&next)
 }
 
-// lookAtCertificates reads again what changed and has rested since the last look:
-// chain and key are two files, and replaced one after the other. seen is what the
-// last look saw of those that changed; it has at most one entry a certificate.
-// What cannot be read leaves the certificate before in force.
-func (s *Server) lookAtCertificates(seen map[Certificate]string) {
+// lookAtCertificates reloads the pairs whose files have changed. It waits until they are stable,
+// because chain and key are replaced one after the other. If a pair fails to load, the previous
+// certificate stays active.
+func (s *Server) lookAtCertificates() {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	now := s.live.Load()
 	if now.certificates == nil || now.certificates.development {
-		clear(seen)
 		return
 	}
 	pairs := append([]pair(nil), now.certificates.pairs...)
 	changed := false
-	configured := make(map[Certificate]bool, len(pairs))
-	for i := range pairs {
-		files := pairs[i].files
-		configured[files] = true
-		stamp := files.stamp()
-		if stamp == pairs[i].stamp {
-			delete(seen, files)
+	for i, p := range pairs {
+		if !p.detector.ChangedAndStable() {
 			continue
 		}
-		if seen[files] != stamp || inplace.Check(files.Cert, files.Key) != nil {
-			seen[files] = stamp
-			continue
-		}
-		delete(seen, files)
-		loaded, err := loadFiles(files, pairs[i])
+		loaded, err := loadFiles(p.files, p)
 		if err != nil {
 			s.stats.TLS.ReloadsFailed.Add(1)
-			s.log.Error("cannot reload a certificate: the previous certificate stays active", "file", files.Cert, "error", err)
-			pairs[i].stamp = stamp // not again before it changes again
-		} else {
-			s.stats.TLS.Reloaded.Add(1)
-			s.log.Info("certificate reloaded", "file", files.Cert, "names", loaded.certificate.Leaf.DNSNames, "until", loaded.certificate.Leaf.NotAfter)
-			pairs[i] = loaded
+			s.log.Error("cannot reload a certificate: the previous certificate stays active", "file", p.files.Cert, "error", err)
+			continue
 		}
-		changed = true
-	}
-	for files := range seen {
-		if !configured[files] {
-			delete(seen, files)
-		}
+		s.stats.TLS.Reloaded.Add(1)
+		s.log.Info("certificate reloaded", "file", p.files.Cert, "names", loaded.certificate.Leaf.DNSNames, "until", loaded.certificate.Leaf.NotAfter)
+		pairs[i], changed = loaded, true
 	}
 	if changed {
 		s.replacePairs(now, pairs)
