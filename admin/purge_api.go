@@ -258,7 +258,7 @@ func (s *Server) failPurge(w http.ResponseWriter, r *http.Request, p *purgeBody,
 	case errors.Is(err, purge.ErrBusy), errors.Is(err, purge.ErrFull):
 		retryAfter(w, fullRetry)
 		s.refusePurge(w, r, p.what(), http.StatusServiceUnavailable, "too many purges are waiting to be logged or swept: try again in a few seconds", nil)
-	case errors.Is(err, purge.ErrNotDurable), errors.Is(err, purge.ErrUnknown), errors.Is(err, purge.ErrClosed):
+	case errors.Is(err, purge.ErrNotDurable), errors.Is(err, purge.ErrUnconfirmed), errors.Is(err, purge.ErrClosed):
 		s.log.Error("admin: purge failed", "err", err)
 		s.refusePurge(w, r, p.what(), http.StatusServiceUnavailable, "the purge could not be written to the log, so a restart may undo it; see the node's log", nil)
 	default:

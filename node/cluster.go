@@ -80,7 +80,7 @@ func (n *node) report() cluster.Report {
 		Load:     float64(n.server.Stats().Gate.HandlersBusy.Load()),
 		Capacity: float64(n.reloader.Current().Server.Limits.Handlers),
 		Cold:     n.coldStart.cold(objects),
-		Position: n.spread.Position(),
+		Position: n.spread.PositionHash(),
 	}
 	if probes := n.probes.last.Load(); probes != nil {
 		r.Probes = *probes
@@ -155,7 +155,7 @@ func (m mesh) Peers() []purge.Peer {
 	for i, is := range members {
 		all[i] = purge.Peer{
 			Name: is.Name, Self: is.Self, Reachable: is.Stream, Left: is.Status == cluster.Left, Gone: is.Gone,
-			Alive: is.Status == cluster.Alive || is.Status == cluster.Suspect, FirstRelease: is.Release == 0, Compares: is.Release >= 2,
+			Alive: is.Status == cluster.Alive || is.Status == cluster.Suspect, FirstRelease: is.Release == 0, SupportsComparison: is.Release >= 2,
 		}
 	}
 	return all

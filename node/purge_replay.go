@@ -36,7 +36,7 @@ func (n *node) remember(cfg *config.Config) (err error) {
 		n.lostFiles.add("invalidations")
 	}
 	swept := max(log.Swept(), n.invalidations.Swept())
-	if _, err := n.store.Claim(log.Incarnation(), log.Boot(), log.Dropped(), swept); err != nil {
+	if _, err := n.store.Claim(log.Incarnation(), log.Boot(), log.LastSweptBoot(), swept); err != nil {
 		return fmt.Errorf("cannot use the cache store: %w", err)
 	}
 	if err := log.Replay(n.cache.Purges()); err != nil {

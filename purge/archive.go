@@ -25,12 +25,12 @@ const (
 	// nodes that order the logs differently.
 	missedLogsMax = 64
 
-	archiveSlot = 40 << 10 // room for logsMax marks
+	archiveSlotBytes = 40 << 10 // room for logsMax marks
 )
 
 // archiveOldest leaves at most activeLogsMax logs active, including this node's own.
 func (m *machine) archiveOldest() {
-	others := sortedLogs(m.logs, func(log Incarnation, t *logState) bool { return !t.archived && log != m.own })
+	others := sortedLogs(m.logs, func(log Incarnation, t *logState) bool { return !t.archived && log != m.ownLog })
 	if len(others) < activeLogsMax {
 		return
 	}
@@ -38,8 +38,8 @@ func (m *machine) archiveOldest() {
 	for _, log := range others[activeLogsMax-1:] {
 		m.logs[log].archived = true
 		for _, p := range m.peers { // receipts now give the time of the log's last purge
-			if at := p.at[log]; at != nil && len(at.steps) > 1 {
-				at.steps = []moment{at.steps[len(at.steps)-1]}
+			if at := p.logs[log]; at != nil && len(at.milestones) > 1 {
+				at.milestones = []milestone{at.milestones[len(at.milestones)-1]}
 			}
 		}
 	}
@@ -57,18 +57,18 @@ func (m *machine) activePosition() []byte {
 // splitMarks divides the known logs between the head slot and its archive. Log.mu is held.
 func (l *Log) splitMarks() (active, archive []mark) {
 	var missed, recent, archived []mark
-	for log, r := range l.reached {
-		switch m := (mark{log, r.number, l.goals[log], l.moved[log]}); {
+	for log, r := range l.positions {
+		switch m := (mark{log, r.number, l.goals[log], l.lastPurge[log]}); {
 		case m.goal > m.number:
 			missed = append(missed, m)
-		case len(l.reached) >= activeLogsMax && l.isArchived(log):
+		case len(l.positions) >= activeLogsMax && l.isArchived(log):
 			archived = append(archived, m)
 		default:
 			recent = append(recent, m)
 		}
 	}
 	for _, marks := range [][]mark{missed, recent, archived} {
-		slices.SortFunc(marks, func(a, b mark) int { return cmp.Or(cmp.Compare(b.moved, a.moved), compareLogs(a.log, b.log)) })
+		slices.SortFunc(marks, func(a, b mark) int { return cmp.Or(cmp.Compare(b.lastPurge, a.lastPurge), compareLogs(a.log, b.log)) })
 	}
 	all, n := slices.Concat(missed, recent, archived), min(len(missed)+len(recent), activeLogsMax)
 	return all[:n], all[n:min(len(all), logsMax)]
@@ -77,13 +77,13 @@ func (l *Log) splitMarks() (active, archive []mark) {
 // isArchived reports whether a log was archived and has not advanced since.
 func (l *Log) isArchived(log Incarnation) bool {
 	number, ok := l.archived[log]
-	return ok && l.reached[log].number <= number
+	return ok && l.positions[log].number <= number
 }
 
 // Each head slot has an archive further on in the file, where earlier releases do not look:
 // incarnation 16, writes u64, the marks as in the slot, CRC32C u32.
 func (h *head) archiveOffset() int64 {
-	return headSlots*headSlot + int64(h.writes%headSlots)*archiveSlot
+	return headSlots*headSlotBytes + int64(h.writes%headSlots)*archiveSlotBytes
 }
 
 func (h *head) archivePrefix() []byte {
@@ -109,7 +109,7 @@ func (h *headFile) writeArchive(next *head) error {
 
 // readArchive reads the archive of the current slot, if it has an intact one.
 func (h *headFile) readArchive() {
-	b, prefix := make([]byte, archiveSlot), h.head.archivePrefix()
+	b, prefix := make([]byte, archiveSlotBytes), h.head.archivePrefix()
 	n, _ := h.file.ReadAt(b, h.head.archiveOffset()) // the checksum decides
 	if slices.Equal(b[:len(prefix)], prefix) {
 		h.head.archive, _ = decodeMarks(b[:n], len(prefix), logsMax)

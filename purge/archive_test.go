@@ -8,7 +8,7 @@ import (
 )
 
 // replace gives a node an empty disk several times. Each time it takes a purge, but never of /0.
-func (s *sim) replace(node, times int) {
+func (s *sim) replaceNode(node, times int) {
 	for range times {
 		s.wipe(node)
 		s.purgeURL(s.nodes[node], 1+s.rng.IntN(simURLs-1))
@@ -17,10 +17,10 @@ func (s *sim) replace(node, times int) {
 }
 
 // store caches /0 on a node, and returns a check of whether the node would serve that copy.
-func (s *sim) store(node int) (served func() bool) {
+func (s *sim) cachePage(node int) (served func() bool) {
 	n := s.nodes[node]
-	o := simObject{order: n.cache.order, began: s.world}
-	n.keep(o)
+	o := simObject{order: n.cache.order, fetchedAt: s.contentClock}
+	n.store(o)
 	return func() bool { return slices.Contains(n.disk.objects, o) && n.cache.live(o) && o.order >= n.cache.fence }
 }
 
@@ -30,40 +30,40 @@ func (s *sim) wantHealthy() {
 	for _, n := range s.nodes {
 		for _, other := range s.nodes {
 			if other != n {
-				s.want(n.name+" may fetch from "+other.name, other.machine.reached(n.name, n.machine.barrier(0)))
-				s.want(n.name+" sees no lag at "+other.name, len(n.machine.peers[other.name].behind) == 0)
+				s.check(n.name+" may fetch from "+other.name, other.machine.reachedBarrier(n.name, n.machine.barrier(0)))
+				s.check(n.name+" sees no lag at "+other.name, len(n.machine.peers[other.name].lags) == 0)
 			}
 		}
 	}
 }
 
-func TestReplacingNodesGoesOn(t *testing.T) {
+func TestRepeatedNodeReplacement(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long simulation")
 	}
-	s := calm(t, 3)
+	s := newFaultFreeSim(t, 3)
 	s.limitLogs(150)
 	s.purgeURL(s.nodes[1], 1) // a lasting node's log gets archived too
 	s.run(s.now + time.Second)
-	kept1, kept2 := s.store(1), s.store(2)
+	kept1, kept2 := s.cachePage(1), s.cachePage(2)
 	for round := range 5 {
-		s.replace(0, 50)
+		s.replaceNode(0, 50)
 		s.run(s.now + 3*time.Second)
-		kept0, n := s.store(0), s.nodes[2]
+		kept0, n := s.cachePage(0), s.nodes[2]
 		if round%2 == 0 { // so that only the head knows the old logs
 			n.cache.sweep()
 			n.log.followSweep()
 		}
-		s.stop(2)
-		s.begin(2)
+		s.crashNodes(2)
+		s.startNodes(2)
 		s.wantHealthy()
-		s.want("the new node keeps its cache", kept0())
-		s.want("the lasting nodes keep their caches", kept1() && kept2())
-		s.want("the logs are limited", len(n.machine.logs) <= 150)
+		s.check("the new node keeps its cache", kept0())
+		s.check("the lasting nodes keep their caches", kept1() && kept2())
+		s.check("the logs are limited", len(n.machine.logs) <= 150)
 	}
-	p := s.purged(1)
+	p := s.mustPurge(1)
 	s.run(s.now + time.Second)
-	s.want("a purge converges", s.state(1, 0, p) == Applied && s.state(1, 2, p) == Applied)
+	s.check("a purge converges", s.state(1, 0, p) == Applied && s.state(1, 2, p) == Applied)
 }
 
 func TestAbsentNodeMissesNoArchivedPurge(t *testing.T) {
@@ -71,53 +71,53 @@ func TestAbsentNodeMissesNoArchivedPurge(t *testing.T) {
 		t.Skip("a long simulation")
 	}
 	for i := range 4 {
-		s, down, limit := calm(t, 3), i%2 == 0, missedLogsMax
-		if s.nodes[2].earlier = i < 2; !s.nodes[2].earlier {
+		s, down, limit := newFaultFreeSim(t, 3), i%2 == 0, missedLogsMax
+		if s.nodes[2].oldRelease = i < 2; !s.nodes[2].oldRelease {
 			s.limitLogs(200)
-			limit = s.cfg.missedLogs()
+			limit = s.cfg.missedLogsLimit()
 		}
 		for _, replaced := range []int{activeLogsMax + 10, 20, activeLogsMax} {
-			served := s.store(2)
+			served := s.cachePage(2)
 			if down {
-				s.stop(2)
+				s.crashNodes(2)
 			} else {
-				s.cut(2)
+				s.partition(2)
 			}
 			s.purgeURL(s.nodes[0], 0)
 			s.run(s.now + time.Second)
-			kept := s.store(1)
-			s.replace(0, replaced)
+			kept := s.cachePage(1)
+			s.replaceNode(0, replaced)
 			if down {
-				s.begin(2)
+				s.startNodes(2)
 			} else {
-				s.cut()
+				s.partition()
 			}
 			adopted := s.nodes[2].log.stats.Adopted.Load()
 			s.wantHealthy()
-			s.want("the purged page is gone", !served())
-			s.want(fmt.Sprint("only a long absence costs the cache ", i, s.nodes[2].emptied), (s.nodes[2].log.stats.Adopted.Load() > adopted) == (replaced > limit))
-			s.want("the lasting node keeps its cache", kept())
+			s.check("the purged page is gone", !served())
+			s.check(fmt.Sprint("only a long absence costs the cache ", i, s.nodes[2].fullPurges), (s.nodes[2].log.stats.Adopted.Load() > adopted) == (replaced > limit))
+			s.check("the lasting node keeps its cache", kept())
 		}
 	}
 }
 
 func TestNodesWithoutPurgesLeaveNoLog(t *testing.T) {
-	s := calm(t, 2)
+	s := newFaultFreeSim(t, 2)
 	s.wipe(0)
-	s.want("only its own log is known", len(s.nodes[1].machine.logs) == 1)
+	s.check("only its own log is known", len(s.nodes[1].machine.logs) == 1)
 }
 
 func TestDamagedArchiveKeepsTheLog(t *testing.T) {
-	s := calm(t, 2)
-	s.replace(0, activeLogsMax+5)
-	served, h := s.store(1), s.nodes[1].log.head
-	s.want("there is an archive", len(h.head.archive) > 0)
+	s := newFaultFreeSim(t, 2)
+	s.replaceNode(0, activeLogsMax+5)
+	served, h := s.cachePage(1), s.nodes[1].log.head
+	s.check("there is an archive", len(h.head.archive) > 0)
 	h.file.WriteAt([]byte("damage"), h.head.archiveOffset()+30)
 	h.file.Sync()
-	s.stop(1)
-	s.begin(1)
+	s.crashNodes(1)
+	s.startNodes(1)
 	s.wantHealthy()
-	s.want("the cache is kept", served())
+	s.check("the cache is kept", served())
 }
 
 func (s *sim) limitLogs(limit int) {

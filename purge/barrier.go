@@ -16,10 +16,10 @@ import (
 // Barrier returns what another node must have applied before it answers a fetch that has
 // begun here. false: that cannot be said now, so the fetch must go to the origin.
 func (s *Spread) Barrier() ([]byte, bool) {
-	own, ok := s.log.ownHighest()
+	own, ok := s.log.highestOwnNumber()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.machine.barrier(own), ok && s.machine.mayAsk()
+	return s.machine.barrier(own), ok && s.machine.mayFetchFromPeers()
 }
 
 // Await reports whether this node has reached the Barrier of another. If not yet, it calls
@@ -28,7 +28,7 @@ func (s *Spread) Barrier() ([]byte, bool) {
 func (s *Spread) Await(ctx context.Context, from string, barrier []byte, waiting func()) bool {
 	for first := true; ; first = false {
 		s.mu.Lock()
-		reached, changed := s.machine.reached(from, barrier), s.changed
+		reached, changed := s.machine.reachedBarrier(from, barrier), s.changed
 		possible := s.machine.peers[from] != nil && s.machine.mayShare()
 		s.mu.Unlock()
 		if reached || !possible {
@@ -48,10 +48,10 @@ func (s *Spread) Await(ctx context.Context, from string, barrier []byte, waiting
 // ownHighest returns the number that the newest purge made here has, or will get: a purge is
 // applied before it is written and numbered. false: the last write failed, so purges are in
 // force that will never have a number.
-func (l *Log) ownHighest() (uint64, bool) {
+func (l *Log) highestOwnNumber() (uint64, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.own + l.unnumbered, !l.failing.Load()
+	return l.lastOwnNumber + l.unnumbered, !l.failing.Load()
 }
 
 // mayShare is false while the logs do not describe what this node's cache may hold.
@@ -59,28 +59,28 @@ func (m *machine) mayShare() bool { return !m.fenced && !m.adopting }
 
 // mayAsk also wants the positions of all reachable peers, once: a node that has lost its log
 // learns from them which purges it had applied before.
-func (m *machine) mayAsk() bool {
-	m.informed = m.informed || m.compared()
-	return m.informed && m.mayShare()
+func (m *machine) mayFetchFromPeers() bool {
+	m.comparedWithAllOnce = m.comparedWithAllOnce || m.comparedWithAll()
+	return m.comparedWithAllOnce && m.mayShare()
 }
 
 // mayAnswer also wants the asking peer's position: only that comparison shows a node that it
 // has been away for too long.
-func (m *machine) mayAnswer(from string) bool {
+func (m *machine) mayServePeer(from string) bool {
 	p := m.peers[from]
 	return p != nil && p.compared && m.mayShare()
 }
 
 // settle takes the logs that every peer has confirmed out of barriers. A peer that loses one
 // does so by restarting, and then answers nothing until it has compared with this node.
-func (m *machine) settle() {
+func (m *machine) pruneSettled() {
 	maps.DeleteFunc(m.unsettled, func(log Incarnation, t *logState) bool {
-		if log == m.own || t.highest > t.number || t.told != t.number || len(t.ahead) > 0 {
+		if log == m.ownLog || t.highest > t.number || t.reported != t.number || len(t.ahead) > 0 {
 			return false
 		}
 		for _, p := range m.peers {
-			at, mayServe := p.at[log], p.Reachable || !p.Left
-			if at != nil && at.safe > t.number || mayServe && (at == nil || at.has < t.number) {
+			at, mayServe := p.logs[log], p.Reachable || !p.Left
+			if at != nil && at.safe > t.number || mayServe && (at == nil || at.reported < t.number) {
 				return false
 			}
 		}
@@ -94,17 +94,17 @@ func (m *machine) settle() {
 func (m *machine) barrier(own uint64) []byte {
 	var b []byte
 	for log, t := range m.unsettled {
-		if t.archived && t.highest <= t.number && m.wall-t.moved > m.cfg.mentionedWithin.Milliseconds() {
+		if t.archived && t.highest <= t.number && m.wallMillis-t.advancedAt > m.cfg.gracePeriod.Milliseconds() {
 			continue
 		}
 		number := t.highest // covers entries that are applied but not yet durable
 		for ahead := range t.ahead {
 			number = max(number, ahead)
 		}
-		if log == m.own {
+		if log == m.ownLog {
 			number = max(number, own)
 		}
-		if number > 0 && !m.isOld(log, t, m.cfg.quietAfter) {
+		if number > 0 && !m.isOld(log, t, m.cfg.unlistAfter) {
 			b = binary.AppendUvarint(append(b, log[:]...), number)
 		}
 	}
@@ -112,12 +112,12 @@ func (m *machine) barrier(own uint64) []byte {
 }
 
 // reached reports whether this node may answer a peer's request that carries the barrier.
-func (m *machine) reached(from string, barrier []byte) bool {
-	if !m.mayAnswer(from) {
+func (m *machine) reachedBarrier(from string, barrier []byte) bool {
+	if !m.mayServePeer(from) {
 		return false
 	}
 	for log, t := range m.unsettled { // what the peer once said still holds if it has lost its log since
-		if at := m.peers[from].at[log]; at != nil && at.safe > max(at.has, t.number) {
+		if at := m.peers[from].logs[log]; at != nil && at.safe > max(at.reported, t.number) {
 			return false
 		}
 	}

@@ -10,9 +10,9 @@ import (
 
 func TestBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, disk := &hub{nodes: map[string]*hubNode{}}, newMemFS(1)
-		asker, owner := startSpread(t, h, "asker", disk), startSpread(t, h, "owner", newMemFS(2))
-		defer asker.stop()
+		h, disk := &fakeCluster{nodes: map[string]*fakeMesh{}}, newMemFS(1)
+		requester, owner := startSpread(t, h, "asker", disk), startSpread(t, h, "owner", newMemFS(2))
+		defer requester.stop()
 		defer owner.stop()
 		time.Sleep(2 * time.Second)
 		await := func(from string, barrier []byte, waiting func()) bool {
@@ -28,7 +28,7 @@ func TestBarrier(t *testing.T) {
 			owner.spread.mu.Lock()
 			owner.spread.machine.peers["asker"].compared = compared
 			owner.spread.mu.Unlock()
-			owner.spread.tellChange()
+			owner.spread.notifyChanged()
 		}
 		setCompared(false)
 		waited := false
@@ -37,11 +37,11 @@ func TestBarrier(t *testing.T) {
 		}
 
 		written := make(chan struct{})
-		go asker.do(t.Context(), func() error { <-written; return nil }) // holds up the log
+		go requester.runJob(t.Context(), func() error { <-written; return nil }) // holds up the log
 		synctest.Wait()
-		go asker.purgeURL(urlOf(1))
+		go requester.purgeURL(urlOf(1))
 		synctest.Wait()
-		barrier, ok := asker.spread.Barrier()
+		barrier, ok := requester.spread.Barrier()
 		if !ok || await("asker", barrier, func() {}) {
 			t.Error("the owner answers without a purge that the asker has applied but not written")
 		}
@@ -50,9 +50,9 @@ func TestBarrier(t *testing.T) {
 		}
 
 		for _, fault := range []error{syscall.EIO, nil} {
-			asker.do(t.Context(), func() error { disk.fault = func(string, string) error { return fault }; return nil })
-			asker.purgeURL(urlOf(2))
-			if barrier, ok = asker.spread.Barrier(); ok != (fault == nil) || !await("asker", barrier, func() {}) {
+			requester.runJob(t.Context(), func() error { disk.fault = func(string, string) error { return fault }; return nil })
+			requester.purgeURL(urlOf(2))
+			if barrier, ok = requester.spread.Barrier(); ok != (fault == nil) || !await("asker", barrier, func() {}) {
 				t.Errorf("after a write that ended with %v: barrier %x, %v", fault, barrier, ok)
 			}
 		}

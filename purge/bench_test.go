@@ -11,7 +11,7 @@ import (
 )
 
 // startReal runs a log in a directory.
-func startReal(tb testing.TB, dir string, fsys filesystem) (*Log, *fakeCache) {
+func startOnDisk(tb testing.TB, dir string, fsys filesystem) (*Log, *fakeCache) {
 	tb.Helper()
 	tune := defaultTuning
 	tune.fs = fsys
@@ -19,7 +19,7 @@ func startReal(tb testing.TB, dir string, fsys filesystem) (*Log, *fakeCache) {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	disk := &objects{}
+	disk := &fakeStore{}
 	disk.claim(l.Incarnation(), l.Boot())
 	c := newFakeCache(l.Boot(), disk)
 	if err := l.Replay(c); err != nil {
@@ -42,7 +42,7 @@ func startReal(tb testing.TB, dir string, fsys filesystem) (*Log, *fakeCache) {
 func BenchmarkPurge(b *testing.B) {
 	for _, at := range []int{1, 256} {
 		b.Run(map[int]string{1: "one at a time", 256: "256 at once"}[at], func(b *testing.B) {
-			l, _ := startReal(b, b.TempDir(), osFS{})
+			l, _ := startOnDisk(b, b.TempDir(), osFS{})
 			b.ReportAllocs()
 			b.SetParallelism(at)
 			var next atomic.Int64
@@ -70,11 +70,11 @@ func BenchmarkOpen(b *testing.B) {
 	}
 	const entries, perBatch = 100_000, 1000
 	for i := 0; i < entries; i += perBatch {
-		var batch []*pending
+		var batch []*pendingPurge
 		for k := range perBatch {
-			p := &pending{entry: Entry{ID: l.identify(time.Now()), Order: 1<<40 + uint64(i+k), Time: time.Now(), Actor: "bench"}}
+			p := &pendingPurge{entry: Entry{ID: l.nextID(time.Now()), Order: 1<<40 + uint64(i+k), Time: time.Now(), Actor: "bench"}}
 			p.entry.Purges = append(p.entry.Purges, purgeOf(urlOf(i+k)))
-			p.code = appendEntry(nil, &p.entry)
+			p.raw = appendEntry(nil, &p.entry)
 			batch = append(batch, p)
 		}
 		if err := l.write(batch); err != nil {
@@ -87,7 +87,7 @@ func BenchmarkOpen(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := l.Replay(newFakeCache(9, &objects{})); err != nil {
+		if err := l.Replay(newFakeCache(9, &fakeStore{})); err != nil {
 			b.Fatal(err)
 		}
 		if l.Stats().Replayed.Load() != entries {
@@ -119,11 +119,11 @@ func slow(f file, err error) (file, error) {
 }
 
 // A thousand purges a second share their syncs.
-func TestStorm(t *testing.T) {
+func TestPurgeBurstSharesSyncs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("purges for three seconds")
 	}
-	l, c := startReal(t, t.TempDir(), slowFS{})
+	l, c := startOnDisk(t, t.TempDir(), slowFS{})
 	const perSecond, seconds, at = 1000, 3, 20
 	began := time.Now()
 	tick := time.NewTicker(time.Second * at / perSecond)

@@ -22,35 +22,35 @@ import (
 )
 
 // begin raises the fence of a start, when peers are seen for the first time.
-func (m *machine) begin() {
-	if !m.began {
-		m.began = true
+func (m *machine) fenceIfStartingOrGone() {
+	if !m.started {
+		m.started = true
 		for _, t := range m.logs {
 			// The time is unknown, or it is that of an entry from a node whose clock was ahead.
-			if t.moved == 0 || t.moved > max(m.wall, m.contact) {
-				t.moved, t.lastPurge = m.wall, m.wall
+			if t.advancedAt == 0 || t.advancedAt > max(m.wallMillis, m.lastContact) {
+				t.advancedAt, t.lastPurge = m.wallMillis, m.wallMillis
 			}
 		}
 		m.setHorizon()
-		if !m.fresh && (!m.alone || !m.deserted()) || m.wasAway() {
-			m.starting = true
+		if !m.fresh && (!m.standalone || !m.hasNoOtherMembers()) || m.isolatedTooLong() {
+			m.startupFence = true
 			m.fence("this node has not synced with its peers since it started")
 		}
 	}
-	if m.goneSelf && !m.fenced {
+	if m.declaredGone && !m.fenced {
 		m.fence("an operator has declared this node gone")
 	}
 }
 
 // fence uses nothing more of what is stored.
-func (m *machine) fence(why string) {
+func (m *machine) fence(reason string) {
 	if m.fenced {
 		return
 	}
-	m.fenced, m.why, m.since, m.lastFull = true, why, m.now, time.Time{}
+	m.fenced, m.fenceReason, m.fencedAt, m.lastFull = true, reason, m.now, time.Time{}
 	m.stats.Fences.Add(1)
 	m.stats.Fenced.Store(1)
-	m.do(action{kind: doFence, reason: why})
+	m.emit(action{kind: doFence, reason: reason})
 	m.setGoals()
 }
 
@@ -59,65 +59,65 @@ func (m *machine) fence(why string) {
 // raised again.
 func (m *machine) setGoals() {
 	raised := false
-	keep := headUpdate{goals: map[Incarnation]uint64{}, archived: map[Incarnation]uint64{}, moved: map[Incarnation]uint32{}, contact: m.contact}
+	update := headUpdate{goals: map[Incarnation]uint64{}, archived: map[Incarnation]uint64{}, lastPurge: map[Incarnation]uint32{}, lastContact: m.lastContact}
 	for log, t := range m.logs {
-		keep.moved[log] = uint32(t.lastPurge / 60_000)
+		update.lastPurge[log] = uint32(t.lastPurge / 60_000)
 		if t.archived {
-			keep.archived[log] = t.highest
+			update.archived[log] = t.highest
 		}
 		if m.fenced && t.highest > t.goal && t.highest > t.number {
 			t.goal, raised = t.highest, true
 		}
-		if t.goal > t.promised && t.goal > t.number {
-			keep.goals[log] = t.goal
+		if t.goal > t.durableGoal && t.goal > t.number {
+			update.goals[log] = t.goal
 		}
 	}
-	if raised && !m.since.Equal(m.now) {
-		m.do(action{kind: doFence, reason: m.why})
+	if raised && !m.fencedAt.Equal(m.now) {
+		m.emit(action{kind: doFence, reason: m.fenceReason})
 	}
-	if len(keep.goals) > 0 || m.marksChanged || m.contact-m.keptContact > time.Hour.Milliseconds() || m.now.Sub(m.keptAt) > time.Hour && len(m.peers) > 0 {
-		m.keptAt, m.keptContact, m.marksChanged = m.now, m.contact, false
-		m.do(action{kind: doKeep, keep: keep})
+	if len(update.goals) > 0 || m.marksChanged || m.lastContact-m.savedContact > time.Hour.Milliseconds() || m.now.Sub(m.headWrittenAt) > time.Hour && len(m.peers) > 0 {
+		m.headWrittenAt, m.savedContact, m.marksChanged = m.now, m.lastContact, false
+		m.emit(action{kind: doWriteHead, update: update})
 	}
 }
 
 // compare takes the first comparison with a peer since it became reachable.
-func (m *machine) compare(p *peer, behind bool) {
-	if m.wasAway() {
-		m.startOver("this node was isolated for longer than peers keep purges")
+func (m *machine) onFirstComparison(p *peer, behind bool) {
+	if m.isolatedTooLong() {
+		m.requireFullPurge("this node was isolated for longer than peers keep purges")
 	}
 	if behind {
 		m.fence(fmt.Sprintf("%s has purges that this node missed", p.Name))
 	}
-	if behind || m.away != "" {
+	if behind || m.fullPurgeReason != "" {
 		m.setGoals() // also of a fence that is up already
 	}
 	if behind && m.fresh {
-		m.adopt("this node is new", func(log Incarnation, t *logState) bool {
-			at := p.at[log]
-			return at != nil && at.has > t.number
+		m.purgeAndAdopt("this node is new", func(log Incarnation, t *logState) bool {
+			at := p.logs[log]
+			return at != nil && at.reported > t.number
 		})
 	}
-	m.fresh, m.met = false, true
-	m.keepContact()
+	m.fresh, m.comparedWithAny = false, true
+	m.updateContact()
 }
 
 // startOver fences the node until it has purged its whole cache: it may have missed purges
 // that no peer reports any more.
-func (m *machine) startOver(why string) {
-	m.away = why
-	m.fence(why)
+func (m *machine) requireFullPurge(reason string) {
+	m.fullPurgeReason = reason
+	m.fence(reason)
 }
 
 // wasAway tells whether others may have forgotten logs since it last heard of them.
-func (m *machine) wasAway() bool {
-	return m.contact != 0 && m.wall-m.contact > m.cfg.awayMax.Milliseconds()
+func (m *machine) isolatedTooLong() bool {
+	return m.lastContact != 0 && m.wallMillis-m.lastContact > m.cfg.isolationMax.Milliseconds()
 }
 
 // deserted tells whether there is no other node that must forget what is purged.
-func (m *machine) deserted() bool {
+func (m *machine) hasNoOtherMembers() bool {
 	for _, p := range m.peers {
-		if p.concerns() {
+		if p.isMember() {
 			return false
 		}
 	}
@@ -127,28 +127,28 @@ func (m *machine) deserted() bool {
 // keepContact notes that it is not alone, or that there is nobody who could be
 // making purges without it. What one has missed who was away is not to be had from
 // those who have forgotten it, so that all is forgotten here, however little they say.
-func (m *machine) keepContact() {
-	if m.contact != 0 && m.ticked != 0 && m.wall-m.ticked > m.cfg.awayMax.Milliseconds() {
-		m.startOver("this node's clock jumped past the retention period of purges")
+func (m *machine) updateContact() {
+	if m.lastContact != 0 && m.lastTick != 0 && m.wallMillis-m.lastTick > m.cfg.isolationMax.Milliseconds() {
+		m.requireFullPurge("this node's clock jumped past the retention period of purges")
 	}
-	m.ticked = m.wall
-	if m.away != "" {
-		m.adopt(m.away, func(Incarnation, *logState) bool { return true })
+	m.lastTick = m.wallMillis
+	if m.fullPurgeReason != "" {
+		m.purgeAndAdopt(m.fullPurgeReason, func(Incarnation, *logState) bool { return true })
 		return
 	}
-	with := m.met && m.deserted()
+	inContact := m.comparedWithAny && m.hasNoOtherMembers()
 	for _, p := range m.peers {
-		with = with || p.Reachable && p.compared
+		inContact = inContact || p.Reachable && p.compared
 	}
-	if with {
-		m.contact = m.wall
+	if inContact {
+		m.lastContact = m.wallMillis
 	}
 }
 
 // look asks for what is missing, and raises the fence where it is for too long.
 func (m *machine) requestMissing() {
-	if m.part.of.Number != 0 && m.now.Sub(m.part.at) > m.cfg.retryAfter {
-		m.part = assembly{}
+	if m.partial.id.Number != 0 && m.now.Sub(m.partial.updatedAt) > m.cfg.retryAfter {
+		m.partial = partialEntry{}
 	}
 	for _, log := range sortedLogs(m.unsettled, func(_ Incarnation, t *logState) bool { return t.highest > t.number }) {
 		t := m.logs[log]
@@ -158,22 +158,22 @@ func (m *machine) requestMissing() {
 			m.setGoals()
 		}
 		if m.fenced || late >= m.cfg.requestAfter {
-			m.request(log, t)
+			m.requestNext(log, t)
 		}
 	}
 }
 
 // pull asks a peer for what comes next in a log, or finds that it cannot be had.
-func (m *machine) request(log Incarnation, t *logState) {
+func (m *machine) requestNext(log Incarnation, t *logState) {
 	_, coming := t.inFlight[t.number+1]
-	if coming || m.adopting || !t.asked.IsZero() && m.now.Sub(t.asked) < m.cfg.retryAfter {
+	if coming || m.adopting || !t.requestedAt.IsZero() && m.now.Sub(t.requestedAt) < m.cfg.retryAfter {
 		return
 	}
 	var from *peer
 	ahead := false
 	for _, p := range m.sortedPeers() {
-		at := p.at[log]
-		if !p.Reachable || !p.compared || at == nil || at.has <= t.number {
+		at := p.logs[log]
+		if !p.Reachable || !p.compared || at == nil || at.reported <= t.number {
 			continue
 		}
 		ahead = true
@@ -181,8 +181,8 @@ func (m *machine) request(log Incarnation, t *logState) {
 			continue
 		}
 		// The log's own node first; after one that did not answer the next.
-		if from == nil || p.own == log || from.Name == t.askedOf {
-			if from == nil || p.Name != t.askedOf {
+		if from == nil || p.ownLog == log || from.Name == t.requestedFrom {
+			if from == nil || p.Name != t.requestedFrom {
 				from = p
 			}
 		}
@@ -190,29 +190,29 @@ func (m *machine) request(log Incarnation, t *logState) {
 	switch {
 	case from != nil:
 		m.stats.Asked.Add(1)
-		t.asked, t.askedOf, t.lostAt, t.aloneAt = m.now, from.Name, time.Time{}, time.Time{}
+		t.requestedAt, t.requestedFrom, t.trimmedSince, t.noSourceSince = m.now, from.Name, time.Time{}, time.Time{}
 		offset := uint64(0)
-		if m.part.of == (EntryID{log, t.number + 1}) {
-			offset = uint64(len(m.part.got))
+		if m.partial.id == (EntryID{log, t.number + 1}) {
+			offset = uint64(len(m.partial.data))
 		}
 		m.send(from.Name, encodeRequest(EntryID{log, t.number}, offset))
 	case m.awaitsPeers(): // one of them may have it
 	case ahead:
-		t.aloneAt = time.Time{}
-		m.giveUp(log, t, &t.lostAt, m.cfg.unavailableAfter, "peers have already dropped the missed purges from their logs")
+		t.noSourceSince = time.Time{}
+		m.giveUpAfter(log, t, &t.trimmedSince, m.cfg.trimmedTimeout, "peers have already dropped the missed purges from their logs")
 	default:
-		t.lostAt = time.Time{}
-		m.giveUp(log, t, &t.aloneAt, m.cfg.aloneAfter, "no reachable peer has the missed purges")
+		t.trimmedSince = time.Time{}
+		m.giveUpAfter(log, t, &t.noSourceSince, m.cfg.noSourceTimeout, "no reachable peer has the missed purges")
 	}
 }
 
 // awaitsPeers reports whether the fence has just been raised, and peers may still connect.
 func (m *machine) awaitsPeers() bool {
-	if !m.fenced || m.now.Sub(m.since) >= m.cfg.connectWait {
+	if !m.fenced || m.now.Sub(m.fencedAt) >= m.cfg.connectWait {
 		return false
 	}
 	for _, p := range m.peers {
-		if p.concerns() && !p.compared {
+		if p.isMember() && !p.compared {
 			return true
 		}
 	}
@@ -220,7 +220,7 @@ func (m *machine) awaitsPeers() bool {
 }
 
 // giveUp forgets all instead of what cannot be had, when that has been so for long.
-func (m *machine) giveUp(_ Incarnation, t *logState, since *time.Time, after time.Duration, why string) {
+func (m *machine) giveUpAfter(_ Incarnation, t *logState, since *time.Time, after time.Duration, reason string) {
 	if since.IsZero() {
 		*since = m.now
 	}
@@ -233,68 +233,68 @@ func (m *machine) giveUp(_ Incarnation, t *logState, since *time.Time, after tim
 		}
 		return
 	}
-	m.adopt(why, func(log Incarnation, other *logState) bool {
-		return other == t || !other.lostAt.IsZero() && m.now.Sub(other.lostAt) >= m.cfg.unavailableAfter
+	m.purgeAndAdopt(reason, func(log Incarnation, other *logState) bool {
+		return other == t || !other.trimmedSince.IsZero() && m.now.Sub(other.trimmedSince) >= m.cfg.trimmedTimeout
 	})
 }
 
 // adopt forgets all that is stored here, and takes what was heard of some logs for
 // known.
-func (m *machine) adopt(why string, which func(Incarnation, *logState) bool) {
+func (m *machine) purgeAndAdopt(reason string, match func(Incarnation, *logState) bool) {
 	if m.adopting {
 		return
 	}
-	keep := headUpdate{known: map[Incarnation]uint64{}, moved: map[Incarnation]uint32{}, contact: m.contact}
+	update := headUpdate{skipTo: map[Incarnation]uint64{}, lastPurge: map[Incarnation]uint32{}, lastContact: m.lastContact}
 	for log, t := range m.logs {
-		if t.number < t.highest && which(log, t) {
-			keep.known[log], keep.moved[log] = t.highest, uint32(t.lastPurge/60_000)
+		if t.number < t.highest && match(log, t) {
+			update.skipTo[log], update.lastPurge[log] = t.highest, uint32(t.lastPurge/60_000)
 		}
 	}
-	if len(keep.known) == 0 && m.away == "" {
+	if len(update.skipTo) == 0 && m.fullPurgeReason == "" {
 		return
 	}
 	m.adopting = true
-	m.do(action{kind: doAdopt, keep: keep, reason: why})
+	m.emit(action{kind: doAdopt, update: update, reason: reason})
 }
 
-func (m *machine) adopted(keep *headUpdate, ok bool) {
+func (m *machine) onAdopted(update *headUpdate, ok bool) {
 	m.adopting = false
 	if !ok {
 		return
 	}
 	m.stats.Adopted.Add(1)
-	m.away = ""
-	for log, number := range keep.known {
+	m.fullPurgeReason = ""
+	for log, number := range update.skipTo {
 		if t := m.logs[log]; t != nil && t.number < number {
-			moved := t.moved
-			t.raise(number)
-			m.progress(t)
-			t.moved = moved
+			advancedAt := t.advancedAt
+			t.advanceTo(number)
+			m.onProgress(t)
+			t.advancedAt = advancedAt
 		}
 	}
 }
 
 // compared tells whether the peers that there are have been compared with: one at
 // least, or none where there is none to wait for.
-func (m *machine) compared() bool {
+func (m *machine) comparedWithAll() bool {
 	n, others := 0, 0
 	for _, p := range m.peers {
 		switch {
-		case !p.concerns():
+		case !p.isMember():
 			continue
-		case p.Reachable && !p.compared, !p.Reachable && p.Alive && m.now.Sub(m.since) < m.cfg.connectWait:
+		case p.Reachable && !p.compared, !p.Reachable && p.Alive && m.now.Sub(m.fencedAt) < m.cfg.connectWait:
 			return false
 		case p.Reachable:
 			n++
 		}
 		others++
 	}
-	return n > 0 || others == 0 && m.alone
+	return n > 0 || others == 0 && m.standalone
 }
 
 // unfence lifts the fence when nothing is missed any more.
-func (m *machine) unfence() {
-	if m.goneSelf || m.adopting || m.away != "" || m.starting && !m.compared() {
+func (m *machine) maybeUnfence() {
+	if m.declaredGone || m.adopting || m.fullPurgeReason != "" || m.startupFence && !m.comparedWithAll() {
 		return
 	}
 	for _, t := range m.unsettled {
@@ -302,77 +302,77 @@ func (m *machine) unfence() {
 			return
 		}
 	}
-	m.fenced, m.starting, m.why, m.lastFull = false, false, "", time.Time{}
+	m.fenced, m.startupFence, m.fenceReason, m.lastFull = false, false, "", time.Time{}
 	m.stats.Fenced.Store(0)
-	m.do(action{kind: doUnfence})
+	m.emit(action{kind: doUnfence})
 }
 
 // release lifts the fence because an operator says so: what is known to be missed is
 // made good by forgetting all that is stored.
-func (m *machine) release() {
-	m.starting = false
-	m.adopt("an operator released this node before it had caught up", func(_ Incarnation, t *logState) bool { return t.number < t.goal })
+func (m *machine) onRelease() {
+	m.startupFence = false
+	m.purgeAndAdopt("an operator released this node before it had caught up", func(_ Incarnation, t *logState) bool { return t.number < t.goal })
 }
 
 // assembly is one large entry that is got in parts.
-type assembly struct {
-	of    EntryID
-	total uint64
-	got   []byte
-	at    time.Time
+type partialEntry struct {
+	id        EntryID
+	total     uint64
+	data      []byte
+	updatedAt time.Time
 }
 
 func (m *machine) receivePart(from string, msg *message) {
-	t := m.logs[msg.source.Log]
-	if t == nil || t.askedOf != from || msg.source.Number != t.number+1 || m.has(msg.source) {
+	t := m.logs[msg.id.Log]
+	if t == nil || t.requestedFrom != from || msg.id.Number != t.number+1 || m.has(msg.id) {
 		return
 	}
-	if m.part.of != msg.source || m.part.total != msg.total {
-		if m.part.of != (EntryID{}) && m.now.Sub(m.part.at) < m.cfg.retryAfter && m.part.of != msg.source {
+	if m.partial.id != msg.id || m.partial.total != msg.total {
+		if m.partial.id != (EntryID{}) && m.now.Sub(m.partial.updatedAt) < m.cfg.retryAfter && m.partial.id != msg.id {
 			return // one after the other
 		}
-		m.part = assembly{of: msg.source, total: msg.total}
+		m.partial = partialEntry{id: msg.id, total: msg.total}
 	}
-	if msg.offset != uint64(len(m.part.got)) {
+	if msg.offset != uint64(len(m.partial.data)) {
 		return
 	}
-	m.part.got, m.part.at, t.asked = append(m.part.got, msg.part...), m.now, time.Time{}
-	if uint64(len(m.part.got)) < m.part.total {
-		t.asked = m.now
-		m.send(from, encodeRequest(EntryID{msg.source.Log, t.number}, uint64(len(m.part.got))))
+	m.partial.data, m.partial.updatedAt, t.requestedAt = append(m.partial.data, msg.part...), m.now, time.Time{}
+	if uint64(len(m.partial.data)) < m.partial.total {
+		t.requestedAt = m.now
+		m.send(from, encodeRequest(EntryID{msg.id.Log, t.number}, uint64(len(m.partial.data))))
 		return
 	}
-	code := m.part.got
-	m.part = assembly{}
-	if e, err := decodeEntry(code); err == nil && e.Source == msg.source {
-		m.receiveEntries(from, []Entry{e}, [][]byte{code})
+	raw := m.partial.data
+	m.partial = partialEntry{}
+	if e, err := decodeEntry(raw); err == nil && e.Source == msg.id {
+		m.receiveEntries(from, []Entry{e}, [][]byte{raw})
 	} else {
 		m.stats.Damaged.Add(1)
 	}
 }
 
 // kept notes what is durable now.
-func (m *machine) kept(k *headUpdate, ok bool) {
-	for _, log := range k.forgotten {
-		delete(m.held, log)
+func (m *machine) onHeadWritten(k *headUpdate, ok bool) {
+	for _, log := range k.evicted {
+		delete(m.awaitingHead, log)
 	}
-	for log := range k.known {
-		delete(m.held, log)
+	for log := range k.skipTo {
+		delete(m.awaitingHead, log)
 	}
 	if !ok {
 		return
 	}
 	for log, goal := range k.goals {
 		if t := m.logs[log]; t != nil {
-			t.promised = max(t.promised, goal)
+			t.durableGoal = max(t.durableGoal, goal)
 		}
 	}
-	for log, number := range k.known {
-		if t := m.logState(log); t != nil {
-			t.raise(number)
-			m.progress(t)
-			t.moved = int64(k.moved[log]) * 60_000
-			t.lastPurge = t.moved
+	for log, number := range k.skipTo {
+		if t := m.logForUpdate(log); t != nil {
+			t.advanceTo(number)
+			m.onProgress(t)
+			t.advancedAt = int64(k.lastPurge[log]) * 60_000
+			t.lastPurge = t.advancedAt
 		}
 	}
 }

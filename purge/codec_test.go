@@ -22,7 +22,7 @@ import (
 var update = flag.Bool("update", false, "write golden files")
 
 // samples are entries of every kind.
-func samples() []Entry {
+func sampleEntries() []Entry {
 	var many []purged.Purge
 	for i := range 300 {
 		many = append(many, purged.Purge{Kind: purged.URL, Scheme: "https", Host: "www.example.com", Name: fmt.Sprintf("/%d?q=a%%20b", i)})
@@ -36,7 +36,7 @@ func samples() []Entry {
 	with := func(actor, reason string, purges ...purged.Purge) Entry {
 		e := base
 		e.Actor, e.Reason, e.Purges = actor, reason, purges
-		e.begin()
+		e.setSoftPurgeTimes()
 		return e
 	}
 	keyed := with("ci", "Über-Reason", purged.Purge{Kind: purged.Group, Soft: true, Host: "www.example.com", Name: "product-7"})
@@ -51,25 +51,25 @@ func samples() []Entry {
 }
 
 func TestEntryRoundTrip(t *testing.T) {
-	for _, e := range samples() {
-		code := appendEntry(nil, &e)
-		got, err := decodeEntry(code)
+	for _, e := range sampleEntries() {
+		raw := appendEntry(nil, &e)
+		got, err := decodeEntry(raw)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if diff := cmp.Diff(e, got); diff != "" {
 			t.Error(diff)
 		}
-		for cut := range code {
-			if _, err := decodeEntry(code[:cut]); !errors.Is(err, errDamaged) {
-				t.Fatalf("cut at %d of %d: %v", cut, len(code), err)
+		for cut := range raw {
+			if _, err := decodeEntry(raw[:cut]); !errors.Is(err, errDamaged) {
+				t.Fatalf("cut at %d of %d: %v", cut, len(raw), err)
 			}
 		}
 		// Stamping is the same as encoding.
 		blank := e
 		blank.ID, blank.Source, blank.Order, blank.Time = ID{}, EntryID{}, 0, time.UnixMilli(0).UTC()
 		stamped := appendEntry(nil, &blank)
-		if stamp(stamped, &e); !bytes.Equal(stamped, code) {
+		if patchEntry(stamped, &e); !bytes.Equal(stamped, raw) {
 			t.Error("stamped and encoded differ")
 		}
 	}
@@ -85,12 +85,12 @@ const (
 func goldenLog() []byte {
 	log := Incarnation{0xfe, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 	other := Incarnation{0xab, 1}
-	h := head{writes: 1, incarnation: log, boot: 3, first: 1, last: 1, number: 1, contact: 1763800000999,
+	h := head{writes: 1, incarnation: log, boot: 3, first: 1, last: 1, nextNumber: 1, lastContact: 1763800000999,
 		marks: []mark{{other, 17, 19, 29_396_000}, {log, 0, 0, 0}}}
-	frame := func(at int, b []byte) []byte { closeFrame(b, log, int64(at)); return b }
+	frame := func(at int, b []byte) []byte { finishFrame(b, log, int64(at)); return b }
 	text := (&header{log, 1, 1}).encode()
-	b := append(openFrame(nil, frameEntries), 4)
-	for i, e := range samples()[:4] {
+	b := append(beginFrame(nil, frameEntries), 4)
+	for i, e := range sampleEntries()[:4] {
 		e.Source.Number = uint64(1 + i)
 		switch i {
 		case 2: // of another node
@@ -100,21 +100,21 @@ func goldenLog() []byte {
 		}
 		e.Order += uint64(i)
 		e.ID[15] += byte(i)
-		code := appendEntry(nil, &e)
-		b = append(binary.AppendUvarint(b, uint64(len(code))), code...)
+		raw := appendEntry(nil, &e)
+		b = append(binary.AppendUvarint(b, uint64(len(raw))), raw...)
 	}
 	for i := range 4 {
 		b = binary.LittleEndian.AppendUint64(b, uint64(1763800000200+i))
 	}
 	text = append(text, frame(len(text), b)...)
-	text = append(text, frame(len(text), appendNote(openFrame(nil, frameSwept), &note{3<<40 | 13, 3, 1763800001000, []counts{{1, 5, 6, true}, {2, 0, 0, false}}}))...)
-	slots := append(make([]byte, headSlot), h.encode()...)
+	text = append(text, frame(len(text), appendSweepRecord(beginFrame(nil, frameSwept), &sweepRecord{3<<40 | 13, 3, 1763800001000, []sweepCount{{1, 5, 6, true}, {2, 0, 0, false}}}))...)
+	slots := append(make([]byte, headSlotBytes), h.encode()...)
 	var out bytes.Buffer
 	for _, f := range []struct {
 		name string
 		at   int
 		data []byte
-	}{{headName, headSlot, slots[headSlot:]}, {segmentName(1), 0, text}} {
+	}{{headName, headSlotBytes, slots[headSlotBytes:]}, {segmentName(1), 0, text}} {
 		fmt.Fprintf(&out, "%s from %d\n%s", f.name, f.at, hex.Dump(f.data))
 	}
 	return out.Bytes()
@@ -130,7 +130,7 @@ func readGolden(t *testing.T, text string) *memFS {
 		var at int
 		if _, err := fmt.Sscanf(line, "%s from %d", &name, &at); err == nil {
 			to = &memFile{data: make([]byte, at)}
-			fsys.files[testDir+"/"+name], fsys.names[testDir+"/"+name] = to, to
+			fsys.files[testDir+"/"+name], fsys.durableFiles[testDir+"/"+name] = to, to
 			continue
 		}
 		digits, _, _ := strings.Cut(line, "|")
@@ -153,9 +153,9 @@ func TestGoldenLogV1(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := startNode(t, smallTuning(readGolden(t, string(text))), &objects{})
-	if n.Boot() != 5 || n.Stats().Lost.Load() != 0 || n.Stats().Replayed.Load() != 2 || n.far(n.Incarnation()) != 4 {
-		t.Errorf("boot %d, %d replayed, %d own\n%s", n.Boot(), n.Stats().Replayed.Load(), n.far(n.Incarnation()), n.said)
+	n := startNode(t, smallTuning(readGolden(t, string(text))), &fakeStore{})
+	if n.Boot() != 5 || n.Stats().Lost.Load() != 0 || n.Stats().Replayed.Load() != 2 || n.durableNumber(n.Incarnation()) != 4 {
+		t.Errorf("boot %d, %d replayed, %d own\n%s", n.Boot(), n.Stats().Replayed.Load(), n.durableNumber(n.Incarnation()), n.logOutput)
 	}
 }
 
@@ -173,9 +173,9 @@ func TestGoldenLog(t *testing.T) {
 	if diff := cmp.Diff(string(text), string(goldenLog())); diff != "" {
 		t.Errorf("the format has changed: give it another version\n%s", diff)
 	}
-	n := startNode(t, smallTuning(readGolden(t, string(text))), &objects{})
-	if n.Boot() != 5 || n.Dropped() != 3 || n.Stats().Lost.Load() != 0 || n.Stats().Replayed.Load() != 2 { // the other slot may have had boot 4
-		t.Errorf("boot %d, %d replayed\n%s", n.Boot(), n.Stats().Replayed.Load(), n.said)
+	n := startNode(t, smallTuning(readGolden(t, string(text))), &fakeStore{})
+	if n.Boot() != 5 || n.LastSweptBoot() != 3 || n.Stats().Lost.Load() != 0 || n.Stats().Replayed.Load() != 2 { // the other slot may have had boot 4
+		t.Errorf("boot %d, %d replayed\n%s", n.Boot(), n.Stats().Replayed.Load(), n.logOutput)
 	}
 	all := n.List(ID{}, 10)
 	if len(all) != 4 || all[3].State != Swept || all[3].Counts.Memory != 5 || all[0].Reason != "Über-Reason" || all[0].Mode != Soft ||
@@ -196,19 +196,19 @@ func TestNewerVersions(t *testing.T) {
 		copy(b[len(b)-4:], appendSum(b[:len(b)-4]))
 	}
 	for name, change := range map[string]func(fsys *memFS){
-		"head":    func(f *memFS) { b := f.files[testDir+"/"+headName].data[headSlot:][:headBytes]; b[8] = 3; sum(b) },
-		"segment": func(f *memFS) { b := f.files[segment].data[:segmentHeader]; b[8] = 2; sum(b) },
+		"head":    func(f *memFS) { b := f.files[testDir+"/"+headName].data[headSlotBytes:][:headBytes]; b[8] = 3; sum(b) },
+		"segment": func(f *memFS) { b := f.files[segment].data[:segmentHeaderBytes]; b[8] = 2; sum(b) },
 		"entry": func(f *memFS) {
-			b := f.files[segment].data[segmentHeader:]
-			payload, _ := frameAt(f.files[segment].data, log, segmentHeader)
+			b := f.files[segment].data[segmentHeaderBytes:]
+			payload, _ := frameAt(f.files[segment].data, log, segmentHeaderBytes)
 			payload[3] = 2 // kind, count, length, version
-			closeFrame(b[:frameHeader+len(payload)], log, segmentHeader)
+			finishFrame(b[:frameHeaderBytes+len(payload)], log, segmentHeaderBytes)
 		},
 		"frame": func(f *memFS) {
-			b := f.files[segment].data[segmentHeader:]
-			payload, _ := frameAt(f.files[segment].data, log, segmentHeader)
+			b := f.files[segment].data[segmentHeaderBytes:]
+			payload, _ := frameAt(f.files[segment].data, log, segmentHeaderBytes)
 			payload[0] = 3
-			closeFrame(b[:frameHeader+len(payload)], log, segmentHeader)
+			finishFrame(b[:frameHeaderBytes+len(payload)], log, segmentHeaderBytes)
 		},
 	} {
 		fsys := readGolden(t, string(text))
@@ -217,7 +217,7 @@ func TestNewerVersions(t *testing.T) {
 		for file, f := range fsys.files {
 			before[file] = slices.Clone(f.data)
 		}
-		_, err := tryNode(smallTuning(fsys), &objects{})
+		_, err := tryNode(smallTuning(fsys), &fakeStore{})
 		if !errors.Is(err, errNewer) {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -235,7 +235,7 @@ func appendSum(b []byte) []byte {
 }
 
 func TestID(t *testing.T) {
-	l := &Log{t: defaultTuning}
+	l := &Log{tuning: defaultTuning}
 	now := time.UnixMilli(1763800000123)
 	var before ID
 	for i := range 20_000 {
@@ -243,7 +243,7 @@ func TestID(t *testing.T) {
 		if i > 10_000 {
 			at = now.Add(-time.Hour) // the clock went back
 		}
-		id := l.identify(at)
+		id := l.nextID(at)
 		text := id.String()
 		if bytes.Compare(before[:], id[:]) >= 0 || before.String() >= text {
 			t.Fatalf("%v after %v", id, before)
@@ -261,11 +261,11 @@ func TestID(t *testing.T) {
 }
 
 func FuzzDecodeEntry(f *testing.F) {
-	for _, e := range samples()[:4] {
+	for _, e := range sampleEntries()[:4] {
 		f.Add(appendEntry(nil, &e))
 	}
-	f.Fuzz(func(t *testing.T, code []byte) {
-		e, err := decodeEntry(code)
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		e, err := decodeEntry(raw)
 		if err != nil {
 			return
 		}
@@ -289,12 +289,12 @@ func FuzzSegment(f *testing.F) {
 		fsys := readGolden(t, string(text))
 		file := fsys.files[testDir+"/"+segmentName(1)]
 		if framed && len(rest) > 0 && len(rest) < frameBytesMax { // with a right checksum
-			b := append(openFrame(nil, rest[0]), rest[1:]...)
-			closeFrame(b, Incarnation{0xfe, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, int64(len(file.data)))
+			b := append(beginFrame(nil, rest[0]), rest[1:]...)
+			finishFrame(b, Incarnation{0xfe, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, int64(len(file.data)))
 			rest = b
 		}
 		file.data = append(file.data, rest...)
-		n, err := tryNode(smallTuning(fsys), &objects{})
+		n, err := tryNode(smallTuning(fsys), &fakeStore{})
 		if err != nil {
 			if !errors.Is(err, errNewer) {
 				t.Fatal(err)
@@ -306,7 +306,7 @@ func FuzzSegment(f *testing.F) {
 		}
 		n.List(ID{}, 100)
 		n.stop()
-		n, err = tryNode(smallTuning(fsys.restart(false)), &objects{})
+		n, err = tryNode(smallTuning(fsys.restart(false)), &fakeStore{})
 		if err != nil || n.Stats().Lost.Load() != 0 || n.List(ID{}, 1)[0].Targets[0] != urlOf(1) {
 			t.Fatalf("%v: not read again", err)
 		}

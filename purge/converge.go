@@ -13,7 +13,7 @@ var ErrUnknownPurge = errors.New("purge: unknown purge")
 
 // countWait bounds how long a receipt waits for the count of what was in memory: a walk
 // over ten million responses takes some seconds.
-const countWait = 5 * time.Second
+const memoryCountTimeout = 5 * time.Second
 
 // Purge is Log.Purge, and the receipt has all nodes.
 func (s *Spread) Purge(ctx context.Context, r Request) (Receipt, error) {
@@ -24,7 +24,7 @@ func (s *Spread) Purge(ctx context.Context, r Request) (Receipt, error) {
 	}
 	receipt, err := s.log.Purge(ctx, r)
 	if err == nil {
-		s.complete(&receipt)
+		s.addPeerStates(&receipt)
 	}
 	return receipt, err
 }
@@ -37,8 +37,8 @@ func (s *Spread) DryRun(ctx context.Context, r Request) (Receipt, error) { retur
 func (s *Spread) Receipt(ctx context.Context, id ID) (Receipt, bool) {
 	r, ok := s.log.Receipt(id)
 	if ok {
-		s.log.count(ctx, &r)
-		s.complete(&r)
+		s.log.countMemory(ctx, &r)
+		s.addPeerStates(&r)
 	}
 	return r, ok
 }
@@ -47,8 +47,8 @@ func (s *Spread) Receipt(ctx context.Context, id ID) (Receipt, bool) {
 func (s *Spread) List(ctx context.Context, before ID, limit int) []Receipt {
 	all := s.log.List(before, limit)
 	for i := range all {
-		s.log.count(ctx, &all[i]) // the first counts for all
-		s.complete(&all[i])
+		s.log.countMemory(ctx, &all[i]) // the first counts for all
+		s.addPeerStates(&all[i])
 	}
 	return all
 }
@@ -62,7 +62,7 @@ func (s *Spread) Watch(ctx context.Context) <-chan Receipt {
 		defer close(out)
 		defer cancel()
 		for r := range in {
-			s.complete(&r)
+			s.addPeerStates(&r)
 			select {
 			case out <- r:
 			case <-ctx.Done():
@@ -75,14 +75,14 @@ func (s *Spread) Watch(ctx context.Context) <-chan Receipt {
 
 // count has a receipt say exactly what its purge met in memory. Where that takes too
 // long it says what is known, and that it is not all.
-func (l *Log) count(ctx context.Context, r *Receipt) {
+func (l *Log) countMemory(ctx context.Context, r *Receipt) {
 	if r.Counts.MemoryCounted || r.State == Swept || r.Counts.Counted {
 		return
 	}
 	l.mu.Lock()
-	apply := l.apply
+	apply := l.applier
 	l.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, countWait)
+	ctx, cancel := context.WithTimeout(ctx, memoryCountTimeout)
 	defer cancel()
 	if apply == nil || apply.CountMemory(ctx, r.Entry.Order) != nil {
 		return
@@ -93,19 +93,19 @@ func (l *Log) count(ctx context.Context, r *Receipt) {
 }
 
 // complete adds the other nodes to a receipt of the log, and says what follows from all.
-func (s *Spread) complete(r *Receipt) {
+func (s *Spread) addPeerStates(r *Receipt) {
 	source, incomplete := r.Entry.EntryID, false
 	if source.Log == (Incarnation{}) {
 		r.Local = true
 	} else if s.mesh != nil {
 		s.mu.Lock()
-		states := s.machine.states(source, r.Time)
-		incomplete = s.machine.incomplete()
+		states := s.machine.peerStates(source, r.Time)
+		incomplete = s.machine.membershipIncomplete()
 		s.mu.Unlock()
-		for _, is := range states {
-			n := Node{Name: is.name, State: is.state}
-			if is.at != 0 {
-				n.At = time.UnixMilli(is.at).UTC()
+		for _, state := range states {
+			n := Node{Name: state.name, State: state.state}
+			if state.at != 0 {
+				n.At = time.UnixMilli(state.at).UTC()
 			}
 			r.Nodes = append(r.Nodes, n)
 		}
@@ -126,13 +126,13 @@ func (s *Spread) complete(r *Receipt) {
 	} else if r.ConvergedAt.IsZero() {
 		r.ConvergedAt = r.Time
 	}
-	if r.Note = r.note(); incomplete {
+	if r.Note = r.noMatchNote(); incomplete {
 		r.Note = "the list of nodes may be incomplete: this node has not heard from a seed yet"
 	}
 }
 
 // note says of a purge that met nothing that it did.
-func (r *Receipt) note() string {
+func (r *Receipt) noMatchNote() string {
 	switch n := r.Counts; {
 	case r.Local || n.Memory+n.Disk > 0 || !n.MemoryCounted:
 		return ""
@@ -153,7 +153,7 @@ func (s *Spread) Wait(ctx context.Context, id ID) (Receipt, error) {
 		if !ok {
 			return r, ErrUnknownPurge
 		}
-		if s.complete(&r); !r.Converged {
+		if s.addPeerStates(&r); !r.Converged {
 			select {
 			case <-changed:
 				continue
@@ -171,22 +171,22 @@ func (s *Spread) Wait(ctx context.Context, id ID) (Receipt, error) {
 }
 
 // at returns the receipt of an entry by its EntryID.
-func (l *Log) at(source EntryID) (Receipt, bool) {
+func (l *Log) receiptByEntryID(source EntryID) (Receipt, bool) {
 	l.mu.Lock()
 	var r record
-	s := l.series[source.Log]
+	s := l.byLog[source.Log]
 	ok := s != nil
 	if ok {
 		var i int
 		if i, ok = s.search(source.Number); ok {
-			r = l.index[s.all[i].slot-l.base]
+			r = l.index[s.entries[i].localNumber-l.base]
 		}
 	}
 	l.mu.Unlock()
 	if !ok {
 		return Receipt{}, false
 	}
-	all := l.read([]record{r})
+	all := l.readReceipts([]record{r})
 	if len(all) != 1 {
 		return Receipt{}, false
 	}
@@ -201,22 +201,22 @@ func (s *Spread) Counts(ctx context.Context, id ID) (Receipt, bool) {
 	if !ok || s.mesh == nil || source.Log == (Incarnation{}) {
 		return r, ok
 	}
-	asked := 0
-	answers := make(chan Node, peersMax)
+	requested := 0
+	replies := make(chan Node, peersMax)
 	s.mu.Lock()
-	s.asks[source] = append(s.asks[source], answers)
+	s.countWaiters[source] = append(s.countWaiters[source], replies)
 	s.mu.Unlock()
-	defer s.forgetAsk(source, answers)
+	defer s.removeCountWaiter(source, replies)
 	for _, p := range s.mesh.Peers() {
 		if !p.Self && p.Reachable && s.mesh.Send(p.Name, encodeCountRequest(source)) == nil {
-			asked++
+			requested++
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, countsWait)
+	ctx, cancel := context.WithTimeout(ctx, peerCountTimeout)
 	defer cancel()
-	for range asked {
+	for range requested {
 		select {
-		case n := <-answers:
+		case n := <-replies:
 			for i := range r.Nodes {
 				if r.Nodes[i].Name == n.Name {
 					r.Nodes[i].Counts = n.Counts
@@ -229,28 +229,28 @@ func (s *Spread) Counts(ctx context.Context, id ID) (Receipt, bool) {
 	return r, true
 }
 
-func (s *Spread) forgetAsk(source EntryID, answers chan Node) {
+func (s *Spread) removeCountWaiter(source EntryID, replies chan Node) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	kept := s.asks[source][:0]
-	for _, c := range s.asks[source] {
-		if c != answers {
+	kept := s.countWaiters[source][:0]
+	for _, c := range s.countWaiters[source] {
+		if c != replies {
 			kept = append(kept, c)
 		}
 	}
-	if s.asks[source] = kept; len(kept) == 0 {
-		delete(s.asks, source)
+	if s.countWaiters[source] = kept; len(kept) == 0 {
+		delete(s.countWaiters, source)
 	}
 }
 
 // counted hands an answer to those who asked.
-func (s *Spread) counted(from string, m *message) {
+func (s *Spread) deliverCount(from string, m *message) {
 	n := Node{Name: from, Counts: new(m.count)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, answers := range s.asks[m.source] {
+	for _, replies := range s.countWaiters[m.id] {
 		select {
-		case answers <- n:
+		case replies <- n:
 		default:
 		}
 	}
@@ -258,18 +258,18 @@ func (s *Spread) counted(from string, m *message) {
 
 // countAll responds to the count requests of other nodes. Counting walks the memory tier, so it
 // has its own goroutine and never delays a node that catches up.
-func (s *Spread) countAll(ctx context.Context) {
+func (s *Spread) countLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case a := <-s.counts:
-			r, ok := s.log.at(a.source)
+		case a := <-s.countQueue:
+			r, ok := s.log.receiptByEntryID(a.id)
 			if !ok {
 				continue
 			}
-			s.log.count(ctx, &r)
-			if s.mesh.Send(a.to, encodeCount(a.source, r.Counts)) != nil {
+			s.log.countMemory(ctx, &r)
+			if s.mesh.Send(a.to, encodeCount(a.id, r.Counts)) != nil {
 				s.stats.Unsent.Add(1)
 			}
 		}

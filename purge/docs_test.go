@@ -19,18 +19,18 @@ func TestDocs(t *testing.T) {
 	}
 	d := defaultTuning
 	for _, want := range []string{
-		fmt.Sprintf("| purges not swept | %s |", grouped(d.unswept)),
-		fmt.Sprintf("| purges waiting for the log | %s, %d MiB |", grouped(d.pending), d.pendingBytes>>20),
+		fmt.Sprintf("| purges not swept | %s |", withCommas(d.unsweptMax)),
+		fmt.Sprintf("| purges waiting for the log | %s, %d MiB |", withCommas(d.pendingMax), d.pendingBytesMax>>20),
 		fmt.Sprintf("| one purge, encoded | %d MiB |", EntryBytesMax>>20),
 		fmt.Sprintf("| the log | %d MiB |", d.logBytes>>20),
-		fmt.Sprintf("| %s or %d days, in files of %d MiB |", grouped(d.receipts), int(d.receiptAge.Hours()/24), d.segmentBytes>>20),
-		fmt.Sprintf("| idempotency keys | %s, %d hours;", grouped(d.keys), int(d.keyAge.Hours())),
-		fmt.Sprintf("| watchers | %d, each up to %d events behind; %d events per sweep", d.watchers, d.events, d.events/2),
-		fmt.Sprintf("behind on more than %d logs", defaultSpreadConfig.missedLogs()),
-		fmt.Sprintf("| the %d with the latest purges |", defaultSpreadConfig.comparedLogs()),
-		fmt.Sprintf("| the latest %d |", defaultSpreadConfig.learnedLogs()),
-		fmt.Sprintf("| the latest %s |", grouped(logsMax)),
-		fmt.Sprintf("up to %s absolute URLs", grouped(URLsMax)),
+		fmt.Sprintf("| %s or %d days, in files of %d MiB |", withCommas(d.receiptsMin), int(d.receiptAge.Hours()/24), d.segmentBytes>>20),
+		fmt.Sprintf("| idempotency keys | %s, %d hours;", withCommas(d.keysMax), int(d.keyAge.Hours())),
+		fmt.Sprintf("| watchers | %d, each up to %d events behind; %d events per sweep", d.watchersMax, d.watcherBuffer, d.watcherBuffer/2),
+		fmt.Sprintf("behind on more than %d logs", defaultReplicationConfig.missedLogsLimit()),
+		fmt.Sprintf("| the %d with the latest purges |", defaultReplicationConfig.comparedLogsLimit()),
+		fmt.Sprintf("| the latest %d |", defaultReplicationConfig.learnedLogsLimit()),
+		fmt.Sprintf("| the latest %s |", withCommas(logsMax)),
+		fmt.Sprintf("up to %s absolute URLs", withCommas(URLsMax)),
 		fmt.Sprintf("| `prefixes` | up to %d,", PrefixesMax),
 		fmt.Sprintf("| `hosts` | up to %d |", HostsMax),
 		fmt.Sprintf("up to %d cache tags of one host", GroupsMax),
@@ -42,7 +42,7 @@ func TestDocs(t *testing.T) {
 }
 
 // grouped writes a number with commas.
-func grouped(n int) string {
+func withCommas(n int) string {
 	text := fmt.Sprint(n)
 	for i := len(text) - 3; i > 0; i -= 3 {
 		text = text[:i] + "," + text[i:]

@@ -138,7 +138,7 @@ func appendEntry(b []byte, e *Entry) []byte {
 	b = appendText(appendText(b, e.Actor), e.Reason)
 	b = binary.AppendUvarint(b, uint64(countRuns(e.Purges)))
 	for rest := e.Purges; len(rest) > 0; {
-		n := run(rest)
+		n := runLength(rest)
 		soft := byte(0)
 		if rest[0].Soft {
 			soft = 1
@@ -155,7 +155,7 @@ func appendEntry(b []byte, e *Entry) []byte {
 }
 
 // begin says of soft purges when they were made.
-func (e *Entry) begin() {
+func (e *Entry) setSoftPurgeTimes() {
 	for i := range e.Purges {
 		if e.Purges[i].Soft {
 			e.Purges[i].At = e.Time
@@ -164,16 +164,16 @@ func (e *Entry) begin() {
 }
 
 // stamp writes what is known last, when an entry gets its EntryID, into its code.
-func stamp(code []byte, e *Entry) {
-	copy(code[1:], e.ID[:])
-	copy(code[17:], e.Source.Log[:])
-	binary.LittleEndian.PutUint64(code[33:], e.Source.Number)
-	binary.LittleEndian.PutUint64(code[41:], e.Order)
-	binary.LittleEndian.PutUint64(code[49:], uint64(e.Time.UnixMilli()))
+func patchEntry(raw []byte, e *Entry) {
+	copy(raw[1:], e.ID[:])
+	copy(raw[17:], e.Source.Log[:])
+	binary.LittleEndian.PutUint64(raw[33:], e.Source.Number)
+	binary.LittleEndian.PutUint64(raw[41:], e.Order)
+	binary.LittleEndian.PutUint64(raw[49:], uint64(e.Time.UnixMilli()))
 }
 
 // run returns how many of all, from the first, differ only by name.
-func run(all []purged.Purge) int {
+func runLength(all []purged.Purge) int {
 	first := all[0]
 	for n := 1; n < len(all); n++ {
 		next := all[n]
@@ -187,7 +187,7 @@ func run(all []purged.Purge) int {
 
 func countRuns(all []purged.Purge) (n int) {
 	for ; len(all) > 0; n++ {
-		all = all[run(all):]
+		all = all[runLength(all):]
 	}
 	return n
 }
@@ -217,7 +217,7 @@ func decodeEntry(b []byte) (Entry, error) {
 	if d.bad || len(d.rest) > 0 || len(e.Purges) == 0 {
 		return Entry{}, fmt.Errorf("purge: entry %w", errDamaged)
 	}
-	e.begin()
+	e.setSoftPurgeTimes()
 	return e, nil
 }
 
@@ -267,10 +267,10 @@ func (d *decoder) uint64() uint64 {
 	return 0
 }
 
-func (d *decoder) uvarint(most uint64) uint64 {
+func (d *decoder) uvarint(limit uint64) uint64 {
 	v, n := binary.Uvarint(d.rest)
 	// One number has one form: no zero bytes at its end.
-	if d.bad || n <= 0 || v > most || n > 1 && d.rest[n-1] == 0 {
+	if d.bad || n <= 0 || v > limit || n > 1 && d.rest[n-1] == 0 {
 		d.bad = true
 		return 0
 	}
@@ -278,4 +278,4 @@ func (d *decoder) uvarint(most uint64) uint64 {
 	return v
 }
 
-func (d *decoder) text(most uint64) string { return string(d.take(d.uvarint(most))) }
+func (d *decoder) text(limit uint64) string { return string(d.take(d.uvarint(limit))) }

@@ -18,18 +18,18 @@ type knownLog struct {
 }
 
 // divide returns the matching logs of running processes and the retired ones, in no order.
-func (m *machine) divide(match func(Incarnation, *logState) bool) (live, retired []knownLog) {
+func (m *machine) splitRetired(match func(Incarnation, *logState) bool) (live, retired []knownLog) {
 	running := make(map[Incarnation]bool, len(m.peers))
 	for _, p := range m.peers {
-		if p.concerns() {
-			running[p.own] = true
+		if p.isMember() {
+			running[p.ownLog] = true
 		}
 	}
 	retired = make([]knownLog, 0, len(m.logs))
 	for log, t := range m.logs {
 		switch {
 		case !match(log, t):
-		case running[log] || log == m.own:
+		case running[log] || log == m.ownLog:
 			live = append(live, knownLog{log, t})
 		default:
 			retired = append(retired, knownLog{log, t})
@@ -43,16 +43,16 @@ func newestFirst(a, b knownLog) int {
 }
 
 // forgettable returns the retired logs that this node has in full, the newest first.
-func (m *machine) forgettable() []knownLog {
-	_, retired := m.divide(func(_ Incarnation, t *logState) bool { return t.highest <= t.number })
+func (m *machine) evictable() []knownLog {
+	_, retired := m.splitRetired(func(_ Incarnation, t *logState) bool { return t.highest <= t.number })
 	slices.SortFunc(retired, newestFirst)
 	return retired
 }
 
 // believes reports whether a peer's clock is close enough to trust the ages that it reports.
-func (m *machine) believes(peerClock int64) bool {
+func (m *machine) trustsClock(peerClock int64) bool {
 	day := (24 * time.Hour).Milliseconds()
-	return peerClock >= m.wall-day && peerClock <= m.wall+day
+	return peerClock >= m.wallMillis-day && peerClock <= m.wallMillis+day
 }
 
 // notePurge records when the purge with this number was made, if it is a log's latest.
@@ -66,32 +66,32 @@ func (m *machine) notePurge(t *logState, number uint64, at int64) {
 // beyondHorizon reports whether an unknown log is so old that this node may have forgotten it for
 // lack of room, or was created too late to hear of it. A peer that was away for long still lists it.
 func (m *machine) beyondHorizon(log Incarnation, lastPurge int64, msg *positionMessage) bool {
-	return lastPurge < m.horizon && log != msg.own && m.believes(msg.time)
+	return lastPurge < m.horizon && log != msg.ownLog && m.trustsClock(msg.time)
 }
 
 // recall takes a log for known that is not, and has not moved for so long that this
 // node, which was not away, must have known and forgotten it; not one that has never
 // compared with another. Of a peer whose clock is far from this one's it is not believed.
-func (m *machine) recall(l *logPosition, peerClock int64) bool {
-	if m.contact == 0 || !m.believes(peerClock) {
+func (m *machine) restoreEvicted(l *logPosition, peerClock int64) bool {
+	if m.lastContact == 0 || !m.trustsClock(peerClock) {
 		return false
 	}
-	if t := m.logs[l.log]; t != nil && t.highest > 0 || m.held[l.log] || l.number == 0 || l.log == m.own || l.quiet < uint64(m.cfg.quietAfter/time.Millisecond) {
+	if t := m.logs[l.log]; t != nil && t.highest > 0 || m.awaitingHead[l.log] || l.number == 0 || l.log == m.ownLog || l.lastPurgeAge < uint64(m.cfg.unlistAfter/time.Millisecond) {
 		return false
 	}
-	moved := m.wall - int64(min(l.quiet, uint64(2*m.cfg.forgetAfter/time.Millisecond)))
-	m.held[l.log] = true
-	m.do(action{kind: doKeep, keep: headUpdate{known: map[Incarnation]uint64{l.log: l.number}, moved: map[Incarnation]uint32{l.log: uint32(moved / 60_000)}}})
+	lastPurge := m.wallMillis - int64(min(l.lastPurgeAge, uint64(2*m.cfg.evictAfter/time.Millisecond)))
+	m.awaitingHead[l.log] = true
+	m.emit(action{kind: doWriteHead, update: headUpdate{skipTo: map[Incarnation]uint64{l.log: l.number}, lastPurge: map[Incarnation]uint32{l.log: uint32(lastPurge / 60_000)}}})
 	return true
 }
 
 // isOld tells whether a log is nobody's any more and has not moved for so long.
 func (m *machine) isOld(log Incarnation, t *logState, age time.Duration) bool {
-	if log == m.own || t.highest > t.number || m.wall-t.lastPurge < age.Milliseconds() {
+	if log == m.ownLog || t.highest > t.number || m.wallMillis-t.lastPurge < age.Milliseconds() {
 		return false
 	}
 	for _, p := range m.peers {
-		if p.concerns() && p.own == log {
+		if p.isMember() && p.ownLog == log {
 			return false
 		}
 	}
@@ -99,54 +99,54 @@ func (m *machine) isOld(log Incarnation, t *logState, age time.Duration) bool {
 }
 
 // forgetOld forgets the logs that nobody needs, once it is known which are retired.
-func (m *machine) forgetOld() {
-	if !m.compared() {
+func (m *machine) evictOld() {
+	if !m.comparedWithAll() {
 		return
 	}
-	m.forget(sortedLogs(m.logs, func(log Incarnation, t *logState) bool {
-		return m.isOld(log, t, m.cfg.forgetAfter) && m.now.Sub(t.spoken) > m.cfg.mentionedWithin
+	m.evict(sortedLogs(m.logs, func(log Incarnation, t *logState) bool {
+		return m.isOld(log, t, m.cfg.evictAfter) && m.now.Sub(t.lastListed) > m.cfg.gracePeriod
 	}))
-	m.forgetExcess()
+	m.evictExcess()
 }
 
 // learnedLogs is the depth of the horizon: a little short of comparedLogs, since nodes rank logs
 // slightly differently.
-func (c *spreadConfig) learnedLogs() int { return c.logsMax * 11 / 16 }
+func (c *replicationConfig) learnedLogsLimit() int { return c.logsMax * 11 / 16 }
 
 func (m *machine) setHorizon() {
 	m.horizon = 0
-	if depth := m.cfg.learnedLogs(); len(m.logs) > depth {
-		if retired := m.forgettable(); len(retired) > depth {
+	if depth := m.cfg.learnedLogsLimit(); len(m.logs) > depth {
+		if retired := m.evictable(); len(retired) > depth {
 			m.horizon = retired[depth].lastPurge
 		}
 	}
 }
 
 // forgetExcess forgets the oldest retired logs beyond logsMax, and reports whether there were any.
-func (m *machine) forgetExcess() bool {
+func (m *machine) evictExcess() bool {
 	if len(m.logs) <= m.cfg.logsMax {
 		return false
 	}
-	retired := m.forgettable()
+	retired := m.evictable()
 	var excess []Incarnation
-	for i := len(retired) - 1; i >= m.cfg.comparedLogs() && len(m.logs)-len(excess) > m.cfg.logsMax; i-- {
+	for i := len(retired) - 1; i >= m.cfg.comparedLogsLimit() && len(m.logs)-len(excess) > m.cfg.logsMax; i-- {
 		excess = append(excess, retired[i].log)
 	}
 	m.stats.LogsRefused.Add(uint64(len(excess)))
-	m.forget(excess)
+	m.evict(excess)
 	return len(excess) > 0
 }
 
-func (m *machine) forget(logs []Incarnation) {
+func (m *machine) evict(logs []Incarnation) {
 	for _, log := range logs {
 		delete(m.logs, log)
 		delete(m.unsettled, log)
-		m.held[log] = true
+		m.awaitingHead[log] = true
 		for _, p := range m.peers {
-			delete(p.at, log)
+			delete(p.logs, log)
 		}
 	}
 	if len(logs) > 0 {
-		m.do(action{kind: doKeep, keep: headUpdate{forgotten: logs}})
+		m.emit(action{kind: doWriteHead, update: headUpdate{evicted: logs}})
 	}
 }

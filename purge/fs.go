@@ -45,14 +45,14 @@ func (osFS) list(dir string) ([]string, error) {
 	return names, nil
 }
 
-func (osFS) open(path string) (file, error) { return real(os.OpenFile(path, os.O_RDWR, 0)) }
+func (osFS) open(path string) (file, error) { return asFile(os.OpenFile(path, os.O_RDWR, 0)) }
 
 func (osFS) create(path string) (file, error) {
-	return real(os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o640))
+	return asFile(os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o640))
 }
 
 // real keeps a nil *os.File from becoming a file that is not nil.
-func real(f *os.File, err error) (file, error) {
+func asFile(f *os.File, err error) (file, error) {
 	if err != nil {
 		return nil, err
 	}

@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	headName    = "head"
-	headVersion = 2
-	headSlot    = 4096 // the distance of the slots: a torn write meets one
-	headBytes   = 80   // of version 1; what version 2 has more follows
-	markBytes   = 36
-	headMagic   = "EDGEPRGH"
-	headSlots   = 2
+	headName      = "head"
+	headVersion   = 2
+	headSlotBytes = 4096 // the distance of the slots: a torn write meets one
+	headBytes     = 80   // of version 1; what version 2 has more follows
+	markBytes     = 36
+	headMagic     = "EDGEPRGH"
+	headSlots     = 2
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -37,12 +37,12 @@ type head struct {
 	first, last uint64
 	// number of the next entry when this was written: all before it were in the
 	// log then.
-	number uint64
+	nextNumber uint64
 	// dropped is the last boot in which entries stopped to be applied at starts.
-	dropped uint64
+	sweptBoot uint64
 	// contact is when another node was last compared with, in milliseconds since
 	// 1970; 0: never. Of version 2, as is what follows.
-	contact int64
+	lastContact int64
 	// marks say how far each log is known. At most activeLogsMax; entries that are in the
 	// segments may be more than they say.
 	marks []mark
@@ -65,11 +65,11 @@ func (h *head) encode() []byte {
 	b = append(b, 0, 0)
 	b = binary.LittleEndian.AppendUint64(b, h.writes)
 	b = append(b, h.incarnation[:]...)
-	for _, v := range [...]uint64{h.boot, h.first, h.last, h.number, h.dropped} {
+	for _, v := range [...]uint64{h.boot, h.first, h.last, h.nextNumber, h.sweptBoot} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
-	b = binary.LittleEndian.AppendUint64(b, uint64(h.contact))
+	b = binary.LittleEndian.AppendUint64(b, uint64(h.lastContact))
 	b = appendMarks(b, h.marks)
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	if h.swept != 0 {
@@ -90,7 +90,7 @@ func appendMarks(b []byte, marks []mark) []byte {
 		b = append(b, m.log[:]...)
 		b = binary.LittleEndian.AppendUint64(b, m.number)
 		b = binary.LittleEndian.AppendUint64(b, m.goal)
-		b = binary.LittleEndian.AppendUint32(b, m.moved)
+		b = binary.LittleEndian.AppendUint32(b, m.lastPurge)
 	}
 	return b
 }
@@ -112,16 +112,16 @@ func decodeHead(b []byte) (h head, err error) {
 	h.boot = binary.LittleEndian.Uint64(b[36:])
 	h.first = binary.LittleEndian.Uint64(b[44:])
 	h.last = binary.LittleEndian.Uint64(b[52:])
-	h.number = binary.LittleEndian.Uint64(b[60:])
-	h.dropped = binary.LittleEndian.Uint64(b[68:])
+	h.nextNumber = binary.LittleEndian.Uint64(b[60:])
+	h.sweptBoot = binary.LittleEndian.Uint64(b[68:])
 	if version == 1 { // all entries are its own
-		h.marks = []mark{{log: h.incarnation, number: max(h.number, 1) - 1}}
+		h.marks = []mark{{log: h.incarnation, number: max(h.nextNumber, 1) - 1}}
 		return h, nil
 	}
 	if h.marks, err = decodeMarks(b, headBytes+8, activeLogsMax); err != nil {
 		return head{}, err
 	}
-	h.contact = int64(binary.LittleEndian.Uint64(b[headBytes:]))
+	h.lastContact = int64(binary.LittleEndian.Uint64(b[headBytes:]))
 	if rest := b[headBytes+10+len(h.marks)*markBytes+4:]; len(rest) >= 16 {
 		if swept := binary.LittleEndian.Uint64(rest[8:]); bytes.HasPrefix(rest, sweptTrailer(h.writes, swept)) {
 			h.swept = swept
@@ -143,7 +143,7 @@ func decodeMarks(b []byte, start, limit int) (marks []mark, err error) {
 	for at := start + 2; at < end; at += markBytes {
 		m := mark{
 			number: binary.LittleEndian.Uint64(b[at+16:]), goal: binary.LittleEndian.Uint64(b[at+24:]),
-			moved: binary.LittleEndian.Uint32(b[at+32:]),
+			lastPurge: binary.LittleEndian.Uint32(b[at+32:]),
 		}
 		copy(m.log[:], b[at:])
 		marks = append(marks, m)
@@ -157,7 +157,7 @@ type headFile struct {
 	head    head
 	damaged uint64 // slots that could not be read at the start
 	// syncName makes the file's name and its directory's durable; nil once it has.
-	syncName func() error
+	syncDirs func() error
 }
 
 // openHead reads the head of the directory. found is false where there is none
@@ -172,10 +172,10 @@ func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) 
 	if err != nil {
 		return nil, false, fmt.Errorf("purge: open head: %w", err)
 	}
-	h = &headFile{file: f, syncName: func() error { return errors.Join(fsys.syncDir(filepath.Dir(dir)), fsys.syncDir(dir)) }}
+	h = &headFile{file: f, syncDirs: func() error { return errors.Join(fsys.syncDir(filepath.Dir(dir)), fsys.syncDir(dir)) }}
 	for slot := range int64(headSlots) {
-		b := make([]byte, headSlot)
-		n, err := f.ReadAt(b, slot*headSlot)
+		b := make([]byte, headSlotBytes)
+		n, err := f.ReadAt(b, slot*headSlotBytes)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return nil, false, errors.Join(fmt.Errorf("purge: read head: %w", err), f.Close())
 		} else if n < headBytes {
@@ -201,11 +201,11 @@ func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) 
 // write makes next the head, durably; after an error the one before may be in
 // force still.
 func (h *headFile) write(next head) error {
-	if h.syncName != nil {
-		if err := h.syncName(); err != nil {
+	if h.syncDirs != nil {
+		if err := h.syncDirs(); err != nil {
 			return fmt.Errorf("purge: sync directory: %w", err)
 		}
-		h.syncName = nil
+		h.syncDirs = nil
 	}
 	next.writes = h.head.writes + 1
 	if err := h.writeArchive(&next); err != nil {
@@ -213,7 +213,7 @@ func (h *headFile) write(next head) error {
 	}
 	// A slot is written over only by the write after the next: the one in force
 	// stays until this one is synced.
-	if _, err := h.file.WriteAt(next.encode(), int64(next.writes%headSlots)*headSlot); err != nil {
+	if _, err := h.file.WriteAt(next.encode(), int64(next.writes%headSlots)*headSlotBytes); err != nil {
 		return fmt.Errorf("purge: write head: %w", err)
 	}
 	if err := h.file.Sync(); err != nil {

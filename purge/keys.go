@@ -9,26 +9,26 @@ import (
 )
 
 // keys is guarded by Log.mu.
-type keys struct {
-	uses  map[[16]byte]*use
-	order []keyed // oldest first; bounds count and age
+type idempotencyKeys struct {
+	uses  map[[16]byte]*keyUse
+	order []timedKey // oldest first; bounds count and age
 }
 
 // use is what a key was used for: a purge on its way, or one in the log.
-type use struct {
+type keyUse struct {
 	fingerprint [16]byte
-	pending     *pending // nil once it is in the log
+	pending     *pendingPurge // nil once it is in the log
 	id          ID
 	time        int64 // milliseconds since 1970
 }
 
-type keyed struct {
+type timedKey struct {
 	key  [16]byte
 	time int64 // milliseconds since 1970
 }
 
 // keyOf hashes an idempotency key; those of different actors differ.
-func keyOf(actor, key string) (sum [16]byte) {
+func hashKey(actor, key string) (sum [16]byte) {
 	if key == "" {
 		return sum
 	}
@@ -39,28 +39,28 @@ func keyOf(actor, key string) (sum [16]byte) {
 }
 
 // add notes a use. Where there are too many keys the oldest goes.
-func (k *keys) add(key [16]byte, u *use, now time.Time, t *tuning, stats *Stats) {
+func (k *idempotencyKeys) add(key [16]byte, u *keyUse, now time.Time, t *tuning, stats *Stats) {
 	if k.uses == nil {
-		k.uses = map[[16]byte]*use{}
+		k.uses = map[[16]byte]*keyUse{}
 	}
 	k.expire(now, t)
-	if len(k.order) >= t.keys {
+	if len(k.order) >= t.keysMax {
 		stats.KeysDropped.Add(1)
-		k.shift()
+		k.dropOldest()
 	}
 	u.time = now.UnixMilli()
 	k.uses[key] = u
-	k.order = append(k.order, keyed{key, u.time})
+	k.order = append(k.order, timedKey{key, u.time})
 }
 
-func (k *keys) expire(now time.Time, t *tuning) {
-	least := now.Add(-t.keyAge).UnixMilli()
-	for len(k.order) > 0 && k.order[0].time < least {
-		k.shift()
+func (k *idempotencyKeys) expire(now time.Time, t *tuning) {
+	cutoff := now.Add(-t.keyAge).UnixMilli()
+	for len(k.order) > 0 && k.order[0].time < cutoff {
+		k.dropOldest()
 	}
 }
 
-func (k *keys) shift() {
+func (k *idempotencyKeys) dropOldest() {
 	// One that failed and was used again is there twice.
 	if oldest := k.order[0]; k.uses[oldest.key] != nil && k.uses[oldest.key].time == oldest.time {
 		delete(k.uses, oldest.key)
@@ -73,7 +73,7 @@ func (k *keys) shift() {
 
 // settle ends the way of a purge: its key names it from here on, or nothing,
 // where it did not get into the log, so that it can be asked for again.
-func (k *keys) settle(p *pending) {
+func (k *idempotencyKeys) finish(p *pendingPurge) {
 	u := k.uses[p.entry.Key]
 	if u == nil || u.pending != p {
 		return

@@ -14,7 +14,7 @@ type lag struct {
 }
 
 // note takes how far the node is, where ours is.
-func (l *lag) note(number, ours uint64, now time.Time) {
+func (l *lag) update(number, ours uint64, now time.Time) {
 	switch {
 	case number >= ours:
 		*l = lag{}
@@ -24,26 +24,26 @@ func (l *lag) note(number, ours uint64, now time.Time) {
 }
 
 // lags notes how far each peer is behind.
-func (m *machine) lags() {
+func (m *machine) updateLags() {
 	// Of a log that has long stood still some nodes have forgotten how far it went.
 	recent := sortedLogs(m.logs, func(_ Incarnation, t *logState) bool {
-		return t.number > 0 && !t.archived && m.wall-t.moved <= m.cfg.awayMax.Milliseconds()
+		return t.number > 0 && !t.archived && m.wallMillis-t.advancedAt <= m.cfg.isolationMax.Milliseconds()
 	})
 	for _, p := range m.peers {
 		next := map[Incarnation]lag{}
 		for _, log := range recent {
 			var number uint64 // of a log that it has not heard of
-			if at := p.at[log]; at != nil {
-				number = at.number
+			if at := p.logs[log]; at != nil {
+				number = at.highest
 			} else if !p.compared {
 				continue
 			}
-			l := p.behind[log]
-			if l.note(number, m.logs[log].number, m.now); l.number != 0 {
+			l := p.lags[log]
+			if l.update(number, m.logs[log].number, m.now); l.number != 0 {
 				next[log] = l
 			}
 		}
-		p.behind = next
+		p.lags = next
 	}
 }
 
@@ -55,7 +55,7 @@ func (s *Spread) Lags() map[string]time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.machine.peers {
-		for _, l := range p.behind {
+		for _, l := range p.lags {
 			all[p.Name] = max(all[p.Name], now.Sub(l.since))
 		}
 	}

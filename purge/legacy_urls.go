@@ -19,7 +19,7 @@ const spellingsReason = "other spellings of the purge that follows, for nodes of
 // purgeSpellings purges what older nodes would miss of r.
 func (s *Spread) purgeSpellings(ctx context.Context, r *Request) error {
 	s.mu.Lock()
-	wanted := s.mesh != nil && s.machine.hasFirstRelease()
+	wanted := s.mesh != nil && s.machine.hasFirstReleasePeer()
 	s.mu.Unlock()
 	if !wanted {
 		return nil
@@ -48,9 +48,9 @@ func (s *Spread) purgeSpellings(ctx context.Context, r *Request) error {
 }
 
 // hasFirstRelease says whether a node that must forget what is purged is of it.
-func (m *machine) hasFirstRelease() bool {
+func (m *machine) hasFirstReleasePeer() bool {
 	for _, p := range m.peers {
-		if p.FirstRelease && p.concerns() {
+		if p.FirstRelease && p.isMember() {
 			return true
 		}
 	}

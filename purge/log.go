@@ -45,43 +45,43 @@ type Config struct {
 
 // tuning has the bounds, which tests make small.
 type tuning struct {
-	fs           filesystem
-	random       func([]byte) // for incarnations and IDs
-	segmentBytes int64        // a segment that has reached this is followed by another
-	logBytes     int64        // of all segments; from half of it on receipts leave early
-	unswept      int          // entries that the sweep has not passed
-	receipts     int          // kept after the sweep, at least
-	receiptAge   time.Duration
-	pending      int // on their way to the log
-	applyWait    time.Duration
-	pendingBytes int
-	keys         int
-	keyAge       time.Duration
-	watchers     int
-	events       int // that a watcher may be behind
-	sweepEvery   time.Duration
+	fs              filesystem
+	random          func([]byte) // for incarnations and IDs
+	segmentBytes    int64        // a segment that has reached this is followed by another
+	logBytes        int64        // of all segments; from half of it on receipts leave early
+	unsweptMax      int          // entries that the sweep has not passed
+	receiptsMin     int          // kept after the sweep, at least
+	receiptAge      time.Duration
+	pendingMax      int // on their way to the log
+	applyWait       time.Duration
+	pendingBytesMax int
+	keysMax         int
+	keyAge          time.Duration
+	watchersMax     int
+	watcherBuffer   int // that a watcher may be behind
+	sweepInterval   time.Duration
 }
 
 var defaultTuning = tuning{
-	fs:           osFS{},
-	random:       func(b []byte) { _, _ = rand.Read(b) }, // never fails
-	segmentBytes: 4 << 20,
-	logBytes:     256 << 20,
-	unswept:      1 << 18,
-	receipts:     100_000,
-	receiptAge:   7 * 24 * time.Hour,
-	pending:      8192,
-	applyWait:    5 * time.Second,
-	pendingBytes: 32 << 20,
-	keys:         100_000,
-	keyAge:       24 * time.Hour,
-	watchers:     64,
-	events:       256,
-	sweepEvery:   time.Second,
+	fs:              osFS{},
+	random:          func(b []byte) { _, _ = rand.Read(b) }, // never fails
+	segmentBytes:    4 << 20,
+	logBytes:        256 << 20,
+	unsweptMax:      1 << 18,
+	receiptsMin:     100_000,
+	receiptAge:      7 * 24 * time.Hour,
+	pendingMax:      8192,
+	applyWait:       5 * time.Second,
+	pendingBytesMax: 32 << 20,
+	keysMax:         100_000,
+	keyAge:          24 * time.Hour,
+	watchersMax:     64,
+	watcherBuffer:   256,
+	sweepInterval:   time.Second,
 }
 
 // frameKeptMax bounds the buffer that is kept for the next frame.
-const frameKeptMax = 1 << 20
+const frameBufferMax = 1 << 20
 
 // What Purge may answer; test with errors.Is.
 var (
@@ -89,7 +89,7 @@ var (
 	ErrNotDurable = errors.New("purge: applied but not logged, so a restart may undo it: purge again when the disk is writable")
 	// ErrUnknown: whoever asked went away before the log was written. Applied, and
 	// durable or not.
-	ErrUnknown = errors.New("purge: applied, but the log write is not confirmed yet")
+	ErrUnconfirmed = errors.New("purge: applied, but the log write is not confirmed yet")
 	// ErrBusy: too many purges are on their way to the log. Nothing was done.
 	ErrBusy = errors.New("purge: too many purges are waiting for the disk: try again in a second")
 	// ErrFull: the log is full of purges that the sweep has not passed. Nothing
@@ -105,56 +105,56 @@ var (
 // goroutines at once, Replay and Run by one each.
 type Log struct {
 	cfg    Config
-	t      tuning
-	log    *slog.Logger
+	tuning tuning
+	logger *slog.Logger
 	stats  Stats
 	lostAt time.Time
 	// source is the ID under which this process numbers its purges; see source.go.
 	source Incarnation
 
 	// For Open and then Run alone.
-	head  *headFile
-	tail  file // of the last segment, nil: the next frame begins a new one
-	torn  bool // the last write or sync of the tail failed
-	frame []byte
-	fresh bool // it began anew with this start
+	head       *headFile
+	tail       file // of the last segment, nil: the next frame begins a new one
+	tailFailed bool // the last write or sync of the tail failed
+	frame      []byte
+	fresh      bool // it began anew with this start
 	// failing is whether the last purges could not be written; it has been told.
 	failing atomic.Bool
 	// writeErr is the result of that write.
 	writeErr atomic.Pointer[error]
 	// headDue asks Run to write the head, and to keep trying.
-	headDue atomic.Bool
-	number  uint64 // of the next entry here, whoever took it first
-	own     uint64 // of the last entry that was taken here first
+	headDue       atomic.Bool
+	nextNumber    uint64 // of the next entry here, whoever took it first
+	lastOwnNumber uint64 // of the last entry that was taken here first
 	// dropped is the last boot in which a sweep was noted.
-	dropped uint64
+	sweptBoot uint64
 
 	wake chan struct{}
 	jobs chan func() // for Run, which alone writes files
 	// durable is told what has got into the log, or has not; nil: nobody is. By Run.
-	durable func(batch []*pending)
+	onCommit func(batch []*pendingPurge)
 
 	applying chan struct{} // a lock that one can stop to wait for
 
-	mu       sync.Mutex
-	apply    Cache // set by Replay, before others ask
-	queue    []*pending
-	queued   int // bytes of what is on its way, in the queue or not yet
-	closed   bool
-	segments []*segment
-	index    []record // by number here, and so by order
-	base     uint64   // the number here of index[0]
-	slots    map[ID]uint64
-	archived map[Incarnation]uint64  // archived logs, with their last numbers
-	reached  vector                  // how far each log is known, durably
-	series   map[Incarnation]*series // where the entries of each log are
-	moved    map[Incarnation]uint32  // when each had its last purge, in minutes
-	goals    map[Incarnation]uint64
-	contact  int64
-	swept    uint64 // the order that the sweep has passed, as the log has it
-	last     ID     // of those made here
-	keys     keys
-	watchers map[chan Receipt]struct{}
+	mu           sync.Mutex
+	applier      Cache // set by Replay, before others ask
+	queue        []*pendingPurge
+	pendingBytes int // bytes of what is on its way, in the queue or not yet
+	closed       bool
+	segments     []*segment
+	index        []record // by number here, and so by order
+	base         uint64   // the number here of index[0]
+	numberByID   map[ID]uint64
+	archived     map[Incarnation]uint64       // archived logs, with their last numbers
+	positions    versionVector                // how far each log is known, durably
+	byLog        map[Incarnation]*sourceIndex // where the entries of each log are
+	lastPurge    map[Incarnation]uint32       // when each had its last purge, in minutes
+	goals        map[Incarnation]uint64
+	lastContact  int64
+	swept        uint64 // the order that the sweep has passed, as the log has it
+	lastID       ID     // of those made here
+	keys         idempotencyKeys
+	watchers     map[chan Receipt]struct{}
 	// unnumbered counts the purges made here that are admitted and not yet written.
 	unnumbered uint64
 }
@@ -167,41 +167,41 @@ type segment struct {
 
 // record says where an entry is, and what became of it.
 type record struct {
-	id      ID
-	source  EntryID
-	order   uint64
-	time    int64 // milliseconds since 1970
-	segment *segment
-	offset  int64
-	length  int
-	sum     uint32 // CRC32C of the encoded entry
-	damaged bool   // it could not be read back
-	applied int64  // when it was applied here, in milliseconds since 1970; 0: an older edge did not say
+	id        ID
+	source    EntryID
+	order     uint64
+	time      int64 // milliseconds since 1970
+	segment   *segment
+	offset    int64
+	length    int
+	checksum  uint32 // CRC32C of the encoded entry
+	damaged   bool   // it could not be read back
+	appliedAt int64  // when it was applied here, in milliseconds since 1970; 0: an older edge did not say
 	// Once the sweep has passed:
-	swept        int64 // when, in milliseconds since 1970; 0: it has not
+	sweptAt      int64 // when, in milliseconds since 1970; 0: it has not
 	memory, disk uint64
 	counted      bool
 }
 
 // pending is a purge on its way to the log.
-type pending struct {
-	entry Entry
-	code  []byte
-	from  origin
-	slot  uint64 // its number in this log, once it is there
+type pendingPurge struct {
+	entry       Entry
+	raw         []byte
+	from        purgeSource
+	localNumber uint64 // its number in this log, once it is there
 	// applied is when the cache had applied it, in milliseconds since 1970.
-	applied int64
-	done    chan struct{} // closed when err is known
-	err     error
+	appliedAt int64
+	done      chan struct{} // closed when err is known
+	err       error
 }
 
 // origin is where a purge comes from.
-type origin uint8
+type purgeSource uint8
 
 const (
-	fromHere   origin = iota // an operator of this node
-	fromPeer                 // another node's log
-	fromNobody               // this node itself, for itself alone: see adopt
+	fromOperator purgeSource = iota // an operator of this node
+	fromPeer                        // another node's log
+	fromSelf                        // this node itself, for itself alone: see adopt
 )
 
 // Incarnation names the log; the store remembers whose orders it holds, and
@@ -217,7 +217,7 @@ func (l *Log) Fresh() bool { return l.fresh }
 // Dropped is the last boot in which entries stopped to be applied at starts,
 // because the sweep had passed them: what was away in that boot has missed them.
 // To be asked before Run.
-func (l *Log) Dropped() uint64 { return l.dropped }
+func (l *Log) LastSweptBoot() uint64 { return l.sweptBoot }
 
 // Swept is the order up to which purges are not replayed. Call it before Run.
 func (l *Log) Swept() uint64 { return l.swept }
@@ -229,23 +229,23 @@ func (l *Log) Stats() *Stats { return &l.stats }
 // with the order that it had. From then on Purge asks c.
 func (l *Log) Replay(c Cache) error {
 	from := 0
-	for from < len(l.index) && l.index[from].swept != 0 {
+	for from < len(l.index) && l.index[from].sweptAt != 0 {
 		from++
 	}
-	var of *segment
-	var text []byte
+	var current *segment
+	var data []byte
 	for _, r := range l.index[from:] {
-		if r.segment != of {
+		if r.segment != current {
 			var err error
-			if text, err = l.readSegment(r.segment.sequence); err != nil {
+			if data, err = l.readSegment(r.segment.sequence); err != nil {
 				return err
 			}
-			of = r.segment
+			current = r.segment
 		}
-		if r.offset+int64(r.length) > int64(len(text)) {
-			return fmt.Errorf("purge: %s %w", segmentName(of.sequence), errDamaged)
+		if r.offset+int64(r.length) > int64(len(data)) {
+			return fmt.Errorf("purge: %s %w", segmentName(current.sequence), errDamaged)
 		}
-		e, err := decodeEntry(text[r.offset:][:r.length])
+		e, err := decodeEntry(data[r.offset:][:r.length])
 		if err != nil {
 			return err
 		}
@@ -256,14 +256,14 @@ func (l *Log) Replay(c Cache) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.apply = c
+	l.applier = c
 	return nil
 }
 
 // Run writes purges to the log and follows the sweep, until ctx ends. Purges that
 // are queued then are still written; it returns when the files are closed.
 func (l *Log) Run(ctx context.Context) error {
-	tick := time.NewTicker(l.t.sweepEvery)
+	tick := time.NewTicker(l.tuning.sweepInterval)
 	defer tick.Stop()
 	return l.run(ctx, tick.C)
 }
@@ -306,12 +306,12 @@ func (l *Log) Close() error {
 func (l *Log) close() error {
 	l.mu.Lock()
 	for events := range l.watchers {
-		l.drop(events)
+		l.removeWatcher(events)
 	}
 	l.mu.Unlock()
 	// With the final count of entries in the head, a shorter log is lost and not merely torn.
 	if err := l.head.write(l.nextHead()); err != nil {
-		l.log.Warn("cannot write the purge log's head: the next start treats this stop like a crash", "err", err)
+		l.logger.Warn("cannot write the purge log's head: the next start treats this stop like a crash", "err", err)
 	}
 	err := l.head.file.Close()
 	if l.tail != nil {
@@ -326,42 +326,42 @@ func (l *Log) close() error {
 // commit writes what is queued, one frame and one sync for as much as fits.
 func (l *Log) commit() {
 	for {
-		batch := l.batch()
+		batch := l.nextBatch()
 		if len(batch) == 0 {
 			return
 		}
 		err := l.write(batch)
-		l.tell(err)
+		l.reportWriteResult(err)
 		if err != nil {
 			l.stats.NotDurable.Add(uint64(len(batch)))
 			err = fmt.Errorf("%w (%w)", ErrNotDurable, err)
 		}
-		l.settle(batch, err)
-		if l.durable != nil {
-			l.durable(batch)
+		l.finishBatch(batch, err)
+		if l.onCommit != nil {
+			l.onCommit(batch)
 		}
 	}
 }
 
 // tell logs when writing begins to fail, and when it works again.
-func (l *Log) tell(err error) {
+func (l *Log) reportWriteResult(err error) {
 	switch {
 	case err != nil && !l.failing.Load():
-		l.log.Error("cannot write the purge log: purges are applied but not durable", "err", err)
+		l.logger.Error("cannot write the purge log: purges are applied but not durable", "err", err)
 	case err == nil && l.failing.Load():
-		l.log.Info("purges are durable again", "not_durable", l.stats.NotDurable.Load())
+		l.logger.Info("purges are durable again", "not_durable", l.stats.NotDurable.Load())
 	}
 	l.failing.Store(err != nil)
 	l.writeErr.Store(&err)
 }
 
 // batch takes a frame's worth of purges off the queue.
-func (l *Log) batch() []*pending {
+func (l *Log) nextBatch() []*pendingPurge {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n, bytes := 0, 0
-	for n < len(l.queue) && (n == 0 || bytes+len(l.queue[n].code) <= EntryBytesMax) {
-		bytes += len(l.queue[n].code)
+	for n < len(l.queue) && (n == 0 || bytes+len(l.queue[n].raw) <= EntryBytesMax) {
+		bytes += len(l.queue[n].raw)
 		n++
 	}
 	batch := l.queue[:n:n]
@@ -373,118 +373,118 @@ func (l *Log) batch() []*pending {
 }
 
 // settle tells those who wait, and makes the purges known where err is nil.
-func (l *Log) settle(batch []*pending, err error) {
+func (l *Log) finishBatch(batch []*pendingPurge, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, p := range batch {
 		p.err = err
-		l.queued -= len(p.code)
+		l.pendingBytes -= len(p.raw)
 		l.stats.Pending.Add(-1)
-		l.keys.settle(p)
-		if err != nil && p.from == fromHere {
+		l.keys.finish(p)
+		if err != nil && p.from == fromOperator {
 			l.unnumbered--
 		}
 		if err == nil {
 			l.stats.Purges.Add(1)
-			l.publish(l.receipt(&l.index[p.slot-l.base], p.entry))
+			l.publish(l.receipt(&l.index[p.localNumber-l.base], p.entry))
 		}
 		close(p.done)
 	}
-	l.gauge()
+	l.updateGauges()
 }
 
 // write makes a batch durable and puts it into the index.
-func (l *Log) write(batch []*pending) error {
-	if err := l.ready(); err != nil {
+func (l *Log) write(batch []*pendingPurge) error {
+	if err := l.ensureTail(); err != nil {
 		return err
 	}
-	at := l.segments[len(l.segments)-1]
-	b := openFrame(l.frame[:0], frameEntries)
+	tail := l.segments[len(l.segments)-1]
+	b := beginFrame(l.frame[:0], frameEntries)
 	b = binary.AppendUvarint(b, uint64(len(batch)))
 	records := make([]record, len(batch))
-	own := l.own
+	own := l.lastOwnNumber
 	for i, p := range batch {
 		switch p.from {
-		case fromHere:
+		case fromOperator:
 			own++
 			p.entry.Source = EntryID{l.source, own}
-		case fromNobody:
+		case fromSelf:
 			p.entry.Source = EntryID{}
 		}
-		p.slot = l.number + uint64(i)
-		stamp(p.code, &p.entry)
-		b = binary.AppendUvarint(b, uint64(len(p.code)))
+		p.localNumber = l.nextNumber + uint64(i)
+		patchEntry(p.raw, &p.entry)
+		b = binary.AppendUvarint(b, uint64(len(p.raw)))
 		records[i] = record{
 			id: p.entry.ID, source: p.entry.Source, order: p.entry.Order, time: p.entry.Time.UnixMilli(),
-			segment: at, offset: at.size + int64(len(b)), length: len(p.code), sum: crc32.Checksum(p.code, castagnoli), applied: p.applied,
+			segment: tail, offset: tail.size + int64(len(b)), length: len(p.raw), checksum: crc32.Checksum(p.raw, castagnoli), appliedAt: p.appliedAt,
 		}
-		b = append(b, p.code...)
+		b = append(b, p.raw...)
 	}
 	for _, p := range batch {
-		b = binary.LittleEndian.AppendUint64(b, uint64(p.applied))
+		b = binary.LittleEndian.AppendUint64(b, uint64(p.appliedAt))
 	}
-	if cap(b) <= frameKeptMax {
+	if cap(b) <= frameBufferMax {
 		l.frame = b
 	}
-	if err := l.append(at, b); err != nil {
+	if err := l.append(tail, b); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.unnumbered -= own - l.own
+	l.unnumbered -= own - l.lastOwnNumber
 	for _, r := range records {
-		l.enter(r)
+		l.addToIndex(r)
 	}
-	l.own = own
+	l.lastOwnNumber = own
 	return nil
 }
 
 // enter puts an entry that is in the log into the index. Log.mu is held, or it is
 // not needed yet.
-func (l *Log) enter(r record) {
-	l.slots[r.id] = l.number
+func (l *Log) addToIndex(r record) {
+	l.numberByID[r.id] = l.nextNumber
 	if r.source.Log != (Incarnation{}) {
-		l.reached.of(r.source.Log).add(r.source.Number)
-		s := l.series[r.source.Log]
+		l.positions.getOrAdd(r.source.Log).add(r.source.Number)
+		s := l.byLog[r.source.Log]
 		if s == nil {
-			s = &series{}
-			l.series[r.source.Log] = s
+			s = &sourceIndex{}
+			l.byLog[r.source.Log] = s
 		}
-		s.add(r.source.Number, l.number)
-		l.moved[r.source.Log] = max(l.moved[r.source.Log], uint32(r.time/60_000))
+		s.add(r.source.Number, l.nextNumber)
+		l.lastPurge[r.source.Log] = max(l.lastPurge[r.source.Log], uint32(r.time/60_000))
 	}
 	l.index = append(l.index, r)
-	l.number++
+	l.nextNumber++
 }
 
 // append writes a frame behind the others and syncs it. After an error nothing
 // counts as written: the next frame begins a new segment, whose header makes what
 // is left here void.
-func (l *Log) append(at *segment, frame []byte) error {
-	closeFrame(frame, l.Incarnation(), at.size)
-	_, err := l.tail.WriteAt(frame, at.size)
+func (l *Log) append(tail *segment, frame []byte) error {
+	finishFrame(frame, l.Incarnation(), tail.size)
+	_, err := l.tail.WriteAt(frame, tail.size)
 	if err != nil {
-		err = fmt.Errorf("write %s: %w", segmentName(at.sequence), err)
+		err = fmt.Errorf("write %s: %w", segmentName(tail.sequence), err)
 	} else if err = l.tail.Sync(); err != nil {
-		err = fmt.Errorf("sync %s: %w", segmentName(at.sequence), err)
+		err = fmt.Errorf("sync %s: %w", segmentName(tail.sequence), err)
 	}
 	if err != nil {
 		l.stats.Errors.Add(1)
-		l.torn = true
-		_ = l.tail.Truncate(at.size) // only to spare the room
+		l.tailFailed = true
+		_ = l.tail.Truncate(tail.size) // only to spare the room
 		return err
 	}
 	l.stats.Syncs.Add(1)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	at.size += int64(len(frame))
+	tail.size += int64(len(frame))
 	l.stats.Bytes.Add(int64(len(frame)))
 	return nil
 }
 
 // ready sees to it that there is a tail to append to.
-func (l *Log) ready() error {
-	if l.tail != nil && !l.torn && l.segments[len(l.segments)-1].size < l.t.segmentBytes {
+func (l *Log) ensureTail() error {
+	if l.tail != nil && !l.tailFailed && l.segments[len(l.segments)-1].size < l.tuning.segmentBytes {
 		return nil
 	}
 	if err := l.rotate(); err != nil {
@@ -499,8 +499,8 @@ func (l *Log) ready() error {
 func (l *Log) rotate() error {
 	next := l.nextHead()
 	next.last++
-	h := header{l.Incarnation(), next.last, l.number}
-	f, err := l.t.fs.create(segmentPath(l.cfg.Dir, next.last))
+	h := header{l.Incarnation(), next.last, l.nextNumber}
+	f, err := l.tuning.fs.create(segmentPath(l.cfg.Dir, next.last))
 	if err != nil {
 		return fmt.Errorf("create %s: %w", segmentName(next.last), err)
 	}
@@ -508,7 +508,7 @@ func (l *Log) rotate() error {
 		err = f.Sync()
 	}
 	if err == nil {
-		err = l.t.fs.syncDir(l.cfg.Dir)
+		err = l.tuning.fs.syncDir(l.cfg.Dir)
 	}
 	if err != nil {
 		err = fmt.Errorf("initialize %s: %w", segmentName(next.last), err)
@@ -521,13 +521,13 @@ func (l *Log) rotate() error {
 	}
 	if l.tail != nil {
 		if err := l.tail.Close(); err != nil {
-			l.log.Warn("purge: cannot close a log segment", "err", err) // all in it is synced
+			l.logger.Warn("purge: cannot close a log segment", "err", err) // all in it is synced
 		}
 	}
-	l.tail, l.torn = f, false
+	l.tail, l.tailFailed = f, false
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.segments = append(l.segments, &segment{h, segmentHeader})
-	l.stats.Bytes.Add(segmentHeader)
+	l.segments = append(l.segments, &segment{h, segmentHeaderBytes})
+	l.stats.Bytes.Add(segmentHeaderBytes)
 	return nil
 }

@@ -15,10 +15,10 @@ import (
 	"edgecdn/cache/purged"
 )
 
-func TestMain(m *testing.M) { leaks(m) }
+func TestMain(m *testing.M) { verifyNoLeaks(m) }
 
 // failing returns a fault for the named calls on paths with a part.
-func failing(err error, part string, ops ...string) func(op, path string) error {
+func failOn(err error, part string, ops ...string) func(op, path string) error {
 	return func(op, path string) error {
 		if slices.Contains(ops, op) && strings.Contains(path, part) {
 			return err
@@ -28,7 +28,7 @@ func failing(err error, part string, ops ...string) func(op, path string) error 
 }
 
 // made purges n URLs and returns the receipts.
-func made(t *testing.T, n *testNode, from, count int) (all []Receipt) {
+func mustPurgeURLs(t *testing.T, n *testNode, from, count int) (all []Receipt) {
 	t.Helper()
 	for i := range count {
 		r, err := n.purgeURL(urlOf(from + i))
@@ -50,14 +50,14 @@ func paths(all []Receipt) (names []string) {
 	return names
 }
 
-func TestReceiptsGoOnAfterRestart(t *testing.T) {
-	fsys, disk := newMemFS(1), &objects{}
+func TestReceiptsSurviveRestart(t *testing.T) {
+	fsys, disk := newMemFS(1), &fakeStore{}
 	n := startNode(t, smallTuning(fsys), disk)
-	made(t, n, 0, 30)
+	mustPurgeURLs(t, n, 0, 30)
 	n.stop()
 	retired := n.source
 	n = startNode(t, smallTuning(fsys.restart(true)), disk)
-	made(t, n, 30, 3)
+	mustPurgeURLs(t, n, 30, 3)
 	if n.Stats().Replayed.Load() != 30 {
 		t.Errorf("%d replayed", n.Stats().Replayed.Load())
 	}
@@ -100,27 +100,27 @@ func TestReceiptsGoOnAfterRestart(t *testing.T) {
 // cut off, and the log takes purges again when the disk does.
 func TestFailedWrites(t *testing.T) {
 	for _, ops := range [][]string{{"sync", "truncate"}, {"write", "truncate"}, {"sync"}, {"write"}, {"sync", "create"}} {
-		for _, why := range []error{syscall.ENOSPC, syscall.EIO} {
-			t.Run(strings.Join(ops, "+")+" "+why.Error(), func(t *testing.T) {
-				fsys, disk := newMemFS(1), &objects{}
+		for _, errno := range []error{syscall.ENOSPC, syscall.EIO} {
+			t.Run(strings.Join(ops, "+")+" "+errno.Error(), func(t *testing.T) {
+				fsys, disk := newMemFS(1), &fakeStore{}
 				n := startNode(t, smallTuning(fsys), disk)
-				made(t, n, 0, 2)
+				mustPurgeURLs(t, n, 0, 2)
 				n.cache.store(urlOf(7), 1)
-				fsys.inject(failing(why, segmentSuffix, ops...))
+				fsys.inject(failOn(errno, segmentSuffix, ops...))
 				for range 3 {
 					if _, err := n.purgeURL(urlOf(7)); !errors.Is(err, ErrNotDurable) {
 						t.Fatalf("%v, want ErrNotDurable", err)
 					}
 				}
-				if told := strings.Count(n.said.String(), "level=ERROR"); told != 1 {
-					t.Errorf("told %d times: %s", told, n.said)
+				if logged := strings.Count(n.logOutput.String(), "level=ERROR"); logged != 1 {
+					t.Errorf("told %d times: %s", logged, n.logOutput)
 				}
 				if served := n.cache.served(urlOf(7)); served != nil {
 					t.Error("not applied")
 				}
 				fsys.inject(nil)
 				before := n.segments[len(n.segments)-1].sequence
-				made(t, n, 2, 2)
+				mustPurgeURLs(t, n, 2, 2)
 				if now := n.segments[len(n.segments)-1].sequence; now == before {
 					t.Error("a file whose sync failed is written to again")
 				}
@@ -131,7 +131,7 @@ func TestFailedWrites(t *testing.T) {
 				n.stop()
 				n = startNode(t, smallTuning(fsys.restart(false)), disk)
 				if diff := cmp.Diff(want, paths(n.List(ID{}, 10))); diff != "" || n.Stats().Lost.Load() != 0 {
-					t.Errorf("after a restart: %s%s", diff, n.said)
+					t.Errorf("after a restart: %s%s", diff, n.logOutput)
 				}
 			})
 		}
@@ -143,22 +143,22 @@ func TestTornTail(t *testing.T) {
 	tune := smallTuning(nil)
 	tune.segmentBytes = 1 << 20
 	tune.fs = newMemFS(1)
-	n := startNode(t, tune, &objects{})
-	made(t, n, 0, 5)
+	n := startNode(t, tune, &fakeStore{})
+	mustPurgeURLs(t, n, 0, 5)
 	before := n.segments[0].size
-	made(t, n, 5, 1)
+	mustPurgeURLs(t, n, 5, 1)
 	whole := n.kill()
 	name := segmentPath(testDir, n.segments[0].sequence)
 	for cut := before; cut < int64(len(whole.files[name].data)); cut++ {
 		fsys := whole.restart(false)
 		fsys.files[name].data = fsys.files[name].data[:cut]
 		tune.fs = fsys
-		disk := &objects{owner: n.Incarnation()}
+		disk := &fakeStore{owner: n.Incarnation()}
 		n := startNode(t, tune, disk)
 		if n.Stats().Lost.Load() != 0 || int64(n.Stats().TornBytes.Load()) != cut-before {
-			t.Fatalf("cut at %d of %d: %d bytes torn; %s", cut, before, n.Stats().TornBytes.Load(), n.said)
+			t.Fatalf("cut at %d of %d: %d bytes torn; %s", cut, before, n.Stats().TornBytes.Load(), n.logOutput)
 		}
-		made(t, n, 6, 1)
+		mustPurgeURLs(t, n, 6, 1)
 		if diff := cmp.Diff([]string{"/6", "/4", "/3", "/2", "/1", "/0"}, paths(n.List(ID{}, 10))); diff != "" {
 			t.Fatal(diff)
 		}
@@ -170,27 +170,27 @@ func TestTornTail(t *testing.T) {
 // log begins anew, and the store forgets all.
 func TestLostLog(t *testing.T) {
 	whole := newMemFS(1)
-	disk := &objects{}
+	disk := &fakeStore{}
 	n := startNode(t, smallTuning(whole), disk)
-	made(t, n, 0, 12)
+	mustPurgeURLs(t, n, 0, 12)
 	n.stop()
 	if len(n.segments) < 3 {
 		t.Fatalf("%d segments", len(n.segments))
 	}
 	check := func(what string, fsys *memFS) {
 		t.Helper()
-		again := startNode(t, smallTuning(fsys), &objects{owner: n.Incarnation(), all: map[string][]object{"x": nil}})
+		again := startNode(t, smallTuning(fsys), &fakeStore{owner: n.Incarnation(), all: map[string][]object{"x": nil}})
 		defer again.stop()
 		if again.Incarnation() == n.Incarnation() || again.Stats().Lost.Load() != 1 || len(again.cache.disk.all) != 0 {
 			t.Errorf("%s: not noticed", what)
 		}
-		if !strings.Contains(again.said.String(), "level=ERROR msg=\"the purge log is lost") {
-			t.Errorf("%s: not said: %s", what, again.said)
+		if !strings.Contains(again.logOutput.String(), "level=ERROR msg=\"the purge log is lost") {
+			t.Errorf("%s: not said: %s", what, again.logOutput)
 		}
 		if again.Boot() <= n.Boot() && what != "head" {
 			t.Errorf("%s: boot %d after %d", what, again.Boot(), n.Boot())
 		}
-		made(t, again, 0, 3)
+		mustPurgeURLs(t, again, 0, 3)
 		again.stop()
 		third := startNode(t, smallTuning(fsys.restart(true)), again.cache.disk)
 		defer third.stop()
@@ -228,16 +228,16 @@ func TestLostLog(t *testing.T) {
 func TestDamagedMiddleOfTail(t *testing.T) {
 	tune := smallTuning(newMemFS(1))
 	tune.segmentBytes = 1 << 20
-	n := startNode(t, tune, &objects{})
-	made(t, n, 0, 5)
+	n := startNode(t, tune, &fakeStore{})
+	mustPurgeURLs(t, n, 0, 5)
 	last := n.index[4].offset - 20 // before the frame of the last
 	n.stop()
-	for at := int64(segmentHeader); at < last; at++ {
+	for at := int64(segmentHeaderBytes); at < last; at++ {
 		fsys := tune.fs.(*memFS).restart(false)
 		fsys.files[segmentPath(testDir, 1)].data[at] ^= 1
 		again := tune
 		again.fs = fsys
-		m := startNode(t, again, &objects{})
+		m := startNode(t, again, &fakeStore{})
 		if m.Stats().Lost.Load() != 1 {
 			t.Fatalf("a bit at %d", at)
 		}
@@ -248,18 +248,18 @@ func TestDamagedMiddleOfTail(t *testing.T) {
 // One slot of the head may rot: the other answers, and no boot is used twice.
 func TestHeadSlots(t *testing.T) {
 	for slot := range headSlots {
-		fsys, disk := newMemFS(1), &objects{}
+		fsys, disk := newMemFS(1), &fakeStore{}
 		n := startNode(t, smallTuning(fsys), disk)
-		made(t, n, 0, 12)
+		mustPurgeURLs(t, n, 0, 12)
 		n.stop()
 		next := fsys.restart(false)
-		next.files[testDir+"/"+headName].data[slot*headSlot+30] ^= 1
+		next.files[testDir+"/"+headName].data[slot*headSlotBytes+30] ^= 1
 		m := startNode(t, smallTuning(next), disk)
 		if m.Boot() <= n.Boot() {
 			t.Errorf("slot %d: boot %d after %d", slot, m.Boot(), n.Boot())
 		}
 		if m.Stats().Lost.Load() != 0 || len(m.List(ID{}, 20)) != 12 {
-			t.Errorf("slot %d: %s", slot, m.said)
+			t.Errorf("slot %d: %s", slot, m.logOutput)
 		}
 		m.stop()
 	}
@@ -268,15 +268,15 @@ func TestHeadSlots(t *testing.T) {
 // Purges that arrive while one is being synced share the next sync.
 func TestGroupCommit(t *testing.T) {
 	fsys := newMemFS(1)
-	n := startNode(t, smallTuning(fsys), &objects{})
-	made(t, n, 0, 1)
+	n := startNode(t, smallTuning(fsys), &fakeStore{})
+	mustPurgeURLs(t, n, 0, 1)
 	hold, entered := make(chan struct{}), make(chan struct{}, 100)
-	fsys.hold(entered, hold)
+	fsys.blockSyncs(entered, hold)
 	var wg sync.WaitGroup
-	wg.Go(func() { made(t, n, 0, 1) })
+	wg.Go(func() { mustPurgeURLs(t, n, 0, 1) })
 	<-entered
 	for i := range 50 {
-		wg.Go(func() { made(t, n, i, 1) })
+		wg.Go(func() { mustPurgeURLs(t, n, i, 1) })
 	}
 	waitFor(t, func() bool {
 		n.mu.Lock()
@@ -294,8 +294,8 @@ func TestGroupCommit(t *testing.T) {
 	}
 }
 
-func TestBounds(t *testing.T) {
-	ask := func(t *testing.T, n *testNode, want error) {
+func TestLimits(t *testing.T) {
+	wantErr := func(t *testing.T, n *testNode, want error) {
 		t.Helper()
 		if _, err := n.purgeURL(urlOf(0)); !errors.Is(err, want) {
 			t.Errorf("%v, want %v", err, want)
@@ -303,23 +303,23 @@ func TestBounds(t *testing.T) {
 	}
 	t.Run("unswept", func(t *testing.T) {
 		tune := smallTuning(newMemFS(1))
-		tune.unswept = 3
-		n := startNode(t, tune, &objects{})
-		made(t, n, 0, 3)
+		tune.unsweptMax = 3
+		n := startNode(t, tune, &fakeStore{})
+		mustPurgeURLs(t, n, 0, 3)
 		order := n.cache.order
-		ask(t, n, ErrFull)
+		wantErr(t, n, ErrFull)
 		if n.cache.order != order || n.Stats().Full.Load() != 1 {
 			t.Error("it was applied, or not counted")
 		}
 		n.cache.sweep()
 		n.followSweep()
-		made(t, n, 0, 3)
+		mustPurgeURLs(t, n, 0, 3)
 	})
 	t.Run("bytes", func(t *testing.T) {
 		tune := smallTuning(newMemFS(1))
 		tune.logBytes = 4000
-		tune.receipts = 1000
-		n := startNode(t, tune, &objects{})
+		tune.receiptsMin = 1000
+		n := startNode(t, tune, &fakeStore{})
 		for n.Stats().Full.Load() == 0 {
 			_, _ = n.purgeURL(urlOf(0))
 		}
@@ -328,62 +328,62 @@ func TestBounds(t *testing.T) {
 		if n.Stats().ReceiptsEarly.Load() == 0 || n.Stats().Bytes.Load() > 3000 {
 			t.Errorf("%d receipts left early, %d bytes stay", n.Stats().ReceiptsEarly.Load(), n.Stats().Bytes.Load())
 		}
-		made(t, n, 0, 3)
+		mustPurgeURLs(t, n, 0, 3)
 	})
 	t.Run("pending", func(t *testing.T) {
 		tune := smallTuning(newMemFS(1))
-		tune.pending = 2
-		n := startNode(t, tune, &objects{})
+		tune.pendingMax = 2
+		n := startNode(t, tune, &fakeStore{})
 		n.cache.block = make(chan struct{})
 		var wg sync.WaitGroup
 		for i := range 2 {
-			wg.Go(func() { made(t, n, i, 1) })
+			wg.Go(func() { mustPurgeURLs(t, n, i, 1) })
 		}
 		waitFor(t, func() bool { return n.Stats().Pending.Load() == 2 })
-		ask(t, n, ErrBusy)
+		wantErr(t, n, ErrBusy)
 		close(n.cache.block)
 		wg.Wait()
-		ask(t, n, nil)
+		wantErr(t, n, nil)
 	})
 	t.Run("turns", func(t *testing.T) {
 		tune := smallTuning(newMemFS(1))
 		tune.applyWait = time.Millisecond
-		n := startNode(t, tune, &objects{})
+		n := startNode(t, tune, &fakeStore{})
 		n.cache.block = make(chan struct{})
 		var wg sync.WaitGroup
-		wg.Go(func() { made(t, n, 0, 1) })
+		wg.Go(func() { mustPurgeURLs(t, n, 0, 1) })
 		waitFor(t, func() bool { return len(n.applying) == 1 })
-		ask(t, n, ErrBusy)
+		wantErr(t, n, ErrBusy)
 		close(n.cache.block)
 		wg.Wait()
-		ask(t, n, nil)
-		if n.Stats().Pending.Load() != 0 || n.queued != 0 {
+		wantErr(t, n, nil)
+		if n.Stats().Pending.Load() != 0 || n.pendingBytes != 0 {
 			t.Error("something is still pending")
 		}
 	})
 	t.Run("the cache's table", func(t *testing.T) {
-		n := startNode(t, smallTuning(newMemFS(1)), &objects{})
+		n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
 		n.cache.full = true
-		ask(t, n, ErrFull)
+		wantErr(t, n, ErrFull)
 		if n.Stats().Pending.Load() != 0 {
 			t.Error("it is still pending")
 		}
 		n.cache.full = false
-		ask(t, n, nil)
+		wantErr(t, n, nil)
 	})
 	t.Run("closed", func(t *testing.T) {
-		n := startNode(t, smallTuning(newMemFS(1)), &objects{})
+		n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
 		n.stop()
-		ask(t, n, ErrClosed)
+		wantErr(t, n, ErrClosed)
 	})
 }
 
 // Receipts leave with their segments, oldest first, when enough are kept; their
 // counts outlive a restart.
-func TestReceiptsOfSwept(t *testing.T) {
-	fsys, disk := newMemFS(1), &objects{}
+func TestSweptReceiptsExpire(t *testing.T) {
+	fsys, disk := newMemFS(1), &fakeStore{}
 	n := startNode(t, smallTuning(fsys), disk)
-	all := made(t, n, 0, 40)
+	all := mustPurgeURLs(t, n, 0, 40)
 	if r := all[0]; r.State != Applied || r.Counts != (purged.Count{Memory: 1, MemoryCounted: true}) ||
 		len(r.Nodes) != 1 || r.Nodes[0].Name != "edge" || r.Nodes[0].State != Applied || r.Nodes[0].At.Before(r.Time) {
 		t.Errorf("%+v", r)
@@ -415,7 +415,7 @@ func TestReceiptsOfSwept(t *testing.T) {
 	m.stop()
 	tune.receiptAge = -time.Hour
 	m = startNode(t, tune, disk)
-	made(t, m, 0, 10)
+	mustPurgeURLs(t, m, 0, 10)
 	m.cache.sweep()
 	m.followSweep()
 	if n := len(m.List(ID{}, 100)); n > 5 {
@@ -423,14 +423,14 @@ func TestReceiptsOfSwept(t *testing.T) {
 	}
 }
 
-func TestGoneAway(t *testing.T) {
-	n := startNode(t, smallTuning(newMemFS(1)), &objects{})
+func TestPurgeWithCanceledContext(t *testing.T) {
+	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
 	n.cache.block = make(chan struct{})
 	close(n.cache.block)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 100 { // whichever is noticed first
-		if _, err := n.Purge(ctx, Request{Kind: All}); err != nil && !errors.Is(err, ErrUnknown) {
+		if _, err := n.Purge(ctx, Request{Kind: All}); err != nil && !errors.Is(err, ErrUnconfirmed) {
 			t.Fatal(err)
 		}
 	}

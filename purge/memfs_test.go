@@ -19,10 +19,10 @@ var errDead = errors.New("the process is dead")
 // memFS is a file system in memory that fails and dies when told to, and forgets
 // in a power cut what was not synced.
 type memFS struct {
-	mu    sync.Mutex
-	rng   *rand.Rand
-	files map[string]*memFile // names as they are now
-	names map[string]*memFile // names that are durable
+	mu           sync.Mutex
+	rng          *rand.Rand
+	files        map[string]*memFile // names as they are now
+	durableFiles map[string]*memFile // names that are durable
 
 	ops    int                         // calls that change something, so far
 	dieAt  int                         // the call that is the last; 0: none
@@ -43,7 +43,7 @@ const sector = 64 // small, so that small writes tear
 
 func newMemFS(seed uint64) *memFS {
 	return &memFS{
-		rng: rand.New(rand.NewPCG(seed, 1)), files: map[string]*memFile{}, names: map[string]*memFile{},
+		rng: rand.New(rand.NewPCG(seed, 1)), files: map[string]*memFile{}, durableFiles: map[string]*memFile{},
 		counts: map[string]int{},
 	}
 }
@@ -85,13 +85,13 @@ func (m *memFS) restart(power bool) *memFS {
 	names := m.files
 	if power {
 		names = map[string]*memFile{}
-		for _, name := range slices.Sorted(maps.Keys(m.names)) { // a removal that was not synced may be undone
-			if f := m.names[name]; m.files[name] == f || m.rng.IntN(2) == 0 {
+		for _, name := range slices.Sorted(maps.Keys(m.durableFiles)) { // a removal that was not synced may be undone
+			if f := m.durableFiles[name]; m.files[name] == f || m.rng.IntN(2) == 0 {
 				names[name] = f
 			}
 		}
 		for _, name := range slices.Sorted(maps.Keys(m.files)) { // a new name that was not synced may be lost
-			if f := m.files[name]; m.names[name] == f || m.rng.IntN(2) == 0 {
+			if f := m.files[name]; m.durableFiles[name] == f || m.rng.IntN(2) == 0 {
 				names[name] = f
 			}
 		}
@@ -103,7 +103,7 @@ func (m *memFS) restart(power bool) *memFS {
 			data = m.tear(f)
 		}
 		kept := &memFile{data: data, synced: slices.Clone(data)}
-		next.files[name], next.names[name] = kept, kept
+		next.files[name], next.durableFiles[name] = kept, kept
 	}
 	return next
 }
@@ -190,14 +190,14 @@ func (m *memFS) syncDir(dir string) error {
 	if _, err := m.step("syncdir", dir); err != nil {
 		return err
 	}
-	for name := range m.names {
+	for name := range m.durableFiles {
 		if filepath.Dir(name) == dir {
-			delete(m.names, name)
+			delete(m.durableFiles, name)
 		}
 	}
 	for name, f := range m.files {
 		if filepath.Dir(name) == dir {
-			m.names[name] = f
+			m.durableFiles[name] = f
 		}
 	}
 	return nil
@@ -244,7 +244,7 @@ func (h *memHandle) WriteAt(p []byte, off int64) (int, error) {
 }
 
 // hold has every sync say that it has begun, and wait until it may go on.
-func (m *memFS) hold(entered chan<- struct{}, until <-chan struct{}) {
+func (m *memFS) blockSyncs(entered chan<- struct{}, until <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.entered, m.until = entered, until

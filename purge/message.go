@@ -36,20 +36,20 @@ const (
 
 // message is any of them; which fields count depends on kind.
 type message struct {
-	kind     uint8
-	position positionMessage
-	entries  []Entry
-	codes    [][]byte // of entries, as they came
-	source   EntryID  // of sayWant what the asker has, else an entry
-	offset   uint64   // of sayWant and sayPart: where in the entry
-	total    uint64   // of sayPart: the entry's length
-	part     []byte
-	count    purged.Count
+	kind       uint8
+	position   positionMessage
+	entries    []Entry
+	rawEntries [][]byte // of entries, as they came
+	id         EntryID  // of sayWant what the asker has, else an entry
+	offset     uint64   // of sayWant and sayPart: where in the entry
+	total      uint64   // of sayPart: the entry's length
+	part       []byte
+	count      purged.Count
 }
 
 // positionMessage says how far its sender is.
 type positionMessage struct {
-	own    Incarnation // the sender's source ID
+	ownLog Incarnation // the sender's source ID
 	full   bool        // it lists all logs in which the receiver may be behind
 	fenced bool
 	time   int64 // the sender's clock, in milliseconds since 1970
@@ -68,10 +68,10 @@ type logPosition struct {
 	number, floor, goal uint64
 	age                 uint64 // milliseconds
 	// quiet is how long ago the log's last purge was made. Only kindComparison has it; otherwise it is age.
-	quiet uint64
+	lastPurgeAge uint64
 }
 
-func openMessage(kind uint8) []byte { return []byte{messageVersion, kind} }
+func messageHeader(kind uint8) []byte { return []byte{messageVersion, kind} }
 
 const (
 	flagFull   = 1
@@ -79,11 +79,11 @@ const (
 )
 
 func (p *positionMessage) encode() []byte {
-	b := openMessage(kindPosition)
+	b := messageHeader(kindPosition)
 	if p.comparison {
-		b = append(openMessage(kindComparison), p.to[:]...)
+		b = append(messageHeader(kindComparison), p.to[:]...)
 	}
-	b = append(b, p.own[:]...)
+	b = append(b, p.ownLog[:]...)
 	var flags byte
 	if p.full {
 		flags |= flagFull
@@ -100,7 +100,7 @@ func (p *positionMessage) encode() []byte {
 			b = binary.AppendUvarint(b, v)
 		}
 		if p.comparison {
-			b = binary.AppendUvarint(b, l.quiet)
+			b = binary.AppendUvarint(b, l.lastPurgeAge)
 		}
 	}
 	return b
@@ -108,42 +108,42 @@ func (p *positionMessage) encode() []byte {
 
 // encodeEntries makes messages of entries, none longer than bytesMax but where one
 // entry is.
-func encodeEntries(codes [][]byte, bytesMax int) (messages [][]byte) {
-	const room = 2 + binary.MaxVarintLen16
-	for len(codes) > 0 {
-		n, size := 0, room
-		for n < len(codes) && n < entriesMax && (n == 0 || size+len(codes[n])+binary.MaxVarintLen32 <= bytesMax) {
-			size += len(codes[n]) + binary.MaxVarintLen32
+func encodeEntries(rawEntries [][]byte, bytesMax int) (messages [][]byte) {
+	const overhead = 2 + binary.MaxVarintLen16
+	for len(rawEntries) > 0 {
+		n, size := 0, overhead
+		for n < len(rawEntries) && n < entriesMax && (n == 0 || size+len(rawEntries[n])+binary.MaxVarintLen32 <= bytesMax) {
+			size += len(rawEntries[n]) + binary.MaxVarintLen32
 			n++
 		}
-		b := append(make([]byte, 0, size), openMessage(kindEntries)...)
+		b := append(make([]byte, 0, size), messageHeader(kindEntries)...)
 		b = binary.AppendUvarint(b, uint64(n))
-		for _, code := range codes[:n] {
-			b = append(binary.AppendUvarint(b, uint64(len(code))), code...)
+		for _, raw := range rawEntries[:n] {
+			b = append(binary.AppendUvarint(b, uint64(len(raw))), raw...)
 		}
-		messages, codes = append(messages, b), codes[n:]
+		messages, rawEntries = append(messages, b), rawEntries[n:]
 	}
 	return messages
 }
 
 // whole tells whether an entry fits into one message.
-func whole(code []byte) bool { return len(code) < messageBytesMax-64 }
+func fitsInMessage(raw []byte) bool { return len(raw) < messageBytesMax-64 }
 
-func appendEntryID(b []byte, p EntryID) []byte {
-	return binary.AppendUvarint(append(b, p.Log[:]...), p.Number)
+func appendEntryID(b []byte, id EntryID) []byte {
+	return binary.AppendUvarint(append(b, id.Log[:]...), id.Number)
 }
 
 func encodeRequest(after EntryID, offset uint64) []byte {
-	return binary.AppendUvarint(appendEntryID(openMessage(kindRequest), after), offset)
+	return binary.AppendUvarint(appendEntryID(messageHeader(kindRequest), after), offset)
 }
 
-func encodePart(of EntryID, total, offset uint64, part []byte) []byte {
-	b := appendEntryID(openMessage(kindPart), of)
+func encodePart(id EntryID, total, offset uint64, part []byte) []byte {
+	b := appendEntryID(messageHeader(kindPart), id)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, total), offset)
 	return append(b, part...)
 }
 
-func encodeCountRequest(of EntryID) []byte { return appendEntryID(openMessage(kindCountRequest), of) }
+func encodeCountRequest(id EntryID) []byte { return appendEntryID(messageHeader(kindCountRequest), id) }
 
 // The stages of a count. Older releases read every stage but countedAll as unfinished.
 const (
@@ -151,8 +151,8 @@ const (
 	countedMemory = 2
 )
 
-func encodeCount(of EntryID, c purged.Count) []byte {
-	b := appendEntryID(openMessage(kindCount), of)
+func encodeCount(id EntryID, c purged.Count) []byte {
+	b := appendEntryID(messageHeader(kindCount), id)
 	flag := byte(0)
 	if c.Counted {
 		flag = countedAll
@@ -183,15 +183,15 @@ func decodeMessage(b []byte) (message, error) {
 			return message{}, err
 		}
 	case kindRequest:
-		m.source, m.offset = d.source(), d.uvarint(EntryBytesMax)
+		m.id, m.offset = d.entryID(), d.uvarint(EntryBytesMax)
 	case kindPart:
-		m.source, m.total, m.offset = d.source(), d.uvarint(EntryBytesMax), d.uvarint(EntryBytesMax)
+		m.id, m.total, m.offset = d.entryID(), d.uvarint(EntryBytesMax), d.uvarint(EntryBytesMax)
 		m.part, d.rest = d.rest, nil
 		d.bad = d.bad || len(m.part) == 0 || m.offset+uint64(len(m.part)) > m.total
 	case kindCountRequest:
-		m.source = d.source()
+		m.id = d.entryID()
 	case kindCount:
-		m.source = d.source()
+		m.id = d.entryID()
 		stage := d.byte()
 		m.count.Counted, m.count.MemoryCounted = stage == countedAll, stage == countedAll || stage == countedMemory
 		m.count.Memory, m.count.Disk = int64(d.uvarint(1<<62)), int64(d.uvarint(1<<62))
@@ -207,14 +207,14 @@ func decodeMessage(b []byte) (message, error) {
 // numberMax bounds what a peer may claim.
 const numberMax = 1 << 62
 
-func (d *decoder) source() (p EntryID) {
-	d.copy(p.Log[:])
-	p.Number = d.uvarint(numberMax)
-	return p
+func (d *decoder) entryID() (id EntryID) {
+	d.copy(id.Log[:])
+	id.Number = d.uvarint(numberMax)
+	return id
 }
 
 func (d *decoder) position(p *positionMessage, limit uint64) {
-	d.copy(p.own[:])
+	d.copy(p.ownLog[:])
 	flags := d.byte()
 	d.bad = d.bad || flags > flagFull|flagFenced
 	p.full, p.fenced = flags&flagFull != 0, flags&flagFenced != 0
@@ -224,8 +224,8 @@ func (d *decoder) position(p *positionMessage, limit uint64) {
 		var l logPosition
 		d.copy(l.log[:])
 		l.number, l.floor, l.goal, l.age = d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax)
-		if l.quiet = l.age; p.comparison {
-			l.quiet = d.uvarint(numberMax)
+		if l.lastPurgeAge = l.age; p.comparison {
+			l.lastPurgeAge = d.uvarint(numberMax)
 		}
 		d.bad = d.bad || l.floor > l.number || l.log == Incarnation{}
 		p.logs = append(p.logs, l)
@@ -234,11 +234,11 @@ func (d *decoder) position(p *positionMessage, limit uint64) {
 
 func (d *decoder) entries(m *message) error {
 	for n := d.uvarint(entriesMax); n > 0 && !d.bad; n-- {
-		code := d.take(d.uvarint(EntryBytesMax))
+		raw := d.take(d.uvarint(EntryBytesMax))
 		if d.bad {
 			break
 		}
-		e, err := decodeEntry(code)
+		e, err := decodeEntry(raw)
 		if err != nil {
 			return err
 		}
@@ -246,7 +246,7 @@ func (d *decoder) entries(m *message) error {
 			d.bad = true
 			break
 		}
-		m.entries, m.codes = append(m.entries, e), append(m.codes, code)
+		m.entries, m.rawEntries = append(m.entries, e), append(m.rawEntries, raw)
 	}
 	return nil
 }

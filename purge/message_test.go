@@ -18,16 +18,16 @@ import (
 // sampleMessages are messages of every kind.
 func sampleMessages() map[string][]byte {
 	log, other := Incarnation{0xfe, 1, 2}, Incarnation{0xab, 1}
-	position := positionMessage{own: log, full: true, fenced: true, time: 1763800001000, logs: []logPosition{{other, 300, 17, 301, 1500, 9000}, {log, 5, 0, 0, 0, 0}}}
-	moved := positionMessage{own: log, time: 1763800001050, logs: []logPosition{{log, 6, 0, 0, 3, 3}}}
+	position := positionMessage{ownLog: log, full: true, fenced: true, time: 1763800001000, logs: []logPosition{{other, 300, 17, 301, 1500, 9000}, {log, 5, 0, 0, 0, 0}}}
+	moved := positionMessage{ownLog: log, time: 1763800001050, logs: []logPosition{{log, 6, 0, 0, 3, 3}}}
 	comparison := position
 	comparison.comparison, comparison.to = true, other
-	var codes [][]byte
-	for _, e := range samples()[:4] {
-		codes = append(codes, appendEntry(nil, &e))
+	var rawEntries [][]byte
+	for _, e := range sampleEntries()[:4] {
+		rawEntries = append(rawEntries, appendEntry(nil, &e))
 	}
 	return map[string][]byte{
-		"comparison": comparison.encode(), "position": position.encode(), "moved": moved.encode(), "entries": encodeEntries(codes, messageBytesMax)[0],
+		"comparison": comparison.encode(), "position": position.encode(), "moved": moved.encode(), "entries": encodeEntries(rawEntries, messageBytesMax)[0],
 		"want": encodeRequest(EntryID{other, 299}, 0), "want-part": encodeRequest(EntryID{other, 299}, 1<<20),
 		"part": encodePart(EntryID{other, 300}, 1<<21, 1<<20, []byte("some bytes")),
 		"ask":  encodeCountRequest(EntryID{other, 7}), "count": encodeCount(EntryID{other, 7}, purged.Count{Memory: 3, Disk: 1000, MemoryCounted: true, Counted: true}),
@@ -83,21 +83,21 @@ func TestMessages(t *testing.T) {
 		}
 	}
 	// Many entries make several messages, none too long, nothing left out.
-	e := samples()[3]
-	var codes [][]byte
+	e := sampleEntries()[3]
+	var rawEntries [][]byte
 	for range 5000 {
-		codes = append(codes, appendEntry(nil, &e))
+		rawEntries = append(rawEntries, appendEntry(nil, &e))
 	}
 	n := 0
-	for _, msg := range encodeEntries(codes, GossipBytes) {
+	for _, msg := range encodeEntries(rawEntries, GossipBytes) {
 		m, err := decodeMessage(msg)
 		if err != nil || len(msg) > GossipBytes {
 			t.Fatalf("%d bytes: %v", len(msg), err)
 		}
 		n += len(m.entries)
 	}
-	if n != len(codes) {
-		t.Errorf("%d of %d", n, len(codes))
+	if n != len(rawEntries) {
+		t.Errorf("%d of %d", n, len(rawEntries))
 	}
 }
 
@@ -112,16 +112,16 @@ func FuzzDecodeMessage(f *testing.F) {
 		case kindPosition, kindComparison:
 			again = m.position.encode()
 		case kindEntries:
-			if len(m.codes) == 0 {
+			if len(m.rawEntries) == 0 {
 				return
 			}
-			again = encodeEntries(m.codes, len(msg)+1<<20)[0]
+			again = encodeEntries(m.rawEntries, len(msg)+1<<20)[0]
 		case kindRequest:
-			again = encodeRequest(m.source, m.offset)
+			again = encodeRequest(m.id, m.offset)
 		case kindPart:
-			again = encodePart(m.source, m.total, m.offset, m.part)
+			again = encodePart(m.id, m.total, m.offset, m.part)
 		case kindCountRequest:
-			again = encodeCountRequest(m.source)
+			again = encodeCountRequest(m.id)
 		case kindCount:
 			return
 		}

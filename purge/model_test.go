@@ -14,15 +14,15 @@ import (
 // forgotten, those that no purge at all has touched since they were stored, and
 // how each came to be.
 type oracle struct {
-	next    int
-	version map[int]string // URL of a version
-	gone    map[int]bool   // an acknowledged purge came after it
-	touched map[int]bool   // some purge came after it, acknowledged or not
-	stored  []int
+	next       int
+	version    map[int]string // URL of a version
+	mustBeGone map[int]bool   // an acknowledged purge came after it
+	mayBeGone  map[int]bool   // some purge came after it, acknowledged or not
+	stored     []int
 }
 
 func newOracle() *oracle {
-	return &oracle{version: map[int]string{}, gone: map[int]bool{}, touched: map[int]bool{}}
+	return &oracle{version: map[int]string{}, mustBeGone: map[int]bool{}, mayBeGone: map[int]bool{}}
 }
 
 func (o *oracle) store(c *fakeCache, url string) {
@@ -32,11 +32,11 @@ func (o *oracle) store(c *fakeCache, url string) {
 	c.store(url, o.next)
 }
 
-func (o *oracle) purged(url string, acknowledged bool) {
+func (o *oracle) recordPurge(url string, acknowledged bool) {
 	for _, v := range o.stored {
 		if o.version[v] == url {
-			o.touched[v] = true
-			o.gone[v] = o.gone[v] || acknowledged
+			o.mayBeGone[v] = true
+			o.mustBeGone[v] = o.mustBeGone[v] || acknowledged
 		}
 	}
 }
@@ -46,10 +46,10 @@ func (o *oracle) check(t *testing.T, c *fakeCache) {
 	t.Helper()
 	for _, v := range o.stored {
 		served := slices.Contains(c.served(o.version[v]), v)
-		if served && o.gone[v] {
+		if served && o.mustBeGone[v] {
 			t.Errorf("version %d of %s is served, and its purge was acknowledged", v, o.version[v])
 		}
-		if !served && !o.touched[v] && !c.disk.lost[v] {
+		if !served && !o.mayBeGone[v] && !c.disk.lost[v] {
 			t.Errorf("version %d of %s is gone, and no purge came after it", v, o.version[v])
 		}
 	}
@@ -57,7 +57,7 @@ func (o *oracle) check(t *testing.T, c *fakeCache) {
 
 // story does what one process does: purges, stores, sweeps, in an order that the
 // seed decides, until it is done or dead.
-func story(n *testNode, o *oracle, rng *rand.Rand, steps int) {
+func runRandomOps(n *testNode, o *oracle, rng *rand.Rand, steps int) {
 	for range steps {
 		url := urlOf(rng.IntN(8))
 		switch k := rng.IntN(20); {
@@ -65,7 +65,7 @@ func story(n *testNode, o *oracle, rng *rand.Rand, steps int) {
 			o.store(n.cache, url)
 		case k < 19:
 			_, err := n.purgeURL(url)
-			o.purged(url, err == nil)
+			o.recordPurge(url, err == nil)
 		default:
 			n.cache.sweep()
 			n.followSweep()
@@ -76,26 +76,26 @@ func story(n *testNode, o *oracle, rng *rand.Rand, steps int) {
 // TestKillEverywhere kills a process at each of its calls to the file system, in
 // turn, with and without a power cut: no purge that was acknowledged is lost, and
 // none removes what was stored after it.
-func TestKillEverywhere(t *testing.T) { killEverywhere(t, testseed.For(t)) }
+func TestKillAtEveryCall(t *testing.T) { killAtEveryCall(t, testseed.For(t)) }
 
 // With this seed, a process starts without having written the head, so the next has the same boot number.
-func TestKillBeforeTheHeadIsWritten(t *testing.T) { killEverywhere(t, 15668159032003809534) }
+func TestKillBeforeTheHeadIsWritten(t *testing.T) { killAtEveryCall(t, 15668159032003809534) }
 
-func killEverywhere(t *testing.T, seed uint64) {
+func killAtEveryCall(t *testing.T, seed uint64) {
 	for _, power := range []bool{false, true} {
 		for dieAt := 1; ; dieAt++ {
 			rng := rand.New(rand.NewPCG(seed, 0))
-			disk, o := &objects{}, newOracle()
+			disk, o := &fakeStore{}, newOracle()
 			first := newMemFS(seed)
 			n := startNode(t, smallTuning(first), disk)
-			story(n, o, rng, 40)
+			runRandomOps(n, o, rng, 40)
 			n.stop()
 			// The second process dies; the third is looked at, and the fourth.
 			second := first.restart(power)
 			second.dieAt = dieAt
 			died := false
 			if n, err := tryNode(smallTuning(second), disk); err == nil {
-				story(n, o, rng, 60)
+				runRandomOps(n, o, rng, 60)
 				n.stop()
 			} else {
 				died = true
@@ -104,10 +104,10 @@ func killEverywhere(t *testing.T, seed uint64) {
 			third := second.restart(power)
 			n = startNode(t, smallTuning(third), disk)
 			if lost := n.Stats().Lost.Load(); lost != 0 {
-				t.Errorf("the log was lost: %s", n.said)
+				t.Errorf("the log was lost: %s", n.logOutput)
 			}
 			o.check(t, n.cache)
-			story(n, o, rng, 20)
+			runRandomOps(n, o, rng, 20)
 			n.stop()
 			n = startNode(t, smallTuning(third.restart(power)), disk)
 			o.check(t, n.cache)
@@ -144,28 +144,28 @@ func TestModel(t *testing.T) {
 }
 
 func modelOneLog(t *testing.T, rng *rand.Rand) {
-	fsys, disk, o := newMemFS(rng.Uint64()), &objects{}, newOracle()
+	fsys, disk, o := newMemFS(rng.Uint64()), &fakeStore{}, newOracle()
 	for round := range 50 {
 		n := startNode(t, smallTuning(fsys), disk)
 		if n.Stats().Lost.Load() != 0 {
-			t.Fatalf("round %d: the log was lost: %s", round, n.said)
+			t.Fatalf("round %d: the log was lost: %s", round, n.logOutput)
 		}
 		o.check(t, n.cache)
 		if t.Failed() {
 			t.Fatalf("round %d", round)
 		}
-		story(n, o, rng, rng.IntN(30))
+		runRandomOps(n, o, rng, rng.IntN(30))
 		if rng.IntN(3) == 0 {
 			fsys.inject(randomFault(rng))
-			story(n, o, rng, rng.IntN(20))
+			runRandomOps(n, o, rng, rng.IntN(20))
 			if rng.IntN(2) == 0 { // else the process ends while it fails
 				fsys.inject(nil)
-				story(n, o, rng, rng.IntN(20))
+				runRandomOps(n, o, rng, rng.IntN(20))
 			}
 		}
 		if rng.IntN(3) > 0 {
-			fsys.dieSoon(rng.IntN(40) + 1)
-			story(n, o, rng, 20)
+			fsys.dieAfter(rng.IntN(40) + 1)
+			runRandomOps(n, o, rng, 20)
 		}
 		power := rng.IntN(2) == 0
 		if rng.IntN(2) == 0 {
@@ -185,16 +185,16 @@ func randomFault(rng *rand.Rand) func(op, path string) error {
 		bad[op] = rng.IntN(2) == 0
 	}
 	often := 1 + rng.IntN(3)
-	why := []error{syscall.ENOSPC, syscall.EIO}[rng.IntN(2)]
+	errno := []error{syscall.ENOSPC, syscall.EIO}[rng.IntN(2)]
 	return func(op, _ string) error {
 		if bad[op] && rng.IntN(often) == 0 {
-			return why
+			return errno
 		}
 		return nil
 	}
 }
 
-func (m *memFS) dieSoon(after int) {
+func (m *memFS) dieAfter(after int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.dieAt = m.ops + after

@@ -84,15 +84,15 @@ func (k Kind) Parse(text string) (t Target, problem string) {
 }
 
 func parseURL(text string) (Target, string) {
-	if problem := plainProblem(text); problem != "" {
+	if problem := syntaxProblem(text); problem != "" {
 		return Target{}, problem
 	}
 	scheme, rest, ok := strings.Cut(text, "://")
 	if scheme = strings.ToLower(scheme); !ok || scheme != "http" && scheme != "https" {
 		return Target{}, fmt.Sprintf("%.80q is not an absolute http or https URL, such as https://www.example.com/logo.svg", text)
 	}
-	named, path := cutAuthority(rest)
-	host, ok := authority.Parse(named, scheme)
+	hostPort, path := cutAuthority(rest)
+	host, ok := authority.Parse(hostPort, scheme)
 	if !ok {
 		return Target{}, fmt.Sprintf("%.80q has no valid host: use a name or address with an optional port and no user name", text)
 	}
@@ -109,14 +109,14 @@ func parseURL(text string) (Target, string) {
 }
 
 func parsePrefix(text string) (Target, string) {
-	if problem := plainProblem(text); problem != "" {
+	if problem := syntaxProblem(text); problem != "" {
 		return Target{}, problem
 	}
 	if strings.Contains(text, "://") {
 		return Target{}, "remove the scheme: a prefix such as www.example.com/static covers both http and https"
 	}
-	named, path := cutAuthority(text)
-	host, problem := ParseHost(named)
+	hostPort, path := cutAuthority(text)
+	host, problem := ParseHost(hostPort)
 	switch {
 	case problem != "":
 		return Target{}, problem
@@ -132,7 +132,7 @@ func parsePrefix(text string) (Target, string) {
 
 // ParseHost reads a host, which has a port only where that is not the scheme's own.
 func ParseHost(text string) (host, problem string) {
-	if problem := plainProblem(text); problem != "" {
+	if problem := syntaxProblem(text); problem != "" {
 		return "", problem
 	}
 	host, ok := authority.Parse(text, "")
@@ -172,7 +172,7 @@ func groupProblem(name string) string {
 
 // plainProblem refuses what no target of a request has: bytes that each client would
 // escape in its own way, and fragments, which clients keep to themselves.
-func plainProblem(text string) string {
+func syntaxProblem(text string) string {
 	switch {
 	case text == "":
 		return "is empty"
@@ -190,7 +190,7 @@ func plainProblem(text string) string {
 }
 
 // cutAuthority splits before the path or query.
-func cutAuthority(text string) (named, rest string) {
+func cutAuthority(text string) (hostPort, rest string) {
 	if i := strings.IndexAny(text, "/?"); i >= 0 {
 		return text[:i], text[i:]
 	}
@@ -203,9 +203,9 @@ var ErrInvalid = errors.New("purge: invalid request")
 // purges returns what the cache is to forget.
 func (r *Request) purges() ([]purged.Purge, error) {
 	switch {
-	case len(r.Actor) > actorBytesMax || !plain(r.Actor):
+	case len(r.Actor) > actorBytesMax || !isPlainText(r.Actor):
 		return nil, fmt.Errorf("%w: the actor must be text of at most %d bytes", ErrInvalid, actorBytesMax)
-	case len(r.Reason) > ReasonBytesMax || !plain(r.Reason):
+	case len(r.Reason) > ReasonBytesMax || !isPlainText(r.Reason):
 		return nil, fmt.Errorf("%w: the reason must be text of at most %d bytes, without control characters", ErrInvalid, ReasonBytesMax)
 	case r.Kind == All && len(r.Targets) == 0:
 		return []purged.Purge{{Kind: purged.Everything, Soft: r.Soft}}, nil
@@ -243,7 +243,7 @@ func (r *Request) fingerprint() (sum [16]byte) {
 }
 
 // plain tells whether text is UTF-8 without control characters.
-func plain(text string) bool {
+func isPlainText(text string) bool {
 	for _, r := range text {
 		if r < ' ' || r == 0x7f {
 			return false

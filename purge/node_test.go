@@ -26,11 +26,11 @@ type fakeCache struct {
 	swept   uint64
 	full    bool
 	block   chan struct{} // Purge waits for it, where it is not nil
-	disk    *objects
+	disk    *fakeStore
 }
 
 // objects are what is stored, by URL.
-type objects struct {
+type fakeStore struct {
 	owner Incarnation
 	boot  uint64       // the last start
 	lost  map[int]bool // versions that claim has deleted because a boot number was repeated
@@ -43,7 +43,7 @@ type object struct {
 }
 
 // claim imitates store.Tiered.Claim. A boot number repeats if a start could not write the log's head.
-func (o *objects) claim(log Incarnation, boot uint64) {
+func (o *fakeStore) claim(log Incarnation, boot uint64) {
 	switch {
 	case o.owner != log:
 		o.owner, o.all, o.lost = log, map[string][]object{}, map[int]bool{}
@@ -58,7 +58,7 @@ func (o *objects) claim(log Incarnation, boot uint64) {
 	o.boot = boot
 }
 
-func newFakeCache(boot uint64, disk *objects) *fakeCache {
+func newFakeCache(boot uint64, disk *fakeStore) *fakeCache {
 	return &fakeCache{order: boot << 40, applied: map[purged.Purge]uint64{}, counts: map[uint64]purged.Count{}, disk: disk}
 }
 
@@ -188,11 +188,11 @@ func (b *syncBuffer) String() string {
 // testNode is a log at work, and what it tells.
 type testNode struct {
 	*Log
-	cache  *fakeCache
-	said   *syncBuffer
-	ticks  chan time.Time
-	cancel context.CancelFunc
-	ran    chan error
+	cache     *fakeCache
+	logOutput *syncBuffer
+	ticks     chan time.Time
+	cancel    context.CancelFunc
+	runErr    chan error
 }
 
 const testDir = "data/purge"
@@ -202,12 +202,12 @@ func smallTuning(fsys filesystem) tuning {
 	t := defaultTuning
 	t.fs = fsys
 	t.segmentBytes = 512
-	t.receipts = 5
+	t.receiptsMin = 5
 	return t
 }
 
 // startNode opens and runs a log.
-func startNode(t *testing.T, tune tuning, disk *objects) *testNode {
+func startNode(t *testing.T, tune tuning, disk *fakeStore) *testNode {
 	t.Helper()
 	n, err := tryNode(tune, disk)
 	if err != nil {
@@ -217,9 +217,9 @@ func startNode(t *testing.T, tune tuning, disk *objects) *testNode {
 	return n
 }
 
-func tryNode(tune tuning, disk *objects) (*testNode, error) {
-	said := new(syncBuffer)
-	l, err := open(Config{Dir: testDir}, slog.New(slog.NewTextHandler(said, nil)), tune)
+func tryNode(tune tuning, disk *fakeStore) (*testNode, error) {
+	logOutput := new(syncBuffer)
+	l, err := open(Config{Dir: testDir}, slog.New(slog.NewTextHandler(logOutput, nil)), tune)
 	if err != nil {
 		return nil, err
 	}
@@ -229,8 +229,8 @@ func tryNode(tune tuning, disk *objects) (*testNode, error) {
 		return nil, errors.Join(err, l.Close())
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	n := &testNode{Log: l, cache: c, said: said, ticks: make(chan time.Time), cancel: cancel, ran: make(chan error, 1)}
-	go func() { n.ran <- l.run(ctx, n.ticks) }()
+	n := &testNode{Log: l, cache: c, logOutput: logOutput, ticks: make(chan time.Time), cancel: cancel, runErr: make(chan error, 1)}
+	go func() { n.runErr <- l.run(ctx, n.ticks) }()
 	return n, nil
 }
 
@@ -239,8 +239,8 @@ func (n *testNode) followSweep() {
 	for range 2 { // the second is taken when the first is done
 		select {
 		case n.ticks <- time.Now():
-		case err := <-n.ran: // it has ended
-			n.ran <- err
+		case err := <-n.runErr: // it has ended
+			n.runErr <- err
 		}
 	}
 }
@@ -248,7 +248,7 @@ func (n *testNode) followSweep() {
 // stop ends Run; again, it does nothing.
 func (n *testNode) stop() {
 	n.cancel()
-	n.ran <- <-n.ran
+	n.runErr <- <-n.runErr
 }
 
 // purgeURL purges a URL.
@@ -259,7 +259,7 @@ func (n *testNode) purgeURL(url string) (Receipt, error) {
 func urlOf(i int) string { return fmt.Sprintf("https://www.example.com/%d", i) }
 
 // leaks runs the tests and looks for goroutines that outlive them.
-func leaks(m *testing.M) { goleak.VerifyTestMain(m) }
+func verifyNoLeaks(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // waitFor waits until ok says true.
 func waitFor(t *testing.T, ok func() bool) {

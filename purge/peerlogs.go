@@ -12,37 +12,37 @@ import (
 )
 
 // forget makes the log one that knows nothing.
-func (l *Log) forget() {
-	l.slots, l.reached, l.series = map[ID]uint64{}, vector{}, map[Incarnation]*series{}
+func (l *Log) resetPositions() {
+	l.numberByID, l.positions, l.byLog = map[ID]uint64{}, versionVector{}, map[Incarnation]*sourceIndex{}
 	l.archived = map[Incarnation]uint64{}
-	l.moved, l.goals, l.contact = map[Incarnation]uint32{}, map[Incarnation]uint64{}, 0
+	l.lastPurge, l.goals, l.lastContact = map[Incarnation]uint32{}, map[Incarnation]uint64{}, 0
 }
 
 // recall takes what the head says; the segments may know more.
-func (l *Log) recall(h *head) {
-	l.contact = h.contact
+func (l *Log) loadMarks(h *head) {
+	l.lastContact = h.lastContact
 	for _, m := range h.archive {
 		l.archived[m.log] = m.number
 	}
 	for _, m := range slices.Concat(h.marks, h.archive) {
-		l.reached.of(m.log).raise(m.number)
-		l.moved[m.log], l.goals[m.log] = m.moved, m.goal
+		l.positions.getOrAdd(m.log).advanceTo(m.number)
+		l.lastPurge[m.log], l.goals[m.log] = m.lastPurge, m.goal
 	}
 }
 
 // nextHead is the head with all that the log says now.
 func (l *Log) nextHead() head {
 	next := l.head.head
-	next.number, next.dropped = l.number, l.dropped
+	next.nextNumber, next.sweptBoot = l.nextNumber, l.sweptBoot
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	next.contact, next.swept = l.contact, l.swept
+	next.lastContact, next.swept = l.lastContact, l.swept
 	next.marks, next.archive = l.splitMarks()
 	return next
 }
 
 // do has Run do something and returns when it is done.
-func (l *Log) do(ctx context.Context, job func() error) error {
+func (l *Log) runJob(ctx context.Context, job func() error) error {
 	done := make(chan error, 1)
 	select {
 	case l.jobs <- func() { done <- job() }:
@@ -53,28 +53,28 @@ func (l *Log) do(ctx context.Context, job func() error) error {
 }
 
 // keep makes what is to be known of other logs durable. By Run.
-func (l *Log) keep(k headUpdate) error {
+func (l *Log) updateHead(k headUpdate) error {
 	l.mu.Lock()
-	if k.contact != 0 {
-		l.contact = k.contact
+	if k.lastContact != 0 {
+		l.lastContact = k.lastContact
 	}
 	if k.archived != nil {
 		l.archived = k.archived
 	}
 	for log, goal := range k.goals {
 		l.goals[log] = goal
-		l.reached.of(log) // the head speaks of no other
+		l.positions.getOrAdd(log) // the head speaks of no other
 	}
-	for log, moved := range k.moved {
-		l.moved[log] = moved
+	for log, moved := range k.lastPurge {
+		l.lastPurge[log] = moved
 	}
-	for log, number := range k.known {
-		l.reached.of(log).raise(number)
+	for log, number := range k.skipTo {
+		l.positions.getOrAdd(log).advanceTo(number)
 	}
-	for _, log := range k.forgotten {
-		delete(l.reached, log)
+	for _, log := range k.evicted {
+		delete(l.positions, log)
 		delete(l.goals, log)
-		delete(l.moved, log)
+		delete(l.lastPurge, log)
 	}
 	l.mu.Unlock()
 	if err := l.head.write(l.nextHead()); err != nil {
@@ -86,22 +86,22 @@ func (l *Log) keep(k headUpdate) error {
 
 // headUpdate is what the head is to say.
 type headUpdate struct {
-	contact   int64
-	goals     map[Incarnation]uint64
-	known     map[Incarnation]uint64 // all up to these are taken for known
-	moved     map[Incarnation]uint32
-	archived  map[Incarnation]uint64 // replaces Log.archived unless nil
-	forgotten []Incarnation
+	lastContact int64
+	goals       map[Incarnation]uint64
+	skipTo      map[Incarnation]uint64 // all up to these are taken for known
+	lastPurge   map[Incarnation]uint32
+	archived    map[Incarnation]uint64 // replaces Log.archived unless nil
+	evicted     []Incarnation
 }
 
 // receive applies an entry of another log at once and queues it to be written. What
 // becomes of it the durable hook is told, but not where there is an error.
-func (l *Log) receive(ctx context.Context, e Entry, code []byte) error {
-	return l.takeIn(ctx, &pending{entry: e, code: code, from: fromPeer, done: make(chan struct{})})
+func (l *Log) receive(ctx context.Context, e Entry, raw []byte) error {
+	return l.submit(ctx, &pendingPurge{entry: e, raw: raw, from: fromPeer, done: make(chan struct{})})
 }
 
-func (l *Log) takeIn(ctx context.Context, p *pending) error {
-	if _, err := l.take(ctx, p); err != nil {
+func (l *Log) submit(ctx context.Context, p *pendingPurge) error {
+	if _, err := l.applyAndQueue(ctx, p); err != nil {
 		return err
 	}
 	select {
@@ -112,18 +112,18 @@ func (l *Log) takeIn(ctx context.Context, p *pending) error {
 }
 
 // everything is the entry that forgets all that is stored here, and here alone.
-func (l *Log) everything(reason string) *pending {
-	p := &pending{from: fromNobody, done: make(chan struct{})}
+func (l *Log) newFullPurge(reason string) *pendingPurge {
+	p := &pendingPurge{from: fromSelf, done: make(chan struct{})}
 	p.entry = Entry{Time: time.Now().Truncate(time.Millisecond).UTC(), Actor: "edge", Reason: reason, Purges: []purged.Purge{{Kind: purged.Everything}}}
-	p.code = appendEntry(nil, &p.entry)
+	p.raw = appendEntry(nil, &p.entry)
 	return p
 }
 
 // adopt forgets all that is stored here, and takes logs for known up to the given
 // numbers: what was missed of them cannot be had.
-func (l *Log) adopt(ctx context.Context, k headUpdate, reason string) error {
-	p := l.everything(reason)
-	if err := l.takeIn(ctx, p); err != nil {
+func (l *Log) purgeAndAdopt(ctx context.Context, k headUpdate, reason string) error {
+	p := l.newFullPurge(reason)
+	if err := l.submit(ctx, p); err != nil {
 		return err
 	}
 	select {
@@ -134,7 +134,7 @@ func (l *Log) adopt(ctx context.Context, k headUpdate, reason string) error {
 	if p.err != nil {
 		return p.err
 	}
-	return l.do(ctx, func() error { return l.keep(k) })
+	return l.runJob(ctx, func() error { return l.updateHead(k) })
 }
 
 // floor returns the number from which on the log has all entries of another that it
@@ -142,7 +142,7 @@ func (l *Log) adopt(ctx context.Context, k headUpdate, reason string) error {
 func (l *Log) floor(log Incarnation) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r, s := l.reached[log], l.series[log]
+	r, s := l.positions[log], l.byLog[log]
 	switch {
 	case r == nil:
 		return 0
@@ -157,10 +157,10 @@ func (l *Log) floor(log Incarnation) uint64 {
 func (l *Log) entriesAfter(log Incarnation, number uint64, bytesMax int) [][]byte {
 	l.mu.Lock()
 	var wanted []record
-	if s := l.series[log]; s != nil {
+	if s := l.byLog[log]; s != nil {
 		at, _ := s.search(number + 1)
-		for size := 0; at < len(s.all) && s.all[at].number == number+1; at++ {
-			r := l.index[s.all[at].slot-l.base]
+		for size := 0; at < len(s.entries) && s.entries[at].number == number+1; at++ {
+			r := l.index[s.entries[at].localNumber-l.base]
 			if size += r.length; len(wanted) > 0 && size > bytesMax {
 				break
 			}
@@ -169,6 +169,6 @@ func (l *Log) entriesAfter(log Incarnation, number uint64, bytesMax int) [][]byt
 		}
 	}
 	l.mu.Unlock()
-	codes, _ := l.readCodes(wanted) // those before a damaged one are still good
-	return codes
+	rawEntries, _ := l.readRawEntries(wanted) // those before a damaged one are still good
+	return rawEntries
 }

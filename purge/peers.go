@@ -23,64 +23,64 @@ type Peer struct {
 	// byte.
 	FirstRelease bool
 	// Compares: it reads and sends kindComparison. Earlier releases list only 96 logs.
-	Compares bool
+	SupportsComparison bool
 }
 
 const (
-	peersMax = 256
-	stepsMax = 64
+	peersMax      = 256
+	milestonesMax = 64
 )
 
 // peer is another node.
 type peer struct {
 	Peer
-	compared bool // since it became reachable
-	told     bool // since then: whom it knows is among our peers
-	fenced   bool
-	own      Incarnation
-	at       map[Incarnation]*peerLog
-	behind   map[Incarnation]lag // see lag.go
+	compared     bool // since it became reachable
+	membersKnown bool // since then: whom it knows is among our peers
+	fenced       bool
+	ownLog       Incarnation
+	logs         map[Incarnation]*peerLog
+	lags         map[Incarnation]lag // see lag.go
 }
 
 // peerLog is how far a peer is with one log.
 type peerLog struct {
-	number uint64 // at the most
+	highest uint64 // at the most
 	// has and floor are as the peer last said: what it can give is between them.
-	has, floor uint64
+	reported, floor uint64
 	// safe: nothing that was stored there before these is served any more, be it that
 	// they are applied or that the peer stays fenced until they are. It never falls.
-	safe   uint64
-	safeAt int64
-	steps  []moment // when it got how far, by its clock
+	safe       uint64
+	safeAt     int64
+	milestones []milestone // when it got how far, by its clock
 }
 
-type moment struct {
+type milestone struct {
 	number uint64
 	at     int64 // milliseconds since 1970
 }
 
 // step notes that number was reached. Of many steps some of the older ones go: what
 // is told of a purge then is when it was applied at the latest.
-func (t *peerLog) step(number uint64, at int64) {
-	if number <= t.number {
+func (t *peerLog) addMilestone(number uint64, at int64) {
+	if number <= t.highest {
 		return
 	}
-	t.number = number
-	if len(t.steps) >= stepsMax {
-		kept := t.steps[:0]
-		for i, s := range t.steps {
-			if i%2 == 1 || i >= stepsMax/2 {
+	t.highest = number
+	if len(t.milestones) >= milestonesMax {
+		kept := t.milestones[:0]
+		for i, s := range t.milestones {
+			if i%2 == 1 || i >= milestonesMax/2 {
 				kept = append(kept, s)
 			}
 		}
-		t.steps = kept
+		t.milestones = kept
 	}
-	t.steps = append(t.steps, moment{number, at})
+	t.milestones = append(t.milestones, milestone{number, at})
 }
 
 // when tells when an entry was applied, at the latest.
-func (t *peerLog) when(number uint64) int64 {
-	for _, s := range t.steps {
+func (t *peerLog) appliedAt(number uint64) int64 {
+	for _, s := range t.milestones {
 		if s.number >= number {
 			return s.at
 		}
@@ -92,7 +92,7 @@ func (t *peerLog) when(number uint64) int64 {
 func (m *machine) peer(name string) *peer {
 	p := m.peers[name]
 	if p == nil && len(m.peers) < peersMax {
-		p = &peer{Peer: Peer{Name: name}, at: map[Incarnation]*peerLog{}}
+		p = &peer{Peer: Peer{Name: name}, logs: map[Incarnation]*peerLog{}}
 		m.peers[name] = p
 	}
 	return p
@@ -102,43 +102,43 @@ func (m *machine) peer(name string) *peer {
 func (m *machine) updatePeers(all []Peer) {
 	known := make(map[string]bool, len(all))
 	var arrived []*peer
-	for _, is := range all {
-		if is.Self {
-			m.goneSelf = is.Gone
+	for _, member := range all {
+		if member.Self {
+			m.declaredGone = member.Gone
 			continue
 		}
-		known[is.Name] = true
-		p := m.peer(is.Name)
+		known[member.Name] = true
+		p := m.peer(member.Name)
 		if p == nil {
 			continue
 		}
-		came := is.Reachable && !p.Reachable
-		p.Peer = is
-		p.told = p.compared // a peer says whom it knows before anything else
-		if !is.Reachable {
+		connected := member.Reachable && !p.Reachable
+		p.Peer = member
+		p.membersKnown = p.compared // a peer says whom it knows before anything else
+		if !member.Reachable {
 			p.compared = false
 		}
-		if came {
+		if connected {
 			p.compared = false
-			for _, at := range p.at { // it may have been reverted to a snapshot of its memory
-				at.has, at.floor = 0, 0
+			for _, at := range p.logs { // it may have been reverted to a snapshot of its memory
+				at.reported, at.floor = 0, 0
 			}
 			arrived = append(arrived, p)
 		}
 	}
 	m.sendFull(arrived...)
 	maps.DeleteFunc(m.peers, func(name string, _ *peer) bool { return !known[name] })
-	m.begin()
+	m.fenceIfStartingOrGone()
 }
 
 // concerns tells whether what is purged must be forgotten there.
-func (p *peer) concerns() bool { return !p.Left && !p.Gone }
+func (p *peer) isMember() bool { return !p.Left && !p.Gone }
 
 // incomplete says whether there may be nodes that this one has not heard of: nobody has
 // told it of others yet, or a peer that has just come may know some.
-func (m *machine) incomplete() bool {
+func (m *machine) membershipIncomplete() bool {
 	for _, p := range m.peers {
-		if p.Reachable && !p.told {
+		if p.Reachable && !p.membersKnown {
 			return true
 		}
 	}
@@ -153,18 +153,18 @@ type nodeState struct {
 }
 
 // states tells how far a purge, made at that time, is on all peers that it concerns.
-func (m *machine) states(source EntryID, made time.Time) []nodeState {
+func (m *machine) peerStates(source EntryID, createdAt time.Time) []nodeState {
 	var all []nodeState
 	// Nodes no longer report on a retired log of that age. One that missed the purge was away
 	// for so long that it has purged its whole cache.
 	t := m.logs[source.Log]
-	expired := m.wall-made.UnixMilli() >= m.cfg.quietAfter.Milliseconds() && (t == nil || m.isOld(source.Log, t, m.cfg.quietAfter))
+	expired := m.wallMillis-createdAt.UnixMilli() >= m.cfg.unlistAfter.Milliseconds() && (t == nil || m.isOld(source.Log, t, m.cfg.unlistAfter))
 	for _, p := range m.sortedPeers() {
 		s := nodeState{name: p.Name, state: Pending}
-		at := p.at[source.Log]
+		at := p.logs[source.Log]
 		switch {
-		case at != nil && at.number >= source.Number:
-			s.state, s.at = Applied, at.when(source.Number)
+		case at != nil && at.highest >= source.Number:
+			s.state, s.at = Applied, at.appliedAt(source.Number)
 		case p.Left:
 			continue // it catches up before it serves, when it comes back
 		case p.Gone:
@@ -205,52 +205,52 @@ func sortedLogs(logs map[Incarnation]*logState, match func(Incarnation, *logStat
 func compareLogs(a, b Incarnation) int { return bytes.Compare(a[:], b[:]) }
 
 // offered is a purge of ours that is not everywhere yet.
-type offered struct {
+type unconvergedPurge struct {
 	number uint64
 	at     time.Time
 }
 
 // converge looks which of our purges are in force everywhere now.
-func (m *machine) converge() {
-	if len(m.offered) == 0 {
+func (m *machine) updateConvergence() {
+	if len(m.unconverged) == 0 {
 		return
 	}
 	least := uint64(1<<64 - 1)
 	for _, p := range m.peers {
-		if !p.concerns() {
+		if !p.isMember() {
 			continue
 		}
-		if at := p.at[m.own]; at != nil {
+		if at := p.logs[m.ownLog]; at != nil {
 			least = min(least, at.safe)
 		} else {
 			least = 0
 		}
 	}
-	for len(m.offered) > 0 && m.offered[0].number <= least {
-		m.took.add(m.now.Sub(m.offered[0].at))
-		m.offered = m.offered[1:]
+	for len(m.unconverged) > 0 && m.unconverged[0].number <= least {
+		m.convergenceTimes.add(m.now.Sub(m.unconverged[0].at))
+		m.unconverged = m.unconverged[1:]
 		m.stats.Converged.Add(1)
 	}
-	if len(m.offered) == 0 {
-		m.offered = nil
+	if len(m.unconverged) == 0 {
+		m.unconverged = nil
 	}
 }
 
 // durations are the newest of many, for quantiles.
-type durations struct {
+type durationRing struct {
 	all  [1024]time.Duration
 	next int
 	n    int
 }
 
-func (d *durations) add(v time.Duration) {
+func (d *durationRing) add(v time.Duration) {
 	d.all[d.next] = v
 	d.next = (d.next + 1) % len(d.all)
 	d.n = min(d.n+1, len(d.all))
 }
 
 // quantile returns one of 0 to 1; 0 where there is nothing.
-func (d *durations) quantile(q float64) time.Duration {
+func (d *durationRing) quantile(q float64) time.Duration {
 	if d.n == 0 {
 		return 0
 	}

@@ -20,7 +20,7 @@ func Preflight(dir string) error {
 	if err != nil {
 		return fmt.Errorf("purge: %w", err)
 	}
-	for slot := range slices.Chunk(slots[:min(len(slots), headSlots*headSlot)], headSlot) {
+	for slot := range slices.Chunk(slots[:min(len(slots), headSlots*headSlotBytes)], headSlotBytes) {
 		if len(slot) < headBytes {
 			continue
 		}

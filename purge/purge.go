@@ -34,21 +34,21 @@ func (l *Log) Purge(ctx context.Context, r Request) (Receipt, error) {
 		l.stats.Invalid.Add(1)
 		return Receipt{}, err
 	}
-	p := &pending{done: make(chan struct{})}
-	p.entry = Entry{Time: time.Now().Truncate(time.Millisecond).UTC(), Actor: r.Actor, Reason: r.Reason, Purges: all, Key: keyOf(r.Actor, r.Key)}
+	p := &pendingPurge{done: make(chan struct{})}
+	p.entry = Entry{Time: time.Now().Truncate(time.Millisecond).UTC(), Actor: r.Actor, Reason: r.Reason, Purges: all, Key: hashKey(r.Actor, r.Key)}
 	p.entry.Fingerprint = r.fingerprint()
-	p.entry.begin()
-	p.code = appendEntry(nil, &p.entry)
-	if len(p.code) > EntryBytesMax {
+	p.entry.setSoftPurgeTimes()
+	p.raw = appendEntry(nil, &p.entry)
+	if len(p.raw) > EntryBytesMax {
 		l.stats.Invalid.Add(1)
-		return Receipt{}, fmt.Errorf("%w: the targets take %d bytes and the limit is %d: split the purge", ErrInvalid, len(p.code), EntryBytesMax)
+		return Receipt{}, fmt.Errorf("%w: the targets take %d bytes and the limit is %d: split the purge", ErrInvalid, len(p.raw), EntryBytesMax)
 	}
-	earlier, err := l.take(ctx, p)
+	earlier, err := l.applyAndQueue(ctx, p)
 	if err != nil {
 		return Receipt{}, err
 	}
 	if earlier != nil {
-		return l.repeat(ctx, earlier, p)
+		return l.duplicateReceipt(ctx, earlier, p)
 	}
 	select { // Run may be at work already
 	case l.wake <- struct{}{}:
@@ -57,23 +57,23 @@ func (l *Log) Purge(ctx context.Context, r Request) (Receipt, error) {
 	return l.wait(ctx, p)
 }
 
-func (l *Log) wait(ctx context.Context, p *pending) (Receipt, error) {
+func (l *Log) wait(ctx context.Context, p *pendingPurge) (Receipt, error) {
 	select {
 	case <-p.done:
 	case <-ctx.Done():
-		return Receipt{}, fmt.Errorf("%w: %w", ErrUnknown, ctx.Err())
+		return Receipt{}, fmt.Errorf("%w: %w", ErrUnconfirmed, ctx.Err())
 	}
 	if p.err != nil {
 		return Receipt{}, p.err
 	}
-	if r, ok := l.known(p); ok {
+	if r, ok := l.committedReceipt(p); ok {
 		return r, nil
 	}
 	return Receipt{}, ErrNotDurable // cannot be: settle made it known
 }
 
 // known returns the receipt of a purge that has just got into the log.
-func (l *Log) known(p *pending) (Receipt, bool) {
+func (l *Log) committedReceipt(p *pendingPurge) (Receipt, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	i, ok := l.find(p.entry.ID)
@@ -84,7 +84,7 @@ func (l *Log) known(p *pending) (Receipt, bool) {
 }
 
 // repeat answers with the purge that the same idempotency key made before.
-func (l *Log) repeat(ctx context.Context, u *use, p *pending) (Receipt, error) {
+func (l *Log) duplicateReceipt(ctx context.Context, u *keyUse, p *pendingPurge) (Receipt, error) {
 	if u.pending != nil {
 		return l.wait(ctx, u.pending)
 	}
@@ -101,7 +101,7 @@ func (l *Log) repeat(ctx context.Context, u *use, p *pending) (Receipt, error) {
 
 // take takes a purge in, or returns the use that its idempotency key was put to
 // before.
-func (l *Log) take(ctx context.Context, p *pending) (earlier *use, err error) {
+func (l *Log) applyAndQueue(ctx context.Context, p *pendingPurge) (earlier *keyUse, err error) {
 	if earlier, err = l.admit(p); earlier != nil || err != nil {
 		return earlier, err
 	}
@@ -110,15 +110,15 @@ func (l *Log) take(ctx context.Context, p *pending) (earlier *use, err error) {
 	// and the cache says with which order. It may wait for its sweep meanwhile.
 	if err := l.lockApplying(ctx); err != nil {
 		l.stats.Busy.Add(1)
-		l.settle([]*pending{p}, err)
+		l.finishBatch([]*pendingPurge{p}, err)
 		return nil, err
 	}
-	order, err := l.apply.Purge(p.entry.Purges)
+	order, err := l.applier.Purge(p.entry.Purges)
 	l.mu.Lock()
 	if err == nil && !l.closed {
-		p.entry.Order, p.applied = order, time.Now().UnixMilli()
+		p.entry.Order, p.appliedAt = order, time.Now().UnixMilli()
 		if p.from != fromPeer {
-			p.entry.ID = l.identify(p.entry.Time)
+			p.entry.ID = l.nextID(p.entry.Time)
 		}
 		l.queue = append(l.queue, p)
 	} else if err == nil {
@@ -133,7 +133,7 @@ func (l *Log) take(ctx context.Context, p *pending) (earlier *use, err error) {
 		l.stats.Full.Add(1)
 		err = fmt.Errorf("%w: %w", ErrFull, err)
 	}
-	l.settle([]*pending{p}, err)
+	l.finishBatch([]*pendingPurge{p}, err)
 	return nil, err
 }
 
@@ -145,7 +145,7 @@ func (l *Log) lockApplying(ctx context.Context) error {
 		return nil
 	default:
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.t.applyWait)
+	ctx, cancel := context.WithTimeout(ctx, l.tuning.applyWait)
 	defer cancel()
 	select {
 	case l.applying <- struct{}{}:
@@ -156,12 +156,12 @@ func (l *Log) lockApplying(ctx context.Context) error {
 }
 
 // admit says whether there is room for a purge, and takes it.
-func (l *Log) admit(p *pending) (earlier *use, err error) {
+func (l *Log) admit(p *pendingPurge) (earlier *keyUse, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := p.entry.Time
-	if p.entry.Key != [16]byte{} && p.from == fromHere { // what others took stands
-		l.keys.expire(now, &l.t)
+	if p.entry.Key != [16]byte{} && p.from == fromOperator { // what others took stands
+		l.keys.expire(now, &l.tuning)
 		if u := l.keys.uses[p.entry.Key]; u != nil {
 			if u.fingerprint != p.entry.Fingerprint {
 				l.stats.KeysReused.Add(1)
@@ -174,22 +174,22 @@ func (l *Log) admit(p *pending) (earlier *use, err error) {
 	}
 	waiting := int(l.stats.Pending.Load())
 	switch {
-	case l.closed || l.apply == nil:
+	case l.closed || l.applier == nil:
 		return nil, ErrClosed
-	case waiting >= l.t.pending || l.queued+len(p.code) > l.t.pendingBytes:
+	case waiting >= l.tuning.pendingMax || l.pendingBytes+len(p.raw) > l.tuning.pendingBytesMax:
 		l.stats.Busy.Add(1)
 		return nil, ErrBusy
-	case l.unswept()+waiting >= l.t.unswept, l.stats.Bytes.Load()+int64(l.queued+len(p.code)) > l.t.logBytes:
+	case l.unswept()+waiting >= l.tuning.unsweptMax, l.stats.Bytes.Load()+int64(l.pendingBytes+len(p.raw)) > l.tuning.logBytes:
 		l.stats.Full.Add(1)
 		return nil, ErrFull
 	}
-	l.queued += len(p.code)
+	l.pendingBytes += len(p.raw)
 	l.stats.Pending.Add(1)
-	if p.from == fromHere {
+	if p.from == fromOperator {
 		l.unnumbered++
 	}
 	if p.entry.Key != [16]byte{} && l.keys.uses[p.entry.Key] == nil {
-		l.keys.add(p.entry.Key, &use{fingerprint: p.entry.Fingerprint, pending: p}, now, &l.t, &l.stats)
+		l.keys.add(p.entry.Key, &keyUse{fingerprint: p.entry.Fingerprint, pending: p}, now, &l.tuning, &l.stats)
 	}
 	return nil, nil
 }
@@ -197,16 +197,16 @@ func (l *Log) admit(p *pending) (earlier *use, err error) {
 // identify makes an ID after all others of this log: the time, a count of those
 // with the same time, and 62 random bits (RFC 9562 6.2, method 1). A clock that
 // goes back makes it go on from the last. Log.mu is held.
-func (l *Log) identify(now time.Time) ID {
+func (l *Log) nextID(now time.Time) ID {
 	const counterBits = 12
 	stamp := uint64(now.UnixMilli()) << counterBits
-	last := binary.BigEndian.Uint64(l.last[:])
+	last := binary.BigEndian.Uint64(l.lastID[:])
 	stamp = max(stamp, (last>>16<<counterBits|last&(1<<counterBits-1))+1)
 	var id ID
 	binary.BigEndian.PutUint64(id[:], stamp>>counterBits<<16|7<<counterBits|stamp&(1<<counterBits-1))
-	l.t.random(id[8:])
+	l.tuning.random(id[8:])
 	id[8] = id[8]&0x3f | 0x80
-	l.last = id
+	l.lastID = id
 	return id
 }
 
@@ -218,7 +218,7 @@ func (l *Log) DryRun(ctx context.Context, r Request) (Receipt, error) {
 		return Receipt{}, err
 	}
 	l.mu.Lock()
-	apply := l.apply
+	apply := l.applier
 	l.mu.Unlock()
 	if apply == nil {
 		return Receipt{}, ErrClosed

@@ -41,7 +41,7 @@ func TestTargets(t *testing.T) {
 	}
 }
 
-func TestWrongTargets(t *testing.T) {
+func TestInvalidTargets(t *testing.T) {
 	for _, tt := range []struct {
 		kind       Kind
 		text, says string
@@ -75,8 +75,8 @@ func TestWrongTargets(t *testing.T) {
 	}
 }
 
-func TestWrongRequests(t *testing.T) {
-	n := startNode(t, smallTuning(newMemFS(1)), &objects{})
+func TestInvalidRequests(t *testing.T) {
+	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
 	host, _ := Host.Parse("a.example")
 	all := []Request{
 		{}, {Kind: URL}, {Kind: All, Targets: []Target{host}}, {Kind: URL, Targets: []Target{host}},
@@ -89,13 +89,13 @@ func TestWrongRequests(t *testing.T) {
 			t.Errorf("%.60v: %v", r, err)
 		}
 	}
-	if told := n.Stats().Invalid.Load(); told != uint64(len(all)) {
-		t.Errorf("%d counted of %d", told, len(all))
+	if counted := n.Stats().Invalid.Load(); counted != uint64(len(all)) {
+		t.Errorf("%d counted of %d", counted, len(all))
 	}
 }
 
 func TestDryRun(t *testing.T) {
-	n := startNode(t, smallTuning(newMemFS(1)), &objects{})
+	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
 	r, err := n.DryRun(t.Context(), Request{Kind: All})
 	if err != nil || !r.DryRun || r.Counts.Memory != 3 || len(n.List(ID{}, 1)) != 0 || n.cache.order != n.Boot()<<40 {
 		t.Errorf("%+v, %v", r, err)
@@ -106,32 +106,32 @@ func TestDryRun(t *testing.T) {
 }
 
 func TestIdempotencyKeys(t *testing.T) {
-	ask := func(n *testNode, actor, key string, url string) (Receipt, error) {
+	purge := func(n *testNode, actor, key string, url string) (Receipt, error) {
 		r := urlRequest(url)
 		r.Actor, r.Key = actor, key
 		return n.Purge(context.Background(), r)
 	}
-	fsys, disk := newMemFS(1), &objects{}
+	fsys, disk := newMemFS(1), &fakeStore{}
 	tune := smallTuning(fsys)
-	tune.keys = 4
+	tune.keysMax = 4
 	n := startNode(t, tune, disk)
-	first, err := ask(n, "ci", "k1", urlOf(1))
+	first, err := purge(n, "ci", "k1", urlOf(1))
 	if err != nil {
 		t.Fatal(err)
 	}
 	check := func(n *testNode) {
 		t.Helper()
 		order := n.cache.order
-		again, err := ask(n, "ci", "k1", urlOf(1))
+		again, err := purge(n, "ci", "k1", urlOf(1))
 		if diff := cmp.Diff(first, again); err != nil || diff != "" || n.cache.order != order {
 			t.Errorf("%v %s", err, diff)
 		}
-		if _, err := ask(n, "ci", "k1", urlOf(2)); !errors.Is(err, ErrKeyReused) || n.cache.order != order {
+		if _, err := purge(n, "ci", "k1", urlOf(2)); !errors.Is(err, ErrKeyReused) || n.cache.order != order {
 			t.Errorf("another purge with the same key: %v", err)
 		}
 	}
 	check(n)
-	if other, err := ask(n, "people", "k1", urlOf(2)); err != nil || other.ID == first.ID {
+	if other, err := purge(n, "people", "k1", urlOf(2)); err != nil || other.ID == first.ID {
 		t.Errorf("the same key of another actor: %v", err)
 	}
 	n.stop()
@@ -145,29 +145,29 @@ func TestIdempotencyKeys(t *testing.T) {
 	n.index = n.index[1:]
 	n.base++
 	n.mu.Unlock()
-	gone, err := ask(n, "ci", "k1", urlOf(1))
+	gone, err := purge(n, "ci", "k1", urlOf(1))
 	if err != nil || gone.ID != first.ID || gone.State != Swept || !gone.Time.Equal(first.Time) || gone.Targets[0] != first.Targets[0] {
 		t.Errorf("%v %+v", err, gone)
 	}
 
 	// One that failed may be asked for again.
 	next := tune.fs.(*memFS)
-	next.inject(failing(syscall.ENOSPC, segmentSuffix, "write"))
-	if _, err := ask(n, "ci", "k2", urlOf(3)); !errors.Is(err, ErrNotDurable) {
+	next.inject(failOn(syscall.ENOSPC, segmentSuffix, "write"))
+	if _, err := purge(n, "ci", "k2", urlOf(3)); !errors.Is(err, ErrNotDurable) {
 		t.Fatal(err)
 	}
 	next.inject(nil)
-	if _, err := ask(n, "ci", "k2", urlOf(3)); err != nil {
+	if _, err := purge(n, "ci", "k2", urlOf(3)); err != nil {
 		t.Fatal(err)
 	}
 	// Two at once are one.
 	entered, hold := make(chan struct{}, 10), make(chan struct{})
-	next.hold(entered, hold)
+	next.blockSyncs(entered, hold)
 	var wg sync.WaitGroup
 	ids := make([]ID, 5)
 	for i := range ids {
 		wg.Go(func() {
-			r, err := ask(n, "ci", "k3", urlOf(4))
+			r, err := purge(n, "ci", "k3", urlOf(4))
 			if err != nil {
 				t.Error(err)
 			}
@@ -177,7 +177,7 @@ func TestIdempotencyKeys(t *testing.T) {
 	waitFor(t, func() bool { return n.Stats().Repeated.Load() >= 5 })
 	close(hold)
 	wg.Wait()
-	next.hold(nil, nil)
+	next.blockSyncs(nil, nil)
 	for _, id := range ids {
 		if id != ids[0] {
 			t.Error("two purges with one key")
@@ -185,15 +185,15 @@ func TestIdempotencyKeys(t *testing.T) {
 	}
 	// The oldest goes when there are too many, and all go with age.
 	for i := range 4 {
-		if _, err := ask(n, "ci", fmt.Sprintf("more %d", i), urlOf(5)); err != nil {
+		if _, err := purge(n, "ci", fmt.Sprintf("more %d", i), urlOf(5)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if r, err := ask(n, "ci", "k1", urlOf(1)); err != nil || r.ID == first.ID || n.Stats().KeysDropped.Load() == 0 {
+	if r, err := purge(n, "ci", "k1", urlOf(1)); err != nil || r.ID == first.ID || n.Stats().KeysDropped.Load() == 0 {
 		t.Errorf("%v, %d dropped", err, n.Stats().KeysDropped.Load())
 	}
 	n.mu.Lock()
-	n.keys.expire(time.Now().Add(tune.keyAge+time.Second), &n.t)
+	n.keys.expire(time.Now().Add(tune.keyAge+time.Second), &n.tuning)
 	if len(n.keys.uses) != 0 || len(n.keys.order) != 0 {
 		t.Errorf("%d keys stay", len(n.keys.uses))
 	}
@@ -202,26 +202,26 @@ func TestIdempotencyKeys(t *testing.T) {
 
 func TestWatch(t *testing.T) {
 	tune := smallTuning(newMemFS(1))
-	tune.watchers, tune.events = 2, 4
-	n := startNode(t, tune, &objects{})
+	tune.watchersMax, tune.watcherBuffer = 2, 4
+	n := startNode(t, tune, &fakeStore{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	keen, slow := n.Watch(ctx), n.Watch(t.Context())
+	fast, slow := n.Watch(ctx), n.Watch(t.Context())
 	if _, open := <-n.Watch(t.Context()); open || n.Stats().WatchersFull.Load() != 1 {
 		t.Error("a third watcher")
 	}
-	one := made(t, n, 1, 1)[0]
-	if diff := cmp.Diff(one, <-keen); diff != "" {
+	one := mustPurgeURLs(t, n, 1, 1)[0]
+	if diff := cmp.Diff(one, <-fast); diff != "" {
 		t.Error(diff)
 	}
 	n.cache.sweep()
 	n.followSweep()
-	if r := <-keen; r.State != Swept || r.ID != one.ID || !r.Counts.Counted {
+	if r := <-fast; r.State != Swept || r.ID != one.ID || !r.Counts.Counted {
 		t.Errorf("%+v", r)
 	}
 	for i := range 3 { // the slow one can hold four
-		made(t, n, i, 1)
-		<-keen
+		mustPurgeURLs(t, n, i, 1)
+		<-fast
 	}
 	if n.Stats().WatchersLost.Load() != 1 {
 		t.Errorf("%d lost", n.Stats().WatchersLost.Load())
@@ -236,16 +236,16 @@ func TestWatch(t *testing.T) {
 	// Of many that are swept at once, the newest.
 	var last []string
 	for i := range 10 {
-		last = append(last, made(t, n, i, 1)[0].ID.String())
-		<-keen
+		last = append(last, mustPurgeURLs(t, n, i, 1)[0].ID.String())
+		<-fast
 	}
 	n.cache.sweep()
 	n.followSweep()
-	if got := []string{(<-keen).ID.String(), (<-keen).ID.String()}; !slices.Equal(got, last[8:]) {
+	if got := []string{(<-fast).ID.String(), (<-fast).ID.String()}; !slices.Equal(got, last[8:]) {
 		t.Errorf("%q, want the last of %q", got, last)
 	}
 	cancel()
-	if _, open := <-keen; open {
+	if _, open := <-fast; open {
 		t.Error("not closed with its context")
 	}
 	waitFor(t, func() bool { return n.Stats().Watchers.Load() == 0 })

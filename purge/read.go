@@ -14,64 +14,64 @@ import (
 )
 
 // readCodes returns the encoded entries of records, up to the first that cannot be read.
-func (l *Log) readCodes(records []record) (codes [][]byte, err error) {
-	for len(codes) < len(records) && err == nil {
-		codes, err = l.readRun(records, codes)
+func (l *Log) readRawEntries(records []record) (rawEntries [][]byte, err error) {
+	for len(rawEntries) < len(records) && err == nil {
+		rawEntries, err = l.readRun(records, rawEntries)
 	}
 	if err != nil {
-		l.readFailed(&records[len(codes)], err)
+		l.readFailed(&records[len(rawEntries)], err)
 	}
-	return codes, err
+	return rawEntries, err
 }
 
 // readRun extends codes by the next records that share a segment.
-func (l *Log) readRun(records []record, codes [][]byte) ([][]byte, error) {
-	in := records[len(codes)].segment
-	f, err := l.t.fs.open(segmentPath(l.cfg.Dir, in.sequence))
+func (l *Log) readRun(records []record, rawEntries [][]byte) ([][]byte, error) {
+	seg := records[len(rawEntries)].segment
+	f, err := l.tuning.fs.open(segmentPath(l.cfg.Dir, seg.sequence))
 	if err != nil {
-		return codes, err
+		return rawEntries, err
 	}
 	defer f.Close()
-	for _, r := range records[len(codes):] {
-		if r.segment != in {
+	for _, r := range records[len(rawEntries):] {
+		if r.segment != seg {
 			break
 		}
-		code := make([]byte, r.length)
-		if _, err := f.ReadAt(code, r.offset); err != nil {
-			return codes, err
+		raw := make([]byte, r.length)
+		if _, err := f.ReadAt(raw, r.offset); err != nil {
+			return rawEntries, err
 		}
-		if crc32.Checksum(code, castagnoli) != r.sum {
-			return codes, fmt.Errorf("the entry %w", errDamaged)
+		if crc32.Checksum(raw, castagnoli) != r.checksum {
+			return rawEntries, fmt.Errorf("the entry %w", errDamaged)
 		}
-		codes = append(codes, code)
+		rawEntries = append(rawEntries, raw)
 	}
-	return codes, nil
+	return rawEntries, nil
 }
 
 // readFailed reports a failed read, and stops offering a damaged entry. Peers then get it from
 // another node, or purge their caches.
 func (l *Log) readFailed(r *record, err error) {
-	damaged := slices.ContainsFunc([]error{errDamaged, io.EOF, fs.ErrNotExist, syscall.EIO}, func(is error) bool { return errors.Is(err, is) })
+	damaged := slices.ContainsFunc([]error{errDamaged, io.EOF, fs.ErrNotExist, syscall.EIO}, func(target error) bool { return errors.Is(err, target) })
 	l.mu.Lock()
 	i, found := slices.BinarySearchFunc(l.index, r.order, byOrder)
 	isNew := found && !l.index[i].damaged // not found: it has left the log meanwhile
 	if isNew && damaged {
 		l.index[i].damaged = true
-		l.withdraw(r, l.base+uint64(i))
+		l.stopOffering(r, l.base+uint64(i))
 		l.stats.EntriesDamaged.Add(1)
 		l.headDue.Store(true) // or the next start could take the damage for an incomplete write
 	}
 	l.mu.Unlock()
 	if isNew {
 		l.stats.Errors.Add(1)
-		l.log.Error("cannot read an entry of the purge log", "purge", r.id, "file", segmentPath(l.cfg.Dir, r.segment.sequence), "err", err)
+		l.logger.Error("cannot read an entry of the purge log", "purge", r.id, "file", segmentPath(l.cfg.Dir, r.segment.sequence), "err", err)
 	}
 }
 
 func (l *Log) readEntry(r *record) (Entry, error) {
-	codes, err := l.readCodes([]record{*r})
+	rawEntries, err := l.readRawEntries([]record{*r})
 	if err != nil {
 		return Entry{}, err
 	}
-	return decodeEntry(codes[0])
+	return decodeEntry(rawEntries[0])
 }

@@ -12,31 +12,31 @@ func TestDamagedEntryIsNotSent(t *testing.T) {
 		"bit":        func(m *memFS, path string, r *record) { m.files[path].data[r.offset+int64(r.length)-1] ^= 1 }, // /0 becomes /1
 		"truncation": func(m *memFS, path string, r *record) { m.files[path].data = m.files[path].data[:r.offset+1] },
 		"missing":    func(m *memFS, path string, _ *record) { delete(m.files, path) },
-		"read error": func(m *memFS, path string, _ *record) { m.inject(failing(syscall.EIO, path, "read")) },
+		"read error": func(m *memFS, path string, _ *record) { m.inject(failOn(syscall.EIO, path, "read")) },
 	} {
 		for _, nodes := range []int{2, 3} {
-			s := calm(t, nodes)
-			source, served := s.nodes[0], s.store(1)
-			s.stop(1)
+			s := newFaultFreeSim(t, nodes)
+			source, served := s.nodes[0], s.cachePage(1)
+			s.crashNodes(1)
 			s.purgeURL(source, 0)
 			s.run(s.now + 4*time.Second)
 			r := &source.log.index[0]
 			damage(source.fsys, segmentPath(testDir, r.segment.sequence), r)
-			serve(source.log, EntryID{Log: source.log.source}, 0) // in case the other peer is asked first
-			s.begin(1)
+			catchUpMessages(source.log, EntryID{Log: source.log.source}, 0) // in case the other peer is asked first
+			s.startNodes(1)
 			s.run(s.now + 10*time.Second)
-			s.want(name+": the purged page is gone", !served() && !s.fenced(1))
-			s.want(name+": the cache is purged only if nobody has the entry", (len(s.nodes[1].emptied) == 1) == (nodes == 2))
-			s.want(name+": it is counted once", source.log.stats.EntriesDamaged.Load() == 1 && source.log.stats.Errors.Load() == 1)
+			s.check(name+": the purged page is gone", !served() && !s.fenced(1))
+			s.check(name+": the cache is purged only if nobody has the entry", (len(s.nodes[1].fullPurges) == 1) == (nodes == 2))
+			s.check(name+": it is counted once", source.log.stats.EntriesDamaged.Load() == 1 && source.log.stats.Errors.Load() == 1)
 		}
 	}
 }
 
 func TestDamageFoundBeforeCrash(t *testing.T) {
 	fsys := newMemFS(1)
-	n := startNode(t, smallTuning(fsys), &objects{})
-	id := made(t, n, 0, 1)[0].ID
-	fsys.inject(failing(syscall.EMFILE, segmentSuffix, "open"))
+	n := startNode(t, smallTuning(fsys), &fakeStore{})
+	id := mustPurgeURLs(t, n, 0, 1)[0].ID
+	fsys.inject(failOn(syscall.EMFILE, segmentSuffix, "open"))
 	if _, ok := n.Receipt(id); ok || n.Stats().EntriesDamaged.Load() != 0 {
 		t.Error("a lack of file descriptors counts as damage")
 	}
@@ -45,14 +45,14 @@ func TestDamageFoundBeforeCrash(t *testing.T) {
 	n.Receipt(id)
 	n.followSweep()
 	if n = startNode(t, smallTuning(n.kill()), n.cache.disk); n.Stats().Lost.Load() != 1 {
-		t.Errorf("the damaged last frame is taken for an incomplete write: %s", n.said)
+		t.Errorf("the damaged last frame is taken for an incomplete write: %s", n.logOutput)
 	}
 }
 
-func TestDamagedEntryLeaves(t *testing.T) {
+func TestDamagedEntryIsTrimmed(t *testing.T) {
 	fsys := newMemFS(1)
-	n := startNode(t, smallTuning(fsys), &objects{})
-	id := made(t, n, 0, 20)[0].ID
+	n := startNode(t, smallTuning(fsys), &fakeStore{})
+	id := mustPurgeURLs(t, n, 0, 20)[0].ID
 	fsys.files[segmentPath(testDir, 1)].data[n.index[0].offset+60] ^= 1
 	n.Receipt(id)
 	before := n.Stats().EntriesDamaged.Load()

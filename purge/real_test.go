@@ -37,7 +37,7 @@ type realOrigin struct {
 	failing bool
 }
 
-func (o *realOrigin) answer(r *http.Request) (*http.Response, error) {
+func (o *realOrigin) respond(r *http.Request) (*http.Response, error) {
 	target := r.RequestURI
 	o.mu.Lock()
 	o.fetches++
@@ -93,9 +93,9 @@ func startRealNode(t *testing.T, dir string, o *realOrigin) *realNode {
 	n.table, err = route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}}})
 	must(err)
 	n.cache = cache.New(cache.Config{
-		Store: n.store, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(o.answer)}), Match: n.table.Match,
+		Store: n.store, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(o.respond)}), Match: n.table.Match,
 	})
-	_, err = n.store.Claim(n.log.Incarnation(), n.log.Boot(), n.log.Dropped(), n.log.Swept())
+	_, err = n.store.Claim(n.log.Incarnation(), n.log.Boot(), n.log.LastSweptBoot(), n.log.Swept())
 	must(err)
 	n.cache.Purges().BeginOrder(n.log.Boot())
 	must(n.log.Replay(n.cache.Purges()))
@@ -150,7 +150,7 @@ func (n *realNode) get(host, target string) (version int, hit bool) {
 func (n *realNode) onDisk() int { return n.store.Stats().Disk.Directories[0].Objects }
 
 // written waits until so many objects are on disk, and written out.
-func (n *realNode) written(objects int) {
+func (n *realNode) waitWritten(objects int) {
 	n.t.Helper()
 	waitFor(n.t, func() bool {
 		disk := n.store.Stats().Disk.Directories[0]
@@ -192,7 +192,7 @@ func copyDir(t *testing.T, from string) string {
 
 // ledger is what must not be served: for each URL the fetch up to which purges
 // that were acknowledged have forgotten all.
-type ledger map[string]int
+type purgedUpTo map[string]int
 
 var realHosts = []string{"a.example", "b.example"}
 
@@ -204,7 +204,7 @@ func realTargets() (all []string) {
 }
 
 // randomPurge purges something, and writes it down.
-func (n *realNode) randomPurge(rng *rand.Rand, gone ledger) {
+func (n *realNode) randomPurge(rng *rand.Rand, gone purgedUpTo) {
 	host := realHosts[rng.IntN(len(realHosts))]
 	target := realTargets()[rng.IntN(12)]
 	var r Request
@@ -251,7 +251,7 @@ func TestRestarts(t *testing.T) {
 		rounds = 60
 	}
 	rng := rand.New(rand.NewPCG(testseed.For(t), 0))
-	dir, o, gone := t.TempDir(), &realOrigin{}, ledger{}
+	dir, o, gone := t.TempDir(), &realOrigin{}, purgedUpTo{}
 	fromDisk, purges := 0, 0
 	for range rounds {
 		n := startRealNode(t, dir, o)
@@ -287,19 +287,19 @@ func TestRestarts(t *testing.T) {
 
 // Newer than the purge stays through the restart that applies it again, and what it
 // has forgotten does not come back; nor after the sweep, when nothing is replayed.
-func TestNewerStays(t *testing.T) {
+func TestReplayKeepsNewerResponses(t *testing.T) {
 	for _, swept := range []bool{false, true} {
 		dir, o := t.TempDir(), &realOrigin{}
 		n := startRealNode(t, dir, o)
-		keep := func(host string) (version int) {
+		update := func(host string) (version int) {
 			for range 3 {
 				version, _ = n.get(host, "/x/1")
 			}
 			return version
 		}
-		old := keep("a.example")
-		other := keep("b.example")
-		n.written(2)
+		old := update("a.example")
+		other := update("b.example")
+		n.waitWritten(2)
 		receipt, err := n.log.Purge(t.Context(), requestOf(Prefix, "", "a.example/x"))
 		if err != nil {
 			t.Fatal(err)
@@ -315,7 +315,7 @@ func TestNewerStays(t *testing.T) {
 			again.stop()
 			waitFor(t, func() bool { return n.onDisk() == 1 }) // so that written does not count the old one
 		}
-		newer := keep("a.example")
+		newer := update("a.example")
 		if swept {
 			waitFor(t, func() bool {
 				r, ok := n.log.Receipt(receipt.ID)
@@ -325,7 +325,7 @@ func TestNewerStays(t *testing.T) {
 				t.Errorf("counted %+v", r.Counts)
 			}
 		}
-		n.written(2)
+		n.waitWritten(2)
 		second := startRealNode(t, copyDir(t, dir), o)
 		if v, hit := second.get("a.example", "/x/1"); v != newer || !hit {
 			t.Errorf("swept %v: fetch %d (hit %v) after the restart, not %d", swept, v, hit, newer)
@@ -347,7 +347,7 @@ func TestNewerStays(t *testing.T) {
 
 // A restart keeps apart what was purged hard and soft: without an origin the one is
 // an error, the other served stale, since the response allows that.
-func TestModesThroughRestart(t *testing.T) {
+func TestPurgeModesSurviveRestart(t *testing.T) {
 	dir, o := t.TempDir(), &realOrigin{}
 	n := startRealNode(t, dir, o)
 	versions := map[string]int{}
@@ -357,7 +357,7 @@ func TestModesThroughRestart(t *testing.T) {
 			versions[target], _ = n.get("a.example", target)
 		}
 	}
-	n.written(3)
+	n.waitWritten(3)
 	soft := requestOf(Prefix, "", "a.example/soft")
 	soft.Soft = true
 	for _, r := range []Request{requestOf(Prefix, "", "a.example/hard"), requestOf(Group, "a.example", "group2"), soft} {
@@ -400,7 +400,7 @@ func TestLostLogEmptiesStore(t *testing.T) {
 	for range 3 {
 		old, _ = n.get("a.example", "/1")
 	}
-	n.written(1)
+	n.waitWritten(1)
 	n.stop()
 	whole := startRealNode(t, copyDir(t, dir), o)
 	if v, hit := whole.get("a.example", "/1"); v != old || !hit {

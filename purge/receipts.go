@@ -119,14 +119,14 @@ func receiptOf(e *Entry) Receipt {
 func (l *Log) receipt(r *record, e Entry) Receipt {
 	out := receiptOf(&e)
 	node := Node{Name: l.cfg.Node, State: Applied, At: e.Time}
-	if r.applied != 0 {
-		node.At = time.UnixMilli(r.applied).UTC()
+	if r.appliedAt != 0 {
+		node.At = time.UnixMilli(r.appliedAt).UTC()
 	}
-	if r.swept != 0 {
-		node.State, node.At = Swept, time.UnixMilli(r.swept).UTC()
+	if r.sweptAt != 0 {
+		node.State, node.At = Swept, time.UnixMilli(r.sweptAt).UTC()
 		out.Counts = purged.Count{Memory: int64(r.memory), Disk: int64(r.disk), MemoryCounted: r.counted, Counted: r.counted}
-	} else if l.apply != nil {
-		out.Counts, _ = l.apply.PurgeCount(e.Order) // unknown: nothing to tell yet
+	} else if l.applier != nil {
+		out.Counts, _ = l.applier.PurgeCount(e.Order) // unknown: nothing to tell yet
 	}
 	out.State, out.Nodes = node.State, []Node{node}
 	return out
@@ -134,8 +134,8 @@ func (l *Log) receipt(r *record, e Entry) Receipt {
 
 // find returns where in the index the purge is. Log.mu is held.
 func (l *Log) find(id ID) (int, bool) {
-	slot, ok := l.slots[id]
-	return int(slot - l.base), ok && slot >= l.base
+	localNumber, ok := l.numberByID[id]
+	return int(localNumber - l.base), ok && localNumber >= l.base
 }
 
 // Receipt returns that of a purge that is in the log.
@@ -150,7 +150,7 @@ func (l *Log) Receipt(id ID) (Receipt, bool) {
 	if !ok {
 		return Receipt{}, false
 	}
-	all := l.read([]record{r})
+	all := l.readReceipts([]record{r})
 	return slices.Grow(all, 1)[:1][0], len(all) == 1
 }
 
@@ -168,12 +168,12 @@ func (l *Log) List(before ID, limit int) []Receipt {
 	wanted := slices.Clone(l.index[max(0, end-limit):end])
 	l.mu.Unlock()
 	slices.Reverse(wanted)
-	return l.read(wanted)
+	return l.readReceipts(wanted)
 }
 
 // read makes receipts of records, from their files. It leaves out what has left
 // the log meanwhile, or cannot be read.
-func (l *Log) read(records []record) []Receipt {
+func (l *Log) readReceipts(records []record) []Receipt {
 	var all []Receipt
 	for _, r := range records {
 		e, err := l.readEntry(&r)
@@ -191,10 +191,10 @@ func (l *Log) read(records []record) []Receipt {
 // when it is swept; of many that are swept at once only of the newest. It is closed
 // when ctx ends, and when whoever reads it is too far behind.
 func (l *Log) Watch(ctx context.Context) <-chan Receipt {
-	events := make(chan Receipt, l.t.events)
+	events := make(chan Receipt, l.tuning.watcherBuffer)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed || len(l.watchers) >= l.t.watchers {
+	if l.closed || len(l.watchers) >= l.tuning.watchersMax {
 		l.stats.WatchersFull.Add(1)
 		close(events)
 		return events
@@ -207,13 +207,13 @@ func (l *Log) Watch(ctx context.Context) <-chan Receipt {
 	context.AfterFunc(ctx, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.drop(events)
+		l.removeWatcher(events)
 	})
 	return events
 }
 
 // drop ends a watcher. Log.mu is held.
-func (l *Log) drop(events chan Receipt) {
+func (l *Log) removeWatcher(events chan Receipt) {
 	if _, ok := l.watchers[events]; ok {
 		delete(l.watchers, events)
 		l.stats.Watchers.Store(int64(len(l.watchers)))
@@ -228,7 +228,7 @@ func (l *Log) publish(r Receipt) {
 		case events <- r:
 		default:
 			l.stats.WatchersLost.Add(1)
-			l.drop(events)
+			l.removeWatcher(events)
 		}
 	}
 }

@@ -17,14 +17,14 @@ import (
 )
 
 // lostError says why a log cannot tell what must be forgotten.
-type lostError struct{ why error }
+type lostError struct{ cause error }
 
-func (e *lostError) Error() string { return e.why.Error() }
-func (e *lostError) Unwrap() error { return e.why }
+func (e *lostError) Error() string { return e.cause.Error() }
+func (e *lostError) Unwrap() error { return e.cause }
 
 // lost makes a lostError of what shows that the log is not whole; other errors
 // stay as they are, and keep the node from starting.
-func lost(format string, args ...any) error {
+func lostErrorf(format string, args ...any) error {
 	return &lostError{fmt.Errorf(format, args...)}
 }
 
@@ -39,8 +39,8 @@ func open(cfg Config, log *slog.Logger, t tuning) (*Log, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	l := &Log{cfg: cfg, t: t, log: log, wake: make(chan struct{}, 1), applying: make(chan struct{}, 1), jobs: make(chan func())}
-	l.forget()
+	l := &Log{cfg: cfg, tuning: t, logger: log, wake: make(chan struct{}, 1), applying: make(chan struct{}, 1), jobs: make(chan func())}
+	l.resetPositions()
 	if err := t.fs.mkdir(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("purge: create directory: %w", err)
 	}
@@ -58,31 +58,31 @@ func open(cfg Config, log *slog.Logger, t tuning) (*Log, error) {
 // recover reads the segments, writes the head of this boot, and removes the files
 // that do not count.
 func (l *Log) recover(found bool) error {
-	present, err := l.sequences()
+	present, err := l.listSegments()
 	if err != nil {
 		return err
 	}
 	next := l.head.head
-	l.number, l.dropped, l.swept = 1, next.dropped, next.swept
-	l.recall(&next)
-	var why *lostError
+	l.nextNumber, l.sweptBoot, l.swept = 1, next.sweptBoot, next.swept
+	l.loadMarks(&next)
+	var lostErr *lostError
 	switch {
 	case found:
 		err = l.load(&next, present)
 	case len(present) > 0:
-		err = lost("purge: %s has segments but its head cannot be read", l.cfg.Dir)
+		err = lostErrorf("purge: %s has segments but its head cannot be read", l.cfg.Dir)
 	default:
-		err = lost("purge: %s is new", l.cfg.Dir)
+		err = lostErrorf("purge: %s is new", l.cfg.Dir)
 	}
-	if err != nil && !errors.As(err, &why) {
+	if err != nil && !errors.As(err, &lostErr) {
 		return err
 	}
-	if why != nil {
-		l.segments, l.index, l.swept, l.last, l.keys = nil, nil, 0, ID{}, keys{}
-		l.forget()
-		l.number, l.fresh = 1, true
+	if lostErr != nil {
+		l.segments, l.index, l.swept, l.lastID, l.keys = nil, nil, 0, ID{}, idempotencyKeys{}
+		l.resetPositions()
+		l.nextNumber, l.fresh = 1, true
 		l.stats.Bytes.Store(0)
-		l.t.random(next.incarnation[:])
+		l.tuning.random(next.incarnation[:])
 		next.first = next.last + 1
 		if n := len(present); n > 0 {
 			next.first = max(next.first, present[n-1]+1)
@@ -91,25 +91,25 @@ func (l *Log) recover(found bool) error {
 		if found || len(present) > 0 {
 			l.stats.Lost.Add(1)
 			l.lostAt = time.Now()
-			l.log.Error("the purge log is lost: purging the entire cache", "why", why.why, "new_log", next.incarnation)
+			l.logger.Error("the purge log is lost: purging the entire cache", "why", lostErr.cause, "new_log", next.incarnation)
 		}
 	}
 	next.boot++
-	l.head.head, l.source = next, newSource(next.incarnation, l.t.random)
-	l.base = l.number - uint64(len(l.index))
-	l.gauge()
+	l.head.head, l.source = next, newSource(next.incarnation, l.tuning.random)
+	l.base = l.nextNumber - uint64(len(l.index))
+	l.updateGauges()
 	if err := l.head.write(l.nextHead()); err != nil {
 		// The node can serve: no entry is logged before a new segment has written the head. If
 		// the next start has the same boot number, the store notices that and empties itself.
 		l.stats.Errors.Add(1)
 		l.headDue.Store(true)
-		l.log.Error("cannot write the purge log: purges are not durable until its disk is writable", "err", err)
+		l.logger.Error("cannot write the purge log: purges are not durable until its disk is writable", "err", err)
 		return nil
 	}
 	for _, sequence := range present {
 		if sequence < next.first || sequence > next.last {
-			if err := l.t.fs.remove(segmentPath(l.cfg.Dir, sequence)); err != nil {
-				l.log.Warn("purge: cannot remove a leftover log segment", "err", err) // the next start tries again
+			if err := l.tuning.fs.remove(segmentPath(l.cfg.Dir, sequence)); err != nil {
+				l.logger.Warn("purge: cannot remove a leftover log segment", "err", err) // the next start tries again
 			}
 		}
 	}
@@ -117,8 +117,8 @@ func (l *Log) recover(found bool) error {
 }
 
 // sequences lists the segment files, sorted.
-func (l *Log) sequences() ([]uint64, error) {
-	names, err := l.t.fs.list(l.cfg.Dir)
+func (l *Log) listSegments() ([]uint64, error) {
+	names, err := l.tuning.fs.list(l.cfg.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("purge: list: %w", err)
 	}
@@ -141,18 +141,18 @@ func (l *Log) load(h *head, present []uint64) error {
 	if slices.Contains(present, h.last+1) {
 		h.last++
 	}
-	var text []byte
+	var data []byte
 	for sequence := h.first; sequence <= h.last; sequence++ {
 		next, err := l.readSegment(sequence)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EIO) {
-			return lost("%w", err)
+			return lostErrorf("%w", err)
 		}
 		if err != nil {
 			return err
 		}
-		if sequence == h.last && len(next) <= segmentHeader {
-			if s, err := decodeHeader(next); len(l.segments) == 0 && h.number > 1 && sequence == l.head.head.last && (err != nil || s.first < h.number) {
-				return lost("purge: the entries of %s are missing", segmentName(sequence))
+		if sequence == h.last && len(next) <= segmentHeaderBytes {
+			if s, err := decodeHeader(next); len(l.segments) == 0 && h.nextNumber > 1 && sequence == l.head.head.last && (err != nil || s.first < h.nextNumber) {
+				return lostErrorf("purge: the entries of %s are missing", segmentName(sequence))
 			}
 			h.last-- // it was being made: nothing had got into it
 			break
@@ -162,26 +162,26 @@ func (l *Log) load(h *head, present []uint64) error {
 			return err
 		}
 		if len(l.segments) == 0 {
-			l.number, l.base = s.first, s.first
-		} else if err := l.loadFrames(text, s.first); err != nil { // the one before ends where this one begins
+			l.nextNumber, l.base = s.first, s.first
+		} else if err := l.loadFrames(data, s.first); err != nil { // the one before ends where this one begins
 			return err
 		}
 		l.segments = append(l.segments, s)
 		l.stats.Bytes.Add(s.size)
-		text = next
+		data = next
 	}
 	if len(l.segments) > 0 {
-		if err := l.loadFrames(text, 0); err != nil {
+		if err := l.loadFrames(data, 0); err != nil {
 			return err
 		}
-		if l.number < h.number {
-			return lost("purge: entries %d to %d are missing", l.number, h.number-1)
+		if l.nextNumber < h.nextNumber {
+			return lostErrorf("purge: entries %d to %d are missing", l.nextNumber, h.nextNumber-1)
 		}
 	}
-	l.number = max(l.number, h.number)
+	l.nextNumber = max(l.nextNumber, h.nextNumber)
 	for i := range l.index[:len(l.index)-l.unswept()] { // the note with an entry's counts may be gone
 		r := &l.index[i]
-		r.swept = cmp.Or(r.swept, r.applied, r.time, 1)
+		r.sweptAt = cmp.Or(r.sweptAt, r.appliedAt, r.time, 1)
 	}
 	return nil
 }
@@ -193,9 +193,9 @@ func (l *Log) checkHeadIsCurrent(present []uint64) error {
 		if sequence <= l.head.head.last+l.head.damaged {
 			continue
 		}
-		text, _ := l.readSegment(sequence) // an unreadable leftover proves nothing
-		if h, err := decodeHeader(text); err == nil && h.incarnation == l.Incarnation() && len(text) > segmentHeader {
-			return lost("purge: the head is older than %s", segmentName(sequence))
+		data, _ := l.readSegment(sequence) // an unreadable leftover proves nothing
+		if h, err := decodeHeader(data); err == nil && h.incarnation == l.Incarnation() && len(data) > segmentHeaderBytes {
+			return lostErrorf("purge: the head is older than %s", segmentName(sequence))
 		}
 	}
 	return nil
@@ -203,55 +203,55 @@ func (l *Log) checkHeadIsCurrent(present []uint64) error {
 
 // readSegment reads a segment file whole.
 func (l *Log) readSegment(sequence uint64) ([]byte, error) {
-	f, err := l.t.fs.open(segmentPath(l.cfg.Dir, sequence))
+	f, err := l.tuning.fs.open(segmentPath(l.cfg.Dir, sequence))
 	if err != nil {
 		return nil, fmt.Errorf("purge: open segment: %w", err)
 	}
-	text, err := io.ReadAll(io.NewSectionReader(f, 0, segmentHeader+l.t.segmentBytes+frameHeader+frameBytesMax))
+	data, err := io.ReadAll(io.NewSectionReader(f, 0, segmentHeaderBytes+l.tuning.segmentBytes+frameHeaderBytes+frameBytesMax))
 	if err := errors.Join(err, f.Close()); err != nil {
 		return nil, fmt.Errorf("purge: read segment: %w", err)
 	}
-	return text, nil
+	return data, nil
 }
 
-func (l *Log) loadHeader(text []byte, sequence uint64) (*segment, error) {
+func (l *Log) loadHeader(data []byte, sequence uint64) (*segment, error) {
 	name := segmentName(sequence)
-	h, err := decodeHeader(text)
+	h, err := decodeHeader(data)
 	switch {
 	case errors.Is(err, errNewer):
 		return nil, fmt.Errorf("purge: %s %w", name, err)
 	case err != nil:
-		return nil, lost("purge: %s: %w", name, err)
+		return nil, lostErrorf("purge: %s: %w", name, err)
 	case h.sequence != sequence || h.incarnation != l.Incarnation():
-		return nil, lost("purge: %s belongs to another log", name)
+		return nil, lostErrorf("purge: %s belongs to another log", name)
 	}
-	return &segment{h, int64(len(text))}, nil
+	return &segment{h, int64(len(data))}, nil
 }
 
 // loadFrames takes what the text of the last loaded segment says, up to the entry
 // with the number end; 0 where none follows.
-func (l *Log) loadFrames(text []byte, end uint64) error {
+func (l *Log) loadFrames(data []byte, end uint64) error {
 	s := l.segments[len(l.segments)-1]
-	at := int64(segmentHeader)
+	at := int64(segmentHeaderBytes)
 	for {
-		payload, ok := frameAt(text, s.incarnation, at)
+		payload, ok := frameAt(data, s.incarnation, at)
 		// After the last entry, notes of the sweep still count, but entries are from a failed write.
-		if !ok || end != 0 && l.number >= end && payload[0] != frameSwept {
+		if !ok || end != 0 && l.nextNumber >= end && payload[0] != frameSwept {
 			break
 		}
-		if err := l.loadFrame(s, payload, at+frameHeader); err != nil {
+		if err := l.loadFrame(s, payload, at+frameHeaderBytes); err != nil {
 			return err
 		}
-		at += frameHeader + int64(len(payload))
+		at += frameHeaderBytes + int64(len(payload))
 	}
-	switch torn := int64(len(text)) - at; {
-	case end == 0 && torn > 0 && frameBeyond(text, s.incarnation, at):
-		return lost("purge: %s %w at %d", segmentName(s.sequence), errDamaged, at)
+	switch torn := int64(len(data)) - at; {
+	case end == 0 && torn > 0 && hasFrameAfter(data, s.incarnation, at):
+		return lostErrorf("purge: %s %w at %d", segmentName(s.sequence), errDamaged, at)
 	case end == 0 && torn > 0:
 		l.stats.TornBytes.Add(uint64(torn))
-		l.log.Warn("discarded an incomplete, unacknowledged write at the end of the purge log", "bytes", torn)
-	case end != 0 && l.number != end:
-		return lost("purge: %s %w at %d", segmentName(s.sequence), errDamaged, at)
+		l.logger.Warn("discarded an incomplete, unacknowledged write at the end of the purge log", "bytes", torn)
+	case end != 0 && l.nextNumber != end:
+		return lostErrorf("purge: %s %w at %d", segmentName(s.sequence), errDamaged, at)
 	}
 	return nil
 }
@@ -261,7 +261,7 @@ func (l *Log) loadFrame(s *segment, payload []byte, at int64) error {
 	switch payload[0] {
 	case frameSwept:
 		if err := l.loadSwept(payload[1:]); err != nil {
-			return lost("purge: %s: %w", segmentName(s.sequence), err)
+			return lostErrorf("purge: %s: %w", segmentName(s.sequence), err)
 		}
 		return nil
 	case frameEntries:
@@ -269,56 +269,56 @@ func (l *Log) loadFrame(s *segment, payload []byte, at int64) error {
 		return fmt.Errorf("purge: %s has a frame of kind %d and %w", segmentName(s.sequence), payload[0], errNewer)
 	}
 	d := decoder{rest: payload[1:]}
-	first := l.number
+	first := l.nextNumber
 	for n := d.uvarint(frameBytesMax); n > 0; n-- {
-		code := d.take(d.uvarint(EntryBytesMax))
+		raw := d.take(d.uvarint(EntryBytesMax))
 		if d.bad {
-			return lost("purge: %s: frame %w", segmentName(s.sequence), errDamaged)
+			return lostErrorf("purge: %s: frame %w", segmentName(s.sequence), errDamaged)
 		}
-		e, err := decodeEntry(code)
+		e, err := decodeEntry(raw)
 		if errors.Is(err, errNewer) {
 			return err
 		}
 		if err != nil {
-			return lost("purge: %s: entry %d %w", segmentName(s.sequence), l.number, errDamaged)
+			return lostErrorf("purge: %s: entry %d %w", segmentName(s.sequence), l.nextNumber, errDamaged)
 		}
-		l.loadEntry(s, &e, at+int64(len(payload)-len(d.rest)-len(code)), code)
+		l.loadEntry(s, &e, at+int64(len(payload)-len(d.rest)-len(raw)), raw)
 	}
 	if len(d.rest) > 0 {
-		loaded := l.index[len(l.index)-int(l.number-first):]
+		loaded := l.index[len(l.index)-int(l.nextNumber-first):]
 		for i := range loaded {
-			loaded[i].applied = int64(d.uint64())
+			loaded[i].appliedAt = int64(d.uint64())
 		}
 	}
 	return nil
 }
 
-func (l *Log) loadEntry(s *segment, e *Entry, offset int64, code []byte) {
-	l.enter(record{
+func (l *Log) loadEntry(s *segment, e *Entry, offset int64, raw []byte) {
+	l.addToIndex(record{
 		id: e.ID, source: e.Source, order: e.Order, time: e.Time.UnixMilli(), segment: s, offset: offset,
-		length: len(code), sum: crc32.Checksum(code, castagnoli),
+		length: len(raw), checksum: crc32.Checksum(raw, castagnoli),
 	})
 	if isSourceOf(s.incarnation, e.Source.Log) || e.Source.Log == (Incarnation{}) {
-		l.last = e.ID
+		l.lastID = e.ID
 	}
-	if e.Key != [16]byte{} && time.Since(e.Time) < l.t.keyAge {
-		l.keys.add(e.Key, &use{fingerprint: e.Fingerprint, id: e.ID}, e.Time, &l.t, &l.stats)
+	if e.Key != [16]byte{} && time.Since(e.Time) < l.tuning.keyAge {
+		l.keys.add(e.Key, &keyUse{fingerprint: e.Fingerprint, id: e.ID}, e.Time, &l.tuning, &l.stats)
 	}
 }
 
 // loadSwept puts what a frame says about the sweep into the index.
 func (l *Log) loadSwept(body []byte) error {
-	n, err := decodeNote(body)
+	n, err := decodeSweepRecord(body)
 	if err != nil {
 		return err
 	}
-	l.swept, l.dropped = max(l.swept, n.order), max(l.dropped, n.boot)
+	l.swept, l.sweptBoot = max(l.swept, n.order), max(l.sweptBoot, n.boot)
 	for _, c := range n.counts {
 		if c.number < l.base || c.number >= l.base+uint64(len(l.index)) {
 			continue // of a segment that is gone
 		}
 		r := &l.index[c.number-l.base]
-		r.swept, r.memory, r.disk, r.counted = max(n.at, 1), c.memory, c.disk, c.counted
+		r.sweptAt, r.memory, r.disk, r.counted = max(n.at, 1), c.memory, c.disk, c.counted
 	}
 	return nil
 }

@@ -26,24 +26,24 @@ func (m *memFS) segmentBytes() (size int64) {
 
 // kill ends a node without closing its log, and returns what the next process finds.
 func (n *testNode) kill() *memFS {
-	next := n.t.fs.(*memFS).restart(false)
+	next := n.tuning.fs.(*memFS).restart(false)
 	n.stop()
 	return next
 }
 
 func TestLogShrinksAcrossRestarts(t *testing.T) {
 	for _, killed := range []bool{false, true} {
-		fsys, disk := newMemFS(1), &objects{}
+		fsys, disk := newMemFS(1), &fakeStore{}
 		for start := range 21 {
 			n := startNode(t, smallTuning(fsys), disk)
 			if replayed := n.Stats().Replayed.Load(); replayed != 0 {
 				t.Fatalf("start %d replays %d swept purges", start, replayed)
 			}
-			made(t, n, start, 1)
+			mustPurgeURLs(t, n, start, 1)
 			n.cache.sweep()
 			n.followSweep()
 			receipts := n.List(ID{}, 100)
-			if len(receipts) > n.t.receipts {
+			if len(receipts) > n.tuning.receiptsMin {
 				t.Fatalf("start %d: %d entries remain", start, len(receipts))
 			}
 			for _, r := range receipts {
@@ -61,11 +61,11 @@ func TestLogShrinksAcrossRestarts(t *testing.T) {
 
 // Earlier releases skipped a note at the end of a segment, and left logs with entries that no note lists.
 func TestStuckLogShrinks(t *testing.T) {
-	fsys, disk := newMemFS(1), &objects{}
+	fsys, disk := newMemFS(1), &fakeStore{}
 	n := startNode(t, smallTuning(fsys), disk)
-	last := made(t, n, 0, 30)[29].Entry.Order
+	last := mustPurgeURLs(t, n, 0, 30)[29].Entry.Order
 	n.cache.sweep()
-	if err := n.do(t.Context(), func() error { return n.note(last, 1, nil) }); err != nil {
+	if err := n.runJob(t.Context(), func() error { return n.writeSweepRecord(last, 1, nil) }); err != nil {
 		t.Fatal(err)
 	}
 	n = startNode(t, smallTuning(n.kill()), disk)
@@ -76,8 +76,8 @@ func TestStuckLogShrinks(t *testing.T) {
 }
 
 func TestReplayCountsNoBytes(t *testing.T) {
-	n := startNode(t, smallTuning(newMemFS(1)), &objects{})
-	made(t, n, 0, 30)
+	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
+	mustPurgeURLs(t, n, 0, 30)
 	fsys := n.kill()
 	n = startNode(t, smallTuning(fsys), n.cache.disk)
 	if s := n.Stats(); s.Replayed.Load() != 30 || s.Bytes.Load() != fsys.segmentBytes() {
@@ -86,13 +86,13 @@ func TestReplayCountsNoBytes(t *testing.T) {
 }
 
 // The store compares its directories with the swept order, so that must not fall when its note is trimmed.
-func TestSweptOrderOutlastsItsNote(t *testing.T) {
-	n := startNode(t, smallTuning(newMemFS(1)), &objects{})
-	swept := made(t, n, 0, 1)[0].Entry.Order
+func TestSweptOrderSurvivesTrimming(t *testing.T) {
+	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
+	swept := mustPurgeURLs(t, n, 0, 1)[0].Entry.Order
 	n.cache.sweep()
 	n.followSweep()
 	n = startNode(t, smallTuning(n.kill()), n.cache.disk)
-	made(t, n, 1, 20)
+	mustPurgeURLs(t, n, 1, 20)
 	n.followSweep()
 	n = startNode(t, smallTuning(n.kill()), n.cache.disk)
 	if n.index[0].order <= swept || n.swept != swept {
@@ -104,32 +104,32 @@ func TestSweptOrderOutlastsItsNote(t *testing.T) {
 func TestShorterLogAfterCleanStop(t *testing.T) {
 	for _, purges := range []int{2, 10} { // one segment, and several
 		whole := newMemFS(1)
-		n := startNode(t, smallTuning(whole), &objects{})
-		made(t, n, 0, purges)
+		n := startNode(t, smallTuning(whole), &fakeStore{})
+		mustPurgeURLs(t, n, 0, purges)
 		n.stop()
 		last := n.segments[len(n.segments)-1]
 		for size := range last.size {
 			fsys := whole.restart(false)
 			f := fsys.files[segmentPath(testDir, last.sequence)]
 			f.data = f.data[:size]
-			again := startNode(t, smallTuning(fsys), &objects{})
+			again := startNode(t, smallTuning(fsys), &fakeStore{})
 			if again.stop(); again.Stats().Lost.Load() != 1 || again.Incarnation() == n.Incarnation() {
-				t.Fatalf("%d purges: %d of %d bytes are not noticed: %s", purges, size, last.size, again.said)
+				t.Fatalf("%d purges: %d of %d bytes are not noticed: %s", purges, size, last.size, again.logOutput)
 			}
 		}
 	}
 }
 
 // With an older head, the log would drop its latest segments and repeat boot numbers.
-func TestOlderHeadIsNoticed(t *testing.T) {
+func TestOlderHeadIsDetected(t *testing.T) {
 	for starts := 1; starts <= 3; starts++ {
-		n := startNode(t, smallTuning(newMemFS(1)), &objects{})
-		made(t, n, 0, 1)
+		n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
+		mustPurgeURLs(t, n, 0, 1)
 		fsys := n.kill()
 		older := fsys.copy().files[testDir+"/"+headName]
 		for range starts {
 			n = startNode(t, smallTuning(fsys), n.cache.disk)
-			made(t, n, 0, 1)
+			mustPurgeURLs(t, n, 0, 1)
 			fsys = n.kill()
 		}
 		fsys.files[testDir+"/"+headName] = older
@@ -142,10 +142,10 @@ func TestOlderHeadIsNoticed(t *testing.T) {
 // A restart must not end the node because a write fails.
 func TestStartOnUnwritableDisk(t *testing.T) {
 	for _, op := range []string{"write", "sync", "syncdir"} {
-		n := startNode(t, smallTuning(newMemFS(1)), &objects{})
-		made(t, n, 0, 3)
+		n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
+		mustPurgeURLs(t, n, 0, 3)
 		boot, fsys := n.Boot(), n.kill()
-		fsys.inject(failing(syscall.ENOSPC, "", op))
+		fsys.inject(failOn(syscall.ENOSPC, "", op))
 		n = startNode(t, smallTuning(fsys), n.cache.disk)
 		if _, err := n.purgeURL(urlOf(3)); !errors.Is(err, ErrNotDurable) || n.Stats().Replayed.Load() != 3 || n.Boot() <= boot {
 			t.Fatalf("%s: %v, %d replayed in boot %d", op, err, n.Stats().Replayed.Load(), n.Boot())
@@ -155,12 +155,12 @@ func TestStartOnUnwritableDisk(t *testing.T) {
 		boot, fsys = n.Boot(), n.kill()
 		n = startNode(t, smallTuning(fsys), n.cache.disk)
 		if n.Boot() <= boot || n.Stats().Lost.Load() != 0 || len(n.List(ID{}, 10)) != 3 {
-			t.Errorf("%s: boot %d after %d: %s", op, n.Boot(), boot, n.said)
+			t.Errorf("%s: boot %d after %d: %s", op, n.Boot(), boot, n.logOutput)
 		}
-		fsys.inject(failing(syscall.ENOSPC, "", op))
+		fsys.inject(failOn(syscall.ENOSPC, "", op))
 		n.stop()
-		err := <-n.ran
-		if n.ran <- err; err != nil {
+		err := <-n.runErr
+		if n.runErr <- err; err != nil {
 			t.Errorf("%s: the stop fails: %v", op, err)
 		}
 	}
@@ -189,11 +189,11 @@ func TestPreflight(t *testing.T) {
 
 // A node's purge IDs ascend across a restart, even if its clock is set back.
 func TestIDsAscendAcrossRestarts(t *testing.T) {
-	n := startNode(t, smallTuning(newMemFS(1)), &objects{})
-	n.identify(time.Now().Add(time.Hour))
-	before := made(t, n, 0, 1)[0].ID
+	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
+	n.nextID(time.Now().Add(time.Hour))
+	before := mustPurgeURLs(t, n, 0, 1)[0].ID
 	n = startNode(t, smallTuning(n.kill()), n.cache.disk)
-	if after := made(t, n, 1, 1)[0].ID; after.String() <= before.String() {
+	if after := mustPurgeURLs(t, n, 1, 1)[0].ID; after.String() <= before.String() {
 		t.Errorf("%v after %v", after, before)
 	}
 }

@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	segmentMagic   = "EDGEPRGS"
-	segmentVersion = 1
-	segmentHeader  = 64
-	segmentSuffix  = ".log"
+	segmentMagic       = "EDGEPRGS"
+	segmentVersion     = 1
+	segmentHeaderBytes = 64
+	segmentSuffix      = ".log"
 
 	// frameMagic is in no text: none of its bytes is in UTF-8.
-	frameMagic  = "\xf5\xfa\xc1\xfe"
-	frameHeader = 12 // magic, length u32, CRC32C u32
+	frameMagic       = "\xf5\xfa\xc1\xfe"
+	frameHeaderBytes = 12 // magic, length u32, CRC32C u32
 	// frameBytesMax bounds a frame: some entries and one of the largest.
 	frameBytesMax = 2 * EntryBytesMax
 )
@@ -46,7 +46,7 @@ type header struct {
 // encode: magic 8, version u16, zero u16, incarnation 16, sequence u64, first
 // u64, zero to 60, CRC32C of all before it u32.
 func (h *header) encode() []byte {
-	b := make([]byte, segmentHeader)
+	b := make([]byte, segmentHeaderBytes)
 	copy(b, segmentMagic)
 	binary.LittleEndian.PutUint16(b[8:], segmentVersion)
 	copy(b[12:], h.incarnation[:])
@@ -57,7 +57,7 @@ func (h *header) encode() []byte {
 }
 
 func decodeHeader(b []byte) (h header, err error) {
-	if len(b) < segmentHeader || string(b[:8]) != segmentMagic ||
+	if len(b) < segmentHeaderBytes || string(b[:8]) != segmentMagic ||
 		binary.LittleEndian.Uint32(b[60:]) != crc32.Checksum(b[:60], castagnoli) {
 		return h, fmt.Errorf("header %w", errDamaged)
 	}
@@ -94,14 +94,14 @@ func frameSum(log Incarnation, offset int64, payload []byte) uint32 {
 }
 
 // openFrame appends the header of a frame, to be completed by closeFrame.
-func openFrame(b []byte, kind byte) []byte {
+func beginFrame(b []byte, kind byte) []byte {
 	b = append(b, frameMagic...)
-	return append(append(b, make([]byte, frameHeader-len(frameMagic))...), kind)
+	return append(append(b, make([]byte, frameHeaderBytes-len(frameMagic))...), kind)
 }
 
 // closeFrame completes the frame that b is, to be written at offset.
-func closeFrame(b []byte, log Incarnation, offset int64) {
-	payload := b[frameHeader:]
+func finishFrame(b []byte, log Incarnation, offset int64) {
+	payload := b[frameHeaderBytes:]
 	binary.LittleEndian.PutUint32(b[4:], uint32(len(payload)))
 	binary.LittleEndian.PutUint32(b[8:], frameSum(log, offset, payload))
 }
@@ -110,20 +110,20 @@ func closeFrame(b []byte, log Incarnation, offset int64) {
 // there is a whole one.
 func frameAt(segment []byte, log Incarnation, offset int64) ([]byte, bool) {
 	b := segment[offset:]
-	if len(b) <= frameHeader || string(b[:len(frameMagic)]) != frameMagic {
+	if len(b) <= frameHeaderBytes || string(b[:len(frameMagic)]) != frameMagic {
 		return nil, false
 	}
 	length := int64(binary.LittleEndian.Uint32(b[4:]))
-	if length == 0 || length > frameBytesMax || length > int64(len(b)-frameHeader) {
+	if length == 0 || length > frameBytesMax || length > int64(len(b)-frameHeaderBytes) {
 		return nil, false
 	}
-	payload := b[frameHeader : frameHeader+length]
+	payload := b[frameHeaderBytes : frameHeaderBytes+length]
 	return payload, binary.LittleEndian.Uint32(b[8:]) == frameSum(log, offset, payload)
 }
 
 // frameBeyond tells whether a whole frame begins anywhere after offset: what is
 // at offset is then no torn end, but damage.
-func frameBeyond(segment []byte, log Incarnation, offset int64) bool {
+func hasFrameAfter(segment []byte, log Incarnation, offset int64) bool {
 	for at := offset + 1; at < int64(len(segment)); at++ {
 		i := bytes.Index(segment[at:], []byte(frameMagic))
 		if i < 0 {
@@ -138,20 +138,20 @@ func frameBeyond(segment []byte, log Incarnation, offset int64) bool {
 }
 
 // note is what a frame says about the sweep.
-type note struct {
+type sweepRecord struct {
 	order  uint64 // it has passed all up to this
 	boot   uint64 // in which it has
 	at     int64  // in milliseconds since 1970
-	counts []counts
+	counts []sweepCount
 }
 
 // counts is what the sweep has counted for an entry.
-type counts struct {
+type sweepCount struct {
 	number, memory, disk uint64
 	counted              bool // else unknown
 }
 
-func appendNote(b []byte, n *note) []byte {
+func appendSweepRecord(b []byte, n *sweepRecord) []byte {
 	for _, v := range [...]uint64{n.order, n.boot, uint64(n.at)} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
@@ -168,11 +168,11 @@ func appendNote(b []byte, n *note) []byte {
 	return b
 }
 
-func decodeNote(b []byte) (note, error) {
+func decodeSweepRecord(b []byte) (sweepRecord, error) {
 	d := decoder{rest: b}
-	n := note{order: d.uint64(), boot: d.uint64(), at: int64(d.uint64())}
+	n := sweepRecord{order: d.uint64(), boot: d.uint64(), at: int64(d.uint64())}
 	for left := d.uvarint(uint64(len(b))); left > 0 && !d.bad; left-- {
-		c := counts{number: d.uvarint(math.MaxUint64)}
+		c := sweepCount{number: d.uvarint(math.MaxUint64)}
 		switch d.byte() {
 		case 0:
 		case 1:
@@ -183,7 +183,7 @@ func decodeNote(b []byte) (note, error) {
 		n.counts = append(n.counts, c)
 	}
 	if d.bad || len(d.rest) > 0 {
-		return note{}, fmt.Errorf("sweep record %w", errDamaged)
+		return sweepRecord{}, fmt.Errorf("sweep record %w", errDamaged)
 	}
 	return n, nil
 }

@@ -14,7 +14,7 @@ const simURLs = 6
 // simCache forgets as the cache does, with a fence. What is stored is on disk.
 type simCache struct {
 	order, all, fence, swept uint64
-	of                       [simURLs]uint64
+	byURL                    [simURLs]uint64
 	disk                     *simDisk
 }
 
@@ -25,10 +25,10 @@ type simDisk struct {
 
 // simObject is a stored response: its order here, and when in the world its fetch began.
 type simObject struct {
-	url   int
-	order uint64
-	began int
-	lost  int // see lostPurge
+	url         int
+	order       uint64
+	fetchedAt   int
+	lostPurgeAt int // see lostPurge
 }
 
 func (c *simCache) raise(order uint64, all []purged.Purge) {
@@ -37,7 +37,7 @@ func (c *simCache) raise(order uint64, all []purged.Purge) {
 			c.all = max(c.all, order)
 			continue
 		}
-		c.of[simURL(p)] = max(c.of[simURL(p)], order)
+		c.byURL[simURL(p)] = max(c.byURL[simURL(p)], order)
 	}
 }
 
@@ -61,7 +61,7 @@ func (c *simCache) PurgeCount(uint64) (n purged.Count, ok bool) { return n, fals
 func (c *simCache) CountMemory(context.Context, uint64) error   { return nil }
 func (c *simCache) SweptOrder() uint64                          { return c.swept }
 
-func (c *simCache) live(o simObject) bool { return o.order >= max(c.all, c.of[o.url]) }
+func (c *simCache) live(o simObject) bool { return o.order >= max(c.all, c.byURL[o.url]) }
 
 func (c *simCache) sweep() {
 	kept := c.disk.objects[:0]

@@ -14,11 +14,11 @@ import (
 
 // simImage is a snapshot of a node's disk.
 type simImage struct {
-	fsys  *memFS
-	disk  simDisk
-	known map[string]bool
+	fsys    *memFS
+	disk    simDisk
+	members map[string]bool
 	// What the node had said and forgotten by then.
-	said, swore, forgot map[Incarnation]uint64
+	reported, reportedGoals, evicted map[Incarnation]uint64
 }
 
 // copy returns the files as they are now.
@@ -30,7 +30,7 @@ func (m *memFS) copy() *memFS {
 
 func (n *simNode) snapshot() *simImage {
 	disk := simDisk{n.disk.owner, slices.Clone(n.disk.objects)}
-	return &simImage{n.fsys.copy(), disk, maps.Clone(n.known), maps.Clone(n.said), maps.Clone(n.swore), maps.Clone(n.forgot)}
+	return &simImage{n.fsys.copy(), disk, maps.Clone(n.members), maps.Clone(n.reported), maps.Clone(n.reportedGoals), maps.Clone(n.evicted)}
 }
 
 // restore starts a node from an image: its own, or as a clone of another node.
@@ -41,12 +41,12 @@ func (s *sim) restore(n *simNode, image *simImage) {
 	n.loseLog()
 	n.restored = true
 	n.fsys, n.disk = image.fsys.copy(), &simDisk{image.disk.owner, slices.Clone(image.disk.objects)}
-	n.known, n.said, n.swore, n.forgot = maps.Clone(image.known), maps.Clone(image.said), maps.Clone(image.swore), maps.Clone(image.forgot)
+	n.members, n.reported, n.reportedGoals, n.evicted = maps.Clone(image.members), maps.Clone(image.reported), maps.Clone(image.reportedGoals), maps.Clone(image.evicted)
 	s.start(n)
 }
 
 // troubleImages takes a snapshot of a node, or starts it from any node's snapshot.
-func (s *sim) troubleImages(n *simNode) {
+func (s *sim) snapshotOrRestore(n *simNode) {
 	switch s.rng.IntN(4) {
 	case 0:
 		s.images = append(s.images, n.snapshot())
@@ -75,8 +75,8 @@ func TestSoakSimulationWithImages(t *testing.T) {
 
 func simulateImages(t *testing.T, first, seeds uint64) {
 	for seed := first; seed < first+seeds; seed++ {
-		if s := simStoryUnder(t, seed, wholeBarrier, true); s.failed != "" {
-			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failed)
+		if s := runScenarioWith(t, seed, fullBarrier, true); s.failure != "" {
+			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
 		}
 	}
 }

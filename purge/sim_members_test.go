@@ -8,11 +8,11 @@ import (
 )
 
 // members tells a node what membership says.
-func (s *sim) members(n *simNode) {
+func (s *sim) updateMembers(n *simNode) {
 	all := []Peer{{Name: n.name, Self: true, Gone: n.name == s.gone}}
 	for _, other := range s.nodes {
-		if other != n && n.known[other.name] {
-			all = append(all, Peer{Name: other.name, Gone: other.name == s.gone, Alive: n.reachable[other.name], Reachable: n.reachable[other.name], Compares: !n.earlier && !other.earlier})
+		if other != n && n.members[other.name] {
+			all = append(all, Peer{Name: other.name, Gone: other.name == s.gone, Alive: n.reachable[other.name], Reachable: n.reachable[other.name], SupportsComparison: !n.oldRelease && !other.oldRelease})
 		}
 	}
 	s.step(n, event{kind: evPeers, peers: all, ok: n.searching})
@@ -21,16 +21,16 @@ func (s *sim) members(n *simNode) {
 func (s *sim) declareGone(name string) {
 	s.gone = name
 	for _, n := range s.nodes {
-		s.members(n)
+		s.updateMembers(n)
 	}
 }
 
 // meet has two nodes that reach each other again know whom the other knows, and all whom
 // they reach as well.
-func (s *sim) meet(a, b *simNode) {
-	if a.searching, b.searching = false, false; !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return len(n.known) < len(s.nodes) }) {
-		s.members(a) // there is nothing to tell the others
-		s.members(b)
+func (s *sim) exchangeMembers(a, b *simNode) {
+	if a.searching, b.searching = false, false; !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return len(n.members) < len(s.nodes) }) {
+		s.updateMembers(a) // there is nothing to tell the others
+		s.updateMembers(b)
 		return
 	}
 	known, within := map[string]bool{}, map[string]*simNode{a.name: a, b.name: b}
@@ -46,26 +46,26 @@ func (s *sim) meet(a, b *simNode) {
 	}
 	for name, n := range within {
 		known[name] = true
-		if !s.untold {
-			maps.Copy(known, n.known)
+		if !s.hideAbsentMembers {
+			maps.Copy(known, n.members)
 		}
 	}
 	for _, n := range s.nodes {
 		if within[n.name] != nil && n.up {
-			maps.Copy(n.known, known)
-			s.members(n)
+			maps.Copy(n.members, known)
+			s.updateMembers(n)
 		}
 	}
 }
 
 // claimAll holds all nodes that a member knows to a receipt that has converged.
-func (s *sim) claimAll(by *simNode, p *simPurge) {
+func (s *sim) recordClaimForAll(by *simNode, p *simPurge) {
 	for _, member := range s.nodes {
 		if member != by && !by.reachable[member.name] {
 			continue
 		}
-		for name := range member.known {
-			s.claim(name, p)
+		for name := range member.members {
+			s.recordClaim(name, p)
 		}
 	}
 }

@@ -11,10 +11,10 @@ import (
 )
 
 // simRule is how much of the barrier the nodes apply.
-type simRule int
+type barrierMode int
 
 const (
-	wholeBarrier simRule = iota
+	fullBarrier barrierMode = iota
 	noBarrier
 	numberedOnly // the barrier leaves out own purges that are not written yet
 )
@@ -22,9 +22,9 @@ const (
 // simSharing has its own random numbers, so that a seed tells the same story of faults
 // under every rule.
 type simSharing struct {
-	rng               *rand.Rand
-	rule              simRule
-	answered, refused int
+	rng             *rand.Rand
+	mode            barrierMode
+	served, refused int
 }
 
 func (s *sim) hopDelay() time.Duration {
@@ -32,32 +32,32 @@ func (s *sim) hopDelay() time.Duration {
 }
 
 // share has a node fetch a URL through other nodes.
-func (s *sim) share(n *simNode) {
+func (s *sim) randomPeerFetch(n *simNode) {
 	if n.up {
-		s.borrow(n, s.sharing.rng.IntN(simURLs), 1+s.sharing.rng.IntN(2), func(int) {})
+		s.fetchViaPeers(n, s.sharing.rng.IntN(simURLs), 1+s.sharing.rng.IntN(2), func(int) {})
 	}
 }
 
 // borrow fetches and stores a URL, and tells done when the content left the origin.
-func (s *sim) borrow(n *simNode, url, hops int, done func(began int)) {
-	order, life, lost := n.cache.order, n.life, s.lostPurge(n, url)
+func (s *sim) fetchViaPeers(n *simNode, url, hops int, done func(began int)) {
+	order, life, lost := n.cache.order, n.startCount, s.lostPurge(n, url)
 	arrive := func(began int) {
-		s.later(n, s.hopDelay(), func() {
-			if n.life == life {
-				n.keep(simObject{url, order, began, lost})
+		s.afterIfAlive(n, s.hopDelay(), func() {
+			if n.startCount == life {
+				n.store(simObject{url, order, began, lost})
 				done(began)
 			}
 		})
 	}
-	fromOrigin := func() { s.world++; arrive(s.world) }
+	fromOrigin := func() { s.contentClock++; arrive(s.contentClock) }
 	owner := s.nodes[s.sharing.rng.IntN(len(s.nodes))]
-	own, ok := n.log.ownHighest()
-	if hops == 0 || !n.reachable[owner.name] || !ok || !n.machine.mayAsk() {
+	own, ok := n.log.highestOwnNumber()
+	if hops == 0 || !n.reachable[owner.name] || !ok || !n.machine.mayFetchFromPeers() {
 		fromOrigin()
 		return
 	}
 	barrier := n.machine.barrier(own)
-	switch s.sharing.rule {
+	switch s.sharing.mode {
 	case noBarrier:
 		barrier = nil
 	case numberedOnly:
@@ -67,14 +67,14 @@ func (s *sim) borrow(n *simNode, url, hops int, done func(began int)) {
 	var await func()
 	await = func() {
 		switch {
-		case !s.joined(n, owner) || s.now > deadline:
+		case !s.connected(n, owner) || s.now > deadline:
 			s.sharing.refused++
 			fromOrigin()
-		case !owner.machine.reached(n.name, barrier):
+		case !owner.machine.reachedBarrier(n.name, barrier):
 			s.after(20*time.Millisecond, await)
 		default:
-			s.sharing.answered++
-			s.lend(owner, url, hops-1, arrive)
+			s.sharing.served++
+			s.servePeer(owner, url, hops-1, arrive)
 		}
 	}
 	s.after(s.hopDelay(), await)
@@ -86,7 +86,7 @@ func (s *sim) lostPurge(n *simNode, url int) (made int) {
 	for _, p := range s.purges {
 		if p.url == url && p.source.Number <= n.lost[p.source.Log] {
 			if t := n.machine.logs[p.source.Log]; t == nil || t.highest < p.source.Number {
-				made = max(made, p.made)
+				made = max(made, p.createdAt)
 			}
 		}
 	}
@@ -98,7 +98,7 @@ func (n *simNode) loseLog() {
 	if n.lost == nil {
 		n.lost = map[Incarnation]uint64{}
 	}
-	for _, vouched := range []map[Incarnation]uint64{n.said, n.swore, n.forgot} {
+	for _, vouched := range []map[Incarnation]uint64{n.reported, n.reportedGoals, n.evicted} {
 		for log, number := range vouched {
 			n.lost[log] = max(n.lost[log], number)
 		}
@@ -106,22 +106,22 @@ func (n *simNode) loseLog() {
 }
 
 // lend answers with the oldest content that the node would serve, or fetches.
-func (s *sim) lend(n *simNode, url, hops int, done func(began int)) {
+func (s *sim) servePeer(n *simNode, url, hops int, done func(began int)) {
 	oldest := 0
 	for _, o := range n.disk.objects {
-		if o.url == url && n.cache.live(o) && o.order >= n.cache.fence && (oldest == 0 || o.began < oldest) {
-			oldest = o.began
+		if o.url == url && n.cache.live(o) && o.order >= n.cache.fence && (oldest == 0 || o.fetchedAt < oldest) {
+			oldest = o.fetchedAt
 		}
 	}
 	if oldest == 0 {
-		s.borrow(n, url, hops, done)
+		s.fetchViaPeers(n, url, hops, done)
 		return
 	}
 	done(oldest)
 }
 
 // keep stores what was fetched, unless it was purged meanwhile.
-func (n *simNode) keep(o simObject) {
+func (n *simNode) store(o simObject) {
 	if n.cache.live(o) && o.order >= n.cache.swept {
 		n.disk.objects = append(n.disk.objects, o)
 	}
@@ -130,10 +130,10 @@ func (n *simNode) keep(o simObject) {
 // The oracle finds purged content when the barrier is taken out, or only weakened.
 func TestSimulationNeedsBarrier(t *testing.T) {
 	const seeds = 10
-	for name, rule := range map[string]simRule{"no barrier": noBarrier, "numbered purges only": numberedOnly} {
+	for name, rule := range map[string]barrierMode{"no barrier": noBarrier, "numbered purges only": numberedOnly} {
 		found := 0
 		for seed := range uint64(seeds) {
-			if strings.Contains(simStoryUnder(t, seed, rule, false).failed, "purged at") {
+			if strings.Contains(runScenarioWith(t, seed, rule, false).failure, "purged at") {
 				found++
 			}
 		}

@@ -20,16 +20,16 @@ import (
 func (s *sim) shutDown(n *simNode) {
 	s.commit(n)
 	if err := n.log.Close(); err != nil {
-		s.failed = err.Error()
+		s.failure = err.Error()
 	}
 	s.crash(n, false)
 }
 
 // keepReceipts has logs keep their entries as a real node does, so that peers can fetch them.
 func (s *sim) keepReceipts() {
-	s.receipts = defaultTuning.receipts
+	s.receipts = defaultTuning.receiptsMin
 	for _, n := range s.nodes {
-		n.log.t.receipts = s.receipts
+		n.log.tuning.receiptsMin = s.receipts
 	}
 }
 
@@ -40,27 +40,27 @@ func (s *sim) wantAllPurges() {
 	s.run(s.now + 10*time.Second)
 	var least [simURLs]int
 	for _, p := range s.purges {
-		least[p.url] = max(least[p.url], p.made)
+		least[p.url] = max(least[p.url], p.createdAt)
 	}
-	if len(s.placed) != len(s.purges) {
-		s.t.Fatalf("%d purges share %d numbers", len(s.purges), len(s.placed))
+	if len(s.byEntryID) != len(s.purges) {
+		s.t.Fatalf("%d purges share %d numbers", len(s.purges), len(s.byEntryID))
 	}
 	for _, n := range s.nodes {
-		s.hold(n, &least, "it was acknowledged")
-		if s.failed != "" || n.machine.fenced || len(n.emptied) > 0 {
-			s.t.Fatalf("%s: fenced: %q, purged its cache: %q. %s", n.name, n.machine.why, n.emptied, s.failed)
+		s.checkNotServed(n, &least, "it was acknowledged")
+		if s.failure != "" || n.machine.fenced || len(n.fullPurges) > 0 {
+			s.t.Fatalf("%s: fenced: %q, purged its cache: %q. %s", n.name, n.machine.fenceReason, n.fullPurges, s.failure)
 		}
 	}
-	for _, p := range s.purges[max(0, len(s.purges)-s.cfg.missedLogs()):] {
+	for _, p := range s.purges[max(0, len(s.purges)-s.cfg.missedLogsLimit()):] {
 		for _, n := range s.nodes {
 			if !n.machine.has(p.source) {
 				s.t.Fatalf("%s lacks %v, made at %v", n.name, p.source, p.at)
 			}
 		}
 		by := s.nodes[s.rng.IntN(len(s.nodes))]
-		for _, is := range by.machine.states(p.source, p.time) {
-			if is.state != Applied {
-				s.t.Fatalf("%s says that %v, made at %v, is %s on %s", by.name, p.source, p.at, is.state, is.name)
+		for _, state := range by.machine.peerStates(p.source, p.time) {
+			if state.state != Applied {
+				s.t.Fatalf("%s says that %v, made at %v, is %s on %s", by.name, p.source, p.at, state.state, state.name)
 			}
 		}
 	}
@@ -71,11 +71,11 @@ func (s *sim) wantIdle() {
 	s.t.Helper()
 	for _, n := range s.nodes {
 		m := n.machine
-		if barrier := m.barrier(0); len(m.logs) > m.cfg.logsMax || len(n.log.reached) > m.cfg.logsMax || len(barrier) > 18 {
-			s.t.Fatalf("%s knows %d logs, %d durably; its barrier has %d bytes", n.name, len(m.logs), len(n.log.reached), len(barrier))
+		if barrier := m.barrier(0); len(m.logs) > m.cfg.logsMax || len(n.log.positions) > m.cfg.logsMax || len(barrier) > 18 {
+			s.t.Fatalf("%s knows %d logs, %d durably; its barrier has %d bytes", n.name, len(m.logs), len(n.log.positions), len(barrier))
 		}
 		for _, p := range m.peers {
-			if size := len(m.comparison(p, m.comparedLogs())); size > 64 {
+			if size := len(m.encodeComparison(p, m.comparedLogs())); size > 64 {
 				s.t.Fatalf("%s sends %s positions of %d bytes", n.name, p.Name, size)
 			}
 		}
@@ -90,7 +90,7 @@ func rollingRestarts(t *testing.T, seed uint64, batch, purgers int) {
 	s.tick, s.gossipLoss = 250*time.Millisecond, 0.5
 	for _, n := range s.nodes { // saves the simulation most of its time
 		for name := range s.byName {
-			n.known[name] = true
+			n.members[name] = true
 		}
 	}
 	s.run(3 * time.Second)
@@ -113,11 +113,11 @@ func rollingRestarts(t *testing.T, seed uint64, batch, purgers int) {
 				s.start(n)
 			}
 			for began := s.now; slices.ContainsFunc(down, func(n *simNode) bool { return n.machine.fenced }); {
-				if s.failed != "" || s.now > began+30*time.Second {
-					t.Fatalf("%v: the nodes from %s on stay fenced. %s", s.now, down[0].name, s.failed)
+				if s.failure != "" || s.now > began+30*time.Second {
+					t.Fatalf("%v: the nodes from %s on stay fenced. %s", s.now, down[0].name, s.failure)
 				}
 				s.run(s.now + 250*time.Millisecond)
-				s.look(down[0])
+				s.checkReceipts(down[0])
 			}
 		}
 	}
@@ -153,13 +153,13 @@ func restartsAndImages(t *testing.T, seed uint64, restarts, logs int) {
 		s.fetch(other)
 		s.purge(n)
 		s.run(s.now + time.Second)
-		s.look(other)
+		s.checkReceipts(other)
 		switch s.rng.IntN(10) {
 		case 0:
 			images = append(images[max(0, len(images)-2):], other.snapshot())
 		case 1:
 			if len(images) > 0 {
-				s.awaitSpread(other)
+				s.awaitReplication(other)
 				s.restore(other, images[s.rng.IntN(len(images))])
 				s.purge(other)
 				s.run(s.now + time.Second)
@@ -174,20 +174,20 @@ func restartsAndImages(t *testing.T, seed uint64, restarts, logs int) {
 		s.run(s.now + time.Duration(s.rng.Int64N(int64(2*time.Second))))
 	}
 	s.wantAllPurges()
-	t.Logf("seed %d: %d purges, %d logs forgotten", seed, len(s.purges), s.forgotten)
+	t.Logf("seed %d: %d purges, %d logs forgotten", seed, len(s.purges), s.evicted)
 }
 
 // awaitSpread waits until all nodes have what one has: the rest would be lost with its disk.
-func (s *sim) awaitSpread(n *simNode) {
+func (s *sim) awaitReplication(n *simNode) {
 	for range 100 {
 		s.run(s.now + 200*time.Millisecond)
 		if !slices.ContainsFunc(s.purges[max(0, len(s.purges)-20):], func(p *simPurge) bool {
-			return slices.ContainsFunc(s.nodes, func(other *simNode) bool { return other.log.far(p.source.Log) < p.source.Number })
+			return slices.ContainsFunc(s.nodes, func(other *simNode) bool { return other.log.durableNumber(p.source.Log) < p.source.Number })
 		}) {
 			return
 		}
 	}
-	s.t.Fatalf("%v: the purges of %s do not spread. %s", s.now, n.name, s.failed)
+	s.t.Fatalf("%v: the purges of %s do not spread. %s", s.now, n.name, s.failure)
 }
 
 func TestRestartsRestoresAndClones(t *testing.T) {
@@ -211,39 +211,39 @@ func (s *sim) restartOften(node, times int) {
 		s.purgeURL(s.nodes[node], 1+s.rng.IntN(simURLs-1))
 		s.run(s.now + 300*time.Millisecond)
 		s.shutDown(s.nodes[node])
-		s.begin(node)
+		s.startNodes(node)
 		s.run(s.now + 2200*time.Millisecond)
-		s.days += 10 * time.Minute
+		s.skipped += 10 * time.Minute
 	}
 }
 
 // A purge that only one node has reaches the others, although that node was away while they
 // added more logs than a position of an earlier release can list.
-func TestPurgeOfLongAbsentNodeSpreads(t *testing.T) {
-	s := calm(t, 3)
+func TestPurgeOfLongAbsentNodeIsReplicated(t *testing.T) {
+	s := newFaultFreeSim(t, 3)
 	s.keepReceipts()
-	served := s.store(1)
-	s.cut(2)
+	served := s.cachePage(1)
+	s.partition(2)
 	s.run(s.now + 4*time.Second)
 	s.purgeURL(s.nodes[2], 0)
 	s.run(s.now + time.Second)
-	s.stop(2)
-	s.cut()
+	s.crashNodes(2)
+	s.partition()
 	s.restartOften(0, 2*activeLogsMax)
-	s.want("the purge has not spread yet", served())
-	s.begin(2)
+	s.check("the purge has not spread yet", served())
+	s.startNodes(2)
 	s.wantAllPurges()
-	s.want("the purged page is gone", !served())
+	s.check("the purged page is gone", !served())
 	s.wantIdle()
 }
 
 // Nodes forget the oldest logs. A snapshot from before then costs only the restored node its cache.
-func TestRestoreFromBeforeForgottenLogs(t *testing.T) {
-	s := calm(t, 3)
+func TestRestoreFromBeforeLogEviction(t *testing.T) {
+	s := newFaultFreeSim(t, 3)
 	s.keepReceipts()
 	s.limitLogs(128)
 	s.restartOften(0, 100)
-	served, image := s.store(2), s.nodes[2].snapshot()
+	served, image := s.cachePage(2), s.nodes[2].snapshot()
 	s.purgeURL(s.nodes[1], 0)
 	s.run(s.now + time.Second)
 	s.restartOften(1, 140)
@@ -251,40 +251,40 @@ func TestRestoreFromBeforeForgottenLogs(t *testing.T) {
 	s.wantIdle()
 	s.restore(s.nodes[2], image)
 	s.run(s.now + 10*time.Second)
-	s.want("the purged page is gone", !served() && !s.fenced(2) && len(s.nodes[2].emptied) == 1)
-	s.want(fmt.Sprint("the others keep their caches: ", s.nodes[0].emptied, s.nodes[1].emptied), len(s.nodes[0].emptied)+len(s.nodes[1].emptied) == 0)
-	s.want("and fetch no old purge again", s.nodes[1].log.stats.Asked.Load() == 0)
+	s.check("the purged page is gone", !served() && !s.fenced(2) && len(s.nodes[2].fullPurges) == 1)
+	s.check(fmt.Sprint("the others keep their caches: ", s.nodes[0].fullPurges, s.nodes[1].fullPurges), len(s.nodes[0].fullPurges)+len(s.nodes[1].fullPurges) == 0)
+	s.check("and fetch no old purge again", s.nodes[1].log.stats.Asked.Load() == 0)
 }
 
 // A node that applies a purge two weeks late forgets its log when the others do. Otherwise it
 // would list it to them as new.
-func TestLateNodeForgetsWithTheOthers(t *testing.T) {
-	s := calm(t, 3)
-	s.stop(2)
-	p := s.purged(0)
+func TestLateNodeEvictsLogWithPeers(t *testing.T) {
+	s := newFaultFreeSim(t, 3)
+	s.crashNodes(2)
+	p := s.mustPurge(0)
 	s.restartOften(0, 1)
-	s.pass(14)
-	s.begin(2)
+	s.advanceDays(14)
+	s.startNodes(2)
 	s.wantAllPurges()
-	s.pass(18)
+	s.advanceDays(18)
 	for i := range s.nodes {
-		s.want("it is forgotten", !s.knows(i, p))
+		s.check("it is forgotten", !s.hasEntry(i, p))
 	}
 }
 
 // Node 2 had confirmed the purge, and was then reverted with its memory: the peers remember the confirmation.
 func TestNodeRevertedWithItsMemoryCatchesUp(t *testing.T) {
-	s := calm(t, 3)
+	s := newFaultFreeSim(t, 3)
 	s.keepReceipts()
-	served := s.store(2)
-	s.cut(2)
+	served := s.cachePage(2)
+	s.partition(2)
 	s.run(s.now + 4*time.Second)
 	s.purgeURL(s.nodes[0], 0)
 	s.run(s.now + 20*time.Second)
 	for _, n := range s.nodes[:2] {
-		n.machine.peers[s.nodes[2].name].at[s.nodes[0].machine.own] = &peerLog{number: 1, has: 1, safe: 1}
+		n.machine.peers[s.nodes[2].name].logs[s.nodes[0].machine.ownLog] = &peerLog{highest: 1, reported: 1, safe: 1}
 	}
-	s.cut()
+	s.partition()
 	s.run(s.now + 5*time.Minute)
 	if served() {
 		t.Error("the purged page is still served; fenced:", s.fenced(2))

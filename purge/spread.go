@@ -48,14 +48,14 @@ type Fencer interface {
 const GossipBytes = 1 << 10
 
 const (
-	tickEvery  = 25 * time.Millisecond
-	peersEvery = 250 * time.Millisecond
-	inboxBytes = 32 << 20
-	inboxMax   = 1 << 16
-	broadcasts = 64 << 10 // bytes of one under load
-	servesMax  = 512      // a node that was away asks for each missed log at once
-	keepsMax   = 64
-	countsWait = time.Second
+	tickInterval      = 25 * time.Millisecond
+	peersInterval     = 250 * time.Millisecond
+	inboxBytes        = 32 << 20
+	inboxMax          = 1 << 16
+	broadcastBytesMax = 64 << 10 // bytes of one under load
+	serveQueueSize    = 512      // a node that was away asks for each missed log at once
+	headQueueSize     = 64
+	peerCountTimeout  = time.Second
 )
 
 // Spread spreads the purges of a log to other nodes, and takes in theirs.
@@ -66,41 +66,41 @@ type Spread struct {
 	logger *slog.Logger
 	stats  *Stats
 
-	told bool // that it is fenced; of Begin and then loop
+	fenceLogged bool // that it is fenced; of Begin and then loop
 
-	bell    chan struct{}
-	applies chan action
-	serves  chan action
-	counts  chan action
-	keeps   chan action
+	wake       chan struct{}
+	applyQueue chan action
+	serveQueue chan action
+	countQueue chan action
+	headQueue  chan action
 
-	inboxMu sync.Mutex
-	inbox   []event
-	bytes   int // of messages in it
+	inboxMu     sync.Mutex
+	inbox       []event
+	queuedBytes int // of messages in it
 
-	mu      sync.Mutex
-	machine *machine
-	changed chan struct{} // closed and replaced when receipts may say more
-	asks    map[EntryID][]chan Node
-	warned  map[string]bool // peers that speak a newer version
+	mu           sync.Mutex
+	machine      *machine
+	changed      chan struct{} // closed and replaced when receipts may say more
+	countWaiters map[EntryID][]chan Node
+	warned       map[string]bool // peers that speak a newer version
 }
 
 // NewSpread returns what spreads the purges of l, after its Replay and before its Run.
 // mesh is nil where there is no cluster; alone says that no other node is configured.
-func NewSpread(l *Log, fencer Fencer, mesh Mesh, alone bool, log *slog.Logger) *Spread {
+func NewSpread(l *Log, fencer Fencer, mesh Mesh, standalone bool, log *slog.Logger) *Spread {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
 	s := &Spread{
 		log: l, fencer: fencer, mesh: mesh, logger: log, stats: &l.stats,
-		bell: make(chan struct{}, 1), applies: make(chan action, defaultSpreadConfig.inFlightMax), serves: make(chan action, servesMax), keeps: make(chan action, keepsMax),
-		counts: make(chan action, servesMax), changed: make(chan struct{}), asks: map[EntryID][]chan Node{}, warned: map[string]bool{},
+		wake: make(chan struct{}, 1), applyQueue: make(chan action, defaultReplicationConfig.inFlightMax), serveQueue: make(chan action, serveQueueSize), headQueue: make(chan action, headQueueSize),
+		countQueue: make(chan action, serveQueueSize), changed: make(chan struct{}), countWaiters: map[EntryID][]chan Node{}, warned: map[string]bool{},
 	}
-	s.machine = newMachine(l, defaultSpreadConfig, alone || mesh == nil, l.Fresh(), s.stats)
+	s.machine = newMachine(l, defaultReplicationConfig, standalone || mesh == nil, l.Fresh(), s.stats)
 	if mesh != nil {
-		l.durable = func(batch []*pending) {
-			for _, ev := range eventsOf(batch) {
-				s.put(ev, 0)
+		l.onCommit = func(batch []*pendingPurge) {
+			for _, ev := range batchEvents(batch) {
+				s.enqueue(ev, 0)
 			}
 		}
 	}
@@ -110,19 +110,19 @@ func NewSpread(l *Log, fencer Fencer, mesh Mesh, alone bool, log *slog.Logger) *
 // Begin raises the fence where a start needs one: before anything is served.
 func (s *Spread) Begin() {
 	if s.mesh != nil {
-		s.lookAround()
+		s.refreshPeers()
 	}
 }
 
 // lookAround takes what membership says.
-func (s *Spread) lookAround() {
+func (s *Spread) refreshPeers() {
 	searching := s.mesh.Searching() // before: who is found then is among the peers
 	s.step(event{kind: evPeers, peers: s.mesh.Peers(), ok: searching})
-	s.tellChange()
+	s.notifyChanged()
 }
 
 // tellChange wakes those who wait for receipts to say more.
-func (s *Spread) tellChange() {
+func (s *Spread) notifyChanged() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	close(s.changed)
@@ -130,17 +130,17 @@ func (s *Spread) tellChange() {
 }
 
 // put queues an event; false where there is no room for a message.
-func (s *Spread) put(ev event, size int) bool {
+func (s *Spread) enqueue(ev event, size int) bool {
 	s.inboxMu.Lock()
 	defer s.inboxMu.Unlock()
-	if size > 0 && (s.bytes+size > inboxBytes || len(s.inbox) > inboxMax) {
+	if size > 0 && (s.queuedBytes+size > inboxBytes || len(s.inbox) > inboxMax) {
 		s.stats.InboxFull.Add(1)
 		return false
 	}
-	s.bytes += size
+	s.queuedBytes += size
 	s.inbox = append(s.inbox, ev)
 	select {
-	case s.bell <- struct{}{}:
+	case s.wake <- struct{}{}:
 	default:
 	}
 	return true
@@ -151,11 +151,11 @@ func (s *Spread) put(ev event, size int) bool {
 func (s *Spread) Receive(from string, msg []byte) (isNew bool) {
 	m, err := decodeMessage(msg)
 	if err != nil {
-		s.refuse(from, err)
+		s.reportUnreadable(from, err)
 		return false
 	}
 	if m.kind == kindCount {
-		s.counted(from, &m)
+		s.deliverCount(from, &m)
 		return false
 	}
 	s.mu.Lock()
@@ -167,21 +167,21 @@ func (s *Spread) Receive(from string, msg []byte) (isNew bool) {
 		s.stats.Known.Add(uint64(len(m.entries)))
 		return false
 	}
-	return s.put(event{kind: evMessage, from: from, message: m}, len(msg)) && isNew
+	return s.enqueue(event{kind: evMessage, from: from, message: m}, len(msg)) && isNew
 }
 
 // refuse says once of each node that it cannot be understood.
-func (s *Spread) refuse(from string, err error) {
+func (s *Spread) reportUnreadable(from string, err error) {
 	counter := &s.stats.Damaged
 	if errors.Is(err, errNewer) {
 		counter = &s.stats.Newer
 	}
 	counter.Add(1)
 	s.mu.Lock()
-	told := s.warned[from] || len(s.warned) >= peersMax
+	warned := s.warned[from] || len(s.warned) >= peersMax
 	s.warned[from] = true
 	s.mu.Unlock()
-	if !told {
+	if !warned {
 		s.logger.Warn("cannot read a peer's purge message: it is ignored, and this node stays behind on purges", "node", from, "err", err)
 	}
 }
@@ -194,28 +194,28 @@ func (s *Spread) Run(ctx context.Context) error {
 	}
 	var all errgroup.Group
 	all.Go(func() error { s.loop(ctx); return nil })
-	all.Go(func() error { s.applyAll(ctx); return nil })
-	all.Go(func() error { s.serveAll(ctx); return nil })
-	all.Go(func() error { s.countAll(ctx); return nil })
-	all.Go(func() error { s.keepAll(ctx); return nil })
+	all.Go(func() error { s.applyLoop(ctx); return nil })
+	all.Go(func() error { s.serveLoop(ctx); return nil })
+	all.Go(func() error { s.countLoop(ctx); return nil })
+	all.Go(func() error { s.headLoop(ctx); return nil })
 	return all.Wait()
 }
 
 func (s *Spread) loop(ctx context.Context) {
-	tick := time.NewTicker(tickEvery)
+	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
 	var seen time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.bell:
+		case <-s.wake:
 			s.drain()
 		case now := <-tick.C:
 			s.drain()
-			if now.Sub(seen) >= peersEvery {
+			if now.Sub(seen) >= peersInterval {
 				seen = now
-				s.lookAround()
+				s.refreshPeers()
 			}
 			s.step(event{kind: evTick})
 		}
@@ -226,13 +226,13 @@ func (s *Spread) loop(ctx context.Context) {
 func (s *Spread) drain() {
 	s.inboxMu.Lock()
 	events := s.inbox
-	s.inbox, s.bytes = nil, 0
+	s.inbox, s.queuedBytes = nil, 0
 	s.inboxMu.Unlock()
 	for _, ev := range events {
 		s.step(ev)
 	}
 	if len(events) > 0 {
-		s.tellChange()
+		s.notifyChanged()
 	}
 }
 
@@ -242,61 +242,61 @@ func (s *Spread) step(ev event) {
 	actions := s.machine.step(now, now.UnixMilli(), ev)
 	s.mu.Unlock()
 	for _, a := range actions {
-		s.act(a)
+		s.perform(a)
 	}
 }
 
-func (s *Spread) act(a action) {
+func (s *Spread) perform(a action) {
 	switch a.kind {
 	case doSend:
 		if s.mesh.Send(a.to, a.message) != nil {
 			s.stats.Unsent.Add(1)
 		}
 	case doBroadcast:
-		s.stats.Offered.Add(uint64(len(a.codes)))
+		s.stats.Offered.Add(uint64(len(a.rawEntries)))
 		size := GossipBytes // one or few: gossip takes them too
-		for _, code := range a.codes {
-			size += len(code)
+		for _, raw := range a.rawEntries {
+			size += len(raw)
 		}
-		if size = min(size-GossipBytes, broadcasts); size < GossipBytes {
+		if size = min(size-GossipBytes, broadcastBytesMax); size < GossipBytes {
 			size = GossipBytes
 		}
-		for _, msg := range encodeEntries(a.codes, size) {
+		for _, msg := range encodeEntries(a.rawEntries, size) {
 			if s.mesh.Broadcast(msg) != nil {
 				s.stats.Unsent.Add(1)
 			}
 		}
 	case doApply:
-		s.applies <- a // there is room for as many as may be on their way
+		s.applyQueue <- a // there is room for as many as may be on their way
 	case doServe:
-		queue(s.serves, a)
+		trySend(s.serveQueue, a)
 	case doCount:
-		queue(s.counts, a)
+		trySend(s.countQueue, a)
 	case doFence:
 		s.fencer.Fence()
 		s.mesh.SetFenced(true)
-		if s.told {
+		if s.fenceLogged {
 			break // it is raised again, for what was stored since
 		}
-		s.told = true
+		s.fenceLogged = true
 		s.logger.Warn("fenced: older cached responses are not served until this node has caught up on purges", "why", a.reason)
 	case doUnfence:
 		s.fencer.Unfence()
 		s.mesh.SetFenced(false)
-		s.told = false
+		s.fenceLogged = false
 		s.logger.Info("caught up on purges: the cache is in use again")
-	case doKeep:
-		if !queue(s.keeps, a) { // goals are set again with the next position
-			s.put(event{kind: evKept, keep: a.keep}, 0)
+	case doWriteHead:
+		if !trySend(s.headQueue, a) { // goals are set again with the next position
+			s.enqueue(event{kind: evHeadWritten, update: a.update}, 0)
 		}
 	case doAdopt:
-		if !queue(s.keeps, a) {
-			s.put(event{kind: evAdopted, keep: a.keep}, 0)
+		if !trySend(s.headQueue, a) {
+			s.enqueue(event{kind: evAdopted, update: a.update}, 0)
 		}
 	}
 }
 
-func queue(to chan action, a action) bool {
+func trySend(to chan action, a action) bool {
 	select {
 	case to <- a:
 		return true
@@ -306,16 +306,16 @@ func queue(to chan action, a action) bool {
 }
 
 // applyAll takes in entries of others, one after the other.
-func (s *Spread) applyAll(ctx context.Context) {
+func (s *Spread) applyLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case a := <-s.applies:
+		case a := <-s.applyQueue:
 			for i := range a.entries {
 				// The code is written to, and the message may be on its way to others.
-				if err := s.log.receive(ctx, a.entries[i], slices.Clone(a.codes[i])); err != nil {
-					s.put(event{kind: evFailed, sources: []EntryID{a.entries[i].Source}}, 0)
+				if err := s.log.receive(ctx, a.entries[i], slices.Clone(a.rawEntries[i])); err != nil {
+					s.enqueue(event{kind: evFailed, ids: []EntryID{a.entries[i].Source}}, 0)
 				}
 			}
 		}
@@ -323,13 +323,13 @@ func (s *Spread) applyAll(ctx context.Context) {
 }
 
 // serveAll answers nodes that ask.
-func (s *Spread) serveAll(ctx context.Context) {
+func (s *Spread) serveLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case a := <-s.serves:
-			messages := serve(s.log, a.source, a.offset)
+		case a := <-s.serveQueue:
+			messages := catchUpMessages(s.log, a.id, a.offset)
 			s.stats.Served.Add(uint64(len(messages)))
 			for _, msg := range messages {
 				if s.mesh.Send(a.to, msg) != nil {
@@ -342,59 +342,59 @@ func (s *Spread) serveAll(ctx context.Context) {
 
 // serve returns the messages that answer who has a log up to an entry, and of the next
 // entry, where it is large, the first bytes.
-func serve(l *Log, after EntryID, offset uint64) [][]byte {
-	codes := l.entriesAfter(after.Log, after.Number, messageBytesMax/2)
-	if len(codes) == 0 {
+func catchUpMessages(l *Log, after EntryID, offset uint64) [][]byte {
+	rawEntries := l.entriesAfter(after.Log, after.Number, messageBytesMax/2)
+	if len(rawEntries) == 0 {
 		return nil
 	}
-	if code := codes[0]; !whole(code) {
-		if offset >= uint64(len(code)) {
+	if raw := rawEntries[0]; !fitsInMessage(raw) {
+		if offset >= uint64(len(raw)) {
 			return nil
 		}
-		part := code[offset:min(uint64(len(code)), offset+partBytes)]
-		return [][]byte{encodePart(EntryID{after.Log, after.Number + 1}, uint64(len(code)), offset, part)}
+		part := raw[offset:min(uint64(len(raw)), offset+partBytes)]
+		return [][]byte{encodePart(EntryID{after.Log, after.Number + 1}, uint64(len(raw)), offset, part)}
 	}
-	return encodeEntries(codes, messageBytesMax)
+	return encodeEntries(rawEntries, messageBytesMax)
 }
 
 // keepAll makes durable what the machine wants to be so.
-func (s *Spread) keepAll(ctx context.Context) {
+func (s *Spread) headLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case a := <-s.keeps:
-			if a.kind == doKeep {
-				err := s.log.do(ctx, func() error { return s.log.keep(a.keep) })
-				s.put(event{kind: evKept, keep: a.keep, ok: err == nil}, 0)
+		case a := <-s.headQueue:
+			if a.kind == doWriteHead {
+				err := s.log.runJob(ctx, func() error { return s.log.updateHead(a.update) })
+				s.enqueue(event{kind: evHeadWritten, update: a.update, ok: err == nil}, 0)
 				continue
 			}
-			err := s.log.adopt(ctx, a.keep, a.reason)
+			err := s.log.purgeAndAdopt(ctx, a.update, a.reason)
 			if err != nil {
 				s.logger.Error("missed purges are unavailable, and purging the entire cache failed: retrying", "err", err)
 			} else {
 				s.logger.Warn("purging the entire cache: missed purges are no longer available from any peer", "why", a.reason)
 			}
-			s.put(event{kind: evAdopted, keep: a.keep, ok: err == nil}, 0)
+			s.enqueue(event{kind: evAdopted, update: a.update, ok: err == nil}, 0)
 		}
 	}
 }
 
 // eventsOf tells the machine what became of a batch.
-func eventsOf(batch []*pending) (all []event) {
-	own, applied, failed := event{kind: evOwn}, event{kind: evApplied}, event{kind: evFailed}
+func batchEvents(batch []*pendingPurge) (all []event) {
+	own, applied, failed := event{kind: evOwnDurable}, event{kind: evApplied}, event{kind: evFailed}
 	for _, p := range batch {
 		switch {
 		case p.from == fromPeer && p.err == nil:
-			applied.sources = append(applied.sources, p.entry.Source)
+			applied.ids = append(applied.ids, p.entry.Source)
 		case p.from == fromPeer:
-			failed.sources = append(failed.sources, p.entry.Source)
-		case p.from == fromHere && p.err == nil:
-			own.sources, own.codes = append(own.sources, p.entry.Source), append(own.codes, p.code)
+			failed.ids = append(failed.ids, p.entry.Source)
+		case p.from == fromOperator && p.err == nil:
+			own.ids, own.rawEntries = append(own.ids, p.entry.Source), append(own.rawEntries, p.raw)
 		}
 	}
 	for _, ev := range []event{own, applied, failed} {
-		if len(ev.sources) > 0 {
+		if len(ev.ids) > 0 {
 			all = append(all, ev)
 		}
 	}
@@ -407,32 +407,32 @@ func (s *Spread) Release() error {
 	if fenced, _, _ := s.FenceState(); !fenced {
 		return errors.New("the node is not fenced")
 	}
-	s.put(event{kind: evRelease}, 0)
+	s.enqueue(event{kind: evRelease}, 0)
 	return nil
 }
 
 // FenceState says whether the node is fenced, why and since when.
-func (s *Spread) FenceState() (fenced bool, why string, since time.Time) {
+func (s *Spread) FenceState() (fenced bool, reason string, since time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	why = s.machine.why
+	reason = s.machine.fenceReason
 	if err := s.log.writeErr.Load(); s.machine.fenced && err != nil && *err != nil {
-		why += fmt.Sprintf(", and cannot write to the disk of %s: %v", s.log.cfg.Dir, *err)
+		reason += fmt.Sprintf(", and cannot write to the disk of %s: %v", s.log.cfg.Dir, *err)
 	}
-	return s.machine.fenced, why, s.machine.since
+	return s.machine.fenced, reason, s.machine.fencedAt
 }
 
 // Convergence returns how long the newest purges of this node took until they were in
 // force everywhere: half of them, and 99 of 100; and how many are not yet.
-func (s *Spread) Convergence() (half, most time.Duration, waiting int) {
+func (s *Spread) Convergence() (p50, p99 time.Duration, waiting int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.machine.took.quantile(0.5), s.machine.took.quantile(0.99), len(s.machine.offered)
+	return s.machine.convergenceTimes.quantile(0.5), s.machine.convergenceTimes.quantile(0.99), len(s.machine.unconverged)
 }
 
 // Position is a short form of how far this node is: two nodes with the same have
 // applied the same.
-func (s *Spread) Position() []byte {
+func (s *Spread) PositionHash() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := fnv.New64a()

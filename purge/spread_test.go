@@ -15,56 +15,56 @@ import (
 
 // hub is a cluster in memory: streams that lose nothing unless they are cut, in order
 // and on goroutines of their own, as those of the real one.
-type hub struct {
-	mu    sync.Mutex
-	nodes map[string]*hubNode
-	cut   map[string]bool // from this node and to it
-	first string          // a node of the first release
+type fakeCluster struct {
+	mu           sync.Mutex
+	nodes        map[string]*fakeMesh
+	isolated     map[string]bool // from this node and to it
+	firstRelease string          // a node of the first release
 }
 
-type hubNode struct {
-	hub    *hub
-	name   string
-	inbox  chan hubMessage
-	fenced bool
+type fakeMesh struct {
+	cluster *fakeCluster
+	name    string
+	inbox   chan meshMessage
+	fenced  bool
 }
 
-type hubMessage struct {
+type meshMessage struct {
 	from string
 	msg  []byte
 }
 
-func (n *hubNode) Peers() []Peer {
-	n.hub.mu.Lock()
-	defer n.hub.mu.Unlock()
+func (n *fakeMesh) Peers() []Peer {
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
 	all := []Peer{{Name: n.name, Self: true}}
-	for name := range n.hub.nodes {
+	for name := range n.cluster.nodes {
 		if name != n.name {
-			up := !n.hub.cut[name] && !n.hub.cut[n.name]
-			all = append(all, Peer{Name: name, Alive: up, Reachable: up, FirstRelease: name == n.hub.first, Compares: name != n.hub.first && n.name != n.hub.first})
+			up := !n.cluster.isolated[name] && !n.cluster.isolated[n.name]
+			all = append(all, Peer{Name: name, Alive: up, Reachable: up, FirstRelease: name == n.cluster.firstRelease, SupportsComparison: name != n.cluster.firstRelease && n.name != n.cluster.firstRelease})
 		}
 	}
 	return all
 }
 
-func (n *hubNode) Searching() bool { return false }
+func (n *fakeMesh) Searching() bool { return false }
 
-func (n *hubNode) Send(to string, msg []byte) error {
-	n.hub.mu.Lock()
-	defer n.hub.mu.Unlock()
-	other := n.hub.nodes[to]
-	if other == nil || n.hub.cut[to] || n.hub.cut[n.name] {
+func (n *fakeMesh) Send(to string, msg []byte) error {
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	other := n.cluster.nodes[to]
+	if other == nil || n.cluster.isolated[to] || n.cluster.isolated[n.name] {
 		return errors.New("no stream")
 	}
 	select {
-	case other.inbox <- hubMessage{n.name, msg}:
+	case other.inbox <- meshMessage{n.name, msg}:
 		return nil
 	default:
 		return errors.New("full")
 	}
 }
 
-func (n *hubNode) Broadcast(msg []byte) (err error) {
+func (n *fakeMesh) Broadcast(msg []byte) (err error) {
 	for _, p := range n.Peers() {
 		if !p.Self {
 			err = errors.Join(err, n.Send(p.Name, msg))
@@ -73,9 +73,9 @@ func (n *hubNode) Broadcast(msg []byte) (err error) {
 	return err
 }
 
-func (n *hubNode) SetFenced(fenced bool) {
-	n.hub.mu.Lock()
-	defer n.hub.mu.Unlock()
+func (n *fakeMesh) SetFenced(fenced bool) {
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
 	n.fenced = fenced
 }
 
@@ -86,11 +86,11 @@ func (c *fakeCache) Unfence()      {}
 type spreadNode struct {
 	*testNode
 	spread *Spread
-	hub    *hubNode
+	mesh   *fakeMesh
 	stop   func()
 }
 
-func startSpread(t *testing.T, h *hub, name string, fsys *memFS) *spreadNode {
+func startSpread(t *testing.T, h *fakeCluster, name string, fsys *memFS) *spreadNode {
 	t.Helper()
 	tune := defaultTuning
 	tune.fs = fsys
@@ -98,13 +98,13 @@ func startSpread(t *testing.T, h *hub, name string, fsys *memFS) *spreadNode {
 	if err != nil {
 		t.Fatal(err)
 	}
-	disk := &objects{}
+	disk := &fakeStore{}
 	disk.claim(l.Incarnation(), l.Boot())
 	c := newFakeCache(l.Boot(), disk)
 	if err := l.Replay(c); err != nil {
 		t.Fatal(err)
 	}
-	n := &hubNode{hub: h, name: name, inbox: make(chan hubMessage, 10_000)}
+	n := &fakeMesh{cluster: h, name: name, inbox: make(chan meshMessage, 10_000)}
 	h.mu.Lock()
 	h.nodes[name] = n
 	h.mu.Unlock()
@@ -124,7 +124,7 @@ func startSpread(t *testing.T, h *hub, name string, fsys *memFS) *spreadNode {
 			}
 		}
 	})
-	return &spreadNode{testNode: &testNode{Log: l, cache: c}, spread: s, hub: n, stop: func() {
+	return &spreadNode{testNode: &testNode{Log: l, cache: c}, spread: s, mesh: n, stop: func() {
 		cancel()
 		all.Wait()
 		h.mu.Lock()
@@ -137,7 +137,7 @@ func startSpread(t *testing.T, h *hub, name string, fsys *memFS) *spreadNode {
 // that is cut off is waited for.
 func TestSpread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &hub{nodes: map[string]*hubNode{}, cut: map[string]bool{}}
+		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}}
 		var nodes []*spreadNode
 		for i := range 3 {
 			nodes = append(nodes, startSpread(t, h, fmt.Sprint("n", i), newMemFS(uint64(i))))
@@ -163,10 +163,10 @@ func TestSpread(t *testing.T) {
 		}
 		for _, n := range nodes {
 			if n.cache.applied[purgeOf(urlOf(1))] == 0 {
-				t.Errorf("%s has not applied it", n.hub.name)
+				t.Errorf("%s has not applied it", n.mesh.name)
 			}
 			if r, err := wait(n, made.ID, time.Second); err != nil || r.Entry.EntryID != made.Entry.EntryID || r.Actor != "test" {
-				t.Errorf("%s: %v %+v", n.hub.name, err, r)
+				t.Errorf("%s: %v %+v", n.mesh.name, err, r)
 			}
 		}
 		counted, ok := nodes[1].spread.Counts(context.Background(), made.ID)
@@ -191,20 +191,20 @@ func TestSpread(t *testing.T) {
 			t.Fatalf("the large one: %v %+v", err, r.Nodes)
 		}
 		time.Sleep(time.Second)
-		if half, most, waiting := nodes[2].spread.Convergence(); half == 0 || most < half || waiting != 0 {
-			t.Errorf("convergence %v, %v, %d wait", half, most, waiting)
+		if p50, p99, waiting := nodes[2].spread.Convergence(); p50 == 0 || p99 < p50 || waiting != 0 {
+			t.Errorf("convergence %v, %v, %d wait", p50, p99, waiting)
 		}
 		for _, n := range nodes {
 			if lags := n.spread.Lags(); len(lags) != 0 {
-				t.Errorf("%s sees behind: %v", n.hub.name, lags)
+				t.Errorf("%s sees behind: %v", n.mesh.name, lags)
 			}
 		}
-		if a, b := nodes[0].spread.Position(), nodes[1].spread.Position(); string(a) != string(b) {
+		if a, b := nodes[0].spread.PositionHash(), nodes[1].spread.PositionHash(); string(a) != string(b) {
 			t.Error("positions differ")
 		}
 		// Cut off: it is not claimed.
 		h.mu.Lock()
-		h.cut["n2"] = true
+		h.isolated["n2"] = true
 		h.mu.Unlock()
 		time.Sleep(3 * time.Second)
 		made, _ = nodes[0].purgeURL(urlOf(1))
@@ -217,13 +217,13 @@ func TestSpread(t *testing.T) {
 			t.Errorf("behind: %v", lags)
 		}
 		h.mu.Lock()
-		clear(h.cut)
+		clear(h.isolated)
 		h.mu.Unlock()
 		if r, err = wait(nodes[0], made.ID, 10*time.Second); err != nil || nodes[2].Stats().Fences.Load() == 0 {
 			t.Errorf("%v %+v", err, r)
 		}
 		time.Sleep(3 * time.Second)
-		if fenced, _, _ := nodes[2].spread.FenceState(); fenced || nodes[2].hub.fenced {
+		if fenced, _, _ := nodes[2].spread.FenceState(); fenced || nodes[2].mesh.fenced {
 			t.Error("it stays fenced")
 		}
 		if lags := nodes[0].spread.Lags(); len(lags) != 0 {
@@ -237,8 +237,8 @@ func TestSpread(t *testing.T) {
 }
 
 // Without a cluster receipts are of this node alone.
-func TestSpreadAlone(t *testing.T) {
-	n := startNode(t, smallTuning(newMemFS(1)), &objects{})
+func TestSpreadWithoutCluster(t *testing.T) {
+	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
 	s := NewSpread(n.Log, n.cache, nil, true, nil)
 	s.Begin()
 	made, err := n.purgeURL(urlOf(1))
@@ -259,9 +259,9 @@ func TestSpreadAlone(t *testing.T) {
 
 // An idempotency key that was used on two nodes at once, for the same or for different
 // purges, keeps neither from getting everywhere; used later it is known on all.
-func TestKeysOfOthers(t *testing.T) {
+func TestIdempotencyKeysAcrossNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &hub{nodes: map[string]*hubNode{}, cut: map[string]bool{}}
+		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}}
 		a, b := startSpread(t, h, "a", newMemFS(1)), startSpread(t, h, "b", newMemFS(2))
 		defer func() { a.stop(); b.stop() }()
 		purge := func(n *spreadNode, key string, url int) (Receipt, error) {
@@ -271,7 +271,7 @@ func TestKeysOfOthers(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second) // they have compared once
 		h.mu.Lock()
-		h.cut["b"] = true
+		h.isolated["b"] = true
 		h.mu.Unlock()
 		for i, key := range []string{"same", "other"} {
 			for _, n := range []*spreadNode{a, b} {
@@ -285,10 +285,10 @@ func TestKeysOfOthers(t *testing.T) {
 			}
 		}
 		h.mu.Lock()
-		clear(h.cut)
+		clear(h.isolated)
 		h.mu.Unlock()
 		time.Sleep(5 * time.Second)
-		if string(a.spread.Position()) != string(b.spread.Position()) || len(a.List(ID{}, 10)) != 4 || len(b.List(ID{}, 10)) != 4 {
+		if string(a.spread.PositionHash()) != string(b.spread.PositionHash()) || len(a.List(ID{}, 10)) != 4 || len(b.List(ID{}, 10)) != 4 {
 			t.Errorf("%d and %d purges", len(a.List(ID{}, 10)), len(b.List(ID{}, 10)))
 		}
 		made, _ := purge(a, "third", 3)
@@ -322,7 +322,7 @@ func TestSpellingsForTheFirstRelease(t *testing.T) {
 		}
 	}
 	synctest.Test(t, func(t *testing.T) {
-		h := &hub{nodes: map[string]*hubNode{}, cut: map[string]bool{}, first: "b"}
+		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}, firstRelease: "b"}
 		a, b := startSpread(t, h, "a", newMemFS(1)), startSpread(t, h, "b", newMemFS(2))
 		defer func() { a.stop(); b.stop() }()
 		time.Sleep(2 * time.Second)
@@ -334,7 +334,7 @@ func TestSpellingsForTheFirstRelease(t *testing.T) {
 			time.Sleep(time.Second)
 			all := b.List(ID{}, 10)
 			if want := 2 + i; len(all) != want || all[0].ID != made.ID || i == 0 && (all[1].Targets[0] != "a.test/caf%c3%a9" || all[1].Reason != spellingsReason) {
-				t.Errorf("%s: %d purges, want %d: %+v", n.hub.name, len(all), want, all)
+				t.Errorf("%s: %d purges, want %d: %+v", n.mesh.name, len(all), want, all)
 			}
 		}
 	})

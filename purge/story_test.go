@@ -16,7 +16,7 @@ import (
 )
 
 // trouble does something that nodes must bear.
-func (s *sim) trouble() {
+func (s *sim) injectFault() {
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
 	switch s.rng.IntN(12) {
 	case 0, 1:
@@ -31,15 +31,15 @@ func (s *sim) trouble() {
 		}
 	case 4: // a part is cut off
 		for _, n := range s.nodes {
-			if s.passing {
+			if s.skipping {
 				break
 			}
 			s.side[n.name] = s.rng.IntN(2)
 		}
-		s.rewireAll()
+		s.updateLinks()
 	case 5, 6:
 		clear(s.side)
-		s.rewireAll()
+		s.updateLinks()
 	case 7:
 		n.skew = time.Duration(s.rng.IntN(7200)-3600) * time.Second
 	case 8:
@@ -52,8 +52,8 @@ func (s *sim) trouble() {
 			n.fsys = newMemFS(s.rng.Uint64())
 		}
 	case 10:
-		if s.long && !s.passing {
-			s.passDays()
+		if s.skipsTime && !s.skipping {
+			s.startTimeSkip()
 		}
 	case 11: // its disk takes nothing for a while
 		if n.up {
@@ -76,13 +76,13 @@ func (s *sim) breakDisk(n *simNode) {
 // passDays lets days go by, two in about a second. Others may be down meanwhile, but
 // no more than one is cut off: parts that each live on for weeks may forget what the
 // other has not heard of.
-func (s *sim) passDays() {
-	s.passing = true
+func (s *sim) startTimeSkip() {
+	s.skipping = true
 	clear(s.side)
 	if s.rng.IntN(2) == 0 {
 		s.side[s.nodes[s.rng.IntN(len(s.nodes))].name] = 1
 	}
-	s.rewireAll()
+	s.updateLinks()
 	if away := s.nodes[s.rng.IntN(len(s.nodes))]; away.up && s.rng.IntN(2) == 0 {
 		s.crash(away, true)
 	}
@@ -99,11 +99,11 @@ func (s *sim) passDays() {
 	left := 10 + s.rng.IntN(15)
 	var step func()
 	step = func() {
-		s.days += 48 * time.Hour
-		s.strand(48 * time.Hour)
+		s.skipped += 48 * time.Hour
+		s.ageStrandedPurges(48 * time.Hour)
 		left--
-		s.passing = left > 0
-		if s.passing {
+		s.skipping = left > 0
+		if s.skipping {
 			s.after(1100*time.Millisecond, step)
 		}
 	}
@@ -112,46 +112,46 @@ func (s *sim) passDays() {
 
 // strand ages the purges whose own log is wiped and that no connected node has. Once such a
 // log is quiet nobody passes it on, so its purges never converge.
-func (s *sim) strand(by time.Duration) {
+func (s *sim) ageStrandedPurges(by time.Duration) {
 	for _, p := range s.purges {
 		log := p.source.Log
 		if !slices.ContainsFunc(s.nodes, func(n *simNode) bool {
-			return n.up && n.log.source == log || n.up && s.side[n.name] == 0 && max(n.log.far(log), n.forgot[log]) >= p.source.Number
+			return n.up && n.log.source == log || n.up && s.side[n.name] == 0 && max(n.log.durableNumber(log), n.evicted[log]) >= p.source.Number
 		}) {
 			p.stranded += by
 		}
 	}
 }
 
-func (s *sim) rewireAll() {
+func (s *sim) updateLinks() {
 	for i, a := range s.nodes {
 		for _, b := range s.nodes[:i] {
-			if up := s.joined(a, b); up != s.wanted[wire(a, b)] || up != (a.reachable[b.name] && b.reachable[a.name]) {
-				s.rewire(a, b)
+			if up := s.connected(a, b); up != s.linkUp[linkKey(a, b)] || up != (a.reachable[b.name] && b.reachable[a.name]) {
+				s.updateLink(a, b)
 			}
 		}
 	}
 }
 
 // story is one seed.
-func simStory(t testing.TB, seed uint64) *sim { return simStoryUnder(t, seed, wholeBarrier, false) }
+func runScenario(t testing.TB, seed uint64) *sim { return runScenarioWith(t, seed, fullBarrier, false) }
 
-func simStoryUnder(t testing.TB, seed uint64, rule simRule, images bool) *sim {
+func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *sim {
 	rng := rand.New(rand.NewPCG(seed, 3))
 	s := newSim(t, seed, 2+rng.IntN(4))
-	s.sharing = simSharing{rng: rand.New(rand.NewPCG(seed, 5)), rule: rule}
+	s.sharing = simSharing{rng: rand.New(rand.NewPCG(seed, 5)), mode: mode}
 	end := 30 * time.Second
-	if s.long = rng.IntN(4) == 0; s.long {
+	if s.skipsTime = rng.IntN(4) == 0; s.skipsTime {
 		end = time.Minute
 	}
 	if images {
-		s.long, s.nodes[0].earlier = false, rng.IntN(3) == 0
+		s.skipsTime, s.nodes[0].oldRelease = false, rng.IntN(3) == 0
 	}
 	s.run(5 * time.Second)
-	if s.long {
-		s.after(10*time.Second, s.passDays)
+	if s.skipsTime {
+		s.after(10*time.Second, s.startTimeSkip)
 	}
-	for at := s.now; at < end && s.failed == ""; {
+	for at := s.now; at < end && s.failure == ""; {
 		at += time.Duration(s.rng.Int64N(int64(120 * time.Millisecond)))
 		s.run(at)
 		n := s.nodes[s.rng.IntN(len(s.nodes))]
@@ -161,31 +161,31 @@ func simStoryUnder(t testing.TB, seed uint64, rule simRule, images bool) *sim {
 		case k < 13 && n.up:
 			s.purge(n)
 		case k == 13:
-			s.trouble()
+			s.injectFault()
 		case k == 14 && images:
-			s.troubleImages(n)
+			s.snapshotOrRestore(n)
 		default:
-			s.look(n)
+			s.checkReceipts(n)
 		}
-		s.share(n)
+		s.randomPeerFetch(n)
 	}
 	clear(s.side)
 	for _, n := range s.nodes {
-		if !n.up && s.failed == "" {
+		if !n.up && s.failure == "" {
 			s.start(n)
 		}
 	}
-	s.rewireAll()
-	why := ""
+	s.updateLinks()
+	reason := ""
 	for i := range 100 { // longer than it takes to give up
 		s.run(s.now + time.Second)
-		s.look(s.nodes[s.rng.IntN(len(s.nodes))])
-		if why = s.unsettled(); why == "" && i > 5 || s.failed != "" {
+		s.checkReceipts(s.nodes[s.rng.IntN(len(s.nodes))])
+		if reason = s.divergence(); reason == "" && i > 5 || s.failure != "" {
 			break
 		}
 	}
-	if s.failed == "" {
-		s.failed = why
+	if s.failure == "" {
+		s.failure = reason
 	}
 	for _, n := range s.nodes {
 		s.fences, s.adopted = s.fences+n.log.stats.Fences.Load(), s.adopted+n.log.stats.Adopted.Load()
@@ -194,36 +194,36 @@ func simStoryUnder(t testing.TB, seed uint64, rule simRule, images bool) *sim {
 }
 
 // unsettled says why the nodes have not come to one mind.
-func (s *sim) unsettled() string {
-	most, told, forgot := map[Incarnation]uint64{}, map[Incarnation]uint64{}, map[Incarnation]uint64{}
+func (s *sim) divergence() string {
+	highest, listed, evicted := map[Incarnation]uint64{}, map[Incarnation]uint64{}, map[Incarnation]uint64{}
 	for _, n := range s.nodes {
 		for log, t := range n.machine.logs {
-			if most[log] = max(most[log], t.number); !n.machine.isOld(log, t, s.cfg.quietAfter) {
-				told[log] = max(told[log], t.number)
+			if highest[log] = max(highest[log], t.number); !n.machine.isOld(log, t, s.cfg.unlistAfter) {
+				listed[log] = max(listed[log], t.number)
 			} // who is new is not told of it
 		}
-		for log, number := range n.forgot {
-			forgot[log] = max(forgot[log], number)
+		for log, number := range n.evicted {
+			evicted[log] = max(evicted[log], number)
 		}
 	}
 	for _, n := range s.nodes {
 		if n.machine.fenced {
-			return fmt.Sprintf("%s stays fenced: %s", n.name, n.machine.why)
+			return fmt.Sprintf("%s stays fenced: %s", n.name, n.machine.fenceReason)
 		}
-		for log, number := range told {
-			if t := n.machine.logs[log]; (t == nil || t.number < number) && number > 0 && n.forgot[log] < number {
+		for log, number := range listed {
+			if t := n.machine.logs[log]; (t == nil || t.number < number) && number > 0 && n.evicted[log] < number {
 				return fmt.Sprintf("%s has not all of %s: %+v, others %d", n.name, log, t, number)
 			}
 		}
 	}
 	var least [simURLs]int
 	for _, p := range s.purges {
-		if p.source.Number <= max(most[p.source.Log], forgot[p.source.Log]) && p.stranded < s.cfg.awayMax {
-			least[p.url] = max(least[p.url], p.made)
+		if p.source.Number <= max(highest[p.source.Log], evicted[p.source.Log]) && p.stranded < s.cfg.isolationMax {
+			least[p.url] = max(least[p.url], p.createdAt)
 		}
 	}
 	for _, n := range s.nodes {
-		s.hold(n, &least, "all have come to one mind")
+		s.checkNotServed(n, &least, "all have come to one mind")
 	}
 	return ""
 }
@@ -249,8 +249,8 @@ func TestSimulationSeeds(t *testing.T) {
 		47762133182705,  // a node kept asking for entries of an old log that its peer had dropped
 		147523276398402, // the only node that still had a purge was cut off for weeks
 	} {
-		if s := simStory(t, seed); s.failed != "" {
-			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failed)
+		if s := runScenario(t, seed); s.failure != "" {
+			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
 		}
 	}
 }
@@ -265,22 +265,22 @@ func TestSoakSimulation(t *testing.T) {
 
 func simulate(t *testing.T, first uint64, seeds int) {
 	if text := os.Getenv("EDGE_TEST_SEED"); text != "" {
-		if s := simStory(t, testseed.For(t)); s.failed != "" {
-			t.Fatal(s.failed)
+		if s := runScenario(t, testseed.For(t)); s.failure != "" {
+			t.Fatal(s.failure)
 		}
 		return
 	}
-	var purges, listed, everywhere, fences, adopted, forgotten, answered, refused int
+	var purges, listed, converged, fences, adopted, evicted, served, refused int
 	for i := range seeds {
 		seed := first + uint64(i)
-		s := simStory(t, seed)
-		if s.failed != "" {
-			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failed)
+		s := runScenario(t, seed)
+		if s.failure != "" {
+			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
 		}
-		purges, listed, everywhere, fences, adopted = purges+len(s.purges), listed+s.listed, everywhere+s.everywhere, fences+int(s.fences), adopted+int(s.adopted)
-		forgotten += s.forgotten
-		answered, refused = answered+s.sharing.answered, refused+s.sharing.refused
+		purges, listed, converged, fences, adopted = purges+len(s.purges), listed+s.listed, converged+s.converged, fences+int(s.fences), adopted+int(s.adopted)
+		evicted += s.evicted
+		served, refused = served+s.sharing.served, refused+s.sharing.refused
 	}
-	t.Logf("nodes answered %d fetches of other nodes and refused %d", answered, refused)
-	t.Logf("%d seeds from %d: %d purges, %d times listed, %d times everywhere, %d fences and %d adoptions at the end, %d logs forgotten", seeds, first, purges, listed, everywhere, fences, adopted, forgotten)
+	t.Logf("nodes answered %d fetches of other nodes and refused %d", served, refused)
+	t.Logf("%d seeds from %d: %d purges, %d times listed, %d times everywhere, %d fences and %d adoptions at the end, %d logs forgotten", seeds, first, purges, listed, converged, fences, adopted, evicted)
 }

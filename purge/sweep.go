@@ -14,38 +14,38 @@ const sweptPerFrame = 10_000
 // followSweep notes in the log how far the sweep is, and shortens the log.
 func (l *Log) followSweep() {
 	l.mu.Lock()
-	apply := l.apply
+	apply := l.applier
 	l.mu.Unlock()
 	if apply == nil {
 		return
 	}
 	order := apply.SweptOrder()
 	for {
-		from, passed := l.passed(order)
+		from, passed := l.newlySwept(order)
 		if len(passed) == 0 {
 			break
 		}
-		all := make([]counts, len(passed))
+		all := make([]sweepCount, len(passed))
 		for i, r := range passed {
 			n, ok := apply.PurgeCount(r.order)
 			passed[i].memory, passed[i].disk, passed[i].counted = uint64(n.Memory), uint64(n.Disk), ok && n.Counted
-			all[i] = counts{l.base + uint64(from+i), passed[i].memory, passed[i].disk, passed[i].counted}
+			all[i] = sweepCount{l.base + uint64(from+i), passed[i].memory, passed[i].disk, passed[i].counted}
 		}
 		at := time.Now().UnixMilli()
-		if err := l.note(passed[len(passed)-1].order, at, all); err != nil {
-			l.log.Error("purge: cannot record sweep progress", "err", err) // it is noted later
+		if err := l.writeSweepRecord(passed[len(passed)-1].order, at, all); err != nil {
+			l.logger.Error("purge: cannot record sweep progress", "err", err) // it is noted later
 			break
 		}
 		l.markSwept(from, at, passed)
 	}
-	if err := l.shorten(); err != nil {
-		l.log.Error("purge: cannot trim the log", "err", err)
+	if err := l.trim(); err != nil {
+		l.logger.Error("purge: cannot trim the log", "err", err)
 	}
 }
 
 // passed returns the next entries that the sweep has passed and that are not
 // noted yet, and where in the index they begin.
-func (l *Log) passed(order uint64) (from int, passed []record) {
+func (l *Log) newlySwept(order uint64) (from int, passed []record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	from, _ = slices.BinarySearchFunc(l.index, l.swept+1, byOrder)
@@ -68,16 +68,16 @@ func byOrder(r record, order uint64) int {
 }
 
 // note writes a frame about the sweep.
-func (l *Log) note(order uint64, at int64, all []counts) error {
-	if err := l.ready(); err != nil {
+func (l *Log) writeSweepRecord(order uint64, at int64, all []sweepCount) error {
+	if err := l.ensureTail(); err != nil {
 		return err
 	}
-	n := note{order, l.Boot(), at, all}
-	l.frame = appendNote(openFrame(l.frame[:0], frameSwept), &n)
+	n := sweepRecord{order, l.Boot(), at, all}
+	l.frame = appendSweepRecord(beginFrame(l.frame[:0], frameSwept), &n)
 	if err := l.append(l.segments[len(l.segments)-1], l.frame); err != nil {
 		return err
 	}
-	l.dropped = n.boot
+	l.sweptBoot = n.boot
 	return nil
 }
 
@@ -86,17 +86,17 @@ func (l *Log) markSwept(from int, at int64, passed []record) {
 	l.mu.Lock()
 	for i := range passed {
 		r := &l.index[from+i]
-		r.swept, r.memory, r.disk, r.counted = at, passed[i].memory, passed[i].disk, passed[i].counted
+		r.sweptAt, r.memory, r.disk, r.counted = at, passed[i].memory, passed[i].disk, passed[i].counted
 		passed[i] = *r
 	}
 	l.swept = passed[len(passed)-1].order
 	if len(l.watchers) == 0 {
 		passed = nil
 	}
-	l.gauge()
+	l.updateGauges()
 	l.mu.Unlock()
 	// Of many at once the newest: no watcher could take them all.
-	for _, r := range l.read(passed[max(0, len(passed)-l.t.events/2):]) {
+	for _, r := range l.readReceipts(passed[max(0, len(passed)-l.tuning.watcherBuffer/2):]) {
 		l.mu.Lock()
 		l.publish(r)
 		l.mu.Unlock()
@@ -105,9 +105,9 @@ func (l *Log) markSwept(from int, at int64, passed []record) {
 
 // shorten removes the oldest segments that nobody needs: the sweep has passed
 // them, and there are receipts enough, or they are old, or the log is too long.
-func (l *Log) shorten() error {
+func (l *Log) trim() error {
 	for {
-		s, entries := l.droppable()
+		s, entries := l.trimmableSegment()
 		if s == nil {
 			return nil
 		}
@@ -119,42 +119,42 @@ func (l *Log) shorten() error {
 		l.mu.Lock()
 		l.segments = l.segments[1:]
 		for i, r := range l.index[:entries] {
-			l.leave(&r, l.base+uint64(i))
+			l.unindex(&r, l.base+uint64(i))
 		}
 		l.index = l.index[entries:] // append leaves behind what is before it
 		l.base += uint64(entries)
 		l.stats.Bytes.Add(-s.size)
-		l.gauge()
+		l.updateGauges()
 		l.mu.Unlock()
 		// Last, because a reader takes a missing file for damage while the index has its entries.
-		if err := l.t.fs.remove(segmentPath(l.cfg.Dir, s.sequence)); err != nil {
-			l.log.Warn("purge: cannot remove a log segment", "err", err) // the next start tries again
+		if err := l.tuning.fs.remove(segmentPath(l.cfg.Dir, s.sequence)); err != nil {
+			l.logger.Warn("purge: cannot remove a log segment", "err", err) // the next start tries again
 		}
 	}
 }
 
 // leave takes an entry that leaves the log out of what finds it. Log.mu is held.
-func (l *Log) leave(r *record, slot uint64) {
-	if l.slots[r.id] == slot {
-		delete(l.slots, r.id)
+func (l *Log) unindex(r *record, localNumber uint64) {
+	if l.numberByID[r.id] == localNumber {
+		delete(l.numberByID, r.id)
 	}
 	if r.damaged {
 		l.stats.EntriesDamaged.Add(-1)
 	}
-	l.withdraw(r, slot)
+	l.stopOffering(r, localNumber)
 }
 
 // withdraw stops offering an entry to peers. Log.mu is held.
-func (l *Log) withdraw(r *record, slot uint64) {
-	if s := l.series[r.source.Log]; s != nil {
-		if s.drop(r.source.Number, slot); len(s.all) == 0 {
-			delete(l.series, r.source.Log)
+func (l *Log) stopOffering(r *record, localNumber uint64) {
+	if s := l.byLog[r.source.Log]; s != nil {
+		if s.drop(r.source.Number, localNumber); len(s.entries) == 0 {
+			delete(l.byLog, r.source.Log)
 		}
 	}
 }
 
 // droppable returns the first segment, if it may go, and how many entries it has.
-func (l *Log) droppable() (*segment, int) {
+func (l *Log) trimmableSegment() (*segment, int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.segments) < 2 {
@@ -165,32 +165,32 @@ func (l *Log) droppable() (*segment, int) {
 	if n == 0 {
 		return first, 0
 	}
-	if l.index[n-1].swept == 0 {
+	if l.index[n-1].sweptAt == 0 {
 		return nil, 0
 	}
-	switch old := time.Now().Add(-l.t.receiptAge).UnixMilli(); {
-	case len(l.index)-n >= l.t.receipts, l.index[n-1].time < old:
-	case l.stats.Bytes.Load() > l.t.logBytes/2:
+	switch old := time.Now().Add(-l.tuning.receiptAge).UnixMilli(); {
+	case len(l.index)-n >= l.tuning.receiptsMin, l.index[n-1].time < old:
+	case l.stats.Bytes.Load() > l.tuning.logBytes/2:
 		l.stats.ReceiptsEarly.Add(uint64(n))
 	default:
 		return nil, 0
 	}
 	// The head says of a log up to where all is known: entries behind a gap, which
 	// closes within moments, would be known no more after a restart.
-	if l.stats.Bytes.Load() < l.t.logBytes/4*3 && slices.ContainsFunc(l.index[:n], l.ahead) {
+	if l.stats.Bytes.Load() < l.tuning.logBytes/4*3 && slices.ContainsFunc(l.index[:n], l.isAfterGap) {
 		return nil, 0
 	}
 	return first, n
 }
 
 // ahead tells whether an entry is behind a gap in its log. Log.mu is held.
-func (l *Log) ahead(r record) bool {
-	reach := l.reached[r.source.Log]
+func (l *Log) isAfterGap(r record) bool {
+	reach := l.positions[r.source.Log]
 	return reach != nil && r.source.Number > reach.number
 }
 
 // gauge publishes sizes. Log.mu is held.
-func (l *Log) gauge() {
+func (l *Log) updateGauges() {
 	l.stats.Entries.Store(int64(len(l.index)))
 	l.stats.EntriesUnswept.Store(int64(l.unswept()))
 }

@@ -12,23 +12,23 @@ import (
 const aheadMax = 4096
 
 // reach is how far one log is known: all up to number, and some after a gap.
-type reach struct {
+type numberSet struct {
 	number uint64
 	ahead  map[uint64]struct{}
 }
 
 // has tells whether an entry is known.
-func (r *reach) has(number uint64) bool {
+func (r *numberSet) has(number uint64) bool {
 	_, ok := r.ahead[number]
 	return ok || number <= r.number
 }
 
 // add makes an entry known; false where there is no room behind the gap.
-func (r *reach) add(number uint64) bool {
+func (r *numberSet) add(number uint64) bool {
 	switch {
 	case r.has(number):
 	case number == r.number+1:
-		r.raise(number)
+		r.advanceTo(number)
 	case len(r.ahead) >= aheadMax:
 		return false
 	default:
@@ -41,7 +41,7 @@ func (r *reach) add(number uint64) bool {
 }
 
 // raise makes all up to number known, and what follows it without a gap.
-func (r *reach) raise(number uint64) {
+func (r *numberSet) advanceTo(number uint64) {
 	if number <= r.number {
 		return
 	}
@@ -59,29 +59,29 @@ func (r *reach) raise(number uint64) {
 type mark struct {
 	log          Incarnation
 	number, goal uint64
-	moved        uint32 // minutes since 1970
+	lastPurge    uint32 // minutes since 1970
 }
 
 // vector is how far all logs are known.
-type vector map[Incarnation]*reach
+type versionVector map[Incarnation]*numberSet
 
 // of returns how far a log is known, to be changed.
-func (v vector) of(log Incarnation) *reach {
+func (v versionVector) getOrAdd(log Incarnation) *numberSet {
 	r := v[log]
 	if r == nil {
-		r = &reach{}
+		r = &numberSet{}
 		v[log] = r
 	}
 	return r
 }
 
 // series says where the entries of one log stand in ours: by their number there.
-type series struct{ all []position }
+type sourceIndex struct{ entries []indexEntry }
 
-type position struct{ number, slot uint64 }
+type indexEntry struct{ number, localNumber uint64 }
 
-func (s *series) search(number uint64) (int, bool) {
-	return slices.BinarySearchFunc(s.all, number, func(p position, number uint64) int {
+func (s *sourceIndex) search(number uint64) (int, bool) {
+	return slices.BinarySearchFunc(s.entries, number, func(p indexEntry, number uint64) int {
 		switch {
 		case p.number < number:
 			return -1
@@ -93,27 +93,27 @@ func (s *series) search(number uint64) (int, bool) {
 }
 
 // add notes where an entry stands; of one that is there twice the first.
-func (s *series) add(number, slot uint64) {
+func (s *sourceIndex) add(number, localNumber uint64) {
 	at, found := s.search(number)
 	if !found {
-		s.all = slices.Insert(s.all, at, position{number, slot})
+		s.entries = slices.Insert(s.entries, at, indexEntry{number, localNumber})
 	}
 }
 
 // drop forgets an entry that has left our log.
-func (s *series) drop(number, slot uint64) {
-	if at, found := s.search(number); found && s.all[at].slot == slot {
-		s.all = slices.Delete(s.all, at, at+1)
+func (s *sourceIndex) drop(number, localNumber uint64) {
+	if at, found := s.search(number); found && s.entries[at].localNumber == localNumber {
+		s.entries = slices.Delete(s.entries, at, at+1)
 	}
 }
 
 // floor returns the number from which on all entries up to the given one are there.
-func (s *series) floor(upTo uint64) uint64 {
+func (s *sourceIndex) floor(upTo uint64) uint64 {
 	at, found := s.search(upTo)
 	if !found {
 		return upTo
 	}
 	// There are no doubles: what ends here without a gap is as long as its numbers say.
-	first := sort.Search(at, func(i int) bool { return upTo-s.all[i].number == uint64(at-i) })
-	return s.all[first].number - 1
+	first := sort.Search(at, func(i int) bool { return upTo-s.entries[i].number == uint64(at-i) })
+	return s.entries[first].number - 1
 }
