@@ -56,21 +56,21 @@ func (m *machine) activePosition() []byte {
 
 // splitMarks divides the known logs between the head slot and its archive. Log.mu is held.
 func (l *Log) splitMarks() (active, archive []mark) {
-	var missed, recent, archived []mark
+	var behind, recent, archived []mark
 	for log, r := range l.positions {
 		switch m := (mark{log, r.number, l.goals[log], l.lastPurge[log]}); {
 		case m.goal > m.number:
-			missed = append(missed, m)
+			behind = append(behind, m)
 		case len(l.positions) >= activeLogsMax && l.isArchived(log):
 			archived = append(archived, m)
 		default:
 			recent = append(recent, m)
 		}
 	}
-	for _, marks := range [][]mark{missed, recent, archived} {
+	for _, marks := range [][]mark{behind, recent, archived} {
 		slices.SortFunc(marks, func(a, b mark) int { return cmp.Or(cmp.Compare(b.lastPurge, a.lastPurge), compareLogs(a.log, b.log)) })
 	}
-	all, n := slices.Concat(missed, recent, archived), min(len(missed)+len(recent), activeLogsMax)
+	all, n := slices.Concat(behind, recent, archived), min(len(behind)+len(recent), activeLogsMax)
 	return all[:n], all[n:min(len(all), logsMax)]
 }
 

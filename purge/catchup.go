@@ -165,8 +165,8 @@ func (m *machine) requestMissing() {
 
 // pull asks a peer for what comes next in a log, or finds that it cannot be had.
 func (m *machine) requestNext(log Incarnation, t *logState) {
-	_, coming := t.inFlight[t.number+1]
-	if coming || m.adopting || !t.requestedAt.IsZero() && m.now.Sub(t.requestedAt) < m.cfg.retryAfter {
+	_, inFlight := t.inFlight[t.number+1]
+	if inFlight || m.adopting || !t.requestedAt.IsZero() && m.now.Sub(t.requestedAt) < m.cfg.retryAfter {
 		return
 	}
 	var from *peer

@@ -134,7 +134,7 @@ type Log struct {
 	// durable is told what has got into the log, or has not; nil: nobody is. By Run.
 	onCommit func(batch []*pendingPurge)
 
-	applying chan struct{} // a lock that one can stop to wait for
+	applyLock chan struct{} // a lock that one can stop to wait for
 
 	mu           sync.Mutex
 	applier      Cache // set by Replay, before others ask

@@ -352,7 +352,7 @@ func TestLimits(t *testing.T) {
 		n.cache.block = make(chan struct{})
 		var wg sync.WaitGroup
 		wg.Go(func() { mustPurgeURLs(t, n, 0, 1) })
-		waitFor(t, func() bool { return len(n.applying) == 1 })
+		waitFor(t, func() bool { return len(n.applyLock) == 1 })
 		wantErr(t, n, ErrBusy)
 		close(n.cache.block)
 		wg.Wait()

@@ -215,18 +215,18 @@ func (m *machine) updateConvergence() {
 	if len(m.unconverged) == 0 {
 		return
 	}
-	least := uint64(1<<64 - 1)
+	lowest := uint64(1<<64 - 1)
 	for _, p := range m.peers {
 		if !p.isMember() {
 			continue
 		}
 		if at := p.logs[m.ownLog]; at != nil {
-			least = min(least, at.safe)
+			lowest = min(lowest, at.safe)
 		} else {
-			least = 0
+			lowest = 0
 		}
 	}
-	for len(m.unconverged) > 0 && m.unconverged[0].number <= least {
+	for len(m.unconverged) > 0 && m.unconverged[0].number <= lowest {
 		m.convergenceTimes.add(m.now.Sub(m.unconverged[0].at))
 		m.unconverged = m.unconverged[1:]
 		m.stats.Converged.Add(1)

@@ -108,7 +108,7 @@ func (l *Log) applyAndQueue(ctx context.Context, p *pendingPurge) (earlier *keyU
 	// One after the other, so that the log has them in the order of the cache.
 	// Before they are written: who reads the answer must not find what is purged,
 	// and the cache says with which order. It may wait for its sweep meanwhile.
-	if err := l.lockApplying(ctx); err != nil {
+	if err := l.acquireApplyLock(ctx); err != nil {
 		l.stats.Busy.Add(1)
 		l.finishBatch([]*pendingPurge{p}, err)
 		return nil, err
@@ -125,7 +125,7 @@ func (l *Log) applyAndQueue(ctx context.Context, p *pendingPurge) (earlier *keyU
 		err = ErrNotDurable
 	}
 	l.mu.Unlock()
-	<-l.applying
+	<-l.applyLock
 	if err == nil {
 		return nil, nil
 	}
@@ -139,16 +139,16 @@ func (l *Log) applyAndQueue(ctx context.Context, p *pendingPurge) (earlier *keyU
 
 // lockApplying waits for its turn, not for long: those before may each wait for the
 // sweep.
-func (l *Log) lockApplying(ctx context.Context) error {
+func (l *Log) acquireApplyLock(ctx context.Context) error {
 	select {
-	case l.applying <- struct{}{}:
+	case l.applyLock <- struct{}{}:
 		return nil
 	default:
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.tuning.applyWait)
 	defer cancel()
 	select {
-	case l.applying <- struct{}{}:
+	case l.applyLock <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ErrBusy

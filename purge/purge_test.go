@@ -44,7 +44,7 @@ func TestTargets(t *testing.T) {
 func TestInvalidTargets(t *testing.T) {
 	for _, tt := range []struct {
 		kind       Kind
-		text, says string
+		text, want string
 	}{
 		{URL, "", "empty"},
 		{URL, "/logo.svg", "absolute"},
@@ -69,8 +69,8 @@ func TestInvalidTargets(t *testing.T) {
 		{Group, " x", "space"},
 		{All, "x", "no targets"},
 	} {
-		if _, problem := tt.kind.Parse(tt.text); !strings.Contains(problem, tt.says) {
-			t.Errorf("%s %.60q: %q, want %q", tt.kind, tt.text, problem, tt.says)
+		if _, problem := tt.kind.Parse(tt.text); !strings.Contains(problem, tt.want) {
+			t.Errorf("%s %.60q: %q, want %q", tt.kind, tt.text, problem, tt.want)
 		}
 	}
 }

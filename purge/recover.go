@@ -39,7 +39,7 @@ func open(cfg Config, log *slog.Logger, t tuning) (*Log, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	l := &Log{cfg: cfg, tuning: t, logger: log, wake: make(chan struct{}, 1), applying: make(chan struct{}, 1), jobs: make(chan func())}
+	l := &Log{cfg: cfg, tuning: t, logger: log, wake: make(chan struct{}, 1), applyLock: make(chan struct{}, 1), jobs: make(chan func())}
 	l.resetPositions()
 	if err := t.fs.mkdir(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("purge: create directory: %w", err)

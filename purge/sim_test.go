@@ -478,11 +478,11 @@ func (s *sim) commitOwn(n *simNode, p *pendingPurge, url, made int, began time.D
 	if p.err != nil {
 		return
 	}
-	known := &simPurge{source: p.entry.Source, url: url, createdAt: made, time: p.entry.Time, at: began, appliedAt: map[string]time.Duration{n.name: s.now}}
-	s.purges = append(s.purges, known)
-	s.byEntryID[known.source] = known
-	n.reported[known.source.Log] = max(n.reported[known.source.Log], known.source.Number)
-	s.recordClaim(n.name, known)
+	purge := &simPurge{source: p.entry.Source, url: url, createdAt: made, time: p.entry.Time, at: began, appliedAt: map[string]time.Duration{n.name: s.now}}
+	s.purges = append(s.purges, purge)
+	s.byEntryID[purge.source] = purge
+	n.reported[purge.source.Log] = max(n.reported[purge.source.Log], purge.source.Number)
+	s.recordClaim(n.name, purge)
 	s.commit(n)
 }
 
@@ -507,16 +507,16 @@ func (s *sim) checkReceipts(n *simNode) {
 			if !n.machine.has(p.source) {
 				continue
 			}
-			whole := true
+			converged := true
 			for _, state := range n.machine.peerStates(p.source, p.time) {
 				if state.state == Applied || state.state == Fenced {
 					s.recordClaim(state.name, p)
 					s.listed++
 				} else {
-					whole = false
+					converged = false
 				}
 			}
-			if whole && !n.machine.membershipIncomplete() {
+			if converged && !n.machine.membershipIncomplete() {
 				s.converged++
 				s.recordClaimForAll(n, p)
 			}
@@ -530,13 +530,13 @@ func (s *sim) checkReceipts(n *simNode) {
 }
 
 // hold fails where a node serves what was fetched before a purge that it has to know.
-func (s *sim) checkNotServed(n *simNode, least *[simURLs]int, reason string) {
+func (s *sim) checkNotServed(n *simNode, purgedAt *[simURLs]int, reason string) {
 	if !n.up {
 		return
 	}
 	for _, o := range n.disk.objects {
-		if n.cache.live(o) && o.order >= n.cache.fence && max(o.fetchedAt, o.lostPurgeAt) < least[o.url] {
-			s.failure = fmt.Sprintf("%v: %s serves /%d of %d, purged at %d: %s", s.now, n.name, o.url, o.fetchedAt, least[o.url], reason)
+		if n.cache.live(o) && o.order >= n.cache.fence && max(o.fetchedAt, o.lostPurgeAt) < purgedAt[o.url] {
+			s.failure = fmt.Sprintf("%v: %s serves /%d of %d, purged at %d: %s", s.now, n.name, o.url, o.fetchedAt, purgedAt[o.url], reason)
 		}
 	}
 }

@@ -38,15 +38,15 @@ func (s *sim) keepReceipts() {
 func (s *sim) wantAllPurges() {
 	s.t.Helper()
 	s.run(s.now + 10*time.Second)
-	var least [simURLs]int
+	var purgedAt [simURLs]int
 	for _, p := range s.purges {
-		least[p.url] = max(least[p.url], p.createdAt)
+		purgedAt[p.url] = max(purgedAt[p.url], p.createdAt)
 	}
 	if len(s.byEntryID) != len(s.purges) {
 		s.t.Fatalf("%d purges share %d numbers", len(s.purges), len(s.byEntryID))
 	}
 	for _, n := range s.nodes {
-		s.checkNotServed(n, &least, "it was acknowledged")
+		s.checkNotServed(n, &purgedAt, "it was acknowledged")
 		if s.failure != "" || n.machine.fenced || len(n.fullPurges) > 0 {
 			s.t.Fatalf("%s: fenced: %q, purged its cache: %q. %s", n.name, n.machine.fenceReason, n.fullPurges, s.failure)
 		}

@@ -204,7 +204,7 @@ func (s *Spread) Run(ctx context.Context) error {
 func (s *Spread) loop(ctx context.Context) {
 	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
-	var seen time.Time
+	var lastRefresh time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -213,8 +213,8 @@ func (s *Spread) loop(ctx context.Context) {
 			s.drain()
 		case now := <-tick.C:
 			s.drain()
-			if now.Sub(seen) >= peersInterval {
-				seen = now
+			if now.Sub(lastRefresh) >= peersInterval {
+				lastRefresh = now
 				s.refreshPeers()
 			}
 			s.step(event{kind: evTick})

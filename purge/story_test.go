@@ -63,14 +63,14 @@ func (s *sim) injectFault() {
 }
 
 func (s *sim) breakDisk(n *simNode) {
-	disk := n.fsys
-	disk.fault = func(op, _ string) error {
+	fsys := n.fsys
+	fsys.fault = func(op, _ string) error {
 		if op == "sync" || op == "write" {
 			return syscall.EIO
 		}
 		return nil
 	}
-	s.after(time.Duration(s.rng.Int64N(int64(3*time.Second))), func() { disk.fault = nil })
+	s.after(time.Duration(s.rng.Int64N(int64(3*time.Second))), func() { fsys.fault = nil })
 }
 
 // passDays lets days go by, two in about a second. Others may be down meanwhile, but
@@ -216,14 +216,14 @@ func (s *sim) divergence() string {
 			}
 		}
 	}
-	var least [simURLs]int
+	var purgedAt [simURLs]int
 	for _, p := range s.purges {
 		if p.source.Number <= max(highest[p.source.Log], evicted[p.source.Log]) && p.stranded < s.cfg.isolationMax {
-			least[p.url] = max(least[p.url], p.createdAt)
+			purgedAt[p.url] = max(purgedAt[p.url], p.createdAt)
 		}
 	}
 	for _, n := range s.nodes {
-		s.checkNotServed(n, &least, "all have come to one mind")
+		s.checkNotServed(n, &purgedAt, "all have come to one mind")
 	}
 	return ""
 }

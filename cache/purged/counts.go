@@ -37,7 +37,7 @@ type counter struct {
 }
 
 // begin adds a counter for an order.
-func (t *counters) begin(order uint64) {
+func (t *counters) create(order uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if _, known := t.byOrder.LoadOrStore(order, new(counter)); known {
@@ -97,34 +97,34 @@ func (t *counters) done(over, upTo uint64) {
 // add counts a match, unless the order's count is final.
 func (t *counters) add(order uint64, inMemory bool) {
 	n, ok := t.byOrder.Load(order)
-	switch of, _ := n.(*counter); {
-	case !ok || of.counted.Load():
+	switch c, _ := n.(*counter); {
+	case !ok || c.counted.Load():
 	case inMemory:
-		of.memory.Add(1)
+		c.memory.Add(1)
 	default:
-		of.disk.Add(1)
+		c.disk.Add(1)
 	}
 }
 
 // counted returns what purges of an order have matched.
-func (g *generations) counted(order uint64) (Count, bool) {
+func (g *generations) purgeCount(order uint64) (Count, bool) {
 	n, ok := g.counters.byOrder.Load(order)
 	if !ok {
 		return Count{}, false
 	}
-	of := n.(*counter)
+	c := n.(*counter)
 	// Load the flags first: they are set after the counts are final.
-	count := Count{Counted: of.counted.Load()}
-	count.MemoryCounted = of.memoryCounted.Load() || count.Counted
-	count.Memory, count.Disk = of.memory.Load(), of.disk.Load()
+	count := Count{Counted: c.counted.Load()}
+	count.MemoryCounted = c.memoryCounted.Load() || count.Counted
+	count.Memory, count.Disk = c.memory.Load(), c.disk.Load()
 	if !count.Counted {
-		count.Disk = max(count.Disk, of.estimate.Load())
+		count.Disk = max(count.Disk, c.estimate.Load())
 	}
 	return count, true
 }
 
 // find checks an object in memory against the table, and counts a new match.
-func (g *generations) find(s store.Stored) {
+func (g *generations) checkStored(s store.Stored) {
 	if p, ok := s.Value().(*policy.Response); ok {
 		g.admits(s.Meta(), p, s.Seen(), true)
 	}
@@ -134,7 +134,7 @@ func (g *generations) find(s store.Stored) {
 func (t *Table) CountMemory(ctx context.Context, order uint64) error {
 	g := &t.purges
 	for {
-		if n, ok := g.counted(order); !ok || n.MemoryCounted {
+		if n, ok := g.purgeCount(order); !ok || n.MemoryCounted {
 			return nil
 		}
 		select {
@@ -142,7 +142,7 @@ func (t *Table) CountMemory(ctx context.Context, order uint64) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		n, ok := g.counted(order)
+		n, ok := g.purgeCount(order)
 		if !ok || n.MemoryCounted {
 			<-t.counting
 			return nil
@@ -157,7 +157,7 @@ func (t *Table) CountMemory(ctx context.Context, order uint64) error {
 
 // countMemory requires t.counting.
 func (t *Table) countMemory(ctx context.Context) error {
-	if rest := time.Until(t.countNext); rest > 0 {
+	if rest := time.Until(t.nextCountAt); rest > 0 {
 		timer := time.NewTimer(rest)
 		defer timer.Stop()
 		select {
@@ -171,9 +171,9 @@ func (t *Table) countMemory(ctx context.Context) error {
 	objects := int64(0)
 	err := t.store.Walk(ctx, func(s store.Stored) {
 		objects++
-		g.find(s)
+		g.checkStored(s)
 	})
-	t.countNext = time.Now().Add(countPauseFactor * time.Since(began))
+	t.nextCountAt = time.Now().Add(countPauseFactor * time.Since(began))
 	if err != nil {
 		return err
 	}
@@ -196,18 +196,18 @@ type Count struct {
 }
 
 // PurgeCount returns an order's matches so far. It reports false if the order is unknown or too old.
-func (t *Table) PurgeCount(order uint64) (Count, bool) { return t.purges.counted(order) }
+func (t *Table) PurgeCount(order uint64) (Count, bool) { return t.purges.purgeCount(order) }
 
 // CountPurge returns what purges would match now. The disk count is extrapolated from memory, except for
 // Everything.
 func (t *Table) CountPurge(ctx context.Context, all []Purge) (Count, error) {
-	marks, err := t.marks(all)
+	hashed, err := t.hashNames(all)
 	if err != nil {
 		return Count{}, err
 	}
-	hashes := make(map[uint64]bool, len(marks))
+	hashes := make(map[uint64]bool, len(hashed))
 	everything, soft, now := false, true, time.Now().UnixNano()
-	for _, m := range marks {
+	for _, m := range hashed {
 		hashes[m.hash] = true
 		everything, soft = everything || m.kind == Everything, soft && m.soft
 	}

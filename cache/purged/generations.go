@@ -30,39 +30,39 @@ const (
 // generations is the table with its counters.
 type generations struct {
 	// The fields that hits read fit in one or two CPU cache lines.
-	order   atomic.Uint64 // of the last purge or invalidation
-	fence   atomic.Uint64 // objects fetched before this order are hidden; 0 if none
-	invalid invalidations
+	order         atomic.Uint64 // of the last purge or invalidation
+	fence         atomic.Uint64 // objects fetched before this order are hidden; 0 if none
+	invalidations invalidations
 
-	passed atomic.Uint64 // the order at which the last complete sweep began
-	swept  atomic.Uint64 // entries up to this order have been removed
-	table  atomic.Pointer[generationTable]
-	all    generation    // purges of Everything
-	newest atomic.Uint64 // the highest order in table
+	lastPassOrder atomic.Uint64 // the order at which the last complete sweep began
+	swept         atomic.Uint64 // entries up to this order have been removed
+	table         atomic.Pointer[generationTable]
+	all           generation    // purges of Everything
+	newest        atomic.Uint64 // the highest order in table
 
-	mu       sync.Mutex // serializes writers
-	counters counters
-	backlog  backlog
-	room     chan struct{} // closed and replaced when entries are removed
-	sweep    chan struct{} // wakes the sweep
-	stats    *Stats
+	mu         sync.Mutex // serializes writers
+	counters   counters
+	backlog    backlog
+	spaceFreed chan struct{} // closed and replaced when entries are removed
+	wakeSweep  chan struct{} // wakes the sweep
+	stats      *Stats
 }
 
 // A generation holds the latest purges of one name. Writers store since, the orders, then key; readers
 // load them in reverse.
 type generation struct {
 	key, hard, soft atomic.Uint64
-	since           atomic.Int64 // time of the soft purge
+	staleAt         atomic.Int64 // time of the soft purge
 }
 
 // raise records a purge.
-func (g *generation) raise(m *mark, order uint64) {
+func (g *generation) raise(m *hashedName, order uint64) {
 	if !m.soft {
 		g.hard.Store(max(g.hard.Load(), order))
 		return
 	}
 	if order > g.soft.Load() {
-		g.since.Store(m.since)
+		g.staleAt.Store(m.staleAt)
 		g.soft.Store(order)
 	}
 }
@@ -122,7 +122,7 @@ func (t *generationTable) find(hash uint64) *generation {
 }
 
 // place returns a free slot for a new hash. The caller fills it, then sets key.
-func (t *generationTable) place(hash uint64) *generation {
+func (t *generationTable) allocSlot(hash uint64) *generation {
 	t.filter.add(hash)
 	t.used++
 	for i := hash; ; i++ {
@@ -135,41 +135,41 @@ func (t *generationTable) place(hash uint64) *generation {
 func (g *generations) init(stats *Stats) {
 	g.stats = stats
 	g.table.Store(newGenerationTable(0))
-	g.invalid.names.Store(newGenerationTable(0))
-	g.room, g.sweep = make(chan struct{}), make(chan struct{}, 1)
+	g.invalidations.names.Store(newGenerationTable(0))
+	g.spaceFreed, g.wakeSweep = make(chan struct{}), make(chan struct{}, 1)
 }
 
-func (g *generations) begin(order uint64) {
+func (g *generations) advanceTo(order uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.order.Store(max(g.order.Load(), order))
 }
 
 // apply gives marks the next order.
-func (g *generations) apply(marks []mark) (uint64, error) {
+func (g *generations) apply(hashed []hashedName) (uint64, error) {
 	deadline := time.Now().Add(fullTableWait)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for !g.fits(len(marks)) {
+	for !g.fits(len(hashed)) {
 		g.stats.PurgesFull.Add(1)
-		room := g.room
+		spaceFreed := g.spaceFreed
 		g.mu.Unlock()
-		signal(g.sweep)
+		signal(g.wakeSweep)
 		timer := time.NewTimer(time.Until(deadline))
 		select {
-		case <-room:
+		case <-spaceFreed:
 		case <-timer.C:
 		}
 		timer.Stop()
 		g.mu.Lock()
-		if !g.fits(len(marks)) && !time.Now().Before(deadline) {
+		if !g.fits(len(hashed)) && !time.Now().Before(deadline) {
 			return 0, ErrFull
 		}
 	}
 	order := g.order.Load() + 1
-	g.write(order, marks)
+	g.write(order, hashed)
 	g.order.Store(order) // the purge takes effect here
-	signal(g.sweep)
+	signal(g.wakeSweep)
 	return order, nil
 }
 
@@ -187,23 +187,23 @@ func (g *generations) fits(n int) bool {
 }
 
 // replay records purges from an earlier run.
-func (g *generations) replay(order uint64, marks []mark) {
+func (g *generations) replay(order uint64, hashed []hashedName) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.write(order, marks)
+	g.write(order, hashed)
 	g.order.Store(max(g.order.Load(), order))
-	signal(g.sweep)
+	signal(g.wakeSweep)
 }
 
 // write records marks under an order. The caller holds mu.
-func (g *generations) write(order uint64, marks []mark) {
-	g.counters.begin(order)
+func (g *generations) write(order uint64, hashed []hashedName) {
+	g.counters.create(order)
 	t := g.table.Load()
-	if 2*(t.used+len(marks)) > len(t.slots) {
-		t = g.rebuild(len(marks))
+	if 2*(t.used+len(hashed)) > len(t.slots) {
+		t = g.rebuild(len(hashed))
 	}
-	for i := range marks {
-		m := &marks[i]
+	for i := range hashed {
+		m := &hashed[i]
 		if m.kind == Everything {
 			g.all.raise(m, order)
 			continue
@@ -212,7 +212,7 @@ func (g *generations) write(order uint64, marks []mark) {
 		if at := t.find(hash); at != nil {
 			at.raise(m, order)
 		} else {
-			at = t.place(hash)
+			at = t.allocSlot(hash)
 			at.raise(m, order)
 			at.key.Store(hash)
 		}
@@ -243,9 +243,9 @@ func (t *generationTable) unswept(swept uint64, more int) *generationTable {
 		if from.newest() <= swept {
 			continue
 		}
-		to := next.place(from.key.Load())
+		to := next.allocSlot(from.key.Load())
 		to.hard.Store(from.hard.Load())
-		to.since.Store(from.since.Load())
+		to.staleAt.Store(from.staleAt.Load())
 		to.soft.Store(from.soft.Load())
 		to.key.Store(from.key.Load())
 	}
@@ -255,7 +255,7 @@ func (t *generationTable) unswept(swept uint64, more int) *generationTable {
 // A match holds the latest hard and soft purge of an object, and when a soft purge made it stale.
 type match struct {
 	hard, soft uint64
-	since      int64
+	staleAt    int64
 	fenced     bool // the fence hides the object
 }
 
@@ -264,9 +264,9 @@ func (m *match) add(g *generation, above uint64) {
 		m.hard = max(m.hard, hard)
 	}
 	if soft := g.soft.Load(); soft > above {
-		since := g.since.Load()
-		if m.soft == 0 || since < m.since {
-			m.since = since
+		since := g.staleAt.Load()
+		if m.soft == 0 || since < m.staleAt {
+			m.staleAt = since
 		}
 		m.soft = max(m.soft, soft)
 	}
@@ -286,8 +286,8 @@ func (g *generations) match(meta *store.Meta, above uint64) (m match) {
 			m.addName(t, hash, above)
 		}
 	}
-	if g.invalid.newest.Load() > above {
-		m.hard = max(m.hard, g.invalid.match(meta, above))
+	if g.invalidations.newest.Load() > above {
+		m.hard = max(m.hard, g.invalidations.match(meta, above))
 	}
 	return m
 }
@@ -305,7 +305,7 @@ func (g *generations) admits(meta *store.Meta, p *policy.Response, seen *atomic.
 }
 
 // Pending is a purge check between Begin and Finish.
-type Pending struct {
+type PendingCheck struct {
 	match
 	order   uint64
 	checked uint64 // the previous value of seen
@@ -313,15 +313,15 @@ type Pending struct {
 }
 
 // lookUp and record are admits in two steps; see Table.Begin.
-func (g *generations) lookUp(meta *store.Meta, seen *atomic.Uint64) Pending {
-	f := Pending{order: g.order.Load(), checked: seen.Load()}
+func (g *generations) lookUp(meta *store.Meta, seen *atomic.Uint64) PendingCheck {
+	f := PendingCheck{order: g.order.Load(), checked: seen.Load()}
 	if above := max(f.checked, meta.Order); above < f.order { // checked is 0 before the first check
 		f.newer, f.match = true, g.match(meta, above)
 	}
 	return f
 }
 
-func (g *generations) record(m Pending, p *policy.Response, seen *atomic.Uint64, inMemory bool) bool {
+func (g *generations) record(m PendingCheck, p *policy.Response, seen *atomic.Uint64, inMemory bool) bool {
 	order, checked := m.order, m.checked
 	if !m.newer {
 		if checked == hardPurged {
@@ -340,9 +340,9 @@ func (g *generations) record(m Pending, p *policy.Response, seen *atomic.Uint64,
 		g.stats.PurgedFound.Add(1)
 		return false
 	}
-	becomesStale := m.soft != 0 && p.StaleAt() > m.since
+	becomesStale := m.soft != 0 && p.StaleAt() > m.staleAt
 	if becomesStale {
-		p.MarkStale(m.since)
+		p.MarkStale(m.staleAt)
 	}
 	for checked < order {
 		if seen.CompareAndSwap(checked, order) {
@@ -358,7 +358,7 @@ func (g *generations) record(m Pending, p *policy.Response, seen *atomic.Uint64,
 
 // newestEntry returns the order of the latest purge or invalidation.
 func (g *generations) newestEntry() uint64 {
-	return max(g.all.newest(), g.newest.Load(), g.invalid.newest.Load())
+	return max(g.all.newest(), g.newest.Load(), g.invalidations.newest.Load())
 }
 
 // dropSwept removes the entries up to order.
@@ -370,10 +370,10 @@ func (g *generations) dropSwept(order uint64) {
 	}
 	g.swept.Store(order)
 	g.rebuild(0)
-	g.invalid.rebuild(order, 0)
-	if j := g.invalid.journal; j != nil {
+	g.invalidations.rebuild(order, 0)
+	if j := g.invalidations.journal; j != nil {
 		signal(j.wake)
 	}
-	close(g.room)
-	g.room = make(chan struct{})
+	close(g.spaceFreed)
+	g.spaceFreed = make(chan struct{})
 }

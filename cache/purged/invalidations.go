@@ -24,14 +24,14 @@ type invalidations struct {
 	overflow atomic.Pointer[overflowTable] // nil until it is needed
 	entries  atomic.Int64                  // in names
 
-	journal *Journal    // may be nil
-	saving  atomic.Bool // there is a journal, and its last write succeeded
+	journal   *Journal    // may be nil
+	journalOK atomic.Bool // there is a journal, and its last write succeeded
 }
 
 // An invalidation is of one hash or, if wide, of all hashes in its overflow slot.
 type invalidation struct {
 	hash, order uint64
-	wide        bool
+	wholeSlot   bool
 }
 
 type overflowTable [overflowSlots]struct {
@@ -62,19 +62,19 @@ func (p *overflowTable) order(hash, above uint64) uint64 {
 	if order <= above {
 		return 0
 	}
-	if of := at.hash.Load(); of != 0 && of != hash {
+	if stored := at.hash.Load(); stored != 0 && stored != hash {
 		return 0
 	}
 	return order
 }
 
 // raise records an invalidation and reports a collision. The caller advances the counter afterwards.
-func (v *invalidations) raise(e invalidation, swept uint64) (shared bool) {
-	if e.wide || !v.raiseName(e, swept) {
-		shared = v.raiseOverflow(e, swept)
+func (v *invalidations) raise(e invalidation, swept uint64) (collided bool) {
+	if e.wholeSlot || !v.raiseName(e, swept) {
+		collided = v.raiseOverflow(e, swept)
 	}
 	v.newest.Store(max(v.newest.Load(), e.order))
-	return shared
+	return collided
 }
 
 // raiseName reports false if the table is full.
@@ -90,7 +90,7 @@ func (v *invalidations) raiseName(e invalidation, swept uint64) bool {
 	if 2*(t.used+1) > len(t.slots) {
 		t = v.rebuild(swept, 1)
 	}
-	at := t.place(hash)
+	at := t.allocSlot(hash)
 	at.hard.Store(e.order)
 	at.key.Store(hash)
 	v.entries.Store(int64(t.used))
@@ -98,22 +98,22 @@ func (v *invalidations) raiseName(e invalidation, swept uint64) bool {
 }
 
 // raiseOverflow reuses a swept slot.
-func (v *invalidations) raiseOverflow(e invalidation, swept uint64) (shared bool) {
+func (v *invalidations) raiseOverflow(e invalidation, swept uint64) (collided bool) {
 	if v.overflow.Load() == nil {
 		v.overflow.Store(new(overflowTable))
 	}
 	at := &v.overflow.Load()[e.hash>>(64-overflowBits)]
-	switch of := at.hash.Load(); {
-	case e.wide:
+	switch stored := at.hash.Load(); {
+	case e.wholeSlot:
 		at.hash.Store(0)
 	case at.order.Load() <= swept:
 		at.hash.Store(e.hash)
-	case of != 0 && of != e.hash:
+	case stored != 0 && stored != e.hash:
 		at.hash.Store(0)
-		shared = true
+		collided = true
 	}
 	at.order.Store(max(at.order.Load(), e.order))
-	return shared
+	return collided
 }
 
 // rebuild drops the swept names, and makes room for more.
@@ -148,14 +148,14 @@ func (g *generations) invalidate(hashes []uint64, kept *store.Meta, since uint64
 	order = g.order.Load() + 1
 	for _, hash := range hashes {
 		e := invalidation{hash: hash, order: order}
-		if g.invalid.raise(e, g.swept.Load()) {
+		if g.invalidations.raise(e, g.swept.Load()) {
 			g.stats.InvalidShared.Add(1)
 		}
-		if j := g.invalid.journal; j != nil {
+		if j := g.invalidations.journal; j != nil {
 			j.add(e)
 		}
 	}
 	g.order.Store(order)
-	signal(g.sweep)
+	signal(g.wakeSweep)
 	return order, ok
 }

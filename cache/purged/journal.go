@@ -23,7 +23,7 @@ import (
 const (
 	journalMagic = "edge invalid v1\n"
 	recordBytes  = 16
-	wideBit      = 1 << 63
+	wholeSlotBit = 1 << 63
 	// journalPause is the least time between writes, and journalRetry between attempts that fail.
 	journalPause, journalRetry = 100 * time.Millisecond, 5 * time.Second
 	// journalSlack limits the records that wait for a write, and those in the file beyond twice the
@@ -63,7 +63,7 @@ func (t *Table) OpenJournal(path string) *Journal {
 		for i := range uint64(overflowSlots) {
 			saved = append(saved, invalidation{i << (64 - overflowBits), now, true})
 		}
-		g.backlog.broad.Store(now)
+		g.backlog.lastBroadPurge.Store(now)
 		j.dropped, j.unreadable = true, true
 		signal(j.wake)
 	}
@@ -75,12 +75,12 @@ func (t *Table) OpenJournal(path string) *Journal {
 	}
 	for _, e := range saved {
 		if e.order != 0 && e.order <= now { // a later one is garbled, or from a lost purge log and an emptied store
-			g.invalid.raise(e, 0)
+			g.invalidations.raise(e, 0)
 		}
 	}
 	j.records = int64(len(saved))
-	g.invalid.journal = j
-	g.invalid.saving.Store(true)
+	g.invalidations.journal = j
+	g.invalidations.journalOK.Store(true)
 	return j
 }
 
@@ -104,15 +104,15 @@ func readJournal(path string) (all []invalidation, err error) {
 	}
 	for ; len(b) >= recordBytes; b = b[recordBytes:] {
 		order := binary.LittleEndian.Uint64(b[8:])
-		all = append(all, invalidation{binary.LittleEndian.Uint64(b), order &^ wideBit, order&wideBit != 0})
+		all = append(all, invalidation{binary.LittleEndian.Uint64(b), order &^ wholeSlotBit, order&wholeSlotBit != 0})
 	}
 	return all, nil
 }
 
 func appendRecords(b []byte, all []invalidation) []byte {
 	for _, e := range all {
-		if e.wide {
-			e.order |= wideBit
+		if e.wholeSlot {
+			e.order |= wholeSlotBit
 		}
 		b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, e.hash), e.order)
 	}
@@ -165,10 +165,10 @@ func (j *Journal) save(slack int64) bool {
 	g := j.g
 	g.mu.Lock()
 	all := j.pending
-	rewrite := j.dropped || g.swept.Load() > j.swept || len(all) > 0 && !j.appendable || j.records > 2*g.invalid.entries.Load()+slack
+	rewrite := j.dropped || g.swept.Load() > j.swept || len(all) > 0 && !j.appendable || j.records > 2*g.invalidations.entries.Load()+slack
 	if rewrite {
 		j.swept = max(j.swept, g.swept.Load())
-		all = g.invalid.unswept(g.swept.Load())
+		all = g.invalidations.unswept(g.swept.Load())
 	}
 	j.pending, j.dropped = nil, false
 	g.mu.Unlock()
@@ -182,7 +182,7 @@ func (j *Journal) save(slack int64) bool {
 		err = appendSynced(j.path, appendRecords(nil, all))
 	}
 	j.records += int64(len(all))
-	if worked := g.invalid.saving.Swap(err == nil); err != nil {
+	if worked := g.invalidations.journalOK.Swap(err == nil); err != nil {
 		g.mu.Lock()
 		j.dropped = true
 		g.mu.Unlock()

@@ -121,7 +121,7 @@ func TestJournalRetriesAFailedWrite(t *testing.T) {
 		go func() { _ = journal.Run(t.Context()) }()
 		order, _ := table.Invalidate([]uint64{7}, nil, 0)
 		synctest.Wait()
-		if table.Stats().InvalidUnsaved.Load() != 1 || table.purges.invalid.saving.Load() {
+		if table.Stats().InvalidUnsaved.Load() != 1 || table.purges.invalidations.journalOK.Load() {
 			t.Error("the failure was not noticed")
 		}
 		if err := os.Mkdir(dir, 0o700); err != nil {

@@ -40,7 +40,7 @@ func (n *names) appendPrefixes(hashes []uint64, base, path string) []uint64 {
 }
 
 // prefixOf returns the canonical form of a path prefix.
-func prefixOf(path string) string { return target.Canonical(strings.TrimSuffix(path, "/")) }
+func canonicalPrefix(path string) string { return target.Canonical(strings.TrimSuffix(path, "/")) }
 
 // Labels returns the hashes of a response's path prefixes and groups. Groups are scoped to the host.
 func (t *Table) Labels(r *message.Request, fields []message.Field) []uint64 {
@@ -55,35 +55,35 @@ func (t *Table) Labels(r *message.Request, fields []message.Field) []uint64 {
 }
 
 // A mark is one hashed name of a purge.
-type mark struct {
-	hash  uint64 // 0 for Everything
-	kind  Kind
-	soft  bool
-	since int64 // time of a soft purge, in Unix nanoseconds
+type hashedName struct {
+	hash    uint64 // 0 for Everything
+	kind    Kind
+	soft    bool
+	staleAt int64 // time of a soft purge, in Unix nanoseconds
 }
 
 // marks validates and hashes purges.
-func (t *Table) marks(all []Purge) ([]mark, error) {
-	marks := make([]mark, 0, len(all))
+func (t *Table) hashNames(all []Purge) ([]hashedName, error) {
+	hashed := make([]hashedName, 0, len(all))
 	now := time.Now()
 	for _, p := range all {
 		if err := p.Check(); err != nil {
 			return nil, err
 		}
 		p = t.widenForUnknownHost(p)
-		m := mark{kind: p.Kind, soft: p.Soft}
+		m := hashedName{kind: p.Kind, soft: p.Soft}
 		if p.Soft {
-			m.since = now.UnixNano()
+			m.staleAt = now.UnixNano()
 			if !p.At.IsZero() { // another node's clock may be ahead
-				m.since = min(m.since, p.At.UnixNano())
+				m.staleAt = min(m.staleAt, p.At.UnixNano())
 			}
 		}
 		t.eachHash(p, func(hash uint64) {
 			m.hash = hash
-			marks = append(marks, m)
+			hashed = append(hashed, m)
 		})
 	}
-	return marks, nil
+	return hashed, nil
 }
 
 // widenForUnknownHost turns a purge of a URL with a query into a prefix purge if its host is not configured. The key
@@ -122,7 +122,7 @@ func (t *Table) eachHash(p Purge, do func(hash uint64)) {
 			}
 		}
 	case Prefix:
-		path := prefixOf(target.Canonical(p.Name))
+		path := canonicalPrefix(target.Canonical(p.Name))
 		for _, host := range t.hostNames(p.Host) {
 			for _, scheme := range schemes {
 				do(t.names.prefix.Sum(scheme + "://" + host + path))

@@ -79,7 +79,7 @@ var (
 func BootOf(order uint64) uint64 { return order >> bootShift }
 
 // BeginOrder makes this run's orders higher than those of all earlier boots. Call it once, before serving.
-func (t *Table) BeginOrder(boot uint64) { t.purges.begin(boot << bootShift) }
+func (t *Table) BeginOrder(boot uint64) { t.purges.advanceTo(boot << bootShift) }
 
 // bootShift allows one run a million purges per second for 12 days, or a thousand for 34 years.
 const bootShift = 40
@@ -87,9 +87,9 @@ const bootShift = 40
 // Purge applies all under one order. After it returns, no new request finds a matching response and no
 // earlier fetch stores one. If the table is full, it waits up to fullTableWait for the sweep.
 func (t *Table) Purge(all []Purge) (order uint64, err error) {
-	marks, err := t.marks(all)
+	hashed, err := t.hashNames(all)
 	if err == nil {
-		order, err = t.purges.apply(marks)
+		order, err = t.purges.apply(hashed)
 	}
 	if err != nil {
 		return 0, err
@@ -104,12 +104,12 @@ func (t *Table) Purge(all []Purge) (order uint64, err error) {
 // Replay reapplies logged purges under their original order, in any sequence. Call it after BeginOrder and
 // before serving.
 func (t *Table) Replay(order uint64, all []Purge) error {
-	marks, err := t.marks(all)
+	hashed, err := t.hashNames(all)
 	if err != nil {
 		return err
 	}
 	t.purges.backlog.add(order, all)
-	t.purges.replay(order, marks)
+	t.purges.replay(order, hashed)
 	return nil
 }
 
@@ -119,22 +119,22 @@ func (t *Table) SweptOrder() uint64 { return t.purges.swept.Load() }
 
 // Check returns an ErrInvalid that says what is wrong with p, or nil.
 func (p Purge) Check() error {
-	wrong := func(what string) error { return fmt.Errorf("%w: %s", ErrInvalid, what) }
+	invalid := func(what string) error { return fmt.Errorf("%w: %s", ErrInvalid, what) }
 	switch {
 	case p.Kind < URL || p.Kind > Everything:
-		return wrong("unknown kind")
+		return invalid("unknown kind")
 	case p.Scheme != "" && p.Scheme != "http" && p.Scheme != "https":
-		return wrong("the scheme must be http, https or empty")
+		return invalid("the scheme must be http, https or empty")
 	case p.Kind != Everything && (p.Host == "" || p.Host != strings.ToLower(p.Host) || strings.ContainsAny(p.Host, "/\n")):
-		return wrong("the host must be a lower-case host name")
+		return invalid("the host must be a lower-case host name")
 	case p.Kind == Group && p.Name == "":
-		return wrong("the cache tag is empty")
+		return invalid("the cache tag is empty")
 	case (p.Kind == URL || p.Kind == Prefix) && !cachekey.Possible(&message.Request{Target: p.Name}):
-		return wrong("the path must begin with a slash and contain no spaces")
+		return invalid("the path must begin with a slash and contain no spaces")
 	case p.Kind == Prefix && strings.IndexByte(p.Name, '?') >= 0:
-		return wrong("a prefix must not have a query")
-	case p.Kind == Prefix && strings.Count(prefixOf(p.Name), "/") > PrefixDepthMax:
-		return wrong(fmt.Sprintf("the prefix has more than %d segments", PrefixDepthMax))
+		return invalid("a prefix must not have a query")
+	case p.Kind == Prefix && strings.Count(canonicalPrefix(p.Name), "/") > PrefixDepthMax:
+		return invalid(fmt.Sprintf("the prefix has more than %d segments", PrefixDepthMax))
 	}
 	return nil
 }
@@ -143,4 +143,4 @@ func (p Purge) Check() error {
 func (t *Table) OrderAhead() uint64 { return t.purges.order.Load() + 1<<20 }
 
 // SkipTo makes all later orders higher than order.
-func (t *Table) SkipTo(order uint64) { t.purges.begin(order) }
+func (t *Table) SkipTo(order uint64) { t.purges.advanceTo(order) }

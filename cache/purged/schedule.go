@@ -11,12 +11,12 @@ import (
 
 const (
 	// smallDisk is the number of objects up to which the disk is swept after every purge.
-	smallDisk = 10_000
+	smallDiskObjects = 10_000
 	// On a larger disk, invalidations and narrow purges wait until the load reaches dueLoad, or for deferMax.
 	dueLoad  = 1.0 / 16
 	deferMax = 24 * time.Hour
 	// crowded is the load above which the sweep stops pausing.
-	crowded = 0.5
+	highLoad = 0.5
 	// logBytesMax is half the size limit of the purge log. logEntryBytes is charged for each entry
 	// beside its names, and also keeps the number of unswept entries under the log's limit.
 	logBytesMax, logEntryBytes = 128 << 20, 1 << 10
@@ -24,8 +24,8 @@ const (
 
 // backlog measures what awaits the sweep, apart from the names in the table.
 type backlog struct {
-	logBytes atomic.Int64  // estimated size of the purges in the log
-	broad    atomic.Uint64 // order of the latest purge of a host or of everything
+	logBytes       atomic.Int64  // estimated size of the purges in the log
+	lastBroadPurge atomic.Uint64 // order of the latest purge of a host or of everything
 }
 
 // add records purges that were applied or replayed.
@@ -36,26 +36,26 @@ func (b *backlog) add(order uint64, all []Purge) {
 		broad = broad || all[i].Kind == Host || all[i].Kind == Everything
 	}
 	b.logBytes.Add(int64(bytes))
-	for was := b.broad.Load(); broad && was < order && !b.broad.CompareAndSwap(was, order); {
-		was = b.broad.Load()
+	for was := b.lastBroadPurge.Load(); broad && was < order && !b.lastBroadPurge.CompareAndSwap(was, order); {
+		was = b.lastBroadPurge.Load()
 	}
 }
 
 // load returns how full the fullest of the two tables and the log is, from 0 to about 1.
 func (g *generations) load() float64 {
 	return max(float64(g.stats.PurgeEntries.Load())/generationsMax, float64(g.backlog.logBytes.Load())/logBytesMax,
-		float64(g.invalid.entries.Load())/generationsMax)
+		float64(g.invalidations.entries.Load())/generationsMax)
 }
 
-func (g *generations) crowded() bool { return g.load() > crowded }
+func (g *generations) underPressure() bool { return g.load() > highLoad }
 
 // diskDue reports whether the pending purges justify reading every header on disk. Invalidations do if
 // they cannot be saved.
 func (t *Table) diskDue(waited time.Duration) bool {
 	g := &t.purges
-	passed := g.passed.Load()
-	return g.backlog.broad.Load() > passed || g.invalid.newest.Load() > passed && !g.invalid.saving.Load() ||
-		g.load() >= dueLoad || waited >= deferMax || t.onlyOnDisk(0) <= smallDisk
+	passed := g.lastPassOrder.Load()
+	return g.backlog.lastBroadPurge.Load() > passed || g.invalidations.newest.Load() > passed && !g.invalidations.journalOK.Load() ||
+		g.load() >= dueLoad || waited >= deferMax || t.onlyOnDisk(0) <= smallDiskObjects
 }
 
 // schedule is the state of Run.
@@ -68,8 +68,8 @@ type schedule struct {
 	abandon   context.CancelFunc
 	startLoad float64
 
-	nextMemory   time.Time
-	memoryPassed uint64 // the order at which memory was last swept
+	nextMemory       time.Time
+	memorySweptOrder uint64 // the order at which memory was last swept
 }
 
 type sweepResult struct {
@@ -95,24 +95,24 @@ func (t *Table) Run(ctx context.Context) error {
 			s.abandon()
 			t.endFullPass(&s, r)
 			continue
-		case <-t.purges.sweep:
+		case <-t.purges.wakeSweep:
 		case <-tick.C:
 		}
-		t.retire()
+		t.dropSweptPurges()
 		switch {
 		case !t.NeedsSweep():
-		case s.running && s.startLoad < crowded/2 && t.purges.crowded():
+		case s.running && s.startLoad < highLoad/2 && t.purges.underPressure():
 			s.abandon() // it would free too little: a pass retires only what preceded it
 		case t.startsFullPass(&s):
 			pass, cancel := context.WithCancel(ctx)
 			s.abandon, s.startLoad = cancel, t.purges.load()
 			go func() {
-				pause, err := t.Sweep(pass, t.purges.crowded)
+				pause, err := t.Sweep(pass, t.purges.underPressure)
 				ended <- sweepResult{pause, err, err != nil && pass.Err() != nil}
 			}()
-		case t.purges.newestEntry() > s.memoryPassed && !time.Now().Before(s.nextMemory):
+		case t.purges.newestEntry() > s.memorySweptOrder && !time.Now().Before(s.nextMemory):
 			began := time.Now()
-			s.memoryPassed = t.Order()
+			s.memorySweptOrder = t.Order()
 			t.sweepMemory(ctx)
 			s.nextMemory = time.Now().Add(pauseAfter(time.Since(began), 0))
 		}
@@ -124,7 +124,7 @@ func (t *Table) endFullPass(s *schedule, r sweepResult) {
 	s.running = false
 	switch {
 	case r.abandoned:
-		signal(t.purges.sweep)
+		signal(t.purges.wakeSweep)
 		return
 	case r.err == nil:
 		s.pendingSince = time.Time{}
@@ -143,13 +143,13 @@ func (t *Table) startsFullPass(s *schedule) bool {
 	if s.pendingSince.IsZero() {
 		s.pendingSince = now
 	}
-	if s.running || now.Before(s.nextFull) && !t.purges.crowded() {
+	if s.running || now.Before(s.nextFull) && !t.purges.underPressure() {
 		return false
 	}
 	if !t.diskDue(now.Sub(s.pendingSince)) {
 		s.nextFull = now.Add(sweepPause)
 		return false
 	}
-	s.running, s.memoryPassed, s.nextMemory = true, t.Order(), now.Add(sweepPause)
+	s.running, s.memorySweptOrder, s.nextMemory = true, t.Order(), now.Add(sweepPause)
 	return true
 }

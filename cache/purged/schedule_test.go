@@ -78,7 +78,7 @@ func TestOneURLDoesNotSweepALargeDisk(t *testing.T) {
 	})
 }
 
-func TestWhatSweepsALargeDisk(t *testing.T) {
+func TestLargeDiskSweepTriggers(t *testing.T) {
 	urls := func(n int) (all []Purge) {
 		for i := range n {
 			all = append(all, Purge{Kind: URL, Host: "a.test", Name: fmt.Sprint("/", i)})
@@ -94,7 +94,7 @@ func TestWhatSweepsALargeDisk(t *testing.T) {
 	}
 	invalidate := func(n int, saved bool) func(*testing.T, *Table) {
 		return func(_ *testing.T, table *Table) {
-			table.purges.invalid.saving.Store(saved)
+			table.purges.invalidations.journalOK.Store(saved)
 			for i := range n {
 				table.Invalidate([]uint64{table.URLHash(fmt.Sprint(i))}, nil, 0)
 			}
@@ -122,7 +122,7 @@ func TestWhatSweepsALargeDisk(t *testing.T) {
 			table, disk := runOnLargeDisk(t)
 			tt.do(t, table)
 			time.Sleep(time.Minute)
-			if starts, ends := disk.passes.Load() > 0, table.SweptOrder() > 0; starts != tt.starts || ends != tt.ends || table.purges.crowded() {
+			if starts, ends := disk.passes.Load() > 0, table.SweptOrder() > 0; starts != tt.starts || ends != tt.ends || table.purges.underPressure() {
 				t.Errorf("%s: started %v, ended %v, load %.2f", tt.name, starts, ends, table.purges.load())
 			}
 		})
@@ -130,7 +130,7 @@ func TestWhatSweepsALargeDisk(t *testing.T) {
 }
 
 // The first pass to end in a flood of purges retires them, not only the few that preceded the slow pass.
-func TestCrowdingRestartsASlowPass(t *testing.T) {
+func TestHighLoadRestartsASlowPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table, disk := runOnLargeDisk(t)
 		mustPurge(t, table, Purge{Kind: Host, Host: "a.test"})
@@ -149,11 +149,11 @@ func TestSweepCountsAPurgeThatIsBeingWritten(t *testing.T) {
 	g := &table.purges
 	order := mustPurge(t, table, Purge{Kind: URL, Host: "a.test", Name: "/0"}) + 1
 	table.sweepMemory(t.Context())
-	marks, err := table.marks([]Purge{{Kind: URL, Host: "a.test", Name: "/1"}})
+	hashed, err := table.hashNames([]Purge{{Kind: URL, Host: "a.test", Name: "/1"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	g.write(order, marks)
+	g.write(order, hashed)
 	table.sweepMemory(t.Context())
 	g.order.Store(order)
 	table.sweepMemory(t.Context())

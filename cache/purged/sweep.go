@@ -20,7 +20,7 @@ const (
 )
 
 // NeedsSweep reports whether there are purges or invalidations that no sweep has passed.
-func (t *Table) NeedsSweep() bool { return t.purges.newestEntry() > t.purges.passed.Load() }
+func (t *Table) NeedsSweep() bool { return t.purges.newestEntry() > t.purges.lastPassOrder.Load() }
 
 // Sweep makes one pass over the store, throttled unless hurry reports true. It returns the pause before
 // the next. Calls must not overlap.
@@ -30,7 +30,7 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 	var memory time.Duration
 	logBytes := g.backlog.logBytes.Load()
 	order := g.order.Load()
-	g.counters.reset(g.passed.Load(), order)
+	g.counters.reset(g.lastPassOrder.Load(), order)
 	objects := int64(0)
 	inMemory := func(s store.Stored) *store.Meta {
 		objects++
@@ -46,7 +46,7 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 		}
 		return kept
 	}
-	passed := g.passed.Load()
+	passed := g.lastPassOrder.Load()
 	memoryDone := func() {
 		g.counters.memoryDone(order, objects, t.onlyOnDisk(objects))
 		memory = time.Since(began)
@@ -59,8 +59,8 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 	t.stats.Sweeps.Add(1)
 	g.counters.done(passed, order)
 	g.backlog.logBytes.Add(-logBytes)
-	g.passed.Store(order)
-	t.retire()
+	g.lastPassOrder.Store(order)
+	t.dropSweptPurges()
 	return pause, nil
 }
 
@@ -80,12 +80,12 @@ func (t *Table) sweepMemory(ctx context.Context) {
 func (t *Table) checkInMemory(s store.Stored) *store.Meta {
 	kept, m := t.purgedBy(s.Meta())
 	if kept != nil {
-		t.purges.find(s)
+		t.purges.checkStored(s)
 		return kept
 	}
 	// Count by the same match: a second lookup could miss a purge that is still being written.
 	if p, ok := s.Value().(*policy.Response); ok {
-		t.purges.record(Pending{match: m, newer: m.hard != 0}, p, s.Seen(), true)
+		t.purges.record(PendingCheck{match: m, newer: m.hard != 0}, p, s.Seen(), true)
 	}
 	t.stats.Swept.Add(1)
 	return nil
@@ -97,9 +97,9 @@ func pauseAfter(memory, disk time.Duration) time.Duration {
 }
 
 // retire drops the swept purges from the table.
-func (t *Table) retire() {
+func (t *Table) dropSweptPurges() {
 	g := &t.purges
-	if passed := g.passed.Load(); passed > g.swept.Load() {
+	if passed := g.lastPassOrder.Load(); passed > g.swept.Load() {
 		g.dropSwept(t.settled(passed))
 	}
 }
@@ -118,14 +118,14 @@ func (t *Table) purgedBy(meta *store.Meta) (*store.Meta, match) {
 	switch {
 	case m.hard != 0:
 		return nil, m
-	case m.soft == 0 || meta.FreshUntil <= m.since || !isResponse(meta):
+	case m.soft == 0 || meta.FreshUntil <= m.staleAt || !isResponse(meta):
 		return meta, m
 	}
 	p, err := policy.Decode(meta.Header)
 	if err != nil {
 		return nil, m
 	}
-	p = p.ExpiredAt(m.since)
+	p = p.ExpiredAt(m.staleAt)
 	stale := *meta
 	stale.Header, stale.FreshUntil, stale.KeepUntil = p.Encode(), p.FreshUntil(), p.KeepUntil()
 	return &stale, m

@@ -69,8 +69,8 @@ type Table struct {
 	log     *slog.Logger
 	stats   Stats
 
-	counting  chan struct{} // held while matches in memory are counted; guards countNext
-	countNext time.Time
+	counting    chan struct{} // held while matches in memory are counted; guards countNext
+	nextCountAt time.Time
 }
 
 // New returns an empty Table, which from now on checks every object that enters the store.
@@ -78,7 +78,7 @@ func New(cfg Config) *Table {
 	t := &Table{names: newNames(cfg.Store.Hasher()), store: cfg.Store, match: cfg.Match, settled: cfg.Settled, log: cfg.Log, counting: make(chan struct{}, 1)}
 	t.purges.init(&t.stats)
 	t.store.SetCheck(t.Filter)
-	t.store.SetLeaving(t.purges.find)
+	t.store.SetLeaving(t.purges.checkStored)
 	return t
 }
 
@@ -94,10 +94,10 @@ func (t *Table) Admits(s *store.Stored) bool { return t.Finish(t.Begin(s), s) }
 
 // Begin and Finish are Admits in two steps, so that a hit can do other work while the CPU loads
 // the table's memory.
-func (t *Table) Begin(s *store.Stored) Pending { return t.purges.lookUp(s.Meta(), s.Seen()) }
+func (t *Table) Begin(s *store.Stored) PendingCheck { return t.purges.lookUp(s.Meta(), s.Seen()) }
 
 // Finish completes Begin.
-func (t *Table) Finish(m Pending, s *store.Stored) bool {
+func (t *Table) Finish(m PendingCheck, s *store.Stored) bool {
 	return t.purges.record(m, s.Value().(*policy.Response), s.Seen(), s.InMemory())
 }
 
@@ -111,7 +111,7 @@ func (t *Table) Peek(s *store.Stored) (unusable string, staleAt int64) {
 	case m.fenced:
 		return "fenced", 0
 	}
-	return "", m.since
+	return "", m.staleAt
 }
 
 // Discard treats one stored object as purged from now on.

@@ -39,8 +39,8 @@ func TestGenerationsMatchAMap(t *testing.T) {
 	}
 	for range 20_000 {
 		hash := hashes[rng.IntN(len(hashes))]
-		m := mark{hash: hash, kind: []Kind{URL, Prefix, Host, Group}[hash%4], soft: rng.IntN(2) == 0, since: 1}
-		order, err := g.apply([]mark{m})
+		m := hashedName{hash: hash, kind: []Kind{URL, Prefix, Host, Group}[hash%4], soft: rng.IntN(2) == 0, staleAt: 1}
+		order, err := g.apply([]hashedName{m})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,7 +64,7 @@ func TestGenerationsMatchAMap(t *testing.T) {
 		}
 		meta := []store.Meta{{URL: hash}, {Host: hash}, {Groups: []uint64{0, hash}}}[rng.IntN(3)]
 		got := g.match(&meta, above)
-		got.since = 0
+		got.staleAt = 0
 		for _, n := range []*uint64{&expected.hard, &expected.soft} {
 			if *n <= above {
 				*n = 0
@@ -84,7 +84,7 @@ func TestFilterFalsePositives(t *testing.T) {
 	table := newGenerationTable(10_000)
 	for range 10_000 {
 		hash := rand.Uint64()
-		table.place(hash).key.Store(hash)
+		table.allocSlot(hash).key.Store(hash)
 	}
 	wrong := 0
 	for range 10_000 {
@@ -151,18 +151,18 @@ func TestInvalidationsCollide(t *testing.T) {
 func TestPurgesFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGenerations()
-		marks := make([]mark, generationsMax)
-		for i := range marks {
-			marks[i] = mark{hash: rand.Uint64(), kind: Group}
+		hashed := make([]hashedName, generationsMax)
+		for i := range hashed {
+			hashed[i] = hashedName{hash: rand.Uint64(), kind: Group}
 		}
-		order, err := g.apply(marks)
+		order, err := g.apply(hashed)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for range 100 {
 			g.invalidate([]uint64{rand.Uint64()}, nil, 0)
 		}
-		one := []mark{{hash: 3, kind: URL}}
+		one := []hashedName{{hash: 3, kind: URL}}
 		start := time.Now()
 		if _, err := g.apply(one); !errors.Is(err, ErrFull) || time.Since(start) != fullTableWait {
 			t.Error(err, "after", time.Since(start))
@@ -237,7 +237,7 @@ func TestPurgeCheck(t *testing.T) {
 func TestPrefixes(t *testing.T) {
 	n := newNames(store.NewHasher(1))
 	under := func(path, prefix string) bool {
-		return slices.Contains(n.appendPrefixes(nil, "https://a", path), n.prefix.Sum("https://a"+prefixOf(prefix)))
+		return slices.Contains(n.appendPrefixes(nil, "https://a", path), n.prefix.Sum("https://a"+canonicalPrefix(prefix)))
 	}
 	deep := strings.Repeat("/a", PrefixDepthMax)
 	for _, tt := range []struct {
@@ -261,7 +261,7 @@ func TestPrefixes(t *testing.T) {
 // Counting pauses between walks and can be cancelled.
 func TestCountsAreBounded(t *testing.T) {
 	table := filledTable(t, 3) // never swept
-	table.countNext = time.Now().Add(time.Hour)
+	table.nextCountAt = time.Now().Add(time.Hour)
 	order, err := table.Purge([]Purge{{Kind: Host, Host: "a.test"}})
 	if err != nil {
 		t.Fatal(err)
@@ -277,7 +277,7 @@ func TestCountsAreBounded(t *testing.T) {
 	if err := table.CountMemory(t.Context(), order+1); err != nil {
 		t.Errorf("an order that there is not: %v", err)
 	}
-	table.countNext = time.Time{}
+	table.nextCountAt = time.Time{}
 	if err := table.CountMemory(t.Context(), order); err != nil {
 		t.Error(err)
 	}
@@ -289,18 +289,18 @@ func TestCountsAreBounded(t *testing.T) {
 // filledTable returns a table over a store with n responses of a.test.
 func filledTable(t *testing.T, n int) *Table {
 	prepare := func(m *store.Meta) (any, int64, error) { return policy.Prepare(m.Header, nil) }
-	kept, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: prepare}, nil)
+	st, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: prepare}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = kept.Close() })
-	table, rt := New(Config{Store: kept, Settled: func(order uint64) uint64 { return order }}), new(route.Route)
+	t.Cleanup(func() { _ = st.Close() })
+	table, rt := New(Config{Store: st, Settled: func(order uint64) uint64 { return order }}), new(route.Route)
 	received := policy.Receive(rt, 200, []message.Field{{"cache-control", "max-age=60"}}, time.Now(), time.Now())
 	for i := range n {
 		r := &message.Request{Scheme: "https", Host: "a.test", Target: fmt.Sprint("/", i), Route: rt}
 		meta := table.Names(r)
 		meta.Header, meta.FreshUntil, meta.KeepUntil = received.Response(rt).Encode(), 1<<62, 1<<62
-		w, err := kept.Create(kept.Hasher().Key(r.Target), meta)
+		w, err := st.Create(st.Hasher().Key(r.Target), meta)
 		if err != nil {
 			t.Fatal(err)
 		}

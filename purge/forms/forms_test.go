@@ -22,7 +22,7 @@ func parse(request string) (Selection, error) {
 
 const fosBan = "BAN /\nX-Host: .*\nX-Content-Type: .*\n"
 
-func TestUnderstood(t *testing.T) {
+func TestSupportedForms(t *testing.T) {
 	tags := func(names ...string) Selection { return Selection{Kind: Tags, Tags: names} }
 	for request, want := range map[string]Selection{
 		"PURGE /a(1).pdf?x=*":                               {Kind: URL, Path: "/a(1).pdf?x=*"},
@@ -63,7 +63,7 @@ func TestUnderstood(t *testing.T) {
 	}
 }
 
-func TestRefused(t *testing.T) {
+func TestUnsupportedForms(t *testing.T) {
 	for _, request := range []string{
 		"PURGE /.*projects.*", `PURGE /img/.*\.png`, "PURGE /a/.+", "BAN /(a|b)", "PURGE /a[0-9]\nX-Purge-Method: regex",
 		`PURGE /([a-z0-9_\-]*?)sitemap([a-z0-9_\-]*)?\.xml`, "PURGE /\nX-Key: a", "PURGE /\nykey: a",

@@ -107,11 +107,11 @@ func parseTagPattern(pattern string) (tags []string, err error) {
 			inner, ok = strings.CutSuffix(inner, "(,|$)")
 			ok = ok && starts
 		}
-		some, literal := literals(inner)
+		names, literal := literals(inner)
 		if !ok || !literal {
 			return nil, unsupported(pattern)
 		}
-		tags = append(tags, some...)
+		tags = append(tags, names...)
 	}
 	return tags, nil
 }
