@@ -278,11 +278,11 @@ func missingFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, e
 		return nil, err
 	}
 	missing, err := site.Missing(files)
-	return MissingList{missing}, site.Failed(err)
+	return MissingList{missing}, site.AnnotateError(err)
 }
 
 func uploadFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, error) {
-	return struct{}{}, site.Failed(site.Upload(r.Body))
+	return struct{}{}, site.AnnotateError(site.Upload(r.Body))
 }
 
 // publishFiles takes a list of uploaded files in JSON, or else a tar archive.
@@ -297,7 +297,7 @@ func publishFiles(r *http.Request, site *publish.Site, c publish.Change) (_ any,
 		}
 	}
 	if err != nil {
-		return nil, site.Failed(err)
+		return nil, site.AnnotateError(err)
 	}
 	if err := listing.CheckNotEmpty(); err != nil {
 		return nil, err

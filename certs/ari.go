@@ -11,40 +11,40 @@ import (
 )
 
 const (
-	adviceScanInterval = 10 * time.Second
-	adviceSpacing      = 100 * time.Millisecond // between two requests
-	adviceTimeout      = 30 * time.Second
+	ariScanInterval = 10 * time.Second
+	ariSpacing      = 100 * time.Millisecond // between two requests
+	ariTimeout      = 30 * time.Second
 	// The CA's Retry-After replaces adviceInterval, within limits.
-	adviceInterval, adviceIntervalMin, adviceIntervalMax = 6 * time.Hour, time.Minute, 24 * time.Hour
+	ariInterval, ariIntervalMin, ariIntervalMax = 6 * time.Hour, time.Minute, 24 * time.Hour
 )
 
-type advice struct {
-	about    revision
+type ariState struct {
+	revision revision
 	info     acme.RenewalInfo
 	nextPoll time.Time
 }
 
-func (m *Manager) followAdvice(ctx context.Context) {
-	for pause(ctx, adviceScanInterval) {
+func (m *Manager) runARIPoller(ctx context.Context) {
+	for pause(ctx, ariScanInterval) {
 		s := m.settings.Load()
-		for _, r := range m.dueForAdvice(s) {
-			if !pause(ctx, adviceSpacing) || m.settings.Load() != s {
+		for _, r := range m.dueForARI(s) {
+			if !pause(ctx, ariSpacing) || m.settings.Load() != s {
 				break
 			}
-			m.pollAdvice(ctx, s, r)
+			m.pollARI(ctx, s, r)
 		}
 	}
 }
 
-func (m *Manager) dueForAdvice(s *settings) (due []*record) {
+func (m *Manager) dueForARI(s *settings) (due []*record) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	peers, now := m.peersLocked(func(p *peerState) bool { return p.digest == s.digest }), time.Now()
 	for k, j := range m.jobs {
 		r := m.store.get(k)
 		switch {
-		case r == nil || !m.manages(s, k.Name) || j.advice.about == r.revision && now.Before(j.advice.nextPoll):
-		case now.Sub(r.Obtained) < min(adviceInterval, r.lifetime()/10): // bad advice must not cause a loop of orders
+		case r == nil || !m.manages(s, k.Name) || j.ari.revision == r.revision && now.Before(j.ari.nextPoll):
+		case now.Sub(r.Obtained) < min(ariInterval, r.lifetime()/10): // bad advice must not cause a loop of orders
 		case rank(m.node.Name, peers, k.Name) == 0:
 			due = append(due, r)
 		}
@@ -52,13 +52,13 @@ func (m *Manager) dueForAdvice(s *settings) (due []*record) {
 	return due
 }
 
-func (m *Manager) pollAdvice(ctx context.Context, s *settings, r *record) {
-	ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
+func (m *Manager) pollARI(ctx context.Context, s *settings, r *record) {
+	ctx, cancel := context.WithTimeout(ctx, ariTimeout)
 	defer cancel()
 	info, err := m.ca.renewalInfo(ctx, s, r)
-	wait := adviceInterval
+	wait := ariInterval
 	if info.RetryAfter != nil {
-		wait = min(max(time.Until(*info.RetryAfter), adviceIntervalMin), adviceIntervalMax)
+		wait = min(max(time.Until(*info.RetryAfter), ariIntervalMin), ariIntervalMax)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -66,10 +66,10 @@ func (m *Manager) pollAdvice(ctx context.Context, s *settings, r *record) {
 	if j == nil {
 		return
 	}
-	if j.advice.about == r.revision && (err != nil || info.SameWindow(j.advice.info)) {
-		info = j.advice.info // keep the time that was drawn from the window
+	if j.ari.revision == r.revision && (err != nil || info.SameWindow(j.ari.info)) {
+		info = j.ari.info // keep the time that was drawn from the window
 	}
-	j.advice = advice{about: r.revision, info: info, nextPoll: time.Now().Add(wait)}
+	j.ari = ariState{revision: r.revision, info: info, nextPoll: time.Now().Add(wait)}
 	if j.dueAt(s, r).Before(time.Now().Add(scanIntervalMax)) {
 		m.wake()
 	}

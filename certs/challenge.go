@@ -37,7 +37,7 @@ type challenge struct {
 // challengeID has no token for TLS-ALPN-01, where the CA sends only the name.
 type challengeID struct{ kind, name, token string }
 
-type heldChallenge struct {
+type activeChallenge struct {
 	response    string
 	certificate *tls.Certificate // for TLS-ALPN-01
 	expires     time.Time
@@ -45,12 +45,12 @@ type heldChallenge struct {
 
 type challenges struct {
 	mu   sync.RWMutex
-	byID map[challengeID]*heldChallenge
+	byID map[challengeID]*activeChallenge
 }
 
 func (cs *challenges) apply(c challenge) (err error) {
 	id, now := challengeID{kind: c.Type, name: c.Name}, time.Now()
-	held := &heldChallenge{response: c.Response, expires: now.Add(challengeTTL)}
+	held := &activeChallenge{response: c.Response, expires: now.Add(challengeTTL)}
 	switch {
 	case !validName(c.Name) || !responsePattern.MatchString(c.Response):
 		return errors.New("the challenge is malformed")
@@ -66,7 +66,7 @@ func (cs *challenges) apply(c challenge) (err error) {
 	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	maps.DeleteFunc(cs.byID, func(other challengeID, h *heldChallenge) bool {
+	maps.DeleteFunc(cs.byID, func(other challengeID, h *activeChallenge) bool {
 		return now.After(h.expires) || other == id && h.response == c.Response
 	})
 	if c.Done {
@@ -79,13 +79,13 @@ func (cs *challenges) apply(c challenge) (err error) {
 	return nil
 }
 
-func (cs *challenges) get(id challengeID) heldChallenge {
+func (cs *challenges) get(id challengeID) activeChallenge {
 	cs.mu.RLock()
 	defer cs.mu.RUnlock()
 	if held := cs.byID[id]; held != nil && time.Now().Before(held.expires) {
 		return *held
 	}
-	return heldChallenge{}
+	return activeChallenge{}
 }
 
 // HTTPChallenge returns the response to an open HTTP-01 challenge (RFC 8555 8.3), or "".

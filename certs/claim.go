@@ -68,7 +68,7 @@ func (m *Manager) endClaim(k key) {
 }
 
 // winClaim takes what the peers know of a name, and returns nil if this node is to order it.
-func (m *Manager) winClaim(ctx context.Context, s *settings, k key, why trigger) error {
+func (m *Manager) winClaim(ctx context.Context, s *settings, k key, cause trigger) error {
 	request := claimRequest{Have: m.summarize(k), Account: m.summarize(s.accountKey())}
 	busy := false
 	for _, r := range callPeers[claimResponse](ctx, m, claimTimeout, pathClaim, request) {
@@ -85,7 +85,7 @@ func (m *Manager) winClaim(ctx context.Context, s *settings, k key, why trigger)
 		return errBusy
 	case f != nil && now.Before(f.RetryAfter):
 		return fmt.Errorf("the CA allows no attempt before %s: %s", f.RetryAfter.Format(time.RFC3339), f.Message)
-	case why == whenDue && j.dueAt(s, current).After(now):
+	case cause == whenDue && j.dueAt(s, current).After(now):
 		return errNotDue
 	}
 	m.claims[k].ordering = true

@@ -40,14 +40,14 @@ type session struct {
 
 func (c acmeClient) connect(s *settings) *session {
 	ca := new(session)
-	core := zapCore{c.log.With("from", "certmagic"), ca.noteResponse}
+	core := zapCore{c.log.With("from", "certmagic"), ca.recordResponse}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: s.roots}, DisableKeepAlives: true}
 	ca.log = zap.New(core)
 	ca.Client = &acme.Client{Directory: s.CA, Logger: slog.New(zapslog.NewHandler(core)), HTTPClient: &http.Client{Transport: transport, Timeout: certmagic.HTTPTimeout}}
 	return ca
 }
 
-func (ca *session) noteResponse(status int, header http.Header) {
+func (ca *session) recordResponse(status int, header http.Header) {
 	ca.unavailable = status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 	if status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable {
 		return
@@ -60,7 +60,7 @@ func (ca *session) noteResponse(status int, header http.Header) {
 }
 
 // explain reduces an error to what the CA said.
-func (ca *session) explain(err error) error {
+func (ca *session) simplifyError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -98,7 +98,7 @@ func (c acmeClient) issue(ctx context.Context, o *order) (*record, error) {
 		blocks, err = ca.order(ctx, o, issuer, account, false)
 	}
 	if err != nil {
-		return nil, ca.explain(err)
+		return nil, ca.simplifyError(err)
 	}
 	return o.result(account.Location, blocks)
 }
@@ -121,7 +121,7 @@ func (ca *session) register(ctx context.Context, o *order) (account acme.Account
 	case kind == acme.ProblemTypeExternalAccountRequired:
 		o.hint("this CA requires external account binding: set acme.eab")
 	}
-	return account, ca.explain(err)
+	return account, ca.simplifyError(err)
 }
 
 // registerBound creates an account with external account binding. A refusal concerns the binding, so
@@ -134,7 +134,7 @@ func (ca *session) registerBound(ctx context.Context, o *order, account acme.Acc
 	if err != nil {
 		o.hint("check acme.eab: some CAs accept a key only once, or only for some days")
 	}
-	return account, ca.explain(err)
+	return account, ca.simplifyError(err)
 }
 
 // orderRefused reports whether the CA refused to create the order, other than for a rate limit.
@@ -195,7 +195,7 @@ func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIss
 		return err
 	}
 	config = certmagic.New(cache, certmagic.Config{
-		Storage: &scratch{slots: slots, announce: announce}, DisableStorageCheck: true, Logger: zap.NewNop(),
+		Storage: &memStorage{slots: slots, announce: announce}, DisableStorageCheck: true, Logger: zap.NewNop(),
 		OnEvent: func(_ context.Context, event string, data map[string]any) error {
 			if cause, _ := data["error"].(error); event == "cert_failed" {
 				cancel(cause)
@@ -235,7 +235,7 @@ func (c acmeClient) revoke(ctx context.Context, s *settings, r *record) error {
 	if err == nil || problemType(err) == acme.ProblemTypeAlreadyRevoked {
 		return nil
 	}
-	return ca.explain(err)
+	return ca.simplifyError(err)
 }
 
 func (c acmeClient) deactivate(ctx context.Context, s *settings, r *record) error {
@@ -247,5 +247,5 @@ func (c acmeClient) deactivate(ctx context.Context, s *settings, r *record) erro
 	if kind := problemType(err); err == nil || kind == acme.ProblemTypeAccountDoesNotExist || kind == acme.ProblemTypeUnauthorized {
 		return nil // deactivated now, never registered, or deactivated before
 	}
-	return ca.explain(err)
+	return ca.simplifyError(err)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 )
 
-func numbered(n int) (names []string) {
+func numberedNames(n int) (names []string) {
 	for i := range n {
 		names = append(names, fmt.Sprintf("www%d.example.test", i))
 	}
@@ -19,80 +19,80 @@ func numbered(n int) (names []string) {
 }
 
 func TestEachNameIsOrderedOnceWithOneAccount(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
-		names := numbered(30)
+	simulate(t, func(t *testing.T, w *testCluster) {
+		names := numberedNames(30)
 		nodes := w.startAll("abcd", configFor(names...))
-		elapse(2 * time.Second)
-		equal(t, "orders stay within the limit", len(w.seen()) <= len(nodes)*ordersMax, true)
-		elapse(time.Minute)
-		equal(t, "orders", len(w.seen()), len(names))
-		for _, a := range w.seen() {
-			w.agreed(a.name, nodes...)
-			equal(t, "account", a.account, w.seen()[0].account)
+		advance(2 * time.Second)
+		equal(t, "orders stay within the limit", len(w.history()) <= len(nodes)*ordersMax, true)
+		advance(time.Minute)
+		equal(t, "orders", len(w.history()), len(names))
+		for _, a := range w.history() {
+			w.commonSerial(a.name, nodes...)
+			equal(t, "account", a.account, w.history()[0].account)
 		}
 	})
 }
 
 // All these certificates have the same NotBefore, and each must still replace the one before.
 func TestConcurrentClaimsHaveOneWinner(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		nodes := w.startAll("abcd", configFor(www))
-		elapse(10 * time.Second)
+		advance(10 * time.Second)
 		for round := range 10 {
-			before := w.agreed(www, nodes...)
+			before := w.commonSerial(www, nodes...)
 			var calls sync.WaitGroup
 			for _, n := range nodes {
 				calls.Go(func() { n.Renew(t.Context(), www, false) })
 			}
 			calls.Wait()
-			equal(t, "orders", len(w.seen()), round+2)
-			equal(t, "replaced", w.agreed(www, nodes...) != before, true)
+			equal(t, "orders", len(w.history()), round+2)
+			equal(t, "replaced", w.commonSerial(www, nodes...) != before, true)
 		}
 	})
 }
 
 func TestRenewalInTheLastThirdDuringAPartition(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		nodes := w.startAll("abcd", configFor(www))
-		elapse(39 * time.Minute)
-		old := w.agreed(www, nodes...)
-		equal(t, "orders", len(w.seen()), 1)
+		advance(39 * time.Minute)
+		old := w.commonSerial(www, nodes...)
+		equal(t, "orders", len(w.history()), 1)
 		w.mu.Lock()
 		equal(t, "polls of renewal information", w.polls, 1)
 		w.mu.Unlock()
 		w.network.Partition(func(from, to string) bool { return (from < "c") != (to < "c") })
-		elapse(2 * time.Minute)
-		equal(t, "both sides renewed", w.agreed(www, nodes[:2]...) != old && w.agreed(www, nodes[2:]...) != old, true)
+		advance(2 * time.Minute)
+		equal(t, "both sides renewed", w.commonSerial(www, nodes[:2]...) != old && w.commonSerial(www, nodes[2:]...) != old, true)
 		w.network.Partition(nil)
-		elapse(syncInterval)
-		w.agreed(www, nodes...)
-		equal(t, "orders", len(w.seen()), 3)
+		advance(syncInterval)
+		w.commonSerial(www, nodes...)
+		equal(t, "orders", len(w.history()), 3)
 	})
 }
 
 func TestOrdererStopsAfterReachingOnePeer(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		a := w.start("a", configFor(www))
-		elapse(startupWait + time.Second)
+		advance(startupWait + time.Second)
 		others := w.startAll("bc", configFor(www))
-		elapse(2 * time.Second)
+		advance(2 * time.Second)
 		w.network.Partition(func(from, to string) bool { return from+to == "ac" })
-		elapse(time.Second)
+		advance(time.Second)
 		a.stop()
-		elapse(15 * time.Second)
-		w.agreed(www, a, others[0], others[1])
-		equal(t, "orders", len(w.seen()), 1)
+		advance(15 * time.Second)
+		w.commonSerial(www, a, others[0], others[1])
+		equal(t, "orders", len(w.history()), 1)
 	})
 }
 
-func TestBackoffHoldsForTheCluster(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+func TestBackoffIsClusterWide(t *testing.T) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		w.setRefuse(refuseAll)
 		nodes := w.startAll("abcde", configFor(www))
-		elapse(30 * time.Second)
+		advance(30 * time.Second)
 		nodes = append(nodes, w.start("late", configFor(www)))
-		elapse(20 * time.Minute)
-		seen := w.seen()
+		advance(20 * time.Minute)
+		seen := w.history()
 		equal(t, "4 or 5 attempts", len(seen) == 4 || len(seen) == 5, true)
 		for i := 1; i < len(seen); i++ {
 			equal(t, "the wait doubles", seen[i].at.Sub(seen[i-1].at) >= time.Minute<<(i-1), true)
@@ -105,30 +105,30 @@ func TestBackoffHoldsForTheCluster(t *testing.T) {
 }
 
 func TestRetriesNeverEnd(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		w.setRefuse(refuseAll)
 		w.start("", configFor(www))
 		last := time.Now()
-		elapse(35 * 24 * time.Hour) // certmagic would stop after 30 days
-		for _, a := range append(w.seen(), attemptSeen{at: time.Now()}) {
-			equal(t, "the wait is limited", a.at.Sub(last) < retryLast+time.Minute, true)
+		advance(35 * 24 * time.Hour) // certmagic would stop after 30 days
+		for _, a := range append(w.history(), loggedAttempt{at: time.Now()}) {
+			equal(t, "the wait is limited", a.at.Sub(last) < backoffMax+time.Minute, true)
 			last = a.at
 		}
 	})
 }
 
 func TestNodeThatCannotReachTheCADoesNotBlockAName(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
-		w.setRefuse(func(node string) error { return map[string]error{w.seen()[0].node: errors.New("no route")}[node] })
+	simulate(t, func(t *testing.T, w *testCluster) {
+		w.setRefuse(func(node string) error { return map[string]error{w.history()[0].node: errors.New("no route")}[node] })
 		nodes := w.startAll("abc", configFor(www))
-		elapse(3 * time.Minute)
-		w.agreed(www, nodes...)
+		advance(3 * time.Minute)
+		w.commonSerial(www, nodes...)
 		equal(t, "failing names", len(nodes[0].Failing()), 0)
 	})
 }
 
 func TestChangedMethodEndsBackoffButNotRetryAfter(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		cfg := configFor(www)
 		w.setRefuse(refuseAll)
 		nodes := w.startAll("ab", cfg)
@@ -138,42 +138,42 @@ func TestChangedMethodEndsBackoffButNotRetryAfter(t *testing.T) {
 			for _, n := range nodes {
 				n.Apply(cfg)
 			}
-			elapse(wait)
-			equal(t, "attempts", len(w.seen()), attempts)
+			advance(wait)
+			equal(t, "attempts", len(w.history()), attempts)
 		}
-		elapse(10 * time.Second)
+		advance(10 * time.Second)
 		reload("", 10*time.Second, 1)
 		w.setRefuse(func(string) error { return unavailableError{errors.New("429"), time.Now().Add(10 * time.Minute)} })
 		reload("a@example.test", 10*time.Second, 2)
 		w.setRefuse(nil)
 		reload("b@example.test", 9*time.Minute, 2)
-		elapse(2 * time.Minute)
-		w.agreed(www, nodes...)
+		advance(2 * time.Minute)
+		w.commonSerial(www, nodes...)
 	})
 }
 
 func TestRevocationWaitsForTheReplacement(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		nodes := w.startAll("abc", configFor(www))
-		elapse(30 * time.Second)
-		stolen := w.agreed(www, nodes...)
+		advance(30 * time.Second)
+		stolen := w.commonSerial(www, nodes...)
 		w.setRefuse(refuseAll)
 		_, err := nodes[0].Renew(t.Context(), www, true)
 		equal(t, "failed", err != nil, true)
-		elapse(time.Minute)
+		advance(time.Minute)
 		equal(t, "pending", nodes[0].Unrevoked(), 1)
 		w.setRefuse(nil)
-		elapse(6 * time.Minute)
-		equal(t, "replaced", w.agreed(www, nodes...) != stolen, true)
+		advance(6 * time.Minute)
+		equal(t, "replaced", w.commonSerial(www, nodes...) != stolen, true)
 		equal(t, "revoked", strings.Join(w.revoked, " "), stolen)
 		equal(t, "pending", nodes[0].Unrevoked(), 0)
 	})
 }
 
 func TestAccountInUseIsSavedByTheNodeThatProposedIt(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		nodes := w.startAll("ab", Config{Share: true, ACME: ACME{CA: testCA, Hosts: true}})
-		elapse(time.Second)
+		advance(time.Second)
 		proposer := nodes[1]
 		account := must(proposer.account(proposer.settings.Load()))
 		proposer.merge("a", update{Records: [][]byte{account.encode()}})
@@ -182,36 +182,36 @@ func TestAccountInUseIsSavedByTheNodeThatProposedIt(t *testing.T) {
 }
 
 func TestReadiness(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		a := w.start("a", configFor(www))
-		elapse(time.Minute)
+		advance(time.Minute)
 		w.setRefuse(refuseAll)
 		w.network.Partition(func(string, string) bool { return true })
 		b := w.start("b", configFor(www, "wrong.example.test"))
-		elapse(5 * time.Second)
+		advance(5 * time.Second)
 		equal(t, "ready before copying", b.Ready(), false)
-		equal(t, "orders", len(w.seen()), 1)
+		equal(t, "orders", len(w.history()), 1)
 		w.network.Partition(nil)
-		elapse(2 * time.Second)
+		advance(2 * time.Second)
 		equal(t, "ready although no node has one name", b.Ready(), true)
-		w.agreed(www, a, b)
+		w.commonSerial(www, a, b)
 
 		w.network.Partition(func(string, string) bool { return true })
 		c := w.start("c", configFor(www))
-		elapse(startupWait + 5*time.Second)
+		advance(startupWait + 5*time.Second)
 		equal(t, "ready although no peer is reachable", c.Ready(), true)
 	})
 }
 
 func TestNodesThatDoNotShare(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		cfg := configFor(www)
 		a, plain := w.start("a", cfg), w.start("plain", configFor())
 		cfg.Share = false
 		private := w.start("private", cfg)
-		elapse(3 * time.Minute)
-		equal(t, "own certificate", w.agreed(www, a) != w.agreed(www, private), true)
-		equal(t, "own account", w.seen()[0].account != w.seen()[1].account, true)
+		advance(3 * time.Minute)
+		equal(t, "own certificate", w.commonSerial(www, a) != w.commonSerial(www, private), true)
+		equal(t, "own account", w.history()[0].account != w.history()[1].account, true)
 		equal(t, "records of a node without ACME", len(plain.store.all()), 0)
 		for _, path := range []string{pathClaim, pathChallenge, pathUpdate, pathCompare, pathFetch, pathStatus} {
 			equal(t, path+" is refused", declined(a.call(t.Context(), "private", path, nil, nil)), true)
@@ -235,31 +235,31 @@ func TestCertificateIsServedUntilItsReplacementExists(t *testing.T) {
 		"another CA": func(c *Config) { c.ACME.CA = "https://other.test/dir" },
 		"a wildcard": func(c *Config) { c.HostNames = append(c.HostNames, "*.example.test") },
 	} {
-		simulate(t, func(t *testing.T, w *world) {
+		simulate(t, func(t *testing.T, w *testCluster) {
 			cfg := Config{ACME: ACME{CA: testCA, Hosts: true}, HostNames: []string{www}}
 			n := w.start("", cfg)
-			elapse(time.Minute)
-			old := w.agreed(www, n)
+			advance(time.Minute)
+			old := w.commonSerial(www, n)
 			w.setRefuse(refuseAll)
 			change(&cfg)
 			n.Apply(cfg)
-			elapse(30 * time.Second)
-			equal(t, name+" that fails", w.agreed(www, n), old)
+			advance(30 * time.Second)
+			equal(t, name+" that fails", w.commonSerial(www, n), old)
 			w.setRefuse(nil)
-			elapse(2 * time.Minute)
-			equal(t, name+" takes over", w.agreed(www, n) != old, true)
+			advance(2 * time.Minute)
+			equal(t, name+" takes over", w.commonSerial(www, n) != old, true)
 
 			n.Apply(configFor())
 			equal(t, "certificate of a removed name", servedSerial(n.Manager, www), "")
-			elapse(2 * time.Hour)
-			equal(t, "attempts", len(w.seen()), 3)
+			advance(2 * time.Hour)
+			equal(t, "attempts", len(w.history()), 3)
 			equal(t, "expired files", len(glob(n.store.dir, "*/*.test.pem")), 0)
 		})
 	}
 }
 
 func TestChallengeLimits(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		n := w.start("", configFor())
 		add := func(kind, response string, done bool) bool {
 			_, err := n.serveChallenge("peer", challenge{kind, www, response, done})
@@ -278,7 +278,7 @@ func TestChallengeLimits(t *testing.T) {
 		}
 		equal(t, "rejected", n.stats.Rejected.Load(), 3)
 		equal(t, "response for another name", n.HTTPChallenge("other.test", "7"), "")
-		elapse(challengeTTL + time.Second)
+		advance(challengeTTL + time.Second)
 		equal(t, "expired response", n.HTTPChallenge(www, "7"), "")
 		equal(t, "accepted after the others expired", add("http-01", "new.a", false), true)
 	})

@@ -70,7 +70,7 @@ func (s *store) save(k key) bool {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	s.mu.Lock()
-	r, changed := ofCA(s.byName[k.Name], k.CA), s.unsaved[k]
+	r, changed := findByCA(s.byName[k.Name], k.CA), s.unsaved[k]
 	delete(s.unsaved, k)
 	s.mu.Unlock()
 	if !changed {

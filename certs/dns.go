@@ -94,7 +94,7 @@ func lookupCNAME(ctx context.Context, resolvers []string, name string) (string, 
 	return "", err
 }
 
-func (c acmeClient) misdirection(ctx context.Context, o *order) string {
+func (c acmeClient) dnsMismatch(ctx context.Context, o *order) string {
 	if o.txtName(ctx) != "" {
 		return ""
 	}

@@ -12,10 +12,10 @@ import (
 
 const (
 	// The backoff doubles from retryFirst to retryLast. Half of each wait is random.
-	retryFirst, retryLast = 2 * time.Minute, 6 * time.Hour
-	retryAfterMax         = 7 * 24 * time.Hour
-	messageBytesMax       = 1000
-	attemptsMax           = 1 << 20 // where the count stops
+	backoffMin, backoffMax = 2 * time.Minute, 6 * time.Hour
+	retryAfterMax          = 7 * 24 * time.Hour
+	messageBytesMax        = 1000
+	attemptsMax            = 1 << 20 // where the count stops
 )
 
 // failure is the last failed attempt for a name. It is immutable once it is in a job.
@@ -44,9 +44,9 @@ func newFailure(o *order, previous *failure, err error) *failure {
 	if limited, ok := errors.AsType[unavailableError](err); ok {
 		f.RetryAfter = limited.until
 	}
-	wait := min(retryFirst<<min(f.Attempts-1, 10), retryLast)
+	wait := min(backoffMin<<min(f.Attempts-1, 10), backoffMax)
 	if o.current != nil { // leave several attempts before the expiry
-		wait = min(wait, max(time.Until(o.current.certificate.Leaf.NotAfter)/4, retryFirst))
+		wait = min(wait, max(time.Until(o.current.certificate.Leaf.NotAfter)/4, backoffMin))
 	}
 	f.Next = later(time.Now().Add(wait/2+rand.N(wait/2)), f.RetryAfter)
 	if previous != nil { // the later Next wins, and an operator may have ordered before previous.Next
@@ -68,9 +68,9 @@ func (f *failure) attempts() int {
 }
 
 // noteFailure keeps a failure of any node, unless a later one is known.
-func (m *Manager) noteFailure(f *failure) {
+func (m *Manager) recordFailure(f *failure) {
 	f.RetryAfter = earlier(f.RetryAfter, time.Now().Add(retryAfterMax)).UTC()
-	f.Next = earlier(f.Next, later(time.Now().Add(retryLast), f.RetryAfter)).UTC()
+	f.Next = earlier(f.Next, later(time.Now().Add(backoffMax), f.RetryAfter)).UTC()
 	f.Message, f.Attempts = printable(f.Message), min(max(f.Attempts, 1), attemptsMax)
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -37,10 +37,10 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func equal[T comparable](t *testing.T, what string, got, want T) {
+func equal[T comparable](t *testing.T, label string, got, want T) {
 	t.Helper()
 	if got != want {
-		t.Errorf("%s: %v, want %v", what, got, want)
+		t.Errorf("%s: %v, want %v", label, got, want)
 	}
 }
 
@@ -73,34 +73,34 @@ func open(node Node, cfg Config) *Manager {
 	return must(m, m.Apply(cfg))
 }
 
-type attemptSeen struct {
+type loggedAttempt struct {
 	node, name, account string
 	at                  time.Time
 }
 
-type world struct {
+type testCluster struct {
 	t       *testing.T
 	network clustertest.Network
 	// These are set before a node starts.
-	invalid   string // a name that never passes validation
-	searching bool
+	invalidName string // a name that never passes validation
+	searching   bool
 
 	mu       sync.Mutex
 	members  []cluster.Member
-	attempts []attemptSeen
+	attempts []loggedAttempt
 	revoked  []string
 	polls    int
 	refuse   func(node string) error
 	// pointsTo is the foreign server at which validations fail. Resolvers show it unless hidden.
-	pointsTo string
-	hidden   bool
+	pointsTo    string
+	lookupsFail bool
 }
 
-func simulate(t *testing.T, test func(*testing.T, *world)) {
-	synctest.Test(t, func(t *testing.T) { test(t, &world{t: t}) })
+func simulate(t *testing.T, test func(*testing.T, *testCluster)) {
+	synctest.Test(t, func(t *testing.T) { test(t, &testCluster{t: t}) })
 }
 
-func elapse(d time.Duration) {
+func advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
@@ -110,17 +110,17 @@ type simNode struct {
 	*Manager
 	cluster.Network
 	authority
-	w    *world
+	w    *testCluster
 	name string
 	stop func()
 }
 
 // start runs a node. Without a name, it has no cluster.
-func (w *world) start(name string, cfg Config) *simNode {
+func (w *testCluster) start(name string, cfg Config) *simNode {
 	return w.startIn(w.t.TempDir(), name, cfg)
 }
 
-func (w *world) startIn(data, name string, cfg Config) *simNode {
+func (w *testCluster) startIn(data, name string, cfg Config) *simNode {
 	n := &simNode{w: w, name: name, Network: w.network.Node(name)}
 	node := testNode(name, data)
 	if name != "" {
@@ -139,20 +139,20 @@ func (w *world) startIn(data, name string, cfg Config) *simNode {
 	return n
 }
 
-func (w *world) startAll(names string, cfg Config) (nodes []*simNode) {
+func (w *testCluster) startAll(names string, cfg Config) (nodes []*simNode) {
 	for _, name := range names {
 		nodes = append(nodes, w.start(string(name), cfg))
 	}
 	return nodes
 }
 
-func (w *world) seen() []attemptSeen {
+func (w *testCluster) history() []loggedAttempt {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.attempts)
 }
 
-func (w *world) setRefuse(f func(node string) error) {
+func (w *testCluster) setRefuse(f func(node string) error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.refuse = f
@@ -161,7 +161,7 @@ func (w *world) setRefuse(f func(node string) error) {
 func refuseAll(string) error { return errors.New("refused\x1b[2J\n") }
 
 // agreed returns the serial number that all nodes must serve.
-func (w *world) agreed(name string, nodes ...*simNode) string {
+func (w *testCluster) commonSerial(name string, nodes ...*simNode) string {
 	w.t.Helper()
 	want := servedSerial(nodes[0].Manager, name)
 	for _, n := range nodes {
@@ -190,7 +190,7 @@ func (n *simNode) Members() []cluster.Member {
 // issue takes 3 s. Its certificates last an hour, and NotBefore is rounded to the minute.
 func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 	n.w.mu.Lock()
-	n.w.attempts = append(n.w.attempts, attemptSeen{n.name, o.name, o.account.Sum, time.Now()})
+	n.w.attempts = append(n.w.attempts, loggedAttempt{n.name, o.name, o.account.Sum, time.Now()})
 	refuse := n.w.refuse
 	if n.w.pointsTo != "" {
 		o.failedValidations, refuse = validationsPerOrder, refuseAll
@@ -199,7 +199,7 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 	if !pause(ctx, 3*time.Second) {
 		return nil, ctx.Err()
 	}
-	if o.name == n.w.invalid {
+	if o.name == n.w.invalidName {
 		return nil, errors.New("validation failed")
 	}
 	if refuse != nil && refuse(n.name) != nil {
@@ -208,10 +208,10 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 	return o.result("", joinLines(selfSigned(o.name, time.Now().Truncate(time.Minute), time.Hour)))
 }
 
-func (n *simNode) misdirection(context.Context, *order) string {
+func (n *simNode) dnsMismatch(context.Context, *order) string {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
-	if n.w.hidden {
+	if n.w.lookupsFail {
 		return ""
 	}
 	return n.w.pointsTo

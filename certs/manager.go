@@ -90,7 +90,7 @@ func Open(node Node, log *slog.Logger) *Manager {
 		changed: make(chan struct{}, 1), orderSlots: make(chan struct{}, ordersMax), fetchSlot: make(chan struct{}, 1),
 		jobs: map[key]*job{}, claims: map[key]*claim{}, peers: map[string]*peerState{}, unrevoked: map[*record]*settings{},
 	}
-	m.challenges.byID = map[challengeID]*heldChallenge{}
+	m.challenges.byID = map[challengeID]*activeChallenge{}
 	m.settings.Store(new(settings))
 	m.store = &store{dir: filepath.Join(node.Data, "certs"), log: log, stats: &m.stats, byName: map[string][]*record{}, unsaved: map[key]bool{}}
 	m.store.load()
@@ -145,10 +145,10 @@ func (m *Manager) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	if m.server != nil {
 		running.Go(func() { m.server.Serve(ctx, m.handler()) })
-		running.Go(func() { m.followPeers(ctx) })
+		running.Go(func() { m.watchPeers(ctx) })
 	}
 	running.Go(func() { m.schedule(ctx) })
-	running.Go(func() { m.followAdvice(ctx) })
+	running.Go(func() { m.runARIPoller(ctx) })
 	running.Go(func() { m.retryRevocations(ctx) })
 	for pause(ctx, sweepInterval) {
 		m.sweep(ctx)

@@ -22,7 +22,7 @@ type authority interface {
 	issue(ctx context.Context, o *order) (*record, error)
 	// misdirection describes a name that the CA would try to validate at another server than a
 	// node. It returns "" if the name points to nodes, if it uses DNS-01, or if the lookup fails.
-	misdirection(ctx context.Context, o *order) string
+	dnsMismatch(ctx context.Context, o *order) string
 	renewalInfo(ctx context.Context, s *settings, certificate *record) (acme.RenewalInfo, error)
 	revoke(ctx context.Context, s *settings, certificate *record) error
 	deactivate(ctx context.Context, s *settings, account *record) error
@@ -40,7 +40,7 @@ type order struct {
 	hints []string
 	// failedValidations counts the order's challenges that the CA has refused or may still refuse.
 	failedValidations int
-	misdirection      string // looked up after a failed validation
+	dnsMismatch       string // looked up after a failed validation
 }
 
 func (o *order) hint(text string) {
@@ -61,7 +61,7 @@ func (o *order) result(accountURL string, blocks []byte) (*record, error) {
 }
 
 // attempt claims and orders a name. It returns the record that was replaced, if any.
-func (m *Manager) attempt(ctx context.Context, name string, why trigger) (*record, error) {
+func (m *Manager) attempt(ctx context.Context, name string, cause trigger) (*record, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	o := &order{settings: m.settings.Load(), name: name}
@@ -71,12 +71,12 @@ func (m *Manager) attempt(ctx context.Context, name string, why trigger) (*recor
 	}
 	defer m.endClaim(k)
 	_, _ = m.account(o.settings) // concurrent claims must see it; obtain reports an error
-	if err := m.winClaim(ctx, o.settings, k, why); err != nil {
+	if err := m.winClaim(ctx, o.settings, k, cause); err != nil {
 		return nil, err
 	}
 	o.current = m.store.get(k)
-	if why == whenDue && !o.urgent() {
-		if err := m.failed.get(k).hold(func() string { return m.ca.misdirection(ctx, o) }); err != nil {
+	if cause == whenDue && !o.urgent() {
+		if err := m.failed.get(k).checkDelay(func() string { return m.ca.dnsMismatch(ctx, o) }); err != nil {
 			return nil, m.fail(ctx, o, err)
 		}
 	}
@@ -88,7 +88,7 @@ func (m *Manager) attempt(ctx context.Context, name string, why trigger) (*recor
 		m.failed.add(o, "the order was interrupted during its validation")
 		return nil, context.Cause(ctx)
 	}
-	m.noteOutcome(err)
+	m.recordOutcome(err)
 	if err != nil {
 		err = m.diagnose(ctx, o, err)
 		m.failed.add(o, err.Error())
@@ -126,8 +126,8 @@ func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
 // diagnose adds the likely causes to the error of an order.
 func (m *Manager) diagnose(ctx context.Context, o *order, err error) error {
 	if o.failedValidations > 0 {
-		if o.misdirection = m.ca.misdirection(ctx, o); o.misdirection != "" {
-			err = fmt.Errorf("%s; %w", o.misdirection, err)
+		if o.dnsMismatch = m.ca.dnsMismatch(ctx, o); o.dnsMismatch != "" {
+			err = fmt.Errorf("%s; %w", o.dnsMismatch, err)
 		}
 	}
 	if o.current == nil && o.coversHosts(o.name) {
@@ -146,10 +146,10 @@ func (m *Manager) fail(ctx context.Context, o *order, err error) error {
 	m.mu.Unlock()
 	validations := m.failed.get(f.key)
 	if !o.urgent() {
-		f.Next = later(f.Next, validations.atMost(validationsSpare)) // nodes of older releases know only Next
+		f.Next = later(f.Next, validations.atMost(autoValidationsMax)) // nodes of older releases know only Next
 	}
 	m.stats.Failures.Add(1)
-	m.noteFailure(f)
+	m.recordFailure(f)
 	m.log.Error("cannot obtain a certificate", "name", o.name, "renewal", o.current != nil, "error", f.Message, "next_attempt", f.Next)
 	m.publish(ctx, update{Failure: f, Validations: validations})
 	return errors.New(f.Message)

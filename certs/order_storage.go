@@ -34,14 +34,14 @@ func slotOf(storageKey string) string {
 }
 
 // scratch is used by one goroutine.
-type scratch struct {
+type memStorage struct {
 	slots    map[string][]byte
 	announce func(context.Context, challenge) error
 	open     challenge
 }
 
 // Store announces a challenge; certmagic starts the validation only after it has returned.
-func (s *scratch) Store(ctx context.Context, storageKey string, value []byte) error {
+func (s *memStorage) Store(ctx context.Context, storageKey string, value []byte) error {
 	if slot := slotOf(storageKey); slot != slotChallenge {
 		s.slots[slot] = value
 		return nil
@@ -55,7 +55,7 @@ func (s *scratch) Store(ctx context.Context, storageKey string, value []byte) er
 }
 
 // Delete withdraws a challenge. It keeps the account, or certmagic would register its own.
-func (s *scratch) Delete(ctx context.Context, storageKey string) error {
+func (s *memStorage) Delete(ctx context.Context, storageKey string) error {
 	if slotOf(storageKey) != slotChallenge {
 		return fs.ErrPermission
 	}
@@ -63,23 +63,23 @@ func (s *scratch) Delete(ctx context.Context, storageKey string) error {
 	return s.announce(ctx, s.open)
 }
 
-func (s *scratch) Load(_ context.Context, storageKey string) ([]byte, error) {
+func (s *memStorage) Load(_ context.Context, storageKey string) ([]byte, error) {
 	if value := s.slots[slotOf(storageKey)]; value != nil {
 		return value, nil
 	}
 	return nil, fs.ErrNotExist
 }
 
-func (s *scratch) Exists(_ context.Context, storageKey string) bool {
+func (s *memStorage) Exists(_ context.Context, storageKey string) bool {
 	return s.slots[slotOf(storageKey)] != nil
 }
 
-func (*scratch) List(context.Context, string, bool) ([]string, error) { return nil, fs.ErrNotExist }
+func (*memStorage) List(context.Context, string, bool) ([]string, error) { return nil, fs.ErrNotExist }
 
-func (*scratch) Stat(context.Context, string) (certmagic.KeyInfo, error) {
+func (*memStorage) Stat(context.Context, string) (certmagic.KeyInfo, error) {
 	return certmagic.KeyInfo{}, fs.ErrNotExist
 }
 
 // Lock and Unlock do nothing: the claim has taken their place.
-func (*scratch) Lock(context.Context, string) error   { return nil }
-func (*scratch) Unlock(context.Context, string) error { return nil }
+func (*memStorage) Lock(context.Context, string) error   { return nil }
+func (*memStorage) Unlock(context.Context, string) error { return nil }

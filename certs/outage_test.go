@@ -22,21 +22,21 @@ func configForHosts(hosts ...string) Config {
 }
 
 func TestRemovedWildcardServesAHostUntilItHasItsOwn(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		n := w.start("", configForHosts(www, wildcard))
-		elapse(time.Minute)
-		old := w.agreed(www, n)
+		advance(time.Minute)
+		old := w.commonSerial(www, n)
 		n.Apply(configForHosts(www))
-		equal(t, "certificate after the reload", w.agreed(www, n), old)
+		equal(t, "certificate after the reload", w.commonSerial(www, n), old)
 		equal(t, "certificate of another name", servedSerial(n.Manager, "other.example.test"), "")
-		elapse(time.Minute)
-		equal(t, "replaced", w.agreed(www, n) != old, true)
+		advance(time.Minute)
+		equal(t, "replaced", w.commonSerial(www, n) != old, true)
 	})
 }
 
 func TestNameUnderAValidWildcardIsNotMissing(t *testing.T) {
 	m := open(testNode("", t.TempDir()), configFor(www, wildcard))
-	give(m, testRecord(testCAID, wildcard, 0))
+	receiveRecord(m, testRecord(testCAID, wildcard, 0))
 	equal(t, "missing", m.Missing(), 0)
 }
 
@@ -46,20 +46,20 @@ func TestTrustDecidesBetweenExactNameAndWildcard(t *testing.T) {
 			m := open(testNode("", t.TempDir()), cfg)
 			trusted := testRecord("public", public, 0)
 			m.store.roots.AddCert(trusted.certificate.Leaf)
-			give(m, trusted)
-			give(m, testRecord(testCAID, staging, 0))
+			receiveRecord(m, trusted)
+			receiveRecord(m, testRecord(testCAID, staging, 0))
 			equal(t, "with a trusted "+public, servedSerial(m, www), serial(trusted.certificate.Leaf))
 		}
 	}
 }
 
 func TestHostIsRenewedWhileItsWildcardFails(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
-		w.invalid = wildcard
+	simulate(t, func(t *testing.T, w *testCluster) {
+		w.invalidName = wildcard
 		n := w.start("", configForHosts(www))
-		elapse(time.Minute)
+		advance(time.Minute)
 		n.Apply(configForHosts(www, "new.example.test", wildcard))
-		elapse(3 * time.Hour)
+		advance(3 * time.Hour)
 		equal(t, "valid", n.served(n.settings.Load(), www).valid(time.Now()), true)
 		equal(t, "certificates in the metrics", len(n.All()), 1)
 		equal(t, "listed names", n.List(t.Context()).Total, 2)
@@ -69,14 +69,14 @@ func TestHostIsRenewedWhileItsWildcardFails(t *testing.T) {
 }
 
 func TestBackoffEndsBeforeTheCertificateExpires(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
-		names := numbered(20)
+	simulate(t, func(t *testing.T, w *testCluster) {
+		names := numberedNames(20)
 		n := w.start("", configFor(names...))
-		elapse(time.Minute)
+		advance(time.Minute)
 		w.setRefuse(refuseAll)
-		elapse(56 * time.Minute)
+		advance(56 * time.Minute)
 		w.setRefuse(nil)
-		elapse(3 * time.Minute)
+		advance(3 * time.Minute)
 		equal(t, "expired", n.Missing(), 0)
 	})
 }
@@ -84,23 +84,23 @@ func TestBackoffEndsBeforeTheCertificateExpires(t *testing.T) {
 func TestWrongClockOfAPeerDoesNotExtendTheBackoff(t *testing.T) {
 	m := open(testNode("", t.TempDir()), configFor(www))
 	s := m.settings.Load()
-	m.noteFailure(&failure{key: s.key(www), Method: s.method, Next: time.Now().AddDate(1, 0, 0)})
-	equal(t, "within the longest backoff", time.Until(m.Failing()[0].NextAttempt) <= retryLast, true)
+	m.recordFailure(&failure{key: s.key(www), Method: s.method, Next: time.Now().AddDate(1, 0, 0)})
+	equal(t, "within the longest backoff", time.Until(m.Failing()[0].NextAttempt) <= backoffMax, true)
 }
 
 func TestInterruptedRevocationIsFinished(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		nodes := w.startAll("ab", configFor(www))
-		elapse(30 * time.Second)
-		stolen := w.agreed(www, nodes...)
+		advance(30 * time.Second)
+		stolen := w.commonSerial(www, nodes...)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		nodes[0].Renew(ctx, www, true)
-		elapse(3 * time.Minute)
-		equal(t, "replaced", w.agreed(www, nodes...) != stolen, true)
+		advance(3 * time.Minute)
+		equal(t, "replaced", w.commonSerial(www, nodes...) != stolen, true)
 		equal(t, "pending", nodes[0].Unrevoked(), 0)
 		equal(t, "revoked", strings.Join(w.revoked, " "), stolen)
-		equal(t, "attempts", len(w.seen()), 3)
+		equal(t, "attempts", len(w.history()), 3)
 	})
 }
 
@@ -114,15 +114,15 @@ func TestOrdersSlowDown(t *testing.T) {
 		"an empty node has no peers": {"a", errors.New("validation failed"), true},
 		"not for wrong CNAMEs":       {"", errors.New("validation failed"), false},
 	} {
-		simulate(t, func(t *testing.T, w *world) {
+		simulate(t, func(t *testing.T, w *testCluster) {
 			w.searching = true
 			w.setRefuse(func(string) error { return c.err })
-			n := w.start(c.node, configFor(numbered(60)...))
-			elapse(time.Minute)
-			equal(t, fmt.Sprint(name, ": ", len(w.seen()), " attempts are few"), len(w.seen()) <= 16, c.slow)
+			n := w.start(c.node, configFor(numberedNames(60)...))
+			advance(time.Minute)
+			equal(t, fmt.Sprint(name, ": ", len(w.history()), " attempts are few"), len(w.history()) <= 16, c.slow)
 			equal(t, name+": ready", n.Ready(), true)
 			w.setRefuse(nil)
-			elapse(3 * time.Minute)
+			advance(3 * time.Minute)
 			equal(t, name+": missing afterwards", n.Missing(), 0)
 		})
 	}

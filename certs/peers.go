@@ -152,7 +152,7 @@ func (m *Manager) merge(from string, u update) {
 		m.failed.put(u.Validations)
 	}
 	if u.Failure != nil {
-		m.noteFailure(u.Failure)
+		m.recordFailure(u.Failure)
 	}
 }
 

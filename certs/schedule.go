@@ -26,7 +26,7 @@ const (
 type job struct {
 	startAt time.Time // this node's turn; zero unless the name is due
 	failure *failure  // the cluster's last; see lastFailure
-	advice  advice
+	ari     ariState
 	// compromised is the certificate that an operator wants revoked. It is due immediately.
 	compromised revision
 }
@@ -46,8 +46,8 @@ func (j *job) dueAt(s *settings, current *record) time.Time {
 		return f.Next
 	case current == nil || current.revision == j.compromised:
 		return time.Time{}
-	case j.advice.about == current.revision && j.advice.info.HasWindow():
-		return earlier(j.advice.info.SelectedTime, current.renewAt())
+	case j.ari.revision == current.revision && j.ari.info.HasWindow():
+		return earlier(j.ari.info.SelectedTime, current.renewAt())
 	}
 	return current.renewAt()
 }
@@ -106,7 +106,7 @@ func (m *Manager) scan() (due []dueName, next time.Time) {
 		return nil, m.throttle.until
 	}
 	s := m.settings.Load()
-	rivals := m.peersLocked(func(p *peerState) bool { return p.digest != "" })
+	candidates := m.peersLocked(func(p *peerState) bool { return p.digest != "" })
 	for k, j := range m.jobs {
 		if !m.manages(s, k.Name) {
 			continue
@@ -119,7 +119,7 @@ func (m *Manager) scan() (due []dueName, next time.Time) {
 		failures := j.lastFailure(s, current).attempts()
 		if j.startAt.IsZero() {
 			// The ranks rotate with each failure: a node that cannot reach the CA must not always go first.
-			turn := (rank(m.node.Name, rivals, k.Name) + failures) % (len(rivals) + 1)
+			turn := (rank(m.node.Name, candidates, k.Name) + failures) % (len(candidates) + 1)
 			j.startAt = now.Add(min(time.Duration(turn)*rankDelay, rankDelayMax))
 		}
 		switch {

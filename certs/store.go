@@ -41,7 +41,7 @@ func (s *store) named(name string) []*record {
 	return s.byName[name]
 }
 
-func ofCA(records []*record, ca string) *record {
+func findByCA(records []*record, ca string) *record {
 	for _, r := range records {
 		if r.CA == ca {
 			return r
@@ -52,7 +52,7 @@ func ofCA(records []*record, ca string) *record {
 
 // get returns nil if the record is missing or has expired.
 func (s *store) get(k key) *record {
-	if r := ofCA(s.named(k.Name), k.CA); r.valid(time.Now()) {
+	if r := findByCA(s.named(k.Name), k.CA); r.valid(time.Now()) {
 		return r
 	}
 	return nil
@@ -93,7 +93,7 @@ func (s *store) put(r *record) (kept bool, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	old := ofCA(s.byName[r.Name], r.CA)
+	old := findByCA(s.byName[r.Name], r.CA)
 	if old.valid(time.Now()) && !r.after(old.revision) {
 		return false, nil
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func give(m *Manager, r *record) string {
+func receiveRecord(m *Manager, r *record) string {
 	m.merge("peer", update{Records: [][]byte{r.encode()}})
 	return serial(r.certificate.Leaf)
 }
@@ -30,7 +30,7 @@ func TestNamesFromHosts(t *testing.T) {
 	cfg.HostNames = strings.Fields("* 192.0.2.1 [::1] localhost WWW.Example.test. file.example.test a.wild.test *.wild.test a.b.wild.test wild.test listed.wild.test")
 	m := open(testNode("a", t.TempDir()), cfg)
 	equal(t, "names", strings.Join(slices.Sorted(maps.Keys(m.settings.Load().names)), " "), "*.wild.test a.b.wild.test listed.wild.test wild.test "+www)
-	cfg.HostNames = numbered(namesMax)
+	cfg.HostNames = numberedNames(namesMax)
 	equal(t, "too many names are refused", m.Check(cfg) != nil, true)
 }
 
@@ -38,7 +38,7 @@ func TestRecordsSurviveARestart(t *testing.T) {
 	names := []string{www, "*.example.test", strings.Repeat("abcdefghi.", 25) + "xyz"}
 	node := testNode("a", filepath.Join(t.TempDir(), "data[1]"))
 	for _, name := range names {
-		want := give(open(node, configFor(names...)), testRecord(testCAID, name, 0))
+		want := receiveRecord(open(node, configFor(names...)), testRecord(testCAID, name, 0))
 		m := open(node, configFor(names...))
 		equal(t, name, servedSerial(m, name), want)
 		equal(t, "mode", must(os.Stat(m.store.path(key{testCAID, name}))).Mode(), 0o600)
@@ -51,7 +51,7 @@ func TestDamagedRecordsCountAsMissing(t *testing.T) {
 	with := func(k key, blocks []byte) []byte {
 		return (&record{header: header{Format: recordFormat, summary: summary{k, revision{Sum: checksum(blocks)}}}, pem: blocks}).encode()
 	}
-	for what, data := range map[string][]byte{
+	for label, data := range map[string][]byte{
 		"empty":               {},
 		"truncated chain":     bytes.TrimSuffix(with(good.key, joinLines(good.pem, otherChain)), otherChain),
 		"another key":         with(good.key, joinLines(otherKey, good.pem)),
@@ -66,9 +66,9 @@ func TestDamagedRecordsCountAsMissing(t *testing.T) {
 		writeFile(t, filepath.Join(node.Data, "certs", testCAID, www+".pem"), data)
 		m := open(node, configFor(www))
 		m.receive("peer", [][]byte{data})
-		equal(t, what+": damaged, rejected, stored", [3]uint64{m.stats.Damaged.Load(), m.stats.Rejected.Load(), uint64(m.store.count)}, [3]uint64{1, 1, 0})
-		want := give(m, good)
-		equal(t, what+": replaced", servedSerial(open(node, configFor(www)), www), want)
+		equal(t, label+": damaged, rejected, stored", [3]uint64{m.stats.Damaged.Load(), m.stats.Rejected.Load(), uint64(m.store.count)}, [3]uint64{1, 1, 0})
+		want := receiveRecord(m, good)
+		equal(t, label+": replaced", servedSerial(open(node, configFor(www)), www), want)
 	}
 }
 
@@ -79,7 +79,7 @@ func TestWhichRecordIsServed(t *testing.T) {
 		if trusted {
 			m.store.roots.AddCert(r.certificate.Leaf)
 		}
-		return give(m, r) == servedSerial(m, www)
+		return receiveRecord(m, r) == servedSerial(m, www)
 	}
 	equal(t, "expired", served(testCAID, -61, false), false)
 	equal(t, "not valid yet", served(testCAID, 10, false), false)
@@ -94,11 +94,11 @@ func TestWhichRecordIsServed(t *testing.T) {
 	equal(t, "trusted again", served(testCAID, 0, true), true)
 }
 
-func TestFailedWriteIsRepeated(t *testing.T) {
+func TestFailedWriteIsRetried(t *testing.T) {
 	node := testNode("a", t.TempDir())
 	m := open(node, configFor(www))
 	writeFile(t, m.store.dir, nil) // a file in the way
-	want := give(m, testRecord(testCAID, www, 0))
+	want := receiveRecord(m, testRecord(testCAID, www, 0))
 	equal(t, "served from memory", servedSerial(m, www), want)
 	equal(t, "reported", m.WriteError() != nil, true)
 	os.Remove(m.store.dir)
@@ -133,7 +133,7 @@ func TestImport(t *testing.T) {
 }
 
 func TestAddingANameReadsNoRecord(t *testing.T) {
-	node, names := testNode("a", t.TempDir()), numbered(20)
+	node, names := testNode("a", t.TempDir()), numberedNames(20)
 	for _, name := range names {
 		writeFile(t, filepath.Join(node.Data, "certs", testCAID, name+".pem"), testRecord(testCAID, name, 0).encode())
 	}

@@ -25,11 +25,11 @@ const (
 
 // peerState is what is known of a live peer, guarded by Manager.mu.
 type peerState struct {
-	boot     uint64
-	status   cluster.Status
-	syncing  bool
-	nextSync time.Time
-	failing  time.Time // since when; zero if the last comparison worked
+	boot         uint64
+	status       cluster.Status
+	syncing      bool
+	nextSync     time.Time
+	failingSince time.Time // since when; zero if the last comparison worked
 	// settled: the start need not wait for this peer any longer.
 	settled bool
 	// digest is the peer's settings.digest; "" unless it shares certificates.
@@ -56,7 +56,7 @@ func (m *Manager) peersLocked(match func(*peerState) bool) (names []string) {
 	return names
 }
 
-func (m *Manager) followPeers(ctx context.Context) {
+func (m *Manager) watchPeers(ctx context.Context) {
 	var syncs sync.WaitGroup
 	defer syncs.Wait()
 	started, wasReady := time.Now(), m.Ready()
@@ -109,13 +109,13 @@ func (m *Manager) finishSync(p *peerState, digest string, err error) {
 	defer m.mu.Unlock()
 	p.syncing, p.digest = false, digest
 	if err == nil || declined(err) {
-		p.settled, p.failing = true, time.Time{}
+		p.settled, p.failingSince = true, time.Time{}
 		return
 	}
-	if p.failing.IsZero() {
-		p.failing = time.Now()
+	if p.failingSince.IsZero() {
+		p.failingSince = time.Now()
 	}
-	failing := time.Since(p.failing)
+	failing := time.Since(p.failingSince)
 	p.settled = p.settled || failing >= startupWait
 	p.nextSync = time.Now().Add(min(max(failing/4, syncRetry), syncInterval))
 }

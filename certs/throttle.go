@@ -20,7 +20,7 @@ type throttle struct {
 }
 
 // noteOutcome counts the failures that are not the fault of a name.
-func (m *Manager) noteOutcome(err error) {
+func (m *Manager) recordOutcome(err error) {
 	_, unavailable := errors.AsType[unavailableError](err)
 	general := unavailable || err != nil && m.isolated()
 	m.mu.Lock()

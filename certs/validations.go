@@ -22,9 +22,9 @@ const (
 	caValidationsMax    = 5
 	validationsPerOrder = 2 // HTTP-01 and TLS-ALPN-01
 	// validationsSpare is the highest count at which an automatic order may start.
-	validationsSpare = caValidationsMax - 1 - validationsPerOrder
+	autoValidationsMax = caValidationsMax - 1 - validationsPerOrder
 	// urgentBefore leaves an hour for attempts between the longest hold and a certificate's expiry.
-	urgentBefore = validationWindow + time.Hour
+	urgentWindow = validationWindow + time.Hour
 
 	validationsExtension = ".failed"
 )
@@ -34,8 +34,8 @@ type failedValidations struct {
 	key
 	Times []time.Time `json:"times"` // the oldest first
 	// Misdirection is what DNS showed at the last failure; see authority.misdirection.
-	Misdirection string `json:"misdirection,omitempty"`
-	Message      string `json:"message"`
+	DNSMismatch string `json:"misdirection,omitempty"`
+	Message     string `json:"message"`
 }
 
 // atMost returns the time from which no more than n of the failures count. It accepts nil.
@@ -108,7 +108,7 @@ func (l *validationLog) add(o *order, message string) {
 	if o.failedValidations == 0 {
 		return
 	}
-	v := &failedValidations{key: o.key(o.name), Misdirection: o.misdirection, Message: message}
+	v := &failedValidations{key: o.key(o.name), DNSMismatch: o.dnsMismatch, Message: message}
 	at := time.Now().UTC()
 	if old := l.get(v.key); old != nil {
 		v.Times = old.Times
@@ -132,7 +132,7 @@ func (l *validationLog) put(v *failedValidations) {
 	if !v.atMost(0).After(old.atMost(0)) && !old.inFuture() {
 		return
 	}
-	v.Misdirection, v.Message = printable(v.Misdirection), printable(v.Message)
+	v.DNSMismatch, v.Message = printable(v.DNSMismatch), printable(v.Message)
 	l.byKey[v.key] = v
 	data, _ := json.Marshal(v) // cannot fail
 	if err := writePrivate(l.path(v.key), data); err != nil {
@@ -156,19 +156,19 @@ func (l *validationLog) sweep() {
 // urgent reports whether a hold could let the current certificate expire. That is common with the
 // short lifetimes of private CAs, which have no limit to protect.
 func (o *order) urgent() bool {
-	return o.current.valid(time.Now()) && time.Until(o.current.certificate.Leaf.NotAfter) < urgentBefore
+	return o.current.valid(time.Now()) && time.Until(o.current.certificate.Leaf.NotAfter) < urgentWindow
 }
 
 // hold returns why an automatic order has to wait, or nil. DNS alone never holds an order: behind
 // NAT, a proxy or split DNS, a name that seems to point elsewhere can pass validation.
-func (v *failedValidations) hold(misdirection func() string) error {
+func (v *failedValidations) checkDelay(dnsMismatch func() string) error {
 	const format = "waiting %s (edge certs renew orders now): %s"
 	switch {
 	case v == nil:
 		return nil
-	case time.Now().Before(v.atMost(validationsSpare)):
+	case time.Now().Before(v.atMost(autoValidationsMax)):
 		return fmt.Errorf(format, "to stay below the CA's limit of failed validations", v.Message)
-	case v.Misdirection != "" && v.Misdirection == misdirection():
+	case v.DNSMismatch != "" && v.DNSMismatch == dnsMismatch():
 		return fmt.Errorf(format, "up to an hour for DNS to change", v.Message)
 	}
 	return nil

@@ -18,14 +18,14 @@ import (
 	"edgecdn/cluster"
 )
 
-func (w *world) point(to string) {
+func (w *testCluster) pointDNSAt(to string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.pointsTo = to
 }
 
 // restart replaces a node with a new one on a data directory.
-func (w *world) restart(n *simNode, data string, cfg Config) *simNode {
+func (w *testCluster) restart(n *simNode, data string, cfg Config) *simNode {
 	n.stop()
 	w.mu.Lock()
 	w.members = slices.DeleteFunc(w.members, func(m cluster.Member) bool { return m.Name == n.name })
@@ -34,8 +34,8 @@ func (w *world) restart(n *simNode, data string, cfg Config) *simNode {
 }
 
 // busiestHour returns the most validations that the attempts of any hour have used.
-func (w *world) busiestHour() (most int) {
-	seen := w.seen()
+func (w *testCluster) maxHourlyValidations() (most int) {
+	seen := w.history()
 	for i, first := range seen {
 		n := 0
 		for _, a := range seen[i:] {
@@ -48,11 +48,11 @@ func (w *world) busiestHour() (most int) {
 	return most
 }
 
-func TestAutomaticOrdersLeaveRoomForTheOperator(t *testing.T) {
+func TestAutomaticOrdersReserveAValidationForTheOperator(t *testing.T) {
 	cfg := configFor(www)
-	for name, disturb := range map[string]func(*world, []*simNode, int){
-		"waiting": func(*world, []*simNode, int) {},
-		"all nodes restart": func(w *world, nodes []*simNode, _ int) {
+	for name, disturb := range map[string]func(*testCluster, []*simNode, int){
+		"waiting": func(*testCluster, []*simNode, int) {},
+		"all nodes restart": func(w *testCluster, nodes []*simNode, _ int) {
 			for _, n := range nodes {
 				n.stop()
 			}
@@ -60,18 +60,18 @@ func TestAutomaticOrdersLeaveRoomForTheOperator(t *testing.T) {
 				nodes[i] = w.restart(n, n.node.Data, cfg)
 			}
 		},
-		"nodes lose their disks in turn": func(w *world, nodes []*simNode, round int) {
+		"nodes lose their disks in turn": func(w *testCluster, nodes []*simNode, round int) {
 			i := round % len(nodes)
 			nodes[i] = w.restart(nodes[i], w.t.TempDir(), cfg)
 		},
-		"the name is removed and added": func(_ *world, nodes []*simNode, _ int) {
+		"the name is removed and added": func(_ *testCluster, nodes []*simNode, _ int) {
 			for _, step := range []Config{configFor(), cfg} {
 				for _, n := range nodes {
 					n.Apply(step)
 				}
 			}
 		},
-		"the settings change": func(_ *world, nodes []*simNode, round int) {
+		"the settings change": func(_ *testCluster, nodes []*simNode, round int) {
 			changed := cfg
 			changed.ACME.Delegate = fmt.Sprintf("cdn%d.example.test", round)
 			for _, n := range nodes {
@@ -80,64 +80,64 @@ func TestAutomaticOrdersLeaveRoomForTheOperator(t *testing.T) {
 		},
 	} {
 		for hidden, want := range map[bool]int{false: 2, true: 4} {
-			simulate(t, func(t *testing.T, w *world) {
-				what := fmt.Sprintf("%s, lookups fail: %v", name, hidden)
-				w.pointsTo, w.hidden = "the old server", hidden
+			simulate(t, func(t *testing.T, w *testCluster) {
+				label := fmt.Sprintf("%s, lookups fail: %v", name, hidden)
+				w.pointsTo, w.lookupsFail = "the old server", hidden
 				nodes := w.startAll("abc", cfg)
 				for round := range 5 {
-					elapse(3 * time.Minute)
+					advance(3 * time.Minute)
 					disturb(w, nodes, round)
 				}
-				elapse(time.Minute)
-				equal(t, what+": failed validations", w.busiestHour(), want)
-				equal(t, what+": the error keeps the CA's", strings.Contains(nodes[0].Failing()[0].LastError, "refused"), true)
-				w.point("")
+				advance(time.Minute)
+				equal(t, label+": failed validations", w.maxHourlyValidations(), want)
+				equal(t, label+": the error keeps the CA's", strings.Contains(nodes[0].Failing()[0].LastError, "refused"), true)
+				w.pointDNSAt("")
 				_, err := nodes[1].Renew(t.Context(), www, false)
-				equal(t, what+": error of the operator's order", err, nil)
-				w.agreed(www, nodes...)
+				equal(t, label+": error of the operator's order", err, nil)
+				w.commonSerial(www, nodes...)
 			})
 		}
 	}
 }
 
-func TestHeldOrdersResume(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+func TestDelayedOrdersResume(t *testing.T) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		w.pointsTo = "the old server"
 		n := w.start("", configFor(www))
-		elapse(150 * time.Second)
+		advance(150 * time.Second)
 		equal(t, "error", n.Failing()[0].LastError, "waiting up to an hour for DNS to change (edge certs renew orders now): the old server; refused [2J ")
-		w.point("another server") // or a node's address behind NAT
-		elapse(10 * time.Minute)
-		equal(t, "orders after DNS has changed", len(w.seen()), 2)
-		equal(t, "next attempt", n.Failing()[0].NextAttempt.Sub(w.seen()[0].at).Round(time.Minute), time.Hour)
-		elapse(5 * time.Hour)
-		equal(t, "orders go on although DNS stays wrong", len(w.seen()) > 3, true)
-		equal(t, "failed validations are within the limit", w.busiestHour() < caValidationsMax, true)
-		w.point("")
-		elapse(retryLast + validationWindow + time.Minute)
-		w.agreed(www, n)
+		w.pointDNSAt("another server") // or a node's address behind NAT
+		advance(10 * time.Minute)
+		equal(t, "orders after DNS has changed", len(w.history()), 2)
+		equal(t, "next attempt", n.Failing()[0].NextAttempt.Sub(w.history()[0].at).Round(time.Minute), time.Hour)
+		advance(5 * time.Hour)
+		equal(t, "orders go on although DNS stays wrong", len(w.history()) > 3, true)
+		equal(t, "failed validations are within the limit", w.maxHourlyValidations() < caValidationsMax, true)
+		w.pointDNSAt("")
+		advance(backoffMax + validationWindow + time.Minute)
+		w.commonSerial(www, n)
 		equal(t, "files of expired counts", len(glob(n.store.dir, "*/*"+validationsExtension)), 0)
 	})
 }
 
-func TestHoldDoesNotOutlastTheCertificate(t *testing.T) {
+func TestDelayEndsBeforeTheCertificateExpires(t *testing.T) {
 	for _, hidden := range []bool{false, true} {
-		simulate(t, func(t *testing.T, w *world) {
-			w.hidden = hidden
+		simulate(t, func(t *testing.T, w *testCluster) {
+			w.lookupsFail = hidden
 			nodes := w.startAll("ab", configFor(www))
-			elapse(time.Minute)
-			first := w.agreed(www, nodes...)
-			w.point("the old server")
-			elapse(49 * time.Minute)
-			equal(t, "renewals have failed", len(w.seen()) > 2, true)
-			w.point("")
-			elapse(9 * time.Minute)
-			equal(t, "renewed before the expiry", w.agreed(www, nodes...) != first, true)
+			advance(time.Minute)
+			first := w.commonSerial(www, nodes...)
+			w.pointDNSAt("the old server")
+			advance(49 * time.Minute)
+			equal(t, "renewals have failed", len(w.history()) > 2, true)
+			w.pointDNSAt("")
+			advance(9 * time.Minute)
+			equal(t, "renewed before the expiry", w.commonSerial(www, nodes...) != first, true)
 		})
 	}
 }
 
-func TestCountEndsWhenTheClockIsSetBack(t *testing.T) {
+func TestValidationCountResetsWhenTheClockIsSetBack(t *testing.T) {
 	m := open(testNode("", t.TempDir()), configFor(www))
 	o := &order{settings: m.settings.Load(), name: www, failedValidations: 1}
 	k := o.key(www)
@@ -148,14 +148,14 @@ func TestCountEndsWhenTheClockIsSetBack(t *testing.T) {
 }
 
 func TestInterruptedValidationsCount(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *testCluster) {
 		w.pointsTo = "the old server"
 		n := w.start("", configFor(www))
 		for range 5 {
-			elapse(time.Second)
+			advance(time.Second)
 			n = w.restart(n, n.node.Data, configFor(www))
 		}
-		equal(t, "validations", w.busiestHour(), 4)
+		equal(t, "validations", w.maxHourlyValidations(), 4)
 	})
 }
 
@@ -183,7 +183,7 @@ func TestInvalidCountsAreIgnored(t *testing.T) {
 	}
 }
 
-func TestMisdirection(t *testing.T) {
+func TestDNSMismatch(t *testing.T) {
 	zone := map[string][]string{
 		"node.test.":                      {"CNAME www.cdn.test.", "A 192.0.2.1"},
 		"local.test.":                     {"A 127.0.0.1"},
@@ -204,7 +204,7 @@ func TestMisdirection(t *testing.T) {
 		}
 		w.WriteMsg(reply)
 	}))
-	w := &world{members: []cluster.Member{{Name: "b", Public: []cluster.Address{{IP: netip.MustParseAddr("192.0.2.1")}}}}}
+	w := &testCluster{members: []cluster.Member{{Name: "b", Public: []cluster.Address{{IP: netip.MustParseAddr("192.0.2.1")}}}}}
 	client := acmeClient{node: Node{Cluster: &simNode{w: w}}}
 	s := &settings{ACME: ACME{Delegate: "cdn.test", Resolvers: []string{conn.LocalAddr().String()}}}
 	for name, want := range map[string]string{
@@ -213,6 +213,6 @@ func TestMisdirection(t *testing.T) {
 		"half.test":    "half.test points to 2001:db8::9, not to a known address of a node",
 		"missing.test": "missing.test has no address in DNS",
 	} {
-		equal(t, name, client.misdirection(t.Context(), &order{settings: s, name: name}), want)
+		equal(t, name, client.dnsMismatch(t.Context(), &order{settings: s, name: name}), want)
 	}
 }

@@ -18,7 +18,7 @@ func largeContent() string {
 }
 
 // rot changes a file as a failing device does: it keeps its modification time.
-func rot(t *testing.T, file string, change func([]byte) []byte) {
+func corrupt(t *testing.T, file string, change func([]byte) []byte) {
 	t.Helper()
 	info, err := os.Stat(file)
 	if err != nil {
@@ -97,14 +97,14 @@ func TestDamagedBytesAreNeverReturned(t *testing.T) {
 					for _, from := range []int{0, 5} {
 						a.publish("large", large)
 						a.want("large", large)
-						rot(t, a.blobFile(large), change)
+						corrupt(t, a.blobFile(large), change)
 						got, err := a.getRange("large", from, len(large)-from)
 						if !strings.HasPrefix(large[from:], got) || (err == nil) != (got == large[from:]) || (err == nil) != (size > 1) {
 							t.Errorf("change %d, from %d: %d bytes, %v", i, from, len(got), err)
 						}
 						wait(2 * time.Second)
 						a.wantStored(large, size > 1)
-						if problem := a.served().Status().Problem; (problem == "") != (size > 1) {
+						if problem := a.testSite().Status().Problem; (problem == "") != (size > 1) {
 							t.Errorf("change %d: the problem is %q", i, problem)
 						}
 					}
@@ -121,15 +121,15 @@ func TestDamagedBytesAreNotSentToPeers(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a, large := nodes[0], largeContent()
 		for _, send := range []func(io.Writer, Hash){
-			func(w io.Writer, h Hash) { a.served().sendBlobs(w, []Hash{h}) },
+			func(w io.Writer, h Hash) { a.testSite().sendBlobs(w, []Hash{h}) },
 			func(w io.Writer, h Hash) {
-				a.served().sendPart(w, message{Blobs: []Hash{h}, Offset: 2 * pieceBytes, Length: 100})
+				a.testSite().sendPart(w, message{Blobs: []Hash{h}, Offset: 2 * pieceBytes, Length: 100})
 			},
 		} {
 			a.publish("large", large)
-			rot(t, a.blobFile(large), func(b []byte) []byte { copy(b[2*pieceBytes:], "WRONG BYTES"); return b })
+			corrupt(t, a.blobFile(large), func(b []byte) []byte { copy(b[2*pieceBytes:], "WRONG BYTES"); return b })
 			var sent bytes.Buffer
-			if send(&sent, a.served().current.Load().live().Files[0].Hash); strings.Contains(sent.String(), "WRONG BYTES") {
+			if send(&sent, a.testSite().current.Load().live().Files[0].Hash); strings.Contains(sent.String(), "WRONG BYTES") {
 				t.Error("damaged bytes were sent")
 			}
 		}
@@ -141,10 +141,10 @@ func TestPublishingAgainRepairsAllNodes(t *testing.T) {
 		nodes[0].publish("a", "damaged", "b", "unreadable")
 		wait(time.Second)
 		for _, n := range nodes {
-			rot(t, n.blobFile("damaged"), flipAt(0))
+			corrupt(t, n.blobFile("damaged"), flipAt(0))
 			breakReads(t, n.blobFile("unreadable"))
 		}
-		site := nodes[0].served()
+		site := nodes[0].testSite()
 		if hashes, err := site.Missing(site.current.Load().live().Files); len(hashes) != 2 || err != nil {
 			t.Errorf("%d files must be uploaded, %v", len(hashes), err)
 		}
@@ -164,18 +164,18 @@ func TestReadErrorDeletesNothing(t *testing.T) {
 		repair := breakReads(t, a.blobFile("home"))
 		a.want("", "error")
 		wait(pinTime + 2*maintainInterval)
-		if st := a.served().Status(); st.Problem == "" || a.stats.ReadErrors.Load() == 0 || a.stats.Damaged.Load() > 0 {
+		if st := a.testSite().Status(); st.Problem == "" || a.stats.ReadErrors.Load() == 0 || a.stats.Damaged.Load() > 0 {
 			t.Errorf("%d read errors, %d damaged files, %+v", a.stats.ReadErrors.Load(), a.stats.Damaged.Load(), st)
 		}
 		repair()
 		wait(2 * retryInterval)
-		if st := a.served().Status(); st.Problem != "" || st.MissingFiles > 0 {
+		if st := a.testSite().Status(); st.Problem != "" || st.MissingFiles > 0 {
 			t.Errorf("after the error has passed: %+v", st)
 		}
 		a.want("", "home")
 
 		a.stop()
-		repairs := []func(){breakReads(t, a.served().file(headFile)), breakReads(t, a.served().file(spareFile))}
+		repairs := []func(){breakReads(t, a.testSite().file(headFile)), breakReads(t, a.testSite().file(spareFile))}
 		a.start()
 		a.want("", "error")
 		for _, repair := range repairs {

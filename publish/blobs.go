@@ -231,7 +231,7 @@ type pendingBlob struct {
 
 // add writes a blob that is expected to have size bytes.
 func (b *batch) add(content io.Reader, size int64) (File, error) {
-	f, err := b.write(content, func() error { return b.sites.checkRoom(diskBytes(size)) })
+	f, err := b.write(content, func() error { return b.sites.checkCapacity(diskBytes(size)) })
 	if err == nil && (len(b.pending) >= batchFiles || b.bytes >= batchBytes) {
 		err = b.commit()
 	}
@@ -345,7 +345,7 @@ func diskError(err error) error {
 func (s *Sites) limit() int64 { return int64(s.cfg.Load().Bytes) }
 
 // checkRoom fails if so many more bytes would exceed Config.Bytes.
-func (s *Sites) checkRoom(more int64) error {
+func (s *Sites) checkCapacity(more int64) error {
 	if more > 0 && s.holdsPreviews() {
 		return s.previews.checkSpace(more)
 	}

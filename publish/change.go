@@ -116,7 +116,7 @@ func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
 		return Receipt{}, err
 	}
 	c.hashes = hashesOf(c.Files)
-	defer s.hold(&c)()
+	defer s.holdFiles(&c)()
 	s.verifyReused(ctx, c.hashes)
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.Timeout, TimeoutDefault))
 	defer cancel()
@@ -149,7 +149,7 @@ func (s *Sites) awaitCluster(ctx context.Context) {
 }
 
 // hold keeps the files of a change on disk until release is called.
-func (s *Site) hold(c *Change) (release func()) {
+func (s *Site) holdFiles(c *Change) (release func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.changes[c] = true
@@ -202,7 +202,7 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 		err = r.commit(base.head)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) { // no other node is at fault
-		err = s.blame(errInterrupted)
+		err = s.withNodeName(errInterrupted)
 	}
 	ctx = context.WithoutCancel(ctx) // the other nodes are told even if the client has left
 	if err != nil {
@@ -210,7 +210,7 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 		if s.movedFrom(base.head) {
 			return Receipt{}, errConflict
 		}
-		return Receipt{}, s.unchanged(err)
+		return Receipt{}, s.withLiveVersion(err)
 	}
 	nodes := r.applyAll(ctx)
 	now, _ := s.catchUp(ctx)
@@ -226,14 +226,14 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 
 // Failed adds to an error of Missing, Upload or Unpack which node failed and which version
 // stays live. Errors of the request itself are returned as they are.
-func (s *Site) Failed(err error) error {
+func (s *Site) AnnotateError(err error) error {
 	if err == nil || errors.Is(err, ErrInvalid) {
 		return err
 	}
-	return s.unchanged(s.blame(err))
+	return s.withLiveVersion(s.withNodeName(err))
 }
 
-func (s *Site) unchanged(err error) error {
+func (s *Site) withLiveVersion(err error) error {
 	if versions := s.current.Load().Versions; len(versions) > 0 {
 		return fmt.Errorf("version %s stays live: %w", versions[0].ID.Short(), err)
 	}
@@ -257,7 +257,7 @@ func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
 		version, m, err = s.newVersion(base, c)
 	case c.Action == Remove && (s.exists() || s.IsPreview()): // a cleanup job may run after the expiry
 	case c.Action == Rollback && len(listed.Versions) > 0:
-		if version, err = listed.earlier(c.To); err == nil {
+		if version, err = listed.findVersion(c.To); err == nil {
 			err = listed.checkNotForgotten(version.ID)
 		}
 		m = listed.manifests[version.ID]
@@ -272,8 +272,8 @@ func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
 	next := s.successor(base, c, version, m)
 	if listed != base && !c.forgets() {
 		for _, found := range listed.Versions {
-			if !next.lists(found.ID) && len(next.Versions) < keepMax {
-				next.list(found, listed.manifests[found.ID], activation{Change: next.head.Time})
+			if !next.hasVersion(found.ID) && len(next.Versions) < keepMax {
+				next.addVersion(found, listed.manifests[found.ID], activation{Change: next.head.Time})
 			}
 		}
 	}
@@ -293,7 +293,7 @@ func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error)
 		return Version{}, nil, fail(ErrInvalid, "%q was not uploaded, or has a different size: publish again", lacking[0].Path)
 	}
 	m.Rules = slices.ContainsFunc(c.Files, File.isRuleFile) || base.live().Rules && slices.ContainsFunc(m.Files, File.isRuleFile)
-	version, err := m.describe(c.Actor, s.sites.now())
+	version, err := m.toVersion(c.Actor, s.sites.now())
 	if len(base.Versions) > 0 {
 		if version.Previous = base.Versions[0].ID; version.Previous == version.ID {
 			version = base.Versions[0]
@@ -301,7 +301,7 @@ func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error)
 	}
 	version.Host = c.Host
 	if err == nil && s.IsPreview() { // a list of files takes space even if no file is new
-		err = s.sites.checkRoom(int64(len(m.encoded)))
+		err = s.sites.checkCapacity(int64(len(m.encoded)))
 	}
 	return version, m, err
 }

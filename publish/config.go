@@ -34,17 +34,17 @@ type Config struct {
 
 // Limits; docs/reference/limits.md lists them.
 const (
-	sitesMax      = 1024
-	keepMax       = 100
-	filesMax      = 50_000
-	fileBytesMax  = unit.GiB
-	pathBytesMax  = 1024
-	retainedMax   = 100_000
-	skippedMax    = 1000    // that are listed; all are counted
-	stagedMax     = 16      // states of one site
-	heardMax      = 64      // heads of one site that wait to be loaded
-	changesMax    = 1000    // that a state remembers
-	tombstonesMax = 100_000 // forgotten files that a state remembers
+	sitesMax        = 1024
+	keepMax         = 100
+	filesMax        = 50_000
+	fileBytesMax    = unit.GiB
+	pathBytesMax    = 1024
+	retainedMax     = 100_000
+	skippedMax      = 1000    // that are listed; all are counted
+	stagedMax       = 16      // states of one site
+	pendingHeadsMax = 64      // heads of one site that wait to be loaded
+	changesMax      = 1000    // that a state remembers
+	tombstonesMax   = 100_000 // forgotten files that a state remembers
 	// IndexBytesMax limits a list of files in JSON.
 	IndexBytesMax = 32 << 20
 )

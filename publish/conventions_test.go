@@ -16,7 +16,7 @@ import (
 
 func TestHostConfigurationIsNeverServed(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
-		a, site := nodes[0], nodes[0].served()
+		a, site := nodes[0], nodes[0].testSite()
 		l, _ := site.Unpack(bytes.NewReader(archive([]string{"index.html", "text", "docs/_headers", "text"})))
 		if !slices.Equal(l.Skipped, []Skipped{{"docs/_headers", notApplied}}) {
 			t.Errorf("left out: %v", l.Skipped)
@@ -26,7 +26,7 @@ func TestHostConfigurationIsNeverServed(t *testing.T) {
 			files, hidden = append(files, File{Path: name, Hash: files[0].Hash, Size: 4}), append(hidden, name, "404")
 		}
 		m, _ := newManifest(files, false) // as release c12f149 stored them
-		version, _ := m.describe("", a.now())
+		version, _ := m.toVersion("", a.now())
 		v := site.successor(a.state(), &Change{Action: Publish}, version, m)
 		v.Retained = []retainedFile{{files[1], a.now().AddDate(0, 0, 1)}}
 		v.seal()
@@ -65,7 +65,7 @@ func TestLinks(t *testing.T) {
 			nodes[0].change(Change{Action: Publish, Files: l.Files})
 			nodes[0].want("back", "t", "deep/a", "a")
 		}
-		check(nodes[0].served().Unpack(bytes.NewReader(archive(files, links...))))
+		check(nodes[0].testSite().Unpack(bytes.NewReader(archive(files, links...))))
 		check(Scan(dir, "."))
 	})
 }
@@ -95,7 +95,7 @@ func TestArchiveFormats(t *testing.T) {
 			{whole[:len(whole)-8] + zeros, "checksum"}, {whole + zeros + "x", "other data"}, {whole + "some more text", "invalid header"},
 			{"PK\x03\x04", "in zip format"}, {"\xfd7zXZ\x00" + zeros, "in xz format"},
 		} {
-			if l, err := nodes[0].served().Unpack(strings.NewReader(tt[0])); tt[1] != "" {
+			if l, err := nodes[0].testSite().Unpack(strings.NewReader(tt[0])); tt[1] != "" {
 				wantError(t, err, ErrInvalid, tt[1])
 			} else if err != nil || len(l.Files) != 1 {
 				t.Errorf("%d bytes: %v, %v", len(tt[0]), l.Files, err)

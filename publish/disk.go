@@ -56,19 +56,19 @@ func (s *Site) restore() error {
 		s.restrictions.Store(new("unreadable"))
 	}
 	var head Head
-	var second spare
-	headErr, spareErr := s.readJSON(headFile, &head), s.readJSON(spareFile, &second)
+	var backup spare
+	headErr, spareErr := s.readJSON(headFile, &head), s.readJSON(spareFile, &backup)
 	if errors.Is(headErr, fs.ErrNotExist) && errors.Is(spareErr, fs.ErrNotExist) {
 		return nil
 	}
-	if spareErr == nil && sha256.Sum256(second.State) == second.Head.State {
-		spareErr = s.blobs.put(second.Head.State, second.State)
+	if spareErr == nil && sha256.Sum256(backup.State) == backup.Head.State {
+		spareErr = s.blobs.put(backup.Head.State, backup.State)
 	}
 	v, err := s.load(context.Background(), head, "")
-	if err = cmp.Or(headErr, err); err != nil || head == (Head{}) || head.State == second.Head.State && head != second.Head {
+	if err = cmp.Or(headErr, err); err != nil || head == (Head{}) || head.State == backup.Head.State && head != backup.Head {
 		s.sites.stats.Damaged.Add(1)
 		s.sites.log.Error("publish: cannot read a site's state; trying its second copy", "file", s.file(headFile), "err", err)
-		v, err = s.load(context.Background(), second.Head, "")
+		v, err = s.load(context.Background(), backup.Head, "")
 	}
 	if err != nil || v.head == (Head{}) {
 		var ids []string
@@ -81,7 +81,7 @@ func (s *Site) restore() error {
 		s.learn(head)
 		return nil
 	}
-	s.saved, s.resave = v, spareErr != nil || v.head != head || v.head != second.Head
+	s.saved, s.resave = v, spareErr != nil || v.head != head || v.head != backup.Head
 	if !s.resave && len(v.Versions) > 0 { // otherwise the operator may want to recover unlisted versions
 		s.blobs.pinFromWrite()
 	}
@@ -183,8 +183,8 @@ func (s *Site) salvage() *snapshot {
 		if m == nil || len(s.blobs.missing(m.Files)) > 0 {
 			continue
 		}
-		if version, err := m.describe("(recovered)", written); err == nil && version.ID == h {
-			found.list(version, m, activation{})
+		if version, err := m.toVersion("(recovered)", written); err == nil && version.ID == h {
+			found.addVersion(version, m, activation{})
 		}
 	}
 	slices.SortFunc(found.Versions, func(a, b Version) int { return b.Time.Compare(a.Time) })

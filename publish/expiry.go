@@ -116,7 +116,7 @@ func (s *Site) idle() bool {
 	u, p := &s.usage, s.sites.previews
 	awaited := func(h Head) bool { return h.after(s.head()) && !p.hasExpired(h.Time) }
 	uploading := u.uploadBase == s.head() && time.Now().Before(u.uploadEnd) && len(s.blobs.hashes()) > 0
-	return u.users == 0 && !s.maintaining && !uploading && !awaited(s.unavailable) && !slices.ContainsFunc(s.heard, awaited)
+	return u.users == 0 && !s.maintaining && !uploading && !awaited(s.unavailable) && !slices.ContainsFunc(s.pendingHeads, awaited)
 }
 
 // sweep deletes expired previews, abandoned uploads and the oldest removals. It must not run
@@ -150,7 +150,7 @@ func (p *previewSet) drop(site *Site) {
 	_ = os.Mkdir(trash, 0o700) // it may exist; otherwise the rename fails too
 	if os.Rename(site.file(""), filepath.Join(trash, site.name)) != nil {
 		if err := os.RemoveAll(site.file("")); err != nil {
-			site.report(err)
+			site.setProblem(err)
 			return
 		}
 	}

@@ -34,7 +34,7 @@ func (s *Site) Export(ctx context.Context, prefix string) (*Export, error) {
 	} else if len(v.Versions) == 0 {
 		return nil, fail(ErrInvalid, "nothing is published for %s", s.displayName())
 	}
-	version, err := v.earlier(cmp.Or(prefix, v.liveID().String()))
+	version, err := v.findVersion(cmp.Or(prefix, v.liveID().String()))
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (s *Site) Export(ctx context.Context, prefix string) (*Export, error) {
 // WriteTar writes the archive and checks the hash of each file. After an error the archive
 // has no end marker, so it cannot be published.
 func (e *Export) WriteTar(ctx context.Context, w io.Writer) error {
-	defer e.site.hold(&Change{Files: e.manifest.Files})()
+	defer e.site.holdFiles(&Change{Files: e.manifest.Files})()
 	buffered, buf := bufio.NewWriterSize(w, copyBufferBytes), make([]byte, copyBufferBytes)
 	archive := tar.NewWriter(buffered)
 	if e.manifest.SPA || topFolder(e.manifest.Files) != "" {

@@ -50,7 +50,7 @@ type testNode struct {
 	stop      func()
 	draining  atomic.Bool  // what the node itself knows, unlike peer.Draining
 	skew      atomic.Int64 // of its clock
-	part      atomic.Int32 // of a partition
+	partition atomic.Int32 // of a partition
 	alone     bool         // it knows no node outside its part; under cluster.mu
 	announced Head         // under cluster.mu
 
@@ -77,7 +77,7 @@ func (c *testCluster) add(cfg Config) *testNode {
 	return n
 }
 
-func (n *testNode) set(change func()) {
+func (n *testNode) withLock(change func()) {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	change()
@@ -96,16 +96,16 @@ func (n *testNode) start() {
 	sites.now = func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) }
 	sites.Apply(n.cfg, n.cluster.hosts)
 	sites.SetRestrictions(func(name string) (restrictions string) {
-		n.set(func() { restrictions = n.restrictions[name] })
+		n.withLock(func() { restrictions = n.restrictions[name] })
 		return restrictions
 	})
 	sites.EnablePreviews(n.cfg.Previews != PreviewConfig{})
 	ctx, cancel := context.WithCancel(t.Context())
-	n.set(func() { n.Sites, n.ctx, n.peer.Reachable, n.peer.Dead = sites, ctx, true, false })
+	n.withLock(func() { n.Sites, n.ctx, n.peer.Reachable, n.peer.Dead = sites, ctx, true, false })
 	var running sync.WaitGroup
 	running.Go(func() { sites.Run(ctx) })
 	n.stop = func() {
-		n.set(func() { n.peer.Reachable, n.peer.Dead = false, true })
+		n.withLock(func() { n.peer.Reachable, n.peer.Dead = false, true })
 		cancel()
 		running.Wait()
 		synctest.Wait()
@@ -115,9 +115,9 @@ func (n *testNode) start() {
 }
 
 func (n *testNode) Peers() (peers []Peer) {
-	n.set(func() {
+	n.withLock(func() {
 		for _, other := range n.cluster.nodes {
-			if other != n && other.part.Load() == n.part.Load() {
+			if other != n && other.partition.Load() == n.partition.Load() {
 				peers = append(peers, other.peer)
 			} else if other != n && !n.alone {
 				peers = append(peers, Peer{Name: other.peer.Name, Dead: true, Out: other.peer.Out})
@@ -129,7 +129,7 @@ func (n *testNode) Peers() (peers []Peer) {
 
 func (n *testNode) Dial(ctx context.Context, name, alpn string) (net.Conn, error) {
 	var refuses, slow bool
-	if n.set(func() { refuses, slow = n.cluster.nodes[name[0]-'a'].refuses || n.peer.Dead, n.cluster.slow }); refuses {
+	if n.withLock(func() { refuses, slow = n.cluster.nodes[name[0]-'a'].refuses || n.peer.Dead, n.cluster.slow }); refuses {
 		return nil, errors.New("connection refused")
 	}
 	conn, err := n.cluster.network.Node(n.peer.Name).Dial(ctx, name, alpn)
@@ -161,14 +161,14 @@ func (c *slowConn) Read(p []byte) (int, error) {
 }
 
 // split separates some nodes from the others. Without nodes it ends the partition.
-func (c *testCluster) split(apart ...*testNode) {
+func (c *testCluster) split(isolated ...*testNode) {
 	cut := map[string]bool{}
 	for _, n := range c.nodes {
-		n.set(func() { n.alone = false })
-		if cut[n.peer.Name] = slices.Contains(apart, n); cut[n.peer.Name] {
-			n.part.Store(1)
+		n.withLock(func() { n.alone = false })
+		if cut[n.peer.Name] = slices.Contains(isolated, n); cut[n.peer.Name] {
+			n.partition.Store(1)
 		} else {
-			n.part.Store(0)
+			n.partition.Store(0)
 		}
 	}
 	c.network.Partition(func(from, to string) bool { return cut[from] != cut[to] })
@@ -178,7 +178,7 @@ func (c *testCluster) split(apart ...*testNode) {
 func (n *testNode) wipe() {
 	n.stop()
 	os.RemoveAll(n.dir)
-	n.set(func() { n.announced = Head{} })
+	n.withLock(func() { n.announced = Head{} })
 }
 
 // fastTempDir prefers a file system in memory, where the many syncs cost nothing.
@@ -196,34 +196,34 @@ func (n *testNode) Listen(alpn string) net.Listener {
 }
 
 func (n *testNode) TakeOut(name, _ string) error {
-	n.set(func() { n.cluster.nodes[name[0]-'a'].peer.Out = true })
+	n.withLock(func() { n.cluster.nodes[name[0]-'a'].peer.Out = true })
 	return nil
 }
 
 func (n *testNode) Searching() bool { return false }
 
 func (n *testNode) Announce(site string, h Head) error {
-	var told []*Sites
-	n.set(func() {
+	var receivers []*Sites
+	n.withLock(func() {
 		for _, other := range n.cluster.nodes {
-			if n.cluster.announces && other.peer.Reachable && other.part.Load() == n.part.Load() && h.after(other.announced) {
-				other.announced, told = h, append(told, other.Sites)
+			if n.cluster.announces && other.peer.Reachable && other.partition.Load() == n.partition.Load() && h.after(other.announced) {
+				other.announced, receivers = h, append(receivers, other.Sites)
 			}
 		}
 	})
-	for _, sites := range told {
+	for _, sites := range receivers {
 		sites.Learn(site, h)
 	}
 	return nil
 }
 
 func (n *testNode) Announced(string) (h Head) {
-	n.set(func() { h = n.announced })
+	n.withLock(func() { h = n.announced })
 	return h
 }
 
 // served returns the site of testHost.
-func (n *testNode) served() *Site {
+func (n *testNode) testSite() *Site {
 	site, _ := n.Site(testHost, false)
 	return site
 }
@@ -243,8 +243,8 @@ func archive(files []string, more ...tar.Header) []byte {
 	return b.Bytes()
 }
 
-func (n *testNode) try(c Change, files ...string) (Receipt, error) {
-	site := n.served()
+func (n *testNode) tryChange(c Change, files ...string) (Receipt, error) {
+	site := n.testSite()
 	if files != nil {
 		l, err := site.Unpack(bytes.NewReader(archive(files)))
 		if err != nil {
@@ -257,7 +257,7 @@ func (n *testNode) try(c Change, files ...string) (Receipt, error) {
 
 func (n *testNode) change(c Change, files ...string) Receipt {
 	n.cluster.t.Helper()
-	r, err := n.try(c, files...)
+	r, err := n.tryChange(c, files...)
 	if err != nil {
 		n.cluster.t.Fatal(err)
 	}

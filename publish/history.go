@@ -106,11 +106,11 @@ func (h *history) setTombstones(all []tombstone, live *manifest) {
 	if len(all) == 0 {
 		return
 	}
-	served, room := setOf(live.Files), tombstonesMax
+	served, remaining := setOf(live.Files), tombstonesMax
 	for _, t := range slices.SortedFunc(slices.Values(all), func(a, b tombstone) int { return cmp.Compare(b.Change, a.Change) }) {
 		t.Files = slices.DeleteFunc(slices.Clone(t.Files), func(id fileID) bool { return served[id] })
-		if t.Files = t.Files[:min(len(t.Files), room)]; len(t.Files) > 0 && t.Change > h.Floor {
-			h.Tombstones, room = append(h.Tombstones, t), room-len(t.Files)
+		if t.Files = t.Files[:min(len(t.Files), remaining)]; len(t.Files) > 0 && t.Change > h.Floor {
+			h.Tombstones, remaining = append(h.Tombstones, t), remaining-len(t.Files)
 		}
 	}
 }

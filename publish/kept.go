@@ -31,7 +31,7 @@ func (s *Sites) Kept(host string) (Kept, bool) {
 	site.mu.Lock()
 	defer site.mu.Unlock()
 	v := site.current.Load()
-	return Kept{site, v}, len(site.heard) == 0 && !site.unavailable.after(v.head) && !site.expired()
+	return Kept{site, v}, len(site.pendingHeads) == 0 && !site.unavailable.after(v.head) && !site.expired()
 }
 
 // Served returns the live or retained file with exactly this path.

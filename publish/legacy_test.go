@@ -13,7 +13,7 @@ func (n *testNode) changeAsLegacy(c Change, files ...string) {
 	v := *n.state()
 	v.History = history{}
 	v.seal()
-	n.served().save(&v)
+	n.testSite().save(&v)
 	n.start()
 }
 
@@ -21,11 +21,11 @@ func TestChangeOfAnOlderReleaseKeepsConcurrentVersions(t *testing.T) {
 	inAnnouncingCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, old := nodes[0], nodes[1]
 		a.publish("index.html", "one", "secret.pdf", "secret")
-		apart(nodes, func() { old.changeAsLegacy(Change{}, "index.html", "two") })
+		duringPartition(nodes, func() { old.changeAsLegacy(Change{}, "index.html", "two") })
 		a.wantVersions(2)
 
 		var lost Hash
-		apart(nodes, func() {
+		duringPartition(nodes, func() {
 			lost = a.change(Change{Forget: true}, "index.html", "from a").Version.ID
 			old.changeAsLegacy(Change{}, "index.html", "from old")
 		})
@@ -35,13 +35,13 @@ func TestChangeOfAnOlderReleaseKeepsConcurrentVersions(t *testing.T) {
 		}
 
 		a.change(Change{Action: Rollback, To: lost.Short()})
-		apart(nodes, func() {
+		duringPartition(nodes, func() {
 			old.wipe()
 			old.start()
 			old.changeAsLegacy(Change{Path: "news"}, "news", "news")
 		})
 		a.wantVersions(3, lost)
-		apart(nodes, func() { old.changeAsLegacy(Change{Action: Forget}) })
+		duringPartition(nodes, func() { old.changeAsLegacy(Change{Action: Forget}) })
 		a.wantVersions(1)
 	})
 }

@@ -46,11 +46,11 @@ func (s *Site) maintain(ctx context.Context) {
 	if errors.Is(err, errStateDamaged) {
 		err = fmt.Errorf("%w: %s", err, s.recoverable)
 	}
-	err = cmp.Or(s.recordNames(), s.completeManifests(ctx), s.complete(ctx), err)
+	err = cmp.Or(s.recordNames(), s.fetchMissingManifests(ctx), s.fetchAndSave(ctx), err)
 	s.collect()
 	s.reserve()
 	if ctx.Err() == nil {
-		s.report(err)
+		s.setProblem(err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -64,7 +64,7 @@ func (s *Site) maintain(ctx context.Context) {
 }
 
 // report sets or clears the site's problem.
-func (s *Site) report(err error) {
+func (s *Site) setProblem(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
@@ -78,7 +78,7 @@ func (s *Site) report(err error) {
 }
 
 // completeManifests looks again for manifests that no reachable node had.
-func (s *Site) completeManifests(ctx context.Context) error {
+func (s *Site) fetchMissingManifests(ctx context.Context) error {
 	v := s.current.Load()
 	if !v.lacksManifests() {
 		return nil
@@ -93,7 +93,7 @@ func (s *Site) completeManifests(ctx context.Context) error {
 }
 
 // complete copies what is missing of the current state, the live version first, and saves it.
-func (s *Site) complete(ctx context.Context) error {
+func (s *Site) fetchAndSave(ctx context.Context) error {
 	v := s.current.Load()
 	if v.head == (Head{}) {
 		return nil
@@ -111,10 +111,10 @@ func (s *Site) complete(ctx context.Context) error {
 	s.disk.Unlock()
 	s.updateCopying(v, false)
 	err := s.fetch(ctx, v.files(), "")
-	unasked := slices.ContainsFunc(s.sites.peers(), func(p Peer) bool {
+	unqueried := slices.ContainsFunc(s.sites.peers(), func(p Peer) bool {
 		return !slices.Contains(before, p.Name) && (p.Reachable || !p.Dead && !p.Out) // new, or only suspected
 	})
-	s.updateCopying(v, !unasked && (err == nil || errors.Is(err, ErrNoSpace)))
+	s.updateCopying(v, !unqueried && (err == nil || errors.Is(err, ErrNoSpace)))
 	return cmp.Or(saveErr, s.checkComplete(v), err)
 }
 

@@ -57,11 +57,11 @@ func (v *snapshot) mergeVersions(from, other *snapshot) {
 	for _, version := range from.Versions {
 		ours := from.History.Activations[version.ID]
 		theirs, shared := other.History.Activations[version.ID]
-		if v.lists(version.ID) || theirs.Change > ours.Change || !shared && other.History.includes(ours.Change) {
+		if v.hasVersion(version.ID) || theirs.Change > ours.Change || !shared && other.History.includes(ours.Change) {
 			continue
 		}
 		ours.Conflict = ours.Conflict || theirs.Change == ours.Change && theirs.Conflict
-		v.list(version, cmp.Or(from.manifests[version.ID], other.manifests[version.ID]), ours)
+		v.addVersion(version, cmp.Or(from.manifests[version.ID], other.manifests[version.ID]), ours)
 	}
 }
 
@@ -99,7 +99,7 @@ func confirmedFiles(tombstones []tombstone) fileSet {
 
 // rank returns the claim of side's live version to be live in v. The greater rank wins.
 func (v *snapshot) rank(side, other *snapshot, forgotten fileSet) (rank []int64) {
-	if !v.lists(side.liveID()) {
+	if !v.hasVersion(side.liveID()) {
 		return nil
 	}
 	active := side.History.Activations[side.liveID()]
@@ -124,23 +124,23 @@ func (v *snapshot) chooseLive(winner, loser *snapshot, forgotten fileSet) error 
 	}
 	active := v.History.Activations
 	slices.SortStableFunc(v.Versions, func(a, b Version) int { return cmp.Compare(active[b.ID].Change, active[a.ID].Change) })
-	if lost := loser.liveID(); v.lists(lost) && !winner.History.includes(active[lost].Change) {
+	if lost := loser.liveID(); v.hasVersion(lost) && !winner.History.includes(active[lost].Change) {
 		v.moveToFront(lost, true) // so that retention drops it last
 	}
 	live := winner.liveID()
-	if !v.lists(live) {
+	if !v.hasVersion(live) {
 		live = v.Versions[0].ID
 	}
 	if m := v.manifests[live]; m == nil || slices.ContainsFunc(m.Files, forgotten.has) {
 		v.moveToFront(live, true)
 		m = cmp.Or(m, new(manifest)).without(forgotten, loser.live())
-		version, err := m.describe(mergeActor, time.Unix(0, v.head.Time))
+		version, err := m.toVersion(mergeActor, time.Unix(0, v.head.Time))
 		if err != nil {
 			return err
 		}
 		version.Host = v.Versions[0].Host
 		v.History.add(v.head.Time)
-		v.list(version, m, activation{Change: v.head.Time})
+		v.addVersion(version, m, activation{Change: v.head.Time})
 		live = version.ID
 	}
 	v.moveToFront(live, false)

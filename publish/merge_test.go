@@ -8,7 +8,7 @@ import (
 )
 
 // apart runs changes while the last node is cut off, and waits until the nodes agree again.
-func apart(nodes []*testNode, changes func()) {
+func duringPartition(nodes []*testNode, changes func()) {
 	c := nodes[0].cluster
 	c.split(nodes[len(nodes)-1])
 	wait(time.Second)
@@ -19,14 +19,14 @@ func apart(nodes []*testNode, changes func()) {
 
 func inAnnouncingCluster(t *testing.T, size int, test func(t *testing.T, nodes []*testNode)) {
 	inCluster(t, size, func(t *testing.T, nodes []*testNode) {
-		nodes[0].set(func() { nodes[0].cluster.announces = true })
+		nodes[0].withLock(func() { nodes[0].cluster.announces = true })
 		test(t, nodes)
 	})
 }
 
 func (n *testNode) wantVersions(count int, conflicts ...Hash) {
 	n.cluster.t.Helper()
-	if st := n.served().Status(); len(st.Versions) != count || !slices.Equal(st.Conflicts, conflicts) || st.Problem != "" {
+	if st := n.testSite().Status(); len(st.Versions) != count || !slices.Equal(st.Conflicts, conflicts) || st.Problem != "" {
 		n.cluster.t.Errorf("node %s: %+v, want %d versions and the conflicts %v", n.node.Name, st, count, conflicts)
 	}
 }
@@ -36,7 +36,7 @@ func TestLosingVersionStaysListed(t *testing.T) {
 		a, b := nodes[0], nodes[1]
 		a.publish("index.html", "home")
 		var lost Hash
-		apart(nodes, func() {
+		duringPartition(nodes, func() {
 			lost = a.publish("index.html", "from a").Version.ID
 			wait(time.Second)
 			for i := range 2 * ancestorsMax {
@@ -61,7 +61,7 @@ func TestMinorityDoesNotUndoConfirmedChanges(t *testing.T) {
 				a, c := nodes[0], nodes[2]
 				a.publish("index.html", "zero", "logo.png", "logo")
 				a.publish("index.html", "one")
-				apart(nodes, func() {
+				duringPartition(nodes, func() {
 					a.skew.Store(int64(-time.Hour))
 					a.publish("index.html", "two", "logo.png", "logo")
 					if c.change(Change{Action: action}).Converged {
@@ -93,23 +93,23 @@ func TestForgottenFilesDoNotReturnInAMerge(t *testing.T) {
 				a.publish("index.html", "zero", "a.pdf", "a")
 				a.publish("index.html", "one", "a.pdf", "a", "b.pdf", "b")
 				var fromA, fromB Receipt
-				apart(nodes, func() {
+				duringPartition(nodes, func() {
 					fromA = a.change(Change{Forget: true}, "index.html", "clean", "b.pdf", "b")
 					wait(time.Second)
 					fromB = b.change(tt.change, tt.files...)
 				})
 				for _, n := range nodes {
 					n.want(append(tt.want, "a.pdf", "404")...)
-					if !n.state().lists(fromA.Version.ID) || !n.state().lists(fromB.Version.ID) {
-						t.Errorf("a confirmed version is lost: %+v", n.served().Status())
+					if !n.state().hasVersion(fromA.Version.ID) || !n.state().hasVersion(fromB.Version.ID) {
+						t.Errorf("a confirmed version is lost: %+v", n.testSite().Status())
 					}
 				}
 				if name != "without the file" {
-					_, err := b.try(Change{Action: Rollback, To: fromB.Version.ID.Short()})
+					_, err := b.tryChange(Change{Action: Rollback, To: fromB.Version.ID.Short()})
 					wantError(t, err, ErrInvalid, `deleted, such as "a.pdf"`)
 				}
 				a.publish("a.pdf", "a") // on purpose
-				apart(nodes, func() {
+				duringPartition(nodes, func() {
 					a.change(Change{Path: "1"}, "1", "1")
 					b.change(Change{Path: "2"}, "2", "2")
 				})
@@ -124,7 +124,7 @@ func TestPathOnAnEmptyNodeDoesNotReplaceTheSite(t *testing.T) {
 		a, b := nodes[0], nodes[1]
 		a.publish("index.html", "home")
 		var news Receipt
-		apart(nodes, func() {
+		duringPartition(nodes, func() {
 			b.wipe()
 			b.start()
 			news = b.change(Change{Path: "news"}, "news", "news")
@@ -134,11 +134,11 @@ func TestPathOnAnEmptyNodeDoesNotReplaceTheSite(t *testing.T) {
 	})
 }
 
-func TestNodeThatMissedMoreChangesThanAreRemembered(t *testing.T) {
+func TestNodeThatMissedMoreChangesThanHistoryHolds(t *testing.T) {
 	inAnnouncingCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, b := nodes[0], nodes[1]
 		a.publish("secret.pdf", "secret")
-		apart(nodes, func() {
+		duringPartition(nodes, func() {
 			a.publish("index.html", "home")
 			for range changesMax + 1 {
 				a.change(Change{Action: Forget})

@@ -35,7 +35,7 @@ type hostTable struct {
 }
 
 // follow compares the table with the entries of the previous configuration.
-func (t *hostTable) follow(previous [][]string) {
+func (t *hostTable) compareWithPrevious(previous [][]string) {
 	entryOf := map[string]int{}
 	for i, names := range previous {
 		for _, name := range names {
@@ -55,15 +55,15 @@ func (t *hostTable) follow(previous [][]string) {
 // namesOf returns the configured names that lead to a site. A state may list a name that was
 // removed from its host, so a host that has kept one of the names excludes hosts that have not.
 func (t *hostTable) namesOf(site *Site) []string {
-	names, keepers := site.storedNames(site.current.Load()), map[*host]bool{}
+	names, keptHosts := site.storedNames(site.current.Load()), map[*host]bool{}
 	for _, name := range names {
 		if t.kept[name] {
-			keepers[t.byName[name]] = true
+			keptHosts[t.byName[name]] = true
 		}
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
 		h := t.byName[name]
-		return h == nil || len(keepers) > 0 && !keepers[h]
+		return h == nil || len(keptHosts) > 0 && !keptHosts[h]
 	})
 }
 
@@ -113,7 +113,7 @@ func (s *Sites) Apply(cfg Config, hosts [][]string, previewNames ...string) {
 		}
 		table.all = append(table.all, h)
 	}
-	table.follow(s.previousHosts)
+	table.compareWithPrevious(s.previousHosts)
 	s.previousHosts = hosts
 	if s.hasJoined() {
 		s.keepServedSites(table)

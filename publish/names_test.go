@@ -33,7 +33,7 @@ func (c *testCluster) wantSites(private, public string) {
 		wantPreview(c.t, c.nodes, intranet, private)
 		wait(2 * surveyInterval)
 		for _, n := range c.nodes {
-			if _, err := n.served().Export(n.ctx, ""); (err != nil) != (public == "404") {
+			if _, err := n.testSite().Export(n.ctx, ""); (err != nil) != (public == "404") {
 				c.t.Errorf("node %s, export: %v", n.node.Name, err)
 			}
 			n.stop()
@@ -74,7 +74,7 @@ func TestReusedNameDoesNotAdoptAnUnservedSite(t *testing.T) {
 	})
 }
 
-func TestNameThatMovesToAnotherEntryTakesNothingAlong(t *testing.T) {
+func TestNameMovedToAnotherEntryLosesItsSite(t *testing.T) {
 	inBothOrders(t, 2, func(t *testing.T, c *testCluster) {
 		c.configure(c.hosts[0], []string{"other.example.com"})
 		c.configure([]string{intranet}, []string{testHost, "other.example.com"})
@@ -119,7 +119,7 @@ func TestReusedNameInTheStateOfAnOlderRelease(t *testing.T) {
 }
 
 // To a node that missed the removal, the reuse looks like a split.
-func TestReusedNameOnANodeThatWasAway(t *testing.T) {
+func TestReusedNameOnANodeThatWasOffline(t *testing.T) {
 	for _, cutOff := range []bool{false, true} {
 		t.Run(fmt.Sprint("cut off: ", cutOff), func(t *testing.T) {
 			inBothOrders(t, 3, func(t *testing.T, c *testCluster) {
@@ -134,7 +134,7 @@ func TestReusedNameOnANodeThatWasAway(t *testing.T) {
 				if cutOff {
 					c.split(away)
 				}
-				away.set(func() { c.slow = true })
+				away.withLock(func() { c.slow = true })
 				if away.start(); cutOff {
 					wait(time.Minute)
 					c.split()
@@ -152,7 +152,7 @@ func TestCommandsCheckTheNameAgain(t *testing.T) {
 		a, c := nodes[0], nodes[0].cluster
 		c.configure([]string{testHost, intranet})
 		a.publish("index.html", "private")
-		site := a.served()
+		site := a.testSite()
 		c.configure([]string{intranet})
 		c.configure([]string{intranet}, []string{testHost})
 		_, err := site.Change(a.ctx, Change{Action: Remove, Host: testHost})
@@ -161,7 +161,7 @@ func TestCommandsCheckTheNameAgain(t *testing.T) {
 	})
 }
 
-func TestNodesWithDifferentNamesSettle(t *testing.T) {
+func TestNodesWithDifferentNamesConverge(t *testing.T) {
 	inBothOrders(t, 2, func(t *testing.T, c *testCluster) {
 		a, b := c.nodes[0], c.nodes[1]
 		a.Apply(a.cfg, [][]string{{intranet}})

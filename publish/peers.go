@@ -162,14 +162,14 @@ func (s *Sites) call(ctx context.Context, peer, op string, m message) error {
 // servePeers serves other nodes until ctx ends.
 func (s *Sites) servePeers(ctx context.Context) {
 	s.server.Serve(ctx, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := s.answerPeer(w, r); err != nil {
+		if err := s.servePeerRequest(w, r); err != nil {
 			abortIf(ctx.Err()) // this node is stopping: the caller retries, but would not after a refusal
 			http.Error(w, err.Error(), HTTPStatus(err))
 		}
 	}))
 }
 
-func (s *Sites) answerPeer(w http.ResponseWriter, r *http.Request) error {
+func (s *Sites) servePeerRequest(w http.ResponseWriter, r *http.Request) error {
 	var m message
 	if err := cluster.ReadJSON(r, &m); err != nil {
 		return fail(ErrInvalid, "malformed message: %v", err)

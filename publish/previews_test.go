@@ -74,7 +74,7 @@ func wantNoPreviewsLeft(t *testing.T, nodes []*testNode) {
 
 func TestPreviewsLeaveNothingBehind(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, nodes []*testNode) {
-		nodes[0].set(func() { nodes[0].cluster.announces = true })
+		nodes[0].withLock(func() { nodes[0].cluster.announces = true })
 		limitPreviews(nodes, PreviewConfig{Max: 5, TTL: 5 * time.Second})
 		for i := range 40 {
 			name := fmt.Sprint("branch-", i)
@@ -94,7 +94,7 @@ func TestPreviewsLeaveNothingBehind(t *testing.T) {
 	})
 }
 
-func TestPreviewsOnANodeThatWasAway(t *testing.T) {
+func TestPreviewsOnANodeThatWasOffline(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, nodes []*testNode) {
 		a, c := nodes[0], nodes[2]
 		limitPreviews(nodes, PreviewConfig{TTL: time.Minute})

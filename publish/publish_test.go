@@ -71,7 +71,7 @@ func TestRollback(t *testing.T) {
 		a.publish("index.html", "worse") // no new version
 		a.change(Change{Action: Rollback})
 		b.want("", "good")
-		_, err := a.try(Change{Action: Rollback})
+		_, err := a.tryChange(Change{Action: Rollback})
 		wantError(t, err, ErrInvalid, "no version before")
 		a.change(Change{Action: Rollback, To: bad.Version.ID.Short(), Forget: true})
 		wait(time.Second)
@@ -122,7 +122,7 @@ func TestConcurrentChangesAreAllKept(t *testing.T) {
 			name := fmt.Sprint(i, ".html")
 			want = append(want, name, name)
 			work.Go(func() {
-				if _, err := nodes[i%3].try(Change{Path: name}, name, name); err != nil {
+				if _, err := nodes[i%3].tryChange(Change{Path: name}, name, name); err != nil {
 					t.Error(err)
 				}
 			})
@@ -139,9 +139,9 @@ func TestNodeThatCannotBeReached(t *testing.T) {
 		a, b, c := nodes[0], nodes[1], nodes[2]
 		a.publish("index.html", "zero", "secret.pdf", "secret")
 		a.publish("index.html", "one")
-		c.set(func() { c.refuses = true })
+		c.withLock(func() { c.refuses = true })
 		wait(time.Minute)
-		_, err := a.try(Change{}, "index.html", "two", "2.js", "js")
+		_, err := a.tryChange(Change{}, "index.html", "two", "2.js", "js")
 		wantError(t, err, ErrUnavailable, "node c: connection refused")
 		b.want("", "one", "2.js", "404")
 
@@ -152,7 +152,7 @@ func TestNodeThatCannotBeReached(t *testing.T) {
 		}
 		b.want("secret.pdf", "404")
 		c.want("secret.pdf", "secret")
-		c.set(func() { c.refuses = false })
+		c.withLock(func() { c.refuses = false })
 		c.publish("index.html", "from an outdated node") // must not bring the file back
 		b.want("", "from an outdated node", "secret.pdf", "404")
 
@@ -168,7 +168,7 @@ func TestMinorityDoesNotPublish(t *testing.T) {
 		c.stop()
 		a.publish("index.html", "one")
 		b.stop()
-		_, err := a.try(Change{}, "index.html", "two")
+		_, err := a.tryChange(Change{}, "index.html", "two")
 		wantError(t, err, ErrUnavailable, "--without b,c")
 		wantError(t, err, ErrUnavailable, "edge nodes gone")
 		c.start()
@@ -176,7 +176,7 @@ func TestMinorityDoesNotPublish(t *testing.T) {
 	})
 }
 
-func TestSpace(t *testing.T) {
+func TestSpaceLimit(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a, large := nodes[0], func(s string) string { return strings.Repeat(s, 600<<10) }
 		a.publish("1.bin", large("1"), "2.bin", large("2"))
@@ -187,9 +187,9 @@ func TestSpace(t *testing.T) {
 			t.Errorf("status: %+v", st)
 		}
 		a.change(Change{Forget: true}, "1.bin", large("1"))
-		_, err := a.try(Change{}, "3.bin", large("3"))
+		_, err := a.tryChange(Change{}, "3.bin", large("3"))
 		wantError(t, err, ErrNoSpace, "node b: publish.bytes")
-		_, err = small.try(Change{}, "3.bin", large("3"))
+		_, err = small.tryChange(Change{}, "3.bin", large("3"))
 		wantError(t, err, ErrNoSpace, "publish.bytes")
 		small.publish("again.bin", large("1")) // needs no space
 		a.change(Change{Action: Remove})
@@ -203,7 +203,7 @@ func TestSpace(t *testing.T) {
 	})
 }
 
-func TestDamage(t *testing.T) {
+func TestRecoveryFromDamagedFiles(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, b := nodes[0], nodes[1]
 		a.publish("index.html", "home", "a.js", "script")
@@ -271,7 +271,7 @@ func TestUnpack(t *testing.T) {
 	})
 }
 
-func TestLimitsOfLists(t *testing.T) {
+func TestFileListLimits(t *testing.T) {
 	var files []File
 	for i := range retainedMax + 1 {
 		files = append(files, File{Path: fmt.Sprintf("%06d", i)})

@@ -63,7 +63,7 @@ type forgottenFile struct {
 	by changeID
 }
 
-func (s *simulation) note(format string, args ...any) {
+func (s *simulation) logStep(format string, args ...any) {
 	s.steps = append(s.steps, fmt.Sprintf(format, args...))
 }
 
@@ -73,16 +73,16 @@ func (s *simulation) fail(format string, args ...any) {
 }
 
 func (n *testNode) running() bool    { return n.ctx.Err() == nil }
-func (n *testNode) state() *snapshot { return n.served().current.Load() }
+func (n *testNode) state() *snapshot { return n.testSite().current.Load() }
 
 func (n *testNode) hasOnDisk(f File) bool {
-	_, err := os.Stat(n.served().blobs.path(f.Hash))
+	_, err := os.Stat(n.testSite().blobs.path(f.Hash))
 	return err == nil
 }
 
 // reachable returns the running nodes in n's part, including n.
 func (n *testNode) reachable() []*testNode {
-	return slices.DeleteFunc(slices.Clone(n.cluster.nodes), func(other *testNode) bool { return !other.running() || other.part.Load() != n.part.Load() })
+	return slices.DeleteFunc(slices.Clone(n.cluster.nodes), func(other *testNode) bool { return !other.running() || other.partition.Load() != n.partition.Load() })
 }
 
 func (s *simulation) run() {
@@ -99,8 +99,8 @@ func (s *simulation) run() {
 			if n.running() {
 				s.gossip(n)
 				s.checkServed(n, false)
-				if why := n.NotReady(); why != "" && slices.Contains(serving, n.Sites) {
-					s.fail("%s has stopped being ready: %s", n.peer.Name, why)
+				if reason := n.NotReady(); reason != "" && slices.Contains(serving, n.Sites) {
+					s.fail("%s has stopped being ready: %s", n.peer.Name, reason)
 				}
 			}
 		}
@@ -114,18 +114,18 @@ func (s *simulation) run() {
 	wait(40 * time.Second)
 	for _, n := range s.nodes {
 		if n.state().head != s.nodes[0].state().head || n.NotReady() != "" {
-			s.fail("%s has not converged: %q, %+v", n.peer.Name, n.NotReady(), n.served().Status())
+			s.fail("%s has not converged: %q, %+v", n.peer.Name, n.NotReady(), n.testSite().Status())
 		}
 		n.stop()
 	}
 	for _, n := range s.nodes { // each from its own disk, and after unpinned files are collected
 		n.start()
-		n.served().blobs.unpinAll()
-		n.served().collect()
+		n.testSite().blobs.unpinAll()
+		n.testSite().collect()
 		s.checkServed(n, true)
 		for id, files := range s.confirmed {
-			if !n.state().lists(id) || slices.ContainsFunc(files, func(f File) bool { return !n.hasOnDisk(f) }) {
-				s.fail("%s has lost version %s (listed: %v)", n.peer.Name, id.Short(), n.state().lists(id))
+			if !n.state().hasVersion(id) || slices.ContainsFunc(files, func(f File) bool { return !n.hasOnDisk(f) }) {
+				s.fail("%s has lost version %s (listed: %v)", n.peer.Name, id.Short(), n.state().hasVersion(id))
 			}
 		}
 		n.stop()
@@ -136,25 +136,25 @@ func (s *simulation) run() {
 func (s *simulation) gossip(n *testNode) { n.Announce(testHost, n.Announced(testHost)) }
 
 func (s *simulation) step(n *testNode) {
-	switch dice := s.rand.IntN(100); {
+	switch roll := s.rand.IntN(100); {
 	case !n.running():
 		s.start(n)
-	case dice < 55:
+	case roll < 55:
 		s.command(n)
-	case dice < 70:
-		apart := []*testNode{n, s.nodes[s.rand.IntN(len(s.nodes))]}
-		s.note("split off %s and %s", n.peer.Name, apart[1].peer.Name)
-		s.split(apart...)
-	case dice < 76:
-		s.note("heal")
+	case roll < 70:
+		isolated := []*testNode{n, s.nodes[s.rand.IntN(len(s.nodes))]}
+		s.logStep("split off %s and %s", n.peer.Name, isolated[1].peer.Name)
+		s.split(isolated...)
+	case roll < 76:
+		s.logStep("heal")
 		s.split()
-	case dice < 82:
+	case roll < 82:
 		n.skew.Store(int64(s.rand.IntN(21)-10) * int64(time.Hour))
-		s.note("skew %s by %v", n.peer.Name, time.Duration(n.skew.Load()))
-	case dice < 88:
-		s.note("kill %s", n.peer.Name)
-		if n.stop(); dice%2 == 0 {
-			os.WriteFile(n.served().file(headFile), nil, 0o600)
+		s.logStep("skew %s by %v", n.peer.Name, time.Duration(n.skew.Load()))
+	case roll < 88:
+		s.logStep("kill %s", n.peer.Name)
+		if n.stop(); roll%2 == 0 {
+			os.WriteFile(n.testSite().file(headFile), nil, 0o600)
 		}
 	default:
 		s.replace(n)
@@ -166,19 +166,19 @@ func (s *simulation) replace(n *testNode) {
 	if len(n.state().Versions) == 0 && len(n.reachable()) == 1 || len(n.LastCopies(n.ctx)) > 0 {
 		return
 	}
-	s.note("wipe %s", n.peer.Name)
+	s.logStep("wipe %s", n.peer.Name)
 	n.wipe()
 	if s.rand.IntN(3) == 0 {
-		s.note("%s believes it is the whole cluster", n.peer.Name)
+		s.logStep("%s believes it is the whole cluster", n.peer.Name)
 		s.split(n)
-		n.set(func() { n.alone = true })
+		n.withLock(func() { n.alone = true })
 	}
 	s.start(n)
 }
 
 // start checks that a node is complete as soon as it is ready.
 func (s *simulation) start(n *testNode) {
-	s.note("start %s", n.peer.Name)
+	s.logStep("start %s", n.peer.Name)
 	var heads []Head
 	held := map[File]bool{}
 	for _, peer := range n.reachable() {
@@ -206,14 +206,14 @@ func (s *simulation) start(n *testNode) {
 func (s *simulation) randomChange(v *snapshot) (c Change, files []string) {
 	unique := fmt.Sprint(len(s.steps), ".js")
 	c.Forget = s.rand.IntN(8) == 0
-	switch dice := s.rand.IntN(100); {
-	case dice < 35:
+	switch roll := s.rand.IntN(100); {
+	case roll < 35:
 		c.Action, files = Publish, []string{unique, unique, "index.html", "page of " + unique}
-	case dice < 65 || len(v.Versions) == 0:
+	case roll < 65 || len(v.Versions) == 0:
 		c.Action, c.Path, files = Publish, unique, []string{unique, unique}
-	case dice < 82:
-		c.Action, c.To = Rollback, v.Versions[dice%len(v.Versions)].ID.Short()
-	case dice < 97:
+	case roll < 82:
+		c.Action, c.To = Rollback, v.Versions[roll%len(v.Versions)].ID.Short()
+	case roll < 97:
 		c.Action = Forget
 	default:
 		c.Action = Remove
@@ -232,23 +232,23 @@ func (s *simulation) command(n *testNode) {
 	var receipt Receipt
 	done := make(chan error)
 	go func() {
-		r, err := n.try(c, files...)
+		r, err := n.tryChange(c, files...)
 		receipt = r
 		done <- err
 	}()
 	if victim := s.nodes[s.rand.IntN(len(s.nodes))]; s.rand.IntN(5) == 0 {
 		wait(time.Duration(s.rand.IntN(3)*400+s.rand.IntN(30)) * time.Millisecond)
 		if s.rand.IntN(2) == 0 && len(n.reachable()) == len(s.nodes) {
-			s.note("during the next command, split off %s", victim.peer.Name)
+			s.logStep("during the next command, split off %s", victim.peer.Name)
 			s.split(victim)
 		} else {
-			s.note("during the next command, kill %s", victim.peer.Name)
+			s.logStep("during the next command, kill %s", victim.peer.Name)
 			victim.stop()
 		}
 	}
 	err := <-done
 	after := n.state()
-	s.note("%s: %s %q path=%q to=%q forget=%v: live %s, %v, %v", n.peer.Name, c.Action, files, c.Path, c.To, c.Forget, after.liveID().Short(), receipt.Nodes, err)
+	s.logStep("%s: %s %q path=%q to=%q forget=%v: live %s, %v, %v", n.peer.Name, c.Action, files, c.Path, c.To, c.Forget, after.liveID().Short(), receipt.Nodes, err)
 	if err != nil && !strings.Contains(err.Error(), "was applied") {
 		s.refused = append(s.refused, files[:min(len(files), 1)]...)
 		return
@@ -290,7 +290,7 @@ func (s *simulation) checkRetention(keep int, before, after *snapshot, known []V
 		}
 	}
 	for _, version := range known {
-		if len(after.Versions) >= keep && !after.lists(version.ID) {
+		if len(after.Versions) >= keep && !after.hasVersion(version.ID) {
 			delete(s.confirmed, version.ID)
 		}
 	}

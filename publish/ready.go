@@ -30,20 +30,20 @@ func (s *Sites) NotReady() string {
 	if s.node.Cluster == nil || s.started.Load() {
 		return ""
 	}
-	if why := s.awaited(); why != "" || !s.hasJoined() {
-		return why
+	if reason := s.waitReason(); reason != "" || !s.hasJoined() {
+		return reason
 	}
 	// An empty node without peers may be a reinstalled seed that its cluster has not found yet.
 	hasState := slices.ContainsFunc(s.Published(), func(site *Site) bool { return site.head() != Head{} })
 	inCluster := len(s.sources("")) > 0 && !s.node.Cluster.Searching() && len(s.unsurveyed(surveyTimeout)) == 0
-	if s.wasReady.Store(true); (hasState || inCluster) && s.awaited() == "" { // a head may just have arrived
+	if s.wasReady.Store(true); (hasState || inCluster) && s.waitReason() == "" { // a head may just have arrived
 		s.started.Store(true)
 	}
 	return ""
 }
 
 // awaited returns what a starting node waits for, or "".
-func (s *Sites) awaited() string {
+func (s *Sites) waitReason() string {
 	switch first := !s.wasReady.Load(); {
 	case len(s.hosts.Load().all) == 0:
 		return ""
@@ -152,22 +152,22 @@ func (s *Site) countLastCopies(ctx context.Context) int {
 			stored[f.Hash] = true
 		}
 	}
-	only := slices.Collect(maps.Keys(stored))
+	unique := slices.Collect(maps.Keys(stored))
 	for _, peer := range s.sites.peers() {
 		if peer.Reachable && !peer.Draining {
-			only = s.lackingOn(ctx, peer.Name, v, only)
+			unique = s.missingOnPeer(ctx, peer.Name, v, unique)
 		}
 	}
-	return len(only)
+	return len(unique)
 }
 
 // lackingOn returns the blobs of v among hashes that a peer does not confirm to have.
-func (s *Site) lackingOn(ctx context.Context, peer string, v *snapshot, hashes []Hash) (lacking []Hash) {
+func (s *Site) missingOnPeer(ctx context.Context, peer string, v *snapshot, hashes []Hash) (lacking []Hash) {
 	ctx, cancel := context.WithTimeout(ctx, lastCopyTimeout/2)
 	defer cancel()
-	for some := range slices.Chunk(hashes, filesMax) {
+	for chunk := range slices.Chunk(hashes, filesMax) {
 		var absent []Hash
-		err := peerError(s.sites.client.Call(ctx, peer, peerRequest(opLacking, message{Site: s.name, Blobs: some}), &absent))
+		err := peerError(s.sites.client.Call(ctx, peer, peerRequest(opLacking, message{Site: s.name, Blobs: chunk}), &absent))
 		if errors.Is(err, ErrInvalid) { // an older release, which stores a state after its live version
 			if body, err := s.sites.send(ctx, peer, opRead, message{Site: s.name, Blobs: []Hash{v.head.State}}); err == nil {
 				_ = body.Close() // empty

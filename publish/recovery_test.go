@@ -16,7 +16,7 @@ func TestRollingReplacementKeepsAllVersions(t *testing.T) {
 		old.publish("index.html", "two", "2.html", "2", "lost.html", "lost")
 		os.Remove(old.blobFile("lost")) // must not keep nodes unready for ever
 		old.want("lost", "error")
-		old.set(func() { old.cluster.slow = true })
+		old.withLock(func() { old.cluster.slow = true })
 		for range 3 {
 			next := old.cluster.add(Config{})
 			if warnings := old.LastCopies(old.ctx); len(warnings) != 1 || next.NotReady() == "" {
@@ -28,7 +28,7 @@ func TestRollingReplacementKeepsAllVersions(t *testing.T) {
 			if warnings := old.LastCopies(old.ctx); warnings != nil || next.NotReady() != "" {
 				t.Fatalf("after the copy: warnings %q, not ready: %q", warnings, next.NotReady())
 			}
-			if old.set(func() { old.peer.Draining = true }); next.LastCopies(next.ctx) == nil {
+			if old.withLock(func() { old.peer.Draining = true }); next.LastCopies(next.ctx) == nil {
 				t.Error("the copy on a draining node counts")
 			}
 			old.wipe()
@@ -46,8 +46,8 @@ func TestRollingReplacementKeepsAllVersions(t *testing.T) {
 func wantReadyFor(d time.Duration, nodes ...*testNode) {
 	for end := time.Now().Add(d); time.Now().Before(end); wait(20 * time.Millisecond) {
 		for _, n := range nodes {
-			if why := n.NotReady(); why != "" {
-				n.cluster.t.Fatalf("node %s is not ready: %s", n.node.Name, why)
+			if reason := n.NotReady(); reason != "" {
+				n.cluster.t.Fatalf("node %s is not ready: %s", n.node.Name, reason)
 			}
 		}
 	}
@@ -56,7 +56,7 @@ func wantReadyFor(d time.Duration, nodes ...*testNode) {
 func TestNodesStayReadyWhenAPartitionHeals(t *testing.T) {
 	inAnnouncingCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, b := nodes[0], nodes[1]
-		a.set(func() { a.cluster.slow = true })
+		a.withLock(func() { a.cluster.slow = true })
 		for _, round := range []string{"running", "restarted"} {
 			a.cluster.split(b)
 			for _, n := range nodes {
@@ -80,7 +80,7 @@ func TestEmptyNodeThatIsFoundLateWaitsForTheSite(t *testing.T) {
 		a.publish("1", "1", "2", "2", "3", "3", "4", "4")
 		b.wipe()
 		a.cluster.split(b)
-		b.set(func() { b.alone, b.cluster.slow = true, true })
+		b.withLock(func() { b.alone, b.cluster.slow = true, true })
 		b.start()
 		wantReadyFor(time.Second, a, b)
 		a.cluster.split()
@@ -97,7 +97,7 @@ func TestSiteThatDoesNotFit(t *testing.T) {
 		a, large := nodes[0], func(s string) string { return strings.Repeat(s, 600<<10) }
 		small := a.cluster.add(Config{Bytes: 1 << 20})
 		a.publish("old.bin", large("1"))
-		apart(a.cluster.nodes, func() { a.publish("new.bin", large("2")) })
+		duringPartition(a.cluster.nodes, func() { a.publish("new.bin", large("2")) })
 		wantReadyFor(time.Second, small)
 		small.want("new.bin", large("2"))
 		small.stop()
@@ -118,7 +118,7 @@ func TestDamagedStateFilesLoseNothing(t *testing.T) {
 		a := nodes[0]
 		first := a.publish("index.html", "one").Version.ID
 		a.publish("index.html", "two")
-		site := a.served()
+		site := a.testSite()
 		restartWith := func(content string, files ...string) {
 			a.stop()
 			for _, file := range files {
@@ -128,8 +128,8 @@ func TestDamagedStateFilesLoseNothing(t *testing.T) {
 			}
 			a.start()
 			wait(time.Second)
-			a.served().blobs.unpinAll()
-			a.served().collect()
+			a.testSite().blobs.unpinAll()
+			a.testSite().collect()
 		}
 		for _, content := range []string{"", "{}", "\x00\x00", `{"time":1}`, "missing"} {
 			for _, file := range []string{site.file(headFile), site.file(spareFile), site.blobs.path(site.head().State)} {
@@ -140,7 +140,7 @@ func TestDamagedStateFilesLoseNothing(t *testing.T) {
 		}
 		restartWith("", site.file(headFile), site.file(spareFile))
 		a.want("", "error")
-		if problem := a.served().Status().Problem; !strings.Contains(problem, headFile) || !strings.Contains(problem, first.Short()) {
+		if problem := a.testSite().Status().Problem; !strings.Contains(problem, headFile) || !strings.Contains(problem, first.Short()) {
 			t.Errorf("problem: %q", problem)
 		}
 		a.change(Change{Action: Rollback, To: first.Short()})
@@ -157,7 +157,7 @@ func TestPublishingAgainRepairsAnUnreadFile(t *testing.T) {
 		a.stop()
 		os.WriteFile(a.blobFile("home"), []byte("HOME"), 0o600)
 		a.start()
-		if missing, err := a.served().Missing(a.state().live().Files); len(missing) != 1 {
+		if missing, err := a.testSite().Missing(a.state().live().Files); len(missing) != 1 {
 			t.Errorf("missing: %v, %v", missing, err)
 		}
 	})
@@ -197,12 +197,12 @@ func TestRestoredDirectory(t *testing.T) {
 	})
 }
 
-func TestFailedChangeNamesTheNodesItTookOut(t *testing.T) {
+func TestFailedChangeListsNodesRemovedFromDNS(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a := nodes[0]
 		a.publish("index.html", "one")
-		os.Mkdir(a.served().file(headFile+".new"), 0o700) // the head cannot be written
-		_, err := a.try(Change{Without: []string{"b"}}, "index.html", "two")
+		os.Mkdir(a.testSite().file(headFile+".new"), 0o700) // the head cannot be written
+		_, err := a.tryChange(Change{Without: []string{"b"}}, "index.html", "two")
 		wantError(t, err, ErrUnavailable, "Removed from DNS until you run edge nodes in: b")
 		a.want("", "one")
 	})
@@ -303,7 +303,7 @@ func TestExportRestoresTheSameVersion(t *testing.T) {
 		a := nodes[0]
 		id := a.change(Change{SPA: true}, "index.html", "home", "copy.html", "home", "empty", "", strings.Repeat("ü/", 200)+"a b", "\xff").Version.ID
 		a.publish("index.html", "later")
-		export, err := a.served().Export(a.ctx, id.Short())
+		export, err := a.testSite().Export(a.ctx, id.Short())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -315,9 +315,9 @@ func TestExportRestoresTheSameVersion(t *testing.T) {
 		wantError(t, export.WriteTar(a.ctx, &part), ErrNotFound, "a b")
 		a.wipe()
 		a.start()
-		_, err = a.served().Unpack(&part)
+		_, err = a.testSite().Unpack(&part)
 		wantError(t, err, ErrInvalid, "not a complete tar")
-		l, _ := a.served().Unpack(&whole)
+		l, _ := a.testSite().Unpack(&whole)
 		if got := a.change(Change{Action: Publish, Files: l.Files, SPA: l.SPA}).Version.ID; got != id {
 			t.Errorf("restored %s, exported %s", got, id)
 		}
@@ -342,13 +342,13 @@ func TestLastCopyWithSimultaneousDrains(t *testing.T) {
 func stopDuringCopy(nodes []*testNode, victim int) error {
 	a := nodes[0]
 	a.publish("index.html", "one")
-	a.set(func() { a.cluster.slow = true })
+	a.withLock(func() { a.cluster.slow = true })
 	for _, n := range nodes {
 		n.client.Close() // only new connections are slow
 	}
 	done := make(chan error, 1)
 	go func() {
-		_, err := a.try(Change{}, "index.html", "two", "1.js", "1", "2.js", "2", "3.js", "3")
+		_, err := a.tryChange(Change{}, "index.html", "two", "1.js", "1", "2.js", "2", "3.js", "3")
 		done <- err
 	}()
 	wait(600 * time.Millisecond)
@@ -367,7 +367,7 @@ func TestInterruptedPublishBlamesNoOtherNode(t *testing.T) {
 	})
 }
 
-func TestPublishOutlastsAStoppingPeer(t *testing.T) {
+func TestPublishSucceedsWhenAPeerStops(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		if err := stopDuringCopy(nodes, 1); err != nil {
 			t.Error(err)

@@ -38,7 +38,7 @@ func (s *Sites) copySplitSites(ctx context.Context, table *hostTable) {
 	sites, pending := s.pendingCopies(table) // a later state may have other names
 	for h, from := range pending {
 		if !from.copying.Load() && !from.behind.Load() && (latest[from] || !from.wasRestricted()) {
-			sites[h].report(sites[h].copyFrom(from, h.names))
+			sites[h].setProblem(sites[h].copyFrom(from, h.names))
 		}
 	}
 }
@@ -70,7 +70,7 @@ func (s *Sites) keepServedSites(next *hostTable) {
 		site := h.site.Load()
 		stays := func(name string) bool { return next.byName[name] != nil && !sites[next.byName[name]].exists() }
 		if v := site.current.Load(); !served[site] && len(v.Versions) > 0 && slices.ContainsFunc(h.names, stays) {
-			site.report(site.rename(v, sortedSet(v.Names, h.names)))
+			site.setProblem(site.rename(v, sortedSet(v.Names, h.names)))
 		}
 	}
 }

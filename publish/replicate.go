@@ -63,10 +63,10 @@ func (s *Sites) refresh() []string {
 func (s *Sites) fetchHeads(ctx context.Context, peers []string) (responded []string) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
-	var asked sync.WaitGroup
+	var calls sync.WaitGroup
 	responded = make([]string, len(peers))
 	for i, peer := range peers {
-		asked.Go(func() {
+		calls.Go(func() {
 			if err := s.call(ctx, peer, opHeads, message{}); err == nil || errors.Is(err, errCannotPublish) {
 				responded[i] = peer
 				s.survey.responded(peer)
@@ -74,7 +74,7 @@ func (s *Sites) fetchHeads(ctx context.Context, peers []string) (responded []str
 			}
 		})
 	}
-	asked.Wait()
+	calls.Wait()
 	return slices.DeleteFunc(responded, func(peer string) bool { return peer == "" })
 }
 
@@ -124,7 +124,7 @@ func (s *Site) load(ctx context.Context, h Head, from string) (*snapshot, error)
 	if len(v.History.Changes) == 0 {
 		v.History = legacyHistory(h, v.Versions)
 	}
-	if len(v.History.Activations) != len(v.Versions) || slices.ContainsFunc(v.Versions, func(version Version) bool { return !v.lists(version.ID) }) {
+	if len(v.History.Activations) != len(v.Versions) || slices.ContainsFunc(v.Versions, func(version Version) bool { return !v.hasVersion(version.ID) }) {
 		return nil, fail(ErrUnavailable, "state %s is malformed", h.State.Short())
 	}
 	return v, s.loadManifests(ctx, v, from)
@@ -200,12 +200,12 @@ func (s *Site) readRemote(ctx context.Context, h Hash, off, n int64, from string
 // Blobs that no peer has stay missing, without an error.
 func (s *Site) fetch(ctx context.Context, files []File, from string) (last error) {
 	for _, peer := range s.sites.sources(from) {
-		hashes, err := s.makeRoom(files)
+		hashes, err := s.ensureSpace(files)
 		if err != nil || len(hashes) == 0 {
 			return err
 		}
-		for some := range slices.Chunk(hashes, filesMax) {
-			if err := s.fetchFrom(ctx, peer, some, from == ""); errors.Is(err, ErrNoSpace) {
+		for chunk := range slices.Chunk(hashes, filesMax) {
+			if err := s.fetchFrom(ctx, peer, chunk, from == ""); errors.Is(err, ErrNoSpace) {
 				return err
 			} else if err != nil && !errors.Is(err, errCannotPublish) {
 				last = fail(ErrUnavailable, "copy from %s: %v", peer, err)

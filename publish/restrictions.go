@@ -38,15 +38,15 @@ func (s *Sites) ruleOutSplit(table *hostTable, site *Site) {
 		return // the site was pending for several hosts
 	}
 	restrictions := func(name string) string { return s.restrictionsOf(table.byName[name].names[0]) }
-	keeper := names[0]
+	owner := names[0]
 	if slices.Contains(names, site.firstName()) {
-		keeper = site.firstName()
+		owner = site.firstName()
 	}
-	if i := slices.IndexFunc(names, func(name string) bool { return restrictions(name) != "" }); i >= 0 && restrictions(keeper) == "" {
-		keeper = names[i]
+	if i := slices.IndexFunc(names, func(name string) bool { return restrictions(name) != "" }); i >= 0 && restrictions(owner) == "" {
+		owner = names[i]
 	}
 	for _, name := range names {
-		if table.previousEntry[name] != table.previousEntry[keeper] && restrictions(name) != restrictions(keeper) {
+		if table.previousEntry[name] != table.previousEntry[owner] && restrictions(name) != restrictions(owner) {
 			table.kept[name] = false
 		}
 	}

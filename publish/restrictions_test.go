@@ -9,7 +9,7 @@ import (
 
 // restrict gives the hosts of a node their access checks, as pairs of a name and its checks.
 func (n *testNode) restrict(pairs ...string) {
-	n.set(func() {
+	n.withLock(func() {
 		n.restrictions = map[string]string{}
 		for i := 0; i < len(pairs); i += 2 {
 			n.restrictions[pairs[i]] = pairs[i+1]
@@ -24,7 +24,7 @@ func (c *testCluster) restrict(pairs ...string) {
 	wait(2 * time.Second)
 }
 
-func TestCutOffNodeKeepsARemovedSiteFromTheNextHost(t *testing.T) {
+func TestPartitionedNodeDoesNotExposeRemovedSite(t *testing.T) {
 	for _, size := range []int{2, 3} {
 		for _, next := range []string{"", "another password"} {
 			t.Run(fmt.Sprint(size, " nodes, then ", next), func(t *testing.T) {
@@ -50,7 +50,7 @@ func TestCutOffNodeKeepsARemovedSiteFromTheNextHost(t *testing.T) {
 	}
 }
 
-func TestCutOffNodeTakesNoReusedNameForASplit(t *testing.T) {
+func TestPartitionedNodeDoesNotMistakeReusedNameForSplit(t *testing.T) {
 	for _, size := range []int{2, 3} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
 			inBothOrders(t, size, func(t *testing.T, c *testCluster) {
@@ -105,7 +105,7 @@ func TestNameBecomesPublishedWithTheUpgrade(t *testing.T) {
 			inBothOrders(t, 1, func(t *testing.T, c *testCluster) {
 				a := c.nodes[0]
 				a.stop()
-				os.Remove(a.served().file(restrictionsFile))
+				os.Remove(a.testSite().file(restrictionsFile))
 				c.hosts = [][]string{{intranet}, {testHost}}
 				want := "private"
 				if !split {

@@ -17,7 +17,7 @@ const (
 	briefTimeout = 500 * time.Millisecond
 	applyTimeout = 10 * time.Second
 	// refusalTimeout is how long a node that is alive may fail before it is given up.
-	refusalTimeout = 5 * time.Second
+	stageRetryTimeout = 5 * time.Second
 )
 
 type rollout struct {
@@ -101,7 +101,7 @@ func (r *rollout) broadcast(ctx context.Context, op string, timeout time.Duratio
 // other actions bring no new files, and are urgent.
 func (r *rollout) stageAll(ctx context.Context) error {
 	if err := r.stage(ctx, r.next, ""); err != nil {
-		return r.blame(err)
+		return r.withNodeName(err)
 	}
 	if r.change.Action != Publish {
 		r.broadcast(ctx, opStage, briefTimeout)
@@ -128,7 +128,7 @@ func (r *rollout) stageAll(ctx context.Context) error {
 }
 
 // blame adds this node's name to an error.
-func (s *Site) blame(err error) error {
+func (s *Site) withNodeName(err error) error {
 	return fmt.Errorf("node %s: %w", s.sites.node.Name, err)
 }
 
@@ -150,7 +150,7 @@ func (r *rollout) stageOn(ctx context.Context, name string) error {
 		if failingSince.IsZero() || !p.Reachable && !p.Dead { // wait until it is back or dead
 			failingSince = time.Now()
 		}
-		if time.Since(failingSince) > refusalTimeout || !pause(ctx, 4*pollInterval) {
+		if time.Since(failingSince) > stageRetryTimeout || !pause(ctx, 4*pollInterval) {
 			return err
 		}
 	}
@@ -170,7 +170,7 @@ func (r *rollout) commit(base Head) error {
 		r.change.takenOut = sortedSet(r.change.takenOut, []string{name})
 	}
 	if err := r.save(r.next); err != nil {
-		return r.blame(err)
+		return r.withNodeName(err)
 	}
 	r.change.committed = true
 	return r.activate(r.next)
@@ -180,7 +180,7 @@ func (r *rollout) commit(base Head) error {
 func (s *Site) movedFrom(base Head) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.head() != base || slices.ContainsFunc(s.heard, func(h Head) bool { return h != s.unavailable })
+	return s.head() != base || slices.ContainsFunc(s.pendingHeads, func(h Head) bool { return h != s.unavailable })
 }
 
 func (r *rollout) abort(ctx context.Context) {

@@ -34,17 +34,17 @@ type ruleCacheEntry struct {
 
 // keepRules gives m its rules. Beyond the limit it drops the oldest, which are parsed again on
 // their next use.
-func (s *Sites) keepRules(m *manifest, set *rules.Set) {
-	room, c := ruleBytesMax-set.Bytes(), &s.rules
+func (s *Sites) cacheRules(m *manifest, set *rules.Set) {
+	remaining, c := ruleBytesMax-set.Bytes(), &s.rules
 	if s.holdsPreviews() {
-		room = previewRuleBytesMax - set.Bytes()
+		remaining = previewRuleBytesMax - set.Bytes()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, e := range slices.Backward(c.entries) {
 		if old := e.manifest.Value(); old == nil || old == m {
 			c.entries = slices.Delete(c.entries, i, i+1)
-		} else if room -= e.bytes; room < 0 {
+		} else if remaining -= e.bytes; remaining < 0 {
 			old.parsed.Store(nil)
 			s.stats.RulesEvicted.Add(1)
 			c.entries = slices.Delete(c.entries, i, i+1)

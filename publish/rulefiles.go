@@ -75,7 +75,7 @@ func (s *Site) loadRules(ctx context.Context, m *manifest) (*rules.Set, error) {
 			}
 		}
 	}
-	s.sites.keepRules(m, set)
+	s.sites.cacheRules(m, set)
 	return set, nil
 }
 
@@ -109,9 +109,9 @@ func (v *snapshot) lookUp(r Request, set *rules.Set) Found {
 	catchAll := match.IsCatchAll()
 	switch {
 	case matched && !isHostConfig(r.Path) && (!exists || v.overrides(match, found.File)):
-		found = v.unlessHidden(v.follow(match, r), match, r, set)
+		found = v.unlessHidden(v.applyRule(match, r), match, r, set)
 	case exists:
-		if !matched || match.Status != http.StatusOK || v.follow(match, r).File != found.File {
+		if !matched || match.Status != http.StatusOK || v.applyRule(match, r).File != found.File {
 			match = rules.Match{} // the rule has no part in the result
 		}
 		found, catchAll = v.unlessHidden(found, match, r, set), false
@@ -134,7 +134,7 @@ func (v *snapshot) overrides(match rules.Match, f File) bool {
 // hides reports whether a file keeps a rule for its path from changing the response.
 func (v *snapshot) hides(name string, match rules.Match) bool {
 	found, exists := v.resolve(name)
-	return exists && !v.overrides(match, found.File) && (match.Status != http.StatusOK || v.follow(match, Request{}).File != found.File)
+	return exists && !v.overrides(match, found.File) && (match.Status != http.StatusOK || v.applyRule(match, Request{}).File != found.File)
 }
 
 // unlessHidden returns found, or the error that a rule gives for another path of its file. via is
@@ -146,7 +146,7 @@ func (v *snapshot) unlessHidden(found Found, via rules.Match, r Request, set *ru
 	} else if hiding.Status == http.StatusRequestURITooLong {
 		return Found{Status: hiding.Status}
 	}
-	page := v.follow(hiding, r)
+	page := v.applyRule(hiding, r)
 	if _, hidden := v.hidingRule(page.File, hiding, r.URL, set); hidden {
 		return Found{Status: hiding.Status}
 	}
@@ -163,7 +163,7 @@ func (v *snapshot) hidingRule(f File, via rules.Match, u rules.URL, set *rules.S
 		if u.Path = (&url.URL{Path: "/" + name}).EscapedPath(); set.TooLong(u.Path) {
 			return rules.Match{Status: http.StatusRequestURITooLong}, true
 		}
-		if match, _ := set.Redirect(u); match.Status >= http.StatusBadRequest && v.overrides(match, f) && !via.LeadsInto(match) {
+		if match, _ := set.Redirect(u); match.Status >= http.StatusBadRequest && v.overrides(match, f) && !via.ExplicitlyTargets(match) {
 			return match, true
 		}
 	}
@@ -192,7 +192,7 @@ func (v *snapshot) pathsOf(name string) []string {
 }
 
 // follow applies a rule. Its target is not matched against the rules again.
-func (v *snapshot) follow(match rules.Match, r Request) Found {
+func (v *snapshot) applyRule(match rules.Match, r Request) Found {
 	found := Found{Location: match.Location, Lifetime: lifetimeMax}
 	if match.Location == "" {
 		name, ok := norm.NFC.String(match.File), false

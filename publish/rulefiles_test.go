@@ -25,10 +25,10 @@ func TestRulesBelongToTheVersion(t *testing.T) {
 		r := a.publish("index.html", "app", "a.js", "a", "b.js", "b", "d/index.html", "d",
 			"_redirects", "/moved.pdf /x 302\n/a.js /x\n/b.js /x 307!\n/raw/* /:splat 200\n/* /index.html 200\n/bad")
 		ruled := []string{"moved.pdf", "302", "chunk.js", "chunk", "a.js", "a", "b.js", "307", "x/y", "app", "raw/d", "d", "_redirects", "404", "raw/_redirects", "404"}
-		if wantAll(ruled...); r.UnsupportedTotal != 2 || r.Note != "" || !a.served().salvage().lists(r.Version.ID) {
+		if wantAll(ruled...); r.UnsupportedTotal != 2 || r.Note != "" || !a.testSite().salvage().hasVersion(r.Version.ID) {
 			t.Errorf("%+v", r)
 		}
-		if _, err := a.try(Change{}, "index.html", "secret", "_headers", "/*\n Basic-Auth: a:b"); !errors.Is(err, ErrInvalid) {
+		if _, err := a.tryChange(Change{}, "index.html", "secret", "_headers", "/*\n Basic-Auth: a:b"); !errors.Is(err, ErrInvalid) {
 			t.Errorf("Basic-Auth: %v", err)
 		}
 		a.change(Change{Path: "c.js"}, "c.js", "c")
@@ -42,7 +42,7 @@ func TestRulesBelongToTheVersion(t *testing.T) {
 	})
 }
 
-func TestReceiptNamesRulesThatAFileHides(t *testing.T) {
+func TestReceiptListsRulesShadowedByFiles(t *testing.T) {
 	lines := []string{
 		"/ https://shop.test/ 302 # hidden", "/about /team # hidden", "/about/ /team # hidden", "/docs /manual # hidden",
 		"/caf%C3%A9.txt /404.html 404 # hidden", "https://old.test https://new.test # hidden", "/a.js /about.html 200 # hidden",
@@ -69,11 +69,11 @@ func TestReceiptNamesRulesThatAFileHides(t *testing.T) {
 
 func TestRuleFilesOfOlderReleasesStayInactive(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
-		a, site := nodes[0], nodes[0].served()
+		a, site := nodes[0], nodes[0].testSite()
 		l, _ := site.Unpack(bytes.NewReader(archive([]string{"index.html", "home", "_redirects", "/* /x 302!"},
 			tar.Header{Name: "copy", Typeflag: tar.TypeLink, Linkname: "_redirects"})))
 		m, _ := newManifest(l.Files, false)
-		version, _ := m.describe("", a.now())
+		version, _ := m.toVersion("", a.now())
 		v := site.successor(a.state(), &Change{Action: Publish}, version, m)
 		v.seal()
 		site.activate(v)

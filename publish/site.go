@@ -49,8 +49,8 @@ type Site struct {
 	saved  *snapshot
 	resave bool // a file of the saved state is damaged or missing
 
-	mu    sync.Mutex
-	heard []Head // the latest first
+	mu           sync.Mutex
+	pendingHeads []Head // the latest first
 	// unavailable is the latest head whose state no reachable node had.
 	unavailable Head
 	staged      map[Head]stagedState
@@ -128,12 +128,12 @@ func (s *Site) Status() Status {
 func (s *Site) learn(h Head) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !h.after(s.head()) || slices.Contains(s.heard, h) {
+	if !h.after(s.head()) || slices.Contains(s.pendingHeads, h) {
 		return
 	}
-	heard := append(s.heard, h)
-	slices.SortFunc(heard, func(a, b Head) int { return cmp.Compare(b.Time, a.Time) })
-	s.heard = heard[:min(len(heard), heardMax)] // a later survey finds the others
+	heads := append(s.pendingHeads, h)
+	slices.SortFunc(heads, func(a, b Head) int { return cmp.Compare(b.Time, a.Time) })
+	s.pendingHeads = heads[:min(len(heads), pendingHeadsMax)] // a later survey finds the others
 	s.behind.Store(true)
 	s.invalidateCache()
 	if !s.known.Swap(true) {
@@ -146,9 +146,9 @@ func (s *Site) learn(h Head) {
 }
 
 // dropHeard removes a head from heard, and all that the current one has passed. s.mu is held.
-func (s *Site) dropHeard(done Head) {
-	s.heard = slices.DeleteFunc(s.heard, func(h Head) bool { return h == done || !h.after(s.head()) })
-	s.behind.Store(len(s.heard) > 0)
+func (s *Site) dropPendingHead(done Head) {
+	s.pendingHeads = slices.DeleteFunc(s.pendingHeads, func(h Head) bool { return h == done || !h.after(s.head()) })
+	s.behind.Store(len(s.pendingHeads) > 0)
 }
 
 var (
@@ -166,12 +166,12 @@ func (s *Site) catchUp(ctx context.Context) (_ *snapshot, err error) {
 		case <-ctx.Done():
 			return s.current.Load(), ctx.Err()
 		}
-		err = s.loadHeard(ctx)
+		err = s.loadPendingHeads(ctx)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch v := s.current.Load(); {
-	case err != nil && len(s.heard) > 0:
+	case err != nil && len(s.pendingHeads) > 0:
 		return v, err
 	case s.damaged.Load():
 		return v, errStateDamaged
@@ -183,9 +183,9 @@ func (s *Site) catchUp(ctx context.Context) (_ *snapshot, err error) {
 }
 
 // loadHeard tries each heard head once. A state that no node has does not block earlier ones.
-func (s *Site) loadHeard(ctx context.Context) (last error) {
-	for tried := map[Head]bool{}; len(tried) < heardMax; {
-		h, ok := s.nextHeard(tried)
+func (s *Site) loadPendingHeads(ctx context.Context) (last error) {
+	for tried := map[Head]bool{}; len(tried) < pendingHeadsMax; {
+		h, ok := s.nextPendingHead(tried)
 		if !ok {
 			break
 		}
@@ -193,7 +193,7 @@ func (s *Site) loadHeard(ctx context.Context) (last error) {
 		if err := s.adopt(ctx, h, ""); errors.Is(err, ErrNotFound) {
 			s.sites.refresh() // the peers may have replaced that state already
 			s.mu.Lock()
-			if s.dropHeard(h); h.after(s.unavailable) {
+			if s.dropPendingHead(h); h.after(s.unavailable) {
 				s.unavailable = h
 			}
 			s.mu.Unlock()
@@ -204,10 +204,10 @@ func (s *Site) loadHeard(ctx context.Context) (last error) {
 	return last
 }
 
-func (s *Site) nextHeard(tried map[Head]bool) (Head, bool) {
+func (s *Site) nextPendingHead(tried map[Head]bool) (Head, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, h := range s.heard {
+	for _, h := range s.pendingHeads {
 		if !tried[h] {
 			return h, true
 		}
@@ -248,7 +248,7 @@ func (s *Site) activate(v *snapshot) error {
 	s.known.Store(true)
 	s.damaged.Store(false)
 	s.sites.bind(nil)
-	s.dropHeard(v.head)
+	s.dropPendingHead(v.head)
 	s.sites.stats.Switches.Add(1)
 	s.maintainAt = time.Time{}
 	s.sites.wake()
@@ -350,23 +350,23 @@ func (s *Site) Missing(files []File) ([]Hash, error) {
 	}
 	s.blobs.pin(files, time.Now().Add(pinTime))
 	s.blobs.verifyAll(context.Background(), hashesOf(files))
-	return s.makeRoom(files)
+	return s.ensureSpace(files)
 }
 
 // makeRoom returns the missing blobs of files, and removes other unpublished uploads if
 // that is needed to fit them.
-func (s *Site) makeRoom(files []File) ([]Hash, error) {
+func (s *Site) ensureSpace(files []File) ([]Hash, error) {
 	hashes, need := []Hash{}, int64(0)
 	for _, f := range s.blobs.missing(files) {
 		hashes, need = append(hashes, f.Hash), need+diskBytes(f.Size)
 	}
-	if s.sites.checkRoom(need) == nil {
+	if s.sites.checkCapacity(need) == nil {
 		return hashes, nil
 	}
 	s.blobs.unpinAll()
 	s.blobs.pin(files, time.Now().Add(pinTime))
 	s.collect()
-	err := s.sites.checkRoom(need)
+	err := s.sites.checkCapacity(need)
 	if err != nil {
 		s.sites.stats.NoSpace.Add(1)
 	}

@@ -257,7 +257,7 @@ func (z *zeroCounter) Write(p []byte) (int, error) {
 }
 
 func readEntries(in *io.LimitedReader, each func(*tar.Header, io.Reader) error) error {
-	room := in.N // for content, which in sparse entries is more than what is read
+	remaining := in.N // for content, which in sparse entries is more than what is read
 	var zeros zeroCounter
 	for archive := tar.NewReader(io.TeeReader(in, &zeros)); ; {
 		zeros = 0
@@ -271,7 +271,7 @@ func readEntries(in *io.LimitedReader, each func(*tar.Header, io.Reader) error) 
 		case err != nil:
 			return err
 		}
-		if room -= h.Size; room < 0 {
+		if remaining -= h.Size; remaining < 0 {
 			return errArchiveSize
 		}
 		if err := each(h, archive); err != nil {

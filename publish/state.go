@@ -82,8 +82,8 @@ func newSnapshot(id changeID, base *snapshot) *snapshot {
 }
 
 // list adds a version to a state that is not sealed yet. m may be nil.
-func (v *snapshot) list(version Version, m *manifest, active activation) {
-	if !v.lists(version.ID) {
+func (v *snapshot) addVersion(version Version, m *manifest, active activation) {
+	if !v.hasVersion(version.ID) {
 		v.Versions = append(v.Versions, version)
 	}
 	if v.History.Activations[version.ID] = active; m != nil {
@@ -97,7 +97,7 @@ func (v *snapshot) seal() (err error) {
 	return err
 }
 
-func (v *snapshot) lists(id Hash) bool {
+func (v *snapshot) hasVersion(id Hash) bool {
 	_, ok := v.History.Activations[id]
 	return ok
 }
@@ -165,9 +165,9 @@ func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest
 	next.History.add(by.Change)
 	next.History.Partial = base.History.Partial && c.Action != Publish || c.Path != "" && (base.History.Partial || base.head == Head{})
 	if c.Action == Forget { // makes nothing live, so it does not compete with a concurrent publish
-		next.list(version, m, base.History.Activations[version.ID])
+		next.addVersion(version, m, base.History.Activations[version.ID])
 	} else if m != nil {
-		next.list(version, m, by)
+		next.addVersion(version, m, by)
 	}
 	if c.forgets() {
 		next.Forgotten = by.Change
@@ -179,7 +179,7 @@ func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest
 	}
 	for _, old := range base.Versions {
 		if old.ID != version.ID && len(next.Versions) < cfg.Keep {
-			next.list(old, base.manifests[old.ID], activation{Change: base.History.Activations[old.ID].Change})
+			next.addVersion(old, base.manifests[old.ID], activation{Change: base.History.Activations[old.ID].Change})
 		}
 	}
 	next.History.setTombstones(base.History.Tombstones, m)
@@ -213,7 +213,7 @@ func limitRetained(all []retainedFile, stats *Stats) []retainedFile {
 
 // earlier returns the version whose ID begins with prefix or, for "", the one that the
 // live version replaced.
-func (v *snapshot) earlier(prefix string) (Version, error) {
+func (v *snapshot) findVersion(prefix string) (Version, error) {
 	want := cmp.Or(strings.ToLower(prefix), v.Versions[0].Previous.String())
 	found := slices.DeleteFunc(slices.Clone(v.Versions), func(version Version) bool {
 		return !strings.HasPrefix(version.ID.String(), want) || v.manifests[version.ID] == nil
@@ -228,7 +228,7 @@ func (v *snapshot) earlier(prefix string) (Version, error) {
 }
 
 // describe encodes m and returns its version.
-func (m *manifest) describe(actor string, published time.Time) (version Version, err error) {
+func (m *manifest) toVersion(actor string, published time.Time) (version Version, err error) {
 	version = Version{Time: published.UTC().Truncate(time.Second), Actor: actor, Files: len(m.Files)}
 	for _, f := range m.Files {
 		version.Bytes += f.Size

@@ -10,9 +10,9 @@ import (
 type wildcardKind uint8
 
 const (
-	anyText wildcardKind = iota // "*"
-	segment                     // ":name": at least one byte, and no slash
-	below                       // "/*" at the end: nothing, or a slash and any text
+	anyText       wildcardKind = iota // "*"
+	segment                           // ":name": at least one byte, and no slash
+	trailingSplat                     // "/*" at the end: nothing, or a slash and any text
 )
 
 // pattern matches canonical paths, with or without a final slash.
@@ -41,7 +41,7 @@ func compilePattern(text string, wildcards [][]int) *pattern {
 			*literal += "/"
 			p.parts[i] = part{name: text[at[0]+len("/:") : end], kind: segment}
 		case end == len(text) && strings.HasSuffix(*literal, "/"):
-			*literal, p.parts[i].kind = strings.TrimSuffix(*literal, "/"), below
+			*literal, p.parts[i].kind = strings.TrimSuffix(*literal, "/"), trailingSplat
 		}
 		literal = &p.parts[i].literal
 	}
@@ -57,7 +57,7 @@ func (p *pattern) index(name string) int {
 // fillsSegment reports whether wildcard i can end only where its segment does.
 func (p *pattern) fillsSegment(i int) bool {
 	w := &p.parts[i]
-	return w.kind == segment && (strings.HasPrefix(w.literal, "/") || w.literal == "" && i+1 < len(p.parts) && p.parts[i+1].kind == below)
+	return w.kind == segment && (strings.HasPrefix(w.literal, "/") || w.literal == "" && i+1 < len(p.parts) && p.parts[i+1].kind == trailingSplat)
 }
 
 // bytesPerStep of a literal take about as long to compare as trying one end of a wildcard.
@@ -102,7 +102,7 @@ func (m *matcher) matchFrom(i, start int) bool {
 		return rest == "" || rest == "/"
 	}
 	w := &m.parts[i]
-	if w.kind == below {
+	if w.kind == trailingSplat {
 		return (rest == "" || rest[0] == '/') && m.capture(i, min(start+1, len(m.path)), len(m.path))
 	}
 	first, last := start, len(m.path)

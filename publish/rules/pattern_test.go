@@ -74,7 +74,7 @@ func TestMatchingIsLimited(t *testing.T) {
 	}
 }
 
-func TestBytesCoversTheHeap(t *testing.T) {
+func TestBytesEstimatesHeapUsage(t *testing.T) {
 	heap := func() int {
 		var stats runtime.MemStats
 		runtime.GC()

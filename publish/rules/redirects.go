@@ -113,7 +113,7 @@ func (m Match) IsCatchAll() bool {
 
 // LeadsInto reports whether m's target was written to reach a file that other matches: it is
 // fixed, or other matches it whatever its placeholders stand for.
-func (m Match) LeadsInto(other Match) bool {
+func (m Match) ExplicitlyTargets(other Match) bool {
 	if m.rule == nil || !m.Captured {
 		return m.rule != nil
 	}

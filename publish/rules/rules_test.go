@@ -51,7 +51,7 @@ func parse(t *testing.T, file, text string) *Set {
 }
 
 // checkSavedForms compares the results for URLs with each way to save a file.
-func checkSavedForms(t *testing.T, file, text string, want map[string]string, result func(*Set, URL) string) {
+func checkFileVariants(t *testing.T, file, text string, want map[string]string, result func(*Set, URL) string) {
 	for form, text := range map[string]string{
 		"plain": text, "BOM": "\ufeff" + text, "CRLF": strings.ReplaceAll(text, "\n", "\r\n"),
 		"tabs":        strings.NewReplacer("  ", "\t", " /", "\t/", " 3", "\t3", ": ", ":\t").Replace(text),
@@ -74,7 +74,7 @@ func checkSavedForms(t *testing.T, file, text string, want map[string]string, re
 }
 
 func TestRedirects(t *testing.T) {
-	checkSavedForms(t, RedirectsFile, sampleRedirects, map[string]string{
+	checkFileVariants(t, RedirectsFile, sampleRedirects, map[string]string{
 		"/old": "301 /new", "/%6Fld/?a=1": "301 /new?a=1", "/docs": "301 /docs/home/", "/faq?a": "302 /help?from=faq&a#top",
 		"/cafe%CC%81": "301 /th%C3%A9", "/blog": "308 /news/", "/blog/a/b/": "308 /news/a/b/", "/blog/first": "308 /news/first",
 		"/blogs": "404 404.html", "/u/a&b/c": "301 /users/c?id=a%26b", "/out//b.test": "301 /b.test", "/out/%5Cb%0D%3F": "301 /%5Cb%0D%3F",
@@ -87,7 +87,7 @@ func TestRedirects(t *testing.T) {
 }
 
 func TestHeaders(t *testing.T) {
-	checkSavedForms(t, HeadersFile, sampleHeaders, map[string]string{
+	checkFileVariants(t, HeadersFile, sampleHeaders, map[string]string{
 		"/": "map[X-A:[a #1]]", "/a/b.svg": "map[Cache-Control:[max-age=60, immutable] X-A:[a #1]]",
 		"/u/7": "map[Set-Cookie:[a=1 b=2]]", "/page": "map[X-A:[a #1]]", "https://old.test/page": "map[X-A:[a #1, b]]",
 	}, func(s *Set, u URL) string { return fmt.Sprint(s.Headers(u)) })
@@ -108,7 +108,7 @@ func TestLaterBlockReplacesSingleValues(t *testing.T) {
   x-frame-options: SAMEORIGIN
 `
 	const all = "map[Cache-Control:[public, max-age=0, must-revalidate] Link:[</a>] X-Frame-Options:"
-	checkSavedForms(t, HeadersFile, text, map[string]string{
+	checkFileVariants(t, HeadersFile, text, map[string]string{
 		"/first": all + "[DENY]]", "/embed": all + "[SAMEORIGIN]]",
 		"/static/a": "map[Cache-Control:[public, max-age=31536000] Link:[</a>, </b>] X-Frame-Options:[DENY]]",
 	}, func(s *Set, u URL) string { return fmt.Sprint(s.Headers(u)) })
