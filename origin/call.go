@@ -79,7 +79,7 @@ func newCall(up *upstream, m message, scratch *any) *call {
 	c.user.Write = m.Method != http.MethodGet && m.Method != http.MethodHead
 	c.user.Upload = c.body != nil && c.streamsBody()
 	c.hint.User, c.hint.Prefer = c.user, up.senders.homes.of(r.RemoteAddr)
-	c.hint.Steady = !c.again
+	c.hint.AvoidTrial = !c.again
 	c.followSession()
 	if up.cfg.Pool.Policy == pool.PolicyMaglev {
 		if up.cfg.Hash == hashClient {
@@ -320,7 +320,7 @@ func (c *call) repeat(t *try) (wait time.Duration, ok bool) {
 	}
 	var e *Error
 	after, reason := time.Duration(0), RetryStatus
-	elsewhere := c.up.pool.Spare(c.hint)
+	elsewhere := c.up.pool.HasAlternative(c.hint)
 	switch {
 	case t.err == nil:
 		after = t.retryAfter(time.Now())

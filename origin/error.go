@@ -127,7 +127,7 @@ func connectKind(err error) Kind {
 		record      tls.RecordHeaderError
 	)
 	switch {
-	case pool.Lacks(err):
+	case pool.IsLocalExhaustion(err):
 		return KindConnectionLimit // nobody but ourselves is to blame
 	case errors.As(err, &dns) && dns.IsTimeout:
 		return KindDNSTimeout

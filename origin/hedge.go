@@ -28,7 +28,7 @@ func (c *call) hedged() *try {
 		return one
 	}
 	delay, ok := c.up.delays.late(time.Now())
-	if !ok || !c.up.pool.Spare(c.hint) {
+	if !ok || !c.up.pool.HasAlternative(c.hint) {
 		c.send(one)
 		return one
 	}
@@ -78,7 +78,7 @@ func (c *call) second() *try {
 		return nil
 	}
 	hint := c.hint
-	hint.Only, hint.Steady = true, true // two trials at once would prove nothing
+	hint.Only, hint.AvoidTrial = true, true // two trials at once would prove nothing
 	t := c.begin(hint)
 	if t.err != nil {
 		c.up.budget.giveBack(time.Now())

@@ -39,7 +39,7 @@ func (l *LastingCount) take(client uint64, most int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	user := pool.User{Client: client}
-	if most > 0 && !l.shares.May(user, most) {
+	if most > 0 && !l.shares.Allows(user, most) {
 		l.refused++
 		err := errorf(KindConnectionLimit, "the limit of %d long-lived connections, or one client's share of it, is reached", most)
 		err.after = time.Second
@@ -52,7 +52,7 @@ func (l *LastingCount) take(client uint64, most int) error {
 func (l *LastingCount) give(client uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.shares.Give(pool.User{Client: client})
+	l.shares.Release(pool.User{Client: client})
 }
 
 // checkLasting refuses a gRPC call before it is sent where the limit is reached. Once it is

@@ -56,7 +56,7 @@ func (c *call) followSession() {
 	}
 	c.target = target
 	if address := c.up.endpointOf(tag); address != "" {
-		c.hint.Prefer, c.hint.Steady = address, true
+		c.hint.Prefer, c.hint.AvoidTrial = address, true
 	}
 }
 

@@ -12,11 +12,11 @@ import (
 func TestFirstResponseIsCompressed(t *testing.T) {
 	text := strings.Repeat("text ", 1000)
 	s := newSite(t, "", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, text) }, "fra", "fra", "shield")
-	owner, asker := s.owner("fra", path), s.nodes[0]
-	if asker == owner {
-		asker = s.nodes[1]
+	owner, requester := s.owner("fra", path), s.nodes[0]
+	if requester == owner {
+		requester = s.nodes[1]
 	}
-	for _, n := range []*testNode{asker, owner, s.nodes[2]} {
+	for _, n := range []*testNode{requester, owner, s.nodes[2]} {
 		resp := n.open("GET", path, "Accept-Encoding: gzip")
 		defer resp.Body.Close()
 		if resp.Header.Get("Content-Encoding") != "gzip" {

@@ -17,18 +17,18 @@ func fileByCookie(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(w, r, "", time.Unix(1e8, 0), strings.NewReader("file "+r.Header.Get("Cookie")))
 }
 
-func TestMembersFileIsStoredOnNoNode(t *testing.T) {
-	_, asker, owner := pair(t, "", fileByCookie)
-	asker.expect("file session=ann", "Cookie: session=ann")
+func TestCookieDependentFileIsNotStored(t *testing.T) {
+	_, requester, owner := pair(t, "", fileByCookie)
+	requester.expect("file session=ann", "Cookie: session=ann")
 	owner.expect("file ")
-	asker.expect("file ")
+	requester.expect("file ")
 }
 
-func TestGuestsFileIsCopiedForAVisitorWithCookies(t *testing.T) {
-	s, asker, owner := pair(t, "", fileByCookie)
+func TestAnonymousFileIsSharedDespiteCookies(t *testing.T) {
+	s, requester, owner := pair(t, "", fileByCookie)
 	owner.expect("file ")
-	asker.expect("file ", "Cookie: _ga=1")
-	if got := hops(asker.expect("file ", "Cookie: _ga=2")); !strings.Contains(got, asker.name+"; hit") {
+	requester.expect("file ", "Cookie: _ga=1")
+	if got := hops(requester.expect("file ", "Cookie: _ga=2")); !strings.Contains(got, requester.name+"; hit") {
 		t.Errorf("the second request: %s", got)
 	}
 	s.expectFetches(1)
@@ -59,9 +59,9 @@ func (p earlierRelease) Fetch(ctx context.Context, node string, q *cache.PeerReq
 }
 
 func TestHitOfAnEarlierReleaseNeedsAStatedTTL(t *testing.T) {
-	s, asker, owner := pair(t, "", fileByCookie)
-	asker.cache.SetPeers(earlierRelease{asker.peers})
+	s, requester, owner := pair(t, "", fileByCookie)
+	requester.cache.SetPeers(earlierRelease{requester.peers})
 	owner.expect("file ")
-	asker.expect("file session=bob", "Cookie: session=bob")
+	requester.expect("file session=bob", "Cookie: session=bob")
 	s.expectFetches(2)
 }

@@ -51,14 +51,14 @@ func badGateway(w http.ResponseWriter, _ *http.Request) {
 	w.WriteHeader(http.StatusBadGateway)
 }
 
-func TestOwnerThatCannotFetch(t *testing.T) {
+func TestOwnerCannotReachOrigin(t *testing.T) {
 	for name, tt := range map[string]struct {
 		host string
 		fail http.HandlerFunc
 	}{"reset": {"", crash}, "502": {"", badGateway}, "stale": {"cache: {stale_if_error: 1h}", badGateway}} {
 		t.Run(name, func(t *testing.T) {
 			var broken atomic.Bool
-			s, asker, owner := pair(t, tt.host, func(w http.ResponseWriter, r *http.Request) {
+			s, requester, owner := pair(t, tt.host, func(w http.ResponseWriter, r *http.Request) {
 				if broken.Load() && viaOwner(r) {
 					tt.fail(w, r)
 					return
@@ -67,28 +67,28 @@ func TestOwnerThatCannotFetch(t *testing.T) {
 			})
 			targets := owner.targets("/", failuresMax+1)
 			for _, target := range targets {
-				asker.get(target)
+				requester.get(target)
 			}
 			s.purge(tt.host != "")
 			broken.Store(true)
 			for _, target := range targets {
-				if got := asker.get(target); got != "200 true" {
+				if got := requester.get(target); got != "200 true" {
 					t.Errorf("%s: %s", target, got)
 				}
 			}
-			if asker.peers.Owner("fra", asker.request("GET", path, nil)) != asker.name {
+			if requester.peers.Owner("fra", requester.request("GET", path, nil)) != requester.name {
 				t.Fatal("the owner is not skipped")
 			}
 			broken.Store(false)
 			eventually(t, "a check restores the owner", func() bool {
-				asker.get(fmt.Sprint("/new/", time.Now().UnixMilli()/100))
-				return asker.peers.Suspended("o") == nil
+				requester.get(fmt.Sprint("/new/", time.Now().UnixMilli()/100))
+				return requester.peers.Suspended("o") == nil
 			})
 		})
 	}
 }
 
-func TestWhoIsAtFault(t *testing.T) {
+func TestOwnerOrOriginAtFault(t *testing.T) {
 	const timeout = originFailure("http_response_timeout")
 	request := func(target string) *cache.PeerRequest {
 		return &cache.PeerRequest{Request: message.Request{Target: target, Route: &route.Route{Origin: "o"}}}
@@ -104,12 +104,12 @@ func TestWhoIsAtFault(t *testing.T) {
 		{timeout, time.Minute, "self", cache.RetryOnce, true},
 		{timeout, time.Minute, "self owner", cache.RetryNever, false},
 		{timeout, time.Minute, "self outage", cache.RetryNever, false},
-		{errorOf("connection_timeout"), 5 * time.Second, "", cache.RetryAsUsual, true},
-		{errorOf("connection_refused"), 0, "", cache.RetryAsUsual, false},
-		{errorOf("connection_terminated"), 0, "", cache.RetryOnce, false},
-		{errorOf("connection_terminated"), 0, "outage", cache.RetryNever, false},
-		{errorOf("connection_terminated"), 0, "retries-off", cache.RetryNever, false},
-		{errorOf("pass"), time.Minute, "", cache.RetryAsUsual, false},
+		{refusalError("connection_timeout"), 5 * time.Second, "", cache.RetryAsUsual, true},
+		{refusalError("connection_refused"), 0, "", cache.RetryAsUsual, false},
+		{refusalError("connection_terminated"), 0, "", cache.RetryOnce, false},
+		{refusalError("connection_terminated"), 0, "outage", cache.RetryNever, false},
+		{refusalError("connection_terminated"), 0, "retries-off", cache.RetryNever, false},
+		{refusalError("pass"), time.Minute, "", cache.RetryAsUsual, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p, m, start := new(Peers), new(member), time.Now()
@@ -121,7 +121,7 @@ func TestWhoIsAtFault(t *testing.T) {
 				case "self":
 					p.Observe(&request("/other").Request, false)
 				case "owner":
-					p.judge(m, request("/other"), start, new(cache.PeerResponse), nil)
+					p.recordOutcome(m, request("/other"), start, new(cache.PeerResponse), nil)
 				case "retries-off":
 					p.Apply(Config{Origins: map[string]Origin{"o": {NoRetries: true, HeaderTimeout: time.Minute}}})
 				case "outage":
@@ -131,7 +131,7 @@ func TestWhoIsAtFault(t *testing.T) {
 				}
 			}
 			for range 2 * failuresMax { // one URL
-				if retry := p.judge(m, request(path), start, nil, tt.err); retry != tt.retry || (p.Suspended("o") != nil) != tt.suspended {
+				if retry := p.recordOutcome(m, request(path), start, nil, tt.err); retry != tt.retry || (p.Suspended("o") != nil) != tt.suspended {
 					t.Fatalf("%+v: retry %v, suspended %v", tt, retry, p.Suspended("o"))
 				}
 			}
@@ -141,7 +141,7 @@ func TestWhoIsAtFault(t *testing.T) {
 
 func TestOwnersServeDuringAnOutage(t *testing.T) {
 	var down atomic.Bool
-	s, asker, owner := pair(t, "cache: {stale_if_error: 1h}", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := pair(t, "cache: {stale_if_error: 1h}", func(w http.ResponseWriter, r *http.Request) {
 		if down.Load() {
 			badGateway(w, r)
 		}
@@ -153,7 +153,7 @@ func TestOwnersServeDuringAnOutage(t *testing.T) {
 	s.purge(true)
 	down.Store(true)
 	for _, target := range targets {
-		if got := asker.get(target); got != "200 " {
+		if got := requester.get(target); got != "200 " {
 			t.Errorf("%s: %s", target, got)
 		}
 	}
@@ -162,14 +162,14 @@ func TestOwnersServeDuringAnOutage(t *testing.T) {
 	}
 }
 
-func TestNodeThatIsOutOwnsNothing(t *testing.T) {
+func TestOutOfServiceNodeOwnsNothing(t *testing.T) {
 	s := newSite(t, "", hello, "fra", "fra", "shield")
-	asker, target := s.nodes[0], s.nodes[1].targets("/", 1)[0]
+	requester, target := s.nodes[0], s.nodes[1].targets("/", 1)[0]
 	for _, n := range s.nodes[1:] {
-		asker.believe(n, func(m *cluster.Member) { m.Out = true })
+		requester.editMember(n, func(m *cluster.Member) { m.Out = true })
 	}
-	asker.get(target)
-	asker.expectResults("")
+	requester.get(target)
+	requester.expectResults("")
 }
 
 func TestRetriesDoNotMultiply(t *testing.T) {
@@ -184,27 +184,27 @@ func TestRetriesDoNotMultiply(t *testing.T) {
 func TestPauseDoesNotRepeatAOneTimeLink(t *testing.T) {
 	var used atomic.Bool
 	arrived, finish := make(chan struct{}), make(chan struct{})
-	s, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 		if w.Header().Set("Cache-Control", "no-store"); !used.Swap(true) {
 			close(arrived)
 			<-finish
 			hello(w, r)
 		}
 	})
-	asker.peers.Apply(configWith(time.Millisecond))
+	requester.peers.Apply(configWith(time.Millisecond))
 	owner.paused.Lock()
 	var client sync.WaitGroup
-	client.Go(func() { asker.expect("hello") })
+	client.Go(func() { requester.expect("hello") })
 	<-arrived
 	owner.paused.Unlock()
-	eventually(t, "the owner responds", func() bool { return asker.peers.stats.Requests[resultSlow].Load() == 1 })
+	eventually(t, "the owner responds", func() bool { return requester.peers.stats.Requests[resultSlow].Load() == 1 })
 	close(finish)
 	client.Wait()
 	s.expectFetches(1)
 }
 
 func TestUnstorablePathsGoToTheOrigin(t *testing.T) {
-	_, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 		if !strings.Contains(r.RequestURI, "public") {
 			w.Header().Set("Cache-Control", "private")
 		}
@@ -219,7 +219,7 @@ func TestUnstorablePathsGoToTheOrigin(t *testing.T) {
 	} {
 		got := ""
 		for _, target := range owner.targets(tt.prefix, len(tt.want)) {
-			got += map[string]string{"200 true": "o", "200 false": "-"}[asker.get(target)]
+			got += map[string]string{"200 true": "o", "200 false": "-"}[requester.get(target)]
 		}
 		if got != tt.want {
 			t.Errorf("%s: %s, want %s (o: through the owner)", tt.prefix, got, tt.want)
@@ -237,14 +237,14 @@ func (c slowConn) Read(b []byte) (int, error) {
 }
 
 func TestCongestedOwnerIsSkipped(t *testing.T) {
-	body := noise(200_000)
-	_, asker, owner := pair(t, "", file(`"1"`, body))
-	m := asker.peers.view.Load().members[owner.name]
-	m.connect.Store(1)
-	asker.congested.Store(true)
-	asker.peers.Apply(configWith(slowBodyAfter))
+	body := randomString(200_000)
+	_, requester, owner := pair(t, "", file(`"1"`, body))
+	m := requester.peers.view.Load().members[owner.name]
+	m.fastestConnect.Store(1)
+	requester.congested.Store(true)
+	requester.peers.Apply(configWith(slowBodyAfter))
 	eventually(t, "the owner is skipped after misses alone", func() bool {
-		if got := asker.get(fmt.Sprint("/", time.Now().UnixNano())); got != "200 "+body {
+		if got := requester.get(fmt.Sprint("/", time.Now().UnixNano())); got != "200 "+body {
 			t.Errorf("got %d bytes", len(got))
 		}
 		return m.congested.active() && m.skipped()
@@ -255,17 +255,17 @@ func TestReplacedLargeFile(t *testing.T) {
 	const size = 33 << 20
 	var replaced atomic.Bool
 	before, after := strings.Repeat("a", size), strings.Repeat("b", size)
-	_, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 		map[bool]http.HandlerFunc{false: file(`"a"`, before), true: file(`"b"`, after)}[replaced.Load()](w, r)
 	})
 	targets := owner.targets("/", 50)
 	target := targets[slices.IndexFunc(targets, func(target string) bool { // the second run is not the owner's
-		return asker.peers.Next("o", message.LevelClient, cache.OwnerHash(asker.request("GET", target, nil))+1).Node == ""
+		return requester.peers.Next("o", message.LevelClient, cache.OwnerHash(requester.request("GET", target, nil))+1).Node == ""
 	})]
-	asker.get(target, "Range: bytes=0-0")
+	requester.get(target, "Range: bytes=0-0")
 	replaced.Store(true)
 	for _, span := range []string{"-1", "0-0"} {
-		if got := asker.get(target, "Range: bytes="+span); got != "206 b" {
+		if got := requester.get(target, "Range: bytes="+span); got != "206 b" {
 			t.Errorf("bytes %s: %s", span, got)
 		}
 	}
@@ -287,35 +287,35 @@ func TestThousandClientsCauseOneFetch(t *testing.T) {
 
 // A node never repeats a request after the origin's header, so neither do two.
 func TestOriginFailsAfterItsHeader(t *testing.T) {
-	s, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("Content-Length", "5")
 		w.(http.Flusher).Flush()
 		crash(w, r)
 	})
 	for _, target := range owner.targets("/", failuresMax) {
-		if got := asker.get(target); !strings.HasPrefix(got, "502") {
+		if got := requester.get(target); !strings.HasPrefix(got, "502") {
 			t.Errorf("%s: %s", target, got)
 		}
 	}
 	s.expectFetches(failuresMax)
-	if asker.peers.Suspended("o") == nil {
+	if requester.peers.Suspended("o") == nil {
 		t.Error("the owner is not skipped, although the fault may be its own")
 	}
 }
 
 // Frameworks add an ETag to every page, which makes even a one-time link storable.
 func TestCheckRepeatsOnlyFreshResponses(t *testing.T) {
-	_, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", r.URL.RawQuery)
 		w.Header().Set("ETag", `W/"1"`)
 	})
-	health := asker.peers.view.Load().members[owner.name].origins.of("o")
-	health.fail(0, true)
+	health := requester.peers.view.Load().members[owner.name].origins.of("o")
+	health.recordFailure(0, true)
 	health.scheduleCheck(0)
 	for _, directives := range []string{"", "max-age=0", "no-cache,max-age=600", "max-age=600"} {
-		asker.get("/confirm?" + directives)
-		if checks := asker.peers.stats.Checks.Load(); (checks > 0) != (directives == "max-age=600") {
+		requester.get("/confirm?" + directives)
+		if checks := requester.peers.stats.Checks.Load(); (checks > 0) != (directives == "max-age=600") {
 			t.Fatalf("%d checks after Cache-Control: %s", checks, directives)
 		}
 	}

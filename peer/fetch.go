@@ -35,9 +35,9 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 		return nil, cache.RetryAsUsual, err
 	}
 	cfg, start := p.cfg.Load(), time.Now()
-	origin, wait := cfg.Origins[q.Route.Origin], cfg.Timeout+m.roundTrips(q.Level)
+	origin, wait := cfg.Origins[q.Route.Origin], cfg.Timeout+m.networkAllowance(q.Level)
 	hedge := &hedge{fire: func() {
-		m.fail(start)
+		m.recordFailure(start)
 		slow()
 	}}
 	interim := &httptrace.ClientTrace{Got1xxResponse: func(_ int, h textproto.MIMEHeader) error {
@@ -74,12 +74,12 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	case ctx.Err() != nil:
 		return resp, cache.RetryAsUsual, err // the caller has gone
 	case result == resultError || result == resultBehind:
-		m.fail(start)
+		m.recordFailure(start)
 	default:
 		m.failures.Store(0)
 	}
 	p.stats.count(result, time.Since(start))
-	return resp, p.judge(m, q, start, resp, err), err
+	return resp, p.recordOutcome(m, q, start, resp, err), err
 }
 
 // hedge calls fire unless it is stopped in time.

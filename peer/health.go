@@ -53,20 +53,20 @@ func (all *reachabilities) of(origin string) *reachability {
 	return r.(*reachability)
 }
 
-func (r *reachability) succeed() {
+func (r *reachability) recordSuccess() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.succeeded, r.failedURLs, r.suspendedUntil = time.Now(), nil, time.Time{}
 }
 
 // excuse takes the failures back: they were the origin's.
-func (r *reachability) excuse() {
+func (r *reachability) clearFailures() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failedURLs, r.suspendedUntil = nil, time.Time{}
 }
 
-func (r *reachability) fail(url uint64, slow bool) {
+func (r *reachability) recordFailure(url uint64, slow bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failed = time.Now()
@@ -133,7 +133,7 @@ func (e originFailure) timeout() bool { return strings.HasSuffix(string(e), "_ti
 var errTruncated = fmt.Errorf("%w, after the header", originFailure("http_response_incomplete"))
 
 // errorOf converts the reason of a 409.
-func errorOf(reason string) error {
+func refusalError(reason string) error {
 	switch reason {
 	case cache.RefusedTruncated:
 		return errTruncated
@@ -157,20 +157,20 @@ func fetchFailed(resp *cache.PeerResponse, err error) (failed, sent bool) {
 }
 
 // judge records how an owner's fetch ended, and decides whether this node fetches itself.
-func (p *Peers) judge(m *member, q *cache.PeerRequest, start time.Time, resp *cache.PeerResponse, err error) cache.Retry {
+func (p *Peers) recordOutcome(m *member, q *cache.PeerRequest, start time.Time, resp *cache.PeerResponse, err error) cache.Retry {
 	origin, took := p.cfg.Load().Origins[q.Route.Origin], time.Since(start)
 	own, owner := p.origins.of(q.Route.Origin), m.origins.of(q.Route.Origin)
 	failed, sent := fetchFailed(resp, err)
 	if !failed && err == nil {
 		if !resp.Hit {
-			owner.succeed()
+			owner.recordSuccess()
 		}
 		return cache.RetryNever
 	}
 	outage := own.inOutage()
 	suspect := failed && !outage && !owner.succeededSince(start)
 	if suspect {
-		owner.fail(cache.OwnerHash(&q.Request), took >= slowFailure)
+		owner.recordFailure(cache.OwnerHash(&q.Request), took >= slowFailure)
 	}
 	failure, _ := errors.AsType[originFailure](err)
 	switch {
@@ -194,12 +194,12 @@ func hasRetryAfter(resp *cache.PeerResponse) bool {
 func (p *Peers) Observe(r *message.Request, failed bool) {
 	own := p.origins.of(r.Route.Origin)
 	if !failed {
-		own.succeed()
+		own.recordSuccess()
 		return
 	}
-	if own.fail(cache.OwnerHash(r), false); own.inOutage() {
+	if own.recordFailure(cache.OwnerHash(r), false); own.inOutage() {
 		for _, m := range p.view.Load().members {
-			m.origins.of(r.Route.Origin).excuse()
+			m.origins.of(r.Route.Origin).clearFailures()
 		}
 	}
 }

@@ -21,7 +21,7 @@ const (
 	failuresMax = 3
 	skipFor     = time.Second
 	// distantConnect is assumed for a connection to another site until one has been timed.
-	distantConnect = 500 * time.Millisecond
+	crossSiteConnect = 500 * time.Millisecond
 )
 
 // view is the members at one moment. It is not changed once it is in use.
@@ -37,13 +37,13 @@ type view struct {
 type member struct {
 	name   string
 	alive  context.Context
-	lose   context.CancelFunc
+	cancel context.CancelFunc
 	client *cluster.Client
 
-	fetches  atomic.Int64
-	failures atomic.Int64              // in a row
-	failedAt atomic.Pointer[time.Time] // of the last one
-	connect  atomic.Int64              // nanoseconds of the fastest connect, which is two round trips; 0: unknown
+	fetches        atomic.Int64
+	failures       atomic.Int64              // in a row
+	failedAt       atomic.Pointer[time.Time] // of the last one
+	fastestConnect atomic.Int64              // nanoseconds of the fastest connect, which is two round trips; 0: unknown
 
 	origins                 reachabilities
 	congested, speedChecked period
@@ -51,12 +51,12 @@ type member struct {
 
 func (p *Peers) newMember(ctx context.Context, name string) *member {
 	m := &member{name: name}
-	m.alive, m.lose = context.WithCancel(ctx)
+	m.alive, m.cancel = context.WithCancel(ctx)
 	dial := func(_ context.Context, node, alpn string) (net.Conn, error) {
 		start := time.Now()
 		conn, err := p.hooks.Cluster.Dial(m.alive, node, alpn)
-		if took, fastest := int64(time.Since(start)), m.connect.Load(); err == nil && (fastest == 0 || took < fastest) {
-			m.connect.Store(max(took, 1))
+		if took, fastest := int64(time.Since(start)), m.fastestConnect.Load(); err == nil && (fastest == 0 || took < fastest) {
+			m.fastestConnect.Store(max(took, 1))
 		}
 		return conn, err
 	}
@@ -70,23 +70,23 @@ func (p *Peers) refresh(ctx context.Context) {
 	all, old := p.hooks.Cluster.Members(), p.view.Load()
 	next := &view{members: map[string]*member{}, owners: map[string][]*member{}, complete: true}
 	for i := range all {
-		is := &all[i]
-		if is.Self {
-			next.self = *is
+		node := &all[i]
+		if node.Self {
+			next.self = *node
 		}
-		if is.Status != cluster.Alive || is.Gone {
+		if node.Status != cluster.Alive || node.Gone {
 			continue
 		}
-		m := old.members[is.Name]
+		m := old.members[node.Name]
 		if m == nil {
-			m = p.newMember(ctx, is.Name)
+			m = p.newMember(ctx, node.Name)
 		}
-		next.members[is.Name] = m
-		if is.Self && is.Phase != cluster.Serving || !is.Self && is.Shares && !is.Stream {
+		next.members[node.Name] = m
+		if node.Self && node.Phase != cluster.Serving || !node.Self && node.Shares && !node.Stream {
 			next.complete = false
 		}
-		if is.Shares && !is.Out && is.Site != "" && is.Phase == cluster.Serving && (is.Stream || is.Self) {
-			next.owners[is.Site] = append(next.owners[is.Site], m)
+		if node.Shares && !node.Out && node.Site != "" && node.Phase == cluster.Serving && (node.Stream || node.Self) {
+			next.owners[node.Site] = append(next.owners[node.Site], m)
 		}
 	}
 	p.setRecipients(&next.self, all)
@@ -94,7 +94,7 @@ func (p *Peers) refresh(ctx context.Context) {
 	p.stats.Owners.Store(int64(len(next.owners[next.self.Site])))
 	for name, m := range old.members {
 		if next.members[name] == nil {
-			m.lose()
+			m.cancel()
 		}
 	}
 }
@@ -112,8 +112,8 @@ func (v *view) owner(site, origin string, hash uint64) (name string) {
 
 // KnowsOwners reports whether a miss would go to its owner now. It is false for a moment after a start.
 func (p *Peers) KnowsOwners() bool {
-	_, mayAsk := p.hooks.Purges.Barrier()
-	return mayAsk && p.view.Load().complete
+	_, caughtUp := p.hooks.Purges.Barrier()
+	return caughtUp && p.view.Load().complete
 }
 
 // Owner returns the node of a site that owns the response to r, which needs Scheme, Host,
@@ -147,7 +147,7 @@ func (m *member) skipped() bool {
 
 // fail notes that a request got no timely response. Concurrent requests count once, so that a
 // single pause of a busy node does not move its URLs.
-func (m *member) fail(sent time.Time) {
+func (m *member) recordFailure(sent time.Time) {
 	if last := m.failedAt.Load(); (last == nil || !sent.Before(*last)) && m.failedAt.CompareAndSwap(last, new(time.Now())) {
 		m.failures.Add(1)
 	}
@@ -155,10 +155,10 @@ func (m *member) fail(sent time.Time) {
 
 // roundTrips is the time that the network may take of a request: four round trips, of which
 // one on a new connection needs three.
-func (m *member) roundTrips(level message.Level) time.Duration {
-	connect := time.Duration(m.connect.Load())
+func (m *member) networkAllowance(level message.Level) time.Duration {
+	connect := time.Duration(m.fastestConnect.Load())
 	if connect == 0 && level == message.LevelShield {
-		connect = distantConnect
+		connect = crossSiteConnect
 	}
-	return 2 * min(connect, distantConnect)
+	return 2 * min(connect, crossSiteConnect)
 }

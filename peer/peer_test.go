@@ -26,7 +26,7 @@ import (
 
 func hello(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") }
 
-func noise(size int) string {
+func randomString(size int) string {
 	b := make([]byte, size)
 	rand.NewChaCha8([32]byte{}).Read(b)
 	return string(b)
@@ -66,7 +66,7 @@ func TestFailingOwnerIsSkipped(t *testing.T) {
 			sent := time.Now()
 			time.Sleep(50 * time.Millisecond)
 			for range 10 {
-				m.fail(sent)
+				m.recordFailure(sent)
 			}
 			if got := v.owner("fra", "o", 1); got != want {
 				t.Errorf("after pause %d the owner is %q", pause+1, got)
@@ -79,17 +79,17 @@ func TestFailingOwnerIsSkipped(t *testing.T) {
 }
 
 func TestCopyStaysInMemory(t *testing.T) {
-	s, asker, owner := pair(t, "", hello)
-	want := fmt.Sprintf(`^%s; fwd=uri-miss;[^,]*stored, %s; fwd=uri-miss;.*stored; detail=peer$`, owner.name, asker.name)
-	if got := hops(asker.expect("hello")); !regexp.MustCompile(want).MatchString(got) {
+	s, requester, owner := pair(t, "", hello)
+	want := fmt.Sprintf(`^%s; fwd=uri-miss;[^,]*stored, %s; fwd=uri-miss;.*stored; detail=peer$`, owner.name, requester.name)
+	if got := hops(requester.expect("hello")); !regexp.MustCompile(want).MatchString(got) {
 		t.Errorf("Cache-Status: %s", got)
 	}
-	for _, n := range []*testNode{asker, asker, owner, owner} {
+	for _, n := range []*testNode{requester, requester, owner, owner} {
 		n.expect("hello")
 	}
 	s.expectFetches(1)
-	asker.expectResults("miss=1")
-	if a, o := asker.objectsOnDisk(), owner.objectsOnDisk(); a != 0 || o != 1 {
+	requester.expectResults("miss=1")
+	if a, o := requester.objectsOnDisk(), owner.objectsOnDisk(); a != 0 || o != 1 {
 		t.Errorf("objects on disk: %d, and %d at the owner", a, o)
 	}
 }
@@ -107,14 +107,14 @@ func TestShield(t *testing.T) {
 		t.Error("the site's owner does not keep on disk what came from the shield")
 	}
 	s.purge(false)
-	owner.believe(s.nodes[2], func(m *cluster.Member) { m.Status = cluster.Dead })
+	owner.editMember(s.nodes[2], func(m *cluster.Member) { m.Status = cluster.Dead })
 	owner.expect("hello")
 	owner.site.expectFetches(2)
 }
 
 // Each rule is applied once, and the owner's rules see the client.
 func TestRules(t *testing.T) {
-	s, asker, owner := pair(t, `rewrite: {add_prefix: /v1}, response: {add: {X-Edge: "yes"}, remove: [Cache-Tag]},
+	s, requester, owner := pair(t, `rewrite: {add_prefix: /v1}, response: {add: {X-Edge: "yes"}, remove: [Cache-Tag]},
   rules: [{when: {clients: [192.0.2.7], ports: [8080]}, request: {add: {X-Staff: "{client}"}}}]`, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("Surrogate-Control", "max-age=600")
@@ -124,47 +124,47 @@ func TestRules(t *testing.T) {
 	})
 	const want = "/v1/page [192.0.2.7] [192.0.2.7] [192.0.2.66:1]"
 	for range 2 {
-		resp := asker.expect(want, fieldClient+": 192.0.2.66:1", "X-Forwarded-For: 192.0.2.66")
+		resp := requester.expect(want, fieldClient+": 192.0.2.66:1", "X-Forwarded-For: 192.0.2.66")
 		if h := resp.Header; resp.StatusCode != 200 || len(h["X-Edge"]) != 1 || h["Cache-Tag"] != nil || h["Surrogate-Control"] != nil {
 			t.Errorf("%s %v", resp.Status, h)
 		}
 	}
-	must(asker.cache.Purges().Purge([]purged.Purge{{Kind: purged.Group, Host: "a.test", Name: "news"}}))
-	asker.expect(want)
-	asker.expectResults("hit=1 miss=1")
+	must(requester.cache.Purges().Purge([]purged.Purge{{Kind: purged.Group, Host: "a.test", Name: "news"}}))
+	requester.expect(want)
+	requester.expectResults("hit=1 miss=1")
 	s.expectFetches(1)
 
 	s.purge(false)
 	owner.configure("rewrite: {add_prefix: /v1}") // a reload has reached the owner first
-	asker.expect("/v1/page [192.0.2.7] [192.0.2.7] []")
-	asker.expectResults("hit=1 miss=1 mismatch=1")
+	requester.expect("/v1/page [192.0.2.7] [192.0.2.7] []")
+	requester.expectResults("hit=1 miss=1 mismatch=1")
 }
 
 func TestNotShared(t *testing.T) {
-	s, asker, owner := pair(t, "rules: [{when: {headers: [X-Alone]}, cache: {share: false}}]", hello)
+	s, requester, owner := pair(t, "rules: [{when: {headers: [X-Alone]}, cache: {share: false}}]", hello)
 	for _, field := range []string{"X-Alone: 1", "Authorization: Basic eDp5", "Cache-Control: no-store"} {
-		asker.expect("hello", field)
+		requester.expect("hello", field)
 		s.purge(false)
 	}
-	asker.expectResults("")
+	requester.expectResults("")
 	owner.configure("cache: {share: false}")
-	asker.expect("hello")
+	requester.expect("hello")
 	s.purge(false)
-	asker.believe(owner, func(m *cluster.Member) { m.Shares = false }) // an older version
-	asker.expect("hello")
-	asker.expectResults("refused=1")
+	requester.editMember(owner, func(m *cluster.Member) { m.Shares = false }) // an older version
+	requester.expect("hello")
+	requester.expectResults("refused=1")
 	s.expectFetches(5)
 }
 
 func TestVariants(t *testing.T) {
 	text := strings.Repeat(" text", 1000)
-	s, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Vary", "Accept-Language")
 		io.WriteString(w, r.Header.Get("Accept-Language")+text)
 	})
 	for _, language := range []string{"de", "en"} {
 		field := "Accept-Language: " + language
-		for _, n := range []*testNode{owner, asker} {
+		for _, n := range []*testNode{owner, requester} {
 			eventually(t, "the body is compressed", func() bool {
 				resp := n.open("GET", path, field, "Accept-Encoding: gzip")
 				defer resp.Body.Close()
@@ -174,26 +174,26 @@ func TestVariants(t *testing.T) {
 		}
 	}
 	s.expectFetches(2)
-	if got := asker.peers.stats.Received.Load(); got != uint64(2*(2+len(text))) || asker.objectsOnDisk() != 0 {
-		t.Errorf("received %d bytes, and has %d objects on disk", got, asker.objectsOnDisk())
+	if got := requester.peers.stats.Received.Load(); got != uint64(2*(2+len(text))) || requester.objectsOnDisk() != 0 {
+		t.Errorf("received %d bytes, and has %d objects on disk", got, requester.objectsOnDisk())
 	}
 }
 
 func TestPrivateResponse(t *testing.T) {
-	s, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "private")
 		io.WriteString(w, r.Header.Get("Cookie"))
 	})
-	for i, n := range []*testNode{asker, asker, owner} {
+	for i, n := range []*testNode{requester, requester, owner} {
 		n.expect(fmt.Sprint("user=", i), fmt.Sprint("Cookie: user=", i))
 	}
 	s.expectFetches(3)
-	asker.expectResults("miss=1")
+	requester.expectResults("miss=1")
 }
 
 func TestHintsAndTrailers(t *testing.T) {
 	hinted := make(chan struct{})
-	s, asker, _ := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, _ := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Link", "</a.css>; rel=preload")
 		w.WriteHeader(http.StatusEarlyHints)
 		<-hinted
@@ -207,10 +207,10 @@ func TestHintsAndTrailers(t *testing.T) {
 		}
 		return nil
 	}})
-	resp := must(asker.front.Client().Do(must(http.NewRequestWithContext(ctx, "GET", asker.front.URL+path, nil))))
+	resp := must(requester.front.Client().Do(must(http.NewRequestWithContext(ctx, "GET", requester.front.URL+path, nil))))
 	defer resp.Body.Close()
 	must(io.ReadAll(resp.Body))
-	for _, resp := range []*http.Response{resp, asker.expect("hello")} {
+	for _, resp := range []*http.Response{resp, requester.expect("hello")} {
 		if len(resp.Trailer) != 1 || resp.Trailer.Get("X-Sum") != "5" {
 			t.Errorf("trailers: %v", resp.Trailer)
 		}
@@ -219,10 +219,10 @@ func TestHintsAndTrailers(t *testing.T) {
 }
 
 // Each node takes the other for the owner.
-func TestDisagreement(t *testing.T) {
+func TestNodesDisagreeOnOwner(t *testing.T) {
 	s, a, b := pair(t, "", hello)
 	for _, n := range s.nodes {
-		n.believe(n, func(m *cluster.Member) { m.Phase = cluster.Draining })
+		n.editMember(n, func(m *cluster.Member) { m.Phase = cluster.Draining })
 	}
 	for range 20 {
 		var both sync.WaitGroup
@@ -236,37 +236,37 @@ func TestDisagreement(t *testing.T) {
 	}
 }
 
-func TestOwnerDoesNotAnswer(t *testing.T) {
-	s, asker, owner := pair(t, "", hello)
-	ask := func() { asker.expect("hello"); s.purge(false) }
+func TestUnresponsiveOwner(t *testing.T) {
+	s, requester, owner := pair(t, "", hello)
+	fetch := func() { requester.expect("hello"); s.purge(false) }
 	owner.peers.serving.TryAcquire(servingMax)
-	ask()
+	fetch()
 	owner.peers.serving.Release(servingMax)
 	owner.behind.Store(true)
-	ask()
+	fetch()
 	owner.frozen.Store(true)
-	asker.peers.Apply(configWith(time.Millisecond))
-	ask()
-	ask()
-	asker.expectResults("behind=1 slow=2 busy=1")
+	requester.peers.Apply(configWith(time.Millisecond))
+	fetch()
+	fetch()
+	requester.expectResults("behind=1 slow=2 busy=1")
 	s.expectFetches(4)
-	if m := asker.peers.view.Load().members[owner.name]; m.failures.Load() != 3 || m.fetches.Load() != 0 {
+	if m := requester.peers.view.Load().members[owner.name]; m.failures.Load() != 3 || m.fetches.Load() != 0 {
 		t.Errorf("%d failures, %d requests open", m.failures.Load(), m.fetches.Load())
 	}
 }
 
 func TestOriginTimeoutIsNotRepeated(t *testing.T) {
-	_, asker, _ := pair(t, "routes: [{path: /page, origin: impatient}]", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-	resp := asker.open("GET", path)
+	_, requester, _ := pair(t, "routes: [{path: /page, origin: impatient}]", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	resp := requester.open("GET", path)
 	resp.Body.Close()
-	if own := asker.proxy.Stats().FetchErrors.Load(); resp.StatusCode != 504 || own != 0 {
+	if own := requester.proxy.Stats().FetchErrors.Load(); resp.StatusCode != 504 || own != 0 {
 		t.Errorf("%s after %d fetches of its own", resp.Status, own)
 	}
 }
 
 func TestStale(t *testing.T) {
 	var version atomic.Int64
-	s, asker, owner := pair(t, "cache: {stale_while_revalidate: 1h, stale_if_error: 1h}", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := pair(t, "cache: {stale_while_revalidate: 1h, stale_if_error: 1h}", func(w http.ResponseWriter, r *http.Request) {
 		if v := version.Load(); v >= 0 {
 			file(fmt.Sprintf(`"%d"`, v), fmt.Sprint(v))(w, r)
 			return
@@ -276,23 +276,23 @@ func TestStale(t *testing.T) {
 	owner.expect("0")
 	s.purge(true)
 	version.Store(-1)
-	if got := hops(asker.expect("0")); !strings.HasSuffix(got, "detail=stale-if-error") || asker.store.Stats().Memory.Objects != 0 {
+	if got := hops(requester.expect("0")); !strings.HasSuffix(got, "detail=stale-if-error") || requester.store.Stats().Memory.Objects != 0 {
 		t.Errorf("a stale answer is stored, or not marked: %s", got)
 	}
 	version.Store(1)
-	asker.expect("1") // the owner would give its own clients the stale one
+	requester.expect("1") // the owner would give its own clients the stale one
 	s.purge(true)
-	asker.expect("1")
+	requester.expect("1")
 	eventually(t, "both have revalidated", func() bool {
-		return asker.cache.Stats().Freshened.Load() == 1 && owner.cache.Stats().Freshened.Load() == 1
+		return requester.cache.Stats().Freshened.Load() == 1 && owner.cache.Stats().Freshened.Load() == 1
 	})
 	s.expectFetches(5) // both nodes tried when the origin failed
 }
 
 func TestCopyExpiresWithTheOriginal(t *testing.T) {
-	_, asker, owner := pair(t, "", hello)
+	_, requester, owner := pair(t, "", hello)
 	owner.configure("cache: {freshness: [{lifetime: 99s, force: true}]}")
-	if got := hops(asker.expect("hello")); !regexp.MustCompile(`ttl=\d\d; stored; detail=peer$`).MatchString(got) {
+	if got := hops(requester.expect("hello")); !regexp.MustCompile(`ttl=\d\d; stored; detail=peer$`).MatchString(got) {
 		t.Errorf("Cache-Status: %s", got)
 	}
 }
@@ -301,7 +301,7 @@ func TestUnsafeRequests(t *testing.T) {
 	for _, posted := range []string{path, "/location", "/group"} {
 		t.Run(posted, func(t *testing.T) {
 			var version atomic.Int64
-			_, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+			_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Cache-Groups", `"news"`)
 				switch r.URL.Path {
 				case "/location":
@@ -312,12 +312,12 @@ func TestUnsafeRequests(t *testing.T) {
 				fmt.Fprint(w, version.Load())
 			})
 			owner.expect("0")
-			asker.muted.Store(true)
+			requester.muted.Store(true)
 			version.Store(1)
-			asker.open("POST", posted).Body.Close()
-			asker.expect("1")
+			requester.open("POST", posted).Body.Close()
+			requester.expect("1")
 			owner.expect("0")
-			asker.muted.Store(false)
+			requester.muted.Store(false)
 			eventually(t, "the owner is told", func() bool {
 				resp := owner.open("GET", path)
 				defer resp.Body.Close()
@@ -328,19 +328,19 @@ func TestUnsafeRequests(t *testing.T) {
 }
 
 func TestLargeCopy(t *testing.T) {
-	body := noise(1<<20 + 1)
-	s, asker, _ := pair(t, "", file(`"1"`, body))
+	body := randomString(1<<20 + 1)
+	s, requester, _ := pair(t, "", file(`"1"`, body))
 	for i, want := range []int{0, 0, 1, 1} {
-		if asker.expect(body); asker.objectsOnDisk() != want {
-			t.Errorf("request %d: %d objects on disk", i+1, asker.objectsOnDisk())
+		if requester.expect(body); requester.objectsOnDisk() != want {
+			t.Errorf("request %d: %d objects on disk", i+1, requester.objectsOnDisk())
 		}
 	}
 	s.expectFetches(1)
-	asker.expectResults("hit=2 miss=1")
+	requester.expectResults("hit=2 miss=1")
 }
 
 func TestSlices(t *testing.T) {
-	body := strings.Repeat(noise(1<<20+1), 40)
+	body := strings.Repeat(randomString(1<<20+1), 40)
 	s := newSite(t, "", file(`"1"`, body), "fra", "fra", "fra")
 	for _, n := range s.nodes {
 		n.expect(body[38<<20:][:10], fmt.Sprintf("Range: bytes=%d-%d", 38<<20, 38<<20+9))
@@ -359,8 +359,8 @@ func TestSlices(t *testing.T) {
 	}
 }
 
-func TestBodyBreaksOff(t *testing.T) {
-	body := noise(200_000)
+func TestInterruptedBody(t *testing.T) {
+	body := randomString(200_000)
 	whole := func(w http.ResponseWriter, r *http.Request) { r.Header.Del("Range"); file(`"1"`, body)(w, r) }
 	for _, tt := range []struct {
 		name, tag string
@@ -376,9 +376,9 @@ func TestBodyBreaksOff(t *testing.T) {
 		{"other size", `"1"`, file(`"1"`, body+"more"), false, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			var asked atomic.Bool
-			_, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
-				if asked.Swap(true) {
+			var requested atomic.Bool
+			_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+				if requested.Swap(true) {
 					tt.then(w, r)
 					return
 				}
@@ -387,26 +387,26 @@ func TestBodyBreaksOff(t *testing.T) {
 				io.WriteString(w, body[:50_000])
 				<-r.Context().Done()
 			})
-			resp := asker.open("GET", path)
+			resp := requester.open("GET", path)
 			defer resp.Body.Close()
 			if tt.silent {
-				asker.believe(owner, func(m *cluster.Member) { m.Status = cluster.Suspect })
+				requester.editMember(owner, func(m *cluster.Member) { m.Status = cluster.Suspect })
 			} else {
-				for conn := range asker.conns.Range {
+				for conn := range requester.conns.Range {
 					conn.(net.Conn).Close()
 				}
 			}
 			got, err := io.ReadAll(resp.Body)
-			if (err == nil) != tt.resumed || !strings.HasPrefix(body, string(got)) || (asker.store.Stats().Memory.Objects == 1) != tt.resumed {
-				t.Errorf("%d bytes, %v, %d objects stored", len(got), err, asker.store.Stats().Memory.Objects)
+			if (err == nil) != tt.resumed || !strings.HasPrefix(body, string(got)) || (requester.store.Stats().Memory.Objects == 1) != tt.resumed {
+				t.Errorf("%d bytes, %v, %d objects stored", len(got), err, requester.store.Stats().Memory.Objects)
 			}
 		})
 	}
 }
 
 func TestMalformedMessages(t *testing.T) {
-	s, asker, owner := pair(t, "", hello)
-	q := &cache.PeerRequest{Request: *asker.request("GET", path, nil), Level: message.LevelSite}
+	s, requester, owner := pair(t, "", hello)
+	q := &cache.PeerRequest{Request: *requester.request("GET", path, nil), Level: message.LevelSite}
 	for _, tt := range []struct {
 		field, value string
 		status       int
@@ -414,15 +414,15 @@ func TestMalformedMessages(t *testing.T) {
 		{fieldLevel, "0", 400}, {fieldLevel, "257", 400}, {fieldProto, "9", 400}, {fieldPurges, "?", 400}, {fieldField, "no colon", 400},
 		{fieldKey, "another", 409}, {fieldTarget, "", 409}, {fieldHost, "", 409}, {"Edge-Of-A-Later-Version", "1", 200},
 	} {
-		req := cluster.Request{Method: "GET", Header: encodeRequest(q, digest(cache.ShareKey(&q.Request), Origin{}), []byte(asker.name))}
+		req := cluster.Request{Method: "GET", Header: encodeRequest(q, digest(cache.ShareKey(&q.Request), Origin{}), []byte(requester.name))}
 		req.Header.Set(tt.field, tt.value)
-		err := asker.peers.view.Load().members[owner.name].client.Call(t.Context(), owner.name, req, nil)
+		err := requester.peers.view.Load().members[owner.name].client.Call(t.Context(), owner.name, req, nil)
 		if refused, ok := errors.AsType[*cluster.StatusError](err); !(ok && refused.Status == tt.status || err == nil && tt.status == 200) {
 			t.Errorf("%s: %s gives %v, want status %d", tt.field, tt.value, err, tt.status)
 		}
 	}
 	for _, msg := range []string{"\x01", "\x01\x09short", "\x03\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "\x09\x12http://a.test/page"} {
-		owner.peers.receiveInvalidations(asker.name, []byte(msg))
+		owner.peers.receiveInvalidations(requester.name, []byte(msg))
 	}
 	owner.expect("hello")
 	s.expectFetches(1)

@@ -11,14 +11,14 @@ import (
 )
 
 func TestPrivateRangeIsRequestedOnce(t *testing.T) {
-	body := noise(3 << 20)
+	body := randomString(3 << 20)
 	for span, want := range map[string]string{"5-2500000": body[5:2500001], "1500000-": body[1500000:]} {
 		t.Run(span, func(t *testing.T) {
-			s, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+			s, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Cache-Control", "private")
 				file(`"1"`, body)(w, r)
 			})
-			if got := asker.get(owner.targets("/", 1)[0], "Range: bytes="+span); got != "206 "+want {
+			if got := requester.get(owner.targets("/", 1)[0], "Range: bytes="+span); got != "206 "+want {
 				t.Errorf("bytes %s: got %d bytes, %.4q", span, len(got), got)
 			}
 			s.expectFetches(1)
@@ -29,14 +29,14 @@ func TestPrivateRangeIsRequestedOnce(t *testing.T) {
 func TestOwnerNoticesAReplacedFileBeforeTheHeader(t *testing.T) {
 	var version atomic.Value
 	version.Store("a")
-	_, asker, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 		v := version.Load().(string)
 		file(`"`+v+`"`, strings.Repeat(v, 2<<20))(w, r)
 	})
 	target := owner.targets("/", 1)[0]
 	owner.get(target, "Range: bytes=0-1048575") // its last byte arrives after the slice is stored
 	version.Store("b")
-	if got := asker.get(target); got != "200 "+strings.Repeat("b", 2<<20) {
+	if got := requester.get(target); got != "200 "+strings.Repeat("b", 2<<20) {
 		t.Errorf("got %d bytes, %.8q", len(got), got)
 	}
 }
@@ -50,7 +50,7 @@ func (n *testNode) requests() (count uint64) {
 }
 
 func TestShieldSendsALargeFileInOneResponse(t *testing.T) {
-	body := strings.Repeat(noise(1<<20+1), 34)
+	body := strings.Repeat(randomString(1<<20+1), 34)
 	s := newSite(t, "", file(`"1"`, body), "fra", "shield")
 	s.nodes[0].expect(body)
 	s.expectFetches(1)
@@ -58,26 +58,26 @@ func TestShieldSendsALargeFileInOneResponse(t *testing.T) {
 }
 
 func TestOwnerSendsARangeInOneResponse(t *testing.T) {
-	body := strings.Repeat(noise(1<<20+1), 12)
-	s, asker, owner := pair(t, "", file(`"1"`, body))
+	body := strings.Repeat(randomString(1<<20+1), 12)
+	s, requester, owner := pair(t, "", file(`"1"`, body))
 	owner.expect(body[:4<<20], "Range: bytes=0-4194303")
-	asker.expect(body[1:3<<20], "Range: bytes=1-3145727") // without a manifest
-	asker.expect(body[3<<20:], "Range: bytes=3145728-")   // the owner has only the first slice
-	asker.expectResults("hit=1 miss=1")
+	requester.expect(body[1:3<<20], "Range: bytes=1-3145727") // without a manifest
+	requester.expect(body[3<<20:], "Range: bytes=3145728-")   // the owner has only the first slice
+	requester.expectResults("hit=1 miss=1")
 	s.expectFetches(2)
 }
 
 // A connection may end while a slow client keeps it idle. That is no reason to bypass the owner.
-func TestBrokenRunContinuesAtTheOwner(t *testing.T) {
-	body := strings.Repeat(noise(1<<20+1), 24)
-	s, asker, owner := pair(t, "", file(`"1"`, body))
+func TestInterruptedSliceRunResumesAtOwner(t *testing.T) {
+	body := strings.Repeat(randomString(1<<20+1), 24)
+	s, requester, owner := pair(t, "", file(`"1"`, body))
 	owner.expect(body[1:], "Range: bytes=1-")
-	resp := asker.open("GET", path, "Range: bytes=1-")
+	resp := requester.open("GET", path, "Range: bytes=1-")
 	defer resp.Body.Close()
 	if _, err := io.CopyN(io.Discard, resp.Body, 1<<20); err != nil { // the first slice would resume from the origin
 		t.Fatal(err)
 	}
-	for conn := range maps.Collect(asker.conns.Range) { // not the next connection too
+	for conn := range maps.Collect(requester.conns.Range) { // not the next connection too
 		conn.(net.Conn).Close()
 	}
 	if rest, err := io.ReadAll(resp.Body); err != nil || string(rest) != body[1+1<<20:] {

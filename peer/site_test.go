@@ -77,15 +77,15 @@ type site struct {
 
 type testNode struct {
 	*cluster.Cluster
-	site   *site
-	name   string
-	peers  *Peers
-	cache  *cache.Cache
-	proxy  *proxy.Proxy
-	store  *store.Tiered
-	table  atomic.Pointer[route.Table]
-	front  *httptest.Server
-	belief atomic.Pointer[[]cluster.Member]
+	site       *site
+	name       string
+	peers      *Peers
+	cache      *cache.Cache
+	proxy      *proxy.Proxy
+	store      *store.Tiered
+	table      atomic.Pointer[route.Table]
+	front      *httptest.Server
+	memberView atomic.Pointer[[]cluster.Member]
 
 	behind, frozen, muted atomic.Bool  // refuses for purges; does not react; cannot Send
 	congested             atomic.Bool  // the connections that it dials are slow
@@ -93,7 +93,7 @@ type testNode struct {
 	conns                 sync.Map     // that it has dialled
 }
 
-func (n *testNode) Members() []cluster.Member { return *n.belief.Load() }
+func (n *testNode) Members() []cluster.Member { return *n.memberView.Load() }
 
 func (n *testNode) Dial(ctx context.Context, node, alpn string) (net.Conn, error) {
 	conn, err := n.Cluster.Dial(ctx, node, alpn)
@@ -130,7 +130,7 @@ func (n *testNode) Await(_ context.Context, from string, barrier []byte, _ func(
 func newSite(t *testing.T, host string, handler http.HandlerFunc, sites ...string) *site {
 	t.Parallel()
 	s := &site{t: t}
-	behind := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	originServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
 			s.mu.Lock()
 			s.ranges = append(s.ranges, r.Header.Get("Range"))
@@ -139,15 +139,15 @@ func newSite(t *testing.T, host string, handler http.HandlerFunc, sites ...strin
 		w.Header().Set("Cache-Control", "max-age=600")
 		handler(w, r)
 	}))
-	t.Cleanup(behind.Close)
-	s.url = behind.URL
+	t.Cleanup(originServer.Close)
+	s.url = originServer.URL
 	for i := range sites {
 		n := &testNode{site: s, name: string(rune('a' + i))}
 		var members []cluster.Member
 		for k, at := range sites {
 			members = append(members, cluster.Member{Name: string(rune('a' + k)), Self: k == i, Site: at, Shares: true, Stream: true, Status: cluster.Alive, Phase: cluster.Serving})
 		}
-		n.belief.Store(&members)
+		n.memberView.Store(&members)
 		n.start(n.configure(host))
 		s.nodes = append(s.nodes, n)
 		for _, n := range s.nodes {
@@ -158,7 +158,7 @@ func newSite(t *testing.T, host string, handler http.HandlerFunc, sites ...strin
 }
 
 // pair returns a node and the owner of path, which are the only ones in their site.
-func pair(t *testing.T, host string, handler http.HandlerFunc) (s *site, asker, owner *testNode) {
+func pair(t *testing.T, host string, handler http.HandlerFunc) (s *site, requester, owner *testNode) {
 	s = newSite(t, host, handler, "fra", "fra")
 	if s.owner("fra", path) == s.nodes[0] {
 		return s, s.nodes[1], s.nodes[0]
@@ -243,8 +243,8 @@ func (n *testNode) request(method, target string, header http.Header) *message.R
 	for name := range header {
 		r.Fields = append(r.Fields, message.Field{Name: strings.ToLower(name), Value: header.Get(name)})
 	}
-	asked := route.Request{Method: method, Scheme: r.Scheme, Host: r.Host, Target: target, Fields: r.Fields, Client: r.Client.Addr(), Port: r.Local.Port()}
-	r.Route = must(must(n.match(r.Host, target)).Apply(&asked))
+	routeRequest := route.Request{Method: method, Scheme: r.Scheme, Host: r.Host, Target: target, Fields: r.Fields, Client: r.Client.Addr(), Port: r.Local.Port()}
+	r.Route = must(must(n.match(r.Host, target)).Apply(&routeRequest))
 	return r
 }
 
@@ -254,10 +254,10 @@ func (s *site) owner(site, target string) *testNode {
 }
 
 // believe changes what n believes of a member.
-func (n *testNode) believe(of *testNode, change func(*cluster.Member)) {
+func (n *testNode) editMember(other *testNode, change func(*cluster.Member)) {
 	members := append([]cluster.Member(nil), n.Members()...)
-	change(&members[of.name[0]-'a'])
-	n.belief.Store(&members)
+	change(&members[other.name[0]-'a'])
+	n.memberView.Store(&members)
 	for range 2 { // the first refresh may have begun before
 		before := n.peers.view.Load()
 		eventually(n.site.t, "a new view", func() bool { return n.peers.view.Load() != before })

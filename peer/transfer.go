@@ -56,7 +56,7 @@ func (p *Peers) newTransfer(ctx context.Context, m *member, stall time.Duration)
 func (t *transfer) roundTrip(m *member, header http.Header) (*cache.PeerResponse, error) {
 	resp, err := m.client.Do(t.ctx, m.name, cluster.Request{Method: http.MethodGet, Header: header, HeaderTimeout: t.stall, StallTimeout: t.stall})
 	if status, ok := errors.AsType[*cluster.StatusError](err); ok && status.Status == http.StatusConflict {
-		return nil, errorOf(status.Header.Get(fieldRefused))
+		return nil, refusalError(status.Header.Get(fieldRefused))
 	}
 	if err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func (t *transfer) roundTrip(m *member, header http.Header) (*cache.PeerResponse
 // watchSpeed skips a node that sends a stored body slowly. A slow miss may be the origin's
 // doing, so its body is requested once more when the node has stored it.
 func (p *Peers) watchSpeed(t *transfer, m *member, q *cache.PeerRequest, resp *cache.PeerResponse) {
-	t.credit = max(slowBodyAfter, p.cfg.Load().Timeout) + 4*m.roundTrips(q.Level) // TCP's slow start takes round trips
+	t.credit = max(slowBodyAfter, p.cfg.Load().Timeout) + 4*m.networkAllowance(q.Level) // TCP's slow start takes round trips
 	t.unread = resp.Message.ContentLength
 	t.slow = func(complete bool) {
 		switch {

@@ -16,7 +16,7 @@ func TestSlowStartMovesAHashOnce(t *testing.T) {
 			round := func() (atNew int) {
 				random := rand.New(rand.NewPCG(1, 2))
 				for i := range at {
-					got := use(t, p, Hint{Hash: random.Uint64(), Sticky: true}, good)
+					got := sendRequest(t, p, Hint{Hash: random.Uint64(), Sticky: true}, good)
 					if at[i] != "" && at[i] != got {
 						if moves[i]++; moves[i] > 1 {
 							t.Fatalf("hash %d moved again, from %s to %s", i, at[i], got)
@@ -48,17 +48,17 @@ func TestTrialsDoNotDivertSessions(t *testing.T) {
 		sessions := map[string]Hint{}
 		for hash := range uint64(20) {
 			hint := Hint{Hash: hash, Sticky: true}
-			sessions[use(t, p, hint, good)] = hint
+			sessions[sendRequest(t, p, hint, good)] = hint
 		}
 		for range 5 {
-			use(t, p, sessions["b:1"], bad)
+			sendRequest(t, p, sessions["b:1"], bad)
 		}
-		want(t, "while the breaker is open", use(t, p, sessions["b:1"], good), "a:1")
+		want(t, "while the breaker is open", sendRequest(t, p, sessions["b:1"], good), "a:1")
 		time.Sleep(2 * time.Second)
-		want(t, "by hash", use(t, p, sessions["a:1"], good), "a:1")
-		want(t, "by address", use(t, p, Hint{Prefer: "a:1"}, good), "a:1")
+		want(t, "by hash", sendRequest(t, p, sessions["a:1"], good), "a:1")
+		want(t, "by address", sendRequest(t, p, Hint{Prefer: "a:1"}, good), "a:1")
 		for range 3 {
-			want(t, "its own session", use(t, p, sessions["b:1"], good), "b:1")
+			want(t, "its own session", sendRequest(t, p, sessions["b:1"], good), "b:1")
 		}
 		want(t, "breaker", state(t, p, "b:1").Breaker, "closed")
 	})

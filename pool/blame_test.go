@@ -7,22 +7,22 @@ import (
 )
 
 var (
-	broken  = Outcome{Latency: time.Millisecond, Failed: true, Connected: true}                 // closed without an answer
-	says503 = Outcome{Latency: time.Millisecond, Failed: true, Connected: true, Answered: true} // or another that means failure
+	broken    = Outcome{Latency: time.Millisecond, Failed: true, Connected: true}                 // closed without an answer
+	status503 = Outcome{Latency: time.Millisecond, Failed: true, Connected: true, Answered: true} // or another that means failure
 )
 
-func at(url uint64) Hint { return Hint{User: User{URL: url}} }
+func hintForURL(url uint64) Hint { return Hint{User: User{URL: url}} }
 
 // What happens to one URL takes no endpoint out, be there one or several, and whatever
 // else is asked for.
-func TestOneURLThatFails(t *testing.T) {
+func TestFailingURLOpensNoBreaker(t *testing.T) {
 	for _, endpoints := range []int{1, 2, 3} {
-		for _, outcome := range []Outcome{broken, says503} {
+		for _, outcome := range []Outcome{broken, status503} {
 			for _, others := range []int{0, 1, 5} {
 				synctest.Test(t, func(t *testing.T) {
 					p := open(t, static(endpoints))
 					for range 200 {
-						hint := at(1)
+						hint := hintForURL(1)
 						for range endpoints { // each is tried
 							l := pick(t, p, hint)
 							l.Observe(outcome)
@@ -30,13 +30,13 @@ func TestOneURLThatFails(t *testing.T) {
 							hint.Avoid = append(hint.Avoid, l.Address())
 						}
 						for i := range others {
-							use(t, p, at(uint64(2+i)), good)
+							sendRequest(t, p, hintForURL(uint64(2+i)), good)
 						}
 						time.Sleep(100 * time.Millisecond)
 					}
 					var held []*Lease
 					for range 20 {
-						held = append(held, pick(t, p, at(9)))
+						held = append(held, pick(t, p, hintForURL(9)))
 					}
 					for _, l := range held {
 						l.Observe(good)
@@ -53,8 +53,8 @@ func TestOneURLThatFails(t *testing.T) {
 
 // An endpoint that fails where another answers is taken out, also where one URL is all
 // that is asked for.
-func TestEndpointThatFails(t *testing.T) {
-	for _, outcome := range []Outcome{broken, says503} {
+func TestFailingEndpointIsEjected(t *testing.T) {
+	for _, outcome := range []Outcome{broken, status503} {
 		for _, urls := range []uint64{1, 100} {
 			synctest.Test(t, func(t *testing.T) {
 				cfg := static(3)
@@ -62,7 +62,7 @@ func TestEndpointThatFails(t *testing.T) {
 				p := open(t, cfg)
 				failed := 0
 				for i := range uint64(300) {
-					l := pick(t, p, at(1+i%urls))
+					l := pick(t, p, hintForURL(1+i%urls))
 					if l.Address() == "a:1" {
 						failed++
 						l.Observe(outcome)
@@ -81,11 +81,11 @@ func TestEndpointThatFails(t *testing.T) {
 }
 
 // Where all endpoints fail by what they answer, the last is not taken out.
-func TestSomebodyIsLeftToAnswer(t *testing.T) {
+func TestErrorResponsesDoNotEjectLastEndpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(3))
 		for i := range uint64(2000) {
-			use(t, p, at(i), says503)
+			sendRequest(t, p, hintForURL(i), status503)
 			time.Sleep(10 * time.Millisecond)
 		}
 	})
@@ -93,19 +93,19 @@ func TestSomebodyIsLeftToAnswer(t *testing.T) {
 
 // The only endpoint answers nothing for the window: some requests still go to it, and its
 // first answer, whatever it is, ends that.
-func TestLoneEndpointThatIsSilent(t *testing.T) {
+func TestSingleUnresponsiveEndpoint(t *testing.T) {
 	for name, outcome := range map[string]Outcome{"refuses": bad, "closes": broken} {
 		for _, urls := range []uint64{1, 100} {
-			for _, answer := range []Outcome{good, says503} {
+			for _, response := range []Outcome{good, status503} {
 				t.Run(name, func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
 						p := open(t, static(1))
-						url := func(i int) Hint { return at(1 + uint64(i)%urls) }
+						url := func(i int) Hint { return hintForURL(1 + uint64(i)%urls) }
 						for i := range 100 { // for ten seconds
-							use(t, p, url(i), outcome)
+							sendRequest(t, p, url(i), outcome)
 							time.Sleep(100 * time.Millisecond)
 						}
-						use(t, p, url(0), outcome)
+						sendRequest(t, p, url(0), outcome)
 						want(t, "after the window", state(t, p, "a:1").Breaker, "open")
 						for range 3 {
 							var held []*Lease
@@ -122,7 +122,7 @@ func TestLoneEndpointThatIsSilent(t *testing.T) {
 								l.Done()
 							}
 						}
-						use(t, p, url(0), answer)
+						sendRequest(t, p, url(0), response)
 						var held []*Lease
 						for i := range 50 {
 							held = append(held, pick(t, p, url(i)))
@@ -140,20 +140,20 @@ func TestLoneEndpointThatIsSilent(t *testing.T) {
 
 // Several URLs that hang wherever they are asked for, while nobody asks for others, keep
 // nobody out.
-func TestSilenceOfAllIsNoLock(t *testing.T) {
+func TestHangingURLsDoNotBlockOtherURLs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(3))
 		for i := range uint64(400) {
-			if l, err := p.Pick(t.Context(), at(1+i%7)); err == nil {
+			if l, err := p.Pick(t.Context(), hintForURL(1+i%7)); err == nil {
 				l.Observe(broken)
 				l.Done()
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		use(t, p, at(99), good)
+		sendRequest(t, p, hintForURL(99), good)
 		var held []*Lease
 		for i := range uint64(20) {
-			held = append(held, pick(t, p, at(100+i)))
+			held = append(held, pick(t, p, hintForURL(100+i)))
 		}
 		for _, l := range held {
 			l.Done()
@@ -162,11 +162,11 @@ func TestSilenceOfAllIsNoLock(t *testing.T) {
 }
 
 // Long after it refused connections an endpoint is not taken for the fastest.
-func TestRefusalIsNotFast(t *testing.T) {
+func TestRefusedConnectionsCountAsSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(2))
 		for range 5 {
-			use(t, p, onlyA, bad)
+			sendRequest(t, p, onlyA, bad)
 		}
 		e := state(t, p, "a:1")
 		want(t, "share while it is out", e.Share, 0)

@@ -30,18 +30,18 @@ func (s breakerState) String() string { return breakerNames[s] }
 
 // breaker is guarded by its pool's lock. The zero value is closed.
 type breaker struct {
-	state  breakerState
-	row    int       // failures in a row while closed
-	window window    // while closed
-	until  time.Time // open: when the first trial may begin
-	times  int       // opened in a row, without a time closed between
-	trials int       // let through and not yet judged
-	passed int       // trials that succeeded
-	last   bool      // opened when nobody else was left: its first answer closes it
+	state         breakerState
+	streak        int       // failures in a row while closed
+	window        window    // while closed
+	until         time.Time // open: when the first trial may begin
+	openCount     int       // opened in a row, without a time closed between
+	trials        int       // let through and not yet judged
+	passed        int       // trials that succeeded
+	wasLastUsable bool      // opened when nobody else was left: its first answer closes it
 }
 
 // due says whether a request may go through as a trial.
-func (b *breaker) due(now time.Time, cfg *Breaker) bool {
+func (b *breaker) trialDue(now time.Time, cfg *Breaker) bool {
 	switch b.state {
 	case breakerOpen:
 		return !now.Before(b.until) && b.trials < cfg.Trials
@@ -52,7 +52,7 @@ func (b *breaker) due(now time.Time, cfg *Breaker) bool {
 }
 
 // admit lets a trial through, which due allowed.
-func (b *breaker) admit() {
+func (b *breaker) startTrial() {
 	if b.state == breakerOpen {
 		b.state, b.passed = breakerHalfOpen, 0
 	}
@@ -71,11 +71,11 @@ func (b *breaker) observe(now time.Time, failed, trial bool, cfg *Breaker) {
 	case breakerClosed:
 		if !failed {
 			b.window.add(now, cfg.Window, false)
-			b.row = 0
+			b.streak = 0
 			return
 		}
-		b.note(now, cfg)
-		if b.row >= cfg.Consecutive || b.often(now, cfg) {
+		b.countFailure(now, cfg)
+		if b.streak >= cfg.Consecutive || b.atRatio(now, cfg) {
 			b.open(now, cfg)
 		}
 	default:
@@ -94,34 +94,34 @@ func (b *breaker) observe(now time.Time, failed, trial bool, cfg *Breaker) {
 }
 
 // note counts a failure while the breaker is closed, and leaves it so.
-func (b *breaker) note(now time.Time, cfg *Breaker) {
+func (b *breaker) countFailure(now time.Time, cfg *Breaker) {
 	if b.state == breakerClosed {
 		b.window.add(now, cfg.Window, true)
-		b.row++
+		b.streak++
 	}
 }
 
 // often says whether so large a share of the requests fails that the breaker should open.
-func (b *breaker) often(now time.Time, cfg *Breaker) bool {
+func (b *breaker) atRatio(now time.Time, cfg *Breaker) bool {
 	total, bad := b.window.sum(now, cfg.Window)
 	return total >= cfg.Requests && bad*100 >= total*cfg.Ratio
 }
 
 // failing says whether the last request failed, or too many do.
-func (b *breaker) failing(now time.Time, cfg *Breaker) bool { return b.row > 0 || b.often(now, cfg) }
+func (b *breaker) failing(now time.Time, c *Breaker) bool { return b.streak > 0 || b.atRatio(now, c) }
 
 // open opens the breaker, for longer each time, and not for all nodes and endpoints
 // the same.
 func (b *breaker) open(now time.Time, cfg *Breaker) {
 	d := cfg.Open
-	for range b.times {
+	for range b.openCount {
 		if d *= 2; d >= cfg.OpenMax {
 			d = cfg.OpenMax
 			break
 		}
 	}
-	b.state, b.row, b.passed, b.window, b.last = breakerOpen, 0, 0, window{}, false
-	b.times = min(b.times+1, 32)
+	b.state, b.streak, b.passed, b.window, b.wasLastUsable = breakerOpen, 0, 0, window{}, false
+	b.openCount = min(b.openCount+1, 32)
 	b.until = now.Add(jitter(d))
 }
 
@@ -132,24 +132,24 @@ func jitter(d time.Duration) time.Duration {
 
 // window counts outcomes in ten slices of time.
 type window struct {
-	slices [10]struct{ total, failed int }
-	last   int64 // number of the newest slice since the epoch
+	buckets [10]struct{ total, failed int }
+	newest  int64 // number of the newest slice since the epoch
 }
 
 // turn forgets what is older than the window.
-func (w *window) turn(now time.Time, length time.Duration) int64 {
-	n := now.UnixNano() / max(int64(length)/int64(len(w.slices)), 1)
-	if n-w.last >= int64(len(w.slices)) {
-		*w = window{last: n}
+func (w *window) advance(now time.Time, length time.Duration) int64 {
+	n := now.UnixNano() / max(int64(length)/int64(len(w.buckets)), 1)
+	if n-w.newest >= int64(len(w.buckets)) {
+		*w = window{newest: n}
 	}
-	for ; w.last < n; w.last++ {
-		w.slices[(w.last+1)%int64(len(w.slices))] = struct{ total, failed int }{}
+	for ; w.newest < n; w.newest++ {
+		w.buckets[(w.newest+1)%int64(len(w.buckets))] = struct{ total, failed int }{}
 	}
 	return n
 }
 
 func (w *window) add(now time.Time, length time.Duration, failed bool) {
-	s := &w.slices[w.turn(now, length)%int64(len(w.slices))]
+	s := &w.buckets[w.advance(now, length)%int64(len(w.buckets))]
 	s.total++
 	if failed {
 		s.failed++
@@ -157,8 +157,8 @@ func (w *window) add(now time.Time, length time.Duration, failed bool) {
 }
 
 func (w *window) sum(now time.Time, length time.Duration) (total, failed int) {
-	w.turn(now, length)
-	for _, s := range w.slices {
+	w.advance(now, length)
+	for _, s := range w.buckets {
 		total += s.total
 		failed += s.failed
 	}

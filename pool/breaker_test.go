@@ -15,7 +15,7 @@ var onlyA = Hint{Avoid: []string{"b:1"}, Only: true}
 func TestBreakerTimeline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(2))
-		fails := func() (asked bool) {
+		fails := func() (picked bool) {
 			l, err := p.Pick(t.Context(), onlyA)
 			if err != nil {
 				return false
@@ -28,7 +28,7 @@ func TestBreakerTimeline(t *testing.T) {
 			fails()
 		}
 		want(t, "after 4 failures", state(t, p, "a:1").Breaker, "closed")
-		use(t, p, onlyA, good)
+		sendRequest(t, p, onlyA, good)
 		for range 5 {
 			want(t, "closed", state(t, p, "a:1").Breaker, "closed")
 			fails()
@@ -63,7 +63,7 @@ func TestBreakerTimeline(t *testing.T) {
 		trials[1].Observe(good)
 		trials[2].Observe(good)
 		want(t, "after two", state(t, p, "a:1").Breaker, "half-open")
-		use(t, p, onlyA, good)
+		sendRequest(t, p, onlyA, good)
 		want(t, "after three", state(t, p, "a:1").Breaker, "closed")
 		if share := state(t, p, "a:1").Share; share > 0.2 {
 			t.Errorf("its share right after: %v", share)
@@ -86,14 +86,14 @@ func TestBreakerOpensByRatio(t *testing.T) {
 			return good
 		}
 		for n := range 500 {
-			use(t, p, onlyA, outcome(n))
+			sendRequest(t, p, onlyA, outcome(n))
 			time.Sleep(20 * time.Millisecond)
 		}
 		want(t, "40 % fail", state(t, p, "a:1").Breaker, "closed")
 		time.Sleep(10 * time.Second)
 		n := 0
 		for ; state(t, p, "a:1").Breaker == "closed"; n++ {
-			use(t, p, onlyA, []Outcome{bad, good}[n%2])
+			sendRequest(t, p, onlyA, []Outcome{bad, good}[n%2])
 			time.Sleep(20 * time.Millisecond)
 		}
 		want(t, "50 % fail: requests until it opens", n, 21) // at 20, ten have failed; the last failure makes it judge
@@ -101,7 +101,7 @@ func TestBreakerOpensByRatio(t *testing.T) {
 }
 
 // What began before the breaker opened and fails after it says nothing new.
-func TestLateFailuresDoNotProlong(t *testing.T) {
+func TestLateFailuresDoNotReopenBreaker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(2))
 		var late []*Lease
@@ -120,7 +120,7 @@ func TestLateFailuresDoNotProlong(t *testing.T) {
 		want(t, "half-open", state(t, p, "a:1").Breaker, "half-open")
 		trial.Observe(good)
 		for range 2 {
-			use(t, p, onlyA, good)
+			sendRequest(t, p, onlyA, good)
 		}
 		want(t, "closed", state(t, p, "a:1").Breaker, "closed")
 		if until.After(time.Now()) {
@@ -133,46 +133,46 @@ func TestLateFailuresDoNotProlong(t *testing.T) {
 }
 
 // Requests that cannot be sent again are not used for trials while others can be asked.
-func TestTrialsAreForReplayable(t *testing.T) {
+func TestNonRetryableRequestsAvoidTrials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := static(2)
 		cfg.Breaker.Consecutive = 1
 		p := open(t, cfg)
-		use(t, p, Hint{Avoid: []string{"b:1"}}, bad)
+		sendRequest(t, p, Hint{Avoid: []string{"b:1"}}, bad)
 		time.Sleep(2 * time.Second)
 		for range 20 {
-			want(t, "steady", use(t, p, Hint{Steady: true}, good), "b:1")
+			want(t, "steady", sendRequest(t, p, Hint{AvoidTrial: true}, good), "b:1")
 		}
-		want(t, "any", use(t, p, Hint{}, bad), "a:1")
-		use(t, p, Hint{Steady: true}, bad)
+		want(t, "any", sendRequest(t, p, Hint{}, bad), "a:1")
+		sendRequest(t, p, Hint{AvoidTrial: true}, bad)
 		time.Sleep(3 * time.Second)
-		use(t, p, Hint{Steady: true}, good) // nobody else is left
+		sendRequest(t, p, Hint{AvoidTrial: true}, good) // nobody else is left
 	})
 }
 
 // Beyond the configured share of unusable endpoints all are tried, and close again
 // by what comes of it.
-func TestAllAreTriedBeyondTheShare(t *testing.T) {
+func TestPanicThreshold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := static(4)
 		cfg.Policy, cfg.Breaker.Consecutive, cfg.Breaker.OpenShare = PolicyRoundRobin, 1, 50
 		p := open(t, cfg)
 		for range 2 {
-			use(t, p, Hint{}, bad)
+			sendRequest(t, p, Hint{}, bad)
 		}
-		asked := map[string]int{}
+		picked := map[string]int{}
 		for range 20 {
-			asked[use(t, p, Hint{}, good)]++
+			picked[sendRequest(t, p, Hint{}, good)]++
 		}
-		want(t, "two of four are open: asked", len(asked), 2)
-		use(t, p, Hint{}, bad) // the third
-		clear(asked)
+		want(t, "two of four are open: asked", len(picked), 2)
+		sendRequest(t, p, Hint{}, bad) // the third
+		clear(picked)
 		for range 20 {
-			asked[use(t, p, Hint{}, bad)]++
+			picked[sendRequest(t, p, Hint{}, bad)]++
 		}
-		want(t, "three are open: asked", len(asked), 4)
+		want(t, "three are open: asked", len(picked), 4)
 		for range 100 { // half are closed soon, and believed; the rest is let in by trials
-			use(t, p, Hint{}, good)
+			sendRequest(t, p, Hint{}, good)
 			time.Sleep(100 * time.Millisecond)
 		}
 		for _, e := range p.State().Endpoints {
@@ -182,10 +182,10 @@ func TestAllAreTriedBeyondTheShare(t *testing.T) {
 }
 
 // The default: where all are open nobody is asked, and at once.
-func TestNobodyIsLeft(t *testing.T) {
+func TestFailsFastWhenAllBreakersAreOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(3))
-		asked, start := 0, time.Now()
+		picked, start := 0, time.Now()
 		var longest time.Duration
 		for time.Since(start) < time.Minute { // 1000 requests a second, all fail
 			before := time.Now()
@@ -194,7 +194,7 @@ func TestNobodyIsLeft(t *testing.T) {
 			var none *UnavailableError
 			switch {
 			case err == nil:
-				asked++
+				picked++
 				l.Observe(bad)
 				l.Done()
 			case !errors.As(err, &none) || none.RetryAfter < time.Second || none.RetryAfter > 36*time.Second:
@@ -203,8 +203,8 @@ func TestNobodyIsLeft(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		want(t, "longest wait", longest, 0)
-		if asked > 3*5+3*10 {
-			t.Errorf("%d of 60000 requests went to endpoints that all fail", asked)
+		if picked > 3*5+3*10 {
+			t.Errorf("%d of 60000 requests went to endpoints that all fail", picked)
 		}
 	})
 }
@@ -222,16 +222,16 @@ func TestQueue(t *testing.T) {
 		}
 		results := make(chan result, 10)
 		ctx, cancel := context.WithCancel(t.Context())
-		ask := func(ctx context.Context, n int) {
+		startPick := func(ctx context.Context, n int) {
 			go func() {
 				l, err := p.Pick(ctx, Hint{})
 				results <- result{n, l, err}
 			}()
 			synctest.Wait()
 		}
-		ask(ctx, 1)
-		ask(t.Context(), 2)
-		ask(t.Context(), 3)
+		startPick(ctx, 1)
+		startPick(t.Context(), 2)
+		startPick(t.Context(), 3)
 		_, err := p.Pick(t.Context(), Hint{})
 		want(t, "one too many", err, ErrQueueFull)
 		_, waiting := p.limit.load()
@@ -250,9 +250,9 @@ func TestQueue(t *testing.T) {
 			t.Errorf("waited too long: %v", late)
 		}
 		r.l.Done()
-		ask(t.Context(), 4)
+		startPick(t.Context(), 4)
 		four := <-results
-		ask(t.Context(), 5)
+		startPick(t.Context(), 5)
 		cfg.Concurrency = 3
 		if err := p.Apply(cfg); err != nil { // more slots: those who wait get them
 			t.Fatal(err)

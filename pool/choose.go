@@ -12,60 +12,60 @@ import (
 // endpoint is what is known of one address. All but the address is guarded by the
 // pool's lock.
 type endpoint struct {
-	address  string
-	spec     Endpoint
-	found    bool // by DNS
-	inflight int
-	picks    uint64
-	failures uint64
-	inRow    int   // failures since the last success
-	lastErr  error // of the last failure; may be nil
-	current  int64 // of smooth round robin
-	latency  latency
-	breaker  breaker
-	silence  silence
-	outages  outages
-	removed  bool // from the pool
+	address             string
+	spec                Endpoint
+	discovered          bool // by DNS
+	inflight            int
+	picks               uint64
+	failures            uint64
+	consecutiveFailures int   // failures since the last success
+	lastErr             error // of the last failure; may be nil
+	currentWeight       int64 // of smooth round robin
+	latency             latency
+	breaker             breaker
+	silence             silence
+	outages             outages
+	removed             bool // from the pool
 
 	lastResponse time.Time
 	firstCheck   *firstCheck // nil once it has ended, and without health checks
 
-	up        bool // what probes say
-	probed    bool
-	since     time.Time // of up, or of the endpoint
-	row       int       // probes in a row that say otherwise
-	probeErr  string
-	recovered time.Time // slow start from here; zero for none
+	up          bool // what probes say
+	probed      bool
+	since       time.Time // of up, or of the endpoint
+	probeStreak int       // probes in a row that say otherwise
+	probeErr    string
+	recovered   time.Time // slow start from here; zero for none
 	// generation is the pool's when the endpoint was added; 0 once it has recovered from an outage.
 	generation int
 }
 
 // way is how an endpoint came to be chosen.
-type way uint8
+type pickKind uint8
 
 const (
-	wayClosed way = iota
-	wayTrial      // its breaker lets a trial through
-	wayForced     // its breaker is open, and all are tried
+	pickNormal pickKind = iota
+	pickTrial           // its breaker lets a trial through
+	pickForced          // its breaker is open, and all are tried
 )
 
 // candidates returns who may be asked, of one tier, in a slice that the next call
 // uses again. all says that more of the pool is unusable than may be believed.
 // Called with mu held.
-func (p *Pool) candidates(now time.Time, hint Hint) (list []*endpoint, all bool) {
-	out := 0
+func (p *Pool) candidates(now time.Time, hint Hint) (list []*endpoint, tryAll bool) {
+	unusable := 0
 	for _, e := range p.endpoints {
 		if !e.up || e.breaker.state != breakerClosed {
-			out++
+			unusable++
 		}
 	}
-	all = out*100 > p.cfg.Breaker.OpenShare*len(p.endpoints)
+	tryAll = unusable*100 > p.cfg.Breaker.OpenShare*len(p.endpoints)
 	for {
-		if list = p.tier(now, hint, all, false); len(list) == 0 {
-			list = p.tier(now, hint, all, true)
+		if list = p.bestTier(now, hint, tryAll, false); len(list) == 0 {
+			list = p.bestTier(now, hint, tryAll, true)
 		}
 		if len(list) > 0 || hint.Only || len(hint.Avoid) == 0 {
-			return list, all
+			return list, tryAll
 		}
 		hint.Avoid = nil
 	}
@@ -73,24 +73,24 @@ func (p *Pool) candidates(now time.Time, hint Hint) (list []*endpoint, all bool)
 
 // doubtful reports whether an endpoint is only a last resort for this request, whatever its
 // priority. Called with mu held.
-func (p *Pool) doubtful(now time.Time, hint *Hint, e *endpoint) bool {
+func (p *Pool) isLastResort(now time.Time, hint *Hint, e *endpoint) bool {
 	if e.firstCheck != nil && e.firstCheck.othersPassed && e.address != hint.Prefer {
 		return true
 	}
-	return hint.Silence > 0 && now.Sub(e.lastResponse) >= hint.Silence && p.failing.fails(now, p.cfg.Breaker.Window, hint.URL, e)
+	return hint.Silence > 0 && now.Sub(e.lastResponse) >= hint.Silence && p.failingURLs.isFailing(now, p.cfg.Breaker.Window, hint.URL, e)
 }
 
 // tier returns those of the lowest tier that has any. Called with mu held.
-func (p *Pool) tier(now time.Time, hint Hint, all, lastResort bool) []*endpoint {
+func (p *Pool) bestTier(now time.Time, hint Hint, tryAll, lastResort bool) []*endpoint {
 	list, lowest := p.scratch[:0], math.MaxInt
 	for _, e := range p.endpoints {
 		if *e.spec.Weight == 0 || e.spec.Priority > lowest || slices.Contains(hint.Avoid, e.address) {
 			continue
 		}
-		if !all && !e.up || !lastResort && p.doubtful(now, &hint, e) {
+		if !tryAll && !e.up || !lastResort && p.isLastResort(now, &hint, e) {
 			continue
 		}
-		if !all && e.breaker.state != breakerClosed {
+		if !tryAll && e.breaker.state != breakerClosed {
 			if ok, _ := p.admits(now, e, hint.URL); !ok {
 				continue
 			}
@@ -106,21 +106,21 @@ func (p *Pool) tier(now time.Time, hint Hint, all, lastResort bool) []*endpoint 
 
 // choose picks an endpoint, nil if there is none. Unless the request has affinity, an
 // endpoint that is due for a trial comes first: the policy might never choose it. Called with mu held.
-func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, way) {
-	list, all := p.candidates(now, hint)
+func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, pickKind) {
+	list, tryAll := p.candidates(now, hint)
 	if len(list) == 0 {
-		return nil, wayClosed
+		return nil, pickNormal
 	}
 	e := p.byAffinity(now, hint, list)
-	if all {
+	if tryAll {
 		p.stats.AllTried.Add(1)
 		if e == nil {
-			e = p.policy(now, hint, list)
+			e = p.byPolicy(now, hint, list)
 		}
 		if e.breaker.state != breakerClosed {
-			return e, wayForced
+			return e, pickForced
 		}
-		return e, wayClosed
+		return e, pickNormal
 	}
 	if e != nil {
 		list = append(list[:0], e)
@@ -134,16 +134,16 @@ func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, way) {
 		switch {
 		case !trial:
 			closed = append(closed, e)
-		case !hint.Steady:
-			e.breaker.admit()
-			return e, wayTrial
+		case !hint.AvoidTrial:
+			e.breaker.startTrial()
+			return e, pickTrial
 		}
 	}
 	if len(closed) == 0 { // a steady one, and nobody is
-		list[0].breaker.admit()
-		return list[0], wayTrial
+		list[0].breaker.startTrial()
+		return list[0], pickTrial
 	}
-	return p.policy(now, hint, closed), wayClosed
+	return p.byPolicy(now, hint, closed), pickNormal
 }
 
 // byAffinity returns the endpoint in list that the request is tied to, or nil. Called with mu held.
@@ -158,7 +158,7 @@ func (p *Pool) byAffinity(now time.Time, hint Hint, list []*endpoint) *endpoint 
 }
 
 // policy picks one of a list. Called with mu held.
-func (p *Pool) policy(now time.Time, hint Hint, list []*endpoint) *endpoint {
+func (p *Pool) byPolicy(now time.Time, hint Hint, list []*endpoint) *endpoint {
 	if len(list) == 1 {
 		return list[0]
 	}
@@ -174,11 +174,11 @@ func (p *Pool) policy(now time.Time, hint Hint, list []*endpoint) *endpoint {
 }
 
 // slowest is the share of its weight that an endpoint begins with.
-const slowest = 0.1
+const slowStartMin = 0.1
 
 // share is the weight that an endpoint has now: less than its own while it is new
 // or has just recovered.
-func (p *Pool) share(now time.Time, e *endpoint) float64 {
+func (p *Pool) effectiveWeight(now time.Time, e *endpoint) float64 {
 	weight := float64(*e.spec.Weight)
 	if e.recovered.IsZero() {
 		return weight
@@ -188,7 +188,7 @@ func (p *Pool) share(now time.Time, e *endpoint) float64 {
 		e.recovered = time.Time{}
 		return weight
 	}
-	return weight * max(slowest, float64(age)/float64(*p.cfg.SlowStart))
+	return weight * max(slowStartMin, float64(age)/float64(*p.cfg.SlowStart))
 }
 
 // roundRobin is smooth: an endpoint of weight 5 beside two of weight 1 gets
@@ -198,14 +198,14 @@ func (p *Pool) roundRobin(now time.Time, list []*endpoint) *endpoint {
 	var best *endpoint
 	total := int64(0)
 	for _, e := range list {
-		gain := int64(p.share(now, e)*1000 + 0.5)
-		e.current += gain
+		gain := int64(p.effectiveWeight(now, e)*1000 + 0.5)
+		e.currentWeight += gain
 		total += gain
-		if best == nil || e.current > best.current {
+		if best == nil || e.currentWeight > best.currentWeight {
 			best = e
 		}
 	}
-	best.current -= total
+	best.currentWeight -= total
 	return best
 }
 
@@ -215,7 +215,7 @@ func (p *Pool) leastConnections(now time.Time, list []*endpoint) *endpoint {
 	var best *endpoint
 	lowest, ties := math.Inf(1), 0
 	for _, e := range list {
-		load := float64(e.inflight+1) / p.share(now, e)
+		load := float64(e.inflight+1) / p.effectiveWeight(now, e)
 		switch {
 		case load < lowest:
 			best, lowest, ties = e, load, 1
@@ -233,10 +233,10 @@ func (p *Pool) leastConnections(now time.Time, list []*endpoint) *endpoint {
 func (p *Pool) ewma(now time.Time, list []*endpoint) *endpoint {
 	total := 0.0
 	for _, e := range list {
-		total += p.share(now, e)
+		total += p.effectiveWeight(now, e)
 	}
-	a := p.draw(now, list, total, nil)
-	b := p.draw(now, list, total-p.share(now, a), a)
+	a := p.pickWeighted(now, list, total, nil)
+	b := p.pickWeighted(now, list, total-p.effectiveWeight(now, a), a)
 	if b.latency.cost(now, b.inflight) < a.latency.cost(now, a.inflight) {
 		return b
 	}
@@ -244,17 +244,17 @@ func (p *Pool) ewma(now time.Time, list []*endpoint) *endpoint {
 }
 
 // draw picks one by weight, not the one given. total is the weight of the others.
-func (p *Pool) draw(now time.Time, list []*endpoint, total float64, not *endpoint) *endpoint {
+func (p *Pool) pickWeighted(now time.Time, list []*endpoint, total float64, exclude *endpoint) *endpoint {
 	x := rand.Float64() * total
 	var last *endpoint
 	for _, e := range list {
-		if e == not {
+		if e == exclude {
 			continue
 		}
-		if last = e; x < p.share(now, e) {
+		if last = e; x < p.effectiveWeight(now, e) {
 			break
 		}
-		x -= p.share(now, e)
+		x -= p.effectiveWeight(now, e)
 	}
 	return last
 }
@@ -276,15 +276,15 @@ const (
 	// nothing is known: one is worth a try, not all.
 	unknownPenalty = 100 * time.Millisecond
 	// latencyKept is how long anything is known: what has faded to nothing is not fast.
-	latencyKept = 5 * latencyTau
+	latencyMaxAge = 5 * latencyTau
 )
 
-func (l *latency) now(now time.Time) time.Duration {
+func (l *latency) decayed(now time.Time) time.Duration {
 	return time.Duration(float64(l.value) * math.Exp(-max(0, now.Sub(l.at).Seconds())/latencyTau.Seconds()))
 }
 
 func (l *latency) observe(now time.Time, o Outcome) {
-	old := l.now(now)
+	old := l.decayed(now)
 	seen := o.Latency
 	if o.Failed {
 		seen = max(seen, failurePenalty)
@@ -304,8 +304,8 @@ func (l *latency) observe(now time.Time, o Outcome) {
 
 // cost of another request beside those under way.
 func (l *latency) cost(now time.Time, inflight int) float64 {
-	if l.at.IsZero() || now.Sub(l.at) > latencyKept {
+	if l.at.IsZero() || now.Sub(l.at) > latencyMaxAge {
 		return float64(unknownPenalty) * float64(inflight)
 	}
-	return float64(l.now(now)) * float64(inflight+1)
+	return float64(l.decayed(now)) * float64(inflight+1)
 }

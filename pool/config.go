@@ -211,16 +211,16 @@ func (c Config) Validate(report func(path, problem string)) {
 		} else {
 			seen[e.withPort(c.Port).Address] = i
 		}
-		bounds(report, path("weight"), given(e.Weight), 1, weightMax)
-		bounds(report, path("priority"), e.Priority, 0, priorityMax)
+		checkRange(report, path("weight"), valueOrZero(e.Weight), 1, weightMax)
+		checkRange(report, path("priority"), e.Priority, 0, priorityMax)
 	}
 	if !slices.Contains([]string{"", PolicyEWMA, PolicyRoundRobin, PolicyLeastConnections, PolicyMaglev}, c.Policy) {
 		report("policy", fmt.Sprintf("%q is not a valid policy: use ewma, round-robin, least-connections or maglev", c.Policy))
 	}
-	within(report, "slow_start", given(c.SlowStart), time.Millisecond, time.Hour)
-	bounds(report, "concurrency", c.Concurrency, 1, 1<<20)
-	bounds(report, "queue", given(c.Queue), 1, 1<<20)
-	within(report, "queue_timeout", c.QueueTimeout, time.Millisecond, 10*time.Minute)
+	checkDuration(report, "slow_start", valueOrZero(c.SlowStart), time.Millisecond, time.Hour)
+	checkRange(report, "concurrency", c.Concurrency, 1, 1<<20)
+	checkRange(report, "queue", valueOrZero(c.Queue), 1, 1<<20)
+	checkDuration(report, "queue_timeout", c.QueueTimeout, time.Millisecond, 10*time.Minute)
 	c.Discover.validate(func(path, problem string) { report("discover."+path, problem) })
 	c.Health.validate(func(path, problem string) { report("health."+path, problem) })
 	c.Breaker.validate(func(path, problem string) { report("breaker."+path, problem) })
@@ -249,8 +249,8 @@ func (d Discover) validate(report func(path, problem string)) {
 			report(fmt.Sprintf("resolvers[%d]", i), fmt.Sprintf("%q is not a valid resolver: use an address and port, such as 127.0.0.1:53", r))
 		}
 	}
-	within(report, "ttl_min", d.TTLMin, 100*time.Millisecond, time.Hour)
-	within(report, "ttl_max", d.TTLMax, 100*time.Millisecond, 24*time.Hour)
+	checkDuration(report, "ttl_min", d.TTLMin, 100*time.Millisecond, time.Hour)
+	checkDuration(report, "ttl_max", d.TTLMax, 100*time.Millisecond, 24*time.Hour)
 	if d.TTLMax != 0 && d.TTLMin > d.TTLMax {
 		report("ttl_min", fmt.Sprintf("%v exceeds ttl_max (%v)", d.TTLMin, d.TTLMax))
 	}
@@ -291,11 +291,11 @@ func (h Health) validate(report func(path, problem string)) {
 	if len(h.Body) > 1024 {
 		report("body", "is longer than 1024 bytes")
 	}
-	within(report, "interval", h.Interval, 100*time.Millisecond, time.Hour)
-	within(report, "timeout", h.Timeout, 10*time.Millisecond, 10*time.Minute)
-	bounds(report, "port", h.Port, 1, 65535)
-	bounds(report, "rise", h.Rise, 1, 100)
-	bounds(report, "fall", h.Fall, 1, 100)
+	checkDuration(report, "interval", h.Interval, 100*time.Millisecond, time.Hour)
+	checkDuration(report, "timeout", h.Timeout, 10*time.Millisecond, 10*time.Minute)
+	checkRange(report, "port", h.Port, 1, 65535)
+	checkRange(report, "rise", h.Rise, 1, 100)
+	checkRange(report, "fall", h.Fall, 1, 100)
 }
 
 func (h Health) validatePayload(report func(path, problem string), key, text string) {
@@ -321,21 +321,21 @@ func (b Breaker) validate(report func(path, problem string)) {
 	if b.Off && (b.Consecutive != 0 || b.Ratio != 0 || b.Requests != 0 || b.Window != 0 || b.Open != 0 || b.OpenMax != 0 || b.Trials != 0) {
 		report("off", "is true, so the other breaker keys have no effect: remove them, or remove off")
 	}
-	bounds(report, "consecutive", b.Consecutive, 1, 10000)
-	bounds(report, "ratio", b.Ratio, 1, 100)
-	bounds(report, "requests", b.Requests, 1, 100000)
-	within(report, "window", b.Window, 100*time.Millisecond, time.Hour)
-	within(report, "open", b.Open, 10*time.Millisecond, time.Hour)
-	within(report, "open_max", b.OpenMax, 10*time.Millisecond, 24*time.Hour)
+	checkRange(report, "consecutive", b.Consecutive, 1, 10000)
+	checkRange(report, "ratio", b.Ratio, 1, 100)
+	checkRange(report, "requests", b.Requests, 1, 100000)
+	checkDuration(report, "window", b.Window, 100*time.Millisecond, time.Hour)
+	checkDuration(report, "open", b.Open, 10*time.Millisecond, time.Hour)
+	checkDuration(report, "open_max", b.OpenMax, 10*time.Millisecond, 24*time.Hour)
 	if b.OpenMax != 0 && b.Open > b.OpenMax {
 		report("open", fmt.Sprintf("%v exceeds open_max (%v)", b.Open, b.OpenMax))
 	}
-	bounds(report, "trials", b.Trials, 1, 1000)
-	bounds(report, "open_share", b.OpenShare, 1, 100)
+	checkRange(report, "trials", b.Trials, 1, 1000)
+	checkRange(report, "open_share", b.OpenShare, 1, 100)
 }
 
 // given returns what a key says, 0 where it was left out.
-func given[T any](value *T) (v T) {
+func valueOrZero[T any](value *T) (v T) {
 	if value != nil {
 		v = *value
 	}
@@ -343,13 +343,13 @@ func given[T any](value *T) (v T) {
 }
 
 // bounds lets 0 pass: it is the default, or allowed.
-func bounds(report func(path, problem string), path string, n, low, high int) {
+func checkRange(report func(path, problem string), path string, n, low, high int) {
 	if n != 0 && (n < low || n > high) {
 		report(path, fmt.Sprintf("%d is out of range: use %d to %d", n, low, high))
 	}
 }
 
-func within(report func(path, problem string), path string, d, low, high time.Duration) {
+func checkDuration(report func(path, problem string), path string, d, low, high time.Duration) {
 	if d != 0 && (d < low || d > high) {
 		report(path, fmt.Sprintf("%v is out of range: use %v to %v", d, low, high))
 	}
@@ -360,7 +360,7 @@ func addressProblem(text string) string {
 	if text == "" {
 		return "is missing: set the host and port, such as 10.0.0.1:8080"
 	}
-	host, port := split(text)
+	host, port := splitHostPort(text)
 	if strings.Contains(text, "/") || host == "" || strings.ContainsAny(host, ":/@ \\?#[]\t\r\n") && !isIP(host) {
 		return fmt.Sprintf("%q is not a valid address: use a host and port, such as 10.0.0.1:8080 or [2001:db8::1]:8080", text)
 	}
@@ -375,7 +375,7 @@ func addressProblem(text string) string {
 func isIP(host string) bool { _, err := netip.ParseAddr(host); return err == nil }
 
 // split parts host and port, of which the latter may be missing.
-func split(address string) (host, port string) {
+func splitHostPort(address string) (host, port string) {
 	if isIP(address) { // an IPv6 address without brackets
 		return address, ""
 	}
@@ -387,13 +387,13 @@ func split(address string) (host, port string) {
 
 // HasPort reports whether the endpoint's address names a port.
 func (e Endpoint) HasPort() bool {
-	_, port := split(e.Address)
+	_, port := splitHostPort(e.Address)
 	return port != ""
 }
 
 // withPort returns the endpoint with a port in its address, and a weight.
 func (e Endpoint) withPort(port int) Endpoint {
-	host, own := split(e.Address)
+	host, own := splitHostPort(e.Address)
 	if own == "" {
 		own = strconv.Itoa(port)
 	}

@@ -29,8 +29,8 @@ const (
 	targetsMax = 32
 	aliasesMax = 8
 	// After failures it is asked again after retryFirst to retryLast, at random.
-	retryFirst = time.Second
-	retryLast  = 30 * time.Second
+	retryMin   = time.Second
+	retryMax   = 30 * time.Second
 	resolvConf = "/etc/resolv.conf"
 )
 
@@ -50,11 +50,11 @@ func (p *Pool) discover(ctx context.Context) {
 		if err == nil {
 			failures = 0
 		} else {
-			pause = retryFirst<<min(failures, 5) + 1
-			pause = min(pause, retryLast)/2 + rand.N(min(pause, retryLast)/2+1)
+			pause = retryMin<<min(failures, 5) + 1
+			pause = min(pause, retryMax)/2 + rand.N(min(pause, retryMax)/2+1)
 			failures++
 		}
-		p.resolve(found, pause, err)
+		p.applyLookup(found, pause, err)
 		select {
 		case <-ctx.Done():
 			return
@@ -64,14 +64,14 @@ func (p *Pool) discover(ctx context.Context) {
 }
 
 // resolve takes the result of a look-up.
-func (p *Pool) resolve(found []Endpoint, pause time.Duration, err error) {
+func (p *Pool) applyLookup(found []Endpoint, pause time.Duration, err error) {
 	p.mu.Lock()
 	now := time.Now()
 	before := p.resolved.err
 	p.resolved = resolution{at: now, next: now.Add(pause), err: err}
-	p.answered()
+	p.markReady()
 	name := p.cfg.Discover.Name
-	if err != nil && (len(found) == 0 || len(p.found) > 0) { // a part is better than nothing
+	if err != nil && (len(found) == 0 || len(p.discovered) > 0) { // a part is better than nothing
 		p.mu.Unlock()
 		p.stats.ResolutionsFailed.Add(1)
 		if before == nil || before.Error() != err.Error() {
@@ -80,15 +80,15 @@ func (p *Pool) resolve(found []Endpoint, pause time.Duration, err error) {
 		return
 	}
 	p.stats.Resolutions.Add(1)
-	same := slices.Equal(p.found, found)
+	same := slices.Equal(p.discovered, found)
 	var gone []string
 	if !same {
-		p.found = found
-		gone = p.renew(true)
+		p.discovered = found
+		gone = p.rebuildEndpoints(true)
 	}
 	p.mu.Unlock()
 	if !same {
-		p.drop(gone)
+		p.notifyGone(gone)
 		p.wake()
 		p.log.Info("pool: endpoints resolved", "name", name, "endpoints", len(found), "gone", len(gone))
 	}
@@ -100,7 +100,7 @@ func (p *Pool) resolve(found []Endpoint, pause time.Duration, err error) {
 func lookUp(ctx context.Context, d Discover) (found []Endpoint, ttl time.Duration, err error) {
 	names := []string{d.Name}
 	if len(d.Resolvers) == 0 {
-		if d.Resolvers, names, err = bySystem(resolvConf, d.Name); err != nil {
+		if d.Resolvers, names, err = systemResolvers(resolvConf, d.Name); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -110,7 +110,7 @@ func lookUp(ctx context.Context, d Discover) (found []Endpoint, ttl time.Duratio
 // lookUpFirst is lookUp for the first of the names that there is. A failure ends it: a later
 // name may be another's.
 func lookUpFirst(ctx context.Context, d Discover, names []string) (found []Endpoint, ttl time.Duration, err error) {
-	q := question{resolvers: d.Resolvers, ttl: d.TTLMax}
+	q := dnsLookup{resolvers: d.Resolvers, ttl: d.TTLMax}
 	for _, name := range names {
 		if found, err = q.endpoints(ctx, dns.CanonicalName(name), d.Type); len(found) > 0 || err != nil {
 			break
@@ -128,7 +128,7 @@ func lookUpFirst(ctx context.Context, d Discover, names []string) (found []Endpo
 
 // bySystem returns whom this machine asks, and the names that it would look up for one that
 // may not be whole, such as that of a service in Kubernetes.
-func bySystem(file, name string) (resolvers, names []string, err error) {
+func systemResolvers(file, name string) (resolvers, names []string, err error) {
 	conf, err := dns.ClientConfigFromFile(file)
 	if err != nil {
 		return nil, nil, fmt.Errorf("no resolvers: set discover.resolvers: %w", err)
@@ -143,13 +143,13 @@ func bySystem(file, name string) (resolvers, names []string, err error) {
 }
 
 // question is one look-up: whom to ask, and the shortest TTL of what was used.
-type question struct {
+type dnsLookup struct {
 	resolvers []string
 	ttl       time.Duration
 }
 
 // endpoints asks for what a name has of a type.
-func (q *question) endpoints(ctx context.Context, name, kind string) (found []Endpoint, err error) {
+func (q *dnsLookup) endpoints(ctx context.Context, name, kind string) (found []Endpoint, err error) {
 	if kind == DiscoverSRV {
 		return q.services(ctx, name)
 	}
@@ -161,8 +161,8 @@ func (q *question) endpoints(ctx context.Context, name, kind string) (found []En
 }
 
 // services asks for SRV (RFC 2782) and for the addresses of what it names.
-func (q *question) services(ctx context.Context, name string) ([]Endpoint, error) {
-	msg, owner, err := q.ask(ctx, name, dns.TypeSRV)
+func (q *dnsLookup) services(ctx context.Context, name string) ([]Endpoint, error) {
+	msg, owner, err := q.query(ctx, name, dns.TypeSRV)
 	if err != nil {
 		return nil, err
 	}
@@ -176,7 +176,7 @@ func (q *question) services(ctx context.Context, name string) ([]Endpoint, error
 		if targets++; targets > targetsMax {
 			break
 		}
-		q.use(srv.Hdr.Ttl)
+		q.limitTTL(srv.Hdr.Ttl)
 		addresses, failed := q.addresses(ctx, dns.CanonicalName(srv.Target))
 		err = cmp.Or(err, failed) // another target may have some
 		for _, a := range addresses {
@@ -191,11 +191,11 @@ func (q *question) services(ctx context.Context, name string) ([]Endpoint, error
 }
 
 // addresses asks for A and AAAA. With an error it returns the half that it has.
-func (q *question) addresses(ctx context.Context, name string) ([]netip.Addr, error) {
+func (q *dnsLookup) addresses(ctx context.Context, name string) ([]netip.Addr, error) {
 	var found []netip.Addr
 	var errs [2]error
 	for i, qtype := range []uint16{dns.TypeA, dns.TypeAAAA} {
-		msg, owner, err := q.ask(ctx, name, qtype)
+		msg, owner, err := q.query(ctx, name, qtype)
 		if err != nil {
 			errs[i] = err
 			continue
@@ -217,23 +217,23 @@ func (q *question) addresses(ctx context.Context, name string) ([]netip.Addr, er
 			if a = a.Unmap(); !ok || a.IsUnspecified() || a.IsMulticast() || len(found) == endpointsMax {
 				continue
 			}
-			q.use(rr.Header().Ttl)
+			q.limitTTL(rr.Header().Ttl)
 			found = append(found, a)
 		}
 	}
 	return found, cmp.Or(errs[0], errs[1])
 }
 
-func (q *question) use(ttl uint32) { q.ttl = min(q.ttl, time.Duration(ttl)*time.Second) }
+func (q *dnsLookup) limitTTL(ttl uint32) { q.ttl = min(q.ttl, time.Duration(ttl)*time.Second) }
 
 // ask returns an answer of the first resolver that gives one, and the name at the
 // end of its aliases.
-func (q *question) ask(ctx context.Context, name string, qtype uint16) (*dns.Msg, string, error) {
+func (q *dnsLookup) query(ctx context.Context, name string, qtype uint16) (*dns.Msg, string, error) {
 	var errs []error
 	for _, resolver := range q.resolvers {
 		msg, err := exchange(ctx, resolver, name, qtype)
 		if err == nil {
-			owner, err := q.follow(msg, name)
+			owner, err := q.followCNAMEs(msg, name)
 			if err == nil {
 				return msg, owner, nil
 			}
@@ -249,7 +249,7 @@ func (q *question) ask(ctx context.Context, name string, qtype uint16) (*dns.Msg
 }
 
 // follow returns where the CNAMEs of an answer lead.
-func (q *question) follow(msg *dns.Msg, name string) (string, error) {
+func (q *dnsLookup) followCNAMEs(msg *dns.Msg, name string) (string, error) {
 	for range aliasesMax {
 		i := slices.IndexFunc(msg.Answer, func(rr dns.RR) bool {
 			return rr.Header().Rrtype == dns.TypeCNAME && dns.CanonicalName(rr.Header().Name) == name
@@ -257,7 +257,7 @@ func (q *question) follow(msg *dns.Msg, name string) (string, error) {
 		if i < 0 {
 			return name, nil
 		}
-		q.use(msg.Answer[i].Header().Ttl)
+		q.limitTTL(msg.Answer[i].Header().Ttl)
 		name = dns.CanonicalName(msg.Answer[i].(*dns.CNAME).Target)
 	}
 	return "", errors.New("too many CNAMEs")
@@ -269,7 +269,7 @@ func exchange(ctx context.Context, resolver, name string, qtype uint16) (*dns.Ms
 	m.SetQuestion(name, qtype)
 	m.SetEdns0(udpSize, false)
 	for _, network := range []string{"udp", "tcp"} {
-		msg, err := exchangeBy(ctx, network, resolver, m)
+		msg, err := exchangeOver(ctx, network, resolver, m)
 		switch {
 		case err != nil:
 			return nil, err
@@ -286,7 +286,7 @@ func exchange(ctx context.Context, resolver, name string, qtype uint16) (*dns.Ms
 	return nil, errors.New("the answer is truncated")
 }
 
-func exchangeBy(ctx context.Context, network, resolver string, m *dns.Msg) (*dns.Msg, error) {
+func exchangeOver(ctx context.Context, network, resolver string, m *dns.Msg) (*dns.Msg, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	client := dns.Client{Net: network, UDPSize: udpSize, Timeout: lookupTimeout}

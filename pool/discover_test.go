@@ -30,7 +30,7 @@ func (s *nameserver) set(zone ...string) {
 	s.zone, s.answer = zone, nil
 }
 
-func (s *nameserver) say(answer func(w dns.ResponseWriter, r *dns.Msg) bool) {
+func (s *nameserver) intercept(answer func(w dns.ResponseWriter, r *dns.Msg) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.answer = answer
@@ -74,7 +74,7 @@ func (s *nameserver) ServeDNS(w dns.ResponseWriter, r *dns.Msg) {
 	_ = w.WriteMsg(m)
 }
 
-func serveNames(t *testing.T) *nameserver {
+func startNameserver(t *testing.T) *nameserver {
 	t.Helper()
 	s := &nameserver{}
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
@@ -98,7 +98,7 @@ func serveNames(t *testing.T) *nameserver {
 }
 
 func TestLookUp(t *testing.T) {
-	s := serveNames(t)
+	s := startNameserver(t)
 	many := make([]string, 60)
 	for i := range many {
 		many[i] = fmt.Sprintf("many.test. 60 A 10.0.1.%d", i)
@@ -176,14 +176,14 @@ func TestLookUpFromHostileResolvers(t *testing.T) {
 		}, "shop.test"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := serveNames(t)
-			s.say(c.answer)
+			s := startNameserver(t)
+			s.intercept(c.answer)
 			found, _, err := lookUp(t.Context(), Discover{Name: "shop.test", Type: "a", Resolvers: []string{s.addr}, TTLMax: time.Hour})
 			if err == nil || !strings.Contains(err.Error(), c.want) || len(found) > 0 {
 				t.Errorf("%v, %v", found, err)
 			}
 			// The next one is asked.
-			other := serveNames(t)
+			other := startNameserver(t)
 			other.set("shop.test. 5 A 10.0.0.1")
 			if name == "servfail" || name == "another question" {
 				found, _, err = lookUp(t.Context(), Discover{Name: "shop.test", Type: "a", Resolvers: []string{s.addr, other.addr}, TTLMax: time.Hour})
@@ -197,8 +197,8 @@ func TestLookUpFromHostileResolvers(t *testing.T) {
 
 // A pool follows DNS, and keeps what it knows when DNS fails or says that there is
 // nobody.
-func TestDiscoveryFollowsAndKeeps(t *testing.T) {
-	s := serveNames(t)
+func TestDiscoveryUpdatesAndSurvivesFailures(t *testing.T) {
+	s := startNameserver(t)
 	s.set("shop.test. 0 A 10.0.0.1", "shop.test. 0 A 10.0.0.2")
 	gone := make(chan string, 16)
 	p := open(t, Config{
@@ -213,7 +213,7 @@ func TestDiscoveryFollowsAndKeeps(t *testing.T) {
 	if first.Address() != "10.0.0.1:80" && first.Address() != "10.0.0.2:80" {
 		t.Errorf("went to %s", first.Address())
 	}
-	use(t, p, Hint{Avoid: []string{"10.0.0.1:80", "10.9.9.9:80"}}, good)
+	sendRequest(t, p, Hint{Avoid: []string{"10.0.0.1:80", "10.9.9.9:80"}}, good)
 	kept := state(t, p, "10.0.0.2:80").Requests
 	s.set("shop.test. 0 A 10.0.0.2", "shop.test. 0 A 10.0.0.3")
 	select {
@@ -255,7 +255,7 @@ func pause(d time.Duration) { <-time.After(d) }
 
 func TestResolvConf(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "resolv.conf")
-	if _, _, err := bySystem(file, "web"); err == nil || !strings.Contains(err.Error(), "discover.resolvers") {
+	if _, _, err := systemResolvers(file, "web"); err == nil || !strings.Contains(err.Error(), "discover.resolvers") {
 		t.Errorf("without a file: %v", err)
 	}
 	for _, c := range []struct{ text, name, want string }{
@@ -269,7 +269,7 @@ func TestResolvConf(t *testing.T) {
 		if err := os.WriteFile(file, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		resolvers, names, err := bySystem(file, c.name)
+		resolvers, names, err := systemResolvers(file, c.name)
 		got := strings.Join(resolvers, " ") + ", " + strings.Join(names, " ")
 		if err != nil {
 			got = ""
@@ -280,14 +280,14 @@ func TestResolvConf(t *testing.T) {
 
 // The first name that there is counts, and none behind one that could not be looked up.
 func TestLookUpFirst(t *testing.T) {
-	s := serveNames(t)
+	s := startNameserver(t)
 	s.set("web.svc.local. 60 A 10.0.0.1", "web. 60 A 192.0.2.1")
 	d := Discover{Name: "web", Type: DiscoverA, Resolvers: []string{s.addr}, TTLMax: time.Minute}
 	names := []string{"web.ns.svc.local.", "web.svc.local.", "web."}
 	found, _, err := lookUpFirst(t.Context(), d, names)
 	want(t, "error", err, nil)
 	want(t, "found", len(found) == 1 && found[0].Address == "10.0.0.1" && *found[0].Weight == 1, true)
-	s.say(func(w dns.ResponseWriter, r *dns.Msg) bool {
+	s.intercept(func(w dns.ResponseWriter, r *dns.Msg) bool {
 		if r.Question[0].Name != "web.svc.local." {
 			return false
 		}

@@ -14,12 +14,12 @@ import (
 
 // firstProbe bounds the wait for the first probe, which is random so that not all
 // endpoints are probed at once.
-const firstProbe = time.Second
+const firstProbeDelayMax = time.Second
 
 // firstCheck is the pending first health check of a new endpoint.
 type firstCheck struct {
 	othersPassed bool          // the pool had a healthy endpoint when this one was added
-	wanted       chan struct{} // holds one; starts the check without delay
+	startNow     chan struct{} // holds one; starts the check without delay
 	done         chan struct{}
 }
 
@@ -45,7 +45,7 @@ func (p *Pool) awaitFirstCheck(ctx context.Context, e *endpoint) bool {
 		return false
 	}
 	select {
-	case check.wanted <- struct{}{}:
+	case check.startNow <- struct{}{}:
 	default:
 	}
 	left := readyTimeout - time.Since(e.since)
@@ -70,27 +70,27 @@ func (e *endpoint) endFirstCheck() {
 }
 
 // watch probes until ctx ends.
-func (p *Pool) watch(ctx context.Context, e *endpoint) {
+func (p *Pool) runProbes(ctx context.Context, e *endpoint) {
 	p.mu.Lock()
 	h := p.cfg.Health
-	var wanted chan struct{}
+	var startNow chan struct{}
 	if e.firstCheck != nil {
-		wanted = e.firstCheck.wanted
+		startNow = e.firstCheck.startNow
 	}
 	p.mu.Unlock()
-	pause := rand.N(min(h.Interval, firstProbe))
-	for first := true; ; first, wanted = false, nil {
+	pause := rand.N(min(h.Interval, firstProbeDelayMax))
+	for first := true; ; first, startNow = false, nil {
 		select {
 		case <-ctx.Done():
 			return
-		case <-wanted:
+		case <-startNow:
 		case <-time.After(pause):
 		}
 		p.mu.Lock()
-		probe := p.cfg.Probe.by(h)
+		probe := p.cfg.Probe.withHealth(h)
 		p.mu.Unlock()
 		start, address := time.Now(), e.address
-		if host, port := split(address); h.Port != 0 && port != strconv.Itoa(h.Port) {
+		if host, port := splitHostPort(address); h.Port != 0 && port != strconv.Itoa(h.Port) {
 			address = net.JoinHostPort(host, strconv.Itoa(h.Port))
 			probe.ProxyProtocol, probe.H2 = "", false // these describe the service's own port
 		}
@@ -98,7 +98,7 @@ func (p *Pool) watch(ctx context.Context, e *endpoint) {
 		if ctx.Err() != nil {
 			return
 		}
-		p.probed(e, err, &h, first)
+		p.recordProbe(e, err, &h, first)
 		pause = max(0, jitter(h.Interval)-time.Since(start))
 	}
 }
@@ -109,13 +109,13 @@ func (e *endpoint) resetHealth() {
 	if !e.up {
 		e.up, e.since = true, time.Now()
 	}
-	e.probed, e.row, e.probeErr = false, 0, ""
+	e.probed, e.probeStreak, e.probeErr = false, 0, ""
 }
 
 // probed takes the result of a health check. first says that it is the first with these settings.
-func (p *Pool) probed(e *endpoint, err error, h *Health, first bool) {
+func (p *Pool) recordProbe(e *endpoint, err error, h *Health, first bool) {
 	p.stats.Probes.Add(1)
-	if Lacks(err) {
+	if IsLocalExhaustion(err) {
 		return // it says nothing of the endpoint
 	}
 	if err != nil {
@@ -133,21 +133,21 @@ func (p *Pool) probed(e *endpoint, err error, h *Health, first bool) {
 		e.probeErr = err.Error()
 	}
 	if (err == nil) == e.up {
-		e.row = 0
+		e.probeStreak = 0
 		p.mu.Unlock()
 		return
 	}
-	e.row++
+	e.probeStreak++
 	need := h.Fall
 	if !e.up {
 		need = h.Rise
 	}
-	if e.row < need && !first {
+	if e.probeStreak < need && !first {
 		p.mu.Unlock()
 		return
 	}
 	now := time.Now()
-	e.up, e.since, e.row = err == nil, now, 0
+	e.up, e.since, e.probeStreak = err == nil, now, 0
 	up := e.up
 	if up {
 		e.recovered, e.generation = now, 0

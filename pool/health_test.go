@@ -125,12 +125,12 @@ func TestRiseAndFall(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- p.Run(ctx) }()
-		time.Sleep(firstProbe)
+		time.Sleep(firstProbeDelayMax)
 		synctest.Wait()
 		want(t, "a at first", state(t, p, "a:1").Up, true)
 		want(t, "b at first: one probe decides", state(t, p, "b:1").Up, false)
 		for range 20 {
-			want(t, "where it goes", use(t, p, Hint{}, good), "a:1")
+			want(t, "where it goes", sendRequest(t, p, Hint{}, good), "a:1")
 		}
 		set("b:1", false)
 		time.Sleep(12 * time.Second)
@@ -197,12 +197,12 @@ func TestUncheckedEndpointGetsNoTraffic(t *testing.T) {
 		}
 		p := open(t, cfg)
 		go p.Run(t.Context())
-		want(t, "after the start", use(t, p, Hint{}, good), "primary:1")
+		want(t, "after the start", sendRequest(t, p, Hint{}, good), "primary:1")
 		reload := func(what string) {
 			want(t, "Apply", p.Apply(cfg), nil)
 			for range 40 {
 				began := time.Now()
-				want(t, what, use(t, p, Hint{}, good), "primary:1")
+				want(t, what, sendRequest(t, p, Hint{}, good), "primary:1")
 				want(t, what+": wait", time.Since(began), 0)
 				time.Sleep(100 * time.Millisecond)
 			}
@@ -213,7 +213,7 @@ func TestUncheckedEndpointGetsNoTraffic(t *testing.T) {
 		reload("other health settings")
 		cfg.Endpoints = append(cfg.Endpoints, Endpoint{Address: "new:1"})
 		want(t, "Apply", p.Apply(cfg), nil)
-		want(t, "a session from another node", use(t, p, Hint{Prefer: "new:1"}, good), "new:1")
+		want(t, "a session from another node", sendRequest(t, p, Hint{Prefer: "new:1"}, good), "new:1")
 	})
 }
 
@@ -226,5 +226,5 @@ func TestHealthPort(t *testing.T) {
 		Probe:     Probe{ProxyProtocol: "v2", H2: true},
 	})
 	go p.Run(t.Context())
-	want(t, "the endpoint whose management port responds", use(t, p, Hint{}, good), "127.0.0.1:1")
+	want(t, "the endpoint whose management port responds", sendRequest(t, p, Hint{}, good), "127.0.0.1:1")
 }

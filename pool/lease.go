@@ -20,7 +20,7 @@ type Lease struct {
 	user     User
 	trial    bool // counted in the breaker's trials; under pool.mu
 	forced   bool // its breaker is open, and all are tried
-	known    bool // observed; under pool.mu
+	observed bool // observed; under pool.mu
 	done     atomic.Bool
 	released atomic.Bool
 	outages  outages // of the endpoint when it was chosen
@@ -64,7 +64,7 @@ func (l *Lease) State() LeaseState {
 // it now. l may have ended. The error is ErrQueueFull.
 func (l *Lease) Clone() (*Lease, error) {
 	p := l.pool
-	if !p.limit.takeNow(l.user) {
+	if !p.limit.tryAcquire(l.user) {
 		return nil, ErrQueueFull
 	}
 	p.stats.Picks.Add(1)
@@ -99,7 +99,7 @@ func (l *Lease) Observe(o Outcome) {
 	p.mu.Lock()
 	now := time.Now()
 	e := l.e
-	if !l.known || o.Failed {
+	if !l.observed || o.Failed {
 		e.latency.observe(now, o)
 	}
 	before := e.breaker.state
@@ -109,16 +109,16 @@ func (l *Lease) Observe(o Outcome) {
 	if !o.Canceled {
 		if o.Failed {
 			e.failures++
-			e.inRow++
+			e.consecutiveFailures++
 			e.lastErr = o.Err
 		} else {
-			e.inRow = 0
+			e.consecutiveFailures = 0
 		}
-		if !l.known || o.Failed {
+		if !l.observed || o.Failed {
 			p.record(now, l, o)
 		}
 	}
-	l.trial, l.known = false, true
+	l.trial, l.observed = false, true
 	after := e.breaker.state
 	if before != breakerClosed && after == breakerClosed {
 		e.recovered, e.generation = now, 0
@@ -128,7 +128,7 @@ func (l *Lease) Observe(o Outcome) {
 	}
 	p.mu.Unlock()
 	if before != after {
-		p.turned(e, before, after)
+		p.reportTransition(e, before, after)
 	}
 }
 
@@ -151,12 +151,12 @@ func (l *Lease) Done() {
 // endpoint until Done.
 func (l *Lease) ReleaseSlot() {
 	if !l.released.Swap(true) {
-		l.pool.limit.give(l.user)
+		l.pool.limit.releaseSlot(l.user)
 	}
 }
 
 // turned counts and logs what a breaker did.
-func (p *Pool) turned(e *endpoint, before, after breakerState) {
+func (p *Pool) reportTransition(e *endpoint, before, after breakerState) {
 	switch {
 	case after == breakerOpen && before == breakerClosed:
 		p.stats.BreakerOpened.Add(1)

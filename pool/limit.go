@@ -11,34 +11,34 @@ import (
 
 // limit hands slots out, first come first served among those whose share is not used up.
 type limit struct {
-	mu      sync.Mutex
-	max     int
-	queue   int // that may wait
-	busy    Shares
-	waiting list.List // of *queued, none of whom may have a slot now
+	mu       sync.Mutex
+	max      int
+	queueMax int // that may wait
+	busy     Shares
+	waiting  list.List // of *queued, none of whom may have a slot now
 }
 
-type queued struct {
-	user   User
-	handed chan struct{} // closed when a slot is handed over
+type waiter struct {
+	user    User
+	granted chan struct{} // closed when a slot is handed over
 }
 
 func (l *limit) apply(max, queue int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.max, l.queue = max, queue
-	l.hand()
+	l.max, l.queueMax = max, queue
+	l.grantWaiting()
 }
 
 // hand gives free slots to those who wait longest. Called with mu held.
-func (l *limit) hand() {
+func (l *limit) grantWaiting() {
 	var refused User // the last: many wait for the same
 	for at := l.waiting.Front(); at != nil && l.busy.Busy() < l.max; {
-		q, next := at.Value.(*queued), at.Next()
+		q, next := at.Value.(*waiter), at.Next()
 		if q.user != refused || q.user == (User{}) {
-			if l.busy.May(q.user, l.max) {
+			if l.busy.Allows(q.user, l.max) {
 				l.busy.Take(q.user)
-				close(l.waiting.Remove(at).(*queued).handed)
+				close(l.waiting.Remove(at).(*waiter).granted)
 			} else {
 				refused = q.user
 			}
@@ -48,10 +48,10 @@ func (l *limit) hand() {
 }
 
 // takeNow gets a slot if there is one.
-func (l *limit) takeNow(u User) bool {
+func (l *limit) tryAcquire(u User) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	free := l.busy.May(u, l.max)
+	free := l.busy.Allows(u, l.max)
 	if free {
 		l.busy.Take(u)
 	}
@@ -59,27 +59,27 @@ func (l *limit) takeNow(u User) bool {
 }
 
 // take gets a slot, or waits for one, but not longer than patience.
-func (l *limit) take(ctx context.Context, u User, patience time.Duration, stats *Stats) error {
+func (l *limit) acquire(ctx context.Context, u User, maxWait time.Duration, stats *Stats) error {
 	l.mu.Lock()
-	if l.busy.May(u, l.max) { // one came free just now
+	if l.busy.Allows(u, l.max) { // one came free just now
 		l.busy.Take(u)
 		l.mu.Unlock()
 		return nil
 	}
-	if patience <= 0 || l.waiting.Len() >= l.queue {
+	if maxWait <= 0 || l.waiting.Len() >= l.queueMax {
 		l.mu.Unlock()
 		stats.QueueFull.Add(1)
 		return ErrQueueFull
 	}
-	q := &queued{user: u, handed: make(chan struct{})}
-	place := l.waiting.PushBack(q)
+	q := &waiter{user: u, granted: make(chan struct{})}
+	elem := l.waiting.PushBack(q)
 	l.mu.Unlock()
 	stats.Queued.Add(1)
-	timeout := time.NewTimer(patience)
+	timeout := time.NewTimer(maxWait)
 	defer timeout.Stop()
 	var err error
 	select {
-	case <-q.handed:
+	case <-q.granted:
 		return nil
 	case <-ctx.Done():
 		err = ctx.Err()
@@ -89,13 +89,13 @@ func (l *limit) take(ctx context.Context, u User, patience time.Duration, stats 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	select {
-	case <-q.handed: // just now
+	case <-q.granted: // just now
 		if ctx.Err() == nil {
 			return nil
 		}
-		l.release(u)
+		l.releaseLocked(u)
 	default:
-		l.waiting.Remove(place)
+		l.waiting.Remove(elem)
 	}
 	if err == ErrQueueTimeout {
 		stats.QueueTimeout.Add(1)
@@ -104,16 +104,16 @@ func (l *limit) take(ctx context.Context, u User, patience time.Duration, stats 
 }
 
 // give gives a slot back.
-func (l *limit) give(u User) {
+func (l *limit) releaseSlot(u User) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.release(u)
+	l.releaseLocked(u)
 }
 
 // release is called with mu held.
-func (l *limit) release(u User) {
-	l.busy.Give(u)
-	l.hand()
+func (l *limit) releaseLocked(u User) {
+	l.busy.Release(u)
+	l.grantWaiting()
 }
 
 func (l *limit) load() (busy, waiting int) {

@@ -8,7 +8,7 @@ import (
 
 // Lacks reports whether an error means that this machine has no more files, ports or
 // memory for another connection: no endpoint is to blame.
-func Lacks(err error) bool {
+func IsLocalExhaustion(err error) bool {
 	for _, errno := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EADDRNOTAVAIL} {
 		if errors.Is(err, errno) {
 			return true

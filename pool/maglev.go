@@ -60,7 +60,7 @@ func newMaglev(members []*endpoint) *maglev {
 }
 
 // at returns the n-th choice for a hash.
-func (m *maglev) at(hash uint64, n int) *endpoint {
+func (m *maglev) nthChoice(hash uint64, n int) *endpoint {
 	step := hash>>32%(maglevSize-1) + 1
 	return m.members[m.entries[(hash+uint64(n)*step)%maglevSize]]
 }
@@ -74,9 +74,9 @@ func (p *Pool) byHash(now time.Time, hash uint64, list []*endpoint) *endpoint {
 	if final == nil {
 		return list[hash%uint64(len(list))]
 	}
-	turn := float64(hash*0x9e3779b97f4a7c15>>40) / (1 << 24) // in [0, 1), independent of the table
+	threshold := float64(hash*0x9e3779b97f4a7c15>>40) / (1 << 24) // in [0, 1), independent of the table
 	ready := func(e *endpoint) bool {
-		return slices.Contains(list, e) && turn < p.share(now, e)/float64(*e.spec.Weight)
+		return slices.Contains(list, e) && threshold < p.effectiveWeight(now, e)/float64(*e.spec.Weight)
 	}
 	if ready(final) {
 		return final
@@ -87,7 +87,7 @@ func (p *Pool) byHash(now time.Time, hash uint64, list []*endpoint) *endpoint {
 // first returns the first choice for a hash that is accepted, or nil.
 func (m *maglev) first(hash uint64, accept func(*endpoint) bool) *endpoint {
 	for n := range 8 * len(m.members) {
-		if e := m.at(hash, n); accept(e) {
+		if e := m.nthChoice(hash, n); accept(e) {
 			return e
 		}
 	}

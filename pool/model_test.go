@@ -18,12 +18,12 @@ func TestModel(t *testing.T) {
 	for i := range uint64(60) {
 		seed := first + i
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { walk(t, rand.New(rand.NewPCG(seed, 0))) })
+			synctest.Test(t, func(t *testing.T) { runRandomOps(t, rand.New(rand.NewPCG(seed, 0))) })
 		})
 	}
 }
 
-func walk(t *testing.T, r *rand.Rand) {
+func runRandomOps(t *testing.T, r *rand.Rand) {
 	policies := []string{PolicyEWMA, PolicyRoundRobin, PolicyLeastConnections, PolicyMaglev}
 	config := func() Config {
 		var cfg Config
@@ -55,12 +55,12 @@ func walk(t *testing.T, r *rand.Rand) {
 		case op < 8:
 			before := p.State()
 			avoid := []string{string(rune('a'+r.IntN(6))) + ":1"}
-			l, err := p.Pick(t.Context(), Hint{Hash: r.Uint64(), Avoid: avoid[:r.IntN(2)], Steady: r.IntN(2) == 0})
+			l, err := p.Pick(t.Context(), Hint{Hash: r.Uint64(), Avoid: avoid[:r.IntN(2)], AvoidTrial: r.IntN(2) == 0})
 			var none *UnavailableError
 			switch {
 			case err == nil:
 				held = append(held, l)
-				judgePick(t, before, l, &p.cfg)
+				checkPick(t, before, l, &p.cfg)
 			case errors.As(err, &none):
 				for _, e := range before.Endpoints {
 					if e.Up && e.Breaker == "closed" {
@@ -87,7 +87,7 @@ func walk(t *testing.T, r *rand.Rand) {
 			}
 			p.mu.Unlock()
 			if e != nil {
-				p.probed(e, []error{nil, errors.New("x")}[r.IntN(2)], &Health{Rise: 1 + r.IntN(2), Fall: 1 + r.IntN(3)}, false)
+				p.recordProbe(e, []error{nil, errors.New("x")}[r.IntN(2)], &Health{Rise: 1 + r.IntN(2), Fall: 1 + r.IntN(3)}, false)
 			}
 		default:
 			time.Sleep(time.Duration(r.IntN(3e9)))
@@ -106,7 +106,7 @@ func walk(t *testing.T, r *rand.Rand) {
 }
 
 // judgePick wants a usable endpoint, or that too many were not.
-func judgePick(t *testing.T, before State, l *Lease, cfg *Config) {
+func checkPick(t *testing.T, before State, l *Lease, cfg *Config) {
 	t.Helper()
 	out := 0
 	var chosen EndpointState

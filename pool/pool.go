@@ -40,16 +40,16 @@ type Pool struct {
 	limit limit
 	stats Stats
 
-	mu         sync.Mutex
-	cfg        Config // with defaults
-	endpoints  []*endpoint
-	found      []Endpoint // by DNS, the last good answer
-	asked      bool       // DNS has answered or failed once, or is not used
-	resolved   resolution
-	tables     map[tableKey]*maglev // emptied when the endpoints change
-	generation int                  // counts those changes
-	scratch    []*endpoint
-	failing    failing
+	mu          sync.Mutex
+	cfg         Config // with defaults
+	endpoints   []*endpoint
+	discovered  []Endpoint // by DNS, the last good answer
+	readyClosed bool       // DNS has answered or failed once, or is not used
+	resolved    resolution
+	tables      map[tableKey]*maglev // emptied when the endpoints change
+	generation  int                  // counts those changes
+	scratch     []*endpoint
+	failingURLs failingURLs
 
 	ready   chan struct{} // closed once asked
 	changed chan struct{} // endpoints or configuration: wakes Run
@@ -66,7 +66,7 @@ func New(cfg Config, log *slog.Logger) (*Pool, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	p := &Pool{log: log, ready: make(chan struct{}), changed: make(chan struct{}, 1), failing: failing{}}
+	p := &Pool{log: log, ready: make(chan struct{}), changed: make(chan struct{}, 1), failingURLs: failingURLs{}}
 	if err := p.Apply(cfg); err != nil {
 		return nil, err
 	}
@@ -88,20 +88,20 @@ func (p *Pool) Apply(cfg Config) error {
 	first := p.cfg.Policy == ""
 	p.cfg = cfg
 	if cfg.Discover.Name == "" {
-		p.found = nil
-		p.answered()
+		p.discovered = nil
+		p.markReady()
 	}
-	gone := p.renew(!first)
+	gone := p.rebuildEndpoints(!first)
 	p.mu.Unlock()
-	p.drop(gone)
+	p.notifyGone(gone)
 	p.wake()
 	return nil
 }
 
 // answered lets those go on who wait for the first answer of DNS. Called with mu held.
-func (p *Pool) answered() {
-	if !p.asked {
-		p.asked = true
+func (p *Pool) markReady() {
+	if !p.readyClosed {
+		p.readyClosed = true
 		close(p.ready)
 	}
 }
@@ -114,31 +114,31 @@ func (p *Pool) wake() {
 }
 
 // drop tells the owner of addresses that nobody will be sent to any more.
-func (p *Pool) drop(gone []string) {
+func (p *Pool) notifyGone(gone []string) {
 	p.mu.Lock()
-	tell := p.cfg.Gone
+	callback := p.cfg.Gone
 	p.mu.Unlock()
-	if tell == nil {
+	if callback == nil {
 		return
 	}
 	for _, address := range gone {
-		tell(address)
+		callback(address)
 	}
 }
 
 // renew makes the list of endpoints from those configured and those found, and
 // returns the addresses that left it. Newcomers start slowly where slow says so.
 // Called with mu held.
-func (p *Pool) renew(slow bool) (gone []string) {
+func (p *Pool) rebuildEndpoints(slowStart bool) (gone []string) {
 	old := make(map[string]*endpoint, len(p.endpoints))
 	for _, e := range p.endpoints {
 		old[e.address] = e
 	}
 	now := time.Now()
-	slow = slow && len(old) > 0
+	slowStart = slowStart && len(old) > 0
 	p.generation++
 	var next []*endpoint
-	for i, spec := range slices.Concat(p.cfg.Endpoints, p.found) {
+	for i, spec := range slices.Concat(p.cfg.Endpoints, p.discovered) {
 		spec = spec.withPort(p.cfg.Port)
 		if slices.ContainsFunc(next, func(e *endpoint) bool { return e.address == spec.Address }) {
 			continue
@@ -150,12 +150,12 @@ func (p *Pool) renew(slow bool) (gone []string) {
 		e := old[spec.Address]
 		if e == nil {
 			e = &endpoint{address: spec.Address, up: true, since: now, generation: p.generation}
-			if slow {
+			if slowStart {
 				e.recovered = now
 			}
 		}
 		delete(old, spec.Address)
-		e.spec, e.found = spec, i >= len(p.cfg.Endpoints)
+		e.spec, e.discovered = spec, i >= len(p.cfg.Endpoints)
 		if p.cfg.Breaker.Off {
 			e.breaker = breaker{trials: e.breaker.trials}
 		}
@@ -188,7 +188,7 @@ func (p *Pool) Run(ctx context.Context) error {
 		discovering.restart(ctx, &work, cfg.Discover.key(), cfg.Discover.Name != "")
 		for _, e := range endpoints {
 			if probing[e] == nil {
-				probing[e] = &task{run: func(ctx context.Context) { p.watch(ctx, e) }}
+				probing[e] = &task{run: func(ctx context.Context) { p.runProbes(ctx, e) }}
 			}
 			probing[e].restart(ctx, &work, cfg.Health.key(), cfg.Health.Type != HealthOff)
 		}
@@ -255,7 +255,7 @@ type Hint struct {
 	Only bool
 	// Steady asks for an endpoint that is not on trial, where there is one: for a
 	// request that cannot be sent again.
-	Steady bool
+	AvoidTrial bool
 }
 
 // UnavailableError says that no endpoint may be asked.
@@ -292,45 +292,45 @@ func (p *Pool) Pick(ctx context.Context, hint Hint) (*Lease, error) {
 
 // PickTo is Pick into a lease of the caller's, of which an earlier use has ended.
 func (p *Pool) PickTo(ctx context.Context, hint Hint, l *Lease) error {
-	if err := p.wait(ctx); err != nil {
+	if err := p.awaitDNS(ctx); err != nil {
 		return err
 	}
-	if !p.limit.takeNow(hint.User) {
+	if !p.limit.tryAcquire(hint.User) {
 		// Who will find nobody need not queue for it.
-		patience, err := p.check(hint)
+		maxWait, err := p.checkAvailable(hint)
 		if err != nil {
 			return err
 		}
-		if err := p.limit.take(ctx, hint.User, patience, &p.stats); err != nil {
+		if err := p.limit.acquire(ctx, hint.User, maxWait, &p.stats); err != nil {
 			return err
 		}
 	}
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	e, way := p.choose(now, hint)
-	for e != nil && way == wayClosed && p.awaitFirstCheck(ctx, e) {
+	e, kind := p.choose(now, hint)
+	for e != nil && kind == pickNormal && p.awaitFirstCheck(ctx, e) {
 		retry := hint
 		if retry.Prefer == "" {
 			retry.Prefer = e.address // if it has passed
 		}
 		now = time.Now()
-		e, way = p.choose(now, retry)
+		e, kind = p.choose(now, retry)
 	}
 	if e == nil {
-		p.limit.give(hint.User)
+		p.limit.releaseSlot(hint.User)
 		p.stats.Unavailable.Add(1)
 		return p.unavailable(now)
 	}
 	p.stats.Picks.Add(1)
 	e.picks++
 	e.inflight++
-	*l = Lease{pool: p, e: e, tier: e.spec.Priority, user: hint.User, trial: way == wayTrial, forced: way == wayForced, outages: e.outages}
+	*l = Lease{pool: p, e: e, tier: e.spec.Priority, user: hint.User, trial: kind == pickTrial, forced: kind == pickForced, outages: e.outages}
 	return nil
 }
 
 // wait waits for the first answer of DNS.
-func (p *Pool) wait(ctx context.Context) error {
+func (p *Pool) awaitDNS(ctx context.Context) error {
 	select {
 	case <-p.ready:
 		return nil
@@ -349,7 +349,7 @@ func (p *Pool) wait(ctx context.Context) error {
 }
 
 // check says whether anybody is usable, and how long a slot may be waited for.
-func (p *Pool) check(hint Hint) (patience time.Duration, err error) {
+func (p *Pool) checkAvailable(hint Hint) (maxWait time.Duration, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -384,13 +384,13 @@ func (p *Pool) Find(match func(address string) bool) string {
 
 // Spare says whether there is a usable endpoint beside those that hint avoids, and not
 // one at which its URL failed when it was last asked for.
-func (p *Pool) Spare(hint Hint) bool {
+func (p *Pool) HasAlternative(hint Hint) bool {
 	hint.Only = true
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	list, _ := p.candidates(now, hint)
-	return slices.ContainsFunc(list, func(e *endpoint) bool { return !p.failing.fails(now, p.cfg.Breaker.Window, hint.URL, e) })
+	return slices.ContainsFunc(list, func(e *endpoint) bool { return !p.failingURLs.isFailing(now, p.cfg.Breaker.Window, hint.URL, e) })
 }
 
 // unavailable says when the first breaker lets a trial through, or the next probe

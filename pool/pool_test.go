@@ -50,7 +50,7 @@ func pick(t *testing.T, p *Pool, hint Hint) *Lease {
 }
 
 // use sends one request that ends at once, and returns where it went.
-func use(t *testing.T, p *Pool, hint Hint, o Outcome) string {
+func sendRequest(t *testing.T, p *Pool, hint Hint, o Outcome) string {
 	t.Helper()
 	l := pick(t, p, hint)
 	l.Observe(o)
@@ -96,7 +96,7 @@ func TestRoundRobinIsExactAndSmooth(t *testing.T) {
 		counts := map[string]int{}
 		var turn strings.Builder
 		for range total {
-			address := use(t, p, Hint{}, good)
+			address := sendRequest(t, p, Hint{}, good)
 			counts[address]++
 			turn.WriteString(address[:1])
 		}
@@ -164,7 +164,7 @@ func TestEWMAAvoidsSlowAndFailing(t *testing.T) {
 		time.Sleep(2 * time.Minute) // what was known has faded: all are asked again
 		clear(counts)
 		for range 400 {
-			counts[use(t, p, Hint{}, Outcome{Latency: 10 * time.Millisecond})]++
+			counts[sendRequest(t, p, Hint{}, Outcome{Latency: 10 * time.Millisecond})]++
 			time.Sleep(50 * time.Millisecond)
 		}
 		if counts["a:1"] < 40 || counts["b:1"] < 40 {
@@ -183,7 +183,7 @@ func tiersAndAvoid(t *testing.T) {
 	cfg.Endpoints[2].Priority, cfg.Endpoints[3].Priority = 1, 2
 	cfg.Breaker.Consecutive = 1
 	p := open(t, cfg)
-	where := func(avoid ...string) string { return use(t, p, Hint{Avoid: avoid}, good) }
+	where := func(avoid ...string) string { return sendRequest(t, p, Hint{Avoid: avoid}, good) }
 	want(t, "first", where(), "a:1")
 	want(t, "the other of its tier", where("a:1"), "b:1")
 	want(t, "the next tier", where("a:1", "b:1"), "c:1")
@@ -195,13 +195,13 @@ func tiersAndAvoid(t *testing.T) {
 	var none *UnavailableError
 	want(t, "only others", errors.As(err, &none), true)
 
-	use(t, p, Hint{Avoid: []string{"b:1"}}, bad)
+	sendRequest(t, p, Hint{Avoid: []string{"b:1"}}, bad)
 	want(t, "a is out", where(), "b:1")
-	use(t, p, Hint{}, bad)
+	sendRequest(t, p, Hint{}, bad)
 	want(t, "the tier is out", where(), "c:1")
-	use(t, p, Hint{}, bad)
+	sendRequest(t, p, Hint{}, bad)
 	want(t, "two tiers are out", where(), "d:1")
-	use(t, p, Hint{}, bad)
+	sendRequest(t, p, Hint{}, bad)
 	_, err = p.Pick(t.Context(), Hint{})
 	if !errors.As(err, &none) || none.RetryAfter <= 0 || none.RetryAfter > 2*time.Second || none.Endpoints != 4 {
 		t.Errorf("all are out: %v", err)
@@ -218,7 +218,7 @@ func members(n int) []*endpoint {
 
 // Each endpoint has its share of the table to a percent, by weight; one that leaves
 // moves little but what it had.
-func TestMaglevIsEvenAndMovesLittle(t *testing.T) {
+func TestMaglevBalanceAndStability(t *testing.T) {
 	for _, n := range []int{2, 3, 10, 50} {
 		all := members(n)
 		all[0].spec.Weight = new(2)
@@ -252,11 +252,11 @@ func TestMaglevIsEvenAndMovesLittle(t *testing.T) {
 }
 
 // One whose breaker opens loses its hashes to all others evenly; no other hash moves.
-func TestMaglevKeepsTheHashesOfOthers(t *testing.T) {
-	synctest.Test(t, keepsTheHashesOfOthers) // no trial comes meanwhile
+func TestMaglevMovesOnlyHashesOfFailedEndpoint(t *testing.T) {
+	synctest.Test(t, movesOnlyHashesOfFailedEndpoint) // no trial comes meanwhile
 }
 
-func keepsTheHashesOfOthers(t *testing.T) {
+func movesOnlyHashesOfFailedEndpoint(t *testing.T) {
 	cfg := static(5)
 	cfg.Policy, cfg.Breaker.Consecutive = PolicyMaglev, 1
 	p := open(t, cfg)
@@ -264,17 +264,17 @@ func keepsTheHashesOfOthers(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 5000 {
 		hash := r.Uint64()
-		home[hash] = use(t, p, Hint{Hash: hash}, good)
-		if again := use(t, p, Hint{Hash: hash}, good); again != home[hash] {
+		home[hash] = sendRequest(t, p, Hint{Hash: hash}, good)
+		if again := sendRequest(t, p, Hint{Hash: hash}, good); again != home[hash] {
 			t.Fatalf("%x went to %s, then to %s", hash, home[hash], again)
 		}
 	}
-	for use(t, p, Hint{Hash: r.Uint64()}, bad) != "c:1" { // one of the others may open as well
+	for sendRequest(t, p, Hint{Hash: r.Uint64()}, bad) != "c:1" { // one of the others may open as well
 		p = open(t, cfg)
 	}
 	to := map[string]int{}
 	for hash, address := range home {
-		now := use(t, p, Hint{Hash: hash}, good)
+		now := sendRequest(t, p, Hint{Hash: hash}, good)
 		if address != "c:1" && now != address {
 			t.Errorf("%x moved from %s to %s", hash, address, now)
 		}
@@ -306,7 +306,7 @@ func TestSlowStart(t *testing.T) {
 				time.Sleep(time.Duration(step.after) * time.Second)
 				got := 0
 				for range 1000 {
-					if use(t, p, Hint{Hash: rand.Uint64()}, good) == "c:1" {
+					if sendRequest(t, p, Hint{Hash: rand.Uint64()}, good) == "c:1" {
 						got++
 					}
 				}
@@ -325,7 +325,7 @@ func TestApplyKeepsState(t *testing.T) {
 	cfg.Breaker.Consecutive = 1
 	cfg.Gone = func(address string) { gone = append(gone, address) }
 	p := open(t, cfg)
-	use(t, p, Hint{Avoid: []string{"b:1", "c:1"}}, bad)
+	sendRequest(t, p, Hint{Avoid: []string{"b:1", "c:1"}}, bad)
 	held := pick(t, p, Hint{Avoid: []string{"a:1", "c:1"}})
 	next := cfg
 	next.Endpoints = []Endpoint{{Address: "A:1", Weight: new(7)}, {Address: "d:1"}}
@@ -355,7 +355,7 @@ func TestWeightZero(t *testing.T) {
 		cfg.Endpoints[1].Weight = new(0)
 		p := open(t, cfg)
 		for i := range 50 {
-			if address := use(t, p, Hint{Hash: uint64(i) * 1e15}, good); address == "b:1" {
+			if address := sendRequest(t, p, Hint{Hash: uint64(i) * 1e15}, good); address == "b:1" {
 				t.Fatalf("%s: %s was asked", policy, address)
 			}
 		}

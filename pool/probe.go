@@ -46,7 +46,7 @@ type Probe struct {
 }
 
 // by returns the probe that a configuration asks for.
-func (p Probe) by(h Health) Probe {
+func (p Probe) withHealth(h Health) Probe {
 	p.HTTP, p.Timeout = h.Type == HealthHTTP, h.Timeout
 	p.Path, p.Statuses, p.Body = h.Path, h.Statuses, h.Body
 	p.UDP = h.Type == HealthUDP
@@ -67,13 +67,13 @@ func (p Probe) Check(ctx context.Context, address string) error {
 	}
 	var err error
 	if p.HTTP {
-		if err = p.ask(ctx, address); err != nil && p.Sign != nil {
-			if p.Sign = nil; p.ask(ctx, address) == nil {
+		if err = p.checkHTTP(ctx, address); err != nil && p.Sign != nil {
+			if p.Sign = nil; p.checkHTTP(ctx, address) == nil {
 				return nil
 			}
 		}
 	} else {
-		err = p.exchange(ctx, address)
+		err = p.checkPayload(ctx, address)
 	}
 	if deadline, ok := ctx.Deadline(); err != nil && ok && !time.Now().Before(deadline) {
 		<-ctx.Done() // a socket's deadline may be noticed before the context's
@@ -104,7 +104,7 @@ func (p *Probe) open(ctx context.Context, network, address string) (net.Conn, er
 
 // exchange probes by TCP or UDP. A UDP probe that expects nothing fails only if ICMP
 // refuses it before the timeout.
-func (p *Probe) exchange(ctx context.Context, address string) error {
+func (p *Probe) checkPayload(ctx context.Context, address string) error {
 	network := "tcp"
 	if p.UDP {
 		network = "udp"
@@ -118,13 +118,13 @@ func (p *Probe) exchange(ctx context.Context, address string) error {
 		return nil
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	answer := make([]byte, probeBodyMax)
-	for have := 0; have < len(answer); {
-		n, err := conn.Read(answer[have:])
+	reply := make([]byte, probeBodyMax)
+	for have := 0; have < len(reply); {
+		n, err := conn.Read(reply[have:])
 		if err != nil && err != io.EOF && ctx.Err() == nil {
 			return err
 		}
-		if have += n; bytes.Contains(answer[:have], p.Expect) {
+		if have += n; bytes.Contains(reply[:have], p.Expect) {
 			return nil
 		}
 		if err != nil || p.UDP {
@@ -134,7 +134,7 @@ func (p *Probe) exchange(ctx context.Context, address string) error {
 	return errors.New("the response does not contain health.expect")
 }
 
-func (p *Probe) ask(ctx context.Context, address string) error {
+func (p *Probe) checkHTTP(ctx context.Context, address string) error {
 	client := &http.Transport{
 		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return p.open(ctx, network, address)

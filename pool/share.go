@@ -15,7 +15,7 @@ const (
 	clientShare = 8
 	urlShare    = 4
 	// sharedFrom is how much there must be to be shared. Of less all may be had by one.
-	sharedFrom = 32
+	fairShareMin = 32
 )
 
 // User is for whom something is used: hashes of the client's address and of the URL without
@@ -56,12 +56,12 @@ type Shares struct {
 func (s *Shares) Busy() int { return s.busy }
 
 // May says whether u may have one more of so many.
-func (s *Shares) May(u User, all int) bool {
-	free := all - s.busy
+func (s *Shares) Allows(u User, limit int) bool {
+	free := limit - s.busy
 	if u.Upload && free == 1 && s.clients[u.Client] > 0 {
 		return false
 	}
-	return free > 0 && (all < sharedFrom ||
+	return free > 0 && (limit < fairShareMin ||
 		(u.Client == 0 || s.clients[u.Client] < clientShare*free) && (u.URL == 0 || s.urls[u.urlKey()] < urlShare*free))
 }
 
@@ -80,13 +80,13 @@ func (s *Shares) Take(u User) {
 }
 
 // Give takes that back.
-func (s *Shares) Give(u User) {
+func (s *Shares) Release(u User) {
 	s.busy--
-	less(s.clients, u.Client)
-	less(s.urls, u.urlKey())
+	decrement(s.clients, u.Client)
+	decrement(s.urls, u.urlKey())
 }
 
-func less(counts map[uint64]int, key uint64) {
+func decrement(counts map[uint64]int, key uint64) {
 	if counts[key] > 1 {
 		counts[key]--
 	} else {

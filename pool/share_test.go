@@ -3,28 +3,28 @@ package pool
 import "testing"
 
 // However much the greedy take, the next client and the next URL get something.
-func TestSharesLeaveSomething(t *testing.T) {
-	for _, all := range []int{sharedFrom, 64, 256, 1024} {
+func TestGreedyClientsCannotTakeAllSlots(t *testing.T) {
+	for _, all := range []int{fairShareMin, 64, 256, 1024} {
 		for greedy := range uint64(6) {
 			var s Shares
 			for more := true; more; {
 				more = false
 				for client := range greedy {
-					if u := (User{Client: client + 1, URL: client + 1}); s.May(u, all) {
+					if u := (User{Client: client + 1, URL: client + 1}); s.Allows(u, all) {
 						s.Take(u)
 						more = true
 					}
 				}
 			}
 			next := User{Client: 100, URL: 100}
-			if !s.May(next, all) {
+			if !s.Allows(next, all) {
 				t.Errorf("%d of %d are used by %d clients, and nothing is left", s.Busy(), all, greedy)
 			}
 			if greedy == 1 {
 				if s.Busy() < all*3/4 {
 					t.Errorf("one that is alone gets %d of %d", s.Busy(), all)
 				}
-				if !s.May(User{Client: 1, URL: 100}, all) {
+				if !s.Allows(User{Client: 1, URL: 100}, all) {
 					t.Errorf("%d: nothing is left for another URL of the same client", all)
 				}
 			}
@@ -32,26 +32,26 @@ func TestSharesLeaveSomething(t *testing.T) {
 	}
 	var s Shares
 	u := User{Client: 1, URL: 1}
-	for range sharedFrom - 1 {
-		if !s.May(u, sharedFrom-1) {
+	for range fairShareMin - 1 {
+		if !s.Allows(u, fairShareMin-1) {
 			t.Fatal("few are not shared")
 		}
 		s.Take(u)
 	}
-	for range sharedFrom - 1 {
-		s.Give(u)
+	for range fairShareMin - 1 {
+		s.Release(u)
 	}
 	if s.Busy()+len(s.clients)+len(s.urls) != 0 {
 		t.Errorf("left: %+v", s)
 	}
 }
 
-func TestPollsLeaveRoomForMessages(t *testing.T) {
+func TestLongPollsDoNotBlockWrites(t *testing.T) {
 	var s Shares
 	limit := Config{}.WithDefaults().Concurrency
-	for poll := (User{Client: 1, URL: 1}); s.May(poll, limit); poll.Client++ {
+	for poll := (User{Client: 1, URL: 1}); s.Allows(poll, limit); poll.Client++ {
 		s.Take(poll)
 	}
 	want(t, "polls", s.Busy(), 1639)
-	want(t, "a POST to the same path", s.May(User{Client: 1, URL: 1, Write: true}, limit), true)
+	want(t, "a POST to the same path", s.Allows(User{Client: 1, URL: 1, Write: true}, limit), true)
 }

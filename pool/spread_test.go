@@ -8,7 +8,7 @@ import (
 
 // A hundred nodes whose breakers opened at one instant do not send their trials
 // together, nor do their probes fall together.
-func TestTrialsAndProbesSpread(t *testing.T) {
+func TestTrialsAndProbesAreJittered(t *testing.T) {
 	for name, at := range map[string]func() time.Duration{
 		"trials": func() time.Duration {
 			var b breaker

@@ -72,10 +72,10 @@ func (p *Pool) State() State {
 	}
 	for _, e := range p.endpoints {
 		state := EndpointState{
-			Address: e.address, Weight: *e.spec.Weight, Priority: e.spec.Priority, Discovered: e.found,
+			Address: e.address, Weight: *e.spec.Weight, Priority: e.spec.Priority, Discovered: e.discovered,
 			Up: e.up, Probed: e.probed, ProbeError: e.probeErr, Since: e.since,
-			Breaker: e.breaker.state.String(), Active: e.inflight, Requests: e.picks, Failures: e.failures, InRow: e.inRow, LastError: errorText(e.lastErr),
-			Latency: e.latency.value, Share: p.share(now, e) / max(float64(*e.spec.Weight), 1),
+			Breaker: e.breaker.state.String(), Active: e.inflight, Requests: e.picks, Failures: e.failures, InRow: e.consecutiveFailures, LastError: errorText(e.lastErr),
+			Latency: e.latency.value, Share: p.effectiveWeight(now, e) / max(float64(*e.spec.Weight), 1),
 		}
 		if e.breaker.state == breakerOpen {
 			state.OpenUntil = e.breaker.until

@@ -9,7 +9,7 @@ import (
 func TestOneClientReachesTheStandby(t *testing.T) {
 	for _, spread := range []string{spreadSession, spreadPacket} {
 		client, primary, standby := newPeer(t), newPeer(t), newPeer(t)
-		f := start(t, Config{UDP: anyPort, Endpoints: preferring(primary.address, standby.address), Answers: new(1), Spread: spread})
+		f := start(t, Config{UDP: anyPort, Endpoints: primaryAndStandby(primary.address, standby.address), Answers: new(1), Spread: spread})
 		client.send(f.UDP[0], "lost")
 		primary.expect("lost")
 		f.expire(5*time.Second, endUnanswered)
@@ -58,7 +58,7 @@ func TestStateNamesTheLimitReached(t *testing.T) {
 	f := start(t, Config{UDP: anyPort, Endpoints: endpoints(newPeer(t).address), Limits: Limits{SessionsPerAddress: 1}})
 	newPeer(t).send(f.UDP[0], "1")
 	newPeer(t).send(f.UDP[0], "2")
-	reaches(t, &f.Stats.Refused[refusedAddress], 1)
+	waitForCount(t, &f.Stats.Refused[refusedAddress], 1)
 	if got := f.States()[0].LimitsReached; !slices.Equal(got, []string{"sessions_per_address"}) {
 		t.Errorf("limits reached: %q", got)
 	}

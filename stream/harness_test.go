@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const patience = 30 * time.Second
+const testTimeout = 30 * time.Second
 
 var anyPort = []string{"127.0.0.1:0"}
 
@@ -33,14 +33,14 @@ func must[T any](v T, err error) T {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); <-time.After(2 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); !ok(); <-time.After(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out: %s", what)
 		}
 	}
 }
 
-func reaches(t *testing.T, counter *atomic.Uint64, want uint64) {
+func waitForCount(t *testing.T, counter *atomic.Uint64, want uint64) {
 	t.Helper()
 	eventually(t, "the counter reaches its value", func() bool { return counter.Load() >= want })
 	if got := counter.Load(); got != want {
@@ -64,7 +64,7 @@ func start(t *testing.T, cfg Config) *fixture {
 	s := f.streams["s"]
 	t.Cleanup(func() {
 		f.Close()
-		left := [...]int{s.open, len(s.addresses), len(s.networks), len(s.connected), len(s.quic.routes), s.pool.State().Active, f.pipes.lent}
+		left := [...]int{s.open, len(s.addresses), len(s.networks), len(s.connected), len(s.quic.routes), s.pool.State().Active, f.pipes.inUse}
 		if left != [len(left)]int{} {
 			t.Errorf("left after Close: %v", left)
 		}
@@ -80,13 +80,13 @@ func (f *fixture) reload(cfg Config) {
 }
 
 // expire sweeps as if d had passed without traffic, until a session has ended for a reason.
-func (f *fixture) expire(d time.Duration, why ending) {
+func (f *fixture) expire(d time.Duration, reason endReason) {
 	f.t.Helper()
-	before := f.Stats.Ended[why].Load()
-	eventually(f.t, "a session ends: "+EndingNames[why], func() bool {
+	before := f.Stats.Ended[reason].Load()
+	eventually(f.t, "a session ends: "+EndingNames[reason], func() bool {
 		f.sweep(time.Now())
 		f.sweep(time.Now().Add(d))
-		return f.Stats.Ended[why].Load() > before
+		return f.Stats.Ended[reason].Load() > before
 	})
 }
 
@@ -98,7 +98,7 @@ func endpoints(addresses ...string) (list []pool.Endpoint) {
 }
 
 // preferring returns two endpoints, of which the second is the standby.
-func preferring(first, second string) []pool.Endpoint {
+func primaryAndStandby(first, second string) []pool.Endpoint {
 	return []pool.Endpoint{{Address: first}, {Address: second, Priority: 1}}
 }
 
@@ -127,7 +127,7 @@ func greeter(t *testing.T, name string) string {
 func echo(c *net.TCPConn) { io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) }
 
 // refusing returns an address that refuses TCP or UDP, and that nobody else can bind.
-func refusing(t *testing.T, kind int) string {
+func refusingAddress(t *testing.T, kind int) string {
 	fd := must(unix.Socket(unix.AF_INET, kind, 0))
 	t.Cleanup(func() { unix.Close(fd) })
 	must(0, unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
@@ -150,20 +150,20 @@ func (f *fixture) tryTCP(from string) (*tcpClient, error) {
 		return nil, err
 	}
 	f.t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(patience))
+	c.SetDeadline(time.Now().Add(testTimeout))
 	return &tcpClient{c.(*net.TCPConn), f.t, bufio.NewReader(c)}, nil
 }
 
 func (f *fixture) dialTCP() *tcpClient { return must(f.tryTCP("127.0.0.1")) }
 
 // refusesTCP expects a reset, which may arrive before the dial returns.
-func (f *fixture) refusesTCP(from string, why refusal) {
+func (f *fixture) expectRefusedTCP(from string, reason refusal) {
 	f.t.Helper()
-	before := f.Stats.Refused[why].Load()
+	before := f.Stats.Refused[reason].Load()
 	if c, err := f.tryTCP(from); err == nil {
-		c.isReset()
+		c.expectReset()
 	}
-	reaches(f.t, &f.Stats.Refused[why], before+1)
+	waitForCount(f.t, &f.Stats.Refused[reason], before+1)
 }
 
 func (c *tcpClient) line() string {
@@ -183,13 +183,13 @@ func (c *tcpClient) expect(want string) *tcpClient {
 	return c
 }
 
-func (c *tcpClient) echoes() {
+func (c *tcpClient) expectEcho() {
 	c.t.Helper()
 	io.WriteString(c, "ping\n")
 	c.expect("ping")
 }
 
-func (c *tcpClient) isReset() {
+func (c *tcpClient) expectReset() {
 	c.t.Helper()
 	if _, err := io.ReadAll(c.lines); !errors.Is(err, syscall.ECONNRESET) {
 		c.t.Fatalf("got %v, want a reset", err)

@@ -8,7 +8,7 @@ func TestLowMemory(t *testing.T) {
 	for range lowMemorySessions {
 		f.dialTCP().expect("a")
 	}
-	f.refusesTCP("127.0.0.1", refusedResources)
+	f.expectRefusedTCP("127.0.0.1", refusedResources)
 	f.SetLowMemory(false)
 	f.dialTCP().expect("a")
 }

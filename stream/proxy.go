@@ -53,7 +53,7 @@ type Proxy struct {
 	lowMemory  atomic.Bool
 	stopping   atomic.Bool     // no new sessions; set with mu held
 	ctx        context.Context // ends when the remaining sessions are to be cut
-	cut        context.CancelFunc
+	abort      context.CancelFunc
 	running    sync.WaitGroup
 
 	mu        sync.Mutex
@@ -88,7 +88,7 @@ func New(tlsConfig func() *tls.Config, sockets *listen.Sockets, log *slog.Logger
 		udpWorkers: min(max(runtime.GOMAXPROCS(0)/2, 1), udpWorkersMax),
 		streams:    map[string]*stream{}, listeners: map[frontend]listener{},
 	}
-	p.ctx, p.cut = context.WithCancel(context.Background())
+	p.ctx, p.abort = context.WithCancel(context.Background())
 	return p
 }
 
@@ -133,9 +133,9 @@ func (p *Proxy) Apply(configs map[string]Config, hostNames []string) error {
 }
 
 func listenerKeys(name string, cfg *Config) (keys []frontend) {
-	for over, addresses := range [...][]string{tcp: cfg.Listen, udp: cfg.UDP} {
+	for proto, addresses := range [...][]string{tcp: cfg.Listen, udp: cfg.UDP} {
 		for i, address := range addresses {
-			key := frontend{transport: transport(over), address: listen.Parse(address)}
+			key := frontend{transport: transport(proto), address: listen.Parse(address)}
 			if key.address.Port() == 0 {
 				key.name = fmt.Sprint(name, " ", i)
 			}
@@ -162,7 +162,7 @@ func (p *Proxy) bind(configs map[string]Config) error {
 				for _, l := range opened {
 					l.close()
 				}
-				return fmt.Errorf("streams.%s: %w", name, p.explain(key, err))
+				return fmt.Errorf("streams.%s: %w", name, p.explainBindError(key, err))
 			}
 			opened[key] = l
 		}
@@ -171,7 +171,7 @@ func (p *Proxy) bind(configs map[string]Config) error {
 	return nil
 }
 
-func (p *Proxy) explain(key frontend, err error) error {
+func (p *Proxy) explainBindError(key frontend, err error) error {
 	for other := range p.listeners {
 		if other.transport == key.transport && listen.Overlap(other.address.String(), key.address.String()) {
 			return fmt.Errorf("%w: this node still listens on %s: remove that address in a separate reload, or stop and start the node", err, other.address)
@@ -232,7 +232,7 @@ func (p *Proxy) Shutdown(ctx context.Context) {
 		s.remove()
 	}
 	p.mu.Unlock()
-	defer context.AfterFunc(ctx, p.cut)()
+	defer context.AfterFunc(ctx, p.abort)()
 	for p.sweep(time.Now()) {
 		<-time.After(shutdownSweepInterval)
 	}
@@ -242,6 +242,6 @@ func (p *Proxy) Shutdown(ctx context.Context) {
 
 // Close is Shutdown without waiting for sessions.
 func (p *Proxy) Close() {
-	p.cut()
+	p.abort()
 	p.Shutdown(p.ctx)
 }

@@ -61,7 +61,7 @@ func rawConn(c net.Conn) (raw syscall.RawConn) {
 
 // run returns io.EOF at the end of src, errWrite, or the error of a read.
 func (p *pump) run() error {
-	defer p.giveBack()
+	defer p.release()
 	read, write := p.read, p.write // allocated once
 	for p.err == nil {
 		if p.rawSrc == nil { // TLS needs a buffer while it waits
@@ -79,11 +79,11 @@ func (p *pump) run() error {
 			}
 		default:
 			n, err := p.dst.Write(p.buffer[:p.n])
-			if p.session.moved(p.to, n); err != nil {
+			if p.session.countBytes(p.to, n); err != nil {
 				return errWrite
 			}
 		}
-		p.giveBack()
+		p.release()
 	}
 	return p.err
 }
@@ -96,7 +96,7 @@ func (p *pump) read(fd uintptr) bool {
 	p.buffer = buffers.Get().(*[bufferBytes]byte)
 	switch n, err := transfer(unix.SYS_RECVFROM, fd, p.buffer[:]); {
 	case err == unix.EAGAIN:
-		p.giveBack()
+		p.release()
 		return false
 	case err != nil:
 		p.err = err
@@ -118,7 +118,7 @@ func (p *pump) fillPipe(fd int) bool {
 	}
 	n, err := splice(fd, p.pipe.w, spliceBytes)
 	if n == 0 && (err == nil || err == unix.EAGAIN || err == unix.EINVAL) {
-		p.giveBack()
+		p.release()
 		return false
 	}
 	p.n, p.err = n, err
@@ -140,12 +140,12 @@ func (p *pump) write(fd uintptr) bool {
 			return err != unix.EAGAIN
 		}
 		p.written += n
-		p.session.moved(p.to, n)
+		p.session.countBytes(p.to, n)
 	}
 	return true
 }
 
-func (p *pump) giveBack() {
+func (p *pump) release() {
 	if p.buffer != nil {
 		poison.Put(&buffers, p.buffer, p.buffer[:])
 	}
@@ -164,9 +164,9 @@ func (p *pipe) close() {
 
 // pipePool holds at most pipesMax pipes. The zero value is ready.
 type pipePool struct {
-	mu   sync.Mutex
-	free []*pipe
-	lent int
+	mu    sync.Mutex
+	free  []*pipe
+	inUse int
 }
 
 // get returns an empty pipe, or nil if there is none.
@@ -175,11 +175,11 @@ func (pp *pipePool) get() (p *pipe) {
 	defer pp.mu.Unlock()
 	if last := len(pp.free) - 1; last >= 0 {
 		p, pp.free = pp.free[last], pp.free[:last]
-	} else if pp.lent < pipesMax {
+	} else if pp.inUse < pipesMax {
 		p = openPipe()
 	}
 	if p != nil {
-		pp.lent++
+		pp.inUse++
 	}
 	return p
 }
@@ -205,7 +205,7 @@ func openPipe() *pipe {
 func (pp *pipePool) put(p *pipe, empty bool) {
 	pp.mu.Lock()
 	defer pp.mu.Unlock()
-	if pp.lent--; empty {
+	if pp.inUse--; empty {
 		pp.free = append(pp.free, p)
 	} else {
 		p.close()

@@ -51,7 +51,7 @@ func (n *session) admit() bool {
 }
 
 // identify checks the client's address and counts the session against its limits.
-func (n *session) identify(cfg *settings) bool {
+func (n *session) checkClient(cfg *settings) bool {
 	s, client := n.stream, n.addresses.Client.Addr()
 	if cfg.deny.Contains(client) || cfg.allow != nil && !cfg.allow.Contains(client) {
 		return s.refuse(refusedAccess)
@@ -105,11 +105,11 @@ func (n *session) connect(ctx context.Context, dial func(endpoint string) error)
 			return true
 		case s.proxy.ctx.Err() != nil:
 			return s.refuse(refusedDraining)
-		case pool.Lacks(err):
+		case pool.IsLocalExhaustion(err):
 			s.warn("stream: out of file descriptors, ports or memory", "err", err)
 			return s.refuse(refusedResources)
 		case !errors.Is(err, errUnresolved):
-			s.blame(n.lease, err)
+			s.reportFailure(n.lease, err)
 		}
 		choice.Avoid = append(choice.Avoid, n.lease.Address())
 		n.lease.Done()
@@ -119,14 +119,14 @@ func (n *session) connect(ctx context.Context, dial func(endpoint string) error)
 }
 
 // moved counts bytes that were forwarded.
-func (n *session) moved(to direction, bytes int) {
+func (n *session) countBytes(to direction, bytes int) {
 	n.active.Store(true)
 	n.bytes[to].Add(uint64(bytes))
 	n.stream.stats.Bytes[to].Add(uint64(bytes))
 }
 
 // expired reports whether the sweep must end the session, and why.
-func (n *session) expired(now time.Time) (ending, bool) {
+func (n *session) expired(now time.Time) (endReason, bool) {
 	cfg, endpoint := n.stream.settings.Load(), n.lease.State()
 	if n.active.Swap(false) {
 		n.lastActive = now
@@ -155,13 +155,13 @@ func (n *session) expired(now time.Time) (ending, bool) {
 }
 
 // end counts and logs a session that was connected.
-func (n *session) end(why ending) {
+func (n *session) end(reason endReason) {
 	s := n.stream
 	s.stats.Open[n.via.transport].Add(-1)
-	s.stats.Ended[why].Add(1)
+	s.stats.Ended[reason].Add(1)
 	if s.settings.Load().Log {
 		s.log.Info("stream: session ended", "transport", TransportNames[n.via.transport], "client", n.addresses.Client,
-			"endpoint", n.lease.Address(), "reason", EndingNames[why], "seconds", time.Since(n.began).Round(time.Millisecond).Seconds(),
+			"endpoint", n.lease.Address(), "reason", EndingNames[reason], "seconds", time.Since(n.began).Round(time.Millisecond).Seconds(),
 			"to_endpoint", n.bytes[ToEndpoint].Load(), "to_client", n.bytes[ToClient].Load())
 	}
 }

@@ -41,10 +41,10 @@ const (
 )
 
 // ending is why a session ended.
-type ending int
+type endReason int
 
 const (
-	endDone ending = iota
+	endDone endReason = iota
 	endError
 	endIdle
 	endLifetime
@@ -110,9 +110,9 @@ func (p *Proxy) States() []State {
 		s := p.streams[name]
 		cfg := s.settings.Load()
 		state := State{Name: name, Draining: cfg.removed(), SessionsMax: cfg.Limits.Sessions, Stats: &s.stats, Pool: s.pool.State(), PoolStats: s.pool.Stats()}
-		for why := range s.limited {
-			if time.Since(time.Unix(s.limited[why].Load(), 0)) < time.Minute {
-				state.LimitsReached = append(state.LimitsReached, RefusalNames[why])
+		for reason := range s.lastLimited {
+			if time.Since(time.Unix(s.lastLimited[reason].Load(), 0)) < time.Minute {
+				state.LimitsReached = append(state.LimitsReached, RefusalNames[reason])
 			}
 		}
 		if !state.Draining {

@@ -20,17 +20,17 @@ import (
 const triesMax = 3
 
 type stream struct {
-	proxy    *Proxy
-	name     string
-	log      *slog.Logger
-	settings atomic.Pointer[settings]
-	pool     *pool.Pool
-	resolver resolver
-	quic     quicTable
-	stats    Stats
-	stop     context.CancelFunc            // ends probes and look-ups
-	warned   atomic.Int64                  // when warn last logged, in Unix seconds
-	limited  [refusedRate + 1]atomic.Int64 // when each limit last refused a session, likewise
+	proxy       *Proxy
+	name        string
+	log         *slog.Logger
+	settings    atomic.Pointer[settings]
+	pool        *pool.Pool
+	resolver    resolver
+	quic        quicTable
+	stats       Stats
+	stop        context.CancelFunc            // ends probes and look-ups
+	lastWarning atomic.Int64                  // when warn last logged, in Unix seconds
+	lastLimited [refusedRate + 1]atomic.Int64 // when each limit last refused a session, likewise
 
 	sessionBucket, answerBucket uint64 // rules in Proxy.rates
 
@@ -106,17 +106,17 @@ func (s *stream) sweep(now time.Time) (busy bool) {
 }
 
 // refuse counts a refusal and returns false.
-func (s *stream) refuse(why refusal) bool {
-	if refusedSessions <= why && why <= refusedRate {
-		s.limited[why].Store(time.Now().Unix())
+func (s *stream) refuse(reason refusal) bool {
+	if refusedSessions <= reason && reason <= refusedRate {
+		s.lastLimited[reason].Store(time.Now().Unix())
 	}
-	s.stats.Refused[why].Add(1)
+	s.stats.Refused[reason].Add(1)
 	return false
 }
 
 // warn logs at most one line a second.
 func (s *stream) warn(message string, args ...any) {
-	if now := time.Now().Unix(); s.warned.Swap(now) != now {
+	if now := time.Now().Unix(); s.lastWarning.Swap(now) != now {
 		s.log.Warn(message, args...)
 	}
 }
@@ -132,7 +132,7 @@ func (s *stream) hint(client netip.Addr) pool.Hint {
 }
 
 // blame tells the pool that an endpoint could not be reached.
-func (s *stream) blame(lease *pool.Lease, err error) {
+func (s *stream) reportFailure(lease *pool.Lease, err error) {
 	s.stats.EndpointFailures.Add(1)
 	s.warn("stream: cannot reach an endpoint", "endpoint", lease.Address(), "err", err)
 	lease.Observe(pool.Outcome{Failed: true, Err: err})

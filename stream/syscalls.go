@@ -59,9 +59,9 @@ func mmsg(number uintptr, fd int, messages []mmsghdr) (int, error) {
 }
 
 // ready returns the events that an epoll instance has now.
-func ready(epoll int, room []unix.EpollEvent) []unix.EpollEvent {
+func pollEvents(epoll int, buf []unix.EpollEvent) []unix.EpollEvent {
 	n, _ := retry(func() (uintptr, uintptr, unix.Errno) { // fails only for wrong arguments
-		return unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(epoll), uintptr(unsafe.Pointer(&room[0])), uintptr(len(room)), 0, 0, 0)
+		return unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(epoll), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), 0, 0, 0)
 	})
-	return room[:n]
+	return buf[:n]
 }

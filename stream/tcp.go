@@ -99,7 +99,7 @@ func (s *stream) acceptTCP(socket net.Conn, via frontend, addresses proxyproto.H
 func (t *tcpSession) serve(read []byte) {
 	defer t.release()
 	s, cfg := t.stream, t.stream.settings.Load()
-	if !t.greet(cfg, read) {
+	if !t.handshake(cfg, read) {
 		reset(t.socket)
 		return
 	}
@@ -125,7 +125,7 @@ func (t *tcpSession) serve(read []byte) {
 }
 
 // greet reads the PROXY header, checks the client and does the TLS handshake.
-func (t *tcpSession) greet(cfg *settings, read []byte) bool {
+func (t *tcpSession) handshake(cfg *settings, read []byte) bool {
 	s := t.stream
 	proxied := t.via.address.IsValid() && cfg.trust.Contains(t.addresses.Client.Addr())
 	if proxied || cfg.TLS {
@@ -145,10 +145,10 @@ func (t *tcpSession) greet(cfg *settings, read []byte) bool {
 			t.addresses = header
 		}
 	}
-	return t.identify(cfg) && (!cfg.TLS || t.decrypt(cfg, read))
+	return t.checkClient(cfg) && (!cfg.TLS || t.terminateTLS(cfg, read))
 }
 
-func (t *tcpSession) decrypt(cfg *settings, read []byte) bool {
+func (t *tcpSession) terminateTLS(cfg *settings, read []byte) bool {
 	config := t.stream.proxy.tlsConfig()
 	config.NextProtos = cfg.ALPN
 	secure := tls.Server(replayConn{t.socket, io.MultiReader(bytes.NewReader(read), t.socket)}, config)
@@ -170,7 +170,7 @@ func (c replayConn) Read(p []byte) (int, error) { return c.all.Read(p) }
 
 // dial connects to an endpoint, and sends the PROXY header and what was read from the client.
 func (t *tcpSession) dial(cfg *settings, endpoint string, read []byte) error {
-	dialer := net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: -1, Control: leaveReserve}
+	dialer := net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: -1, Control: rejectReservedFD}
 	conn, err := dialer.DialContext(t.stream.proxy.ctx, "tcp", endpoint)
 	if err != nil {
 		return err
@@ -182,7 +182,7 @@ func (t *tcpSession) dial(cfg *settings, endpoint string, read []byte) error {
 			return err
 		}
 		_ = conn.SetWriteDeadline(time.Time{})
-		t.moved(ToEndpoint, len(read))
+		t.countBytes(ToEndpoint, len(read))
 	}
 	t.endpoint = conn
 	t.lease.Observe(pool.Outcome{Latency: time.Since(t.began)})
@@ -190,7 +190,7 @@ func (t *tcpSession) dial(cfg *settings, endpoint string, read []byte) error {
 }
 
 // leaveReserve fails a dial whose socket has taken a reserved file descriptor.
-func leaveReserve(_, _ string, raw syscall.RawConn) (err error) {
+func rejectReservedFD(_, _ string, raw syscall.RawConn) (err error) {
 	_ = raw.Control(func(fd uintptr) { // the socket is open
 		if machine.FileIsReserved(fd) {
 			err = syscall.EMFILE
@@ -229,11 +229,11 @@ func (t *tcpSession) forward(to direction, dst, src net.Conn) {
 
 // close ends the session once. Unless both sides have finished it resets them, so that
 // neither mistakes a part of a transfer for the whole.
-func (t *tcpSession) close(why ending) {
+func (t *tcpSession) close(reason endReason) {
 	t.closing.Do(func() {
-		t.end(why)
+		t.end(reason)
 		for _, c := range [...]net.Conn{t.socket, t.endpoint} {
-			if why == endDone {
+			if reason == endDone {
 				_ = c.Close()
 			} else {
 				reset(c)
@@ -245,8 +245,8 @@ func (t *tcpSession) close(why ending) {
 // sweep ends the session if it has expired. It also turns keep-alive on, which saves short
 // connections eight system calls.
 func (t *tcpSession) sweep(now time.Time) {
-	if why, expired := t.expired(now); expired {
-		t.close(why)
+	if reason, expired := t.expired(now); expired {
+		t.close(reason)
 	} else if !t.keepAlive {
 		t.keepAlive = true
 		for _, c := range [...]net.Conn{t.socket, t.endpoint} {

@@ -18,19 +18,19 @@ import (
 	"edgecdn/pool"
 )
 
-func noise(n int) []byte {
+func randomBytes(n int) []byte {
 	b := make([]byte, n)
 	rand.NewChaCha8([32]byte{}).Read(b)
 	return b
 }
 
 // answerAfterFIN sends back what it got, once the client has finished.
-func answerAfterFIN(c *net.TCPConn) {
+func echoAfterFIN(c *net.TCPConn) {
 	all, _ := io.ReadAll(c)
 	c.Write(all)
 }
 
-func (c *tcpClient) finishes(want []byte) {
+func (c *tcpClient) closeAndExpect(want []byte) {
 	c.t.Helper()
 	c.CloseWrite()
 	if got, err := io.ReadAll(c); err != nil || !bytes.Equal(got, want) {
@@ -39,48 +39,48 @@ func (c *tcpClient) finishes(want []byte) {
 }
 
 func TestBulkAndHalfClose(t *testing.T) {
-	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(serveTCP(t, answerAfterFIN))})
-	c, data := f.dialTCP(), noise(8<<20)
+	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(serveTCP(t, echoAfterFIN))})
+	c, data := f.dialTCP(), randomBytes(8<<20)
 	c.Write(data)
-	reaches(t, &f.Stats.Bytes[ToEndpoint], 8<<20)
+	waitForCount(t, &f.Stats.Bytes[ToEndpoint], 8<<20)
 	eventually(t, "an idle session holds no pipe", func() bool {
 		f.pipes.mu.Lock()
 		defer f.pipes.mu.Unlock()
-		return f.pipes.lent == 0
+		return f.pipes.inUse == 0
 	})
-	c.finishes(data)
-	reaches(t, &f.Stats.Ended[endDone], 1)
+	c.closeAndExpect(data)
+	waitForCount(t, &f.Stats.Ended[endDone], 1)
 	if f.Stats.Spliced.Load() == 0 {
 		t.Error("nothing was spliced")
 	}
 }
 
 func TestCopiesWithoutPipes(t *testing.T) {
-	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(serveTCP(t, answerAfterFIN))})
+	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(serveTCP(t, echoAfterFIN))})
 	for p := f.pipes.get(); p != nil; p = f.pipes.get() {
 		defer f.pipes.put(p, true)
 	}
-	c, data := f.dialTCP(), noise(1<<20)
+	c, data := f.dialTCP(), randomBytes(1<<20)
 	c.Write(data)
-	c.finishes(data)
+	c.closeAndExpect(data)
 	if f.Stats.NoPipe.Load() == 0 {
 		t.Error("the limit was not counted")
 	}
 }
 
 func TestUrgentDataDoesNotStall(t *testing.T) {
-	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(serveTCP(t, answerAfterFIN))})
-	c, data := f.dialTCP(), noise(40<<10)
+	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(serveTCP(t, echoAfterFIN))})
+	c, data := f.dialTCP(), randomBytes(40<<10)
 	c.Write(data[:20<<10])
-	reaches(t, &f.Stats.Bytes[ToEndpoint], 20<<10)
+	waitForCount(t, &f.Stats.Bytes[ToEndpoint], 20<<10)
 	rawConn(c.TCPConn).Control(func(fd uintptr) { unix.Send(int(fd), []byte{0}, unix.MSG_OOB) })
 	c.Write(data[20<<10:])
-	c.finishes(data)
+	c.closeAndExpect(data)
 }
 
 // Downloads that clients abandon leave no bytes in pipes for the next.
 func TestAbandonedDownloads(t *testing.T) {
-	data := noise(16 << 20)
+	data := randomBytes(16 << 20)
 	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(serveTCP(t, func(c *net.TCPConn) { c.Write(data); echo(c) }))})
 	for i := range uint64(10) {
 		c, got := f.dialTCP(), make([]byte, 1<<20)
@@ -88,7 +88,7 @@ func TestAbandonedDownloads(t *testing.T) {
 			t.Fatalf("download %d differs: %v", i, err)
 		}
 		reset(c.TCPConn)
-		reaches(t, &f.Stats.Ended[endError], i+1)
+		waitForCount(t, &f.Stats.Ended[endError], i+1)
 	}
 }
 
@@ -100,18 +100,18 @@ func TestResetIsPassedOn(t *testing.T) {
 	}))})
 	c := f.dialTCP()
 	io.WriteString(c, "x")
-	c.expect("error").isReset()
+	c.expect("error").expectReset()
 }
 
 func TestDialRetriesAndBreaker(t *testing.T) {
-	dead := refusing(t, unix.SOCK_STREAM)
-	f := start(t, Config{Listen: anyPort, Endpoints: preferring(dead, serveTCP(t, echo)), Breaker: pool.Breaker{Open: time.Hour}})
+	dead := refusingAddress(t, unix.SOCK_STREAM)
+	f := start(t, Config{Listen: anyPort, Endpoints: primaryAndStandby(dead, serveTCP(t, echo)), Breaker: pool.Breaker{Open: time.Hour}})
 	for range 10 {
-		f.dialTCP().echoes()
+		f.dialTCP().expectEcho()
 	}
-	reaches(t, &f.Stats.EndpointFailures, 5)
+	waitForCount(t, &f.Stats.EndpointFailures, 5)
 	f.reload(Config{Listen: anyPort, Endpoints: endpoints(dead)})
-	f.refusesTCP("127.0.0.1", refusedNoEndpoint)
+	f.expectRefusedTCP("127.0.0.1", refusedNoEndpoint)
 }
 
 func TestPolicies(t *testing.T) {
@@ -155,10 +155,10 @@ func TestProxyProtocol(t *testing.T) {
 		send("127.0.0.2", header+"\r\nhello").expect("192.0.2.7:8000 192.0.2.1:25").expect("hello")
 		untrusted := send("127.0.0.1", header)
 		untrusted.expect(untrusted.LocalAddr().String() + " " + f.TCP[0]).expect(header)
-		send("127.0.0.2", "EHLO mail.example.com").isReset()
-		reaches(t, &f.Stats.Refused[refusedProxyHeader], 1)
-		send("127.0.0.2", strings.Replace(header, ".7", ".66", 1)).isReset()
-		reaches(t, &f.Stats.Refused[refusedAccess], 1)
+		send("127.0.0.2", "EHLO mail.example.com").expectReset()
+		waitForCount(t, &f.Stats.Refused[refusedProxyHeader], 1)
+		send("127.0.0.2", strings.Replace(header, ".7", ".66", 1)).expectReset()
+		waitForCount(t, &f.Stats.Refused[refusedAccess], 1)
 	}
 }
 
@@ -176,14 +176,14 @@ func TestLimits(t *testing.T) {
 		})
 	}
 	first := f.dialTCP().expect("a")
-	f.refusesTCP("127.1.0.1", refusedAccess)
-	f.refusesTCP("127.0.0.1", refusedAddress)
+	f.expectRefusedTCP("127.1.0.1", refusedAccess)
+	f.expectRefusedTCP("127.0.0.1", refusedAddress)
 	settle(1)
 	must(f.tryTCP("127.0.0.2")).expect("a")
-	f.refusesTCP("127.0.0.3", refusedPrefix)
+	f.expectRefusedTCP("127.0.0.3", refusedPrefix)
 	settle(2)
 	must(f.tryTCP("127.0.1.1")).expect("a")
-	f.refusesTCP("127.0.2.1", refusedSessions)
+	f.expectRefusedTCP("127.0.2.1", refusedSessions)
 	first.Close()
 	settle(2)
 	f.dialTCP().expect("a")
@@ -193,38 +193,38 @@ func TestIdleAndLifetime(t *testing.T) {
 	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(greeter(t, "a")), Lifetime: time.Hour})
 	c := f.dialTCP().expect("a")
 	f.expire(idleTCP, endIdle)
-	c.isReset()
+	c.expectReset()
 	c = f.dialTCP().expect("a")
 	for minutes := range time.Duration(55) {
-		c.echoes()
+		c.expectEcho()
 		f.sweep(time.Now().Add(minutes * time.Minute))
 	}
 	f.expire(time.Hour, endLifetime)
-	c.isReset()
+	c.expectReset()
 }
 
 func TestOnDown(t *testing.T) {
-	var sick atomic.Bool
+	var unhealthy atomic.Bool
 	cfg := Config{
-		Listen: anyPort, Health: pool.Health{Type: "tcp", Send: "ping", Expect: "hex:70 69", Interval: 100 * time.Millisecond, Timeout: patience, Fall: 1},
-		Endpoints: preferring(serveTCP(t, func(c *net.TCPConn) {
-			if !sick.Load() {
+		Listen: anyPort, Health: pool.Health{Type: "tcp", Send: "ping", Expect: "hex:70 69", Interval: 100 * time.Millisecond, Timeout: testTimeout, Fall: 1},
+		Endpoints: primaryAndStandby(serveTCP(t, func(c *net.TCPConn) {
+			if !unhealthy.Load() {
 				echo(c)
 			}
 		}), greeter(t, "standby")),
 	}
 	f := start(t, cfg)
 	c := f.dialTCP()
-	c.echoes()
-	sick.Store(true)
-	reaches(t, &f.PoolStats.WentDown, 1)
+	c.expectEcho()
+	unhealthy.Store(true)
+	waitForCount(t, &f.PoolStats.WentDown, 1)
 	f.sweep(time.Now())
-	c.echoes()
+	c.expectEcho()
 	other := f.dialTCP().expect("standby")
 	cfg.OnDown = "close"
 	f.reload(cfg)
-	c.isReset()
-	other.echoes()
+	c.expectReset()
+	other.expectEcho()
 }
 
 func TestDrain(t *testing.T) {
@@ -241,13 +241,13 @@ func TestDrain(t *testing.T) {
 			c := f.dialTCP().expect("a")
 			must(0, f.Apply(change, nil))
 			f.sweep(time.Now().Add(50 * time.Minute))
-			c.echoes()
+			c.expectEcho()
 			f.reload(cfg) // cancels the drain
 			f.sweep(time.Now().Add(2 * time.Hour))
-			c.echoes()
+			c.expectEcho()
 			must(0, f.Apply(change, nil))
 			f.expire(time.Hour, endDrain)
-			c.isReset()
+			c.expectReset()
 		})
 	}
 }
@@ -273,10 +273,10 @@ func TestShutdown(t *testing.T) {
 	go f.Shutdown(ctx)
 	eventually(t, "the stream drains", func() bool { return f.States()[0].Draining })
 	f.sweep(time.Now())
-	c.echoes()
+	c.expectEcho()
 	timeUp()
-	c.isReset()
-	silent.isReset()
+	c.expectReset()
+	silent.expectReset()
 }
 
 func TestMostSpecificNameWins(t *testing.T) {

@@ -187,7 +187,7 @@ func (b *batch) send(queue []datagram, to direction, gso bool) {
 			if len(joined) > 1 && (err == unix.EIO || err == unix.EINVAL || err == unix.EMSGSIZE) {
 				b.send(joined, to, false) // the device or the path's MTU rules out GSO
 			} else {
-				joined[0].session.sent(to, joined, err)
+				joined[0].session.recordSend(to, joined, err)
 			}
 		}
 	}

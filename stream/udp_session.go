@@ -35,12 +35,12 @@ type udpSession struct {
 	header    []byte   // of the PROXY protocol, or nil
 	quic      quicSession
 
-	owed         int       // answers that the endpoint may still send
+	repliesLeft  int       // answers that the endpoint may still send
 	waitingSince time.Time // the first request since the last answer
 	resentAt     time.Time // the first request at least resendAfter later
 	confirmed    bool      // the pool has been told that the endpoint works
 	finished     bool
-	why          ending
+	reason       endReason
 }
 
 func (c *settings) oneWay() bool         { return c.Answers != nil && *c.Answers == 0 }
@@ -51,7 +51,7 @@ func (u *udpSession) open(first []byte) bool {
 	if !u.admit() {
 		return false
 	}
-	allowed := u.identify(u.cfg)
+	allowed := u.checkClient(u.cfg)
 	if allowed && u.cfg.QUIC {
 		u.followQUIC(first)
 	}
@@ -93,7 +93,7 @@ func (u *udpSession) socketFor(to direction) int {
 // request notes a datagram from the client and returns what to send to the endpoint.
 func (u *udpSession) request(addresses proxyproto.Header, payload []byte) datagram {
 	if u.cfg.expectsAnswers() {
-		u.owed += *u.cfg.Answers
+		u.repliesLeft += *u.cfg.Answers
 	}
 	if now := u.worker.now; u.waitingSince.IsZero() {
 		u.waitingSince = now
@@ -110,7 +110,7 @@ func (u *udpSession) request(addresses proxyproto.Header, payload []byte) datagr
 }
 
 // readAnswers queues the endpoint's datagrams that may go to the client.
-func (u *udpSession) readAnswers(b *batch) {
+func (u *udpSession) readReplies(b *batch) {
 	messages, err := b.receive(u.socket)
 	if err != nil {
 		u.checkError(err)
@@ -123,25 +123,25 @@ func (u *udpSession) readAnswers(b *batch) {
 			if u.cfg.QUIC {
 				u.learnFromEndpoint(payload)
 			}
-			if u.mayAnswer() {
+			if u.allowReply() {
 				b.queue = append(b.queue, datagram{session: u, payload: payload})
 			}
 		}
 	}
-	if u.cfg.expectsAnswers() && u.owed == 0 {
+	if u.cfg.expectsAnswers() && u.repliesLeft == 0 {
 		u.finish(endDone)
 	}
 }
 
 // mayAnswer counts one datagram against the bounds on what a client is sent.
-func (u *udpSession) mayAnswer() bool {
+func (u *udpSession) allowReply() bool {
 	s := u.stream
 	if u.cfg.Answers != nil {
-		if u.owed == 0 {
+		if u.repliesLeft == 0 {
 			s.stats.Dropped[droppedAnswers].Add(1)
 			return false
 		}
-		u.owed--
+		u.repliesLeft--
 	}
 	if !s.proxy.withinRate(s.answerBucket, u.network, s.settings.Load().Limits.AnswerRatePerPrefix) {
 		s.stats.Dropped[droppedRate].Add(1)
@@ -151,7 +151,7 @@ func (u *udpSession) mayAnswer() bool {
 }
 
 // sent takes the result of sending datagrams.
-func (u *udpSession) sent(to direction, datagrams []datagram, err error) {
+func (u *udpSession) recordSend(to direction, datagrams []datagram, err error) {
 	if err != nil {
 		u.stream.stats.Dropped[droppedSend].Add(uint64(len(datagrams)))
 		if to == ToEndpoint {
@@ -163,7 +163,7 @@ func (u *udpSession) sent(to direction, datagrams []datagram, err error) {
 	for i := range datagrams {
 		bytes += len(datagrams[i].payload)
 	}
-	u.moved(to, bytes)
+	u.countBytes(to, bytes)
 	u.stream.stats.Packets[to].Add(uint64(len(datagrams)))
 }
 
@@ -171,7 +171,7 @@ func (u *udpSession) sent(to direction, datagrams []datagram, err error) {
 // client's next datagram opens a new one.
 func (u *udpSession) checkError(err error) {
 	if !u.finished && (err == unix.ECONNREFUSED || err == unix.EHOSTUNREACH || err == unix.ENETUNREACH || err == unix.EACCES) {
-		u.stream.blame(u.lease, err)
+		u.stream.reportFailure(u.lease, err)
 		u.finish(endError)
 	}
 }
@@ -185,11 +185,11 @@ func (u *udpSession) confirm(latency time.Duration) {
 
 func (u *udpSession) sweep(now time.Time) {
 	s, waiting := u.stream, u.cfg.expectsAnswers() && !u.waitingSince.IsZero()
-	switch why, expired := u.expired(now); {
+	switch reason, expired := u.expired(now); {
 	case expired:
-		u.finish(why)
+		u.finish(reason)
 	case waiting && now.Sub(u.waitingSince) >= s.settings.Load().AnswerTimeout:
-		u.blameSilence()
+		u.reportMissingReply()
 		u.finish(endUnanswered)
 	case u.getsNoReplies(now) && u.lease.State().Removed: // health checks no longer cover it
 		u.finish(endDrain)
@@ -207,19 +207,19 @@ func (u *udpSession) getsNoReplies(now time.Time) bool {
 
 // blameSilence counts a missing answer against the endpoint, unless it is the last usable
 // one: the client may have sent something that no server answers.
-func (u *udpSession) blameSilence() {
+func (u *udpSession) reportMissingReply() {
 	others := u.stream.hint(u.addresses.Client.Addr())
 	others.Avoid = []string{u.lease.Address()}
-	if u.stream.pool.Spare(others) {
+	if u.stream.pool.HasAlternative(others) {
 		u.stream.stats.EndpointFailures.Add(1)
 		u.lease.Observe(pool.Outcome{Failed: true, Connected: true})
 	}
 }
 
 // finish has the worker close the session after the current flush or sweep.
-func (u *udpSession) finish(why ending) {
+func (u *udpSession) finish(reason endReason) {
 	if !u.finished {
-		u.finished, u.why = true, why
+		u.finished, u.reason = true, reason
 		u.worker.finished = append(u.worker.finished, u)
 	}
 }
@@ -233,5 +233,5 @@ func (u *udpSession) close() {
 		u.stream.quic.remove(id)
 	}
 	u.release()
-	u.end(u.why)
+	u.end(u.reason)
 }

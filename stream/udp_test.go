@@ -29,7 +29,7 @@ func newPeer(t *testing.T) *peer { return peerAt(t, anyPort[0]) }
 func peerAt(t *testing.T, address string) *peer {
 	c := must(net.ListenPacket("udp", address)).(*net.UDPConn)
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(patience))
+	c.SetDeadline(time.Now().Add(testTimeout))
 	return &peer{c, t, c.LocalAddr().String()}
 }
 
@@ -81,7 +81,7 @@ func (f *fixture) paused(do func(workers []*udpWorker)) {
 func TestDatagramsKeepOrderAndBoundaries(t *testing.T) {
 	client, server := newPeer(t), newPeer(t)
 	f := start(t, Config{UDP: anyPort, Endpoints: endpoints(server.address)})
-	random, data := rand.New(rand.NewPCG(1, 2)), string(noise(66000))
+	random, data := rand.New(rand.NewPCG(1, 2)), string(randomBytes(66000))
 	for round := range 20 {
 		payloads := []string{data[:65507]}
 		if round > 0 {
@@ -100,7 +100,7 @@ func TestDatagramsKeepOrderAndBoundaries(t *testing.T) {
 		})
 		client.expect(payloads...)
 	}
-	reaches(t, &f.Stats.Packets[ToClient], 1+19*70)
+	waitForCount(t, &f.Stats.Packets[ToClient], 1+19*70)
 	f.expire(idleUDP, endIdle)
 }
 
@@ -124,14 +124,14 @@ func TestAnswersAndHeadersCountEachSegment(t *testing.T) {
 	newPeer(t).send(session, "from a stranger")
 	f.paused(func([]*udpWorker) { server.send(session, "12345") })
 	client.expect("1", "2", "3")
-	reaches(t, &f.Stats.Ended[endDone], 1)
-	reaches(t, &f.Stats.Packets[ToClient], 3)
+	waitForCount(t, &f.Stats.Ended[endDone], 1)
+	waitForCount(t, &f.Stats.Packets[ToClient], 3)
 	if h[13] != 0x12 {
 		t.Errorf("family and transport are %#x, want IPv4 and UDP", h[13])
 	}
 }
 
-func TestClientsGetTheirOwnAnswers(t *testing.T) {
+func TestClientsGetTheirOwnReplies(t *testing.T) {
 	server := newPeer(t)
 	f := start(t, Config{UDP: anyPort, Endpoints: endpoints(server.address)})
 	sessions := map[*peer]string{}
@@ -155,7 +155,7 @@ func TestClientsGetTheirOwnAnswers(t *testing.T) {
 	}
 }
 
-func TestWildcardAnswersFromTheAddressAsked(t *testing.T) {
+func TestWildcardListenerRepliesFromDestinationAddress(t *testing.T) {
 	pairs := [][2]string{{"127.0.0.1", "127.0.0.5"}, {"127.0.0.1", "127.0.0.6"}}
 	if c, err := net.ListenPacket("udp", "[::1]:0"); err == nil {
 		c.Close()
@@ -185,8 +185,8 @@ func TestOneWaySpreadByPacket(t *testing.T) {
 		client.send(f.UDP[0], "line")
 		server.send(server.expect(client.header(f.UDP[0])+"line"), "unwanted")
 	}
-	reaches(t, &f.Stats.Dropped[droppedAnswers], 40)
-	reaches(t, &f.Stats.Packets[ToClient], 0)
+	waitForCount(t, &f.Stats.Dropped[droppedAnswers], 40)
+	waitForCount(t, &f.Stats.Packets[ToClient], 0)
 }
 
 // One sender is enough to open an endpoint's breaker, and to close it again.
@@ -230,9 +230,9 @@ func TestRates(t *testing.T) {
 }
 
 func TestSessionLeavesFailedEndpoint(t *testing.T) {
-	for name, first := range map[string]string{"refusing": refusing(t, unix.SOCK_DGRAM), "silent": newPeer(t).address} {
+	for name, first := range map[string]string{"refusing": refusingAddress(t, unix.SOCK_DGRAM), "silent": newPeer(t).address} {
 		client, standby := newPeer(t), newPeer(t)
-		f := start(t, Config{UDP: anyPort, Endpoints: preferring(first, standby.address), Answers: new(1), Breaker: pool.Breaker{Consecutive: 1, Open: time.Hour}})
+		f := start(t, Config{UDP: anyPort, Endpoints: primaryAndStandby(first, standby.address), Answers: new(1), Breaker: pool.Breaker{Consecutive: 1, Open: time.Hour}})
 		client.send(f.UDP[0], "lost")
 		eventually(t, name+": the breaker opens", func() bool {
 			f.sweep(time.Now().Add(5 * time.Second))
@@ -241,7 +241,7 @@ func TestSessionLeavesFailedEndpoint(t *testing.T) {
 		client.send(f.UDP[0], "again")
 		standby.expect("again")
 		f.expire(5*time.Second, endUnanswered)
-		reaches(t, &f.Stats.EndpointFailures, 1) // the last endpoint is not blamed for silence
+		waitForCount(t, &f.Stats.EndpointFailures, 1) // the last endpoint is not blamed for silence
 	}
 }
 
@@ -250,14 +250,14 @@ func TestUDPProbes(t *testing.T) {
 	for answer, good := range map[string]bool{"a pong": true, "busy": false} {
 		result := make(chan error, 1)
 		go func() {
-			result <- pool.Probe{UDP: true, Send: []byte("ping"), Expect: []byte("pong"), Timeout: patience}.Check(t.Context(), server.address)
+			result <- pool.Probe{UDP: true, Send: []byte("ping"), Expect: []byte("pong"), Timeout: testTimeout}.Check(t.Context(), server.address)
 		}()
 		server.send(server.expect("ping"), answer)
 		if err := <-result; (err == nil) != good {
 			t.Errorf("%q: %v", answer, err)
 		}
 	}
-	if (pool.Probe{UDP: true, Timeout: patience}).Check(t.Context(), refusing(t, unix.SOCK_DGRAM)) == nil {
+	if (pool.Probe{UDP: true, Timeout: testTimeout}).Check(t.Context(), refusingAddress(t, unix.SOCK_DGRAM)) == nil {
 		t.Error("a closed port passes")
 	}
 	brief := pool.Probe{UDP: true, Timeout: 20 * time.Millisecond}
@@ -284,7 +284,7 @@ func TestRemovedListenerServesItsSessions(t *testing.T) {
 	session := server.expect("1")
 	must(0, f.Apply(nil, nil))
 	newPeer(t).send(f.UDP[0], "new")
-	reaches(t, &f.Stats.Refused[refusedDraining], 1)
+	waitForCount(t, &f.Stats.Refused[refusedDraining], 1)
 	client.send(f.UDP[0], "2")
 	server.expect("2")
 	server.send(session, "3")

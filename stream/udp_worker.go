@@ -75,7 +75,7 @@ func (w *udpWorker) serve() {
 func (w *udpWorker) round(uintptr) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	events := ready(w.epoll, w.events[:])
+	events := pollEvents(w.epoll, w.events[:])
 	if len(events) == 0 {
 		return false
 	}
@@ -85,7 +85,7 @@ func (w *udpWorker) round(uintptr) bool {
 	clients := len(events) == len(w.events) // the listener must not queue behind all sessions
 	for _, event := range events {
 		if u := w.bySocket[event.Fd]; u != nil {
-			u.readAnswers(b)
+			u.readReplies(b)
 		} else {
 			clients = true
 		}
@@ -183,7 +183,7 @@ func (w *udpWorker) pickForPacket(s *stream, key flow) *pool.Lease {
 		lease.Observe(pool.Outcome{})
 	default:
 		lease.Done()
-		choice.Steady = true
+		choice.AvoidTrial = true
 		lease, _ = s.pool.Pick(w.noWait, choice) // nil after an error
 	}
 	return lease

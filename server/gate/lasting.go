@@ -75,7 +75,7 @@ func (x *Exchange) admitCall() bool {
 // admitLasting reports whether a client's share of limits.lasting has room for one more, and
 // counts a refusal. It is called with the set's mu held.
 func (g *Gate) admitLasting(user pool.User) bool {
-	if most := g.Limits().Lasting; most > 0 && !g.lasting.shares.May(user, most) {
+	if most := g.Limits().Lasting; most > 0 && !g.lasting.shares.Allows(user, most) {
 		g.stats.LastingRefused.Add(1)
 		return false
 	}
@@ -87,7 +87,7 @@ func (g *Gate) endLasting(l *lasting) {
 	defer g.lasting.mu.Unlock()
 	l.unschedule()
 	delete(g.lasting.open, l)
-	g.lasting.shares.Give(l.user)
+	g.lasting.shares.Release(l.user)
 	g.stats.LastingOpen[l.kind-1].Add(-1)
 }
 
