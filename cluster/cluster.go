@@ -52,11 +52,11 @@ const (
 
 // Errors of Send and Broadcast.
 var (
-	ErrNoStream = errors.New("cluster: not connected to the node")
-	ErrFull     = errors.New("cluster: the node's send queue is full")
-	ErrTooLong  = errors.New("cluster: the message is longer than 256 KiB")
-	errName     = errors.New("cluster: invalid node name")
-	errMany     = errors.New("cluster: the limit of known nodes is reached")
+	ErrNoStream     = errors.New("cluster: not connected to the node")
+	ErrFull         = errors.New("cluster: the node's send queue is full")
+	ErrTooLong      = errors.New("cluster: the message is longer than 256 KiB")
+	errInvalidName  = errors.New("cluster: invalid node name")
+	errTooManyNodes = errors.New("cluster: the limit of known nodes is reached")
 )
 
 // Hooks are what the cluster asks of the rest of the node. All may be nil.
@@ -90,18 +90,18 @@ type Cluster struct {
 	protocols protocols
 	stats     Stats
 
-	report    atomic.Pointer[Report] // the last of hooks.Report
-	beat      atomic.Pointer[[]byte] // the last heartbeat
-	beating   sync.Mutex             // held from reading the phase to sending it, so that heartbeats keep their order
-	started   time.Time
-	end       context.CancelCauseFunc // ends Run
-	announces chan struct{}           // one bit: our facts have changed
-	rejoin    chan struct{}           // one bit: look for others now
-	notes     chan note               // what callbacks of memberlist have seen
+	report        atomic.Pointer[Report] // the last of hooks.Report
+	lastHeartbeat atomic.Pointer[[]byte] // the last heartbeat
+	heartbeatMu   sync.Mutex             // held from reading the phase to sending it, so that heartbeats keep their order
+	started       time.Time
+	cancel        context.CancelCauseFunc // ends Run
+	metaChanged   chan struct{}           // one bit: our facts have changed
+	rejoin        chan struct{}           // one bit: look for others now
+	events        chan logEvent           // what callbacks of memberlist have seen
 
 	nodesMax int64 // NodesMax, except in tests
 	// refusedWith is the size of this node's group when a full cluster refused it, or 0.
-	refusedWith atomic.Int64
+	refusedGroupSize atomic.Int64
 
 	mu         sync.RWMutex
 	cfg        Config // its Name, Label, Preset and Dir never change
@@ -114,14 +114,14 @@ type Cluster struct {
 }
 
 const (
-	leaveTimeout = 2 * time.Second
-	announceWait = 5 * time.Second
-	notesMax     = 256
-	peersSaved   = 2 * time.Second
+	leaveTimeout      = 2 * time.Second
+	announceWait      = 5 * time.Second
+	eventsMax         = 256
+	peersSaveInterval = 2 * time.Second
 )
 
 // note is something to be logged that was seen with somebody's locks held.
-type note struct {
+type logEvent struct {
 	text, node string
 	address    netip.AddrPort
 }
@@ -141,14 +141,14 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 	}
 	c := &Cluster{
 		log: log, hooks: hooks, cfg: cfg, started: time.Now(), nodesMax: NodesMax,
-		handlers:  make(map[uint8]Handler),
-		peers:     peers{streams: make(map[string]*stream), dials: make(map[string]*dialling)},
-		protocols: protocols{listeners: make(map[string]*listener), conns: make(map[*Conn]struct{})},
-		announces: make(chan struct{}, 1), rejoin: make(chan struct{}, 1), notes: make(chan note, notesMax),
+		handlers:    make(map[uint8]Handler),
+		peers:       peers{streams: make(map[string]*stream), dials: make(map[string]*dialState)},
+		protocols:   protocols{listeners: make(map[string]*listener), conns: make(map[*Conn]struct{})},
+		metaChanged: make(chan struct{}, 1), rejoin: make(chan struct{}, 1), events: make(chan logEvent, eventsMax),
 		members: make(map[string]*Member),
 	}
 	c.facts = newFacts(cfg.Name, filepath.Join(cfg.Dir, factsFile), &c.stats)
-	c.facts.spread = func(entry []byte) { _ = c.broadcast(kindFacts, entry) }
+	c.facts.broadcast = func(entry []byte) { _ = c.broadcast(kindFacts, entry) }
 	if err := c.facts.load(); errors.Is(err, errNewerFacts) {
 		return nil, err
 	} else if err != nil {
@@ -178,16 +178,16 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 		return nil, errors.Join(err, c.Close())
 	}
 	c.self = Member{Name: cfg.Name, Boot: boot, Self: true, Status: Alive, Since: time.Now(), Phase: Joining, Address: c.transport.advertise, Release: release}
-	c.describe(cfg)
+	c.updateSelf(cfg)
 	c.self.process = rand.Uint64()
 	return c, nil
 }
 
 // describe puts what the configuration says into self. c.mu is held, or nobody else there.
-func (c *Cluster) describe(cfg Config) {
+func (c *Cluster) updateSelf(cfg Config) {
 	c.self.Site, c.self.Place, c.self.Version = cfg.Site, cfg.place(), cfg.Version
 	c.self.Weight, c.self.Shares = *cfg.Weight, *cfg.Share
-	c.self.Public = cfg.speaks(c.transport.advertise.Addr())
+	c.self.Public = cfg.publicAddresses(c.transport.advertise.Addr())
 }
 
 // Close gives back what New took, where Run is not to come.
@@ -209,7 +209,7 @@ func (c *Cluster) Apply(cfg Config) error {
 	if err != nil {
 		return err
 	}
-	if err := c.trust.use(secrets); err != nil {
+	if err := c.trust.setSecrets(secrets); err != nil {
 		return fmt.Errorf("cluster: keys: %w", err)
 	}
 	keys := c.trust.keys()
@@ -231,16 +231,16 @@ func (c *Cluster) Apply(cfg Config) error {
 	c.dropUntrusted()
 	c.mu.Lock()
 	c.cfg.Seeds = cfg.Seeds
-	c.describe(cfg)
+	c.updateSelf(cfg)
 	c.mu.Unlock()
-	wakeUp(c.announces)
+	wakeUp(c.metaChanged)
 	wakeUp(c.rejoin)
 	return nil
 }
 
-func wakeUp(bit chan struct{}) {
+func wakeUp(ch chan struct{}) {
 	select {
-	case bit <- struct{}{}:
+	case ch <- struct{}{}:
 	default:
 	}
 }
@@ -307,9 +307,9 @@ func (c *Cluster) Members() []Member {
 		m := &all[i]
 		if !m.Self {
 			m.Stream = up[m.Name] && now.Sub(m.Heard) < silenceMax
-			m.Status = m.judge(now)
-			if m.Stream && m.beatPhase != 0 && m.Phase != leaving {
-				m.Phase = m.beatPhase // gossip may bring an earlier phase seconds later
+			m.Status = m.effectiveStatus(now)
+			if m.Stream && m.heartbeatPhase != 0 && m.Phase != leaving {
+				m.Phase = m.heartbeatPhase // gossip may bring an earlier phase seconds later
 			}
 		}
 		_, m.Gone = c.facts.Get(KindGone, m.Name)
@@ -323,14 +323,14 @@ func (c *Cluster) Members() []Member {
 }
 
 // judge is gossip's word, and the stream's where gossip has not noticed yet.
-func (m *Member) judge(now time.Time) Status {
+func (m *Member) effectiveStatus(now time.Time) Status {
 	if m.Status != Alive || m.Stream {
 		return m.Status
 	}
-	if m.Heard.Before(m.Since) && now.Sub(m.Since) < suspectNever { // it has just come
+	if m.Heard.Before(m.Since) && now.Sub(m.Since) < firstStreamGrace { // it has just come
 		return Alive
 	}
-	if m.Heard.IsZero() && now.Sub(m.arrived) < suspectNever { // it has just restarted
+	if m.Heard.IsZero() && now.Sub(m.firstSeen) < firstStreamGrace { // it has just restarted
 		return Alive
 	}
 	if now.Sub(m.Heard) < silenceMax {
@@ -353,7 +353,7 @@ func (c *Cluster) SetPhase(p Phase) {
 	c.self.Phase = p
 	c.mu.Unlock()
 	if !same {
-		wakeUp(c.announces)
+		wakeUp(c.metaChanged)
 		c.sendHeartbeat()
 	}
 }

@@ -15,19 +15,19 @@ import (
 // turn one that leaves and one that falls silent.
 func TestNodesKnowEachOther(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		var nodes []*tester
+		e := newMemNetwork()
+		var nodes []*testNode
 		for i := 1; i <= 3; i++ {
 			report := Report{Load: float64(i), Capacity: 10, Cold: i == 2, Position: []byte{byte(i)}, Probes: []Probe{{"https", true}}}
-			nodes = append(nodes, begin(t, e, settings(t, i), Hooks{Report: func() Report { return report }}, nil))
+			nodes = append(nodes, launch(t, e, config(t, i), Hooks{Report: func() Report { return report }}, nil))
 		}
 		a, b, c := nodes[0], nodes[1], nodes[2]
-		took := soon(t, 20*time.Second, "all have streams to all", func() bool { return linked(nodes...) })
+		took := waitFor(t, 20*time.Second, "all have streams to all", func() bool { return linked(nodes...) })
 		t.Logf("linked after %v", took)
 
 		b.SetPhase(Serving)
-		soon(t, time.Second, "a sees b's phase", func() bool { return a.member("b").Phase == Serving })
-		soon(t, time.Second, "a sees b's report", func() bool { return a.member("b").Report.Cold })
+		waitFor(t, time.Second, "a sees b's phase", func() bool { return a.member("b").Phase == Serving })
+		waitFor(t, time.Second, "a sees b's report", func() bool { return a.member("b").Report.Cold })
 		m := a.member("b")
 		if m.Report.Load != 2 || m.Report.Position[0] != 2 || m.Site != "fra" || m.Boot != 1 || len(m.Public) != 1 || m.Public[0].H3 != 443 || m.Weight != 100 {
 			t.Errorf("a sees b as %+v", m)
@@ -36,16 +36,16 @@ func TestNodesKnowEachOther(t *testing.T) {
 			t.Errorf("b's clock is said to be off by %v", m.Skew)
 		}
 
-		e.split(1, "10.0.0.3")
-		took = soon(t, 3*time.Second, "c is noticed", func() bool { return !a.member("c").Stream && a.member("c").Status == Suspect })
+		e.partition(1, "10.0.0.3")
+		took = waitFor(t, 3*time.Second, "c is noticed", func() bool { return !a.member("c").Stream && a.member("c").Status == Suspect })
 		if took > 2500*time.Millisecond {
 			t.Errorf("a silent node is noticed after %v", took)
 		}
-		e.split(0, "10.0.0.3")
-		soon(t, 60*time.Second, "c is back", func() bool { return linked(nodes...) })
+		e.partition(0, "10.0.0.3")
+		waitFor(t, 60*time.Second, "c is back", func() bool { return linked(nodes...) })
 
 		b.stop()
-		soon(t, time.Second, "b has left", func() bool { return a.member("b").Status == Left && c.member("b").Status == Left })
+		waitFor(t, time.Second, "b has left", func() bool { return a.member("b").Status == Left && c.member("b").Status == Left })
 		a.stop()
 		c.stop()
 	})
@@ -54,34 +54,34 @@ func TestNodesKnowEachOther(t *testing.T) {
 // A partition that lasts longer than gossip remembers heals all the same.
 func TestPartitionHeals(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		var nodes []*tester
+		e := newMemNetwork()
+		var nodes []*testNode
 		for i := 1; i <= 4; i++ {
-			nodes = append(nodes, begin(t, e, settings(t, i), Hooks{}, nil))
+			nodes = append(nodes, launch(t, e, config(t, i), Hooks{}, nil))
 		}
-		soon(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
-		e.split(1, "10.0.0.3", "10.0.0.4")
+		waitFor(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
+		e.partition(1, "10.0.0.3", "10.0.0.4")
 		time.Sleep(2 * time.Minute) // gossip forgets the dead after 30 seconds
 		if !linked(nodes[0], nodes[1]) || !linked(nodes[2], nodes[3]) || nodes[0].member("c").Status != Dead {
 			t.Errorf("two halves do not stand: a sees %+v", nodes[0].Members())
 		}
-		e.split(0, "10.0.0.3", "10.0.0.4")
-		took := soon(t, 90*time.Second, "healed", func() bool { return linked(nodes...) })
+		e.partition(0, "10.0.0.3", "10.0.0.4")
+		took := waitFor(t, 90*time.Second, "healed", func() bool { return linked(nodes...) })
 		t.Logf("healed after %v", took)
 		stopAll(nodes...)
 	})
 }
 
 // Who starts again after all seeds have gone finds those it knew.
-func TestPeersAreKept(t *testing.T) {
+func TestRestartJoinsSavedPeers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		a, b, c := begin(t, e, settings(t, 1), Hooks{}, nil), begin(t, e, settings(t, 2), Hooks{}, nil), begin(t, e, settings(t, 3), Hooks{}, nil)
-		soon(t, 20*time.Second, "linked", func() bool { return linked(a, b, c) })
+		e := newMemNetwork()
+		a, b, c := launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, nil), launch(t, e, config(t, 3), Hooks{}, nil)
+		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b, c) })
 		a.stop()
 		c.stop()
-		c = begin(t, e, c.cfg, Hooks{}, nil)
-		soon(t, 20*time.Second, "b and c without the seed", func() bool { return linked(b, c) })
+		c = launch(t, e, c.cfg, Hooks{}, nil)
+		waitFor(t, 20*time.Second, "b and c without the seed", func() bool { return linked(b, c) })
 		if m := b.member("c"); m.Boot != 2 {
 			t.Errorf("b sees boot %d of c", m.Boot)
 		}
@@ -94,12 +94,12 @@ func TestPeersAreKept(t *testing.T) {
 }
 
 // heard collects what handlers get.
-type heard struct {
+type recorder struct {
 	mu  sync.Mutex
 	got map[string]int
 }
 
-func (h *heard) handle(from string, msg []byte) bool {
+func (h *recorder) handle(from string, msg []byte) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.got == nil {
@@ -110,7 +110,7 @@ func (h *heard) handle(from string, msg []byte) bool {
 	return h.got[key] == 1
 }
 
-func (h *heard) count(key string) int {
+func (h *recorder) count(key string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.got[key]
@@ -118,13 +118,13 @@ func (h *heard) count(key string) int {
 
 func TestMessages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		var nodes []*tester
-		var ears [3]heard
-		for i := range ears {
-			nodes = append(nodes, begin(t, e, settings(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, ears[i].handle) }))
+		e := newMemNetwork()
+		var nodes []*testNode
+		var recorders [3]recorder
+		for i := range recorders {
+			nodes = append(nodes, launch(t, e, config(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, recorders[i].handle) }))
 		}
-		soon(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
 		if err := nodes[0].Send("b", 20, []byte("one")); err != nil {
 			t.Fatal(err)
 		}
@@ -135,11 +135,11 @@ func TestMessages(t *testing.T) {
 		if err := nodes[0].Broadcast(20, []byte(large)); err != nil {
 			t.Fatal(err)
 		}
-		soon(t, 5*time.Second, "they arrive", func() bool {
-			return ears[1].count("a:one") == 1 && ears[1].count("a:all") > 0 && ears[2].count("a:all") > 0 &&
-				ears[1].count("a:"+large) == 1 && ears[2].count("a:"+large) == 1
+		waitFor(t, 5*time.Second, "they arrive", func() bool {
+			return recorders[1].count("a:one") == 1 && recorders[1].count("a:all") > 0 && recorders[2].count("a:all") > 0 &&
+				recorders[1].count("a:"+large) == 1 && recorders[2].count("a:"+large) == 1
 		})
-		if ears[2].count("a:one") > 0 || ears[0].count("a:all") > 0 {
+		if recorders[2].count("a:one") > 0 || recorders[0].count("a:all") > 0 {
 			t.Error("a message went to somebody else")
 		}
 		if err := nodes[0].Send("z", 20, nil); err != ErrNoStream {
@@ -148,7 +148,7 @@ func TestMessages(t *testing.T) {
 		if err := nodes[0].Send("b", 20, make([]byte, MessageBytesMax+1)); err != ErrTooLong {
 			t.Errorf("too long: %v", err)
 		}
-		soon(t, 30*time.Second, "gossip ends", func() bool { return nodes[0].gossiper.queue.NumQueued() == 0 })
+		waitFor(t, 30*time.Second, "gossip ends", func() bool { return nodes[0].gossiper.queue.NumQueued() == 0 })
 		stopAll(nodes...)
 	})
 }
@@ -156,13 +156,13 @@ func TestMessages(t *testing.T) {
 // A peer that does not read costs its sender a bounded queue and no time.
 func TestQueueIsBounded(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
+		e := newMemNetwork()
 		release := make(chan struct{})
-		a := begin(t, e, settings(t, 1), Hooks{}, nil)
-		b := begin(t, e, settings(t, 2), Hooks{}, func(c *Cluster) {
+		a := launch(t, e, config(t, 1), Hooks{}, nil)
+		b := launch(t, e, config(t, 2), Hooks{}, func(c *Cluster) {
 			c.Handle(20, func(string, []byte) bool { <-release; return false })
 		})
-		soon(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
 		msg := make([]byte, MessageBytesMax)
 		full := 0
 		for range 100 {
@@ -174,7 +174,7 @@ func TestQueueIsBounded(t *testing.T) {
 			t.Errorf("%d of 100 were refused, %d counted", full, a.Stats().FramesDropped.Load())
 		}
 		close(release)
-		soon(t, 60*time.Second, "linked again", func() bool { return linked(a, b) })
+		waitFor(t, 60*time.Second, "linked again", func() bool { return linked(a, b) })
 		a.stop()
 		b.stop()
 	})
@@ -183,27 +183,27 @@ func TestQueueIsBounded(t *testing.T) {
 // listening begins so many nodes that note what is broadcast, and waits until all have
 // streams to all. Each joins when those before it have: of two that join at once gossip
 // may tell neither.
-func listening(t *testing.T, n int) (nodes []*tester, ears []heard) {
+func startRecordingNodes(t *testing.T, n int) (nodes []*testNode, recorders []recorder) {
 	t.Helper()
-	e := newEther()
-	ears = make([]heard, n)
+	e := newMemNetwork()
+	recorders = make([]recorder, n)
 	for i := range n {
-		n := begin(t, e, settings(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, ears[i].handle) })
+		n := launch(t, e, config(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, recorders[i].handle) })
 		nodes = append(nodes, n)
-		soon(t, 20*time.Second, "the first knows it", func() bool { return nodes[0].member(n.cfg.Name).Status == Alive })
+		waitFor(t, 20*time.Second, "the first knows it", func() bool { return nodes[0].member(n.cfg.Name).Status == Alive })
 	}
-	soon(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
-	return nodes, ears
+	waitFor(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
+	return nodes, recorders
 }
 
 // Gossip alone carries a broadcast to those who have no stream to its sender, since
 // all who take it gossip it on. Not to all for sure: in one of fifty runs or so one node
 // of eight is told by nobody, and catches up by comparing positions; and in one of some
 // ten thousand those who were told tell only each other.
-func TestGossipGoesOn(t *testing.T) {
+func TestGossipIsRelayed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const n, messages = 8, 20
-		nodes, ears := listening(t, n)
+		nodes, recorders := startRecordingNodes(t, n)
 		const direct = 4 // nodes that hear a message from its sender at the most: memberlist's limit of retransmits
 		for i := range messages {
 			nodes[0].gossip(20, "a", fmt.Appendf(nil, "%d", i))
@@ -213,7 +213,7 @@ func TestGossipGoesOn(t *testing.T) {
 		for i := range messages {
 			reached := 0
 			for j := 1; j < n; j++ {
-				reached += min(ears[j].count(fmt.Sprintf("a:%d", i)), 1)
+				reached += min(recorders[j].count(fmt.Sprintf("a:%d", i)), 1)
 			}
 			if reached > direct {
 				beyond++
@@ -228,10 +228,10 @@ func TestGossipGoesOn(t *testing.T) {
 
 // Membership fills packets of gossip before broadcasts may; streams carry them all the
 // same, however much the members change.
-func TestBroadcastsPassMembershipTraffic(t *testing.T) {
+func TestBroadcastsArriveDuringMembershipChurn(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const n = 8
-		nodes, ears := listening(t, n)
+		nodes, recorders := startRecordingNodes(t, n)
 		for i := range 100 {
 			for _, node := range nodes {
 				node.SetPhase([]Phase{Draining, Serving}[i%2])
@@ -240,9 +240,9 @@ func TestBroadcastsPassMembershipTraffic(t *testing.T) {
 			if err := nodes[i%n].Broadcast(20, []byte(text)); err != nil {
 				t.Fatal(err)
 			}
-			soon(t, time.Second, "all have it", func() bool {
+			waitFor(t, time.Second, "all have it", func() bool {
 				for j := range n {
-					if j != i%n && ears[j].count(nodes[i%n].Self().Name+":"+text) == 0 {
+					if j != i%n && recorders[j].count(nodes[i%n].Self().Name+":"+text) == 0 {
 						return false
 					}
 				}
@@ -254,14 +254,14 @@ func TestBroadcastsPassMembershipTraffic(t *testing.T) {
 }
 
 // Secrets change while all nodes run, one node at a time, and nobody loses anybody.
-func TestRotation(t *testing.T) {
+func TestSecretRotation(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		var nodes []*tester
+		e := newMemNetwork()
+		var nodes []*testNode
 		for i := 1; i <= 3; i++ {
-			nodes = append(nodes, begin(t, e, settings(t, i), Hooks{}, nil))
+			nodes = append(nodes, launch(t, e, config(t, i), Hooks{}, nil))
 		}
-		soon(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
 		for _, secrets := range [][]string{{secretA, secretB}, {secretB, secretA}, {secretB}} {
 			for _, n := range nodes {
 				cfg := n.cfg
@@ -281,14 +281,14 @@ func TestRotation(t *testing.T) {
 				}
 			}
 		}
-		soon(t, 10*time.Second, "linked after it", func() bool { return linked(nodes...) })
+		waitFor(t, 10*time.Second, "linked after it", func() bool { return linked(nodes...) })
 		stopAll(nodes...)
 	})
 }
 
 // A node with another secret or another label stays out, and each side says so in
 // one line.
-func TestStrangersStayOut(t *testing.T) {
+func TestWrongSecretOrLabelIsRefused(t *testing.T) {
 	for _, test := range []struct {
 		name, says string
 		change     func(*Config)
@@ -298,11 +298,11 @@ func TestStrangersStayOut(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				e := newEther()
-				a, b := begin(t, e, settings(t, 1), Hooks{}, nil), begin(t, e, settings(t, 2), Hooks{}, nil)
-				cfg := settings(t, 3)
+				e := newMemNetwork()
+				a, b := launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, nil)
+				cfg := config(t, 3)
 				test.change(&cfg)
-				c := begin(t, e, cfg, Hooks{}, nil)
+				c := launch(t, e, cfg, Hooks{}, nil)
 				time.Sleep(time.Minute)
 				if len(a.Members()) != 2 || len(c.Members()) != 1 || !linked(a, b) {
 					t.Errorf("a sees %v, c sees %v", a.Members(), c.Members())
@@ -313,7 +313,7 @@ func TestStrangersStayOut(t *testing.T) {
 				if n := strings.Count(c.logs.String(), "cannot join the cluster"); n != 1 {
 					t.Errorf("c says it %d times:\n%s", n, c.logs)
 				}
-				for _, n := range []*tester{a, b, c} {
+				for _, n := range []*testNode{a, b, c} {
 					n.stop()
 				}
 			})
@@ -322,23 +322,23 @@ func TestStrangersStayOut(t *testing.T) {
 }
 
 // Of two nodes with one name the later one ends and says why, also where they meet late.
-func TestTwoNodesOfOneName(t *testing.T) {
+func TestDuplicateNodeName(t *testing.T) {
 	for name, apart := range map[string]bool{"at its start": false, "after a partition": true} {
 		bubble(t, func(t *testing.T) {
-			e := newEther()
-			a, b := begin(t, e, settings(t, 1), Hooks{}, nil), begin(t, e, settings(t, 2), Hooks{}, nil)
-			soon(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
-			cfg := settings(t, 3)
+			e := newMemNetwork()
+			a, b := launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, nil)
+			waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
+			cfg := config(t, 3)
 			cfg.Name = "b"
 			if apart {
-				e.split(1, "10.0.0.3")
+				e.partition(1, "10.0.0.3")
 			}
-			x := begin(t, e, cfg, Hooks{}, nil)
+			x := launch(t, e, cfg, Hooks{}, nil)
 			if apart {
 				time.Sleep(5 * time.Minute)
-				e.split(0, "10.0.0.3")
+				e.partition(0, "10.0.0.3")
 			}
-			soon(t, 2*time.Minute, "the later one ends", func() bool {
+			waitFor(t, 2*time.Minute, "the later one ends", func() bool {
 				select {
 				case <-x.done:
 					return true
@@ -361,15 +361,15 @@ func TestTwoNodesOfOneName(t *testing.T) {
 // A node that was killed and comes back at another address is known there within 5 s.
 func TestNodeMoves(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		a, b, c := begin(t, e, settings(t, 1), Hooks{}, nil), begin(t, e, settings(t, 2), Hooks{}, nil), begin(t, e, settings(t, 4), Hooks{}, nil)
-		soon(t, 20*time.Second, "linked", func() bool { return linked(a, b, c) })
+		e := newMemNetwork()
+		a, b, c := launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, nil), launch(t, e, config(t, 4), Hooks{}, nil)
+		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b, c) })
 		time.Sleep(time.Minute)
-		e.split(1, "10.0.0.2") // nothing is heard of it
-		cfg := settings(t, 3)
+		e.partition(1, "10.0.0.2") // nothing is heard of it
+		cfg := config(t, 3)
 		cfg.Name = "b"
-		x := begin(t, e, cfg, Hooks{}, nil)
-		took := soon(t, 5*time.Second, "it is known at its new address", func() bool {
+		x := launch(t, e, cfg, Hooks{}, nil)
+		took := waitFor(t, 5*time.Second, "it is known at its new address", func() bool {
 			m, n := a.member("b"), c.member("b")
 			return m.Address == x.Address() && m.Status == Alive && m.Stream && n.Address == x.Address() && n.Status == Alive
 		})
@@ -384,19 +384,19 @@ func TestNodeMoves(t *testing.T) {
 
 // The largest message that is gossiped fits a packet beside the longest label,
 // encryption and memberlist's own; one that did not would stay in its queue for ever.
-func TestLargestGossipLeaves(t *testing.T) {
+func TestLargestGossipMessageIsSent(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		var ear heard
-		a, b := settings(t, 1), settings(t, 2)
+		e := newMemNetwork()
+		var received recorder
+		a, b := config(t, 1), config(t, 2)
 		a.Label, b.Label = strings.Repeat("l", nameBytesMax), strings.Repeat("l", nameBytesMax)
 		a.Name, b.Name = strings.Repeat("a", nameBytesMax), strings.Repeat("b", nameBytesMax)
-		x, y := begin(t, e, a, Hooks{}, nil), begin(t, e, b, Hooks{}, func(c *Cluster) { c.Handle(20, ear.handle) })
-		soon(t, 20*time.Second, "linked", func() bool { return linked(x, y) })
+		x, y := launch(t, e, a, Hooks{}, nil), launch(t, e, b, Hooks{}, func(c *Cluster) { c.Handle(20, received.handle) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return linked(x, y) })
 		msg := bytes.Repeat([]byte("m"), GossipBytesMax)
 		x.gossip(20, a.Name, msg)
-		soon(t, 5*time.Second, "it arrives", func() bool { return ear.count(a.Name+":"+string(msg)) > 0 })
-		soon(t, 30*time.Second, "it leaves the queue", func() bool { return x.gossiper.queue.NumQueued() == 0 })
+		waitFor(t, 5*time.Second, "it arrives", func() bool { return received.count(a.Name+":"+string(msg)) > 0 })
+		waitFor(t, 30*time.Second, "it leaves the queue", func() bool { return x.gossiper.queue.NumQueued() == 0 })
 		x.stop()
 		y.stop()
 	})

@@ -163,7 +163,7 @@ func FuzzFacts(f *testing.F) {
 		var sum uint64
 		var size int
 		for _, fact := range facts.all {
-			sum += fact.sum()
+			sum += fact.hash()
 			size += fact.size()
 			r := reader{b: fact.encode(nil)}
 			if again := decodeFact(&r); r.err != nil || again.compare(fact) != 0 {
@@ -189,7 +189,7 @@ func TestFactsConverge(t *testing.T) {
 	if err := a.Delete(KindOut, "site/fra"); err != nil { // its clock is an hour behind c's
 		t.Fatal(err)
 	}
-	for _, part := range a.parts() {
+	for _, part := range a.encodeAll() {
 		if _, err := b.merge(part); err != nil {
 			t.Fatal(err)
 		}
@@ -197,10 +197,10 @@ func TestFactsConverge(t *testing.T) {
 	if isNew, _ := b.merge(ahead.encode(nil)); isNew {
 		t.Error("an old fact came back")
 	}
-	if len(b.All(KindOut)) != 0 || a.sum() != b.sum() {
+	if len(b.All(KindOut)) != 0 || a.currentDigest() != b.currentDigest() {
 		t.Errorf("b has %v", b.All(KindOut))
 	}
-	if a.differs("b", b.sum(), time.Now()) {
+	if a.shouldSync("b", b.currentDigest(), time.Now()) {
 		t.Error("two that are the same differ")
 	}
 	// What is taken back before it expires leaves a tombstone until then, no longer.
@@ -237,7 +237,7 @@ func TestFactsAreBounded(t *testing.T) {
 	}
 }
 
-func TestFactsAreKept(t *testing.T) {
+func TestFactsArePersisted(t *testing.T) {
 	path := filepath.Join(t.TempDir(), factsFile)
 	f := newFacts("a", path, new(Stats))
 	if err := f.Set(KindRevoked, "hash", []byte("cms"), time.Time{}); err != nil {
@@ -264,28 +264,28 @@ func TestFactsAreKept(t *testing.T) {
 }
 
 // Facts reach nodes that come later, and expire everywhere.
-func TestFactsSpread(t *testing.T) {
+func TestFactsReplicate(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
+		e := newMemNetwork()
 		var seen []int
-		a, b := begin(t, e, settings(t, 1), Hooks{}, nil), begin(t, e, settings(t, 2), Hooks{}, func(c *Cluster) {
+		a, b := launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, func(c *Cluster) {
 			c.Facts().Watch(KindOut, func(all []Fact) { seen = append(seen, len(all)) })
 		})
-		soon(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
 		if err := a.Facts().Set(KindOut, OutSite("fra"), nil, time.Time{}); err != nil {
 			t.Fatal(err)
 		}
 		if err := a.Facts().Set(KindTXT, "x", []byte("y"), time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
 		}
-		said := time.Now()
-		soon(t, time.Second, "b knows", func() bool { return b.member("a").Out && b.member("b").Out })
-		soon(t, 2*time.Second, "a knows that b does", func() bool { return a.member("b").Agreed.After(said) })
-		c := begin(t, e, settings(t, 3), Hooks{}, nil)
-		soon(t, 20*time.Second, "c knows", func() bool { return c.member("a").Out && len(c.Facts().All(KindTXT)) == 1 })
+		setAt := time.Now()
+		waitFor(t, time.Second, "b knows", func() bool { return b.member("a").Out && b.member("b").Out })
+		waitFor(t, 2*time.Second, "a knows that b does", func() bool { return a.member("b").Agreed.After(setAt) })
+		c := launch(t, e, config(t, 3), Hooks{}, nil)
+		waitFor(t, 20*time.Second, "c knows", func() bool { return c.member("a").Out && len(c.Facts().All(KindTXT)) == 1 })
 		time.Sleep(2 * time.Minute)
-		for _, n := range []*tester{a, b, c} {
-			if len(n.Facts().All(KindTXT)) != 0 || n.Facts().sum() != a.Facts().sum() {
+		for _, n := range []*testNode{a, b, c} {
+			if len(n.Facts().All(KindTXT)) != 0 || n.Facts().currentDigest() != a.Facts().currentDigest() {
 				t.Errorf("%s has %v", n.Self().Name, n.Facts().All(KindTXT))
 			}
 		}
@@ -314,8 +314,8 @@ func TestTrust(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		name, by, err := ours.verify(stateOf(t, peer))
-		if (err == nil) != test.ok || test.ok && (name != "a" || !ours.trusts(by)) {
+		name, signer, err := ours.verify(stateOf(t, peer))
+		if (err == nil) != test.ok || test.ok && (name != "a" || !ours.trusts(signer)) {
 			t.Errorf("%s: %q, %v", test.name, name, err)
 		}
 	}

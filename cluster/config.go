@@ -194,11 +194,11 @@ const byteOrderMark = "\ufeff"
 func (c Config) secrets() ([]string, error) {
 	secrets := slices.Clone(c.Secrets)
 	if c.SecretFile != "" {
-		kept, err := readSecrets(c.SecretFile)
+		fromFile, err := readSecrets(c.SecretFile)
 		if err != nil {
 			return nil, fmt.Errorf("cluster.secret_file: %w", err)
 		}
-		for _, s := range kept {
+		for _, s := range fromFile {
 			if !slices.Contains(secrets, s) {
 				secrets = append(secrets, s)
 			}
@@ -226,8 +226,8 @@ func readSecrets(path string) (secrets []string, err error) {
 		return nil, err
 	}
 	defer f.Close()
-	begin := make([]byte, len(byteOrderMark))
-	if _, err := io.ReadFull(f, begin); err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
+	prefix := make([]byte, len(byteOrderMark))
+	if _, err := io.ReadFull(f, prefix); err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
@@ -237,7 +237,7 @@ func readSecrets(path string) (secrets []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	number, remark := 0, 0
+	number, commentLine := 0, 0
 	for line := range strings.Lines(text) {
 		number++
 		secret := textfile.Trim(line)
@@ -245,23 +245,23 @@ func readSecrets(path string) (secrets []string, err error) {
 		case secret == "":
 			continue
 		case secret[0] == '#':
-			if len(secrets) == 0 && remark == 0 {
-				remark = number
+			if len(secrets) == 0 && commentLine == 0 {
+				commentLine = number
 			}
 			continue
-		case remark != 0:
-			return nil, textfile.At(path, remark, errors.New("a comment above the secret is not allowed, because release e4b49e4 reads it as the encryption secret: move it below the secret on all nodes, reload them, and then remove it"))
+		case commentLine != 0:
+			return nil, textfile.At(path, commentLine, errors.New("a comment above the secret is not allowed, because release e4b49e4 reads it as the encryption secret: move it below the secret on all nodes, reload them, and then remove it"))
 		}
 		if problem := secretProblem(secret); problem != "" {
 			return nil, textfile.At(path, number, fmt.Errorf("the secret %s", problem))
 		}
-		if len(secrets) == 0 && string(begin) == byteOrderMark {
+		if len(secrets) == 0 && string(prefix) == byteOrderMark {
 			secret = byteOrderMark + secret
 		}
 		secrets = append(secrets, secret)
 	}
-	if len(secrets) == 0 && remark != 0 {
-		return nil, textfile.At(path, remark, errors.New(`the file has a comment but no secret: generate one with openssl rand -base64 32; a secret that starts with "#" must go under cluster.secrets`))
+	if len(secrets) == 0 && commentLine != 0 {
+		return nil, textfile.At(path, commentLine, errors.New(`the file has a comment but no secret: generate one with openssl rand -base64 32; a secret that starts with "#" must go under cluster.secrets`))
 	}
 	return secrets, nil
 }
@@ -274,7 +274,7 @@ func (c Config) place() Place {
 }
 
 // speaks returns the public addresses, at most addressesMax.
-func (c Config) speaks(advertised netip.Addr) []Address {
+func (c Config) publicAddresses(advertised netip.Addr) []Address {
 	public := []netip.Addr{advertised}
 	if len(c.Public) > 0 {
 		public = public[:0]

@@ -12,10 +12,10 @@ import (
 
 // lastEvent returns when a member left or, if it has not, when its process was first seen.
 func (m *Member) lastEvent() time.Time {
-	if m.Status == Left || m.arrived.IsZero() {
+	if m.Status == Left || m.firstSeen.IsZero() {
 		return m.Since
 	}
-	return m.arrived
+	return m.firstSeen
 }
 
 // supersedes reports whether m is later news of a node than other.
@@ -54,10 +54,10 @@ func (c *Cluster) mergeHistory(b []byte, now time.Time) error {
 	past := func() time.Time { return now.Add(-max(time.Duration(r.uint64()), 0)) }
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for n := 0; n < rememberedMax && len(r.b) > 0; n++ {
+	for n := 0; n < knownNodesMax && len(r.b) > 0; n++ {
 		m := &Member{Name: r.text(nameBytesMax), Site: r.text(siteBytesMax)}
 		m.Address, _ = netip.ParseAddrPort(r.text(addressBytesMax))
-		m.Release, m.Status, m.process, m.Since, m.arrived = r.byte(), Status(r.byte()), r.uint64(), past(), past()
+		m.Release, m.Status, m.process, m.Since, m.firstSeen = r.byte(), Status(r.byte()), r.uint64(), past(), past()
 		if r.err != nil {
 			return r.err
 		}
@@ -70,7 +70,7 @@ func (c *Cluster) mergeHistory(b []byte, now time.Time) error {
 		case ours.Status == Alive:
 		case m.supersedes(ours):
 			c.historyDue = c.historyDue || ours.Status != m.Status
-			ours.Status, ours.Since, ours.arrived, ours.process, ours.Address = m.Status, m.Since, m.arrived, m.process, m.Address
+			ours.Status, ours.Since, ours.firstSeen, ours.process, ours.Address = m.Status, m.Since, m.firstSeen, m.process, m.Address
 			c.changed = true
 		case ours.Status != m.Status && ours.supersedes(m):
 			c.historyDue = true // the peer is out of date
@@ -84,12 +84,12 @@ func (c *Cluster) addAbsent(m *Member) {
 	if !isName(m.Name, nameBytesMax) || m.Site != "" && !isName(m.Site, siteBytesMax) || m.Name == c.self.Name {
 		return
 	}
-	if c.departed(m) && len(c.members) >= rememberedMax-1 || !c.makeRoom() {
+	if c.departed(m) && len(c.members) >= knownNodesMax-1 || !c.ensureCapacity() {
 		return
 	}
 	c.members[m.Name], c.changed = m, true
 	if !c.departed(m) {
-		c.noteAt("a peer reported a node that is offline or has just joined", m.Name, m)
+		c.queueEvent("a peer reported a node that is offline or has just joined", m.Name, m)
 	}
 }
 

@@ -29,31 +29,31 @@ import (
 )
 
 const (
-	factSkewMax      = 24 * time.Hour
-	tombstoneKept    = 7 * 24 * time.Hour
-	exchangeInterval = time.Second
-	exchangeMax      = 30 * time.Second
-	factsMagic       = "edge facts 1\n"
-	factsFileMax     = 2 * FactsBytesMax
+	factSkewMax         = 24 * time.Hour
+	tombstoneTTL        = 7 * 24 * time.Hour
+	exchangeInterval    = time.Second
+	exchangeIntervalMax = 30 * time.Second
+	factsMagic          = "edge facts 1\n"
+	factsFileMax        = 2 * FactsBytesMax
 )
 
 // Facts is the replicated map. The last writer by (time, node) wins.
 type Facts struct {
-	node    string
-	path    string // "": nothing is kept
-	stats   *Stats
-	spread  func(entry []byte) // tells all others; never blocks
-	watches map[FactKind][]func([]Fact)
-	changed chan FactKind // a set of one bit a kind, see notify
+	node      string
+	path      string // "": nothing is kept
+	stats     *Stats
+	broadcast func(entry []byte) // tells all others; never blocks
+	watchers  map[FactKind][]func([]Fact)
+	changed   chan FactKind // a set of one bit a kind, see notify
 
-	mu     sync.RWMutex
-	all    map[factID]*Fact
-	digest uint64 // the sum of all entries'
-	bytes  int    // that they take on the wire
-	dirty  bool
-	kinds  map[FactKind]bool // that changed and whose watches have not been told
-	peers  map[string]*exchange
-	saving sync.Mutex // one writer of the file; before mu
+	mu           sync.RWMutex
+	all          map[factID]*Fact
+	digest       uint64 // the sum of all entries'
+	bytes        int    // that they take on the wire
+	dirty        bool
+	changedKinds map[FactKind]bool // that changed and whose watches have not been told
+	peers        map[string]*syncState
+	saveMu       sync.Mutex // one writer of the file; before mu
 }
 
 type factID struct {
@@ -62,7 +62,7 @@ type factID struct {
 }
 
 // exchange is how comparing with a peer goes.
-type exchange struct {
+type syncState struct {
 	ours, theirs uint64
 	next         time.Time
 	wait         time.Duration
@@ -70,9 +70,9 @@ type exchange struct {
 
 func newFacts(node, path string, stats *Stats) *Facts {
 	return &Facts{
-		node: node, path: path, stats: stats, spread: func([]byte) {},
-		watches: make(map[FactKind][]func([]Fact)), changed: make(chan FactKind, 1),
-		all: make(map[factID]*Fact), kinds: make(map[FactKind]bool), peers: make(map[string]*exchange),
+		node: node, path: path, stats: stats, broadcast: func([]byte) {},
+		watchers: make(map[FactKind][]func([]Fact)), changed: make(chan FactKind, 1),
+		all: make(map[factID]*Fact), changedKinds: make(map[FactKind]bool), peers: make(map[string]*syncState),
 	}
 }
 
@@ -89,7 +89,7 @@ func (f *Facts) Delete(kind FactKind, key string) error {
 	if !ok {
 		return nil
 	}
-	until := time.Now().Add(tombstoneKept)
+	until := time.Now().Add(tombstoneTTL)
 	if !old.Expires.IsZero() && old.Expires.Before(until) {
 		until = old.Expires
 	}
@@ -110,7 +110,7 @@ func (f *Facts) write(fact *Fact) error {
 	if !ok {
 		return ErrFacts
 	}
-	f.spread(fact.encode(nil))
+	f.broadcast(fact.encode(nil))
 	f.notify()
 	return f.save()
 }
@@ -119,7 +119,7 @@ func (f *Facts) write(fact *Fact) error {
 func (f *Facts) Get(kind FactKind, key string) (Fact, bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	if fact := f.all[factID{kind, key}]; fact != nil && fact.inForce(time.Now()) {
+	if fact := f.all[factID{kind, key}]; fact != nil && fact.active(time.Now()) {
 		return *fact, true
 	}
 	return Fact{}, false
@@ -132,7 +132,7 @@ func (f *Facts) All(kind FactKind) []Fact {
 	now := time.Now()
 	var facts []Fact
 	for id, fact := range f.all {
-		if id.kind == kind && fact.inForce(now) {
+		if id.kind == kind && fact.active(now) {
 			facts = append(facts, *fact)
 		}
 	}
@@ -143,8 +143,8 @@ func (f *Facts) All(kind FactKind) []Fact {
 // Watch has changed called with all facts of a kind: once when the cluster runs,
 // and after each change, from one goroutine. It is called before Run.
 func (f *Facts) Watch(kind FactKind, changed func([]Fact)) {
-	f.watches[kind] = append(f.watches[kind], changed)
-	f.kinds[kind] = true
+	f.watchers[kind] = append(f.watchers[kind], changed)
+	f.changedKinds[kind] = true
 }
 
 // put takes a fact if it wins over what is there. f.mu is held.
@@ -163,13 +163,13 @@ func (f *Facts) put(fact *Fact) bool {
 		return false
 	}
 	if old != nil {
-		f.digest -= old.sum()
+		f.digest -= old.hash()
 	}
-	f.digest += fact.sum()
+	f.digest += fact.hash()
 	f.bytes += size
 	f.all[id] = fact
 	f.dirty = true
-	f.kinds[fact.Kind] = true
+	f.changedKinds[fact.Kind] = true
 	return true
 }
 
@@ -200,7 +200,7 @@ func (f *Facts) merge(b []byte) (isNew bool, err error) {
 }
 
 // differs says whether all facts should be sent to a peer with that digest.
-func (f *Facts) differs(peer string, theirs uint64, now time.Time) bool {
+func (f *Facts) shouldSync(peer string, theirs uint64, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if theirs == f.digest {
@@ -210,10 +210,10 @@ func (f *Facts) differs(peer string, theirs uint64, now time.Time) bool {
 	e := f.peers[peer]
 	if e == nil || e.ours != f.digest || e.theirs != theirs {
 		if e == nil {
-			if len(f.peers) >= rememberedMax { // of nodes that are not there any more
+			if len(f.peers) >= knownNodesMax { // of nodes that are not there any more
 				clear(f.peers)
 			}
-			e = &exchange{next: now}
+			e = &syncState{next: now}
 			f.peers[peer] = e
 		}
 		e.ours, e.theirs, e.wait = f.digest, theirs, exchangeInterval
@@ -222,12 +222,12 @@ func (f *Facts) differs(peer string, theirs uint64, now time.Time) bool {
 		return false
 	}
 	e.next = now.Add(e.wait)
-	e.wait = min(2*e.wait, exchangeMax)
+	e.wait = min(2*e.wait, exchangeIntervalMax)
 	return true
 }
 
 // parts returns all facts, encoded, in pieces that fit a frame.
-func (f *Facts) parts() (parts [][]byte) {
+func (f *Facts) encodeAll() (parts [][]byte) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	var b []byte
@@ -244,7 +244,7 @@ func (f *Facts) parts() (parts [][]byte) {
 	return parts
 }
 
-func (f *Facts) sum() uint64 {
+func (f *Facts) currentDigest() uint64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.digest
@@ -263,7 +263,7 @@ func (f *Facts) run(ctx context.Context, failed func(error)) {
 	tick := time.NewTicker(exchangeInterval)
 	defer tick.Stop()
 	for {
-		f.tell()
+		f.callWatchers()
 		f.expire(time.Now())
 		select {
 		case <-ctx.Done():
@@ -280,13 +280,13 @@ func (f *Facts) run(ctx context.Context, failed func(error)) {
 	}
 }
 
-func (f *Facts) tell() {
+func (f *Facts) callWatchers() {
 	f.mu.Lock()
-	kinds := f.kinds
-	f.kinds = make(map[FactKind]bool)
+	kinds := f.changedKinds
+	f.changedKinds = make(map[FactKind]bool)
 	f.mu.Unlock()
 	for kind := range kinds {
-		for _, watch := range f.watches[kind] {
+		for _, watch := range f.watchers[kind] {
 			watch(f.All(kind))
 		}
 	}
@@ -297,19 +297,19 @@ func (f *Facts) expire(now time.Time) {
 	defer f.mu.Unlock()
 	for id, fact := range f.all {
 		if !fact.Expires.IsZero() && now.After(fact.Expires) {
-			f.digest -= fact.sum()
+			f.digest -= fact.hash()
 			f.bytes -= fact.size()
 			delete(f.all, id)
 			f.dirty = true
-			f.kinds[id.kind] = true
+			f.changedKinds[id.kind] = true
 		}
 	}
 }
 
 // save writes the file if something has changed.
 func (f *Facts) save() error {
-	f.saving.Lock()
-	defer f.saving.Unlock()
+	f.saveMu.Lock()
+	defer f.saveMu.Unlock()
 	f.mu.Lock()
 	if !f.dirty || f.path == "" {
 		f.mu.Unlock()
@@ -368,7 +368,7 @@ func (f *Facts) load() error {
 	return nil
 }
 
-func (fact *Fact) inForce(now time.Time) bool {
+func (fact *Fact) active(now time.Time) bool {
 	return !fact.deleted && (fact.Expires.IsZero() || now.Before(fact.Expires))
 }
 
@@ -378,7 +378,7 @@ func (fact *Fact) compare(other *Fact) int {
 	return cmp.Or(fact.Time.Compare(other.Time), strings.Compare(fact.Node, other.Node), bytes.Compare(fact.encode(nil), other.encode(nil)))
 }
 
-func (fact *Fact) sum() uint64 {
+func (fact *Fact) hash() uint64 {
 	sum := sha256.Sum256(fact.encode(nil))
 	return binary.BigEndian.Uint64(sum[:])
 }
@@ -388,7 +388,7 @@ func (fact *Fact) size() int { return 22 + len(fact.Key) + len(fact.Node) + len(
 // encode adds: kind 1, deleted 1, time 8, expires 8 (0: never), key 1+n, node 1+n,
 // value 2+n. Times are Unix nanoseconds.
 func (fact *Fact) encode(b []byte) []byte {
-	b = append(b, byte(fact.Kind), flag(fact.deleted))
+	b = append(b, byte(fact.Kind), boolByte(fact.deleted))
 	b = binary.BigEndian.AppendUint64(b, uint64(fact.Time.UnixNano()))
 	var expires uint64
 	if !fact.Expires.IsZero() {

@@ -103,11 +103,11 @@ func (h heartbeat) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, h.facts)
 	b = binary.BigEndian.AppendUint64(b, math.Float64bits(h.report.Load))
 	b = binary.BigEndian.AppendUint64(b, math.Float64bits(h.report.Capacity))
-	b = append(b, flag(h.report.Cold))
+	b = append(b, boolByte(h.report.Cold))
 	probes := h.report.Probes[:min(len(h.report.Probes), probesMax)]
 	b = append(b, byte(len(probes)))
 	for _, p := range probes {
-		b = append(appendText(b, p.Name, probeBytesMax), flag(p.OK))
+		b = append(appendText(b, p.Name, probeBytesMax), boolByte(p.OK))
 	}
 	position := h.report.Position
 	if len(position) > positionBytesMax {

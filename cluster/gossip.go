@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	inboxMax     = 4096 // gossiped messages that wait for their handlers
-	broadcastMax = 1024 // messages that wait to be gossiped
-	handoffDepth = 4096
-	reclaimAfter = time.Second // the name of a dead node may come back with another address
+	inboxMax         = 4096 // gossiped messages that wait for their handlers
+	broadcastMax     = 1024 // messages that wait to be gossiped
+	handoffDepth     = 4096
+	nameReclaimDelay = time.Second // the name of a dead node may come back with another address
 )
 
 // gossiper is memberlist and its delegates.
@@ -57,7 +57,7 @@ func preset(name string) *memberlist.Config {
 }
 
 // begin starts memberlist, whose goroutines live until its Shutdown.
-func (g *gossiper) begin(keyring *memberlist.Keyring) error {
+func (g *gossiper) start(keyring *memberlist.Keyring) error {
 	conf := preset(g.c.cfg.Preset)
 	conf.Name, conf.Label, conf.Keyring = g.c.cfg.Name, g.c.cfg.Label, keyring
 	conf.Transport = g.c.transport
@@ -66,7 +66,7 @@ func (g *gossiper) begin(keyring *memberlist.Keyring) error {
 	conf.Logger = log.New(&logAdapter{log: g.c.log, stats: &g.c.stats}, "", 0)
 	conf.EnableCompression = false // what is sent is small or encrypted; what comes need not be inflated
 	conf.HandoffQueueDepth = handoffDepth
-	conf.DeadNodeReclaimTime = reclaimAfter
+	conf.DeadNodeReclaimTime = nameReclaimDelay
 	list, err := memberlist.Create(conf)
 	if err != nil {
 		return err
@@ -116,14 +116,14 @@ func (g *gossiper) MergeRemoteState([]byte, bool) {}
 // node whose facts are of a later version is let in, and known by name alone.
 func (g *gossiper) NotifyAlive(n *memberlist.Node) error {
 	if !isName(n.Name, nameBytesMax) {
-		return errName
+		return errInvalidName
 	}
 	g.c.mu.Lock()
 	defer g.c.mu.Unlock()
-	if n.Name == g.c.self.Name || g.c.members[n.Name] != nil || g.c.makeRoom() {
+	if n.Name == g.c.self.Name || g.c.members[n.Name] != nil || g.c.ensureCapacity() {
 		return nil
 	}
-	return errMany
+	return errTooManyNodes
 }
 
 // NotifyMerge is of memberlist.MergeDelegate. Both sides of a join call it.
@@ -138,13 +138,13 @@ func (g *gossiper) NotifyMerge(group []*memberlist.Node) error {
 }
 
 // NotifyJoin is of memberlist.EventDelegate.
-func (g *gossiper) NotifyJoin(n *memberlist.Node) { g.c.seen(n) }
+func (g *gossiper) NotifyJoin(n *memberlist.Node) { g.c.markAlive(n) }
 
 // NotifyUpdate is of memberlist.EventDelegate.
-func (g *gossiper) NotifyUpdate(n *memberlist.Node) { g.c.seen(n) }
+func (g *gossiper) NotifyUpdate(n *memberlist.Node) { g.c.markAlive(n) }
 
 // NotifyLeave is of memberlist.EventDelegate.
-func (g *gossiper) NotifyLeave(n *memberlist.Node) { g.c.lost(n.Name) }
+func (g *gossiper) NotifyLeave(n *memberlist.Node) { g.c.markDeadOrLeft(n.Name) }
 
 // NotifyConflict is of memberlist.ConflictDelegate.
 func (g *gossiper) NotifyConflict(existing, other *memberlist.Node) {
@@ -160,19 +160,19 @@ func nodeAddress(n *memberlist.Node) netip.AddrPort {
 }
 
 // announcement is a message in memberlist's queue. It replaces no other.
-type announcement []byte
+type gossipMessage []byte
 
 // Invalidates is of memberlist.Broadcast.
-func (announcement) Invalidates(memberlist.Broadcast) bool { return false }
+func (gossipMessage) Invalidates(memberlist.Broadcast) bool { return false }
 
 // Message is of memberlist.Broadcast.
-func (a announcement) Message() []byte { return a }
+func (a gossipMessage) Message() []byte { return a }
 
 // Finished is of memberlist.Broadcast.
-func (announcement) Finished() {}
+func (gossipMessage) Finished() {}
 
 // UniqueBroadcast is of memberlist.UniqueBroadcast: the queue need not look for others.
-func (announcement) UniqueBroadcast() {}
+func (gossipMessage) UniqueBroadcast() {}
 
 // gossip queues a message where it fits: memberlist would keep one that does not
 // for ever, and never send it.
@@ -181,7 +181,7 @@ func (c *Cluster) gossip(kind byte, origin string, payload []byte) {
 		return
 	}
 	g := c.gossiper
-	g.queue.QueueBroadcast(announcement(encodeGossip(kind, origin, payload)))
+	g.queue.QueueBroadcast(gossipMessage(encodeGossip(kind, origin, payload)))
 	c.stats.GossipSent.Add(1)
 	if n := g.queue.NumQueued(); n > broadcastMax {
 		g.queue.Prune(broadcastMax)

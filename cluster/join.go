@@ -20,33 +20,33 @@ import (
 )
 
 const (
-	rejoinMin      = 15 * time.Second
-	rejoinMax      = 60 * time.Second
-	aloneBackoff   = time.Second
-	joinsAtOnce    = 8
-	joinsMax       = 64 // addresses a round
-	resolveTimeout = 5 * time.Second
+	rejoinMin       = 15 * time.Second
+	rejoinMax       = 60 * time.Second
+	aloneBackoff    = time.Second
+	joinConcurrency = 8
+	joinsMax        = 64 // addresses a round
+	resolveTimeout  = 5 * time.Second
 	// advertiseTimeout bounds looking up seeds before the node has begun.
 	advertiseTimeout = 3 * time.Second
 )
 
 // keepJoined joins until ctx ends.
 func (c *Cluster) keepJoined(ctx context.Context) {
-	backoff, complained := aloneBackoff, false
+	backoff, warned := aloneBackoff, false
 	for {
 		tried, err := c.joinRound(ctx)
 		alone := c.gossiper.alive.Load() <= 1
 		c.mu.Lock()
-		c.search.nobody = c.search.nobody || tried == 0 && err == nil && alone
+		c.search.noTargets = c.search.noTargets || tried == 0 && err == nil && alone
 		c.mu.Unlock()
 		switch {
 		case ctx.Err() != nil:
 			return
-		case alone && (tried > 0 || err != nil) && !complained:
-			complained = true
+		case alone && (tried > 0 || err != nil) && !warned:
+			warned = true
 			c.log.Warn("cannot join the cluster, still retrying: check that the seeds are reachable over TCP and UDP and use the same secret and label", "label", c.cfg.Label, "tried", tried, "err", err)
-		case !alone && complained:
-			complained = false
+		case !alone && warned:
+			warned = false
 			c.log.Info("joined the cluster", "members", c.gossiper.alive.Load())
 		}
 		wait := rejoinMin + rand.N(rejoinMax-rejoinMin)
@@ -85,7 +85,7 @@ func (c *Cluster) joinRound(ctx context.Context) (tried int, err error) {
 	targets, err := c.joinTargets(ctx)
 	var mu sync.Mutex
 	var running sync.WaitGroup
-	slots := make(chan struct{}, joinsAtOnce)
+	slots := make(chan struct{}, joinConcurrency)
 	for _, to := range targets {
 		if ctx.Err() != nil {
 			break
@@ -98,7 +98,7 @@ func (c *Cluster) joinRound(ctx context.Context) (tried int, err error) {
 				mu.Lock()
 				defer mu.Unlock()
 				if err == nil {
-					err = errors.New(plain(failed))
+					err = errors.New(flattenError(failed))
 				}
 			}
 		})
@@ -108,7 +108,7 @@ func (c *Cluster) joinRound(ctx context.Context) (tried int, err error) {
 }
 
 // plain makes one line of an error of memberlist's, which has several.
-func plain(err error) string {
+func flattenError(err error) string {
 	text := strings.Join(strings.Fields(err.Error()), " ")
 	_, after, found := strings.Cut(text, "* ")
 	if found {
@@ -120,13 +120,13 @@ func plain(err error) string {
 // joinTargets returns the addresses of seeds and of known nodes that are not alive, or
 // that may not know this one.
 func (c *Cluster) joinTargets(ctx context.Context) ([]netip.AddrPort, error) {
-	unheard := c.unheardBy(time.Now())
+	unaware := c.unawarePeers(time.Now())
 	c.mu.RLock()
 	seeds := c.cfg.Seeds
 	alive := map[netip.AddrPort]bool{c.self.Address: true}
 	var dead, departed []netip.AddrPort
 	for _, m := range c.members {
-		if m.Status == Alive && !unheard[m.Name] {
+		if m.Status == Alive && !unaware[m.Name] {
 			alive[m.Address] = true
 		} else if c.departed(m) {
 			departed = append(departed, m.Address)
@@ -144,14 +144,14 @@ func (c *Cluster) joinTargets(ctx context.Context) ([]netip.AddrPort, error) {
 		}
 		targets = append(targets, addresses...)
 	}
-	var fresh []netip.AddrPort
-	for _, a := range slices.Concat(targets, shuffled(dead), shuffled(departed)[:min(len(departed), joinsAtOnce)]) {
-		if a.IsValid() && !alive[a] && len(fresh) < joinsMax {
+	var unique []netip.AddrPort
+	for _, a := range slices.Concat(targets, shuffled(dead), shuffled(departed)[:min(len(departed), joinConcurrency)]) {
+		if a.IsValid() && !alive[a] && len(unique) < joinsMax {
 			alive[a] = true
-			fresh = append(fresh, a)
+			unique = append(unique, a)
 		}
 	}
-	return fresh, err
+	return unique, err
 }
 
 // resolve returns all addresses of a seed.

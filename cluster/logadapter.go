@@ -23,8 +23,8 @@ type logAdapter struct {
 	log   *slog.Logger
 	stats *Stats
 
-	mu   sync.Mutex
-	said map[string]time.Time
+	mu         sync.Mutex
+	lastLogged map[string]time.Time
 }
 
 // Write takes one line.
@@ -37,14 +37,14 @@ func (b *logAdapter) Write(line []byte) (int, error) {
 	switch {
 	case strings.Contains(text, "acceptable label"):
 		b.stats.GossipRefused.Add(1)
-		b.once("label", from, labelText, text)
+		b.warnOnce("label", from, labelText, text)
 	case strings.Contains(text, "installed keys could decrypt"), strings.Contains(text, "Decrypt packet failed"),
 		strings.Contains(text, "remote state is not encrypted"):
 		b.stats.GossipRefused.Add(1)
-		b.once("secret", from, refusedText, text)
+		b.warnOnce("secret", from, refusedText, text)
 	case strings.Contains(text, "queue full"):
 		b.stats.GossipDropped.Add(1)
-		b.once("queue", "", queueText, text)
+		b.warnOnce("queue", "", queueText, text)
 	default:
 		b.log.Debug(text)
 	}
@@ -53,26 +53,26 @@ func (b *logAdapter) Write(line []byte) (int, error) {
 
 // once logs unless it has of late. Whoever sends from many addresses gets no more
 // lines than saidMax in ten minutes.
-func (b *logAdapter) once(what, from, text, detail string) {
+func (b *logAdapter) warnOnce(category, from, text, detail string) {
 	host := from
 	if i := strings.LastIndexByte(from, ':'); i > 0 {
 		host = from[:i]
 	}
 	now := time.Now()
 	b.mu.Lock()
-	key := what + " " + host
-	if b.said == nil {
-		b.said = make(map[string]time.Time)
+	key := category + " " + host
+	if b.lastLogged == nil {
+		b.lastLogged = make(map[string]time.Time)
 	}
-	for k, t := range b.said {
+	for k, t := range b.lastLogged {
 		if now.Sub(t) > repeatAfter {
-			delete(b.said, k)
+			delete(b.lastLogged, k)
 		}
 	}
-	_, already := b.said[key]
-	already = already || len(b.said) >= repeatsMax
+	_, already := b.lastLogged[key]
+	already = already || len(b.lastLogged) >= repeatsMax
 	if !already {
-		b.said[key] = now
+		b.lastLogged[key] = now
 	}
 	b.mu.Unlock()
 	if already {

@@ -45,10 +45,10 @@ type Member struct {
 	// since it is known. What was said here before is in force there.
 	Agreed time.Time
 
-	process uint64    // random for each start; 0 for earlier releases
-	arrived time.Time // when that process was first seen
+	process   uint64    // random for each start; 0 for earlier releases
+	firstSeen time.Time // when that process was first seen
 
-	beatPhase Phase // in the last heartbeat of this Boot; 0 before the first
+	heartbeatPhase Phase // in the last heartbeat of this Boot; 0 before the first
 }
 
 // Place on the globe, in degrees.

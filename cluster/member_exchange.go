@@ -14,7 +14,7 @@ const addressBytesMax = 64
 
 // knownMembers encodes those who have not said goodbye: count 2, each: name 1+n, site
 // 1+n, address 1+n, release 1, seconds since its status changed 4.
-func (c *Cluster) knownMembers(now time.Time) []byte {
+func (c *Cluster) encodeMembers(now time.Time) []byte {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	count := 0
@@ -36,12 +36,12 @@ func (c *Cluster) knownMembers(now time.Time) []byte {
 
 // learn takes the members that a peer knows and this node does not: for dead, until
 // gossip says that they live.
-func (c *Cluster) learn(b []byte, now time.Time) error {
+func (c *Cluster) mergeMembers(b []byte, now time.Time) error {
 	r := reader{b: b}
 	n := int(r.uint16())
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for range min(n, rememberedMax) {
+	for range min(n, knownNodesMax) {
 		m := &Member{Name: r.text(nameBytesMax), Site: r.text(siteBytesMax), Status: Dead}
 		address := r.text(addressBytesMax)
 		m.Release, m.Since = r.byte(), now.Add(-time.Duration(r.uint32())*time.Second)

@@ -49,7 +49,7 @@ func (m meta) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, m.boot)
 	b = binary.BigEndian.AppendUint16(b, m.weight)
 	b = binary.BigEndian.AppendUint16(b, m.streamPort)
-	b = append(b, flag(m.place.Known))
+	b = append(b, boolByte(m.place.Known))
 	b = binary.BigEndian.AppendUint32(b, uint32(int32(math.Round(m.place.Lat*1e6))))
 	b = binary.BigEndian.AppendUint32(b, uint32(int32(math.Round(m.place.Lon*1e6))))
 	b = appendText(b, m.site, siteBytesMax)
@@ -63,7 +63,7 @@ func (m meta) encode() []byte {
 			b = binary.BigEndian.AppendUint16(b, port)
 		}
 	}
-	b = append(b, m.release, flag(m.shares))
+	b = append(b, m.release, boolByte(m.shares))
 	if m.process != 0 {
 		b = binary.BigEndian.AppendUint64(b, m.process)
 	}
@@ -113,7 +113,7 @@ func decodeMeta(b []byte) (m meta, err error) {
 	return m, r.err
 }
 
-func flag(on bool) byte {
+func boolByte(on bool) byte {
 	if on {
 		return 1
 	}

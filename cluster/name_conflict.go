@@ -23,35 +23,35 @@ import (
 )
 
 const (
-	namesakeTimeout = 2 * time.Second
+	nameConflictTimeout = 2 * time.Second
 	// sameStart is how close two starts must be for the lower address to keep the name.
-	sameStart = 5 * time.Millisecond
+	startTolerance = 5 * time.Millisecond
 	// youngMax is how long a node takes itself for the later one where the other, of the
 	// first release, does not say how long it has been there.
-	youngMax = time.Minute
-	farewell = time.Second
+	newcomerUptimeMax = time.Minute
+	departureWait     = time.Second
 )
 
 // ErrNamesake ends Run of a node whose name another has.
-var ErrNamesake = errors.New("cluster: another node has this name: set a unique name with the node key")
+var ErrDuplicateName = errors.New("cluster: another node has this name: set a unique name with the node key")
 
 // meetNamesake decides who of two nodes keeps the name. It returns an error where this
 // one has to end.
-func (c *Cluster) meetNamesake(ctx context.Context, other netip.AddrPort) error {
-	theirs, err := c.askNamesake(ctx, other)
+func (c *Cluster) resolveNameConflict(ctx context.Context, other netip.AddrPort) error {
+	theirs, err := c.probeDuplicate(ctx, other)
 	switch {
 	case ctx.Err() != nil:
 		return nil
 	case err != nil:
 		c.log.Info("taking over the name from a node that does not respond", "address", other, "err", err)
-		if err := c.takeOver(ctx, other); err != nil {
+		if err := c.takeOverName(ctx, other); err != nil {
 			c.log.Warn("cannot yet take over the name from a node that does not respond", "address", other, "err", err)
 		}
 		return nil
-	case theirs.up == 0 && c.hasGivenUp(ctx, other):
+	case theirs.up == 0 && c.hasYieldedName(ctx, other):
 		return nil
 	case c.startedAfter(theirs, other):
-		return fmt.Errorf("%w: %s is running at %s and started first", ErrNamesake, c.cfg.Name, other)
+		return fmt.Errorf("%w: %s is running at %s and started first", ErrDuplicateName, c.cfg.Name, other)
 	}
 	c.log.Error("two nodes have the same name, so the newer node must stop: set a unique name with the node key", "node", c.cfg.Name, "address", c.Address(), "other", other)
 	return nil
@@ -59,12 +59,12 @@ func (c *Cluster) meetNamesake(ctx context.Context, other netip.AddrPort) error 
 
 // hasGivenUp tells apart two nodes that send no heartbeat: one of the first release still
 // accepts connections a moment later, one that was just giving up the name does not.
-func (c *Cluster) hasGivenUp(ctx context.Context, other netip.AddrPort) bool {
+func (c *Cluster) hasYieldedName(ctx context.Context, other netip.AddrPort) bool {
 	select {
 	case <-ctx.Done():
-	case <-time.After(farewell):
+	case <-time.After(departureWait):
 	}
-	_, err := c.askNamesake(ctx, other)
+	_, err := c.probeDuplicate(ctx, other)
 	return err != nil
 }
 
@@ -74,13 +74,13 @@ func (c *Cluster) hasGivenUp(ctx context.Context, other netip.AddrPort) bool {
 func (c *Cluster) startedAfter(theirs heartbeat, other netip.AddrPort) bool {
 	ours := time.Since(c.started)
 	if theirs.up == 0 {
-		return ours < youngMax
+		return ours < newcomerUptimeMax
 	}
 	lead := theirs.up - ours
-	if lead.Abs() <= namesakeTimeout {
+	if lead.Abs() <= nameConflictTimeout {
 		lead = c.started.Sub(theirs.sent.Add(-theirs.up))
 	}
-	if lead.Abs() <= sameStart {
+	if lead.Abs() <= startTolerance {
 		return other.Compare(c.Address()) < 0
 	}
 	return lead > 0
@@ -88,8 +88,8 @@ func (c *Cluster) startedAfter(theirs heartbeat, other netip.AddrPort) bool {
 
 // askNamesake returns a heartbeat of the node of our name at an address, or an empty one where
 // that node is of the first release. An error means that no such node answers.
-func (c *Cluster) askNamesake(ctx context.Context, at netip.AddrPort) (heartbeat, error) {
-	ctx, cancel := context.WithTimeout(ctx, namesakeTimeout)
+func (c *Cluster) probeDuplicate(ctx context.Context, at netip.AddrPort) (heartbeat, error) {
+	ctx, cancel := context.WithTimeout(ctx, nameConflictTimeout)
 	defer cancel()
 	s, guard, err := c.connect(ctx, c.cfg.Name, at)
 	if err != nil {
@@ -110,7 +110,7 @@ func (c *Cluster) askNamesake(ctx context.Context, at netip.AddrPort) (heartbeat
 
 // answerNamesake tells a node of our name, which has dialled, how long this one has been
 // there.
-func (c *Cluster) answerNamesake(conn net.Conn) {
+func (c *Cluster) respondToDuplicate(conn net.Conn) {
 	c.sendHeartbeat() // makes one of this moment
 	_, err := conn.Write(appendFrame(nil, 0, kindHeartbeat, c.heartbeat()))
 	if err == nil { // until it has read it
@@ -121,7 +121,7 @@ func (c *Cluster) answerNamesake(conn net.Conn) {
 
 // takeOver has the others take this node's earlier self at an address for one that has
 // left.
-func (c *Cluster) takeOver(ctx context.Context, at netip.AddrPort) error {
+func (c *Cluster) takeOverName(ctx context.Context, at netip.AddrPort) error {
 	var others []string
 	for _, n := range c.gossiper.list.Load().Members() {
 		if address := nodeAddress(n); n.Name != c.cfg.Name && address != at {
@@ -133,9 +133,9 @@ func (c *Cluster) takeOver(ctx context.Context, at netip.AddrPort) error {
 	}
 	conf := preset(c.cfg.Preset)
 	conf.Name, conf.Label, conf.Keyring = c.cfg.Name, c.cfg.Label, c.keyring
-	conf.Transport = &formerSelf{transport: c.transport, at: at, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn)}
+	conf.Transport = &takeoverTransport{transport: c.transport, at: at, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn)}
 	conf.AdvertiseAddr, conf.AdvertisePort = at.Addr().String(), int(at.Port())
-	conf.Delegate = quietDelegate{c.gossiper}
+	conf.Delegate = metaOnlyDelegate{c.gossiper}
 	conf.Logger = slog.NewLogLogger(c.log.Handler(), slog.LevelDebug)
 	conf.EnableCompression = false
 	conf.GossipInterval = 20 * time.Millisecond
@@ -148,35 +148,35 @@ func (c *Cluster) takeOver(ctx context.Context, at netip.AddrPort) error {
 	// It hears what others know of it, and outdoes that; what it says last they are told
 	// over TCP, too.
 	if _, err := list.Join(others); err != nil {
-		return errors.New(plain(err))
+		return errors.New(flattenError(err))
 	}
-	if err := list.Leave(farewell); err != nil {
+	if err := list.Leave(departureWait); err != nil {
 		c.log.Debug("cannot announce that this node's previous instance has left", "err", err)
 	}
 	if ctx.Err() != nil {
 		return nil
 	}
 	if _, err := list.Join(others); err != nil {
-		return errors.New(plain(err))
+		return errors.New(flattenError(err))
 	}
 	if _, err := c.gossiper.list.Load().Join(others); err != nil { // as it is now
-		return errors.New(plain(err))
+		return errors.New(flattenError(err))
 	}
 	return nil
 }
 
 // quietDelegate says what this node is, and carries no messages.
-type quietDelegate struct{ *gossiper }
+type metaOnlyDelegate struct{ *gossiper }
 
 // NotifyMsg is of memberlist.Delegate.
-func (quietDelegate) NotifyMsg([]byte) {}
+func (metaOnlyDelegate) NotifyMsg([]byte) {}
 
 // GetBroadcasts is of memberlist.Delegate.
-func (quietDelegate) GetBroadcasts(int, int) [][]byte { return nil }
+func (metaOnlyDelegate) GetBroadcasts(int, int) [][]byte { return nil }
 
 // formerSelf is the transport of a node that is at another address: it sends, and
 // receives what it asks for alone.
-type formerSelf struct {
+type takeoverTransport struct {
 	*transport
 	at      netip.AddrPort
 	packets chan *memberlist.Packet
@@ -184,15 +184,15 @@ type formerSelf struct {
 }
 
 // FinalAdvertiseAddr is of memberlist.Transport.
-func (f *formerSelf) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+func (f *takeoverTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return f.at.Addr().AsSlice(), int(f.at.Port()), nil
 }
 
 // PacketCh is of memberlist.Transport.
-func (f *formerSelf) PacketCh() <-chan *memberlist.Packet { return f.packets }
+func (f *takeoverTransport) PacketCh() <-chan *memberlist.Packet { return f.packets }
 
 // StreamCh is of memberlist.Transport.
-func (f *formerSelf) StreamCh() <-chan net.Conn { return f.streams }
+func (f *takeoverTransport) StreamCh() <-chan net.Conn { return f.streams }
 
 // Shutdown is of memberlist.Transport: the port stays this node's.
-func (f *formerSelf) Shutdown() error { return nil }
+func (f *takeoverTransport) Shutdown() error { return nil }

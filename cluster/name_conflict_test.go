@@ -7,9 +7,9 @@ import (
 )
 
 // The earlier node keeps a name, whatever the addresses are. Runs in a synctest bubble.
-func TestWhoStartedLater(t *testing.T) {
+func TestStartedAfter(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		n := begin(t, newEther(), settings(t, 2), Hooks{}, nil)
+		n := launch(t, newMemNetwork(), config(t, 2), Hooks{}, nil)
 		defer stopAll(n)
 		time.Sleep(time.Hour)
 		lower, higher := netip.MustParseAddrPort("10.0.0.1:7946"), netip.MustParseAddrPort("10.0.0.3:7946")

@@ -22,7 +22,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // ether carries packets and pipes between hosts that are not cut off from each other.
-type ether struct {
+type memNetwork struct {
 	mu    sync.Mutex
 	hosts map[netip.AddrPort]*host
 	sides map[netip.Addr]int // hosts of different sides do not hear each other
@@ -31,14 +31,14 @@ type ether struct {
 	names map[string][]string // addresses; a name that is not there does not exist
 }
 
-func newEther() *ether {
-	return &ether{hosts: make(map[netip.AddrPort]*host), sides: make(map[netip.Addr]int), pipes: make(map[*pipe]struct{}), udp: true, names: make(map[string][]string)}
+func newMemNetwork() *memNetwork {
+	return &memNetwork{hosts: make(map[netip.AddrPort]*host), sides: make(map[netip.Addr]int), pipes: make(map[*pipe]struct{}), udp: true, names: make(map[string][]string)}
 }
 
-func (e *ether) joined(a, b netip.Addr) bool { return e.sides[a] == e.sides[b] }
+func (e *memNetwork) connected(a, b netip.Addr) bool { return e.sides[a] == e.sides[b] }
 
 // split puts hosts on other sides; pipes between them go silent.
-func (e *ether) split(side int, addresses ...string) {
+func (e *memNetwork) partition(side int, addresses ...string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, a := range addresses {
@@ -48,7 +48,7 @@ func (e *ether) split(side int, addresses ...string) {
 
 // host is a listener and a packet connection at one address.
 type host struct {
-	ether   *ether
+	network *memNetwork
 	at      netip.AddrPort
 	conns   chan net.Conn
 	packets chan packet
@@ -61,14 +61,14 @@ type packet struct {
 	from netip.AddrPort
 }
 
-func (e *ether) listen(address string) (net.Listener, net.PacketConn, error) {
+func (e *memNetwork) listen(address string) (net.Listener, net.PacketConn, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	at := netip.MustParseAddrPort(address)
 	if e.hosts[at] != nil {
 		return nil, nil, fmt.Errorf("%s is taken", at)
 	}
-	h := &host{ether: e, at: at, conns: make(chan net.Conn, 16), packets: make(chan packet, 1024), closed: make(chan struct{})}
+	h := &host{network: e, at: at, conns: make(chan net.Conn, 16), packets: make(chan packet, 1024), closed: make(chan struct{})}
 	e.hosts[at] = h
 	return hostListener{h}, hostPackets{h}, nil
 }
@@ -76,9 +76,9 @@ func (e *ether) listen(address string) (net.Listener, net.PacketConn, error) {
 func (h *host) close() error {
 	h.once.Do(func() {
 		close(h.closed)
-		h.ether.mu.Lock()
-		defer h.ether.mu.Unlock()
-		delete(h.ether.hosts, h.at)
+		h.network.mu.Lock()
+		defer h.network.mu.Unlock()
+		delete(h.network.hosts, h.at)
 		for len(h.conns) > 0 {
 			(<-h.conns).Close()
 		}
@@ -86,10 +86,10 @@ func (h *host) close() error {
 	return nil
 }
 
-func (e *ether) dial(ctx context.Context, from netip.Addr, to netip.AddrPort) (net.Conn, error) {
+func (e *memNetwork) dial(ctx context.Context, from netip.Addr, to netip.AddrPort) (net.Conn, error) {
 	e.mu.Lock()
 	h := e.hosts[to]
-	joined := e.joined(from, to.Addr())
+	joined := e.connected(from, to.Addr())
 	e.mu.Unlock()
 	if !joined {
 		<-ctx.Done()
@@ -98,8 +98,8 @@ func (e *ether) dial(ctx context.Context, from netip.Addr, to netip.AddrPort) (n
 	if h == nil {
 		return nil, errors.New("connection refused")
 	}
-	a, b := cable()
-	near, far := &pipe{Conn: a, ether: e, from: from, to: to.Addr()}, &pipe{Conn: b, ether: e, from: to.Addr(), to: from}
+	a, b := bufferedPipe()
+	near, far := &pipe{Conn: a, network: e, from: from, to: to.Addr()}, &pipe{Conn: b, network: e, from: to.Addr(), to: from}
 	select {
 	case h.conns <- far:
 		select {
@@ -117,13 +117,13 @@ func (e *ether) dial(ctx context.Context, from netip.Addr, to netip.AddrPort) (n
 }
 
 // name gives a name addresses, or none.
-func (e *ether) name(host string, addresses ...string) {
+func (e *memNetwork) setAddresses(host string, addresses ...string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.names[host] = addresses
 }
 
-func (e *ether) lookup(_ context.Context, host string) (all []netip.Addr, err error) {
+func (e *memNetwork) lookup(_ context.Context, host string) (all []netip.Addr, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if len(e.names[host]) == 0 {
@@ -137,26 +137,26 @@ func (e *ether) lookup(_ context.Context, host string) (all []netip.Addr, err er
 
 // cable is a net.Pipe that takes what is written at once, as a kernel does: TLS
 // holds a lock while it writes, and nobody waits for a lock in the bubble's time.
-func cable() (net.Conn, net.Conn) {
+func bufferedPipe() (net.Conn, net.Conn) {
 	a, nearA := net.Pipe()
 	b, nearB := net.Pipe()
 	carry := func(from, to net.Conn) {
-		way := make(chan []byte, 64)
+		chunks := make(chan []byte, 64)
 		go func() {
-			defer close(way)
+			defer close(chunks)
 			for {
 				buf := make([]byte, 64<<10)
 				n, err := from.Read(buf)
 				if err != nil {
 					return
 				}
-				way <- buf[:n]
+				chunks <- buf[:n]
 			}
 		}()
 		go func() {
 			defer from.Close()
 			defer to.Close()
-			for b := range way {
+			for b := range chunks {
 				if _, err := to.Write(b); err != nil {
 					from.Close()
 				}
@@ -171,14 +171,14 @@ func cable() (net.Conn, net.Conn) {
 // pipe swallows what is written while its ends are cut off from each other.
 type pipe struct {
 	net.Conn
-	ether    *ether
+	network  *memNetwork
 	from, to netip.Addr
 }
 
 func (p *pipe) Write(b []byte) (int, error) {
-	p.ether.mu.Lock()
-	joined := p.ether.joined(p.from, p.to)
-	p.ether.mu.Unlock()
+	p.network.mu.Lock()
+	joined := p.network.connected(p.from, p.to)
+	p.network.mu.Unlock()
 	if !joined {
 		return len(b), nil
 	}
@@ -217,11 +217,11 @@ func (p hostPackets) WriteTo(b []byte, to net.Addr) (int, error) {
 	if len(b) > 1400+64 {
 		return 0, fmt.Errorf("a packet of %d bytes", len(b))
 	}
-	e := p.h.ether
+	e := p.h.network
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	at := addressOf(to)
-	if h := e.hosts[at]; h != nil && e.udp && e.joined(p.h.at.Addr(), at.Addr()) {
+	if h := e.hosts[at]; h != nil && e.udp && e.connected(p.h.at.Addr(), at.Addr()) {
 		select {
 		case h.packets <- packet{append([]byte(nil), b...), p.h.at}:
 		default:
@@ -237,28 +237,28 @@ func (p hostPackets) SetReadDeadline(time.Time) error  { return nil }
 func (p hostPackets) SetWriteDeadline(time.Time) error { return nil }
 
 // tester is a node under test.
-type tester struct {
+type testNode struct {
 	*Cluster
-	cfg  Config
-	logs *lines
-	end  context.CancelFunc
-	done chan struct{}
-	err  error // with which it ended; after done
+	cfg       Config
+	logs      *logBuffer
+	cancelRun context.CancelFunc
+	done      chan struct{}
+	err       error // with which it ended; after done
 }
 
 // lines is a log that is looked through.
-type lines struct {
+type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
-func (l *lines) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
@@ -267,7 +267,7 @@ func (l *lines) String() string {
 const secretA, secretB = "a secret for tests, number one", "a secret for tests, number two"
 
 // settings for node i, 1 and up, whose seed is node 1.
-func settings(t *testing.T, i int) Config {
+func config(t *testing.T, i int) Config {
 	return Config{
 		Name: string(rune('a' + i - 1)), Listen: fmt.Sprintf("10.0.0.%d:7946", i), Seeds: []string{"10.0.0.1"},
 		Secrets: []string{secretA}, Site: "fra", Version: "test", Dir: t.TempDir(),
@@ -276,9 +276,9 @@ func settings(t *testing.T, i int) Config {
 }
 
 // begin starts a node; prepare may add handlers.
-func begin(t *testing.T, e *ether, cfg Config, hooks Hooks, prepare func(*Cluster)) *tester {
+func launch(t *testing.T, e *memNetwork, cfg Config, hooks Hooks, prepare func(*Cluster)) *testNode {
 	t.Helper()
-	n := &tester{cfg: cfg, logs: &lines{}, done: make(chan struct{})}
+	n := &testNode{cfg: cfg, logs: &logBuffer{}, done: make(chan struct{})}
 	level := slog.LevelInfo
 	if os.Getenv("EDGE_DEBUG") != "" {
 		level = slog.LevelDebug
@@ -292,10 +292,10 @@ func begin(t *testing.T, e *ether, cfg Config, hooks Hooks, prepare func(*Cluste
 		prepare(c)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	n.end = cancel
+	n.cancelRun = cancel
 	go func() {
 		defer close(n.done)
-		if n.err = c.Run(ctx); n.err != nil && !errors.Is(n.err, ErrNamesake) {
+		if n.err = c.Run(ctx); n.err != nil && !errors.Is(n.err, ErrDuplicateName) {
 			t.Errorf("%s: Run: %v", cfg.Name, n.err)
 		}
 	}()
@@ -309,8 +309,8 @@ func begin(t *testing.T, e *ether, cfg Config, hooks Hooks, prepare func(*Cluste
 }
 
 // stop has a node leave. Goroutines of memberlist live on until their deadlines.
-func (n *tester) stop() {
-	n.end()
+func (n *testNode) stop() {
+	n.cancelRun()
 	<-n.done
 }
 
@@ -324,9 +324,9 @@ func bubble(t *testing.T, f func(t *testing.T)) {
 }
 
 // stopAll has all leave at once.
-func stopAll(nodes ...*tester) {
+func stopAll(nodes ...*testNode) {
 	for _, n := range nodes {
-		n.end()
+		n.cancelRun()
 	}
 	for _, n := range nodes {
 		<-n.done
@@ -334,7 +334,7 @@ func stopAll(nodes ...*tester) {
 }
 
 // soon waits until ok, in the time of the bubble.
-func soon(t *testing.T, d time.Duration, what string, ok func() bool) time.Duration {
+func waitFor(t *testing.T, d time.Duration, what string, ok func() bool) time.Duration {
 	t.Helper()
 	began := time.Now()
 	for !ok() {
@@ -346,7 +346,7 @@ func soon(t *testing.T, d time.Duration, what string, ok func() bool) time.Durat
 	return time.Since(began)
 }
 
-func (n *tester) member(name string) Member {
+func (n *testNode) member(name string) Member {
 	for _, m := range n.Members() {
 		if m.Name == name {
 			return m
@@ -356,7 +356,7 @@ func (n *tester) member(name string) Member {
 }
 
 // linked says whether all have streams to all.
-func linked(nodes ...*tester) bool {
+func linked(nodes ...*testNode) bool {
 	for _, n := range nodes {
 		up := 0
 		for _, m := range n.Members() {

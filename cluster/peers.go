@@ -25,42 +25,42 @@ const (
 	yieldDelay       = time.Second // of the node with the larger name
 	dialBackoffMin   = 250 * time.Millisecond
 	dialBackoffMax   = 5 * time.Second
-	suspectNever     = 5 * time.Second // without any stream since it joined or restarted
-	unheardDelay     = 2 * time.Second // without any stream, before it may be that the peer has not heard of us
+	firstStreamGrace = 5 * time.Second // without any stream since it joined or restarted
+	peerUnawareDelay = 2 * time.Second // without any stream, before it may be that the peer has not heard of us
 )
 
 // peers is the streams there are.
 type peers struct {
 	mu      sync.Mutex
 	streams map[string]*stream
-	dials   map[string]*dialling
+	dials   map[string]*dialState
 	running sync.WaitGroup
 	ended   atomic.Uint64 // streams that have ended
 }
 
 // dialling is how reaching a peer goes.
-type dialling struct {
-	under   bool
-	next    time.Time
-	backoff time.Duration
-	since   time.Time // without a stream
+type dialState struct {
+	inFlight bool
+	next     time.Time
+	backoff  time.Duration
+	since    time.Time // without a stream
 }
 
 // unheard says whether the peer may not know this node, so that it refuses its
 // streams. Gossip tells of a new node a few times, to a few each time: in one of ten
 // starts of eight nodes at once, some node hears of another only by memberlist's next
 // exchange of all that is known, half a minute later.
-func (d *dialling) unheard(now time.Time) bool {
-	return !d.since.IsZero() && now.Sub(d.since) >= unheardDelay
+func (d *dialState) peerMayBeUnaware(now time.Time) bool {
+	return !d.since.IsZero() && now.Sub(d.since) >= peerUnawareDelay
 }
 
 // unheardBy returns the peers that may not know this node.
-func (c *Cluster) unheardBy(now time.Time) map[string]bool {
+func (c *Cluster) unawarePeers(now time.Time) map[string]bool {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
 	all := make(map[string]bool)
 	for name, d := range c.peers.dials {
-		if d.unheard(now) {
+		if d.peerMayBeUnaware(now) {
 			all[name] = true
 		}
 	}
@@ -91,7 +91,7 @@ func (c *Cluster) allStreams() []*stream {
 }
 
 // reach dials the peers that want it.
-func (c *Cluster) reach(ctx context.Context, now time.Time) {
+func (c *Cluster) dialPeers(ctx context.Context, now time.Time) {
 	type target struct {
 		name string
 		to   netip.AddrPort
@@ -110,11 +110,11 @@ func (c *Cluster) reach(ctx context.Context, now time.Time) {
 	for _, t := range targets {
 		wanted[t.name] = true
 	}
-	maps.DeleteFunc(c.peers.dials, func(name string, d *dialling) bool { return !d.under && !wanted[name] })
+	maps.DeleteFunc(c.peers.dials, func(name string, d *dialState) bool { return !d.inFlight && !wanted[name] })
 	for _, t := range targets {
 		d := c.peers.dials[t.name]
 		if d == nil {
-			d = &dialling{since: now}
+			d = &dialState{since: now}
 			c.peers.dials[t.name] = d
 		}
 		if c.peers.streams[t.name] != nil {
@@ -124,10 +124,10 @@ func (c *Cluster) reach(ctx context.Context, now time.Time) {
 		if d.since.IsZero() {
 			d.since, d.backoff, d.next = now, 0, now
 		}
-		if d.under || now.Before(d.next) || c.cfg.Name > t.name && now.Sub(d.since) < yieldDelay {
+		if d.inFlight || now.Before(d.next) || c.cfg.Name > t.name && now.Sub(d.since) < yieldDelay {
 			continue
 		}
-		d.under = true
+		d.inFlight = true
 		c.peers.running.Go(func() { c.dial(ctx, t.name, t.to) })
 	}
 }
@@ -137,7 +137,7 @@ func (c *Cluster) dial(ctx context.Context, name string, to netip.AddrPort) {
 	s, guard, err := c.connect(ctx, name, to)
 	c.peers.mu.Lock()
 	if d := c.peers.dials[name]; d != nil {
-		d.under = false
+		d.inFlight = false
 		d.backoff = min(max(2*d.backoff, dialBackoffMin), dialBackoffMax)
 		d.next = time.Now().Add(d.backoff/2 + rand.N(d.backoff))
 	}
@@ -151,16 +151,16 @@ func (c *Cluster) dial(ctx context.Context, name string, to netip.AddrPort) {
 	c.serve(ctx, s, guard)
 }
 
-func (c *Cluster) connect(ctx context.Context, name string, to netip.AddrPort) (*stream, *guarded, error) {
+func (c *Cluster) connect(ctx context.Context, name string, to netip.AddrPort) (*stream, *deadlineConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	raw, err := c.transport.network.dial(ctx, c.transport.local, to)
 	if err != nil {
 		return nil, nil, err
 	}
-	guard := &guarded{Conn: raw, stats: &c.stats}
+	guard := &deadlineConn{Conn: raw, stats: &c.stats}
 	conn := tls.Client(guard, c.trust.config(protocol))
-	signer, err := c.handshake(ctx, conn, expect(name))
+	signer, err := c.handshake(ctx, conn, expectName(name))
 	if err != nil {
 		raw.Close()
 		return nil, nil, err
@@ -169,7 +169,7 @@ func (c *Cluster) connect(ctx context.Context, name string, to netip.AddrPort) (
 }
 
 // expect returns a check for handshake that accepts one node only.
-func expect(name string) func(string) error {
+func expectName(name string) func(string) error {
 	return func(got string) error {
 		if got != name {
 			return fmt.Errorf("cluster: the node at this address is %s, not %s", got, name)
@@ -179,7 +179,7 @@ func expect(name string) func(string) error {
 }
 
 // handshake does the handshake and has somebody look at the peer's name.
-func (c *Cluster) handshake(ctx context.Context, conn *tls.Conn, look func(name string) error) (*authority, error) {
+func (c *Cluster) handshake(ctx context.Context, conn *tls.Conn, checkName func(name string) error) (*authority, error) {
 	err := conn.HandshakeContext(ctx)
 	var name string
 	var signer *authority
@@ -187,7 +187,7 @@ func (c *Cluster) handshake(ctx context.Context, conn *tls.Conn, look func(name 
 		name, signer, err = c.trust.verify(conn.ConnectionState())
 	}
 	if err == nil {
-		err = look(name)
+		err = checkName(name)
 	}
 	if err != nil && !errors.Is(err, context.Canceled) {
 		c.stats.StreamsRefused.Add(1)
@@ -199,7 +199,7 @@ func (c *Cluster) handshake(ctx context.Context, conn *tls.Conn, look func(name 
 func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 	limited, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	guard := &guarded{Conn: raw, stats: &c.stats}
+	guard := &deadlineConn{Conn: raw, stats: &c.stats}
 	conn := tls.Server(guard, c.trust.config(c.protocols.offered()...))
 	var name string
 	signer, err := c.handshake(limited, conn, func(got string) error {
@@ -219,7 +219,7 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 		raw.Close()
 		return
 	}
-	raw.gone() // it has shown who it is
+	raw.markIdentified() // it has shown who it is
 	if conn.ConnectionState().NegotiatedProtocol != protocol {
 		guard.stats = new(Stats) // its bytes are not those of streams
 		c.deliver(limited, conn, raw, name, signer)
@@ -227,32 +227,32 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 	}
 	defer raw.Close()
 	if name == c.cfg.Name {
-		c.answerNamesake(conn)
+		c.respondToDuplicate(conn)
 		return
 	}
 	c.serve(ctx, newStream(conn, name, signer, false, &c.stats), guard)
 }
 
 // serve runs a stream to its end.
-func (c *Cluster) serve(ctx context.Context, s *stream, guard *guarded) {
+func (c *Cluster) serve(ctx context.Context, s *stream, guard *deadlineConn) {
 	defer s.conn.NetConn().Close()
 	guard.SetDeadline(time.Time{})
 	guard.armed.Store(true)
-	if !c.adopt(s) {
+	if !c.registerStream(s) {
 		return
 	}
 	defer context.AfterFunc(ctx, s.close)()
 	c.stats.StreamsOpened.Add(1)
 	_ = s.send(appendFrame(nil, 0, kindHistory, c.encodeHistory(time.Now(), true)))
-	_ = s.send(appendFrame(nil, 0, kindMembers, c.knownMembers(time.Now()))) // the queue is empty
-	c.beating.Lock()
+	_ = s.send(appendFrame(nil, 0, kindMembers, c.encodeMembers(time.Now()))) // the queue is empty
+	c.heartbeatMu.Lock()
 	s.sendHeartbeat(c.heartbeat())
-	c.beating.Unlock()
+	c.heartbeatMu.Unlock()
 	var writer sync.WaitGroup
 	writer.Go(s.write)
-	err := s.read(guard, func(f frame) error { return c.take(s, f) })
+	err := s.read(guard, func(f frame) error { return c.handleFrame(s, f) })
 	writer.Wait()
-	c.release(s)
+	c.unregisterStream(s)
 	c.peers.ended.Add(1)
 	if ctx.Err() == nil && !errors.Is(err, net.ErrClosed) {
 		level := c.log.Info
@@ -264,11 +264,11 @@ func (c *Cluster) serve(ctx context.Context, s *stream, guard *guarded) {
 }
 
 // adopt makes it the stream to its peer, unless there is one that wins.
-func (c *Cluster) adopt(s *stream) bool {
+func (c *Cluster) registerStream(s *stream) bool {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
 	if old := c.peers.streams[s.peer]; old != nil {
-		if old.byUs != s.byUs && old.byUs == (c.cfg.Name < s.peer) {
+		if old.outbound != s.outbound && old.outbound == (c.cfg.Name < s.peer) {
 			return false
 		}
 		old.close()
@@ -277,7 +277,7 @@ func (c *Cluster) adopt(s *stream) bool {
 	return true
 }
 
-func (c *Cluster) release(s *stream) {
+func (c *Cluster) unregisterStream(s *stream) {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
 	if c.peers.streams[s.peer] == s {
@@ -286,7 +286,7 @@ func (c *Cluster) release(s *stream) {
 }
 
 // take handles a frame of a peer.
-func (c *Cluster) take(s *stream, f frame) error {
+func (c *Cluster) handleFrame(s *stream, f frame) error {
 	switch {
 	case f.kind == kindHeartbeat:
 		h, err := decodeHeartbeat(f.payload)
@@ -305,8 +305,8 @@ func (c *Cluster) take(s *stream, f frame) error {
 	case f.kind == kindHistory:
 		return c.mergeHistory(f.payload, time.Now())
 	case f.kind == kindMembers:
-		s.listed = true
-		return c.learn(f.payload, time.Now())
+		s.gotMembers = true
+		return c.mergeMembers(f.payload, time.Now())
 	case f.kind >= KindMin && c.handlers[f.kind] != nil:
 		if c.handlers[f.kind](s.peer, f.payload) && f.flags&flagBroadcast != 0 {
 			c.gossip(f.kind, s.peer, f.payload)
@@ -320,28 +320,28 @@ func (c *Cluster) take(s *stream, f frame) error {
 func (c *Cluster) receiveHeartbeat(s *stream, h heartbeat) {
 	now := time.Now()
 	s.boot.Store(h.boot)
-	if c.facts.differs(s.peer, h.facts, now) {
+	if c.facts.shouldSync(s.peer, h.facts, now) {
 		c.stats.FactsExchanged.Add(1)
-		for _, part := range c.facts.parts() {
+		for _, part := range c.facts.encodeAll() {
 			_ = s.send(appendFrame(nil, 0, kindFacts, part)) // the next heartbeat tells whether it was enough
 		}
 	}
-	agreed := h.facts == c.facts.sum()
+	agreed := h.facts == c.facts.currentDigest()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	m := c.members[s.peer]
 	if m == nil {
 		return
 	}
-	if s.listed || m.Release == 0 { // the first release sends no list
-		c.search.heard(now, h.up, agreed)
+	if s.gotMembers || m.Release == 0 { // the first release sends no list
+		c.search.recordHeartbeat(now, h.up, agreed)
 	}
 	if agreed { // now was before the sum: whoever waits for a fact waits too long rather than too short
 		m.Agreed = now
 	}
 	m.Heard, m.ReportAt, m.Report, m.Skew = now, now, h.report, h.sent.Sub(now)
 	if h.boot >= m.Boot {
-		m.Boot, m.Phase, m.beatPhase = h.boot, h.phase, h.phase
+		m.Boot, m.Phase, m.heartbeatPhase = h.boot, h.phase, h.phase
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 // A periodic heartbeat that began before a change of phase must not replace the one that reports it.
 func TestTheLastHeartbeatHasTheCurrentPhase(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		_, b, _ := trio(t, newEther(), nil)
+		_, b, _ := startThreeNodes(t, newMemNetwork(), nil)
 		for i := range 5000 {
 			phase := []Phase{Serving, Draining}[i%2]
 			var periodic sync.WaitGroup
@@ -33,17 +33,17 @@ func TestTheLastHeartbeatHasTheCurrentPhase(t *testing.T) {
 
 func TestLateGossipDoesNotUndoAPhase(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		a, b, _ := trio(t, newEther(), nil)
+		a, b, _ := startThreeNodes(t, newMemNetwork(), nil)
 		gossip := func(p Phase) Phase {
-			told := b.Self()
-			told.Phase = p
+			gossiped := b.Self()
+			gossiped.Phase = p
 			at := a.member("b").Address
-			a.seen(&memberlist.Node{Name: "b", Addr: at.Addr().AsSlice(), Port: at.Port(), Meta: metaOf(&told).encode()})
+			a.markAlive(&memberlist.Node{Name: "b", Addr: at.Addr().AsSlice(), Port: at.Port(), Meta: metaOf(&gossiped).encode()})
 			return a.member("b").Phase
 		}
 		for _, step := range []struct{ now, late Phase }{{Serving, Joining}, {Fenced, Serving}, {Draining, Serving}} {
 			b.SetPhase(step.now)
-			soon(t, time.Second, "the heartbeat arrives", func() bool { return a.member("b").Phase == step.now })
+			waitFor(t, time.Second, "the heartbeat arrives", func() bool { return a.member("b").Phase == step.now })
 			if got := gossip(step.late); got != step.now {
 				t.Errorf("%v after late gossip, want %v", got, step.now)
 			}
@@ -52,7 +52,7 @@ func TestLateGossipDoesNotUndoAPhase(t *testing.T) {
 			t.Errorf("%v after it announced that it leaves", got)
 		}
 		b.kill()
-		soon(t, 5*time.Second, "the heartbeats end", func() bool { return !a.member("b").Stream })
+		waitFor(t, 5*time.Second, "the heartbeats end", func() bool { return !a.member("b").Stream })
 		if got := gossip(Serving); got != Serving {
 			t.Errorf("%v without heartbeats, although gossip says serving", got)
 		}
@@ -62,19 +62,19 @@ func TestLateGossipDoesNotUndoAPhase(t *testing.T) {
 // Gossip of a restart can arrive before the new process's first heartbeat. Calls to a suspect node are cut.
 func TestRestartedNodeHasTimeForItsFirstHeartbeat(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		a, b, _ := trio(t, newEther(), nil)
-		time.Sleep(2 * suspectNever)
+		a, b, _ := startThreeNodes(t, newMemNetwork(), nil)
+		time.Sleep(2 * firstStreamGrace)
 		next, at := b.Self(), a.member("b").Address
 		next.Boot++
 		next.process++
 		b.kill()
-		a.seen(&memberlist.Node{Name: "b", Addr: at.Addr().AsSlice(), Port: at.Port(), Meta: metaOf(&next).encode()})
+		a.markAlive(&memberlist.Node{Name: "b", Addr: at.Addr().AsSlice(), Port: at.Port(), Meta: metaOf(&next).encode()})
 		m := a.member("b")
 		m.Status, m.Stream = Alive, false
-		if got := m.judge(time.Now().Add(time.Second)); got != Alive {
+		if got := m.effectiveStatus(time.Now().Add(time.Second)); got != Alive {
 			t.Errorf("%v a second after the restart", got)
 		}
-		if got := m.judge(time.Now().Add(suspectNever)); got != Suspect {
+		if got := m.effectiveStatus(time.Now().Add(firstStreamGrace)); got != Suspect {
 			t.Errorf("%v without any heartbeat", got)
 		}
 	})

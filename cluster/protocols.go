@@ -89,13 +89,13 @@ func (c *Cluster) Dial(ctx context.Context, node, alpn string) (net.Conn, error)
 	var raw *transportConn
 	socket, err := c.transport.network.dial(ctx, c.transport.local, to)
 	if err == nil {
-		raw, err = c.transport.keep(socket, nil, func() {})
+		raw, err = c.transport.track(socket, nil, func() {})
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cluster: connect to %s: %w", node, err)
 	}
 	conn := tls.Client(raw, c.trust.config(alpn))
-	signer, err := c.handshake(ctx, conn, expect(node))
+	signer, err := c.handshake(ctx, conn, expectName(node))
 	if err != nil {
 		raw.Close()
 		if strings.Contains(err.Error(), "no application protocol") { // crypto/tls exports no such error

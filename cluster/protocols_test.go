@@ -25,11 +25,11 @@ func greet(l net.Listener) {
 
 func TestDialByProtocol(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		a := begin(t, e, settings(t, 1), Hooks{}, nil)
-		b := begin(t, e, settings(t, 2), Hooks{}, func(c *Cluster) { go greet(c.Listen("greet/1")) })
+		e := newMemNetwork()
+		a := launch(t, e, config(t, 1), Hooks{}, nil)
+		b := launch(t, e, config(t, 2), Hooks{}, func(c *Cluster) { go greet(c.Listen("greet/1")) })
 		defer stopAll(a, b)
-		soon(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
 
 		if _, err := a.Dial(t.Context(), "z", "greet/1"); !errors.Is(err, ErrNotLive) {
 			t.Errorf("to an unknown node: %v", err)
@@ -67,22 +67,22 @@ func TestDialByProtocol(t *testing.T) {
 func TestCallsSurviveAHandOverOnEitherSide(t *testing.T) {
 	for _, restarts := range []string{"caller", "server"} {
 		bubble(t, func(t *testing.T) {
-			e, proceed := newEther(), make(chan struct{})
+			e, proceed := newMemNetwork(), make(chan struct{})
 			p := Protocol{Name: "slow/1"}
 			var server *Server
-			a := begin(t, e, settings(t, 1), Hooks{}, nil)
-			b := begin(t, e, settings(t, 2), Hooks{}, func(c *Cluster) { server = NewServer(c, p, slog.New(slog.DiscardHandler)) })
+			a := launch(t, e, config(t, 1), Hooks{}, nil)
+			b := launch(t, e, config(t, 2), Hooks{}, func(c *Cluster) { server = NewServer(c, p, slog.New(slog.DiscardHandler)) })
 			defer stopAll(a, b)
 			go server.Serve(t.Context(), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				<-proceed
 				io.WriteString(w, `"done"`)
 			}))
-			soon(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
+			waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
 
 			go func() {
 				defer close(proceed)
 				time.Sleep(time.Second)
-				old := map[string]*tester{"caller": a, "server": b}[restarts]
+				old := map[string]*testNode{"caller": a, "server": b}[restarts]
 				old.HandOver()
 				old.stop()
 			}()

@@ -27,8 +27,8 @@ const (
 type search struct {
 	notBefore time.Time // until then, nodes that this one does not know may find it
 	firstPeer time.Time // of the first heartbeat
-	informed  bool      // a peer has sent its members and facts
-	nobody    bool      // there is no address to join
+	synced    bool      // a peer has sent its members and facts
+	noTargets bool      // there is no address to join
 }
 
 // Searching reports whether the list of members may be incomplete. That is so until a peer has
@@ -38,16 +38,16 @@ func (c *Cluster) Searching() bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	s := &c.search
-	alone := s.nobody && c.gossiper.alive.Load() <= 1
-	return !s.informed && !alone || time.Now().Before(s.notBefore) || c.Refused() != nil
+	alone := s.noTargets && c.gossiper.alive.Load() <= 1
+	return !s.synced && !alone || time.Now().Before(s.notBefore) || c.Refused() != nil
 }
 
 // heard notes the heartbeat of a peer that has sent its members.
-func (s *search) heard(now time.Time, uptime time.Duration, sameFacts bool) {
+func (s *search) recordHeartbeat(now time.Time, uptime time.Duration, sameFacts bool) {
 	if s.firstPeer.IsZero() {
 		s.firstPeer = now
 	}
-	s.informed = s.informed || sameFacts || now.Sub(s.firstPeer) >= factsWait
+	s.synced = s.synced || sameFacts || now.Sub(s.firstPeer) >= factsWait
 	if found := now.Add(discoveryTime - uptime); found.Before(s.notBefore) {
 		s.notBefore = found
 	}
@@ -96,9 +96,9 @@ func (c *Cluster) reachSeed(ctx context.Context, seed string) bool {
 
 // halfConnected returns the members on which gossip and streams disagree.
 func (c *Cluster) halfConnected() (addresses []netip.AddrPort) {
-	unheard := c.unheardBy(time.Now())
+	unaware := c.unawarePeers(time.Now())
 	for _, m := range c.Members() {
-		if unheard[m.Name] || m.Stream && m.Status != Alive && m.Phase != leaving {
+		if unaware[m.Name] || m.Stream && m.Status != Alive && m.Phase != leaving {
 			addresses = append(addresses, m.Address)
 		}
 	}

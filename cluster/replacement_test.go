@@ -10,21 +10,21 @@ import (
 )
 
 // kill ends a node without a goodbye.
-func (n *tester) kill() {
-	n.Cluster.end(ErrNamesake)
+func (n *testNode) kill() {
+	n.Cluster.cancel(ErrDuplicateName)
 	<-n.done
 }
 
-func trio(t *testing.T, e *ether, change func(*Config)) (a, b, c *tester) {
-	var nodes []*tester
+func startThreeNodes(t *testing.T, e *memNetwork, change func(*Config)) (a, b, c *testNode) {
+	var nodes []*testNode
 	for i := 1; i <= 3; i++ {
-		cfg := settings(t, i)
+		cfg := config(t, i)
 		if change != nil {
 			change(&cfg)
 		}
-		nodes = append(nodes, begin(t, e, cfg, Hooks{}, nil))
+		nodes = append(nodes, launch(t, e, cfg, Hooks{}, nil))
 	}
-	soon(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
+	waitFor(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
 	time.Sleep(5 * time.Second)
 	return nodes[0], nodes[1], nodes[2]
 }
@@ -33,22 +33,22 @@ func TestReinstalledSeedKnowsItsCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long simulation")
 	}
-	for name, end := range map[string]func(*ether, *tester){
-		"stopped":     func(_ *ether, n *tester) { n.stop() },
-		"killed":      func(_ *ether, n *tester) { n.kill() },
-		"powered off": func(e *ether, n *tester) { e.split(1, "10.0.0.1"); n.kill() },
+	for name, end := range map[string]func(*memNetwork, *testNode){
+		"stopped":     func(_ *memNetwork, n *testNode) { n.stop() },
+		"killed":      func(_ *memNetwork, n *testNode) { n.kill() },
+		"powered off": func(e *memNetwork, n *testNode) { e.partition(1, "10.0.0.1"); n.kill() },
 	} {
 		for _, down := range []time.Duration{0, 3 * time.Second, 70 * time.Second} {
 			t.Run(fmt.Sprint(name, " for ", down), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
-					e := newEther()
-					a, b, _ := trio(t, e, nil)
+					e := newMemNetwork()
+					a, b, _ := startThreeNodes(t, e, nil)
 					b.Facts().Set(KindPublished, "a.test", nil, time.Time{})
 					end(e, a)
 					time.Sleep(down)
-					e.split(0, "10.0.0.1")
-					a = begin(t, e, settings(t, 1), Hooks{}, nil)
-					soon(t, 10*time.Second, "the search ends", func() bool { return !a.Searching() })
+					e.partition(0, "10.0.0.1")
+					a = launch(t, e, config(t, 1), Hooks{}, nil)
+					waitFor(t, 10*time.Second, "the search ends", func() bool { return !a.Searching() })
 					if _, ok := a.Facts().Get(KindPublished, "a.test"); !ok || len(a.Members()) != 3 {
 						t.Errorf("it knows %d members; has the fact: %v", len(a.Members()), ok)
 					}
@@ -60,12 +60,12 @@ func TestReinstalledSeedKnowsItsCluster(t *testing.T) {
 
 func TestTwoEmptyNodesWaitForTheRest(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		a, b, _ := trio(t, e, nil)
+		e := newMemNetwork()
+		a, b, _ := startThreeNodes(t, e, nil)
 		stopAll(a, b)
-		a, b = begin(t, e, settings(t, 1), Hooks{}, nil), begin(t, e, settings(t, 2), Hooks{}, nil)
-		for _, n := range []*tester{b, a} {
-			soon(t, 10*time.Second, "the search ends", func() bool { return !n.Searching() })
+		a, b = launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, nil)
+		for _, n := range []*testNode{b, a} {
+			waitFor(t, 10*time.Second, "the search ends", func() bool { return !n.Searching() })
 			if n.member("c").Name == "" {
 				t.Errorf("%s does not know c", n.cfg.Name)
 			}
@@ -75,8 +75,8 @@ func TestTwoEmptyNodesWaitForTheRest(t *testing.T) {
 
 func TestFirstNodeEndsItsSearch(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		a := begin(t, newEther(), settings(t, 1), Hooks{}, nil)
-		if took := soon(t, time.Minute, "the search ends", func() bool { return !a.Searching() }); took != discoveryTime {
+		a := launch(t, newMemNetwork(), config(t, 1), Hooks{}, nil)
+		if took := waitFor(t, time.Minute, "the search ends", func() bool { return !a.Searching() }); took != discoveryTime {
 			t.Errorf("it took %v", took)
 		}
 	})
@@ -90,13 +90,13 @@ func TestKilledNodeReturnsAtAnotherAddress(t *testing.T) {
 		for _, down := range []time.Duration{0, 2 * time.Second, 5 * time.Second, 12 * time.Second} {
 			t.Run(fmt.Sprint(preset, " after ", down), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
-					e := newEther()
-					a, b, c := trio(t, e, func(cfg *Config) { cfg.Preset = preset })
+					e := newMemNetwork()
+					a, b, c := startThreeNodes(t, e, func(cfg *Config) { cfg.Preset = preset })
 					b.kill()
 					time.Sleep(down)
 					cfg := b.cfg
 					cfg.Listen = "10.0.0.9:7946"
-					b = begin(t, e, cfg, Hooks{}, nil)
+					b = launch(t, e, cfg, Hooks{}, nil)
 					time.Sleep(8 * time.Second)
 					for second := 8; second < 20; second++ {
 						if !linked(a, b, c) || a.member("b").Address != b.Address() || c.member("b").Address != b.Address() {
@@ -112,17 +112,17 @@ func TestKilledNodeReturnsAtAnotherAddress(t *testing.T) {
 
 func TestDepartureReachesANodeThatWasDown(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		a, b, c := trio(t, e, nil)
+		e := newMemNetwork()
+		a, b, c := startThreeNodes(t, e, nil)
 		b.stop()
 		c.stop()
-		d := begin(t, e, settings(t, 4), Hooks{}, nil)
-		soon(t, 10*time.Second, "linked", func() bool { return linked(a, d) })
+		d := launch(t, e, config(t, 4), Hooks{}, nil)
+		waitFor(t, 10*time.Second, "linked", func() bool { return linked(a, d) })
 		a.stop() // the only witness
 		cfg := b.cfg
 		cfg.Seeds = []string{"10.0.0.4"}
-		b = begin(t, e, cfg, Hooks{}, nil)
-		soon(t, 10*time.Second, "both know that a and c have left", func() bool {
+		b = launch(t, e, cfg, Hooks{}, nil)
+		waitFor(t, 10*time.Second, "both know that a and c have left", func() bool {
 			return b.member("a").Status == Left && b.member("c").Status == Left && d.member("c").Status == Left
 		})
 	})
@@ -131,15 +131,15 @@ func TestDepartureReachesANodeThatWasDown(t *testing.T) {
 // A node that has returned and is cut off still serves clients, so purges must wait for it.
 func TestOldDepartureDoesNotHideANode(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		a, b, c := trio(t, e, nil)
+		e := newMemNetwork()
+		a, b, c := startThreeNodes(t, e, nil)
 		c.stop()
 		b.stop()
-		c = begin(t, e, settings(t, 3), Hooks{}, nil) // an empty disk, so the same boot count
-		soon(t, 10*time.Second, "linked", func() bool { return linked(a, c) })
-		e.split(1, "10.0.0.3")
-		soon(t, time.Minute, "c is dead", func() bool { return a.member("c").Status == Dead })
-		b = begin(t, e, b.cfg, Hooks{}, nil)
+		c = launch(t, e, config(t, 3), Hooks{}, nil) // an empty disk, so the same boot count
+		waitFor(t, 10*time.Second, "linked", func() bool { return linked(a, c) })
+		e.partition(1, "10.0.0.3")
+		waitFor(t, time.Minute, "c is dead", func() bool { return a.member("c").Status == Dead })
+		b = launch(t, e, b.cfg, Hooks{}, nil)
 		time.Sleep(10 * time.Second)
 		if atA, atB := a.member("c").Status, b.member("c").Status; atA != Dead || atB != Dead {
 			t.Errorf("c is %v at a and %v at b", atA, atB)
@@ -149,32 +149,32 @@ func TestOldDepartureDoesNotHideANode(t *testing.T) {
 
 func TestFullClusterRefusesANode(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		start := func(i int) *tester { return begin(t, e, settings(t, i), Hooks{}, func(c *Cluster) { c.nodesMax = 3 }) }
+		e := newMemNetwork()
+		start := func(i int) *testNode { return launch(t, e, config(t, i), Hooks{}, func(c *Cluster) { c.nodesMax = 3 }) }
 		a, b, last := start(1), start(2), start(3)
-		soon(t, 20*time.Second, "linked", func() bool { return linked(a, b, last) })
-		for i, end := range []func(*tester){(*tester).stop, (*tester).kill} {
+		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b, last) })
+		for i, end := range []func(*testNode){(*testNode).stop, (*testNode).kill} {
 			next := start(4 + i)
 			time.Sleep(10 * time.Second)
 			if next.Refused() == nil || !next.Searching() || a.Refused() != nil || a.member(next.cfg.Name).Name != "" || !strings.Contains(next.logs.String(), "the cluster is full") {
 				t.Fatalf("refused: %v; the seed knows %d members", next.Refused(), len(a.Members()))
 			}
 			end(last)
-			soon(t, 30*time.Second, "it takes the free place", func() bool { return linked(a, b, next) && next.Refused() == nil })
+			waitFor(t, 30*time.Second, "it takes the free place", func() bool { return linked(a, b, next) && next.Refused() == nil })
 			last = next
 		}
 		b.kill()
-		b = begin(t, e, b.cfg, Hooks{}, func(c *Cluster) { c.nodesMax = 3 })
-		soon(t, 10*time.Second, "a member restarts in a full cluster", func() bool { return linked(a, b, last) })
+		b = launch(t, e, b.cfg, Hooks{}, func(c *Cluster) { c.nodesMax = 3 })
+		waitFor(t, 10*time.Second, "a member restarts in a full cluster", func() bool { return linked(a, b, last) })
 	})
 }
 
-func TestDepartedNodesUseNothingUp(t *testing.T) {
+func TestDepartedNodesDoNotExhaustLimits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long simulation")
 	}
 	bubble(t, func(t *testing.T) {
-		a := begin(t, newEther(), settings(t, 1), Hooks{}, func(c *Cluster) { c.facts.path = "" })
+		a := launch(t, newMemNetwork(), config(t, 1), Hooks{}, func(c *Cluster) { c.facts.path = "" })
 		add := func(name string) {
 			a.mu.Lock()
 			defer a.mu.Unlock()
@@ -190,7 +190,7 @@ func TestDepartedNodesUseNothingUp(t *testing.T) {
 			}
 		}
 		time.Sleep(20 * time.Second)
-		if n := len(a.Facts().All(KindGone)); n > rememberedMax+orphanFactsMax || !a.member("pod-799").Gone || a.member("cut-off").Status != Dead || !a.member("a").Out {
+		if n := len(a.Facts().All(KindGone)); n > knownNodesMax+orphanFactsMax || !a.member("pod-799").Gone || a.member("cut-off").Status != Dead || !a.member("a").Out {
 			t.Errorf("%d facts; the node that is cut off is %v", n, a.member("cut-off").Status)
 		}
 	})
@@ -198,29 +198,29 @@ func TestDepartedNodesUseNothingUp(t *testing.T) {
 
 // Members that were cut off still have clients and need purges, even if others took their places.
 // The restart is also that of a cluster which an earlier release let grow beyond the limit.
-func TestFullClusterTakesItsMembersBack(t *testing.T) {
+func TestFullClusterReadmitsKnownMembers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long simulation")
 	}
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		start := func(cfg Config) *tester { return begin(t, e, cfg, Hooks{}, func(c *Cluster) { c.nodesMax = 3 }) }
-		a, b, c := start(settings(t, 1)), start(settings(t, 2)), start(settings(t, 3))
-		soon(t, 20*time.Second, "linked", func() bool { return linked(a, b, c) })
-		e.split(1, "10.0.0.3")
+		e := newMemNetwork()
+		start := func(cfg Config) *testNode { return launch(t, e, cfg, Hooks{}, func(c *Cluster) { c.nodesMax = 3 }) }
+		a, b, c := start(config(t, 1)), start(config(t, 2)), start(config(t, 3))
+		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b, c) })
+		e.partition(1, "10.0.0.3")
 		time.Sleep(2 * time.Minute)
-		d := start(settings(t, 4))
-		soon(t, 20*time.Second, "the free place is taken", func() bool { return linked(a, b, d) })
-		e.split(0, "10.0.0.3")
+		d := start(config(t, 4))
+		waitFor(t, 20*time.Second, "the free place is taken", func() bool { return linked(a, b, d) })
+		e.partition(0, "10.0.0.3")
 		whole := func() bool { return linked(a, b, c, d) && c.Refused() == nil }
-		soon(t, 2*time.Minute, "the partition heals", whole)
-		for _, cfg := range []Config{c.cfg, settings(t, 3)} { // with its disk, and with an empty one
+		waitFor(t, 2*time.Minute, "the partition heals", whole)
+		for _, cfg := range []Config{c.cfg, config(t, 3)} { // with its disk, and with an empty one
 			c.stop()
 			time.Sleep(2 * time.Minute)
 			c = start(cfg)
-			soon(t, 30*time.Second, "a member restarts", whole)
+			waitFor(t, 30*time.Second, "a member restarts", whole)
 		}
-		extra := start(settings(t, 5))
+		extra := start(config(t, 5))
 		if time.Sleep(time.Minute); extra.Refused() == nil || len(a.Members()) != 4 {
 			t.Errorf("a new node gets %v; the seed knows %d members", extra.Refused(), len(a.Members()))
 		}

@@ -17,8 +17,8 @@ import (
 
 // Run takes part in the cluster until ctx ends, leaves it, and returns when all is gone.
 func (c *Cluster) Run(ctx context.Context) error {
-	ctx, c.end = context.WithCancelCause(ctx)
-	defer c.end(nil)
+	ctx, c.cancel = context.WithCancelCause(ctx)
+	defer c.cancel(nil)
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	c.mu.Lock()
@@ -26,11 +26,11 @@ func (c *Cluster) Run(ctx context.Context) error {
 		c.search.notBefore = time.Now().Add(discoveryTime)
 	}
 	c.mu.Unlock()
-	c.transport.begin(func(conn *transportConn) { c.accept(inner, conn) })
+	c.transport.setTLSHandler(func(conn *transportConn) { c.accept(inner, conn) })
 	var running sync.WaitGroup
 	running.Go(c.transport.run)
 	c.sendHeartbeat()
-	if err := c.gossiper.begin(c.keyring); err != nil {
+	if err := c.gossiper.start(c.keyring); err != nil {
 		c.transport.Shutdown()
 		running.Wait()
 		return fmt.Errorf("cluster: %w", err)
@@ -39,20 +39,20 @@ func (c *Cluster) Run(ctx context.Context) error {
 		c.facts.run(inner, func(err error) { c.log.Error("cannot save the cluster state", "err", err) })
 	})
 	running.Go(func() { c.readGossip(inner) })
-	running.Go(func() { c.beatOn(inner) })
+	running.Go(func() { c.runHeartbeats(inner) })
 	running.Go(func() { c.keepJoined(inner) })
 	running.Go(func() { c.reconnect(ctx) })
 	running.Go(func() { c.maintain(inner) })
 
-	c.announceOn(ctx) // until it ends
-	var namesake error
-	if cause := context.Cause(ctx); errors.Is(cause, ErrNamesake) {
-		namesake = cause
+	c.runAnnouncements(ctx) // until it ends
+	var conflictErr error
+	if cause := context.Cause(ctx); errors.Is(cause, ErrDuplicateName) {
+		conflictErr = cause
 	} else if !c.transport.handedOver.Load() {
 		c.leave()
 	}
 	stop()
-	err := errors.Join(namesake, c.gossiper.list.Load().Shutdown())
+	err := errors.Join(conflictErr, c.gossiper.list.Load().Shutdown())
 	running.Wait()
 	c.peers.running.Wait()
 	if failed := c.writePeers(); failed != nil {
@@ -84,7 +84,7 @@ func (c *Cluster) readGossip(ctx context.Context) {
 }
 
 // beatOn asks for the report and says it to all, twice a second.
-func (c *Cluster) beatOn(ctx context.Context) {
+func (c *Cluster) runHeartbeats(ctx context.Context) {
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	for {
@@ -107,16 +107,16 @@ func (c *Cluster) beatOn(ctx context.Context) {
 
 // sendHeartbeat makes a heartbeat of how things are and has all streams send it.
 func (c *Cluster) sendHeartbeat() {
-	c.beating.Lock()
-	defer c.beating.Unlock()
+	c.heartbeatMu.Lock()
+	defer c.heartbeatMu.Unlock()
 	self := c.Self()
 	now := time.Now()
-	h := heartbeat{boot: self.Boot, phase: self.Phase, facts: c.facts.sum(), sent: now, up: max(now.Sub(c.started), time.Millisecond)}
+	h := heartbeat{boot: self.Boot, phase: self.Phase, facts: c.facts.currentDigest(), sent: now, up: max(now.Sub(c.started), time.Millisecond)}
 	if r := c.report.Load(); r != nil {
 		h.report = *r
 	}
 	b := h.encode()
-	c.beat.Store(&b)
+	c.lastHeartbeat.Store(&b)
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
 	for _, s := range c.peers.streams {
@@ -124,16 +124,16 @@ func (c *Cluster) sendHeartbeat() {
 	}
 }
 
-func (c *Cluster) heartbeat() []byte { return *c.beat.Load() }
+func (c *Cluster) heartbeat() []byte { return *c.lastHeartbeat.Load() }
 
 // announceOn gossips what this node says of itself when it has changed. memberlist
 // does not bear two UpdateNode at once, so that all are in one goroutine.
-func (c *Cluster) announceOn(ctx context.Context) {
+func (c *Cluster) runAnnouncements(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.announces:
+		case <-c.metaChanged:
 			if err := c.gossiper.list.Load().UpdateNode(announceWait); err != nil {
 				c.log.Debug("cannot announce this node's metadata", "err", err)
 			}
@@ -146,16 +146,16 @@ func (c *Cluster) maintain(ctx context.Context) {
 	tick := time.NewTicker(maintainInterval)
 	defer tick.Stop()
 	suspected := make(map[string]bool)
-	var meeting atomic.Bool
+	var resolving atomic.Bool
 	var saved time.Time
 	for {
 		now := time.Now()
-		c.reach(ctx, now)
-		c.noteStreams(suspected)
+		c.dialPeers(ctx, now)
+		c.reportStreamStatus(suspected)
 		c.dropConns()
-		c.forget(now)
+		c.pruneDeparted(now)
 		c.mu.Lock()
-		due := c.changed && now.Sub(saved) > peersSaved
+		due := c.changed && now.Sub(saved) > peersSaveInterval
 		c.changed = c.changed && !due
 		c.mu.Unlock()
 		if due {
@@ -169,16 +169,16 @@ func (c *Cluster) maintain(ctx context.Context) {
 			return
 		case <-tick.C:
 			c.sendHistory(time.Now())
-		case n := <-c.notes:
+		case n := <-c.events:
 			c.log.Info(n.text, "node", n.node, "address", n.address)
 		case x := <-c.gossiper.conflicts:
 			if x.name != c.cfg.Name {
 				c.log.Warn("two nodes have the same name, or a node has moved: resolving the conflict", "node", x.name, "address", x.ours, "other", x.other)
-			} else if meeting.CompareAndSwap(false, true) {
+			} else if resolving.CompareAndSwap(false, true) {
 				c.peers.running.Go(func() {
-					defer meeting.Store(false)
-					if err := c.meetNamesake(ctx, x.other); err != nil {
-						c.end(err)
+					defer resolving.Store(false)
+					if err := c.resolveNameConflict(ctx, x.other); err != nil {
+						c.cancel(err)
 					}
 				})
 			}
@@ -187,7 +187,7 @@ func (c *Cluster) maintain(ctx context.Context) {
 }
 
 // noteStreams logs peers whose streams come and go, where gossip has not said so.
-func (c *Cluster) noteStreams(suspected map[string]bool) {
+func (c *Cluster) reportStreamStatus(suspected map[string]bool) {
 	streams := int64(0)
 	members := c.Members()
 	maps.DeleteFunc(suspected, func(name string, _ bool) bool { // of one that was forgotten
@@ -220,8 +220,8 @@ func metaOf(m *Member) meta {
 }
 
 // seen notes what gossip says of a node that lives. memberlist holds its lock.
-func (c *Cluster) seen(n *memberlist.Node) {
-	facts, err := decodeMeta(n.Meta)
+func (c *Cluster) markAlive(n *memberlist.Node) {
+	metadata, err := decodeMeta(n.Meta)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer c.countAlive()
@@ -230,7 +230,7 @@ func (c *Cluster) seen(n *memberlist.Node) {
 	}
 	m := c.members[n.Name]
 	if m == nil {
-		if !c.makeRoom() {
+		if !c.ensureCapacity() {
 			return
 		}
 		m = &Member{Name: n.Name}
@@ -238,29 +238,29 @@ func (c *Cluster) seen(n *memberlist.Node) {
 	}
 	if m.Status != Alive {
 		m.Status, m.Since = Alive, time.Now()
-		c.note("a node has joined", n)
+		c.queueNodeEvent("a node has joined", n)
 	}
 	c.changed = true
 	m.Address = nodeAddress(n)
 	if err != nil {
-		c.note("cannot read a node's metadata: "+err.Error(), n)
+		c.queueNodeEvent("cannot read a node's metadata: "+err.Error(), n)
 		m.Phase, m.Weight, m.Public = 0, 0, nil
 		return
 	}
-	if m.Boot != facts.boot { // it is another process
-		m.Report, m.ReportAt, m.Heard, m.beatPhase = Report{}, time.Time{}, time.Time{}, 0
+	if m.Boot != metadata.boot { // it is another process
+		m.Report, m.ReportAt, m.Heard, m.heartbeatPhase = Report{}, time.Time{}, time.Time{}, 0
 	}
-	m.Boot, m.Phase, m.Site, m.Place = facts.boot, facts.phase, facts.site, facts.place
-	m.Public, m.Weight, m.Version, m.Release = facts.public, int(facts.weight), facts.version, facts.release
-	m.Shares = facts.shares
-	if facts.process != m.process || facts.process == 0 && m.Phase != leaving {
-		m.process, m.arrived = facts.process, time.Now()
+	m.Boot, m.Phase, m.Site, m.Place = metadata.boot, metadata.phase, metadata.site, metadata.place
+	m.Public, m.Weight, m.Version, m.Release = metadata.public, int(metadata.weight), metadata.version, metadata.release
+	m.Shares = metadata.shares
+	if metadata.process != m.process || metadata.process == 0 && m.Phase != leaving {
+		m.process, m.firstSeen = metadata.process, time.Now()
 	}
 }
 
 // lost notes that gossip has given a node up. memberlist holds its lock, and does
 // not tell (Node.State is never set) whether the node has said goodbye: its phase does.
-func (c *Cluster) lost(name string) {
+func (c *Cluster) markDeadOrLeft(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer c.countAlive()
@@ -274,16 +274,16 @@ func (c *Cluster) lost(name string) {
 		text, m.Status = "a node has left", Left
 	}
 	c.changed, c.historyDue = true, true
-	c.noteAt(text, name, m)
+	c.queueEvent(text, name, m)
 }
 
-func (c *Cluster) note(text string, n *memberlist.Node) {
-	c.noteAt(text, n.Name, &Member{Address: nodeAddress(n)})
+func (c *Cluster) queueNodeEvent(text string, n *memberlist.Node) {
+	c.queueEvent(text, n.Name, &Member{Address: nodeAddress(n)})
 }
 
-func (c *Cluster) noteAt(text, name string, m *Member) {
+func (c *Cluster) queueEvent(text, name string, m *Member) {
 	select {
-	case c.notes <- note{text, name, m.Address}:
+	case c.events <- logEvent{text, name, m.Address}:
 	default:
 	}
 }
@@ -297,7 +297,7 @@ func (c *Cluster) countAlive() {
 		}
 	}
 	c.gossiper.alive.Store(n)
-	if n > c.refusedWith.Load() {
-		c.refusedWith.Store(0)
+	if n > c.refusedGroupSize.Load() {
+		c.refusedGroupSize.Store(0)
 	}
 }

@@ -45,7 +45,7 @@ func TestSecretFiles(t *testing.T) {
 	}
 }
 
-func TestSecretsAsSaved(t *testing.T) {
+func TestSecretFileFormatVariations(t *testing.T) {
 	r, path := rand.New(rand.NewPCG(1, 2)), filepath.Join(t.TempDir(), "secrets")
 	const one, two = "0123456789abcdef0123", "fedcba9876543210fedc"
 	for range 100 {

@@ -21,48 +21,48 @@ import (
 // A headless service of Kubernetes: the name is not there at first, has a node's own
 // address only for a while, then all, and others later. Nodes join within moments of
 // it being right, whoever they knew before.
-func TestSeedIsAName(t *testing.T) {
+func TestSeedByDNSName(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const service = "edge.default.svc"
-		e := newEther()
-		node := func(i int) *tester {
-			cfg := settings(t, i)
+		e := newMemNetwork()
+		node := func(i int) *testNode {
+			cfg := config(t, i)
 			cfg.Seeds = []string{service}
-			return begin(t, e, cfg, Hooks{}, nil)
+			return launch(t, e, cfg, Hooks{}, nil)
 		}
 		a, b := node(1), node(2)
 		time.Sleep(5 * time.Minute)
 		if len(a.Members()) != 1 || strings.Count(a.logs.String(), "no such host") != 1 {
 			t.Errorf("a name that is not there: %v\n%s", a.Members(), a.logs)
 		}
-		e.name(service, "10.0.0.1")
-		took := soon(t, 25*time.Second, "b finds a", func() bool { return linked(a, b) })
+		e.setAddresses(service, "10.0.0.1")
+		took := waitFor(t, 25*time.Second, "b finds a", func() bool { return linked(a, b) })
 		t.Logf("joined %v after the name was there", took)
 
-		e.name(service, "10.0.0.3") // c's own alone: the others find c
+		e.setAddresses(service, "10.0.0.3") // c's own alone: the others find c
 		c := node(3)
-		soon(t, rejoinMax+5*time.Second, "the others find c", func() bool { return linked(a, b, c) })
+		waitFor(t, rejoinMax+5*time.Second, "the others find c", func() bool { return linked(a, b, c) })
 
 		b.stop() // all addresses change: a node comes back elsewhere
 		cfg := b.cfg
 		cfg.Listen = "10.0.0.9:7946"
-		e.name(service, "10.0.0.9", "10.0.0.3", "10.0.0.1")
-		b = begin(t, e, cfg, Hooks{}, nil)
-		soon(t, 30*time.Second, "b is known elsewhere", func() bool { return linked(a, b, c) && a.member("b").Address.Addr() == netip.MustParseAddr("10.0.0.9") })
+		e.setAddresses(service, "10.0.0.9", "10.0.0.3", "10.0.0.1")
+		b = launch(t, e, cfg, Hooks{}, nil)
+		waitFor(t, 30*time.Second, "b is known elsewhere", func() bool { return linked(a, b, c) && a.member("b").Address.Addr() == netip.MustParseAddr("10.0.0.9") })
 		stopAll(a, b, c)
 	})
 }
 
 // Who is not wanted any more leaves nothing behind, however many come and go.
-func TestNothingIsKeptOfTheGone(t *testing.T) {
+func TestDepartedNodesArePruned(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
-		a := begin(t, e, settings(t, 1), Hooks{}, nil)
+		e := newMemNetwork()
+		a := launch(t, e, config(t, 1), Hooks{}, nil)
 		for i := 2; i <= 6; i++ {
-			n := begin(t, e, settings(t, i), Hooks{}, nil)
-			soon(t, 20*time.Second, "linked", func() bool { return a.member(n.cfg.Name).Stream })
+			n := launch(t, e, config(t, i), Hooks{}, nil)
+			waitFor(t, 20*time.Second, "linked", func() bool { return a.member(n.cfg.Name).Stream })
 			n.stop()
-			soon(t, 20*time.Second, "left", func() bool { return a.member(n.cfg.Name).Status == Left })
+			waitFor(t, 20*time.Second, "left", func() bool { return a.member(n.cfg.Name).Status == Left })
 		}
 		time.Sleep(10 * time.Second)
 		a.peers.mu.Lock()
@@ -72,7 +72,7 @@ func TestNothingIsKeptOfTheGone(t *testing.T) {
 		a.peers.mu.Unlock()
 		a.mu.Lock()
 		for _, m := range a.members {
-			m.Since = m.Since.Add(-forgottenAfter)
+			m.Since = m.Since.Add(-departedTTL)
 		}
 		a.mu.Unlock()
 		time.Sleep(3 * time.Second)
@@ -85,10 +85,10 @@ func TestNothingIsKeptOfTheGone(t *testing.T) {
 		a.stop()
 	})
 	f := newFacts("a", "", new(Stats))
-	for i := range 3 * rememberedMax {
-		f.differs(fmt.Sprint(i), 1, time.Now())
+	for i := range 3 * knownNodesMax {
+		f.shouldSync(fmt.Sprint(i), 1, time.Now())
 	}
-	if len(f.peers) > rememberedMax {
+	if len(f.peers) > knownNodesMax {
 		t.Errorf("comparing with %d peers", len(f.peers))
 	}
 }
@@ -99,23 +99,23 @@ func TestPresets(t *testing.T) {
 	for preset, alive := range map[string]bool{"lan": false, "wan": true} {
 		t.Run(preset, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				e := newEther()
-				var nodes []*tester
+				e := newMemNetwork()
+				var nodes []*testNode
 				for i := 1; i <= 3; i++ {
-					cfg := settings(t, i)
+					cfg := config(t, i)
 					cfg.Preset = preset
-					nodes = append(nodes, begin(t, e, cfg, Hooks{}, nil))
+					nodes = append(nodes, launch(t, e, cfg, Hooks{}, nil))
 				}
-				soon(t, 30*time.Second, "linked", func() bool { return linked(nodes...) })
-				e.split(1, "10.0.0.3")
-				soon(t, 3*time.Second, "it is suspect", func() bool { return nodes[0].member("c").Status == Suspect })
+				waitFor(t, 30*time.Second, "linked", func() bool { return linked(nodes...) })
+				e.partition(1, "10.0.0.3")
+				waitFor(t, 3*time.Second, "it is suspect", func() bool { return nodes[0].member("c").Status == Suspect })
 				time.Sleep(15 * time.Second)
 				if status := nodes[0].member("c").Status; (status == Suspect) != alive {
 					t.Errorf("after 15 seconds it is %v", status)
 				}
-				soon(t, 2*time.Minute, "it is dead", func() bool { return nodes[0].member("c").Status == Dead })
-				e.split(0, "10.0.0.3")
-				soon(t, 90*time.Second, "it is back", func() bool { return linked(nodes...) })
+				waitFor(t, 2*time.Minute, "it is dead", func() bool { return nodes[0].member("c").Status == Dead })
+				e.partition(0, "10.0.0.3")
+				waitFor(t, 90*time.Second, "it is back", func() bool { return linked(nodes...) })
 				stopAll(nodes...)
 			})
 		})
@@ -123,17 +123,17 @@ func TestPresets(t *testing.T) {
 }
 
 // named has sockets of the machine and names of a server of its own.
-type named struct {
+type resolverNetwork struct {
 	sockets
 	resolver *net.Resolver
 }
 
-func (n named) lookup(ctx context.Context, host string) ([]netip.Addr, error) {
+func (n resolverNetwork) lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 	return n.resolver.LookupNetIP(ctx, "ip", host)
 }
 
 // zone serves what its records say at the time.
-func zone(t *testing.T) (records *atomic.Pointer[[]string], n named) {
+func startDNSServer(t *testing.T) (records *atomic.Pointer[[]string], n resolverNetwork) {
 	t.Helper()
 	records = new(atomic.Pointer[[]string])
 	records.Store(&[]string{})
@@ -166,17 +166,17 @@ func zone(t *testing.T) (records *atomic.Pointer[[]string], n named) {
 		<-ended
 	})
 	address := p.LocalAddr().String()
-	return records, named{resolver: &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	return records, resolverNetwork{resolver: &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "udp", address)
 	}}}
 }
 
 // All addresses of a name are tried, A and AAAA, as a server has them at the time.
 func TestSeedInDNS(t *testing.T) {
-	records, n := zone(t)
-	cfg := settings(t, 1)
+	records, n := startDNSServer(t)
+	cfg := config(t, 1)
 	cfg.Listen, cfg.Seeds = "127.0.0.1:0", []string{"edge.test.:7000"}
-	c, err := open(cfg, Hooks{}, quiet(), n)
+	c, err := open(cfg, Hooks{}, discardLogger(), n)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +212,7 @@ func TestSeedInDNS(t *testing.T) {
 // What others are told, where nothing is configured, is the address from which a seed
 // would be reached; with no seed that can be found one of the machine's.
 func TestAdvertise(t *testing.T) {
-	records, n := zone(t)
+	records, n := startDNSServer(t)
 	there := []string{"A 127.0.0.1"}
 	records.Store(&there)
 	for _, test := range []struct {
@@ -226,9 +226,9 @@ func TestAdvertise(t *testing.T) {
 		{"from where a name is reached", ":0", "", []string{"edge.test."}, "127.0.0.1"},
 		{"a seed that cannot be read is passed by", ":0", "", []string{"x y", "127.0.0.1"}, "127.0.0.1"},
 	} {
-		cfg := settings(t, 1)
+		cfg := config(t, 1)
 		cfg.Listen, cfg.Advertise, cfg.Seeds = test.listen, test.advertise, test.seeds
-		c, err := open(cfg, Hooks{}, quiet(), n)
+		c, err := open(cfg, Hooks{}, discardLogger(), n)
 		if err != nil {
 			t.Errorf("%s: %v", test.name, err)
 			continue
@@ -242,22 +242,22 @@ func TestAdvertise(t *testing.T) {
 	}
 }
 
-func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
+func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 // Where UDP is blocked nodes find each other, stay alive and hear what is broadcast, by
 // TCP alone.
 func TestWithoutUDP(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		e := newEther()
+		e := newMemNetwork()
 		e.udp = false
-		var nodes []*tester
-		var ears [3]heard
-		for i := range ears {
-			nodes = append(nodes, begin(t, e, settings(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, ears[i].handle) }))
+		var nodes []*testNode
+		var recorders [3]recorder
+		for i := range recorders {
+			nodes = append(nodes, launch(t, e, config(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, recorders[i].handle) }))
 		}
 		// Two that join at once may both be ahead of each other, and nothing gossips of them
 		// then: memberlist's second exchange of all that is known, within a minute, tells.
-		soon(t, 70*time.Second, "linked", func() bool { return linked(nodes...) })
+		waitFor(t, 70*time.Second, "linked", func() bool { return linked(nodes...) })
 		for range 120 {
 			time.Sleep(time.Second)
 			if !linked(nodes...) {
@@ -267,7 +267,7 @@ func TestWithoutUDP(t *testing.T) {
 		if err := nodes[2].Broadcast(20, []byte("all")); err != nil {
 			t.Fatal(err)
 		}
-		soon(t, time.Second, "both hear it", func() bool { return ears[0].count("c:all") > 0 && ears[1].count("c:all") > 0 })
+		waitFor(t, time.Second, "both hear it", func() bool { return recorders[0].count("c:all") > 0 && recorders[1].count("c:all") > 0 })
 		stopAll(nodes...)
 	})
 }

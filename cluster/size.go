@@ -15,17 +15,17 @@ const (
 	// NodesMax limits the running nodes of a cluster. Dead and departed nodes do not count.
 	NodesMax = 64
 	// rememberedMax limits the known nodes, including the dead and the departed.
-	rememberedMax = 256
+	knownNodesMax = 256
 	// orphanFactsMax limits the "gone" and "out" facts about nodes that are no longer known.
 	orphanFactsMax = 512
-	forgottenAfter = 72 * time.Hour
+	departedTTL    = 72 * time.Hour
 )
 
 var errClusterFull = fmt.Errorf("the cluster is full: the limit is %d running nodes; this node joins when another stops", NodesMax)
 
 // Refused returns an error while the size limit keeps this node out of its cluster.
 func (c *Cluster) Refused() error {
-	if c.refusedWith.Load() > 0 {
+	if c.refusedGroupSize.Load() > 0 {
 		return errClusterFull
 	}
 	return nil
@@ -52,8 +52,8 @@ func (c *Cluster) admit(group []*memberlist.Node) error {
 		return nil
 	}
 	c.stats.MembersForgotten.Add(1)
-	if ours < theirs && c.refusedWith.Swap(ours) == 0 {
-		c.noteAt(errClusterFull.Error(), c.self.Name, &c.self)
+	if ours < theirs && c.refusedGroupSize.Swap(ours) == 0 {
+		c.queueEvent(errClusterFull.Error(), c.self.Name, &c.self)
 	}
 	return errClusterFull
 }
@@ -64,8 +64,8 @@ func isRunning(n *memberlist.Node) bool {
 
 // makeRoom reports whether one more node can be known, and removes the oldest absent one if
 // necessary. Dead nodes are removed last: they may only be cut off. c.mu is held.
-func (c *Cluster) makeRoom() bool {
-	if len(c.members) < rememberedMax-1 {
+func (c *Cluster) ensureCapacity() bool {
+	if len(c.members) < knownNodesMax-1 {
 		return true
 	}
 	c.stats.MembersForgotten.Add(1)
@@ -92,7 +92,7 @@ func (c *Cluster) departed(m *Member) bool {
 
 // forget removes nodes that departed long ago, and the oldest fact about removed nodes if
 // there are too many.
-func (c *Cluster) forget(now time.Time) {
+func (c *Cluster) pruneDeparted(now time.Time) {
 	facts, gone := c.facts.All(KindGone), make(map[string]bool)
 	for _, f := range facts {
 		gone[f.Key] = true
@@ -101,7 +101,7 @@ func (c *Cluster) forget(now time.Time) {
 	c.mu.Lock()
 	c.gone = gone
 	for name, m := range c.members {
-		if c.departed(m) && now.Sub(m.Since) > forgottenAfter {
+		if c.departed(m) && now.Sub(m.Since) > departedTTL {
 			delete(c.members, name)
 			c.changed = true
 		}

@@ -77,11 +77,11 @@ func readPeers(dir string) ([]*Member, error) {
 		return nil, fmt.Errorf("cluster: %s: %w", name, err)
 	}
 	var members []*Member
-	for _, k := range known[:min(len(known), rememberedMax)] {
+	for _, k := range known[:min(len(known), knownNodesMax)] {
 		if !isName(k.Name, nameBytesMax) {
 			continue
 		}
-		m := &Member{Name: k.Name, Site: k.Site, Status: Dead, Since: k.Since, Release: k.Release, process: k.Process, arrived: k.Arrived}
+		m := &Member{Name: k.Name, Site: k.Site, Status: Dead, Since: k.Since, Release: k.Release, process: k.Process, firstSeen: k.Arrived}
 		if k.Left {
 			m.Status = Left
 		}
@@ -97,7 +97,7 @@ func (c *Cluster) writePeers() error {
 	known := make([]knownPeer, 0, len(c.members))
 	for _, m := range c.members {
 		if m.Address.IsValid() {
-			known = append(known, knownPeer{m.Name, m.Address.String(), m.Site, m.Status == Left, m.Release, m.Since.UTC(), m.process, m.arrived.UTC()})
+			known = append(known, knownPeer{m.Name, m.Address.String(), m.Site, m.Status == Left, m.Release, m.Since.UTC(), m.process, m.firstSeen.UTC()})
 		}
 	}
 	c.mu.RUnlock()

@@ -27,59 +27,59 @@ const (
 
 // stream is one.
 type stream struct {
-	listed bool // the peer has sent its members; used by the reader only
+	gotMembers bool // the peer has sent its members; used by the reader only
 
-	peer   string
-	boot   atomic.Uint64 // of the peer, from its heartbeats
-	conn   *tls.Conn
-	byUs   bool       // we have dialled it
-	signer *authority // of the peer's certificate
-	stats  *Stats
+	peer     string
+	boot     atomic.Uint64 // of the peer, from its heartbeats
+	conn     *tls.Conn
+	outbound bool       // we have dialled it
+	signer   *authority // of the peer's certificate
+	stats    *Stats
 
-	heard   atomic.Int64 // when something came last, Unix nanoseconds
-	proven  chan struct{}
-	proving sync.Once
+	lastReceived  atomic.Int64 // when something came last, Unix nanoseconds
+	established   chan struct{}
+	establishOnce sync.Once
 
-	mu     sync.Mutex
-	queue  [][]byte
-	bytes  int
-	closed bool
-	wake   chan struct{}
-	done   chan struct{} // closed with it
-	beat   atomic.Pointer[[]byte]
+	mu               sync.Mutex
+	queue            [][]byte
+	bytes            int
+	closed           bool
+	wake             chan struct{}
+	done             chan struct{} // closed with it
+	pendingHeartbeat atomic.Pointer[[]byte]
 }
 
-func newStream(conn *tls.Conn, peer string, signer *authority, byUs bool, stats *Stats) *stream {
+func newStream(conn *tls.Conn, peer string, signer *authority, outbound bool, stats *Stats) *stream {
 	return &stream{
-		peer: peer, conn: conn, byUs: byUs, signer: signer, stats: stats,
-		wake: make(chan struct{}, 1), done: make(chan struct{}), proven: make(chan struct{}),
+		peer: peer, conn: conn, outbound: outbound, signer: signer, stats: stats,
+		wake: make(chan struct{}, 1), done: make(chan struct{}), established: make(chan struct{}),
 	}
 }
 
 // guarded is the connection under TLS: a read waits no longer than silence may
 // last, and a write no longer than it may.
-type guarded struct {
+type deadlineConn struct {
 	net.Conn
-	stats *Stats
-	armed atomic.Bool  // once the handshake is done, which has its own deadline
-	heard atomic.Int64 // Unix nanoseconds
+	stats    *Stats
+	armed    atomic.Bool  // once the handshake is done, which has its own deadline
+	lastRead atomic.Int64 // Unix nanoseconds
 }
 
 // Read reads.
-func (g *guarded) Read(b []byte) (int, error) {
+func (g *deadlineConn) Read(b []byte) (int, error) {
 	if g.armed.Load() {
 		g.SetReadDeadline(time.Now().Add(silenceMax))
 	}
 	n, err := g.Conn.Read(b)
 	if n > 0 {
-		g.heard.Store(time.Now().UnixNano())
+		g.lastRead.Store(time.Now().UnixNano())
 		g.stats.BytesReceived.Add(uint64(n))
 	}
 	return n, err
 }
 
 // Write writes.
-func (g *guarded) Write(b []byte) (int, error) {
+func (g *deadlineConn) Write(b []byte) (int, error) {
 	if g.armed.Load() {
 		g.SetWriteDeadline(time.Now().Add(writeTimeout))
 	}
@@ -114,7 +114,7 @@ func (s *stream) wakeUp() {
 
 // sendHeartbeat has the writer send a heartbeat, before all that is queued.
 func (s *stream) sendHeartbeat(heartbeat []byte) {
-	s.beat.Store(&heartbeat)
+	s.pendingHeartbeat.Store(&heartbeat)
 	s.wakeUp()
 }
 
@@ -136,7 +136,7 @@ func (s *stream) close() {
 // up says whether the peer has been heard from since the handshake.
 func (s *stream) up() bool {
 	select {
-	case <-s.proven:
+	case <-s.established:
 		return true
 	default:
 		return false
@@ -165,10 +165,10 @@ func (s *stream) next() [][]byte {
 func (s *stream) write() {
 	defer s.close()
 	w := bufio.NewWriterSize(s.conn, writeBufferBytes)
-	proven := s.proven
+	established := s.established
 	frames := 0
 	for {
-		if beat := s.beat.Swap(nil); beat != nil {
+		if beat := s.pendingHeartbeat.Swap(nil); beat != nil {
 			b := append([]byte(nil), *beat...)
 			stampHeartbeat(b, time.Now())
 			w.Write(appendFrame(nil, 0, kindHeartbeat, b))
@@ -176,7 +176,7 @@ func (s *stream) write() {
 		}
 		var taken [][]byte
 		if s.up() {
-			proven = nil
+			established = nil
 			taken = s.next()
 		}
 		for _, f := range taken {
@@ -193,7 +193,7 @@ func (s *stream) write() {
 		frames = 0
 		select {
 		case <-s.wake:
-		case <-proven:
+		case <-established:
 		case <-s.done:
 			return
 		}
@@ -201,7 +201,7 @@ func (s *stream) write() {
 }
 
 // read hands frames on until the stream ends, and says why it did.
-func (s *stream) read(guard *guarded, take func(frame) error) error {
+func (s *stream) read(guard *deadlineConn, handle func(frame) error) error {
 	defer s.close()
 	r := bufio.NewReaderSize(s.conn, 16<<10)
 	for {
@@ -212,11 +212,11 @@ func (s *stream) read(guard *guarded, take func(frame) error) error {
 			}
 			return err
 		}
-		s.heard.Store(guard.heard.Load())
+		s.lastReceived.Store(guard.lastRead.Load())
 		s.stats.FramesReceived.Add(1)
-		if err := take(f); err != nil {
+		if err := handle(f); err != nil {
 			return err
 		}
-		s.proving.Do(func() { close(s.proven) })
+		s.establishOnce.Do(func() { close(s.established) })
 	}
 }

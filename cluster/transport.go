@@ -40,16 +40,16 @@ type network interface {
 }
 
 // sockets is the machine's network.
-type sockets struct{ kept *listen.Sockets }
+type sockets struct{ registry *listen.Sockets }
 
 func (s sockets) listen(address string) (l net.Listener, p net.PacketConn, err error) {
 	bindTCP := func() (net.Listener, error) { return net.Listen("tcp", address) }
-	bindUDP := func() (net.PacketConn, error) { return net.ListenPacket("udp", listenAgain(address, l.Addr())) }
+	bindUDP := func() (net.PacketConn, error) { return net.ListenPacket("udp", withBoundPort(address, l.Addr())) }
 	for range 10 { // port 0: one that is free for TCP need not be for UDP
-		if l, err = s.kept.Listen(listen.TCP(socketOwner, address), bindTCP); err != nil {
+		if l, err = s.registry.Listen(listen.TCP(socketOwner, address), bindTCP); err != nil {
 			return nil, nil, err
 		}
-		if p, err = s.kept.ListenPacket(listen.UDP(socketOwner, address), bindUDP); err == nil {
+		if p, err = s.registry.ListenPacket(listen.UDP(socketOwner, address), bindUDP); err == nil {
 			return l, p, nil
 		}
 		l.Close()
@@ -58,7 +58,7 @@ func (s sockets) listen(address string) (l net.Listener, p net.PacketConn, err e
 }
 
 // listenAgain is the address with the port that was given for 0.
-func listenAgain(address string, got net.Addr) string {
+func withBoundPort(address string, got net.Addr) string {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return address
@@ -102,14 +102,14 @@ type transport struct {
 	local     netip.Addr // that we listen on; unspecified for all
 	advertise netip.AddrPort
 	stats     *Stats
-	peer      func(*transportConn) // takes a connection that begins with a TLS handshake
+	acceptTLS func(*transportConn) // takes a connection that begins with a TLS handshake
 
 	packets      chan *memberlist.Packet
 	streams      chan net.Conn
 	unidentified atomic.Int64
 	handedOver   atomic.Bool
 	ctx          context.Context // ended by Shutdown
-	end          context.CancelFunc
+	cancel       context.CancelFunc
 
 	mu     sync.Mutex
 	closed bool
@@ -123,7 +123,7 @@ func newTransport(n network, listen string, stats *Stats) (*transport, error) {
 	}
 	ctx, end := context.WithCancel(context.Background())
 	return &transport{
-		ctx: ctx, end: end, network: n, listener: l, packet: p, local: addressOf(l.Addr()).Addr(), stats: stats,
+		ctx: ctx, cancel: end, network: n, listener: l, packet: p, local: addressOf(l.Addr()).Addr(), stats: stats,
 		packets: make(chan *memberlist.Packet, packetsQueued),
 		streams: make(chan net.Conn),
 		conns:   make(map[*transportConn]struct{}),
@@ -174,7 +174,7 @@ func (d *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	if err != nil {
 		return nil, err
 	}
-	return d.keep(c, nil, func() {})
+	return d.track(c, nil, func() {})
 }
 
 // Shutdown is of memberlist.Transport: it ends all accepted connections, too.
@@ -187,7 +187,7 @@ func (d *transport) Shutdown() error {
 	if closed {
 		return nil
 	}
-	d.end()
+	d.cancel()
 	err := errors.Join(d.listener.Close(), d.packet.Close())
 	for _, c := range open { // without the lock, which their Close takes
 		if !d.handedOver.Load() || !c.forCalls.Load() {
@@ -198,7 +198,7 @@ func (d *transport) Shutdown() error {
 }
 
 // begin says who takes peers' streams, before run.
-func (d *transport) begin(peer func(*transportConn)) { d.peer = peer }
+func (d *transport) setTLSHandler(accept func(*transportConn)) { d.acceptTLS = accept }
 
 // run lets in until Shutdown.
 func (d *transport) run() {
@@ -207,7 +207,7 @@ func (d *transport) run() {
 	for {
 		c, err := d.listener.Accept()
 		if err != nil {
-			if d.over(err) {
+			if d.shouldStop(err) {
 				break
 			}
 			continue
@@ -218,13 +218,13 @@ func (d *transport) run() {
 			c.Close()
 			continue
 		}
-		running.Go(func() { d.sort(c) })
+		running.Go(func() { d.dispatch(c) })
 	}
 	running.Wait()
 }
 
 // over waits a moment after an error that may pass, such as too many open files.
-func (d *transport) over(err error) bool {
+func (d *transport) shouldStop(err error) bool {
 	if errors.Is(err, net.ErrClosed) {
 		return true
 	}
@@ -243,7 +243,7 @@ func (d *transport) readPackets() {
 	for {
 		n, from, err := d.packet.ReadFrom(buf)
 		if err != nil {
-			if d.over(err) {
+			if d.shouldStop(err) {
 				return
 			}
 			continue
@@ -262,36 +262,36 @@ func (d *transport) readPackets() {
 }
 
 // sort looks at the first byte of a connection and gives it to whom it is for.
-func (d *transport) sort(c net.Conn) {
+func (d *transport) dispatch(c net.Conn) {
 	identified := sync.OnceFunc(func() { d.unidentified.Add(-1) })
 	first := make([]byte, 1)
 	c.SetReadDeadline(time.Now().Add(firstByteTimeout))
-	kept, err := d.keep(c, first, identified)
+	tracked, err := d.track(c, first, identified)
 	if err != nil {
 		identified()
 		return
 	}
 	if _, err := c.Read(first); err != nil {
-		kept.Close()
+		tracked.Close()
 		return
 	}
 	c.SetReadDeadline(time.Time{})
 	if first[0] == tlsHandshakeByte {
-		d.peer(kept)
+		d.acceptTLS(tracked)
 		return
 	}
-	kept.limit = gossipStreamBytes
-	kept.SetDeadline(time.Now().Add(gossipConnTimeout))
+	tracked.limit = gossipStreamBytes
+	tracked.SetDeadline(time.Now().Add(gossipConnTimeout))
 	select {
-	case d.streams <- kept:
+	case d.streams <- tracked:
 	case <-d.ctx.Done():
-		kept.Close()
+		tracked.Close()
 	}
 }
 
 // keep makes sure that Shutdown closes a connection.
-func (d *transport) keep(c net.Conn, first []byte, gone func()) (*transportConn, error) {
-	k := &transportConn{Conn: c, transport: d, first: first, gone: gone}
+func (d *transport) track(c net.Conn, first []byte, identified func()) (*transportConn, error) {
+	k := &transportConn{Conn: c, transport: d, first: first, markIdentified: identified}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
@@ -305,12 +305,12 @@ func (d *transport) keep(c net.Conn, first []byte, gone func()) (*transportConn,
 // transportConn is a connection whose first byte has been looked at.
 type transportConn struct {
 	net.Conn
-	transport *transport
-	first     []byte
-	limit     int64 // bytes that may be read; 0: any number
-	read      int64
-	forCalls  atomic.Bool // it belongs to a Conn
-	gone      func()      // when it has shown who it is, or closed
+	transport      *transport
+	first          []byte
+	limit          int64 // bytes that may be read; 0: any number
+	read           int64
+	forCalls       atomic.Bool // it belongs to a Conn
+	markIdentified func()      // when it has shown who it is, or closed
 }
 
 // Read gives the first byte back.
@@ -330,7 +330,7 @@ func (c *transportConn) Read(b []byte) (int, error) {
 
 // Close closes it, once or more.
 func (c *transportConn) Close() error {
-	c.gone()
+	c.markIdentified()
 	c.transport.mu.Lock()
 	delete(c.transport.conns, c)
 	c.transport.mu.Unlock()

@@ -31,10 +31,10 @@ const (
 	authorityPurpose = "edge cluster authority v1"
 	protocol         = "edge-cluster/1" // ALPN: the version of the frames
 
-	certificateScheme  = "edge-cluster"
-	certificateRenew   = 24 * time.Hour
-	certificateBehind  = 48 * time.Hour // a peer's clock may be that far behind
-	certificateForward = 72 * time.Hour
+	certificateScheme   = "edge-cluster"
+	certificateRenew    = 24 * time.Hour
+	certificateBackdate = 48 * time.Hour // a peer's clock may be that far behind
+	certificateValidity = 72 * time.Hour
 )
 
 // derive makes a key for one purpose from a secret.
@@ -90,11 +90,11 @@ func newTrust(label, name string, secrets []string) (*trust, error) {
 		return nil, err
 	}
 	t := &trust{label: label, name: name, key: key}
-	return t, t.use(secrets)
+	return t, t.setSecrets(secrets)
 }
 
 // use puts other secrets in force.
-func (t *trust) use(secrets []string) error {
+func (t *trust) setSecrets(secrets []string) error {
 	var keys [][]byte
 	var authorities []*authority
 	for _, s := range secrets {
@@ -137,8 +137,8 @@ func (t *trust) certificate() (*tls.Certificate, error) {
 		SerialNumber: serial,
 		Subject:      pkix.Name{CommonName: t.name},
 		URIs:         []*url.URL{identity(t.label, t.name)},
-		NotBefore:    now.Add(-certificateBehind),
-		NotAfter:     now.Add(certificateForward),
+		NotBefore:    now.Add(-certificateBackdate),
+		NotAfter:     now.Add(certificateValidity),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, a.root, t.key.Public(), a.key)
@@ -170,7 +170,7 @@ func (t *trust) config(protocols ...string) *tls.Config {
 }
 
 // verify returns the name of the node at the other end, and the authority that says so.
-func (t *trust) verify(s tls.ConnectionState) (name string, by *authority, err error) {
+func (t *trust) verify(s tls.ConnectionState) (name string, signer *authority, err error) {
 	if s.NegotiatedProtocol == "" { // TLS agrees only on one that this side has offered
 		return "", nil, errors.New("cluster: the peer negotiated no ALPN protocol")
 	}
@@ -185,11 +185,11 @@ func (t *trust) verify(s tls.ConnectionState) (name string, by *authority, err e
 		roots := x509.NewCertPool()
 		roots.AddCert(a.root)
 		if _, err = leaf.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err == nil {
-			by = a
+			signer = a
 			break
 		}
 	}
-	if by == nil {
+	if signer == nil {
 		return "", nil, fmt.Errorf("cluster: the peer's certificate is from another secret, or outside its validity period: %w", err)
 	}
 	if len(leaf.URIs) != 1 {
@@ -199,7 +199,7 @@ func (t *trust) verify(s tls.ConnectionState) (name string, by *authority, err e
 	if !isName(name, nameBytesMax) || leaf.URIs[0].String() != identity(t.label, name).String() {
 		return "", nil, fmt.Errorf("cluster: the peer %s is not in the cluster %s", leaf.URIs[0], t.label)
 	}
-	return name, by, nil
+	return name, signer, nil
 }
 
 // trusts says whether an authority is still one of ours.

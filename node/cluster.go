@@ -95,7 +95,7 @@ func (n *node) runCluster(ctx context.Context) error {
 	}
 	n.tellPhase()
 	err := n.cluster.Run(ctx)
-	if errors.Is(err, cluster.ErrNamesake) {
+	if errors.Is(err, cluster.ErrDuplicateName) {
 		n.standAside(ctx, err)
 		return nil
 	}
