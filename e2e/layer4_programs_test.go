@@ -1,6 +1,6 @@
 package e2e
 
-// Layer 4 streams between other people's clients and servers, each during 100 reloads.
+// These tests run third-party clients and servers through layer 4 streams, each during 100 reloads.
 
 import (
 	"bytes"
@@ -41,7 +41,8 @@ func awaitPort(t *testing.T, port string) {
 	})
 }
 
-// balancePorts starts a node with one stream for TCP and UDP, and returns its port.
+// startPortBalancer starts a node with one TCP and UDP stream to the given loopback ports. It returns
+// the node and the stream's port.
 func startPortBalancer(t *testing.T, keys string, ports ...string) (*balancer, string) {
 	t.Helper()
 	front := loopbackPort(t)
@@ -49,7 +50,7 @@ func startPortBalancer(t *testing.T, keys string, ports ...string) (*balancer, s
 		front, strings.Join(ports, "'}, {address: '127.0.0.1:"), keys), front
 }
 
-// commandOutput runs a command line, split at spaces, that must succeed.
+// commandOutput formats a command line, splits it at spaces and runs it. The command must succeed.
 func commandOutput(t *testing.T, format string, args ...any) string {
 	t.Helper()
 	words := strings.Fields(fmt.Sprintf(format, args...))
@@ -66,7 +67,7 @@ func startCommand(t *testing.T, format string, args ...any) *process {
 	return start(t, findSystemProgram(t, words[0]), words[1:]...)
 }
 
-// The server speaks first; then one of two is killed, and then the other.
+// In SMTP the server sends first. The test then kills the two servers, one after the other.
 func TestLayer4Mail(t *testing.T) {
 	requirePrograms(t, "swaks", "aiosmtpd")
 	ports := []string{loopbackPort(t), loopbackPort(t)}
@@ -116,7 +117,8 @@ func TestLayer4SSH(t *testing.T) {
 	}
 }
 
-// The publisher's TLS passes through by name, beside curl; the subscriber's ends at the edge.
+// The publisher's TLS is passed through by server name, on the HTTPS port that curl also uses. The
+// subscriber's TLS is terminated by edge.
 func TestLayer4MQTT(t *testing.T) {
 	requirePrograms(t, "mosquitto", "mosquitto_pub", "curl")
 	dir, plain, secure, front := t.TempDir(), loopbackPort(t), loopbackPort(t), loopbackPort(t)
@@ -186,7 +188,7 @@ func TestLayer4PostgreSQL(t *testing.T) {
 	server.wait(t)
 }
 
-// The probe is the one in the manual.
+// The health check is taken from docs/guides/streams.md.
 func TestLayer4DNS(t *testing.T) {
 	requirePrograms(t, "dnsperf", "unbound")
 	dir, ports := t.TempDir(), []string{loopbackPort(t), loopbackPort(t)}
@@ -241,8 +243,8 @@ func TestLayer4Iperf(t *testing.T) {
 	port := loopbackPort(t)
 	b, front := startPortBalancer(t, "", port)
 	b.whileReloading(t, func() {
-		// Not --bidir: it tells its two connections apart by their order of arrival, which a
-		// proxy does not keep.
+		// Avoid --bidir: it identifies its two connections by their order of arrival, which a proxy
+		// does not preserve.
 		for _, mode := range []string{"-b 1G", "-b 1G -R", "-u -l 1200 -b 500K", "-u -l 1200 -b 500K -R"} {
 			server := startCommand(t, "iperf3 -s -1 --forceflush -B 127.0.0.1 -p %s", port)
 			server.awaitOutput(t, "listening")
@@ -284,8 +286,8 @@ func TestLayer4Ngtcp2(t *testing.T) {
 	}
 }
 
-// webRTCPair sends video from a server to a viewer that knows only the edge's address.
-// The server is given no candidate, and there is no STUN server.
+// webRTCPair is a page that sends video from a server peer to a viewer that knows only edge's address.
+// The server gets no ICE candidate, and there is no STUN server.
 const webRTCPair = `<script type="module">
 const camera = await navigator.mediaDevices.getUserMedia({video: {width: 160, height: 120}});
 const server = new RTCPeerConnection(), viewer = new RTCPeerConnection();

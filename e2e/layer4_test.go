@@ -1,6 +1,6 @@
 package e2e
 
-// Layer 4 streams: what the cases share, and the cases that need no other programs.
+// This file has the helpers for the layer 4 tests, and the tests that need no third-party programs.
 
 import (
 	"bufio"
@@ -24,7 +24,7 @@ import (
 	"edgecdn/internal/proxyproto"
 )
 
-// balancer is a node with streams. Its configuration ends in the section streams.
+// balancer is a node with layer 4 streams. The streams section must come last in its configuration.
 type balancer struct {
 	*node
 	file, text string
@@ -47,7 +47,8 @@ func (m *machine) startBalancer(t *testing.T, format string, args ...any) *balan
 	return b
 }
 
-// reload replaces one extra stream by another, with new listeners, and waits for that.
+// reload replaces an extra stream with one that has new listeners, and waits until the node has
+// reloaded.
 func (b *balancer) reload(i int) error {
 	count := func() int { return strings.Count(b.output.String(), "configuration reloaded") }
 	before := count()
@@ -82,7 +83,7 @@ func (b *balancer) whileReloading(t *testing.T, step func()) {
 	}
 }
 
-// sure returns v, for steps of a test's setup that do not fail.
+// must returns v, or panics if err is not nil. It is for setup steps that are not expected to fail.
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -90,7 +91,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// serveLines answers each line with the prefix that begin returns for the connection.
+// serveLines echoes each line, preceded by the prefix that begin returns for the connection.
 func serveLines(t *testing.T, ln net.Listener, begin func(net.Conn) (net.Conn, string)) string {
 	t.Cleanup(func() { ln.Close() })
 	go func() {
@@ -107,7 +108,7 @@ func serveLines(t *testing.T, ln net.Listener, begin func(net.Conn) (net.Conn, s
 	return ln.Addr().String()
 }
 
-// askLine sends a line and returns the prefix of the answer, or the error.
+// pingLine sends a line and returns the prefix of the reply, or the text of the error.
 func pingLine(c net.Conn, wait time.Duration) string {
 	c.SetDeadline(time.Now().Add(wait))
 	io.WriteString(c, "ping\n")
@@ -125,7 +126,7 @@ func wantReplyFrom(t *testing.T, c net.Conn, want string) {
 	}
 }
 
-// fragmentedHello cuts the ClientHello into records of a size.
+// fragmentedHello splits the ClientHello into TLS records of size bytes. Size 0 leaves it whole.
 type fragmentedHello struct {
 	net.Conn
 	size int
@@ -144,7 +145,8 @@ func (f *fragmentedHello) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Sites and streams share the HTTPS port, behind a proxy, until the node has stopped.
+// Sites and streams share the HTTPS port behind a PROXY protocol sender. Sessions survive reloads and a
+// drain.
 func TestLayer4Names(t *testing.T) {
 	t.Parallel()
 	own := &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(writeSelfSigned(t, t.TempDir())))}, NextProtos: []string{"acme-tls/1"}}
@@ -201,7 +203,7 @@ streams:
 	b.awaitOutput(t, "drain begins")
 	pingAll()
 	for _, c := range sessions {
-		io.WriteString(c, "last") // answered only after the half close
+		io.WriteString(c, "last") // echoed only after the half-close
 		c.CloseWrite()
 		if got, err := io.ReadAll(c); err != nil || string(got) != "192.0.2.7:8000 last\n" {
 			t.Errorf("after a half close: %q, %v", got, err)
@@ -214,8 +216,8 @@ streams:
 	b.awaitOutput(t, `"client":"192.0.2.7:8000"`)
 }
 
-// startNAT relays one client's datagrams. It moves to a new outside port, and closes the
-// old one, before each datagram for which rebind says so.
+// startNAT relays one client's datagrams. If rebind returns true for a datagram, the NAT first moves to
+// a new outside port and closes the old one.
 func startNAT(t *testing.T, to string, rebind func(datagram int) bool) string {
 	inside := must(net.ListenPacket("udp", "127.0.0.1:0"))
 	t.Cleanup(func() { inside.Close() })
@@ -280,7 +282,7 @@ func TestLayer4QUICRebinding(t *testing.T) {
 	}
 }
 
-// An endpoint loses its cable, so nothing tells the edge but silence.
+// An endpoint is unplugged from the network, so edge can detect the failure only by timeouts.
 func TestLayer4EndpointUnplugged(t *testing.T) {
 	full(t)
 	t.Parallel()

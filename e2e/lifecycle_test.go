@@ -13,8 +13,8 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// A graceful stop lets downloads in flight finish, over each protocol, while
-// the node says that it wants no more.
+// A graceful stop lets in-flight downloads finish over every protocol, while the node reports that it
+// is not ready.
 func TestGracefulStop(t *testing.T) {
 	t.Parallel()
 	n := startEdge(t, startOrigin(t))
@@ -52,8 +52,8 @@ func TestGracefulStop(t *testing.T) {
 	}
 }
 
-// With the origin gone, what is stored goes on being served; what is not is a
-// 502, and so it is stale-if-error that decides over the rest.
+// While the origin is down, fresh responses are still served, and stale ones are served if
+// stale-if-error applies. Misses get an error.
 func TestOriginDown(t *testing.T) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
@@ -81,7 +81,7 @@ func TestOriginDown(t *testing.T) {
 		a := c.get(t, strict)
 		return a.StatusCode == 502 || a.StatusCode == 503 || a.StatusCode == 504
 	})
-	// Its breaker is open by now, or it is tried.
+	// The status is 503 if the circuit breaker has opened by now, and 502 otherwise.
 	if a := c.get(t, "/_origin/respond?never=seen"); a.StatusCode == 503 {
 		a.want(t, 503, "edge; fwd=uri-miss.*")
 		if a.Header.Get("Retry-After") == "" {
@@ -94,8 +94,8 @@ func TestOriginDown(t *testing.T) {
 	eventually(t, "the origin is asked again", func() bool { return c.get(t, strict).StatusCode == 200 })
 }
 
-// The node answers right when it is built with the race detector, which then
-// has nothing to say.
+// A node built with the race detector serves concurrent requests and reloads without errors or data
+// races.
 func TestRaceBuild(t *testing.T) {
 	full(t)
 	need(t, "gcc")
@@ -143,7 +143,7 @@ func TestRaceBuild(t *testing.T) {
 	}
 }
 
-// Two nodes cannot share a data directory, nor a port; both say so and end.
+// A node whose port or data directory is in use exits with an error that names it.
 func TestStartFailsIfPortOrDataInUse(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, tt := range []struct{ name, http, data, want string }{

@@ -1,7 +1,7 @@
 package e2e
 
-// The internet of the tutorials that go live, on one machine of a closed network: the reader's DNS
-// provider with a resolver, the reader's current web server, a CA and visitors.
+// This file simulates the internet for the go-live tutorials, on one machine of an isolated network:
+// the reader's DNS provider with a resolver, the reader's existing web server, a CA and visitors.
 
 import (
 	"context"
@@ -42,7 +42,7 @@ type fakeInternet struct {
 	oldServer *http.Server
 
 	mu   sync.Mutex
-	zone []dns.RR // example.com
+	zone []dns.RR // records of example.com
 }
 
 func newFakeInternet(t *testing.T) *fakeInternet {
@@ -82,13 +82,14 @@ func newFakeInternet(t *testing.T) *fakeInternet {
 	return in
 }
 
-// connect gives a machine a public address, and a route to the others on its switch.
+// addPublicAddress gives a machine a public address, and a route to the other machines on its switch.
 func addPublicAddress(t *testing.T, m *machine, public string) {
 	m.address(t, public+"/32")
 	ip(t, "-n", m.name, "route", "add", "default", "dev", "eth0", "src", public)
 }
 
-// join makes a server use the resolver and trust the certificates.
+// addServer gives a server a public address, and makes it use the simulated resolver and trust the test
+// certificates.
 func (in *fakeInternet) addServer(b *bootedMachine, public string) {
 	addPublicAddress(in.t, b.machine, public)
 	m := &manual{b: b}
@@ -96,7 +97,8 @@ func (in *fakeInternet) addServer(b *bootedMachine, public string) {
 	m.writeFile(in.t, "/etc/ssl/certs/ca-certificates.crt", in.roots)
 }
 
-// startCA starts pebble, and returns its root and a handler that is as slow and strict as a public CA.
+// startCA starts pebble. It returns a handler that adds the delays and rate limit of a public CA, and
+// pebble's root certificate.
 func (in *fakeInternet) startCA() (http.HandlerFunc, string) {
 	const listen, management = "127.0.0.1:14000", "127.0.0.1:15000"
 	in.pebble = in.start(in.t, "env", pebbleCommand(in.t, liveResolver, longLifetime, map[string]any{
@@ -131,7 +133,7 @@ func (in *fakeInternet) failedValidations() int {
 	return strings.Count(in.pebble.output.String(), "set INVALID by completed challenge")
 }
 
-// setRecords replaces all records of the names in the lines of a zone file.
+// setRecords adds records in zone file syntax, and removes all existing records with the same names.
 func (in *fakeInternet) setRecords(text string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -176,7 +178,7 @@ func (in *fakeInternet) resolve(query *dns.Msg) *dns.Msg {
 	return reply
 }
 
-// query fails the test if the answer has a private address.
+// query sends a DNS query to server. It fails the test if the answer contains a non-public address.
 func (in *fakeInternet) query(query *dns.Msg, server string) (*dns.Msg, error) {
 	conn, err := in.dial(context.Background(), "udp", server+":53")
 	if err != nil {
@@ -195,8 +197,9 @@ func (in *fakeInternet) query(query *dns.Msg, server string) (*dns.Msg, error) {
 	return reply, nil
 }
 
-// visitors request https://www.example.com/ until the test ends, each time with a new lookup and
-// handshake. No request may fail. They count the responses of the old server and of edge.
+// startVisitors requests pages of https://www.example.com/ until the test ends, each with a new DNS
+// lookup and TLS handshake. No request may fail. It returns counters of the responses from the old
+// server and from edge.
 func (in *fakeInternet) startVisitors(t *testing.T) (fromOld, fromEdge *atomic.Int64) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(in.roots))

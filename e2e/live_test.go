@@ -1,7 +1,7 @@
 package e2e
 
-// The tutorials that go live, followed as written on machines with systemd. The only changes are that
-// acme names the test's CA, and that the playbook watches its canary for a shorter time.
+// These tests follow the go-live tutorials as written, on machines with systemd. There are only two
+// changes: acme uses the test CA, and the playbook watches its canary for a shorter time.
 
 import (
 	"context"
@@ -26,13 +26,14 @@ const (
 var liveTranscripts = []string{goLivePage, threeServersPage, monitoringPage}
 
 var (
-	// settling matches the commands that a reader can repeat until their output is as shown.
+	// retryableLiveCommand matches the commands that a reader may repeat until they print the
+	// documented output.
 	retryableLiveCommand = regexp.MustCompile(`^(dig|promtool|edge nodes|edge certs$)`)
 	onWorkstation        = regexp.MustCompile(`^(ansible-playbook|echo|prometheus|promtool) `)
 	withTestCA           = strings.NewReplacer("acme: {", `acme: {ca: "`+liveCA+`", `)
 )
 
-// liveReader follows pages with a server and, if there is a fleet, a workstation.
+// tutorialRunner runs the steps of a page on a server and, if there is a fleet, on its workstation.
 type tutorialRunner struct {
 	in     *fakeInternet
 	server *bootedMachine
@@ -70,7 +71,7 @@ func (r *tutorialRunner) follow(t *testing.T, text string) {
 	}
 }
 
-// patch edits the server's configuration. Empty lines separate the changes.
+// patch applies a diff to the server's configuration. Empty lines separate the hunks.
 func (r *tutorialRunner) patch(t *testing.T, diff string) {
 	t.Helper()
 	path := r.server.path("/etc/edge/edge.yaml")
@@ -122,7 +123,7 @@ func (r *tutorialRunner) expect(t *testing.T, command, shown string) {
 	}
 }
 
-// sections returns the parts of a page by their headings.
+// sections returns the sections of a page, keyed by heading.
 func sections(t *testing.T, page string) map[string]string {
 	all := map[string]string{}
 	for _, section := range strings.Split(readText(t, page), "\n## ")[1:] {
@@ -154,7 +155,7 @@ func TestTutorialGoLive(t *testing.T) {
 	page := readText(t, goLivePage)
 	waiting, moving, _ := strings.Cut(page, "\n5. ")
 	r.follow(t, waiting)
-	// Restarts do not use up the CA's limit.
+	// Restarts must not use up the CA's limit on failed validations.
 	for range 2 {
 		r.expect(t, "systemctl restart edge", "")
 		r.expect(t, "edge certs", "www.example.com ... waiting up to an hour for DNS to change ... points to "+oldServer+"...")
@@ -213,7 +214,8 @@ func TestTutorialThreeServers(t *testing.T) {
 	eventually(t, "visitors return to the old server", func() bool { return fromOld.Load() >= before+5 })
 }
 
-// openToPrometheus follows the monitoring guide while the nodes serve visitors.
+// followMonitoringGuide sets up Prometheus as the monitoring guide describes, while the nodes serve
+// visitors.
 func (r *tutorialRunner) followMonitoringGuide(t *testing.T) {
 	f, section := r.fleet, sections(t, monitoringPage)["Prometheus for a cluster"]
 	const scopes = `edge token list | grep -oP '^(admin.token|operator) +active +\K\S+( \S+)*'`

@@ -12,8 +12,9 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// openLastingPage opens a page on which listen(path, n) makes n EventSources, and heard(n)
-// waits until each has noted n things and returns the distinct notes.
+// openEventSourcePage opens a page with two JavaScript helpers. listen(path, n) creates n EventSources.
+// heard(n) waits until each has recorded n events or is closed, and returns the distinct event
+// sequences.
 func openEventSourcePage(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	t.Helper()
 	need(t, "chromium")
@@ -52,8 +53,8 @@ const browserSocket = `(async () => {
 	return await echo("text") + " " + (await echo(Uint8Array.from({length: 300000}, (_, i) => i * i % 65521))).size;
 })()`
 
-// wantEachEventAtOnce checks that compression holds nothing back from a browser that accepts
-// Brotli: an event is published only when the one before it has arrived.
+// wantUnbufferedEvents checks that compression does not delay events for a browser that accepts Brotli.
+// Each event is published only after the previous one has arrived.
 func (b *browser) wantUnbufferedEvents(t *testing.T, o *longLivedOrigin) {
 	t.Helper()
 	o.HandleFunc("/brotli", func(w http.ResponseWriter, r *http.Request) {
@@ -117,7 +118,7 @@ func TestLongLivedInBrowser(t *testing.T) {
 	}
 }
 
-// Minutes of silence, with the default limits.
+// With the default limits, long-lived connections survive minutes without traffic.
 func TestLongLivedIdleForMinutes(t *testing.T) {
 	full(t)
 	t.Parallel()

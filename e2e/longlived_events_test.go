@@ -36,8 +36,8 @@ func TestEventsAreNeitherStoredNorDelayed(t *testing.T) {
 	runConcurrently(t, clients)
 }
 
-// answerTogether sends no header before so many requests have come, so none of them may
-// wait for another's.
+// handleWithBarrier registers a handler that sends no response header until the given number of
+// requests have arrived. It hangs if edge makes one request wait for another's response.
 func (o *longLivedOrigin) handleWithBarrier(path string, requests int64) {
 	var arrived atomic.Int64
 	complete := make(chan struct{})
@@ -53,7 +53,7 @@ func (o *longLivedOrigin) handleWithBarrier(path string, requests int64) {
 	})
 }
 
-// cutEvents cuts the connection of a shared stream.
+// dropEventStream closes the origin's connection for a shared event stream.
 func (o *longLivedOrigin) dropEventStream(t *testing.T, n *node) {
 	t.Helper()
 	o.CloseClientConnections()
@@ -91,7 +91,7 @@ func TestSharedEvents(t *testing.T) {
 	o.dropEventStream(t, n)
 	next()
 
-	behind := openEvents(t, n, "h1s", "/events", "Last-Event-ID", "1") // from before the shared stream
+	behind := openEvents(t, n, "h1s", "/events", "Last-Event-ID", "1") // older than the shared stream
 	behind.wantEvents(t, 2, 3, 4, 5)
 	clients = append(clients, behind)
 	next()
@@ -161,7 +161,7 @@ func TestSharedEventsEndWhenVaryChanges(t *testing.T) {
 	}
 }
 
-// cache.key.only removes cookies only from what is fetched for everybody.
+// cache.key.only strips cookies from shared fetches, but not from a client's own event stream.
 func TestUnsharedEventsKeepCookies(t *testing.T) {
 	t.Parallel()
 	o := startLongLivedOrigin(t, false)

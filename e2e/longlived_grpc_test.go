@@ -22,7 +22,7 @@ func TestGRPCStatuses(t *testing.T) {
 		}
 		call.closeWrite()
 		call.wantGRPCStatus(t, "0", "")
-		// The client's side stays open in all that follows.
+		// In the remaining calls, the client never closes its side of the stream.
 		for _, tt := range []struct{ send, code, reason string }{
 			{grpcMessage("fail"), "9", ""},
 			{grpcMessage("reset"), "13", "INTERNAL_ERROR"},
@@ -40,7 +40,7 @@ func TestGRPCStatuses(t *testing.T) {
 	}
 	awaitMetric(t, n, 4, "edge_grpc_calls_total", `code="9"`)
 	awaitMetric(t, n, 4, "edge_requests_refused_total", `reason="body_bytes"`)
-	wantEndpointFailures(t, n, "4") // the resets, and nothing that the client did
+	wantEndpointFailures(t, n, "4") // only the origin's resets count, not client errors
 
 	call := openEchoCall(t, n, "h2")
 	o.Listener.Close()
@@ -58,7 +58,7 @@ func wantEndpointFailures(t *testing.T, n *node, want string) {
 	}
 }
 
-// Only gRPC goes by h2c, and only to an origin that speaks it.
+// edge uses h2c only for gRPC, and only if the origin supports it.
 func TestGRPCChoosesH2C(t *testing.T) {
 	t.Parallel()
 	for h2c, version := range map[bool]string{true: "HTTP/2.0", false: "HTTP/1.1"} {
@@ -94,7 +94,7 @@ var buildGRPCInterop = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("go", "build", "-C", "grpcinterop", "-o", bin+"/").CombinedOutput()
 })
 
-// grpcInterop returns the program with grpc-go's interop server and client cases.
+// grpcInterop builds the program that wraps grpc-go's interop server and client, and returns its path.
 func grpcInterop(t *testing.T) string {
 	t.Helper()
 	if out, err := buildGRPCInterop(); err != nil {

@@ -22,13 +22,13 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// lastingOrigin serves WebSockets by gorilla and coder, events by go-sse, and an echo in
-// gRPC's framing. Tests add handlers of their own.
+// longLivedOrigin serves WebSockets (with gorilla and coder), server-sent events (with go-sse) and an
+// echo service with gRPC framing. Tests may add their own handlers.
 type longLivedOrigin struct {
 	*httptest.Server
 	*http.ServeMux
 	events       *sse.Server
-	subscribers  atomic.Int64 // of /events, now
+	subscribers  atomic.Int64 // current subscribers of /events
 	lateRequests atomic.Int64
 }
 
@@ -64,8 +64,8 @@ func startLongLivedOrigin(t *testing.T, h2c bool) *longLivedOrigin {
 	return o
 }
 
-// headerSender sends the header at the moment of subscription: a client that has the header
-// gets all that is published afterwards.
+// headerSender flushes the response header when a client subscribes, so a client that has received the
+// header gets every event published afterwards.
 type headerSender struct{ sse.Replayer }
 
 func (h headerSender) Replay(s sse.Subscription) error {
@@ -75,7 +75,7 @@ func (h headerSender) Replay(s sse.Subscription) error {
 	return h.Replayer.Replay(s)
 }
 
-// publish sends an event whose ID and data are the number.
+// publish sends an event with number as both its ID and its data.
 func (o *longLivedOrigin) publish(t *testing.T, number int) {
 	t.Helper()
 	m := &sse.Message{ID: sse.ID(fmt.Sprint(number))}
@@ -89,8 +89,8 @@ func sendEvents(w http.ResponseWriter, text string) {
 	w.(http.Flusher).Flush()
 }
 
-// gorillaEcho, like the other echo servers, sets the cookie that it was sent and answers
-// "close" with Close 3001.
+// gorillaEcho is a WebSocket echo server. Like the other echo servers, it returns the request's cookie
+// in Set-Cookie, and responds to the message "close" with close code 3001.
 func gorillaEcho(w http.ResponseWriter, r *http.Request) {
 	upgrader := gorilla.Upgrader{Subprotocols: []string{"echo"}, EnableCompression: true}
 	c, err := upgrader.Upgrade(w, r, http.Header{"Set-Cookie": r.Header["Cookie"]})
@@ -127,7 +127,8 @@ func coderEcho(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// grpcEcho sends its header with the first message, and ends the call on the message "fail".
+// grpcEcho echoes gRPC messages. It sends its response header with the first message, and ends the call
+// with an error status on the message "fail".
 func grpcEcho(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor != 2 || r.Header.Get("Te") != "trailers" {
 		http.Error(w, "not gRPC", http.StatusUnsupportedMediaType)
@@ -165,7 +166,7 @@ func readGRPCMessage(r io.Reader) (string, error) {
 	return string(message), err
 }
 
-// lastingConfig has further keys of the server, the origin and the host, in YAML's flow style.
+// longLivedConfig holds extra keys for the server, origin and host sections, in YAML flow style.
 type longLivedConfig struct{ server, origin, host string }
 
 func (c longLivedConfig) text(url string) string {
@@ -195,7 +196,7 @@ func awaitMetric(t *testing.T, n *node, want float64, name string, labels ...str
 	eventually(t, fmt.Sprint(name, labels, " is ", want), func() bool { return metricSum(t, n, name, labels...) == want })
 }
 
-// duplex is an exchange whose two directions are open.
+// duplex is a request whose request and response streams are both still open.
 type duplex struct {
 	*bufio.Reader
 	io.Writer
@@ -204,11 +205,11 @@ type duplex struct {
 	close      func()
 }
 
-// duplexPatience ends an exchange of a test that hangs.
+// duplexTimeout ends a request or a program if the test hangs.
 const duplexTimeout = 5 * time.Minute
 
-// dialDuplex sends a request whose body, unless it is a GET, begins with first and stays open.
-// fields are name, value, name, value.
+// dialDuplex sends a request. Unless the method is GET, the request body starts with first and stays
+// open. fields are alternating header names and values.
 func dialDuplex(t *testing.T, n *node, protocol, method, path, first string, fields ...string) (*duplex, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), duplexTimeout)
@@ -280,7 +281,7 @@ func openEvents(t *testing.T, n *node, protocol, path string, fields ...string) 
 	return d
 }
 
-// wantEvents reads an event for each of the data.
+// wantEvents reads one event for each element of data, and checks its content.
 func (d *duplex) wantEvents(t *testing.T, data ...any) {
 	t.Helper()
 	for got := ""; len(data) > 0; {
@@ -302,7 +303,7 @@ func openCall(t *testing.T, n *node, protocol, path, first string, fields ...str
 	return d
 }
 
-// openEchoCall returns a call to grpcEcho that has been answered once.
+// openEchoCall starts a call to grpcEcho and reads the first echoed message.
 func openEchoCall(t *testing.T, n *node, protocol string) *duplex {
 	t.Helper()
 	d := openCall(t, n, protocol, "/grpc", grpcMessage(""))
@@ -319,7 +320,7 @@ func (d *duplex) echoMessage(t *testing.T, message string) {
 	}
 }
 
-// wantStatus reads a call to its end.
+// wantGRPCStatus reads the response to its end, and checks the gRPC status code and message.
 func (d *duplex) wantGRPCStatus(t *testing.T, code, reason string) {
 	t.Helper()
 	_, err := io.Copy(io.Discard, d)

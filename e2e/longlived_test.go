@@ -16,7 +16,8 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// oneOfEach is a lasting exchange of each kind over each version of HTTP.
+// longLivedSet holds open WebSockets, event streams and gRPC calls: one of each for every HTTP version
+// that supports it.
 type longLivedSet struct{ sockets, events, calls []*duplex }
 
 func openLongLivedSet(t *testing.T, n *node) (all longLivedSet) {
@@ -43,7 +44,7 @@ func (all longLivedSet) wantWorking(t *testing.T, o *longLivedOrigin, event int)
 	}
 }
 
-// Lasting exchanges outlive every timeout; requests that only look like them do not.
+// Long-lived requests outlive every timeout. Requests that only resemble them still time out.
 func TestLongLivedOutliveTimeouts(t *testing.T) {
 	t.Parallel()
 	o := startLongLivedOrigin(t, true)
@@ -68,7 +69,7 @@ func TestLongLivedOutliveTimeouts(t *testing.T) {
 	}.start(t, o.URL)
 	all := openLongLivedSet(t, n)
 	for _, protocol := range protocols {
-		openWebSocket(t, n, protocol, "/flood") // and never read
+		openWebSocket(t, n, protocol, "/flood") // the client never reads from it
 	}
 	runConcurrently(t, map[string]func(*testing.T){
 		"late header": func(t *testing.T) { openEvents(t, n, "h1", "/late/6s").wantEvents(t, "late") },
@@ -88,14 +89,15 @@ func TestLongLivedOutliveTimeouts(t *testing.T) {
 		"within a message, h2": func(t *testing.T) { openCall(t, n, "h2", "/grpc", "\x00\x00").wantGRPCStatus(t, "14", "stalled") },
 		"within a message, h3": func(t *testing.T) { openCall(t, n, "h3", "/grpc", "\x00\x00").wantGRPCStatus(t, "14", "stalled") },
 	})
-	awaitMetric(t, n, 3, "edge_lasting", `kind="websocket"`) // the slow readers are cut
+	awaitMetric(t, n, 3, "edge_lasting", `kind="websocket"`) // the slow readers have been disconnected
 	all.wantWorking(t, o, 1)
 	if requests := o.lateRequests.Load(); requests != 2 {
 		t.Errorf("the origin was asked %d times for two late headers", requests)
 	}
 }
 
-// sideBySide runs subtests that mostly wait, all at once whatever -parallel says.
+// runConcurrently runs all subtests at once, regardless of -parallel. Use it for subtests that mostly
+// wait.
 func runConcurrently(t *testing.T, tests map[string]func(*testing.T)) {
 	var all sync.WaitGroup
 	for name, test := range tests {
@@ -131,7 +133,8 @@ func TestLongLivedReloadAndDrain(t *testing.T) {
 	n.awaitOutput(t, `"lasting":"websocket"`, `"lasting":"events"`, `"lasting":"grpc","grpc_status":0`)
 }
 
-// wantTold checks that sockets and event streams end as a drain should end them.
+// wantDrained checks that the WebSockets get close code 1001, and that they and the event streams end
+// cleanly.
 func (all longLivedSet) wantDrained(t *testing.T) {
 	t.Helper()
 	for i, protocol := range protocols {
@@ -189,7 +192,7 @@ func TestLastingLimits(t *testing.T) {
 	}
 }
 
-// A limit that is written without lasting includes lasting exchanges.
+// If handlers or connections is set and lasting is not, long-lived requests count toward that limit.
 func TestLongLivedCountTowardExplicitLimits(t *testing.T) {
 	t.Parallel()
 	o := startLongLivedOrigin(t, false)
@@ -200,7 +203,7 @@ func TestLongLivedCountTowardExplicitLimits(t *testing.T) {
 	}
 }
 
-// One client gets 8/9 of a limit, also where no timeout would ever free its places.
+// One client may use only 8/9 of a limit, even with requests that no timeout would ever end.
 func TestLongLivedFairSharePerClient(t *testing.T) {
 	t.Parallel()
 	const limit, share = "36", 32

@@ -111,7 +111,7 @@ func needPython(t *testing.T, module string) {
 	}
 }
 
-// startListening starts a server that prints its port, and returns its address.
+// startListening starts a server that prints its port, and returns its process and address.
 func startListening(t *testing.T, program string, args ...string) (*process, string) {
 	t.Helper()
 	p := start(t, program, args...)
@@ -120,7 +120,7 @@ func startListening(t *testing.T, program string, args ...string) (*process, str
 	return p, "127.0.0.1:" + tail(before, 1)
 }
 
-// outputOf runs a program that must succeed.
+// outputOf runs a program and returns its standard output. The program must succeed.
 func outputOf(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), duplexTimeout)
@@ -135,8 +135,8 @@ func outputOf(t *testing.T, program string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// Four clients talk to four servers. Each checks its echoes and a ping, and reports
-// subprotocol, cookie, close code and extensions.
+// Each of four client libraries connects to each of four servers. A client checks its echoes and a
+// ping, and reports the subprotocol, cookie, close code and extensions.
 func TestWebSocketLibraries(t *testing.T) {
 	full(t)
 	needPython(t, "websockets")
@@ -201,7 +201,7 @@ func runCoderClient(t *testing.T, url string) string {
 			t.Fatalf("%s: %d of %d bytes, %v", url, len(got), size, err)
 		}
 	}
-	go func() { // Ping needs a Read beside it
+	go func() { // Ping needs a concurrent Read
 		if c.Ping(ctx) == nil {
 			c.Write(ctx, coder.MessageText, []byte("close"))
 		}
@@ -210,7 +210,7 @@ func runCoderClient(t *testing.T, url string) string {
 	return fmt.Sprintln(c.Subprotocol(), resp.Header.Get("Set-Cookie"), int(coder.CloseStatus(err)), resp.Header.Get("Sec-WebSocket-Extensions"))
 }
 
-// nextSocketFrame reads one WebSocket frame.
+// readWebSocketFrame reads one frame, with at most 16 MiB of its payload.
 func readWebSocketFrame(r io.Reader) (frame ws.Frame, err error) {
 	if frame.Header, err = ws.ReadHeader(r); err == nil {
 		frame.Payload = make([]byte, min(frame.Header.Length, 16<<20))

@@ -1,8 +1,7 @@
 package e2e
 
-// machine_test.go gives tests a Debian machine of its own: this one's files under an
-// overlay that goes with the test, and systemd as its first process. What is installed
-// or enabled there leaves no trace here.
+// machine_test.go gives a test its own Debian machine: the host's files under a temporary overlay, with
+// systemd as PID 1. Nothing that is installed or enabled there changes the host.
 
 import (
 	"context"
@@ -16,8 +15,8 @@ import (
 	"time"
 )
 
-// bootScript makes the machine's files and becomes its first process. No unit of this
-// machine is started but what systemd needs itself.
+// bootScript sets up the machine's root file system and execs systemd as PID 1. The host's enabled
+// units are removed, so systemd starts only the units that it needs itself.
 const bootScript = `set -e
 mount --make-rprivate /
 mount -t tmpfs tmpfs "$1"
@@ -39,13 +38,13 @@ umount -l /before
 exec /usr/lib/systemd/systemd --unit=basic.target --log-target=null --show-status=0
 `
 
-// booted is a machine that runs.
+// bootedMachine is a machine that runs systemd.
 type bootedMachine struct {
 	*machine
-	pid int // the number of its first process here
+	pid int // of its systemd, as seen from the host
 }
 
-// boot starts systemd on a machine of a network.
+// boot starts systemd in the network namespace of m.
 func boot(t *testing.T, m *machine) *bootedMachine {
 	t.Helper()
 	need(t, "unshare")
@@ -75,8 +74,8 @@ func boot(t *testing.T, m *machine) *bootedMachine {
 	return b
 }
 
-// machineControlGroup creates the root of a machine's control groups. Machines that share a
-// root stop each other's services.
+// machineControlGroup creates the root cgroup for a machine. Machines that shared a root would stop
+// each other's services.
 func machineControlGroup(t *testing.T, m *machine) string {
 	t.Helper()
 	mount := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindStringSubmatch(readText(t, "/proc/mounts"))
@@ -95,8 +94,8 @@ func machineControlGroup(t *testing.T, m *machine) string {
 	return dir
 }
 
-// command is one that a shell runs on the machine, in a directory of it. It stops at
-// the first command that fails.
+// command returns a command that runs a shell script in dir on the machine. The script stops at the
+// first failure.
 func (b *bootedMachine) command(dir, script string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*patience)
 	cmd := exec.CommandContext(ctx, "nsenter", "-t", fmt.Sprint(b.pid), "-a", "--wd="+b.path(dir), "bash", "-euo", "pipefail", "-c", script)
@@ -106,7 +105,7 @@ func (b *bootedMachine) command(dir, script string) *exec.Cmd {
 	return cmd
 }
 
-// path is that of one of the machine's files, seen from here.
+// path returns the host's path for a file on the machine.
 func (b *bootedMachine) path(name string) string {
 	return filepath.Join(fmt.Sprintf("/proc/%d/root", b.pid), name)
 }

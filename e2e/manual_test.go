@@ -12,22 +12,23 @@ import (
 	"testing"
 )
 
-// manual holds what docs/ tells a reader to type.
+// manual holds the command blocks in docs/, and the machine that runs them.
 type manual struct {
 	blocks []*docBlock
 	b      *bootedMachine
 }
 
-// block is commands that a document shows together.
+// docBlock is one block of commands in a document.
 type docBlock struct {
 	doc, text string
 	covered   bool
 }
 
-// shellWords are what a line of a document begins with where it is to be typed.
+// shellCommandStart matches text that starts with a shell command.
 var shellCommandStart = regexp.MustCompile(`^(\$ |(edge|curl|openssl|chmod|chown|dig|tar|install|docker|kubectl|systemctl|generate-urls) )`)
 
-// readManual finds the commands in docs/: fences of sh, and what is indented.
+// readManual collects the command blocks in docs/: fenced sh blocks, and indented blocks that start
+// with a command.
 func readManual(t *testing.T) *manual {
 	t.Helper()
 	files, err := filepath.Glob("../docs/*/*.md")
@@ -70,8 +71,8 @@ func readManual(t *testing.T) *manual {
 	return m
 }
 
-// typed runs the block of a document that has these words, in a directory of the
-// machine, and returns what it says. Names that stand for something are replaced.
+// runBlock runs the block of doc that contains words, in dir on the machine, and returns its output.
+// replace has pairs of placeholders and their values.
 func (m *manual) runBlock(t *testing.T, doc, words, dir string, replace ...string) string {
 	t.Helper()
 	text := m.take(t, doc, words)
@@ -87,7 +88,7 @@ func (m *manual) runBlock(t *testing.T, doc, words, dir string, replace ...strin
 	return m.run(t, dir, strings.NewReplacer(replace...).Replace(text))
 }
 
-// take returns such a block, which is then taken for done.
+// take returns the one block of doc that contains words, and marks it as covered.
 func (m *manual) take(t *testing.T, doc, words string) string {
 	t.Helper()
 	var found *docBlock
@@ -106,7 +107,7 @@ func (m *manual) take(t *testing.T, doc, words string) string {
 	return found.text
 }
 
-// says runs commands on the machine, which must succeed.
+// run runs a script on the machine and returns its output. The script must succeed.
 func (m *manual) run(t *testing.T, dir, script string) string {
 	t.Helper()
 	out, err := m.b.command(dir, script).CombinedOutput()
@@ -116,7 +117,7 @@ func (m *manual) run(t *testing.T, dir, script string) string {
 	return string(out)
 }
 
-// file writes one of the machine's files, or with >> before its name appends.
+// writeFile writes a file on the machine. If name starts with ">>", it appends to the file.
 func (m *manual) writeFile(t *testing.T, name, text string) {
 	t.Helper()
 	name, appended := strings.CutPrefix(name, ">>")
@@ -129,7 +130,7 @@ func (m *manual) writeFile(t *testing.T, name, text string) {
 	writeFile(t, m.b.path(name), text)
 }
 
-// yaml returns the block of yaml in a document that has these words.
+// yamlFromGuide returns the first YAML block that contains words in a page of docs/guides.
 func yamlFromGuide(t *testing.T, doc, words string) string {
 	t.Helper()
 	for _, part := range strings.Split(readText(t, "../docs/guides/"+doc), "\n\n") {
@@ -153,9 +154,9 @@ func wantAll(t *testing.T, text string, want ...string) {
 	}
 }
 
-// TestManual types what docs/ says, in the order in which a reader comes to it, on a
-// machine that has only the source and Go. What is not typed here, or elsewhere as it says, is
-// an error: documents show no command that nobody has tried.
+// TestManual runs the commands in docs/ in reading order, on a machine that has only the source and Go.
+// It fails for any block that neither it nor another test runs, so the documents show no untested
+// command.
 func TestManual(t *testing.T) {
 	full(t)
 	need(t, "openssl")
@@ -184,7 +185,8 @@ func TestManual(t *testing.T) {
 	}
 }
 
-// takeTypedElsewhere marks the blocks that the other tests of this package, and make test-kubernetes, take.
+// takeBlocksOfOtherTests marks the blocks that are run by other tests in this package or by make
+// test-kubernetes. It finds them by searching the test sources for calls of take.
 func (m *manual) takeBlocksOfOtherTests(t *testing.T) {
 	files := slices.Concat(must(filepath.Glob("*_test.go")), must(filepath.Glob("../deploy/test/kubernetes/*_test.go")))
 	call := regexp.MustCompile(`\.take\(\S*t, "([\w-]+\.md)", (.*)`)
@@ -198,14 +200,14 @@ func (m *manual) takeBlocksOfOtherTests(t *testing.T) {
 	}
 }
 
-// clone is where the machine has the source.
+// cloneDir is the source checkout on the machine.
 const cloneDir = operatorDir + "/edge"
 
-// operator is where the machine's operator works.
+// operatorDir is the operator's working directory on the machine.
 const operatorDir = "/srv/op"
 
-// furnish gives the machine what its operator has: the source, an origin, names, and
-// certificates that its system trusts.
+// provision gives the machine what an operator would already have: the source, an origin, host names
+// and a certificate that the system trusts.
 func (m *manual) provision(t *testing.T, source string, origin *machine) {
 	t.Helper()
 	dir := t.TempDir()
@@ -222,8 +224,8 @@ func (m *manual) provision(t *testing.T, source string, origin *machine) {
 	m.run(t, "/", "chmod 755 /usr/local/bin/generate-urls")
 }
 
-// makePackages types the first command of docs/guides/install.md in a copy of the source, and returns
-// that. It runs here, since the booted machine cannot download modules.
+// makePackages runs the first command of docs/guides/install.md in a copy of the source, and returns
+// the copy's directory. It runs on the host, because the booted machine cannot download modules.
 func (m *manual) makePackages(t *testing.T) string {
 	first, _, _ := strings.Cut(m.take(t, "install.md", "make package"), "\n")
 	cmd := exec.Command("sh", "-ec", first)
@@ -235,12 +237,12 @@ func (m *manual) makePackages(t *testing.T) string {
 	return cmd.Dir
 }
 
-// installPackage runs the unit of the .deb under systemd, and removes the package again.
+// installPackage installs the .deb, runs its unit under systemd and removes the package again.
 func (m *manual) installPackage(t *testing.T) {
 	_, rest, _ := strings.Cut(m.take(t, "install.md", "make package"), "\n")
 	wantAll(t, m.run(t, cloneDir, strings.ReplaceAll(rest, "VERSION", "1.2.3")), "(?i)<title>.*edge")
 
-	// The disks and logs that the page names can be written.
+	// The unit must be able to write to the disk and log paths that the page mentions.
 	text := strings.NewReplacer("/var/lib/edge/cache", "/srv/edge/one", "#: path: /var/log", "path: /var/log").
 		Replace(readText(t, m.b.path("/etc/edge/edge.yaml")))
 	m.writeFile(t, "/etc/edge/edge.yaml", text)
@@ -262,14 +264,14 @@ func (m *manual) installSource(t *testing.T) {
 	withGo := fmt.Sprintf("export PATH=%s/bin:$PATH GOCACHE=%s GOMODCACHE=%s\n", env[0], env[1], env[2])
 	m.run(t, cloneDir, withGo+m.take(t, "install.md", "make install"))
 	m.runBlock(t, "install.md", "edge init --dir new", operatorDir)
-	// The later steps stop the node often, and no client follows DNS.
+	// Shorten drain_delay: the later steps stop the node often, and no client here follows DNS.
 	m.run(t, "/", "sed -i 's/drain_delay: 25s/drain_delay: 1s/' /etc/edge/edge.yaml; systemctl reload edge")
 	wantAll(t, m.run(t, "/", "systemctl is-active edge; edge status"), "^active", "serving")
 	wantAll(t, m.runBlock(t, "install.md", "edge get --repeat 2", "/"), "(?s)miss.*hit")
 }
 
-// serve gives the node certificates in the way that the commented lines of edge init
-// show, and content of its own.
+// serve enables TLS by uncommenting the certificate lines that edge init wrote, and adds a directory
+// origin.
 func (m *manual) serve(t *testing.T) {
 	text := readText(t, m.b.path("/etc/edge/edge.yaml"))
 	for _, line := range []string{"tls:\n", "  certificates:\n", "    - cert: /etc/edge/www.example.com.pem\n", "      key: /etc/edge/www.example.com.key\n"} {
@@ -297,7 +299,7 @@ cp cert.pem /etc/edge/www.example.com.pem`)
 	m.run(t, "/", "test -s /srv/op/app.css")
 }
 
-// home is where a reader has a data directory called data, as from edge serve --origin.
+// homeDir contains a data directory named "data", like the one that edge serve --origin creates.
 const homeDir = operatorDir + "/home"
 
 func (m *manual) purge(t *testing.T) {
@@ -404,7 +406,7 @@ func (m *manual) upgrade(t *testing.T) {
 	}
 }
 
-// sockets lets systemd hold the ports, as docs/guides/install.md says.
+// sockets sets up systemd socket activation as docs/guides/install.md describes.
 func (m *manual) sockets(t *testing.T) {
 	line := regexp.MustCompile("(?s)`server: \\{(http: .*?),\\s+(https: .*?)\\}`").FindStringSubmatch(readText(t, "../docs/guides/install.md"))
 	if line == nil {
@@ -416,6 +418,6 @@ func (m *manual) sockets(t *testing.T) {
 	m.writeFile(t, "/etc/edge/edge.yaml", text)
 	m.runBlock(t, "install.md", "edge-http.socket", "/")
 	wantAll(t, m.run(t, "/", "edge get --repeat 2 https://www.example.com/"), "hit")
-	// While it is restarted clients wait.
+	// During a restart, clients wait and are not refused.
 	m.run(t, "/", "systemctl restart --no-block edge; for i in $(seq 20); do curl -sf -m 20 -o /dev/null http://www.example.com/ || exit 1; done")
 }

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// A node that has lost its disk is asked for a receipt while another is cut off and goes on
-// serving: it has learnt from the third that there is one more.
+// A node that has lost its disk must not report a purge as converged while another node is partitioned
+// and still running. It learns of that node from the third one.
 func TestPurgeReceiptOnWipedNode(t *testing.T) {
 	t.Parallel()
 	nodes := startClusterOnMachines(t, "http://192.0.2.1", 3)
@@ -35,7 +35,7 @@ func TestPurgeReceiptOnWipedNode(t *testing.T) {
 	writeFile(t, lost.args[2], strings.ReplaceAll(string(config), lost.data, data))
 	lost.data = data
 	lost.process = lost.machine.start(t, lost.program, lost.args...)
-	for range 20 { // from its first moment on
+	for range 20 { // starting right after the restart
 		eventually(t, "it answers", func() bool { return lost.api(t, "GET", "/v1/status", "", nil) == 200 })
 		if r, complete := lost.purgeWait(t, everything, "100ms"); complete || r.Converged {
 			t.Fatalf("converged without the node that is cut off: %+v", r)
@@ -52,8 +52,8 @@ func TestPurgeReceiptOnWipedNode(t *testing.T) {
 	})
 }
 
-// Of two nodes with one name, as after copying a configuration, the later one is out of service
-// and says why. Purges do not reach it, so it gives clients what the origin has.
+// If two nodes have the same name, as after copying a configuration, the later one is not ready and
+// logs why. Purges do not reach it, so it serves clients from the origin.
 func TestDuplicateNodeName(t *testing.T) {
 	o := startOrigin(t)
 	nodes := []*clusterNode{}
@@ -86,7 +86,7 @@ func TestDuplicateNodeName(t *testing.T) {
 	})
 }
 
-// A node of the first release and one of this forget the same pages.
+// In a cluster with a node of the first release, a purge removes the same pages from both nodes.
 func TestPurgesWithTheFirstRelease(t *testing.T) {
 	program := releasedEdge(t, firstRelease)
 	origin := countingOrigin(t).url
@@ -147,7 +147,8 @@ func TestPurgesWithTheFirstRelease(t *testing.T) {
 	}
 }
 
-// A machine is declared gone, and its replacement gets the same name.
+// A node is declared gone and returns under the same name. It is fenced until edge nodes in readmits
+// it.
 func TestGoneNodeCanRejoin(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, "http://127.0.0.1:1", 2)

@@ -33,13 +33,14 @@ const (
 	formulaIdle, formulaDownload, extraQUIC = 64 << 10, 256 << 10, 128 << 10
 	extraPassed, extraPassedH2              = 128 << 10, 6 << 20
 
-	// The paths of crowdOrigin are the sizes of their bodies.
+	// A path of startSizedOrigin is the size of its body.
 	idlePath, memoryHitPath, diskHitPath = "/1000", "/1000000", "/8000000"
-	// These are not stored. The second comes over HTTP/2.
+	// These responses are not stored. The second is fetched from the origin over HTTP/2.
 	passedPath, passedH2Path = "/8000000?private", "/h2/8000000?private"
 )
 
-// A visit is a connection that requests one path. It then stays idle, or reads the response slowly.
+// connProfile describes a connection that requests one path, and then stays idle or reads the response
+// slowly.
 type connProfile struct{ protocol, path string }
 
 func (v connProfile) allowance() (bytes int64) {
@@ -58,8 +59,9 @@ func (v connProfile) allowance() (bytes int64) {
 	return bytes
 }
 
-// With 1 GiB, idle TCP connections reach the default limit. Costlier ones run out of memory first.
-// Either way the node refuses further connections, and edge status says what to change.
+// With 1 GiB, idle TCP connections reach the default connection limit, and costlier connections run out
+// of memory first. Either way the node refuses further connections, and edge status suggests the
+// remedy.
 func TestSoakConnectionLimit(t *testing.T) {
 	soak(t)
 	idle1, idle2 := connProfile{"h1s", idlePath}, connProfile{"h2", idlePath}
@@ -90,7 +92,7 @@ func TestSoakConnectionLimit(t *testing.T) {
 	}
 }
 
-// With plenty of memory, no self-protection hides an error of the formula.
+// The node has plenty of memory here, so its overload protection cannot hide an error in the formula.
 func TestSoakMemoryFormula(t *testing.T) {
 	soak(t)
 	type load struct {
@@ -122,7 +124,8 @@ func TestSoakMemoryFormula(t *testing.T) {
 			if inMemory := v[0].path == idlePath || v[0].path == memoryHitPath; open < float64(n) || inMemory != (handlers < float64(n)) {
 				t.Errorf("%v connections and %v handlers", open, handlers)
 			}
-			// The constant term must not make up for the others: larger nodes admit many more connections.
+			// Also check the cost per connection. The constant term could hide an error in it, and
+			// larger nodes admit many more connections.
 			each := (c.checkFormula() - before) / n
 			if t.Logf("%d KiB for each connection", each>>10); each > v[0].allowance() {
 				t.Errorf("the formula allows %d KiB", v[0].allowance()>>10)
@@ -131,7 +134,7 @@ func TestSoakMemoryFormula(t *testing.T) {
 	}
 }
 
-// crowd is a node with a full memory cache, and its clients.
+// connectionLoad is a node with a full memory cache, and its many clients.
 type connectionLoad struct {
 	t               *testing.T
 	node            *node
@@ -139,8 +142,8 @@ type connectionLoad struct {
 	established     *client // connected before any limit is reached
 	quic            [64]*quic.Transport
 	reading         sync.WaitGroup
-	budgetBytes     atomic.Int64 // the formula's bytes for the connections
-	refusedRequests atomic.Int64 // refused with 503
+	budgetBytes     atomic.Int64 // sum of the connections' allowances in the formula
+	refusedRequests atomic.Int64 // with status 503
 }
 
 func startSizedOrigin(t *testing.T) string {
@@ -163,7 +166,8 @@ func startSizedOrigin(t *testing.T) string {
 	return origin.URL
 }
 
-// newCrowd starts the node in a control group, unless that is "".
+// newConnectionLoad starts a node and fills its memory cache. If group is not empty, the node runs in
+// that cgroup.
 func newConnectionLoad(t *testing.T, group, limits string) *connectionLoad {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur < 16_000 {
@@ -200,10 +204,10 @@ hosts: [{names: ["*"], origin: web, routes: [{path: /h2/*, origin: h2}]}]
 	return c
 }
 
-// crowdAddress spreads the clients over networks, within the limits for each.
+// loadClientIP spreads the clients over 64 networks, to stay within the per-network limits.
 func loadClientIP(i int) net.IP { return net.IPv4(127, 1, byte(i%64), 1) }
 
-// arrive opens n connections, or as many as the node accepts.
+// openConnections opens n connections, or as many as the node accepts.
 func (c *connectionLoad) openConnections(n int64, profiles []connProfile) {
 	var next atomic.Int64
 	var once sync.Once
@@ -228,7 +232,7 @@ func (c *connectionLoad) openConnections(n int64, profiles []connProfile) {
 	workers.Wait()
 }
 
-// transport has the small buffers of a slow path.
+// transport returns a transport with small receive buffers, like a client on a slow network.
 func (c *connectionLoad) transport(i int, protocol string) http.RoundTripper {
 	if protocol == "h3" {
 		return &http3.Transport{
@@ -253,11 +257,12 @@ func (c *connectionLoad) transport(i int, protocol string) http.RoundTripper {
 	}
 }
 
-// slowConn makes the node wait for TCP, as with a browser, and not for HTTP/2's windows, which costs less.
+// slowConn reads slowly, so that the node blocks on TCP as it does with a browser. Blocking on HTTP/2
+// flow control instead would use less memory.
 type slowConn struct {
 	net.Conn
 	ctx  context.Context
-	left int // until the next pause
+	left int // bytes until the next pause
 }
 
 func (c *slowConn) Read(p []byte) (int, error) {
@@ -312,7 +317,8 @@ func (c *connectionLoad) openConnection(i int, v connProfile) error {
 	return nil
 }
 
-// makeGarbage sends requests to the origin until the heap has twice grown as far as the collector lets it.
+// makeGarbage sends uncacheable requests until the node has run two garbage collections, so that its
+// heap has reached its peak size.
 func (c *connectionLoad) makeGarbage() {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var workers sync.WaitGroup
@@ -336,7 +342,7 @@ func (c *connectionLoad) makeGarbage() {
 	}
 }
 
-// checkFormula returns the peak of the node's resident memory.
+// checkFormula checks the node's peak resident memory against the formula, and returns the peak.
 func (c *connectionLoad) checkFormula() (peak int64) {
 	t, metrics := c.t, c.node.metrics(c.t)
 	status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", c.node.cmd.Process.Pid)))

@@ -28,8 +28,9 @@ func TestMemoryLimit(t *testing.T) {
 	serveInControlGroup(t, 160<<20, 0)
 }
 
-// serveInControlGroup serves a working set of ten times the memory limit, with purges and with
-// waves of more slow clients than fit. The node must refuse some, recover, and send no wrong byte.
+// serveInControlGroup serves a working set of ten times the memory limit, with purges and with waves of
+// slow clients that do not fit in memory. The node must refuse some clients, recover, and never send
+// wrong data.
 func serveInControlGroup(t *testing.T, limit int, duration time.Duration) {
 	group := newMemoryCgroup(t, limit)
 	s := newWorkingSet(t, 10*limit)
@@ -71,7 +72,8 @@ hosts: [{names: ["*"], origin: web}]
 	t.Logf("peak %s", regexp.MustCompile(`VmHWM.*`).Find(must(os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid)))))
 }
 
-// startIn starts the node with a configuration, in a control group unless that is "".
+// startInCgroup starts the node with a configuration. If group is not empty, the node runs in that
+// cgroup.
 func (n *node) startInCgroup(t *testing.T, group, config string) {
 	file := filepath.Join(t.TempDir(), "edge.yaml")
 	writeFile(t, file, n.expand(config))
@@ -81,8 +83,8 @@ func (n *node) startInCgroup(t *testing.T, group, config string) {
 	n.start(t)
 }
 
-// newMemoryGroup creates a control group below the test's own. With version 2 it goes below the
-// nearest ancestor that delegates the memory controller.
+// newMemoryCgroup creates a cgroup with a memory limit, below the test's own cgroup. With cgroup v2,
+// its parent is the nearest ancestor that delegates the memory controller.
 func newMemoryCgroup(t *testing.T, limit int) string {
 	own, _ := os.ReadFile("/proc/self/cgroup")
 	parent, limitFile, swapFile := "", "memory.max", "memory.swap.max"
@@ -165,8 +167,8 @@ func (s *workingSet) alive() bool {
 	return true
 }
 
-// fetch checks one response and calls pause before each read. It returns an error for a refusal or
-// a broken connection, and fails the test for anything wrong.
+// fetch requests and verifies one object, and calls pause before each read. It returns an error for a
+// refusal or a broken connection, and fails the test if the response is wrong or outdated.
 func (s *workingSet) fetch(ctx context.Context, c *client, object int, pause func()) error {
 	oldest, began := s.objects[object].purged.Load(), time.Now()
 	req := c.request(s.t, "GET", "/"+strconv.Itoa(object), nil).WithContext(ctx)
@@ -235,7 +237,8 @@ func (s *workingSet) slowClient(i int) *client {
 	return c
 }
 
-// slowDialer has the small socket buffers of a slow path.
+// slowDialer returns a dialer with a small receive buffer and segment size, like a client on a slow
+// network.
 func slowDialer(from net.IP) *net.Dialer {
 	return &net.Dialer{LocalAddr: &net.TCPAddr{IP: from}, Control: func(_, _ string, raw syscall.RawConn) error {
 		return raw.Control(func(fd uintptr) {
@@ -245,8 +248,8 @@ func slowDialer(from net.IP) *net.Dialer {
 	}}
 }
 
-// slowWave starts at least so many slow downloads, and more until some are refused. Then one in
-// twenty finishes at full speed and the others leave.
+// slowWave starts at least the given number of slow downloads, and continues until the node refuses
+// some. Then one in twenty finishes at full speed, and the others are cancelled.
 func (s *workingSet) slowWave(wave, clients int) {
 	t, random := s.t, rand.New(rand.NewPCG(2, uint64(wave)))
 	refused := func() float64 { return metricSum(t, s.node, "edge_requests_refused_total", `reason="memory"`) }

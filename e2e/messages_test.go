@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// What the origin says before its answer reaches the client, over each protocol.
+// The origin's 1xx responses reach the client over every protocol.
 func TestInterimResponses(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range everyProtocol {
@@ -27,7 +27,7 @@ func TestInterimResponses(t *testing.T) {
 	}
 }
 
-// A client that waits for 100 (Continue) gets it from a node that wants the body.
+// A client that sends Expect: 100-continue gets 100 (Continue) when the node is ready for the body.
 func TestContinue(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	conn := dialRaw(t, n.http)
@@ -42,7 +42,7 @@ func TestContinue(t *testing.T) {
 	}
 }
 
-// HEAD is answered as GET is, without content: on a miss, a hit, and a range.
+// HEAD gets the same response as GET but no body: on a miss, on a hit and with a Range header.
 func TestHead(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range everyProtocol {
@@ -70,15 +70,15 @@ func TestHead(t *testing.T) {
 			t.Errorf("%s: hit: %v", protocol, a.Header)
 		}
 		head(304, hit, "If-None-Match", `"v"`)
-		// RFC 9110 14.2: Range means nothing with HEAD.
+		// Range is ignored in a HEAD request (RFC 9110 14.2).
 		if a := head(200, hit, "Range", "bytes=0-9"); a.Header.Get("Content-Range") != "" {
 			t.Errorf("%s: HEAD with Range: %v", protocol, a.Header)
 		}
 	}
 }
 
-// What a proxy before us took in early data is answered from memory or refused
-// (RFC 8470 5.2), over each protocol.
+// A request that a proxy in front of edge marked with Early-Data is served from memory or refused with
+// 425 (RFC 8470 5.2), over every protocol.
 func TestEarlyDataField(t *testing.T) {
 	o := startOrigin(t)
 	n := startEdge(t, o)

@@ -1,6 +1,6 @@
 package e2e
 
-// Nodes of earlier releases in one cluster with this one.
+// These tests run nodes of earlier releases in one cluster with the current build.
 
 import (
 	"bytes"
@@ -23,8 +23,8 @@ const firstRelease, secondRelease = "e4b49e4", "c12f149"
 
 var releaseBuilds sync.Mutex
 
-// releasedEdge returns the program of an earlier release. It is built once from the history of
-// the project, unless a variable such as EDGE_RELEASE_c12f149 names it.
+// releasedEdge returns the binary of an earlier release. It is built once from the Git history, unless
+// an environment variable such as EDGE_RELEASE_c12f149 has its path.
 func releasedEdge(t *testing.T, commit string) string {
 	t.Helper()
 	full(t)
@@ -50,7 +50,7 @@ func releasedEdge(t *testing.T, commit string) string {
 func TestClusterWithTheSecondRelease(t *testing.T) {
 	program := releasedEdge(t, secondRelease)
 	c := &sharedCluster{client: http.DefaultClient}
-	video := &largeFile{body: make([]byte, 34<<20)} // two runs of slices
+	video := &largeFile{body: make([]byte, 34<<20)} // two runs of slices; a run is 32 MiB with one owner
 	rand.Read(video.body)
 	paths := http.NewServeMux()
 	paths.Handle("/", c)
@@ -76,7 +76,7 @@ func TestClusterWithTheSecondRelease(t *testing.T) {
 // largeFile is an origin with the same large body under every path.
 type largeFile struct {
 	body    []byte
-	fetches counterMap // of ranges in the first run, by path and the node that connected
+	fetches counterMap // requests that start in the first run, by path and requesting node
 }
 
 func (f *largeFile) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -92,7 +92,7 @@ func (f *largeFile) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(f.body))
 }
 
-// get checks the bytes from first to before end, and returns Cache-Status.
+// get requests and verifies the bytes [first, end), and returns the Cache-Status header.
 func (f *largeFile) get(t *testing.T, n *clusterNode, path string, first, end int) string {
 	t.Helper()
 	req, _ := http.NewRequest(http.MethodGet, "http://"+n.http+path, nil)
@@ -110,9 +110,9 @@ func (f *largeFile) get(t *testing.T, n *clusterNode, path string, first, end in
 	return strings.Join(resp.Header.Values("Cache-Status"), ", ")
 }
 
-// testSharing reads a file whose first run the other node owns. Every body must be right. When late
-// gossip says that the owner is still joining, the second release bypasses it until the next heartbeat.
-// So one file without that is enough.
+// testSharing reads a file whose first run of slices belongs to the other node. Every body must be
+// correct. If delayed gossip reports the owner as still joining, the second release bypasses it until
+// the next heartbeat. So the test retries with new files until one is shared.
 func (f *largeFile) testSharing(t *testing.T, from, owner *clusterNode) {
 	within(t, 4*patience, "only the owner fetches the first run, once", func() bool {
 		path := "/video/" + rand.Text()
@@ -127,7 +127,7 @@ func (f *largeFile) testSharing(t *testing.T, from, owner *clusterNode) {
 	})
 }
 
-// testCalls uses each protocol between nodes in one direction.
+// testCalls exercises each node-to-node protocol in one direction.
 func (c *sharedCluster) testCalls(t *testing.T, from, to *clusterNode) {
 	command := func(args ...string) string {
 		stdout, stderr, code := run(t, from.program, append(args, "--data", from.data)...)

@@ -1,17 +1,17 @@
 package e2e
 
-// netns_test.go gives tests machines with addresses of their own: network
-// namespaces on one switch. A program that is started in one is that machine's; so
-// is a connection that is dialled, or a listener that is opened, by in.
+// netns_test.go simulates machines with their own addresses, as network namespaces on one switch.
+// Programs that are started on a machine, and sockets that are opened in inNamespace, use that
+// machine's network.
 //
 //	lan := newLAN(t)
 //	a, b := lan.machine(t, "10.1.0.1/8", "2001:db8:1::1/32"), lan.machine(t, "10.2.0.1/8")
-//	a.start(t, program, args...)          as start, on that machine
-//	a.in(t, func() { ... })               runs a function there
-//	a.dial(ctx, "tcp", "10.2.0.1:80")     fits http.Transport.DialContext
-//	b.unplug(t); b.plug(t)                takes the cable out, and puts it back
+//	a.start(t, program, args...)       starts a program on a
+//	a.inNamespace(t, func() { ... })   runs a function on a
+//	a.dial(ctx, "tcp", "10.2.0.1:80")  can be used as http.Transport.DialContext
+//	b.unplug(t); b.plug(t)             disconnects and reconnects b
 //
-// It takes root; elsewhere the test is skipped, and says so.
+// This requires root. Without it, the test is skipped with a message.
 
 import (
 	"context"
@@ -29,19 +29,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// nextNamespace numbers namespaces of this process.
+// nextNamespace numbers the namespaces and veth devices that this process creates.
 var nextNamespace atomic.Int64
 
-// localNet is a switch.
+// localNet is a virtual switch: a Linux bridge in its own namespace.
 type localNet struct{ name string }
 
-// machine is a network namespace that is plugged into a network.
+// machine is a network namespace that is connected to a localNet.
 type machine struct {
 	lan        *localNet
 	name, veth string
 }
 
-// newLAN makes a switch without machines.
+// newLAN creates a switch with no machines.
 func newLAN(t *testing.T) *localNet {
 	t.Helper()
 	need(t, "ip")
@@ -51,8 +51,8 @@ func newLAN(t *testing.T) *localNet {
 	return n
 }
 
-// namespace makes one that goes with the test; it skips the test where none can be
-// made.
+// newNamespace creates a network namespace that is deleted when the test ends. It skips the test if
+// that is not possible.
 func newNamespace(t *testing.T) string {
 	t.Helper()
 	name := fmt.Sprintf("edge-%d-%d", os.Getpid(), nextNamespace.Add(1))
@@ -71,8 +71,7 @@ func ip(t *testing.T, args ...string) {
 	}
 }
 
-// machine adds one with these addresses, each with the length of the network that
-// it reaches: 10.1.0.1/8.
+// machine adds a machine with the given addresses in CIDR notation, such as 10.1.0.1/8.
 func (n *localNet) machine(t *testing.T, addresses ...string) *machine {
 	t.Helper()
 	m := &machine{lan: n, name: newNamespace(t), veth: fmt.Sprintf("m%d", nextNamespace.Add(1))}
@@ -85,18 +84,18 @@ func (n *localNet) machine(t *testing.T, addresses ...string) *machine {
 	return m
 }
 
-// address adds one more.
+// address adds an address to the machine.
 func (m *machine) address(t *testing.T, address string) {
 	t.Helper()
 	args := []string{"-n", m.name, "address", "add", address, "dev", "eth0"}
 	if strings.Contains(address, ":") {
-		args = append(args, "nodad") // it is used at once
+		args = append(args, "nodad") // skip duplicate address detection, so it is usable at once
 	}
 	ip(t, args...)
 }
 
-// unplug cuts the machine off without anybody being told: its addresses and
-// connections stay, and all frames are lost.
+// unplug silently disconnects the machine: its addresses and connections remain, but all frames are
+// dropped.
 func (m *machine) unplug(t *testing.T) {
 	t.Helper()
 	ip(t, "-n", m.lan.name, "link", "set", m.veth, "nomaster")
@@ -108,14 +107,14 @@ func (m *machine) plug(t *testing.T) {
 	ip(t, "-n", m.lan.name, "link", "set", m.veth, "master", "switch")
 }
 
-// start starts a program on the machine, as start does.
+// start starts a program in the machine's network namespace.
 func (m *machine) start(t *testing.T, program string, args ...string) *process {
 	t.Helper()
 	return start(t, "ip", append([]string{"netns", "exec", m.name, program}, args...)...)
 }
 
-// in runs f on the machine: sockets that it opens, not those of goroutines that it
-// starts, are the machine's for as long as they live.
+// inNamespace runs f in the machine's network namespace. Sockets that f opens stay in that namespace.
+// Goroutines that f starts do not run in it.
 func (m *machine) inNamespace(t *testing.T, f func()) {
 	t.Helper()
 	if err := m.enter(f); err != nil {
@@ -139,10 +138,10 @@ func (m *machine) enter(f func()) error {
 		return err
 	}
 	f()
-	// The thread must come home and live on: programs that it has started would be
-	// killed with it (start sets Pdeathsig).
+	// The thread must return to its original namespace and stay alive. If it exited, the programs that
+	// it started would be killed, because they have Pdeathsig set.
 	if err := unix.Setns(int(here.Fd()), unix.CLONE_NEWNET); err != nil {
-		return err // still locked: nobody else gets the thread
+		return err // the thread stays locked, so no other goroutine runs on it
 	}
 	runtime.UnlockOSThread()
 	return nil
@@ -156,7 +155,7 @@ func (m *machine) dial(ctx context.Context, network, address string) (c net.Conn
 	return c, err
 }
 
-// TestLAN: machines reach each other while they are plugged in.
+// Machines reach each other only while they are plugged in.
 func TestLAN(t *testing.T) {
 	lan := newLAN(t)
 	a, b := lan.machine(t, "10.1.0.1/8", "2001:db8:1::1/32"), lan.machine(t, "10.2.0.1/8", "2001:db8:2::1/32")

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// What a newcomer does: clone, `make`, `make run`, look, Ctrl-C.
+// TestNewcomer follows a new user's first steps: clone, `make`, `make run`, the suggested commands,
+// Ctrl-C.
 func TestNewcomer(t *testing.T) {
 	need(t, "git")
 	need(t, "make")
@@ -27,7 +28,7 @@ func TestNewcomer(t *testing.T) {
 
 	n := newNode(t)
 	origin := freeAddress(t)
-	// EDGE_ADMIN names the user's real cluster, which must not get the demo's purge.
+	// EDGE_ADMIN may point to the user's real cluster, which must not receive the demo's purge.
 	makeRun := []string{"make", "-C", clone, "run", "ORIGIN=" + origin, "HTTP=" + n.http, "HTTPS=" + n.https,
 		"ADMIN=" + n.admin, "DATA=" + n.data, "EDGE_ADMIN=" + freeAddress(t)}
 	demo := startDemo(t, n, makeRun...)
@@ -43,9 +44,9 @@ func TestNewcomer(t *testing.T) {
 		printed = append(printed, out...)
 	}
 	wantAll(t, string(printed), `(?s)fra; fwd=uri-miss.*fra; hit`, "3 of 3 nodes alive")
-	wantAll(t, n.adminPage(t, "/v1/nodes"), `"sin"`) // with the token that the output names
+	wantAll(t, n.adminPage(t, "/v1/nodes"), `"sin"`) // with the token that the demo's output mentions
 
-	// The programs are built now, so the other runs do without make.
+	// The programs are built now, so the remaining runs skip make.
 	again := append(append([]string{"env", "-C", clone}, makeRun[4:]...), "bin/demo")
 	if out, err := exec.Command(again[0], again[1:]...).CombinedOutput(); err == nil || !strings.Contains(string(out), "already listens on "+origin) {
 		t.Errorf("a run beside the first: %v\n%s", err, out)
@@ -81,7 +82,8 @@ func startDemo(t *testing.T, n *node, command ...string) *process {
 	return demo
 }
 
-// interruptDemo presses Ctrl-C, which goes to the foreground group. Afterwards the addresses must be free.
+// interruptDemo simulates Ctrl-C by sending SIGINT to the process group. Afterwards the addresses must
+// be free.
 func interruptDemo(t *testing.T, demo *process, addresses ...string) {
 	t.Helper()
 	if err := syscall.Kill(-demo.cmd.Process.Pid, syscall.SIGINT); err != nil {
@@ -97,7 +99,7 @@ func interruptDemo(t *testing.T, demo *process, addresses ...string) {
 	}
 }
 
-// startGroup starts a program at the head of a process group, as a shell does.
+// startGroup starts a program as the leader of a new process group, as a shell does.
 func startGroup(t *testing.T, args ...string) *process {
 	t.Helper()
 	p := &process{cmd: exec.Command(args[0], args[1:]...), output: &output{}, exited: make(chan struct{})}

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// startNginx serves a directory, and returns its URL. X-Fetch differs for each request that it gets.
+// startNginx starts nginx on the directory root, and returns its URL. Every response has a unique
+// X-Fetch header.
 func startNginx(t *testing.T, root string) string {
 	t.Helper()
 	program, dir, port := findSystemProgram(t, "nginx"), t.TempDir(), loopbackPort(t)
@@ -25,7 +26,8 @@ http {
 	return "http://127.0.0.1:" + port
 }
 
-// A site with a protected folder gives miss, hit and purge on three nodes over all three protocols.
+// On a site with a password-protected folder, misses, hits and purges work on three nodes over all
+// three protocols.
 func TestProtectedFolderBehindNginx(t *testing.T) {
 	t.Parallel()
 	root := siteDir(t, "page.txt", "", "team/plan.txt", "")
@@ -48,7 +50,7 @@ func TestProtectedFolderBehindNginx(t *testing.T) {
 		}
 		return c.do(t, req)
 	}
-	ownHit := regexp.MustCompile(`; hit[^,]*$`) // the last member is the node that the client reached
+	ownHit := regexp.MustCompile(`; hit[^,]*$`) // the last Cache-Status entry is from the node that the client connected to
 	isHit := func(a fullResponse) bool { return ownHit.MatchString(strings.Join(a.Header["Cache-Status"], ",")) }
 
 	for _, protocol := range protocols {
@@ -57,7 +59,7 @@ func TestProtectedFolderBehindNginx(t *testing.T) {
 			clients = append(clients, newClient(t, n.node, protocol))
 		}
 		for path, password := range map[string]string{"/page.txt": "", "/team/plan.txt": comboSecret} {
-			for first, n := range nodes { // each node purges once, and is the first to be asked
+			for first, n := range nodes { // each node takes a turn to purge and to get the first request
 				content := fmt.Sprint("content of ", path, " for ", protocol, " and ", n.name)
 				writeFile(t, filepath.Join(root, path), content)
 				if receipt, complete := n.purgeWait(t, purgeBodyFor(path), "30s"); !complete {

@@ -39,7 +39,8 @@ func npmProject(t *testing.T, name string) string {
 	return dir
 }
 
-// npmInstall installs a project in a directory that appears only when it is complete.
+// npmInstall installs a project in a temporary directory and renames it, so a partial installation is
+// never visible.
 func npmInstall(source, to string) error {
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 		return err
@@ -57,7 +58,7 @@ func npmInstall(source, to string) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("npm ci: %w\n%s", err, out)
 	}
-	if err := os.Rename(dir, to); err != nil && !os.IsExist(err) { // another test may have been first
+	if err := os.Rename(dir, to); err != nil && !os.IsExist(err) { // another test may have installed it first
 		return err
 	}
 	return nil

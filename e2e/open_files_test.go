@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// The default connection limit may exceed the limit on open files. Idle clients must not take the
-// last files from origin connections and the admin API.
+// The default connection limit may exceed the limit on open files. Idle clients must not use up the
+// file descriptors that origin connections and the admin API need.
 func TestClientsCannotExhaustOpenFiles(t *testing.T) {
 	const files = 256
 	n := newNode(t)
@@ -21,7 +21,7 @@ func TestClientsCannotExhaustOpenFiles(t *testing.T) {
 	established := must(net.Dial("tcp", n.http))
 	defer established.Close()
 	for range files {
-		if idle, err := net.Dial("tcp", n.http); err == nil { // a refusal can be that fast
+		if idle, err := net.Dial("tcp", n.http); err == nil { // a refusal can already fail the dial
 			defer idle.Close()
 		}
 	}
@@ -37,7 +37,7 @@ func TestClientsCannotExhaustOpenFiles(t *testing.T) {
 	}
 }
 
-// Clients that are already connected can ask for more origin connections than there are files.
+// Requests from connected clients can need more origin connections than the limit on open files allows.
 func TestOriginsCannotExhaustOpenFiles(t *testing.T) {
 	t.Parallel()
 	const files = 256
@@ -81,7 +81,7 @@ func TestStreamsCannotExhaustOpenFiles(t *testing.T) {
 	const files = 256
 	for network, key := range map[string]string{"tcp": "listen", "udp": "udp"} {
 		t.Run(network, func(t *testing.T) {
-			// The endpoint is silent, so sessions stay open.
+			// The endpoint never responds, so sessions stay open.
 			n, front, back := newNode(t), freeAddress(t), freeAddress(t)
 			defer must(net.Listen("tcp", back)).Close()
 			defer must(net.ListenPacket("udp", back)).Close()
@@ -95,7 +95,7 @@ streams: {s: {%s: [%q], endpoints: [{address: %q}]}}`, key, front, back)))
 			n.start(t)
 			eventually(t, "sessions are refused", func() bool {
 				for range files / 8 {
-					if c, err := net.Dial(network, front); err == nil { // a refusal can be that fast
+					if c, err := net.Dial(network, front); err == nil { // a refusal can already fail the dial
 						t.Cleanup(func() { c.Close() })
 						c.Write([]byte("hello"))
 					}

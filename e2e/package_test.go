@@ -34,9 +34,9 @@ func builtPackages(t *testing.T, version string) string {
 	return dir
 }
 
-// asUnit starts the node in an installed system as edge.service does: its command line as its
-// user, with its capabilities and no new privileges, in a network of its own. Then it asks for
-// the page that the URL names, until the node is ready, and stops the node.
+// unitScript starts the node in an installed system the way edge.service does: with the same command
+// line, user and capabilities, and no new privileges. It runs in its own network namespace. The script
+// waits until the node is ready, requests $URL, runs edge status and edge reload, and stops the node.
 const unitScript = `
 ip link set lo up
 mount -t proc proc "$ROOT/proc"
@@ -56,8 +56,8 @@ kill -TERM $node
 wait $node
 `
 
-// An installed package serves at once, goes on with what an earlier version stored, and leaves
-// nothing behind. TestManual runs the unit itself under systemd.
+// An installed package serves immediately, reuses the data of an earlier version, and leaves no files
+// behind when it is removed. TestManual runs the unit itself under systemd.
 func TestPackages(t *testing.T) {
 	full(t)
 	for _, program := range []string{"debootstrap", "rpm", "unshare", "setpriv"} {
@@ -87,7 +87,7 @@ func TestPackages(t *testing.T) {
 			}
 		}
 
-		// A configuration and data of the first release are there when the package comes.
+		// Install the package over a configuration and data from the first release.
 		mustRun(t, "chroot", root, "dpkg", "-r", "edge")
 		data := filepath.Join(root, "var", "lib", "edge")
 		mustRun(t, "sh", "-ec", `rm -rf "$1"/*; tar -xzf testdata/released/data.tar.gz -C "$1"; chroot "$2" chown -R edge:edge /var/lib/edge`, "sh", data, root)
@@ -127,7 +127,7 @@ hosts: [{names: ["*"], origin: web, cache: {key: {query: {deny: ["utm_*"]}}}}]
 	})
 }
 
-// serveAsUnit returns what was said while the node of an installed system ran.
+// serveAsUnit runs unitScript in the system at root, and returns its output.
 func serveAsUnit(t *testing.T, root, url string) string {
 	t.Helper()
 	unit := readText(t, filepath.Join(root, "usr", "lib", "systemd", "system", "edge.service"))
@@ -141,7 +141,7 @@ func serveAsUnit(t *testing.T, root, url string) string {
 	return mustRun(t, "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", unitScript)
 }
 
-// leavesNothing looks for what a removed package left in a system.
+// wantNoLeftovers checks that a removed package has left no files in the system at root.
 func wantNoLeftovers(t *testing.T, root string) {
 	t.Helper()
 	left := mustRun(t, "sh", "-c", `cd "$1" && find etc usr var/lib var/log -name '*edge*' ! -path 'var/lib/dpkg/*' ! -path 'var/lib/rpm/*'`, "sh", root)

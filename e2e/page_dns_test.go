@@ -70,7 +70,7 @@ func (p *pageTab) reportErrors() {
 	}
 }
 
-// coloured waits until a country's dot has the colour of a PoP, and of no other.
+// awaitColour waits until a country's dot on the map has the colour of pop and of no other PoP.
 func (p *pageTab) awaitColour(country, pop string) {
 	p.t.Helper()
 	p.await(fmt.Sprintf(`(() => {

@@ -30,10 +30,10 @@ type pageTab struct {
 	*viewCluster
 	t, owner         *testing.T // the current step, and the whole test
 	ctx              context.Context
-	requests, errors output // a line each
+	requests, errors output // one line per request or error
 }
 
-// pageScreens has each screen's address and an element that it shows once it has data.
+// pageScreens lists each screen's URL fragment, and an element that it shows once it has data.
 var pageScreens = [][2]string{
 	{"now", "#missed table"}, {"requests", "#top table"}, {"url?url=http://www.example.com/a/page", "#explanation table"},
 	{"purge", "#purges h2"}, {"origins", "#origin-list table"}, {"nodes", "#node-list table"},
@@ -51,7 +51,7 @@ func openPage(t *testing.T, ctx context.Context, v *viewCluster) *pageTab {
 		case *runtime.EventExceptionThrown:
 			fmt.Fprintln(&p.errors, e.ExceptionDetails.Exception.Description)
 		case *log.EventEntryAdded:
-			if e.Entry.Level == "error" && e.Entry.Source != "network" { // violations of the policy
+			if e.Entry.Level == "error" && e.Entry.Source != "network" { // Content-Security-Policy violations
 				fmt.Fprintln(&p.errors, e.Entry.Text)
 			}
 		}
@@ -84,7 +84,7 @@ func (p *pageTab) eval(script string) string {
 	return value
 }
 
-// until waits for a condition and returns how long that took.
+// await waits until a JavaScript condition is true, and returns how long that took.
 func (p *pageTab) await(condition string) time.Duration {
 	p.t.Helper()
 	began := time.Now()
@@ -101,7 +101,7 @@ func (p *pageTab) keys(keys string) { p.must(nil, chromedp.Do(p.ctx, chromedp.Ke
 
 func (p *pageTab) visit(screen string) { p.eval(fmt.Sprintf("location.hash = %q", screen)) }
 
-// press presses Enter on an element, once it is there.
+// press waits until an element is visible, focuses it and presses Enter.
 func (p *pageTab) press(selector string) {
 	p.t.Helper()
 	p.await(fmt.Sprintf("visible(%q)[0]?.focus(), document.activeElement.matches(%[1]q)", selector))
@@ -114,7 +114,7 @@ func (p *pageTab) signIn(token string) {
 	p.press("[name=token]")
 }
 
-// The steps build on each other. Times are logged and not judged.
+// The steps depend on each other. Durations are logged but not checked.
 func TestPage(t *testing.T) {
 	full(t)
 	need(t, "chromium")
@@ -135,7 +135,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// Five minutes of traffic before the page is opened, then an hour's worth of events.
+// The test sends five minutes of traffic, opens the page, and then replays an hour of events.
 func TestSoakPage(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
 		t.Skip("long: runs with EDGE_SOAK, as in make soak")
@@ -165,7 +165,7 @@ func (p *pageTab) wrongToken() {
 	}
 }
 
-// The counts are exact, so the nodes' probes of themselves are not among them.
+// trafficTotals expects exact request counts, which shows that the nodes' self-probes are not counted.
 func (p *pageTab) trafficTotals() {
 	for i := range 30 {
 		p.get(p.t, i%3, "/a/page")
@@ -195,7 +195,7 @@ func (p *pageTab) tabs() {
 	p.must(nil, err)
 	second, closeTab := chromedp.NewContext(p.ctx, chromedp.WithTargetID(tab.TargetID))
 	defer closeTab()
-	openPage(p.t, second, p.viewCluster) // it asks for the token
+	openPage(p.t, second, p.viewCluster) // the new tab shows the sign-in form
 	p.await("document.hidden")
 	streams("0")
 	p.must(chromedp.Call(p.ctx, page.BringToFront, cdp.Empty{}))
@@ -219,7 +219,7 @@ func (p *pageTab) hostileText() {
 	for _, path := range []string{"/" + markup, "/long" + strings.Repeat("x", 8<<10), "/bad\xff\xfe"} {
 		rawHTTP1(p.t, p.nodes[0].http, "GET "+path+" HTTP/1.1\r\nHost: www.example.com\r\nUser-Agent: "+path+"\r\nReferer: javascript:"+path+"\r\nConnection: close\r\n\r\n")
 	}
-	p.get(p.t, 0, "/bad%FF%FE", "User-Agent: /bad\xff\xfe", "Referer: /bad\xff\xfe") // unescaped in the target, it was refused
+	p.get(p.t, 0, "/bad%FF%FE", "User-Agent: /bad\xff\xfe", "Referer: /bad\xff\xfe") // the unescaped target above was refused
 	p.visit("requests")
 	p.awaitText("#tail", `400\slocal`)
 	for _, list := range []string{"#tail", "[aria-label='Most requested']", "[aria-label='User agents']", "[aria-label=Referrers]"} {
@@ -236,7 +236,7 @@ func (p *pageTab) layouts() {
 	for _, screen := range pageScreens {
 		p.visit(screen[0])
 		p.awaitText(screen[1], ".")
-		for _, size := range [][2]int64{{390, 1}, {720, 2}, {1440, 1}} { // the second is 1440 at 200 %
+		for _, size := range [][2]int64{{390, 1}, {720, 2}, {1440, 1}} { // the second is 1440 px at 200 % zoom
 			p.must(nil, chromedp.Do(p.ctx, chromedp.EmulateViewport(size[0], 900, chromedp.EmulateScale(float64(size[1])))))
 			p.await(fmt.Sprintf("innerWidth === %d && visible('html, .scroll').every((e) => e.scrollWidth <= e.clientWidth)", size[0]))
 		}
@@ -275,7 +275,8 @@ func (p *pageTab) keyboard() {
 	p.awaitText("#tail .facts", `Try \d\s+127\S+ 200`)
 }
 
-// heap replays so many seconds of events on the two screens that change most.
+// checkHeap replays the given seconds of events on the two screens that change most, and checks that
+// the JavaScript heap grows by at most 10 %.
 func (p *pageTab) checkHeap(seconds int) {
 	after := func(seconds int) float64 {
 		p.eval(fmt.Sprintf("replay(%d)", seconds))

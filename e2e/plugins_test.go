@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// threeNodes starts a cluster. site is the YAML of its origins and hosts.
+// startThreeNodes starts a cluster of three nodes. site is the YAML for its origins and hosts.
 func startThreeNodes(t *testing.T, site string) []*member {
 	t.Helper()
 	all := startMembers(t, freeAddresses(t, "127.0.0.1", "127.0.0.1", "127.0.0.1"), nil)
@@ -75,7 +75,8 @@ var pluginRequests = map[string][]string{
 	"FOSHttpCache, `tag_mode: purgekeys`": {"PURGEKEYS /\nxkey-softpurge: post-1", "PURGEKEYS /\nxkey-purge: b post-1"},
 }
 
-// Each row of the manual's table of applications, with the settings that it gives.
+// The test covers each row of the table of applications in docs/guides/purge.md, with the settings in
+// that row.
 func TestPurgePlugins(t *testing.T) {
 	t.Parallel()
 	var version atomic.Int64

@@ -18,10 +18,11 @@ import (
 	"edgecdn/preload"
 )
 
-// preloadOrigin has a sitemap of 30 pages, and a playlist whose one segment is kept in slices.
+// preloadOrigin serves a sitemap of 30 pages, and a playlist whose only segment is large enough to be
+// stored in slices.
 type preloadOrigin struct {
 	url      string
-	requests atomic.Int64 // but for sitemaps
+	requests atomic.Int64 // not counting sitemaps
 }
 
 const preloadedPages, preloadedFilmBytes = 30, 70 << 20
@@ -61,7 +62,7 @@ func startPreloadOrigin(t *testing.T) *preloadOrigin {
 	return o
 }
 
-// wantRequests checks how often the origin was asked since the last check.
+// wantRequests checks the number of origin requests since the last check.
 func (o *preloadOrigin) wantRequests(t *testing.T, want int64) {
 	t.Helper()
 	if got := o.requests.Swap(0); got != want {
@@ -69,7 +70,7 @@ func (o *preloadOrigin) wantRequests(t *testing.T, want int64) {
 	}
 }
 
-// visit asks a node for a path of www.example.com.
+// visit requests a path of www.example.com from the node, and expects status 200.
 func (n *node) visit(t *testing.T, path string, header http.Header) {
 	t.Helper()
 	req, _ := http.NewRequest("GET", "http://"+n.http+path, nil)
@@ -84,7 +85,8 @@ func (n *node) visit(t *testing.T, path string, header http.Header) {
 	}
 }
 
-// shell runs a script in which edge asks this node, and returns its output.
+// shell runs a script whose edge commands use this node. It checks the exit code and returns the
+// output.
 func (n *node) shell(t *testing.T, code int, script string) string {
 	t.Helper()
 	out, errs, got := run(t, "env", "PATH="+bin+":"+os.Getenv("PATH"), "EDGE_DATA="+n.data, "sh", "-c", script)
@@ -159,7 +161,7 @@ hosts: [{names: [www.example.com], origin: o, routes: [{path: /unshared, cache: 
 	eventually(t, "all know each other", func() bool {
 		return strings.Count(ams.shell(t, 0, "edge nodes --json"), `"serving"`) == 3 && metricSum(t, fra[0], "edge_peer_owners")+metricSum(t, fra[1], "edge_peer_owners") == 4
 	})
-	// Each node learns of owners and of the others' purges a moment after it knows the members.
+	// A node learns about owners and other nodes' purges shortly after it learns the membership.
 	fresh := 0
 	eventually(t, "ams knows both owners", func() bool {
 		const stored = "edge_cache_stored_total"

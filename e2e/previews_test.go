@@ -30,7 +30,8 @@ func startPreviewCDN(t *testing.T, more string) (a, b *member) {
 	return a, b
 }
 
-// wantOnHost checks the start of the status and body, twice, and that only previews have noindex.
+// wantOnHost requests a path twice, and checks that "STATUS BODY" starts with want and that only
+// previews have X-Robots-Tag: noindex.
 func (n *node) wantOnHost(t *testing.T, host, path, want string) {
 	t.Helper()
 	c := &client{Client: http.DefaultClient, base: "http://" + n.http}

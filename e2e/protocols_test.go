@@ -14,11 +14,11 @@ import (
 const (
 	miss = `edge; fwd=uri-miss; ttl=\d+; stored`
 	hit  = `edge; hit; ttl=\d+`
-	// soonStale is a miss of what may be stale by the time that it is answered.
+	// missMaybeStale matches a miss whose response may already be stale when it is sent.
 	missMaybeStale = `edge; fwd=uri-miss; ttl=-?\d+; stored`
 )
 
-// What the README tells a newcomer to type.
+// The test runs edge serve with flags only, as the README shows.
 func TestServeWithFlagsOnly(t *testing.T) {
 	need(t, "curl")
 	n := startEdge(t, startOrigin(t))
@@ -65,7 +65,7 @@ func TestProtocolsShareOneCache(t *testing.T) {
 		if i == 0 {
 			want = miss
 		}
-		// Scheme is part of the key: h1 is clear here.
+		// The scheme is part of the cache key, and h1 used plain HTTP.
 		if protocol == "h2" {
 			want = miss
 		}
@@ -79,8 +79,8 @@ func TestProtocolsShareOneCache(t *testing.T) {
 	}
 }
 
-// Targets reach the origin byte for byte, but for the spelling of escapes where the answer
-// may be stored.
+// Request targets reach the origin unchanged, except that percent-escapes may be normalised for
+// cacheable requests.
 func TestRawTargets(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	canonical := strings.NewReplacer("%2f", "%2F", "%7E", "~")
@@ -122,7 +122,7 @@ func echoedTarget(t *testing.T, body string) string {
 	return echo.Target
 }
 
-// What the origin learns of the client, and what it must not.
+// The origin gets the forwarding headers, but not the client's hop-by-hop headers.
 func TestForwardedFields(t *testing.T) {
 	n := startEdge(t, startOrigin(t), "--origin-host", "client")
 	for _, protocol := range protocols {
@@ -162,8 +162,8 @@ func TestForwardedFields(t *testing.T) {
 	}
 }
 
-// A body that the origin cuts ends as an error at the client, never cleanly,
-// and is not stored.
+// If the origin truncates a body, the client sees an error and never a clean end. The response is not
+// stored.
 func TestTruncatedBodyAbortsResponse(t *testing.T) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
@@ -227,7 +227,7 @@ func TestUpload(t *testing.T) {
 	}
 }
 
-// Every command has help with an example.
+// The help text of each listed command includes an example.
 func TestHelp(t *testing.T) {
 	for _, command := range []string{"serve", "check", "get", "status", "reload", "purge", "token", "version"} {
 		if help := edge(t, command, "--help"); !strings.Contains(help, "Example") || !strings.Contains(help, "edge "+command) {

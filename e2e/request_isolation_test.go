@@ -10,8 +10,8 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// What passes through belongs to who asked: records of requests are used again, and
-// nothing of one is ever seen in another, whatever protocol they came over.
+// Request structs are reused. Data from one passed request must never appear in another, over any
+// protocol.
 func TestPassedRequestsDoNotMix(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	var work sync.WaitGroup
