@@ -6,9 +6,8 @@ import (
 	"testing"
 )
 
-// relay stands between a QUIC client and a node, as a home router does. It can
-// move to another port, which the client does not notice, and hold back what the
-// node sends.
+// natRelay forwards UDP between a QUIC client and a node, like a home router. It can switch to another
+// outside port without the client noticing, and hold back the node's packets.
 type natRelay struct {
 	front   *net.UDPConn // towards the client
 	target  *net.UDPAddr
@@ -46,7 +45,7 @@ func newNATRelay(t *testing.T, target string) *natRelay {
 
 func (r *natRelay) address() string { return r.front.LocalAddr().String() }
 
-// rebind goes on from another port; what is on its way to the old one is lost.
+// rebind switches to a new outside port. Packets in flight to the old port are lost.
 func (r *natRelay) rebind(t *testing.T) {
 	t.Helper()
 	back, err := net.DialUDP("udp", nil, r.target)
@@ -63,8 +62,7 @@ func (r *natRelay) rebind(t *testing.T) {
 	r.running.Go(func() { r.forwardReplies(back) })
 }
 
-// forward passes on what the client sends. Whatever cannot be sent is lost, as
-// packets are.
+// forward sends the client's packets to the node. Write errors are treated as packet loss.
 func (r *natRelay) forward() {
 	buf := make([]byte, 2048)
 	for {
@@ -96,7 +94,7 @@ func (r *natRelay) forwardReplies(back *net.UDPConn) {
 	}
 }
 
-// hold keeps what the node sends until release.
+// hold buffers the node's packets until release is called.
 func (r *natRelay) hold() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// Chromium finds three nodes through their DNS and reloads a Vite site while it is published
-// 50 times, through each node in turn. Pages and chunks come from different nodes.
+// Chromium finds three nodes through their DNS, and reloads a Vite site while 50 versions are
+// published, through each node in turn. Pages and JavaScript chunks come from different nodes.
 func TestPublishUnderChromium(t *testing.T) {
 	full(t)
 	need(t, "chromium")
@@ -60,8 +60,8 @@ func TestPublishUnderChromium(t *testing.T) {
 	}
 }
 
-// startVisitor opens visitor.html in Chromium on the machine at 10.1.0.100, with the nodes
-// as its name servers. expect waits for the page's next report, which must have a prefix.
+// startVisitor opens visitor.html in Chromium on the machine at 10.1.0.100, with the nodes as its name
+// servers. expect waits for the page's next report, which must start with prefix.
 func startVisitor(t *testing.T, m *machine, last int) (expect func(prefix string) string) {
 	t.Helper()
 	var listener net.Listener
@@ -77,13 +77,13 @@ func startVisitor(t *testing.T, m *machine, last int) (expect func(prefix string
 	go server.Serve(listener)
 	t.Cleanup(func() { server.Close() })
 
-	dir, err := os.MkdirTemp(bin, "chromium-") // t.TempDir fails if a child process still writes
+	dir, err := os.MkdirTemp(bin, "chromium-") // the cleanup of t.TempDir fails if a child process is still writing
 	if err != nil {
 		t.Fatal(err)
 	}
 	resolver := filepath.Join(dir, "resolv.conf")
 	writeFile(t, resolver, "nameserver 10.1.0.10\nnameserver 10.2.0.10\nnameserver 10.3.0.10\n")
-	// ip netns exec gives the program its own mounts.
+	// ip netns exec creates a mount namespace, so the bind mount does not affect the host.
 	m.start(t, "sh", "-c", `mount --bind "$0" /etc/resolv.conf && exec "$@"`, resolver,
 		"chromium", "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--no-proxy-server", "--disable-background-networking",
 		"--disable-component-update", "--disable-sync", "--remote-debugging-port=0", "--user-data-dir="+dir,

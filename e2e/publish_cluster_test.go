@@ -16,10 +16,10 @@ import (
 type siteCDN struct {
 	nodes   []*member
 	seed    string
-	file    string        // "" for publishedFile
+	file    string        // base configuration; "" means publishedConfig
 	delay   time.Duration // one way, between nodes
-	program string        // of the nodes that are added; "" for this build
-	hosts   string        // "" for publishedHosts
+	program string        // binary for new nodes; "" means this build
+	hosts   string        // "" means publishedHosts
 }
 
 func startSiteCDN(t *testing.T, size int, delay time.Duration) *siteCDN {
@@ -56,7 +56,8 @@ func (c *siteCDN) add(t *testing.T) *member {
 	return m
 }
 
-// link returns an address that leads to another with the cluster's delay.
+// delayedAddress returns the address of a relay to the given address that adds c.delay. Without a
+// delay, it returns the address itself.
 func (c *siteCDN) delayedAddress(t *testing.T, to string) string {
 	t.Helper()
 	if c.delay == 0 {
@@ -86,7 +87,7 @@ func (m *member) siteHead() string {
 	return string(text)
 }
 
-// alone starts a node without a cluster on a copy of m's published files.
+// startStandaloneCopy starts a node outside the cluster, on a copy of m's published files.
 func (m *member) startStandaloneCopy(t *testing.T) *node {
 	t.Helper()
 	n := newNode(t)
@@ -116,7 +117,7 @@ func TestPublishToOfflineAndNewNodes(t *testing.T) {
 
 	c.start(t)
 	d := cdn.add(t)
-	d.awaitServing(t) // from here on DNS gives it clients
+	d.awaitServing(t) // from now on, DNS would send clients to it
 	d.wantPages(t, "/", "200 three", "/3.js", "200 js")
 	for _, m := range []*member{c, d} {
 		eventually(t, m.name+" has the version on disk", func() bool { return m.siteHead() == a.siteHead() })
@@ -154,7 +155,7 @@ func TestPublishWithAFullDisk(t *testing.T) {
 	})
 }
 
-// numberedSite writes a site whose files all differ and all begin with the version.
+// numberedSite writes a site whose files are all different and all start with version.
 func numberedSite(t *testing.T, version string, files, size int) string {
 	t.Helper()
 	all := []string{"index.html", version}
@@ -164,7 +165,8 @@ func numberedSite(t *testing.T, version string, files, size int) string {
 	return siteDir(t, all...)
 }
 
-// wholeVersion returns the version of a numberedSite, after checking all its files.
+// consistentVersion checks that all files of a numberedSite belong to one version, and returns that
+// version.
 func (n *node) consistentVersion(t *testing.T, files, size int) string {
 	t.Helper()
 	for {
@@ -176,13 +178,14 @@ func (n *node) consistentVersion(t *testing.T, files, size int) string {
 		}
 		if wrong == "" {
 			return strings.TrimPrefix(version, "200 ")
-		} else if n.page(t, "/") == version { // else it switched meanwhile
+		} else if n.page(t, "/") == version { // otherwise the version changed meanwhile, so retry
 			t.Fatalf("version %q has a file %.60q", version, wrong)
 		}
 	}
 }
 
-// The coordinator, a, or a peer, b, is killed when the disks show that a step is reached.
+// The test kills the coordinator (a) or a peer (b) at each step of a publish. It detects the steps from
+// the files on disk.
 func TestPublishKilledAtEachStep(t *testing.T) {
 	full(t)
 	t.Parallel()
@@ -235,8 +238,8 @@ func TestPublishKilledAtEachStep(t *testing.T) {
 	}
 }
 
-// The times are logged for docs/guides/publish.md. With one round trip a file the command would
-// not end within the test's patience.
+// The durations are logged for docs/guides/publish.md. If the command needed one round trip per file,
+// the test would time out.
 func TestSoakPublishManyFiles(t *testing.T) {
 	soak(t)
 	const files, size = 20_000, 4000

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// reloadSite reloads a node with other hosts, and waits until a path has the wanted status.
+// reloadSite reloads the node with a new hosts section, and waits until path returns status.
 func (n *node) reloadSite(t *testing.T, file, hosts, path, status string) {
 	t.Helper()
 	writeFile(t, file, n.expand(publishedConfig+hosts))

@@ -20,7 +20,7 @@ admin: {listen: "{admin}"}
 
 const publishedHosts = `hosts: [{names: ["*"], origin: published}]` + "\n"
 
-// siteDir writes a directory of files, given as name, content, name, content.
+// siteDir creates a directory from alternating file names and contents, and returns its path.
 func siteDir(t *testing.T, files ...string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "dist")
@@ -58,7 +58,7 @@ func (n *node) page(t *testing.T, path string) string {
 	return fmt.Sprint(a.StatusCode, " ", a.body)
 }
 
-// wantPages takes pairs of a path and how page begins for it.
+// wantPages takes pairs of a path and the expected prefix of its "STATUS BODY".
 func (n *node) wantPages(t *testing.T, pairs ...string) {
 	t.Helper()
 	for i := 0; i < len(pairs); i += 2 {
@@ -114,7 +114,7 @@ func TestPublishAsDocumented(t *testing.T) {
 	wantAll(t, runScript(first, "edge publish --export - --host www.example.com | tar xO index.html"), "^one$")
 	n.publish(t, 0, "--remove")
 	n.wantPages(t, "/", "404")
-	wantAll(t, n.publish(t, 1, "--export", backup), "nothing is published") // and the backup stays
+	wantAll(t, n.publish(t, 1, "--export", backup), "nothing is published") // the existing backup must survive this
 	wantAll(t, n.publish(t, 1, "--restore", filepath.Join(first, "1.js")), "not a complete tar")
 	wantAll(t, n.publish(t, 0, "--restore", backup), live)
 	n.wantPages(t, "/route", "200 one", "/.well-known/x", "200 known")
@@ -167,7 +167,8 @@ hosts:
 			}
 		}
 	}
-	// A publish reaches routes refined by rules, also after a reload, and leaves other origins' entries alone.
+	// A publish takes effect on routes with rules, even after a reload, and does not affect cached
+	// responses from other origins.
 	c, api := newClient(t, n, "h1"), respondTarget("header", "Cache-Control:max-age=600")
 	writeFile(t, file, readText(t, file)+"publish: {keep: 2}\n")
 	edge(t, "reload", "--data", n.data)
@@ -178,7 +179,7 @@ hosts:
 	c.get(t, api).want(t, 200, "edge; hit.*")
 }
 
-// An origin that the configuration names "published" is still that origin.
+// A configured origin named "published" takes precedence over the built-in one.
 func TestOriginNamedPublished(t *testing.T) {
 	t.Parallel()
 	dir := siteDir(t, "index.html", "from the directory")
@@ -187,7 +188,8 @@ func TestOriginNamedPublished(t *testing.T) {
 	wantAll(t, n.publish(t, 1, dir), "not a published host")
 }
 
-// The cache reads a large file in slices. A switch between two slices must not cut the download.
+// The cache reads a large file in slices. Publishing a new version between two slices must not abort
+// the download.
 func TestPublishDuringDownload(t *testing.T) {
 	t.Parallel()
 	n, _ := startConfigured(t, publishedConfig+publishedHosts)

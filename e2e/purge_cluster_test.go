@@ -18,17 +18,17 @@ import (
 	"time"
 )
 
-// clusterNode is a node of a cluster on one machine.
+// clusterNode is one node of a test cluster.
 type clusterNode struct {
 	*node
 	name, listen string
-	client       *http.Client // reaches its admin listener
-	tokens       []string     // in turns, as one is good for 100 requests a second; none: the node's own
+	client       *http.Client // for requests to its admin listener
+	tokens       []string     // used in turn, as each allows 100 requests a second; if empty, admin.token is used
 	nextToken    atomic.Int64
-	machine      *machine // that it is on, where it has one of its own
+	machine      *machine // nil unless the node has its own network namespace
 }
 
-// startCluster starts nodes that know each other.
+// startCluster starts nodes on loopback, each with the others as seeds.
 func startCluster(t *testing.T, origin string, count int) []*clusterNode {
 	t.Helper()
 	var nodes []*clusterNode
@@ -44,7 +44,7 @@ func startCluster(t *testing.T, origin string, count int) []*clusterNode {
 	return nodes
 }
 
-// startMachines starts nodes that know each other, each on a machine of its own.
+// startClusterOnMachines is like startCluster, but runs each node in its own network namespace.
 func startClusterOnMachines(t *testing.T, origin string, count int) []*clusterNode {
 	t.Helper()
 	lan := newLAN(t)
@@ -103,7 +103,7 @@ hosts: [{names: ["*"], origin: o}]
 	}
 }
 
-// receiptNode is what a receipt says of a node.
+// receiptNode is one node's entry in a purge receipt.
 type receiptNode struct {
 	Node, State string
 	At          *time.Time
@@ -125,7 +125,8 @@ func (r *purgeReceipt) stateOf(node string) string {
 	return ""
 }
 
-// api asks a node's admin listener.
+// api sends a request to the node's admin API and returns the status. It decodes a successful JSON
+// response into result, unless that is nil.
 func (n *clusterNode) api(t *testing.T, method, path, body string, result any) int {
 	t.Helper()
 	status, text := n.adminRequest(t, method, path, body)
@@ -137,14 +138,15 @@ func (n *clusterNode) api(t *testing.T, method, path, body string, result any) i
 	return status
 }
 
-// text is what the admin listener answers.
+// adminText returns the body of a GET request to the admin listener.
 func (n *clusterNode) adminText(t *testing.T, path string) string {
 	t.Helper()
 	_, text := n.adminRequest(t, "GET", path, "")
 	return string(text)
 }
 
-// raw returns the status, 0 without an answer, and the body.
+// adminRequest sends a request to the admin listener, and returns the status and body. The status is 0
+// if there is no response.
 func (n *clusterNode) adminRequest(t *testing.T, method, path, body string) (status int, text []byte) {
 	t.Helper()
 	var token []byte
@@ -152,7 +154,7 @@ func (n *clusterNode) adminRequest(t *testing.T, method, path, body string) (sta
 	if len(n.tokens) > 0 {
 		token = []byte(n.tokens[int(n.nextToken.Add(1))%len(n.tokens)])
 	} else if token, err = os.ReadFile(filepath.Join(n.data, "admin.token")); err != nil {
-		return 0, nil // it has not started yet
+		return 0, nil // the node has not started yet
 	}
 	req, err := http.NewRequest(method, "http://"+n.admin+path, strings.NewReader(body))
 	if err != nil {
@@ -180,7 +182,8 @@ func (n *clusterNode) phase(t *testing.T) string {
 	return status.Phase
 }
 
-// purgeAll purges everything through a node and returns the receipt, complete or not.
+// purgeWait sends a purge and waits up to timeout for all nodes. It returns the receipt and whether it
+// is complete.
 func (n *clusterNode) purgeWait(t *testing.T, body, timeout string) (r purgeReceipt, complete bool) {
 	t.Helper()
 	status := n.api(t, "POST", "/v1/purges?wait=all&timeout="+timeout, body, &r)
@@ -190,8 +193,8 @@ func (n *clusterNode) purgeWait(t *testing.T, body, timeout string) (r purgeRece
 	return r, status == 200
 }
 
-// A purge through one node is forgotten by all; every node answers for it; who is
-// killed, wiped or left behind catches up behind a fence before it serves again.
+// A purge sent to one node is applied by all nodes, and each of them can return its receipt. A node
+// that was killed, wiped or left behind stays fenced until it has caught up.
 func TestPurgesSpread(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, countingOrigin(t).url, 3)
@@ -222,14 +225,15 @@ func TestPurgesSpread(t *testing.T) {
 		if now, _ := n.fetch(t, "/a"); now == was[i] {
 			t.Errorf("n%d serves what was purged through another", i)
 		}
-		// The others hear of each other's positions with the next report.
+		// Each node learns the others' log positions from their next report.
 		eventually(t, fmt.Sprintf("n%d says that the purge is everywhere", i), func() bool {
 			var seen purgeReceipt
 			return n.api(t, "GET", "/v1/purges/"+r.ID+"?counts=all", "", &seen) == 200 && seen.Converged && len(seen.Nodes) == 3
 		})
 	}
 
-	// Killed, and purged meanwhile: its receipt says so, and it serves nothing of it.
+	// Purge while a node is down. The receipt lists it as unreachable, and after its restart it does
+	// not serve the purged response.
 	was = warm()
 	nodes[2].kill()
 	eventually(t, "it is missed", func() bool {
@@ -252,7 +256,7 @@ func TestPurgesSpread(t *testing.T) {
 		return r.Converged && r.stateOf("n2") == "applied" && nodes[2].phase(t) == "serving"
 	})
 
-	// The whole cluster starts anew; one of them alone is fenced until another comes.
+	// Restart the whole cluster. The first node stays fenced until a second one starts.
 	was = warm()
 	for _, n := range nodes {
 		n.kill()
@@ -264,7 +268,7 @@ func TestPurgesSpread(t *testing.T) {
 	nodes[1].start(t)
 	eventually(t, "two of them serve", func() bool { return nodes[0].phase(t) == "serving" && nodes[1].phase(t) == "serving" })
 
-	// Wiped: it is not taken for the old one.
+	// A node with a wiped data directory is not mistaken for its former self.
 	nodes[2].data = t.TempDir()
 	config, err := os.ReadFile(nodes[2].args[2])
 	if err != nil {

@@ -1,6 +1,6 @@
 package e2e
 
-// The purge log across restarts, upgrades and damage.
+// These tests cover the purge log across restarts, upgrades and corruption.
 
 import (
 	"crypto/rand"
@@ -45,7 +45,8 @@ hosts: [{names: ["*"], origin: o}]
 	}
 }
 
-// Release e3fe6ce keeps its ID across starts, and cannot read comparisons.
+// Release e3fe6ce keeps its purge log ID across starts, and cannot read the messages that compare log
+// positions.
 func TestPurgesDuringUpgrade(t *testing.T) {
 	old := releasedEdge(t, "e3fe6ce")
 	t.Parallel()

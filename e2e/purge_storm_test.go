@@ -14,8 +14,9 @@ import (
 	"time"
 )
 
-// storm purges through nodes in turn until stop is closed, and returns the IDs of what
-// was acknowledged. Who falls behind the rate catches up.
+// runPurgeStorm sends rate purges a second to the nodes in turn until stop is closed, and returns the
+// IDs of the acknowledged purges. A worker that falls behind schedule sends without pauses until it has
+// caught up.
 func runPurgeStorm(t *testing.T, nodes []*clusterNode, rate int, stop <-chan struct{}) (ids []string, refused int64) {
 	var mu sync.Mutex
 	statuses := map[int]int{}
@@ -35,7 +36,7 @@ func runPurgeStorm(t *testing.T, nodes []*clusterNode, rate int, stop <-chan str
 				status := n.api(t, "POST", "/v1/purges", fmt.Sprintf(`{"urls": ["http://a.test/%d"]}`, i%1000), &created)
 				mu.Lock()
 				if status != 202 {
-					refused++ // it was being killed
+					refused++ // for example, while the node is down
 					statuses[status]++
 					mu.Unlock()
 					continue
@@ -52,11 +53,10 @@ func runPurgeStorm(t *testing.T, nodes []*clusterNode, rate int, stop <-chan str
 	return ids, refused
 }
 
-// complete waits until all receipts of acknowledged purges are complete, on a node.
+// awaitConverged waits until node n reports all the given purges as converged.
 func awaitConverged(t *testing.T, n *clusterNode, ids []string) {
 	t.Helper()
-	// A token is good for a hundred requests a second: what was seen to be complete is
-	// not asked for again.
+	// A token allows only 100 requests a second, so converged receipts are not requested again.
 	const batchSize = 64
 	timeout := patience + time.Duration(len(ids))*20*time.Millisecond
 	left := slices.Clone(ids)
@@ -82,8 +82,8 @@ func awaitConverged(t *testing.T, n *clusterNode, ids []string) {
 	})
 }
 
-// A storm of purges while nodes are killed and started in turn: all that was
-// acknowledged is everywhere in the end.
+// Nodes are killed and restarted in turn during a storm of purges. Every acknowledged purge eventually
+// reaches all nodes.
 func TestPurgeStormWhileNodesRestart(t *testing.T) {
 	full(t)
 	nodes := startCluster(t, countingOrigin(t).url, 3)
@@ -97,7 +97,7 @@ func TestPurgeStormWhileNodesRestart(t *testing.T) {
 	var storming sync.WaitGroup
 	storming.Go(func() { ids, refused = runPurgeStorm(t, nodes, 150, stop) })
 	for _, n := range nodes {
-		<-time.After(2 * time.Second) // of storm
+		<-time.After(2 * time.Second) // let the storm run
 		n.kill()
 		n.start(t)
 		eventually(t, "it has caught up", func() bool { return n.phase(t) == "serving" })
@@ -113,9 +113,9 @@ func TestPurgeStormWhileNodesRestart(t *testing.T) {
 	}
 }
 
-// TestSoakPurgeStorm: a thousand purges a second for a minute through five nodes on
-// machines of their own, and what that costs. EDGE_FULL has a shorter one; with EDGE_BENCH
-// set to a directory the figures are written there for docs/performance.md.
+// TestSoakPurgeStorm sends 1,000 purges a second for a minute to five nodes in separate network
+// namespaces, and measures the cost. Without EDGE_SOAK it runs for 5 seconds. If EDGE_BENCH names a
+// directory, it writes the figures for docs/performance.md there.
 func TestSoakPurgeStorm(t *testing.T) {
 	full(t)
 	duration := 5 * time.Second
@@ -168,8 +168,8 @@ func TestSoakPurgeStorm(t *testing.T) {
 	}
 }
 
-// latencies are how long purges took until they were in force everywhere, as the node
-// says that saw it last.
+// convergenceLatencies returns the median and 99th percentile of the time until a purge was applied on
+// all nodes. Each is the highest value that any node reports.
 func convergenceLatencies(t *testing.T, nodes []*clusterNode) (p50, p99 time.Duration) {
 	for _, n := range nodes {
 		text := n.adminText(t, "/metrics")
@@ -186,7 +186,7 @@ func metricSeconds(metrics, name string) time.Duration {
 	return time.Duration(v * float64(time.Second))
 }
 
-// writeStorm writes what bench assembles docs/performance.md from.
+// writeStormResults writes the JSON file from which bench generates a section of docs/performance.md.
 func writeStormResults(t *testing.T, dir string, took time.Duration, rows [][]string) {
 	t.Helper()
 	load, err := os.ReadFile("/proc/loadavg")
@@ -212,7 +212,7 @@ type resourceUsage struct {
 	resident int64   // bytes
 }
 
-// usage reads what processes have used (proc(5)).
+// readResourceUsage returns each node's CPU time and resident memory from /proc/PID/stat; see proc(5).
 func readResourceUsage(t *testing.T, nodes []*clusterNode) (all []resourceUsage) {
 	t.Helper()
 	for _, n := range nodes {

@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// countingOrigin answers each request with another number.
+// countingOrigin starts an origin whose response body is the number of requests that it has received.
 func countingOrigin(t *testing.T) *sampleOrigin {
 	var fetches atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -30,8 +30,8 @@ func countingOrigin(t *testing.T) *sampleOrigin {
 	return &sampleOrigin{url: server.URL}
 }
 
-// fetch returns the number of the fetch that the node's answer is of, and whether
-// it came from its store.
+// fetch requests path from a node in front of a countingOrigin. It returns the number in the body, and
+// whether the response was a cache hit.
 func (n *node) fetch(t *testing.T, path string) (number int, hit bool) {
 	t.Helper()
 	resp, err := http.Get("http://" + n.http + path)
@@ -49,7 +49,7 @@ func (n *node) fetch(t *testing.T, path string) (number int, hit bool) {
 	return number, strings.HasPrefix(resp.Header.Get("Cache-Status"), "edge; hit")
 }
 
-// purge asks for a purge and returns whether it was acknowledged.
+// purge sends a purge request and reports whether the node acknowledged it.
 func (n *node) purge(t *testing.T, body string) bool {
 	t.Helper()
 	token, err := os.ReadFile(filepath.Join(n.data, "admin.token"))
@@ -71,15 +71,15 @@ func (n *node) purge(t *testing.T, body string) bool {
 	return resp.StatusCode == 202 && json.NewDecoder(resp.Body).Decode(&created) == nil && created.ID != ""
 }
 
-// written waits until so many objects are on disk and written out.
+// awaitOnDisk waits until the disk tier has at least the given number of objects and no write backlog.
 func (n *node) awaitOnDisk(t *testing.T, objects int) {
 	t.Helper()
 	backlog := regexp.MustCompile(`(?m)^edge_store_disk_backlog_bytes\{.*\} 0$`)
 	eventually(t, "objects are on disk", func() bool { return diskObjects(t, n) >= objects && backlog.MatchString(n.metrics(t)) })
 }
 
-// A node that is killed right after it has answered does not serve again what was
-// purged, nor lose what is newer than the purge or was not named.
+// A node that is killed right after acknowledging a purge does not serve the purged responses again. It
+// keeps responses that are newer than the purge or do not match it.
 func TestPurgeSurvivesKill(t *testing.T) {
 	n := startEdge(t, countingOrigin(t))
 	warm := func(path string) (number int) {
@@ -117,7 +117,7 @@ func TestPurgeSurvivesKill(t *testing.T) {
 	}
 }
 
-// A node that is killed in a storm of purges keeps each one that it has answered.
+// A node that is killed during a burst of purges keeps every purge that it acknowledged.
 func TestPurgeStormSurvivesKill(t *testing.T) {
 	const objects, workers = 400, 8
 	n := startEdge(t, countingOrigin(t))
@@ -135,7 +135,7 @@ func TestPurgeStormSurvivesKill(t *testing.T) {
 	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
-			for i := int(next.Add(2)); i < objects; i = int(next.Add(2)) { // every other one
+			for i := int(next.Add(2)); i < objects; i = int(next.Add(2)) { // every second object
 				if !n.purge(t, fmt.Sprintf(`{"urls": ["http://%s%s"]}`, n.http, path(i))) {
 					return
 				}
@@ -170,7 +170,7 @@ func TestPurgeStormSurvivesKill(t *testing.T) {
 	}
 }
 
-// The commands in docs/guides/purge.md do what it says, as they stand.
+// The commands in docs/guides/purge.md work as written and print the documented output.
 func TestPurgeDocs(t *testing.T) {
 	need(t, "curl")
 	text, err := os.ReadFile("../docs/guides/purge.md")
@@ -208,8 +208,8 @@ func TestPurgeDocs(t *testing.T) {
 	}
 }
 
-// On a full disk purges are refused as not durable, and made again when there is
-// room; what was acknowledged holds through a kill.
+// On a full disk, purges are refused as not durable. They succeed again once there is space.
+// Acknowledged purges survive a kill.
 func TestPurgeOnFullDisk(t *testing.T) {
 	small := smallDisk(t, 4)
 	t.Setenv("E2E_ORIGIN", countingOrigin(t).url)
@@ -241,7 +241,7 @@ hosts: [{names: ["*"], origin: site}]
 	if err := os.WriteFile(ballast, make([]byte, 8<<20), 0o600); err == nil {
 		t.Fatal("the disk is not full")
 	}
-	// What is left of the last page takes some.
+	// A few more purges fit into the last page of the log file.
 	body := fmt.Sprintf(`{"urls": ["http://%s/0"]}`, n.http)
 	acknowledged := 0
 	for n.purge(t, body) {
@@ -255,7 +255,7 @@ hosts: [{names: ["*"], origin: site}]
 	if n.purge(t, body) || metric(t, n, "edge_purge_not_durable_total") != 2 {
 		t.Error("not counted")
 	}
-	// Nor does a full disk keep the node from starting.
+	// The node also starts on a full disk.
 	n.kill()
 	if err := os.Remove(filepath.Join(n.data, "admin.addr")); err != nil {
 		t.Fatal(err)
@@ -264,8 +264,9 @@ hosts: [{names: ["*"], origin: site}]
 		t.Fatal("the disk is not full")
 	}
 	n.start(t)
-	n.awaitOutput(t, "pass --admin to commands") // else it found room, and the test shows nothing
-	// What was fetched since may be there still: its purge was refused.
+	n.awaitOutput(t, "pass --admin to commands") // otherwise the disk had space, and the test proves nothing
+	// A response fetched after the last acknowledged purge may still be cached, because the later
+	// purges were refused.
 	if number, hit := n.fetch(t, "/0"); acknowledged > 0 && number == before[0] {
 		t.Errorf("fetch %d is served (hit %v) on a full disk, and was purged", number, hit)
 	}

@@ -17,14 +17,14 @@ import (
 	"github.com/quic-go/quic-go/http3"
 )
 
-// quicClient is a client for HTTP/3 whose connections a test can get at.
+// quicClient is an HTTP/3 client that exposes its QUIC connections to the test.
 type quicClient struct {
 	*client
 	mu    sync.Mutex
 	conns []*quic.Conn
 }
 
-// newQUICClient reaches a node at an address, which may be a relay's.
+// newQUICClient returns a client that connects to address, which is the node's or a relay's.
 func newQUICClient(t *testing.T, n *node, address string, tlsConfig *tls.Config) *quicClient {
 	t.Helper()
 	tlsConfig.ServerName = "edge.test"
@@ -61,8 +61,8 @@ func (q *quicClient) conn(t *testing.T) *quic.Conn {
 	return q.conns[0]
 }
 
-// A client keeps its download, and its upload, while its port changes: because
-// it moves by itself, or because a router on the way does.
+// Downloads and uploads survive a change of the client's port, whether by connection migration or by
+// NAT rebinding.
 func TestQUICMigration(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	router := newNATRelay(t, n.https)
@@ -70,7 +70,7 @@ func TestQUICMigration(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		address string
-		moves   int // in a download
+		moves   int // per download
 		move    func(t *testing.T, c *quic.Conn)
 	}{
 		{"the client moves", n.https, 3, migrate},
@@ -117,12 +117,12 @@ func TestQUICMigration(t *testing.T) {
 	}
 }
 
-// newQUICTransport returns a transport on a socket of its own. Its connections
-// have identifiers, without which they could not move.
+// newQUICTransport returns a transport on its own socket. Its connections use non-empty connection IDs,
+// which migration requires.
 func newQUICTransport(t *testing.T) *quic.Transport {
 	udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
-		panic(err) // not in the test's goroutine
+		panic(err) // t.Fatal is not allowed outside the test's goroutine
 	}
 	transport := &quic.Transport{Conn: udp}
 	t.Cleanup(func() {
@@ -132,7 +132,7 @@ func newQUICTransport(t *testing.T) *quic.Transport {
 	return transport
 }
 
-// migrate moves a connection to a new socket of its own.
+// migrate moves a connection to a new socket.
 func migrate(t *testing.T, c *quic.Conn) {
 	path, err := c.AddPath(newQUICTransport(t))
 	if err != nil {
@@ -150,8 +150,8 @@ func migrate(t *testing.T, c *quic.Conn) {
 	}
 }
 
-// Early data is refused unless it is configured; then it is answered from memory
-// before the handshake is done, and all else with 425 (RFC 8470 5.2).
+// Early data is rejected unless it is enabled. If it is enabled, memory hits are served before the
+// handshake completes, and other requests get 425 (RFC 8470 5.2).
 func TestEarlyData(t *testing.T) {
 	for _, early := range []bool{false, true} {
 		t.Run(fmt.Sprintf("early_data %t", early), func(t *testing.T) {
@@ -214,7 +214,7 @@ func TestEarlyData(t *testing.T) {
 	}
 }
 
-// countingCache tells when a session ticket has come.
+// notifyingSessionCache signals on got when a session ticket arrives.
 type notifyingSessionCache struct {
 	tls.ClientSessionCache
 	got chan struct{}

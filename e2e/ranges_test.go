@@ -1,6 +1,6 @@
 package e2e
 
-// Requests for many ranges, from each kind of origin.
+// These tests send multi-range requests for files from each kind of origin.
 
 import (
 	"context"
@@ -20,10 +20,10 @@ import (
 	"time"
 )
 
-// rangeSources are the folders of startRangeSite, which all have the same files.
+// rangeSources are the top-level folders that startRangeSite serves. All have the same files.
 var rangeSources = []string{"server", "private", "whole", "directory", "directory-bypass", "published", "published-bypass"}
 
-// startRangeSite serves files, given as name and content, under each of rangeSources.
+// startRangeSite serves files, given as alternating names and contents, under each of rangeSources.
 func startRangeSite(t *testing.T, files ...string) *node {
 	dir := siteDir(t, append(files, "_headers", "/*.bin\n  Content-Type: application/octet-stream\n")...)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -74,7 +74,7 @@ func seededBytes(size int) []byte {
 	return b
 }
 
-// rangeFiles are stored whole and in slices.
+// rangeFiles maps names to sizes. The small file is stored whole, and the large one in slices.
 var rangeFiles = map[string]int{"small.bin": 900_000, "large.bin": 5 << 20}
 
 func TestManyRanges(t *testing.T) {

@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// rawConn is a connection on which a test says what it likes.
+// rawConn is a TCP connection for sending and reading raw bytes.
 type rawConn struct {
 	net.Conn
 	in *bufio.Reader
 }
 
-// dialRaw opens a connection that ends with the test.
+// dialRaw opens a connection that is closed when the test ends.
 func dialRaw(t *testing.T, address string) *rawConn {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
@@ -38,7 +38,7 @@ func (c *rawConn) send(t *testing.T, text string) {
 	}
 }
 
-// line returns the next line, without its end.
+// readLine returns the next line without its line ending.
 func (c *rawConn) readLine(t *testing.T) string {
 	t.Helper()
 	line, err := c.in.ReadString('\n')
@@ -48,7 +48,7 @@ func (c *rawConn) readLine(t *testing.T) string {
 	return strings.TrimRight(line, "\r\n")
 }
 
-// rest returns all that comes until the node closes.
+// readAll reads until the node closes the connection.
 func (c *rawConn) readAll(t *testing.T) string {
 	t.Helper()
 	text, err := io.ReadAll(c.in)
@@ -58,21 +58,21 @@ func (c *rawConn) readAll(t *testing.T) string {
 	return string(text)
 }
 
-// dialTLS opens a TLS connection of a protocol, or none.
+// dialTLS connects to the node's HTTPS port and offers one ALPN protocol.
 func dialTLS(ctx context.Context, n *node, config *tls.Config, protocol string) (net.Conn, error) {
 	config = config.Clone()
 	config.NextProtos = []string{protocol}
 	return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", n.https)
 }
 
-// count returns the sum of a metric's samples that have all labels, each
-// written as name="value".
+// metricSum returns the sum of a metric's samples that have all the given labels, each written as
+// name="value".
 func metricSum(t *testing.T, n *node, name string, labels ...string) float64 {
 	t.Helper()
 	return metricSumIn(t, n.metrics(t), name, labels...)
 }
 
-// countIn is count for a page that is there.
+// metricSumIn is like metricSum, but reads a metrics page that was already fetched.
 func metricSumIn(t *testing.T, metrics, name string, labels ...string) float64 {
 	t.Helper()
 	sum := 0.0

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// transcripts are the pages whose console blocks TestReadme runs, in the order of reading.
+// transcripts are the pages whose console blocks TestReadme runs, in reading order.
 var transcripts = []string{
 	"../README.md", "../docs/tutorials/1-cache.md", "../docs/tutorials/2-publish.md", "../docs/tutorials/3-cluster.md",
 	"../docs/guides/cors.md", "../docs/guides/images.md",
@@ -22,16 +22,17 @@ var transcripts = []string{
 
 var (
 	fencedBlock = regexp.MustCompile("(?ms)^```(\\w+)\n(.*?)^```$")
-	// fileComment begins a block that the reader saves.
+	// fileComment matches the first line of a block that the reader should save to a file.
 	fileComment = regexp.MustCompile(`^# (append to )?([\w.]+)\n`)
-	// observation matches the commands that a reader can repeat until the cluster has settled.
+	// retryableCommand matches the commands that a reader may repeat until the cluster has converged.
 	retryableCommand = regexp.MustCompile(`^(dig|edge nodes) |^curl .*\$RANDOM`)
-	// startsEdge matches a node in the background, and the PoP that names its data directory.
+	// startsEdge matches a command that starts a node in the background. It captures the PoP, which is
+	// also the name of the data directory.
 	startsEdge = regexp.MustCompile(`^(?:POP=(\w+) .* )?edge serve .*&$`)
 )
 
 // The README, the tutorials and the short guides work as written. One shell runs their commands
-// unchanged, in a network namespace where nothing else listens, and each prints what the page shows.
+// unchanged, in an empty network namespace, and each command must print the output that the page shows.
 func TestReadme(t *testing.T) {
 	for _, program := range []string{"curl", "dig", "openssl", "ip", "unshare"} {
 		need(t, program)
@@ -52,7 +53,7 @@ func TestReadme(t *testing.T) {
 	}
 }
 
-// readerShell is the terminal of somebody who follows the manual.
+// docShell is the shell of a reader who follows the documentation.
 type docShell struct {
 	in   io.Writer
 	out  *os.File
@@ -130,8 +131,8 @@ func (sh *docShell) follow(t *testing.T, page, dir string) {
 	}
 }
 
-// shownOutput matches output that has the lines shown, in their order.
-// In these lines, "..." stands for any text, and spaces for any number of spaces.
+// shownOutput returns a pattern that matches output containing the lines of shown, in order. In these
+// lines, "..." matches any text, and a space matches one or more spaces.
 func shownOutput(shown string) *regexp.Regexp {
 	var lines []string
 	for line := range strings.Lines(shown) {
@@ -158,7 +159,8 @@ func (sh *docShell) expect(t *testing.T, command, shown string) {
 	}
 }
 
-// awaitStart stands for the moment that a reader needs to type the next command.
+// awaitStart waits until a server that command started is up. This replaces the time that a reader
+// takes to type the next command.
 func (sh *docShell) awaitStart(t *testing.T, command string) {
 	t.Helper()
 	var check string

@@ -1,6 +1,7 @@
 package e2e
 
-// What make release writes. Only amd64 is built here; tools/image tests an archive of two architectures.
+// These tests check the output of make release. They build only amd64; tools/image tests an archive
+// with two architectures.
 
 import (
 	"archive/tar"
@@ -18,15 +19,15 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// releaseVersion is the version for which builtPackages makes a whole release.
+// releaseVersion is the version for which builtPackages builds a complete release.
 const releaseVersion = "v1.2.3"
 
-// releaseEnv fixes the time, because a copy of the source has no commit to take it from.
+// releaseEnv sets a fixed build time, because a copy of the source has no commit to take it from.
 func releaseEnv() []string {
 	return append(os.Environ(), "ARCHES=amd64", "SOURCE_DATE_EPOCH=1700000000")
 }
 
-// A release from another directory, with other file times and modes, has the same bytes.
+// A release built in another directory, with other file times and modes, is byte-identical.
 func TestReproducible(t *testing.T) {
 	full(t)
 	first, source := builtPackages(t, releaseVersion), copyOfSource(t)
@@ -45,7 +46,8 @@ func TestReproducible(t *testing.T) {
 	mustRun(t, "bash", "-ec", `cd "$0"; cmp <(tar -xzOf *.tar.gz edge-v1.2.3/edge) <(dpkg-deb --fsys-tarfile *.deb | tar -xO ./usr/bin/edge)`, first)
 }
 
-// testReleasedImage needs the images of testImages.
+// testReleasedImage compares the release's image with the images from testImages, which must run first,
+// and then runs it.
 func (d *docker) testReleasedImage(t *testing.T) {
 	const released = "edge:" + releaseVersion
 	release := builtPackages(t, releaseVersion)
@@ -54,7 +56,7 @@ func (d *docker) testReleasedImage(t *testing.T) {
 		t.Errorf("configuration (-Dockerfile +release):\n%s", diff)
 	}
 	files := d.imageFiles(t, released)
-	for _, built := range []string{"edge", "edge:arm64"} { // one of each builder
+	for _, built := range []string{"edge", "edge:arm64"} { // one image from each builder
 		if diff := cmp.Diff(d.imageFiles(t, built), files); diff != "" {
 			t.Errorf("files (-%s +release):\n%s", built, diff)
 		}
@@ -81,7 +83,8 @@ func (d *docker) imageConfig(t *testing.T, image, version string) (config map[st
 	return config
 }
 
-// imageFiles describes each file of an image. The program's content depends on version and architecture.
+// imageFiles returns the mode, owner and hash of each file in an image. It omits the hash of the edge
+// binary, which depends on version and architecture.
 func (d *docker) imageFiles(t *testing.T, image string) map[string]string {
 	id, archive := d.run(t, "docker", "create", image), filepath.Join(t.TempDir(), "files.tar")
 	d.run(t, "docker", "export", "-o", archive, id)

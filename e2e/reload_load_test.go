@@ -24,8 +24,8 @@ origins: {site: {url: "ORIGIN"}}
 hosts: [{names: ["*"], origin: site, response: {set: {X-Version: "VERSION"}}}]
 `
 
-// Reloads under load, twenty of them or a hundred with EDGE_FULL, cost nobody anything: no request fails, downloads go
-// on, and so does a WebSocket.
+// During 20 reloads under load, or 100 with EDGE_FULL, no request fails, and downloads and a WebSocket
+// continue.
 func TestReloadsUnderLoad(t *testing.T) {
 	o := startOrigin(t)
 	text := strings.Replace(versionedConfig, "ORIGIN", o.url, 1)

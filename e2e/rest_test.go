@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// documentAPI keeps one text a path. A text is its own entity tag.
+// documentAPI stores one text per path. The text is also its ETag.
 func documentAPI() http.HandlerFunc {
 	var mu sync.Mutex
 	texts := map[string]string{}
@@ -51,7 +51,7 @@ func documentAPI() http.HandlerFunc {
 	}
 }
 
-// curl gets the same answers through the edge as directly, and never an outdated one.
+// curl gets the same responses through edge as directly from the API, and never an outdated one.
 func TestRESTConditionalWrites(t *testing.T) {
 	need(t, "curl")
 	api := httptest.NewServer(documentAPI())
@@ -83,7 +83,8 @@ func TestRESTConditionalWrites(t *testing.T) {
 	}
 }
 
-// A POST whose connection breaks is repeated only with a key, on a route that trusts keys.
+// A POST whose origin connection breaks is retried only if it has an Idempotency-Key and the route
+// enables idempotency_key.
 func TestRESTIdempotencyKey(t *testing.T) {
 	var mu sync.Mutex
 	var seen []string

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// In a cluster, both processes respect a purge, DNS keeps answering and the node keeps its identity.
+// During a restart in a cluster, both processes honour a purge, DNS keeps answering and the node keeps
+// its identity.
 func TestRestartInCluster(t *testing.T) {
 	o, names := countingOrigin(t), freeAddress(t)
 	var nodes []*clusterNode
@@ -67,7 +68,8 @@ func TestRestartInCluster(t *testing.T) {
 		}
 	}
 
-	// Otherwise purges would wait for the former name.
+	// A node that restarts with a new name must leave under the old one. Otherwise purges would wait
+	// for the old name.
 	writeFile(t, files[1], strings.Replace(readText(t, files[1]), "node: n1", "node: renamed", 1))
 	other.restart(t)
 	eventually(t, "the former name has left and the new one has joined", func() bool {

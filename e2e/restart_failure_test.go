@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// A restart that cannot succeed says why and fails no request.
+// A restart that cannot succeed reports the reason, and no request fails.
 func TestFailedRestartChangesNothing(t *testing.T) {
 	o, dir := startOrigin(t), t.TempDir()
 	n, file := startRestartable(t, restartConfigFor(o))
@@ -81,7 +81,8 @@ func TestRestartAsPID1(t *testing.T) {
 	}
 }
 
-// Whichever process is killed at whichever step, the node starts again with its cache and purges.
+// If either process is killed at any step of a restart, the node starts again with its cache and purges
+// intact.
 func TestKillDuringRestart(t *testing.T) {
 	for _, step := range []string{"checking", "handing over", "released", "draining"} {
 		for _, victim := range []string{"old", "new"} {
@@ -93,7 +94,7 @@ func TestKillDuringRestart(t *testing.T) {
 					purged, _ = n.fetch(t, "/purged")
 					return metricSum(t, n, "edge_store_objects", `tier="disk"`) == 2
 				})
-				n.signal(t, syscall.SIGTERM) // syncs them; a kill may lose recent writes
+				n.signal(t, syscall.SIGTERM) // a clean stop syncs them; a kill may lose recent writes
 				n.wait(t)
 				n.start(t)
 				t.Cleanup(n.killAll)
@@ -104,7 +105,7 @@ func TestKillDuringRestart(t *testing.T) {
 					syscall.Kill(pid, syscall.SIGCONT)
 				}
 				if step == "checking" && victim == "new" || step == "draining" && victim == "old" {
-					n.fetch(t, "/kept") // the other one serves
+					n.fetch(t, "/kept") // the surviving process serves
 					n.restart(t)
 				}
 				n.killAll()
@@ -122,7 +123,7 @@ func TestKillDuringRestart(t *testing.T) {
 	}
 }
 
-// restartUntil takes a restart to a step by stopping either process, and returns the new one.
+// restartUntil starts a restart and holds it at the given step. It returns the PID of the new process.
 func restartUntil(t *testing.T, n *node, step string) (next int) {
 	old := n.cmd.Process.Pid
 	if step == "draining" {

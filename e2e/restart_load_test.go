@@ -1,6 +1,7 @@
 package e2e
 
-// What the restart tests share: a node's processes, steady clients and long transfers.
+// This file has the helpers for the restart tests: a node's processes, steady clients and long
+// transfers.
 
 import (
 	"bufio"
@@ -27,8 +28,8 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// processes returns the running processes of a node. Its arguments contain a path of the test, so
-// no other process has them.
+// processes returns the PIDs of a node's running processes. It finds them by their arguments, which
+// contain a path that is unique to the test.
 func (n *node) processes() (pids []int) {
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, file := range files {
@@ -41,7 +42,7 @@ func (n *node) processes() (pids []int) {
 	return pids
 }
 
-// killAll also ends the processes that restarts have started.
+// killAll kills the node, including the processes started by restarts.
 func (n *node) killAll() {
 	for n.running() { // until no process has its output open
 		for _, pid := range n.processes() {
@@ -54,7 +55,8 @@ func (n *node) killAll() {
 	}
 }
 
-// restart runs edge restart and returns the new process. The test must clean up with killAll.
+// restart runs edge restart and returns the PID of the new process. The test must clean up with
+// killAll.
 func (n *node) restart(t *testing.T) (pid int) {
 	t.Helper()
 	out := edge(t, "restart", "--data", n.data)
@@ -64,7 +66,8 @@ func (n *node) restart(t *testing.T) (pid int) {
 	return pid
 }
 
-// startRestartable is startConfigured for a node whose program is a symbolic link.
+// startRestartable is like startConfigured, but starts the node through a symbolic link, so that
+// install can replace its binary.
 func startRestartable(t *testing.T, text string) (n *node, file string) {
 	t.Helper()
 	n = newNode(t)
@@ -83,8 +86,8 @@ func (n *node) install(t *testing.T, program string) {
 	noError(t, errors.Join(os.Symlink(program, n.program+".new"), os.Rename(n.program+".new", n.program)))
 }
 
-// steadyClients make one request each at the start of every interval, until the returned function is
-// called. That reports failures, logs each client's longest wait and returns the longest of all.
+// startSteadyClients calls each client once per interval until stop is called. stop reports failures,
+// logs each client's longest wait and returns the longest of all.
 func startSteadyClients(t *testing.T, interval time.Duration, clients map[string]func() error) (stop func() time.Duration) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running, begun sync.WaitGroup
@@ -127,13 +130,13 @@ func startSteadyClients(t *testing.T, interval time.Duration, clients map[string
 	return stop
 }
 
-// httpClients use each protocol with new and with reused connections.
+// httpClients returns clients for every protocol, with new and with reused connections.
 func httpClients(t *testing.T, n *node) map[string]func() error {
 	clients := map[string]func() error{}
 	for _, protocol := range everyProtocol {
 		reused, fresh := newClient(t, n, protocol), newClient(t, n, protocol)
 		clients[protocol+" GET"] = func() error { return wantOK(reused.Get(reused.base + "/video/1kB.bin")) }
-		clients[protocol+" POST"] = func() error { // which clients do not repeat
+		clients[protocol+" POST"] = func() error { // clients do not retry a POST
 			return wantOK(reused.Post(reused.base+"/_origin/upload", "text/plain", strings.NewReader("body")))
 		}
 		if protocol != "h1s" {
@@ -157,7 +160,8 @@ func wantOK(resp *http.Response, err error) error {
 	return err
 }
 
-// dnsClient sends each query once, and expects a number of addresses.
+// dnsClient returns a client that sends one query, without retries, and expects at least atLeast
+// addresses.
 func dnsClient(network, server string, atLeast int) func() error {
 	return func() error {
 		query := new(dns.Msg).SetQuestion("www.cdn.example.", dns.TypeA)
@@ -201,7 +205,7 @@ func beginUpload(t *testing.T, c *client) (finish func()) {
 		result <- err
 	}()
 	pattern := &stallingPattern{size: size}
-	io.CopyN(pipe, pattern, size/2) // errors show in the result
+	io.CopyN(pipe, pattern, size/2) // errors are reported through result
 	return func() {
 		io.Copy(pipe, pattern)
 		pipe.Close()
@@ -211,8 +215,9 @@ func beginUpload(t *testing.T, c *client) (finish func()) {
 	}
 }
 
-// beginRequest sends all but the end of a request's header, which keeps the connection with the
-// current process, and then more. finish sends an empty line and returns the response.
+// beginRequest sends a request header without its final empty line, followed by the strings in more.
+// The incomplete request keeps the connection with the current process. finish sends an empty line and
+// returns the response.
 func beginRequest(t *testing.T, n *node, method, path string, more ...string) (finish func() fullResponse) {
 	t.Helper()
 	conn := must(net.Dial("tcp", n.http))
@@ -226,7 +231,7 @@ func beginRequest(t *testing.T, n *node, method, path string, more ...string) (f
 		noError(t, err)
 		return fullResponse{resp, string(body)}
 	}
-	// The response to the first request shows that the process has the connection.
+	// The response to the first request proves that the process has accepted the connection.
 	fmt.Fprintf(conn, "GET /first HTTP/1.1\r\nHost: %s\r\n\r\n%s %s HTTP/1.1\r\nHost: %[1]s\r\n%[4]s", n.http, method, path, strings.Join(more, ""))
 	read()
 	return func() fullResponse {

@@ -9,15 +9,17 @@ import (
 	"time"
 )
 
-// repackScript derives packages from edge.deb: 1 has the binary and unit of an earlier release
-// and only starts it, 2 to 4 are this release, and 5 has a broken binary.
+// repackScript builds five package versions from edge.deb. Version 1 has the binary and unit of an
+// earlier release, which cannot restart in place. Versions 2 to 4 are this release, and 5 has a broken
+// binary.
 const repackScript = `dpkg-deb -R edge.deb root
 pack() { sed -i "s/^Version:.*/Version: $1/" root/DEBIAN/control; rm -f root/DEBIAN/md5sums; dpkg-deb -Znone -b root "$1.deb"; }
 pack 2; pack 3; pack 4
 cp /bin/false root/usr/bin/edge; pack 5
 cp released root/usr/bin/edge; cp released.service root/usr/lib/systemd/system/edge.service; pack 1`
 
-// Package upgrades under systemd: from a release without edge restart, under load, and broken ones.
+// The test upgrades the package under systemd: from a release without edge restart, under load, and
+// with a broken configuration or binary.
 func TestPackageUpgradeUnderLoad(t *testing.T) {
 	released := releasedEdge(t, secondRelease)
 	need(t, "dpkg-deb")

@@ -19,7 +19,7 @@ import (
 	"github.com/coder/websocket"
 )
 
-// restartConfig has timeouts that a busy machine does not reach.
+// restartConfig has timeouts that are long enough for a busy machine.
 const restartConfig = `data: "{data}"
 admin: {listen: "{admin}"}
 server:
@@ -36,7 +36,7 @@ func restartConfigFor(o *sampleOrigin, replace ...string) string {
 	return strings.NewReplacer(append(replace, "ORIGIN", o.url)...).Replace(restartConfig)
 }
 
-// Two restarts under load, or ten with EDGE_FULL, fail no request on any kind of listener.
+// No request fails on any kind of listener during two restarts under load, or ten with EDGE_FULL.
 func TestRestartsUnderLoad(t *testing.T) {
 	if !isFull(t) {
 		restartUnderLoad(t, 2, 50*time.Millisecond)
@@ -45,7 +45,7 @@ func TestRestartsUnderLoad(t *testing.T) {
 	}
 }
 
-// It needs an otherwise idle machine.
+// This test checks latency, so it needs an otherwise idle machine.
 func TestSoakRestarts(t *testing.T) {
 	soak(t)
 	if longest := restartUnderLoad(t, 10, 10*time.Millisecond); longest > time.Second {
@@ -53,7 +53,8 @@ func TestSoakRestarts(t *testing.T) {
 	}
 }
 
-// restartUnderLoad returns the longest wait. Each long transfer spans up to two restarts.
+// restartUnderLoad restarts a node repeatedly under load, and returns the longest request duration.
+// Each long transfer spans up to two restarts.
 func restartUnderLoad(t *testing.T, restarts int, interval time.Duration) time.Duration {
 	n, clients := startWithAllListeners(t)
 	const stored, sliced = 12_000_000, 40_000_000
@@ -141,7 +142,8 @@ dns:
 	return n, clients
 }
 
-// Keys that a reload refuses take effect. The disk cache, session tickets and the drained state remain.
+// A restart applies the keys that a reload refuses. The disk cache, session tickets and the drained
+// state survive it.
 func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 	o, dir, added := startOrigin(t), t.TempDir(), freeAddress(t)
 	socket, log := filepath.Join(dir, "s"), filepath.Join(dir, "access.log")
@@ -178,11 +180,11 @@ func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 		t.Errorf("the WebSocket ended without a close frame: %v", err)
 	}
 	eventually(t, "the old process exits", func() bool { return len(n.processes()) == 1 })
-	edge(t, "undrain", "--data", n.data) // the old process has left admin.addr
-	n.restart(t)                         // and restart.sock
+	edge(t, "undrain", "--data", n.data) // the old process did not remove admin.addr
+	n.restart(t)                         // or restart.sock
 }
 
-// What changes during the overlap is respected by both processes.
+// Publishes and invalidations take effect while the old and the new process overlap.
 func TestRestartOverlap(t *testing.T) {
 	t.Parallel()
 	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t), `hosts: [`, `hosts: [{names: [site.example], origin: published}, `))
@@ -221,13 +223,14 @@ func TestRestartOverlap(t *testing.T) {
 	}
 }
 
-// overtimeNode aborts requests soon after a stop, but not after a restart.
+// startShortDrainNode starts a node with a short drain_timeout and a long restart_timeout. It aborts
+// requests soon after a stop, but not after a restart.
 func startShortDrainNode(t *testing.T) *node {
 	n, _ := startRestartable(t, restartConfigFor(startOrigin(t), "drain_timeout: 5m", "drain_timeout: 100ms, restart_timeout: 10m"))
 	return n
 }
 
-// awaitOvertime returns when the processes that have been replaced are past their drain_timeout.
+// awaitDrainTimeout waits until the given number of replaced processes have passed their drain_timeout.
 func awaitDrainTimeout(t *testing.T, n *node, processes int) {
 	t.Helper()
 	eventually(t, "the drain begins", func() bool { return strings.Count(n.output.String(), "no more connections are accepted") >= processes })
@@ -249,8 +252,8 @@ func TestDownloadsOutlastDrainTimeoutAfterRestart(t *testing.T) {
 	awaitMetric(t, n, 0, "edge_restart_draining_processes")
 }
 
-// A request behind a long download gets no error, and does not cut the download short. Its client sees the
-// connection close, and repeats it.
+// A request that is pipelined behind a long download gets no error response and does not truncate the
+// download. The connection is closed instead, so the client can retry.
 func TestPipelinedRequestBehindADownloadAfterRestart(t *testing.T) {
 	t.Parallel()
 	n := startShortDrainNode(t)
@@ -281,7 +284,7 @@ func TestPipelinedRequestBehindADownloadAfterRestart(t *testing.T) {
 
 func TestLongDownloadsDoNotBlockRestartOrStop(t *testing.T) {
 	t.Parallel()
-	const restarts, kept = 9, 4 // one more than may drain at a time
+	const restarts, kept = 9, 4 // restarts is one more than the limit on draining processes
 	n := startShortDrainNode(t)
 	target := respondTarget("size", "40MB", "header", "Cache-Control:no-store")
 	var downloads []func()
@@ -293,7 +296,7 @@ func TestLongDownloadsDoNotBlockRestartOrStop(t *testing.T) {
 	}
 	awaitDrainTimeout(t, n, restarts)
 	awaitMetric(t, n, kept, "edge_restart_draining_processes")
-	downloads[restarts-kept]() // the oldest that is left
+	downloads[restarts-kept]() // the oldest download whose process still runs
 
 	noError(t, syscall.Kill(pid, syscall.SIGTERM))
 	eventually(t, "all processes exit", func() bool { return len(n.processes()) == 0 })
@@ -363,7 +366,7 @@ func TestRestartOfDNSOnlyNode(t *testing.T) {
 	}
 }
 
-// When a reload returns, the old process no longer admits clients by the previous rules.
+// Once edge reload returns, the old process no longer admits clients under the previous access rules.
 func TestReloadDuringOverlap(t *testing.T) {
 	t.Parallel()
 	o := countingOrigin(t)

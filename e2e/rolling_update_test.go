@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// rejoinWait is the longest that a returning node is not ready.
+// rejoinWait is the maximum time that a returning node waits for its peers before it becomes ready.
 const rejoinWait = 5 * time.Second
 
-// Each node returns with its disk on a new address, and gets requests as soon as it is ready.
-// The origin sees only the page that was purged meanwhile.
+// Each node returns with its disk on a new address, and gets requests as soon as it is ready. Only the
+// page that was purged meanwhile is fetched from the origin.
 func TestRollingUpdateKeepsTheCache(t *testing.T) {
 	t.Parallel()
 	c := startSharing(t, "fra", "fra", "fra")
@@ -20,7 +20,7 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 	for i := range 50 {
 		pages = append(pages, fmt.Sprintf("/page/%d", i))
 	}
-	// fetches asks a node for all pages at once, and counts the requests at the origin.
+	// fetches requests all pages from a node concurrently, and returns the number of origin requests.
 	fetches := func(n *clusterNode) int64 {
 		before := c.total.Load()
 		var all sync.WaitGroup
@@ -74,7 +74,7 @@ func TestReturningNodeBecomesReadyWithoutPeers(t *testing.T) {
 	}
 	n, started := c.nodes[0], time.Now()
 	n.start(t)
-	c.version(t, n, "/page") // it serves those who come anyway
+	c.version(t, n, "/page") // it serves requests before it is ready
 	eventually(t, "it is ready", func() bool { return n.readyStatus() == 200 })
 	if waited := time.Since(started); waited < rejoinWait || n.phase(t) != "fenced" {
 		t.Errorf("ready after %v and %s, want fenced after %v", waited, n.phase(t), rejoinWait)

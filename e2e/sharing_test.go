@@ -1,6 +1,6 @@
 package e2e
 
-// Real nodes share their caches (docs/guides/sharing.md).
+// These tests cover cache sharing between real nodes (docs/guides/sharing.md).
 
 import (
 	"crypto/rand"
@@ -21,8 +21,9 @@ import (
 	"time"
 )
 
-// sharedCluster is nodes in front of an origin that answers each path with its version.
-// Paths under /strong/ and /weak/ have heldBody with such an ETag; the first response stops halfway.
+// sharedCluster is a cluster and its origin, which responds to each path with the path's version
+// number. Paths under /strong/ and /weak/ return stalledBody with that kind of ETag, and their first
+// response stalls halfway.
 type sharedCluster struct {
 	nodes             []*clusterNode
 	client            *http.Client
@@ -58,8 +59,8 @@ func (c *sharedCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	<-r.Context().Done()
 }
 
-// startSharing starts a node in each of the sites, with fra as the shield. The timeout is long, so
-// that owners answer in time on a busy machine.
+// startSharing starts a node in each of the sites, with fra as the shield. share_timeout is long, so
+// that owners respond in time on a busy machine.
 func startSharing(t *testing.T, sites ...string) *sharedCluster {
 	c := &sharedCluster{client: &http.Client{Timeout: 4 * patience, Transport: &http.Transport{MaxIdleConnsPerHost: 100}}}
 	origin := httptest.NewServer(c)
@@ -81,7 +82,7 @@ func startSharing(t *testing.T, sites ...string) *sharedCluster {
 	return c
 }
 
-// edit replaces pairs of texts in the node's configuration. A running node reloads it.
+// edit applies old, new string pairs to the node's configuration file. A running node reloads it.
 func (n *clusterNode) edit(t *testing.T, pairs ...string) {
 	file := n.args[len(n.args)-1]
 	writeFile(t, file+".new", strings.NewReplacer(pairs...).Replace(readText(t, file)))
@@ -90,7 +91,8 @@ func (n *clusterNode) edit(t *testing.T, pairs ...string) {
 	}
 }
 
-// settle waits until new URLs, requested from all nodes, reach the origin so many times each.
+// awaitFetchesPerURL waits until each new URL that is requested from all nodes causes exactly the given
+// number of origin requests.
 func (c *sharedCluster) awaitFetchesPerURL(t *testing.T, fetches int64) {
 	t.Helper()
 	within(t, 4*patience, fmt.Sprintf("a URL is fetched %d times", fetches), func() bool {
@@ -126,7 +128,8 @@ func (c *sharedCluster) version(t *testing.T, n *clusterNode, path string) (vers
 	return version
 }
 
-// rush has clients of all nodes ask for a path at once, and returns the requests at the origin.
+// requestBurst sends concurrent requests for path, spread over all nodes, and returns the number of
+// origin requests.
 func (c *sharedCluster) requestBurst(t *testing.T, path string, clients int) int64 {
 	before, begin := c.fetches.get(path).Load(), make(chan struct{})
 	var all sync.WaitGroup
@@ -143,7 +146,7 @@ func (c *sharedCluster) requestBurst(t *testing.T, path string, clients int) int
 	return c.fetches.get(path).Load() - before
 }
 
-// sum adds up the series of all nodes that match a pattern.
+// sum adds up the metric series that match a pattern, across all nodes.
 func (c *sharedCluster) sum(t *testing.T, series string) (sum int) {
 	for _, n := range c.nodes {
 		for _, m := range regexp.MustCompile(`(?m)^(?:`+series+`) (\d+)$`).FindAllStringSubmatch(n.adminText(t, "/metrics"), -1) {
@@ -187,7 +190,7 @@ func TestSharingHops(t *testing.T) {
 	})
 }
 
-// Clients and other nodes share one drain_timeout.
+// A stopping owner drains clients and other nodes within a single drain_timeout.
 func TestSharingOwnerStopsWithinDrainTimeout(t *testing.T) {
 	t.Parallel()
 	const timeout = 5 * time.Second
@@ -233,7 +236,8 @@ func (c *sharedCluster) testBurst(t *testing.T) {
 	})
 }
 
-// load has clients call ask until stop is called, and counts their requests.
+// startLoad calls request in a loop from clients goroutines until stop is called. done counts the
+// calls.
 func (c *sharedCluster) startLoad(clients int, request func(*mathrand.Rand)) (done *atomic.Int64, stop func()) {
 	var all sync.WaitGroup
 	var stopped atomic.Bool
@@ -248,14 +252,15 @@ func (c *sharedCluster) startLoad(clients int, request func(*mathrand.Rand)) (do
 	return done, func() { stopped.Store(true); all.Wait() }
 }
 
-// A node may not serve what it has acknowledged a purge of, nor what a complete receipt covers.
-// Three nodes, since each writes every purge to its log, all on this machine.
+// A node must not serve a response after it has acknowledged its purge, or after the purge's receipt is
+// complete. The test uses only three nodes, because each writes every purge to its log on this one
+// machine.
 func TestSharingDuringPurges(t *testing.T) {
 	full(t)
 	c := startSharing(t, "fra", "fra", "fra")
 	const urls, purges, workers = 500, 5000, 50 // each URL is purged by one worker
-	var minVersions counterMap                  // by node and path
-	var last atomic.Int64                       // the purge that was acknowledged last: its owner is most likely to lag
+	var minVersions counterMap                  // oldest acceptable version, by node and path
+	var last atomic.Int64                       // the most recently acknowledged purge, which the URL's owner is most likely to lack
 	requests, stop := c.startLoad(16, func(rng *mathrand.Rand) {
 		<-time.After(10 * time.Millisecond)
 		i := int(last.Load())
@@ -305,7 +310,8 @@ func TestSharingDuringPurges(t *testing.T) {
 	c.awaitFetchesPerURL(t, 1)
 }
 
-// held returns a response that is half way from an owner to the first node.
+// openStalled returns a response from the first node whose body has stalled halfway through its
+// transfer from owner.
 func (c *sharedCluster) openStalled(t *testing.T, kind string, owner *clusterNode) *http.Response {
 	for i := range 300 {
 		resp, err := c.open(c.nodes[0], fmt.Sprintf("/%s/%s/%d", kind, owner.name, i))
@@ -325,7 +331,7 @@ func (c *sharedCluster) openStalled(t *testing.T, kind string, owner *clusterNod
 func (c *sharedCluster) testKill(t *testing.T)   { c.loseOwner(t, syscall.SIGKILL) }
 func (c *sharedCluster) testFreeze(t *testing.T) { c.loseOwner(t, syscall.SIGSTOP) }
 
-// loseOwner signals the last node while clients of the others ask for new URLs.
+// loseOwner sends a signal to the last node while clients request new URLs from the other nodes.
 func (c *sharedCluster) loseOwner(t *testing.T, signal os.Signal) {
 	owner := c.nodes[len(c.nodes)-1]
 	c.nodes = c.nodes[:len(c.nodes)-1]
@@ -344,7 +350,8 @@ func (c *sharedCluster) loseOwner(t *testing.T, signal os.Signal) {
 	t.Logf("%d requests; %d fetches from nodes have failed so far", requests.Load(), c.sum(t, `edge_peer_requests_total{result="error"}`))
 }
 
-// The same requests go to three sites of three nodes: with a shield, without, and without sharing.
+// The same requests go to three sites of three nodes each: with a shield, without a shield, and without
+// sharing.
 func TestSharingReducesOriginRequests(t *testing.T) {
 	full(t)
 	const requests, urls = 10_000, 2000

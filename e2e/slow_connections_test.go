@@ -1,6 +1,7 @@
 package e2e
 
-// slow_connections_test.go: many who want nothing good do not keep out those who do.
+// slow_connections_test.go checks that slow connections and handshake floods do not lock out normal
+// clients.
 
 import (
 	"crypto/tls"
@@ -27,7 +28,7 @@ func TestSoakSlowConnections(t *testing.T) {
 	slowConnections(t, 10_000)
 }
 
-// dialFrom connects from an address of loopback; nil where it is refused.
+// dialFrom connects from the given loopback address. It returns nil if the node resets the connection.
 func dialFrom(t *testing.T, from, to string) net.Conn {
 	t.Helper()
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: 10 * time.Second}
@@ -41,8 +42,9 @@ func dialFrom(t *testing.T, from, to string) net.Conn {
 	return c
 }
 
-// slowConnections opens many connections that begin something and do not go on:
-// first from everywhere, so that all stay open, then from one address.
+// slowConnections opens many connections that start a request or handshake and then stall. They come
+// first from many addresses, so that all are admitted. Then it opens idle connections from a single
+// address.
 func slowConnections(t *testing.T, count int) {
 	n := startEdge(t, startOrigin(t))
 	checkServing := normalClientCheck(t, n)
@@ -54,7 +56,7 @@ func slowConnections(t *testing.T, count int) {
 		var open []net.Conn
 		for i := range count {
 			c := dialFrom(t, fmt.Sprintf("127.1.%d.%d", 1+i/200%200, 1+i%200), kind.address)
-			for late := time.Now().Add(10 * time.Second); c == nil && time.Now().Before(late); { // handshake_rate
+			for late := time.Now().Add(10 * time.Second); c == nil && time.Now().Before(late); { // retry if handshake_rate refused it
 				<-time.After(10 * time.Millisecond)
 				c = dialFrom(t, fmt.Sprintf("127.1.%d.%d", 1+i/200%200, 1+i%200), kind.address)
 			}
@@ -92,7 +94,8 @@ func slowConnections(t *testing.T, count int) {
 	}
 }
 
-// wellBehaved returns what asks by every protocol, over new connections too.
+// normalClientCheck returns a function that checks that the node serves new connections over every
+// protocol.
 func normalClientCheck(t *testing.T, n *node) func(when string) {
 	return func(when string) {
 		t.Helper()
@@ -109,7 +112,7 @@ func normalClientCheck(t *testing.T, n *node) func(when string) {
 	}
 }
 
-// counted returns the value of a metric.
+// metricInt returns the value of one metric series as an int.
 func metricInt(t *testing.T, n *node, series string) int {
 	t.Helper()
 	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(series) + ` (\S+)$`).FindStringSubmatch(n.metrics(t))
@@ -123,7 +126,7 @@ func metricInt(t *testing.T, n *node, series string) int {
 	return int(value)
 }
 
-// TestSocketActivation: systemd's own tool hands the sockets over.
+// The node serves on a socket that it inherits from systemd-socket-activate.
 func TestSocketActivation(t *testing.T) {
 	need(t, "systemd-socket-activate")
 	o := startOrigin(t)
@@ -156,7 +159,7 @@ hosts: [{names: ["*"], origin: site}]
 	_ = c.Close()
 }
 
-// TestSocketNobodyNames: a socket that was handed over for nothing is no secret.
+// The node warns about an inherited socket that its configuration does not use.
 func TestUnusedInheritedSocketIsLogged(t *testing.T) {
 	spare, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -168,7 +171,7 @@ func TestUnusedInheritedSocketIsLogged(t *testing.T) {
 	}
 	defer file.Close()
 	address := spare.Addr().String()
-	_ = spare.Close() // the copy listens on
+	_ = spare.Close() // the duplicate descriptor keeps listening
 	o, n := startOrigin(t), newNode(t)
 	n.program = "sh"
 	n.files = []*os.File{file}
@@ -182,8 +185,8 @@ func TestHandshakeFlood(t *testing.T) { handshakeFlood(t, 2*time.Second) }
 
 func TestSoakHandshakeFlood(t *testing.T) { handshakeFlood(t, soak(t)) }
 
-// handshakeFlood shakes hands from one network as fast as it goes, for longer where
-// that is too slow for any to be refused.
+// handshakeFlood starts TLS handshakes from one network as fast as possible for d. If none has been
+// refused by then, it continues for a limited time until one is.
 func handshakeFlood(t *testing.T, d time.Duration) {
 	t.Setenv("E2E_ORIGIN", startOrigin(t).url)
 	n, _ := startConfigured(t, strings.Replace(floodConfig, "access_log", "limits: {handshake_rate_per_prefix: 100}, access_log", 1))
@@ -206,11 +209,11 @@ func handshakeFlood(t *testing.T, d time.Duration) {
 				_, _ = c.Write(hello)
 				_ = c.SetReadDeadline(time.Now().Add(10 * time.Second))
 				if _, err := c.Read(make([]byte, 1)); err == nil {
-					handshakes.Add(1) // as far as it costs a server
+					handshakes.Add(1) // the server has done the expensive part
 				} else {
 					refused.Add(1)
 				}
-				_ = c.(*net.TCPConn).SetLinger(0) // no port waits
+				_ = c.(*net.TCPConn).SetLinger(0) // avoid TIME_WAIT
 				_ = c.Close()
 			}
 		})
@@ -224,14 +227,14 @@ func handshakeFlood(t *testing.T, d time.Duration) {
 	if grown > 64<<20 {
 		t.Errorf("resident memory grew by %d bytes", grown)
 	}
-	// As many as may be at once, and a second's for each second.
+	// Allow the initial burst, 100 handshakes for each second, and some slack.
 	if most := 100 * (int64(time.Since(begun)/time.Second) + 3); handshakes.Load() > most || refused.Load() == 0 {
 		t.Errorf("%d handshakes from one network in %v, want %d at most", handshakes.Load(), d, most)
 	}
 }
 
-// clientHello is what a client sends first, to be sent again and again: it costs
-// the sender nothing and the server a signature.
+// clientHello returns a TLS ClientHello for replaying. Sending it costs the client almost nothing, and
+// the server a signature.
 func clientHello(t *testing.T) []byte {
 	t.Helper()
 	mine, other := net.Pipe()

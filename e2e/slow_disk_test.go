@@ -1,7 +1,7 @@
 package e2e
 
-// slow_disk_test.go emulates a hard disk: a FUSE file with seek times, for use under a loop device.
-// A throttled control group would not do, because it saves up idle time for bursts.
+// slow_disk_test.go emulates a hard disk with a FUSE file that adds seek times and backs a loop device.
+// Throttling a cgroup would not work, because it saves up idle time for bursts.
 
 import (
 	"encoding/binary"
@@ -58,7 +58,7 @@ func newSlowFile(t *testing.T, image string) *slowFile {
 	return f
 }
 
-// answer follows the structures of linux/fuse.h.
+// handle serves one FUSE request. The offsets follow the structs in linux/fuse.h.
 func (f *slowFile) handle(opcode uint32, in []byte) (out []byte, errno unix.Errno) {
 	const getattr, open, read, write, release, fsync, initialize = 3, 14, 15, 16, 18, 20, 26
 	order := binary.NativeEndian
@@ -90,7 +90,8 @@ func (f *slowFile) handle(opcode uint32, in []byte) (out []byte, errno unix.Errn
 	return out, errno
 }
 
-// move waits as long as a transfer of n bytes takes, and returns offset.
+// simulateDelay sleeps for the seek and transfer time of n bytes at offset if slow is set, and returns
+// offset.
 func (f *slowFile) simulateDelay(offset int64, n int) int64 {
 	delay := time.Duration(n) * transferTime
 	if offset != f.position {

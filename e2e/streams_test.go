@@ -44,7 +44,7 @@ func TestWebSocket(t *testing.T) {
 	}
 }
 
-// The edge is no forward proxy.
+// edge is not a forward proxy.
 func TestConnectIsRefused(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range []string{"h2", "h3"} {
@@ -65,8 +65,8 @@ func TestConnectIsRefused(t *testing.T) {
 	}
 }
 
-// Events arrive one by one while the response goes on, and the origin hears of
-// it when the client leaves.
+// Events arrive one by one while the response is still open. When the client disconnects, the origin
+// request is cancelled.
 func TestServerSentEvents(t *testing.T) {
 	t.Parallel()
 	o := startOrigin(t)

@@ -1,7 +1,7 @@
 package e2e
 
-// sweep_test.go measures the share of a disk's time that sweeps take. The cache has a loop device to
-// itself, and the kernel counts how long that is busy.
+// sweep_test.go measures the fraction of time that sweeps keep a disk busy. The cache has its own loop
+// device, whose busy time the kernel counts.
 
 import (
 	"fmt"
@@ -22,11 +22,11 @@ import (
 
 const (
 	sweepShareMax = 0.02
-	// sweptInMemory is how many of the objects are in memory too.
+	// sweptInMemory is the maximum number of objects that are also loaded into memory.
 	sweptInMemory = 5000
 )
 
-// A pass over 100,000 objects, from the purge until its deletions are durable.
+// The test measures one sweep over 100,000 objects, from the purge until its deletions are durable.
 func TestSoakSweepOfLargeDisk(t *testing.T) {
 	soak(t)
 	filled := fillDisk(t, 100_000, 1000)
@@ -63,7 +63,8 @@ func TestSoakSweepOfLargeDisk(t *testing.T) {
 	}
 }
 
-// A small disk is swept after every purge. Here one comes each second, and the page cache keeps nothing.
+// A small disk is swept after every purge. The test sends one purge a second, and empties the page
+// cache before each.
 func TestSoakSweepOfSmallDisk(t *testing.T) {
 	soak(t)
 	for _, objects := range []int{10, 500, 9000} {
@@ -79,18 +80,19 @@ func TestSoakSweepOfSmallDisk(t *testing.T) {
 	}
 }
 
-// sweptDisk is a node whose disk cache holds so many objects.
+// sweptDisk is a node whose disk cache holds a known number of objects.
 type sweptDisk struct {
 	*node
 	objects       int
 	origin, cache string
-	stat          string           // the device's counters
-	segments      map[string]int64 // their sizes at the start
+	stat          string           // path of the device's I/O statistics
+	segments      map[string]int64 // size of each segment file at the start
 }
 
 func sweptPath(i int) string { return fmt.Sprintf("/%d/%d", i%10, i) }
 
-// fillDisk returns a stopped node.
+// fillDisk fills the disk cache of a new node with objects of the given size, and returns the stopped
+// node.
 func fillDisk(t *testing.T, objects, size int) sweptDisk {
 	body := make([]byte, size)
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -102,7 +104,7 @@ func fillDisk(t *testing.T, objects, size int) sweptDisk {
 	t.Cleanup(origin.Close)
 	d := sweptDisk{node: newNode(t), objects: objects, origin: origin.URL, cache: t.TempDir()}
 	d.serve(t)
-	for tries := 0; diskObjects(t, d.node) < objects && tries < 5; tries++ { // a busy node skips some copies
+	for tries := 0; diskObjects(t, d.node) < objects && tries < 5; tries++ { // a busy node skips some writes to disk
 		d.request(t, objects)
 		eventually(t, "the copies are made", func() bool { return metricSum(t, d.node, "edge_store_copies_pending") == 0 })
 	}
@@ -142,7 +144,8 @@ func (d *sweptDisk) request(t *testing.T, n int) {
 	all.Wait()
 }
 
-// onBothDisks runs test on copies of a node: with this machine's disk, and with an emulated hard disk.
+// onBothDisks runs test on two copies of a node: one on this machine's disk, and one on an emulated
+// hard disk.
 func onBothDisks(t *testing.T, name string, filled sweptDisk, test func(*testing.T, *sweptDisk)) {
 	need(t, "mkfs.ext4")
 	for _, kind := range []string{"fast", "slow"} {
@@ -185,16 +188,18 @@ func onBothDisks(t *testing.T, name string, filled sweptDisk, test func(*testing
 	}
 }
 
-// emptyPageCache spares what was appended since the start: the kernel would write it early.
+// emptyPageCache drops the segment files from the page cache. It skips data appended since the start,
+// because dropping that would make the kernel write it early.
 func (d *sweptDisk) emptyPageCache() {
 	for name, size := range d.segments {
 		f := must(os.Open(name))
-		_ = unix.Fadvise(int(f.Fd()), 0, size&^4095, unix.FADV_DONTNEED) // measure shows what was read
+		_ = unix.Fadvise(int(f.Fd()), 0, size&^4095, unix.FADV_DONTNEED) // best effort; measure logs how much was read
 		f.Close()
 	}
 }
 
-// measure calls step each second until it returns false, and checks the device's busy time meanwhile.
+// measure calls step once a second until it returns false, and checks the device's busy time over that
+// period.
 func (d *sweptDisk) measure(t *testing.T, step func(second int) bool) {
 	const sectorsRead, sectorsWritten, ioTicks = 2, 6, 9
 	counter := func(i int) float64 {

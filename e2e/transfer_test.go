@@ -20,9 +20,8 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// Uploads and downloads in which client, origin or both rest for a while arrive
-// byte for byte, over each protocol, whether their length is announced or not,
-// stored or passed through.
+// Uploads and downloads arrive intact when the client, the origin or both pause. The test covers every
+// protocol, uploads with and without Content-Length, and cacheable and uncacheable downloads.
 func TestStalls(t *testing.T) {
 	transferWithStalls(t, 6_000_000, 2, 150*time.Millisecond)
 }
@@ -32,7 +31,7 @@ func TestSoakStalls(t *testing.T) {
 	transferWithStalls(t, 1<<30, 5, 2*time.Second)
 }
 
-// everyProtocol adds TLS to what a node speaks in the clear.
+// everyProtocol is protocols plus HTTP/1.1 over TLS.
 var everyProtocol = append([]string{"h1s"}, protocols...)
 
 func transferWithStalls(t *testing.T, size int64, stalls int, pause time.Duration) {
@@ -42,7 +41,7 @@ func transferWithStalls(t *testing.T, size int64, stalls int, pause time.Duratio
 	var wg sync.WaitGroup
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
-		c.Timeout = 0 // how long it takes is not judged
+		c.Timeout = 0 // the duration is not checked
 		wg.Go(func() {
 			for _, announced := range []bool{true, false} {
 				if err := uploadWithStalls(t, c, size, stalls, pause, announced, sum); err != nil {
@@ -71,7 +70,7 @@ func patternSum(size int64) string {
 
 func uploadWithStalls(t *testing.T, c *client, size int64, stalls int, pause time.Duration, announced bool, sum string) error {
 	body := &stallingPattern{size: size, every: size / int64(stalls+1), pause: pause}
-	// The origin begins to read late, so that what the client sends has to wait.
+	// The origin delays reading, so the client's upload meets backpressure.
 	req := c.request(t, "POST", "/_origin/upload?delay="+pause.String(), io.NopCloser(body))
 	if req.ContentLength = -1; announced {
 		req.ContentLength = size
@@ -108,7 +107,7 @@ func downloadWithStalls(t *testing.T, c *client, size int64, stalls int, pause t
 	return nil
 }
 
-// stallingPattern is a generated body that rests after each `every` bytes.
+// stallingPattern is a generated body that pauses each time it has produced `every` bytes.
 type stallingPattern struct {
 	off, size, every int64
 	pause            time.Duration
@@ -130,7 +129,7 @@ func (p *stallingPattern) Read(b []byte) (int, error) {
 	return int(n), nil
 }
 
-// stallingReader rests after each `every` bytes.
+// stallingReader pauses each time it has read `every` bytes.
 type stallingReader struct {
 	r                 io.Reader
 	every, sincePause int64
@@ -147,8 +146,7 @@ func (s *stallingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Many at once on one connection, of which some are given up: those that stay
-// are whole.
+// One client runs many downloads concurrently and cancels some. The others must arrive intact.
 func TestCancelledDownloadsDoNotAffectOthers(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	const size = 300_000
@@ -182,8 +180,8 @@ func TestCancelledDownloadsDoNotAffectOthers(t *testing.T) {
 	}
 }
 
-// An answer that comes before the upload has ended reaches the client, and the
-// node stays usable.
+// A response that the origin sends before the upload has ended reaches the client, and later requests
+// still work.
 func TestResponseBeforeUploadEnds(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range protocols {
@@ -204,7 +202,7 @@ func TestResponseBeforeUploadEnds(t *testing.T) {
 				t.Errorf("%s: %s %q, %v", protocol, resp.Status, text, err)
 			}
 		}
-		close(unblock) // the clients' Close waits for it
+		close(unblock) // otherwise closing the response body would block
 		if resp != nil {
 			resp.Body.Close()
 		}
@@ -218,7 +216,7 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-// Trailers go both ways, through a miss, a hit and what is passed through.
+// Request and response trailers are forwarded on a miss, on a hit and for passed requests.
 func TestTrailers(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range everyProtocol {

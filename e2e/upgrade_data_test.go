@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// What a node of the first release stored is served by this one, and what was purged
-// there stays purged, the last purge before it was killed included.
+// The current build serves the responses that the first release stored. Responses that the first
+// release purged stay purged, even by its last purge before it was killed.
 func TestReadsFirstReleaseData(t *testing.T) {
 	const (
 		isHit  = "fixture; hit; ttl="
@@ -36,8 +36,8 @@ hosts: [{names: [www.example.com], origin: web, cache: {key: {query: {deny: ["ut
 	n.start(t)
 
 	for _, c := range []struct {
-		target, name, value string // of a request field
-		cache, body         string // how they begin
+		target, name, value string // name and value are a request header
+		cache, body         string // expected prefixes of Cache-Status and the body
 	}{
 		{"/page", "", "", isHit, "/page as released"},
 		{"/query?id=1&utm_source=x", "", "", isHit, "/query as released"},

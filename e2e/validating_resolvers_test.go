@@ -1,7 +1,7 @@
 package e2e
 
-// Signed answers of a real node as validators see them: delv, and unbound as a
-// resolver in front, which tells networks of its clients.
+// These tests check a real node's signed DNS answers with two DNSSEC validators: delv, and unbound as a
+// resolver that sends EDNS Client Subnet.
 
 import (
 	"fmt"
@@ -16,8 +16,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// startSigned starts a responder alone with a signed zone, on IPv4 and IPv6, and
-// returns the DS record of its key.
+// startSignedDNS starts a DNS-only node with a signed zone, on IPv4 and IPv6. It also returns the DS
+// record of the zone's key.
 func startSignedDNS(t *testing.T) (n *node, ds string) {
 	t.Helper()
 	keys := filepath.Join(t.TempDir(), "keys")
@@ -30,7 +30,8 @@ func startSignedDNS(t *testing.T) (n *node, ds string) {
 	return n, ds
 }
 
-// sbin finds programs of the system's administrators too.
+// findSystemProgram looks for a program in /usr/sbin and then in PATH. It skips the test if the program
+// is missing.
 func findSystemProgram(t *testing.T, program string) string {
 	t.Helper()
 	if _, err := os.Stat("/usr/sbin/" + program); err == nil {
@@ -43,18 +44,18 @@ func findSystemProgram(t *testing.T, program string) string {
 func TestDelvValidatesANode(t *testing.T) {
 	need(t, "delv")
 	n, ds := startSignedDNS(t)
-	fields := strings.Fields(ds) // name, perhaps a TTL, IN DS tag algorithm digest-type digest
+	fields := strings.Fields(ds) // name, optional TTL, IN DS tag algorithm digest-type digest
 	tail := fields[len(fields)-4:]
 	anchor := filepath.Join(t.TempDir(), "anchor")
 	writeFile(t, anchor, fmt.Sprintf("trust-anchors { cdn.example. static-ds %s %s %s %q; };\n", tail[0], tail[1], tail[2], tail[3]))
-	for _, at := range []string{n.http, n.https} { // one run over IPv6
+	for _, at := range []string{n.http, n.https} { // the second address is IPv6
 		host, port, _ := net.SplitHostPort(at)
 		for _, c := range []struct{ name, qtype, want string }{
 			{"www.cdn.example", "A", "192.0.2.1"},
 			{"wWw.cDn.eXample", "AAAA", "2001:db8:1::1"},
 			{"www.cdn.example", "HTTPS", "alpn"},
 			{"alias.cdn.example", "A", "192.0.2.1"},
-			{"big.cdn.example", "TXT", "eeee"}, // fetched by TCP
+			{"big.cdn.example", "TXT", "eeee"}, // fetched over TCP
 			{"none.cdn.example", "A", "negative response, fully validated"},
 			{"www.cdn.example", "TXT", "negative response, fully validated"},
 		} {
@@ -66,7 +67,8 @@ func TestDelvValidatesANode(t *testing.T) {
 	}
 }
 
-// startUnbound runs unbound in front of a node's DNS, over IPv6.
+// startUnbound starts unbound as a resolver that queries the node over IPv6, and returns unbound's
+// address.
 func startUnbound(t *testing.T, n *node, ds string) (at string) {
 	t.Helper()
 	unbound := findSystemProgram(t, "unbound")
@@ -118,7 +120,7 @@ func TestUnboundValidatesANode(t *testing.T) {
 		return out, err
 	}
 	eventually(t, "unbound answers", func() bool { _, err := query("cdn.example.", dns.TypeSOA, ""); return err == nil })
-	for range 2 { // the second time from its cache
+	for range 2 { // the second round is served from unbound's cache
 		for _, c := range []struct {
 			name, client, want string
 			qtype              uint16

@@ -45,13 +45,13 @@ hosts:
       - {when: {query: [preview]}, cache: {bypass: true}}
 `
 
-// viewed is a cluster in front of an origin with two endpoints. Node b trusts loopback as a proxy.
+// viewCluster is a cluster in front of an origin with two endpoints. Node b trusts loopback as a proxy.
 type viewCluster struct {
 	nodes       []*node
 	ops, reader string // tokens
 	spare       *httptest.Server
 	failNext    atomic.Bool
-	hold        sync.RWMutex // keeps back the answer to /slow
+	hold        sync.RWMutex // while locked, responses to /slow block
 }
 
 func (v *viewCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -76,7 +76,7 @@ func (v *viewCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	io.WriteString(w, "content")
 }
 
-// startViewed starts nodes a, b, c, one for each letter of sites.
+// startViewCluster starts up to three nodes, named a, b and c. Each letter of sites is one node's site.
 func startViewCluster(t *testing.T, sites string) *viewCluster {
 	nodes := len(sites)
 	v := new(viewCluster)
@@ -114,7 +114,7 @@ func (v *viewCluster) edge(t *testing.T, node int, args ...string) string {
 	return edge(t, append(args, "--admin", v.nodes[node].admin, "--token", v.ops)...)
 }
 
-// prints waits until a command on the first node prints what matches the pattern.
+// awaitOutput repeats an edge command against the first node until its output matches pattern.
 func (v *viewCluster) awaitOutput(t *testing.T, pattern string, args ...string) {
 	t.Helper()
 	var last string
@@ -130,7 +130,8 @@ func (v *viewCluster) awaitOutput(t *testing.T, pattern string, args ...string) 
 	})
 }
 
-// get returns the header of a response. Headers are lines like "Name: value".
+// get requests target from a node and returns the response header. headers are lines like "Name:
+// value".
 func (v *viewCluster) get(t *testing.T, node int, target string, headers ...string) http.Header {
 	req, _ := http.NewRequest("GET", "http://"+v.nodes[node].http+target, nil)
 	req.Host = "www.example.com"
@@ -148,7 +149,8 @@ func (v *viewCluster) get(t *testing.T, node int, target string, headers ...stri
 	return resp.Header
 }
 
-// logged waits for the access log line of a response and matches what follows its id.
+// awaitLogLine waits for the access log line with the request ID in h. pattern must match the text
+// after the ID.
 func (v *viewCluster) awaitLogLine(t *testing.T, node int, h http.Header, pattern string) {
 	t.Helper()
 	line := regexp.MustCompile(`"id":"` + h.Get("X-Request-Id") + `"` + pattern)
@@ -249,7 +251,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 
 func TestPeerHitsAreNotOriginFetches(t *testing.T) {
 	v, path, tried := startViewCluster(t, "xx"), "", 0
-	eventually(t, "the nodes share", func() bool { // by one path, which is one row of the top list
+	eventually(t, "the nodes share", func() bool { // vary only the query, so this adds just one row to the top list
 		tried++
 		return strings.Contains(strings.Join(v.get(t, 0, fmt.Sprint("/shared/first?", tried)).Values("Cache-Status"), ","), "b;")
 	})
@@ -265,7 +267,8 @@ func TestPeerHitsAreNotOriginFetches(t *testing.T) {
 	}
 }
 
-// The real commands agree. Package cache tests the same with time, disks and restarts.
+// edge explain predicts whether edge get is a hit. Package cache has the same test with expiry, disks
+// and restarts.
 func TestExplainAgreesWithGet(t *testing.T) {
 	full(t)
 	v, rng, hits := startViewCluster(t, "x"), rand.New(rand.NewPCG(31, 15)), 0

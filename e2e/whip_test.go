@@ -49,7 +49,7 @@ func TestWHIPSessionAffinity(t *testing.T) {
 	}
 }
 
-// pion publishes and plays through the edge, to two endpoints, as it does directly.
+// A pion client publishes and plays through edge, with two endpoints, just as it does directly.
 func TestWHIPWithPion(t *testing.T) {
 	whip, first, second := apiProgram(t, "./whip"), freeAddress(t), freeAddress(t)
 	start(t, whip, "serve", first, second).awaitOutput(t, "listening")

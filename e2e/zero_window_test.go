@@ -15,9 +15,9 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// Handlers that wait for windows, many to a stored response that is still being
-// filled, while the collector runs all the time: what it frees too early ends the
-// process within seconds.
+// Many handlers block on closed HTTP/2 flow-control windows while they share a response that is still
+// being filled, and the garbage collector runs constantly. If it frees memory that is still in use, the
+// process crashes within seconds.
 func TestCollectorWithShutWindows(t *testing.T) {
 	t.Setenv("E2E_ORIGIN", startOrigin(t).url)
 	t.Setenv("GOGC", "5")
@@ -42,8 +42,9 @@ func TestCollectorWithShutWindows(t *testing.T) {
 	}
 }
 
-// shut asks for four new URLs many times, lets nothing through, and after a while
-// opens the windows, resets half of the streams and closes.
+// requestWithZeroWindow sends 100 requests for four new URLs with an initial window of zero, and closes
+// the connection after a while. In every third round, it first opens the windows and resets half of the
+// streams.
 func (v *victim) requestWithZeroWindow(ctx context.Context, round int64) {
 	conn, err := dialTLS(ctx, v.node, v.tls, "h2")
 	if err != nil {
@@ -53,14 +54,14 @@ func (v *victim) requestWithZeroWindow(ctx context.Context, round int64) {
 	out := bufio.NewWriterSize(conn, 16<<10)
 	f := &h2Flood{Framer: http2.NewFramer(out, conn)}
 	f.encoder = hpack.NewEncoder(&f.block)
-	_, _ = out.WriteString(http2.ClientPreface) // errors come at Flush
+	_, _ = out.WriteString(http2.ClientPreface) // Flush returns any error
 	_ = f.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
 	read := make(chan struct{})
 	go func() { defer close(read); io.Copy(io.Discard, conn) }()
 	for i := range int64(100) {
 		f.headers(f.next(), fmt.Sprintf("/video/1MB.bin?n=%d", round*4+i%4), true)
 	}
-	_ = out.Flush() // where it fails the connection is over, which shows below
+	_ = out.Flush() // an error means that the connection is closed, which ends the reader too
 	select {
 	case <-ctx.Done():
 	case <-time.After(time.Duration(400+round%7*50) * time.Millisecond):
