@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// air holds the packets that are on their way, by the time of their arrival.
+// delayQueue holds delayed UDP packets until they are due.
 type delayQueue struct {
 	mu      sync.Mutex
 	packets packetHeap
@@ -26,7 +26,7 @@ func startDelayQueue(ctx context.Context, running *sync.WaitGroup) *delayQueue {
 	return a
 }
 
-// send reports false where too many are on their way.
+// send delivers data after wait. It returns false if the queue is full.
 func (a *delayQueue) send(wait time.Duration, data []byte, deliver func([]byte)) bool {
 	if wait <= 0 {
 		deliver(data)
@@ -72,17 +72,17 @@ func (a *delayQueue) run(ctx context.Context) {
 	}
 }
 
-// arrivals is a heap, the next first.
+// packetHeap is a min-heap of packets, ordered by due time.
 type packetHeap []packet
 
 func (h packetHeap) Len() int           { return len(h) }
 func (h packetHeap) Less(i, j int) bool { return h[i].due.Before(h[j].due) }
 func (h packetHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 
-// Push adds what heap.Push says.
+// Push implements heap.Interface.
 func (h *packetHeap) Push(x any) { *h = append(*h, x.(packet)) }
 
-// Pop takes the last.
+// Pop implements heap.Interface.
 func (h *packetHeap) Pop() any {
 	old := *h
 	last := old[len(old)-1]

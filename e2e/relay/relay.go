@@ -1,13 +1,12 @@
-// Package relay simulates a faulty network between programs under test: delay, jitter, loss and
-// silent partitions. A relay listens on one address, for TCP, UDP or both, and forwards to one
-// target.
+// Package relay simulates a faulty network between programs under test: delay, jitter, loss and silent
+// partitions. A relay listens on one address, for both TCP and UDP, and forwards to one target.
 //
-//	r, err := relay.Listen("127.0.0.1:0", target, relay.Weather{Seed: 1, Delay: 20 * time.Millisecond, Loss: 0.01})
+//	r, err := relay.Listen("127.0.0.1:0", target, relay.Conditions{Seed: 1, Delay: 20 * time.Millisecond, Loss: 0.01})
 //	go r.Run(ctx)
-//	r.Cut(); r.Heal(); r.Reset()
+//	r.Partition(); r.Heal(); r.Reset()
 //
-// The seed determines all random choices. TCP loses no data: a lost packet adds one round trip
-// of delay, like a retransmission. All buffers are limited.
+// The seed determines all random choices. TCP loses no data: a lost packet adds one round trip of
+// delay, like a retransmission. All buffers are limited.
 package relay
 
 import (
@@ -22,23 +21,23 @@ import (
 	"time"
 )
 
-// Weather is how bad the network is. The zero value is a good one.
+// Conditions describes the simulated network. The zero value has no delay and no loss.
 type Conditions struct {
 	Seed   uint64
 	Delay  time.Duration // one way
-	Jitter time.Duration // up to so much more; UDP packets overtake each other
-	Loss   float64       // of packets, 0 to 1
+	Jitter time.Duration // maximum random extra delay; may reorder UDP packets
+	Loss   float64       // probability of losing a packet, 0 to 1
 }
 
 const (
-	sessionsMax    = 1024 // connections, or UDP clients, at once
-	queueMax       = 4096 // packets or pieces on their way, each direction
+	sessionsMax    = 1024 // concurrent TCP connections, and concurrent UDP clients
+	queueMax       = 4096 // delayed UDP packets; each TCP direction queues queueMax/64 chunks
 	chunkMax       = 16 << 10
 	packetMax      = 64 << 10
-	udpIdleTimeout = 2 * time.Minute // of a UDP client
+	udpIdleTimeout = 2 * time.Minute
 )
 
-// Relay passes on.
+// Relay forwards TCP connections and UDP packets to a target under simulated network conditions.
 type Relay struct {
 	target string
 	tcp    *net.TCPListener
@@ -47,15 +46,15 @@ type Relay struct {
 	mu          sync.Mutex
 	conditions  Conditions
 	rng         *rand.Rand
-	partitioned func(from netip.Addr) bool // nil: nothing is cut
+	partitioned func(from netip.Addr) bool // nil if there is no partition
 	healed      chan struct{}              // closed by Heal
 	conns       map[net.Conn]struct{}
 	clients     map[netip.AddrPort]*net.UDPConn
 	lost        int
 }
 
-// Listen opens a relay on an address, TCP and UDP on the same port, to a target.
-// It passes on nothing before Run.
+// Listen returns a relay to target that listens on address, with TCP and UDP on the same port. It
+// forwards nothing until Run is called.
 func Listen(address, target string, conditions Conditions) (*Relay, error) {
 	r := &Relay{
 		target:     target,
@@ -66,7 +65,7 @@ func Listen(address, target string, conditions Conditions) (*Relay, error) {
 		healed:     make(chan struct{}),
 	}
 	var err error
-	for range 20 { // a port that is free for TCP need not be for UDP
+	for range 20 { // a port that is free for TCP may be in use for UDP
 		var l net.Listener
 		if l, err = net.Listen("tcp", address); err != nil {
 			continue
@@ -82,12 +81,12 @@ func Listen(address, target string, conditions Conditions) (*Relay, error) {
 	return nil, fmt.Errorf("relay: %w", err)
 }
 
-// Address is where the relay listens.
+// Address returns the relay's listening address.
 func (r *Relay) Address() string { return r.tcp.Addr().String() }
 
-// Cut lets nothing through any more, in both directions: connections stay open and
-// say nothing, new ones are taken and say nothing, packets are lost. With addresses
-// it cuts off only clients that come from there.
+// Partition silently blocks traffic in both directions. TCP connections stay open and new ones are
+// accepted, but no data is forwarded. UDP packets are dropped. If addresses are given, only clients
+// with those addresses are blocked.
 func (r *Relay) Partition(from ...netip.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -101,7 +100,7 @@ func (r *Relay) Partition(from ...netip.Addr) {
 	}
 }
 
-// Heal undoes Cut. What TCP had under way arrives.
+// Heal ends a partition. TCP data that was held back is delivered.
 func (r *Relay) Heal() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -110,7 +109,7 @@ func (r *Relay) Heal() {
 	r.healed = make(chan struct{})
 }
 
-// Reset ends all TCP connections with an error at both ends.
+// Reset aborts all TCP connections with a reset to both ends.
 func (r *Relay) Reset() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -122,14 +121,15 @@ func (r *Relay) Reset() {
 	}
 }
 
-// Lost is the number of packets that were lost, cuts included.
+// Lost returns the number of dropped UDP packets, including those dropped by a partition.
 func (r *Relay) Lost() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.lost
 }
 
-// Run passes on until ctx ends, closes everything and returns when all is gone.
+// Run forwards traffic until ctx is done. It then closes all sockets and waits for its goroutines to
+// exit.
 func (r *Relay) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	stop := context.AfterFunc(ctx, func() {
@@ -160,7 +160,8 @@ func (r *Relay) Run(ctx context.Context) error {
 	return nil
 }
 
-// state is the weather for something that a client sends or gets now.
+// sample returns the delay, loss and partition state for one packet or chunk to or from client. healed
+// is closed by the next call of Heal.
 func (r *Relay) sample(client netip.Addr) (wait time.Duration, lost, blocked bool, healed <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -190,7 +191,7 @@ func (r *Relay) closeAndUntrack(c net.Conn) {
 	delete(r.conns, c)
 }
 
-// connection passes on what a client and the target say to each other.
+// serveConn forwards one TCP connection in both directions.
 func (r *Relay) serveConn(ctx context.Context, client *net.TCPConn) {
 	if !r.track(client) {
 		client.Close()
@@ -213,7 +214,7 @@ func (r *Relay) serveConn(ctx context.Context, client *net.TCPConn) {
 	both.Wait()
 }
 
-// pass waits while the client is cut off.
+// waitForHeal blocks while the client is partitioned. It returns false if ctx is done.
 func (r *Relay) waitForHeal(ctx context.Context, from netip.Addr) bool {
 	for {
 		_, _, blocked, healed := r.sample(from)
@@ -228,13 +229,13 @@ func (r *Relay) waitForHeal(ctx context.Context, from netip.Addr) bool {
 	}
 }
 
-// piece is on its way.
+// chunk is TCP data that waits to be written at its due time.
 type chunk struct {
 	data []byte
 	due  time.Time
 }
 
-// pipe is one direction of a connection.
+// pipe copies one direction of a TCP connection, with the simulated delay.
 func (r *Relay) pipe(ctx context.Context, client netip.Addr, from, to *net.TCPConn) {
 	chunks := make(chan chunk, queueMax/64)
 	var writer sync.WaitGroup
@@ -259,7 +260,7 @@ func (r *Relay) pipe(ctx context.Context, client netip.Addr, from, to *net.TCPCo
 		if n > 0 {
 			wait, lost, _, _ := r.sample(client)
 			if lost {
-				wait *= 3 // its retransmission: a round trip later
+				wait *= 3 // a retransmission adds one round trip
 			}
 			select {
 			case chunks <- chunk{buf[:n], time.Now().Add(wait)}:
@@ -282,7 +283,7 @@ func (r *Relay) pipe(ctx context.Context, client netip.Addr, from, to *net.TCPCo
 	writer.Wait()
 }
 
-// until waits for an instant.
+// sleepUntil waits until due. It returns false if ctx is done.
 func sleepUntil(ctx context.Context, due time.Time) bool {
 	wait := time.Until(due)
 	if wait <= 0 {
@@ -298,7 +299,7 @@ func sleepUntil(ctx context.Context, due time.Time) bool {
 	}
 }
 
-// packets passes on what clients send, and starts what passes on the answers.
+// serveUDP forwards the clients' UDP packets to the target.
 func (r *Relay) serveUDP(ctx context.Context, running *sync.WaitGroup) {
 	queue := startDelayQueue(ctx, running)
 	buf := make([]byte, packetMax)
@@ -319,7 +320,8 @@ func (r *Relay) serveUDP(ctx context.Context, running *sync.WaitGroup) {
 	}
 }
 
-// client returns the socket that stands for a client towards the target.
+// upstreamSocket returns a client's socket to the target. On first use, it opens the socket and starts
+// forwarding the replies. It returns nil if the packet must be dropped.
 func (r *Relay) upstreamSocket(ctx context.Context, from netip.AddrPort, queue *delayQueue, running *sync.WaitGroup) *net.UDPConn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -364,7 +366,7 @@ func (r *Relay) upstreamSocket(ctx context.Context, from netip.AddrPort, queue *
 	return up
 }
 
-// carry sends a packet on its way, or loses it.
+// forwardPacket delivers a UDP packet after the simulated delay, or drops it.
 func (r *Relay) forwardPacket(queue *delayQueue, client netip.Addr, packet []byte, deliver func([]byte)) {
 	wait, lost, blocked, _ := r.sample(client)
 	if !lost && !blocked && queue.send(wait, append([]byte(nil), packet...), deliver) {

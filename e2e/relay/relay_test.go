@@ -15,12 +15,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// echo answers what it is sent, on TCP and UDP.
+// startEcho starts a TCP and UDP echo server, and returns its address.
 func startEcho(t *testing.T) string {
 	t.Helper()
 	var l net.Listener
 	var p net.PacketConn
-	for try := 1; p == nil; try++ { // a port that is free for TCP need not be for UDP
+	for try := 1; p == nil; try++ { // a port that is free for TCP may be in use for UDP
 		var err error
 		if l, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 			t.Fatal(err)
@@ -116,7 +116,7 @@ func TestPartitionIsSilent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r.Partition(netip.MustParseAddr("192.0.2.1")) // somebody else
+	r.Partition(netip.MustParseAddr("192.0.2.1")) // a different client
 	if err := exchange(t, udp, "another's cut", 10*time.Second); err != nil {
 		t.Fatal(err)
 	}
@@ -124,10 +124,10 @@ func TestPartitionIsSilent(t *testing.T) {
 	if err := exchange(t, udp, "lost", 50*time.Millisecond); err == nil {
 		t.Error("a packet came through a cut")
 	}
-	for deadline := time.Now().Add(10 * time.Second); r.Lost() == 0 && time.Now().Before(deadline); { // else it might see the cut healed
+	for deadline := time.Now().Add(10 * time.Second); r.Lost() == 0 && time.Now().Before(deadline); { // otherwise the relay might read the packet after Heal
 		<-time.After(time.Millisecond)
 	}
-	late := dial(t, "tcp", r) // is taken, and hears nothing
+	late := dial(t, "tcp", r) // accepted, but gets no data
 	if err := exchange(t, late, "early", 50*time.Millisecond); err == nil {
 		t.Error("a new connection came through a cut")
 	}
@@ -166,7 +166,7 @@ func TestResetAndHalfClose(t *testing.T) {
 	}
 }
 
-// The same seed loses the same packets.
+// The same seed drops the same packets.
 func TestLossIsSeeded(t *testing.T) {
 	lose := func(seed uint64) (lost string) {
 		r := startRelay(t, Conditions{Seed: seed, Loss: 0.5})
