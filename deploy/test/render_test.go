@@ -23,8 +23,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// render renders an overlay and decodes each object into its type, which must know
-// every field.
+// render builds a Kustomize overlay and decodes each object into its Kubernetes type. Unknown fields
+// are errors.
 func render(t *testing.T, dir string) map[string]any {
 	t.Helper()
 	options := krusty.MakeDefaultOptions()
@@ -158,7 +158,7 @@ func checkObjects(t *testing.T, objects map[string]any) {
 	}
 }
 
-// build builds edge as the image has it.
+// build builds a static edge binary, like the one in the image.
 func build(t *testing.T, to string) {
 	t.Helper()
 	build := exec.Command("go", "build", "-trimpath", "-o", to, "./cmd/edge")
@@ -168,7 +168,7 @@ func build(t *testing.T, to string) {
 	}
 }
 
-// What edge init writes renders over each base.
+// The overlay that edge init writes renders correctly on top of each base.
 func TestInitForKubernetes(t *testing.T) {
 	edge := filepath.Join(t.TempDir(), "edge")
 	build(t, edge)
@@ -198,7 +198,8 @@ func TestInitForKubernetes(t *testing.T) {
 		if len(secret.Data["cluster.secret"]) < 32 || len(secret.Data["admin.token"]) < 32 {
 			t.Errorf("secrets: %v", secret.Data)
 		}
-		// Names of generated objects carry a hash, which those who use them must have.
+		// Kustomize appends a hash to the names of generated objects. The pod's references must include
+		// it.
 		var used []string
 		for _, v := range pod.Spec.Volumes {
 			if v.ConfigMap != nil {
@@ -219,7 +220,7 @@ func TestInitForKubernetes(t *testing.T) {
 	}
 }
 
-// An overlay may already name the operator's image.
+// Without --image, edge init must keep the image that the base overlay sets.
 func checkInitKeepsTheImage(t *testing.T, edge, root string) {
 	dir := filepath.Join(root, "mine")
 	if out, err := exec.Command(edge, "init", "--shape", "kubernetes", "--dir", dir, "--base", "../overlays/production").CombinedOutput(); err != nil {
@@ -231,7 +232,7 @@ func checkInitKeepsTheImage(t *testing.T, edge, root string) {
 	}
 }
 
-// settings is a part of the output of edge check.
+// settings is the part of the output of edge check that the tests use.
 type settings struct {
 	Server struct {
 		Limits struct {
@@ -246,7 +247,8 @@ type settings struct {
 	}
 }
 
-// effective returns a file's settings in a container's environment.
+// effective returns the settings that edge check reports for a file, given a container's environment
+// variables.
 func effective(t *testing.T, edge, file string, env []corev1.EnvVar) (s settings) {
 	t.Helper()
 	var stderr strings.Builder
@@ -293,7 +295,7 @@ func checkEffective(t *testing.T, base string, pod corev1.PodSpec, s settings) {
 	}
 }
 
-// Compose v2 reads the file as Compose v1 does, which e2e starts.
+// Compose v2 must also accept the file. The e2e tests start it with Compose v1.
 func TestComposeV2(t *testing.T) {
 	options, err := cli.NewProjectOptions([]string{"../compose/compose.yaml"}, cli.WithOsEnv, cli.WithName("edge"))
 	if err != nil {

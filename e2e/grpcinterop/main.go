@@ -61,7 +61,7 @@ func want(code codes.Code, err error) {
 func serve(secure bool) error {
 	security := insecure.NewCredentials()
 	if secure {
-		lender := httptest.NewTLSServer(nil) // for its certificate
+		lender := httptest.NewTLSServer(nil) // started only to get a certificate
 		lender.Close()
 		security = credentials.NewServerTLSFromCert(&lender.TLS.Certificates[0])
 	}
@@ -102,7 +102,7 @@ func (c client) interop(ctx context.Context) {
 	interop.DoUnimplementedService(ctx, pb.NewUnimplementedServiceClient(c.conn))
 }
 
-// earlyStatus has the server end a call whose client side stays open.
+// earlyStatus makes the server end a call while the client's side is still open.
 func (c client) earlyStatus(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()

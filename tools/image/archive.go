@@ -78,7 +78,7 @@ func dockerManifest(fullName string, image v1.Image) ([]byte, error) {
 	return json.Marshal(tarball.Manifest{entry})
 }
 
-// pack returns a tar file that depends only on names and contents.
+// pack returns a reproducible tar archive of files: it depends only on their names and contents.
 func pack(files fs.FS) ([]byte, error) {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)

@@ -1,6 +1,7 @@
 package main
 
-// image.go says what is in the image. TestContainers in e2e compares it with the Dockerfile's.
+// image.go defines the image's contents. TestContainers in e2e compares them with the Dockerfile's
+// image.
 
 import (
 	"archive/tar"
@@ -23,7 +24,7 @@ import (
 // user is the ID of the user and the group that edge runs as.
 const user = 65532
 
-// inputs is what the images of all architectures share.
+// inputs holds the build inputs that are common to all architectures.
 type inputs struct {
 	source, certificates string
 	version              string
@@ -121,7 +122,8 @@ func (in inputs) layer(binary string) (v1.Layer, error) {
 	return tarball.LayerFromOpener(open, tarball.WithMediaType(types.OCILayer), tarball.WithCompressedCaching)
 }
 
-// architectureOf refuses a binary that cannot run in the image, which has no libraries.
+// architectureOf returns a binary's architecture. It rejects dynamically linked binaries, because the
+// image has no shared libraries.
 func architectureOf(binary string) (string, error) {
 	f, err := elf.Open(binary)
 	if err != nil {

@@ -22,7 +22,7 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// program writes the headers of an executable with one segment.
+// program writes a minimal ELF file with one segment, and returns its path.
 func program(t *testing.T, machine elf.Machine, segment elf.ProgType) string {
 	header := elf.Header64{Machine: uint16(machine), Version: 1, Phoff: 64, Phentsize: 56, Phnum: 1}
 	copy(header.Ident[:], elf.ELFMAG+"\x02\x01\x01") // 64 bits, little-endian, version 1

@@ -12,7 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownCgroups returns the path of this process in each v1 hierarchy, by its controllers, such as "cpu,cpuacct".
+// ownCgroups returns this process's path in each cgroup v1 hierarchy, keyed by the hierarchy's
+// controllers, such as "cpu,cpuacct".
 func ownCgroups() (map[string]string, error) {
 	text, err := os.ReadFile("/proc/self/cgroup")
 	paths := map[string]string{}
@@ -24,7 +25,8 @@ func ownCgroups() (map[string]string, error) {
 	return paths, err
 }
 
-// createCgroups creates a child of each cgroup of this process. It returns those that exist, even with an error.
+// createCgroups creates a child in each of this process's cgroups. It returns the directories that it
+// created, even on error.
 func createCgroups(name string) (dirs []string, err error) {
 	own, err := ownCgroups()
 	if err != nil {
@@ -41,7 +43,7 @@ func createCgroups(name string) (dirs []string, err error) {
 				err = errors.Join(err, os.WriteFile(dir+file, value, 0))
 			}
 		}
-		if slices.Contains(strings.Split(controllers, ","), "cpu") { // else the whole cluster weighs as much as one other process
+		if slices.Contains(strings.Split(controllers, ","), "cpu") { // otherwise the whole cluster gets the CPU share of a single process
 			err = errors.Join(err, os.WriteFile(dir+"/cpu.shares", []byte("8192"), 0))
 		}
 	}

@@ -19,7 +19,7 @@ import (
 
 const (
 	kubeconfig = state + "/kubeconfig"
-	// One self-signed certificate serves the API server, the registry and the ACME server.
+	// The API server, the registry and the ACME server share one self-signed certificate.
 	serverCert = state + "/server.pem"
 	serverKey  = state + "/server.key"
 )
@@ -43,7 +43,7 @@ clusters: [{name: test, cluster: {server: "https://` + gateway + `:6443", certif
 users: [{name: admin, user: {token: %q}}]
 `
 
-// The hosts file is for the ACME server.
+// The hosts plugin resolves the public names that the ACME server validates.
 const corefile = `.:53 {
 	bind ` + gateway + `
 	kubernetes cluster.local {
@@ -58,7 +58,7 @@ const corefile = `.:53 {
 
 const publicNames = state + "/public-names"
 
-// startCluster returns when three nodes are ready.
+// startCluster starts the control plane and three nodes, and waits until the nodes are ready.
 func startCluster() error {
 	begun, token := time.Now(), rand.Text()
 	if _, err := shell(network); err != nil {
@@ -86,7 +86,7 @@ func startCluster() error {
 	return err
 }
 
-// steps stops at the first error.
+// steps runs functions in order, and stops at the first error.
 func steps(all ...func() error) error {
 	for _, step := range all {
 		if err := step(); err != nil {
@@ -96,10 +96,10 @@ func steps(all ...func() error) error {
 	return nil
 }
 
-// until is a step that repeats a script until it succeeds.
+// until returns a step that repeats a script until it succeeds.
 func until(script string) func() error { return func() error { return retryShell(script) } }
 
-// daemon is a step that starts a command, which ends with the sandbox.
+// daemon returns a step that starts a command, which runs until the sandbox exits.
 func daemon(name, command string) func() error {
 	return func() error { return logged(name, command).Start() }
 }

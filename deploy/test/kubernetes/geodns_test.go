@@ -44,7 +44,7 @@ func testGeoDNS(t *testing.T) {
 	})
 }
 
-// resolvers imitates many resolvers: each keeps the first address of an answer for its whole TTL.
+// resolvers simulates many DNS resolvers. Each caches the first address of an answer for its whole TTL.
 type resolvers struct {
 	mu      sync.Mutex
 	answers []answer // the oldest first
@@ -75,7 +75,7 @@ func (r *resolvers) refresh() (err error) {
 	return err
 }
 
-// resolve requires a signed answer.
+// resolve queries a node for the site's address. The answer must be signed.
 func resolve(server node) (answer, error) {
 	begun := time.Now()
 	response, err := dns.Exchange(new(dns.Msg).SetQuestion("www.cdn.example.com.", dns.TypeA).SetEdns0(1232, true), server.address()+":53")
@@ -90,7 +90,7 @@ func resolve(server node) (answer, error) {
 	return answer{}, fmt.Errorf("no signed address in:\n%v", response)
 }
 
-// next takes the addresses that are still cached in turn.
+// next returns the addresses that are still cached, in round-robin order.
 func (r *resolvers) next() (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,8 +1,9 @@
 // Package kubernetes runs docs/guides/kubernetes.md on a real cluster of three nodes.
 //
-// The test binary starts itself in four roles. The first process installs the programs and
-// cleans up (main_test.go). The sandbox is the first process of new namespaces, and each node
-// has further ones (sandbox_test.go). The tests run beside the control plane (cluster_test.go).
+// The test binary runs itself in four roles. The first process installs the programs and cleans up
+// (main_test.go). The sandbox is PID 1 in new namespaces, and each node is a process with its own
+// nested namespaces (sandbox_test.go). The tests run in the same namespaces as the control plane
+// (cluster_test.go).
 package kubernetes
 
 import (
@@ -101,7 +102,8 @@ func supervise() (err error) {
 		return err
 	}
 
-	// The end of the sandbox's first process ends all others, and with them mounts and networks.
+	// When the sandbox's PID 1 exits, the kernel kills all its other processes, which also removes
+	// their mounts and networks.
 	runtime.LockOSThread() // Pdeathsig refers to this thread
 	cmd := self(ctx, "sandbox", sandboxNamespaces)
 	cmd.SysProcAttr.Pdeathsig, cmd.SysProcAttr.Setpgid = syscall.SIGKILL, true
@@ -191,7 +193,7 @@ go build -modfile=tools/go.mod -o ../bin github.com/letsencrypt/pebble/v2/cmd/pe
 	return err
 }
 
-// output runs a command. An error includes what it printed.
+// output runs a command and returns its combined output. An error includes that output.
 func output(cmd *exec.Cmd) (string, error) {
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -203,10 +205,10 @@ func output(cmd *exec.Cmd) (string, error) {
 // shell runs a script, which stops at the first failure.
 func shell(script string) (string, error) { return output(exec.Command("sh", "-ec", script)) }
 
-// patience is the deadline for anything that is not itself a requirement.
+// patience is the timeout for waits whose duration is not under test.
 const patience = 4 * time.Minute
 
-// retry calls try until it succeeds, and else returns its last error.
+// retry calls try once a second until it succeeds. After limit, it returns the last error.
 func retry(limit time.Duration, try func() error) error {
 	for deadline := time.Now().Add(limit); ; <-time.After(time.Second) {
 		if err := try(); err == nil || time.Now().After(deadline) {
@@ -219,7 +221,7 @@ func retryShell(script string) error {
 	return retry(patience, func() error { _, err := shell(script); return err })
 }
 
-// writeFiles writes files and their directories, given as path and content in turn.
+// writeFiles writes files, given as alternating paths and contents, and creates their directories.
 func writeFiles(pairs ...string) error {
 	for pair := range slices.Chunk(pairs, 2) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(pair[0]), 0o755), os.WriteFile(pair[0], []byte(pair[1]), 0o644)); err != nil {

@@ -31,7 +31,7 @@ func block(page, words string) (string, error) {
 	return found[0], nil
 }
 
-// An operator follows the manual in a directory and a Kubernetes namespace of its own.
+// An operator follows the manual in its own directory and Kubernetes namespace.
 type operator struct {
 	dir, namespace string
 	origin         *origin
@@ -65,7 +65,7 @@ func (o *operator) fragment(t *testing.T, words string) string {
 	return o.block(t, "kubernetes.md", words)
 }
 
-// block returns a block of the manual, with the operator's namespace and origin.
+// block returns a block of the manual, with the operator's namespace and origin substituted.
 func (o *operator) block(t *testing.T, page, words string) string {
 	t.Helper()
 	text, err := block(state+"/source/docs/guides/"+page, words)
@@ -165,14 +165,14 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// step runs a subtest on which the later ones depend.
+// step runs a subtest, and stops the test if it fails, because later steps depend on it.
 func step(t *testing.T, name string, run func(*testing.T)) {
 	if !t.Run(name, run) {
 		t.FailNow()
 	}
 }
 
-// background starts a command that ends with the test.
+// background starts a command that is killed when the test ends.
 func background(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	check(t, cmd.Start())

@@ -18,14 +18,16 @@ const (
 	nodeNamespaces    = syscall.CLONE_NEWNET | syscall.CLONE_NEWNS | syscall.CLONE_NEWUTS
 	sandboxNamespaces = nodeNamespaces | syscall.CLONE_NEWPID | syscall.CLONE_NEWIPC
 
-	// state is the temporary directory, as the sandbox sees it. The machine's other files are read-only there.
+	// state is the path of the temporary directory inside the sandbox. The host's other files are
+	// read-only there.
 	state = "/mnt"
-	// gateway is the address of the control plane, and of the tests' clients and servers. The
-	// sandbox's network has no interface that leads out.
+	// gateway is the address of the control plane, and of the tests' clients and servers. The sandbox
+	// has no route to outside networks.
 	gateway = "192.0.2.1"
 )
 
-// The kubelet wants these machine-wide settings. It is shown files that already have its values.
+// The kubelet requires these host-wide sysctl values. To leave the host unchanged, files with those
+// values are mounted over /proc/sys.
 const isolateKernel = `
 mount -t proc proc /proc
 mount -t tmpfs none /run
@@ -133,7 +135,7 @@ conf_dir = "/var/lib/cni-config"
 const cniConfig = `{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "cni0", "isGateway": true, "hairpinMode": true,
 "ipam": {"type": "host-local", "subnet": %q, "routes": [{"dst": "0.0.0.0/0"}]}}]}`
 
-// The kubelet neither evicts nor collects images, whatever the state of the real machine.
+// The kubelet never evicts pods or garbage-collects images, whatever the host's memory and disk usage.
 const kubeletConfig = `apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
@@ -192,7 +194,7 @@ echo 1 >/proc/sys/net/ipv4/ip_forward
 		daemon(name+"-proxy", "kube-proxy --kubeconfig $KUBECONFIG --proxy-mode iptables --cluster-cidr 10.244.0.0/16 --oom-score-adj 0"+
 			" --conntrack-max-per-core 0 --conntrack-tcp-timeout-established 0 --conntrack-tcp-timeout-close-wait 0"),
 	)
-	for err == nil || errors.Is(err, syscall.EINTR) { // this process holds the namespaces
+	for err == nil || errors.Is(err, syscall.EINTR) { // this process keeps the namespaces alive
 		err = unix.Pause()
 	}
 	return err

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestManual runs three installations side by side, because they mostly wait.
+// TestManual tests three installations concurrently, because they mostly wait.
 func TestManual(t *testing.T) {
 	step(t, "image", testImage)
 	var others, all sync.WaitGroup
@@ -25,7 +25,7 @@ func TestManual(t *testing.T) {
 // testImage pushes the image to the registry, and imports it on each node under another name.
 func testImage(t *testing.T) {
 	o := newOperator(t, "image")
-	o.take(t, "kubernetes.md", "make image") // build has run it, outside the sandbox
+	o.take(t, "kubernetes.md", "make image") // build has already run this block, outside the sandbox
 	o.run(t, "ln -s ../source/dist dist")
 	o.run(t, o.take(t, "kubernetes.md", "skopeo copy"))
 	for _, n := range nodes {
@@ -48,7 +48,7 @@ spec:
   nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [%[4]s]}]}]}}
 `
 
-// provideVolumes does the work of a storage class: pod i gets a directory on node i+1.
+// provideVolumes stands in for a storage class: pod i gets a directory on node i+1.
 func provideVolumes(t *testing.T, o *operator) {
 	script, volumes := "", ""
 	for i, n := range nodes {
@@ -65,7 +65,7 @@ func awaitPods(t *testing.T, o *operator) {
 	check(t, retryShell("kubectl -n "+o.namespace+" wait --for condition=Ready pod/edge-0 pod/edge-1 pod/edge-2"))
 }
 
-// awaitMembers waits until a command lists three nodes that serve.
+// awaitMembers waits until script lists three nodes as alive and serving.
 func awaitMembers(t *testing.T, o *operator, script string) {
 	t.Helper()
 	check(t, retry(patience, func() error {
@@ -77,8 +77,8 @@ func awaitMembers(t *testing.T, o *operator, script string) {
 	}))
 }
 
-// testService covers the daily use of deploy/kubernetes/service. A drained machine affects all
-// namespaces, so it first calls awaitOthers.
+// testService covers routine operation of deploy/kubernetes/service. Draining a machine affects all
+// namespaces, so it calls awaitOthers before the drain.
 func testService(t *testing.T, awaitOthers func()) {
 	o := newOperator(t, "edge")
 	o.initialize(t, o.take(t, "kubernetes.md", "--base ../service"))
@@ -127,10 +127,10 @@ func testService(t *testing.T, awaitOthers func()) {
 	})
 }
 
-// rollingUpdate applies a changed edge.yaml. The pods return with their disks.
+// rollingUpdate applies a changed edge.yaml, and checks that the pods keep their disk caches.
 func rollingUpdate(t *testing.T, o *operator, lb *balancer) {
 	requestObjects := func(shift int) int {
-		for i := range nodes { // a pod that has not yet heard from an owner would ask the origin
+		for i := range nodes { // a pod that does not know an owner yet would fetch from the origin
 			awaitMembers(t, o, fmt.Sprintf("kubectl -n %s exec edge-%d -- /edge nodes", o.namespace, i))
 		}
 		for i := range 50 {
@@ -143,15 +143,15 @@ func rollingUpdate(t *testing.T, o *operator, lb *balancer) {
 	o.replace(t, "edge.yaml", "stale_if_error: 24h", "stale_if_error: 12h")
 	o.run(t, o.take(t, "kubernetes.md", "EDGE_NODE=check edge check"), "statefulset.apps/edge configured", "3 new pods have been updated")
 	lb.awaitAll(t)
-	if again := requestObjects(1) - before; again > 0 { // through other pods, so that the owners must have them
+	if again := requestObjects(1) - before; again > 0 { // through different pods, so the objects must come from their owners
 		t.Errorf("%d of 50 cached objects were fetched again", again)
 	}
-	// This number varies: an object is fetched again if it is requested while its owner is away.
+	// This number varies: an object is fetched again if it is requested while its owner is down.
 	t.Logf("the 50 objects in constant use were fetched %d times, including the first", o.origin.count("/cached/"))
 }
 
 func testPrometheus(t *testing.T, o *operator, token string) {
-	// Prometheus runs beside the API server, not in a pod with a service account.
+	// Prometheus runs outside the cluster here, not in a pod with a service account.
 	config := strings.NewReplacer("/etc/prometheus", o.dir, "role: pod", "role: pod, kubeconfig_file: "+kubeconfig).Replace(o.fragment(t, "scrape_configs"))
 	check(t, writeFiles(o.dir+"/edge.token", token, o.dir+"/prometheus.yaml", "global: {scrape_interval: 2s}\n"+config))
 	background(t, logged("prometheus", "prometheus --web.listen-address 127.0.0.1:9090 --storage.tsdb.path /run/prometheus --config.file "+o.dir+"/prometheus.yaml"))

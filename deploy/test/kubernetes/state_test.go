@@ -19,8 +19,8 @@ const pebbleConfig = `{"pebble": {"listenAddress": "` + gateway + `:14000", "cer
 
 const homePage = "<p>published"
 
-// testState checks what deploy/kubernetes/service keeps when Secrets change and pods are lost.
-// It uses the imported image, and another namespace than the manual.
+// testState checks that deploy/kubernetes/service keeps its state when Secrets change and pods are
+// lost. It uses the imported image, and a different namespace from the manual.
 func testState(t *testing.T) {
 	o := newOperator(t, "state")
 	o.initialize(t, strings.ReplaceAll(o.take(t, "kubernetes.md", "--base ../service"), "registry.example.com/", ""))
@@ -116,8 +116,8 @@ func testState(t *testing.T) {
 	o.kubectl(t, "delete poddisruptionbudget edge")
 }
 
-// awaitBackoff waits until no automatic order is due soon. One that ran beside edge certs renew
-// would make that command fail, or issue a second certificate.
+// awaitBackoff waits until no automatic certificate order is due soon. An order that ran concurrently
+// with edge certs renew would make that command fail, or issue a second certificate.
 func awaitBackoff(t *testing.T, o *operator) {
 	t.Helper()
 	nextAttempt := regexp.MustCompile(`"next_attempt":"([^"]+)"`)

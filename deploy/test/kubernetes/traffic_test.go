@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// origin responds with the path, and counts requests. Only /uncached has no TTL.
+// origin responds with the request path, and counts requests. Every path except /uncached is cacheable.
 type origin struct {
 	*httptest.Server
 	mu       sync.Mutex
@@ -99,7 +99,7 @@ func every(t *testing.T, interval time.Duration, f func()) (stop func()) {
 	return stop
 }
 
-// underLoad sends 20 requests a second, half of them misses, during an event and until atLeast
+// underLoad sends 20 requests a second, half of them uncacheable, while event runs and until atLeast
 // have been sent. None may fail.
 func underLoad(t *testing.T, atLeast int64, address func() (string, error), event func()) {
 	t.Helper()
@@ -139,8 +139,8 @@ func underLoad(t *testing.T, atLeast int64, address func() (string, error), even
 	check(t, errors.Join(failures[:min(len(failures), 20)]...))
 }
 
-// A balancer imitates a cloud's load balancer for the Service edge. It has an external address
-// behind each node, and uses those whose node passes kube-proxy's health check.
+// A balancer simulates a cloud load balancer for the Service edge. It has one external address routed
+// to each node, and uses the addresses whose node passes kube-proxy's health check.
 type balancer struct {
 	addresses []string
 	healthy   atomic.Pointer[[]string]

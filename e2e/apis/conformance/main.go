@@ -1,5 +1,5 @@
-// Command conformance is a server under test for connectconformance: one of the suite's
-// servers behind an edge.
+// Command conformance is a server under test for connectconformance. It runs one of the suite's servers
+// behind edge.
 //
 //	conformance [-grpc-web] EDGE SERVER
 package main
@@ -23,7 +23,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The suite's generated code is internal, so its few fields are named here.
+// The suite's generated code is internal, so the few protobuf field numbers and enum values that are
+// needed are declared here.
 const (
 	requestProtocol, requestVersion, requestTLS, requestCredentials = 1, 2, 4, 7 // ServerCompatRequest
 	responsePort, responseCertificate                               = 2, 3       // ServerCompatResponse
@@ -40,7 +41,7 @@ func main() {
 	dir := must(os.MkdirTemp("", "conformance-"))
 	defer os.RemoveAll(dir)
 
-	// The edge ends TLS and HTTP/3.
+	// edge terminates TLS and HTTP/3, so the suite's server uses neither.
 	request := read(os.Stdin)
 	listen, route, protocol := `http: ["127.0.0.1:0"], https: [], h2c: true`, "", "http/1.1"
 	var credentials message
@@ -65,7 +66,7 @@ func main() {
 	write(in, request)
 	response := read(out)
 
-	// The suite asks for errors, which must not open the breaker.
+	// The suite provokes errors on purpose, and they must not open the circuit breaker.
 	check(os.WriteFile(filepath.Join(dir, "edge.yaml"), fmt.Appendf(nil, `
 server: {%s}
 admin: {listen: "127.0.0.1:0"}
@@ -78,7 +79,7 @@ hosts: [{names: ["*"], origin: api, %s}]
 	check(edge.Start())
 	response[responsePort], response[responseCertificate] = servingPort(logged), credentials[credentialsCertificate]
 	write(os.Stdout, response)
-	io.Copy(io.Discard, logged) // until the suite has ended us, and we the edge
+	io.Copy(io.Discard, logged) // until edge exits, which it does when the suite stops this process
 }
 
 func command(ctx context.Context, program string, args ...string) *exec.Cmd {
@@ -87,7 +88,7 @@ func command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// servingPort reads an edge's log until it says where it listens.
+// servingPort reads edge's log up to the "serving" line, and returns the port in that line.
 func servingPort(logged io.Reader) uint64 {
 	for lines := bufio.NewScanner(logged); lines.Scan(); {
 		var line struct {
@@ -103,7 +104,7 @@ func servingPort(logged io.Reader) uint64 {
 	panic("the edge did not start")
 }
 
-// message is a protocol buffer whose values are uint64 or []byte.
+// message is a protobuf message: a map from field numbers to uint64 or []byte values.
 type message map[protowire.Number]any
 
 func parse(b []byte) message {

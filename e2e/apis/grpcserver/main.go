@@ -26,7 +26,7 @@ func main() {
 	log.Fatal(grpc.NewServer(grpc.UnknownServiceHandler(said.handle)).Serve(listener))
 }
 
-// chat carries what Say gets to Listen.
+// chat passes the messages of Say calls to the Listen call.
 type chat chan *wrapperspb.StringValue
 
 func (said chat) handle(_ any, call grpc.ServerStream) error {

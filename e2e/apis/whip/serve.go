@@ -36,7 +36,7 @@ func (e *endpoint) create(w http.ResponseWriter, r *http.Request) {
 	}
 	peer.OnTrack(func(track *webrtc.TrackRemote, _ *webrtc.RTPReceiver) {
 		for packet, _, err := track.ReadRTP(); err == nil; packet, _, err = track.ReadRTP() {
-			_ = e.stream.WriteRTP(packet) // the player may have left
+			_ = e.stream.WriteRTP(packet) // the player may have disconnected
 		}
 	})
 	check(peer.SetRemoteDescription(webrtc.SessionDescription{Type: webrtc.SDPTypeOffer, SDP: string(must(io.ReadAll(r.Body)))}))
