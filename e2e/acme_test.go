@@ -1,6 +1,6 @@
 package e2e
 
-// Certificates by TXT records of our own DNS, from an authority that runs here.
+// ACME dns-01 challenges, served by edge's own DNS server to a local CA.
 
 import (
 	"crypto/ecdsa"
@@ -38,7 +38,7 @@ dns:
   zones: [{name: cdn.example, name_servers: [ns1.cdn.example], dynamic: [{name: www}]}]
 `
 
-// texts are the TXT records that a responder has for a name.
+// queryTXT returns the TXT records that a DNS server has for name.
 func queryTXT(t *testing.T, server, name string) (all []string) {
 	t.Helper()
 	m := new(dns.Msg)
@@ -54,10 +54,9 @@ func queryTXT(t *testing.T, server, name string) (all []string) {
 	return all
 }
 
-// Two nodes of a cluster have certificates for a wildcard and for the name above it,
-// both proven by the TXT record of one name, without a third party: the authority
-// asks the responder of the first alone. Records of operators reach all responders
-// as well, stay over a restart, and go.
+// Two nodes of a cluster obtain certificates for a wildcard and for its parent domain. Both challenges
+// use the same TXT name, and the CA queries only the first node's DNS server. TXT records that an
+// operator adds also reach all nodes, survive a restart and can be deleted.
 func TestACMEChallengesThroughOwnDNS(t *testing.T) {
 	full(t)
 	listen, addrs := freeAddresses(t, "127.0.0.1", "127.0.0.1"), freeAddresses(t, "127.0.0.1", "127.0.0.1")
@@ -113,7 +112,7 @@ func TestACMEChallengesThroughOwnDNS(t *testing.T) {
 	eventually(t, "all are gone", everywhere(nil))
 }
 
-// selfSigned writes a certificate of loopback and its key.
+// writeSelfSigned writes a self-signed certificate for 127.0.0.1 and its key, and returns their paths.
 func writeSelfSigned(t *testing.T, dir string) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -1,6 +1,6 @@
 package e2e
 
-// addresses_test.go: rules about addresses, asked for from machines that have them.
+// Access rules and limits by client address, tested from network namespaces with those addresses.
 
 import (
 	"context"
@@ -40,7 +40,7 @@ hosts:
     access: {rates: [{key: prefix, requests: 1, per: 1h, burst: 2}]}
 `
 
-// onNetwork starts an edge and its origin on a machine.
+// startOnMachine starts a node and its origin on m, and waits until both respond.
 func startOnMachine(t *testing.T, m *machine, config string) *node {
 	t.Helper()
 	n := newNode(t)
@@ -57,8 +57,8 @@ func startOnMachine(t *testing.T, m *machine, config string) *node {
 	return n
 }
 
-// status asks for a URL over a connection of its own, from one of the machine's
-// addresses where it is given; 0 without an answer.
+// status requests url on a new connection, from the source address from if given. It returns the status
+// code, or 0 if there is no response.
 func (m *machine) status(url, host string, from ...string) int {
 	tr := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -95,14 +95,14 @@ func TestAddressRules(t *testing.T) {
 	bad := lan.machine(t, "10.6.6.6/8", "2001:db8:66:1::1/32")
 	good := lan.machine(t, "10.7.0.1/8", "2001:db8:7::1/32")
 	good.address(t, "10.7.0.2/8")
-	good.address(t, "2001:db8:7::2/32")   // of the same /64
-	good.address(t, "2001:db8:7:1::1/32") // of another, and the same /48
-	good.address(t, "2001:db8:8::1/32")   // of another /48
+	good.address(t, "2001:db8:7::2/32")   // same /64
+	good.address(t, "2001:db8:7:1::1/32") // another /64 in the same /48
+	good.address(t, "2001:db8:8::1/32")   // another /48
 	startOnMachine(t, server, addressConfig)
 	const v4, v6, v6tls = "http://10.0.0.1/", "http://[2001:db8::1]/", "https://[2001:db8::1]/"
 	for _, test := range []struct {
 		from      *machine
-		address   string // "" is the first
+		address   string // source address; "" lets the kernel choose
 		url, host string
 		want      int
 	}{
@@ -116,7 +116,7 @@ func TestAddressRules(t *testing.T) {
 		{good, "10.7.0.1", v4, "allow.test", 200},
 		{good, "2001:db8:7::1", v6, "allow.test", 200},
 		{good, "2001:db8:8::1", v6, "allow.test", 403},
-		// Two at once for each address, of IPv6 for each /64, over all listeners.
+		// A burst of two per address (per /64 for IPv6), shared by all listeners.
 		{good, "10.7.0.1", v4, "rate.test", 200},
 		{good, "10.7.0.1", v4, "rate.test", 200},
 		{good, "10.7.0.1", v4, "rate.test", 429},
@@ -125,7 +125,7 @@ func TestAddressRules(t *testing.T) {
 		{good, "2001:db8:7::2", v6tls, "rate.test", 200},
 		{good, "2001:db8:7::1", v6, "rate.test", 429},
 		{good, "2001:db8:7:1::1", v6, "rate.test", 200},
-		// For each network: an IPv4 /24, an IPv6 /48.
+		// A burst of two per prefix: /24 for IPv4, /48 for IPv6.
 		{good, "10.7.0.1", v4, "prefix.test", 200},
 		{good, "10.7.0.2", v4, "prefix.test", 200},
 		{good, "10.7.0.1", v4, "prefix.test", 429},
@@ -145,8 +145,7 @@ func TestAddressRules(t *testing.T) {
 	}
 }
 
-// TestConnectionBoundsByAddress: connections are counted by the address that they
-// come from, and by its network.
+// Connections are limited per source address and per source prefix.
 func TestConnectionLimitsByAddress(t *testing.T) {
 	lan := newLAN(t)
 	server := lan.machine(t, "10.0.0.1/8", "2001:db8::1/32")
@@ -203,7 +202,8 @@ func networkOf(address string) string {
 	return "2001:db8:7::"
 }
 
-// held returns a connection on which a request was answered, nil where it was refused.
+// openKeepAlive returns an open connection on which a request has succeeded, or nil if the connection
+// or the request failed.
 func (m *machine) openKeepAlive(t *testing.T, to, from string) net.Conn {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -222,8 +222,8 @@ func (m *machine) openKeepAlive(t *testing.T, to, from string) net.Conn {
 	return c
 }
 
-// TestProxyByAddress: a trusted proxy says whose a connection is; whoever else says
-// so is turned away, loudly.
+// A PROXY header from a trusted proxy sets the client address. From any other source it is refused and
+// logged.
 func TestProxyProtocolTrustByAddress(t *testing.T) {
 	lan := newLAN(t)
 	server := lan.machine(t, "10.0.0.1/8", "2001:db8::1/32")
@@ -253,7 +253,7 @@ func TestProxyProtocolTrustByAddress(t *testing.T) {
 			t.Errorf("the proxy says %q: %q, want %q", header, got, want)
 		}
 	}
-	// Once a second the log says so.
+	// Refusals are logged at most once a second.
 	eventually(t, "the log says that it was refused", func() bool {
 		if got := send(other, "PROXY TCP4 10.7.0.9 10.0.0.1 4000 80\r\n"); got == "HTTP/1.1 200" {
 			t.Fatalf("another says who it is and is believed: %q", got)

@@ -54,7 +54,7 @@ func (e *sessionEndpoints) settings(affinity string) string {
 		affinity, e.servers[0].Listener.Addr(), e.servers[1].Listener.Addr())
 }
 
-// cookieOf returns name=value of a response's Set-Cookie.
+// cookieOf returns the name=value part of a response's Set-Cookie header.
 func cookieOf(resp *http.Response) string {
 	pair, _, _ := strings.Cut(resp.Header.Get("Set-Cookie"), ";")
 	return pair

@@ -1,6 +1,6 @@
 package e2e
 
-// What the nodes of aging_test.go may hold at the end.
+// Limits on the resources that the nodes of aging_test.go may use at the end of the test.
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// processUsage is what a process holds, by name.
+// processUsage maps resource names to the amount that a process uses.
 type processUsage map[string]int
 
 func (c *agingCluster) usage(n *clusterNode) processUsage {
@@ -28,7 +28,7 @@ func (c *agingCluster) usage(n *clusterNode) processUsage {
 		"open files": int(metricSumIn(c.t, metrics, "process_open_fds")),
 	}
 	for _, name := range regexp.MustCompile(`(?m)^edge_\w+`).FindAllString(metrics, -1) {
-		if !strings.HasSuffix(name, "_bucket") { // its _count stands for a histogram
+		if !strings.HasSuffix(name, "_bucket") { // count a histogram by its _count series
 			usage["series of "+name]++
 		}
 	}
@@ -59,7 +59,7 @@ func (c *agingCluster) check(young processUsage) {
 	}
 	for _, n := range c.nodes {
 		c.stop(n)
-		backdate(c.t, filepath.Join(n.data, "publish"), 3*time.Hour) // unused files are kept for two
+		backdate(c.t, filepath.Join(n.data, "publish"), 3*time.Hour) // unused files are kept for two hours
 		c.start(n)
 		if replayed := metricSum(c.t, n.node, "edge_purge_replayed_total"); replayed > 0 {
 			c.t.Errorf("%s replayed %v swept purges", n.name, replayed)
@@ -68,7 +68,8 @@ func (c *agingCluster) check(young processUsage) {
 	}
 }
 
-// await gives background work time to remove the excess.
+// awaitNoExcess polls until excess returns nothing, which gives background cleanup time to run. It
+// fails the test on timeout.
 func (c *agingCluster) awaitNoExcess(n *clusterNode, excess func() []string) {
 	c.t.Helper()
 	for end := time.Now().Add(patience); ; <-time.After(500 * time.Millisecond) {
@@ -83,7 +84,8 @@ func (c *agingCluster) awaitNoExcess(n *clusterNode, excess func() []string) {
 	}
 }
 
-// unsweptReceipts finds purges that can never leave the log, and so keep all later ones in it.
+// unsweptReceipts reports purges that are not swept. Such a purge stays in the log, and keeps all later
+// ones there too.
 func (c *agingCluster) unsweptReceipts(n *clusterNode) []string {
 	unswept := 0
 	for path := "/v1/purges?limit=100"; path != ""; {
@@ -125,7 +127,7 @@ type fileLimit struct {
 
 func (c *agingCluster) fileLimits() []fileLimit {
 	const kiB, miB = 1 << 10, 1 << 20
-	everJoined, state := len(c.nodes)+c.stepCounts["replace"], 4*kiB+40*min(c.stepCounts["publish"], 1000) // a state remembers its changes
+	everJoined, state := len(c.nodes)+c.stepCounts["replace"], 4*kiB+40*min(c.stepCounts["publish"], 1000) // a site's state lists its changes
 	return []fileLimit{
 		{`edge\.lock|restart\.sock|admin\.addr|admin\.token|warm|cluster/boot`, 6, 200},
 		{`hostkeys\.json|invalidations|cluster/facts`, 3, 2 * kiB},
@@ -134,14 +136,15 @@ func (c *agingCluster) fileLimits() []fileLimit {
 		{`cache/[a-z]+`, 3, 4 * kiB},
 		{`cache/.*\.seg`, 2, 16 * miB}, // the cache is empty
 		{`purge/head`, 1, 512 * kiB},
-		// Receipts are kept for a week, or up to half of the limit of the log. A start begins a segment.
+		// Receipts are kept for a week, or until they fill half of the log's size limit. Each start
+		// begins a new segment.
 		{`purge/.*\.log`, len(c.purges) + 2, min(c.purgeBytes+kiB*len(c.purges), 136*miB)},
 		{`publish/www\.example\.com/blobs/[0-9a-f]{64}`, agingKeep*(agingFiles+1) + 1, agingKeep*kiB + state},
 		{`publish/www\.example\.com/(head\.json|spare\.json|restrictions\.json|reserve)`, 4, 72*kiB + 2*state},
 	}
 }
 
-// excessFiles also reports files of a kind that has no limit.
+// excessFiles reports the kinds of file that exceed their limit, and files that have no limit.
 func (c *agingCluster) excessFiles(n *clusterNode) (excess []string) {
 	sizes := map[string]int{}
 	fs.WalkDir(os.DirFS(n.data), ".", func(name string, entry fs.DirEntry, err error) error {

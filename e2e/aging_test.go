@@ -1,7 +1,7 @@
 package e2e
 
-// A cluster grows old. Node 0 keeps its process, node 1 keeps its disk, and node 2 is replaced.
-// aging_limits_test.go says how much each may hold at the end.
+// The aging test puts a cluster through many random operations. Node 0 is never restarted, node 1 keeps
+// its disk, and node 2 is replaced. aging_limits_test.go limits their resource use at the end.
 
 import (
 	"cmp"
@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	agingPages = 20 // at the origin
-	agingFiles = 4  // of each published version
-	agingKeep  = 3  // versions
+	agingPages = 20 // pages at the origin
+	agingFiles = 4  // files in each published version
+	agingKeep  = 3  // published versions to keep
 )
 
 func TestAging(t *testing.T) {
@@ -29,7 +29,7 @@ func TestAging(t *testing.T) {
 	c.age(func(step int) bool { return step < 240 })
 }
 
-// It also writes enough purges to make the log drop receipts.
+// The soak run also writes enough purges to make the log drop receipts.
 func TestSoakAging(t *testing.T) {
 	end := time.Now().Add(soak(t))
 	c := startAging(t, uint64(time.Now().UnixNano()))
@@ -45,11 +45,11 @@ type agingCluster struct {
 	nodes  []*clusterNode
 
 	serial      int            // makes names and contents unique
-	stepCounts  map[string]int // steps, by name
-	largePurges int            // still to make
-	purgeBytes  int            // of all requests
+	stepCounts  map[string]int // by step name
+	largePurges int            // number still to send
+	purgeBytes  int            // total size of the purge requests
 	purges      []string       // IDs
-	indexHTML   string         // the published index.html
+	indexHTML   string         // the currently published content
 }
 
 func startAging(t *testing.T, seed uint64) *agingCluster {
@@ -72,7 +72,7 @@ func startAging(t *testing.T, seed uint64) *agingCluster {
 	return c
 }
 
-// age takes random steps while more returns true, and then checks what the nodes hold.
+// age takes random steps while more returns true, and then checks the nodes' resource use.
 func (c *agingCluster) age(more func(step int) bool) {
 	steps := []struct {
 		name   string
@@ -92,7 +92,7 @@ func (c *agingCluster) age(more func(step int) bool) {
 		steps[i].take()
 		c.stepCounts[steps[i].name]++
 	}
-	for i := range len(steps) { // so that the young nodes have used every feature
+	for i := range len(steps) { // so that the baseline includes every feature
 		take(i)
 	}
 	c.purgeAllAndSweep()
@@ -115,7 +115,7 @@ func (c *agingCluster) newNode() *clusterNode {
 	return n
 }
 
-// configure writes a node's file. Each has an origin and a host that no other had.
+// configure writes a node's configuration file, each time with a new origin name and host name.
 func (c *agingCluster) configure(n *clusterNode) {
 	file := n.args[2]
 	writeFile(c.t, file+".new", n.expand(fmt.Sprintf(`node: %s
@@ -245,7 +245,7 @@ func (c *agingCluster) awaitMembers() {
 	}
 }
 
-// settle empties the caches, and waits until all purges are swept.
+// purgeAllAndSweep empties the caches, and waits until all purges are swept.
 func (c *agingCluster) purgeAllAndSweep() {
 	c.awaitMembers()
 	c.purgeThrough(c.nodes[0], `{"all": true}`)

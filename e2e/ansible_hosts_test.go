@@ -27,7 +27,7 @@ type ansibleFleet struct {
 
 	mu          sync.Mutex
 	misdirected map[string]bool // the addresses that have reached the wrong origin
-	poisoned    string          // a wrong response, as a client got it
+	poisoned    string          // the wrong origin's response, as a client received it
 	interrupt   func()          // if set, called once the canary has stored that response
 }
 
@@ -98,7 +98,7 @@ func (f *ansibleFleet) startOrigins(t *testing.T) {
 			f.mu.Unlock()
 			w.Header().Set("Cache-Control", "max-age=3600")
 			if r.URL.Path == "/" {
-				// The failing check waits until the node has stored a wrong response.
+				// Fail the health check only after the node has stored a wrong response.
 				got := f.get(from, "shop.example.com", "/poisoned")
 				f.mu.Lock()
 				f.poisoned = got
@@ -202,7 +202,8 @@ func (f *ansibleFleet) get(address, host, path string) string {
 	return fmt.Sprintf("%d %s %s", resp.StatusCode, body, resp.Header.Get("Cache-Status"))
 }
 
-// load requests hits and misses from the nodes until the test ends. Every response must be right.
+// load requests hits and misses from the nodes until the test ends. Every response must come from the
+// right origin.
 func (f *ansibleFleet) load(t *testing.T, nodes ...*ansibleNode) {
 	var clients sync.WaitGroup
 	var requests atomic.Int64

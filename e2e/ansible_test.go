@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// nodeState prints what a run without changes must leave alone.
+// nodeState is a script that prints the state that an idempotent run must not change.
 const nodeState = `systemctl show -P MainPID edge; edge version; stat -c '%n %i %y' /etc/edge/* /var/lib/edge-ansible/*`
 
 // withoutSharing makes the canary fetch every URL itself.
@@ -48,13 +48,13 @@ func TestAnsible(t *testing.T) {
 	}
 }
 
-// The decisions of the role's Python code, without machines.
+// Runs the unit tests of the role's Python code, which need no machines.
 func TestAnsibleDecisions(t *testing.T) {
 	needPython(t, "ansible")
 	mustRun(t, debianPython, "-B", "-W", "error::SyntaxWarning", "testdata/ansible_test.py")
 }
 
-// wantUnchanged fails the test if any node has changed when it ends.
+// wantUnchanged fails the test if the output of script on any node has changed by the end of the test.
 func (f *ansibleFleet) wantUnchanged(t *testing.T, script string) {
 	t.Helper()
 	before := f.onAll(t, script)
@@ -89,7 +89,7 @@ func (f *ansibleFleet) install(t *testing.T) {
 	}
 }
 
-// The control machine has no secret, and the nodes that have it are outside the limit.
+// The control machine lacks the cluster secret, and --limit excludes the nodes that have it.
 func (f *ansibleFleet) addNode(t *testing.T) {
 	f.load(t, f.nodes[:2]...)
 	f.wantNoSecrets(t, f.play(t, true, "-vvvv --diff --limit iad-1"))
@@ -98,7 +98,7 @@ func (f *ansibleFleet) addNode(t *testing.T) {
 	})
 }
 
-// Saving the configuration on Windows is not a change.
+// Adding a BOM and CRLF line endings, as a Windows editor does, is not a change.
 func (f *ansibleFleet) secondRun(t *testing.T) {
 	f.wantUnchanged(t, nodeState)
 	f.write(t, "edge.yaml", "\ufeff"+strings.ReplaceAll(readText(t, filepath.Join(f.dir, "edge.yaml")), "\n", "\r\n"))

@@ -45,8 +45,8 @@ func readRawHeader(r *bufio.Reader) (header string) {
 	}
 }
 
-// startSwitchingOrigin accepts the first protocol of any Upgrade, or that in X-Switch. It then
-// sends the request's header back, and echoes.
+// startSwitchingOrigin starts an origin that upgrades to the first protocol offered, or to the one in
+// X-Switch. It then sends the request's header back, and echoes all further bytes.
 func startSwitchingOrigin(t *testing.T) (url string) {
 	ln := must(net.Listen("tcp", "127.0.0.1:0"))
 	t.Cleanup(func() { ln.Close() })
@@ -155,7 +155,7 @@ hosts: [{names: ["*"], origin: a, upgrade: [H2C, HTTP/2.0, "tcp, h2c", "*"]}]
 	}
 }
 
-// quietStream sends a header with the type in the query, and the body much later.
+// quietStream sends a header with the query as its Content-Type, and the body two seconds later.
 func quietStream(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", r.URL.RawQuery)
 	w.(http.Flusher).Flush()
@@ -180,7 +180,7 @@ func TestQuietMessageStreams(t *testing.T) {
 		nodes = append(nodes, n)
 		for _, request := range []string{
 			"POST /quiet?application/connect+proto", "POST /quiet?application/grpc-web-text", "GET /quiet?application/x-ndjson;charset=utf-8",
-			"POST /hung?application/json", "GET /hung?application/x-ndjson", // not a stream, and being stored
+			"POST /hung?application/json", "GET /hung?application/x-ndjson", // not streams: the second is being stored
 		} {
 			method, target, _ := strings.Cut(request, " ")
 			req := c.request(t, method, target, nil)

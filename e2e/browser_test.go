@@ -16,8 +16,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// A browser loads the sample site through the edge twice; the second time all
-// of it comes from the edge's cache.
+// A browser loads the sample site twice. The second time, every response is a cache hit.
 func TestBrowser(t *testing.T) {
 	need(t, "chromium")
 	for _, tt := range []struct {
@@ -61,13 +60,13 @@ type browser struct {
 	responses map[string]browserResponse
 }
 
-// seen is a response as the browser saw it.
+// browserResponse is a response as the browser reports it.
 type browserResponse struct {
 	status                int64
 	protocol, cacheStatus string
 }
 
-// startChromium starts a browser that is ended after the test, or after limit.
+// startChromium starts a browser that is stopped when the test ends or after limit.
 func startChromium(t *testing.T, limit time.Duration, more ...chromedp.ExecAllocatorOption) context.Context {
 	options := append([]chromedp.ExecAllocatorOption{
 		chromedp.ExecPath("chromium"),
@@ -88,7 +87,7 @@ func startChromium(t *testing.T, limit time.Duration, more ...chromedp.ExecAlloc
 	return ctx
 }
 
-// startBrowser starts a browser that knows the node as edge.test.
+// startBrowser starts a browser that resolves edge.test to the node.
 func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	t.Helper()
 	_, port, err := net.SplitHostPort(n.https)
@@ -112,7 +111,7 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 			return
 		}
 		path, ours := strings.CutPrefix(received.Response.URL, b.base)
-		if !ours || path == "/favicon.ico" { // asked for once in a browser's life
+		if !ours || path == "/favicon.ico" { // the browser requests it only once
 			return
 		}
 		r := browserResponse{status: received.Response.Status, protocol: received.Response.Protocol}
@@ -123,8 +122,8 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 		}
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		// The first counts: the page's own script fetches parts again to show
-		// how they were served.
+		// Keep the first response: the page's script fetches resources again to show how they were
+		// served.
 		if _, again := b.responses[path]; !again {
 			b.responses[path] = r
 		}
@@ -132,15 +131,15 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	if err != nil {
 		t.Fatalf("browser: %v", err)
 	}
-	// The browser's own cache is off: what comes from a cache comes from ours.
+	// Disable the browser's cache, so that every request reaches edge.
 	if _, err := chromedp.Call(ctx, network.SetCacheDisabled, network.SetCacheDisabledParams{CacheDisabled: true}); err != nil {
 		t.Fatalf("browser: %v", err)
 	}
 	return b
 }
 
-// pin returns what the browser is to accept instead of a certificate that it
-// does not know: the SHA-256 of the node's public key.
+// publicKeyPin returns the SHA-256 of the node's public key, with which the browser accepts the
+// untrusted certificate.
 func publicKeyPin(t *testing.T, n *node) string {
 	t.Helper()
 	conn, err := tls.Dial("tcp", n.https, clientTLSConfig(t, n))
@@ -152,8 +151,8 @@ func publicKeyPin(t *testing.T, n *node) string {
 	return base64.StdEncoding.EncodeToString(sum[:])
 }
 
-// load loads the page and returns the responses that it took, by path. It
-// fails the test unless the page is there with all its images and fonts.
+// load loads the page and returns its responses by path. It waits for the fonts, and fails the test if
+// the title or an image is missing.
 func (b *browser) load(t *testing.T) map[string]browserResponse {
 	t.Helper()
 	b.mu.Lock()
@@ -176,5 +175,5 @@ func (b *browser) load(t *testing.T) map[string]browserResponse {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return maps.Clone(b.responses) // the page's script goes on asking
+	return maps.Clone(b.responses) // the page's script is still sending requests
 }

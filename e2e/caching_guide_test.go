@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// The five tasks at the top of docs/guides/caching.md have their effect. Each example configures one
-// host, and a host without settings shows what it changes.
+// The five examples at the top of docs/guides/caching.md work as described. Each configures one host,
+// and a host without settings shows the default behaviour.
 func TestCachingGuide(t *testing.T) {
 	t.Parallel()
 	var requested sync.Map

@@ -18,23 +18,23 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// A step is a request and what its answer must be.
+// A step is a request and the expected response.
 type step struct {
-	method        string   // GET where empty
-	requestHeader []string // name, value, name, value
-	retry         bool     // asked again until the answer is that
-	status        int      // 200 where 0
-	// cache is the pattern of our member of Cache-Status; body that of the body without
-	// its content coding, any where empty.
+	method        string   // GET if empty
+	requestHeader []string // name, value, ...
+	retry         bool     // repeat the request until the response matches
+	status        int      // 200 if zero
+	// cacheStatus and body are patterns for the Cache-Status header and the decoded body. An empty body
+	// matches anything, and "CSS" stands for compressibleCSS.
 	cacheStatus, body string
-	// header has names and patterns in turn; an empty pattern: no such field.
+	// wantHeader has pairs of name and pattern. An empty pattern means that the header must be absent.
 	wantHeader []string
-	earlyLink  string // Link of a 103 that came before
-	// trailer is the value of X-Check after the body.
+	earlyLink  string // Link header of a preceding 103
+	// trailer is the expected value of the X-Check trailer.
 	trailer string
 }
 
-// plain stands for the text that shrinks below.
+// compressibleCSS is the body of the compression scenarios.
 var compressibleCSS = strings.Repeat("body { color: red }\n", 100)
 
 const (
@@ -42,9 +42,9 @@ const (
 	cssType = "Content-Type:text/css"
 )
 
-// cachingScenarios are what the stories of the cache show in virtual time, over real
-// sockets: targets are those of the sample origin. Nothing waits for time to pass:
-// what is stale is so from the start.
+// cachingScenarios repeat, over real sockets, scenarios that the cache's unit tests run in virtual
+// time. The targets are served by the sample origin. To avoid waiting, responses that must be stale
+// have little or no freshness left when they arrive.
 var cachingScenarios = []struct {
 	name   string
 	target string
@@ -158,7 +158,7 @@ var cachingScenarios = []struct {
 	}},
 }
 
-// TestCaching runs each scenario over each protocol, on a target of its own.
+// TestCaching runs each scenario over each protocol, with a separate URL for each.
 func TestCaching(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range protocols {
@@ -180,7 +180,7 @@ func TestCaching(t *testing.T) {
 	}
 }
 
-// run takes a step and says what is wrong.
+// run sends the step's request. It returns a description of the first mismatch, or "".
 func (s *step) run(t *testing.T, c *client, target string) string {
 	t.Helper()
 	method, status := "GET", 200
@@ -235,8 +235,8 @@ func matches(pattern, text string) bool {
 	return regexp.MustCompile(`(?s)^(` + pattern + `)$`).MatchString(text)
 }
 
-// text returns the body without its content coding; of several ranges, each with its
-// Content-Range on a line.
+// decodedBody returns the body without its content coding. For multipart/byteranges it returns one line
+// per part, with the Content-Range and the content.
 func (a fullResponse) decodedBody() (string, error) {
 	raw, err := io.Reader(strings.NewReader(a.body)), error(nil)
 	switch a.Header.Get("Content-Encoding") {
@@ -273,7 +273,7 @@ func (a fullResponse) decodedBody() (string, error) {
 	}
 }
 
-// An edge whose origin is itself says so instead of asking without end (RFC 8586).
+// A node that is its own origin responds with 508 instead of looping forever (RFC 8586).
 func TestLoopIsDetected(t *testing.T) {
 	n := newNode(t)
 	n.args = []string{"serve", "--origin", "http://" + n.http, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}

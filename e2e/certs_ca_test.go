@@ -1,6 +1,6 @@
 package e2e
 
-// The world outside the CDN in certificate tests: a CA, and a resolver with customers' CNAMEs.
+// External services for the certificate tests: a CA, and a resolver with customers' CNAME records.
 
 import (
 	"bytes"
@@ -34,13 +34,13 @@ const (
 	bindingID, bindingKey = "kid-1", "YSBrZXkgZm9yIHRoZSB0ZXN0cyBvZiBlZGdlLCBhbmQgbm8gc2VjcmV0"
 )
 
-// testCA is pebble behind a proxy through which a test can interfere.
+// testCA is the pebble ACME server, behind a proxy in which a test can intercept requests.
 type testCA struct {
 	*process
 	directory, root, management string
 	client                      *http.Client
 	connections                 atomic.Int64 // open at the proxy
-	challengeType               atomic.Value // the one type of challenge that is offered
+	challengeType               atomic.Value // if set, the only type that the CA offers
 	middleware                  atomic.Pointer[caMiddleware]
 }
 
@@ -48,14 +48,15 @@ type caMiddleware func(w http.ResponseWriter, r *http.Request, pebble http.Handl
 
 func (ca *testCA) intercept(f caMiddleware) { ca.middleware.Store(&f) }
 
-// The counts come from pebble's own log.
+// logged counts the occurrences of text in pebble's log.
 func (ca *testCA) logged(text string) int { return strings.Count(ca.output.String(), text) }
 func (ca *testCA) orders() int            { return ca.logged("Added order") }
 func (ca *testCA) issued() int            { return ca.logged("Issued certificate") }
 func (ca *testCA) accounts() int          { return ca.logged("accounts in memory") }
 func (ca *testCA) replacements() int      { return ca.logged("is a replacement of") }
 
-// startCA validates with the given DNS server, at the ports of two addresses.
+// startCA starts a CA that resolves names with resolver, and validates challenges on the ports of
+// httpAddr and httpsAddr.
 func startCA(t *testing.T, resolver, httpAddr, httpsAddr string, lifetime time.Duration) *testCA {
 	t.Helper()
 	return startPebble(t, resolver, httpAddr, httpsAddr, lifetime, false)

@@ -25,16 +25,16 @@ type certFleet struct {
 	nodes                               []*certNode
 	http, https, dns, cluster, resolver string
 	hosts                               []string
-	origin, policy                      string // keys of the origin and of the host
+	origin, policy                      string // YAML settings of the origin and the host
 }
 
 type certNode struct {
 	*node
 	name, ip, advertise string
-	acme, tls           string // keys of these sections
+	acme, tls           string // YAML settings of these sections
 }
 
-// at returns the node's address with the port of another.
+// withPortOf returns the node's IP address with the port of addr.
 func (n *certNode) withPortOf(addr string) string { return n.ip + addr[strings.LastIndex(addr, ":"):] }
 
 // newCertFleet prepares nodes, but does not start them.
@@ -83,7 +83,7 @@ dns:
 	}
 }
 
-// start starts the nodes that are not running, and waits until each has all in its DNS.
+// start starts the nodes that are not running, and waits until each node's DNS server lists all nodes.
 func (f *certFleet) start() *certFleet {
 	f.t.Helper()
 	for _, n := range f.nodes {
@@ -111,7 +111,8 @@ func (f *certFleet) dnsAddresses(server *certNode) (addresses []string) {
 	return addresses
 }
 
-// addHosts changes the files of some nodes, which reload them.
+// addHosts adds host names to the fleet, and rewrites the configuration of the given nodes, which
+// reload it.
 func (f *certFleet) addHosts(nodes []*certNode, names ...string) {
 	f.hosts = append(f.hosts, names...)
 	for _, n := range nodes {
@@ -119,7 +120,8 @@ func (f *certFleet) addHosts(nodes []*certNode, names ...string) {
 	}
 }
 
-// serial returns that of the certificate in a handshake, or "" if there is no valid one.
+// serial returns the serial number of the certificate that the node serves for name, or "" if it serves
+// no valid one.
 func (n *certNode) serial(name string) string {
 	name = strings.Replace(name, "*", "any", 1)
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: patience}, "tcp", n.https, &tls.Config{ServerName: name, InsecureSkipVerify: true})
@@ -134,8 +136,8 @@ func (n *certNode) serial(name string) string {
 	return leaf.SerialNumber.Text(16)
 }
 
-// agree waits until the running nodes serve one certificate other than old. If there is an old
-// one, no handshake may fail meanwhile.
+// awaitCertificate waits until all running nodes serve the same certificate for name, with a serial
+// number other than old, and returns that number. If old is set, no handshake may fail meanwhile.
 func (f *certFleet) awaitCertificate(limit time.Duration, name, old string) string {
 	f.t.Helper()
 	var serials []string
@@ -154,7 +156,7 @@ func (f *certFleet) awaitCertificate(limit time.Duration, name, old string) stri
 	return serials[0]
 }
 
-// orderer returns the node that obtained a name.
+// awaitOrderer waits until a node has obtained a certificate for name, and returns that node.
 func (f *certFleet) awaitOrderer(name string) *certNode {
 	var i int
 	eventually(f.t, "a node logs the order", func() bool {
@@ -173,7 +175,7 @@ func (f *certFleet) list(n *certNode) (list certs.List) {
 	return list
 }
 
-// failure waits until a name has failed.
+// awaitFailure waits until the first entry in the node's certificate list has an error, and returns it.
 func (f *certFleet) awaitFailure(n *certNode) certs.Entry {
 	f.t.Helper()
 	var all []certs.Entry
@@ -184,7 +186,7 @@ func (f *certFleet) awaitFailure(n *certNode) certs.Entry {
 	return all[0]
 }
 
-// fails runs a command that must exit with 1, and returns its output.
+// runFailing runs an edge command that must exit with 1, and returns its output.
 func (f *certFleet) runFailing(n *certNode, args ...string) string {
 	f.t.Helper()
 	stdout, stderr, code := run(f.t, n.program, append(args, "--data", n.data)...)

@@ -1,6 +1,6 @@
 package e2e
 
-// ACME together with the other features of a site, and with other people's clients.
+// ACME combined with other site features, and with third-party clients.
 
 import (
 	"fmt"
@@ -23,7 +23,7 @@ const (
 	requirePassword = `access: {users: {ann: "{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="}}` // "password"
 )
 
-// startSingle starts a node without a cluster. reload sets its ACME names.
+// startSingle starts a node without a cluster. The returned reload function sets its ACME names.
 func startSingle(t *testing.T, listeners, hosts string) (f *certFleet, n *certNode, reload func(names string)) {
 	f = newCertFleet(t, 1, longLifetime)
 	n = f.nodes[0]
@@ -95,7 +95,7 @@ func TestCertsOfASingleNode(t *testing.T) {
 	f, n, reload := startSingle(t, `http: ["{http}"], https: ["{https}"]`, `{names: ["*"], origin: o}`)
 	value := func(name string) int { return int(metric(t, n.node, "edge_tls_"+name)) }
 
-	// A name that the CA refuses delays no other, and is reported.
+	// A name that the CA refuses is reported, and does not delay other names.
 	reload(blockedName + "," + a + "," + b)
 	first := f.awaitCertificate(patience, a, "")
 	f.awaitCertificate(patience, b, "")
@@ -111,7 +111,8 @@ func TestCertsOfASingleNode(t *testing.T) {
 	renewed := f.awaitCertificate(patience, a, first)
 	f.want("obtained, with the renewal", value("acme_obtained_total"), 3)
 
-	// Neither does a 429 for one name. The reloads leave the other names as they are.
+	// A 429 for one name does not delay others either. Reloads keep the certificates of unchanged
+	// names.
 	f.ca.refuseOnce("/order-plz", 429, "rateLimited", "1")
 	began := time.Now()
 	reload(a + "," + limited)
@@ -219,7 +220,7 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 	useKey(bindingKey) // ends the backoff
 	serial := f.awaitCertificate(patience, customerName, "")
 
-	// The account outlasts its binding key, on each node.
+	// On each node, the account still works after the binding key has become invalid.
 	useKey(wrongKey)
 	for _, n := range f.nodes {
 		f.renew(n, customerName)

@@ -44,7 +44,7 @@ func TestCertsOneOrderForSixNodes(t *testing.T) {
 	wantAll(t, edge(t, "certs", "--data", f.nodes[3].data), customerName, "acme", "n1,n2,n3,n4,n5,n6")
 	eventually(t, "no connection to the CA stays open", func() bool { return f.ca.connections.Load() == 0 })
 
-	// With the CA down: a seventh node, an emptied node, and the emptied seed.
+	// While the CA is down, start a seventh node, then a node with a wiped disk, then the wiped seed.
 	var requests atomic.Int64
 	f.ca.intercept(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		requests.Add(1)
@@ -80,7 +80,7 @@ func TestCertsOrderingNodeIsKilled(t *testing.T) {
 				pebble.ServeHTTP(w, r)
 				return
 			}
-			pebble.ServeHTTP(httptest.NewRecorder(), r) // the CA acts, but the node never learns of it
+			pebble.ServeHTTP(httptest.NewRecorder(), r) // the CA handles it, but the response is lost
 			reached.Store(true)
 			<-r.Context().Done()
 		})
@@ -97,7 +97,7 @@ func TestCertsOrderingNodeIsKilled(t *testing.T) {
 	}
 }
 
-// The CA requests the renewal: without that, it would begin only after 80 s.
+// The CA's renewal information (ARI) triggers the renewal, which would otherwise begin only after 80 s.
 func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
 	f := newCertFleet(t, 3, 2*time.Minute).start()
 	killed := make(chan struct{})
@@ -280,7 +280,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 		f.want("errors of the page", p.errors.String(), "")
 	})
 
-	// A backup brings the old account back. The CA refuses it, and the node replaces it.
+	// Restoring a backup brings the old account back. The CA refuses it, and the node replaces it.
 	b.kill()
 	a.kill()
 	if err := os.WriteFile(accountFile, []byte(stolen), 0o600); err != nil {
@@ -292,7 +292,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	a.awaitOutput(t, "replacing the ACME account")
 }
 
-// The records are written by hand, which also pins format 1.
+// The test writes the records itself, which also pins record format 1.
 func TestCertsTenThousandStoredNames(t *testing.T) {
 	f := newCertFleet(t, 1, longLifetime)
 	n, ca := f.nodes[0], strings.NewReplacer("https://", "", ":", "-", "/", "-").Replace(f.ca.directory)

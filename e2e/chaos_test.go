@@ -34,7 +34,7 @@ origins:
 hosts: [{names: ["*"], origin: site}]
 `
 
-// slowly passes connections on, and holds what comes back for a while when told to.
+// delayProxy forwards TCP connections. If delay is set, it delays the data from the server.
 type delayProxy struct {
 	address string
 	delay   atomic.Int64
@@ -81,14 +81,14 @@ func startDelayProxy(t *testing.T, to string) *delayProxy {
 	return s
 }
 
-// chaos is a run: what was offered and what came of it.
+// chaosLoad generates load and counts the outcomes.
 type chaosLoad struct {
 	n           *node
 	client      *http.Client
 	offered     atomic.Int64
-	statuses    [6]atomic.Int64 // by hundreds; 0 is no response
+	statuses    [6]atomic.Int64 // by status class; 0 is no response
 	slowest     atomic.Int64
-	unavailable atomic.Int64 // with Retry-After and Proxy-Status
+	unavailable atomic.Int64 // 503s with Retry-After and Proxy-Status
 	mu          sync.Mutex
 	failures    []string
 }
@@ -101,7 +101,7 @@ func (c *chaosLoad) reset() {
 	}
 }
 
-// offer sends requests at a steady pace, whatever comes of them, for so long.
+// sendLoad sends requests at a fixed interval for d, without waiting for earlier responses.
 func (c *chaosLoad) sendLoad(query string, every, d time.Duration) {
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -143,7 +143,7 @@ func (c *chaosLoad) sendLoad(query string, every, d time.Duration) {
 	}
 }
 
-// origins asks the node what it knows.
+// origins returns the state of the node's origins, as edge origins reports it.
 func (n *node) origins(t *testing.T) []admin.Origin {
 	t.Helper()
 	stdout, stderr, code := run(t, filepath.Join(bin, "edge"), "origins", "--data", n.data, "--json")
@@ -154,9 +154,9 @@ func (n *node) origins(t *testing.T) []admin.Origin {
 	return all.Origins
 }
 
-// Endpoints are killed, stopped, made slow and brought back under a steady load, and
-// no client sees it. When all of them fail they get less than 1.2 times the load, and
-// clients get an answer at once.
+// Under steady load, endpoints are killed, suspended, slowed down and restored, and no request fails.
+// When all endpoints fail, they get at most 1.2 times the offered load, and clients get error
+// responses.
 func TestChaos(t *testing.T) {
 	a, b, c := startOrigin(t), startOrigin(t), startOrigin(t)
 	slow := startDelayProxy(t, c.address)
@@ -186,7 +186,7 @@ func TestChaos(t *testing.T) {
 		}
 		run.reset()
 	}
-	// Something to be stale, and then all fail.
+	// Store a response that will become stale, then make all endpoints fail.
 	stale := "http://" + n.http + "/_origin/respond?body=kept&header=Cache-Control:max-age=1,stale-if-error=600"
 	get := func(url string) (*http.Response, string) {
 		resp, err := run.client.Get(url)
@@ -252,7 +252,7 @@ func TestChaos(t *testing.T) {
 	}
 }
 
-// timeline follows what the node says of its endpoints.
+// timeline samples the state of the node's endpoints over time.
 type timeline struct {
 	start   time.Time
 	cancel  context.CancelFunc
@@ -311,7 +311,8 @@ func (l *timeline) stop() {
 	<-l.done
 }
 
-// plot draws a band for each endpoint, and what was sent and sent again.
+// plot returns an SVG image with a band for each endpoint's state, and the rates of attempts and
+// retries.
 func (l *timeline) plot() string {
 	const left, width, band = 70, 860, 34
 	total := l.samples[len(l.samples)-1].at

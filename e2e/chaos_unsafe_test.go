@@ -28,8 +28,8 @@ hosts:
     routes: [{path: /untrusted/*, idempotency_key: false}]
 `
 
-// counter is an endpoint that does what it is asked and keeps count, until it dies in
-// the middle of that.
+// countingEndpoint is an origin endpoint that counts the requests it executes, and can be killed in the
+// middle of one.
 type countingEndpoint struct {
 	address    string
 	executions *executionCounts
@@ -37,7 +37,7 @@ type countingEndpoint struct {
 	work       sync.WaitGroup
 }
 
-// deeds is how often each request was done, at all endpoints.
+// executionCounts records how often each request was executed, across all endpoints.
 type executionCounts struct {
 	mu    sync.Mutex
 	times map[string]int
@@ -54,22 +54,21 @@ func (c *countingEndpoint) start(t *testing.T) {
 		c.executions.mu.Lock()
 		c.executions.times[r.Header.Get("X-Request")]++
 		c.executions.mu.Unlock()
-		<-time.After(20 * time.Millisecond) // it is done, and nobody knows yet
+		<-time.After(20 * time.Millisecond) // executed, but not yet acknowledged
 		w.WriteHeader(http.StatusCreated)
 	})}
 	server := c.server
 	c.work.Go(func() { _ = server.Serve(listener) })
 }
 
-// die cuts all connections, what is under way included.
+// kill closes all connections, including those with requests in flight.
 func (c *countingEndpoint) kill() {
 	_ = c.server.Close()
 	c.work.Wait()
 }
 
-// Requests that change something, under a steady load whose endpoints die in the middle
-// of them. What may be sent again succeeds; what may not is done at most once, and fails
-// only where it was under way when an endpoint died.
+// Endpoints are killed under a steady load of unsafe requests. Requests that may be retried succeed.
+// The others are executed at most once, and fail only if they were in flight when an endpoint died.
 func TestChaosWithUnsafeRequests(t *testing.T) {
 	executions := &executionCounts{times: map[string]int{}}
 	a, b := &countingEndpoint{address: freeAddress(t), executions: executions}, &countingEndpoint{address: freeAddress(t), executions: executions}
@@ -131,7 +130,7 @@ func TestChaosWithUnsafeRequests(t *testing.T) {
 			work.Go(func() { send(id, kind) })
 		}
 	}
-	sendLoad(500 * time.Millisecond) // who knows nobody dies yet
+	sendLoad(500 * time.Millisecond) // warm up before any endpoint is killed
 	for _, c := range []*countingEndpoint{a, b, a} {
 		var work sync.WaitGroup
 		work.Go(func() { sendLoad(800 * time.Millisecond) })
@@ -156,7 +155,7 @@ func TestChaosWithUnsafeRequests(t *testing.T) {
 		})
 	}
 	twice, failed := 0, 0
-	executions.mu.Lock() // handlers of connections that were cut may be at work still
+	executions.mu.Lock() // handlers of closed connections may still be running
 	defer executions.mu.Unlock()
 	for id, o := range all {
 		k, times, ok := kinds[o.kind], executions.times[id], o.status == http.StatusCreated

@@ -17,11 +17,11 @@ import (
 	"github.com/quic-go/quic-go/http3"
 )
 
-// protocols that a node speaks to clients; h1 is in the clear, h1s over TLS.
+// protocols lists one client protocol per HTTP version. h1 is plain text; newClient also accepts h1s,
+// which is HTTP/1.1 over TLS.
 var protocols = []string{"h1", "h2", "h3"}
 
-// client speaks one protocol to a node and nothing else. Each has connections
-// of its own.
+// client sends requests to a node over a single protocol. Clients do not share connections.
 type client struct {
 	*http.Client
 	name, base string
@@ -57,7 +57,7 @@ func newTransport(t *testing.T, n *node, protocol string) http.RoundTripper {
 	return transport
 }
 
-// trust returns a configuration that trusts the node's development authority.
+// clientTLSConfig returns a TLS configuration that trusts the node's development CA.
 func clientTLSConfig(t *testing.T, n *node) *tls.Config {
 	t.Helper()
 	pem, err := os.ReadFile(n.caFile())
@@ -71,7 +71,7 @@ func clientTLSConfig(t *testing.T, n *node) *tls.Config {
 	return &tls.Config{RootCAs: pool}
 }
 
-// request makes a request whose target leaves as it is written.
+// request returns a request whose target is sent verbatim.
 func (c *client) request(t *testing.T, method, target string, body io.Reader) *http.Request {
 	t.Helper()
 	req, err := http.NewRequest(method, c.base, body)
@@ -79,13 +79,13 @@ func (c *client) request(t *testing.T, method, target string, body io.Reader) *h
 		t.Fatal(err)
 	}
 	req.URL.Opaque = target
-	if strings.HasPrefix(target, "//") { // else taken for an authority
+	if strings.HasPrefix(target, "//") { // otherwise parsed as an authority
 		req.URL.Opaque = "//" + req.URL.Host + target
 	}
 	return req
 }
 
-// answer is a response with its whole body.
+// fullResponse is a response whose body has been read.
 type fullResponse struct {
 	*http.Response
 	body string
@@ -110,7 +110,7 @@ func (c *client) try(req *http.Request) (fullResponse, error) {
 	return fullResponse{resp, string(body)}, err
 }
 
-// get fetches a target; fields are name, value, name, value.
+// get fetches target. fields are request headers: name, value, name, value.
 func (c *client) get(t *testing.T, target string, fields ...string) fullResponse {
 	t.Helper()
 	req := c.request(t, "GET", target, nil)
@@ -130,8 +130,8 @@ func (a fullResponse) want(t *testing.T, status int, cacheStatus string) {
 	}
 }
 
-// rawHTTP1 sends bytes to a node's clear listener and returns all that comes
-// back until it closes.
+// rawHTTP1 sends text to a plain HTTP listener, and returns everything it receives until the connection
+// closes.
 func rawHTTP1(t *testing.T, address, text string) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
@@ -150,8 +150,8 @@ func rawHTTP1(t *testing.T, address, text string) string {
 	return string(response)
 }
 
-// respond returns a target of the sample origin that answers as it is told:
-// name, value, name, value.
+// respondTarget returns a target for which the sample origin sends a scripted response. params are its
+// query parameters: name, value, name, value.
 func respondTarget(params ...string) string {
 	var query strings.Builder
 	for i := 0; i < len(params); i += 2 {

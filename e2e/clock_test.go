@@ -1,9 +1,8 @@
 package e2e
 
-// clock_test.go has nodes whose clocks are wrong. Linux shifts CLOCK_REALTIME for no
-// single process, and a static program takes no preloaded library; so the program is
-// built once more with a standard library whose time.Now is off by what the
-// environment says. Not a line of the program itself is another.
+// Nodes with wrong clocks. Linux cannot shift CLOCK_REALTIME for a single process, and a static binary
+// ignores LD_PRELOAD. The test therefore rebuilds edge with a patched standard library, whose time.Now
+// adds an offset from the environment. The source of edge itself is unchanged.
 
 import (
 	"encoding/json"
@@ -31,7 +30,7 @@ var wrongBy = func() (seconds int64) {
 }()
 `
 
-// buildWithClock builds edge so that EDGE_TEST_CLOCK sets its clock forward, or back.
+// buildWithClock builds an edge binary whose clock is shifted by EDGE_TEST_CLOCK seconds.
 func buildWithClock(t *testing.T) string {
 	t.Helper()
 	root, err := exec.Command("go", "env", "GOROOT").Output()
@@ -67,7 +66,7 @@ func buildWithClock(t *testing.T) string {
 	return program
 }
 
-// clocked starts a node with a program whose clock is off.
+// startWithClock starts the node with a program from buildWithClock, and shifts its clock by off.
 func (n *clusterNode) startWithClock(t *testing.T, program string, off time.Duration) {
 	t.Helper()
 	n.program = program
@@ -76,10 +75,9 @@ func (n *clusterNode) startWithClock(t *testing.T, program string, off time.Dura
 	t.Setenv("EDGE_TEST_CLOCK", "")
 }
 
-// Two of three nodes have clocks that are an hour off, one ahead and one behind. All
-// know each other and say whose clock is off; purges through any are everywhere, with
-// receipts that are complete; and what an operator says last is what holds, whichever
-// node is told.
+// Of three nodes, one has a clock that is an hour ahead and one an hour behind. They form a cluster and
+// report the skew. A purge through any node reaches all and gets a complete receipt. The latest
+// operator command wins, whichever node receives it.
 func TestClocksAnHourOff(t *testing.T) {
 	full(t)
 	program := buildWithClock(t)
@@ -93,7 +91,7 @@ func TestClocksAnHourOff(t *testing.T) {
 		r, complete := right.purgeWait(t, `{"all": true}`, "1s")
 		return complete && len(r.Nodes) == 3
 	})
-	eventually(t, "edge nodes says whose clock is off", func() bool { // what was held up says another second
+	eventually(t, "edge nodes says whose clock is off", func() bool { // a delayed message changes the skew by a second
 		text := edge(t, "nodes", "--data", right.data)
 		return (strings.Contains(text, "clock is off by 3600 s") || strings.Contains(text, "clock is off by 3599 s")) && strings.Contains(text, "clock is off by -3")
 	})
@@ -141,7 +139,7 @@ func TestClocksAnHourOff(t *testing.T) {
 		}
 	}
 
-	// One after the other goes and comes back, and catches up.
+	// Each node in turn is killed and started again, and catches up.
 	for i, off := range []time.Duration{0, time.Hour, -time.Hour} {
 		n := nodes[i]
 		n.kill()

@@ -13,7 +13,7 @@ import (
 	network "edgecdn/e2e/relay"
 )
 
-// member is a node of a cluster with an address of its own on this machine.
+// member is a cluster node that listens on its own local address.
 type member struct {
 	*node
 	name, file string
@@ -35,7 +35,8 @@ origins: {o: {url: "http://127.0.0.1:1"}}
 hosts: [{names: ["*"], origin: o}]
 `
 
-// clusterOf starts nodes at these addresses, host:port, the first being everybody's seed.
+// startMembers starts a node at each host:port address, with the first as the seed. If change is not
+// nil, it can edit each node's template values.
 func startMembers(t *testing.T, addresses []string, change func(i int, values map[string]string)) []*member {
 	t.Helper()
 	var all []*member
@@ -64,7 +65,7 @@ func startMembers(t *testing.T, addresses []string, change func(i int, values ma
 
 func (m *member) secretsFile() string { return filepath.Join(m.data, "secrets") }
 
-// sees is what a node says of another: status and whether a stream is up.
+// peerStatus returns the status of the named node as m sees it, and whether their stream is connected.
 func (m *member) peerStatus(t *testing.T, name string) (status string, stream bool) {
 	t.Helper()
 	var list struct {
@@ -97,8 +98,8 @@ func allConnected(t *testing.T, all ...*member) bool {
 	return true
 }
 
-// serving waits until a node serves: who comes back is fenced until it has compared
-// with the others. It returns its address in the cluster.
+// awaitServing waits until the node serves, and returns its cluster address. A restarted node is fenced
+// until it has compared its purge logs with its peers.
 func (m *member) awaitServing(t *testing.T) (address string) {
 	t.Helper()
 	eventually(t, m.name+" serves", func() bool {
@@ -109,7 +110,7 @@ func (m *member) awaitServing(t *testing.T) (address string) {
 	return address
 }
 
-// free gives addresses on these hosts.
+// freeAddresses returns a host:port address for each host, with a port from freeAddress.
 func freeAddresses(t *testing.T, hosts ...string) (addresses []string) {
 	t.Helper()
 	for _, host := range hosts {
@@ -119,16 +120,15 @@ func freeAddresses(t *testing.T, hosts ...string) (addresses []string) {
 	return addresses
 }
 
-// Real nodes find each other, notice a kill within moments, hear what operators say
-// on any of them, change their secret without losing anybody, and restart one after
-// the other. A node with another secret and one with another label stay out, and the
-// log names them.
+// Real nodes find each other, detect a killed node, replicate operator commands, rotate their secret
+// without losing a member, and survive a rolling restart. Nodes with another secret or another label
+// are refused and logged.
 func TestClusterOfRealNodes(t *testing.T) {
 	all := startMembers(t, freeAddresses(t, "127.0.0.1", "127.0.0.1", "127.0.0.1"), nil)
 	a, b, c := all[0], all[1], all[2]
 	eventually(t, "all know all", func() bool { return allConnected(t, all...) })
 
-	eventually(t, "edge nodes says so", func() bool { // a node that stands still for a moment is suspect
+	eventually(t, "edge nodes says so", func() bool { // a node that stalls briefly is shown as suspect
 		out := edge(t, "nodes", "--data", b.data)
 		return strings.Contains(out, "this node") && strings.Count(out, "alive") == 3
 	})
@@ -160,7 +160,7 @@ func TestClusterOfRealNodes(t *testing.T) {
 	c.start(t)
 	eventually(t, "c is back", func() bool { return allConnected(t, all...) })
 
-	for _, m := range all { // one after the other
+	for _, m := range all { // rolling restart
 		m.signal(t, os.Interrupt)
 		m.wait(t)
 		m.start(t)
@@ -188,20 +188,20 @@ func TestClusterOfRealNodes(t *testing.T) {
 	}
 }
 
-// A secret that is removed from all nodes lets nobody in any more: a node that has it
-// only is cut off at once, by stream and by gossip, and so is a thief who comes later.
+// A secret that is removed from the nodes is no longer accepted. A node that has only that secret loses
+// its streams and its gossip, and cannot join again after a restart.
 func TestRemovedSecretExcludesNode(t *testing.T) {
-	full(t) // nodes look for those that are dead every 15 to 60 seconds
+	full(t) // nodes retry dead peers only every 15 to 60 seconds
 	const old, next = "the secret of all nodes", "the secret that comes next"
 	all := startMembers(t, freeAddresses(t, "127.0.0.1", "127.0.0.1", "127.0.0.1"), nil)
 	a, b, excluded := all[0], all[1], all[2]
 	eventually(t, "all know all", func() bool { return allConnected(t, all...) })
 	for _, secrets := range []string{old + "\n" + next, next + "\n" + old, next} {
-		for _, m := range []*member{a, b} { // the third is forgotten, or a thief's
+		for _, m := range []*member{a, b} { // the third node was overlooked, or is an attacker's
 			writeFile(t, m.secretsFile(), secrets+"\n")
 			edge(t, "reload", "--data", m.data)
 		}
-		if strings.HasPrefix(secrets, old) { // it has not the new one: all go on
+		if strings.HasPrefix(secrets, old) { // the third lacks the new secret, but stays connected
 			eventually(t, "all go on with the first", func() bool { return allConnected(t, all...) })
 		}
 	}
@@ -223,7 +223,8 @@ func TestRemovedSecretExcludesNode(t *testing.T) {
 	within(t, 2*patience, "the log names who tried to join", func() bool {
 		return strings.Contains(a.output.String(), "refused a node with another secret") || strings.Contains(b.output.String(), "refused a node with another secret")
 	})
-	// What it says reaches nobody, and it hears nothing.
+	// Commands on the excluded node do not reach the cluster, while the other nodes still exchange
+	// theirs.
 	edge(t, "nodes", "out", "b", "--data", excluded.data)
 	edge(t, "nodes", "out", "a", "--data", b.data)
 	eventually(t, "a hears b", func() bool { return strings.Contains(edge(t, "nodes", "--data", a.data), "out") })
@@ -247,8 +248,8 @@ func TestClusterOverIPv6(t *testing.T) {
 	eventually(t, "both know each other", func() bool { return allConnected(t, all...) })
 }
 
-// In bad weather, and after a cut that lasts longer than gossip gives a node, nodes
-// are together again without anybody's help.
+// On a network with delay and loss, nodes reconnect by themselves after a partition that lasted long
+// enough for gossip to declare them dead.
 func TestClusterOnFaultyNetwork(t *testing.T) {
 	full(t)
 	addresses := freeAddresses(t, "127.0.0.1", "127.0.0.1", "127.0.0.1")
@@ -276,7 +277,7 @@ func TestClusterOnFaultyNetwork(t *testing.T) {
 	a, c := all[0], all[2]
 	eventually(t, "all know all", func() bool { return allConnected(t, all...) })
 
-	relays[2].Partition() // nobody reaches c; what c says by connections of its own still arrives
+	relays[2].Partition() // c is unreachable, but its outgoing connections still work
 	relays[0].Partition()
 	relays[1].Partition()
 	eventually(t, "a and c have given each other up", func() bool {

@@ -23,7 +23,7 @@ func TestCollapse(t *testing.T) {
 	}
 }
 
-// batch is a client and how much it asks at once.
+// batch is a client and the number of concurrent requests that it sends.
 type batch struct {
 	*client
 	requests int
@@ -32,21 +32,20 @@ type batch struct {
 func testCollapse(t *testing.T, more ...string) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
-	// Clients with one connection each for h2 and h3; all over TLS, because the
-	// scheme is part of the key.
+	// Each h2 and h3 client has one connection. All clients use TLS, because the scheme is part of the
+	// cache key.
 	h1 := newClient(t, n, "h1")
 	h1.base = "https://" + n.https
 	batches := []batch{{h1, 400}}
 	for range 3 {
 		batches = append(batches, batch{newClient(t, n, "h2"), 100}, batch{newClient(t, n, "h3"), 100})
 	}
-	// Connections of h2 and h3 are opened before, so that the requests that
-	// follow share them.
+	// Open the h2 and h3 connections first, so that the following requests share them.
 	for _, b := range batches {
 		b.get(t, "/_origin/echo")
 	}
-	// The origin answers after a second. A machine that stands still meanwhile is
-	// asked again, for something that takes longer.
+	// The origin responds after a second. If the machine stalls and too few requests collapse, repeat
+	// with a longer delay.
 	collapsed, rounds := 0, int64(0)
 	for delay := time.Second; collapsed < 100; delay *= 2 {
 		if delay > 8*time.Second {
@@ -61,8 +60,8 @@ func testCollapse(t *testing.T, more ...string) {
 	}
 }
 
-// askAtOnce has all ask for a target of 100 kB, and returns how many waited for
-// another's answer.
+// requestConcurrently makes all batches request a 100 kB target at once, and returns the number of
+// collapsed requests.
 func requestConcurrently(t *testing.T, batches []batch, target string) (collapsed int) {
 	t.Helper()
 	want := make([]byte, 100_000)

@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-// oddAnswers are what no origin should say, by name. head is what stands before the
-// fields that would have it stored; token is that of Proxy-Status, "" where the
-// header is fine and the body breaks off: then the client must see that.
+// invalidResponses are malformed origin responses. The origin sends head, a header that makes the
+// response cacheable, and then rest. token is the expected Proxy-Status error. It is "" if only the
+// body is invalid; the client must then see an aborted response.
 var invalidResponses = []struct{ name, head, rest, token string }{
 	{"lengths that differ", "HTTP/1.1 200 OK", "Content-Length: 3\r\nContent-Length: 4\r\n\r\nabcd", "http_protocol_error"},
 	{"a list of lengths", "HTTP/1.1 200 OK", "Content-Length: 3, 3\r\n\r\nabc", "http_protocol_error"},
@@ -54,13 +54,13 @@ var invalidResponses = []struct{ name, head, rest, token string }{
 	{"NUL in a trailer", "HTTP/1.1 200 OK", "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\nX: \x00\r\n\r\n", ""},
 }
 
-// oddOrigin answers /N with the N-th odd answer and leaves the connection open for
-// what may come next, which must not be a request.
+// brokenOrigin responds to /N with invalidResponses[N]. After an invalid header it leaves the
+// connection open, to detect whether edge reuses it.
 type brokenOrigin struct {
 	address  string
 	mu       sync.Mutex
-	requests [64]int // by answer
-	reused   int     // requests on a connection after an odd answer
+	requests [64]int // by index in invalidResponses
+	reused   int     // requests on a connection after an invalid response
 }
 
 func startBrokenOrigin(t *testing.T) *brokenOrigin {
@@ -102,14 +102,13 @@ func (o *brokenOrigin) serve(conn net.Conn) {
 		a := invalidResponses[i]
 		io.WriteString(conn, a.head+"\r\nCache-Control: public, max-age=3600\r\n"+a.rest)
 		if a.token == "" {
-			return // so that a part ends
+			return // closing the connection ends the truncated body
 		}
 	}
 }
 
-// What an origin says out of order is an answer to nobody: 502 that tells why, or a
-// body that breaks off visibly; nothing is stored, and the connection is not used
-// again.
+// A malformed origin response becomes a 502 with the cause in Proxy-Status, or a visibly aborted body.
+// It is not stored, and the origin connection is not reused.
 func TestInvalidOriginResponses(t *testing.T) {
 	o := startBrokenOrigin(t)
 	n, _ := startConfigured(t, `data: {data}
