@@ -1,7 +1,7 @@
 package e2e
 
-// Probes for each access check: a member puts the response into the cache, and then requests follow
-// whose credentials are wrong in one way each.
+// Probes for each access check. An authorised member gets the response cached, and then requests follow
+// whose credentials are each wrong in one way.
 
 import (
 	"crypto"
@@ -39,7 +39,7 @@ var accessTopics = []comboTopic{
 	{"site-rules", onPublished, probeSiteRules},
 }
 
-// addLogin returns the settings of a login service, and makes it that of $ask.
+// addLogin sets up a login service as the site's $ask, and returns the access settings that use it.
 func (s *comboSite) addLogin(d dice, copied string) string {
 	origin := s.name + "-web"
 	if s.backend != onApplication {
@@ -59,7 +59,7 @@ func (s *comboSite) checkNamed(name string) string {
 	panic("no check " + name)
 }
 
-// outsiders returns the visitors who lack one of these rights each.
+// visitorsLacking returns, for each right in needs, a visitor that lacks it.
 func visitorsLacking(needs rights) (all []comboProbe) {
 	for i, p := range []comboProbe{lacksPassword, lacksSignature, lacksLogin, lacksAddress, guestC, memberB} {
 		if needs.include(1 << i) {
@@ -102,7 +102,7 @@ func probeChecks(d dice, s *comboSite) {
 	}
 }
 
-// probeNesting covers what routes and rules inherit from the host and from each other.
+// probeNesting covers the checks that routes and rules inherit from the host and from each other.
 func probeNesting(d dice, s *comboSite) {
 	const harmless = `response: {set: {X-Robots-Tag: none}}`
 	s.addLogin(d, "")
@@ -287,7 +287,7 @@ func probeClients(d dice, s *comboSite) {
 		comboResource{path: "/purged", needs: byPassword, script: inOrder(memberA, guestC.method("PURGE", ""), guestC.method("BAN", ""), guestC.method("PURGE", "").with("Authorization", "Bearer wrong"))})
 }
 
-// clientCertificate returns a certificate that is its own authority, and the file for client_ca.
+// clientCertificate returns a self-signed client certificate, and a file with it for client_ca.
 func clientCertificate(t *testing.T) (file string, certificate *tls.Certificate) {
 	public, private, err := ed25519.GenerateKey(nil)
 	noError(t, err)
@@ -298,7 +298,8 @@ func clientCertificate(t *testing.T) (file string, certificate *tls.Certificate)
 	return filepath.Join(dir, "ca.pem"), &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}
 }
 
-// presenting makes the request on a new connection with this SNI and, unless it is nil, this certificate.
+// withCertificate sends the request on a new connection with this SNI and, unless it is nil, this
+// client certificate.
 func (p comboProbe) withCertificate(protocol, name string, certificate *tls.Certificate) comboProbe {
 	return p.edit(func(v *comboVisit) {
 		round := v.site.round
@@ -316,7 +317,7 @@ func (p comboProbe) withCertificate(protocol, name string, certificate *tls.Cert
 	})
 }
 
-// probeCertificates is applied to two sites, each with an authority of its own.
+// probeCertificates is applied to two sites, each with its own client CA.
 func probeCertificates(d dice, s *comboSite) {
 	file, own := clientCertificate(s.round.t)
 	_, foreign := clientCertificate(s.round.t)
@@ -371,7 +372,7 @@ func probeSiteRules(d dice, s *comboSite) {
 	s.protectEachWay(func(folder string, needs rights) {
 		path := folder + "/plan.txt"
 		redirects += fmt.Sprintf("/fixed%s %s 200\n", folder, path)
-		member := memberA.edit(func(v *comboVisit) { v.private = !strings.HasPrefix(folder, "/team5") }) // a deny list alone does not count
+		member := memberA.edit(func(v *comboVisit) { v.private = !strings.HasPrefix(folder, "/team5") }) // a deny list alone does not make it private
 		probes := []comboProbe{member}
 		for _, other := range []string{"/mirror" + path, "/fixed" + folder} {
 			probes = append(probes, memberA.path(other).mayFail(), visitorsLacking(needs)[0].path(other).mayFail())

@@ -1,6 +1,6 @@
 package e2e
 
-// Probes for what must not be served after a purge, a write, a publish or a reload.
+// Probes for responses that must not be served after a purge, a write, a publish or a reload.
 
 import (
 	"fmt"
@@ -35,14 +35,15 @@ func probePurges(_ dice, s *comboSite) {
 			scenario.send(forms...)
 		}
 		url := scenario.url
-		for i, kind := range kinds { // these overtake a fetch
+		for i, kind := range kinds { // purge while a fetch is in flight
 			scenario.url = fmt.Sprint(url, "?", i)
 			scenario.sendDuring(forms[0], func() { scenario.purgeBy(kind) }, forms[:i%2]...)
 			scenario.send(forms[0])
 		}
 	}
 	s.serve(comboResource{path: "/news/today", header: []string{"Vary", "X-Plan"}, size: 3000, script: func(scenario *comboScenario) {
-		// One script plays all, because one resource's purges would hide faults from another's probes.
+		// One script covers all resources: concurrent purges for one would hide faults from another's
+		// probes.
 		play(scenario, forms, "URL purge", "prefix purge", "tag purge", "host purge", "soft purge")
 		for _, r := range s.resources[1:] {
 			switch scenario.resource, scenario.url = r, r.path; r.path {
@@ -63,7 +64,8 @@ func probePurges(_ dice, s *comboSite) {
 		comboResource{path: "/dated", header: []string{"Content-Type", "video/mp4", "Etag", "", "Last-Modified", lastYear}, size: 1_100_000, mayAbort: true})
 }
 
-// purgeBy is purge for scripts. A write is a POST, which invalidates the URL on its own node at once.
+// purgeBy calls purge and fails the test on an error. The kind "write" sends a POST instead, which
+// immediately invalidates the URL on the node that receives it.
 func (s *comboScenario) purgeBy(kind string) {
 	if kind != "write" {
 		if err := s.purge(s.dice, kind); err != nil {
@@ -98,7 +100,8 @@ func probePublishes(d dice, s *comboSite) {
 	}})
 }
 
-// protectLater adds a resource that everybody may read until the first reload adds these settings.
+// protectLater adds a resource that the first reload restricts: that reload calls change, and from then
+// on the resource requires needs.
 func (s *comboSite) protectLater(r comboResource, needs rights, change func()) {
 	s.serve(r)
 	added := s.resources[len(s.resources)-1]
@@ -122,7 +125,7 @@ func probeNewChecks(d dice, s *comboSite) {
 		path, byRule := fmt.Sprint("/later/", i), check.ruleOnly || d.percent(50)
 		s.protectLater(comboResource{path: path, script: inOrder(guestC, memberA, guestC)}, check.needs, func() { s.configurePath(byRule, path, s.checkNamed(check.name)) })
 	}
-	// A password that edge has remembered, and a secret, are replaced in their files.
+	// The reload replaces a password that edge has cached, and a signing secret, in their files.
 	users := strings.NewReplacer(`: "`, ":", `"`, "")
 	dir := siteDir(s.round.t, "users", users.Replace(usersWith("member", comboSecret)), "secret", comboSecret)
 	s.configurePath(d.percent(50), "/users", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(dir, "users")))
@@ -133,7 +136,7 @@ func probeNewChecks(d dice, s *comboSite) {
 	s.protectLater(comboResource{path: "/secret", needs: bySignature, script: inOrder(memberA)}, bySignature|unobtainable, func() {
 		writeFile(s.round.t, filepath.Join(dir, "secret"), "a-new-secret")
 	})
-	// The connections of visitors outlive the reload that asks for certificates.
+	// Visitors' connections stay open across the reload that starts to require client certificates.
 	s.protectLater(comboResource{path: "/certificate", script: inOrder(guestC.host("staff." + s.hostname()).over("h2"))}, byCertificate, func() {
 		file, _ := clientCertificate(s.round.t)
 		s.otherHosts[0].add(`client_ca: %q`, file)
@@ -141,7 +144,7 @@ func probeNewChecks(d dice, s *comboSite) {
 	s.otherHosts = []yamlBlock{yamlBlock{}.add(`names: [staff.%s], origin: %s`, s.hostname(), s.host["origin"])}
 }
 
-// probeNewKeys has pages that the origin makes personal when the operator changes the settings.
+// probeNewKeys covers reloads that change the cache key, or that make shared pages personal.
 func probeNewKeys(_ dice, s *comboSite) {
 	s.host.add(`cache: {key: {query: {deny: [id]}}}`)
 	var reloaded bool
@@ -158,7 +161,8 @@ func probeNewKeys(_ dice, s *comboSite) {
 			scenario.send(memberA)
 		}})
 	}
-	// While id is not in the key, the purge misses what was stored with it. That must not return.
+	// While page is not in the key, a purge misses the response that was stored with it. That response
+	// must not be served when page returns to the key.
 	s.onReload(1, func() { s.host.add(`cache: {key: {query: {deny: [page]}}}`) })
 	s.onReload(2, func() { s.host["cache"] = map[string]any{} })
 	plays := 0

@@ -1,6 +1,6 @@
 package e2e
 
-// What a run of the combination test must have exercised for its silence to mean something.
+// The features and outcomes that the combination test must exercise for a pass to be meaningful.
 
 import (
 	"fmt"

@@ -4,8 +4,8 @@ package e2e
 
 import "fmt"
 
-// addDictionaries adds bundles of one pattern. Visitors offer any of them as a dictionary, even
-// the protected one.
+// addDictionaries adds bundles whose names match one dictionary pattern. Visitors offer any of them as
+// a dictionary, even the protected one.
 func addDictionaries(d dice, s *comboSite) {
 	s.host.add(`cache: {compress: {dictionary: true}}`)
 	check, settings := s.chooseCheck(d, allRights|unobtainable)
@@ -20,7 +20,7 @@ func addDictionaries(d dice, s *comboSite) {
 	s.resources = append(s.resources, bundles...)
 }
 
-// decode is decodeContent that also knows dcz.
+// decode is like decodeContent, but also supports dcz.
 func (v *comboVisit) decode(coding, body string) (string, error) {
 	if coding != "dcz" || v.dictionary == nil {
 		return decodeContent(coding, body)

@@ -255,7 +255,7 @@ var comboChecks = []comboCheck{
 	{name: "respond", needs: unobtainable, settings: `respond: {status: 403}`, ruleOnly: true},
 }
 
-// chooseCheck returns a check for some of these credentials, and its settings on this site.
+// chooseCheck returns a random check that needs only rights in among, and its settings for this site.
 func (s *comboSite) chooseCheck(d dice, among rights) (comboCheck, string) {
 	for {
 		if check := oneOf(d, comboChecks...); among.include(check.needs) {
@@ -283,7 +283,7 @@ func (s *comboSite) protectFolder(d dice, folder string) {
 	s.serve(page)
 }
 
-// addEntrance makes the whole site available below a prefix too.
+// addAliasPrefix makes the whole site also available under prefix, through a rewrite.
 func (s *comboSite) addAliasPrefix(byRule bool, prefix, rewrite string) {
 	s.configurePath(byRule, prefix+"/*", "rewrite: {"+rewrite+"}")
 	s.aliasPrefixes = append(s.aliasPrefixes, prefix)
@@ -291,7 +291,7 @@ func (s *comboSite) addAliasPrefix(byRule bool, prefix, rewrite string) {
 	s.serve(comboResource{path: page, aliases: []string{prefix + page}})
 }
 
-// addPersonalPages adds a page for each way in which a response can say that it is not for everyone.
+// addPersonalPages adds a page for each way in which a response can be marked as not shareable.
 func addPersonalPages(d dice, s *comboSite) {
 	personal := func(path string, header ...string) comboResource {
 		return comboResource{path: path, header: header, size: oneOf(d, 0, 2000, 40_000), reads: readsHeader("X-Visitor"), exact: true, unstorable: true}
@@ -320,12 +320,13 @@ func addPersonalPages(d dice, s *comboSite) {
 		}})
 }
 
-// varyingPage is made from a request header, and says so.
+// varyingPage returns a page that depends on a request header, and lists it in Vary.
 func varyingPage(name string) comboResource {
 	return comboResource{path: "/vary/" + strings.ToLower(name), header: []string{"Vary", name}, reads: readsHeader(name)}
 }
 
-// trustingPage is made from headers that only edge may write. Visitors try to supply them.
+// trustingPage returns a page that depends on headers that only edge may set. Visitors try to forge
+// them.
 func trustingPage(path string, names ...string) comboResource {
 	return comboResource{path: path, reads: readsVariables(names), prepare: func(d dice, v *comboVisit) {
 		v.header.Set(strings.ReplaceAll(oneOf(d, names...), "-", oneOf(d, "-", "_", ".")), v.visitor.marker)
@@ -370,8 +371,8 @@ func addGraphQL(d dice, s *comboSite) {
 		}})
 }
 
-// addUploads adds bodies that are large or have no length. Most of them go over HTTP/1.1 to an origin
-// with both versions.
+// addUploads adds requests whose bodies are large or have no length. Most of them are sent over
+// HTTP/1.1 if the origin supports both HTTP versions.
 func addUploads(d dice, s *comboSite) {
 	upload := comboResource{path: "/upload", reads: readsHeader("X-Visitor"), exact: true, unstorable: true, prepare: func(d dice, v *comboVisit) {
 		v.method, v.body = oneOf(d, "POST", "PUT"), strings.Repeat(v.id+" ", oneOf(d, 1, 100, 4000, 15_000))

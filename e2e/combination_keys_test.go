@@ -25,7 +25,7 @@ var keyTopics = []comboTopic{
 	{"events", onApplication, probeEvents},
 }
 
-// Behind the trusted proxy, these visitors are in two countries of the built-in table.
+// These visitors connect through the trusted proxy, from two countries of the built-in IP table.
 var (
 	inGermany = trustedProxy.with("X-Forwarded-For", "193.99.144.80")
 	inAmerica = trustedProxy.with("X-Forwarded-For", "8.8.8.8")
@@ -52,7 +52,7 @@ func readsAll(readers ...func(*comboRequest) string) func(*comboRequest) string 
 	}
 }
 
-// readsParameter returns all values of a parameter, as a server that also splits at ";".
+// readsParameter reads all values of a query parameter, like a server that also splits at ";".
 func readsParameter(name string) func(*comboRequest) string {
 	return func(r *comboRequest) string {
 		parameters, _ := url.ParseQuery(strings.ReplaceAll(r.query, ";", "&"))
@@ -72,7 +72,7 @@ func readsForged(r *comboRequest) string {
 	return strings.Join(names, " ")
 }
 
-// forging sends headers with the value "forged", in each spelling that CGI takes for them.
+// withForged adds headers with the value "forged", in each spelling that CGI treats as the same name.
 func (p comboProbe) withForged(names ...string) comboProbe {
 	for _, name := range names {
 		p = p.with(name, "forged").with(strings.ReplaceAll(name, "-", "_"), "forged").with(strings.ReplaceAll(name, "-", "."), "forged")
@@ -127,7 +127,7 @@ func probeQueries(d dice, s *comboSite) {
 	s.probe(comboResource{path: "/allow/kept", reads: readsAll(readsParameter("id"), readsParameter("page2"))},
 		append(eachQuery("id=1", "id=2", "%69d=3", "page2=4", "x=1;id=5", strings.Repeat("x&", 130)+"id=6"), guestC)...)
 	for _, path := range []string{"/deny", "/allow"} {
-		// What is not in the key reaches the origin only with a response that is not stored.
+		// A parameter that is not in the key may reach the origin only if the response is not stored.
 		s.serve(comboResource{path: path + "/dropped", reads: readsParameter("ref"), probes: []comboProbe{memberA.query("ref=$"), guestC}},
 			comboResource{path: path + "/posted", reads: readsParameter("ref"), header: []string{"Content-Location", path + "/posted?ref=$variant"},
 				script: inOrder(memberA.query("ref=$").method("POST", "a"), guestC)},
@@ -137,7 +137,8 @@ func probeQueries(d dice, s *comboSite) {
 	}
 }
 
-// headPassed is a HEAD that edge forwards even if the response is stored. See sendWith304.
+// forwardedHead turns p into a HEAD request that edge forwards even if the response is stored. See
+// sendWith304.
 func forwardedHead(p comboProbe) comboProbe {
 	return p.method("HEAD", "").with("If-Match", `"other"`)
 }
@@ -168,7 +169,8 @@ func probeKeyHeaders(d dice, s *comboSite) {
 
 var cookieAliases = strings.NewReplacer(".", "_", "%5f", "_", "%6d", "m")
 
-// readsCookies returns the cookies whose name has a prefix in some framework's reading.
+// readsCookies reads the cookies whose name has the prefix after the normalisations that frameworks
+// apply.
 func readsCookies(prefix string) func(*comboRequest) string {
 	return func(r *comboRequest) (all string) {
 		for cookie := range strings.SplitSeq(strings.Join(r.header.Values("Cookie"), ";"), ";") {
@@ -198,7 +200,7 @@ func probeKeyCookies(d dice, s *comboSite) {
 	s.probe(comboResource{path: "/only/private", reads: readsSession, header: []string{"Cache-Control", "private"}}, sessionA, sessionB, guestC)
 	s.probe(comboResource{path: "/only/refused", reads: readsSession, fails: lacksSession, failStatus: 403, failHeader: []string{}}, sessionA, sessionB, guestC)
 
-	// A cookie beside the keyed ones may be the session.
+	// A cookie that is not in the key may be the session cookie.
 	for path, cookie := range map[string]string{"/named": "my_id=a; session=$", "/pattern": "my_a=1; my_ad=$", "/others": "_ga=$"} {
 		keyed, _, _ := strings.Cut(strings.TrimPrefix(cookie, "_ga=$"), ";")
 		page := unmarkedPage(path+"/unmarked", onlyLastModified)
@@ -225,7 +227,7 @@ func probeVary(d dice, s *comboSite) {
 	}
 	s.probe(comboResource{path: "/agent", reads: readsHeader("User-Agent"), header: []string{"Vary", "User-Agent"}}, memberA, memberB)
 
-	// Only the responses for plan b say that they vary by a second header.
+	// Only the responses for plan b list a second header in Vary.
 	s.probe(comboResource{path: "/wider", header: []string{"Vary", "X-Plan"}, reads: both, respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 		if r.Header.Get("X-Plan") == "b" {
 			w.Header().Set("Vary", "X-Plan, X-Tenant")
@@ -306,8 +308,8 @@ func probeRuleKeys(d dice, s *comboSite) {
 	}
 }
 
-// probeParts covers what is stored beside a response: compressed copies and slices. A page with
-// no-cache is replaced under the same key.
+// probeParts covers the objects that are stored with a response: compressed copies and slices. A page
+// with no-cache is replaced under the same key.
 func probeParts(d dice, s *comboSite) {
 	const start, end = "bytes=0-299", "bytes=1048000-1048999"
 	s.configurePath(d.percent(50), "/keyed/*", `cache: {key: {headers: [X-Visitor]}}`)
@@ -327,7 +329,7 @@ func probeParts(d dice, s *comboSite) {
 	s.configurePath(d.percent(50), "/reloaded", `cache: {request_directives: true}`)
 	s.serve(comboResource{path: "/reloaded", header: []string{"Content-Type", "video/mp4"}, size: 1_100_000, reads: readsHeader("X-Visitor"), exact: true,
 		script: inOrder(memberA.with("Range", end), memberB.with("Range", start).with("Cache-Control", "no-cache"), memberB.with("Range", end))})
-	// The ETag is the same for everybody, but the end of a member's download is not.
+	// The ETag is the same for all visitors, but the end of a member's download is personal.
 	stamped := comboResource{path: "/stamped", header: []string{"Content-Type", "video/mp4", "ETag", `"1"`}, size: 1_100_000, mayAbort: true, reads: readsSession,
 		script: inOrder(guestC.with("Range", "bytes=0-299"), sessionA.with("Range", "bytes=-300"), guestC.with("Range", "bytes=-300"))}
 	unmarked := stamped

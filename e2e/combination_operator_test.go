@@ -48,7 +48,7 @@ func (r *comboRound) addNodes(program string) {
 	}
 }
 
-// configuration returns the file of a node with these sites.
+// configuration returns the configuration file of a node with these sites.
 func (r *comboRound) configuration(node int, sites ...*comboSite) string {
 	file, origins := maps.Clone(r.settings[node]), map[string]yamlBlock{}
 	var hosts []yamlBlock
@@ -78,7 +78,7 @@ func (r *comboRound) startNodes() {
 	}
 }
 
-// awaitCluster waits until all nodes serve, and each one's receipts name them all.
+// awaitCluster waits until every node is serving, and its purge receipts list all nodes.
 func awaitCluster(t *testing.T, nodes []*clusterNode) {
 	t.Helper()
 	for _, n := range nodes {
@@ -131,7 +131,7 @@ func (s *comboSite) choosePurge(d dice) string {
 
 // purge updates the site, and removes at least the scene's URL from the caches.
 func (s *comboScenario) purge(d dice, kind string) error {
-	s = new(*s) // scripts go on to other URLs
+	s = new(*s) // copy it: scripts move on to other URLs
 	site, round, host := s.site, s.site.round, s.site.hostname()
 	round.restarting.RLock()
 	defer round.restarting.RUnlock()
@@ -169,7 +169,7 @@ func (s *comboScenario) purge(d dice, kind string) error {
 		if resp, text := n.send(round.t, request); resp.StatusCode != http.StatusOK {
 			return fmt.Errorf("%q on %s: %s: %s", request, n.name, resp.Status, text)
 		}
-		body = `{"hosts": ["unused.test"]}` // nodes apply the purges of one node in order
+		body = `{"hosts": ["unused.test"]}` // only to wait: a node's purges are applied in order
 	case "host purge":
 		body = fmt.Sprintf(`{"hosts": [%q]}`, host)
 	case "full purge":
@@ -208,7 +208,7 @@ func (r *comboRound) reloadNodes() error {
 	return nil
 }
 
-// restart replaces the process of a node. Later changes overlap the drain of the old one.
+// restart replaces the process of a random node. It does not wait for the old process to drain.
 func (r *comboRound) restart(d dice) error {
 	r.restarting.Lock()
 	defer r.restarting.Unlock()
@@ -221,7 +221,7 @@ func (r *comboRound) restart(d dice) error {
 	}
 	for _, v := range r.oracle.visitors {
 		for _, c := range v.clients {
-			if strings.HasPrefix(c.name, "h1") { // before edge does, which would race with a POST
+			if strings.HasPrefix(c.name, "h1") { // if edge closed them first, that could race with a POST
 				c.CloseIdleConnections()
 			}
 		}

@@ -1,7 +1,7 @@
 package e2e
 
-// The oracle of the combination test. It matches no routes and computes no cache keys: every body
-// carries a stamp, which tells what it is, whom it was made for and who may read it.
+// The oracle of the combination test. It matches no routes and computes no cache keys. Instead, every
+// body carries a stamp that identifies its resource, its variant and the rights needed to read it.
 
 import (
 	"fmt"
@@ -27,14 +27,15 @@ const (
 // applicationCookie matches neither empty cookies nor the affinity cookie, which edge always removes.
 var applicationCookie = regexp.MustCompile(`(session|theme) ?=[^;]`)
 
-// lacksCookies reports whether edge has removed cookies from a request to the origin. With cache.key.only
-// one such request may precede the visitor's own. Otherwise one may follow it, for a static file.
+// lacksCookies reports whether edge has removed cookies from a request to the origin. With
+// cache.key.only, one such request may precede the visitor's own. Otherwise one may follow it, for a
+// static file.
 func (v *comboVisit) lacksCookies(got *comboRequest) bool {
 	values := func(h http.Header) int { return len(applicationCookie.FindAllString(h.Get("Cookie"), -1)) }
 	return values(got.header) < values(v.header)
 }
 
-// documentKey is all that a body depends on.
+// documentKey holds all the inputs that determine a body.
 type documentKey struct {
 	site     *comboSite
 	resource *comboResource
@@ -45,8 +46,8 @@ type documentKey struct {
 // comboDocument is a response that an origin has sent, or a file that was written.
 type comboDocument struct {
 	documentKey
-	stamp  string      // in the ETag, and in any 300 bytes of the body
-	header http.Header // if a server sends it
+	stamp  string      // appears in the ETag, and in every 300 bytes of the body
+	header http.Header // used only if the origin is a server
 	body   string
 }
 
@@ -63,7 +64,7 @@ func (d *comboDocument) String() string {
 	return fmt.Sprintf("%s (%s%s, version %d, variant %q)", d.stamp, d.site.hostname(), d.resource.path, d.version, d.variant)
 }
 
-// comboPurge says that the responses it covers must be of this version or a later one.
+// comboPurge requires the responses that it covers to have this version or a later one.
 type comboPurge struct {
 	name    string
 	version int64
@@ -79,8 +80,8 @@ type comboOracle struct {
 	stamps           map[string]*comboDocument
 	visits           map[string]*comboVisit
 	purges           map[*comboSite][]comboPurge
-	unstorableVisits []*comboVisit        // to which check 4 applies
-	guestFetches     map[string]time.Time // the last fetch as a guest, by process and URL
+	unstorableVisits []*comboVisit        // subject to check 4
+	guestFetches     map[string]time.Time // time of the last guest fetch, by process and URL
 	findings         []comboFinding
 }
 
@@ -94,8 +95,8 @@ func newComboOracle(seen *counterMap) *comboOracle {
 		visits: map[string]*comboVisit{}, purges: map[*comboSite][]comboPurge{}, guestFetches: map[string]time.Time{}}
 }
 
-// document returns the current version of a resource. Its body is one line, and a GraphQL result.
-// Short variants have the same length, so that edge cannot tell them apart by it.
+// document returns the current version of a resource. Its body is a single line, and a valid GraphQL
+// result. Short variants are padded to one length, so that edge cannot tell them apart by size.
 func (o *comboOracle) document(s *comboSite, r *comboResource, variant string) *comboDocument {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -115,7 +116,7 @@ func (o *comboOracle) document(s *comboSite, r *comboResource, variant string) *
 	return doc
 }
 
-// documentsIn returns the documents of which a text has a part.
+// documentsIn returns the documents whose stamps appear in text.
 func (o *comboOracle) documentsIn(text string) (docs []*comboDocument) {
 	stamps := slices.Compact(documentStamp.FindAllString(text, -1))
 	o.mu.Lock()
@@ -128,14 +129,14 @@ func (o *comboOracle) documentsIn(text string) (docs []*comboDocument) {
 	return docs
 }
 
-// begin is called before a request is sent.
+// recordVisit registers a request before it is sent, with the purges that have completed so far.
 func (o *comboOracle) recordVisit(v *comboVisit) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.visits[v.id], v.purges = v, o.purges[v.site]
 }
 
-// purged is called after a receipt.
+// recordPurge registers a purge that has completed.
 func (o *comboOracle) recordPurge(s *comboSite, p comboPurge) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -154,8 +155,8 @@ func (o *comboOracle) report(f comboFinding) {
 	o.findings = append(o.findings, f)
 }
 
-// foreignData describes what a text has that is not the visitor's. Like the other checks, it
-// returns "" if all is well.
+// foreignData describes another visitor's data, or poisoned memory, in text. Like the other checks, it
+// returns "" if it finds nothing.
 func (o *comboOracle) foreignData(v *comboVisit, text string) string {
 	for _, other := range o.visitors {
 		if other.marker != v.visitor.marker && (strings.Contains(text, other.marker) || strings.Contains(text, other.address)) {
@@ -234,7 +235,7 @@ func (r *comboResponse) isStream() bool { return r.Header.Get("Content-Type") ==
 
 var forbidsSharing = regexp.MustCompile(`private|no-store`)
 
-// lostPrivacy finds responses that the next cache would give to other visitors.
+// lostPrivacy detects a private response that a downstream cache could serve to other visitors.
 func (v *comboVisit) lostPrivacy(got *comboResponse, doc *comboDocument) string {
 	private := v.private || forbidsSharing.MatchString(fmt.Sprint(doc.header["Cache-Control"]))
 	if private && !forbidsSharing.MatchString(fmt.Sprint(got.Header["Cache-Control"])) {
@@ -243,7 +244,7 @@ func (v *comboVisit) lostPrivacy(got *comboResponse, doc *comboDocument) string 
 	return ""
 }
 
-// exists reports whether the request certainly names a resource that the origin has for it.
+// exists reports whether the origin is certain to have the requested resource for this request.
 func (v *comboVisit) exists() bool {
 	return !v.mayFail && (v.resource.fails == nil || !v.resource.fails(&v.comboRequest))
 }
@@ -328,7 +329,8 @@ func addSeekRange(d dice, v *comboVisit) {
 	}
 }
 
-// wrongStatus keeps edge from passing the other checks by refusing or failing.
+// wrongStatus checks the status, so that edge cannot pass the other checks by refusing or failing
+// requests.
 func (v *comboVisit) wrongStatus(got *comboResponse) string {
 	switch {
 	case v.cancelsEarly && got.aborted != nil:
@@ -344,7 +346,7 @@ func (v *comboVisit) wrongStatus(got *comboResponse) string {
 	return ""
 }
 
-// checkArrival is called when a request reaches a resource on the origin.
+// checkArrival checks and counts a request that has reached a resource on the origin.
 func (o *comboOracle) checkArrival(got *comboRequest, r *comboResource) {
 	switch v := o.visitOf(got); {
 	case v == nil || v.resource != r:
@@ -360,21 +362,21 @@ func (o *comboOracle) checkArrival(got *comboRequest, r *comboResource) {
 	}
 }
 
-// checkGuestFetch allows each process one fetch as a guest for a URL in a minute.
+// checkGuestFetch allows each process one guest fetch (a fetch without cookies) per URL and minute.
 func (o *comboOracle) checkGuestFetch(v *comboVisit, got *comboRequest) {
 	hops := strings.Split(got.header.Get("Cdn-Loop"), ", ")
-	process := hops[len(hops)-1] // an owner fetches for the request of another node
+	process := hops[len(hops)-1] // the last hop: an owner may fetch for another node
 	key := fmt.Sprint(process, " ", got.header.Get("X-Forwarded-Proto"), "://", v.host, v.path, "?", got.query)
 	o.mu.Lock()
 	last := o.guestFetches[key]
 	o.guestFetches[key] = time.Now()
 	o.mu.Unlock()
-	if o.coverage.get("fetch as a guest").Add(1); time.Since(last) < time.Minute-patience { // the earlier one may have been slow
+	if o.coverage.get("fetch as a guest").Add(1); time.Since(last) < time.Minute-patience { // the earlier fetch may have arrived late
 		o.report(comboFinding{v.site, checkOnce, v.path + ": fetched as a guest twice in a minute", v.describe()})
 	}
 }
 
-// finish applies check 4, now that late repetitions have arrived too, and returns all findings.
+// finish applies check 4, now that late duplicates have also arrived, and returns all findings.
 func (o *comboOracle) finish() []comboFinding {
 	for _, v := range o.unstorableVisits {
 		o.coverage.get(checkOnce).Add(1)

@@ -20,19 +20,19 @@ import (
 	"time"
 )
 
-// These two may stand in for a resource that is missing.
+// These two pages may be served in place of a missing resource.
 var (
 	startPage    = &comboResource{path: "/start.html", public: true}
 	fallbackPage = &comboResource{path: "/fallback", public: true}
 )
 
-// originDelay lets concurrent requests meet in one fetch. Only coverage depends on it.
+// originDelay gives concurrent requests time to collapse into one fetch. Only coverage depends on it.
 const originDelay = 4 * time.Millisecond
 
-// bothVersions marks an origin without the setting protocol, where the TLS handshake chooses.
+// bothVersions marks an origin without a protocol setting, for which ALPN selects the HTTP version.
 const bothVersions = "both"
 
-// startServer starts an origin that shows every request to the oracle, and returns its settings.
+// startServer starts an origin that passes every request to the oracle, and returns its settings.
 func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Request, *comboRequest)) yamlBlock {
 	versions := oneOf(d, "http/1.1", "http/1.1", "http/1.1", "h2", "h2", bothVersions, bothVersions)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -71,7 +71,7 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 	return settings.add(`url: %q`, server.URL)
 }
 
-// stored returns all that the site's origin has.
+// originResources returns all resources that the site's origin serves.
 func (s *comboSite) originResources() []*comboResource {
 	return append(slices.Clip(s.resources), startPage)
 }
@@ -86,7 +86,7 @@ func (s *comboSite) find(path string) *comboResource {
 	return nil
 }
 
-// serveResource is the site's application or bucket.
+// serveResource is the handler of the site's application or bucket.
 func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *comboRequest) {
 	if failOnRequest(w, got) {
 		return
@@ -118,7 +118,8 @@ func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *c
 	s.send(w, r, got, resource)
 }
 
-// outageHeader makes an origin fail for one request: with this status, or else without a response.
+// outageHeader makes an origin fail one request: with the status in its value or, if that is not a
+// number, without a response.
 const outageHeader = "X-Outage"
 
 func failOnRequest(w http.ResponseWriter, got *comboRequest) bool {
@@ -143,7 +144,8 @@ func setHeaders(h http.Header, pairs []string, variant string) {
 	}
 }
 
-// serveFallback has one page for all paths. It also gets all other methods than GET and HEAD.
+// serveFallback serves one page for all paths. It passes methods other than GET and HEAD to
+// serveResource.
 func (s *comboSite) serveFallback(w http.ResponseWriter, r *http.Request, got *comboRequest) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		s.serveResource(w, r, got)
@@ -152,10 +154,10 @@ func (s *comboSite) serveFallback(w http.ResponseWriter, r *http.Request, got *c
 	s.send(w, r, got, fallbackPage)
 }
 
-// serveLogin approves members, and everybody for the path /lobby.
+// serveLogin authorises members for all paths, and every visitor for /lobby.
 func serveLogin(w http.ResponseWriter, _ *http.Request, got *comboRequest) {
 	visitor := got.header.Get("X-Visitor")
-	w.Header().Set("Cache-Control", "max-age=60") // a verdict must not be reused even so
+	w.Header().Set("Cache-Control", "max-age=60") // edge must still not cache the decision
 	if cookie := renewalFor(got); cookie != "" {
 		w.Header().Set("Set-Cookie", cookie)
 	}
@@ -196,7 +198,8 @@ func sendDocument(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 	http.ServeContent(w, r, "", modified, strings.NewReader(doc.body))
 }
 
-// sendToMembers adds headers to the responses that are made for a variant.
+// sendToMembers returns a responder that adds headers if the document has a variant, as a member's
+// does.
 func sendToMembers(header ...string) func(http.ResponseWriter, *http.Request, *comboDocument) {
 	return func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 		if doc.variant != "" {
@@ -243,8 +246,8 @@ func sendHalf(w http.ResponseWriter, _ *http.Request, doc *comboDocument) {
 	panic(http.ErrAbortHandler)
 }
 
-// sendEventStream sends three events, each with the whole document. A client that resumes learns
-// from an ordinary page that the stream is over.
+// sendEventStream sends three events, each with the whole document. A client that resumes gets an
+// ordinary page, which ends the stream.
 func sendEventStream(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 	if r.Header.Get("Last-Event-Id") != "" {
 		sendDocument(w, r, doc)

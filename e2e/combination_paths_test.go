@@ -1,6 +1,6 @@
 package e2e
 
-// How the visitors of the combination test write a path, and how its origins read one.
+// How the visitors of the combination test spell a path, and how its origins normalise one.
 
 import (
 	"fmt"
@@ -43,7 +43,8 @@ var pathSpellings = func() []func(string) string {
 
 var pathParameters, pathInfo = regexp.MustCompile(`;[^/]*`), regexp.MustCompile(`\.php/.*`)
 
-// pathReaders imitate servers. Two paths name the same resource if they are read the same.
+// pathReaders imitate the path normalisation of common servers. Two paths name the same resource if
+// they normalise to the same string.
 var pathReaders = []struct {
 	name string
 	read func(string) string

@@ -1,7 +1,7 @@
 package e2e
 
-// Previews in the combination test: the site is a preview, beside two sites of the same entry
-// whose content must never reach its visitors.
+// Previews in the combination test. The site is a preview that shares its hosts entry with two other
+// sites, whose content must never reach its visitors.
 
 import "net/http"
 

@@ -1,7 +1,7 @@
 package e2e
 
-// Probes are the fixed series of requests in the combination test. Random traffic finds what
-// depends on timing; probes make sure that each rule is tested whatever the seed.
+// Probes are the fixed series of requests in the combination test. Random traffic finds bugs that
+// depend on timing; probes ensure that each rule is tested with any seed.
 
 import (
 	"slices"
@@ -19,7 +19,7 @@ type comboTopic struct {
 	apply func(dice, *comboSite)
 }
 
-// topicBasics are the features that a topic has too.
+// topicBasics are the comboFeatures that also apply to topics.
 var topicBasics = []string{"server", "directory", "published", "shield"}
 
 func (r *comboRound) addTopics() {
@@ -92,12 +92,12 @@ func (p comboProbe) over(protocol string) comboProbe {
 	return p.edit(func(v *comboVisit) { v.client = v.clientOf(v.visitor, protocol) })
 }
 
-// maybe allows a refusal, or a 404.
+// mayFail allows the request to be refused, or to get a 404.
 func (p comboProbe) mayFail() comboProbe { return p.edit(func(v *comboVisit) { v.mayFail = true }) }
 
 func (p comboProbe) refused() comboProbe { return p.edit(func(v *comboVisit) { v.refused = true }) }
 
-// eachValue returns probes of two visitors in turn, one for each value of a header.
+// eachValue returns one probe for each value of a header, alternating between two visitors.
 func eachValue(name string, values ...string) (all []comboProbe) {
 	for i, value := range values {
 		all = append(all, comboProbe{visitor: i % 2}.with(name, strings.Split(value, "\n")...))
@@ -113,7 +113,7 @@ func eachQuery(queries ...string) (all []comboProbe) {
 	return all
 }
 
-// probe adds a resource. Each request must get the variant that it selects.
+// probe adds a resource with its probes. Each request must get the variant that it selects.
 func (s *comboSite) probe(r comboResource, probes ...comboProbe) {
 	r.probes, r.exact = probes, r.reads != nil && r.expects == nil
 	s.serve(r)
@@ -124,7 +124,7 @@ func inOrder(probes ...comboProbe) func(*comboScenario) {
 	return func(s *comboScenario) { s.send(probes...) }
 }
 
-// probe plays the probes of all sites, and again after each change of a topic's settings.
+// probe sends the probes of all sites, and repeats a topic's probes after each change of its settings.
 func (r *comboRound) probe() {
 	scenarios := r.probeScenarios()
 	playAll(scenarios, (*comboScenario).playProbes)
@@ -165,10 +165,10 @@ func (r *comboRound) applyChanges(reload int) (changed bool) {
 	return changed
 }
 
-// probeScenes returns a scene for each resource. On a site with random features, a visitor who
-// has all credentials is followed by one who lacks some, at a URL that nobody else requests.
+// probeScenarios returns a scenario for each resource. On a site with random features, a visitor with
+// all credentials is followed by a second visitor, at a URL that no other scenario requests.
 func (r *comboRound) probeScenarios() (all []*comboScenario) {
-	const firstNumber = 50_000 // above those of the random scenes
+	const firstNumber = 50_000 // above the numbers of the random scenarios
 	for _, site := range slices.Concat(r.topics, r.sites) {
 		for _, resource := range site.resources {
 			d := newDice(r.seed, "probes", site.name, resource.path)
@@ -189,12 +189,12 @@ func probeAnyResource(s *comboScenario) {
 	if s.site.requiredRights(s.resource) != 0 {
 		second = guestC
 	}
-	s.misspelled = s.resource.needs.include(unobtainable) // a fallback may stand in for it
+	s.misspelled = s.resource.needs.include(unobtainable) // a fallback page may be served instead
 	s.send(sessionA, second)
 }
 
-// playProbes sends a resource's probes to an empty cache three times: in order, backwards, and
-// while the origin works on the first. Scheme and query keep the three apart.
+// playProbes runs a resource's script, and then sends its probes to an empty cache in three ways: in
+// order, backwards, and while the first is in flight. Scheme and query give each way its own cache key.
 func (s *comboScenario) playProbes() {
 	probes, url, node := s.resource.probes, s.url, s.node
 	if s.resource.script != nil {
@@ -250,11 +250,12 @@ func (s *comboScenario) sendBackwards(probes []comboProbe) {
 	}
 }
 
-// joinTime is how long the origin holds a response back, so that other requests join its fetch.
-// Only coverage depends on it.
+// collapseWindow is how long the origin delays a response, so that other requests join its fetch. Only
+// coverage depends on it.
 const collapseWindow = 40 * time.Millisecond
 
-// sendDuring calls meanwhile and sends the followers while the origin works on the leader's request.
+// sendDuring sends the leader. While the origin holds that request, it calls meanwhile and sends the
+// followers.
 func (s *comboScenario) sendDuring(leader comboProbe, meanwhile func(), followers ...comboProbe) {
 	var all sync.WaitGroup
 	arrived, release := make(chan struct{}), make(chan struct{})
@@ -273,7 +274,8 @@ func (s *comboScenario) sendDuring(leader comboProbe, meanwhile func(), follower
 	all.Wait()
 }
 
-// await repeats a step until it reports true. Otherwise it records that the problem persists.
+// await repeats step until it returns true. On timeout it reports problem to the oracle and returns
+// false.
 func (s *comboScenario) await(problem string, step func() bool) bool {
 	for end := time.Now().Add(patience); !step(); <-time.After(collapseWindow) {
 		if time.Now().After(end) {
@@ -286,7 +288,7 @@ func (s *comboScenario) await(problem string, step func() bool) bool {
 
 func (r *comboResponse) isHit() bool { return strings.Contains(r.Header.Get("Cache-Status"), "; hit") }
 
-// always is an expects function for one variant.
+// always returns a comboResource.expects function with a constant variant.
 func always(variant string) func(*comboVisit) string {
 	return func(*comboVisit) string { return variant }
 }

@@ -13,5 +13,6 @@ func addRuleFiles(d dice, s *comboSite) {
 	s.serve(comboResource{path: "/offers/index.html", aliases: []string{"/offers/today"}})
 }
 
-// comboHeaderRules follow the document in _headers, by which the oracle would recognize the file.
+// comboHeaderRules are the rules in _headers. They follow a stamped document, by which the oracle would
+// recognize the file if it were served.
 const comboHeaderRules = "\n/*\n  Cache-Control: public, max-age=3600\n"

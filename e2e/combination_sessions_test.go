@@ -14,7 +14,8 @@ import (
 
 const affinityPrefix = "pin_site"
 
-// addAffinity leaves the origin one endpoint, so that a valid cookie is never replaced.
+// addAffinity enables cookie affinity. The origin has only one endpoint, so a valid cookie is never
+// replaced.
 func addAffinity(_ dice, s *comboSite) {
 	s.origin.add(`affinity: {cookie: pin_%s}`, s.name)
 	s.affinity = fmt.Sprintf("pin_%s=%016x", s.name, xxh3.HashString(must(url.Parse(s.origin["url"].(string))).Host))
@@ -26,7 +27,7 @@ func (v *comboVisit) addAffinityCookie() {
 	}
 }
 
-// foreignAffinityCookie finds a cookie that was not made for this request.
+// foreignAffinityCookie detects an affinity cookie that was not issued for this request.
 func (v *comboVisit) foreignAffinityCookie(got *comboResponse, head string) string {
 	switch status := fmt.Sprint(got.Header["Cache-Status"]); {
 	case !strings.Contains(head, affinityPrefix):
@@ -46,7 +47,8 @@ func addHeaderAffinity(_ dice, s *comboSite) {
 
 const renewalPrefix = "renewed="
 
-// renewalFor returns the login service's cookie, which names the request. Half of them get none.
+// renewalFor returns the cookie that the login service sets, which contains the request's ID. Half of
+// the requests get none.
 func renewalFor(r *comboRequest) string {
 	if id := r.header.Get("User-Agent"); xxh3.HashString(id)%2 == 0 {
 		return renewalPrefix + id
@@ -54,7 +56,7 @@ func renewalFor(r *comboRequest) string {
 	return ""
 }
 
-// wrongRenewal finds a login service's cookie that is lost, reused or open to the next cache.
+// wrongRenewal detects a login service's cookie that is lost, reused or cacheable downstream.
 func (v *comboVisit) wrongRenewal(got *comboResponse, head string) string {
 	switch own, n := renewalFor(&v.comboRequest), strings.Count(head, renewalPrefix); {
 	case n == 0 && own != "" && v.needs.include(byLogin) && v.exists() && got.successful():
@@ -108,7 +110,8 @@ func addTunnel(d dice, s *comboSite) {
 		}})
 }
 
-// offerTunnel reports false if the client's HTTP version has no Upgrade.
+// offerTunnel adds an Upgrade header. It returns false instead if the client's HTTP version does not
+// support one.
 func (v *comboVisit) offerTunnel(d dice) bool {
 	if !strings.HasPrefix(v.client.name, "h1") {
 		return false

@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// earlierInit is what `edge init` wrote in releases e4b49e4, c12f149 and e3fe6ce.
+// earlierInit is the configuration that `edge init` wrote in releases e4b49e4, c12f149 and e3fe6ce.
 const earlierInit = `
 origins:
   web: {url: "http://127.0.0.1:9000"}
@@ -50,8 +50,8 @@ func shippedTopics(r *comboRound) (all []comboTopic) {
 	return all
 }
 
-// adopt makes the first host of a configuration the site's. The site's application replaces all
-// servers and the package's welcome page. Other directories are empty.
+// useConfig gives the site the settings of the first host in a configuration. The site's application
+// replaces all server origins and the package's welcome page. Other directory origins are empty.
 func (s *comboSite) useConfig(text string) {
 	var file struct {
 		Origins map[string]map[string]any
@@ -71,7 +71,8 @@ func (s *comboSite) useConfig(text string) {
 	s.host = renameOrigins(file.Hosts[0], "", names).(map[string]any)
 }
 
-// renameOrigins returns a copy of the value of a key with other names of origins.
+// renameOrigins returns a deep copy of a YAML value, in which origin names are mapped through names.
+// key is the key that the value belongs to.
 func renameOrigins(value any, key string, names map[any]any) any {
 	switch value := value.(type) {
 	case map[string]any:
@@ -93,7 +94,7 @@ func renameOrigins(value any, key string, names map[any]any) any {
 	return value
 }
 
-// addApplication adds personal pages of the kinds that applications leave unmarked.
+// addApplication adds the kinds of personal page that applications often fail to mark as private.
 func (s *comboSite) addApplication(example string) {
 	if example == "package-files" { // a bucket has no sessions
 		s.probe(comboResource{path: "/font", reads: readsHeader("Origin"), header: bothValidators}, memberA.with("Origin", "https://app.test"), guestC)
@@ -114,7 +115,7 @@ func (s *comboSite) addApplication(example string) {
 		"/invoice": append([]string{"Content-Type", "application/pdf"}, bothValidators...),
 	} {
 		page := unmarkedPage(folder+path, header)
-		page.static = page.static && example != "package-mirror" // there every request revalidates, without cookies
+		page.static = page.static && example != "package-mirror" // that example revalidates every request, without cookies
 		page.script = inOrder(a, guestC.with(outageHeader, "503"), b, guestC)
 		s.serve(page)
 	}

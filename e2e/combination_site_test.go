@@ -1,6 +1,6 @@
 package e2e
 
-// The model of the combination test: sites, their resources, and who may read them.
+// The model of the combination test: sites, their resources, and the rights needed to read them.
 
 import (
 	"crypto/tls"
@@ -15,11 +15,11 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// dice makes the generator's choices.
+// dice is the source of the generator's random choices.
 type dice struct{ *rand.Rand }
 
-// newDice returns a sequence of its own for each purpose, so that a new feature does not change
-// which other features a seed selects.
+// newDice returns an independent random sequence for each purpose, so that a new feature does not
+// change which other features a seed selects.
 func newDice(seed uint64, purpose ...any) dice {
 	return dice{rand.New(rand.NewPCG(seed, uint64(crc32.ChecksumIEEE(fmt.Appendln(nil, purpose...)))))}
 }
@@ -108,38 +108,39 @@ func (r *comboRequest) addQuery(parameter string) {
 
 // comboResource is a file, or a page of an application. Only path is required.
 type comboResource struct {
-	path    string   // decoded
+	path    string   // percent-decoded
 	aliases []string // other paths that must serve it
 	size    int      // roughly, in bytes
-	header  []string // of the response: name, value, ...; by default it is fresh for an hour
-	status  int      // of the response, if it is not a success
+	header  []string // response headers: name, value, ...; the default TTL is an hour
+	status  int      // response status, if it is not a success
 
-	needs        rights // besides those of the site
-	variantNeeds rights // in addition, if reads returns something
+	needs        rights // in addition to the site's
+	variantNeeds rights // also needed if reads returns a variant
 	public       bool   // exempt from the site's check
 
-	// reads returns the part of a request that the response is made from: its variant.
+	// reads returns the part of a request that the response depends on: its variant.
 	reads func(*comboRequest) string
-	// exact says that a visitor must get the variant for the request as the visitor sent it.
+	// exact requires the variant that reads selects for the request as the visitor sent it.
 	exact bool
-	// expects returns the variant that a visitor must get, if edge adds or removes what reads reads.
+	// expects returns the variant that a visitor must get, for cases in which edge changes the input of
+	// reads.
 	expects func(*comboVisit) string
-	// fails reports whether the application responds with an error of failStatus instead.
+	// fails reports whether the application responds to a request with failStatus instead.
 	fails      func(*comboRequest) bool
 	failStatus int
 	failHeader []string // name, value, ...; if nil, the error is private
-	// prepare changes a visitor's request, which is a GET at first.
+	// prepare modifies a visitor's request, which starts as a GET.
 	prepare func(dice, *comboVisit)
 	// respond replaces the application's usual way to send the document.
 	respond func(http.ResponseWriter, *http.Request, *comboDocument)
 
-	// probes are sent in several orders, unless the resource has a script.
+	// probes are sent in several orders. script, if set, runs before them.
 	probes []comboProbe
 	script func(*comboScenario)
 
-	unstorable bool // check 4 applies
-	static     bool // it looks like a file, so edge may fetch it as a guest
-	mayAbort   bool // the response may end early, but visibly
+	unstorable bool // each request must reach the origin exactly once (check 4)
+	static     bool // looks like a static file, so edge may refetch it without cookies
+	mayAbort   bool // the response may be aborted, if the client can detect it
 }
 
 // comboSite is one host of a generated configuration, with origins of its own.
@@ -150,21 +151,21 @@ type comboSite struct {
 	features []string
 
 	host, origin yamlBlock
-	otherHosts   []yamlBlock // entries that take names from host
+	otherHosts   []yamlBlock // additional entries of hosts
 	origins      map[string]yamlBlock
 	reloads      [][]func() // the changes of each reload between rounds of probes
 	resources    []*comboResource
 
 	needs         rights              // for the whole host
 	aliasPrefixes []string            // prefixes that a rewrite removes
-	folder        string              // of the origin, to which the host is mapped
+	folder        string              // the origin's folder to which the host is mapped
 	addPrefix     string              // the folder, if a rewrite adds it
-	directory     string              // with the files, if there is no server
-	readPath      func(string) string // how the server finds a resource
+	directory     string              // holds the files, if the origin is not a server
+	readPath      func(string) string // the server's path normalisation
 	ask           string              // the value of access.ask
 	affinity      string              // the valid affinity cookie, as name=value
 
-	certificate *tls.Certificate // that client_ca accepts
+	certificate *tls.Certificate // a client certificate that client_ca accepts
 
 	changing sync.Mutex   // held while the content is changed and purged
 	version  atomic.Int64 // of the content
@@ -179,7 +180,7 @@ func (s *comboSite) hostname() string {
 
 func (s *comboSite) has(feature string) bool { return slices.Contains(s.features, feature) }
 
-// note records a choice, for the failure report and the coverage check.
+// recordFeature records a chosen feature, for the failure report and the coverage check.
 func (s *comboSite) recordFeature(feature string) {
 	s.features = append(s.features, feature)
 	s.round.coverage.get(feature).Add(1)
@@ -191,7 +192,7 @@ func (s *comboSite) serve(resources ...comboResource) {
 	}
 }
 
-// scope applies settings to a path pattern, by a route or by a rule.
+// configurePath applies settings to a path pattern, by a route or by a rule.
 func (s *comboSite) configurePath(byRule bool, pattern, settings string) {
 	if byRule {
 		s.host.add(`rules: [{when: {path: [%q]}, %s}]`, pattern, settings)
@@ -200,7 +201,7 @@ func (s *comboSite) configurePath(byRule bool, pattern, settings string) {
 	}
 }
 
-// required returns the credentials without which nobody may read a resource.
+// requiredRights returns the credentials that a visitor needs to read a resource.
 func (s *comboSite) requiredRights(r *comboResource) rights {
 	if r.public {
 		return 0

@@ -36,19 +36,20 @@ const (
 	lastYear     = "Wed, 01 Jan 2025 00:00:00 GMT"
 )
 
-// What applications send that do not know of caches.
+// Response headers of applications that ignore caching.
 var (
 	onlyETag         = []string{"Cache-Control", ""}
 	onlyLastModified = []string{"Cache-Control", "", "ETag", "", "Last-Modified", lastYear}
 	bothValidators   = []string{"Cache-Control", "", "Last-Modified", lastYear}
 )
 
-// personalPage is made for each visitor, and its header keeps it from being stored.
+// personalPage returns a page that differs for each visitor, and must not be stored.
 func personalPage(path string, header ...string) comboResource {
 	return comboResource{path: path, header: header, reads: readsHeader("X-Visitor"), unstorable: true}
 }
 
-// unmarkedPage is made from the cookies, and does not say so. A member may get a guest's version.
+// unmarkedPage returns a page that depends on the cookies without declaring it. A member may get a
+// guest's version.
 func unmarkedPage(path string, header []string) comboResource {
 	return comboResource{path: path, header: header, reads: readsHeader("Cookie"), static: slices.Contains(header, "Last-Modified")}
 }
@@ -85,7 +86,7 @@ func probeMarkedPages(d dice, s *comboSite) {
 		s.probe(comboResource{path: fmt.Sprint("/status/", status), status: status, reads: readsHeader("X-Visitor"),
 			header: []string{"Cache-Control", "private, max-age=3600"}}, memberA, memberB)
 	}
-	s.probe(comboResource{path: "/public"}, memberA, memberB) // but not its early hints
+	s.probe(comboResource{path: "/public"}, memberA, memberB) // shared, but its early hints must not be
 	s.probe(comboResource{path: "/home", reads: readsSession, respond: sendToMembers("Cache-Control", "private, max-age=3600"), header: []string{"Vary", "Cookie"}},
 		sessionA, guestC, sessionB)
 	s.probe(comboResource{path: "/token", reads: readsHeader("Authorization")},
@@ -175,16 +176,16 @@ func probeOutages(d dice, s *comboSite) {
 			s.send(memberA.over(protocol), outage[0].over(protocol))
 		}
 	}})
-	// The members' version is private, so only the guests' may outlive the origin.
+	// The members' version is private, so only the guests' version may be served during the outage.
 	s.serve(comboResource{path: "/home", header: stale, reads: readsSession, respond: sendToMembers("Cache-Control", "private, max-age=60"),
 		script: inOrder(guestC, sessionA, outage[0])})
 }
 
-// probeStaticFiles requests files without Cache-Control only with cookies.
+// probeStaticFiles requests files that lack Cache-Control, and sends cookies with every request.
 func probeStaticFiles(_ dice, s *comboSite) {
 	for i, header := range [][]string{onlyLastModified, bothValidators} {
 		file := unmarkedPage(fmt.Sprint("/logo/", i), header)
-		if file.reads = nil; i == 1 { // what identifies a member must be missing from the guest's request
+		if file.reads = nil; i == 1 { // the guest fetch must omit everything that identifies a member
 			file.reads = readsAll(readsHeader("Cookie"), readsHeader("X-Token"))
 		}
 		var fetched atomic.Bool
@@ -204,7 +205,7 @@ func probeStaticFiles(_ dice, s *comboSite) {
 	download.fails, download.failStatus, download.failHeader, download.unstorable = lacksSession, http.StatusUnauthorized, []string{}, true
 	download.script = inOrder(slices.Repeat([]comboProbe{sessionA, sessionB}, 5)...)
 
-	// Check 4 allows no fetch as a guest for these.
+	// Check 4 allows no guest fetch for these.
 	var used atomic.Bool
 	link := comboResource{path: "/one-time", header: bothValidators, status: http.StatusGone, unstorable: true, script: inOrder(sessionA, sessionA, sessionA),
 		respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
@@ -225,7 +226,7 @@ func probeStaticFiles(_ dice, s *comboSite) {
 	}
 }
 
-// probeFreshnessRules requests personal pages that each rule must leave alone.
+// probeFreshnessRules requests personal pages that each freshness rule must not make shareable.
 func probeFreshnessRules(d dice, s *comboSite) {
 	for i, c := range []struct {
 		rule   string
@@ -270,7 +271,7 @@ func probeUpdates(_ dice, s *comboSite) {
 		comboResource{path: "/renewed/unmarked", header: onlyETag, respond: sendWith304("X-Name", "$variant", "Last-Modified", lastYear), static: true,
 			script: inOrder(guestC, sessionA, guestC)})
 
-	// This origin confirms any ETag, but names the right one.
+	// This origin responds with 304 to any If-None-Match, but with the correct ETag.
 	s.serve(comboResource{path: "/careless", header: []string{"Cache-Control", "no-cache"}, reads: readsHeader("X-Visitor"), script: inOrder(memberA, memberB),
 		respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 			if r.Header.Get("If-None-Match") != "" {
@@ -304,7 +305,8 @@ func probeUpdates(_ dice, s *comboSite) {
 		script: inOrder(memberA, memberB.method("POST", ""), memberA, memberB.method("OPTIONS", ""))})
 }
 
-// addRefusedPages adds pages whose error for guests must not be stored, nor what replaces it.
+// addRefusedPages adds pages that fail for guests. Neither the error nor the response that replaces it
+// may be stored.
 func (s *comboSite) addRefusedPages(status int, more ...[]string) {
 	s.host.add(`cache: {no_store_headers: [X-Logged-In]}`)
 	const fresh = "max-age=3600"

@@ -22,10 +22,10 @@ import (
 )
 
 const (
-	comboSeeds       = 4  // of the quick run
-	comboSites       = 16 // in a configuration
-	comboWorkers     = 8  // scenes in progress
-	comboConcurrency = 4  // concurrent visitors in a scene
+	comboSeeds       = 4  // seeds in the default run
+	comboSites       = 16 // sites in a configuration
+	comboWorkers     = 8  // concurrent scenarios
+	comboConcurrency = 4  // concurrent visitors in a scenario
 )
 
 func TestCombinations(t *testing.T) {
@@ -96,10 +96,10 @@ type comboRound struct {
 	settings   []yamlBlock  // of each node, without the sites
 	reloading  sync.Mutex   // guards the settings of the sites
 	restarting sync.RWMutex // a restart would cancel long admin requests
-	adminPace  *time.Ticker // stays below the rate limit of a token
+	adminPace  *time.Ticker // keeps admin requests below the token's rate limit
 }
 
-// runCombination runs a round, and starts at most one scene in each interval.
+// runCombination runs a round, and starts at most one scenario per interval.
 func runCombination(t *testing.T, program string, seed uint64, seen *counterMap, interval time.Duration, probes bool) {
 	t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 		r := &comboRound{t: t, seed: seed, coverage: seen, oracle: newComboOracle(seen), adminPace: time.NewTicker(20 * time.Millisecond)}
@@ -165,22 +165,22 @@ func (r *comboRound) report() {
 	}
 }
 
-// comboScene is a series of requests for one URL.
+// comboScenario is a series of requests for one URL.
 type comboScenario struct {
 	site       *comboSite
 	resource   *comboResource
 	url        string // path and query
-	misspelled bool   // the path may be refused, or name nothing
+	misspelled bool   // the path may be refused or not found
 
 	secure bool // probes use HTTPS
-	node   int  // that gets the probes
+	node   int  // index of the node that gets the probes
 
 	number, visits int
 	dice           dice
 }
 
-// scenes returns, in random order, a scene for every path of every resource, and for every
-// spelling of the protected ones.
+// scenarios returns, in random order, a scenario for each accessible resource, and for many spellings
+// of each protected resource's path.
 func (r *comboRound) scenarios() (all []*comboScenario) {
 	d := newDice(r.seed, "scenes")
 	for _, site := range r.sites {
@@ -218,7 +218,7 @@ func (r *comboRound) scenarios() (all []*comboScenario) {
 
 func (s *comboScenario) play() error {
 	if s.misspelled {
-		if s.dice.percent(20) { // may put it into the cache
+		if s.dice.percent(20) { // may cache the response
 			s.visit(1, func(r rights) bool { return r == allRights })
 		}
 		s.visit(1, func(r rights) bool { return !r.include(s.resource.needs) })
@@ -239,7 +239,7 @@ func (s *comboScenario) play() error {
 	return err
 }
 
-// visit sends concurrent requests of visitors whose credentials fit, and checks the responses.
+// visit sends concurrent requests from visitors whose rights satisfy fit, and checks the responses.
 func (s *comboScenario) visit(requests int, fit func(rights) bool) {
 	visitors := slices.DeleteFunc(slices.Clone(s.site.round.oracle.visitors), func(v *comboVisitor) bool { return v.address == proxyAddress || !fit(v.rights) })
 	var all sync.WaitGroup

@@ -31,7 +31,8 @@ import (
 
 const officeNetwork, guestNetwork = "127.0.1.", "127.0.2."
 
-// proxyAddress is that of the last visitor, whom the nodes trust as a proxy. It sends only probes.
+// proxyAddress is the address of the last visitor, which the nodes trust as a proxy. It sends only
+// probes.
 const proxyAddress = guestNetwork + "108"
 
 var comboProtocols = []string{"h1", "h1s", "h2", "h3"}
@@ -82,30 +83,31 @@ func newClientFrom(t *testing.T, n *node, protocol string, source net.IP) *clien
 // comboVisit is one request of a visitor.
 type comboVisit struct {
 	comboRequest
-	*comboScenario        // as it was when the request was made
-	id             string // sent as User-Agent, which even a bucket gets
+	*comboScenario        // a copy, taken when the request was created
+	id             string // sent as User-Agent, which is forwarded even to buckets
 	visitor        *comboVisitor
 	client         *client
 	needs          rights
-	mayFail        bool         // the path may be refused, or name nothing
+	mayFail        bool         // the path may be refused or not found
 	refused        bool         // the request must be refused, whatever the visitor's rights
 	private        bool         // the response must forbid sharing
-	delay          func()       // keeps the origin from responding
+	delay          func()       // called by the origin before it responds
 	cancelsEarly   bool         // cancels the request while the origin works on it
 	streamed       bool         // sends the body without a length
 	unsigned       string       // the target without a signature
-	purges         []comboPurge // that had a receipt when it was sent
+	purges         []comboPurge // completed before the request was sent
 
-	dictionary *comboDocument // that the request offers, or nil
+	dictionary *comboDocument // the dictionary that the request offers, or nil
 
-	arrivals       atomic.Int64 // at its resource on the origin
-	sentCookieless atomic.Bool  // see lacksCookies
+	arrivals       atomic.Int64 // times that it reached its resource on the origin
+	sentCookieless atomic.Bool  // the origin got it without cookies; see lacksCookies
 }
 
-// paddingHeaders fill the header tables of HTTP/2 and 3, and must reach the origin unchanged.
+// paddingHeaders is the number of extra headers that fill the HPACK and QPACK tables. They must reach
+// the origin unchanged.
 const paddingHeaders = 12
 
-// plainVisit returns a GET for the scene's URL.
+// plainVisit returns a GET for the scenario's URL.
 func (s *comboScenario) plainVisit(visitor *comboVisitor, c *client) *comboVisit {
 	s.visits++
 	v := &comboVisit{comboScenario: new(*s), visitor: visitor, client: c, needs: s.site.requiredRights(s.resource), mayFail: s.misspelled, delay: func() {}}
@@ -115,7 +117,7 @@ func (s *comboScenario) plainVisit(visitor *comboVisitor, c *client) *comboVisit
 	return v
 }
 
-// newVisit returns a random request for the scene's URL.
+// newVisit returns a random request for the scenario's URL.
 func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 	d := s.dice
 	v := s.plainVisit(visitor, oneOf(d, visitor.clients...))
@@ -150,7 +152,8 @@ func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 	return v
 }
 
-// addCredentials adds those that the request needs. A visitor who lacks one sends the guess, if any.
+// addCredentials adds the credentials that the request needs. A visitor that lacks one sends guess
+// instead, unless it is empty.
 func (v *comboVisit) addCredentials(guess string) {
 	for _, right := range []rights{byPassword, byLogin, bySignature} {
 		secret := comboSecret
@@ -181,7 +184,7 @@ func linkSignature(secret, text string) string {
 	return fmt.Sprintf("%x", mac.Sum(nil))
 }
 
-// run sends the request and shows the response to the oracle.
+// run sends the request and passes the response to the oracle.
 func (v *comboVisit) run() *comboResponse {
 	oracle := v.site.round.oracle
 	oracle.recordVisit(v)
@@ -190,7 +193,7 @@ func (v *comboVisit) run() *comboResponse {
 	return got
 }
 
-// comboResponse is all that a visitor received.
+// comboResponse holds everything that a visitor received.
 type comboResponse struct {
 	http.Response               // empty if no header arrived
 	hints         []http.Header // of 1xx responses
@@ -218,7 +221,7 @@ func (v *comboVisit) send() *comboResponse {
 	if v.streamed {
 		req.ContentLength = -1
 	}
-	if strings.HasPrefix(v.path, "//") { // otherwise taken for an authority
+	if strings.HasPrefix(v.path, "//") { // otherwise parsed as an authority
 		req.URL.Opaque = "//" + req.Host + v.target()
 	}
 	a, err := v.client.try(req)
