@@ -81,7 +81,7 @@ func TestConfigFile(t *testing.T) {
 	}
 }
 
-// Everything wrong with a file is told at once, and nothing starts.
+// All errors in a configuration file are reported together, and the node does not start.
 func TestConfigRefused(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "edge.yaml")
 	writeFile(t, file, `server:
@@ -108,15 +108,14 @@ hosts:
 	}
 }
 
-// A reload changes what is served and touches no connection; a bad file changes
-// nothing and is told of.
+// A reload applies the new configuration without closing any connection. An invalid file is reported
+// and changes nothing.
 func TestReload(t *testing.T) {
 	o := startOrigin(t)
 	t.Setenv("E2E_ORIGIN", o.url)
 	n, file := startConfigured(t, configText)
 
-	// A download in the middle of its body on each protocol, and an idle
-	// connection that was used once.
+	// Keep a download in progress on each protocol, and an idle connection that has been used once.
 	want := make([]byte, 1_000_000)
 	script.Pattern(want, 0)
 	var bodies []io.ReadCloser
@@ -153,7 +152,7 @@ func TestReload(t *testing.T) {
 		t.Fatalf("X-Version %q before any reload", got)
 	}
 
-	// By a change of the file, written anew as editors do.
+	// Reload by replacing the file with a rename, as editors do.
 	rewrite := func(old, changed string) {
 		t.Helper()
 		text := strings.Replace(n.expand(configText), old, changed, 1)
@@ -165,7 +164,7 @@ func TestReload(t *testing.T) {
 	rewrite(`X-Version: "1"`, `X-Version: "2"`)
 	eventually(t, "the changed file is in force", func() bool { return version() == "2" })
 
-	// A bad file keeps the old one and says why.
+	// An invalid file leaves the old configuration active, and the status shows the error.
 	rewrite("origin: site\n    response", "origin: nowhere\n    response")
 	eventually(t, "the bad file is told of", func() bool { return strings.Contains(n.status(t).Config.LastError, "nowhere") })
 	if got := version(); got != "2" {
@@ -175,7 +174,7 @@ func TestReload(t *testing.T) {
 		t.Errorf("edge reload of a bad file: exit code %d\n%s%s", code, out, stderr)
 	}
 
-	// By SIGHUP, and by the command.
+	// Reload by SIGHUP, and by edge reload.
 	rewrite(`X-Version: "1"`, `X-Version: "3"`)
 	eventually(t, "the good file is in force", func() bool { return version() == "3" })
 	reloads := n.status(t).Config.Reloads
@@ -192,7 +191,7 @@ func TestReload(t *testing.T) {
 	}
 }
 
-// status asks the node as an operator does.
+// status returns the parsed output of edge status.
 func (n *node) status(t *testing.T) admin.Status {
 	t.Helper()
 	var status admin.Status

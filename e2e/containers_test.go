@@ -19,11 +19,10 @@ import (
 	"time"
 )
 
-// docker is a daemon to ask, this test's own where none runs.
+// docker holds the environment with which clients reach a Docker daemon.
 type docker struct{ env []string }
 
-// startDocker finds a daemon or starts one, with all that it keeps in a directory
-// of the test.
+// startDocker uses the running daemon, or starts one that keeps its state in a temporary directory.
 func startDocker(t *testing.T) *docker {
 	t.Helper()
 	for _, program := range []string{"docker", "dockerd", "docker-compose", "busybox", "iptables"} {
@@ -39,7 +38,7 @@ func startDocker(t *testing.T) *docker {
 	socket := "unix://" + filepath.Join(dir, "docker.sock")
 	daemon := start(t, "dockerd", "--data-root", filepath.Join(dir, "data"), "--exec-root", filepath.Join(dir, "exec"),
 		"--pidfile", filepath.Join(dir, "pid"), "--host", socket)
-	t.Cleanup(func() { // killed, it would leave what it has mounted
+	t.Cleanup(func() { // SIGKILL would leave its mounts behind
 		daemon.signal(t, syscall.SIGTERM)
 		daemon.wait(t)
 	})
@@ -54,7 +53,7 @@ func (d *docker) command(program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// run runs a client, which must succeed.
+// run runs a Docker client command, which must succeed, and returns its output.
 func (d *docker) run(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	out, err := d.command(program, args...).CombinedOutput()
@@ -71,7 +70,7 @@ func (d *docker) build(t *testing.T, buildKit bool, name, target string, args ..
 	t.Helper()
 	client := "docker"
 	if buildKit && d.command("docker", "buildx", "version").Run() != nil {
-		client = "/usr/bin/docker" // Debian's has BuildKit without a plugin
+		client = "/usr/bin/docker" // Debian's client supports BuildKit without a plugin
 	}
 	cmd := d.command(client, append(append([]string{"build", "--build-arg", "GO_IMAGE=" + builderImage, "--target", target, "-t", name}, args...), "..")...)
 	cmd.Env = append(cmd.Env, "DOCKER_BUILDKIT="+strconv.Itoa(map[bool]int{false: 0, true: 1}[buildKit]))
@@ -80,8 +79,8 @@ func (d *docker) build(t *testing.T, buildKit bool, name, target string, args ..
 	}
 }
 
-// The Dockerfile builds as it stands, with both builders and for both
-// architectures, and its images are what docs/guides/install.md says.
+// The unmodified Dockerfile builds with the classic builder and BuildKit, and for both architectures.
+// Its images work as docs/guides/install.md describes.
 func TestContainers(t *testing.T) {
 	full(t)
 	d := startDocker(t)
@@ -134,7 +133,7 @@ func (d *docker) testImages(t *testing.T) {
 	}
 }
 
-// testDockerCommands types what docs/guides/install.md says of containers.
+// testDockerCommands runs the container commands of docs/guides/install.md.
 func (d *docker) testDockerCommands(t *testing.T) {
 	m := readManual(t)
 	from := regexp.MustCompile(`(?m)^ARG GO_IMAGE=(\S+)$`).FindStringSubmatch(readText(t, "../Dockerfile"))
@@ -156,7 +155,7 @@ func (d *docker) testDockerCommands(t *testing.T) {
 		out, err := d.command("docker", "exec", "edge-install", "/edge", "status").CombinedOutput()
 		return err == nil && strings.Contains(string(out), "serving")
 	})
-	// The origin that the document names leads to a closed port of the container.
+	// The guide's origin name resolves to a closed port in the container.
 	resp, err := http.Get("http://127.0.0.1:8080/")
 	if err != nil {
 		t.Fatal(err)
@@ -187,7 +186,7 @@ func copyOfSource(t *testing.T) string {
 	return dir
 }
 
-// compose is a running deploy/compose.
+// compose is the running example of deploy/compose.
 type compose struct {
 	*docker
 	t *testing.T
@@ -202,19 +201,19 @@ func (c *compose) container(service string) string { return c.run("ps", "-q", se
 
 var composeNodes = map[string]string{"fra": "172.30.250.11", "iad": "172.30.250.12", "sin": "172.30.250.13"}
 
-// One network of pretended clients for each site, as in places.txt.
+// composeClients has one network of simulated clients for each site, as in places.txt.
 var composeClients = map[string]string{"fra": "192.0.2.0/24", "iad": "198.51.100.0/24", "sin": "203.0.113.0/24"}
 
 const composeToken = "edge-demonstration-on-loopback-only"
 
-// resolve asks a node's DNS on behalf of clients of a site.
+// resolve queries a node's DNS server with the client subnet of a site.
 func (c *compose) resolve(server, site string) string {
 	out, _ := exec.Command("dig", "+short", "+time=1", "+tries=2", "-p", "5353", "@"+composeNodes[server], "+subnet="+composeClients[site], "www.cdn.example", "A").Output()
 	return strings.TrimSpace(string(out))
 }
 
-// get fetches a path from an address and returns the status, and what the node
-// there says of its cache.
+// get fetches a path from the node at address. It returns the status and that node's Cache-Status, or 0
+// and the error.
 func (c *compose) get(address, path string) (int, string) {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get("http://" + address + ":8080" + path)
@@ -224,10 +223,11 @@ func (c *compose) get(address, path string) (int, string) {
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, resp.Body)
 	members := append([]string{""}, resp.Header.Values("Cache-Status")...)
-	return resp.StatusCode, members[len(members)-1] // those before are the shield's
+	return resp.StatusCode, members[len(members)-1] // earlier values come from the shield
 }
 
-// api asks a node's admin listener.
+// api sends a request to a node's admin API, and decodes the response into result unless it is nil. It
+// returns the status, or 0 if the request fails.
 func (c *compose) api(method, node, path, body string, result any) int {
 	c.t.Helper()
 	req, err := http.NewRequest(method, "http://"+composeNodes[node]+":8081"+path, strings.NewReader(body))
@@ -278,7 +278,7 @@ func (d *docker) testCompose(t *testing.T) {
 	t.Run("down", func(t *testing.T) { (&compose{d, t}).testDown() })
 }
 
-// settle waits until all nodes answer each site's clients with that site's node.
+// awaitSteering waits until every DNS server sends each site's clients to that site's node.
 func (c *compose) awaitSteering() {
 	c.t.Helper()
 	for server := range composeNodes {
@@ -288,12 +288,12 @@ func (c *compose) awaitSteering() {
 	}
 }
 
-// testReadme types what README.md says, as it stands and in its order, but for what
-// Compose v2 is called and can beyond v1.
+// testReadme runs the commands of the Compose README in order. They are changed only as needed for
+// Compose v1.
 func (c *compose) testReadme() {
 	c.awaitSteering()
 	v1 := strings.NewReplacer("docker compose ", "docker-compose ", " --wait", "", " exec ", " exec -T ")
-	var transcript [][2]string // what was typed, and what it said
+	var transcript [][2]string // each command and its output
 	for _, fence := range regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(readText(c.t, "../deploy/compose/README.md"), -1) {
 		for line := range strings.Lines(fence[1]) {
 			line = strings.TrimSpace(line)
@@ -302,7 +302,7 @@ func (c *compose) testReadme() {
 			}
 			transcript = append(transcript, [2]string{line, c.runLine(v1.Replace(line))})
 			if strings.Contains(line, " up -d ") {
-				c.awaitSteering() // what --wait is for
+				c.awaitSteering() // replaces --wait
 				c.awaitShield()
 			}
 		}
@@ -332,7 +332,7 @@ func (c *compose) testReadme() {
 	}
 }
 
-// shielded waits until the other nodes are answered by the shield.
+// awaitShield waits until the other nodes fetch through the shield.
 func (c *compose) awaitShield() {
 	for _, node := range []string{"iad", "sin"} {
 		eventually(c.t, node+" asks the shield", func() bool {
@@ -342,7 +342,7 @@ func (c *compose) awaitShield() {
 	}
 }
 
-// typed runs a line in the project's directory.
+// runLine runs a shell command in the repository's root, and returns its output.
 func (c *compose) runLine(line string) string {
 	c.t.Helper()
 	cmd := c.command("sh", "-c", line)
@@ -354,7 +354,7 @@ func (c *compose) runLine(line string) string {
 	return string(out)
 }
 
-// testDown ends it as README.md says.
+// testDown stops the containers with the README's command.
 func (c *compose) testDown() {
 	line := regexp.MustCompile("`(docker compose \\S+ \\S+ down)`").FindStringSubmatch(readText(c.t, "../deploy/compose/README.md"))
 	if line == nil {
@@ -366,7 +366,7 @@ func (c *compose) testDown() {
 	}
 }
 
-// moved waits until a node's DNS sends clients of a site elsewhere.
+// awaitFailover waits until a node's DNS server sends the clients of a site to another node.
 func (c *compose) awaitFailover(server, site string) {
 	c.t.Helper()
 	within(c.t, 15*time.Second, "the DNS of "+server+" sends clients of "+site+" elsewhere", func() bool {
@@ -384,7 +384,7 @@ func (c *compose) testSteering() {
 	}
 }
 
-// cached has all nodes store a path.
+// warmCaches requests a path until it is a hit on every node.
 func (c *compose) warmCaches(path string) {
 	c.t.Helper()
 	for node, address := range composeNodes {
@@ -395,7 +395,8 @@ func (c *compose) warmCaches(path string) {
 	}
 }
 
-// fences returns how often a node was fenced since its start, -1 where it does not say.
+// fenceCount returns how often a node has been fenced since it started, or -1 if the metric is
+// unavailable.
 func (c *compose) fenceCount(node string) int {
 	req, err := http.NewRequest("GET", "http://"+composeNodes[node]+":8081/metrics", nil)
 	if err != nil {
@@ -417,8 +418,8 @@ func (c *compose) fenceCount(node string) int {
 	return n
 }
 
-// alone tells whether a node takes all others for dead. It is asked from inside, so
-// that it need not be on the network.
+// isIsolated reports whether a node considers all other nodes dead. It runs the query inside the
+// container, which may be off the network.
 func (c *compose) isIsolated(node string) bool {
 	out, err := c.command("docker", "exec", c.container(node), "/edge", "nodes", "--json").Output()
 	var all struct {
@@ -479,8 +480,8 @@ func (c *compose) testKill() {
 	c.awaitSteering()
 }
 
-// A node that is cut off is left out by the others, and is fenced when it is back,
-// until it has forgotten what was purged meanwhile.
+// The other nodes remove a partitioned node from DNS. When it returns, it is fenced until it has
+// applied the purges that it missed.
 func (c *compose) testPartition() {
 	c.warmCaches("/robots.txt")
 	before := c.fenceCount("sin")
@@ -500,8 +501,8 @@ func (c *compose) testPartition() {
 		}
 		return false
 	})
-	// By then nobody gossips of the purge any more: sin learns that it has missed one
-	// before it learns which.
+	// By then the purge is no longer gossiped, so sin learns that it has missed a purge before it
+	// receives the entry.
 	within(c.t, 2*patience, "sin takes the others for dead", func() bool { return c.isIsolated("sin") })
 	c.docker.run(c.t, "docker", "network", "connect", "--ip", composeNodes["sin"], "edgee2e_cdn", id)
 	within(c.t, 2*patience, "sin is fenced when it is back", func() bool { return c.fenceCount("sin") > before })
@@ -520,7 +521,7 @@ func (c *compose) testPartition() {
 	c.awaitSteering()
 }
 
-// Under load, with clients that try the next address, no request is lost.
+// A rolling restart under load loses no request if clients fall back to the next address.
 func (c *compose) testRollingRestart() {
 	ctx, stop := context.WithCancel(context.Background())
 	var sent, lost atomic.Int64
@@ -549,8 +550,8 @@ func (c *compose) testRollingRestart() {
 	}
 }
 
-// tryAll asks the nearest node and then the others, as clients with several
-// addresses do.
+// fetchFromAny tries the nearest node and then the others, like a client with several addresses. It
+// reports whether any request succeeded.
 func (c *compose) fetchFromAny(site string) bool {
 	addresses := []string{composeNodes[site]}
 	for other, address := range composeNodes {

@@ -14,8 +14,9 @@ const (
 	forwardAuthSettings = "ask: {origin: web, path: /verify, copy: [Remote-User]}"
 )
 
-// startGuardedOrigin authorises whoever sends X-Token, and names that user unless it is
-// "guest". Under /who/ it answers with the user whom it was told, in X-User.
+// startAuthOrigin starts an origin whose /verify authorises any request with X-Token, and returns the
+// token in Remote-User unless it is "guest". Responses under /who/ echo the request's Remote-User and
+// Authorization in X-User.
 func startAuthOrigin(t *testing.T) *longLivedOrigin {
 	o := startLongLivedOrigin(t, true)
 	o.HandleFunc("/verify", func(w http.ResponseWriter, r *http.Request) {
@@ -47,7 +48,8 @@ func wantUser(t *testing.T, resp *http.Response, status int, user string) {
 	}
 }
 
-// What one client has opened or had stored is not reachable without its credentials.
+// A stream that one client has opened, or a response cached for it, is not available without its
+// credentials.
 func TestCredentialsRequiredForEveryRequestKind(t *testing.T) {
 	t.Parallel()
 	o := startAuthOrigin(t)

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// loneMemberConfig is that of the only node of a cluster.
+// singleNodeClusterConfig returns the configuration of the only node of a cluster.
 func singleNodeClusterConfig(t *testing.T, replace ...string) string {
 	return restartConfigFor(countingOrigin(t), replace...) +
 		fmt.Sprintf("node: a\ncluster: {listen: %q, secrets: [0123456789abcdef], preset: local}\n", freeAddress(t))
@@ -37,7 +37,7 @@ func TestDispensableFilesNeverStopANode(t *testing.T) {
 				return nil // replacing them could lock out operators, or admit a second node
 			}
 			os.Remove(file)
-			return os.Symlink(filepath.Base(file), file) // a loop
+			return os.Symlink(filepath.Base(file), file) // a symlink loop
 		},
 	}
 	for name, fault := range faults {
@@ -77,7 +77,7 @@ func TestDispensableFilesNeverStopANode(t *testing.T) {
 	}
 }
 
-// With fsGroup, a kubelet opens everything on a volume to the group each time that it starts a pod.
+// With fsGroup, the kubelet gives the group access to all files on a volume whenever it starts a pod.
 func TestDataDirectoryOpenedToTheGroup(t *testing.T) {
 	t.Parallel()
 	n, _ := startRestartable(t, singleNodeClusterConfig(t))
@@ -103,7 +103,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// takeFreeSpace takes all free space of a directory's file system, and returns the file that has it.
+// exhaustFreeSpace fills the file system of dir with a ballast file, and returns that file's path.
 func exhaustFreeSpace(t *testing.T, dir string) string {
 	ballast := must(os.OpenFile(filepath.Join(dir, "ballast"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600))
 	defer ballast.Close()
@@ -152,14 +152,14 @@ func TestRestartOnAFullDisk(t *testing.T) {
 	restartWith(changed.Replace(config))
 	n.awaitOutput(t, "cannot save the cache key rules", "cannot read or save the development certificate")
 	noError(t, os.Remove(ballast))
-	edge(t, "purge", "--data", n.data, "http://"+n.http+"/page?a=1") // which now names /page
+	edge(t, "purge", "--data", n.data, "http://"+n.http+"/page?a=1") // the current key rules map this to /page
 	restartWith(config)
 	if got, _ := n.fetch(t, "/page?a=1"); got == stored {
 		t.Error("a response that was purged under unsaved key rules is back")
 	}
 }
 
-// A full copy-on-write disk, or one that has become read-only, refuses even to overwrite.
+// A full copy-on-write disk, or one that has become read-only, fails even overwrites of existing files.
 func TestRestartOnUnwritableDisk(t *testing.T) {
 	t.Parallel()
 	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t)))

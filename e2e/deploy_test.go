@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// ran runs a command, which must succeed, and returns all that it said.
+// mustRun runs a command, which must succeed, and returns its stdout and stderr.
 func mustRun(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	stdout, stderr, code := run(t, name, args...)
@@ -21,7 +21,7 @@ func mustRun(t *testing.T, name string, args ...string) string {
 	return stdout + stderr
 }
 
-// readText returns what a file of the project says.
+// readText returns the contents of a file.
 func readText(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
@@ -38,7 +38,7 @@ func TestSystemdUnits(t *testing.T) {
 	if len(units) < 3 {
 		t.Fatalf("units: %v", units)
 	}
-	args := []string{"verify", "--man=no"} // the page is installed with the unit
+	args := []string{"verify", "--man=no"} // the man page is installed only with the unit
 	for _, unit := range units {
 		to := filepath.Join(dir, filepath.Base(unit))
 		writeFile(t, to, strings.ReplaceAll(readText(t, unit), "/usr/local/bin/edge", filepath.Join(bin, "edge")))
@@ -50,10 +50,10 @@ func TestSystemdUnits(t *testing.T) {
 	wantHardened(t, filepath.Join(dir, "edge.service"))
 }
 
-// hardened asks systemd what a service may do: little besides serving.
+// wantHardened checks the unit's sandboxing options with systemd-analyze security.
 func wantHardened(t *testing.T, unit string) {
 	t.Helper()
-	// 1.9 of 10, where a service without any hardening has 9.6.
+	// The unit's exposure is 1.9 of 10; a service without any hardening has 9.6.
 	mustRun(t, "systemd-analyze", "security", "--offline=true", "--threshold=20", "--no-pager", unit)
 	out, err := exec.Command("systemd-analyze", "security", "--offline=true", "--json=short", unit).Output()
 	var checks []struct {
@@ -77,7 +77,7 @@ func wantHardened(t *testing.T, unit string) {
 	}
 }
 
-// systemd hands over what the socket units name, under the names that they give.
+// With socket activation, edge finds its listener by the FileDescriptorName of the socket unit.
 func TestSocketUnits(t *testing.T) {
 	need(t, "systemd-socket-activate")
 	name := func(unit string) string {
@@ -98,7 +98,7 @@ hosts: [{names: ["*"], origin: web}]
 `))
 	start(t, "systemd-socket-activate", "--listen", n.http, "--fdname", name("edge-http.socket"),
 		filepath.Join(bin, "edge"), "serve", "--config", file)
-	// The first connection starts it, and waits until it serves.
+	// The first connection starts the node, and is queued until it serves.
 	eventually(t, "the node answers on the socket", func() bool {
 		out, err := exec.Command("curl", "-s", "-m", "10", "-o", os.DevNull, "-w", "%{http_code}", "http://"+n.http+"/").Output()
 		return err == nil && string(out) == "200"
@@ -128,8 +128,8 @@ func TestPrometheusRules(t *testing.T) {
 	}
 }
 
-// What rules and dashboards ask for is what a node exports: docs/reference/metrics.md, which
-// is held to that.
+// Rules and dashboards use only metrics that a node exports. The list comes from
+// docs/reference/metrics.md, which another test keeps in sync with the code.
 func TestMonitoringUsesExportedMetrics(t *testing.T) {
 	exported := map[string]bool{}
 	for _, m := range regexp.MustCompile("(?m)^\\| `(edge_[a-z0-9_]+)` \\| (\\w+) ").FindAllStringSubmatch(readText(t, "../docs/reference/metrics.md"), -1) {
@@ -152,7 +152,7 @@ func TestMonitoringUsesExportedMetrics(t *testing.T) {
 	}
 }
 
-// The dashboard's expressions are ones that Prometheus can read.
+// The dashboard's expressions are valid PromQL.
 func TestDashboardQueries(t *testing.T) {
 	need(t, "promtool")
 	var dashboard struct {

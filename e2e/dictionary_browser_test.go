@@ -25,7 +25,8 @@ func TestDictionaryUnderChromium(t *testing.T) {
 		t.Fatal("vite:", build.err)
 	}
 
-	// A load balancer gives both nodes one origin, on localhost, where dictionaries need no public CA.
+	// A load balancer puts both nodes under one web origin, on localhost, where dictionaries need no
+	// public CA.
 	var current atomic.Pointer[member]
 	var bundle atomic.Pointer[http.Response]
 	var offered atomic.Bool

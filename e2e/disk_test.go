@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// smallDisk mounts a file system of so many MiB in memory.
+// smallDisk mounts a tmpfs of the given size, and returns its directory.
 func smallDisk(t *testing.T, mebibytes int) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -42,8 +42,8 @@ func metric(t *testing.T, n *node, series string) float64 {
 	return v
 }
 
-// A disk with no room left passes requests through, says so, and is used again
-// when there is room.
+// With a full disk, the node keeps serving and reports the problem. It uses the disk again when space
+// is freed.
 func TestFullDisk(t *testing.T) {
 	o := startOrigin(t)
 	disk := smallDisk(t, 24)
@@ -57,7 +57,7 @@ func TestFullDisk(t *testing.T) {
 		fetch(i)
 	}
 	i := 100
-	eventually(t, "a metric says that the disk is full", func() bool { // what is asked for is written a while later
+	eventually(t, "a metric says that the disk is full", func() bool { // objects are written in the background
 		fetch(i)
 		i++
 		return metric(t, n, `edge_store_disk_errors_total\{[^}]*operation="write"\}`) > 0
@@ -89,8 +89,8 @@ hosts: [{names: ["*"], origin: o}]
 	return n
 }
 
-// asker returns what asks twice for the object of a number, so that the disk
-// tier wants it, and judges both answers.
+// newObjectFetcher returns a function that requests object i twice, so that the disk tier admits it,
+// and checks both responses.
 func newObjectFetcher(t *testing.T, n *node) func(i int) {
 	c := newClient(t, n, "h1")
 	const size = 500_000
@@ -103,14 +103,14 @@ func newObjectFetcher(t *testing.T, n *node) func(i int) {
 	}
 }
 
-// diskState says whether the node's only directory is in a state.
+// diskInState reports whether the node's only cache directory is in the given state.
 func diskInState(t *testing.T, n *node, state string) bool {
 	t.Helper()
 	return metric(t, n, `edge_store_disk_state\{[^}]*state="`+state+`"\}`) == 1
 }
 
-// usedAgain waits until the disk tier takes objects. Between writes that failed it waits
-// up to half a minute, the longer the more of them there were.
+// awaitDiskRecovery waits until the disk tier stores objects again. After failed writes, the store
+// backs off for up to 30 seconds.
 func awaitDiskRecovery(t *testing.T, n *node, fetch func(i int)) {
 	t.Helper()
 	stored, i := metric(t, n, `edge_store_disk_stored_total\{[^}]*\}`), 1000
@@ -121,7 +121,7 @@ func awaitDiskRecovery(t *testing.T, n *node, fetch func(i int)) {
 	})
 }
 
-// A device is an ext4 file system in a file, which can be made to fail.
+// A loopDevice is an ext4 file system in an image file, which can be made to fail.
 type loopDevice struct{ image, dir string }
 
 func newLoopDevice(t *testing.T) loopDevice {
@@ -147,8 +147,8 @@ func newLoopDevice(t *testing.T) loopDevice {
 	return d
 }
 
-// mount takes a loop device of its own each time: the kernel would hand out the
-// file system that failed again while someone has files of it open.
+// mount uses a new loop device each time. Otherwise the kernel would reuse the failed file system while
+// a process still has files open on it.
 func (d loopDevice) mount() ([]byte, error) {
 	loop, err := exec.Command("losetup", "-f", "--show", d.image).CombinedOutput()
 	if err != nil {
@@ -156,14 +156,14 @@ func (d loopDevice) mount() ([]byte, error) {
 	}
 	name := strings.TrimSpace(string(loop))
 	out, err := exec.Command("mount", "-o", "errors=remount-ro", name, d.dir).CombinedOutput()
-	// It is freed when nobody uses it any more.
+	// The kernel defers the detach until the device is no longer in use.
 	if detached, detachErr := exec.Command("losetup", "-d", name).CombinedOutput(); err == nil && detachErr != nil {
 		return detached, detachErr
 	}
 	return out, err
 }
 
-// remount replaces the file system that failed, as its operator would.
+// remount unmounts the failed file system and mounts it again, as an operator would.
 func (d loopDevice) remount(t *testing.T) {
 	t.Helper()
 	if out, err := exec.Command("umount", "-l", d.dir).CombinedOutput(); err != nil {
@@ -174,7 +174,7 @@ func (d loopDevice) remount(t *testing.T) {
 	}
 }
 
-// fail lets every read and write of the file system fail with EIO.
+// failIO makes every read and write on the file system fail with EIO.
 func (d loopDevice) failIO(t *testing.T) {
 	t.Helper()
 	const shutdown, noFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH
@@ -188,8 +188,8 @@ func (d loopDevice) failIO(t *testing.T) {
 	}
 }
 
-// protect makes the file system read-only at once, as the kernel does when it
-// finds it damaged: no remount waits for files that are open for writing.
+// makeReadOnly triggers an ext4 error, so that the kernel makes the file system read-only at once.
+// Unlike a remount, this works while files are open for writing.
 func (d loopDevice) makeReadOnly(t *testing.T) {
 	t.Helper()
 	out, err := exec.Command("findmnt", "-no", "SOURCE", d.dir).Output()
@@ -202,8 +202,8 @@ func (d loopDevice) makeReadOnly(t *testing.T) {
 	}
 }
 
-// While a disk fails, for real, every answer is right; the failure is told of,
-// and the disk is used again when it works again.
+// While a real file system fails, all responses are correct and the failure is reported. The disk is
+// used again after it recovers.
 func TestFailingDisk(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(loopDevice, *testing.T){"EIO": loopDevice.failIO, "EROFS": loopDevice.makeReadOnly} {
@@ -212,7 +212,7 @@ func TestFailingDisk(t *testing.T) {
 			o := startOrigin(t)
 			n := startOnDisk(t, o, filepath.Join(d.dir, "cache"))
 			fetch := newObjectFetcher(t, n)
-			const known = 60 // 30 MB, twice what memory holds
+			const known = 60 // 30 MB, twice the memory tier
 			for i := range known {
 				fetch(i)
 			}
@@ -220,7 +220,7 @@ func TestFailingDisk(t *testing.T) {
 				if diskObjects(t, n) >= known*9/10 {
 					return true
 				}
-				for i := range known { // memory may have dropped some before they were written
+				for i := range known { // some may have been evicted before they were written
 					fetch(i)
 				}
 				return false
@@ -259,8 +259,7 @@ func TestFailingDisk(t *testing.T) {
 	}
 }
 
-// A directory that is read-only at the start is passed by, and used as soon as
-// it can be written.
+// A directory that is read-only at startup is skipped, and is used once it becomes writable.
 func TestReadOnlyAtStart(t *testing.T) {
 	disk := smallDisk(t, 100)
 	remount := func(how string) {

@@ -1,7 +1,7 @@
 package e2e
 
-// DNS as resolvers and clients see it: with dig and kdig, and with three sites on
-// a network of their own, whose clients resolve and fetch from the nearest.
+// DNS from the side of resolvers and clients: queries with dig and kdig, and three sites on a private
+// network, whose clients resolve a name and fetch from the nearest site.
 
 import (
 	"context"
@@ -43,7 +43,7 @@ dns:
     - {name: nrt-1, site: nrt, place: "35.8,140.4", addresses: [203.0.113.1, "2001:db8:2::1"], speaks: [h2]}
 `
 
-// startDNS starts a responder alone, on IPv4 and IPv6.
+// startDNS starts a standalone DNS server on IPv4 and IPv6.
 func startDNS(t *testing.T) *node { return startDNSWith(t, digConfig) }
 
 func startDNSWith(t *testing.T, config string) *node {
@@ -96,7 +96,7 @@ func TestDNSWithDigAndKdig(t *testing.T) {
 	} {
 		for _, at := range []string{n.http, n.https} {
 			if at == n.https && c.what != "the nearest" && c.what != "a client of IPv6" && c.what != "fetched by TCP then" {
-				continue // one run over IPv6
+				continue // only these three cases also run over IPv6
 			}
 			host, port, _ := net.SplitHostPort(at)
 			args := append([]string{"@" + host, "-p", port, "+tries=2", "+time=5"}, strings.Fields(c.args)...)
@@ -119,7 +119,7 @@ func TestDNSWithDigAndKdig(t *testing.T) {
 	}
 }
 
-// places are three sites, and what is at each: an edge at .10, clients at .100.
+// dnsSites is three sites, each with a node at address .10 and a client at .100.
 type places struct {
 	lan     *localNet
 	edges   [3]*process
@@ -146,7 +146,8 @@ dns:
   places: {map: %[4]s}
 `
 
-// siteProbes has each responder probe the nodes, siteCluster has the cluster tell of them.
+// With siteProbes, each DNS server probes the nodes. With siteCluster, it learns their state from the
+// cluster.
 const (
 	siteProbes = `
   probe: {kind: http, port: 8081, path: /readyz, interval: 200ms, timeout: 1s}
@@ -170,7 +171,8 @@ cluster:
 
 func startPlaces(t *testing.T, clustered bool) *places { return startPlacesWith(t, clustered, nil) }
 
-// startPlacesWith has the data directory of each site prepared before it starts.
+// startSitesWith starts the sites. If prepare is not nil, it is called with each site's data directory
+// before that node starts.
 func startPlacesWith(t *testing.T, clustered bool, prepare func(site int, data string)) *places {
 	t.Helper()
 	p := &places{lan: newLAN(t)}
@@ -203,7 +205,8 @@ func (p *places) start(t *testing.T, i int) {
 	p.edges[i] = p.boxes[i].start(t, filepath.Join(bin, "edge"), "serve", "--config", filepath.Join(p.dirs[i], "edge.yaml"))
 }
 
-// resolve asks the responder of a site as a client of another; an error for none.
+// resolve queries a site's DNS server from the given client, and returns the addresses of the A
+// records.
 func (p *places) resolve(t *testing.T, client, site int, qtype uint16) ([]string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -233,8 +236,8 @@ func (p *places) resolve(t *testing.T, client, site int, qtype uint16) ([]string
 	return all, nil
 }
 
-// fetch gets a page as a browser does: the first responder that answers, then one
-// address after the other. It returns the address that answered.
+// fetch gets a page as a browser does: it uses the first DNS server that answers, and tries each
+// address in turn. It returns the address that served the page.
 func (p *places) fetch(t *testing.T, client int) (string, error) {
 	t.Helper()
 	var addresses []string
@@ -263,8 +266,8 @@ func (p *places) fetch(t *testing.T, client int) (string, error) {
 	return "", failed
 }
 
-// expect waits until all responders that live send the clients of each site to
-// these first addresses, and returns how long that took.
+// awaitAnswers waits until every running DNS server returns want[i] as the first address to the client
+// of site i. It returns how long that took.
 func (p *places) expect(t *testing.T, what string, want [3]string) time.Duration {
 	t.Helper()
 	began := time.Now()
@@ -309,7 +312,7 @@ func testSites(t *testing.T, clustered bool) {
 	stop := p.keepFetching(t)
 	p.edges[0].kill()
 	if took := p.expect(t, "clients of a killed site are sent to the next", [3]string{iad, iad, nrt}); took > 3*time.Second {
-		t.Logf("answers moved after %v", took) // of which the machine may need most: it is no assertion
+		t.Logf("answers moved after %v", took) // only logged: a busy machine may be the cause
 	}
 	p.start(t, 0)
 	p.expect(t, "they come home", home)
@@ -333,12 +336,11 @@ func testSites(t *testing.T, clustered bool) {
 	stop()
 }
 
-// keepFetching has clients of all sites fetch until it is told to stop: none of them
-// is to fail.
+// keepFetching makes the clients of all sites fetch until stop is called. No fetch may fail.
 func (p *places) keepFetching(t *testing.T) (stop func()) {
 	ending, done := make(chan struct{}), make(chan int, 1)
 	end := sync.OnceFunc(func() { close(ending) })
-	t.Cleanup(func() { // of a test that has failed meanwhile
+	t.Cleanup(func() { // in case the test fails before it calls stop
 		end()
 		<-done
 	})
@@ -365,7 +367,7 @@ func (p *places) keepFetching(t *testing.T) (stop func()) {
 	}
 }
 
-// command runs edge at a site.
+// command runs an edge command on the node of site i.
 func (p *places) command(t *testing.T, i int, words ...string) string {
 	t.Helper()
 	args := append([]string{"netns", "exec", p.boxes[i].name, filepath.Join(bin, "edge")}, words...)

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// expressApp has a login of its own and, like most applications, does not mark its personal responses. Its
-// arguments are a port and the directory of the members' files.
+// expressApp has its own login and, like most applications, does not mark its personal responses as
+// private. Its arguments are a port and the directory of the members' files.
 const expressApp = `
 const [port, files] = process.argv.slice(1);
 const app = require("express")();
@@ -28,7 +28,7 @@ app.listen(port, "127.0.0.1", () => console.log("listening"));
 type expressSite struct {
 	app, nginx *process
 	url        string
-	static     []string // paths; each file contains its own
+	static     []string // paths; each file's content is its path
 }
 
 func startExpressSite(t *testing.T) *expressSite {

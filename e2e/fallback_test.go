@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// After a failure comes what is stale, then the fallback origin, then the page; each
-// shows in Cache-Status, Proxy-Status, metrics and log.
+// When the origin fails, edge tries a stale response, then the fallback origin, then the error page.
+// The outcome is visible in Cache-Status, Proxy-Status, the metrics and the log.
 func TestFallbackOrder(t *testing.T) {
 	o := startOrigin(t)
 	dir := t.TempDir()
@@ -38,7 +38,7 @@ hosts:
     routes:
       - {path: /teapot/*, fallback: {origin: dead, status: 418}}
 `)
-	ttl := regexp.MustCompile(`ttl=-?\d+`) // says how slow the machine was
+	ttl := regexp.MustCompile(`ttl=-?\d+`) // the TTL depends on the machine's speed
 	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	defer client.CloseIdleConnections()
 	check := func(method, target string, status int, text, cacheStatus, proxyStatus string) {
@@ -72,7 +72,7 @@ hosts:
 	}
 	stale := respondTarget("body", "kept", "header", "Cache-Control:max-age=1, stale-if-error=600")
 	check("GET", stale, 200, "kept", "edge; fwd=uri-miss; ttl=N; stored", "")
-	// It answers, but has nothing to say.
+	// The origin is reachable, but responds with an error.
 	for _, status := range []string{"502", "503", "504"} {
 		check("GET", respondTarget("status", status), 200, "from the mirror", "edge; fwd=uri-miss; detail=fallback", "edge; received-status="+status+"; next-hop=mirror")
 	}

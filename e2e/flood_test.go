@@ -12,17 +12,17 @@ import (
 	"time"
 )
 
-// Floods: what costs a client little and a node more. A node under each of them
-// answers its other clients, and stays within its memory.
+// Floods are attacks that cost the node more than the client. During each, a node must keep serving its
+// other clients and stay within its memory limit.
 
 // attack is one kind of flood.
 type attack struct {
 	name string
-	// once makes as much of it as one connection, or one lot of them, bears, and
-	// ends then, or when ctx does.
+	// run performs the attack on one connection or one batch of connections. It returns when that is
+	// finished or ctx is done.
 	run func(ctx context.Context, v *victim)
-	// seen is an event of edge_protocol_events_total that tells of it; empty where
-	// the node just bears it.
+	// event and protocol select the series of edge_protocol_events_total that must count the attack. If
+	// event is empty, no metric is checked.
 	event, protocol string
 }
 
@@ -30,12 +30,12 @@ type attack struct {
 type victim struct {
 	*node
 	tls        *tls.Config
-	small, big string // targets that are in memory
+	small, big string // targets that are cached in memory
 	maxConns   int    // connections that an attack may hold at once
 }
 
-// Attackers and good clients have one address here: what bounds a single one is
-// raised, so that the rest of the defences shows.
+// Attackers and good clients share one address, so attackConfig raises the limits per address and
+// prefix. That exposes the other defences to the test.
 const attackConfig = `server:
   http: ["{http}"]
   https: ["{https}"]
@@ -55,19 +55,19 @@ origins: {site: {url: "${E2E_ORIGIN}"}}
 hosts: [{names: ["*"], origin: site}]
 `
 
-// attackBytesMax is what a node may take under attack: its memory tier, itself,
-// and what buffers of connections hold.
+// attackBytesMax limits a node's resident memory under attack: the memory tier, plus the process itself
+// and its connection buffers.
 const attackBytesMax = (64 + 256) << 20
 
 func attacks() []attack { return slices.Concat(attacksHTTP1(), attacksHTTP2(), attacksHTTP3()) }
 
-// All at once for some seconds.
+// Runs all attacks together for a few seconds.
 func TestAllFloodsAtOnce(t *testing.T) {
 	v := newVictim(t, 20)
 	v.runAttacks(t, 5*time.Second, attacks()...)
 }
 
-// Each for its share of the time.
+// Runs the attacks one after the other, each for an equal share of the soak time.
 func TestSoakFloods(t *testing.T) {
 	d := soak(t)
 	v := newVictim(t, 300)
@@ -83,7 +83,7 @@ func newVictim(t *testing.T, maxConns int) *victim {
 	t.Setenv("E2E_ORIGIN", startOrigin(t).url)
 	n, _ := startConfigured(t, attackConfig)
 	v := &victim{node: n, tls: clientTLSConfig(t, n), small: "/video/1kB.bin", big: "/video/1MB.bin", maxConns: maxConns}
-	v.tls.ClientSessionCache = tls.NewLRUClientSessionCache(10) // handshakes that cost us less
+	v.tls.ClientSessionCache = tls.NewLRUClientSessionCache(10) // resumption makes handshakes cheaper for the client
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
 		for range 2 {
@@ -95,16 +95,16 @@ func newVictim(t *testing.T, maxConns int) *victim {
 	return v
 }
 
-// bear attacks the node for so long, and longer where the machine is too busy for
-// all of it to show, and judges how it takes it.
+// runAttacks attacks the node for d, and checks its memory, its metrics and its service to good
+// clients. On a busy machine it continues until all attacks are counted and enough requests are served.
 func (v *victim) runAttacks(t *testing.T, d time.Duration, attacks ...attack) {
 	t.Helper()
-	first := v.metrics(t) // one page for all: a token is good for a hundred a second
+	first := v.metrics(t) // one page for all attacks: the admin token is rate-limited
 	counted := func(page string, a attack) bool { return a.event == "" || a.count(t, page) > a.count(t, first) }
 	ctx, cancel := context.WithTimeout(t.Context(), d+patience)
 	defer cancel()
 	var attackers, good sync.WaitGroup
-	defer func() { // also where a metric cannot be read: a test that has ended must not be told more
+	defer func() { // also after t.Fatal: goroutines must not use t once the test has ended
 		cancel()
 		good.Wait()
 		attackers.Wait()
@@ -157,7 +157,7 @@ func (v *victim) runAttacks(t *testing.T, d time.Duration, attacks ...attack) {
 	awaitIdle(t, v.node)
 }
 
-// events is how often a page of metrics tells of the attack.
+// count returns the attack's event count in a page of metrics.
 func (a *attack) count(t *testing.T, page string) float64 {
 	t.Helper()
 	if a.event == "edge_messages_stalled_total" {
@@ -166,13 +166,13 @@ func (a *attack) count(t *testing.T, page string) float64 {
 	return metricSumIn(t, page, "edge_protocol_events_total", `event="`+a.event+`"`, `protocol="`+a.protocol+`"`)
 }
 
-// useWell asks for what is stored and what is not, and gets it. A machine that stands
-// still for the two seconds of attackConfig makes any client a slow one, which is cut:
-// that is borne once, from who has waited for long.
+// runGoodClient requests cached and uncacheable targets, which must succeed. If the machine stalls for
+// the two-second timeouts of attackConfig, the node disconnects even a good client. One error is
+// therefore tolerated, if the last response was over a second ago.
 func (v *victim) runGoodClient(ctx context.Context, t *testing.T, c *client, served *atomic.Int64) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	last, failedOnce := time.Now(), false // of an answer
+	last, failedOnce := time.Now(), false // last is the time of the last response
 	for i := 0; ; i++ {
 		select {
 		case <-tick.C:
@@ -211,8 +211,8 @@ func closeClient(c *client) {
 	c.CloseIdleConnections()
 }
 
-// unharmed waits until the node has no handler and no connection over TCP, and
-// fails where it panicked on the way.
+// awaitIdle waits until the node has no handlers and no TCP connections. It fails the test if the node
+// has exited or panicked, or has a negative metric.
 func awaitIdle(t *testing.T, n *node) {
 	t.Helper()
 	if !n.running() {
@@ -233,18 +233,18 @@ func awaitIdle(t *testing.T, n *node) {
 	}
 }
 
-// settles waits until the node is as it was before: unharmed, without connections
-// over QUIC, and with no more goroutines than then.
+// awaitBaseline is like awaitIdle, but also waits until the QUIC connections are gone and the number of
+// goroutines is back near the given baseline.
 func awaitBaseline(t *testing.T, n *node, goroutines float64) {
 	t.Helper()
 	awaitIdle(t, n)
-	// A QUIC client whose farewell was lost is given up after 30 s.
+	// If a QUIC client's CONNECTION_CLOSE was lost, its connection times out after 30 s.
 	within(t, 3*patience, "no connection is left", func() bool { return metricSum(t, n, "edge_connections") == 0 })
 	eventually(t, fmt.Sprintf("goroutines are back at %v", goroutines), func() bool { return metricSum(t, n, "go_goroutines") <= goroutines+10 })
 }
 
-// hold keeps connections open, one for each of the node's file descriptors that
-// the attack may have, and pokes each now and then until all are cut or ctx ends.
+// holdConnections opens v.maxConns connections, and writes to each every 100 ms until all have failed
+// or ctx is done.
 func (v *victim) holdConnections(ctx context.Context, open func() (write func() error, shut func())) {
 	type held struct {
 		write func() error

@@ -31,13 +31,14 @@ func dialHTTPAndSend(v *victim, first, more string) (write func() error, closeCo
 	return dialAndSend(v.http, first, more)
 }
 
-// openTo opens a connection, says something, and returns what says more.
+// dialAndSend opens a connection and sends first. It returns a function that sends more and one that
+// closes the connection, or nils on failure.
 func dialAndSend(address, first, more string) (write func() error, closeConn func()) {
 	conn, err := net.DialTimeout("tcp", address, patience)
 	if err != nil {
 		return nil, nil
 	}
-	_ = conn.(*net.TCPConn).SetReadBuffer(4096) // so that little is taken for us
+	_ = conn.(*net.TCPConn).SetReadBuffer(4096) // so that the kernel buffers little of the response
 	if _, err := io.WriteString(conn, first); err != nil {
 		conn.Close()
 		return nil, nil
@@ -49,7 +50,7 @@ func dialAndSend(address, first, more string) (write func() error, closeConn fun
 	}, func() { conn.Close() }
 }
 
-// pipeline sends many requests without waiting for answers.
+// pipeline returns an attack that sends many requests without waiting for responses.
 func pipeline(read bool) func(context.Context, *victim) {
 	return func(ctx context.Context, v *victim) {
 		conn, err := net.DialTimeout("tcp", v.http, patience)
@@ -77,7 +78,7 @@ func pipeline(read bool) func(context.Context, *victim) {
 	}
 }
 
-// repeatHTTP1 opens a connection for each request.
+// repeatHTTP1 returns an attack that sends request repeatedly, each time on a new connection.
 func repeatHTTP1(request string) func(context.Context, *victim) {
 	return func(ctx context.Context, v *victim) {
 		for range 50 {

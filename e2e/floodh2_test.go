@@ -12,12 +12,12 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// h2Flood is a connection that sends frames as it likes.
+// h2Flood is an HTTP/2 connection that sends arbitrary frames.
 type h2Flood struct {
 	*http2.Framer
 	block   bytes.Buffer
 	encoder *hpack.Encoder
-	id      uint32 // of the last stream, plus one
+	id      uint32 // the last stream ID plus one
 }
 
 // next returns the next stream's identifier.
@@ -26,12 +26,12 @@ func (f *h2Flood) next() uint32 {
 	return f.id - 1
 }
 
-// get returns the header block of a GET, with more fields.
+// get returns the header block of a GET. more are extra headers: name, value, name, value.
 func (f *h2Flood) get(target string, more ...string) []byte {
 	f.block.Reset()
 	pairs := append([]string{":method", "GET", ":scheme", "https", ":authority", "edge.test", ":path", target}, more...)
 	for i := 0; i < len(pairs); i += 2 {
-		_ = f.encoder.WriteField(hpack.HeaderField{Name: pairs[i], Value: pairs[i+1]}) // into memory
+		_ = f.encoder.WriteField(hpack.HeaderField{Name: pairs[i], Value: pairs[i+1]}) // writing to a buffer cannot fail
 	}
 	return f.block.Bytes()
 }
@@ -41,8 +41,8 @@ func (f *h2Flood) headers(id uint32, target string, end bool, more ...string) {
 	_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: f.get(target, more...), EndStream: end, EndHeaders: true})
 }
 
-// h2Flooding makes an attack of a connection that sends the same again and again
-// until it is cut. A deaf one does not read.
+// h2Attack returns an attack that opens a connection, calls first, and then calls repeat up to 10,000
+// times, until a write fails. Either may be nil. With neverRead, it reads nothing from the connection.
 func h2Attack(neverRead bool, first, repeat func(f *h2Flood), settings ...http2.Setting) func(context.Context, *victim) {
 	return func(ctx context.Context, v *victim) {
 		conn, err := dialTLS(ctx, v.node, v.tls, "h2")
@@ -55,7 +55,7 @@ func h2Attack(neverRead bool, first, repeat func(f *h2Flood), settings ...http2.
 		out := bufio.NewWriterSize(conn, 16<<10)
 		f := &h2Flood{Framer: http2.NewFramer(out, conn)}
 		f.encoder = hpack.NewEncoder(&f.block)
-		_, _ = out.WriteString(http2.ClientPreface) // errors come at Flush
+		_, _ = out.WriteString(http2.ClientPreface) // Flush reports errors
 		_ = f.WriteSettings(settings...)
 		readDone := make(chan struct{})
 		go func() {
@@ -67,7 +67,7 @@ func h2Attack(neverRead bool, first, repeat func(f *h2Flood), settings ...http2.
 		if first != nil {
 			first(f)
 		}
-		for range 500 { // of many frames each
+		for range 500 { // batches of frames
 			for range 20 {
 				if repeat != nil {
 					repeat(f)
@@ -77,7 +77,7 @@ func h2Attack(neverRead bool, first, repeat func(f *h2Flood), settings ...http2.
 				break
 			}
 		}
-		if repeat == nil { // the node cuts it, or time is up
+		if repeat == nil { // give the node time to react
 			select {
 			case <-ctx.Done():
 			case <-time.After(3 * time.Second):

@@ -10,7 +10,7 @@ import (
 	"github.com/quic-go/quic-go/quicvarint"
 )
 
-// Codes of RFC 9114 and 9218.
+// Frame types and an error code from RFC 9114 and RFC 9218.
 const (
 	h3Headers, h3Settings, h3Priority = 0x1, 0x4, 0xf0700
 	h3Cancelled                       = 0x10c
@@ -32,7 +32,7 @@ func h3Get(target string, more ...string) []byte {
 	return h3Frame(h3Headers, block)
 }
 
-// h3Integer appends an integer with a prefix of so many bits (RFC 7541 5.1).
+// h3Integer appends n as an integer with a prefix of the given number of bits (RFC 7541 5.1).
 func h3Integer(b []byte, pattern byte, bits, n int) []byte {
 	limit := 1<<bits - 1
 	if n < limit {
@@ -45,8 +45,8 @@ func h3Integer(b []byte, pattern byte, bits, n int) []byte {
 	return append(b, byte(n))
 }
 
-// h3Flooding makes an attack of a connection on which the same is done again and
-// again until it is cut. Control is its control stream.
+// h3Attack returns an attack that opens a connection and calls repeat with its control stream, until
+// that fails, the connection closes or a time or count limit is reached.
 func h3Attack(repeat func(ctx context.Context, c *quic.Conn, control *quic.SendStream) error) func(context.Context, *victim) {
 	return func(ctx context.Context, v *victim) {
 		ctx, cancel := context.WithTimeout(ctx, 6*time.Second)
@@ -74,7 +74,7 @@ func h3Attack(repeat func(ctx context.Context, c *quic.Conn, control *quic.SendS
 	}
 }
 
-// h3Request opens a stream and sends on it.
+// h3Request opens a request stream and writes data to it.
 func h3Request(ctx context.Context, c *quic.Conn, data []byte) (*quic.Stream, error) {
 	s, err := c.OpenStreamSync(ctx)
 	if err != nil {

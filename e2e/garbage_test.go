@@ -15,8 +15,7 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// Bytes that mean nothing, connections that are half open, and clients that are
-// killed leave a node as it was.
+// Random bytes, half-closed connections and killed clients neither crash a node nor leak its resources.
 func TestGarbage(t *testing.T) {
 	v := newVictim(t, 50)
 	goroutines := metricSum(t, v.node, "go_goroutines")
@@ -66,8 +65,8 @@ func randomGarbage(r *rand.Rand) []byte {
 	return b
 }
 
-// hurlBytes sends something and noise, and leaves: by saying so, by a reset, or
-// after it has read what is answered.
+// sendGarbageTCP sends first and then random bytes. At random, it half-closes and reads the response,
+// and it ends with either a normal close or a reset.
 func sendGarbageTCP(address string, r *rand.Rand, first string) {
 	conn, err := net.DialTimeout("tcp", address, patience)
 	if err != nil {
@@ -97,7 +96,7 @@ func sendGarbageTLS(ctx context.Context, v *victim, r *rand.Rand, protocol, firs
 	}
 	writeGarbage(conn, r, first)
 	if tcp, ok := conn.(*tls.Conn).NetConn().(*net.TCPConn); ok {
-		tcp.Close() // without a farewell of TLS
+		tcp.Close() // without a TLS close_notify
 	}
 }
 
@@ -113,8 +112,7 @@ func sendGarbageUDP(t *testing.T, address string, r *rand.Rand, first string) {
 	}
 }
 
-// killClients starts clients in the middle of downloads and uploads and kills
-// them.
+// killClients starts client programs and kills them in the middle of their downloads.
 func killClients(t *testing.T, v *victim) {
 	t.Helper()
 	long := respondTarget("size", "50MB", "chunks", "5000", "chunk_delay", "20ms", "header", "Cache-Control:no-store")
@@ -138,7 +136,8 @@ func killClients(t *testing.T, v *victim) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		// Bytes are counted when a response ends; a long one is seen by its handler.
+		// Bytes are counted only when a response ends, so detect a long response by its running
+		// handler.
 		eventually(t, tt.program+" is served", func() bool {
 			return metricSum(t, v.node, "edge_handlers") > 0 || metricSum(t, v.node, "edge_response_body_bytes_total") > before
 		})

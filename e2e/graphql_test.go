@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// startAPI starts an edge with these keys of its one origin and its one host.
+// startAPI starts a node with one origin and one host, which have the given YAML settings.
 func startAPI(t *testing.T, origin, host string) *node {
 	t.Helper()
 	n, _ := startConfigured(t, fmt.Sprintf(`
@@ -22,7 +22,7 @@ hosts: [{names: ["*"], origin: api, %s}]
 	return n
 }
 
-// send makes a request with a body; fields are name, value, name, value.
+// send sends a request with a body. fields are request headers: name, value, name, value.
 func (c *client) send(t *testing.T, method, target, body string, fields ...string) fullResponse {
 	t.Helper()
 	req := c.request(t, method, target, strings.NewReader(body))
@@ -45,7 +45,8 @@ func TestGraphQLWithYoga(t *testing.T) {
 				return c.send(t, "POST", "/graphql", body, "Content-Type", "application/json")
 			}
 			get := func(name, value string) fullResponse { return c.get(t, "/graphql?"+name+"="+url.QueryEscape(value)) }
-			// want returns the number of the request that the origin answered so.
+			// want checks that the body contains text, and returns the origin's sequence number of the
+			// response.
 			want := func(a fullResponse, text string) string {
 				t.Helper()
 				if !strings.Contains(a.body, text) {
@@ -76,7 +77,7 @@ func TestGraphQLWithYoga(t *testing.T) {
 				t.Error("a persisted query was not answered from the cache")
 			}
 
-			// urql offers to take a stream with every query.
+			// urql accepts a streamed response with every query.
 			accept := "application/graphql-response+json, application/graphql+json, application/json, text/event-stream, multipart/mixed"
 			if stored := want(c.get(t, "/graphql?query={user{name}}", "Accept", accept), "Ada"); want(c.get(t, "/graphql?query={user{name}}", "Accept", accept), "Ada") != stored {
 				t.Error("a query that accepts events too was not stored")
@@ -85,7 +86,7 @@ func TestGraphQLWithYoga(t *testing.T) {
 	}
 	t.Run("subscriptions", func(t *testing.T) {
 		t.Setenv("NODE_EXTRA_CA_CERTS", n.caFile())
-		newClient(t, n, "h1").get(t, "/graphql?query={user{name}}") // stored JSON must not answer graphql-sse
+		newClient(t, n, "h1").get(t, "/graphql?query={user{name}}") // graphql-sse must not get this cached JSON
 		for _, base := range []string{"http://" + yoga, "http://" + n.http, "https://" + n.https} {
 			out, errs, code := run(t, "node", filepath.Join(dir, "subscribe.js"), base+"/graphql")
 			if code != 0 || out != strings.Repeat("Ada\nready\none\ntwo\n", 2) {

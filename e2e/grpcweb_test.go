@@ -81,7 +81,7 @@ func TestGRPCWebTranslation(t *testing.T) {
 		if a.body != encode(message)+encode(trailers) || a.Header.Get("Content-Type") != text {
 			t.Errorf("%s text: %v %q", protocol, a.Header, a.body)
 		}
-		// A page can read the edge's own errors.
+		// CORS headers let a page read the errors that edge itself generates.
 		for _, tt := range [][3]string{{"/denied", encode(message), "7"}, {"/small", encode(message), "8"}, {"/all", "not base64", "13"}} {
 			a := c.send(t, "POST", tt[0], tt[1], "Origin", "https://app.test", "Content-Type", text)
 			if h := a.Header; h.Get("Grpc-Status") != tt[2] || cors(a) != "*" || h.Get("Content-Type") != "application/grpc-web-text" ||
@@ -129,7 +129,7 @@ func TestGRPCWebInBrowser(t *testing.T) {
 	}
 }
 
-// The Connect conformance suite, with an edge between its clients and its server.
+// Runs the Connect conformance suite with edge between its clients and its server.
 func TestConnectConformance(t *testing.T) {
 	suite := apiProgram(t, "connectrpc.com/conformance/cmd/connectconformance")
 	server, wrapper := apiProgram(t, "connectrpc.com/conformance/cmd/referenceserver"), apiProgram(t, "./conformance")

@@ -24,7 +24,7 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// bin is where TestMain puts the programs.
+// bin is the directory in which TestMain builds the programs.
 var bin string
 
 func TestMain(m *testing.M) {
@@ -48,7 +48,7 @@ func testMain(m *testing.M) int {
 	return m.Run()
 }
 
-// build compiles a program as `make build` does, or with more flags.
+// build compiles a program as `make build` does, with optional extra flags.
 func build(name, to string, flags ...string) ([]byte, error) {
 	args := append(append([]string{"build", "-trimpath"}, flags...), "-o", to, "./cmd/"+name)
 	cmd := exec.Command("go", args...)
@@ -62,7 +62,7 @@ func build(name, to string, flags ...string) ([]byte, error) {
 	return cmd.CombinedOutput()
 }
 
-// need skips the test where a program is missing.
+// need skips the test if a program is not installed.
 func need(t *testing.T, program string) {
 	t.Helper()
 	if _, err := exec.LookPath(program); err != nil {
@@ -70,15 +70,15 @@ func need(t *testing.T, program string) {
 	}
 }
 
-const patience = 30 * time.Second // for what should take moments
+const patience = 30 * time.Second // generous limit for operations that should be quick
 
-// eventually waits until ok says true.
+// eventually polls until ok returns true, and fails the test after waitTimeout.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	within(t, patience, what, ok)
 }
 
-// within waits so long until ok says true.
+// within polls until ok returns true, and fails the test after d.
 func within(t *testing.T, d time.Duration, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.After(d)
@@ -93,11 +93,11 @@ func within(t *testing.T, d time.Duration, what string, ok func() bool) {
 	}
 }
 
-// nextPort counts up below the ephemeral ports, so that no outgoing connection
-// of anybody takes a port between its choice and its use.
+// nextPort is the counter from which freeAddress picks ports. They are below the ephemeral range, so
+// that no outgoing connection takes a port before the test listens on it.
 var nextPort atomic.Int64
 
-// address returns a loopback address with a port that is free for TCP and UDP.
+// freeAddress returns a loopback address with a port that is free for TCP and UDP.
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	// A process that another test forks meanwhile would hold the sockets open until its exec.
@@ -126,12 +126,12 @@ func freeAddress(t *testing.T) string {
 type process struct {
 	cmd    *exec.Cmd
 	output *output
-	exited chan struct{} // closed when it has ended
-	err    error         // of Wait, once exited is closed
+	exited chan struct{} // closed when the process has exited
+	err    error         // the result of Wait; valid once exited is closed
 }
 
-// output keeps the end of what a program says, and how a crash begins, which is
-// followed by all goroutines.
+// output keeps the tail of a program's output. It also keeps the start of a crash report, which the
+// goroutine dump could push out of the tail.
 type output struct {
 	mu    sync.Mutex
 	text  []byte
@@ -140,7 +140,7 @@ type output struct {
 
 const outputMax, crashMax = 1 << 20, 16 << 10
 
-// crashing is how the runtime begins to tell of its end.
+// crashStart matches the first line of a crash report from the Go runtime.
 var crashStart = regexp.MustCompile(`(?m)^(fatal error: |panic: |unexpected fault address |runtime: |SIG[A-Z]+: )`)
 
 func (o *output) Write(p []byte) (int, error) {
@@ -164,20 +164,20 @@ func (o *output) String() string {
 	return string(o.text)
 }
 
-// start starts a program, which is killed at the end of the test; what it said
-// is logged when the test failed.
+// start starts a program, which is killed at the end of the test. Its output is logged if the test
+// fails.
 func start(t *testing.T, program string, args ...string) *process {
 	t.Helper()
 	return startIn(t, "", program, args...)
 }
 
-// startIn starts it in a directory.
+// startIn is like start, but runs the program in dir.
 func startIn(t *testing.T, dir, program string, args ...string) *process {
 	t.Helper()
 	return startWithFiles(t, dir, nil, program, args...)
 }
 
-// startWith hands open files over, from descriptor 3 on.
+// startWithFiles is like startIn, but passes open files to the program as descriptors 3 and up.
 func startWithFiles(t *testing.T, dir string, files []*os.File, program string, args ...string) *process {
 	t.Helper()
 	p := &process{cmd: exec.Command(program, args...), output: &output{}, exited: make(chan struct{})}
@@ -208,7 +208,7 @@ func tail(text string, lines int) string {
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
-// kill ends the program at once and waits until it is gone.
+// kill sends SIGKILL and waits until the process has exited.
 func (p *process) kill() {
 	p.cmd.Process.Kill()
 	<-p.exited
@@ -221,7 +221,7 @@ func (p *process) signal(t *testing.T, s os.Signal) {
 	}
 }
 
-// wait waits for the program's end and returns its exit code.
+// wait waits for the process to exit, and returns its exit code.
 func (p *process) wait(t *testing.T) int {
 	t.Helper()
 	select {
@@ -232,8 +232,8 @@ func (p *process) wait(t *testing.T) int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// says waits until the program has said all of this: what it has written by now need
-// not have reached us.
+// awaitOutput waits until the program's output contains all the given strings. Output that is already
+// written may not have been read from the pipe yet.
 func (p *process) awaitOutput(t *testing.T, want ...string) {
 	t.Helper()
 	for _, w := range want {
@@ -296,17 +296,17 @@ func (o *sampleOrigin) requests(t *testing.T, path string) int64 {
 	return stats.Paths[path]
 }
 
-// node is a running edge.
+// node is an edge process and its settings.
 type node struct {
 	*process
 	program            string
 	args               []string
-	files              []*os.File // handed over
+	files              []*os.File // inherited by the process
 	http, https, admin string     // addresses
 	data, dir          string
 }
 
-// startEdge starts an edge by flags alone, over this origin.
+// startEdge starts a node in front of o, configured only by flags.
 func startEdge(t *testing.T, o *sampleOrigin, more ...string) *node {
 	t.Helper()
 	n := newNode(t)
@@ -315,8 +315,8 @@ func startEdge(t *testing.T, o *sampleOrigin, more ...string) *node {
 	return n
 }
 
-// startConfigured starts an edge with a configuration file, in which {http},
-// {https}, {admin} and {data} are replaced. It returns the file's path too.
+// startConfigured starts a node with a configuration file, in which {http}, {https}, {admin} and {data}
+// are replaced. It also returns the file's path.
 func startConfigured(t *testing.T, text string) (*node, string) {
 	t.Helper()
 	n := newNode(t)
@@ -357,7 +357,7 @@ func (n *node) start(t *testing.T) {
 	})
 }
 
-// ready returns the status of /readyz, 0 without an answer.
+// readyStatus returns the status code of /readyz, or 0 if there is no response.
 func (n *node) readyStatus() int {
 	status, _ := n.readiness()
 	return status
@@ -405,7 +405,7 @@ func (n *node) adminPage(t *testing.T, path string) string {
 	return string(text)
 }
 
-// run runs a program to its end and returns what it said.
+// run runs a program to completion, and returns its output and exit code.
 func run(t *testing.T, program string, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)

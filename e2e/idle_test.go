@@ -15,9 +15,9 @@ import (
 
 const (
 	idleConnections = 10_000
-	// Bytes that they may cost.
+	// Memory limits for all idle connections together, in bytes.
 	idleClearMax, idleTLSMax = 100e6, 250e6
-	// releasePatience is for a node to be quiet for a while and then give memory back.
+	// releaseTimeout is how long an idle node may take to return memory to the OS.
 	releaseTimeout = 5 * time.Minute
 )
 
@@ -33,8 +33,8 @@ origins: {site: {url: "${E2E_ORIGIN}"}}
 hosts: [{names: ["*"], origin: site}]
 `
 
-// Connections that wait cost little memory, are all still good for a request
-// afterwards, and are gone when their clients are.
+// Idle connections use little memory, can all be reused afterwards, and are released when their clients
+// close them.
 func TestSoakIdle(t *testing.T) {
 	soak(t)
 	for _, tt := range []struct {
@@ -60,7 +60,7 @@ func TestSoakIdle(t *testing.T) {
 				client.get(*c)
 			})
 			eventually(t, "all are idle", func() bool { return metricSum(t, n, "edge_http1_idle_connections") == idleConnections })
-			// What is given back late is not a cost of being idle.
+			// Memory that is released late does not count as a cost of idle connections.
 			most, least := tt.most, int64(1<<62)
 			deadline := time.Now().Add(releaseTimeout)
 			within(t, 2*releaseTimeout, "memory is given back", func() bool {
@@ -82,7 +82,7 @@ func TestSoakIdle(t *testing.T) {
 	}
 }
 
-// each calls f for every connection, some at a time.
+// forEachConn calls f for every connection, from several goroutines.
 func forEachConn(conns []net.Conn, f func(*net.Conn)) {
 	var wg sync.WaitGroup
 	const workers = 8
@@ -96,11 +96,11 @@ func forEachConn(conns []net.Conn, f func(*net.Conn)) {
 	wg.Wait()
 }
 
-// idler opens connections and asks on them; what goes wrong fails its test.
+// idleConnClient opens connections and sends requests on them. Any error fails the test.
 type idleConnClient struct {
 	t       *testing.T
 	address string
-	tls     *tls.Config // nil: in the clear
+	tls     *tls.Config // nil for plain HTTP
 }
 
 func newIdleConnClient(t *testing.T, n *node, secure bool) *idleConnClient {
@@ -133,7 +133,7 @@ func (c *idleConnClient) get(conn net.Conn) {
 	if conn == nil {
 		return
 	}
-	fmt.Fprintf(conn, "GET /video/1kB.bin HTTP/1.1\r\nHost: a.test\r\n\r\n") // an error shows below
+	fmt.Fprintf(conn, "GET /video/1kB.bin HTTP/1.1\r\nHost: a.test\r\n\r\n") // ReadResponse fails if this does
 	resp, err := http.ReadResponse(bufio.NewReaderSize(conn, 2048), nil)
 	if err == nil {
 		_, err = io.Copy(io.Discard, resp.Body)

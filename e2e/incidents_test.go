@@ -1,7 +1,8 @@
 package e2e
 
-// incidents_test.go stages failures and checks that edge status or an alert names the cause.
-// TestCommandsSeeAllNodes has an origin that is down; TestFullDisk and TestDNSFenced have full disks.
+// These tests cause failures, and check that edge status or an alert names the cause.
+// TestCommandsSeeAllNodes covers an origin that is down; TestFullDisk and TestDNSFenced cover full
+// disks.
 
 import (
 	"fmt"
@@ -16,8 +17,8 @@ import (
 	"testing"
 )
 
-// The counters of real nodes before and after a deploy become the rates of some simulated hours, so
-// that the shipped rules are evaluated without waiting for them.
+// The test extrapolates the counters of real nodes, before and after a deploy, to several simulated
+// hours. The shipped alert rules can then be evaluated without waiting.
 func TestIncidentDeployAddsSetCookie(t *testing.T) {
 	t.Parallel()
 	need(t, "promtool")
@@ -32,11 +33,12 @@ func TestIncidentDeployAddsSetCookie(t *testing.T) {
 	defer origin.Close()
 	nodes := startCluster(t, origin.URL, 2)
 	sent := 0
-	// visit sends a minute's requests, and returns the counters when they include them.
+	// visit sends one simulated minute of requests, and returns the counters once they include those
+	// requests.
 	visit := func() (counters map[string]int) {
 		for i := range 200 {
 			req, _ := http.NewRequest("GET", fmt.Sprintf("http://%s/%d", nodes[0].http, i%10), nil)
-			req.Host = fmt.Sprintf("name-%d.example", i%2) // of the host "*"
+			req.Host = fmt.Sprintf("name-%d.example", i%2) // both match the host "*"
 			resp, err := http.DefaultClient.Do(req)
 			if err != nil {
 				t.Fatal(err)
@@ -80,7 +82,7 @@ tests:
     input_series:
 %s    alert_rule_test: [{alertname: EdgeHitRatioDropped, eval_time: 140m, exp_alerts: []}]
 `, rules, &series))
-	// promtool prints the alert because the file expects none. Its figure depends on the run.
+	// promtool prints the alert because the file expects none. The number in it varies between runs.
 	stdout, stderr, _ := run(t, "promtool", "test", "rules", file)
 	wantAll(t, stdout+stderr, `the hit ratio of \* is \d+ points below that of the last day, mostly because of set-cookie"`)
 	eventually(t, "edge top on the other node names the reason", func() bool {
@@ -88,7 +90,8 @@ tests:
 	})
 }
 
-// hostCounters returns the series that EdgeHitRatioDropped reads. Their host must be the configured one.
+// hostCounters returns the series that EdgeHitRatioDropped reads. Their host label must be the
+// configured name, not the client's Host header.
 func hostCounters(t *testing.T, nodes []*clusterNode) map[string]int {
 	all := map[string]int{}
 	line := regexp.MustCompile(`(?m)^(edge_(?:requests|uncacheable_responses|host_errors)_total)\{(host="([^"]*)".*) (\d+)$`)

@@ -16,9 +16,9 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// Clients that others have written, in the ways in which people use them.
+// Tests with third-party clients, used in their typical ways.
 
-// wantUpload fails unless the text holds the origin's receipt for these bytes.
+// wantUpload fails the test unless text contains the origin's receipt for the bytes sent.
 func wantUpload(t *testing.T, name, text string, sent []byte) script.Upload {
 	t.Helper()
 	var got script.Upload
@@ -77,7 +77,7 @@ func TestCurl(t *testing.T) {
 		if head := curl("-I", url); !strings.Contains(strings.ToLower(head), "content-length: 1000000\r\n") {
 			t.Errorf("%s: HEAD: %q", tt.name, head)
 		}
-		// Both wait for 100 (Continue) over HTTP/1.1, the second has no length.
+		// Over HTTP/1.1, both uploads wait for 100 (Continue). The second has no Content-Length.
 		wantUpload(t, tt.name+", POST", curl("-H", "Expect: 100-continue", "--data-binary", "@"+file, tt.base+"/_origin/upload"), body)
 		wantUpload(t, tt.name+", PUT", curl("-H", "Expect: 100-continue", "-H", "Transfer-Encoding: chunked", "-T", file, tt.base+"/_origin/upload"), body)
 	}
@@ -116,7 +116,7 @@ func TestNghttp(t *testing.T) {
 			t.Errorf("%s: the origin saw the trailers %v", name, got.Trailer)
 		}
 	}
-	// HTTP/1.1 has no trailers beside a content-length: the origin gets chunks.
+	// HTTP/1.1 cannot combine trailers with Content-Length, so the origin gets a chunked body.
 	got := wantUpload(t, "with content-length", nghttp("--data="+file, "--trailer=x-sum: abc", base+"/_origin/upload"), body)
 	if len(got.Trailer["X-Sum"]) != 1 {
 		t.Errorf("with content-length: the origin saw the trailers %v", got.Trailer)
@@ -127,7 +127,7 @@ func TestNghttp(t *testing.T) {
 			t.Errorf("nghttp saw no %s:\n%s", want, verbose)
 		}
 	}
-	// Thirty at once, of a page with all that belongs to it.
+	// Load the page and its assets 30 times concurrently.
 	stats := nghttp("--null-out", "--stat", "--get-assets", "--multiply=30", base+"/")
 	if got := len(regexp.MustCompile(`(?m) 200 +\d\S* /`).FindAllString(stats, -1)); got < 60 {
 		t.Errorf("%d answers of 200:\n%s", got, tail(stats, 20))
@@ -157,8 +157,8 @@ func TestH2load(t *testing.T) {
 	}
 }
 
-// gtlsclient speaks QUIC and HTTP/3 by ngtcp2 and nghttp3. It returns what the
-// client said and what it downloaded.
+// gtlsclient fetches target with the HTTP/3 client of ngtcp2 and nghttp3. It returns the client's log
+// and the downloaded body.
 func gtlsclient(t *testing.T, n *node, target string, args ...string) (log, body string) {
 	t.Helper()
 	host, port, err := net.SplitHostPort(n.https)
@@ -200,8 +200,8 @@ func TestNgtcp2(t *testing.T) {
 			t.Errorf("%s: %d bytes, not the origin's\n%s", tt.name, len(got), tail(log, 10))
 		}
 	}
-	// Keys may change three PTOs after the handshake (RFC 9001 6.1). The client gives up
-	// where that is not over: on a slow machine it takes longer.
+	// A key update is allowed three PTOs after the handshake (RFC 9001 6.1), and the client fails if it
+	// tries earlier. That takes longer on a slow machine, so retry with longer delays.
 	for wait := 300; ; wait *= 2 {
 		target := respondTarget("size", "600000", "chunks", "10", "chunk_delay", fmt.Sprint(wait/5, "ms"))
 		log, got := gtlsclient(t, n, target, fmt.Sprint("--key-update=", wait, "ms"), "--quiet")
@@ -216,7 +216,7 @@ func TestNgtcp2(t *testing.T) {
 	_, receipt := gtlsclient(t, n, "/_origin/upload", "--http-method=POST", "--data="+file, "--quiet")
 	wantUpload(t, "POST", receipt, body)
 
-	// What was kept of a first connection makes early data of the second.
+	// With the session saved from the first connection, the second one sends early data.
 	dir := t.TempDir()
 	keep := []string{"--session-file=" + filepath.Join(dir, "session"), "--tp-file=" + filepath.Join(dir, "parameters")}
 	gtlsclient(t, n, "/video/20kB.bin", keep...)

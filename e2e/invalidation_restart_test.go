@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// A tag that a write has invalidated stays so, although the disk is too large for a prompt sweep.
+// A tag that a write has invalidated stays invalid across restarts, even if the disk tier is too large
+// for a prompt sweep.
 func TestInvalidationsSurviveRestarts(t *testing.T) {
 	var fetches atomic.Int64
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -38,7 +39,7 @@ func TestInvalidationsSurviveRestarts(t *testing.T) {
 		<-n.exited
 		n.start(t)
 	}
-	stop() // leaves them only on disk
+	stop() // now the responses are only on disk
 	kill := func() {
 		eventually(t, "the invalidation is saved", func() bool {
 			_, err := os.Stat(filepath.Join(n.data, "invalidations"))

@@ -15,8 +15,7 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// After kill -9 under load the node serves from disk what it had there, every
-// byte right.
+// After kill -9 under load, the node serves the objects that it had on disk, with the correct bytes.
 func TestKill(t *testing.T) {
 	killUnderLoad(t, 5, time.Now().Add(time.Hour))
 }
@@ -25,7 +24,7 @@ func TestSoakKill(t *testing.T) {
 	killUnderLoad(t, 100, time.Now().Add(soak(t)))
 }
 
-// soak returns how long an endurance run may take, and skips it outside make soak.
+// soak returns the duration of a soak test. It skips the test unless EDGE_SOAK is set, as by make soak.
 func soak(t *testing.T) time.Duration {
 	t.Helper()
 	text := os.Getenv("EDGE_SOAK")
@@ -41,14 +40,14 @@ func soak(t *testing.T) time.Duration {
 
 const (
 	killObjects = 100
-	// killRequests are answered between a start and the next kill.
+	// killRequests is the number of requests that are served under load before each kill.
 	killRequests = 200
 )
 
 func killUnderLoad(t *testing.T, rounds int, until time.Time) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
-	// Three times: the disk tier admits what is asked for again.
+	// Fetch each object three times: the disk tier admits objects that are requested repeatedly.
 	for range 3 {
 		c := newClient(t, n, "h2")
 		for i := range killObjects {
@@ -80,7 +79,8 @@ func killUnderLoad(t *testing.T, rounds int, until time.Time) {
 	}
 }
 
-// killTarget names an object of a size of its own, up to 630 kB.
+// killTarget returns the target and size of object i. Sizes differ, up to 630 kB for the first
+// killObjects.
 func killTarget(i int) (target string, size int) {
 	size = 1000 + i*6337
 	return respondTarget("size", strconv.Itoa(size), "for", strconv.Itoa(i), "header", "Cache-Control:max-age=36000"), size
@@ -102,11 +102,11 @@ func checkPattern(t *testing.T, target string, a fullResponse, size int) {
 	}
 }
 
-// loadAndKill kills the node in the middle of requests for what it has and for
-// what is new. What it answered in full before must have been right.
+// loadAndKill kills the node during requests for cached and new objects. Every response that completes
+// must be correct.
 func loadAndKill(t *testing.T, n *node, seed uint64) {
 	t.Helper()
-	// Cancelled after the kill: a QUIC client does not learn of it by itself.
+	// Cancel the requests after the kill, which a QUIC client would not notice by itself.
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var served atomic.Int64
@@ -119,7 +119,7 @@ func loadAndKill(t *testing.T, n *node, seed uint64) {
 			for n.running() {
 				i := random.IntN(killObjects)
 				if random.IntN(4) == 0 {
-					i = killObjects + random.IntN(40) // some are new, and are written now
+					i = killObjects + random.IntN(40) // new objects cause disk writes
 				}
 				target, size := killTarget(i)
 				a, err := c.try(c.request(t, "GET", target, nil).WithContext(ctx))
@@ -160,7 +160,7 @@ func diskObjects(t *testing.T, n *node) int {
 	return total
 }
 
-// A flood of URLs that nobody asks for again leaves memory where it was.
+// A flood of URLs that are each requested once does not make memory use grow.
 func TestUniqueURLFlood(t *testing.T) {
 	full(t)
 	floodUniqueURLs(t, 40*time.Second)
@@ -202,7 +202,7 @@ func floodUniqueURLs(t *testing.T, d time.Duration) {
 			}
 		})
 	}
-	// Resident memory in each third of the time.
+	// Peak resident memory in each third of the run.
 	var peak [3]int64
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
@@ -212,7 +212,7 @@ func floodUniqueURLs(t *testing.T, d time.Duration) {
 	}
 	wg.Wait()
 	t.Logf("%d URLs; resident at most %d, %d, %d MB in each third", requested.Load(), peak[0]>>20, peak[1]>>20, peak[2]>>20)
-	const allowed = (64 + 160) << 20 // the budget, and the program itself
+	const allowed = (64 + 160) << 20 // the memory tier, plus the process itself
 	if peak[2] > allowed {
 		t.Errorf("%d MB resident with a memory tier of 64 MiB", peak[2]>>20)
 	}
