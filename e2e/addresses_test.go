@@ -69,7 +69,7 @@ func (m *machine) status(url, host string, from ...string) int {
 		return 0
 	}
 	req.Host = host
-	resp, err := (&http.Client{Transport: tr, Timeout: patience}).Do(req)
+	resp, err := (&http.Client{Transport: tr, Timeout: waitTimeout}).Do(req)
 	if err != nil {
 		return 0
 	}
@@ -206,13 +206,13 @@ func networkOf(address string) string {
 // or the request failed.
 func (m *machine) openKeepAlive(t *testing.T, to, from string) net.Conn {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	c, err := m.dialFrom(ctx, "tcp", to, from)
 	if err != nil {
 		return nil
 	}
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(waitTimeout))
 	_, _ = io.WriteString(c, "GET / HTTP/1.1\r\nHost: deny.test\r\n\r\n")
 	b := make([]byte, 12)
 	if _, err := io.ReadFull(c, b); err != nil || string(b) != "HTTP/1.1 200" {
@@ -230,14 +230,14 @@ func TestProxyProtocolTrustByAddress(t *testing.T) {
 	proxy, other := lan.machine(t, "10.9.0.1/8"), lan.machine(t, "10.9.0.2/8")
 	n := startOnMachine(t, server, addressConfig)
 	send := func(m *machine, header string) string {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		c, err := m.dial(ctx, "tcp", "10.0.0.1:80")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(waitTimeout))
 		_, _ = io.WriteString(c, header+"GET / HTTP/1.1\r\nHost: allow.test\r\nConnection: close\r\n\r\n")
 		b := make([]byte, 12)
 		k, _ := io.ReadFull(c, b)

@@ -72,7 +72,7 @@ func (c *agingCluster) check(young processUsage) {
 // fails the test on timeout.
 func (c *agingCluster) awaitNoExcess(n *clusterNode, excess func() []string) {
 	c.t.Helper()
-	for end := time.Now().Add(patience); ; <-time.After(500 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; <-time.After(500 * time.Millisecond) {
 		found := excess()
 		if len(found) == 0 {
 			return

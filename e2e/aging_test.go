@@ -59,7 +59,7 @@ func startAging(t *testing.T, seed uint64) *agingCluster {
 	t.Log("seed", seed)
 	c := &agingCluster{
 		t: t, rng: rand.New(rand.NewPCG(seed, 0)), origin: countingOrigin(t).url, stepCounts: map[string]int{},
-		client: &http.Client{Timeout: 2 * patience, Transport: &http.Transport{DisableKeepAlives: true}},
+		client: &http.Client{Timeout: 2 * waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}},
 	}
 	for range 3 {
 		c.nodes = append(c.nodes, c.newNode())

@@ -38,7 +38,7 @@ type ansibleNode struct {
 
 const (
 	ansibleOrigin   = "10.0.0.9"
-	playbookTimeout = 20 * patience
+	playbookTimeout = 20 * waitTimeout
 )
 
 // newAnsibleFleet boots the nodes on the network of a control machine at ansibleOrigin.
@@ -49,7 +49,7 @@ func newAnsibleFleet(t *testing.T, control *machine, nodes []*ansibleNode) *ansi
 	}
 	f := &ansibleFleet{control: control, dir: t.TempDir(), misdirected: map[string]bool{}}
 	f.command = strings.TrimSpace(readManual(t).take(t, "ansible.md", "ansible-playbook"))
-	f.client = &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: f.control.dial, DisableKeepAlives: true}}
+	f.client = &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: f.control.dial, DisableKeepAlives: true}}
 	mustRun(t, "sh", "-ec", `ln -s "$(realpath ..)" "$0/edge"; ssh-keygen -q -t ed25519 -N "" -f "$0/key"`, f.dir)
 	// SSH control sockets need a short path. The connections end with the nodes.
 	sockets, err := os.MkdirTemp("", "ssh")
@@ -167,7 +167,7 @@ func (f *ansibleFleet) onControl(ctx context.Context, script string) *exec.Cmd {
 	cmd.Dir, cmd.Env = f.dir, append(os.Environ(), "LC_ALL=C.UTF-8", "PYTHONDONTWRITEBYTECODE=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = patience
+	cmd.WaitDelay = waitTimeout
 	return cmd
 }
 

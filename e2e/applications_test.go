@@ -78,7 +78,7 @@ func startSwitchingOrigin(t *testing.T) (url string) {
 func offerUpgrade(t *testing.T, n *node, request string, lines ...string) (*net.TCPConn, *bufio.Reader) {
 	c := must(net.Dial("tcp", n.http)).(*net.TCPConn)
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(patience))
+	c.SetDeadline(time.Now().Add(waitTimeout))
 	io.WriteString(c, request+" HTTP/1.1\r\nHost: a.test\r\nConnection: Upgrade\r\n"+strings.Join(lines, "\r\n")+"\r\n\r\n")
 	return c, bufio.NewReader(c)
 }

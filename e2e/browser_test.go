@@ -72,7 +72,7 @@ func startChromium(t *testing.T, limit time.Duration, more ...chromedp.ExecAlloc
 		chromedp.ExecPath("chromium"),
 		chromedp.Headless, chromedp.NoSandbox, chromedp.DisableGPU, chromedp.NoFirstRun,
 		chromedp.UserDataDir(t.TempDir()),
-		chromedp.WSURLReadTimeout(2 * patience), // it is slow to start on a busy machine
+		chromedp.WSURLReadTimeout(2 * waitTimeout), // it is slow to start on a busy machine
 		chromedp.Flag("disable-background-networking", true),
 		chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("disable-sync", true),
@@ -102,7 +102,7 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	if forceHTTP3 {
 		options = append(options, chromedp.Flag("origin-to-force-quic-on", host))
 	}
-	ctx := startChromium(t, 10*patience, options...)
+	ctx := startChromium(t, 10*waitTimeout, options...)
 
 	b := &browser{ctx: ctx, base: "https://" + host, responses: map[string]browserResponse{}}
 	err = chromedp.Listen(ctx, func(event any) {

@@ -124,7 +124,7 @@ func (f *certFleet) addHosts(nodes []*certNode, names ...string) {
 // no valid one.
 func (n *certNode) serial(name string) string {
 	name = strings.Replace(name, "*", "any", 1)
-	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: patience}, "tcp", n.https, &tls.Config{ServerName: name, InsecureSkipVerify: true})
+	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: waitTimeout}, "tcp", n.https, &tls.Config{ServerName: name, InsecureSkipVerify: true})
 	if err != nil {
 		return ""
 	}

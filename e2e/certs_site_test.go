@@ -80,9 +80,9 @@ func TestCertsRenewalFailsBecauseDNSMoved(t *testing.T) {
 	f.ca = startCA(t, f.resolver, f.http, f.https, 15*time.Second)
 	n := f.add()
 	f.start()
-	within(t, 2*patience, "a certificate", func() bool { return metric(t, n.node, "edge_tls_acme_obtained_total") > 0 })
+	within(t, 2*waitTimeout, "a certificate", func() bool { return metric(t, n.node, "edge_tls_acme_obtained_total") > 0 })
 	pointsTo.Store("127.0.0.9")
-	within(t, 3*patience, "a renewal fails", func() bool { return metric(t, n.node, "edge_tls_acme_failures_total") > 0 })
+	within(t, 3*waitTimeout, "a renewal fails", func() bool { return metric(t, n.node, "edge_tls_acme_failures_total") > 0 })
 	f.awaitFailure(n)
 	eventually(t, "edge status names the cause", func() bool {
 		status, _, _ := run(t, n.program, "status", "--data", n.data)
@@ -97,8 +97,8 @@ func TestCertsOfASingleNode(t *testing.T) {
 
 	// A name that the CA refuses is reported, and does not delay other names.
 	reload(blockedName + "," + a + "," + b)
-	first := f.awaitCertificate(patience, a, "")
-	f.awaitCertificate(patience, b, "")
+	first := f.awaitCertificate(waitTimeout, a, "")
+	f.awaitCertificate(waitTimeout, b, "")
 	wantAll(t, f.awaitFailure(n).LastError, "rejectedIdentifier")
 	n.awaitOutput(t, `"ERROR","msg":"cannot obtain a certificate","name":"`+blockedName)
 	f.want("certificate of the refused name", n.serial(blockedName), "")
@@ -108,7 +108,7 @@ func TestCertsOfASingleNode(t *testing.T) {
 	f.want("expiry", time.Until(time.Unix(int64(expires), 0)).Round(time.Hour), longLifetime)
 
 	f.renew(n, a)
-	renewed := f.awaitCertificate(patience, a, first)
+	renewed := f.awaitCertificate(waitTimeout, a, first)
 	f.want("obtained, with the renewal", value("acme_obtained_total"), 3)
 
 	// A 429 for one name does not delay others either. Reloads keep the certificates of unchanged
@@ -153,7 +153,7 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 	f.start().addHosts(f.nodes[1:], customerName) // n2 orders, and n1 responds to the CA
 	f.awaitOrderer(customerName)
 	f.addHosts(f.nodes[:1])
-	serial, root := f.awaitCertificate(patience, customerName, ""), filepath.Join(t.TempDir(), "root.pem")
+	serial, root := f.awaitCertificate(waitTimeout, customerName, ""), filepath.Join(t.TempDir(), "root.pem")
 	response := must(f.ca.client.Get("https://" + f.ca.management + "/roots/0"))
 	defer response.Body.Close()
 	writeFile(t, root, string(must(io.ReadAll(response.Body))))
@@ -179,7 +179,7 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 	}
 	check("fetch 1")
 	f.renew(f.nodes[0], customerName)
-	serial = f.awaitCertificate(patience, customerName, serial)
+	serial = f.awaitCertificate(waitTimeout, customerName, serial)
 	edge(t, "purge", "--data", f.nodes[1].data, "https://"+page)
 	edge(t, "reload", "--data", f.nodes[0].data)
 	check("fetch 2")
@@ -218,13 +218,13 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 	f.want("accounts without a valid binding", f.ca.accounts(), 0)
 
 	useKey(bindingKey) // ends the backoff
-	serial := f.awaitCertificate(patience, customerName, "")
+	serial := f.awaitCertificate(waitTimeout, customerName, "")
 
 	// On each node, the account still works after the binding key has become invalid.
 	useKey(wrongKey)
 	for _, n := range f.nodes {
 		f.renew(n, customerName)
-		serial = f.awaitCertificate(patience, customerName, serial)
+		serial = f.awaitCertificate(waitTimeout, customerName, serial)
 	}
 	f.want("accounts", f.ca.accounts(), 1)
 	for _, n := range f.nodes {

@@ -118,7 +118,7 @@ func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
 	gone := f.awaitOrderer(customerName)
 	ordered.Store(true)
 	f.addHosts(f.nodes[:2])
-	old := f.awaitCertificate(patience, customerName, "")
+	old := f.awaitCertificate(waitTimeout, customerName, "")
 	gone.kill()
 	close(killed)
 	f.awaitCertificate(55*time.Second, customerName, old)
@@ -149,8 +149,8 @@ func TestCertsOlderNodeAndImport(t *testing.T) {
 	f.start()
 	current.acme = names
 	f.writeConfig(current)
-	f.want("certificate after the upgrade", f.awaitCertificate(patience, customerName, ""), imported)
-	f.want("wildcard after the upgrade", f.awaitCertificate(patience, "*.cdn.example", ""), wildcard)
+	f.want("certificate after the upgrade", f.awaitCertificate(waitTimeout, customerName, ""), imported)
+	f.want("wildcard after the upgrade", f.awaitCertificate(waitTimeout, "*.cdn.example", ""), wildcard)
 	f.want("orders after the upgrade", f.ca.orders(), orders)
 	f.want("certificates left for a downgrade", len(must(filepath.Glob(old.data+"/acme/certificates/*/*/*.crt"))), 2)
 
@@ -160,7 +160,7 @@ func TestCertsOlderNodeAndImport(t *testing.T) {
 	f.start()
 	eventually(t, "both nodes are connected", func() bool { return len(f.list(current).Certificates[0].Nodes) == 2 })
 	f.renew(current, customerName)
-	f.awaitCertificate(patience, customerName, imported)
+	f.awaitCertificate(waitTimeout, customerName, imported)
 	f.want("replacements", f.ca.replacements(), 1)
 }
 
@@ -175,7 +175,7 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 		running.Go(func() { r.Run(t.Context()) })
 	}
 	f.start().addHosts(f.nodes, customerName)
-	old := f.awaitCertificate(patience, customerName, "")
+	old := f.awaitCertificate(waitTimeout, customerName, "")
 	// The network splits after the validation, before the new certificate is sent.
 	f.ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
 		if strings.HasPrefix(r.URL.Path, "/finalize-order/") {
@@ -195,7 +195,7 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 	for _, r := range relays {
 		r.Heal()
 	}
-	f.want("certificate after healing", f.awaitCertificate(3*patience, customerName, old), newer)
+	f.want("certificate after healing", f.awaitCertificate(3*waitTimeout, customerName, old), newer)
 	f.want("certificates", f.ca.issued(), 3)
 }
 
@@ -208,9 +208,9 @@ func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
 	}
 	began := time.Now()
 	f.addHosts(f.nodes, names...)
-	within(t, 6*patience, "99 certificates", func() bool { return f.ca.issued() >= 99 })
+	within(t, 6*waitTimeout, "99 certificates", func() bool { return f.ca.issued() >= 99 })
 	for _, name := range names[1:] {
-		f.awaitCertificate(patience, name, "")
+		f.awaitCertificate(waitTimeout, name, "")
 	}
 	failed := f.awaitFailure(f.nodes[4])
 	f.want("failing name", failed.Name, wrong)
@@ -237,12 +237,12 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	cert, key := writeSelfSigned(t, t.TempDir())
 	a.tls = fmt.Sprintf("certificates: [{cert: %q, key: %q}]", cert, key)
 	f.start().addHosts(f.nodes, customerName)
-	first := f.awaitCertificate(patience, customerName, "")
+	first := f.awaitCertificate(waitTimeout, customerName, "")
 	wantAll(t, f.runFailing(b, "certs", "renew", "other.example"), "not configured")
 
 	f.ca.refuseOnce("/order-plz", 400, "malformed", "") // the order that names its predecessor
 	f.renew(b, customerName)
-	second := f.awaitCertificate(patience, customerName, first)
+	second := f.awaitCertificate(waitTimeout, customerName, first)
 	f.want("revoked without --revoke", f.ca.revoked(first), false)
 
 	accountFiles := func() []string { return must(filepath.Glob(a.data + "/certs/*/account-*.pem")) }
@@ -250,7 +250,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	accountFile := accountFiles()[0]
 	stolen := readText(t, accountFile)
 	wantAll(t, edge(t, "certs", "renew", "--all", "--revoke", "--data", b.data), "Replaced the ACME account")
-	third := f.awaitCertificate(patience, customerName, second)
+	third := f.awaitCertificate(waitTimeout, customerName, second)
 	f.want("old certificate is revoked", f.ca.revoked(second), true)
 	f.want("new certificate is revoked", f.ca.revoked(third), false)
 	f.want("certificates", f.ca.issued(), 3)
@@ -258,14 +258,14 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 
 	f.ca.refuseOnce("/revoke-cert", 400, "malformed", "")
 	wantAll(t, f.runFailing(a, "certs", "renew", customerName, "--revoke"), third+" is not revoked yet")
-	fourth := f.awaitCertificate(patience, customerName, third)
+	fourth := f.awaitCertificate(waitTimeout, customerName, third)
 
 	f.ca.refuseOnce("/order-plz", 429, "rateLimited", "7200")
 	wantAll(t, f.runFailing(b, "certs", "renew", customerName), "rateLimited")
 	wantAll(t, f.runFailing(a, "certs", "renew", customerName), "allows no attempt before")
 	f.want("a rate limit is blamed on DNS", strings.Contains(f.awaitFailure(a).LastError, "CNAME"), false)
 	f.want("next attempt", time.Until(f.awaitFailure(a).NextAttempt).Round(10*time.Minute), 2*time.Hour)
-	f.want("certificate after a failed renewal", f.awaitCertificate(patience, customerName, ""), fourth)
+	f.want("certificate after a failed renewal", f.awaitCertificate(waitTimeout, customerName, ""), fourth)
 
 	shown := edge(t, "certs", "--json", "--data", b.data)
 	wantAll(t, shown, `"source":"file"`)
@@ -273,7 +273,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	f.want("records: one account, one ACME certificate", len(must(filepath.Glob(b.data+"/certs/*/*"))), 2)
 	t.Run("dashboard", func(t *testing.T) {
 		need(t, "chromium")
-		p := openPage(t, startChromium(t, 4*patience), &viewCluster{nodes: []*node{b.node}})
+		p := openPage(t, startChromium(t, 4*waitTimeout), &viewCluster{nodes: []*node{b.node}})
 		p.signIn(strings.TrimSpace(readText(t, b.data+"/admin.token")))
 		p.visit("nodes")
 		p.awaitText("#node-list", customerName+`\s+acme\s+n1, n2\s+90 days\s+1\d\d min[^]*refused by the <b>test</b>`)

@@ -163,7 +163,7 @@ func TestChaos(t *testing.T) {
 	n, _ := startConfigured(t, strings.NewReplacer(`"A"`, `"`+a.address+`"`, `"B"`, `"`+b.address+`"`, `"C"`, `"`+slow.address+`"`).Replace(chaosConfig))
 	run := &chaosLoad{n: n, client: &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 200}}}
 	t.Cleanup(run.client.CloseIdleConnections)
-	line := startTimeline(t, n)
+	history := startTimeline(t, n)
 	const every = 10 * time.Millisecond
 	steps := []struct {
 		name string
@@ -178,7 +178,7 @@ func TestChaos(t *testing.T) {
 		{"C is fast", func() { slow.delay.Store(0) }},
 	}
 	for _, step := range steps {
-		line.mark(step.name)
+		history.mark(step.name)
 		step.do()
 		run.sendLoad("", every, 1500*time.Millisecond)
 		if bad := run.offered.Load() - run.statuses[2].Load(); bad != 0 {
@@ -199,7 +199,7 @@ func TestChaos(t *testing.T) {
 	}
 	get(stale)
 	before := a.requests(t, "/_origin/respond") + b.requests(t, "/_origin/respond") + c.requests(t, "/_origin/respond")
-	line.mark("all say 503")
+	history.mark("all say 503")
 	run.failures = nil
 	run.sendLoad("status=503", every, 4*time.Second)
 	seen := a.requests(t, "/_origin/respond") + b.requests(t, "/_origin/respond") + c.requests(t, "/_origin/respond") - before
@@ -210,7 +210,7 @@ func TestChaos(t *testing.T) {
 	if run.statuses[5].Load() != run.offered.Load() {
 		t.Errorf("%d of %d answered with 5xx", run.statuses[5].Load(), run.offered.Load())
 	}
-	line.mark("all are dead")
+	history.mark("all are dead")
 	a.kill()
 	b.kill()
 	c.kill()
@@ -228,7 +228,7 @@ func TestChaos(t *testing.T) {
 		t.Errorf("all dead: of %d %d answered with 5xx, %d with Retry-After and Proxy-Status, the slowest after %v",
 			run.offered.Load(), run.statuses[5].Load(), run.unavailable.Load(), slowest)
 	}
-	line.mark("all are back")
+	history.mark("all are back")
 	a.start(t)
 	b.start(t)
 	c.start(t)
@@ -246,9 +246,9 @@ func TestChaos(t *testing.T) {
 	if bad := run.offered.Load() - run.statuses[2].Load(); bad != 0 {
 		t.Errorf("after all: %d of %d failed: %q", bad, run.offered.Load(), run.failures)
 	}
-	line.stop()
+	history.stop()
 	if file := os.Getenv("EDGE_PLOT"); file != "" {
-		writeFile(t, file, line.plot())
+		writeFile(t, file, history.plot())
 	}
 }
 

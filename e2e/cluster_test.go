@@ -215,12 +215,12 @@ func TestRemovedSecretExcludesNode(t *testing.T) {
 		}
 		return true
 	})
-	within(t, 2*patience, "gossip gives it up, and it them", func() bool {
+	within(t, 2*waitTimeout, "gossip gives it up, and it them", func() bool {
 		there, _ := a.peerStatus(t, excluded.name)
 		here, _ := excluded.peerStatus(t, a.name)
 		return there == "dead" && here == "dead"
 	})
-	within(t, 2*patience, "the log names who tried to join", func() bool {
+	within(t, 2*waitTimeout, "the log names who tried to join", func() bool {
 		return strings.Contains(a.output.String(), "refused a node with another secret") || strings.Contains(b.output.String(), "refused a node with another secret")
 	})
 	// Commands on the excluded node do not reach the cluster, while the other nodes still exchange

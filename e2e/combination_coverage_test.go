@@ -58,7 +58,7 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 	return all
 }()
 
-func wantComboCoverage(t *testing.T, seen *counterMap) {
+func wantComboCoverage(t *testing.T, coverage *counterMap) {
 	want := []string{"requests", "reload", "restart", "tunnel", "dcz", "fetch as a guest", checkOnce}
 	for _, request := range []string{"origin request", "upload to an origin with both versions"} {
 		want = append(want, request+" over HTTP/1.1", request+" over HTTP/2.0")
@@ -80,7 +80,7 @@ func wantComboCoverage(t *testing.T, seen *counterMap) {
 	}
 	var summary []string
 	for _, name := range want {
-		n := seen.get(name).Load()
+		n := coverage.get(name).Load()
 		if summary = append(summary, fmt.Sprint(name, ": ", n)); n == 0 {
 			t.Errorf("never exercised: %s", name)
 		}

@@ -82,7 +82,7 @@ func (r *comboRound) startNodes() {
 func awaitCluster(t *testing.T, nodes []*clusterNode) {
 	t.Helper()
 	for _, n := range nodes {
-		within(t, 4*patience, n.name+" knows all nodes", func() bool {
+		within(t, 4*waitTimeout, n.name+" knows all nodes", func() bool {
 			receipt, complete := n.purgeWait(t, `{"all": true}`, "1s")
 			return complete && len(receipt.Nodes) == len(nodes) && n.phase(t) == "serving"
 		})

@@ -90,8 +90,8 @@ type comboFinding struct {
 	check, problem, details string
 }
 
-func newComboOracle(seen *counterMap) *comboOracle {
-	return &comboOracle{coverage: seen, documents: map[documentKey]*comboDocument{}, stamps: map[string]*comboDocument{},
+func newComboOracle(coverage *counterMap) *comboOracle {
+	return &comboOracle{coverage: coverage, documents: map[documentKey]*comboDocument{}, stamps: map[string]*comboDocument{},
 		visits: map[string]*comboVisit{}, purges: map[*comboSite][]comboPurge{}, guestFetches: map[string]time.Time{}}
 }
 
@@ -371,7 +371,7 @@ func (o *comboOracle) checkGuestFetch(v *comboVisit, got *comboRequest) {
 	last := o.guestFetches[key]
 	o.guestFetches[key] = time.Now()
 	o.mu.Unlock()
-	if o.coverage.get("fetch as a guest").Add(1); time.Since(last) < time.Minute-patience { // the earlier fetch may have arrived late
+	if o.coverage.get("fetch as a guest").Add(1); time.Since(last) < time.Minute-waitTimeout { // the earlier fetch may have arrived late
 		o.report(comboFinding{v.site, checkOnce, v.path + ": fetched as a guest twice in a minute", v.describe()})
 	}
 }

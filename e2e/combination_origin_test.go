@@ -51,7 +51,7 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 	}))
 	s.round.t.Cleanup(server.Close)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // handshakes of nodes that are being killed
-	settings := yamlBlock{"protocol": versions, "dial_timeout": patience.String()}
+	settings := yamlBlock{"protocol": versions, "dial_timeout": waitTimeout.String()}
 	switch versions {
 	case "h2":
 		server.EnableHTTP2 = true

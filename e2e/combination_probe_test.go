@@ -277,7 +277,7 @@ func (s *comboScenario) sendDuring(leader comboProbe, meanwhile func(), follower
 // await repeats step until it returns true. On timeout it reports problem to the oracle and returns
 // false.
 func (s *comboScenario) await(problem string, step func() bool) bool {
-	for end := time.Now().Add(patience); !step(); <-time.After(collapseWindow) {
+	for end := time.Now().Add(waitTimeout); !step(); <-time.After(collapseWindow) {
 		if time.Now().After(end) {
 			s.site.round.oracle.report(comboFinding{s.site, checkService, s.url + ": " + problem, ""})
 			return false

@@ -29,34 +29,34 @@ const (
 )
 
 func TestCombinations(t *testing.T) {
-	program, seen := comboProgram(t), new(counterMap)
+	program, coverage := comboProgram(t), new(counterMap)
 	if seed, chosen := comboSeed(t); chosen {
-		runCombination(t, program, seed, seen, time.Microsecond, true)
+		runCombination(t, program, seed, coverage, time.Microsecond, true)
 		return
 	}
 	for seed := range uint64(comboSeeds) {
 		// Probes vary little, so one node and the cluster with two locations are enough.
-		runCombination(t, program, seed+1, seen, time.Microsecond, seed == 0 || seed == 3)
+		runCombination(t, program, seed+1, coverage, time.Microsecond, seed == 0 || seed == 3)
 	}
 	if !t.Failed() {
-		wantComboCoverage(t, seen)
+		wantComboCoverage(t, coverage)
 	}
 }
 
 func TestSoakCombinations(t *testing.T) {
 	duration := soak(t)
-	program, seen := comboProgram(t), new(counterMap)
+	program, coverage := comboProgram(t), new(counterMap)
 	first, chosen := comboSeed(t)
 	if !chosen {
 		first = rand.Uint64N(1e9)
 	}
 	seed := first
 	for end := time.Now().Add(duration); time.Now().Before(end) && !t.Failed(); seed++ {
-		runCombination(t, program, seed, seen, 4*time.Millisecond, true)
+		runCombination(t, program, seed, coverage, 4*time.Millisecond, true)
 	}
-	t.Logf("seeds %d to %d: %d requests", first, seed-1, seen.get("requests").Load())
+	t.Logf("seeds %d to %d: %d requests", first, seed-1, coverage.get("requests").Load())
 	if !t.Failed() && seed-first >= 4*comboSeeds {
-		wantComboCoverage(t, seen)
+		wantComboCoverage(t, coverage)
 	}
 }
 
@@ -100,9 +100,9 @@ type comboRound struct {
 }
 
 // runCombination runs a round, and starts at most one scenario per interval.
-func runCombination(t *testing.T, program string, seed uint64, seen *counterMap, interval time.Duration, probes bool) {
+func runCombination(t *testing.T, program string, seed uint64, coverage *counterMap, interval time.Duration, probes bool) {
 	t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-		r := &comboRound{t: t, seed: seed, coverage: seen, oracle: newComboOracle(seen), adminPace: time.NewTicker(20 * time.Millisecond)}
+		r := &comboRound{t: t, seed: seed, coverage: coverage, oracle: newComboOracle(coverage), adminPace: time.NewTicker(20 * time.Millisecond)}
 		r.addNodes(program)
 		for i := range comboSites {
 			r.sites = append(r.sites, generateSite(r, i))

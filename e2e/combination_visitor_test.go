@@ -73,7 +73,7 @@ func newClientFrom(t *testing.T, n *node, protocol string, source net.IP) *clien
 		t.Cleanup(func() { socket.Close(); socket.Conn.Close() })
 		transport.Dial = func(ctx context.Context, address string, tlsConfig *tls.Config, config *quic.Config) (*quic.Conn, error) {
 			config = config.Clone()
-			config.HandshakeIdleTimeout = patience
+			config.HandshakeIdleTimeout = waitTimeout
 			return socket.Dial(ctx, must(net.ResolveUDPAddr("udp", address)), tlsConfig, config)
 		}
 	}

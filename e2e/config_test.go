@@ -135,7 +135,7 @@ func TestReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer idle.Close()
-	idle.SetDeadline(time.Now().Add(2 * patience))
+	idle.SetDeadline(time.Now().Add(2 * waitTimeout))
 	responses := bufio.NewReader(idle)
 	version := func() string {
 		t.Helper()

@@ -283,7 +283,7 @@ func (c *compose) awaitSteering() {
 	c.t.Helper()
 	for server := range composeNodes {
 		for site, address := range composeNodes {
-			within(c.t, 2*patience, server+" sends clients of "+site+" there", func() bool { return c.resolve(server, site) == address })
+			within(c.t, 2*waitTimeout, server+" sends clients of "+site+" there", func() bool { return c.resolve(server, site) == address })
 		}
 	}
 }
@@ -503,9 +503,9 @@ func (c *compose) testPartition() {
 	})
 	// By then the purge is no longer gossiped, so sin learns that it has missed a purge before it
 	// receives the entry.
-	within(c.t, 2*patience, "sin takes the others for dead", func() bool { return c.isIsolated("sin") })
+	within(c.t, 2*waitTimeout, "sin takes the others for dead", func() bool { return c.isIsolated("sin") })
 	c.docker.run(c.t, "docker", "network", "connect", "--ip", composeNodes["sin"], "edgee2e_cdn", id)
-	within(c.t, 2*patience, "sin is fenced when it is back", func() bool { return c.fenceCount("sin") > before })
+	within(c.t, 2*waitTimeout, "sin is fenced when it is back", func() bool { return c.fenceCount("sin") > before })
 	if status, cacheStatus := c.get(composeNodes["sin"], "/robots.txt"); status != 200 || strings.Contains(cacheStatus, "; hit") {
 		c.t.Errorf("sin answers %d with what was purged while it was away: %s", status, cacheStatus)
 	}

@@ -43,7 +43,7 @@ func TestDictionaryUnderChromium(t *testing.T) {
 		},
 	})
 	t.Cleanup(balancer.Close)
-	ctx := startChromium(t, 10*patience)
+	ctx := startChromium(t, 10*waitTimeout)
 	visit := func(m *member, want string) {
 		t.Helper()
 		current.Store(m)

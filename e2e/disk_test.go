@@ -114,7 +114,7 @@ func diskInState(t *testing.T, n *node, state string) bool {
 func awaitDiskRecovery(t *testing.T, n *node, fetch func(i int)) {
 	t.Helper()
 	stored, i := metric(t, n, `edge_store_disk_stored_total\{[^}]*\}`), 1000
-	within(t, 3*patience, "the disk is used again", func() bool {
+	within(t, 3*waitTimeout, "the disk is used again", func() bool {
 		fetch(i)
 		i++
 		return metric(t, n, `edge_store_disk_stored_total\{[^}]*\}`) > stored+5 && diskInState(t, n, "serving")
@@ -212,15 +212,15 @@ func TestFailingDisk(t *testing.T) {
 			o := startOrigin(t)
 			n := startOnDisk(t, o, filepath.Join(d.dir, "cache"))
 			fetch := newObjectFetcher(t, n)
-			const known = 60 // 30 MB, twice the memory tier
-			for i := range known {
+			const objects = 60 // 30 MB, twice the memory tier
+			for i := range objects {
 				fetch(i)
 			}
 			eventually(t, "objects are on disk", func() bool {
-				if diskObjects(t, n) >= known*9/10 {
+				if diskObjects(t, n) >= objects*9/10 {
 					return true
 				}
-				for i := range known { // some may have been evicted before they were written
+				for i := range objects { // some may have been evicted before they were written
 					fetch(i)
 				}
 				return false
@@ -233,7 +233,7 @@ func TestFailingDisk(t *testing.T) {
 				i++
 				return diskInState(t, n, "broken")
 			})
-			for i := range known {
+			for i := range objects {
 				fetch(i)
 			}
 			if metric(t, n, `edge_store_disk_errors_total\{[^}]*operation="write"\}`) == 0 {
@@ -252,7 +252,7 @@ func TestFailingDisk(t *testing.T) {
 			}
 			d.remount(t)
 			awaitDiskRecovery(t, n, fetch)
-			for i := range known {
+			for i := range objects {
 				fetch(i)
 			}
 		})

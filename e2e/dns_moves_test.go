@@ -23,7 +23,7 @@ import (
 )
 
 // tmpfs mounts one of a megabyte; it skips the test where it may not.
-func tmpfs(t *testing.T, dir string) {
+func mountTmpfs(t *testing.T, dir string) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
@@ -42,15 +42,15 @@ func tmpfs(t *testing.T, dir string) {
 // misses some: it leaves the answers of all responders, and comes back.
 func TestDNSFenced(t *testing.T) {
 	var log string
-	p := startPlacesWith(t, true, func(site int, data string) {
+	p := startSitesWith(t, true, func(site int, data string) {
 		if site == 2 {
 			log = filepath.Join(data, "purge")
-			tmpfs(t, log)
+			mountTmpfs(t, log)
 		}
 	})
 	const fra, iad, nrt = "10.1.0.10", "10.2.0.10", "10.3.0.10"
 	home := [3]string{fra, iad, nrt}
-	p.expect(t, "each client is sent to its site, by every responder", home)
+	p.awaitAnswers(t, "each client is sent to its site, by every responder", home)
 	stop := p.keepFetching(t)
 	full := filepath.Join(log, "full")
 	f, err := os.Create(full)
@@ -69,7 +69,7 @@ func TestDNSFenced(t *testing.T) {
 			break
 		}
 	}
-	p.expect(t, "clients of a fenced site are sent to the next", [3]string{fra, iad, fra})
+	p.awaitAnswers(t, "clients of a fenced site are sent to the next", [3]string{fra, iad, fra})
 	// The node notices the gap when it first compares logs with a peer, or later by gossip.
 	reason := regexp.MustCompile(`(has purges that this node missed|this node has missed purges), and cannot write to the disk of ` +
 		regexp.QuoteMeta(log) + `: .*no space left on device`)
@@ -77,17 +77,17 @@ func TestDNSFenced(t *testing.T) {
 	if err := os.Remove(full); err != nil {
 		t.Fatal(err)
 	}
-	p.expect(t, "they come home when it has caught up", home)
+	p.awaitAnswers(t, "they come home when it has caught up", home)
 	stop()
 }
 
 // overload is how many requests are more than 85 % of the 40 that a site can bear.
-const overload = 37
+const overloadRequests = 37
 
 // firsts returns to which site a responder sends networks of fra's, by address.
-func (p *places) firsts(t *testing.T, site int) (all []string) {
+func (p *dnsSites) firstAddresses(t *testing.T, site int) (all []string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	dial := func() *dns.Conn {
 		c, err := p.clients[0].dial(ctx, "udp", fmt.Sprintf("10.%d.0.10:53", site+1))
@@ -124,10 +124,10 @@ func (p *places) firsts(t *testing.T, site int) (all []string) {
 // A node that has more work than it can bear passes a part of its clients on, the
 // same in the answers of all responders, and keeps the others.
 func TestDNSOverloaded(t *testing.T) {
-	p := startPlaces(t, true)
+	p := startSites(t, true)
 	const fra, iad, nrt = "10.1.0.10", "10.2.0.10", "10.3.0.10"
-	p.expect(t, "each client is sent to its site, by every responder", [3]string{fra, iad, nrt})
-	if slices.Contains(p.firsts(t, 0), iad) {
+	p.awaitAnswers(t, "each client is sent to its site, by every responder", [3]string{fra, iad, nrt})
+	if slices.Contains(p.firstAddresses(t, 0), iad) {
 		t.Fatal("clients are passed on before there is a reason")
 	}
 	stop := p.keepFetching(t)
@@ -136,7 +136,7 @@ func TestDNSOverloaded(t *testing.T) {
 	transport := &http.Transport{DialContext: p.clients[0].dial}
 	defer transport.CloseIdleConnections()
 	ended := make(chan struct{})
-	for i := range overload {
+	for i := range overloadRequests {
 		go func() {
 			req, _ := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s/_origin/hang?for=50s&n=%d", fra, i), nil)
 			if resp, err := transport.RoundTrip(req); err == nil {
@@ -146,25 +146,25 @@ func TestDNSOverloaded(t *testing.T) {
 			ended <- struct{}{}
 		}()
 	}
-	var seen [3][]string
-	within(t, 2*patience, "all responders pass the same part on", func() bool {
+	var answers [3][]string
+	within(t, 2*waitTimeout, "all responders pass the same part on", func() bool {
 		for site := range siteNames {
-			seen[site] = p.firsts(t, site)
+			answers[site] = p.firstAddresses(t, site)
 		}
-		return slices.Contains(seen[0], iad) && slices.Equal(seen[0], seen[1]) && slices.Equal(seen[1], seen[2])
+		return slices.Contains(answers[0], iad) && slices.Equal(answers[0], answers[1]) && slices.Equal(answers[1], answers[2])
 	})
-	stays := 0
-	for _, to := range seen[0] {
+	kept := 0
+	for _, to := range answers[0] {
 		if to == fra {
-			stays++
+			kept++
 		}
 	}
-	if stays < 30 {
-		t.Errorf("only %d of 100 networks stay", stays)
+	if kept < 30 {
+		t.Errorf("only %d of 100 networks stay", kept)
 	}
 	stop()
 	cancel()
-	for range overload {
+	for range overloadRequests {
 		<-ended
 	}
 }
@@ -173,7 +173,7 @@ func TestDNSOverloaded(t *testing.T) {
 // records, and back in when it is reached again.
 func TestDNSWithoutUDP(t *testing.T) {
 	need(t, "iptables")
-	box := newLAN(t).machine(t, "10.1.0.10/8")
+	server := newLAN(t).machine(t, "10.1.0.10/8")
 	dir := t.TempDir()
 	file := filepath.Join(dir, "edge.yaml")
 	writeFile(t, file, fmt.Sprintf(`
@@ -188,9 +188,9 @@ dns:
   listen: ["10.1.0.10:53"]
   zones: [{name: cdn.example, name_servers: [ns1.cdn.example], dynamic: [{name: www}]}]
 `, filepath.Join(dir, "data")))
-	box.start(t, filepath.Join(bin, "edge"), "serve", "--config", file)
+	server.start(t, filepath.Join(bin, "edge"), "serve", "--config", file)
 	alpn := func() string {
-		c, err := box.dial(t.Context(), "udp", "10.1.0.10:53")
+		c, err := server.dial(t.Context(), "udp", "10.1.0.10:53")
 		if err != nil {
 			return err.Error()
 		}
@@ -213,8 +213,8 @@ dns:
 		}
 		return "none"
 	}
-	firewall := func(what string) {
-		ip(t, "netns", "exec", box.name, "iptables", what, "INPUT", "-p", "udp", "--dport", "443", "-j", "DROP")
+	firewall := func(action string) {
+		ip(t, "netns", "exec", server.name, "iptables", action, "INPUT", "-p", "udp", "--dport", "443", "-j", "DROP")
 	}
 	eventually(t, "h3 is told of", func() bool { return alpn() == "h3,h2" })
 	firewall("-A")
@@ -225,9 +225,9 @@ dns:
 
 // A responder that has just started has heard of the others before it answers: it does
 // not send everybody to itself for a moment, which resolvers would remember.
-func TestDNSWarm(t *testing.T) {
-	p := startPlaces(t, true)
-	p.expect(t, "each client is sent to its site, by every responder", [3]string{"10.1.0.10", "10.2.0.10", "10.3.0.10"})
+func TestDNSWaitsForPeersAtStart(t *testing.T) {
+	p := startSites(t, true)
+	p.awaitAnswers(t, "each client is sent to its site, by every responder", [3]string{"10.1.0.10", "10.2.0.10", "10.3.0.10"})
 	p.edges[0].kill()
 	p.start(t, 0)
 	var first []string

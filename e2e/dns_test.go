@@ -120,10 +120,10 @@ func TestDNSWithDigAndKdig(t *testing.T) {
 }
 
 // dnsSites is three sites, each with a node at address .10 and a client at .100.
-type places struct {
+type dnsSites struct {
 	lan     *localNet
 	edges   [3]*process
-	boxes   [3]*machine
+	servers [3]*machine
 	clients [3]*machine
 	dirs    [3]string
 }
@@ -169,20 +169,20 @@ cluster:
 `
 )
 
-func startPlaces(t *testing.T, clustered bool) *places { return startPlacesWith(t, clustered, nil) }
+func startSites(t *testing.T, clustered bool) *dnsSites { return startSitesWith(t, clustered, nil) }
 
 // startSitesWith starts the sites. If prepare is not nil, it is called with each site's data directory
 // before that node starts.
-func startPlacesWith(t *testing.T, clustered bool, prepare func(site int, data string)) *places {
+func startSitesWith(t *testing.T, clustered bool, prepare func(site int, data string)) *dnsSites {
 	t.Helper()
-	p := &places{lan: newLAN(t)}
+	p := &dnsSites{lan: newLAN(t)}
 	origin := p.lan.machine(t, "10.9.0.1/8")
 	origin.start(t, filepath.Join(bin, "origin"), "--listen", "10.9.0.1:9000")
 	dir := t.TempDir()
 	networks := filepath.Join(dir, "networks.map")
 	writeFile(t, networks, "10.1.0.0/16 fra\n10.2.0.0/16 iad\n10.3.0.0/16 nrt\n")
 	for i, site := range siteNames {
-		p.boxes[i] = p.lan.machine(t, fmt.Sprintf("10.%d.0.10/8", i+1))
+		p.servers[i] = p.lan.machine(t, fmt.Sprintf("10.%d.0.10/8", i+1))
 		p.clients[i] = p.lan.machine(t, fmt.Sprintf("10.%d.0.100/8", i+1))
 		p.dirs[i] = t.TempDir()
 		text := fmt.Sprintf(siteConfig, site, filepath.Join(p.dirs[i], "data"), i+1, networks)
@@ -200,14 +200,14 @@ func startPlacesWith(t *testing.T, clustered bool, prepare func(site int, data s
 	return p
 }
 
-func (p *places) start(t *testing.T, i int) {
+func (p *dnsSites) start(t *testing.T, i int) {
 	t.Helper()
-	p.edges[i] = p.boxes[i].start(t, filepath.Join(bin, "edge"), "serve", "--config", filepath.Join(p.dirs[i], "edge.yaml"))
+	p.edges[i] = p.servers[i].start(t, filepath.Join(bin, "edge"), "serve", "--config", filepath.Join(p.dirs[i], "edge.yaml"))
 }
 
 // resolve queries a site's DNS server from the given client, and returns the addresses of the A
 // records.
-func (p *places) resolve(t *testing.T, client, site int, qtype uint16) ([]string, error) {
+func (p *dnsSites) resolve(t *testing.T, client, site int, qtype uint16) ([]string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
@@ -238,7 +238,7 @@ func (p *places) resolve(t *testing.T, client, site int, qtype uint16) ([]string
 
 // fetch gets a page as a browser does: it uses the first DNS server that answers, and tries each
 // address in turn. It returns the address that served the page.
-func (p *places) fetch(t *testing.T, client int) (string, error) {
+func (p *dnsSites) fetch(t *testing.T, client int) (string, error) {
 	t.Helper()
 	var addresses []string
 	for site := range siteNames {
@@ -268,7 +268,7 @@ func (p *places) fetch(t *testing.T, client int) (string, error) {
 
 // awaitAnswers waits until every running DNS server returns want[i] as the first address to the client
 // of site i. It returns how long that took.
-func (p *places) expect(t *testing.T, what string, want [3]string) time.Duration {
+func (p *dnsSites) awaitAnswers(t *testing.T, what string, want [3]string) time.Duration {
 	t.Helper()
 	began := time.Now()
 	var got [3][3]string
@@ -300,10 +300,10 @@ func TestDNSSites(t *testing.T) {
 }
 
 func testSites(t *testing.T, clustered bool) {
-	p := startPlaces(t, clustered)
+	p := startSites(t, clustered)
 	const fra, iad, nrt = "10.1.0.10", "10.2.0.10", "10.3.0.10"
 	home := [3]string{fra, iad, nrt}
-	p.expect(t, "each client is sent to its site, by every responder", home)
+	p.awaitAnswers(t, "each client is sent to its site, by every responder", home)
 	for client, want := range home {
 		if got, err := p.fetch(t, client); err != nil || got != want {
 			t.Errorf("a client of %s fetches from %s: %v", siteNames[client], got, err)
@@ -311,35 +311,35 @@ func testSites(t *testing.T, clustered bool) {
 	}
 	stop := p.keepFetching(t)
 	p.edges[0].kill()
-	if took := p.expect(t, "clients of a killed site are sent to the next", [3]string{iad, iad, nrt}); took > 3*time.Second {
+	if took := p.awaitAnswers(t, "clients of a killed site are sent to the next", [3]string{iad, iad, nrt}); took > 3*time.Second {
 		t.Logf("answers moved after %v", took) // only logged: a busy machine may be the cause
 	}
 	p.start(t, 0)
-	p.expect(t, "they come home", home)
+	p.awaitAnswers(t, "they come home", home)
 	if clustered {
 		p.command(t, 0, "nodes", "out", "iad")
-		p.expect(t, "clients of a site that an operator took out are sent to the next", [3]string{fra, fra, nrt})
+		p.awaitAnswers(t, "clients of a site that an operator took out are sent to the next", [3]string{fra, fra, nrt})
 		p.command(t, 2, "nodes", "in", "iad")
-		p.expect(t, "they come home when it is back in", home)
+		p.awaitAnswers(t, "they come home when it is back in", home)
 	}
 	p.command(t, 2, "drain")
-	p.expect(t, "clients of a site that drains are sent to the next", [3]string{fra, iad, fra})
+	p.awaitAnswers(t, "clients of a site that drains are sent to the next", [3]string{fra, iad, fra})
 	p.command(t, 2, "undrain")
-	p.expect(t, "they come home after a drain", home)
-	p.boxes[1].unplug(t)
+	p.awaitAnswers(t, "they come home after a drain", home)
+	p.servers[1].unplug(t)
 	eventually(t, "clients of a site that is cut off are sent to the next", func() bool {
 		found, err := p.resolve(t, 0, 0, dns.TypeA)
 		return err == nil && len(found) == 2 && !slices.Contains(found, iad)
 	})
-	p.boxes[1].plug(t)
-	p.expect(t, "all is as it was", home)
+	p.servers[1].plug(t)
+	p.awaitAnswers(t, "all is as it was", home)
 	stop()
 }
 
 // keepFetching makes the clients of all sites fetch until stop is called. No fetch may fail.
-func (p *places) keepFetching(t *testing.T) (stop func()) {
-	ending, done := make(chan struct{}), make(chan int, 1)
-	end := sync.OnceFunc(func() { close(ending) })
+func (p *dnsSites) keepFetching(t *testing.T) (stop func()) {
+	stopping, done := make(chan struct{}), make(chan int, 1)
+	end := sync.OnceFunc(func() { close(stopping) })
 	t.Cleanup(func() { // in case the test fails before it calls stop
 		end()
 		<-done
@@ -349,7 +349,7 @@ func (p *places) keepFetching(t *testing.T) (stop func()) {
 		fetches := 0
 		for ; ; fetches++ {
 			select {
-			case <-ending:
+			case <-stopping:
 				done <- fetches
 				return
 			default:
@@ -368,9 +368,9 @@ func (p *places) keepFetching(t *testing.T) (stop func()) {
 }
 
 // command runs an edge command on the node of site i.
-func (p *places) command(t *testing.T, i int, words ...string) string {
+func (p *dnsSites) command(t *testing.T, i int, words ...string) string {
 	t.Helper()
-	args := append([]string{"netns", "exec", p.boxes[i].name, filepath.Join(bin, "edge")}, words...)
+	args := append([]string{"netns", "exec", p.servers[i].name, filepath.Join(bin, "edge")}, words...)
 	args = append(args, "--admin", fmt.Sprintf("10.%d.0.10:8081", i+1), "--data", filepath.Join(p.dirs[i], "data"))
 	out, stderr, code := run(t, "ip", args...)
 	if code != 0 {

@@ -101,7 +101,7 @@ func (v *victim) runAttacks(t *testing.T, d time.Duration, attacks ...attack) {
 	t.Helper()
 	first := v.metrics(t) // one page for all attacks: the admin token is rate-limited
 	counted := func(page string, a attack) bool { return a.event == "" || a.count(t, page) > a.count(t, first) }
-	ctx, cancel := context.WithTimeout(t.Context(), d+patience)
+	ctx, cancel := context.WithTimeout(t.Context(), d+waitTimeout)
 	defer cancel()
 	var attackers, good sync.WaitGroup
 	defer func() { // also after t.Fatal: goroutines must not use t once the test has ended
@@ -239,26 +239,26 @@ func awaitBaseline(t *testing.T, n *node, goroutines float64) {
 	t.Helper()
 	awaitIdle(t, n)
 	// If a QUIC client's CONNECTION_CLOSE was lost, its connection times out after 30 s.
-	within(t, 3*patience, "no connection is left", func() bool { return metricSum(t, n, "edge_connections") == 0 })
+	within(t, 3*waitTimeout, "no connection is left", func() bool { return metricSum(t, n, "edge_connections") == 0 })
 	eventually(t, fmt.Sprintf("goroutines are back at %v", goroutines), func() bool { return metricSum(t, n, "go_goroutines") <= goroutines+10 })
 }
 
 // holdConnections opens v.maxConns connections, and writes to each every 100 ms until all have failed
 // or ctx is done.
-func (v *victim) holdConnections(ctx context.Context, open func() (write func() error, shut func())) {
+func (v *victim) holdConnections(ctx context.Context, open func() (write func() error, closeConn func())) {
 	type held struct {
-		write func() error
-		shut  func()
+		write     func() error
+		closeConn func()
 	}
 	var all []held
 	defer func() {
 		for _, h := range all {
-			h.shut()
+			h.closeConn()
 		}
 	}()
 	for range v.maxConns {
-		if write, shut := open(); write != nil {
-			all = append(all, held{write, shut})
+		if write, closeConn := open(); write != nil {
+			all = append(all, held{write, closeConn})
 		}
 	}
 	tick := time.NewTicker(100 * time.Millisecond)
@@ -273,7 +273,7 @@ func (v *victim) holdConnections(ctx context.Context, open func() (write func() 
 			if h.write() == nil {
 				return false
 			}
-			h.shut()
+			h.closeConn()
 			return true
 		})
 	}

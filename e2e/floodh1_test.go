@@ -34,7 +34,7 @@ func dialHTTPAndSend(v *victim, first, more string) (write func() error, closeCo
 // dialAndSend opens a connection and sends first. It returns a function that sends more and one that
 // closes the connection, or nils on failure.
 func dialAndSend(address, first, more string) (write func() error, closeConn func()) {
-	conn, err := net.DialTimeout("tcp", address, patience)
+	conn, err := net.DialTimeout("tcp", address, waitTimeout)
 	if err != nil {
 		return nil, nil
 	}
@@ -53,7 +53,7 @@ func dialAndSend(address, first, more string) (write func() error, closeConn fun
 // pipeline returns an attack that sends many requests without waiting for responses.
 func pipeline(read bool) func(context.Context, *victim) {
 	return func(ctx context.Context, v *victim) {
-		conn, err := net.DialTimeout("tcp", v.http, patience)
+		conn, err := net.DialTimeout("tcp", v.http, waitTimeout)
 		if err != nil {
 			return
 		}
@@ -82,7 +82,7 @@ func pipeline(read bool) func(context.Context, *victim) {
 func repeatHTTP1(request string) func(context.Context, *victim) {
 	return func(ctx context.Context, v *victim) {
 		for range 50 {
-			conn, err := net.DialTimeout("tcp", v.http, patience)
+			conn, err := net.DialTimeout("tcp", v.http, waitTimeout)
 			if err != nil || ctx.Err() != nil {
 				return
 			}

@@ -20,7 +20,7 @@ func TestGarbage(t *testing.T) {
 	v := newVictim(t, 50)
 	goroutines := metricSum(t, v.node, "go_goroutines")
 	seed := testseed.For(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for i, send := range []func(*rand.Rand){
@@ -68,7 +68,7 @@ func randomGarbage(r *rand.Rand) []byte {
 // sendGarbageTCP sends first and then random bytes. At random, it half-closes and reads the response,
 // and it ends with either a normal close or a reset.
 func sendGarbageTCP(address string, r *rand.Rand, first string) {
-	conn, err := net.DialTimeout("tcp", address, patience)
+	conn, err := net.DialTimeout("tcp", address, waitTimeout)
 	if err != nil {
 		return
 	}
@@ -80,7 +80,7 @@ func sendGarbageTCP(address string, r *rand.Rand, first string) {
 }
 
 func writeGarbage(conn net.Conn, r *rand.Rand, first string) {
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(waitTimeout))
 	io.WriteString(conn, first)
 	conn.Write(randomGarbage(r))
 	if closer, ok := conn.(interface{ CloseWrite() error }); ok && r.IntN(3) == 0 {

@@ -70,12 +70,12 @@ func need(t *testing.T, program string) {
 	}
 }
 
-const patience = 30 * time.Second // generous limit for operations that should be quick
+const waitTimeout = 30 * time.Second // generous limit for operations that should be quick
 
 // eventually polls until ok returns true, and fails the test after waitTimeout.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	within(t, patience, what, ok)
+	within(t, waitTimeout, what, ok)
 }
 
 // within polls until ok returns true, and fails the test after d.
@@ -226,8 +226,8 @@ func (p *process) wait(t *testing.T) int {
 	t.Helper()
 	select {
 	case <-p.exited:
-	case <-time.After(2 * patience):
-		t.Fatalf("still running after %v", 2*patience)
+	case <-time.After(2 * waitTimeout):
+		t.Fatalf("still running after %v", 2*waitTimeout)
 	}
 	return p.cmd.ProcessState.ExitCode()
 }
@@ -408,7 +408,7 @@ func (n *node) adminPage(t *testing.T, path string) string {
 // run runs a program to completion, and returns its output and exit code.
 func run(t *testing.T, program string, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
 	var out, errs bytes.Buffer

@@ -40,7 +40,7 @@ func TestSoakIdle(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		secure bool
-		most   int64
+		limit  int64
 	}{
 		{"clear", false, idleClearMax},
 		{"TLS", true, idleTLSMax},
@@ -61,15 +61,15 @@ func TestSoakIdle(t *testing.T) {
 			})
 			eventually(t, "all are idle", func() bool { return metricSum(t, n, "edge_http1_idle_connections") == idleConnections })
 			// Memory that is released late does not count as a cost of idle connections.
-			most, least := tt.most, int64(1<<62)
+			limit, least := tt.limit, int64(1<<62)
 			deadline := time.Now().Add(releaseTimeout)
 			within(t, 2*releaseTimeout, "memory is given back", func() bool {
 				least = min(least, residentBytes(t, n)-before)
-				return least <= most || time.Now().After(deadline)
+				return least <= limit || time.Now().After(deadline)
 			})
 			t.Logf("%d idle connections cost %d MB", idleConnections, least/1e6)
-			if least > most {
-				t.Errorf("more than %d MB", most/1e6)
+			if least > limit {
+				t.Errorf("more than %d MB", limit/1e6)
 			}
 			forEachConn(conns, func(c *net.Conn) { client.get(*c) })
 			forEachConn(conns, func(c *net.Conn) {
@@ -116,9 +116,9 @@ func (c *idleConnClient) open() net.Conn {
 	var conn net.Conn
 	var err error
 	if c.tls == nil {
-		conn, err = net.DialTimeout("tcp", c.address, patience)
+		conn, err = net.DialTimeout("tcp", c.address, waitTimeout)
 	} else {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		conn, err = (&tls.Dialer{Config: c.tls}).DialContext(ctx, "tcp", c.address)
 	}

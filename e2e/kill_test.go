@@ -138,7 +138,7 @@ func loadAndKill(t *testing.T, n *node, seed uint64) {
 	}
 	select {
 	case <-enough:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Errorf("seed %d: only %d requests answered", seed, served.Load())
 	}
 	n.kill()

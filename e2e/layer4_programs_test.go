@@ -326,7 +326,7 @@ func TestLayer4WebRTC(t *testing.T) {
 	startGroup(t, strings.Fields("ip netns exec "+desk.name+" chromium --headless --no-sandbox --disable-gpu --no-first-run --no-proxy-server "+
 		"--disable-background-networking --disable-component-update --disable-sync --use-fake-device-for-media-stream --use-fake-ui-for-media-stream "+
 		"--user-data-dir="+t.TempDir()+" http://127.0.0.1/")...)
-	within(t, 4*patience, "the browser has a candidate", func() bool { return port.Load() != 0 })
+	within(t, 4*waitTimeout, "the browser has a candidate", func() bool { return port.Load() != 0 })
 	b := front.startBalancer(t, "streams:\n  media: {udp: [':5004'], log: true, endpoints: [{address: '10.0.0.2:%d'}]}", port.Load())
 	close(balancing)
 	watch := func() {

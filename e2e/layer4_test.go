@@ -54,7 +54,7 @@ func (b *balancer) reload(i int) error {
 	before := count()
 	text := fmt.Sprintf("%s\n  extra%d: {listen: ['127.0.0.1:0'], udp: ['127.0.0.1:0'], endpoints: [{address: '%s'}]}\n", b.text, i, b.http)
 	err := errors.Join(os.WriteFile(b.file+".new", []byte(text), 0o644), os.Rename(b.file+".new", b.file), b.cmd.Process.Signal(syscall.SIGHUP))
-	for deadline := time.Now().Add(patience); err == nil && count() == before; <-time.After(5 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); err == nil && count() == before; <-time.After(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			return errors.New("the node does not reload")
 		}
@@ -121,7 +121,7 @@ func pingLine(c net.Conn, wait time.Duration) string {
 
 func wantReplyFrom(t *testing.T, c net.Conn, want string) {
 	t.Helper()
-	if got := pingLine(c, patience); got != want {
+	if got := pingLine(c, waitTimeout); got != want {
 		t.Fatalf("got %q, want an answer from %q", got, want)
 	}
 }
@@ -168,7 +168,7 @@ streams:
 		t.TempDir(), startBackend(true), startBackend(false))
 	dial := func(name, protocol string, records int) *tls.Conn {
 		raw := must(net.Dial("tcp", b.https))
-		raw.SetDeadline(time.Now().Add(patience))
+		raw.SetDeadline(time.Now().Add(waitTimeout))
 		io.WriteString(raw, "PROXY TCP4 192.0.2.7 192.0.2.1 8000 443\r\n")
 		config := clientTLSConfig(t, b.node)
 		config.ServerName, config.NextProtos, config.InsecureSkipVerify = name, []string{protocol}, name == "DB.example.test"
@@ -251,7 +251,7 @@ func startNAT(t *testing.T, to string, rebind func(datagram int) bool) string {
 func TestLayer4QUICRebinding(t *testing.T) {
 	t.Parallel()
 	config := &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(writeSelfSigned(t, t.TempDir())))}, NextProtos: []string{"echo"}, InsecureSkipVerify: true}
-	slow := &quic.Config{HandshakeIdleTimeout: patience}
+	slow := &quic.Config{HandshakeIdleTimeout: waitTimeout}
 	server := func() net.Addr {
 		ln := must(quic.ListenAddr("127.0.0.1:0", config, slow))
 		t.Cleanup(func() { ln.Close() })

@@ -211,7 +211,7 @@ func (in *fakeInternet) startVisitors(t *testing.T) (fromOld, fromEdge *atomic.I
 		}
 		return nil, errors.New("www.example.com has no address")
 	}
-	client := &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	client := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}
 	fromOld, fromEdge = new(atomic.Int64), new(atomic.Int64)
 	var visiting sync.WaitGroup
 	t.Cleanup(visiting.Wait)

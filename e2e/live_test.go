@@ -100,7 +100,7 @@ func (r *tutorialRunner) expect(t *testing.T, command, shown string) {
 	defer cancel()
 	began, out, ok := time.Now(), "", false
 	defer func() { t.Logf("$ %s (%v)\n%s", command, time.Since(began).Round(time.Second), tail(out, 100)) }()
-	within(t, 6*patience, command+" prints\n"+shown, func() bool {
+	within(t, 6*waitTimeout, command+" prints\n"+shown, func() bool {
 		var cmd *exec.Cmd
 		if onWorkstation.MatchString(command) {
 			cmd = r.fleet.onControl(ctx, command)

@@ -166,7 +166,7 @@ func runGorillaClient(t *testing.T, url string) string {
 	c, resp, err := (&gorilla.Dialer{Subprotocols: []string{"echo"}, EnableCompression: true}).Dial(url, http.Header{"Cookie": {"a=b"}})
 	noError(t, err)
 	defer c.Close()
-	c.SetReadDeadline(time.Now().Add(patience))
+	c.SetReadDeadline(time.Now().Add(waitTimeout))
 	pong := false
 	c.SetPongHandler(func(string) error { pong = true; return nil })
 	noError(t, c.WriteMessage(gorilla.PingMessage, nil))
@@ -187,7 +187,7 @@ func runGorillaClient(t *testing.T, url string) string {
 }
 
 func runCoderClient(t *testing.T, url string) string {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	c, resp, err := coder.Dial(ctx, url, &coder.DialOptions{
 		Subprotocols: []string{"echo"}, CompressionMode: coder.CompressionNoContextTakeover, HTTPHeader: http.Header{"Cookie": {"a=b"}}})

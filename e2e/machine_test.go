@@ -97,7 +97,7 @@ func machineControlGroup(t *testing.T, m *machine) string {
 // command returns a command that runs a shell script in dir on the machine. The script stops at the
 // first failure.
 func (b *bootedMachine) command(dir, script string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*waitTimeout)
 	cmd := exec.CommandContext(ctx, "nsenter", "-t", fmt.Sprint(b.pid), "-a", "--wd="+b.path(dir), "bash", "-euo", "pipefail", "-c", script)
 	cmd.WaitDelay = time.Second
 	cmd.Cancel = func() error { defer cancel(); return cmd.Process.Kill() }

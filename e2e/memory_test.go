@@ -58,7 +58,7 @@ hosts: [{names: ["*"], origin: web}]
 	waves := 0
 	for end := time.Now().Add(duration); !t.Failed() && (waves == 0 || time.Now().Before(end)); waves++ {
 		before := s.checked.Load()
-		within(t, 4*patience, "the node serves twice its memory", func() bool { return s.alive() && s.checked.Load() > before+2*int64(limit) })
+		within(t, 4*waitTimeout, "the node serves twice its memory", func() bool { return s.alive() && s.checked.Load() > before+2*int64(limit) })
 		s.slowWave(waves, limit/(128<<10))
 		eventually(t, "the node has memory again", func() bool { return s.alive() && metricSum(t, n, "edge_memory_available_bytes") > float64(limit/16) })
 		for i, protocol := range protocols {

@@ -114,7 +114,7 @@ func (f *largeFile) get(t *testing.T, n *clusterNode, path string, first, end in
 // correct. If delayed gossip reports the owner as still joining, the second release bypasses it until
 // the next heartbeat. So the test retries with new files until one is shared.
 func (f *largeFile) testSharing(t *testing.T, from, owner *clusterNode) {
-	within(t, 4*patience, "only the owner fetches the first run, once", func() bool {
+	within(t, 4*waitTimeout, "only the owner fetches the first run, once", func() bool {
 		path := "/video/" + rand.Text()
 		if !strings.HasPrefix(f.get(t, from, path, 3<<20, 5<<20+1), owner.name+";") {
 			return false

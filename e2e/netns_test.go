@@ -180,7 +180,7 @@ func TestLAN(t *testing.T) {
 			}
 			return err == nil
 		}
-		if !reached(patience) {
+		if !reached(waitTimeout) {
 			t.Errorf("%s is not reached", address)
 		}
 		b.unplug(t)
@@ -188,7 +188,7 @@ func TestLAN(t *testing.T) {
 			t.Errorf("%s is reached without a cable", address)
 		}
 		b.plug(t)
-		if !reached(patience) {
+		if !reached(waitTimeout) {
 			t.Errorf("%s is not reached again", address)
 		}
 	}

@@ -68,7 +68,7 @@ func TestNewcomer(t *testing.T) {
 func startDemo(t *testing.T, n *node, command ...string) *process {
 	t.Helper()
 	demo := startGroup(t, command...)
-	within(t, 8*patience, "make run has built and is running", func() bool {
+	within(t, 8*waitTimeout, "make run has built and is running", func() bool {
 		if !demo.running() {
 			t.Fatalf("make run ended: %v\n%s", demo.err, demo.output)
 		}

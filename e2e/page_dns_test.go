@@ -51,13 +51,13 @@ func queryFromSubnet(t *testing.T, server, network string) {
 	t.Helper()
 	m := new(dns.Msg).SetQuestion("www.cdn.example.", dns.TypeA).SetEdns0(1232, false)
 	m.IsEdns0().Option = []dns.EDNS0{&dns.EDNS0_SUBNET{Code: dns.EDNS0SUBNET, Family: 1, SourceNetmask: 24, Address: net.ParseIP(network)}}
-	if response, _, err := (&dns.Client{Net: "tcp", Timeout: patience}).Exchange(m, server); err != nil || len(response.Answer) == 0 {
+	if response, _, err := (&dns.Client{Net: "tcp", Timeout: waitTimeout}).Exchange(m, server); err != nil || len(response.Answer) == 0 {
 		t.Fatalf("%v %v", err, response)
 	}
 }
 
 func openDNSPage(t *testing.T, nodes ...*node) *pageTab {
-	p := openPage(t, startChromium(t, 10*patience), &viewCluster{nodes: nodes})
+	p := openPage(t, startChromium(t, 10*waitTimeout), &viewCluster{nodes: nodes})
 	token, err := os.ReadFile(filepath.Join(nodes[0].data, admin.TokenFile))
 	p.must(nil, err)
 	p.signIn(strings.TrimSpace(string(token)))

@@ -118,7 +118,7 @@ func (p *pageTab) signIn(token string) {
 func TestPage(t *testing.T) {
 	full(t)
 	need(t, "chromium")
-	p := openPage(t, startChromium(t, 30*patience, noJIT()), startViewCluster(t, "xyz"))
+	p := openPage(t, startChromium(t, 30*waitTimeout, noJIT()), startViewCluster(t, "xyz"))
 	for _, step := range []struct {
 		name string
 		run  func()
@@ -253,7 +253,7 @@ func (p *pageTab) keyboard() {
 		p.visit(screen[0])
 		p.awaitText(screen[1], ".")
 		p.eval("$('.skip').focus()")
-		within(p.t, 4*patience, "Tab reaches all of "+screen[0], func() bool {
+		within(p.t, 4*waitTimeout, "Tab reaches all of "+screen[0], func() bool {
 			p.keys(kb.Tab + kb.Tab + kb.Tab)
 			return p.eval(`visible('a, button, input, select, textarea, [tabindex="0"]').every((e) => e.reached)`) == "true"
 		})

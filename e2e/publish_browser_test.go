@@ -21,7 +21,7 @@ func TestPublishUnderChromium(t *testing.T) {
 	need(t, "chromium")
 	const versions = 50
 	project := npmProject(t, "vite")
-	p := startPlacesWith(t, true, func(_ int, data string) {
+	p := startSitesWith(t, true, func(_ int, data string) {
 		file := filepath.Join(filepath.Dir(data), "edge.yaml")
 		writeFile(t, file, strings.NewReplacer(
 			"origin: web}", `origin: published, response: {set: {Access-Control-Allow-Origin: "*"}}}`,
@@ -32,7 +32,7 @@ func TestPublishUnderChromium(t *testing.T) {
 	if <-build.exited; build.err != nil {
 		t.Fatal("vite:", build.err)
 	}
-	p.expect(t, "all nodes are in DNS", [3]string{"10.1.0.10", "10.2.0.10", "10.3.0.10"})
+	p.awaitAnswers(t, "all nodes are in DNS", [3]string{"10.1.0.10", "10.2.0.10", "10.3.0.10"})
 
 	var expect func(string) string
 	for version := 1; version <= versions; version++ {
@@ -92,7 +92,7 @@ func startVisitor(t *testing.T, m *machine, last int) (expect func(prefix string
 		t.Helper()
 		select {
 		case report = <-reports:
-		case <-time.After(4 * patience):
+		case <-time.After(4 * waitTimeout):
 		}
 		if !strings.HasPrefix(report, prefix) {
 			t.Fatalf("the browser reports %q, want %q", report, prefix)

@@ -34,7 +34,7 @@ func startSiteCDN(t *testing.T, size int, delay time.Duration) *siteCDN {
 
 func (c *siteCDN) awaitMembership(t *testing.T) {
 	t.Helper()
-	within(t, 3*patience, "all nodes know each other", func() bool { return allConnected(t, c.nodes...) })
+	within(t, 3*waitTimeout, "all nodes know each other", func() bool { return allConnected(t, c.nodes...) })
 }
 
 func (c *siteCDN) add(t *testing.T) *member {
@@ -131,7 +131,7 @@ func TestPublishWithAFullDisk(t *testing.T) {
 	t.Parallel()
 	cdn := startSiteCDN(t, 3, 0)
 	a, c := cdn.nodes[0], cdn.nodes[2]
-	tmpfs(t, filepath.Join(c.data, "publish"))
+	mountTmpfs(t, filepath.Join(c.data, "publish"))
 	a.publish(t, 0, siteDir(t, "index.html", "one"))
 	large := siteDir(t, "index.html", "two", "large.bin", strings.Repeat("x", 8<<20))
 	wantAll(t, a.publish(t, 1, large), `version \w+ stays live: node c: the disk is full`, "--without c")
@@ -249,7 +249,7 @@ func TestSoakPublishManyFiles(t *testing.T) {
 	timed := func(what string, args ...string) {
 		began := time.Now()
 		command := start(t, a.program, a.publishArgs(append(args, "--admin", admin)...)...)
-		within(t, 10*patience, what, func() bool { return !command.running() })
+		within(t, 10*waitTimeout, what, func() bool { return !command.running() })
 		t.Logf("%s: %v", what, time.Since(began).Round(10*time.Millisecond))
 		wantAll(t, command.output.String(), "20000 files", "a +applied", "b +applied", "c +applied")
 	}

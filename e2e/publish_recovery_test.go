@@ -59,7 +59,7 @@ func TestPublishRollsBackAndForgetsOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	n, _ := startConfigured(t, publishedConfig+publishedHosts)
 	dir := filepath.Join(n.data, "publish")
-	tmpfs(t, dir)
+	mountTmpfs(t, dir)
 	n.publish(t, 0, siteDir(t, "index.html", "one"))
 	n.publish(t, 0, siteDir(t, "index.html", "two", "2.js", "js"))
 	for _, flag := range []string{"--rollback", "--forget"} {

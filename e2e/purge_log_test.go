@@ -64,7 +64,7 @@ func TestPurgesDuringUpgrade(t *testing.T) {
 	var ids []string
 	purgeOnEach := func() {
 		for _, n := range nodes {
-			within(t, 4*patience, "a purge on "+n.name+" converges", func() bool {
+			within(t, 4*waitTimeout, "a purge on "+n.name+" converges", func() bool {
 				r, complete := n.purgeWait(t, `{"hosts": ["`+strings.ToLower(rand.Text())+`.example"]}`, "5s")
 				if complete = complete && len(r.Nodes) == len(nodes); complete {
 					ids = append(ids, r.ID)
@@ -81,7 +81,7 @@ func TestPurgesDuringUpgrade(t *testing.T) {
 	purgeOnEach()
 	for _, n := range nodes {
 		for _, id := range ids {
-			within(t, 4*patience, n.name+" has the converged receipt "+id, func() bool {
+			within(t, 4*waitTimeout, n.name+" has the converged receipt "+id, func() bool {
 				var r purgeReceipt
 				return n.api(t, "GET", "/v1/purges/"+id, "", &r) == 200 && r.Converged
 			})

@@ -58,7 +58,7 @@ func awaitConverged(t *testing.T, n *clusterNode, ids []string) {
 	t.Helper()
 	// A token allows only 100 requests a second, so converged receipts are not requested again.
 	const batchSize = 64
-	timeout := patience + time.Duration(len(ids))*20*time.Millisecond
+	timeout := waitTimeout + time.Duration(len(ids))*20*time.Millisecond
 	left := slices.Clone(ids)
 	within(t, timeout, "receipts are complete", func() bool {
 		some := left[:min(batchSize, len(left))]

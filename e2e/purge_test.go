@@ -148,7 +148,7 @@ func TestPurgeStormSurvivesKill(t *testing.T) {
 	}
 	select {
 	case <-enough:
-	case <-time.After(2 * patience):
+	case <-time.After(2 * waitTimeout):
 		t.Errorf("only %d purges are acknowledged", done.Load())
 	}
 	n.kill()

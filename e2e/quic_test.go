@@ -47,7 +47,7 @@ func newQUICClient(t *testing.T, n *node, address string, tlsConfig *tls.Config)
 		},
 	}
 	t.Cleanup(func() { transport.Close() })
-	q.client = &client{name: "h3", base: "https://edge.test", Client: &http.Client{Transport: transport, Timeout: patience}}
+	q.client = &client{name: "h3", base: "https://edge.test", Client: &http.Client{Transport: transport, Timeout: waitTimeout}}
 	return q
 }
 
@@ -139,7 +139,7 @@ func migrate(t *testing.T, c *quic.Conn) {
 		t.Error(err)
 		return
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := path.Probe(ctx); err != nil {
 		t.Errorf("probe: %v", err)
@@ -165,7 +165,7 @@ func TestEarlyData(t *testing.T) {
 			first.get(t, stored).want(t, 200, miss)
 			select {
 			case <-tickets.got:
-			case <-time.After(patience):
+			case <-time.After(waitTimeout):
 				t.Fatal("no session ticket")
 			}
 

@@ -123,7 +123,7 @@ func TestZsyncUpdatesAFile(t *testing.T) {
 	const changes = 60 // zsync requests 20 ranges at a time
 	work, files := t.TempDir(), []string(nil)
 	in := func(program string, args ...string) (string, error) {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, program, args...)
 		cmd.Dir, cmd.Env = work, []string{} // no proxy

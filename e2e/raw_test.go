@@ -27,7 +27,7 @@ func dialRaw(t *testing.T, address string) *rawConn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(waitTimeout))
 	return &rawConn{conn, bufio.NewReader(conn)}
 }
 

@@ -185,7 +185,7 @@ func (sh *docShell) run(t *testing.T, command string) (string, bool) {
 	t.Helper()
 	const marker = "exit status of the command: "
 	fmt.Fprintf(sh.in, "%s\nprintf '\\n%s%%d\\n' $?\n", command, marker)
-	sh.out.SetReadDeadline(time.Now().Add(2 * patience))
+	sh.out.SetReadDeadline(time.Now().Add(2 * waitTimeout))
 	var out strings.Builder
 	for sh.scan.Scan() {
 		if status, done := strings.CutPrefix(sh.scan.Text(), marker); done {

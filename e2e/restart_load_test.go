@@ -165,7 +165,7 @@ func wantOK(resp *http.Response, err error) error {
 func dnsClient(network, server string, atLeast int) func() error {
 	return func() error {
 		query := new(dns.Msg).SetQuestion("www.cdn.example.", dns.TypeA)
-		reply, _, err := (&dns.Client{Net: network, Timeout: patience}).Exchange(query, server)
+		reply, _, err := (&dns.Client{Net: network, Timeout: waitTimeout}).Exchange(query, server)
 		if err == nil && len(reply.Answer) < atLeast {
 			err = fmt.Errorf("too few addresses in %v", reply)
 		}
@@ -222,7 +222,7 @@ func beginRequest(t *testing.T, n *node, method, path string, more ...string) (f
 	t.Helper()
 	conn := must(net.Dial("tcp", n.http))
 	t.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(10 * patience))
+	conn.SetDeadline(time.Now().Add(10 * waitTimeout))
 	responses := bufio.NewReader(conn)
 	read := func() fullResponse {
 		resp, err := http.ReadResponse(responses, nil)

@@ -52,7 +52,7 @@ func TestPackageUpgradeUnderLoad(t *testing.T) {
 
 	visitor := func(keepAlive bool) *client {
 		transport := &http.Transport{DialContext: lan.machine(t, fmt.Sprintf("10.0.1.%d/8", nextNamespace.Load()%250+1)).dial, DisableKeepAlives: !keepAlive}
-		return &client{Client: &http.Client{Transport: transport, Timeout: 10 * patience}, name: "h1", base: "http://10.0.0.5"}
+		return &client{Client: &http.Client{Transport: transport, Timeout: 10 * waitTimeout}, name: "h1", base: "http://10.0.0.5"}
 	}
 	fresh, reused := visitor(false), visitor(true)
 	stop := startSteadyClients(t, 10*time.Millisecond, map[string]func() error{

@@ -120,9 +120,9 @@ dns:
   zones: [{name: cdn.example, name_servers: [ns1.example.net], records: ["www A 192.0.2.1"]}]
 `, stream, endpoint, names))
 	clients := httpClients(t, n)
-	once := &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+	once := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	clients["readiness"] = func() error { return wantOK(once.Get("http://" + n.admin + "/readyz")) }
-	local := &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true,
+	local := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}}
 	clients["unix socket"] = func() error { return wantOK(local.Get("http://localhost/video/1kB.bin")) }
 	for _, network := range []string{"tcp", "udp"} {
@@ -133,7 +133,7 @@ dns:
 				return err
 			}
 			defer conn.Close()
-			if got := pingLine(conn, patience); got != "echo" {
+			if got := pingLine(conn, waitTimeout); got != "echo" {
 				return fmt.Errorf("got %q", got)
 			}
 			return nil

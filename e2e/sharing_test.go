@@ -62,7 +62,7 @@ func (c *sharedCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // startSharing starts a node in each of the sites, with fra as the shield. share_timeout is long, so
 // that owners respond in time on a busy machine.
 func startSharing(t *testing.T, sites ...string) *sharedCluster {
-	c := &sharedCluster{client: &http.Client{Timeout: 4 * patience, Transport: &http.Transport{MaxIdleConnsPerHost: 100}}}
+	c := &sharedCluster{client: &http.Client{Timeout: 4 * waitTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 100}}}
 	origin := httptest.NewServer(c)
 	t.Cleanup(origin.Close)
 	t.Cleanup(c.client.CloseIdleConnections)
@@ -95,7 +95,7 @@ func (n *clusterNode) edit(t *testing.T, pairs ...string) {
 // number of origin requests.
 func (c *sharedCluster) awaitFetchesPerURL(t *testing.T, fetches int64) {
 	t.Helper()
-	within(t, 4*patience, fmt.Sprintf("a URL is fetched %d times", fetches), func() bool {
+	within(t, 4*waitTimeout, fmt.Sprintf("a URL is fetched %d times", fetches), func() bool {
 		for range 5 * len(c.nodes) {
 			if c.requestBurst(t, "/"+rand.Text(), len(c.nodes)) != fetches {
 				return false
@@ -220,7 +220,7 @@ func TestSharingInOneSite(t *testing.T) {
 
 func (c *sharedCluster) testBurst(t *testing.T) {
 	const stalls = `edge_peer_requests_total{result="(?:behind|slow)"}|edge_cluster_streams_silent_total`
-	within(t, 4*patience, "a round in which no node stalls", func() bool {
+	within(t, 4*waitTimeout, "a round in which no node stalls", func() bool {
 		path, stalled := "/"+rand.Text(), c.sum(t, stalls)
 		fresh := c.requestBurst(t, path, 1000)
 		c.versions.get(path).Add(1)

@@ -200,7 +200,7 @@ func handshakeFlood(t *testing.T, d time.Duration) {
 	var flood sync.WaitGroup
 	for worker := range 8 {
 		flood.Go(func() {
-			for time.Now().Before(stop) || refused.Load() == 0 && time.Now().Before(stop.Add(patience)) {
+			for time.Now().Before(stop) || refused.Load() == 0 && time.Now().Before(stop.Add(waitTimeout)) {
 				c := dialFrom(t, fmt.Sprintf("127.3.0.%d", 1+worker), n.https)
 				if c == nil {
 					refused.Add(1)

@@ -15,7 +15,7 @@ import (
 func TestWebSocket(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, url := range []string{"ws://" + n.http, "wss://" + n.https} {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		transport := newTransport(t, n, "h1").(*http.Transport)
 		conn, _, err := websocket.Dial(ctx, url+"/_origin/ws", &websocket.DialOptions{
