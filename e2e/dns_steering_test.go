@@ -1,7 +1,7 @@
 package e2e
 
-// Answers that move for what a node is, not whether it is there: fenced, overloaded,
-// out of reach over UDP.
+// DNS answers that change with the state of a running node: fenced, overloaded, or unreachable over
+// UDP.
 
 import (
 	"context"
@@ -22,7 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tmpfs mounts one of a megabyte; it skips the test where it may not.
+// mountTmpfs mounts a 1 MiB tmpfs on dir, or skips the test if it cannot.
 func mountTmpfs(t *testing.T, dir string) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -38,8 +38,8 @@ func mountTmpfs(t *testing.T, dir string) {
 	})
 }
 
-// A node that is reached and cannot take purges in is fenced, since it knows that it
-// misses some: it leaves the answers of all responders, and comes back.
+// A reachable node that cannot write purges to its log is fenced, because it knows that it has missed
+// some. All DNS servers drop it from their answers until it has caught up.
 func TestDNSFenced(t *testing.T) {
 	var log string
 	p := startSitesWith(t, true, func(site int, data string) {
@@ -63,7 +63,7 @@ func TestDNSFenced(t *testing.T) {
 	if f.Close(); !errors.Is(err, unix.ENOSPC) {
 		t.Fatal(err)
 	}
-	for i := range 64 { // the room that is left in a page of its log is not enough for these
+	for i := range 64 { // enough to overflow the free space in the log's last page
 		p.command(t, 0, "purge", fmt.Sprintf("http://www.cdn.example/%d/%s", i, strings.Repeat("x", 1000)))
 		if strings.Contains(p.command(t, 0, "nodes"), "fenced") {
 			break
@@ -81,10 +81,11 @@ func TestDNSFenced(t *testing.T) {
 	stop()
 }
 
-// overload is how many requests are more than 85 % of the 40 that a site can bear.
+// overloadRequests is a number of concurrent requests above 85 % of a site's limit of 40 handlers.
 const overloadRequests = 37
 
-// firsts returns to which site a responder sends networks of fra's, by address.
+// firstAddresses queries a site's DNS server for 100 client subnets near fra, and returns the first
+// address of each answer.
 func (p *dnsSites) firstAddresses(t *testing.T, site int) (all []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
@@ -112,7 +113,7 @@ func (p *dnsSites) firstAddresses(t *testing.T, site int) (all []string) {
 			if ctx.Err() != nil {
 				t.Fatalf("%v %v", answer, err)
 			}
-			conn = dial() // an answer that comes late must not be taken for the next one
+			conn = dial() // a late answer must not be mistaken for the next one
 			continue
 		}
 		all = append(all, answer.Answer[0].(*dns.A).A.String())
@@ -121,8 +122,8 @@ func (p *dnsSites) firstAddresses(t *testing.T, site int) (all []string) {
 	return all
 }
 
-// A node that has more work than it can bear passes a part of its clients on, the
-// same in the answers of all responders, and keeps the others.
+// An overloaded node sheds some of its clients to another site, and keeps the rest. All DNS servers
+// choose the same clients.
 func TestDNSOverloaded(t *testing.T) {
 	p := startSites(t, true)
 	const fra, iad, nrt = "10.1.0.10", "10.2.0.10", "10.3.0.10"
@@ -169,8 +170,8 @@ func TestDNSOverloaded(t *testing.T) {
 	}
 }
 
-// A node whose UDP is blocked on the way to itself takes HTTP/3 out of the HTTPS
-// records, and back in when it is reached again.
+// A node that cannot reach its own HTTP/3 port over UDP removes h3 from the HTTPS records, and restores
+// it when the port is reachable again.
 func TestDNSWithoutUDP(t *testing.T) {
 	need(t, "iptables")
 	server := newLAN(t).machine(t, "10.1.0.10/8")
@@ -223,8 +224,8 @@ dns:
 	eventually(t, "h3 is back", func() bool { return alpn() == "h3,h2" })
 }
 
-// A responder that has just started has heard of the others before it answers: it does
-// not send everybody to itself for a moment, which resolvers would remember.
+// A DNS server that has just started waits for reports from the other nodes before it answers.
+// Otherwise it would briefly send all clients to itself, and resolvers would cache that.
 func TestDNSWaitsForPeersAtStart(t *testing.T) {
 	p := startSites(t, true)
 	p.awaitAnswers(t, "each client is sent to its site, by every responder", [3]string{"10.1.0.10", "10.2.0.10", "10.3.0.10"})
@@ -236,7 +237,7 @@ func TestDNSWaitsForPeersAtStart(t *testing.T) {
 		first = found
 		return err == nil
 	})
-	// On a machine that stands still for seconds it answers all the same, and says so.
+	// If the machine stalls for seconds, the server answers without all reports, and logs that.
 	if (len(first) == 0 || first[0] != "10.3.0.10") && !strings.Contains(p.edges[0].output.String(), "some nodes have not reported") {
 		t.Errorf("the first answer to a client of nrt is %v", first)
 	}
