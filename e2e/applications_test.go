@@ -180,7 +180,7 @@ func TestQuietMessageStreams(t *testing.T) {
 		nodes = append(nodes, n)
 		for _, request := range []string{
 			"POST /quiet?application/connect+proto", "POST /quiet?application/grpc-web-text", "GET /quiet?application/x-ndjson;charset=utf-8",
-			"POST /hung?application/json", "GET /hung?application/x-ndjson", // not streams: the second is being stored
+			"POST /hung?application/json", "GET /hung?application/x-ndjson", // the first is not a stream; the second is being stored
 		} {
 			method, target, _ := strings.Cut(request, " ")
 			req := c.request(t, method, target, nil)

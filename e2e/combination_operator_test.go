@@ -129,7 +129,7 @@ func (s *comboSite) choosePurge(d dice) string {
 	return oneOf(d, "host purge", "full purge")
 }
 
-// purge updates the site, and removes at least the scene's URL from the caches.
+// purge updates the site, and removes at least the scenario's URL from the caches.
 func (s *comboScenario) purge(d dice, kind string) error {
 	s = new(*s) // copy it: scripts move on to other URLs
 	site, round, host := s.site, s.site.round, s.site.hostname()
