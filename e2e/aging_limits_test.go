@@ -35,7 +35,8 @@ func (c *agingCluster) usage(n *clusterNode) processUsage {
 	return usage
 }
 
-// check compares the nodes with their limits. young is the usage of node 0 near its start.
+// check compares the nodes' resource use with the limits. young is the baseline, taken from node 0
+// early in the test.
 func (c *agingCluster) check(young processUsage) {
 	c.purgeAllAndSweep()
 	// Idle connections come and go, some series appear with their first event, and the index of

@@ -174,7 +174,7 @@ func (f *ansibleFleet) interrupted(t *testing.T) {
 	wantAll(t, f.get(canary.address, "shop.example.com", "/poisoned"), "^200 right")
 }
 
-// The other nodes get the new listener with the upgrade.
+// A new listener needs a restart. Only fra-1 gets it here; the other nodes get it with the upgrade.
 func (f *ansibleFleet) restartOnlyKey(t *testing.T) {
 	f.load(t, f.nodes...)
 	f.edit(t, "edge.yaml", `[":80"]`, `[":80", ":8080"]`)

@@ -55,7 +55,7 @@ var cachingScenarios = []struct {
 		{cacheStatus: hit, body: "x", wantHeader: []string{"Age", `^\d+$`, "Via", `^1\.1 edge$`}},
 	}},
 	{"head", respondTarget("body", "hello", "header", "Cache-Control:max-age=60"), []step{
-		{method: "HEAD", cacheStatus: "edge; fwd=uri-miss", wantHeader: []string{"Content-Length", "^5$"}}, // passed, because of the query
+		{method: "HEAD", cacheStatus: "edge; fwd=uri-miss", wantHeader: []string{"Content-Length", "^5$"}}, // forwarded without caching, because of the query
 		{cacheStatus: miss},
 		{cacheStatus: `edge; (hit; ttl=\d+|fwd=uri-miss; ttl=\d+; stored; collapsed)`, body: "hello", wantHeader: []string{"X-Origin-Count", "^2$"}},
 		{method: "HEAD", cacheStatus: hit, wantHeader: []string{"Content-Length", "^5$"}},

@@ -164,9 +164,9 @@ func acmeProblem(w http.ResponseWriter, status int, kind string) {
 	io.WriteString(w, `{"type": "urn:ietf:params:acme:error:`+kind+`", "detail": "refused by the <b>test</b>"}`)
 }
 
-// startResolver follows two kinds of CNAME into edge's DNS: NAME.customer.example has moved its
-// traffic, and NAME.delegated.example has delegated only its validation. NAME.single.example
-// is 127.0.0.1.
+// startResolver starts a resolver with two kinds of CNAME into edge's DNS: NAME.customer.example points
+// its traffic there, and NAME.delegated.example only its _acme-challenge record. NAME.single.example
+// resolves to 127.0.0.1.
 func startResolver(t *testing.T, edgeDNS string) string {
 	return serveDNS(t, func(w dns.ResponseWriter, query *dns.Msg) {
 		q, reply := query.Question[0], new(dns.Msg).SetReply(query)

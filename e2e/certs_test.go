@@ -240,7 +240,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	first := f.awaitCertificate(waitTimeout, customerName, "")
 	wantAll(t, f.runFailing(b, "certs", "renew", "other.example"), "not configured")
 
-	f.ca.refuseOnce("/order-plz", 400, "malformed", "") // the order that names its predecessor
+	f.ca.refuseOnce("/order-plz", 400, "malformed", "") // refuses the order that names the certificate it replaces
 	f.renew(b, customerName)
 	second := f.awaitCertificate(waitTimeout, customerName, first)
 	f.want("revoked without --revoke", f.ca.revoked(first), false)

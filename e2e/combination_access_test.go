@@ -345,7 +345,8 @@ func probeCertificates(d dice, s *comboSite) {
 	}
 }
 
-// everySpelling returns a member's request for the path, and then an outsider's for each spelling.
+// everySpelling returns a member's request for the path, and then the outsider's request for each
+// spelling of it.
 func everySpelling(path string, outsider comboProbe) []comboProbe {
 	probes := []comboProbe{memberA}
 	for _, spell := range pathSpellings {

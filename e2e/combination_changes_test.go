@@ -87,7 +87,7 @@ func probePublishes(d dice, s *comboSite) {
 	s.serve(comboResource{path: "/page.html", size: 3000}, comboResource{path: "/other.js", size: 3000}, comboResource{path: "/app.js", size: 3000})
 	files := s.resources
 	s.serve(comboResource{path: "/api", reads: func(r *comboRequest) string { return r.host }, exact: true, script: func(scenario *comboScenario) {
-		scenario.send(memberA, memberB.host("other."+s.name+".test")) // previews share nothing, whatever the origin
+		scenario.send(memberA, memberB.host("other."+s.name+".test")) // previews never share cache entries, with any origin
 		for i := range 2 {
 			for _, r := range files {
 				scenario.resource, scenario.url = r, r.path

@@ -59,7 +59,7 @@ var comboFeatures = []struct {
 		s.serve(comboResource{path: "/aborted", size: 20_000, respond: sendHalf, mayAbort: true})
 	}},
 
-	// Paths that edge derives.
+	// Rewrites and fallbacks.
 	{"origin folder", onApplication, 30, func(d dice, s *comboSite) {
 		if s.folder = "/shop"; d.percent(50) {
 			s.origin.add(`url: "%s/shop"`, s.origin["url"])
@@ -270,7 +270,8 @@ func (s *comboSite) protectFolder(d dice, folder string) {
 	byRule, pattern := check.ruleOnly || d.percent(40), escapedPath(folder)
 	s.configurePath(byRule, pattern+"/*", settings)
 	if d.percent(50) {
-		// An inner route replaces the address list and methods of an outer one; a rule does not.
+		// An inner route replaces the address list and methods of an outer route; an inner rule keeps
+		// them.
 		innerRule := d.percent(25) || !byRule && !inheritedRights.include(check.needs)
 		folder += "/files"
 		s.configurePath(innerRule, pattern+"/files/*", oneOf(d, `cache: {freshness: [{lifetime: 1h}]}`, `response: {set: {X-Robots-Tag: none}}`))

@@ -180,7 +180,7 @@ func (s *comboSite) send(w http.ResponseWriter, r *http.Request, got *comboReque
 		w.Header()[name] = slices.Clone(values)
 	}
 	if v := s.round.oracle.visitOf(got); v != nil {
-		v.delay() // after the version was read, so that purges overtake fetches
+		v.delay() // the version is already chosen, so a purge can arrive mid-fetch
 	}
 	switch {
 	case resource.respond != nil:

@@ -35,7 +35,8 @@ func TestCombinations(t *testing.T) {
 		return
 	}
 	for seed := range uint64(comboSeeds) {
-		// Probes vary little, so one node and the cluster with two locations are enough.
+		// Probes vary little between seeds, so run them only on one single node and on the cluster with
+		// two locations.
 		runCombination(t, program, seed+1, coverage, time.Microsecond, seed == 0 || seed == 3)
 	}
 	if !t.Failed() {
@@ -89,7 +90,7 @@ type comboRound struct {
 	coverage *counterMap
 	oracle   *comboOracle
 	sites    []*comboSite // with random features
-	topics   []*comboSite // configured until their probes are over
+	topics   []*comboSite // removed from the configuration after the probes
 	nodes    []*clusterNode
 	sharing  bool
 

@@ -144,8 +144,8 @@ func TestRestartOnAFullDisk(t *testing.T) {
 		t.Error("the restart lost the cache")
 	}
 
-	// New key rules and a new development certificate cannot be saved. The link keeps the old
-	// rules' space in use.
+	// The new cache key rules and the new development certificate cannot be saved. The hard link keeps
+	// the old rules file from freeing its space.
 	noError(t, os.Link(filepath.Join(n.data, "hostkeys.json"), filepath.Join(disk, "link")))
 	exhaustFreeSpace(t, disk)
 	changed := strings.NewReplacer("origin: web,", "origin: web, cache: {key: {query: {deny: [a]}}},", "[www.example.com]", "[www.example.com, new.example]")

@@ -19,7 +19,7 @@ func full(t *testing.T) {
 	}
 }
 
-// isFull reports whether the test is to run at full length. If not, it adds the test to the file
+// isFull reports whether the test should run at full length. If not, it adds the test to the file
 // EDGE_FULL_LIST, from which .ci/run selects the tests of its second pass.
 func isFull(t *testing.T) bool {
 	t.Helper()
