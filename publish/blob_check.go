@@ -1,9 +1,9 @@
 package publish
 
-// Reading blobs. No byte leaves this file unchecked: a blob is hashed when it is written, or at
-// its first read after a start. That yields a checksum for each piece, which every read compares.
-// Only a wrong hash removes a file. After a read error it stays, and counts as missing until it
-// can be read again or a new copy replaces it.
+// blob_check.go reads blobs and verifies every byte. A blob is hashed when it is written, or on its
+// first read after startup. Hashing also yields a checksum per piece, which every read compares. Only a
+// wrong hash deletes a file. After a read error the file is kept, but counts as missing until it is
+// readable again or a new copy replaces it.
 
 import (
 	"context"
@@ -29,7 +29,7 @@ var (
 	errWrongHash = errors.New("wrong hash")
 )
 
-// pieceSums computes the checksum of each piece of what is written to it.
+// pieceSums is a writer that computes the checksum of each piece.
 type pieceSums struct {
 	sums []uint32
 	size int64
@@ -56,13 +56,13 @@ type blobReader struct {
 	sums  []uint32
 	file  *os.File
 
-	off, end int64  // the part of the range that is not in piece yet
-	piece    []byte // checked, and not yet returned
+	off, end int64  // the part of the range not yet loaded into piece
+	piece    []byte // verified bytes not yet returned
 	buf      []byte
 }
 
-// open returns up to n bytes at off of a blob. It reads the first piece, so that the caller
-// learns of most failures before it begins a response.
+// open returns a reader for up to n bytes of a blob, starting at off. It reads the first piece, so that
+// the caller sees most failures before it starts a response.
 func (b *blobs) open(h Hash, off, n int64) (*blobReader, error) {
 	known := b.lookup(h)
 	if known == nil {
@@ -153,12 +153,12 @@ func (b *blobs) verify(h Hash) error {
 func (b *blobs) verifyAll(ctx context.Context, hashes []Hash) {
 	for _, h := range hashes {
 		if ctx.Err() == nil {
-			_ = b.verify(h) // counted and logged
+			_ = b.verify(h) // verify counts and logs errors
 		}
 	}
 }
 
-// hash is verify with known.hashing held.
+// hash implements verify. The caller holds known.hashing.
 func (b *blobs) hash(h Hash, known *blob) error {
 	f, err := os.Open(b.path(h))
 	if err != nil {
@@ -178,7 +178,7 @@ func (b *blobs) hash(h Hash, known *blob) error {
 	return nil
 }
 
-// failed records an error at an offset of a blob, and returns the error for the caller.
+// failed records a read or hash error at offset off, and returns the error for the caller.
 func (b *blobs) failed(h Hash, known *blob, off int64, err error) error {
 	switch {
 	case err == errWrongHash || errors.Is(err, fs.ErrNotExist):
@@ -200,8 +200,8 @@ func (b *blobs) failed(h Hash, known *blob, off int64, err error) error {
 	return fail(ErrUnavailable, "cannot read file %s: %v", h.Short(), err)
 }
 
-// retryUnreadable verifies the blobs that had read errors. It starts with the piece that
-// failed, so that a lasting error costs one read.
+// retryUnreadable verifies the blobs that had read errors. It starts with the piece that failed, so
+// that a persistent error costs only one read.
 func (b *blobs) retryUnreadable(ctx context.Context) {
 	for _, h := range b.hashes() {
 		known := b.lookup(h)
@@ -210,9 +210,9 @@ func (b *blobs) retryUnreadable(ctx context.Context) {
 		}
 		if off := known.failedAt.Load(); off != nil && ctx.Err() == nil {
 			if err := readPiece(b.path(h), *off); err != nil {
-				_ = b.failed(h, known, *off, err) // counted
+				_ = b.failed(h, known, *off, err) // failed counts the error
 			} else {
-				_ = b.verify(h) // counted and logged
+				_ = b.verify(h) // verify counts and logs errors
 			}
 		}
 	}

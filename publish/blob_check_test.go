@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// largeContent has several pieces, the last of them short.
+// largeContent returns content that spans several pieces, the last one short.
 func largeContent() string {
 	content := make([]byte, 3*pieceBytes+100)
 	rand.NewChaCha8([32]byte{}).Read(content)
 	return string(content)
 }
 
-// rot changes a file as a failing device does: it keeps its modification time.
+// corrupt changes a file but keeps its modification time, as a failing disk would.
 func corrupt(t *testing.T, file string, change func([]byte) []byte) {
 	t.Helper()
 	info, err := os.Stat(file)
@@ -33,8 +33,8 @@ func flipAt(off int) func([]byte) []byte {
 	return func(b []byte) []byte { b[off] ^= 1; return b }
 }
 
-// breakReads makes reads of a file fail, and returns a function that ends this. It fails the
-// test if the file was removed or replaced meanwhile.
+// breakReads makes reads of a file fail until repair is called. repair fails the test if the file was
+// removed or replaced in the meantime.
 func breakReads(t *testing.T, file string) (repair func()) {
 	aside := t.TempDir()
 	content, _ := os.ReadFile(file)

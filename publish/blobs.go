@@ -1,6 +1,6 @@
 package publish
 
-// The blobs of a site on disk. A blob gets its name only after its content is synced.
+// blobs.go stores a site's blobs on disk. A blob gets its final name only after its content is synced.
 // Sites share no blobs, so a token for one site cannot publish the files of another.
 
 import (
@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// pinTime is how long a blob that no state refers to is kept for a change in progress.
+	// pinTime is how long an unreferenced blob is kept, in case a change in progress needs it.
 	pinTime       = 2 * time.Hour
 	blockBytes    = 4096
 	droppedSuffix = ".old"
@@ -46,14 +46,14 @@ type blobs struct {
 
 type blob struct {
 	size   int64
-	pinned time.Time // not collected before; guarded by blobs.mu
+	pinned time.Time // not collected before this time; guarded by blobs.mu
 
 	hashing  sync.Mutex
-	sums     atomic.Pointer[[]uint32] // of its pieces; nil until its hash is checked
+	sums     atomic.Pointer[[]uint32] // checksum per piece; nil until the hash is verified
 	failedAt atomic.Pointer[int64]    // the offset of a read error; nil if it is readable
 }
 
-// diskBytes is what a blob counts against Config.Bytes.
+// diskBytes rounds size up to whole blocks, the amount counted against Config.Bytes.
 func diskBytes(size int64) int64 { return (size + blockBytes - 1) / blockBytes * blockBytes }
 
 func (b *blobs) path(h Hash) string { return filepath.Join(b.dir, h.String()) }
@@ -90,7 +90,7 @@ func (b *blobs) readable(h Hash) (size int64, ok bool) {
 	return 0, false
 }
 
-// missing returns one file for each blob of files that is not stored, or not readable.
+// missing returns the files whose blobs are absent or unreadable, one file per hash.
 func (b *blobs) missing(files []File) (lacking []File) {
 	seen := map[Hash]bool{}
 	for _, f := range files {
@@ -108,7 +108,7 @@ func (b *blobs) hashes() []Hash {
 	return slices.Collect(maps.Keys(b.index))
 }
 
-// link adds the blobs of files that another site has, as hard links.
+// link hard-links the missing blobs of files from another site.
 func (b *blobs) link(from *blobs, files []File) error {
 	if err := makeDir(b.dir); err != nil {
 		return diskError(err)
@@ -128,7 +128,7 @@ func (b *blobs) link(from *blobs, files []File) error {
 	return diskError(durable.SyncDir(b.dir))
 }
 
-// pin keeps the blobs of files until a time; the zero time unpins them.
+// pin protects the blobs of files from collection until the given time. The zero time unpins them.
 func (b *blobs) pin(files []File, until time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -139,8 +139,8 @@ func (b *blobs) pin(files []File, until time.Time) {
 	}
 }
 
-// pinFromWrite ends the pins of blobs pinTime after they were written. Otherwise a node that
-// restarts often would never collect the blobs that it found at its start.
+// pinFromWrite makes each pin expire pinTime after its blob was written. Otherwise a node that restarts
+// often would never collect the blobs that it found at startup.
 func (b *blobs) pinFromWrite() {
 	for _, h := range b.hashes() {
 		if info, err := os.Stat(b.path(h)); err == nil && info.ModTime().Before(time.Now()) {
@@ -157,7 +157,8 @@ func (b *blobs) unpinAll() {
 	}
 }
 
-// dropIf takes a blob out of the index and renames its file. The caller must erase it.
+// dropIf removes a blob from the index and renames its file, if condition is true. The caller must then
+// erase it.
 func (b *blobs) dropIf(h Hash, condition func(*blob) bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -205,8 +206,8 @@ func (b *blobs) sweep(keep map[Hash]bool) (dropped []Hash) {
 	return dropped
 }
 
-// put stores a manifest or state. It may exceed Config.Bytes, so that a full node can
-// still roll back and forget.
+// put stores a manifest or state. It may exceed Config.Bytes, so that rollback and forget still work on
+// a full node.
 func (b *blobs) put(h Hash, content []byte) error {
 	if b.verify(h) == nil {
 		return nil
@@ -216,7 +217,7 @@ func (b *blobs) put(h Hash, content []byte) error {
 	return cmp.Or(err, one.commit())
 }
 
-// batch writes blobs and syncs many at a time.
+// batch writes blobs and syncs them in groups.
 type batch struct {
 	*blobs
 	buf     []byte
@@ -238,7 +239,7 @@ func (b *batch) add(content io.Reader, size int64) (File, error) {
 	return f, err
 }
 
-// write copies content to a temporary file, and keeps that if it is new and admitted.
+// write copies content to a temporary file. It keeps the file if the content is new and admit succeeds.
 func (b *batch) write(content io.Reader, admit func() error) (File, error) {
 	if b.pending == nil {
 		if err := makeDir(b.dir); err != nil {
@@ -266,14 +267,14 @@ func (b *batch) write(content io.Reader, admit func() error) (File, error) {
 	return f, diskError(cmp.Or(err, os.Remove(out.Name())))
 }
 
-// has reports whether the content of f is pending, or stored and intact. It pins it.
+// has reports whether the content of f is pending, or stored and intact. It also pins the blob.
 func (b *batch) has(f File) bool {
 	b.pin([]File{f}, time.Now().Add(pinTime))
 	_, pending := b.pending[f.Hash]
 	return pending || b.verify(f.Hash) == nil
 }
 
-// commit makes the pending blobs durable and visible, or removes them.
+// commit makes the pending blobs durable and visible. After an error it removes the remaining ones.
 func (b *batch) commit() error {
 	if len(b.pending) == 0 {
 		return nil
@@ -322,7 +323,7 @@ func (b *batch) sync() error {
 	return nil
 }
 
-// makeDir is os.MkdirAll, durably.
+// makeDir is like os.MkdirAll, but syncs the new directory entries.
 func makeDir(dir string) error {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -331,7 +332,7 @@ func makeDir(dir string) error {
 	return cmp.Or(makeDir(parent), os.MkdirAll(dir, 0o700), durable.SyncDir(parent))
 }
 
-// diskError gives errors of the file system their kind.
+// diskError converts file system errors to ErrNoSpace or ErrUnavailable.
 func diskError(err error) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
 		return fail(ErrNoSpace, "the disk is full (%v)", err)
@@ -344,7 +345,7 @@ func diskError(err error) error {
 
 func (s *Sites) limit() int64 { return int64(s.cfg.Load().Bytes) }
 
-// checkRoom fails if so many more bytes would exceed Config.Bytes.
+// checkCapacity fails if adding more bytes would exceed Config.Bytes.
 func (s *Sites) checkCapacity(more int64) error {
 	if more > 0 && s.holdsPreviews() {
 		return s.previews.checkSpace(more)

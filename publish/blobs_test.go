@@ -14,7 +14,7 @@ func TestRestartsDoNotKeepAnAbandonedUpload(t *testing.T) {
 		if _, err := a.testSite().Unpack(bytes.NewReader(archive([]string{"a", "abandoned"}))); err != nil {
 			t.Fatal(err)
 		}
-		os.Chtimes(a.blobFile("abandoned"), time.Now(), time.Now()) // the kernel's clock is not the test's
+		os.Chtimes(a.blobFile("abandoned"), time.Now(), time.Now()) // the kernel does not use the test's fake clock
 		for _, kept := range []bool{true, true, false} {
 			wait(pinTime * 2 / 5)
 			a.stop()

@@ -1,7 +1,7 @@
 package publish
 
-// The coordinator of a change. It takes no lock: if the head moves while it works, it
-// builds its change again on the new state.
+// change.go coordinates a change. The coordinator takes no lock: if the head moves in the meantime, it
+// rebuilds the change on the new state.
 
 import (
 	"cmp"
@@ -28,7 +28,7 @@ const (
 	Remove   Action = "remove"   // drop all versions
 )
 
-// How long a publish waits for the nodes to copy its files.
+// The default and maximum time that a publish waits for the nodes to copy its files.
 const (
 	TimeoutDefault = 2 * time.Minute
 	TimeoutMax     = time.Hour
@@ -48,24 +48,24 @@ type Change struct {
 	// the live version, and their paths include it.
 	Files []File
 	Path  string
-	// TopFolder is that of the Listing.
+	// TopFolder is copied from Listing.TopFolder.
 	TopFolder string
 	// SPA serves index.html for unknown pages.
 	SPA bool
-	// To is the start of the ID to roll back to; "" for the previous version.
+	// To is a prefix of the version ID to roll back to; "" means the previous version.
 	To string
-	// Forget adds the effect of that action to a publish or rollback.
+	// Forget makes a publish or rollback also drop all other versions.
 	Forget bool
-	// Without names nodes to take out of DNS instead of waiting for them.
+	// Without lists nodes to take out of DNS instead of waiting for them.
 	Without []string
 	Timeout time.Duration
 
-	hashes []Hash // of Files
-	// What earlier attempts have done, for the message if the last one fails.
+	hashes []Hash // distinct hashes of Files
+	// Side effects of earlier attempts, reported in the error if the last one fails.
 	committed bool
 	takenOut  []string
 
-	rules *rules.Set // of the version that a publish creates
+	rules *rules.Set // rules of the version being published
 }
 
 func (c *Change) forgets() bool { return c.Forget || c.Action == Forget || c.Action == Remove }
@@ -74,21 +74,21 @@ func (c *Change) forgets() bool { return c.Forget || c.Action == Forget || c.Act
 type Receipt struct {
 	Host    string   `json:"host"`
 	Version *Version `json:"version,omitempty"` // live now; nil after Remove
-	// Retained counts the files of earlier versions that are still served, the last of
-	// them until RetainedUntil.
+	// Retained counts the files of earlier versions that are still served. The last one expires at
+	// RetainedUntil.
 	Retained      int       `json:"retained"`
 	RetainedUntil time.Time `json:"retained_until,omitzero"`
 	// Converged is true if no node is Pending.
 	Converged bool         `json:"converged"`
 	Nodes     []NodeResult `json:"nodes"`
 	Note      string       `json:"note,omitempty"`
-	// Expires is when a preview is deleted. Other sites have none.
+	// Expires is when a preview is deleted. It is zero for other sites.
 	Expires time.Time `json:"expires,omitzero"`
 	Omitted
 	rules.Report
 }
 
-// NodeResult says how far a node is.
+// NodeResult reports whether a node has applied a change.
 type NodeResult struct {
 	Name   string `json:"name"`
 	State  string `json:"state"`
@@ -107,8 +107,8 @@ var (
 	errInterrupted = failure{ErrUnavailable, "it is stopping or restarting, or the client has disconnected: run the command again"}
 )
 
-// Change makes a change on all nodes. After an error nothing has changed, except for what the
-// error names.
+// Change applies a change on all nodes. After an error nothing has changed, unless the error message
+// states otherwise.
 func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
 	s.sites.awaitCluster(ctx)
 	c.Host = canonicalHost(c.Host)
@@ -133,8 +133,8 @@ func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
 	return receipt, err
 }
 
-// verifyReused finds damage in the stored files of a publish, so that the publish replaces
-// them. Files that it does not reach within verifyTimeout are still checked when they are read.
+// verifyReused verifies the already stored files of a publish, so that the publish replaces damaged
+// ones. Files not verified within verifyTimeout are still checked when they are read.
 func (s *Site) verifyReused(ctx context.Context, hashes []Hash) {
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
@@ -148,7 +148,7 @@ func (s *Sites) awaitCluster(ctx context.Context) {
 	}
 }
 
-// hold keeps the files of a change on disk until release is called.
+// holdFiles keeps the files of a change on disk until release is called.
 func (s *Site) holdFiles(c *Change) (release func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,7 +177,7 @@ func (s *Site) checkChange(c *Change) error {
 	return err
 }
 
-// isolated reports whether the node belongs to a cluster of which it knows no member yet.
+// isolated reports whether the node is configured for a cluster but has not found any peer yet.
 func (s *Sites) isolated() bool {
 	return s.node.Cluster != nil && s.node.Cluster.Searching() && len(s.peers()) == 0
 }
@@ -185,7 +185,7 @@ func (s *Sites) isolated() bool {
 func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 	base, err := s.catchUp(ctx)
 	lost := errors.Is(err, ErrNotFound) && !slices.ContainsFunc(s.sites.peers(), func(p Peer) bool {
-		return !p.Reachable && !p.Out && !slices.Contains(c.Without, p.Name) // it may have the state
+		return !p.Reachable && !p.Out && !slices.Contains(c.Without, p.Name) // this peer may have the state
 	})
 	if err != nil && (!lost || c.Path != "") { // a path must not be added to an outdated version
 		return Receipt{}, fail(ErrUnavailable, "cannot read the site's versions: %v", err)
@@ -204,7 +204,7 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) { // no other node is at fault
 		err = s.withNodeName(errInterrupted)
 	}
-	ctx = context.WithoutCancel(ctx) // the other nodes are told even if the client has left
+	ctx = context.WithoutCancel(ctx) // notify the other nodes even if the client has left
 	if err != nil {
 		r.abort(ctx)
 		if s.movedFrom(base.head) {
@@ -218,14 +218,14 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 		if c.Action == Forget && now.History.Floor < next.head.Time { // and was merged with this one
 			return s.receipt(c, base, now, nodes), nil
 		}
-		c.To = next.liveID().String() // a rollback keeps its target
+		c.To = next.liveID().String() // a retried rollback keeps its target
 		return Receipt{}, errConflict
 	}
 	return s.receipt(c, base, next, nodes), nil
 }
 
-// Failed adds to an error of Missing, Upload or Unpack which node failed and which version
-// stays live. Errors of the request itself are returned as they are.
+// AnnotateError adds this node's name and the version that stays live to an error from Missing, Upload
+// or Unpack. ErrInvalid errors are returned unchanged.
 func (s *Site) AnnotateError(err error) error {
 	if err == nil || errors.Is(err, ErrInvalid) {
 		return err
@@ -240,7 +240,7 @@ func (s *Site) withLiveVersion(err error) error {
 	return fmt.Errorf("nothing was published: %w", err)
 }
 
-// build returns the snapshot that c makes of base.
+// build returns the snapshot that results from applying c to base.
 func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
 	if err := s.checkHost(base, c.Host); err != nil {
 		return nil, err
@@ -300,7 +300,7 @@ func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error)
 		}
 	}
 	version.Host = c.Host
-	if err == nil && s.IsPreview() { // a list of files takes space even if no file is new
+	if err == nil && s.IsPreview() { // the manifest takes space even if no file is new
 		err = s.sites.checkCapacity(int64(len(m.encoded)))
 	}
 	return version, m, err

@@ -1,14 +1,14 @@
-// Package publish keeps sites that have no origin: their files are on every node, and a
-// new version goes live on all nodes together.
+// Package publish stores sites that have no origin. Their files are on every node, and a new version
+// goes live on all nodes together.
 //
-// A site is stored as blobs, each named by its SHA-256: each file, the manifest of each
-// version (manifest.go), and the state, which lists the versions and the retained files of
-// earlier ones (state.go). Only the head changes: it names the current state. Nodes follow
-// the latest head, and merge its state with their own if it lacks changes (merge.go).
+// A site is stored as blobs named by their SHA-256: the files, the manifest of each version
+// (manifest.go), and the state, which lists the versions and the retained files of earlier ones
+// (state.go). Only the head is mutable; it points to the current state. Nodes follow the latest head,
+// and merge its state with their own if it lacks some of their changes (merge.go).
 //
-// The node that receives a change coordinates it (change.go): it builds the next state, stages
-// it on all nodes, and then moves the head. A node that missed the change learns the
-// head from the cluster and reads from its peers until it has all files (replicate.go).
+// The node that receives a change coordinates it (change.go): it builds the next state, stages it on
+// all nodes, and then moves the head. A node that missed the change gets the head from the cluster, and
+// reads from its peers until it has all files (replicate.go).
 package publish
 
 import (
@@ -20,7 +20,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// Config limits what is kept of published sites.
+// Config limits the storage of published sites.
 type Config struct {
 	// Maximum total size of published files on this node, separate from the cache. Default: 10GiB.
 	Bytes unit.Bytes `yaml:"bytes"`
@@ -40,12 +40,12 @@ const (
 	fileBytesMax    = unit.GiB
 	pathBytesMax    = 1024
 	retainedMax     = 100_000
-	skippedMax      = 1000    // that are listed; all are counted
-	stagedMax       = 16      // states of one site
-	pendingHeadsMax = 64      // heads of one site that wait to be loaded
-	changesMax      = 1000    // that a state remembers
-	tombstonesMax   = 100_000 // forgotten files that a state remembers
-	// IndexBytesMax limits a list of files in JSON.
+	skippedMax      = 1000    // skipped files that are listed; all are counted
+	stagedMax       = 16      // staged states per site
+	pendingHeadsMax = 64      // heads per site that wait to be loaded
+	changesMax      = 1000    // change IDs in a state's history
+	tombstonesMax   = 100_000 // forgotten files in a state's history
+	// IndexBytesMax limits the size of a JSON file list.
 	IndexBytesMax = 32 << 20
 )
 
@@ -57,7 +57,7 @@ var (
 	ErrUnavailable = errors.New("unavailable")
 )
 
-// failure is an error of one of those kinds, with a message of its own.
+// failure is an error of one of those kinds with a custom message.
 type failure struct {
 	kind error
 	text string
@@ -70,12 +70,12 @@ func fail(kind error, format string, args ...any) error {
 	return failure{kind, fmt.Sprintf(format, args...)}
 }
 
-// WithDefaults returns the configuration with what was left out filled in.
+// WithDefaults returns c with defaults for the unset fields.
 func (c Config) WithDefaults() Config {
 	return Config{Bytes: cmp.Or(c.Bytes, 10*unit.GiB), Keep: cmp.Or(c.Keep, 5), Previous: cmp.Or(c.Previous, new(24*time.Hour)), Previews: c.Previews.withDefaults()}
 }
 
-// Validate reports everything that is wrong, each by its path in this struct.
+// Validate calls report for each invalid setting, with its path in the configuration.
 func (c Config) Validate(report func(path, problem string)) {
 	c = c.WithDefaults()
 	c.Previews.validate(report)

@@ -1,6 +1,6 @@
 package publish
 
-// Mistakes that are easy to make with a site that was built for another host.
+// conventions.go catches common mistakes in sites that were built for another hosting service.
 
 import (
 	"io/fs"
@@ -14,15 +14,15 @@ var indexFiles = []string{indexFile, "index.htm"}
 
 const notApplied = "edge does not apply or serve _headers and _redirects that are in a folder, compressed, or published by an older release"
 
-// isHostConfig reports whether a file configures Netlify or Cloudflare Pages. It may contain
+// isHostConfig reports whether a file configures Netlify or Cloudflare Pages. Such a file may contain
 // passwords, and --path or a top folder can put it in any directory.
 func isHostConfig(name string) bool {
 	base := path.Base(uncompressed(name))
 	return base == "_headers" || base == "_redirects"
 }
 
-// omitReason is skipReason for a directory or archive. Older releases put host configuration
-// in lists of files, so those stay valid.
+// omitReason is like skipReason, but also skips misplaced _headers and _redirects files. It applies
+// only to directories and archives: older releases put such files in file lists, which must stay valid.
 func omitReason(name string, mode fs.FileMode) string {
 	reason := skipReason(name, mode)
 	if reason == "" && !mode.IsDir() && (File{Path: name}).isMisplacedConfig() {
@@ -33,7 +33,7 @@ func omitReason(name string, mode fs.FileMode) string {
 
 func (f File) isHostConfig() bool { return isHostConfig(f.Path) }
 
-// topFolder returns the directory at the top that has all files, or "".
+// topFolder returns the top-level directory that contains all files, or "".
 func topFolder(files []File) string {
 	if len(files) == 0 {
 		return ""
@@ -66,7 +66,7 @@ func (c *Change) checkTopFolder(live *manifest) error {
 	return nil
 }
 
-// note returns what the user may not expect of a change from one live version to another.
+// note describes effects that may surprise the user when the live version changes from before to after.
 func (c *Change) note(before, after *manifest) string {
 	var notes []string
 	if folder := topFolder(after.Files); !after.hasIndex("") {

@@ -1,6 +1,6 @@
 package publish
 
-// How the state of a site is saved and read again, also from a full or damaged disk.
+// disk.go saves and restores a site's state, even on a full or damaged disk.
 
 import (
 	"cmp"
@@ -89,7 +89,7 @@ func (s *Site) restore() error {
 	return s.activate(v)
 }
 
-// rereadHead recovers a site whose head could not be read at the start, if the error has passed.
+// rereadHead retries reading a head that was unreadable at startup, in case the error was temporary.
 func (s *Site) rereadHead() {
 	var head Head
 	if s.readJSON(headFile, &head) == nil {
@@ -97,7 +97,8 @@ func (s *Site) rereadHead() {
 	}
 }
 
-// save makes v the state that a restart begins with. v includes the saved state. s.disk is held.
+// save persists v as the state to restore after a restart. v must include all changes of the saved
+// state. The caller holds s.disk.
 func (s *Site) save(v *snapshot) error {
 	if v.head == s.saved.head && !s.resave {
 		s.saved = v // it may have more manifests
@@ -142,7 +143,7 @@ func (s *Site) storeIndexes(v *snapshot) error {
 	return s.withReserve(func() error { return s.blobs.put(v.head.State, v.encoded) })
 }
 
-// withReserve runs write, and if the disk is full runs it again in the reserved space.
+// withReserve calls write. If the disk is full, it frees the reserved space and retries.
 func (s *Site) withReserve(write func() error) error {
 	err := write()
 	if errors.Is(err, ErrNoSpace) && os.Remove(s.file(reserveFile)) == nil {
@@ -152,7 +153,7 @@ func (s *Site) withReserve(write func() error) error {
 	return err
 }
 
-// reserve allocates space for the next state, or as much of that as is free.
+// reserve preallocates disk space for the next state, or as much of it as is available.
 func (s *Site) reserve() {
 	s.disk.Lock()
 	defer s.disk.Unlock()
@@ -174,8 +175,7 @@ func (s *Site) reserve() {
 	}
 }
 
-// salvage returns the complete versions on this node's disk, the newest first, whether or
-// not a state lists them.
+// salvage returns the complete versions on this node's disk, newest first, even if no state lists them.
 func (s *Site) salvage() *snapshot {
 	found := newSnapshot(0, &snapshot{})
 	for _, h := range s.blobs.hashes() {
@@ -191,7 +191,7 @@ func (s *Site) salvage() *snapshot {
 	return found
 }
 
-// readManifest returns nil unless a blob is a valid manifest.
+// readManifest parses a blob as a manifest. It returns nil if the blob is not a valid one.
 func (s *Site) readManifest(h Hash) (m *manifest, written time.Time) {
 	const prefix = `{"files":[{"path":`
 	f, err := os.Open(s.blobs.path(h))

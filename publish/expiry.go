@@ -1,9 +1,9 @@
 package publish
 
-// When a preview is admitted and when it is deleted.
+// expiry.go decides when a preview may be created and when it is deleted.
 //
-// A preview expires one TTL after the time of its head, so nodes agree without a message. A
-// removal is a later head without versions, which therefore outlives every copy that it removes.
+// A preview expires one TTL after the time of its head, so nodes agree without exchanging messages. A
+// removal is a later head without versions, so it outlives every copy that it removes.
 
 import (
 	"cmp"
@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// removalsMax limits the removed previews that are remembered for nodes that are away.
+	// removalsMax limits the removal records that are kept for offline nodes.
 	removalsMax = 1000
-	// trashDir has deleted previews until their files are removed.
+	// trashDir holds deleted previews until their files are removed.
 	trashDir = ".trash"
 )
 
-// usage keeps a preview from being deleted. It is guarded by previewSet.lifecycle.
+// usage tracks the users of a preview, to prevent its deletion. It is guarded by previewSet.lifecycle.
 type usage struct {
 	users, publishers int
-	// A publish takes several requests. Its files are kept until uploadEnd, or until the head
-	// moves on from uploadBase.
+	// A publish takes several requests. Its files are kept until uploadEnd, or until the head differs
+	// from uploadBase.
 	uploadBase Head
 	uploadEnd  time.Time
 }
@@ -35,7 +35,7 @@ func (p *previewSet) expiry(changed int64) time.Time {
 
 func (p *previewSet) hasExpired(changed int64) bool { return time.Now().After(p.expiry(changed)) }
 
-// expires returns when v expires; zero unless it is a preview with a version.
+// expires returns the expiry time of v, or zero unless v is a preview with a version.
 func (s *Site) expires(v *snapshot) time.Time {
 	if !s.IsPreview() || len(v.Versions) == 0 {
 		return time.Time{}
@@ -46,8 +46,8 @@ func (s *Site) expires(v *snapshot) time.Time {
 func (s *Site) expired() bool { return s.IsPreview() && s.sites.previews.hasExpired(s.head().Time) }
 func (s *Site) isLive() bool  { return len(s.current.Load().Versions) > 0 && !s.expired() }
 
-// Acquire returns the site on which to upload, change or export until release is called. It
-// fails if the action would create one preview too many.
+// Acquire returns the site to use for an upload, change or export. The site is not deleted until
+// release is called. Acquire fails if the action would exceed the maximum number of previews.
 func (s *Site) Acquire(action Action) (_ *Site, release func(), _ error) {
 	if !s.IsPreview() {
 		return s, func() {}, nil
@@ -66,7 +66,8 @@ func (s *Site) Acquire(action Action) (_ *Site, release func(), _ error) {
 	return p.use(s.name, action == Publish)
 }
 
-// acquire is Site.Acquire for another node, which has checked the number of previews.
+// acquire is like Site.Acquire, but for a request from a peer, which has already checked the number of
+// previews.
 func (s *Sites) acquire(name string, publishing bool) (_ *Site, release func(), _ error) {
 	if !s.holdsPreviews() {
 		site, err := s.admit(name)
@@ -85,7 +86,7 @@ func (p *previewSet) checkCount(name string) error {
 	return nil
 }
 
-// use registers a user of a preview. p.lifecycle is held.
+// use registers a user of a preview. The caller holds p.lifecycle.
 func (p *previewSet) use(name string, publishing bool) (_ *Site, release func(), _ error) {
 	if p.lookup(name) == nil && len(p.list()) >= previewNamesMax {
 		return nil, nil, fail(ErrUnavailable, "the limit of %d previews, removals and unfinished uploads is reached: try again later", previewNamesMax)
@@ -109,7 +110,8 @@ func (p *previewSet) use(name string, publishing bool) (_ *Site, release func(),
 	}, nil
 }
 
-// idle reports whether nothing works on a preview or waits for it. previewSet.lifecycle is held.
+// idle reports whether a preview has no users, maintenance, uploads or pending heads. The caller holds
+// previewSet.lifecycle.
 func (s *Site) idle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

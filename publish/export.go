@@ -1,6 +1,6 @@
 package publish
 
-// A version as a tar archive that Site.Unpack turns into the same version again.
+// export.go writes a version as a tar archive, from which Site.Unpack recreates the same version.
 
 import (
 	"archive/tar"
@@ -13,8 +13,8 @@ import (
 
 // Comments in a global PAX header, which tar ignores.
 const (
-	spaComment    = "edge publish --spa"    // the export of a single-page application
-	exportComment = "edge publish --export" // its top folder is intended
+	spaComment    = "edge publish --spa"    // marks the export of a single-page application
+	exportComment = "edge publish --export" // marks a top folder as intentional
 )
 
 // Export is a version that is about to be written as an archive.
@@ -61,7 +61,7 @@ func (e *Export) WriteTar(ctx context.Context, w io.Writer) error {
 		}
 	}
 	for _, f := range e.manifest.Files {
-		if e.manifest.ignores(f) { // a restore would apply it
+		if e.manifest.ignores(f) { // restoring the archive would activate this file
 			continue
 		}
 		if err := e.writeFile(ctx, archive, f, buf); err != nil {

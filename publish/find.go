@@ -1,6 +1,6 @@
 package publish
 
-// Which file answers a request.
+// find.go selects the file to serve for a request.
 
 import (
 	"context"
@@ -21,30 +21,32 @@ import (
 const (
 	indexFile    = "index.html"
 	notFoundFile = "404.html"
-	// lifetimeMax is how long the cache may keep an answer; a change of the site ends it sooner.
+	// lifetimeMax is how long the cache may keep a response. A change to the site invalidates it
+	// sooner.
 	lifetimeMax = 24 * time.Hour
-	// catchUpTimeout is how long a request waits for a state that is on other nodes.
+	// catchUpTimeout is how long a request waits for a newer state to load from peers.
 	catchUpTimeout = 5 * time.Second
 )
 
-// Found is the answer for a path.
+// Found is the result of looking up a path.
 type Found struct {
-	// Status is 200, 404, or 301 for a directory that was named without its slash, unless a rule sets it.
+	// Status is 200, 404, or 301 for a directory requested without a trailing slash. A rule may set
+	// another status.
 	Status int
 	// File is the body; its Path is "" if there is none.
 	File File
-	// Lifetime is how long the answer may be cached under the site's cache version.
+	// Lifetime is how long the response may be cached under the site's cache version.
 	Lifetime time.Duration
 	// Negotiated reports that the result depends on Request.AcceptsHTML.
 	Negotiated bool
 
-	Location string      // of a redirect in _redirects
+	Location string      // the target of a redirect in _redirects
 	Header   http.Header // from _headers
-	// Rewritten: _redirects chose File, so the caller must check access to it. With Captured, a
-	// part of its path comes from the request.
+	// Rewritten means that _redirects chose File, so the caller must check access to it. Captured means
+	// that part of its path comes from the request.
 	Rewritten, Captured bool
 	StandIn             bool // File is a catch-all page in place of a missing file of another type
-	DependsOnHost       bool // another name of the site may get another result
+	DependsOnHost       bool // the result may differ between the site's host names
 
 	site *Site
 	live *manifest
@@ -53,15 +55,16 @@ type Found struct {
 // NotFoundDepth is the number of directory levels that can have their own 404 page.
 const NotFoundDepth = 4
 
-// Request is what decides the file for a request.
+// Request holds the parts of an HTTP request that select the file.
 type Request struct {
 	// Path is decoded and has no leading slash.
 	Path string
-	// Invalid: no file can have the requested path, and Path has only its valid directories.
+	// Invalid means that the requested path cannot be a file name. Path then holds only its valid
+	// directories.
 	Invalid bool
 	// AcceptsHTML is true for a browser's navigation.
 	AcceptsHTML bool
-	// TopNotFound rules out the 404 pages of directories.
+	// TopNotFound disables per-directory 404 pages, leaving only the top-level one.
 	TopNotFound bool
 	// URL is matched against _headers and _redirects.
 	URL rules.URL
@@ -89,7 +92,7 @@ func (s *Sites) Find(ctx context.Context, host string, r Request) (Found, error)
 		return s.previews.find(ctx, site.name, r)
 	}
 	found, err := site.find(ctx, r)
-	if now, _ := s.Site(host, false); now != site && ctx.Err() == nil { // its latest state has other names
+	if now, _ := s.Site(host, false); now != site && ctx.Err() == nil { // the site's latest state has different host names
 		return s.Find(ctx, host, r)
 	} else if now != site {
 		return Found{}, ctx.Err()
@@ -97,7 +100,8 @@ func (s *Sites) Find(ctx context.Context, host string, r Request) (Found, error)
 	return found, err
 }
 
-// catchUpUnserved loads the sites that this node has only heard of, which tells it their names.
+// catchUpUnserved loads the sites for which this node has only a head, in order to learn their host
+// names.
 func (s *Sites) catchUpUnserved(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
@@ -148,7 +152,8 @@ func (s *Site) onlyStaged(name string) bool {
 	return false
 }
 
-// resolve finds the file of a path. origin.Layouts must describe the same names, for access checks.
+// resolve finds the file for a path. origin.Layouts must list the same candidate names, for access
+// checks.
 func (v *snapshot) resolve(name string) (Found, bool) {
 	candidates := []string{name, name + ".html"}
 	if name == "" || strings.HasSuffix(name, "/") {
@@ -170,8 +175,8 @@ func (v *snapshot) resolve(name string) (Found, bool) {
 	return Found{Status: http.StatusOK, File: v.Retained[i].File, Lifetime: min(left, lifetimeMax)}, left > 0
 }
 
-// fallback answers for a path that does not exist. The answer is not cached, as other
-// nodes may switch to a version with that path a moment before this one.
+// fallback returns the result for a path that does not exist. It is not cached, because other nodes may
+// switch to a version with that path slightly before this node does.
 func (m *manifest) fallback(r Request) Found {
 	index, spa := m.find(indexFile)
 	spa = spa && m.SPA && !isHostConfig(r.Path)
@@ -208,7 +213,8 @@ func (f *Found) Replaced(name string, h Hash) (File, bool) {
 	return file, ok
 }
 
-// Open returns n bytes at off of a file of the site, from disk or else from a peer.
+// Open returns a reader for n bytes of a file, starting at off. It reads from disk and falls back to a
+// peer.
 func (f *Found) Open(ctx context.Context, file File, off, n int64) (io.ReadCloser, error) {
 	return f.site.open(ctx, file, off, n)
 }
@@ -219,7 +225,7 @@ func (s *Site) open(ctx context.Context, file File, off, n int64) (io.ReadCloser
 		return s.readRemote(ctx, file.Hash, off+done, n-done, "")
 	}
 	local, err := s.readLocal(file.Hash, off, n)
-	if errors.Is(err, syscall.EMFILE) { // a connection to a peer needs a file too
+	if errors.Is(err, syscall.EMFILE) { // a peer connection needs a file descriptor too
 		return nil, err
 	} else if err != nil {
 		return remote(0)
@@ -230,7 +236,7 @@ func (s *Site) open(ctx context.Context, file File, off, n int64) (io.ReadCloser
 // resumingReader continues from a second source if the first fails.
 type resumingReader struct {
 	io.ReadCloser
-	resume func(done int64) (io.ReadCloser, error) // nil once it was called
+	resume func(done int64) (io.ReadCloser, error) // nil after its first call
 	done   int64
 }
 

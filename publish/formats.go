@@ -1,6 +1,6 @@
 package publish
 
-// Archive formats other than plain tar.
+// formats.go reads gzipped archives and detects unsupported formats.
 
 import (
 	"bufio"
@@ -21,7 +21,7 @@ var formatsByMagic = map[string]string{
 func otherFormat(start []byte) string {
 	const ustarOffset = 257
 	if bytes.HasPrefix(start[min(len(start), ustarOffset):], []byte("ustar")) {
-		return "" // it starts with a file name
+		return "" // a tar archive, whose first bytes are a file name
 	}
 	for magic, format := range formatsByMagic {
 		if bytes.HasPrefix(start, []byte(magic)) {
@@ -48,7 +48,7 @@ func (z *paddedGzip) Read(p []byte) (int, error) {
 	if err != io.EOF {
 		return n, err
 	} else if n > 0 {
-		return n, nil // a caller that got all it wanted would ignore an error
+		return n, nil // a caller whose read was satisfied would ignore an error
 	}
 	if next, err := z.source.Peek(1); err != nil {
 		return n, err

@@ -1,6 +1,6 @@
 package publish
 
-// A cluster in memory, for tests in a synctest bubble.
+// An in-memory cluster for tests that run in a synctest bubble.
 
 import (
 	"archive/tar"
@@ -37,24 +37,24 @@ type testCluster struct {
 	announces bool
 }
 
-// testNode implements Cluster. Unless the cluster announces, heads travel only by the
-// protocol between nodes.
+// testNode implements Cluster. Unless testCluster.announces is set, heads spread only through the peer
+// protocol.
 type testNode struct {
 	*Sites
 	cluster   *testCluster
-	peer      Peer // under cluster.mu
-	refuses   bool // connections, as an older edge does
+	peer      Peer // guarded by cluster.mu
+	refuses   bool // refuses connections, like an older release
 	dir       string
 	cfg       Config
 	ctx       context.Context
 	stop      func()
-	draining  atomic.Bool  // what the node itself knows, unlike peer.Draining
-	skew      atomic.Int64 // of its clock
-	partition atomic.Int32 // of a partition
-	alone     bool         // it knows no node outside its part; under cluster.mu
-	announced Head         // under cluster.mu
+	draining  atomic.Bool  // the node's own view; peer.Draining is its peers' view
+	skew      atomic.Int64 // clock skew in nanoseconds
+	partition atomic.Int32 // the side of a network partition that it is on
+	alone     bool         // knows no node outside its partition; guarded by cluster.mu
+	announced Head         // guarded by cluster.mu
 
-	restrictions map[string]string // by the first name of a host; under cluster.mu
+	restrictions map[string]string // by a host's first name; guarded by cluster.mu
 }
 
 func inCluster(t *testing.T, size int, test func(t *testing.T, nodes []*testNode)) {
@@ -160,7 +160,7 @@ func (c *slowConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// split separates some nodes from the others. Without nodes it ends the partition.
+// split partitions the given nodes from the others. Without arguments it heals the partition.
 func (c *testCluster) split(isolated ...*testNode) {
 	cut := map[string]bool{}
 	for _, n := range c.nodes {
@@ -181,7 +181,7 @@ func (n *testNode) wipe() {
 	n.withLock(func() { n.announced = Head{} })
 }
 
-// fastTempDir prefers a file system in memory, where the many syncs cost nothing.
+// fastTempDir prefers an in-memory file system, where syncs are free.
 func fastTempDir(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "edge-test-")
 	if err != nil {
@@ -222,13 +222,13 @@ func (n *testNode) Announced(string) (h Head) {
 	return h
 }
 
-// served returns the site of testHost.
+// testSite returns the site of testHost.
 func (n *testNode) testSite() *Site {
 	site, _ := n.Site(testHost, false)
 	return site
 }
 
-// archive makes a tar of files, given as name, content, name, content, and further entries.
+// archive builds a tar archive from pairs of name and content, followed by the entries in more.
 func archive(files []string, more ...tar.Header) []byte {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
@@ -286,7 +286,7 @@ func (n *testNode) get(name string) string {
 	return string(content)
 }
 
-// want takes pairs of a path and what get returns for it.
+// want checks pairs of a path and the result expected from get.
 func (n *testNode) want(pairs ...string) {
 	n.cluster.t.Helper()
 	for i := 0; i < len(pairs); i += 2 {

@@ -1,6 +1,7 @@
 package publish
 
-// The part of a state that a merge needs: which changes it includes, and what they did.
+// history.go defines the part of a state that merges need: the changes that it includes, and their
+// effects.
 
 import (
 	"cmp"
@@ -12,11 +13,11 @@ import (
 	"time"
 )
 
-// changeID identifies a change. It is the Time of the head that the change created, and so
-// is greater than the IDs of all changes that it was built on, whatever the clocks say.
+// changeID identifies a change. It is the Time of the head that the change created, so it is greater
+// than the IDs of all changes that it was built on, regardless of clock skew.
 type changeID = int64
 
-// idSpread is the range of the random part of a changeID, which keeps concurrent ones apart.
+// idSpread is the range of the random part of a changeID, which keeps concurrent IDs distinct.
 const idSpread = 1 << 24
 
 func newChangeID(after changeID, now time.Time) changeID {
@@ -36,8 +37,8 @@ type history struct {
 	// to Floor count as included too.
 	Changes     []changeID          `json:"changes"`
 	Floor       changeID            `json:"floor,omitempty"`
-	Activations map[Hash]activation `json:"activations,omitempty"` // of each listed version
-	Tombstones  []tombstone         `json:"tombstones,omitempty"`  // the latest first
+	Activations map[Hash]activation `json:"activations,omitempty"` // one per listed version
+	Tombstones  []tombstone         `json:"tombstones,omitempty"`  // latest first
 	// Partial is true if only single paths were ever published.
 	Partial bool `json:"partial,omitempty"`
 }
@@ -46,10 +47,11 @@ type history struct {
 type activation struct {
 	Change   changeID `json:"change"`
 	Minority bool     `json:"minority,omitempty"` // made while most nodes were unreachable
-	Conflict bool     `json:"conflict,omitempty"` // it lost in a merge, and no change followed
+	Conflict bool     `json:"conflict,omitempty"` // the version lost a merge, and no change has followed
 }
 
-// tombstone lists the files that a change forgot and that were not published again since.
+// tombstone lists the files that a change deleted by forget or remove, and that have not been
+// republished since.
 type tombstone struct {
 	Change   changeID `json:"change"`
 	Minority bool     `json:"minority,omitempty"`
@@ -86,7 +88,7 @@ func (h *history) covers(other *history) bool {
 	return !slices.ContainsFunc(other.Changes, func(id changeID) bool { return !h.includes(id) })
 }
 
-// add includes more changes. It does not modify the slice that h may share with another state.
+// add adds change IDs to h. It copies the slice, which h may share with another state.
 func (h *history) add(ids ...changeID) {
 	h.Changes = slices.Concat(h.Changes, ids)
 	slices.Sort(h.Changes)
@@ -100,7 +102,8 @@ func newTombstone(by activation, files []File) tombstone {
 	return tombstone{by.Change, by.Minority, slices.Sorted(maps.Keys(setOf(files)))}
 }
 
-// setTombstones keeps the latest tombstonesMax files of all, except those that are live.
+// setTombstones stores the given tombstones, without live files and limited to the latest tombstonesMax
+// files.
 func (h *history) setTombstones(all []tombstone, live *manifest) {
 	h.Tombstones = nil
 	if len(all) == 0 {
@@ -115,13 +118,13 @@ func (h *history) setTombstones(all []tombstone, live *manifest) {
 	}
 }
 
-// forgotSince reports whether v forgot files in a change that old does not include.
+// forgotSince reports whether v includes a forget or remove that old does not.
 func (v *snapshot) forgotSince(old *snapshot) bool {
 	return !old.History.includes(v.Forgotten) ||
 		slices.ContainsFunc(v.History.Tombstones, func(t tombstone) bool { return !old.History.includes(t.Change) })
 }
 
-// checkNotForgotten fails if a version has forgotten files, as one that lost in a merge may.
+// checkNotForgotten fails if a version contains forgotten files. That can happen if it lost a merge.
 func (v *snapshot) checkNotForgotten(id Hash) error {
 	files := v.manifests[id].Files
 	if i := slices.IndexFunc(files, confirmedFiles(v.History.Tombstones).has); i >= 0 {

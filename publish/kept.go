@@ -1,6 +1,6 @@
 package publish
 
-// The files of earlier versions, for use as compression dictionaries.
+// kept.go gives access to the files of earlier versions, for use as compression dictionaries.
 
 import (
 	"crypto/sha256"
@@ -12,7 +12,7 @@ import (
 	"edgecdn/publish/rules"
 )
 
-// keptScanMax limits the files of each version that Kept.Find compares.
+// keptScanMax limits how many files Kept.Find compares per version.
 const keptScanMax = 4096
 
 // Kept is a view of a site's kept versions. It never contacts another node.
@@ -61,7 +61,8 @@ func (k Kept) Find(h Hash, prefix, suffix string) (File, bool) {
 	return File{}, false
 }
 
-// Hides reports whether _redirects keeps clients from a file whose path needs no escaping.
+// Hides reports whether _redirects prevents clients from fetching f. The path of f must not need
+// escaping.
 func (k Kept) Hides(f File, scheme, host string) bool {
 	set := k.state.live().parsed.Load()
 	if set == nil || set.TooLong(f.Path) {

@@ -1,10 +1,11 @@
 package publish
 
-// States written by release c12f149, which have ancestors but no history.
+// legacy.go handles states written by release c12f149, which have ancestors but no history.
 
 import "slices"
 
-// legacyHistory stands in for the history of such a state. It includes all earlier changes.
+// legacyHistory returns a synthetic history for a legacy state. It counts all earlier changes as
+// included.
 func legacyHistory(h Head, versions []Version) history {
 	past := history{Changes: []changeID{h.Time}, Floor: h.Time, Activations: map[Hash]activation{}}
 	for i, version := range versions {
@@ -15,15 +16,16 @@ func legacyHistory(h Head, versions []Version) history {
 
 func (v *snapshot) isLegacy() bool { return v.History.Floor == v.head.Time }
 
-// forkedFrom reports whether the ancestors prove that v was not built on an earlier state.
+// forkedFrom reports whether the ancestor lists prove that v was not built on earlier.
 func (v *snapshot) forkedFrom(earlier *snapshot) bool {
 	shared := func(h Hash) bool { return h == Hash{} || slices.Contains(earlier.Ancestors, h) }
 	return earlier.head != Head{} && v.head != earlier.head &&
 		!slices.Contains(v.Ancestors, earlier.head.State) && slices.ContainsFunc(v.Ancestors, shared)
 }
 
-// asFork returns the legacy state v with a history that includes of other only the versions
-// that both list, and what is dated before v's last forget.
+// asFork returns a copy of the legacy state v that can be merged with other. Of other's changes, its
+// history includes only those that activated versions listed in both states, and those older than v's
+// last forget.
 func (v *snapshot) asFork(other *snapshot) *snapshot {
 	fork := *v
 	fork.History = legacyHistory(v.head, v.Versions)
@@ -35,7 +37,7 @@ func (v *snapshot) asFork(other *snapshot) *snapshot {
 			continue
 		case shared:
 		case version.Time.UnixNano() <= other.Forgotten && other.Forgotten > v.Forgotten:
-			active = activation{} // every state includes this change, so other has dropped the version
+			active = activation{} // all states include change 0, so it counts as dropped by other
 		default:
 			active = fork.History.Activations[version.ID]
 		}

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// changeAsLegacy makes a change on a cut-off node, and stores it as release c12f149 does.
+// changeAsLegacy makes a change on a partitioned node, and stores it as release c12f149 does.
 func (n *testNode) changeAsLegacy(c Change, files ...string) {
 	wait(time.Second)
 	n.change(c, files...)

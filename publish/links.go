@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	linkDepthMax = 8         // links on the way to one file
-	linkStepsMax = 1_000_000 // path segments and copies for all links of a listing
+	linkDepthMax = 8         // links followed to reach one file
+	linkStepsMax = 1_000_000 // total path segments and copies per listing
 
 	linkUnpublished = "link target is missing or skipped"
 )
 
 var errLinks = failure{ErrInvalid, "there are too many symbolic links, or they are nested too deeply"}
 
-// linkSet has the targets of symbolic links, by name.
+// linkSet maps the names of symbolic links to their targets.
 type linkSet map[string]string
 
 func (links linkSet) add(name, target string) error {
@@ -38,11 +38,11 @@ type linkFollower struct {
 	*Listing
 	links linkSet
 	files map[string]File
-	names []string // of files and links, sorted
+	names []string // file and link names, sorted
 	steps int
 }
 
-// followLinks adds the files that links lead to, under the names of the links.
+// followLinks adds the target files of links to the listing, under the names of the links.
 func (l *Listing) followLinks(links linkSet) error {
 	if len(links) == 0 {
 		return nil
@@ -63,7 +63,8 @@ func (l *Listing) followLinks(links linkSet) error {
 	return nil
 }
 
-// copy lists a file, or what a link leads to, under a name. via has the links that led to it.
+// copy lists the file or directory that source resolves to under name. via holds the links followed so
+// far.
 func (w *linkFollower) copy(name, source string, via []string) error {
 	target, reason := w.resolve(source)
 	if w.steps > linkStepsMax {
@@ -94,7 +95,8 @@ func (w *linkFollower) copy(name, source string, via []string) error {
 	return nil
 }
 
-// resolve returns the path without links that a name leads to, or why there is none.
+// resolve follows the links in name. It returns the resulting path, or the reason why it cannot be
+// resolved.
 func (w *linkFollower) resolve(name string) (resolved, reason string) {
 	resolved, rest := path.Dir(name), []string{path.Base(name)}
 	for depth := 0; len(rest) > 0; {

@@ -1,6 +1,7 @@
 package publish
 
-// The background work on a site: copy what is missing, save the state, remove what is unused.
+// maintain.go does a site's background work: it copies missing files, saves the state and removes
+// unused blobs.
 
 import (
 	"cmp"
@@ -30,7 +31,7 @@ func (s *Site) claimMaintenance() bool {
 	return true
 }
 
-// maintain brings the disk in line with the latest state.
+// maintain updates the files on disk to match the latest state.
 func (s *Site) maintain(ctx context.Context) {
 	s.blobs.retryUnreadable(ctx)
 	if s.damaged.Load() {
@@ -40,7 +41,7 @@ func (s *Site) maintain(ctx context.Context) {
 	retry := s.unavailable
 	s.mu.Unlock()
 	if retry.after(s.head()) && s.adopt(ctx, retry, "") != nil {
-		s.sites.refresh() // its announcement hides all earlier heads
+		s.sites.refresh() // the announced head hides earlier ones, so query the peers
 	}
 	_, err := s.catchUp(ctx)
 	if errors.Is(err, errStateDamaged) {
@@ -57,13 +58,13 @@ func (s *Site) maintain(ctx context.Context) {
 	v := s.current.Load()
 	s.maintaining = false
 	s.missing.Store(int64(len(s.blobs.missing(v.files()))))
-	if !s.maintainAt.IsZero() && (err != nil || s.missing.Load() > 0 || v.lacksManifests()) { // zero: the head moved meanwhile
+	if !s.maintainAt.IsZero() && (err != nil || s.missing.Load() > 0 || v.lacksManifests()) { // maintainAt is zero if the head has moved meanwhile
 		s.maintainAt = time.Now().Add(retryInterval)
 	}
 	s.sites.wake()
 }
 
-// report sets or clears the site's problem.
+// setProblem records err as the site's problem, or clears the problem if err is nil.
 func (s *Site) setProblem(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,7 +78,7 @@ func (s *Site) setProblem(err error) {
 	s.problem = err.Error()
 }
 
-// completeManifests looks again for manifests that no reachable node had.
+// fetchMissingManifests retries loading the manifests that no reachable node had.
 func (s *Site) fetchMissingManifests(ctx context.Context) error {
 	v := s.current.Load()
 	if !v.lacksManifests() {
@@ -92,7 +93,8 @@ func (s *Site) fetchMissingManifests(ctx context.Context) error {
 	return err
 }
 
-// complete copies what is missing of the current state, the live version first, and saves it.
+// fetchAndSave copies the missing files of the current state, the live version's first, and saves the
+// state.
 func (s *Site) fetchAndSave(ctx context.Context) error {
 	v := s.current.Load()
 	if v.head == (Head{}) {
@@ -102,24 +104,25 @@ func (s *Site) fetchAndSave(ctx context.Context) error {
 	if err := s.fetch(ctx, v.live().Files, ""); err != nil {
 		return cmp.Or(err, s.saveIncomplete(v, errors.Is(err, ErrNoSpace)))
 	}
-	// The state is saved even if no peer had some files: this node may soon be the last that has it.
+	// Save the state even if some files are on no peer: this node may soon hold its last copy.
 	var saveErr error
 	s.disk.Lock()
 	if s.current.Load() == v {
-		saveErr = cmp.Or(s.save(v), s.storeIndexes(v)) // again, in case one was damaged
+		saveErr = cmp.Or(s.save(v), s.storeIndexes(v)) // rewrite the indexes in case one is damaged
 	}
 	s.disk.Unlock()
 	s.updateCopying(v, false)
 	err := s.fetch(ctx, v.files(), "")
 	unqueried := slices.ContainsFunc(s.sites.peers(), func(p Peer) bool {
-		return !slices.Contains(before, p.Name) && (p.Reachable || !p.Dead && !p.Out) // new, or only suspected
+		return !slices.Contains(before, p.Name) && (p.Reachable || !p.Dead && !p.Out) // a new peer, or one that is only suspected dead
 	})
 	s.updateCopying(v, !unqueried && (err == nil || errors.Is(err, ErrNoSpace)))
 	return cmp.Or(saveErr, s.checkComplete(v), err)
 }
 
-// saveIncomplete saves v without its live version if the saved state does harm: a restart would
-// serve forgotten files, or versions that v has dropped take the space that v needs.
+// saveIncomplete saves v although its live version is incomplete, if keeping the saved state would be
+// harmful: a restart would serve forgotten files, or versions that v has dropped occupy the space that
+// v needs.
 func (s *Site) saveIncomplete(v *snapshot, full bool) error {
 	s.disk.Lock()
 	defer s.disk.Unlock()
@@ -129,7 +132,7 @@ func (s *Site) saveIncomplete(v *snapshot, full bool) error {
 	return s.save(v)
 }
 
-// updateCopying ends the wait for v's files if they have arrived, or if no more can be copied.
+// updateCopying clears s.copying once v's files have arrived, or if no more can be copied.
 func (s *Site) updateCopying(v *snapshot, exhausted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -26,7 +26,7 @@ type Hash [sha256.Size]byte
 
 func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 
-// Short returns the first digits, by which people name a version.
+// Short returns the first 12 digits, which identify a version to users.
 func (h Hash) Short() string { return h.String()[:12] }
 
 // MarshalText implements encoding.TextMarshaler.
@@ -50,7 +50,7 @@ type File struct {
 	UTF8 bool   `json:"utf8,omitempty"` // the content is valid UTF-8
 }
 
-// digest copies r to w and describes the content. buf may be nil.
+// digest copies r to w and returns the content's hash, size and UTF-8 validity. buf may be nil.
 func digest(w io.Writer, r io.Reader, buf []byte) (File, error) {
 	sum, text := sha256.New(), new(textfile.Charset)
 	n, err := io.CopyBuffer(io.MultiWriter(w, sum, text), io.LimitReader(r, int64(fileBytesMax)+1), buf)
@@ -59,14 +59,15 @@ func digest(w io.Writer, r io.Reader, buf []byte) (File, error) {
 
 const copyBufferBytes = 64 << 10
 
-// manifest is a version. Its hash is the version's ID.
+// manifest is the file list of a version. Its hash is the version's ID.
 type manifest struct {
 	Files []File `json:"files"` // sorted by path
 	SPA   bool   `json:"spa,omitempty"`
-	// Rules says that _headers and _redirects apply. In versions of older releases they do not.
+	// Rules reports whether _headers and _redirects apply. It is false in versions published by older
+	// releases.
 	Rules bool `json:"rules,omitempty"`
 
-	encoded []byte                    // its blob
+	encoded []byte                    // the manifest's blob
 	parsed  atomic.Pointer[rules.Set] // see Site.loadRules
 }
 
@@ -104,7 +105,7 @@ func newManifest(files []File, spa bool) (*manifest, error) {
 	return &manifest{Files: files, SPA: spa}, nil
 }
 
-// checkLimits checks a file that follows count others.
+// checkLimits checks the limits on file size and count. count is the number of preceding files.
 func checkLimits(name string, size int64, count int) error {
 	const advice = "serve large libraries from a bucket as origin"
 	if count >= filesMax {
@@ -116,7 +117,7 @@ func checkLimits(name string, size int64, count int) error {
 	return nil
 }
 
-// skipReason says why a file or directory is not published; "" if it is.
+// skipReason returns why a file or directory cannot be published, or "".
 func skipReason(name string, mode fs.FileMode) string {
 	segments := strings.Split(name, "/")
 	switch {
@@ -138,7 +139,7 @@ func skipReason(name string, mode fs.FileMode) string {
 	return ""
 }
 
-// uncompressed returns the name of the file of which name is a precompressed copy, or name.
+// uncompressed strips the extension of a precompressed copy (.br, .gz or .zst) from name.
 func uncompressed(name string) string {
 	if ext := path.Ext(name); ext == ".br" || ext == ".gz" || ext == ".zst" {
 		return strings.TrimSuffix(name, ext)

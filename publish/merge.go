@@ -1,13 +1,13 @@
 package publish
 
-// How two states of a site become one.
+// merge.go merges two states of a site.
 //
-// Versions and tombstones are observed-remove sets: an entry of one state is dropped only if
-// the other includes the change that added it and no longer has it. Clocks only break the
-// tie between two live versions.
+// Versions and tombstones are observed-remove sets: an entry of one state is dropped only if the other
+// state includes the change that added it, yet no longer has it. Clocks only break ties between two
+// live versions.
 //
-// The node with the earlier head merges. The result has a later head than both, so all nodes,
-// also of older releases, follow it. It depends on nothing but the two states.
+// The node with the earlier head merges. The result has a later head than both inputs, so all nodes
+// follow it, including those of older releases. It depends only on the two states.
 
 import (
 	"cmp"
@@ -85,8 +85,8 @@ func mergeTombstones(a, b *history) (all []tombstone) {
 	return all
 }
 
-// confirmedFiles returns the files that a merge must not make live. A minority cannot rule
-// out a version that the majority has confirmed.
+// confirmedFiles returns the forgotten files that a merge must not make live. It ignores tombstones
+// created by a minority, which must not override a version that the majority has confirmed.
 func confirmedFiles(tombstones []tombstone) fileSet {
 	files := fileSet{}
 	for _, t := range tombstones {
@@ -97,7 +97,7 @@ func confirmedFiles(tombstones []tombstone) fileSet {
 	return files
 }
 
-// rank returns the claim of side's live version to be live in v. The greater rank wins.
+// rank returns the priority of side's live version for becoming live in v. The greater rank wins.
 func (v *snapshot) rank(side, other *snapshot, forgotten fileSet) (rank []int64) {
 	if !v.hasVersion(side.liveID()) {
 		return nil
@@ -117,7 +117,8 @@ func (v *snapshot) rank(side, other *snapshot, forgotten fileSet) (rank []int64)
 	return append(rank, active.Change)
 }
 
-// chooseLive orders the versions, and marks those that were live and lost.
+// chooseLive sorts the versions with the new live one first, and marks previously live versions that
+// lost as conflicts.
 func (v *snapshot) chooseLive(winner, loser *snapshot, forgotten fileSet) error {
 	if len(v.Versions) == 0 {
 		return nil
@@ -155,7 +156,8 @@ func (v *snapshot) moveToFront(id Hash, conflict bool) {
 	v.History.Activations[id] = active
 }
 
-// without returns m with each forgotten file left out, or replaced by the one at its path in other.
+// without returns a copy of m in which each forgotten file is omitted, or replaced by the file at the
+// same path in other.
 func (m *manifest) without(forgotten fileSet, other *manifest) *manifest {
 	clean := &manifest{SPA: m.SPA, Rules: m.Rules}
 	for _, f := range m.Files {

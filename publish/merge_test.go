@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// apart runs changes while the last node is cut off, and waits until the nodes agree again.
+// duringPartition runs changes while the last node is partitioned, and then waits for the nodes to
+// converge.
 func duringPartition(nodes []*testNode, changes func()) {
 	c := nodes[0].cluster
 	c.split(nodes[len(nodes)-1])
@@ -44,7 +45,7 @@ func TestLosingVersionStaysListed(t *testing.T) {
 			}
 		})
 		a.want("", "63")
-		a.wantVersions(6, lost) // a merge applies no retention
+		a.wantVersions(6, lost) // a merge ignores the Keep limit
 		b.wantVersions(6, lost)
 		a.stop()
 		b.publish("index.html", "next")
@@ -108,7 +109,7 @@ func TestForgottenFilesDoNotReturnInAMerge(t *testing.T) {
 					_, err := b.tryChange(Change{Action: Rollback, To: fromB.Version.ID.Short()})
 					wantError(t, err, ErrInvalid, `deleted, such as "a.pdf"`)
 				}
-				a.publish("a.pdf", "a") // on purpose
+				a.publish("a.pdf", "a") // deliberately republish the forgotten file
 				duringPartition(nodes, func() {
 					a.change(Change{Path: "1"}, "1", "1")
 					b.change(Change{Path: "2"}, "2", "2")

@@ -1,8 +1,8 @@
 package publish
 
-// Which site a configured host serves. A site is stored under the first name that its host
-// had when it was first published. Its state lists its current names, and only a host with one
-// of those gets the site or a copy of it. renames.go keeps that list up to date.
+// names.go maps configured hosts to sites. A site is stored under the first name that its host had when
+// it was first published. Its state lists its current names, and only a host with one of those names
+// gets the site or a copy of it. renames.go keeps that list up to date.
 
 import (
 	"cmp"
@@ -15,26 +15,26 @@ import (
 	"sync/atomic"
 )
 
-// host is an entry of hosts in the configuration.
+// host is one entry under hosts in the configuration.
 type host struct {
 	names        []string
-	previewNames []string // its wildcards, if they serve previews
+	previewNames []string // wildcard names that serve previews
 	site         atomic.Pointer[Site]
-	recorded     atomic.Pointer[Site] // the site whose state has been given these names
+	recorded     atomic.Pointer[Site] // the site whose state already records these names
 }
 
-// hostTable is the configured hosts.
+// hostTable holds the configured hosts.
 type hostTable struct {
 	all    []*host
 	byName map[string]*host
-	// kept has the names that the previous configuration had too, except those of hosts that
-	// combine names of several previous entries.
+	// kept marks the names that were also in the previous configuration, unless their host combines
+	// names from several previous entries.
 	kept map[string]bool
-	// previousEntry numbers the entries of the previous configuration from 1, by name.
+	// previousEntry maps each name to its entry's number in the previous configuration, starting at 1.
 	previousEntry map[string]int
 }
 
-// follow compares the table with the entries of the previous configuration.
+// compareWithPrevious sets kept and previousEntry from the previous configuration's entries.
 func (t *hostTable) compareWithPrevious(previous [][]string) {
 	entryOf := map[string]int{}
 	for i, names := range previous {
@@ -52,8 +52,9 @@ func (t *hostTable) compareWithPrevious(previous [][]string) {
 	}
 }
 
-// namesOf returns the configured names that lead to a site. A state may list a name that was
-// removed from its host, so a host that has kept one of the names excludes hosts that have not.
+// namesOf returns the configured names that map to a site. A state may still list a name that was
+// removed from its host. So if any host has kept one of the site's names, the names of hosts that have
+// kept none are excluded.
 func (t *hostTable) namesOf(site *Site) []string {
 	names, keptHosts := site.storedNames(site.current.Load()), map[*host]bool{}
 	for _, name := range names {
@@ -78,8 +79,8 @@ func (s *Site) storedNames(v *snapshot) []string {
 	return sortedSet(v.Names, []string{s.firstName()})
 }
 
-// storedUnder returns the site that is stored under a configured name, or else an empty one. If
-// the name's directory has a site that has lost the name, the next is NAME:2, and so on.
+// storedUnder returns the site stored under a configured name, or else an empty site. If the name's
+// directory holds a site that no longer has that name, the next directory is NAME:2, and so on.
 func (s *Sites) storedUnder(table *hostTable, name string) (found *Site) {
 	for n, dir := 2, name; ; n, dir = n+1, name+":"+strconv.Itoa(n) {
 		switch site := s.lookup(dir); {
@@ -95,8 +96,8 @@ func (s *Sites) storedUnder(table *hostTable, name string) (found *Site) {
 	}
 }
 
-// Apply sets the limits and the hosts that serve published sites, each as its names. Those in
-// previewNames serve previews instead; each host needs another one.
+// Apply sets the limits and the hosts that serve published sites. Each host is a list of names. Names
+// in previewNames serve previews instead, and each host needs at least one other name.
 func (s *Sites) Apply(cfg Config, hosts [][]string, previewNames ...string) {
 	s.cfg.Store(new(cfg.WithDefaults()))
 	s.previews.cfg.Store(new(cfg.WithDefaults().forPreviews()))
@@ -124,13 +125,13 @@ func (s *Sites) Apply(cfg Config, hosts [][]string, previewNames ...string) {
 		if s.hasJoined() {
 			_ = site.recordNames() // maintain tries again and reports the error
 		}
-		site.maintainSoon() // to use a higher limit
+		site.maintainSoon() // a limit may have been raised
 	}
 }
 
-// bind assigns a site to each host of a table and activates the table; nil is the active one.
+// bind assigns a site to each host in table and activates the table. nil means the active table.
 func (s *Sites) bind(table *hostTable) {
-	if s.holdsPreviews() { // they are found by their own names
+	if s.holdsPreviews() { // previews are looked up by name, not through hosts
 		s.previews.invalidateAbsent()
 		return
 	}
@@ -144,8 +145,8 @@ func (s *Sites) bind(table *hostTable) {
 	s.hosts.Store(table)
 }
 
-// assign returns the site of each host. Hosts never share a site: if the names of a site are
-// now in several hosts, splitFrom has that site for all but one of them.
+// assign returns the site of each host. Hosts never share a site: if a site's names are now spread over
+// several hosts, one of them gets the site, and splitFrom maps the others to it.
 func (s *Sites) assign(table *hostTable) (sites, splitFrom map[*host]*Site) {
 	sites, splitFrom = map[*host]*Site{}, map[*host]*Site{}
 	offer := func(h *host, site *Site) {
@@ -175,8 +176,8 @@ func (s *Sites) assign(table *hostTable) (sites, splitFrom map[*host]*Site) {
 	return sites, splitFrom
 }
 
-// prefers reports whether a site that storedUnder does not find has an earlier name of the host
-// than other has. Older releases ignored such a site, and their states keep that result.
+// prefers reports whether site, which storedUnder does not find, matches an earlier name in h.names
+// than other does. Older releases ignored such sites, and states written by them keep that behaviour.
 func (h *host) prefers(site, other *Site) bool {
 	rank := func(s *Site) int {
 		names := s.storedNames(s.current.Load())
@@ -185,7 +186,8 @@ func (h *host) prefers(site, other *Site) bool {
 	return site != other && (site.current.Load().Vacated || slices.Contains(h.names, site.firstName())) && rank(site) < rank(other)
 }
 
-// assignWildcardSites lets a host keep a site that was stored under its wildcard before it had previews.
+// assignWildcardSites lets a host keep a site that was stored under its wildcard name before previews
+// were enabled.
 func (s *Sites) assignWildcardSites(sites map[*host]*Site) {
 	for h := range sites {
 		for _, name := range h.previewNames {
@@ -197,9 +199,9 @@ func (s *Sites) assignWildcardSites(sites map[*host]*Site) {
 	}
 }
 
-// yieldsTo reports whether a host that could serve both sites serves other rather than s: if
-// s was never published, is an outdated copy, or was removed and that removal was not meant for
-// other's names.
+// yieldsTo reports whether a host that could serve either site should serve other instead of s. That is
+// the case if s was never published, is an outdated copy, or was removed by a change that was not meant
+// for other's names.
 func (s *Site) yieldsTo(other *Site) bool {
 	if !s.exists() {
 		return other.exists()
@@ -209,14 +211,14 @@ func (s *Site) yieldsTo(other *Site) bool {
 		return s.isOutdatedCopyOf(other)
 	}
 	if theirs.head.after(ours.head) && slices.Contains(theirs.Names, s.firstName()) {
-		return true // other was changed under this name since
+		return true // other has since been changed under this name
 	}
 	shared := func(name string) bool { return slices.Contains(other.storedNames(theirs), name) }
 	return len(theirs.Versions) > 0 && !slices.ContainsFunc(ours.Names, shared)
 }
 
-// isOutdatedCopyOf reports whether s was split off other, has no live version of its own, and
-// other was changed under s's name since. s may then have files that the change forgot.
+// isOutdatedCopyOf reports whether s was split off from other, has not activated a version of its own,
+// and other has since been changed under s's name. s may then contain files that the change forgot.
 func (s *Site) isOutdatedCopyOf(other *Site) bool {
 	ours, theirs := s.current.Load(), other.current.Load()
 	if len(ours.Versions) == 0 || !theirs.head.after(ours.head) || !slices.Contains(theirs.Names, s.firstName()) {
@@ -235,8 +237,8 @@ func (s *Site) host() *host {
 	return nil
 }
 
-// Names returns all host names under which the site is served, or else the name that it is
-// stored under. If it has lost that name, they are the names that it last had.
+// Names returns the host names under which the site is served. If no host serves it, Names returns the
+// name that it is stored under or, if it has lost that name, its last known names.
 func (s *Site) Names() []string {
 	if h := s.host(); h != nil {
 		return slices.Clone(h.names)
@@ -255,9 +257,9 @@ func (s *Site) displayName() string {
 	return s.firstName()
 }
 
-// CacheVersion returns a function that gives the cache key part for the configured host
-// with a name, or nil if that host serves no published site. The part changes with every
-// change of the site and never repeats.
+// CacheVersion returns a function that yields the cache key component for the named host, or nil if
+// that host serves no published site. The component changes with every change to the site and never
+// repeats.
 func (s *Sites) CacheVersion(name string) func() string {
 	h := s.hosts.Load().byName[name]
 	if h == nil {
@@ -266,8 +268,8 @@ func (s *Sites) CacheVersion(name string) func() string {
 	return func() string { return *h.site.Load().cacheVersion.Load() }
 }
 
-// Site returns the site that is served under a host name. With unserved it also finds a
-// site of that name that no host serves, unless a preview is published under the name.
+// Site returns the site served under a host name. If unserved is true, it also finds a stored site of
+// that name that no host serves, unless a preview is published under the name.
 func (s *Sites) Site(name string, unserved bool) (*Site, error) {
 	hosts := s.hosts.Load().byName
 	if h := cmp.Or(hosts[name], hosts[canonicalHost(name)]); h != nil {
@@ -288,8 +290,8 @@ func (s *Sites) Site(name string, unserved bool) (*Site, error) {
 	return nil, fail(ErrNotFound, "%.260q is not a published host: set origin: published for it under hosts in the configuration", name)
 }
 
-// unserved returns a site that no host serves and that is listed under a name, or nil. One with
-// versions comes first.
+// unserved returns a site with the given name that no host serves, or nil. It prefers a site that has
+// not been removed.
 func (s *Sites) unserved(name string) (found *Site) {
 	for _, site := range s.Published() {
 		named := site.firstName() == name || site.current.Load().Vacated && slices.Contains(site.current.Load().Names, name)
@@ -305,8 +307,8 @@ func (s *Site) isRemoved() bool {
 	return v.head != Head{} && len(v.Versions) == 0
 }
 
-// CheckName fails if a name that led to the site now leads to another. A node that was away may
-// learn that only when it loads the site's latest state.
+// CheckName fails if name no longer maps to this site. A node that was offline may only notice that
+// when it loads the site's latest state.
 func (s *Site) CheckName(name string) error {
 	if name == "" || s.IsPreview() {
 		return nil
@@ -319,7 +321,7 @@ func (s *Site) CheckName(name string) error {
 	return fail(ErrUnavailable, "the site of %.260q changed during the request: run the command again", name)
 }
 
-// canonicalHost returns a host name in lower case, without a port or a final dot.
+// canonicalHost returns a host name in lower case, without a port or trailing dot.
 func canonicalHost(name string) string {
 	if _, port, err := net.SplitHostPort(name); err == nil {
 		name = strings.TrimSuffix(name, ":"+port)

@@ -11,7 +11,8 @@ import (
 
 const intranet = "intranet.example.com"
 
-// inBothOrders runs a test with a site for intranet and testHost, stored under either name.
+// inBothOrders runs a test twice with a site shared by intranet and testHost, stored once under each
+// name.
 func inBothOrders(t *testing.T, size int, test func(t *testing.T, c *testCluster)) {
 	t.Parallel()
 	for _, names := range [][]string{{intranet, testHost}, {testHost, intranet}} {
@@ -171,7 +172,7 @@ func TestNodesWithDifferentNamesConverge(t *testing.T) {
 			t.Error("the nodes keep changing the state")
 		}
 		b.want("", "private")
-		b.Apply(b.cfg, [][]string{{testHost}}) // a name that it has served all along
+		b.Apply(b.cfg, [][]string{{testHost}}) // a name that b has served all along
 		b.want("", "private")
 	})
 }

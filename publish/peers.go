@@ -1,7 +1,7 @@
 package publish
 
-// The protocol between nodes: HTTP/1.1 on connections that the cluster authenticates. Each
-// request is a POST of a message to the path of an operation.
+// peers.go implements the protocol between nodes: HTTP/1.1 on connections that the cluster
+// authenticates. Each request POSTs a message to the path of an operation.
 
 import (
 	"context"
@@ -17,14 +17,14 @@ import (
 
 var protocol = cluster.Protocol{Name: "edge-publish/1", WriteTimeout: TimeoutMax}
 
-// Cluster is what publishing needs of the cluster.
+// Cluster is the part of the cluster that this package uses.
 type Cluster interface {
 	cluster.Network
 	// Peers returns the other nodes, except those declared gone.
 	Peers() []Peer
-	// Searching reports whether there may be nodes that this one has not heard from.
+	// Searching reports whether there may be nodes that this node has not discovered yet.
 	Searching() bool
-	// Announce has Sites.Learn called on all nodes, including those that join later.
+	// Announce causes Sites.Learn to be called on all nodes, including those that join later.
 	Announce(site string, h Head) error
 	// Announced returns the last head that any node announced.
 	Announced(site string) Head
@@ -36,20 +36,20 @@ type Cluster interface {
 type Peer struct {
 	Name      string
 	Reachable bool // the cluster considers it alive
-	Dead      bool // the cluster has given up on it
+	Dead      bool // the cluster has declared it dead
 	Out       bool // it was shut down, or taken out of DNS
 	Draining  bool // it may be about to leave
 }
 
 // Operations. The first four return heads by site, in JSON.
 const (
-	opHeads   = "/heads"   // of all sites
-	opStage   = "/stage"   // Head, with blobs from node From; stored Blobs are verified first
-	opUnstage = "/unstage" // Head
-	opApply   = "/apply"   // Head
-	opRead    = "/read"    // up to Length bytes at Offset of one blob
-	opBlobs   = "/blobs"   // those of Blobs that the node has, as a tar archive
-	opLacking = "/lacking" // those of Blobs that the node does not have, or all if it is draining; in JSON
+	opHeads   = "/heads"   // return the heads of all sites
+	opStage   = "/stage"   // verify Blobs, then stage Head with files from node From
+	opUnstage = "/unstage" // drop the staged Head
+	opApply   = "/apply"   // activate and save Head
+	opRead    = "/read"    // read up to Length bytes at Offset of one blob
+	opBlobs   = "/blobs"   // return the available Blobs as a tar archive
+	opLacking = "/lacking" // list the missing Blobs in JSON; all of them if the node is draining
 	opRules   = "/rules"   // succeeds if the node applies _headers and _redirects
 
 	opManyPatterns = "/many-patterns" // succeeds if the node applies more than 200 patterns
@@ -86,7 +86,8 @@ func (s *Sites) peers() []Peer {
 	return s.node.Cluster.Peers()
 }
 
-// sources returns first, if given, and then the reachable peers in random order.
+// sources returns the peers to read from: first, unless it is "", then the reachable peers in random
+// order.
 func (s *Sites) sources(first string) (names []string) {
 	for _, p := range s.peers() {
 		if p.Reachable && p.Name != first {
@@ -147,7 +148,7 @@ func (b countedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// call runs an operation on a peer and learns the heads that it returns.
+// call runs an operation on a peer and passes the returned heads to Learn.
 func (s *Sites) call(ctx context.Context, peer, op string, m message) error {
 	var heads map[string]Head
 	if err := s.client.Call(ctx, peer, peerRequest(op, m), &heads); err != nil {
@@ -163,7 +164,7 @@ func (s *Sites) call(ctx context.Context, peer, op string, m message) error {
 func (s *Sites) servePeers(ctx context.Context) {
 	s.server.Serve(ctx, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := s.servePeerRequest(w, r); err != nil {
-			abortIf(ctx.Err()) // this node is stopping: the caller retries, but would not after a refusal
+			abortIf(ctx.Err()) // shutting down: the caller retries an abort, but not an error status
 			http.Error(w, err.Error(), HTTPStatus(err))
 		}
 	}))
@@ -189,7 +190,7 @@ func (s *Sites) servePeerRequest(w http.ResponseWriter, r *http.Request) error {
 		abortIf(site.sendBlobs(w, m.Blobs))
 		return nil
 	case opLacking:
-		draining := s.node.Draining != nil && s.node.Draining() // the caller may not have heard of it yet
+		draining := s.node.Draining != nil && s.node.Draining() // the caller may not know about the drain yet
 		return json.NewEncoder(w).Encode(slices.DeleteFunc(m.Blobs, func(h Hash) bool {
 			_, stored := site.blobs.readable(h)
 			return stored && !draining
@@ -201,7 +202,7 @@ func (s *Sites) servePeerRequest(w http.ResponseWriter, r *http.Request) error {
 			err = site.stage(r.Context(), v, m.From)
 		}
 		if site.head().after(m.Head) {
-			err = nil // the coordinator learns the later head and starts again
+			err = nil // the coordinator sees the later head and retries
 		}
 	case opRules, opManyPatterns:
 	case opUnstage:
@@ -251,7 +252,7 @@ func (s *Site) sendBlobs(w io.Writer, hashes []Hash) error {
 	for _, h := range hashes {
 		size, ok := s.blobs.readable(h)
 		if !ok {
-			continue // the peer asks another node
+			continue // the peer tries another node
 		}
 		content, err := s.blobs.open(h, 0, size)
 		if err != nil {

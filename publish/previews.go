@@ -1,7 +1,7 @@
 package publish
 
-// Previews are sites that come and go. They are in a second Sites with its own directory, limits
-// and protocol, which announces nothing to the cluster and has no say in readiness.
+// Previews are short-lived sites. They live in a second Sites with its own directory, limits and
+// protocol. It announces nothing to the cluster and does not affect readiness.
 
 import (
 	"cmp"
@@ -60,21 +60,21 @@ func (c PreviewConfig) validate(report func(path, problem string)) {
 	}
 }
 
-// forPreviews returns the configuration of the Sites that has the previews.
+// forPreviews returns the configuration for the Sites that holds the previews.
 func (c Config) forPreviews() Config {
 	c.Bytes, c.Keep = c.Previews.Bytes, min(c.Keep, previewKeep)
 	return c
 }
 
-// previewSet is the previews of a node.
+// previewSet holds a node's previews.
 type previewSet struct {
 	*Sites
 	production *Sites
 	enabled    atomic.Bool
-	// absentVersion is the cache version of names without a preview. It changes with every
-	// preview, because a request that read it may have found a preview a moment later.
+	// absentVersion is the cache version for names without a preview. It changes whenever any preview
+	// does, because a request that read it may find a new preview a moment later.
 	absentVersion atomic.Pointer[string]
-	// lifecycle is held to add, acquire and delete a preview. It comes before all other locks.
+	// lifecycle is held to add, acquire or delete a preview. It is locked before all other locks.
 	lifecycle sync.Mutex
 }
 
@@ -104,8 +104,8 @@ func (s *Sites) Run(ctx context.Context) error {
 	return nil
 }
 
-// EnablePreviews sets whether any host has previews. If none has, the node does not look for
-// them on its peers.
+// EnablePreviews sets whether any host has previews. If none has, the node does not poll its peers for
+// them.
 func (s *Sites) EnablePreviews(on bool) { s.previews.enabled.Store(on) }
 
 // hasHosts reports whether the configuration serves any of these sites.
@@ -121,7 +121,7 @@ func (s *Site) IsPreview() bool { return s.sites.holdsPreviews() }
 // IsPreview reports whether the host was looked up as a preview.
 func (f *Found) IsPreview() bool { return f.site.IsPreview() }
 
-// Previews returns the previews that are neither removed nor expired, by name.
+// Previews returns the previews that are neither removed nor expired, sorted by name.
 func (s *Sites) Previews() (live []*Site) {
 	for _, site := range s.previews.Published() {
 		if site.isLive() {
@@ -145,9 +145,9 @@ func (s *Sites) PreviewVersion(host string) string {
 
 func (p *previewSet) invalidateAbsent() { p.absentVersion.Store(new(rand.Text()[:13])) }
 
-// preview returns the preview of a name, or nil if the name is not for previews. With unserved it
-// also finds one whose host no longer has previews. Unknown names get an empty site that is not
-// registered, so that requests for them leave nothing behind.
+// preview returns the preview for a name, or nil if the name does not serve previews. If unserved is
+// true, it also finds a preview whose host has since disabled previews. Unknown names get an empty,
+// unregistered site, so that requests for them leave no state behind.
 func (s *Sites) preview(name string, unserved bool) *Site {
 	site := s.previews.lookup(name)
 	switch served := s.node.IsPreview != nil && s.node.IsPreview(name); {

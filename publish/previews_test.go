@@ -23,7 +23,7 @@ func limitPreviews(nodes []*testNode, cfg PreviewConfig) {
 	}
 }
 
-// changePreview does what the admin API does, and expects an error of a kind, or nil.
+// changePreview changes a preview as the admin API does, and checks that the error matches want.
 func (n *testNode) changePreview(name string, action Action, index string, want error) {
 	n.cluster.t.Helper()
 	site, _ := n.Site(name, false)

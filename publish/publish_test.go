@@ -90,7 +90,7 @@ func TestPathReplacesOnlyItsPart(t *testing.T) {
 	})
 }
 
-// A staged file is not served, until any node has switched to it.
+// A staged file is not served until some node has switched to its version.
 func TestNodeThatHasNotSwitchedYet(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, b := nodes[0], nodes[1]
@@ -181,7 +181,7 @@ func TestSpaceLimit(t *testing.T) {
 		a, large := nodes[0], func(s string) string { return strings.Repeat(s, 600<<10) }
 		a.publish("1.bin", large("1"), "2.bin", large("2"))
 		small := a.cluster.add(Config{Bytes: unit.MiB})
-		small.want("1.bin", large("1")) // from a
+		small.want("1.bin", large("1")) // read from node a
 		wait(time.Second)
 		if st := small.site(testHost).Status(); st.MissingFiles != 2 || !strings.Contains(st.Problem, "publish.bytes") {
 			t.Errorf("status: %+v", st)

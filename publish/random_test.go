@@ -49,13 +49,13 @@ type simulation struct {
 	*testCluster
 	rand  *rand.Rand
 	steps []string
-	// confirmed has the versions that no forget or remove could have known of since, and that
-	// retention has not reached.
+	// confirmed holds the versions that must survive: no later forget or remove could have seen them,
+	// and they are within the Keep limit.
 	confirmed map[Hash][]File
 	forgotten []forgottenFile
-	// dropped versions were forgotten. Only a rollback in another part may keep them listed.
+	// dropped lists the forgotten versions. Only a rollback in another partition may keep them listed.
 	dropped, rolledBackTo []Hash
-	refused               []string // files that only failed publishes had
+	refused               []string // files that were only in failed publishes
 }
 
 type forgottenFile struct {
@@ -80,7 +80,7 @@ func (n *testNode) hasOnDisk(f File) bool {
 	return err == nil
 }
 
-// reachable returns the running nodes in n's part, including n.
+// reachable returns the running nodes in n's partition, including n.
 func (n *testNode) reachable() []*testNode {
 	return slices.DeleteFunc(slices.Clone(n.cluster.nodes), func(other *testNode) bool { return !other.running() || other.partition.Load() != n.partition.Load() })
 }
@@ -118,7 +118,7 @@ func (s *simulation) run() {
 		}
 		n.stop()
 	}
-	for _, n := range s.nodes { // each from its own disk, and after unpinned files are collected
+	for _, n := range s.nodes { // check each node alone, after collecting unused files
 		n.start()
 		n.testSite().blobs.unpinAll()
 		n.testSite().collect()
@@ -132,7 +132,7 @@ func (s *simulation) run() {
 	}
 }
 
-// gossip passes on the announced head, as the cluster does even if no node has its state.
+// gossip spreads the announced head, as the cluster does even if no node has its state.
 func (s *simulation) gossip(n *testNode) { n.Announce(testHost, n.Announced(testHost)) }
 
 func (s *simulation) step(n *testNode) {
@@ -161,7 +161,7 @@ func (s *simulation) step(n *testNode) {
 	}
 }
 
-// replace gives a node an empty disk, unless its drain warns.
+// replace restarts a node with an empty disk, unless LastCopies warns about data loss.
 func (s *simulation) replace(n *testNode) {
 	if len(n.state().Versions) == 0 && len(n.reachable()) == 1 || len(n.LastCopies(n.ctx)) > 0 {
 		return
@@ -176,7 +176,7 @@ func (s *simulation) replace(n *testNode) {
 	s.start(n)
 }
 
-// start checks that a node is complete as soon as it is ready.
+// start starts a node and checks that it has the latest state and live files once it is ready.
 func (s *simulation) start(n *testNode) {
 	s.logStep("start %s", n.peer.Name)
 	var heads []Head
@@ -221,7 +221,7 @@ func (s *simulation) randomChange(v *snapshot) (c Change, files []string) {
 	return c, files
 }
 
-// command runs a random change, during which a node may be killed or cut off.
+// command runs a random change, during which a node may be killed or partitioned.
 func (s *simulation) command(n *testNode) {
 	before := n.state()
 	c, files := s.randomChange(before)
@@ -281,9 +281,10 @@ func (s *simulation) command(n *testNode) {
 	}
 }
 
-// checkRetention releases the versions that a publish or rollback had no room for.
+// checkRetention checks the Keep limit after a publish or rollback, and removes the evicted versions
+// from s.confirmed.
 func (s *simulation) checkRetention(keep int, before, after *snapshot, known []Version) {
-	if slices.Equal(before.History.Changes, after.History.Changes[:len(after.History.Changes)-1]) { // nothing else happened
+	if slices.Equal(before.History.Changes, after.History.Changes[:len(after.History.Changes)-1]) { // no concurrent change
 		want := slices.DeleteFunc(slices.Clone(before.Versions), func(v Version) bool { return v.ID == after.liveID() })
 		if known = before.Versions; !slices.Equal(after.Versions[1:], want[:min(len(want), keep-1)]) {
 			s.fail("keep: %d turned %v into %v", keep, before.Versions, after.Versions)
@@ -296,7 +297,8 @@ func (s *simulation) checkRetention(keep int, before, after *snapshot, known []V
 	}
 }
 
-// checkServed checks what must not be served, once a node has heard of it or at the end.
+// checkServed checks that n serves no forgotten file once it has seen the forget, or at all if final is
+// true. It also checks that n lists no file of a failed publish.
 func (s *simulation) checkServed(n *testNode, final bool) {
 	v := n.state()
 	for _, f := range s.forgotten {

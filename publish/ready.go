@@ -1,6 +1,6 @@
 package publish
 
-// Whether a node may take clients, and whether it may leave.
+// ready.go decides whether a node is ready for clients, and whether it can leave without data loss.
 
 import (
 	"context"
@@ -22,10 +22,10 @@ const (
 	lastCopyTimeout = 3 * time.Second
 )
 
-// NotReady returns why a starting node lacks published files that it could have, or "".
+// NotReady returns the reason why a starting node is still waiting for published files, or "".
 //
-// A node that has started stays ready and reads missing files from its peers. Otherwise the end
-// of a partition, when each part lacks files of the other, would take all nodes out of DNS.
+// Once started, a node stays ready and reads missing files from its peers. Otherwise a healing
+// partition, where each side lacks the other's files, would take all nodes out of DNS.
 func (s *Sites) NotReady() string {
 	if s.node.Cluster == nil || s.started.Load() {
 		return ""
@@ -42,7 +42,7 @@ func (s *Sites) NotReady() string {
 	return ""
 }
 
-// awaited returns what a starting node waits for, or "".
+// waitReason describes what a starting node is waiting for, or returns "".
 func (s *Sites) waitReason() string {
 	switch first := !s.wasReady.Load(); {
 	case len(s.hosts.Load().all) == 0:
@@ -68,7 +68,7 @@ type survey struct {
 }
 
 type surveyedPeer struct {
-	since     time.Time // reachable
+	since     time.Time // when it became reachable
 	responded bool
 }
 
@@ -78,7 +78,7 @@ func (s *survey) responded(peer string) {
 	s.peers[peer] = surveyedPeer{responded: true}
 }
 
-// unsurveyed returns the peers that became reachable within a time and have not reported
+// unsurveyed returns the peers that became reachable within the given duration and have not reported
 // their heads since.
 func (s *Sites) unsurveyed(within time.Duration) []string {
 	s.survey.mu.Lock()
@@ -93,11 +93,11 @@ func (s *Sites) unsurveyed(within time.Duration) []string {
 	})
 }
 
-// surveyPeers compares heads with each peer that becomes reachable, and now and then with a
-// random one, until ctx ends.
+// surveyPeers compares heads with each peer that becomes reachable, and periodically with a random one,
+// until ctx ends.
 func (s *Sites) surveyPeers(ctx context.Context) {
 	interval := surveyInterval
-	if s.holdsPreviews() { // they are not announced
+	if s.holdsPreviews() { // previews are not announced
 		interval = previewSurveyInterval
 	}
 	for last := time.Now(); pause(ctx, 5*pollInterval); {
@@ -121,8 +121,8 @@ func (s *Sites) surveyPeers(ctx context.Context) {
 	}
 }
 
-// LastCopies returns a warning for each site of which this node has files that no reachable
-// node has, except draining ones. A node without a cluster returns none.
+// LastCopies returns a warning for each site with files that are on this node but on no other
+// reachable, non-draining node. Without a cluster it returns nil.
 func (s *Sites) LastCopies(ctx context.Context) (warnings []string) {
 	if s.node.Cluster == nil {
 		return nil
@@ -161,16 +161,16 @@ func (s *Site) countLastCopies(ctx context.Context) int {
 	return len(unique)
 }
 
-// lackingOn returns the blobs of v among hashes that a peer does not confirm to have.
+// missingOnPeer returns the hashes that a peer does not confirm it has. They must be blobs of v.
 func (s *Site) missingOnPeer(ctx context.Context, peer string, v *snapshot, hashes []Hash) (lacking []Hash) {
 	ctx, cancel := context.WithTimeout(ctx, lastCopyTimeout/2)
 	defer cancel()
 	for chunk := range slices.Chunk(hashes, filesMax) {
 		var absent []Hash
 		err := peerError(s.sites.client.Call(ctx, peer, peerRequest(opLacking, message{Site: s.name, Blobs: chunk}), &absent))
-		if errors.Is(err, ErrInvalid) { // an older release, which stores a state after its live version
+		if errors.Is(err, ErrInvalid) { // an older release: if it has the state, it has the live version
 			if body, err := s.sites.send(ctx, peer, opRead, message{Site: s.name, Blobs: []Hash{v.head.State}}); err == nil {
-				_ = body.Close() // empty
+				_ = body.Close() // the body is empty
 				return nil
 			}
 		}

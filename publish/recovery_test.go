@@ -42,7 +42,7 @@ func TestRollingReplacementKeepsAllVersions(t *testing.T) {
 	})
 }
 
-// wantReadyFor checks that the nodes are ready throughout a time.
+// wantReadyFor checks that the nodes stay ready for the duration d.
 func wantReadyFor(d time.Duration, nodes ...*testNode) {
 	for end := time.Now().Add(d); time.Now().Before(end); wait(20 * time.Millisecond) {
 		for _, n := range nodes {
@@ -244,7 +244,7 @@ func TestSiteFollowsItsNames(t *testing.T) {
 		}
 		wait(time.Second)
 		b.want("", "home", "news", "news")
-		c.configure([]string{"example.com", testHost}) // a removed site hides no other
+		c.configure([]string{"example.com", testHost}) // a removed site does not hide another one
 		b.change(Change{Action: Rollback})
 		a.want("", "home")
 	})
@@ -324,7 +324,7 @@ func TestExportRestoresTheSameVersion(t *testing.T) {
 	})
 }
 
-// Two nodes that are drained together have not heard of each other's drain yet.
+// Two nodes that drain at the same time do not know about each other's drain yet.
 func TestLastCopyWithSimultaneousDrains(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, b := nodes[0], nodes[1]

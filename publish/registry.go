@@ -1,6 +1,6 @@
 package publish
 
-// All sites of a node, and their background work.
+// registry.go holds all sites of a node and runs their background work.
 
 import (
 	"context"
@@ -20,11 +20,11 @@ import (
 	"edgecdn/cluster"
 )
 
-// Node is what Sites needs of the node that it runs on.
+// Node connects Sites to the node that it runs on.
 type Node struct {
 	Name string
 	Dir  string // created at the first upload
-	// PreviousHosts has the names of each entry of hosts when the node last ran, if known.
+	// PreviousHosts lists the names of each configured host from the node's last run, if known.
 	PreviousHosts [][]string
 	// Host returns the first name of the configured host that serves a name, or "".
 	Host func(name string) string
@@ -35,8 +35,8 @@ type Node struct {
 	Draining func() bool
 	// ReadinessChanged, if set, is called when the result of Sites.NotReady may have changed.
 	ReadinessChanged func()
-	// AwaitPredecessors, if set, returns when no earlier process of this node accepts requests.
-	// A change counts as applied only then.
+	// AwaitPredecessors, if set, blocks until no earlier process of this node accepts requests. Only
+	// then does a change count as applied.
 	AwaitPredecessors func(context.Context) error
 }
 
@@ -47,12 +47,12 @@ func (s *Sites) awaitPredecessors(ctx context.Context) error {
 	return nil
 }
 
-// Stats counts since the start.
+// Stats holds the counters since startup.
 type Stats struct {
-	Bytes           atomic.Int64  // counted against Config.Bytes now
+	Bytes           atomic.Int64  // current usage, counted against Config.Bytes
 	Switches        atomic.Uint64 // states that went live here
 	FetchedBytes    atomic.Uint64 // copied from other nodes
-	RemoteReads     atomic.Uint64 // requests answered with a file of another node
+	RemoteReads     atomic.Uint64 // requests served with a file read from a peer
 	Damaged         atomic.Uint64 // blobs that were lost or had the wrong hash
 	ReadErrors      atomic.Uint64 // failed reads of blobs, which were kept
 	FilesRefused    atomic.Uint64 // reads refused near the open file limit
@@ -69,21 +69,21 @@ type Sites struct {
 	log     *slog.Logger
 	stats   Stats
 	cfg     atomic.Pointer[Config]
-	hosts   atomic.Pointer[hostTable] // written under binding
+	hosts   atomic.Pointer[hostTable] // written while holding binding
 	binding sync.Mutex
-	now     func() time.Time // the clock that dates changes
+	now     func() time.Time // the clock for the timestamps of changes
 	opened  time.Time
 	client  *cluster.Client
 	server  *cluster.Server // nil for a single node
 	wakeUp  chan struct{}
-	// joined is closed when the node has asked its peers for their heads, or given up.
+	// joined is closed once the node has fetched its peers' heads, or has given up.
 	joined chan struct{}
-	// wasReady is set once NotReady has returned "", and started once it always will.
+	// wasReady is set once NotReady has returned "". started is set once it will always return "".
 	wasReady, started atomic.Bool
 	survey            survey
 	rules             ruleCache
 
-	previousHosts  [][]string               // of the last Apply
+	previousHosts  [][]string               // the hosts passed to the last Apply
 	restrictionsOf func(name string) string // see SetRestrictions; nil for previews
 
 	previews *previewSet // shared by both Sites of a node
@@ -111,7 +111,7 @@ func newSites(node Node, protocol cluster.Protocol, previews *previewSet, log *s
 	return s
 }
 
-// Preflight reports why Open would fail for a directory.
+// Preflight returns the error that Open would return for a directory.
 func Preflight(dir string) error {
 	_, err := listSites(dir)
 	return err
@@ -166,14 +166,14 @@ func (s *Sites) list() []*Site {
 	return slices.Collect(maps.Values(s.all))
 }
 
-// Published returns the sites to which something was ever published, by name.
+// Published returns the sites that have ever been published, sorted by name.
 func (s *Sites) Published() []*Site {
 	all := slices.DeleteFunc(s.list(), func(site *Site) bool { return !site.exists() })
 	slices.SortFunc(all, func(a, b *Site) int { return strings.Compare(a.name, b.name) })
 	return all
 }
 
-// admit returns the site of a name, unless that would be one too many.
+// admit returns the site for a name, creating it if needed. It fails if that would exceed sitesMax.
 func (s *Sites) admit(name string) (*Site, error) {
 	if !siteName.MatchString(name) {
 		return nil, fail(ErrInvalid, "%.260q is not a host name", name)
@@ -221,13 +221,13 @@ func (s *Sites) run(ctx context.Context) {
 	slots := make(chan struct{}, maintainersMax)
 	for {
 		s.copySplitSites(ctx, s.hosts.Load())
-		s.NotReady() // sets started even if nobody checks readiness
+		s.NotReady() // sets started even if readiness is never polled
 		if s.node.ReadinessChanged != nil {
 			s.node.ReadinessChanged()
 		}
 		for _, site := range s.list() {
 			site.announce()
-			site.acceptRestrictions(ctx) // now, because the other nodes may be away at the next request
+			site.acceptRestrictions(ctx) // now, since peers may be down at the next request
 			if site.claimMaintenance() {
 				work.Go(func() {
 					slots <- struct{}{}

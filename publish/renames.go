@@ -1,10 +1,10 @@
 package publish
 
-// How the names in a site's state follow the configuration.
+// renames.go keeps the host names in a site's state in sync with the configuration.
 //
-// A node records a host's names once for each configuration that it applies, and not whenever
-// they differ. Nodes with different configurations therefore do not keep undoing each other's
-// changes: the last to reload decides.
+// A node records a host's names once per configuration that it applies, not whenever they differ from
+// the state. So nodes with different configurations do not keep undoing each other's changes: the last
+// one to reload wins.
 
 import (
 	"context"
@@ -13,16 +13,18 @@ import (
 	"strings"
 )
 
-// pendingCopies returns, for each site that a split has yet to fill, the site to copy.
+// pendingCopies returns the site of each host and, for each host that still needs a copy after a split,
+// the site to copy from.
 func (s *Sites) pendingCopies(table *hostTable) (sites, from map[*host]*Site) {
 	sites, from = s.assign(table)
 	maps.DeleteFunc(from, func(h *host, from *Site) bool { return sites[h].exists() && !sites[h].isOutdatedCopyOf(from) })
 	return sites, from
 }
 
-// copySplitSites gives a host that was split off another its own copy of their site. Each node
-// copies by itself; if they copy different states, those merge as usual. A node that may lack the
-// latest state waits, because it cannot tell a split from a name that was removed and reused.
+// copySplitSites gives each host that was split off from another its own copy of their site. Each node
+// copies independently; if they copy different states, the copies merge as usual. A node that may lack
+// the latest state waits, because it cannot distinguish a split from a name that was removed and
+// reused.
 func (s *Sites) copySplitSites(ctx context.Context, table *hostTable) {
 	if len(table.all) == 0 {
 		return
@@ -47,19 +49,19 @@ func (s *Site) copyFrom(from *Site, names []string) error {
 	if _, err := s.sites.admit(s.name); err != nil {
 		return err
 	}
-	from.disk.Lock() // against a collection
+	from.disk.Lock() // blocks garbage collection
 	v := from.current.Load()
 	err := s.blobs.link(from.blobs, v.files())
 	from.disk.Unlock()
 	if err != nil {
 		return err
 	}
-	defer from.maintainSoon() // to drop the names
+	defer from.maintainSoon() // to drop the copied names from its state
 	return s.rename(v, names)
 }
 
-// keepServedSites records again the names under which this node serves a site, if the site would
-// have no host in the next table. A node with an older configuration may have dropped them.
+// keepServedSites adds a site's currently served names back to its state if it would otherwise have no
+// host in next. A node with an older configuration may have dropped them.
 func (s *Sites) keepServedSites(next *hostTable) {
 	sites, _ := s.assign(next)
 	served := map[*Site]bool{}
@@ -75,8 +77,8 @@ func (s *Sites) keepServedSites(next *hostTable) {
 	}
 }
 
-// recordNames makes the state list the names of the site's host, except new ones that have a site
-// of their own. Other names stay until a split has copied the site for them.
+// recordNames updates the state to list the names of the site's host, except new names that have their
+// own site. Obsolete names stay until a pending split has copied the site.
 func (s *Site) recordNames() error {
 	table, h, v := s.sites.hosts.Load(), s.host(), s.current.Load()
 	if h == nil || len(v.Versions) == 0 || s.behind.Load() || h.recorded.Load() == s && len(v.Names) > 0 {
@@ -111,8 +113,8 @@ func (s *Site) recordNames() error {
 	return nil
 }
 
-// discardCopies empties the unused, outdated copies of the site that are stored under names it is
-// about to lose. They would get no further changes, and keep files that the site has forgotten.
+// discardCopies empties the site's unused, outdated copies that are stored under names it is about to
+// lose. They would get no further changes, and would keep files that the site has forgotten.
 func (s *Site) discardCopies(names []string) error {
 	if len(names) == 0 {
 		return nil
@@ -131,7 +133,7 @@ func (s *Site) discardCopies(names []string) error {
 	return nil
 }
 
-// rename activates v with other names.
+// rename activates a copy of v with different names.
 func (s *Site) rename(v *snapshot, names []string) error {
 	next := *v
 	next.head.Time = derivedChangeID(v.head, []byte(strings.Join(sortedSet(names), " ")))
@@ -139,7 +141,8 @@ func (s *Site) rename(v *snapshot, names []string) error {
 	return s.activateAs(&next, names)
 }
 
-// activateAs completes and activates a state that no command has asked for.
+// activateAs sets the names of next, seals it and activates it. It is for automatic changes, not for
+// user commands.
 func (s *Site) activateAs(next *snapshot, names []string) error {
 	s.setNames(next, names)
 	next.History.add(next.head.Time)

@@ -1,6 +1,6 @@
 package publish
 
-// How a node gets the heads, states and files that other nodes have.
+// replicate.go fetches heads, states and files from other nodes.
 
 import (
 	"bufio"
@@ -25,8 +25,8 @@ const (
 	maintainInterval = 10 * time.Minute
 )
 
-// join waits briefly for a first peer and asks for its heads, so that a node that was
-// away does not begin by serving an outdated version.
+// join waits briefly for a first peer and fetches its heads, so that a node that was offline does not
+// start by serving an outdated version.
 func (s *Sites) join(ctx context.Context) {
 	deadline := time.Now().Add(joinTimeout)
 	for len(s.sources("")) == 0 && (s.node.Cluster.Searching() || len(s.peers()) > 0) && time.Now().Before(deadline) {
@@ -37,7 +37,7 @@ func (s *Sites) join(ctx context.Context) {
 	s.refresh()
 }
 
-// pause waits, and reports false if ctx ended first.
+// pause sleeps for d, and returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -47,8 +47,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// refresh learns the heads that reachable peers have now. Concurrent callers share a round.
-// It returns the peers that responded.
+// refresh fetches the current heads of all reachable peers, and returns the peers that responded.
+// Concurrent callers share one round of requests.
 func (s *Sites) refresh() []string {
 	called := time.Now()
 	s.refreshing <- struct{}{}
@@ -78,7 +78,7 @@ func (s *Sites) fetchHeads(ctx context.Context, peers []string) (responded []str
 	return slices.DeleteFunc(responded, func(peer string) bool { return peer == "" })
 }
 
-// Learn takes a head that the cluster announced.
+// Learn records a head that another node has announced or reported.
 func (s *Sites) Learn(name string, h Head) {
 	if s.holdsPreviews() && s.previews.hasExpired(h.Time) {
 		return
@@ -92,7 +92,7 @@ func (s *Sites) Learn(name string, h Head) {
 	site.learn(h)
 }
 
-// announce tells the cluster the current head if it knows only an earlier one.
+// announce sends the current head to the cluster if it is later than the last announced one.
 func (s *Site) announce() {
 	cluster, head := s.sites.node.Cluster, s.current.Load().head
 	if cluster == nil || s.IsPreview() || !s.exists() || !head.after(cluster.Announced(s.name)) {
@@ -103,7 +103,7 @@ func (s *Site) announce() {
 	}
 }
 
-// load returns the snapshot of a head, from memory, disk or peers. from is asked first.
+// load returns the snapshot for a head, from memory, disk or peers. The peer named from is tried first.
 func (s *Site) load(ctx context.Context, h Head, from string) (*snapshot, error) {
 	s.mu.Lock()
 	current, staged := s.current.Load(), s.staged[h]
@@ -130,7 +130,7 @@ func (s *Site) load(ctx context.Context, h Head, from string) (*snapshot, error)
 	return v, s.loadManifests(ctx, v, from)
 }
 
-// loadManifests fills in v.manifests. Only that of the live version is required.
+// loadManifests fills in v.manifests. Only the live version's manifest is required.
 func (s *Site) loadManifests(ctx context.Context, v *snapshot, from string) (err error) {
 	known := s.current.Load().manifests
 	for i, version := range v.Versions {
@@ -182,7 +182,7 @@ func (s *Site) readLocal(h Hash, off, n int64) (io.ReadCloser, error) {
 	return io.NopCloser(io.NewSectionReader(bytes.NewReader(index), off, n)), nil
 }
 
-// readRemote is readLocal on the first peer that has the blob.
+// readRemote is like readLocal, but reads from the first peer that has the blob.
 func (s *Site) readRemote(ctx context.Context, h Hash, off, n int64, from string) (io.ReadCloser, error) {
 	last := fail(ErrNotFound, "no reachable node has file %s", h.Short())
 	for _, peer := range s.sites.sources(from) {
@@ -196,8 +196,8 @@ func (s *Site) readRemote(ctx context.Context, h Hash, off, n int64, from string
 	return nil, last
 }
 
-// fetch copies the missing blobs of files from peers, in one stream for each peer asked.
-// Blobs that no peer has stay missing, without an error.
+// fetch copies the missing blobs of files from peers, as one stream per peer. Blobs that no peer has
+// stay missing, which is not an error.
 func (s *Site) fetch(ctx context.Context, files []File, from string) (last error) {
 	for _, peer := range s.sites.sources(from) {
 		hashes, err := s.ensureSpace(files)
@@ -218,8 +218,8 @@ func (s *Site) fetch(ctx context.Context, files []File, from string) (last error
 	return last
 }
 
-// fetchFrom copies blobs from a peer. With forReadiness, a starting node waits if the peer
-// has any of them and the current state is incomplete.
+// fetchFrom copies blobs from a peer. If forReadiness is true, the peer has any of them and the current
+// state is incomplete, a starting node stays unready during the copy.
 func (s *Site) fetchFrom(ctx context.Context, peer string, hashes []Hash, forReadiness bool) error {
 	body, err := s.sites.send(ctx, peer, opBlobs, message{Site: s.name, Blobs: hashes})
 	if err != nil {
@@ -233,10 +233,10 @@ func (s *Site) fetchFrom(ctx context.Context, peer string, hashes []Hash, forRea
 	return s.Upload(archive)
 }
 
-// stage puts v and its live version on disk without serving it. Files of earlier versions
-// that this node lacks are left to maintain.
+// stage writes v and its live version to disk without serving it. maintain later fetches any missing
+// files of earlier versions.
 func (s *Site) stage(ctx context.Context, v *snapshot, from string) error {
-	s.disk.Lock() // a collection in progress does not know of v
+	s.disk.Lock() // wait for a running collection, which does not know about v
 	s.mu.Lock()
 	if len(s.staged) >= stagedMax { // left by coordinators that died
 		oldest := v.head

@@ -1,22 +1,23 @@
 package publish
 
-// Under which access checks a site may be served. A name can lose a private site and then be
-// given to a public host. A node that missed the first step must not serve that site, so it
-// applies other checks to a restricted site only when it knows that it has the latest state.
+// restrictions.go decides whether a site may be served after its host's access checks have changed. A
+// name can be removed from a private site and then given to a public host. A node that missed the
+// removal must not serve the private site. So a node accepts different checks for a restricted site
+// only once it knows that it has the latest state.
 
 import (
 	"context"
 	"slices"
 )
 
-// restrictionsFile is in the directory of a site. It has Site.restrictions.
+// restrictionsFile stores Site.restrictions in the site's directory.
 const restrictionsFile = "restrictions.json"
 
 var errUnconfirmed = failure{ErrUnavailable, "the host's access settings have changed, and the site may have been removed meanwhile: " +
 	"this node serves it once it reaches more than half of the cluster and has the latest state"}
 
-// SetRestrictions gives a function that identifies the access checks of the host with a configured
-// name, and returns "" if it has none. Call it once, after the first Apply and before Run.
+// SetRestrictions sets the function that maps a configured host name to an identifier of the host's
+// access checks, or to "" if it has none. Call it once, after the first Apply and before Run.
 func (s *Sites) SetRestrictions(of func(name string) string) {
 	s.restrictionsOf = of
 	table := s.hosts.Load()
@@ -29,9 +30,10 @@ func (s *Sites) SetRestrictions(of func(name string) string) {
 	s.bind(nil)
 }
 
-// ruleOutSplit is for a site of an older release, whose state may list a removed name. If its names were
-// in separate entries and there is no copy, one entry has only now become published, and nothing says
-// which. So one host keeps the site, a restricted one if possible, with those that have the same checks.
+// ruleOutSplit handles a site written by an older release, whose state may list a removed name. If the
+// site's names were in separate entries and no copy exists, one of the entries has only just become
+// published, but it is unknown which. So one host keeps the site, preferably a restricted one, together
+// with the hosts that have the same access checks.
 func (s *Sites) ruleOutSplit(table *hostTable, site *Site) {
 	names := table.namesOf(site)
 	if len(names) == 0 {
@@ -58,8 +60,9 @@ func (s *Site) wasRestricted() bool {
 	return last != nil && *last != ""
 }
 
-// acceptRestrictions reports whether the site may be served with the access checks that its host
-// has now, and records them if so. If they have changed, it asks the other nodes.
+// acceptRestrictions reports whether the site may be served with its host's current access checks, and
+// records them if so. If the checks of a restricted site have changed, it first queries the other
+// nodes.
 func (s *Site) acceptRestrictions(ctx context.Context) bool {
 	h := s.host()
 	if h == nil || len(h.names) == 0 || s.sites.restrictionsOf == nil || s.head() == (Head{}) {
@@ -76,12 +79,12 @@ func (s *Site) acceptRestrictions(ctx context.Context) bool {
 	s.disk.Lock()
 	defer s.disk.Unlock()
 	s.restrictions.Store(&now)
-	_ = s.writeJSON(restrictionsFile, now) // after a failure, the next start asks the other nodes again
+	_ = s.writeJSON(restrictionsFile, now) // on failure, the next startup queries the peers again
 	return true
 }
 
-// isLatest loads the states that more than half of the nodes have, and reports whether it could.
-// Half is not enough, because the other half can confirm a change.
+// isLatest loads the latest state from the peers, and reports whether that succeeded and more than half
+// of the nodes responded. Half is not enough, because the other half can confirm a change.
 func (s *Site) isLatest(ctx context.Context) bool {
 	if s.sites.node.Cluster == nil {
 		return true

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// restrict gives the hosts of a node their access checks, as pairs of a name and its checks.
+// restrict sets the access checks of a node's hosts, given as pairs of name and checks.
 func (n *testNode) restrict(pairs ...string) {
 	n.withLock(func() {
 		n.restrictions = map[string]string{}
@@ -35,7 +35,7 @@ func TestPartitionedNodeDoesNotExposeRemovedSite(t *testing.T) {
 					wait(2 * time.Second)
 					c.split(away)
 					a.change(Change{Action: Remove})
-					away.want("", "private") // to those who have the password
+					away.want("", "private") // still behind the password
 
 					c.restrict(testHost, next)
 					away.want("", "error")
@@ -98,7 +98,7 @@ func TestChangedRestrictionsKeepTheSite(t *testing.T) {
 	})
 }
 
-// The state of an older release lists a name that was removed and then had an origin.
+// An older release's state lists a name that was removed from the site and then served from an origin.
 func TestNameBecomesPublishedWithTheUpgrade(t *testing.T) {
 	for _, split := range []bool{false, true} {
 		t.Run(fmt.Sprint("split: ", split), func(t *testing.T) {

@@ -1,6 +1,7 @@
 package publish
 
-// A rollout takes one state to all nodes: stage everywhere, commit here, apply everywhere.
+// A rollout distributes one state: it stages it on all nodes, commits it locally, and applies it on all
+// nodes.
 
 import (
 	"context"
@@ -13,10 +14,10 @@ import (
 )
 
 const (
-	// briefTimeout limits steps that a change does not depend on.
+	// briefTimeout limits best-effort steps that a change does not depend on.
 	briefTimeout = 500 * time.Millisecond
 	applyTimeout = 10 * time.Second
-	// refusalTimeout is how long a node that is alive may fail before it is given up.
+	// stageRetryTimeout is how long staging is retried on a live node that keeps failing.
 	stageRetryTimeout = 5 * time.Second
 )
 
@@ -26,8 +27,8 @@ type rollout struct {
 	next   *snapshot
 }
 
-// peer returns a node as the cluster sees it now, and whether it may have clients. Dead
-// nodes have none, unless they are the majority: then this node may be the one cut off.
+// peer returns a node's current cluster status, and whether it may be serving clients. Dead nodes are
+// not, unless they are the majority: then this node may be the partitioned one.
 func (r *rollout) peer(name string) (found Peer, serves bool) {
 	peers, minority := r.sites.peersWithout(r.change.Without)
 	found.Out = true // if it is no longer known
@@ -52,7 +53,7 @@ func (s *Sites) peersWithout(names []string) (peers []Peer, minority bool) {
 	return peers, dead > alive
 }
 
-// each runs step for all peers at once, and returns them with their errors.
+// each runs step concurrently for all peers, and returns the peers and their errors.
 func (r *rollout) each(step func(Peer) error) ([]Peer, []error) {
 	peers := r.sites.peers()
 	errs := make([]error, len(peers))
@@ -97,8 +98,8 @@ func (r *rollout) broadcast(ctx context.Context, op string, timeout time.Duratio
 	return r.each(func(p Peer) error { return r.call(ctx, p, op) })
 }
 
-// stageAll returns nil when the head may move. Only a publish waits for other nodes: the
-// other actions bring no new files, and are urgent.
+// stageAll stages the next state on all nodes, and returns nil if the head may move. Only a publish
+// waits for the other nodes: the other actions add no files and are urgent.
 func (r *rollout) stageAll(ctx context.Context) error {
 	if err := r.stage(ctx, r.next, ""); err != nil {
 		return r.withNodeName(err)
@@ -127,12 +128,13 @@ func (r *rollout) stageAll(ctx context.Context) error {
 	return fail(kind, "%s\nTo remove these nodes from DNS and continue, add --without %s", strings.Join(lines, "\n"), strings.Join(names, ","))
 }
 
-// blame adds this node's name to an error.
+// withNodeName adds this node's name to an error.
 func (s *Site) withNodeName(err error) error {
 	return fmt.Errorf("node %s: %w", s.sites.node.Name, err)
 }
 
-// stageOn retries until a node has staged the state, serves no clients, or clearly cannot.
+// stageOn stages the state on a peer. It retries until the peer succeeds, stops serving clients or
+// fails permanently.
 func (r *rollout) stageOn(ctx context.Context, name string) error {
 	var failingSince time.Time
 	for {
@@ -156,7 +158,7 @@ func (r *rollout) stageOn(ctx context.Context, name string) error {
 	}
 }
 
-// commit moves the head from base to the next state, on this node and on its disk.
+// commit moves the head from base to the next state on this node, in memory and on disk.
 func (r *rollout) commit(base Head) error {
 	r.disk.Lock()
 	defer r.disk.Unlock()
@@ -185,14 +187,14 @@ func (s *Site) movedFrom(base Head) bool {
 
 func (r *rollout) abort(ctx context.Context) {
 	r.unstage(r.next.head)
-	r.broadcast(ctx, opUnstage, briefTimeout) // else it expires there
+	r.broadcast(ctx, opUnstage, briefTimeout) // on failure, the staged state expires by itself
 }
 
-// applyAll tells all peers the new head and returns how far each node is.
+// applyAll sends the new head to all peers and returns the result for each node.
 func (r *rollout) applyAll(ctx context.Context) []NodeResult {
 	nodes := []NodeResult{{Name: r.sites.node.Name, State: Applied}}
 	peers, errs := r.broadcast(ctx, opApply, applyTimeout)
-	_ = r.sites.awaitPredecessors(ctx) // ctx does not end
+	_ = r.sites.awaitPredecessors(ctx) // fails only if ctx ends, which it does not
 	for i, p := range peers {
 		result := NodeResult{Name: p.Name, State: Applied}
 		if errs[i] != nil {

@@ -1,6 +1,6 @@
 package publish
 
-// Parsed rules take several times the size of their files, so only so many stay in memory.
+// Parsed rules take several times the size of their files, so their total memory is limited.
 
 import (
 	"slices"
@@ -10,7 +10,7 @@ import (
 	"edgecdn/publish/rules"
 )
 
-// The memory for the parsed rules of all versions on a node.
+// Memory limits for the parsed rules of all versions on a node.
 const (
 	ruleBytesMax        = 128 << 20
 	previewRuleBytesMax = 32 << 20
@@ -21,19 +21,19 @@ const parsersMax = 2
 
 // ruleCache lists the manifests that have parsed rules, the oldest first.
 type ruleCache struct {
-	parsers chan struct{} // slots; taken after Site.parsing
+	parsers chan struct{} // a semaphore; acquired after Site.parsing
 
 	mu      sync.Mutex
 	entries []ruleCacheEntry
 }
 
 type ruleCacheEntry struct {
-	manifest weak.Pointer[manifest] // a dropped version leaves by itself
+	manifest weak.Pointer[manifest] // weak, so that dropped versions can be freed
 	bytes    int
 }
 
-// keepRules gives m its rules. Beyond the limit it drops the oldest, which are parsed again on
-// their next use.
+// cacheRules stores set in m. Above the memory limit it evicts the oldest rules, which are parsed again
+// on their next use.
 func (s *Sites) cacheRules(m *manifest, set *rules.Set) {
 	remaining, c := ruleBytesMax-set.Bytes(), &s.rules
 	if s.holdsPreviews() {

@@ -98,7 +98,7 @@ func (s *Site) parseRuleFile(ctx context.Context, f File, set *rules.Set) error 
 	return nil
 }
 
-// lookUp chooses between a file, a rule of _redirects, and the fallback.
+// lookUp resolves a request to a file, a _redirects rule or the fallback.
 func (v *snapshot) lookUp(r Request, set *rules.Set) Found {
 	if set.TooLong(r.URL.Path) {
 		return Found{Status: http.StatusRequestURITooLong}
@@ -112,7 +112,7 @@ func (v *snapshot) lookUp(r Request, set *rules.Set) Found {
 		found = v.unlessHidden(v.applyRule(match, r), match, r, set)
 	case exists:
 		if !matched || match.Status != http.StatusOK || v.applyRule(match, r).File != found.File {
-			match = rules.Match{} // the rule has no part in the result
+			match = rules.Match{} // the rule does not affect the result
 		}
 		found, catchAll = v.unlessHidden(found, match, r, set), false
 	default:
@@ -125,20 +125,20 @@ func (v *snapshot) lookUp(r Request, set *rules.Set) Found {
 	return found
 }
 
-// overrides reports whether a rule applies although its path has a file or directory. A catch-all
-// page must not replace the retained chunks that open tabs still load.
+// overrides reports whether a rule applies even though a file or directory exists at its path. A
+// catch-all page must not replace retained script chunks that open browser tabs still load.
 func (v *snapshot) overrides(match rules.Match, f File) bool {
 	return match.Force || !match.IsCatchAll() && f.Path != "" && !v.live().has(f.Path)
 }
 
-// hides reports whether a file keeps a rule for its path from changing the response.
+// hides reports whether an existing file shadows the rule for its path, so that the rule has no effect.
 func (v *snapshot) hides(name string, match rules.Match) bool {
 	found, exists := v.resolve(name)
 	return exists && !v.overrides(match, found.File) && (match.Status != http.StatusOK || v.applyRule(match, Request{}).File != found.File)
 }
 
-// unlessHidden returns found, or the error that a rule gives for another path of its file. via is
-// the rule that chose the file, if any.
+// unlessHidden returns found, unless a rule responds with an error to another path of the same file. In
+// that case it returns the error response. via is the rule that chose the file, if any.
 func (v *snapshot) unlessHidden(found Found, via rules.Match, r Request, set *rules.Set) Found {
 	hiding, hidden := v.hidingRule(found.File, via, r.URL, set)
 	if !hidden {
@@ -153,8 +153,8 @@ func (v *snapshot) unlessHidden(found Found, via rules.Match, r Request, set *ru
 	return page
 }
 
-// hidingRule returns a rule that responds with an error to a path of a file, unless via leads
-// there on purpose. u gives the scheme and host.
+// hidingRule returns a rule that responds with an error to any path of f, unless via explicitly targets
+// that path. u supplies the scheme and host.
 func (v *snapshot) hidingRule(f File, via rules.Match, u rules.URL, set *rules.Set) (rules.Match, bool) {
 	if f.Path == "" || !set.HasErrors() {
 		return rules.Match{}, false
@@ -170,8 +170,9 @@ func (v *snapshot) hidingRule(f File, via rules.Match, u rules.URL, set *rules.S
 	return rules.Match{}, false
 }
 
-// pathsOf undoes resolve: it returns the paths of a file, and of the file that it is a
-// precompressed copy of. Rules ignore a final slash, so each path is given in one form.
+// pathsOf is the inverse of resolve: it returns the request paths of a file and, if the file is a
+// precompressed copy, those of the original. Rules ignore a trailing slash, so each path is returned in
+// only one form.
 func (v *snapshot) pathsOf(name string) []string {
 	plain := uncompressed(name)
 	paths := slices.Compact([]string{name, plain})
@@ -191,7 +192,7 @@ func (v *snapshot) pathsOf(name string) []string {
 	return paths
 }
 
-// follow applies a rule. Its target is not matched against the rules again.
+// applyRule returns the result of a rule. Its target is not matched against the rules again.
 func (v *snapshot) applyRule(match rules.Match, r Request) Found {
 	found := Found{Location: match.Location, Lifetime: lifetimeMax}
 	if match.Location == "" {

@@ -1,13 +1,13 @@
 package publish
 
-// One site on one node. A state passes through up to four roles here:
+// site.go holds one site on one node. A state passes through up to four stages:
 //
 //	staged   its files are on disk, and a coordinator may move the head to it
-//	heard    another node has named its head, which is later than the current one
-//	current  requests are answered from it; files not yet on disk are read from peers
-//	saved    a restart begins with it; its live version is on disk, as far as it could be copied
+//	pending  another node has reported its head, which is later than the current one
+//	current  requests are served from it; files not yet on disk are read from peers
+//	saved    a restart restores it; its live version is on disk, as far as it could be copied
 //
-// Each current state includes all changes of the one before it.
+// Each current state includes all changes of the previous one.
 //
 // Lock order: loading, disk, mu, blob.hashing, blobs.mu.
 
@@ -27,22 +27,22 @@ import (
 // Site is a published site.
 type Site struct {
 	sites *Sites
-	name  string // of its directory
+	name  string // the name of its directory
 	blobs *blobs
-	// recoverable names the versions that were on disk when the site was found damaged.
+	// recoverable lists the versions that were on disk when the site was found damaged.
 	recoverable string
-	usage       usage // of a preview
+	usage       usage // previews only
 
-	current      atomic.Pointer[snapshot] // written under mu
+	current      atomic.Pointer[snapshot] // written while holding mu
 	cacheVersion atomic.Pointer[string]
 	// restrictions identifies the access checks that the site was last served with; nil if unknown.
 	restrictions atomic.Pointer[string]
 	known        atomic.Bool   // something was published, here or on another node
-	behind       atomic.Bool   // heard is not empty; written under mu
+	behind       atomic.Bool   // pendingHeads is not empty; written while holding mu
 	damaged      atomic.Bool   // the saved state is unreadable, and there is no current one
-	copying      atomic.Bool   // files that readiness waits for may be on a peer
-	missing      atomic.Int64  // files of current that are not on disk
-	loading      chan struct{} // a lock, held while heard states are loaded
+	copying      atomic.Bool   // a peer may have files that readiness waits for
+	missing      atomic.Int64  // number of current's files that are not on disk
+	loading      chan struct{} // a lock, held while pending heads are loaded
 	parsing      chan struct{} // a lock, held while rule files are read
 
 	disk   sync.Mutex // held to save and to collect
@@ -50,12 +50,12 @@ type Site struct {
 	resave bool // a file of the saved state is damaged or missing
 
 	mu           sync.Mutex
-	pendingHeads []Head // the latest first
+	pendingHeads []Head // heads to load, latest first
 	// unavailable is the latest head whose state no reachable node had.
 	unavailable Head
 	staged      map[Head]stagedState
 	changes     map[*Change]bool // in progress; their files are not collected
-	// replaced has files whose paths have other content now, for downloads in progress.
+	// replaced holds the earlier content of overwritten paths, for downloads in progress.
 	replaced    map[pathAndHash]File
 	maintaining bool
 	maintainAt  time.Time
@@ -96,16 +96,16 @@ func (s *Site) latestTime() int64 {
 	return max(s.head().Time, s.unavailable.Time)
 }
 
-// Status is a site as one node has it.
+// Status describes a site on one node.
 type Status struct {
 	Host     string    `json:"host"`
-	Versions []Version `json:"versions"` // the live one first
-	// MissingFiles are not on this node's disk yet.
+	Versions []Version `json:"versions"` // the live version first
+	// MissingFiles is the number of files that are not on this node's disk yet.
 	MissingFiles int64  `json:"missing_files"`
 	Problem      string `json:"problem,omitempty"`
-	// Conflicts are versions that were live on some nodes and lost in a merge, since the last change.
+	// Conflicts lists the versions that were live on some nodes but lost a merge since the last change.
 	Conflicts []Hash `json:"conflicts,omitempty"`
-	// Expires is when a preview is deleted. Other sites have none.
+	// Expires is when a preview is deleted. It is zero for other sites.
 	Expires time.Time `json:"expires,omitzero"`
 }
 
@@ -123,8 +123,8 @@ func (s *Site) Status() Status {
 	return st
 }
 
-// learn notes a head if it is later than the current one. A node with an earlier head merges
-// by itself when it learns this node's.
+// learn queues a head for loading if it is later than the current one. Earlier heads are ignored: their
+// nodes merge when they receive this node's head.
 func (s *Site) learn(h Head) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,7 +133,7 @@ func (s *Site) learn(h Head) {
 	}
 	heads := append(s.pendingHeads, h)
 	slices.SortFunc(heads, func(a, b Head) int { return cmp.Compare(b.Time, a.Time) })
-	s.pendingHeads = heads[:min(len(heads), pendingHeadsMax)] // a later survey finds the others
+	s.pendingHeads = heads[:min(len(heads), pendingHeadsMax)] // a later survey finds the dropped ones
 	s.behind.Store(true)
 	s.invalidateCache()
 	if !s.known.Swap(true) {
@@ -145,7 +145,8 @@ func (s *Site) learn(h Head) {
 	}
 }
 
-// dropHeard removes a head from heard, and all that the current one has passed. s.mu is held.
+// dropPendingHead removes done from pendingHeads, along with all heads that are not later than the
+// current one. The caller holds s.mu.
 func (s *Site) dropPendingHead(done Head) {
 	s.pendingHeads = slices.DeleteFunc(s.pendingHeads, func(h Head) bool { return h == done || !h.after(s.head()) })
 	s.behind.Store(len(s.pendingHeads) > 0)
@@ -156,8 +157,8 @@ var (
 	errStateDamaged     = failure{ErrNotFound, headFile + " or a file that it names is damaged: publish again, or use --rollback --to with a version on this disk"}
 )
 
-// catchUp activates the states that other nodes have named. It returns the current state,
-// with an error if that is not the latest.
+// catchUp loads and activates the pending heads. It returns the current state, with an error if that is
+// not the latest.
 func (s *Site) catchUp(ctx context.Context) (_ *snapshot, err error) {
 	if s.behind.Load() {
 		select {
@@ -182,7 +183,7 @@ func (s *Site) catchUp(ctx context.Context) (_ *snapshot, err error) {
 	}
 }
 
-// loadHeard tries each heard head once. A state that no node has does not block earlier ones.
+// loadPendingHeads tries each pending head once. A state that no node has does not block earlier ones.
 func (s *Site) loadPendingHeads(ctx context.Context) (last error) {
 	for tried := map[Head]bool{}; len(tried) < pendingHeadsMax; {
 		h, ok := s.nextPendingHead(tried)
@@ -215,7 +216,7 @@ func (s *Site) nextPendingHead(tried map[Head]bool) (Head, bool) {
 	return Head{}, false
 }
 
-// adopt loads and activates the state of a head. from is asked first.
+// adopt loads and activates the state for a head. The peer named from is tried first.
 func (s *Site) adopt(ctx context.Context, h Head, from string) error {
 	v, err := s.load(ctx, h, from)
 	if err != nil {
@@ -272,7 +273,7 @@ func (s *Site) checkComplete(v *snapshot) error {
 	return nil
 }
 
-// apply activates and saves the state of a head that node from has committed.
+// apply activates and saves the state for a head that the peer named from has committed.
 func (s *Site) apply(ctx context.Context, h Head, from string) error {
 	included := func(v *snapshot) bool { return !h.after(v.head) && v.History.includes(h.Time) }
 	if !included(s.current.Load()) {
@@ -287,7 +288,7 @@ func (s *Site) apply(ctx context.Context, h Head, from string) error {
 	if err := s.sites.awaitPredecessors(ctx); err != nil {
 		return err
 	}
-	s.disk.Lock() // also waits for a commit in progress, which the coordinator then learns of
+	s.disk.Lock() // also waits for a local commit, whose head the coordinator then sees
 	defer s.disk.Unlock()
 	v := s.current.Load()
 	if err := s.checkComplete(v); err != nil {
@@ -311,7 +312,7 @@ func (s *Site) dropUnused() []Hash {
 	}
 	s.mu.Unlock()
 	if s.behind.Load() || s.damaged.Load() || current != s.current.Load() || current.lacksManifests() {
-		return nil // what the latest state refers to is not known
+		return nil // the latest state's blobs are unknown
 	}
 	keep := map[Hash]bool{}
 	for _, v := range used {
@@ -330,7 +331,7 @@ func (s *Site) dropUnused() []Hash {
 	return s.blobs.sweep(keep)
 }
 
-// store runs write on a batch. If space runs out, unpublished uploads are removed.
+// store calls write with a new batch and commits it. If space runs out, it removes unpublished uploads.
 func (s *Site) store(write func(*batch) error) error {
 	b := &batch{blobs: s.blobs}
 	err := cmp.Or(write(b), b.commit())
@@ -353,8 +354,8 @@ func (s *Site) Missing(files []File) ([]Hash, error) {
 	return s.ensureSpace(files)
 }
 
-// makeRoom returns the missing blobs of files, and removes other unpublished uploads if
-// that is needed to fit them.
+// ensureSpace returns the hashes of the missing blobs of files. If they would not fit, it removes other
+// unpublished uploads.
 func (s *Site) ensureSpace(files []File) ([]Hash, error) {
 	hashes, need := []Hash{}, int64(0)
 	for _, f := range s.blobs.missing(files) {

@@ -1,6 +1,6 @@
 package publish
 
-// Where files come from: a directory, a tar archive of one, or a tar of blobs.
+// source.go reads files from a directory, a tar archive of a directory, or a tar archive of blobs.
 
 import (
 	"archive/tar"
@@ -20,14 +20,15 @@ import (
 type Listing struct {
 	Files []File
 	SPA   bool // the archive is the export of a single-page application
-	// TopFolder is the directory that has all files of an archive, unless that is an export.
+	// TopFolder is the directory that contains all files of an archive, if any. It is empty for an
+	// export.
 	TopFolder string
 	Omitted
 }
 
-// Omitted lists what was left out.
+// Omitted lists the skipped files and directories.
 type Omitted struct {
-	Skipped      []Skipped `json:"skipped,omitempty"` // the first of SkippedTotal
+	Skipped      []Skipped `json:"skipped,omitempty"` // at most skippedMax entries
 	SkippedTotal int       `json:"skipped_total,omitempty"`
 }
 
@@ -39,14 +40,14 @@ type Skipped struct {
 
 func (o *Omitted) skip(name, reason string) {
 	if n := len(o.Skipped); n > 0 && strings.HasPrefix(name, o.Skipped[n-1].Path+"/") {
-		return // its directory is listed
+		return // its directory is already listed
 	}
 	if o.SkippedTotal++; len(o.Skipped) < skippedMax {
 		o.Skipped = append(o.Skipped, Skipped{strings.Clone(name[:min(len(name), pathBytesMax)]), reason})
 	}
 }
 
-// CheckNotEmpty fails if there is nothing to publish, and says why.
+// CheckNotEmpty returns an explanatory error if there is nothing to publish.
 func (l *Listing) CheckNotEmpty() error {
 	switch {
 	case len(l.Files) > 0:
@@ -105,7 +106,7 @@ func (l *Listing) add(dir fs.FS, name string, buf []byte) error {
 	return err
 }
 
-// WriteBlobs writes files of a directory as Site.Upload reads them.
+// WriteBlobs writes files from dir in the format that Site.Upload reads.
 func WriteBlobs(w io.Writer, dir fs.FS, files []File) error {
 	out := newBlobWriter(w)
 	for _, f := range files {
@@ -144,8 +145,8 @@ func (w *blobWriter) add(h Hash, size int64, content io.ReadCloser) error {
 
 func (w *blobWriter) close() error { return cmp.Or(w.archive.Close(), w.buffered.Flush()) }
 
-// Upload stores a tar archive of blobs, each named by its hash. Blobs that arrived whole
-// are kept even if the upload breaks off.
+// Upload stores a tar archive of blobs, each named by its hash. Complete blobs are kept even if the
+// upload is interrupted.
 func (s *Site) Upload(r io.Reader) error {
 	return s.store(func(b *batch) error {
 		return readTar(r, s.sites.limit(), func(h *tar.Header, content io.Reader) error {
@@ -166,7 +167,7 @@ func (s *Site) Upload(r io.Reader) error {
 // archive never reach the file system.
 func (s *Site) Unpack(r io.Reader) (Listing, error) {
 	var l Listing
-	files := map[string]File{} // of two entries with one name the later wins, as with tar
+	files := map[string]File{} // for duplicate names the later entry wins, as in tar
 	links, exported := linkSet{}, false
 	err := s.store(func(b *batch) error {
 		return readTar(r, s.sites.limit(), func(h *tar.Header, content io.Reader) (err error) {
@@ -219,12 +220,12 @@ const (
 
 var errArchiveSize = failure{ErrNoSpace, "the archive is larger than publish.bytes"}
 
-// readTar calls each for the entries of a tar archive, plain or gzipped, with up to limit
-// bytes of content.
+// readTar calls each for every entry of a plain or gzipped tar archive. limit is the maximum content
+// size.
 func readTar(r io.Reader, limit int64, each func(*tar.Header, io.Reader) error) (err error) {
 	buffered := bufio.NewReaderSize(r, copyBufferBytes)
 	in := &io.LimitedReader{R: buffered, N: limit + tarOverheadBytes}
-	start, _ := buffered.Peek(tarEndBytes / 2) // an error comes again with the next read
+	start, _ := buffered.Peek(tarEndBytes / 2) // the next read returns any error again
 	if format := otherFormat(start); format != "" {
 		return fail(ErrInvalid, "the upload is in %s format: send a tar or tar.gz archive, or unpack it and publish the directory", format)
 	}
@@ -244,7 +245,7 @@ func readTar(r io.Reader, limit int64, each func(*tar.Header, io.Reader) error) 
 	return fail(ErrInvalid, "the upload is not a complete tar or tar.gz archive: %v", err)
 }
 
-// zeroCounter counts the zero bytes at the end of what is written to it.
+// zeroCounter is a writer that counts trailing zero bytes.
 type zeroCounter int
 
 func (z *zeroCounter) Write(p []byte) (int, error) {
@@ -257,13 +258,13 @@ func (z *zeroCounter) Write(p []byte) (int, error) {
 }
 
 func readEntries(in *io.LimitedReader, each func(*tar.Header, io.Reader) error) error {
-	remaining := in.N // for content, which in sparse entries is more than what is read
+	remaining := in.N // content budget; sparse entries expand beyond the bytes read
 	var zeros zeroCounter
 	for archive := tar.NewReader(io.TeeReader(in, &zeros)); ; {
 		zeros = 0
 		h, err := archive.Next()
 		switch {
-		case err == io.EOF && zeros < tarEndBytes: // archive/tar accepts a cut between entries
+		case err == io.EOF && zeros < tarEndBytes: // archive/tar accepts truncation between entries
 			return io.ErrUnexpectedEOF
 		case err == io.EOF:
 			_, err = io.Copy(io.Discard, in) // gzip's checksum comes last

@@ -1,6 +1,6 @@
 package publish
 
-// The state of a site, and how a change turns it into the next one.
+// state.go defines a site's state, and how a change produces the next one.
 
 import (
 	"bytes"
@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// Head names the current state of a site. The zero Head means that nothing was published.
+// Head identifies the current state of a site. The zero Head means that nothing was published.
 type Head struct {
-	// Time is in Unix nanoseconds, and always after that of the state it was built on.
+	// Time is in Unix nanoseconds. It is always later than the Time of the parent state.
 	Time  int64 `json:"time"`
 	State Hash  `json:"state"`
 }
@@ -32,7 +32,7 @@ type Version struct {
 	Bytes int64     `json:"bytes"`
 	// Previous was live when this version was published; a rollback returns to it.
 	Previous Hash `json:"previous,omitzero"`
-	// Host is the name that it was last published under. Older releases record none.
+	// Host is the name that the version was last published under. Older releases leave it empty.
 	Host string `json:"host,omitempty"`
 }
 
@@ -46,14 +46,14 @@ type state struct {
 	// Versions are ordered by when they were last live: the first is live now.
 	Versions []Version      `json:"versions"`
 	Retained []retainedFile `json:"retained"` // sorted by path
-	// Forgotten is the time of the last head that dropped all earlier files.
+	// Forgotten is the head time of the last forget or remove.
 	Forgotten int64 `json:"forgotten,omitempty"`
-	// Ancestors are the last states that this one was built on, the latest first. After a
-	// merge they are those of the side whose version is live.
+	// Ancestors are the hashes of the most recent preceding states, latest first. After a merge they
+	// come from the side whose version is live.
 	Ancestors []Hash   `json:"ancestors"`
-	Names     []string `json:"names,omitempty"` // of the host that serves the site, sorted
-	// Vacated says that the name which the site is stored under is no longer one of its names.
-	// Older releases do not record that.
+	Names     []string `json:"names,omitempty"` // the serving host's names, sorted
+	// Vacated reports that the site no longer has the name that it is stored under. Older releases do
+	// not set it.
 	Vacated bool    `json:"vacated,omitempty"`
 	History history `json:"history"`
 }
@@ -69,11 +69,11 @@ type snapshot struct {
 	state
 	head    Head
 	encoded []byte // the state's blob
-	// manifests always has that of the live version. Others may be on no reachable node.
+	// manifests always includes the live version's. Others are missing if no reachable node has them.
 	manifests map[Hash]*manifest
 }
 
-// newSnapshot begins a state without versions that includes the changes of base.
+// newSnapshot returns a state that has no versions and includes the changes of base.
 func newSnapshot(id changeID, base *snapshot) *snapshot {
 	v := &snapshot{head: Head{Time: id}, manifests: map[Hash]*manifest{}}
 	v.Format, v.Forgotten, v.Ancestors = stateFormat, base.Forgotten, base.lineage()
@@ -81,7 +81,7 @@ func newSnapshot(id changeID, base *snapshot) *snapshot {
 	return v
 }
 
-// list adds a version to a state that is not sealed yet. m may be nil.
+// addVersion adds a version to a state that is not sealed yet. m may be nil.
 func (v *snapshot) addVersion(version Version, m *manifest, active activation) {
 	if !v.hasVersion(version.ID) {
 		v.Versions = append(v.Versions, version)
@@ -91,7 +91,7 @@ func (v *snapshot) addVersion(version Version, m *manifest, active activation) {
 	}
 }
 
-// seal encodes the state and completes its head.
+// seal encodes the state and stores its hash in the head.
 func (v *snapshot) seal() (err error) {
 	v.encoded, v.head.State, err = encode(v.state)
 	return err
@@ -109,7 +109,7 @@ func (v *snapshot) lineage() []Hash {
 	return append([]Hash{v.head.State}, v.Ancestors[:min(len(v.Ancestors), ancestorsMax-1)]...)
 }
 
-// liveID is zero if there is no version.
+// liveID returns the ID of the live version, or zero if there is none.
 func (v *snapshot) liveID() Hash {
 	if len(v.Versions) == 0 {
 		return Hash{}
@@ -124,7 +124,7 @@ func (v *snapshot) live() *manifest {
 	return v.manifests[v.Versions[0].ID]
 }
 
-// files returns the files of all versions and those that are still retained.
+// files returns the files of all versions, plus the retained files that have not expired.
 func (v *snapshot) files() (all []File) {
 	for _, m := range v.manifests {
 		all = append(all, m.Files...)
@@ -138,7 +138,7 @@ func (v *snapshot) files() (all []File) {
 	return all
 }
 
-// blobs returns files, and entries with only a hash for the state and the manifests.
+// blobs returns v.files plus hash-only entries for the state and the manifests.
 func (v *snapshot) blobs() []File {
 	all := append(v.files(), File{Hash: v.head.State})
 	for _, version := range v.Versions {
@@ -147,8 +147,8 @@ func (v *snapshot) blobs() []File {
 	return all
 }
 
-// successor builds the snapshot in which c has made version live, with manifest m. If m is
-// nil the site is empty. The caller seals it.
+// successor builds the snapshot that follows base after c has made version live. m is the version's
+// manifest, or nil if the site becomes empty. The caller seals the result.
 func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest) *snapshot {
 	cfg, now := s.sites.cfg.Load(), s.sites.now().UTC()
 	_, minority := s.sites.peersWithout(c.Without)
@@ -157,7 +157,7 @@ func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest
 		after = max(after, s.sites.site(name).head().Time)
 	}
 	by := activation{Change: newChangeID(after, now), Minority: minority && c.Action != Publish}
-	if by.Minority { // as early as possible, for older releases, which compare only the time
+	if by.Minority { // as early as possible, since older releases compare only times
 		by.Change = newChangeID(after, time.Unix(0, 0))
 	}
 	next := newSnapshot(by.Change, base)
@@ -171,7 +171,7 @@ func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest
 	}
 	if c.forgets() {
 		next.Forgotten = by.Change
-		if c.Action == Remove && s.IsPreview() { // many removals are remembered, so they must be small
+		if c.Action == Remove && s.IsPreview() { // many removals are kept, so omit tombstones to keep them small
 			return next
 		}
 		next.History.setTombstones(append(slices.Clip(base.History.Tombstones), newTombstone(by, base.files())), next.live())
@@ -187,7 +187,7 @@ func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest
 	return next
 }
 
-// retain returns the files that are still served once m is live.
+// retain returns the earlier files that are still served once m is live.
 func (v *snapshot) retain(m *manifest, now time.Time, span time.Duration, stats *Stats) []retainedFile {
 	all := slices.Clone(v.Retained)
 	for _, f := range v.live().Files {
@@ -211,8 +211,8 @@ func limitRetained(all []retainedFile, stats *Stats) []retainedFile {
 	return slices.Clone(all) // without the spare capacity
 }
 
-// earlier returns the version whose ID begins with prefix or, for "", the one that the
-// live version replaced.
+// findVersion returns the version whose ID starts with prefix. For "" it returns the version that the
+// live one replaced.
 func (v *snapshot) findVersion(prefix string) (Version, error) {
 	want := cmp.Or(strings.ToLower(prefix), v.Versions[0].Previous.String())
 	found := slices.DeleteFunc(slices.Clone(v.Versions), func(version Version) bool {
@@ -227,7 +227,7 @@ func (v *snapshot) findVersion(prefix string) (Version, error) {
 	return Version{}, fail(ErrInvalid, "%d versions begin with %.80q: edge publish --list shows all versions", len(found), prefix)
 }
 
-// describe encodes m and returns its version.
+// toVersion encodes m and returns its Version.
 func (m *manifest) toVersion(actor string, published time.Time) (version Version, err error) {
 	version = Version{Time: published.UTC().Truncate(time.Second), Actor: actor, Files: len(m.Files)}
 	for _, f := range m.Files {
