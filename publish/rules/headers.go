@@ -1,6 +1,6 @@
 package rules
 
-// _headers has blocks: a line with a path, then a line for each header.
+// _headers consists of blocks: a line with a path, then one line per header.
 
 import (
 	"errors"
@@ -25,11 +25,13 @@ type headerLine struct {
 }
 
 var (
-	// basicAuth also finds the header behind a path or in quotes, where it is misplaced but still meant.
+	// basicAuth also matches the header after a path or in quotes, where it is misplaced but clearly
+	// intended.
 	basicAuth = regexp.MustCompile(`(?i)^basic-auth([^\w-]|$)|[\s\pZ"']basic-auth["']?\s*[:=]`)
-	// reserved are refused in addition to the headers that the configuration cannot change.
+	// reserved lists headers that a site cannot set, beyond those that the configuration cannot change.
 	reserved = []string{"Accept-Ranges", "Date", "Edge-Control", "Etag", "Last-Modified", "Location", "Surrogate-Control", "X-Accel-Expires"}
-	// singleValued are the headers whose values from two blocks would be invalid or contradictory if joined.
+	// singleValued lists headers whose values would be invalid or contradictory if joined across
+	// blocks.
 	singleValued = []string{
 		"Access-Control-Allow-Credentials", "Access-Control-Allow-Origin", "Access-Control-Max-Age", "Cache-Control",
 		"Content-Disposition", "Content-Encoding", "Content-Language", "Content-Location", "Content-Type",
@@ -71,7 +73,8 @@ func (s *Set) parseHeaders(text string) error {
 	return nil
 }
 
-// isPathLine includes malformed paths, so that their headers do not join the block above.
+// isPathLine reports whether line starts a block. It accepts malformed paths, so that their headers are
+// not added to the previous block.
 func isPathLine(line string) bool {
 	name, _, colon := strings.Cut(line, ":")
 	return line[0] != '!' && (strings.ContainsAny(name, "/*") || absoluteURL.MatchString(line) || !colon && len(strings.Fields(line)) == 1)
@@ -126,8 +129,8 @@ func (h *headerSize) add(from *source, n int) error {
 	return nil
 }
 
-// Headers returns the headers of all blocks that match u. Repeated headers are joined, but for a
-// header with a single value only the last block counts. The caller owns the result.
+// Headers returns the headers of all blocks that match u. Repeated headers are joined, except that the
+// last block wins for single-valued ones. The caller owns the result.
 func (s *Set) Headers(u URL) http.Header {
 	h := http.Header{}
 	for _, e := range s.headers.matching(u) {

@@ -1,6 +1,6 @@
 package rules
 
-// Paths and patterns, as both files write them.
+// match.go parses and matches the paths and patterns that both files use.
 
 import (
 	"errors"
@@ -14,10 +14,11 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// URL is what a client requested. Host may have a port, and Path and Query are escaped.
+// URL is a requested URL. Host may have a port, and Path and Query are escaped.
 type URL struct{ Scheme, Host, Path, Query string }
 
-// canonical gives all spellings of a path one form, whose parts are safe to put in a Location.
+// canonical normalises the escaping and Unicode form of a path. Any part of the result is safe to put
+// in a Location header.
 func canonical(path string) string {
 	segments := strings.Split(path, "/")
 	for i, segment := range segments {
@@ -30,10 +31,10 @@ func canonical(path string) string {
 	return strings.Join(segments, "/")
 }
 
-// source is the URLs to which a rule applies.
+// source describes the URLs that a rule applies to.
 type source struct {
-	scheme, host string   // "" for all
-	exact        string   // canonical, without a final slash
+	scheme, host string   // "" matches any
+	exact        string   // canonical, without a trailing slash
 	pattern      *pattern // nil for an exact path
 }
 
@@ -81,20 +82,20 @@ func (s *source) bytes() int {
 	return n
 }
 
-// usedIn reports whether text has one of the source's placeholders.
+// usedIn reports whether text contains one of the source's placeholders.
 func (s *source) usedIn(text string) bool {
 	return s.pattern != nil && slices.ContainsFunc(placeholder.FindAllString(text, -1), func(name string) bool {
 		return s.pattern.index(name[1:]) >= 0
 	})
 }
 
-// table has the rules of one file.
+// table holds the rules of one file.
 type table[T any] struct {
 	rules    []entry[T]
-	exact    map[string][]int // indexes of rules
+	exact    map[string][]int // indexes into rules, by path
 	patterns []int
 	hasHosts bool
-	steps    int // of all patterns
+	steps    int // sum of pattern.steps
 	bytes    int // see Set.Bytes
 }
 
@@ -120,7 +121,7 @@ func (t *table[T]) add(s source, action T) error {
 	return nil
 }
 
-// matching returns the rules for u, in the order of the file.
+// matching returns the rules that match u, in file order.
 func (t *table[T]) matching(u URL) (found []*entry[T]) {
 	if len(t.rules) == 0 {
 		return nil

@@ -1,6 +1,7 @@
 package rules
 
-// Paths with wildcards. Each wildcard takes the longest text that lets the rest match.
+// pattern.go matches paths with wildcards. Wildcards are greedy: each takes the longest text that lets
+// the rest match.
 
 import (
 	"slices"
@@ -15,7 +16,7 @@ const (
 	trailingSplat                     // "/*" at the end: nothing, or a slash and any text
 )
 
-// pattern matches canonical paths, with or without a final slash.
+// pattern matches canonical paths, with or without a trailing slash.
 type pattern struct {
 	prefix string
 	parts  []part
@@ -27,10 +28,11 @@ type part struct {
 	kind          wildcardKind
 }
 
-// captures has the text of each wildcard.
+// captures holds the text matched by each wildcard.
 type captures [placeholdersMax]string
 
-// compilePattern takes the positions of the wildcards in text, which has no final slash.
+// compilePattern compiles text, which has no trailing slash. wildcards holds the start and end offset
+// of each wildcard.
 func compilePattern(text string, wildcards [][]int) *pattern {
 	p := &pattern{parts: make([]part, len(wildcards))}
 	literal, end := &p.prefix, 0
@@ -49,22 +51,23 @@ func compilePattern(text string, wildcards [][]int) *pattern {
 	return p
 }
 
-// index returns the first wildcard with a name, or -1.
+// index returns the index of the first wildcard with the given name, or -1.
 func (p *pattern) index(name string) int {
 	return slices.IndexFunc(p.parts, func(w part) bool { return w.name == name })
 }
 
-// fillsSegment reports whether wildcard i can end only where its segment does.
+// fillsSegment reports whether wildcard i must extend to the end of its path segment.
 func (p *pattern) fillsSegment(i int) bool {
 	w := &p.parts[i]
 	return w.kind == segment && (strings.HasPrefix(w.literal, "/") || w.literal == "" && i+1 < len(p.parts) && p.parts[i+1].kind == trailingSplat)
 }
 
-// bytesPerStep of a literal take about as long to compare as trying one end of a wildcard.
+// bytesPerStep is the number of literal bytes that take about as long to compare as trying one end
+// position of a wildcard.
 const bytesPerStep = 16
 
-// steps returns the most work for each byte of a path. There is none before the first wildcard
-// whose end must be searched for, and most patterns have no such wildcard.
+// steps returns the worst-case matching cost per path byte. The cost starts at the first wildcard that
+// needs backtracking, so it is zero for most patterns.
 func (p *pattern) steps() (steps int) {
 	for i, w := range p.parts {
 		if steps > 0 || i+1 < len(p.parts) && !p.fillsSegment(i) {
@@ -74,7 +77,7 @@ func (p *pattern) steps() (steps int) {
 	return steps
 }
 
-// match reports whether a canonical path matches. found may be nil.
+// match reports whether a canonical path matches, and stores the captures in found unless that is nil.
 func (p *pattern) match(path string, found *captures) bool {
 	if !strings.HasPrefix(path, p.prefix) {
 		return false
@@ -90,12 +93,13 @@ type matcher struct {
 	*pattern
 	path  string
 	found *captures
-	// untried is the last end that each wildcard has yet to try. Whether the rest matches depends
-	// only on the end, and ends are tried from the right, so none is tried twice.
+	// untried holds the rightmost end position that each wildcard has not tried yet. Whether the rest
+	// matches depends only on that position, and positions are tried from right to left, so none is
+	// tried twice.
 	untried [placeholdersMax]int
 }
 
-// matchFrom reports whether the wildcards from i on match the path from start on.
+// matchFrom reports whether parts[i:] matches path[start:].
 func (m *matcher) matchFrom(i, start int) bool {
 	rest := m.path[start:]
 	if i == len(m.parts) {

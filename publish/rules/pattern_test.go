@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// asRegexp defines what a pattern means.
+// asRegexp translates a pattern to the regular expression that defines its meaning.
 func asRegexp(text string) *regexp.Regexp {
 	text = strings.TrimSuffix(text, "/")
 	expression := strings.NewReplacer("*", "(.*)", "/:x", "/([^/]+)", ".", `\.`).Replace(text)
@@ -78,7 +78,7 @@ func TestBytesEstimatesHeapUsage(t *testing.T) {
 	heap := func() int {
 		var stats runtime.MemStats
 		runtime.GC()
-		runtime.GC() // pools are emptied in two steps
+		runtime.GC() // emptying a sync.Pool takes two cycles
 		runtime.ReadMemStats(&stats)
 		return int(stats.HeapAlloc)
 	}

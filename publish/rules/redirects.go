@@ -21,7 +21,7 @@ type redirect struct {
 	server, path, query, fragment string
 	status                        int
 	force                         bool
-	slash                         bool // the source was written with a final slash
+	slash                         bool // the source was written with a trailing slash
 	line                          int32
 }
 
@@ -101,18 +101,18 @@ type Match struct {
 	Location, File string
 	Force          bool // the rule also applies if the requested file exists
 	Pattern        bool // the source has placeholders
-	Captured       bool // the client chose a part of the target's path
+	Captured       bool // part of the target's path comes from the request
 
 	rule *entry[redirect]
 }
 
-// IsCatchAll reports whether the rule stands in for all missing files under a pattern.
+// IsCatchAll reports whether the rule serves one fixed page for all missing files under a pattern.
 func (m Match) IsCatchAll() bool {
 	return m.Pattern && !m.Captured && !m.Force && (m.Status == http.StatusOK || m.Status == http.StatusNotFound)
 }
 
-// LeadsInto reports whether m's target was written to reach a file that other matches: it is
-// fixed, or other matches it whatever its placeholders stand for.
+// ExplicitlyTargets reports whether m's target deliberately points to a file that other matches. That
+// is the case if the target is fixed, or if other's pattern matches it for any placeholder values.
 func (m Match) ExplicitlyTargets(other Match) bool {
 	if m.rule == nil || !m.Captured {
 		return m.rule != nil
@@ -123,7 +123,7 @@ func (m Match) ExplicitlyTargets(other Match) bool {
 // HasErrors reports whether a line of _redirects has a status of 400 or more.
 func (s *Set) HasErrors() bool { return s.hasErrors }
 
-// Redirect returns the first rule for u, except those that would redirect u to itself.
+// Redirect returns the first rule that matches u, skipping rules that would redirect u to itself.
 func (s *Set) Redirect(u URL) (Match, bool) {
 	for _, e := range s.redirects.matching(u) {
 		m, to := matchOf(e, u.Path)
@@ -145,7 +145,7 @@ func (s *Set) Redirect(u URL) (Match, bool) {
 	return Match{}, false
 }
 
-// matchOf returns a rule's result for a path, still without a Location, and its expanded target.
+// matchOf returns a rule's Match for a path, without a Location, and the rule's expanded target.
 func matchOf(e *entry[redirect], path string) (Match, redirect) {
 	to := e.action.expand(&e.source, path)
 	m := Match{Status: to.status, Force: to.force, Pattern: e.pattern != nil, Captured: e.usedIn(e.action.path), rule: e}
@@ -155,8 +155,8 @@ func matchOf(e *entry[redirect], path string) (Match, redirect) {
 	return m, to
 }
 
-// ReportHidden returns s.Report plus the exact rules of _redirects that lose against a file. hides
-// gets the decoded path without a leading slash, and a Match without a Location.
+// ReportHidden returns s.Report plus the exact-path rules in _redirects that are shadowed by a file.
+// hides is called with the decoded path without a leading slash, and a Match without a Location.
 func (s *Set) ReportHidden(hides func(name string, m Match) bool) Report {
 	r := Report{slices.Clone(s.Unsupported), s.UnsupportedTotal}
 	for i := range s.redirects.rules {
@@ -166,7 +166,7 @@ func (s *Set) ReportHidden(hides func(name string, m Match) bool) Report {
 		}
 		m, to := matchOf(e, e.exact)
 		if to.status/100 == 3 && to.server == "" && strings.TrimSuffix(canonical(to.path), "/") == e.exact {
-			continue // it only adds or removes a final slash, and the file decides that
+			continue // it only adds or removes a trailing slash, which the file determines
 		}
 		name, _ := url.PathUnescape(strings.TrimPrefix(e.exact, "/")) // the canonical form is valid
 		if to.slash {
@@ -179,7 +179,7 @@ func (s *Set) ReportHidden(hides func(name string, m Match) bool) Report {
 	return r
 }
 
-// expand fills in the placeholders from a path that matches from.
+// expand replaces the placeholders in r with the text that from captures in path.
 func (r redirect) expand(from *source, path string) redirect {
 	if from.pattern != nil {
 		var captures captures

@@ -25,26 +25,27 @@ const (
 	patternsMax     = 2000
 	urlBytesMax     = 2048
 	placeholdersMax = 16
-	headerBytesMax  = 32 << 10 // of all patterns and one exact path
+	headerBytesMax  = 32 << 10 // total of all patterns plus one exact path
 	reportedMax     = 100      // for both files together
 )
 
-// Set has the rules of one version. The zero value has none. After parsing it is safe for concurrent use.
+// Set holds the rules of one version. The zero value is empty. After parsing it is safe for concurrent
+// use.
 type Set struct {
 	Report
 	redirects table[redirect]
 	headers   table[*headerBlock]
 	hasErrors bool
-	textBytes int // rules refer to parts of the text
+	textBytes int // the rules keep the file text in memory
 }
 
 // Report lists the lines that have no effect.
 type Report struct {
-	Unsupported      []Line `json:"unsupported,omitempty"` // the first of UnsupportedTotal
+	Unsupported      []Line `json:"unsupported,omitempty"` // at most reportedMax entries
 	UnsupportedTotal int    `json:"unsupported_total,omitempty"`
 }
 
-// Line is an unsupported line. Its text is not repeated, because it may contain a secret.
+// Line identifies an unsupported line. It omits the text, which may contain a secret.
 type Line struct {
 	File   string `json:"file"`
 	Number int    `json:"line"`
@@ -80,7 +81,7 @@ func (s *Set) Bytes() int {
 	return (s.textBytes + s.redirects.bytes + s.headers.bytes + len(s.Unsupported)*ruleBytes) * 5 / 4 // allocations are rounded up
 }
 
-// formerPatternsMax is the limit of release e3fe6ce.
+// formerPatternsMax is the value of patternsMax in release e3fe6ce.
 const formerPatternsMax = 200
 
 // HasManyPatterns reports whether an older release would refuse the files.

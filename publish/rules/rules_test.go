@@ -50,7 +50,8 @@ func parse(t *testing.T, file, text string) *Set {
 	return s
 }
 
-// checkSavedForms compares the results for URLs with each way to save a file.
+// checkFileVariants checks the results in want against variants of text with different encodings and
+// white space.
 func checkFileVariants(t *testing.T, file, text string, want map[string]string, result func(*Set, URL) string) {
 	for form, text := range map[string]string{
 		"plain": text, "BOM": "\ufeff" + text, "CRLF": strings.ReplaceAll(text, "\n", "\r\n"),
@@ -166,7 +167,7 @@ func FuzzRedirects(f *testing.F) {
 		m, _ := s.Redirect(URL{"http", "a.test", "/" + path, query})
 		server := absoluteURL.FindString(m.Location)
 		local := strings.HasPrefix(m.Location, "/") && !strings.HasPrefix(m.Location, "//")
-		named := server != "" && strings.Contains(strings.ReplaceAll(text, "\x00", ""), server) // also in UTF-16
+		named := server != "" && strings.Contains(strings.ReplaceAll(text, "\x00", ""), server) // the text may be UTF-16
 		if m.Location != "" && !local && !named || strings.ContainsAny(m.Location, "\\ \t\r\n\x00") {
 			t.Errorf("Location: %q", m.Location)
 		}
