@@ -1,7 +1,7 @@
 package certs
 
-// The cluster's ACME account is only a key: registering a known key returns the existing account
-// (RFC 8555 7.3.1). So a node can create the key offline and agree on it in its claim.
+// The cluster's ACME account is just a key: registering a known key returns the existing account (RFC
+// 8555 7.3.1). So a node can create the key offline, and agree on it with its peers during a claim.
 
 import (
 	"cmp"
@@ -13,18 +13,18 @@ import (
 
 var accountPattern = regexp.MustCompile(`^account-[0-9a-f]{16}$`)
 
-// accountName is the record name of the account with a contact address. It has no dot, so it is
-// not the name of any certificate.
+// accountName returns the record name of the account for an email address. It has no dot, so it cannot
+// collide with a certificate name.
 func accountName(email string) string {
 	return "account-" + checksum([]byte(certmagic.StorageKeys.Safe(cmp.Or(email, "default"))))[:16]
 }
 
 func (s *settings) accountKey() key { return s.key(accountName(s.Email)) }
 
-// accountVersion makes a replacement win over the account it replaces. Otherwise the oldest
-// account wins, because it has ordered the most certificates.
+// accountVersion returns the Version of a new account. A replacement wins over the account it replaces.
+// Otherwise the oldest account wins, because it has ordered the most certificates.
 func accountVersion(replaced *record, created time.Time) int64 {
-	const generation = 1 << 44 // more than any time in milliseconds
+	const generation = 1 << 44 // larger than any Unix time in milliseconds
 	end := int64(generation)
 	if replaced != nil {
 		end = (replaced.Version/generation + 2) * generation

@@ -1,7 +1,7 @@
 package certs
 
-// Renewal information (RFC 9773), by which a CA requests an early renewal. Among the nodes with
-// the same settings, the best rank for a name polls it.
+// ari.go polls ACME Renewal Information (ARI, RFC 9773), through which a CA can request early renewal.
+// For each name, only the top-ranked of the nodes with the same settings polls.
 
 import (
 	"context"
@@ -14,7 +14,7 @@ const (
 	ariScanInterval = 10 * time.Second
 	ariSpacing      = 100 * time.Millisecond // between two requests
 	ariTimeout      = 30 * time.Second
-	// The CA's Retry-After replaces adviceInterval, within limits.
+	// The CA's Retry-After overrides ariInterval, clamped to the minimum and maximum.
 	ariInterval, ariIntervalMin, ariIntervalMax = 6 * time.Hour, time.Minute, 24 * time.Hour
 )
 
@@ -44,7 +44,7 @@ func (m *Manager) dueForARI(s *settings) (due []*record) {
 		r := m.store.get(k)
 		switch {
 		case r == nil || !m.manages(s, k.Name) || j.ari.revision == r.revision && now.Before(j.ari.nextPoll):
-		case now.Sub(r.Obtained) < min(ariInterval, r.lifetime()/10): // bad advice must not cause a loop of orders
+		case now.Sub(r.Obtained) < min(ariInterval, r.lifetime()/10): // a bad ARI response must not cause a renewal loop
 		case rank(m.node.Name, peers, k.Name) == 0:
 			due = append(due, r)
 		}
@@ -67,7 +67,7 @@ func (m *Manager) pollARI(ctx context.Context, s *settings, r *record) {
 		return
 	}
 	if j.ari.revision == r.revision && (err != nil || info.SameWindow(j.ari.info)) {
-		info = j.ari.info // keep the time that was drawn from the window
+		info = j.ari.info // keep the random time already chosen in the window
 	}
 	j.ari = ariState{revision: r.revision, info: info, nextPoll: time.Now().Add(wait)}
 	if j.dueAt(s, r).Before(time.Now().Add(scanIntervalMax)) {

@@ -1,7 +1,7 @@
 package certs
 
-// The HTTP-01 and TLS-ALPN-01 challenges of all nodes. They are pushed before the CA validates,
-// so a client's request never causes a call to a peer.
+// challenge.go holds the HTTP-01 and TLS-ALPN-01 challenges of all nodes. They are pushed to every node
+// before the CA validates, so a client's request never causes a call to a peer.
 
 import (
 	"context"
@@ -23,7 +23,7 @@ const (
 	challengeTTL  = 10 * time.Minute
 )
 
-// responsePattern is a key authorization: a token and the thumbprint of an account.
+// responsePattern matches a key authorization: a token and the thumbprint of an account.
 var responsePattern = regexp.MustCompile(`^[\w=-]{1,256}\.[\w-]{1,128}$`)
 
 type challenge struct {
@@ -34,7 +34,7 @@ type challenge struct {
 	Done bool `json:"done,omitempty"`
 }
 
-// challengeID has no token for TLS-ALPN-01, where the CA sends only the name.
+// challengeID identifies a challenge. token is empty for TLS-ALPN-01, where the CA sends only the name.
 type challengeID struct{ kind, name, token string }
 
 type activeChallenge struct {
@@ -98,8 +98,8 @@ func (m *Manager) ALPNChallenge(name string) *tls.Certificate {
 	return m.challenges.get(challengeID{kind: acme.ChallengeTypeTLSALPN01, name: name}).certificate
 }
 
-// announce gives a challenge to all nodes. The order goes on if some do not take it, because the
-// CA may not reach those.
+// announce sends a challenge to all nodes. The order continues even if some do not accept it, because
+// the CA may never contact those.
 func (m *Manager) announce(ctx context.Context, c challenge, hint func(string)) error {
 	if _, err := m.serveChallenge(m.node.Name, c); err != nil {
 		return err
@@ -116,9 +116,9 @@ func (m *Manager) announce(ctx context.Context, c challenge, hint func(string)) 
 	return nil
 }
 
-// serveChallenge accepts names that this node does not list, because a changed configuration
-// reaches the nodes one by one. It refuses a name that it serves only from a file: the cluster
-// secret must not yield a certificate for that name.
+// serveChallenge stores or withdraws a challenge. It accepts names that this node does not list,
+// because configuration changes reach the nodes one by one. It refuses a name that this node serves
+// only from a file: the cluster secret must not be enough to get a certificate for it.
 func (m *Manager) serveChallenge(_ string, c challenge) (_ struct{}, err error) {
 	if !m.settings.Load().names[c.Name] && m.node.HasFile(c.Name) {
 		err = errors.New("it serves the name from a certificate file")

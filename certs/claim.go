@@ -1,7 +1,7 @@
 package certs
 
-// Before a node orders, it claims the name at all live peers. A peer that does not respond has no
-// objection, so a dead node holds nothing.
+// Before a node orders a certificate, it claims the name from all live peers. A peer that does not
+// respond counts as agreeing, so a dead node cannot block an order.
 
 import (
 	"context"
@@ -27,10 +27,10 @@ const (
 	byOperator
 )
 
-// claim is an attempt of this node, guarded by Manager.mu.
+// claim is an order attempt in progress on this node. It is guarded by Manager.mu.
 type claim struct {
 	ordering bool // no peer has objected
-	yielded  bool // to another node
+	yielded  bool // another node's claim takes precedence
 	cancel   context.CancelFunc
 }
 
@@ -44,7 +44,7 @@ type claimResponse struct {
 	Busy bool `json:"busy,omitempty"`
 }
 
-// beginClaim registers an attempt, which endClaim must end.
+// beginClaim registers an attempt. If it succeeds, the caller must call endClaim.
 func (m *Manager) beginClaim(k key, cancel context.CancelFunc) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -67,7 +67,8 @@ func (m *Manager) endClaim(k key) {
 	}
 }
 
-// winClaim takes what the peers know of a name, and returns nil if this node is to order it.
+// winClaim sends a claim to the peers and merges their responses. It returns nil if this node should
+// order the certificate.
 func (m *Manager) winClaim(ctx context.Context, s *settings, k key, cause trigger) error {
 	request := claimRequest{Have: m.summarize(k), Account: m.summarize(s.accountKey())}
 	busy := false
@@ -94,10 +95,10 @@ func (m *Manager) winClaim(ctx context.Context, s *settings, k key, cause trigge
 
 func (m *Manager) summarize(k key) summary { return summary{k, revisionOf(m.store.get(k))} }
 
-// serveClaim responds to a peer's claim. Of two concurrent claims the better rank goes on.
+// serveClaim responds to a peer's claim. If both nodes claim at once, the better-ranked one wins.
 func (m *Manager) serveClaim(from string, request claimRequest) (response claimResponse, _ error) {
 	if s := m.settings.Load(); request.Account.key == s.accountKey() {
-		_, _ = m.account(s) // one that this node created later could win through clock skew
+		_, _ = m.account(s) // create it now: a later one could win through clock skew
 	}
 	k := request.Have.key
 	response.Validations = m.failed.get(k)

@@ -1,7 +1,7 @@
 package certs
 
-// The ACME client. certmagic makes the orders. Accounts and revocation with a certificate's own
-// key need acmez, the library below it.
+// client.go is the ACME client. certmagic places the orders. Account management and revocation with a
+// certificate's own key use acmez, the library that certmagic is built on.
 
 import (
 	"cmp"
@@ -30,11 +30,11 @@ type acmeClient struct {
 	log  *slog.Logger
 }
 
-// session is one operation at the CA.
+// session is the client for one operation with the CA.
 type session struct {
 	*acme.Client
 	log         *zap.Logger
-	retryAfter  time.Time // of a 429 or 503
+	retryAfter  time.Time // the Retry-After of a 429 or 503 response
 	unavailable bool      // the last response was a 429 or 5xx
 }
 
@@ -59,7 +59,8 @@ func (ca *session) recordResponse(status int, header http.Header) {
 	}
 }
 
-// explain reduces an error to what the CA said.
+// simplifyError reduces err to the CA's problem report, if any. It returns an unavailableError if the
+// CA is unreachable, failing or rate limiting.
 func (ca *session) simplifyError(err error) error {
 	if err == nil {
 		return nil
@@ -112,7 +113,7 @@ func (ca *session) register(ctx context.Context, o *order) (account acme.Account
 	if o.binding == nil {
 		account, err = ca.NewAccount(ctx, request)
 	} else if account, err = ca.GetAccount(ctx, acme.Account{PrivateKey: request.PrivateKey}); problemType(err) == acme.ProblemTypeAccountDoesNotExist {
-		// A binding key may be valid only once, so an existing account never sends it.
+		// A binding key may be single-use, so it is sent only to create an account.
 		return ca.registerBound(ctx, o, request)
 	}
 	switch kind := problemType(err); {
@@ -124,8 +125,8 @@ func (ca *session) register(ctx context.Context, o *order) (account acme.Account
 	return account, ca.simplifyError(err)
 }
 
-// registerBound creates an account with external account binding. A refusal concerns the binding, so
-// it is no reason to replace the account key.
+// registerBound creates an account with external account binding. A refusal is caused by the binding,
+// so it does not trigger a replacement of the account key.
 func (ca *session) registerBound(ctx context.Context, o *order, account acme.Account) (acme.Account, error) {
 	err := account.SetExternalAccountBinding(ctx, ca.Client, *o.binding)
 	if err == nil {
@@ -143,7 +144,7 @@ func orderRefused(err error) bool {
 	return kind != "" && kind != acme.ProblemTypeRateLimited && strings.Contains(err.Error(), "creating new order")
 }
 
-// issuerFor chooses the challenges.
+// issuerFor returns an issuer configured with the challenge types for o.
 func (c acmeClient) issuerFor(ctx context.Context, o *order) (certmagic.ACMEIssuer, error) {
 	issuer := certmagic.ACMEIssuer{CA: o.CA, Email: o.Email, Agreed: true, TrustedRoots: o.roots, HTTPProxy: closeAfterUse}
 	if name := o.txtName(ctx); name != "" {
@@ -161,8 +162,9 @@ func (c acmeClient) issuerFor(ctx context.Context, o *order) (certmagic.ACMEIssu
 	return issuer, nil
 }
 
-// closeAfterUse is the only access to the transport that certmagic creates for each issuer, which
-// never closes an idle connection. Without it every order would leave one open.
+// closeAfterUse is a Proxy function that also disables keep-alive. It is the only hook into the
+// transport that certmagic creates for each issuer, which never closes idle connections. Without it,
+// every order would leak one.
 func closeAfterUse(r *http.Request) (*url.URL, error) {
 	r.Close = true
 	return http.ProxyFromEnvironment(r)
@@ -220,7 +222,7 @@ func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIss
 		err = context.Cause(ctx)
 	}
 	if strings.Contains(err.Error(), "finalizing order") || strings.Contains(err.Error(), "downloading certificate chain") {
-		o.failedValidations = max(o.failedValidations-1, 0) // the last challenge has passed
+		o.failedValidations = max(o.failedValidations-1, 0) // the last challenge succeeded
 	}
 	return nil, err
 }

@@ -33,7 +33,7 @@ func TestEachNameIsOrderedOnceWithOneAccount(t *testing.T) {
 	})
 }
 
-// All these certificates have the same NotBefore, and each must still replace the one before.
+// All these certificates have the same NotBefore, yet each must replace the previous one.
 func TestConcurrentClaimsHaveOneWinner(t *testing.T) {
 	simulate(t, func(t *testing.T, w *testCluster) {
 		nodes := w.startAll("abcd", configFor(www))

@@ -1,6 +1,6 @@
 package certs
 
-// The section server.tls.acme of the configuration.
+// config.go defines the server.tls.acme section of the configuration.
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 	"github.com/caddyserver/certmagic"
 )
 
-// ACME says which certificates are ordered from a certificate authority (CA).
+// ACME selects the certificates that are ordered from a certificate authority (CA).
 type ACME struct {
 	// Names to obtain one certificate each for. A name must resolve to a cluster node on port 80 (HTTP-01)
 	// or 443 (TLS-ALPN-01). Wildcards use DNS-01 and need a zone under `dns`.
@@ -68,7 +68,7 @@ func (a *ACME) Enabled() bool { return a.Hosts || len(a.Names) > 0 }
 // RequiresDNS reports whether a name can be validated only with DNS-01.
 func (a *ACME) RequiresDNS(name string) bool { return a.Challenge == challengeDNS || isWildcard(name) }
 
-// Validate reports each problem with the path of its key. It opens no file.
+// Validate reports each problem with the path of its key. It does not open any files.
 func (a *ACME) Validate(report func(path, problem string)) {
 	if len(a.Names) > namesMax {
 		report("names", fmt.Sprintf("too many names (%d): the limit is %d", len(a.Names), namesMax))

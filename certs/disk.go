@@ -1,6 +1,6 @@
 package certs
 
-// The records on disk: one file each, DATA/certs/CA/NAME.pem. Files are read only at start.
+// disk.go stores each record in its own file, DATA/certs/CA/NAME.pem. Files are read only at startup.
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 	"edgecdn/internal/durable"
 )
 
-// fileStemMax leaves room for extensions within the 255 bytes of a file name.
+// fileStemMax leaves space for an extension within the 255-byte limit on file names.
 const fileStemMax = 240
 
 func (s *store) path(k key) string {
@@ -26,7 +26,7 @@ func (s *store) path(k key) string {
 	return filepath.Join(s.dir, k.CA, stem+".pem")
 }
 
-// glob matches a pattern below a directory, whose own name may contain any character.
+// glob matches pattern inside dir. Unlike filepath.Glob, it ignores metacharacters in dir.
 func glob(dir, pattern string) []string {
 	matches, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are constant and valid
 	return matches

@@ -1,7 +1,7 @@
 package certs
 
-// DNS-01 (RFC 8555 8.4) with the cluster's own DNS, directly or through a CNAME, and the lookup of
-// where the other challenges would arrive.
+// dns.go solves DNS-01 challenges (RFC 8555 8.4) with the cluster's own DNS, directly or through a
+// CNAME. It also looks up where a name points, to diagnose the other challenge types.
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 
 const (
 	lookupTimeout  = 3 * time.Second // for each resolver
-	aliasesMax     = 4               // in a chain of CNAMEs
+	aliasesMax     = 4               // maximum length of a CNAME chain
 	addressesShown = 4
 )
 
@@ -29,7 +29,7 @@ type DNS interface {
 	CanPresent(name string) error
 	// Present adds a record and returns when all DNS servers have it.
 	Present(ctx context.Context, name, value string) error
-	// CleanUp removes it.
+	// CleanUp removes a record.
 	CleanUp(name, value string) error
 }
 
@@ -52,7 +52,7 @@ func (s dnsSolver) CleanUp(_ context.Context, c acme.Challenge) error {
 	return s.dns.CleanUp(s.name, c.DNS01KeyAuthorization())
 }
 
-// txtName returns where the order's TXT record belongs, or "" if it does not use DNS-01.
+// txtName returns the name of the order's TXT record, or "" if the order does not use DNS-01.
 func (o *order) txtName(ctx context.Context) string {
 	name := "_acme-challenge." + strings.TrimPrefix(o.name, "*.") + "."
 	if o.Delegate != "" && !strings.HasSuffix(name, "."+o.Delegate+".") {
@@ -72,8 +72,8 @@ func (o *order) txtName(ctx context.Context) string {
 	return ""
 }
 
-// isAlias reports whether a chain of CNAMEs leads from name to target. net.LookupCNAME cannot
-// tell, because the target does not exist yet.
+// isAlias reports whether a chain of CNAMEs leads from name to target. net.LookupCNAME does not work
+// here, because the target does not exist yet.
 func isAlias(ctx context.Context, resolvers []string, name, target string) (found bool, err error) {
 	for range aliasesMax {
 		if name, err = lookupCNAME(ctx, resolvers, name); name == "" || name == target {
@@ -83,7 +83,7 @@ func isAlias(ctx context.Context, resolvers []string, name, target string) (foun
 	return name == target, err
 }
 
-// lookupCNAME returns "" if the name is not an alias.
+// lookupCNAME returns the target of a CNAME, or "" if the name is not an alias.
 func lookupCNAME(ctx context.Context, resolvers []string, name string) (string, error) {
 	answer, err := lookup(ctx, resolvers, name, dns.TypeCNAME)
 	for _, rr := range answer {
@@ -105,7 +105,8 @@ func (c acmeClient) dnsMismatch(ctx context.Context, o *order) string {
 	if len(addresses) == 0 {
 		return o.name + " has no address in DNS"
 	}
-	// One foreign address is enough: CAs prefer IPv6, and an old AAAA record is easy to forget.
+	// Report even a single foreign address: CAs prefer IPv6, and an old AAAA record is easily
+	// overlooked.
 	ours := c.node.addresses()
 	var foreign []string
 	for _, address := range addresses {
@@ -119,9 +120,9 @@ func (c acmeClient) dnsMismatch(ctx context.Context, o *order) string {
 	return fmt.Sprintf("%s points to %s, not to a known address of a node", o.name, strings.Join(foreign, " and "))
 }
 
-// addresses returns those of this machine, and the public addresses of the cluster.
+// addresses returns this machine's addresses and the cluster's public addresses.
 func (n Node) addresses() (all []netip.Addr) {
-	local, _ := net.InterfaceAddrs() // without them, the diagnosis is only less exact
+	local, _ := net.InterfaceAddrs() // an error only makes the diagnosis less exact
 	for _, address := range local {
 		if prefix, err := netip.ParsePrefix(address.String()); err == nil {
 			all = append(all, prefix.Addr())
@@ -137,7 +138,7 @@ func (n Node) addresses() (all []netip.Addr) {
 	return all
 }
 
-// lookupAddresses returns a name's addresses in order. Like a CA, it ignores /etc/hosts.
+// lookupAddresses returns a name's addresses, sorted. Like a CA, it ignores /etc/hosts.
 func lookupAddresses(ctx context.Context, resolvers []string, name string) (all []netip.Addr, _ error) {
 	for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA} {
 		answer, err := lookup(ctx, resolvers, name, kind)
@@ -157,7 +158,8 @@ func lookupAddresses(ctx context.Context, resolvers []string, name string) (all 
 	return all, nil
 }
 
-// lookup returns the answer of the first resolver that has one. The default resolvers are the system's.
+// lookup returns the answer from the first resolver that succeeds. It defaults to the system's
+// resolvers.
 func lookup(ctx context.Context, resolvers []string, name string, kind uint16) ([]dns.RR, error) {
 	if len(resolvers) == 0 {
 		system, err := dns.ClientConfigFromFile("/etc/resolv.conf")

@@ -1,6 +1,7 @@
 package certs
 
-// Failed attempts. They are sent to all nodes, so that one backoff holds for the cluster.
+// failure.go records failed attempts. They are sent to all nodes, so that the whole cluster shares one
+// backoff.
 
 import (
 	"errors"
@@ -11,27 +12,27 @@ import (
 )
 
 const (
-	// The backoff doubles from retryFirst to retryLast. Half of each wait is random.
+	// The backoff doubles from backoffMin to backoffMax. Half of each wait is random.
 	backoffMin, backoffMax = 2 * time.Minute, 6 * time.Hour
 	retryAfterMax          = 7 * 24 * time.Hour
 	messageBytesMax        = 1000
-	attemptsMax            = 1 << 20 // where the count stops
+	attemptsMax            = 1 << 20 // caps failure.Attempts
 )
 
 // failure is the last failed attempt for a name. It is immutable once it is in a job.
 type failure struct {
 	key
-	// Replaces is the record that the attempt was to replace, and Method is settings.method.
+	// Replaces is the record that the attempt would have replaced. Method is settings.method.
 	Replaces revision  `json:"replaces"`
 	Method   string    `json:"method"`
 	Attempts int       `json:"attempts"`
 	Message  string    `json:"message"`
 	Next     time.Time `json:"next"`
-	// RetryAfter is the CA's demand, which operators cannot override.
+	// RetryAfter comes from the CA's Retry-After header. Operators cannot override it.
 	RetryAfter time.Time `json:"retry_after,omitzero"`
 }
 
-// unavailableError means that the CA is unreachable, failing or limiting the rate.
+// unavailableError means that the CA is unreachable, failing or rate limiting.
 type unavailableError struct {
 	error
 	until time.Time // its Retry-After, if any
@@ -45,17 +46,18 @@ func newFailure(o *order, previous *failure, err error) *failure {
 		f.RetryAfter = limited.until
 	}
 	wait := min(backoffMin<<min(f.Attempts-1, 10), backoffMax)
-	if o.current != nil { // leave several attempts before the expiry
+	if o.current != nil { // allow several attempts before it expires
 		wait = min(wait, max(time.Until(o.current.certificate.Leaf.NotAfter)/4, backoffMin))
 	}
 	f.Next = later(time.Now().Add(wait/2+rand.N(wait/2)), f.RetryAfter)
-	if previous != nil { // the later Next wins, and an operator may have ordered before previous.Next
+	if previous != nil { // nodes keep the later Next, and a manual order may fail before previous.Next
 		f.Next = later(f.Next, previous.Next.Add(time.Second))
 	}
 	return f
 }
 
-// applies is false once there is a newer certificate or the operator has changed the method.
+// applies reports whether f is still relevant. It is not once there is a newer certificate, or once the
+// method has changed and RetryAfter has passed.
 func (f *failure) applies(s *settings, current *record) bool {
 	return f != nil && !revisionOf(current).after(f.Replaces) && (f.Method == s.method || time.Now().Before(f.RetryAfter))
 }
@@ -67,7 +69,7 @@ func (f *failure) attempts() int {
 	return f.Attempts
 }
 
-// noteFailure keeps a failure of any node, unless a later one is known.
+// recordFailure stores a failure from any node, unless a later one is known.
 func (m *Manager) recordFailure(f *failure) {
 	f.RetryAfter = earlier(f.RetryAfter, time.Now().Add(retryAfterMax)).UTC()
 	f.Next = earlier(f.Next, later(time.Now().Add(backoffMax), f.RetryAfter)).UTC()
@@ -84,7 +86,8 @@ func (m *Manager) recordFailure(f *failure) {
 	}
 }
 
-// printable makes one short line of a message. CAs quote what a stranger's server sent them.
+// printable reduces a message to one short, printable line. CA errors can quote responses from
+// untrusted servers.
 func printable(message string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {

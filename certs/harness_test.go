@@ -1,6 +1,7 @@
 package certs
 
-// A cluster and a CA in memory, for a synctest bubble. e2e/certs_test.go has a real CA.
+// An in-memory cluster and CA for tests that run in a synctest bubble. e2e/certs_test.go uses a real
+// CA.
 
 import (
 	"context"
@@ -51,7 +52,7 @@ func selfSigned(name string, begin time.Time, lifetime time.Duration) (keyPEM, c
 	return must(certmagic.PEMEncodePrivateKey(private)), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// testRecord is valid for an hour from an offset to now.
+// testRecord returns a certificate that is valid for one hour, starting at now plus begin.
 func testRecord(ca, name string, begin time.Duration) *record {
 	return must(newRecord(header{summary: summary{key: key{ca, name}}}, joinLines(selfSigned(name, time.Now().Add(begin), time.Hour))))
 }
@@ -91,7 +92,8 @@ type testCluster struct {
 	revoked  []string
 	polls    int
 	refuse   func(node string) error
-	// pointsTo is the foreign server at which validations fail. Resolvers show it unless hidden.
+	// pointsTo is the foreign server that makes validations fail. dnsMismatch returns it unless
+	// lookupsFail is set.
 	pointsTo    string
 	lookupsFail bool
 }
@@ -105,7 +107,7 @@ func advance(d time.Duration) {
 	synctest.Wait()
 }
 
-// simNode is also its own Cluster and authority.
+// simNode is a Manager that also implements its own Cluster and authority.
 type simNode struct {
 	*Manager
 	cluster.Network
@@ -160,7 +162,7 @@ func (w *testCluster) setRefuse(f func(node string) error) {
 
 func refuseAll(string) error { return errors.New("refused\x1b[2J\n") }
 
-// agreed returns the serial number that all nodes must serve.
+// commonSerial checks that all nodes serve the same certificate, and returns its serial number.
 func (w *testCluster) commonSerial(name string, nodes ...*simNode) string {
 	w.t.Helper()
 	want := servedSerial(nodes[0].Manager, name)

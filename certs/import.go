@@ -1,7 +1,7 @@
 package certs
 
-// Import of DATA/acme, where earlier releases let certmagic keep its files. The directory stays
-// unchanged, so that a downgrade finds it.
+// import.go imports DATA/acme, where certmagic kept its files in earlier releases. The directory is
+// left unchanged, so that it still works after a downgrade.
 
 import (
 	"context"
@@ -17,8 +17,8 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 )
 
-// importedFile lists the checksums of the keys that have been imported. It keeps a replaced and
-// perhaps revoked certificate from coming back, but admits one obtained during a downgrade.
+// importedFile lists the checksums of the imported keys. It prevents importing a replaced and possibly
+// revoked certificate again, but allows one obtained during a downgrade.
 const importedFile = "imported"
 
 // certmagicMetadata is certmagic's NAME.json.
@@ -54,11 +54,12 @@ func (s *store) importLegacy(dir string) {
 	}
 	if len(done) > before && s.flush(context.Background()) {
 		s.log.Info("imported ACME certificates and accounts", "from", dir, "keys", len(done)-before)
-		_ = writePrivate(marker, []byte(strings.Join(done, "\n")+"\n")) // else the next start imports again
+		_ = writePrivate(marker, []byte(strings.Join(done, "\n")+"\n")) // on failure, the next startup imports again
 	}
 }
 
-// readLegacy reads what belongs to certificates/CA/NAME/NAME.key or acme/CA/users/EMAIL/USER.key.
+// readLegacy builds the record for a key file: certificates/CA/NAME/NAME.key or
+// acme/CA/users/EMAIL/USER.key.
 func readLegacy(dir, file string, keyPEM []byte) (*record, error) {
 	parts, stem := strings.Split(file, "/"), filepath.Join(dir, strings.TrimSuffix(file, ".key"))
 	var h header

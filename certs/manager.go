@@ -1,11 +1,11 @@
 // Package certs obtains certificates with ACME (RFC 8555) and shares them in the cluster. One node
-// orders, all nodes respond to the challenge, and the result is copied to all. There is no lock
-// and no leader: if two nodes order at the same time, the cost is one extra certificate.
+// orders, all nodes respond to the challenge, and the result is copied to all. There is no lock and no
+// leader: if two nodes order at the same time, the cost is one extra certificate.
 //
 //	schedule.go     decides when a name is due, and delays each node by its rank
 //	claim.go        checks that no other node has the certificate or is ordering it
 //	order.go        makes one attempt (client.go, with certmagic) and publishes the outcome
-//	validations.go  holds automatic orders back before the CA's limit of failed validations
+//	validations.go  delays automatic orders to stay below the CA's limit of failed validations
 //	challenge.go    holds the challenges of all nodes
 //	sync.go         copies the records that this node has missed
 //	serve.go        chooses the certificate for a name
@@ -46,10 +46,10 @@ type Node struct {
 	ReadyChanged func()
 }
 
-// Stats counts since the start.
+// Stats holds the counters since startup.
 type Stats struct {
 	Obtained      atomic.Uint64 // certificates that this node ordered
-	Failures      atomic.Uint64 // its failed attempts
+	Failures      atomic.Uint64 // failed attempts by this node
 	Copied        atomic.Uint64 // certificates received from other nodes
 	Rejected      atomic.Uint64 // records and challenges that were invalid or over a limit
 	Damaged       atomic.Uint64 // files that could not be loaded
@@ -75,12 +75,12 @@ type Manager struct {
 	fetchSlot       chan struct{}
 	creatingAccount sync.Mutex
 
-	mu        sync.Mutex // before the locks of the store
+	mu        sync.Mutex // locked before the store's locks
 	jobs      map[key]*job
 	claims    map[key]*claim
 	peers     map[string]*peerState
 	throttle  throttle
-	unrevoked map[*record]*settings // to revoke at that CA once they are replaced
+	unrevoked map[*record]*settings // certificates to revoke once replaced, with their CA's settings
 }
 
 // Open loads the stored certificates. Call Apply before Run.
@@ -103,13 +103,14 @@ func Open(node Node, log *slog.Logger) *Manager {
 	return m
 }
 
-// Check reports why Apply would fail.
+// Check returns the error that Apply would return.
 func (m *Manager) Check(cfg Config) error {
 	_, err := newSettings(cfg, m.node.HasFile)
 	return err
 }
 
-// Apply changes the configuration. Names that stay keep their certificates, orders and backoff.
+// Apply changes the configuration. Names that remain configured keep their certificates, orders and
+// backoff.
 func (m *Manager) Apply(cfg Config) error {
 	s, err := newSettings(cfg, m.node.HasFile)
 	if err != nil {
@@ -158,8 +159,8 @@ func (m *Manager) Run(ctx context.Context) error {
 	return nil
 }
 
-// sweep deletes expired certificates and repeats failed writes. A name's last certificate stays
-// until it is replaced, so that status shows the expiry and a wrong clock destroys nothing.
+// sweep deletes expired certificates and retries failed writes. A name's last certificate is kept until
+// it is replaced, so that the status shows its expiry and a wrong clock cannot destroy it.
 func (m *Manager) sweep(ctx context.Context) {
 	s, now := m.settings.Load(), time.Now()
 	for _, r := range m.store.all() {
@@ -171,7 +172,7 @@ func (m *Manager) sweep(ctx context.Context) {
 	m.failed.sweep()
 }
 
-// WriteError returns why some certificates are only in memory, or nil.
+// WriteError returns the error that keeps some certificates from being saved to disk, or nil.
 func (m *Manager) WriteError() error {
 	m.store.mu.RLock()
 	defer m.store.mu.RUnlock()

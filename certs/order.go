@@ -1,6 +1,6 @@
 package certs
 
-// One attempt to get a certificate, from the claim to its publication.
+// order.go makes one attempt to get a certificate, from the claim to sending the result to peers.
 
 import (
 	"context"
@@ -17,11 +17,11 @@ const orderTimeout = 5 * time.Minute
 
 var errAccountClosed = errors.New("the CA no longer accepts the account")
 
-// authority is the CA that the settings name. No method retries for long.
+// authority is the client for the configured CA. No method retries for long.
 type authority interface {
 	issue(ctx context.Context, o *order) (*record, error)
-	// misdirection describes a name that the CA would try to validate at another server than a
-	// node. It returns "" if the name points to nodes, if it uses DNS-01, or if the lookup fails.
+	// dnsMismatch describes the problem if the name's DNS records would not send the CA's validation to
+	// a node. It returns "" if the name points to nodes, if it uses DNS-01, or if the lookup fails.
 	dnsMismatch(ctx context.Context, o *order) string
 	renewalInfo(ctx context.Context, s *settings, certificate *record) (acme.RenewalInfo, error)
 	revoke(ctx context.Context, s *settings, certificate *record) error
@@ -34,7 +34,7 @@ type order struct {
 	name    string
 	account *record
 	current *record // nil unless this is a renewal
-	// announce returns when all nodes have an HTTP-01 or TLS-ALPN-01 challenge.
+	// announce sends an HTTP-01 or TLS-ALPN-01 challenge to all nodes and waits for their responses.
 	announce func(context.Context, challenge) error
 	// hints are possible causes, which are added to the CA's error.
 	hints []string
@@ -49,7 +49,7 @@ func (o *order) hint(text string) {
 	}
 }
 
-// result makes the record of the certificate that the CA issued.
+// result builds the record for the certificate that the CA issued.
 func (o *order) result(accountURL string, blocks []byte) (*record, error) {
 	h := header{Account: accountURL, Obtained: time.Now().UTC()}
 	h.key, h.Version = o.key(o.name), revisionOf(o.current).Version+1
@@ -70,7 +70,7 @@ func (m *Manager) attempt(ctx context.Context, name string, cause trigger) (*rec
 		return nil, err
 	}
 	defer m.endClaim(k)
-	_, _ = m.account(o.settings) // concurrent claims must see it; obtain reports an error
+	_, _ = m.account(o.settings) // create it before concurrent claims; obtain reports any error
 	if err := m.winClaim(ctx, o.settings, k, cause); err != nil {
 		return nil, err
 	}
@@ -139,14 +139,14 @@ func (m *Manager) diagnose(ctx context.Context, o *order, err error) error {
 	return err
 }
 
-// fail starts the backoff on all nodes and returns the error as operators see it.
+// fail starts the backoff on all nodes and returns the error to show to operators.
 func (m *Manager) fail(ctx context.Context, o *order, err error) error {
 	m.mu.Lock()
 	f := newFailure(o, m.jobs[o.key(o.name)].lastFailure(o.settings, o.current), err)
 	m.mu.Unlock()
 	validations := m.failed.get(f.key)
 	if !o.urgent() {
-		f.Next = later(f.Next, validations.atMost(autoValidationsMax)) // nodes of older releases know only Next
+		f.Next = later(f.Next, validations.atMost(autoValidationsMax)) // older releases only read Next
 	}
 	m.stats.Failures.Add(1)
 	m.recordFailure(f)

@@ -1,7 +1,7 @@
 package certs
 
-// The certmagic.Storage of one order. It lives in memory: certmagic writes key and chain one
-// after the other, and only the finished pair may reach the disk.
+// order_storage.go implements certmagic.Storage for one order. It is in memory because certmagic writes
+// key and chain separately, and only the complete pair may reach the disk.
 
 import (
 	"context"
@@ -33,14 +33,15 @@ func slotOf(storageKey string) string {
 	return top + path.Ext(storageKey)
 }
 
-// scratch is used by one goroutine.
+// memStorage implements certmagic.Storage. It is not safe for concurrent use.
 type memStorage struct {
 	slots    map[string][]byte
 	announce func(context.Context, challenge) error
 	open     challenge
 }
 
-// Store announces a challenge; certmagic starts the validation only after it has returned.
+// Store stores a value, or announces it if it is a challenge. certmagic starts the validation only
+// after Store has returned.
 func (s *memStorage) Store(ctx context.Context, storageKey string, value []byte) error {
 	if slot := slotOf(storageKey); slot != slotChallenge {
 		s.slots[slot] = value
@@ -54,7 +55,7 @@ func (s *memStorage) Store(ctx context.Context, storageKey string, value []byte)
 	return s.announce(ctx, s.open)
 }
 
-// Delete withdraws a challenge. It keeps the account, or certmagic would register its own.
+// Delete withdraws a challenge. It refuses to delete the account, or certmagic would register its own.
 func (s *memStorage) Delete(ctx context.Context, storageKey string) error {
 	if slotOf(storageKey) != slotChallenge {
 		return fs.ErrPermission
@@ -80,6 +81,6 @@ func (*memStorage) Stat(context.Context, string) (certmagic.KeyInfo, error) {
 	return certmagic.KeyInfo{}, fs.ErrNotExist
 }
 
-// Lock and Unlock do nothing: the claim has taken their place.
+// Lock and Unlock do nothing, because the claim replaces locking.
 func (*memStorage) Lock(context.Context, string) error   { return nil }
 func (*memStorage) Unlock(context.Context, string) error { return nil }

@@ -1,6 +1,6 @@
 package certs
 
-// Clients keep a valid certificate, and the CA is spared, while orders fail.
+// While orders fail, clients must still get a valid certificate and the CA must not be overloaded.
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 package certs
 
-// The protocol between nodes. Every call is a POST with JSON in both directions.
+// peers.go implements the protocol between nodes. Every call is a POST with JSON in both directions.
 
 import (
 	"context"
@@ -25,7 +25,7 @@ const (
 	pathStatus    = "/status"
 
 	pushTimeout = 5 * time.Second
-	// clockSkewMax is how far in the future a received certificate may begin.
+	// clockSkewMax is how far in the future a received certificate's NotBefore may be.
 	clockSkewMax = 5 * time.Minute
 )
 
@@ -36,7 +36,7 @@ type Cluster interface {
 	Searching() bool
 }
 
-// update is what one node tells another about certificates.
+// update carries records and failures from one node to another.
 type update struct {
 	Records [][]byte `json:"records,omitempty"`
 	Failure *failure `json:"failure,omitempty"`
@@ -69,8 +69,8 @@ func callPeers[T any](ctx context.Context, m *Manager, timeout time.Duration, pa
 	return cluster.CallAll[T](ctx, m.client, names, cluster.Request{Path: path, Body: body, Idempotent: true})
 }
 
-// publish sends an update to the peers. An empty update goes first, so that no key is sent to a
-// node that does not share. A peer that misses it catches up in sync.go or with its own claim.
+// publish sends an update to the peers. It first sends an empty one, so that no key reaches a node with
+// sharing disabled. A peer that misses the update catches up in sync.go or during its own claim.
 func (m *Manager) publish(ctx context.Context, u update) {
 	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
@@ -89,7 +89,8 @@ func (m *Manager) call(ctx context.Context, node, path string, body, result any)
 	return m.client.Call(ctx, node, cluster.Request{Path: path, Body: body, Idempotent: true, HeaderTimeout: pushTimeout, StallTimeout: pushTimeout}, result)
 }
 
-// declined reports whether a peer does not take part, as opposed to being unreachable.
+// declined reports whether err means that a peer does not share certificates, rather than that it is
+// unreachable.
 func declined(err error) bool {
 	status, ok := errors.AsType[*cluster.StatusError](err)
 	return ok && status.Status == http.StatusForbidden || errors.Is(err, cluster.ErrUnsupported)
@@ -134,7 +135,7 @@ func handle[Request, Response any](mux *http.ServeMux, path string, serve func(f
 			http.Error(w, err.Error(), http.StatusUnprocessableEntity)
 			return
 		}
-		_ = json.NewEncoder(w).Encode(response) // the caller has gone
+		_ = json.NewEncoder(w).Encode(response) // fails only if the caller has disconnected
 	})
 }
 
@@ -143,7 +144,7 @@ func (m *Manager) serveUpdate(from string, u update) (struct{}, error) {
 	return struct{}{}, nil
 }
 
-// merge keeps and saves what is new in an update.
+// merge applies and saves the new parts of an update.
 func (m *Manager) merge(from string, u update) {
 	for _, k := range m.receive(from, u.Records) {
 		m.store.save(k)
@@ -156,8 +157,9 @@ func (m *Manager) merge(from string, u update) {
 	}
 }
 
-// receive puts the records that are valid and new into memory, and returns the keys of all valid
-// ones: an account that this node proposed is saved only when it comes back as the one in use.
+// receive stores the valid, new records in memory. It returns the keys of all valid records, new or
+// not, because an account that this node proposed is saved only when a peer sends it back as the one in
+// use.
 func (m *Manager) receive(from string, records [][]byte) (keys []key) {
 	for _, data := range records {
 		r, err := decodeCurrent(data)
@@ -179,7 +181,7 @@ func (m *Manager) receive(from string, records [][]byte) (keys []key) {
 	return keys
 }
 
-// decodeCurrent accepts only a record that is valid now.
+// decodeCurrent is like decodeRecord, but rejects a certificate that is not currently valid.
 func decodeCurrent(data []byte) (*record, error) {
 	r, err := decodeRecord(data)
 	if err == nil && r.certificate != nil && (!r.valid(time.Now()) || time.Until(r.certificate.Leaf.NotBefore) > clockSkewMax) {

@@ -1,6 +1,6 @@
 package certs
 
-// A record is a certificate with its key, or the key of an ACME account. It has one form on disk
+// A record is a certificate with its key, or the key of an ACME account. Its format is the same on disk
 // and between nodes: a line of JSON, then PEM.
 
 import (
@@ -36,8 +36,8 @@ type key struct {
 
 // revision orders the records of one key. The zero value precedes all records.
 type revision struct {
-	// Version of a certificate is its NotBefore in milliseconds, but always higher than that
-	// of the certificate it replaced: CAs round NotBefore. For accounts see accountVersion.
+	// Version is a certificate's NotBefore in milliseconds, raised if needed to exceed the version that
+	// it replaces, because CAs round NotBefore. For accounts, see accountVersion.
 	Version int64 `json:"version"`
 	// Sum is the SHA-256 of the PEM part.
 	Sum string `json:"sha256"`
@@ -62,7 +62,7 @@ type header struct {
 	Obtained time.Time `json:"obtained,omitzero"`
 }
 
-// record is immutable once it is in the store.
+// record is a certificate or an account key. It is immutable once it is in the store.
 type record struct {
 	header
 	pem         []byte
@@ -73,7 +73,7 @@ type record struct {
 	trusted bool
 }
 
-// newRecord checks that the PEM blocks fit each other and the header. It sets Format and Sum.
+// newRecord checks that the PEM blocks match each other and the header. It sets Format and Sum.
 func newRecord(h header, blocks []byte) (*record, error) {
 	h.Format, h.Sum = recordFormat, checksum(blocks)
 	r := &record{header: h, pem: blocks}
@@ -133,7 +133,7 @@ func joinLines(first, second []byte) []byte {
 	return slices.Concat(bytes.TrimSpace(first), []byte("\n"), second)
 }
 
-// revisionOf accepts nil.
+// revisionOf returns the revision of r, or zero if r is nil.
 func revisionOf(r *record) revision {
 	if r == nil {
 		return revision{}
@@ -150,15 +150,15 @@ func (r *record) lifetime() time.Duration {
 	return r.certificate.Leaf.NotAfter.Sub(r.certificate.Leaf.NotBefore)
 }
 
-// renewAt is when the last third of the lifetime begins. It is later for a certificate that was
-// backdated so far that it would be renewed in a loop.
+// renewAt returns the start of the last third of the certificate's lifetime. It returns a later time if
+// the certificate is backdated so far that it would be renewed in a loop.
 func (r *record) renewAt() time.Time {
 	end := r.certificate.Leaf.NotAfter
 	return end.Add(-min(r.lifetime()/3, end.Sub(r.Obtained)/2))
 }
 
-// verifies reports whether the chain leads to one of roots; nil means the system's. It is
-// needed only to choose between two certificates, so a start does not pay for it.
+// verifies reports whether the chain leads to one of roots; nil means the system roots. The result is
+// needed only to choose between two certificates, so it is computed lazily to keep startup fast.
 func (r *record) verifies(roots *x509.CertPool) bool {
 	r.verify.Do(func() {
 		if r.certificate == nil {

@@ -1,6 +1,6 @@
 package certs
 
-// What operators can request: a new certificate, a revocation, a new account.
+// renew.go implements the operator's commands: renew a certificate, revoke it, and replace the account.
 
 import (
 	"context"
@@ -32,12 +32,12 @@ func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, 
 	replaced, err := m.orderNow(ctx, k.Name)
 	if revoke {
 		m.mu.Lock()
-		for _, r := range []*record{before, replaced} { // they differ if the claim brought a newer one
+		for _, r := range []*record{before, replaced} { // they differ if a peer sent a newer one during the claim
 			if r != nil {
 				m.unrevoked[r] = s
 			}
 		}
-		if j := m.jobs[k]; j != nil && err != nil { // an interrupted order leaves no failure to retry
+		if j := m.jobs[k]; j != nil && err != nil { // an interrupted order records no failure that would trigger a retry
 			j.compromised = revisionOf(before)
 			m.wake()
 		}
@@ -51,7 +51,7 @@ func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, 
 	return m.statusLocked(s, k.Name), err
 }
 
-// retryRevocations revokes the marked certificates that have been replaced by now.
+// retryRevocations periodically revokes the certificates in m.unrevoked that are no longer served.
 func (m *Manager) retryRevocations(ctx context.Context) {
 	for pause(ctx, revokeRetry) {
 		m.mu.Lock()
@@ -61,7 +61,7 @@ func (m *Manager) retryRevocations(ctx context.Context) {
 		for r, s := range pending {
 			if err := m.revoke(ctx, s, r); err != nil && !errors.Is(err, errStillServed) {
 				m.log.Error("cannot revoke a certificate", "name", r.Name, "error", err)
-				break // spare the CA until the next round
+				break // do not call the CA again until the next round
 			}
 		}
 	}

@@ -1,6 +1,6 @@
 package certs
 
-// When this node tries to order a name.
+// schedule.go decides when this node tries to order a certificate.
 
 import (
 	"cmp"
@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	ordersMax    = 4 // concurrent orders of a node
+	ordersMax    = 4 // concurrent orders per node
 	rankDelay    = 2 * time.Second
 	rankDelayMax = 20 * time.Second
-	// claimRetry is the wait after another node was found to be ordering.
+	// claimRetry is the delay before retrying when another node is already ordering.
 	claimRetry = 5 * time.Second
-	// The scheduler looks at all names after a change, within these limits.
+	// The scheduler scans all names after each change. These bound the time between scans.
 	scanIntervalMin, scanIntervalMax = 100 * time.Millisecond, time.Minute
 )
 
 // job is the state of a configured name, guarded by Manager.mu.
 type job struct {
-	startAt time.Time // this node's turn; zero unless the name is due
-	failure *failure  // the cluster's last; see lastFailure
+	startAt time.Time // when this node may start; zero unless the name is due
+	failure *failure  // the latest failure on any node; see lastFailure
 	ari     ariState
 	// compromised is the certificate that an operator wants revoked. It is due immediately.
 	compromised revision
@@ -89,11 +89,11 @@ func (m *Manager) releaseSlot() {
 
 type dueName struct {
 	name     string
-	priority int // the lowest first: renewals, new names, then new names by their failures
+	priority int // lowest first: renewals, then new names by number of failures
 	startAt  time.Time
 }
 
-// scan returns the names whose turn has come, the most urgent first, and when to scan again.
+// scan returns the names that this node may order now, most urgent first, and when to scan again.
 func (m *Manager) scan() (due []dueName, next time.Time) {
 	now := time.Now()
 	next = now.Add(scanIntervalMax)

@@ -1,14 +1,14 @@
 package certs
 
-// Which certificate a name gets: its own, or that of the wildcard above it.
+// serve.go chooses the certificate for a name: its own, or the wildcard that covers it.
 
 import (
 	"crypto/tls"
 	"time"
 )
 
-// served returns the record that is served for a configured name, or nil: valid before expired,
-// then publicly trusted before untrusted, then the one that the configuration calls for.
+// served returns the record to serve for a configured name, or nil. It prefers valid to expired, then
+// publicly trusted to untrusted, then the record that the configuration selects.
 func (m *Manager) served(s *settings, name string) *record {
 	if !s.configured(name) {
 		return nil
@@ -30,8 +30,8 @@ func (m *Manager) served(s *settings, name string) *record {
 	return preferred
 }
 
-// manages reports whether a name is ordered and renewed. A covered name is, for as long as its
-// clients depend on its own certificate.
+// manages reports whether certificates are ordered and renewed for a name. A covered name is managed
+// only while it is still served with its own certificate.
 func (m *Manager) manages(s *settings, name string) bool {
 	if s.names[name] {
 		return true
@@ -50,7 +50,7 @@ func (m *Manager) managed(s *settings) (names []string) {
 	return names
 }
 
-// Certificates returns the certificates for a server name in lower case, the preferred one first.
+// Certificates returns the certificates for a lower-case server name, the preferred one first.
 func (m *Manager) Certificates(name string) (all []*tls.Certificate) {
 	s := m.settings.Load()
 	if len(s.names) == 0 {

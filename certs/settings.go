@@ -1,6 +1,6 @@
 package certs
 
-// From the configuration to the set of managed names.
+// settings.go derives the set of managed names from the configuration.
 
 import (
 	"cmp"
@@ -22,7 +22,7 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// Config is what a reload can change.
+// Config holds the settings that a reload can change.
 type Config struct {
 	ACME ACME
 	// Share is server.tls.share.
@@ -36,14 +36,16 @@ type settings struct {
 	ACME
 	share bool
 	caID  string         // the CA's name in paths and records
-	roots *x509.CertPool // nil: the system's
+	roots *x509.CertPool // nil means the system roots
 	// binding is nil without EAB.
 	binding *acme.EAB
-	// names are ordered and served. A covered name is a host under one of their wildcards: it is
-	// not ordered, but a certificate that it has is served and renewed until the wildcard has one.
+	// names holds the names that are ordered and served. covered holds the hosts under a wildcard in
+	// names. A covered host gets no new certificate, but an existing one is served and renewed until
+	// the wildcard has been issued.
 	names, covered map[string]bool
-	all            []string // of both sets
-	// method is a hash of how orders are made, and digest of that and the names.
+	all            []string // the union of names and covered
+	// method is a hash of the settings that determine how orders are placed. digest also includes the
+	// names.
 	method, digest string
 }
 
@@ -101,7 +103,7 @@ func readMACKey(path string) (string, error) {
 		return "", err
 	}
 	text = strings.NewReplacer("+", "-", "/", "_").Replace(strings.TrimRight(text, "="))
-	// The decoder skips line breaks, and would join a key ID and a key.
+	// The decoder skips line breaks, so it would join a key ID and a key on separate lines.
 	if key, err := base64.RawURLEncoding.DecodeString(text); err != nil || len(key) == 0 || strings.ContainsAny(text, "\r\n") {
 		return "", fmt.Errorf("%s must contain only the HMAC key, in base64url or base64, on one line", path)
 	}
@@ -126,7 +128,7 @@ func (s *settings) addHosts(hosts []string, hasFile func(name string) bool) {
 
 func (s *settings) configured(name string) bool { return s.names[name] || s.covered[name] }
 
-// coversHosts reports whether a name is the wildcard of a covered name.
+// coversHosts reports whether name is a wildcard that covers a host in s.covered.
 func (s *settings) coversHosts(name string) bool {
 	return isWildcard(name) && slices.ContainsFunc(s.all, func(host string) bool { return s.covered[host] && wildcardOf(host) == name })
 }

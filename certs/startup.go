@@ -1,6 +1,6 @@
 package certs
 
-// A starting node takes no clients and orders nothing until it has copied its peers' certificates.
+// A starting node accepts no clients and places no orders until it has copied its peers' certificates.
 // It never waits for a certificate that no node has.
 
 import (
@@ -14,26 +14,26 @@ const startupWait = 10 * time.Second
 // startup holds flags that are never cleared.
 type startup struct {
 	complete atomic.Bool // no certificate was missing
-	synced   atomic.Bool // all peers have been compared with
-	// alone: no peer appeared in time, and the node has no certificate. If peers appear later,
-	// it still has to copy theirs before they put it into DNS.
+	synced   atomic.Bool // the initial sync with the peers is done
+	// alone means that no peer appeared in time and the node has no certificate. If peers appear later,
+	// it must still copy their certificates before they add it to DNS.
 	alone atomic.Bool
 }
 
-// Ready reports whether the node may take clients.
+// Ready reports whether the node may accept clients.
 func (m *Manager) Ready() bool { return m.startup.complete.Load() || m.caughtUp() }
 
 func (m *Manager) caughtUp() bool {
 	return m.startup.synced.Load() || !m.sharing() || m.startup.alone.Load() && len(m.livePeers()) == 0
 }
 
-// isolated reports whether an empty node has not reached its seeds yet. They probably have its
-// certificates, and cannot respond to its challenges.
+// isolated reports whether a node without certificates has not reached its seeds yet. They probably
+// have its certificates, and they cannot respond to its challenges.
 func (m *Manager) isolated() bool {
 	return m.startup.alone.Load() && !m.startup.synced.Load() && m.node.Cluster.Searching()
 }
 
-// advanceStartup reports whether the startup has just ended.
+// advanceStartup updates the startup flags and reports whether the initial sync has just finished.
 func (m *Manager) advanceStartup(started time.Time, searching bool) bool {
 	if m.startup.synced.Load() {
 		return false
@@ -51,7 +51,7 @@ func (m *Manager) advanceStartup(started time.Time, searching bool) bool {
 		m.startup.synced.Store(true)
 	case peers == 0 && membersKnown && missing < len(m.settings.Load().names):
 		m.startup.synced.Store(true)
-	case peers == 0 && late: // an emptied seed knows no peers: they have to find it
+	case peers == 0 && late: // a wiped seed knows no peers, so they must find it
 		m.startup.alone.Store(true)
 	}
 	return m.startup.synced.Load()

@@ -1,6 +1,6 @@
 package certs
 
-// What operators see. No type in this file holds a key.
+// status.go reports the state of certificates to operators. No type in this file holds a private key.
 
 import (
 	"cmp"
@@ -32,14 +32,14 @@ type Status struct {
 	Serial  string    `json:"serial,omitempty"`
 	Issuer  string    `json:"issuer,omitempty"`
 	Expires time.Time `json:"expires,omitzero"`
-	// LastError is that of the last attempt by any node, if it failed.
+	// LastError is the error of the last attempt by any node, if it failed.
 	LastError string `json:"last_error,omitempty"`
-	// NextAttempt is the next retry, or the latest time of renewal. It is zero for files and
-	// before the first attempt has ended.
+	// NextAttempt is the time of the next retry, or the latest renewal time. It is zero for files, and
+	// until the first attempt has ended.
 	NextAttempt time.Time `json:"next_attempt,omitzero"`
 }
 
-// Entry is a certificate, or the lack of one, and the nodes that are in this state.
+// Entry is a certificate, or a name without one, and the nodes that report it.
 type Entry struct {
 	Status
 	Nodes []string `json:"nodes"`
@@ -47,16 +47,16 @@ type Entry struct {
 
 // List is the state of the cluster's certificates.
 type List struct {
-	// Certificates has failing names first, then those that expire first.
+	// Certificates lists failing names first, then the others by expiry.
 	Certificates []Entry `json:"certificates"`
-	// Total is their number before any limit.
+	// Total is the number of certificates before the list is truncated.
 	Total int `json:"total"`
 	// Unavailable gives the reason for each live node that is not included.
 	Unavailable map[string]string `json:"unavailable,omitempty"`
 }
 
 type statusResponse struct {
-	// Same replaces a list that equals the caller's.
+	// Same means that the list equals the caller's and is omitted.
 	Same         bool     `json:"same,omitempty"`
 	Certificates []Status `json:"certificates,omitempty"`
 }

@@ -1,6 +1,6 @@
 package certs
 
-// The records in memory, and which of them is served.
+// store.go holds the records in memory and selects the one to serve.
 
 import (
 	"crypto/x509"
@@ -13,8 +13,8 @@ import (
 
 const (
 	recordsMax = 3 * namesMax
-	// displacedSuffix makes the CA name under which a publicly trusted certificate is kept if
-	// its own CA replaces it with an untrusted one.
+	// displacedSuffix is appended to the CA name to keep a publicly trusted certificate when the same
+	// CA replaces it with an untrusted one.
 	displacedSuffix = ".trusted"
 )
 
@@ -22,17 +22,17 @@ var errFull = fmt.Errorf("the limit of %d stored certificates is reached", recor
 
 type store struct {
 	dir   string
-	roots *x509.CertPool // nil: the system's
+	roots *x509.CertPool // nil means the system roots
 	log   *slog.Logger
 	stats *Stats
 
-	writing sync.Mutex // held while a file changes; before mu
+	writing sync.Mutex // held while a file changes; locked before mu
 
 	mu       sync.RWMutex
 	byName   map[string][]*record // one for each CA; the slices are immutable
 	count    int
 	unsaved  map[key]bool
-	writeErr error // the last one, until everything is saved
+	writeErr error // the last write error; cleared once everything is saved
 }
 
 func (s *store) named(name string) []*record {
@@ -58,8 +58,8 @@ func (s *store) get(k key) *record {
 	return nil
 }
 
-// best returns the certificate to serve, or nil: valid before expired, then publicly trusted
-// before untrusted, then that of the configured CA, then the newest.
+// best returns the certificate to serve, or nil. It prefers valid to expired, then publicly trusted to
+// untrusted, then the configured CA, then the newest.
 func (s *store) best(name, ca string) (best *record) {
 	for _, r := range s.named(name) {
 		if r.certificate != nil && (best == nil || s.better(r, best, ca)) {
@@ -81,7 +81,7 @@ func (s *store) better(a, b *record, ca string) bool {
 	return a.after(b.revision)
 }
 
-// put keeps a record in memory if it is newer than the present one. See save and flush.
+// put stores a record in memory if it is newer than the current one. save and flush write it to disk.
 func (s *store) put(r *record) (kept bool, err error) {
 	if old := s.get(r.key); old != nil && r.after(old.revision) && old.verifies(s.roots) && !r.verifies(s.roots) {
 		displaced := &record{header: old.header, pem: old.pem, signer: old.signer, certificate: old.certificate}
@@ -109,7 +109,7 @@ func (s *store) put(r *record) (kept bool, err error) {
 	return true, nil
 }
 
-// remove does nothing if the record has been replaced.
+// remove removes r, unless it has already been replaced.
 func (s *store) remove(r *record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,7 +129,7 @@ func (s *store) removeLocked(r *record) {
 	s.unsaved[r.key] = true
 }
 
-// all includes expired records.
+// all returns all records, including expired ones.
 func (s *store) all() []*record {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

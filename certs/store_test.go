@@ -97,7 +97,7 @@ func TestWhichRecordIsServed(t *testing.T) {
 func TestFailedWriteIsRetried(t *testing.T) {
 	node := testNode("a", t.TempDir())
 	m := open(node, configFor(www))
-	writeFile(t, m.store.dir, nil) // a file in the way
+	writeFile(t, m.store.dir, nil) // a file blocks the directory
 	want := receiveRecord(m, testRecord(testCAID, www, 0))
 	equal(t, "served from memory", servedSerial(m, www), want)
 	equal(t, "reported", m.WriteError() != nil, true)

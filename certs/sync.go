@@ -1,7 +1,7 @@
 package certs
 
-// Catch-up: a node compares a digest of its records with each peer at start, when the peer
-// returns, after a reload and every minute, and fetches what is newer.
+// sync.go catches up on missed records. A node compares a digest of its records with each peer at
+// startup, when the peer returns, after a reload and every minute. It then fetches any newer records.
 
 import (
 	"context"
@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	peerInterval = 250 * time.Millisecond // between looks at the membership
+	peerInterval = 250 * time.Millisecond // between polls of the member list
 	syncInterval = time.Minute
 	syncRetry    = time.Second
 	fetchBatch   = 200 // records in one call
 )
 
-// peerState is what is known of a live peer, guarded by Manager.mu.
+// peerState is the sync state of a live peer. It is guarded by Manager.mu.
 type peerState struct {
 	boot         uint64
 	status       cluster.Status
 	syncing      bool
 	nextSync     time.Time
-	failingSince time.Time // since when; zero if the last comparison worked
-	// settled: the start need not wait for this peer any longer.
+	failingSince time.Time // zero if the last sync succeeded
+	// settled means that startup no longer waits for this peer.
 	settled bool
 	// digest is the peer's settings.digest; "" unless it shares certificates.
 	digest string
@@ -61,12 +61,12 @@ func (m *Manager) watchPeers(ctx context.Context) {
 	defer syncs.Wait()
 	started, wasReady := time.Now(), m.Ready()
 	for running := true; running; running = pause(ctx, peerInterval) {
-		searching := m.node.Cluster.Searching() // before the members, which are complete once it is false
+		searching := m.node.Cluster.Searching() // read first: once it is false, the member list is complete
 		for name, p := range m.peersToSync() {
 			syncs.Go(func() {
 				digest, err := m.syncWith(ctx, name)
 				m.finishSync(p, digest, err)
-				if m.WriteError() == nil { // else sweep retries
+				if m.WriteError() == nil { // otherwise sweep retries
 					m.store.flush(ctx)
 				}
 			})
@@ -78,7 +78,7 @@ func (m *Manager) watchPeers(ctx context.Context) {
 	}
 }
 
-// peersToSync follows the membership and returns the peers that are due for a comparison.
+// peersToSync updates m.peers from the member list and returns the peers that are due for a sync.
 func (m *Manager) peersToSync() map[string]*peerState {
 	var live []cluster.Member
 	if m.sharing() {

@@ -1,7 +1,7 @@
 package certs
 
-// The backoff is per name. A cause that affects all names, such as an account's rate limit, would
-// still send thousands of them to the CA one after the other, so the node slows down as a whole.
+// The backoff is per name. A failure that affects all names, such as an account's rate limit, would
+// still send thousands of orders to the CA in a row. So the node also throttles all its orders.
 
 import (
 	"errors"
@@ -13,13 +13,13 @@ const (
 	throttlePause     = 30 * time.Second
 )
 
-// throttle is guarded by Manager.mu. It does not delay operators.
+// throttle pauses automatic orders, but not those of operators. It is guarded by Manager.mu.
 type throttle struct {
-	failures int // each other outcome subtracts one
+	failures int // failures not specific to a name; any other outcome subtracts one
 	until    time.Time
 }
 
-// noteOutcome counts the failures that are not the fault of a name.
+// recordOutcome updates the throttle. Only failures that are not specific to a name count.
 func (m *Manager) recordOutcome(err error) {
 	_, unavailable := errors.AsType[unavailableError](err)
 	general := unavailable || err != nil && m.isolated()

@@ -1,8 +1,8 @@
 package certs
 
-// CAs limit failed validations: Let's Encrypt refuses orders after five for a name in an hour.
-// Automatic attempts leave the last one to edge certs renew. The count is kept apart from the
-// backoff, because it must outlive a restart, a change of settings and the removal of the name.
+// CAs limit failed validations: Let's Encrypt refuses orders after five failures for a name in an hour.
+// Automatic attempts leave the last one for "edge certs renew". The count is separate from the backoff,
+// because it must survive a restart, a change of settings and the removal of the name.
 
 import (
 	"encoding/json"
@@ -21,24 +21,27 @@ const (
 	validationWindow    = time.Hour
 	caValidationsMax    = 5
 	validationsPerOrder = 2 // HTTP-01 and TLS-ALPN-01
-	// validationsSpare is the highest count at which an automatic order may start.
+	// autoValidationsMax is the highest count of failed validations at which an automatic order may
+	// start.
 	autoValidationsMax = caValidationsMax - 1 - validationsPerOrder
-	// urgentBefore leaves an hour for attempts between the longest hold and a certificate's expiry.
+	// urgentWindow is the time before expiry in which orders are not delayed. It leaves an hour for
+	// attempts after the longest delay.
 	urgentWindow = validationWindow + time.Hour
 
 	validationsExtension = ".failed"
 )
 
-// failedValidations are the latest of one name, by any node. It is immutable once it is stored.
+// failedValidations holds the latest failed validations of one name on any node. It is immutable once
+// stored.
 type failedValidations struct {
 	key
 	Times []time.Time `json:"times"` // the oldest first
-	// Misdirection is what DNS showed at the last failure; see authority.misdirection.
+	// DNSMismatch is the result of authority.dnsMismatch at the last failure.
 	DNSMismatch string `json:"misdirection,omitempty"`
 	Message     string `json:"message"`
 }
 
-// atMost returns the time from which no more than n of the failures count. It accepts nil.
+// atMost returns the time from which at most n failures are within validationWindow. v may be nil.
 func (v *failedValidations) atMost(n int) time.Time {
 	if v == nil || len(v.Times) <= n {
 		return time.Time{}
@@ -46,7 +49,8 @@ func (v *failedValidations) atMost(n int) time.Time {
 	return v.Times[len(v.Times)-1-n].Add(validationWindow)
 }
 
-// expired is also true once the clock has been set back: the count would hold orders for too long.
+// expired reports whether no failure counts any more. It is also true after the clock was set back,
+// which would otherwise delay orders for too long.
 func (v *failedValidations) expired() bool { return !time.Now().Before(v.atMost(0)) || v.inFuture() }
 
 func (v *failedValidations) inFuture() bool {
@@ -65,13 +69,13 @@ func (v *failedValidations) check() error {
 	return nil
 }
 
-// validationLog holds the failed validations of up to namesMax names, each with a file beside
+// validationLog holds the failed validations of up to namesMax names. Each is saved in a file next to
 // the name's certificate.
 type validationLog struct {
 	store *store
 	log   *slog.Logger
 
-	mu    sync.Mutex // also held while a file changes, so never taken with Manager.mu
+	mu    sync.Mutex // held during file writes, so never locked together with Manager.mu
 	byKey map[key]*failedValidations
 }
 
@@ -119,8 +123,8 @@ func (l *validationLog) add(o *order, message string) {
 	l.put(v)
 }
 
-// put keeps the later of two counts. A node receives its peers' counts with its claim before it
-// adds to one, so the later count includes the earlier.
+// put stores v if it is later than the stored count. A node receives its peers' counts during its
+// claim, before it adds failures, so the later count includes the earlier one.
 func (l *validationLog) put(v *failedValidations) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -153,14 +157,15 @@ func (l *validationLog) sweep() {
 	}
 }
 
-// urgent reports whether a hold could let the current certificate expire. That is common with the
-// short lifetimes of private CAs, which have no limit to protect.
+// urgent reports whether delaying the order could let the current certificate expire. That is common
+// with the short lifetimes of private CAs, which have no validation limit.
 func (o *order) urgent() bool {
 	return o.current.valid(time.Now()) && time.Until(o.current.certificate.Leaf.NotAfter) < urgentWindow
 }
 
-// hold returns why an automatic order has to wait, or nil. DNS alone never holds an order: behind
-// NAT, a proxy or split DNS, a name that seems to point elsewhere can pass validation.
+// checkDelay returns the reason why an automatic order must wait, or nil. A DNS mismatch alone never
+// delays an order: behind NAT, a proxy or split DNS, a name that seems to point elsewhere can pass
+// validation.
 func (v *failedValidations) checkDelay(dnsMismatch func() string) error {
 	const format = "waiting %s (edge certs renew orders now): %s"
 	switch {

@@ -24,7 +24,7 @@ func (w *testCluster) pointDNSAt(to string) {
 	w.pointsTo = to
 }
 
-// restart replaces a node with a new one on a data directory.
+// restart replaces n with a new node that uses the given data directory.
 func (w *testCluster) restart(n *simNode, data string, cfg Config) *simNode {
 	n.stop()
 	w.mu.Lock()
@@ -33,7 +33,7 @@ func (w *testCluster) restart(n *simNode, data string, cfg Config) *simNode {
 	return w.startIn(data, n.name, cfg)
 }
 
-// busiestHour returns the most validations that the attempts of any hour have used.
+// maxHourlyValidations returns the highest number of validations used within any one hour.
 func (w *testCluster) maxHourlyValidations() (most int) {
 	seen := w.history()
 	for i, first := range seen {

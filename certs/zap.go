@@ -1,7 +1,7 @@
 package certs
 
-// certmagic logs with zap. Its messages go to our log one level lower, because the outcome of
-// each order is logged by this package.
+// zap.go forwards certmagic's zap logs to slog. They are logged one level lower, because this package
+// logs the outcome of each order itself.
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 // zapCore is a zapcore.Core over a slog.Logger.
 type zapCore struct {
 	log *slog.Logger
-	// onResponse sees each response of the CA. certmagic exposes Retry-After neither in its
-	// errors nor through its HTTP client, only in a debug message. See TestErrorsOfTheCA.
+	// onResponse is called for each response from the CA. certmagic exposes Retry-After only in a debug
+	// message, not in its errors or through its HTTP client. See TestErrorsOfTheCA.
 	onResponse func(status int, header http.Header)
 }
 
