@@ -21,8 +21,8 @@ import (
 const (
 	urlsMax         = 100_000
 	allURLBytesMax  = 32 * unit.MiB
-	listsMax        = 2000          // sitemaps and playlists of a job
-	listBytesMax    = 50 * unit.MiB // decompressed, as sitemaps.org has it
+	listsMax        = 2000          // sitemaps and playlists per job
+	listBytesMax    = 50 * unit.MiB // decompressed; the limit from sitemaps.org
 	listTimeout     = 2 * time.Minute
 	redirectsMax    = 5
 	compressionsMax = 2 // a .gz file may come with Content-Encoding too
@@ -34,7 +34,7 @@ var (
 	errTooManyLists = fmt.Errorf("more than %d sitemaps and playlists: split the preload", listsMax)
 )
 
-// kind says what a URL leads to.
+// kind is the type of resource behind a URL.
 type kind int
 
 const (
@@ -51,7 +51,7 @@ type entry struct {
 // source is the sitemap or playlist in which an entry was found. It is zero for the request itself.
 type source struct {
 	url       string
-	variables map[string]string // of a playlist
+	variables map[string]string // playlists only
 }
 
 // list is a sitemap or playlist to read.
@@ -60,7 +60,7 @@ type list struct {
 	from source
 }
 
-// collector gathers URLs, each once.
+// collector gathers a job's URLs without duplicates.
 type collector struct {
 	*Job
 	seen  map[entry]bool
@@ -88,7 +88,7 @@ func (j *Job) collect(ctx context.Context) []string {
 	return c.urls
 }
 
-// add takes a reference that was found in a source.
+// add resolves a URL that was found in from, and queues it unless it is a duplicate.
 func (c *collector) add(ctx context.Context, from source, found entry) {
 	if ctx.Err() != nil {
 		return
@@ -110,7 +110,7 @@ func (c *collector) add(ctx context.Context, from source, found entry) {
 	}
 }
 
-// expand adds what a list names.
+// expand fetches a list, following redirects, and adds its entries.
 func (c *collector) expand(ctx context.Context, l list) error {
 	url := l.url
 	for range redirectsMax + 1 {
@@ -141,13 +141,13 @@ func (c *collector) parse(ctx context.Context, l list, url, text string) error {
 		c.add(ctx, from, e)
 		empty = false
 	})
-	if err == nil && empty && l.from.url == "" { // an index may well name an empty sitemap
+	if err == nil && empty && l.from.url == "" { // an empty sitemap inside an index is fine
 		return errEmptyList
 	}
 	return err
 }
 
-// read gets a list from its origin, since a cached one may be outdated.
+// read fetches a list from its origin, since a cached copy may be outdated.
 func (c *collector) read(ctx context.Context, url string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
@@ -170,7 +170,8 @@ func (c *collector) read(ctx context.Context, url string) (string, error) {
 	return readText(resp.Body)
 }
 
-// readText recognises gzip by its first bytes, as servers label .gz files in many ways.
+// readText reads a body and decompresses it if needed. It detects gzip by its magic bytes, because
+// servers label .gz files inconsistently.
 func readText(body io.Reader) (string, error) {
 	in := bufio.NewReader(body)
 	for range compressionsMax {

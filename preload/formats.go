@@ -31,7 +31,7 @@ var errNoLoc = errors.New("no entry of the sitemap has a URL in <loc>")
 
 var errNoSitemap = errors.New("not a sitemap: expected <urlset>, <sitemapindex> or one URL per line")
 
-// parseSitemap reads a sitemap, an index of sitemaps, or a text with one URL a line.
+// parseSitemap parses a sitemap, a sitemap index, or text with one URL per line.
 func parseSitemap(text string, found func(entry)) error {
 	switch start := textfile.Trim(text); {
 	case start == "":
@@ -46,7 +46,8 @@ func parseSitemap(text string, found func(entry)) error {
 	return err
 }
 
-// ParseList reads URLs separated by line ends, spaces, commas or semicolons. name stands for the text in errors.
+// ParseList parses URLs separated by newlines, spaces, commas or semicolons. name identifies the text
+// in errors.
 func ParseList(name, text string) (urls []string, err error) {
 	if err := textfile.CheckUTF8(name, text); err != nil {
 		return nil, err
@@ -86,7 +87,8 @@ func cutURL(line string) (url, rest string) {
 	return line, ""
 }
 
-// tokenLimiter stops an xml.Decoder, which reads byte by byte, inside a token that is too long.
+// tokenLimiter is a reader that fails when an XML token is too long. It relies on xml.Decoder reading
+// byte by byte.
 type tokenLimiter struct {
 	*strings.Reader
 	left unit.Bytes
@@ -116,7 +118,7 @@ func parseXMLSitemap(text string, found func(entry)) error {
 	in := &tokenLimiter{Reader: strings.NewReader(text)}
 	d := xml.NewDecoder(in)
 	d.Strict = false // many sitemaps have a bare & in URLs
-	// The text is UTF-8 by now, whatever it declares.
+	// The text is already UTF-8, regardless of its declared encoding.
 	d.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
 	kinds := map[string]kind{"urlset/url/loc": file, "urlset/url/image/loc": file, "sitemapindex/sitemap/loc": sitemap}
 	var path []string
@@ -166,9 +168,9 @@ var (
 	controlReference = regexp.MustCompile(`&#(?:0*(?:[0-8]|1[124-9]|2\d|3[01])|x0*(?i:[0-8bcef]|1[\da-f]));`)
 )
 
-// repairXML converts text from its declared encoding, unless it is valid UTF-8. Characters that
-// XML forbids become DEL, which XML allows and URLs do not: a damaged title does no harm, and a
-// damaged URL fails alone.
+// repairXML converts text from its declared encoding, unless it is valid UTF-8. Characters that XML
+// forbids become DEL, which is valid in XML but not in URLs. So a damaged title is harmless, and a
+// damaged URL does not affect the others.
 func repairXML(text string) (_ string, err error) {
 	if declared := declaredEncoding.FindStringSubmatch(text); declared != nil && !utf8.ValidString(text) {
 		if encoding, name := charset.Lookup(declared[1]); encoding != nil && !strings.HasPrefix(name, "utf-") {
@@ -176,7 +178,7 @@ func repairXML(text string) (_ string, err error) {
 		}
 	}
 	const del = '\x7f'
-	if controlReference.MatchString(text) { // replacing always copies
+	if controlReference.MatchString(text) { // ReplaceAll copies even without a match
 		text = controlReference.ReplaceAllLiteralString(text, string(del))
 	}
 	return strings.Map(func(r rune) rune {

@@ -24,7 +24,7 @@ func TestURLsAreEncodedAsBrowsersSendThem(t *testing.T) {
 		"//[::1]:443/":                "[::1]/",
 	} {
 		u, err := resolveAsBrowser("https://a.test/x%2Fy/list?v=1", reference)
-		again, _ := resolveAsBrowser("", "https://"+u.host+u.target) // as the fetching node does
+		again, _ := resolveAsBrowser("", "https://"+u.host+u.target) // the fetching node parses it again
 		if u.host+u.target != want || again != u {
 			t.Errorf("%s: %v, then %v, %v; want %s", reference, u, again, err, want)
 		}

@@ -1,6 +1,6 @@
 package preload
 
-// job.go is the life of a job, and its receipt.
+// job.go runs a job and maintains its receipt.
 
 import (
 	"context"
@@ -13,18 +13,18 @@ import (
 	"edgecdn/message"
 )
 
-// failuresMax is how many failures a receipt names.
+// failuresMax is the number of failures listed in a receipt.
 const failuresMax = 100
 
-// State is how far a job is.
+// State is the phase of a job.
 type State string
 
 // The states of a job.
 const (
-	Reading  State = "reading" // sitemaps and playlists
+	Reading  State = "reading" // reading sitemaps and playlists
 	Fetching State = "fetching"
 	Done     State = "done"    // every URL was tried in every site
-	Stopped  State = "stopped" // the Error of the receipt or of a site says why
+	Stopped  State = "stopped" // see Receipt.Error or Site.Error for the reason
 )
 
 // Receipt is the progress or the result of a job.
@@ -49,7 +49,7 @@ func (r Receipt) Ended() bool { return !r.Finished.IsZero() }
 type Site struct {
 	Name   string `json:"name"`
 	Stored int    `json:"stored"`
-	Cached int    `json:"cached"` // were there already
+	Cached int    `json:"cached"` // already in the cache
 	Failed int    `json:"failed"`
 	Bytes  int64  `json:"bytes"`
 	Error  string `json:"error,omitempty"` // why the site stopped early
@@ -88,7 +88,7 @@ func (j *Job) Receipt() Receipt {
 // Done is closed when the receipt is final.
 func (j *Job) Done() <-chan struct{} { return j.done }
 
-// Cancel stops the job and waits for its end. What has been stored stays.
+// Cancel stops the job and waits for it to end. Responses that are already stored stay in the cache.
 func (j *Job) Cancel() {
 	j.cancel(errors.New("canceled"))
 	<-j.done
@@ -112,7 +112,7 @@ func (j *Job) run(ctx context.Context) {
 		}
 		sites.Wait()
 	}
-	j.request = Request{} // the receipt is kept, the URLs are not
+	j.request = Request{} // free the URLs; only the receipt is kept
 	j.update(func() {
 		j.p.stats.Running.Add(-1)
 		r.State, r.Finished = Done, time.Now().UTC()

@@ -16,7 +16,7 @@ import (
 
 const (
 	variablesMax     = 100
-	variableBytesMax = 16 * unit.KiB // all names and values of a playlist
+	variableBytesMax = 16 * unit.KiB // total of all names and values in a playlist
 )
 
 var (
@@ -27,7 +27,7 @@ var (
 // playlistParser reads one playlist.
 type playlistParser struct {
 	url           string
-	parent        map[string]string // variables of the playlist that named this one
+	parent        map[string]string // variables of the playlist that references this one
 	variables     map[string]string
 	variableBytes unit.Bytes
 }

@@ -1,8 +1,8 @@
-// Package preload fetches URLs into the caches of a cluster before clients ask for them.
+// Package preload fetches URLs into the caches of a cluster before clients request them.
 //
-// The node that gets the request runs the job: it reads sitemaps and playlists, and tells
-// the owner of each URL in each PoP to fetch it. Bodies do not pass through that node.
-// Jobs are kept in memory only; running one again skips what is cached.
+// The node that receives the request runs the job: it reads sitemaps and playlists, and instructs the
+// owner of each URL in each PoP to fetch it. Bodies do not pass through that node. Jobs are kept only
+// in memory. Running a job again skips the URLs that are already cached.
 package preload
 
 import (
@@ -28,7 +28,7 @@ const (
 	receiptsMax = 64
 )
 
-// ErrBusy says that a job cannot start now.
+// ErrBusy means that too many jobs are running.
 var ErrBusy = fmt.Errorf("%d preloads are running: wait for one to end, or cancel one", runningMax)
 
 var errStopping = errors.New("the node is stopping; run the preload again")
@@ -43,7 +43,7 @@ type Cache interface {
 type Node struct {
 	Name, Site string
 	Serving    bool
-	Shares     bool // it fetches from owners, and can be one
+	Shares     bool // it takes part in cache sharing
 }
 
 // Config connects a Preloader to its node.
@@ -55,7 +55,7 @@ type Config struct {
 	Capacity func() int64
 	// Nodes lists all nodes, this one included.
 	Nodes func() []Node
-	// Owner names the node of a site that stores a response for the others, "" for none.
+	// Owner returns the node that stores the response to r for its whole site, or "" if there is none.
 	Owner func(site string, r *message.Request) string
 	// Network reaches the other nodes. It is nil without a cluster.
 	Network cluster.Network
@@ -65,12 +65,12 @@ type Config struct {
 // Stats counts the jobs of this node.
 type Stats struct {
 	Running                atomic.Int64
-	Stored, Cached, Failed atomic.Uint64 // URLs, once for each site
+	Stored, Cached, Failed atomic.Uint64 // URLs, counted once per site
 	Bytes                  atomic.Uint64
 	Limited                atomic.Uint64 // times that a limit was hit
 }
 
-// Preloader runs this node's jobs and fetches for those of other nodes.
+// Preloader runs this node's jobs, and fetches URLs for the jobs of other nodes.
 type Preloader struct {
 	cfg    Config
 	stats  Stats
@@ -83,7 +83,7 @@ type Preloader struct {
 	stopped bool
 }
 
-// New returns a Preloader. Other nodes are answered while it Runs.
+// New returns a Preloader. Call Run to serve other nodes.
 func New(cfg Config) *Preloader {
 	p := &Preloader{cfg: cfg, client: cluster.NewClient(cfg.Network, protocol)}
 	if cfg.Network != nil {
@@ -95,7 +95,7 @@ func New(cfg Config) *Preloader {
 // Stats returns the counters.
 func (p *Preloader) Stats() *Stats { return &p.stats }
 
-// Run answers other nodes until ctx ends. Then it stops all jobs and waits for them.
+// Run serves other nodes until ctx ends. Then it stops all jobs and waits for them.
 func (p *Preloader) Run(ctx context.Context) error {
 	if p.server != nil {
 		p.work.Go(func() { p.server.Serve(ctx, p.handler()) })
@@ -112,8 +112,8 @@ func (p *Preloader) Run(ctx context.Context) error {
 	return nil
 }
 
-// Start starts a job. allowed says which hosts the actor may preload. An error other than
-// ErrBusy and ErrForbidden says what is wrong with the request.
+// Start starts a job. allowed reports whether the actor may preload a host. Errors other than ErrBusy
+// and ErrForbidden describe an invalid request, unless the node is stopping.
 func (p *Preloader) Start(q Request, actor string, allowed func(host string) bool) (*Job, error) {
 	j := &Job{p: p, request: q, allowed: allowed, done: make(chan struct{})}
 	j.receipt = Receipt{ID: rand.Text(), Actor: actor, State: Reading, Started: time.Now().UTC(), Failures: []Failure{}}
@@ -148,7 +148,7 @@ func (p *Preloader) Jobs() []*Job {
 	return jobs
 }
 
-// limited counts an error that is due to a limit.
+// countLimit counts a limit error in Stats.Limited and returns it.
 func (p *Preloader) countLimit(err error) error {
 	p.stats.Limited.Add(1)
 	return err

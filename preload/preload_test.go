@@ -22,11 +22,11 @@ import (
 	"edgecdn/route"
 )
 
-// bed is a lone node with a fake cache, in which each URL has 10 bytes.
+// fixture is a single node with a fake cache, in which every response has 10 bytes.
 type fixture struct {
 	*Preloader
 	t      *testing.T
-	lists  map[string]string // by target; "->" begins a redirect
+	lists  map[string]string // bodies by target; the prefix "->" marks a redirect
 	result func(target string) cache.Preloaded
 
 	mu     sync.Mutex
@@ -273,7 +273,7 @@ func FuzzLists(f *testing.F) {
 	})
 }
 
-// A preload must not store a user's page for everybody.
+// A preload must not store one user's page in the shared cache.
 func TestCopiedFieldsAreRemoved(t *testing.T) {
 	p := New(Config{Match: func(string, string) (*route.Route, error) {
 		return &route.Route{Origin: "o", Copied: []string{"remote-user"}}, nil

@@ -1,9 +1,9 @@
 package preload
 
-// remote.go has a node do a task, this one or another. Between nodes it is HTTP/1.1:
+// remote.go runs a task on this node or on another one. The protocol between nodes is HTTP/1.1:
 //
-//	GET /capacity   the size of the store, as a JSON number
-//	POST /load      takes a task; answers lines of JSON, the last one with the result
+//	GET /capacity   returns the size of the store, as a JSON number
+//	POST /load      takes a task and returns JSON lines; the last one has the result
 
 import (
 	"context"
@@ -23,11 +23,11 @@ var protocol = cluster.Protocol{Name: "edge-preload/1", RequestBytesMax: 256 << 
 const (
 	headerTimeout   = 10 * time.Second
 	loadTimeout     = time.Hour // for one URL
-	reportBytes     = 1 << 20   // fetched between two reports
+	reportBytes     = 1 << 20   // bytes fetched between progress reports
 	reportsBytesMax = 64 << 20  // all reports of one task
 )
 
-// report is a line of the answer to a task.
+// report is one line of the response to a task.
 type report struct {
 	Bytes  int64            `json:"bytes"` // since the last report
 	Result *cache.Preloaded `json:"result,omitempty"`
@@ -82,7 +82,7 @@ func (p *Preloader) loadLocal(ctx context.Context, t task, progress func(int64))
 	return p.cfg.Cache.Preload(ctx, r, progress)
 }
 
-// handler answers other nodes. If a write fails, the request's context ends.
+// handler serves other nodes. Write errors are ignored, because they cancel the request's context.
 func (p *Preloader) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /capacity", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, p.cfg.Capacity()) })

@@ -1,6 +1,6 @@
 package preload
 
-// request.go checks what an operator asks for, and makes requests for the cache of it.
+// request.go validates an operator's request and turns its URLs into cache requests.
 
 import (
 	"errors"
@@ -23,17 +23,17 @@ const (
 	headerBytesMax = 8 << 10
 )
 
-// ErrForbidden says that a URL's host is not among those of the actor.
+// ErrForbidden means that the actor may not preload a URL's host.
 var ErrForbidden = errors.New("the token is not valid for this host")
 
-// Request says what to preload.
+// Request specifies what to preload.
 type Request struct {
 	URLs      []string `json:"urls,omitempty"`
 	Sitemaps  []string `json:"sitemaps,omitempty"`
 	Playlists []string `json:"playlists,omitempty"`
-	// Sites to preload into; none means all.
+	// Sites lists the sites to preload into; empty means all.
 	Sites []string `json:"sites,omitempty"`
-	// Rate is URLs a second for each site; 0 means 100.
+	// Rate is the number of URLs per second for each site; 0 means 100.
 	Rate float64 `json:"rate,omitempty"`
 	// MaxBytes is how much each site may fetch; 0 means half of its store.
 	MaxBytes int64 `json:"max_bytes,omitempty"`
@@ -41,7 +41,7 @@ type Request struct {
 	Headers map[string]string `json:"headers,omitempty"`
 }
 
-// validate checks the job's request and settles its fields and sites.
+// validate checks the job's request and sets the job's header fields and sites.
 func (j *Job) validate() (err error) {
 	q := &j.request
 	all := slices.Concat(q.URLs, q.Sitemaps, q.Playlists)
@@ -70,7 +70,7 @@ func (j *Job) validate() (err error) {
 	return err
 }
 
-// requestFields returns what a browser would send, changed by headers.
+// requestFields returns browser-like default header fields, overridden by headers.
 func requestFields(headers map[string]string) (fields []message.Field, err error) {
 	values := map[string]string{"accept": "*/*", "accept-encoding": "gzip, deflate, br, zstd", "user-agent": "edge-preload"}
 	reserved := []string{"authorization", "cache-control", "connection", "host", "range", "upgrade"}
@@ -113,8 +113,8 @@ func chooseSites(nodes []Node, wanted []string) (sites []Site, err error) {
 	return sites, nil
 }
 
-// resolve returns the canonical URL of a reference in the document at base, if the job may
-// fetch it. Every URL of a job comes from here.
+// resolve resolves reference against base and returns the canonical URL, if the job may fetch it. Every
+// URL of a job passes through it.
 func (j *Job) resolve(base, reference string) (string, error) {
 	r, err := parseURL(base, reference)
 	if err != nil {
@@ -129,7 +129,7 @@ func (j *Job) resolve(base, reference string) (string, error) {
 	return r.Scheme + "://" + r.Host + r.Target, nil
 }
 
-// parseURL returns a GET without fields and route.
+// parseURL returns a GET request without header fields or a route.
 func parseURL(base, reference string) (*message.Request, error) {
 	u, err := resolveAsBrowser(base, reference)
 	if err != nil {
@@ -151,8 +151,8 @@ type redirectError string
 
 func (e redirectError) Error() string { return "redirects to " + string(e) }
 
-// request routes a task as a client's request would be. Access rules are for clients and
-// do not apply.
+// newRequest builds the request for a task and routes it like a client's. Access rules apply only to
+// clients, so they are skipped.
 func (p *Preloader) newRequest(t task) (*message.Request, error) {
 	r, err := parseURL("", t.URL)
 	if err != nil {

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	concurrency = 16 // URLs at once in a site
+	concurrency = 16 // concurrent URLs per site
 	triesMax    = 3
 	retryPause  = time.Second // doubles with each try
-	pauseMax    = time.Minute // whatever Retry-After says
+	pauseMax    = time.Minute // caps Retry-After
 )
 
 var errNoNode = errors.New("no node of this PoP is available")
@@ -27,9 +27,9 @@ var errNoNode = errors.New("no node of this PoP is available")
 // siteRun is the part of a job that concerns one site.
 type siteRun struct {
 	*Job
-	site     *Site // guarded by the job's mutex, but for its name
+	site     *Site // guarded by Job.mu, except for Name
 	maxBytes int64
-	skipped  []string // nodes
+	skipped  []string // nodes that did not report their capacity
 	stop     context.CancelCauseFunc
 	pace     pacer
 }
@@ -60,7 +60,8 @@ func (s *siteRun) run(job context.Context, urls []string) {
 	}
 }
 
-// nodes returns the serving nodes that must store what has this owner: all if there is none.
+// nodes returns the site's serving nodes that must store a URL: its owner, and the nodes that do not
+// share. If owner is "", all must.
 func (s *siteRun) nodes(owner string) (names []string) {
 	for _, n := range s.p.cfg.Nodes() {
 		ownCopy := (owner == "" || !n.Shares) && !slices.Contains(s.skipped, n.Name)
@@ -71,8 +72,8 @@ func (s *siteRun) nodes(owner string) (names []string) {
 	return names
 }
 
-// capacity adds up the stores of the site's nodes. A node that does not answer, such as
-// one of an older version, is one failure and not one for each URL.
+// capacity returns the total store size of the site's nodes. A node that does not respond, such as one
+// running an older release, is skipped and counts as one failure rather than one per URL.
 func (s *siteRun) capacity(ctx context.Context) (sum int64) {
 	for _, node := range s.nodes("") {
 		bytes, err := s.p.capacityOf(ctx, node)
@@ -84,7 +85,7 @@ func (s *siteRun) capacity(ctx context.Context) (sum int64) {
 	return sum
 }
 
-// load preloads a URL and notes the result.
+// load preloads a URL, with retries, and records the result.
 func (s *siteRun) load(ctx context.Context, url string) {
 	result, node := s.try(ctx, url)
 	for try := 1; result.Retry && try < triesMax; try++ {
@@ -95,7 +96,7 @@ func (s *siteRun) load(ctx context.Context, url string) {
 		result, node = s.try(ctx, url)
 	}
 	switch {
-	case result.Failure != "" && ctx.Err() != nil: // stopped, not failed
+	case result.Failure != "" && ctx.Err() != nil: // canceled, which is not a failure
 	case result.Failure != "":
 		s.update(func() { s.site.Failed++ })
 		s.fail(Failure{url, s.site.Name, node, result.Failure})
@@ -108,7 +109,7 @@ func (s *siteRun) load(ctx context.Context, url string) {
 	}
 }
 
-// try asks each node that must store a URL, and returns the worst result.
+// try loads a URL on each node that must store it, and returns the worst result.
 func (s *siteRun) try(ctx context.Context, url string) (worst cache.Preloaded, worstNode string) {
 	t := task{url, s.fields}
 	r, err := s.p.newRequest(t)
@@ -124,7 +125,7 @@ func (s *siteRun) try(ctx context.Context, url string) (worst cache.Preloaded, w
 	return worst, worstNode
 }
 
-// addBytes counts fetched bytes, and stops the site when they pass its limit.
+// addBytes counts fetched bytes, and stops the site when they exceed its limit.
 func (s *siteRun) addBytes(n int64) {
 	s.p.stats.Bytes.Add(uint64(n))
 	s.mu.Lock()
@@ -134,14 +135,14 @@ func (s *siteRun) addBytes(n int64) {
 	}
 }
 
-// pacer lets callers pass one at a time, at least an interval apart.
+// pacer is a rate limiter that admits one caller per interval.
 type pacer struct {
 	interval time.Duration
 	mu       sync.Mutex
 	next     time.Time
 }
 
-// wait reports false if ctx ends first.
+// wait blocks until the caller may proceed. It returns false if ctx ends first.
 func (p *pacer) wait(ctx context.Context) bool {
 	for {
 		p.mu.Lock()
@@ -156,7 +157,7 @@ func (p *pacer) wait(ctx context.Context) bool {
 	}
 }
 
-// pause lets nobody pass for a while.
+// pause blocks all callers of wait for d.
 func (p *pacer) pause(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -1,6 +1,7 @@
 package preload
 
-// url.go spells URLs as browsers send them (URL Standard). Another spelling has another cache key.
+// url.go encodes URLs the way browsers send them (URL Standard). A different encoding would have a
+// different cache key.
 
 import (
 	"cmp"
@@ -29,8 +30,8 @@ var (
 	errURLCharacter = errors.New("the URL contains a tab, another control character or a byte that is not UTF-8")
 
 	schemePrefix = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*:`)
-	// literalPath makes url.URL.Path the path as written. net/url would otherwise refuse a lone
-	// "%", and lose the difference between %2F and "/" in a path that it escapes again.
+	// literalPath escapes a path so that url.URL.Path holds it as written. Otherwise net/url would
+	// reject a lone "%", and would confuse %2F with "/" when it escapes the path again.
 	literalPath = strings.NewReplacer("%", "%25", `\`, "/")
 )
 
