@@ -9,15 +9,14 @@ import (
 )
 
 type event struct {
-	text    []byte // never changed
+	text    []byte // immutable
 	id      string
 	arrived time.Time
 }
 
 func (e *event) size() int64 { return int64(len(e.text) + len(e.id) + eventOverhead) }
 
-// eventBuffer has one writer and many readers. A position is the number of an event since
-// the stream began.
+// eventBuffer has one writer and many readers. A position is an event's sequence number in the stream.
 type eventBuffer struct {
 	replay int64
 	stats  *HubStats
@@ -65,7 +64,7 @@ func (b *eventBuffer) grow(n int64) {
 	b.stats.Bytes.Add(n)
 }
 
-// close ends the stream. Readers still get what is there.
+// close ends the stream. Readers can still read the buffered events.
 func (b *eventBuffer) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -74,15 +73,15 @@ func (b *eventBuffer) close() {
 	b.changed = nil
 }
 
-// end returns the position of the next event to come.
+// endPosition returns the position that the next event will have.
 func (b *eventBuffer) endPosition() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.first + int64(len(b.events))
 }
 
-// after returns the position that follows the event with an ID, if exactly one has it and
-// the stream goes on.
+// positionAfter returns the position after the event with the given ID. ok is true only if exactly one
+// buffered event has that ID and the stream is still open.
 func (b *eventBuffer) positionAfter(id string) (position int64, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,8 +95,8 @@ func (b *eventBuffer) positionAfter(id string) (position int64, ok bool) {
 	return position, found == 1 && b.changed != nil
 }
 
-// from returns the text of n whole events from a position on. If there are none yet, it
-// returns a channel to wait on; nil if there will be none, or they have been evicted.
+// eventsFrom returns the text of n whole events, starting at position. If there are none yet, the
+// caller can block on wait. wait is nil if the stream has ended or the events have been evicted.
 func (b *eventBuffer) eventsFrom(position int64) (text []byte, n int64, wait <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

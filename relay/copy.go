@@ -15,8 +15,8 @@ const smallBuffer, largeBuffer = 2 << 10, 32 << 10
 
 var largeBuffers = sync.Pool{New: func() any { return new([largeBuffer]byte) }}
 
-// Copy writes each piece as soon as it is read, until EOF. A quiet stream holds a small
-// buffer; a large one is borrowed only while reads fill it.
+// Copy writes each chunk as soon as it is read, until EOF. An idle stream holds only a small buffer; a
+// large one is borrowed while reads fill it.
 func Copy(to io.Writer, from io.Reader) error {
 	small := make([]byte, smallBuffer)
 	for {
@@ -47,15 +47,15 @@ func copyOnce(to io.Writer, from io.Reader, buffer []byte) (full bool, err error
 	return n == len(buffer) && err == nil, err
 }
 
-// A scanner follows the framing of a stream without keeping its content.
+// A scanner tracks the message boundaries of a stream without keeping its content.
 type scanner interface {
 	// scan consumes at least one byte of p, and none beyond the next boundary.
 	scan(p []byte) int
-	// atBoundary reports whether no message is incomplete.
+	// atBoundary reports whether the stream is between two messages.
 	atBoundary() bool
 }
 
-// drainWriter passes a stream on. Once drain has been called, it calls onStop at the next
+// drainWriter forwards a stream. Once drain has been called, it calls onStop at the next message
 // boundary and discards the rest.
 type drainWriter struct {
 	to      io.Writer
@@ -98,10 +98,10 @@ func (w *drainWriter) stopIfDue() {
 	}
 }
 
-// errDrained says that a drain has stopped a stream between two messages.
+// errDrained means that a drain has stopped a stream between two messages.
 var errDrained = errors.New("relay: stopped by a drain")
 
-// copyFrom copies until from ends. onStop is not called after it has returned.
+// copyFrom copies until the reader ends. onStop is never called after copyFrom has returned.
 func (w *drainWriter) copyFrom(drain context.Context, from io.Reader) error {
 	defer context.AfterFunc(drain, w.drain)()
 	err := Copy(w, from)
@@ -116,6 +116,6 @@ func (w *drainWriter) copyFrom(drain context.Context, from io.Reader) error {
 
 // copyBody copies a response body until it ends, or until the first boundary after drain ends.
 func copyBody(drain context.Context, to io.Writer, body io.ReadCloser, s scanner) error {
-	w := drainWriter{to: to, scanner: s, onStop: func() { _ = body.Close() }} // wakes the Read
+	w := drainWriter{to: to, scanner: s, onStop: func() { _ = body.Close() }} // unblocks Read
 	return w.copyFrom(drain, body)
 }

@@ -1,6 +1,6 @@
 package relay
 
-// events.go knows the format of server-sent events (WHATWG HTML 9.2.6).
+// events.go parses server-sent events (WHATWG HTML 9.2.6).
 
 import (
 	"bytes"
@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// lineKept is how much of a line is looked at. A longer event ID counts as none.
+// lineBytesMax is how many bytes of a line are parsed. A longer event ID is treated as empty.
 const lineBytesMax = 1 << 10
 
 const byteOrderMark = "\xef\xbb\xbf"
@@ -21,7 +21,7 @@ type eventScanner struct {
 	afterCR bool   // a line feed that comes next belongs to the previous line
 	inEvent bool
 
-	// id and hasID are of the current event; at a boundary, of the one that just ended.
+	// id and hasID describe the current event or, at a boundary, the one that just ended.
 	id    string
 	hasID bool
 	retry time.Duration // the latest reconnection time, 0 for none
@@ -75,8 +75,7 @@ func (s *eventScanner) endLine() {
 	}
 }
 
-// CopyEvents copies an event stream. When drain ends, it ends without an error after the
-// current event.
+// CopyEvents copies an event stream. When drain is canceled, it returns nil after the current event.
 func CopyEvents(drain context.Context, to io.Writer, body io.ReadCloser) error {
 	if err := copyBody(drain, to, body, new(eventScanner)); err != errDrained {
 		return err

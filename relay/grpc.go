@@ -1,6 +1,6 @@
 package relay
 
-// grpc.go knows gRPC's message framing, status codes and timeouts.
+// grpc.go implements gRPC's message framing, status codes and timeouts.
 
 import (
 	"context"
@@ -43,7 +43,7 @@ func ParseCode(value string) Code {
 	return Code(n)
 }
 
-// CodeOf returns the code that stands for an HTTP error status.
+// CodeOf maps an HTTP error status to a gRPC code.
 func CodeOf(status int) Code {
 	switch status {
 	case http.StatusUnauthorized:
@@ -81,8 +81,8 @@ func (s *Status) Trailers() []struct{ Name, Value string } {
 	return []struct{ Name, Value string }{{"grpc-status", strconv.Itoa(int(s.Code))}, {"grpc-message", string(message)}}
 }
 
-// ParseTimeout reads a grpc-timeout field. It reports false for none, an invalid one, and
-// one of centuries.
+// ParseTimeout parses a grpc-timeout header. It returns false if the value is empty, invalid or
+// overflows a Duration.
 func ParseTimeout(value string) (time.Duration, bool) {
 	if len(value) < 2 || len(value) > 9 {
 		return 0, false
@@ -96,13 +96,13 @@ func ParseTimeout(value string) (time.Duration, bool) {
 	return time.Duration(n) * units[i], true
 }
 
-// prefixBytes precede each message: a flag for compression, and the length.
+// prefixBytes is the size of a message's prefix: a compression flag and the length.
 const prefixBytes = 5
 
 // messageScanner finds the ends of gRPC messages.
 type messageScanner struct {
-	prefixLen int   // bytes of the prefix
-	remaining int64 // the length as far as it has been read, then what is left of the message
+	prefixLen int   // prefix bytes read so far
+	remaining int64 // the partly read length, then the payload bytes left
 }
 
 func (s *messageScanner) atBoundary() bool { return s.prefixLen == 0 }
@@ -121,13 +121,14 @@ func (s *messageScanner) scan(p []byte) int {
 	return n
 }
 
-// Upload reads the request body of a gRPC call message by message. It fails with a *Status
-// where a message is too long or incomplete, or the body is not gRPC.
+// Upload reads the request body of a gRPC call and checks its framing. It fails with a *Status if a
+// message is too long or incomplete, or if the body is not gRPC.
 type Upload struct {
 	Body io.Reader
 	// MaxBytes bounds each message.
 	MaxBytes int64
-	// AllowIdle is told before each read whether the client may be silent. May be nil.
+	// AllowIdle, if set, is called before each read: with true between messages, when the client may be
+	// idle.
 	AllowIdle func(bool)
 
 	messages messageScanner
@@ -165,9 +166,9 @@ func (u *Upload) Read(p []byte) (n int, err error) {
 	return n, u.err
 }
 
-// CopyMessages copies the response body of a gRPC call. When drain ends it fails with
-// Unavailable after the current message. whole reports that no message was cut, so that
-// trailers can follow.
+// CopyMessages copies the response body of a gRPC call. When drain is canceled, it fails with
+// Unavailable after the current message. whole reports that no message was truncated, so trailers can
+// follow.
 func CopyMessages(drain context.Context, to io.Writer, body io.ReadCloser) (whole bool, err error) {
 	var messages messageScanner
 	if err = copyBody(drain, to, body, &messages); err == errDrained {

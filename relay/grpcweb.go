@@ -1,7 +1,7 @@
 package relay
 
-// grpcweb.go knows how gRPC-Web differs from gRPC: content types, trailers in the body,
-// and the text form.
+// grpcweb.go handles the differences between gRPC-Web and gRPC: content types, trailers in the body,
+// and the base64 text encoding.
 
 import (
 	"bufio"
@@ -12,8 +12,8 @@ import (
 
 const grpcType, webType, webTextType = "application/grpc", "application/grpc-web", "application/grpc-web-text"
 
-// FromWebType returns the gRPC content type for one of gRPC-Web, "" for any other, and
-// whether the body is in base64.
+// FromWebType converts a gRPC-Web content type to the gRPC one, and reports whether the body is in
+// base64. It returns "" for other types.
 func FromWebType(contentType string) (native string, text bool) {
 	for _, web := range []string{webType, webTextType} {
 		if hasType(contentType, web, "+; \t") {
@@ -44,13 +44,13 @@ func TrailerFrame(trailers []struct{ Name, Value string }) []byte {
 	return frame
 }
 
-// NewTextReader decodes a body in the text form. Unlike base64.NewDecoder it accepts padding
-// in the middle, which a sender writes whenever it flushes.
+// NewTextReader decodes a grpc-web-text body. Unlike base64.NewDecoder, it accepts padding in the
+// middle, which a sender writes whenever it flushes.
 func NewTextReader(body io.Reader) io.Reader { return &textReader{in: bufio.NewReader(body)} }
 
 type textReader struct {
 	in      *bufio.Reader
-	decoded []byte // not yet read, in buffer
+	decoded []byte // the unread part of buffer
 	buffer  [3]byte
 }
 
@@ -59,7 +59,7 @@ func (r *textReader) Read(p []byte) (n int, err error) {
 	for n < len(p) {
 		if len(r.decoded) == 0 {
 			if n > 0 && r.in.Buffered() < group {
-				break // do not hold back what has arrived
+				break // return the decoded bytes instead of blocking
 			}
 			text, err := r.in.Peek(group)
 			if err != nil && (err != io.EOF || len(text) == 0) {
@@ -69,7 +69,7 @@ func (r *textReader) Read(p []byte) (n int, err error) {
 			if err != nil || size == 0 && len(text) == group {
 				return n, &Status{Internal, "the request body is not valid base64"}
 			}
-			_, _ = r.in.Discard(len(text)) // it is buffered
+			_, _ = r.in.Discard(len(text)) // cannot fail: already buffered
 			r.decoded = r.buffer[:size]
 		}
 		copied := copy(p[n:], r.decoded)

@@ -1,7 +1,7 @@
 package relay
 
-// hub.go shares one event stream of an origin among many clients. A goroutine reads whole
-// events into a buffer; each subscriber has a position in it and never holds the others back.
+// hub.go shares one event stream from an origin among many clients. A goroutine reads whole events into
+// a buffer. Each subscriber has its own position in it and never blocks the others.
 
 import (
 	"bytes"
@@ -16,29 +16,30 @@ import (
 
 const (
 	hubsMax       = 4096
-	hubsBytesMax  = 256 << 20 // of the events of all hubs
+	hubsBytesMax  = 256 << 20 // total for the events of all hubs
 	eventBytesMax = 1 << 20
-	eventOverhead = 64 // bytes counted for an event beside its text
-	// Beyond the replay size, so much is kept for so long, for clients to catch up with a burst.
+	eventOverhead = 64 // bytes counted per event in addition to its text
+	// Up to burstBytes beyond the replay size are kept for burstTime, so that clients can catch up
+	// after a burst.
 	burstBytes, burstTime = 4 << 20, 5 * time.Second
-	// hubLinger is how long a hub outlives its last subscriber, and how long it is remembered
-	// that a response cannot be shared.
+	// hubLinger is how long a hub outlives its last subscriber, and how long a key stays marked as not
+	// shareable.
 	hubLinger = 5 * time.Second
-	// The pause before a reconnect is the stream's retry field, within bounds.
+	// The delay before a reconnect is the stream's retry field, clamped to these bounds.
 	retryDefault, retryMin, retryMax = time.Second, 100 * time.Millisecond, 30 * time.Second
-	reconnectsMax                    = 10 // that fail in a row
+	reconnectsMax                    = 10 // consecutive failed attempts
 )
 
-// ErrNotShareable says that the origin has answered, but not with a stream for everybody.
+// ErrNotShareable means that the origin's response is not a stream that clients can share.
 var ErrNotShareable = errors.New("relay: the response cannot be shared")
 
 var errEventTooLong = errors.New("relay: event too long")
 
-// Opener asks the origin for the events after lastID, or from now on if that is "". Subscribers
-// get the header of the first response. The body must end with ctx.
+// Opener requests the events after lastID from the origin, or only new events if lastID is "".
+// Subscribers get the header of the first response. Reading the body must stop when ctx ends.
 type Opener[H any] func(ctx context.Context, lastID string) (header *H, body io.ReadCloser, err error)
 
-// HubStats counts what the hubs do.
+// HubStats holds the counters of all hubs.
 type HubStats struct {
 	Streams, Subscribers, Bytes atomic.Int64
 
@@ -62,7 +63,7 @@ func NewHubs[H any](ctx context.Context, stats *HubStats) *Hubs[H] {
 	return &Hubs[H]{ctx: ctx, stats: stats, byKey: map[string]*hub[H]{}}
 }
 
-// Wait waits for the streams to end, after the context has.
+// Wait waits for the streams to end. Call it after the context has ended.
 func (hubs *Hubs[H]) Wait() {
 	hubs.mu.Lock() // a Subscribe in progress may still start one
 	clear(hubs.byKey)
@@ -75,10 +76,10 @@ type hub[H any] struct {
 	hubs   *Hubs[H]
 	key    string
 	cancel context.CancelFunc
-	opened chan struct{} // closed when the origin has answered or failed
-	header *H            // nil where there is nothing to share
+	opened chan struct{} // closed when the origin has responded or failed
+	header *H            // nil if the response cannot be shared
 
-	// Guarded by all.mu.
+	// Guarded by hubs.mu.
 	subscribers int
 	idleSince   time.Time
 }
@@ -90,8 +91,8 @@ func (hubs *Hubs[H]) Has(key string) bool {
 	return hubs.byKey[key] != nil
 }
 
-// Subscribe joins the stream of a key at its current end. A new stream is opened by open and
-// keeps replay bytes of events. It returns nil where there are too many streams.
+// Subscribe joins the stream for key at its current end. If there is none, it starts one with open that
+// keeps replay bytes of events. It returns nil if there are too many streams.
 func (hubs *Hubs[H]) Subscribe(key string, replay int64, open Opener[H]) *Subscriber[H] {
 	hubs.mu.Lock()
 	defer hubs.mu.Unlock()
@@ -105,7 +106,7 @@ func (hubs *Hubs[H]) Subscribe(key string, replay int64, open Opener[H]) *Subscr
 		h = &hub[H]{hubs: hubs, key: key, cancel: cancel, opened: make(chan struct{})}
 		h.replay, h.stats, h.changed = replay, hubs.stats, make(chan struct{})
 		hubs.byKey[key] = h
-		defer hubs.work.Go(func() { h.run(ctx, open) }) // once the subscriber has its position
+		defer hubs.work.Go(func() { h.run(ctx, open) }) // start only after the subscriber has its position
 	}
 	h.subscribers++
 	hubs.stats.Subscribers.Add(1)
@@ -129,7 +130,7 @@ func (h *hub[H]) unsubscribe() {
 	})
 }
 
-// remove ends the hub. It is called with all.mu held.
+// remove stops the hub. The caller holds hubs.mu.
 func (h *hub[H]) remove() {
 	h.cancel()
 	if h.hubs.byKey[h.key] == h {
@@ -157,18 +158,18 @@ func (h *hub[H]) run(ctx context.Context, open Opener[H]) {
 	h.close()
 }
 
-// read takes the whole events of one response, and reports whether to reconnect.
+// read buffers the complete events of one response, and reports whether to reconnect.
 func (h *hub[H]) read(body io.ReadCloser) (again bool) {
-	defer func() { _ = body.Close() }() // read to its end, or given up
+	defer func() { _ = body.Close() }() // fully read or abandoned
 	err := Copy(&eventSplitter{buffer: &h.eventBuffer}, body)
 	if err == errEventTooLong {
 		h.stats.TooLong.Add(1)
 		return false
 	}
-	return err != nil || h.lastID != "" // a finished stream without IDs would only be repeated
+	return err != nil || h.lastID != "" // without IDs, reconnecting would only repeat a finished stream
 }
 
-// reconnect asks the origin again, as an EventSource does. It returns nil to give up.
+// reconnect reopens the stream, as an EventSource does. It returns nil if it gives up.
 func (h *hub[H]) reconnect(ctx context.Context, open Opener[H]) io.ReadCloser {
 	for range reconnectsMax {
 		if !sleep(ctx, min(max(cmp.Or(h.retry, retryDefault), retryMin), retryMax)) {
@@ -191,7 +192,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// eventSplitter adds each whole event or comment that is written to it to a buffer.
+// eventSplitter is a writer that adds each complete event or comment to a buffer.
 type eventSplitter struct {
 	buffer  *eventBuffer
 	scanner eventScanner

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// hubBed is hubs and their origin, in a bubble.
+// hubFixture is a Hubs with a fake origin, in a synctest bubble.
 type hubFixture struct {
 	t     *testing.T
 	hubs  *Hubs[int]
@@ -133,7 +133,7 @@ func TestHubLimits(t *testing.T) {
 			b.want(fast, time.Millisecond, burst, false)
 		}
 		b.want(slow, time.Second, "", true)
-		b.stats.Bytes.Add(hubsBytesMax) // of other streams
+		b.stats.Bytes.Add(hubsBytesMax) // simulate other streams
 		b.publish(":\n")
 		if kept := b.stats.Bytes.Add(-hubsBytesMax); kept > 1<<10 {
 			t.Errorf("%d bytes are kept though memory is full", kept)

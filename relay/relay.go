@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// Kind is a kind of lasting exchange. The zero value is an ordinary request.
+// Kind is a kind of long-lived exchange. The zero value is an ordinary request.
 type Kind uint8
 
-// The kinds, and the length of an array that is indexed by them.
+// The kinds. Kinds is the length of an array indexed by Kind.
 const (
 	WebSocket Kind = iota + 1
 	Events
@@ -27,8 +27,8 @@ func (k Kind) String() string {
 	return [Kinds]string{"", "websocket", "events", "grpc", "stream", "tunnel"}[k]
 }
 
-// KindOf returns the kind of exchange that an origin's response begins. grpc says whether
-// the request is a gRPC call.
+// KindOf returns the kind of exchange that an origin's response starts. grpc is true if the request is
+// a gRPC call.
 func KindOf(status int, contentType string, grpc bool) Kind {
 	switch {
 	case status == 101:
@@ -77,7 +77,7 @@ func AcceptsEvents(accept string) bool {
 // IsGRPC reports whether a request is a native gRPC call. gRPC-Web is not.
 func IsGRPC(method, contentType string) bool { return method == "POST" && IsGRPCType(contentType) }
 
-// IsGRPCType reports whether a content type is that of native gRPC.
+// IsGRPCType reports whether contentType is native gRPC.
 func IsGRPCType(contentType string) bool { return hasType(contentType, "application/grpc", "+; \t") }
 
 // hasType reports whether s is mediaType, alone or followed by one of the separators.

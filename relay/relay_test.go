@@ -39,7 +39,7 @@ func TestKindOf(t *testing.T) {
 	}
 }
 
-// Wherever a drain falls, the stream stops at the end of the current message.
+// At whatever offset a drain starts, the stream stops at the end of the current message.
 func TestDrainStopsAtTheNextBoundary(t *testing.T) {
 	for name, tt := range map[string]struct {
 		scanner  func() scanner
@@ -107,7 +107,7 @@ func TestGRPCFields(t *testing.T) {
 	}
 }
 
-// halfClosed is a client that has sent everything and goes on reading.
+// halfClosed is a client that has finished sending but keeps reading.
 type halfClosed struct{ bytes.Buffer }
 
 func (*halfClosed) Read([]byte) (int, error) { return 0, io.EOF }

@@ -11,16 +11,16 @@ import (
 	"time"
 )
 
-// socketLinger is how long a half-closed socket may be silent, and how long a client has
-// to answer the Close frame of a drain.
+// socketLinger is how long a half-closed socket may be idle, and how long a client has to reply to the
+// Close frame of a drain.
 const socketLinger = 5 * time.Second
 
 // goingAway is a Close frame with status 1001 (RFC 6455 7.4.1).
 const goingAway = "\x88\x02\x03\xe9"
 
-// CopySocket copies between client and origin until both directions or ctx have ended, and
-// closes both. When drain ends, the client gets Close 1001 between two frames; its answer
-// tells the origin. Close must wake a Read or Write in progress.
+// CopySocket copies between client and origin until both directions or ctx have ended, and then closes
+// both. When drain is canceled, it sends the client Close 1001 between two frames, and the client's
+// reply notifies the origin. Close must unblock a pending Read or Write.
 func CopySocket(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
 	copyBothWays(ctx, client, origin, func(toClient *direction) error {
 		frames := new(frameScanner)
@@ -34,7 +34,8 @@ func CopySocket(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
 	})
 }
 
-// CopyTunnel is CopySocket for an unknown protocol: when drain ends, it closes both sides.
+// CopyTunnel is like CopySocket, but for an unknown protocol: when drain is canceled, it closes both
+// sides.
 func CopyTunnel(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
 	copyBothWays(ctx, client, origin, func(toClient *direction) error {
 		defer context.AfterFunc(drain, toClient.closeBoth)()
@@ -50,7 +51,7 @@ func copyBothWays(ctx context.Context, client, origin io.ReadWriteCloser, downst
 	toClient, toOrigin := &direction{to: client, closeBoth: closeBoth}, &direction{to: origin, closeBoth: closeBoth}
 	var upstream sync.WaitGroup
 	upstream.Go(func() {
-		_ = Copy(toOrigin, client) // after a failure, too, the origin may have more to say
+		_ = Copy(toOrigin, client) // even after an error, the origin may send more
 		toOrigin.closeWrite()
 		toClient.linger()
 	})
@@ -65,9 +66,9 @@ func copyBothWays(ctx context.Context, client, origin io.ReadWriteCloser, downst
 // direction is the writing end of one direction of a socket.
 type direction struct {
 	to        io.Writer
-	closeBoth func() // ends the socket
+	closeBoth func() // closes both connections
 	failed    bool
-	activity  atomic.Uint64 // counts beginnings and ends of writes: odd during one
+	activity  atomic.Uint64 // incremented before and after each write, so odd during one
 	ended     atomic.Bool
 }
 
@@ -86,7 +87,7 @@ func (d *direction) closeWrite() {
 	}
 }
 
-// linger cuts the socket once this direction has been idle for a whole socketLinger.
+// linger closes the socket once this direction has been idle for socketLinger.
 func (d *direction) linger() {
 	if d.ended.Load() {
 		return
@@ -104,9 +105,9 @@ func (d *direction) linger() {
 // frameScanner finds the ends of WebSocket frames (RFC 6455 5.2).
 type frameScanner struct {
 	header    [14]byte
-	headerLen int    // bytes of header
-	remaining uint64 // bytes of payload
-	closed    bool   // a Close frame has passed
+	headerLen int    // header bytes read so far
+	remaining uint64 // payload bytes left
+	closed    bool   // a Close frame has been seen
 }
 
 func (s *frameScanner) atBoundary() bool { return s.headerLen == 0 && s.remaining == 0 }

@@ -1,6 +1,6 @@
 package relay
 
-// subscriber.go is one client of a shared event stream.
+// subscriber.go sends a shared event stream to one client.
 
 import (
 	"context"
@@ -10,23 +10,24 @@ import (
 	"time"
 )
 
-// heartbeat is the silence after which a subscriber is sent a comment, so that proxies and
-// NATs on the way keep the connection.
+// heartbeatInterval is the idle time after which a subscriber is sent a comment, so that proxies and
+// NATs keep the connection open.
 const heartbeatInterval = 15 * time.Second
 
-// Subscriber is a position in a shared stream. It belongs to one goroutine.
+// Subscriber reads a shared stream from its own position. It is not safe for concurrent use.
 type Subscriber[H any] struct {
 	hub  *hub[H]
 	next int64
 }
 
-// Close leaves the stream. It is called once.
+// Close unsubscribes from the stream. It must be called only once.
 func (s *Subscriber[H]) Close() { s.hub.unsubscribe() }
 
-// Opened is closed when the origin has answered or failed.
+// Opened returns a channel that is closed when the origin has responded or failed.
 func (s *Subscriber[H]) Opened() <-chan struct{} { return s.hub.opened }
 
-// Header returns the stream's header: nil before Opened, and where nothing is shared.
+// Header returns the stream's header. It returns nil before Opened is closed, or if the response cannot
+// be shared.
 func (s *Subscriber[H]) Header() *H {
 	select {
 	case <-s.hub.opened:
@@ -36,7 +37,8 @@ func (s *Subscriber[H]) Header() *H {
 	}
 }
 
-// Resume moves to just after the event with an ID, and reports whether that is kept.
+// Resume moves to just after the event with the given ID, and reports whether that event is still
+// buffered.
 func (s *Subscriber[H]) Resume(id string) bool {
 	next, ok := s.hub.positionAfter(id)
 	if ok {
@@ -45,13 +47,13 @@ func (s *Subscriber[H]) Resume(id string) bool {
 	return ok
 }
 
-// Send writes whole events until the stream or drain ends, or the subscriber has fallen too
-// far behind. It fails when a write does or ctx ends.
+// Send writes whole events until the stream ends, drain is canceled or the subscriber falls too far
+// behind. It returns an error if a write fails or ctx ends.
 func (s *Subscriber[H]) Send(ctx, drain context.Context, to io.Writer) (err error) {
 	s.hub.mu.Lock()
 	retry := s.hub.retry
 	s.hub.mu.Unlock()
-	if retry > 0 && s.next > 0 { // origins send it once, at the start
+	if retry > 0 && s.next > 0 { // origins send retry only once, at the start
 		_, err = fmt.Fprintf(to, "retry: %d\n\n", retry.Milliseconds())
 	}
 	silence := time.NewTimer(heartbeatInterval)
@@ -79,12 +81,12 @@ func (s *Subscriber[H]) Send(ctx, drain context.Context, to io.Writer) (err erro
 	return err
 }
 
-// ErrCaughtUp says that a client can go on with the shared stream.
+// ErrCaughtUp means that a client can switch to the shared stream.
 var ErrCaughtUp = errors.New("relay: caught up with the shared stream")
 
-// CatchUp wraps the writer of a client that has an event stream of its own. When more
-// follows an event with an ID, by which time the shared stream has that event too, resume is
-// called with the ID. Once it reports true, the write fails with ErrCaughtUp.
+// CatchUp wraps the writer of a client that has its own event stream. When more data follows an event
+// with an ID, it calls resume with that ID; by then the shared stream has the event too. Once resume
+// returns true, the write fails with ErrCaughtUp.
 func CatchUp(to io.Writer, resume func(id string) bool) io.Writer {
 	return &catchUpWriter{to: to, resume: resume}
 }
