@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// windowBytes is what every client supports. It holds the dictionary and the file.
+	// windowBytes is the window size that every client supports. It must fit the dictionary and the
+	// file.
 	windowBytes  = 8 << 20
 	fileBytesMax = windowBytes / 2
-	// memoryMax limits the stored deltas, each counted with entryBytes for its index entry.
+	// memoryMax limits the size of the stored deltas. Each counts entryBytes extra for its index entry.
 	memoryMax  = 32 << 20
 	entryBytes = 256
-	// The encoder runs for 1/workShare of the time, after a first workBurst.
+	// The encoder may run for at most 1/workShare of the time, after an initial burst of workBurst.
 	workShare = 4
 	workBurst = 5 * time.Second
 	// magic begins a skippable Zstandard frame, which holds the dictionary's hash (RFC 9842 5).
@@ -36,19 +37,20 @@ func (e entry) size() int64 { return int64(cap(e.body)) + entryBytes }
 
 type readFunc func(publish.File) ([]byte, error)
 
-// deltas makes deltas and keeps the most recently used ones.
+// deltas encodes deltas and keeps them in an LRU cache.
 type deltas struct {
 	stats Stats
 
 	encoder sync.Mutex
-	debtEnd time.Time // when the encoder's work so far will be within its share
+	debtEnd time.Time // when the encoder's past work is back within its time budget
 
 	mu     sync.Mutex
 	index  map[pair]*list.Element
-	recent list.List // of entry, the latest first
+	recent list.List // entry values, most recently used first
 }
 
-// get returns a delta, and makes it if the encoder is free. Otherwise it returns nil at once.
+// get returns a cached delta or encodes a new one. It returns nil without waiting if the encoder is
+// busy or over its budget.
 func (d *deltas) get(dictionary, file publish.File, read readFunc) []byte {
 	key := pair{dictionary.Hash, file.Hash}
 	if body := d.lookup(key); body != nil {
@@ -104,7 +106,7 @@ func (d *deltas) add(e entry) {
 	}
 }
 
-// encode returns a file in the coding dcz.
+// encode compresses file with dictionary, in the dcz content coding.
 func encode(dictionary, file publish.File, read readFunc) ([]byte, error) {
 	old, err := read(dictionary)
 	if err != nil {

@@ -17,15 +17,15 @@ import (
 	"edgecdn/route"
 )
 
-// Stats counts what a Compressor has done.
+// Stats holds a Compressor's counters.
 type Stats struct {
 	Sent    atomic.Uint64 // responses
 	Ignored atomic.Uint64 // requests with a dictionary that may not be used
 	Encoded atomic.Uint64
-	Busy    atomic.Uint64 // deltas not made because of the limits on work
+	Busy    atomic.Uint64 // deltas skipped because the encoder was busy or over budget
 	Failed  atomic.Uint64
 	Evicted atomic.Uint64
-	Bytes   atomic.Int64 // of memory
+	Bytes   atomic.Int64 // memory used by stored deltas
 }
 
 // Compressor implements cache.Dictionaries. It is safe for concurrent use.
@@ -43,8 +43,9 @@ func New(kept func(host string) (publish.Kept, bool), match func(host, target st
 // Stats returns the counters.
 func (c *Compressor) Stats() *Stats { return &c.deltas.stats }
 
-// Delta returns the header and body that replace a 200 response with a body of this length, or a
-// nil body. etag is that of the stored response. r must be Offered.
+// Delta returns the header and delta body to send instead of a 200 response with the given body length.
+// The body is nil if there is no usable delta. etag is the stored response's ETag. Offered must be true
+// for r.
 func (c *Compressor) Delta(r *message.Request, header []message.Field, etag string, length int64) ([]message.Field, []byte) {
 	site, ok := c.kept(r.Host)
 	var old, file publish.File
@@ -77,8 +78,8 @@ func filePath(rt *route.Route, target string) string {
 	return path
 }
 
-// requestedFile returns the file that r names, if the response with this ETag was made from it or
-// from a precompressed copy. It was not after a fallback, or if the site has just changed.
+// requestedFile returns the file that r requests, if etag belongs to that file or to a precompressed
+// copy of it. That is not the case after a fallback, or if the site has just changed.
 func requestedFile(site publish.Kept, r *message.Request, etag string) (publish.File, bool) {
 	file, ok := site.Served(strings.TrimPrefix(filePath(r.Route, r.Target), "/"))
 	return file, ok && file.Size <= fileBytesMax && slices.ContainsFunc([]string{"", ".br", ".zst", ".gz"}, func(suffix string) bool {

@@ -35,7 +35,7 @@ func (*Compressor) Announce(header []message.Field, r *message.Request, status i
 	return append(header, vary)
 }
 
-// Offered reports whether r names a dictionary and could get a delta. It allocates nothing.
+// Offered reports whether r offers a dictionary and is eligible for a delta. It allocates nothing.
 func (*Compressor) Offered(r *message.Request) (offered bool) {
 	for _, f := range r.Fields {
 		switch f.Name {
@@ -59,8 +59,8 @@ func offeredHash(r *message.Request) (h publish.Hash, ok bool) {
 	return publish.Hash(sum), true
 }
 
-// isReadable reports whether the requesting page may read the response. Otherwise the size of
-// a delta would tell it something about the content (RFC 9842 9.3.3).
+// isReadable reports whether the requesting page may read the response. If it may not, the size of a
+// delta would leak information about the content (RFC 9842 9.3.3).
 func isReadable(r *message.Request, header []message.Field) bool {
 	site, hasSite := r.Field("sec-fetch-site")
 	mode, hasMode := r.Field("sec-fetch-mode")

@@ -13,7 +13,7 @@ func (p pattern) matches(path string) bool {
 	return ok && strings.HasSuffix(rest, p.suffix) && (p.wildcard || rest == "") && isPlain(path)
 }
 
-// isPlain reports whether a path is spelled the same as a file name, a URL and a URL pattern.
+// isPlain reports whether path needs no escaping as a file name, URL or URL pattern.
 func isPlain(path string) bool {
 	return strings.HasPrefix(path, "/") && !strings.Contains(path, "//") &&
 		strings.TrimLeft(path, "abcdefghijklmnopqrstuvwxyz/._-~@$"+upperAndDigits) == ""
@@ -51,8 +51,8 @@ func trimOneSuffix(s string, suffixes ...string) string {
 	return s
 }
 
-// parsePattern reads the match of a Use-As-Dictionary header in the response for a path. A
-// pattern with other syntax than one "*" matches nothing.
+// parsePattern parses the match member of the Use-As-Dictionary header in the response for path. A
+// pattern with any syntax other than a single "*" matches nothing.
 func parsePattern(header, path string) (p pattern) {
 	for member := range strings.SplitSeq(header, ",") {
 		if match, ok := strings.CutPrefix(strings.TrimSpace(member), `match="`); ok {

@@ -7,8 +7,8 @@ import (
 	"unicode"
 )
 
-// normalise returns the tokens of a document, each followed by a space. Fields keep
-// their order, since results follow it. Every definition must be a query or a fragment.
+// normalise returns the tokens of a document, each followed by a space. It keeps the order of fields,
+// which determines their order in the result. Every definition must be a query or a fragment.
 func normalise(document string) (string, error) {
 	var b strings.Builder
 	b.Grow(len(document))
@@ -45,7 +45,8 @@ func normalise(document string) (string, error) {
 	return b.String(), nil
 }
 
-// tokenLength returns the length of the first token, ignored ones included; 0 if it is invalid.
+// tokenLength returns the length of the first token, which may be an ignored token, or 0 if it is
+// invalid.
 func tokenLength(s string) int {
 	switch c := s[0]; {
 	case strings.IndexByte(" \t\r\n,!$&():=@[]{|}", c) >= 0:
@@ -64,7 +65,8 @@ func tokenLength(s string) int {
 	return wordLength(s, "")
 }
 
-// commentLength refuses characters at which some servers end a comment and others do not.
+// commentLength returns the length of a comment, or 0 if it contains a character that only some servers
+// treat as its end.
 func commentLength(s string) int {
 	line, _, _ := strings.Cut(s, "\n")
 	for _, c := range strings.TrimSuffix(line, "\r") {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// parse takes a URL's query after "?", else a body.
+// parse parses request as a URL query if it starts with "?", and as a POST body otherwise.
 func parse(request string) (Query, error) {
 	if query, ok := strings.CutPrefix(request, "?"); ok {
 		return ParseGet(query)
@@ -23,7 +23,7 @@ func persisted(document string) string {
 	return `{"persistedQuery":{"version":1,"sha256Hash":"` + digest([]byte(document)) + `"}}`
 }
 
-// Requests in a row have one key, and no two rows have the same.
+// The requests in each row share a key, and different rows have different keys.
 func TestKeys(t *testing.T) {
 	rows := map[string]int{}
 	for i, row := range [][]string{

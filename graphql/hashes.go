@@ -10,7 +10,7 @@ type Hashes struct {
 	set map[string]bool
 }
 
-// Add adds a hash and reports whether a random other one had to go for it.
+// Add adds a hash and reports whether it evicted a random other one.
 func (h *Hashes) Add(hash string) (evicted bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

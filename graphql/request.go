@@ -1,5 +1,5 @@
-// Package graphql reads GraphQL requests and results as far as a cache needs to, without
-// a schema. It is strict: a request that two servers could read differently gets no key.
+// Package graphql parses GraphQL requests and results just enough for caching, without a schema. It is
+// strict: a request that two servers could interpret differently gets no cache key.
 package graphql
 
 import (
@@ -21,7 +21,7 @@ var (
 	ErrNotQuery = errors.New("graphql: mutation, subscription or streamed query")
 )
 
-// Query is a request that may be answered from a cache.
+// Query is a request that may be served from a cache.
 type Query struct {
 	// Key is equal for requests that differ only in ignored tokens, in the order of
 	// variables, or in being sent by GET or POST.
@@ -29,15 +29,16 @@ type Query struct {
 	// Hash is the SHA-256 of a persisted query in hex, or "". It has been checked
 	// against the text, if there is one.
 	Hash string
-	// ByReference is set if the request names its document instead of containing it.
-	// Only the origin knows then whether it is a query.
+	// ByReference is set if the request refers to its document instead of containing it. In that case
+	// only the origin knows whether it is a query.
 	ByReference bool
 }
 
-// parameters are those of GraphQL over HTTP and of its persisted documents.
+// parameters holds the request parameters of GraphQL over HTTP, including persisted documents.
 type parameters struct{ query, operationName, documentID, variables, extensions string }
 
-// field returns where a parameter is kept, or nil, and whether its value is JSON.
+// field returns a pointer to the named parameter, or nil if it is unknown, and whether its value is
+// JSON.
 func (p *parameters) field(name string) (value *string, isJSON bool) {
 	switch name {
 	case "query":
@@ -54,8 +55,8 @@ func (p *parameters) field(name string) (value *string, isJSON bool) {
 	return nil, false
 }
 
-// SplitParameters splits a URL's query into GraphQL's parameters and the others, both
-// as they were written.
+// SplitParameters splits a URL's query into the GraphQL parameters and the others, without changing
+// their encoding.
 func SplitParameters(query string) (own, others string) {
 	var ownPairs, otherPairs []string
 	for pair := range strings.SplitSeq(query, "&") {
@@ -70,7 +71,7 @@ func SplitParameters(query string) (own, others string) {
 	return strings.Join(ownPairs, "&"), strings.Join(otherPairs, "&")
 }
 
-// ParseGet reads GraphQL's parameters of a URL.
+// ParseGet parses the GraphQL parameters of a URL's query.
 func ParseGet(query string) (Query, error) {
 	values, err := url.ParseQuery(query)
 	if err != nil || strings.Contains(query, "#") {
@@ -87,7 +88,7 @@ func ParseGet(query string) (Query, error) {
 	return p.parse()
 }
 
-// ParsePost reads a JSON body. A batch is ErrInvalid.
+// ParsePost parses a JSON body. It returns ErrInvalid for a batch.
 func ParsePost(body []byte) (Query, error) {
 	members, err := readObject(string(body))
 	if err != nil {
@@ -123,7 +124,7 @@ func (p *parameters) parse() (Query, error) {
 		}
 	}
 	if hash != "" {
-		document = "" // one key with the text and without
+		document = "" // the key is the same with and without the text
 	}
 	var text []byte
 	for _, part := range []string{document, hash, p.documentID, p.operationName, sortedMembers(variables), sortedMembers(extensions)} {
@@ -132,7 +133,8 @@ func (p *parameters) parse() (Query, error) {
 	return Query{Key: digest(text), Hash: hash, ByReference: p.query == ""}, nil
 }
 
-// persistedHash reads the extension of automatic persisted queries.
+// persistedHash returns the validated hash from an automatic persisted query extension, or "" if there
+// is none.
 func persistedHash(extension, document string) (hash string, err error) {
 	members, err := readObject(extension)
 	if members == nil {
@@ -155,9 +157,9 @@ func digest(text []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// readObject returns the members of a JSON object, with white space removed from the
-// values. Their own order stays, as it can have a meaning, such as a sort order.
-// Unlike json.Unmarshal it refuses duplicate names. "" and null give nil.
+// readObject returns the members of a JSON object, with white space removed from the values. The order
+// within a value is preserved, because it can be significant, as in a sort order. Unlike
+// json.Unmarshal, it rejects duplicate names. It returns nil for "" and null.
 func readObject(text string) (map[string]string, error) {
 	if text == "" || text == "null" {
 		return nil, nil

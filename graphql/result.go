@@ -64,7 +64,7 @@ func skipSpace(b []byte) []byte {
 	return b
 }
 
-// hasName compares a quoted member name in any case, as some clients do.
+// hasName reports whether a quoted member name equals want. It ignores case, as some clients do.
 func hasName(quoted []byte, want string) bool {
 	if bytes.IndexByte(quoted, '\\') < 0 {
 		return bytes.EqualFold(quoted[1:len(quoted)-1], []byte(want))

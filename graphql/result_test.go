@@ -19,7 +19,7 @@ func TestReadResultDoesNotCopyTheBody(t *testing.T) {
 	}
 }
 
-// A body that ReadResult accepts has data and no errors for a JSON decoder too.
+// If ReadResult accepts a body, a JSON decoder must also find data and no errors in it.
 func FuzzReadResult(f *testing.F) {
 	for body, want := range map[string]bool{
 		` { "errors" : [ ] , "d\u0061ta" : { } } `: true, `{"a":"errors","errors":null,"data":{"a":["__typename"],"__typename":1}}`: true,
