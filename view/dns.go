@@ -2,8 +2,8 @@ package view
 
 import "context"
 
-// DNSAnswers returns how many DNS answers began with each PoP, summed over the nodes that respond.
-// Each node counts since its start.
+// DNSAnswers returns the number of DNS answers that listed each PoP first, summed over the nodes that
+// respond. Each node counts since its startup.
 func (v *View) DNSAnswers(ctx context.Context) map[string]uint64 {
 	sums := make(map[string]uint64)
 	for _, a := range v.queryNodes(ctx, v.cfg.Members(), &query{DNS: true}) {

@@ -16,15 +16,15 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// PurgesShown is how many purges an Explanation names.
+// PurgesShown is the maximum number of purges in an Explanation.
 const PurgesShown = 5
 
-// explainingMax bounds concurrent explanations on a node: each reads the disk.
+// explanationsMax limits concurrent explanations on a node, because each reads the disk.
 const explanationsMax = 8
 
 // ExplainQuery describes a request.
 type ExplainQuery struct {
-	// URL may lack the scheme; a node then takes https if it listens for it.
+	// URL may omit the scheme. A node then assumes https if it has an HTTPS listener.
 	URL string `json:"url"`
 	// Method is GET by default.
 	Method string `json:"method,omitempty"`
@@ -40,7 +40,7 @@ type ParsedQuery struct {
 	Fields                            []struct{ Name, Value string }
 }
 
-// Parse checks q and takes it apart.
+// Parse validates q and splits it into its parts.
 func (q *ExplainQuery) Parse() (p ParsedQuery, err error) {
 	rest, _, _ := strings.Cut(textfile.Trim(q.URL), "#")
 	if scheme, after, ok := strings.Cut(rest, "://"); ok && !strings.ContainsAny(scheme, "/?") {
@@ -48,7 +48,7 @@ func (q *ExplainQuery) Parse() (p ParsedQuery, err error) {
 	}
 	end := strings.IndexAny(rest+"/", "/?")
 	p.Target = "/" + escapeTarget(strings.TrimPrefix(rest[end:], "/"))
-	p.Authority, _ = idna.ToASCII(strings.ToLower(rest[:end])) // checked next
+	p.Authority, _ = idna.ToASCII(strings.ToLower(rest[:end])) // validated below
 	if _, ok := authority.Parse(p.Authority, p.Scheme); !ok || !slices.Contains([]string{"", "http", "https"}, p.Scheme) {
 		return p, fmt.Errorf("%.80q is not a valid URL, such as https://www.example.com/page", q.URL)
 	}
@@ -70,7 +70,7 @@ func (q *ExplainQuery) Parse() (p ParsedQuery, err error) {
 	return p, nil
 }
 
-// escapeTarget percent-encodes what no client sends as it is.
+// escapeTarget percent-encodes spaces, control characters and non-ASCII bytes, as clients do.
 func escapeTarget(target string) string {
 	var b []byte
 	for _, c := range []byte(target) {
@@ -83,17 +83,18 @@ func escapeTarget(target string) string {
 	return string(b)
 }
 
-// Explanation says what each node would do with a request.
+// Explanation describes how each node would handle a request.
 type Explanation struct {
-	// Summary is the answer of the node with the newest copy, else of the one that was asked.
+	// Summary is the result from the node with the newest copy, or from the local node if none has a
+	// copy.
 	Summary NodeExplanation   `json:"summary"`
 	Nodes   []NodeExplanation `json:"nodes"`
 }
 
-// NodeExplanation is one node's answer.
+// NodeExplanation describes how one node would handle a request.
 type NodeExplanation struct {
 	Node string `json:"node"`
-	// Hit says that the request would be a hit; Action is what would happen, in words.
+	// Hit reports whether the request would be a cache hit. Action describes the outcome in words.
 	Hit    bool   `json:"hit"`
 	Action string `json:"action"`
 	Why    string `json:"why,omitempty"`
@@ -106,11 +107,11 @@ type NodeExplanation struct {
 	Note string `json:"note,omitempty"`
 	// Key has the lines of the cache key.
 	Key []string `json:"key,omitempty"`
-	// Vary names the request fields that select one of Variants stored responses.
+	// Vary lists the request headers that select a variant. Variants is the number of stored variants.
 	Vary     []string `json:"vary,omitempty"`
 	Variants int      `json:"variants,omitempty"`
 	Copy     *Copy    `json:"copy,omitempty"`
-	// Purges that named the URL, the newest first; in the summary only.
+	// Purges lists the purges that matched the URL, newest first. It is set only in the summary.
 	Purges []Purge `json:"purges,omitempty"`
 }
 
@@ -128,7 +129,7 @@ type Copy struct {
 	Groups       []string `json:"groups,omitempty"`
 }
 
-// Purge is one that named a URL.
+// Purge is a purge that matched a URL.
 type Purge struct {
 	ID    string    `json:"id"`
 	Time  time.Time `json:"time"`
@@ -137,7 +138,7 @@ type Purge struct {
 	Soft  bool      `json:"soft"`
 }
 
-// Explain asks all nodes about a request. An error says what is wrong with q.
+// Explain queries all nodes about a request. It returns an error only if q is invalid.
 func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error) {
 	if _, err := q.Parse(); err != nil {
 		return nil, err
@@ -161,7 +162,7 @@ func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error
 	if e.Summary.Copy == nil {
 		e.Summary.Note = note
 	}
-	slices.SortFunc(purges, func(a, b Purge) int { return cmp.Compare(b.ID, a.ID) }) // ids sort by time
+	slices.SortFunc(purges, func(a, b Purge) int { return cmp.Compare(b.ID, a.ID) }) // IDs sort by time
 	e.Summary.Purges = first(slices.CompactFunc(purges, func(a, b Purge) bool { return a.ID == b.ID }), PurgesShown)
 	return e, nil
 }
@@ -177,8 +178,8 @@ func (v *View) explainLocal(q ExplainQuery) NodeExplanation {
 	}
 }
 
-// LastUncacheable says why the latest GET of a URL that went to an origin was not stored.
-// It returns "" if it was stored, or if none is remembered.
+// LastUncacheable returns why the response to the latest GET of a URL that went to an origin was not
+// stored. It returns "" if it was stored, or if no such request is recorded.
 func (c *recorder) LastUncacheable(host, target string) (reason string) {
 	c.lock.Lock()
 	defer c.lock.Unlock()

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	historySeconds = 300 // of plots, ratios and latencies
-	rateSeconds    = 10  // that rates are the mean of
+	historySeconds = 300 // window for plots, ratios and latencies
+	rateSeconds    = 10  // window over which rates are averaged
 	hostsShown     = 20
 	// LatencyBuckets is the length of a histogram.
 	LatencyBuckets = 19
 )
 
-// Histogram counts requests by how long they took.
+// Histogram counts requests by latency.
 type Histogram [LatencyBuckets]uint64
 
 // Counters are a node's totals since its start.
@@ -27,19 +27,20 @@ type Counters struct {
 // HostCounters are a host's totals since the node's start.
 type HostCounters struct{ Requests, Hits, Errors, Bytes uint64 }
 
-// totals are all counters at one instant.
+// totals is a snapshot of all counters.
 type totals struct {
 	Counters
 	requests, failed           [kinds]uint64
 	errors, bytes, originBytes uint64
 }
 
-// history keeps the totals of each second. What happened in a span is a difference.
+// history keeps one snapshot of the totals per second. The traffic in an interval is the difference of
+// two snapshots.
 type history struct {
 	mu      sync.Mutex
-	seconds int // since the start
+	seconds int // since startup
 	totals  [historySeconds + 1]totals
-	hosts   map[string]*hostHistory // as many as the server counts
+	hosts   map[string]*hostHistory // one per host that the server has counters for
 }
 
 func (h *history) add(read func(func(string, HostCounters)) Counters, c *recorder) {
@@ -52,7 +53,7 @@ func (h *history) add(read func(func(string, HostCounters)) Counters, c *recorde
 	t := h.ago(0)
 	*t = totals{originBytes: c.originBytes.Load()}
 	for k := range t.requests {
-		t.failed[k] = c.errors[k].Load() // first, so that it never exceeds the requests
+		t.failed[k] = c.errors[k].Load() // load errors first, so that they never exceed the requests
 		t.requests[k] = c.counts[k].Load()
 	}
 	t.Counters = read(func(name string, host HostCounters) {
@@ -66,20 +67,20 @@ func (h *history) add(read func(func(string, HostCounters)) Counters, c *recorde
 	})
 }
 
-// ago returns the totals of so many seconds ago; before the start they are zero.
+// ago returns the totals from the given number of seconds ago. They are zero before startup.
 func (h *history) ago(seconds int) *totals { return &h.totals[max(h.seconds-seconds, 0)%len(h.totals)] }
 
-// series has the requests of each second by kind, the newest last.
+// series holds the requests per second by kind, newest last.
 type series [kinds][historySeconds]uint64
 
-// traffic is what a node tells of its history.
+// traffic is the summary of its history that a node reports.
 type traffic struct {
 	Series                   series
 	ErrorSeries              series `json:",omitzero"` // the 5xx responses in Series; older releases send none
 	HitLatency, FetchLatency Histogram
-	Bytes, OriginBytes       uint64  // in historySeconds
-	Errors                   uint64  // in a minute
-	Rate, ByteRate, CPU      float64 // a second
+	Bytes, OriginBytes       uint64  // totals over historySeconds
+	Errors                   uint64  // in the last minute
+	Rate, ByteRate, CPU      float64 // per second
 	Hosts                    []Host
 }
 
@@ -145,7 +146,7 @@ func addTo(sums, counts []uint64) {
 	}
 }
 
-// total returns the requests of all kinds in seconds from to to.
+// total returns the number of requests of all kinds in the seconds [from, to).
 func (s *series) total(from, to int) (n uint64) {
 	for k := range s {
 		n += sum(s[k][from:to])
@@ -155,7 +156,8 @@ func (s *series) total(from, to int) (n uint64) {
 
 func (s *series) hitRatio() float64 { return ratio(sum(s[Hit][:]), s.total(0, historySeconds)) }
 
-// quantile interpolates within a bucket. The last bucket has no upper bound and gives its lower.
+// quantile estimates the q-quantile by interpolating within a bucket. For the last bucket, which has no
+// upper bound, it returns the lower bound.
 func (h *Histogram) quantile(q float64, bounds []float64) float64 {
 	left, low := q*float64(sum(h[:])), 0.0
 	for i, high := range bounds {

@@ -10,7 +10,7 @@ const (
 	errorsMin         = 5 // 5xx responses in the window before a host is reported
 	warningShare      = 0.05
 	criticalShare     = 0.5
-	busyRequests      = 20 // in rateSeconds; the window of a quieter host is about a minute
+	busyRequests      = 20 // per rateSeconds; hosts with fewer use a window of about a minute
 	failingHostsShown = 10
 )
 
@@ -27,7 +27,7 @@ func (h *hostHistory) add(second int, c HostCounters) {
 	}
 }
 
-// recent returns the totals of rateSeconds ago and the latest.
+// recent returns the totals from rateSeconds ago and the latest totals.
 func (h *hostHistory) recent(second int) (from, to HostCounters) {
 	return h.seconds[(second+1)%len(h.seconds)], h.seconds[second%len(h.seconds)]
 }

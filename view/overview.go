@@ -10,19 +10,19 @@ import (
 
 const (
 	endpointsShown = 200
-	sparkSeconds   = 5 // in each point of a node's own plot
+	sparkSeconds   = 5 // seconds per point in a node's sparkline
 )
 
-// OverviewQuery asks for the optional parts of an Overview.
+// OverviewQuery selects the optional parts of an Overview.
 type OverviewQuery struct {
-	Lists []string // of ListNames
+	Lists []string // a subset of ListNames
 	Host  string   // restricts the lists; "" for all
 	// ByNode adds each node's view of each endpoint.
 	ByNode bool
 }
 
-// Overview is the cluster at one instant. Rates are of the last ten seconds; totals,
-// ratios and latencies of the last five minutes.
+// Overview is a snapshot of the cluster. Rates cover the last ten seconds; totals, ratios and latencies
+// cover the last five minutes.
 type Overview struct {
 	Time         time.Time `json:"time"`
 	Problems     []Problem `json:"problems"`
@@ -33,7 +33,7 @@ type Overview struct {
 	ByteHitRatio float64   `json:"byte_hit_ratio"`
 	Errors       uint64    `json:"errors_last_minute"`
 	Connections  int64     `json:"connections"`
-	// Series has the requests of each second by kind, the newest last.
+	// Series holds the requests per second by kind, newest last.
 	Series map[string][]uint64 `json:"series"`
 	// ErrorSeries has the 5xx responses among Series, by kind. It omits hits, and kinds without errors.
 	ErrorSeries   map[string][]uint64 `json:"error_series,omitempty"`
@@ -46,7 +46,7 @@ type Overview struct {
 	Top           map[string][]Row    `json:"top,omitempty"`
 }
 
-// Latency is how long responses took.
+// Latency is a distribution of response times.
 type Latency struct {
 	Buckets Histogram `json:"buckets"`
 	P50     float64   `json:"p50_ms"`
@@ -59,17 +59,17 @@ type Node struct {
 	Rate     float64 `json:"requests_per_second"`
 	ByteRate float64 `json:"bytes_per_second"`
 	HitRatio float64 `json:"hit_ratio"`
-	// CPU is the number of cores that it keeps busy.
+	// CPU is the node's CPU usage, in cores.
 	CPU float64 `json:"cpu"`
-	// HostsHash identifies its hosts configuration, which the drift warning compares.
+	// HostsHash identifies the node's hosts configuration, which the drift warning compares.
 	HostsHash string `json:"hosts_hash,omitempty"`
-	// Series has its requests in steps of five seconds.
+	// Series holds the node's request counts in five-second steps.
 	Series    []uint64   `json:"series,omitempty"`
 	State     *State     `json:"state,omitempty"`
 	Endpoints []Endpoint `json:"endpoints,omitempty"`
 }
 
-// State is what a node says of itself.
+// State is the status that a node reports about itself.
 type State struct {
 	Phase        string        `json:"phase"`
 	Version      string        `json:"version"`
@@ -82,7 +82,7 @@ type State struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
 }
 
-// Tier is how full a tier of the store is.
+// Tier is the usage of one tier of the store.
 type Tier struct {
 	Objects   int64 `json:"objects"`
 	Bytes     int64 `json:"bytes"`
@@ -90,17 +90,18 @@ type Tier struct {
 	Evictions int64 `json:"evictions"`
 }
 
-// Certificate is one that clients are shown.
+// Certificate is a TLS certificate that the node serves.
 type Certificate struct {
 	Name    string    `json:"name"`
 	Expires time.Time `json:"expires"`
 }
 
-// Endpoint is an address of an origin, as one node sees it or as all do.
+// Endpoint is an origin address, as seen by one node or merged over all nodes.
 type Endpoint struct {
 	Origin  string `json:"origin"`
 	Address string `json:"address"`
-	// Nodes is how many nodes know it, Down on how many it fails, Error why.
+	// Nodes is the number of nodes that know the endpoint, Down the number on which it is failing, and
+	// Error the reason.
 	Nodes     int     `json:"nodes"`
 	Down      int     `json:"down"`
 	Error     string  `json:"error,omitempty"`
@@ -108,13 +109,13 @@ type Endpoint struct {
 	Requests  uint64  `json:"requests"`
 	Failures  uint64  `json:"failures"`
 	LatencyMS float64 `json:"latency_ms"`
-	// Of one node only, as in GET /v1/origins.
+	// These are set only for a single node, as in GET /v1/origins.
 	Health  string  `json:"health,omitempty"`
 	Breaker string  `json:"breaker,omitempty"`
 	Share   float64 `json:"share,omitempty"`
 }
 
-// Overview queries all nodes and adds up their answers.
+// Overview queries all nodes and merges their responses.
 func (v *View) Overview(ctx context.Context, q OverviewQuery) *Overview {
 	responses := v.queryNodes(ctx, v.cfg.Members(), &query{Problems: true, Overview: &q})
 	o := &Overview{Time: time.Now().UTC().Truncate(time.Second), Problems: problemsOf(responses), Series: map[string][]uint64{}, ErrorSeries: map[string][]uint64{}, Top: map[string][]Row{}}
@@ -179,13 +180,14 @@ func (o *Overview) add(a *response) {
 	}
 }
 
-// pastSeries is a node's latest answer.
+// pastSeries holds the series from a node's latest response.
 type pastSeries struct {
 	requests, failed *series
 	at               time.Time
 }
 
-// sumSeries aligns the nodes by their newest second, so their clocks need not agree.
+// sumSeries adds up the nodes' series. It aligns them by their newest second, so the clocks need not
+// agree.
 func (v *View) sumSeries(responses []response, now time.Time) (all, failed *series) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

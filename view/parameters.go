@@ -22,7 +22,7 @@ type KeyRules interface {
 type parameters [parametersKept]parameter
 
 type parameter struct {
-	values uint64 // a bit for the hash of each value; 0 in an empty slot
+	values uint64 // one bit per value hash; 0 in an empty slot
 	name   [parameterNameMax]byte
 	length uint8
 }
@@ -59,7 +59,7 @@ func (all *parameters) find(name string, random uint64) *parameter {
 }
 
 // mostVaried returns the name of the parameter with the most values, or "" if none has at least
-// that many. A name that recurs with many values is not itself a secret.
+// minValues. A name that recurs with many values is not itself a secret.
 func (all *parameters) mostVaried(minValues int) (name string) {
 	for i := range all {
 		if n := bits.OnesCount64(all[i].values); n >= minValues {

@@ -15,26 +15,27 @@ const problemsShown = 100
 const (
 	Critical = "critical" // clients get errors
 	Degraded = "degraded" // something has failed, and clients are still served
-	Warning  = "warning"  // somebody should act before clients notice
+	Warning  = "warning"  // an operator should act before clients notice
 )
 
 var levels = []string{Critical, Degraded, Warning}
 
-// Problem is one thing that is wrong.
+// Problem is a fault or warning that is shown to operators.
 type Problem struct {
 	Level string `json:"level"`
 	// Area is "origins" or "nodes".
 	Area string `json:"area"`
-	// What is the same on all nodes that see the problem.
+	// What summarises the problem. It is identical on all nodes that report it.
 	What   string    `json:"what"`
 	Detail string    `json:"detail,omitempty"`
 	Since  time.Time `json:"since,omitzero"`
-	// Nodes that report it, and the same in words. Both are left out without a cluster.
+	// Nodes lists the nodes that report the problem, and Where describes them in words. Both are
+	// omitted without a cluster.
 	Nodes []string `json:"nodes,omitempty"`
 	Where string   `json:"where,omitempty"`
 }
 
-// Problems returns what is wrong in the cluster, the worst first.
+// Problems returns the cluster's problems, worst first.
 func (v *View) Problems(ctx context.Context) []Problem {
 	return problemsOf(v.queryNodes(ctx, v.cfg.Members(), &query{Problems: true}))
 }

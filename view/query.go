@@ -1,7 +1,7 @@
 package view
 
-// Queries between nodes are JSON over HTTP/1.1, on connections of their own so that they
-// never delay a purge. A node ignores fields that it does not know.
+// Queries between nodes are JSON over HTTP/1.1. They use separate connections, so that they never delay
+// a purge. A node ignores unknown fields.
 
 import (
 	"context"
@@ -23,7 +23,7 @@ const (
 	peerQueriesMax = 64 // concurrent queries from all nodes
 )
 
-// query names the parts of an answer that are wanted.
+// query selects the parts to include in a response.
 type query struct {
 	Problems bool           `json:",omitempty"`
 	Overview *OverviewQuery `json:",omitempty"`
@@ -33,7 +33,7 @@ type query struct {
 }
 
 type response struct {
-	Member `json:"-"` // who gave it, or why there is none
+	Member `json:"-"` // the responding node, or why it did not respond
 
 	Problems     []Problem         `json:",omitempty"`
 	HostsVersion HostsVersion      `json:",omitzero"`
@@ -46,7 +46,7 @@ type response struct {
 	DNSAnswers   map[string]uint64 `json:",omitempty"`
 }
 
-// answer answers for this node.
+// respond builds this node's response to q.
 func (v *View) respond(q *query) (a response) {
 	if q.Problems {
 		a.Problems = MergeProblems(slices.Concat(v.cfg.Problems(), v.history.errorProblems()))
@@ -76,7 +76,8 @@ func (v *View) respond(q *query) (a response) {
 	return a
 }
 
-// ask returns an answer for each member. Those that give none in time have Missing set.
+// queryNodes returns a response for each member. Missing is set for members that do not respond in
+// time.
 func (v *View) queryNodes(ctx context.Context, members []Member, q *query) []response {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -124,5 +125,5 @@ func (v *View) serveQuery(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	_ = json.NewEncoder(w).Encode(v.respond(&q)) // the other node counts a failure
+	_ = json.NewEncoder(w).Encode(v.respond(&q)) // the caller counts the failure
 }

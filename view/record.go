@@ -9,32 +9,34 @@ import (
 )
 
 const (
-	// Requests a second that go into the top lists one by one. Of more, a sample is taken.
+	// Up to about this many requests per second are all counted in the top lists. Higher rates are
+	// sampled.
 	hitSamplesPerSecond   = 64
 	otherSamplesPerSecond = 1024
 
-	// The latest requests that are kept. Failures have their own ring so that they last.
+	// The number of recent requests to keep. Failures have their own ring, so that other requests do
+	// not evict them.
 	hitsKept     = 256
 	othersKept   = 2048
 	failuresKept = 512
 )
 
-// sampler picks about budget requests a second at random.
+// sampler randomly picks about budget requests per second.
 type sampler struct {
 	budget uint32
 	shift  atomic.Uint32 // one request in 1<<shift is picked
-	picked atomic.Uint32 // this second
+	picked atomic.Uint32 // requests picked this second
 	seen   atomic.Uint32 // estimate of this second's requests
 }
 
-// pick returns how many requests this one stands for, 0 if it is not picked.
+// pick returns the number of requests that this sample represents, or 0 if the request is not picked.
 func (s *sampler) pick() uint32 {
 	weight := uint32(1) << s.shift.Load()
 	if rand.Uint32()&(weight-1) != 0 {
 		return 0
 	}
 	s.seen.Add(weight)
-	if s.picked.Add(1)%s.budget == 0 { // a burst: do not wait for the next tick
+	if s.picked.Add(1)%s.budget == 0 { // a burst: halve the rate before the next tick
 		s.shift.Add(1)
 	}
 	return weight
@@ -45,16 +47,16 @@ func (s *sampler) tick() {
 	s.shift.Store(uint32(bits.Len32(s.seen.Swap(0) / s.budget)))
 }
 
-// recorder keeps what is known of single requests.
+// recorder records individual requests.
 type recorder struct {
 	hitSampler sampler
-	watches    atomic.Pointer[[]*watch] // replaced under lock
+	watches    atomic.Pointer[[]*watch] // copy-on-write; replaced while holding lock
 
-	_            [64]byte // hits only read what is above
+	_            [64]byte // cache line padding: unsampled hits only read the fields above
 	otherSampler sampler
-	counts       [kinds]atomic.Uint64 // of all but hits, which the server counts
+	counts       [kinds]atomic.Uint64 // requests by kind, except hits, which the server counts
 	errors       [kinds]atomic.Uint64 // the 5xx responses among counts
-	originBytes  atomic.Uint64        // sent to clients who caused a fetch from an origin
+	originBytes  atomic.Uint64        // bytes sent for requests that caused an origin fetch
 
 	lock                   sync.Mutex
 	hits, others, failures ring
@@ -70,8 +72,9 @@ func (c *recorder) init() {
 	c.uncacheable = uncacheableCounts{}
 }
 
-// Record takes a finished request. It calls complete for the whole request only if that is
-// kept, which most hits are not. It allocates only for the first uncacheable response of a host and reason.
+// Record records a finished request. It calls complete to get the full Request only if it keeps the
+// request, which is rare for hits. It allocates only for the first uncacheable response per host and
+// reason.
 func (c *recorder) Record(s *Summary, complete func() Request) {
 	var weight uint32
 	if s.Kind == Hit {
@@ -84,7 +87,7 @@ func (c *recorder) Record(s *Summary, complete func() Request) {
 		}
 	}
 	watches := *c.watches.Load()
-	var wanted uint64 // a bit for each watch
+	var wanted uint64 // one bit per watch
 	for i, w := range watches {
 		if w.wants(s) {
 			wanted |= 1 << i

@@ -41,10 +41,10 @@ type Request struct {
 	Key                      KeyRules // nil if the whole query is in the key
 }
 
-// Kind is how a request was answered.
+// Kind classifies how a request was served.
 type Kind int
 
-// The kinds. Local is what the node answers itself: redirects and refusals.
+// The kinds. Local means that the node generated the response itself, such as a redirect or refusal.
 const (
 	Hit Kind = iota
 	Validated
@@ -61,12 +61,12 @@ const errorLabel = "error"
 
 func (r *Request) failed() bool { return r.Status >= 500 || r.Fetch.Error != "" }
 
-// askedOrigin says whether the request cost an origin a fetch.
+// fetchedFromOrigin reports whether the request caused an origin fetch.
 func (r *Request) fetchedFromOrigin() bool {
 	return r.Fetch.Background || r.Fetch.Origin != "" && r.Fetch.SharedWith == "" && !r.Fetch.Last().PeerHit
 }
 
-// cause returns a token for why the request was no plain hit.
+// cause returns a token for the reason why the request was not a plain hit.
 func (r *Request) cause() string {
 	switch {
 	case r.Fetch.Background:
@@ -107,7 +107,7 @@ func (d diagnosis) withStatus(text string) string {
 	return strings.TrimSuffix(fmt.Sprintf("status %d, %s", d.status, text), ", ")
 }
 
-// reasons has the tokens of Cache-Status in words.
+// reasons maps Cache-Status tokens to descriptions.
 var reasons = map[string]string{
 	"no-store": "origin says no-store", "private": "origin says private", "set-cookie": "response sets a cookie",
 	"no-freshness": "origin sets no TTL", "vary-client": "origin varies by client address or request id", "vary-star": "origin says Vary: *", "vary-too-many": "too many headers in Vary",
@@ -132,12 +132,12 @@ var reasons = map[string]string{
 	"purged": "stored copy is purged", "fenced": "node may have missed purges", "rekeyed": "cache key settings have changed",
 }
 
-// Reason puts a token of Cache-Status or Proxy-Status into words.
+// Reason describes a Cache-Status or Proxy-Status token in words.
 func Reason(token string) string {
 	return cmp.Or(reasons[token], strings.ReplaceAll(token, "_", " "))
 }
 
-// ReasonAt is Reason with the position of the cache.bypass that applies, if that is the cause.
+// ReasonAt is like Reason, but for a bypass it includes the position of the cache.bypass setting.
 func ReasonAt(token, bypassAt string) string {
 	if token == "bypass" && bypassAt != "" {
 		return "cache.bypass is set at " + bypassAt
@@ -145,7 +145,7 @@ func ReasonAt(token, bypassAt string) string {
 	return Reason(token)
 }
 
-// Entry is a request as operators see it. Fields that the access log has too have the same names.
+// Entry is a request as shown to operators. Fields shared with the access log have the same names.
 type Entry struct {
 	Time       time.Time `json:"time"`
 	Node       string    `json:"node"`
@@ -227,7 +227,7 @@ func Printable(s string) string {
 	return b.String()
 }
 
-// textBytesMax is how much a ring keeps of the client's strings in one request.
+// textBytesMax limits the bytes of client-supplied strings that a ring keeps per request.
 const textBytesMax = 768
 
 // ring keeps the latest requests without allocating.
@@ -261,7 +261,7 @@ func (g *ring) add(from *Request) {
 	keep(&r.Referrer, 256)
 }
 
-// copyCut is copy that ends in an ellipsis where s does not fit.
+// copyTruncated is like copy, but ends with an ellipsis if s does not fit.
 func copyTruncated(to []byte, s string) int {
 	const ellipsis = "…"
 	n := copy(to, s)

@@ -1,7 +1,7 @@
 package view
 
-// A tail polls every node. The first poll returns recent requests and leaves a watch on the
-// node, which collects matching requests for the next poll and expires if none comes.
+// A tail polls every node. The first poll returns recent requests and creates a watch on the node. The
+// watch collects matching requests for the next poll, and expires if polling stops.
 
 import (
 	"cmp"
@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	watchesMax   = 64 // on one node; Record has a bit for each
+	watchesMax   = 64 // per node; Record uses one bit of a uint64 for each
 	watchTimeout = 5 * time.Second
 	// FollowMax is how many new requests a poll can get from a node.
 	FollowMax = 200
@@ -31,7 +31,7 @@ type Filter struct {
 	Path                 string // a prefix of the target
 	ID                   string
 	StatusFrom, StatusTo int
-	Kinds                uint // a bit for each Kind
+	Kinds                uint // one bit per Kind
 	Slower               time.Duration
 }
 
@@ -40,7 +40,7 @@ var FilterNames = []string{"host", "path", "id", "status", "outcome", "slower"}
 
 var statusPattern = regexp.MustCompile(`^[1-9](\d\d|xx)$`)
 
-// ParseFilter reads a filter from parameters, of which any may be "".
+// ParseFilter builds a filter from the parameters in FilterNames, any of which may be "".
 func ParseFilter(get func(name string) string) (f Filter, err error) {
 	f = Filter{Host: get("host"), Path: get("path"), ID: get("id")}
 	if f.Path != "" && f.Path[0] != '/' {
@@ -50,7 +50,7 @@ func ParseFilter(get func(name string) string) (f Filter, err error) {
 		if !statusPattern.MatchString(status) {
 			return f, fmt.Errorf("status %.80q is not a code or class, such as 404 or 5xx", status)
 		}
-		f.StatusFrom, _ = strconv.Atoi(strings.ReplaceAll(status, "x", "0")) // digits
+		f.StatusFrom, _ = strconv.Atoi(strings.ReplaceAll(status, "x", "0")) // the pattern guarantees digits
 		f.StatusTo, _ = strconv.Atoi(strings.ReplaceAll(status, "x", "9"))
 	}
 	switch outcome := strings.ToLower(get("outcome")); {
@@ -78,7 +78,8 @@ func (f *Filter) matches(s *Summary) bool {
 		(f.ID == "" || f.ID == s.ID) && strings.HasPrefix(s.Target, f.Path) && matchesHost(f.Host, s.Route, s.Host)
 }
 
-// isHost says whether wanted is empty, the configured name, or the host with or without its port.
+// matchesHost reports whether wanted is empty, equals the configured name, or equals host with or
+// without its port.
 func matchesHost(wanted, route, host string) bool {
 	if n := len(wanted); len(host) > n && host[n] == ':' {
 		host = host[:n]
@@ -93,13 +94,14 @@ type watch struct {
 	full    atomic.Bool
 	skipped atomic.Uint64
 
-	// Under recorder.lock:
+	// Guarded by recorder.lock:
 	pending ring
 	sent    uint64
 	polled  time.Time
 }
 
-// wants says whether to add a request. One that finds no room is counted without a lock.
+// wants reports whether to add a request. If the watch is full, it counts the request as skipped
+// without locking.
 func (w *watch) wants(s *Summary) bool {
 	if !w.filter.matches(s) {
 		return false
@@ -127,13 +129,13 @@ type tailQuery struct {
 	Filter Filter
 	Recent int    // past requests wanted
 	Follow int    // new requests wanted in each poll; 0: no watch
-	Watch  uint64 // id
+	Watch  uint64 // the watch's ID
 }
 
 type tailResponse struct {
 	Entries []Entry
-	// Matched counts all requests since the watch began, sent or not; 0 if it is new. So
-	// the tail also knows what it lost with an answer that did not arrive.
+	// Matched counts all matching requests since the watch was created, sent or not; it is 0 for a new
+	// watch. This lets the tail also count the requests in a lost response.
 	Matched uint64
 	Refused bool
 }
@@ -160,7 +162,7 @@ func (c *recorder) serveTail(q *tailQuery) (a tailResponse) {
 	return a
 }
 
-// Tail reads the requests of the cluster. It belongs to one goroutine.
+// Tail reads the cluster's requests. It is not safe for concurrent use.
 type Tail struct {
 	view    *View
 	node    string
@@ -168,18 +170,18 @@ type Tail struct {
 	matched map[string]uint64 // by node
 }
 
-// Batch is what a poll returns.
+// Batch is the result of one poll.
 type Batch struct {
-	// Requests in the order of their start.
+	// Requests is sorted by start time.
 	Requests []Entry `json:"requests"`
-	// Skipped counts requests that matched and were too many to send.
+	// Skipped counts the matching requests that were dropped because there were too many.
 	Skipped uint64 `json:"skipped,omitempty"`
-	// Missing says by node why its requests are not included.
+	// Missing maps each node whose requests are not included to the reason.
 	Missing map[string]string `json:"missing,omitempty"`
 }
 
-// Tail prepares to read requests of a node, or of all for "". The first poll returns up to
-// recent past ones; each later poll up to follow new ones from each node.
+// Tail returns a reader for the requests of one node, or of all nodes if node is "". The first poll
+// returns up to recent past requests; each later poll returns up to follow new ones per node.
 func (v *View) Tail(f Filter, node string, recent, follow int) (*Tail, error) {
 	t := &Tail{view: v, node: node, query: tailQuery{Filter: f, Recent: recent, Follow: follow, Watch: rand.Uint64()}, matched: map[string]uint64{}}
 	if len(t.members()) == 0 {

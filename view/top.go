@@ -1,8 +1,8 @@
 package view
 
-// Top lists use Space-Saving (Metwally, Agrawal and El Abbadi, 2005) in sets of eight
-// slots: a new key replaces the least of its set and inherits that rank. Counts decay
-// with a time constant of a minute, so that a count reads as a rate per minute.
+// Top lists use the Space-Saving algorithm (Metwally, Agrawal and El Abbadi, 2005) with sets of eight
+// slots: a new key replaces the lowest-ranked key in its set and inherits its rank. Counts decay with a
+// time constant of one minute, so a count approximates a rate per minute.
 
 import (
 	"cmp"
@@ -23,10 +23,10 @@ const (
 	// topRows is the length of a merged list. Each node sends twice as many.
 	topRows        = 20
 	decayPerSecond = 1 - 1.0/60
-	countMin       = 0.02 // a key is dropped below it: four minutes after a single request
+	countMin       = 0.02 // keys below this count are dropped, four minutes after a single request
 )
 
-// The lists. The first four are of paths.
+// The lists. The first four are keyed by path.
 const (
 	byFetches = iota
 	byRequests
@@ -45,28 +45,28 @@ var ListNames = [lists]string{"fetches", "requests", "bytes", "errors", "reasons
 type topLists struct {
 	seed       maphash.Seed
 	lists      [lists]topList
-	parameters [topSlots]parameters // by slot of the list byFetches
+	parameters [topSlots]parameters // indexed like the slots of the byFetches list
 	query      []byte               // a buffer for the part of a query that is in the key
 }
 
 type topList struct {
 	hash  [topSlots]uint64
-	rank  [topSlots]float64 // count plus what was inherited; 0 in an empty slot
+	rank  [topSlots]float64 // count plus the inherited rank; 0 in an empty slot
 	slots []topSlot
 	keys  [][keyBytesMax]byte // the host, then the text
 }
 
 type topSlot struct {
-	index           int // in its list
+	index           int // position in its list
 	route           string
 	hostEnd, keyEnd int
 	secure          bool
 	count           float64
-	hits            float64 // of count
-	fetchMS, timed  float64 // sum of fetch times, and their number
-	diagnosis               // of the latest request
-	lifetime        int64   // of the latest response if it was stored, else -1
-	queries         uint64  // a bit for the hash of each query
+	hits            float64 // the part of count that was hits
+	fetchMS, timed  float64 // sum and number of fetch times
+	diagnosis               // from the latest request
+	lifetime        int64   // TTL of the latest response, or -1 if it was not stored
+	queries         uint64  // one bit per query hash
 }
 
 func (t *topLists) init() {
@@ -76,12 +76,12 @@ func (t *topLists) init() {
 	}
 }
 
-// add counts a request that stands for weight requests. Queries are left out: they may
-// hold secrets.
+// add counts a request with the given sampling weight. Query strings are omitted, because they may hold
+// secrets.
 func (t *topLists) add(r *Request, weight float64) {
 	path, query, _ := strings.Cut(r.Target, "?")
 	path = cmp.Or(path, "(malformed)")
-	if r.failed() && r.Kind != Hit { // rare and wanted, so never sampled
+	if r.failed() && r.Kind != Hit { // failures are rare and important, so all are counted
 		t.count(byErrors, r, path, 1).diagnosis = r.diagnose()
 	}
 	if weight == 0 {
@@ -148,7 +148,7 @@ func (t *topLists) count(list int, r *Request, text string, weight float64) *top
 	return s
 }
 
-// find returns the slot of a hash, or else the least of its set.
+// find returns the slot for a hash, or else the lowest-ranked slot in its set.
 func (l *topList) find(hash uint64) (slot int, found bool) {
 	first := int(hash%(topSlots/topWays)) * topWays
 	slot = first
@@ -185,11 +185,11 @@ func (t *topLists) decay() {
 type Row struct {
 	// Key is host and path, or a reason, client, user agent or referrer.
 	Key string `json:"key"`
-	// Scheme of the latest request, in lists of paths.
+	// Scheme is the scheme of the latest request. It is set only in lists of paths.
 	Scheme string `json:"scheme,omitempty"`
-	// PerMinute is what the list counts: requests, fetches, bytes or errors.
+	// PerMinute is the rate of the list's quantity: requests, fetches, bytes or errors.
 	PerMinute float64 `json:"per_minute"`
-	// Requests for the path in a minute, and the share of them that were hits.
+	// Requests is the path's requests per minute, and HitRatio the fraction that were hits.
 	Requests float64 `json:"requests,omitempty"`
 	HitRatio float64 `json:"hit_ratio"`
 	FetchMS  float64 `json:"fetch_ms,omitempty"`
@@ -237,7 +237,7 @@ func (t *topLists) row(list, i int) Row {
 	return row
 }
 
-// why names what to change so that the path is fetched less.
+// explainFetches describes why a path is fetched, to help the operator reduce its fetches.
 func (t *topLists) explainFetches(s *topSlot) string {
 	const manyQueries, shortLifetime = 16, 120
 	switch queries := bits.OnesCount64(s.queries); {
@@ -258,7 +258,7 @@ func (t *topLists) explainFetches(s *topSlot) string {
 // mergeRows adds up rows with the same key and returns the largest.
 func mergeRows(rows []Row) []Row {
 	largestFirst := func(a, b Row) int { return cmp.Or(cmp.Compare(b.PerMinute, a.PerMinute), cmp.Compare(a.Key, b.Key)) }
-	slices.SortFunc(rows, largestFirst) // the busiest node gives the reason
+	slices.SortFunc(rows, largestFirst) // the busiest node's Why is kept
 	merged := mergeBy(rows, func(r *Row) string { return r.Key }, func(sum, r *Row) {
 		sum.HitRatio = mean(sum.HitRatio, sum.Requests, r.HitRatio, r.Requests)
 		sum.FetchMS = mean(sum.FetchMS, sum.PerMinute, r.FetchMS, r.PerMinute)
@@ -289,7 +289,7 @@ func mean(a, weightA, b, weightB float64) float64 {
 	return ratio(a*weightA+b*weightB, weightA+weightB)
 }
 
-// ratio divides to six decimals, and is 0 where there is nothing to divide by.
+// ratio returns part/whole rounded to six decimals, or 0 if whole is 0.
 func ratio[N uint64 | float64](part, whole N) float64 {
 	if whole == 0 {
 		return 0

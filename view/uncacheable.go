@@ -8,7 +8,7 @@ const uncacheableMax = 2048
 
 const otherLabel = "other"
 
-// HostReason is the first configured name of a host, and a token of docs/guides/not-cached.md.
+// HostReason pairs a host's first configured name with a reason token from docs/guides/not-cached.md.
 type HostReason struct{ Host, Reason string }
 
 // uncacheableCounts counts the responses that could not be stored. No key comes from a client

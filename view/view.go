@@ -26,23 +26,23 @@ import (
 type Config struct {
 	// Members returns all nodes, this one included, sorted by name.
 	Members func() []Member
-	// Dial connects to another node's Serve. It is not called on a node that is alone.
+	// Dial connects to another node's Serve. It is not called without a cluster.
 	Dial cluster.DialFunc
-	// Counters returns the node's totals, and calls host with those of each host.
+	// Counters returns the node's totals, and calls host with each host's totals.
 	Counters func(host func(name string, c HostCounters)) Counters
-	// LatencyBounds are the upper bounds of all buckets in Counters but the last.
+	// LatencyBounds holds the upper bounds of the histogram buckets in Counters, except the last.
 	LatencyBounds []time.Duration
-	// State returns the node's state and that of its origins' endpoints.
+	// State returns the state of the node and of its origin endpoints.
 	State func() (State, []Endpoint)
-	// Problems returns what is wrong on this node.
+	// Problems returns this node's problems.
 	Problems func() []Problem
 	// HostsVersion identifies the active hosts configuration.
 	HostsVersion func() HostsVersion
 	// Fingerprint turns the digest of a HostsVersion into a hash that may be shown. It is nil without a cluster.
 	Fingerprint func(digest string) string
-	// DNSAnswers returns how many of this node's DNS answers began with each PoP.
+	// DNSAnswers returns the number of this node's DNS answers that listed each PoP first.
 	DNSAnswers func() map[string]uint64
-	// Explain says what this node would do with a request.
+	// Explain describes how this node would handle a request.
 	Explain func(ExplainQuery) NodeExplanation
 }
 
@@ -52,13 +52,14 @@ type Member struct {
 	Self  bool   `json:"self,omitempty"`
 	Site  string `json:"site,omitempty"`
 	Place *Place `json:"place,omitempty"`
-	// Out says that an operator has taken it out of DNS.
+	// Out reports whether an operator has taken the node out of DNS.
 	Out bool `json:"out,omitempty"`
-	// Missing says why there is no answer from it: silent, left, older version, no answer.
+	// Missing is the reason why the node's data is absent: "silent", "left", "older version" or "no
+	// answer".
 	Missing string `json:"missing,omitempty"`
 }
 
-// Place is a position in degrees.
+// Place is a geographic location in degrees.
 type Place struct {
 	Lat float64 `json:"lat"`
 	Lon float64 `json:"lon"`
@@ -71,22 +72,23 @@ type Stats struct {
 	Skipped    atomic.Uint64 // requests left out of a tail
 }
 
-// View records this node's traffic and answers for the cluster. It is safe for concurrent use.
+// View records this node's traffic and queries the cluster for operators. It is safe for concurrent
+// use.
 type View struct {
 	cfg          Config
 	stats        Stats
 	client       *cluster.Client
-	querySlots   chan struct{} // slots for queries of other nodes
-	explainSlots chan struct{} // slots for explanations
+	querySlots   chan struct{} // semaphore for queries from other nodes
+	explainSlots chan struct{} // semaphore for explanations
 
 	recorder
 	history history
 
 	mu       sync.Mutex
-	lastSeen map[string]pastSeries // by node: its part of the plot stays when it fails
+	lastSeen map[string]pastSeries // by node; keeps a failed node's history in the plot
 }
 
-// New returns a View. It starts nothing.
+// New returns a View. It starts no goroutines.
 func New(cfg Config) *View {
 	v := &View{cfg: cfg, querySlots: make(chan struct{}, peerQueriesMax), explainSlots: make(chan struct{}, explanationsMax), lastSeen: map[string]pastSeries{}}
 	v.client = cluster.NewClient(cfg.Dial, protocol)
@@ -107,10 +109,10 @@ func (v *View) Run(ctx context.Context) error {
 	return nil
 }
 
-// WaitForSecond waits until the clock is next at offset past a full second, so that
-// nodes and viewers work in step. It returns false if ctx ends first.
+// WaitForSecond waits until the next full second plus offset, so that nodes and viewers stay in sync.
+// It returns false if ctx ends first.
 func WaitForSecond(ctx context.Context, offset time.Duration) bool {
-	const early = 10 * time.Millisecond // a timer may fire before the wall clock is there
+	const early = 10 * time.Millisecond // a timer may fire slightly early by the wall clock
 	next := time.Now().Add(early - offset).Truncate(time.Second).Add(time.Second + offset)
 	select {
 	case <-ctx.Done():

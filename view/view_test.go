@@ -31,7 +31,8 @@ type testNode struct {
 	stop           context.CancelFunc
 }
 
-// inCluster runs a test in a bubble with nodes named a, b and c, half a second after a tick.
+// inCluster runs a test in a synctest bubble with nodes a, b and c, starting half a second after a
+// tick.
 func inCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -97,7 +98,7 @@ func equal[T any](t *testing.T, label string, got, want T) {
 
 func TestOverviewAddsUpAllNodes(t *testing.T) {
 	inCluster(t, func(t *testing.T, a, b, c *testNode) {
-		for range historySeconds + 20 { // nobody looks
+		for range historySeconds + 20 { // no queries during this time
 			a.serve(1, request(Hit, "/"))
 			b.serve(1, request(Uncacheable, "/cart"))
 			c.serve(2, request(Hit, "/"))
@@ -162,7 +163,7 @@ func TestTopLists(t *testing.T) {
 	})
 }
 
-// Half of the hits are for URLs that never come again, and only a sample is counted.
+// Half of the hits are for unique URLs, and only a sample is counted.
 func TestTopListUnderLoad(t *testing.T) {
 	inCluster(t, func(t *testing.T, a, _, _ *testNode) {
 		rng := rand.New(rand.NewPCG(1, 2))
@@ -265,7 +266,7 @@ func TestParseExplainQuery(t *testing.T) {
 
 func TestOverviewSeparatesErrorsAndShowsTheComparedHash(t *testing.T) {
 	inCluster(t, func(t *testing.T, a, b, c *testNode) {
-		a.digest, b.digest = "X", "X" // c is of a release that sends none
+		a.digest, b.digest = "X", "X" // c runs a release that sends no digest
 		failed := request(Uncacheable, "/")
 		failed.Status = 502
 		b.serve(2, failed)
