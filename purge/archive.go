@@ -1,11 +1,11 @@
 package purge
 
-// archive.go deals with the formats that have room for only activeLogsMax logs: a head slot, and
-// the positions of earlier releases. The logs with the oldest purges are archived: the head keeps
-// them outside its slots, and those positions leave them out. A new purge makes a log active again.
+// archive.go handles the two formats that can list only activeLogsMax logs: a head slot, and the
+// position messages of earlier releases. The logs with the oldest purges are archived: the head stores
+// them outside its slots, and those messages omit them. A new purge makes a log active again.
 //
-// So a node that was away does not hear of an archived log from such a position. But then all
-// active logs have later purges, so it is behind on more logs than a cluster has nodes, and it
+// A returning node therefore does not learn of an archived log from such a message. That is safe: all
+// active logs have later purges, so the node is behind on more logs than a cluster has nodes, and it
 // purges its whole cache.
 
 import (
@@ -21,11 +21,12 @@ const (
 	activeLogsMax = 96
 	// logsMax limits the known logs, active and archived.
 	logsMax = 1024
-	// missedLogsMax is the size limit of a cluster. The distance to activeLogsMax allows for
-	// nodes that order the logs differently.
+	// missedLogsMax is how many logs of an earlier release's position a node may be behind on before it
+	// purges its whole cache. It equals the maximum cluster size. The margin to activeLogsMax allows
+	// for nodes that rank the logs differently.
 	missedLogsMax = 64
 
-	archiveSlotBytes = 40 << 10 // room for logsMax marks
+	archiveSlotBytes = 40 << 10 // fits logsMax marks
 )
 
 // archiveOldest leaves at most activeLogsMax logs active, including this node's own.
@@ -46,7 +47,7 @@ func (m *machine) archiveOldest() {
 	m.marksChanged = true
 }
 
-// activePosition is the full position for peers of earlier releases.
+// activePosition encodes the full position for peers of earlier releases. It lists only active logs.
 func (m *machine) activePosition() []byte {
 	m.archiveOldest()
 	msg := m.position(sortedLogs(m.logs, func(log Incarnation, t *logState) bool { return !t.archived && m.worthListing(log, t) }))
@@ -80,8 +81,9 @@ func (l *Log) isArchived(log Incarnation) bool {
 	return ok && l.positions[log].number <= number
 }
 
-// Each head slot has an archive further on in the file, where earlier releases do not look:
-// incarnation 16, writes u64, the marks as in the slot, CRC32C u32.
+// archiveOffset returns the offset of the current slot's archive. Archives follow the slots, where
+// earlier releases do not read. The format is: incarnation 16, writes u64, the marks as in the slot,
+// CRC32C u32.
 func (h *head) archiveOffset() int64 {
 	return headSlots*headSlotBytes + int64(h.writes%headSlots)*archiveSlotBytes
 }
@@ -90,8 +92,9 @@ func (h *head) archivePrefix() []byte {
 	return binary.LittleEndian.AppendUint64(slices.Clone(h.incarnation[:]), h.writes)
 }
 
-// writeArchive ignores errors, so that the log can be trimmed on a full disk. Without its archive,
-// a node at worst applies old purges again or purges its cache. But peers rely on goals.
+// writeArchive writes the archive of next. It ignores errors, so that the log can be trimmed on a full
+// disk: without its archive, a node at worst reapplies old purges or purges its cache. The exception is
+// an archive with an unreached goal, because peers rely on goals.
 func (h *headFile) writeArchive(next *head) error {
 	if len(next.archive) == 0 {
 		return nil
@@ -110,7 +113,7 @@ func (h *headFile) writeArchive(next *head) error {
 // readArchive reads the archive of the current slot, if it has an intact one.
 func (h *headFile) readArchive() {
 	b, prefix := make([]byte, archiveSlotBytes), h.head.archivePrefix()
-	n, _ := h.file.ReadAt(b, h.head.archiveOffset()) // the checksum decides
+	n, _ := h.file.ReadAt(b, h.head.archiveOffset()) // the checksum detects a failed read
 	if slices.Equal(b[:len(prefix)], prefix) {
 		h.head.archive, _ = decodeMarks(b[:n], len(prefix), logsMax)
 	}

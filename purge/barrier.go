@@ -1,11 +1,11 @@
 package purge
 
-// barrier.go keeps a node that lags from handing purged content to another node.
+// barrier.go prevents a lagging node from serving purged content to another node.
 //
-// A fetch is stored with the order at which it began, so only later purges drop it. If this
-// node has applied a purge and the node that it asks has not, the old content would come back
-// for good. So the request carries a barrier: for each log, the highest entry that may be in
-// force here. The other node looks into its cache only after it has applied all of them.
+// A response is stored with the order at which its fetch began, so only later purges remove it. If this
+// node has applied a purge and fetches from a peer that has not, the old content would be cached again
+// permanently. The request therefore carries a barrier: for each log, the highest entry that may have
+// been applied here. The peer reads its cache only after it has applied all of them.
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 	"maps"
 )
 
-// Barrier returns what another node must have applied before it answers a fetch that has
-// begun here. false: that cannot be said now, so the fetch must go to the origin.
+// Barrier encodes the purges that a peer must apply before it serves a fetch from this node. It reports
+// false if they cannot be determined now; the fetch must then go to the origin.
 func (s *Spread) Barrier() ([]byte, bool) {
 	own, ok := s.log.highestOwnNumber()
 	s.mu.Lock()
@@ -22,9 +22,9 @@ func (s *Spread) Barrier() ([]byte, bool) {
 	return s.machine.barrier(own), ok && s.machine.mayFetchFromPeers()
 }
 
-// Await reports whether this node has reached the Barrier of another. If not yet, it calls
-// waiting once and waits until ctx ends. It also waits for the position of a peer that has just
-// started, which may be a moment behind its first request.
+// Await reports whether this node has reached the barrier sent by the peer named from. If not yet, it
+// calls waiting once and blocks until the barrier is reached or ctx ends. It also waits for the
+// position of a peer that has just started, which may arrive shortly after that peer's first request.
 func (s *Spread) Await(ctx context.Context, from string, barrier []byte, waiting func()) bool {
 	for first := true; ; first = false {
 		s.mu.Lock()
@@ -45,34 +45,36 @@ func (s *Spread) Await(ctx context.Context, from string, barrier []byte, waiting
 	}
 }
 
-// ownHighest returns the number that the newest purge made here has, or will get: a purge is
-// applied before it is written and numbered. false: the last write failed, so purges are in
-// force that will never have a number.
+// highestOwnNumber returns the number that this node's newest purge has or will get, since a purge is
+// applied before it is written and numbered. It reports false if the last write failed, because some
+// applied purges will then never get a number.
 func (l *Log) highestOwnNumber() (uint64, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.lastOwnNumber + l.unnumbered, !l.failing.Load()
 }
 
-// mayShare is false while the logs do not describe what this node's cache may hold.
+// mayShare reports whether this node may exchange responses with peers. It may not while its cache can
+// hold content that its log positions do not account for.
 func (m *machine) mayShare() bool { return !m.fenced && !m.adopting }
 
-// mayAsk also wants the positions of all reachable peers, once: a node that has lost its log
-// learns from them which purges it had applied before.
+// mayFetchFromPeers is like mayShare, but also requires that this node has compared positions with all
+// reachable peers once. A node that has lost its log learns from them which purges it had applied.
 func (m *machine) mayFetchFromPeers() bool {
 	m.comparedWithAllOnce = m.comparedWithAllOnce || m.comparedWithAll()
 	return m.comparedWithAllOnce && m.mayShare()
 }
 
-// mayAnswer also wants the asking peer's position: only that comparison shows a node that it
-// has been away for too long.
+// mayServePeer is like mayShare, but also requires a comparison with the requesting peer. Only that
+// comparison reveals that this node was isolated for too long.
 func (m *machine) mayServePeer(from string) bool {
 	p := m.peers[from]
 	return p != nil && p.compared && m.mayShare()
 }
 
-// settle takes the logs that every peer has confirmed out of barriers. A peer that loses one
-// does so by restarting, and then answers nothing until it has compared with this node.
+// pruneSettled removes the logs that every peer has confirmed from m.unsettled, and so from barriers. A
+// peer can lose a log only by restarting, and then serves no fetch from this node until the two have
+// compared positions.
 func (m *machine) pruneSettled() {
 	maps.DeleteFunc(m.unsettled, func(log Incarnation, t *logState) bool {
 		if log == m.ownLog || t.highest > t.number || t.reported != t.number || len(t.ahead) > 0 {
@@ -88,9 +90,9 @@ func (m *machine) pruneSettled() {
 	})
 }
 
-// barrier encodes pairs of an incarnation and a number. It leaves out logs that are settled or
-// have long been quiet, and archived ones unless this node has just caught up with them: new
-// nodes may never learn of those.
+// barrier encodes pairs of a log ID and an entry number. It omits logs that are settled or have long
+// been idle. It also omits archived logs, which new nodes may never learn of, unless this node has just
+// caught up with them.
 func (m *machine) barrier(own uint64) []byte {
 	var b []byte
 	for log, t := range m.unsettled {
@@ -111,12 +113,12 @@ func (m *machine) barrier(own uint64) []byte {
 	return b
 }
 
-// reached reports whether this node may answer a peer's request that carries the barrier.
+// reachedBarrier reports whether this node may serve a peer's request that carries the barrier.
 func (m *machine) reachedBarrier(from string, barrier []byte) bool {
 	if !m.mayServePeer(from) {
 		return false
 	}
-	for log, t := range m.unsettled { // what the peer once said still holds if it has lost its log since
+	for log, t := range m.unsettled { // the peer's earlier guarantee holds even if it has since lost its log
 		if at := m.peers[from].logs[log]; at != nil && at.safe > max(at.reported, t.number) {
 			return false
 		}

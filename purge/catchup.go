@@ -1,32 +1,31 @@
 package purge
 
-// catchup.go gets what this node has missed, and keeps it fenced until it has. A
-// node is fenced
+// catchup.go fetches missed purges and keeps the node fenced until it has them. A node is fenced:
 //
-//	from its start, until it has compared with every peer that it reaches, one at
-//	least; not the first time, when nothing is stored, and not where it is alone
-//	when it finds, at its first comparison with a peer that comes, that it is behind
-//	when it is behind for longer than it takes what is on its way to arrive
-//	when it was alone for longer than others remember, until it has forgotten all
-//	while an operator has declared it gone
+//   - at startup, until it has compared positions with all reachable peers (at least one),
+//     unless its log is new or it is standalone
+//   - if the first comparison with a newly connected peer shows that it is behind
+//   - if it stays behind for longer than entries in flight need to arrive
+//   - if it was isolated for longer than isolationMax, until it has purged its whole cache
+//   - while an operator has declared it gone
 //
-// and the fence is lifted when all is known that was known of then: the goals. Before
-// it says that it is fenced it makes its goals durable. So a peer that hears so may
-// say of a purge up to a goal that nothing older is served here: it stays true,
-// whatever happens. What cannot be had any more is made good by forgetting all that
-// is stored.
+// The highest entry numbers known when the fence is raised are its goals, and the fence is lifted when
+// all are reached. A node makes its goals durable before it reports them. A peer can therefore
+// guarantee, even across crashes, that this node serves nothing older than a purge up to a goal. If
+// missed purges are no longer available, the node purges its whole cache instead.
 
 import (
 	"fmt"
 	"time"
 )
 
-// begin raises the fence of a start, when peers are seen for the first time.
+// fenceIfStartingOrGone runs after each membership update. The first call raises the startup fence if
+// one is needed. Every call fences a node that was declared gone.
 func (m *machine) fenceIfStartingOrGone() {
 	if !m.started {
 		m.started = true
 		for _, t := range m.logs {
-			// The time is unknown, or it is that of an entry from a node whose clock was ahead.
+			// The time is unknown, or came from a node whose clock was ahead.
 			if t.advancedAt == 0 || t.advancedAt > max(m.wallMillis, m.lastContact) {
 				t.advancedAt, t.lastPurge = m.wallMillis, m.wallMillis
 			}
@@ -42,7 +41,7 @@ func (m *machine) fenceIfStartingOrGone() {
 	}
 }
 
-// fence uses nothing more of what is stored.
+// fence hides all stored responses and sets the goals, unless the node is already fenced.
 func (m *machine) fence(reason string) {
 	if m.fenced {
 		return
@@ -54,9 +53,9 @@ func (m *machine) fence(reason string) {
 	m.setGoals()
 }
 
-// setGoals makes goals of all that is missed by now, durably. What was stored since
-// the fence was raised, but before now, is behind a goal that is new: the fence is
-// raised again.
+// setGoals raises a fenced node's goals to the highest known entries, and writes the head if that is
+// due. If a goal rises later than the fence, the fence is raised again, because the new purges may
+// match responses that were stored in between.
 func (m *machine) setGoals() {
 	raised := false
 	update := headUpdate{goals: map[Incarnation]uint64{}, archived: map[Incarnation]uint64{}, lastPurge: map[Incarnation]uint32{}, lastContact: m.lastContact}
@@ -81,7 +80,7 @@ func (m *machine) setGoals() {
 	}
 }
 
-// compare takes the first comparison with a peer since it became reachable.
+// onFirstComparison handles the first full position from a peer since it became reachable.
 func (m *machine) onFirstComparison(p *peer, behind bool) {
 	if m.isolatedTooLong() {
 		m.requireFullPurge("this node was isolated for longer than peers keep purges")
@@ -90,7 +89,7 @@ func (m *machine) onFirstComparison(p *peer, behind bool) {
 		m.fence(fmt.Sprintf("%s has purges that this node missed", p.Name))
 	}
 	if behind || m.fullPurgeReason != "" {
-		m.setGoals() // also of a fence that is up already
+		m.setGoals() // even if the node was already fenced
 	}
 	if behind && m.fresh {
 		m.purgeAndAdopt("this node is new", func(log Incarnation, t *logState) bool {
@@ -102,19 +101,20 @@ func (m *machine) onFirstComparison(p *peer, behind bool) {
 	m.updateContact()
 }
 
-// startOver fences the node until it has purged its whole cache: it may have missed purges
-// that no peer reports any more.
+// requireFullPurge fences the node until it has purged its whole cache, because it may have missed
+// purges that no peer reports any more.
 func (m *machine) requireFullPurge(reason string) {
 	m.fullPurgeReason = reason
 	m.fence(reason)
 }
 
-// wasAway tells whether others may have forgotten logs since it last heard of them.
+// isolatedTooLong reports whether the last contact with a peer was so long ago that peers may have
+// evicted logs since.
 func (m *machine) isolatedTooLong() bool {
 	return m.lastContact != 0 && m.wallMillis-m.lastContact > m.cfg.isolationMax.Milliseconds()
 }
 
-// deserted tells whether there is no other node that must forget what is purged.
+// hasNoOtherMembers reports whether there is no peer that must apply purges.
 func (m *machine) hasNoOtherMembers() bool {
 	for _, p := range m.peers {
 		if p.isMember() {
@@ -124,9 +124,9 @@ func (m *machine) hasNoOtherMembers() bool {
 	return true
 }
 
-// keepContact notes that it is not alone, or that there is nobody who could be
-// making purges without it. What one has missed who was away is not to be had from
-// those who have forgotten it, so that all is forgotten here, however little they say.
+// updateContact advances lastContact if this node is connected to a peer, or has no peer that could
+// take purges without it. After a long isolation or a clock jump it purges the whole cache instead,
+// whatever peers report, since they may have evicted the missed logs.
 func (m *machine) updateContact() {
 	if m.lastContact != 0 && m.lastTick != 0 && m.wallMillis-m.lastTick > m.cfg.isolationMax.Milliseconds() {
 		m.requireFullPurge("this node's clock jumped past the retention period of purges")
@@ -145,7 +145,7 @@ func (m *machine) updateContact() {
 	}
 }
 
-// look asks for what is missing, and raises the fence where it is for too long.
+// requestMissing requests missing entries, and fences the node if they have been missing for too long.
 func (m *machine) requestMissing() {
 	if m.partial.id.Number != 0 && m.now.Sub(m.partial.updatedAt) > m.cfg.retryAfter {
 		m.partial = partialEntry{}
@@ -163,7 +163,8 @@ func (m *machine) requestMissing() {
 	}
 }
 
-// pull asks a peer for what comes next in a log, or finds that it cannot be had.
+// requestNext requests the next entries of a log from a peer. If no peer can supply them, it eventually
+// gives up.
 func (m *machine) requestNext(log Incarnation, t *logState) {
 	_, inFlight := t.inFlight[t.number+1]
 	if inFlight || m.adopting || !t.requestedAt.IsZero() && m.now.Sub(t.requestedAt) < m.cfg.retryAfter {
@@ -180,7 +181,8 @@ func (m *machine) requestNext(log Incarnation, t *logState) {
 		if at.floor > t.number {
 			continue
 		}
-		// The log's own node first; after one that did not answer the next.
+		// Prefer the node that owns the log, but avoid the peer of the previous request, which may not
+		// have responded.
 		if from == nil || p.ownLog == log || from.Name == t.requestedFrom {
 			if from == nil || p.Name != t.requestedFrom {
 				from = p
@@ -196,7 +198,7 @@ func (m *machine) requestNext(log Incarnation, t *logState) {
 			offset = uint64(len(m.partial.data))
 		}
 		m.send(from.Name, encodeRequest(EntryID{log, t.number}, offset))
-	case m.awaitsPeers(): // one of them may have it
+	case m.awaitsPeers(): // a peer that has yet to connect may have the entries
 	case ahead:
 		t.noSourceSince = time.Time{}
 		m.giveUpAfter(log, t, &t.trimmedSince, m.cfg.trimmedTimeout, "peers have already dropped the missed purges from their logs")
@@ -219,7 +221,8 @@ func (m *machine) awaitsPeers() bool {
 	return false
 }
 
-// giveUp forgets all instead of what cannot be had, when that has been so for long.
+// giveUpAfter purges the whole cache once a log's missing entries have been unavailable for the given
+// duration. since records when they became unavailable.
 func (m *machine) giveUpAfter(_ Incarnation, t *logState, since *time.Time, after time.Duration, reason string) {
 	if since.IsZero() {
 		*since = m.now
@@ -227,7 +230,7 @@ func (m *machine) giveUpAfter(_ Incarnation, t *logState, since *time.Time, afte
 	if m.now.Sub(*since) < after {
 		return
 	}
-	if !m.fenced { // what is not due yet may come
+	if !m.fenced { // fence first: the entries may still arrive
 		if t.missing > t.number {
 			m.fence("this node has missed purges that are no longer available")
 		}
@@ -238,8 +241,8 @@ func (m *machine) giveUpAfter(_ Incarnation, t *logState, since *time.Time, afte
 	})
 }
 
-// adopt forgets all that is stored here, and takes what was heard of some logs for
-// known.
+// purgeAndAdopt purges the whole cache, and then treats the matching logs as applied up to their
+// highest known entries.
 func (m *machine) purgeAndAdopt(reason string, match func(Incarnation, *logState) bool) {
 	if m.adopting {
 		return
@@ -274,8 +277,8 @@ func (m *machine) onAdopted(update *headUpdate, ok bool) {
 	}
 }
 
-// compared tells whether the peers that there are have been compared with: one at
-// least, or none where there is none to wait for.
+// comparedWithAll reports whether this node has compared positions with all reachable members. That
+// requires at least one, unless the node is standalone and knows no other member.
 func (m *machine) comparedWithAll() bool {
 	n, others := 0, 0
 	for _, p := range m.peers {
@@ -292,7 +295,7 @@ func (m *machine) comparedWithAll() bool {
 	return n > 0 || others == 0 && m.standalone
 }
 
-// unfence lifts the fence when nothing is missed any more.
+// maybeUnfence lifts the fence if all goals are reached and nothing else requires it.
 func (m *machine) maybeUnfence() {
 	if m.declaredGone || m.adopting || m.fullPurgeReason != "" || m.startupFence && !m.comparedWithAll() {
 		return
@@ -307,14 +310,14 @@ func (m *machine) maybeUnfence() {
 	m.emit(action{kind: doUnfence})
 }
 
-// release lifts the fence because an operator says so: what is known to be missed is
-// made good by forgetting all that is stored.
+// onRelease handles an operator's request to lift the fence. If a goal is unreached, the node purges
+// its whole cache first.
 func (m *machine) onRelease() {
 	m.startupFence = false
 	m.purgeAndAdopt("an operator released this node before it had caught up", func(_ Incarnation, t *logState) bool { return t.number < t.goal })
 }
 
-// assembly is one large entry that is got in parts.
+// partialEntry is a large entry that is being received in parts.
 type partialEntry struct {
 	id        EntryID
 	total     uint64
@@ -329,7 +332,7 @@ func (m *machine) receivePart(from string, msg *message) {
 	}
 	if m.partial.id != msg.id || m.partial.total != msg.total {
 		if m.partial.id != (EntryID{}) && m.now.Sub(m.partial.updatedAt) < m.cfg.retryAfter && m.partial.id != msg.id {
-			return // one after the other
+			return // assemble one entry at a time
 		}
 		m.partial = partialEntry{id: msg.id, total: msg.total}
 	}
@@ -351,7 +354,7 @@ func (m *machine) receivePart(from string, msg *message) {
 	}
 }
 
-// kept notes what is durable now.
+// onHeadWritten handles the result of a head update. If ok, the update is durable.
 func (m *machine) onHeadWritten(k *headUpdate, ok bool) {
 	for _, log := range k.evicted {
 		delete(m.awaitingHead, log)

@@ -1,27 +1,27 @@
 package purge
 
-// compare.go exchanges full positions, from which a node learns all that it has missed.
+// compare.go exchanges full positions, from which a node learns which purges it has missed.
 //
-// Every process that takes a purge adds a log, so there are many, and nearly all are retired.
-// A node lists a log to a peer only until that peer's process has confirmed it. A process never
-// loses a purge, and the next one has another source ID and starts with no confirmations,
-// whatever happened to its disk. So the first comparison after a start lists all logs, and
-// those of an idle cluster are empty.
+// Every process that accepts a purge adds a log, so there are many, and nearly all are retired. A node
+// lists a log to a peer only until that peer's process has confirmed it. A process never loses a purge,
+// and its successor has a new source ID and starts with no confirmations, whatever happened to the
+// disk. The first comparison after a start therefore lists all logs, and comparisons in an idle cluster
+// are empty.
 //
-// Earlier releases keep their ID across starts and read at most activeLogsMax logs. They get
-// the logs with the latest purges every time; see archive.go.
+// Earlier releases keep their ID across starts and read at most activeLogsMax logs. They are sent the
+// logs with the latest purges every time; see archive.go.
 
 import "slices"
 
-// comparedLogs limits the retired logs that a node lists: those with the latest purges.
+// comparedLogsLimit is how many retired logs a node lists. Those with the latest purges come first.
 func (c *replicationConfig) comparedLogsLimit() int { return c.logsMax * 3 / 4 }
 
-// missedLogs is how many logs a node may miss and still catch up. Beyond that it may also
-// have missed some that are no longer listed, so it purges its whole cache. The distance to
-// comparedLogs allows for nodes that rank the logs differently.
+// missedLogsLimit is how many logs a node may be behind on and still catch up. Beyond that it may also
+// have missed logs that are no longer listed, so it purges its whole cache. The margin to
+// comparedLogsLimit allows for nodes that rank the logs differently.
 func (c *replicationConfig) missedLogsLimit() int { return c.logsMax / 2 }
 
-// sendFull sends a full position to those of the peers that are reachable.
+// sendFull sends a full position to each of the given peers that is reachable.
 func (m *machine) sendFull(peers ...*peer) {
 	var compared []knownLog
 	var active []byte
@@ -42,7 +42,8 @@ func (m *machine) sendFull(peers ...*peer) {
 	}
 }
 
-// worthListing is false for logs without purges, and for those that are about to be forgotten.
+// worthListing reports whether a log belongs in full positions. Logs without purges do not, nor do logs
+// that will soon be evicted.
 func (m *machine) worthListing(log Incarnation, t *logState) bool {
 	return (t.number > 0 || m.fenced && t.durableGoal > 0) && !m.isOld(log, t, m.cfg.unlistAfter)
 }
@@ -57,7 +58,8 @@ func (m *machine) comparedLogs() []knownLog {
 	return append(retired, live...)
 }
 
-// comparison lists the logs in which a peer is not known to be as far as this node.
+// encodeComparison encodes a full position for p. It lists the logs in which p is not known to be at
+// this node's position, and those with an unreached goal.
 func (m *machine) encodeComparison(p *peer, logs []knownLog) []byte {
 	var differing []Incarnation
 	for _, l := range logs {
@@ -71,8 +73,8 @@ func (m *machine) encodeComparison(p *peer, logs []knownLog) []byte {
 	return msg.encode()
 }
 
-// confirm reports on the logs that a peer has listed and this node would not list to it.
-// Otherwise the peer would conclude that this node lags.
+// confirmLogs sends this node's position in the logs that a peer has listed and that this node would
+// not list to it. Otherwise the peer would conclude that this node lags.
 func (m *machine) confirmLogs(p *peer, theirs *positionMessage) {
 	var logs []Incarnation
 	for _, l := range theirs.logs {
@@ -87,7 +89,7 @@ func (m *machine) confirmLogs(p *peer, theirs *positionMessage) {
 	}
 }
 
-// receivePosition takes what a peer says of itself.
+// receivePosition handles a position message from a peer.
 func (m *machine) receivePosition(p *peer, msg *positionMessage) {
 	restarted := p.ownLog != msg.ownLog
 	if restarted { // its disk may have been wiped or restored
@@ -117,12 +119,12 @@ func (m *machine) receivePosition(p *peer, msg *positionMessage) {
 		p.compared = true
 		m.onFirstComparison(p, missed > 0)
 	}
-	if restarted && p.SupportsComparison { // it is fenced until it gets a comparison that is meant for it
+	if restarted && p.SupportsComparison { // the peer stays fenced until it gets a comparison addressed to its new ID
 		m.sendFull(p)
 	}
 }
 
-// receiveLog takes how far a peer is with one log, and reports whether this node is behind.
+// receiveLog records a peer's position in one log, and reports whether this node is behind.
 func (m *machine) receiveLog(p *peer, msg *positionMessage, l *logPosition) (behind bool) {
 	lastPurge := m.wallMillis - int64(min(l.lastPurgeAge, uint64(m.cfg.evictAfter.Milliseconds())))
 	if m.logs[l.log] == nil && (l.number == 0 && l.goal == 0 || m.beyondHorizon(l.log, lastPurge, msg)) || m.restoreEvicted(l, msg.time) {
@@ -133,7 +135,7 @@ func (m *machine) receiveLog(p *peer, msg *positionMessage, l *logPosition) (beh
 		return !m.awaitingHead[l.log]
 	}
 	if t.number == 0 && t.highest == 0 || l.number > t.number && lastPurge > t.advancedAt {
-		t.advancedAt = lastPurge // what is adopted of it is as young as that
+		t.advancedAt = lastPurge // entries that are adopted later keep this age
 	}
 	if max(l.number, l.goal) > t.number {
 		m.unsettled[l.log] = t

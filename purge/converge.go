@@ -1,6 +1,6 @@
 package purge
 
-// converge.go tells what became of a purge on all nodes.
+// converge.go adds the state of a purge on other nodes to its receipt.
 
 import (
 	"context"
@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// ErrUnknownPurge says that there is no such purge, or it has left the log.
+// ErrUnknownPurge means that the purge does not exist or was trimmed from the log.
 var ErrUnknownPurge = errors.New("purge: unknown purge")
 
-// countWait bounds how long a receipt waits for the count of what was in memory: a walk
-// over ten million responses takes some seconds.
+// memoryCountTimeout limits how long a receipt waits for the count of matches in memory. Walking ten
+// million responses takes a few seconds.
 const memoryCountTimeout = 5 * time.Second
 
-// Purge is Log.Purge, and the receipt has all nodes.
+// Purge is like Log.Purge, but the receipt covers all nodes.
 func (s *Spread) Purge(ctx context.Context, r Request) (Receipt, error) {
-	if _, err := r.purges(); err == nil { // else it says what is wrong
+	if _, err := r.purges(); err == nil { // otherwise Log.Purge returns the error
 		if err := s.purgeSpellings(ctx, &r); err != nil {
 			return Receipt{}, err
 		}
@@ -29,11 +29,11 @@ func (s *Spread) Purge(ctx context.Context, r Request) (Receipt, error) {
 	return receipt, err
 }
 
-// DryRun is Log.DryRun.
+// DryRun calls Log.DryRun.
 func (s *Spread) DryRun(ctx context.Context, r Request) (Receipt, error) { return s.log.DryRun(ctx, r) }
 
-// Receipt returns that of a purge that is in the log, with all nodes, and with the exact
-// count of what it met in memory where that is known in time.
+// Receipt returns the receipt of a logged purge, covering all nodes. The count of matches in memory is
+// exact if counting finishes in time.
 func (s *Spread) Receipt(ctx context.Context, id ID) (Receipt, bool) {
 	r, ok := s.log.Receipt(id)
 	if ok {
@@ -43,17 +43,17 @@ func (s *Spread) Receipt(ctx context.Context, id ID) (Receipt, bool) {
 	return r, ok
 }
 
-// List is Log.List, and the receipts have all nodes.
+// List is like Log.List, but the receipts cover all nodes.
 func (s *Spread) List(ctx context.Context, before ID, limit int) []Receipt {
 	all := s.log.List(before, limit)
 	for i := range all {
-		s.log.countMemory(ctx, &all[i]) // the first counts for all
+		s.log.countMemory(ctx, &all[i]) // the first call counts for all receipts
 		s.addPeerStates(&all[i])
 	}
 	return all
 }
 
-// Watch is Log.Watch, and the receipts have all nodes.
+// Watch is like Log.Watch, but the receipts cover all nodes.
 func (s *Spread) Watch(ctx context.Context) <-chan Receipt {
 	out := make(chan Receipt)
 	ctx, cancel := context.WithCancel(ctx)
@@ -73,8 +73,8 @@ func (s *Spread) Watch(ctx context.Context) <-chan Receipt {
 	return out
 }
 
-// count has a receipt say exactly what its purge met in memory. Where that takes too
-// long it says what is known, and that it is not all.
+// countMemory adds the exact number of matches in memory to a receipt. On timeout it leaves the partial
+// count, with MemoryCounted unset.
 func (l *Log) countMemory(ctx context.Context, r *Receipt) {
 	if r.Counts.MemoryCounted || r.State == Swept || r.Counts.Counted {
 		return
@@ -92,7 +92,7 @@ func (l *Log) countMemory(ctx context.Context, r *Receipt) {
 	}
 }
 
-// complete adds the other nodes to a receipt of the log, and says what follows from all.
+// addPeerStates adds the other nodes to a local receipt, and derives the overall state from them.
 func (s *Spread) addPeerStates(r *Receipt) {
 	source, incomplete := r.Entry.EntryID, false
 	if source.Log == (Incarnation{}) {
@@ -131,7 +131,7 @@ func (s *Spread) addPeerStates(r *Receipt) {
 	}
 }
 
-// note says of a purge that met nothing that it did.
+// noMatchNote returns the note for a purge that matched nothing, or "".
 func (r *Receipt) noMatchNote() string {
 	switch n := r.Counts; {
 	case r.Local || n.Memory+n.Disk > 0 || !n.MemoryCounted:
@@ -142,8 +142,8 @@ func (r *Receipt) noMatchNote() string {
 	return "nothing in this node's memory matched; its disk has not been searched yet"
 }
 
-// Wait returns the receipt when the purge is in force on all nodes that it concerns,
-// or with ctx's error as it is then.
+// Wait blocks until the purge has converged, and returns its receipt. If ctx ends first, it returns the
+// current receipt and ctx's error.
 func (s *Spread) Wait(ctx context.Context, id ID) (Receipt, error) {
 	for {
 		s.mu.Lock()
@@ -170,7 +170,7 @@ func (s *Spread) Wait(ctx context.Context, id ID) (Receipt, error) {
 	}
 }
 
-// at returns the receipt of an entry by its EntryID.
+// receiptByEntryID returns the local receipt of an entry.
 func (l *Log) receiptByEntryID(source EntryID) (Receipt, bool) {
 	l.mu.Lock()
 	var r record
@@ -193,8 +193,8 @@ func (l *Log) receiptByEntryID(source EntryID) (Receipt, bool) {
 	return all[0], true
 }
 
-// Counts is Receipt with what the purge has met on the other nodes that can be reached,
-// as far as they say so within a second.
+// Counts is like Receipt, but adds the match counts of the reachable peers that respond within a
+// second.
 func (s *Spread) Counts(ctx context.Context, id ID) (Receipt, bool) {
 	r, ok := s.Receipt(ctx, id)
 	source := r.Entry.EntryID
@@ -243,7 +243,7 @@ func (s *Spread) removeCountWaiter(source EntryID, replies chan Node) {
 	}
 }
 
-// counted hands an answer to those who asked.
+// deliverCount passes a peer's count to the callers that are waiting for it.
 func (s *Spread) deliverCount(from string, m *message) {
 	n := Node{Name: from, Counts: new(m.count)}
 	s.mu.Lock()
@@ -256,8 +256,8 @@ func (s *Spread) deliverCount(from string, m *message) {
 	}
 }
 
-// countAll responds to the count requests of other nodes. Counting walks the memory tier, so it
-// has its own goroutine and never delays a node that catches up.
+// countLoop responds to the count requests of other nodes. Counting walks the memory tier, so it has
+// its own goroutine and never delays a node that is catching up.
 func (s *Spread) countLoop(ctx context.Context) {
 	for {
 		select {

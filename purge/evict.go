@@ -1,10 +1,10 @@
 package purge
 
-// forget.go limits the retired logs that a node remembers, by age and by number.
+// evict.go limits the retired logs that a node tracks, by age and by number.
 //
-// A node that hears of a log that it has forgotten would take its purges for missed. So nodes
-// stop listing a log well before they forget it. They all go by the time of its last purge, not
-// by when they applied that.
+// If a peer listed a log that this node has evicted, the node would conclude that it had missed those
+// purges. Nodes therefore stop listing a log well before they evict it. All nodes measure a log's age
+// from when its last purge was made, not from when they applied it.
 
 import (
 	"cmp"
@@ -17,7 +17,8 @@ type knownLog struct {
 	*logState
 }
 
-// divide returns the matching logs of running processes and the retired ones, in no order.
+// splitRetired divides the matching logs into those of running processes and retired ones. Both results
+// are unsorted.
 func (m *machine) splitRetired(match func(Incarnation, *logState) bool) (live, retired []knownLog) {
 	running := make(map[Incarnation]bool, len(m.peers))
 	for _, p := range m.peers {
@@ -42,14 +43,14 @@ func newestFirst(a, b knownLog) int {
 	return cmp.Or(cmp.Compare(b.lastPurge, a.lastPurge), compareLogs(a.log, b.log))
 }
 
-// forgettable returns the retired logs that this node has in full, the newest first.
+// evictable returns the retired logs that this node has fully applied, newest first.
 func (m *machine) evictable() []knownLog {
 	_, retired := m.splitRetired(func(_ Incarnation, t *logState) bool { return t.highest <= t.number })
 	slices.SortFunc(retired, newestFirst)
 	return retired
 }
 
-// believes reports whether a peer's clock is close enough to trust the ages that it reports.
+// trustsClock reports whether a peer's clock is close enough to trust the ages that it reports.
 func (m *machine) trustsClock(peerClock int64) bool {
 	day := (24 * time.Hour).Milliseconds()
 	return peerClock >= m.wallMillis-day && peerClock <= m.wallMillis+day
@@ -63,15 +64,17 @@ func (m *machine) notePurge(t *logState, number uint64, at int64) {
 	}
 }
 
-// beyondHorizon reports whether an unknown log is so old that this node may have forgotten it for
-// lack of room, or was created too late to hear of it. A peer that was away for long still lists it.
+// beyondHorizon reports whether an unknown log is so old that this node may have evicted it at the size
+// limit, or may have joined too late to learn of it. A peer that returns from a long absence still
+// lists such logs.
 func (m *machine) beyondHorizon(log Incarnation, lastPurge int64, msg *positionMessage) bool {
 	return lastPurge < m.horizon && log != msg.ownLog && m.trustsClock(msg.time)
 }
 
-// recall takes a log for known that is not, and has not moved for so long that this
-// node, which was not away, must have known and forgotten it; not one that has never
-// compared with another. Of a peer whose clock is far from this one's it is not believed.
+// restoreEvicted marks an unknown log as applied if its last purge is older than unlistAfter, and
+// reports whether it did. This node was not isolated, so it must have applied and then evicted that
+// log. This does not apply if the node has never compared positions, or if the peer's clock is far from
+// its own.
 func (m *machine) restoreEvicted(l *logPosition, peerClock int64) bool {
 	if m.lastContact == 0 || !m.trustsClock(peerClock) {
 		return false
@@ -85,7 +88,7 @@ func (m *machine) restoreEvicted(l *logPosition, peerClock int64) bool {
 	return true
 }
 
-// isOld tells whether a log is nobody's any more and has not moved for so long.
+// isOld reports whether a log is retired, is fully applied and has had no purge for at least age.
 func (m *machine) isOld(log Incarnation, t *logState, age time.Duration) bool {
 	if log == m.ownLog || t.highest > t.number || m.wallMillis-t.lastPurge < age.Milliseconds() {
 		return false
@@ -98,7 +101,8 @@ func (m *machine) isOld(log Incarnation, t *logState, age time.Duration) bool {
 	return true
 }
 
-// forgetOld forgets the logs that nobody needs, once it is known which are retired.
+// evictOld evicts expired and excess logs. It waits for all comparisons, which reveal the logs that are
+// retired.
 func (m *machine) evictOld() {
 	if !m.comparedWithAll() {
 		return
@@ -109,8 +113,8 @@ func (m *machine) evictOld() {
 	m.evictExcess()
 }
 
-// learnedLogs is the depth of the horizon: a little short of comparedLogs, since nodes rank logs
-// slightly differently.
+// learnedLogsLimit is how many retired logs lie within the horizon. It is a little below
+// comparedLogsLimit, since nodes rank logs slightly differently.
 func (c *replicationConfig) learnedLogsLimit() int { return c.logsMax * 11 / 16 }
 
 func (m *machine) setHorizon() {
@@ -122,7 +126,7 @@ func (m *machine) setHorizon() {
 	}
 }
 
-// forgetExcess forgets the oldest retired logs beyond logsMax, and reports whether there were any.
+// evictExcess evicts the oldest retired logs beyond logsMax, and reports whether there were any.
 func (m *machine) evictExcess() bool {
 	if len(m.logs) <= m.cfg.logsMax {
 		return false

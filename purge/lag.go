@@ -1,38 +1,37 @@
 package purge
 
-// lag.go tells how far nodes are behind with purges: for how long one has missed a
-// purge that this node has. Who knows that it misses some is fenced after moments;
-// what is looked for here is the node that serves and does not know, or does not
-// get on.
+// lag.go measures how long each node has lacked a purge that this node has. A node that knows it is
+// behind soon fences itself. These measurements reveal a node that keeps serving without knowing, or
+// that makes no progress.
 
 import "time"
 
-// lag is what a node was first seen to miss of a log, and since when.
+// lag records that a peer has been behind an entry of one log since a given time.
 type lag struct {
-	number uint64 // 0: nothing
+	number uint64 // 0 if the peer is not behind
 	since  time.Time
 }
 
-// note takes how far the node is, where ours is.
+// update compares the peer's position, number, with this node's position, ours.
 func (l *lag) update(number, ours uint64, now time.Time) {
 	switch {
 	case number >= ours:
 		*l = lag{}
-	case l.number == 0 || number >= l.number: // it has got on: what it misses now is newer
+	case l.number == 0 || number >= l.number: // newly behind, or past the recorded entry: restart the timer
 		*l = lag{ours, now}
 	}
 }
 
-// lags notes how far each peer is behind.
+// updateLags records how far each peer is behind.
 func (m *machine) updateLags() {
-	// Of a log that has long stood still some nodes have forgotten how far it went.
+	// Skip logs that have long been idle, since some nodes may have evicted them.
 	recent := sortedLogs(m.logs, func(_ Incarnation, t *logState) bool {
 		return t.number > 0 && !t.archived && m.wallMillis-t.advancedAt <= m.cfg.isolationMax.Milliseconds()
 	})
 	for _, p := range m.peers {
 		next := map[Incarnation]lag{}
 		for _, log := range recent {
-			var number uint64 // of a log that it has not heard of
+			var number uint64 // 0 if the peer does not know the log
 			if at := p.logs[log]; at != nil {
 				number = at.highest
 			} else if !p.compared {
@@ -47,8 +46,8 @@ func (m *machine) updateLags() {
 	}
 }
 
-// Lags returns for how long nodes, this one too, have missed a purge, as far as this
-// one knows. Those that miss none are left out.
+// Lags returns how long each node, including this one, is known to have lacked a purge. It omits nodes
+// that are up to date.
 func (s *Spread) Lags() map[string]time.Duration {
 	all := map[string]time.Duration{}
 	now := time.Now()

@@ -1,9 +1,9 @@
 package purge
 
-// legacy_urls.go has nodes of the first release forget the same as this one. They compare
-// URLs and prefixes byte by byte, and a URL with its scheme and query alone. So while one of
-// them is in the cluster, other ways to write what is purged go before it, as purges of
-// their own: who has the last one has all.
+// legacy_urls.go makes nodes of the first release purge the same responses as this one. They compare
+// URLs and prefixes byte by byte, and match a URL only with its exact scheme and query. While such a
+// node is in the cluster, the other spellings of the targets are logged first, as separate purges. A
+// node that has reached the original purge therefore has them all.
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 
 const spellingsReason = "other spellings of the purge that follows, for nodes of the first release"
 
-// purgeSpellings purges what older nodes would miss of r.
+// purgeSpellings purges the spellings of r's targets that nodes of the first release would miss.
 func (s *Spread) purgeSpellings(ctx context.Context, r *Request) error {
 	s.mu.Lock()
 	wanted := s.mesh != nil && s.machine.hasFirstReleasePeer()
@@ -47,7 +47,7 @@ func (s *Spread) purgeSpellings(ctx context.Context, r *Request) error {
 	return flush()
 }
 
-// hasFirstRelease says whether a node that must forget what is purged is of it.
+// hasFirstReleasePeer reports whether any member runs the first release.
 func (m *machine) hasFirstReleasePeer() bool {
 	for _, p := range m.peers {
 		if p.FirstRelease && p.isMember() {
@@ -57,8 +57,8 @@ func (m *machine) hasFirstReleasePeer() bool {
 	return false
 }
 
-// spellings returns other ways to write a target, those that clients and publishing
-// software use: escapes in lower case, and an escaped "~".
+// spellings returns the other forms of a target that clients and publishing software use: escapes in
+// lower case and an escaped "~". For a URL it adds the other scheme and the form without a query.
 func spellings(t *Target) (all []Target) {
 	names, schemes := []string{t.Name}, []string{t.Scheme}
 	switch t.Kind {
@@ -95,7 +95,7 @@ func spellings(t *Target) (all []Target) {
 	return all
 }
 
-// lowerEscapes writes the escapes of a target in canonical form in lower case.
+// lowerEscapes converts the percent-escapes of a canonical target to lower case.
 func lowerEscapes(name string) string {
 	b := []byte(name)
 	for i := 0; i+2 < len(b); i++ {

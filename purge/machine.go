@@ -1,14 +1,13 @@
 package purge
 
-// machine.go decides how purges spread. It is a state machine: step is told what
-// happened and when, and says what is to be done; it has no goroutine, no clock and
-// no network, so that the same code runs in Spread and in the simulation.
+// machine.go makes the replication decisions. It is a pure state machine: step takes an event and the
+// time, and returns actions. It has no goroutine, clock or network, so the same code runs in Spread and
+// in the simulation.
 //
-// What it goes by: every node says how far it is with the logs it knows (a position; see
-// compare.go), to each peer, every second and soon after it moved. Who sees that a peer is ahead
-// waits a moment, as entries are on their way to everybody, and then asks for what
-// is missing, from anybody who has it. The fence is in catchup.go, what is known of
-// peers in peers.go.
+// Every node sends its position in the logs (see compare.go) to each peer, every second and soon after
+// it changes. A node that sees a peer ahead waits briefly, since the entries may be in flight, and then
+// requests them from any peer that has them. catchup.go handles the fence, and peers.go the state of
+// peers.
 
 import (
 	"maps"
@@ -16,24 +15,24 @@ import (
 	"time"
 )
 
-// spreadConfig has the times and bounds of spreading, which tests change.
+// replicationConfig holds the timeouts and limits of replication. Tests override them.
 type replicationConfig struct {
 	fullInterval     time.Duration // between full positions
-	deltaInterval    time.Duration // between positions that moved, at least; more with many peers
-	requestAfter     time.Duration // what is missing for so long is asked for
-	fenceAfter       time.Duration // who misses something for so long is fenced
-	connectWait      time.Duration // a start waits so long for peers that are alive without a stream
-	retryAfter       time.Duration // what was asked for is asked for again, of another
-	trimmedTimeout   time.Duration // nobody who can be asked has it: it is not to be had
-	noSourceTimeout  time.Duration // nobody can be asked
-	isolationMax     time.Duration // who was alone for so long may have missed what others have forgotten
-	unlistAfter      time.Duration // logs of nobody are left out of positions, long before
-	evictAfter       time.Duration // they are forgotten
-	gracePeriod      time.Duration // but not what peers still send: it would be learnt again
-	logsMax          int           // known logs
-	inFlightMax      int           // entries on their way into our log
-	inFlightBytesMax int           // of them
-	unconvergedMax   int           // purges of ours that are waited for
+	deltaInterval    time.Duration // minimum between delta positions; longer with many peers
+	requestAfter     time.Duration // entries missing for this long are requested
+	fenceAfter       time.Duration // the node fences itself if entries are missing for this long
+	connectWait      time.Duration // how long a newly fenced node waits for peers to connect
+	retryAfter       time.Duration // a request is retried after this long, at another peer if possible
+	trimmedTimeout   time.Duration // how long to wait if the reachable peers have trimmed the missing entries
+	noSourceTimeout  time.Duration // how long to wait if no reachable peer has applied them
+	isolationMax     time.Duration // after this long without peers, a node may have missed logs that they have evicted
+	unlistAfter      time.Duration // retired logs this old are omitted from positions; well below evictAfter
+	evictAfter       time.Duration // retired logs this old are evicted
+	gracePeriod      time.Duration // eviction waits this long after a peer lists the log, or it would be added again
+	logsMax          int           // limit on tracked logs
+	inFlightMax      int           // limit on received entries that are not yet durable
+	inFlightBytesMax int           // limit on their total size
+	unconvergedMax   int           // limit on own purges tracked until they converge
 }
 
 var defaultReplicationConfig = replicationConfig{
@@ -59,13 +58,13 @@ type eventKind uint8
 
 const (
 	evTick        eventKind = iota
-	evPeers                 // peers: who there is, ok: somebody may be who is not known
-	evMessage               // from, message
-	evOwnDurable            // sources and codes: purges of this node that are durable
-	evApplied               // sources: entries of others that are durable
-	evFailed                // sources: entries of others that could not be taken in
-	evHeadWritten           // keep: it is durable, or ok is false
-	evAdopted               // keep, ok
+	evPeers                 // peers: the membership; ok: it may be incomplete
+	evMessage               // from, message: a peer sent a message
+	evOwnDurable            // ids, rawEntries: this node's purges are durable
+	evApplied               // ids: entries from peers are durable
+	evFailed                // ids: entries from peers could not be applied or written
+	evHeadWritten           // update, ok: the result of doWriteHead
+	evAdopted               // update, ok: the result of doAdopt
 	evRelease               // an operator lifts the fence
 )
 
@@ -83,15 +82,15 @@ type event struct {
 type actionKind uint8
 
 const (
-	doSend      actionKind = iota // message to a peer
-	doBroadcast                   // codes to all
-	doApply                       // entries, codes: take them in
-	doServe                       // source, offset: send entries from the log to a peer
-	doCount                       // source: send a peer what a purge has met
+	doSend      actionKind = iota // send message to a peer
+	doBroadcast                   // send rawEntries to all peers
+	doApply                       // apply entries and log rawEntries
+	doServe                       // send a peer the entries after id, starting at offset
+	doCount                       // send a peer the match count of purge id
 	doFence
 	doUnfence
-	doWriteHead // keep: make it durable, then evKept
-	doAdopt     // keep, reason: forget all and take it for known, then evAdopted
+	doWriteHead // make update durable, then report evHeadWritten
+	doAdopt     // purge the whole cache, make update durable, then report evAdopted
 )
 
 type action struct {
@@ -106,73 +105,73 @@ type action struct {
 	reason     string
 }
 
-// logState is how far one log of the cluster is known.
+// logState is this node's progress in one log of the cluster.
 type logState struct {
 	numberSet
-	highest       uint64 // the highest number that a peer has named
-	missing       uint64 // was announced at missingSince and is missing still; 0: nothing
+	highest       uint64 // the highest entry number known to exist
+	missing       uint64 // a missing entry, announced at missingSince; 0 if none
 	missingSince  time.Time
 	goal          uint64    // the fence stays until this is reached
-	durableGoal   uint64    // of goal, what is durable
-	advancedAt    int64     // when number moved last, in milliseconds since 1970
-	lastPurge     int64     // when the highest entry was made, at the latest; same unit
+	durableGoal   uint64    // the highest goal saved in the head
+	advancedAt    int64     // when number last advanced, in Unix milliseconds
+	lastPurge     int64     // latest possible time of the highest entry, in Unix milliseconds
 	archived      bool      // see archive.go
 	lastListed    time.Time // when a peer last listed it in a full position
-	reported      uint64    // number when it was last told
+	reported      uint64    // number, as last sent in a delta
 	inFlight      map[uint64]int
 	requestedAt   time.Time
 	requestedFrom string
-	trimmedSince  time.Time // since when nobody who can be asked has what is next
-	noSourceSince time.Time // since when nobody can be asked
+	trimmedSince  time.Time // since when all peers that are ahead have trimmed the next entry
+	noSourceSince time.Time // since when no reachable peer has been ahead
 }
 
-// machine is how this node takes part in spreading.
+// machine is this node's replication state machine.
 type machine struct {
 	cfg    replicationConfig
 	ownLog Incarnation
-	floor  func(Incarnation) uint64 // of this node's log
+	floor  func(Incarnation) uint64 // Log.floor
 	stats  *Stats
 
 	now        time.Time
-	wallMillis int64 // this node's clock, in milliseconds since 1970
+	wallMillis int64 // this node's clock, in Unix milliseconds
 	actions    []action
 
 	logs             map[Incarnation]*logState
-	unsettled        map[Incarnation]*logState // logs in which this node or a peer may be behind; see settle
+	unsettled        map[Incarnation]*logState // logs in which this node or a peer may be behind; see pruneSettled
 	horizon          int64                     // unknown logs without a later purge are ignored; see beyondHorizon
-	awaitingHead     map[Incarnation]bool      // logs that the disk is to forget or to know: nothing is taken of them
+	awaitingHead     map[Incarnation]bool      // logs being evicted or restored in the head; ignored until that is written
 	peers            map[string]*peer
-	inFlight         int // entries on their way into our log, and their bytes
+	inFlight         int // received entries that are not yet durable
 	inFlightBytes    int
 	lastContact      int64
-	lastTick         int64 // the clock at the last tick
+	lastTick         int64 // wallMillis at the last call of updateContact
 	headWrittenAt    time.Time
 	savedContact     int64
 	lastFull         time.Time
 	lastDelta        time.Time
 	partial          partialEntry
-	unconverged      []unconvergedPurge // purges of ours that are not everywhere yet
+	unconverged      []unconvergedPurge // own purges that have not reached all members
 	convergenceTimes durationRing
 
 	fenced              bool
 	fenceReason         string
 	fencedAt            time.Time
-	startupFence        bool   // the fence is that of a start
-	standalone          bool   // nobody is configured
-	started             bool   // peers have been seen once
-	fresh               bool   // nothing is stored that was there before
-	comparedWithAny     bool   // it has compared since its start
-	fullPurgeReason     string // why it must purge its whole cache; "" if it need not
+	startupFence        bool   // the fence was raised at startup
+	standalone          bool   // no other node is configured
+	started             bool   // the first membership update has been handled
+	fresh               bool   // the log and store are new, and no comparison has happened yet
+	comparedWithAny     bool   // at least one comparison has happened since startup
+	fullPurgeReason     string // why the whole cache must be purged; "" if it need not
 	declaredGone        bool
-	searching           bool // nobody has told it yet who there is
+	searching           bool // the membership may be incomplete
 	adopting            bool
-	comparedWithAllOnce bool // see mayAsk
+	comparedWithAllOnce bool // see mayFetchFromPeers
 
 	marksChanged bool // since the head was last written
 }
 
-// newMachine begins with what the log says. alone: no other node is configured;
-// fresh: the log is new, and with it the store empty.
+// newMachine initializes a machine from the log. standalone means that no other node is configured.
+// fresh means that the log is new, and so the store is empty.
 func newMachine(l *Log, cfg replicationConfig, standalone, fresh bool, stats *Stats) *machine {
 	m := &machine{
 		cfg: cfg, ownLog: l.source, floor: l.floor, stats: stats, standalone: standalone, fresh: fresh,
@@ -193,7 +192,7 @@ func newMachine(l *Log, cfg replicationConfig, standalone, fresh bool, stats *St
 	return m
 }
 
-// step takes one event.
+// step handles one event and returns the actions to perform.
 func (m *machine) step(now time.Time, wall int64, ev event) []action {
 	m.now, m.wallMillis, m.actions = now, wall, nil
 	switch ev.kind {
@@ -233,7 +232,7 @@ func (m *machine) send(to string, message []byte) {
 	m.emit(action{kind: doSend, to: to, message: message})
 }
 
-// logState returns the state of a log that is about to change, like learn.
+// logForUpdate is like getOrAddLog, but also marks the log as unsettled.
 func (m *machine) logForUpdate(log Incarnation) *logState {
 	t := m.getOrAddLog(log, m.wallMillis)
 	if t != nil {
@@ -242,8 +241,8 @@ func (m *machine) logForUpdate(log Incarnation) *logState {
 	return t
 }
 
-// learn returns the state of a log, and adds it if it is new. It returns nil if there is no
-// room, and while the head is being updated for that log.
+// getOrAddLog returns the state of a log, and adds it if it is new. It returns nil if there are too
+// many logs, or while the head is being updated for that log.
 func (m *machine) getOrAddLog(log Incarnation, lastPurge int64) *logState {
 	if m.awaitingHead[log] {
 		return nil
@@ -260,7 +259,7 @@ func (m *machine) getOrAddLog(log Incarnation, lastPurge int64) *logState {
 	return t
 }
 
-// has tells whether an entry is known, or on its way into our log.
+// has reports whether an entry is already applied or in flight.
 func (m *machine) has(id EntryID) bool {
 	t := m.logs[id.Log]
 	if t == nil {
@@ -270,7 +269,7 @@ func (m *machine) has(id EntryID) bool {
 	return inFlight || t.numberSet.has(id.Number)
 }
 
-// made spreads purges of this node.
+// addOwn records this node's durable purges and broadcasts them.
 func (m *machine) addOwn(ids []EntryID, rawEntries [][]byte) {
 	t := m.logForUpdate(m.ownLog)
 	var small [][]byte
@@ -281,7 +280,7 @@ func (m *machine) addOwn(ids []EntryID, rawEntries [][]byte) {
 		}
 		if fitsInMessage(rawEntries[i]) {
 			small = append(small, rawEntries[i])
-		} // others see that they miss it, and ask for its parts
+		} // peers notice that a larger entry is missing, and request it in parts
 	}
 	t.highest, t.advancedAt, t.lastPurge = max(t.highest, t.number), m.wallMillis, m.wallMillis
 	if len(small) > 0 {
@@ -289,7 +288,7 @@ func (m *machine) addOwn(ids []EntryID, rawEntries [][]byte) {
 	}
 }
 
-// receive takes a message of a peer.
+// receive handles a message from a peer.
 func (m *machine) receive(from string, msg *message) {
 	p := m.peer(from)
 	if p == nil {
@@ -314,8 +313,8 @@ func (m *machine) receive(from string, msg *message) {
 	}
 }
 
-// replyBehind tells a peer that asks for entries which this node no longer has what it does have.
-// Regular positions would not: they leave out logs that are old and nobody's.
+// replyUnavailable responds to a request for entries that this node cannot supply, by sending its
+// position in that log. Regular positions are not enough, because they omit old retired logs.
 func (m *machine) replyUnavailable(from string, log Incarnation) {
 	l := logPosition{log: log, age: uint64(m.cfg.evictAfter / time.Millisecond)}
 	if t := m.logs[log]; t != nil {
@@ -325,7 +324,7 @@ func (m *machine) replyUnavailable(from string, log Incarnation) {
 	m.send(from, msg.encode())
 }
 
-// receiveEntries has what is new of them taken in.
+// receiveEntries schedules the new entries among those received to be applied and logged.
 func (m *machine) receiveEntries(from string, entries []Entry, rawEntries [][]byte) {
 	var a action
 	for i := range entries {
@@ -345,7 +344,7 @@ func (m *machine) receiveEntries(from string, entries []Entry, rawEntries [][]by
 			continue
 		case m.inFlight >= m.cfg.inFlightMax || m.inFlightBytes+len(rawEntries[i]) > m.cfg.inFlightBytesMax,
 			len(t.ahead)+len(t.inFlight) >= aheadMax && id.Number != t.number+1:
-			m.stats.Overflowed.Add(1) // it is asked for later
+			m.stats.Overflowed.Add(1) // the entry is requested again later
 			continue
 		}
 		m.setInFlight(id, len(rawEntries[i]), true)
@@ -358,7 +357,7 @@ func (m *machine) receiveEntries(from string, entries []Entry, rawEntries [][]by
 	}
 }
 
-// announced notes that a peer has named an entry.
+// noteAnnounced records that an entry exists, and starts the timer if it is missing.
 func (t *logState) noteAnnounced(number uint64, now time.Time) {
 	t.highest = max(t.highest, number)
 	if t.missing <= t.number && t.highest > t.number {
@@ -366,7 +365,7 @@ func (t *logState) noteAnnounced(number uint64, now time.Time) {
 	}
 }
 
-// setInFlight notes that an entry is on its way into our log, or no more.
+// setInFlight marks or unmarks a received entry as waiting to be written to the log.
 func (m *machine) setInFlight(id EntryID, bytes int, inFlight bool) {
 	t := m.logs[id.Log]
 	if t == nil {
@@ -384,7 +383,7 @@ func (m *machine) setInFlight(id EntryID, bytes int, inFlight bool) {
 	}
 }
 
-// applied takes an entry for known: it is applied and in our log.
+// onApplied records that a peer's entry is applied and durable.
 func (m *machine) onApplied(id EntryID) {
 	m.setInFlight(id, 0, false)
 	t := m.logForUpdate(id.Log)
@@ -399,7 +398,7 @@ func (m *machine) onApplied(id EntryID) {
 	}
 }
 
-// progress notes that a log is known further.
+// onProgress updates a log's timers after its position has advanced.
 func (m *machine) onProgress(t *logState) {
 	t.advancedAt, t.trimmedSince, t.noSourceSince = m.wallMillis, time.Time{}, time.Time{}
 	t.highest = max(t.highest, t.number)
@@ -409,7 +408,7 @@ func (m *machine) onProgress(t *logState) {
 	}
 }
 
-// tick does what is due.
+// tick does the periodic work.
 func (m *machine) tick() {
 	m.requestMissing()
 	m.updateContact()
@@ -432,7 +431,7 @@ func (m *machine) tick() {
 	m.sendDelta()
 }
 
-// logPosition says how far this node is with one log.
+// logPosition returns this node's position in one log.
 func (m *machine) logPosition(log Incarnation, t *logState) logPosition {
 	l := logPosition{log: log, number: t.number, floor: min(m.floor(log), t.number), age: uint64(max(0, m.wallMillis-t.advancedAt))}
 	l.lastPurgeAge = uint64(max(0, m.wallMillis-t.lastPurge))
@@ -442,7 +441,7 @@ func (m *machine) logPosition(log Incarnation, t *logState) logPosition {
 	return l
 }
 
-// sendDelta tells all peers of the logs that have moved since the last delta.
+// sendDelta sends all reachable peers the positions that have changed since the last delta.
 func (m *machine) sendDelta() {
 	logs := sortedLogs(m.unsettled, func(_ Incarnation, t *logState) bool { return t.number != t.reported })
 	if len(logs) == 0 {
@@ -463,7 +462,7 @@ func (m *machine) sendDelta() {
 	}
 }
 
-// position says how far this node is with some logs.
+// position builds a message with this node's position in the given logs.
 func (m *machine) position(logs []Incarnation) *positionMessage {
 	msg := &positionMessage{ownLog: m.ownLog, fenced: m.fenced, time: m.wallMillis}
 	msg.logs = slices.Grow(msg.logs, len(logs))

@@ -1,7 +1,7 @@
 package purge
 
-// message.go is what nodes tell each other about purges. A message has a version
-// and a kind before it; what is newer is counted and left.
+// message.go encodes the purge messages between nodes. Each starts with a version and a kind. Messages
+// of a newer version are counted and ignored.
 
 import (
 	"encoding/binary"
@@ -14,60 +14,61 @@ import (
 const (
 	messageVersion = 1
 
-	// messageBytesMax bounds a message: what a stream takes.
+	// messageBytesMax is the largest message that a cluster stream accepts.
 	messageBytesMax = 256 << 10
-	// partBytes of an entry too large for a message go in one; a smaller entry is
-	// sent whole.
+	// partBytes is the size of the parts of an entry that is too large for one message.
 	partBytes = 128 << 10
-	// entriesMax bounds those of one message.
+	// entriesMax limits the entries in one message.
 	entriesMax = 4096
 )
 
 // Kinds of messages.
 const (
-	kindPosition     uint8 = iota + 1 // how far the sender is
-	kindEntries                       // entries, of any logs
-	kindRequest                       // asks for the entries of a log behind a number
+	kindPosition     uint8 = iota + 1 // the sender's position
+	kindEntries                       // entries from any logs
+	kindRequest                       // requests the entries of a log after a number
 	kindPart                          // a part of one large entry
-	kindCountRequest                  // asks what a purge has met
-	kindCount                         // answers that
+	kindCountRequest                  // requests the match count of a purge
+	kindCount                         // responds to kindCountRequest
 	kindComparison                    // a position for one process; earlier releases cannot read it
 )
 
-// message is any of them; which fields count depends on kind.
+// message is a decoded message. Its kind determines which fields are set.
 type message struct {
 	kind       uint8
 	position   positionMessage
 	entries    []Entry
-	rawEntries [][]byte // of entries, as they came
-	id         EntryID  // of sayWant what the asker has, else an entry
-	offset     uint64   // of sayWant and sayPart: where in the entry
-	total      uint64   // of sayPart: the entry's length
+	rawEntries [][]byte // the entries as received, still encoded
+	id         EntryID  // for kindRequest, the last entry that the sender has; otherwise the entry concerned
+	offset     uint64   // for kindRequest and kindPart, the offset within the entry
+	total      uint64   // for kindPart, the length of the entry
 	part       []byte
 	count      purged.Count
 }
 
-// positionMessage says how far its sender is.
+// positionMessage reports the sender's position in some logs.
 type positionMessage struct {
 	ownLog Incarnation // the sender's source ID
 	full   bool        // it lists all logs in which the receiver may be behind
 	fenced bool
-	time   int64 // the sender's clock, in milliseconds since 1970
+	time   int64 // the sender's clock, in Unix milliseconds
 	logs   []logPosition
-	// comparison marks kindComparison. If full, it lists the logs that the process with the
-	// source ID to has not confirmed; if to is zero, it is complete for any process.
+	// comparison is set for kindComparison. A full comparison lists the logs that its recipient has not
+	// confirmed. The field to is that recipient's source ID, or zero if the list is complete for any
+	// process.
 	comparison bool
 	to         Incarnation
 }
 
-// logPosition is how far the sender is with one log: it has applied all up to
-// number, its own log can give those behind floor, and while it is fenced it stays so
-// until it has applied all up to goal. age is how long it has been at number.
+// logPosition is the sender's position in one log. The sender has applied all entries up to number, and
+// can supply those after floor. If it is fenced, it stays fenced until it reaches goal. age is how long
+// it has been at number.
 type logPosition struct {
 	log                 Incarnation
 	number, floor, goal uint64
 	age                 uint64 // milliseconds
-	// quiet is how long ago the log's last purge was made. Only kindComparison has it; otherwise it is age.
+	// lastPurgeAge is how long ago the log's last purge was made. Only kindComparison carries it;
+	// otherwise it equals age.
 	lastPurgeAge uint64
 }
 
@@ -106,8 +107,8 @@ func (p *positionMessage) encode() []byte {
 	return b
 }
 
-// encodeEntries makes messages of entries, none longer than bytesMax but where one
-// entry is.
+// encodeEntries packs entries into messages of at most bytesMax. A larger entry gets a message of its
+// own.
 func encodeEntries(rawEntries [][]byte, bytesMax int) (messages [][]byte) {
 	const overhead = 2 + binary.MaxVarintLen16
 	for len(rawEntries) > 0 {
@@ -126,7 +127,7 @@ func encodeEntries(rawEntries [][]byte, bytesMax int) (messages [][]byte) {
 	return messages
 }
 
-// whole tells whether an entry fits into one message.
+// fitsInMessage reports whether an encoded entry fits in one message.
 func fitsInMessage(raw []byte) bool { return len(raw) < messageBytesMax-64 }
 
 func appendEntryID(b []byte, id EntryID) []byte {
@@ -162,8 +163,8 @@ func encodeCount(id EntryID, c purged.Count) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(append(b, flag), uint64(c.Memory)), uint64(c.Disk))
 }
 
-// decodeMessage reads any message, all of b. It returns errNewer or errDamaged,
-// wrapped. What it returns shares b.
+// decodeMessage decodes all of b as one message. Errors wrap errNewer or errDamaged. The result aliases
+// b.
 func decodeMessage(b []byte) (message, error) {
 	var m message
 	d := decoder{rest: b}
@@ -204,7 +205,7 @@ func decodeMessage(b []byte) (message, error) {
 	return m, nil
 }
 
-// numberMax bounds what a peer may claim.
+// numberMax limits the numbers accepted from a peer.
 const numberMax = 1 << 62
 
 func (d *decoder) entryID() (id EntryID) {

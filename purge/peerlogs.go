@@ -1,7 +1,7 @@
 package purge
 
-// peerlogs.go is what the log knows of other nodes' logs: their entries, which it
-// takes in beside its own, and how far it has them.
+// peerlogs.go stores the entries of other nodes' logs alongside this node's own, and tracks the
+// position in each log.
 
 import (
 	"context"
@@ -11,14 +11,14 @@ import (
 	"edgecdn/cache/purged"
 )
 
-// forget makes the log one that knows nothing.
+// resetPositions clears the lookup maps and the state of all logs.
 func (l *Log) resetPositions() {
 	l.numberByID, l.positions, l.byLog = map[ID]uint64{}, versionVector{}, map[Incarnation]*sourceIndex{}
 	l.archived = map[Incarnation]uint64{}
 	l.lastPurge, l.goals, l.lastContact = map[Incarnation]uint32{}, map[Incarnation]uint64{}, 0
 }
 
-// recall takes what the head says; the segments may know more.
+// loadMarks restores the positions saved in the head. The segments may advance them further.
 func (l *Log) loadMarks(h *head) {
 	l.lastContact = h.lastContact
 	for _, m := range h.archive {
@@ -30,7 +30,7 @@ func (l *Log) loadMarks(h *head) {
 	}
 }
 
-// nextHead is the head with all that the log says now.
+// nextHead returns a head that reflects the current state of the log.
 func (l *Log) nextHead() head {
 	next := l.head.head
 	next.nextNumber, next.sweptBoot = l.nextNumber, l.sweptBoot
@@ -41,7 +41,7 @@ func (l *Log) nextHead() head {
 	return next
 }
 
-// do has Run do something and returns when it is done.
+// runJob runs job on Run's goroutine and returns its result.
 func (l *Log) runJob(ctx context.Context, job func() error) error {
 	done := make(chan error, 1)
 	select {
@@ -52,7 +52,7 @@ func (l *Log) runJob(ctx context.Context, job func() error) error {
 	}
 }
 
-// keep makes what is to be known of other logs durable. By Run.
+// updateHead applies k and writes the head. It must run on Run's goroutine.
 func (l *Log) updateHead(k headUpdate) error {
 	l.mu.Lock()
 	if k.lastContact != 0 {
@@ -63,7 +63,7 @@ func (l *Log) updateHead(k headUpdate) error {
 	}
 	for log, goal := range k.goals {
 		l.goals[log] = goal
-		l.positions.getOrAdd(log) // the head speaks of no other
+		l.positions.getOrAdd(log) // the head saves only logs that have a position
 	}
 	for log, moved := range k.lastPurge {
 		l.lastPurge[log] = moved
@@ -84,18 +84,18 @@ func (l *Log) updateHead(k headUpdate) error {
 	return nil
 }
 
-// headUpdate is what the head is to say.
+// headUpdate is a set of changes to the head.
 type headUpdate struct {
 	lastContact int64
 	goals       map[Incarnation]uint64
-	skipTo      map[Incarnation]uint64 // all up to these are taken for known
+	skipTo      map[Incarnation]uint64 // entries up to these numbers count as applied
 	lastPurge   map[Incarnation]uint32
 	archived    map[Incarnation]uint64 // replaces Log.archived unless nil
 	evicted     []Incarnation
 }
 
-// receive applies an entry of another log at once and queues it to be written. What
-// becomes of it the durable hook is told, but not where there is an error.
+// receive applies an entry from another log immediately, and queues it to be written. Unless receive
+// returns an error, onCommit gets the result of the write.
 func (l *Log) receive(ctx context.Context, e Entry, raw []byte) error {
 	return l.submit(ctx, &pendingPurge{entry: e, raw: raw, from: fromPeer, done: make(chan struct{})})
 }
@@ -111,7 +111,7 @@ func (l *Log) submit(ctx context.Context, p *pendingPurge) error {
 	return nil
 }
 
-// everything is the entry that forgets all that is stored here, and here alone.
+// newFullPurge returns a purge of the whole cache that is not replicated.
 func (l *Log) newFullPurge(reason string) *pendingPurge {
 	p := &pendingPurge{from: fromSelf, done: make(chan struct{})}
 	p.entry = Entry{Time: time.Now().Truncate(time.Millisecond).UTC(), Actor: "edge", Reason: reason, Purges: []purged.Purge{{Kind: purged.Everything}}}
@@ -119,8 +119,8 @@ func (l *Log) newFullPurge(reason string) *pendingPurge {
 	return p
 }
 
-// adopt forgets all that is stored here, and takes logs for known up to the given
-// numbers: what was missed of them cannot be had.
+// purgeAndAdopt purges the whole cache and, once that is durable, applies k to skip the missed entries
+// that are no longer available.
 func (l *Log) purgeAndAdopt(ctx context.Context, k headUpdate, reason string) error {
 	p := l.newFullPurge(reason)
 	if err := l.submit(ctx, p); err != nil {
@@ -137,8 +137,7 @@ func (l *Log) purgeAndAdopt(ctx context.Context, k headUpdate, reason string) er
 	return l.runJob(ctx, func() error { return l.updateHead(k) })
 }
 
-// floor returns the number from which on the log has all entries of another that it
-// knows.
+// floor returns the number after which this node can supply all entries of a log, up to its position.
 func (l *Log) floor(log Incarnation) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,8 +151,8 @@ func (l *Log) floor(log Incarnation) uint64 {
 	return s.floor(r.number)
 }
 
-// entriesAfter returns entries of a log behind a number, without gaps, as many as
-// fit and at least one.
+// entriesAfter returns the consecutive entries of a log that follow number, up to bytesMax in total.
+// The first entry may exceed that limit.
 func (l *Log) entriesAfter(log Incarnation, number uint64, bytesMax int) [][]byte {
 	l.mu.Lock()
 	var wanted []record
@@ -169,6 +168,6 @@ func (l *Log) entriesAfter(log Incarnation, number uint64, bytesMax int) [][]byt
 		}
 	}
 	l.mu.Unlock()
-	rawEntries, _ := l.readRawEntries(wanted) // those before a damaged one are still good
+	rawEntries, _ := l.readRawEntries(wanted) // entries before a damaged one are still usable
 	return rawEntries
 }

@@ -1,6 +1,6 @@
 package purge
 
-// peers.go is what a node knows of the others, and so what receipts say.
+// peers.go tracks the positions of peers, from which receipts are computed.
 
 import (
 	"bytes"
@@ -10,19 +10,20 @@ import (
 	"time"
 )
 
-// Peer is a node of the cluster as membership sees it.
+// Peer is a cluster node, as reported by the membership protocol.
 type Peer struct {
 	Name string
-	// Self: it is this node.
+	// Self is set for this node.
 	Self bool
-	// Alive: membership takes it for alive. Reachable: there is a stream to it.
+	// Alive is set if the membership protocol considers the node alive, and Reachable if there is a
+	// stream to it.
 	Alive, Reachable bool
-	// Left: it said goodbye. Gone: an operator has declared it gone.
+	// Left is set if the node left cleanly, and Gone if an operator declared it gone.
 	Left, Gone bool
-	// FirstRelease: it takes the URLs of a purge for no more than what they say, byte by
-	// byte.
+	// FirstRelease is set if the node runs the first release, which matches purged URLs byte by byte.
 	FirstRelease bool
-	// Compares: it reads and sends kindComparison. Earlier releases list only 96 logs.
+	// SupportsComparison is set if the node reads and sends kindComparison. Earlier releases list only
+	// 96 logs.
 	SupportsComparison bool
 }
 
@@ -31,36 +32,36 @@ const (
 	milestonesMax = 64
 )
 
-// peer is another node.
+// peer is this node's state for another node.
 type peer struct {
 	Peer
-	compared     bool // since it became reachable
-	membersKnown bool // since then: whom it knows is among our peers
+	compared     bool // it has sent a full position since it became reachable
+	membersKnown bool // the members that it knows are among this node's peers
 	fenced       bool
 	ownLog       Incarnation
 	logs         map[Incarnation]*peerLog
 	lags         map[Incarnation]lag // see lag.go
 }
 
-// peerLog is how far a peer is with one log.
+// peerLog is a peer's position in one log.
 type peerLog struct {
-	highest uint64 // at the most
-	// has and floor are as the peer last said: what it can give is between them.
+	highest uint64 // the highest position that it has ever reported
+	// reported and floor are from the peer's latest position. It can supply the entries between them.
 	reported, floor uint64
-	// safe: nothing that was stored there before these is served any more, be it that
-	// they are applied or that the peer stays fenced until they are. It never falls.
+	// safe is the number up to which the peer serves no purged content: it has either applied those
+	// purges or stays fenced until it has. It never decreases.
 	safe       uint64
 	safeAt     int64
-	milestones []milestone // when it got how far, by its clock
+	milestones []milestone // when it reached each position, by its clock
 }
 
 type milestone struct {
 	number uint64
-	at     int64 // milliseconds since 1970
+	at     int64 // Unix milliseconds
 }
 
-// step notes that number was reached. Of many steps some of the older ones go: what
-// is told of a purge then is when it was applied at the latest.
+// addMilestone records when the peer reached number. At the limit it drops some older milestones, so
+// appliedAt may return a later time than the true one.
 func (t *peerLog) addMilestone(number uint64, at int64) {
 	if number <= t.highest {
 		return
@@ -78,7 +79,7 @@ func (t *peerLog) addMilestone(number uint64, at int64) {
 	t.milestones = append(t.milestones, milestone{number, at})
 }
 
-// when tells when an entry was applied, at the latest.
+// appliedAt returns an upper bound on the time when the peer applied an entry.
 func (t *peerLog) appliedAt(number uint64) int64 {
 	for _, s := range t.milestones {
 		if s.number >= number {
@@ -88,7 +89,8 @@ func (t *peerLog) appliedAt(number uint64) int64 {
 	return t.safeAt
 }
 
-// peer returns what is known of a node; nil where there are too many.
+// peer returns the state of the named node, and adds it if it is new. It returns nil if there are too
+// many peers.
 func (m *machine) peer(name string) *peer {
 	p := m.peers[name]
 	if p == nil && len(m.peers) < peersMax {
@@ -98,7 +100,7 @@ func (m *machine) peer(name string) *peer {
 	return p
 }
 
-// updatePeers takes what membership says.
+// updatePeers applies a membership update.
 func (m *machine) updatePeers(all []Peer) {
 	known := make(map[string]bool, len(all))
 	var arrived []*peer
@@ -114,7 +116,7 @@ func (m *machine) updatePeers(all []Peer) {
 		}
 		connected := member.Reachable && !p.Reachable
 		p.Peer = member
-		p.membersKnown = p.compared // a peer says whom it knows before anything else
+		p.membersKnown = p.compared // a peer sends its member list before any position
 		if !member.Reachable {
 			p.compared = false
 		}
@@ -131,11 +133,11 @@ func (m *machine) updatePeers(all []Peer) {
 	m.fenceIfStartingOrGone()
 }
 
-// concerns tells whether what is purged must be forgotten there.
+// isMember reports whether the peer must apply purges: it has neither left nor been declared gone.
 func (p *peer) isMember() bool { return !p.Left && !p.Gone }
 
-// incomplete says whether there may be nodes that this one has not heard of: nobody has
-// told it of others yet, or a peer that has just come may know some.
+// membershipIncomplete reports whether there may be nodes unknown to this one, because discovery is
+// unfinished or a newly connected peer may know more members.
 func (m *machine) membershipIncomplete() bool {
 	for _, p := range m.peers {
 		if p.Reachable && !p.membersKnown {
@@ -145,18 +147,18 @@ func (m *machine) membershipIncomplete() bool {
 	return m.searching
 }
 
-// nodeState is how far a purge is on a peer, and since when by its clock.
+// nodeState is the state of a purge on a peer, and when that state began by the peer's clock.
 type nodeState struct {
 	name  string
 	state State
-	at    int64 // milliseconds since 1970; 0: not known, or not yet
+	at    int64 // Unix milliseconds; 0 if unknown or not yet reached
 }
 
-// states tells how far a purge, made at that time, is on all peers that it concerns.
+// peerStates returns the state of a purge on each peer. It omits peers that left without applying it.
 func (m *machine) peerStates(source EntryID, createdAt time.Time) []nodeState {
 	var all []nodeState
-	// Nodes no longer report on a retired log of that age. One that missed the purge was away
-	// for so long that it has purged its whole cache.
+	// Nodes no longer report a retired log of that age. A node that missed the purge was absent for so
+	// long that it has purged its whole cache.
 	t := m.logs[source.Log]
 	expired := m.wallMillis-createdAt.UnixMilli() >= m.cfg.unlistAfter.Milliseconds() && (t == nil || m.isOld(source.Log, t, m.cfg.unlistAfter))
 	for _, p := range m.sortedPeers() {
@@ -166,7 +168,7 @@ func (m *machine) peerStates(source EntryID, createdAt time.Time) []nodeState {
 		case at != nil && at.highest >= source.Number:
 			s.state, s.at = Applied, at.appliedAt(source.Number)
 		case p.Left:
-			continue // it catches up before it serves, when it comes back
+			continue // if it returns, it catches up before it serves
 		case p.Gone:
 			s.state = Gone
 		case at != nil && at.safe >= source.Number:
@@ -181,7 +183,7 @@ func (m *machine) peerStates(source EntryID, createdAt time.Time) []nodeState {
 	return all
 }
 
-// sortedPeers are the peers by name, so that a simulation's seed decides all.
+// sortedPeers returns the peers sorted by name, which keeps the simulation deterministic.
 func (m *machine) sortedPeers() []*peer {
 	all := make([]*peer, 0, len(m.peers))
 	for _, p := range m.peers {
@@ -204,13 +206,14 @@ func sortedLogs(logs map[Incarnation]*logState, match func(Incarnation, *logStat
 
 func compareLogs(a, b Incarnation) int { return bytes.Compare(a[:], b[:]) }
 
-// offered is a purge of ours that is not everywhere yet.
+// unconvergedPurge is one of this node's purges that has not reached all members.
 type unconvergedPurge struct {
 	number uint64
 	at     time.Time
 }
 
-// converge looks which of our purges are in force everywhere now.
+// updateConvergence removes the purges that have converged from m.unconverged, and records how long
+// they took.
 func (m *machine) updateConvergence() {
 	if len(m.unconverged) == 0 {
 		return
@@ -236,7 +239,7 @@ func (m *machine) updateConvergence() {
 	}
 }
 
-// durations are the newest of many, for quantiles.
+// durationRing holds the most recent durations, for computing quantiles.
 type durationRing struct {
 	all  [1024]time.Duration
 	next int
@@ -249,7 +252,7 @@ func (d *durationRing) add(v time.Duration) {
 	d.n = min(d.n+1, len(d.all))
 }
 
-// quantile returns one of 0 to 1; 0 where there is nothing.
+// quantile returns the q-quantile, for q from 0 to 1. It returns 0 if the ring is empty.
 func (d *durationRing) quantile(q float64) time.Duration {
 	if d.n == 0 {
 		return 0

@@ -1,11 +1,11 @@
 package purge
 
-// source.go keeps the invariant that only one process ever numbers purges under an ID.
+// source.go maintains the invariant that only one process ever numbers purges under an ID.
 //
-// A process cannot tell whether its disk was restored or cloned, so it never continues a
-// numbering that it finds there. It draws a new source ID, which peers see as one more log.
-// The logs of earlier processes are retired: they never grow again. compare.go describes how
-// nodes exchange them, and forget.go how their number is limited.
+// A process cannot detect whether its disk was restored or cloned, so it never continues a numbering
+// that it finds there. It generates a new source ID, which peers see as one more log. The logs of
+// earlier processes are retired: they never grow again. compare.go describes how nodes exchange them,
+// and evict.go how their number is limited.
 
 import "bytes"
 

@@ -1,14 +1,14 @@
 package purge
 
-// spread.go runs the machine: it hands it what happens, one after the other, and
-// does what it says.
+// spread.go runs the state machine: it feeds it events one at a time, and performs the resulting
+// actions.
 //
-//	streams, gossip -> Receive \                / loop: send, broadcast, fence
-//	the log's Run   -> durable  > inbox -> step > apply: into the cache and the log
-//	ticks, peers               /                \ serve, keep: files
+//	streams, gossip -> Receive  \                / loop: send, broadcast, fence
+//	the log's Run   -> onCommit  > inbox -> step > applyLoop: the cache and the log
+//	ticks, peers                /                \ serveLoop, headLoop: files
 //
-// Locks: Spread.mu (the machine) and Spread.inboxMu are leaves; neither is held while
-// the mesh, the log or the cache are called.
+// Spread.mu guards the machine, which takes Log.mu in Log.floor. Otherwise neither Spread.mu nor
+// Spread.inboxMu is held during calls to the mesh, the log or the cache.
 
 import (
 	"context"
@@ -23,28 +23,29 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Mesh is the cluster as the spreading of purges needs it. Its methods do not block.
+// Mesh is the cluster transport that replication uses. Its methods must not block.
 type Mesh interface {
-	// Peers are the nodes that are known, this one too. Whom a peer knows is among them
-	// before its first message comes.
+	// Peers returns all known nodes, including this one. The members that a peer knows are listed
+	// before that peer's first message arrives.
 	Peers() []Peer
-	// Searching says whether nobody has told yet who there is, though somebody may be.
+	// Searching reports whether the list of peers may still be incomplete.
 	Searching() bool
-	// Send sends to one node, in order; what is lost is noticed and asked for.
+	// Send sends a message to one node, in order. Loss is tolerated: the receiver requests missing
+	// entries.
 	Send(node string, msg []byte) error
-	// Broadcast sends to all, and by gossip where it is small enough.
+	// Broadcast sends a message to all nodes, and also gossips it if it is small enough.
 	Broadcast(msg []byte) error
-	// SetFenced tells others that this node is fenced, or no more.
+	// SetFenced announces to other nodes whether this node is fenced.
 	SetFenced(fenced bool)
 }
 
-// Fencer keeps what is stored from being used: a cache.Cache.
+// Fencer hides stored responses while the node is fenced. purged.Table implements it.
 type Fencer interface {
 	Fence() (order uint64)
 	Unfence()
 }
 
-// GossipBytes is the length up to which a message should be gossiped, too.
+// GossipBytes is the maximum size of a message that should also be gossiped.
 const GossipBytes = 1 << 10
 
 const (
@@ -52,21 +53,21 @@ const (
 	peersInterval     = 250 * time.Millisecond
 	inboxBytes        = 32 << 20
 	inboxMax          = 1 << 16
-	broadcastBytesMax = 64 << 10 // bytes of one under load
-	serveQueueSize    = 512      // a node that was away asks for each missed log at once
+	broadcastBytesMax = 64 << 10 // maximum size of a batch of entries
+	serveQueueSize    = 512      // a returning node requests all missed logs at once
 	headQueueSize     = 64
 	peerCountTimeout  = time.Second
 )
 
-// Spread spreads the purges of a log to other nodes, and takes in theirs.
+// Spread replicates a log's purges to other nodes, and applies theirs.
 type Spread struct {
 	log    *Log
 	fencer Fencer
-	mesh   Mesh // nil: there are no others
+	mesh   Mesh // nil without a cluster
 	logger *slog.Logger
 	stats  *Stats
 
-	fenceLogged bool // that it is fenced; of Begin and then loop
+	fenceLogged bool // the current fence has been logged; used only by Begin, then by loop
 
 	wake       chan struct{}
 	applyQueue chan action
@@ -76,17 +77,17 @@ type Spread struct {
 
 	inboxMu     sync.Mutex
 	inbox       []event
-	queuedBytes int // of messages in it
+	queuedBytes int // total size of the messages in inbox
 
 	mu           sync.Mutex
 	machine      *machine
-	changed      chan struct{} // closed and replaced when receipts may say more
+	changed      chan struct{} // closed and replaced when receipts may have changed
 	countWaiters map[EntryID][]chan Node
-	warned       map[string]bool // peers that speak a newer version
+	warned       map[string]bool // peers already logged for sending an unreadable message
 }
 
-// NewSpread returns what spreads the purges of l, after its Replay and before its Run.
-// mesh is nil where there is no cluster; alone says that no other node is configured.
+// NewSpread returns a Spread for l. Call it after l.Replay and before l.Run. mesh is nil without a
+// cluster. standalone means that no other node is configured.
 func NewSpread(l *Log, fencer Fencer, mesh Mesh, standalone bool, log *slog.Logger) *Spread {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -107,21 +108,21 @@ func NewSpread(l *Log, fencer Fencer, mesh Mesh, standalone bool, log *slog.Logg
 	return s
 }
 
-// Begin raises the fence where a start needs one: before anything is served.
+// Begin raises the startup fence if one is needed. Call it before serving.
 func (s *Spread) Begin() {
 	if s.mesh != nil {
 		s.refreshPeers()
 	}
 }
 
-// lookAround takes what membership says.
+// refreshPeers passes the current membership to the machine.
 func (s *Spread) refreshPeers() {
-	searching := s.mesh.Searching() // before: who is found then is among the peers
+	searching := s.mesh.Searching() // before Peers, so that false implies a complete list
 	s.step(event{kind: evPeers, peers: s.mesh.Peers(), ok: searching})
 	s.notifyChanged()
 }
 
-// tellChange wakes those who wait for receipts to say more.
+// notifyChanged wakes the callers of Wait and Await.
 func (s *Spread) notifyChanged() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,7 +130,7 @@ func (s *Spread) notifyChanged() {
 	s.changed = make(chan struct{})
 }
 
-// put queues an event; false where there is no room for a message.
+// enqueue adds an event to the inbox. It reports false if the event is a message and the inbox is full.
 func (s *Spread) enqueue(ev event, size int) bool {
 	s.inboxMu.Lock()
 	defer s.inboxMu.Unlock()
@@ -146,8 +147,8 @@ func (s *Spread) enqueue(ev event, size int) bool {
 	return true
 }
 
-// Receive takes a message of another node. It says whether it was new, and so to be
-// gossiped on.
+// Receive handles a message from another node. It reports whether the message has new entries, and so
+// should be gossiped further.
 func (s *Spread) Receive(from string, msg []byte) (isNew bool) {
 	m, err := decodeMessage(msg)
 	if err != nil {
@@ -170,7 +171,7 @@ func (s *Spread) Receive(from string, msg []byte) (isNew bool) {
 	return s.enqueue(event{kind: evMessage, from: from, message: m}, len(msg)) && isNew
 }
 
-// refuse says once of each node that it cannot be understood.
+// reportUnreadable counts a message that could not be decoded, and logs one warning per node.
 func (s *Spread) reportUnreadable(from string, err error) {
 	counter := &s.stats.Damaged
 	if errors.Is(err, errNewer) {
@@ -186,7 +187,7 @@ func (s *Spread) reportUnreadable(from string, err error) {
 	}
 }
 
-// Run spreads until ctx ends.
+// Run replicates purges until ctx ends.
 func (s *Spread) Run(ctx context.Context) error {
 	if s.mesh == nil {
 		<-ctx.Done()
@@ -222,7 +223,7 @@ func (s *Spread) loop(ctx context.Context) {
 	}
 }
 
-// drain takes what is in the inbox.
+// drain handles all events in the inbox.
 func (s *Spread) drain() {
 	s.inboxMu.Lock()
 	events := s.inbox
@@ -254,7 +255,7 @@ func (s *Spread) perform(a action) {
 		}
 	case doBroadcast:
 		s.stats.Offered.Add(uint64(len(a.rawEntries)))
-		size := GossipBytes // one or few: gossip takes them too
+		size := GossipBytes // small batches must also fit in gossip messages
 		for _, raw := range a.rawEntries {
 			size += len(raw)
 		}
@@ -267,7 +268,7 @@ func (s *Spread) perform(a action) {
 			}
 		}
 	case doApply:
-		s.applyQueue <- a // there is room for as many as may be on their way
+		s.applyQueue <- a // never blocks: the capacity is inFlightMax
 	case doServe:
 		trySend(s.serveQueue, a)
 	case doCount:
@@ -276,7 +277,7 @@ func (s *Spread) perform(a action) {
 		s.fencer.Fence()
 		s.mesh.SetFenced(true)
 		if s.fenceLogged {
-			break // it is raised again, for what was stored since
+			break // already fenced; the fence only moved forward
 		}
 		s.fenceLogged = true
 		s.logger.Warn("fenced: older cached responses are not served until this node has caught up on purges", "why", a.reason)
@@ -286,7 +287,7 @@ func (s *Spread) perform(a action) {
 		s.fenceLogged = false
 		s.logger.Info("caught up on purges: the cache is in use again")
 	case doWriteHead:
-		if !trySend(s.headQueue, a) { // goals are set again with the next position
+		if !trySend(s.headQueue, a) { // setGoals retries with the next full position
 			s.enqueue(event{kind: evHeadWritten, update: a.update}, 0)
 		}
 	case doAdopt:
@@ -305,7 +306,7 @@ func trySend(to chan action, a action) bool {
 	}
 }
 
-// applyAll takes in entries of others, one after the other.
+// applyLoop applies the entries from other nodes, one at a time.
 func (s *Spread) applyLoop(ctx context.Context) {
 	for {
 		select {
@@ -313,7 +314,7 @@ func (s *Spread) applyLoop(ctx context.Context) {
 			return
 		case a := <-s.applyQueue:
 			for i := range a.entries {
-				// The code is written to, and the message may be on its way to others.
+				// Clone the bytes: the log modifies them, and the message may still be gossiped.
 				if err := s.log.receive(ctx, a.entries[i], slices.Clone(a.rawEntries[i])); err != nil {
 					s.enqueue(event{kind: evFailed, ids: []EntryID{a.entries[i].Source}}, 0)
 				}
@@ -322,7 +323,7 @@ func (s *Spread) applyLoop(ctx context.Context) {
 	}
 }
 
-// serveAll answers nodes that ask.
+// serveLoop responds to peers' requests for entries.
 func (s *Spread) serveLoop(ctx context.Context) {
 	for {
 		select {
@@ -340,8 +341,8 @@ func (s *Spread) serveLoop(ctx context.Context) {
 	}
 }
 
-// serve returns the messages that answer who has a log up to an entry, and of the next
-// entry, where it is large, the first bytes.
+// catchUpMessages returns the messages for a peer that has a log up to the entry after. If the next
+// entry is too large for one message, it returns the part that starts at offset.
 func catchUpMessages(l *Log, after EntryID, offset uint64) [][]byte {
 	rawEntries := l.entriesAfter(after.Log, after.Number, messageBytesMax/2)
 	if len(rawEntries) == 0 {
@@ -357,7 +358,7 @@ func catchUpMessages(l *Log, after EntryID, offset uint64) [][]byte {
 	return encodeEntries(rawEntries, messageBytesMax)
 }
 
-// keepAll makes durable what the machine wants to be so.
+// headLoop performs the machine's doWriteHead and doAdopt actions.
 func (s *Spread) headLoop(ctx context.Context) {
 	for {
 		select {
@@ -380,7 +381,7 @@ func (s *Spread) headLoop(ctx context.Context) {
 	}
 }
 
-// eventsOf tells the machine what became of a batch.
+// batchEvents converts the results of a committed batch into events for the machine.
 func batchEvents(batch []*pendingPurge) (all []event) {
 	own, applied, failed := event{kind: evOwnDurable}, event{kind: evApplied}, event{kind: evFailed}
 	for _, p := range batch {
@@ -401,8 +402,8 @@ func batchEvents(batch []*pendingPurge) (all []event) {
 	return all
 }
 
-// Release lifts the fence because an operator says so. What is known to be missed is
-// made good by purging all that is stored.
+// Release lifts the fence at an operator's request. If the node is known to have missed purges, it
+// purges its whole cache first.
 func (s *Spread) Release() error {
 	if fenced, _, _ := s.FenceState(); !fenced {
 		return errors.New("the node is not fenced")
@@ -411,7 +412,7 @@ func (s *Spread) Release() error {
 	return nil
 }
 
-// FenceState says whether the node is fenced, why and since when.
+// FenceState reports whether the node is fenced, why and since when.
 func (s *Spread) FenceState() (fenced bool, reason string, since time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -422,16 +423,16 @@ func (s *Spread) FenceState() (fenced bool, reason string, since time.Time) {
 	return s.machine.fenced, reason, s.machine.fencedAt
 }
 
-// Convergence returns how long the newest purges of this node took until they were in
-// force everywhere: half of them, and 99 of 100; and how many are not yet.
+// Convergence returns the median and 99th percentile of the time that this node's recent purges took to
+// converge, and the number that have not converged yet.
 func (s *Spread) Convergence() (p50, p99 time.Duration, waiting int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.machine.convergenceTimes.quantile(0.5), s.machine.convergenceTimes.quantile(0.99), len(s.machine.unconverged)
 }
 
-// Position is a short form of how far this node is: two nodes with the same have
-// applied the same.
+// PositionHash returns a hash of this node's position in the active logs. Nodes with equal hashes have
+// applied the same purges from those logs.
 func (s *Spread) PositionHash() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()

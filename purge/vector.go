@@ -1,6 +1,6 @@
 package purge
 
-// vector.go says how far each log of the cluster is known here.
+// vector.go tracks which entries of each log in the cluster this node has.
 
 import (
 	"maps"
@@ -8,22 +8,22 @@ import (
 	"sort"
 )
 
-// aheadMax bounds the entries of one log that are known behind a gap.
+// aheadMax limits the entries of one log that are tracked after a gap.
 const aheadMax = 4096
 
-// reach is how far one log is known: all up to number, and some after a gap.
+// numberSet is a set of entry numbers: all up to number, plus those in ahead, which follow a gap.
 type numberSet struct {
 	number uint64
 	ahead  map[uint64]struct{}
 }
 
-// has tells whether an entry is known.
+// has reports whether number is in the set.
 func (r *numberSet) has(number uint64) bool {
 	_, ok := r.ahead[number]
 	return ok || number <= r.number
 }
 
-// add makes an entry known; false where there is no room behind the gap.
+// add inserts number. It reports false if number follows a gap and ahead is full.
 func (r *numberSet) add(number uint64) bool {
 	switch {
 	case r.has(number):
@@ -40,7 +40,7 @@ func (r *numberSet) add(number uint64) bool {
 	return true
 }
 
-// raise makes all up to number known, and what follows it without a gap.
+// advanceTo adds all numbers up to number, and then advances over any that directly follow in ahead.
 func (r *numberSet) advanceTo(number uint64) {
 	if number <= r.number {
 		return
@@ -54,18 +54,18 @@ func (r *numberSet) advanceTo(number uint64) {
 	}
 }
 
-// mark is what the head keeps of a log: how far it is known, how far it is known
-// to go and must be known before the fence is lifted, and when its last purge was made.
+// mark is the state of one log that the head saves: the position, the goal that must be reached before
+// the fence is lifted, and the time of the last purge.
 type mark struct {
 	log          Incarnation
 	number, goal uint64
 	lastPurge    uint32 // minutes since 1970
 }
 
-// vector is how far all logs are known.
+// versionVector holds this node's position in every log.
 type versionVector map[Incarnation]*numberSet
 
-// of returns how far a log is known, to be changed.
+// getOrAdd returns the set for a log, and adds an empty one if there is none.
 func (v versionVector) getOrAdd(log Incarnation) *numberSet {
 	r := v[log]
 	if r == nil {
@@ -75,7 +75,7 @@ func (v versionVector) getOrAdd(log Incarnation) *numberSet {
 	return r
 }
 
-// series says where the entries of one log stand in ours: by their number there.
+// sourceIndex maps the entry numbers of one source log to local numbers. It is sorted by source number.
 type sourceIndex struct{ entries []indexEntry }
 
 type indexEntry struct{ number, localNumber uint64 }
@@ -92,7 +92,7 @@ func (s *sourceIndex) search(number uint64) (int, bool) {
 	})
 }
 
-// add notes where an entry stands; of one that is there twice the first.
+// add records an entry's local number. For a duplicate entry it keeps the first.
 func (s *sourceIndex) add(number, localNumber uint64) {
 	at, found := s.search(number)
 	if !found {
@@ -100,20 +100,21 @@ func (s *sourceIndex) add(number, localNumber uint64) {
 	}
 }
 
-// drop forgets an entry that has left our log.
+// drop removes an entry, if it is indexed under that local number.
 func (s *sourceIndex) drop(number, localNumber uint64) {
 	if at, found := s.search(number); found && s.entries[at].localNumber == localNumber {
 		s.entries = slices.Delete(s.entries, at, at+1)
 	}
 }
 
-// floor returns the number from which on all entries up to the given one are there.
+// floor returns the lowest number after which all entries up to upTo are present.
 func (s *sourceIndex) floor(upTo uint64) uint64 {
 	at, found := s.search(upTo)
 	if !found {
 		return upTo
 	}
-	// There are no doubles: what ends here without a gap is as long as its numbers say.
+	// Numbers are unique, so a range has no gap if its numbers and its indexes differ by the same
+	// amount.
 	first := sort.Search(at, func(i int) bool { return upTo-s.entries[i].number == uint64(at-i) })
 	return s.entries[first].number - 1
 }
