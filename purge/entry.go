@@ -12,11 +12,11 @@ import (
 	"edgecdn/cache/purged"
 )
 
-// ID names a purge: a UUID of version 7 (RFC 9562 5.7). Those of one log sort by
-// the time they were made.
+// ID identifies a purge. It is a version 7 UUID (RFC 9562 5.7), so the IDs of one log sort by creation
+// time.
 type ID [16]byte
 
-// String returns the usual form, 36 characters; it sorts as the ID does.
+// String returns the standard 36-character form, which sorts in the same order as the ID.
 func (id ID) String() string {
 	var b [36]byte
 	at := 0
@@ -31,7 +31,7 @@ func (id ID) String() string {
 	return string(b[:])
 }
 
-// ParseID reads what String writes, and nothing else.
+// ParseID parses an ID. It accepts only the exact form that String returns.
 func ParseID(text string) (ID, bool) {
 	var id ID
 	if len(text) != 36 || text[8] != '-' || text[13] != '-' || text[18] != '-' || text[23] != '-' {
@@ -44,10 +44,10 @@ func ParseID(text string) (ID, bool) {
 	return id, true
 }
 
-// MarshalText is of encoding.TextMarshaler.
+// MarshalText implements encoding.TextMarshaler.
 func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
-// UnmarshalText is of encoding.TextUnmarshaler.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (id *ID) UnmarshalText(text []byte) error {
 	parsed, ok := ParseID(string(text))
 	if !ok {
@@ -57,17 +57,17 @@ func (id *ID) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Incarnation names a log: either the files of a data directory, which get a new one when they
-// are lost, or the purges that one process has numbered (see source.go).
+// Incarnation identifies a log. That is either the log files in a data directory, which get a new
+// incarnation if they are lost, or the purges numbered by one process (see source.go).
 type Incarnation [16]byte
 
-// String returns it in hexadecimal.
+// String returns the incarnation in hexadecimal.
 func (i Incarnation) String() string { return hex.EncodeToString(i[:]) }
 
-// MarshalText is of encoding.TextMarshaler.
+// MarshalText implements encoding.TextMarshaler.
 func (i Incarnation) MarshalText() ([]byte, error) { return []byte(i.String()), nil }
 
-// UnmarshalText is of encoding.TextUnmarshaler.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (i *Incarnation) UnmarshalText(text []byte) error {
 	if len(text) != hex.EncodedLen(len(i)) {
 		return fmt.Errorf("purge: %.40q is not a valid log ID", text)
@@ -76,30 +76,30 @@ func (i *Incarnation) UnmarshalText(text []byte) error {
 	return err
 }
 
-// EntryID names an entry in the whole cluster: its number in the log that took it first.
-// Numbers begin with 1 and leave nothing out.
+// EntryID identifies an entry across the cluster, by the log that first recorded it and its number
+// there. Numbers start at 1 and have no gaps.
 type EntryID struct {
 	Log    Incarnation `json:"log"`
 	Number uint64      `json:"number"`
 }
 
-// Entry is a purge as the log has it.
+// Entry is a purge as stored in the log.
 type Entry struct {
 	ID     ID
 	Source EntryID
 	// Order is the local order at which this node applied it.
 	Order  uint64
-	Time   time.Time // to the millisecond
+	Time   time.Time // millisecond precision
 	Actor  string
 	Reason string
-	// Purges is what was named; all are of one mode, and of one time.
+	// Purges lists the targets. They all have the same mode and time.
 	Purges []purged.Purge
-	// Key is a hash of actor and idempotency key, Print one of what they asked
-	// for. Zero: no key was given.
+	// Key is a hash of the actor and the idempotency key, or zero if no key was given. Fingerprint is a
+	// hash of the request.
 	Key, Fingerprint [16]byte
 }
 
-// Bounds of an entry.
+// The format version and size limits of an entry.
 const (
 	entryVersion = 1
 
@@ -113,7 +113,7 @@ const (
 	purgesMax      = 10_000
 )
 
-// Errors of decoding.
+// Decoding errors.
 var (
 	errNewer   = errors.New("was written by a newer edge: run that version, or remove the directory, which purges the entire cache")
 	errDamaged = errors.New("is damaged")
@@ -121,12 +121,12 @@ var (
 
 // appendEntry appends the encoding of e to b:
 //
-//	version u8, id 16, log 16, number u64, order u64, time u64 (ms since 1970),
-//	key 16, print 16, actor, reason, count of runs,
+//	version u8, id 16, log 16, number u64, order u64, time u64 (Unix ms),
+//	key 16, fingerprint 16, actor, reason, count of runs,
 //	runs: kind u8, soft u8, scheme, host, count, names
 //
-// A run is purges that differ only by name. Numbers without a size are uvarints,
-// texts have their length before them, all is little-endian.
+// A run is a sequence of purges that differ only by name. Counts are uvarints, strings are
+// length-prefixed, and fixed-size integers are little-endian.
 func appendEntry(b []byte, e *Entry) []byte {
 	b = append(b, entryVersion)
 	b = append(b, e.ID[:]...)
@@ -154,7 +154,7 @@ func appendEntry(b []byte, e *Entry) []byte {
 	return b
 }
 
-// begin says of soft purges when they were made.
+// setSoftPurgeTimes sets At of each soft purge to the entry's time.
 func (e *Entry) setSoftPurgeTimes() {
 	for i := range e.Purges {
 		if e.Purges[i].Soft {
@@ -163,7 +163,8 @@ func (e *Entry) setSoftPurgeTimes() {
 	}
 }
 
-// stamp writes what is known last, when an entry gets its EntryID, into its code.
+// patchEntry overwrites the ID, source, order and time in an encoded entry. They are final only when
+// the entry is written.
 func patchEntry(raw []byte, e *Entry) {
 	copy(raw[1:], e.ID[:])
 	copy(raw[17:], e.Source.Log[:])
@@ -172,7 +173,7 @@ func patchEntry(raw []byte, e *Entry) {
 	binary.LittleEndian.PutUint64(raw[49:], uint64(e.Time.UnixMilli()))
 }
 
-// run returns how many of all, from the first, differ only by name.
+// runLength returns how many leading elements of all differ only by name.
 func runLength(all []purged.Purge) int {
 	first := all[0]
 	for n := 1; n < len(all); n++ {
@@ -196,8 +197,8 @@ func appendText(b []byte, text string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(text))), text...)
 }
 
-// decodeEntry reads what appendEntry wrote, all of b. It returns errNewer or
-// errDamaged, wrapped, and never more than b can hold.
+// decodeEntry decodes all of b as one entry. Errors wrap errNewer or errDamaged. It does not trust the
+// encoded lengths beyond the size of b.
 func decodeEntry(b []byte) (Entry, error) {
 	var e Entry
 	d := decoder{rest: b}
@@ -234,8 +235,8 @@ func (d *decoder) run(e *Entry) {
 	}
 }
 
-// decoder reads bounded fields; bad is set where there is less than promised or
-// more than allowed, and all that follows is zero.
+// decoder reads size-limited fields. If the input is truncated or a value exceeds its limit, it sets
+// bad, and all later reads return zero.
 type decoder struct {
 	rest []byte
 	bad  bool
@@ -269,7 +270,7 @@ func (d *decoder) uint64() uint64 {
 
 func (d *decoder) uvarint(limit uint64) uint64 {
 	v, n := binary.Uvarint(d.rest)
-	// One number has one form: no zero bytes at its end.
+	// Reject trailing zero bytes, so that each number has only one encoding.
 	if d.bad || n <= 0 || v > limit || n > 1 && d.rest[n-1] == 0 {
 		d.bad = true
 		return 0

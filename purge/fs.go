@@ -1,7 +1,7 @@
 package purge
 
-// fs.go is the interface to the operating system: only what the log uses, so that
-// tests can make each of it fail and die between any two.
+// fs.go abstracts the file operations that the log uses, so that tests can fail any of them and
+// simulate a crash between any two.
 
 import (
 	"io"
@@ -11,12 +11,12 @@ import (
 )
 
 type filesystem interface {
-	mkdir(path string) error // with its parents; an existing one is fine
+	mkdir(path string) error // like os.MkdirAll
 	list(dir string) ([]string, error)
-	open(path string) (file, error)   // to read and write; fs.ErrNotExist where there is none
-	create(path string) (file, error) // what is there is emptied
+	open(path string) (file, error)   // opens for reading and writing; fs.ErrNotExist if the file is missing
+	create(path string) (file, error) // truncates an existing file
 	remove(path string) error
-	syncDir(dir string) error // makes the names in it durable
+	syncDir(dir string) error // makes the directory's entries durable
 }
 
 // file is one open file; offsets are always explicit.
@@ -51,7 +51,7 @@ func (osFS) create(path string) (file, error) {
 	return asFile(os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o640))
 }
 
-// real keeps a nil *os.File from becoming a file that is not nil.
+// asFile returns a nil interface on error, not one that holds a nil *os.File.
 func asFile(f *os.File, err error) (file, error) {
 	if err != nil {
 		return nil, err

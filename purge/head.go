@@ -1,9 +1,8 @@
 package purge
 
-// head.go keeps the few facts that must outlive everything: which log this is,
-// how often it was opened, which segment files belong to it. They are written in
-// place, into two slots in turn, so that a full disk does not keep a node from
-// starting and a torn write leaves the other slot.
+// head.go stores the log's metadata: its incarnation, its number of starts and its range of segment
+// files. The head is written in place, alternating between two slots, so that a full disk cannot
+// prevent a start and a torn write leaves the other slot intact.
 
 import (
 	"bytes"
@@ -19,8 +18,8 @@ import (
 const (
 	headName      = "head"
 	headVersion   = 2
-	headSlotBytes = 4096 // the distance of the slots: a torn write meets one
-	headBytes     = 80   // of version 1; what version 2 has more follows
+	headSlotBytes = 4096 // slots are this far apart, so a torn write damages only one
+	headBytes     = 80   // size of the version 1 fields; those of version 2 follow
 	markBytes     = 36
 	headMagic     = "EDGEPRGH"
 	headSlots     = 2
@@ -28,36 +27,41 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// head is what a slot says.
+// head is the content of one slot.
 type head struct {
-	writes      uint64 // counts the writes; the higher slot is in force
+	writes      uint64 // write counter; the slot with the higher value is current
 	incarnation Incarnation
-	boot        uint64 // counts the openings; the local orders begin with it
-	// first and last segment by sequence; none where first > last.
+	boot        uint64 // number of starts; the high bits of local orders
+	// first and last are the sequence numbers of the oldest and newest segments. If first > last, there
+	// are none.
 	first, last uint64
-	// number of the next entry when this was written: all before it were in the
-	// log then.
+	// nextNumber is the local number of the next entry when this head was written. All earlier entries
+	// were in the log by then.
 	nextNumber uint64
-	// dropped is the last boot in which entries stopped to be applied at starts.
+	// sweptBoot is the last boot in which a sweep was recorded; see Log.LastSweptBoot.
 	sweptBoot uint64
-	// contact is when another node was last compared with, in milliseconds since
-	// 1970; 0: never. Of version 2, as is what follows.
+	// lastContact is when this node was last in contact with a peer, in Unix milliseconds, or 0 if
+	// never. This field and the following ones were added in version 2.
 	lastContact int64
-	// marks say how far each log is known. At most activeLogsMax; entries that are in the
-	// segments may be more than they say.
+	// marks holds the positions of at most activeLogsMax logs. The segments may contain later entries.
 	marks []mark
 	// archive has the marks that do not fit; see archive.go.
 	archive []mark
-	// swept is the order that the sweep has passed. It outlasts the segments that noted it.
-	// 0: none, or an earlier release wrote the slot.
+	// swept is the order that the sweep has passed. It outlives the segments that recorded it. It is 0
+	// before the first sweep, or if an earlier release wrote the slot.
 	swept uint64
 }
 
-// encode: magic 8, version u16, zero u16, writes u64, incarnation 16, boot u64,
-// first u64, last u64, number u64, dropped u64, CRC32C of all before it u32; and
-// in version 2: contact u64, count of marks u16, each of log 16, number u64, goal
-// u64, moved u32; CRC32C of all before it u32. Optional, and ignored by earlier
-// releases: writes u64, swept u64, CRC32C of these two u32.
+// encode returns the bytes of a slot:
+//
+//	version 1: magic 8, version u16, zero u16, writes u64, incarnation 16, boot u64,
+//	           first u64, last u64, nextNumber u64, sweptBoot u64, CRC32C u32
+//	version 2: lastContact u64, count u16, marks, CRC32C u32
+//	a mark:    log 16, number u64, goal u64, lastPurge u32
+//	trailer:   writes u64, swept u64, CRC32C of these two u32
+//
+// The first two checksums cover all preceding bytes. The trailer is optional, and earlier releases
+// ignore it.
 func (h *head) encode() []byte {
 	b := make([]byte, 0, headBytes+10+len(h.marks)*markBytes+4)
 	b = append(b, headMagic...)
@@ -78,7 +82,8 @@ func (h *head) encode() []byte {
 	return b
 }
 
-// sweptTrailer includes the count of writes, so that one left over from an earlier write is invalid.
+// sweptTrailer encodes the swept order. It includes the write counter, so that a trailer left over from
+// an earlier write is invalid.
 func sweptTrailer(writes, swept uint64) []byte {
 	b := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, writes), swept)
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
@@ -95,7 +100,7 @@ func appendMarks(b []byte, marks []mark) []byte {
 	return b
 }
 
-// decodeHead reads a slot, or what there is of it.
+// decodeHead decodes a slot. b may be shorter than a whole slot.
 func decodeHead(b []byte) (h head, err error) {
 	if len(b) < headBytes || string(b[:8]) != headMagic {
 		return h, errDamaged
@@ -151,18 +156,18 @@ func decodeMarks(b []byte, start, limit int) (marks []mark, err error) {
 	return marks, nil
 }
 
-// headFile is the file that the head is in.
+// headFile is the open head file and its current content.
 type headFile struct {
 	file    file
 	head    head
-	damaged uint64 // slots that could not be read at the start
-	// syncName makes the file's name and its directory's durable; nil once it has.
+	damaged uint64 // number of slots that were unreadable at startup
+	// syncDirs makes the directory entries of the file and of its directory durable. It is nil once
+	// that has succeeded.
 	syncDirs func() error
 }
 
-// openHead reads the head of the directory. found is false where there is none
-// that can be read; the file is then there and empty. The directory's name for
-// it is durable before the first write.
+// openHead opens or creates the head file in dir, and reads it. found is false if no slot is readable.
+// The file's directory entry is made durable before the first write.
 func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) {
 	path := filepath.Join(dir, headName)
 	f, err := fsys.open(path)
@@ -191,15 +196,14 @@ func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) 
 			h.head, found = read, true
 		}
 	}
-	// A slot that cannot be read was torn, or has rotted and was the newer one:
-	// it may have promised one boot more.
+	// An unreadable slot was either torn, or was the newer slot and got corrupted later. It may have
+	// held the next boot number, so skip that number.
 	h.head.boot += h.damaged
 	h.readArchive()
 	return h, found, nil
 }
 
-// write makes next the head, durably; after an error the one before may be in
-// force still.
+// write durably replaces the head with next. After an error, the previous head may still be current.
 func (h *headFile) write(next head) error {
 	if h.syncDirs != nil {
 		if err := h.syncDirs(); err != nil {
@@ -211,8 +215,7 @@ func (h *headFile) write(next head) error {
 	if err := h.writeArchive(&next); err != nil {
 		return err
 	}
-	// A slot is written over only by the write after the next: the one in force
-	// stays until this one is synced.
+	// The slots alternate, so the current one stays intact until this write is synced.
 	if _, err := h.file.WriteAt(next.encode(), int64(next.writes%headSlots)*headSlotBytes); err != nil {
 		return fmt.Errorf("purge: write head: %w", err)
 	}

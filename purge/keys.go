@@ -1,33 +1,33 @@
 package purge
 
-// keys.go remembers idempotency keys: whoever asks twice with one key, because
-// the first answer was lost, gets the purge that the first request made.
+// keys.go tracks idempotency keys. A client that retries with the same key, for example after a lost
+// response, gets the purge that its first request made.
 
 import (
 	"crypto/sha256"
 	"time"
 )
 
-// keys is guarded by Log.mu.
+// idempotencyKeys holds the recently used keys. It is guarded by Log.mu.
 type idempotencyKeys struct {
 	uses  map[[16]byte]*keyUse
-	order []timedKey // oldest first; bounds count and age
+	order []timedKey // oldest first, for expiry by count and age
 }
 
-// use is what a key was used for: a purge on its way, or one in the log.
+// keyUse is the purge that a key was used for, either pending or already in the log.
 type keyUse struct {
 	fingerprint [16]byte
-	pending     *pendingPurge // nil once it is in the log
+	pending     *pendingPurge // nil once the purge is in the log
 	id          ID
-	time        int64 // milliseconds since 1970
+	time        int64 // Unix milliseconds
 }
 
 type timedKey struct {
 	key  [16]byte
-	time int64 // milliseconds since 1970
+	time int64 // Unix milliseconds
 }
 
-// keyOf hashes an idempotency key; those of different actors differ.
+// hashKey hashes an idempotency key together with its actor, so that each actor has its own keys.
 func hashKey(actor, key string) (sum [16]byte) {
 	if key == "" {
 		return sum
@@ -38,7 +38,7 @@ func hashKey(actor, key string) (sum [16]byte) {
 	return sum
 }
 
-// add notes a use. Where there are too many keys the oldest goes.
+// add records the use of a key. At the limit it drops the oldest key.
 func (k *idempotencyKeys) add(key [16]byte, u *keyUse, now time.Time, t *tuning, stats *Stats) {
 	if k.uses == nil {
 		k.uses = map[[16]byte]*keyUse{}
@@ -61,7 +61,7 @@ func (k *idempotencyKeys) expire(now time.Time, t *tuning) {
 }
 
 func (k *idempotencyKeys) dropOldest() {
-	// One that failed and was used again is there twice.
+	// A key that was reused after a failed purge appears in order twice.
 	if oldest := k.order[0]; k.uses[oldest.key] != nil && k.uses[oldest.key].time == oldest.time {
 		delete(k.uses, oldest.key)
 	}
@@ -71,8 +71,8 @@ func (k *idempotencyKeys) dropOldest() {
 	}
 }
 
-// settle ends the way of a purge: its key names it from here on, or nothing,
-// where it did not get into the log, so that it can be asked for again.
+// finish records the result of a pending purge. On success its key refers to the purge's ID. On failure
+// the key is released, so that the client can retry.
 func (k *idempotencyKeys) finish(p *pendingPurge) {
 	u := k.uses[p.entry.Key]
 	if u == nil || u.pending != p {

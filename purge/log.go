@@ -1,6 +1,6 @@
 package purge
 
-// log.go opens, appends to, and shortens the log.
+// log.go defines the log and appends to it.
 
 import (
 	"context"
@@ -17,48 +17,47 @@ import (
 	"edgecdn/cache/purged"
 )
 
-// Cache is what applies purges: a cache.Cache.
+// Cache applies purges. purged.Table implements it.
 type Cache interface {
-	// Purge forgets what is named, at once, and returns the local order of that.
+	// Purge invalidates the targets immediately, and returns the local order of the purge.
 	Purge([]purged.Purge) (order uint64, err error)
-	// Replay does what Purge did at that order; what was stored later stays.
+	// Replay reapplies a purge under its original order, so responses stored later are kept.
 	Replay(order uint64, all []purged.Purge) error
-	// CountPurge tells what Purge would forget.
+	// CountPurge counts the responses that Purge would invalidate.
 	CountPurge(context.Context, []purged.Purge) (purged.Count, error)
-	// PurgeCount tells what the purge of that order has forgotten, while that is
-	// known.
+	// PurgeCount returns the matches of the purge with that order, if the count is still available.
 	PurgeCount(order uint64) (purged.Count, bool)
-	// CountMemory returns when PurgeCount is exact for what was in memory at that order.
+	// CountMemory blocks until PurgeCount is exact for the responses in memory.
 	CountMemory(ctx context.Context, order uint64) error
-	// SweptOrder is the order up to which nothing is left to forget, durably.
+	// SweptOrder returns the order up to which all purged objects are durably deleted.
 	SweptOrder() uint64
 }
 
-// Config says what a Log works with.
+// Config configures a Log.
 type Config struct {
-	// Dir is the log's directory, made if missing. One process uses it at a time;
-	// whoever opens the log has seen to that.
+	// Dir is the log's directory, which is created if missing. The caller must ensure that only one
+	// process uses it at a time.
 	Dir string
 	// Node is this node's name in receipts. Default "edge".
 	Node string
 }
 
-// tuning has the bounds, which tests make small.
+// tuning holds the log's limits and dependencies. Tests override them.
 type tuning struct {
 	fs              filesystem
 	random          func([]byte) // for incarnations and IDs
-	segmentBytes    int64        // a segment that has reached this is followed by another
-	logBytes        int64        // of all segments; from half of it on receipts leave early
-	unsweptMax      int          // entries that the sweep has not passed
-	receiptsMin     int          // kept after the sweep, at least
+	segmentBytes    int64        // a new segment starts at this size
+	logBytes        int64        // limit on all segments; above half of it, receipts expire early
+	unsweptMax      int          // limit on entries that the sweep has not passed
+	receiptsMin     int          // a segment is trimmed once this many newer entries exist
 	receiptAge      time.Duration
-	pendingMax      int // on their way to the log
+	pendingMax      int // limit on purges waiting to be written
 	applyWait       time.Duration
 	pendingBytesMax int
 	keysMax         int
 	keyAge          time.Duration
 	watchersMax     int
-	watcherBuffer   int // that a watcher may be behind
+	watcherBuffer   int // how many receipts a watcher may fall behind
 	sweepInterval   time.Duration
 }
 
@@ -80,29 +79,28 @@ var defaultTuning = tuning{
 	sweepInterval:   time.Second,
 }
 
-// frameKeptMax bounds the buffer that is kept for the next frame.
+// frameBufferMax is the largest buffer that is reused for the next frame.
 const frameBufferMax = 1 << 20
 
-// What Purge may answer; test with errors.Is.
+// Errors returned by Purge. Test for them with errors.Is.
 var (
-	// ErrNotDurable: applied in memory, but a restart may undo it.
+	// ErrNotDurable means that the purge was applied in memory, but a restart may undo it.
 	ErrNotDurable = errors.New("purge: applied but not logged, so a restart may undo it: purge again when the disk is writable")
-	// ErrUnknown: whoever asked went away before the log was written. Applied, and
-	// durable or not.
+	// ErrUnconfirmed means that the context ended before the log was written. The purge was applied,
+	// but may not be durable.
 	ErrUnconfirmed = errors.New("purge: applied, but the log write is not confirmed yet")
-	// ErrBusy: too many purges are on their way to the log. Nothing was done.
+	// ErrBusy means that too many purges are waiting to be applied or written. Nothing was purged.
 	ErrBusy = errors.New("purge: too many purges are waiting for the disk: try again in a second")
-	// ErrFull: the log is full of purges that the sweep has not passed. Nothing
-	// was done.
+	// ErrFull means that the log is full of purges that the sweep has not passed. Nothing was purged.
 	ErrFull = errors.New("purge: the log is full until the objects of earlier purges are deleted: try again in a few seconds")
-	// ErrKeyReused: the idempotency key came with another purge. Nothing was done.
+	// ErrKeyReused means that the idempotency key was used for a different purge. Nothing was purged.
 	ErrKeyReused = errors.New("purge: the idempotency key was used for another purge: use a new key")
-	// ErrClosed: the node is going down. Nothing was done.
+	// ErrClosed means that the node is shutting down. Nothing was purged.
 	ErrClosed = errors.New("purge: the log is closed")
 )
 
-// Log is the log of purges of this node. Its methods may be called by many
-// goroutines at once, Replay and Run by one each.
+// Log is this node's purge log. It is safe for concurrent use, but only one goroutine may call Replay,
+// and only one Run.
 type Log struct {
 	cfg    Config
 	tuning tuning
@@ -112,47 +110,47 @@ type Log struct {
 	// source is the ID under which this process numbers its purges; see source.go.
 	source Incarnation
 
-	// For Open and then Run alone.
+	// These fields are used only by Open, and then by Run.
 	head       *headFile
-	tail       file // of the last segment, nil: the next frame begins a new one
+	tail       file // the last segment; if nil, the next frame starts a new one
 	tailFailed bool // the last write or sync of the tail failed
 	frame      []byte
-	fresh      bool // it began anew with this start
-	// failing is whether the last purges could not be written; it has been told.
+	fresh      bool // the log was created at this start
+	// failing is set if the last write of purges failed. The failure has been logged.
 	failing atomic.Bool
 	// writeErr is the result of that write.
 	writeErr atomic.Pointer[error]
 	// headDue asks Run to write the head, and to keep trying.
 	headDue       atomic.Bool
-	nextNumber    uint64 // of the next entry here, whoever took it first
-	lastOwnNumber uint64 // of the last entry that was taken here first
-	// dropped is the last boot in which a sweep was noted.
+	nextNumber    uint64 // local number of the next entry, from any source
+	lastOwnNumber uint64 // source number of this process's last entry
+	// sweptBoot is the last boot in which a sweep was recorded.
 	sweptBoot uint64
 
 	wake chan struct{}
-	jobs chan func() // for Run, which alone writes files
-	// durable is told what has got into the log, or has not; nil: nobody is. By Run.
+	jobs chan func() // executed by Run, the only writer of files
+	// onCommit, if not nil, is called by Run with each batch, whether or not the write succeeded.
 	onCommit func(batch []*pendingPurge)
 
-	applyLock chan struct{} // a lock that one can stop to wait for
+	applyLock chan struct{} // a mutex whose wait can be canceled
 
 	mu           sync.Mutex
-	applier      Cache // set by Replay, before others ask
+	applier      Cache // set by Replay, before any concurrent use
 	queue        []*pendingPurge
-	pendingBytes int // bytes of what is on its way, in the queue or not yet
+	pendingBytes int // size of the admitted purges that are not yet written
 	closed       bool
 	segments     []*segment
-	index        []record // by number here, and so by order
-	base         uint64   // the number here of index[0]
+	index        []record // sorted by local number, and so by order
+	base         uint64   // the local number of index[0]
 	numberByID   map[ID]uint64
 	archived     map[Incarnation]uint64       // archived logs, with their last numbers
-	positions    versionVector                // how far each log is known, durably
-	byLog        map[Incarnation]*sourceIndex // where the entries of each log are
-	lastPurge    map[Incarnation]uint32       // when each had its last purge, in minutes
+	positions    versionVector                // the durable position in each log
+	byLog        map[Incarnation]*sourceIndex // locates the entries of each log in index
+	lastPurge    map[Incarnation]uint32       // time of each log's last purge, in minutes since 1970
 	goals        map[Incarnation]uint64
 	lastContact  int64
-	swept        uint64 // the order that the sweep has passed, as the log has it
-	lastID       ID     // of those made here
+	swept        uint64 // the swept order, as recorded in the log
+	lastID       ID     // the last ID generated by this node
 	keys         idempotencyKeys
 	watchers     map[chan Receipt]struct{}
 	// unnumbered counts the purges made here that are admitted and not yet written.
@@ -165,58 +163,57 @@ type segment struct {
 	size int64
 }
 
-// record says where an entry is, and what became of it.
+// record is an entry's location in the segments, and its sweep status.
 type record struct {
 	id        ID
 	source    EntryID
 	order     uint64
-	time      int64 // milliseconds since 1970
+	time      int64 // Unix milliseconds
 	segment   *segment
 	offset    int64
 	length    int
 	checksum  uint32 // CRC32C of the encoded entry
-	damaged   bool   // it could not be read back
-	appliedAt int64  // when it was applied here, in milliseconds since 1970; 0: an older edge did not say
-	// Once the sweep has passed:
-	sweptAt      int64 // when, in milliseconds since 1970; 0: it has not
+	damaged   bool   // the entry could not be read back
+	appliedAt int64  // when this node applied it, in Unix milliseconds; 0 if an older release wrote it
+	// These fields are set once the sweep has passed the entry.
+	sweptAt      int64 // Unix milliseconds; 0 if not yet swept
 	memory, disk uint64
 	counted      bool
 }
 
-// pending is a purge on its way to the log.
+// pendingPurge is a purge that is waiting to be written to the log.
 type pendingPurge struct {
 	entry       Entry
 	raw         []byte
 	from        purgeSource
-	localNumber uint64 // its number in this log, once it is there
-	// applied is when the cache had applied it, in milliseconds since 1970.
+	localNumber uint64 // assigned when it is written
+	// appliedAt is when the cache applied the purge, in Unix milliseconds.
 	appliedAt int64
-	done      chan struct{} // closed when err is known
+	done      chan struct{} // closed once err is set
 	err       error
 }
 
-// origin is where a purge comes from.
+// purgeSource identifies where a purge comes from.
 type purgeSource uint8
 
 const (
-	fromOperator purgeSource = iota // an operator of this node
+	fromOperator purgeSource = iota // a request to this node
 	fromPeer                        // another node's log
-	fromSelf                        // this node itself, for itself alone: see adopt
+	fromSelf                        // this node itself, not replicated; see purgeAndAdopt
 )
 
-// Incarnation names the log; the store remembers whose orders it holds, and
-// forgets all where it is another's.
+// Incarnation identifies the log's files. The store records which incarnation its orders belong to, and
+// empties itself if that changes.
 func (l *Log) Incarnation() Incarnation { return l.head.head.incarnation }
 
-// Boot counts the openings of the log: local orders begin with it.
+// Boot returns how many times the log has been opened. It forms the high bits of local orders.
 func (l *Log) Boot() uint64 { return l.head.head.boot }
 
-// Fresh tells whether the log began anew with this start, and with it an empty store.
+// Fresh reports whether the log was created at this start, in which case the store is empty too.
 func (l *Log) Fresh() bool { return l.fresh }
 
-// Dropped is the last boot in which entries stopped to be applied at starts,
-// because the sweep had passed them: what was away in that boot has missed them.
-// To be asked before Run.
+// LastSweptBoot returns the last boot in which a sweep was recorded. Swept entries are not replayed, so
+// a cache directory that was absent during that boot has missed them. Call it before Run.
 func (l *Log) LastSweptBoot() uint64 { return l.sweptBoot }
 
 // Swept is the order up to which purges are not replayed. Call it before Run.
@@ -225,8 +222,8 @@ func (l *Log) Swept() uint64 { return l.swept }
 // Stats returns the counters.
 func (l *Log) Stats() *Stats { return &l.stats }
 
-// Replay has c apply what the log holds and the sweep has not passed, each entry
-// with the order that it had. From then on Purge asks c.
+// Replay reapplies the unswept entries to c, each under its original order. Afterwards, Purge applies
+// new purges to c.
 func (l *Log) Replay(c Cache) error {
 	from := 0
 	for from < len(l.index) && l.index[from].sweptAt != 0 {
@@ -260,8 +257,8 @@ func (l *Log) Replay(c Cache) error {
 	return nil
 }
 
-// Run writes purges to the log and follows the sweep, until ctx ends. Purges that
-// are queued then are still written; it returns when the files are closed.
+// Run writes purges to the log and records the sweep's progress until ctx ends. It then writes the
+// purges that are still queued, closes the files and returns.
 func (l *Log) Run(ctx context.Context) error {
 	tick := time.NewTicker(l.tuning.sweepInterval)
 	defer tick.Stop()
@@ -291,7 +288,7 @@ func (l *Log) run(ctx context.Context, tick <-chan time.Time) error {
 	}
 }
 
-// Close gives the files back where Run has not run.
+// Close closes the files of a log whose Run was never called.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	closed := l.closed
@@ -309,7 +306,7 @@ func (l *Log) close() error {
 		l.removeWatcher(events)
 	}
 	l.mu.Unlock()
-	// With the final count of entries in the head, a shorter log is lost and not merely torn.
+	// Save the final entry count, so that the next start treats a shorter log as lost, not as torn.
 	if err := l.head.write(l.nextHead()); err != nil {
 		l.logger.Warn("cannot write the purge log's head: the next start treats this stop like a crash", "err", err)
 	}
@@ -323,7 +320,7 @@ func (l *Log) close() error {
 	return nil
 }
 
-// commit writes what is queued, one frame and one sync for as much as fits.
+// commit writes all queued purges, with one frame and one sync per batch.
 func (l *Log) commit() {
 	for {
 		batch := l.nextBatch()
@@ -343,7 +340,8 @@ func (l *Log) commit() {
 	}
 }
 
-// tell logs when writing begins to fail, and when it works again.
+// reportWriteResult records the result of a write. It logs when writes start to fail and when they
+// recover.
 func (l *Log) reportWriteResult(err error) {
 	switch {
 	case err != nil && !l.failing.Load():
@@ -355,7 +353,7 @@ func (l *Log) reportWriteResult(err error) {
 	l.writeErr.Store(&err)
 }
 
-// batch takes a frame's worth of purges off the queue.
+// nextBatch dequeues as many purges as fit in one frame.
 func (l *Log) nextBatch() []*pendingPurge {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -372,7 +370,7 @@ func (l *Log) nextBatch() []*pendingPurge {
 	return batch
 }
 
-// settle tells those who wait, and makes the purges known where err is nil.
+// finishBatch wakes the callers that wait for a batch. If err is nil, it also publishes the receipts.
 func (l *Log) finishBatch(batch []*pendingPurge, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -439,8 +437,7 @@ func (l *Log) write(batch []*pendingPurge) error {
 	return nil
 }
 
-// enter puts an entry that is in the log into the index. Log.mu is held, or it is
-// not needed yet.
+// addToIndex indexes an entry that is in the log. Log.mu is held, except during Open.
 func (l *Log) addToIndex(r record) {
 	l.numberByID[r.id] = l.nextNumber
 	if r.source.Log != (Incarnation{}) {
@@ -457,9 +454,8 @@ func (l *Log) addToIndex(r record) {
 	l.nextNumber++
 }
 
-// append writes a frame behind the others and syncs it. After an error nothing
-// counts as written: the next frame begins a new segment, whose header makes what
-// is left here void.
+// append writes a frame at the end of the tail and syncs it. After an error the frame counts as
+// unwritten: the next frame starts a new segment, whose header invalidates any bytes left here.
 func (l *Log) append(tail *segment, frame []byte) error {
 	finishFrame(frame, l.Incarnation(), tail.size)
 	_, err := l.tail.WriteAt(frame, tail.size)
@@ -471,7 +467,7 @@ func (l *Log) append(tail *segment, frame []byte) error {
 	if err != nil {
 		l.stats.Errors.Add(1)
 		l.tailFailed = true
-		_ = l.tail.Truncate(tail.size) // only to spare the room
+		_ = l.tail.Truncate(tail.size) // only to free the space
 		return err
 	}
 	l.stats.Syncs.Add(1)
@@ -482,7 +478,7 @@ func (l *Log) append(tail *segment, frame []byte) error {
 	return nil
 }
 
-// ready sees to it that there is a tail to append to.
+// ensureTail starts a new segment if the tail is missing, failed or full.
 func (l *Log) ensureTail() error {
 	if l.tail != nil && !l.tailFailed && l.segments[len(l.segments)-1].size < l.tuning.segmentBytes {
 		return nil
@@ -494,8 +490,8 @@ func (l *Log) ensureTail() error {
 	return nil
 }
 
-// rotate begins a new segment. It is durable, name and all, and the head knows
-// it, before it gets a frame.
+// rotate starts a new segment. The file, its directory entry and the head that lists it are all durable
+// before the first frame is written.
 func (l *Log) rotate() error {
 	next := l.nextHead()
 	next.last++
@@ -516,12 +512,12 @@ func (l *Log) rotate() error {
 		err = l.head.write(next)
 	}
 	if err != nil {
-		// What stays of it is void without frames, and is made anew.
+		// A leftover file has no frames, so it is harmless. The next attempt recreates it.
 		return errors.Join(err, f.Close())
 	}
 	if l.tail != nil {
 		if err := l.tail.Close(); err != nil {
-			l.logger.Warn("purge: cannot close a log segment", "err", err) // all in it is synced
+			l.logger.Warn("purge: cannot close a log segment", "err", err) // its contents are already synced
 		}
 	}
 	l.tail, l.tailFailed = f, false

@@ -1,7 +1,7 @@
 package purge
 
-// names.go reads what operators name, in the one form in which it is stored and
-// compared: what a token was allowed to name and what is purged cannot differ.
+// names.go parses purge targets into the canonical form in which they are stored and compared. The
+// target that a token is checked against is therefore exactly the one that is purged.
 
 import (
 	"crypto/sha256"
@@ -16,50 +16,50 @@ import (
 	"edgecdn/internal/target"
 )
 
-// Kind says what the targets of a purge are.
+// Kind is the type of a purge's targets.
 type Kind string
 
-// The kinds, and what a target is for each.
+// The kinds of targets.
 const (
-	// URL targets are absolute URLs. All that is stored for them is meant, over http
-	// and https.
+	// URL targets are absolute URLs. They match all responses stored for the URL, over both http and
+	// https.
 	URL Kind = "url"
-	// Prefix targets are a host and a path, for both schemes: www.example.com/static.
-	// All paths that are this or go on with "/" are meant, whatever their query.
+	// Prefix targets are a host and a path, such as www.example.com/static. They match that path and
+	// all paths below it, with any query and either scheme.
 	Prefix Kind = "prefix"
-	// Host targets have a port where it is not the scheme's own.
+	// Host targets are host names, with a port only if it is not the default.
 	Host Kind = "host"
-	// Group targets are names of groups of a host.
+	// Group targets are cache tags of one host.
 	Group Kind = "group"
-	// All has no targets: everything is meant.
+	// All has no targets and matches everything.
 	All Kind = "all"
 )
 
-// kinds by purged.Kind.
+// kinds maps each purged.Kind to its Kind.
 var kinds = map[purged.Kind]Kind{
 	purged.URL: URL, purged.Prefix: Prefix, purged.Host: Host, purged.Group: Group, purged.Everything: All,
 }
 
-// What one purge may name.
+// Limits on the targets of one purge.
 const (
 	URLsMax     = purgesMax
 	PrefixesMax = 256
 	HostsMax    = 256
 	GroupsMax   = 256
-	// TargetBytesMax bounds a target as it is written.
+	// TargetBytesMax limits the length of a target before parsing.
 	TargetBytesMax = 8 << 10
 )
 
-// Max is how many targets a purge of this kind may have.
+// Max returns how many targets a purge of this kind may have.
 func (k Kind) Max() int {
 	return map[Kind]int{URL: URLsMax, Prefix: PrefixesMax, Host: HostsMax, Group: GroupsMax}[k]
 }
 
-// Target is one thing that is purged, in canonical form.
+// Target is one target of a purge, in canonical form.
 type Target = purged.Purge
 
-// Parse reads a target as operators write it, or says what is wrong with it. A group
-// gets its Host from whoever asks.
+// Parse parses a target as an operator writes it. If the target is invalid, problem describes why. For
+// a group, the caller must set Host.
 func (k Kind) Parse(text string) (t Target, problem string) {
 	switch k {
 	case URL:
@@ -103,7 +103,7 @@ func parseURL(text string) (Target, string) {
 		return Target{}, fmt.Sprintf("ends in *, but wildcards are not supported: purge the prefix %.80s", host+prefix)
 	}
 	if !strings.HasPrefix(path, "/") {
-		path = "/" + path // nothing, or a query alone
+		path = "/" + path // the path was empty, or only a query
 	}
 	return Target{Kind: purged.URL, Scheme: scheme, Host: host, Name: target.Canonical(path)}, ""
 }
@@ -130,7 +130,7 @@ func parsePrefix(text string) (Target, string) {
 	return Target{Kind: purged.Prefix, Host: host, Name: target.Canonical(strings.TrimSuffix(path, "/"))}, ""
 }
 
-// ParseHost reads a host, which has a port only where that is not the scheme's own.
+// ParseHost parses a host name. It rejects the default ports 80 and 443.
 func ParseHost(text string) (host, problem string) {
 	if problem := syntaxProblem(text); problem != "" {
 		return "", problem
@@ -151,7 +151,7 @@ func ParseHost(text string) (host, problem string) {
 	return host, ""
 }
 
-// groupProblem says what is wrong with the name of a group, "" for nothing.
+// groupProblem describes why a group name is invalid, or returns "".
 func groupProblem(name string) string {
 	if name == "" {
 		return "is empty"
@@ -170,8 +170,8 @@ func groupProblem(name string) string {
 	return ""
 }
 
-// plainProblem refuses what no target of a request has: bytes that each client would
-// escape in its own way, and fragments, which clients keep to themselves.
+// syntaxProblem describes why text cannot be a target, or returns "". It rejects bytes that clients
+// escape inconsistently, and fragments, which clients do not send.
 func syntaxProblem(text string) string {
 	switch {
 	case text == "":
@@ -189,7 +189,7 @@ func syntaxProblem(text string) string {
 	return ""
 }
 
-// cutAuthority splits before the path or query.
+// cutAuthority splits text at the start of the path or query.
 func cutAuthority(text string) (hostPort, rest string) {
 	if i := strings.IndexAny(text, "/?"); i >= 0 {
 		return text[:i], text[i:]
@@ -197,10 +197,10 @@ func cutAuthority(text string) (hostPort, rest string) {
 	return text, ""
 }
 
-// ErrInvalid is wrapped by what is wrong with a Request. Nothing was done.
+// ErrInvalid is wrapped by the errors for an invalid Request. Nothing was purged.
 var ErrInvalid = errors.New("purge: invalid request")
 
-// purges returns what the cache is to forget.
+// purges validates r and returns the purges for the cache to apply.
 func (r *Request) purges() ([]purged.Purge, error) {
 	switch {
 	case len(r.Actor) > actorBytesMax || !isPlainText(r.Actor):
@@ -223,7 +223,8 @@ func (r *Request) purges() ([]purged.Purge, error) {
 	return all, nil
 }
 
-// fingerprint hashes what is asked for, not who asks: an idempotency key belongs to it.
+// fingerprint hashes the content of the request, without the actor. It detects an idempotency key that
+// is reused for a different request.
 func (r *Request) fingerprint() (sum [16]byte) {
 	var names []string
 	host := ""
@@ -242,7 +243,7 @@ func (r *Request) fingerprint() (sum [16]byte) {
 	return sum
 }
 
-// plain tells whether text is UTF-8 without control characters.
+// isPlainText reports whether text is valid UTF-8 without control characters.
 func isPlainText(text string) bool {
 	for _, r := range text {
 		if r < ' ' || r == 0x7f {

@@ -11,9 +11,9 @@ import (
 	"syscall"
 )
 
-// Preflight reports an error if Open could not open the log in dir, or if that has a newer
-// format. Another process may be writing it. A missing head is created empty, as Open would,
-// because that can fail on a full disk.
+// Preflight returns an error if Open would fail to open the log in dir, or if the log has a newer
+// format. Another process may be writing the log. Like Open, it creates a missing head file, because
+// that can fail on a full disk.
 func Preflight(dir string) error {
 	path := filepath.Join(dir, headName)
 	slots, err := readWritable(dir)
@@ -47,7 +47,7 @@ func readWritable(dir string) ([]byte, error) {
 		}
 		if f, err := fsys.open(filepath.Join(dir, name)); err == nil {
 			_ = f.Close() // nothing was written
-		} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EIO) { // trimmed, or a lost log
+		} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EIO) { // the segment was trimmed, or Open will treat the log as lost
 			return nil, err
 		}
 	}

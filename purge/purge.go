@@ -1,6 +1,6 @@
 package purge
 
-// purge.go takes purges in: what they may name, and their way to the log.
+// purge.go admits purge requests, applies them and queues them for the log.
 
 import (
 	"context"
@@ -12,22 +12,22 @@ import (
 	"edgecdn/cache/purged"
 )
 
-// Request is a purge that is asked for.
+// Request describes a purge to perform.
 type Request struct {
 	Kind Kind
-	// Targets are of that kind, at most Kind.Max, as Kind.Parse returns them; none of All.
+	// Targets are results of Kind.Parse, at most Kind.Max of them. All takes no targets.
 	Targets []Target
-	// Soft makes stale; else it is as if nothing had been stored.
+	// Soft marks the matching responses stale instead of removing them.
 	Soft   bool
-	Actor  string // who asks; at most 256 bytes
-	Reason string // for people; at most ReasonBytesMax
-	// Key is the idempotency key, "" for none; those of different actors differ.
+	Actor  string // the requester's name; at most 256 bytes
+	Reason string // free text; at most ReasonBytesMax
+	// Key is the idempotency key, or "" for none. Each actor has its own keys.
 	Key string
 }
 
-// Purge forgets what r names and returns when that is durable. Errors: ErrInvalid,
-// ErrKeyReused, ErrBusy, ErrFull and ErrClosed, upon which nothing was done;
-// ErrNotDurable; and ErrUnknown where ctx ended first.
+// Purge invalidates r's targets, and returns once the purge is durable. After ErrInvalid, ErrKeyReused,
+// ErrBusy, ErrFull or ErrClosed, nothing was purged. After ErrNotDurable, or ErrUnconfirmed if ctx
+// ended first, the purge was applied but may not be durable.
 func (l *Log) Purge(ctx context.Context, r Request) (Receipt, error) {
 	all, err := r.purges()
 	if err != nil {
@@ -50,7 +50,7 @@ func (l *Log) Purge(ctx context.Context, r Request) (Receipt, error) {
 	if earlier != nil {
 		return l.duplicateReceipt(ctx, earlier, p)
 	}
-	select { // Run may be at work already
+	select { // a wakeup may already be pending
 	case l.wake <- struct{}{}:
 	default:
 	}
@@ -69,10 +69,10 @@ func (l *Log) wait(ctx context.Context, p *pendingPurge) (Receipt, error) {
 	if r, ok := l.committedReceipt(p); ok {
 		return r, nil
 	}
-	return Receipt{}, ErrNotDurable // cannot be: settle made it known
+	return Receipt{}, ErrNotDurable // should not happen: write has indexed the entry
 }
 
-// known returns the receipt of a purge that has just got into the log.
+// committedReceipt returns the receipt of a purge that was just written to the log.
 func (l *Log) committedReceipt(p *pendingPurge) (Receipt, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -83,7 +83,7 @@ func (l *Log) committedReceipt(p *pendingPurge) (Receipt, bool) {
 	return l.receipt(&l.index[i], p.entry), true
 }
 
-// repeat answers with the purge that the same idempotency key made before.
+// duplicateReceipt returns the receipt of the earlier purge with the same idempotency key.
 func (l *Log) duplicateReceipt(ctx context.Context, u *keyUse, p *pendingPurge) (Receipt, error) {
 	if u.pending != nil {
 		return l.wait(ctx, u.pending)
@@ -91,7 +91,7 @@ func (l *Log) duplicateReceipt(ctx context.Context, u *keyUse, p *pendingPurge) 
 	if r, ok := l.Receipt(u.id); ok {
 		return r, nil
 	}
-	// It has left the log, so it is swept; it named the same.
+	// The entry was trimmed, so it is swept. Its targets were the same as this request's.
 	e := p.entry
 	e.ID, e.Time = u.id, time.UnixMilli(u.time).UTC()
 	r := receiptOf(&e)
@@ -99,15 +99,15 @@ func (l *Log) duplicateReceipt(ctx context.Context, u *keyUse, p *pendingPurge) 
 	return r, nil
 }
 
-// take takes a purge in, or returns the use that its idempotency key was put to
-// before.
+// applyAndQueue admits a purge, applies it to the cache and queues it for the log. If its idempotency
+// key was used before, it returns that use instead.
 func (l *Log) applyAndQueue(ctx context.Context, p *pendingPurge) (earlier *keyUse, err error) {
 	if earlier, err = l.admit(p); earlier != nil || err != nil {
 		return earlier, err
 	}
-	// One after the other, so that the log has them in the order of the cache.
-	// Before they are written: who reads the answer must not find what is purged,
-	// and the cache says with which order. It may wait for its sweep meanwhile.
+	// Apply purges one at a time, so that the log lists them in the cache's order. Apply before
+	// writing: the entry needs the order that the cache assigns, and a client that has the response
+	// must not find purged content. The cache may block until its sweep frees space.
 	if err := l.acquireApplyLock(ctx); err != nil {
 		l.stats.Busy.Add(1)
 		l.finishBatch([]*pendingPurge{p}, err)
@@ -137,8 +137,8 @@ func (l *Log) applyAndQueue(ctx context.Context, p *pendingPurge) (earlier *keyU
 	return nil, err
 }
 
-// lockApplying waits for its turn, not for long: those before may each wait for the
-// sweep.
+// acquireApplyLock takes applyLock or returns ErrBusy. The wait is limited because each earlier purge
+// may block on the sweep.
 func (l *Log) acquireApplyLock(ctx context.Context) error {
 	select {
 	case l.applyLock <- struct{}{}:
@@ -155,12 +155,12 @@ func (l *Log) acquireApplyLock(ctx context.Context) error {
 	}
 }
 
-// admit says whether there is room for a purge, and takes it.
+// admit checks the idempotency key and the limits, and reserves capacity for the purge.
 func (l *Log) admit(p *pendingPurge) (earlier *keyUse, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := p.entry.Time
-	if p.entry.Key != [16]byte{} && p.from == fromOperator { // what others took stands
+	if p.entry.Key != [16]byte{} && p.from == fromOperator { // never reject a purge that a peer has accepted
 		l.keys.expire(now, &l.tuning)
 		if u := l.keys.uses[p.entry.Key]; u != nil {
 			if u.fingerprint != p.entry.Fingerprint {
@@ -194,9 +194,9 @@ func (l *Log) admit(p *pendingPurge) (earlier *keyUse, err error) {
 	return nil, nil
 }
 
-// identify makes an ID after all others of this log: the time, a count of those
-// with the same time, and 62 random bits (RFC 9562 6.2, method 1). A clock that
-// goes back makes it go on from the last. Log.mu is held.
+// nextID returns an ID above all that this node has generated. It consists of the time, a counter
+// within the millisecond and 62 random bits (RFC 9562 6.2, method 1). If the clock goes back, it counts
+// on from the last ID. Log.mu is held.
 func (l *Log) nextID(now time.Time) ID {
 	const counterBits = 12
 	stamp := uint64(now.UnixMilli()) << counterBits
@@ -210,7 +210,7 @@ func (l *Log) nextID(now time.Time) ID {
 	return id
 }
 
-// DryRun tells what Purge would do: the receipt has counts and no ID.
+// DryRun reports what Purge would match. The receipt has counts but no ID.
 func (l *Log) DryRun(ctx context.Context, r Request) (Receipt, error) {
 	all, err := r.purges()
 	if err != nil {

@@ -1,7 +1,7 @@
 package purge
 
-// read.go reads entries back from the segments, for receipts and for peers. Each is checked
-// against the checksum in the index, so damage stays on its node.
+// read.go reads entries back from the segments, for receipts and for peers. Each is checked against the
+// checksum in the index, so a damaged entry is never replicated.
 
 import (
 	"errors"
@@ -13,7 +13,7 @@ import (
 	"syscall"
 )
 
-// readCodes returns the encoded entries of records, up to the first that cannot be read.
+// readRawEntries returns the encoded entries of records, up to the first that cannot be read.
 func (l *Log) readRawEntries(records []record) (rawEntries [][]byte, err error) {
 	for len(rawEntries) < len(records) && err == nil {
 		rawEntries, err = l.readRun(records, rawEntries)
@@ -24,7 +24,7 @@ func (l *Log) readRawEntries(records []record) (rawEntries [][]byte, err error) 
 	return rawEntries, err
 }
 
-// readRun extends codes by the next records that share a segment.
+// readRun appends the next entries that share a segment to rawEntries.
 func (l *Log) readRun(records []record, rawEntries [][]byte) ([][]byte, error) {
 	seg := records[len(rawEntries)].segment
 	f, err := l.tuning.fs.open(segmentPath(l.cfg.Dir, seg.sequence))
@@ -54,12 +54,12 @@ func (l *Log) readFailed(r *record, err error) {
 	damaged := slices.ContainsFunc([]error{errDamaged, io.EOF, fs.ErrNotExist, syscall.EIO}, func(target error) bool { return errors.Is(err, target) })
 	l.mu.Lock()
 	i, found := slices.BinarySearchFunc(l.index, r.order, byOrder)
-	isNew := found && !l.index[i].damaged // not found: it has left the log meanwhile
+	isNew := found && !l.index[i].damaged // if not found, the entry was trimmed meanwhile
 	if isNew && damaged {
 		l.index[i].damaged = true
 		l.stopOffering(r, l.base+uint64(i))
 		l.stats.EntriesDamaged.Add(1)
-		l.headDue.Store(true) // or the next start could take the damage for an incomplete write
+		l.headDue.Store(true) // otherwise the next start could mistake the damage for a torn write
 	}
 	l.mu.Unlock()
 	if isNew {

@@ -1,6 +1,6 @@
 package purge
 
-// receipts.go tells what became of purges.
+// receipts.go reports the status of purges on this node.
 
 import (
 	"context"
@@ -10,90 +10,91 @@ import (
 	"edgecdn/cache/purged"
 )
 
-// State is how far a purge is. On one node it only goes forward, but for Unreachable
-// and Gone, from which a node comes back.
+// State is the progress of a purge on one node. It only moves forward, except that a node can return
+// from Unreachable and Gone.
 type State string
 
-// The states of a purge: on this node Applied and Swept; on others, as far as is known
-// here, all but Swept.
+// The states of a purge. This node reports Applied or Swept for itself, and any state but Swept for its
+// peers.
 const (
-	// Pending: the node is reached, and has not said that it has applied it.
+	// Pending means that the node is reachable but has not confirmed the purge.
 	Pending State = "pending"
-	// Fenced: the node serves nothing that was stored before, until it has applied it.
+	// Fenced means that the node serves no older responses until it has applied the purge.
 	Fenced State = "fenced"
-	// Unreachable: nothing is heard of the node, which may serve what is purged.
+	// Unreachable means that the node cannot be contacted, and may still serve purged content.
 	Unreachable State = "unreachable"
-	// Gone: so is this one, and an operator has said that nobody is to wait for it.
+	// Gone means that an operator has declared the node gone, so purges do not wait for it.
 	Gone State = "gone"
 
-	// Applied: nothing stored before it is served any more.
+	// Applied means that the node no longer serves the purged responses.
 	Applied State = "applied"
-	// Swept: and what it named is gone from the tiers, and counted.
+	// Swept means that the purged responses have also been deleted from memory and disk, and counted.
 	Swept State = "swept"
 )
 
 // targetsShown bounds Receipt.Targets.
 const targetsShown = 100
 
-// Receipt is what is known of a purge. Its JSON is that of the API.
+// Receipt is the status of a purge. The admin API returns it as JSON.
 type Receipt struct {
-	// ID sorts by time of making; zero for a dry run.
+	// ID sorts by creation time. It is zero for a dry run.
 	ID     ID        `json:"id,omitzero"`
 	Time   time.Time `json:"time"`
 	Actor  string    `json:"actor"`
 	Reason string    `json:"reason,omitempty"`
 	Kind   Kind      `json:"kind"`
 	Mode   Mode      `json:"mode"`
-	// Host of the groups.
+	// Host is the host of the groups in a purge of kind Group.
 	Host string `json:"host,omitempty"`
-	// Targets are the first 100 of TargetsTotal.
+	// Targets lists the first 100 of the TargetsTotal targets.
 	Targets      []string `json:"targets,omitempty"`
 	TargetsTotal int      `json:"targets_total"`
 	DryRun       bool     `json:"dry_run,omitempty"`
-	// State on this node, or Pending while it is not in force on all.
+	// State is the state on this node, or Pending until the purge has converged.
 	State State `json:"state"`
-	// Entry is that of this node's log; zero for a dry run.
+	// Entry locates the purge in the logs. It is zero for a dry run.
 	Entry EntryAt `json:"entry,omitzero"`
-	// Counts are what it met on this node: exact once Counted is set.
+	// Counts holds the matches on this node. They are exact once Counted is set.
 	Counts purged.Count `json:"counts"`
-	// Note says in words what an operator may not expect.
+	// Note explains a result that may surprise an operator.
 	Note string `json:"note,omitempty"`
-	// Converged: it is in force on all nodes that it concerns, but for those that are
-	// gone; ConvergedAt is the latest time that a node gives, each by its clock.
+	// Converged is set once the purge is effective on all nodes, except those that have left or are
+	// gone. ConvergedAt is the latest time reported by any node, each by its own clock.
 	Converged   bool      `json:"converged"`
 	ConvergedAt time.Time `json:"converged_at,omitzero"`
-	// Local: it is of this node alone, made by itself because it had missed purges.
+	// Local marks a purge that this node made for itself because it had missed purges. It is not
+	// replicated.
 	Local bool `json:"local,omitempty"`
-	// Nodes that it concerns: this one, and what Spread adds.
+	// Nodes lists the state on this node, followed by the peers that Spread adds.
 	Nodes []Node `json:"nodes"`
 }
 
-// EntryAt says where a purge stands in the logs.
+// EntryAt is a purge's position in its source log, and its local order.
 type EntryAt struct {
 	EntryID
 	// Order is the local order that fetches are compared with.
 	Order uint64 `json:"order"`
 }
 
-// Mode is what becomes of what is purged.
+// Mode selects what happens to purged responses.
 type Mode string
 
-// Hard: it is never used again. Soft: it is stale.
+// After a Hard purge a response is never used again. After a Soft purge it is stale.
 const (
 	Hard Mode = "hard"
 	Soft Mode = "soft"
 )
 
-// Node is how far a purge is on one node, and since when.
+// Node is the state of a purge on one node, and when that state began.
 type Node struct {
 	Name  string    `json:"node"`
 	State State     `json:"state"`
 	At    time.Time `json:"at,omitzero"`
-	// Counts on that node, where it was asked and has answered.
+	// Counts holds the matches on that node, if they were requested and the node responded.
 	Counts *purged.Count `json:"counts,omitempty"`
 }
 
-// receiptOf returns what an entry says itself.
+// receiptOf returns a receipt with the fields that the entry alone determines.
 func receiptOf(e *Entry) Receipt {
 	first := e.Purges[0]
 	r := Receipt{
@@ -115,7 +116,7 @@ func receiptOf(e *Entry) Receipt {
 	return r
 }
 
-// receipt is called with Log.mu held.
+// receipt returns the local receipt of an entry. Log.mu is held.
 func (l *Log) receipt(r *record, e Entry) Receipt {
 	out := receiptOf(&e)
 	node := Node{Name: l.cfg.Node, State: Applied, At: e.Time}
@@ -126,19 +127,19 @@ func (l *Log) receipt(r *record, e Entry) Receipt {
 		node.State, node.At = Swept, time.UnixMilli(r.sweptAt).UTC()
 		out.Counts = purged.Count{Memory: int64(r.memory), Disk: int64(r.disk), MemoryCounted: r.counted, Counted: r.counted}
 	} else if l.applier != nil {
-		out.Counts, _ = l.applier.PurgeCount(e.Order) // unknown: nothing to tell yet
+		out.Counts, _ = l.applier.PurgeCount(e.Order) // zero if the count is unknown
 	}
 	out.State, out.Nodes = node.State, []Node{node}
 	return out
 }
 
-// find returns where in the index the purge is. Log.mu is held.
+// find returns the purge's position in l.index. Log.mu is held.
 func (l *Log) find(id ID) (int, bool) {
 	localNumber, ok := l.numberByID[id]
 	return int(localNumber - l.base), ok && localNumber >= l.base
 }
 
-// Receipt returns that of a purge that is in the log.
+// Receipt returns the local receipt of a purge that is still in the log.
 func (l *Log) Receipt(id ID) (Receipt, bool) {
 	l.mu.Lock()
 	i, ok := l.find(id)
@@ -154,8 +155,8 @@ func (l *Log) Receipt(id ID) (Receipt, bool) {
 	return slices.Grow(all, 1)[:1][0], len(all) == 1
 }
 
-// List returns up to limit receipts, the newest first, of purges that this node
-// knew before the one named; the zero ID is after all, one that has left before all.
+// List returns up to limit receipts, newest first, of the purges logged earlier than before. The zero
+// ID starts at the newest purge. An ID that is not in the log yields no receipts.
 func (l *Log) List(before ID, limit int) []Receipt {
 	l.mu.Lock()
 	end := len(l.index)
@@ -171,8 +172,8 @@ func (l *Log) List(before ID, limit int) []Receipt {
 	return l.readReceipts(wanted)
 }
 
-// read makes receipts of records, from their files. It leaves out what has left
-// the log meanwhile, or cannot be read.
+// readReceipts reads the entries of records and returns their receipts. It omits entries that were
+// trimmed meanwhile or cannot be read.
 func (l *Log) readReceipts(records []record) []Receipt {
 	var all []Receipt
 	for _, r := range records {
@@ -187,9 +188,9 @@ func (l *Log) readReceipts(records []record) []Receipt {
 	return all
 }
 
-// Watch returns a channel with the receipt of each purge when it is made, and
-// when it is swept; of many that are swept at once only of the newest. It is closed
-// when ctx ends, and when whoever reads it is too far behind.
+// Watch returns a channel that receives each purge's receipt when it is logged, and again when it is
+// swept. If many are swept at once, only the newest are sent. The channel is closed when ctx ends or
+// the receiver falls too far behind.
 func (l *Log) Watch(ctx context.Context) <-chan Receipt {
 	events := make(chan Receipt, l.tuning.watcherBuffer)
 	l.mu.Lock()
@@ -212,7 +213,7 @@ func (l *Log) Watch(ctx context.Context) <-chan Receipt {
 	return events
 }
 
-// drop ends a watcher. Log.mu is held.
+// removeWatcher unregisters a watcher and closes its channel. Log.mu is held.
 func (l *Log) removeWatcher(events chan Receipt) {
 	if _, ok := l.watchers[events]; ok {
 		delete(l.watchers, events)
@@ -221,7 +222,8 @@ func (l *Log) removeWatcher(events chan Receipt) {
 	}
 }
 
-// publish tells all watchers, and waits for none. Log.mu is held.
+// publish sends r to all watchers without blocking, and drops those whose buffer is full. Log.mu is
+// held.
 func (l *Log) publish(r Receipt) {
 	for events := range l.watchers {
 		select {

@@ -1,7 +1,7 @@
 package purge
 
-// recover.go opens a log: what is whole is taken, what was being written when the
-// node died is cut off, and where it cannot tell what is missing it begins anew.
+// recover.go opens a log. It loads the complete frames and discards a write that a crash interrupted.
+// If entries may be missing, it starts a new log.
 
 import (
 	"cmp"
@@ -16,20 +16,20 @@ import (
 	"time"
 )
 
-// lostError says why a log cannot tell what must be forgotten.
+// lostError means that the log is damaged or incomplete, so purges may be missing from it.
 type lostError struct{ cause error }
 
 func (e *lostError) Error() string { return e.cause.Error() }
 func (e *lostError) Unwrap() error { return e.cause }
 
-// lost makes a lostError of what shows that the log is not whole; other errors
-// stay as they are, and keep the node from starting.
+// lostErrorf returns a lostError. Recovery starts a new log after a lostError; any other error prevents
+// the node from starting.
 func lostErrorf(format string, args ...any) error {
 	return &lostError{fmt.Errorf(format, args...)}
 }
 
-// Open opens the log in cfg.Dir, or begins one. It starts no goroutine: Purge
-// needs Replay before and Run beside it.
+// Open opens or creates the log in cfg.Dir. It starts no goroutine. Before calling Purge, call Replay
+// and start Run.
 func Open(cfg Config, log *slog.Logger) (*Log, error) { return open(cfg, log, defaultTuning) }
 
 func open(cfg Config, log *slog.Logger, t tuning) (*Log, error) {
@@ -55,8 +55,7 @@ func open(cfg Config, log *slog.Logger, t tuning) (*Log, error) {
 	return l, nil
 }
 
-// recover reads the segments, writes the head of this boot, and removes the files
-// that do not count.
+// recover loads the segments, writes the head for this boot and removes leftover segment files.
 func (l *Log) recover(found bool) error {
 	present, err := l.listSegments()
 	if err != nil {
@@ -116,7 +115,7 @@ func (l *Log) recover(found bool) error {
 	return nil
 }
 
-// sequences lists the segment files, sorted.
+// listSegments returns the sorted sequence numbers of the segment files.
 func (l *Log) listSegments() ([]uint64, error) {
 	names, err := l.tuning.fs.list(l.cfg.Dir)
 	if err != nil {
@@ -132,8 +131,8 @@ func (l *Log) listSegments() ([]uint64, error) {
 	return all, nil
 }
 
-// load reads the segments that the head names, and one more where a rotation got
-// no further than its file. It corrects h.last.
+// load reads the segments that the head lists, and the next one if an interrupted rotation created it.
+// It corrects h.last.
 func (l *Log) load(h *head, present []uint64) error {
 	if err := l.checkHeadIsCurrent(present); err != nil {
 		return err
@@ -154,7 +153,7 @@ func (l *Log) load(h *head, present []uint64) error {
 			if s, err := decodeHeader(next); len(l.segments) == 0 && h.nextNumber > 1 && sequence == l.head.head.last && (err != nil || s.first < h.nextNumber) {
 				return lostErrorf("purge: the entries of %s are missing", segmentName(sequence))
 			}
-			h.last-- // it was being made: nothing had got into it
+			h.last-- // the segment was being created and has no frames
 			break
 		}
 		s, err := l.loadHeader(next, sequence)
@@ -163,7 +162,7 @@ func (l *Log) load(h *head, present []uint64) error {
 		}
 		if len(l.segments) == 0 {
 			l.nextNumber, l.base = s.first, s.first
-		} else if err := l.loadFrames(data, s.first); err != nil { // the one before ends where this one begins
+		} else if err := l.loadFrames(data, s.first); err != nil { // the previous segment ends where this one starts
 			return err
 		}
 		l.segments = append(l.segments, s)
@@ -179,15 +178,16 @@ func (l *Log) load(h *head, present []uint64) error {
 		}
 	}
 	l.nextNumber = max(l.nextNumber, h.nextNumber)
-	for i := range l.index[:len(l.index)-l.unswept()] { // the note with an entry's counts may be gone
+	for i := range l.index[:len(l.index)-l.unswept()] { // the sweep record of these entries may have been trimmed
 		r := &l.index[i]
 		r.sweptAt = cmp.Or(r.sweptAt, r.appliedAt, r.time, 1)
 	}
 	return nil
 }
 
-// checkHeadIsCurrent notices a head that was restored without its segments. The head names a
-// segment before that gets a frame, although the newer slot may have been damaged since.
+// checkHeadIsCurrent detects an old head that was restored next to newer segments. The head always
+// lists a segment before its first frame is written, but the check allows for a newer slot that was
+// damaged since.
 func (l *Log) checkHeadIsCurrent(present []uint64) error {
 	for _, sequence := range present {
 		if sequence <= l.head.head.last+l.head.damaged {
@@ -201,7 +201,7 @@ func (l *Log) checkHeadIsCurrent(present []uint64) error {
 	return nil
 }
 
-// readSegment reads a segment file whole.
+// readSegment reads a whole segment file.
 func (l *Log) readSegment(sequence uint64) ([]byte, error) {
 	f, err := l.tuning.fs.open(segmentPath(l.cfg.Dir, sequence))
 	if err != nil {
@@ -228,14 +228,15 @@ func (l *Log) loadHeader(data []byte, sequence uint64) (*segment, error) {
 	return &segment{h, int64(len(data))}, nil
 }
 
-// loadFrames takes what the text of the last loaded segment says, up to the entry
-// with the number end; 0 where none follows.
+// loadFrames loads the frames in data, the content of the last loaded segment. end is the number of the
+// next segment's first entry, or 0 if there is no next segment.
 func (l *Log) loadFrames(data []byte, end uint64) error {
 	s := l.segments[len(l.segments)-1]
 	at := int64(segmentHeaderBytes)
 	for {
 		payload, ok := frameAt(data, s.incarnation, at)
-		// After the last entry, notes of the sweep still count, but entries are from a failed write.
+		// After the last entry, sweep records are still valid, but further entries are from a failed
+		// write.
 		if !ok || end != 0 && l.nextNumber >= end && payload[0] != frameSwept {
 			break
 		}
@@ -256,7 +257,7 @@ func (l *Log) loadFrames(data []byte, end uint64) error {
 	return nil
 }
 
-// loadFrame takes one frame; at is where its payload begins.
+// loadFrame loads one frame. at is the file offset of its payload.
 func (l *Log) loadFrame(s *segment, payload []byte, at int64) error {
 	switch payload[0] {
 	case frameSwept:
@@ -306,7 +307,7 @@ func (l *Log) loadEntry(s *segment, e *Entry, offset int64, raw []byte) {
 	}
 }
 
-// loadSwept puts what a frame says about the sweep into the index.
+// loadSwept applies a sweep record to the index.
 func (l *Log) loadSwept(body []byte) error {
 	n, err := decodeSweepRecord(body)
 	if err != nil {
@@ -315,7 +316,7 @@ func (l *Log) loadSwept(body []byte) error {
 	l.swept, l.sweptBoot = max(l.swept, n.order), max(l.sweptBoot, n.boot)
 	for _, c := range n.counts {
 		if c.number < l.base || c.number >= l.base+uint64(len(l.index)) {
-			continue // of a segment that is gone
+			continue // the entry's segment was trimmed
 		}
 		r := &l.index[c.number-l.base]
 		r.sweptAt, r.memory, r.disk, r.counted = max(n.at, 1), c.memory, c.disk, c.counted

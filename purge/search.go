@@ -6,14 +6,14 @@ import (
 	"edgecdn/cache/purged"
 )
 
-// How far Search reads back.
+// Limits on how far back Search reads.
 const (
 	searchEntriesMax = 1000
 	searchTargetsMax = 50_000
 )
 
-// Search returns up to limit recent entries with a purge that matches, the newest first.
-// Each has only that purge left.
+// Search returns up to limit recent entries that contain a matching purge, newest first. Each result
+// keeps only its first matching purge.
 func (l *Log) Search(matches func(purged.Purge) bool, limit int) (found []Entry) {
 	l.mu.Lock()
 	recent := slices.Clone(l.index[max(0, len(l.index)-searchEntriesMax):])
@@ -21,7 +21,7 @@ func (l *Log) Search(matches func(purged.Purge) bool, limit int) (found []Entry)
 	targets := 0
 	for _, r := range slices.Backward(recent) {
 		e, err := l.readEntry(&r)
-		if err != nil { // it has left the log
+		if err != nil { // the entry was trimmed or is damaged
 			continue
 		}
 		targets += len(e.Purges)

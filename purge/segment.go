@@ -1,8 +1,7 @@
 package purge
 
-// segment.go reads and writes segment files. One begins with a header; frames
-// follow, each written by one call and synced before the next is. So only the
-// last frame of the last segment can be torn.
+// segment.go encodes segment files. A segment is a header followed by frames. Each frame is written in
+// one call and synced before the next, so only the last frame of the last segment can be torn.
 
 import (
 	"bytes"
@@ -21,30 +20,30 @@ const (
 	segmentHeaderBytes = 64
 	segmentSuffix      = ".log"
 
-	// frameMagic is in no text: none of its bytes is in UTF-8.
+	// frameMagic cannot occur in text, because none of its bytes is valid in UTF-8.
 	frameMagic       = "\xf5\xfa\xc1\xfe"
 	frameHeaderBytes = 12 // magic, length u32, CRC32C u32
-	// frameBytesMax bounds a frame: some entries and one of the largest.
+	// frameBytesMax limits a frame. It allows for a batch of entries plus one of the maximum size.
 	frameBytesMax = 2 * EntryBytesMax
 )
 
-// Kinds of frames, their first byte.
+// Frame kinds, stored in the first byte of the payload.
 const (
-	// frameEntries: count, each entry with its length before it, and, but for those
-	// of an older edge, for each when it was applied here, u64 (ms since 1970).
+	// frameEntries holds a count, the length-prefixed entries, and then for each entry the time when
+	// this node applied it (u64, Unix ms). Older releases omit the times.
 	frameEntries = 1
-	frameSwept   = 2 // how far the sweep is: see appendNote
+	frameSwept   = 2 // the sweep's progress; see appendSweepRecord
 )
 
-// header is how a segment begins. first is the number of its first entry: what
-// an older segment has from there on was never acknowledged and is void.
+// header starts a segment. first is the local number of its first entry. Entries from that number on in
+// an older segment were never acknowledged, and are ignored.
 type header struct {
 	incarnation     Incarnation
 	sequence, first uint64
 }
 
-// encode: magic 8, version u16, zero u16, incarnation 16, sequence u64, first
-// u64, zero to 60, CRC32C of all before it u32.
+// encode returns the header's bytes: magic 8, version u16, zero u16, incarnation 16, sequence u64,
+// first u64, zero padding to offset 60, CRC32C of the preceding bytes u32.
 func (h *header) encode() []byte {
 	b := make([]byte, segmentHeaderBytes)
 	copy(b, segmentMagic)
@@ -76,16 +75,15 @@ func segmentPath(dir string, sequence uint64) string {
 	return filepath.Join(dir, segmentName(sequence))
 }
 
-// parseSegmentName reads what segmentName writes.
+// parseSegmentName is the inverse of segmentName.
 func parseSegmentName(name string) (uint64, bool) {
 	digits, ok := strings.CutSuffix(name, segmentSuffix)
 	sequence, err := strconv.ParseUint(digits, 16, 64)
 	return sequence, ok && err == nil && segmentName(sequence) == name
 }
 
-// frameSum is the checksum of a frame: of the log, the place and the payload, so
-// that neither an old file's blocks nor anything that somebody named can pass
-// for a frame.
+// frameSum returns a frame's checksum. It covers the log's incarnation and the offset as well as the
+// payload, so that neither blocks of an old file nor user-supplied targets can pass for a frame.
 func frameSum(log Incarnation, offset int64, payload []byte) uint32 {
 	var at [8]byte
 	binary.LittleEndian.PutUint64(at[:], uint64(offset))
@@ -93,21 +91,21 @@ func frameSum(log Incarnation, offset int64, payload []byte) uint32 {
 	return crc32.Update(crc32.Update(sum, castagnoli, at[:]), castagnoli, payload)
 }
 
-// openFrame appends the header of a frame, to be completed by closeFrame.
+// beginFrame appends a frame header and the kind. finishFrame completes the header.
 func beginFrame(b []byte, kind byte) []byte {
 	b = append(b, frameMagic...)
 	return append(append(b, make([]byte, frameHeaderBytes-len(frameMagic))...), kind)
 }
 
-// closeFrame completes the frame that b is, to be written at offset.
+// finishFrame sets the length and checksum of the frame in b, which will be written at offset.
 func finishFrame(b []byte, log Incarnation, offset int64) {
 	payload := b[frameHeaderBytes:]
 	binary.LittleEndian.PutUint32(b[4:], uint32(len(payload)))
 	binary.LittleEndian.PutUint32(b[8:], frameSum(log, offset, payload))
 }
 
-// frameAt returns the payload of the frame at offset of a segment, and whether
-// there is a whole one.
+// frameAt returns the payload of the frame at offset in a segment, and reports whether that frame is
+// intact.
 func frameAt(segment []byte, log Incarnation, offset int64) ([]byte, bool) {
 	b := segment[offset:]
 	if len(b) <= frameHeaderBytes || string(b[:len(frameMagic)]) != frameMagic {
@@ -121,8 +119,8 @@ func frameAt(segment []byte, log Incarnation, offset int64) ([]byte, bool) {
 	return payload, binary.LittleEndian.Uint32(b[8:]) == frameSum(log, offset, payload)
 }
 
-// frameBeyond tells whether a whole frame begins anywhere after offset: what is
-// at offset is then no torn end, but damage.
+// hasFrameAfter reports whether an intact frame starts anywhere after offset. If so, the bad data at
+// offset is damage, not a torn write.
 func hasFrameAfter(segment []byte, log Incarnation, offset int64) bool {
 	for at := offset + 1; at < int64(len(segment)); at++ {
 		i := bytes.Index(segment[at:], []byte(frameMagic))
@@ -137,18 +135,18 @@ func hasFrameAfter(segment []byte, log Incarnation, offset int64) bool {
 	return false
 }
 
-// note is what a frame says about the sweep.
+// sweepRecord is the payload of a frameSwept.
 type sweepRecord struct {
-	order  uint64 // it has passed all up to this
-	boot   uint64 // in which it has
-	at     int64  // in milliseconds since 1970
+	order  uint64 // the sweep has passed all purges up to this order
+	boot   uint64 // the boot in which it did so
+	at     int64  // Unix milliseconds
 	counts []sweepCount
 }
 
-// counts is what the sweep has counted for an entry.
+// sweepCount is the sweep's match count for one entry.
 type sweepCount struct {
 	number, memory, disk uint64
-	counted              bool // else unknown
+	counted              bool // false if the counts are unknown
 }
 
 func appendSweepRecord(b []byte, n *sweepRecord) []byte {

@@ -5,45 +5,45 @@ import (
 	"time"
 )
 
-// Stats counts what the log did since start. All fields may be read at any time.
+// Stats counts the log's activity since startup. All fields may be read at any time.
 type Stats struct {
-	Purges         atomic.Uint64 // written to the log
-	NotDurable     atomic.Uint64 // applied but not written
-	Repeated       atomic.Uint64 // answered with the purge that their idempotency key had made
-	KeysReused     atomic.Uint64 // refused because their idempotency key had made another
-	KeysDropped    atomic.Uint64 // idempotency keys forgotten early because there were too many
-	Busy           atomic.Uint64 // refused because too many were on their way to the log
-	Full           atomic.Uint64 // refused because the log was full of what the sweep has not passed
-	Invalid        atomic.Uint64 // refused for what they named
-	Replayed       atomic.Uint64 // applied again at the start
-	Syncs          atomic.Uint64 // frames written and synced; a frame has many purges
-	Errors         atomic.Uint64 // writes and syncs that failed
-	Lost           atomic.Uint64 // logs found lost or damaged at the start, upon which all was purged
-	TornBytes      atomic.Uint64 // cut off the end of the log at the start
-	ReceiptsEarly  atomic.Uint64 // receipts that left early because the log was over its bytes
+	Purges         atomic.Uint64 // purges written to the log
+	NotDurable     atomic.Uint64 // purges applied but not written
+	Repeated       atomic.Uint64 // retries that got the earlier purge with their idempotency key
+	KeysReused     atomic.Uint64 // purges rejected because their idempotency key belongs to a different purge
+	KeysDropped    atomic.Uint64 // idempotency keys dropped early at the limit
+	Busy           atomic.Uint64 // purges rejected because too many were pending
+	Full           atomic.Uint64 // purges rejected because too many were unswept
+	Invalid        atomic.Uint64 // purges rejected as invalid
+	Replayed       atomic.Uint64 // entries reapplied at startup
+	Syncs          atomic.Uint64 // frames written and synced; a frame may hold many purges
+	Errors         atomic.Uint64 // failed reads, writes and syncs
+	Lost           atomic.Uint64 // times the log was lost or damaged at startup, which purges the whole cache
+	TornBytes      atomic.Uint64 // bytes of a torn write discarded at startup
+	ReceiptsEarly  atomic.Uint64 // receipts trimmed early because the log was too large
 	WatchersLost   atomic.Uint64 // watchers dropped for not keeping up
 	WatchersFull   atomic.Uint64 // watchers refused because there were too many
-	Received       atomic.Uint64 // entries of other nodes that were new
-	Known          atomic.Uint64 // entries of other nodes that were known already
-	Overflowed     atomic.Uint64 // entries of other nodes left for later because too many were on their way
-	Asked          atomic.Uint64 // times that missing entries were asked for
-	Served         atomic.Uint64 // entries sent to nodes that asked
-	Offered        atomic.Uint64 // purges of this node that were spread
-	Unsent         atomic.Uint64 // messages that no stream would take
-	Newer          atomic.Uint64 // messages of a newer version, left unread
-	Damaged        atomic.Uint64 // messages that could not be read
-	InboxFull      atomic.Uint64 // messages dropped because too many waited
-	LogsRefused    atomic.Uint64 // logs not followed or forgotten early because there were too many
+	Received       atomic.Uint64 // new entries received from peers
+	Known          atomic.Uint64 // duplicate entries received from peers
+	Overflowed     atomic.Uint64 // entries from peers deferred because too many were in flight
+	Asked          atomic.Uint64 // requests sent for missing entries
+	Served         atomic.Uint64 // messages sent in response to requests for entries
+	Offered        atomic.Uint64 // own purges broadcast to peers
+	Unsent         atomic.Uint64 // messages that could not be sent
+	Newer          atomic.Uint64 // messages ignored because of a newer version
+	Damaged        atomic.Uint64 // messages that could not be decoded
+	InboxFull      atomic.Uint64 // messages dropped because the inbox was full
+	LogsRefused    atomic.Uint64 // logs ignored or evicted early because there were too many
 	Fences         atomic.Uint64 // times that the fence was raised
-	Adopted        atomic.Uint64 // times that all was purged because what was missed could not be had
-	Converged      atomic.Uint64 // purges of this node that are in force on all nodes
+	Adopted        atomic.Uint64 // times the whole cache was purged because missed purges were unavailable
+	Converged      atomic.Uint64 // own purges that have converged
 	Fenced         atomic.Int64  // 1 while this node is fenced
-	Pending        atomic.Int64  // on their way to the log now
-	Entries        atomic.Int64  // in the log now
-	EntriesUnswept atomic.Int64  // of them, not passed by the sweep
-	EntriesDamaged atomic.Int64  // of them, found damaged or unreadable
-	Bytes          atomic.Int64  // of the log now
-	Watchers       atomic.Int64  // now
+	Pending        atomic.Int64  // purges waiting to be written
+	Entries        atomic.Int64  // entries in the log
+	EntriesUnswept atomic.Int64  // entries that the sweep has not passed
+	EntriesDamaged atomic.Int64  // entries found damaged or unreadable
+	Bytes          atomic.Int64  // size of the log
+	Watchers       atomic.Int64  // current watchers
 }
 
 // LostAt returns when Open found the log lost, or the zero time.

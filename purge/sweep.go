@@ -1,17 +1,17 @@
 package purge
 
-// sweep.go follows the cache's sweep: entries that it has passed need not be
-// applied again by a restart, and may leave.
+// sweep.go records the progress of the cache's sweep. Swept entries need no replay after a restart, and
+// may be trimmed.
 
 import (
 	"slices"
 	"time"
 )
 
-// sweptPerFrame bounds a frame of the sweep's counts.
+// sweptPerFrame limits the entries in one sweep record.
 const sweptPerFrame = 10_000
 
-// followSweep notes in the log how far the sweep is, and shortens the log.
+// followSweep records the sweep's progress in the log, and trims the log.
 func (l *Log) followSweep() {
 	l.mu.Lock()
 	apply := l.applier
@@ -33,7 +33,7 @@ func (l *Log) followSweep() {
 		}
 		at := time.Now().UnixMilli()
 		if err := l.writeSweepRecord(passed[len(passed)-1].order, at, all); err != nil {
-			l.logger.Error("purge: cannot record sweep progress", "err", err) // it is noted later
+			l.logger.Error("purge: cannot record sweep progress", "err", err) // the next tick retries
 			break
 		}
 		l.markSwept(from, at, passed)
@@ -43,8 +43,8 @@ func (l *Log) followSweep() {
 	}
 }
 
-// passed returns the next entries that the sweep has passed and that are not
-// noted yet, and where in the index they begin.
+// newlySwept returns the next entries up to order that are not yet recorded as swept, and their
+// position in l.index.
 func (l *Log) newlySwept(order uint64) (from int, passed []record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,7 +67,7 @@ func byOrder(r record, order uint64) int {
 	return 0
 }
 
-// note writes a frame about the sweep.
+// writeSweepRecord appends a frameSwept to the log.
 func (l *Log) writeSweepRecord(order uint64, at int64, all []sweepCount) error {
 	if err := l.ensureTail(); err != nil {
 		return err
@@ -81,7 +81,7 @@ func (l *Log) writeSweepRecord(order uint64, at int64, all []sweepCount) error {
 	return nil
 }
 
-// markSwept puts the counts into the index and tells watchers.
+// markSwept stores the counts in the index and notifies watchers.
 func (l *Log) markSwept(from int, at int64, passed []record) {
 	l.mu.Lock()
 	for i := range passed {
@@ -95,7 +95,7 @@ func (l *Log) markSwept(from int, at int64, passed []record) {
 	}
 	l.updateGauges()
 	l.mu.Unlock()
-	// Of many at once the newest: no watcher could take them all.
+	// Publish only the newest receipts, since more would overflow the watchers' buffers.
 	for _, r := range l.readReceipts(passed[max(0, len(passed)-l.tuning.watcherBuffer/2):]) {
 		l.mu.Lock()
 		l.publish(r)
@@ -103,15 +103,15 @@ func (l *Log) markSwept(from int, at int64, passed []record) {
 	}
 }
 
-// shorten removes the oldest segments that nobody needs: the sweep has passed
-// them, and there are receipts enough, or they are old, or the log is too long.
+// trim removes the oldest swept segments, as long as there are enough newer receipts, the segments have
+// expired, or the log is too large.
 func (l *Log) trim() error {
 	for {
 		s, entries := l.trimmableSegment()
 		if s == nil {
 			return nil
 		}
-		next := l.nextHead() // it knows of all that leaves
+		next := l.nextHead() // its marks cover the entries being removed
 		next.first = s.sequence + 1
 		if err := l.head.write(next); err != nil {
 			return err
@@ -121,19 +121,20 @@ func (l *Log) trim() error {
 		for i, r := range l.index[:entries] {
 			l.unindex(&r, l.base+uint64(i))
 		}
-		l.index = l.index[entries:] // append leaves behind what is before it
+		l.index = l.index[entries:] // the prefix is freed when append reallocates
 		l.base += uint64(entries)
 		l.stats.Bytes.Add(-s.size)
 		l.updateGauges()
 		l.mu.Unlock()
-		// Last, because a reader takes a missing file for damage while the index has its entries.
+		// Remove the file last: while its entries are indexed, a reader treats a missing file as
+		// damage.
 		if err := l.tuning.fs.remove(segmentPath(l.cfg.Dir, s.sequence)); err != nil {
 			l.logger.Warn("purge: cannot remove a log segment", "err", err) // the next start tries again
 		}
 	}
 }
 
-// leave takes an entry that leaves the log out of what finds it. Log.mu is held.
+// unindex removes a trimmed entry from the lookup maps. Log.mu is held.
 func (l *Log) unindex(r *record, localNumber uint64) {
 	if l.numberByID[r.id] == localNumber {
 		delete(l.numberByID, r.id)
@@ -144,7 +145,7 @@ func (l *Log) unindex(r *record, localNumber uint64) {
 	l.stopOffering(r, localNumber)
 }
 
-// withdraw stops offering an entry to peers. Log.mu is held.
+// stopOffering stops serving an entry to peers. Log.mu is held.
 func (l *Log) stopOffering(r *record, localNumber uint64) {
 	if s := l.byLog[r.source.Log]; s != nil {
 		if s.drop(r.source.Number, localNumber); len(s.entries) == 0 {
@@ -153,12 +154,12 @@ func (l *Log) stopOffering(r *record, localNumber uint64) {
 	}
 }
 
-// droppable returns the first segment, if it may go, and how many entries it has.
+// trimmableSegment returns the oldest segment and its number of entries, or nil if it must be kept.
 func (l *Log) trimmableSegment() (*segment, int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.segments) < 2 {
-		return nil, 0 // the last one is written to
+		return nil, 0 // the last segment is the tail
 	}
 	first := l.segments[0]
 	n := int(min(l.segments[1].first, l.base+uint64(len(l.index))) - l.base)
@@ -175,21 +176,21 @@ func (l *Log) trimmableSegment() (*segment, int) {
 	default:
 		return nil, 0
 	}
-	// The head says of a log up to where all is known: entries behind a gap, which
-	// closes within moments, would be known no more after a restart.
+	// The head saves only the gapless position in each log, so trimmed entries that follow a gap would
+	// be lost by a restart. Gaps close quickly, so wait unless the log is nearly full.
 	if l.stats.Bytes.Load() < l.tuning.logBytes/4*3 && slices.ContainsFunc(l.index[:n], l.isAfterGap) {
 		return nil, 0
 	}
 	return first, n
 }
 
-// ahead tells whether an entry is behind a gap in its log. Log.mu is held.
+// isAfterGap reports whether an earlier entry of r's source log is still missing. Log.mu is held.
 func (l *Log) isAfterGap(r record) bool {
 	reach := l.positions[r.source.Log]
 	return reach != nil && r.source.Number > reach.number
 }
 
-// gauge publishes sizes. Log.mu is held.
+// updateGauges updates the entry counts in Stats. Log.mu is held.
 func (l *Log) updateGauges() {
 	l.stats.Entries.Store(int64(len(l.index)))
 	l.stats.EntriesUnswept.Store(int64(l.unswept()))
