@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// replace gives a node an empty disk several times. Each time it takes a purge, but never of /0.
+// replaceNode wipes a node's disk several times. After each wipe the node purges a URL other than /0.
 func (s *sim) replaceNode(node, times int) {
 	for range times {
 		s.wipe(node)
@@ -16,7 +16,7 @@ func (s *sim) replaceNode(node, times int) {
 	}
 }
 
-// store caches /0 on a node, and returns a check of whether the node would serve that copy.
+// cachePage caches /0 on a node. The returned function reports whether the node would serve that copy.
 func (s *sim) cachePage(node int) (served func() bool) {
 	n := s.nodes[node]
 	o := simObject{order: n.cache.order, fetchedAt: s.contentClock}
@@ -43,14 +43,14 @@ func TestRepeatedNodeReplacement(t *testing.T) {
 	}
 	s := newFaultFreeSim(t, 3)
 	s.limitLogs(150)
-	s.purgeURL(s.nodes[1], 1) // a lasting node's log gets archived too
+	s.purgeURL(s.nodes[1], 1) // the log of a long-running node gets archived too
 	s.run(s.now + time.Second)
 	kept1, kept2 := s.cachePage(1), s.cachePage(2)
 	for round := range 5 {
 		s.replaceNode(0, 50)
 		s.run(s.now + 3*time.Second)
 		kept0, n := s.cachePage(0), s.nodes[2]
-		if round%2 == 0 { // so that only the head knows the old logs
+		if round%2 == 0 { // so that the old logs remain only in the head
 			n.cache.sweep()
 			n.log.followSweep()
 		}

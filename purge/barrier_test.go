@@ -37,7 +37,7 @@ func TestBarrier(t *testing.T) {
 		}
 
 		written := make(chan struct{})
-		go requester.runJob(t.Context(), func() error { <-written; return nil }) // holds up the log
+		go requester.runJob(t.Context(), func() error { <-written; return nil }) // blocks the log's writer
 		synctest.Wait()
 		go requester.purgeURL(urlOf(1))
 		synctest.Wait()

@@ -10,7 +10,7 @@ import (
 	"context"
 )
 
-// startReal runs a log in a directory.
+// startOnDisk opens and runs a log in a real directory.
 func startOnDisk(tb testing.TB, dir string, fsys filesystem) (*Log, *fakeCache) {
 	tb.Helper()
 	tune := defaultTuning
@@ -37,8 +37,8 @@ func startOnDisk(tb testing.TB, dir string, fsys filesystem) (*Log, *fakeCache) 
 	return l, c
 }
 
-// BenchmarkPurge is a purge of one URL, durable on a real file system, with many
-// that ask at once; syncs/purge says how many share a sync.
+// BenchmarkPurge measures durable single-URL purges on a real file system, with concurrent callers. The
+// syncs/purge metric shows how well they share syncs.
 func BenchmarkPurge(b *testing.B) {
 	for _, at := range []int{1, 256} {
 		b.Run(map[int]string{1: "one at a time", 256: "256 at once"}[at], func(b *testing.B) {
@@ -96,8 +96,8 @@ func BenchmarkOpen(b *testing.B) {
 	}
 }
 
-// slowFS is the real file system on a device that takes its time to sync: how many
-// purges share a sync depends on that, and some devices sync in no time.
+// slowFS is the real file system with a delay on each sync. Batching depends on the sync time, which is
+// close to zero on some devices.
 type slowFS struct{ osFS }
 
 type slowFile struct{ file }
@@ -118,7 +118,7 @@ func slow(f file, err error) (file, error) {
 	return slowFile{f}, nil
 }
 
-// A thousand purges a second share their syncs.
+// At a thousand purges per second, purges share syncs.
 func TestPurgeBurstSharesSyncs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("purges for three seconds")

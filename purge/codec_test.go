@@ -21,7 +21,7 @@ import (
 
 var update = flag.Bool("update", false, "write golden files")
 
-// samples are entries of every kind.
+// sampleEntries returns entries of every kind.
 func sampleEntries() []Entry {
 	var many []purged.Purge
 	for i := range 300 {
@@ -65,7 +65,7 @@ func TestEntryRoundTrip(t *testing.T) {
 				t.Fatalf("cut at %d of %d: %v", cut, len(raw), err)
 			}
 		}
-		// Stamping is the same as encoding.
+		// Patching an encoded entry gives the same bytes as encoding it.
 		blank := e
 		blank.ID, blank.Source, blank.Order, blank.Time = ID{}, EntryID{}, 0, time.UnixMilli(0).UTC()
 		stamped := appendEntry(nil, &blank)
@@ -75,8 +75,7 @@ func TestEntryRoundTrip(t *testing.T) {
 	}
 }
 
-// golden is a small log as each format version has it, file by file, in
-// hexadecimal.
+// The golden files are hex dumps of a small log in each format version.
 const (
 	golden   = "testdata/log.v2.txt"
 	goldenV1 = "testdata/log.v1.txt"
@@ -93,9 +92,9 @@ func goldenLog() []byte {
 	for i, e := range sampleEntries()[:4] {
 		e.Source.Number = uint64(1 + i)
 		switch i {
-		case 2: // of another node
+		case 2: // from another node
 			e.Source = EntryID{other, 18}
-		case 3: // of this node alone
+		case 3: // a local purge
 			e.Source = EntryID{}
 		}
 		e.Order += uint64(i)
@@ -120,7 +119,7 @@ func goldenLog() []byte {
 	return out.Bytes()
 }
 
-// readGolden puts the files of a golden log into a file system.
+// readGolden loads the files of a golden log into a memFS.
 func readGolden(t *testing.T, text string) *memFS {
 	t.Helper()
 	fsys := newMemFS(1)
@@ -147,7 +146,7 @@ func readGolden(t *testing.T, text string) *memFS {
 	return fsys
 }
 
-// A log of version 1, all of whose entries are its own, is read.
+// A version 1 log, which has only this node's entries, can be read.
 func TestGoldenLogV1(t *testing.T) {
 	text, err := os.ReadFile(goldenV1)
 	if err != nil {
@@ -159,7 +158,7 @@ func TestGoldenLogV1(t *testing.T) {
 	}
 }
 
-// A log of version 2 is written as it was, and read.
+// The version 2 format is unchanged, and can be read.
 func TestGoldenLog(t *testing.T) {
 	if *update {
 		if err := os.WriteFile(golden, goldenLog(), 0o644); err != nil {
@@ -184,7 +183,7 @@ func TestGoldenLog(t *testing.T) {
 	}
 }
 
-// What a newer edge wrote is refused and left as it is.
+// Files written by a newer release are rejected and left unchanged.
 func TestNewerVersions(t *testing.T) {
 	text, err := os.ReadFile(golden)
 	if err != nil {
@@ -192,7 +191,7 @@ func TestNewerVersions(t *testing.T) {
 	}
 	log := Incarnation{0xfe, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 	segment := testDir + "/" + segmentName(1)
-	sum := func(b []byte) { // of a head or header
+	sum := func(b []byte) { // recomputes the checksum of a head or header
 		copy(b[len(b)-4:], appendSum(b[:len(b)-4]))
 	}
 	for name, change := range map[string]func(fsys *memFS){
@@ -276,8 +275,8 @@ func FuzzDecodeEntry(f *testing.F) {
 	})
 }
 
-// FuzzSegment opens a log whose last segment has any bytes behind its first
-// frames: it takes what is whole, says that it is lost, or refuses.
+// FuzzSegment opens a log with arbitrary bytes appended to its last segment. Open must recover the
+// intact frames, report the log as lost, or reject a newer format.
 func FuzzSegment(f *testing.F) {
 	text, err := os.ReadFile(golden)
 	if err != nil {
@@ -288,7 +287,7 @@ func FuzzSegment(f *testing.F) {
 	f.Fuzz(func(t *testing.T, rest []byte, framed bool) {
 		fsys := readGolden(t, string(text))
 		file := fsys.files[testDir+"/"+segmentName(1)]
-		if framed && len(rest) > 0 && len(rest) < frameBytesMax { // with a right checksum
+		if framed && len(rest) > 0 && len(rest) < frameBytesMax { // give the frame a valid checksum
 			b := append(beginFrame(nil, rest[0]), rest[1:]...)
 			finishFrame(b, Incarnation{0xfe, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, int64(len(file.data)))
 			rest = b

@@ -1,6 +1,6 @@
 package purge
 
-// What is seldom: each of these takes several things in a row.
+// corner_cases_test.go tests rare cases that need a specific sequence of events.
 
 import (
 	"strings"
@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// A start says in which boot entries last stopped to be applied, also when the note
-// of it has left with its segment.
+// LastSweptBoot survives restarts, even after the segment with the sweep record is trimmed.
 func TestLastSweptBoot(t *testing.T) {
 	fsys, disk := newMemFS(1), &fakeStore{}
 	next := func(n *testNode) *testNode {
@@ -31,7 +30,7 @@ func TestLastSweptBoot(t *testing.T) {
 		t.Errorf("%d, but %d noted the sweep", n.LastSweptBoot(), first)
 	}
 	mustPurgeURLs(t, n, 0, 30)
-	n.followSweep() // nothing is swept in this boot, but segments go
+	n.followSweep() // nothing is swept in this boot, but segments are trimmed
 	if n.segments[0].sequence == 1 {
 		t.Fatal("the segment with the note is still there")
 	}
@@ -43,7 +42,7 @@ func TestLastSweptBoot(t *testing.T) {
 	n.followSweep()
 	third := n.Boot()
 	noted := n.segments[len(n.segments)-1].sequence
-	fsys.inject(failOn(syscall.EIO, segmentSuffix, "write")) // upon which a new segment begins
+	fsys.inject(failOn(syscall.EIO, segmentSuffix, "write")) // forces a new segment
 	if _, err := n.purgeURL(urlOf(0)); err == nil {
 		t.Fatal("it was written")
 	}
@@ -59,7 +58,7 @@ func TestLastSweptBoot(t *testing.T) {
 	}
 }
 
-// Numbers are not given twice, also where all segments with entries have gone.
+// Entry numbers are not reused, even after all segments with entries are trimmed.
 func TestNumbersWithoutSegments(t *testing.T) {
 	fsys, disk := newMemFS(1), &fakeStore{}
 	tune := smallTuning(fsys)
@@ -69,7 +68,7 @@ func TestNumbersWithoutSegments(t *testing.T) {
 	n.cache.sweep()
 	n.followSweep()
 	writes := 0
-	fsys.inject(func(op, path string) error { // all but the header of a new segment
+	fsys.inject(func(op, path string) error { // fail all segment writes except a new segment's header
 		if op == "write" && strings.HasSuffix(path, segmentSuffix) {
 			if writes++; writes != 2 {
 				return syscall.EIO
@@ -96,7 +95,7 @@ func TestNumbersWithoutSegments(t *testing.T) {
 	}
 }
 
-// Frames that are missing at the end are noticed where the head has seen them.
+// Frames missing from the end of the log are detected if the head has counted them.
 func TestTruncatedLogIsDetected(t *testing.T) {
 	fsys, disk := newMemFS(1), &fakeStore{}
 	n := startNode(t, smallTuning(fsys), disk)
@@ -106,7 +105,7 @@ func TestTruncatedLogIsDetected(t *testing.T) {
 	mustPurgeURLs(t, n, 0, 1)
 	n.stop()
 	last := n.segments[len(n.segments)-1]
-	n = startNode(t, smallTuning(fsys.restart(true)), disk) // its head counts all
+	n = startNode(t, smallTuning(fsys.restart(true)), disk) // this start saves the entry count in the head
 	n.stop()
 	next := n.tuning.fs.(*memFS).restart(true)
 	next.files[segmentPath(testDir, last.sequence)].data = next.files[segmentPath(testDir, last.sequence)].data[:segmentHeaderBytes+1]
@@ -116,7 +115,7 @@ func TestTruncatedLogIsDetected(t *testing.T) {
 	}
 }
 
-// A receipt is never of another purge, whatever the file says.
+// A damaged entry yields no receipt, rather than a wrong one.
 func TestDamagedReceipt(t *testing.T) {
 	fsys := newMemFS(1)
 	n := startNode(t, smallTuning(fsys), &fakeStore{})
@@ -130,7 +129,7 @@ func TestDamagedReceipt(t *testing.T) {
 	}
 }
 
-// A key that failed and was used again is kept for its whole time.
+// A key that is reused after a failed purge is kept for its full lifetime.
 func TestKeyUsedAgain(t *testing.T) {
 	var k idempotencyKeys
 	var stats Stats

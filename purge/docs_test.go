@@ -41,7 +41,7 @@ func TestDocs(t *testing.T) {
 	}
 }
 
-// grouped writes a number with commas.
+// withCommas formats a number with thousands separators.
 func withCommas(n int) string {
 	text := fmt.Sprint(n)
 	for i := len(text) - 3; i > 0; i -= 3 {

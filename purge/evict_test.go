@@ -1,6 +1,6 @@
 package purge
 
-// forget_test.go holds what is forgotten of logs, and when.
+// evict_test.go tests when logs are evicted, and when a node purges its whole cache.
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 
 const day = 24 * time.Hour
 
-// pass lets days go by for all clocks, two in about a second.
+// advanceDays moves all clocks forward, by two days per simulated second or so.
 func (s *sim) advanceDays(days int) {
 	for range days / 2 {
 		s.skipped += 2 * day
@@ -22,7 +22,7 @@ func (s *sim) advanceDays(days int) {
 	}
 }
 
-// wipe has a node begin anew, with nothing.
+// wipe restarts a node with an empty disk.
 func (s *sim) wipe(node int) {
 	s.crashNodes(node)
 	s.nodes[node].fsys = newMemFS(s.rng.Uint64())
@@ -30,8 +30,8 @@ func (s *sim) wipe(node int) {
 	s.run(s.now + 4*time.Second)
 }
 
-// A log that is nobody's any more is remembered for 30 days and then forgotten by all,
-// on their disks too; that of a node that lives, though it is quiet, never is.
+// All nodes keep a retired log for 30 days and then evict it, from their disks too. The idle log of a
+// running node is never evicted.
 func TestRetiredLogsAreEvicted(t *testing.T) {
 	s := newFaultFreeSim(t, 3)
 	old, quiet := s.mustPurge(0), s.mustPurge(1)
@@ -60,7 +60,7 @@ func TestRetiredLogsAreEvicted(t *testing.T) {
 	s.check("its next purge comes as always", s.state(1, 2, p) == Applied && s.nodes[2].log.stats.Fences.Load() == fences && s.nodes[2].log.stats.Adopted.Load() == 0)
 }
 
-// A log that is not known to its end is not forgotten: what is missing may be asked for.
+// A log with missing entries is not evicted, since they may still be requested.
 func TestIncompleteLogIsNotEvicted(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	p := s.mustPurge(0)
@@ -71,15 +71,15 @@ func TestIncompleteLogIsNotEvicted(t *testing.T) {
 	s.check("it stays", s.hasEntry(1, p))
 }
 
-// A node that comes back when all others have forgotten its log is not a reason to
-// fence them: what is older than is remembered they have known.
+// A node that returns after its peers have evicted its log does not get them fenced. They assume that
+// they had applied a log of that age.
 func TestEvictedLogCausesNoFence(t *testing.T) {
 	s := newFaultFreeSim(t, 3)
 	p := s.mustPurge(0)
 	s.run(s.now + time.Second)
 	s.crashNodes(0)
 	s.run(s.now + 4*time.Second)
-	for _, i := range []int{1, 2} { // so that it does not know whose log it is
+	for _, i := range []int{1, 2} { // so that the peers no longer know which node owns the log
 		s.crashNodes(i)
 		s.startNodes(i)
 		s.run(s.now + 4*time.Second)
@@ -96,7 +96,7 @@ func TestEvictedLogCausesNoFence(t *testing.T) {
 	s.check("nothing was forgotten for it", s.nodes[1].log.stats.Adopted.Load()+s.nodes[2].log.stats.Adopted.Load() == 0)
 }
 
-// A peer whose clock has jumped is not believed that a log is so old.
+// The age of a log is not trusted if it comes from a peer whose clock has jumped.
 func TestSkewedPeerClockIsNotTrusted(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	m, log := s.nodes[1].machine, Incarnation{7}
@@ -113,8 +113,8 @@ func TestSkewedPeerClockIsNotTrusted(t *testing.T) {
 	s.check("else it is taken for known", m.logs[log] != nil && m.logs[log].number == 5)
 }
 
-// Who has never compared with another has forgotten no log, and what is adopted of one
-// is as young as its last purge, however long the log was quiet before.
+// A node that has never compared positions cannot have evicted a log, so it treats an old log as
+// missed. A new purge resets a log's age, however long the log was idle.
 func TestRecentPurgeInIdleLog(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	m, log := s.nodes[1].machine, Incarnation{7}
@@ -136,13 +136,12 @@ func TestRecentPurgeInIdleLog(t *testing.T) {
 	s.check("it is told of as young", m.logs[log].highest == 6 && m.wallMillis-m.logs[log].lastPurge < time.Hour.Milliseconds())
 }
 
-// Who was down, or cut off, for so long that others may have forgotten what it has
-// missed forgets all that it has stored before it serves again, though nobody can
-// tell it of a purge that it lacks.
+// A node that was down or partitioned for so long that peers may have evicted logs purges its whole
+// cache before it serves, even though no peer reports a missed purge.
 func TestLongAbsencePurgesCache(t *testing.T) {
 	for _, down := range []bool{true, false} {
 		s := newFaultFreeSim(t, 3)
-		s.mustPurge(1) // so that it knows the others
+		s.mustPurge(1) // so that node 2 knows its peers
 		s.fetch(s.nodes[2])
 		s.run(s.now + 2*time.Second)
 		if down {
@@ -172,8 +171,8 @@ func TestLongAbsencePurgesCache(t *testing.T) {
 	}
 }
 
-// Who was with others all the time is not taken for away, however long ago its streams
-// began; nor is who has nobody to miss purges of.
+// A node does not count as isolated if it stayed connected, however old its streams are, or if it had
+// no other members.
 func TestConnectedNodeKeepsCache(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	s.mustPurge(0)
@@ -192,7 +191,7 @@ func TestConnectedNodeKeepsCache(t *testing.T) {
 	s.check("its only peer was declared gone", s.nodes[0].log.stats.Adopted.Load() == 0 && !s.fenced(0) && s.nodes[0].machine.peers[s.nodes[1].name].compared)
 }
 
-// A machine that slept for weeks wakes with streams that look alive.
+// A node that was suspended for weeks purges its whole cache, although its streams still look alive.
 func TestLongSuspendPurgesCache(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	s.run(s.now + 2*time.Second)
@@ -203,7 +202,7 @@ func TestLongSuspendPurgesCache(t *testing.T) {
 	s.check("it serves", !s.fenced(1))
 }
 
-// Of too many logs the one that has been nobody's for longest makes room.
+// At the limit on logs, the oldest retired log is evicted.
 func TestOldestLogIsEvictedAtLimit(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	const limit = activeLogsMax + 20
@@ -222,8 +221,8 @@ func TestOldestLogIsEvictedAtLimit(t *testing.T) {
 	s.check("no log is being forgotten for ever", len(m.awaitingHead) == 0)
 }
 
-// All is forgotten before what cannot be had is taken for known: wherever the node dies
-// between, it knows after its start no more than it has forgotten for.
+// The full purge is durable before the adopted position is. Whenever the node crashes, it never
+// restarts with the position but without the purge.
 func TestAdoptPurgesFirst(t *testing.T) {
 	other := Incarnation{7}
 	for at := 1; ; at++ {
@@ -259,7 +258,7 @@ func TestAdoptPurgesFirst(t *testing.T) {
 	}
 }
 
-// Where the disk fails nothing is adopted.
+// If the disk fails, no position is adopted.
 func TestAdoptWithoutDisk(t *testing.T) {
 	fsys := newMemFS(1)
 	n := startNode(t, smallTuning(fsys), &fakeStore{})
@@ -277,8 +276,8 @@ func TestAdoptWithoutDisk(t *testing.T) {
 	}
 }
 
-// A segment whose entries are behind a gap stays until that has closed: the head knows
-// nothing of them.
+// A segment with entries after a gap is kept until the gap closes, because the head does not record
+// those entries.
 func TestGapKeepsSegment(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	n := s.nodes[1]

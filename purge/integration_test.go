@@ -1,6 +1,6 @@
 package purge
 
-// The log with the real cache over the real store.
+// integration_test.go tests the log with the real cache and store.
 
 import (
 	"context"
@@ -29,11 +29,11 @@ import (
 	"edgecdn/route"
 )
 
-// realOrigin answers with the number of the fetch, and with groups by path.
+// realOrigin responds with the sequence number of the fetch, and with cache tags derived from the path.
 type realOrigin struct {
 	mu      sync.Mutex
 	fetches int
-	hold    map[string]chan struct{} // by target: the answer waits
+	hold    map[string]chan struct{} // by target; the response waits for the channel
 	failing bool
 }
 
@@ -60,7 +60,7 @@ func (o *realOrigin) respond(r *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-// realNode is log, cache and store, wired as the program does it.
+// realNode is a log, a cache and a store, connected as in production.
 type realNode struct {
 	t      *testing.T
 	origin *realOrigin
@@ -125,8 +125,8 @@ func (n *realNode) stop() {
 	}
 }
 
-// get returns the number of the fetch that the answer is of, and whether it came
-// from the store.
+// get requests a URL. It returns the number of the fetch that produced the response, and whether it was
+// a cache hit.
 func (n *realNode) get(host, target string) (version int, hit bool) {
 	n.t.Helper()
 	rt, err := n.table.Match(host, target)
@@ -149,7 +149,7 @@ func (n *realNode) get(host, target string) (version int, hit bool) {
 
 func (n *realNode) onDisk() int { return n.store.Stats().Disk.Directories[0].Objects }
 
-// written waits until so many objects are on disk, and written out.
+// waitWritten waits until the disk holds the given number of objects and has no pending writes.
 func (n *realNode) waitWritten(objects int) {
 	n.t.Helper()
 	waitFor(n.t, func() bool {
@@ -158,14 +158,14 @@ func (n *realNode) waitWritten(objects int) {
 	})
 }
 
-// copyDir copies what a process that is killed now leaves: the log first, so that
-// it is never newer than what is stored.
+// copyDir copies the files that a process would leave if it were killed now. It copies the log first,
+// so that the log is never newer than the store.
 func copyDir(t *testing.T, from string) string {
 	to := t.TempDir()
 	for _, part := range []string{"purge", "cache"} {
 		err := filepath.WalkDir(filepath.Join(from, part), func(name string, d os.DirEntry, err error) error {
 			if err != nil {
-				if os.IsNotExist(err) { // reclaimed meanwhile
+				if os.IsNotExist(err) { // deleted during the walk
 					return nil
 				}
 				return err
@@ -190,8 +190,8 @@ func copyDir(t *testing.T, from string) string {
 	return to
 }
 
-// ledger is what must not be served: for each URL the fetch up to which purges
-// that were acknowledged have forgotten all.
+// purgedUpTo maps each URL to the number of the last fetch that an acknowledged purge covers. Responses
+// up to that number must not be served.
 type purgedUpTo map[string]int
 
 var realHosts = []string{"a.example", "b.example"}
@@ -203,7 +203,7 @@ func realTargets() (all []string) {
 	return all
 }
 
-// randomPurge purges something, and writes it down.
+// randomPurge makes a random purge and records it in gone.
 func (n *realNode) randomPurge(rng *rand.Rand, gone purgedUpTo) {
 	host := realHosts[rng.IntN(len(realHosts))]
 	target := realTargets()[rng.IntN(12)]
@@ -243,8 +243,8 @@ func (n *realNode) randomPurge(rng *rand.Rand, gone purgedUpTo) {
 	}
 }
 
-// TestRestarts purges, fetches, restarts and kills at random: nothing that an
-// acknowledged purge has forgotten is served again.
+// TestRestarts purges, fetches, restarts and kills at random. No response covered by an acknowledged
+// purge may be served again.
 func TestRestarts(t *testing.T) {
 	rounds := 8
 	if os.Getenv("EDGE_FULL") != "" {
@@ -271,7 +271,7 @@ func TestRestarts(t *testing.T) {
 			}
 		}
 		if rng.IntN(3) > 0 {
-			n.get(realHosts[0], realTargets()[0]) // something there is, if the last purge was of all
+			n.get(realHosts[0], realTargets()[0]) // store an object, in case the last purge removed them all
 			waitFor(t, func() bool { return n.onDisk() > 0 })
 		}
 		if rng.IntN(2) == 0 {
@@ -285,8 +285,8 @@ func TestRestarts(t *testing.T) {
 	t.Logf("%d purges, %d hits", purges, fromDisk)
 }
 
-// Newer than the purge stays through the restart that applies it again, and what it
-// has forgotten does not come back; nor after the sweep, when nothing is replayed.
+// A response stored after a purge survives the restart that replays the purge, and the purged response
+// does not return. The same holds after the sweep, when nothing is replayed.
 func TestReplayKeepsNewerResponses(t *testing.T) {
 	for _, swept := range []bool{false, true} {
 		dir, o := t.TempDir(), &realOrigin{}
@@ -304,7 +304,7 @@ func TestReplayKeepsNewerResponses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !swept { // killed at once, and not fetched again
+		if !swept { // simulate a kill right after the purge, before any new fetch
 			again := startRealNode(t, copyDir(t, dir), o)
 			if v, hit := again.get("a.example", "/x/1"); v == old || hit {
 				t.Error("purged, and back after a restart")
@@ -313,7 +313,7 @@ func TestReplayKeepsNewerResponses(t *testing.T) {
 				t.Error("not purged, and gone")
 			}
 			again.stop()
-			waitFor(t, func() bool { return n.onDisk() == 1 }) // so that written does not count the old one
+			waitFor(t, func() bool { return n.onDisk() == 1 }) // so that waitWritten does not count the old object
 		}
 		newer := update("a.example")
 		if swept {
@@ -333,7 +333,7 @@ func TestReplayKeepsNewerResponses(t *testing.T) {
 		if replayed := second.log.Stats().Replayed.Load(); swept && replayed != 0 {
 			t.Errorf("%d replayed that were swept", replayed)
 		}
-		// Orders go on where they were, also where nothing told so.
+		// Orders keep increasing across the restart, even if nothing was replayed.
 		if _, err := second.log.Purge(t.Context(), urlRequest("https://a.example/x/1")); err != nil {
 			t.Fatal(err)
 		}
@@ -345,8 +345,8 @@ func TestReplayKeepsNewerResponses(t *testing.T) {
 	}
 }
 
-// A restart keeps apart what was purged hard and soft: without an origin the one is
-// an error, the other served stale, since the response allows that.
+// A restart preserves the purge mode. With the origin down, a hard-purged URL fails, and a soft-purged
+// one is served stale because of stale-if-error.
 func TestPurgeModesSurviveRestart(t *testing.T) {
 	dir, o := t.TempDir(), &realOrigin{}
 	n := startRealNode(t, dir, o)
@@ -383,7 +383,7 @@ func TestPurgeModesSurviveRestart(t *testing.T) {
 	n.stop()
 	again := startRealNode(t, copied, o)
 	check(again, "after")
-	// Back again, the origin is asked for what is stale.
+	// Once the origin is back, the stale response is revalidated.
 	o.mu.Lock()
 	o.failing = false
 	o.mu.Unlock()
@@ -392,7 +392,7 @@ func TestPurgeModesSurviveRestart(t *testing.T) {
 	}
 }
 
-// A lost log empties the store; so does one of another node.
+// A lost log empties the store.
 func TestLostLogEmptiesStore(t *testing.T) {
 	dir, o := t.TempDir(), &realOrigin{}
 	n := startRealNode(t, dir, o)
@@ -416,7 +416,7 @@ func TestLostLogEmptiesStore(t *testing.T) {
 	}
 }
 
-// A fetch that began before a purge leaves nothing behind, however long it takes.
+// A fetch that began before a purge is not cached, however long it takes.
 func TestFetchBeforePurge(t *testing.T) {
 	o := &realOrigin{hold: map[string]chan struct{}{"/1": make(chan struct{})}}
 	n := startRealNode(t, t.TempDir(), o)

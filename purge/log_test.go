@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { verifyNoLeaks(m) }
 
-// failing returns a fault for the named calls on paths with a part.
+// failOn returns a fault that fails the given operations on paths that contain part.
 func failOn(err error, part string, ops ...string) func(op, path string) error {
 	return func(op, path string) error {
 		if slices.Contains(ops, op) && strings.Contains(path, part) {
@@ -27,7 +27,7 @@ func failOn(err error, part string, ops ...string) func(op, path string) error {
 	}
 }
 
-// made purges n URLs and returns the receipts.
+// mustPurgeURLs purges count URLs, numbered from from, and returns the receipts.
 func mustPurgeURLs(t *testing.T, n *testNode, from, count int) (all []Receipt) {
 	t.Helper()
 	for i := range count {
@@ -40,7 +40,7 @@ func mustPurgeURLs(t *testing.T, n *testNode, from, count int) (all []Receipt) {
 	return all
 }
 
-// paths returns the paths that receipts name, in their order.
+// paths returns the URL paths in the receipts, in order.
 func paths(all []Receipt) (names []string) {
 	for _, r := range all {
 		for _, url := range r.Targets {
@@ -80,7 +80,7 @@ func TestReceiptsSurviveRestart(t *testing.T) {
 	if boot := all[0].Entry.Order >> 40; boot != n.Boot() || n.Boot() < 2 {
 		t.Errorf("order of boot %d in boot %d", boot, n.Boot())
 	}
-	// Pages meet without a gap.
+	// The next page continues without a gap.
 	page := n.List(all[9].ID, 5)
 	if diff := cmp.Diff(paths(all[10:15]), paths(page)); diff != "" {
 		t.Error(diff)
@@ -96,8 +96,8 @@ func TestReceiptsSurviveRestart(t *testing.T) {
 	}
 }
 
-// What a write or sync that failed leaves behind is void, even where it cannot be
-// cut off, and the log takes purges again when the disk does.
+// The leftovers of a failed write or sync are ignored, even if truncating them fails. The log accepts
+// purges again once the disk recovers.
 func TestFailedWrites(t *testing.T) {
 	for _, ops := range [][]string{{"sync", "truncate"}, {"write", "truncate"}, {"sync"}, {"write"}, {"sync", "create"}} {
 		for _, errno := range []error{syscall.ENOSPC, syscall.EIO} {
@@ -138,7 +138,7 @@ func TestFailedWrites(t *testing.T) {
 	}
 }
 
-// A torn end is cut off and said; the log goes on behind it.
+// A torn last frame is discarded and counted, and the log continues after it.
 func TestTornTail(t *testing.T) {
 	tune := smallTuning(nil)
 	tune.segmentBytes = 1 << 20
@@ -166,8 +166,8 @@ func TestTornTail(t *testing.T) {
 	}
 }
 
-// After a clean stop, damage anywhere in the log, and a missing file, is noticed: the
-// log begins anew, and the store forgets all.
+// After a clean stop, damage anywhere in the log or a missing file is detected. A new log is started
+// and the store is emptied.
 func TestLostLog(t *testing.T) {
 	whole := newMemFS(1)
 	disk := &fakeStore{}
@@ -208,7 +208,7 @@ func TestLostLog(t *testing.T) {
 		check("missing "+name, fsys)
 		for at := 0; at < len(f.data); at += 7 {
 			if at > 42 && at < 60 {
-				continue // no bits there
+				continue // header padding
 			}
 			fsys := whole.restart(false)
 			fsys.files[name].data[at] ^= 4
@@ -224,13 +224,13 @@ func TestLostLog(t *testing.T) {
 	check("head", fsys)
 }
 
-// In the last segment damage before the last frame is damage, not a torn end.
+// Corruption before the last frame of the last segment counts as damage, not as a torn write.
 func TestDamagedMiddleOfTail(t *testing.T) {
 	tune := smallTuning(newMemFS(1))
 	tune.segmentBytes = 1 << 20
 	n := startNode(t, tune, &fakeStore{})
 	mustPurgeURLs(t, n, 0, 5)
-	last := n.index[4].offset - 20 // before the frame of the last
+	last := n.index[4].offset - 20 // an offset before the last frame
 	n.stop()
 	for at := int64(segmentHeaderBytes); at < last; at++ {
 		fsys := tune.fs.(*memFS).restart(false)
@@ -245,7 +245,7 @@ func TestDamagedMiddleOfTail(t *testing.T) {
 	}
 }
 
-// One slot of the head may rot: the other answers, and no boot is used twice.
+// If one head slot is corrupt, the other is used, and no boot number is repeated.
 func TestHeadSlots(t *testing.T) {
 	for slot := range headSlots {
 		fsys, disk := newMemFS(1), &fakeStore{}
@@ -378,8 +378,8 @@ func TestLimits(t *testing.T) {
 	})
 }
 
-// Receipts leave with their segments, oldest first, when enough are kept; their
-// counts outlive a restart.
+// Receipts are trimmed with their segments, oldest first, once enough newer ones exist. Their counts
+// survive a restart.
 func TestSweptReceiptsExpire(t *testing.T) {
 	fsys, disk := newMemFS(1), &fakeStore{}
 	n := startNode(t, smallTuning(fsys), disk)
@@ -410,7 +410,7 @@ func TestSweptReceiptsExpire(t *testing.T) {
 	if m.Stats().Entries.Load() != int64(len(kept)) || m.Stats().EntriesUnswept.Load() != 0 {
 		t.Errorf("%d entries, %d unswept", m.Stats().Entries.Load(), m.Stats().EntriesUnswept.Load())
 	}
-	// Old ones leave whatever their number.
+	// Expired receipts are trimmed however few remain.
 	tune := smallTuning(next.restart(false))
 	m.stop()
 	tune.receiptAge = -time.Hour
@@ -429,7 +429,7 @@ func TestPurgeWithCanceledContext(t *testing.T) {
 	close(n.cache.block)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	for range 100 { // whichever is noticed first
+	for range 100 { // the cancellation races with the write
 		if _, err := n.Purge(ctx, Request{Kind: All}); err != nil && !errors.Is(err, ErrUnconfirmed) {
 			t.Fatal(err)
 		}

@@ -16,25 +16,25 @@ import (
 
 var errDead = errors.New("the process is dead")
 
-// memFS is a file system in memory that fails and dies when told to, and forgets
-// in a power cut what was not synced.
+// memFS is an in-memory file system that can inject errors and crashes. A simulated power cut may lose
+// unsynced data.
 type memFS struct {
 	mu           sync.Mutex
 	rng          *rand.Rand
-	files        map[string]*memFile // names as they are now
-	durableFiles map[string]*memFile // names that are durable
+	files        map[string]*memFile // the current directory entries
+	durableFiles map[string]*memFile // the synced directory entries
 
-	ops    int                         // calls that change something, so far
-	dieAt  int                         // the call that is the last; 0: none
-	dead   bool                        // and all calls after it fail
-	fault  func(op, path string) error // nil: none
-	counts map[string]int              // of calls, by name
+	ops    int                         // number of mutating calls so far
+	dieAt  int                         // the mutating call at which the process crashes; 0 for never
+	dead   bool                        // the process has crashed, so all calls fail
+	fault  func(op, path string) error // may be nil
+	counts map[string]int              // number of calls per operation
 
 	entered chan<- struct{}
 	until   <-chan struct{}
 }
 
-// memFile is one file. Sectors that were not synced may be lost, each by itself.
+// memFile is one file. Each unsynced sector may be lost independently.
 type memFile struct {
 	data, synced []byte
 }
@@ -48,7 +48,8 @@ func newMemFS(seed uint64) *memFS {
 	}
 }
 
-// step counts a call, and says whether it fails or is the last. mu is held.
+// step counts a call and returns its injected error, if any. last is set if the process crashes in this
+// call. mu is held.
 func (m *memFS) step(op, path string) (last bool, err error) {
 	m.counts[op]++
 	if m.dead {
@@ -76,7 +77,8 @@ func (m *memFS) inject(fault func(op, path string) error) {
 	m.fault = fault
 }
 
-// restart is what the next process finds, after kill -9 or a power cut.
+// restart returns the file system that the next process finds after kill -9 or, if power is set, a
+// power cut.
 func (m *memFS) restart(power bool) *memFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -108,8 +110,8 @@ func (m *memFS) restart(power bool) *memFS {
 	return next
 }
 
-// tear returns what a power cut leaves of a file: of each sector the old or the
-// new bytes, and a length between the two.
+// tear returns a file's content after a power cut. Each sector has either its old or its new bytes, and
+// the length is between the old and the new one.
 func (m *memFS) tear(f *memFile) []byte {
 	least, most := min(len(f.data), len(f.synced)), max(len(f.data), len(f.synced))
 	size := least
@@ -232,7 +234,7 @@ func (h *memHandle) WriteAt(p []byte, off int64) (int, error) {
 	switch {
 	case last:
 		p = p[:h.fs.rng.IntN(len(p)+1)]
-	case errors.Is(err, syscall.ENOSPC): // a full disk takes the beginning
+	case errors.Is(err, syscall.ENOSPC): // a full disk writes a prefix
 		p = p[:h.fs.rng.IntN(len(p)+1)]
 	case err != nil:
 		return 0, err
@@ -243,7 +245,7 @@ func (h *memHandle) WriteAt(p []byte, off int64) (int, error) {
 	return copy(h.file.data[off:], p), err
 }
 
-// hold has every sync say that it has begun, and wait until it may go on.
+// blockSyncs makes every sync send on entered and then wait for until.
 func (m *memFS) blockSyncs(entered chan<- struct{}, until <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"edgecdn/cache/purged"
 )
 
-// sampleMessages are messages of every kind.
+// sampleMessages returns messages of every kind.
 func sampleMessages() map[string][]byte {
 	log, other := Incarnation{0xfe, 1, 2}, Incarnation{0xab, 1}
 	position := positionMessage{ownLog: log, full: true, fenced: true, time: 1763800001000, logs: []logPosition{{other, 300, 17, 301, 1500, 9000}, {log, 5, 0, 0, 0, 0}}}
@@ -36,7 +36,7 @@ func sampleMessages() map[string][]byte {
 
 const goldenMessages = "testdata/messages.v1.txt"
 
-// Messages of version 1 are written as they were, and read.
+// The version 1 message format is unchanged, and can be read.
 func TestGoldenMessages(t *testing.T) {
 	var out bytes.Buffer
 	all := sampleMessages()
@@ -82,7 +82,7 @@ func TestMessages(t *testing.T) {
 			t.Errorf("%s of a newer version: %v", name, err)
 		}
 	}
-	// Many entries make several messages, none too long, nothing left out.
+	// Many entries are split into several messages within the size limit, and none is lost.
 	e := sampleEntries()[3]
 	var rawEntries [][]byte
 	for range 5000 {

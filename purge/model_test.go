@@ -10,14 +10,13 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// The oracle: of each URL, the versions that a purge which was acknowledged has
-// forgotten, those that no purge at all has touched since they were stored, and
-// how each came to be.
+// oracle tracks which stored versions of each URL must be purged, which may be purged, and which must
+// be kept.
 type oracle struct {
 	next       int
 	version    map[int]string // URL of a version
-	mustBeGone map[int]bool   // an acknowledged purge came after it
-	mayBeGone  map[int]bool   // some purge came after it, acknowledged or not
+	mustBeGone map[int]bool   // an acknowledged purge followed the version
+	mayBeGone  map[int]bool   // any purge followed the version, acknowledged or not
 	stored     []int
 }
 
@@ -41,7 +40,7 @@ func (o *oracle) recordPurge(url string, acknowledged bool) {
 	}
 }
 
-// check holds what a node would serve to the oracle.
+// check compares the versions that c would serve with the oracle.
 func (o *oracle) check(t *testing.T, c *fakeCache) {
 	t.Helper()
 	for _, v := range o.stored {
@@ -55,8 +54,7 @@ func (o *oracle) check(t *testing.T, c *fakeCache) {
 	}
 }
 
-// story does what one process does: purges, stores, sweeps, in an order that the
-// seed decides, until it is done or dead.
+// runRandomOps performs a random sequence of stores, purges and sweeps on a node.
 func runRandomOps(n *testNode, o *oracle, rng *rand.Rand, steps int) {
 	for range steps {
 		url := urlOf(rng.IntN(8))
@@ -73,9 +71,9 @@ func runRandomOps(n *testNode, o *oracle, rng *rand.Rand, steps int) {
 	}
 }
 
-// TestKillEverywhere kills a process at each of its calls to the file system, in
-// turn, with and without a power cut: no purge that was acknowledged is lost, and
-// none removes what was stored after it.
+// TestKillAtEveryCall kills a process at each of its file system calls in turn, with and without a
+// power cut. No acknowledged purge may be lost, and no purge may remove a response that was stored
+// after it.
 func TestKillAtEveryCall(t *testing.T) { killAtEveryCall(t, testseed.For(t)) }
 
 // With this seed, a process starts without having written the head, so the next has the same boot number.
@@ -90,7 +88,7 @@ func killAtEveryCall(t *testing.T, seed uint64) {
 			n := startNode(t, smallTuning(first), disk)
 			runRandomOps(n, o, rng, 40)
 			n.stop()
-			// The second process dies; the third is looked at, and the fourth.
+			// The second process crashes. The third and fourth are checked.
 			second := first.restart(power)
 			second.dieAt = dieAt
 			died := false
@@ -129,8 +127,8 @@ func (m *memFS) isDead() bool {
 	return m.dead
 }
 
-// TestModel does random things to one log: purges, stores, sweeps, failing calls,
-// restarts, kills and power cuts.
+// TestModel runs random purges, stores, sweeps, I/O errors, restarts, kills and power cuts against one
+// log.
 func TestModel(t *testing.T) {
 	logs := 2
 	if os.Getenv("EDGE_FULL") != "" {
@@ -158,7 +156,7 @@ func modelOneLog(t *testing.T, rng *rand.Rand) {
 		if rng.IntN(3) == 0 {
 			fsys.inject(randomFault(rng))
 			runRandomOps(n, o, rng, rng.IntN(20))
-			if rng.IntN(2) == 0 { // else the process ends while it fails
+			if rng.IntN(2) == 0 { // otherwise the process ends with the fault still active
 				fsys.inject(nil)
 				runRandomOps(n, o, rng, rng.IntN(20))
 			}
@@ -179,7 +177,7 @@ func modelOneLog(t *testing.T, rng *rand.Rand) {
 
 // randomFault makes some calls fail some of the time.
 func randomFault(rng *rand.Rand) func(op, path string) error {
-	rng = rand.New(rand.NewPCG(rng.Uint64(), 2)) // asked by Run
+	rng = rand.New(rand.NewPCG(rng.Uint64(), 2)) // a separate generator, because Run's goroutine uses it
 	bad := map[string]bool{}
 	for _, op := range []string{"write", "sync", "create", "syncdir", "truncate", "remove"} {
 		bad[op] = rng.IntN(2) == 0

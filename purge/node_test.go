@@ -21,15 +21,15 @@ import (
 type fakeCache struct {
 	mu      sync.Mutex
 	order   uint64
-	applied map[purged.Purge]uint64 // highest order by what was named
+	applied map[purged.Purge]uint64 // the highest order of each target
 	counts  map[uint64]purged.Count
 	swept   uint64
 	full    bool
-	block   chan struct{} // Purge waits for it, where it is not nil
+	block   chan struct{} // if not nil, Purge waits for it
 	disk    *fakeStore
 }
 
-// objects are what is stored, by URL.
+// fakeStore holds the stored objects by URL.
 type fakeStore struct {
 	owner Incarnation
 	boot  uint64       // the last start
@@ -110,7 +110,7 @@ func (c *fakeCache) SweptOrder() uint64 {
 	return c.swept
 }
 
-// store fetches and keeps an object now.
+// store adds an object as if it had been fetched now.
 func (c *fakeCache) store(url string, version int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,7 +129,7 @@ func (c *fakeCache) served(url string) (versions []int) {
 	return versions
 }
 
-// sweep reclaims what is purged, and forgets the purges.
+// sweep deletes the purged objects and then drops the purges.
 func (c *fakeCache) sweep() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,7 +151,7 @@ func purgeOf(url string) purged.Purge {
 
 func urlRequest(urls ...string) Request { return requestOf(URL, "", urls...) }
 
-// requestOf is a purge of targets of a kind; host is that of groups.
+// requestOf builds a purge request for targets of one kind. host is used only for groups.
 func requestOf(kind Kind, host string, texts ...string) Request {
 	r := Request{Kind: kind, Actor: "test"}
 	for _, text := range texts {
@@ -167,7 +167,7 @@ func requestOf(kind Kind, host string, texts ...string) Request {
 	return r
 }
 
-// syncBuffer is written to by one goroutine while another looks.
+// syncBuffer is a buffer that is safe for concurrent use.
 type syncBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -185,7 +185,7 @@ func (b *syncBuffer) String() string {
 	return b.text.String()
 }
 
-// testNode is a log at work, and what it tells.
+// testNode is a running log with a fake cache and captured log output.
 type testNode struct {
 	*Log
 	cache     *fakeCache
@@ -197,7 +197,7 @@ type testNode struct {
 
 const testDir = "data/purge"
 
-// smallTuning makes bounds that tests reach.
+// smallTuning returns limits that are small enough for tests to reach.
 func smallTuning(fsys filesystem) tuning {
 	t := defaultTuning
 	t.fs = fsys
@@ -234,34 +234,33 @@ func tryNode(tune tuning, disk *fakeStore) (*testNode, error) {
 	return n, nil
 }
 
-// followSweep has Run look at the sweep, and returns when it has.
+// followSweep makes Run record the sweep's progress, and waits until it has.
 func (n *testNode) followSweep() {
-	for range 2 { // the second is taken when the first is done
+	for range 2 { // Run receives the second tick only after handling the first
 		select {
 		case n.ticks <- time.Now():
-		case err := <-n.runErr: // it has ended
+		case err := <-n.runErr: // Run has returned
 			n.runErr <- err
 		}
 	}
 }
 
-// stop ends Run; again, it does nothing.
+// stop ends Run and waits for it. It is idempotent.
 func (n *testNode) stop() {
 	n.cancel()
 	n.runErr <- <-n.runErr
 }
 
-// purgeURL purges a URL.
 func (n *testNode) purgeURL(url string) (Receipt, error) {
 	return n.Purge(context.Background(), urlRequest(url))
 }
 
 func urlOf(i int) string { return fmt.Sprintf("https://www.example.com/%d", i) }
 
-// leaks runs the tests and looks for goroutines that outlive them.
+// verifyNoLeaks runs the tests and fails if goroutines outlive them.
 func verifyNoLeaks(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// waitFor waits until ok says true.
+// waitFor polls until ok returns true.
 func waitFor(t *testing.T, ok func() bool) {
 	t.Helper()
 	deadline := time.After(20 * time.Second)

@@ -82,7 +82,7 @@ func TestInvalidRequests(t *testing.T) {
 		{}, {Kind: URL}, {Kind: All, Targets: []Target{host}}, {Kind: URL, Targets: []Target{host}},
 		{Kind: Host, Targets: slices.Repeat([]Target{host}, HostsMax+1)},
 		{Kind: All, Reason: "x\x1b[2J"}, {Kind: All, Reason: strings.Repeat("x", ReasonBytesMax+1)}, {Kind: All, Actor: "\xff"},
-		urlRequest(slices.Repeat([]string{"https://a.example/" + strings.Repeat("x", 1<<10)}, 5000)...), // in parts
+		urlRequest(slices.Repeat([]string{"https://a.example/" + strings.Repeat("x", 1<<10)}, 5000)...), // exceeds EntryBytesMax
 	}
 	for _, r := range all {
 		if _, err := n.Purge(t.Context(), r); !errors.Is(err, ErrInvalid) {
@@ -137,10 +137,10 @@ func TestIdempotencyKeys(t *testing.T) {
 	n.stop()
 	tune.fs = fsys.restart(true)
 	n = startNode(t, tune, disk)
-	first.Counts = purged.Count{} // forgotten by the cache
+	first.Counts = purged.Count{} // the restarted cache has no counts
 	check(n)
 
-	// One whose receipt has left is the same still.
+	// The key returns the same purge even after its entry is trimmed.
 	n.mu.Lock()
 	n.index = n.index[1:]
 	n.base++
@@ -150,7 +150,7 @@ func TestIdempotencyKeys(t *testing.T) {
 		t.Errorf("%v %+v", err, gone)
 	}
 
-	// One that failed may be asked for again.
+	// A failed purge can be retried with the same key.
 	next := tune.fs.(*memFS)
 	next.inject(failOn(syscall.ENOSPC, segmentSuffix, "write"))
 	if _, err := purge(n, "ci", "k2", urlOf(3)); !errors.Is(err, ErrNotDurable) {
@@ -160,7 +160,7 @@ func TestIdempotencyKeys(t *testing.T) {
 	if _, err := purge(n, "ci", "k2", urlOf(3)); err != nil {
 		t.Fatal(err)
 	}
-	// Two at once are one.
+	// Concurrent requests with the same key make one purge.
 	entered, hold := make(chan struct{}, 10), make(chan struct{})
 	next.blockSyncs(entered, hold)
 	var wg sync.WaitGroup
@@ -183,7 +183,7 @@ func TestIdempotencyKeys(t *testing.T) {
 			t.Error("two purges with one key")
 		}
 	}
-	// The oldest goes when there are too many, and all go with age.
+	// The oldest key is dropped at the limit, and all keys expire with age.
 	for i := range 4 {
 		if _, err := purge(n, "ci", fmt.Sprintf("more %d", i), urlOf(5)); err != nil {
 			t.Fatal(err)
@@ -219,7 +219,7 @@ func TestWatch(t *testing.T) {
 	if r := <-fast; r.State != Swept || r.ID != one.ID || !r.Counts.Counted {
 		t.Errorf("%+v", r)
 	}
-	for i := range 3 { // the slow one can hold four
+	for i := range 3 { // the slow watcher buffers four receipts
 		mustPurgeURLs(t, n, i, 1)
 		<-fast
 	}
@@ -233,7 +233,7 @@ func TestWatch(t *testing.T) {
 	if got != 4 {
 		t.Errorf("the slow one got %d", got)
 	}
-	// Of many that are swept at once, the newest.
+	// If many purges are swept at once, only the newest are published.
 	var last []string
 	for i := range 10 {
 		last = append(last, mustPurgeURLs(t, n, i, 1)[0].ID.String())

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// A returning node gets a damaged entry from another peer. Without one it purges its whole cache.
+// If a peer's entry is damaged, a returning node gets it from another peer. Without another peer, it
+// purges its whole cache.
 func TestDamagedEntryIsNotSent(t *testing.T) {
 	for name, damage := range map[string]func(fsys *memFS, path string, r *record){
 		"bit":        func(m *memFS, path string, r *record) { m.files[path].data[r.offset+int64(r.length)-1] ^= 1 }, // /0 becomes /1
@@ -22,7 +23,7 @@ func TestDamagedEntryIsNotSent(t *testing.T) {
 			s.run(s.now + 4*time.Second)
 			r := &source.log.index[0]
 			damage(source.fsys, segmentPath(testDir, r.segment.sequence), r)
-			catchUpMessages(source.log, EntryID{Log: source.log.source}, 0) // in case the other peer is asked first
+			catchUpMessages(source.log, EntryID{Log: source.log.source}, 0) // detect the damage even if the request goes to the other peer
 			s.startNodes(1)
 			s.run(s.now + 10*time.Second)
 			s.check(name+": the purged page is gone", !served() && !s.fenced(1))

@@ -1,6 +1,7 @@
 package purge
 
-// What the log keeps, and notices, from one start to the next.
+// restart_test.go tests the state that the log preserves, and the damage that it detects, across
+// restarts.
 
 import (
 	"errors"
@@ -12,7 +13,7 @@ import (
 	"time"
 )
 
-// segmentBytes is the size of all segment files.
+// segmentBytes returns the total size of the segment files.
 func (m *memFS) segmentBytes() (size int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -24,7 +25,7 @@ func (m *memFS) segmentBytes() (size int64) {
 	return size
 }
 
-// kill ends a node without closing its log, and returns what the next process finds.
+// kill simulates kill -9, and returns the file system that the next process finds.
 func (n *testNode) kill() *memFS {
 	next := n.tuning.fs.(*memFS).restart(false)
 	n.stop()
@@ -59,7 +60,8 @@ func TestLogShrinksAcrossRestarts(t *testing.T) {
 	}
 }
 
-// Earlier releases skipped a note at the end of a segment, and left logs with entries that no note lists.
+// Earlier releases skipped a sweep record at the end of a segment, which left entries that no record
+// lists. Such a log must still be trimmed.
 func TestStuckLogShrinks(t *testing.T) {
 	fsys, disk := newMemFS(1), &fakeStore{}
 	n := startNode(t, smallTuning(fsys), disk)
@@ -85,7 +87,8 @@ func TestReplayCountsNoBytes(t *testing.T) {
 	}
 }
 
-// The store compares its directories with the swept order, so that must not fall when its note is trimmed.
+// The store compares its directories with the swept order, so that order must not decrease when its
+// sweep record is trimmed.
 func TestSweptOrderSurvivesTrimming(t *testing.T) {
 	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
 	swept := mustPurgeURLs(t, n, 0, 1)[0].Entry.Order
@@ -139,7 +142,7 @@ func TestOlderHeadIsDetected(t *testing.T) {
 	}
 }
 
-// A restart must not end the node because a write fails.
+// A node must start even if writes to the log fail.
 func TestStartOnUnwritableDisk(t *testing.T) {
 	for _, op := range []string{"write", "sync", "syncdir"} {
 		n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
@@ -166,7 +169,7 @@ func TestStartOnUnwritableDisk(t *testing.T) {
 	}
 }
 
-// What would keep Open from opening the files must refuse a restart before the handover.
+// Preflight must detect files that Open cannot open, so that a restart is refused before the handover.
 func TestPreflight(t *testing.T) {
 	for _, name := range []string{headName, segmentName(1)} {
 		dir := filepath.Join(t.TempDir(), "purge")

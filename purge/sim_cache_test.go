@@ -1,6 +1,6 @@
 package purge
 
-// The cache of a node in the simulation.
+// sim_cache_test.go implements the cache of a simulated node.
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 
 const simURLs = 6
 
-// simCache forgets as the cache does, with a fence. What is stored is on disk.
+// simCache models the cache's purges and its fence. All of its objects are on disk.
 type simCache struct {
 	order, all, fence, swept uint64
 	byURL                    [simURLs]uint64
@@ -23,7 +23,8 @@ type simDisk struct {
 	objects []simObject
 }
 
-// simObject is a stored response: its order here, and when in the world its fetch began.
+// simObject is a stored response, with its local order and the sim.contentClock time of its origin
+// fetch.
 type simObject struct {
 	url         int
 	order       uint64

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// calm is a simulation in which nothing goes wrong but what the test does.
+// newFaultFreeSim returns a running simulation without message loss or disk stalls.
 func newFaultFreeSim(t *testing.T, nodes int) *sim {
 	s := newSim(t, 1, nodes)
 	s.dropRate, s.streamLoss, s.gossipLoss = 0, 0, 0
@@ -31,7 +31,7 @@ func (s *sim) partition(which ...int) {
 	s.updateLinks()
 }
 
-// purged makes a purge and returns it when it is durable.
+// mustPurge purges a random URL on a node, and returns the purge once it is durable.
 func (s *sim) mustPurge(node int) *simPurge {
 	n := len(s.purges)
 	s.purge(s.nodes[node])
@@ -54,7 +54,7 @@ func (s *sim) startNodes(which ...int) {
 	}
 }
 
-// state is what one node says of another.
+// state returns the state of p on the node with index of, as reported by the node with index by.
 func (s *sim) state(by, of int, p *simPurge) State {
 	for _, state := range s.nodes[by].machine.peerStates(p.source, p.time) {
 		if state.name == s.nodes[of].name {
@@ -76,7 +76,7 @@ func (s *sim) check(desc string, ok bool) {
 	}
 }
 
-// The first nodes ever have nothing stored, and serve.
+// The nodes of a new cluster have empty caches, so they are not fenced.
 func TestNewClusterIsNotFenced(t *testing.T) {
 	s := newSim(t, 1, 2)
 	s.check("no fence at the first start", !s.nodes[0].machine.fenced && !s.nodes[1].machine.fenced)
@@ -84,8 +84,8 @@ func TestNewClusterIsNotFenced(t *testing.T) {
 	s.check("nor when they have met", s.nodes[0].log.stats.Fences.Load() == 0)
 }
 
-// A whole cluster that starts is fenced until its nodes have compared: who has the
-// most wins.
+// After the whole cluster restarts, nodes are fenced until they have compared positions and caught up
+// with the most advanced one.
 func TestWholeClusterStarts(t *testing.T) {
 	s := newFaultFreeSim(t, 3)
 	s.crashNodes(2)
@@ -104,8 +104,7 @@ func TestWholeClusterStarts(t *testing.T) {
 	s.check("nothing was emptied", s.nodes[2].log.stats.Adopted.Load() == 0)
 }
 
-// Who reaches nobody at its start is fenced, until somebody comes or an operator
-// releases it.
+// A node that reaches no peer at startup stays fenced until a peer connects or an operator releases it.
 func TestSeedsUnreachable(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	s.mustPurge(0)
@@ -126,8 +125,7 @@ func TestSeedsUnreachable(t *testing.T) {
 	s.check("released, with all that it has", !s.fenced(0) && s.nodes[0].log.stats.Adopted.Load() == 0)
 }
 
-// A node that is configured alone is never fenced; if it knows others all the same, it
-// is at its start.
+// A standalone node is not fenced at startup, unless it remembers other members.
 func TestStandaloneNode(t *testing.T) {
 	s := newSim(t, 1, 1)
 	s.standalone = true
@@ -143,8 +141,8 @@ func TestStandaloneNode(t *testing.T) {
 	s.check("it remembers another", s.fenced(0))
 }
 
-// Of two nodes of which one is dead the living one serves, and does not claim that the
-// dead one has forgotten.
+// If one of two nodes is dead, the other keeps serving and does not report the purge as applied on the
+// dead one.
 func TestOneOfTwoDead(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	s.crashNodes(1)
@@ -159,8 +157,8 @@ func TestOneOfTwoDead(t *testing.T) {
 	s.check("caught up", !s.fenced(1) && s.state(0, 1, p) == Applied)
 }
 
-// A part that was cut off serves until it knows better, is fenced at once when it
-// does, and says so; receipts do not claim what is not so.
+// A partitioned node keeps serving, and receipts list it as unreachable. When the partition heals, it
+// is fenced and catches up.
 func TestPartitionAndHeal(t *testing.T) {
 	s := newFaultFreeSim(t, 3)
 	s.partition(2)
@@ -180,8 +178,8 @@ func TestPartitionAndHeal(t *testing.T) {
 	}
 }
 
-// A node that an operator has declared gone is waited for no more, and is fenced when
-// it comes back, until that is taken back.
+// Purges do not wait for a node that was declared gone. If it returns, it stays fenced until the
+// declaration is withdrawn.
 func TestNodeDeclaredGone(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	s.crashNodes(1)
@@ -199,8 +197,8 @@ func TestNodeDeclaredGone(t *testing.T) {
 	s.check("taken back", !s.fenced(1))
 }
 
-// Who was away for so long that the others' logs have moved on empties its store
-// instead, and has all of the position then.
+// If peers have trimmed the entries that a node missed, the node purges its whole cache and adopts
+// their position.
 func TestCatchUpAfterLogsAreTrimmed(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	s.fetch(s.nodes[1])
@@ -222,15 +220,14 @@ func TestCatchUpAfterLogsAreTrimmed(t *testing.T) {
 		s.check("nothing stored is used", !s.nodes[1].cache.live(o))
 	}
 	s.check("that is nobody else's business", s.nodes[0].cache.all == 0)
-	// And it is known after a restart.
+	// The adopted position survives a restart.
 	s.crashNodes(1)
 	s.startNodes(1)
 	s.run(s.now + 4*time.Second)
 	s.check("adopted once", s.nodes[1].log.stats.Adopted.Load() == 0 && !s.fenced(1) && s.hasEntry(1, last))
 }
 
-// A wiped node is not taken for the old one: its purges get through, and it gets those
-// of all.
+// A wiped node starts a new log: peers accept its purges, and it catches up with the earlier ones.
 func TestWipedNode(t *testing.T) {
 	s := newFaultFreeSim(t, 3)
 	for range 3 {
@@ -247,8 +244,8 @@ func TestWipedNode(t *testing.T) {
 	s.check("it has those of before", s.hasEntry(0, s.purges[2]) && !s.fenced(0))
 }
 
-// A node that has lost its disk is asked for a receipt while another is cut off and serves
-// what is purged: it learns from the others that there is one more.
+// A wiped node reports receipts while a partitioned node still serves purged content. It must learn of
+// that node from its peers, or it would report convergence too early.
 func TestNewNodeLearnsOfAbsentMembers(t *testing.T) {
 	for _, hidden := range []bool{false, true} {
 		s := newFaultFreeSim(t, 3)
@@ -274,7 +271,7 @@ func TestNewNodeLearnsOfAbsentMembers(t *testing.T) {
 	}
 }
 
-// A goal outlives a restart: who has said that it is fenced up to a purge stays so.
+// A goal survives a restart: a node that has reported being fenced up to a purge stays fenced.
 func TestGoalOutlivesRestart(t *testing.T) {
 	s := newFaultFreeSim(t, 3)
 	s.partition(2)
@@ -282,7 +279,7 @@ func TestGoalOutlivesRestart(t *testing.T) {
 	p := s.mustPurge(0)
 	s.run(s.now + time.Second)
 	n := s.nodes[2]
-	// What is heard of it, and nothing more.
+	// Deliver only the position, not the entry.
 	n.machine.receive(s.nodes[0].name, &message{kind: kindPosition, position: positionMessage{ownLog: p.source.Log, full: true, logs: []logPosition{{log: p.source.Log, number: p.source.Number}}}})
 	n.machine.fence("a test")
 	for _, a := range n.machine.actions {
@@ -299,8 +296,8 @@ func TestGoalOutlivesRestart(t *testing.T) {
 	s.check("but the fence of the start stays", s.fenced(2))
 }
 
-// Fifty nodes, 20 ms apart, with one packet of a hundred lost: 99 of 100 purges are
-// applied everywhere within 300 ms of virtual time.
+// With 50 nodes, a 20 ms delay and 1% packet loss, 99% of purges are applied everywhere within 300 ms
+// of virtual time.
 func TestLatency(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long simulation")
@@ -344,7 +341,7 @@ func TestLatency(t *testing.T) {
 	t.Logf("as the first node sees it: %v, %v", half, all)
 }
 
-// One seed is one story.
+// The same seed produces the same scenario.
 func TestSimulationIsDeterministic(t *testing.T) {
 	for seed := range uint64(3) {
 		a, b := runScenario(t, seed), runScenario(t, seed)

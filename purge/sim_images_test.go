@@ -1,6 +1,6 @@
 package purge
 
-// Snapshots of the disks in the simulation.
+// sim_images_test.go takes and restores snapshots of the simulated disks.
 
 import (
 	"maps"
@@ -17,11 +17,11 @@ type simImage struct {
 	fsys    *memFS
 	disk    simDisk
 	members map[string]bool
-	// What the node had said and forgotten by then.
+	// These are copies of the simNode fields at the time of the snapshot.
 	reported, reportedGoals, evicted map[Incarnation]uint64
 }
 
-// copy returns the files as they are now.
+// copy returns a copy of the current files.
 func (m *memFS) copy() *memFS {
 	dead := m.dead
 	defer func() { m.dead = dead }()
@@ -33,7 +33,7 @@ func (n *simNode) snapshot() *simImage {
 	return &simImage{n.fsys.copy(), disk, maps.Clone(n.members), maps.Clone(n.reported), maps.Clone(n.reportedGoals), maps.Clone(n.evicted)}
 }
 
-// restore starts a node from an image: its own, or as a clone of another node.
+// restore restarts a node from a snapshot of its own disk or of another node's.
 func (s *sim) restore(n *simNode, image *simImage) {
 	if n.up {
 		s.crash(n, false)
@@ -45,7 +45,7 @@ func (s *sim) restore(n *simNode, image *simImage) {
 	s.start(n)
 }
 
-// troubleImages takes a snapshot of a node, or starts it from any node's snapshot.
+// snapshotOrRestore randomly takes a snapshot of a node, or restores it from any node's snapshot.
 func (s *sim) snapshotOrRestore(n *simNode) {
 	switch s.rng.IntN(4) {
 	case 0:
@@ -57,7 +57,7 @@ func (s *sim) snapshotOrRestore(n *simNode) {
 	}
 }
 
-// Disks are restored and cloned amid all other trouble, in clusters that mix releases.
+// Disks are restored and cloned in addition to the other faults, in clusters with mixed releases.
 func TestSimulationWithImages(t *testing.T) {
 	first, seeds := uint64(1), uint64(60)
 	if os.Getenv("EDGE_TEST_SEED") != "" {

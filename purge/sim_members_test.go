@@ -1,13 +1,13 @@
 package purge
 
-// Who knows whom in the simulation.
+// sim_members_test.go simulates cluster membership.
 
 import (
 	"maps"
 	"slices"
 )
 
-// members tells a node what membership says.
+// updateMembers sends a node its current view of the membership.
 func (s *sim) updateMembers(n *simNode) {
 	all := []Peer{{Name: n.name, Self: true, Gone: n.name == s.gone}}
 	for _, other := range s.nodes {
@@ -25,11 +25,11 @@ func (s *sim) declareGone(name string) {
 	}
 }
 
-// meet has two nodes that reach each other again know whom the other knows, and all whom
-// they reach as well.
+// exchangeMembers merges the member lists of two nodes that have just connected, and of all nodes
+// connected to them.
 func (s *sim) exchangeMembers(a, b *simNode) {
 	if a.searching, b.searching = false, false; !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return len(n.members) < len(s.nodes) }) {
-		s.updateMembers(a) // there is nothing to tell the others
+		s.updateMembers(a) // the other nodes already know all members
 		s.updateMembers(b)
 		return
 	}
@@ -58,7 +58,8 @@ func (s *sim) exchangeMembers(a, b *simNode) {
 	}
 }
 
-// claimAll holds all nodes that a member knows to a receipt that has converged.
+// recordClaimForAll records that a converged receipt covers every member known to the reporting node or
+// its reachable peers.
 func (s *sim) recordClaimForAll(by *simNode, p *simPurge) {
 	for _, member := range s.nodes {
 		if member != by && !by.reachable[member.name] {

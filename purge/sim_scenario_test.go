@@ -1,7 +1,6 @@
 package purge
 
-// story_test.go tells stories of nodes in trouble, one a seed, and holds them to what
-// was promised.
+// sim_scenario_test.go runs one random fault scenario per seed, and checks the purge guarantees.
 
 import (
 	"fmt"
@@ -15,7 +14,7 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// trouble does something that nodes must bear.
+// injectFault applies a random fault or recovery step.
 func (s *sim) injectFault() {
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
 	switch s.rng.IntN(12) {
@@ -29,7 +28,7 @@ func (s *sim) injectFault() {
 		if !n.up {
 			s.start(n)
 		}
-	case 4: // a part is cut off
+	case 4: // partition the cluster
 		for _, n := range s.nodes {
 			if s.skipping {
 				break
@@ -48,14 +47,14 @@ func (s *sim) injectFault() {
 			n.log.followSweep()
 		}
 	case 9:
-		if !n.up && s.rng.IntN(3) == 0 { // wiped, but for what the store has
+		if !n.up && s.rng.IntN(3) == 0 { // wipe the log but keep the store
 			n.fsys = newMemFS(s.rng.Uint64())
 		}
 	case 10:
 		if s.skipsTime && !s.skipping {
 			s.startTimeSkip()
 		}
-	case 11: // its disk takes nothing for a while
+	case 11: // the disk fails for a while
 		if n.up {
 			s.breakDisk(n)
 		}
@@ -73,9 +72,9 @@ func (s *sim) breakDisk(n *simNode) {
 	s.after(time.Duration(s.rng.Int64N(int64(3*time.Second))), func() { fsys.fault = nil })
 }
 
-// passDays lets days go by, two in about a second. Others may be down meanwhile, but
-// no more than one is cut off: parts that each live on for weeks may forget what the
-// other has not heard of.
+// startTimeSkip advances the clocks by several weeks, at about two days per second. Any nodes may be
+// down meanwhile, but at most one is partitioned: if two groups ran apart for weeks, each could evict
+// logs that the other has never seen.
 func (s *sim) startTimeSkip() {
 	s.skipping = true
 	clear(s.side)
@@ -86,7 +85,7 @@ func (s *sim) startTimeSkip() {
 	if away := s.nodes[s.rng.IntN(len(s.nodes))]; away.up && s.rng.IntN(2) == 0 {
 		s.crash(away, true)
 	}
-	// Whose log is nobody's then, when others know what it has purged.
+	// Retire a log by wiping its node, after its purges have had time to replicate.
 	if wiped := s.nodes[s.rng.IntN(len(s.nodes))]; s.rng.IntN(3) > 0 {
 		s.after(2*time.Second, func() {
 			if wiped.up {
@@ -110,8 +109,8 @@ func (s *sim) startTimeSkip() {
 	s.after(4*time.Second, step)
 }
 
-// strand ages the purges whose own log is wiped and that no connected node has. Once such a
-// log is quiet nobody passes it on, so its purges never converge.
+// ageStrandedPurges ages the purges whose log is retired and that no connected node has. Once such a
+// log is no longer listed, its purges never converge.
 func (s *sim) ageStrandedPurges(by time.Duration) {
 	for _, p := range s.purges {
 		log := p.source.Log
@@ -133,7 +132,7 @@ func (s *sim) updateLinks() {
 	}
 }
 
-// story is one seed.
+// runScenario runs the scenario of one seed.
 func runScenario(t testing.TB, seed uint64) *sim { return runScenarioWith(t, seed, fullBarrier, false) }
 
 func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *sim {
@@ -177,7 +176,7 @@ func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *
 	}
 	s.updateLinks()
 	reason := ""
-	for i := range 100 { // longer than it takes to give up
+	for i := range 100 { // longer than noSourceTimeout
 		s.run(s.now + time.Second)
 		s.checkReceipts(s.nodes[s.rng.IntN(len(s.nodes))])
 		if reason = s.divergence(); reason == "" && i > 5 || s.failure != "" {
@@ -193,14 +192,14 @@ func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *
 	return s
 }
 
-// unsettled says why the nodes have not come to one mind.
+// divergence describes why the nodes have not converged, or returns "".
 func (s *sim) divergence() string {
 	highest, listed, evicted := map[Incarnation]uint64{}, map[Incarnation]uint64{}, map[Incarnation]uint64{}
 	for _, n := range s.nodes {
 		for log, t := range n.machine.logs {
 			if highest[log] = max(highest[log], t.number); !n.machine.isOld(log, t, s.cfg.unlistAfter) {
 				listed[log] = max(listed[log], t.number)
-			} // who is new is not told of it
+			} // new nodes never learn of older logs
 		}
 		for log, number := range n.evicted {
 			evicted[log] = max(evicted[log], number)
@@ -228,7 +227,7 @@ func (s *sim) divergence() string {
 	return ""
 }
 
-// TestSimulation runs many seeds; EDGE_TEST_SEED=N one of them.
+// TestSimulation runs many seeds, or only the one in EDGE_TEST_SEED.
 func TestSimulation(t *testing.T) {
 	if testing.Short() {
 		simulate(t, 1, 20)
@@ -237,17 +236,17 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
-// Stories that went wrong once.
+// These seeds exposed bugs in the past.
 func TestSimulationSeeds(t *testing.T) {
 	for _, seed := range []uint64{
-		278678432471967, // a segment left the log while what it held was behind a gap
-		243408324294834, // a log was learnt again while the disk was forgetting it
+		278678432471967, // a segment was trimmed while its entries followed a gap
+		243408324294834, // a log was added again while its eviction was being written
 		259553771965383, 151457597962680, 232385330128162,
-		130279354383868, // a log was asked of a node that had forgotten it, and did not say so
-		142340323781780, // a wiped node took a young purge, adopted by another, for one that it had forgotten
-		51885719742589,  // a wiped node fetched from one that lacked its earlier purges
-		47762133182705,  // a node kept asking for entries of an old log that its peer had dropped
-		147523276398402, // the only node that still had a purge was cut off for weeks
+		130279354383868, // a node did not respond to a request for a log that it had evicted
+		142340323781780, // a wiped node mistook a recent purge, adopted by a peer, for one that it had evicted
+		51885719742589,  // a wiped node fetched from a peer that lacked its earlier purges
+		47762133182705,  // a node kept requesting entries of an old log that its peer had dropped
+		147523276398402, // the only node that still had a purge was partitioned for weeks
 	} {
 		if s := runScenario(t, seed); s.failure != "" {
 			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
@@ -255,7 +254,7 @@ func TestSimulationSeeds(t *testing.T) {
 	}
 }
 
-// TestSoakSimulation runs many more.
+// TestSoakSimulation runs 10,000 seeds from a random start.
 func TestSoakSimulation(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
 		t.Skip("EDGE_SOAK is not set")

@@ -1,7 +1,7 @@
 package purge
 
-// Nodes of the simulation fetch from each other. Any node may ask any other, over one hop or
-// two, which covers every disagreement about owners.
+// sim_share_test.go simulates fetches between nodes. Any node may fetch from any other, over one or two
+// hops, which covers every disagreement about owners.
 
 import (
 	"math/rand/v2"
@@ -10,17 +10,17 @@ import (
 	"time"
 )
 
-// simRule is how much of the barrier the nodes apply.
+// barrierMode selects how much of the barrier the nodes enforce.
 type barrierMode int
 
 const (
 	fullBarrier barrierMode = iota
 	noBarrier
-	numberedOnly // the barrier leaves out own purges that are not written yet
+	numberedOnly // the barrier omits own purges that are not yet written
 )
 
-// simSharing has its own random numbers, so that a seed tells the same story of faults
-// under every rule.
+// simSharing is the state of fetches between nodes. It has its own random generator, so that a seed
+// produces the same faults in every barrierMode.
 type simSharing struct {
 	rng             *rand.Rand
 	mode            barrierMode
@@ -31,14 +31,14 @@ func (s *sim) hopDelay() time.Duration {
 	return time.Duration(s.sharing.rng.Int64N(int64(20 * time.Millisecond)))
 }
 
-// share has a node fetch a URL through other nodes.
+// randomPeerFetch makes a node fetch a random URL through other nodes.
 func (s *sim) randomPeerFetch(n *simNode) {
 	if n.up {
 		s.fetchViaPeers(n, s.sharing.rng.IntN(simURLs), 1+s.sharing.rng.IntN(2), func(int) {})
 	}
 }
 
-// borrow fetches and stores a URL, and tells done when the content left the origin.
+// fetchViaPeers fetches and stores a URL. It calls done with the time when the content left the origin.
 func (s *sim) fetchViaPeers(n *simNode, url, hops int, done func(began int)) {
 	order, life, lost := n.cache.order, n.startCount, s.lostPurge(n, url)
 	arrive := func(began int) {
@@ -80,8 +80,8 @@ func (s *sim) fetchViaPeers(n *simNode, url, hops int, done func(began int)) {
 	s.after(s.hopDelay(), await)
 }
 
-// lostPurge returns when the newest purge of a URL was made that a node lost with its log and
-// has not heard of again. No barrier can name it, though old receipts list the node.
+// lostPurge returns the time of the newest purge of a URL that a node lost with its log and has not
+// learned of again. No barrier can include that purge, although old receipts list the node.
 func (s *sim) lostPurge(n *simNode, url int) (made int) {
 	for _, p := range s.purges {
 		if p.url == url && p.source.Number <= n.lost[p.source.Log] {
@@ -93,7 +93,7 @@ func (s *sim) lostPurge(n *simNode, url int) (made int) {
 	return made
 }
 
-// loseLog notes what a node had vouched for when its log was wiped.
+// loseLog records the positions that a node had guaranteed before its log was wiped.
 func (n *simNode) loseLog() {
 	if n.lost == nil {
 		n.lost = map[Incarnation]uint64{}
@@ -105,7 +105,7 @@ func (n *simNode) loseLog() {
 	}
 }
 
-// lend answers with the oldest content that the node would serve, or fetches.
+// servePeer responds to a peer with the oldest copy that the node would serve, or fetches the URL.
 func (s *sim) servePeer(n *simNode, url, hops int, done func(began int)) {
 	oldest := 0
 	for _, o := range n.disk.objects {
@@ -120,14 +120,14 @@ func (s *sim) servePeer(n *simNode, url, hops int, done func(began int)) {
 	done(oldest)
 }
 
-// keep stores what was fetched, unless it was purged meanwhile.
+// store adds a fetched object, unless it was purged meanwhile.
 func (n *simNode) store(o simObject) {
 	if n.cache.live(o) && o.order >= n.cache.swept {
 		n.disk.objects = append(n.disk.objects, o)
 	}
 }
 
-// The oracle finds purged content when the barrier is taken out, or only weakened.
+// The simulation detects purged content being served if the barrier is removed or weakened.
 func TestSimulationNeedsBarrier(t *testing.T) {
 	const seeds = 10
 	for name, rule := range map[string]barrierMode{"no barrier": noBarrier, "numbered purges only": numberedOnly} {

@@ -1,8 +1,8 @@
 package purge
 
-// The simulation: logs, machines, caches and a network of several nodes on one
-// queue of events, in virtual time, with all that can go wrong. A seed decides all;
-// EDGE_TEST_SEED=N replays one.
+// sim_test.go simulates the logs, state machines, caches and network of several nodes, with injected
+// faults. It uses one event queue and virtual time, so a seed determines the whole run.
+// EDGE_TEST_SEED=N replays a seed.
 
 import (
 	"container/heap"
@@ -22,25 +22,25 @@ type simNode struct {
 	name          string
 	up            bool
 	oldRelease    bool // it compares positions as earlier releases do
-	startCount    int  // counts the starts: what was queued for an earlier one is void
+	startCount    int  // events queued before the latest start are dropped
 	fsys          *memFS
 	disk          *simDisk
 	log           *Log
 	cache         *simCache
 	machine       *machine
-	skew          time.Duration // of its clock
+	skew          time.Duration // offset of the node's clock
 	reachable     map[string]bool
-	members       map[string]bool // members, kept over restarts
-	searching     bool            // nobody has told it yet who there is
+	members       map[string]bool // kept across restarts
+	searching     bool            // the node has not received a member list yet
 	batch         []*pendingPurge
-	reported      map[Incarnation]uint64 // of itself: that it has applied so much
-	reportedGoals map[Incarnation]uint64 // that it serves nothing older than this
-	evicted       map[Incarnation]uint64 // logs, and how far they were known
+	reported      map[Incarnation]uint64 // the highest positions that it has sent
+	reportedGoals map[Incarnation]uint64 // the highest goals that it has sent while fenced
+	evicted       map[Incarnation]uint64 // the logs that it has evicted, with their positions
 	lost          map[Incarnation]uint64 // see loseLog
 	fullPurges    []string               // when and why it purged its whole cache
-	restored      bool                   // from an image, so that it has lost purges that it had confirmed
+	restored      bool                   // restored from a snapshot, so it may have lost confirmed purges
 	lastSent      *byte
-	busyUntil     time.Duration // until when its head is being written
+	busyUntil     time.Duration // when its queued head writes finish
 }
 
 type simEvent struct {
@@ -68,11 +68,11 @@ func (q *simQueue) Pop() any {
 type simPurge struct {
 	source    EntryID
 	url       int
-	createdAt int       // when in the world
-	time      time.Time // by the clock of its node
+	createdAt int       // sim.contentClock time
+	time      time.Time // by the clock of the node that accepted it
 	at        time.Duration
-	appliedAt map[string]time.Duration // when it was applied where
-	// stranded is for how long only nodes that were down or cut off had it.
+	appliedAt map[string]time.Duration // by node name
+	// stranded is how long the purge existed only on nodes that were down or partitioned.
 	stranded time.Duration
 }
 
@@ -81,29 +81,29 @@ type sim struct {
 	rng          *rand.Rand
 	now          time.Duration
 	seq          int
-	contentClock int // counts what happens to content
+	contentClock int // logical clock that orders fetches and purges
 	queue        simQueue
 	nodes        []*simNode
 	byName       map[string]*simNode
-	side         map[string]int  // of a partition
-	epochs       map[string]int  // of streams
-	linkUp       map[string]bool // streams that are up, or will be when it is noticed
+	side         map[string]int  // each node's side of the partition
+	epochs       map[string]int  // per link; a change drops the messages in flight
+	linkUp       map[string]bool // the actual state of each link, which nodes notice after a delay
 	lastDelivery map[string]time.Duration
 	purges       []*simPurge
 	byEntryID    map[EntryID]*simPurge
 	claims       map[string]*[simURLs]int
-	// the way
+	// Network parameters.
 	delay, jitter        time.Duration
-	streamLoss, dropRate float64 // a lost segment is sent again; a full queue loses for good
+	streamLoss, dropRate float64 // probabilities of a retransmission and of a dropped message
 	gossipLoss           float64
 	tick                 time.Duration
-	skipped              time.Duration // that have passed for all clocks, and for nothing else
-	skipsTime, skipping  bool          // days pass in this story; they do now
+	skipped              time.Duration // added to all wall clocks, but not to timers
+	skipsTime, skipping  bool          // the scenario skips days; a skip is in progress
 	cfg                  replicationConfig
 	standalone           bool
-	receipts             int    // that logs keep; 0: very few
+	receipts             int    // how many receipts logs keep; 0 uses smallTuning
 	gone                 string // a node that an operator has declared gone
-	hideAbsentMembers    bool   // who is new is not told who is away
+	hideAbsentMembers    bool   // new nodes do not learn of unreachable members
 	failure              string
 	fences, adopted      uint64
 	evicted              int
@@ -118,7 +118,7 @@ func newSim(t testing.TB, seed uint64, nodes int) *sim {
 	s := &sim{t: t, rng: rand.New(rand.NewPCG(seed, 9)), byName: map[string]*simNode{}, side: map[string]int{}, epochs: map[string]int{}, linkUp: map[string]bool{}, lastDelivery: map[string]time.Duration{},
 		byEntryID: map[EntryID]*simPurge{}, claims: map[string]*[simURLs]int{}, delay: 5 * time.Millisecond, jitter: 30 * time.Millisecond,
 		streamLoss: 0.01, dropRate: 0.01, gossipLoss: 0.1, tick: 100 * time.Millisecond, cfg: defaultReplicationConfig}
-	s.cfg.unlistAfter, s.cfg.gracePeriod = 24*24*time.Hour, 2500*time.Millisecond // days pass two in a second
+	s.cfg.unlistAfter, s.cfg.gracePeriod = 24*24*time.Hour, 2500*time.Millisecond // two days are skipped per second
 	for i := range nodes {
 		n := &simNode{name: fmt.Sprintf("n%02d", i), fsys: newMemFS(s.rng.Uint64()), disk: &simDisk{}, reachable: map[string]bool{}, reported: map[Incarnation]uint64{}, reportedGoals: map[Incarnation]uint64{}, evicted: map[Incarnation]uint64{}}
 		s.nodes, s.byName[n.name], s.claims[n.name] = append(s.nodes, n), n, &[simURLs]int{}
@@ -134,7 +134,7 @@ func (s *sim) after(d time.Duration, do func()) {
 	heap.Push(&s.queue, simEvent{s.now + d, s.seq, do})
 }
 
-// run takes events until the time is reached.
+// run processes events up to the given virtual time.
 func (s *sim) run(until time.Duration) {
 	for len(s.queue) > 0 && s.queue[0].at <= until && s.failure == "" {
 		e := heap.Pop(&s.queue).(simEvent)
@@ -144,7 +144,7 @@ func (s *sim) run(until time.Duration) {
 	s.now = until
 }
 
-// later does something unless the node has died meanwhile.
+// afterIfAlive is like after, but skips do if the node has crashed or restarted meanwhile.
 func (s *sim) afterIfAlive(n *simNode, d time.Duration, do func()) {
 	life := n.startCount
 	s.after(d, func() {
@@ -214,7 +214,7 @@ func linkKey(a, b *simNode) string { return min(a.name, b.name) + " " + max(a.na
 
 func (s *sim) connected(a, b *simNode) bool { return a.up && b.up && s.side[a.name] == s.side[b.name] }
 
-// rewire breaks or makes the stream of two nodes, and lets both notice in time.
+// updateLink connects or disconnects two nodes. Both notice the change after a delay.
 func (s *sim) updateLink(a, b *simNode) {
 	if a == b {
 		return
@@ -233,7 +233,7 @@ func (s *sim) updateLink(a, b *simNode) {
 		}
 		for _, pair := range [][2]*simNode{{a, b}, {b, a}} {
 			n, other := pair[0], pair[1]
-			if n.up && n.reachable[other.name] == up && up { // it never noticed: a new stream all the same
+			if n.up && n.reachable[other.name] == up && up { // the node missed the disconnect, but the stream is new
 				n.reachable[other.name] = false
 				s.updateMembers(n)
 			}
@@ -302,7 +302,7 @@ func (s *sim) perform(n *simNode, a action) {
 	}
 }
 
-// adopt does what Log.adopt does, with time between its steps.
+// purgeAndAdopt imitates Log.purgeAndAdopt, with delays between its steps.
 func (s *sim) purgeAndAdopt(n *simNode, a action) {
 	p := n.log.newFullPurge(a.reason)
 	n.fullPurges = append(n.fullPurges, fmt.Sprintf("%v: %s", s.now, a.reason))
@@ -319,10 +319,10 @@ func (s *sim) purgeAndAdopt(n *simNode, a action) {
 	})
 }
 
-// wall is a node's clock.
+// wall returns a node's wall-clock time.
 func (s *sim) wall(n *simNode) time.Time { return simEpoch.Add(s.now + n.skew + s.skipped) }
 
-// far is how far a log is known, durably.
+// durableNumber returns the durable position in a log.
 func (l *Log) durableNumber(log Incarnation) uint64 {
 	if r := l.positions[log]; r != nil {
 		return r.number
@@ -330,11 +330,11 @@ func (l *Log) durableNumber(log Incarnation) uint64 {
 	return 0
 }
 
-// heed holds a node to what it says of itself: it counts nothing that is not durable,
-// and (see remembers) knows it after a start.
+// checkSentPosition checks that a node reports only durable positions. It records them for
+// checkRecoveredState.
 func (s *sim) checkSentPosition(n *simNode, message []byte) {
 	if n.lastSent == &message[0] {
-		return // to another peer
+		return // already checked for another peer
 	}
 	n.lastSent = &message[0]
 	m, err := decodeMessage(message)
@@ -352,7 +352,8 @@ func (s *sim) checkSentPosition(n *simNode, message []byte) {
 	}
 }
 
-// remembers holds a node that has started to what it has said before.
+// checkRecoveredState checks that a restarted node still has the positions and goals that it reported
+// before.
 func (s *sim) checkRecoveredState(n *simNode) {
 	for log, number := range n.reported {
 		if t := n.machine.logs[log]; number > 0 && (t == nil || t.number < number) {
@@ -377,7 +378,7 @@ func (s *sim) applyEntry(n *simNode, e Entry, raw []byte) {
 	s.afterIfAlive(n, s.syncDelay(), func() { s.commit(n) })
 }
 
-// sync is how long a disk takes; now and then it stands still.
+// syncDelay returns the duration of a disk sync. Occasionally the disk stalls.
 func (s *sim) syncDelay() time.Duration {
 	if s.rng.IntN(50) == 0 && s.dropRate > 0 {
 		return time.Duration(s.rng.IntN(1000)) * time.Millisecond
@@ -385,13 +386,14 @@ func (s *sim) syncDelay() time.Duration {
 	return time.Duration(1+s.rng.IntN(5)) * time.Millisecond
 }
 
-// inTurn is when what is asked for now, one after the other, is on the disk.
+// nextWriteDelay queues a disk write after the node's earlier ones, and returns the time until it
+// finishes.
 func (s *sim) nextWriteDelay(n *simNode) time.Duration {
 	n.busyUntil = max(n.busyUntil, s.now) + s.syncDelay()
 	return n.busyUntil - s.now
 }
 
-// commit writes what is queued, and tells.
+// commit writes the node's queued purges, and passes the results to its machine.
 func (s *sim) commit(n *simNode) {
 	n.log.commit()
 	batch := n.batch
@@ -401,8 +403,8 @@ func (s *sim) commit(n *simNode) {
 	}
 }
 
-// stream sends in order; what is lost on the way is sent again after a while, and
-// holds up what follows.
+// stream delivers messages in order. A lost segment is retransmitted after a delay, and holds up later
+// messages.
 func (s *sim) stream(from, to *simNode, msg []byte) {
 	w := linkKey(from, to)
 	if !from.reachable[to.name] || s.rng.Float64() < s.dropRate {
@@ -422,7 +424,8 @@ func (s *sim) stream(from, to *simNode, msg []byte) {
 	})
 }
 
-// gossip tells some, who tell others if it is new to them; packets are lost and late.
+// gossip sends a message to random nodes, which forward it if it is new to them. Packets may be lost or
+// delayed.
 func (s *sim) gossip(from *simNode, msg []byte, fanout int) {
 	for range fanout {
 		to := s.nodes[s.rng.IntN(len(s.nodes))]
@@ -450,7 +453,7 @@ func (s *sim) receive(to, from *simNode, msg []byte) (isNew bool) {
 	return isNew
 }
 
-// purge makes a purge on a node; it counts when it is durable.
+// purge purges a random URL on a node. The purge is added to s.purges once it is durable.
 func (s *sim) purge(n *simNode) { s.purgeURL(n, s.rng.IntN(simURLs)) }
 
 func (s *sim) purgeURL(n *simNode, url int) {
@@ -486,7 +489,7 @@ func (s *sim) commitOwn(n *simNode, p *pendingPurge, url, made int, began time.D
 	s.commit(n)
 }
 
-// fetch stores what the origin has, some time after it was asked.
+// fetch starts an origin fetch of a random URL, and stores the response after a delay.
 func (s *sim) fetch(n *simNode) {
 	url, order := s.rng.IntN(simURLs), n.cache.order
 	s.contentClock++
@@ -499,8 +502,8 @@ func (s *sim) recordClaim(node string, p *simPurge) {
 	c[p.url] = max(c[p.url], p.createdAt)
 }
 
-// look asks a node for the receipts of the last purges, and holds all nodes to what
-// was ever said of them.
+// checkReceipts records which nodes n's recent receipts list as applied or fenced. It then checks every
+// node against all claims recorded so far.
 func (s *sim) checkReceipts(n *simNode) {
 	if n.up {
 		for _, p := range s.purges[max(0, len(s.purges)-30):] {
@@ -523,13 +526,14 @@ func (s *sim) checkReceipts(n *simNode) {
 		}
 	}
 	for _, n := range s.nodes {
-		if !n.restored { // it is held to all purges at the end
+		if !n.restored { // restored nodes are checked only at the end
 			s.checkNotServed(n, s.claims[n.name], "it was listed as applied or fenced")
 		}
 	}
 }
 
-// hold fails where a node serves what was fetched before a purge that it has to know.
+// checkNotServed fails the simulation if a node would serve an object fetched before its URL's time in
+// purgedAt.
 func (s *sim) checkNotServed(n *simNode, purgedAt *[simURLs]int, reason string) {
 	if !n.up {
 		return

@@ -2,7 +2,7 @@
 
 package purge
 
-// Restarts, restored disks and cloned disks in the simulation. These runs are long and use one
+// source_test.go simulates restarts, restored disks and cloned disks. These runs are long and use one
 // goroutine, so the race detector would only slow them down.
 
 import (
@@ -25,7 +25,7 @@ func (s *sim) shutDown(n *simNode) {
 	s.crash(n, false)
 }
 
-// keepReceipts has logs keep their entries as a real node does, so that peers can fetch them.
+// keepReceipts makes the logs keep as many entries as a real node does, so that peers can fetch them.
 func (s *sim) keepReceipts() {
 	s.receipts = defaultTuning.receiptsMin
 	for _, n := range s.nodes {
@@ -33,8 +33,8 @@ func (s *sim) keepReceipts() {
 	}
 }
 
-// wantAllPurges checks that every node has every acknowledged purge, serves nothing that these have
-// purged, and has never purged its whole cache.
+// wantAllPurges checks that every node has every acknowledged purge, serves no purged content, and has
+// never purged its whole cache.
 func (s *sim) wantAllPurges() {
 	s.t.Helper()
 	s.run(s.now + 10*time.Second)
@@ -82,13 +82,13 @@ func (s *sim) wantIdle() {
 	}
 }
 
-// rollingRestarts stops and starts 64 nodes three times over, a batch at a time. While a batch is
-// down, some of the others take a purge: each at least once in each of its lives.
+// rollingRestarts restarts 64 nodes three times, one batch at a time. While a batch is down, some other
+// nodes accept a purge. Every node also accepts one before each of its restarts.
 func rollingRestarts(t *testing.T, seed uint64, batch, purgers int) {
 	s := newSim(t, seed, 64)
 	s.keepReceipts()
 	s.tick, s.gossipLoss = 250*time.Millisecond, 0.5
-	for _, n := range s.nodes { // saves the simulation most of its time
+	for _, n := range s.nodes { // skipping discovery makes the simulation much faster
 		for name := range s.byName {
 			n.members[name] = true
 		}
@@ -140,8 +140,8 @@ func TestSoakRollingRestartsOf64Nodes(t *testing.T) {
 	t.Run("one at a time", func(t *testing.T) { rollingRestarts(t, seed, 1, 4) })
 }
 
-// restartsAndImages restarts each of five nodes many times between purges. Now and then a node is
-// restored from a snapshot or replaced by a clone, and takes a purge before it meets its peers.
+// restartsAndImages restarts each of five nodes many times between purges. Occasionally a node is
+// restored from a snapshot or replaced by a clone, and accepts a purge before it connects to its peers.
 func restartsAndImages(t *testing.T, seed uint64, restarts, logs int) {
 	s := newSim(t, seed, 5)
 	s.limitLogs(logs)
@@ -177,7 +177,8 @@ func restartsAndImages(t *testing.T, seed uint64, restarts, logs int) {
 	t.Logf("seed %d: %d purges, %d logs forgotten", seed, len(s.purges), s.evicted)
 }
 
-// awaitSpread waits until all nodes have what one has: the rest would be lost with its disk.
+// awaitReplication waits until the recent purges are durable on all nodes, so that none is lost with
+// n's disk.
 func (s *sim) awaitReplication(n *simNode) {
 	for range 100 {
 		s.run(s.now + 200*time.Millisecond)
@@ -200,12 +201,12 @@ func TestSoakRestartsRestoresAndClones(t *testing.T) {
 		t.Skip("EDGE_SOAK is not set")
 	}
 	rng := rand.New(rand.NewPCG(testseed.For(t), 0))
-	for _, logs := range []int{256, 256, logsMax, logsMax} { // more starts than that, so that logs are forgotten
+	for _, logs := range []int{256, 256, logsMax, logsMax} { // more restarts than the limit, so that logs are evicted
 		restartsAndImages(t, rng.Uint64(), logs/4, logs)
 	}
 }
 
-// restartOften restarts a node several times. Each time it takes a purge, but never of /0.
+// restartOften restarts a node several times. Before each restart the node purges a URL other than /0.
 func (s *sim) restartOften(node, times int) {
 	for range times {
 		s.purgeURL(s.nodes[node], 1+s.rng.IntN(simURLs-1))
@@ -217,8 +218,8 @@ func (s *sim) restartOften(node, times int) {
 	}
 }
 
-// A purge that only one node has reaches the others, although that node was away while they
-// added more logs than a position of an earlier release can list.
+// A purge that only one node has still reaches the others, even if that node was absent while they
+// added more logs than an earlier release's position can list.
 func TestPurgeOfLongAbsentNodeIsReplicated(t *testing.T) {
 	s := newFaultFreeSim(t, 3)
 	s.keepReceipts()
@@ -237,7 +238,8 @@ func TestPurgeOfLongAbsentNodeIsReplicated(t *testing.T) {
 	s.wantIdle()
 }
 
-// Nodes forget the oldest logs. A snapshot from before then costs only the restored node its cache.
+// Nodes evict the oldest logs. If a node is restored from a snapshot older than that, only that node
+// purges its cache.
 func TestRestoreFromBeforeLogEviction(t *testing.T) {
 	s := newFaultFreeSim(t, 3)
 	s.keepReceipts()
@@ -256,8 +258,8 @@ func TestRestoreFromBeforeLogEviction(t *testing.T) {
 	s.check("and fetch no old purge again", s.nodes[1].log.stats.Asked.Load() == 0)
 }
 
-// A node that applies a purge two weeks late forgets its log when the others do. Otherwise it
-// would list it to them as new.
+// A node that applies a purge two weeks late evicts its log at the same time as the others. Otherwise
+// it would list the log to them as new.
 func TestLateNodeEvictsLogWithPeers(t *testing.T) {
 	s := newFaultFreeSim(t, 3)
 	s.crashNodes(2)
@@ -272,7 +274,8 @@ func TestLateNodeEvictsLogWithPeers(t *testing.T) {
 	}
 }
 
-// Node 2 had confirmed the purge, and was then reverted with its memory: the peers remember the confirmation.
+// Node 2 confirmed the purge and was then reverted to a memory snapshot, while its peers remember the
+// confirmation. It must still catch up.
 func TestNodeRevertedWithItsMemoryCatchesUp(t *testing.T) {
 	s := newFaultFreeSim(t, 3)
 	s.keepReceipts()

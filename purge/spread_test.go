@@ -13,13 +13,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// hub is a cluster in memory: streams that lose nothing unless they are cut, in order
-// and on goroutines of their own, as those of the real one.
+// fakeCluster is an in-memory cluster. Like the real one, it delivers messages in order on separate
+// goroutines. It loses none unless a node is isolated.
 type fakeCluster struct {
 	mu           sync.Mutex
 	nodes        map[string]*fakeMesh
-	isolated     map[string]bool // from this node and to it
-	firstRelease string          // a node of the first release
+	isolated     map[string]bool // nodes that can neither send nor receive
+	firstRelease string          // name of a node that runs the first release
 }
 
 type fakeMesh struct {
@@ -82,7 +82,7 @@ func (n *fakeMesh) SetFenced(fenced bool) {
 func (c *fakeCache) Fence() uint64 { return 0 }
 func (c *fakeCache) Unfence()      {}
 
-// spreadNode is a log and what spreads it, at work in a bubble.
+// spreadNode is a running Log with its Spread, for use in a synctest bubble.
 type spreadNode struct {
 	*testNode
 	spread *Spread
@@ -133,8 +133,8 @@ func startSpread(t *testing.T, h *fakeCluster, name string, fsys *memFS) *spread
 	}}
 }
 
-// Purges through one node are applied on all, and every node's receipt says so; a node
-// that is cut off is waited for.
+// A purge on one node is applied on all, and every node's receipt reports that. A purge does not
+// converge while a node is isolated.
 func TestSpread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}}
@@ -173,7 +173,7 @@ func TestSpread(t *testing.T) {
 		if n := counted.Nodes; !ok || len(n) != 3 || n[1].Counts == nil || n[2].Counts == nil || n[1].Counts.Memory != 1 {
 			t.Errorf("counts: %v %+v", ok, n)
 		}
-		// A thousand, and one too large for a message.
+		// Replicate a thousand purges, and one that is too large for a message.
 		for i := range 1000 {
 			if _, err := nodes[i%3].purgeURL(urlOf(i % 7)); err != nil {
 				t.Fatal(err)
@@ -202,7 +202,7 @@ func TestSpread(t *testing.T) {
 		if a, b := nodes[0].spread.PositionHash(), nodes[1].spread.PositionHash(); string(a) != string(b) {
 			t.Error("positions differ")
 		}
-		// Cut off: it is not claimed.
+		// An isolated node is not reported as applied.
 		h.mu.Lock()
 		h.isolated["n2"] = true
 		h.mu.Unlock()
@@ -229,14 +229,14 @@ func TestSpread(t *testing.T) {
 		if lags := nodes[0].spread.Lags(); len(lags) != 0 {
 			t.Errorf("behind after all: %v", lags)
 		}
-		// What cannot be read is left.
+		// Unreadable messages are counted and ignored.
 		if nodes[0].spread.Receive("n1", []byte{9, 9}) || nodes[0].spread.Receive("n1", []byte{1}) || nodes[0].Stats().Newer.Load() != 1 || nodes[0].Stats().Damaged.Load() != 1 {
 			t.Error("what cannot be read is taken")
 		}
 	})
 }
 
-// Without a cluster receipts are of this node alone.
+// Without a cluster, receipts list only this node.
 func TestSpreadWithoutCluster(t *testing.T) {
 	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
 	s := NewSpread(n.Log, n.cache, nil, true, nil)
@@ -257,8 +257,8 @@ func TestSpreadWithoutCluster(t *testing.T) {
 	}
 }
 
-// An idempotency key that was used on two nodes at once, for the same or for different
-// purges, keeps neither from getting everywhere; used later it is known on all.
+// If two nodes use the same idempotency key concurrently, both purges are replicated, whether or not
+// they are identical. Once replicated, a key is known on all nodes.
 func TestIdempotencyKeysAcrossNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}}
@@ -269,7 +269,7 @@ func TestIdempotencyKeysAcrossNodes(t *testing.T) {
 			r.Key = key
 			return n.Purge(context.Background(), r)
 		}
-		time.Sleep(2 * time.Second) // they have compared once
+		time.Sleep(2 * time.Second) // let the nodes compare positions
 		h.mu.Lock()
 		h.isolated["b"] = true
 		h.mu.Unlock()
@@ -302,8 +302,8 @@ func TestIdempotencyKeysAcrossNodes(t *testing.T) {
 	})
 }
 
-// While a node of the first release is there, what it would miss is purged under the names
-// that it knows, before the purge itself.
+// While the cluster has a node of the first release, the spellings that it would miss are purged before
+// the purge itself.
 func TestSpellingsForTheFirstRelease(t *testing.T) {
 	for _, tt := range []struct{ target, want string }{
 		{"https://a.test/x", "http://a.test/x"},
