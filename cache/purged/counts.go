@@ -1,8 +1,9 @@
 package purged
 
 // counts.go counts the responses that purges match. A response in memory is counted once
-// (store.Stored.Seen), by the first to find it purged: a request, CountMemory, the sweep or an eviction.
-// The sweep counts those only on disk. If several purges match, the newest gets the count.
+// (store.Stored.Seen), when it is first found purged by a request, CountMemory, the sweep or an
+// eviction. The sweep counts the responses that are only on disk. If several purges match, the newest
+// gets the count.
 
 import (
 	"context"
@@ -36,7 +37,7 @@ type counter struct {
 	memoryCounted, counted atomic.Bool
 }
 
-// begin adds a counter for an order.
+// create adds a counter for an order. At the limit it drops the oldest counter.
 func (t *counters) create(order uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -63,7 +64,8 @@ func (t *counters) each(over, upTo uint64, do func(*counter)) {
 // reset clears the disk counts that an interrupted sweep may have left.
 func (t *counters) reset(over, upTo uint64) { t.each(over, upTo, func(n *counter) { n.disk.Store(0) }) }
 
-// memoryDone completes a count of objects in memory, and extrapolates it to more objects on disk.
+// memoryDone marks the memory counts up to an order as complete. It estimates each disk count from the
+// number of objects in memory (objects) and the number only on disk (more).
 func (t *counters) memoryDone(upTo uint64, objects, more int64) {
 	t.each(0, upTo, func(n *counter) {
 		if !n.memoryCounted.Load() {
@@ -106,7 +108,7 @@ func (t *counters) add(order uint64, inMemory bool) {
 	}
 }
 
-// counted returns what purges of an order have matched.
+// purgeCount returns the match count of an order, if it is still tracked.
 func (g *generations) purgeCount(order uint64) (Count, bool) {
 	n, ok := g.counters.byOrder.Load(order)
 	if !ok {
@@ -123,7 +125,7 @@ func (g *generations) purgeCount(order uint64) (Count, bool) {
 	return count, true
 }
 
-// find checks an object in memory against the table, and counts a new match.
+// checkStored checks an object in memory against the table, and counts a new match.
 func (g *generations) checkStored(s store.Stored) {
 	if p, ok := s.Value().(*policy.Response); ok {
 		g.admits(s.Meta(), p, s.Seen(), true)
@@ -155,7 +157,7 @@ func (t *Table) CountMemory(ctx context.Context, order uint64) error {
 	}
 }
 
-// countMemory requires t.counting.
+// countMemory walks memory once. The caller holds t.counting.
 func (t *Table) countMemory(ctx context.Context) error {
 	if rest := time.Until(t.nextCountAt); rest > 0 {
 		timer := time.NewTimer(rest)
@@ -184,8 +186,8 @@ func (t *Table) countMemory(ctx context.Context) error {
 // Count is the number of stored responses that a purge matched. Each variant counts; slices and compressed
 // copies do not.
 type Count struct {
-	// Memory counts responses in memory; for a soft purge, those it made stale. Each counts for one purge
-	// only. It is exact if MemoryCounted.
+	// Memory counts the matching responses in memory; for a soft purge, only those that it made stale.
+	// Each response counts for one purge only. The count is exact if MemoryCounted is set.
 	Memory int64 `json:"memory"`
 	// Disk counts responses only on disk. Until Counted, it is the larger of an estimate from memory and
 	// the number found so far.
@@ -198,8 +200,8 @@ type Count struct {
 // PurgeCount returns an order's matches so far. It reports false if the order is unknown or too old.
 func (t *Table) PurgeCount(order uint64) (Count, bool) { return t.purges.purgeCount(order) }
 
-// CountPurge returns what purges would match now. The disk count is extrapolated from memory, except for
-// Everything.
+// CountPurge counts the responses that the purges would match now. The disk count is extrapolated from
+// memory, except for Everything.
 func (t *Table) CountPurge(ctx context.Context, all []Purge) (Count, error) {
 	hashed, err := t.hashNames(all)
 	if err != nil {

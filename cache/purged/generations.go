@@ -21,16 +21,16 @@ const (
 	generationsMax = 1 << 18
 	// slotsMin is the smallest table size, a power of two.
 	slotsMin = 1 << 8
-	// fullTableWait is how long a purge waits for the sweep to make room.
+	// fullTableWait is how long a purge waits for the sweep to free space in a full table.
 	fullTableWait = 5 * time.Second
 	// hardPurged is the Seen value of an object that a hard purge has matched.
 	hardPurged = 1<<64 - 1
 )
 
-// generations is the table with its counters.
+// generations holds the purge table, the order counter and the match counts.
 type generations struct {
 	// The fields that hits read fit in one or two CPU cache lines.
-	order         atomic.Uint64 // of the last purge or invalidation
+	order         atomic.Uint64 // the order of the last purge, invalidation or fence
 	fence         atomic.Uint64 // objects fetched before this order are hidden; 0 if none
 	invalidations invalidations
 
@@ -48,8 +48,8 @@ type generations struct {
 	stats      *Stats
 }
 
-// A generation holds the latest purges of one name. Writers store since, the orders, then key; readers
-// load them in reverse.
+// A generation holds the latest purges of one name. Writers store staleAt, the orders, then key;
+// readers load them in reverse.
 type generation struct {
 	key, hard, soft atomic.Uint64
 	staleAt         atomic.Int64 // time of the soft purge
@@ -99,7 +99,7 @@ func (f nameFilter) add(hash uint64) {
 	word.Or(bits)
 }
 
-// mayHave has about 1% false positives.
+// mayHave reports whether hash may be in the filter, with about 1% false positives.
 func (f nameFilter) mayHave(hash uint64) bool {
 	word, bits := f.at(hash)
 	return word.Load()&bits == bits
@@ -121,7 +121,7 @@ func (t *generationTable) find(hash uint64) *generation {
 	}
 }
 
-// place returns a free slot for a new hash. The caller fills it, then sets key.
+// allocSlot returns a free slot for a new hash. The caller fills it, then sets key.
 func (t *generationTable) allocSlot(hash uint64) *generation {
 	t.filter.add(hash)
 	t.used++
@@ -145,7 +145,7 @@ func (g *generations) advanceTo(order uint64) {
 	g.order.Store(max(g.order.Load(), order))
 }
 
-// apply gives marks the next order.
+// apply records the hashed names under the next order, and returns that order.
 func (g *generations) apply(hashed []hashedName) (uint64, error) {
 	deadline := time.Now().Add(fullTableWait)
 	g.mu.Lock()
@@ -180,7 +180,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// fits reports whether there is room for n more entries. The caller holds mu.
+// fits reports whether the table can take n more entries. The caller holds mu.
 func (g *generations) fits(n int) bool {
 	used := g.table.Load().used
 	return used+n <= generationsMax || used == 0
@@ -195,7 +195,7 @@ func (g *generations) replay(order uint64, hashed []hashedName) {
 	signal(g.wakeSweep)
 }
 
-// write records marks under an order. The caller holds mu.
+// write records the hashed names under an order. The caller holds mu.
 func (g *generations) write(order uint64, hashed []hashedName) {
 	g.counters.create(order)
 	t := g.table.Load()
@@ -221,7 +221,8 @@ func (g *generations) write(order uint64, hashed []hashedName) {
 	g.stats.PurgeEntries.Store(int64(t.used))
 }
 
-// rebuild copies the unswept entries to a new table with room for more. The caller holds mu.
+// rebuild copies the unswept entries to a new table with capacity for more entries. The caller holds
+// mu.
 func (g *generations) rebuild(more int) *generationTable {
 	t := g.table.Load().unswept(g.swept.Load(), more)
 	g.table.Store(t)
@@ -229,7 +230,7 @@ func (g *generations) rebuild(more int) *generationTable {
 	return t
 }
 
-// unswept returns a copy of the entries after an order, with room for more.
+// unswept returns a copy of the entries after an order, with capacity for more entries.
 func (t *generationTable) unswept(swept uint64, more int) *generationTable {
 	kept := 0
 	for i := range t.slots {
@@ -304,7 +305,7 @@ func (g *generations) admits(meta *store.Meta, p *policy.Response, seen *atomic.
 	return g.record(g.lookUp(meta, seen), p, seen, inMemory)
 }
 
-// Pending is a purge check between Begin and Finish.
+// PendingCheck is the state of a purge check between Begin and Finish.
 type PendingCheck struct {
 	match
 	order   uint64
@@ -312,7 +313,7 @@ type PendingCheck struct {
 	newer   bool   // there have been purges since the last check
 }
 
-// lookUp and record are admits in two steps; see Table.Begin.
+// lookUp is the first half of admits, and record is the second; see Table.Begin.
 func (g *generations) lookUp(meta *store.Meta, seen *atomic.Uint64) PendingCheck {
 	f := PendingCheck{order: g.order.Load(), checked: seen.Load()}
 	if above := max(f.checked, meta.Order); above < f.order { // checked is 0 before the first check

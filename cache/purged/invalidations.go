@@ -1,9 +1,9 @@
 package purged
 
-// invalidations.go records what unsafe requests have changed (RFC 9111 4.4, RFC 9875 3). Its table is
-// separate, so it cannot displace purges. An invalidation cannot wait or fail, so those that do not fit
-// go to a fixed overflow table. If two unswept hashes collide there, everything in that slot is
-// invalidated: too much, never too little.
+// invalidations.go records the URLs and groups that unsafe requests have invalidated (RFC 9111 4.4, RFC
+// 9875 3). Their table is separate, so they cannot displace purges. An invalidation cannot wait or
+// fail, so those that do not fit go to a fixed overflow table. If two unswept hashes collide there,
+// everything in that slot is invalidated, which may remove too much but never too little.
 
 import (
 	"sync/atomic"
@@ -17,18 +17,18 @@ const (
 	overflowSlots = 1 << overflowBits
 )
 
-// invalidations has lock-free readers. Writers hold generations.mu.
+// invalidations holds the unswept invalidations. Readers are lock-free; writers hold generations.mu.
 type invalidations struct {
-	newest   atomic.Uint64 // order
+	newest   atomic.Uint64 // the order of the latest invalidation
 	names    atomic.Pointer[generationTable]
 	overflow atomic.Pointer[overflowTable] // nil until it is needed
-	entries  atomic.Int64                  // in names
+	entries  atomic.Int64                  // number of entries in names
 
 	journal   *Journal    // may be nil
 	journalOK atomic.Bool // there is a journal, and its last write succeeded
 }
 
-// An invalidation is of one hash or, if wide, of all hashes in its overflow slot.
+// An invalidation covers one hash or, if wholeSlot is set, all hashes in its overflow slot.
 type invalidation struct {
 	hash, order uint64
 	wholeSlot   bool
@@ -77,7 +77,7 @@ func (v *invalidations) raise(e invalidation, swept uint64) (collided bool) {
 	return collided
 }
 
-// raiseName reports false if the table is full.
+// raiseName records an invalidation in the main table. It reports false if that table is full.
 func (v *invalidations) raiseName(e invalidation, swept uint64) bool {
 	t, hash := v.names.Load(), max(e.hash, 1)
 	if at := t.find(hash); at != nil {
@@ -97,7 +97,8 @@ func (v *invalidations) raiseName(e invalidation, swept uint64) bool {
 	return true
 }
 
-// raiseOverflow reuses a swept slot.
+// raiseOverflow records an invalidation in the overflow table, and reports a collision. A swept slot
+// counts as free.
 func (v *invalidations) raiseOverflow(e invalidation, swept uint64) (collided bool) {
 	if v.overflow.Load() == nil {
 		v.overflow.Store(new(overflowTable))
@@ -116,7 +117,7 @@ func (v *invalidations) raiseOverflow(e invalidation, swept uint64) (collided bo
 	return collided
 }
 
-// rebuild drops the swept names, and makes room for more.
+// rebuild drops the swept names, and reserves capacity for more entries.
 func (v *invalidations) rebuild(swept uint64, more int) *generationTable {
 	t := v.names.Load().unswept(swept, more)
 	v.names.Store(t)

@@ -2,9 +2,9 @@ package purged
 
 // journal.go keeps unswept invalidations across restarts. No request waits for it.
 //
-// The file is journalMagic and then records of 16 bytes, little-endian: a hash, and an order whose top
-// bit marks a wide invalidation. Records need no checksum: one that a crash has garbled at the end of the
-// file matches nothing, or causes misses. A first record with order 0, which older releases skip, holds the
+// The file is journalMagic followed by little-endian records of 16 bytes: a hash, and an order whose
+// top bit marks a whole-slot invalidation. Records need no checksum: a record garbled by a crash either
+// matches nothing or causes misses. A first record with order 0, which older releases skip, holds the
 // swept order in place of a hash.
 
 import (
@@ -24,10 +24,10 @@ const (
 	journalMagic = "edge invalid v1\n"
 	recordBytes  = 16
 	wholeSlotBit = 1 << 63
-	// journalPause is the least time between writes, and journalRetry between attempts that fail.
+	// journalPause is the minimum time between writes, and journalRetry the delay after a failed write.
 	journalPause, journalRetry = 100 * time.Millisecond, 5 * time.Second
-	// journalSlack limits the records that wait for a write, and those in the file beyond twice the
-	// unswept ones. Beyond either, the file is rewritten from the table.
+	// journalSlack limits both the pending records and the file's excess over twice the unswept
+	// records. If either limit is exceeded, the file is rewritten from the table.
 	journalSlack = 1 << 16
 )
 
@@ -44,7 +44,7 @@ type Journal struct {
 
 	unreadable bool
 	swept      uint64 // the order up to which the file omits invalidations
-	records    int64  // in the file
+	records    int64  // number of records in the file
 	appendable bool   // this process has written the file completely
 	closed     bool
 }
@@ -74,7 +74,7 @@ func (t *Table) OpenJournal(path string) *Journal {
 		}
 	}
 	for _, e := range saved {
-		if e.order != 0 && e.order <= now { // a later one is garbled, or from a lost purge log and an emptied store
+		if e.order != 0 && e.order <= now { // a later order is garbled, or from a lost purge log whose store was emptied
 			g.invalidations.raise(e, 0)
 		}
 	}
@@ -150,8 +150,8 @@ func (j *Journal) Run(ctx context.Context) error {
 	}
 }
 
-// Close saves what is left. Call it after Run has returned. Further calls do nothing, since the file may
-// then belong to another process.
+// Close saves the pending invalidations. Call it after Run has returned. Further calls do nothing,
+// since the file may then belong to another process.
 func (j *Journal) Close() {
 	if !j.closed {
 		j.closed = true
@@ -159,8 +159,8 @@ func (j *Journal) Close() {
 	}
 }
 
-// save makes the invalidations so far durable, and reports whether it could. It rewrites the file after a
-// sweep, and if it has more than slack records beyond twice the unswept ones.
+// save makes the invalidations so far durable, and reports whether it succeeded. It rewrites the file
+// after a sweep, or if the file exceeds twice the unswept records by more than slack.
 func (j *Journal) save(slack int64) bool {
 	g := j.g
 	g.mu.Lock()

@@ -11,7 +11,7 @@ import (
 	"edgecdn/cache/store"
 )
 
-// boot opens the journal at path as a start with that number does.
+// boot simulates a start with the given boot number, and opens the journal at path.
 func boot(t *testing.T, path string, number uint64) (*Table, *Journal) {
 	table := filledTable(t, 0)
 	table.log = slog.New(slog.DiscardHandler)
@@ -72,7 +72,7 @@ func TestJournalKeepsOverflowAndDropsSwept(t *testing.T) {
 	}
 	journal.Close()
 	table.Invalidate([]uint64{1}, nil, 0)
-	journal.Close() // the file is no longer its own
+	journal.Close() // must not write: the file may belong to another process by now
 	if left, err := readJournal(path); len(left) != 1 || err != nil {
 		t.Errorf("%d records after the sweep, want only the swept order: %v", len(left), err)
 	}

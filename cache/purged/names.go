@@ -39,7 +39,7 @@ func (n *names) appendPrefixes(hashes []uint64, base, path string) []uint64 {
 	return hashes
 }
 
-// prefixOf returns the canonical form of a path prefix.
+// canonicalPrefix returns the canonical form of a path prefix.
 func canonicalPrefix(path string) string { return target.Canonical(strings.TrimSuffix(path, "/")) }
 
 // Labels returns the hashes of a response's path prefixes and groups. Groups are scoped to the host.
@@ -54,7 +54,7 @@ func (t *Table) Labels(r *message.Request, fields []message.Field) []uint64 {
 	return hashes
 }
 
-// A mark is one hashed name of a purge.
+// A hashedName is the hash of one name that a purge matches, with the purge's kind and mode.
 type hashedName struct {
 	hash    uint64 // 0 for Everything
 	kind    Kind
@@ -62,7 +62,7 @@ type hashedName struct {
 	staleAt int64 // time of a soft purge, in Unix nanoseconds
 }
 
-// marks validates and hashes purges.
+// hashNames validates purges and hashes their names.
 func (t *Table) hashNames(all []Purge) ([]hashedName, error) {
 	hashed := make([]hashedName, 0, len(all))
 	now := time.Now()
@@ -97,7 +97,7 @@ func (t *Table) widenForUnknownHost(p Purge) Purge {
 		return p
 	}
 	p.Kind, p.Name = Prefix, path
-	if p.Check() != nil { // too deep
+	if p.Check() != nil { // the prefix has too many segments
 		p.Kind, p.Name = Host, ""
 	}
 	return p

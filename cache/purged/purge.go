@@ -12,7 +12,7 @@ import (
 	"edgecdn/message"
 )
 
-// Kind says what a Purge names.
+// Kind is the type of a Purge's target.
 type Kind uint8
 
 // The kinds of purges.
@@ -24,7 +24,7 @@ const (
 	Everything                 // all stored responses
 )
 
-// Kinds names the kinds, by Kind - 1.
+// Kinds holds the name of each kind, indexed by Kind - 1.
 var Kinds = [...]string{"url", "prefix", "host", "group", "everything"}
 
 // String returns the kind's name in Kinds.
@@ -49,7 +49,7 @@ type Purge struct {
 	// Name is a target in origin form, a path prefix or a group name. Prefixes are case-sensitive and
 	// match whole segments: both "/a" and "/a/" match /a, /a?x and /a/b, but not /ab.
 	Name string
-	// At is the time of a soft purge, when stale windows start at the latest. Zero means now.
+	// At is the time of a soft purge. Stale windows start no later than this. Zero means now.
 	At time.Time
 }
 
@@ -68,8 +68,8 @@ func (p Purge) String() string {
 const PrefixDepthMax = 32
 
 var (
-	// ErrFull means that the sweep did not make room in the table in time. Nothing was purged; the caller
-	// may retry.
+	// ErrFull means that the sweep did not free space in the table in time. Nothing was purged; the
+	// caller may retry.
 	ErrFull = errors.New("cache: too many purges are waiting for the sweep")
 	// ErrInvalid means that a purge is malformed. Nothing was purged.
 	ErrInvalid = errors.New("cache: invalid purge")
@@ -84,8 +84,9 @@ func (t *Table) BeginOrder(boot uint64) { t.purges.advanceTo(boot << bootShift) 
 // bootShift allows one run a million purges per second for 12 days, or a thousand for 34 years.
 const bootShift = 40
 
-// Purge applies all under one order. After it returns, no new request finds a matching response and no
-// earlier fetch stores one. If the table is full, it waits up to fullTableWait for the sweep.
+// Purge applies the given purges under one order. After it returns, no new request finds a matching
+// response and no earlier fetch stores one. If the table is full, it waits up to fullTableWait for the
+// sweep.
 func (t *Table) Purge(all []Purge) (order uint64, err error) {
 	hashed, err := t.hashNames(all)
 	if err == nil {
@@ -117,7 +118,7 @@ func (t *Table) Replay(order uint64, all []Purge) error {
 // need no replay.
 func (t *Table) SweptOrder() uint64 { return t.purges.swept.Load() }
 
-// Check returns an ErrInvalid that says what is wrong with p, or nil.
+// Check validates p. Its errors wrap ErrInvalid.
 func (p Purge) Check() error {
 	invalid := func(what string) error { return fmt.Errorf("%w: %s", ErrInvalid, what) }
 	switch {

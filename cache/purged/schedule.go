@@ -1,7 +1,7 @@
 package purged
 
-// schedule.go decides when to sweep. No schedule affects what is served: a purge stays in the table and in
-// the log until it is swept.
+// schedule.go decides when to sweep. The schedule never affects which responses are served, because a
+// purge stays in the table and in the log until it is swept.
 
 import (
 	"context"
@@ -10,19 +10,20 @@ import (
 )
 
 const (
-	// smallDisk is the number of objects up to which the disk is swept after every purge.
+	// smallDiskObjects is the number of objects up to which the disk is swept after every purge.
 	smallDiskObjects = 10_000
 	// On a larger disk, invalidations and narrow purges wait until the load reaches dueLoad, or for deferMax.
 	dueLoad  = 1.0 / 16
 	deferMax = 24 * time.Hour
-	// crowded is the load above which the sweep stops pausing.
+	// highLoad is the load above which the sweep stops pausing.
 	highLoad = 0.5
-	// logBytesMax is half the size limit of the purge log. logEntryBytes is charged for each entry
-	// beside its names, and also keeps the number of unswept entries under the log's limit.
+	// logBytesMax is half the size limit of the purge log. logEntryBytes is the overhead charged per
+	// entry, in addition to its names. It also keeps the number of unswept entries under the log's
+	// limit.
 	logBytesMax, logEntryBytes = 128 << 20, 1 << 10
 )
 
-// backlog measures what awaits the sweep, apart from the names in the table.
+// backlog tracks the unswept purges in ways that the table's size does not capture.
 type backlog struct {
 	logBytes       atomic.Int64  // estimated size of the purges in the log
 	lastBroadPurge atomic.Uint64 // order of the latest purge of a host or of everything
@@ -49,8 +50,8 @@ func (g *generations) load() float64 {
 
 func (g *generations) underPressure() bool { return g.load() > highLoad }
 
-// diskDue reports whether the pending purges justify reading every header on disk. Invalidations do if
-// they cannot be saved.
+// diskDue reports whether the pending purges justify reading every header on disk. Invalidations that
+// cannot be saved always justify it.
 func (t *Table) diskDue(waited time.Duration) bool {
 	g := &t.purges
 	passed := g.lastPassOrder.Load()
@@ -62,9 +63,9 @@ func (t *Table) diskDue(waited time.Duration) bool {
 type schedule struct {
 	pendingSince time.Time // zero if nothing awaits a full pass
 	nextFull     time.Time
-	running      bool // a full pass; on a large disk it takes hours
-	failed       bool // the last full pass
-	// abandon ends the running pass, which began at startLoad.
+	running      bool // a full pass is in progress; on a large disk it takes hours
+	failed       bool // the last full pass failed
+	// abandon cancels the running pass. startLoad is the load when that pass began.
 	abandon   context.CancelFunc
 	startLoad float64
 
@@ -102,7 +103,7 @@ func (t *Table) Run(ctx context.Context) error {
 		switch {
 		case !t.NeedsSweep():
 		case s.running && s.startLoad < highLoad/2 && t.purges.underPressure():
-			s.abandon() // it would free too little: a pass retires only what preceded it
+			s.abandon() // restart it: a pass frees only the purges that preceded it
 		case t.startsFullPass(&s):
 			pass, cancel := context.WithCancel(ctx)
 			s.abandon, s.startLoad = cancel, t.purges.load()

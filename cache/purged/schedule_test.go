@@ -129,7 +129,7 @@ func TestLargeDiskSweepTriggers(t *testing.T) {
 	}
 }
 
-// The first pass to end in a flood of purges retires them, not only the few that preceded the slow pass.
+// A flood of purges restarts a slow pass, so that the first pass to finish covers them all.
 func TestHighLoadRestartsASlowPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table, disk := runOnLargeDisk(t)

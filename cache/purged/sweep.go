@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// These set the pause between passes (see pauseAfter). It ignores the purge rate, since hits do not
-	// depend on the sweep, but a crowded table skips it.
+	// These constants set the pause between passes (see pauseAfter). The pause ignores the purge rate,
+	// since hits do not depend on the sweep, but it is skipped above highLoad.
 	sweepPause       = time.Second
 	sweepPauseMax    = 10 * time.Minute
 	sweepPauseByDisk = 50
@@ -64,7 +64,8 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 	return pause, nil
 }
 
-// sweepMemory deletes the purged objects in memory, and their copies on disk. It retires no purge.
+// sweepMemory deletes the purged objects in memory, and their copies on disk. The purges stay in the
+// table.
 func (t *Table) sweepMemory(ctx context.Context) {
 	order, objects := t.Order(), int64(0)
 	inMemory := func(s store.Stored) *store.Meta {
@@ -76,14 +77,15 @@ func (t *Table) sweepMemory(ctx context.Context) {
 	}
 }
 
-// checkInMemory counts an object if it is purged, and returns what the sweep keeps of it.
+// checkInMemory counts an object if it is purged. It returns the Meta to keep, or nil to delete the
+// object.
 func (t *Table) checkInMemory(s store.Stored) *store.Meta {
 	kept, m := t.purgedBy(s.Meta())
 	if kept != nil {
 		t.purges.checkStored(s)
 		return kept
 	}
-	// Count by the same match: a second lookup could miss a purge that is still being written.
+	// Reuse the match for counting: a second lookup could miss a purge that is still being written.
 	if p, ok := s.Value().(*policy.Response); ok {
 		t.purges.record(PendingCheck{match: m, newer: m.hard != 0}, p, s.Seen(), true)
 	}
@@ -96,7 +98,7 @@ func pauseAfter(memory, disk time.Duration) time.Duration {
 	return min(max(sweepPause, memory+sweepPauseByDisk*disk), sweepPauseMax)
 }
 
-// retire drops the swept purges from the table.
+// dropSweptPurges removes the swept purges from the table.
 func (t *Table) dropSweptPurges() {
 	g := &t.purges
 	if passed := g.lastPassOrder.Load(); passed > g.swept.Load() {

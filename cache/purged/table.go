@@ -20,13 +20,14 @@ import (
 	"edgecdn/route"
 )
 
-// Store is what the table needs from the store.
+// Store is the part of the object store that the table uses.
 type Store interface {
 	Hasher() store.Hasher
-	// SetCheck is called once, first. The store then writes, moves or freshens an object only if check
+	// SetCheck is called once, by New. The store then writes, moves or freshens an object only if check
 	// returns its Meta.
 	SetCheck(check func(*store.Meta) *store.Meta)
-	// SetLeaving is called once, first. leaving receives objects that leave memory and are not on disk.
+	// SetLeaving is called once, by New. leaving receives objects that leave memory and are not on
+	// disk.
 	SetLeaving(leaving func(store.Stored))
 	// Walk visits the objects in memory; Sweep visits both tiers.
 	Walk(ctx context.Context, do func(s store.Stored)) error
@@ -39,7 +40,8 @@ type Config struct {
 	Store Store
 	// Match finds the route, and so the key rules, of a purged URL.
 	Match func(host, target string) (*route.Route, error)
-	// Settled returns the highest order, up to the given one, that no fetch in flight precedes.
+	// Settled returns the highest order, up to the given one, such that no fetch in flight began before
+	// it.
 	Settled func(order uint64) uint64
 	Log     *slog.Logger
 }
@@ -69,7 +71,7 @@ type Table struct {
 	log     *slog.Logger
 	stats   Stats
 
-	counting    chan struct{} // held while matches in memory are counted; guards countNext
+	counting    chan struct{} // held while matches in memory are counted; guards nextCountAt
 	nextCountAt time.Time
 }
 
@@ -122,9 +124,9 @@ func (t *Table) ChangedSince(names *store.Meta, order uint64) bool {
 	return t.purges.match(names, order) != match{}
 }
 
-// Invalidate records what an unsafe request has changed, and returns the new order. kept, which
-// may be nil, names that request's own response, whose fetch began at since; ok is false if
-// something else has purged it meanwhile.
+// Invalidate records the hashes that an unsafe request has invalidated, and returns the new order.
+// kept, which may be nil, is that request's own response, whose fetch began at order since. ok is false
+// if something else has purged that response meanwhile.
 func (t *Table) Invalidate(hashes []uint64, kept *store.Meta, since uint64) (order uint64, ok bool) {
 	return t.purges.invalidate(hashes, kept, since)
 }

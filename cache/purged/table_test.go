@@ -97,7 +97,7 @@ func TestFilterFalsePositives(t *testing.T) {
 	}
 }
 
-// fillInvalidations leaves no room outside the overflow table.
+// fillInvalidations fills the main table, so that further invalidations go to the overflow table.
 func fillInvalidations(g *generations) {
 	hashes, rng := make([]uint64, generationsMax), rand.New(rand.NewPCG(1, 2))
 	for i := range hashes {
@@ -106,7 +106,7 @@ func fillInvalidations(g *generations) {
 	g.invalidate(hashes, nil, 0)
 }
 
-// Until their table is full, invalidations match nothing else.
+// Until their table is full, invalidations have no false matches.
 func TestInvalidationsAreExact(t *testing.T) {
 	g := newGenerations()
 	fillInvalidations(g)
@@ -147,7 +147,8 @@ func TestInvalidationsCollide(t *testing.T) {
 	}
 }
 
-// At the limit a purge waits for the sweep, and fails without one. Invalidations take no room.
+// At the limit a purge waits for the sweep, and fails if none happens. Invalidations do not count
+// towards that limit.
 func TestPurgesFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGenerations()

@@ -1,8 +1,8 @@
-// Package forms reads what a PURGE, BAN or PURGEKEYS request selects, in the forms that applications send to
+// Package forms parses PURGE, BAN and PURGEKEYS requests, in the forms that applications send to
 // Varnish.
 //
-// Their patterns are regular expressions, but of a few fixed shapes, which this package reads as text. Anything that is not understood is an error, because a
-// confirmed purge that did nothing leaves old pages online.
+// Their patterns are regular expressions in a few fixed shapes, which this package parses as text. Any
+// other form is an error, because a purge that is confirmed but does nothing leaves old pages online.
 package forms
 
 import (
@@ -14,7 +14,7 @@ import (
 	"strings"
 )
 
-// Kind says what a Selection names.
+// Kind is the type of a Selection.
 type Kind int
 
 // The kinds of Selection.
@@ -25,7 +25,7 @@ const (
 	AllTags                 // every response of the application
 )
 
-// Selection is what a request purges.
+// Selection describes the responses that a request purges.
 type Selection struct {
 	Kind Kind
 	Path string
@@ -33,7 +33,7 @@ type Selection struct {
 	Soft bool
 	// Hosts are the names that the request lists in headers. The purge must cover them.
 	Hosts []string
-	// AllHosts is set if the request says that it is for every host.
+	// AllHosts is set if the request applies to every host.
 	AllHosts bool
 }
 
@@ -142,7 +142,7 @@ func (p *parser) readMethod(value string) error {
 	return nil
 }
 
-// selectingWords mark a header that widens or narrows a purge at some other cache.
+// selectingWords occur in the names of headers that widen or narrow a purge in other caches.
 var selectingWords = []string{
 	"all", "ban", "clear", "group", "groups", "host", "hosts", "invalidate", "invalidates", "keys", "path", "paths", "pattern", "pool", "prefix",
 	"regex", "regexp", "surrogate", "tag", "tags", "uri", "url", "urls", "wildcard", "xkey", "ykey",

@@ -23,7 +23,8 @@ func matchesAll(pattern string) bool {
 	return pattern == ".*" || pattern == ".+"
 }
 
-// parseTarget reads a request target. isPattern is set if the request says that it is a pattern.
+// parseTarget parses a request target. isPattern is set if the method or a header declares it a
+// pattern.
 func parseTarget(target string, isPattern bool) (Kind, string, error) {
 	start, open := strings.CutSuffix(target, ".*")
 	path, query, hasQuery := strings.Cut(start, "?")
@@ -38,12 +39,12 @@ func parseTarget(target string, isPattern bool) (Kind, string, error) {
 	return Folder, strings.TrimRight(path, "/"), nil
 }
 
-// looksLikePattern reports whether a path has a part of a regular expression that real paths lack.
+// looksLikePattern reports whether a path contains regular expression syntax that real paths do not.
 func looksLikePattern(path string) bool {
 	return slices.ContainsFunc([]string{".*", "/.+", `\`, "]*", "]+", "[^"}, func(part string) bool { return strings.Contains(path, part) })
 }
 
-// folderOf returns the deepest folder that has all paths with the given start.
+// folderOf returns the deepest folder that contains all paths beginning with start.
 func folderOf(start string) string {
 	return strings.TrimRight(start[:strings.LastIndexByte(start, '/')], "/")
 }
