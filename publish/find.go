@@ -201,7 +201,7 @@ func (m *manifest) notFoundPage(r Request) File {
 	return found
 }
 
-// Sibling returns the file of the live version whose name is that of File plus a suffix.
+// Sibling returns the live version's file at File.Path plus suffix.
 func (f *Found) Sibling(suffix string) (File, bool) { return f.live.find(f.File.Path + suffix) }
 
 // Replaced returns the content with hash h that a path had in an earlier version, so that

@@ -95,8 +95,8 @@ func (b *eventBuffer) positionAfter(id string) (position int64, ok bool) {
 	return position, found == 1 && b.changed != nil
 }
 
-// eventsFrom returns the text of n whole events, starting at position. If there are none yet, the
-// caller can block on wait. wait is nil if the stream has ended or the events have been evicted.
+// eventsFrom returns the text of n whole events, starting at position. If n is 0, the caller can block
+// on wait; a nil wait then means that the stream has ended or the events have been evicted.
 func (b *eventBuffer) eventsFrom(position int64) (text []byte, n int64, wait <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

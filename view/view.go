@@ -54,8 +54,7 @@ type Member struct {
 	Place *Place `json:"place,omitempty"`
 	// Out reports whether an operator has taken the node out of DNS.
 	Out bool `json:"out,omitempty"`
-	// Missing is the reason why the node's data is absent: "silent", "left", "older version" or "no
-	// answer".
+	// Missing is why the node's data is absent: "silent", "left", "older version" or "no answer".
 	Missing string `json:"missing,omitempty"`
 }
 
