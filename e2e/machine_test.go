@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// bootScript sets up the machine's root file system and execs systemd as PID 1. The host's enabled
-// units are removed, so systemd starts only the units that it needs itself.
+// bootScript sets up the machine's root file system and execs systemd as PID 1. It hides the host's
+// enabled units, so systemd starts only the units that it needs itself.
 const bootScript = `set -e
 mount --make-rprivate /
 mount -t tmpfs tmpfs "$1"
