@@ -2,13 +2,13 @@ package pool
 
 // breaker.go is the circuit breaker of one endpoint:
 //
-//	closed --failures in a row, or a share of them--> open --time--> half-open
+//	closed --consecutive failures, or failure ratio-> open --time--> half-open
 //	   ^                                               ^  (longer each time) |
 //	   |                                               +----a trial fails----+
 //	   +--------------------------trials succeed-----------------------------+
 //
-// It is not a library's because it shares the pool's lock and is asked by the
-// choice: how many of the pool are open, who is due for a trial.
+// A library would not fit: the breaker shares the pool's lock, and endpoint selection needs to know how
+// many breakers are open and which are due for a trial.
 
 import (
 	"math/rand/v2"
@@ -31,16 +31,16 @@ func (s breakerState) String() string { return breakerNames[s] }
 // breaker is guarded by its pool's lock. The zero value is closed.
 type breaker struct {
 	state         breakerState
-	streak        int       // failures in a row while closed
-	window        window    // while closed
-	until         time.Time // open: when the first trial may begin
-	openCount     int       // opened in a row, without a time closed between
-	trials        int       // let through and not yet judged
+	streak        int       // consecutive failures while closed
+	window        window    // recent outcomes while closed
+	until         time.Time // while open: earliest time of the first trial
+	openCount     int       // times opened since it was last closed
+	trials        int       // trial requests in flight
 	passed        int       // trials that succeeded
-	wasLastUsable bool      // opened when nobody else was left: its first answer closes it
+	wasLastUsable bool      // opened on the last usable endpoint; the first response closes it
 }
 
-// due says whether a request may go through as a trial.
+// trialDue reports whether a trial request may start now.
 func (b *breaker) trialDue(now time.Time, cfg *Breaker) bool {
 	switch b.state {
 	case breakerOpen:
@@ -51,7 +51,7 @@ func (b *breaker) trialDue(now time.Time, cfg *Breaker) bool {
 	return false
 }
 
-// admit lets a trial through, which due allowed.
+// startTrial counts a new trial request. The caller must have checked that one is allowed.
 func (b *breaker) startTrial() {
 	if b.state == breakerOpen {
 		b.state, b.passed = breakerHalfOpen, 0
@@ -59,9 +59,8 @@ func (b *breaker) startTrial() {
 	b.trials++
 }
 
-// observe judges the outcome of a request. One that began while the breaker was
-// closed and ends after it has opened says nothing new: trial marks those that were
-// let through since.
+// observe updates the breaker with the outcome of a request. trial marks a request that was admitted
+// after the breaker opened; while it is not closed, all other outcomes are ignored.
 func (b *breaker) observe(now time.Time, failed, trial bool, cfg *Breaker) {
 	if cfg.Off {
 		*b = breaker{trials: b.trials}
@@ -80,20 +79,20 @@ func (b *breaker) observe(now time.Time, failed, trial bool, cfg *Breaker) {
 		}
 	default:
 		switch {
-		case !trial: // it began before the breaker opened
+		case !trial: // the request began before the breaker opened
 		case !failed:
 			if b.passed++; b.passed >= cfg.Trials {
 				*b = breaker{trials: b.trials}
 			}
 		case b.state == breakerHalfOpen:
 			b.open(now, cfg)
-		default: // one of all that are tried
+		default: // a forced request failed while the breaker is open
 			b.passed = 0
 		}
 	}
 }
 
-// note counts a failure while the breaker is closed, and leaves it so.
+// countFailure counts a failure if the breaker is closed, without opening it.
 func (b *breaker) countFailure(now time.Time, cfg *Breaker) {
 	if b.state == breakerClosed {
 		b.window.add(now, cfg.Window, true)
@@ -101,17 +100,17 @@ func (b *breaker) countFailure(now time.Time, cfg *Breaker) {
 	}
 }
 
-// often says whether so large a share of the requests fails that the breaker should open.
+// atRatio reports whether the failure ratio in the window has reached the threshold for opening.
 func (b *breaker) atRatio(now time.Time, cfg *Breaker) bool {
 	total, bad := b.window.sum(now, cfg.Window)
 	return total >= cfg.Requests && bad*100 >= total*cfg.Ratio
 }
 
-// failing says whether the last request failed, or too many do.
+// failing reports whether the last request failed or the failure ratio has reached its threshold.
 func (b *breaker) failing(now time.Time, c *Breaker) bool { return b.streak > 0 || b.atRatio(now, c) }
 
-// open opens the breaker, for longer each time, and not for all nodes and endpoints
-// the same.
+// open opens the breaker. The duration doubles each time, and has jitter so that nodes and endpoints do
+// not retry together.
 func (b *breaker) open(now time.Time, cfg *Breaker) {
 	d := cfg.Open
 	for range b.openCount {
@@ -125,18 +124,18 @@ func (b *breaker) open(now time.Time, cfg *Breaker) {
 	b.until = now.Add(jitter(d))
 }
 
-// jitter returns d give or take a fifth.
+// jitter returns a random duration within 20 % of d.
 func jitter(d time.Duration) time.Duration {
 	return d*4/5 + rand.N(d*2/5+1)
 }
 
-// window counts outcomes in ten slices of time.
+// window counts outcomes in a sliding window of ten time buckets.
 type window struct {
 	buckets [10]struct{ total, failed int }
-	newest  int64 // number of the newest slice since the epoch
+	newest  int64 // number of the newest bucket, counted from the Unix epoch
 }
 
-// turn forgets what is older than the window.
+// advance clears the buckets that have left the window and returns the current bucket's number.
 func (w *window) advance(now time.Time, length time.Duration) int64 {
 	n := now.UnixNano() / max(int64(length)/int64(len(w.buckets)), 1)
 	if n-w.newest >= int64(len(w.buckets)) {

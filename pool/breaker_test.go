@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// onlyA asks for the first of two endpoints.
+// onlyA selects the first of two endpoints.
 var onlyA = Hint{Avoid: []string{"b:1"}, Only: true}
 
-// A timeline of an endpoint that fails, stays away, and comes back.
+// An endpoint fails, keeps failing for a while, and recovers.
 func TestBreakerTimeline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(2))
@@ -34,7 +34,8 @@ func TestBreakerTimeline(t *testing.T) {
 			fails()
 		}
 		want(t, "after 5 in a row", state(t, p, "a:1").Breaker, "open")
-		// It fails on: 1 s, 2, 4, ... 30, give or take a fifth, one trial each time.
+		// While it keeps failing, the breaker stays open for 1, 2, 4, ... 30 s (±20 %), with one trial
+		// each time.
 		for _, seconds := range []float64{1, 2, 4, 8, 16, 30, 30} {
 			start := time.Now()
 			for !fails() {
@@ -59,7 +60,7 @@ func TestBreakerTimeline(t *testing.T) {
 		}
 		want(t, "trials at once", len(trials), 3)
 		want(t, "half-open", state(t, p, "a:1").Breaker, "half-open")
-		trials[0].Done() // the caller gave up: says nothing
+		trials[0].Done() // the caller gave up, so there is no outcome
 		trials[1].Observe(good)
 		trials[2].Observe(good)
 		want(t, "after two", state(t, p, "a:1").Breaker, "half-open")
@@ -96,11 +97,11 @@ func TestBreakerOpensByRatio(t *testing.T) {
 			sendRequest(t, p, onlyA, []Outcome{bad, good}[n%2])
 			time.Sleep(20 * time.Millisecond)
 		}
-		want(t, "50 % fail: requests until it opens", n, 21) // at 20, ten have failed; the last failure makes it judge
+		want(t, "50 % fail: requests until it opens", n, 21) // 10 of 20 have failed, but only the next failure checks the ratio
 	})
 }
 
-// What began before the breaker opened and fails after it says nothing new.
+// Failures of requests that began before the breaker opened are ignored.
 func TestLateFailuresDoNotReopenBreaker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(2))
@@ -132,7 +133,7 @@ func TestLateFailuresDoNotReopenBreaker(t *testing.T) {
 	})
 }
 
-// Requests that cannot be sent again are not used for trials while others can be asked.
+// Requests that cannot be retried are not used as trials while another endpoint is usable.
 func TestNonRetryableRequestsAvoidTrials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := static(2)
@@ -146,12 +147,12 @@ func TestNonRetryableRequestsAvoidTrials(t *testing.T) {
 		want(t, "any", sendRequest(t, p, Hint{}, bad), "a:1")
 		sendRequest(t, p, Hint{AvoidTrial: true}, bad)
 		time.Sleep(3 * time.Second)
-		sendRequest(t, p, Hint{AvoidTrial: true}, good) // nobody else is left
+		sendRequest(t, p, Hint{AvoidTrial: true}, good) // no other endpoint is left
 	})
 }
 
-// Beyond the configured share of unusable endpoints all are tried, and close again
-// by what comes of it.
+// If more than open_share of the endpoints are unusable, all get traffic, and successful requests close
+// their breakers.
 func TestPanicThreshold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := static(4)
@@ -171,7 +172,7 @@ func TestPanicThreshold(t *testing.T) {
 			picked[sendRequest(t, p, Hint{}, bad)]++
 		}
 		want(t, "three are open: asked", len(picked), 4)
-		for range 100 { // half are closed soon, and believed; the rest is let in by trials
+		for range 100 { // half close quickly, which ends panic mode; trials close the rest
 			sendRequest(t, p, Hint{}, good)
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -181,7 +182,7 @@ func TestPanicThreshold(t *testing.T) {
 	})
 }
 
-// The default: where all are open nobody is asked, and at once.
+// By default, if all breakers are open, Pick fails immediately.
 func TestFailsFastWhenAllBreakersAreOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(3))
@@ -254,7 +255,7 @@ func TestQueue(t *testing.T) {
 		four := <-results
 		startPick(t.Context(), 5)
 		cfg.Concurrency = 3
-		if err := p.Apply(cfg); err != nil { // more slots: those who wait get them
+		if err := p.Apply(cfg); err != nil { // a higher limit admits the waiting request
 			t.Fatal(err)
 		}
 		five := <-results

@@ -1,6 +1,6 @@
 package pool
 
-// choose.go decides who gets a request: who may, then by the policy.
+// choose.go selects the endpoint for a request: it finds the candidates, then applies the policy.
 
 import (
 	"math"
@@ -9,49 +9,49 @@ import (
 	"time"
 )
 
-// endpoint is what is known of one address. All but the address is guarded by the
-// pool's lock.
+// endpoint is the state of one address. All fields but address are guarded by Pool.mu.
 type endpoint struct {
 	address             string
 	spec                Endpoint
-	discovered          bool // by DNS
+	discovered          bool // found through DNS
 	inflight            int
 	picks               uint64
 	failures            uint64
-	consecutiveFailures int   // failures since the last success
-	lastErr             error // of the last failure; may be nil
-	currentWeight       int64 // of smooth round robin
+	consecutiveFailures int
+	lastErr             error // error of the last failure; may be nil
+	currentWeight       int64 // for smooth weighted round robin
 	latency             latency
 	breaker             breaker
 	silence             silence
 	outages             outages
-	removed             bool // from the pool
+	removed             bool // no longer in the pool
 
 	lastResponse time.Time
-	firstCheck   *firstCheck // nil once it has ended, and without health checks
+	firstCheck   *firstCheck // nil after the first check, or if health checks are off
 
-	up          bool // what probes say
+	up          bool // according to health checks
 	probed      bool
-	since       time.Time // of up, or of the endpoint
-	probeStreak int       // probes in a row that say otherwise
+	since       time.Time // when up last changed, or when the endpoint was added
+	probeStreak int       // consecutive probes that contradict up
 	probeErr    string
-	recovered   time.Time // slow start from here; zero for none
-	// generation is the pool's when the endpoint was added; 0 once it has recovered from an outage.
+	recovered   time.Time // when slow start began; zero if not in slow start
+	// generation is Pool.generation at the time the endpoint was added, or 0 once it has recovered from
+	// an outage.
 	generation int
 }
 
-// way is how an endpoint came to be chosen.
+// pickKind describes how an endpoint was chosen.
 type pickKind uint8
 
 const (
 	pickNormal pickKind = iota
-	pickTrial           // its breaker lets a trial through
-	pickForced          // its breaker is open, and all are tried
+	pickTrial           // its breaker admits a trial request
+	pickForced          // its breaker is not closed, but the pool is trying all endpoints
 )
 
-// candidates returns who may be asked, of one tier, in a slice that the next call
-// uses again. all says that more of the pool is unusable than may be believed.
-// Called with mu held.
+// candidates returns the eligible endpoints of one priority tier, in a slice that the next call reuses.
+// tryAll reports that too many endpoints are unusable, so health and breakers were ignored. Called with
+// mu held.
 func (p *Pool) candidates(now time.Time, hint Hint) (list []*endpoint, tryAll bool) {
 	unusable := 0
 	for _, e := range p.endpoints {
@@ -71,7 +71,7 @@ func (p *Pool) candidates(now time.Time, hint Hint) (list []*endpoint, tryAll bo
 	}
 }
 
-// doubtful reports whether an endpoint is only a last resort for this request, whatever its
+// isLastResort reports whether an endpoint is only a last resort for this request, whatever its
 // priority. Called with mu held.
 func (p *Pool) isLastResort(now time.Time, hint *Hint, e *endpoint) bool {
 	if e.firstCheck != nil && e.firstCheck.othersPassed && e.address != hint.Prefer {
@@ -80,7 +80,7 @@ func (p *Pool) isLastResort(now time.Time, hint *Hint, e *endpoint) bool {
 	return hint.Silence > 0 && now.Sub(e.lastResponse) >= hint.Silence && p.failingURLs.isFailing(now, p.cfg.Breaker.Window, hint.URL, e)
 }
 
-// tier returns those of the lowest tier that has any. Called with mu held.
+// bestTier returns the eligible endpoints with the lowest priority number. Called with mu held.
 func (p *Pool) bestTier(now time.Time, hint Hint, tryAll, lastResort bool) []*endpoint {
 	list, lowest := p.scratch[:0], math.MaxInt
 	for _, e := range p.endpoints {
@@ -139,7 +139,7 @@ func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, pickKind) {
 			return e, pickTrial
 		}
 	}
-	if len(closed) == 0 { // a steady one, and nobody is
+	if len(closed) == 0 { // the request avoids trials, but every candidate needs one
 		list[0].breaker.startTrial()
 		return list[0], pickTrial
 	}
@@ -157,7 +157,7 @@ func (p *Pool) byAffinity(now time.Time, hint Hint, list []*endpoint) *endpoint 
 	return nil
 }
 
-// policy picks one of a list. Called with mu held.
+// byPolicy picks an endpoint from list by the configured policy. Called with mu held.
 func (p *Pool) byPolicy(now time.Time, hint Hint, list []*endpoint) *endpoint {
 	if len(list) == 1 {
 		return list[0]
@@ -173,11 +173,11 @@ func (p *Pool) byPolicy(now time.Time, hint Hint, list []*endpoint) *endpoint {
 	return p.ewma(now, list)
 }
 
-// slowest is the share of its weight that an endpoint begins with.
+// slowStartMin is the fraction of its weight that an endpoint has at the beginning of slow start.
 const slowStartMin = 0.1
 
-// share is the weight that an endpoint has now: less than its own while it is new
-// or has just recovered.
+// effectiveWeight returns an endpoint's weight, reduced during slow start if it is new or has just
+// recovered.
 func (p *Pool) effectiveWeight(now time.Time, e *endpoint) float64 {
 	weight := float64(*e.spec.Weight)
 	if e.recovered.IsZero() {
@@ -191,9 +191,9 @@ func (p *Pool) effectiveWeight(now time.Time, e *endpoint) float64 {
 	return weight * max(slowStartMin, float64(age)/float64(*p.cfg.SlowStart))
 }
 
-// roundRobin is smooth: an endpoint of weight 5 beside two of weight 1 gets
-// a a b a c a a, not a a a a a b c. Each gains its weight, the richest is chosen
-// and pays what all have gained.
+// roundRobin implements smooth weighted round robin: weights 5, 1 and 1 give a a b a c a a, not a a a a
+// a b c. Each endpoint's counter grows by its weight. The highest counter wins and is reduced by the
+// sum of the weights.
 func (p *Pool) roundRobin(now time.Time, list []*endpoint) *endpoint {
 	var best *endpoint
 	total := int64(0)
@@ -209,8 +209,8 @@ func (p *Pool) roundRobin(now time.Time, list []*endpoint) *endpoint {
 	return best
 }
 
-// leastConnections takes the one with the fewest requests under way for its weight,
-// any of them where several are.
+// leastConnections picks the endpoint with the fewest requests in flight relative to its weight. Ties
+// are broken at random.
 func (p *Pool) leastConnections(now time.Time, list []*endpoint) *endpoint {
 	var best *endpoint
 	lowest, ties := math.Inf(1), 0
@@ -228,8 +228,8 @@ func (p *Pool) leastConnections(now time.Time, list []*endpoint) *endpoint {
 	return best
 }
 
-// ewma takes the cheaper of two that are drawn by weight: not all nodes run to the
-// one that is best at the moment.
+// ewma picks the cheaper of two endpoints drawn at random by weight (power of two choices), so that the
+// nodes do not all rush to the currently fastest one.
 func (p *Pool) ewma(now time.Time, list []*endpoint) *endpoint {
 	total := 0.0
 	for _, e := range list {
@@ -243,7 +243,8 @@ func (p *Pool) ewma(now time.Time, list []*endpoint) *endpoint {
 	return a
 }
 
-// draw picks one by weight, not the one given. total is the weight of the others.
+// pickWeighted picks a random endpoint other than exclude, by weight. total is the sum of the weights
+// without exclude.
 func (p *Pool) pickWeighted(now time.Time, list []*endpoint, total float64, exclude *endpoint) *endpoint {
 	x := rand.Float64() * total
 	var last *endpoint
@@ -259,23 +260,24 @@ func (p *Pool) pickWeighted(now time.Time, list []*endpoint, total float64, excl
 	return last
 }
 
-// latency is a moving average that jumps up to a peak at once and comes down
-// slowly: the average of what an endpoint was, the worst of what it is.
+// latency is a peak-sensitive moving average (peak EWMA): it jumps to a higher sample immediately and
+// decays slowly.
 type latency struct {
 	value time.Duration
 	at    time.Time
 }
 
 const (
-	// latencyTau is the time in which what was seen loses 63 % of its say.
+	// latencyTau is the time constant of the decay: a sample loses 63 % of its weight in this time.
 	latencyTau = 10 * time.Second
-	// failurePenalty is the latency that a failure counts as, at the least: an
-	// endpoint that fails at once is not a fast one.
+	// failurePenalty is the minimum latency recorded for a failure, so that an endpoint that fails
+	// immediately does not look fast.
 	failurePenalty = time.Second
-	// unknownPenalty is the cost of each request under way to an endpoint of which
-	// nothing is known: one is worth a try, not all.
+	// unknownPenalty is the cost of each request in flight to an endpoint without latency data. Such an
+	// endpoint should get one request, but not all of them.
 	unknownPenalty = 100 * time.Millisecond
-	// latencyKept is how long anything is known: what has faded to nothing is not fast.
+	// latencyMaxAge is the age at which an average counts as unknown. Otherwise it would decay to zero
+	// and look fast.
 	latencyMaxAge = 5 * latencyTau
 )
 
@@ -293,16 +295,16 @@ func (l *latency) observe(now time.Time, o Outcome) {
 	case l.at.IsZero() || seen >= old:
 		l.value = seen // a peak
 	case o.Canceled:
-		return // it says that the latency is more than seen, and so it is
+		return // the sample is only a lower bound, and the average is already higher
 	default:
-		// What has decayed since the last look makes room for what is seen.
+		// The new sample gets the weight that the old value has lost since the last update.
 		w := math.Exp(-now.Sub(l.at).Seconds() / latencyTau.Seconds())
 		l.value = time.Duration(float64(l.value)*w + float64(seen)*(1-w))
 	}
 	l.at = now
 }
 
-// cost of another request beside those under way.
+// cost returns the cost of sending one more request, given the number in flight.
 func (l *latency) cost(now time.Time, inflight int) float64 {
 	if l.at.IsZero() || now.Sub(l.at) > latencyMaxAge {
 		return float64(unknownPenalty) * float64(inflight)

@@ -18,11 +18,11 @@ const (
 	priorityMax  = 100
 	resolversMax = 8
 	payloadMax   = 4096
-	// readyTimeout is how long requests wait for the first answer of DNS, or a first health check.
+	// readyTimeout is how long requests wait for the first DNS lookup or a first health check.
 	readyTimeout = 5 * time.Second
 )
 
-// Policies.
+// Load balancing policies.
 const (
 	PolicyEWMA             = "ewma"
 	PolicyRoundRobin       = "round-robin"
@@ -30,7 +30,7 @@ const (
 	PolicyMaglev           = "maglev"
 )
 
-// Kinds of probes, and of records.
+// Types of health checks and of DNS records.
 const (
 	HealthOff   = "off"
 	HealthHTTP  = "http"
@@ -40,7 +40,7 @@ const (
 	DiscoverSRV = "srv"
 )
 
-// Endpoint is one place where the service is.
+// Endpoint is one server of the service.
 type Endpoint struct {
 	// Host and port of the endpoint. The port defaults to that of the origin or stream.
 	Address string `yaml:"address"`
@@ -52,7 +52,7 @@ type Endpoint struct {
 	Priority int `yaml:"priority"`
 }
 
-// Discover says how endpoints are found in DNS.
+// Discover configures endpoint discovery through DNS.
 type Discover struct {
 	// DNS name to resolve into endpoints.
 	Name string `yaml:"name"`
@@ -70,7 +70,7 @@ func (d Discover) key() string {
 	return strings.Join(append([]string{d.Name, d.Type, d.TTLMin.String(), d.TTLMax.String()}, d.Resolvers...), " ")
 }
 
-// Health says how endpoints are probed.
+// Health configures active health checks.
 type Health struct {
 	// Type of active health check: `http`, `tcp`, `udp` (streams only) or `off`. With `off`, only real
 	// traffic detects failures. Default: off.
@@ -103,7 +103,7 @@ type Health struct {
 
 func (h Health) key() string { return fmt.Sprintf("%+v", h) }
 
-// Breaker says when an endpoint is left alone for a while because requests to it fail.
+// Breaker configures the circuit breaker, which pauses traffic to a failing endpoint.
 type Breaker struct {
 	// Disables the circuit breaker.
 	Off bool `yaml:"off"`
@@ -127,7 +127,7 @@ type Breaker struct {
 	OpenShare int `yaml:"open_share"`
 }
 
-// Config of a pool.
+// Config configures a pool.
 type Config struct {
 	// Servers to balance requests across.
 	Endpoints []Endpoint `yaml:"endpoints"`
@@ -150,15 +150,15 @@ type Config struct {
 	// Maximum time that a request waits in the origin's queue before it gets 503. Default: 5s.
 	QueueTimeout time.Duration `yaml:"queue_timeout"`
 
-	// Port of endpoints that have none.
+	// Port is the default port for endpoints without one.
 	Port int `yaml:"-" json:"-"`
-	// Probe holds what Health does not say: TLS, the service's Host, how to dial.
+	// Probe holds the health check settings that Health lacks: TLS, the service's Host and the dialer.
 	Probe Probe `yaml:"-" json:"-"`
-	// Gone is called with an address that is no endpoint any more.
+	// Gone is called with the address of each endpoint that leaves the pool.
 	Gone func(address string) `yaml:"-" json:"-"`
 }
 
-// WithDefaults returns the configuration with what was left out filled in.
+// WithDefaults returns the configuration with defaults for unset fields.
 func (c Config) WithDefaults() Config {
 	c.Endpoints = slices.Clone(c.Endpoints)
 	for i := range c.Endpoints {
@@ -196,7 +196,7 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// Validate reports everything that cannot work, each by its path in this struct.
+// Validate calls report for each invalid setting, with its path in this struct.
 func (c Config) Validate(report func(path, problem string)) {
 	if len(c.Endpoints) > endpointsMax {
 		report("endpoints", fmt.Sprintf("too many endpoints (%d): the limit is %d", len(c.Endpoints), endpointsMax))
@@ -309,7 +309,7 @@ func (h Health) validatePayload(report func(path, problem string), key, text str
 	}
 }
 
-// payload returns the bytes that Health.Send or Health.Expect stands for.
+// payload decodes the text of Health.Send or Health.Expect.
 func payload(text string) ([]byte, error) {
 	if digits, ok := strings.CutPrefix(text, "hex:"); ok {
 		return hex.DecodeString(strings.Join(strings.Fields(digits), ""))
@@ -334,7 +334,7 @@ func (b Breaker) validate(report func(path, problem string)) {
 	checkRange(report, "open_share", b.OpenShare, 1, 100)
 }
 
-// given returns what a key says, 0 where it was left out.
+// valueOrZero returns *value, or the zero value if value is nil.
 func valueOrZero[T any](value *T) (v T) {
 	if value != nil {
 		v = *value
@@ -342,7 +342,8 @@ func valueOrZero[T any](value *T) (v T) {
 	return v
 }
 
-// bounds lets 0 pass: it is the default, or allowed.
+// checkRange reports a problem if n is out of range. It accepts 0, which is either valid or selects the
+// default.
 func checkRange(report func(path, problem string), path string, n, low, high int) {
 	if n != 0 && (n < low || n > high) {
 		report(path, fmt.Sprintf("%d is out of range: use %d to %d", n, low, high))
@@ -355,7 +356,7 @@ func checkDuration(report func(path, problem string), path string, d, low, high 
 	}
 }
 
-// addressProblem says what keeps text from being an address; "" is nothing.
+// addressProblem returns why text is not a valid address, or "".
 func addressProblem(text string) string {
 	if text == "" {
 		return "is missing: set the host and port, such as 10.0.0.1:8080"
@@ -374,7 +375,7 @@ func addressProblem(text string) string {
 
 func isIP(host string) bool { _, err := netip.ParseAddr(host); return err == nil }
 
-// split parts host and port, of which the latter may be missing.
+// splitHostPort is like net.SplitHostPort, but the port is optional.
 func splitHostPort(address string) (host, port string) {
 	if isIP(address) { // an IPv6 address without brackets
 		return address, ""
@@ -391,7 +392,7 @@ func (e Endpoint) HasPort() bool {
 	return port != ""
 }
 
-// withPort returns the endpoint with a port in its address, and a weight.
+// withPort returns the endpoint with the default port and weight filled in.
 func (e Endpoint) withPort(port int) Endpoint {
 	host, own := splitHostPort(e.Address)
 	if own == "" {

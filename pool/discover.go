@@ -1,9 +1,8 @@
 package pool
 
-// discover.go finds endpoints in DNS and looks again when the answer's TTL is over.
-// What is found replaces what was found before; connections to addresses that stay
-// do not notice. An answer that names nobody, or none, changes nothing: the last good
-// one stays, and is asked for again soon.
+// discover.go finds endpoints in DNS and repeats the lookup when the TTL expires. Each result replaces
+// the previous one, without affecting connections to the addresses that remain. After an empty or
+// failed lookup, the last good result stays in use and the lookup is retried soon.
 
 import (
 	"cmp"
@@ -23,18 +22,18 @@ import (
 )
 
 const (
-	lookupTimeout = 2 * time.Second // of one question to one resolver
+	lookupTimeout = 2 * time.Second // for one query to one resolver
 	udpSize       = 1232
-	// targetsMax bounds the names of an SRV answer, and the aliases of one name.
+	// targetsMax limits the targets of an SRV answer, and aliasesMax the length of a CNAME chain.
 	targetsMax = 32
 	aliasesMax = 8
-	// After failures it is asked again after retryFirst to retryLast, at random.
+	// Failed lookups are retried with a jittered backoff that grows from retryMin to retryMax.
 	retryMin   = time.Second
 	retryMax   = 30 * time.Second
 	resolvConf = "/etc/resolv.conf"
 )
 
-// discover looks up until ctx ends.
+// discover repeats the DNS lookup until ctx ends.
 func (p *Pool) discover(ctx context.Context) {
 	failures := 0
 	for {
@@ -46,7 +45,7 @@ func (p *Pool) discover(ctx context.Context) {
 			return
 		}
 		pause := min(max(ttl, d.TTLMin), d.TTLMax)
-		pause += rand.N(pause/20 + 1) // not all nodes at once
+		pause += rand.N(pause/20 + 1) // jitter, so that nodes do not query together
 		if err == nil {
 			failures = 0
 		} else {
@@ -63,7 +62,7 @@ func (p *Pool) discover(ctx context.Context) {
 	}
 }
 
-// resolve takes the result of a look-up.
+// applyLookup updates the pool with the result of a lookup.
 func (p *Pool) applyLookup(found []Endpoint, pause time.Duration, err error) {
 	p.mu.Lock()
 	now := time.Now()
@@ -71,7 +70,7 @@ func (p *Pool) applyLookup(found []Endpoint, pause time.Duration, err error) {
 	p.resolved = resolution{at: now, next: now.Add(pause), err: err}
 	p.markReady()
 	name := p.cfg.Discover.Name
-	if err != nil && (len(found) == 0 || len(p.discovered) > 0) { // a part is better than nothing
+	if err != nil && (len(found) == 0 || len(p.discovered) > 0) { // a partial result is used only if there is no earlier one
 		p.mu.Unlock()
 		p.stats.ResolutionsFailed.Add(1)
 		if before == nil || before.Error() != err.Error() {
@@ -94,9 +93,8 @@ func (p *Pool) applyLookup(found []Endpoint, pause time.Duration, err error) {
 	}
 }
 
-// lookUp returns the endpoints that DNS knows, in an order that does not depend on
-// that of the answer, and how long they may be believed. With an error it returns what
-// it has found until then.
+// lookUp returns the endpoints from DNS, sorted, and their TTL. On an error it also returns the
+// endpoints found so far.
 func lookUp(ctx context.Context, d Discover) (found []Endpoint, ttl time.Duration, err error) {
 	names := []string{d.Name}
 	if len(d.Resolvers) == 0 {
@@ -107,8 +105,8 @@ func lookUp(ctx context.Context, d Discover) (found []Endpoint, ttl time.Duratio
 	return lookUpFirst(ctx, d, names)
 }
 
-// lookUpFirst is lookUp for the first of the names that there is. A failure ends it: a later
-// name may be another's.
+// lookUpFirst is like lookUp, for the first of names that has endpoints. It stops at a failed lookup,
+// because a later name may belong to a different service.
 func lookUpFirst(ctx context.Context, d Discover, names []string) (found []Endpoint, ttl time.Duration, err error) {
 	q := dnsLookup{resolvers: d.Resolvers, ttl: d.TTLMax}
 	for _, name := range names {
@@ -126,8 +124,8 @@ func lookUpFirst(ctx context.Context, d Discover, names []string) (found []Endpo
 	return found, q.ttl, err
 }
 
-// bySystem returns whom this machine asks, and the names that it would look up for one that
-// may not be whole, such as that of a service in Kubernetes.
+// systemResolvers returns the resolvers in a resolv.conf file, and the names to try after applying its
+// search list to name, which may be short like that of a Kubernetes service.
 func systemResolvers(file, name string) (resolvers, names []string, err error) {
 	conf, err := dns.ClientConfigFromFile(file)
 	if err != nil {
@@ -142,13 +140,13 @@ func systemResolvers(file, name string) (resolvers, names []string, err error) {
 	return resolvers, conf.NameList(name), nil
 }
 
-// question is one look-up: whom to ask, and the shortest TTL of what was used.
+// dnsLookup is the state of one lookup: the resolvers, and the lowest TTL of the records used.
 type dnsLookup struct {
 	resolvers []string
 	ttl       time.Duration
 }
 
-// endpoints asks for what a name has of a type.
+// endpoints resolves name to endpoints, using records of the given kind.
 func (q *dnsLookup) endpoints(ctx context.Context, name, kind string) (found []Endpoint, err error) {
 	if kind == DiscoverSRV {
 		return q.services(ctx, name)
@@ -160,7 +158,7 @@ func (q *dnsLookup) endpoints(ctx context.Context, name, kind string) (found []E
 	return found, err
 }
 
-// services asks for SRV (RFC 2782) and for the addresses of what it names.
+// services queries the SRV records (RFC 2782) and the addresses of their targets.
 func (q *dnsLookup) services(ctx context.Context, name string) ([]Endpoint, error) {
 	msg, owner, err := q.query(ctx, name, dns.TypeSRV)
 	if err != nil {
@@ -171,18 +169,18 @@ func (q *dnsLookup) services(ctx context.Context, name string) ([]Endpoint, erro
 	for _, rr := range msg.Answer {
 		srv, ok := rr.(*dns.SRV)
 		if !ok || dns.CanonicalName(srv.Hdr.Name) != owner || srv.Port == 0 || srv.Target == "." {
-			continue // "." says that there is no such service
+			continue // "." means that the service is not available
 		}
 		if targets++; targets > targetsMax {
 			break
 		}
 		q.limitTTL(srv.Hdr.Ttl)
 		addresses, failed := q.addresses(ctx, dns.CanonicalName(srv.Target))
-		err = cmp.Or(err, failed) // another target may have some
+		err = cmp.Or(err, failed) // continue: another target may resolve
 		for _, a := range addresses {
 			found = append(found, Endpoint{
 				Address:  net.JoinHostPort(a.String(), strconv.Itoa(int(srv.Port))),
-				Weight:   new(min(max(int(srv.Weight), 1), weightMax)), // 0 is little, not nothing
+				Weight:   new(min(max(int(srv.Weight), 1), weightMax)), // in SRV, weight 0 means rarely, not never
 				Priority: int(srv.Priority),
 			})
 		}
@@ -190,7 +188,8 @@ func (q *dnsLookup) services(ctx context.Context, name string) ([]Endpoint, erro
 	return found, err
 }
 
-// addresses asks for A and AAAA. With an error it returns the half that it has.
+// addresses queries A and AAAA records. If one query fails, it returns the other's addresses with the
+// error.
 func (q *dnsLookup) addresses(ctx context.Context, name string) ([]netip.Addr, error) {
 	var found []netip.Addr
 	var errs [2]error
@@ -226,8 +225,8 @@ func (q *dnsLookup) addresses(ctx context.Context, name string) ([]netip.Addr, e
 
 func (q *dnsLookup) limitTTL(ttl uint32) { q.ttl = min(q.ttl, time.Duration(ttl)*time.Second) }
 
-// ask returns an answer of the first resolver that gives one, and the name at the
-// end of its aliases.
+// query returns the answer of the first resolver that succeeds, and the name at the end of its CNAME
+// chain.
 func (q *dnsLookup) query(ctx context.Context, name string, qtype uint16) (*dns.Msg, string, error) {
 	var errs []error
 	for _, resolver := range q.resolvers {
@@ -248,7 +247,7 @@ func (q *dnsLookup) query(ctx context.Context, name string, qtype uint16) (*dns.
 	return nil, "", errors.Join(errs...)
 }
 
-// follow returns where the CNAMEs of an answer lead.
+// followCNAMEs returns the name at the end of the answer's CNAME chain.
 func (q *dnsLookup) followCNAMEs(msg *dns.Msg, name string) (string, error) {
 	for range aliasesMax {
 		i := slices.IndexFunc(msg.Answer, func(rr dns.RR) bool {
@@ -263,7 +262,7 @@ func (q *dnsLookup) followCNAMEs(msg *dns.Msg, name string) (string, error) {
 	return "", errors.New("too many CNAMEs")
 }
 
-// exchange asks one resolver, over TCP if the answer is too long for UDP.
+// exchange queries one resolver. It retries over TCP if the UDP answer is truncated.
 func exchange(ctx context.Context, resolver, name string, qtype uint16) (*dns.Msg, error) {
 	m := new(dns.Msg)
 	m.SetQuestion(name, qtype)
@@ -294,7 +293,7 @@ func exchangeOver(ctx context.Context, network, resolver string, m *dns.Msg) (*d
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = conn.Close() }() // the answer is there, or an error
+	defer func() { _ = conn.Close() }() // a close error does not affect the result
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	msg, _, err := client.ExchangeWithConnContext(ctx, m, conn)
 	if err != nil && errors.Is(err, os.ErrDeadlineExceeded) {

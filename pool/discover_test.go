@@ -15,13 +15,13 @@ import (
 	"github.com/miekg/dns"
 )
 
-// nameserver answers by a zone, on UDP and TCP of one port.
+// nameserver serves a zone over UDP and TCP on one port.
 type nameserver struct {
 	addr    string
 	queries atomic.Int64
 	mu      sync.Mutex
 	zone    []string
-	answer  func(w dns.ResponseWriter, r *dns.Msg) bool // instead, if true
+	answer  func(w dns.ResponseWriter, r *dns.Msg) bool // overrides the zone if it returns true
 }
 
 func (s *nameserver) set(zone ...string) {
@@ -49,7 +49,7 @@ func (s *nameserver) ServeDNS(w dns.ResponseWriter, r *dns.Msg) {
 	q := r.Question[0]
 	name := q.Name
 	known := false
-	for _, line := range zone { // in order: aliases come before what they lead to
+	for _, line := range zone { // a CNAME must precede its target
 		rr, err := dns.NewRR(line)
 		if err != nil {
 			panic(err)
@@ -146,7 +146,7 @@ func TestLookUp(t *testing.T) {
 	}
 }
 
-// Resolvers that answer what was not asked, not at all, or that they cannot.
+// Lookups fail on a SERVFAIL, a mismatched answer or garbage.
 func TestLookUpFromHostileResolvers(t *testing.T) {
 	for name, c := range map[string]struct {
 		answer func(w dns.ResponseWriter, r *dns.Msg) bool
@@ -182,7 +182,7 @@ func TestLookUpFromHostileResolvers(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), c.want) || len(found) > 0 {
 				t.Errorf("%v, %v", found, err)
 			}
-			// The next one is asked.
+			// The next resolver is tried.
 			other := startNameserver(t)
 			other.set("shop.test. 5 A 10.0.0.1")
 			if name == "servfail" || name == "another question" {
@@ -195,8 +195,7 @@ func TestLookUpFromHostileResolvers(t *testing.T) {
 	}
 }
 
-// A pool follows DNS, and keeps what it knows when DNS fails or says that there is
-// nobody.
+// A pool follows changes in DNS, and keeps its endpoints if a lookup fails or is empty.
 func TestDiscoveryUpdatesAndSurvivesFailures(t *testing.T) {
 	s := startNameserver(t)
 	s.set("shop.test. 0 A 10.0.0.1", "shop.test. 0 A 10.0.0.2")
@@ -226,7 +225,7 @@ func TestDiscoveryUpdatesAndSurvivesFailures(t *testing.T) {
 	if share := state(t, p, "10.0.0.3:80").Share; share > 0.5 {
 		t.Errorf("the newcomer's share: %v", share)
 	}
-	first.Observe(good) // an endpoint that is none any more
+	first.Observe(good) // its endpoint may have been removed
 	first.Done()
 	for _, zone := range [][]string{{"other.test. 0 A 10.0.0.4"}, {"shop.test. 0 TXT nobody"}} {
 		s.set(zone...)
@@ -278,7 +277,7 @@ func TestResolvConf(t *testing.T) {
 	}
 }
 
-// The first name that there is counts, and none behind one that could not be looked up.
+// The first name that exists is used. Names after a failed lookup are not tried.
 func TestLookUpFirst(t *testing.T) {
 	s := startNameserver(t)
 	s.set("web.svc.local. 60 A 10.0.0.1", "web. 60 A 192.0.2.1")

@@ -1,27 +1,26 @@
 package pool
 
-// blame.go tells an endpoint that fails from a URL that does. What happens before a
-// connection stands is the endpoint's. What happens after may be the URL's: it counts
-// once for each URL, and again only where another endpoint answers the same one well.
+// failure_attribution.go distinguishes a failing endpoint from a failing URL. A failure to connect is
+// always the endpoint's fault. A later failure may be caused by the URL, so it counts only once per
+// URL, unless another endpoint serves that URL successfully.
 
 import "time"
 
-// failingMax bounds the URLs that are remembered. Where more fail it is not the URLs.
+// failingURLsMax limits the tracked URLs. If more than this fail, the URLs are not the cause.
 const failingURLsMax = 64
 
-// failing knows the URLs at which endpoints have failed lately. It is guarded by its
-// pool's lock.
+// failingURLs tracks the URLs that have failed recently, by hash. It is guarded by Pool.mu.
 type failingURLs map[uint64]*failingURL
 
 type failingURL struct {
-	lastFailure time.Time // failure
+	lastFailure time.Time
 	outcomes    map[*endpoint]urlOutcome
 }
 
-// urlOutcome is what came of a URL at one endpoint since it began to fail anywhere.
-type urlOutcome struct{ failed, lastOK bool } // ever; the last time
+// urlOutcome is the result of a URL at one endpoint, since the URL first failed at any endpoint.
+type urlOutcome struct{ failed, lastOK bool } // failed at least once; the latest request succeeded
 
-// failed notes a failure and says whether it counts against the endpoint.
+// recordFailure records a failure and reports whether it counts against the endpoint.
 func (f failingURLs) recordFailure(now time.Time, span time.Duration, url uint64, e *endpoint) bool {
 	u := f[url]
 	if u == nil || now.Sub(u.lastFailure) > span {
@@ -45,20 +44,21 @@ func (f failingURLs) recordFailure(now time.Time, span time.Duration, url uint64
 	return false
 }
 
-// answered notes a good answer.
+// recordSuccess records a successful response, if the URL is being tracked.
 func (f failingURLs) recordSuccess(url uint64, e *endpoint) {
 	if u := f[url]; u != nil {
 		u.outcomes[e] = urlOutcome{failed: u.outcomes[e].failed, lastOK: true}
 	}
 }
 
-// fails says whether the URL failed at the endpoint when it was last asked for.
+// isFailing reports whether the URL is failing: it has failed somewhere within span, and its latest
+// request to e failed.
 func (f failingURLs) isFailing(now time.Time, span time.Duration, url uint64, e *endpoint) bool {
 	u := f[url]
 	return u != nil && now.Sub(u.lastFailure) <= span && u.outcomes[e] == urlOutcome{failed: true}
 }
 
-// forget drops what is older than span, and says whether there was any.
+// prune deletes the entries older than span and reports whether it deleted any.
 func (f failingURLs) prune(now time.Time, span time.Duration) bool {
 	before := len(f)
 	for url, u := range f {
@@ -69,11 +69,11 @@ func (f failingURLs) prune(now time.Time, span time.Duration) bool {
 	return len(f) < before
 }
 
-// silence is the time in which an endpoint has answered nothing, whatever was asked.
+// silence tracks a period in which an endpoint has not responded to any request.
 type silence struct {
-	since        time.Time // the first failure; zero while it answers
-	url          uint64    // of that failure
-	endpointWide bool      // other URLs have failed since, or there was no connection
+	since        time.Time // time of the first failure; zero while the endpoint responds
+	url          uint64    // URL of the first failure
+	endpointWide bool      // other URLs have failed too, or a connection attempt failed
 }
 
 func (s *silence) recordFailure(now time.Time, url uint64, connected bool) {
@@ -87,13 +87,13 @@ func (s *silence) hasLasted(now time.Time, span time.Duration) bool {
 	return !s.since.IsZero() && now.Sub(s.since) >= span
 }
 
-// record tells the breaker of l's endpoint what came of the request. Called with mu held.
+// record passes the outcome of a request to the breaker of l's endpoint. Called with mu held.
 func (p *Pool) record(now time.Time, l *Lease, o Outcome) {
 	e, cfg := l.e, &p.cfg.Breaker
 	trial := l.trial || l.forced
 	if !o.Failed || o.Answered {
 		e.silence, e.lastResponse = silence{}, now
-		if e.breaker.wasLastUsable || !o.Failed && e.breaker.state != breakerClosed && p.isLastUsable(e) { // it answers, and nobody else does
+		if e.breaker.wasLastUsable || !o.Failed && e.breaker.state != breakerClosed && p.isLastUsable(e) { // no other endpoint is usable, and this one responds
 			e.breaker = breaker{trials: e.breaker.trials}
 		}
 	}
@@ -113,7 +113,7 @@ func (p *Pool) record(now time.Time, l *Lease, o Outcome) {
 	case len(p.endpoints) == 1, o.Connected && p.isLastUsable(e):
 		if silent && e.breaker.state == breakerClosed {
 			e.breaker.open(now, cfg)
-			e.breaker.wasLastUsable, e.breaker.until = true, now // some requests go on, at once
+			e.breaker.wasLastUsable, e.breaker.until = true, now // allow trial requests immediately
 		}
 	case !o.Connected || silent && e.silence.endpointWide || counts && p.hasHealthyAlternative(now, e):
 		e.breaker.observe(now, true, trial, cfg)
@@ -122,8 +122,8 @@ func (p *Pool) record(now time.Time, l *Lease, o Outcome) {
 	}
 }
 
-// better says whether there is another endpoint that does not fail: one that is taken out
-// for what it answers must leave somebody who answers instead. Called with mu held.
+// hasHealthyAlternative reports whether another endpoint is usable and not failing. An endpoint is
+// ejected for error responses only if another can take over. Called with mu held.
 func (p *Pool) hasHealthyAlternative(now time.Time, self *endpoint) bool {
 	for _, e := range p.endpoints {
 		if e != self && e.up && e.breaker.state == breakerClosed && !e.breaker.failing(now, &p.cfg.Breaker) {
@@ -133,7 +133,7 @@ func (p *Pool) hasHealthyAlternative(now time.Time, self *endpoint) bool {
 	return false
 }
 
-// last says whether no other endpoint is usable. Called with mu held.
+// isLastUsable reports whether no endpoint other than self is usable. Called with mu held.
 func (p *Pool) isLastUsable(self *endpoint) bool {
 	for _, e := range p.endpoints {
 		if e != self && e.up && e.breaker.state == breakerClosed {
@@ -143,18 +143,18 @@ func (p *Pool) isLastUsable(self *endpoint) bool {
 	return true
 }
 
-// admits says whether an endpoint whose breaker is not closed may be asked for a URL, and
-// whether that is one of its trials. Called with mu held.
+// admits reports whether an endpoint whose breaker is not closed may get a request for url, and whether
+// that request is a trial. Called with mu held.
 func (p *Pool) admits(now time.Time, e *endpoint, url uint64) (ok, trial bool) {
 	cfg := &p.cfg.Breaker
 	if !e.breaker.wasLastUsable {
 		return e.breaker.trialDue(now, cfg), true
 	}
 	if !e.silence.endpointWide && url != e.silence.url {
-		return true, false // one URL fails, and this is another
+		return true, false // only one URL is failing, and this is a different one
 	}
 	if e.silence.endpointWide && cfg.Trials > 1 && p.failingURLs.isFailing(now, cfg.Window, url, e) {
-		return e.breaker.trials < cfg.Trials-1, true // the last is for a URL that may be answered
+		return e.breaker.trials < cfg.Trials-1, true // reserve the last trial for a URL that may succeed
 	}
 	return e.breaker.trialDue(now, cfg), true
 }

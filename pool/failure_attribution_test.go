@@ -7,14 +7,13 @@ import (
 )
 
 var (
-	broken    = Outcome{Latency: time.Millisecond, Failed: true, Connected: true}                 // closed without an answer
-	status503 = Outcome{Latency: time.Millisecond, Failed: true, Connected: true, Answered: true} // or another that means failure
+	broken    = Outcome{Latency: time.Millisecond, Failed: true, Connected: true}                 // connection closed without a response
+	status503 = Outcome{Latency: time.Millisecond, Failed: true, Connected: true, Answered: true} // or another error status
 )
 
 func hintForURL(url uint64) Hint { return Hint{User: User{URL: url}} }
 
-// What happens to one URL takes no endpoint out, be there one or several, and whatever
-// else is asked for.
+// A single failing URL ejects no endpoint, regardless of the number of endpoints and of other traffic.
 func TestFailingURLOpensNoBreaker(t *testing.T) {
 	for _, endpoints := range []int{1, 2, 3} {
 		for _, outcome := range []Outcome{broken, status503} {
@@ -23,7 +22,7 @@ func TestFailingURLOpensNoBreaker(t *testing.T) {
 					p := open(t, static(endpoints))
 					for range 200 {
 						hint := hintForURL(1)
-						for range endpoints { // each is tried
+						for range endpoints { // try each endpoint
 							l := pick(t, p, hint)
 							l.Observe(outcome)
 							l.Done()
@@ -51,8 +50,7 @@ func TestFailingURLOpensNoBreaker(t *testing.T) {
 	}
 }
 
-// An endpoint that fails where another answers is taken out, also where one URL is all
-// that is asked for.
+// An endpoint that fails while others succeed is ejected, even if all requests are for one URL.
 func TestFailingEndpointIsEjected(t *testing.T) {
 	for _, outcome := range []Outcome{broken, status503} {
 		for _, urls := range []uint64{1, 100} {
@@ -80,7 +78,7 @@ func TestFailingEndpointIsEjected(t *testing.T) {
 	}
 }
 
-// Where all endpoints fail by what they answer, the last is not taken out.
+// If all endpoints return error responses, the last one is not ejected.
 func TestErrorResponsesDoNotEjectLastEndpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(3))
@@ -91,8 +89,8 @@ func TestErrorResponsesDoNotEjectLastEndpoint(t *testing.T) {
 	})
 }
 
-// The only endpoint answers nothing for the window: some requests still go to it, and its
-// first answer, whatever it is, ends that.
+// If the only endpoint sends no response for a whole window, its breaker opens but still lets a few
+// requests through. The first response, even an error, closes the breaker.
 func TestSingleUnresponsiveEndpoint(t *testing.T) {
 	for name, outcome := range map[string]Outcome{"refuses": bad, "closes": broken} {
 		for _, urls := range []uint64{1, 100} {
@@ -138,8 +136,8 @@ func TestSingleUnresponsiveEndpoint(t *testing.T) {
 	}
 }
 
-// Several URLs that hang wherever they are asked for, while nobody asks for others, keep
-// nobody out.
+// Several URLs that fail on every endpoint do not block later requests for other URLs, even if they
+// were the only traffic.
 func TestHangingURLsDoNotBlockOtherURLs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(3))
@@ -161,7 +159,7 @@ func TestHangingURLsDoNotBlockOtherURLs(t *testing.T) {
 	})
 }
 
-// Long after it refused connections an endpoint is not taken for the fastest.
+// An endpoint that refused connections is not treated as the fastest, even much later.
 func TestRefusedConnectionsCountAsSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t, static(2))

@@ -1,7 +1,7 @@
 package pool
 
-// health.go watches over one endpoint by probes: some in a row take it down, some in
-// a row bring it up. The first one decides alone.
+// health.go runs the health checks of one endpoint. Consecutive failures mark it down, and consecutive
+// successes mark it up. The first check sets the state by itself.
 
 import (
 	"context"
@@ -12,14 +12,14 @@ import (
 	"time"
 )
 
-// firstProbe bounds the wait for the first probe, which is random so that not all
-// endpoints are probed at once.
+// firstProbeDelayMax limits the random delay before the first probe, which keeps the endpoints from all
+// being probed at once.
 const firstProbeDelayMax = time.Second
 
 // firstCheck is the pending first health check of a new endpoint.
 type firstCheck struct {
 	othersPassed bool          // the pool had a healthy endpoint when this one was added
-	startNow     chan struct{} // holds one; starts the check without delay
+	startNow     chan struct{} // capacity 1; a send skips the initial delay
 	done         chan struct{}
 }
 
@@ -69,7 +69,7 @@ func (e *endpoint) endFirstCheck() {
 	}
 }
 
-// watch probes until ctx ends.
+// runProbes probes an endpoint until ctx ends.
 func (p *Pool) runProbes(ctx context.Context, e *endpoint) {
 	p.mu.Lock()
 	h := p.cfg.Health
@@ -112,17 +112,18 @@ func (e *endpoint) resetHealth() {
 	e.probed, e.probeStreak, e.probeErr = false, 0, ""
 }
 
-// probed takes the result of a health check. first says that it is the first with these settings.
+// recordProbe records the result of a health check. first is true for the first check with the current
+// settings.
 func (p *Pool) recordProbe(e *endpoint, err error, h *Health, first bool) {
 	p.stats.Probes.Add(1)
 	if IsLocalExhaustion(err) {
-		return // it says nothing of the endpoint
+		return // a local problem, not the endpoint's
 	}
 	if err != nil {
 		p.stats.ProbesFailed.Add(1)
 	}
 	p.mu.Lock()
-	if p.cfg.Health.Type == HealthOff { // since this check began
+	if p.cfg.Health.Type == HealthOff { // turned off while this check ran
 		p.mu.Unlock()
 		return
 	}
@@ -151,7 +152,7 @@ func (p *Pool) recordProbe(e *endpoint, err error, h *Health, first bool) {
 	up := e.up
 	if up {
 		e.recovered, e.generation = now, 0
-		e.breaker.until = now // a trial at once, where the breaker is open
+		e.breaker.until = now // if the breaker is open, allow a trial immediately
 	} else {
 		e.outages.down++
 	}

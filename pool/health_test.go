@@ -93,7 +93,7 @@ func TestProbes(t *testing.T) {
 	}
 }
 
-// A timeline of probes, by a dialer that fails when told to.
+// Endpoints go down and up as a fake dialer fails and recovers.
 func TestRiseAndFall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var (
@@ -141,7 +141,7 @@ func TestRiseAndFall(t *testing.T) {
 			t.Error("b did not start slowly")
 		}
 		set("a:1", true)
-		time.Sleep(15 * time.Second) // of three two are at least 16 apart
+		time.Sleep(15 * time.Second) // three probes span at least 16 s
 		want(t, "a after two bad probes at the most", state(t, p, "a:1").Up, true)
 		time.Sleep(22 * time.Second)
 		want(t, "a after three", state(t, p, "a:1").Up, false)
@@ -166,7 +166,7 @@ func TestRiseAndFall(t *testing.T) {
 		if len(seen) < 3 {
 			t.Errorf("no jitter: %v", seen)
 		}
-		cfg.Health = Health{} // nobody probes any more: nothing is believed of what probes said
+		cfg.Health = Health{} // turning health checks off discards their results
 		if err := p.Apply(cfg); err != nil {
 			t.Fatal(err)
 		}
@@ -183,7 +183,7 @@ func TestUncheckedEndpointGetsNoTraffic(t *testing.T) {
 			{Address: "replica:1"}, {Address: "primary:1", Priority: 1}, {Address: "standby:1", Priority: 2},
 		}}
 		cfg.Probe.Dial = func(ctx context.Context, _, address string) (net.Conn, error) {
-			if address != "standby:1" { // which passes first
+			if address != "standby:1" { // so the standby passes its check first
 				select {
 				case <-time.After(1500 * time.Millisecond):
 				case <-ctx.Done():

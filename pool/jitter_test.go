@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A hundred nodes whose breakers opened at one instant do not send their trials
-// together, nor do their probes fall together.
+// A hundred nodes whose breakers open at the same instant send their trials at different times. Their
+// probes are spread out too.
 func TestTrialsAndProbesAreJittered(t *testing.T) {
 	for name, at := range map[string]func() time.Duration{
 		"trials": func() time.Duration {

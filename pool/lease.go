@@ -1,10 +1,10 @@
 package pool
 
-// lease.go is one request under way to an endpoint. Its life:
+// lease.go tracks one request in flight to an endpoint. Its life cycle is:
 //
-//	Pick --> Observe (the header, or a failure) --> Observe (the body broke off) --> Done
+//	Pick --> Observe (header or failure) --> Observe (body failed) --> Done
 //
-// Observe may be left out (the caller gave up) and Done may not.
+// Observe is optional, since the caller may give up. Done is required.
 
 import (
 	"slices"
@@ -12,34 +12,34 @@ import (
 	"time"
 )
 
-// Lease is a request that an endpoint was chosen for.
+// Lease is the use of an endpoint for one request.
 type Lease struct {
 	pool     *Pool
 	e        *endpoint
 	tier     int
 	user     User
-	trial    bool // counted in the breaker's trials; under pool.mu
-	forced   bool // its breaker is open, and all are tried
-	observed bool // observed; under pool.mu
+	trial    bool // counted in breaker.trials; guarded by pool.mu
+	forced   bool // chosen despite its breaker, because the pool is trying all endpoints
+	observed bool // Observe was called; guarded by pool.mu
 	done     atomic.Bool
 	released atomic.Bool
-	outages  outages // of the endpoint when it was chosen
+	outages  outages // the endpoint's counts when it was chosen
 }
 
-// Address is the endpoint's host and port.
+// Address returns the endpoint's host and port.
 func (l *Lease) Address() string { return l.e.address }
 
-// Tier is the endpoint's priority.
+// Tier returns the endpoint's priority.
 func (l *Lease) Tier() int { return l.tier }
 
 // outages counts how often probes took an endpoint down, and how often its breaker opened.
 type outages struct{ down, opened uint32 }
 
-// LeaseState tells the holder of a long lease what has happened to its endpoint.
+// LeaseState describes what has happened to the endpoint of a long-lived lease.
 type LeaseState struct {
 	Trial         bool // the breaker waits for the outcome of this lease
 	Removed       bool // the endpoint has left the pool, or has weight 0
-	WentDown      bool // by probes, since the lease began
+	WentDown      bool // marked down by health checks since the lease began
 	BreakerOpened bool // since the lease began
 }
 
@@ -75,25 +75,23 @@ func (l *Lease) Clone() (*Lease, error) {
 	return &Lease{pool: p, e: l.e, tier: l.tier, user: l.user, outages: l.outages}, nil
 }
 
-// Outcome is what became of a request.
+// Outcome is the result of a request.
 type Outcome struct {
-	// Latency until the response's header, or until the failure.
+	// Latency is the time until the response header or the failure.
 	Latency time.Duration
-	// Failed says that the endpoint is to blame.
+	// Failed means that the request failed and the endpoint may be at fault.
 	Failed bool
 	// Err is the failure, for operators. It may be nil.
 	Err error
-	// Connected says that the request was sent, so that the failure may be that of its
-	// URL; Answered that something came back. Of a good answer both are true without
-	// being said.
+	// Connected means that the request was sent, so its URL may have caused the failure. Answered means
+	// that the endpoint responded. A success implies both, so they need not be set.
 	Connected, Answered bool
-	// Canceled says that the caller gave up: the endpoint is blamed for nothing,
-	// but for having been slower than that.
+	// Canceled means that the caller gave up. It is not a failure, and Latency counts only as a lower
+	// bound.
 	Canceled bool
 }
 
-// Observe tells how it goes: to the breaker, and to what is known of the
-// endpoint's latency.
+// Observe reports the request's outcome to the endpoint's breaker and latency average.
 func (l *Lease) Observe(o Outcome) {
 	p := l.pool
 	p.mu.Lock()
@@ -155,7 +153,7 @@ func (l *Lease) ReleaseSlot() {
 	}
 }
 
-// turned counts and logs what a breaker did.
+// reportTransition counts and logs a change of a breaker's state.
 func (p *Pool) reportTransition(e *endpoint, before, after breakerState) {
 	switch {
 	case after == breakerOpen && before == breakerClosed:

@@ -1,6 +1,6 @@
 package pool
 
-// limit.go bounds the requests under way, and those that wait for it.
+// limit.go limits the requests in flight and the requests waiting for a slot.
 
 import (
 	"container/list"
@@ -9,18 +9,18 @@ import (
 	"time"
 )
 
-// limit hands slots out, first come first served among those whose share is not used up.
+// limit is a semaphore. It grants slots in FIFO order, skipping users that have used up their share.
 type limit struct {
 	mu       sync.Mutex
 	max      int
-	queueMax int // that may wait
+	queueMax int
 	busy     Shares
-	waiting  list.List // of *queued, none of whom may have a slot now
+	waiting  list.List // of *waiter; none is eligible for a slot now
 }
 
 type waiter struct {
 	user    User
-	granted chan struct{} // closed when a slot is handed over
+	granted chan struct{} // closed when a slot is granted
 }
 
 func (l *limit) apply(max, queue int) {
@@ -30,9 +30,9 @@ func (l *limit) apply(max, queue int) {
 	l.grantWaiting()
 }
 
-// hand gives free slots to those who wait longest. Called with mu held.
+// grantWaiting gives free slots to the oldest eligible waiters. Called with mu held.
 func (l *limit) grantWaiting() {
-	var refused User // the last: many wait for the same
+	var refused User // the last user refused; many waiters have the same user
 	for at := l.waiting.Front(); at != nil && l.busy.Busy() < l.max; {
 		q, next := at.Value.(*waiter), at.Next()
 		if q.user != refused || q.user == (User{}) {
@@ -47,7 +47,7 @@ func (l *limit) grantWaiting() {
 	}
 }
 
-// takeNow gets a slot if there is one.
+// tryAcquire takes a slot if one is available to u.
 func (l *limit) tryAcquire(u User) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -58,10 +58,10 @@ func (l *limit) tryAcquire(u User) bool {
 	return free
 }
 
-// take gets a slot, or waits for one, but not longer than patience.
+// acquire takes a slot, waiting at most maxWait for one.
 func (l *limit) acquire(ctx context.Context, u User, maxWait time.Duration, stats *Stats) error {
 	l.mu.Lock()
-	if l.busy.Allows(u, l.max) { // one came free just now
+	if l.busy.Allows(u, l.max) { // a slot has just become free
 		l.busy.Take(u)
 		l.mu.Unlock()
 		return nil
@@ -89,7 +89,7 @@ func (l *limit) acquire(ctx context.Context, u User, maxWait time.Duration, stat
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	select {
-	case <-q.granted: // just now
+	case <-q.granted: // granted concurrently with the timeout or cancellation
 		if ctx.Err() == nil {
 			return nil
 		}
@@ -103,14 +103,14 @@ func (l *limit) acquire(ctx context.Context, u User, maxWait time.Duration, stat
 	return err
 }
 
-// give gives a slot back.
+// releaseSlot frees a slot.
 func (l *limit) releaseSlot(u User) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.releaseLocked(u)
 }
 
-// release is called with mu held.
+// releaseLocked is releaseSlot with mu held.
 func (l *limit) releaseLocked(u User) {
 	l.busy.Release(u)
 	l.grantWaiting()

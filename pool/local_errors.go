@@ -6,13 +6,13 @@ import (
 	"syscall"
 )
 
-// Lacks reports whether an error means that this machine has no more files, ports or
-// memory for another connection: no endpoint is to blame.
+// IsLocalExhaustion reports whether err means that this machine is out of file descriptors, ports or
+// memory. Such an error is not the endpoint's fault.
 func IsLocalExhaustion(err error) bool {
 	for _, errno := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EADDRNOTAVAIL} {
 		if errors.Is(err, errno) {
 			return true
 		}
 	}
-	return err != nil && strings.Contains(err.Error(), syscall.EMFILE.Error()) // look-ups in DNS keep the text alone
+	return err != nil && strings.Contains(err.Error(), syscall.EMFILE.Error()) // DNS errors keep only the text
 }

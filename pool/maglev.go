@@ -1,9 +1,9 @@
 package pool
 
-// maglev.go sends a hash to the same endpoint on every node, evenly, and moves
-// little when endpoints come and go (Eisenbud et al., "Maglev", NSDI 2016, 3.4).
-// The table is made of all endpoints of a tier. One that is not usable now keeps its
-// place: its hashes alone go elsewhere, each to another, and come back to it.
+// maglev.go implements consistent hashing (Eisenbud et al., "Maglev", NSDI 2016, 3.4). A hash maps to
+// the same endpoint on every node, the load is even, and few hashes move when endpoints are added or
+// removed. A table includes the unusable endpoints of its tier too: only their hashes are spread over
+// the others, and they return when the endpoint recovers.
 
 import (
 	"cmp"
@@ -14,16 +14,16 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// maglevSize is prime, and some 64 times as much as there may be endpoints.
+// maglevSize is a prime, about 64 times endpointsMax.
 const maglevSize = 16381
 
 type maglev struct {
-	entries [maglevSize]uint16 // indexes of endpoints
+	entries [maglevSize]uint16 // indexes into members
 	members []*endpoint
 }
 
-// newMaglev fills a table: in turns, each endpoint takes the next free place of its
-// own permutation, and one of half the weight every second turn.
+// newMaglev builds a table. In each round, every endpoint takes the next free entry in its own
+// permutation. An endpoint with half the highest weight takes one every second round.
 func newMaglev(members []*endpoint) *maglev {
 	m := &maglev{members: members}
 	if len(members) == 0 {
@@ -59,15 +59,15 @@ func newMaglev(members []*endpoint) *maglev {
 	}
 }
 
-// at returns the n-th choice for a hash.
+// nthChoice returns the n-th choice of endpoint for a hash.
 func (m *maglev) nthChoice(hash uint64, n int) *endpoint {
 	step := hash>>32%(maglevSize-1) + 1
 	return m.members[m.entries[(hash+uint64(n)*step)%maglevSize]]
 }
 
-// byHash returns the endpoint in list for a hash. An endpoint in slow start takes its hashes
-// over one by one. Until then each goes where it went without that endpoint, so it moves
-// only once. Called with mu held.
+// byHash returns the endpoint in list for a hash. An endpoint in slow start takes over its hashes
+// gradually. Until then, a hash stays on the endpoint that it had before, so it moves only once. Called
+// with mu held.
 func (p *Pool) byHash(now time.Time, hash uint64, list []*endpoint) *endpoint {
 	tier := list[0].spec.Priority
 	final := p.table(tableKey{tier: tier}).first(hash, func(e *endpoint) bool { return slices.Contains(list, e) })
@@ -84,7 +84,7 @@ func (p *Pool) byHash(now time.Time, hash uint64, list []*endpoint) *endpoint {
 	return cmp.Or(p.table(tableKey{tier, final.generation}).first(hash, ready), final)
 }
 
-// first returns the first choice for a hash that is accepted, or nil.
+// first returns the first choice for a hash that satisfies accept, or nil.
 func (m *maglev) first(hash uint64, accept func(*endpoint) bool) *endpoint {
 	for n := range 8 * len(m.members) {
 		if e := m.nthChoice(hash, n); accept(e) {
@@ -97,7 +97,7 @@ func (m *maglev) first(hash uint64, accept func(*endpoint) bool) *endpoint {
 // tableKey selects the endpoints of a tier: those added before a generation, or all for 0.
 type tableKey struct{ tier, before int }
 
-// table is called with mu held.
+// table returns the table for key, and builds it if necessary. Called with mu held.
 func (p *Pool) table(key tableKey) *maglev {
 	if p.tables[key] == nil {
 		var members []*endpoint

@@ -11,8 +11,7 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// TestModel does what comes to mind, in any order, and holds the pool to what must
-// always be true.
+// TestModel runs random operations and checks the pool's invariants.
 func TestModel(t *testing.T) {
 	first := testseed.For(t)
 	for i := range uint64(60) {
@@ -49,7 +48,7 @@ func runRandomOps(t *testing.T, r *rand.Rand) {
 	}
 	for range 600 {
 		for _, e := range p.endpoints {
-			e.endFirstCheck() // the walk supplies all results itself
+			e.endFirstCheck() // the test supplies all probe results itself
 		}
 		switch op := r.IntN(20); {
 		case op < 8:
@@ -105,7 +104,7 @@ func runRandomOps(t *testing.T, r *rand.Rand) {
 	}
 }
 
-// judgePick wants a usable endpoint, or that too many were not.
+// checkPick checks that the chosen endpoint was usable, unless the panic threshold was exceeded.
 func checkPick(t *testing.T, before State, l *Lease, cfg *Config) {
 	t.Helper()
 	out := 0

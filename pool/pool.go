@@ -1,5 +1,5 @@
-// Package pool tracks the endpoints of a service and chooses one for each request. Packages
-// origin and stream use it. It uses HTTP only for health checks.
+// Package pool tracks the endpoints of a service and chooses one for each request. Packages origin and
+// stream use it. It uses HTTP only for health checks.
 //
 //	static list --+                     +--> health checks (health.go) --> up or down
 //	              +--> endpoints -------+
@@ -8,20 +8,20 @@
 //	Pick: take a concurrency slot (limit.go)                         |
 //	   -> best tier with a usable endpoint -> policy (choose.go) -> Lease
 //
-// An endpoint is usable if it passes its health checks (or has none) and its circuit breaker
-// is closed or allows a test request. A URL that fails on every endpoint counts against none
-// of them (blame.go), and no client can take all slots (share.go). A lower priority is used
-// only if no endpoint of a higher priority is usable. If more than a configured share of the
-// pool is unusable, all endpoints are tried: the rest could not carry the load, or this node
-// may be the one that is disconnected.
+// An endpoint is usable if it passes its health checks (or has none) and its circuit breaker is closed
+// or allows a trial request. A URL that fails on every endpoint ejects none of them
+// (failure_attribution.go), and no client can take all slots (share.go). A lower priority is used only
+// if no endpoint of a higher priority is usable. If more than a configured share of the pool is
+// unusable, all endpoints are tried: the rest could not carry the load, or this node may be the one
+// that is disconnected.
 //
-// A Lease counts as a request in flight until Done. Observe reports its outcome as soon as it
-// is known, because a response body may take hours. An endpoint's state belongs to its
-// address, and survives reloads and DNS updates that keep the address.
+// A Lease counts as a request in flight until Done. Observe reports its outcome as soon as it is known,
+// because a response body may take hours. An endpoint's state belongs to its address, and survives
+// reloads and DNS updates that keep the address.
 //
-// One lock guards endpoints, breakers and policies; a choice is brief and happens only on
-// misses. The concurrency limit has its own lock. The locks are never held together, or
-// across I/O or callbacks.
+// Pool.mu guards endpoints, breakers and policies; a choice is brief and happens only on misses. The
+// concurrency limit has its own lock, which may be taken while Pool.mu is held, but not the reverse.
+// Neither is held across I/O or calls to Config.Gone.
 package pool
 
 import (
@@ -34,7 +34,7 @@ import (
 	"time"
 )
 
-// Pool is the endpoints of one service. Safe for concurrent use.
+// Pool holds the endpoints of one service. It is safe for concurrent use.
 type Pool struct {
 	log   *slog.Logger
 	limit limit
@@ -43,25 +43,25 @@ type Pool struct {
 	mu          sync.Mutex
 	cfg         Config // with defaults
 	endpoints   []*endpoint
-	discovered  []Endpoint // by DNS, the last good answer
-	readyClosed bool       // DNS has answered or failed once, or is not used
+	discovered  []Endpoint // the last good DNS result
+	readyClosed bool       // the first DNS lookup has ended, or discovery is off
 	resolved    resolution
 	tables      map[tableKey]*maglev // emptied when the endpoints change
 	generation  int                  // counts those changes
 	scratch     []*endpoint
 	failingURLs failingURLs
 
-	ready   chan struct{} // closed once asked
-	changed chan struct{} // endpoints or configuration: wakes Run
+	ready   chan struct{} // closed when Pick need not wait for DNS
+	changed chan struct{} // wakes Run when the endpoints or the configuration change
 }
 
-// resolution is how the last look-up in DNS went.
+// resolution is the status of the last DNS lookup.
 type resolution struct {
 	at, next time.Time
 	err      error
 }
 
-// New returns a pool. It asks and probes nobody: Run does. log may be nil.
+// New returns a pool. DNS lookups and health checks start with Run. log may be nil.
 func New(cfg Config, log *slog.Logger) (*Pool, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -73,9 +73,8 @@ func New(cfg Config, log *slog.Logger) (*Pool, error) {
 	return p, nil
 }
 
-// Apply changes the configuration. Endpoints that stay keep their state and the
-// leases on them; leases on others end as they began. After an error nothing has
-// changed.
+// Apply changes the configuration. Endpoints that remain keep their state, and existing leases stay
+// valid even on removed endpoints. On an error, nothing changes.
 func (p *Pool) Apply(cfg Config) error {
 	var problems []error
 	cfg.Validate(func(path, problem string) { problems = append(problems, fmt.Errorf("%s: %s", path, problem)) })
@@ -98,7 +97,7 @@ func (p *Pool) Apply(cfg Config) error {
 	return nil
 }
 
-// answered lets those go on who wait for the first answer of DNS. Called with mu held.
+// markReady releases the callers that wait for the first DNS lookup. Called with mu held.
 func (p *Pool) markReady() {
 	if !p.readyClosed {
 		p.readyClosed = true
@@ -113,7 +112,7 @@ func (p *Pool) wake() {
 	}
 }
 
-// drop tells the owner of addresses that nobody will be sent to any more.
+// notifyGone calls Config.Gone for each removed address.
 func (p *Pool) notifyGone(gone []string) {
 	p.mu.Lock()
 	callback := p.cfg.Gone
@@ -126,9 +125,9 @@ func (p *Pool) notifyGone(gone []string) {
 	}
 }
 
-// renew makes the list of endpoints from those configured and those found, and
-// returns the addresses that left it. Newcomers start slowly where slow says so.
-// Called with mu held.
+// rebuildEndpoints merges the configured and discovered endpoints, and returns the removed addresses.
+// If slowStart is set and the pool was not empty, new endpoints begin in slow start. Called with mu
+// held.
 func (p *Pool) rebuildEndpoints(slowStart bool) (gone []string) {
 	old := make(map[string]*endpoint, len(p.endpoints))
 	for _, e := range p.endpoints {
@@ -172,8 +171,8 @@ func (p *Pool) rebuildEndpoints(slowStart bool) (gone []string) {
 	return gone
 }
 
-// Run looks up names and probes endpoints until ctx ends, and returns when all
-// that it started is gone. A pool that needs neither works without.
+// Run performs DNS lookups and health checks until ctx ends, and then waits for its goroutines. A pool
+// that uses neither does not need Run.
 func (p *Pool) Run(ctx context.Context) error {
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -206,11 +205,11 @@ func (p *Pool) Run(ctx context.Context) error {
 	}
 }
 
-// task is a goroutine that is started anew when what it works by changes.
+// task is a goroutine that is restarted when its settings, summarised in key, change.
 type task struct {
 	key    string
 	run    func(context.Context)
-	cancel context.CancelFunc // nil while it does not run
+	cancel context.CancelFunc // nil while it is not running
 }
 
 func (t *task) restart(ctx context.Context, work *sync.WaitGroup, key string, wanted bool) {
@@ -233,39 +232,40 @@ func (t *task) stop() {
 	}
 }
 
-// Hint says what a request wants of a choice.
+// Hint holds a request's constraints on the choice of an endpoint.
 type Hint struct {
-	// Hash of what shall always lead to the same endpoint; for policy maglev.
+	// Hash maps related requests to the same endpoint under the maglev policy.
 	Hash uint64
-	// Sticky says that Hash identifies a session. It then decides under any policy, and the
-	// request is not diverted to another endpoint's trial.
+	// Sticky means that Hash identifies a session. Hash then selects the endpoint under any policy, and
+	// the request is not diverted to another endpoint's trial.
 	Sticky bool
-	// Silence, if not 0, avoids endpoints at which URL has just failed and that have sent
-	// no response to anyone for this long.
+	// Silence, if not 0, avoids endpoints at which URL has just failed and that have sent no response
+	// at all for this long.
 	Silence time.Duration
-	// User says who asks, and for what: what fails at one URL must not count as if all did.
+	// User identifies the client and the URL, so that one failing URL does not count as a failing
+	// endpoint.
 	User
-	// Prefer is the address to take if it is usable; "" for none.
+	// Prefer is the address to choose if it is usable; "" for none.
 	Prefer string
-	// Avoid lists addresses that were tried already. Others are preferred, of
-	// lower priority too; where there are none, they are not avoided.
+	// Avoid lists addresses that were already tried. Any other endpoint is preferred, even one of lower
+	// priority. If there is none, Avoid is ignored.
 	Avoid []string
-	// Only refuses what Avoid lists, and does not wait for a slot: for a second
-	// request beside one that is under way.
+	// Only makes Avoid strict, and makes Pick fail instead of waiting for a slot. Hedged requests use
+	// it, for example.
 	Only bool
-	// Steady asks for an endpoint that is not on trial, where there is one: for a
-	// request that cannot be sent again.
+	// AvoidTrial prefers endpoints for which the request would not be a breaker trial. It is for
+	// requests that cannot be retried.
 	AvoidTrial bool
 }
 
-// UnavailableError says that no endpoint may be asked.
+// UnavailableError means that no endpoint is usable.
 type UnavailableError struct {
-	// RetryAfter is when one may be, at the earliest; 0 if nobody knows.
+	// RetryAfter is the time until an endpoint may become usable; 0 if unknown.
 	RetryAfter time.Duration
-	Endpoints  int // that there are
+	Endpoints  int // total number in the pool
 }
 
-// Error says how many there are.
+// Error implements error.
 func (e *UnavailableError) Error() string {
 	if e.Endpoints == 0 {
 		return "no endpoint is known"
@@ -273,15 +273,14 @@ func (e *UnavailableError) Error() string {
 	return fmt.Sprintf("none of %d endpoints is usable", e.Endpoints)
 }
 
-// ErrQueueFull says that all slots are taken and too many wait for one.
+// ErrQueueFull means that no slot is available and the request cannot be queued.
 var ErrQueueFull = errors.New("the concurrency limit is reached and the queue is full")
 
-// ErrQueueTimeout says that no slot came free in time.
+// ErrQueueTimeout means that no slot became free in time.
 var ErrQueueTimeout = errors.New("timed out in the queue: the concurrency limit is reached")
 
-// Pick chooses an endpoint, and waits for a slot where as many requests are under
-// way as may be. Errors are *UnavailableError, ErrQueueFull, ErrQueueTimeout or
-// that of ctx.
+// Pick chooses an endpoint. If the concurrency limit is reached, it waits for a slot. The error is
+// *UnavailableError, ErrQueueFull, ErrQueueTimeout or ctx.Err().
 func (p *Pool) Pick(ctx context.Context, hint Hint) (*Lease, error) {
 	l := new(Lease)
 	if err := p.PickTo(ctx, hint, l); err != nil {
@@ -290,13 +289,13 @@ func (p *Pool) Pick(ctx context.Context, hint Hint) (*Lease, error) {
 	return l, nil
 }
 
-// PickTo is Pick into a lease of the caller's, of which an earlier use has ended.
+// PickTo is like Pick, but stores the lease in l. Any earlier use of l must have ended.
 func (p *Pool) PickTo(ctx context.Context, hint Hint, l *Lease) error {
 	if err := p.awaitDNS(ctx); err != nil {
 		return err
 	}
 	if !p.limit.tryAcquire(hint.User) {
-		// Who will find nobody need not queue for it.
+		// Do not queue if no endpoint is usable anyway.
 		maxWait, err := p.checkAvailable(hint)
 		if err != nil {
 			return err
@@ -312,7 +311,7 @@ func (p *Pool) PickTo(ctx context.Context, hint Hint, l *Lease) error {
 	for e != nil && kind == pickNormal && p.awaitFirstCheck(ctx, e) {
 		retry := hint
 		if retry.Prefer == "" {
-			retry.Prefer = e.address // if it has passed
+			retry.Prefer = e.address // keep the choice if it passed the check
 		}
 		now = time.Now()
 		e, kind = p.choose(now, retry)
@@ -329,7 +328,7 @@ func (p *Pool) PickTo(ctx context.Context, hint Hint, l *Lease) error {
 	return nil
 }
 
-// wait waits for the first answer of DNS.
+// awaitDNS waits for the first DNS lookup, for at most readyTimeout.
 func (p *Pool) awaitDNS(ctx context.Context) error {
 	select {
 	case <-p.ready:
@@ -348,7 +347,8 @@ func (p *Pool) awaitDNS(ctx context.Context) error {
 	}
 }
 
-// check says whether anybody is usable, and how long a slot may be waited for.
+// checkAvailable returns how long the request may wait for a slot, or an error if no endpoint is
+// usable.
 func (p *Pool) checkAvailable(hint Hint) (maxWait time.Duration, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -363,7 +363,7 @@ func (p *Pool) checkAvailable(hint Hint) (maxWait time.Duration, err error) {
 	return p.cfg.QueueTimeout, nil
 }
 
-// Has says whether an address is an endpoint now.
+// Has reports whether address is currently an endpoint.
 func (p *Pool) Has(address string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -382,8 +382,8 @@ func (p *Pool) Find(match func(address string) bool) string {
 	return ""
 }
 
-// Spare says whether there is a usable endpoint beside those that hint avoids, and not
-// one at which its URL failed when it was last asked for.
+// HasAlternative reports whether a usable endpoint exists that is not in hint.Avoid and at which
+// hint.URL is not failing.
 func (p *Pool) HasAlternative(hint Hint) bool {
 	hint.Only = true
 	p.mu.Lock()
@@ -393,8 +393,8 @@ func (p *Pool) HasAlternative(hint Hint) bool {
 	return slices.ContainsFunc(list, func(e *endpoint) bool { return !p.failingURLs.isFailing(now, p.cfg.Breaker.Window, hint.URL, e) })
 }
 
-// unavailable says when the first breaker lets a trial through, or the next probe
-// may bring somebody up. Called with mu held.
+// unavailable returns an *UnavailableError with the time until the next breaker trial, health check or
+// DNS lookup. Called with mu held.
 func (p *Pool) unavailable(now time.Time) error {
 	first := time.Duration(0)
 	for _, e := range p.endpoints {

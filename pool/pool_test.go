@@ -49,7 +49,7 @@ func pick(t *testing.T, p *Pool, hint Hint) *Lease {
 	return l
 }
 
-// use sends one request that ends at once, and returns where it went.
+// sendRequest simulates one request with outcome o, and returns the chosen address.
 func sendRequest(t *testing.T, p *Pool, hint Hint, o Outcome) string {
 	t.Helper()
 	l := pick(t, p, hint)
@@ -77,7 +77,7 @@ var (
 func TestRoundRobinIsExactAndSmooth(t *testing.T) {
 	for _, c := range []struct {
 		weights []int
-		want    string // of one turn, repeated for ever
+		want    string // the order in one cycle
 	}{
 		{[]int{1, 1, 1}, "abc"},
 		{[]int{5, 1, 1}, "aabacaa"},
@@ -123,7 +123,7 @@ func TestLeastConnectionsByWeight(t *testing.T) {
 	want(t, "c", state(t, p, "c:1").Active, 10)
 	for _, l := range leases {
 		l.Done()
-		l.Done() // no harm
+		l.Done() // a second call is harmless
 	}
 	for _, e := range p.State().Endpoints {
 		want(t, e.Address, e.Active, 0)
@@ -132,7 +132,7 @@ func TestLeastConnectionsByWeight(t *testing.T) {
 	want(t, "slots", busy, 0)
 }
 
-// An endpoint that is slow, and one that fails at once, get little.
+// A slow endpoint and one that fails immediately get few requests.
 func TestEWMAAvoidsSlowAndFailing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := static(4)
@@ -153,15 +153,14 @@ func TestEWMAAvoidsSlowAndFailing(t *testing.T) {
 			counts[l.Address()]++
 			time.Sleep(5 * time.Millisecond)
 		}
-		// Where both of the two that are drawn are bad, a sixth of the time, a is the better:
-		// 333 times, give or take 17.
+		// In a sixth of the picks both candidates are bad, and a wins: about 333 ± 17 times.
 		if counts["a:1"] > 430 || counts["b:1"] > 60 || counts["c:1"] < 600 || counts["d:1"] < 600 {
 			t.Errorf("shares: %v", counts)
 		}
 		if counts["a:1"] == 0 || counts["b:1"] == 0 {
 			t.Errorf("never tried: %v", counts)
 		}
-		time.Sleep(2 * time.Minute) // what was known has faded: all are asked again
+		time.Sleep(2 * time.Minute) // the averages expire, so all endpoints get requests again
 		clear(counts)
 		for range 400 {
 			counts[sendRequest(t, p, Hint{}, Outcome{Latency: 10 * time.Millisecond})]++
@@ -216,8 +215,8 @@ func members(n int) []*endpoint {
 	return list
 }
 
-// Each endpoint has its share of the table to a percent, by weight; one that leaves
-// moves little but what it had.
+// Each endpoint's share of the table matches its weight within 3 %. Removing an endpoint moves few
+// hashes other than its own.
 func TestMaglevBalanceAndStability(t *testing.T) {
 	for _, n := range []int{2, 3, 10, 50} {
 		all := members(n)
@@ -251,9 +250,9 @@ func TestMaglevBalanceAndStability(t *testing.T) {
 	}
 }
 
-// One whose breaker opens loses its hashes to all others evenly; no other hash moves.
+// When an endpoint's breaker opens, its hashes spread evenly over the others, and no other hash moves.
 func TestMaglevMovesOnlyHashesOfFailedEndpoint(t *testing.T) {
-	synctest.Test(t, movesOnlyHashesOfFailedEndpoint) // no trial comes meanwhile
+	synctest.Test(t, movesOnlyHashesOfFailedEndpoint) // the clock stands still, so no trial becomes due
 }
 
 func movesOnlyHashesOfFailedEndpoint(t *testing.T) {
@@ -269,7 +268,7 @@ func movesOnlyHashesOfFailedEndpoint(t *testing.T) {
 			t.Fatalf("%x went to %s, then to %s", hash, home[hash], again)
 		}
 	}
-	for sendRequest(t, p, Hint{Hash: r.Uint64()}, bad) != "c:1" { // one of the others may open as well
+	for sendRequest(t, p, Hint{Hash: r.Uint64()}, bad) != "c:1" { // start over if another endpoint's breaker opened
 		p = open(t, cfg)
 	}
 	to := map[string]int{}
@@ -283,7 +282,7 @@ func movesOnlyHashesOfFailedEndpoint(t *testing.T) {
 		}
 	}
 	for _, address := range []string{"a:1", "b:1", "d:1", "e:1"} {
-		if to[address] < 150 || to[address] > 350 { // of 1000, 250 each
+		if to[address] < 150 || to[address] > 350 { // about 1000 in total, so 250 each
 			t.Errorf("the hashes of c went to %v", to)
 			break
 		}
@@ -302,7 +301,7 @@ func TestSlowStart(t *testing.T) {
 			if err := p.Apply(func() Config { c := static(3); c.Policy, c.SlowStart = policy, new(10*time.Second); return c }()); err != nil {
 				t.Fatal(err)
 			}
-			for _, step := range []struct{ after, low, high int }{{0, 5, 80}, {5, 95, 260}, {5, 250, 415}} { // 333 in the end, give or take 15
+			for _, step := range []struct{ after, low, high int }{{0, 5, 80}, {5, 95, 260}, {5, 250, 415}} { // finally 333 ± 15
 				time.Sleep(time.Duration(step.after) * time.Second)
 				got := 0
 				for range 1000 {
@@ -318,7 +317,7 @@ func TestSlowStart(t *testing.T) {
 	})
 }
 
-// A reload keeps what is known of endpoints that stay, and tells of those that go.
+// A reload keeps the state of the remaining endpoints and reports the removed ones.
 func TestApplyKeepsState(t *testing.T) {
 	var gone []string
 	cfg := static(3)
@@ -347,7 +346,7 @@ func TestApplyKeepsState(t *testing.T) {
 	want(t, "after a refusal", state(t, p, "a:1").Weight, 7)
 }
 
-// An endpoint of weight 0 is asked by no policy, even where all others fail.
+// No policy chooses an endpoint with weight 0.
 func TestWeightZero(t *testing.T) {
 	for _, policy := range []string{PolicyEWMA, PolicyRoundRobin, PolicyLeastConnections, PolicyMaglev} {
 		cfg := static(3)

@@ -1,6 +1,6 @@
 package pool
 
-// probe.go asks one address whether the service is there. It needs no pool.
+// probe.go performs a single health check of one address. It is independent of Pool.
 
 import (
 	"bytes"
@@ -24,33 +24,33 @@ const (
 	probeHeaderMax = 16 << 10
 )
 
-// Probe asks an address. The zero value connects by TCP and is content.
+// Probe describes a health check. The zero value only opens a TCP connection.
 type Probe struct {
 	HTTP         bool
-	TLS          *tls.Config // nil: in the clear
-	Host         string      // "": the address
-	Path         string      // "": /
-	Statuses     []int       // none: 200 to 299
-	Body         string      // must be in the answer's body
+	TLS          *tls.Config // nil for plain HTTP
+	Host         string      // default: the address
+	Path         string      // default: /
+	Statuses     []int       // default: 200 to 299
+	Body         string      // text that the response body must contain
 	Timeout      time.Duration
-	H2           bool // speak HTTP/2 and nothing else, in the clear too
+	H2           bool // use only HTTP/2, even without TLS
 	UDP          bool
-	Send, Expect []byte // without HTTP
+	Send, Expect []byte // for TCP and UDP checks
 	// ProxyProtocol is the version of the PROXY header to send first; "" for none.
 	ProxyProtocol string
 	// Sign, if not nil, authenticates an HTTP check. A check that fails is repeated without it:
 	// status pages such as MinIO's accept only anonymous requests.
 	Sign func(*http.Request)
-	// Dial opens connections; nil is a plain dialer's.
+	// Dial opens connections. If nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// by returns the probe that a configuration asks for.
+// withHealth returns a copy of p with the settings of h applied.
 func (p Probe) withHealth(h Health) Probe {
 	p.HTTP, p.Timeout = h.Type == HealthHTTP, h.Timeout
 	p.Path, p.Statuses, p.Body = h.Path, h.Statuses, h.Body
 	p.UDP = h.Type == HealthUDP
-	p.Send, _ = payload(h.Send) // validated
+	p.Send, _ = payload(h.Send) // already validated
 	p.Expect, _ = payload(h.Expect)
 	if h.Host != "" {
 		p.Host = h.Host
@@ -58,7 +58,7 @@ func (p Probe) withHealth(h Health) Probe {
 	return p
 }
 
-// Check asks; nil is a good answer. Whatever it opens is closed when it returns.
+// Check probes address and returns nil if it is healthy. It closes its connections before it returns.
 func (p Probe) Check(ctx context.Context, address string) error {
 	if p.Timeout > 0 {
 		var cancel context.CancelFunc
@@ -102,8 +102,8 @@ func (p *Probe) open(ctx context.Context, network, address string) (net.Conn, er
 	return conn, nil
 }
 
-// exchange probes by TCP or UDP. A UDP probe that expects nothing fails only if ICMP
-// refuses it before the timeout.
+// checkPayload probes over TCP or UDP. A UDP probe without Expect fails only if an ICMP error arrives
+// before the timeout.
 func (p *Probe) checkPayload(ctx context.Context, address string) error {
 	network := "tcp"
 	if p.UDP {
@@ -140,7 +140,7 @@ func (p *Probe) checkHTTP(ctx context.Context, address string) error {
 			return p.open(ctx, network, address)
 		},
 		TLSClientConfig:        p.TLS.Clone(),
-		DisableKeepAlives:      true, // a connection that stands says less than a new one
+		DisableKeepAlives:      true, // a new connection tests more than a reused one
 		DisableCompression:     true,
 		MaxResponseHeaderBytes: probeHeaderMax,
 	}
@@ -160,7 +160,7 @@ func (p *Probe) checkHTTP(ctx context.Context, address string) error {
 	if u.Opaque == "" {
 		u.Opaque = "/"
 	}
-	if strings.HasPrefix(u.Opaque, "//") { // would be taken for a host
+	if strings.HasPrefix(u.Opaque, "//") { // would be parsed as a host
 		u.Opaque = "//" + host + u.Opaque
 	}
 	r := &http.Request{Method: http.MethodGet, URL: u, Host: host, Header: http.Header{"User-Agent": {"edge-probe"}}}
@@ -171,7 +171,7 @@ func (p *Probe) checkHTTP(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = resp.Body.Close() }() // read as far as it is of interest
+	defer func() { _ = resp.Body.Close() }() // the rest of the body is not needed
 	if good := len(p.Statuses) == 0 && resp.StatusCode/100 == 2 || slices.Contains(p.Statuses, resp.StatusCode); !good {
 		return fmt.Errorf("status %d", resp.StatusCode)
 	}

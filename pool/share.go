@@ -1,9 +1,9 @@
 package pool
 
-// share.go shares what there is so much of among clients and URLs. Each may have more
-// only while it has less than a multiple of what is left, so that something is left for
-// the next, however many take as much as they can: a client alone gets 8/9, two get 8/17
-// each (dynamic thresholds: Choudhury and Hahne, 1998).
+// share.go divides a limited number of slots fairly among clients and URLs. Each may take another slot
+// only while it holds less than a multiple of the free slots, so some stay free for a newcomer however
+// greedy the others are. One client gets 8/9 of the slots, and two get 8/17 each (dynamic thresholds:
+// Choudhury and Hahne, 1998).
 
 import (
 	"net/netip"
@@ -14,16 +14,17 @@ import (
 const (
 	clientShare = 8
 	urlShare    = 4
-	// sharedFrom is how much there must be to be shared. Of less all may be had by one.
+	// fairShareMin is the smallest limit that is divided among clients. Below it, one client may use
+	// every slot.
 	fairShareMin = 32
 )
 
-// User is for whom something is used: hashes of the client's address and of the URL without
-// its query. 0 is nobody's, who is not bounded.
+// User identifies the holder of a slot, by hashes of the client's address and of the URL without its
+// query. A hash of 0 is exempt from the fair share.
 type User struct {
 	Client, URL uint64
-	// Write marks methods other than GET and HEAD. They have their own share of the URL, so
-	// that long polls cannot lock out the messages that would end them.
+	// Write marks methods other than GET and HEAD. They have a separate share per URL, so that long
+	// polls cannot block the requests that would end them.
 	Write bool
 	// Upload marks a request whose body arrives at the client's pace. However small the
 	// limit, it does not take the last slot if its client already has one.
@@ -46,16 +47,17 @@ func ClientHash(address netip.Addr) uint64 {
 	return xxh3.Hash(whole[:])
 }
 
-// Shares counts what is in use. The zero value is ready. Its owner has the lock.
+// Shares counts the slots in use, per client and per URL. The zero value is ready to use. The caller
+// must synchronise access.
 type Shares struct {
 	clients, urls map[uint64]int
 	busy          int
 }
 
-// Busy returns how many are in use.
+// Busy returns the number of slots in use.
 func (s *Shares) Busy() int { return s.busy }
 
-// May says whether u may have one more of so many.
+// Allows reports whether u may take another slot, out of limit slots in total.
 func (s *Shares) Allows(u User, limit int) bool {
 	free := limit - s.busy
 	if u.Upload && free == 1 && s.clients[u.Client] > 0 {
@@ -65,7 +67,7 @@ func (s *Shares) Allows(u User, limit int) bool {
 		(u.Client == 0 || s.clients[u.Client] < clientShare*free) && (u.URL == 0 || s.urls[u.urlKey()] < urlShare*free))
 }
 
-// Take counts one more for u.
+// Take assigns a slot to u.
 func (s *Shares) Take(u User) {
 	if s.clients == nil {
 		s.clients, s.urls = map[uint64]int{}, map[uint64]int{}
@@ -79,7 +81,7 @@ func (s *Shares) Take(u User) {
 	}
 }
 
-// Give takes that back.
+// Release frees a slot that Take assigned to u.
 func (s *Shares) Release(u User) {
 	s.busy--
 	decrement(s.clients, u.Client)

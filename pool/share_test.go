@@ -2,7 +2,7 @@ package pool
 
 import "testing"
 
-// However much the greedy take, the next client and the next URL get something.
+// Greedy clients always leave a slot for a new client and a new URL.
 func TestGreedyClientsCannotTakeAllSlots(t *testing.T) {
 	for _, all := range []int{fairShareMin, 64, 256, 1024} {
 		for greedy := range uint64(6) {

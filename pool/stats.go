@@ -6,28 +6,28 @@ import (
 	"time"
 )
 
-// Stats counts since the pool was made. Every field may be read at any time.
+// Stats holds counters since the pool was created. Every field may be read at any time.
 type Stats struct {
-	Picks             atomic.Uint64 // leases given
+	Picks             atomic.Uint64 // leases granted
 	Unavailable       atomic.Uint64 // refused: no endpoint usable
-	AllTried          atomic.Uint64 // chosen among all, because too many were unusable
+	AllTried          atomic.Uint64 // picks among all endpoints, because too many were unusable
 	Queued            atomic.Uint64 // waited for a slot
-	QueueFull         atomic.Uint64 // refused: too many waited
+	QueueFull         atomic.Uint64 // refused: the queue was full
 	QueueTimeout      atomic.Uint64 // refused: waited too long
-	BreakerOpened     atomic.Uint64 // from closed
+	BreakerOpened     atomic.Uint64 // transitions from closed to open
 	BreakerClosed     atomic.Uint64
 	Probes            atomic.Uint64
 	ProbesFailed      atomic.Uint64
-	WentUp, WentDown  atomic.Uint64 // endpoints, by what probes say
-	Resolutions       atomic.Uint64 // answers of DNS that were used
+	WentUp, WentDown  atomic.Uint64 // state changes caused by health checks
+	Resolutions       atomic.Uint64 // DNS results that were applied
 	ResolutionsFailed atomic.Uint64
-	EndpointsDropped  atomic.Uint64 // beyond what a pool may have
+	EndpointsDropped  atomic.Uint64 // ignored because the pool had too many
 }
 
 // Stats returns the pool's counters.
 func (p *Pool) Stats() *Stats { return &p.stats }
 
-// EndpointState is what is known of an endpoint.
+// EndpointState is a snapshot of one endpoint.
 type EndpointState struct {
 	Address    string
 	Weight     int
@@ -35,7 +35,7 @@ type EndpointState struct {
 	Discovered bool
 	Up         bool
 	Probed     bool
-	ProbeError string // of the last probe; "" if it went well
+	ProbeError string // error of the last probe; "" if it passed
 	Since      time.Time
 	Breaker    string
 	OpenUntil  time.Time // zero unless the breaker is open
@@ -43,23 +43,23 @@ type EndpointState struct {
 	Requests   uint64
 	Failures   uint64
 	InRow      int           // failures since the last success
-	LastError  string        // of the last failed request; "" if unknown
-	Latency    time.Duration // peak-sensitive moving average when it was last asked; a failure is a second at least
-	Share      float64       // of its weight that it gets: less than 1 in slow start, 0 while it is out
+	LastError  string        // error of the last failed request; "" if unknown
+	Latency    time.Duration // peak EWMA at the last request; a failure counts as at least 1s
+	Share      float64       // fraction of its weight in effect: below 1 in slow start, 0 while down or open
 }
 
-// State is a pool at one instant.
+// State is a snapshot of a pool.
 type State struct {
 	Policy          string
 	Endpoints       []EndpointState
 	Active, Waiting int // requests
 	Concurrency     int
-	Resolved        time.Time // last look-up in DNS; zero without
+	Resolved        time.Time // time of the last DNS lookup; zero if none
 	NextResolution  time.Time
 	ResolutionError string
 }
 
-// State returns how the pool is.
+// State returns a snapshot of the pool.
 func (p *Pool) State() State {
 	busy, waiting := p.limit.load()
 	p.mu.Lock()
