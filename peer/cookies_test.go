@@ -44,7 +44,7 @@ func TestOwnerFetchesAStaticFileAsGuest(t *testing.T) {
 			n.expect("file ", "Cookie: _ga=1")
 		}
 	}
-	s.expectFetches(3) // two for visitors, and one as a guest
+	s.expectFetches(3) // two with the client's cookies, and one without
 }
 
 // earlierRelease makes other nodes' responses look like those of a release without Edge-Anonymous.

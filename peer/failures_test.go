@@ -1,6 +1,6 @@
 package peer
 
-// With sharing, a client gets what it would get without.
+// These tests check that failures give a client the same response with sharing as without.
 
 import (
 	"fmt"
@@ -29,7 +29,7 @@ func (n *testNode) get(target string, fields ...string) string {
 	return fmt.Sprint(resp.StatusCode, " ", string(body))
 }
 
-// targets returns targets with a prefix that n owns.
+// targets returns count targets that start with prefix and are owned by n.
 func (n *testNode) targets(prefix string, count int) (all []string) {
 	for i := 0; len(all) < count; i++ {
 		if target := fmt.Sprint(prefix, i); n.peers.Owner("fra", n.request("GET", target, nil)) == n.name {
@@ -39,7 +39,7 @@ func (n *testNode) targets(prefix string, count int) (all []string) {
 	return all
 }
 
-// viaOwner reports whether a request at the origin has passed more than one node.
+// viaOwner reports whether a request at the origin has passed through more than one node.
 func viaOwner(r *http.Request) bool {
 	return strings.Contains(strings.Join(r.Header.Values("Cdn-Loop"), ","), ",")
 }
@@ -130,7 +130,7 @@ func TestOwnerOrOriginAtFault(t *testing.T) {
 					}
 				}
 			}
-			for range 2 * failuresMax { // one URL
+			for range 2 * failuresMax { // always the same URL
 				if retry := p.recordOutcome(m, request(path), start, nil, tt.err); retry != tt.retry || (p.Suspended("o") != nil) != tt.suspended {
 					t.Fatalf("%+v: retry %v, suspended %v", tt, retry, p.Suspended("o"))
 				}
@@ -180,7 +180,7 @@ func TestRetriesDoNotMultiply(t *testing.T) {
 	s.expectFetches(3 + 1 + 1)
 }
 
-// The owner wakes up while the origin is working on the other node's request.
+// A paused owner resumes while the origin is still handling the other node's request.
 func TestPauseDoesNotRepeatAOneTimeLink(t *testing.T) {
 	var used atomic.Bool
 	arrived, finish := make(chan struct{}), make(chan struct{})
@@ -259,7 +259,7 @@ func TestReplacedLargeFile(t *testing.T) {
 		map[bool]http.HandlerFunc{false: file(`"a"`, before), true: file(`"b"`, after)}[replaced.Load()](w, r)
 	})
 	targets := owner.targets("/", 50)
-	target := targets[slices.IndexFunc(targets, func(target string) bool { // the second run is not the owner's
+	target := targets[slices.IndexFunc(targets, func(target string) bool { // the second run of slices belongs to the requester
 		return requester.peers.Next("o", message.LevelClient, cache.OwnerHash(requester.request("GET", target, nil))+1).Node == ""
 	})]
 	requester.get(target, "Range: bytes=0-0")
@@ -285,7 +285,7 @@ func TestThousandClientsCauseOneFetch(t *testing.T) {
 	s.expectFetches(1)
 }
 
-// A node never repeats a request after the origin's header, so neither do two.
+// A single node never retries once the origin has sent a header, so two nodes must not either.
 func TestOriginFailsAfterItsHeader(t *testing.T) {
 	s, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")

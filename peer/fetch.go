@@ -18,13 +18,13 @@ import (
 	"edgecdn/message"
 )
 
-// refusal is the reason why a node gave no response, or got no request.
+// refusal is the reason why a node declined a request, or why the request was not sent.
 type refusal string
 
 func (r refusal) Error() string { return "peer: refused: " + string(r) }
 
-// committedWait is how long an owner that was told to fetch may take to react before the origin
-// gets the request a second time. The cluster notices a frozen node in the same time.
+// committedWait is how long an owner may take to respond to a non-tentative request before this node
+// also sends it to the origin. The cluster detects a frozen node in the same time.
 const committedWait = 2 * time.Second
 
 // Fetch implements cache.Peers.
@@ -47,7 +47,7 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 		}
 		return nil
 	}}
-	// Twice the origin's timeout, so that the other node's own timeouts come first.
+	// Use twice the origin's timeout, so that the other node's own timeouts expire first.
 	t := p.newTransfer(httptrace.WithClientTrace(ctx, interim), m, 2*origin.Timeout)
 	header := encodeRequest(q, digest(q.Key, origin), barrier)
 	hedge.start(wait)
@@ -72,7 +72,7 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	case late:
 		result = resultSlow
 	case ctx.Err() != nil:
-		return resp, cache.RetryAsUsual, err // the caller has gone
+		return resp, cache.RetryAsUsual, err // the caller has cancelled
 	case result == resultError || result == resultBehind:
 		m.recordFailure(start)
 	default:
@@ -105,7 +105,7 @@ func (h *hedge) stop() (fired bool) {
 	return h.fired
 }
 
-// reserve takes a slot for a request to a node, and returns the request's barrier.
+// reserve takes a slot for a request to a node, and returns the request's purge barrier.
 func (p *Peers) reserve(node string) (*member, []byte, error) {
 	m := p.view.Load().members[node]
 	barrier, ok := p.hooks.Purges.Barrier()

@@ -20,10 +20,12 @@ import (
 )
 
 const (
-	// A failed fetch that took slowFailure suspends an owner; otherwise failuresMax in a row do.
+	// One failed fetch that took at least slowFailure suspends an owner. Faster failures suspend it
+	// after failuresMax in a row.
 	slowFailure = time.Second
 	suspendMax  = 10 * time.Minute
-	// outageFor is how long this node's own failures excuse those of owners.
+	// outageFor is how long the origin counts as down after this node's own fetches have failed.
+	// Meanwhile, owners are not suspended for failing.
 	outageFor    = 10 * time.Second
 	recheckSoon  = time.Second
 	recheckLater = 10 * time.Second // after a failed check
@@ -32,12 +34,12 @@ const (
 	checkBytesMax = 1 << 20
 )
 
-// reachability is how the fetches of one node from one origin have ended lately.
+// reachability tracks the recent results of one node's fetches from one origin.
 type reachability struct {
 	mu             sync.Mutex
 	succeeded      time.Time
 	failed         time.Time
-	failedURLs     []uint64 // since the last success, up to failuresMax: one broken URL counts once
+	failedURLs     []uint64 // distinct URLs since the last success, up to failuresMax
 	suspendedUntil time.Time
 	nextCheck      time.Time
 }
@@ -59,7 +61,7 @@ func (r *reachability) recordSuccess() {
 	r.succeeded, r.failedURLs, r.suspendedUntil = time.Now(), nil, time.Time{}
 }
 
-// excuse takes the failures back: they were the origin's.
+// clearFailures discards the failures and lifts the suspension, because the origin was at fault.
 func (r *reachability) clearFailures() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -132,7 +134,7 @@ func (e originFailure) timeout() bool { return strings.HasSuffix(string(e), "_ti
 
 var errTruncated = fmt.Errorf("%w, after the header", originFailure("http_response_incomplete"))
 
-// errorOf converts the reason of a 409.
+// refusalError converts the reason in a 409 response to an error.
 func refusalError(reason string) error {
 	switch reason {
 	case cache.RefusedTruncated:
@@ -147,7 +149,7 @@ func refusalError(reason string) error {
 // fetchFailed reports whether the owner's fetch failed, and whether the origin may have received it.
 func fetchFailed(resp *cache.PeerResponse, err error) (failed, sent bool) {
 	if reason, ok := errors.AsType[refusal](err); ok {
-		family, _, _ := strings.Cut(string(reason), "_") // of an RFC 9209 error type
+		family, _, _ := strings.Cut(string(reason), "_") // the prefix of an RFC 9209 error type
 		return slices.Contains([]string{"connection", "destination", "dns", "tls"}, family), false
 	}
 	if _, sent = errors.AsType[originFailure](err); err == nil {
@@ -156,7 +158,8 @@ func fetchFailed(resp *cache.PeerResponse, err error) (failed, sent bool) {
 	return sent, sent
 }
 
-// judge records how an owner's fetch ended, and decides whether this node fetches itself.
+// recordOutcome records the result of an owner's fetch, and decides whether this node may retry at the
+// origin.
 func (p *Peers) recordOutcome(m *member, q *cache.PeerRequest, start time.Time, resp *cache.PeerResponse, err error) cache.Retry {
 	origin, took := p.cfg.Load().Origins[q.Route.Origin], time.Since(start)
 	own, owner := p.origins.of(q.Route.Origin), m.origins.of(q.Route.Origin)
@@ -212,14 +215,14 @@ func (p *Peers) Recheck(origin string, request func() *cache.PeerRequest) {
 				if failed {
 					owner.scheduleCheck(recheckLater)
 				} else {
-					owner.scheduleCheck(recheckSoon) // a hit proves nothing
+					owner.scheduleCheck(recheckSoon) // a hit does not show that the origin is reachable
 				}
 			})
 		}
 	}
 }
 
-// check repeats a request with a storable response in the background, to see how a node does.
+// check tests a node in the background, by repeating a request that had a storable response.
 func (p *Peers) check(m *member, template *cache.PeerRequest, done func(failed bool)) {
 	if !p.checks.TryAcquire(1) {
 		done(false)
@@ -232,7 +235,7 @@ func (p *Peers) check(m *member, template *cache.PeerRequest, done func(failed b
 	p.stats.Checks.Add(1)
 	go func() {
 		defer p.checks.Release(1)
-		// The request ends with m.alive, so at the latest when Run does.
+		// m.alive cancels the request, at the latest when Run ends.
 		resp, _, err := p.Fetch(context.Background(), m.name, q, func(int, []message.Field) {}, func() {})
 		if err == nil {
 			_, _ = io.CopyN(io.Discard, resp.Message.Body, checkBytesMax) // timed by transfer.Read

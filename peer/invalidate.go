@@ -1,8 +1,8 @@
 package peer
 
-// What unsafe requests have changed goes to all nodes of this site and of the shield sites:
-// a group has no single owner, and any of them may become the owner of a URL. A message is a
-// list of entries: kind (1 byte), length (uvarint), name.
+// Invalidations caused by unsafe requests go to all nodes of this site and of the shield sites, because
+// a group has no single owner and any of these nodes may become a URL's owner. A message is a list of
+// entries: kind (1 byte), length (uvarint), name.
 
 import (
 	"encoding/binary"
@@ -14,12 +14,12 @@ import (
 
 const (
 	kindInvalidations = 18
-	// queuedBytesMax bounds what waits for one node, so that it fits into one message.
+	// queuedBytesMax limits the bytes queued for one node, so that they fit into one message.
 	queuedBytesMax = cluster.MessageBytesMax
 )
 
-// outbox holds the next message for each recipient. That of a node which cannot be reached
-// waits until it is back.
+// outbox holds the next message for each recipient. A message for an unreachable node stays queued
+// until the node returns.
 type outbox struct {
 	wake   chan struct{}
 	mu     sync.Mutex

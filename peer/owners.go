@@ -1,7 +1,7 @@
 package peer
 
-// The owner of a URL in a PoP is the node whose name has the highest hash with it
-// (rendezvous hashing). When a node joins or leaves, only its own URLs move.
+// The owner of a URL in a PoP is the node with the highest hash of node name and URL (rendezvous
+// hashing). When a node joins or leaves, only its own URLs move.
 
 import (
 	"context"
@@ -17,23 +17,24 @@ import (
 )
 
 const (
-	// After failuresMax failures in a row, a node owns nothing for skipFor.
+	// After failuresMax consecutive failures, a node is skipped as an owner for the duration skipFor.
 	failuresMax = 3
 	skipFor     = time.Second
-	// distantConnect is assumed for a connection to another site until one has been timed.
+	// crossSiteConnect is the assumed time to connect to another site, until one has been measured.
 	crossSiteConnect = 500 * time.Millisecond
 )
 
-// view is the members at one moment. It is not changed once it is in use.
+// view is a snapshot of the cluster's members. It is immutable once published.
 type view struct {
 	self    cluster.Member
-	members map[string]*member   // that are alive
+	members map[string]*member   // live members, by name
 	owners  map[string][]*member // by site
-	// complete is set if this node serves and has heard the phase of each live node that shares.
+	// complete is set if this node is serving and knows the phase of every live node that shares its
+	// cache.
 	complete bool
 }
 
-// member is a node for as long as it stays alive.
+// member is the state of a live node. It is discarded when the node is no longer alive.
 type member struct {
 	name   string
 	alive  context.Context
@@ -41,9 +42,9 @@ type member struct {
 	client *cluster.Client
 
 	fetches        atomic.Int64
-	failures       atomic.Int64              // in a row
-	failedAt       atomic.Pointer[time.Time] // of the last one
-	fastestConnect atomic.Int64              // nanoseconds of the fastest connect, which is two round trips; 0: unknown
+	failures       atomic.Int64              // consecutive
+	failedAt       atomic.Pointer[time.Time] // time of the last failure
+	fastestConnect atomic.Int64              // in nanoseconds; a connect takes two round trips; 0 if unknown
 
 	origins                 reachabilities
 	congested, speedChecked period
@@ -65,7 +66,7 @@ func (p *Peers) newMember(ctx context.Context, name string) *member {
 	return m
 }
 
-// refresh takes a new view of the cluster, and ends the requests to nodes that fell silent.
+// refresh rebuilds the view, and cancels the requests to nodes that are no longer alive.
 func (p *Peers) refresh(ctx context.Context) {
 	all, old := p.hooks.Cluster.Members(), p.view.Load()
 	next := &view{members: map[string]*member{}, owners: map[string][]*member{}, complete: true}
@@ -116,13 +117,13 @@ func (p *Peers) KnowsOwners() bool {
 	return caughtUp && p.view.Load().complete
 }
 
-// Owner returns the node of a site that owns the response to r, which needs Scheme, Host,
-// Target and Route. "" if the site has no node that shares and serves.
+// Owner returns the node of a site that owns the response to r, or "" if the site has no available
+// owner. r must have Scheme, Host, Target and Route set.
 func (p *Peers) Owner(site string, r *message.Request) string {
 	return p.view.Load().owner(site, r.Route.Origin, cache.OwnerHash(r))
 }
 
-// HasOwners reports whether a site has a node that shares and serves.
+// HasOwners reports whether a site has a serving node that shares its cache.
 func (p *Peers) HasOwners(site string) bool { return len(p.view.Load().owners[site]) > 0 }
 
 // Next implements cache.Peers.
@@ -145,16 +146,16 @@ func (m *member) skipped() bool {
 	return m.congested.active() || m.failures.Load() >= failuresMax && time.Since(*m.failedAt.Load()) < skipFor
 }
 
-// fail notes that a request got no timely response. Concurrent requests count once, so that a
-// single pause of a busy node does not move its URLs.
+// recordFailure records that a request got no timely response. Concurrent requests count once, so that
+// a single pause of a busy node does not move its URLs.
 func (m *member) recordFailure(sent time.Time) {
 	if last := m.failedAt.Load(); (last == nil || !sent.Before(*last)) && m.failedAt.CompareAndSwap(last, new(time.Now())) {
 		m.failures.Add(1)
 	}
 }
 
-// roundTrips is the time that the network may take of a request: four round trips, of which
-// one on a new connection needs three.
+// networkAllowance returns the time allowed for network delay in one request: four round trips. A
+// request on a new connection needs three.
 func (m *member) networkAllowance(level message.Level) time.Duration {
 	connect := time.Duration(m.fastestConnect.Load())
 	if connect == 0 && level == message.LevelShield {

@@ -20,24 +20,24 @@ import (
 
 const (
 	fetchesMax   = 1024                   // concurrent requests to one node
-	servingMax   = 4096                   // concurrent requests of all other nodes
-	refreshEvery = 100 * time.Millisecond // the view of the members
+	servingMax   = 4096                   // concurrent requests from all other nodes
+	refreshEvery = 100 * time.Millisecond // how often the view is rebuilt
 )
 
-// Config is what a reload may change. Site and cluster.share come from the cluster.
+// Config holds the reloadable settings. The site and cluster.share come from the cluster.
 type Config struct {
-	// Timeout is how long a node may take to react, on top of round trips.
+	// Timeout is how long a node may take to start responding, in addition to network round trips.
 	Timeout time.Duration
 	Origins map[string]Origin
 }
 
-// Origin is what sharing needs to know of a configured origin.
+// Origin holds the settings of an origin that affect sharing.
 type Origin struct {
-	// Identity is equal on nodes that mean the same origin.
+	// Identity is equal on nodes that are configured with the same origin.
 	Identity string
-	// Shield is the PoP that fetches from it for all others; "" for none.
+	// Shield is the PoP that fetches from the origin for all other PoPs; "" for none.
 	Shield string
-	// Timeout is the longest that a node waits for its header or for more of a body.
+	// Timeout is the longest wait for the origin's header or for more of a body.
 	Timeout       time.Duration
 	HeaderTimeout time.Duration
 	// NoRetries means that a request which the origin has received is never repeated.
@@ -58,7 +58,7 @@ type Purges interface {
 	Await(ctx context.Context, from string, barrier []byte, waiting func()) bool
 }
 
-// Hooks are the other parts of the node. All must be set.
+// Hooks connects Peers to the rest of the node. All fields must be set.
 type Hooks struct {
 	Cluster Cluster
 	Purges  Purges
@@ -66,16 +66,16 @@ type Hooks struct {
 	Match   func(host, target string) (*route.Route, error)
 }
 
-// result is how a fetch from another node ended.
+// result is the outcome of a fetch from another node.
 type result int
 
 const (
-	resultHit      result = iota // it had the response
-	resultMiss                   // it fetched the response
-	resultBehind                 // it, or this node, is not up to date with purges
-	resultSlow                   // the origin got the request too
-	resultMismatch               // it has another key or origin for the request
-	resultRefused                // it would have passed the request through, or its fetch failed
+	resultHit      result = iota // the peer had the response cached
+	resultMiss                   // the peer fetched the response
+	resultBehind                 // the peer or this node is behind on purges
+	resultSlow                   // the peer was late, so the origin got the request too
+	resultMismatch               // the peer has a different key or origin for the request
+	resultRefused                // the peer would have passed the request through, or its fetch failed
 	resultBusy                   // concurrency limit reached
 	resultError                  // no connection, or a broken one
 )
@@ -92,14 +92,14 @@ type Histogram struct {
 	Sum    atomic.Int64 // nanoseconds
 }
 
-// Stats counts since the start.
+// Stats holds counters since the start.
 type Stats struct {
 	Requests             [len(Results)]atomic.Uint64
 	Wait                 Histogram
-	Received, Sent       atomic.Uint64 // bytes of bodies
+	Received, Sent       atomic.Uint64 // body bytes
 	Served               atomic.Uint64
 	Checks               atomic.Uint64 // background requests to owners that failed or were slow
-	Owners               atomic.Int64  // in this site
+	Owners               atomic.Int64  // number of owners in this site
 	InvalidationsDropped atomic.Uint64
 }
 
@@ -114,12 +114,13 @@ type Peers struct {
 	view    atomic.Pointer[view]
 	serving *semaphore.Weighted
 	checks  *semaphore.Weighted
-	origins reachabilities // from this node
+	origins reachabilities // results of this node's own fetches
 	outbox  outbox
 	stats   Stats
 }
 
-// New registers with the cluster, which must not run yet. Nothing is shared before Run.
+// New creates a Peers and registers it with the cluster, which must not be running yet. Sharing starts
+// with Run.
 func New(cfg Config, hooks Hooks, log *slog.Logger) *Peers {
 	p := &Peers{hooks: hooks, log: log, server: cluster.NewServer(hooks.Cluster, protocol, log), serving: semaphore.NewWeighted(servingMax)}
 	p.checks = semaphore.NewWeighted(checksMax)
@@ -136,7 +137,7 @@ func (p *Peers) Apply(cfg Config) { p.cfg.Store(&cfg) }
 // Stats returns the counters.
 func (p *Peers) Stats() *Stats { return &p.stats }
 
-// Run serves other nodes and follows the members until ctx ends.
+// Run serves other nodes and tracks membership until ctx ends.
 func (p *Peers) Run(ctx context.Context) {
 	p.refresh(ctx)
 	var running sync.WaitGroup
@@ -156,7 +157,7 @@ func (p *Peers) Run(ctx context.Context) {
 	_ = p.checks.Acquire(context.WithoutCancel(ctx), checksMax) // waits for the checks, and prevents more
 }
 
-// Drain refuses further requests of other nodes while it waits for those in flight.
+// Drain waits for the requests in flight from other nodes, and refuses new ones meanwhile.
 func (p *Peers) Drain(ctx context.Context) {
 	if p.serving.Acquire(ctx, servingMax) == nil {
 		p.serving.Release(servingMax)

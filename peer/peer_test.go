@@ -45,7 +45,7 @@ func TestOwnersAreEvenAndStable(t *testing.T) {
 		members = append(members, &member{name: fmt.Sprintf("edge-fra-%d", i)})
 	}
 	v, owned := view{owners: map[string][]*member{"all": members, "fewer": members[1:]}}, map[string]int{}
-	for hash := range uint64(20_000) { // consecutive, as the runs of a large body
+	for hash := range uint64(20_000) { // consecutive, like the hashes of a large body's slice runs
 		before, after := v.owner("all", "o", hash), v.owner("fewer", "o", hash)
 		if owned[before]++; before != after && before != members[0].name {
 			t.Fatalf("%d moved from %s to %s", hash, before, after)
@@ -218,7 +218,7 @@ func TestHintsAndTrailers(t *testing.T) {
 	s.expectFetches(1)
 }
 
-// Each node takes the other for the owner.
+// Each node considers the other to be the owner.
 func TestNodesDisagreeOnOwner(t *testing.T) {
 	s, a, b := pair(t, "", hello)
 	for _, n := range s.nodes {
@@ -280,7 +280,7 @@ func TestStale(t *testing.T) {
 		t.Errorf("a stale answer is stored, or not marked: %s", got)
 	}
 	version.Store(1)
-	requester.expect("1") // the owner would give its own clients the stale one
+	requester.expect("1") // although the owner would serve its own clients the stale response
 	s.purge(true)
 	requester.expect("1")
 	eventually(t, "both have revalidated", func() bool {
@@ -365,7 +365,7 @@ func TestInterruptedBody(t *testing.T) {
 	for _, tt := range []struct {
 		name, tag string
 		then      http.HandlerFunc
-		silent    bool // the connection stays, but the cluster loses the owner
+		silent    bool // the connection stays open, but the owner becomes suspect
 		resumed   bool
 	}{
 		{"strong", `"1"`, file(`"1"`, body), false, true},

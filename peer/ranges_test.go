@@ -77,7 +77,7 @@ func TestInterruptedSliceRunResumesAtOwner(t *testing.T) {
 	if _, err := io.CopyN(io.Discard, resp.Body, 1<<20); err != nil { // the first slice would resume from the origin
 		t.Fatal(err)
 	}
-	for conn := range maps.Collect(requester.conns.Range) { // not the next connection too
+	for conn := range maps.Collect(requester.conns.Range) { // collect first, so that the replacement connection stays open
 		conn.(net.Conn).Close()
 	}
 	if rest, err := io.ReadAll(resp.Body); err != nil || string(rest) != body[1+1<<20:] {

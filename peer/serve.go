@@ -18,7 +18,7 @@ import (
 // purgeWait is how long a request waits for purges that its sender has and this node lacks.
 const purgeWait = 200 * time.Millisecond
 
-// SetLowMemory refuses new requests of other nodes while low is true. They use the origin instead.
+// SetLowMemory refuses new requests from other nodes while low is true. They use the origin instead.
 func (p *Peers) SetLowMemory(low bool) { p.lowMemory.Store(low) }
 
 func (p *Peers) serve(rw http.ResponseWriter, hr *http.Request) {
@@ -41,8 +41,8 @@ func (p *Peers) serve(rw http.ResponseWriter, hr *http.Request) {
 	}
 }
 
-// match gives q its route by this node's rules, and reports whether they lead to the same key
-// and origin as the requesting node's.
+// match sets q.Route by this node's rules, and reports whether the key and origin equal those of the
+// requesting node.
 func (p *Peers) match(q *cache.PeerRequest) bool {
 	rt, err := p.hooks.Match(q.Host, q.Target)
 	if err != nil {
@@ -69,7 +69,7 @@ func (p *Peers) awaitPurges(hr *http.Request, barrier []byte, w *writer) bool {
 type writer struct {
 	http.ResponseWriter
 	stats            *Stats
-	waiting, started bool // the 102 and the final header have been written
+	waiting, started bool // whether the 102 and the final header have been written
 }
 
 // Unwrap is for http.ResponseController.

@@ -1,7 +1,7 @@
 package peer
 
-// A test site has real caches, stores and cluster connections on loopback. Tests decide what
-// each node believes about the members and about purges.
+// A test site has real caches, stores and cluster connections on loopback. Tests control each node's
+// view of the members and its purge state.
 
 import (
 	"context"
@@ -32,7 +32,7 @@ import (
 	"edgecdn/route"
 )
 
-// clusters take seconds to say goodbye, so no test waits for its own.
+// clusters tracks the running clusters. Leaving takes seconds, so only TestMain waits for them.
 var clusters sync.WaitGroup
 
 type suite struct{ *testing.M }
@@ -43,7 +43,7 @@ func (s suite) Run() int {
 }
 
 func TestMain(m *testing.M) {
-	// A probe of memberlist ends a moment after its Shutdown.
+	// A memberlist probe may briefly outlive Shutdown.
 	goleak.VerifyTestMain(suite{m}, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).triggerFunc"))
 }
 
@@ -68,7 +68,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 
 type site struct {
 	t     *testing.T
-	url   string // of the origin
+	url   string // the origin's URL
 	nodes []*testNode
 
 	mu     sync.Mutex
@@ -87,10 +87,10 @@ type testNode struct {
 	front      *httptest.Server
 	memberView atomic.Pointer[[]cluster.Member]
 
-	behind, frozen, muted atomic.Bool  // refuses for purges; does not react; cannot Send
+	behind, frozen, muted atomic.Bool  // lags on purges; never responds; fails Send
 	congested             atomic.Bool  // the connections that it dials are slow
-	paused                sync.RWMutex // it reacts once this is unlocked
-	conns                 sync.Map     // that it has dialled
+	paused                sync.RWMutex // requests from peers block while this is locked
+	conns                 sync.Map     // the connections that it has dialled
 }
 
 func (n *testNode) Members() []cluster.Member { return *n.memberView.Load() }
@@ -157,7 +157,7 @@ func newSite(t *testing.T, host string, handler http.HandlerFunc, sites ...strin
 	return s
 }
 
-// pair returns a node and the owner of path, which are the only ones in their site.
+// pair starts a site of two nodes, and returns the owner of path and the other node.
 func pair(t *testing.T, host string, handler http.HandlerFunc) (s *site, requester, owner *testNode) {
 	s = newSite(t, host, handler, "fra", "fra")
 	if s.owner("fra", path) == s.nodes[0] {
@@ -234,7 +234,7 @@ func (n *testNode) match(host, target string) (*route.Route, error) {
 	return n.table.Load().Match(host, target)
 }
 
-// request does the gate's work.
+// request builds and routes a request, as package gate would.
 func (n *testNode) request(method, target string, header http.Header) *message.Request {
 	r := &message.Request{
 		Method: method, Scheme: "http", Authority: "a.test", Host: "a.test", Target: target, Proto: message.HTTP1,
@@ -253,12 +253,12 @@ func (s *site) owner(site, target string) *testNode {
 	return s.nodes[n.peers.Owner(site, n.request("GET", target, nil))[0]-'a']
 }
 
-// believe changes what n believes of a member.
+// editMember changes n's view of another member, and waits until n uses it.
 func (n *testNode) editMember(other *testNode, change func(*cluster.Member)) {
 	members := append([]cluster.Member(nil), n.Members()...)
 	change(&members[other.name[0]-'a'])
 	n.memberView.Store(&members)
-	for range 2 { // the first refresh may have begun before
+	for range 2 { // the first refresh may have started before the change
 		before := n.peers.view.Load()
 		eventually(n.site.t, "a new view", func() bool { return n.peers.view.Load() != before })
 	}

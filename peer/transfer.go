@@ -1,6 +1,6 @@
 package peer
 
-// One request to another node, and the speed at which its response arrives.
+// transfer.go performs one request to another node and monitors the speed of its response.
 
 import (
 	"bufio"
@@ -24,8 +24,8 @@ const (
 	congestedFor  = 30 * time.Second
 )
 
-// transfer is one request to a node, and then the body of its response. It fails when the node
-// is no longer alive, or sends nothing for stall.
+// transfer is one request to a node; it also serves as the response body. It fails if the node is no
+// longer alive, or sends nothing for the duration stall.
 type transfer struct {
 	ctx      context.Context
 	stall    time.Duration
@@ -35,10 +35,10 @@ type transfer struct {
 
 	credit time.Duration       // how much longer reads may wait before the body is slow
 	unread int64               // negative if the length is unknown
-	slow   func(complete bool) // called after each read from then on
+	slow   func(complete bool) // called after each read while credit is negative
 }
 
-// newTransfer takes over the place that reserve has taken.
+// newTransfer returns a transfer that owns the slot taken by reserve.
 func (p *Peers) newTransfer(ctx context.Context, m *member, stall time.Duration) *transfer {
 	ctx, cancel := context.WithCancel(ctx)
 	unwatch := context.AfterFunc(m.alive, cancel)
@@ -51,8 +51,8 @@ func (p *Peers) newTransfer(ctx context.Context, m *member, stall time.Duration)
 	return t
 }
 
-// roundTrip returns once the body has begun. Before that no client has been sent anything, so
-// the origin can still take over unnoticed.
+// roundTrip sends the request and waits for the start of the body. Until then no client has received
+// anything, so falling back to the origin is still transparent.
 func (t *transfer) roundTrip(m *member, header http.Header) (*cache.PeerResponse, error) {
 	resp, err := m.client.Do(t.ctx, m.name, cluster.Request{Method: http.MethodGet, Header: header, HeaderTimeout: t.stall, StallTimeout: t.stall})
 	if status, ok := errors.AsType[*cluster.StatusError](err); ok && status.Status == http.StatusConflict {
@@ -75,8 +75,8 @@ func (t *transfer) roundTrip(m *member, header http.Header) (*cache.PeerResponse
 	return &cache.PeerResponse{PeerHeader: head, Message: resp}, nil
 }
 
-// watchSpeed skips a node that sends a stored body slowly. A slow miss may be the origin's
-// doing, so its body is requested once more when the node has stored it.
+// watchSpeed arranges to skip a node that sends a cached body slowly. A slow miss may be the origin's
+// fault, so it is requested again as a check, once the node has stored it.
 func (p *Peers) watchSpeed(t *transfer, m *member, q *cache.PeerRequest, resp *cache.PeerResponse) {
 	t.credit = max(slowBodyAfter, p.cfg.Load().Timeout) + 4*m.networkAllowance(q.Level) // TCP's slow start takes round trips
 	t.unread = resp.Message.ContentLength
@@ -105,13 +105,13 @@ func (t *transfer) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Close gives the place back.
+// Close ends the transfer and releases its slot.
 func (t *transfer) Close() error {
 	t.end()
 	return nil
 }
 
-// period is a state that ends by itself. The zero value is inactive.
+// period is a flag that expires after a time. The zero value is inactive.
 type period struct{ end atomic.Pointer[time.Time] }
 
 func (p *period) extend(d time.Duration) { p.end.Store(new(time.Now().Add(d))) }

@@ -1,21 +1,21 @@
 package peer
 
-// The protocol edge-fill/1 is HTTP/1.1, with the client's request and the origin's response
-// wrapped inside. Their fields travel as values of Edge-Field, so they arrive unchanged and
-// can never be taken for fields of the protocol.
+// The protocol edge-fill/1 is HTTP/1.1, with the client's request and the origin's response wrapped
+// inside. Their header fields travel as values of Edge-Field, so they arrive unchanged and cannot be
+// mistaken for fields of the protocol.
 //
 //	GET /   Edge-Level, Edge-Key, Edge-Purges, and the client's request
-//	102     the node waits for purges or for a fetch
+//	102     the node is waiting for purges or for a fetch
 //	103     a 1xx response of the origin, in Edge-Status and Edge-Field
 //	200     the response, in Edge-Status, Edge-Field, the body and the trailers
-//	409     no response, for the reason in Edge-Refused: ask the origin
+//	409     refused for the reason in Edge-Refused: use the origin
 //
 // With Edge-Tentative, a node that has nothing stored refuses instead of fetching. The sender then
-// repeats the request without it, unless it has turned to the origin meanwhile. So only one of the
-// two sends the request there. Earlier releases ignore the header.
+// repeats the request without that header, unless it has already fallen back to the origin. So only one
+// of the two contacts the origin. Earlier releases ignore the header.
 //
-// Edge-Anonymous says that the response cannot depend on the cookies of the request that fetched it. Earlier
-// releases do not send it, so their responses are stored only with a stated TTL.
+// Edge-Anonymous means that the response cannot depend on the cookies of the request that fetched it.
+// Earlier releases do not send it, so their responses are stored only with an explicit TTL.
 
 import (
 	"crypto/sha256"
@@ -57,12 +57,12 @@ const (
 	fieldNoStore   = "Edge-No-Store"
 	fieldAnonymous = "Edge-Anonymous"
 	fieldFresh     = "Edge-Fresh-For"       // nanoseconds
-	fieldStream    = "Edge-Stream"          // the body may be silent, also at its start
+	fieldStream    = "Edge-Stream"          // the body may pause indefinitely, even before its first byte
 	fieldAffinity  = message.AffinityHeader // Cookie in a request, Set-Cookie in a response
 	fieldRefused   = "Edge-Refused"
 )
 
-// Reasons for a 409 that the asking node tells apart.
+// Reasons for a 409 that the requesting node handles separately.
 const (
 	refusedBehind   = "behind"
 	refusedMismatch = "mismatch"
@@ -71,7 +71,8 @@ const (
 
 var errMalformed = errors.New("peer: malformed message")
 
-// digest is equal on two nodes that would store the same response under the same key.
+// digest returns a hash that is equal on two nodes if they would store the same response under the same
+// key.
 func digest(shareKey string, o Origin) string {
 	sum := sha256.Sum256([]byte(o.Identity + "\n" + shareKey))
 	return base64.RawStdEncoding.EncodeToString(sum[:])
@@ -112,7 +113,7 @@ func decodeRequest(h http.Header) (q *cache.PeerRequest, barrier []byte, err err
 	return q, barrier, nil
 }
 
-// encodeFields leaves out what HTTP/1.1 cannot carry.
+// encodeFields encodes fields as values of Edge-Field, omitting those that HTTP/1.1 cannot carry.
 func encodeFields(fields []message.Field) []string {
 	lines := make([]string, 0, len(fields))
 	for _, f := range fields {

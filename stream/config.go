@@ -15,7 +15,7 @@ import (
 	"edgecdn/route"
 )
 
-// Config is one stream: where its clients arrive, and the endpoints they are sent to.
+// Config configures one stream: its listeners, and the endpoints that it forwards to.
 type Config struct {
 	// TCP addresses to listen on. `:25` covers IPv4 and IPv6.
 	Listen []string `yaml:"listen"`
@@ -79,7 +79,7 @@ type Config struct {
 	Log bool `yaml:"log"`
 }
 
-// Access says which clients may open a session.
+// Access restricts which clients may open a session.
 type Access struct {
 	// The only client addresses and networks that may open a session. Default: all.
 	Allow []string `yaml:"allow"`
@@ -87,7 +87,7 @@ type Access struct {
 	Deny []string `yaml:"deny"`
 }
 
-// Limits bound what clients can use. A network is an IPv4 /24 or an IPv6 /64.
+// Limits caps the resources that clients can use. A network is an IPv4 /24 or an IPv6 /64.
 type Limits struct {
 	// Maximum open sessions. Default: 10000.
 	Sessions int `yaml:"sessions"`
@@ -115,7 +115,7 @@ const (
 	durationMax  = 365 * 24 * time.Hour
 )
 
-// WithDefaults returns the configuration with what was left out filled in.
+// WithDefaults returns the configuration with defaults for unset fields.
 func (c Config) WithDefaults() Config {
 	c.OnDown = cmp.Or(c.OnDown, onDownKeep)
 	c.Spread = cmp.Or(c.Spread, spreadSession)
@@ -123,7 +123,7 @@ func (c Config) WithDefaults() Config {
 		c.Policy = cmp.Or(c.Policy, pool.PolicyRoundRobin)
 	}
 	c.Policy = cmp.Or(c.Policy, pool.PolicyLeastConnections)
-	if c.Policy == pool.PolicyMaglev { // nodes would move a client at different times
+	if c.Policy == pool.PolicyMaglev { // with slow start, nodes would move a client at different times
 		c.SlowStart = cmp.Or(c.SlowStart, new(time.Duration))
 	}
 	p := c.poolConfig().WithDefaults()
@@ -131,7 +131,7 @@ func (c Config) WithDefaults() Config {
 	c.DialTimeout = cmp.Or(c.DialTimeout, 5*time.Second)
 	c.AnswerTimeout = cmp.Or(c.AnswerTimeout, 5*time.Second)
 	c.Drain = cmp.Or(c.Drain, new(time.Hour))
-	switch { // a stream with both has two defaults, which its sessions apply
+	switch { // with both TCP and UDP, each session applies the default of its transport
 	case len(c.UDP) == 0:
 		c.Idle = cmp.Or(c.Idle, idleTCP)
 	case !c.hasTCP():
@@ -156,7 +156,7 @@ func (c *Config) poolConfig() pool.Config {
 	}
 }
 
-// DefaultPort returns the port of endpoints that name none; 0 if the listeners' ports differ.
+// DefaultPort returns the port for endpoints without one, or 0 if the listeners' ports differ.
 func (c *Config) DefaultPort() int {
 	port := 443
 	for i, address := range slices.Concat(c.Listen, c.UDP) {
@@ -169,7 +169,7 @@ func (c *Config) DefaultPort() int {
 	return port
 }
 
-// Validate reports everything that cannot work, each by its path in this struct.
+// Validate calls report for each invalid setting, with its path in this struct.
 func (c Config) Validate(report func(path, problem string)) {
 	c = c.WithDefaults()
 	if !c.hasTCP() && len(c.UDP) == 0 {
@@ -235,7 +235,7 @@ func nameProblem(name string) string {
 	return ""
 }
 
-// CanonicalName returns a server name in the form in which names are compared.
+// CanonicalName normalises a server name for comparison.
 func CanonicalName(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 
 func (c *Config) validateEndpoints(report func(path, problem string)) {

@@ -16,7 +16,7 @@ func TestOneClientReachesTheStandby(t *testing.T) {
 		client.send(f.UDP[0], "again")
 		standby.expect("again")
 
-		other := peerAt(t, "127.0.0.2:0") // is not moved by the first client's failure
+		other := peerAt(t, "127.0.0.2:0") // the first client's failure does not affect this one
 		other.send(f.UDP[0], "query")
 		primary.send(primary.expect("query"), "reply")
 		other.expect("reply")

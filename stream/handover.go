@@ -1,6 +1,6 @@
 package stream
 
-// handover.go is the streams' part in a restart.
+// handover.go passes the listeners to the new process during a restart.
 
 import (
 	"errors"
@@ -43,11 +43,12 @@ func (l *tcpListener) handOver() { l.close() }
 
 func (l *udpListener) handOver() {
 	for _, w := range l.workers {
-		_ = unix.EpollCtl(w.epoll, unix.EPOLL_CTL_DEL, w.socket, nil) // both are open while l is listed
+		_ = unix.EpollCtl(w.epoll, unix.EPOLL_CTL_DEL, w.socket, nil) // both descriptors are open while l is in p.listeners
 	}
 }
 
-// control is the listen.Control of the worker's socket, which is closed after epollFile.
+// control implements listen.Control for the worker's socket. The socket is closed after epollFile, so
+// it stays valid while f runs.
 func (w *udpWorker) control(f func(fd uintptr)) error {
 	epoll, err := w.epollFile.SyscallConn()
 	if err != nil {

@@ -48,7 +48,7 @@ func waitForCount(t *testing.T, counter *atomic.Uint64, want uint64) {
 	}
 }
 
-// fixture is a proxy with one stream. Nothing sweeps it but the test.
+// fixture is a proxy with one stream. It has no background sweep; tests call sweep themselves.
 type fixture struct {
 	*Proxy
 	State
@@ -79,7 +79,7 @@ func (f *fixture) reload(cfg Config) {
 	}
 }
 
-// expire sweeps as if d had passed without traffic, until a session has ended for a reason.
+// expire sweeps as if d had passed without traffic, until a session ends with the given reason.
 func (f *fixture) expire(d time.Duration, reason endReason) {
 	f.t.Helper()
 	before := f.Stats.Ended[reason].Load()
@@ -97,7 +97,7 @@ func endpoints(addresses ...string) (list []pool.Endpoint) {
 	return list
 }
 
-// preferring returns two endpoints, of which the second is the standby.
+// primaryAndStandby returns two endpoints; the second has the lower priority.
 func primaryAndStandby(first, second string) []pool.Endpoint {
 	return []pool.Endpoint{{Address: first}, {Address: second, Priority: 1}}
 }
@@ -116,7 +116,7 @@ func serveTCP(t *testing.T, handle func(*net.TCPConn)) string {
 	return ln.Addr().String()
 }
 
-// greeter sends its name as a line, then echoes.
+// greeter starts a TCP server that sends name as a line and then echoes. It returns the address.
 func greeter(t *testing.T, name string) string {
 	return serveTCP(t, func(c *net.TCPConn) {
 		io.WriteString(c, name+"\n")
@@ -126,7 +126,8 @@ func greeter(t *testing.T, name string) string {
 
 func echo(c *net.TCPConn) { io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) }
 
-// refusing returns an address that refuses TCP or UDP, and that nobody else can bind.
+// refusingAddress returns an address that refuses TCP or UDP. It stays bound, so no other socket can
+// take it.
 func refusingAddress(t *testing.T, kind int) string {
 	fd := must(unix.Socket(unix.AF_INET, kind, 0))
 	t.Cleanup(func() { unix.Close(fd) })
@@ -156,7 +157,7 @@ func (f *fixture) tryTCP(from string) (*tcpClient, error) {
 
 func (f *fixture) dialTCP() *tcpClient { return must(f.tryTCP("127.0.0.1")) }
 
-// refusesTCP expects a reset, which may arrive before the dial returns.
+// expectRefusedTCP expects a reset, which may arrive before the dial returns.
 func (f *fixture) expectRefusedTCP(from string, reason refusal) {
 	f.t.Helper()
 	before := f.Stats.Refused[reason].Load()

@@ -1,6 +1,7 @@
 package stream
 
-// names.go takes connections from the HTTPS port by the name in their ClientHello.
+// names.go routes connections on the HTTPS port to streams by the server name (SNI) in their
+// ClientHello.
 
 import (
 	"crypto/tls"
@@ -11,8 +12,8 @@ import (
 	"edgecdn/internal/proxyproto"
 )
 
-// nameTable maps server names and wildcards to streams. Those of sites have no stream, so
-// that the most specific name wins whoever has it.
+// nameTable maps server names and wildcards to streams. It also holds the names of HTTP hosts, with a
+// nil stream, so that the most specific name wins across both.
 type nameTable map[string]nameOwner
 
 type nameOwner struct {
@@ -40,7 +41,7 @@ func newNameTable(configs map[string]Config, streams map[string]*stream, hostNam
 	return &table
 }
 
-// serverNameMax is the longest name in DNS.
+// serverNameMax is the maximum length of a DNS name.
 const serverNameMax = 253
 
 // match returns the stream for a name and the pattern that matched. It does not allocate.
@@ -72,19 +73,19 @@ func (p *Proxy) Owns(host string) bool {
 // HasNames reports whether any stream takes connections from the HTTPS port.
 func (p *Proxy) HasNames() bool { return p.names.Load() != nil }
 
-// Claim returns nil if no stream wants a connection with this ClientHello. Otherwise the
-// result serves the connection to its end, given its socket and the bytes read from it.
+// Claim returns nil if no stream matches the ClientHello. Otherwise it returns a function that serves
+// the connection until it ends, given the socket and the bytes already read from it.
 func (p *Proxy) Claim(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte) {
 	table := p.names.Load()
 	if table == nil {
 		return nil
 	}
 	s, pattern := table.match(CanonicalName(hello.ServerName))
-	// Whoever holds the certificate answers the ACME challenge (RFC 8737).
+	// If this node terminates TLS, its HTTPS server handles the ACME challenge (RFC 8737).
 	if s == nil || s.settings.Load().TLS && slices.Contains(hello.SupportedProtos, "acme-tls/1") {
 		return nil
 	}
-	addresses := addressesOf(hello.Conn) // those of its PROXY header, if it had one
+	addresses := addressesOf(hello.Conn) // from the PROXY header, if there was one
 	return func(socket net.Conn, read []byte) {
 		if t := s.acceptTCP(socket, frontend{name: pattern}, addresses); t != nil {
 			t.serve(read)
@@ -92,7 +93,7 @@ func (p *Proxy) Claim(hello *tls.ClientHelloInfo) func(socket net.Conn, read []b
 	}
 }
 
-// addressesOf returns both ends of a connection; zero for a unix socket.
+// addressesOf returns the remote and local addresses of a connection; zero for a unix socket.
 func addressesOf(c net.Conn) proxyproto.Header {
 	client, _ := c.RemoteAddr().(*net.TCPAddr)
 	local, _ := c.LocalAddr().(*net.TCPAddr)

@@ -51,8 +51,8 @@ type Proxy struct {
 	udpWorkers int // for each listener
 	names      atomic.Pointer[nameTable]
 	lowMemory  atomic.Bool
-	stopping   atomic.Bool     // no new sessions; set with mu held
-	ctx        context.Context // ends when the remaining sessions are to be cut
+	stopping   atomic.Bool     // refuse new sessions; set with mu held
+	ctx        context.Context // cancelled to abort the remaining sessions
 	abort      context.CancelFunc
 	running    sync.WaitGroup
 
@@ -61,14 +61,14 @@ type Proxy struct {
 	listeners map[frontend]listener
 }
 
-// frontend identifies a way into a stream: a listener's address, or a server name.
+// frontend identifies an entry point of a stream: a listener's address, or a server name.
 type frontend struct {
 	transport transport
 	address   netip.AddrPort
-	name      string // the server name; for port 0, what tells such listeners apart
+	name      string // the server name; for port 0, a label that makes the listener unique
 }
 
-// listener is a bound address.
+// listener is a TCP or UDP listener.
 type listener interface {
 	address() string
 	// assign sends new sessions to s. The first call starts serving.
@@ -80,8 +80,8 @@ type listener interface {
 	close()
 }
 
-// New returns a proxy without streams. tlsConfig returns a new configuration with the
-// node's certificates; it is called for each connection that is decrypted.
+// New returns a proxy without streams. tlsConfig must return a new configuration with the node's
+// certificates; it is called for each connection whose TLS the proxy terminates.
 func New(tlsConfig func() *tls.Config, sockets *listen.Sockets, log *slog.Logger) *Proxy {
 	p := &Proxy{
 		log: log, sockets: sockets, tlsConfig: tlsConfig, rates: sync.OnceValue(access.NewBuckets),
@@ -95,8 +95,8 @@ func New(tlsConfig func() *tls.Config, sockets *listen.Sockets, log *slog.Logger
 // SetLowMemory refuses new sessions while low is true, except for a few in each stream.
 func (p *Proxy) SetLowMemory(low bool) { p.lowMemory.Store(low) }
 
-// Apply puts streams in force and serves them until Shutdown. hostNames are those of the
-// sites on the HTTPS port. Open sessions go on. After an error nothing has changed.
+// Apply activates the streams and serves them until Shutdown. hostNames are the names of the HTTP hosts
+// on the HTTPS port. Open sessions continue. On an error, nothing changes.
 func (p *Proxy) Apply(configs map[string]Config, hostNames []string) error {
 	var problems []error
 	for name, cfg := range configs {
@@ -223,8 +223,8 @@ func (p *Proxy) sweepLocked(now time.Time) {
 	}
 }
 
-// Shutdown refuses new sessions, lets open ones go on until ctx is done, and cuts the
-// rest. It returns when all are gone.
+// Shutdown refuses new sessions, lets open ones continue until ctx is done, and then aborts the rest.
+// It returns when all have ended.
 func (p *Proxy) Shutdown(ctx context.Context) {
 	p.mu.Lock()
 	p.stopping.Store(true)

@@ -20,7 +20,7 @@ import (
 
 const (
 	bufferBytes = 32 << 10
-	// bulkBytes is the size of a read after which the next one is spliced.
+	// bulkBytes is the minimum size of a read that makes the next read use splice.
 	bulkBytes = 8 << 10
 	// All pipes together take half of the default fs.pipe-user-pages-soft.
 	pipesMax, pipeBytes = 128, 256 << 10
@@ -45,7 +45,7 @@ type pump struct {
 	n      int
 	err    error
 
-	written int // of those n
+	written int // how many of the n bytes have been written
 }
 
 func newPump(n *session, to direction, dst, src net.Conn) *pump {
@@ -59,7 +59,7 @@ func rawConn(c net.Conn) (raw syscall.RawConn) {
 	return raw
 }
 
-// run returns io.EOF at the end of src, errWrite, or the error of a read.
+// run copies until it fails. It returns io.EOF at the end of src, errWrite, or a read error.
 func (p *pump) run() error {
 	defer p.release()
 	read, write := p.read, p.write // allocated once
@@ -88,7 +88,8 @@ func (p *pump) run() error {
 	return p.err
 }
 
-// read takes what src has. It returns false, and holds nothing, if there is nothing yet.
+// read reads the available data from src. If there is none yet, it releases its buffer and returns
+// false.
 func (p *pump) read(fd uintptr) bool {
 	if p.bulk && p.fillPipe(int(fd)) {
 		return true
@@ -108,8 +109,8 @@ func (p *pump) read(fd uintptr) bool {
 	return true
 }
 
-// fillPipe reports whether a splice brought data or an error. If not, a plain read must
-// follow: splice stops at urgent data as if nothing came after it.
+// fillPipe reports whether splice returned data or an error. If not, a plain read must follow, because
+// splice stops at TCP urgent data as if no more data followed.
 func (p *pump) fillPipe(fd int) bool {
 	s := p.session.stream
 	if p.pipe = s.proxy.pipes.get(); p.pipe == nil {
@@ -125,7 +126,7 @@ func (p *pump) fillPipe(fd int) bool {
 	return true
 }
 
-// write passes what was read on to dst. It returns false if it has to wait.
+// write writes the pending data to dst. It returns false if it would block.
 func (p *pump) write(fd uintptr) bool {
 	for p.written < p.n {
 		var n int
@@ -162,7 +163,7 @@ func (p *pipe) close() {
 	closeFD(p.w)
 }
 
-// pipePool holds at most pipesMax pipes. The zero value is ready.
+// pipePool holds at most pipesMax pipes. The zero value is ready to use.
 type pipePool struct {
 	mu    sync.Mutex
 	free  []*pipe
@@ -201,7 +202,8 @@ func openPipe() *pipe {
 	return p
 }
 
-// put takes a pipe back. One that is not empty is closed: its bytes are one session's.
+// put returns a pipe to the pool. A non-empty pipe is closed, so its bytes cannot reach another
+// session.
 func (pp *pipePool) put(p *pipe, empty bool) {
 	pp.mu.Lock()
 	defer pp.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 const (
 	// Shorter IDs would collide between endpoints.
 	quicIDBytesMin, quicIDBytesMax = 4, 20
-	// quicIDsMax is how many IDs a session remembers; the oldest is forgotten first.
+	// quicIDsMax limits the IDs tracked per session; the oldest is evicted first.
 	quicIDsMax = 8
 )
 
@@ -31,11 +31,11 @@ type quicSession struct {
 type quicTable struct {
 	mu      sync.Mutex
 	routes  map[string]*quicRoute
-	lengths [quicIDBytesMax + 1]int // how many IDs there are of each
+	lengths [quicIDBytesMax + 1]int // number of IDs of each length
 }
 
 type quicRoute struct {
-	lease    *pool.Lease // of the first session that used the ID
+	lease    *pool.Lease // lease of the first session that used the ID
 	sessions int
 }
 
@@ -61,7 +61,8 @@ func (t *quicTable) remove(id string) {
 	}
 }
 
-// find returns a lease on the endpoint of a client's packet, and the length of its ID.
+// find looks up the destination ID of a client's packet. It returns a lease on its endpoint and the
+// ID's length, or nil.
 func (t *quicTable) find(packet []byte) (*pool.Lease, int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,8 +78,8 @@ func (t *quicTable) find(packet []byte) (*pool.Lease, int) {
 	return nil, 0
 }
 
-// connectionIDs returns the IDs of a packet, or nil. A short header has only a destination,
-// of shortBytes.
+// connectionIDs returns the connection IDs of a packet, or nil. A short header has only a destination
+// ID, whose length is shortBytes.
 func connectionIDs(packet []byte, shortBytes int) (destination, source []byte) {
 	if len(packet) > shortBytes && packet[0]&0x80 == 0 {
 		return packet[1 : 1+shortBytes], nil
@@ -94,10 +95,11 @@ func connectionIDs(packet []byte, shortBytes int) (destination, source []byte) {
 	return packet[6:at], packet[at+1:][:packet[at]]
 }
 
-// followQUIC gives a new session the endpoint that its first packet's connection is at.
+// followQUIC assigns a new session to the endpoint of an existing QUIC connection, if the first packet
+// has a known connection ID.
 func (u *udpSession) followQUIC(first []byte) {
 	if known, idBytes := u.stream.quic.find(first); known != nil {
-		u.lease, _ = known.Clone() // after an error the pool is asked
+		u.lease, _ = known.Clone() // on an error, connect picks an endpoint as usual
 		u.quic.idBytes = idBytes
 		u.stream.stats.Rebindings.Add(1)
 	}
@@ -110,7 +112,8 @@ func (u *udpSession) learnFromEndpoint(packet []byte) {
 	}
 }
 
-// learnFromClient notes the IDs that the endpoint has handed out under encryption.
+// learnFromClient records the destination ID of a short-header packet. The endpoint issues new IDs in
+// encrypted frames, so they become visible only when the client uses them.
 func (u *udpSession) learnFromClient(packet []byte) {
 	if id, source := connectionIDs(packet, u.quic.idBytes); source == nil {
 		u.rememberID(id)

@@ -19,7 +19,7 @@ var errUnresolved = errors.New("the endpoint's name has not been resolved")
 
 type resolver struct {
 	known   atomic.Pointer[map[string]netip.AddrPort]
-	changed chan struct{} // holds one
+	changed chan struct{} // capacity 1; triggers a refresh
 }
 
 // lookup returns the address of an endpoint without blocking.
@@ -41,8 +41,8 @@ func (r *resolver) refresh() {
 	}
 }
 
-// resolveEndpoints keeps the resolver current until ctx ends. A name keeps its last address
-// while look-ups fail.
+// resolveEndpoints refreshes the resolver until ctx ends. A name keeps its last address while lookups
+// fail.
 func (s *stream) resolveEndpoints(ctx context.Context) {
 	for {
 		select {
@@ -74,7 +74,7 @@ func resolve(ctx context.Context, endpoint string) (netip.AddrPort, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	host, port, _ := net.SplitHostPort(endpoint) // the pool has joined them
+	host, port, _ := net.SplitHostPort(endpoint) // the pool's addresses always have a port
 	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
 		return netip.AddrPort{}, err

@@ -1,8 +1,8 @@
 package stream
 
-// session.go is what TCP and UDP sessions share:
+// session.go holds the logic common to TCP and UDP sessions. Their life cycle is:
 //
-//	admit -> identify -> connect -> (expired, once a sweep) -> end -> release
+//	admit -> checkClient -> connect -> (expired, on each sweep) -> end -> release
 
 import (
 	"cmp"
@@ -16,7 +16,7 @@ import (
 	"edgecdn/pool"
 )
 
-// Lengths of the prefixes that limits count by.
+// Prefix lengths that define a client's network for the limits.
 const prefixIPv4, prefixIPv6 = 24, 64
 
 type session struct {
@@ -29,7 +29,7 @@ type session struct {
 	bytes     [len(DirectionNames)]atomic.Uint64
 	active    atomic.Bool // there was traffic since the last sweep
 
-	// Used by the sweep alone.
+	// Used only by the sweep.
 	lastActive, drainingSince time.Time
 }
 
@@ -50,7 +50,8 @@ func (n *session) admit() bool {
 	return true
 }
 
-// identify checks the client's address and counts the session against its limits.
+// checkClient applies the access lists, and counts the session against the limits of the client's
+// address and network.
 func (n *session) checkClient(cfg *settings) bool {
 	s, client := n.stream, n.addresses.Client.Addr()
 	if cfg.deny.Contains(client) || cfg.allow != nil && !cfg.allow.Contains(client) {
@@ -80,13 +81,14 @@ func (n *session) checkClient(cfg *settings) bool {
 	return true
 }
 
-// withinRate takes one token from a network's bucket, which holds a second's worth.
+// withinRate takes a token from the network's bucket and reports whether there was one. The bucket
+// holds one second's worth.
 func (p *Proxy) withinRate(bucket uint64, network netip.Prefix, perSecond int) bool {
 	return p.rates().Take(bucket, network, time.Second/time.Duration(perSecond), perSecond) == 0
 }
 
-// connect calls dial for one endpoint after another, beginning with that of n.lease if it
-// is set. If it succeeds, end must follow.
+// connect calls dial for up to triesMax endpoints until one succeeds, starting with n.lease if it is
+// set. If it returns true, the caller must call end.
 func (n *session) connect(ctx context.Context, dial func(endpoint string) error) bool {
 	s, choice := n.stream, n.stream.hint(n.addresses.Client.Addr())
 	for range triesMax {
@@ -118,7 +120,7 @@ func (n *session) connect(ctx context.Context, dial func(endpoint string) error)
 	return s.refuse(refusedNoEndpoint)
 }
 
-// moved counts bytes that were forwarded.
+// countBytes counts forwarded bytes and marks the session as active.
 func (n *session) countBytes(to direction, bytes int) {
 	n.active.Store(true)
 	n.bytes[to].Add(uint64(bytes))
@@ -166,7 +168,7 @@ func (n *session) end(reason endReason) {
 	}
 }
 
-// release gives back what admit, identify and connect took.
+// release undoes admit, checkClient and connect.
 func (n *session) release() {
 	if n.lease != nil {
 		n.lease.Done()

@@ -40,7 +40,7 @@ const (
 	refusedDraining
 )
 
-// ending is why a session ended.
+// endReason is why a session ended.
 type endReason int
 
 const (
@@ -54,7 +54,7 @@ const (
 	endShutdown
 )
 
-// Why a datagram of a session was not forwarded.
+// Reasons for dropping a datagram, which index Stats.Dropped.
 const (
 	droppedAnswers = iota
 	droppedRate
@@ -73,7 +73,7 @@ var (
 	DropNames   = [...]string{"answers", "answer_rate_per_prefix", "send"}
 )
 
-// Stats counts for one stream, across reloads.
+// Stats holds the counters of one stream. They persist across reloads.
 type Stats struct {
 	Open     [len(TransportNames)]atomic.Int64
 	Sessions [len(TransportNames)]atomic.Uint64
@@ -89,11 +89,11 @@ type Stats struct {
 	Rebindings       atomic.Uint64 // QUIC connections recognised at a new address
 }
 
-// State is a stream at one instant.
+// State is a snapshot of a stream.
 type State struct {
 	Name            string
-	TCP, UDP, Names []string // addresses as they are bound, and server names
-	Draining        bool     // no longer configured, and sessions are left
+	TCP, UDP, Names []string // bound addresses, and server names
+	Draining        bool     // removed from the configuration, but still has sessions
 	SessionsMax     int
 	LimitsReached   []string // keys of the limits that refused a session in the last minute
 	Stats           *Stats
@@ -101,7 +101,7 @@ type State struct {
 	PoolStats       *pool.Stats
 }
 
-// States returns all streams, in the order of their names.
+// States returns snapshots of all streams, sorted by name.
 func (p *Proxy) States() []State {
 	p.mu.Lock()
 	defer p.mu.Unlock()

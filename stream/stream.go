@@ -28,11 +28,11 @@ type stream struct {
 	resolver    resolver
 	quic        quicTable
 	stats       Stats
-	stop        context.CancelFunc            // ends probes and look-ups
+	stop        context.CancelFunc            // stops health checks and DNS lookups
 	lastWarning atomic.Int64                  // when warn last logged, in Unix seconds
-	lastLimited [refusedRate + 1]atomic.Int64 // when each limit last refused a session, likewise
+	lastLimited [refusedRate + 1]atomic.Int64 // when each limit last refused a session, in Unix seconds
 
-	sessionBucket, answerBucket uint64 // rules in Proxy.rates
+	sessionBucket, answerBucket uint64 // IDs of the rate limits in Proxy.rates
 
 	mu        sync.Mutex
 	open      int // sessions, including those being set up
@@ -51,14 +51,14 @@ type settings struct {
 
 func (c *settings) removed() bool { return len(c.frontends) == 0 }
 
-// startStream takes a valid configuration.
+// startStream creates a stream and starts its background tasks. cfg must be valid.
 func (p *Proxy) startStream(name string, cfg Config) *stream {
 	s := &stream{
 		proxy: p, name: name, log: p.log.With("stream", name), resolver: resolver{changed: make(chan struct{}, 1)},
 		sessionBucket: xxh3.HashString(name + " sessions"), answerBucket: xxh3.HashString(name + " answers"),
 		addresses: counts[netip.Addr]{}, networks: counts[netip.Prefix]{}, connected: map[*tcpSession]struct{}{},
 	}
-	s.pool, _ = pool.New(cfg.poolConfig(), s.log) // validated
+	s.pool, _ = pool.New(cfg.poolConfig(), s.log) // already validated
 	s.apply(cfg)
 	var ctx context.Context
 	ctx, s.stop = context.WithCancel(context.Background())
@@ -68,7 +68,7 @@ func (p *Proxy) startStream(name string, cfg Config) *stream {
 }
 
 func (s *stream) apply(cfg Config) {
-	_ = s.pool.Apply(cfg.poolConfig()) // validated
+	_ = s.pool.Apply(cfg.poolConfig()) // already validated
 	next := &settings{
 		Config: cfg, listeners: listenerKeys(s.name, &cfg), frontends: map[frontend]bool{},
 		allow: route.NewAddresses(cfg.Access.Allow), deny: route.NewAddresses(cfg.Access.Deny), trust: route.NewAddresses(cfg.ProxyTrust),
@@ -121,9 +121,9 @@ func (s *stream) warn(message string, args ...any) {
 	}
 }
 
-// hint returns what the pool needs to choose for a client. The hash is the same on every
-// node. As User.URL it keeps one client's unanswered datagrams from opening breakers:
-// that client tries another endpoint first.
+// hint returns the pool.Hint for a client. The hash is the same on every node. It also serves as
+// User.URL, so that missing replies to one client do not open a breaker; that client just tries another
+// endpoint first.
 func (s *stream) hint(client netip.Addr) pool.Hint {
 	address := client.As16()
 	hash := xxh3.Hash(address[:])
@@ -131,14 +131,14 @@ func (s *stream) hint(client netip.Addr) pool.Hint {
 	return pool.Hint{Hash: hash, Sticky: cfg.Policy == pool.PolicyMaglev, Silence: cfg.AnswerTimeout, User: pool.User{URL: hash}, Only: true}
 }
 
-// blame tells the pool that an endpoint could not be reached.
+// reportFailure reports an unreachable endpoint to the pool.
 func (s *stream) reportFailure(lease *pool.Lease, err error) {
 	s.stats.EndpointFailures.Add(1)
 	s.warn("stream: cannot reach an endpoint", "endpoint", lease.Address(), "err", err)
 	lease.Observe(pool.Outcome{Failed: true, Err: err})
 }
 
-// counts holds no key whose count is zero.
+// counts is a map of counters from which zero entries are deleted.
 type counts[K comparable] map[K]int
 
 func (c counts[K]) decrement(key K) {

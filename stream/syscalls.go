@@ -1,7 +1,7 @@
 package stream
 
-// syscalls.go has the most frequent system calls. None of them blocks, so they are made
-// without telling Go's scheduler, which would wake other threads to take over.
+// syscalls.go wraps the most frequent system calls. None of them blocks, so they are raw calls that
+// bypass Go's scheduler, which would otherwise wake other threads.
 
 import (
 	"unsafe"
@@ -42,7 +42,7 @@ func connectUDP(fd int, to *sockaddr) error {
 	return err
 }
 
-// closeFD has no error to report: the descriptor is gone in any case.
+// closeFD closes fd. It ignores errors, because the descriptor is released in any case.
 func closeFD(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }
 
 func splice(from, to, bytes int) (int, error) {
@@ -58,7 +58,7 @@ func mmsg(number uintptr, fd int, messages []mmsghdr) (int, error) {
 	})
 }
 
-// ready returns the events that an epoll instance has now.
+// pollEvents returns the pending events of an epoll instance without blocking.
 func pollEvents(epoll int, buf []unix.EpollEvent) []unix.EpollEvent {
 	n, _ := retry(func() (uintptr, uintptr, unix.Errno) { // fails only for wrong arguments
 		return unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(epoll), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)), 0, 0, 0)

@@ -22,7 +22,8 @@ import (
 const (
 	// handshakeTimeout bounds a client's PROXY header and TLS handshake together.
 	handshakeTimeout = 10 * time.Second
-	// flushTimeout is how long one side may take to read what the other sent before it failed.
+	// flushTimeout is how long one side may take to read the remaining data after the other side has
+	// failed.
 	flushTimeout = 5 * time.Second
 	acceptPause  = 100 * time.Millisecond
 )
@@ -35,7 +36,7 @@ type tcpListener struct {
 
 func (p *Proxy) listenTCP(key frontend) (listener, error) {
 	config := net.ListenConfig{KeepAlive: -1} // see tcpSession.sweep
-	config.SetMultipathTCP(false)             // splice would copy
+	config.SetMultipathTCP(false)             // with MPTCP, splice would copy
 	socket, err := p.sockets.Listen(key.socketKey(), func() (net.Listener, error) { return config.Listen(p.ctx, "tcp", key.address.String()) })
 	if err != nil {
 		return nil, err
@@ -76,12 +77,12 @@ func (l *tcpListener) serve() {
 
 type tcpSession struct {
 	session
-	socket    net.Conn // the client's
+	socket    net.Conn // the client's raw connection
 	client    net.Conn // socket, or TLS over it
 	endpoint  net.Conn
-	finished  atomic.Int32 // directions
+	finished  atomic.Int32 // number of directions that have ended
 	broken    atomic.Bool  // a write has failed
-	keepAlive bool         // is on; used by the sweep alone
+	keepAlive bool         // keep-alive is enabled; used only by the sweep
 	closing   sync.Once
 }
 
@@ -95,7 +96,7 @@ func (s *stream) acceptTCP(socket net.Conn, via frontend, addresses proxyproto.H
 	return t
 }
 
-// serve runs the session to its end. read is what was read from the socket already.
+// serve runs the session until it ends. read holds the bytes already read from the socket.
 func (t *tcpSession) serve(read []byte) {
 	defer t.release()
 	s, cfg := t.stream, t.stream.settings.Load()
@@ -104,7 +105,7 @@ func (t *tcpSession) serve(read []byte) {
 		return
 	}
 	if cfg.TLS {
-		read = nil // the handshake has used it
+		read = nil // consumed by the TLS handshake
 	}
 	if !t.connect(s.proxy.ctx, func(endpoint string) error { return t.dial(cfg, endpoint, read) }) {
 		reset(t.socket)
@@ -124,7 +125,7 @@ func (t *tcpSession) serve(read []byte) {
 	s.mu.Unlock()
 }
 
-// greet reads the PROXY header, checks the client and does the TLS handshake.
+// handshake reads the PROXY header, checks the client and performs the TLS handshake.
 func (t *tcpSession) handshake(cfg *settings, read []byte) bool {
 	s := t.stream
 	proxied := t.via.address.IsValid() && cfg.trust.Contains(t.addresses.Client.Addr())
@@ -136,7 +137,7 @@ func (t *tcpSession) handshake(cfg *settings, read []byte) bool {
 	if proxied {
 		header, err := proxyproto.Read(t.socket)
 		if err != nil {
-			if !errors.Is(err, io.EOF) { // as a proxy's health check ends
+			if !errors.Is(err, io.EOF) { // a proxy's health check ends with EOF
 				s.warn("stream: no valid PROXY header from a source in proxy_trust", "from", t.addresses.Client, "err", err)
 			}
 			return s.refuse(refusedProxyHeader)
@@ -160,7 +161,7 @@ func (t *tcpSession) terminateTLS(cfg *settings, read []byte) bool {
 	return true
 }
 
-// replayConn is a connection whose first bytes were read before.
+// replayConn is a connection that first replays the bytes already read from it.
 type replayConn struct {
 	net.Conn
 	all io.Reader
@@ -168,7 +169,7 @@ type replayConn struct {
 
 func (c replayConn) Read(p []byte) (int, error) { return c.all.Read(p) }
 
-// dial connects to an endpoint, and sends the PROXY header and what was read from the client.
+// dial connects to an endpoint, and sends the PROXY header and the bytes already read from the client.
 func (t *tcpSession) dial(cfg *settings, endpoint string, read []byte) error {
 	dialer := net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: -1, Control: rejectReservedFD}
 	conn, err := dialer.DialContext(t.stream.proxy.ctx, "tcp", endpoint)
@@ -189,7 +190,7 @@ func (t *tcpSession) dial(cfg *settings, endpoint string, read []byte) error {
 	return nil
 }
 
-// leaveReserve fails a dial whose socket has taken a reserved file descriptor.
+// rejectReservedFD fails a dial whose socket has taken a reserved file descriptor.
 func rejectReservedFD(_, _ string, raw syscall.RawConn) (err error) {
 	_ = raw.Control(func(fd uintptr) { // the socket is open
 		if machine.FileIsReserved(fd) {
@@ -199,7 +200,7 @@ func rejectReservedFD(_, _ string, raw syscall.RawConn) (err error) {
 	return err
 }
 
-// forward runs one direction and passes on how it ended: FIN as FIN, a failure as RST.
+// forward copies one direction and propagates its end: FIN as FIN, a failure as RST.
 func (t *tcpSession) forward(to direction, dst, src net.Conn) {
 	switch err := newPump(&t.session, to, dst, src).run(); {
 	case err == errWrite: // the other direction may still have dst's last bytes to deliver
@@ -227,8 +228,8 @@ func (t *tcpSession) forward(to direction, dst, src net.Conn) {
 	}
 }
 
-// close ends the session once. Unless both sides have finished it resets them, so that
-// neither mistakes a part of a transfer for the whole.
+// close ends the session once. Unless both directions ended normally, it resets both connections, so
+// that neither side mistakes a truncated transfer for a complete one.
 func (t *tcpSession) close(reason endReason) {
 	t.closing.Do(func() {
 		t.end(reason)
@@ -242,8 +243,8 @@ func (t *tcpSession) close(reason endReason) {
 	})
 }
 
-// sweep ends the session if it has expired. It also turns keep-alive on, which saves short
-// connections eight system calls.
+// sweep ends the session if it has expired. It also enables keep-alive; deferring that until the first
+// sweep saves short connections eight system calls.
 func (t *tcpSession) sweep(now time.Time) {
 	if reason, expired := t.expired(now); expired {
 		t.close(reason)

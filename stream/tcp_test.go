@@ -24,7 +24,7 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-// answerAfterFIN sends back what it got, once the client has finished.
+// echoAfterFIN reads until the client's FIN, and then sends everything back.
 func echoAfterFIN(c *net.TCPConn) {
 	all, _ := io.ReadAll(c)
 	c.Write(all)
@@ -78,7 +78,7 @@ func TestUrgentDataDoesNotStall(t *testing.T) {
 	c.closeAndExpect(data)
 }
 
-// Downloads that clients abandon leave no bytes in pipes for the next.
+// An abandoned download leaves no bytes in a pipe for the next session.
 func TestAbandonedDownloads(t *testing.T) {
 	data := randomBytes(16 << 20)
 	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(serveTCP(t, func(c *net.TCPConn) { c.Write(data); echo(c) }))})

@@ -1,6 +1,6 @@
 package stream
 
-// udp.go opens UDP sockets: those of a listener, and one towards the endpoint for each session.
+// udp.go opens the UDP sockets: the listener's, and one per session to its endpoint.
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ import (
 	"edgecdn/internal/machine"
 )
 
-// Socket buffers that are asked for; net.core.rmem_max and wmem_max cap them.
+// Requested socket buffer sizes; net.core.rmem_max and wmem_max cap them.
 const listenerBufferBytes, sessionBufferBytes = 4 << 20, 1 << 20
 
 // udpListener has a socket for each worker. The kernel sends all datagrams of one client
@@ -24,7 +24,7 @@ const listenerBufferBytes, sessionBufferBytes = 4 << 20, 1 << 20
 type udpListener struct {
 	key     frontend
 	bound   netip.AddrPort
-	offload bool // the kernel has GRO and GSO
+	offload bool // the kernel supports GRO and GSO
 	workers []*udpWorker
 	stream  atomic.Pointer[stream]
 }
@@ -76,7 +76,7 @@ func (l *udpListener) setOptions(fd int, network string) error {
 	err := errors.Join(
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BROADCAST, 0),
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, min(len(l.workers), 1)))
-	switch { // answers must come from the address that the client sent to
+	switch { // replies must come from the address that the client sent to
 	case err != nil || !l.bound.Addr().IsUnspecified():
 		return err
 	case network == "udp4":
@@ -85,7 +85,7 @@ func (l *udpListener) setOptions(fd int, network string) error {
 	return unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO, 1)
 }
 
-// tuneForBulk enlarges a socket's buffers and turns GRO on. It reports whether there is GRO.
+// tuneForBulk enlarges a socket's buffers and enables GRO. It reports whether GRO is supported.
 func tuneForBulk(fd, bytes int) bool {
 	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, bytes) // the default size works too
 	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, bytes)
@@ -115,7 +115,7 @@ func (l *udpListener) close() {
 	}
 }
 
-// dialUDP returns a connected socket: the kernel gives it datagrams from that address only.
+// dialUDP returns a connected socket, which receives datagrams only from that address.
 func dialUDP(to netip.AddrPort) (int, error) {
 	address := sockaddrOf(to)
 	fd, err := unix.Socket(address.family(), unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
@@ -127,7 +127,7 @@ func dialUDP(to netip.AddrPort) (int, error) {
 		return 0, os.NewSyscallError("socket", unix.EMFILE)
 	}
 	if err := connectUDP(fd, &address); err != nil {
-		if err == unix.EAGAIN { // no free port; pool.Lacks knows it by TCP's error
+		if err == unix.EAGAIN { // no free port; pool.IsLocalExhaustion expects TCP's errno for that
 			err = unix.EADDRNOTAVAIL
 		}
 		return 0, errors.Join(os.NewSyscallError("connect", err), unix.Close(fd))

@@ -1,8 +1,8 @@
 package stream
 
-// udp_batch.go receives and sends many datagrams in one system call. What the kernel has
-// joined (GRO) is split on arrival, so that all other code sees single datagrams. Those of
-// one session and size are joined again when they are sent (GSO). No payload is copied.
+// udp_batch.go receives and sends many datagrams in one system call. Datagrams that the kernel has
+// coalesced (GRO) are split on arrival, so all other code sees single datagrams. Datagrams of the same
+// session and size are coalesced again for sending (GSO). No payload is copied.
 
 import (
 	"encoding/binary"
@@ -18,12 +18,12 @@ import (
 const (
 	batchMessages = 64
 	messageBytes  = 64 << 10
-	controlBytes  = 64 // room for a local address and a segment size
-	// The most that one GSO message takes. Larger segments do not fit an Ethernet frame.
+	controlBytes  = 64 // space for a local address and a segment size
+	// Limits of one GSO message. Larger segments do not fit an Ethernet frame.
 	segmentsMax, segmentBytesMax, segmentedBytesMax = 64, 1472, 65000
 )
 
-// batches lends workers their 4 MiB of buffers only while there is traffic.
+// batches pools the 4 MiB of buffers that a worker needs, so that an idle worker holds none.
 var batches = sync.Pool{New: func() any { return newBatch() }}
 
 // sockaddr is the kernel's sockaddr_in or sockaddr_in6.
@@ -55,14 +55,14 @@ func (a *sockaddr) addrPort() netip.AddrPort {
 	return netip.AddrPortFrom(ip, binary.BigEndian.Uint16(a[2:]))
 }
 
-// message is what recvmmsg returns: one datagram, or several from one sender.
+// message is one result of recvmmsg: a datagram, or several coalesced ones from one sender.
 type message struct {
 	iov     unix.Iovec
 	control [controlBytes]byte
 	from    sockaddr
 	data    []byte
 	segment int        // the size of its datagrams; 0 if there is only one
-	local   netip.Addr // where it was sent, in the socket's family; on wildcard listeners only
+	local   netip.Addr // destination address, in the socket's family; only on wildcard listeners
 }
 
 // datagrams yields the datagrams of the message. An empty one is a datagram too.
@@ -94,7 +94,7 @@ func (m *message) parseControl(control []byte) {
 	}
 }
 
-// sourceControl returns the control message that sends answers from m.local.
+// sourceControl returns the control message that makes m.local the source address of replies.
 func (m *message) sourceControl() []byte {
 	switch {
 	case m.local.Is4():
@@ -105,10 +105,10 @@ func (m *message) sourceControl() []byte {
 	return nil
 }
 
-// datagram waits to be sent.
+// datagram is a datagram queued for sending.
 type datagram struct {
 	session         *udpSession
-	header, payload []byte // header is that of the PROXY protocol, or nil
+	header, payload []byte // header is the PROXY header, or nil
 }
 
 func (d *datagram) size() int { return len(d.header) + len(d.payload) }
@@ -116,8 +116,8 @@ func (d *datagram) size() int { return len(d.header) + len(d.payload) }
 type batch struct {
 	inHeaders [batchMessages]mmsghdr
 	in        [batchMessages]message
-	used      int        // of in
-	queue     []datagram // with payloads in in
+	used      int        // number of elements of in that are in use
+	queue     []datagram // the payloads point into b.in
 
 	outHeaders [batchMessages]mmsghdr
 	out        [batchMessages]struct {
@@ -168,7 +168,7 @@ func (b *batch) flush(to direction, gso bool) {
 	b.queue, b.used = b.queue[:0], 0
 }
 
-// send tells each datagram's session whether it was sent.
+// send sends the datagrams and reports each result to its session.
 func (b *batch) send(queue []datagram, to direction, gso bool) {
 	for len(queue) > 0 {
 		fd, count := queue[0].session.socketFor(to), 0
@@ -181,7 +181,7 @@ func (b *batch) send(queue []datagram, to direction, gso bool) {
 			rest = rest[n:]
 		}
 		sent, err := mmsg(unix.SYS_SENDMMSG, fd, b.outHeaders[:count])
-		for i := range max(sent, 1) { // an error is about the first message
+		for i := range max(sent, 1) { // an error applies to the first message
 			joined := b.out[i].datagrams
 			queue = queue[len(joined):]
 			if len(joined) > 1 && (err == unix.EIO || err == unix.EINVAL || err == unix.EMSGSIZE) {
@@ -193,8 +193,8 @@ func (b *batch) send(queue []datagram, to direction, gso bool) {
 	}
 }
 
-// joinable returns how many datagrams at the start of a queue fit one GSO message: they
-// have one session and one size, but the last may be shorter.
+// joinable returns how many datagrams at the start of a queue fit into one GSO message. They must have
+// the same session and size, except that the last may be shorter.
 func joinable(queue []datagram) int {
 	size := queue[0].size()
 	if size == 0 || size > segmentBytesMax {
@@ -207,7 +207,7 @@ func joinable(queue []datagram) int {
 	return n
 }
 
-// prepare makes outgoing message i of datagrams of one session.
+// prepare builds outgoing message i from the datagrams of one session.
 func (b *batch) prepare(i int, datagrams []datagram, to direction) {
 	out, h, u := &b.out[i], &b.outHeaders[i], datagrams[0].session
 	out.datagrams, out.iovs = datagrams, out.iovs[:0]

@@ -1,6 +1,6 @@
 package stream
 
-// udp_session.go is the traffic between one client address and one endpoint.
+// udp_session.go forwards the datagrams between one client address and one endpoint.
 
 import (
 	"errors"
@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// confirmAfter is the time without an ICMP error after which an endpoint that need not
-	// answer counts as working.
+	// confirmAfter is how long a session must last without an ICMP error before its endpoint counts as
+	// healthy, if no reply is expected.
 	confirmAfter = time.Second
-	// shutdownIdle replaces the idle timeout while the node stops: UDP has no goodbye.
+	// shutdownIdle replaces the idle timeout during shutdown, because UDP does not signal the end of a
+	// session.
 	shutdownIdle = time.Second
-	// resendAfter separates a client that keeps sending from one whose last datagrams, such
-	// as acknowledgements, needed no reply.
+	// resendAfter distinguishes a client that keeps sending from one whose last datagrams, such as
+	// acknowledgements, needed no reply.
 	resendAfter = time.Second
 )
 
@@ -27,18 +28,18 @@ const (
 type udpSession struct {
 	session
 	worker    *udpWorker
-	cfg       *settings // at its start: answers, quic and proxy_protocol do not change under it
+	cfg       *settings // fixed at the start, so a reload cannot change answers, quic or proxy_protocol
 	key       flow
 	socket    int      // connected to the endpoint
-	replyTo   sockaddr // never changes, so answers go only to the address that asked
-	replyFrom []byte   // a control message, or nil
-	header    []byte   // of the PROXY protocol, or nil
+	replyTo   sockaddr // never changes, so replies go only to the address that opened the session
+	replyFrom []byte   // control message with the source address, or nil
+	header    []byte   // the PROXY header, or nil
 	quic      quicSession
 
-	repliesLeft  int       // answers that the endpoint may still send
-	waitingSince time.Time // the first request since the last answer
-	resentAt     time.Time // the first request at least resendAfter later
-	confirmed    bool      // the pool has been told that the endpoint works
+	repliesLeft  int       // replies that the endpoint may still send
+	waitingSince time.Time // time of the first request since the last reply
+	resentAt     time.Time // time of the first request at least resendAfter later
+	confirmed    bool      // a success has been reported to the pool
 	finished     bool
 	reason       endReason
 }
@@ -90,7 +91,7 @@ func (u *udpSession) socketFor(to direction) int {
 	return u.socket
 }
 
-// request notes a datagram from the client and returns what to send to the endpoint.
+// request records a datagram from the client and returns the datagram for the endpoint.
 func (u *udpSession) request(addresses proxyproto.Header, payload []byte) datagram {
 	if u.cfg.expectsAnswers() {
 		u.repliesLeft += *u.cfg.Answers
@@ -103,13 +104,13 @@ func (u *udpSession) request(addresses proxyproto.Header, payload []byte) datagr
 	if u.cfg.QUIC {
 		u.learnFromClient(payload)
 	}
-	if u.header != nil && addresses != u.addresses { // another port of a one-way client
+	if u.header != nil && addresses != u.addresses { // a one-way client has changed its source port
 		return datagram{u, addresses.AppendDatagram(nil), payload}
 	}
 	return datagram{u, u.header, payload}
 }
 
-// readAnswers queues the endpoint's datagrams that may go to the client.
+// readReplies reads the endpoint's datagrams and queues those that may go to the client.
 func (u *udpSession) readReplies(b *batch) {
 	messages, err := b.receive(u.socket)
 	if err != nil {
@@ -133,7 +134,7 @@ func (u *udpSession) readReplies(b *batch) {
 	}
 }
 
-// mayAnswer counts one datagram against the bounds on what a client is sent.
+// allowReply counts a reply against the answers and rate limits, and reports whether it may be sent.
 func (u *udpSession) allowReply() bool {
 	s := u.stream
 	if u.cfg.Answers != nil {
@@ -150,7 +151,7 @@ func (u *udpSession) allowReply() bool {
 	return true
 }
 
-// sent takes the result of sending datagrams.
+// recordSend records the result of sending datagrams.
 func (u *udpSession) recordSend(to direction, datagrams []datagram, err error) {
 	if err != nil {
 		u.stream.stats.Dropped[droppedSend].Add(uint64(len(datagrams)))
@@ -167,8 +168,8 @@ func (u *udpSession) recordSend(to direction, datagrams []datagram, err error) {
 	u.stream.stats.Packets[to].Add(uint64(len(datagrams)))
 }
 
-// checkError ends the session if the error says that the endpoint is unreachable. The
-// client's next datagram opens a new one.
+// checkError ends the session if err means that the endpoint is unreachable. The client's next datagram
+// opens a new session.
 func (u *udpSession) checkError(err error) {
 	if !u.finished && (err == unix.ECONNREFUSED || err == unix.EHOSTUNREACH || err == unix.ENETUNREACH || err == unix.EACCES) {
 		u.stream.reportFailure(u.lease, err)
@@ -205,8 +206,8 @@ func (u *udpSession) getsNoReplies(now time.Time) bool {
 	return u.cfg.oneWay() || !u.resentAt.IsZero() && now.Sub(u.resentAt) >= u.stream.settings.Load().AnswerTimeout
 }
 
-// blameSilence counts a missing answer against the endpoint, unless it is the last usable
-// one: the client may have sent something that no server answers.
+// reportMissingReply counts a missing reply against the endpoint, unless it is the last usable one: the
+// client may have sent something that no server replies to.
 func (u *udpSession) reportMissingReply() {
 	others := u.stream.hint(u.addresses.Client.Addr())
 	others.Avoid = []string{u.lease.Address()}
@@ -216,7 +217,7 @@ func (u *udpSession) reportMissingReply() {
 	}
 }
 
-// finish has the worker close the session after the current flush or sweep.
+// finish marks the session to be closed after the current flush or sweep.
 func (u *udpSession) finish(reason endReason) {
 	if !u.finished {
 		u.finished, u.reason = true, reason
@@ -224,11 +225,12 @@ func (u *udpSession) finish(reason endReason) {
 	}
 }
 
-// close never keeps the socket for another session, which could get this one's late answers.
+// close closes the session. Its socket is never reused, because another session could receive this
+// one's late replies.
 func (u *udpSession) close() {
 	delete(u.worker.sessions, u.key)
 	delete(u.worker.bySocket, int32(u.socket))
-	closeFD(u.socket) // also takes it out of the epoll instance
+	closeFD(u.socket) // also removes it from the epoll instance
 	for _, id := range u.quic.ids {
 		u.stream.quic.remove(id)
 	}

@@ -66,7 +66,7 @@ func (p *peer) count() *atomic.Uint64 {
 	return n
 }
 
-// paused stops the workers during do, so that what it sends arrives as one batch.
+// paused blocks the workers while do runs, so that its datagrams arrive as one batch.
 func (f *fixture) paused(do func(workers []*udpWorker)) {
 	for _, l := range f.listeners {
 		workers := l.(*udpListener).workers
@@ -104,7 +104,7 @@ func TestDatagramsKeepOrderAndBoundaries(t *testing.T) {
 	f.expire(idleUDP, endIdle)
 }
 
-// segment makes the peer's writes leave as datagrams of this size, joined by GSO.
+// segment makes the kernel split the peer's writes into datagrams of this size (GSO).
 func (p *peer) segment(size int) {
 	rawConn(p.UDPConn).Control(func(fd uintptr) { must(0, unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_SEGMENT, size)) })
 }
@@ -241,7 +241,7 @@ func TestSessionLeavesFailedEndpoint(t *testing.T) {
 		client.send(f.UDP[0], "again")
 		standby.expect("again")
 		f.expire(5*time.Second, endUnanswered)
-		waitForCount(t, &f.Stats.EndpointFailures, 1) // the last endpoint is not blamed for silence
+		waitForCount(t, &f.Stats.EndpointFailures, 1) // a missing reply does not count against the last endpoint
 	}
 }
 
@@ -317,7 +317,7 @@ func TestQUICFollowsConnectionIDs(t *testing.T) {
 	rebound.send(f.UDP[0], "\x40id-015 moved")
 	a.send(a.expect("\x40id-015 moved"), "new path")
 	rebound.expect("new path")
-	a.send(first, "old path") // knowing an ID redirects nothing
+	a.send(first, "old path") // a known ID does not redirect the old session
 	client.expect("old path")
 	newPeer(t).send(f.UDP[0], "\x40id-000 forgotten")
 	b.expect("\x40id-000 forgotten")

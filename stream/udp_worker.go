@@ -21,7 +21,7 @@ type udpWorker struct {
 	listener      *udpListener
 	socket, epoll int
 	epollFile     *os.File
-	noWait        context.Context // is done, so that the pool does not wait for its first look-up
+	noWait        context.Context // already cancelled, so that Pick never waits
 
 	mu       sync.Mutex // held for a round or a sweep; guards the sessions too
 	now      time.Time  // when the round began
@@ -33,9 +33,9 @@ type udpWorker struct {
 
 // flow identifies a session.
 type flow struct {
-	client   netip.AddrPort // with port 0 if nothing is answered
+	client   netip.AddrPort // port 0 if no replies are expected
 	local    netip.Addr
-	endpoint string // with spread: packet, where a client has a session for each endpoint
+	endpoint string // set with spread: packet, which has one session per client and endpoint
 }
 
 func newUDPWorker(l *udpListener, socket int) (*udpWorker, error) {
@@ -57,7 +57,7 @@ func (w *udpWorker) watch(fd int) error {
 	return os.NewSyscallError("epoll_ctl", unix.EpollCtl(w.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)}))
 }
 
-// close is called when there are no sessions and none can be admitted.
+// close closes the worker's descriptors. It must have no sessions and admit no new ones.
 func (w *udpWorker) close() {
 	_ = w.epollFile.Close() // waits for the current round
 	closeFD(w.socket)
@@ -70,8 +70,8 @@ func (w *udpWorker) serve() {
 	}
 }
 
-// round forwards what has arrived, at most a batch from each socket. It returns false if
-// there was nothing.
+// round forwards the pending datagrams, at most one batch per socket. It returns false if there were
+// none.
 func (w *udpWorker) round(uintptr) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -82,7 +82,7 @@ func (w *udpWorker) round(uintptr) bool {
 	w.now = time.Now()
 	b := batches.Get().(*batch)
 	defer batches.Put(b)
-	clients := len(events) == len(w.events) // the listener must not queue behind all sessions
+	clients := len(events) == len(w.events) // a full event list may omit the listener, which must not starve
 	for _, event := range events {
 		if u := w.bySocket[event.Fd]; u != nil {
 			u.readReplies(b)
@@ -167,9 +167,9 @@ func (w *udpWorker) sessionFor(s *stream, cfg *settings, m *message, addresses p
 	return u
 }
 
-// pickForPacket chooses the endpoint for one datagram. A breaker's trial needs an outcome,
-// and only sessions have one. So a trial that falls to an open session takes that
-// session's outcome, or is skipped while there is none.
+// pickForPacket chooses the endpoint for one datagram. A breaker trial needs an outcome, which only a
+// session can provide. If the trial's endpoint already has a session, the trial succeeds if that
+// session is confirmed, and is skipped otherwise.
 func (w *udpWorker) pickForPacket(s *stream, key flow) *pool.Lease {
 	choice := s.hint(key.client.Addr())
 	lease, err := s.pool.Pick(w.noWait, choice)
