@@ -149,7 +149,7 @@ func (c *Client) Do(ctx context.Context, node string, r Request) (*http.Response
 		return resp, nil
 	}
 	defer resp.Body.Close()
-	message, _ := io.ReadAll(io.LimitReader(resp.Body, errorBytesMax)) // the status is enough
+	message, _ := io.ReadAll(io.LimitReader(resp.Body, errorBytesMax)) // ignore read errors: the status is enough
 	return nil, &StatusError{Status: resp.StatusCode, Header: resp.Header, Message: string(bytes.TrimSpace(message))}
 }
 

@@ -40,13 +40,14 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Bounds of what is carried for others.
+// Limits on the messages of other packages.
 const (
-	// MessageBytesMax bounds what Send and Broadcast take.
+	// MessageBytesMax is the largest message that Send and Broadcast accept.
 	MessageBytesMax = 256 << 10
-	// GossipBytesMax bounds what Broadcast gossips beside sending it on the streams.
+	// GossipBytesMax is the largest message that Broadcast gossips in addition to sending it on the
+	// streams.
 	GossipBytesMax = 1 << 10
-	// KindMin is the first kind that Handle takes; those below are ours.
+	// KindMin is the lowest kind that Handle accepts. Lower kinds are reserved for this package.
 	KindMin = 16
 )
 
@@ -59,28 +60,27 @@ var (
 	errTooManyNodes = errors.New("cluster: the limit of known nodes is reached")
 )
 
-// Hooks are what the cluster asks of the rest of the node. All may be nil.
+// Hooks holds the cluster's callbacks into the rest of the node. All may be nil.
 type Hooks struct {
-	// Report says how this node is doing. It is called twice a second, whatever the
-	// number of peers, and must not block.
+	// Report returns this node's current status. It is called twice a second, regardless of the number
+	// of peers, and must not block.
 	Report func() Report
 }
 
-// A Handler takes a message of one kind. from is the node that broadcast or sent
-// it: authenticated where it came by stream, claimed by a holder of the secret
-// where it came by gossip. It says whether the message was new to it: a broadcast
-// that was is gossiped on, which is what makes gossip reach everybody.
+// A Handler receives messages of one kind. from is the sender: it is authenticated if the message came
+// by stream, and only claimed by a holder of the secret if it came by gossip. The handler reports
+// whether the message was new. New broadcasts are gossiped again, which spreads them to all nodes.
 //
-// msg is the handler's to keep. Messages of one stream come one after the other and
-// in order; those of other streams, and gossip, at the same time. A handler that
-// blocks holds up that stream, and gossip of all kinds.
+// The handler may retain msg. Messages from one stream are delivered sequentially and in order;
+// different streams and gossip run concurrently. A handler that blocks stalls its stream, or gossip of
+// all kinds.
 type Handler func(from string, msg []byte) (isNew bool)
 
 // Cluster is this node's view of the cluster.
 type Cluster struct {
 	log       *slog.Logger
 	hooks     Hooks
-	handlers  map[uint8]Handler // written before Run only
+	handlers  map[uint8]Handler // written only before Run
 	facts     *Facts
 	trust     *trust
 	keyring   *memberlist.Keyring
@@ -90,26 +90,26 @@ type Cluster struct {
 	protocols protocols
 	stats     Stats
 
-	report        atomic.Pointer[Report] // the last of hooks.Report
-	lastHeartbeat atomic.Pointer[[]byte] // the last heartbeat
+	report        atomic.Pointer[Report] // the latest result of hooks.Report
+	lastHeartbeat atomic.Pointer[[]byte] // encoded
 	heartbeatMu   sync.Mutex             // held from reading the phase to sending it, so that heartbeats keep their order
 	started       time.Time
-	cancel        context.CancelCauseFunc // ends Run
-	metaChanged   chan struct{}           // one bit: our facts have changed
-	rejoin        chan struct{}           // one bit: look for others now
-	events        chan logEvent           // what callbacks of memberlist have seen
+	cancel        context.CancelCauseFunc // stops Run
+	metaChanged   chan struct{}           // capacity 1; signals a change of this node's metadata
+	rejoin        chan struct{}           // capacity 1; starts a join round now
+	events        chan logEvent           // queued by memberlist's callbacks
 
 	nodesMax int64 // NodesMax, except in tests
-	// refusedWith is the size of this node's group when a full cluster refused it, or 0.
+	// refusedGroupSize is the size of this node's group when a full cluster refused it, or 0.
 	refusedGroupSize atomic.Int64
 
 	mu         sync.RWMutex
 	cfg        Config // its Name, Label, Preset and Dir never change
 	self       Member
-	members    map[string]*Member // without self; Status is gossip's word
-	changed    bool               // since writePeers
+	members    map[string]*Member // excludes self; Status comes from gossip alone
+	changed    bool               // members has changed since writePeers
 	historyDue bool               // see sendHistory
-	gone       map[string]bool    // the keys of KindGone, copied by forget
+	gone       map[string]bool    // the keys of KindGone, copied by pruneDeparted
 	search     search
 }
 
@@ -120,13 +120,14 @@ const (
 	peersSaveInterval = 2 * time.Second
 )
 
-// note is something to be logged that was seen with somebody's locks held.
+// logEvent is a log message that is queued because it arose while a lock was held.
 type logEvent struct {
 	text, node string
 	address    netip.AddrPort
 }
 
-// New opens the node's port. It takes part in nothing before Run; Close undoes it.
+// New creates a Cluster and opens the node's port. The node joins only when Run is called. If Run is
+// never called, call Close.
 func New(cfg Config, hooks Hooks, log *slog.Logger) (*Cluster, error) {
 	return open(cfg, hooks, log, sockets{cfg.Sockets})
 }
@@ -183,27 +184,27 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 	return c, nil
 }
 
-// describe puts what the configuration says into self. c.mu is held, or nobody else there.
+// updateSelf copies the settings in cfg to c.self. c.mu must be held, unless c is not yet shared.
 func (c *Cluster) updateSelf(cfg Config) {
 	c.self.Site, c.self.Place, c.self.Version = cfg.Site, cfg.place(), cfg.Version
 	c.self.Weight, c.self.Shares = *cfg.Weight, *cfg.Share
 	c.self.Public = cfg.publicAddresses(c.transport.advertise.Addr())
 }
 
-// Close gives back what New took, where Run is not to come.
+// Close releases the port that New opened. It is needed only if Run is not called.
 func (c *Cluster) Close() error { return c.transport.Shutdown() }
 
-// Address is where this node tells others to reach it.
+// Address returns the address that this node advertises to other nodes.
 func (c *Cluster) Address() netip.AddrPort { return c.transport.advertise }
 
-// Check tells whether Apply would take the configuration.
+// Check returns an error if Apply would reject the configuration.
 func (c *Cluster) Check(cfg Config) error {
 	_, err := cfg.secrets()
 	return err
 }
 
-// Apply puts another configuration in force. Secrets may change while all nodes
-// run: new ones last in the list first, then first, then old ones out.
+// Apply activates a new configuration. Secrets can be rotated without downtime, in three steps on all
+// nodes: append the new secret, move it to the front, and remove the old one.
 func (c *Cluster) Apply(cfg Config) error {
 	secrets, err := cfg.secrets()
 	if err != nil {
@@ -245,7 +246,7 @@ func wakeUp(ch chan struct{}) {
 	}
 }
 
-// Handle has f called with messages of a kind. It is called before Run, once a kind.
+// Handle registers f for messages of a kind. It must be called before Run, and only once per kind.
 func (c *Cluster) Handle(kind uint8, f Handler) {
 	if kind < KindMin || c.handlers[kind] != nil {
 		panic(fmt.Sprintf("cluster: kind %d is already registered", kind))
@@ -253,8 +254,8 @@ func (c *Cluster) Handle(kind uint8, f Handler) {
 	c.handlers[kind] = f
 }
 
-// Send queues a message for one node on the stream to it, and never blocks. No
-// error means that it was queued: a stream that breaks loses what it held.
+// Send queues a message on the stream to one node, and never blocks. A nil error does not guarantee
+// delivery: queued messages are lost if the stream fails.
 func (c *Cluster) Send(node string, kind uint8, msg []byte) error {
 	if len(msg) > MessageBytesMax {
 		return ErrTooLong
@@ -266,10 +267,9 @@ func (c *Cluster) Send(node string, kind uint8, msg []byte) error {
 	return s.send(appendFrame(make([]byte, 0, len(msg)+frameHeaderBytes), 0, kind, msg))
 }
 
-// Broadcast queues a message for every peer that has a stream, and gossips it where
-// it is no longer than GossipBytesMax. It never blocks. A peer whose queue is full
-// or that has no stream misses it, which is counted: whoever must not miss anything
-// compares notes.
+// Broadcast queues a message on every stream, and also gossips it if it is at most GossipBytesMax long.
+// It never blocks. A peer with a full queue or without a stream may miss the message, so callers that
+// need reliable delivery must reconcile their state separately.
 func (c *Cluster) Broadcast(kind uint8, msg []byte) error { return c.broadcast(kind, msg) }
 
 func (c *Cluster) broadcast(kind byte, msg []byte) error {
@@ -278,15 +278,14 @@ func (c *Cluster) broadcast(kind byte, msg []byte) error {
 	}
 	f := appendFrame(make([]byte, 0, len(msg)+frameHeaderBytes), flagBroadcast, kind, msg)
 	for _, s := range c.allStreams() {
-		_ = s.send(f) // counted
+		_ = s.send(f) // drops are counted in Stats
 	}
 	c.gossip(kind, c.cfg.Name, msg)
 	return nil
 }
 
-// Members returns every node that is known, this one too, by name: those that live,
-// and those that were and have not been forgotten, which those that have left or
-// been declared gone are after three days.
+// Members returns all known nodes, including this one, sorted by name. Dead nodes are included. Nodes
+// that have left or were declared gone are removed after three days.
 func (c *Cluster) Members() []Member {
 	up := make(map[string]bool)
 	for _, s := range c.allStreams() {
@@ -309,7 +308,7 @@ func (c *Cluster) Members() []Member {
 			m.Stream = up[m.Name] && now.Sub(m.Heard) < silenceMax
 			m.Status = m.effectiveStatus(now)
 			if m.Stream && m.heartbeatPhase != 0 && m.Phase != leaving {
-				m.Phase = m.heartbeatPhase // gossip may bring an earlier phase seconds later
+				m.Phase = m.heartbeatPhase // gossip may deliver an outdated phase seconds later
 			}
 		}
 		_, m.Gone = c.facts.Get(KindGone, m.Name)
@@ -322,12 +321,13 @@ func (c *Cluster) Members() []Member {
 	return all
 }
 
-// judge is gossip's word, and the stream's where gossip has not noticed yet.
+// effectiveStatus returns the status from gossip, or Suspect if the stream has failed and gossip has
+// not noticed yet.
 func (m *Member) effectiveStatus(now time.Time) Status {
 	if m.Status != Alive || m.Stream {
 		return m.Status
 	}
-	if m.Heard.Before(m.Since) && now.Sub(m.Since) < firstStreamGrace { // it has just come
+	if m.Heard.Before(m.Since) && now.Sub(m.Since) < firstStreamGrace { // it has just joined
 		return Alive
 	}
 	if m.Heard.IsZero() && now.Sub(m.firstSeen) < firstStreamGrace { // it has just restarted
@@ -346,7 +346,7 @@ func (c *Cluster) Self() Member {
 	return c.self
 }
 
-// SetPhase tells everybody in which phase this node is.
+// SetPhase sets this node's phase and announces it to all nodes.
 func (c *Cluster) SetPhase(p Phase) {
 	c.mu.Lock()
 	same := c.self.Phase == p
@@ -358,8 +358,8 @@ func (c *Cluster) SetPhase(p Phase) {
 	}
 }
 
-// Facts returns what operators have said.
+// Facts returns the replicated cluster state.
 func (c *Cluster) Facts() *Facts { return c.facts }
 
-// Stats returns counts since the start.
+// Stats returns the counters.
 func (c *Cluster) Stats() *Stats { return &c.stats }

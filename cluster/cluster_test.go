@@ -1,6 +1,6 @@
 package cluster
 
-// Time in these tests is that of a synctest bubble.
+// These tests run in a synctest bubble.
 
 import (
 	"bytes"
@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Three nodes find each other, see each other's facts and reports, and notice in
-// turn one that leaves and one that falls silent.
+// Three nodes find each other and see each other's metadata and reports. They detect a node that stops
+// responding and a node that leaves.
 func TestNodesKnowEachOther(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		e := newMemNetwork()
@@ -51,7 +51,7 @@ func TestNodesKnowEachOther(t *testing.T) {
 	})
 }
 
-// A partition that lasts longer than gossip remembers heals all the same.
+// A partition heals even if it lasts longer than memberlist keeps dead nodes.
 func TestPartitionHeals(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		e := newMemNetwork()
@@ -61,7 +61,7 @@ func TestPartitionHeals(t *testing.T) {
 		}
 		waitFor(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
 		e.partition(1, "10.0.0.3", "10.0.0.4")
-		time.Sleep(2 * time.Minute) // gossip forgets the dead after 30 seconds
+		time.Sleep(2 * time.Minute) // memberlist drops dead nodes after 30 seconds
 		if !linked(nodes[0], nodes[1]) || !linked(nodes[2], nodes[3]) || nodes[0].member("c").Status != Dead {
 			t.Errorf("two halves do not stand: a sees %+v", nodes[0].Members())
 		}
@@ -72,7 +72,7 @@ func TestPartitionHeals(t *testing.T) {
 	})
 }
 
-// Who starts again after all seeds have gone finds those it knew.
+// A node that restarts after all seeds have gone joins its saved peers.
 func TestRestartJoinsSavedPeers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		e := newMemNetwork()
@@ -93,7 +93,7 @@ func TestRestartJoinsSavedPeers(t *testing.T) {
 	})
 }
 
-// heard collects what handlers get.
+// recorder counts the messages that a handler receives.
 type recorder struct {
 	mu  sync.Mutex
 	got map[string]int
@@ -153,7 +153,7 @@ func TestMessages(t *testing.T) {
 	})
 }
 
-// A peer that does not read costs its sender a bounded queue and no time.
+// If a peer stops reading, the sender's queue stays bounded and Send does not block.
 func TestQueueIsBounded(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		e := newMemNetwork()
@@ -180,9 +180,9 @@ func TestQueueIsBounded(t *testing.T) {
 	})
 }
 
-// listening begins so many nodes that note what is broadcast, and waits until all have
-// streams to all. Each joins when those before it have: of two that join at once gossip
-// may tell neither.
+// startRecordingNodes starts n nodes that record broadcasts, and waits until all pairs have streams.
+// The nodes join one at a time, because two that join concurrently may not learn of each other through
+// gossip.
 func startRecordingNodes(t *testing.T, n int) (nodes []*testNode, recorders []recorder) {
 	t.Helper()
 	e := newMemNetwork()
@@ -196,18 +196,18 @@ func startRecordingNodes(t *testing.T, n int) (nodes []*testNode, recorders []re
 	return nodes, recorders
 }
 
-// Gossip alone carries a broadcast to those who have no stream to its sender, since
-// all who take it gossip it on. Not to all for sure: in one of fifty runs or so one node
-// of eight is told by nobody, and catches up by comparing positions; and in one of some
-// ten thousand those who were told tell only each other.
+// Gossip alone delivers a broadcast to nodes without a stream to the sender, because each recipient
+// relays it. Delivery is not certain. In about one run in fifty, one of eight nodes misses a message
+// (in production it catches up by comparing positions). In about one in ten thousand, the first
+// recipients relay it only to each other.
 func TestGossipIsRelayed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const n, messages = 8, 20
 		nodes, recorders := startRecordingNodes(t, n)
-		const direct = 4 // nodes that hear a message from its sender at the most: memberlist's limit of retransmits
+		const direct = 4 // memberlist's retransmit limit: the sender itself reaches at most this many nodes
 		for i := range messages {
 			nodes[0].gossip(20, "a", fmt.Appendf(nil, "%d", i))
-			time.Sleep(2 * time.Second) // alone in its packets, so that each has a chance of its own
+			time.Sleep(2 * time.Second) // separate packets, so that the messages spread independently
 		}
 		beyond := 0
 		for i := range messages {
@@ -226,8 +226,8 @@ func TestGossipIsRelayed(t *testing.T) {
 	})
 }
 
-// Membership fills packets of gossip before broadcasts may; streams carry them all the
-// same, however much the members change.
+// Membership updates take priority over broadcasts in gossip packets. Streams deliver the broadcasts
+// anyway, however often the members change.
 func TestBroadcastsArriveDuringMembershipChurn(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const n = 8
@@ -253,7 +253,7 @@ func TestBroadcastsArriveDuringMembershipChurn(t *testing.T) {
 	})
 }
 
-// Secrets change while all nodes run, one node at a time, and nobody loses anybody.
+// Secrets are rotated one node at a time, and all members stay alive throughout.
 func TestSecretRotation(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		e := newMemNetwork()
@@ -286,8 +286,7 @@ func TestSecretRotation(t *testing.T) {
 	})
 }
 
-// A node with another secret or another label stays out, and each side says so in
-// one line.
+// A node with a different secret or label cannot join, and each side logs that once.
 func TestWrongSecretOrLabelIsRefused(t *testing.T) {
 	for _, test := range []struct {
 		name, says string
@@ -321,7 +320,8 @@ func TestWrongSecretOrLabelIsRefused(t *testing.T) {
 	}
 }
 
-// Of two nodes with one name the later one ends and says why, also where they meet late.
+// If two nodes have the same name, the newer one stops with an explanation, even if they meet only
+// after a partition.
 func TestDuplicateNodeName(t *testing.T) {
 	for name, apart := range map[string]bool{"at its start": false, "after a partition": true} {
 		bubble(t, func(t *testing.T) {
@@ -358,14 +358,14 @@ func TestDuplicateNodeName(t *testing.T) {
 	}
 }
 
-// A node that was killed and comes back at another address is known there within 5 s.
+// A node that is killed and returns at a new address is known at that address within 5 s.
 func TestNodeMoves(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		e := newMemNetwork()
 		a, b, c := launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, nil), launch(t, e, config(t, 4), Hooks{}, nil)
 		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b, c) })
 		time.Sleep(time.Minute)
-		e.partition(1, "10.0.0.2") // nothing is heard of it
+		e.partition(1, "10.0.0.2") // the old instance goes silent
 		cfg := config(t, 3)
 		cfg.Name = "b"
 		x := launch(t, e, cfg, Hooks{}, nil)
@@ -382,8 +382,8 @@ func TestNodeMoves(t *testing.T) {
 	})
 }
 
-// The largest message that is gossiped fits a packet beside the longest label,
-// encryption and memberlist's own; one that did not would stay in its queue for ever.
+// The largest gossip message fits into a packet together with the longest label and the overhead of
+// encryption and memberlist. Otherwise it would stay queued forever.
 func TestLargestGossipMessageIsSent(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		e := newMemNetwork()

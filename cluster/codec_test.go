@@ -1,6 +1,6 @@
 package cluster
 
-// Time in TestFactsSpread is that of a synctest bubble.
+// TestFactsReplicate runs in a synctest bubble.
 
 import (
 	"bytes"
@@ -45,7 +45,7 @@ func exampleFact() *Fact {
 
 var comparers = cmp.Options{cmp.AllowUnexported(meta{}, heartbeat{}, Fact{}), cmpopts.EquateComparable(netip.Addr{}), cmpopts.EquateEmpty()}
 
-// What version 1 looks like on the wire and on the disk, which later ones must read.
+// The golden files fix version 1 of the wire and disk formats, which later releases must read.
 func TestGoldenVersion1(t *testing.T) {
 	for name, encoded := range map[string][]byte{
 		"meta": exampleMeta().encode(), "heartbeat": exampleHeartbeat().encode(), "fact": exampleFact().encode(nil),
@@ -61,7 +61,7 @@ func TestGoldenVersion1(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// What later releases add stands at the end.
+		// Later releases may only append fields.
 		if got := hex.EncodeToString(encoded) + "\n"; !strings.HasPrefix(got, strings.TrimSpace(string(want))) {
 			t.Errorf("%s is\n%swant\n%s", name, got, want)
 		}
@@ -81,7 +81,7 @@ func TestGoldenVersion1(t *testing.T) {
 	}
 }
 
-// Nothing that a configuration allows comes near the 512 bytes at which memberlist panics.
+// The metadata of any valid configuration stays below the 512 bytes above which memberlist panics.
 func TestLargestMeta(t *testing.T) {
 	m := exampleMeta()
 	m.site, m.version = strings.Repeat("s", 1000), strings.Repeat("v", 1000)
@@ -95,7 +95,7 @@ func TestLargestMeta(t *testing.T) {
 
 func TestLaterVersions(t *testing.T) {
 	b := exampleMeta().encode()
-	b[0] = 2 // which readers of version 1 may read
+	b[0] = 2 // version 2, but still readable by version 1
 	if _, err := decodeMeta(append(b, "more"...)); err != nil {
 		t.Errorf("a later version that is readable: %v", err)
 	}
@@ -176,8 +176,8 @@ func FuzzFacts(f *testing.F) {
 	})
 }
 
-// The later of two facts wins on all nodes, whatever the order in which they come,
-// and a local one always wins over what it replaces.
+// The later of two facts wins on all nodes, in any order of arrival. A local write always wins over the
+// fact that it replaces.
 func TestFactsConverge(t *testing.T) {
 	a, b := newFacts("a", "", new(Stats)), newFacts("b", "", new(Stats))
 	ahead := &Fact{Kind: KindOut, Key: "site/fra", Value: []byte("x"), Node: "c", Time: time.Now().Add(time.Hour)}
@@ -203,7 +203,7 @@ func TestFactsConverge(t *testing.T) {
 	if a.shouldSync("b", b.currentDigest(), time.Now()) {
 		t.Error("two that are the same differ")
 	}
-	// What is taken back before it expires leaves a tombstone until then, no longer.
+	// Deleting a fact leaves a tombstone only until the fact would have expired.
 	if err := a.Set(KindTXT, "k", []byte("v"), time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
@@ -263,7 +263,7 @@ func TestFactsArePersisted(t *testing.T) {
 	}
 }
 
-// Facts reach nodes that come later, and expire everywhere.
+// Facts reach nodes that join later, and expire on all nodes.
 func TestFactsReplicate(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		e := newMemNetwork()
@@ -296,7 +296,7 @@ func TestFactsReplicate(t *testing.T) {
 	})
 }
 
-// A certificate counts for its own name, its own cluster and its own secret only.
+// A certificate is valid only for its own node name, cluster label and secret.
 func TestTrust(t *testing.T) {
 	peer, err := newTrust("edge", "a", []string{secretA})
 	if err != nil {

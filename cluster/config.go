@@ -18,7 +18,7 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// Config says which cluster this node is part of, and how.
+// Config configures this node's membership in a cluster.
 type Config struct {
 	// UDP and TCP address for traffic between nodes, such as `:7946`. Without it the node runs standalone.
 	Listen string `yaml:"listen"`
@@ -57,13 +57,13 @@ type Config struct {
 
 	// The rest is filled in by package node.
 
-	// Name of this node, unique in the cluster.
+	// Name is this node's name, unique in the cluster.
 	Name string `yaml:"-"`
-	// Version of the program.
+	// Version is the program's version.
 	Version string `yaml:"-"`
-	// Dir for what is kept over restarts.
+	// Dir is the directory for state that survives restarts.
 	Dir string `yaml:"-"`
-	// Speaks are the listeners for clients. An unspecified IP stands for all public ones.
+	// Speaks lists the listeners for clients. An unspecified IP stands for all public IPs.
 	Speaks []Address `yaml:"-"`
 	// Sockets carries the listeners across a restart. It may be nil.
 	Sockets *listen.Sockets `yaml:"-"`
@@ -84,13 +84,13 @@ const (
 	addressesMax   = 8
 )
 
-// IsSite says whether a site may have that name.
+// IsSite reports whether name is a valid site name.
 func IsSite(name string) bool { return isName(name, siteBytesMax) }
 
-// On says whether the node is part of a cluster.
+// On reports whether the node is part of a cluster.
 func (c Config) On() bool { return c.Listen != "" }
 
-// WithDefaults returns the configuration with what was left out filled in.
+// WithDefaults returns the configuration with defaults for unset fields.
 func (c Config) WithDefaults() Config {
 	if !c.On() {
 		return c
@@ -106,8 +106,7 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// Validate reports everything that cannot work, each by its path in this struct.
-// It opens no file.
+// Validate calls report for each invalid setting, with its path in this struct. It opens no files.
 func (c Config) Validate(report func(path, problem string)) {
 	if !c.On() {
 		if len(c.Seeds)+len(c.Secrets) > 0 || c.SecretFile+c.Advertise+c.Site+c.Label != "" || c.Place != nil {
@@ -184,13 +183,12 @@ func secretProblem(s string) string {
 	return ""
 }
 
-// byteOrderMark stands at the beginning of files that some editors save.
+// byteOrderMark is the prefix that some editors add to text files.
 const byteOrderMark = "\ufeff"
 
-// secrets returns them from where they are kept, the one that encrypts first. The first
-// release took a byte order mark at the beginning of the file for a part of the secret.
-// So that nodes of all versions know each other, whoever of them has such a file, each
-// secret holds with a mark and without.
+// secrets returns the secrets from Secrets and SecretFile, starting with the encryption secret. The
+// first release treated a byte order mark at the start of the file as part of the secret. For
+// compatibility between all versions, each secret is returned both with and without the mark.
 func (c Config) secrets() ([]string, error) {
 	secrets := slices.Clone(c.Secrets)
 	if c.SecretFile != "" {
@@ -219,7 +217,7 @@ func (c Config) secrets() ([]string, error) {
 	return secrets, nil
 }
 
-// readSecrets returns those of a file. Lines that begin with "#" are remarks.
+// readSecrets reads the secrets in a file. Lines that begin with "#" are comments.
 func readSecrets(path string) (secrets []string, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -273,7 +271,7 @@ func (c Config) place() Place {
 	return Place{Lat: c.Place.Lat, Lon: c.Place.Lon, Known: true}
 }
 
-// speaks returns the public addresses, at most addressesMax.
+// publicAddresses returns the addresses at which clients reach the node, at most addressesMax.
 func (c Config) publicAddresses(advertised netip.Addr) []Address {
 	public := []netip.Addr{advertised}
 	if len(c.Public) > 0 {
@@ -308,7 +306,7 @@ func (c Config) publicAddresses(advertised netip.Addr) []Address {
 	return all
 }
 
-// splitAddress reads a listen address; the zero Addr is unspecified.
+// splitAddress parses a listen address. It returns the zero Addr if the host is empty.
 func splitAddress(s string) (netip.Addr, uint16, error) {
 	host, port, err := net.SplitHostPort(s)
 	if err != nil {
@@ -322,7 +320,7 @@ func splitAddress(s string) (netip.Addr, uint16, error) {
 	return a.Unmap(), uint16(p), err
 }
 
-// parseEndpoint reads IP or IP:port.
+// parseEndpoint parses IP or IP:port.
 func parseEndpoint(s string, port uint16) (netip.AddrPort, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return netip.AddrPortFrom(a.Unmap(), port), nil
@@ -331,7 +329,7 @@ func parseEndpoint(s string, port uint16) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()), err
 }
 
-// splitSeed reads a seed, which is an IP or a name, with or without a port.
+// splitSeed parses a seed: an IP or DNS name, with an optional port.
 func splitSeed(s string) (host string, port uint16, err error) {
 	if a, err := parseEndpoint(s, portDefault); err == nil {
 		return a.Addr().String(), a.Port(), nil
@@ -350,7 +348,7 @@ func splitSeed(s string) (host string, port uint16, err error) {
 	return host, port, nil
 }
 
-// isName accepts what config accepts as the name of a node.
+// isName reports whether s is a valid name, by the same rules as package config uses for node names.
 func isName(s string, bytesMax int) bool {
 	for i := range len(s) {
 		c := s[i]

@@ -1,8 +1,8 @@
 package cluster
 
-// Gossip reports a node's departure only to those that run at that moment. So peers also
-// exchange the last arrival or departure of each member: a node that was down neither waits
-// for one that has left, nor overlooks one that has returned and is now cut off.
+// Gossip reports a node's departure only to the nodes that are running at that moment. So peers also
+// exchange each member's last arrival or departure. A node that was down then neither waits for a
+// member that has left, nor overlooks one that has returned and is now partitioned.
 
 import (
 	"encoding/binary"
@@ -18,18 +18,19 @@ func (m *Member) lastEvent() time.Time {
 	return m.firstSeen
 }
 
-// supersedes reports whether m is later news of a node than other.
+// supersedes reports whether m is more recent information about a node than other.
 func (m *Member) supersedes(other *Member) bool {
 	if m.process == other.process && m.process != 0 {
 		return m.Status == Left && other.Status != Left
 	}
-	// Without a process, the time may be that of a death which was really a missed goodbye.
+	// Without a process ID, the time may be when a peer declared the node dead after missing its
+	// departure.
 	return (m.Status == Left || m.process != 0) && m.lastEvent().After(other.lastEvent())
 }
 
-// encodeHistory encodes the absent members, or all. Each is: name 1+n, site 1+n, address 1+n,
-// release 1, status 1, process 8, and the ages of Since and of lastEvent in nanoseconds, 8 each.
-// Ages do not depend on how the clocks of two nodes differ.
+// encodeHistory encodes the absent members, or all members if all is set. Each entry is, with sizes in
+// bytes: name 1+n, site 1+n, address 1+n, release 1, status 1, process 8, and the ages of Since and
+// lastEvent in nanoseconds, 8 each. Ages are unaffected by clock skew.
 func (c *Cluster) encodeHistory(now time.Time, all bool) (b []byte) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -48,7 +49,8 @@ func (c *Cluster) encodeHistory(now time.Time, all bool) (b []byte) {
 	return b
 }
 
-// mergeHistory takes a peer's encodeHistory. Only gossip decides that a node is alive.
+// mergeHistory merges the output of a peer's encodeHistory. It never marks a node as alive; only gossip
+// does.
 func (c *Cluster) mergeHistory(b []byte, now time.Time) error {
 	r := reader{b: b}
 	past := func() time.Time { return now.Add(-max(time.Duration(r.uint64()), 0)) }
@@ -93,7 +95,7 @@ func (c *Cluster) addAbsent(m *Member) {
 	}
 }
 
-// sendHistory sends the absent members to all peers if there is news of them.
+// sendHistory sends the list of absent members to all peers if an update is due.
 func (c *Cluster) sendHistory(now time.Time) {
 	c.mu.Lock()
 	due := c.historyDue

@@ -1,54 +1,56 @@
 package cluster
 
-// Facts are what operators say of the cluster: few, small, and the same everywhere.
+// Facts are the replicated cluster state that operators set: a few small entries, identical on all
+// nodes.
 
 import (
 	"errors"
 	"time"
 )
 
-// FactKind says what a fact is about.
+// FactKind is the type of a fact.
 type FactKind uint8
 
-// Kinds of facts. The numbers are on the wire.
+// Kinds of facts. The values are part of the wire format.
 const (
-	// KindOut takes a node or a site out of answers to clients: key node/NAME or site/NAME.
+	// KindOut removes a node or a site from DNS answers. The key is node/NAME or site/NAME.
 	KindOut FactKind = iota + 1
-	// KindTXT is a TXT record of our own DNS: key is its name, a space and what tells
-	// it from others of that name, value the text.
+	// KindTXT is a TXT record for the built-in DNS server. The key is the record's name, a space and a
+	// suffix that is unique within that name. The value is the text.
 	KindTXT
-	// KindGone declares a node gone: nobody waits for it any more. Key is its name.
+	// KindGone declares a node permanently gone, so that other nodes stop waiting for it. The key is
+	// its name.
 	KindGone
-	// KindRevoked revokes a token of the admin listener: key is its SHA-256 in hexadecimal.
+	// KindRevoked revokes an admin token. The key is the token's SHA-256 in hexadecimal.
 	KindRevoked
-	// KindPublished names the current state of a published site: key is its host.
+	// KindPublished names the current state of a published site. The key is its host.
 	KindPublished
 )
 
-// Fact is one of them.
+// Fact is one entry of the replicated cluster state.
 type Fact struct {
 	Kind    FactKind
 	Key     string
 	Value   []byte
-	Time    time.Time // when it was said, by the clock of Node, never before what it replaces
-	Node    string    // where it was said
-	Expires time.Time // zero: never
+	Time    time.Time // when it was written, by Node's clock; always later than the fact it replaces
+	Node    string    // the node that wrote it
+	Expires time.Time // zero means never
 	deleted bool      // a tombstone
 }
 
-// Bounds of facts.
+// Limits on facts.
 const (
 	FactsMax          = 4096
-	FactsBytesMax     = 1 << 20 // of all of them
+	FactsBytesMax     = 1 << 20 // total size
 	FactKeyBytesMax   = 255
 	FactValueBytesMax = 1 << 10
 )
 
-// ErrFacts says that no fact can be added.
+// ErrFacts means that the limit on the number or total size of facts is reached.
 var ErrFacts = errors.New("cluster: the cluster state has too many entries: delete some")
 
-// OutNode is the key of KindOut for a node.
+// OutNode returns the KindOut key for a node.
 func OutNode(name string) string { return "node/" + name }
 
-// OutSite is the key of KindOut for a site.
+// OutSite returns the KindOut key for a site.
 func OutSite(name string) string { return "site/" + name }

@@ -1,13 +1,12 @@
 package cluster
 
-// The replicated map of facts. Each node has all of them; heartbeats carry a digest,
-// and where two differ both send all they have, once a second at most and ever more
-// seldom where it does not help. A fact that is taken back leaves a tombstone.
+// Every node holds all facts. Heartbeats carry a digest of them. If two nodes' digests differ, each
+// sends the other all its facts, at most once a second and with backoff while the digests stay the
+// same. A deleted fact leaves a tombstone.
 //
-// Time is what decides between two, so it must not depend on good clocks: a node
-// gives a fact a later time than what it replaces, whatever its clock says. What
-// claims to be from more than a day ahead is refused: it could never be replaced
-// by a node whose clock is right and that has not seen it.
+// Timestamps resolve conflicts, but clocks may be wrong. So a node always stamps a fact later than the
+// one it replaces. A fact dated more than a day ahead is refused, because a node with a correct clock
+// could not override it without having seen it.
 
 import (
 	"bytes"
@@ -37,23 +36,23 @@ const (
 	factsFileMax        = 2 * FactsBytesMax
 )
 
-// Facts is the replicated map. The last writer by (time, node) wins.
+// Facts is the replicated map of facts. The last writer wins, ordered by time and then by node.
 type Facts struct {
 	node      string
-	path      string // "": nothing is kept
+	path      string // "" disables persistence
 	stats     *Stats
-	broadcast func(entry []byte) // tells all others; never blocks
+	broadcast func(entry []byte) // sends an entry to all peers; never blocks
 	watchers  map[FactKind][]func([]Fact)
-	changed   chan FactKind // a set of one bit a kind, see notify
+	changed   chan FactKind // capacity 1; wakes run
 
 	mu           sync.RWMutex
 	all          map[factID]*Fact
-	digest       uint64 // the sum of all entries'
-	bytes        int    // that they take on the wire
+	digest       uint64 // sum of the hashes of all entries
+	bytes        int    // encoded size of all entries
 	dirty        bool
-	changedKinds map[FactKind]bool // that changed and whose watches have not been told
+	changedKinds map[FactKind]bool // kinds whose watchers have yet to be called
 	peers        map[string]*syncState
-	saveMu       sync.Mutex // one writer of the file; before mu
+	saveMu       sync.Mutex // serialises writes to the file; locked before mu
 }
 
 type factID struct {
@@ -61,7 +60,7 @@ type factID struct {
 	key  string
 }
 
-// exchange is how comparing with a peer goes.
+// syncState is the backoff state for a peer whose digest differs.
 type syncState struct {
 	ours, theirs uint64
 	next         time.Time
@@ -76,14 +75,14 @@ func newFacts(node, path string, stats *Stats) *Facts {
 	}
 }
 
-// Set says a fact on all nodes. It is in force here, and on this node's disk, when
-// Set returns; an error of the disk leaves it in force. expires may be zero.
+// Set sets a fact on all nodes. When Set returns, the fact is active on this node and saved to its
+// disk. If saving fails, Set returns the error but the fact stays active. expires may be zero.
 func (f *Facts) Set(kind FactKind, key string, value []byte, expires time.Time) error {
 	return f.write(&Fact{Kind: kind, Key: key, Value: slices.Clone(value), Expires: expires})
 }
 
-// Delete takes a fact back on all nodes. Its tombstone is there for no longer than
-// the fact would have been: after that nobody takes it from a node that missed it.
+// Delete deletes a fact on all nodes. The tombstone lasts no longer than the fact would have: after
+// that, nodes reject the fact as expired if a peer that missed the deletion sends it.
 func (f *Facts) Delete(kind FactKind, key string) error {
 	old, ok := f.Get(kind, key)
 	if !ok {
@@ -115,7 +114,7 @@ func (f *Facts) write(fact *Fact) error {
 	return f.save()
 }
 
-// Get returns a fact that is in force.
+// Get returns a fact, unless it is missing, deleted or expired.
 func (f *Facts) Get(kind FactKind, key string) (Fact, bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -125,7 +124,7 @@ func (f *Facts) Get(kind FactKind, key string) (Fact, bool) {
 	return Fact{}, false
 }
 
-// All returns the facts of a kind that are in force, by key.
+// All returns the active facts of a kind, sorted by key.
 func (f *Facts) All(kind FactKind) []Fact {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -140,14 +139,15 @@ func (f *Facts) All(kind FactKind) []Fact {
 	return facts
 }
 
-// Watch has changed called with all facts of a kind: once when the cluster runs,
-// and after each change, from one goroutine. It is called before Run.
+// Watch registers changed to be called with all facts of a kind, once when the cluster starts and after
+// each change. All calls come from one goroutine. Watch must be called before Run.
 func (f *Facts) Watch(kind FactKind, changed func([]Fact)) {
 	f.watchers[kind] = append(f.watchers[kind], changed)
 	f.changedKinds[kind] = true
 }
 
-// put takes a fact if it wins over what is there. f.mu is held.
+// put stores a fact if it wins over the current one and fits the limits, and reports whether it did.
+// f.mu is held.
 func (f *Facts) put(fact *Fact) bool {
 	id := factID{fact.Kind, fact.Key}
 	old := f.all[id]
@@ -173,7 +173,7 @@ func (f *Facts) put(fact *Fact) bool {
 	return true
 }
 
-// merge takes what another node has sent, and says whether something of it was new.
+// merge merges encoded facts, and reports whether any of them was new.
 func (f *Facts) merge(b []byte) (isNew bool, err error) {
 	now := time.Now()
 	f.mu.Lock()
@@ -199,7 +199,7 @@ func (f *Facts) merge(b []byte) (isNew bool, err error) {
 	return isNew, r.err
 }
 
-// differs says whether all facts should be sent to a peer with that digest.
+// shouldSync reports whether to send all facts now to a peer whose digest is theirs.
 func (f *Facts) shouldSync(peer string, theirs uint64, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -210,7 +210,7 @@ func (f *Facts) shouldSync(peer string, theirs uint64, now time.Time) bool {
 	e := f.peers[peer]
 	if e == nil || e.ours != f.digest || e.theirs != theirs {
 		if e == nil {
-			if len(f.peers) >= knownNodesMax { // of nodes that are not there any more
+			if len(f.peers) >= knownNodesMax { // entries of removed nodes accumulate
 				clear(f.peers)
 			}
 			e = &syncState{next: now}
@@ -226,7 +226,7 @@ func (f *Facts) shouldSync(peer string, theirs uint64, now time.Time) bool {
 	return true
 }
 
-// parts returns all facts, encoded, in pieces that fit a frame.
+// encodeAll encodes all facts, in chunks that each fit into a frame.
 func (f *Facts) encodeAll() (parts [][]byte) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -258,7 +258,7 @@ func (f *Facts) notify() {
 	}
 }
 
-// run tells watches, keeps what others have sent, and forgets what has expired.
+// run calls the watchers, saves changes and deletes expired facts until ctx ends.
 func (f *Facts) run(ctx context.Context, failed func(error)) {
 	tick := time.NewTicker(exchangeInterval)
 	defer tick.Stop()
@@ -333,8 +333,8 @@ func (f *Facts) save() error {
 
 var errNewerFacts = errors.New("unsupported format version: remove the file, and the node will fetch the state from its peers")
 
-// load reads the file. A node can do without it: its peers have the facts, and package admin
-// keeps its own list of revoked tokens.
+// load reads the saved facts. A node can start without them: its peers have the facts, and package
+// admin keeps its own list of revoked tokens.
 func (f *Facts) load() error {
 	info, err := os.Stat(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -372,8 +372,8 @@ func (fact *Fact) active(now time.Time) bool {
 	return !fact.deleted && (fact.Expires.IsZero() || now.Before(fact.Expires))
 }
 
-// compare says which of two of one key wins. Two that were said at once by one
-// node cannot be; if they are, all nodes take the same.
+// compare orders two facts with the same key; the greater wins. Time and node should never both be
+// equal, but if they are, the encoding breaks the tie identically on all nodes.
 func (fact *Fact) compare(other *Fact) int {
 	return cmp.Or(fact.Time.Compare(other.Time), strings.Compare(fact.Node, other.Node), bytes.Compare(fact.encode(nil), other.encode(nil)))
 }
@@ -385,8 +385,8 @@ func (fact *Fact) hash() uint64 {
 
 func (fact *Fact) size() int { return 22 + len(fact.Key) + len(fact.Node) + len(fact.Value) }
 
-// encode adds: kind 1, deleted 1, time 8, expires 8 (0: never), key 1+n, node 1+n,
-// value 2+n. Times are Unix nanoseconds.
+// encode appends the fact to b. The fields, with sizes in bytes, are: kind 1, deleted 1, time 8,
+// expires 8 (0 for never), key 1+n, node 1+n, value 2+n. Times are Unix nanoseconds.
 func (fact *Fact) encode(b []byte) []byte {
 	b = append(b, byte(fact.Kind), boolByte(fact.deleted))
 	b = binary.BigEndian.AppendUint64(b, uint64(fact.Time.UnixNano()))

@@ -1,9 +1,9 @@
 package cluster
 
-// Frames on a stream, and messages in gossip. Both are version 1: the stream's by
-// ALPN (trust.go), gossip's by its first byte.
+// frame.go encodes stream frames and gossip messages. Both formats are at version 1, which a stream
+// declares by ALPN (trust.go) and a gossip message in its first byte. Sizes are in bytes:
 //
-//	stream: length 4 (of what follows it), flags 1, kind 1, payload
+//	stream: length 4 (of the rest), flags 1, kind 1, payload
 //	gossip: version 1, kind 1, origin 1+n, payload
 
 import (
@@ -20,7 +20,7 @@ const (
 	gossipVersion    = 1
 	gossipHeaderMax  = 3 + nameBytesMax
 
-	flagBroadcast = 1 // the sender has sent it to all
+	flagBroadcast = 1 // the frame was sent to all peers
 
 	kindHeartbeat = 1
 	kindFacts     = 2
@@ -33,19 +33,19 @@ const (
 	heartbeatVersion = 1
 )
 
-// frame is one, as it came.
+// frame is a decoded stream frame.
 type frame struct {
 	flags, kind byte
 	payload     []byte
 }
 
-// appendFrame adds a frame; the payload is no longer than MessageBytesMax.
+// appendFrame appends an encoded frame to b. The payload must not exceed MessageBytesMax.
 func appendFrame(b []byte, flags, kind byte, payload []byte) []byte {
 	b = binary.BigEndian.AppendUint32(b, uint32(len(payload)+2))
 	return append(append(b, flags, kind), payload...)
 }
 
-// readFrame reads one. What it takes of memory is bounded before it is taken.
+// readFrame reads one frame. It checks the length before it allocates the payload.
 func readFrame(r io.Reader) (frame, error) {
 	var header [frameHeaderBytes]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
@@ -80,21 +80,22 @@ func decodeGossip(b []byte) (kind byte, origin string, payload []byte, err error
 	return kind, origin, r.b, r.err
 }
 
-// heartbeat is what a node says twice a second.
+// heartbeat is the status message that a node sends to its peers twice a second.
 type heartbeat struct {
 	sent   time.Time
 	boot   uint64
 	phase  Phase
 	facts  uint64 // digest
 	report Report
-	up     time.Duration // since the start; 0: of the first release, which does not say
+	up     time.Duration // uptime; 0 from the first release, which does not send it
 }
 
-// encode leaves the time at the front, so that it can be written at the last moment:
+// encode encodes the heartbeat. The time is at a fixed offset, so that stampHeartbeat can update it
+// just before sending. Sizes are in bytes:
 //
 //	version 1, time 8, boot 8, phase 1, facts 8, load 8, capacity 8, cold 1,
-//	count of probes 1, each: name 1+n, ok 1; position 2+n, milliseconds since the
-//	start 8, which the first release does not have
+//	probe count 1, per probe: name 1+n, ok 1; position 2+n,
+//	uptime in milliseconds 8 (absent in the first release)
 func (h heartbeat) encode() []byte {
 	b := []byte{heartbeatVersion}
 	b = binary.BigEndian.AppendUint64(b, uint64(h.sent.UnixNano()))
@@ -149,7 +150,7 @@ func decodeHeartbeat(b []byte) (h heartbeat, err error) {
 	return h, r.err
 }
 
-// finite reads a number that is one.
+// finite converts bits to a float64. It returns 0 for NaN, infinities and negative values.
 func finite(bits uint64) float64 {
 	f := math.Float64frombits(bits)
 	if math.IsNaN(f) || math.IsInf(f, 0) || f < 0 {

@@ -1,8 +1,8 @@
 package cluster
 
-// memberlist, and all that it calls us with. It calls with its own locks held and
-// from the goroutine that reads packets: what is here copies, takes no lock but
-// Cluster.mu, calls nothing of memberlist, and never waits.
+// gossip.go starts memberlist and implements its delegates. memberlist calls them with its own locks
+// held, and from the goroutine that reads packets. So they only copy data: they take no lock but
+// Cluster.mu, do not call back into memberlist, and never block.
 
 import (
 	"log"
@@ -17,17 +17,17 @@ const (
 	inboxMax         = 4096 // gossiped messages that wait for their handlers
 	broadcastMax     = 1024 // messages that wait to be gossiped
 	handoffDepth     = 4096
-	nameReclaimDelay = time.Second // the name of a dead node may come back with another address
+	nameReclaimDelay = time.Second // after this, a dead node's name may be reused at another address
 )
 
-// gossiper is memberlist and its delegates.
+// gossiper holds the memberlist instance and implements its delegates.
 type gossiper struct {
 	c     *Cluster
 	list  atomic.Pointer[memberlist.Memberlist]
 	queue memberlist.TransmitLimitedQueue
 	inbox chan []byte
-	alive atomic.Int64 // members, this node too
-	// conflicts are log lines that wait for a goroutine without locks.
+	alive atomic.Int64 // live members, including this node
+	// conflicts passes name conflicts to maintain, which handles them outside memberlist's locks.
 	conflicts chan conflict
 }
 
@@ -43,7 +43,7 @@ func (c *Cluster) newGossiper(mult int) *gossiper {
 	return g
 }
 
-// preset returns memberlist's settings for how patient it should be.
+// preset returns memberlist's timing settings for a preset name.
 func preset(name string) *memberlist.Config {
 	switch name {
 	case "wan":
@@ -56,7 +56,7 @@ func preset(name string) *memberlist.Config {
 	return memberlist.DefaultLANConfig()
 }
 
-// begin starts memberlist, whose goroutines live until its Shutdown.
+// start starts memberlist, whose goroutines run until its Shutdown.
 func (g *gossiper) start(keyring *memberlist.Keyring) error {
 	conf := preset(g.c.cfg.Preset)
 	conf.Name, conf.Label, conf.Keyring = g.c.cfg.Name, g.c.cfg.Label, keyring
@@ -64,7 +64,7 @@ func (g *gossiper) start(keyring *memberlist.Keyring) error {
 	conf.AdvertiseAddr, conf.AdvertisePort = g.c.transport.advertise.Addr().String(), int(g.c.transport.advertise.Port())
 	conf.Delegate, conf.Events, conf.Alive, conf.Conflict, conf.Merge = g, g, g, g, g
 	conf.Logger = log.New(&logAdapter{log: g.c.log, stats: &g.c.stats}, "", 0)
-	conf.EnableCompression = false // what is sent is small or encrypted; what comes need not be inflated
+	conf.EnableCompression = false // messages are small or encrypted, so compression gains nothing
 	conf.HandoffQueueDepth = handoffDepth
 	conf.DeadNodeReclaimTime = nameReclaimDelay
 	list, err := memberlist.Create(conf)
@@ -75,7 +75,7 @@ func (g *gossiper) start(keyring *memberlist.Keyring) error {
 	return nil
 }
 
-// NodeMeta is of memberlist.Delegate. memberlist panics at more than limit.
+// NodeMeta implements memberlist.Delegate. memberlist panics if the result exceeds limit.
 func (g *gossiper) NodeMeta(limit int) []byte {
 	g.c.mu.RLock()
 	defer g.c.mu.RUnlock()
@@ -86,7 +86,7 @@ func (g *gossiper) NodeMeta(limit int) []byte {
 	return b
 }
 
-// NotifyMsg is of memberlist.Delegate: the buffer is memberlist's.
+// NotifyMsg implements memberlist.Delegate. It copies b, which memberlist owns.
 func (g *gossiper) NotifyMsg(b []byte) {
 	if len(b) > GossipBytesMax+gossipHeaderMax {
 		g.c.stats.GossipDropped.Add(1)
@@ -100,20 +100,20 @@ func (g *gossiper) NotifyMsg(b []byte) {
 	}
 }
 
-// GetBroadcasts is of memberlist.Delegate.
+// GetBroadcasts implements memberlist.Delegate.
 func (g *gossiper) GetBroadcasts(overhead, limit int) [][]byte {
 	return g.queue.GetBroadcasts(overhead, limit)
 }
 
-// LocalState is of memberlist.Delegate. Nothing rides on its exchanges: they are
-// rare, and streams compare notes twice a second.
+// LocalState implements memberlist.Delegate. It sends no state, because push/pull exchanges are rare
+// and heartbeats already compare state twice a second.
 func (g *gossiper) LocalState(bool) []byte { return nil }
 
-// MergeRemoteState is of memberlist.Delegate.
+// MergeRemoteState implements memberlist.Delegate.
 func (g *gossiper) MergeRemoteState([]byte, bool) {}
 
-// NotifyAlive is of memberlist.AliveDelegate: it keeps out what we cannot have. A
-// node whose facts are of a later version is let in, and known by name alone.
+// NotifyAlive implements memberlist.AliveDelegate. It rejects invalid names, and new nodes if the
+// member table is full. A node whose metadata is too new to decode is admitted without it.
 func (g *gossiper) NotifyAlive(n *memberlist.Node) error {
 	if !isName(n.Name, nameBytesMax) {
 		return errInvalidName
@@ -126,7 +126,7 @@ func (g *gossiper) NotifyAlive(n *memberlist.Node) error {
 	return errTooManyNodes
 }
 
-// NotifyMerge is of memberlist.MergeDelegate. Both sides of a join call it.
+// NotifyMerge implements memberlist.MergeDelegate. It is called on both sides of a join.
 func (g *gossiper) NotifyMerge(group []*memberlist.Node) error {
 	for _, n := range group {
 		// memberlist reports no conflict with a suspect, such as this node's killed predecessor.
@@ -137,16 +137,16 @@ func (g *gossiper) NotifyMerge(group []*memberlist.Node) error {
 	return g.c.admit(group)
 }
 
-// NotifyJoin is of memberlist.EventDelegate.
+// NotifyJoin implements memberlist.EventDelegate.
 func (g *gossiper) NotifyJoin(n *memberlist.Node) { g.c.markAlive(n) }
 
-// NotifyUpdate is of memberlist.EventDelegate.
+// NotifyUpdate implements memberlist.EventDelegate.
 func (g *gossiper) NotifyUpdate(n *memberlist.Node) { g.c.markAlive(n) }
 
-// NotifyLeave is of memberlist.EventDelegate.
+// NotifyLeave implements memberlist.EventDelegate.
 func (g *gossiper) NotifyLeave(n *memberlist.Node) { g.c.markDeadOrLeft(n.Name) }
 
-// NotifyConflict is of memberlist.ConflictDelegate.
+// NotifyConflict implements memberlist.ConflictDelegate.
 func (g *gossiper) NotifyConflict(existing, other *memberlist.Node) {
 	select {
 	case g.conflicts <- conflict{existing.Name, nodeAddress(existing), nodeAddress(other)}:
@@ -159,23 +159,24 @@ func nodeAddress(n *memberlist.Node) netip.AddrPort {
 	return netip.AddrPortFrom(ip.Unmap(), n.Port)
 }
 
-// announcement is a message in memberlist's queue. It replaces no other.
+// gossipMessage is a message in memberlist's broadcast queue. It never invalidates another.
 type gossipMessage []byte
 
-// Invalidates is of memberlist.Broadcast.
+// Invalidates implements memberlist.Broadcast.
 func (gossipMessage) Invalidates(memberlist.Broadcast) bool { return false }
 
-// Message is of memberlist.Broadcast.
+// Message implements memberlist.Broadcast.
 func (a gossipMessage) Message() []byte { return a }
 
-// Finished is of memberlist.Broadcast.
+// Finished implements memberlist.Broadcast.
 func (gossipMessage) Finished() {}
 
-// UniqueBroadcast is of memberlist.UniqueBroadcast: the queue need not look for others.
+// UniqueBroadcast implements memberlist.UniqueBroadcast, so the queue skips its search for messages to
+// invalidate.
 func (gossipMessage) UniqueBroadcast() {}
 
-// gossip queues a message where it fits: memberlist would keep one that does not
-// for ever, and never send it.
+// gossip queues a message for gossip, unless it is too large for a packet. memberlist would keep such a
+// message forever without sending it.
 func (c *Cluster) gossip(kind byte, origin string, payload []byte) {
 	if len(payload) > GossipBytesMax {
 		return
@@ -189,7 +190,7 @@ func (c *Cluster) gossip(kind byte, origin string, payload []byte) {
 	}
 }
 
-// receiveGossip gives gossiped messages to their handlers, and gossips on what was new to them.
+// receiveGossip passes a gossiped message to its handler, and relays it if it was new.
 func (c *Cluster) receiveGossip(b []byte) {
 	kind, origin, payload, err := decodeGossip(b)
 	if err != nil || origin == c.cfg.Name {

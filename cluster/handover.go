@@ -1,6 +1,6 @@
 package cluster
 
-// handover.go is the cluster's part in a restart.
+// handover.go lets a new process take over this node's membership during a restart.
 
 import (
 	"errors"

@@ -1,10 +1,10 @@
 package cluster
 
-// How a node finds the others, and finds them again: memberlist forgets a node that
-// has been dead for half a minute, on both sides of a partition, so that it would
-// never heal by itself. Every 15 to 60 seconds each node tries its seeds, and
-// those it has known, as far as they are not alive; alone, sooner: a name that is a seed
-// may not be there yet, or have this node's address only. See also reconnect.go.
+// join.go joins the cluster and rejoins it after a partition. memberlist drops a node that has been
+// dead for 30 seconds, so a longer partition would never heal by itself. Therefore, every 15 to 60
+// seconds, each node tries to join the seeds and known members that are not alive. A node that is alone
+// retries sooner, because a seed's DNS name may not exist yet or may list only this node. See also
+// reconnect.go.
 
 import (
 	"context"
@@ -24,13 +24,13 @@ const (
 	rejoinMax       = 60 * time.Second
 	aloneBackoff    = time.Second
 	joinConcurrency = 8
-	joinsMax        = 64 // addresses a round
+	joinsMax        = 64 // addresses per round
 	resolveTimeout  = 5 * time.Second
-	// advertiseTimeout bounds looking up seeds before the node has begun.
+	// advertiseTimeout limits the DNS lookups of seeds during startup.
 	advertiseTimeout = 3 * time.Second
 )
 
-// keepJoined joins until ctx ends.
+// keepJoined runs join rounds until ctx ends.
 func (c *Cluster) keepJoined(ctx context.Context) {
 	backoff, warned := aloneBackoff, false
 	for {
@@ -74,13 +74,13 @@ func (c *Cluster) seeds() []string {
 	return c.cfg.Seeds
 }
 
-// join exchanges the state of gossip with the node at an address.
+// join exchanges membership state with the node at an address.
 func (c *Cluster) join(to netip.AddrPort) error {
 	_, err := c.gossiper.list.Load().Join([]string{to.String()})
 	return err
 }
 
-// joinRound tries everybody who might be there and is not known to live.
+// joinRound tries to join every address that joinTargets returns.
 func (c *Cluster) joinRound(ctx context.Context) (tried int, err error) {
 	targets, err := c.joinTargets(ctx)
 	var mu sync.Mutex
@@ -107,7 +107,7 @@ func (c *Cluster) joinRound(ctx context.Context) (tried int, err error) {
 	return len(targets), err
 }
 
-// plain makes one line of an error of memberlist's, which has several.
+// flattenError turns memberlist's multi-line error into one line of at most 300 bytes.
 func flattenError(err error) string {
 	text := strings.Join(strings.Fields(err.Error()), " ")
 	_, after, found := strings.Cut(text, "* ")
@@ -117,8 +117,8 @@ func flattenError(err error) string {
 	return text[:min(len(text), 300)]
 }
 
-// joinTargets returns the addresses of seeds and of known nodes that are not alive, or
-// that may not know this one.
+// joinTargets returns the addresses of seeds and known nodes that are not alive, or that may not know
+// this node.
 func (c *Cluster) joinTargets(ctx context.Context) ([]netip.AddrPort, error) {
 	unaware := c.unawarePeers(time.Now())
 	c.mu.RLock()
@@ -176,7 +176,7 @@ func (c *Cluster) resolve(ctx context.Context, seed string) ([]netip.AddrPort, e
 	return all, nil
 }
 
-// advertised returns the address that others are told.
+// advertised determines the address to advertise to other nodes.
 func (c *Cluster) advertised() (netip.AddrPort, error) {
 	local := addressOf(c.transport.listener.Addr())
 	if c.cfg.Advertise != "" {
@@ -185,8 +185,8 @@ func (c *Cluster) advertised() (netip.AddrPort, error) {
 	if !local.Addr().IsUnspecified() {
 		return local, nil
 	}
-	// The kernel says from where a seed would be reached; nothing is sent. A name that
-	// cannot be looked up now does not hold up the start.
+	// Connecting a UDP socket sends nothing, but reveals the local address used to reach a seed. The
+	// timeout keeps a failing DNS lookup from blocking startup.
 	ctx, cancel := context.WithTimeout(context.Background(), advertiseTimeout)
 	defer cancel()
 	for _, seed := range c.cfg.Seeds {

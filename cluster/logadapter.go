@@ -9,16 +9,15 @@ import (
 )
 
 const (
-	repeatAfter = 10 * time.Minute // the same of the same address
+	repeatAfter = 10 * time.Minute // minimum interval between equal warnings about one host
 	repeatsMax  = 64
 	refusedText = "refused a node with another secret: if the node is yours, give it this cluster's secret; otherwise block it with a firewall"
 	labelText   = "refused a node of another cluster: if the node is yours, give it this cluster's label"
 	queueText   = "gossip queue full: messages dropped"
 )
 
-// logAdapter is where memberlist logs. It writes one line for each of its many: those
-// who are kept out are told of once in ten minutes, what else it says is for
-// debugging.
+// logAdapter forwards memberlist's log to slog. Refused nodes and full queues become warnings, at most
+// one per cause and host in ten minutes. All other lines are logged at debug level.
 type logAdapter struct {
 	log   *slog.Logger
 	stats *Stats
@@ -27,7 +26,7 @@ type logAdapter struct {
 	lastLogged map[string]time.Time
 }
 
-// Write takes one line.
+// Write logs one line from memberlist.
 func (b *logAdapter) Write(line []byte) (int, error) {
 	text := string(bytes.TrimSpace(line))
 	from := ""
@@ -51,8 +50,8 @@ func (b *logAdapter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// once logs unless it has of late. Whoever sends from many addresses gets no more
-// lines than saidMax in ten minutes.
+// warnOnce logs a warning, unless it recently logged one for the same category and host. It logs at
+// most repeatsMax warnings in ten minutes, however many addresses a sender uses.
 func (b *logAdapter) warnOnce(category, from, text, detail string) {
 	host := from
 	if i := strings.LastIndexByte(from, ':'); i > 0 {

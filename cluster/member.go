@@ -1,67 +1,67 @@
 package cluster
 
-// What is known of a node.
+// member.go defines the types that describe a node.
 
 import (
 	"net/netip"
 	"time"
 )
 
-// Member is a node as this one sees it. It is a copy, but its slices are shared:
-// they must not be written to.
+// Member is this node's view of a node. It is a copy, but its slices are shared and must not be
+// modified.
 type Member struct {
 	Name    string
-	Site    string    // where nodes are: a point of presence
-	Place   Place     // of the site or the node
-	Public  []Address // where clients reach it
-	Weight  int       // its share of clients; 0: none
-	Version string    // of the program
-	Boot    uint64    // counts the starts of a node; 0: not known
-	// Release counts what nodes may say to it: 0 is the first release, which may also be
-	// that nothing is known. Since 1 purges are of all spellings of a URL. Since 2 nodes
-	// compare any number of purge logs.
+	Site    string    // the node's point of presence (PoP)
+	Place   Place     // geographic coordinates
+	Public  []Address // addresses at which clients reach it
+	Weight  int       // relative share of clients; 0 for none
+	Version string    // the program's version
+	Boot    uint64    // number of times the node has started; 0 if unknown
+	// Release is the node's protocol level. 0 is the first release, or unknown. From 1, a purge covers
+	// all spellings of a URL. From 2, nodes compare any number of purge logs.
 	Release uint8
-	// Shares says that it answers other nodes from its cache. Older versions do not.
+	// Shares reports whether the node serves other nodes from its cache. Older versions do not.
 	Shares bool
 	Self   bool
 
-	Address netip.AddrPort // of its cluster listener
+	Address netip.AddrPort // advertised address of its cluster port
 	Status  Status
-	Since   time.Time // when Status began, on this node's clock
+	Since   time.Time // when Status last changed, by this node's clock
 	Phase   Phase
 	Gone    bool // declared gone by an operator, see KindGone
-	Out     bool // taken out by an operator, itself or its site, see KindOut
+	Out     bool // an operator took the node or its site out of service, see KindOut
 
-	// Stream says whether there is a stream to it that has been heard from in the
-	// last 2 seconds. Heard is when that was; zero: never.
+	// Stream reports whether a stream to the node is open and has delivered a heartbeat in the last 2
+	// seconds. Heard is the time of the last heartbeat, or zero.
 	Stream bool
 	Heard  time.Time
-	// Report is the last that arrived, ReportAt when, zero: none since it started.
+	// Report is the latest report, received at ReportAt. Both are zero if none has arrived since the
+	// node started.
 	Report   Report
 	ReportAt time.Time
-	// Skew is by how much its clock is ahead of ours, without the way's delay.
+	// Skew is how far the node's clock is ahead of this node's, not corrected for network delay.
 	Skew time.Duration
-	// Agreed is when it last told that it had the same facts as this node; zero: not
-	// since it is known. What was said here before is in force there.
+	// Agreed is when the node last reported the same facts digest as this node, or zero. Facts set here
+	// before that time are active there.
 	Agreed time.Time
 
-	process   uint64    // random for each start; 0 for earlier releases
+	process   uint64    // random ID of each start; 0 for earlier releases
 	firstSeen time.Time // when that process was first seen
 
-	heartbeatPhase Phase // in the last heartbeat of this Boot; 0 before the first
+	heartbeatPhase Phase // phase in the last heartbeat of this Boot; 0 before the first
 }
 
-// Place on the globe, in degrees.
+// Place is a geographic location, in degrees.
 type Place struct {
 	// Latitude in degrees, from -90 (south) to 90 (north).
 	Lat float64 `yaml:"lat"`
 	// Longitude in degrees, from -180 (west) to 180 (east).
 	Lon float64 `yaml:"lon"`
-	// Known is false where nobody has said.
+	// Known is false if no location is configured.
 	Known bool `yaml:"-"`
 }
 
-// Address is one public address and what it speaks there; a port of 0 is not spoken.
+// Address is a public IP with its port for each protocol. A port is 0 if the protocol is not served.
 type Address struct {
 	IP    netip.Addr
 	HTTP  uint16
@@ -69,12 +69,15 @@ type Address struct {
 	H3    uint16
 }
 
-// Status is how a member is doing, as far as membership is concerned.
+// Status is a member's liveness.
 type Status uint8
 
-// Alive: gossip says so, and the stream does, or has not had the time to. Suspect:
-// gossip says alive, but the stream is gone or has been silent for 2 seconds. Dead:
-// gossip has given it up. Left: it said goodbye.
+// Member statuses:
+//
+//   - Alive: gossip reports it alive, and its stream works or is still being set up.
+//   - Suspect: gossip reports it alive, but no heartbeat has arrived for 2 seconds.
+//   - Dead: gossip has declared it dead.
+//   - Left: it announced its departure.
 const (
 	Alive Status = iota + 1
 	Suspect
@@ -84,17 +87,21 @@ const (
 
 func (s Status) String() string { return name(int(s), "unknown", "alive", "suspect", "dead", "left") }
 
-// Phase is what a node does with clients.
+// Phase is a node's readiness to serve clients.
 type Phase uint8
 
-// Joining: has not compared with anybody. Fenced: serves nothing that was stored
-// before a gap. Serving. Draining: sends its clients elsewhere.
+// Phases of a node:
+//
+//   - Joining: it is still starting, or copying state from its peers.
+//   - Fenced: it may have missed purges, so it does not serve objects stored earlier.
+//   - Serving: it operates normally.
+//   - Draining: its clients should move to other nodes.
 const (
 	Joining Phase = iota + 1
 	Fenced
 	Serving
 	Draining
-	leaving // about to end: what is dead after it has left
+	leaving // about to stop; peers then record it as Left instead of Dead
 )
 
 func (p Phase) String() string {
@@ -108,19 +115,20 @@ func name(i int, names ...string) string {
 	return names[i]
 }
 
-// Report is how a node is doing; each heartbeat carries one.
+// Report is a node's load and health. Each heartbeat carries one.
 type Report struct {
-	// Load in units of Capacity: what it does, and could do.
+	// Load is the current load and Capacity its maximum, in the same unit.
 	Load, Capacity float64
-	// Cold: its store has little of what it would usually have.
+	// Cold means that the node's cache is still warming up.
 	Cold bool
-	// Probes are its own looks at its listeners. At most 32.
+	// Probes are the node's health checks of its own listeners, at most 32.
 	Probes []Probe
-	// Position is another package's, opaque here, at most 16 KiB.
+	// Position is the node's position in the purge logs. It is opaque to this package, and at most 16
+	// KiB.
 	Position []byte
 }
 
-// Probe is a node's look at one of its own listeners.
+// Probe is the result of a node's health check of one of its own listeners.
 type Probe struct {
 	Name string // such as https 192.0.2.1:443; at most 64 bytes
 	OK   bool

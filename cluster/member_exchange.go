@@ -1,8 +1,8 @@
 package cluster
 
-// Whom a node knows is the first thing that it tells each peer on a new stream. So a node
-// that is new, or has lost its disk, learns of those who are away, of whom gossip says
-// nothing: purges wait for them. All releases read this message; departures.go adds to it.
+// A node sends its member list at the start of each stream. That way a node that is new or has lost its
+// disk learns about offline members, which gossip does not report but purges must wait for. All
+// releases read this message; departures.go extends it.
 
 import (
 	"encoding/binary"
@@ -12,8 +12,8 @@ import (
 
 const addressBytesMax = 64
 
-// knownMembers encodes those who have not said goodbye: count 2, each: name 1+n, site
-// 1+n, address 1+n, release 1, seconds since its status changed 4.
+// encodeMembers encodes the members that have not left. With sizes in bytes: count 2, then per member:
+// name 1+n, site 1+n, address 1+n, release 1, seconds since its status changed 4.
 func (c *Cluster) encodeMembers(now time.Time) []byte {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -34,8 +34,8 @@ func (c *Cluster) encodeMembers(now time.Time) []byte {
 	return b
 }
 
-// learn takes the members that a peer knows and this node does not: for dead, until
-// gossip says that they live.
+// mergeMembers adds the members that only the peer knows. They count as dead until gossip reports them
+// alive.
 func (c *Cluster) mergeMembers(b []byte, now time.Time) error {
 	r := reader{b: b}
 	n := int(r.uint16())

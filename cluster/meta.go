@@ -1,16 +1,16 @@
 package cluster
 
-// What a node says of itself in gossip: at most 512 bytes, since memberlist panics
-// at more. The codec is made so that nothing valid comes near that.
+// meta.go encodes the metadata that a node gossips about itself. memberlist panics above 512 bytes, so
+// the format keeps every valid value well below that. Sizes are in bytes:
 //
-//	version 1, least version that a reader must know 1, phase, boot 8, weight 2,
+//	version 1, minimum reader version 1, phase 1, boot 8, weight 2,
 //	stream port 2, place known 1, latitude 4, longitude 4 (millionths of a degree),
-//	site 1+n, version 1+n, count of addresses 1, each: 4 or 16, IP, three ports;
-//	release 1, which the first does not have; shares 1, which the first two do not have;
-//	process 8, optional
+//	site 1+n, version 1+n, address count 1, per address: length (4 or 16), IP, three ports;
+//	release 1 (absent in the first release); shares 1 (absent in the first two);
+//	process 8 (optional)
 //
-// A later version may add at the end; one that changes what is here raises the
-// second byte, and older nodes then know that they cannot read it.
+// A later version may append fields. If it changes existing fields, it must raise the second byte, so
+// that older nodes know that they cannot read it.
 
 import (
 	"encoding/binary"
@@ -120,20 +120,20 @@ func boolByte(on bool) byte {
 	return 0
 }
 
-// appendText adds a length of one byte and the text, cut at bytesMax.
+// appendText appends a one-byte length and s, truncated to bytesMax.
 func appendText(b []byte, s string, bytesMax int) []byte {
 	s = s[:min(len(s), bytesMax)]
 	return append(append(b, byte(len(s))), s...)
 }
 
-// reader reads what came from a network: what is missing reads as zero, and is an
-// error at the end.
+// reader decodes a binary message. Reading past the end returns zero values and sets err, so callers
+// need to check it only once.
 type reader struct {
 	b   []byte
 	err error
 }
 
-// take returns the next n bytes, of the reader's own slice; nil where they are missing.
+// take returns the next n bytes without copying them, or nil if fewer remain.
 func (r *reader) take(n int) []byte {
 	if n < 0 || n > len(r.b) {
 		r.b, r.err = nil, errShort

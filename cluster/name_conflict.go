@@ -1,12 +1,13 @@
 package cluster
 
-// Two nodes with one name. The one that started later asks the other's address. Where a
-// node of that name answers there, the later one's part in the cluster ends: others can know
-// one of the two only, so that receipts of purges would leave out the other. Where nobody
-// answers within namesakeTimeout, the node there was this one's earlier self, killed or
-// moved to another machine, and others still believe in it. The name is taken over:
-// memberlist is told, in the name of the earlier self, that it has left, upon which all
-// take this node's address at once, nodes of the first release too.
+// name_conflict.go resolves conflicts between two nodes with the same name. A node that sees its name
+// at another address connects to that address. If a node with that name responds, the newer of the two
+// stops its cluster: peers can track only one of them, so purge receipts would omit the other.
+//
+// If there is no response within nameConflictTimeout, the address belongs to a previous instance of
+// this node, which was killed or moved but is still listed by the peers. This node then takes over the
+// name, by announcing to memberlist that the previous instance has left. All peers, including those of
+// the first release, then accept the new address immediately.
 
 import (
 	"bufio"
@@ -24,19 +25,20 @@ import (
 
 const (
 	nameConflictTimeout = 2 * time.Second
-	// sameStart is how close two starts must be for the lower address to keep the name.
+	// startTolerance is the difference below which two start times are a tie. The lower address then
+	// keeps the name.
 	startTolerance = 5 * time.Millisecond
-	// youngMax is how long a node takes itself for the later one where the other, of the
-	// first release, does not say how long it has been there.
+	// newcomerUptimeMax is the uptime below which a node assumes that it is the newer one, if the other
+	// runs the first release and so reports no uptime.
 	newcomerUptimeMax = time.Minute
 	departureWait     = time.Second
 )
 
-// ErrNamesake ends Run of a node whose name another has.
+// ErrDuplicateName is returned by Run if an older node has the same name.
 var ErrDuplicateName = errors.New("cluster: another node has this name: set a unique name with the node key")
 
-// meetNamesake decides who of two nodes keeps the name. It returns an error where this
-// one has to end.
+// resolveNameConflict decides which of two nodes keeps the name. It returns an error if this node must
+// stop.
 func (c *Cluster) resolveNameConflict(ctx context.Context, other netip.AddrPort) error {
 	theirs, err := c.probeDuplicate(ctx, other)
 	switch {
@@ -57,8 +59,8 @@ func (c *Cluster) resolveNameConflict(ctx context.Context, other netip.AddrPort)
 	return nil
 }
 
-// hasGivenUp tells apart two nodes that send no heartbeat: one of the first release still
-// accepts connections a moment later, one that was just giving up the name does not.
+// hasYieldedName reports whether a duplicate that sent no heartbeat has stopped. A node of the first
+// release sends none either, but still accepts connections a moment later.
 func (c *Cluster) hasYieldedName(ctx context.Context, other netip.AddrPort) bool {
 	select {
 	case <-ctx.Done():
@@ -68,9 +70,9 @@ func (c *Cluster) hasYieldedName(ctx context.Context, other netip.AddrPort) bool
 	return err != nil
 }
 
-// startedAfter reports whether this node started later than the one that sent a heartbeat.
-// Uptimes decide, since clocks may be wrong. Where they differ by less than the heartbeat may
-// have travelled, the start times by each node's own clock decide: both see the same two.
+// startedAfter reports whether this node started later than the sender of a heartbeat. It compares
+// uptimes, since clocks may be wrong. If the difference is within the heartbeat's possible delay, it
+// compares the start times by each node's own clock, on which both nodes agree.
 func (c *Cluster) startedAfter(theirs heartbeat, other netip.AddrPort) bool {
 	ours := time.Since(c.started)
 	if theirs.up == 0 {
@@ -86,8 +88,8 @@ func (c *Cluster) startedAfter(theirs heartbeat, other netip.AddrPort) bool {
 	return lead > 0
 }
 
-// askNamesake returns a heartbeat of the node of our name at an address, or an empty one where
-// that node is of the first release. An error means that no such node answers.
+// probeDuplicate connects to a node with this node's name and returns its heartbeat, which is empty for
+// the first release. An error means that no such node responds at that address.
 func (c *Cluster) probeDuplicate(ctx context.Context, at netip.AddrPort) (heartbeat, error) {
 	ctx, cancel := context.WithTimeout(ctx, nameConflictTimeout)
 	defer cancel()
@@ -108,18 +110,17 @@ func (c *Cluster) probeDuplicate(ctx context.Context, at netip.AddrPort) (heartb
 	return heartbeat{}, nil
 }
 
-// answerNamesake tells a node of our name, which has dialled, how long this one has been
-// there.
+// respondToDuplicate sends a heartbeat with this node's uptime to a caller that has the same name.
 func (c *Cluster) respondToDuplicate(conn net.Conn) {
-	c.sendHeartbeat() // makes one of this moment
+	c.sendHeartbeat() // refreshes the stored heartbeat
 	_, err := conn.Write(appendFrame(nil, 0, kindHeartbeat, c.heartbeat()))
-	if err == nil { // until it has read it
+	if err == nil { // wait until the caller has read it and closes
 		_, err = io.Copy(io.Discard, io.LimitReader(conn, 1<<10))
 	}
 	c.log.Debug("cannot respond to a node with the same name", "err", err)
 }
 
-// takeOver has the others take this node's earlier self at an address for one that has
+// takeOverName announces to the peers that this node's previous instance, at the given address, has
 // left.
 func (c *Cluster) takeOverName(ctx context.Context, at netip.AddrPort) error {
 	var others []string
@@ -139,14 +140,14 @@ func (c *Cluster) takeOverName(ctx context.Context, at netip.AddrPort) error {
 	conf.Logger = slog.NewLogLogger(c.log.Handler(), slog.LevelDebug)
 	conf.EnableCompression = false
 	conf.GossipInterval = 20 * time.Millisecond
-	conf.ProbeInterval, conf.PushPullInterval = time.Hour, 0 // it is not there for long
+	conf.ProbeInterval, conf.PushPullInterval = time.Hour, 0 // this instance is short-lived
 	list, err := memberlist.Create(conf)
 	if err != nil {
 		return err
 	}
 	defer list.Shutdown()
-	// It hears what others know of it, and outdoes that; what it says last they are told
-	// over TCP, too.
+	// The first join learns the previous instance's incarnation number and overrides it. The second
+	// delivers the departure over TCP as well as by gossip.
 	if _, err := list.Join(others); err != nil {
 		return errors.New(flattenError(err))
 	}
@@ -159,23 +160,23 @@ func (c *Cluster) takeOverName(ctx context.Context, at netip.AddrPort) error {
 	if _, err := list.Join(others); err != nil {
 		return errors.New(flattenError(err))
 	}
-	if _, err := c.gossiper.list.Load().Join(others); err != nil { // as it is now
+	if _, err := c.gossiper.list.Load().Join(others); err != nil { // rejoin with the real address
 		return errors.New(flattenError(err))
 	}
 	return nil
 }
 
-// quietDelegate says what this node is, and carries no messages.
+// metaOnlyDelegate provides this node's metadata, but sends and receives no messages.
 type metaOnlyDelegate struct{ *gossiper }
 
-// NotifyMsg is of memberlist.Delegate.
+// NotifyMsg implements memberlist.Delegate.
 func (metaOnlyDelegate) NotifyMsg([]byte) {}
 
-// GetBroadcasts is of memberlist.Delegate.
+// GetBroadcasts implements memberlist.Delegate.
 func (metaOnlyDelegate) GetBroadcasts(int, int) [][]byte { return nil }
 
-// formerSelf is the transport of a node that is at another address: it sends, and
-// receives what it asks for alone.
+// takeoverTransport advertises the address of the previous instance. It can send packets and dial, but
+// receives no packets or inbound connections.
 type takeoverTransport struct {
 	*transport
 	at      netip.AddrPort
@@ -183,16 +184,16 @@ type takeoverTransport struct {
 	streams chan net.Conn
 }
 
-// FinalAdvertiseAddr is of memberlist.Transport.
+// FinalAdvertiseAddr implements memberlist.Transport.
 func (f *takeoverTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return f.at.Addr().AsSlice(), int(f.at.Port()), nil
 }
 
-// PacketCh is of memberlist.Transport.
+// PacketCh implements memberlist.Transport.
 func (f *takeoverTransport) PacketCh() <-chan *memberlist.Packet { return f.packets }
 
-// StreamCh is of memberlist.Transport.
+// StreamCh implements memberlist.Transport.
 func (f *takeoverTransport) StreamCh() <-chan net.Conn { return f.streams }
 
-// Shutdown is of memberlist.Transport: the port stays this node's.
+// Shutdown implements memberlist.Transport. It leaves the node's port open.
 func (f *takeoverTransport) Shutdown() error { return nil }

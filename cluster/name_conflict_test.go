@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The earlier node keeps a name, whatever the addresses are. Runs in a synctest bubble.
+// The older node keeps a name; addresses only break ties. Runs in a synctest bubble.
 func TestStartedAfter(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := launch(t, newMemNetwork(), config(t, 2), Hooks{}, nil)
@@ -15,7 +15,7 @@ func TestStartedAfter(t *testing.T) {
 		lower, higher := netip.MustParseAddrPort("10.0.0.1:7946"), netip.MustParseAddrPort("10.0.0.3:7946")
 		const travelled = 150 * time.Millisecond
 		for _, tt := range []struct {
-			lead, clock time.Duration // of the other node
+			lead, clock time.Duration // the other node's extra uptime and clock offset
 			other       netip.AddrPort
 			want        bool
 		}{

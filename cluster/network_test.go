@@ -1,6 +1,6 @@
 package cluster
 
-// A network in memory, for tests in a synctest bubble.
+// An in-memory network and helpers for tests in a synctest bubble.
 
 import (
 	"context"
@@ -21,14 +21,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// ether carries packets and pipes between hosts that are not cut off from each other.
+// memNetwork carries packets and connections between hosts in the same partition.
 type memNetwork struct {
 	mu    sync.Mutex
 	hosts map[netip.AddrPort]*host
-	sides map[netip.Addr]int // hosts of different sides do not hear each other
+	sides map[netip.Addr]int // partition of each host; traffic between partitions is dropped
 	pipes map[*pipe]struct{}
-	udp   bool                // packets pass
-	names map[string][]string // addresses; a name that is not there does not exist
+	udp   bool                // whether UDP packets are delivered
+	names map[string][]string // DNS names and their addresses
 }
 
 func newMemNetwork() *memNetwork {
@@ -37,7 +37,7 @@ func newMemNetwork() *memNetwork {
 
 func (e *memNetwork) connected(a, b netip.Addr) bool { return e.sides[a] == e.sides[b] }
 
-// split puts hosts on other sides; pipes between them go silent.
+// partition moves hosts to the given side. Connections between different sides silently drop data.
 func (e *memNetwork) partition(side int, addresses ...string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -103,7 +103,7 @@ func (e *memNetwork) dial(ctx context.Context, from netip.Addr, to netip.AddrPor
 	select {
 	case h.conns <- far:
 		select {
-		case <-h.closed: // perhaps before it was taken
+		case <-h.closed: // the host may have closed without accepting it
 			far.Close()
 		default:
 		}
@@ -116,7 +116,7 @@ func (e *memNetwork) dial(ctx context.Context, from netip.Addr, to netip.AddrPor
 	return nil, errors.New("connection refused")
 }
 
-// name gives a name addresses, or none.
+// setAddresses sets the addresses of a DNS name. Without any, the name does not resolve.
 func (e *memNetwork) setAddresses(host string, addresses ...string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -135,8 +135,8 @@ func (e *memNetwork) lookup(_ context.Context, host string) (all []netip.Addr, e
 	return all, nil
 }
 
-// cable is a net.Pipe that takes what is written at once, as a kernel does: TLS
-// holds a lock while it writes, and nobody waits for a lock in the bubble's time.
+// bufferedPipe is like net.Pipe, but buffers writes as a kernel does. TLS holds a lock while it writes,
+// and time in a synctest bubble does not advance while a goroutine waits for a lock.
 func bufferedPipe() (net.Conn, net.Conn) {
 	a, nearA := net.Pipe()
 	b, nearB := net.Pipe()
@@ -168,7 +168,7 @@ func bufferedPipe() (net.Conn, net.Conn) {
 	return a, b
 }
 
-// pipe swallows what is written while its ends are cut off from each other.
+// pipe is a connection that discards writes while its ends are partitioned.
 type pipe struct {
 	net.Conn
 	network  *memNetwork
@@ -236,17 +236,17 @@ func (p hostPackets) SetDeadline(time.Time) error      { return nil }
 func (p hostPackets) SetReadDeadline(time.Time) error  { return nil }
 func (p hostPackets) SetWriteDeadline(time.Time) error { return nil }
 
-// tester is a node under test.
+// testNode is a node under test.
 type testNode struct {
 	*Cluster
 	cfg       Config
 	logs      *logBuffer
 	cancelRun context.CancelFunc
 	done      chan struct{}
-	err       error // with which it ended; after done
+	err       error // the result of Run; valid after done is closed
 }
 
-// lines is a log that is looked through.
+// logBuffer collects log output. It is safe for concurrent use.
 type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -266,7 +266,7 @@ func (l *logBuffer) String() string {
 
 const secretA, secretB = "a secret for tests, number one", "a secret for tests, number two"
 
-// settings for node i, 1 and up, whose seed is node 1.
+// config returns the configuration of node i, counted from 1. Node 1 is the seed.
 func config(t *testing.T, i int) Config {
 	return Config{
 		Name: string(rune('a' + i - 1)), Listen: fmt.Sprintf("10.0.0.%d:7946", i), Seeds: []string{"10.0.0.1"},
@@ -275,7 +275,7 @@ func config(t *testing.T, i int) Config {
 	}.WithDefaults()
 }
 
-// begin starts a node; prepare may add handlers.
+// launch starts a node. prepare, if not nil, runs before Run and may add handlers.
 func launch(t *testing.T, e *memNetwork, cfg Config, hooks Hooks, prepare func(*Cluster)) *testNode {
 	t.Helper()
 	n := &testNode{cfg: cfg, logs: &logBuffer{}, done: make(chan struct{})}
@@ -308,22 +308,23 @@ func launch(t *testing.T, e *memNetwork, cfg Config, hooks Hooks, prepare func(*
 	return n
 }
 
-// stop has a node leave. Goroutines of memberlist live on until their deadlines.
+// stop makes the node leave, and waits for Run to return. memberlist's goroutines linger until their
+// deadlines.
 func (n *testNode) stop() {
 	n.cancelRun()
 	<-n.done
 }
 
-// bubble runs a test in which time costs nothing.
+// bubble runs f in a synctest bubble.
 func bubble(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // goroutines of memberlist live until their deadlines
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // memberlist's goroutines linger until their deadlines
 		f(t)
 	})
 }
 
-// stopAll has all leave at once.
+// stopAll stops the nodes concurrently.
 func stopAll(nodes ...*testNode) {
 	for _, n := range nodes {
 		n.cancelRun()
@@ -333,7 +334,7 @@ func stopAll(nodes ...*testNode) {
 	}
 }
 
-// soon waits until ok, in the time of the bubble.
+// waitFor polls until ok returns true, and returns the elapsed time. It fails the test after d.
 func waitFor(t *testing.T, d time.Duration, what string, ok func() bool) time.Duration {
 	t.Helper()
 	began := time.Now()
@@ -355,7 +356,7 @@ func (n *testNode) member(name string) Member {
 	return Member{}
 }
 
-// linked says whether all have streams to all.
+// linked reports whether every node has a stream to all the others.
 func linked(nodes ...*testNode) bool {
 	for _, n := range nodes {
 		up := 0

@@ -1,9 +1,9 @@
 package cluster
 
-// A stream to each peer. Both sides of a pair may dial, so that one firewall does
-// not keep them apart; of two streams the one lives that the node with the smaller
-// name has dialled, which both sides know, and of two such ones the newer. The
-// other side waits before it dials, so that there is seldom a second one.
+// peers.go maintains one stream to each peer. Either side may dial, so a firewall in one direction does
+// not separate them. If there are two streams, both sides keep the one dialled by the node with the
+// smaller name; if the same node dialled both, the newer one. The node with the larger name delays its
+// dial, so duplicates are rare.
 
 import (
 	"context"
@@ -22,14 +22,14 @@ import (
 
 const (
 	maintainInterval = 250 * time.Millisecond
-	yieldDelay       = time.Second // of the node with the larger name
+	yieldDelay       = time.Second // how long the node with the larger name waits before dialling
 	dialBackoffMin   = 250 * time.Millisecond
 	dialBackoffMax   = 5 * time.Second
-	firstStreamGrace = 5 * time.Second // without any stream since it joined or restarted
-	peerUnawareDelay = 2 * time.Second // without any stream, before it may be that the peer has not heard of us
+	firstStreamGrace = 5 * time.Second // a new or restarted member is not suspect for this long
+	peerUnawareDelay = 2 * time.Second // see peerMayBeUnaware
 )
 
-// peers is the streams there are.
+// peers holds the streams and the dial state of each peer.
 type peers struct {
 	mu      sync.Mutex
 	streams map[string]*stream
@@ -38,23 +38,23 @@ type peers struct {
 	ended   atomic.Uint64 // streams that have ended
 }
 
-// dialling is how reaching a peer goes.
+// dialState tracks the attempts to connect to one peer.
 type dialState struct {
 	inFlight bool
 	next     time.Time
 	backoff  time.Duration
-	since    time.Time // without a stream
+	since    time.Time // when the peer was first seen without a stream; zero while it has one
 }
 
-// unheard says whether the peer may not know this node, so that it refuses its
-// streams. Gossip tells of a new node a few times, to a few each time: in one of ten
-// starts of eight nodes at once, some node hears of another only by memberlist's next
-// exchange of all that is known, half a minute later.
+// peerMayBeUnaware reports whether the peer may be refusing streams because it does not know this node.
+// Gossip announces a new node only a limited number of times. When eight nodes start together, in one
+// run in ten some node learns of another only through memberlist's next full state exchange, 30 seconds
+// later.
 func (d *dialState) peerMayBeUnaware(now time.Time) bool {
 	return !d.since.IsZero() && now.Sub(d.since) >= peerUnawareDelay
 }
 
-// unheardBy returns the peers that may not know this node.
+// unawarePeers returns the peers that may not know this node.
 func (c *Cluster) unawarePeers(now time.Time) map[string]bool {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
@@ -67,7 +67,7 @@ func (c *Cluster) unawarePeers(now time.Time) map[string]bool {
 	return all
 }
 
-// stream returns the one to a node that is up.
+// stream returns the established stream to a node, or nil.
 func (c *Cluster) stream(node string) *stream {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
@@ -77,7 +77,7 @@ func (c *Cluster) stream(node string) *stream {
 	return nil
 }
 
-// allStreams returns those that are up.
+// allStreams returns all established streams.
 func (c *Cluster) allStreams() []*stream {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
@@ -90,7 +90,7 @@ func (c *Cluster) allStreams() []*stream {
 	return all
 }
 
-// reach dials the peers that want it.
+// dialPeers dials the live members that have no stream and are due for an attempt.
 func (c *Cluster) dialPeers(ctx context.Context, now time.Time) {
 	type target struct {
 		name string
@@ -132,7 +132,7 @@ func (c *Cluster) dialPeers(ctx context.Context, now time.Time) {
 	}
 }
 
-// dial makes a stream to a peer and serves it to its end.
+// dial opens a stream to a peer and serves it until it ends.
 func (c *Cluster) dial(ctx context.Context, name string, to netip.AddrPort) {
 	s, guard, err := c.connect(ctx, name, to)
 	c.peers.mu.Lock()
@@ -168,7 +168,7 @@ func (c *Cluster) connect(ctx context.Context, name string, to netip.AddrPort) (
 	return newStream(conn, name, signer, true, &c.stats), guard, nil
 }
 
-// expect returns a check for handshake that accepts one node only.
+// expectName returns a check for handshake that accepts only the named node.
 func expectName(name string) func(string) error {
 	return func(got string) error {
 		if got != name {
@@ -178,7 +178,7 @@ func expectName(name string) func(string) error {
 	}
 }
 
-// handshake does the handshake and has somebody look at the peer's name.
+// handshake performs the TLS handshake and passes the peer's verified name to checkName.
 func (c *Cluster) handshake(ctx context.Context, conn *tls.Conn, checkName func(name string) error) (*authority, error) {
 	err := conn.HandshakeContext(ctx)
 	var name string
@@ -195,7 +195,7 @@ func (c *Cluster) handshake(ctx context.Context, conn *tls.Conn, checkName func(
 	return signer, err
 }
 
-// accept takes a connection that a peer has dialled.
+// accept handles an inbound TLS connection.
 func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 	limited, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
@@ -209,7 +209,7 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 		}
 		c.mu.RLock()
 		defer c.mu.RUnlock()
-		if c.members[got] == nil { // it dials again when gossip has told us
+		if c.members[got] == nil { // it will redial, and succeed once gossip has announced it
 			return fmt.Errorf("cluster: %s is not a member", got)
 		}
 		return nil
@@ -219,9 +219,9 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 		raw.Close()
 		return
 	}
-	raw.markIdentified() // it has shown who it is
+	raw.markIdentified() // the peer is authenticated
 	if conn.ConnectionState().NegotiatedProtocol != protocol {
-		guard.stats = new(Stats) // its bytes are not those of streams
+		guard.stats = new(Stats) // do not count its bytes as stream traffic
 		c.deliver(limited, conn, raw, name, signer)
 		return
 	}
@@ -233,7 +233,7 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 	c.serve(ctx, newStream(conn, name, signer, false, &c.stats), guard)
 }
 
-// serve runs a stream to its end.
+// serve runs a stream until it ends.
 func (c *Cluster) serve(ctx context.Context, s *stream, guard *deadlineConn) {
 	defer s.conn.NetConn().Close()
 	guard.SetDeadline(time.Time{})
@@ -244,7 +244,7 @@ func (c *Cluster) serve(ctx context.Context, s *stream, guard *deadlineConn) {
 	defer context.AfterFunc(ctx, s.close)()
 	c.stats.StreamsOpened.Add(1)
 	_ = s.send(appendFrame(nil, 0, kindHistory, c.encodeHistory(time.Now(), true)))
-	_ = s.send(appendFrame(nil, 0, kindMembers, c.encodeMembers(time.Now()))) // the queue is empty
+	_ = s.send(appendFrame(nil, 0, kindMembers, c.encodeMembers(time.Now()))) // cannot overflow: the queue is new
 	c.heartbeatMu.Lock()
 	s.sendHeartbeat(c.heartbeat())
 	c.heartbeatMu.Unlock()
@@ -263,7 +263,8 @@ func (c *Cluster) serve(ctx context.Context, s *stream, guard *deadlineConn) {
 	}
 }
 
-// adopt makes it the stream to its peer, unless there is one that wins.
+// registerStream makes s the stream to its peer. It returns false if an existing stream takes
+// precedence.
 func (c *Cluster) registerStream(s *stream) bool {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
@@ -285,7 +286,7 @@ func (c *Cluster) unregisterStream(s *stream) {
 	}
 }
 
-// take handles a frame of a peer.
+// handleFrame handles a frame received from a peer.
 func (c *Cluster) handleFrame(s *stream, f frame) error {
 	switch {
 	case f.kind == kindHeartbeat:
@@ -311,19 +312,19 @@ func (c *Cluster) handleFrame(s *stream, f frame) error {
 		if c.handlers[f.kind](s.peer, f.payload) && f.flags&flagBroadcast != 0 {
 			c.gossip(f.kind, s.peer, f.payload)
 		}
-	default: // of a later version: not for us
+	default: // ignore unknown kinds, which may come from a later version
 	}
 	return nil
 }
 
-// receiveHeartbeat notes what a heartbeat says.
+// receiveHeartbeat updates the member from a heartbeat, and sends all facts if the digests differ.
 func (c *Cluster) receiveHeartbeat(s *stream, h heartbeat) {
 	now := time.Now()
 	s.boot.Store(h.boot)
 	if c.facts.shouldSync(s.peer, h.facts, now) {
 		c.stats.FactsExchanged.Add(1)
 		for _, part := range c.facts.encodeAll() {
-			_ = s.send(appendFrame(nil, 0, kindFacts, part)) // the next heartbeat tells whether it was enough
+			_ = s.send(appendFrame(nil, 0, kindFacts, part)) // the next heartbeat shows whether to resend
 		}
 	}
 	agreed := h.facts == c.facts.currentDigest()
@@ -333,10 +334,10 @@ func (c *Cluster) receiveHeartbeat(s *stream, h heartbeat) {
 	if m == nil {
 		return
 	}
-	if s.gotMembers || m.Release == 0 { // the first release sends no list
+	if s.gotMembers || m.Release == 0 { // the first release sends no member list
 		c.search.recordHeartbeat(now, h.up, agreed)
 	}
-	if agreed { // now was before the sum: whoever waits for a fact waits too long rather than too short
+	if agreed { // now was read before the digest, so Agreed errs on the early side
 		m.Agreed = now
 	}
 	m.Heard, m.ReportAt, m.Report, m.Skew = now, now, h.report, h.sent.Sub(now)
@@ -345,8 +346,7 @@ func (c *Cluster) receiveHeartbeat(s *stream, h heartbeat) {
 	}
 }
 
-// dropUntrusted ends the streams of peers whose certificates are of a secret that
-// is none of ours any more.
+// dropUntrusted closes the streams of peers whose certificate derives from a removed secret.
 func (c *Cluster) dropUntrusted() {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()

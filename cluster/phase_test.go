@@ -1,6 +1,6 @@
 package cluster
 
-// Time in these tests is that of a synctest bubble.
+// These tests run in a synctest bubble.
 
 import (
 	"runtime"
@@ -59,7 +59,8 @@ func TestLateGossipDoesNotUndoAPhase(t *testing.T) {
 	})
 }
 
-// Gossip of a restart can arrive before the new process's first heartbeat. Calls to a suspect node are cut.
+// Gossip about a restart can arrive before the new process's first heartbeat. The node must not become
+// suspect then, because calls to a suspect node are aborted.
 func TestRestartedNodeHasTimeForItsFirstHeartbeat(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		a, b, _ := startThreeNodes(t, newMemNetwork(), nil)

@@ -1,8 +1,8 @@
 package cluster
 
-// Connections for other packages. They use the cluster's port and certificates, and are
-// told from streams by their ALPN protocol. Each is a TCP connection of its own, so a large
-// transfer never delays a heartbeat.
+// protocols.go provides connections for other packages. They use the cluster's port and certificates,
+// and are distinguished from streams by their ALPN protocol. Each is a separate TCP connection, so a
+// large transfer never delays a heartbeat.
 
 import (
 	"context"
@@ -20,7 +20,7 @@ import (
 // acceptedMax bounds the open connections that one listener has accepted.
 const acceptedMax = 4096
 
-// ErrNotLive says that a node is unknown, dead, has left or was declared gone.
+// ErrNotLive means that a node is unknown, dead, has left or was declared gone.
 var ErrNotLive = errors.New("cluster: not a live member")
 
 // ErrUnsupported means that a node does not serve a protocol, usually because it is older.
@@ -207,5 +207,5 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// Addr is the address of the cluster's port.
+// Addr returns the address of the cluster's port.
 func (l *listener) Addr() net.Addr { return l.addr }

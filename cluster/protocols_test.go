@@ -1,6 +1,6 @@
 package cluster
 
-// Time in these tests is that of a synctest bubble.
+// These tests run in a synctest bubble.
 
 import (
 	"errors"
@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// greet tells each connection the name of the node that dialled it, and keeps it open.
+// greet writes the caller's node name to each accepted connection, and leaves it open.
 func greet(l net.Listener) {
 	for {
 		conn, err := l.Accept()
@@ -63,7 +63,7 @@ func TestDialByProtocol(t *testing.T) {
 	})
 }
 
-// A call that was cut would be repeated, and its request could reach the origin twice.
+// An aborted call would be retried, and its request could reach the origin twice.
 func TestCallsSurviveAHandOverOnEitherSide(t *testing.T) {
 	for _, restarts := range []string{"caller", "server"} {
 		bubble(t, func(t *testing.T) {

@@ -1,8 +1,8 @@
 package cluster
 
-// Joins that cannot wait for the next round of join.go. A seed that returns with an empty disk
-// knows no other node, so the others must find it before it concludes that it is alone. And a
-// node that has just joined or moved is often known to only some of the others.
+// reconnect.go performs joins that cannot wait for the next round in join.go. A seed that returns with
+// an empty disk knows no other node, so the others must find it before it concludes that it is alone.
+// Also, a node that has just joined or moved is often known to only some of the others.
 
 import (
 	"context"
@@ -19,14 +19,15 @@ const (
 	discoveryTime = 3 * reconnectInterval
 	// reconnectsMax limits the addresses tried in one interval, for each seed and for all members.
 	reconnectsMax = 3
-	// factsWait limits the wait for the first peer's facts, some of which may be refused here.
+	// factsWait limits the wait for the first peer's facts. The digests may never match if this node
+	// refuses some of them.
 	factsWait = 2 * time.Second
 )
 
-// search is how far a node is with learning who is in its cluster. Cluster.mu guards it.
+// search tracks a node's progress in discovering the cluster's members. Cluster.mu guards it.
 type search struct {
-	notBefore time.Time // until then, nodes that this one does not know may find it
-	firstPeer time.Time // of the first heartbeat
+	notBefore time.Time // until then, wait for unknown nodes to find this one
+	firstPeer time.Time // time of the first heartbeat from a peer
 	synced    bool      // a peer has sent its members and facts
 	noTargets bool      // there is no address to join
 }
@@ -42,7 +43,7 @@ func (c *Cluster) Searching() bool {
 	return !s.synced && !alone || time.Now().Before(s.notBefore) || c.Refused() != nil
 }
 
-// heard notes the heartbeat of a peer that has sent its members.
+// recordHeartbeat records a heartbeat from a peer that has sent its members.
 func (s *search) recordHeartbeat(now time.Time, uptime time.Duration, sameFacts bool) {
 	if s.firstPeer.IsZero() {
 		s.firstPeer = now
@@ -53,8 +54,8 @@ func (s *search) recordHeartbeat(now time.Time, uptime time.Duration, sameFacts 
 	}
 }
 
-// reconnect joins absent seeds and half-connected members until ctx ends. Attempts overlap, so
-// that one which waits for its timeout does not delay the next.
+// reconnect joins absent seeds and half-connected members until ctx ends. Attempts run concurrently, so
+// that one that times out does not delay the next.
 func (c *Cluster) reconnect(ctx context.Context) {
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
@@ -78,7 +79,7 @@ func (c *Cluster) reconnect(ctx context.Context) {
 			}
 		}
 		for _, to := range sample(c.halfConnected()) {
-			attempts.Go(func() { _ = c.join(to) }) // repeated while it is needed
+			attempts.Go(func() { _ = c.join(to) }) // a failure is retried on the next tick
 		}
 	}
 }

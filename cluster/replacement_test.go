@@ -1,6 +1,6 @@
 package cluster
 
-// Nodes are replaced, reinstalled and moved. Time is that of a synctest bubble.
+// These tests replace, reinstall and move nodes. They run in a synctest bubble.
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// kill ends a node without a goodbye.
+// kill stops a node without announcing its departure.
 func (n *testNode) kill() {
 	n.Cluster.cancel(ErrDuplicateName)
 	<-n.done
@@ -118,7 +118,7 @@ func TestDepartureReachesANodeThatWasDown(t *testing.T) {
 		c.stop()
 		d := launch(t, e, config(t, 4), Hooks{}, nil)
 		waitFor(t, 10*time.Second, "linked", func() bool { return linked(a, d) })
-		a.stop() // the only witness
+		a.stop() // the only node that saw c leave
 		cfg := b.cfg
 		cfg.Seeds = []string{"10.0.0.4"}
 		b = launch(t, e, cfg, Hooks{}, nil)
@@ -128,7 +128,7 @@ func TestDepartureReachesANodeThatWasDown(t *testing.T) {
 	})
 }
 
-// A node that has returned and is cut off still serves clients, so purges must wait for it.
+// A node that has returned and is then partitioned still serves clients, so purges must wait for it.
 func TestOldDepartureDoesNotHideANode(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		e := newMemNetwork()
@@ -196,8 +196,8 @@ func TestDepartedNodesDoNotExhaustLimits(t *testing.T) {
 	})
 }
 
-// Members that were cut off still have clients and need purges, even if others took their places.
-// The restart is also that of a cluster which an earlier release let grow beyond the limit.
+// Partitioned members still have clients and need purges, even if other nodes have filled the cluster
+// meanwhile. The restart also covers a cluster that an earlier release let grow beyond the limit.
 func TestFullClusterReadmitsKnownMembers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long simulation")

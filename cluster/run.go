@@ -1,6 +1,6 @@
 package cluster
 
-// The life of a cluster: what Run starts, and what the callbacks of memberlist note.
+// run.go holds Run, its background goroutines, and the member updates from memberlist's callbacks.
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Run takes part in the cluster until ctx ends, leaves it, and returns when all is gone.
+// Run joins the cluster and participates until ctx ends. Then it leaves and waits for its goroutines.
 func (c *Cluster) Run(ctx context.Context) error {
 	ctx, c.cancel = context.WithCancelCause(ctx)
 	defer c.cancel(nil)
@@ -44,7 +44,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	running.Go(func() { c.reconnect(ctx) })
 	running.Go(func() { c.maintain(inner) })
 
-	c.runAnnouncements(ctx) // until it ends
+	c.runAnnouncements(ctx) // blocks until ctx ends
 	var conflictErr error
 	if cause := context.Cause(ctx); errors.Is(cause, ErrDuplicateName) {
 		conflictErr = cause
@@ -61,9 +61,9 @@ func (c *Cluster) Run(ctx context.Context) error {
 	return err
 }
 
-// leave says goodbye.
+// leave announces this node's departure.
 func (c *Cluster) leave() {
-	c.SetPhase(leaving) // memberlist does not tell who has left from who is dead
+	c.SetPhase(leaving) // memberlist's callbacks do not distinguish leaving from dying
 	if err := c.gossiper.list.Load().UpdateNode(leaveTimeout / 2); err != nil {
 		c.log.Debug("cannot announce that this node is leaving", "err", err)
 	}
@@ -83,7 +83,7 @@ func (c *Cluster) readGossip(ctx context.Context) {
 	}
 }
 
-// beatOn asks for the report and says it to all, twice a second.
+// runHeartbeats gets a report and sends a heartbeat to all peers, twice a second.
 func (c *Cluster) runHeartbeats(ctx context.Context) {
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
@@ -105,7 +105,7 @@ func (c *Cluster) runHeartbeats(ctx context.Context) {
 	}
 }
 
-// sendHeartbeat makes a heartbeat of how things are and has all streams send it.
+// sendHeartbeat builds a heartbeat from the current state and queues it on all streams.
 func (c *Cluster) sendHeartbeat() {
 	c.heartbeatMu.Lock()
 	defer c.heartbeatMu.Unlock()
@@ -126,8 +126,8 @@ func (c *Cluster) sendHeartbeat() {
 
 func (c *Cluster) heartbeat() []byte { return *c.lastHeartbeat.Load() }
 
-// announceOn gossips what this node says of itself when it has changed. memberlist
-// does not bear two UpdateNode at once, so that all are in one goroutine.
+// runAnnouncements gossips this node's metadata whenever it changes. memberlist does not support
+// concurrent calls to UpdateNode, so they are all made from one goroutine.
 func (c *Cluster) runAnnouncements(ctx context.Context) {
 	for {
 		select {
@@ -141,7 +141,7 @@ func (c *Cluster) runAnnouncements(ctx context.Context) {
 	}
 }
 
-// maintain looks after streams, the log and the file of peers.
+// maintain dials peers, logs events, resolves name conflicts and saves the peers file until ctx ends.
 func (c *Cluster) maintain(ctx context.Context) {
 	tick := time.NewTicker(maintainInterval)
 	defer tick.Stop()
@@ -186,11 +186,11 @@ func (c *Cluster) maintain(ctx context.Context) {
 	}
 }
 
-// noteStreams logs peers whose streams come and go, where gossip has not said so.
+// reportStreamStatus logs peers that become suspect or recover, and updates Stats.Streams.
 func (c *Cluster) reportStreamStatus(suspected map[string]bool) {
 	streams := int64(0)
 	members := c.Members()
-	maps.DeleteFunc(suspected, func(name string, _ bool) bool { // of one that was forgotten
+	maps.DeleteFunc(suspected, func(name string, _ bool) bool { // drop entries of removed members
 		return !slices.ContainsFunc(members, func(m Member) bool { return m.Name == name })
 	})
 	for _, m := range members {
@@ -211,7 +211,7 @@ func (c *Cluster) reportStreamStatus(suspected map[string]bool) {
 	c.stats.Streams.Store(streams)
 }
 
-// metaOf is the part of a member that is gossiped.
+// metaOf returns the part of a member that is gossiped.
 func metaOf(m *Member) meta {
 	return meta{
 		phase: m.Phase, boot: m.Boot, weight: uint16(m.Weight), streamPort: m.Address.Port(),
@@ -219,7 +219,7 @@ func metaOf(m *Member) meta {
 	}
 }
 
-// seen notes what gossip says of a node that lives. memberlist holds its lock.
+// markAlive updates a member that gossip reports as alive. memberlist holds its lock.
 func (c *Cluster) markAlive(n *memberlist.Node) {
 	metadata, err := decodeMeta(n.Meta)
 	c.mu.Lock()
@@ -247,7 +247,7 @@ func (c *Cluster) markAlive(n *memberlist.Node) {
 		m.Phase, m.Weight, m.Public = 0, 0, nil
 		return
 	}
-	if m.Boot != metadata.boot { // it is another process
+	if m.Boot != metadata.boot { // the node has restarted
 		m.Report, m.ReportAt, m.Heard, m.heartbeatPhase = Report{}, time.Time{}, time.Time{}, 0
 	}
 	m.Boot, m.Phase, m.Site, m.Place = metadata.boot, metadata.phase, metadata.site, metadata.place
@@ -258,8 +258,8 @@ func (c *Cluster) markAlive(n *memberlist.Node) {
 	}
 }
 
-// lost notes that gossip has given a node up. memberlist holds its lock, and does
-// not tell (Node.State is never set) whether the node has said goodbye: its phase does.
+// markDeadOrLeft updates a member that gossip has removed. memberlist holds its lock. It does not
+// report whether the node left or died (Node.State is never set), so the node's last phase decides.
 func (c *Cluster) markDeadOrLeft(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -288,7 +288,8 @@ func (c *Cluster) queueEvent(text, name string, m *Member) {
 	}
 }
 
-// countAlive is for gossip's estimate of how often to send. c.mu is held.
+// countAlive updates the number of live members, from which gossip derives its retransmit count. c.mu
+// is held.
 func (c *Cluster) countAlive() {
 	n := int64(1)
 	for _, m := range c.members {

@@ -11,8 +11,8 @@ import (
 	"edgecdn/internal/textfiletest"
 )
 
-// Files of secrets as people save them. In all of them the secret that encrypts is the one
-// that the first release takes, and what it takes of a clean file holds, too.
+// Secret files are read as editors save them. The encryption secret must be the one that the first
+// release would read, and the secret without a byte order mark must be accepted too.
 func TestSecretFiles(t *testing.T) {
 	const one, two = "0123456789abcdef0123", "fedcba9876543210 #7 fedc"
 	for _, tt := range []struct{ name, text, first, says string }{

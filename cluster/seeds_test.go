@@ -1,7 +1,7 @@
 package cluster
 
-// seeds_test.go: how nodes find each other by names, and what they keep of it. Time is
-// that of a synctest bubble, but where real sockets are used.
+// These tests cover seeds, DNS names and the cleanup of departed nodes. They run in a synctest bubble
+// unless they use real sockets.
 
 import (
 	"context"
@@ -18,9 +18,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// A headless service of Kubernetes: the name is not there at first, has a node's own
-// address only for a while, then all, and others later. Nodes join within moments of
-// it being right, whoever they knew before.
+// The seed is a Kubernetes headless service: its name does not exist at first, then lists a single
+// node, and later changes. Nodes join soon after the name resolves to another node.
 func TestSeedByDNSName(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const service = "edge.default.svc"
@@ -39,11 +38,11 @@ func TestSeedByDNSName(t *testing.T) {
 		took := waitFor(t, 25*time.Second, "b finds a", func() bool { return linked(a, b) })
 		t.Logf("joined %v after the name was there", took)
 
-		e.setAddresses(service, "10.0.0.3") // c's own alone: the others find c
+		e.setAddresses(service, "10.0.0.3") // only c's own address, so the others must find c
 		c := node(3)
 		waitFor(t, rejoinMax+5*time.Second, "the others find c", func() bool { return linked(a, b, c) })
 
-		b.stop() // all addresses change: a node comes back elsewhere
+		b.stop() // b returns at a different address
 		cfg := b.cfg
 		cfg.Listen = "10.0.0.9:7946"
 		e.setAddresses(service, "10.0.0.9", "10.0.0.3", "10.0.0.1")
@@ -53,7 +52,7 @@ func TestSeedByDNSName(t *testing.T) {
 	})
 }
 
-// Who is not wanted any more leaves nothing behind, however many come and go.
+// Nodes that have left leave no state behind.
 func TestDepartedNodesArePruned(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		e := newMemNetwork()
@@ -93,8 +92,8 @@ func TestDepartedNodesArePruned(t *testing.T) {
 	}
 }
 
-// wan gives a node that is silent longer before it is called dead than lan does; that
-// nothing comes on its stream shows at once with both.
+// The wan preset takes longer than lan to declare a silent node dead. With both, the missing heartbeats
+// make it suspect quickly.
 func TestPresets(t *testing.T) {
 	for preset, alive := range map[string]bool{"lan": false, "wan": true} {
 		t.Run(preset, func(t *testing.T) {
@@ -122,7 +121,7 @@ func TestPresets(t *testing.T) {
 	}
 }
 
-// named has sockets of the machine and names of a server of its own.
+// resolverNetwork uses real sockets and a custom DNS resolver.
 type resolverNetwork struct {
 	sockets
 	resolver *net.Resolver
@@ -132,7 +131,7 @@ func (n resolverNetwork) lookup(ctx context.Context, host string) ([]netip.Addr,
 	return n.resolver.LookupNetIP(ctx, "ip", host)
 }
 
-// zone serves what its records say at the time.
+// startDNSServer starts a DNS server that answers with the current contents of records.
 func startDNSServer(t *testing.T) (records *atomic.Pointer[[]string], n resolverNetwork) {
 	t.Helper()
 	records = new(atomic.Pointer[[]string])
@@ -171,7 +170,7 @@ func startDNSServer(t *testing.T) (records *atomic.Pointer[[]string], n resolver
 	}}}
 }
 
-// All addresses of a name are tried, A and AAAA, as a server has them at the time.
+// All current A and AAAA addresses of a seed's name are tried.
 func TestSeedInDNS(t *testing.T) {
 	records, n := startDNSServer(t)
 	cfg := config(t, 1)
@@ -209,8 +208,7 @@ func TestSeedInDNS(t *testing.T) {
 	}
 }
 
-// What others are told, where nothing is configured, is the address from which a seed
-// would be reached; with no seed that can be found one of the machine's.
+// By default, a node advertises the IP in listen, or else the local IP that reaches a seed.
 func TestAdvertise(t *testing.T) {
 	records, n := startDNSServer(t)
 	there := []string{"A 127.0.0.1"}
@@ -218,7 +216,7 @@ func TestAdvertise(t *testing.T) {
 	for _, test := range []struct {
 		name, listen, advertise string
 		seeds                   []string
-		want                    string // with the port of listen; "" one of the machine's
+		want                    string // the IP; the port is always the listener's
 	}{
 		{"that of listen", "127.0.0.7:0", "", nil, "127.0.0.7"},
 		{"said", "127.0.0.7:0", "192.0.2.1", nil, "192.0.2.1"},
@@ -244,8 +242,7 @@ func TestAdvertise(t *testing.T) {
 
 func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-// Where UDP is blocked nodes find each other, stay alive and hear what is broadcast, by
-// TCP alone.
+// If UDP is blocked, nodes still join, stay alive and receive broadcasts over TCP.
 func TestWithoutUDP(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		e := newMemNetwork()
@@ -255,8 +252,8 @@ func TestWithoutUDP(t *testing.T) {
 		for i := range recorders {
 			nodes = append(nodes, launch(t, e, config(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, recorders[i].handle) }))
 		}
-		// Two that join at once may both be ahead of each other, and nothing gossips of them
-		// then: memberlist's second exchange of all that is known, within a minute, tells.
+		// Two nodes that join concurrently may miss each other, and there is no gossip to correct that.
+		// memberlist's next full state exchange does, within a minute.
 		waitFor(t, 70*time.Second, "linked", func() bool { return linked(nodes...) })
 		for range 120 {
 			time.Sleep(time.Second)

@@ -59,8 +59,8 @@ func (s *Server) Serve(ctx context.Context, handler http.Handler) {
 // Caller returns the authenticated name of the node that sent a request to a Server.
 func Caller(r *http.Request) string { return r.RemoteAddr }
 
-// ReadJSON decodes the body of a call. It reads the body to its end, which net/http requires
-// before it cancels the request's context for a caller that has gone.
+// ReadJSON decodes the body of a call. It reads the whole body, because only then does net/http cancel
+// the request's context when the caller disconnects.
 func ReadJSON(r *http.Request, into any) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {

@@ -1,6 +1,6 @@
 package cluster
 
-// The size limit of a cluster, and what is remembered of nodes that have departed.
+// size.go limits the size of a cluster and the state kept for departed nodes.
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ import (
 const (
 	// NodesMax limits the running nodes of a cluster. Dead and departed nodes do not count.
 	NodesMax = 64
-	// rememberedMax limits the known nodes, including the dead and the departed.
+	// knownNodesMax limits the known nodes, including dead and departed ones.
 	knownNodesMax = 256
 	// orphanFactsMax limits the "gone" and "out" facts about nodes that are no longer known.
 	orphanFactsMax = 512
@@ -31,10 +31,10 @@ func (c *Cluster) Refused() error {
 	return nil
 }
 
-// admit decides whether this node and its peers may merge with another group of nodes. Both
-// sides of a join run it; if only one agrees, gossip completes the join. A known member is never
-// refused: it may still have clients, and would miss purges. So returning members, and nodes that
-// join concurrently through different members, can exceed the limit.
+// admit decides whether this node and its peers may merge with another group of nodes. Both sides of a
+// join run it; if only one agrees, gossip completes the join. A known member is never refused, because
+// it may still have clients and would miss purges. So returning members, and nodes that join
+// concurrently through different members, can exceed the limit.
 func (c *Cluster) admit(group []*memberlist.Node) error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -62,8 +62,8 @@ func isRunning(n *memberlist.Node) bool {
 	return n.State == memberlist.StateAlive || n.State == memberlist.StateSuspect
 }
 
-// makeRoom reports whether one more node can be known, and removes the oldest absent one if
-// necessary. Dead nodes are removed last: they may only be cut off. c.mu is held.
+// ensureCapacity reports whether another member can be added, and evicts the oldest absent one if
+// necessary. Dead nodes are evicted last, because they may only be partitioned. c.mu is held.
 func (c *Cluster) ensureCapacity() bool {
 	if len(c.members) < knownNodesMax-1 {
 		return true
@@ -90,8 +90,8 @@ func (c *Cluster) departed(m *Member) bool {
 	return m.Status == Left || m.Status == Dead && c.gone[m.Name]
 }
 
-// forget removes nodes that departed long ago, and the oldest fact about removed nodes if
-// there are too many.
+// pruneDeparted removes nodes that departed long ago. If there are too many facts about removed nodes,
+// it also deletes the oldest.
 func (c *Cluster) pruneDeparted(now time.Time) {
 	facts, gone := c.facts.All(KindGone), make(map[string]bool)
 	for _, f := range facts {

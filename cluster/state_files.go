@@ -1,7 +1,7 @@
 package cluster
 
-// What is kept over restarts, below Config.Dir: how often this node has started,
-// whom it knew, and the facts. All are written whole or not at all.
+// state_files.go persists state in Config.Dir across restarts: the boot count and the known peers. The
+// facts file is there too. All files are written atomically.
 
 import (
 	"encoding/json"
@@ -26,14 +26,14 @@ const (
 	peersBytesMax = 1 << 20
 )
 
-// knownPeer is one in the file.
+// knownPeer is an entry in the peers file.
 type knownPeer struct {
 	Name    string    `json:"name"`
 	Address string    `json:"address"`
 	Site    string    `json:"site,omitempty"`
 	Left    bool      `json:"left,omitempty"`
 	Release uint8     `json:"release,omitempty"`
-	Since   time.Time `json:"since"` // of its status
+	Since   time.Time `json:"since"` // when its status last changed
 	Process uint64    `json:"process,omitempty"`
 	Arrived time.Time `json:"arrived,omitzero"`
 }
@@ -54,8 +54,8 @@ func countBoot(dir string, log *slog.Logger) uint64 {
 	return last + 1
 }
 
-// readPeers returns those that were known, all of them dead until they are seen. A
-// damaged file is no reason not to start: seeds know the others.
+// readPeers returns the saved members. Unless they had left, they count as dead until gossip reports
+// them. A damaged file need not prevent startup, because the seeds know the other nodes.
 func readPeers(dir string) ([]*Member, error) {
 	name := filepath.Join(dir, peersFile)
 	info, err := os.Stat(name)
@@ -91,7 +91,7 @@ func readPeers(dir string) ([]*Member, error) {
 	return members, nil
 }
 
-// writePeers keeps whom this node knows.
+// writePeers saves the known members.
 func (c *Cluster) writePeers() error {
 	c.mu.RLock()
 	known := make([]knownPeer, 0, len(c.members))

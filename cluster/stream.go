@@ -1,8 +1,7 @@
 package cluster
 
-// One stream to one peer. Its reader is the goroutine that serves it, its writer
-// another one; a queue of bounded bytes is between the writer and those who send.
-// Silence of 2 seconds ends it, and so does a write that does not get on.
+// stream.go implements the stream to one peer. The goroutine that serves it reads, and a second one
+// writes from a bounded queue. The stream ends after 2 seconds of silence, or if a write times out.
 
 import (
 	"bufio"
@@ -25,18 +24,18 @@ const (
 	writeBufferBytes  = 64 << 10
 )
 
-// stream is one.
+// stream is the TLS connection to one peer.
 type stream struct {
-	gotMembers bool // the peer has sent its members; used by the reader only
+	gotMembers bool // the peer has sent its members; used only by the reader
 
 	peer     string
-	boot     atomic.Uint64 // of the peer, from its heartbeats
+	boot     atomic.Uint64 // the peer's boot count, from its heartbeats
 	conn     *tls.Conn
-	outbound bool       // we have dialled it
-	signer   *authority // of the peer's certificate
+	outbound bool       // this node dialled it
+	signer   *authority // signer of the peer's certificate
 	stats    *Stats
 
-	lastReceived  atomic.Int64 // when something came last, Unix nanoseconds
+	lastReceived  atomic.Int64 // in Unix nanoseconds
 	established   chan struct{}
 	establishOnce sync.Once
 
@@ -45,7 +44,7 @@ type stream struct {
 	bytes            int
 	closed           bool
 	wake             chan struct{}
-	done             chan struct{} // closed with it
+	done             chan struct{} // closed when the stream closes
 	pendingHeartbeat atomic.Pointer[[]byte]
 }
 
@@ -56,16 +55,16 @@ func newStream(conn *tls.Conn, peer string, signer *authority, outbound bool, st
 	}
 }
 
-// guarded is the connection under TLS: a read waits no longer than silence may
-// last, and a write no longer than it may.
+// deadlineConn is the connection beneath TLS. It limits each read to silenceMax and each write to
+// writeTimeout.
 type deadlineConn struct {
 	net.Conn
 	stats    *Stats
-	armed    atomic.Bool  // once the handshake is done, which has its own deadline
+	armed    atomic.Bool  // set after the handshake, which has its own deadline
 	lastRead atomic.Int64 // Unix nanoseconds
 }
 
-// Read reads.
+// Read implements net.Conn.
 func (g *deadlineConn) Read(b []byte) (int, error) {
 	if g.armed.Load() {
 		g.SetReadDeadline(time.Now().Add(silenceMax))
@@ -78,7 +77,7 @@ func (g *deadlineConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Write writes.
+// Write implements net.Conn.
 func (g *deadlineConn) Write(b []byte) (int, error) {
 	if g.armed.Load() {
 		g.SetWriteDeadline(time.Now().Add(writeTimeout))
@@ -112,13 +111,13 @@ func (s *stream) wakeUp() {
 	}
 }
 
-// sendHeartbeat has the writer send a heartbeat, before all that is queued.
+// sendHeartbeat makes the writer send a heartbeat ahead of the queued frames.
 func (s *stream) sendHeartbeat(heartbeat []byte) {
 	s.pendingHeartbeat.Store(&heartbeat)
 	s.wakeUp()
 }
 
-// close ends it; what is queued is lost.
+// close closes the stream and drops the queued frames.
 func (s *stream) close() {
 	s.mu.Lock()
 	if s.closed {
@@ -130,10 +129,10 @@ func (s *stream) close() {
 	s.queue, s.bytes = nil, 0
 	close(s.done)
 	s.mu.Unlock()
-	s.conn.NetConn().Close() // not TLS's Close, which may wait for a write
+	s.conn.NetConn().Close() // not tls.Conn.Close, which may block on a write
 }
 
-// up says whether the peer has been heard from since the handshake.
+// up reports whether a frame has been received since the handshake.
 func (s *stream) up() bool {
 	select {
 	case <-s.established:
@@ -143,7 +142,7 @@ func (s *stream) up() bool {
 	}
 }
 
-// next takes what is queued, up to a buffer full.
+// next dequeues as many frames as fit into the write buffer, and at least one if there is any.
 func (s *stream) next() [][]byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,12 +155,13 @@ func (s *stream) next() [][]byte {
 	s.queue = s.queue[n:]
 	s.bytes -= size
 	if len(s.queue) == 0 {
-		s.queue = nil // the array goes with what is sent
+		s.queue = nil // release the backing array
 	}
 	return taken
 }
 
-// write sends heartbeats, and once the peer has shown that it takes us, frames.
+// write runs the writer. It sends only heartbeats until the peer's first frame shows that the peer has
+// accepted the stream.
 func (s *stream) write() {
 	defer s.close()
 	w := bufio.NewWriterSize(s.conn, writeBufferBytes)
@@ -180,7 +180,7 @@ func (s *stream) write() {
 			taken = s.next()
 		}
 		for _, f := range taken {
-			w.Write(f) // an error stays with w
+			w.Write(f) // errors are sticky; Flush reports them
 		}
 		frames += len(taken)
 		if len(taken) > 0 {
@@ -200,7 +200,7 @@ func (s *stream) write() {
 	}
 }
 
-// read hands frames on until the stream ends, and says why it did.
+// read passes frames to handle until the stream ends, and returns the cause.
 func (s *stream) read(guard *deadlineConn, handle func(frame) error) error {
 	defer s.close()
 	r := bufio.NewReaderSize(s.conn, 16<<10)

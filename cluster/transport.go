@@ -1,8 +1,8 @@
 package cluster
 
-// The node's one port. UDP is memberlist's. A TCP connection says with its first
-// byte what it is: 22 begins a TLS handshake and is a peer's stream, all else is
-// memberlist's. Connections that have not shown who they are are few and on time.
+// transport.go multiplexes the node's cluster port. UDP belongs to memberlist. A TCP connection is
+// routed by its first byte: 22 starts a TLS handshake from a peer, and anything else goes to
+// memberlist. Unauthenticated connections are limited in number and duration.
 
 import (
 	"context"
@@ -23,29 +23,29 @@ import (
 )
 
 const (
-	unidentifiedMax   = 128              // connections of which we do not know yet whose they are
-	gossipStreamBytes = 1 << 20          // that memberlist reads from one of its own
-	firstByteTimeout  = 5 * time.Second  // for the first byte
+	unidentifiedMax   = 128     // concurrent inbound connections that are not authenticated
+	gossipStreamBytes = 1 << 20 // read limit for an inbound memberlist connection
+	firstByteTimeout  = 5 * time.Second
 	packetBytesMax    = 64 << 10         // UDP
-	packetsQueued     = 256              // read and not yet taken by memberlist
+	packetsQueued     = 256              // packets waiting for memberlist
 	tlsHandshakeByte  = 22               // RFC 8446 5.1
-	gossipConnTimeout = 30 * time.Second // of one of memberlist's connections, whatever it sets itself
+	gossipConnTimeout = 30 * time.Second // initial deadline of an inbound memberlist connection
 )
 
-// network is what the cluster asks of the machine; tests have one in memory.
+// network abstracts sockets and DNS, so that tests can run in memory.
 type network interface {
 	listen(address string) (net.Listener, net.PacketConn, error)
 	dial(ctx context.Context, from netip.Addr, to netip.AddrPort) (net.Conn, error)
 	lookup(ctx context.Context, host string) ([]netip.Addr, error)
 }
 
-// sockets is the machine's network.
+// sockets implements network with real sockets.
 type sockets struct{ registry *listen.Sockets }
 
 func (s sockets) listen(address string) (l net.Listener, p net.PacketConn, err error) {
 	bindTCP := func() (net.Listener, error) { return net.Listen("tcp", address) }
 	bindUDP := func() (net.PacketConn, error) { return net.ListenPacket("udp", withBoundPort(address, l.Addr())) }
-	for range 10 { // port 0: one that is free for TCP need not be for UDP
+	for range 10 { // with port 0, the port chosen for TCP may be taken for UDP
 		if l, err = s.registry.Listen(listen.TCP(socketOwner, address), bindTCP); err != nil {
 			return nil, nil, err
 		}
@@ -57,7 +57,7 @@ func (s sockets) listen(address string) (l net.Listener, p net.PacketConn, err e
 	return nil, nil, err
 }
 
-// listenAgain is the address with the port that was given for 0.
+// withBoundPort returns address with its port replaced by the port of got.
 func withBoundPort(address string, got net.Addr) string {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -68,8 +68,8 @@ func withBoundPort(address string, got net.Addr) string {
 
 func (sockets) dial(ctx context.Context, from netip.Addr, to netip.AddrPort) (net.Conn, error) {
 	d := net.Dialer{}
-	// From the address that we listen on, where there is one, so that firewalls know
-	// us; one of the other family would fail.
+	// Dial from the listen address, if there is one, so that firewalls recognise this node. An address
+	// of the other IP family would fail.
 	if from.IsValid() && !from.IsUnspecified() && from.Is4() == to.Addr().Is4() {
 		d.LocalAddr = &net.TCPAddr{IP: from.AsSlice()}
 	}
@@ -80,7 +80,7 @@ func (sockets) lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 }
 
-// addressOf reads an address of the net package.
+// addressOf converts a net.Addr to a netip.AddrPort.
 func addressOf(a net.Addr) netip.AddrPort {
 	var ap netip.AddrPort
 	switch a := a.(type) {
@@ -94,21 +94,21 @@ func addressOf(a net.Addr) netip.AddrPort {
 	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())
 }
 
-// transport is memberlist's Transport, and accepts the streams of peers.
+// transport implements memberlist.Transport, and accepts TLS connections from peers.
 type transport struct {
 	network   network
 	listener  net.Listener
 	packet    net.PacketConn
-	local     netip.Addr // that we listen on; unspecified for all
+	local     netip.Addr // the listen IP; unspecified for all interfaces
 	advertise netip.AddrPort
 	stats     *Stats
-	acceptTLS func(*transportConn) // takes a connection that begins with a TLS handshake
+	acceptTLS func(*transportConn) // handles a connection that begins with a TLS handshake
 
 	packets      chan *memberlist.Packet
 	streams      chan net.Conn
 	unidentified atomic.Int64
 	handedOver   atomic.Bool
-	ctx          context.Context // ended by Shutdown
+	ctx          context.Context // cancelled by Shutdown
 	cancel       context.CancelFunc
 
 	mu     sync.Mutex
@@ -130,23 +130,23 @@ func newTransport(n network, listen string, stats *Stats) (*transport, error) {
 	}, nil
 }
 
-// FinalAdvertiseAddr is of memberlist.Transport.
+// FinalAdvertiseAddr implements memberlist.Transport.
 func (d *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return d.advertise.Addr().AsSlice(), int(d.advertise.Port()), nil
 }
 
-// PacketCh is of memberlist.Transport.
+// PacketCh implements memberlist.Transport.
 func (d *transport) PacketCh() <-chan *memberlist.Packet { return d.packets }
 
-// StreamCh is of memberlist.Transport.
+// StreamCh implements memberlist.Transport.
 func (d *transport) StreamCh() <-chan net.Conn { return d.streams }
 
-// WriteTo is of memberlist.Transport.
+// WriteTo implements memberlist.Transport.
 func (d *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	return d.WriteToAddress(b, memberlist.Address{Addr: addr})
 }
 
-// WriteToAddress is of memberlist.NodeAwareTransport.
+// WriteToAddress implements memberlist.NodeAwareTransport.
 func (d *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	to, err := netip.ParseAddrPort(a.Addr)
 	if err != nil {
@@ -157,12 +157,12 @@ func (d *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	return time.Now(), err
 }
 
-// DialTimeout is of memberlist.Transport.
+// DialTimeout implements memberlist.Transport.
 func (d *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	return d.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
-// DialAddressTimeout is of memberlist.NodeAwareTransport.
+// DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (d *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	to, err := netip.ParseAddrPort(a.Addr)
 	if err != nil {
@@ -177,7 +177,8 @@ func (d *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return d.track(c, nil, func() {})
 }
 
-// Shutdown is of memberlist.Transport: it ends all accepted connections, too.
+// Shutdown implements memberlist.Transport. It also closes all tracked connections, except those used
+// for calls after a handover.
 func (d *transport) Shutdown() error {
 	d.mu.Lock()
 	closed := d.closed
@@ -189,7 +190,7 @@ func (d *transport) Shutdown() error {
 	}
 	d.cancel()
 	err := errors.Join(d.listener.Close(), d.packet.Close())
-	for _, c := range open { // without the lock, which their Close takes
+	for _, c := range open { // outside the lock, because Close takes it
 		if !d.handedOver.Load() || !c.forCalls.Load() {
 			c.Close()
 		}
@@ -197,10 +198,10 @@ func (d *transport) Shutdown() error {
 	return err
 }
 
-// begin says who takes peers' streams, before run.
+// setTLSHandler sets the handler for inbound TLS connections. It must be called before run.
 func (d *transport) setTLSHandler(accept func(*transportConn)) { d.acceptTLS = accept }
 
-// run lets in until Shutdown.
+// run accepts connections and reads packets until Shutdown.
 func (d *transport) run() {
 	var running sync.WaitGroup
 	running.Go(d.readPackets)
@@ -223,7 +224,8 @@ func (d *transport) run() {
 	running.Wait()
 }
 
-// over waits a moment after an error that may pass, such as too many open files.
+// shouldStop reports whether a socket error means that the transport has shut down. For other errors,
+// such as too many open files, it pauses briefly before the retry.
 func (d *transport) shouldStop(err error) bool {
 	if errors.Is(err, net.ErrClosed) {
 		return true
@@ -261,7 +263,8 @@ func (d *transport) readPackets() {
 	}
 }
 
-// sort looks at the first byte of a connection and gives it to whom it is for.
+// dispatch reads the first byte of a connection, and passes the connection to acceptTLS or to
+// memberlist.
 func (d *transport) dispatch(c net.Conn) {
 	identified := sync.OnceFunc(func() { d.unidentified.Add(-1) })
 	first := make([]byte, 1)
@@ -289,7 +292,7 @@ func (d *transport) dispatch(c net.Conn) {
 	}
 }
 
-// keep makes sure that Shutdown closes a connection.
+// track registers a connection, so that Shutdown closes it.
 func (d *transport) track(c net.Conn, first []byte, identified func()) (*transportConn, error) {
 	k := &transportConn{Conn: c, transport: d, first: first, markIdentified: identified}
 	d.mu.Lock()
@@ -302,18 +305,18 @@ func (d *transport) track(c net.Conn, first []byte, identified func()) (*transpo
 	return k, nil
 }
 
-// transportConn is a connection whose first byte has been looked at.
+// transportConn is a tracked connection. It replays the first byte if dispatch has read it.
 type transportConn struct {
 	net.Conn
 	transport      *transport
 	first          []byte
-	limit          int64 // bytes that may be read; 0: any number
+	limit          int64 // maximum bytes to read; 0 for no limit
 	read           int64
 	forCalls       atomic.Bool // it belongs to a Conn
-	markIdentified func()      // when it has shown who it is, or closed
+	markIdentified func()      // frees its unidentified slot; called on authentication or Close
 }
 
-// Read gives the first byte back.
+// Read returns the replayed first byte, and then reads from the connection, up to the limit.
 func (c *transportConn) Read(b []byte) (int, error) {
 	if len(c.first) > 0 && len(b) > 0 {
 		n := copy(b, c.first)
@@ -328,7 +331,7 @@ func (c *transportConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Close closes it, once or more.
+// Close closes the connection. It may be called more than once.
 func (c *transportConn) Close() error {
 	c.markIdentified()
 	c.transport.mu.Lock()

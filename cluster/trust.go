@@ -1,13 +1,13 @@
 package cluster
 
-// Who is a node of this cluster: whoever has a secret of it. From each secret come,
-// by HKDF with labels of their own, the key of gossip and the seed of a certificate
-// authority. Each node makes a key when it starts, signs a short certificate for
-// its own name with the authority of the first secret, and takes certificates of
-// all of them. No private key leaves the process, and none is on a disk.
+// trust.go authenticates nodes: any process that has one of the cluster's secrets is a member. HKDF
+// derives a gossip key and a certificate authority from each secret, with a separate label for each. At
+// startup, a node generates a key and signs a short-lived certificate for its name with the first
+// secret's authority. It accepts certificates from the authorities of all secrets. No private key
+// leaves the process or is written to disk.
 //
-// So the secret is all there is: whoever has it can be any node. docs/guides/cluster.md
-// says what to do when it is stolen.
+// So the secret is the only credential, and its holder can impersonate any node. docs/guides/cluster.md
+// describes what to do if it is stolen.
 
 import (
 	"crypto/ed25519"
@@ -29,20 +29,20 @@ import (
 const (
 	gossipKeyPurpose = "edge cluster gossip v1"
 	authorityPurpose = "edge cluster authority v1"
-	protocol         = "edge-cluster/1" // ALPN: the version of the frames
+	protocol         = "edge-cluster/1" // ALPN name; includes the version of the frame format
 
 	certificateScheme   = "edge-cluster"
 	certificateRenew    = 24 * time.Hour
-	certificateBackdate = 48 * time.Hour // a peer's clock may be that far behind
+	certificateBackdate = 48 * time.Hour // tolerates a peer's clock being this far behind
 	certificateValidity = 72 * time.Hour
 )
 
-// derive makes a key for one purpose from a secret.
+// derive derives a key for one purpose from a secret.
 func derive(secret, purpose string) ([]byte, error) {
 	return hkdf.Key(sha256.New, []byte(secret), nil, purpose, 32)
 }
 
-// authority is the certificate authority of one secret. All nodes derive the same.
+// authority is the certificate authority derived from one secret. It is the same on all nodes.
 type authority struct {
 	key  ed25519.PrivateKey
 	root *x509.Certificate
@@ -57,7 +57,7 @@ func deriveAuthority(secret string) (*authority, error) {
 	template := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
 		Subject:               pkix.Name{CommonName: "edge cluster"},
-		NotBefore:             time.Unix(0, 0), // no clock is before it
+		NotBefore:             time.Unix(0, 0), // valid even if a clock is far behind
 		NotAfter:              time.Date(2120, 1, 1, 0, 0, 0, 0, time.UTC),
 		IsCA:                  true,
 		BasicConstraintsValid: true,
@@ -72,10 +72,10 @@ func deriveAuthority(secret string) (*authority, error) {
 	return &authority{key, root}, err
 }
 
-// trust is the secrets in force.
+// trust holds the keys and certificates derived from the current secrets.
 type trust struct {
 	label, name string
-	key         ed25519.PrivateKey // this node's own
+	key         ed25519.PrivateKey // this node's private key
 
 	mu          sync.Mutex
 	gossipKeys  [][]byte
@@ -93,7 +93,7 @@ func newTrust(label, name string, secrets []string) (*trust, error) {
 	return t, t.setSecrets(secrets)
 }
 
-// use puts other secrets in force.
+// setSecrets replaces the current secrets.
 func (t *trust) setSecrets(secrets []string) error {
 	var keys [][]byte
 	var authorities []*authority
@@ -120,7 +120,7 @@ func (t *trust) keys() [][]byte {
 	return t.gossipKeys
 }
 
-// certificate returns this node's own, signed anew when it is a day old.
+// certificate returns this node's certificate, and renews it once it is a day old.
 func (t *trust) certificate() (*tls.Certificate, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -149,13 +149,13 @@ func (t *trust) certificate() (*tls.Certificate, error) {
 	return t.own, nil
 }
 
-// identity is what a certificate says of its node.
+// identity returns the URI that identifies a node in its certificate.
 func identity(label, name string) *url.URL {
 	return &url.URL{Scheme: certificateScheme, Host: label, Path: "/" + name}
 }
 
-// config is for one connection. The peer's certificate is checked in verify, once
-// the handshake is done: its names are of ours, not of DNS.
+// config returns the TLS configuration for one connection. verify replaces the standard certificate
+// check, because certificates carry node names and not DNS names.
 func (t *trust) config(protocols ...string) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -169,9 +169,9 @@ func (t *trust) config(protocols ...string) *tls.Config {
 	}
 }
 
-// verify returns the name of the node at the other end, and the authority that says so.
+// verify returns the peer's node name and the authority that signed its certificate.
 func (t *trust) verify(s tls.ConnectionState) (name string, signer *authority, err error) {
-	if s.NegotiatedProtocol == "" { // TLS agrees only on one that this side has offered
+	if s.NegotiatedProtocol == "" { // TLS ensures that any other value was offered by this side
 		return "", nil, errors.New("cluster: the peer negotiated no ALPN protocol")
 	}
 	if len(s.PeerCertificates) == 0 {
@@ -202,7 +202,7 @@ func (t *trust) verify(s tls.ConnectionState) (name string, signer *authority, e
 	return name, signer, nil
 }
 
-// trusts says whether an authority is still one of ours.
+// trusts reports whether an authority belongs to one of the current secrets.
 func (t *trust) trusts(a *authority) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
