@@ -13,7 +13,8 @@ type FactKind uint8
 
 // Kinds of facts. The values are part of the wire format.
 const (
-	// KindOut removes a node or a site from DNS answers. The key is node/NAME or site/NAME.
+	// KindOut takes a node or a site out of service: out of DNS answers and of URL ownership. The key
+	// is node/NAME or site/NAME.
 	KindOut FactKind = iota + 1
 	// KindTXT is a TXT record for the built-in DNS server. The key is the record's name, a space and a
 	// suffix that is unique within that name. The value is the text.
