@@ -38,7 +38,7 @@ func (m *machine) archiveOldest() {
 	slices.SortStableFunc(others, func(a, b Incarnation) int { return cmp.Compare(m.logs[b].lastPurge, m.logs[a].lastPurge) })
 	for _, log := range others[activeLogsMax-1:] {
 		m.logs[log].archived = true
-		for _, p := range m.peers { // receipts now give the time of the log's last purge
+		for _, p := range m.peers { // keep only the latest milestone
 			if at := p.logs[log]; at != nil && len(at.milestones) > 1 {
 				at.milestones = []milestone{at.milestones[len(at.milestones)-1]}
 			}

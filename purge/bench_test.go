@@ -10,7 +10,6 @@ import (
 	"context"
 )
 
-// startOnDisk opens and runs a log in a real directory.
 func startOnDisk(tb testing.TB, dir string, fsys filesystem) (*Log, *fakeCache) {
 	tb.Helper()
 	tune := defaultTuning

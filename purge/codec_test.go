@@ -21,7 +21,6 @@ import (
 
 var update = flag.Bool("update", false, "write golden files")
 
-// sampleEntries returns entries of every kind.
 func sampleEntries() []Entry {
 	var many []purged.Purge
 	for i := range 300 {
@@ -119,7 +118,6 @@ func goldenLog() []byte {
 	return out.Bytes()
 }
 
-// readGolden loads the files of a golden log into a memFS.
 func readGolden(t *testing.T, text string) *memFS {
 	t.Helper()
 	fsys := newMemFS(1)

@@ -21,7 +21,6 @@ func (c *replicationConfig) comparedLogsLimit() int { return c.logsMax * 3 / 4 }
 // comparedLogsLimit allows for nodes that rank the logs differently.
 func (c *replicationConfig) missedLogsLimit() int { return c.logsMax / 2 }
 
-// sendFull sends a full position to each of the given peers that is reachable.
 func (m *machine) sendFull(peers ...*peer) {
 	var compared []knownLog
 	var active []byte
@@ -89,7 +88,6 @@ func (m *machine) confirmLogs(p *peer, theirs *positionMessage) {
 	}
 }
 
-// receivePosition handles a position message from a peer.
 func (m *machine) receivePosition(p *peer, msg *positionMessage) {
 	restarted := p.ownLog != msg.ownLog
 	if restarted { // its disk may have been wiped or restored

@@ -131,7 +131,6 @@ func (s *Spread) addPeerStates(r *Receipt) {
 	}
 }
 
-// noMatchNote returns the note for a purge that matched nothing, or "".
 func (r *Receipt) noMatchNote() string {
 	switch n := r.Counts; {
 	case r.Local || n.Memory+n.Disk > 0 || !n.MemoryCounted:
@@ -170,7 +169,6 @@ func (s *Spread) Wait(ctx context.Context, id ID) (Receipt, error) {
 	}
 }
 
-// receiptByEntryID returns the local receipt of an entry.
 func (l *Log) receiptByEntryID(source EntryID) (Receipt, bool) {
 	l.mu.Lock()
 	var r record
@@ -243,7 +241,6 @@ func (s *Spread) removeCountWaiter(source EntryID, replies chan Node) {
 	}
 }
 
-// deliverCount passes a peer's count to the callers that are waiting for it.
 func (s *Spread) deliverCount(from string, m *message) {
 	n := Node{Name: from, Counts: new(m.count)}
 	s.mu.Lock()

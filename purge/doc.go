@@ -1,6 +1,6 @@
 // Package purge is the durable, replicated log of purges. The cache applies a purge (with its
-// generation tables and its sweep). This package ensures that an acknowledged purge survives
-// kill -9, power loss and full disks, and reports its progress in receipts.
+// generation tables and its sweep). This package ensures that an acknowledged purge survives kill -9,
+// power loss and full disks, and reports its progress in receipts.
 //
 // The stages of a purge:
 //
@@ -30,7 +30,7 @@
 //
 // Replication (spread.go): a process numbers its own entries from 1, without gaps. It also logs
 // the entries of all other nodes, each with its local order and its source log. A node's
-// position (vector.go) says how far it has applied and synced each log; duplicates are dropped.
+// position (vector.go) is how far it has applied and synced each log; duplicates are dropped.
 // A new purge is sent to all nodes on the cluster streams, in batches under load, and also by
 // gossip if it is small. Positions are sent every second and soon after they change. A node
 // that lacks entries requests them from a peer that has them (machine.go).
@@ -41,7 +41,7 @@
 // the positions (peers.go, converge.go). These decisions are a state machine, which the
 // simulation (sim_test.go) runs with the real log and injected faults.
 //
-// Lock order: Log.applying (held while the cache applies a purge, which may wait for the
+// Lock order: Log.applyLock (held while the cache applies a purge, which may wait for the
 // sweep), then Log.mu (queue, index, keys, watchers), which is never held during I/O. After
 // Open, only Run writes files. Receipt, List and Replay open the files separately to read them.
 package purge

@@ -41,7 +41,6 @@ func TestDocs(t *testing.T) {
 	}
 }
 
-// withCommas formats a number with thousands separators.
 func withCommas(n int) string {
 	text := fmt.Sprint(n)
 	for i := len(text) - 3; i > 0; i -= 3 {

@@ -113,7 +113,6 @@ const (
 	purgesMax      = 10_000
 )
 
-// Decoding errors.
 var (
 	errNewer   = errors.New("was written by a newer edge: run that version, or remove the directory, which purges the entire cache")
 	errDamaged = errors.New("is damaged")
@@ -154,7 +153,6 @@ func appendEntry(b []byte, e *Entry) []byte {
 	return b
 }
 
-// setSoftPurgeTimes sets At of each soft purge to the entry's time.
 func (e *Entry) setSoftPurgeTimes() {
 	for i := range e.Purges {
 		if e.Purges[i].Soft {
@@ -222,7 +220,6 @@ func decodeEntry(b []byte) (Entry, error) {
 	return e, nil
 }
 
-// run reads one run of purges into e.
 func (d *decoder) run(e *Entry) {
 	kind, soft := purged.Kind(d.byte()), d.byte()
 	d.bad = d.bad || kind < purged.URL || kind > purged.Everything || soft > 1

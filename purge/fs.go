@@ -19,7 +19,6 @@ type filesystem interface {
 	syncDir(dir string) error // makes the directory's entries durable
 }
 
-// file is one open file; offsets are always explicit.
 type file interface {
 	io.ReaderAt
 	io.WriterAt
@@ -28,7 +27,6 @@ type file interface {
 	Truncate(size int64) error
 }
 
-// osFS is the real file system.
 type osFS struct{}
 
 func (osFS) mkdir(path string) error { return os.MkdirAll(path, 0o750) }

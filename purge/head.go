@@ -119,7 +119,7 @@ func decodeHead(b []byte) (h head, err error) {
 	h.last = binary.LittleEndian.Uint64(b[52:])
 	h.nextNumber = binary.LittleEndian.Uint64(b[60:])
 	h.sweptBoot = binary.LittleEndian.Uint64(b[68:])
-	if version == 1 { // all entries are its own
+	if version == 1 { // version 1 has only local entries
 		h.marks = []mark{{log: h.incarnation, number: max(h.nextNumber, 1) - 1}}
 		return h, nil
 	}
@@ -156,7 +156,6 @@ func decodeMarks(b []byte, start, limit int) (marks []mark, err error) {
 	return marks, nil
 }
 
-// headFile is the open head file and its current content.
 type headFile struct {
 	file    file
 	head    head

@@ -22,7 +22,6 @@ func (l *lag) update(number, ours uint64, now time.Time) {
 	}
 }
 
-// updateLags records how far each peer is behind.
 func (m *machine) updateLags() {
 	// Skip logs that have long been idle, since some nodes may have evicted them.
 	recent := sortedLogs(m.logs, func(_ Incarnation, t *logState) bool {

@@ -47,7 +47,6 @@ func (s *Spread) purgeSpellings(ctx context.Context, r *Request) error {
 	return flush()
 }
 
-// hasFirstReleasePeer reports whether any member runs the first release.
 func (m *machine) hasFirstReleasePeer() bool {
 	for _, p := range m.peers {
 		if p.FirstRelease && p.isMember() {
@@ -95,7 +94,6 @@ func spellings(t *Target) (all []Target) {
 	return all
 }
 
-// lowerEscapes converts the percent-escapes of a canonical target to lower case.
 func lowerEscapes(name string) string {
 	b := []byte(name)
 	for i := 0; i+2 < len(b); i++ {

@@ -120,7 +120,7 @@ type Log struct {
 	failing atomic.Bool
 	// writeErr is the result of that write.
 	writeErr atomic.Pointer[error]
-	// headDue asks Run to write the head, and to keep trying.
+	// headDue makes Run write the head, retrying until it succeeds.
 	headDue       atomic.Bool
 	nextNumber    uint64 // local number of the next entry, from any source
 	lastOwnNumber uint64 // source number of this process's last entry
@@ -181,7 +181,6 @@ type record struct {
 	counted      bool
 }
 
-// pendingPurge is a purge that is waiting to be written to the log.
 type pendingPurge struct {
 	entry       Entry
 	raw         []byte
@@ -193,7 +192,6 @@ type pendingPurge struct {
 	err       error
 }
 
-// purgeSource identifies where a purge comes from.
 type purgeSource uint8
 
 const (
@@ -478,7 +476,6 @@ func (l *Log) append(tail *segment, frame []byte) error {
 	return nil
 }
 
-// ensureTail starts a new segment if the tail is missing, failed or full.
 func (l *Log) ensureTail() error {
 	if l.tail != nil && !l.tailFailed && l.segments[len(l.segments)-1].size < l.tuning.segmentBytes {
 		return nil

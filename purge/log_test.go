@@ -27,7 +27,6 @@ func failOn(err error, part string, ops ...string) func(op, path string) error {
 	}
 }
 
-// mustPurgeURLs purges count URLs, numbered from from, and returns the receipts.
 func mustPurgeURLs(t *testing.T, n *testNode, from, count int) (all []Receipt) {
 	t.Helper()
 	for i := range count {
@@ -40,7 +39,6 @@ func mustPurgeURLs(t *testing.T, n *testNode, from, count int) (all []Receipt) {
 	return all
 }
 
-// paths returns the URL paths in the receipts, in order.
 func paths(all []Receipt) (names []string) {
 	for _, r := range all {
 		for _, url := range r.Targets {

@@ -111,7 +111,7 @@ type logState struct {
 	highest       uint64 // the highest entry number known to exist
 	missing       uint64 // a missing entry, announced at missingSince; 0 if none
 	missingSince  time.Time
-	goal          uint64    // the fence stays until this is reached
+	goal          uint64    // the fence stays until number reaches this
 	durableGoal   uint64    // the highest goal saved in the head
 	advancedAt    int64     // when number last advanced, in Unix milliseconds
 	lastPurge     int64     // latest possible time of the highest entry, in Unix milliseconds
@@ -167,7 +167,7 @@ type machine struct {
 	adopting            bool
 	comparedWithAllOnce bool // see mayFetchFromPeers
 
-	marksChanged bool // since the head was last written
+	marksChanged bool // marks changed since the last head write
 }
 
 // newMachine initializes a machine from the log. standalone means that no other node is configured.
@@ -269,7 +269,6 @@ func (m *machine) has(id EntryID) bool {
 	return inFlight || t.numberSet.has(id.Number)
 }
 
-// addOwn records this node's durable purges and broadcasts them.
 func (m *machine) addOwn(ids []EntryID, rawEntries [][]byte) {
 	t := m.logForUpdate(m.ownLog)
 	var small [][]byte
@@ -288,7 +287,6 @@ func (m *machine) addOwn(ids []EntryID, rawEntries [][]byte) {
 	}
 }
 
-// receive handles a message from a peer.
 func (m *machine) receive(from string, msg *message) {
 	p := m.peer(from)
 	if p == nil {
@@ -365,7 +363,6 @@ func (t *logState) noteAnnounced(number uint64, now time.Time) {
 	}
 }
 
-// setInFlight marks or unmarks a received entry as waiting to be written to the log.
 func (m *machine) setInFlight(id EntryID, bytes int, inFlight bool) {
 	t := m.logs[id.Log]
 	if t == nil {
@@ -398,7 +395,6 @@ func (m *machine) onApplied(id EntryID) {
 	}
 }
 
-// onProgress updates a log's timers after its position has advanced.
 func (m *machine) onProgress(t *logState) {
 	t.advancedAt, t.trimmedSince, t.noSourceSince = m.wallMillis, time.Time{}, time.Time{}
 	t.highest = max(t.highest, t.number)
@@ -408,7 +404,6 @@ func (m *machine) onProgress(t *logState) {
 	}
 }
 
-// tick does the periodic work.
 func (m *machine) tick() {
 	m.requestMissing()
 	m.updateContact()
@@ -431,7 +426,6 @@ func (m *machine) tick() {
 	m.sendDelta()
 }
 
-// logPosition returns this node's position in one log.
 func (m *machine) logPosition(log Incarnation, t *logState) logPosition {
 	l := logPosition{log: log, number: t.number, floor: min(m.floor(log), t.number), age: uint64(max(0, m.wallMillis-t.advancedAt))}
 	l.lastPurgeAge = uint64(max(0, m.wallMillis-t.lastPurge))
@@ -462,7 +456,6 @@ func (m *machine) sendDelta() {
 	}
 }
 
-// position builds a message with this node's position in the given logs.
 func (m *machine) position(logs []Incarnation) *positionMessage {
 	msg := &positionMessage{ownLog: m.ownLog, fenced: m.fenced, time: m.wallMillis}
 	msg.logs = slices.Grow(msg.logs, len(logs))

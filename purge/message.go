@@ -17,12 +17,10 @@ const (
 	// messageBytesMax is the largest message that a cluster stream accepts.
 	messageBytesMax = 256 << 10
 	// partBytes is the size of the parts of an entry that is too large for one message.
-	partBytes = 128 << 10
-	// entriesMax limits the entries in one message.
+	partBytes  = 128 << 10
 	entriesMax = 4096
 )
 
-// Kinds of messages.
 const (
 	kindPosition     uint8 = iota + 1 // the sender's position
 	kindEntries                       // entries from any logs
@@ -46,7 +44,6 @@ type message struct {
 	count      purged.Count
 }
 
-// positionMessage reports the sender's position in some logs.
 type positionMessage struct {
 	ownLog Incarnation // the sender's source ID
 	full   bool        // it lists all logs in which the receiver may be behind
@@ -127,7 +124,6 @@ func encodeEntries(rawEntries [][]byte, bytesMax int) (messages [][]byte) {
 	return messages
 }
 
-// fitsInMessage reports whether an encoded entry fits in one message.
 func fitsInMessage(raw []byte) bool { return len(raw) < messageBytesMax-64 }
 
 func appendEntryID(b []byte, id EntryID) []byte {
@@ -146,7 +142,7 @@ func encodePart(id EntryID, total, offset uint64, part []byte) []byte {
 
 func encodeCountRequest(id EntryID) []byte { return appendEntryID(messageHeader(kindCountRequest), id) }
 
-// The stages of a count. Older releases read every stage but countedAll as unfinished.
+// Progress values in a count message. Older releases treat all but countedAll as unfinished.
 const (
 	countedAll    = 1
 	countedMemory = 2

@@ -15,7 +15,6 @@ import (
 	"edgecdn/cache/purged"
 )
 
-// sampleMessages returns messages of every kind.
 func sampleMessages() map[string][]byte {
 	log, other := Incarnation{0xfe, 1, 2}, Incarnation{0xab, 1}
 	position := positionMessage{ownLog: log, full: true, fenced: true, time: 1763800001000, logs: []logPosition{{other, 300, 17, 301, 1500, 9000}, {log, 5, 0, 0, 0, 0}}}

@@ -14,7 +14,7 @@ import (
 // be kept.
 type oracle struct {
 	next       int
-	version    map[int]string // URL of a version
+	version    map[int]string // the URL of each version
 	mustBeGone map[int]bool   // an acknowledged purge followed the version
 	mayBeGone  map[int]bool   // any purge followed the version, acknowledged or not
 	stored     []int
@@ -175,7 +175,6 @@ func modelOneLog(t *testing.T, rng *rand.Rand) {
 	}
 }
 
-// randomFault makes some calls fail some of the time.
 func randomFault(rng *rand.Rand) func(op, path string) error {
 	rng = rand.New(rand.NewPCG(rng.Uint64(), 2)) // a separate generator, because Run's goroutine uses it
 	bad := map[string]bool{}

@@ -35,7 +35,6 @@ const (
 	All Kind = "all"
 )
 
-// kinds maps each purged.Kind to its Kind.
 var kinds = map[purged.Kind]Kind{
 	purged.URL: URL, purged.Prefix: Prefix, purged.Host: Host, purged.Group: Group, purged.Everything: All,
 }
@@ -189,7 +188,6 @@ func syntaxProblem(text string) string {
 	return ""
 }
 
-// cutAuthority splits text at the start of the path or query.
 func cutAuthority(text string) (hostPort, rest string) {
 	if i := strings.IndexAny(text, "/?"); i >= 0 {
 		return text[:i], text[i:]
@@ -243,7 +241,6 @@ func (r *Request) fingerprint() (sum [16]byte) {
 	return sum
 }
 
-// isPlainText reports whether text is valid UTF-8 without control characters.
 func isPlainText(text string) bool {
 	for _, r := range text {
 		if r < ' ' || r == 0x7f {

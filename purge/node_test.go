@@ -29,16 +29,15 @@ type fakeCache struct {
 	disk    *fakeStore
 }
 
-// fakeStore holds the stored objects by URL.
 type fakeStore struct {
 	owner Incarnation
-	boot  uint64       // the last start
+	boot  uint64       // the latest boot number
 	lost  map[int]bool // versions that claim has deleted because a boot number was repeated
 	all   map[string][]object
 }
 
 type object struct {
-	order   uint64 // at the start of its fetch
+	order   uint64 // the order when its fetch began
 	version int
 }
 
@@ -117,7 +116,6 @@ func (c *fakeCache) store(url string, version int) {
 	c.disk.all[url] = append(c.disk.all[url], object{c.order, version})
 }
 
-// served returns the versions of a URL that would be served.
 func (c *fakeCache) served(url string) (versions []int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -167,7 +165,6 @@ func requestOf(kind Kind, host string, texts ...string) Request {
 	return r
 }
 
-// syncBuffer is a buffer that is safe for concurrent use.
 type syncBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -197,7 +194,6 @@ type testNode struct {
 
 const testDir = "data/purge"
 
-// smallTuning returns limits that are small enough for tests to reach.
 func smallTuning(fsys filesystem) tuning {
 	t := defaultTuning
 	t.fs = fsys
@@ -206,7 +202,6 @@ func smallTuning(fsys filesystem) tuning {
 	return t
 }
 
-// startNode opens and runs a log.
 func startNode(t *testing.T, tune tuning, disk *fakeStore) *testNode {
 	t.Helper()
 	n, err := tryNode(tune, disk)
@@ -257,10 +252,8 @@ func (n *testNode) purgeURL(url string) (Receipt, error) {
 
 func urlOf(i int) string { return fmt.Sprintf("https://www.example.com/%d", i) }
 
-// verifyNoLeaks runs the tests and fails if goroutines outlive them.
 func verifyNoLeaks(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// waitFor polls until ok returns true.
 func waitFor(t *testing.T, ok func() bool) {
 	t.Helper()
 	deadline := time.After(20 * time.Second)

@@ -11,7 +11,6 @@ import (
 	"edgecdn/cache/purged"
 )
 
-// resetPositions clears the lookup maps and the state of all logs.
 func (l *Log) resetPositions() {
 	l.numberByID, l.positions, l.byLog = map[ID]uint64{}, versionVector{}, map[Incarnation]*sourceIndex{}
 	l.archived = map[Incarnation]uint64{}
@@ -30,7 +29,6 @@ func (l *Log) loadMarks(h *head) {
 	}
 }
 
-// nextHead returns a head that reflects the current state of the log.
 func (l *Log) nextHead() head {
 	next := l.head.head
 	next.nextNumber, next.sweptBoot = l.nextNumber, l.sweptBoot
@@ -84,7 +82,6 @@ func (l *Log) updateHead(k headUpdate) error {
 	return nil
 }
 
-// headUpdate is a set of changes to the head.
 type headUpdate struct {
 	lastContact int64
 	goals       map[Incarnation]uint64

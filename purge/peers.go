@@ -32,7 +32,6 @@ const (
 	milestonesMax = 64
 )
 
-// peer is this node's state for another node.
 type peer struct {
 	Peer
 	compared     bool // it has sent a full position since it became reachable
@@ -100,7 +99,6 @@ func (m *machine) peer(name string) *peer {
 	return p
 }
 
-// updatePeers applies a membership update.
 func (m *machine) updatePeers(all []Peer) {
 	known := make(map[string]bool, len(all))
 	var arrived []*peer
@@ -206,7 +204,6 @@ func sortedLogs(logs map[Incarnation]*logState, match func(Incarnation, *logStat
 
 func compareLogs(a, b Incarnation) int { return bytes.Compare(a[:], b[:]) }
 
-// unconvergedPurge is one of this node's purges that has not reached all members.
 type unconvergedPurge struct {
 	number uint64
 	at     time.Time

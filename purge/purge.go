@@ -72,7 +72,6 @@ func (l *Log) wait(ctx context.Context, p *pendingPurge) (Receipt, error) {
 	return Receipt{}, ErrNotDurable // should not happen: write has indexed the entry
 }
 
-// committedReceipt returns the receipt of a purge that was just written to the log.
 func (l *Log) committedReceipt(p *pendingPurge) (Receipt, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -32,7 +32,6 @@ const (
 	Swept State = "swept"
 )
 
-// targetsShown bounds Receipt.Targets.
 const targetsShown = 100
 
 // Receipt is the status of a purge. The admin API returns it as JSON.

@@ -98,8 +98,8 @@ func (l *Log) recover(found bool) error {
 	l.base = l.nextNumber - uint64(len(l.index))
 	l.updateGauges()
 	if err := l.head.write(l.nextHead()); err != nil {
-		// The node can serve: no entry is logged before a new segment has written the head. If
-		// the next start has the same boot number, the store notices that and empties itself.
+		// The node can still serve: no entry is logged until a new segment has written the head. If the
+		// next start repeats the boot number, the store detects that and empties itself.
 		l.stats.Errors.Add(1)
 		l.headDue.Store(true)
 		l.logger.Error("cannot write the purge log: purges are not durable until its disk is writable", "err", err)
@@ -115,7 +115,6 @@ func (l *Log) recover(found bool) error {
 	return nil
 }
 
-// listSegments returns the sorted sequence numbers of the segment files.
 func (l *Log) listSegments() ([]uint64, error) {
 	names, err := l.tuning.fs.list(l.cfg.Dir)
 	if err != nil {
@@ -201,7 +200,6 @@ func (l *Log) checkHeadIsCurrent(present []uint64) error {
 	return nil
 }
 
-// readSegment reads a whole segment file.
 func (l *Log) readSegment(sequence uint64) ([]byte, error) {
 	f, err := l.tuning.fs.open(segmentPath(l.cfg.Dir, sequence))
 	if err != nil {
@@ -307,7 +305,6 @@ func (l *Log) loadEntry(s *segment, e *Entry, offset int64, raw []byte) {
 	}
 }
 
-// loadSwept applies a sweep record to the index.
 func (l *Log) loadSwept(body []byte) error {
 	n, err := decodeSweepRecord(body)
 	if err != nil {

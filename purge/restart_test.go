@@ -13,7 +13,6 @@ import (
 	"time"
 )
 
-// segmentBytes returns the total size of the segment files.
 func (m *memFS) segmentBytes() (size int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -75,7 +75,6 @@ func segmentPath(dir string, sequence uint64) string {
 	return filepath.Join(dir, segmentName(sequence))
 }
 
-// parseSegmentName is the inverse of segmentName.
 func parseSegmentName(name string) (uint64, bool) {
 	digits, ok := strings.CutSuffix(name, segmentSuffix)
 	sequence, err := strconv.ParseUint(digits, 16, 64)
@@ -143,7 +142,6 @@ type sweepRecord struct {
 	counts []sweepCount
 }
 
-// sweepCount is the sweep's match count for one entry.
 type sweepCount struct {
 	number, memory, disk uint64
 	counted              bool // false if the counts are unknown

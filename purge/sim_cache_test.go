@@ -1,7 +1,5 @@
 package purge
 
-// sim_cache_test.go implements the cache of a simulated node.
-
 import (
 	"context"
 	"fmt"

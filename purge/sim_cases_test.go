@@ -54,7 +54,7 @@ func (s *sim) startNodes(which ...int) {
 	}
 }
 
-// state returns the state of p on the node with index of, as reported by the node with index by.
+// state returns the state of p on s.nodes[of], as reported by s.nodes[by].
 func (s *sim) state(by, of int, p *simPurge) State {
 	for _, state := range s.nodes[by].machine.peerStates(p.source, p.time) {
 		if state.name == s.nodes[of].name {

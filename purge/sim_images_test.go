@@ -1,7 +1,5 @@
 package purge
 
-// sim_images_test.go takes and restores snapshots of the simulated disks.
-
 import (
 	"maps"
 	"math/rand/v2"
@@ -12,7 +10,6 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// simImage is a snapshot of a node's disk.
 type simImage struct {
 	fsys    *memFS
 	disk    simDisk
@@ -21,7 +18,6 @@ type simImage struct {
 	reported, reportedGoals, evicted map[Incarnation]uint64
 }
 
-// copy returns a copy of the current files.
 func (m *memFS) copy() *memFS {
 	dead := m.dead
 	defer func() { m.dead = dead }()
@@ -45,7 +41,6 @@ func (s *sim) restore(n *simNode, image *simImage) {
 	s.start(n)
 }
 
-// snapshotOrRestore randomly takes a snapshot of a node, or restores it from any node's snapshot.
 func (s *sim) snapshotOrRestore(n *simNode) {
 	switch s.rng.IntN(4) {
 	case 0:

@@ -1,13 +1,10 @@
 package purge
 
-// sim_members_test.go simulates cluster membership.
-
 import (
 	"maps"
 	"slices"
 )
 
-// updateMembers sends a node its current view of the membership.
 func (s *sim) updateMembers(n *simNode) {
 	all := []Peer{{Name: n.name, Self: true, Gone: n.name == s.gone}}
 	for _, other := range s.nodes {

@@ -14,7 +14,6 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// injectFault applies a random fault or recovery step.
 func (s *sim) injectFault() {
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
 	switch s.rng.IntN(12) {
@@ -132,7 +131,6 @@ func (s *sim) updateLinks() {
 	}
 }
 
-// runScenario runs the scenario of one seed.
 func runScenario(t testing.TB, seed uint64) *sim { return runScenarioWith(t, seed, fullBarrier, false) }
 
 func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *sim {
@@ -254,7 +252,6 @@ func TestSimulationSeeds(t *testing.T) {
 	}
 }
 
-// TestSoakSimulation runs 10,000 seeds from a random start.
 func TestSoakSimulation(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
 		t.Skip("EDGE_SOAK is not set")

@@ -31,7 +31,6 @@ func (s *sim) hopDelay() time.Duration {
 	return time.Duration(s.sharing.rng.Int64N(int64(20 * time.Millisecond)))
 }
 
-// randomPeerFetch makes a node fetch a random URL through other nodes.
 func (s *sim) randomPeerFetch(n *simNode) {
 	if n.up {
 		s.fetchViaPeers(n, s.sharing.rng.IntN(simURLs), 1+s.sharing.rng.IntN(2), func(int) {})

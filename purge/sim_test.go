@@ -17,7 +17,6 @@ import (
 	"edgecdn/cache/purged"
 )
 
-// simNode is one node.
 type simNode struct {
 	name          string
 	up            bool
@@ -319,10 +318,8 @@ func (s *sim) purgeAndAdopt(n *simNode, a action) {
 	})
 }
 
-// wall returns a node's wall-clock time.
 func (s *sim) wall(n *simNode) time.Time { return simEpoch.Add(s.now + n.skew + s.skipped) }
 
-// durableNumber returns the durable position in a log.
 func (l *Log) durableNumber(log Incarnation) uint64 {
 	if r := l.positions[log]; r != nil {
 		return r.number
@@ -378,7 +375,6 @@ func (s *sim) applyEntry(n *simNode, e Entry, raw []byte) {
 	s.afterIfAlive(n, s.syncDelay(), func() { s.commit(n) })
 }
 
-// syncDelay returns the duration of a disk sync. Occasionally the disk stalls.
 func (s *sim) syncDelay() time.Duration {
 	if s.rng.IntN(50) == 0 && s.dropRate > 0 {
 		return time.Duration(s.rng.IntN(1000)) * time.Millisecond

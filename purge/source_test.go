@@ -16,7 +16,6 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// shutDown stops a node cleanly.
 func (s *sim) shutDown(n *simNode) {
 	s.commit(n)
 	if err := n.log.Close(); err != nil {

@@ -115,7 +115,6 @@ func (s *Spread) Begin() {
 	}
 }
 
-// refreshPeers passes the current membership to the machine.
 func (s *Spread) refreshPeers() {
 	searching := s.mesh.Searching() // before Peers, so that false implies a complete list
 	s.step(event{kind: evPeers, peers: s.mesh.Peers(), ok: searching})
@@ -223,7 +222,6 @@ func (s *Spread) loop(ctx context.Context) {
 	}
 }
 
-// drain handles all events in the inbox.
 func (s *Spread) drain() {
 	s.inboxMu.Lock()
 	events := s.inbox
@@ -306,7 +304,6 @@ func trySend(to chan action, a action) bool {
 	}
 }
 
-// applyLoop applies the entries from other nodes, one at a time.
 func (s *Spread) applyLoop(ctx context.Context) {
 	for {
 		select {
@@ -323,7 +320,6 @@ func (s *Spread) applyLoop(ctx context.Context) {
 	}
 }
 
-// serveLoop responds to peers' requests for entries.
 func (s *Spread) serveLoop(ctx context.Context) {
 	for {
 		select {
@@ -381,7 +377,6 @@ func (s *Spread) headLoop(ctx context.Context) {
 	}
 }
 
-// batchEvents converts the results of a committed batch into events for the machine.
 func batchEvents(batch []*pendingPurge) (all []event) {
 	own, applied, failed := event{kind: evOwnDurable}, event{kind: evApplied}, event{kind: evFailed}
 	for _, p := range batch {

@@ -8,7 +8,6 @@ import (
 	"time"
 )
 
-// sweptPerFrame limits the entries in one sweep record.
 const sweptPerFrame = 10_000
 
 // followSweep records the sweep's progress in the log, and trims the log.
@@ -67,7 +66,6 @@ func byOrder(r record, order uint64) int {
 	return 0
 }
 
-// writeSweepRecord appends a frameSwept to the log.
 func (l *Log) writeSweepRecord(order uint64, at int64, all []sweepCount) error {
 	if err := l.ensureTail(); err != nil {
 		return err
@@ -81,7 +79,6 @@ func (l *Log) writeSweepRecord(order uint64, at int64, all []sweepCount) error {
 	return nil
 }
 
-// markSwept stores the counts in the index and notifies watchers.
 func (l *Log) markSwept(from int, at int64, passed []record) {
 	l.mu.Lock()
 	for i := range passed {

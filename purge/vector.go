@@ -17,7 +17,6 @@ type numberSet struct {
 	ahead  map[uint64]struct{}
 }
 
-// has reports whether number is in the set.
 func (r *numberSet) has(number uint64) bool {
 	_, ok := r.ahead[number]
 	return ok || number <= r.number
