@@ -75,7 +75,7 @@ func (up *upstream) sendWithCookie(m message, scratch *any) (*http.Response, []F
 	if r := client.FromContext(m.Context()); r != nil {
 		m.cookie.tag, secure = r.AffinityCookie(name), r.Scheme == "https"
 	}
-	resp, fields, err := listed(up.roundTrip(m, scratch))
+	resp, fields, err := up.roundTrip(m, scratch)
 	if tag := endpointTag(m.cookie.servedBy); m.cookie.servedBy != "" && tag != m.cookie.tag {
 		cookie := http.Cookie{Name: name, Value: tag, Path: "/", HttpOnly: true, Secure: secure, SameSite: http.SameSiteLaxMode}
 		if secure { // it is not a credential, and pages on other sites need it too

@@ -14,6 +14,7 @@ package origin
 // response goes to the caller, with the response's body (answer.go).
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ import (
 	"time"
 
 	"github.com/zeebo/xxh3"
+	"golang.org/x/net/http/httpguts"
 
 	"edgecdn/internal/resend"
 	"edgecdn/pool"
@@ -129,25 +131,42 @@ func (m *message) idempotent() bool {
 	return !m.has("upgrade") && m.replayable()
 }
 
-// run sends the request until it is answered or given up.
-func (c *call) run() (*http.Response, []Field, error) {
-	if err := c.checkLasting(); err != nil {
-		closeBody(c.Request)
-		return nil, nil, c.up.count(err)
+// roundTrip sends m to the origin's endpoints until an attempt succeeds or no retry is allowed.
+func (up *upstream) roundTrip(m message, scratch *any) (*http.Response, []Field, error) {
+	up.stats.Requests.Add(1)
+	m.host = cmp.Or(up.cfg.host(up.base), m.Host)
+	if !httpguts.ValidHostHeader(m.host) || strings.ContainsAny(m.host, "/?#@\\") {
+		closeBody(m.Request)
+		return nil, nil, up.count(errorf(KindRequest, "%q is not a valid host", m.host))
 	}
-	c.up.budget.request(time.Now())
+	m.host = cmp.Or(m.host, up.base.Host)
+	c := newCall(up, m, scratch)
+	if err := c.checkLasting(); err != nil {
+		closeBody(m.Request)
+		return nil, nil, up.count(err)
+	}
+	up.budget.request(time.Now())
 	if c.body != nil {
 		defer c.body.finish()
 		if err := c.hold(); err != nil {
-			return nil, nil, c.up.count(err)
+			return nil, nil, up.count(err)
 		}
 	}
 	for {
-		t := c.first()
+		var t *try
+		if c.tries == 0 && c.mayHedge() {
+			t = c.hedged()
+		} else if t = c.begin(c.hint); t.err == nil {
+			c.send(t)
+		}
 		c.record(t)
 		wait, ok := c.repeat(t)
 		if !ok {
-			return c.deliver(t)
+			resp, fields, err := c.deliver(t)
+			if err == nil && up.cfg.Locations {
+				up.ownLocation(&m, resp.Header, fields)
+			}
+			return listed(resp, fields, err)
 		}
 		t.discard()
 		if wait > 0 {
@@ -156,7 +175,7 @@ func (c *call) run() (*http.Response, []Field, error) {
 			case <-timer.C:
 			case <-c.Context().Done():
 				timer.Stop()
-				return nil, nil, c.up.count(contextError(c.Context()))
+				return nil, nil, up.count(contextError(c.Context()))
 			}
 		}
 	}
@@ -183,18 +202,6 @@ func (c *call) hold() error {
 func (c *call) streamsBody() bool {
 	length := bodyLength(c.Request)
 	return length < 0 || length > heldEach || c.has("expect")
-}
-
-// first is the next try; the very first may be hedged.
-func (c *call) first() *try {
-	if c.tries == 0 && c.mayHedge() {
-		return c.hedged()
-	}
-	t := c.begin(c.hint)
-	if t.err == nil {
-		c.send(t)
-	}
-	return t
 }
 
 // begin picks an endpoint. Where there is none the try has ended.

@@ -20,6 +20,8 @@ const (
 	protocolH2 = "h2"
 )
 
+// endpoint holds the connections to one address. It enforces the timeout of each phase of a request,
+// and leaves retries to its caller.
 type endpoint struct {
 	dialer *dialer
 	h1     *h1Client
@@ -46,8 +48,8 @@ type spareConn struct {
 
 const spareTime = 5 * time.Second
 
-// newSender returns the sender to an endpoint at address. It opens no connection.
-func newSender(up *upstream, address string) sender {
+// newSender returns the endpoint at address. It opens no connection.
+func newSender(up *upstream, address string) *endpoint {
 	e := &endpoint{
 		dialer: &dialer{up: up, address: address}, fixed: up.cfg.Protocol,
 		learning: make(chan struct{}, 1), spare: make(chan spareConn, 1),
@@ -62,6 +64,8 @@ func newSender(up *upstream, address string) sender {
 	return e
 }
 
+// retire closes connections as they become idle. It is called once. Requests in flight finish normally,
+// and others may still start afterwards.
 func (e *endpoint) retire() {
 	e.h1.retire()
 	e.h2.retire()
@@ -73,7 +77,11 @@ func (e *endpoint) retire() {
 	}
 }
 
-// roundTrip sends m.
+// roundTrip sends m over HTTP/1.1 or HTTP/2 and closes its Body, possibly after returning. The response
+// headers are in Header or, if that is nil, in the list.
+//
+// Errors, including those of the response body, are *Error or context.Canceled. They are marked unsent
+// if the endpoint has seen nothing of the request. Transport.Forward describes the body.
 func (e *endpoint) roundTrip(m message) (*http.Response, []Field, error) {
 	r := m.Request
 	if err := checkTarget(m.target); err != nil {

@@ -58,7 +58,7 @@ func (b *h1Buffer) release() {
 	h1Buffers.Put(b)
 }
 
-// h1Client is a sender that speaks HTTP/1.1.
+// h1Client sends requests to one endpoint over HTTP/1.1.
 type h1Client struct {
 	cfg   *Config // with defaults
 	stats *Stats
@@ -114,14 +114,52 @@ type h1Exchange struct {
 	uploadCut   bool  // and that is why the connection was cut
 }
 
-// roundTrip sends m and returns the response, without a map of its fields, when its
-// header is here.
+// roundTrip sends m on a pooled or new connection, and returns when the response header has arrived. If a
+// reused connection turns out to be closed, it takes another, provided that m can be sent again.
 func (c *h1Client) roundTrip(m message) (*http.Response, []Field, error) {
+	x, err := c.begin(&m)
+	if err != nil {
+		return nil, nil, err
+	}
+	fresh := false
+	for replays := 0; ; replays++ {
+		conn, err := x.connect(fresh)
+		if err != nil {
+			if x.upload != nil {
+				x.upload.close()
+			}
+			x.finish(false)
+			return nil, nil, unsent(err)
+		}
+		reused := conn.used
+		sent, err := x.exchange(conn)
+		if err == nil {
+			return &x.resp, x.fields, nil
+		}
+		stale := errors.Is(err, errStale)
+		again := stale || reused && x.w == 0 && ended(err) && x.upload == nil && bodyLength(x.request.Request) == 0 && x.request.replayable()
+		if again && replays < replaysMax && x.detach(false) {
+			fresh = replays > 0 || !stale // the other idle connections are probably closed too
+			if !stale {
+				c.stats.Repeated.Add(1)
+			}
+			continue
+		}
+		if err = x.explain(err); sent == 0 {
+			err = unsent(err)
+		}
+		x.finish(false)
+		return nil, nil, err
+	}
+}
+
+// begin starts a transaction and encodes its request. It needs no connection yet.
+func (c *h1Client) begin(m *message) (*h1Exchange, error) {
 	x := m.exchange
 	if x == nil {
 		x = new(h1Exchange)
 	}
-	x.client, x.request, x.start = c, m, time.Now()
+	x.client, x.request, x.start = c, *m, time.Now()
 	if c.cfg.Timeout > 0 {
 		x.last = x.start.Add(c.cfg.Timeout)
 	}
@@ -132,16 +170,12 @@ func (c *h1Client) roundTrip(m message) (*http.Response, []Field, error) {
 	if err := x.prepare(length); err != nil {
 		closeBody(m.Request)
 		x.finish(false)
-		return nil, nil, unsent(err)
+		return nil, unsent(err)
 	}
 	if length > bodyHeld || length < 0 {
 		x.upload = newH1Upload(x, length)
 	}
-	if err := x.send(); err != nil {
-		x.finish(false)
-		return nil, nil, err
-	}
-	return &x.resp, x.fields, nil
+	return x, nil
 }
 
 // prepare writes the request, with its body if that is short.
@@ -174,39 +208,6 @@ func (x *h1Exchange) ofCaller(err error) error {
 		return errorf(KindResponseTimeout, "the request did not finish within %v: %w", x.client.cfg.Timeout, err)
 	}
 	return err
-}
-
-// send gives the request to connections until one has an answer.
-func (x *h1Exchange) send() error {
-	fresh := false
-	for replays := 0; ; replays++ {
-		c, err := x.connect(fresh)
-		if err != nil {
-			if x.upload != nil {
-				x.upload.close()
-			}
-			return unsent(err)
-		}
-		reused := c.used
-		sent, err := x.exchange(c)
-		if err == nil {
-			return nil
-		}
-		stale := errors.Is(err, errStale)
-		again := stale || reused && x.w == 0 && ended(err) && x.upload == nil && bodyLength(x.request.Request) == 0 && x.request.replayable()
-		if again && replays < replaysMax && x.detach(false) {
-			fresh = replays > 0 || !stale // others have most likely gone with it
-			if !stale {
-				x.client.stats.Repeated.Add(1)
-			}
-			continue
-		}
-		err = x.explain(err)
-		if sent == 0 {
-			err = unsent(err)
-		}
-		return err
-	}
 }
 
 // ended says whether an error is that of a connection that the other side closed.

@@ -107,7 +107,7 @@ func (f *fixture) arrived() {
 		senders.mu.Lock()
 		defer senders.mu.Unlock()
 		for _, s := range senders.byAddress {
-			pool := &s.(*endpoint).h1.pool
+			pool := &s.h1.pool
 			pool.mu.Lock()
 			fresh := slices.ContainsFunc(pool.resting, (*h1Conn).fresh)
 			pool.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"edgecdn/relay"
 )
 
-// lastingBody is a response body of either sender.
+// lastingBody is a response body of either protocol.
 type lastingBody interface {
 	// makeLasting is called before the first Read. uncount says that a connection of its own
 	// no longer counts in Config.Connections.

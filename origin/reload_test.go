@@ -102,7 +102,7 @@ func TestBusyConnectionsAreWaitedForInBounds(t *testing.T) {
 		defer senders.mu.Unlock()
 		waiting := 0
 		for _, s := range senders.byAddress {
-			p := &s.(*endpoint).h1.pool
+			p := &s.h1.pool
 			p.mu.Lock()
 			waiting += len(p.line)
 			p.mu.Unlock()

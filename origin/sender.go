@@ -1,8 +1,6 @@
 package origin
 
-// sender.go stands between which endpoint is asked, how often and when
-// (upstream.go and what it calls) and how the bytes of one request go to one
-// endpoint and come back (who implements sender).
+// sender.go has the request that passes through the layers, and converts between header lists and maps.
 
 import (
 	"net/http"
@@ -90,20 +88,4 @@ func mapOf(fields []Field) http.Header {
 		h[name] = values[i : i+1 : i+1]
 	}
 	return h
-}
-
-// sender carries requests to one endpoint. It has its connections, it keeps the
-// time of each phase, and it tries once: whether to try again, and where, is not
-// its affair.
-type sender interface {
-	// roundTrip sends m and closes its Body, perhaps after it has returned. The
-	// fields of the response are in its Header or, where that is nil, in the list.
-	//
-	// Errors are *Error, unsent where the endpoint has not seen a byte of the
-	// request, or context.Canceled, both from here and from the response's Body.
-	// The Body is as Transport.Forward promises it.
-	roundTrip(m message) (*http.Response, []Field, error)
-	// retire closes connections as they become idle. It is called once, perhaps
-	// with requests under way, which end as they began; some may even begin after it.
-	retire()
 }

@@ -10,13 +10,13 @@ type senders struct {
 	up *upstream // the first of those that share them
 
 	mu        sync.Mutex
-	byAddress map[string]sender // nil once they are retired
+	byAddress map[string]*endpoint // nil once they are retired
 
 	homes homes
 }
 
 // to returns the sender to an endpoint.
-func (all *senders) to(address string) sender {
+func (all *senders) to(address string) *endpoint {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	s, ok := all.byAddress[address]

@@ -310,7 +310,7 @@ func (up *upstream) send(m message, scratch *any) (*http.Response, []Field, erro
 	case up.cfg.Affinity.Cookie != "":
 		return up.sendWithCookie(m, scratch)
 	}
-	return listed(up.roundTrip(m, scratch))
+	return up.roundTrip(m, scratch)
 }
 
 // listed moves a response's Header, if it has one, into the list of fields.

@@ -102,7 +102,7 @@ func needsFallback(rt *route.Route, resp *http.Response, err error) bool {
 // origin.
 func (p *Proxy) tryFallbacks(ctx context.Context, r *message.Request, failed string, asIs bool, early func(int, []message.Field)) (*http.Response, []message.Field, string) {
 	for next := r.Route.NextAfterFailure(failed); next != "" && ctx.Err() == nil; {
-		out := p.newRequestTo(ctx, r, asIs, next)
+		out := p.newRequestIn(ctx, r, asIs, next, new(fetchScratch))
 		out.early = early
 		resp, fields, err := p.forward(&out)
 		if err == nil && out.errorPage || !needsFallback(r.Route, resp, err) {

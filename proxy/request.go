@@ -99,15 +99,10 @@ type originRequest struct {
 // newRequest builds the origin request. With asIs it is the client's own, including its conditions.
 // Otherwise it is a shared fetch, whose response must suit all clients with the same key.
 func (p *Proxy) newRequest(ctx context.Context, r *message.Request, asIs bool) originRequest {
-	return p.newRequestTo(ctx, r, asIs, r.Route.Origin)
+	return p.newRequestIn(ctx, r, asIs, r.Route.Origin, new(fetchScratch))
 }
 
-// newRequestTo is newRequest for the named origin.
-func (p *Proxy) newRequestTo(ctx context.Context, r *message.Request, asIs bool, origin string) originRequest {
-	return p.newRequestIn(ctx, r, asIs, origin, new(fetchScratch))
-}
-
-// newRequestIn is newRequestTo in the given memory.
+// newRequestIn is newRequest for the named origin, in the given memory.
 func (p *Proxy) newRequestIn(ctx context.Context, r *message.Request, asIs bool, origin string, m *fetchScratch) originRequest {
 	q := p.newRequestHeader(r, asIs, origin, &m.scratch)
 	out := http.Request{Method: r.Method, Host: originHost(r, asIs), ProtoMajor: 1, ProtoMinor: 1, Proto: "HTTP/1.1"}
