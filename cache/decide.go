@@ -33,10 +33,10 @@ type decision struct {
 	fwd    message.Fwd // for Cache-Status, as is detail
 	detail string
 
-	serve       func(*proxy.Exchange) // stepProxy
-	collapse    bool                  // stepFetch, stepReload: other requests may share the fetch
-	offset      int64                 // stepFetchRange
-	uncacheable string                // why a recent response for the key was not stored
+	serve       func(*proxy.Responder) // stepProxy
+	collapse    bool                   // stepFetch, stepReload: other requests may share the fetch
+	offset      int64                  // stepFetchRange
+	uncacheable string                 // why a recent response for the key was not stored
 }
 
 // classify chooses the first step, from the request alone.

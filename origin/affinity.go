@@ -69,13 +69,13 @@ type affinityCookie struct {
 
 // sendWithCookie sends m to the endpoint in the client's affinity cookie. If another endpoint
 // serves it, the response carries a new cookie.
-func (up *upstream) sendWithCookie(m message, scratch *any) (*http.Response, []Field, error) {
+func (up *upstream) followCookie(m message, scratch *any) (*http.Response, []Field, error) {
 	name, secure := up.cfg.Affinity.Cookie, false
 	m.cookie = new(affinityCookie)
 	if r := client.FromContext(m.Context()); r != nil {
 		m.cookie.tag, secure = r.AffinityCookie(name), r.Scheme == "https"
 	}
-	resp, fields, err := up.roundTrip(m, scratch)
+	resp, fields, err := up.retry(m, scratch)
 	if tag := endpointTag(m.cookie.servedBy); m.cookie.servedBy != "" && tag != m.cookie.tag {
 		cookie := http.Cookie{Name: name, Value: tag, Path: "/", HttpOnly: true, Secure: secure, SameSite: http.SameSiteLaxMode}
 		if secure { // it is not a credential, and pages on other sites need it too

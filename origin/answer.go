@@ -13,14 +13,14 @@ import (
 )
 
 // answer puts the try's lease behind the response's body.
-func (t *try) answer(c *call) {
+func (t *attempt) wrapBody(c *call) {
 	if t.resp.Body == http.NoBody {
 		t.discard()
 		c.leave(t)
 		return
 	}
 	a := &t.body
-	*a = answer{ReadCloser: t.resp.Body, c: c, t: t}
+	*a = responseBody{ReadCloser: t.resp.Body, c: c, t: t}
 	if tunnel, ok := t.resp.Body.(io.ReadWriteCloser); ok && t.resp.StatusCode == http.StatusSwitchingProtocols {
 		t.resp.Body = &tunneled{a, tunnel}
 		return
@@ -29,14 +29,14 @@ func (t *try) answer(c *call) {
 }
 
 // answer is a response's body.
-type answer struct {
+type responseBody struct {
 	io.ReadCloser
 	c   *call
-	t   *try
+	t   *attempt
 	err error // sticky
 }
 
-func (a *answer) Read(p []byte) (int, error) {
+func (a *responseBody) Read(p []byte) (int, error) {
 	if a.err != nil {
 		return 0, a.err
 	}
@@ -61,7 +61,7 @@ func (a *answer) Read(p []byte) (int, error) {
 }
 
 // Close gives the rest of the body up, if there is any.
-func (a *answer) Close() error {
+func (a *responseBody) Close() error {
 	err := a.ReadCloser.Close()
 	if a.t.cancel != nil {
 		a.t.cancel()
@@ -75,7 +75,7 @@ func (a *answer) Close() error {
 
 // tunneled is the connection behind a 101. Its two directions are used at once.
 type tunneled struct {
-	*answer
+	*responseBody
 	tunnel io.ReadWriteCloser
 }
 

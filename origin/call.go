@@ -40,17 +40,17 @@ type call struct {
 	body     *replayBody // nil without a body
 	again    bool        // may be sent again though an endpoint has seen it
 	hint     pool.Hint
-	tries    int
+	attempts int
 	late     bool      // sent again after a timeout
 	avoid    [4]string // room for hint.Avoid
-	one      try       // the first, and what is its own
+	one      attempt   // the first, and what is its own
 	lease    pool.Lease
-	exchange h1Exchange
+	h1       h1Transaction
 	scratch  *any // of Forward's caller; nil for none
 }
 
 // try is a request under way to one endpoint, and what came of it.
-type try struct {
+type attempt struct {
 	lease   *pool.Lease
 	ctx     context.Context
 	cancel  context.CancelFunc // nil where the caller's context is used
@@ -59,7 +59,7 @@ type try struct {
 	resp    *http.Response
 	fields  []Field // of resp, where its Header is nil
 	err     error
-	body    answer
+	body    responseBody
 	lasting atomic.Bool // counted in Stats.Lasting
 }
 
@@ -80,7 +80,7 @@ func newCall(up *upstream, m message, scratch *any) *call {
 	c.user = pool.User{Client: clientHash(r.RemoteAddr), URL: xxh3.HashString(path) + 31*xxh3.HashString(m.host)}
 	c.user.Write = m.Method != http.MethodGet && m.Method != http.MethodHead
 	c.user.Upload = c.body != nil && c.streamsBody()
-	c.hint.User, c.hint.Prefer = c.user, up.senders.homes.of(r.RemoteAddr)
+	c.hint.User, c.hint.Prefer = c.user, up.endpoints.homes.of(r.RemoteAddr)
 	c.hint.AvoidTrial = !c.again
 	c.followSession()
 	if up.cfg.Pool.Policy == pool.PolicyMaglev {
@@ -104,24 +104,24 @@ func callIn(scratch *any) *call {
 	if c == nil {
 		return &call{scratch: scratch}
 	}
-	fields, stop := c.exchange.fields[:0], c.exchange.stop
+	fields, stop := c.h1.fields[:0], c.h1.stop
 	clear(fields[:cap(fields)])
 	*c = call{scratch: scratch}
-	c.exchange.fields, c.exchange.stop = fields, stop
+	c.h1.fields, c.h1.stop = fields, stop
 	return c
 }
 
 // ours says whether a try is the only one that there has been, and nobody but the
 // caller's goroutine knows of it.
-func (c *call) ours(t *try) bool {
-	return t == &c.one && t.cancel == nil && c.tries == 1 && c.body == nil
+func (c *call) ours(t *attempt) bool {
+	return t == &c.one && t.cancel == nil && c.attempts == 1 && c.body == nil
 }
 
 // leave leaves the call to the caller's next request, once all of this one is over. It
 // is for the garbage collector where somebody may still know it: a try beside this one,
 // who reads on after the end, or is about to interrupt it.
-func (c *call) leave(t *try) {
-	if c.scratch != nil && c.ours(t) && c.exchange.over {
+func (c *call) leave(t *attempt) {
+	if c.scratch != nil && c.ours(t) && c.h1.over {
 		*c.scratch = c
 	}
 }
@@ -132,7 +132,7 @@ func (m *message) idempotent() bool {
 }
 
 // roundTrip sends m to the origin's endpoints until an attempt succeeds or no retry is allowed.
-func (up *upstream) roundTrip(m message, scratch *any) (*http.Response, []Field, error) {
+func (up *upstream) retry(m message, scratch *any) (*http.Response, []Field, error) {
 	up.stats.Requests.Add(1)
 	m.host = cmp.Or(up.cfg.host(up.base), m.Host)
 	if !httpguts.ValidHostHeader(m.host) || strings.ContainsAny(m.host, "/?#@\\") {
@@ -153,14 +153,14 @@ func (up *upstream) roundTrip(m message, scratch *any) (*http.Response, []Field,
 		}
 	}
 	for {
-		var t *try
-		if c.tries == 0 && c.mayHedge() {
+		var t *attempt
+		if c.attempts == 0 && c.mayHedge() {
 			t = c.hedged()
-		} else if t = c.begin(c.hint); t.err == nil {
-			c.send(t)
+		} else if t = c.pickEndpoint(c.hint); t.err == nil {
+			c.attemptEndpoint(t)
 		}
 		c.record(t)
-		wait, ok := c.repeat(t)
+		wait, ok := c.shouldRetry(t)
 		if !ok {
 			resp, fields, err := c.deliver(t)
 			if err == nil && up.cfg.Locations {
@@ -205,10 +205,10 @@ func (c *call) streamsBody() bool {
 }
 
 // begin picks an endpoint. Where there is none the try has ended.
-func (c *call) begin(hint pool.Hint) *try {
+func (c *call) pickEndpoint(hint pool.Hint) *attempt {
 	t := &c.one
-	if c.tries > 0 || t.ctx != nil { // it may still be under way
-		t = new(try)
+	if c.attempts > 0 || t.ctx != nil { // it may still be under way
+		t = new(attempt)
 	}
 	t.ctx = c.Context()
 	lease := &c.lease
@@ -220,7 +220,7 @@ func (c *call) begin(hint pool.Hint) *try {
 		return t
 	}
 	t.lease = lease
-	c.tries++
+	c.attempts++
 	c.hint.Avoid = append(c.hint.Avoid, t.lease.Address())
 	t.start = time.Now()
 	return t
@@ -254,7 +254,7 @@ func over(ctx context.Context) bool {
 }
 
 // send sends the request to the endpoint that was picked, and tells the pool.
-func (c *call) send(t *try) {
+func (c *call) attemptEndpoint(t *attempt) {
 	out := c.message
 	if t.ctx != c.Context() || c.body != nil {
 		out.Request = c.WithContext(t.ctx)
@@ -263,9 +263,9 @@ func (c *call) send(t *try) {
 		out.Body = c.body.reader()
 	}
 	if c.ours(t) {
-		out.exchange = &c.exchange
+		out.h1 = &c.h1
 	}
-	t.resp, t.fields, t.err = c.up.senders.to(t.lease.Address()).roundTrip(out)
+	t.resp, t.fields, t.err = c.up.endpoints.get(t.lease.Address()).selectProtocol(out)
 	now := time.Now()
 	t.took = now.Sub(t.start)
 	o := pool.Outcome{Latency: t.took}
@@ -317,10 +317,10 @@ func (c *call) unwelcome(resp *http.Response) bool {
 }
 
 // good says that a try's response is one to keep.
-func (c *call) good(t *try) bool { return t.err == nil && !c.unwelcome(t.resp) }
+func (c *call) good(t *attempt) bool { return t.err == nil && !c.unwelcome(t.resp) }
 
 // repeat says whether, and after what time, the request is to be sent again.
-func (c *call) repeat(t *try) (wait time.Duration, ok bool) {
+func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 	cfg, stats := &c.up.cfg.Retries, c.up.stats
 	if c.good(t) || cfg.Off || over(c.Context()) {
 		return 0, false
@@ -351,14 +351,14 @@ func (c *call) repeat(t *try) (wait time.Duration, ok bool) {
 		stats.RetriesRefused[RefusedMethod].Add(1)
 	case c.body != nil && !c.body.replayable():
 		stats.RetriesRefused[RefusedBody].Add(1)
-	case c.tries > *cfg.Max, reason != RetryConnect && resend.Forbidden(c.Context()):
+	case c.attempts > *cfg.Max, reason != RetryConnect && resend.Forbidden(c.Context()):
 		stats.RetriesRefused[RefusedMax].Add(1)
 	case !c.up.budget.take(time.Now()):
 		stats.RetriesRefused[RefusedBudget].Add(1)
 	default:
 		stats.Retries[reason].Add(1)
 		c.late = c.late || t.err != nil && timedOut(e.Kind)
-		wait = backoff(cfg, c.tries-1)
+		wait = backoff(cfg, c.attempts-1)
 		if after > 0 && !elsewhere {
 			wait = max(wait, after)
 		}
@@ -389,7 +389,7 @@ func longest(cfg *Retries, n int) time.Duration {
 
 // retryAfter returns the time of a response's Retry-After; 0 if it has none
 // (RFC 9110 10.2.3).
-func (t *try) retryAfter(now time.Time) time.Duration {
+func (t *attempt) retryAfter(now time.Time) time.Duration {
 	value := t.field("Retry-After")
 	if seconds, err := strconv.ParseUint(value, 10, 31); err == nil {
 		return time.Duration(seconds) * time.Second
@@ -401,7 +401,7 @@ func (t *try) retryAfter(now time.Time) time.Duration {
 }
 
 // deliver gives the caller what came of the last try.
-func (c *call) deliver(t *try) (*http.Response, []Field, error) {
+func (c *call) deliver(t *attempt) (*http.Response, []Field, error) {
 	if t.err == nil {
 		t.err = c.beginLasting(t)
 	}
@@ -414,12 +414,12 @@ func (c *call) deliver(t *try) (*http.Response, []Field, error) {
 	if c.cookie != nil && c.good(t) {
 		c.cookie.servedBy = t.lease.Address()
 	}
-	t.answer(c)
+	t.wrapBody(c)
 	return t.resp, t.fields, nil
 }
 
 // discard ends a try whose response nobody wants.
-func (t *try) discard() {
+func (t *attempt) discard() {
 	if t.resp != nil {
 		_ = t.resp.Body.Close() // nobody reads it
 	}

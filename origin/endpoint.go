@@ -25,10 +25,10 @@ const (
 type endpoint struct {
 	dialer *dialer
 	h1     *h1Client
-	h2     *httpSender
-	grpc   *httpSender // has connections of its own, which are pinged less often
-	tryH2C bool        // for gRPC, though fixed is HTTP/1.1
-	fixed  string      // by configuration, "" if the handshake tells
+	h2     *h2Client
+	grpc   *h2Client // has connections of its own, which are pinged less often
+	tryH2C bool      // for gRPC, though fixed is HTTP/1.1
+	fixed  string    // by configuration, "" if the handshake tells
 
 	speaksH1, speaksH2 atomic.Bool
 	learning           chan struct{} // of one: somebody finds out
@@ -49,7 +49,7 @@ type spareConn struct {
 const spareTime = 5 * time.Second
 
 // newSender returns the endpoint at address. It opens no connection.
-func newSender(up *upstream, address string) *endpoint {
+func newEndpoint(up *upstream, address string) *endpoint {
 	e := &endpoint{
 		dialer: &dialer{up: up, address: address}, fixed: up.cfg.Protocol,
 		learning: make(chan struct{}, 1), spare: make(chan spareConn, 1),
@@ -58,9 +58,9 @@ func newSender(up *upstream, address string) *endpoint {
 		e.fixed, e.tryH2C = protocolH1, up.cfg.ProxyProtocol == ""
 	}
 	e.h1 = newH1Client(&up.cfg, up.base, up.stats, e.dialH1)
-	e.h1.address, e.h1.homes = address, &up.senders.homes
-	e.h2 = newHTTPSender(up, e.dialer, e.dialH2, pingAfter)
-	e.grpc = newHTTPSender(up, e.dialer, e.dialH2, grpcPingAfter)
+	e.h1.address, e.h1.homes = address, &up.endpoints.homes
+	e.h2 = newH2Client(up, e.dialer, e.dialH2, pingAfter)
+	e.grpc = newH2Client(up, e.dialer, e.dialH2, grpcPingAfter)
 	return e
 }
 
@@ -82,18 +82,18 @@ func (e *endpoint) retire() {
 //
 // Errors, including those of the response body, are *Error or context.Canceled. They are marked unsent
 // if the endpoint has seen nothing of the request. Transport.Forward describes the body.
-func (e *endpoint) roundTrip(m message) (*http.Response, []Field, error) {
+func (e *endpoint) selectProtocol(m message) (*http.Response, []Field, error) {
 	r := m.Request
 	if err := checkTarget(m.target); err != nil {
 		closeBody(r)
 		return nil, nil, unsent(err)
 	}
 	if m.grpc && e.tryH2C && !m.has("upgrade") {
-		return e.roundTripH2C(m)
+		return e.selectH2C(m)
 	}
 	// HTTP/2 has no Upgrade (RFC 9113 8.2.2), and its connections are everybody's.
 	if e.fixed == protocolH1 || m.has("upgrade") || e.fixed == "" && (logsIn(m.fields) || e.h1.homes.of(r.RemoteAddr) != "") {
-		return e.h1.roundTrip(m)
+		return e.h1.useConnection(m)
 	}
 	if e.fixed == "" && !e.speaksH1.Load() && !e.speaksH2.Load() {
 		if err := e.learn(r.Context(), e.probeALPN); err != nil {
@@ -102,7 +102,7 @@ func (e *endpoint) roundTrip(m message) (*http.Response, []Field, error) {
 		}
 	}
 	if e.speaksH1.Load() {
-		return e.h1.roundTrip(m)
+		return e.h1.useConnection(m)
 	}
 	if e.fixed == "" && isLargeUpload(&m) && e.offersH1(r.Context()) {
 		return e.uploadH1(m)
@@ -111,9 +111,9 @@ func (e *endpoint) roundTrip(m message) (*http.Response, []Field, error) {
 	if m.grpc {
 		h2 = e.grpc
 	}
-	resp, err := h2.roundTrip(m)
+	resp, err := h2.openStream(m)
 	if errors.Is(err, errNotH2) && (r.Body == nil || r.Body == http.NoBody) {
-		return e.h1.roundTrip(m)
+		return e.h1.useConnection(m)
 	}
 	return resp, nil, err
 }

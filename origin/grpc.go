@@ -28,17 +28,17 @@ const (
 // roundTripH2C sends a gRPC call over HTTP/2 in the clear if the endpoint speaks that, else
 // over HTTP/1.1. Without the probe, any client could make an endpoint seem to fail by
 // sending gRPC's content type.
-func (e *endpoint) roundTripH2C(m message) (*http.Response, []Field, error) {
+func (e *endpoint) selectH2C(m message) (*http.Response, []Field, error) {
 	if !e.speaksH2.Load() {
 		if err := e.learn(m.Context(), e.probeH2C); err != nil {
 			closeBody(m.Request)
 			return nil, nil, unsent(err)
 		}
 		if !e.speaksH2.Load() {
-			return e.h1.roundTrip(m)
+			return e.h1.useConnection(m)
 		}
 	}
-	resp, err := e.grpc.roundTrip(m)
+	resp, err := e.grpc.openStream(m)
 	if _, reset := errors.AsType[*relay.Status](err); blames(err) && !reset && !over(m.Context()) {
 		e.speaksH2.Store(false) // another server may have taken the address
 	}

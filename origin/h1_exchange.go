@@ -78,7 +78,7 @@ func newH1Client(cfg *Config, base *url.URL, stats *Stats, dial func(ctx context
 
 func (c *h1Client) retire() { c.pool.retire() }
 
-type h1Exchange struct {
+type h1Transaction struct {
 	client  *h1Client
 	request message
 	user    h1User
@@ -116,7 +116,7 @@ type h1Exchange struct {
 
 // roundTrip sends m on a pooled or new connection, and returns when the response header has arrived. If a
 // reused connection turns out to be closed, it takes another, provided that m can be sent again.
-func (c *h1Client) roundTrip(m message) (*http.Response, []Field, error) {
+func (c *h1Client) useConnection(m message) (*http.Response, []Field, error) {
 	x, err := c.begin(&m)
 	if err != nil {
 		return nil, nil, err
@@ -132,7 +132,7 @@ func (c *h1Client) roundTrip(m message) (*http.Response, []Field, error) {
 			return nil, nil, unsent(err)
 		}
 		reused := conn.used
-		sent, err := x.exchange(conn)
+		sent, err := x.sendAndReadHeader(conn)
 		if err == nil {
 			return &x.resp, x.fields, nil
 		}
@@ -154,10 +154,10 @@ func (c *h1Client) roundTrip(m message) (*http.Response, []Field, error) {
 }
 
 // begin starts a transaction and encodes its request. It needs no connection yet.
-func (c *h1Client) begin(m *message) (*h1Exchange, error) {
-	x := m.exchange
+func (c *h1Client) begin(m *message) (*h1Transaction, error) {
+	x := m.h1
 	if x == nil {
-		x = new(h1Exchange)
+		x = new(h1Transaction)
 	}
 	x.client, x.request, x.start = c, *m, time.Now()
 	if c.cfg.Timeout > 0 {
@@ -179,7 +179,7 @@ func (c *h1Client) begin(m *message) (*h1Exchange, error) {
 }
 
 // prepare writes the request, with its body if that is short.
-func (x *h1Exchange) prepare(length int64) error {
+func (x *h1Transaction) prepare(length int64) error {
 	out, bad := appendHead(x.buf.out[:0], &x.request, x.client.base, length)
 	if bad != nil {
 		return bad
@@ -197,7 +197,7 @@ func (x *h1Exchange) prepare(length int64) error {
 }
 
 // ofCaller returns what an error is where the caller has ended the request.
-func (x *h1Exchange) ofCaller(err error) error {
+func (x *h1Transaction) ofCaller(err error) error {
 	ctx := x.request.Context()
 	switch {
 	case canceled(ctx):
@@ -216,7 +216,7 @@ func ended(err error) bool {
 }
 
 // connect takes a connection and lets the end of the context cut it.
-func (x *h1Exchange) connect(fresh bool) (*h1Conn, error) {
+func (x *h1Transaction) connect(fresh bool) (*h1Conn, error) {
 	ctx := x.request.Context()
 	if !x.last.IsZero() {
 		within, stop := context.WithDeadline(ctx, x.last)
@@ -248,7 +248,7 @@ type watcher interface {
 }
 
 // watch lets the end of ctx interrupt the exchange.
-func (x *h1Exchange) watch(ctx context.Context) {
+func (x *h1Transaction) watch(ctx context.Context) {
 	if x.unwatch != nil || x.watcher != nil || ctx.Done() == nil {
 		return
 	}
@@ -263,7 +263,7 @@ func (x *h1Exchange) watch(ctx context.Context) {
 }
 
 // alone ends that, and says whether nobody interrupts the exchange any more.
-func (x *h1Exchange) alone() bool {
+func (x *h1Transaction) alone() bool {
 	switch {
 	case x.watcher != nil:
 		return x.watcher.Unwatch()
@@ -274,7 +274,7 @@ func (x *h1Exchange) alone() bool {
 }
 
 // interrupt cuts the exchange's connection, on any goroutine.
-func (x *h1Exchange) interrupt() {
+func (x *h1Transaction) interrupt() {
 	x.guard.Lock()
 	defer x.guard.Unlock()
 	x.interrupted = true
@@ -284,7 +284,7 @@ func (x *h1Exchange) interrupt() {
 }
 
 // exchange sends the request on c and reads the header of what comes back.
-func (x *h1Exchange) exchange(c *h1Conn) (sent int, err error) {
+func (x *h1Transaction) sendAndReadHeader(c *h1Conn) (sent int, err error) {
 	cfg := x.client.cfg
 	x.guard.Lock()
 	if x.interrupted {
@@ -296,7 +296,7 @@ func (x *h1Exchange) exchange(c *h1Conn) (sent int, err error) {
 	c.waitWrite(cfg.StallTimeout, now, x.last)
 	if x.upload == nil {
 		c.waitRead(x.request.headerTimeout(cfg), now, x.last)
-		x.w, sent, err = c.ask(x.buf.out, x.in)
+		x.w, sent, err = c.writeThenRead(x.buf.out, x.in)
 	} else if c.used && !c.fresh() {
 		err = errStale
 	} else {
@@ -312,12 +312,12 @@ func (x *h1Exchange) exchange(c *h1Conn) (sent int, err error) {
 	if err != nil && x.w == 0 {
 		return sent, err
 	}
-	return sent, x.answer()
+	return sent, x.readFinalHeader()
 }
 
 // detach takes the exchange off its connection, which goes back to the pool if it
 // can be used again; false: the exchange was interrupted.
-func (x *h1Exchange) detach(reusable bool) bool {
+func (x *h1Transaction) detach(reusable bool) bool {
 	x.guard.Lock()
 	c := x.conn
 	x.conn = nil
@@ -342,7 +342,7 @@ func (x *h1Exchange) detach(reusable bool) bool {
 
 // finish ends the exchange. It is called once its last byte has been read, or when
 // it is given up.
-func (x *h1Exchange) finish(reusable bool) {
+func (x *h1Transaction) finish(reusable bool) {
 	if x.buf == nil {
 		return
 	}
@@ -361,7 +361,7 @@ func (x *h1Exchange) finish(reusable bool) {
 
 // explain says what an error on a standing connection means, before the header or
 // in the body.
-func (x *h1Exchange) explain(err error) error {
+func (x *h1Transaction) explain(err error) error {
 	x.guard.Lock()
 	uploadErr, answered := x.uploadErr, x.answered
 	if answered && !x.uploadCut {

@@ -67,7 +67,7 @@ func ours(t *testing.T, method string, answer []byte, size int) (v verdict) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp, fields, err := client.roundTrip(message{Request: r, host: "client.example", target: "/"})
+	resp, fields, err := client.useConnection(message{Request: r, host: "client.example", target: "/"})
 	if v.err = err; err == nil {
 		v.head, v.status, v.fields = true, resp.StatusCode, fieldsOf(mapOf(fields))
 		var body bytes.Buffer

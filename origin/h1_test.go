@@ -103,7 +103,7 @@ func TestUnaskedResponses(t *testing.T) {
 func (f *fixture) arrived() {
 	f.t.Helper()
 	eventually(f.t, "it has come over loopback", func() bool {
-		senders := f.upstreamOf("o").senders
+		senders := f.upstreamOf("o").endpoints
 		senders.mu.Lock()
 		defer senders.mu.Unlock()
 		for _, s := range senders.byAddress {

@@ -27,7 +27,7 @@ const (
 var uploadBuffers = sync.Pool{New: func() any { return new([uploadBytes]byte) }}
 
 type h1Upload struct {
-	x       *h1Exchange
+	x       *h1Transaction
 	length  int64 // -1: in chunks
 	expects bool  // 100 (Continue) is waited for
 	answers chan bool
@@ -37,7 +37,7 @@ type h1Upload struct {
 	closing sync.Once
 }
 
-func newH1Upload(x *h1Exchange, length int64) *h1Upload {
+func newH1Upload(x *h1Transaction, length int64) *h1Upload {
 	u := &h1Upload{x: x, length: length, done: make(chan struct{})}
 	if strings.EqualFold(firstOf(x.request.fields, "expect"), "100-continue") {
 		u.expects, u.answers = true, make(chan bool, 1)

@@ -22,18 +22,18 @@ func (c *call) mayHedge() bool {
 
 // hedged is a first try and, if it is late, a second beside it. It returns the
 // better of the two.
-func (c *call) hedged() *try {
-	one := c.begin(c.hint)
+func (c *call) hedged() *attempt {
+	one := c.pickEndpoint(c.hint)
 	if one.err != nil {
 		return one
 	}
 	delay, ok := c.up.delays.late(time.Now())
 	if !ok || !c.up.pool.HasAlternative(c.hint) {
-		c.send(one)
+		c.attemptEndpoint(one)
 		return one
 	}
 	one.detach()
-	back := make(chan *try, 2) // both find room, whoever still listens
+	back := make(chan *attempt, 2) // both find room, whoever still listens
 	go c.fly(one, back)
 	timer := time.NewTimer(max(delay, c.up.cfg.Hedging.DelayMin))
 	defer timer.Stop()
@@ -72,14 +72,14 @@ func (c *call) hedged() *try {
 }
 
 // second picks another endpoint, nil if there is none or no budget.
-func (c *call) second() *try {
+func (c *call) second() *attempt {
 	if !c.up.budget.take(time.Now()) {
 		c.up.stats.RetriesRefused[RefusedBudget].Add(1)
 		return nil
 	}
 	hint := c.hint
 	hint.Only, hint.AvoidTrial = true, true // two trials at once would prove nothing
-	t := c.begin(hint)
+	t := c.pickEndpoint(hint)
 	if t.err != nil {
 		c.up.budget.giveBack(time.Now())
 		return nil
@@ -89,10 +89,10 @@ func (c *call) second() *try {
 }
 
 // detach gives the try a context of its own.
-func (t *try) detach() { t.ctx, t.cancel = context.WithCancel(t.ctx) }
+func (t *attempt) detach() { t.ctx, t.cancel = context.WithCancel(t.ctx) }
 
-func (c *call) fly(t *try, back chan<- *try) {
-	c.send(t)
+func (c *call) fly(t *attempt, back chan<- *attempt) {
+	c.attemptEndpoint(t)
 	back <- t
 }
 

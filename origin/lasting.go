@@ -70,7 +70,7 @@ func (c *call) checkLasting() error {
 }
 
 // beginLasting makes the exchange a lasting one if its response says so.
-func (c *call) beginLasting(t *try) error {
+func (c *call) beginLasting(t *attempt) error {
 	body, ok := t.resp.Body.(lastingBody)
 	if !ok || c.Method == http.MethodHead {
 		return nil
@@ -86,13 +86,13 @@ func (c *call) beginLasting(t *try) error {
 }
 
 // AllowSilence makes the response a long-lived one; see relay.AllowSilence.
-func (a *answer) AllowSilence() {
+func (a *responseBody) AllowSilence() {
 	if body, ok := a.ReadCloser.(lastingBody); ok && a.err == nil && !a.t.lasting.Load() {
 		_ = a.c.makeLasting(a.t, body, a.c.up.cfg.Lasting) // at the limit it stays an ordinary response
 	}
 }
 
-func (c *call) makeLasting(t *try, body lastingBody, most int) error {
+func (c *call) makeLasting(t *attempt, body lastingBody, most int) error {
 	if err := c.up.stats.Lasting.take(c.user.Client, most); err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (c *call) makeLasting(t *try, body lastingBody, most int) error {
 }
 
 // field returns the first value of a field of the response.
-func (t *try) field(name string) string {
+func (t *attempt) field(name string) string {
 	if t.resp.Header == nil {
 		return firstOf(t.fields, name)
 	}
@@ -121,11 +121,11 @@ func (m *message) headerTimeout(cfg *Config) time.Duration {
 	return cfg.HeaderTimeout
 }
 
-func (b *body) makeLasting(bool) { b.lasting = true }
+func (b *h2Body) makeLasting(bool) { b.lasting = true }
 
 func (t *h1Tunnel) makeLasting(uncount bool) { t.x.makeLasting(uncount) }
 
-func (x *h1Exchange) makeLasting(uncount bool) {
+func (x *h1Transaction) makeLasting(uncount bool) {
 	x.lasting, x.uncounted = true, uncount
 	if uncount {
 		x.client.pool.leave(x.user.User)

@@ -46,7 +46,7 @@ func anyByConnection(fields []Field, name string) bool {
 
 // login looks at a response whose header has come, and keeps its connection apart if need
 // be.
-func (x *h1Exchange) login() {
+func (x *h1Transaction) login() {
 	c := x.conn
 	credentials := logsIn(x.request.fields)
 	if !c.personal && (credentials || challenges(x.fields)) {

@@ -97,7 +97,7 @@ func TestBusyConnectionsAreWaitedForInBounds(t *testing.T) {
 		})
 	}
 	eventually(t, "all wait", func() bool { // in line: they are counted as waiting a little before
-		senders := f.upstreamOf("o").senders
+		senders := f.upstreamOf("o").endpoints
 		senders.mu.Lock()
 		defer senders.mu.Unlock()
 		waiting := 0

@@ -117,7 +117,7 @@ func (up *upstream) sendSigned(m message) (*http.Response, []Field, error) {
 		}
 	}
 	m.fields = signed
-	return up.roundTrip(m, nil)
+	return up.retry(m, nil)
 }
 
 // signHealthCheck turns a health check into a signed request for an object. Its path may

@@ -32,7 +32,7 @@ type message struct {
 	// early takes 1xx responses, nil for none.
 	early func(status int, fields []Field)
 	// exchange is what an exchange over HTTP/1.1 may be kept in; nil for none.
-	exchange *h1Exchange
+	h1 *h1Transaction
 }
 
 // has says whether there is a field of that name, in whatever case.

@@ -6,7 +6,7 @@ package origin
 import "sync"
 
 // Its lock may be held while the pool's is taken; the pool calls drop without one.
-type senders struct {
+type endpointSet struct {
 	up *upstream // the first of those that share them
 
 	mu        sync.Mutex
@@ -16,12 +16,12 @@ type senders struct {
 }
 
 // to returns the sender to an endpoint.
-func (all *senders) to(address string) *endpoint {
+func (all *endpointSet) get(address string) *endpoint {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	s, ok := all.byAddress[address]
 	if !ok {
-		s = newSender(all.up, address)
+		s = newEndpoint(all.up, address)
 		// A request may have been sent here just before we were retired, or the
 		// address left the pool: nobody would retire the sender later.
 		if all.byAddress == nil || !all.up.pool.Has(address) {
@@ -34,7 +34,7 @@ func (all *senders) to(address string) *endpoint {
 }
 
 // drop retires the sender to what is no endpoint any more.
-func (all *senders) drop(address string) {
+func (all *endpointSet) drop(address string) {
 	all.mu.Lock()
 	s, ok := all.byAddress[address]
 	delete(all.byAddress, address)
@@ -45,7 +45,7 @@ func (all *senders) drop(address string) {
 }
 
 // retire closes connections as they become idle.
-func (all *senders) retire() {
+func (all *endpointSet) retire() {
 	all.mu.Lock()
 	retired := all.byAddress
 	all.byAddress = nil

@@ -25,7 +25,7 @@ const (
 func endpointTag(address string) string { return fmt.Sprintf("%016x", xxh3.HashString(address)) }
 
 // tagSession adds the endpoint to the Location of a 201 that answers an SDP offer.
-func (c *call) tagSession(t *try) {
+func (c *call) tagSession(t *attempt) {
 	cfg := &c.up.cfg
 	if t.resp.StatusCode != http.StatusCreated || !strings.HasPrefix(strings.ToLower(firstOf(c.fields, "content-type")), "application/sdp") ||
 		len(cfg.Pool.Endpoints) < 2 && cfg.Pool.Discover.Name == "" || cfg.Pool.Policy == pool.PolicyMaglev && cfg.Hash == hashClient {

@@ -8,7 +8,7 @@ import (
 )
 
 // record adds a try that has ended to the request's trace.
-func (c *call) record(t *try) {
+func (c *call) record(t *attempt) {
 	if t.lease == nil { // no endpoint was asked
 		return
 	}
@@ -24,6 +24,6 @@ func (c *call) record(t *try) {
 }
 
 // recordCanceled adds a hedged try that lost and is still running.
-func (c *call) recordCanceled(t *try) {
+func (c *call) recordCanceled(t *attempt) {
 	trace.From(c.Context()).AddTry(trace.Try{Endpoint: t.lease.Address(), Error: "canceled", Took: time.Since(t.start)})
 }

@@ -86,7 +86,7 @@ func (t *Transport) Apply(origins map[string]Config) error {
 	}
 	t.upstreams.Store(&next)
 	for name, up := range old {
-		if next[name] == nil || next[name] != up && (up.senders == nil || next[name].senders != up.senders) {
+		if next[name] == nil || next[name] != up && (up.endpoints == nil || next[name].endpoints != up.endpoints) {
 			up.retire()
 		}
 	}
@@ -124,7 +124,7 @@ func renew(old *upstream, cfg Config, log *slog.Logger) (*upstream, error) {
 	up.log = log
 	if old != nil && old.files == nil {
 		if up.pool, up.budget, up.delays = old.pool, old.budget, old.delays; old.cfg.sameLink(cfg) && old.pem.equal(&pem) {
-			up.senders = old.senders
+			up.endpoints = old.endpoints
 		}
 		return up, nil
 	}
@@ -292,13 +292,13 @@ func (t *Transport) Forward(r *http.Request, origin, target string, fields []Fie
 		*scratch = nil // not used, so it must not say that this request is over
 	}
 	if tries {
-		return up.try(m)
+		return up.tryPaths(m)
 	}
-	return up.send(m, scratch)
+	return up.dispatch(m, scratch)
 }
 
 // send asks the directory, bucket or server for one target.
-func (up *upstream) send(m message, scratch *any) (*http.Response, []Field, error) {
+func (up *upstream) dispatch(m message, scratch *any) (*http.Response, []Field, error) {
 	switch {
 	case up.files != nil:
 		out := m.WithContext(m.Context())
@@ -308,9 +308,9 @@ func (up *upstream) send(m message, scratch *any) (*http.Response, []Field, erro
 	case up.cfg.S3 != nil:
 		return listed(up.getObject(m))
 	case up.cfg.Affinity.Cookie != "":
-		return up.sendWithCookie(m, scratch)
+		return up.followCookie(m, scratch)
 	}
-	return up.roundTrip(m, scratch)
+	return up.retry(m, scratch)
 }
 
 // listed moves a response's Header, if it has one, into the list of fields.

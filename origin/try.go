@@ -28,7 +28,7 @@ func (up *upstream) triesPaths(m *message) bool {
 // try returns the first response that is not 404 or 403, else the last. Buckets answer 403
 // for a missing object to clients that may not list them. The result is no more shareable
 // than the discarded responses that led to it.
-func (up *upstream) try(m message) (resp *http.Response, fields []Field, err error) {
+func (up *upstream) tryPaths(m message) (resp *http.Response, fields []Field, err error) {
 	path, _, _ := strings.Cut(m.target, "?")
 	query := m.target[len(path):]
 	// Without an entry for the path itself, all candidates have passed the access checks.
@@ -47,7 +47,7 @@ func (up *upstream) try(m message) (resp *http.Response, fields []Field, err err
 		if m.target = pattern + query; derived {
 			m.target = before + route.TryStem(path, after) + after + query
 		}
-		resp, fields, err = up.send(m, nil)
+		resp, fields, err = up.dispatch(m, nil)
 		if err != nil {
 			return nil, nil, err
 		}

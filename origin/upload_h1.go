@@ -74,7 +74,7 @@ func (e *endpoint) offersH1(caller context.Context) bool {
 }
 
 func (e *endpoint) uploadH1(m message) (*http.Response, []Field, error) {
-	resp, fields, err := e.h1.roundTrip(m)
+	resp, fields, err := e.h1.useConnection(m)
 	if blames(err) {
 		e.alsoH1.Store(false) // another server may have taken the address
 	}

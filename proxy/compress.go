@@ -37,10 +37,10 @@ func (p *Proxy) RefusesStream(length int64) bool {
 }
 
 // AllowCompression lets Relay compress a cacheable response, even if the route does not compress uncached ones.
-func (x *Exchange) AllowCompression() { x.cacheable = true }
+func (x *Responder) AllowCompression() { x.cacheable = true }
 
 // onTheFlyCoding returns the coding to apply on the fly, or -1.
-func (x *Exchange) onTheFlyCoding(resp *http.Response, fields []message.Field) int {
+func (x *Responder) onTheFlyCoding(resp *http.Response, fields []message.Field) int {
 	rt := x.r.Route
 	contentType, _ := message.Get(fields, "content-type")
 	_, coded := message.Get(fields, "content-encoding")
@@ -55,7 +55,7 @@ func (x *Exchange) onTheFlyCoding(resp *http.Response, fields []message.Field) i
 }
 
 // compressedHeaders adjusts response headers for a compressed body.
-func (x *Exchange) compressedHeaders(fields []message.Field, coding int) []message.Field {
+func (x *Responder) compressedHeaders(fields []message.Field, coding int) []message.Field {
 	tag, _ := message.Get(fields, "etag")
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return compress.DescribesBytes(f.Name) })
 	derive := compress.ETag
@@ -73,7 +73,7 @@ func (x *Exchange) compressedHeaders(fields []message.Field, coding int) []messa
 
 // copyCompressed compresses and sends a body. If the length is unknown, it flushes after each short read,
 // and in a message stream after the header and every read.
-func (x *Exchange) copyCompressed(resp *http.Response, stream *compress.Stream) {
+func (x *Responder) copyCompressed(resp *http.Response, stream *compress.Stream) {
 	x.proxy.stats.Passing.Add(1)
 	defer x.proxy.stats.Passing.Add(-1)
 	buffer := buffers.Get()

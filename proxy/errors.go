@@ -34,7 +34,7 @@ func ErrorType(err error) string {
 }
 
 // FailFetch sends the error response for a fetch that got no response.
-func (x *Exchange) FailFetch(err error) {
+func (x *Responder) FailFetch(err error) {
 	if x.hr.Context().Err() != nil {
 		panic(http.ErrAbortHandler)
 	}
@@ -62,7 +62,7 @@ func retryAfter(err error, status int) []message.Field {
 }
 
 // Fail sends edge's own error response. token is the RFC 9209 error type.
-func (x *Exchange) Fail(status int, token, why string, more ...message.Field) {
+func (x *Responder) Fail(status int, token, why string, more ...message.Field) {
 	if x.r.IsGRPC() {
 		x.failGRPC(&relay.Status{Code: relay.CodeOf(status), Message: why}, token)
 		return
@@ -81,7 +81,7 @@ func (x *Exchange) Fail(status int, token, why string, more ...message.Field) {
 	}
 }
 
-func (x *Exchange) failLoop() {
+func (x *Responder) failLoop() {
 	x.proxy.stats.Loops.Add(1)
 	x.Fail(http.StatusLoopDetected, "proxy_loop_detected", "forwarding loop detected (CDN-Loop)")
 }
@@ -95,7 +95,7 @@ func (p *Proxy) proxyStatus(token string) message.Field {
 }
 
 // sendPage sends the route's error page, and reports whether there is one.
-func (x *Exchange) sendPage(status int, token string, more ...message.Field) bool {
+func (x *Responder) sendPage(status int, token string, more ...message.Field) bool {
 	page, ok := x.r.Route.OutagePage(status)
 	if !ok {
 		return false

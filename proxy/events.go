@@ -12,7 +12,7 @@ import (
 
 // copyEvents sends an event stream whose header has been written. coded is true if the origin
 // has compressed it.
-func (x *Exchange) copyEvents(drain context.Context, resp *http.Response, coded bool) {
+func (x *Responder) copyEvents(drain context.Context, resp *http.Response, coded bool) {
 	x.Flush()
 	var err error
 	if coded || x.r.Method != http.MethodGet || resp.ContentLength >= 0 {

@@ -39,7 +39,7 @@ func (h *sharedHeader) variantOf(r *message.Request) string {
 }
 
 // mayShareEvents reports whether a request may get the same events as others with its key.
-func (x *Exchange) mayShareEvents() bool {
+func (x *Responder) mayShareEvents() bool {
 	r, rt := x.r, x.r.Route
 	if !rt.ShareEvents || r.Method != http.MethodGet || !r.AcceptsEvents() {
 		return false
@@ -70,7 +70,7 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 		out.fields = append(out.fields, message.Field{lastEventID, lastID})
 	}
 	sent := time.Now()
-	resp, fields, err := p.forward(&out)
+	resp, fields, err := p.followRoute(&out)
 	if err != nil {
 		release()
 		p.stats.FetchErrors.Add(1)
@@ -114,7 +114,7 @@ func (b releasingBody) Close() error {
 // subscription connects a client to the shared stream that matches its request.
 type subscription struct {
 	*relay.Subscriber[sharedHeader]
-	x      *Exchange
+	x      *Responder
 	key    string
 	own    chan *unshared // see openEvents
 	varied bool           // it has moved on to the stream of its variant
@@ -172,7 +172,7 @@ func (s *subscription) resume(id string) bool {
 
 // ShareEvents serves a cache miss from the shared event stream of its key. It reports false,
 // having sent nothing, if the route, the request or the response rules that out.
-func (x *Exchange) ShareEvents(key string, fwd message.Fwd) bool {
+func (x *Responder) ShareEvents(key string, fwd message.Fwd) bool {
 	if !x.mayShareEvents() {
 		return false
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // Exchange serves one client request. It can be reused with Reset.
-type Exchange struct {
+type Responder struct {
 	proxy     *Proxy
 	w         http.ResponseWriter
 	hr        *http.Request
@@ -31,38 +31,38 @@ type Exchange struct {
 }
 
 // Reset prepares x for a request. hr supplies the context and the body.
-func (x *Exchange) Reset(p *Proxy, w http.ResponseWriter, hr *http.Request, r *message.Request) {
+func (x *Responder) Reset(p *Proxy, w http.ResponseWriter, hr *http.Request, r *message.Request) {
 	clear(x.scratch.fields[:cap(x.scratch.fields)])
-	*x = Exchange{proxy: p, w: w, hr: hr, r: r, scratch: x.scratch, onEarly: x.onEarly}
+	*x = Responder{proxy: p, w: w, hr: hr, r: r, scratch: x.scratch, onEarly: x.onEarly}
 	if x.onEarly == nil {
 		x.onEarly = x.hint
 	}
 }
 
 // Reusable reports, after Forward and Relay, whether the origin client has let go of the request.
-func (x *Exchange) Reusable() bool { return x.scratch.origin != nil }
+func (x *Responder) Reusable() bool { return x.scratch.origin != nil }
 
 // Poison overwrites the memory that the next request will reuse; see package poison.
-func (x *Exchange) Poison() { poison.Fields(x.scratch.fields) }
+func (x *Responder) Poison() { poison.Fields(x.scratch.fields) }
 
 // Handler returns the function that serves a loop, an Upgrade or a gRPC call, none of which involve the
 // cache. For other requests it returns nil. why is a Cache-Status token.
-func (p *Proxy) Handler(r *message.Request) (serve func(*Exchange), why string) {
+func (p *Proxy) Handler(r *message.Request) (serve func(*Responder), why string) {
 	protocol, upgrade := r.Field("upgrade")
 	switch {
 	case p.Looped(r):
-		return (*Exchange).failLoop, "proxy_loop_detected"
+		return (*Responder).failLoop, "proxy_loop_detected"
 	case !r.HasBody && upgrade && (isWebSocket(protocol) || r.Route.ListsUpgrade(protocol)):
-		return (*Exchange).upgrade, "upgrade"
+		return (*Responder).upgrade, "upgrade"
 	case !upgrade && r.IsGRPC():
-		return (*Exchange).grpc, string(message.FwdMethod)
+		return (*Responder).grpc, string(message.FwdMethod)
 	}
 	return nil, ""
 }
 
 // Forward sends the client's request as it is, with its body and conditions, and tries the
 // fallbacks if the origin fails. The caller continues with Relay or FailFetch.
-func (x *Exchange) Forward() (Response, error) {
+func (x *Responder) Forward() (Response, error) {
 	out := x.passRequest()
 	if x.r.HasBody {
 		// A response may begin before the request has ended; not every engine supports that.
@@ -81,7 +81,7 @@ func (x *Exchange) Forward() (Response, error) {
 }
 
 // hint relays a 1xx response unless the final one has arrived.
-func (x *Exchange) hint(status int, fields []message.Field) {
+func (x *Responder) hint(status int, fields []message.Field) {
 	x.earlyMu.Lock()
 	defer x.earlyMu.Unlock()
 	if !x.final {
@@ -90,7 +90,7 @@ func (x *Exchange) hint(status int, fields []message.Field) {
 }
 
 // Early relays a 1xx response.
-func (x *Exchange) Early(status int, fields []message.Field) {
+func (x *Responder) Early(status int, fields []message.Field) {
 	if !x.hr.ProtoAtLeast(1, 1) {
 		return
 	}
@@ -115,7 +115,7 @@ func (x *Exchange) Early(status int, fields []message.Field) {
 }
 
 // Relay streams an origin's response to the client and closes the body.
-func (x *Exchange) Relay(got *Response) {
+func (x *Responder) Relay(got *Response) {
 	resp, fields := x.proxy.WithPage(x.r, got.Response, got.Fields)
 	defer func() { _ = resp.Body.Close() }()
 	kind := x.longLivedKind(resp, fields)

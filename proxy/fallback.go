@@ -41,7 +41,7 @@ func (q *originRequest) withoutScratch() {
 }
 
 // forwardChain is forward for a route with fallbacks. It sets q.origin to the last origin tried.
-func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field, error) {
+func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Field, error) {
 	rt := q.route
 	switchTo := func(origin string) {
 		q.origin, q.target = origin, rt.TargetAt(origin, q.clientTarget)
@@ -55,12 +55,12 @@ func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field,
 		if i >= 0 && q.origin == rt.Origin && rt.FallsBack(http.StatusNotFound) {
 			switchTo(rt.Fallbacks[i])
 		}
-		return p.forwardOnce(q)
+		return p.callOrigin(q)
 	}
 	q.withoutScratch()
 	skipped := discarded.For(q.request.Context())
 	for {
-		resp, fields, err := p.forwardWithStatus(q)
+		resp, fields, err := p.overrideStatus(q)
 		next := rt.NextOrigin(q.origin)
 		if err != nil || next == "" || resp.StatusCode >= 500 || !rt.FallsBack(resp.StatusCode) {
 			return resp, skipped.ApplyTo(fields), err
@@ -73,13 +73,13 @@ func (p *Proxy) forwardChain(q *originRequest) (*http.Response, []message.Field,
 
 // forwardWithStatus is forwardOnce with fallback.status applied. The ranges and validators of
 // an error page have nothing to do with those of the requested URL.
-func (p *Proxy) forwardWithStatus(q *originRequest) (*http.Response, []message.Field, error) {
+func (p *Proxy) overrideStatus(q *originRequest) (*http.Response, []message.Field, error) {
 	status := q.route.StatusAt(q.origin)
 	if status == 0 {
-		return p.forwardOnce(q)
+		return p.callOrigin(q)
 	}
 	q.fields = slices.DeleteFunc(slices.Clone(q.fields), func(f message.Field) bool { return message.IsConditional(f.Name) })
-	resp, fields, err := p.forwardOnce(q)
+	resp, fields, err := p.callOrigin(q)
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return resp, fields, err
 	}
@@ -100,11 +100,11 @@ func needsFallback(rt *route.Route, resp *http.Response, err error) bool {
 
 // tryFallbacks tries the origins after the failed one. It returns the first usable response and its
 // origin.
-func (p *Proxy) tryFallbacks(ctx context.Context, r *message.Request, failed string, asIs bool, early func(int, []message.Field)) (*http.Response, []message.Field, string) {
+func (p *Proxy) firstWorkingFallback(ctx context.Context, r *message.Request, failed string, asIs bool, early func(int, []message.Field)) (*http.Response, []message.Field, string) {
 	for next := r.Route.NextAfterFailure(failed); next != "" && ctx.Err() == nil; {
 		out := p.newRequestIn(ctx, r, asIs, next, new(fetchScratch))
 		out.early = early
-		resp, fields, err := p.forward(&out)
+		resp, fields, err := p.followRoute(&out)
 		if err == nil && out.errorPage || !needsFallback(r.Route, resp, err) {
 			return resp, fields, out.origin
 		}
@@ -134,7 +134,7 @@ func (p *Proxy) fallBack(ctx context.Context, r *message.Request, origin string,
 		return nil
 	}
 	sent := time.Now()
-	other, fields, fallback := p.tryFallbacks(ctx, r, origin, asIs, early)
+	other, fields, fallback := p.firstWorkingFallback(ctx, r, origin, asIs, early)
 	if other == nil {
 		return nil
 	}

@@ -63,7 +63,7 @@ func (resp *Response) Release() {
 // fetch sends q and parses the response header.
 func (p *Proxy) fetch(r *message.Request, q *originRequest) (Response, error) {
 	sent := time.Now()
-	resp, fields, err := p.forward(q)
+	resp, fields, err := p.followRoute(q)
 	if err != nil {
 		if context.Cause(q.request.Context()) != ErrSuperseded {
 			p.stats.FetchErrors.Add(1)
@@ -76,18 +76,18 @@ func (p *Proxy) fetch(r *message.Request, q *originRequest) (Response, error) {
 }
 
 // forward sends a request and returns the response. The caller owns the header list.
-func (p *Proxy) forward(q *originRequest) (*http.Response, []message.Field, error) {
+func (p *Proxy) followRoute(q *originRequest) (*http.Response, []message.Field, error) {
 	q.restoreGraphQL()
 	if q.replacements != nil {
-		return p.forwardReplacing(q)
+		return p.replaceText(q)
 	}
 	if len(q.route.Fallbacks) > 0 {
-		return p.forwardChain(q)
+		return p.followFallbacks(q)
 	}
-	return p.forwardOnce(q)
+	return p.callOrigin(q)
 }
 
-func (p *Proxy) forwardOnce(q *originRequest) (*http.Response, []message.Field, error) {
+func (p *Proxy) callOrigin(q *originRequest) (*http.Response, []message.Field, error) {
 	start, failure := time.Now(), ""
 	request := q.request
 	if r := q.client; q.origin == route.Published {
@@ -200,7 +200,7 @@ var fetchScratches = sync.Pool{New: func() any { return new(fetchScratch) }}
 // FetchUncached sends a routed GET to its origin, bypassing the cache.
 func (p *Proxy) FetchUncached(ctx context.Context, r *message.Request) (*http.Response, error) {
 	out := p.newRequest(ctx, r, true)
-	resp, fields, err := p.forward(&out)
+	resp, fields, err := p.followRoute(&out)
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // grpc forwards a call within its deadline. A call neither stores nor invalidates anything.
-func (x *Exchange) grpc() {
+func (x *Responder) grpc() {
 	x.r.Outcome = message.Outcome{Fwd: message.FwdMethod}
 	if x.r.Route.Bypass {
 		x.r.Outcome.Fwd = message.FwdBypass
@@ -41,7 +41,7 @@ func (x *Exchange) grpc() {
 }
 
 // copyMessages sends the messages and the status of a call whose header has been written.
-func (x *Exchange) copyMessages(drain context.Context, resp *http.Response) {
+func (x *Responder) copyMessages(drain context.Context, resp *http.Response) {
 	x.Flush()
 	whole, err := relay.CopyMessages(drain, unbuffered{x}, resp.Body)
 	if err == nil {
@@ -61,7 +61,7 @@ func (x *Exchange) copyMessages(drain context.Context, resp *http.Response) {
 const deadlineSlack = 20 * time.Millisecond
 
 // grpcStatus returns the status of a call that has failed.
-func (x *Exchange) grpcStatus(err error) *relay.Status {
+func (x *Responder) grpcStatus(err error) *relay.Status {
 	if !x.deadline.IsZero() {
 		if left := time.Until(x.deadline); left <= 0 || left < deadlineSlack && x.hr.Context().Err() != nil {
 			return &relay.Status{Code: relay.DeadlineExceeded, Message: "deadline exceeded"}
@@ -80,7 +80,7 @@ func (x *Exchange) grpcStatus(err error) *relay.Status {
 }
 
 // failGRPC sends a trailers-only response. token is the error type for Proxy-Status.
-func (x *Exchange) failGRPC(status *relay.Status, token string) {
+func (x *Responder) failGRPC(status *relay.Status, token string) {
 	x.r.Outcome.SetGRPC(status.Code)
 	x.WriteHeader(http.StatusOK, append(status.Trailers(),
 		message.Field{"content-type", "application/grpc"}, message.Field{"date", message.FormatDate(time.Now())},

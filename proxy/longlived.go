@@ -12,7 +12,7 @@ import (
 
 // beginLongLived registers a long-lived connection, unless kind is 0. At the limit it sends a 503 and
 // reports false.
-func (x *Exchange) beginLongLived(kind relay.Kind) (drain context.Context, ok bool) {
+func (x *Responder) beginLongLived(kind relay.Kind) (drain context.Context, ok bool) {
 	if kind == 0 || x.r.Server == nil {
 		return context.Background(), true
 	}
@@ -28,7 +28,7 @@ func (x *Exchange) beginLongLived(kind relay.Kind) (drain context.Context, ok bo
 }
 
 // longLivedKind returns the kind of long-lived connection that a response starts, or 0.
-func (x *Exchange) longLivedKind(resp *http.Response, fields []message.Field) relay.Kind {
+func (x *Responder) longLivedKind(resp *http.Response, fields []message.Field) relay.Kind {
 	if x.r.Method == http.MethodHead || resp.Body == http.NoBody {
 		return 0
 	}
@@ -43,7 +43,7 @@ func (x *Exchange) longLivedKind(resp *http.Response, fields []message.Field) re
 }
 
 // unbuffered flushes after each write.
-type unbuffered struct{ x *Exchange }
+type unbuffered struct{ x *Responder }
 
 func (u unbuffered) Write(p []byte) (int, error) {
 	n, err := u.x.w.Write(p)
@@ -58,19 +58,19 @@ func (u unbuffered) Write(p []byte) (int, error) {
 
 // IsLongLived reports whether a response begins an exchange that may stay open indefinitely,
 // and whether that is a message stream.
-func (x *Exchange) IsLongLived(resp *Response) (longLived, stream bool) {
+func (x *Responder) IsLongLived(resp *Response) (longLived, stream bool) {
 	kind := x.longLivedKind(resp.Response, resp.Fields)
 	return kind != 0, kind == relay.Stream
 }
 
 // CopyStream sends a message stream to another node, after its header has been written.
-func (x *Exchange) CopyStream(resp *Response) {
+func (x *Responder) CopyStream(resp *Response) {
 	relay.AllowSilence(resp.Body)
 	x.copyUnbuffered(resp.Response)
 }
 
 // copyUnbuffered sends the header that has been written, then each part of the body as it arrives.
-func (x *Exchange) copyUnbuffered(resp *http.Response) {
+func (x *Responder) copyUnbuffered(resp *http.Response) {
 	x.Flush()
 	if relay.Copy(unbuffered{x}, resp.Body) != nil {
 		panic(http.ErrAbortHandler)

@@ -15,16 +15,16 @@ import (
 )
 
 // forwardReplacing is forward for a route with replacements.
-func (p *Proxy) forwardReplacing(q *originRequest) (*http.Response, []message.Field, error) {
+func (p *Proxy) replaceText(q *originRequest) (*http.Response, []message.Field, error) {
 	q.withoutScratch()
 	q.fields = message.Set(q.fields, message.AcceptEncoding, "identity")
-	resp, fields, err := p.forwardChain(q)
+	resp, fields, err := p.followFallbacks(q)
 	contentType, _ := message.Get(fields, "content-type")
 	if err == nil && resp.StatusCode == http.StatusPartialContent && q.repeatable() &&
 		(q.route.ReplacesIn(contentType) || strings.HasPrefix(contentType, "multipart/byteranges")) {
 		_ = resp.Body.Close() // its offsets are not those of the changed body
 		q.fields = message.Drop(message.Without(q.fields, "range"), "if-range")
-		resp, fields, err = p.forwardChain(q)
+		resp, fields, err = p.followFallbacks(q)
 		contentType, _ = message.Get(fields, "content-type")
 	}
 	if _, coded := message.Get(fields, "content-encoding"); err != nil || coded || !q.route.ReplacesIn(contentType) ||

@@ -258,7 +258,7 @@ func (q *originRequest) restoreGraphQL() {
 }
 
 // passRequest builds the pass-through request, with the client's body.
-func (x *Exchange) passRequest() originRequest {
+func (x *Responder) passRequest() originRequest {
 	out := x.proxy.newRequestHeader(x.r, true, x.r.Route.Origin, &x.scratch)
 	x.hr.RemoteAddr = x.r.Addresses()
 	if contentType, _ := x.r.Field("content-type"); relay.IsGRPCType(contentType) {

@@ -17,13 +17,13 @@ func (p *Proxy) Subrequest(ctx context.Context, w http.ResponseWriter, r *messag
 	// With the origin's try list, a 403 would lead on to another page and become a 200.
 	out := p.newRequest(target.WithExact(ctx), r, true)
 	out.request.Method, out.target, out.fields = http.MethodGet, path, edit(out.fields)
-	x := &Exchange{proxy: p, w: w, hr: out.request, r: r}
+	x := &Responder{proxy: p, w: w, hr: out.request, r: r}
 	if p.Looped(r) {
 		x.failLoop()
 		return nil, false
 	}
 	sent := time.Now()
-	resp, fields, err := p.forward(&out)
+	resp, fields, err := p.followRoute(&out)
 	switch {
 	case err != nil:
 		p.stats.FetchErrors.Add(1)

@@ -18,7 +18,7 @@ import (
 	"edgecdn/relay"
 )
 
-func (x *Exchange) upgrade() {
+func (x *Responder) upgrade() {
 	x.r.Outcome = message.Outcome{Fwd: message.FwdBypass, Detail: "upgrade"}
 	protocol, _ := x.r.Field("upgrade")
 	ctx, cancel := context.WithCancel(x.hr.Context())
@@ -31,7 +31,7 @@ func (x *Exchange) upgrade() {
 		key = newSocketKey()
 		out.fields = message.Set(out.fields, "sec-websocket-key", key)
 	}
-	resp, fields, err := x.proxy.forward(&out)
+	resp, fields, err := x.proxy.followRoute(&out)
 	if err != nil {
 		x.proxy.stats.FetchErrors.Add(1)
 		x.FailFetch(err)
@@ -76,7 +76,7 @@ func socketAccept(key string) string {
 }
 
 // tunnel opens the client's socket and copies both ways until it ends.
-func (x *Exchange) tunnel(ctx context.Context, origin io.ReadWriteCloser, fields []message.Field) {
+func (x *Responder) tunnel(ctx context.Context, origin io.ReadWriteCloser, fields []message.Field) {
 	kind, copyBothWays := relay.Tunnel, relay.CopyTunnel
 	if protocol, _ := x.r.Field("upgrade"); isWebSocket(protocol) {
 		kind, copyBothWays = relay.WebSocket, relay.CopySocket

@@ -13,7 +13,7 @@ import (
 )
 
 // WriteHeader writes a response header, suppressing the defaults that net/http would add.
-func (x *Exchange) WriteHeader(status int, fields []message.Field) {
+func (x *Responder) WriteHeader(status int, fields []message.Field) {
 	if w, ok := x.w.(message.FieldWriter); ok && status >= 200 {
 		w.WriteFields(status, fields)
 		return
@@ -32,7 +32,7 @@ func (x *Exchange) WriteHeader(status int, fields []message.Field) {
 }
 
 // Write sends body in chunks, so that the stall timeout applies to each chunk.
-func (x *Exchange) Write(body []byte) {
+func (x *Responder) Write(body []byte) {
 	for len(body) > 0 {
 		n := min(len(body), buffers.Size)
 		if _, err := x.w.Write(body[:n]); err != nil {
@@ -43,14 +43,14 @@ func (x *Exchange) Write(body []byte) {
 }
 
 // Copy sends a body. If either side fails, it aborts the response.
-func (x *Exchange) Copy(body io.Reader) {
+func (x *Responder) Copy(body io.Reader) {
 	if _, err := x.TryCopy(body); err != nil {
 		panic(http.ErrAbortHandler)
 	}
 }
 
 // TryCopy is Copy, but returns a read error and the number of bytes sent.
-func (x *Exchange) TryCopy(body io.Reader) (sent int64, err error) {
+func (x *Responder) TryCopy(body io.Reader) (sent int64, err error) {
 	buffer := buffers.Get()
 	defer buffers.Put(buffer)
 	for {
@@ -74,20 +74,20 @@ func (x *Exchange) TryCopy(body io.Reader) (sent int64, err error) {
 }
 
 // Flush sends what has been written.
-func (x *Exchange) Flush() {
+func (x *Responder) Flush() {
 	if err := http.NewResponseController(x.w).Flush(); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		x.ClientGone()
 	}
 }
 
 // ClientGone counts a disconnected client and aborts the handler.
-func (x *Exchange) ClientGone() {
+func (x *Responder) ClientGone() {
 	x.proxy.stats.ClientsDropped.Add(1)
 	panic(http.ErrAbortHandler)
 }
 
 // WriteTrailers sends trailers after the body.
-func (x *Exchange) WriteTrailers(trailers []message.Field) {
+func (x *Responder) WriteTrailers(trailers []message.Field) {
 	if len(trailers) == 0 {
 		return
 	}
@@ -100,7 +100,7 @@ func (x *Exchange) WriteTrailers(trailers []message.Field) {
 }
 
 // setAffinityCookie gives this client the affinity cookie of the response to its own request.
-func (x *Exchange) setAffinityCookie(resp *http.Response) {
+func (x *Responder) setAffinityCookie(resp *http.Response) {
 	if cookie := resp.Header.Get(message.AffinityHeader); cookie != "" {
 		x.r.SetCookies = append(x.r.SetCookies, cookie)
 	}
