@@ -11,7 +11,7 @@ package origin
 //	  +----- backoff ----------+
 //
 // Each try holds a lease of the pool. It ends with the try, or, where the try's
-// response goes to the caller, with the response's body (answer.go).
+// response goes to the caller, with the response's body (response_body.go).
 
 import (
 	"cmp"

@@ -1,6 +1,6 @@
 package origin
 
-// httpsender.go sends over HTTP/2, on connections of net/http.
+// h2_client.go sends over HTTP/2, on connections of net/http.
 
 import (
 	"context"

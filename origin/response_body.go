@@ -1,6 +1,6 @@
 package origin
 
-// answer.go is a response on its way to the caller. It holds the lease of the
+// response_body.go is a response on its way to the caller. It holds the lease of the
 // endpoint that it comes from until its body has ended.
 
 import (

@@ -1,6 +1,6 @@
 package origin
 
-// h1_exchange.go is a request over HTTP/1.1 and its answer, in the goroutine of
+// h1_client.go is a request over HTTP/1.1 and its answer, in the goroutine of
 // whoever asks: there is one more only while a body is sent that is longer than a
 // few kilobytes, or that nobody knows the length of.
 //

@@ -1,6 +1,6 @@
 package origin
 
-// sender_registry.go keeps a sender for each endpoint, for as long as connections are made in
+// endpoint_set.go keeps a sender for each endpoint, for as long as connections are made in
 // the same way.
 
 import "sync"

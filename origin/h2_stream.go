@@ -1,6 +1,6 @@
 package origin
 
-// exchange.go watches over one request over HTTP/2. A single timer guards whichever phase it
+// h2_stream.go watches over one request over HTTP/2. A single timer guards whichever phase it
 // is in, and cancels the request's context when the phase takes too long:
 //
 //	connect --> send --WroteRequest--> header --response--> body

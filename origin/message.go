@@ -1,6 +1,6 @@
 package origin
 
-// sender.go has the request that passes through the layers, and converts between header lists and maps.
+// message.go has the request that passes through the layers, and converts between header lists and maps.
 
 import (
 	"net/http"

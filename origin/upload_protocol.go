@@ -1,6 +1,6 @@
 package origin
 
-// upload_h1.go sends large uploads over HTTP/1.1 if the endpoint offers both versions. Over HTTP/2
+// upload_protocol.go sends large uploads over HTTP/1.1 if the endpoint offers both versions. Over HTTP/2
 // the endpoint's window limits them, often to 64 KiB per round trip.
 
 import (
