@@ -67,7 +67,7 @@ type affinityCookie struct {
 	servedBy string // the endpoint's address; "" unless it gave a good response
 }
 
-// sendWithCookie sends m to the endpoint in the client's affinity cookie. If another endpoint
+// followCookie sends m to the endpoint in the client's affinity cookie. If another endpoint
 // serves it, the response carries a new cookie.
 func (up *upstream) followCookie(m message, scratch *any) (*http.Response, []Field, error) {
 	name, secure := up.cfg.Affinity.Cookie, false

@@ -1,17 +1,16 @@
 package origin
 
-// call.go is one request on its way to an origin: which endpoints are asked, one
-// after the other, until one answers or there is no use in asking more.
+// call.go is the retry loop: it sends one request to endpoints until one responds or no retry is allowed.
 //
-//	pick --> send --> an answer ------------------------------> the caller
-//	  ^        |        | one that means failure (502, 503, 504)
+//	pick --> send --> a response -----------------------------> the caller
+//	  ^        |        | with a failure status (502, 503, 504)
 //	  |        v        v
-//	  |      failure ---+--> may it be sent again? --no--> the caller
-//	  |                        | yes, and the budget has room
+//	  |      failure ---+--> may it be retried? --no--> the caller
+//	  |                        | yes, and the budget allows it
 //	  +----- backoff ----------+
 //
-// Each try holds a lease of the pool. It ends with the try, or, where the try's
-// response goes to the caller, with the response's body (response_body.go).
+// Each attempt holds a lease from the pool. The lease ends with the attempt or, if the caller gets
+// the response, with its body (response_body.go).
 
 import (
 	"cmp"
@@ -49,7 +48,7 @@ type call struct {
 	scratch  *any // of Forward's caller; nil for none
 }
 
-// try is a request under way to one endpoint, and what came of it.
+// attempt is one request to one endpoint, and its result.
 type attempt struct {
 	lease   *pool.Lease
 	ctx     context.Context
@@ -111,15 +110,13 @@ func callIn(scratch *any) *call {
 	return c
 }
 
-// ours says whether a try is the only one that there has been, and nobody but the
-// caller's goroutine knows of it.
+// ours reports whether t is the call's only attempt, and no other goroutine refers to it.
 func (c *call) ours(t *attempt) bool {
 	return t == &c.one && t.cancel == nil && c.attempts == 1 && c.body == nil
 }
 
-// leave leaves the call to the caller's next request, once all of this one is over. It
-// is for the garbage collector where somebody may still know it: a try beside this one,
-// who reads on after the end, or is about to interrupt it.
+// leave puts the finished call into the caller's scratch for reuse, unless something may still refer
+// to it: a hedged attempt, an upload or a pending interrupt.
 func (c *call) leave(t *attempt) {
 	if c.scratch != nil && c.ours(t) && c.h1.over {
 		*c.scratch = c
@@ -131,7 +128,7 @@ func (m *message) idempotent() bool {
 	return !m.has("upgrade") && m.replayable()
 }
 
-// roundTrip sends m to the origin's endpoints until an attempt succeeds or no retry is allowed.
+// retry sends m to the origin's endpoints until an attempt succeeds or no retry is allowed.
 func (up *upstream) retry(m message, scratch *any) (*http.Response, []Field, error) {
 	up.stats.Requests.Add(1)
 	m.host = cmp.Or(up.cfg.host(up.base), m.Host)
@@ -204,7 +201,7 @@ func (c *call) streamsBody() bool {
 	return length < 0 || length > heldEach || c.has("expect")
 }
 
-// begin picks an endpoint. Where there is none the try has ended.
+// pickEndpoint starts an attempt by leasing an endpoint. If none is available, the attempt has an error.
 func (c *call) pickEndpoint(hint pool.Hint) *attempt {
 	t := &c.one
 	if c.attempts > 0 || t.ctx != nil { // it may still be under way
@@ -253,7 +250,7 @@ func over(ctx context.Context) bool {
 	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
 }
 
-// send sends the request to the endpoint that was picked, and tells the pool.
+// attemptEndpoint sends the request to t's endpoint, and reports the outcome to the pool.
 func (c *call) attemptEndpoint(t *attempt) {
 	out := c.message
 	if t.ctx != c.Context() || c.body != nil {
@@ -316,10 +313,10 @@ func (c *call) unwelcome(resp *http.Response) bool {
 	return slices.Contains(c.up.cfg.Retries.Statuses, status)
 }
 
-// good says that a try's response is one to keep.
+// good reports whether an attempt got a response without a failure status.
 func (c *call) good(t *attempt) bool { return t.err == nil && !c.unwelcome(t.resp) }
 
-// repeat says whether, and after what time, the request is to be sent again.
+// shouldRetry reports whether to send the request again, and how long to wait first.
 func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 	cfg, stats := &c.up.cfg.Retries, c.up.stats
 	if c.good(t) || cfg.Off || over(c.Context()) {
@@ -331,7 +328,7 @@ func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 	switch {
 	case t.err == nil:
 		after = t.retryAfter(time.Now())
-		// The same endpoint is worth another try only if it says so, or if it is a bucket's many servers.
+		// Retry the same endpoint only if it sent Retry-After, or if it is a bucket, which has many servers.
 		if !elsewhere && (after == 0 && c.up.cfg.S3 == nil || after > cfg.RetryAfterMax) {
 			return 0, false
 		}
@@ -400,7 +397,7 @@ func (t *attempt) retryAfter(now time.Time) time.Duration {
 	return 0
 }
 
-// deliver gives the caller what came of the last try.
+// deliver returns the result of the last attempt.
 func (c *call) deliver(t *attempt) (*http.Response, []Field, error) {
 	if t.err == nil {
 		t.err = c.beginLasting(t)
@@ -418,7 +415,7 @@ func (c *call) deliver(t *attempt) (*http.Response, []Field, error) {
 	return t.resp, t.fields, nil
 }
 
-// discard ends a try whose response nobody wants.
+// discard closes an attempt's response and releases its lease.
 func (t *attempt) discard() {
 	if t.resp != nil {
 		_ = t.resp.Body.Close() // nobody reads it

@@ -1,6 +1,3 @@
-// Package origin is the client for origins: it sends a request to the origin that its route
-// names. It handles retries and timeouts, and validates the origin's response. The cache
-// decides whether a request is sent at all.
 package origin
 
 import (

@@ -48,7 +48,7 @@ type spareConn struct {
 
 const spareTime = 5 * time.Second
 
-// newSender returns the endpoint at address. It opens no connection.
+// newEndpoint returns the endpoint at address. It opens no connection.
 func newEndpoint(up *upstream, address string) *endpoint {
 	e := &endpoint{
 		dialer: &dialer{up: up, address: address}, fixed: up.cfg.Protocol,
@@ -77,7 +77,7 @@ func (e *endpoint) retire() {
 	}
 }
 
-// roundTrip sends m over HTTP/1.1 or HTTP/2 and closes its Body, possibly after returning. The response
+// selectProtocol sends m over HTTP/1.1 or HTTP/2 and closes its Body, possibly after returning. The response
 // headers are in Header or, if that is nil, in the list.
 //
 // Errors, including those of the response body, are *Error or context.Canceled. They are marked unsent

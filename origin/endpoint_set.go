@@ -1,11 +1,11 @@
 package origin
 
-// endpoint_set.go keeps a sender for each endpoint, for as long as connections are made in
-// the same way.
+// endpoint_set.go keeps an origin's endpoints for as long as its connection settings are unchanged.
 
 import "sync"
 
-// Its lock may be held while the pool's is taken; the pool calls drop without one.
+// endpointSet holds endpoints by address. Its lock is taken before the pool's; the pool calls drop
+// without holding its own.
 type endpointSet struct {
 	up *upstream // the first of those that share them
 
@@ -15,15 +15,15 @@ type endpointSet struct {
 	homes homes
 }
 
-// to returns the sender to an endpoint.
+// get returns the endpoint at address, and creates it if necessary.
 func (all *endpointSet) get(address string) *endpoint {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	s, ok := all.byAddress[address]
 	if !ok {
 		s = newEndpoint(all.up, address)
-		// A request may have been sent here just before we were retired, or the
-		// address left the pool: nobody would retire the sender later.
+		// The request may have picked this address just before the set was retired or the
+		// address left the pool. Nothing would retire the endpoint later.
 		if all.byAddress == nil || !all.up.pool.Has(address) {
 			s.retire()
 		} else {
@@ -33,7 +33,7 @@ func (all *endpointSet) get(address string) *endpoint {
 	return s
 }
 
-// drop retires the sender to what is no endpoint any more.
+// drop retires the endpoint of an address that has left the pool.
 func (all *endpointSet) drop(address string) {
 	all.mu.Lock()
 	s, ok := all.byAddress[address]

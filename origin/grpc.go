@@ -25,7 +25,7 @@ const (
 	h2cPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 )
 
-// roundTripH2C sends a gRPC call over HTTP/2 in the clear if the endpoint speaks that, else
+// selectH2C sends a gRPC call over cleartext HTTP/2 if the endpoint supports that, else
 // over HTTP/1.1. Without the probe, any client could make an endpoint seem to fail by
 // sending gRPC's content type.
 func (e *endpoint) selectH2C(m message) (*http.Response, []Field, error) {

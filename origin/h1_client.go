@@ -42,7 +42,7 @@ const (
 	continueWait = time.Second
 )
 
-// h1Buffer is what an exchange works in.
+// h1Buffer is the working memory of a transaction.
 type h1Buffer struct {
 	out    []byte // the request
 	in     [h1Bytes]byte
@@ -78,6 +78,7 @@ func newH1Client(cfg *Config, base *url.URL, stats *Stats, dial func(ctx context
 
 func (c *h1Client) retire() { c.pool.retire() }
 
+// h1Transaction is one request and its response. It is also the response body.
 type h1Transaction struct {
 	client  *h1Client
 	request message
@@ -114,8 +115,8 @@ type h1Transaction struct {
 	uploadCut   bool  // and that is why the connection was cut
 }
 
-// roundTrip sends m on a pooled or new connection, and returns when the response header has arrived. If a
-// reused connection turns out to be closed, it takes another, provided that m can be sent again.
+// useConnection sends m on a pooled or new connection, and returns when the response header has arrived.
+// If a reused connection turns out to be closed, it takes another, provided that m can be sent again.
 func (c *h1Client) useConnection(m message) (*http.Response, []Field, error) {
 	x, err := c.begin(&m)
 	if err != nil {
@@ -247,7 +248,7 @@ type watcher interface {
 	Unwatch() bool
 }
 
-// watch lets the end of ctx interrupt the exchange.
+// watch lets the end of ctx interrupt the transaction.
 func (x *h1Transaction) watch(ctx context.Context) {
 	if x.unwatch != nil || x.watcher != nil || ctx.Done() == nil {
 		return
@@ -262,7 +263,7 @@ func (x *h1Transaction) watch(ctx context.Context) {
 	x.unwatch = context.AfterFunc(ctx, x.stop)
 }
 
-// alone ends that, and says whether nobody interrupts the exchange any more.
+// alone ends that, and says whether nobody interrupts the transaction any more.
 func (x *h1Transaction) alone() bool {
 	switch {
 	case x.watcher != nil:
@@ -273,7 +274,7 @@ func (x *h1Transaction) alone() bool {
 	return true
 }
 
-// interrupt cuts the exchange's connection, on any goroutine.
+// interrupt cuts the transaction's connection, on any goroutine.
 func (x *h1Transaction) interrupt() {
 	x.guard.Lock()
 	defer x.guard.Unlock()
@@ -283,7 +284,7 @@ func (x *h1Transaction) interrupt() {
 	}
 }
 
-// exchange sends the request on c and reads the header of what comes back.
+// sendAndReadHeader sends the request on c and reads the response header.
 func (x *h1Transaction) sendAndReadHeader(c *h1Conn) (sent int, err error) {
 	cfg := x.client.cfg
 	x.guard.Lock()
@@ -315,8 +316,8 @@ func (x *h1Transaction) sendAndReadHeader(c *h1Conn) (sent int, err error) {
 	return sent, x.readFinalHeader()
 }
 
-// detach takes the exchange off its connection, which goes back to the pool if it
-// can be used again; false: the exchange was interrupted.
+// detach takes the transaction off its connection, which goes back to the pool if it
+// can be used again; false: the transaction was interrupted.
 func (x *h1Transaction) detach(reusable bool) bool {
 	x.guard.Lock()
 	c := x.conn
@@ -340,7 +341,7 @@ func (x *h1Transaction) detach(reusable bool) bool {
 	return going
 }
 
-// finish ends the exchange. It is called once its last byte has been read, or when
+// finish ends the transaction. It is called once its last byte has been read, or when
 // it is given up.
 func (x *h1Transaction) finish(reusable bool) {
 	if x.buf == nil {

@@ -61,7 +61,7 @@ func (s *h2Client) check(m *message) error {
 	return nil
 }
 
-// roundTrip sends m and watches over each phase.
+// openStream sends m on a new stream, with a timeout for each phase.
 func (s *h2Client) openStream(m message) (*http.Response, error) {
 	r := m.Request
 	u, err := targetURL(s.up.base, m.host, m.target)
@@ -99,7 +99,8 @@ func (s *h2Client) openStream(m message) (*http.Response, error) {
 	return resp, nil
 }
 
-// send gives the request to connections until one takes it.
+// useConnection sends the request on a pooled connection. A request without a body moves to another
+// connection if the endpoint did not process it.
 func (s *h2Client) useConnection(x *h2Stream, out *http.Request) (*http.Response, error) {
 	for replays := 0; ; replays++ {
 		c, err := s.pool.get(x.ctx)

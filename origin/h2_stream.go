@@ -201,7 +201,7 @@ func (x *h2Stream) header(resp *http.Response) error {
 	return nil
 }
 
-// beginBulk makes other requests avoid the connection until the exchange ends. gRPC calls keep sharing theirs.
+// beginBulk makes other requests avoid the connection until the stream ends. gRPC calls keep sharing theirs.
 func (x *h2Stream) beginBulk() {
 	x.mu.Lock()
 	begins := !x.bulk && !x.ended && !x.grpc
@@ -264,7 +264,7 @@ func (x *h2Stream) explain(err error, inBody bool) error {
 	return &Error{Kind: connectKind(err), Err: err, unsent: true}
 }
 
-// end is called once nothing more of the exchange is wanted.
+// end stops the timers and cancels the stream. It may be called more than once.
 func (x *h2Stream) end() {
 	x.mu.Lock()
 	if x.ended {
@@ -297,8 +297,7 @@ func (x *h2Stream) uploading(limit time.Duration, err error) {
 	}
 }
 
-// upload is a request's body. While it is read the client is waited for, not the
-// origin.
+// h2Upload is a request body. Time spent waiting for the client does not count against the origin.
 type h2Upload struct {
 	io.ReadCloser
 	read   int64 // bytes
@@ -332,7 +331,7 @@ func (x *h2Stream) downloading(limit time.Duration) {
 	}
 }
 
-// body is a response's body: it ends well with io.EOF, or with an *Error.
+// h2Body is a response body. It ends with io.EOF if it is complete, else with an error from explain.
 type h2Body struct {
 	io.ReadCloser
 	x       *h2Stream

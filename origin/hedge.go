@@ -20,8 +20,7 @@ func (c *call) mayHedge() bool {
 		(c.Method == http.MethodGet || c.Method == http.MethodHead) && !resend.Forbidden(c.Context())
 }
 
-// hedged is a first try and, if it is late, a second beside it. It returns the
-// better of the two.
+// hedged makes the first attempt and, if that is slow, a concurrent second one. It returns the better one.
 func (c *call) hedged() *attempt {
 	one := c.pickEndpoint(c.hint)
 	if one.err != nil {
@@ -88,7 +87,7 @@ func (c *call) second() *attempt {
 	return t
 }
 
-// detach gives the try a context of its own.
+// detach gives the attempt its own context.
 func (t *attempt) detach() { t.ctx, t.cancel = context.WithCancel(t.ctx) }
 
 func (c *call) fly(t *attempt, back chan<- *attempt) {

@@ -31,7 +31,7 @@ type message struct {
 	cookie *affinityCookie
 	// early takes 1xx responses, nil for none.
 	early func(status int, fields []Field)
-	// exchange is what an exchange over HTTP/1.1 may be kept in; nil for none.
+	// h1 is memory for an HTTP/1.1 transaction, or nil.
 	h1 *h1Transaction
 }
 

@@ -1,7 +1,6 @@
 package origin
 
-// response_body.go is a response on its way to the caller. It holds the lease of the
-// endpoint that it comes from until its body has ended.
+// response_body.go holds an endpoint's lease until the body of its response has ended.
 
 import (
 	"context"
@@ -12,7 +11,7 @@ import (
 	"edgecdn/pool"
 )
 
-// answer puts the try's lease behind the response's body.
+// wrapBody makes the response body release the attempt's lease. Without a body, it does so at once.
 func (t *attempt) wrapBody(c *call) {
 	if t.resp.Body == http.NoBody {
 		t.discard()
@@ -28,7 +27,7 @@ func (t *attempt) wrapBody(c *call) {
 	t.resp.Body = a
 }
 
-// answer is a response's body.
+// responseBody is the body that the caller reads. It counts errors and reports them to the pool.
 type responseBody struct {
 	io.ReadCloser
 	c   *call

@@ -90,7 +90,7 @@ func TestScratchLeavesEarlyFields(t *testing.T) {
 	want(t, "links", strings.Join(links, " "), "0.css 1.css 2.css")
 }
 
-// TestScratchOfHedge: the other try may go on for a while.
+// TestScratchOfHedge: the other attempt may go on for a while.
 func TestScratchOfHedge(t *testing.T) {
 	f := among(t, func(cfg *Config) { cfg.Hedging = Hedging{Enabled: true, DelayMin: time.Millisecond} },
 		serve(t).address, serve(t).address)

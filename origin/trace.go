@@ -7,7 +7,7 @@ import (
 	"edgecdn/internal/trace"
 )
 
-// record adds a try that has ended to the request's trace.
+// record adds an attempt that has ended to the request's trace.
 func (c *call) record(t *attempt) {
 	if t.lease == nil { // no endpoint was asked
 		return
@@ -23,7 +23,7 @@ func (c *call) record(t *attempt) {
 	trace.From(c.Context()).AddTry(ended)
 }
 
-// recordCanceled adds a hedged try that lost and is still running.
+// recordCanceled adds a hedged attempt that lost and is still running.
 func (c *call) recordCanceled(t *attempt) {
 	trace.From(c.Context()).AddTry(trace.Try{Endpoint: t.lease.Address(), Error: "canceled", Took: time.Since(t.start)})
 }

@@ -269,7 +269,7 @@ func (t *Transport) Stats() iter.Seq2[string, *Stats] {
 // io.ReadWriteCloser, the upgraded connection, which ends when it is closed and not before.
 //
 // A request is sent again, to another endpoint where there is one, as long as it may
-// be (call.go), and the caller sees the last try. It may also be sent twice to one
+// be (call.go), and the caller sees the last attempt. It may also be sent twice to one
 // endpoint, which Stats counts as Repeated: when a connection that had been used
 // before turns out closed before a byte of the answer, the request has no body, and it
 // is idempotent; and over HTTP/2 when the origin says that it did not process it.
@@ -297,7 +297,7 @@ func (t *Transport) Forward(r *http.Request, origin, target string, fields []Fie
 	return up.dispatch(m, scratch)
 }
 
-// send asks the directory, bucket or server for one target.
+// dispatch requests one target from the directory, bucket or server.
 func (up *upstream) dispatch(m message, scratch *any) (*http.Response, []Field, error) {
 	switch {
 	case up.files != nil:

@@ -25,7 +25,7 @@ func (up *upstream) triesPaths(m *message) bool {
 	return len(up.cfg.Try) > 0 && m.readsOnly() && !target.IsExact(m.Context())
 }
 
-// try returns the first response that is not 404 or 403, else the last. Buckets answer 403
+// tryPaths returns the first response that is not 404 or 403, else the last. Buckets send 403
 // for a missing object to clients that may not list them. The result is no more shareable
 // than the discarded responses that led to it.
 func (up *upstream) tryPaths(m message) (resp *http.Response, fields []Field, err error) {

@@ -1,8 +1,8 @@
 package proxy
 
 // fallback.go replaces an origin's failure or error response with another origin's response. A 4xx is
-// replaced within forward, and the result is cached if the 4xx could be. Failures and 5xx are replaced only if no
-// stale response may be sent, and the result is not stored.
+// replaced in followFallbacks, and the result is cached if the 4xx could be. Failures and 5xx are replaced
+// only if no stale response may be sent, and the result is not stored.
 
 import (
 	"context"
@@ -40,7 +40,8 @@ func (q *originRequest) withoutScratch() {
 	}
 }
 
-// forwardChain is forward for a route with fallbacks. It sets q.origin to the last origin tried.
+// followFallbacks sends q, and moves on to the next origin after a 4xx that the route lists. It sets
+// q.origin to the last origin tried.
 func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Field, error) {
 	rt := q.route
 	switchTo := func(origin string) {
@@ -71,7 +72,7 @@ func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Fie
 	}
 }
 
-// forwardWithStatus is forwardOnce with fallback.status applied. The ranges and validators of
+// overrideStatus is callOrigin with fallback.status applied. The ranges and validators of
 // an error page have nothing to do with those of the requested URL.
 func (p *Proxy) overrideStatus(q *originRequest) (*http.Response, []message.Field, error) {
 	status := q.route.StatusAt(q.origin)
@@ -98,8 +99,8 @@ func needsFallback(rt *route.Route, resp *http.Response, err error) bool {
 	return err != nil || resp.StatusCode >= 500 && rt.FallsBack(resp.StatusCode)
 }
 
-// tryFallbacks tries the origins after the failed one. It returns the first usable response and its
-// origin.
+// firstWorkingFallback tries the origins after the failed one. It returns the first usable response
+// and its origin.
 func (p *Proxy) firstWorkingFallback(ctx context.Context, r *message.Request, failed string, asIs bool, early func(int, []message.Field)) (*http.Response, []message.Field, string) {
 	for next := r.Route.NextAfterFailure(failed); next != "" && ctx.Err() == nil; {
 		out := p.newRequestIn(ctx, r, asIs, next, new(fetchScratch))

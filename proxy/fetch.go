@@ -75,7 +75,7 @@ func (p *Proxy) fetch(r *message.Request, q *originRequest) (Response, error) {
 	return got, nil
 }
 
-// forward sends a request and returns the response. The caller owns the header list.
+// followRoute sends q with the route's text replacements and 4xx fallbacks. The caller owns the header list.
 func (p *Proxy) followRoute(q *originRequest) (*http.Response, []message.Field, error) {
 	q.restoreGraphQL()
 	if q.replacements != nil {
@@ -87,6 +87,7 @@ func (p *Proxy) followRoute(q *originRequest) (*http.Response, []message.Field, 
 	return p.callOrigin(q)
 }
 
+// callOrigin sends q to q.origin, corrects known faults of the response and records the fetch in the trace.
 func (p *Proxy) callOrigin(q *originRequest) (*http.Response, []message.Field, error) {
 	start, failure := time.Now(), ""
 	request := q.request

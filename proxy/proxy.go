@@ -2,10 +2,17 @@
 //
 // It builds the origin's request (forwarding headers, header rules, rewrites), follows fallbacks,
 // replaces text, relays WebSockets, gRPC calls and event streams, and writes error responses.
-// An Exchange does this for one client. FetchShared fetches on behalf of all clients with the
-// same cache key.
+// A Responder does this for one client. FetchShared fetches on behalf of all clients with the
+// same cache key. Both reach the Origin through these layers; those in brackets depend on the route.
 //
-// If either side fails in the middle of a response, an Exchange panics with
+//	fetch              counts errors and parses the response header
+//	followRoute        selects the layers that the route needs
+//	[replaceText]      replaces text in the body
+//	[followFallbacks]  moves on to the next origin after a listed 4xx
+//	[overrideStatus]   applies fallback.status
+//	callOrigin         calls one origin, and corrects known faults of its response
+//
+// If either side fails in the middle of a response, a Responder panics with
 // http.ErrAbortHandler, so that a truncated response never looks complete.
 package proxy
 

@@ -14,7 +14,7 @@ import (
 	"edgecdn/route"
 )
 
-// forwardReplacing is forward for a route with replacements.
+// replaceText requests an uncompressed body, and applies the route's replacements to it.
 func (p *Proxy) replaceText(q *originRequest) (*http.Response, []message.Field, error) {
 	q.withoutScratch()
 	q.fields = message.Set(q.fields, message.AcceptEncoding, "identity")

@@ -14,7 +14,7 @@ import (
 	"edgecdn/relay"
 )
 
-// Exchange serves one client request. It can be reused with Reset.
+// Responder serves one client request. It can be reused with Reset.
 type Responder struct {
 	proxy     *Proxy
 	w         http.ResponseWriter
