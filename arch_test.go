@@ -37,7 +37,7 @@ var allowedImports = map[string][]string{
 	"cache/policy":          {"route", "message", "cache/cachekey", "cache/compress"},
 	"cache/purged":          {"route", "message", "cache/cachekey", "cache/policy", "cache/store"},
 	"message":               {"route"},
-	"proxy":                 {"route", "message", "cache/cachekey", "cache/compress", "cache/policy", "internal/discarded"},
+	"proxy":                 {"route", "message", "cache/cachekey", "cache/compress", "cache/policy"},
 	"internal/buffers":      {},
 	"cache/cachetest":       {},
 	"cache/store":           {},
@@ -56,7 +56,6 @@ var allowedImports = map[string][]string{
 	"graphql":               {},
 	"internal/authority":    {},
 	"dictionary":            {"message", "route", "publish", "cache/compress"},
-	"internal/discarded":    {"message", "route", "cache/cachekey", "cache/policy"},
 	"internal/byteranges":   {},
 	"internal/durable":      {},
 	"internal/filechange":   {},
@@ -79,7 +78,7 @@ var allowedImports = map[string][]string{
 	"peer":                  {"cache", "message", "cluster", "route", "internal/h1"},
 	"pool":                  {},
 	"node":                  {"*"},
-	"origin":                {"cache/policy", "message", "pool", "route", "internal/discarded", "internal/h1", "publish", "publish/rules"},
+	"origin":                {"cache/policy", "message", "pool", "route", "internal/h1", "publish", "publish/rules"},
 	"preload":               {"cache", "message", "cluster", "route"},
 	"publish":               {"cluster", "publish/rules"},
 	"publish/rules":         {"route"},
@@ -215,6 +214,9 @@ func TestImports(t *testing.T) {
 		}
 		for _, imported := range p.Imports {
 			ours, ok := strings.CutPrefix(imported, module+"/")
+			if ok && strings.HasPrefix(p.path(), "internal/") && !strings.HasPrefix(ours, "internal/") {
+				t.Errorf("%s imports %s: of our packages, those in internal/ may import only each other", p.path(), ours)
+			}
 			if !ok || slices.Contains(leaves, ours) || slices.Contains(allowed, "*") || slices.Contains(allowed, ours) {
 				continue
 			}

@@ -8,9 +8,11 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
-	"edgecdn/internal/discarded"
+	"edgecdn/cache/policy"
 	"edgecdn/internal/target"
+	client "edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -33,14 +35,14 @@ func (up *upstream) tryPaths(m message) (resp *http.Response, fields []Field, er
 	query := m.target[len(path):]
 	// Without an entry for the path itself, all candidates have passed the access checks.
 	literal := target.IsLiteral(m.Context()) && slices.Contains(up.cfg.Try, route.PathPlaceholder)
-	earlier := discarded.For(m.Context())
+	earlier := policy.NewDiscarded(client.FromContext(m.Context()))
 	for _, pattern := range up.cfg.Try {
 		before, after, derived := strings.Cut(pattern, route.PathPlaceholder)
 		if literal && derived && pattern != route.PathPlaceholder {
 			continue
 		}
 		if resp != nil {
-			earlier.Add(resp.StatusCode, fields, up.readOnly())
+			earlier.Add(resp.StatusCode, fields, up.readOnly(), time.Now())
 			_, _ = io.CopyN(io.Discard, resp.Body, errorBytesMax) // a failure only costs the connection
 			_ = resp.Body.Close()
 		}

@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"time"
 
-	"edgecdn/internal/discarded"
+	"edgecdn/cache/policy"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -59,14 +59,14 @@ func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Fie
 		return p.callOrigin(q)
 	}
 	q.withoutScratch()
-	skipped := discarded.For(q.request.Context())
+	skipped := policy.NewDiscarded(message.FromContext(q.request.Context()))
 	for {
 		resp, fields, err := p.overrideStatus(q)
 		next := rt.NextOrigin(q.origin)
 		if err != nil || next == "" || resp.StatusCode >= 500 || !rt.FallsBack(resp.StatusCode) {
 			return resp, skipped.ApplyTo(fields), err
 		}
-		skipped.Add(resp.StatusCode, fields, p.isReadOnly(q.origin))
+		skipped.Add(resp.StatusCode, fields, p.isReadOnly(q.origin), time.Now())
 		discard(resp)
 		switchTo(next)
 	}

@@ -1,16 +1,16 @@
-package discarded
+package policy
 
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"edgecdn/message"
 	"edgecdn/route"
 )
 
-type field = message.Field
-
 func TestRestrictionsCarryOver(t *testing.T) {
+	type field = message.Field
 	final := []field{{"cache-control", "public, max-age=60"}, {"cdn-cache-control", "max-age=600"}}
 	for _, c := range []struct {
 		discarded field
@@ -22,8 +22,8 @@ func TestRestrictionsCarryOver(t *testing.T) {
 		{field{"cache-control", `max-age=0, Private="x"`}, []field{{"cache-control", "private, max-age=60"}, {"cdn-cache-control", "private, max-age=600"}}},
 		{field{"surrogate-control", "no-store"}, []field{{"cache-control", "no-store, max-age=60"}, {"cdn-cache-control", "no-store, max-age=600"}}},
 	} {
-		h := Headers{route: &route.Route{Targets: []string{"surrogate-control"}}}
-		h.Add(404, []field{c.discarded}, true)
+		h := Discarded{route: &route.Route{Targets: []string{"surrogate-control"}}}
+		h.Add(404, []field{c.discarded}, true, time.Now())
 		if got := h.ApplyTo(slices.Clone(final)); !slices.Equal(got, c.want) {
 			t.Errorf("after %v: got %v, want %v", c.discarded, got, c.want)
 		}

@@ -1,0 +1,130 @@
+package policy
+
+// discarded.go carries the caching restrictions of discarded responses over to the response that
+// replaces them.
+//
+// With try or a fallback, the final response was chosen by the earlier ones. If a 404 was
+// private, varied by a cookie or had no TTL, then another visitor might have received a page instead.
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"edgecdn/cache/cachekey"
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// Discarded collects the restrictions of the discarded responses to one request.
+type Discarded struct {
+	request    *message.Request
+	route      *route.Route
+	unshared   bool     // a response that may depend on the visitor could not have been reused
+	directives []string // private, no-store
+	vary       []string
+	markers    []message.Field // those of cache.no_store_headers, which no ignore overrides
+}
+
+// NewDiscarded returns an empty Discarded for r, which may be nil.
+func NewDiscarded(r *message.Request) Discarded {
+	if r != nil && r.Route != nil {
+		return Discarded{request: r, route: r.Route}
+	}
+	return Discarded{route: new(route.Route)}
+}
+
+// Add records a response to a GET or HEAD that arrived at now and is discarded. The route's targets, ignore
+// and strip_set_cookie apply, and any personal response counts as private. static means that it comes
+// from a directory, a bucket or a published site, which see no credentials and so need no TTL.
+func (d *Discarded) Add(status int, fields []message.Field, static bool, now time.Time) {
+	p := d.receive(status, fields, time.Time{})
+	if p.directives.noStore {
+		d.directives = addMissing(d.directives, "no-store")
+	}
+	unshared := d.request != nil && !static && !d.route.Bypass && !d.reusable(status, fields, now)
+	if unshared || personal(d.route, p.Fields, &p.directives, false) != "" {
+		d.directives = addMissing(d.directives, "private")
+	}
+	vary, known := VaryNames(p.Fields)
+	if !known {
+		vary = []string{"*"}
+	}
+	d.unshared, d.vary = d.unshared || unshared, addMissing(d.vary, vary...)
+	for _, f := range fields {
+		if slices.Contains(d.route.NoStoreHeaders, f.Name) && f.Name != "set-cookie" {
+			d.markers = append(d.markers, f)
+		}
+	}
+}
+
+// reusable reports whether a response could be stored and sent to other requests without revalidation.
+func (d *Discarded) reusable(status int, fields []message.Field, now time.Time) bool {
+	p := d.receive(status, fields, now)
+	p.Anonymous = !cachekey.SendsUnkeyedCookies(d.request)
+	_, authorized := d.request.Field("authorization")
+	ok, _ := shareable(d.route, &p, authorized)
+	return ok && p.Fresh(d.route)
+}
+
+// receive is Receive on a copy of fields, with strip_set_cookie applied.
+func (d *Discarded) receive(status int, fields []message.Field, now time.Time) Received {
+	if fields = slices.Clone(fields); d.route.StripSetCookie {
+		fields = message.Drop(fields, "set-cookie")
+	}
+	return Receive(d.route, status, fields, now, now)
+}
+
+// ApplyTo returns the header of the final response with the restrictions added. It may
+// modify fields.
+func (d *Discarded) ApplyTo(fields []message.Field) []message.Field {
+	for _, name := range d.vary {
+		if own, _ := VaryNames(fields); name != message.AcceptEncoding && !slices.Contains(own, name) {
+			fields = append(fields, message.Field{Name: "vary", Value: name})
+		}
+	}
+	for _, f := range d.markers {
+		if _, ok := message.Get(fields, f.Name); !ok {
+			fields = append(fields, f)
+		}
+	}
+	if len(d.directives) == 0 {
+		return fields
+	}
+	// try may have marked the response already. The mark must stay on a line of its own.
+	mark := message.Field{Name: "cache-control", Value: message.ReplacementDirective}
+	marked := d.unshared || slices.Contains(fields, mark)
+	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return f == mark })
+	// Targeted headers override Cache-Control, here or in a later cache.
+	names := []string{"cache-control"}
+	for _, f := range fields {
+		if strings.HasSuffix(f.Name, "-cache-control") || f.Name == message.SurrogateControl || f.Name == "edge-control" ||
+			slices.Contains(d.route.Targets, f.Name) {
+			names = addMissing(names, f.Name)
+		}
+	}
+	for _, name := range names {
+		fields = message.Set(fields, name, d.restrict(message.Values(fields, name)))
+	}
+	if marked {
+		fields = append(fields, mark)
+	}
+	return fields
+}
+
+// restrict returns the directives in values, with the collected ones in place of public.
+func (d *Discarded) restrict(values []string) string {
+	directives := slices.Clone(d.directives)
+	for member := range strings.SplitSeq(strings.Join(values, ","), ",") {
+		if member = strings.TrimSpace(member); member != "" && !strings.EqualFold(member, "public") && !slices.Contains(d.directives, member) {
+			directives = append(directives, member)
+		}
+	}
+	return strings.Join(directives, ", ")
+}
+
+func addMissing(list []string, items ...string) []string {
+	list = append(list, items...)
+	slices.Sort(list)
+	return slices.Compact(list)
+}
