@@ -202,6 +202,25 @@ func (f *fixture) get(target string) (*http.Response, string) {
 	return resp, string(text)
 }
 
+// fetch sends a request with headers, given as alternating names and values, and reads the body.
+func (f *fixture) fetch(method, target string, fields ...string) (*http.Response, string) {
+	f.t.Helper()
+	r := f.request(f.t.Context(), method, target, nil)
+	for i := 0; i < len(fields); i += 2 {
+		r.Header.Add(fields[i], fields[i+1])
+	}
+	resp, err := f.RoundTrip(r)
+	if err != nil {
+		f.t.Fatalf("%s %s: %v", method, target, err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		f.t.Fatalf("%s %s: %v", method, target, err)
+	}
+	return resp, string(text)
+}
+
 func (f *fixture) echo(target string) (e script.Echo) {
 	f.t.Helper()
 	_, text := f.get(target)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"edgecdn/origin/files"
 	"edgecdn/publish"
 	"edgecdn/route"
 )
@@ -15,8 +16,8 @@ import (
 // Layouts returns how each of the origins, and the built-in one, maps paths to content.
 func Layouts(origins map[string]Config) map[string]*route.Layout {
 	var compressed []string
-	for _, s := range siblings {
-		compressed = append(compressed, s.suffix)
+	for _, s := range files.Precompressed {
+		compressed = append(compressed, s.Suffix)
 	}
 	layouts := map[string]*route.Layout{
 		route.Published: {

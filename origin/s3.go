@@ -20,6 +20,7 @@ import (
 
 	"edgecdn/internal/target"
 	"edgecdn/internal/textfile"
+	"edgecdn/origin/files"
 )
 
 // S3 is the access to a private bucket.
@@ -65,7 +66,7 @@ func (s *S3) readSecret() (string, error) {
 func (up *upstream) getObject(m message) (*http.Response, []Field, error) {
 	if !m.readsOnly() {
 		closeBody(m.Request)
-		return methodNotAllowed(m.Request), nil, nil
+		return files.MethodNotAllowed(m.Request), nil, nil
 	}
 	raw, _, _ := strings.Cut(m.target, "?")
 	resp, fields, err := up.getKey(m, raw)
@@ -87,7 +88,7 @@ var BucketHeaders = []string{
 func (up *upstream) getKey(m message, raw string) (*http.Response, []Field, error) {
 	path, ok := objectPath(raw)
 	if !ok {
-		return plainResponse(m.Request, http.StatusNotFound, ""), nil, nil
+		return files.PlainResponse(m.Request, http.StatusNotFound, ""), nil, nil
 	}
 	m.target = path
 	resp, fields, err := up.sendSigned(m)
@@ -100,7 +101,7 @@ func (up *upstream) getKey(m message, raw string) (*http.Response, []Field, erro
 		firstOf(fields, "etag") == "" && strings.Contains(firstOf(fields, "content-type"), "/xml"):
 		// The URL names no bucket, so this path did. Objects have an ETag; this is a listing.
 		_ = resp.Body.Close()
-		return plainResponse(m.Request, http.StatusNotFound, ""), nil, nil
+		return files.PlainResponse(m.Request, http.StatusNotFound, ""), nil, nil
 	}
 	up.rejection.Store(nil)
 	return resp, varyByOrigin(fields), nil

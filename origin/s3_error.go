@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"edgecdn/origin/files"
 )
 
 var s3ErrorCode = regexp.MustCompile(`<Code>(\w{1,64})</Code>`)
@@ -83,7 +85,7 @@ func (up *upstream) bucketError(m message, resp *http.Response, fields []Field) 
 	fields = slices.DeleteFunc(fields, func(f Field) bool {
 		return !slices.Contains(kept, f.Name) && !strings.HasPrefix(f.Name, "access-control-")
 	})
-	short := plainResponse(m.Request, resp.StatusCode, code)
+	short := files.PlainResponse(m.Request, resp.StatusCode, code)
 	maps.Copy(short.Header, mapOf(varyByOrigin(fields)))
 	return short, nil, nil
 }

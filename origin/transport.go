@@ -280,7 +280,7 @@ func (t *Transport) Stats() iter.Seq2[string, *Stats] {
 // the end of its body, and nobody here knows r, fields or early any longer.
 func (t *Transport) Forward(r *http.Request, origin, target string, fields []Field, keyed bool, early func(status int, fields []Field), scratch *any) (*http.Response, []Field, error) {
 	if t.isPublished(origin) {
-		return t.forwardPublished(r, target, fields, scratch)
+		return t.servePublished(r, target, fields, scratch)
 	}
 	up, err := t.upstream(r, origin)
 	if err != nil {
@@ -301,10 +301,7 @@ func (t *Transport) Forward(r *http.Request, origin, target string, fields []Fie
 func (up *upstream) dispatch(m message, scratch *any) (*http.Response, []Field, error) {
 	switch {
 	case up.files != nil:
-		out := m.WithContext(m.Context())
-		out.Header = mapOf(m.fields)
-		resp, err := up.files.roundTrip(out, m.target)
-		return listed(resp, nil, err)
+		return up.serveDirectory(&m)
 	case up.cfg.S3 != nil:
 		return listed(up.getObject(m))
 	case up.cfg.Affinity.Cookie != "":

@@ -1,4 +1,4 @@
-package origin
+package files
 
 // published_rules.go applies the results of a site's _headers and _redirects to a response.
 
@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	httpmessage "edgecdn/message"
+	"edgecdn/message"
 	"edgecdn/publish"
 	"edgecdn/route"
 )
@@ -44,7 +44,7 @@ func addSiteHeaders(resp *http.Response, found *publish.Found, protected bool) {
 			if missing {
 				continue
 			}
-			if h["Surrogate-Control"][0] += ", " + httpmessage.ClientTTLDirective; protected {
+			if h["Surrogate-Control"][0] += ", " + message.ClientTTLDirective; protected {
 				values = []string{privateControl(values[0])}
 			}
 		}
@@ -66,6 +66,6 @@ func privateControl(value string) string {
 
 // forbidSharing marks a response as personal, in a way that no cache setting overrides.
 func forbidSharing(h http.Header) {
-	h["Cache-Control"] = []string{"private, no-store", httpmessage.LoginDirective}
+	h["Cache-Control"] = []string{"private, no-store", message.LoginDirective}
 	delete(h, "Surrogate-Control")
 }

@@ -1,4 +1,4 @@
-package origin
+package files
 
 // content.go reads what is in a file: which bytes, for its entity tag, and whether they
 // are text in UTF-8. Both are the same on every node that has the file, whatever its

@@ -1,4 +1,4 @@
-package origin
+package files
 
 // conditions.go judges the conditions and the range of a request for a file
 // (RFC 9110 13, 14).
@@ -60,7 +60,8 @@ func openSelection(a policy.Selection, open func(off, n int64) (io.ReadCloser, e
 	})
 }
 
-// listsTag says whether a list has tag in it, by strong or weak comparison.
+// listsTag reports whether an ETag list contains tag, by strong or weak comparison. Unlike the matching
+// in package policy, it does not accept the ETags that the cache derives for its compressed copies.
 func listsTag(lines []string, tag string, strong bool) bool {
 	opaque, weak := strings.CutPrefix(tag, "W/")
 	for _, line := range lines {

@@ -1,7 +1,6 @@
-package origin
+package files
 
-// published.go is the origin of published sites. Package publish finds the file; this file
-// makes the response.
+// published.go makes the response for a published site. Package publish finds the file.
 
 import (
 	"cmp"
@@ -15,48 +14,28 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"edgecdn/internal/target"
-	client "edgecdn/message"
+	"edgecdn/message"
 	"edgecdn/publish"
 	"edgecdn/publish/rules"
 	"edgecdn/route"
 )
 
-// ServePublished answers requests for the origin route.Published from sites, unless an
-// origin is configured under that name. Call it before the Transport is used.
-func (t *Transport) ServePublished(sites *publish.Sites) { t.sites = sites }
-
-func (t *Transport) isPublished(origin string) bool {
-	return origin == route.Published && t.sites != nil && (*t.upstreams.Load())[origin] == nil
-}
-
-func (t *Transport) forwardPublished(r *http.Request, target string, fields []Field, scratch *any) (*http.Response, []Field, error) {
-	closeBody(r)
-	if scratch != nil {
-		*scratch = nil // not used, so it must not say that this request is over
-	}
-	r = r.WithContext(r.Context())
-	r.Header = mapOf(fields)
-	resp, err := t.answerPublished(r, target)
-	if err != nil && !canceled(r.Context()) {
-		err = &Error{Kind: KindUnavailable, Err: err}
-	}
-	return listed(resp, nil, err)
-}
-
-func (t *Transport) answerPublished(r *http.Request, target string) (*http.Response, error) {
+// ServePublished responds to r with the file at target in the site for r.Host. It may modify r.Header.
+// readError converts a body's error into the one that Read returns.
+func ServePublished(sites *publish.Sites, r *http.Request, target string, readError func(error) error) (*http.Response, error) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
-		return methodNotAllowed(r), nil
+		return MethodNotAllowed(r), nil
 	}
 	raw, query, _ := strings.Cut(target, "?")
 	lookup, visit := publishedRequest(r, raw), route.VisitFrom(r.Context())
 	if lookup.URL = (rules.URL{Path: raw, Query: query}); visit != nil {
 		lookup.URL.Scheme, lookup.URL.Host = visit.Scheme, visit.Host
 	}
-	found, err := t.sites.Find(r.Context(), r.Host, lookup)
+	found, err := sites.Find(r.Context(), r.Host, lookup)
 	if err != nil {
 		return nil, err
 	}
-	if routed := client.FromContext(r.Context()); routed != nil && routed.Route.Preview != found.IsPreview() {
+	if routed := message.FromContext(r.Context()); routed != nil && routed.Route.Preview != found.IsPreview() {
 		// The response would be stored under the key of another site.
 		return nil, errors.New("a reload switched previews on or off during the request")
 	}
@@ -64,14 +43,14 @@ func (t *Transport) answerPublished(r *http.Request, target string) (*http.Respo
 		found = publish.Found{Status: http.StatusNotFound, Header: found.Header}
 	}
 	shared := checkSiteRules(visit, raw, &found)
-	resp := plainResponse(r, found.Status, "")
+	resp := PlainResponse(r, found.Status, "")
 	if found.Location != "" {
 		resp.Header.Set("Location", found.Location)
 	} else if found.Status == http.StatusMovedPermanently {
 		// Relative, so that it also holds where a route strips a prefix.
 		resp.Header.Set("Location", "."+raw[strings.LastIndexByte(raw, '/'):]+"/"+target[len(raw):])
 	} else if found.File.Path != "" {
-		if resp, err = servePublished(r, &found); err != nil {
+		if resp, err = servePublished(r, &found, readError); err != nil {
 			return nil, err
 		}
 	}
@@ -116,7 +95,7 @@ func isWithheld(r *http.Request, name string, found *publish.Found) bool {
 	return target.IsLiteral(r.Context()) && (found.File.Path == strings.TrimSuffix(name, "/")+".html" || found.File.Path == name+"index.htm")
 }
 
-func servePublished(r *http.Request, found *publish.Found) (*http.Response, error) {
+func servePublished(r *http.Request, found *publish.Found, readError func(error) error) (*http.Response, error) {
 	h := http.Header{"Content-Type": {contentType(found.File.Path, found.File.UTF8)}}
 	file := representation(r, found, h)
 	declareSVGZ(h, found.File.Path, found.File.UTF8)
@@ -137,7 +116,7 @@ func servePublished(r *http.Request, found *publish.Found) (*http.Response, erro
 	var err error
 	resp.Body, err = openSelection(a, func(off, n int64) (io.ReadCloser, error) {
 		content, err := found.Open(r.Context(), file, off, n)
-		return &publishedBody{content, n}, err
+		return &publishedBody{content, n, readError}, err
 	})
 	return resp, err
 }
@@ -145,11 +124,11 @@ func servePublished(r *http.Request, found *publish.Found) (*http.Response, erro
 // representation picks the file or a precompressed sibling, and describes the choice in h.
 func representation(r *http.Request, found *publish.Found, h http.Header) publish.File {
 	file, most := found.File, 0.0
-	for _, s := range siblings {
-		if smaller, ok := found.Sibling(s.suffix); ok {
+	for _, s := range Precompressed {
+		if smaller, ok := found.Sibling(s.Suffix); ok {
 			h["Vary"] = []string{"Accept-Encoding"}
-			if weight := codingWeight(r.Header["Accept-Encoding"], s.coding); weight > most {
-				file, most, h["Content-Encoding"] = smaller, weight, []string{s.coding}
+			if weight := codingWeight(r.Header["Accept-Encoding"], s.Coding); weight > most {
+				file, most, h["Content-Encoding"] = smaller, weight, []string{s.Coding}
 			}
 		}
 	}
@@ -165,14 +144,15 @@ func representation(r *http.Request, found *publish.Found, h http.Header) publis
 // publishedBody fails if the content ends early.
 type publishedBody struct {
 	io.ReadCloser
-	left int64
+	left      int64
+	readError func(error) error
 }
 
 // Read implements io.Reader.
 func (b *publishedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if b.left -= int64(n); err != nil && (err != io.EOF || b.left != 0) {
-		return n, errorf(KindResponseIncomplete, "reading a published file: %v", err)
+		return n, b.readError(err)
 	}
 	return n, err
 }

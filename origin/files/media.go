@@ -1,4 +1,4 @@
-package origin
+package files
 
 // media.go tells the media types of files by their names, from a table of its own: what
 // the system's says is another on each machine.

@@ -1,4 +1,4 @@
-package origin
+package files
 
 // names.go finds files that are there under another spelling: behind symbolic links with
 // absolute targets, which os.Root follows nowhere, and with letters in the other of the two
@@ -70,7 +70,7 @@ func (d visit) member(dir, name string) (string, fs.FileInfo, error) {
 
 // inside returns the path in the directory that an absolute one leads to, "" for none.
 func (d visit) inside(absolute string) string {
-	here, err := filepath.Abs(d.cfg.Directory)
+	here, err := filepath.Abs(d.cfg.Path)
 	if err != nil {
 		return ""
 	}

@@ -1,18 +1,36 @@
-package origin
+package files
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 )
 
-// site writes files, makes them a minute old, and opens an origin over them.
+// errChanged marks the read error of a file that was modified.
+var errChanged = errors.New("changed")
+
+type fixture struct {
+	*Directory
+	t *testing.T
+}
+
+func want[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %v, want %v", what, got, want)
+	}
+}
+
+// site writes files, makes them a minute old, and opens a Directory over them.
 func site(t *testing.T, files map[string]string, change func(*Config)) (*fixture, string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "public")
@@ -29,21 +47,36 @@ func site(t *testing.T, files map[string]string, change func(*Config)) (*fixture
 			t.Fatal(err)
 		}
 	}
-	cfg := Config{Directory: dir}
+	cfg := Config{Path: dir, Index: "index.html", Active: new(atomic.Int64), Refused: new(atomic.Uint64)}
+	cfg.ReadError = func(err error, changed bool) error {
+		if changed {
+			return errChanged
+		}
+		return err
+	}
 	if change != nil {
 		change(&cfg)
 	}
-	return open(t, cfg), dir
+	d, err := NewDirectory(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &fixture{d, t}, dir
 }
 
-// fetch asks with fields, name and value in turn.
-func (f *fixture) fetch(method, target string, fields ...string) (*http.Response, string) {
-	f.t.Helper()
-	r := f.request(f.t.Context(), method, target, nil)
+// do sends a request with headers, given as alternating names and values.
+func (f *fixture) do(method, target string, fields ...string) (*http.Response, error) {
+	r := &http.Request{Method: method, Header: http.Header{}}
 	for i := 0; i < len(fields); i += 2 {
 		r.Header.Add(fields[i], fields[i+1])
 	}
-	resp, err := f.RoundTrip(r)
+	return f.Serve(r, target, time.Now())
+}
+
+// fetch is do, and reads the body.
+func (f *fixture) fetch(method, target string, fields ...string) (*http.Response, string) {
+	f.t.Helper()
+	resp, err := f.do(method, target, fields...)
 	if err != nil {
 		f.t.Fatalf("%s %s: %v", method, target, err)
 	}
@@ -94,7 +127,7 @@ func TestDirectory(t *testing.T) {
 	want(t, "redirect", fmt.Sprint(resp.StatusCode, resp.Header.Get("Location")), "301/sub/?a=b")
 	resp, _ = f.fetch("POST", "/")
 	want(t, "POST", fmt.Sprint(resp.StatusCode, resp.Header.Get("Allow")), "405GET, HEAD")
-	want(t, "active", f.stats().Active.Load(), 0)
+	want(t, "active", f.cfg.Active.Load(), 0)
 }
 
 // TestDirectoryKeepsToItself: nothing outside is reached, by whatever spelling.
@@ -220,7 +253,7 @@ func TestDirectoryPrecompressed(t *testing.T) {
 // TestFilesThatChange: what was changed while it was read does not end well, and what
 // has just been written has no strong tag.
 func TestFilesThatChange(t *testing.T) {
-	f, dir := site(t, map[string]string{"a.bin": pattern(0, 300_000)}, nil)
+	f, dir := site(t, map[string]string{"a.bin": strings.Repeat("a", 300_000)}, nil)
 	name := filepath.Join(dir, "a.bin")
 	touch := func(at time.Time) {
 		t.Helper()
@@ -230,9 +263,9 @@ func TestFilesThatChange(t *testing.T) {
 	}
 	for what, change := range map[string]func() error{
 		"shorter": func() error { return os.Truncate(name, 1000) },
-		"other":   func() error { return os.WriteFile(name, []byte(pattern(1, 300_000)), 0o644) },
+		"other":   func() error { return os.WriteFile(name, []byte(strings.Repeat("b", 300_000)), 0o644) },
 	} {
-		resp, err := f.do("GET", "/a.bin", nil)
+		resp, err := f.do("GET", "/a.bin")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -243,9 +276,9 @@ func TestFilesThatChange(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = io.ReadAll(resp.Body)
-		wantKind(t, what, err, KindResponseIncomplete)
+		want(t, what, err, errChanged)
 		resp.Body.Close()
-		if err := os.WriteFile(name, []byte(pattern(0, 300_000)), 0o644); err != nil {
+		if err := os.WriteFile(name, []byte(strings.Repeat("a", 300_000)), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		touch(time.Now().Add(-time.Minute)) // the next change is in another tick of its clock
@@ -259,14 +292,14 @@ func TestFilesThatChange(t *testing.T) {
 	if err := os.Rename(dir, dir+".old"); err != nil {
 		t.Fatal(err)
 	}
-	_, err := f.do("GET", "/a.bin", nil)
-	wantKind(t, "no directory", err, KindInternal)
+	_, err := f.do("GET", "/a.bin")
+	want(t, "no directory", errors.Is(err, fs.ErrNotExist), true)
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	resp, _ = f.fetch("GET", "/a.bin")
 	want(t, "another directory", resp.StatusCode, 404)
-	want(t, "active", f.stats().Active.Load(), 0)
+	want(t, "active", f.cfg.Active.Load(), 0)
 }
 
 // TestFilesUnderOtherSpellings: links with absolute targets, and letters as a Mac stores
@@ -331,14 +364,4 @@ func TestCharsetIsThatOfTheFile(t *testing.T) {
 		resp, _ := f.fetch("GET", target)
 		want(t, target, resp.Header.Get("Content-Type"), kind)
 	}
-}
-
-func TestDirectoryMustBeThere(t *testing.T) {
-	_, err := New(map[string]Config{"o": {Directory: filepath.Join(t.TempDir(), "none")}}, nil)
-	if err == nil || !strings.Contains(err.Error(), "origin o: directory: ") {
-		t.Errorf("got %v", err)
-	}
-	var problems []string
-	Config{Directory: "x", URL: "http://y", Index: "a/b", Protocol: "h2", CacheControl: "a\nb"}.Validate(func(path, _ string) { problems = append(problems, path) })
-	want(t, "problems", strings.Join(problems, " "), "index cache_control url protocol")
 }

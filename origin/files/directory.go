@@ -1,7 +1,8 @@
-package origin
-
-// directory.go is an origin that is a directory on this machine. Nothing outside of
-// it can be reached: every file is opened through os.Root.
+// Package files responds to requests with the files of a local Directory or of a published site
+// (ServePublished). It handles media types, precompressed files, preconditions and ranges.
+//
+// A Directory opens every file through os.Root, so nothing outside it can be reached.
+package files
 
 import (
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -21,76 +23,71 @@ import (
 	"edgecdn/internal/machine"
 )
 
-type directory struct {
+// Config configures a Directory. All fields except CacheControl and the flags are required.
+type Config struct {
+	Path         string
+	Index        string // the file that represents a folder
+	CacheControl string
+	Dotfiles     bool // serve names that start with a dot
+	TriesPaths   bool // the caller tries other paths after a 404, so redirect only to folders with an index
+
+	Active  *atomic.Int64  // counts open bodies
+	Refused *atomic.Uint64 // counts files refused near the open file limit
+	// ReadError converts a body's error into the one that Read returns. changed means that the file was modified.
+	ReadError func(err error, changed bool) error
+}
+
+// Directory serves the files below a path. It is safe for concurrent use.
+type Directory struct {
 	cfg      Config
-	stats    *Stats
 	contents contents
 }
 
-// newDirectory returns an origin for the directory, which must be there.
-func newDirectory(cfg Config, stats *Stats) (*directory, error) {
-	root, err := os.OpenRoot(cfg.Directory)
+// NewDirectory returns a Directory, or an error if cfg.Path cannot be opened.
+func NewDirectory(cfg Config) (*Directory, error) {
+	root, err := os.OpenRoot(cfg.Path)
 	if err != nil {
 		return nil, fmt.Errorf("directory: %w", err)
 	}
 	_ = root.Close() // read only
-	return &directory{cfg: cfg, stats: stats}, nil
+	return &Directory{cfg: cfg}, nil
 }
 
-// visit is a request in the directory as it is now: another may be put in its place
-// while the node runs.
+// visit is the directory as one request sees it. It may be replaced while the node runs.
 type visit struct {
-	*directory
+	*Directory
 	root *os.Root
 }
 
-// roundTrip answers r from the directory.
-func (d *directory) roundTrip(r *http.Request, target string) (*http.Response, error) {
-	start := time.Now()
-	d.stats.Requests.Add(1)
-	closeBody(r)
-	if err := checkTarget(target); err != nil {
-		return nil, d.count(err)
-	}
-	root, err := os.OpenRoot(d.cfg.Directory)
+// Serve responds to r with the file at target, an escaped path with an optional query. A missing or
+// forbidden file is a response; an error means that the directory or the machine has failed.
+func (d *Directory) Serve(r *http.Request, target string, now time.Time) (*http.Response, error) {
+	root, err := os.OpenRoot(d.cfg.Path)
 	if err != nil {
-		return nil, d.count(&Error{Kind: KindInternal, Err: err})
+		return nil, err
 	}
 	defer func() { _ = root.Close() }() // read only; open files stay
-	resp, err := visit{d, root}.answer(r, target, start)
-	if err != nil {
-		return nil, d.count(&Error{Kind: KindInternal, Err: err})
-	}
-	d.stats.HeaderTime.observe(time.Since(start))
-	return resp, nil
-}
-
-func (d *directory) count(err error) error {
-	var e *Error
-	if errors.As(err, &e) {
-		d.stats.Errors[e.Kind.index()].Add(1)
-	}
-	return err
+	return visit{d, root}.answer(r, target, now)
 }
 
 // answer finds the file and what is wanted of it.
 func (d visit) answer(r *http.Request, target string, now time.Time) (*http.Response, error) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
-		return methodNotAllowed(r), nil
+		return MethodNotAllowed(r), nil
 	}
 	raw, query, hasQuery := strings.Cut(target, "?")
 	name, ok := fileName(raw, d.cfg.Dotfiles)
 	if !ok {
-		return plainResponse(r, http.StatusNotFound, ""), nil
+		return PlainResponse(r, http.StatusNotFound, ""), nil
 	}
 	f, info, err := d.open(name)
 	if err == nil && info.IsDir() {
-		_ = f.Close()                                                                  // read only
-		if !strings.HasSuffix(raw, "/") && (len(d.cfg.Try) == 0 || d.hasIndex(name)) { // else /docs may be docs.html
+		_ = f.Close()                                                                // read only
+		if !strings.HasSuffix(raw, "/") && (!d.cfg.TriesPaths || d.hasIndex(name)) { // else /docs may be docs.html
 			if hasQuery {
 				query = "?" + query
 			}
-			resp := plainResponse(r, http.StatusMovedPermanently, "")
+			resp := PlainResponse(r, http.StatusMovedPermanently, "")
 			resp.Header.Set("Location", raw+"/"+query) // a path: fileName refuses "//" at its start
 			return resp, nil
 		}
@@ -103,13 +100,13 @@ func (d visit) answer(r *http.Request, target string, now time.Time) (*http.Resp
 	switch {
 	case err == nil && !info.Mode().IsRegular():
 		_ = f.Close() // read only
-		return plainResponse(r, http.StatusNotFound, ""), nil
+		return PlainResponse(r, http.StatusNotFound, ""), nil
 	case errors.Is(err, fs.ErrPermission):
-		return plainResponse(r, http.StatusForbidden, ""), nil
+		return PlainResponse(r, http.StatusForbidden, ""), nil
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE), errors.Is(err, syscall.EIO):
 		return nil, err
 	case err != nil: // not there, outside, a name that is too long, a file for a directory
-		return plainResponse(r, http.StatusNotFound, ""), nil
+		return PlainResponse(r, http.StatusNotFound, ""), nil
 	}
 	return d.serve(r, name, f, info, now)
 }
@@ -137,7 +134,7 @@ func (d visit) open(name string) (*os.File, fs.FileInfo, error) {
 	}
 	info, err := f.Stat()
 	if err == nil {
-		err = machine.AdmitOriginFile(f, &d.stats.FilesRefused)
+		err = machine.AdmitOriginFile(f, d.cfg.Refused)
 	}
 	if err != nil {
 		_ = f.Close() // the error that is returned says more
@@ -207,8 +204,8 @@ func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo,
 		_ = f.Close() // read only
 		return resp, nil
 	}
-	d.stats.Active.Add(1)
-	file := &fileBody{file: f, info: info, dir: d.directory}
+	d.cfg.Active.Add(1)
+	file := &fileBody{file: f, info: info, cfg: &d.cfg}
 	content, _ := openSelection(a, func(off, n int64) (io.ReadCloser, error) { // cannot fail
 		file.SectionReader = io.NewSectionReader(f, off, n)
 		return io.NopCloser(file), nil
@@ -243,20 +240,19 @@ type sibling struct {
 	info fs.FileInfo
 }
 
-// siblings are the codings that files may be there in beside the plain ones, the
-// smaller first.
-var siblings = []struct{ coding, suffix string }{{"br", ".br"}, {"zstd", ".zst"}, {"gzip", ".gz"}}
+// Precompressed lists the codings in which a file may be stored beside the original, in order of preference.
+var Precompressed = []struct{ Coding, Suffix string }{{"br", ".br"}, {"zstd", ".zst"}, {"gzip", ".gz"}}
 
 // sibling opens the file that was compressed beforehand in the coding that the client
 // likes best. varies: there are some.
 func (d visit) sibling(name string, accept []string) (best *sibling, coding string, varies bool) {
 	most := 0.0
-	for _, s := range siblings {
-		f, info, err := d.open(name + s.suffix)
+	for _, s := range Precompressed {
+		f, info, err := d.open(name + s.Suffix)
 		if err != nil {
 			continue
 		}
-		regular, weight := info.Mode().IsRegular(), codingWeight(accept, s.coding)
+		regular, weight := info.Mode().IsRegular(), codingWeight(accept, s.Coding)
 		varies = varies || regular
 		if !regular || weight <= most {
 			_ = f.Close() // read only
@@ -265,12 +261,13 @@ func (d visit) sibling(name string, accept []string) (best *sibling, coding stri
 		if best != nil {
 			_ = best.file.Close() // read only
 		}
-		best, coding, most = &sibling{f, info}, s.coding, weight
+		best, coding, most = &sibling{f, info}, s.Coding, weight
 	}
 	return best, coding, varies
 }
 
-// codingWeight is what Accept-Encoding gives a coding, 0 for none (RFC 9110 12.5.3).
+// codingWeight returns a coding's weight in Accept-Encoding, or 0 (RFC 9110 12.5.3). Unlike
+// compress.ParseWeights, it reads an invalid weight as a refusal, and ignores identity and x-gzip.
 func codingWeight(accept []string, coding string) (weight float64) {
 	for _, line := range accept {
 		for member := range strings.SplitSeq(line, ",") {
@@ -301,7 +298,7 @@ type fileBody struct {
 	*io.SectionReader
 	file   *os.File
 	info   fs.FileInfo
-	dir    *directory
+	cfg    *Config
 	closed bool
 }
 
@@ -312,15 +309,15 @@ func (b *fileBody) Read(p []byte) (int, error) {
 	at, _ := b.SectionReader.Seek(0, io.SeekCurrent)
 	switch {
 	case err == io.EOF && at < left:
-		return n, b.dir.count(errorf(KindResponseIncomplete, "the file became shorter while it was read"))
+		return n, b.cfg.ReadError(errors.New("the file became shorter while it was read"), true)
 	case err == io.EOF || err == nil && at == left:
 		info, failed := b.file.Stat()
 		if failed != nil || info.Size() != b.info.Size() || !info.ModTime().Equal(b.info.ModTime()) {
-			return n, b.dir.count(errorf(KindResponseIncomplete, "the file changed while it was read"))
+			return n, b.cfg.ReadError(errors.New("the file changed while it was read"), true)
 		}
 		return n, io.EOF
 	case err != nil:
-		return n, b.dir.count(&Error{Kind: KindInternal, Err: err})
+		return n, b.cfg.ReadError(err, false)
 	}
 	return n, nil
 }
@@ -331,7 +328,7 @@ func (b *fileBody) Close() error {
 		return nil
 	}
 	b.closed = true
-	b.dir.stats.Active.Add(-1)
+	b.cfg.Active.Add(-1)
 	return b.file.Close()
 }
 
@@ -342,14 +339,15 @@ func newResponse(r *http.Request, status int, h http.Header) *http.Response {
 	}
 }
 
-func methodNotAllowed(r *http.Request) *http.Response {
-	resp := plainResponse(r, http.StatusMethodNotAllowed, "")
+// MethodNotAllowed returns the 405 of an origin that accepts only GET and HEAD.
+func MethodNotAllowed(r *http.Request) *http.Response {
+	resp := PlainResponse(r, http.StatusMethodNotAllowed, "")
 	resp.Header.Set("Allow", "GET, HEAD")
 	return resp
 }
 
-// plainResponse answers with a status, its name and a reason, which may be "".
-func plainResponse(r *http.Request, status int, reason string) *http.Response {
+// PlainResponse returns a text response with the status, its name and a reason, which may be "".
+func PlainResponse(r *http.Request, status int, reason string) *http.Response {
 	text := strings.TrimSuffix(strconv.Itoa(status)+" "+http.StatusText(status)+": "+reason, ": ") + "\n"
 	resp := newResponse(r, status, http.Header{
 		"Content-Type": {"text/plain; charset=utf-8"}, "Content-Length": {strconv.Itoa(len(text))},

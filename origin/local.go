@@ -1,0 +1,69 @@
+package origin
+
+// local.go connects the origins on this machine, directories and published sites, to package files.
+
+import (
+	"net/http"
+	"time"
+
+	"edgecdn/origin/files"
+	"edgecdn/publish"
+	"edgecdn/route"
+)
+
+// openDirectory sets up.files to the configured directory.
+func (up *upstream) openDirectory() (err error) {
+	cfg := &up.cfg
+	up.files, err = files.NewDirectory(files.Config{
+		Path: cfg.Directory, Index: cfg.Index, CacheControl: cfg.CacheControl, Dotfiles: cfg.Dotfiles, TriesPaths: len(cfg.Try) > 0,
+		Active: &up.stats.Active, Refused: &up.stats.FilesRefused,
+		ReadError: func(err error, changed bool) error {
+			if changed {
+				return up.count(&Error{Kind: KindResponseIncomplete, Err: err})
+			}
+			return up.count(&Error{Kind: KindInternal, Err: err})
+		},
+	})
+	return err
+}
+
+func (up *upstream) serveDirectory(m *message) (*http.Response, []Field, error) {
+	r := m.WithContext(m.Context())
+	r.Header = mapOf(m.fields)
+	start := time.Now()
+	up.stats.Requests.Add(1)
+	closeBody(r)
+	if err := checkTarget(m.target); err != nil {
+		return nil, nil, up.count(err)
+	}
+	resp, err := up.files.Serve(r, m.target, start)
+	if err != nil {
+		return nil, nil, up.count(&Error{Kind: KindInternal, Err: err})
+	}
+	up.stats.HeaderTime.observe(time.Since(start))
+	return listed(resp, nil, nil)
+}
+
+// ServePublished serves requests for the origin route.Published from sites, unless an
+// origin is configured under that name. Call it before the Transport is used.
+func (t *Transport) ServePublished(sites *publish.Sites) { t.sites = sites }
+
+func (t *Transport) isPublished(origin string) bool {
+	return origin == route.Published && t.sites != nil && (*t.upstreams.Load())[origin] == nil
+}
+
+func (t *Transport) servePublished(r *http.Request, target string, fields []Field, scratch *any) (*http.Response, []Field, error) {
+	closeBody(r)
+	if scratch != nil {
+		*scratch = nil // not used, so it must not say that this request is over
+	}
+	r = r.WithContext(r.Context())
+	r.Header = mapOf(fields)
+	resp, err := files.ServePublished(t.sites, r, target, func(err error) error {
+		return errorf(KindResponseIncomplete, "reading a published file: %v", err)
+	})
+	if err != nil && !canceled(r.Context()) {
+		err = &Error{Kind: KindUnavailable, Err: err}
+	}
+	return listed(resp, nil, err)
+}
