@@ -68,14 +68,24 @@ func (x *Responder) Fail(status int, token, why string, more ...message.Field) {
 		return
 	}
 	body := strconv.Itoa(status) + " " + http.StatusText(status) + ": " + why + "\n"
-	x.WriteHeader(status, message.ApplySecurityRules(append([]message.Field{
-		{"content-type", "text/plain; charset=utf-8"},
+	fields := x.errorFields("text/plain; charset=utf-8", body, token, more)
+	x.writeError(status, message.ApplySecurityRules(fields, x.r), body)
+}
+
+// errorFields returns the headers of edge's own error response, followed by more.
+func (x *Responder) errorFields(contentType, body, token string, more []message.Field) []message.Field {
+	return append([]message.Field{
+		{"content-type", contentType},
 		{"content-length", strconv.Itoa(len(body))},
 		{"cache-control", "no-store"},
 		{"date", message.FormatDate(time.Now())},
 		x.proxy.proxyStatus(token),
 		x.proxy.CacheStatus(x.r),
-	}, more...), x.r))
+	}, more...)
+}
+
+func (x *Responder) writeError(status int, fields []message.Field, body string) {
+	x.WriteHeader(status, fields)
 	if x.r.Method != http.MethodHead {
 		x.Write([]byte(body))
 	}
@@ -103,17 +113,7 @@ func (x *Responder) sendPage(status int, token string, more ...message.Field) bo
 	status = cmp.Or(page.Status, status)
 	x.proxy.stats.Pages.Add(1)
 	x.r.Outcome.Detail = detailPage
-	x.WriteHeader(status, message.ApplyResponseRules(append([]message.Field{
-		{"content-type", page.Type},
-		{"content-length", strconv.Itoa(len(page.Body))},
-		{"cache-control", "no-store"},
-		{"date", message.FormatDate(time.Now())},
-		x.proxy.proxyStatus(token),
-		x.proxy.CacheStatus(x.r),
-	}, more...), x.r))
-	if x.r.Method != http.MethodHead {
-		x.Write([]byte(page.Body))
-	}
+	x.writeError(status, message.ApplyResponseRules(x.errorFields(page.Type, page.Body, token, more), x.r), page.Body)
 	return true
 }
 
