@@ -238,7 +238,7 @@ func refusal(ctx context.Context, err error) error {
 // contextError says what the end of the caller's context means.
 func contextError(ctx context.Context) error {
 	if canceled(ctx) {
-		return canceledError()
+		return fmt.Errorf("origin: %w", context.Canceled)
 	}
 	return &Error{Kind: KindResponseTimeout, Err: ctx.Err()}
 }

@@ -232,10 +232,8 @@ func (e *endpoint) dialH2(ctx context.Context) (net.Conn, error) {
 // dialError says why there is no connection.
 func dialError(caller context.Context, err error, limit time.Duration) error {
 	switch {
-	case canceled(caller):
-		return canceledError()
 	case caller.Err() != nil:
-		return &Error{Kind: KindResponseTimeout, Err: caller.Err()}
+		return contextError(caller)
 	case errors.Is(err, context.DeadlineExceeded):
 		return errorf(KindConnectTimeout, "no connection within %v: %w", limit, err)
 	}

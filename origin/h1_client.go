@@ -14,7 +14,6 @@ package origin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -201,10 +200,8 @@ func (x *h1Transaction) prepare(length int64) error {
 func (x *h1Transaction) ofCaller(err error) error {
 	ctx := x.request.Context()
 	switch {
-	case canceled(ctx):
-		return canceledError()
 	case ctx.Err() != nil:
-		return &Error{Kind: KindResponseTimeout, Err: ctx.Err()}
+		return contextError(ctx)
 	case !x.last.IsZero() && !time.Now().Before(x.last):
 		return errorf(KindResponseTimeout, "the request did not finish within %v: %w", x.client.cfg.Timeout, err)
 	}
@@ -413,6 +410,3 @@ func faultKind(f wire.Fault) Kind {
 	}
 	return KindProtocol
 }
-
-// canceledError is that of a request which its caller gave up.
-func canceledError() error { return fmt.Errorf("origin: %w", context.Canceled) }

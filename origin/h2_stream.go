@@ -13,7 +13,6 @@ package origin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptrace"
@@ -250,10 +249,8 @@ func (x *h2Stream) explain(err error, inBody bool) error {
 		return cause
 	case errors.As(err, &cause):
 		return cause
-	case canceled(x.caller):
-		return fmt.Errorf("origin: %w", context.Canceled)
 	case x.caller.Err() != nil:
-		return &Error{Kind: KindResponseTimeout, Err: x.caller.Err()}
+		return contextError(x.caller)
 	case uploadErr != nil:
 		return errorf(KindRequest, "read the request body: %w", uploadErr)
 	case inBody:

@@ -54,22 +54,13 @@ func firstOf(fields []Field, name string) string {
 	return ""
 }
 
-// listOf makes a list of the map that net/http has. Names are as they are there.
-func listOf(h http.Header) []Field {
+// lowered converts a header map to a list with lower-case names.
+func lowered(h http.Header) []Field {
 	fields := make([]Field, 0, len(h)+4)
 	for name, values := range h {
 		for _, value := range values {
-			fields = append(fields, Field{name, value})
+			fields = append(fields, Field{strings.ToLower(name), value})
 		}
-	}
-	return fields
-}
-
-// lowered is listOf with the names in lower case.
-func lowered(h http.Header) []Field {
-	fields := listOf(h)
-	for i := range fields {
-		fields[i].Name = strings.ToLower(fields[i].Name)
 	}
 	return fields
 }

@@ -282,9 +282,10 @@ func (t *Transport) Forward(r *http.Request, origin, target string, fields []Fie
 	if t.isPublished(origin) {
 		return t.servePublished(r, target, fields, scratch)
 	}
-	up, err := t.upstream(r, origin)
-	if err != nil {
-		return nil, nil, err
+	up := (*t.upstreams.Load())[origin]
+	if up == nil {
+		closeBody(r)
+		return nil, nil, errorf(KindNotFound, "no origin is named %q", origin)
 	}
 	m := message{Request: r, target: target, fields: fields, keyed: keyed, early: early}
 	tries := up.triesPaths(&m)
@@ -319,16 +320,6 @@ func listed(resp *http.Response, fields []Field, err error) (*http.Response, []F
 		fields, resp.Header = lowered(resp.Header), nil
 	}
 	return resp, fields, nil
-}
-
-// upstream returns the origin of that name. Where there is none r's body is closed.
-func (t *Transport) upstream(r *http.Request, name string) (*upstream, error) {
-	up := (*t.upstreams.Load())[name]
-	if up == nil {
-		closeBody(r)
-		return nil, errorf(KindNotFound, "no origin is named %q", name)
-	}
-	return up, nil
 }
 
 // Delimited says that a response's body ends where its connection does: nobody
