@@ -1,0 +1,215 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"edgecdn/message"
+	"edgecdn/route"
+)
+
+// headers maps lower-case names to values, with repeated lines joined by "|". In an expectation, ""
+// means that the header is absent.
+type headers map[string]string
+
+func (h headers) fields() (fields []message.Field) {
+	for name, values := range h {
+		for value := range strings.SplitSeq(values, "|") {
+			fields = append(fields, message.Field{name, value})
+		}
+	}
+	message.Sort(fields)
+	return fields
+}
+
+// reply is the scripted result of a request to one origin.
+type reply struct {
+	status  int // default 200
+	header  headers
+	body    string
+	chunked bool
+	trailer http.Header
+	bodyErr error // follows the body in place of io.EOF
+	err     error // in place of a response
+}
+
+// received is a request as an origin saw it.
+type received struct {
+	*http.Request
+	origin, target string
+	fields         []message.Field
+}
+
+// fakeOrigin implements Origin with one reply per origin name.
+type fakeOrigin struct {
+	replies  map[string]reply
+	requests []received
+	open     int // bodies that have not been closed
+}
+
+func (o *fakeOrigin) Forward(r *http.Request, origin, target string, fields []message.Field, _ bool, _ func(int, []message.Field), _ *any) (*http.Response, []message.Field, error) {
+	o.requests = append(o.requests, received{r, origin, target, slices.Clone(fields)})
+	reply := o.replies[origin]
+	if reply.err != nil {
+		return nil, nil, reply.err
+	}
+	o.open++
+	body := io.MultiReader(strings.NewReader(reply.body), iotest.ErrReader(cmp.Or(reply.bodyErr, io.EOF)))
+	resp := &http.Response{
+		StatusCode: cmp.Or(reply.status, 200), Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
+		ContentLength: -1, Body: &fakeBody{Reader: body, origin: o}, Trailer: reply.trailer,
+	}
+	if fields = reply.header.fields(); !reply.chunked {
+		resp.ContentLength = int64(len(reply.body))
+		fields = append(fields, message.Field{"content-length", strconv.Itoa(len(reply.body))})
+	}
+	return resp, fields, nil
+}
+
+// log lists the requests as "ORIGIN TARGET".
+func (o *fakeOrigin) log() string {
+	var lines []string
+	for _, r := range o.requests {
+		lines = append(lines, r.origin+" "+r.target)
+	}
+	return strings.Join(lines, ", ")
+}
+
+type fakeBody struct {
+	io.Reader
+	origin *fakeOrigin
+	closed bool
+}
+
+func (b *fakeBody) Close() error {
+	if !b.closed {
+		b.closed = true
+		b.origin.open--
+	}
+	return nil
+}
+
+// fetchError is an error like those of package origin.
+type fetchError struct {
+	token  string
+	status int
+	after  time.Duration
+}
+
+func (e fetchError) Error() string             { return e.token }
+func (e fetchError) ProxyError() (string, int) { return e.token, e.status }
+func (e fetchError) RetryAfter() time.Duration { return e.after }
+
+var errRefused = fetchError{token: "connection_refused", status: 502}
+
+// fixture is a Proxy and one client request. The route's origin is "main"; "bucket" is read-only.
+type fixture struct {
+	t      *testing.T
+	ctx    context.Context
+	proxy  *Proxy
+	origin *fakeOrigin
+	r      *message.Request
+	w      *httptest.ResponseRecorder
+}
+
+// newFixture prepares a request such as "GET /a". At the end of the test, all bodies must be closed.
+func newFixture(t *testing.T, policy route.Policy, replies map[string]reply, request string, header headers) *fixture {
+	t.Helper()
+	policy.Origin = "main"
+	table, err := route.NewTable([]route.Host{{Names: []string{"a.test"}, Policy: policy}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	method, target, _ := strings.Cut(cmp.Or(request, "GET /a"), " ")
+	r := &message.Request{
+		Method: method, Scheme: "https", Authority: "A.test", Host: "a.test", Target: target, Fields: header.fields(),
+		Client: netip.MustParseAddrPort("192.0.2.1:4000"), Proto: message.HTTP1, HasBody: method == "POST",
+	}
+	if r.Route, err = table.Match(r.Host, target); err != nil {
+		t.Fatal(err)
+	}
+	o := &fakeOrigin{replies: replies}
+	p := New(Config{Origin: o, ReadOnly: func(origin string) bool { return origin == "bucket" }})
+	t.Cleanup(func() {
+		p.Close()
+		want(t, "open bodies", o.open, 0)
+	})
+	return &fixture{t, t.Context(), p, o, r, httptest.NewRecorder()}
+}
+
+// pass serves the request as the cache does if it passes it, and reports whether the response was aborted.
+func (f *fixture) pass(w http.ResponseWriter) (aborted bool) {
+	defer func() {
+		cause := recover()
+		if aborted = cause == http.ErrAbortHandler; cause != nil && !aborted {
+			panic(cause)
+		}
+	}()
+	hr := httptest.NewRequestWithContext(message.NewContext(f.ctx, f.r), f.r.Method, "/", http.NoBody)
+	if hr.Body = http.NoBody; f.r.HasBody {
+		hr.Body = io.NopCloser(strings.NewReader("upload"))
+	}
+	var x Responder
+	x.Reset(f.proxy, w, hr, f.r)
+	if serve, _ := f.proxy.Handler(f.r); serve != nil {
+		serve(&x)
+	} else if resp, err := x.Forward(); err != nil {
+		x.FailFetch(err)
+	} else {
+		x.Relay(&resp)
+	}
+	return false
+}
+
+// mustPass is pass for a response that must be complete.
+func (f *fixture) mustPass() {
+	f.t.Helper()
+	if f.pass(f.w) {
+		f.t.Fatal("the response was aborted")
+	}
+}
+
+// wantResponse checks the client's response. result is "STATUS BODY".
+func (f *fixture) wantResponse(result string, header headers) {
+	f.t.Helper()
+	want(f.t, "response", strconv.Itoa(f.w.Code)+" "+f.w.Body.String(), result)
+	for name, value := range header {
+		want(f.t, name, strings.Join(f.w.Result().Header.Values(name), "|"), value)
+	}
+}
+
+func wantFields(t *testing.T, fields []message.Field, header headers) {
+	t.Helper()
+	for name, value := range header {
+		want(t, name, strings.Join(message.Values(fields, name), "|"), value)
+	}
+}
+
+func want[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %#v, want %#v", what, got, want)
+	}
+}
+
+// pageFile returns the name of an HTML file with the given content.
+func pageFile(t *testing.T, content string) string {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "page.html")
+	if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return name
+}
